@@ -10,13 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"weir/proxy"
 	"weir/proxy/front"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/splitter"
 )
 
 // broadcast is an origin whose stream is a transport stream, 8 s of which come again and again.
@@ -49,10 +46,7 @@ func TestBroadcast(t *testing.T) {
 	url, stream := broadcast(t)
 	o := edgeOptions()
 	o.Linger = time.Millisecond
-	e := &edge{reg: prometheus.NewRegistry()}
-	var err error
-	e.Splitter, err = splitter.New(o, proxy.Env{Next: &files{}, Upstream: balancer(t, url), Gate: proxy.Open, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: e.reg})
-	proxytest.Must(t, err)
+	e := idleEdge(t, o, proxy.Env{Next: &files{}, Upstream: balancer(t, url), Gate: proxy.Open, Peers: proxy.Alone})
 	e.SetOriginPatience(proxytest.Patience)
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, proxy.Open)
@@ -70,7 +64,7 @@ func TestBroadcast(t *testing.T) {
 		t.Fatalf("the MP4 is %s, %s", res.Status, got)
 	}
 	film := make([]byte, 100_000)
-	_, err = io.ReadFull(res.Body, film)
+	_, err := io.ReadFull(res.Body, film)
 	proxytest.Must(t, err)
 	if n := bytes.Count(film, []byte("moof")); n < 10 {
 		t.Errorf("%d pictures in %d bytes", n, len(film))

@@ -28,6 +28,7 @@ const clock = "/live/clock"
 type edge struct {
 	*splitter.Splitter
 	url string // rtsp://host:port
+	web string // host:port, of a peer
 	reg *prometheus.Registry
 
 	stopSplitter, stopFront func() // at the end of the test, the front first, or before
@@ -56,14 +57,20 @@ func newEdgeWith(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy
 // newSplitter runs an edge that has no front yet.
 func newSplitter(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy.Admitter, peers proxy.Peers) *edge {
 	t.Helper()
-	e := &edge{reg: prometheus.NewRegistry()}
-	var err error
-	e.Splitter, err = splitter.New(o, proxy.Env{Next: &proxytest.Next{}, Upstream: up, Gate: gate, Peers: peers, Log: proxytest.Logger(t), Metrics: e.reg})
-	if err != nil {
-		t.Fatal(err)
-	}
+	e := idleEdge(t, o, proxy.Env{Next: &proxytest.Next{}, Upstream: up, Gate: gate, Peers: peers})
 	unhurried(e.Splitter, o)
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
+	return e
+}
+
+// idleEdge makes an edge that does not run yet. It gives it a log and metrics.
+func idleEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
+	t.Helper()
+	e := &edge{reg: prometheus.NewRegistry()}
+	env.Log, env.Metrics = proxytest.Logger(t), e.reg
+	var err error
+	e.Splitter, err = splitter.New(o, env)
+	proxytest.Must(t, err)
 	return e
 }
 

@@ -10,14 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"weir/proxy"
-	"weir/proxy/front"
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/splitter"
 )
 
 // near is via with the HTTP door of the other edge.
@@ -44,25 +40,8 @@ func (n *near) AskEdge(edge string, req *http.Request) (*http.Response, error) {
 	n.asked.Add(1)
 	req = req.Clone(req.Context())
 	req.URL = &url.URL{Scheme: "http", Host: n.http, Path: req.URL.Path, RawQuery: req.URL.RawQuery}
-	req.Header.Set("Weir-Peer", "good")
+	req.Header.Set("Weir-Peer", edgetest.Mark)
 	return http.DefaultTransport.RoundTrip(req)
-}
-
-// newNode is newPeer with both doors.
-func newNode(t testing.TB, o splitter.Options, up proxy.Upstream, peers proxy.Peers) (e *edge, web string) {
-	t.Helper()
-	e = &edge{reg: prometheus.NewRegistry()}
-	var err error
-	e.Splitter, err = splitter.New(o, proxy.Env{Next: proxy.Refuse, Upstream: up, Gate: proxy.Open, Peers: peers, Log: proxytest.Logger(t), Metrics: e.reg})
-	proxytest.Must(t, err)
-	unhurried(e.Splitter, o)
-	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
-	f, err := front.New(front.Config{Options: front.Options{RTSP: "127.0.0.1:0", HTTP: "127.0.0.1:0", FirstByte: proxytest.Patience, Idle: proxytest.Patience},
-		Handler: e.Splitter, Gate: proxy.Open, Metrics: e.reg, Log: proxytest.Logger(t), Peer: func(mark, _ string) bool { return mark == "good" }})
-	proxytest.Must(t, err)
-	e.url, web = "rtsp://"+f.RTSPAddr().String(), f.HTTPAddr().String()
-	e.stopFront = proxytest.Background(t, f.Run)
-	return e, web
 }
 
 // Players at two edges have one packager, and the same names. When its edge dies, those of the other one go on: what they were
@@ -74,9 +53,11 @@ func TestOnePackager(t *testing.T) {
 
 func onePackager(t testing.TB) {
 	or := edgetest.Origin(t, origintest.Options{})
-	a, web := newNode(t, edgeOptions(), balancer(t, or.URL()), proxy.Alone)
+	a := newPeer(t, edgeOptions(), balancer(t, or.URL()), proxy.Alone)
+	web := a.web
 	up := &near{via: &via{Upstream: balancer(t, or.URL()), to: a.host()}, http: web}
-	b, other := newNode(t, edgeOptions(), up, elsewhere{proxy.Alone})
+	b := newPeer(t, edgeOptions(), up, elsewhere{proxy.Alone})
+	other := b.web
 	low := func(host, query string) string {
 		t.Helper()
 		res := get(t, "http://"+host+clock+"/weir_low.m3u8"+query)
@@ -139,11 +120,11 @@ func onePackager(t testing.TB) {
 func TestEdgeWithoutHLS(t *testing.T) {
 	t.Parallel()
 	or := edgetest.Origin(t, origintest.Options{})
-	a, _ := newNode(t, edgeOptions(), balancer(t, or.URL()), proxy.Alone)
+	a := newPeer(t, edgeOptions(), balancer(t, or.URL()), proxy.Alone)
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()
 	up := &near{via: &via{Upstream: balancer(t, or.URL()), to: a.host()}, http: strings.TrimPrefix(old.URL, "http://")}
-	_, other := newNode(t, edgeOptions(), up, elsewhere{proxy.Alone})
+	other := newPeer(t, edgeOptions(), up, elsewhere{proxy.Alone}).web
 	for range 3 {
 		if list := text(t, get(t, "http://"+other+clock+"/weir_low.m3u8")); !strings.Contains(list, "#EXTINF") {
 			t.Errorf("no playlist: %s", list)

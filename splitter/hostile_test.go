@@ -25,15 +25,11 @@ func talk(t testing.TB, e *edge) talker {
 // ask returns the answer; one of code 0 if the connection has ended instead.
 func (c talker) ask(method, url string, header ...string) *wire.Response {
 	c.say(method, url, header...)
-	for {
-		m, err := c.In.Next()
-		if err != nil {
-			return &wire.Response{}
-		}
-		if res, ok := m.(*wire.Response); ok {
-			return res
-		}
+	res, err := c.NextAnswer()
+	if err != nil {
+		return &wire.Response{}
 	}
+	return res
 }
 
 // say sends a request. That the connection has ended shows at the next read.

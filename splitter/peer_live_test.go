@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/front"
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
@@ -34,7 +33,7 @@ func (v *via) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.to, Path: w.Path}, Origin: "edge a", Mark: "good",
+	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.to, Path: w.Path}, Origin: "edge a", Mark: edgetest.Mark,
 		Fail: v.fail}, nil
 }
 
@@ -54,14 +53,11 @@ func (elsewhere) Owner(string) (string, bool) { return "a", false }
 // newPeer runs an edge that others may ask.
 func newPeer(t testing.TB, o splitter.Options, up proxy.Upstream, peers proxy.Peers) *edge {
 	t.Helper()
-	e := newSplitter(t, o, up, proxy.Open, peers)
-	f, err := front.New(front.Config{Options: front.Options{RTSP: "127.0.0.1:0", FirstByte: proxytest.Patience, Idle: proxytest.Patience},
-		Handler: e.Splitter, Gate: proxy.Open, Metrics: e.reg, Log: proxytest.Logger(t), Peer: func(mark, _ string) bool { return mark == "good" }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	e.url = "rtsp://" + f.RTSPAddr().String()
-	e.stopFront = proxytest.Background(t, f.Run)
+	e := idleEdge(t, o, proxy.Env{Next: proxy.Refuse, Upstream: up, Gate: proxy.Open, Peers: peers})
+	unhurried(e.Splitter, o)
+	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
+	f, stop := edgetest.PeerFront(t, e.Splitter)
+	e.url, e.web, e.stopFront = "rtsp://"+f.RTSPAddr().String(), f.HTTPAddr().String(), stop
 	return e
 }
 
@@ -105,7 +101,7 @@ func TestPeerThatHasLostItsSource(t *testing.T) {
 	more(t, 0, 20, edgetest.Watch(t, b.url+clock, "tcp"))
 	dies.Die()
 	proxytest.Eventually(t, "a pull from the origin", func() bool { f := b.feed(clock); return f.Pulls == 2 && f.State == "up" })
-	proxytest.Dial(t, b.url+clock).Ask(200, "DESCRIBE", "", "Weir-Peer", "good")
+	proxytest.Dial(t, b.url+clock).Ask(200, "DESCRIBE", "", "Weir-Peer", edgetest.Mark)
 	if n := or.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
 	}
@@ -138,8 +134,8 @@ func TestPeerThatWaitsIsNotWaitedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer asks.Close()
-	asks.SetDeadline(time.Now().Add(proxytest.Patience))                                                //nolint:errcheck // a read says it
-	asks.Write([]byte("DESCRIBE " + b.url + clock + " RTSP/1.0\r\nCSeq: 1\r\nWeir-Peer: good\r\n\r\n")) //nolint:errcheck
+	asks.SetDeadline(time.Now().Add(proxytest.Patience))                                                                 //nolint:errcheck // a read says it
+	asks.Write([]byte("DESCRIBE " + b.url + clock + " RTSP/1.0\r\nCSeq: 1\r\nWeir-Peer: " + edgetest.Mark + "\r\n\r\n")) //nolint:errcheck
 	got := make([]byte, 100)
 	n, err := asks.Read(got)
 	if !strings.HasPrefix(string(got[:n]), "RTSP/1.0 503 Second Hand\r\n") {

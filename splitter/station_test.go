@@ -94,11 +94,8 @@ func station(t testing.TB) {
 	station := &radioStation{cut: make(chan struct{})}
 	server := httptest.NewServer(station)
 	t.Cleanup(func() { station.cutOff(); server.Close() })
-	e := &edge{reg: prometheus.NewRegistry()}
-	var err error
-	e.Splitter, err = splitter.New(edgeOptions(), proxy.Env{Next: &files{}, Upstream: balancer(t, "/radio/one="+server.URL+"/listen.pls"),
-		Gate: &proxytest.Gate{}, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: e.reg})
-	proxytest.Must(t, err)
+	e := idleEdge(t, edgeOptions(), proxy.Env{Next: &files{}, Upstream: balancer(t, "/radio/one="+server.URL+"/listen.pls"),
+		Gate: &proxytest.Gate{}, Peers: proxy.Alone})
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, &proxytest.Gate{})
 	url := "http://" + f.HTTPAddr().String() + "/radio/one.mp3"
@@ -109,7 +106,7 @@ func station(t testing.TB) {
 		t.Errorf("the station is called %q", got)
 	}
 	title := make([]byte, 16*int(b[every]))
-	_, err = io.ReadFull(res.Body, title)
+	_, err := io.ReadFull(res.Body, title)
 	proxytest.Must(t, err)
 	if want := "StreamTitle='A quiet song';"; string(bytes.TrimRight(title, "\x00")) != want {
 		t.Errorf("title %q, want %q", title, want)

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
 	"weir/proxy/front"
@@ -72,10 +71,7 @@ func (f *files) count(path string) (n int) {
 func newWeb(t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Admitter) (e *edge, url string, origin *origintest.Origin) {
 	t.Helper()
 	origin = edgetest.Origin(t, origintest.Options{})
-	e = &edge{reg: prometheus.NewRegistry()}
-	var err error
-	e.Splitter, err = splitter.New(o, proxy.Env{Next: next, Upstream: balancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: e.reg})
-	proxytest.Must(t, err)
+	e = idleEdge(t, o, proxy.Env{Next: next, Upstream: balancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone})
 	unhurried(e.Splitter, o)
 	if f, ok := next.(*files); ok && !f.hangs && f.late == 0 {
 		e.SetOriginPatience(proxytest.Patience)

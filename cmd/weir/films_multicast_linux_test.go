@@ -50,14 +50,14 @@ func TestFilmByMulticast(t *testing.T) {
 		}
 	}
 	oneFlow()
-	if res := other.ask("PLAY", "", "Range: npt=50-"); res.Code != 200 {
+	if res := other.ask("PLAY", "", "Range", "npt=50-"); res.Code != 200 {
 		t.Errorf("PLAY from another place: %d", res.Code)
 	}
 	oneFlow()
 
 	// Who asks for the film itself is on one of its channels, too, and stays there.
 	viewer, _ := l.hosts["first"].joins(edge, "/film")
-	if res := viewer.ask("PLAY", "", "Range: npt=50-"); res.Code != 200 || !viewer.hears() {
+	if res := viewer.ask("PLAY", "", "Range", "npt=50-"); res.Code != 200 || !viewer.hears() {
 		t.Errorf("the film by multicast: %d", res.Code)
 	}
 }

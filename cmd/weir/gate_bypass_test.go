@@ -144,7 +144,7 @@ func TestGateBindsConnections(t *testing.T) {
 	url := "rtsp://" + g.rtsp
 	token := "?token=" + g.sign(t, admission.Claim{Path: "/a"})
 	c := g.talk(t)
-	res := c.ask("DESCRIBE", url+"/a/cam"+token)
+	res := c.Try("DESCRIBE", url+"/a/cam"+token)
 	if res == nil || res.Code != 200 {
 		t.Fatalf("DESCRIBE: %+v", res)
 	}
@@ -152,28 +152,28 @@ func TestGateBindsConnections(t *testing.T) {
 		t.Errorf("Content-Base: %s", base)
 	}
 	for _, other := range []string{"/b/cam/trackID=0", "/b/cam/trackID=0" + token, "/ab/cam/trackID=0" + token} {
-		if res := c.ask("SETUP", url+other, "Transport", proxytest.OverTCP); res != nil && res.Code != 401 && res.Code != 403 {
+		if res := c.Try("SETUP", url+other, "Transport", proxytest.OverTCP); res != nil && res.Code != 401 && res.Code != 403 {
 			t.Errorf("SETUP %s on a connection for /a: %d, want 401 or 403", other, res.Code)
 		}
 	}
-	if res = c.ask("SETUP", url+"/a/cam/trackID=0", "Transport", proxytest.OverTCP); res == nil || res.Code != 200 {
+	if res = c.Try("SETUP", url+"/a/cam/trackID=0", "Transport", proxytest.OverTCP); res == nil || res.Code != 200 {
 		t.Fatalf("SETUP of what it was let in for: %+v", res)
 	}
 	session, _, _ := strings.Cut(res.Header.Get("Session"), ";")
 	other := g.talk(t)
-	if res := other.ask("PLAY", url+"/a/cam", "Session", session); res == nil || res.Code != 401 {
+	if res := other.Try("PLAY", url+"/a/cam", "Session", session); res == nil || res.Code != 401 {
 		t.Errorf("another connection without a token names the session: %+v, want 401", res)
 	}
 	other = g.talk(t)
-	if res := other.ask("DESCRIBE", url+"/a/cam"+token); res == nil || res.Code != 200 {
+	if res := other.Try("DESCRIBE", url+"/a/cam"+token); res == nil || res.Code != 200 {
 		t.Fatalf("DESCRIBE: %+v", res)
 	}
 	for _, method := range []string{"PLAY", "PAUSE", "TEARDOWN", "GET_PARAMETER"} {
-		if res := other.ask(method, url+"/a/cam", "Session", session); res == nil || res.Code != 454 && res.Code != 400 {
+		if res := other.Try(method, url+"/a/cam", "Session", session); res == nil || res.Code != 454 && res.Code != 400 {
 			t.Errorf("another connection: %s with the session: %+v, want 454", method, res)
 		}
 	}
-	if res = c.ask("PLAY", url+"/a/cam", "Session", session); res == nil || res.Code != 200 {
+	if res = c.Try("PLAY", url+"/a/cam", "Session", session); res == nil || res.Code != 200 {
 		t.Errorf("PLAY by its own connection: %+v", res)
 	}
 }
@@ -224,11 +224,11 @@ func TestGateSaysWhy(t *testing.T) {
 	g := guard(t, "", "-admission.viewers=1")
 	c := g.talk(t)
 	url := "rtsp://" + g.rtsp + "/a/cam"
-	if res := c.ask("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP); res == nil || res.Code != 200 {
+	if res := c.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP); res == nil || res.Code != 200 {
 		t.Fatalf("SETUP: %+v", res)
 	}
 	other := g.talk(t)
-	res := other.ask("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
+	res := other.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 	if res == nil || res.Code != 453 || res.Phrase != "No Place Left" || res.Header.Get("Retry-After") == "" {
 		t.Errorf("SETUP without a place: %+v", res)
 	}
@@ -238,7 +238,7 @@ func TestGateSaysWhy(t *testing.T) {
 	}
 	c.Conn.Close()
 	proxytest.Eventually(t, "a place for who asks again on the same connection", func() bool {
-		res = other.ask("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
+		res = other.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res == nil || res.Code == 200
 	})
 	if res == nil {

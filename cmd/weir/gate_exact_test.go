@@ -25,7 +25,7 @@ func TestGateExactly(t *testing.T) {
 			c := g.talk(t)
 			came.Add(1)
 			left.Go(func() {
-				res := c.ask("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
+				res := c.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 				switch {
 				case res != nil && res.Code == 200:
 					in.Add(1)
@@ -37,7 +37,7 @@ func TestGateExactly(t *testing.T) {
 				came.Done()
 				<-leave
 				if res != nil && res.Code == 200 && n%2 == 0 {
-					c.ask("TEARDOWN", url, "Session", res.Header.Get("Session"))
+					c.Try("TEARDOWN", url, "Session", res.Header.Get("Session"))
 				}
 				c.Conn.Close()
 			})
@@ -61,7 +61,7 @@ func TestGateSilent(t *testing.T) {
 	g := guard(t, "", "-admission.viewers=1", "-front.idle", "1s")
 	url := g.feeds(t)
 	proxytest.Eventually(t, "a place", func() bool { // a slow machine may be silent, too
-		res := g.talk(t).ask("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
+		res := g.talk(t).Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res != nil && res.Code == 200
 	})
 	proxytest.Eventually(t, "the place is free", func() bool { return g.taken(t) == 0 })
@@ -72,7 +72,7 @@ func (g *guarded) feeds(t testing.TB) (url string) {
 	t.Helper()
 	url = "rtsp://" + g.rtsp + "/a/cam"
 	proxytest.Eventually(t, "a live stream", func() bool {
-		res := g.talk(t).ask("DESCRIBE", url)
+		res := g.talk(t).Try("DESCRIBE", url)
 		return res != nil && res.Code == 200
 	})
 	return url

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
@@ -28,7 +27,6 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/wire"
 )
 
 // A guarded is an edge with a gate in front of origins for RTSP and HTTP.
@@ -43,7 +41,7 @@ type guarded struct {
 	pem  []byte          // its public part
 }
 
-// A logged is all that a node says.
+// A logged is all that a node says, from its start: tests look for secrets in it.
 type logged struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -108,19 +106,15 @@ func guard(t testing.TB, users string, flags ...string) *guarded {
 	origin := edgetest.Origin(t, origintest.Options{UDP: true, Live: []string{"/a/cam", "/ab/cam", "/b/cam"}})
 	files := httptest.NewServer(&g.upstream)
 	t.Cleanup(files.Close)
-	c := newConfig("weir")
 	args := []string{"-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-drain.notice", "0s", "-splitter.lag", "1m",
 		"-splitter.timeout", "1m", "-origin.timeout", "1m", "-front.first-byte", "10m", // a slow machine is no fault
 		"-origin", origin.URL(), "-origin", files.URL}
 	for _, f := range flags {
 		args = append(args, strings.ReplaceAll(f, "DIR", dir))
 	}
-	proxytest.Must(t, c.parse(args))
 	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(g.said), zap.DebugLevel)
-	g.n, err = newNode(c, zap.New(core), zap.NewAtomicLevelAt(zap.DebugLevel))
-	proxytest.Must(t, err)
+	g.n = runNode(t, zap.New(core), args...)
 	g.rtsp, g.http = g.n.front.RTSPAddr().String(), g.n.front.HTTPAddr().String()
-	proxytest.Background(t, func(ctx context.Context) error { return g.n.run(ctx, nil) })
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the edge said: %s", tail(g.said.String()))
@@ -189,25 +183,8 @@ func exchangeText(t testing.TB, c net.Conn, text string) (code int, header strin
 	return code, header
 }
 
-// A talk is a player whose connection may end instead of an answer.
-type talk struct{ *proxytest.Player }
-
-func (g *guarded) talk(t testing.TB) talk {
+// talk is a player on a connection of its own.
+func (g *guarded) talk(t testing.TB) *proxytest.Player {
 	t.Helper()
-	return talk{proxytest.Dial(t, "rtsp://"+g.rtsp+"/a/cam")}
-}
-
-// ask returns nil if the connection ends.
-func (c talk) ask(method, url string, header ...string) *wire.Response {
-	c.T.Helper()
-	c.Send(method, url, header...)
-	for {
-		m, err := c.In.Next()
-		if err != nil {
-			return nil
-		}
-		if res, ok := m.(*wire.Response); ok {
-			return res
-		}
-	}
+	return proxytest.Dial(t, "rtsp://"+g.rtsp+"/a/cam")
 }

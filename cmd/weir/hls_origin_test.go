@@ -156,17 +156,9 @@ func edgeOf(t testing.TB, origin string, more ...string) (url string) {
 	if *direct {
 		return origin
 	}
-	c := newConfig("weir")
-	err := c.parse(append([]string{"-mode", "cache", "-http", "127.0.0.1:0", "-rtsp", "", "-admin", "127.0.0.1:0",
-		"-origin", origin, "-cache.memory", "512MiB", "-drain.notice", "0s"}, more...))
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := newNode(c, proxytest.Logger(t).WithOptions(zap.IncreaseLevel(zap.InfoLevel)), zap.NewAtomicLevel())
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxytest.Background(t, func(ctx context.Context) error { return n.run(ctx, nil) })
+	flags := []string{"-mode", "cache", "-http", "127.0.0.1:0", "-rtsp", "", "-admin", "127.0.0.1:0",
+		"-origin", origin, "-cache.memory", "512MiB", "-drain.notice", "0s"}
+	n := runNode(t, proxytest.Logger(t).WithOptions(zap.IncreaseLevel(zap.InfoLevel)), append(flags, more...)...)
 	return "http://" + n.front.HTTPAddr().String()
 }
 

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bufio"
-	"fmt"
 	"net"
 	"os/exec"
 	"regexp"
@@ -55,13 +53,8 @@ func (h *host) sent() int {
 
 // A groupViewer is a viewer over RTSP who takes pictures by multicast.
 type groupViewer struct {
-	t       testing.TB
-	url     string
-	conn    net.Conn
-	in      *wire.Reader
-	session string
-	cseq    int
-	media   *net.UDPConn
+	*proxytest.Player
+	media *net.UDPConn
 
 	from string // where the last packet came from
 	ssrc uint32 // that it had
@@ -75,14 +68,10 @@ var groupOf = regexp.MustCompile(`^RTP/AVP;multicast;destination=([0-9.]+);sourc
 func (h *host) joins(edge *host, path string) (v *groupViewer, group string) {
 	t := h.lan.t
 	t.Helper()
-	v = &groupViewer{t: t, url: "rtsp://" + edge.addr + ":8554" + path}
-	var err error
-	v.conn, err = h.dial(t.Context(), "tcp", edge.addr+":8554")
+	conn, err := h.dial(t.Context(), "tcp", edge.addr+":8554")
 	proxytest.Must(t, err)
-	t.Cleanup(func() { v.conn.Close() })
-	v.in = wire.NewReader(bufio.NewReader(v.conn))
-	res := v.ask("SETUP", "/trackID=0", "Transport: RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1")
-	v.session, _, _ = strings.Cut(res.Header.Get("Session"), ";")
+	v = &groupViewer{Player: proxytest.NewPlayer(t, conn, "rtsp://"+edge.addr+":8554"+path)}
+	res := v.SetUp(v.ask("SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1"))
 	m := groupOf.FindStringSubmatch(res.Header.Get("Transport"))
 	if res.Code != 200 || m == nil || !strings.HasPrefix(m[2], "10.77.0.") {
 		t.Fatalf("SETUP: %d, %q", res.Code, res.Header.Get("Transport"))
@@ -102,21 +91,11 @@ func (h *host) joins(edge *host, path string) (v *groupViewer, group string) {
 	return v, m[1]
 }
 
-func (v *groupViewer) ask(method, track string, fields ...string) *wire.Response {
-	v.t.Helper()
-	v.cseq++
-	fields = append(fields, fmt.Sprint("CSeq: ", v.cseq), "User-Agent: Lavf") // who hears only the group
-	if v.session != "" {
-		fields = append(fields, "Session: "+v.session)
-	}
-	fmt.Fprintf(v.conn, "%s %s%s RTSP/1.0\r\n%s\r\n\r\n", method, v.url, track, strings.Join(fields, "\r\n"))
-	v.conn.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
-	m, err := v.in.Next()
-	res, ok := m.(*wire.Response)
-	if err != nil || !ok {
-		v.t.Fatalf("%s: %v, %v", method, m, err)
-	}
-	return res
+// ask asks as ffmpeg does, which hears only the group.
+func (v *groupViewer) ask(method, track string, header ...string) *wire.Response {
+	v.T.Helper()
+	v.Send(method, track, append(header, "User-Agent", "Lavf")...)
+	return v.Answer()
 }
 
 // hears reports whether packets of RTP come.

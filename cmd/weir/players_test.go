@@ -107,9 +107,15 @@ func startEdge(t testing.TB, more ...string) (*node, *origintest.Origin) {
 // startNode runs a node for RTSP until the test ends.
 func startNode(t testing.TB, flags ...string) *node {
 	t.Helper()
+	return runNode(t, proxytest.Logger(t), append([]string{"-rtsp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0"}, flags...)...)
+}
+
+// runNode runs a node with these flags alone, in this process, until the test ends.
+func runNode(t testing.TB, log *zap.Logger, flags ...string) *node {
+	t.Helper()
 	c := newConfig("weir")
-	proxytest.Must(t, c.parse(append([]string{"-rtsp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0"}, flags...)))
-	n, err := newNode(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	proxytest.Must(t, c.parse(flags))
+	n, err := newNode(c, log, zap.NewAtomicLevelAt(log.Level()))
 	proxytest.Must(t, err)
 	proxytest.Background(t, func(ctx context.Context) error { return n.run(ctx, nil) })
 	return n

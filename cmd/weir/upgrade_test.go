@@ -25,7 +25,7 @@ import (
 
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
-	"weir/proxy/viewer"
+	"weir/proxy/proxytest/edgetest"
 )
 
 // An upgradeRig is a node that is replaced while viewers of all kinds are there.
@@ -47,10 +47,7 @@ func newUpgradeRig(t *testing.T) *upgradeRig {
 	dir := t.TempDir()
 	r.program, r.log = filepath.Join(dir, "weir"), filepath.Join(dir, "log")
 	r.install(r.real())
-	var err error
-	r.camera, err = origintest.New(origintest.Options{Addr: r.host + ":0"})
-	proxytest.Must(t, err)
-	proxytest.Background(t, r.camera.Run)
+	r.camera = edgetest.Origin(t, origintest.Options{})
 	files := http.NewServeMux()
 	stream := newSlidingStream(time.Second, 20*time.Minute)
 	stream.window = 60 // what a player misses, it did not miss by being slow
@@ -60,6 +57,7 @@ func newUpgradeRig(t *testing.T) *upgradeRig {
 	t.Cleanup(server.Close)
 	t.Cleanup(r.finish)
 	socket := &net.UnixAddr{Net: "unixgram", Name: filepath.Join(dir, "notify")}
+	var err error
 	r.systemd, err = net.ListenUnixgram("unixgram", socket)
 	proxytest.Must(t, err)
 	t.Cleanup(func() { r.systemd.Close() })
@@ -131,44 +129,28 @@ func (r *upgradeRig) ends(pid int) {
 	})
 }
 
-// An upgradeViewer plays until it is told to leave.
-type upgradeViewer struct {
-	name    string
-	view    *viewer.Viewer
-	packets atomic.Int64
-	leave   context.CancelFunc
-	done    chan error
-}
-
-func (r *upgradeRig) watch(transport string) *upgradeViewer {
+// watch is a viewer who plays until they are told to leave.
+func (r *upgradeRig) watch(transport string) *edgetest.Watcher {
 	r.t.Helper()
-	v := &upgradeViewer{name: transport, done: make(chan error, 1)}
-	var err error
-	v.view, err = viewer.Open(r.t.Context(), viewer.Options{URL: "rtsp://" + r.host + ":8554/live/clock", Transport: transport, Timeout: proxytest.Patience,
-		OnPacket: func(int, []byte) { v.packets.Add(1) }})
-	proxytest.Must(r.t, err)
-	ctx, leave := context.WithCancel(r.t.Context())
-	v.leave = leave
-	go func() { v.done <- v.view.Run(ctx) }()
-	v.goesOn(r.t)
-	return v
+	w := edgetest.Watch(r.t, "rtsp://"+r.host+":8554/live/clock", transport)
+	r.goOn(w)
+	return w
 }
 
-// goesOn waits for more packets than could have been on their way.
-func (v *upgradeViewer) goesOn(t *testing.T) {
-	t.Helper()
-	more := v.packets.Load() + 100
-	proxytest.Eventually(t, "more packets over "+v.name, func() bool { return v.packets.Load() >= more })
+// goOn waits for more packets than could have been on their way.
+func (r *upgradeRig) goOn(all ...*edgetest.Watcher) {
+	r.t.Helper()
+	edgetest.More(r.t, all, 0, 100)
 }
 
-func (v *upgradeViewer) ends(t *testing.T) {
-	t.Helper()
-	v.leave()
-	if err := <-v.done; err != nil {
-		t.Errorf("the viewer over %s: %v", v.name, err)
-	}
-	if s := v.view.Stats(); s.Lost > 0 {
-		t.Errorf("the viewer over %s has lost %d packets", v.name, s.Lost)
+// leave ends viewers, who have had no fault and have lost nothing.
+func (r *upgradeRig) leave(all ...*edgetest.Watcher) {
+	r.t.Helper()
+	for i, w := range all {
+		w.Leave()
+		if err, lost := w.Over(), w.Stats().Lost; err != nil || lost > 0 {
+			r.t.Errorf("viewer %d has lost %d packets, and ends with %v", i+1, lost, err)
+		}
 	}
 }
 
@@ -316,8 +298,7 @@ func TestUpgrade(t *testing.T) {
 	})
 	newcomers.more(t, "new viewers at the new process", 5)
 	hls.more(t, "HLS from the new process", 3)
-	tcp.goesOn(t)
-	udp.goesOn(t)
+	r.goOn(tcp, udp)
 	late := r.watch("tcp")
 	if n := r.camera.Counts().Pulls; n != 1 {
 		t.Errorf("the camera is asked for its stream %d times while there are two processes", n)
@@ -329,17 +310,16 @@ func TestUpgrade(t *testing.T) {
 	if body, err := io.ReadAll(res.Body); len(body) != 2000 || err != nil {
 		t.Errorf("the download has %d bytes, %v", len(body), err)
 	}
-	tcp.ends(t)
-	udp.ends(t)
+	r.leave(tcp, udp)
 	if err := r.edge.Wait(); err != nil {
 		t.Errorf("the old process: %v", err)
 	}
 	newcomers.more(t, "new viewers after the old process", 2)
-	late.goesOn(t)
+	r.goOn(late)
 	if n := r.camera.Counts().Pulls; n != 2 {
 		t.Errorf("the camera is asked for its stream %d times, want 2: by each process", n)
 	}
-	late.ends(t)
+	r.leave(late)
 
 	// The new one can be replaced as well.
 	out, err := r.upgrade()
@@ -375,8 +355,8 @@ func TestNewProcessDies(t *testing.T) {
 	})
 	r.ends(pid)
 	proxytest.Must(t, r.comes())
-	here.goesOn(t)
-	here.ends(t)
+	r.goOn(here)
+	r.leave(here)
 	if err := r.edge.Wait(); err != nil {
 		t.Errorf("the old process: %v", err)
 	}

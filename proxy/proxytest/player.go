@@ -86,15 +86,24 @@ func (p *Player) Send(method, url string, header ...string) {
 // Answer returns the next answer; what comes before it is kept.
 func (p *Player) Answer() *wire.Response {
 	p.T.Helper()
+	res, err := p.NextAnswer()
+	if err != nil {
+		p.T.Fatalf("request %d is not answered: %v", p.CSeq, err)
+	}
+	return res
+}
+
+// NextAnswer is Answer for a connection that may end instead: then it says how.
+func (p *Player) NextAnswer() (*wire.Response, error) {
 	for {
 		m, err := p.In.Next()
 		if err != nil {
-			p.T.Fatalf("request %d is not answered: %v", p.CSeq, err)
+			return nil, err
 		}
 		switch m := m.(type) {
 		case *wire.Response:
 			p.Texts.Write(m.Raw)
-			return m
+			return m, nil
 		case *wire.Request:
 			p.Texts.Write(m.Raw)
 			p.Asked = append(p.Asked, *m)
@@ -102,6 +111,14 @@ func (p *Player) Answer() *wire.Response {
 			p.keep(m)
 		}
 	}
+}
+
+// Try sends a request and returns its answer, whatever the code. It is nil if the connection ends instead.
+func (p *Player) Try(method, url string, header ...string) *wire.Response {
+	p.T.Helper()
+	p.Send(method, url, header...)
+	res, _ := p.NextAnswer() // nil says enough
+	return res
 }
 
 func (p *Player) keep(f *wire.Frame) {

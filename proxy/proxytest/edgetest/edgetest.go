@@ -36,17 +36,33 @@ func Origin(t testing.TB, opt origintest.Options) *origintest.Origin {
 // other addresses. Viewers have all the time that a test takes. stop ends it as SIGTERM does.
 func Front(t testing.TB, opt front.Options, mode proxy.Handler, gate proxy.Admitter) (f *front.Front, stop func()) {
 	t.Helper()
-	if opt.RTSP == "" && opt.HTTP == "" {
-		opt.RTSP = "127.0.0.1:0"
+	return runFront(t, front.Config{Options: opt, Handler: mode, Gate: gate})
+}
+
+// Mark is what other edges say in Weir-Peer, to be known by a PeerFront.
+const Mark = "good"
+
+// PeerFront runs the front of an edge that other edges may ask, for RTSP and HTTP. Its gate is open.
+func PeerFront(t testing.TB, mode proxy.Handler) (f *front.Front, stop func()) {
+	t.Helper()
+	return runFront(t, front.Config{Options: front.Options{RTSP: "127.0.0.1:0", HTTP: "127.0.0.1:0"}, Handler: mode, Gate: proxy.Open,
+		Peer: func(mark, _ string) bool { return mark == Mark }})
+}
+
+func runFront(t testing.TB, c front.Config) (f *front.Front, stop func()) {
+	t.Helper()
+	if c.Options.RTSP == "" && c.Options.HTTP == "" {
+		c.Options.RTSP = "127.0.0.1:0"
 	}
 	usual := func(d *time.Duration) {
 		if *d == 0 {
 			*d = 10 * proxytest.Patience
 		}
 	}
-	usual(&opt.FirstByte)
-	usual(&opt.Idle)
-	f, err := front.New(front.Config{Options: opt, Handler: mode, Gate: gate, Metrics: prometheus.NewRegistry(), Log: proxytest.Logger(t)})
+	usual(&c.Options.FirstByte)
+	usual(&c.Options.Idle)
+	c.Metrics, c.Log = prometheus.NewRegistry(), proxytest.Logger(t)
+	f, err := front.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
