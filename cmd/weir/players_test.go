@@ -39,11 +39,21 @@ func takeSeat() (leave func()) {
 // shows each time. With -strict there is one try.
 func patiently(t *testing.T, test func(t testing.TB)) {
 	t.Helper()
-	n := 3
+	proxytest.Tries(t, tries(3), test)
+}
+
+// sometimes fails the test if a player does it in none of n tries.
+func sometimes(t testing.TB, n int, plays func(t testing.TB) error) {
+	t.Helper()
+	proxytest.Tries(t, tries(n), func(t testing.TB) { proxytest.Must(t, plays(t)) })
+}
+
+// tries is how many tries a test has that asks for n.
+func tries(n int) int {
 	if *strict {
-		n = 1
+		return 1
 	}
-	proxytest.Tries(t, n, test)
+	return n
 }
 
 // TestPlayers plays live through a whole edge with the players that people use.
@@ -187,7 +197,7 @@ func gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwh
 		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false")
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = proxytest.Patience
-	out := &shown{pictures: pictures, sounds: sounds, enough: cancel}
+	out := &shown{wantPictures: pictures, wantSounds: sounds, enough: cancel}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -202,8 +212,8 @@ func gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwh
 	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" {
 		t.Errorf("gst-launch-1.0: %s\n%s", m, tail(text))
 	}
-	if v, a := strings.Count(text, shownPicture), strings.Count(text, shownSound); v < pictures || a < sounds {
-		t.Errorf("%d pictures and %d pieces of sound in %v, want %d and %d:\n%s", v, a, playersHave, pictures, sounds, tail(text))
+	if out.pictures < pictures || out.sounds < sounds {
+		t.Errorf("%d pictures and %d pieces of sound, want %d and %d:\n%s", out.pictures, out.sounds, pictures, sounds, tail(shownLine.ReplaceAllString(text, "")))
 	}
 }
 
@@ -213,30 +223,45 @@ const (
 	shownSound   = "GstFakeSink:audio: last-message = chain"
 )
 
+var shownLine = regexp.MustCompile(`.*last-message = chain.*\n`)
+
 // shown is what a player says, until it has shown enough.
 type shown struct {
+	wantPictures, wantSounds int
+	enough                   func()
+
 	mu               sync.Mutex
 	text             bytes.Buffer
+	counted          int // bytes of text, in whole lines
 	pictures, sounds int
-	enough           func()
 }
 
 // count returns the pictures so far.
 func (s *shown) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return bytes.Count(s.text.Bytes(), []byte(shownPicture))
+	return s.pictures
 }
 
 func (s *shown) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.text.Write(b)
-	said := s.text.Bytes()
-	if bytes.Count(said, []byte(shownPicture)) >= s.pictures && bytes.Count(said, []byte(shownSound)) >= s.sounds {
+	lines := s.text.Bytes()[s.counted:]
+	lines = lines[:bytes.LastIndexByte(lines, '\n')+1]
+	s.counted += len(lines)
+	s.pictures += bytes.Count(lines, []byte(shownPicture))
+	s.sounds += bytes.Count(lines, []byte(shownSound))
+	if s.pictures >= s.wantPictures && s.sounds >= s.wantSounds || s.lacksTrack() {
 		s.enough()
 	}
 	return len(b), nil
+}
+
+// lacksTrack reports whether one track has played for long without the other. The player has failed
+// then, and is not waited for.
+func (s *shown) lacksTrack() bool {
+	return s.pictures == 0 && s.sounds > 2*s.wantSounds || s.sounds == 0 && s.pictures > 2*s.wantPictures
 }
 
 func tail(s string) string { return s[max(0, len(s)-2000):] }

@@ -86,7 +86,7 @@ func noneLeft(t testing.TB, o *playedOrigin) {
 
 // ffmpegLive decodes 3 s. Pictures begin with a key frame.
 func ffmpegLive(t testing.TB, url, transport string) {
-	sometimes(t, 4, func() error { return ffmpegDecodes(t, url, transport) })
+	sometimes(t, 4, func(t testing.TB) error { return ffmpegDecodes(t, url, transport) })
 }
 
 func ffmpegDecodes(t testing.TB, url, transport string) error {
@@ -107,26 +107,7 @@ func ffmpegSeeks(t testing.TB, url, transport string, to int) {
 	// What has come over UDP before it seeks, ffmpeg takes for what it sought. On a busy machine
 	// that may be all that it looks at.
 	once := map[string]int{"tcp": 1, "udp": 4}[transport]
-	sometimes(t, once, func() error { return ffmpegSought(t, url, transport, to) })
-}
-
-// sometimes fails the test if a player never does it. A fault of ours shows each time, and one of a
-// player who gets too little of the machine now and then.
-func sometimes(t testing.TB, tries int, plays func() error) {
-	t.Helper()
-	if *strict {
-		tries = 1
-	}
-	for i := range tries {
-		err := plays()
-		if err == nil {
-			return
-		}
-		if i == tries-1 {
-			t.Error(err)
-		}
-		t.Logf("try %d of %d: %v", i+1, tries, err)
-	}
+	sometimes(t, once, func(t testing.TB) error { return ffmpegSought(t, url, transport, to) })
 }
 
 func ffmpegSought(t testing.TB, url, transport string, to int) error {
@@ -215,7 +196,7 @@ func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, 
 
 // gstLive plays, pauses, and plays on.
 func gstLive(t testing.TB, url, transport string) {
-	sometimes(t, 4, func() error {
+	sometimes(t, 4, func(t testing.TB) error {
 		p, err := gstSteps(t, url, transport, "play=2", "pause=1", "play=1")
 		if err == nil && (p[0].Lost > 0 || p[0].Gap > 0.2) {
 			err = fmt.Errorf("2 s: %+v, want no gap", p[0])
@@ -229,7 +210,7 @@ func gstLive(t testing.TB, url, transport string) {
 // with no edge between (1.22). It reckons positions by when packets come, and does not come to
 // rest when it has none in stock: both happen on a busy machine.
 func gstSeeks(t testing.TB, url, transport string, to int) {
-	sometimes(t, 4, func() error { return gstSought(t, url, transport, to) })
+	sometimes(t, 4, func(t testing.TB) error { return gstSought(t, url, transport, to) })
 }
 
 func gstSought(t testing.TB, url, transport string, to int) error {
