@@ -15,6 +15,10 @@ import (
 // edges that know of none but these follow.
 func TestOriginsComeAndGo(t *testing.T) {
 	t.Parallel() // it mostly waits
+	patiently(t, originsComeAndGo)
+}
+
+func originsComeAndGo(t testing.TB) {
 	l := newLAN(t, "origin1", "origin2", "edge1", "edge2", "viewers")
 	o1, o2, viewers := l.hosts["origin1"], l.hosts["origin2"], l.hosts["viewers"]
 	edges := []*host{l.hosts["edge1"], l.hosts["edge2"]}
@@ -40,13 +44,7 @@ func TestOriginsComeAndGo(t *testing.T) {
 	both := up(o1) + ", " + up(o2)
 	server := func(h *host) *proxytest.Process {
 		p := h.start("origin", "-addr", h.addr+":554")
-		proxytest.Eventually(t, h.name+" serves", func() bool {
-			c, err := viewers.dial(t.Context(), "tcp", h.addr+":554")
-			if err == nil {
-				c.Close()
-			}
-			return err == nil
-		})
+		viewers.awaits(h.addr + ":554")
 		return p
 	}
 	server(o1)

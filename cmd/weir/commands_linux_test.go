@@ -82,6 +82,7 @@ func newReader(t *testing.T, site, page string) *reader {
 		stands := name == "three" && strings.Contains(page, "weir agent") // beside it
 		if name != "reader" && (asked || stands) {
 			h.start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1", "-http", "0.0.0.0:80", "-files", site, "-radio", "0.0.0.0:8000")
+			h.awaits(addr+":554", addr+":80", addr+":8000")
 		}
 	}
 	r := &reader{t: t, lan: l, folder: t.TempDir(), site: site, runs: map[string]*proxytest.Process{}}

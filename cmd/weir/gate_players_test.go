@@ -4,6 +4,7 @@ import (
 	"crypto/md5"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -120,7 +121,7 @@ func TestGateCurl(t *testing.T) {
 func TestGateHook(t *testing.T) {
 	t.Parallel()
 	asked := make(chan string, 100)
-	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	hook := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		asked <- string(b)
 		if !strings.Contains(string(b), `"token":"please"`) {
@@ -129,6 +130,11 @@ func TestGateHook(t *testing.T) {
 		}
 		w.Header().Set("X-Admit-TTL", "3600") // for as long as the test takes
 	}))
+	hook.Listener.Close()
+	var err error
+	hook.Listener, err = net.Listen("tcp", proxytest.Host()+":0") // nobody else takes its port when it has closed
+	proxytest.Must(t, err)
+	hook.Start()
 	defer hook.Close()
 	g := guard(t, "", "-admission.hook", hook.URL, "-admission.hook-timeout", "1m")
 	if code, _ := g.askHTTP(t, "GET /cam/index.m3u8?token=please HTTP/1.1\nHost: edge\nUser-Agent: player\n"); code != 200 {

@@ -112,15 +112,7 @@ func (r *rig) serve(i int) *proxytest.Process {
 		window = 6 // who waits too long has missed something
 	}
 	p := h.start("origin", "-addr", h.addr+":554", "-replica", h.addr+":80", "-lag", fmt.Sprint(time.Duration(i)*time.Second), "-window", fmt.Sprint(window))
-	for _, port := range []string{":554", ":80"} {
-		proxytest.Eventually(r.t, h.name+" serves", func() bool {
-			c, err := r.viewers.dial(r.t.Context(), "tcp", h.addr+port)
-			if err == nil {
-				c.Close()
-			}
-			return err == nil
-		})
-	}
+	r.viewers.awaits(h.addr+":554", h.addr+":80")
 	return p
 }
 

@@ -38,9 +38,8 @@ func TestScripts(t *testing.T) {
 			"certify": certify, "h2": h2, "ask": askFor,
 		},
 		Condition: func(cond string) (bool, error) {
-			if name, ok := strings.CutPrefix(cond, "have:"); ok {
-				_, err := exec.LookPath(name)
-				return err == nil, nil
+			if cond == "strict" {
+				return *strict, nil
 			}
 			return false, fmt.Errorf("unknown condition %q", cond)
 		},

@@ -12,6 +12,10 @@ import (
 func TestOneSender(t *testing.T) {
 	t.Parallel() // it mostly waits
 	need(t, "ffmpeg")
+	patiently(t, oneSender)
+}
+
+func oneSender(t testing.TB) {
 	l := newLAN(t, "origin", "edge1", "edge2", "first", "second", "tv")
 	l.multicasts()
 	l.hosts["origin"].origin()
@@ -36,6 +40,7 @@ func TestOneSender(t *testing.T) {
 	tv := make(chan struct{}, 1)
 	done := make(chan struct{})
 	go func() { defer close(done); l.hosts["tv"].hearsGroup("udp://239.30.1.1:5004", tv) }()
+	defer func() { <-done }()
 	<-tv
 	sender, left := edges[0], b
 	if b.from == edges[1].addr {
@@ -56,11 +61,10 @@ func TestOneSender(t *testing.T) {
 	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Patience {
 		t.Errorf("%08x goes on as %08x", last.ssrc, left.ssrc)
 	}
-	<-done
 }
 
 // senders is how many addresses a group comes from within a second and a half.
-func (v *groupViewer) senders(t *testing.T) int {
+func (v *groupViewer) senders(t testing.TB) int {
 	t.Helper()
 	from := map[string]bool{}
 	for began := time.Now(); time.Since(began) < 1500*time.Millisecond; {

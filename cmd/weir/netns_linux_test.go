@@ -142,6 +142,21 @@ func (h *host) dial(ctx context.Context, network, addr string) (c net.Conn, err 
 	return c, err
 }
 
+// awaits waits until addresses can be dialled from this host.
+func (h *host) awaits(addrs ...string) {
+	t := h.lan.t
+	t.Helper()
+	for _, addr := range addrs {
+		proxytest.Eventually(t, addr+" serves", func() bool {
+			c, err := h.dial(t.Context(), "tcp", addr)
+			if err == nil {
+				c.Close()
+			}
+			return err == nil
+		})
+	}
+}
+
 // start runs a command until it is killed, or the test ends.
 func (h *host) start(args ...string) *proxytest.Process {
 	t := h.lan.t

@@ -46,8 +46,8 @@ func (r *rogue) LocalState(bool) []byte {
 }
 func (r *rogue) MergeRemoteState([]byte, bool) {}
 
-// newRogue starts a rogue that joins p; with has the way it differs.
-func newRogue(t *testing.T, p *peer, i Identity, with func(*memberlist.Config)) *rogue {
+// newRogue starts a rogue; with has the way it differs.
+func newRogue(t *testing.T, i Identity, with func(*memberlist.Config)) *rogue {
 	t.Helper()
 	meta, err := i.encode()
 	if err != nil {
@@ -64,9 +64,17 @@ func newRogue(t *testing.T, p *peer, i Identity, with func(*memberlist.Config)) 
 	if r.list, err = memberlist.Create(c); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { r.list.Shutdown() })                      //nolint:errcheck // returns none
-	_, _ = r.list.Join([]string{p.transport.advertise.String()}) // some are refused
+	t.Cleanup(func() { r.list.Shutdown() }) //nolint:errcheck // returns none
 	return r
+}
+
+// knocks has a rogue try to join p until something has come of it. A busy machine lets a try run out of time.
+func (r *rogue) knocks(t *testing.T, p *peer, what string, done func() bool) {
+	t.Helper()
+	proxytest.Eventually(t, what, func() bool {
+		_, _ = r.list.Join([]string{p.transport.advertise.String()}) // some are refused
+		return done()
+	})
 }
 
 func rogueIdentity(name string) Identity {
@@ -140,8 +148,8 @@ func TestRogueRecords(t *testing.T) {
 	b.Tell("t", []byte("x"), time.Minute)
 	hears(t, a, "t", "b=x")
 	hears(t, b, "t", "a=truth")
-	r := newRogue(t, a, rogueIdentity("mad"), func(*memberlist.Config) {})
-	proxytest.Eventually(t, "the rogue is seen", func() bool { return len(a.alive()) == 3 })
+	r := newRogue(t, rogueIdentity("mad"), func(*memberlist.Config) {})
+	r.knocks(t, a, "the rogue is seen", func() bool { return len(a.alive()) == 3 })
 
 	stale := record{kind: kindTold, id: b.self.ID, epoch: b.self.Epoch - 1, seq: math.MaxUint64, ttl: maxTTL, topic: "t", body: []byte("stale epoch")}
 	mine := record{kind: kindTold, id: a.self.ID, epoch: a.self.Epoch + 1e9, seq: 1, ttl: maxTTL, topic: "t", body: []byte("in a's name")}
@@ -213,12 +221,7 @@ func TestRogueNodes(t *testing.T) {
 	f := func(what string, with func(*memberlist.Config)) {
 		t.Helper()
 		before := a.counts[unfit].Load()
-		newRogue(t, a, rogueIdentity("x"), func(c *memberlist.Config) {
-			c.Transport = nil
-			c.EnableCompression = false // of megabytes it takes long
-			with(c)
-		})
-		proxytest.Eventually(t, what+" is refused", func() bool { return a.counts[unfit].Load() > before })
+		newRogue(t, rogueIdentity("x"), with).knocks(t, a, what+" is refused", func() bool { return a.counts[unfit].Load() > before })
 	}
 	f("no identity", func(c *memberlist.Config) { c.Delegate = nil })
 	f("a stranger's identity", func(c *memberlist.Config) { c.Delegate = &rogue{meta: []byte("hello")} })
