@@ -26,9 +26,9 @@ func TestHLSOutlivesEdge(t *testing.T) {
 		hosts := []string{proxytest.Host(), proxytest.Host()}
 		var edges []*proxytest.Process
 		for i, host := range hosts {
-			edges = append(edges, proxytest.Start(t, exec.Command("weir", "-origin", origin.URL(), "-rtsp", host+":8554", "-http", host+":8080", "-admin", host+":9090",
+			edges = append(edges, proxytest.Start(t, exec.Command("weir", "-origin", origin.URL(), "-rtsp", host+rtspPort, "-http", host+httpPort, "-admin", host+adminPort,
 				"-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", fmt.Sprint("edge", i), "-cluster.key-file", key,
-				"-cluster.listen", host+":7946", "-cluster.join", hosts[1-i]+":7946", "-splitter.lag", "1m", "-drain.notice", "0s")))
+				"-cluster.listen", host+gossipPort, "-cluster.join", hosts[1-i]+gossipPort, "-splitter.lag", "1m", "-drain.notice", "0s")))
 		}
 		for _, host := range hosts { // its own state, and that of each node
 			proxytest.Eventually(t, host+" sees both", func() bool { return strings.Count(said(host, "/status.json"), `"alive"`) == 3 })
@@ -39,7 +39,7 @@ func TestHLSOutlivesEdge(t *testing.T) {
 		if strings.Contains(said(hosts[0], "/status.json"), `"origin":"edge edge1"`) {
 			packs, plays = 1, 0
 		}
-		page := liveTab(t, "hls http://"+hosts[plays]+":8080"+demoPath+"/index.m3u8")
+		page := liveTab(t, "hls http://"+hosts[plays]+httpPort+demoPath+"/index.m3u8")
 		var now []liveReport
 		more := func(what string, frames int) {
 			t.Helper()
@@ -64,9 +64,9 @@ func TestHLSOutlivesEdge(t *testing.T) {
 
 // said is what an edge answers: a page of the operators' door, or else the playlist of the live stream.
 func said(host, page string) string {
-	url := "http://" + host + ":9090" + page
+	url := "http://" + host + adminPort + page
 	if page == "" {
-		url = "http://" + host + ":8080" + demoPath + "/weir_low.m3u8"
+		url = "http://" + host + httpPort + demoPath + "/weir_low.m3u8"
 	}
 	res, err := http.Get(url)
 	if err != nil {

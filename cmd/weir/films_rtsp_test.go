@@ -34,10 +34,10 @@ func TestFilmsOverRTSP(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	origin := tellingFilm(t)
-	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+origin, "-splitter.title", "/near="+origin+"#mode=near,every=15s",
+	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+origin, "-splitter.title", "/near="+origin+"#mode=near,every=15s",
 		"-splitter.title", "/packaged="+strings.Replace(origin, ".mp4", ".m3u8", 1), "-splitter.title", "/recorded="+strings.Replace(origin, ".mp4", ".ts", 1))
 	url := "rtsp://" + n.front.RTSPAddr().String()
-	second := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+url+"/film", "-splitter.title", "/near="+url+"/film#mode=near,every=15s")
+	second := startNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+url+"/film", "-splitter.title", "/near="+url+"/film#mode=near,every=15s")
 	again := "rtsp://" + second.front.RTSPAddr().String() // what the first node plays, it plays to all its viewers
 	for path, within := range map[string]float64{"/film": 1.1, "/near": 16} {
 		for _, transport := range []string{"tcp", "udp"} {

@@ -87,7 +87,7 @@ var constForm = regexp.MustCompile(`(\w+)="[^"]*"`)
 func metricsPage(t *testing.T) string {
 	dir := t.TempDir()
 	proxytest.Must(t, writePair(dir, "edge"))
-	n := startNode(t, "-splitter.udp", "127.0.0.1:0", "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen", "127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB",
+	n := startNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen", "127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB",
 		"-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5")
 	agent := newAgentConfig()
 	proxytest.Must(t, agent.parse([]string{"-rtsp", "127.0.0.1:1"}))

@@ -53,11 +53,21 @@ func setUp(env *testscript.Env) error {
 	return freePorts(env)
 }
 
+// Ports for edges on an address from proxytest.Host. The usual ones would not do: the demo, an edge or
+// Prometheus may have those on all addresses of this machine.
+const (
+	rtspPort   = ":18554"
+	httpPort   = ":18080"
+	adminPort  = ":19090"
+	gossipPort = ":17946"
+)
+
 // freePorts gives scripts addresses on which nobody listens: $RTSP $HTTP $RTSPS
-// $HTTPS $ADMIN $ORIGIN and the even $UDP, all on $HOST.
+// $HTTPS $ADMIN $ORIGIN $GOSSIP and the even $UDP, all on $HOST.
 func freePorts(env *testscript.Env) error {
 	host := proxytest.Host()
 	env.Setenv("HOST", host)
+	env.Setenv("GOSSIP", host+gossipPort) // one that is free for TCP may be taken for UDP
 	for _, name := range []string{"RTSP", "HTTP", "RTSPS", "HTTPS", "ADMIN", "ORIGIN", "RTSP2", "HTTP2", "ADMIN2"} {
 		l, err := net.Listen("tcp", host+":0")
 		if err != nil {

@@ -97,8 +97,8 @@ func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 		server := httptest.NewServer(e.files)
 		t.Cleanup(server.Close)
 		proxytest.Start(t, exec.Command(programs[i], "-origin", e.camera.URL(), "-origin", server.URL,
-			"-rtsp", e.host+":8554", "-http", e.host+":8080", "-admin", e.host+":9090", "-splitter.udp", "", "-passthrough.udp", "",
-			"-cluster.name", e.name, "-cluster.key-file", key, "-cluster.listen", e.host+":7946", "-cluster.join", edges[1-i].host+":7946",
+			"-rtsp", e.host+rtspPort, "-http", e.host+httpPort, "-admin", e.host+adminPort, "-splitter.udp", "", "-passthrough.udp", "",
+			"-cluster.name", e.name, "-cluster.key-file", key, "-cluster.listen", e.host+gossipPort, "-cluster.join", edges[1-i].host+gossipPort,
 			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(mixedBan), "-splitter.lag", "1m", "-drain.notice", "0s"))
 	}
 	for _, e := range edges {
@@ -127,7 +127,7 @@ type mixedStatus struct {
 }
 
 func (e *mixedEdge) status() (s mixedStatus) {
-	res, err := http.Get("http://" + e.host + ":9090/status.json")
+	res, err := http.Get("http://" + e.host + adminPort + "/status.json")
 	if err != nil {
 		return s // it has not begun
 	}
@@ -139,7 +139,7 @@ func (e *mixedEdge) status() (s mixedStatus) {
 // get returns what a viewer of an edge gets.
 func (e *mixedEdge) get(path string) string {
 	e.t.Helper()
-	res, err := http.Get("http://" + e.host + ":8080" + path)
+	res, err := http.Get("http://" + e.host + httpPort + path)
 	proxytest.Must(e.t, err)
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
@@ -155,7 +155,7 @@ func onePull(t testing.TB, edges []*mixedEdge) {
 	for i := range mixedPaths {
 		for _, e := range edges {
 			all.Go(func() {
-				w, err := edgetest.Open(viewer.Options{URL: fmt.Sprintf("rtsp://%s:8554/live/%d", e.host, i)})
+				w, err := edgetest.Open(viewer.Options{URL: fmt.Sprintf("rtsp://%s/live/%d", e.host+rtspPort, i)})
 				if err != nil {
 					t.Error(err)
 					return
@@ -233,7 +233,7 @@ func purgesAreTold(t testing.TB, edges []*mixedEdge) {
 // purge is an operator's call.
 func (e *mixedEdge) purge(order string) {
 	e.t.Helper()
-	res, err := http.Post("http://"+e.host+":9090/cache/purge", "application/json", strings.NewReader(order))
+	res, err := http.Post("http://"+e.host+adminPort+"/cache/purge", "application/json", strings.NewReader(order))
 	proxytest.Must(e.t, err)
 	defer res.Body.Close()
 	if text := proxytest.ReadAll(e.t, res.Body); res.StatusCode != http.StatusOK {
@@ -264,6 +264,6 @@ func bansAreTold(t testing.TB, edges []*mixedEdge) {
 func (e *mixedEdge) offended(from string, times int) {
 	e.t.Helper()
 	for range times {
-		proxytest.Dial(e.t, "rtsp://"+e.host+":8554/a/../b", from).Ask(400, "DESCRIBE", "")
+		proxytest.Dial(e.t, "rtsp://"+e.host+rtspPort+"/a/../b", from).Ask(400, "DESCRIBE", "")
 	}
 }

@@ -111,13 +111,14 @@ func outage(t testing.TB, n *node, origin *origintest.Origin, length time.Durati
 func startEdge(t testing.TB, more ...string) (*node, *origintest.Origin) {
 	t.Helper()
 	origin := edgetest.Origin(t, origintest.Options{})
-	return startNode(t, append([]string{"-splitter.udp", "127.0.0.1:0", "-splitter.lag", "1m", "-origin", origin.URL()}, more...)...), origin
+	return startNode(t, append([]string{"-splitter.lag", "1m", "-origin", origin.URL()}, more...)...), origin
 }
 
-// startNode runs a node for RTSP until the test ends.
+// startNode runs a node for RTSP until the test ends, on free ports.
 func startNode(t testing.TB, flags ...string) *node {
 	t.Helper()
-	return runNode(t, proxytest.Logger(t), append([]string{"-rtsp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0"}, flags...)...)
+	ports := []string{"-rtsp", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0"}
+	return runNode(t, proxytest.Logger(t), append(ports, flags...)...)
 }
 
 // runNode runs a node with these flags alone, in this process, until the test ends.

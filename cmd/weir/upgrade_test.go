@@ -66,9 +66,9 @@ func newUpgradeRig(t *testing.T) *upgradeRig {
 	proxytest.Must(t, err)
 	proxytest.Must(t, udp.Close())
 	cmd := exec.Command("sh", "-c", `exec "$0" "$@" >log 2>&1`, r.program, "-config", "weir.yaml",
-		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+":8554", "-http", r.host+":8080", "-admin", r.host+":9090",
+		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+rtspPort, "-http", r.host+httpPort, "-admin", r.host+adminPort,
 		"-splitter.udp", udp.LocalAddr().String(), "-cache.dir", filepath.Join(dir, "cache"), "-cache.disk", "64MiB",
-		"-cluster.listen", r.host+":7946", "-cluster.name", "edge1")
+		"-cluster.listen", r.host+gossipPort, "-cluster.name", "edge1")
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "NOTIFY_SOCKET="+socket.Name, "PATH="+dir+":"+os.Getenv("PATH"))
 	r.edge = proxytest.Start(t, cmd)
 	t.Cleanup(r.read)
@@ -132,7 +132,7 @@ func (r *upgradeRig) ends(pid int) {
 // watch is a viewer who plays until they are told to leave.
 func (r *upgradeRig) watch(transport string) *edgetest.Watcher {
 	r.t.Helper()
-	w := edgetest.Watch(r.t, "rtsp://"+r.host+":8554/live/clock", transport)
+	w := edgetest.Watch(r.t, "rtsp://"+r.host+rtspPort+"/live/clock", transport)
 	r.goOn(w)
 	return w
 }
@@ -187,14 +187,14 @@ func (c *callers) more(t *testing.T, what string, n int64) {
 
 // upgrade is the command.
 func (r *upgradeRig) upgrade() (said string, err error) {
-	out, err := exec.Command("weir", "upgrade", "-admin", r.host+":9090").CombinedOutput()
+	out, err := exec.Command("weir", "upgrade", "-admin", r.host+adminPort).CombinedOutput()
 	return string(out), err
 }
 
 // comes is one new viewer over HTTP and one over RTSP.
 func (r *upgradeRig) comes() error {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: proxytest.Patience}
-	res, err := client.Get("http://" + r.host + ":8080/live/index.m3u8")
+	res, err := client.Get("http://" + r.host + httpPort + "/live/index.m3u8")
 	if err != nil {
 		return err
 	}
@@ -202,13 +202,13 @@ func (r *upgradeRig) comes() error {
 	if res.StatusCode != http.StatusOK {
 		return fmt.Errorf("HTTP answers %s", res.Status)
 	}
-	c, err := net.Dial("tcp", r.host+":8554")
+	c, err := net.Dial("tcp", r.host+rtspPort)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
-	fmt.Fprintf(c, "DESCRIBE rtsp://%s:8554/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host)
+	fmt.Fprintf(c, "DESCRIBE rtsp://%s/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host+rtspPort)
 	b := make([]byte, 12)
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != "RTSP/1.0 200" {
 		return fmt.Errorf("RTSP answers %q, %w", b, err)
@@ -220,7 +220,7 @@ func (r *upgradeRig) comes() error {
 func (r *upgradeRig) playsHLS() func(context.Context) error {
 	next := 0
 	get := func(name string) (string, error) {
-		res, err := http.Get("http://" + r.host + ":8080/live/" + name)
+		res, err := http.Get("http://" + r.host + httpPort + "/live/" + name)
 		if err != nil {
 			return "", err
 		}
@@ -262,7 +262,7 @@ func TestUpgrade(t *testing.T) {
 	defer takeSeat()()
 	r := newUpgradeRig(t)
 	tcp, udp := r.watch("tcp"), r.watch("udp")
-	res, err := http.Get("http://" + r.host + ":8080/slow")
+	res, err := http.Get("http://" + r.host + httpPort + "/slow")
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	hls := again(t, "HLS", r.playsHLS())
@@ -293,7 +293,7 @@ func TestUpgrade(t *testing.T) {
 	}
 	r.ends(pid)
 	proxytest.Eventually(t, "the new configuration", func() bool {
-		is, _ := holds("http://"+r.host+":9090/config", "200", "splitter.linger: 11s")
+		is, _ := holds("http://"+r.host+adminPort+"/config", "200", "splitter.linger: 11s")
 		return is
 	})
 	newcomers.more(t, "new viewers at the new process", 5)
