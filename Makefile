@@ -45,13 +45,15 @@ test: CGO := CGO_ENABLED=1
 # No goroutine outlives its test, so the race detector need not wait a second for more at the end of each package.
 TESTS := CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -race -p 3 -vet=off -ldflags=-w -parallel 8
 WHOLE := ./cmd/weir ./deploy
+# Of the others these take longest. They begin first, so that none runs alone at the end.
+LONG  := ./splitter ./cache
 
 .PHONY: test
 test: deps lint ## everything that must hold: lint, unit, end-to-end with real players
-	@$(GO) list -export -test -deps $(WHOLE) >/dev/null # compiled first, as they take longest
+	@GOGC=400 $(GO) list -export -test -deps $(WHOLE) >/dev/null # compiled first, as they take longest
 	@echo "$(GO) test $(WHOLE) and, with -race, all others"; \
 	$(GO) test -vet=off -ldflags=-w -parallel 8 -timeout 20m $(WHOLE) & whole=$$!; \
-	$(TESTS) -timeout 20m $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WHOLE))"); rc=$$?; \
+	$(TESTS) -timeout 20m $$($(GO) list $(LONG) ./... | grep -vxF "$$($(GO) list $(WHOLE))"); rc=$$?; \
 	wait $$whole && exit $$rc
 
 .PHONY: race
@@ -71,12 +73,14 @@ soak: deps ## what takes long by its nature: viewers of all kinds for SOAK=10m, 
 	$(TESTS) -timeout 10m -run FailoverMany ./passthrough/relay -args -sessions 1000
 	$(GO) test -vet=off -timeout 15m -run PlaysOn ./cmd/weir -args -play 1m
 
-# Without a cache, GOGC saves the linter a third of its CPU.
+# Without a cache, GOGC saves the linter a third of its CPU, and the compiler a twentieth.
+lint packager: export GOGC := 400
+
 .PHONY: lint
 lint: ## gofmt, vet and staticcheck, and the types of the program on other systems
 	@files=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); test -z "$$files" || { echo "not gofmt'ed:"; echo "$$files"; exit 1; }
 	@$(GO) build -C deploy/lint -buildvcs=false -o ../../build/ ./... # its name is that of its cache: no commit in it
-	GOGC=400 $(CGO) GOFLAGS="$$($(GO) env GOFLAGS) $(RACE)" build/lint ./...
+	$(CGO) GOFLAGS="$$($(GO) env GOFLAGS) $(RACE)" build/lint ./...
 	@cd deploy/lint && ../../build/lint ./... && cd ../package && ../../build/lint ./...
 	build/systems
 
@@ -85,7 +89,11 @@ docs: ## the pages of the manual that the program writes: flags, metrics, status
 	$(GO) test -count 1 -run TestGeneratedPages ./cmd/weir -args -update
 
 .PHONY: deps
-deps: $(PLAYERS) packager ## what the tests need from Debian, where it is missing and may be installed
+deps: ## what the tests need: programs from Debian, where they are missing and may be installed, players for browsers, modules
+	@$(MAKE) --no-print-directory --silent -j programs packager $(PLAYERS) # side by side: apt uses one core
+
+.PHONY: programs
+programs:
 	@missing=; for p in $(PROGRAMS); do command -v $$p >/dev/null || missing="$$missing $$p"; done; \
 	for e in $(ELEMENTS); do gst-inspect-1.0 --exists $$e 2>/dev/null || missing="$$missing $$e"; done; \
 	for f in $(FILES); do test -e $$f || missing="$$missing $$f"; done; \
