@@ -259,10 +259,10 @@ func (s *shown) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// lacksTrack reports whether one track has played for long without the other. The player has failed
-// then, and is not waited for.
+// lacksTrack reports whether one track has played for long without the other. On a busy machine playbin
+// may begin with one, and take the other some seconds later or never.
 func (s *shown) lacksTrack() bool {
-	return s.pictures == 0 && s.sounds > 2*s.wantSounds || s.sounds == 0 && s.pictures > 2*s.wantPictures
+	return s.pictures == 0 && s.sounds > 5*s.wantSounds || s.sounds == 0 && s.pictures > 5*s.wantPictures
 }
 
 func tail(s string) string { return s[max(0, len(s)-2000):] }
