@@ -62,7 +62,7 @@ race: deps ## the tests of make test, all with the race detector
 
 .PHONY: check
 check: lint ## for the many times a day: test without players, browsers and namespaces
-	$(GO) test -vet=off -parallel 16 -timeout 5m -short ./...
+	$(GO) test -vet=off -p 4 -parallel 16 -timeout 5m -short ./...
 
 .PHONY: soak
 soak: deps ## what takes long by its nature: viewers of all kinds for SOAK=10m, then origins, edges and gossip that die again and again
