@@ -184,3 +184,18 @@ func TestTries(t *testing.T) {
 		t.Error("a last try that fails passes")
 	}
 }
+
+// A try that skips ends its test: what follows the tries does not run.
+func TestTriesSkip(t *testing.T) {
+	tries, wentOn := 0, false
+	t.Run("skips", func(t *testing.T) {
+		Tries(t, 3, func(t testing.TB) {
+			tries++
+			t.Skip("as it should")
+		})
+		wentOn = true
+	})
+	if tries != 1 || wentOn {
+		t.Errorf("%d tries, and the test went on: %v; want 1 and false", tries, wentOn)
+	}
+}

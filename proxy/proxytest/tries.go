@@ -23,6 +23,9 @@ func Tries(t testing.TB, n int, test func(t testing.TB)) {
 			test(one)
 		}()
 		<-done
+		if t.Skipped() { // that has ended the try's goroutine only
+			t.SkipNow()
+		}
 		if !one.Failed() || one.last {
 			return
 		}
