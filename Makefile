@@ -68,8 +68,7 @@ check: lint ## for the many times a day: test without players, browsers and name
 soak: deps ## what takes long by its nature: viewers of all kinds for SOAK=10m, then origins, edges and gossip that die again and again
 	$(GO) test -vet=off -timeout 0 -run '^TestSoak$$' ./cmd/weir -args -soak $(SOAK)
 	: one after another, as these are strict about time
-	$(GO) test -vet=off -parallel 1 -timeout 60m -run 'OneForAll|OwnerDies|OwnerHangs|Partition|ComeAndGo|Gossip|Killed|CacheKill|Browsers|Survive|RelayPlayers' ./cmd/weir -args -strict -originkills 20 -kills 20 -partition 12s
-	$(GO) test -vet=off -run Scripts/drain ./cmd/weir -args -strict
+	$(GO) test -vet=off -parallel 1 -timeout 60m -run 'OneForAll|OwnerDies|OwnerHangs|Partition|ComeAndGo|OneSender|GroupAsSource|DrainSpreads|Gossip|Killed|CacheKill|Browsers|Survive|RelayPlayers' ./cmd/weir -args -strict -originkills 20 -kills 20 -partition 12s
 	$(TESTS) -timeout 10m -run FailoverMany ./passthrough/relay -args -sessions 1000
 	$(GO) test -vet=off -timeout 15m -run PlaysOn ./cmd/weir -args -play 1m
 

@@ -23,7 +23,7 @@ func TestACME(t *testing.T) {
 	proxytest.Need(t, "go", "golang")
 	host, dir := proxytest.Host(), t.TempDir()
 	authority(t, host, dir)
-	edge := exec.Command("weir", "-https", host+":5001", "-http", "", "-rtsp", "", "-splitter.udp", "", "-admin", host+":9090",
+	edge := exec.Command("weir", "-https", host+":5001", "-http", "", "-rtsp", "", "-splitter.udp", "", "-admin", host+adminPort,
 		"-tls.acme", "edge.example.org", "-tls.acme-dir", filepath.Join(dir, "kept"), "-tls.acme-url", "https://"+host+":14000/dir")
 	edge.Env = append(os.Environ(), "SSL_CERT_FILE="+filepath.Join(dir, "cert.pem"))
 	proxytest.Start(t, edge)

@@ -37,12 +37,6 @@ func TestScripts(t *testing.T) {
 			"await": await, "signal": sendSignal, "rtsp": rtsp, "get": get, "jsonnum": jsonnum, "lines": lines,
 			"certify": certify, "h2": h2, "ask": askFor,
 		},
-		Condition: func(cond string) (bool, error) {
-			if cond == "strict" {
-				return *strict, nil
-			}
-			return false, fmt.Errorf("unknown condition %q", cond)
-		},
 	})
 }
 

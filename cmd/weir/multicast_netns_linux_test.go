@@ -95,7 +95,11 @@ func (h *host) joins(edge *host, path string) (v *groupViewer, group string) {
 func (v *groupViewer) ask(method, track string, header ...string) *wire.Response {
 	v.T.Helper()
 	v.Send(method, track, append(header, "User-Agent", "Lavf")...)
-	return v.Answer()
+	res := v.Answer()
+	if len(v.Frames)+len(v.Asked) > 0 {
+		v.T.Fatalf("%s: %d frames and %d requests come before the answer", method, len(v.Frames), len(v.Asked))
+	}
+	return res
 }
 
 // hears reports whether packets of RTP come.

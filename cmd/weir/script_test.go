@@ -96,8 +96,8 @@ func playSilence(w http.ResponseWriter, r *http.Request) {
 }
 
 // crowdMain is many viewers of one stream, as a process, until it is interrupted. It tells how many
-// played to the end (alive) or were closed by the server, what they lost, how many got more packets
-// when they were told to go, and over how long a time the closed ones were closed.
+// played to the end (alive) or were closed by the server, what they lost, and how many got more
+// packets when they were told to go.
 func crowdMain() {
 	fs := flag.NewFlagSet("crowd", flag.ExitOnError)
 	url := fs.String("url", "", "")
@@ -111,8 +111,7 @@ func crowdMain() {
 		wg.Go(func() { members[i].watch(told, *url) })
 	}
 	wg.Wait()
-	report := map[string]float64{"alive": 0, "closed": 0, "lost": 0, "at_the_end": 0, "spread_ms": 0}
-	var first, last time.Time
+	report := map[string]float64{"alive": 0, "closed": 0, "lost": 0, "at_the_end": 0}
 	for _, m := range members {
 		report["lost"] += float64(m.stats.Lost)
 		if m.more {
@@ -124,14 +123,7 @@ func crowdMain() {
 		}
 		fmt.Fprintln(os.Stderr, m.err)
 		report["closed"]++
-		if first.IsZero() || m.ended.Before(first) {
-			first = m.ended
-		}
-		if m.ended.After(last) {
-			last = m.ended
-		}
 	}
-	report["spread_ms"] = float64(last.Sub(first).Milliseconds())
 	json.NewEncoder(os.Stdout).Encode(report) //nolint:errcheck
 }
 
@@ -140,12 +132,11 @@ type member struct {
 	stats viewer.Stats
 	more  bool // packets came after it was told to go
 	err   error
-	ended time.Time
 }
 
 func (m *member) watch(told context.Context, url string) {
 	defer func() {
-		if m.ended = time.Now(); errors.Is(m.err, viewer.ErrBye) && strings.Contains(url, "/vod/") {
+		if errors.Is(m.err, viewer.ErrBye) && strings.Contains(url, "/vod/") {
 			m.more, m.err = true, nil // it has seen all that is stored
 		}
 	}()

@@ -1,0 +1,44 @@
+//go:build unix
+
+package main
+
+import (
+	"os/exec"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// Viewers who stay until the drain's time-out are closed one after another, so that they do not all come back at once.
+func TestDrainSpreadsTheEnds(t *testing.T) {
+	t.Parallel()
+	proxytest.Slow(t)
+	patiently(t, func(t testing.TB) { // a test that has paused sees all ends at once
+		addr := proxytest.ClosedAddr(t)
+		edge := proxytest.Start(t, exec.Command("weir", "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
+			"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "5s"))
+		proxytest.Eventually(t, "the edge listens", func() bool { return dial(addr) == nil })
+		var all []*edgetest.Watcher
+		for range 5 {
+			all = append(all, edgetest.Watch(t, "rtsp://"+addr+demoPath, "tcp"))
+		}
+		edgetest.More(t, all, 0, 1)
+		edge.Signal(syscall.SIGTERM)
+		proxytest.Must(t, edge.Wait())
+		var ends []time.Time
+		for _, w := range all {
+			proxytest.Eventually(t, "a viewer's end", func() bool { return w.Over() != nil })
+			packets := w.Received(0)
+			ends = append(ends, packets[len(packets)-1].At)
+		}
+		slices.SortFunc(ends, time.Time.Compare)
+		if spread := ends[len(ends)-1].Sub(ends[0]); spread < 100*time.Millisecond {
+			t.Errorf("the last pictures of five viewers came within %v, want 100ms or more", spread)
+		}
+	})
+}
