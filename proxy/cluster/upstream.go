@@ -38,10 +38,11 @@ type Upstream struct {
 	c     *Cluster
 	next  proxy.Upstream
 	http  *http.Transport
-	late  time.Duration // peerHeader, but for tests
 	pulls atomic.Uint64 // links that were made to peers
 	fills atomic.Uint64 // requests that peers answered
 	falls atomic.Uint64 // times that an origin was asked because a peer failed
+
+	late, greeting time.Duration // peerHeader and greeting, but for tests
 
 	greetings singleflight.Group // by ID
 	greeted   sync.Map           // the last answers, by ID
@@ -65,7 +66,7 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 		c.log.Info("edges do not share pulls and fills", zap.String("share", c.o.Share), zap.Int("keys", len(c.keys())))
 		return next
 	}
-	u := &Upstream{c: c, next: next, late: peerHeader, out: map[ID]time.Time{}, links: map[*peerLink]bool{}}
+	u := &Upstream{c: c, next: next, late: peerHeader, greeting: greeting, out: map[ID]time.Time{}, links: map[*peerLink]bool{}}
 	u.http = u.transport()
 	c.OnChange(u.handOver)
 	c.shared = u

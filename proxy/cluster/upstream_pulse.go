@@ -112,7 +112,7 @@ func (u *Upstream) options(n *Node) (code int) {
 		protocol = "RTSP/1.0"
 		addr, _ = n.Addr("rtsp")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), greeting)
+	ctx, cancel := context.WithTimeout(context.Background(), u.greeting)
 	defer cancel()
 	c, err := u.http.DialContext(ctx, "tcp", addr)
 	if err != nil {

@@ -117,6 +117,7 @@ func TestFileOfAHungEdgeGoesOn(t *testing.T) {
 func TestPullFromAHungEdgeEnds(t *testing.T) {
 	t.Parallel()
 	r := newShareRig(t, func(http.ResponseWriter, *http.Request) {})
+	r.greeting = greeting
 	link := r.pull()
 	defer link.Close()
 	r.hangs.Store(true)

@@ -40,7 +40,7 @@ func newShareRig(t *testing.T, serve http.HandlerFunc) *shareRig {
 		t.Fatal(err)
 	}
 	r := shareRigOn(t, l, serve)
-	r.late, r.http.DialContext = proxytest.Patience, (&net.Dialer{}).DialContext
+	r.late, r.greeting, r.http.DialContext = proxytest.Patience, proxytest.Patience, (&net.Dialer{}).DialContext
 	return r
 }
 
