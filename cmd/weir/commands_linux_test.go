@@ -14,7 +14,7 @@ import (
 )
 
 // madeElsewhere are commands of the manual that other tests run, or that only build.
-var madeElsewhere = regexp.MustCompile(`^(go build|make dist|apt|docker|haproxy|xdg-open)\b`)
+var madeElsewhere = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|xdg-open)\b`)
 
 // TestCommandsOfManual runs every command of the README and the manual as it stands, page by page. The
 // addresses are those of hosts in namespaces: 10.0.0.1 to 10.0.0.4 are origins, and the reader is at 10.0.0.5.
