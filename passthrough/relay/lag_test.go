@@ -23,13 +23,15 @@ func TestRelayLag(t *testing.T) {
 	e := newEdge(t, o, f.url())
 	_, l := staged(e, f, "/cam", overTCP)
 	frame, longest := frameOf(0, make([]byte, 60000)), time.Duration(0)
-	sent, held := 0, 0 // bytes: by the origin, and before it waited longest
+	sent, held := 0, 0 // bytes: by the origin, and before it first had to wait
+	last := time.Now()
 	for err := error(nil); err == nil; sent += len(frame) {
-		began := time.Now()
 		_, err = l.c.Write(frame)
-		if took := time.Since(began); took > longest {
-			longest, held = took, sent
+		if longest < o.Lag/5 { // a later wait is a pause of the machine, while the edge says goodbye
+			held = sent
 		}
+		now := time.Now()
+		longest, last = max(longest, now.Sub(last)), now
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Error("the origin's connection is not closed")
 		}
