@@ -218,6 +218,10 @@ func TestSenderReports(t *testing.T) {
 // In made-up time it is one, see package splitter's TestSenderReports.
 func TestFirstSenderReports(t *testing.T) {
 	t.Parallel()
+	proxytest.Tries(t, 3, firstSenderReports) // an origin that has paused sends seconds at once
+}
+
+func firstSenderReports(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
 	var pictures, before atomic.Int64

@@ -116,7 +116,7 @@ func TestReceptionInStatus(t *testing.T) {
 	more(t, 0, 40, edgetest.Watch(t, e.url+clock, "tcp")) // the clock has settled: reports come at once
 	status := func(transport string) *splitter.ReceptionStatus {
 		for _, v := range e.feed(clock).Viewers {
-			if v.Transport == transport && v.Reception != nil {
+			if v.Transport == transport && v.Reception != nil && v.Reception.Lost > 0 { // the first viewer reports too, in time, and has lost nothing
 				return v.Reception
 			}
 		}

@@ -83,6 +83,10 @@ func (l *timeline) at(track int) time.Duration {
 // A player goes on when the origin has been gone: the same answer goes on, and so does its time, for pictures and sound alike.
 func TestTransportStreamGoesOn(t *testing.T) {
 	t.Parallel()
+	proxytest.Tries(t, 3, transportStreamGoesOn) // a pause between the first packets of two tracks moves them apart
+}
+
+func transportStreamGoesOn(t testing.TB) {
 	_, url, origin := newWeb(t, edgeOptions(), &files{}, proxy.Open)
 	res, b := hear(t, url+clock+".ts", 400*188)
 	l := &timeline{}

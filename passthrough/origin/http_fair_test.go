@@ -44,7 +44,7 @@ func TestPauseBreaksNothing(t *testing.T) {
 			for i := range origins {
 				args = append(args, "-origin", fmt.Sprintf("http://%c", 'a'+i))
 			}
-			b := webBalancer(t, args...)
+			b := rankedBalancer(t, args...)
 			spoken(b, func(addr string, r *http.Request, c net.Conn) {
 				if addr != "a:80" {
 					fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: %q\r\nContent-Length: 10\r\n\r\n%s", addr, strings.ToUpper("abcdefghij"))

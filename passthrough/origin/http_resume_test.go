@@ -245,7 +245,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 	f := func(want string, after time.Duration, origins ...string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := webBalancer(t, origins...)
+			b := rankedBalancer(t, origins...)
 			b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 				near, far := net.Pipe()
 				go silentStore(t, addr, far)

@@ -22,9 +22,19 @@ import (
 // next.
 const aRank = 1000
 
-// webBalancer asks its origins in their order, since each is so much busier than
-// the one before, and learns of them by requests only.
+// webBalancer is a rankedBalancer for real sockets: it asks no other origin because the machine is busy.
 func webBalancer(t testing.TB, args ...string) *Balancer {
+	t.Helper()
+	b := rankedBalancer(t, args...)
+	for _, o := range b.all() {
+		o.answers.note(proxytest.Patience)
+	}
+	return b
+}
+
+// rankedBalancer asks its origins in their order, since each is so much busier than
+// the one before, and learns of them by requests only.
+func rankedBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := balancer(t, append([]string{"-origin.balance=leastconn", "-origin.check=0"}, args...)...)
 	for i, o := range b.all() {

@@ -9,6 +9,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/front"
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/udp"
@@ -36,6 +37,14 @@ func newEdge(t testing.TB, o Options, origins ...string) *edge {
 		args = append(args, "-origin", origin)
 	}
 	return edgeOver(t, o, "", balancer(t, args...))
+}
+
+// tellingEdge is one that waits until its origin has heard each last TEARDOWN, on a busy machine too.
+func tellingEdge(t testing.TB, o *origintest.Origin) *edge {
+	t.Helper()
+	e := newEdge(t, quick, o.URL())
+	e.relay.farewell = proxytest.Patience
+	return e
 }
 
 // edgeOver is one over another upstream. It listens on an address of its own unless it is told

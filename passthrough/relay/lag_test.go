@@ -74,7 +74,7 @@ func TestRelaySlowViewer(t *testing.T) {
 // told.
 func TestRelayDrain(t *testing.T) {
 	o := testOrigin(t, "", "")
-	e := newEdge(t, quick, o.URL())
+	e := tellingEdge(t, o)
 	var players []*player
 	for range 3 {
 		players = append(players, e.dial("/live/clock").Watch())

@@ -101,7 +101,7 @@ func TestSessionSecondConnection(t *testing.T) {
 func TestSessionOutlivesConnection(t *testing.T) {
 	t.Parallel()
 	o := testOrigin(t, "", "")
-	e := newEdge(t, quick, o.URL())
+	e := tellingEdge(t, o)
 	pair, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/live/clock")
 	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
@@ -277,8 +277,7 @@ func TestSessionSilent(t *testing.T) {
 // the origin is told.
 func TestSessionWithoutGoodbye(t *testing.T) {
 	o := testOrigin(t, "", "")
-	e := newEdge(t, quick, o.URL())
-	e.relay.farewell = proxytest.Patience
+	e := tellingEdge(t, o)
 	e.dial("/live/clock").Watch().Conn.Close()
 	proxytest.Eventually(t, "the session is over at both ends", func() bool {
 		return o.Counts().Playing == 0 && o.Counts().Open == 0 && e.places() == 0

@@ -21,7 +21,7 @@ func testOrigin(t testing.TB, user, password string) *origintest.Origin {
 func TestRelayLive(t *testing.T) {
 	t.Parallel()
 	o := testOrigin(t, "", "")
-	e := newEdge(t, quick, o.URL())
+	e := tellingEdge(t, o)
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/live/clock", transport)
 		proxytest.Eventually(t, transport+" brings media", func() bool { return v.Stats().Packets > 100 })
