@@ -1,6 +1,7 @@
 package frames
 
 import (
+	"encoding/binary"
 	"testing"
 
 	"weir/proxy/rtp"
@@ -85,6 +86,14 @@ func FuzzPackets(f *testing.F) {
 			u := units{codec: codec, open: -1}
 			u.add(payload, follows)
 			u.add(payload, follows)
+			u.end()
+			for data := u.data; len(data) > 0; {
+				n := int(binary.BigEndian.Uint32(data))
+				if n == 0 || 4+n > len(data) {
+					t.Fatalf("a unit of %d bytes in %x", n, u.data)
+				}
+				data = data[4+n:]
+			}
 		}
 		put := func([]byte) {}
 		for _, a := range []*accessUnits{{size: 13, index: 3}, {size: 6, index: 2}, {}} {

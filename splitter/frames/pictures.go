@@ -78,6 +78,7 @@ func (v *Pictures) Take(pkt []byte) (done *Picture) {
 	payload := rtp.Payload(pkt)
 	v.sets = v.codec.Learn(v.sets, payload)
 	if v.unit.Follow(v.codec, pkt); v.unit.Begins {
+		v.now.end()
 		v.before, v.now, v.timed = v.now, v.before, false
 		v.now.begin()
 	}

@@ -112,6 +112,13 @@ func (u *units) piece(p []byte, header int, kind byte) {
 	}
 }
 
+// end ends a picture. A unit that is still open has no length, and readers of data trust the lengths.
+func (u *units) end() {
+	if u.codec != rtp.MPEG { // which has no lengths
+		u.drop()
+	}
+}
+
 // drop forgets a unit whose end has not come.
 func (u *units) drop() {
 	if u.open >= 0 {
