@@ -134,12 +134,14 @@ func TestUploadAfterADeadOrigin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { _, _ = write.Write(make([]byte, 100)) }()
+	var first sync.WaitGroup
+	first.Go(func() { _, _ = write.Write(make([]byte, 100)) })
 	res, err := http.DefaultTransport.RoundTrip(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
+	first.Wait() // the answer may be there before the body has begun
 	if _, err := write.Write(make([]byte, 100)); err != nil {
 		t.Errorf("the rest: %v", err)
 	}
