@@ -70,7 +70,7 @@ type Viewer struct {
 
 // Asking is v with another request of RTSP: the same viewer, who is to be
 // checked anew. Its errors are *Refusal.
-func (v *Viewer) Asking(req *wire.Request) (*Viewer, error) {
+func (v Viewer) Asking(req *wire.Request) (*Viewer, error) {
 	path, query, err := RequestTarget(req)
 	if err != nil {
 		return nil, &Refusal{Reason: BadRequest, Err: err}

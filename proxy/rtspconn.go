@@ -21,7 +21,7 @@ type RTSPConn struct {
 
 	tcp   *net.TCPConn
 	count func(n int)
-	found atomic.Pointer[Found]
+	found *atomic.Pointer[Found] // a pointer, because Close has a value receiver; nil without NewRTSPConn
 }
 
 // A Found is what a rung has found out about a stream that it leaves to the next one: an origin that has it, and
@@ -43,13 +43,23 @@ func (f *Found) Close() {
 }
 
 // Leave notes what was found, for the next rung. It is closed with the viewer's connection if nobody takes it.
-func (c *RTSPConn) Leave(f *Found) { c.found.Swap(f).Close() }
+func (c *RTSPConn) Leave(f *Found) {
+	if c.found == nil {
+		c.found = new(atomic.Pointer[Found])
+	}
+	c.found.Swap(f).Close()
+}
 
 // Found returns what an earlier rung has left, once; nil for nothing.
-func (c *RTSPConn) Found() *Found { return c.found.Swap(nil) }
+func (c *RTSPConn) Found() *Found {
+	if c.found == nil {
+		return nil
+	}
+	return c.found.Swap(nil)
+}
 
 // Close implements net.Conn.
-func (c *RTSPConn) Close() error {
+func (c RTSPConn) Close() error {
 	c.Found().Close()
 	return c.Conn.Close()
 }
@@ -61,7 +71,7 @@ func NewRTSPConn(c net.Conn, first *wire.Request, v *Viewer, tcp *net.TCPConn, c
 	if count == nil {
 		count = func(int) {}
 	}
-	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, count: count}
+	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, count: count, found: new(atomic.Pointer[Found])}
 }
 
 // TCP returns the socket below the connection, for raw writes; nil under TLS.
