@@ -35,7 +35,7 @@ func TestWrapLearns(t *testing.T) {
 		http.DefaultClient.CloseIdleConnections()
 		learned := func() bool { got, _ := s.of("/a/v/1.ts"); return got == "/a" }
 		if want {
-			proxytest.Eventually(t, what+": learned", learned)
+			proxytest.WaitFor(t, what+": learned", learned)
 		} else if learned() {
 			t.Errorf("%s: learned", what)
 		}

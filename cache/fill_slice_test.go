@@ -338,7 +338,7 @@ func TestRequestsEnd(t *testing.T) {
 		r.is(r.get("/a.mp4", "Range", contentRangeOf(from, from+10)), 206, body[from:from+10], "stored")
 	}
 	r.trips("", 2)
-	proxytest.Eventually(t, "both are over", func() bool {
+	proxytest.WaitFor(t, "both are over", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return !slices.ContainsFunc(asked, func(ctx context.Context) bool { return ctx.Err() == nil })

@@ -137,7 +137,7 @@ func (r *rig) start(change ...func(*Options)) {
 func (r *rig) emptyRAM() {
 	r.t.Helper()
 	ram := r.store.tiers.RAM
-	proxytest.Eventually(r.t, "all that is stored can go", func() bool {
+	proxytest.WaitFor(r.t, "all that is stored can go", func() bool {
 		ram.Yield(ram.Limit())
 		ram.Yield(0)
 		return ram.Used() == 0

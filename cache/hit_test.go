@@ -69,7 +69,7 @@ func TestHitIsTheUsualAnswer(t *testing.T) {
 				want := r.do(method, path)
 				var got *http.Response
 				var body string
-				proxytest.Eventually(t, method+" "+path+" is at hand", func() bool { // its fill may still be ending
+				proxytest.WaitFor(t, method+" "+path+" is at hand", func() bool { // its fill may still be ending
 					got, body = r.hit(path, head)
 					return got != nil
 				})

@@ -99,7 +99,7 @@ func TestNegativeEndsWithPlaylist(t *testing.T) {
 		r.trips("/live/seg13.ts", 1)
 		l.first.Store(11)
 		time.Sleep(old)
-		proxytest.Eventually(t, "the new playlist is there", func() bool {
+		proxytest.WaitFor(t, "the new playlist is there", func() bool {
 			return strings.Contains(r.get("/live/index.m3u8").body, "seg13")
 		})
 		r.is(r.get("/live/seg13.ts"), 200, "segment 13 of life one", "")
@@ -115,7 +115,7 @@ func TestNextSegmentIsFetchedAhead(t *testing.T) {
 		r.get("/live/seg12.ts")
 		l.first.Store(11)
 		time.Sleep(old)
-		proxytest.Eventually(t, "segment 13 is there before anybody asks", func() bool {
+		proxytest.WaitFor(t, "segment 13 is there before anybody asks", func() bool {
 			r.get("/live/index.m3u8")
 			return len(r.origin.asked("/live/seg13.ts")) == 1
 		})
@@ -165,7 +165,7 @@ func TestAheadOnAHost(t *testing.T) {
 		r.get("/live/seg12.ts", "Host", host)
 		l.first.Store(11)
 		time.Sleep(old)
-		proxytest.Eventually(t, "segment 13 is there before anybody asks", func() bool {
+		proxytest.WaitFor(t, "segment 13 is there before anybody asks", func() bool {
 			r.get("/live/index.m3u8", "Host", host)
 			return len(r.origin.asked("/live/seg13.ts")) == 1
 		})
@@ -187,7 +187,7 @@ func TestStreamsOfTwoHosts(t *testing.T) {
 			for host, l := range lives {
 				first := l.first.Add(1)
 				time.Sleep(old)
-				proxytest.Eventually(t, "the playlist has moved", func() bool {
+				proxytest.WaitFor(t, "the playlist has moved", func() bool {
 					return strings.Contains(r.get("/live/index.m3u8", "Host", host).body, fmt.Sprintf("seg%d.ts", first+2))
 				})
 			}
@@ -211,12 +211,12 @@ func TestEndedStreamGoesOn(t *testing.T) {
 			}
 			l.ended.Store(true)
 			time.Sleep(old)
-			proxytest.Eventually(t, "the end is seen", func() bool {
+			proxytest.WaitFor(t, "the end is seen", func() bool {
 				return strings.Contains(r.get("/live/index.m3u8").body, "ENDLIST")
 			})
 			l.ended.Store(false)
 			time.Sleep(old)
-			proxytest.Eventually(t, "it goes on", func() bool {
+			proxytest.WaitFor(t, "it goes on", func() bool {
 				return !strings.Contains(r.get("/live/index.m3u8").body, "ENDLIST")
 			})
 		}
@@ -249,7 +249,7 @@ func TestRestart(t *testing.T) {
 		l.life.Store("two")
 		l.first.Store(0)
 		time.Sleep(old)
-		proxytest.Eventually(t, "the restart is seen", func() bool {
+		proxytest.WaitFor(t, "the restart is seen", func() bool {
 			return strings.Contains(r.get("/live/index.m3u8").body, "seg0.ts")
 		})
 		l.first.Store(5)
@@ -262,7 +262,7 @@ func TestFrozenStream(t *testing.T) {
 		l := newLive(0)
 		r := newRig(t, l.ServeHTTP, func(o *Options) { o.Frozen = "404" })
 		r.is(r.get("/live/index.m3u8"), 200, "*", "")
-		proxytest.Eventually(t, "a stream that stands still is refused", func() bool {
+		proxytest.WaitFor(t, "a stream that stands still is refused", func() bool {
 			time.Sleep(old)
 			return r.get("/live/index.m3u8").StatusCode == 404
 		})
@@ -318,7 +318,7 @@ func TestBlockingReload(t *testing.T) {
 				}
 			})
 		}
-		proxytest.Eventually(t, "the origin is asked", func() bool { return len(r.origin.asked("")) == 2 })
+		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.asked("")) == 2 })
 		wake.L.Lock()
 		parts.Store(7)
 		wake.L.Unlock()

@@ -35,7 +35,7 @@ func TestNotesServe(t *testing.T) {
 	if n := r.Status().(Status).Objects; n != 50 {
 		t.Errorf("%d objects, want 50", n)
 	}
-	proxytest.Eventually(t, "operators see all", func() bool { // a busy machine may have read only some in time
+	proxytest.WaitFor(t, "operators see all", func() bool { // a busy machine may have read only some in time
 		objects, more := r.look("/site/", 100)
 		if !more && (len(objects) != 50 || objects[49].Disk != 4) {
 			t.Fatalf("operators see %d objects, the last one %+v", len(objects), objects[len(objects)-1])
@@ -71,7 +71,7 @@ func TestNotesComeAndGo(t *testing.T) {
 		for range 3 {
 			r.is(r.get("/long.mp4"), 200, long, "")
 			r.is(r.get("/long.mp4?b=2&a=1"), 200, long, "")
-			proxytest.Eventually(t, "all is a note", func() bool {
+			proxytest.WaitFor(t, "all is a note", func() bool {
 				r.lullAll()
 				return r.store.tiers.Disk.Known() == 0 && r.store.tiers.Disk.Noted() == 2
 			})
@@ -125,7 +125,7 @@ func TestNotesRace(t *testing.T) {
 func (r *rig) agree() {
 	r.t.Helper()
 	d := r.store.tiers.Disk
-	proxytest.Eventually(r.t, "the disk has what it counts", func() bool {
+	proxytest.WaitFor(r.t, "the disk has what it counts", func() bool {
 		files, err := filepath.Glob(filepath.Join(d.Dir(), "??", "*"))
 		return err == nil && d.Used() == int64(len(files))*8<<10 && d.Known()+d.Noted() == len(files) // each object has one
 	})
@@ -149,7 +149,7 @@ func TestNotesPurged(t *testing.T) {
 	r.is(r.get(pathOfStored(18)), 200, "new!", "fwd=stale")
 	r.is(r.get(pathOfStored(9)), 200, "body", "; hit")
 	r.purge(purge.Order{Tag: "site"})
-	proxytest.Eventually(t, "all has gone, and the bans with it", func() bool {
+	proxytest.WaitFor(t, "all has gone, and the bans with it", func() bool {
 		_, err := os.Stat(filepath.Join(dir, "purges"))
 		return r.store.tiers.Disk.Noted() == 0 && os.IsNotExist(err)
 	})

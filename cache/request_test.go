@@ -71,7 +71,7 @@ func TestValidation(t *testing.T) {
 		for i := range replies {
 			wg.Go(func() { replies[i] = r.get("/a.txt") })
 		}
-		proxytest.Eventually(t, "the origin is asked", func() bool { return len(r.origin.asked("")) == 2 })
+		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.asked("")) == 2 })
 		synctest.Wait() // they all wait
 		close(release)
 		wg.Wait()
@@ -101,7 +101,7 @@ func TestManyAtOnceAreOneFill(t *testing.T) {
 		for range 20 {
 			wg.Go(func() { r.is(r.get("/a.ts"), 200, body, "") })
 		}
-		proxytest.Eventually(t, "the origin is asked", func() bool { return len(r.origin.asked("")) > 0 })
+		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.asked("")) > 0 })
 		close(release)
 		wg.Wait()
 		r.trips("", 1)
@@ -230,7 +230,7 @@ func TestGrowingObject(t *testing.T) {
 		if got := first(7); got != "part 2 " {
 			t.Errorf("at last %q", got)
 		}
-		proxytest.Eventually(t, "the object is complete", func() bool {
+		proxytest.WaitFor(t, "the object is complete", func() bool {
 			return r.do("HEAD", "/a.m4s").ContentLength == 21
 		})
 		r.is(r.get("/a.m4s", "Range", "bytes=14-9007199254740991"), 206, "part 2 ", "; hit")
@@ -287,14 +287,14 @@ func TestBrokenFill(t *testing.T) {
 					}
 				})
 			}
-			proxytest.Eventually(t, "three read", func() bool {
+			proxytest.WaitFor(t, "three read", func() bool {
 				o, _, _ := r.find(keys.Key{ID: "/a.ts"}, &http.Request{URL: r.requestFor(keys.Target{Path: "/a.ts"}, "").toOrigin(t.Context()).URL}, noDirectives, time.Now())
 				return o != nil && o.Usage().Readers == 3
 			})
 			close(broke)
 			wg.Wait()
 			r.trips("", 1)
-			proxytest.Eventually(t, "nothing is left", func() bool { return len(r.store.table.all("/a.ts")) == 0 })
+			proxytest.WaitFor(t, "nothing is left", func() bool { return len(r.store.table.all("/a.ts")) == 0 })
 		}
 		f("")
 		f("8")
@@ -388,7 +388,7 @@ func TestStaleWhileRevalidate(t *testing.T) {
 		r.get("/a.txt")
 		r.is(r.get("/a.txt"), 200, "1", "hit")
 		close(release)
-		proxytest.Eventually(t, "the new one is there", func() bool { return r.get("/a.txt").body != "1" })
+		proxytest.WaitFor(t, "the new one is there", func() bool { return r.get("/a.txt").body != "1" })
 	})
 }
 

@@ -22,7 +22,7 @@ func TestWholeCopyStays(t *testing.T) {
 			for i := range films {
 				path := fmt.Sprintf("/%d.mp4", i)
 				r.get(path, fields...)
-				proxytest.Eventually(t, path+" is on disk", func() bool {
+				proxytest.WaitFor(t, path+" is on disk", func() bool {
 					o, _ := r.look(path, 1)
 					return len(o) == 1 && o[0].Disk > 0 && (len(fields) > 0 || o[0].Disk >= o[0].Size)
 				})

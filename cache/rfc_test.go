@@ -206,7 +206,7 @@ func TestTickets(t *testing.T) {
 		r.get("/b.txt")
 		r.hit("/b.txt", false)
 		want := []int{5, 5, 5, 5, 5}
-		proxytest.Eventually(t, "all tickets are closed", func() bool { return gate.Count().Closes == len(want) })
+		proxytest.WaitFor(t, "all tickets are closed", func() bool { return gate.Count().Closes == len(want) })
 		for i, ticket := range gate.Tickets() {
 			if ticket.Bytes() != want[i] || ticket.Closes() != 1 {
 				t.Errorf("ticket %d: %d bytes, closed %d times", i, ticket.Bytes(), ticket.Closes())
@@ -253,7 +253,7 @@ func TestHitsFromDiskAreFiles(t *testing.T) {
 		body := noise(600 << 10)
 		r := newRig(t, file(body, `"a"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
 		r.get("/a.mp4")
-		proxytest.Eventually(t, "it is on disk", func() bool { return r.onDisk("/a.mp4") })
+		proxytest.WaitFor(t, "it is on disk", func() bool { return r.onDisk("/a.mp4") })
 		r.emptyRAM()
 		w := &fromFile{ResponseWriter: nowhere{http.Header{}}}
 		req, _ := http.NewRequest("GET", "/a.mp4", nil)

@@ -238,7 +238,7 @@ func TestEndlessBody(t *testing.T) {
 				io.ReadFull(res.Body, make([]byte, 8)) //nolint:errcheck // a part will do
 				res.Body.Close()
 			}
-			proxytest.Eventually(t, "no pull without a viewer", func() bool { return open.Load() == 0 })
+			proxytest.WaitFor(t, "no pull without a viewer", func() bool { return open.Load() == 0 })
 		}
 		f("Cache-Control", "no-cache")
 	})
@@ -289,7 +289,7 @@ func TestGateHearsOfErrors(t *testing.T) {
 			before := len(gate.Tickets())
 			do()
 			for _, ticket := range gate.Tickets()[before:] {
-				proxytest.Eventually(t, "the ticket is closed", func() bool { return ticket.Closes() == 1 })
+				proxytest.WaitFor(t, "the ticket is closed", func() bool { return ticket.Closes() == 1 })
 				if n := ticket.Failures(); min(n, 1) != want {
 					t.Errorf("%s failed %d times, want %d", ticket.Viewer.Path, n, want)
 				}
@@ -298,7 +298,7 @@ func TestGateHearsOfErrors(t *testing.T) {
 		get := func(path string, fields ...string) func() { return func() { r.get(path, fields...) } }
 		hit := func(path string) func() {
 			return func() {
-				proxytest.Eventually(t, path+" is at hand", func() bool { // its fill may still be ending
+				proxytest.WaitFor(t, path+" is at hand", func() bool { // its fill may still be ending
 					h := r.Hit(&proxy.Plain{Path: path, Viewer: &proxy.Viewer{Protocol: "http", Path: path}})
 					if h != nil {
 						h.Done(0)

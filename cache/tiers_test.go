@@ -46,10 +46,10 @@ func TestDiskSurvives(t *testing.T) {
 		r.get("/long.mp4")
 		r.get("/short.txt")
 		r.get("/sliced.mp4", "Range", "bytes=2000000-2000009")
-		proxytest.Eventually(t, "all is on disk", func() bool { return allOnDisk(r) })
+		proxytest.WaitFor(t, "all is on disk", func() bool { return allOnDisk(r) })
 	})
 	r := newRig(t, serve, disk)
-	proxytest.Eventually(t, "the folder has been read", func() bool { return allOnDisk(r) })
+	proxytest.WaitFor(t, "the folder has been read", func() bool { return allOnDisk(r) })
 	r.is(r.get("/long.mp4"), 200, long, "; hit")
 	r.is(r.get("/long.mp4", "Range", "bytes=1048570-1048580"), 206, long[1048570:1048581], "; hit")
 	r.is(r.get("/short.txt"), 200, short, "; hit")
@@ -73,7 +73,7 @@ func TestMoreThanRAM(t *testing.T) {
 		for range 3 {
 			for _, name := range names {
 				r.is(r.get(name), 200, bodies[name], "")
-				proxytest.Eventually(t, name+" is on disk", func() bool { return r.onDisk(name) })
+				proxytest.WaitFor(t, name+" is on disk", func() bool { return r.onDisk(name) })
 			}
 		}
 		r.trips("", 4)
@@ -135,7 +135,7 @@ func TestPurgeMeetsFlight(t *testing.T) {
 		})
 		got := make(chan reply)
 		go func() { got <- r.get("/a.txt") }()
-		proxytest.Eventually(t, "the origin is asked", func() bool { return n.Load() == 1 })
+		proxytest.WaitFor(t, "the origin is asked", func() bool { return n.Load() == 1 })
 		r.purge(purge.Order{Prefix: "/"})
 		close(release)
 		if first := <-got; first.StatusCode != 200 || first.err != nil { // either will do for him
@@ -162,7 +162,7 @@ func TestMemoryInUse(t *testing.T) {
 		})
 		r.store.tiers.RAM.Patience = time.Millisecond
 		r.get("/long.mp4", "Range", "bytes=1048570-1048575") // the end of a slice: all of it is there
-		proxytest.Eventually(t, "nobody reads it any more", func() bool {
+		proxytest.WaitFor(t, "nobody reads it any more", func() bool {
 			r.store.tiers.RAM.Yield(2 * r.store.tiers.RAM.Limit())
 			return r.store.tiers.RAM.Used() == 0
 		})
@@ -204,7 +204,7 @@ func TestPurgedUnderAReader(t *testing.T) {
 		const short = "what is read back into RAM as it is short"
 		r := newRig(t, page(short, "Cache-Control", "max-age=600", "Etag", `"s"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 16<<20 })
 		r.get("/short.txt")
-		proxytest.Eventually(t, "it is on disk", func() bool { return r.onDisk("/short.txt") })
+		proxytest.WaitFor(t, "it is on disk", func() bool { return r.onDisk("/short.txt") })
 		o := r.store.table.all("/short.txt")[0]
 		r.emptyRAM()
 		reader := o.Read(0, -1)
@@ -248,9 +248,9 @@ func TestTiersAreCounted(t *testing.T) {
 		r := newRig(t, serve, disk)
 		for _, name := range []string{"/short.txt", "/long.mp4"} {
 			r.get(name)
-			proxytest.Eventually(t, name+" is on disk", func() bool { return r.onDisk(name) })
+			proxytest.WaitFor(t, name+" is on disk", func() bool { return r.onDisk(name) })
 		}
-		proxytest.Eventually(t, "all is counted, as RAM's", func() bool { return r.met.fromRAM.Load() == 5+(1<<20) })
+		proxytest.WaitFor(t, "all is counted, as RAM's", func() bool { return r.met.fromRAM.Load() == 5+(1<<20) })
 		if d, n := r.met.fromDisk.Load(), r.met.stored.Load(); d != 0 || n != 2 {
 			t.Errorf("%d bytes of disk, %d stored", d, n)
 		}
@@ -258,10 +258,10 @@ func TestTiersAreCounted(t *testing.T) {
 	r := newRig(t, serve, disk)
 	f := func(name string, disk, ram uint64) {
 		t.Helper()
-		proxytest.Eventually(t, name+" is known", func() bool { return r.onDisk(name) })
+		proxytest.WaitFor(t, name+" is known", func() bool { return r.onDisk(name) })
 		d, m := r.met.fromDisk.Load(), r.met.fromRAM.Load()
 		r.get(name)
-		proxytest.Eventually(t, fmt.Sprintf("%s: %d bytes of disk and %d of RAM", name, disk, ram), func() bool {
+		proxytest.WaitFor(t, fmt.Sprintf("%s: %d bytes of disk and %d of RAM", name, disk, ram), func() bool {
 			return r.met.fromDisk.Load()-d == disk && r.met.fromRAM.Load()-m == ram
 		})
 	}
@@ -281,7 +281,7 @@ func TestBrokenFillIsNotStored(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		})
 		r.get("/a.mp4")
-		proxytest.Eventually(t, "the failure is counted", func() bool { return r.met.failures.Load() == 1 })
+		proxytest.WaitFor(t, "the failure is counted", func() bool { return r.met.failures.Load() == 1 })
 		if n := r.met.stored.Load(); n != 0 {
 			t.Errorf("%d stored", n)
 		}

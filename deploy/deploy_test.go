@@ -53,7 +53,7 @@ func setUp(t *testing.T, file, notice string, more ...string) *stage {
 func (s *stage) opens(t *testing.T) {
 	t.Helper()
 	for _, addr := range []string{s.rtsp, s.http} {
-		proxytest.Eventually(t, "balancer listens", func() bool { return !refuses(addr) })
+		proxytest.WaitFor(t, "balancer listens", func() bool { return !refuses(addr) })
 	}
 }
 
@@ -136,7 +136,7 @@ func TestHAProxy(t *testing.T) {
 	s.edges[0].Signal(syscall.SIGTERM)
 	// Two failures, a second apart, and what a check takes.
 	for _, listener := range []string{"rtsp", "http"} {
-		proxytest.Eventually(t, listener+"/edge1 down", func() bool {
+		proxytest.WaitFor(t, listener+"/edge1 down", func() bool {
 			return strings.Contains(s.balancer.Said(), "Server "+listener+"/edge1 is DOWN")
 		})
 	}
@@ -169,7 +169,7 @@ func TestNginx(t *testing.T) {
 	a := s.fill(t)
 	s.knowsViewers(t)
 	s.edges[0].Signal(syscall.SIGTERM)
-	proxytest.Eventually(t, "edge stops accepting", func() bool { return refuses(s.edges[0].rtsp) })
+	proxytest.WaitFor(t, "edge stops accepting", func() bool { return refuses(s.edges[0].rtsp) })
 	s.drains(t, a)
 	for range 5 {
 		s.answers(t)

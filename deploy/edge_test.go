@@ -57,7 +57,7 @@ func startEdge(t *testing.T, origin, notice, file string, more ...string) *edge 
 	flags := append(namedFlags(t, file), "-origin", origin, "-rtsp", e.rtsp, "-http", e.http, "-admin", e.admin,
 		"-drain.notice", notice, "-drain.timeout", "1h", "-admission.window", "1h")
 	e.Process = proxytest.Start(t, exec.Command(binary, append(flags, more...)...))
-	proxytest.Eventually(t, "edge ready", func() bool {
+	proxytest.WaitFor(t, "edge ready", func() bool {
 		res, err := http.Get("http://" + e.admin + "/readyz")
 		if err == nil {
 			res.Body.Close()

@@ -27,12 +27,12 @@ func TestAlways(t *testing.T) {
 	opt.Wait = 0 // it ends with its source
 	e := newEdge(t, opt, up)
 	pulls := func(n int) func() bool { return func() bool { return or.Counts().Pulls == n } }
-	proxytest.Eventually(t, "pulled unasked", pulls(1))
+	proxytest.WaitFor(t, "pulled unasked", pulls(1))
 	or.Die()
 	if err := or.Revive(); err != nil {
 		t.Fatal(err)
 	}
-	proxytest.Eventually(t, "pulled again unasked", pulls(2))
+	proxytest.WaitFor(t, "pulled again unasked", pulls(2))
 	crowd(t, 1, e.url+"/cam", "tcp")
 	if n := or.Counts().Pulls; n != 2 {
 		t.Errorf("%d pulls, want the viewer to join the second", n)

@@ -73,7 +73,7 @@ func TestBroadcast(t *testing.T) {
 		t.Errorf("the snapshot: %s", res.Status)
 	}
 	res.Body.Close()
-	proxytest.Eventually(t, "it is taken apart no more", func() bool { return !e.TakenApart("/tv") })
+	proxytest.WaitFor(t, "it is taken apart no more", func() bool { return !e.TakenApart("/tv") })
 	if res := get(t, at+"/index.m3u8"); res.StatusCode != http.StatusOK || !e.TakenApart("/tv") {
 		t.Errorf("the HLS, for which it is taken apart again: %s", res.Status)
 	}

@@ -105,7 +105,7 @@ func TestCastOfGone(t *testing.T) {
 		}
 	}
 	goes.to.Close()
-	proxytest.Eventually(t, "one viewer is left", func() bool {
+	proxytest.WaitFor(t, "one viewer is left", func() bool {
 		f.cast.hear(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
 		return len(f.s.views()) == 1
 	})
@@ -140,7 +140,7 @@ func TestCastMoves(t *testing.T) {
 	for _, s := range f.s.views() {
 		f.cast.play(s, f.flow.Open(flow.StartEdge, time.Now()))
 	}
-	proxytest.Eventually(t, "the viewer is let go", func() bool { return len(f.s.views()) == 0 })
+	proxytest.WaitFor(t, "the viewer is let go", func() bool { return len(f.s.views()) == 0 })
 	f.cast.mu.Lock()
 	defer f.cast.mu.Unlock()
 	if f.cast.addr.IsValid() || len(f.s.casting.taken) > 0 {

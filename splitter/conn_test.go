@@ -211,7 +211,7 @@ func TestLetGo(t *testing.T) {
 	for range 40 {
 		r.cam.Picture(false, 20, r.at)
 	}
-	proxytest.Eventually(t, "the socket is full", func() bool { return r.parked.Load() > 0 })
+	proxytest.WaitFor(t, "the socket is full", func() bool { return r.parked.Load() > 0 })
 	letGo([]*session{r.view}) // it returns
 }
 
@@ -290,7 +290,7 @@ func (r *rig) frames(n int) (answers []string) {
 // idle waits until nobody writes.
 func (r *rig) idle() {
 	r.t.Helper()
-	proxytest.Eventually(r.t, "the viewer has caught up and nobody waits for it", func() bool {
+	proxytest.WaitFor(r.t, "the viewer has caught up and nobody waits for it", func() bool {
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
 		return !r.busy && !r.more()
@@ -382,7 +382,7 @@ func (r *rig) fill() {
 	for range 40 {
 		r.cam.Picture(false, 8, r.at)
 	}
-	proxytest.Eventually(r.t, "the socket is full", func() bool {
+	proxytest.WaitFor(r.t, "the socket is full", func() bool {
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
 		return r.busy || r.dead != nil
@@ -423,7 +423,7 @@ func TestStuckViewerIsClosed(t *testing.T) {
 		start := time.Now()
 		r.play()
 		r.fill()
-		proxytest.Eventually(t, "a stuck viewer is closed", func() bool {
+		proxytest.WaitFor(t, "a stuck viewer is closed", func() bool {
 			r.conn.mu.Lock()
 			defer r.conn.mu.Unlock()
 			return r.dead != nil
@@ -578,7 +578,7 @@ func TestViewerHangsUp(t *testing.T) {
 	r.play()
 	r.client.(*net.TCPConn).SetLinger(0) //nolint:errcheck // then it is closed without
 	r.client.Close()
-	proxytest.Eventually(t, "the connection is dead", func() bool {
+	proxytest.WaitFor(t, "the connection is dead", func() bool {
 		r.cam.Picture(false, 1, r.at)
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()

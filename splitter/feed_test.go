@@ -428,7 +428,7 @@ func TestLongWatchedStaysSmall(t *testing.T) {
 		}
 		media.look()
 	}
-	proxytest.Eventually(t, "what nobody needs is collected", func() bool {
+	proxytest.WaitFor(t, "what nobody needs is collected", func() bool {
 		return media.bytes() <= 1<<20
 	})
 }

@@ -96,7 +96,7 @@ func onePackager(t testing.TB) {
 	a.stopFront()
 	a.stopSplitter()
 	after := low(other, "?_HLS_msn="+between(here, "MEDIA-SEQUENCE:", "\n"))
-	proxytest.Eventually(t, "names of another packager", func() bool { // what was made before may be known still
+	proxytest.WaitFor(t, "names of another packager", func() bool { // what was made before may be known still
 		after = low(other, "")
 		return after != here && !strings.Contains(after, between(first, "weir_", "_seg"))
 	})

@@ -84,7 +84,7 @@ func playlists(t testing.TB) {
 		t.Fatalf("%s has no quick answer: %v", seg, quick)
 	}
 	quick.Done(1000)
-	proxytest.Eventually(t, "all places are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes })
+	proxytest.WaitFor(t, "all places are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes })
 }
 
 func between(s, from, to string) string {

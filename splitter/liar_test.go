@@ -186,7 +186,7 @@ func TestLyingOrigins(t *testing.T) {
 		if res := c.ask("OPTIONS", e.url+"/cam"); res.Code != 200 {
 			t.Errorf("%s: the connection does not go on", what)
 		}
-		proxytest.Eventually(t, what+": no feed is left", func() bool { return e.feed("/cam") == nil })
+		proxytest.WaitFor(t, what+": no feed is left", func() bool { return e.feed("/cam") == nil })
 	}
 	f("hangs up", &liar{hangUp: true}, 503)
 	f("is another server", &liar{greet: "220 mail.example ESMTP\r\n", answer: func(*wire.Request) []byte { return []byte("500 unknown command\r\n") }}, 502)
@@ -317,7 +317,7 @@ func TestBrokenConnections(t *testing.T) {
 	f("half a request", "OPTIONS * RTSP/1.0\r\nCSe", 0)
 	f("half a body", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: 4\r\n\r\nab", 0)
 	f("half a frame", "$\x00\xff\xff", 0)
-	proxytest.Eventually(t, "one viewer is left", func() bool { return e.Status().(splitter.Status).Viewers == 1 })
+	proxytest.WaitFor(t, "one viewer is left", func() bool { return e.Status().(splitter.Status).Viewers == 1 })
 	more(t, 0, 5, good)
 	unharmed(t, e, good)
 }

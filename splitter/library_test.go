@@ -88,7 +88,7 @@ func TestKeepAliveRefused(t *testing.T) {
 		}}).run(t)
 		e := newEdge(t, edgeOptions(), balancer(t, l.url))
 		w := edgetest.Watch(t, e.url+"/cam", "tcp")
-		proxytest.Eventually(t, code+": another pull", func() bool { return e.feed("/cam").Pulls >= 2 })
+		proxytest.WaitFor(t, code+": another pull", func() bool { return e.feed("/cam").Pulls >= 2 })
 		more(t, 0, 5, w)
 		if err := w.Over(); err != nil {
 			t.Errorf("%s: the viewer ended: %v", code, err)
@@ -110,7 +110,7 @@ func TestWaitingHoldsUpNobody(t *testing.T) {
 	a := talk(t, e)
 	id := sessionID(a.ask("SETUP", e.url+"/cam/trackID=0", overTCP))
 	a.say("SETUP", e.url+"/slow/trackID=0", id, "Transport: RTP/AVP/TCP;unicast") // nothing is to come
-	proxytest.Eventually(t, "the origin is waited for", func() bool { return e.feed("/slow") != nil })
+	proxytest.WaitFor(t, "the origin is waited for", func() bool { return e.feed("/slow") != nil })
 	if res := talk(t, e).ask("OPTIONS", e.url+"/cam", id); res.Code != 200 { // by the front: first on its connection
 		t.Errorf("OPTIONS answered %d", res.Code)
 	}

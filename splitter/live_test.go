@@ -77,11 +77,11 @@ func TestOriginRestart(t *testing.T) {
 			watchers := crowd(t, 10, e.url+clock, transport)
 			edgetest.More(t, watchers, 0, 30)
 			origin.Die()
-			proxytest.Eventually(t, "feed away", func() bool { return e.feed(clock).State == "away" })
+			proxytest.WaitFor(t, "feed away", func() bool { return e.feed(clock).State == "away" })
 			if err := origin.Revive(); err != nil {
 				t.Fatal(err)
 			}
-			proxytest.Eventually(t, "another pull", func() bool { return origin.Counts().Pulls > 1 && e.feed(clock).State == "up" })
+			proxytest.WaitFor(t, "another pull", func() bool { return origin.Counts().Pulls > 1 && e.feed(clock).State == "up" })
 			edgetest.More(t, watchers, 0, 60)
 			edgetest.More(t, watchers, 1, 10)
 			for _, w := range watchers {
@@ -153,7 +153,7 @@ func startsAtKeyFrame(t testing.TB) {
 		origin.Stall(true) // there is nothing to wait for
 		viewers := map[string]*edgetest.Watcher{"tcp": edgetest.Watch(t, e.url+clock, "tcp"), "udp": edgetest.Watch(t, e.url+clock, "udp")}
 		for transport, w := range viewers {
-			proxytest.Eventually(t, transport+": a key frame", func() bool { return w.Stats().FirstKeyAfter > 0 })
+			proxytest.WaitFor(t, transport+": a key frame", func() bool { return w.Stats().FirstKeyAfter > 0 })
 		}
 		origin.Stall(false)
 		for transport, w := range viewers {
@@ -168,7 +168,7 @@ func startsAtKeyFrame(t testing.TB) {
 func nextKeyFrame(t testing.TB, w *edgetest.Watcher) {
 	t.Helper()
 	known := len(w.Received(0))
-	proxytest.Eventually(t, "the next key frame", func() bool {
+	proxytest.WaitFor(t, "the next key frame", func() bool {
 		return slices.ContainsFunc(w.Received(0)[known:], func(p edgetest.Packet) bool { return rtp.H264.IsKey(p.Head) })
 	})
 }
@@ -206,7 +206,7 @@ func TestSenderReports(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
 	before := edgetest.Watch(t, e.url+clock, "tcp")
-	proxytest.Eventually(t, "the feed's clock has settled", func() bool { return len(before.Reports()) >= 2 })
+	proxytest.WaitFor(t, "the feed's clock has settled", func() bool { return len(before.Reports()) >= 2 })
 	for _, transport := range []string{"tcp", "udp"} {
 		w := edgetest.Watch(t, e.url+clock, transport)
 		more(t, 0, 10, w)
@@ -234,7 +234,7 @@ func firstSenderReports(t testing.TB) {
 		t.Fatal(err)
 	}
 	defer w.Leave()
-	proxytest.Eventually(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
+	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
 	if n := before.Load() - 1; n > 3*25 {
 		t.Errorf("%d pictures came before the first report", n)
 	}
@@ -245,7 +245,7 @@ func firstSenderReports(t testing.TB) {
 // about the same time of one clock. order is a viewer over TCP, who sees what came together.
 func related(t testing.TB, w, order *edgetest.Watcher) {
 	t.Helper()
-	proxytest.Eventually(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
+	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
 	more(t, 1, 1, order)
 	audio, video := order.Received(1), order.Received(0)
 	a := audio[len(audio)-1]
@@ -292,11 +292,11 @@ func TestLinger(t *testing.T) {
 	more(t, 0, 60, w) // longer than the grace between DESCRIBE and SETUP
 	left := time.Now()
 	w.Leave()
-	proxytest.Eventually(t, "pull ended", func() bool { return origin.Counts().Playing == 0 })
+	proxytest.WaitFor(t, "pull ended", func() bool { return origin.Counts().Playing == 0 })
 	if d := time.Since(left); d < o.Linger {
 		t.Errorf("pull ended %v after the last viewer, want %v", d, o.Linger)
 	}
-	proxytest.Eventually(t, "connection closed", func() bool { return origin.Counts().Open == 0 })
+	proxytest.WaitFor(t, "connection closed", func() bool { return origin.Counts().Open == 0 })
 	// And it begins anew.
 	more(t, 0, 5, edgetest.Watch(t, e.url+clock, "tcp"))
 	if c := origin.Counts(); c.Pulls != 2 {
@@ -412,7 +412,7 @@ func TestPauseAndPlay(t *testing.T) {
 		if st := e.feed(clock); st.Viewers[len(st.Viewers)-1].State != "paused" {
 			t.Errorf("%s: state %q after PAUSE", transport, st.Viewers[len(st.Viewers)-1].State)
 		}
-		proxytest.Eventually(t, "silence", func() bool {
+		proxytest.WaitFor(t, "silence", func() bool {
 			n := len(w.Received(0))
 			quiet := time.NewTimer(200 * time.Millisecond)
 			<-quiet.C
@@ -512,7 +512,7 @@ func TestUpstreamLossStaysVisible(t *testing.T) {
 	w := edgetest.Watch(t, e.url+clock, "tcp")
 	more(t, 0, 10, w)
 	origin.Lose(20)
-	proxytest.Eventually(t, "loss", func() bool { return w.Stats().Lost >= 3 })
+	proxytest.WaitFor(t, "loss", func() bool { return w.Stats().Lost >= 3 })
 }
 
 // After the wait, viewers of a source that stays away are let go.
@@ -527,9 +527,9 @@ func TestWait(t *testing.T) {
 	more(t, 0, 10, udp)
 	origin.Die()
 	for _, w := range []*edgetest.Watcher{tcp, udp} {
-		proxytest.Eventually(t, "viewer let go", func() bool { return w.Over() != nil })
+		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Over() != nil })
 	}
-	proxytest.Eventually(t, "feed gone", func() bool { return e.feed(clock) == nil })
+	proxytest.WaitFor(t, "feed gone", func() bool { return e.feed(clock) == nil })
 	if err := origin.Revive(); err != nil {
 		t.Fatal(err)
 	}
@@ -597,7 +597,7 @@ func TestSlowViewerHarmsNobody(t *testing.T) {
 	e := newEdge(t, o, balancer(t, origin.URL()))
 	others := crowd(t, 4, e.url+clock, "tcp")
 	slow := stuck(t, e)
-	proxytest.Eventually(t, "stuck viewer closed", func() bool { return len(e.feed(clock).Viewers) == 4 })
+	proxytest.WaitFor(t, "stuck viewer closed", func() bool { return len(e.feed(clock).Viewers) == 4 })
 	slow.Close()
 	edgetest.More(t, others, 0, 10)
 	unharmed(t, e, others...)

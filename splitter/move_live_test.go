@@ -30,7 +30,7 @@ func TestMovesToTheOtherOrigin(t *testing.T) {
 			}
 			before := origins[1-in].Counts().Pulls
 			origins[in].Die()
-			proxytest.Eventually(t, "a pull from the other origin", func() bool { return origins[1-in].Counts().Pulls > before && e.feed(clock).State == "up" })
+			proxytest.WaitFor(t, "a pull from the other origin", func() bool { return origins[1-in].Counts().Pulls > before && e.feed(clock).State == "up" })
 			edgetest.More(t, watchers, 0, 40)
 			edgetest.More(t, watchers, 1, 10)
 			if n, all := origins[1-in].Counts().Pulls, e.feed(clock).Pulls; n > int(all) {
@@ -66,7 +66,7 @@ func TestLeavesASilentOrigin(t *testing.T) {
 	more(t, 0, 100, waiting) // for so long that pauses are known
 	left.Mute(true)
 	left.Stall(true)
-	proxytest.Eventually(t, "a pull from the other origin", func() bool { return other.Counts().Playing > 0 })
+	proxytest.WaitFor(t, "a pull from the other origin", func() bool { return other.Counts().Playing > 0 })
 	edgetest.More(t, watchers, 0, 40)
 	for _, w := range watchers {
 		continues(t, w.Received(0), 90000, true)
@@ -115,6 +115,6 @@ func TestOriginThatHangsUp(t *testing.T) {
 			t.Fatalf("the viewer is told of it: %v", err)
 		}
 		w.Leave()
-		proxytest.Eventually(t, "the feed's end", func() bool { return good.Counts().Playing == 0 })
+		proxytest.WaitFor(t, "the feed's end", func() bool { return good.Counts().Playing == 0 })
 	}
 }

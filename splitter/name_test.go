@@ -65,7 +65,7 @@ func TestZapping(t *testing.T) {
 			t.Fatalf("channel %d is answered %d", n, res.Code)
 		}
 		c.ask("TEARDOWN", e.url+clock, sessionID(res))
-		proxytest.Eventually(t, "nobody watches", func() bool { return e.Status().(splitter.Status).Viewers == 0 })
+		proxytest.WaitFor(t, "nobody watches", func() bool { return e.Status().(splitter.Status).Viewers == 0 })
 	}
 }
 

@@ -22,7 +22,7 @@ func TestOrphans(t *testing.T) {
 	e.SetOrphanGrace(300 * time.Millisecond)
 	rtcp, _ := orphan(t, e)
 	defer rtcp.Close()
-	proxytest.Eventually(t, "one viewer", func() bool { return len(e.feed(clock).Viewers) == 1 })
+	proxytest.WaitFor(t, "one viewer", func() bool { return len(e.feed(clock).Viewers) == 1 })
 	more(t, 0, 10, stays)
 }
 
@@ -37,13 +37,13 @@ func TestAnotherConnectionCarriesOn(t *testing.T) {
 	defer rtcp.Close()
 	c := talk(t, e)
 	keepAlive := func() int { return c.ask("GET_PARAMETER", e.url+clock, "Session: "+id).Code }
-	proxytest.Eventually(t, "its first connection has gone", func() bool { return keepAlive() == 200 })
+	proxytest.WaitFor(t, "its first connection has gone", func() bool { return keepAlive() == 200 })
 	e.SetOrphanGrace(100 * time.Millisecond) // from here on, and known to the edge by the next request
 	if code := keepAlive(); code != 200 {
 		t.Errorf("a session that an open connection carries on: answered %d", code)
 	}
 	c.Conn.Close()
-	proxytest.Eventually(t, "no viewer", func() bool { return len(e.feed(clock).Viewers) == 0 })
+	proxytest.WaitFor(t, "no viewer", func() bool { return len(e.feed(clock).Viewers) == 0 })
 }
 
 // orphan begins to play over UDP and goes, without TEARDOWN. It returns the
@@ -80,14 +80,14 @@ func TestReportIsAWord(t *testing.T) {
 	defer silent.Close()
 	reporting, _ := orphan(t, e)
 	defer reporting.Close()
-	proxytest.Eventually(t, "both connections have gone", func() bool { return e.Orphans() == 2 })
+	proxytest.WaitFor(t, "both connections have gone", func() bool { return e.Orphans() == 2 })
 	reporting.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
 	_, to, err := reporting.ReadFromUDP(make([]byte, 2048))       // a sender report shows the edge's port
 	if err != nil {
 		t.Fatal(err)
 	}
 	e.SetOrphanGrace(time.Millisecond)
-	proxytest.Eventually(t, "a report is heard", func() bool {
+	proxytest.WaitFor(t, "a report is heard", func() bool {
 		reporting.WriteToUDP([]byte{0x80, 201, 0, 1, 0, 0, 0, 1}, to) //nolint:errcheck // the next one may do
 		return len(e.feed(clock).Viewers) == 1
 	})

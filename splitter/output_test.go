@@ -30,5 +30,5 @@ func TestRefusedOutputHoldsNothing(t *testing.T) {
 		picture(n)
 		media.look()
 	}
-	proxytest.Eventually(t, "what nobody needs is collected", func() bool { return media.bytes() <= 4<<20 })
+	proxytest.WaitFor(t, "what nobody needs is collected", func() bool { return media.bytes() <= 4<<20 })
 }

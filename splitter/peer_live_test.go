@@ -82,7 +82,7 @@ func deadCameraBehindAnEdge(t testing.TB) {
 	w := edgetest.Watch(t, b.url+clock, "tcp")
 	more(t, 0, 20, w)
 	or.Die()
-	proxytest.Eventually(t, "the viewer's end", func() bool { return w.Over() != nil })
+	proxytest.WaitFor(t, "the viewer's end", func() bool { return w.Over() != nil })
 	if n := v.failed.Load(); n != 0 {
 		t.Errorf("the edge was said to have failed %d times", n)
 	}
@@ -100,7 +100,7 @@ func TestPeerThatHasLostItsSource(t *testing.T) {
 	b := newPeer(t, edgeOptions(), &via{Upstream: balancer(t, or.URL()), to: u.Host}, elsewhere{proxy.Alone})
 	more(t, 0, 20, edgetest.Watch(t, b.url+clock, "tcp"))
 	dies.Die()
-	proxytest.Eventually(t, "a pull from the origin", func() bool { f := b.feed(clock); return f.Pulls == 2 && f.State == "up" })
+	proxytest.WaitFor(t, "a pull from the origin", func() bool { f := b.feed(clock); return f.Pulls == 2 && f.State == "up" })
 	proxytest.Dial(t, b.url+clock).Ask(200, "DESCRIBE", "", "Weir-Peer", edgetest.Mark)
 	if n := or.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)

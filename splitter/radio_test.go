@@ -65,7 +65,7 @@ func TestSoundOfCamera(t *testing.T) {
 	if n := e.feed(clock).Watching; n != 11 {
 		t.Errorf("the status has %d viewers, want 11", n)
 	}
-	proxytest.Eventually(t, "what the viewers have got is counted", func() bool { return e.feed(clock).Viewers[0].SentBytes >= 3000 })
+	proxytest.WaitFor(t, "what the viewers have got is counted", func() bool { return e.feed(clock).Viewers[0].SentBytes >= 3000 })
 	if res, _ := hear(t, url+clock+".mp3", 1); res.StatusCode != http.StatusUnsupportedMediaType {
 		t.Errorf("MP3 of a camera that has none: %s", res.Status)
 	}

@@ -78,7 +78,7 @@ func told(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 	t.Helper()
 	before := len(names)
 	for i, w := range ws {
-		proxytest.Eventually(t, "viewer let go", func() bool { return w.Over() != nil })
+		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Over() != nil })
 		reports := w.Reports()
 		byes := map[uint32]bool{}
 		for _, r := range reports {
@@ -124,7 +124,7 @@ func TestReceptionInStatus(t *testing.T) {
 	}
 	check := func(transport string) {
 		t.Helper()
-		proxytest.Eventually(t, transport+": reception in status", func() bool { return status(transport) != nil })
+		proxytest.WaitFor(t, transport+": reception in status", func() bool { return status(transport) != nil })
 		r := status(transport)
 		if r.LossRatio != 0.125 || r.Lost != 77 || r.JitterS != 0.005 || r.RoundTripS <= 0 || r.RoundTripS > proxytest.Patience.Seconds() {
 			t.Errorf("%s: %+v", transport, *r)

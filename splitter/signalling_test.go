@@ -152,7 +152,7 @@ func TestLiveness(t *testing.T) {
 			t.Fatalf("a paused viewer who asks was answered %d", res.Code)
 		}
 	}
-	proxytest.Eventually(t, "its session is over", func() bool { return len(e.feed(clock).Viewers) == 3 })
+	proxytest.WaitFor(t, "its session is over", func() bool { return len(e.feed(clock).Viewers) == 3 })
 	newest := others.Received(0)
 	for last := newest[len(newest)-1].Seq; ; {
 		if ch, pkt := reads.Frame(); ch == 0 && int16(rtp.Seq(pkt)-last) >= 0 {

@@ -55,7 +55,7 @@ func TestSnapshot(t *testing.T) {
 	if n := e.feed(clock).Watching; n != 1 {
 		t.Errorf("%d viewers, want the one who watches", n)
 	}
-	proxytest.Eventually(t, "all places but one are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes+1 })
+	proxytest.WaitFor(t, "all places but one are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes+1 })
 }
 
 // Without a decoder there is the picture as MP4, and a word about it.

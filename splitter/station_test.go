@@ -164,7 +164,7 @@ func TestTitleFromEdge(t *testing.T) {
 	a := newPeer(t, edgeOptions(), up, proxy.Alone)
 	b := newPeer(t, edgeOptions(), &via{Upstream: up, to: a.host()}, elsewhere{proxy.Alone})
 	edgetest.Watch(t, b.url+"/radio/one", "tcp")
-	proxytest.Eventually(t, "the title", func() bool { return b.feed("/radio/one").Title == "A quiet song" })
+	proxytest.WaitFor(t, "the title", func() bool { return b.feed("/radio/one").Title == "A quiet song" })
 	if st := b.feed("/radio/one"); st.Origin != "edge a" {
 		t.Errorf("it has the station from %s", st.Origin)
 	}

@@ -53,7 +53,7 @@ func TestMetricsNameStreams(t *testing.T) {
 	for _, w := range watchers {
 		w.Leave()
 	}
-	proxytest.Eventually(t, "the end of all viewers", func() bool {
+	proxytest.WaitFor(t, "the end of all viewers", func() bool {
 		got, ok := ofStream(t, e.reg, "viewers", clock)
 		return ok && got == 0
 	})

@@ -32,5 +32,5 @@ func TestIdleViewerStays(t *testing.T) {
 	r.cam.Picture(true, 8, r.at)
 	r.play()
 	r.fill()
-	proxytest.Eventually(t, "a viewer who takes nothing counts as stuck", func() bool { return !later() })
+	proxytest.WaitFor(t, "a viewer who takes nothing counts as stuck", func() bool { return !later() })
 }

@@ -34,7 +34,7 @@ func TestStuckViewerHoldsLittle(t *testing.T) {
 				served.wait(t)
 			}
 		}
-		proxytest.Eventually(t, what+": what nobody needs is collected", func() bool {
+		proxytest.WaitFor(t, what+": what nobody needs is collected", func() bool {
 			r.cam.Picture(false, 1, now) // has workers look at the viewers again
 			return media.bytes() <= 10<<20
 		})
@@ -81,7 +81,7 @@ func newRounds(f *feed) (all rounds) {
 func (all rounds) wait(t *testing.T) {
 	t.Helper()
 	for _, n := range all {
-		proxytest.Eventually(t, "workers have been round", func() bool { return n.Swap(0) > 0 })
+		proxytest.WaitFor(t, "workers have been round", func() bool { return n.Swap(0) > 0 })
 	}
 }
 
@@ -100,7 +100,7 @@ func TestStuckViewerOfASlowStream(t *testing.T) {
 	r.cam.Picture(true, 8, r.at)
 	r.play()
 	start, last := time.Now(), time.Time{}
-	proxytest.Eventually(t, "closed", func() bool {
+	proxytest.WaitFor(t, "closed", func() bool {
 		if time.Since(last) > 200*time.Millisecond { // too little to fill the socket
 			last = time.Now()
 			r.cam.Picture(false, 1, r.at)

@@ -41,7 +41,7 @@ func TestTransportStream(t *testing.T) {
 	if n := origin.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
 	}
-	proxytest.Eventually(t, "the status has 11 viewers with what they got", func() bool { // which is counted once it is written
+	proxytest.WaitFor(t, "the status has 11 viewers with what they got", func() bool { // which is counted once it is written
 		st := e.feed(clock)
 		return st.Watching == 11 && st.Viewers[0].SentBytes >= 20*188
 	})

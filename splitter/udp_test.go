@@ -197,7 +197,7 @@ func TestRestEndsThePacing(t *testing.T) {
 	r := newUDPRig(t, "127.0.0.1:0")
 	const n = 100 * paceBurst
 	r.small(true, n)
-	proxytest.Eventually(t, "rest before all is sent", func() bool { // else it says nothing
+	proxytest.WaitFor(t, "rest before all is sent", func() bool { // else it says nothing
 		before := r.view.bytes.Load()
 		r.play()
 		if get(r.rtp[0]) == nil {

@@ -61,7 +61,7 @@ func readAll(r *flow.Reader, channels ...uint8) (got []packetRead) {
 func published(t testing.TB, f *feed, c *proxytest.Camera, track int) {
 	t.Helper()
 	r := f.flow.Read()
-	proxytest.Eventually(t, "all is published", func() bool {
+	proxytest.WaitFor(t, "all is published", func() bool {
 		ps := readAll(&r, uint8(2*track))
 		return len(ps) > 0 && ps[len(ps)-1].seq == c.Seq[track]-1
 	})

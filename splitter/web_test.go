@@ -143,7 +143,7 @@ func TestSameMP4ForAll(t *testing.T) {
 	for _, res := range all {
 		res.Body.Close()
 	}
-	proxytest.Eventually(t, "all have left", func() bool { return e.feed(clock).Watching == 0 && gate.Count().Closes >= len(all) })
+	proxytest.WaitFor(t, "all have left", func() bool { return e.feed(clock).Watching == 0 && gate.Count().Closes >= len(all) })
 	if c := gate.Count(); c.Admits != len(all) || c.Closes != len(all) {
 		t.Errorf("%d places taken, %d given back, want %d of each", c.Admits, c.Closes, len(all))
 	}
@@ -163,7 +163,7 @@ func TestMP4OverWebSocket(t *testing.T) {
 		}
 	}
 	conn.CloseNow()
-	proxytest.Eventually(t, "the viewer has left", func() bool { return e.feed(clock).Watching == 0 })
+	proxytest.WaitFor(t, "the viewer has left", func() bool { return e.feed(clock).Watching == 0 })
 	_, res, err := websocket.Dial(t.Context(), url+clock+"/live.mp4", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {"http://elsewhere.example"}}})
 	if err == nil || res == nil || res.StatusCode != http.StatusForbidden {
 		t.Errorf("a page of another host: %v", err)

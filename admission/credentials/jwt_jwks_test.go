@@ -38,7 +38,7 @@ func TestJWTFromURL(t *testing.T) {
 		t.Error("ready before the first fetch")
 	}
 	proxytest.Go(t, j.run)
-	proxytest.Eventually(t, "keys", func() bool { return j.ready() == nil })
+	proxytest.WaitFor(t, "keys", func() bool { return j.ready() == nil })
 	f := func(what, token string, want proxy.Reason) {
 		t.Helper()
 		_, err := j.verify(token, jwtNow)

@@ -71,7 +71,7 @@ func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *diskRig {
 
 func (r *diskRig) eventually(what string, cond func() bool) {
 	r.t.Helper()
-	proxytest.Eventually(r.t, what, cond)
+	proxytest.WaitFor(r.t, what, cond)
 }
 
 func (r *diskRig) foundIs(m Record, n int) {

@@ -30,7 +30,7 @@ func TestAccessLog(t *testing.T) {
 		`"viewer":"127\.0\.0\.1:\d+","protocol":"RTSP/1\.0","method":"PLAY","path":"/live/clock","status":200,"bytes":[1-9]\d+,`,
 		`"protocol":"HTTP/1\.1","method":"GET","path":"/nothing","status":404,`,
 	} {
-		proxytest.Eventually(t, "a line like "+form, func() bool {
+		proxytest.WaitFor(t, "a line like "+form, func() bool {
 			text, _ := os.ReadFile(file)
 			return regexp.MustCompile(form).Match(text)
 		})

@@ -29,7 +29,7 @@ func TestACME(t *testing.T) {
 	proxytest.Start(t, edge)
 
 	var first *x509.Certificate
-	proxytest.Eventually(t, "a certificate", func() bool {
+	proxytest.WaitFor(t, "a certificate", func() bool {
 		first = shownFor("edge.example.org", host+":5001")
 		return first != nil
 	})
@@ -43,7 +43,7 @@ func TestACME(t *testing.T) {
 	if other := shownFor("", host+":5001"); other == nil {
 		t.Error("viewers who name no host are shown nothing")
 	}
-	proxytest.Eventually(t, "another certificate", func() bool {
+	proxytest.WaitFor(t, "another certificate", func() bool {
 		now := shownFor("edge.example.org", host+":5001")
 		return now != nil && now.SerialNumber.Cmp(first.SerialNumber) != 0
 	})
@@ -75,7 +75,7 @@ func authority(t *testing.T, host, dir string) {
 	pebble := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "pebble.json"), "-dnsserver", host+":8053")
 	pebble.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
 	proxytest.Start(t, pebble)
-	proxytest.Eventually(t, "the authority answers", func() bool { return dial(host+":14000") == nil && dial(host+":8055") == nil })
+	proxytest.WaitFor(t, "the authority answers", func() bool { return dial(host+":14000") == nil && dial(host+":8055") == nil })
 }
 
 // shownFor is the certificate that a viewer is shown who asks for a name; nil for none.

@@ -68,7 +68,7 @@ func TestAgentIsHeard(t *testing.T) {
 	heard := func(what string, is func(passthrough.Report) bool) {
 		t.Helper()
 		began := time.Now()
-		proxytest.Eventually(t, what, func() bool {
+		proxytest.WaitFor(t, what, func() bool {
 			for node, b := range edge.Told(passthrough.ReportTopic) {
 				if r, err := passthrough.ParseReport(b); err == nil && node == "origin1" && is(r) {
 					return true

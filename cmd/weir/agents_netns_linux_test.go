@@ -32,7 +32,7 @@ func originsComeAndGo(t testing.TB) {
 	know := func(what, want string, within time.Duration, since time.Time) {
 		t.Helper()
 		for _, e := range edges {
-			proxytest.Eventually(t, e.name+" knows that "+what, func() bool { return e.origins() == want })
+			proxytest.WaitFor(t, e.name+" knows that "+what, func() bool { return e.origins() == want })
 		}
 		took := time.Since(since)
 		t.Logf("%s: known after %v", what, took.Round(10*time.Millisecond))
@@ -70,7 +70,7 @@ func originsComeAndGo(t testing.TB) {
 	began = time.Now()
 	order("-drain")
 	know("the first drains", o1.addr+":554 up draining, "+up(o2), 2*time.Second, began)
-	proxytest.Eventually(t, "the pull has moved to the second", func() bool {
+	proxytest.WaitFor(t, "the pull has moved to the second", func() bool {
 		return pulledFrom(edges) == o2.addr+":554"
 	})
 	began = time.Now()
@@ -82,14 +82,14 @@ func originsComeAndGo(t testing.TB) {
 		w.forget()
 	}
 	second.Kill()
-	proxytest.Eventually(t, "the pull has moved", func() bool { return pulledFrom(edges) == o1.addr+":554" })
+	proxytest.WaitFor(t, "the pull has moved", func() bool { return pulledFrom(edges) == o1.addr+":554" })
 	goOn(t, "from the first", all)
 	gap := content(t, all)
 	t.Logf("killed: longest gap of %d viewers %v", len(all), gap)
 	if *strict && gap > 500*time.Millisecond+time.Second {
 		t.Errorf("a gap of %v", gap)
 	}
-	proxytest.Eventually(t, "its death is known", func() bool {
+	proxytest.WaitFor(t, "its death is known", func() bool {
 		return !strings.Contains(edges[0].origins(), up(o2)) && !strings.Contains(edges[1].origins(), up(o2))
 	})
 	server(o2)

@@ -30,7 +30,7 @@ func TestPageComesBack(t *testing.T) {
 		page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": breaks}, &struct{}{})
 		page.call("Page.navigate", map[string]any{"url": "http://" + n.front.HTTPAddr().String() + demoPath + "/"}, &struct{}{})
 		var sockets int
-		proxytest.Eventually(t, "the page is there", func() bool {
+		proxytest.WaitFor(t, "the page is there", func() bool {
 			page.eval("document.readyState === 'complete' && window.sockets ? sockets.length : -1", &sockets)
 			return sockets >= 0
 		})
@@ -39,7 +39,7 @@ func TestPageComesBack(t *testing.T) {
 		}
 		plays := func(what string, want int) {
 			t.Helper()
-			proxytest.Eventually(t, what, func() bool {
+			proxytest.WaitFor(t, what, func() bool {
 				var now pageReport
 				page.eval(howItPlays, &now)
 				page.eval("sockets.length", &sockets)

@@ -38,7 +38,7 @@ func browse(t testing.TB, url string, flags ...string) (profile string) {
 	}
 	t.Cleanup(func() {
 		// Its helpers may still write for a moment.
-		proxytest.Eventually(t, "remove "+profile, func() bool { return os.RemoveAll(profile) == nil })
+		proxytest.WaitFor(t, "remove "+profile, func() bool { return os.RemoveAll(profile) == nil })
 	})
 	args := []string{"--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
 		"--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--mute-audio",

@@ -46,7 +46,7 @@ func TestLiveDASHPlays(t *testing.T) {
 		// Times in a manifest are those of the clock: what is shown then was taken after a moment.
 		shows := func(what string, after time.Time) {
 			t.Helper()
-			proxytest.Eventually(t, what, func() bool {
+			proxytest.WaitFor(t, what, func() bool {
 				page.eval("window.look ? look() : null", &now)
 				for _, r := range now {
 					if r.First == 0 || r.Time < float64(after.UnixMilli())/1000 {
@@ -72,7 +72,7 @@ func TestLiveDASHPlays(t *testing.T) {
 				o.Die()
 			}
 		}
-		proxytest.Eventually(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
+		proxytest.WaitFor(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
 		shows("another source", time.Now().Add(time.Second))
 		answers.Store(edge())
 		shows("another edge", time.Now().Add(2*time.Second))

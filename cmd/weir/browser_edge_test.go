@@ -31,10 +31,10 @@ func TestHLSOutlivesEdge(t *testing.T) {
 				"-cluster.listen", host+gossipPort, "-cluster.join", hosts[1-i]+gossipPort, "-splitter.lag", "1m", "-drain.notice", "0s")))
 		}
 		for _, host := range hosts { // its own state, and that of each node
-			proxytest.Eventually(t, host+" sees both", func() bool { return strings.Count(said(host, "/status.json"), `"alive"`) == 3 })
+			proxytest.WaitFor(t, host+" sees both", func() bool { return strings.Count(said(host, "/status.json"), `"alive"`) == 3 })
 		}
 		// The one that pulls from the origin packages, whoever is asked.
-		proxytest.Eventually(t, "a playlist", func() bool { return strings.Contains(said(hosts[0], ""), "#EXTINF") })
+		proxytest.WaitFor(t, "a playlist", func() bool { return strings.Contains(said(hosts[0], ""), "#EXTINF") })
 		packs, plays := 0, 1
 		if strings.Contains(said(hosts[0], "/status.json"), `"origin":"edge edge1"`) {
 			packs, plays = 1, 0
@@ -44,7 +44,7 @@ func TestHLSOutlivesEdge(t *testing.T) {
 		more := func(what string, frames int) {
 			t.Helper()
 			until := -1
-			proxytest.Eventually(t, what, func() bool {
+			proxytest.WaitFor(t, what, func() bool {
 				page.eval("window.look ? look() : null", &now)
 				if until < 0 && len(now) == 1 && now[0].Frames > 0 {
 					until = now[0].Frames + frames

@@ -19,7 +19,7 @@ func TestFilmPageSeeks(t *testing.T) {
 		page := openTab(t, "http://"+n.front.HTTPAddr().String()+"/film/")
 		loaded := func(want float64) {
 			t.Helper()
-			proxytest.Eventually(t, "the film is loaded from its beginning", func() bool {
+			proxytest.WaitFor(t, "the film is loaded from its beginning", func() bool {
 				var to float64
 				page.eval("(v => v?.buffered.length ? v.buffered.end(0) : 0)(document.querySelector('video'))", &to)
 				return to > want

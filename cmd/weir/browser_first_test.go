@@ -96,7 +96,7 @@ func BenchmarkFirstPicture(b *testing.B) {
 func (b *tab) first(url string) (ms float64) {
 	b.t.Helper()
 	b.call("Page.navigate", map[string]any{"url": url}, &struct{}{})
-	proxytest.Eventually(b.t, "a picture of "+url, func() bool {
+	proxytest.WaitFor(b.t, "a picture of "+url, func() bool {
 		b.eval(fmt.Sprintf("location.href === %q && window.first || 0", url), &ms)
 		return ms > 0
 	})

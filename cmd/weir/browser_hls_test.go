@@ -22,7 +22,7 @@ func TestLiveHLSPlays(t *testing.T) {
 		plays := func(seconds float64) {
 			t.Helper()
 			var from []float64
-			proxytest.Eventually(t, "both play on", func() bool {
+			proxytest.WaitFor(t, "both play on", func() bool {
 				page.eval("window.look ? look() : null", &now)
 				if from == nil && len(now) == 2 && now[0].First > 0 && now[1].First > 0 {
 					from = []float64{now[0].Time, now[1].Time}
@@ -46,7 +46,7 @@ func TestLiveHLSPlays(t *testing.T) {
 				o.Die()
 			}
 		}
-		proxytest.Eventually(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
+		proxytest.WaitFor(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
 		plays(10)
 		if f := feedOf(n); f.Watching != 1 {
 			t.Errorf("%d viewers, want the browser", f.Watching)

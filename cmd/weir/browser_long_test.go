@@ -58,7 +58,7 @@ func TestPlaysOn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			page := open(t)
 			var now []liveReport
-			proxytest.Eventually(t, "pictures", func() bool {
+			proxytest.WaitFor(t, "pictures", func() bool {
 				page.eval("window.look ? look() : null", &now)
 				return len(now) == 1 && now[0].Frames > 10
 			})
@@ -76,7 +76,7 @@ func TestPlaysOn(t *testing.T) {
 	}
 	f("page", 0.5, func(t *testing.T) *tab {
 		page := openTab(t, base+"/?latency")
-		proxytest.Eventually(t, "the page", func() (ready bool) {
+		proxytest.WaitFor(t, "the page", func() (ready bool) {
 			page.eval(watchPage, &ready)
 			return ready
 		})
@@ -114,7 +114,7 @@ func TestWallPlaysOn(t *testing.T) {
 		}
 		allPlay := func(what string, from []int) {
 			t.Helper()
-			proxytest.Eventually(t, what, func() bool {
+			proxytest.WaitFor(t, what, func() bool {
 				look()
 				on := 0
 				for i, k := range shown {

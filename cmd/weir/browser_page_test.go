@@ -62,7 +62,7 @@ func TestPagePlays(t *testing.T) {
 		plays := func(more int) {
 			t.Helper()
 			until := now.Frames + more
-			proxytest.Eventually(t, "pictures, live", func() bool {
+			proxytest.WaitFor(t, "pictures, live", func() bool {
 				page.eval(howItPlays, &now)
 				return now.Frames > until && now.Width == 640 && now.Behind < 0.5 && now.Message == ""
 			})
@@ -75,7 +75,7 @@ func TestPagePlays(t *testing.T) {
 				o.Die()
 			}
 		}
-		proxytest.Eventually(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
+		proxytest.WaitFor(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
 		plays(25)
 		if f := feedOf(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
 			t.Errorf("%d viewers after the source was replaced, want the one", f.Watching)
@@ -83,7 +83,7 @@ func TestPagePlays(t *testing.T) {
 		page.call("Page.enable", nil, &struct{}{})
 		page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
 		page.call("Page.reload", nil, &struct{}{})
-		proxytest.Eventually(t, "a browser that cannot play it says so", func() bool {
+		proxytest.WaitFor(t, "a browser that cannot play it says so", func() bool {
 			page.eval(howItPlays, &now)
 			return strings.Contains(now.Message, "cannot play")
 		})
@@ -116,7 +116,7 @@ func TestPageWall(t *testing.T) {
 	patiently(t, func(t testing.TB) {
 		origin := edgetest.Origin(t, origintest.Options{})
 		page, edge := openWall(t, origin, frames)
-		proxytest.Eventually(t, "all show pictures", func() bool {
+		proxytest.WaitFor(t, "all show pictures", func() bool {
 			var playing int
 			page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
 				.filter(v => v && v.getVideoPlaybackQuality().totalVideoFrames > 10).length`, &playing)
@@ -127,7 +127,7 @@ func TestPageWall(t *testing.T) {
 		proxytest.Must(t, err)
 		defer res.Body.Close()
 		page.call("Page.navigate", map[string]any{"url": edge + "/"}, &struct{}{})
-		proxytest.Eventually(t, "the list has a picture", func() bool {
+		proxytest.WaitFor(t, "the list has a picture", func() bool {
 			var width int
 			page.eval(`(document.querySelector('li video') || {}).videoWidth || 0`, &width)
 			return width == 640

@@ -218,7 +218,7 @@ func liveStreams(t testing.TB, dir string) {
 		"-hls_segment_type", "fmp4", "-hls_segment_filename", "hls%d.m4s", "index.m3u8",
 		"-t", length, "-c", "copy", "-f", "dash", "-seg_duration", "1", "-window_size", "8", "-extra_window_size", "600",
 		"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name", "dash$RepresentationID$-$Number$.m4s", "stream.mpd")
-	proxytest.Eventually(t, "four segments of a live stream", func() bool {
+	proxytest.WaitFor(t, "four segments of a live stream", func() bool {
 		_, hls := os.Stat(filepath.Join(live, "hls4.m4s"))
 		_, dash := os.Stat(filepath.Join(live, "dash1-4.m4s"))
 		return hls == nil && dash == nil

@@ -24,7 +24,7 @@ func TestPageSaysWhySilent(t *testing.T) {
 		t.Cleanup(tv.Close)
 		n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/tv="+tv.URL+"/#program=1")
 		page := openTab(t, "http://"+n.front.HTTPAddr().String()+"/tv/")
-		proxytest.Eventually(t, "pictures, and why there is no sound", func() bool {
+		proxytest.WaitFor(t, "pictures, and why there is no sound", func() bool {
 			var now pageReport
 			var button string
 			page.eval(howItPlays, &now)

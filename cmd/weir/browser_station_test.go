@@ -27,7 +27,7 @@ func TestStationPlays(t *testing.T) {
 		page.call("Page.navigate", map[string]any{"url": url + "/"}, &struct{}{})
 		page.hears(t, "the page", 1)
 		titles := map[string]bool{}
-		proxytest.Eventually(t, "the page shows one title after another, and nothing else", func() bool {
+		proxytest.WaitFor(t, "the page shows one title after another, and nothing else", func() bool {
 			var title, message string
 			page.eval("document.getElementById('title').textContent", &title)
 			page.eval("document.getElementById('message').textContent", &message)
@@ -56,7 +56,7 @@ func (b *tab) hears(t testing.TB, who string, seconds float64) {
 		Played, Took float64 // s
 		Stalls       int
 	}
-	proxytest.Eventually(t, who+" plays", func() bool {
+	proxytest.WaitFor(t, who+" plays", func() bool {
 		b.eval(listen, &now)
 		return now.Played > seconds
 	})

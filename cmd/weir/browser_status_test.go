@@ -22,7 +22,7 @@ func TestStatusPageActs(t *testing.T) {
 	// press presses the button with this label as soon as it is there, and waits until it has done its work.
 	press := func(label, then string) {
 		t.Helper()
-		proxytest.Eventually(t, label, func() (done bool) {
+		proxytest.WaitFor(t, label, func() (done bool) {
 			page.eval(fmt.Sprintf(`(() => {
 				if (document.readyState !== 'complete') return false;
 				window.confirm = () => true;
@@ -32,7 +32,7 @@ func TestStatusPageActs(t *testing.T) {
 			})()`, label), &done)
 			return done
 		})
-		proxytest.Eventually(t, label+": "+then, func() (done bool) {
+		proxytest.WaitFor(t, label+": "+then, func() (done bool) {
 			page.eval(fmt.Sprintf(`document.getElementById('said').textContent === 'Done.' && !!(%s)`, then), &done)
 			return done
 		})
@@ -40,13 +40,13 @@ func TestStatusPageActs(t *testing.T) {
 	shown := func(text string) string {
 		return fmt.Sprintf(`document.getElementById('lists').textContent.includes(%q)`, text)
 	}
-	proxytest.Eventually(t, "a picture of the stream", func() (done bool) {
+	proxytest.WaitFor(t, "a picture of the stream", func() (done bool) {
 		page.eval(`(document.querySelector('video') || {}).videoWidth === 640`, &done)
 		return done
 	})
 	page.photograph("status")
 	press("throw out", "true")
-	proxytest.Eventually(t, "the viewer is out", func() bool { return viewer.Over() != nil })
+	proxytest.WaitFor(t, "the viewer is out", func() bool { return viewer.Over() != nil })
 	press("drain", shown("bring back"))
 	press("bring back", "!"+shown("bring back"))
 	press("drain this node", shown("take viewers again"))

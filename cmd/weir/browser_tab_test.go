@@ -28,7 +28,7 @@ func openTab(t testing.TB, url string) *tab {
 	t.Helper()
 	profile := browse(t, url, "--remote-debugging-port=0")
 	var target string
-	proxytest.Eventually(t, "Chromium has the page", func() bool {
+	proxytest.WaitFor(t, "Chromium has the page", func() bool {
 		port, err := os.ReadFile(filepath.Join(profile, "DevToolsActivePort"))
 		if err == nil {
 			target, err = findTab(strings.TrimSpace(strings.SplitN(string(port), "\n", 2)[0]), url)

@@ -122,7 +122,7 @@ func TestCacheBarsLameOrigins(t *testing.T) {
 				if a.hit() && *cacheSubject == "weir" {
 					t.Errorf("%q: a hit", a.header["Cache-Status"])
 				}
-				proxytest.Eventually(t, "a request at the origin", func() bool { return origin.asked(c.path) > asked })
+				proxytest.WaitFor(t, "a request at the origin", func() bool { return origin.asked(c.path) > asked })
 				asked = origin.asked(c.path)
 			}
 		})

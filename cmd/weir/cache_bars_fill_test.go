@@ -187,6 +187,6 @@ func TestCacheBarsManyAtOnce(t *testing.T) {
 		a.is(t, "one of six", http.StatusOK, object.body)
 	}
 	origin.wasAsked(t, "/m.bin", 1)
-	proxytest.Eventually(t, "a hit", func() bool { return e.get(t.Context(), "/m.bin").hit() })
+	proxytest.WaitFor(t, "a hit", func() bool { return e.get(t.Context(), "/m.bin").hit() })
 	origin.wasAsked(t, "/m.bin", 1)
 }

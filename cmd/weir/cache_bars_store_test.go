@@ -162,7 +162,7 @@ func TestCacheBarsNotFound(t *testing.T) {
 	}
 	f("/long.bin")
 	f("/short.bin")
-	proxytest.Eventually(t, "the origin is asked again", func() bool { f("/short.bin"); return len(origin.asked("/short.bin")) > 1 })
+	proxytest.WaitFor(t, "the origin is asked again", func() bool { f("/short.bin"); return len(origin.asked("/short.bin")) > 1 })
 	f("/long.bin")
 	origin.wasAsked(t, "/long.bin", 1)
 }

@@ -58,7 +58,7 @@ func runCache(t testing.TB, addr string, cmd *exec.Cmd, ready string) *cacheEdge
 			proxytest.Must(t, e.Wait())
 		}
 	})
-	proxytest.Eventually(t, "an edge that answers", func() bool {
+	proxytest.WaitFor(t, "an edge that answers", func() bool {
 		res, err := e.viewer.Get(ready)
 		if err == nil {
 			res.Body.Close()

@@ -81,7 +81,7 @@ func (c *killCrowd) visit(e *cacheEdge, life time.Duration) (right int) {
 	if !strictKills() {
 		viewers = 8
 		right = c.load(e, viewers, life, func() {})
-		proxytest.Eventually(c.t, "an edge that has written all", func() bool {
+		proxytest.WaitFor(c.t, "an edge that has written all", func() bool {
 			left, err := metric(e.admin, "weir_cache_disk_unwritten")
 			return err == nil && left == 0
 		})

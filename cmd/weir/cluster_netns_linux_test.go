@@ -208,7 +208,7 @@ func (g *edgeGroup) ownerDies(all []*watcher) (dying *host) {
 	}
 	g.running[slices.Index(g.edges, dying)].Kill()
 	goOn(t, "without "+dying.name, left)
-	proxytest.Eventually(t, "all others are up again", func() bool {
+	proxytest.WaitFor(t, "all others are up again", func() bool {
 		return !slices.ContainsFunc(others, func(e *host) bool {
 			feeds := e.view().Splitter.Feeds
 			return len(feeds) != 1 || feeds[0].State != "up" || feeds[0].Origin == "edge "+dying.name

@@ -139,7 +139,7 @@ func (r *reader) does(line string) {
 		r.serves(host, line)
 	case strings.HasPrefix(line, "ffplay"), strings.HasPrefix(line, "ffmpeg -i udp:"): // neither would end
 		player := proxytest.Start(r.t, r.command(host, "exec "+line))
-		proxytest.Eventually(r.t, line+" plays", func() bool { return strings.Contains(player.Said(), "Stream #0:0") || player.Over() })
+		proxytest.WaitFor(r.t, line+" plays", func() bool { return strings.Contains(player.Said(), "Stream #0:0") || player.Over() })
 		if !strings.Contains(player.Said(), "Stream #0:0") {
 			r.t.Errorf("%s\n%s", line, player.Said())
 		}
@@ -173,7 +173,7 @@ func (r *reader) lists(path string) {
 	file := filepath.Join(r.site, filepath.FromSlash(path))
 	proxytest.Must(r.t, os.MkdirAll(filepath.Dir(file), 0o755))
 	r.lan.hosts["one"].sends("hls", file)
-	proxytest.Eventually(r.t, "there is a playlist", func() bool {
+	proxytest.WaitFor(r.t, "there is a playlist", func() bool {
 		_, err := os.Stat(file)
 		return err == nil
 	})
@@ -191,7 +191,7 @@ func (r *reader) serves(host, line string) {
 	r.end(host + door)
 	p := proxytest.Start(r.t, r.command(host, "exec "+line))
 	r.runs[host+door] = p
-	proxytest.Eventually(r.t, line+" is alive", func() bool {
+	proxytest.WaitFor(r.t, line+" is alive", func() bool {
 		if p.Over() {
 			return true
 		}

@@ -22,7 +22,7 @@ func TestDrainSpreadsTheEnds(t *testing.T) {
 		addr := proxytest.ClosedAddr(t)
 		edge := proxytest.Start(t, exec.Command("weir", "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
 			"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "5s"))
-		proxytest.Eventually(t, "the edge listens", func() bool { return dial(addr) == nil })
+		proxytest.WaitFor(t, "the edge listens", func() bool { return dial(addr) == nil })
 		var all []*edgetest.Watcher
 		for range 5 {
 			all = append(all, edgetest.Watch(t, "rtsp://"+addr+demoPath, "tcp"))
@@ -32,7 +32,7 @@ func TestDrainSpreadsTheEnds(t *testing.T) {
 		proxytest.Must(t, edge.Wait())
 		var ends []time.Time
 		for _, w := range all {
-			proxytest.Eventually(t, "a viewer's end", func() bool { return w.Over() != nil })
+			proxytest.WaitFor(t, "a viewer's end", func() bool { return w.Over() != nil })
 			packets := w.Received(0)
 			ends = append(ends, packets[len(packets)-1].At)
 		}

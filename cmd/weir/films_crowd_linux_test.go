@@ -57,7 +57,7 @@ func startCinema(t *testing.T, film []byte, every time.Duration) *cinema {
 	host, _, _ := net.SplitHostPort(c.addr) // viewers take no datagrams of another one
 	c.Process = proxytest.Start(t, exec.Command(buildWeir(t), "-rtsp", c.addr, "-http", host+":0", "-admin", c.door, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s", "-log.level", "warn",
 		"-splitter.title", "/film="+origin.URL+"/film.mp4", "-splitter.title", "/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
-	proxytest.Eventually(t, "the edge listens", func() bool {
+	proxytest.WaitFor(t, "the edge listens", func() bool {
 		conn, err := net.Dial("tcp", c.addr)
 		if err == nil {
 			conn.Close()

@@ -18,7 +18,7 @@ func TestFilmByMulticast(t *testing.T) {
 	origin, edge := l.hosts["origin"], l.hosts["edge"]
 	origin.start("origin", "-addr", origin.addr+":554", "-http", origin.addr+":80", "-files", dir)
 	edge.edge(nil, "-splitter.title", "/film=http://"+origin.addr+"/film.mp4#mode=near,every=20s", "-splitter.multicast", "239.20.0.0/16")
-	proxytest.Eventually(t, "the film is there", func() bool {
+	proxytest.WaitFor(t, "the film is there", func() bool {
 		code, _, err := edge.ask("http://" + edge.addr + ":8080/film/index.m3u8")
 		return err == nil && code == 200
 	})

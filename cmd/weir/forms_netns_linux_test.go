@@ -27,7 +27,7 @@ func TestFormsPlayOn(t *testing.T) {
 	edge, origin := l.hosts["edge"], l.hosts["origin"].origin()
 	edge.edge(nil, "-origin", "rtsp://"+l.hosts["origin"].addr, "-splitter.multicast", "239.21.0.0/16", "-splitter.push",
 		"/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5006#rate=2M,/live/clock=udp://10.77.0.255:5010#broadcast")
-	proxytest.Eventually(t, "the feed is up", func() bool {
+	proxytest.WaitFor(t, "the feed is up", func() bool {
 		feeds := edge.view().Splitter.Feeds
 		return len(feeds) == 1 && feeds[0].State == "up"
 	})

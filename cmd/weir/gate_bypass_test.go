@@ -237,7 +237,7 @@ func TestGateSaysWhy(t *testing.T) {
 		t.Errorf("GET without a place: %s", head)
 	}
 	c.Conn.Close()
-	proxytest.Eventually(t, "a place for who asks again on the same connection", func() bool {
+	proxytest.WaitFor(t, "a place for who asks again on the same connection", func() bool {
 		res = other.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res == nil || res.Code == 200
 	})

@@ -51,7 +51,7 @@ func TestGateExactly(t *testing.T) {
 		}
 		close(leave)
 		left.Wait()
-		proxytest.Eventually(t, "all places are free", func() bool { return g.taken(t) == 0 })
+		proxytest.WaitFor(t, "all places are free", func() bool { return g.taken(t) == 0 })
 	}
 }
 
@@ -60,18 +60,18 @@ func TestGateSilent(t *testing.T) {
 	t.Parallel()
 	g := guard(t, "", "-admission.viewers=1", "-front.idle", "1s")
 	url := g.feeds(t)
-	proxytest.Eventually(t, "a place", func() bool { // a slow machine may be silent, too
+	proxytest.WaitFor(t, "a place", func() bool { // a slow machine may be silent, too
 		res := g.talk(t).Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res != nil && res.Code == 200
 	})
-	proxytest.Eventually(t, "the place is free", func() bool { return g.taken(t) == 0 })
+	proxytest.WaitFor(t, "the place is free", func() bool { return g.taken(t) == 0 })
 }
 
 // feeds returns the URL of a live stream when there is one.
 func (g *guarded) feeds(t testing.TB) (url string) {
 	t.Helper()
 	url = "rtsp://" + g.rtsp + "/a/cam"
-	proxytest.Eventually(t, "a live stream", func() bool {
+	proxytest.WaitFor(t, "a live stream", func() bool {
 		res := g.talk(t).Try("DESCRIBE", url)
 		return res != nil && res.Code == 200
 	})

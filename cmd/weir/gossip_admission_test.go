@@ -81,7 +81,7 @@ func agree(t testing.TB, gates []*clusterGate) (in int) {
 		in += len(g.in)
 	}
 	for i, g := range gates {
-		proxytest.Eventually(t, fmt.Sprintf("edge %d knows of %d viewers", i+1, in), func() bool {
+		proxytest.WaitFor(t, fmt.Sprintf("edge %d knows of %d viewers", i+1, in), func() bool {
 			own, others, edges := g.counts()
 			return own == len(g.in) && own+others == in && edges == len(gates)-1
 		})
@@ -179,7 +179,7 @@ func TestBansOverGossip(t *testing.T) {
 		return s.Tables["banned elsewhere"].Entries
 	}
 	for i, g := range gates[1:] {
-		proxytest.Eventually(t, fmt.Sprintf("edge %d hears of the ban", i+2), func() bool { return heard(g) == 1 })
+		proxytest.WaitFor(t, fmt.Sprintf("edge %d hears of the ban", i+2), func() bool { return heard(g) == 1 })
 		if offend(g, 4); banned(g) {
 			t.Errorf("edge %d bans after 4 of 10", i+2)
 		}

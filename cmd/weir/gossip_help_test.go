@@ -93,7 +93,7 @@ func meet(t testing.TB, all ...*gossiper) {
 	}
 	slices.Sort(want)
 	for _, g := range all {
-		proxytest.Eventually(t, fmt.Sprintf("%s sees %v", g.name, want), func() bool {
+		proxytest.WaitFor(t, fmt.Sprintf("%s sees %v", g.name, want), func() bool {
 			var got []string // by name
 			for _, n := range g.node.Load().Nodes() {
 				if n.State == cluster.Alive {

@@ -66,7 +66,7 @@ func (c *clusterCache) gets(path string) bool {
 // stores fetches a path until it is stored.
 func (c *clusterCache) stores(path string) {
 	c.t.Helper()
-	proxytest.Eventually(c.t, path+" is stored", func() bool { return !c.gets(path) })
+	proxytest.WaitFor(c.t, path+" is stored", func() bool { return !c.gets(path) })
 }
 
 // purge is an operator's call.
@@ -107,7 +107,7 @@ func areGone(t testing.TB, folder string, caches []*clusterCache) {
 	t.Helper()
 	for i, c := range caches {
 		for _, path := range purged(folder) {
-			proxytest.Eventually(t, fmt.Sprintf("%s is purged at number %d", path, i), func() bool { return c.gets(path) })
+			proxytest.WaitFor(t, fmt.Sprintf("%s is purged at number %d", path, i), func() bool { return c.gets(path) })
 			if kept := "/kept" + path; c.gets(kept) {
 				t.Errorf("%s is purged, too, at number %d", kept, i)
 			}

@@ -28,7 +28,7 @@ func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	recordings := []*recording{r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"), r.record(r.relay, "udp", "mkv")}
 	shows := []*showing{r.show(r.split), r.show(r.relay)}
 	for _, rec := range recordings {
-		proxytest.Eventually(t, "ffmpeg records", func() bool { return rec.size() > 100<<10 || rec.Over() })
+		proxytest.WaitFor(t, "ffmpeg records", func() bool { return rec.size() > 100<<10 || rec.Over() })
 	}
 	for _, s := range shows {
 		s.more(50)
@@ -77,7 +77,7 @@ func (rec *recording) size() int64 {
 func (rec *recording) more() {
 	rec.t.Helper()
 	before := rec.size()
-	proxytest.Eventually(rec.t, "ffmpeg records on", func() bool { return rec.size() > before+50<<10 || rec.Over() })
+	proxytest.WaitFor(rec.t, "ffmpeg records on", func() bool { return rec.size() > before+50<<10 || rec.Over() })
 }
 
 // wentBack is what ffmpeg says of time stamps that do not go on.
@@ -154,7 +154,7 @@ func (s *showing) more(n int) {
 	s.t.Helper()
 	v, a := s.at()
 	length := float64(n) / 25
-	proxytest.Eventually(s.t, "GStreamer shows pictures and plays sound", func() bool {
+	proxytest.WaitFor(s.t, "GStreamer shows pictures and plays sound", func() bool {
 		picture, sound := s.at()
 		return picture >= v+length && sound >= a+length || s.Over()
 	})

@@ -63,7 +63,7 @@ func newRig(t testing.TB, c crowding, flags ...string) *rig {
 	r.split.edge(nil, slices.Concat([]string{"-splitter.udp", r.split.addr + ":8000", "-passthrough.udp", "20000-20999"}, flags)...)
 	r.relay.edge(nil, slices.Concat([]string{"-mode", "passthrough", "-passthrough.udp", "20000-20999"}, flags)...)
 	for _, h := range []*host{r.split, r.relay} {
-		proxytest.Eventually(t, h.name+" is ready", func() bool {
+		proxytest.WaitFor(t, h.name+" is ready", func() bool {
 			code, _, err := h.ask("http://127.0.0.1:9090/readyz")
 			return err == nil && code == 200
 		})
@@ -120,7 +120,7 @@ func (r *rig) serve(i int) *proxytest.Process {
 // viewers met there one may still be left alone.
 func (r *rig) healed() {
 	for _, h := range []*host{r.split, r.relay} {
-		proxytest.Eventually(r.t, h.name+" sees both origins: "+h.origins(), func() bool {
+		proxytest.WaitFor(r.t, h.name+" sees both origins: "+h.origins(), func() bool {
 			s := h.origins()
 			return strings.Contains(s, " up") && !strings.Contains(s, " down")
 		})
@@ -187,7 +187,7 @@ func (r *rig) goOn(when string) {
 	}
 	goOn(r.t, when, slices.Concat(slices.Collect(maps.Values(r.live))...))
 	for p, had := range before {
-		proxytest.Eventually(r.t, p.url+" goes on "+when, func() bool { return p.fetched() > had })
+		proxytest.WaitFor(r.t, p.url+" goes on "+when, func() bool { return p.fetched() > had })
 	}
 }
 
@@ -212,7 +212,7 @@ func (r *rig) pass(ctx context.Context, after <-chan struct{}) (stored map[strin
 	}
 	for _, some := range stored {
 		for _, s := range some {
-			proxytest.Eventually(r.t, "a stored stream plays", s.steady)
+			proxytest.WaitFor(r.t, "a stored stream plays", s.steady)
 		}
 	}
 	return stored, downloads, all

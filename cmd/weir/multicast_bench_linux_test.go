@@ -23,9 +23,9 @@ func BenchmarkGroupFirstPicture(b *testing.B) {
 	edge, about := l.hosts["edge"], filepath.Join(b.TempDir(), "one.sdp")
 	l.hosts["sender"].start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-c:v", "libx264", "-preset", "ultrafast",
 		"-tune", "zerolatency", "-g", "100", "-sc_threshold", "0", "-f", "rtp", "-sdp_file", about, "rtp://239.30.2.1:5004?pkt_size=1316")
-	proxytest.Eventually(b, "the stream is described", func() bool { _, err := os.Stat(about); return err == nil })
+	proxytest.WaitFor(b, "the stream is described", func() bool { _, err := os.Stat(about); return err == nil })
 	edge.edge(nil, "-splitter.source", "/tv/one="+about, "-splitter.multicast", "239.20.0.0/16")
-	proxytest.Eventually(b, "the edge is up", func() bool { return edge.states() != "" })
+	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.states() != "" })
 	if v, _ := l.hosts["first"].joins(edge, "/tv/one"); !v.hears() {
 		b.Fatal("nothing comes")
 	}
@@ -56,7 +56,7 @@ func BenchmarkGroupViewers(b *testing.B) {
 	edge := l.hosts["edge"]
 	l.hosts["origin"].origin()
 	weir := edge.edge(nil, "-origin", "rtsp://"+l.hosts["origin"].addr, "-splitter.multicast", "239.20.0.0/16")
-	proxytest.Eventually(b, "the edge is up", func() bool { return edge.states() != "" })
+	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.states() != "" })
 	viewers := 0
 	measure := func(many int) {
 		for ; viewers < many; viewers++ {

@@ -36,7 +36,7 @@ func oneSender(t testing.TB) {
 		t.Errorf("two edges have groups %s and %s for a stream", group, again)
 	}
 	// An edge whose word comes late is taken for gone, and then both send for a moment.
-	proxytest.Eventually(t, "one edge alone sending the group", func() bool { return b.senders(t) == 1 })
+	proxytest.WaitFor(t, "one edge alone sending the group", func() bool { return b.senders(t) == 1 })
 	tv := make(chan struct{}, 1)
 	done := make(chan struct{})
 	go func() { defer close(done); l.hosts["tv"].hearsGroup("udp://239.30.1.1:5004", tv) }()

@@ -127,7 +127,7 @@ func multicast(t testing.TB) {
 	edge, first, second := l.hosts["edge"], l.hosts["first"], l.hosts["second"]
 	origin := l.hosts["origin"].origin()
 	edge.edge(nil, "-origin", "rtsp://"+l.hosts["origin"].addr, "-splitter.multicast", "239.20.0.0/16")
-	proxytest.Eventually(t, "the edge is up", func() bool { return edge.states() != "" })
+	proxytest.WaitFor(t, "the edge is up", func() bool { return edge.states() != "" })
 
 	v, group := first.joins(edge, "/live/clock")
 	all := []*groupViewer{v}
@@ -141,9 +141,9 @@ func multicast(t testing.TB) {
 			came = feeds[0].InBytes
 			return true
 		}
-		proxytest.Eventually(t, "something comes", func() bool { return received(0) })
+		proxytest.WaitFor(t, "something comes", func() bool { return received(0) })
 		before, left := came, edge.sent()
-		proxytest.Eventually(t, "more comes", func() bool { return received(200_000) })
+		proxytest.WaitFor(t, "more comes", func() bool { return received(200_000) })
 		return float64(edge.sent()-left) / float64(came-before)
 	}
 	if !v.hears() {
@@ -162,7 +162,7 @@ func multicast(t testing.TB) {
 	if many := copies(); one < 0.3 || one > 3 || many < 0.3 || many > 3 {
 		t.Errorf("%.2f copies leave the edge for one viewer, and %.2f for %d", one, many, len(all))
 	}
-	proxytest.Eventually(t, "the group goes to its members", func() bool { return l.members(group) == "edge first second" })
+	proxytest.WaitFor(t, "the group goes to its members", func() bool { return l.members(group) == "edge first second" })
 	if res := v.ask("PAUSE", ""); res.Code != 405 || strings.Contains(res.Header.Get("Allow"), "PAUSE") {
 		t.Errorf("PAUSE: %d, Allow %q", res.Code, res.Header.Get("Allow"))
 	}
@@ -174,7 +174,7 @@ func multicast(t testing.TB) {
 			t.Errorf("TEARDOWN: %d", res.Code)
 		}
 	}
-	proxytest.Eventually(t, "nothing is sent", func() bool {
+	proxytest.WaitFor(t, "nothing is sent", func() bool {
 		before := edge.sent()
 		<-time.After(time.Second)
 		return edge.sent()-before < 10_000 // a sixth of the stream

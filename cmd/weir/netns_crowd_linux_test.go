@@ -75,7 +75,7 @@ func (h *host) watchBy(transport, url string, n int) (all []*watcher) {
 		wg.Go(func() { w.run(ctx) })
 	}
 	for _, w := range all {
-		proxytest.Eventually(t, h.name+" sees pictures of "+url, func() bool { return w.seen() || w.failed() != nil })
+		proxytest.WaitFor(t, h.name+" sees pictures of "+url, func() bool { return w.seen() || w.failed() != nil })
 		if err := w.failed(); err != nil {
 			t.Fatalf("%s on %s: %v", url, h.name, err)
 		}
@@ -197,7 +197,7 @@ func goOn(t testing.TB, when string, all []*watcher) {
 		before[w], _ = pictures(w)
 	}
 	for _, w := range all {
-		proxytest.Eventually(t, w.h.name+" sees more of "+w.url+" "+when, func() bool {
+		proxytest.WaitFor(t, w.h.name+" sees more of "+w.url+" "+when, func() bool {
 			now, ended := pictures(w)
 			return now >= before[w]+25 || ended
 		})

@@ -147,7 +147,7 @@ func (h *host) awaits(addrs ...string) {
 	t := h.lan.t
 	t.Helper()
 	for _, addr := range addrs {
-		proxytest.Eventually(t, addr+" serves", func() bool {
+		proxytest.WaitFor(t, addr+" serves", func() bool {
 			c, err := h.dial(t.Context(), "tcp", addr)
 			if err == nil {
 				c.Close()
@@ -256,5 +256,5 @@ func (h *host) states() string {
 // sees waits until a node sees exactly these.
 func (h *host) sees(want string) {
 	h.lan.t.Helper()
-	proxytest.Eventually(h.lan.t, h.name+" sees "+want, func() bool { return h.states() == want })
+	proxytest.WaitFor(h.lan.t, h.name+" sees "+want, func() bool { return h.states() == want })
 }

@@ -35,13 +35,13 @@ func TestOlderDisk(t *testing.T) {
 	for path, want := range files {
 		e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en").is(t, path, http.StatusOK, want)
 	}
-	proxytest.Eventually(t, "the older one has written all", func() bool { return storedIn(t, dir) == 100+300<<10+5<<20 })
+	proxytest.WaitFor(t, "the older one has written all", func() bool { return storedIn(t, dir) == 100+300<<10+5<<20 })
 	e.Signal(os.Interrupt)
 	proxytest.Must(t, e.Wait())
 	e = start("weir")
 	for path, want := range files {
 		var a cacheAnswer
-		proxytest.Eventually(t, path+" is there", func() bool {
+		proxytest.WaitFor(t, path+" is there", func() bool {
 			a = e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en", "Cache-Control", "only-if-cached")
 			return a.hit()
 		})

@@ -102,7 +102,7 @@ func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(mixedBan), "-splitter.lag", "1m", "-drain.notice", "0s"))
 	}
 	for _, e := range edges {
-		proxytest.Eventually(t, e.name+" sees both", func() bool {
+		proxytest.WaitFor(t, e.name+" sees both", func() bool {
 			alive := 0
 			for _, n := range e.status().Cluster.Nodes {
 				if n.State == "alive" {
@@ -221,7 +221,7 @@ func purgesAreTold(t testing.TB, edges []*mixedEdge) {
 		e.purge(`{"tag": "tag-by-` + e.name + `-tag"}`)
 	}
 	for _, f := range purged {
-		proxytest.Eventually(t, f.edge.name+" fetches "+f.path+" anew", func() bool { return f.edge.get(f.path) != f.text })
+		proxytest.WaitFor(t, f.edge.name+" fetches "+f.path+" anew", func() bool { return f.edge.get(f.path) != f.text })
 	}
 	for _, f := range kept {
 		if got := f.edge.get(f.path); got != f.text {
@@ -252,7 +252,7 @@ func bansAreTold(t testing.TB, edges []*mixedEdge) {
 		}
 	}
 	for i, e := range edges {
-		proxytest.Eventually(t, e.name+" hears of the other's ban", func() bool { return e.status().Admission.Tables["banned elsewhere"].Entries == 1 })
+		proxytest.WaitFor(t, e.name+" hears of the other's ban", func() bool { return e.status().Admission.Tables["banned elsewhere"].Entries == 1 })
 		e.offended(offenders[1-i], mixedBan/2)
 		if n := e.status().Admission.Banned; n != 2 {
 			t.Errorf("%s has banned %d addresses, want the other's, too", e.name, n)

@@ -39,7 +39,7 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 		more := func(what string) {
 			for _, p := range players {
 				before := strings.Count(p.Said(), "\n")
-				proxytest.Eventually(t, what, func() bool { return p.Over() || strings.Count(p.Said(), "\n") > before+50 })
+				proxytest.WaitFor(t, what, func() bool { return p.Over() || strings.Count(p.Said(), "\n") > before+50 })
 			}
 		}
 		more("ffmpeg plays")
@@ -47,7 +47,7 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 		station.CloseClientConnections()
 		camera.Die()
 		died := time.Now()
-		proxytest.Eventually(t, "outage", func() bool { return time.Since(died) > 3*time.Second })
+		proxytest.WaitFor(t, "outage", func() bool { return time.Since(died) > 3*time.Second })
 		away.Store(false)
 		proxytest.Must(t, camera.Revive())
 		more("ffmpeg plays on")

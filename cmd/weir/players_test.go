@@ -82,7 +82,7 @@ func TestPlayerSurvivesOutage(t *testing.T) {
 		url := "rtsp://" + n.front.RTSPAddr().String() + demoPath
 		// It holds back 2 s: 50 of the pictures are from before.
 		gstreamer(t, url, "udp", 125, 230, func(shows func() int) {
-			proxytest.Eventually(t, "a second was shown", func() bool { return shows() >= 25 })
+			proxytest.WaitFor(t, "a second was shown", func() bool { return shows() >= 25 })
 			outage(t, n, origin, 1500*time.Millisecond)
 		})
 	})
@@ -101,9 +101,9 @@ func outage(t testing.TB, n *node, origin *origintest.Origin, length time.Durati
 	}
 	origin.Die()
 	died := time.Now()
-	proxytest.Eventually(t, "outage", func() bool { return time.Since(died) > length })
+	proxytest.WaitFor(t, "outage", func() bool { return time.Since(died) > length })
 	proxytest.Must(t, origin.Revive())
-	proxytest.Eventually(t, "feed up again", func() bool { return feed().State == "up" && feed().Pulls == 2 })
+	proxytest.WaitFor(t, "feed up again", func() bool { return feed().State == "up" && feed().Pulls == 2 })
 }
 
 // startEdge runs an edge, with more flags, and its origin in this process until

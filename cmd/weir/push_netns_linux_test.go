@@ -27,9 +27,9 @@ func TestPush(t *testing.T) {
 		feeds := edge.view().Splitter.Feeds
 		return len(feeds) == 1 && feeds[0].State == "up"
 	}
-	proxytest.Eventually(t, "the feed is up", up)
+	proxytest.WaitFor(t, "the feed is up", up)
 	about := "http://" + edge.addr + ":8080/sdp/live/clock.sdp"
-	proxytest.Eventually(t, "the edge knows that it is the one who sends", func() bool { code, _, err := l.hosts["three"].ask(about); return err == nil && code == 200 })
+	proxytest.WaitFor(t, "the edge knows that it is the one who sends", func() bool { code, _, err := l.hosts["three"].ask(about); return err == nil && code == 200 })
 	var announced *net.UDPConn
 	l.hosts["two"].in(func() {
 		var err error

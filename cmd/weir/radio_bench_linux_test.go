@@ -31,7 +31,7 @@ func BenchmarkRadio(b *testing.B) {
 	icecast := startRelay(b, "icecast2", addr, exec.Command("icecast2", "-c", icecastConfig(b, addr)))
 	go broadcast(b, addr)
 	station := "http://" + addr + "/one"
-	proxytest.Eventually(b, "the station is on the air", func() bool {
+	proxytest.WaitFor(b, "the station is on the air", func() bool {
 		res, err := http.Get(station)
 		if err == nil {
 			res.Body.Close()

@@ -26,6 +26,6 @@ func TestRecordingsOfGStreamer(t *testing.T) {
 		if seen := origin.seen(); seen.Requests["PLAY"] != plays+1 {
 			t.Errorf("after %d viewers, the origin has played %d times", plays+1, seen.Requests["PLAY"])
 		}
-		proxytest.Eventually(t, "the session has ended", func() bool { return origin.seen().Connections == 0 })
+		proxytest.WaitFor(t, "the session has ended", func() bool { return origin.seen().Connections == 0 })
 	}
 }

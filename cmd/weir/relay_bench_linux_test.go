@@ -158,7 +158,7 @@ func startRelay(b *testing.B, name, addr string, cmd *exec.Cmd) *relay {
 		cmd.Process.Kill() //nolint:errcheck // Wait tells
 		cmd.Wait()         //nolint:errcheck // it was killed
 	})
-	proxytest.Eventually(b, name+" listens", func() bool {
+	proxytest.WaitFor(b, name+" listens", func() bool {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()

@@ -78,7 +78,7 @@ func noneLeft(t testing.TB, o *playedOrigin) {
 	for began := time.Now(); left() && time.Since(began) < proxytest.Patience; {
 		<-time.After(20 * time.Millisecond)
 	}
-	proxytest.Eventually(t, o.name+" has no session and no connection left", func() bool { return !left() })
+	proxytest.WaitFor(t, o.name+" has no session and no connection left", func() bool { return !left() })
 	if s, n := o.seen(), int(o.players.Load()); s.Requests["PLAY"] < n || s.Requests["TEARDOWN"] < n {
 		t.Errorf("%s saw %v of %d players", o.name, s.Requests, n)
 	}

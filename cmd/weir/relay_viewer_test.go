@@ -66,7 +66,7 @@ func (s *seeker) at(t testing.TB, p picture) (at float64) {
 // plays waits until that many seconds have been played since the position, and returns where it is.
 func (s *seeker) plays(t testing.TB, from, seconds float64) (now float64) {
 	t.Helper()
-	proxytest.Eventually(t, fmt.Sprintf("%v s played", seconds), func() bool {
+	proxytest.WaitFor(t, fmt.Sprintf("%v s played", seconds), func() bool {
 		if new := s.since(t); len(new) > 0 {
 			now = s.at(t, new[len(new)-1])
 		}
@@ -82,7 +82,7 @@ func (s *seeker) plays(t testing.TB, from, seconds float64) (now float64) {
 func (s *seeker) rests(t testing.TB) float64 {
 	t.Helper()
 	last, since := picture{}, time.Now()
-	proxytest.Eventually(t, "half a second of silence", func() bool {
+	proxytest.WaitFor(t, "half a second of silence", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if p := s.pictures[len(s.pictures)-1]; p != last {

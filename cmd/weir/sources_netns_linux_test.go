@@ -23,7 +23,7 @@ func (h *host) watches(url string, some int64) (leave func()) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	proxytest.Must(t, err)
 	var res *http.Response
-	proxytest.Eventually(t, url+" is there", func() bool { // the sender may have just begun
+	proxytest.WaitFor(t, url+" is there", func() bool { // the sender may have just begun
 		res, err = (&http.Client{Transport: h.web.Transport}).Do(req)
 		proxytest.Must(t, err)
 		if res.StatusCode != http.StatusOK {
@@ -61,7 +61,7 @@ func groupAsSource(t testing.TB) {
 		t.Errorf("%s joined the group though nobody watches", who)
 	}
 	// An edge that has nothing to tell of a source in time is passed by, and then both join.
-	proxytest.Eventually(t, "the sender sending", func() bool { return l.hosts["sender"].sent() > 100_000 })
+	proxytest.WaitFor(t, "the sender sending", func() bool { return l.hosts["sender"].sent() > 100_000 })
 	leave := []func(){viewer.watches("http://"+a.addr+":8080/tv/one.ts", 100_000), viewer.watches("http://"+b.addr+":8080/tv/one.ts", 100_000)}
 	if who := l.members(group); who != "one" && who != "two" {
 		t.Errorf("%q have joined the group, want one edge", who)
@@ -69,7 +69,7 @@ func groupAsSource(t testing.TB) {
 	for _, f := range leave {
 		f()
 	}
-	proxytest.Eventually(t, "the group is left", func() bool { return l.members(group) == "" })
+	proxytest.WaitFor(t, "the group is left", func() bool { return l.members(group) == "" })
 
 	// Players of udpxy's name the group, and get no other one than is allowed.
 	defer viewer.watches("http://"+b.addr+":8080/rtp/"+group+":5004", 100_000)()

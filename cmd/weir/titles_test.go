@@ -75,13 +75,13 @@ func TestFilmPage(t *testing.T) {
 		plays := func(from float64) {
 			t.Helper()
 			var at float64
-			proxytest.Eventually(t, fmt.Sprintf("it plays from %v s", from), func() bool {
+			proxytest.WaitFor(t, fmt.Sprintf("it plays from %v s", from), func() bool {
 				page.eval("document.querySelector('video') ? document.querySelector('video').currentTime : 0", &at)
 				return at > from+1 && at < from+30
 			})
 		}
 		var ready bool
-		proxytest.Eventually(t, "the film is there", func() bool {
+		proxytest.WaitFor(t, "the film is there", func() bool {
 			page.eval("(v => !!v && v.duration > 59 && v.videoWidth == 640)(document.querySelector('video'))", &ready)
 			return ready
 		})
@@ -119,7 +119,7 @@ func TestFilmsOfPlaylists(t *testing.T) {
 					page.eval("(add => { SourceBuffer.prototype.appendBuffer = function (data) { const b = this.buffered; if (b.length && b.end(b.length - 1) - b.start(0) > 12) throw new DOMException('full', 'QuotaExceededError'); return add.call(this, data) }; return true })(SourceBuffer.prototype.appendBuffer)", &ok)
 					page.eval("(get => { const until = Date.now() + 500; window.fetch = name => Date.now() < until ? Promise.reject() : get(name); return true })(window.fetch)", &ok)
 				}
-				proxytest.Eventually(t, fmt.Sprintf("%s plays from %v s", film, place), func() bool {
+				proxytest.WaitFor(t, fmt.Sprintf("%s plays from %v s", film, place), func() bool {
 					page.eval(fmt.Sprintf("(v => { if (!v || v.duration < 59) return false; if (v.currentTime < %v) v.currentTime = %v; v.muted = true; v.play(); return v.currentTime > %v + 1 && v.videoWidth == 640 })(document.querySelector('video'))", place, place, place), &ok)
 					return ok
 				})
@@ -143,7 +143,7 @@ func TestNearOnDemand(t *testing.T) {
 		page := liveTab(t, "hls http://"+n.front.HTTPAddr().String()+"/film/near.m3u8?t=5")
 		var now []liveReport
 		var from float64
-		proxytest.Eventually(t, "the film is shown twice", func() bool {
+		proxytest.WaitFor(t, "the film is shown twice", func() bool {
 			page.eval("window.look ? look() : null", &now)
 			if from == 0 && len(now) == 1 && now[0].First > 0 {
 				from = now[0].Time
@@ -173,7 +173,7 @@ func filmInCluster(t testing.TB) {
 	flags := []string{"-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", film + " " + titles, "-cluster.listen", "127.0.0.1:0", "-cluster.key-file", key}
 	one := startNode(t, append(flags, "-cluster.name", "one")...)
 	other := startNode(t, append(flags, "-cluster.name", "other", "-cluster.join", one.peers.Nodes()[0].Gossip.String())...)
-	proxytest.Eventually(t, "both see both", func() bool { return len(one.peers.Nodes()) == 2 && len(other.peers.Nodes()) == 2 })
+	proxytest.WaitFor(t, "both see both", func() bool { return len(one.peers.Nodes()) == 2 && len(other.peers.Nodes()) == 2 })
 	get := func(n *node, name string) string {
 		t.Helper()
 		res, err := http.Get("http://" + n.front.HTTPAddr().String() + name)

@@ -125,7 +125,7 @@ func (r *upgradeRig) slow(w http.ResponseWriter, _ *http.Request) {
 func (r *upgradeRig) ends(pid int) {
 	r.t.Cleanup(func() {
 		syscall.Kill(pid, syscall.SIGINT) //nolint:errcheck // it may have ended
-		proxytest.Eventually(r.t, "the end of the last process", func() bool { return syscall.Kill(pid, 0) != nil })
+		proxytest.WaitFor(r.t, "the end of the last process", func() bool { return syscall.Kill(pid, 0) != nil })
 	})
 }
 
@@ -182,7 +182,7 @@ func again(t *testing.T, what string, ask func(context.Context) error) *callers 
 func (c *callers) more(t *testing.T, what string, n int64) {
 	t.Helper()
 	until := c.n.Load() + n
-	proxytest.Eventually(t, what, func() bool { return t.Failed() || c.n.Load() >= until })
+	proxytest.WaitFor(t, what, func() bool { return t.Failed() || c.n.Load() >= until })
 }
 
 // upgrade is the command.
@@ -292,7 +292,7 @@ func TestUpgrade(t *testing.T) {
 		t.Fatalf("systemd hears of no new process: %v", err)
 	}
 	r.ends(pid)
-	proxytest.Eventually(t, "the new configuration", func() bool {
+	proxytest.WaitFor(t, "the new configuration", func() bool {
 		is, _ := holds("http://"+r.host+adminPort+"/config", "200", "splitter.linger: 11s")
 		return is
 	})
@@ -345,11 +345,11 @@ func TestNewProcessDies(t *testing.T) {
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &died); err != nil || scanErr != nil {
 		t.Fatalf("%v, %s", err, out)
 	}
-	proxytest.Eventually(t, "systemd hears of the new process", func() bool { return strings.HasPrefix(r.told(), "MAINPID=") })
+	proxytest.WaitFor(t, "systemd hears of the new process", func() bool { return strings.HasPrefix(r.told(), "MAINPID=") })
 	r.edge.Signal(syscall.SIGHUP)
 	r.edge.Signal(syscall.SIGUSR2)
 	proxytest.Must(t, syscall.Kill(died, syscall.SIGKILL))
-	proxytest.Eventually(t, "systemd hears of another process", func() bool {
+	proxytest.WaitFor(t, "systemd hears of another process", func() bool {
 		_, err := fmt.Sscanf(r.told(), "MAINPID=%d", &pid)
 		return err == nil
 	})

@@ -65,7 +65,7 @@ func TestAgentCheck(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	proxytest.Eventually(t, "an answer again", func() bool {
+	proxytest.WaitFor(t, "an answer again", func() bool {
 		got, err := ask("")
 		return err == nil && strings.HasPrefix(got, "ready up ")
 	})

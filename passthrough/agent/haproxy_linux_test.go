@@ -49,7 +49,7 @@ func TestAgentCheckOfHAProxy(t *testing.T) {
 
 	await := func(status string) {
 		t.Helper()
-		proxytest.Eventually(t, "the server is "+status, func() bool {
+		proxytest.WaitFor(t, "the server is "+status, func() bool {
 			got, _ := haproxyServer(stats)
 			return strings.HasPrefix(got, status)
 		})
@@ -61,7 +61,7 @@ func TestAgentCheckOfHAProxy(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	proxytest.Eventually(t, "half of its weight at most, and not none", func() bool {
+	proxytest.WaitFor(t, "half of its weight at most, and not none", func() bool {
 		status, weight := haproxyServer(stats)
 		n, err := strconv.Atoi(weight)
 		return err == nil && n > 0 && n <= 100 && strings.HasPrefix(status, "UP")

@@ -47,7 +47,7 @@ func (e *earPeers) told() (report.Report, time.Duration, int) {
 
 func (e *earPeers) await(t testing.TB, what string, is func(report.Report) bool) {
 	t.Helper()
-	proxytest.Eventually(t, what, func() bool { r, _, n := e.told(); return n > 0 && is(r) })
+	proxytest.WaitFor(t, what, func() bool { r, _, n := e.told(); return n > 0 && is(r) })
 }
 
 // quickAgent are options that find out soon.
@@ -85,7 +85,7 @@ func hostOf(url string) string { return url[strings.Index(url, "://")+3:] }
 func newMum(t testing.TB) net.Listener {
 	t.Helper()
 	var l net.Listener
-	proxytest.Eventually(t, "there is a port", func() (ok bool) {
+	proxytest.WaitFor(t, "there is a port", func() (ok bool) {
 		var err error
 		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20000+rand.N(12000)))
 		return err == nil

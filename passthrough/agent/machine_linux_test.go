@@ -22,7 +22,7 @@ func TestAgentCounts(t *testing.T) {
 	o.Probes = words{"rtsp=rtsp", "http=http:/"} // which nobody answers: they stay
 	ear := newEar()
 	a := runAgent(t, o, ear)
-	proxytest.Eventually(t, "two probes under way", func() bool {
+	proxytest.WaitFor(t, "two probes under way", func() bool {
 		a.own.mu.Lock()
 		defer a.own.mu.Unlock()
 		open := 0

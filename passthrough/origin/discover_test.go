@@ -245,7 +245,7 @@ func TestDiscoveredGoesAway(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()
 	b.Discover([]report.Found{rtspAt(a)})
-	proxytest.Eventually(t, "probes", func() bool { all := status(b); return len(all) == 1 && all[0].Probes > 2 })
+	proxytest.WaitFor(t, "probes", func() bool { all := status(b); return len(all) == 1 && all[0].Probes > 2 })
 	l := dial(t, b, proxy.Want{Path: "/cam"})
 	b.Discover(nil)
 	if len(status(b)) != 0 {
@@ -271,7 +271,7 @@ func TestDiscoveredAreProbed(t *testing.T) {
 		found = append(found, rtspAt(fmt.Sprint("127.0.0.1:", 1+port)))
 		b.Discover(found)
 	}
-	proxytest.Eventually(t, "a probe of each", func() bool {
+	proxytest.WaitFor(t, "a probe of each", func() bool {
 		return !slices.ContainsFunc(status(b), func(o OriginStatus) bool { return o.Probes == 0 })
 	})
 }

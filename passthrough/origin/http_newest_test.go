@@ -58,7 +58,7 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		for i := range loads {
 			until[i] = loads[i].Load() + 2
 		}
-		proxytest.Eventually(t, "players go on", func() bool {
+		proxytest.WaitFor(t, "players go on", func() bool {
 			unhurried(b) // some hundred answers later it would be forgotten
 			for i := range loads {
 				if loads[i].Load() < until[i] && !t.Failed() {

@@ -179,7 +179,7 @@ func TestHTTPFallback(t *testing.T) {
 	// What no origin has read is still good.
 	body := &closed{Reader: strings.NewReader("once")}
 	f(http.MethodPost, body, "once")
-	proxytest.Eventually(t, "the body is closed", func() bool { return body.n.Load() == 1 })
+	proxytest.WaitFor(t, "the body is closed", func() bool { return body.n.Load() == 1 })
 }
 
 type closed struct {
@@ -193,7 +193,7 @@ func (c *closed) Close() error { c.n.Add(1); return nil }
 func placesAreBack(t testing.TB, b *Balancer) {
 	t.Helper()
 	for _, o := range b.all() {
-		proxytest.Eventually(t, "places at origin "+o.name+" are given back, once", func() bool {
+		proxytest.WaitFor(t, "places at origin "+o.name+" are given back, once", func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			return o.sessions%aRank == 0

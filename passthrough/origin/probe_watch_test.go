@@ -289,7 +289,7 @@ func TestOriginDiesAndComesBack(t *testing.T) {
 	proxytest.Background(t, b.Run)
 	state := func(i int, want string) {
 		t.Helper()
-		proxytest.Eventually(t, fmt.Sprintf("origin %d is %s", i, want), func() bool { return status(b)[i].State == want })
+		proxytest.WaitFor(t, fmt.Sprintf("origin %d is %s", i, want), func() bool { return status(b)[i].State == want })
 	}
 	state(0, "up")
 	state(1, "up")
@@ -347,7 +347,7 @@ func TestRunEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- b.Run(ctx) }()
-	proxytest.Eventually(t, "the origins are probed", func() bool {
+	proxytest.WaitFor(t, "the origins are probed", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		return b.probing

@@ -152,7 +152,7 @@ func TestTwoRecords(t *testing.T) {
 	proxytest.Background(t, b.Run)
 	wait := func(what string, n int) {
 		t.Helper()
-		proxytest.Eventually(t, what, func() bool { return len(b.all()) == n && b.all()[0].addr != "pair.example:"+port })
+		proxytest.WaitFor(t, what, func() bool { return len(b.all()) == n && b.all()[0].addr != "pair.example:"+port })
 	}
 	wait("both are found", 2)
 	seen := map[string]int{}
@@ -191,7 +191,7 @@ func TestTwoRecords(t *testing.T) {
 	if n, err := link.Read(make([]byte, 1)); n != 1 || err != nil {
 		t.Errorf("the link to an address that was removed: %d bytes, %v", n, err)
 	}
-	proxytest.Eventually(t, "seven connections at the one that stays", func() bool { return len(conns) == 7 })
+	proxytest.WaitFor(t, "seven connections at the one that stays", func() bool { return len(conns) == 7 })
 }
 
 // The system's resolver is asked, and what it says can be dialed.
@@ -206,7 +206,7 @@ func TestSystemResolver(t *testing.T) {
 	}
 	b := balancer(t, "-origin", "rtsp://localhost:"+port, "-origin.check", "0")
 	proxytest.Background(t, b.Run)
-	proxytest.Eventually(t, "localhost is found", func() bool { return b.all()[0].addr != "localhost:"+port })
+	proxytest.WaitFor(t, "localhost is found", func() bool { return b.all()[0].addr != "localhost:"+port })
 	if got := dial(t, b, proxy.Want{Path: "/"}).RemoteAddr().String(); got != addr {
 		t.Errorf("dialed %s, want %s", got, addr)
 	}

@@ -49,7 +49,7 @@ func TestWebTickets(t *testing.T) {
 	if _, body, err := request(t, edge, "GET", "/film.mp4", nil); err != nil || body != string(file) {
 		t.Fatalf("%d bytes, %v", len(body), err)
 	}
-	proxytest.Eventually(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
+	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
 	if got := gate.Tickets()[0].Bytes(); got != len(file) {
 		t.Errorf("%d bytes counted, want %d", got, len(file))
 	}
@@ -64,7 +64,7 @@ func TestWebBrokenBody(t *testing.T) {
 	if res, body, err := request(t, webEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil || res.StatusCode != 200 {
 		t.Errorf("%s, %d bytes and a clean end", res.Status, len(body))
 	}
-	proxytest.Eventually(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
+	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
 }
 
 // The whole way: a viewer's download outlives its origin.
@@ -162,7 +162,7 @@ func TestWebUpgrade(t *testing.T) {
 	if got, err := io.ReadAll(br); err != nil || string(got) != "hello after the half-close" {
 		t.Errorf("read %q, %v", got, err)
 	}
-	proxytest.Eventually(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
+	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
 	placesAreBack(t, b)
 	if got := gate.Tickets()[0].Bytes(); got != len("hello after the half-close") {
 		t.Errorf("%d bytes counted", got)

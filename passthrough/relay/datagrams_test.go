@@ -25,7 +25,7 @@ func report(t testing.TB, from *net.UDPConn, e *edge, s *session) {
 	t.Helper()
 	before := s.lifeline.lastly.Load()
 	send(t, from, receiverReport(9), e.host(), s.tracks[0].pair.Port()+1)
-	proxytest.Eventually(t, "the report is heard", func() bool { return s.lifeline.lastly.Load().After(before) })
+	proxytest.WaitFor(t, "the report is heard", func() bool { return s.lifeline.lastly.Load().After(before) })
 }
 
 // host is the address on which the edge listens.
@@ -155,7 +155,7 @@ func TestUDPLatch(t *testing.T) {
 	send(t, thief.RTP, []byte("mine"), e.host(), port)
 	before := s.lifeline.lastly.Load()
 	send(t, routed.RTP, make([]byte, 12), e.host(), port)
-	proxytest.Eventually(t, "the packet is heard", func() bool { return s.lifeline.lastly.Load().After(before) })
+	proxytest.WaitFor(t, "the packet is heard", func() bool { return s.lifeline.lastly.Load().After(before) })
 	send(t, thief.RTP, []byte("mine"), e.host(), port)
 	send(t, said.RTP, []byte("late"), e.host(), port)
 	p.Send("GET_PARAMETER", "")

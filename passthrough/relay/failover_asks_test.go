@@ -63,7 +63,7 @@ func TestFailoverAsksTwice(t *testing.T) {
 			for n := range asked {
 				p.Send("GET_PARAMETER", "", "x-n", strconv.Itoa(n))
 			}
-			proxytest.Eventually(t, "all wait", func() bool {
+			proxytest.WaitFor(t, "all wait", func() bool {
 				l := e.leg()
 				l.mu.Lock()
 				defer l.mu.Unlock()
@@ -125,7 +125,7 @@ func TestFailoverTeardown(t *testing.T) {
 			t.Errorf("the next origin is told to end session %s", got)
 		}
 		l2.wantEnd()
-		proxytest.Eventually(t, "the place is free", func() bool { return e.places() == 0 })
+		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
 		p.Session = ""
 		p.Send("DESCRIBE", "") // the connection is good for more
 		two.accept().describe(1)
@@ -144,7 +144,7 @@ func TestFailoverLeaves(t *testing.T) {
 		l2.request("DESCRIBE")
 		p.Conn.Close()
 		l2.wantEnd()
-		proxytest.Eventually(t, "the place is free", func() bool { return e.places() == 0 })
+		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
 	})
 }
 

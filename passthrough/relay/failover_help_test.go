@@ -85,7 +85,7 @@ func (f *fake) nobody() {
 // wantAt waits until the edge's only connection has its sessions at an origin.
 func (e *edge) wantAt(f *fake) {
 	e.t.Helper()
-	proxytest.Eventually(e.t, "the sessions have moved", func() bool {
+	proxytest.WaitFor(e.t, "the sessions have moved", func() bool {
 		l := e.leg()
 		return l.link.Origin == f.addr && l.busy()
 	})

@@ -83,7 +83,7 @@ func pairOf(t testing.TB) (one, two *origintest.Origin) {
 // playing finds the one of two origins that somebody watches.
 func playing(t testing.TB, one, two *origintest.Origin) (at, other *origintest.Origin) {
 	t.Helper()
-	proxytest.Eventually(t, "one of two plays", func() bool {
+	proxytest.WaitFor(t, "one of two plays", func() bool {
 		a, b := one.Counts().Playing, two.Counts().Playing
 		if at, other = one, two; b == 1 {
 			at, other = two, one
@@ -125,7 +125,7 @@ func TestFailoverLive(t *testing.T) {
 		}
 		p.Ask(200, "GET_PARAMETER", "")
 		p.Ask(200, "TEARDOWN", "")
-		proxytest.Eventually(t, "the place is free", func() bool { return e.places() == 0 })
+		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
 	})
 }
 
@@ -221,7 +221,7 @@ func TestFailoverSilentAlone(t *testing.T) {
 		take(p, fs, func() bool { return fs[0].packets > 30 })
 		only.Stall(true)
 		l := e.leg()
-		proxytest.Eventually(t, "another origin is looked for", func() bool { return l.patient.Load().After(time.Now().Add(seekAgain / 2)) })
+		proxytest.WaitFor(t, "another origin is looked for", func() bool { return l.patient.Load().After(time.Now().Add(seekAgain / 2)) })
 		only.Stall(false)
 		n := fs[0].packets
 		take(p, fs, func() bool { return fs[0].packets > n+50 })
@@ -293,7 +293,7 @@ func TestFailoverUDP(t *testing.T) {
 			} else {
 				p.Ask(200, "TEARDOWN", "")
 			}
-			proxytest.Eventually(t, "the place is free", func() bool { return e.places() == 0 })
+			proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
 		}
 	})
 }

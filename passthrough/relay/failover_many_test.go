@@ -143,7 +143,7 @@ func TestFailoverMany(t *testing.T) {
 		}
 		first, began := e.at(two.addr), time.Now()
 		one.die()
-		proxytest.Eventually(t, "all have moved", func() bool {
+		proxytest.WaitFor(t, "all have moved", func() bool {
 			return e.at(two.addr) == viewers
 		})
 		t.Logf("%d sessions moved in %v", viewers-first, time.Since(began))

@@ -137,7 +137,7 @@ func TestFailoverTwoSessions(t *testing.T) {
 			l2.reply(req, 200, "")
 			p.Want(200)
 		}
-		proxytest.Eventually(t, "the places are free", func() bool { return e.places() == 0 })
+		proxytest.WaitFor(t, "the places are free", func() bool { return e.places() == 0 })
 	})
 }
 
@@ -156,7 +156,7 @@ func TestFailoverTwoSessionsNot(t *testing.T) {
 			next(l2)
 			l2.wantEnd()
 			p.WantEnd()
-			proxytest.Eventually(t, what+": the places are free", func() bool { return e.places() == 0 })
+			proxytest.WaitFor(t, what+": the places are free", func() bool { return e.places() == 0 })
 		}
 		f("the second is refused", func(l *fakeLink) {
 			l.setup("80")

@@ -42,7 +42,7 @@ func TestRelayLag(t *testing.T) {
 	if held > 64<<20 {
 		t.Errorf("%d MiB wait for a viewer who takes nothing", held>>20)
 	}
-	proxytest.Eventually(t, "the place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
 }
 
 // TestRelaySlowViewer: one who takes nothing for a while is no fault of the
@@ -97,7 +97,7 @@ func TestRelayDrain(t *testing.T) {
 	if n := e.places(); n != 0 {
 		t.Errorf("%d places are taken", n)
 	}
-	proxytest.Eventually(t, "the origin has no sessions", func() bool { return o.Counts().Open == 0 })
+	proxytest.WaitFor(t, "the origin has no sessions", func() bool { return o.Counts().Open == 0 })
 	if n := o.Counts().Requests["TEARDOWN"]; n != 5 {
 		t.Errorf("the origin was told %d times, want 5", n)
 	}

@@ -190,7 +190,7 @@ func TestRelayOriginDies(t *testing.T) {
 	live.Die()
 	p.WantEnd()
 	q.WantEnd()
-	proxytest.Eventually(t, "the places are free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the places are free", func() bool { return e.places() == 0 })
 	if err := live.Revive(); err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func TestSessionSecondConnection(t *testing.T) {
 	again.Ask(454, "GET_PARAMETER", "")
 	s := e.only()
 	p.Conn.Close()
-	proxytest.Eventually(t, "the connection is seen to have gone", s.lifeline.orphan)
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
 	again.Ask(200, "GET_PARAMETER", "")
 	again.Ask(200, "PAUSE", "")
 	again.Ask(200, "PLAY", "", "Range", "npt=4-")
@@ -92,7 +92,7 @@ func TestSessionSecondConnection(t *testing.T) {
 	again.Session = p.Session
 	again.Ask(200, "TEARDOWN", "")
 	again.Ask(454, "GET_PARAMETER", "")
-	proxytest.Eventually(t, "its place is free", func() bool { return e.places() == 1 })
+	proxytest.WaitFor(t, "its place is free", func() bool { return e.places() == 1 })
 	overTCP.Ask(200, "GET_PARAMETER", "")
 }
 
@@ -108,7 +108,7 @@ func TestSessionOutlivesConnection(t *testing.T) {
 	p.Ask(200, "PLAY", "")
 	p.Conn.Close()
 	s := e.only()
-	proxytest.Eventually(t, "the connection is seen to have gone", s.lifeline.orphan)
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
 	b := make([]byte, 2048)
 	for range 50 {
 		if _, err := pair.RTP.Read(b); err != nil {
@@ -123,7 +123,7 @@ func TestSessionOutlivesConnection(t *testing.T) {
 	}
 	s.look(heard.Add(rtsp.Grace + 1))
 	<-s.done
-	proxytest.Eventually(t, "the origin is told", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
+	proxytest.WaitFor(t, "the origin is told", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
 }
 
 // TestSessionOutlivedByAnother: of two on one connection, the one over TCP ends
@@ -141,7 +141,7 @@ func TestSessionOutlivedByAnother(t *testing.T) {
 	if got := l.request("TEARDOWN").Header.Get("Session"); got != "78" {
 		t.Errorf("session %s ends", got)
 	}
-	proxytest.Eventually(t, "one place is free", func() bool { return e.places() == 1 })
+	proxytest.WaitFor(t, "one place is free", func() bool { return e.places() == 1 })
 }
 
 // TestSessionAdopted: a viewer who goes on with another connection speaks as
@@ -155,7 +155,7 @@ func TestSessionAdopted(t *testing.T) {
 	p.Ask(200, "PLAY", "")
 	p.Conn.Close()
 	s := e.only()
-	proxytest.Eventually(t, "the connection is seen to have gone", s.lifeline.orphan)
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
 	again := e.dial("/live/clock")
 	again.Session = p.Session
 	again.Ask(200, "GET_PARAMETER", "")
@@ -175,7 +175,7 @@ func TestSessionAdoptedAndLeft(t *testing.T) {
 	p, l := staged(e, f, "/cam", offer)
 	p.Conn.Close()
 	s := e.only()
-	proxytest.Eventually(t, "the connection is seen to have gone", s.lifeline.orphan)
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
 	again := e.dial("/cam")
 	again.Session = p.Session
 	again.Send("GET_PARAMETER", "")
@@ -183,7 +183,7 @@ func TestSessionAdoptedAndLeft(t *testing.T) {
 	again.Want(200)
 	s.lifeline.lastly.Store(s.lifeline.lastly.Load().Add(-rtsp.Grace))
 	again.Conn.Close()
-	proxytest.Eventually(t, "the second one is, too", s.lifeline.orphan)
+	proxytest.WaitFor(t, "the second one is, too", s.lifeline.orphan)
 	left := s.lifeline.speaks.Load().lastly.Load()
 	s.look(left.Add(rtsp.Grace))
 	if e.places() != 1 {
@@ -206,7 +206,7 @@ func TestSessionPausedAndLeft(t *testing.T) {
 	p.Want(200)
 	p.Conn.Close()
 	s := e.only()
-	proxytest.Eventually(t, "the connection is seen to have gone", s.lifeline.orphan)
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
 	left := s.lifeline.speaks.Load().lastly.Load()
 	s.look(left.Add(s.lifeline.timeout))
 	if e.places() != 1 {
@@ -269,7 +269,7 @@ func TestSessionSilent(t *testing.T) {
 	s.conn.lastly.Store(gone)
 	s.lifeline.lastly.Store(gone)
 	l.reply(l.request("TEARDOWN"), 200, "")
-	proxytest.Eventually(t, "its place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "its place is free", func() bool { return e.places() == 0 })
 	p.Ask(454, "GET_PARAMETER", "")
 }
 
@@ -279,7 +279,7 @@ func TestSessionWithoutGoodbye(t *testing.T) {
 	o := testOrigin(t, "", "")
 	e := tellingEdge(t, o)
 	e.dial("/live/clock").Watch().Conn.Close()
-	proxytest.Eventually(t, "the session is over at both ends", func() bool {
+	proxytest.WaitFor(t, "the session is over at both ends", func() bool {
 		return o.Counts().Playing == 0 && o.Counts().Open == 0 && e.places() == 0
 	})
 	if n := o.Counts().Requests["TEARDOWN"]; n != 1 {
@@ -295,7 +295,7 @@ func TestSessionForgotten(t *testing.T) {
 	p.Send("PLAY", "")
 	l.reply(l.request("PLAY"), 454, "")
 	p.Want(454)
-	proxytest.Eventually(t, "its place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "its place is free", func() bool { return e.places() == 0 })
 	p.Ask(454, "PLAY", "")
 }
 

@@ -24,7 +24,7 @@ func TestRelayLive(t *testing.T) {
 	e := tellingEdge(t, o)
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/live/clock", transport)
-		proxytest.Eventually(t, transport+" brings media", func() bool { return v.Stats().Packets > 100 })
+		proxytest.WaitFor(t, transport+" brings media", func() bool { return v.Stats().Packets > 100 })
 		if s := v.Stats(); s.Lost+s.Reordered > 0 {
 			t.Errorf("%s: %d packets lost, %d reordered", transport, s.Lost, s.Reordered)
 		}
@@ -41,7 +41,7 @@ func TestRelayLive(t *testing.T) {
 			t.Errorf("%s: status = %+v", transport, st)
 		}
 		v.Leave()
-		proxytest.Eventually(t, "the session is over at both ends", func() bool { return o.Counts().Playing == 0 && len(e.relay.list()) == 0 })
+		proxytest.WaitFor(t, "the session is over at both ends", func() bool { return o.Counts().Playing == 0 && len(e.relay.list()) == 0 })
 	}
 	if c := o.Counts(); c.Requests["TEARDOWN"] < 2 || c.Connections != 2 {
 		t.Errorf("the origin has seen %+v, want 2 connections with a TEARDOWN each", c)
@@ -59,7 +59,7 @@ func TestRelayStored(t *testing.T) {
 	e := newEdge(t, quick, o.URL())
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/vod/clip", transport)
-		proxytest.Eventually(t, "media comes", func() bool { return v.Stats().Packets > 20 })
+		proxytest.WaitFor(t, "media comes", func() bool { return v.Stats().Packets > 20 })
 		if err := v.Pause(t.Context()); err != nil {
 			t.Fatalf("%s: %v", transport, err)
 		}
@@ -79,7 +79,7 @@ func TestRelayStored(t *testing.T) {
 			t.Errorf("%s: no rtptime: %s", transport, v.PlayResponse().Header.Get("RTP-Info"))
 		}
 		before := v.Stats().Packets
-		proxytest.Eventually(t, "media comes after seeking", func() bool { return v.Stats().Packets > before })
+		proxytest.WaitFor(t, "media comes after seeking", func() bool { return v.Stats().Packets > before })
 		v.Leave()
 	}
 }

@@ -148,9 +148,9 @@ func TestRotation(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.log")
 	l, stop := logTo(t, file, "json")
 	all(t, l)
-	proxytest.Eventually(t, "the first lines", func() bool { return strings.Count(read(t, file), "\n") == 4 })
+	proxytest.WaitFor(t, "the first lines", func() bool { return strings.Count(read(t, file), "\n") == 4 })
 	proxytest.Must(t, os.Rename(file, file+".1"))
-	proxytest.Eventually(t, "a new file", func() bool { _, err := os.Stat(file); return err == nil })
+	proxytest.WaitFor(t, "a new file", func() bool { _, err := os.Stat(file); return err == nil })
 	all(t, l)
 	stop()
 	if before, after := strings.Count(read(t, file+".1"), "\n"), strings.Count(read(t, file), "\n"); before != 4 || after != 4 {

@@ -77,7 +77,7 @@ func TestStrangersAreNodes(t *testing.T) {
 func sent(t *testing.T, from, to *peer) []byte {
 	t.Helper()
 	buf := make([]byte, maxDatagram)
-	proxytest.Eventually(t, "it runs", func() bool { return from.list.Load() != nil })
+	proxytest.WaitFor(t, "it runs", func() bool { return from.list.Load() != nil })
 	go from.list.Load().Ping("b", net.UDPAddrFromAddrPort(to.transport.advertise)) //nolint:errcheck // nobody answers
 	n, err := to.transport.udp.Read(buf)
 	if err != nil {

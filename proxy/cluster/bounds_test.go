@@ -67,7 +67,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		defer a.transport.conns.mu.Unlock()
 		return a.transport.conns.inbound
 	}
-	proxytest.Eventually(t, "all places are taken", func() bool {
+	proxytest.WaitFor(t, "all places are taken", func() bool {
 		n := open()
 		if n > maxStreams {
 			t.Errorf("%d connections are served", n)
@@ -87,7 +87,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	for _, c := range all {
 		c.Close() //nolint:errcheck // nothing was sent
 	}
-	proxytest.Eventually(t, "all are given back", func() bool { return open() == 0 })
+	proxytest.WaitFor(t, "all are given back", func() bool { return open() == 0 })
 	b := start(t, "b", a)
 	meet(t, a, b)
 }

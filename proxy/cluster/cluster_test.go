@@ -105,7 +105,7 @@ func TestTellTooMuch(t *testing.T) {
 	f("over", 1, 0)
 	all[0].Tell("good", []byte("x"), time.Minute)
 	hears(t, all[1], "good", "edge1=x")
-	proxytest.Eventually(t, "the queue is empty", func() bool { return all[0].voice.queued() == 0 })
+	proxytest.WaitFor(t, "the queue is empty", func() bool { return all[0].voice.queued() == 0 })
 }
 
 // Whoever comes later hears at once what was told before, even if the one who told
@@ -116,10 +116,10 @@ func TestLateNodeHears(t *testing.T) {
 	all[0].Tell("purge", []byte("/a"), time.Minute)
 	hears(t, all[1], "purge", "edge1=/a")
 	all[0].end()
-	proxytest.Eventually(t, "the first has left", func() bool { return slices.Equal(all[1].alive(), []string{"edge2"}) })
+	proxytest.WaitFor(t, "the first has left", func() bool { return slices.Equal(all[1].alive(), []string{"edge2"}) })
 	late := start(t, "late", all[1])
 	want := newID("edge1").String() + "=/a"
-	proxytest.Eventually(t, "heard", func() bool { got := late.told("purge"); return got == want || got == "edge1=/a" })
+	proxytest.WaitFor(t, "heard", func() bool { got := late.told("purge"); return got == want || got == "edge1=/a" })
 }
 
 func TestSeedComesUpLater(t *testing.T) {
@@ -141,7 +141,7 @@ func TestReadyWithoutSeeds(t *testing.T) {
 	quick := fast()
 	quick.patience = 10 * time.Millisecond
 	p := setup{name: "alone", options: Options{Join: Nodes{proxytest.ClosedAddr(t)}}, tuning: quick}.make(t).run()
-	proxytest.Eventually(t, "ready nevertheless", func() bool {
+	proxytest.WaitFor(t, "ready nevertheless", func() bool {
 		_, degraded := p.Ready().(proxy.Degraded)
 		return degraded
 	})
@@ -153,13 +153,13 @@ func TestDrain(t *testing.T) {
 	all := several(t, 3)
 	all[1].Drain()
 	for _, p := range all {
-		proxytest.Eventually(t, "draining seen", func() bool { return slices.Equal(p.in(Draining), []string{"edge2"}) })
+		proxytest.WaitFor(t, "draining seen", func() bool { return slices.Equal(p.in(Draining), []string{"edge2"}) })
 		if !slices.Equal(p.alive(), []string{"edge1", "edge3"}) {
 			t.Errorf("%s sees %v alive", p.self.Name, p.alive())
 		}
 	}
 	late := start(t, "late", all[0])
-	proxytest.Eventually(t, "draining seen by one who came later", func() bool { return slices.Equal(late.in(Draining), []string{"edge2"}) })
+	proxytest.WaitFor(t, "draining seen by one who came later", func() bool { return slices.Equal(late.in(Draining), []string{"edge2"}) })
 	all[0].Tell("x", []byte("1"), time.Minute)
 	hears(t, all[1], "x", "edge1=1")
 }
@@ -178,11 +178,11 @@ func TestLeave(t *testing.T) {
 	}
 	all[2].end()
 	for _, p := range all[:2] {
-		proxytest.Eventually(t, "left", func() bool { return slices.Equal(p.in(Left), []string{"edge3"}) })
+		proxytest.WaitFor(t, "left", func() bool { return slices.Equal(p.in(Left), []string{"edge3"}) })
 		for _, topic := range words {
-			proxytest.Eventually(t, topic+" heard", func() bool { return p.told(topic) != "" })
+			proxytest.WaitFor(t, topic+" heard", func() bool { return p.told(topic) != "" })
 		}
-		proxytest.Eventually(t, "nobody is looked for", func() bool {
+		proxytest.WaitFor(t, "nobody is looked for", func() bool {
 			for range 2 * lazyRound {
 				if len(p.missing(nil)) > 0 {
 					return false
@@ -201,10 +201,10 @@ func TestOnChange(t *testing.T) {
 	p.run()
 	other := start(t, "b", p)
 	meet(t, p, other)
-	proxytest.Eventually(t, "told of one who joined", func() bool { return changes.Load() > 0 })
+	proxytest.WaitFor(t, "told of one who joined", func() bool { return changes.Load() > 0 })
 	before := changes.Load()
 	other.Drain()
-	proxytest.Eventually(t, "told of one who drains", func() bool { return changes.Load() > before && len(p.in(Draining)) == 1 })
+	proxytest.WaitFor(t, "told of one who drains", func() bool { return changes.Load() > before && len(p.in(Draining)) == 1 })
 }
 
 // All may be asked before Run and after it.

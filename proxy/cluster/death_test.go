@@ -16,10 +16,10 @@ func TestKilledNodeIsNoticed(t *testing.T) {
 	all := tuned(t, 3, mortal())
 	all[1].kill()
 	for _, p := range []*peer{all[0], all[2]} {
-		proxytest.Eventually(t, "found dead", func() bool { return slices.Equal(p.in(Left), []string{"edge2"}) })
+		proxytest.WaitFor(t, "found dead", func() bool { return slices.Equal(p.in(Left), []string{"edge2"}) })
 	}
 	// It is looked for, since it went without a word.
-	proxytest.Eventually(t, "looked for", func() bool {
+	proxytest.WaitFor(t, "looked for", func() bool {
 		got := all[0].missing(nil)
 		return len(got) == 1 && got[0] == all[1].transport.advertise
 	})
@@ -38,11 +38,11 @@ func TestRestartUnderTheSameName(t *testing.T) {
 	again.Tell("gauge", []byte("new"), time.Minute)
 	for _, p := range []*peer{all[0], all[2]} {
 		hears(t, p, "gauge", "edge2=new")
-		proxytest.Eventually(t, "the new one seen", func() bool { return p.node("edge2").Gossip == again.transport.advertise })
-		proxytest.Eventually(t, "all alive", func() bool { return slices.Equal(p.alive(), []string{"edge1", "edge2", "edge3"}) })
+		proxytest.WaitFor(t, "the new one seen", func() bool { return p.node("edge2").Gossip == again.transport.advertise })
+		proxytest.WaitFor(t, "all alive", func() bool { return slices.Equal(p.alive(), []string{"edge1", "edge2", "edge3"}) })
 	}
 	// The old start is found dead meanwhile, and that changes nothing.
-	proxytest.Eventually(t, "old start gone", func() bool { return all[0].members.alive.Load() == 3 && len(all[0].in(Left)) == 0 })
+	proxytest.WaitFor(t, "old start gone", func() bool { return all[0].members.alive.Load() == 3 && len(all[0].in(Left)) == 0 })
 	meet(t, all[0], again, all[2])
 }
 

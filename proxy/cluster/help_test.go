@@ -163,7 +163,7 @@ func meet(t testing.TB, all ...*peer) {
 	}
 	slices.Sort(want)
 	for _, p := range all {
-		proxytest.Eventually(t, fmt.Sprintf("%s sees %v", p.self.Name, want), func() bool { return slices.Equal(p.alive(), want) })
+		proxytest.WaitFor(t, fmt.Sprintf("%s sees %v", p.self.Name, want), func() bool { return slices.Equal(p.alive(), want) })
 	}
 }
 
@@ -180,7 +180,7 @@ func (p *peer) told(topic string) string {
 
 func hears(t testing.TB, p *peer, topic, want string) {
 	t.Helper()
-	proxytest.Eventually(t, fmt.Sprintf("%s hears %q", p.self.Name, want), func() bool { return p.told(topic) == want })
+	proxytest.WaitFor(t, fmt.Sprintf("%s hears %q", p.self.Name, want), func() bool { return p.told(topic) == want })
 }
 
 // keyFile writes keys, each of 32 times the same byte.

@@ -140,7 +140,7 @@ func TestWrongKeyStaysOut(t *testing.T) {
 		hears(t, b, "t", "a=secret")
 		alien := setup{name: "alien", join: []*peer{a, b}, options: keys(out)}.make(t).run()
 		alien.Tell("t", []byte("forged"), time.Minute)
-		proxytest.Eventually(t, "the alien has tried", func() bool {
+		proxytest.WaitFor(t, "the alien has tried", func() bool {
 			return a.transport.traffic.tcpIn.Load() > 0 && alien.transport.traffic.tcpOut.Load() > 1000
 		})
 		a.Tell("t", []byte("more"), time.Minute)
@@ -221,7 +221,7 @@ func TestKeysAreWatched(t *testing.T) {
 		return nil
 	}
 	writeKeys(t, file, 'o', 'n')
-	proxytest.Eventually(t, "the new key is there", func() bool { return len(shown(b, "a")) == 2 })
+	proxytest.WaitFor(t, "the new key is there", func() bool { return len(shown(b, "a")) == 2 })
 	if err := os.WriteFile(file, []byte("nonsense"), 0o600); err != nil {
 		t.Fatal(err)
 	}

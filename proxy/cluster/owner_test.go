@@ -91,7 +91,7 @@ func TestOwnerAcrossNodes(t *testing.T) {
 	meet(t, all...)
 	// agreed is the owner of each key once all say the same.
 	agreed := func() (owners map[string]bool) {
-		proxytest.Eventually(t, "all agree", func() bool {
+		proxytest.WaitFor(t, "all agree", func() bool {
 			owners = map[string]bool{}
 			for i := range 100 {
 				key := fmt.Sprintf("cache:/%d", i)
@@ -109,7 +109,7 @@ func TestOwnerAcrossNodes(t *testing.T) {
 	}
 	f := func(want ...string) {
 		t.Helper()
-		proxytest.Eventually(t, fmt.Sprintf("owners are %v", want), func() bool {
+		proxytest.WaitFor(t, fmt.Sprintf("owners are %v", want), func() bool {
 			got := agreed()
 			ok := len(got) == len(want)
 			for _, w := range want {
@@ -121,17 +121,17 @@ func TestOwnerAcrossNodes(t *testing.T) {
 	f("edge1", "edge2", "edge3")
 	all[1].Drain()
 	for _, p := range all {
-		proxytest.Eventually(t, "draining seen", func() bool { return p.node("edge2").State == Draining })
+		proxytest.WaitFor(t, "draining seen", func() bool { return p.node("edge2").State == Draining })
 	}
 	f("edge1", "edge3")
 	all[2].kill()
 	all = append(all[:2:2], all[3:]...)
 	for _, p := range all {
-		proxytest.Eventually(t, "death seen", func() bool { return p.node("edge3").State == Left })
+		proxytest.WaitFor(t, "death seen", func() bool { return p.node("edge3").State == Left })
 	}
 	f("edge1")
 	all[0].Drain()
-	proxytest.Eventually(t, "nobody left", func() bool { name, self := agent.Owner("cache:/x"); return self && name == "agent" })
+	proxytest.WaitFor(t, "nobody left", func() bool { name, self := agent.Owner("cache:/x"); return self && name == "agent" })
 	if name, self := splitter.Owner("splitter:/x"); name != "only-splitter" || !self {
 		t.Errorf("the splitter's owner is %q, %v", name, self)
 	}

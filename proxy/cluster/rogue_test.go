@@ -71,7 +71,7 @@ func newRogue(t *testing.T, i Identity, with func(*memberlist.Config)) *rogue {
 // knocks has a rogue try to join p until something has come of it. A busy machine lets a try run out of time.
 func (r *rogue) knocks(t *testing.T, p *peer, what string, done func() bool) {
 	t.Helper()
-	proxytest.Eventually(t, what, func() bool {
+	proxytest.WaitFor(t, what, func() bool {
 		_, _ = r.list.Join([]string{p.transport.advertise.String()}) // some are refused
 		return done()
 	})
@@ -129,7 +129,7 @@ func TestRoguePackets(t *testing.T) {
 		b.Tell("t", []byte("y"), time.Minute)
 		hears(t, a, "t", "b=y")
 		meet(t, a, b)
-		proxytest.Eventually(t, "what is too long is counted", func() bool { return a.counts[oversize].Load() > 0 })
+		proxytest.WaitFor(t, "what is too long is counted", func() bool { return a.counts[oversize].Load() > 0 })
 		if o.KeyFile == "" && a.counts[malformed].Load() == 0 {
 			t.Error("no message of ours was found malformed")
 		}
@@ -183,15 +183,15 @@ func TestRogueRecords(t *testing.T) {
 	r.mu.Lock()
 	r.say, r.sync = all, append(exchange, 0xff, 0xff, 1)
 	r.mu.Unlock()
-	proxytest.Eventually(t, "all is said", func() bool {
+	proxytest.WaitFor(t, "all is said", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return len(r.say) == 0
 	})
 	for _, why := range []reason{malformed, version, oversize, expired} {
-		proxytest.Eventually(t, string(why)+" is counted", func() bool { return a.counts[why].Load()+b.counts[why].Load() > 0 })
+		proxytest.WaitFor(t, string(why)+" is counted", func() bool { return a.counts[why].Load()+b.counts[why].Load() > 0 })
 	}
-	proxytest.Eventually(t, "own is counted", func() bool { return a.counts[forged].Load() > 0 })
+	proxytest.WaitFor(t, "own is counted", func() bool { return a.counts[forged].Load() > 0 })
 	r.mu.Lock()
 	r.say = [][]byte{last.append(nil)}
 	r.sync = nil

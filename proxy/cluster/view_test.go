@@ -136,18 +136,18 @@ func TestNamesakes(t *testing.T) {
 // them has gone.
 func TestNamesakesKnow(t *testing.T) {
 	a := setup{name: "vm"}.make(t).run()
-	proxytest.Eventually(t, "the next millisecond", func() bool { return uint64(time.Now().UnixMilli()) > a.self.Epoch })
+	proxytest.WaitFor(t, "the next millisecond", func() bool { return uint64(time.Now().UnixMilli()) > a.self.Epoch })
 	b := setup{name: "vm", join: []*peer{a}}.make(t).run()
 	c := start(t, "other", a)
 	for _, p := range []*peer{a, b} {
-		proxytest.Eventually(t, "a node says that another one has its name", func() bool {
+		proxytest.WaitFor(t, "a node says that another one has its name", func() bool {
 			_, degraded := errors.AsType[proxy.Degraded](p.Ready())
 			return degraded && strings.Contains(p.Ready().Error(), "has this node's name")
 		})
 	}
-	proxytest.Eventually(t, "all is well with a third node", func() bool { return c.Ready() == nil })
+	proxytest.WaitFor(t, "all is well with a third node", func() bool { return c.Ready() == nil })
 	b.end()
-	proxytest.Eventually(t, "all is well with the one that is left", func() bool { return a.Ready() == nil })
+	proxytest.WaitFor(t, "all is well with the one that is left", func() bool { return a.Ready() == nil })
 }
 
 // Even two that start at the same moment are told apart.
@@ -157,7 +157,7 @@ func TestNamesakesOfOneMoment(t *testing.T) {
 	b.self.Epoch, b.voice.epoch, b.self.start = a.self.Epoch, a.voice.epoch, a.self.start
 	b.self.meta = a.self.meta
 	for _, p := range []*peer{a.run(), b.run()} {
-		proxytest.Eventually(t, "a node says that another one has its name", func() bool { return p.Ready() != nil && strings.Contains(p.Ready().Error(), "has this node's name") })
+		proxytest.WaitFor(t, "a node says that another one has its name", func() bool { return p.Ready() != nil && strings.Contains(p.Ready().Error(), "has this node's name") })
 	}
 }
 
@@ -169,7 +169,7 @@ func TestBackAfterKill(t *testing.T) {
 	meet(t, a, old)
 	old.kill()
 	b := start(t, "b", a)
-	proxytest.Eventually(t, "b hears of its former start", func() bool {
+	proxytest.WaitFor(t, "b hears of its former start", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		return len(b.namesakes()) > 0

@@ -275,7 +275,7 @@ func TestDrainSockets(t *testing.T) {
 	s.start = time.Now()
 	d.stop()
 	for _, dial := range []func() (net.Conn, error){d.dialRTSP, d.dialHTTP} {
-		proxytest.Eventually(t, "new viewers are refused", func() bool {
+		proxytest.WaitFor(t, "new viewers are refused", func() bool {
 			c, err := dial()
 			if err == nil {
 				c.Close() // it was quicker than the front

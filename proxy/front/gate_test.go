@@ -62,7 +62,7 @@ func TestLeaveOnce(t *testing.T) {
 		c.closed()
 		c.Close()
 		want++
-		proxytest.Eventually(t, "all given back", func() bool { return d.gate.Count().Leaves >= want })
+		proxytest.WaitFor(t, "all given back", func() bool { return d.gate.Count().Leaves >= want })
 		if c := d.gate.Count(); c.Accepts != want || c.Leaves != want {
 			t.Fatalf("gate: %+v, want %d accepts and leaves", c, want)
 		}
@@ -283,7 +283,7 @@ func TestMalformedHTTPOffends(t *testing.T) {
 			t.Errorf("%q: %d", send, res.StatusCode)
 		}
 		c.Close()
-		proxytest.Eventually(t, "the connection given back", func() bool { return d.gate.Count().Leaves == 1 })
+		proxytest.WaitFor(t, "the connection given back", func() bool { return d.gate.Count().Leaves == 1 })
 		if n := d.gate.Count().Offences; n != want {
 			t.Errorf("%q: %d offences, want %d", send, n, want)
 		}

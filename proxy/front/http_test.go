@@ -183,7 +183,7 @@ func TestSendfile(t *testing.T) {
 		if _, ok := r.(syscall.Conn); !ok {
 			t.Errorf("%s: the socket read from a %T, want a file", how, r)
 		}
-		proxytest.Eventually(t, how+": all counted", func() bool { return d.http.out.Load() > 1<<20 })
+		proxytest.WaitFor(t, how+": all counted", func() bool { return d.http.out.Load() > 1<<20 })
 	}
 	f("ServeFile", func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, name) })
 	f("Copy", func(w http.ResponseWriter, _ *http.Request) {

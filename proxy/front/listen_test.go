@@ -116,7 +116,7 @@ func TestBytesAreCounted(t *testing.T) {
 	f(d.rtsp, "rtsp", uint64(len(describe)), 1005)
 	h := d.viaHTTP(t, get)
 	h.response()
-	proxytest.Eventually(t, "all counted", func() bool { return d.http.out.Load() > 100<<10 })
+	proxytest.WaitFor(t, "all counted", func() bool { return d.http.out.Load() > 100<<10 })
 	f(d.http, "http", uint64(len(get)), uint64(len("HTTP/1.1 200 OK\r\nContent-Length: 102400\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n")+len(body)))
 }
 

@@ -38,7 +38,7 @@ func TestOffences(t *testing.T) {
 		io.WriteString(c, send) //nolint:errcheck // the front may have closed before the end
 		c.closed()
 		want += offends
-		proxytest.Eventually(t, "all given back", func() bool { return d.rtsp.open.Load()+d.http.open.Load() == 0 })
+		proxytest.WaitFor(t, "all given back", func() bool { return d.rtsp.open.Load()+d.http.open.Load() == 0 })
 		if n := d.gate.Count().Offences; n != want {
 			t.Errorf("%.60q: %d offences, want %d", send, n-want+offends, offends)
 			want = n

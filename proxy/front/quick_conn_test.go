@@ -141,7 +141,7 @@ func TestQuickAnswersAreCounted(t *testing.T) {
 		c.send(get) // net/http may have seen the last one coming, and kept it
 		asked++
 	}
-	proxytest.Eventually(t, "the first quick answer counted", func() bool { return e.done.Load() == 100<<10 })
+	proxytest.WaitFor(t, "the first quick answer counted", func() bool { return e.done.Load() == 100<<10 })
 	in, out := d.http.in.Load(), d.http.out.Load()
 	c.send(get + req("HEAD /a") + get)
 	c.response()
@@ -150,7 +150,7 @@ func TestQuickAnswersAreCounted(t *testing.T) {
 		t.Fatalf("HEAD: %+v, %v", res, err)
 	}
 	c.response()
-	proxytest.Eventually(t, "all quick answers counted", func() bool { return e.done.Load() == 300<<10 })
+	proxytest.WaitFor(t, "all quick answers counted", func() bool { return e.done.Load() == 300<<10 })
 	head := uint64(len("HTTP/1.1 200 OK\r\nContent-Length: 102400\r\nContent-Type: text/plain\r\n\r\n"))
 	if n := d.http.in.Load() - in; n != uint64(2*len(get)+len(req("HEAD /a"))) {
 		t.Errorf("%d bytes came in", n)
@@ -194,7 +194,7 @@ func TestQuickPanic(t *testing.T) {
 		}
 		break
 	}
-	proxytest.Eventually(t, "the connection given back", func() bool { return d.gate.Count().Leaves == 1 })
+	proxytest.WaitFor(t, "the connection given back", func() bool { return d.gate.Count().Leaves == 1 })
 	if all := logs.All(); len(all) != 1 || !strings.Contains(all[0].Message, "BUG: oops") {
 		t.Errorf("logged %v, want the panic", all)
 	}
@@ -315,7 +315,7 @@ func TestQuickStallSocket(t *testing.T) {
 				return fmt.Errorf("cut after %d pieces: %w", i, err)
 			}
 		}
-		proxytest.Eventually(t, "cut", func() bool { return d.http.open.Load() == 0 })
+		proxytest.WaitFor(t, "cut", func() bool { return d.http.open.Load() == 0 })
 		if n := sent.Load(); n < 50*piece || n >= size {
 			t.Errorf("%d bytes sent", n)
 		}

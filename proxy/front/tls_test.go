@@ -145,7 +145,7 @@ func TestOldTLSIsRefused(t *testing.T) {
 		if _, err := io.WriteString(d.client(t, over(onSockets(l), trust)), get); err == nil {
 			t.Errorf("%s: TLS 1.1 was taken", l.Addr())
 		}
-		proxytest.Eventually(t, "failure counted", func() bool { return l.failed.Load() == 1 })
+		proxytest.WaitFor(t, "failure counted", func() bool { return l.failed.Load() == 1 })
 	}
 }
 
@@ -187,7 +187,7 @@ func TestBytesUnderTLS(t *testing.T) {
 			t.Errorf("read %d bytes", len(got))
 		}
 		c.Close()
-		proxytest.Eventually(t, "connection closed", func() bool { return l.open.Load() == 0 })
+		proxytest.WaitFor(t, "connection closed", func() bool { return l.open.Load() == 0 })
 		// What the client says last may meet a closed socket.
 		if s := l.status(); s.OutBytes != in.Load() || s.InBytes > out.Load() || s.InBytes+100 < out.Load() || in.Load() < 50<<10 {
 			t.Errorf("%+v, the client has seen %d in and %d out", s, in.Load(), out.Load())
@@ -215,7 +215,7 @@ func TestFailedHandshakes(t *testing.T) {
 			c.send(garbage)
 			io.Copy(io.Discard, c) //nolint:errcheck // until it is closed, perhaps by a reset
 		}
-		proxytest.Eventually(t, "all closed", func() bool { s := l.status(); return s.Total == 6 && s.Open == 0 })
+		proxytest.WaitFor(t, "all closed", func() bool { s := l.status(); return s.Total == 6 && s.Open == 0 })
 		if got := figures(t, reg, protocol)["handshake_failures_total"]; got != 3 || l.status().Failed != 3 {
 			t.Errorf("%s: %v failures, %+v, want 3", protocol, got, l.status())
 		}

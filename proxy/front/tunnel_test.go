@@ -92,7 +92,7 @@ func TestTunnel(t *testing.T) {
 			case <-time.After(proxytest.Patience):
 				t.Error("the viewer has gone, and is served")
 			}
-			proxytest.Eventually(t, "all connections have ended", func() bool { return d.connections() == 0 })
+			proxytest.WaitFor(t, "all connections have ended", func() bool { return d.connections() == 0 })
 		})
 	}
 	f("http", func(d *door) func() (net.Conn, error) { return d.dialHTTP })

@@ -168,7 +168,7 @@ func TestStoredEnd(t *testing.T) {
 		t.Errorf("RTP-Info is %v; it was %v", again, p)
 	}
 	v.ok("TEARDOWN", v.URL)
-	proxytest.Eventually(t, "nobody plays", func() bool { return o.Counts().Playing == 0 })
+	proxytest.WaitFor(t, "nobody plays", func() bool { return o.Counts().Playing == 0 })
 }
 
 func TestStoredStall(t *testing.T) {

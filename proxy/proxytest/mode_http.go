@@ -104,7 +104,7 @@ func hello(req *http.Request) (*http.Response, error) {
 // ticketsClosed fails the test unless every ticket given has come back.
 func (r *rig) ticketsClosed() {
 	r.t.Helper()
-	Eventually(r.t, "every ticket is closed", func() bool {
+	WaitFor(r.t, "every ticket is closed", func() bool {
 		for _, ticket := range r.gate.Tickets() {
 			if ticket.Closes() == 0 {
 				return false

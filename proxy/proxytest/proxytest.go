@@ -59,15 +59,19 @@ func TimedOut(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// Eventually fails the test unless cond becomes true within Patience. what completes the sentence
+// WaitFor fails the test unless cond becomes true within Patience. what completes the sentence
 // "… did not happen".
-func Eventually(t testing.TB, what string, cond func() bool) {
+func WaitFor(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	patience := patienceOf(t)
+	waitWithin(t, patienceOf(t), what, cond)
+}
+
+func waitWithin(t testing.TB, timeout time.Duration, what string, cond func() bool) {
+	t.Helper()
 	for began := time.Now(); !cond(); {
 		waited := time.Since(began)
-		if waited > patience {
-			t.Fatalf("%s: not within %v", what, patience)
+		if waited > timeout {
+			t.Fatalf("%s: not within %v", what, timeout)
 		}
 		time.Sleep(min(max(waited/10, 5*time.Millisecond), 50*time.Millisecond)) // to look costs time, too
 	}

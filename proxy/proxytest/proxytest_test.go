@@ -18,12 +18,12 @@ import (
 
 func TestEventually(t *testing.T) {
 	n := 0
-	Eventually(t, "third time", func() bool { n++; return n == 3 })
+	WaitFor(t, "third time", func() bool { n++; return n == 3 })
 	v := &verdict{TB: t, t: t, within: 20 * time.Millisecond}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		Eventually(v, "never", func() bool { return false })
+		WaitFor(v, "never", func() bool { return false })
 	}()
 	<-done
 	v.wantFailure("never: not within 20ms")

@@ -55,7 +55,7 @@ func TestUnanswered(t *testing.T) {
 		})
 		v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam"})
 		stop := running(t, v)
-		proxytest.Eventually(t, "Run reading", func() bool { return len(v.conn.reading) == 1 })
+		proxytest.WaitFor(t, "Run reading", func() bool { return len(v.conn.reading) == 1 })
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
 		if err := v.Pause(ctx); !proxytest.TimedOut(err) {
@@ -130,7 +130,7 @@ func TestTLS(t *testing.T) {
 	s, trusting := secureServer(t, afterPlay(frames(1, 2)))
 	v := open1(t, Options{URL: "rtsps://" + s.addr + "/cam", TLS: trusting})
 	running(t, v)
-	proxytest.Eventually(t, "2 packets", func() bool { return v.Stats().Packets == 2 })
+	proxytest.WaitFor(t, "2 packets", func() bool { return v.Stats().Packets == 2 })
 
 	plain := fakeServer(t, nil)
 	away, _ := secureServer(t, movedTo("rtsp://"+plain.addr+"/cam"))
@@ -176,7 +176,7 @@ func TestLoss(t *testing.T) {
 	s := fakeServer(t, afterPlay(b))
 	v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam"})
 	running(t, v)
-	proxytest.Eventually(t, "8 packets", func() bool { return v.Stats().Packets == 8 })
+	proxytest.WaitFor(t, "8 packets", func() bool { return v.Stats().Packets == 8 })
 	if s := v.Stats(); s.Lost != 3 || s.Reordered != 1 || s.Bytes != 7*16+65535 || s.FirstKeyAfter != 0 {
 		t.Errorf("stats %+v, want 3 lost, 1 reordered, no key frame", s)
 	}
@@ -211,7 +211,7 @@ func TestServerAsks(t *testing.T) {
 	s := fakeServer(t, afterPlay([]byte("OPTIONS * RTSP/1.0\r\nCSeq: 70\r\n\r\nRECORD * RTSP/1.0\r\nCSeq: 71\r\n\r\n")))
 	v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam"})
 	running(t, v)
-	proxytest.Eventually(t, "two answers", func() bool { return len(s.responses()) == 2 })
+	proxytest.WaitFor(t, "two answers", func() bool { return len(s.responses()) == 2 })
 	for i, want := range []int{200, 501} {
 		if r := s.responses()[i]; r.Code != want || r.Header.Get("CSeq") != []string{"70", "71"}[i] {
 			t.Errorf("answered %q, want %d", r.Raw, want)

@@ -36,7 +36,7 @@ func TestEncryptedMedia(t *testing.T) {
 	for range 3 {
 		<-keys
 	}
-	proxytest.Eventually(t, "a report that can be read", func() bool {
+	proxytest.WaitFor(t, "a report that can be read", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return len(l.reports) > 0

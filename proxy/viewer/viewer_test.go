@@ -32,7 +32,7 @@ func byBoth(t *testing.T, try func(l *live, transport string) error) {
 func TestViews(t *testing.T) {
 	t.Parallel()
 	byBoth(t, func(l *live, transport string) error {
-		proxytest.Eventually(t, "something to tell in RTP-Info", func() bool { return l.sent.Load() > 0 })
+		proxytest.WaitFor(t, "something to tell in RTP-Info", func() bool { return l.sent.Load() > 0 })
 		last, gaps := [2]int{-1, -1}, 0
 		v := open1(t, Options{URL: l.url("/cam"), Transport: transport, OnPacket: func(track int, pkt []byte) {
 			seq := int(rtp.Seq(pkt))
@@ -42,7 +42,7 @@ func TestViews(t *testing.T) {
 			last[track] = seq
 		}})
 		stop := running(t, v)
-		proxytest.Eventually(t, "200 packets", func() bool { return v.Stats().Packets >= 200 }) // the numbers wrap
+		proxytest.WaitFor(t, "200 packets", func() bool { return v.Stats().Packets >= 200 }) // the numbers wrap
 		if err := stop(); err != nil {
 			t.Errorf("%s: Run = %v, want nil", transport, err)
 		}
@@ -54,7 +54,7 @@ func TestViews(t *testing.T) {
 			t.Errorf("%s: times %+v", transport, s)
 		}
 		checkTracks(t, l, v)
-		proxytest.Eventually(t, "TEARDOWN", func() bool { return l.heard(base.Teardown) && l.sessions() == 0 })
+		proxytest.WaitFor(t, "TEARDOWN", func() bool { return l.heard(base.Teardown) && l.sessions() == 0 })
 		return nil
 	})
 }
@@ -127,7 +127,7 @@ func TestServerDies(t *testing.T) {
 		v := open1(t, Options{URL: l.url("/cam"), Transport: transport})
 		done := make(chan error, 1)
 		go func() { done <- v.Run(context.Background()) }()
-		proxytest.Eventually(t, "packets", func() bool { return v.Stats().Packets > 10 })
+		proxytest.WaitFor(t, "packets", func() bool { return v.Stats().Packets > 10 })
 		l.server.Close()
 		if err := <-done; !contains(err, "connection ended") {
 			t.Errorf("%s: Run = %v, want that the connection ended", transport, err)
@@ -150,16 +150,16 @@ func TestPauseAndPlay(t *testing.T) {
 			from := v.Stats().Packets
 			return func() bool { return v.Stats().Packets >= from+n }
 		}
-		proxytest.Eventually(t, "packets", more(20))
+		proxytest.WaitFor(t, "packets", more(20))
 		if err := v.Pause(t.Context()); err != nil {
 			t.Fatalf("%s: Pause = %v", transport, err)
 		}
 		paused := l.sent.Load()
-		proxytest.Eventually(t, "the stream going on", func() bool { return l.sent.Load() > paused+10 })
+		proxytest.WaitFor(t, "the stream going on", func() bool { return l.sent.Load() > paused+10 })
 		if err := v.Play(t.Context(), ""); err != nil {
 			t.Fatalf("%s: Play = %v", transport, err)
 		}
-		proxytest.Eventually(t, "packets again", more(20))
+		proxytest.WaitFor(t, "packets again", more(20))
 		if err := stop(); err != nil || v.Stats().Lost != 0 {
 			return fmt.Errorf("Run = %v, %d lost", err, v.Stats().Lost)
 		}
@@ -186,7 +186,7 @@ func TestReports(t *testing.T) {
 		v := open1(t, Options{URL: l.url("/cam"), Transport: transport})
 		v.reportEvery = 10 * time.Millisecond
 		running(t, v)
-		proxytest.Eventually(t, "a report over "+transport, func() bool { return l.reported() != nil })
+		proxytest.WaitFor(t, "a report over "+transport, func() bool { return l.reported() != nil })
 		r := l.reported()
 		if b := r.Reports[0]; b.TotalLost != 0 || b.FractionLost != 0 || b.LastSequenceNumber == 0 || r.SSRC != v.ssrc {
 			t.Errorf("report %+v", r)

@@ -403,7 +403,7 @@ func TestSlabsAreCollected(t *testing.T) {
 		t.Errorf("%d of %d slabs live behind a cursor, want all, of 16 MB", n, made)
 	}
 	runtime.KeepAlive(behind.s)
-	proxytest.Eventually(t, "all slabs but the newest collected", func() bool {
+	proxytest.WaitFor(t, "all slabs but the newest collected", func() bool {
 		runtime.GC()
 		return slabs.live.Load() <= 2
 	})

@@ -91,7 +91,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 		s, err := Open(ctx, &proxy.Link{URL: u})
 		open <- opened{s, err}
 	}()
-	proxytest.Eventually(t, "the source listens", func() bool {
+	proxytest.WaitFor(t, "the source listens", func() bool {
 		_, err := sender.Write([]byte{})
 		return err == nil && refusesNothing(sender)
 	})

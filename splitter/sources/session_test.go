@@ -70,7 +70,7 @@ func TestDescribed(t *testing.T) {
 	}()
 	var s Source
 	picture := inRTP(96, 1, []byte("picture"))
-	proxytest.Eventually(t, "what comes is known", func() bool {
+	proxytest.WaitFor(t, "what comes is known", func() bool {
 		for medium, b := range [][]byte{picture, inRTP(8, 1, []byte("sound"))} {
 			send(medium, 0, b)
 			send(medium, 1, report)
@@ -101,7 +101,7 @@ func TestDescribed(t *testing.T) {
 		}
 	}
 	await("medium 0: 7 is 5", "medium 1: 7 is 5") // before anything else comes
-	proxytest.Eventually(t, "a picture comes", func() bool {
+	proxytest.WaitFor(t, "a picture comes", func() bool {
 		send(0, 0, picture)
 		select {
 		case got := <-to:
@@ -113,7 +113,7 @@ func TestDescribed(t *testing.T) {
 	send(1, 0, inRTP(8, 2, []byte("more sound")))
 	await("medium 1: more sound")
 	report[19] = 8
-	proxytest.Eventually(t, "another report comes", func() bool {
+	proxytest.WaitFor(t, "another report comes", func() bool {
 		send(0, 1, inRTP(96, 2, []byte("of another stream")))
 		send(0, 1, report)
 		select {

@@ -51,7 +51,7 @@ func TestFailures(t *testing.T) {
 		_, err := New(hangs).JPEG(ctx, nil)
 		ended <- err
 	}()
-	proxytest.Eventually(t, "the program runs", func() bool { _, err := os.Stat(began); return err == nil })
+	proxytest.WaitFor(t, "the program runs", func() bool { _, err := os.Stat(began); return err == nil })
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("a program that hangs: %v", err)

@@ -253,7 +253,7 @@ func TestLoadIsCut(t *testing.T) {
 // awaitMedia waits until each viewer has a key frame.
 func awaitMedia(t testing.TB, r *Load) {
 	t.Helper()
-	proxytest.Eventually(t, "a key frame for all", func() bool {
+	proxytest.WaitFor(t, "a key frame for all", func() bool {
 		return !slices.ContainsFunc(r.seats, func(s seat) bool { return s.seen().after[momentWhole] == 0 })
 	})
 }

@@ -130,7 +130,7 @@ func More(t testing.TB, ws []*Watcher, track, n int) {
 		want[i] = len(w.Received(track)) + n
 	}
 	for i, w := range ws {
-		proxytest.Eventually(t, fmt.Sprintf("%d more packets on track %d", n, track),
+		proxytest.WaitFor(t, fmt.Sprintf("%d more packets on track %d", n, track),
 			func() bool { return len(w.Received(track)) >= want[i] })
 	}
 }
