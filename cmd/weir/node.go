@@ -52,6 +52,7 @@ type node struct {
 func newNode(c *config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	reg.MustRegister(proxy.PanicMetrics())
 	n := &node{log: log, notice: c.front.DrainNotice, timeout: c.front.DrainTimeout, reg: reg, succession: newSuccession(c.estate)}
 	env := proxy.Env{Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.estate}
 	if err := c.validate(); err != nil || c.mistakes != nil {
