@@ -58,6 +58,12 @@ type Mode interface {
 // of the admin door, with that prefix removed.
 type Adminer interface{ Admin() http.Handler }
 
+// A Pinger is a Part that can deadlock. /livez and the systemd watchdog fail while a call of Ping does not return.
+type Pinger interface {
+	// Ping acquires and releases each lock that new requests depend on. It does no I/O and allocates little.
+	Ping()
+}
+
 // A Drainer is told when draining starts, before viewers are let go.
 type Drainer interface{ Drain() }
 
