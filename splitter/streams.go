@@ -114,13 +114,29 @@ func (m *streams) Collect(to chan<- prometheus.Metric) {
 	for _, v := range m.s.films.onNoChannel() {
 		viewers[v.film.stream]++
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for label, st := range m.all {
+	for _, c := range m.snapshot() { // a send can block until another collector has taken m.mu
+		st, label := c.of, c.label
 		to <- prometheus.MustNewConstMetric(streamViewers, prometheus.GaugeValue, float64(viewers[st]), label)
 		to <- prometheus.MustNewConstMetric(streamAway, prometheus.GaugeValue, away[st], label)
-		to <- prometheus.MustNewConstMetric(streamReceived, prometheus.CounterValue, float64(st.received), label)
-		to <- prometheus.MustNewConstMetric(streamMissing, prometheus.CounterValue, float64(st.lost), label)
+		to <- prometheus.MustNewConstMetric(streamReceived, prometheus.CounterValue, float64(c.received), label)
+		to <- prometheus.MustNewConstMetric(streamMissing, prometheus.CounterValue, float64(c.lost), label)
 		to <- prometheus.MustNewConstMetric(streamSent, prometheus.CounterValue, float64(st.sent.Load()), label)
 	}
+}
+
+// A streamSample is a copy of the counters that streams.mu guards.
+type streamSample struct {
+	of             *stream
+	label          string
+	received, lost uint64
+}
+
+func (m *streams) snapshot() []streamSample {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := make([]streamSample, 0, len(m.all))
+	for label, st := range m.all {
+		all = append(all, streamSample{st, label, st.received, st.lost})
+	}
+	return all
 }
