@@ -61,7 +61,7 @@ func (n *agentNode) run(ctx context.Context, signals <-chan os.Signal) error {
 	for _, p := range n.parts {
 		parts = append(parts, start(base, p.Name, p.Part, failed))
 	}
-	go tellSystemd(heeding, n.log)
+	go tellSystemd(heeding, n.admin.Live, n.log)
 	var err error
 	notice := n.notice
 	select {

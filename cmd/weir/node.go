@@ -198,9 +198,9 @@ func (n *node) run(ctx context.Context, signals <-chan os.Signal) error {
 		go n.catchUp(heeding)
 	}
 	if n.estate.Inherits() {
-		go feedWatchdog(heeding, n.log)
+		go feedWatchdog(heeding, n.admin.Live, n.log)
 	} else {
-		go tellSystemd(heeding, n.log)
+		go tellSystemd(heeding, n.admin.Live, n.log)
 	}
 	var err error
 	patient := false

@@ -9,17 +9,17 @@ import (
 )
 
 // tellSystemd reports that the service is ready, then keeps its watchdog fed until ctx is done.
-// Without systemd it does nothing. The watchdog only catches a process that hangs as a whole,
-// because a restart cuts all viewers. /readyz reports lesser trouble.
-func tellSystemd(ctx context.Context, log *zap.Logger) {
+// Without systemd it does nothing. The watchdog is not fed while live returns an error, which it does only for a
+// deadlock, because a restart disconnects all viewers. /readyz reports lesser trouble.
+func tellSystemd(ctx context.Context, live func() error, log *zap.Logger) {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		log.Warn("systemd not told", zap.Error(err))
 	}
-	feedWatchdog(ctx, log)
+	feedWatchdog(ctx, live, log)
 }
 
 // feedWatchdog is all that a process does that has taken the place of another: the service was ready before.
-func feedWatchdog(ctx context.Context, log *zap.Logger) {
+func feedWatchdog(ctx context.Context, live func() error, log *zap.Logger) {
 	patience, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		log.Warn("watchdog not understood", zap.Error(err))
@@ -34,6 +34,9 @@ func feedWatchdog(ctx context.Context, log *zap.Logger) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+		}
+		if live() != nil {
+			continue
 		}
 		if _, err := daemon.SdNotify(false, daemon.SdNotifyWatchdog); err != nil {
 			log.Warn("watchdog not told", zap.Error(err))

@@ -87,6 +87,7 @@ type Admin struct {
 	guard    *guard
 	page     *page
 	history  history
+	probes   map[string]*livenessProbe // by part name
 	started  time.Time
 	grace    time.Duration // the constant, but in tests
 	draining atomic.Bool
@@ -110,7 +111,7 @@ func New(o Options, c Config) (*Admin, error) {
 func newAdmin(o Options, c Config, ln net.Listener) *Admin {
 	return &Admin{
 		conf: c, log: c.Log.Named("admin"), ln: ln,
-		guard: newGuard(o, ln.Addr()), page: newPage(), started: time.Now(), grace: grace,
+		guard: newGuard(o, ln.Addr()), page: newPage(), probes: newProbes(c.Parts), started: time.Now(), grace: grace,
 	}
 }
 
@@ -154,6 +155,7 @@ func (a *Admin) Run(ctx context.Context) error {
 	keeping, enough := context.WithCancel(ctx)
 	defer enough()
 	conns.Go(func() { a.keep(keeping) })
+	conns.Go(func() { a.probeLiveness(keeping) })
 	served := make(chan error, 1)
 	go serve(srv, a.ln, served)
 	select {

@@ -27,7 +27,10 @@ type check struct {
 	Why   string // one line; "" if ok
 }
 
-func checkPart(p Named) check {
+func (a *Admin) checkPart(p Named) check {
+	if a.probes[p.Name].isStuck() { // Ready could block, too
+		return check{p.Name, stateFailed, "not responding"}
+	}
 	err := p.Part.Ready()
 	if err == nil {
 		return check{p.Name, stateOK, ""}
@@ -66,16 +69,12 @@ func (c check) line(reveal bool) string {
 func (a *Admin) checks() (all []check, ready bool) {
 	ready = !a.draining.Load()
 	for _, p := range a.conf.Parts {
-		c := checkPart(p)
+		c := a.checkPart(p)
 		ready = ready && c.State != stateFailed
 		all = append(all, c)
 	}
 	return all, ready
 }
-
-// alive answers as long as the process does: no part is asked, since a restart
-// would not bring back an origin.
-func alive(w http.ResponseWriter, _ *http.Request) { plain(w, http.StatusOK, "ok\n") }
 
 // readyz tells everybody whether the node wants viewers, and with ?verbose each
 // part's answer. Why a part is not well is for those only whom the guard lets

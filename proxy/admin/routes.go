@@ -19,8 +19,8 @@ const maxLevel = 1 << 10
 // with Allow, because every route names its methods.
 func (a *Admin) routes() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /livez", alive)
-	mux.HandleFunc("GET /healthz", alive)
+	mux.HandleFunc("GET /livez", a.livez)
+	mux.HandleFunc("GET /healthz", a.livez)
 	mux.HandleFunc("GET /readyz", a.readyz)
 
 	guarded := func(pattern string, h http.HandlerFunc) { mux.Handle(pattern, a.guard.protect(h)) }

@@ -79,6 +79,7 @@ type Front struct {
 var (
 	_ proxy.Part    = (*Front)(nil)
 	_ proxy.Drainer = (*Front)(nil)
+	_ proxy.Pinger  = (*Front)(nil)
 )
 
 // New reads the certificate and binds the listeners.
@@ -206,6 +207,12 @@ func (f *Front) Ready() error {
 		return f.pair.ready()
 	}
 	return nil
+}
+
+// Ping implements [proxy.Pinger].
+func (f *Front) Ping() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 }
 
 // Status implements proxy.Part.
