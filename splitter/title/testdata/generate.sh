@@ -1,0 +1,28 @@
+#!/bin/sh
+# Generates the files in media/, which the golden, bit-flip and fuzz tests read. They are checked in because other
+# versions of ffmpeg write other bytes. After running this, update golden.txt with "go test -run Golden -update".
+set -eu
+cd "$(dirname "$0")/media"
+ff() { ffmpeg -nostdin -y -v error "$@"; }
+exact="-fflags +bitexact -flags +bitexact -map_metadata -1"
+
+# Nine seconds in three segments, with B-frames and edit lists. The frames are tiny, so the files are mostly index.
+ff -f lavfi -i color=s=16x16:r=3:d=9 -f lavfi -i anullsrc=r=8000:cl=mono:d=9 -c:v libx264 -bf 2 -g 6 \
+	-bsf:v filter_units=remove_types=6 -c:a aac $exact progressive.mp4
+remux() { ff -i progressive.mp4 -c copy $exact "$@"; }
+remux -movflags frag_keyframe+empty_moov mfra.mp4
+remux -movflags frag_keyframe+empty_moov+dash+global_sidx+skip_trailer sidx.mp4
+remux -movflags frag_keyframe+skip_trailer noindex.mp4
+remux single.ts
+remux -f hls -hls_time 4 -hls_playlist_type vod -hls_segment_filename ts%d.ts ts.m3u8
+remux -f hls -hls_time 4 -hls_playlist_type vod -hls_segment_type fmp4 -hls_segment_filename fmp4_%d.m4s fmp4.m3u8
+
+# The other codecs, with frames too large for one RTP packet.
+codecs() {
+	ff -f lavfi -i "color=s=48x48:r=10:d=0.3,noise=alls=100" -f lavfi -i "sine=r=48000:d=$1" $2 $exact "$3"
+}
+x265="-c:v libx265 -x265-params log-level=error:info=0:qp=10"
+codecs 0.06 "$x265 -c:a ac3 -b:a 384k" h265_ac3.mp4
+codecs 0.2 "-c:v libvpx-vp9 -crf 4 -b:v 0 -c:a libopus -b:a 16k" vp9_opus.mp4
+codecs 0.2 "-c:v libaom-av1 -cpu-used 8 -crf 4 -c:a libmp3lame -b:a 32k" av1_mp3.mp4
+ff -i h265_ac3.mp4 -c copy $exact h265_ac3.ts
