@@ -74,7 +74,7 @@ func (s *source) change(state, origin string) {
 func newFeed(n name, s *Splitter) *feed {
 	f := &feed{
 		name: n, s: s, log: s.log.With(zap.String("path", n.path)),
-		pull:     puller{path: n.path, query: n.query, upstream: s.env.Upstream, transport: s.opt.Transport, timeout: s.opt.Timeout, edgeTime: s.edgeTime},
+		pull:     puller{path: n.path, query: n.query, upstream: s.env.Upstream, transport: s.opt.Transport, timeout: s.opt.Timeout, edgeTime: s.edgeTime, logins: s.logins},
 		opened:   make(chan struct{}),
 		source:   source{state: "opening", since: time.Now(), news: make(chan struct{})},
 		audience: newAudience(),
@@ -183,6 +183,7 @@ func (f *feed) start(ctx context.Context, pl *pull) error {
 		f.flow.Begin(pl.sdp, time.Now())
 		err = pl.play(ctx, f.flow)
 	}
+	f.pull.logins.record(pl.link, err)
 	if err != nil {
 		pl.close()
 		return err

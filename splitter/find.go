@@ -15,8 +15,12 @@ import (
 // a viewer would, again before that is forgotten.
 func (s *Splitter) attend(ctx context.Context, path string) {
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, grace/2) {
-		if _, err := s.find(ctx, name{path: path}, false); err != nil {
+		_, err := s.find(ctx, name{path: path}, false)
+		if err != nil {
 			s.log.Debug("source that is always to be pulled", zap.String("path", path), zap.Error(err))
+		}
+		if isLoginRefused(err) { // each attempt still dials, to learn whether the credentials have changed
+			proxy.Sleep(ctx, minLoginDelay/2)
 		}
 	}
 }
@@ -72,6 +76,9 @@ func (s *Splitter) complain(n name, err error) {
 // lookup is find for a viewer, who may be another edge.
 func (s *Splitter) lookup(ctx context.Context, v *proxy.Viewer, n name) (*feed, error) {
 	f, err := s.find(ctx, n, v.Peer)
+	if isLoginRefused(err) {
+		s.logins.demand(n.path)
+	}
 	if err == nil && v.Peer && !f.forEdge(ctx) {
 		err = &proxy.Refusal{Reason: proxy.SecondHand}
 	}

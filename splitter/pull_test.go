@@ -210,7 +210,7 @@ func (o *fakeOrigin) pause(on bool) { o.paused.Store(on) }
 func (o *fakeOrigin) upstream() proxy.Upstream { return &proxytest.Upstream{DialFunc: o.dial} }
 
 func (o *fakeOrigin) puller() *puller {
-	return &puller{path: "/cam", upstream: o.upstream(), transport: "tcp", timeout: time.Second, edgeTime: edgePatience}
+	return &puller{path: "/cam", upstream: o.upstream(), transport: "tcp", timeout: time.Second, edgeTime: edgePatience, logins: newLoginBackoff()}
 }
 
 // Another edge is held for bad when it does not answer in its time, not when nobody waits any more.
@@ -482,7 +482,7 @@ func describesWith(t *testing.T, user *url.Userinfo, want bool) {
 		}
 		return link, err
 	}}
-	p := &puller{path: "/cam", upstream: up, transport: "tcp", timeout: time.Second, edgeTime: edgePatience}
+	p := &puller{path: "/cam", upstream: up, transport: "tcp", timeout: time.Second, edgeTime: edgePatience, logins: newLoginBackoff()}
 	pl, err := p.describe(t.Context())
 	if (err == nil) != want {
 		t.Errorf("describe with %v: %v", user, err)

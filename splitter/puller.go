@@ -20,6 +20,7 @@ type puller struct {
 	path      string
 	query     string // of viewers: part of the stream's name
 	upstream  proxy.Upstream
+	logins    *loginBackoff
 	transport string           // "tcp", "udp" or "auto"
 	timeout   time.Duration    // for each answer, and for the silence of a source
 	edgeTime  time.Duration    // for another edge to describe what it owns
@@ -120,16 +121,22 @@ func (p *puller) try(ctx context.Context, w proxy.Want, target *url.URL) (*pull,
 	if !link.RTSP() {
 		pl.reader = &sourceReader{pl: pl}
 	}
+	if err := p.logins.check(p.path, link); err != nil {
+		pl.close()
+		p.avoid = link.Origin
+		return pl, err
+	}
 	bounded, cancel := context.WithTimeout(ctx, p.patience(pl))
 	defer cancel()
 	if err = pl.describe(bounded); err == nil {
 		return pl, nil
 	}
 	pl.close()
+	p.logins.record(link, err)
 	if redirect(err) == nil {
 		p.avoid = link.Origin
 	}
-	wrongPassword := !pl.fromEdge() && proxy.Refused(err).Reason == proxy.OriginRefused
+	wrongPassword := !pl.fromEdge() && isLoginRefused(err)
 	if wrongPassword || !link.RTSP() && ctx.Err() == nil || pl.fromEdge() && !answered(err) && ctx.Err() == nil { // else it was not given its time
 		link.Fail(err)
 	}

@@ -58,6 +58,7 @@ type Splitter struct {
 	closed  chan struct{} // by the end of Run: feeds are begun no more
 	start   chan *feed    // to Run, whose context feeds live in
 	herd    *herd
+	logins  *loginBackoff
 
 	mu    sync.Mutex
 	feeds map[name]*feed // none that has ended
@@ -79,7 +80,7 @@ func New(o Options, env proxy.Env) (*Splitter, error) {
 		return nil, err
 	}
 	s := &Splitter{opt: o, ignore: proxy.ParseParameters(o.Ignore, ""), env: env, log: env.Log.Named("splitter"), closed: make(chan struct{}), start: make(chan *feed),
-		herd: newHerd(), memory: newMemory(), nextFiles: newNextFiles(), edgeTime: edgePatience, joinTime: grace,
+		herd: newHerd(), logins: newLoginBackoff(), memory: newMemory(), nextFiles: newNextFiles(), edgeTime: edgePatience, joinTime: grace,
 		pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past)), feeds: map[name]*feed{}}
 	s.titles, _ = proxy.Face[titled](env.Upstream)
 	s.decoder = still.New(o.Decoder)

@@ -119,13 +119,16 @@ func (l *list) again(ctx context.Context, within time.Duration, do func(context.
 	if l.now != nil {
 		most = max(most, 2*l.now.Target)
 	}
-	since := time.Now()
+	since, pause := time.Now(), quickest
 	for tries := 1; ; tries++ {
 		try, end := context.WithTimeout(ctx, most)
 		err := do(try)
 		end()
-		if err == nil || errors.Is(err, errLarge) || tries > 1 && time.Since(since) > within || !proxy.Sleep(ctx, quickest) {
+		if err == nil || errors.Is(err, errLarge) || tries > 1 && time.Since(since) > within || !proxy.Sleep(ctx, pause) {
 			return err
+		}
+		if proxy.Refused(err).Reason == proxy.OriginRefused { // servers lock out clients that keep trying
+			pause *= 2
 		}
 	}
 }
