@@ -176,7 +176,9 @@ func (a *Admin) Run(ctx context.Context) error {
 	return nil
 }
 
-func serve(srv *http.Server, ln net.Listener, served chan<- error) { served <- srv.Serve(ln) }
+func serve(srv *http.Server, ln net.Listener, served chan<- error) {
+	served <- srv.Serve(deadlineListener{ln})
+}
 
 // server has no read or write timeout: either would end a profile that takes
 // longer (the read deadline too, for it cancels the request's context).

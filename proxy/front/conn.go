@@ -3,10 +3,10 @@ package front
 import (
 	"errors"
 	"io"
+	"math"
 	"net"
-	"os"
-	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"go.uber.org/zap"
@@ -31,8 +31,7 @@ type conn struct {
 	written atomic.Int64  // to the viewer
 	closed  atomic.Bool
 
-	lagMu sync.Mutex
-	lag   lag
+	deadline writeDeadline
 }
 
 // RemoteAddr implements net.Conn.
@@ -55,51 +54,50 @@ func (c *conn) Write(b []byte) (int, error) {
 		c.l.log.Debug("bad request", zap.Stringer("viewer", c.from), zap.String("said", string(said)))
 		c.l.gate.Offend(address(c.from).Addr(), proxy.BadRequest)
 	}
-	if c.gaveUp() {
-		return 0, os.ErrDeadlineExceeded
+	if err := c.beginWrite(); err != nil {
+		return 0, err
 	}
-	n, err := c.Conn.Write(b)
-	c.Sent(n)
-	for c.goesOn(err) {
-		var m int
-		m, err = c.Conn.Write(b[n:])
+	defer c.endWrite()
+	for n := 0; ; {
+		m, err := c.Conn.Write(b[n:])
 		c.Sent(m)
-		n += m
-	}
-	return n, err
-}
-
-// ReadFrom keeps sendfile and splice for net/http, which looks for it.
-func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
-	for {
-		before := leftInFile(r)
-		m, err := io.Copy(c.Conn, r) // by TCPConn's own ReadFrom
-		c.Sent(int(m))
-		n += m
-		if before < 0 || before-leftInFile(r) != m || !c.goesOn(err) {
+		if n += m; !c.extendDeadline(int64(m), err) {
 			return n, err
 		}
 	}
 }
 
-// leftInFile is how much of a file is still to be sent; -1 if r is none. What was read
-// of it and not sent, as by a copy instead of sendfile, is lost: there is no going on.
-func leftInFile(r io.Reader) int64 {
-	if l, ok := r.(*io.LimitedReader); ok {
-		if _, ok := l.R.(*os.File); ok {
-			return l.N
+// ReadFrom implements [io.ReaderFrom], so that net/http can use sendfile. Anything but a file goes through Write,
+// where time spent waiting for r does not count against the client.
+func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
+	limited, ok := r.(*io.LimitedReader)
+	if !ok {
+		limited = &io.LimitedReader{R: r, N: math.MaxInt64}
+	}
+	socket, hasSendfile := c.Conn.(io.ReaderFrom)
+	if _, isFile := limited.R.(file); !isFile || !hasSendfile {
+		return io.Copy(struct{ io.Writer }{c}, r)
+	}
+	if err := c.beginWrite(); err != nil {
+		return 0, err
+	}
+	defer c.endWrite()
+	for {
+		before := limited.N
+		m, err := socket.ReadFrom(limited)
+		c.Sent(int(m))
+		n += m
+		// If the system copied instead of using sendfile, bytes that were read but not sent are lost.
+		if before-limited.N != m || !c.extendDeadline(m, err) {
+			return n, err
 		}
 	}
-	return -1
 }
 
-// SetWriteDeadline implements net.Conn. A viewer over HTTP who still takes what he
-// was sent before has that much time again.
-func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.lagMu.Lock()
-	defer c.lagMu.Unlock()
-	c.lag.set(t)
-	return c.Conn.SetWriteDeadline(t)
+// A file is an [os.File], or the wrapper that its WriteTo method passes on.
+type file interface {
+	syscall.Conn
+	io.Seeker
 }
 
 // SetDeadline implements net.Conn.

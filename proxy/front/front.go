@@ -21,7 +21,8 @@
 //
 // Nobody holds a connection by sending slowly: the first request and each HTTP
 // header have FirstByte, a body that no handler reads has 30 s. Whoever reads a
-// body or writes an answer sets deadlines of his own.
+// body sets deadlines of his own. A write without a deadline fails when the client
+// has accepted next to nothing for Idle.
 //
 // It knows nothing of media. Limits: an RTSP message of 8 KiB a line, 32 KiB of
 // header and 256 KiB of body (package wire); an HTTP header of 64 KiB; a PROXY

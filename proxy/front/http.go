@@ -83,6 +83,11 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header[cookieField] != nil && f.serveHalf(w, r) {
 		return
 	}
+	if r.ProtoMajor == 2 {
+		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle}
+		defer h2.finish()
+		w = h2
+	}
 	f.limitBody(w, r)
 	switch {
 	case r.Method == http.MethodConnect:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +25,7 @@ type listener struct {
 	tls       *tls.Config // nil for none
 	gate      proxy.Admitter
 	firstByte time.Duration
+	idle      time.Duration
 	proxies   Prefixes // who may send PROXY headers
 	room      *anteroom
 	log       *zap.Logger
@@ -56,7 +58,7 @@ func (f *Front) listen(protocol, addr string, secure *tls.Config) (*listener, er
 		return nil, fmt.Errorf("listen for %s on %s: %w (choose another with -%s)", protocol, addr, errors.Unwrap(err), protocol)
 	}
 	ln := &listener{Listener: l, protocol: protocol, tls: secure, gate: f.cfg.Gate, firstByte: f.cfg.FirstByte,
-		proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
+		idle: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
 	ln.room = newAnteroom(ln)
 	ln.register(protocol, f.cfg.Metrics)
 	return ln, nil
@@ -81,6 +83,8 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_front_connections", Help: "Connections open."},
 		func() float64 { return float64(l.open.Load()) }))
 }
+
+func (l *listener) isRTSP() bool { return strings.HasPrefix(l.protocol, "rtsp") }
 
 // The following may be called on a nil listener: one that is off.
 

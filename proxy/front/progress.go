@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
-	"strings"
+	"sync"
 	"time"
 )
 
@@ -33,41 +33,79 @@ func (p *progress) made(c *net.TCPConn, written int64) bool {
 	return first || p.taken-before >= minTaken
 }
 
-// A lag is the time that whoever writes to a viewer has set for it.
-type lag struct {
-	within time.Duration // 0 or less: no second try
-	over   bool          // a viewer over HTTP has let it pass
+// A writeDeadline is the state behind a connection's write deadline. While the handler has set none, each write gets
+// the idle timeout. That deadline is cleared after the write, because handlers may also write to the socket directly.
+type writeDeadline struct {
+	mu       sync.Mutex
+	explicit bool          // the handler has set a deadline
+	timeout  time.Duration // by which the deadline is extended; 0 or less: not at all
+	writers  int           // writes in progress
+	expired  bool          // the client has stalled
 	progress
 }
 
-// set notes a new deadline.
-func (l *lag) set(deadline time.Time) {
-	l.within, l.progress = 0, progress{}
-	if !deadline.IsZero() {
-		l.within = time.Until(deadline)
+// SetWriteDeadline implements [net.Conn]. An HTTP client that is still reading at t gets the same time again.
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	d := &c.deadline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.explicit = !t.IsZero(); !d.explicit {
+		return c.setDefaultDeadline()
+	}
+	d.timeout, d.progress = time.Until(t), progress{}
+	return c.Conn.SetWriteDeadline(t)
+}
+
+// setDefaultDeadline sets the idle timeout if a write is in progress, and otherwise clears the deadline.
+// c.deadline.mu must be held.
+func (c *conn) setDefaultDeadline() error {
+	d := &c.deadline
+	if d.writers == 0 {
+		return c.Conn.SetWriteDeadline(time.Time{})
+	}
+	d.timeout, d.progress = c.l.idle, progress{}
+	return c.Conn.SetWriteDeadline(time.Now().Add(d.timeout))
+}
+
+// beginWrite makes sure that the next write has a deadline. It fails once the client has stalled: TLS would otherwise
+// wait for the same client again to send its close_notify alert.
+func (c *conn) beginWrite() error {
+	d := &c.deadline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.expired {
+		return os.ErrDeadlineExceeded
+	}
+	if d.writers++; !d.explicit {
+		c.setDefaultDeadline() //nolint:errcheck // the write reports it
+	}
+	return nil
+}
+
+func (c *conn) endWrite() {
+	d := &c.deadline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.writers--; !d.explicit {
+		c.setDefaultDeadline() //nolint:errcheck // the next write reports it
 	}
 }
 
-// goesOn reports whether a write that ended with err may go on, with a new
-// deadline: the viewer has taken something in the time there was. Where it is false
-// because he has not, his connection takes no more: TLS would have a last word, and
-// wait for him again.
-func (c *conn) goesOn(err error) bool {
-	if err == nil || strings.HasPrefix(c.l.protocol, "rtsp") || !errors.Is(err, os.ErrDeadlineExceeded) {
+// extendDeadline reports whether a write that returned n and err should continue. If it timed out although the client
+// is still reading, it gets a new deadline. A deadline that an RTSP handler has set is final.
+func (c *conn) extendDeadline(n int64, err error) bool {
+	if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	c.lagMu.Lock()
-	defer c.lagMu.Unlock()
-	if c.lag.within > 0 && c.lag.made(c.tcp, c.written.Load()) {
-		return c.Conn.SetWriteDeadline(time.Now().Add(c.lag.within)) == nil
+	d := &c.deadline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.explicit && c.l.isRTSP() {
+		return false
 	}
-	c.lag.over = true
+	if d.timeout > 0 && (d.made(c.tcp, c.written.Load()) || !d.explicit && n >= minTaken) {
+		return c.Conn.SetWriteDeadline(time.Now().Add(d.timeout)) == nil
+	}
+	d.expired = true
 	return false
-}
-
-// gaveUp reports whether the viewer has let a deadline pass.
-func (c *conn) gaveUp() bool {
-	c.lagMu.Lock()
-	defer c.lagMu.Unlock()
-	return c.lag.over
 }

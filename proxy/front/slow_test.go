@@ -82,7 +82,7 @@ func TestStuckHTTP2Connection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
 		d := openPipes(t, ladder{http: func(w http.ResponseWriter, _ *http.Request) { ended <- pour(w, 100*idle) }}, change)
-		c := askWideOpen(t, d, trust)
+		c := requestWithWindow(t, d, trust, "\x7f\xff\xff\xff")
 		io.CopyN(io.Discard, c, 1<<20) //nolint:errcheck // seen by how long it takes
 		start := time.Now()
 		if err := <-ended; err == nil {
@@ -94,9 +94,9 @@ func TestStuckHTTP2Connection(t *testing.T) {
 	})
 }
 
-// askWideOpen asks by HTTP/2 with the largest window there is, and leaves
-// reading to the caller (RFC 9113 §4.1, §6).
-func askWideOpen(t *testing.T, d *door, trust *tls.Config) *client {
+// requestWithWindow sends an HTTP/2 request with the given flow-control window for streams (4 bytes, big-endian) and
+// the largest one for the connection. The caller reads the response (RFC 9113 §4.1, §6).
+func requestWithWindow(t *testing.T, d *door, trust *tls.Config, window string) *client {
 	frame := func(kind, flags, stream byte, payload string) string {
 		return string([]byte{0, 0, byte(len(payload)), kind, flags, 0, 0, 0, stream}) + payload
 	}
@@ -104,7 +104,7 @@ func askWideOpen(t *testing.T, d *door, trust *tls.Config) *client {
 	const endStream, endHeaders = 1, 4
 	c := d.client(t, over(d.dialHTTPS, trust))
 	c.send("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" +
-		frame(settings, 0, 0, "\x00\x04\x7f\xff\xff\xff") + // a stream's window
+		frame(settings, 0, 0, "\x00\x04"+window) + // a stream's window
 		frame(windowUpdate, 0, 0, "\x7f\xff\x00\x00") + // the connection's has 65535 already
 		frame(headers, endStream|endHeaders, 1, "\x82\x87\x84\x41\x04edge")) // GET https /, authority edge
 	return c

@@ -1,0 +1,149 @@
+package front
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// Handlers that set no write deadline serve a slow client for as long as it reads, and are released when it stops.
+func TestDefaultWriteTimeout(t *testing.T) {
+	enableTLS, clientTLS := underTLS(t)
+	body := make([]byte, 16<<20)
+	f := func(name string, request func(t *testing.T, d *door) io.Reader) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ended := make(chan error, 1)
+				write := func(w io.Writer) {
+					pass(3 * idle) // time without a write does not count
+					_, err := w.Write(body)
+					ended <- err
+				}
+				d := openPipes(t, ladder{
+					rtsp: func(_ context.Context, c *proxy.RTSPConn) { write(c) },
+					http: func(w http.ResponseWriter, r *http.Request) {
+						ctl := http.NewResponseController(w)
+						switch r.URL.Path {
+						case "/hijack":
+							c, _, _ := ctl.Hijack()
+							defer c.Close()
+							write(c)
+						case "/copy":
+							_, err := io.Copy(w, io.LimitReader(strings.NewReader(string(body)), 1<<40))
+							ended <- err
+						case "/cleared":
+							_ = ctl.SetWriteDeadline(time.Now().Add(time.Second))
+							_ = ctl.SetWriteDeadline(time.Time{})
+							fallthrough
+						default:
+							write(w)
+						}
+					},
+				}, enableTLS)
+				r := request(t, d)
+				for range 10 {
+					if _, err := io.CopyN(io.Discard, r, 2*http2Chunk); err != nil || len(ended) > 0 {
+						t.Fatalf("a client that still reads was disconnected: %v", err)
+					}
+					pass(idle / 2)
+				}
+				select {
+				case err := <-ended:
+					if err == nil {
+						t.Error("the write succeeded")
+					}
+				case <-time.After(2 * idle):
+					t.Error("the handler still writes to a client that has stopped reading")
+				}
+			})
+		})
+	}
+	overTLS := func(t *testing.T, d *door, dial func() (net.Conn, error), request string) io.Reader {
+		c := d.client(t, over(dial, clientTLS))
+		c.send(request)
+		t.Cleanup(func() { c.Conn.(*tls.Conn).NetConn().Close() })
+		return c
+	}
+	overHTTP2 := func(t *testing.T, d *door, path string) io.Reader {
+		browser := d.browser(t, clientTLS)
+		browser.Timeout = 0
+		res, err := browser.Get("https://edge" + path)
+		proxytest.Must(t, err)
+		t.Cleanup(func() { res.Body.Close() })
+		return res.Body
+	}
+	for _, path := range []string{"/write", "/cleared", "/copy", "/hijack"} {
+		f("http"+path, func(t *testing.T, d *door) io.Reader { return d.viaHTTP(t, req("GET "+path)) })
+		f("https"+path, func(t *testing.T, d *door) io.Reader { return overTLS(t, d, d.dialHTTPS, req("GET "+path)) })
+		if path != "/hijack" {
+			f("h2"+path, func(t *testing.T, d *door) io.Reader { return overHTTP2(t, d, path) })
+		}
+	}
+	f("rtsp", func(t *testing.T, d *door) io.Reader { return d.viaRTSP(t, describe) })
+	f("rtsps", func(t *testing.T, d *door) io.Reader { return overTLS(t, d, d.dialRTSPS, describe) })
+	f("tunnel", func(t *testing.T, d *door) io.Reader { return openTunnel(t, d) })
+}
+
+// openTunnel sends a DESCRIBE through an HTTP tunnel, and returns the connection of the GET.
+func openTunnel(t *testing.T, d *door) *client {
+	c := d.viaHTTP(t, halfGet)
+	_, err := http.ReadResponse(c.br, nil)
+	proxytest.Must(t, err)
+	d.viaHTTP(t, halfPost+in64(describe))
+	return c
+}
+
+// net/http flushes a short HTTP/2 response after the handler has returned. With a flow-control window of zero, that
+// write would hold the stream, and so the connection, forever.
+func TestHTTP2FinalFlushTimesOut(t *testing.T) {
+	enableTLS, clientTLS := underTLS(t)
+	clientTLS.NextProtos = []string{"h2"}
+	synctest.Test(t, func(t *testing.T) {
+		d := openPipes(t, ladder{http: http.NotFound}, enableTLS)
+		c := requestWithWindow(t, d, clientTLS, "\x00\x00\x00\x00")
+		c.SetReadDeadline(time.Now().Add(3 * idle)) //nolint:errcheck // the read reports it
+		c.closed()
+	})
+}
+
+func TestDefaultWriteTimeoutWithSendfile(t *testing.T) {
+	t.Parallel()
+	name := filepath.Join(t.TempDir(), "video.mp4")
+	proxytest.Must(t, os.WriteFile(name, nil, 0o600))
+	proxytest.Must(t, os.Truncate(name, 1<<30))
+	ended := make(chan struct{})
+	d := open(t, ladder{http: func(w http.ResponseWriter, r *http.Request) {
+		defer close(ended)
+		http.ServeFile(w, r, name)
+	}}, func(c *Config) { c.Idle = 100 * time.Millisecond })
+	d.viaHTTP(t, get)
+	if wait(proxytest.Patience, ended) {
+		t.Error("the handler still writes to a client that reads nothing")
+	}
+}
+
+// The default deadline must not outlive its write, because handlers also write to the socket directly.
+func TestDefaultWriteTimeoutIsCleared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer near.Close()
+		go io.Copy(io.Discard, far) //nolint:errcheck // ends when near is closed
+		c := &conn{Conn: near, l: &listener{idle: idle}}
+		_, err := io.WriteString(c, "first")
+		proxytest.Must(t, err)
+		pass(2 * idle)
+		_, err = io.WriteString(near, "direct")
+		proxytest.Must(t, err)
+	})
+}
