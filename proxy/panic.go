@@ -18,6 +18,7 @@ const (
 	ScopeVOD      PanicScope = "vod"      // opening, segmenting or playing a VOD asset
 	ScopeFill     PanicScope = "fill"     // a cache fill
 	ScopeRelay    PanicScope = "relay"    // a relayed session
+	ScopeProbe    PanicScope = "probe"    // a health check of an origin
 	ScopeRTSP     PanicScope = "rtsp"     // a viewer's RTSP connection or datagram
 	ScopeHTTP     PanicScope = "http"     // an HTTP request
 )
@@ -29,7 +30,7 @@ var panics = func() *prometheus.CounterVec {
 		Help: "Recovered panics. Each is a bug that ended one stream or connection; the log has its stack.",
 	}, []string{"scope"})
 	for _, s := range []PanicScope{
-		ScopeSource, ScopeFanout, ScopePackager, ScopeVOD, ScopeFill, ScopeRelay, ScopeRTSP, ScopeHTTP,
+		ScopeSource, ScopeFanout, ScopePackager, ScopeVOD, ScopeFill, ScopeRelay, ScopeProbe, ScopeRTSP, ScopeHTTP,
 	} {
 		v.WithLabelValues(string(s))
 	}

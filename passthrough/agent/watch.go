@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/passthrough/health"
+	"weir/proxy"
 )
 
 // A watched is a service and what is known of it; that belongs to the Agent's lock.
@@ -76,7 +77,7 @@ func (a *Agent) probe(ctx context.Context, w *watched) {
 	pctx, cancel := context.WithTimeout(ctx, a.opts.Timeout)
 	defer cancel()
 	began := time.Now()
-	err := w.probe.Do(pctx, w.target)
+	err := a.runProbe(pctx, w)
 	if ctx.Err() != nil || health.OwnFault(err) {
 		return // which says nothing of the origin
 	}
@@ -84,6 +85,12 @@ func (a *Agent) probe(ctx context.Context, w *watched) {
 		err = fmt.Errorf("no answer to the %s probe within %v", w.kind, a.opts.Timeout)
 	}
 	a.probed(w, err, time.Since(began))
+}
+
+// runProbe runs one health check. A panic, for example in a parser, counts as a failed check.
+func (a *Agent) runProbe(ctx context.Context, w *watched) (err error) {
+	defer proxy.Recover(a.log, proxy.ScopeProbe, func(cause error) { err = cause })
+	return w.probe.Do(ctx, w.target)
 }
 
 // probed takes note of a probe.
@@ -111,7 +118,7 @@ func (a *Agent) note(w *watched, err error, took time.Duration, now time.Time) (
 	w.took = took
 	if err != nil {
 		w.failures++
-		w.lastErr, w.lastErrAt = err.Error(), now
+		w.lastErr, w.lastErrAt = fmt.Sprintf("%.1000s", err), now
 	}
 	if first {
 		if a.unknown--; a.unknown == 0 {

@@ -69,6 +69,7 @@ var (
 	_ proxy.Upstream = (*Balancer)(nil)
 	_ proxy.Origins  = (*Balancer)(nil)
 	_ proxy.Part     = (*Balancer)(nil)
+	_ proxy.Pinger   = (*Balancer)(nil)
 )
 
 // NewBalancer returns a Balancer of options that Validate has passed; it panics
@@ -190,6 +191,13 @@ func (b *Balancer) Run(ctx context.Context) error {
 		o.closeIdle()
 	}
 	return nil
+}
+
+// Ping implements [proxy.Pinger].
+func (b *Balancer) Ping() {
+	b.memory.mark(0) // takes the lock of the HTTP stream tables
+	b.mu.Lock()
+	defer b.mu.Unlock()
 }
 
 func (b *Balancer) setProbing(on bool) {

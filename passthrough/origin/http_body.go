@@ -62,9 +62,10 @@ func (h *heldBody) Read(p []byte) (int, error) {
 // Close implements io.Closer, for transports.
 func (h *heldBody) Close() error {
 	h.mu.Lock()
-	defer h.mu.Unlock()
+	closable := h.closable
 	h.closed = true
-	if !h.closable {
+	h.mu.Unlock()
+	if !closable {
 		return nil
 	}
 	return h.body.Close()
@@ -74,10 +75,10 @@ func (h *heldBody) Close() error {
 // still be reading.
 func (h *heldBody) release(answered bool) {
 	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !answered || h.closed || h.copied || h.empty() {
+	unused := !answered || h.closed || h.copied || h.empty()
+	h.closable = !unused
+	h.mu.Unlock()
+	if unused {
 		h.body.Close() //nolint:errcheck // http.RoundTripper's duty
-		return
 	}
-	h.closable = true
 }

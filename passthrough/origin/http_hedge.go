@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/proxy"
 )
 
 const (
@@ -148,6 +149,7 @@ func (h *hedge) run() (end, blamed bool) {
 		return false, false
 	}
 	defer close(h.done)
+	defer proxy.Recover(h.t.b.log, proxy.ScopeHTTP, nil) // the request keeps waiting for the first origin
 	others := h.t.b.usable(h.others)
 	if len(others) == 0 { // nobody is known to be well: the best of the rest
 		others = h.others[:1]

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy"
+
 	"go.uber.org/zap"
 )
 
@@ -55,12 +57,13 @@ func (p *pauses) quiet() time.Duration {
 // attach goes on with the body of an origin.
 func (r *resumedBody) attach(src part) error {
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	if r.closed {
-		src.body.Close() //nolint:errcheck // nobody reads it
+		r.mu.Unlock()
+		src.close()
 		return http.ErrBodyReadAfterClose
 	}
 	r.src, r.pauses.usual = src, time.Duration(src.from.pauses.ns.Load())
+	r.mu.Unlock()
 	return nil
 }
 
@@ -98,21 +101,22 @@ func (r *resumedBody) read(p []byte) (int, error) {
 	r.mu.Lock()
 	r.waits = false
 	r.watch.Stop()
+	var unused part
 	if n > 0 {
-		r.drop()
+		unused, r.found = r.found, part{}
 	}
 	r.mu.Unlock()
+	unused.close()
 	if err == nil {
 		r.pauses.gap = max(r.pauses.gap, time.Since(began))
 	}
 	return n, err
 }
 
-// drop gives up what was found; mu is held.
-func (r *resumedBody) drop() {
-	if r.found.body != nil {
-		r.found.body.Close() //nolint:errcheck // nobody reads it
-		r.found = part{}
+// close closes the part's body, if there is one.
+func (p part) close() {
+	if p.body != nil {
+		p.body.Close() //nolint:errcheck // nobody reads it
 	}
 }
 
@@ -120,8 +124,8 @@ func (r *resumedBody) drop() {
 // somebody has the rest: many pause, and nobody else may have the same file.
 func (r *resumedBody) look() {
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	if !r.waits || r.looks || r.closed {
+		r.mu.Unlock()
 		return
 	}
 	r.pauses.moves++
@@ -131,21 +135,23 @@ func (r *resumedBody) look() {
 	found := r.seek(at, looks)
 	r.mu.Lock()
 	r.looks = false
-	switch still := r.waits && r.reads == read && !r.closed; {
-	case found.body != nil && still:
+	stalled, waiting := r.src.body, r.waits && !r.closed
+	if found.body != nil && waiting && r.reads == read {
 		r.found = found
-		r.src.body.silence()
+		r.mu.Unlock()
+		stalled.silence()
 		return
-	case found.body != nil:
-		found.body.Close() //nolint:errcheck // nobody reads it
 	}
-	if r.waits && !r.closed {
+	if waiting {
 		r.watch.Reset(r.pauses.quiet())
 	}
+	r.mu.Unlock()
+	found.close()
 }
 
 // seek asks others for the rest from an offset on; each time with more patience.
 func (r *resumedBody) seek(at int64, looks int) part {
+	defer proxy.Recover(r.rest.b.log, proxy.ScopeHTTP, nil) // the body stays with its current origin
 	for _, o := range r.rest.others() {
 		if r.over() || r.rest.req.Context().Err() != nil {
 			break
@@ -279,8 +285,9 @@ func (r *resumedBody) over() bool {
 // Close implements io.Closer.
 func (r *resumedBody) Close() error {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.closed = true
-	r.drop()
-	return r.src.body.Close()
+	src, found := r.src, r.found
+	r.closed, r.found = true, part{}
+	r.mu.Unlock()
+	found.close()
+	return src.body.Close()
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/proxy"
 )
 
 // watchers are the goroutines that probe the origins of one site, one each.
@@ -91,7 +92,7 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		return c, err
 	}
 	o.checker.SignIn, o.checker.SignInStatus = b.loginDue(o), 0
-	err := o.checker.Do(dctx, health.Target{URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial})
+	err := b.runProbe(dctx, o, health.Target{URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial})
 	if ctx.Err() != nil || health.OwnFault(err) {
 		return // which says nothing of the origin
 	}
@@ -102,6 +103,12 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 	if o.source != "" && (o.checker.SignInStatus != 0 || err == nil && o.checker.SignIn) {
 		b.loggedIn(o, o.checker.SignInStatus)
 	}
+}
+
+// runProbe runs one health check. A panic, for example in a parser, counts as a failed check.
+func (b *Balancer) runProbe(ctx context.Context, o *origin, t health.Target) (err error) {
+	defer proxy.Recover(b.log, proxy.ScopeProbe, func(cause error) { err = cause })
+	return o.checker.Do(ctx, t)
 }
 
 // probeURL is the base of the probe's path. A source's own URL is replaced by the

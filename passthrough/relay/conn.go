@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -49,6 +50,11 @@ type conn struct {
 
 	cancel context.CancelFunc // of serve's context
 
+	// crashed ends after a panic on any goroutine of the connection. Resources that the failed goroutine may have
+	// held are released by functions registered on it.
+	crashed     context.Context
+	markCrashed context.CancelFunc
+
 	hung   chan struct{} // closed by hangUp
 	once   sync.Once
 	reason string // why; read it after hung
@@ -73,6 +79,7 @@ func newConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *conn {
 		in: rtsp.NewReader(rc), slots: make(chan struct{}, maxUnanswered),
 		hung: make(chan struct{}), asked: map[string]asking{}}
 	c.flushed = sync.NewCond(&c.mu)
+	c.crashed, c.markCrashed = context.WithCancel(context.Background())
 	return c
 }
 
@@ -80,15 +87,49 @@ func newConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *conn {
 // is the one that c can cancel.
 func (c *conn) serve(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { c.hangUp("its time is over") })()
-	if err := c.read(ctx); err != io.EOF {
-		c.log.Debug("viewer's connection ends", zap.Error(err))
-	}
+	c.guard(func() {
+		if err := c.read(ctx); err != io.EOF {
+			c.log.Debug("viewer's connection ends", zap.Error(err))
+		}
+	})
 	c.lastly.Store(time.Now())
 	c.gone.Store(true)
 	c.rc.Close()
-	c.leave()
+	c.guard(c.leave)
 	c.hangUp("the viewer has gone")
 	c.work.Wait()
+	if c.crashed.Err() != nil {
+		c.releaseAfterPanic()
+	}
+}
+
+// guard calls f. If f panics, the connection and its sessions end, and the rest of the process is unaffected.
+func (c *conn) guard(f func()) {
+	defer proxy.Recover(c.log, proxy.ScopeRelay, func(err error) {
+		c.markCrashed()
+		c.hangUp(err.Error())
+	})
+	f()
+}
+
+// spawn runs f under guard on a goroutine that serve waits for.
+func (c *conn) spawn(f func()) { c.work.Go(func() { c.guard(f) }) }
+
+// releaseAfterPanic frees the admission slots and ports that a panic left allocated to sessions and unfinished SETUPs.
+func (c *conn) releaseAfterPanic() {
+	for _, s := range c.r.list() {
+		if s.conn == c {
+			c.guard(func() { s.end(c.why()) })
+		}
+	}
+	c.mu.Lock()
+	queue := slices.Clone(c.queue)
+	c.mu.Unlock()
+	for _, ex := range queue {
+		if ex.leg != nil && ex.leg.conn == c { // otherwise another connection's goroutine still owns it
+			c.guard(ex.dropSetup)
+		}
+	}
 }
 
 // why is the reason for which the connection and its sessions end.

@@ -10,23 +10,31 @@ import (
 // answer gives a request its answer. Answers leave in the order of the requests
 // (RFC 2326 §9.1), whichever origin or whoever here they come from.
 func (c *conn) answer(ex *exchange, res *wire.Response) {
+	encoded := res.Append(nil)
 	c.mu.Lock()
-	ex.answer = res.Append(nil)
+	defer c.mu.Unlock()
+	ex.answer = encoded
 	for c.flushing { // by another, who takes this one along: media may not overtake it
 		c.flushed.Wait()
 	}
 	c.flushing = true
+	defer func() {
+		c.flushing = false
+		c.flushed.Broadcast()
+	}()
 	for len(c.queue) > 0 && c.queue[0].answer != nil {
 		next := c.queue[0].answer
 		c.queue = c.queue[1:]
-		<-c.slots
-		c.mu.Unlock()
-		c.write(next)
-		c.mu.Lock()
+		c.writeResponse(next)
 	}
-	c.flushing = false
-	c.flushed.Broadcast()
+}
+
+// writeResponse frees a request slot and writes b. The caller holds c.mu, which is released during the write.
+func (c *conn) writeResponse(b []byte) {
 	c.mu.Unlock()
+	defer c.mu.Lock()
+	<-c.slots
+	c.write(b)
 }
 
 // write writes to the viewer; whole calls come one after another. A viewer who

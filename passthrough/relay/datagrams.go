@@ -30,8 +30,8 @@ func (t *track) bind(l *leg, client [2]int) error {
 		t.to[kind] = newLatch(t.conn.rc.RemoteAddr(), client[kind])
 	}
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	t.talks = l.sdp != nil && l.sdp.BackChannel()
-	l.mu.Unlock()
 	return nil
 }
 

@@ -208,8 +208,9 @@ func (l *leg) answered(ex *exchange, res *wire.Response) error {
 		if err := l.forbid(); err != nil {
 			return err
 		}
+		saved := keepRequest(ex.req)
 		l.mu.Lock()
-		l.asks, l.earlier = keepRequest(ex.req), nil
+		l.asks, l.earlier = saved, nil
 		l.mu.Unlock()
 		l.urls.rename(nil)
 	case ex.session != nil:

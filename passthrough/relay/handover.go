@@ -115,14 +115,14 @@ func (l *leg) sendScout(ctx, life context.Context) {
 		m.rest = l.respite()
 	}
 	w.found = make(chan *move, 1)
-	l.conn.work.Go(func() { l.scout(ctx, life, m, w.found) })
+	found := w.found
+	l.conn.spawn(func() { l.scout(ctx, life, m, found) })
 }
 
 // fixed is why the sessions cannot leave, "" if they can.
 func (l *leg) fixed() string {
-	l.mu.Lock()
-	why, stored := l.reasonToStay(), l.sdp != nil && l.sdp.Stored()
-	l.mu.Unlock()
+	why, stored := "", false
+	l.locked(func() { why, stored = l.reasonToStay(), l.sdp != nil && l.sdp.Stored() })
 	for _, s := range l.list() {
 		if why == "" {
 			why = s.fixed(stored)
@@ -133,9 +133,12 @@ func (l *leg) fixed() string {
 
 // scout looks for another origin while the present one is read on.
 func (l *leg) scout(ctx, life context.Context, m *move, found chan<- *move) {
+	defer func() {
+		found <- m
+		l.reader.nudge()
+	}()
+	m.err = errClosed // the result if find panics
 	m.err = m.find(ctx, life)
-	found <- m
-	l.reader.nudge()
 }
 
 // resign goes on with the origin that there is: what was kept from viewers they

@@ -115,10 +115,13 @@ func (c *conn) newLeg(link *proxy.Link, nc net.Conn, request string, u *url.URL)
 func (c *conn) begin(life context.Context, l *leg) {
 	ctx, abort := context.WithCancel(life)
 	l.abort = abort
-	l.patience = time.AfterFunc(time.Hour, l.late)
+	l.patience = time.AfterFunc(time.Hour, func() { c.guard(l.late) })
 	l.patience.Stop()
-	l.idle = time.AfterFunc(rtsp.Timeout, l.rest)
-	c.work.Go(func() { l.read(ctx, life) })
+	l.idle = time.AfterFunc(rtsp.Timeout, func() { c.guard(l.rest) })
+	c.spawn(func() {
+		defer context.AfterFunc(c.crashed, func() { c.guard(func() { l.fail(errClosed) }) })()
+		l.read(ctx, life)
+	})
 }
 
 // inherit takes over what was learnt of the stream by the leg before, if that was
@@ -166,9 +169,20 @@ func (l *leg) send(ex *exchange) error {
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
+	if err := l.enqueue(ex); err != nil {
+		return err
+	}
+	out := &wire.Request{Method: ex.req.Method, URL: target, Body: ex.req.Body}
+	out.Header = requestHeader(without(ex.req.Header, l.foreign(ex)...), l.change(ex, target))
+	l.write(out.Append(nil))
+	return nil
+}
+
+// enqueue assigns ex its CSeq and adds it to the pending requests. It fails if the connection has ended.
+func (l *leg) enqueue(ex *exchange) error {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.err != nil {
-		l.mu.Unlock()
 		return l.err
 	}
 	if ex.session != nil {
@@ -181,10 +195,6 @@ func (l *leg) send(ex *exchange) error {
 	if l.pending = append(l.pending, ex); len(l.pending) == 1 {
 		l.patience.Reset(l.r.opt.Timeout)
 	}
-	l.mu.Unlock()
-	out := &wire.Request{Method: ex.req.Method, URL: target, Body: ex.req.Body}
-	out.Header = requestHeader(without(ex.req.Header, l.foreign(ex)...), l.change(ex, target))
-	l.write(out.Append(nil))
 	return nil
 }
 
@@ -283,4 +293,11 @@ func (l *leg) sessionField(s *session) string {
 		return ""
 	}
 	return formatSession(s.id, s.lifeline.timeout)
+}
+
+// locked calls f with l.mu held, and releases the lock even if f panics.
+func (l *leg) locked(f func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f()
 }

@@ -17,6 +17,7 @@ import (
 func (l *leg) read(ctx, life context.Context) {
 	defer close(l.done)
 	defer l.abort()
+	defer l.fail(errClosed) // has an effect only after a panic
 	m, err := l.serve(ctx, life)
 	if m != nil {
 		l.quit(m)
@@ -116,28 +117,10 @@ func (l *leg) response(res *wire.Response) {
 	if res.Code < 200 { // 100 Continue says nothing
 		return
 	}
-	l.mu.Lock()
-	l.answers++
-	i := 0
-	if n := res.Header.Get("CSeq"); n != "" {
-		i = slices.IndexFunc(l.pending, func(ex *exchange) bool { return ex.cseq == n })
-	}
-	if i < 0 || i >= len(l.pending) {
-		l.mu.Unlock()
-		l.log.Debug("answer to no question", zap.Int("code", res.Code))
-		return
-	}
-	ex := l.pending[i]
-	l.pending = slices.Delete(l.pending, i, i+1)
-	switch l.patience.Stop(); {
-	case len(l.pending) > 0:
-		l.patience.Reset(l.r.opt.Timeout)
-	case l.quiet != nil:
-		close(l.quiet)
-		l.quiet = nil
-	}
-	l.mu.Unlock()
+	ex := l.dequeue(res.Header.Get("CSeq"))
 	switch {
+	case ex == nil:
+		l.log.Debug("answer to no question", zap.Int("code", res.Code))
 	case res.Code == 401 && !ex.again && l.creds.Learn(res.Header):
 		ex.again = true
 		if err := l.send(ex); err != nil {
@@ -149,6 +132,28 @@ func (l *leg) response(res *wire.Response) {
 	default:
 		l.give(ex, outcome{res: res})
 	}
+}
+
+// dequeue removes and returns the pending request with the given CSeq, or the oldest one if cseq is empty. It returns
+// nil if there is none.
+func (l *leg) dequeue(cseq string) *exchange {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.answers++
+	i := slices.IndexFunc(l.pending, func(ex *exchange) bool { return cseq == "" || ex.cseq == cseq })
+	if i < 0 {
+		return nil
+	}
+	ex := l.pending[i]
+	l.pending = slices.Delete(l.pending, i, i+1)
+	switch l.patience.Stop(); {
+	case len(l.pending) > 0:
+		l.patience.Reset(l.r.opt.Timeout)
+	case l.quiet != nil:
+		close(l.quiet)
+		l.quiet = nil
+	}
+	return ex
 }
 
 // give brings an outcome to whoever waits for it.

@@ -36,8 +36,9 @@ func (m *move) play(ctx context.Context, st *standing) error {
 	ctx, cancel := context.WithTimeout(ctx, stepLimit)
 	defer cancel()
 	st.s.mu.Lock()
-	req := again(st.s.play.request)
+	saved := st.s.play.request
 	st.s.mu.Unlock()
+	req := again(saved)
 	if st.s.playhead.known && st.s.positioned(m.has.Stored()) {
 		set(&req.Header, "Range", st.s.position().String())
 	}

@@ -123,9 +123,9 @@ func (m *move) hurry(ctx context.Context, ex *exchange) (*wire.Response, error) 
 
 // describe asks what the next origin has, and compares.
 func (m *move) describe(ctx context.Context) error {
-	m.old.mu.Lock()
-	asks, told := m.old.asks, m.old.viewerTracks()
-	m.old.mu.Unlock()
+	var asks *wire.Request
+	var told *viewerTracks
+	m.old.locked(func() { asks, told = m.old.asks, m.old.viewerTracks() })
 	res, err := m.hurry(ctx, &exchange{req: again(asks)})
 	if err != nil {
 		return err
@@ -138,8 +138,8 @@ func (m *move) describe(ctx context.Context) error {
 	m.next.mu.Lock()
 	m.next.asks, m.next.earlier = asks, told
 	m.has = m.next.sdp
-	has, had := m.has, told.sdp
 	m.next.mu.Unlock()
+	has, had := m.has, told.sdp
 	switch {
 	case has == nil || !sdp.Same(had, has, m.old.r.opt.Strict):
 		return &cannotMove{stayDescription, errors.New("another stream")}
@@ -156,9 +156,7 @@ func (m *move) setUp(ctx context.Context, s *session) error {
 	st := &standing{s: s, tracks: s.list()}
 	m.stand = append(m.stand, st)
 	for _, t := range st.tracks {
-		m.next.mu.Lock()
-		channels, ok := claimPair(&m.next.channels, t.way.Load().channels)
-		m.next.mu.Unlock()
+		channels, ok := m.next.claim(t.way.Load().channels)
 		if !ok {
 			return &cannotMove{stayRefused, errors.New("no channels")}
 		}

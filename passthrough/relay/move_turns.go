@@ -74,7 +74,12 @@ func (m *move) awaitTurn(ctx context.Context, name string) error {
 	if err != nil {
 		return &cannotMove{staySlow, err}
 	}
-	m.leave = append(m.leave, leave)
+	stop := context.AfterFunc(m.old.conn.crashed, leave)
+	m.leave = append(m.leave, func() {
+		if stop() {
+			leave()
+		}
+	})
 	return nil
 }
 

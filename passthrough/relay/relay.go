@@ -132,7 +132,10 @@ type Relay struct {
 	idle     chan struct{} // closed when the last conn has gone, once stopped
 }
 
-var _ proxy.Mode = (*Relay)(nil)
+var (
+	_ proxy.Mode   = (*Relay)(nil)
+	_ proxy.Pinger = (*Relay)(nil)
+)
 
 // New makes a relay. It binds nothing: ports are a session's.
 func New(o Options, env proxy.Env) (*Relay, error) {
@@ -168,7 +171,10 @@ func (r *Relay) Run(ctx context.Context) error {
 		case now := <-tick.C:
 			for _, s := range r.list() {
 				if s.lifeline.looked.CompareAndSwap(false, true) { // an origin that does not read holds up its own only
-					looks.Go(func() { s.look(now); s.lifeline.looked.Store(false) })
+					looks.Go(func() {
+						defer s.lifeline.looked.Store(false)
+						s.conn.guard(func() { s.look(now) })
+					})
 				}
 			}
 		case now := <-quiet.C:
@@ -187,7 +193,7 @@ func (r *Relay) listen(now time.Time) {
 	r.mu.Unlock()
 	for _, c := range conns {
 		if l := c.leg.Load(); l != nil {
-			l.listen(now)
+			c.guard(func() { l.listen(now) })
 		}
 	}
 }
@@ -219,7 +225,11 @@ func (r *Relay) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
 	}
 	r.conns[c] = struct{}{}
 	r.mu.Unlock()
+	defer r.removeConn(c)
 	c.serve(ctx)
+}
+
+func (r *Relay) removeConn(c *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if delete(r.conns, c); r.stopped && len(r.conns) == 0 {
@@ -260,6 +270,13 @@ func (r *Relay) list() []*session {
 
 // Ready implements proxy.Part: a relay without an origin can give nothing.
 func (r *Relay) Ready() error { return proxy.OriginsOf(r.Env.Upstream).Usable() }
+
+// Ping implements [proxy.Pinger].
+func (r *Relay) Ping() {
+	r.ports.inUse() // takes the port allocator's lock
+	r.mu.Lock()
+	defer r.mu.Unlock()
+}
 
 func addrOf(a net.Addr) netip.Addr {
 	if t, ok := a.(*net.TCPAddr); ok {

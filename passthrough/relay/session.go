@@ -139,9 +139,10 @@ func (s *session) url() string {
 // did follows what a request has made of the session.
 func (s *session) did(l *leg, req *wire.Request, res *wire.Response) {
 	if req.Method == "PLAY" {
+		saved := keepRequest(req)
 		s.mu.Lock()
 		several := s.play.several || s.playing.Load() && s.play.target != req.URL
-		s.play = play{target: req.URL, request: keepRequest(req), several: several}
+		s.play = play{target: req.URL, request: saved, several: several}
 		s.mu.Unlock()
 		s.played(l, req, res, true)
 		s.playing.Store(true)

@@ -209,20 +209,18 @@ func (l *leg) agree(t *track, agreed [2]int, types *sdp.Types) {
 // session has ended meanwhile.
 func (l *leg) install(s *session, t *track, agreed [2]int, types *sdp.Types) bool {
 	t.s = s
-	l.mu.Lock()
-	l.agree(t, agreed, types)
-	l.routes.Store(l.routes.Load().with(t))
-	l.mu.Unlock()
+	l.locked(func() {
+		l.agree(t, agreed, types)
+		l.routes.Store(l.routes.Load().with(t))
+	})
 	if !s.add(t) {
-		l.mu.Lock()
-		l.routes.Store(l.routes.Load().without(s))
-		l.mu.Unlock()
+		l.locked(func() { l.routes.Store(l.routes.Load().without(s)) })
 		t.free()
 		return false
 	}
 	if t.pair != nil {
-		s.conn.work.Go(func() { t.hear(t.pair.RTP, 0) })
-		s.conn.work.Go(func() { t.hear(t.pair.RTCP, 1) })
+		s.conn.spawn(func() { t.hear(t.pair.RTP, 0) })
+		s.conn.spawn(func() { t.hear(t.pair.RTCP, 1) })
 	}
 	return true
 }

@@ -40,9 +40,7 @@ type way struct {
 // viewer's.
 func (l *leg) newTrack(c *conn, tr transport) (*track, error) {
 	t := &track{conn: c, viewer: [2]int{-1, -1}}
-	l.mu.Lock()
-	pair, ok := claimPair(&l.channels, tr.Channels)
-	l.mu.Unlock()
+	pair, ok := l.claim(tr.Channels)
 	if !ok {
 		return nil, &proxy.Refusal{Reason: proxy.BadTransport}
 	}
@@ -61,6 +59,12 @@ func (l *leg) newTrack(c *conn, tr transport) (*track, error) {
 	return t, nil
 }
 
+// claim reserves a pair of interleaved channels on the origin connection, preferably want.
+func (l *leg) claim(want [2]int) (pair [2]int, ok bool) {
+	l.locked(func() { pair, ok = claimPair(&l.channels, want) })
+	return pair, ok
+}
+
 // called reports whether a URL that its viewer knows is the track's.
 func (t *track) called(url string) bool { return t.asks != nil && sameTrack(t.asks.URL, url) }
 
@@ -68,9 +72,7 @@ func (t *track) called(url string) bool { return t.asks != nil && sameTrack(t.as
 func (t *track) free() {
 	t.freed.Do(func() {
 		w := t.way.Load()
-		w.leg.mu.Lock()
-		releasePair(&w.leg.channels, w.channels)
-		w.leg.mu.Unlock()
+		w.leg.locked(func() { releasePair(&w.leg.channels, w.channels) })
 		t.conn.release(t.viewer)
 		switch {
 		case t.pair == nil:
