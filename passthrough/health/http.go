@@ -15,6 +15,9 @@ import (
 )
 
 const (
+	// maxHeaderBytes limits the response headers that a probe reads, including those of 1xx responses.
+	maxHeaderBytes = 256 << 10
+
 	staleAfter = 30 * time.Second // at least: encoders hiccup
 )
 
@@ -33,10 +36,15 @@ func (p *Probe) request(c net.Conn, t Target) (*http.Response, error) {
 	if err := req.Write(c); err != nil {
 		return nil, err
 	}
-	br := bufio.NewReader(c)
+	limited := &io.LimitedReader{R: c, N: maxHeaderBytes}
+	br := bufio.NewReader(limited)
 	for {
 		res, err := http.ReadResponse(br, req)
+		if err != nil && limited.N == 0 {
+			return nil, fmt.Errorf("response headers exceed %d KiB", maxHeaderBytes>>10)
+		}
 		if err != nil || res.StatusCode >= 200 || res.StatusCode == http.StatusSwitchingProtocols {
+			limited.N = 2 * playlist.MaxSize // with room for chunk framing
 			return res, err
 		}
 	}

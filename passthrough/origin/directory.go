@@ -7,13 +7,17 @@ import "slices"
 type directory struct {
 	sites   []*site // in the order they were given, sources last, and then those that were discovered
 	pools   []*pool
-	sources map[string]*pool // by path
-	origins map[*site][]*origin
+	sources map[string]*pool    // by path
+	origins map[*site][]*origin // has an entry for every element of sites
+	byName  map[string]*origin  // built on demand by named; nil after any change
 }
 
 // newDirectory returns one whose sites have no origins yet.
 func newDirectory(origins, sources []*site) directory {
 	d := directory{sites: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*site][]*origin{}}
+	for _, s := range d.sites {
+		d.origins[s] = nil
+	}
 	for _, s := range origins {
 		d.add(s)
 	}
@@ -33,6 +37,17 @@ func (d *directory) all() (all []*origin) {
 		all = append(all, d.origins[s]...)
 	}
 	return all
+}
+
+// named returns the first origin with the given name, or nil.
+func (d *directory) named(name string) *origin {
+	if d.byName == nil {
+		d.byName = map[string]*origin{}
+		for _, o := range slices.Backward(d.all()) {
+			d.byName[o.name] = o
+		}
+	}
+	return d.byName[name]
 }
 
 // pool returns the pool of a path: that of a source, or the one with the longest
@@ -64,10 +79,10 @@ func (d *directory) add(s *site) {
 
 // replace sets the origins of a site, and what its pools have of it.
 func (d *directory) replace(s *site, origins []*origin) {
-	if !slices.Contains(d.sites, s) {
+	if _, ok := d.origins[s]; !ok {
 		return // it has gone while its name was looked up
 	}
-	d.origins[s] = origins
+	d.origins[s], d.byName = origins, nil
 	for _, p := range d.pools {
 		if slices.Contains(p.sites, s) {
 			p.refill(d.origins)
@@ -82,6 +97,7 @@ func (d *directory) replace(s *site, origins []*origin) {
 func (d *directory) remove(s *site) {
 	d.sites = slices.DeleteFunc(d.sites, func(x *site) bool { return x == s })
 	delete(d.origins, s)
+	d.byName = nil
 	for _, p := range d.pools {
 		if slices.Contains(p.sites, s) {
 			p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(x *site) bool { return x == s })
@@ -112,7 +128,7 @@ func (d *directory) regroup(sites []*site, stays map[*site]bool, heirs map[*site
 			sources[s.source].refill(d.origins)
 		}
 	}
-	d.sources = sources
+	d.sources, d.byName = sources, nil
 	d.prune()
 	for _, p := range d.pools {
 		p.refill(d.origins)

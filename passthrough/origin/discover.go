@@ -141,6 +141,7 @@ func (b *Balancer) discovered(f report.Found) *site {
 	b.mu.Lock()
 	defer b.mu.Unlock() // all at once: who is to probe a site looks only once which origin it has
 	b.directory.sites = append(b.directory.sites, s)
+	b.directory.origins[s] = nil
 	b.directory.add(s)
 	b.directory.replace(s, []*origin{o})
 	return s
@@ -214,8 +215,12 @@ func (b *Balancer) follow(start func(*site) *watcher, running tenders) {
 	b.mu.Lock()
 	sites := slices.Clone(b.directory.sites)
 	b.mu.Unlock()
+	current := make(map[*site]bool, len(sites))
+	for _, s := range sites {
+		current[s] = true
+	}
 	for s, w := range running {
-		if !slices.Contains(sites, s) {
+		if !current[s] {
 			w.stop()
 			<-w.done
 			delete(running, s)

@@ -82,14 +82,8 @@ func (b *Balancer) Others(path string, than ...string) bool {
 func (b *Balancer) Gone(origin string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, s := range b.directory.sites {
-		for _, o := range b.directory.origins[s] {
-			if o.name == origin {
-				return o.health.Down || o.word.unwell || o.word.silent
-			}
-		}
-	}
-	return false
+	o := b.directory.named(origin)
+	return o != nil && (o.health.Down || o.word.unwell || o.word.silent)
 }
 
 // elsewhere reports whether a live path has an origin besides some that will do. The lock

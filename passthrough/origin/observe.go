@@ -3,6 +3,7 @@ package origin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"go.uber.org/zap"
@@ -79,11 +80,14 @@ func (b *Balancer) probed(o *origin, err error, dialed bool, took time.Duration)
 	})
 }
 
+// maxErrorLen limits the error text kept per origin, in characters. Errors may quote the origin's response.
+const maxErrorLen = 1000
+
 // observe lets change change what is known of o, with the lock held, and tells
 // the log if o's state is another then. It returns err's text without secrets.
 func (b *Balancer) observe(o *origin, err error, change func(now time.Time)) (text string) {
 	if err != nil {
-		text = o.redact(err.Error())
+		text = fmt.Sprintf("%.*s", maxErrorLen, o.redact(err.Error()))
 	}
 	now := time.Now()
 	b.mu.Lock()
