@@ -57,7 +57,7 @@ func (p *Probe) get(c net.Conn, t Target) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode < p.Low || res.StatusCode > p.High {
-		return fmt.Errorf("answer %s", res.Status)
+		return &statusError{res.StatusCode, res.Status}
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (p *Probe) playlist(c net.Conn, t Target, now time.Time) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("answer %s", res.Status)
+		return &statusError{res.StatusCode, res.Status}
 	}
 	text, err := io.ReadAll(io.LimitReader(res.Body, playlist.MaxSize))
 	if err != nil {

@@ -166,3 +166,17 @@ func (p *Probe) URL(t Target) *url.URL {
 	}
 	return &u
 }
+
+// A statusError is a response whose status code fails the probe.
+type statusError struct {
+	code int
+	text string
+}
+
+func (e *statusError) Error() string { return "answer " + e.text }
+
+// IsAuthFailure reports whether err is from a probe that failed with status 401 or 403.
+func IsAuthFailure(err error) bool {
+	var e *statusError
+	return errors.As(err, &e) && (e.code == 401 || e.code == 403)
+}

@@ -67,7 +67,7 @@ func (p *Probe) describe(c *rtspClient, t Target) error {
 		return err
 	}
 	if p.SignInStatus = res.Code; res.Code != 200 {
-		return fmt.Errorf("answer %d %.60q", res.Code, res.Phrase)
+		return &statusError{res.Code, fmt.Sprintf("%d %.60q", res.Code, res.Phrase)}
 	}
 	_, err = sdp.Parse(res.Body)
 	return err

@@ -89,7 +89,7 @@ func (s *site) succeeds(old *site) bool {
 
 func (b *Balancer) inherit(s *site, from []*origin) (all []*origin) {
 	for _, o := range from {
-		if !reflect.DeepEqual(s.url.User, o.url.User) {
+		if !reflect.DeepEqual(s.url.User, o.url.User) || !reflect.DeepEqual(s.header, o.header) {
 			b.loginAnew(o.state)
 		}
 		at, _ := netip.ParseAddrPort(o.addr) // the zero address is for a name that was not looked up yet

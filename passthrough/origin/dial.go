@@ -35,13 +35,22 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, err
 	case !first.dialed():
 		return b.listen(first, w.Path), nil
 	}
+	if !w.AnySource {
+		if all, err = b.beginLogin(w.Path, all...); err != nil {
+			return nil, err
+		}
+	}
 	link, errs := b.dialAny(ctx, all, w.Path)
 	if link == nil && len(errs) > 0 && ctx.Err() == nil && w.Origin == "" {
 		q.avoid = slices.Clone(q.avoid)
 		for _, o := range all {
 			q.avoid = append(q.avoid, o.name)
 		}
-		if rest, err := b.candidates(q); err == nil {
+		rest, err := b.candidates(q)
+		if err == nil && !w.AnySource {
+			rest, err = b.beginLogin(w.Path, rest...)
+		}
+		if err == nil {
 			var more []error
 			link, more = b.dialAny(ctx, rest, w.Path)
 			errs = append(errs, more...)
@@ -49,6 +58,9 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, err
 	}
 	if link == nil {
 		return nil, refusal(ctx, errs)
+	}
+	if o := link.Conn.(*linkConn).o; o.hasCredentials() && !w.AnySource {
+		b.trackLogin(link, o, w.Path)
 	}
 	return link, nil
 }

@@ -9,14 +9,15 @@ import (
 // A departure is what a link is told when its origin drains: to go elsewhere, when its
 // turn comes. The balancer's lock guards it.
 type departure struct {
-	path string
-	due  time.Time     // zero: the origin does not drain
-	tell chan struct{} // closed when it is time
+	path   string
+	opened time.Time
+	due    time.Time     // zero: the origin does not drain
+	tell   chan struct{} // closed when it is time
 }
 
 // linkOpened notes a link, and returns what tells it to leave.
 func (b *Balancer) linkOpened(o *origin, c *linkConn, path string) <-chan struct{} {
-	l := &departure{path: path, tell: make(chan struct{})}
+	l := &departure{path: path, opened: time.Now(), tell: make(chan struct{})}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if o.links == nil {

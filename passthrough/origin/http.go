@@ -122,6 +122,14 @@ type wait struct {
 // ask sends one request to one origin. The answer's body holds a place at the
 // origin until it has been read, broken off or closed.
 func (b *Balancer) ask(o *origin, out *http.Request, w wait) (*http.Response, error) {
+	if o.hasCredentials() {
+		if _, err := b.beginLogin(out.URL.Path, o); err != nil {
+			if out.Body != nil {
+				out.Body.Close() //nolint:errcheck // http.RoundTripper's duty
+			}
+			return nil, err
+		}
+	}
 	viewer := out.Context()
 	e := &call{leave: o.enter()}
 	if w.most > 0 || w.limit > 0 { // else nobody breaks it off before there is a body
@@ -152,6 +160,9 @@ func (b *Balancer) ask(o *origin, out *http.Request, w wait) (*http.Response, er
 	if err != nil {
 		e.end()
 		return nil, b.blame(viewer, o, e.reason(err))
+	}
+	if code := res.StatusCode; o.hasCredentials() && (code == http.StatusUnauthorized || code < http.StatusBadRequest) {
+		b.finishLogin(o, out.URL.Path, code != http.StatusUnauthorized)
 	}
 	res.Body = e.body(res.Body)
 	o.relocate(res.Header, out.Host)

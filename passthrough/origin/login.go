@@ -20,6 +20,9 @@ const (
 	loginInUse   = 10 * time.Second
 )
 
+// minSessionAge tells a session that plays from one whose login is about to be rejected.
+const minSessionAge = 3 * time.Second
+
 // A login is whether a source has the stream and takes the edge's password. Cameras answer OPTIONS to everybody, so
 // the usual probe cannot tell. The balancer's lock guards it.
 type login struct {
@@ -32,11 +35,11 @@ type login struct {
 func (l *login) fails() bool   { return l.status != 0 }
 func (l *login) refused() bool { return l.status == 401 || l.status == 403 }
 
-// due reports whether the next probe is to ask; sessions are those in progress.
-func (l *login) due(now time.Time, sessions int) bool {
+// due reports whether the next probe should send DESCRIBE. inUse says that a session seems to receive the stream.
+func (l *login) due(now time.Time, inUse bool) bool {
 	pause := loginEvery
 	switch {
-	case l.fails() && sessions > 0:
+	case l.fails() && inUse:
 		pause = loginInUse
 	case l.refused():
 		pause = loginRefused
@@ -52,7 +55,11 @@ func (b *Balancer) loginDue(o *origin) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return o.login.due(time.Now(), o.sessions)
+	inUse := false
+	for _, l := range o.links {
+		inUse = inUse || time.Since(l.opened) >= minSessionAge
+	}
+	return o.login.due(time.Now(), inUse)
 }
 
 // loggedIn takes note of the status with which a source has answered DESCRIBE, 0 for silence, and tells the log if
@@ -93,7 +100,7 @@ func (s *site) trouble(l login) string {
 func (b *Balancer) loginAnew(s *state) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s.login = login{}
+	s.login, s.backoff = login{}, loginBackoff{}
 }
 
 // doubtLogin has the next probe ask, since a source has refused a pull. It reports whether err says so: that is no
@@ -110,8 +117,11 @@ func (b *Balancer) doubtLogin(o *origin, err error) bool {
 		return false
 	}
 	b.mu.Lock()
-	if !o.login.fails() {
+	switch {
+	case !o.login.fails():
 		o.login.asked = time.Time{}
+	case o.login.refused() && refusal.Reason == proxy.OriginRefused: // a probe would only fail once more
+		o.login.asked = time.Now()
 	}
 	b.mu.Unlock()
 	o.askForProbe()

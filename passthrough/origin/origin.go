@@ -31,6 +31,7 @@ type state struct {
 	health   health.Health
 	word     word // its agent's
 	login    login
+	backoff  loginBackoff
 	links    map[*linkConn]*departure
 	logged   string // the state that the log was told last
 	sessions int

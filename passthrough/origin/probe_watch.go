@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,7 +109,12 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 // runProbe runs one health check. A panic, for example in a parser, counts as a failed check.
 func (b *Balancer) runProbe(ctx context.Context, o *origin, t health.Target) (err error) {
 	defer proxy.Recover(b.log, proxy.ScopeProbe, func(cause error) { err = cause })
-	return o.checker.Do(ctx, t)
+	if rejection := b.probeRejection(o); rejection != nil { // only check that the origin is reachable
+		return cmp.Or((&health.Probe{Kind: "tcp"}).Do(ctx, t), rejection)
+	}
+	err = o.checker.Do(ctx, t)
+	b.finishProbeLogin(o, err)
+	return err
 }
 
 // probeURL is the base of the probe's path. A source's own URL is replaced by the

@@ -74,7 +74,7 @@ func (c *conn) open(ctx context.Context, ex *exchange) error {
 				return err
 			}
 			want.Origin, want.Avoid = target.Host, nil
-		case ctx.Err() != nil || !l.cut() || tries == maxTries:
+		case ctx.Err() != nil || !l.cut() || tries == maxTries || proxy.Refused(err).Reason == proxy.OriginRefused:
 			return err
 		default:
 			tries++

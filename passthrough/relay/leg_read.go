@@ -127,9 +127,17 @@ func (l *leg) response(res *wire.Response) {
 			l.give(ex, outcome{err: err})
 		}
 	case res.Code == 401 && l.own: // it is the edge that was not let in
-		l.give(ex, outcome{err: &proxy.Refusal{Reason: proxy.OriginRefused}})
+		err := &proxy.Refusal{Reason: proxy.OriginRefused}
+		if !l.busy() { // close the connection, so that the next attempt passes the upstream's login backoff
+			l.link.Fail(err)
+			l.fail(errClosed)
+		}
+		l.give(ex, outcome{err: err})
 	case l.keeps(ex, res):
 	default:
+		if l.own && res.Code == 200 && (ex.req.Method == "DESCRIBE" || ex.req.Method == "SETUP") {
+			l.link.Fail(nil) // reports a successful login
+		}
 		l.give(ex, outcome{res: res})
 	}
 }
