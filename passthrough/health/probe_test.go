@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -237,4 +238,18 @@ func FuzzParseProbe(f *testing.F) {
 			t.Errorf("target duration %v", pl.target)
 		}
 	})
+}
+
+func TestProbeLimitsResponseHeaders(t *testing.T) {
+	for _, text := range []string{
+		"HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderBytes),
+		strings.Repeat("HTTP/1.1 103 Early Hints\r\n\r\n", maxHeaderBytes/20),
+	} {
+		near, far := net.Pipe()
+		go io.Copy(io.Discard, far)  //nolint:errcheck // ends when the probe closes the pipe
+		go io.WriteString(far, text) //nolint:errcheck // ends when the probe closes the pipe
+		server := target(t, "http://origin")
+		server.Dial = func(context.Context, string, string) (net.Conn, error) { return near, nil }
+		wantProbe(t, "endless headers", ask(t, "http:/", server), "headers exceed")
+	}
 }

@@ -78,3 +78,20 @@ func TestRelayViewerCredentials(t *testing.T) {
 		t.Errorf("with a wrong password: %v", err)
 	}
 }
+
+// After a rejected login, neither the same viewer nor another one causes a second attempt.
+func TestRejectedLoginIsNotRepeated(t *testing.T) {
+	f := newFake(t)
+	e := newEdge(t, quick, strings.Replace(f.url(), "//", "//u:wrong@", 1))
+	p := e.dial("/cam")
+	p.Send("DESCRIBE", "")
+	l := f.accept()
+	for range 2 { // without credentials, then with them
+		l.reply(l.request("DESCRIBE"), 401, "", "WWW-Authenticate", `Basic realm="x"`)
+	}
+	p.Want(502)
+	p.Ask(502, "DESCRIBE", "")
+	e.dial("/cam").Ask(502, "DESCRIBE", "")
+	l.wantEnd()
+	f.nobody()
+}

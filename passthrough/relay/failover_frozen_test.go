@@ -38,7 +38,10 @@ func opens(t testing.TB, st *stage, do func(h *house)) {
 	core, logged := observer.New(zap.InfoLevel)
 	env := proxytest.Env(t)
 	h := &house{t: t, logged: logged, gate: &proxytest.Gate{}}
-	env.Gate, env.Upstream, env.Log = h.gate, st, zap.New(core)
+	env.Gate, env.Upstream, env.Log = h.gate, st, cmp.Or(st.log, zap.New(core))
+	if st.wrap != nil {
+		env.Upstream = st.wrap(st)
+	}
 	var err error
 	if h.relay, err = New(Options{Timeout: 10 * time.Second, Lag: cmp.Or(st.lag, 10*time.Second)}, env); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/wire"
 )
@@ -28,6 +30,8 @@ type stage struct {
 	header  []string      // of his requests: names and values by turns
 	lag     time.Duration // for viewers who take nothing; 0: 10 s
 	work    sync.WaitGroup
+	wrap    func(proxy.Upstream) proxy.Upstream // optional decorator
+	log     *zap.Logger                         // optional; replaces the observed log
 }
 
 // dialLimit is how long a stage waits for one dial: the default of -origin.timeout.

@@ -178,3 +178,21 @@ func TestRelayPoison(t *testing.T) {
 		t.Errorf("%d failures counted, want 1", n)
 	}
 }
+
+// Once maxTracks+1 RTCP BYE packets are held back, the next one passes to the viewer.
+func TestHeldByesAreBounded(t *testing.T) {
+	l := &leg{}
+	l.wish.byes = make([]heldBye, maxTracks+1)
+	if l.ends(&route{}, nil) {
+		t.Error("held back one more BYE")
+	}
+}
+
+func TestInterleavedChannelsAreBounded(t *testing.T) {
+	var used [256]bool
+	for n := range 129 {
+		if _, ok := claimPair(&used, [2]int{0, 1}); ok != (n < 128) {
+			t.Fatalf("pair %d: reserved = %v", n+1, ok)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package origin
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/passthrough/health"
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// basicAuthServer makes b dial an in-memory HTTP server that responds with 401 to paths below /private, and to all
+// paths while reject is set. It returns the number of 401 responses so far.
+func basicAuthServer(t *testing.T, b *Balancer, reject *atomic.Bool) *atomic.Int64 {
+	rejected, l := new(atomic.Int64), proxytest.NewPipes()
+	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if reject.Load() || strings.HasPrefix(r.URL.Path, "/private") {
+			rejected.Add(1)
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	})}
+	go s.Serve(l) //nolint:errcheck // ends with Close
+	t.Cleanup(func() { s.Close() })
+	b.Dial = l.DialContext
+	proxytest.Background(t, b.Run)
+	return rejected
+}
+
+func getSucceeds(t *testing.T, b *Balancer, path string) bool {
+	res, err := b.RoundTrip(newRequest(t, http.MethodGet, path, nil))
+	if err != nil {
+		wantRefusal(t, err, proxy.OriginRefused, loginRetryDelay)
+		return false
+	}
+	defer res.Body.Close()
+	return res.StatusCode == http.StatusOK
+}
+
+func TestHTTPBacksOffAfterRejectedLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reject atomic.Bool
+		reject.Store(true)
+		b := balancer(t, "-origin", "http://u:p@192.0.2.7")
+		rejected := basicAuthServer(t, b, &reject)
+		for i := range 600 {
+			getSucceeds(t, b, fmt.Sprint("/", i))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if n := rejected.Load(); n > maxLoginFailures+6 {
+			t.Errorf("%d failed logins in a minute", n)
+		}
+		reject.Store(false)
+		time.Sleep(loginRetryDelay)
+		if !getSucceeds(t, b, "/a") || !getSucceeds(t, b, "/b") {
+			t.Error("requests still fail after the origin has accepted the password")
+		}
+	})
+}
+
+func TestRejectedPathsDoNotBlockOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := balancer(t, "-origin", "http://u:p@192.0.2.7")
+		rejected := basicAuthServer(t, b, new(atomic.Bool))
+		for i := range 2 * maxRejectedPaths {
+			if !getSucceeds(t, b, "/public") {
+				t.Fatal("a public path is refused")
+			}
+			getSucceeds(t, b, fmt.Sprint("/private/", i))
+			getSucceeds(t, b, fmt.Sprint("/private/", i))
+		}
+		if n := rejected.Load(); n != 2*maxRejectedPaths {
+			t.Errorf("%d failed logins, want one per path", n)
+		}
+		if n := len(b.all()[0].backoff.paths); n > maxRejectedPaths {
+			t.Errorf("%d paths are remembered", n)
+		}
+	})
+}
+
+func TestHTTPProbesBackOffAfterRejectedLogin(t *testing.T) {
+	for _, probe := range []string{"http:/private", "hls:/private.m3u8"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := balancer(t, "-origin", "http://u:p@192.0.2.7#probe="+probe)
+			rejected := basicAuthServer(t, b, new(atomic.Bool))
+			time.Sleep(time.Hour)
+			if n, s := rejected.Load(), status(b)[0]; n < 10 || n > 17 || s.State != health.Down {
+				t.Errorf("%s: %d failed logins in an hour, origin is %s", probe, n, s.State)
+			}
+		})
+	}
+}
+
+func TestDescribeProbeBacksOffAfterRejectedLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s#probe=describe"), &camera{}
+		cam.password.Store("new")
+		b.Dial = cam.dial
+		proxytest.Background(t, b.Run)
+		time.Sleep(time.Hour)
+		if n := cam.asked.Load() / 2; n < 11 || n > 13 { // each login takes two requests
+			t.Errorf("%d failed logins in an hour, want 12", n)
+		}
+		proxytest.Must(t, b.Configure(parse(t, "-splitter.source", "/cam=rtsp://admin:new@192.0.2.7/s#probe=describe")))
+		time.Sleep(time.Second)
+		if s := status(b)[0]; s.Trouble != "" {
+			t.Errorf("with the right password: %s", s.Trouble)
+		}
+	})
+}
+
+// While pulls keep failing with a wrong password, probes add no failed logins of their own.
+func TestProbesAddNoLoginsToRejectedPulls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s"), &camera{}
+		cam.password.Store("new")
+		b.Dial = cam.dial
+		proxytest.Background(t, b.Run)
+		o := b.all()[0]
+		for range 60 {
+			time.Sleep(10 * time.Second)
+			link := b.link(nil, o.enter(), o, "/cam")
+			link.Fail(&proxy.Refusal{Reason: proxy.OriginRefused})
+			time.Sleep(time.Second)
+			link.Close()
+		}
+		if n := cam.asked.Load() / 2; n != 1 {
+			t.Errorf("probes made %d failed logins, want 1", n)
+		}
+	})
+}

@@ -1,0 +1,143 @@
+package relay
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// A panicUpstream panics once, in the next call of the armed operation on itself or on one of its links.
+type panicUpstream struct {
+	proxy.Upstream
+	proxy.Origins
+	armed atomic.Value // "dial", "read", "write", "fail" or "gone"
+}
+
+func (u *panicUpstream) wrap(up proxy.Upstream) proxy.Upstream {
+	u.Upstream, u.Origins = up, proxy.OriginsOf(up)
+	return u
+}
+
+func (u *panicUpstream) trip(op string) {
+	if u.armed.CompareAndSwap(op, "") {
+		panic("injected into " + op)
+	}
+}
+
+func (u *panicUpstream) Gone(origin string) bool {
+	if origin == "one" {
+		u.trip("gone")
+	}
+	return false
+}
+
+func (u *panicUpstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	u.trip("dial")
+	link, err := u.Upstream.DialRTSP(ctx, w)
+	if err == nil {
+		link.Conn, link.Fail = panicConn{link.Conn, u}, func(error) { u.trip("fail") }
+	}
+	return link, err
+}
+
+type panicConn struct {
+	net.Conn
+	u *panicUpstream
+}
+
+func (c panicConn) Read(b []byte) (int, error)  { c.u.trip("read"); return c.Conn.Read(b) }
+func (c panicConn) Write(b []byte) (int, error) { c.u.trip("write"); return c.Conn.Write(b) }
+
+// A panic on any goroutine of a session closes that viewer's connection and frees its resources. A second viewer keeps
+// its session.
+func TestPanicEndsOneSession(t *testing.T) {
+	for _, tc := range []struct {
+		name, op, stack string
+		trigger         func(*stage, *seat)
+	}{
+		{"viewer reader", "write", "conn).read", func(_ *stage, s *seat) { s.Send("OPTIONS", "") }},
+		{"origin reader", "read", "relay.(*beatReader).Read", func(*stage, *seat) {}},
+		{"failover", "dial", "conn).connect", func(st *stage, _ *seat) { st.origins[0].falls(dead) }},
+		{"failover of a stalled origin", "dial", "conn).connect", func(st *stage, _ *seat) { st.origins[0].falls(frozen) }},
+		{"stall detector", "gone", "Relay).Run", func(st *stage, _ *seat) { st.origins[0].falls(frozen) }},
+		{"response timer", "fail", "panicUpstream", func(st *stage, s *seat) {
+			s.Ask(200, "PAUSE", "")
+			st.origins[0].falls(frozen)
+			s.Send("OPTIONS", "")
+		}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				panics, up := proxytest.WatchPanics(t, proxy.ScopeRelay), &panicUpstream{}
+				st := newStage(often, "one", "two")
+				st.log, st.wrap = panics.Log, up.wrap
+				seated(t, st, func(s *seat) {
+					st.first.Store(1)
+					other := s.dial("/other").Watch()
+					other.Ask(200, "PAUSE", "")
+					s.takes(5 * time.Second)
+					up.armed.Store(tc.op)
+					tc.trigger(st, s)
+					s.Conn.SetReadDeadline(time.Now().Add(time.Minute))
+					s.WantEnd()
+					panics.Expect(tc.stack)
+					time.Sleep(time.Second)
+					s.relay.Ping()
+					if n := s.gate.Count().Closes; n != 1 {
+						t.Errorf("%d slots released, want 1", n)
+					}
+					s.relay.moveTurns.mu.Lock()
+					if n := len(s.relay.moveTurns.byOrigin); n != 0 {
+						t.Errorf("%d failover queues are still in use", n)
+					}
+					s.relay.moveTurns.mu.Unlock()
+					other.Ask(200, "PLAY", "")
+					other.Frame()
+				})
+			})
+		})
+	}
+}
+
+// The UDP reader and the keep-alive check have goroutines of their own. The edge's cleanup verifies that ports and
+// slots are released.
+func TestPanicEndsUDPSession(t *testing.T) {
+	for _, name := range []string{"RTCP reader", "keep-alive"} {
+		t.Run(name, func(t *testing.T) {
+			f, panics, up := newFake(t), proxytest.WatchPanics(t, proxy.ScopeRelay), &panicUpstream{}
+			e := edgeOver(t, quick, "", up.wrap(balancer(t, "-origin", f.url())))
+			e.relay.log = panics.Log
+			pair, offer := udpPair(t, "127.0.0.1")
+			p, _ := staged(e, f, "/cam", offer)
+			s := e.only()
+			up.armed.Store("write")
+			if name == "keep-alive" {
+				s.lifeline.asked.Store(time.Now().Add(-time.Hour))
+			} else {
+				send(t, pair.RTCP, receiverReport(9), e.host(), s.tracks[0].pair.Port()+1)
+			}
+			p.WantEnd()
+			panics.Expect("panicConn.Write")
+		})
+	}
+}
+
+func TestPingWaitsForSessionTable(t *testing.T) {
+	r := &Relay{}
+	r.mu.Lock()
+	done := make(chan struct{})
+	go func() { r.Ping(); close(done) }()
+	select {
+	case <-done:
+		t.Error("Ping returned while the lock was held")
+	case <-time.After(20 * time.Millisecond):
+	}
+	r.mu.Unlock()
+	<-done
+}
