@@ -7,7 +7,28 @@ import (
 	"net"
 )
 
-// Secure returns the connection to talk RTSP on: the link's own, or TLS over it, which closes it.
+// A Scheme describes a URL scheme of origins and sources.
+type Scheme struct {
+	Port      string // default port of the server; empty if the URL names no server
+	TLS       bool   // the connection uses TLS
+	Dialed    bool   // the upstream opens a TCP connection and runs health checks
+	Relayable bool   // the server speaks RTSP, so that sessions can be relayed to it
+	HTTP      bool   // the server speaks HTTP
+}
+
+// Schemes lists the supported URL schemes by lowercase name. It must not be modified.
+var Schemes = map[string]Scheme{
+	"rtsp":  {Port: "554", Dialed: true, Relayable: true},
+	"rtsps": {Port: "322", Dialed: true, Relayable: true, TLS: true},
+	"http":  {Port: "80", Dialed: true, HTTP: true},
+	"https": {Port: "443", Dialed: true, HTTP: true, TLS: true},
+	"udp":   {},
+	"rtp":   {},
+	"file":  {}, // an SDP file
+}
+
+// Secure performs the TLS handshake if the link uses TLS, and returns the connection to use for RTSP. Closing that
+// connection closes the link.
 func (l *Link) Secure(ctx context.Context) (net.Conn, error) {
 	if l.TLS == nil {
 		return l.Conn, nil
@@ -19,9 +40,9 @@ func (l *Link) Secure(ctx context.Context) (net.Conn, error) {
 	return c, nil
 }
 
-// RTSP reports whether the far end is an RTSP server. Only who has asked for any source gets another one.
-func (l *Link) RTSP() bool { return l.URL.Scheme == "rtsp" || l.URL.Scheme == "rtsps" }
+// RTSP reports whether the peer is an RTSP server. It can be false only for a link that was dialed with AnySource.
+func (l *Link) RTSP() bool { return Schemes[l.URL.Scheme].Relayable }
 
-// Dialed reports whether there is a connection. Where datagrams are only listened for, or a file is read, the Conn can
-// do nothing but be closed.
-func (l *Link) Dialed() bool { return l.RTSP() || l.URL.Scheme == "http" || l.URL.Scheme == "https" }
+// Dialed reports whether the link has a connection. If not, as for UDP sources and SDP files, its Conn supports only
+// Close.
+func (l *Link) Dialed() bool { return Schemes[l.URL.Scheme].Dialed }

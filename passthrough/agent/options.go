@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/passthrough/origin"
 	"weir/proxy"
 )
 
@@ -50,7 +49,7 @@ func Flags(fs *flag.FlagSet) *Options {
 		proto string
 		addr  *string
 	}{{"rtsp", &o.RTSP}, {"rtsps", &o.RTSPS}, {"http", &o.HTTP}, {"https", &o.HTTPS}} {
-		fs.StringVar(s.addr, s.proto, "", "`host:port` at which this machine reaches the origin's "+strings.ToUpper(s.proto)+", e.g. 127.0.0.1:"+origin.Ports[s.proto]+"; empty: it has none")
+		fs.StringVar(s.addr, s.proto, "", "`host:port` at which this machine reaches the origin's "+strings.ToUpper(s.proto)+", e.g. 127.0.0.1:"+proxy.Schemes[s.proto].Port+"; empty: it has none")
 	}
 	fs.Var(&o.Advertise, "advertise", "`HOST or PROTO=HOST:PORT`: where edges reach the services, all of them or one; repeatable, or several between commas. By default that is the address of gossip, with the port that the service has here. A service that is not on loopback is reached at its own address")
 	fs.Var(&o.Paths, "path", "`prefix` of the paths that the origin serves, such as /vod/; repeatable, or several between commas. None given: all")

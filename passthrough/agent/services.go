@@ -11,12 +11,13 @@ import (
 
 	"weir/passthrough/health"
 	"weir/passthrough/origin"
+	"weir/proxy"
 )
 
 // agentProtos are the protocols of services, in the order of Services.
 var agentProtos = []string{"rtsp", "rtsps", "http", "https"}
 
-func isWeb(proto string) bool { return proto == "http" || proto == "https" }
+func isWeb(proto string) bool { return proxy.Schemes[proto].HTTP }
 
 // A Service is one of the origin's doors.
 type Service struct {

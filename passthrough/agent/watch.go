@@ -36,7 +36,7 @@ type watched struct {
 func newWatched(s Service, place int, p health.Probe, rise int) *watched {
 	w := &watched{Service: s, bit: 1 << place, kind: p.Kind, probe: p}
 	w.target = health.Target{URL: &url.URL{Scheme: s.Proto, Host: s.Addr}, Addr: s.Addr}
-	if s.Proto == "rtsps" || s.Proto == "https" {
+	if proxy.Schemes[s.Proto].TLS {
 		// The certificate is for the name that viewers know, which is hardly the one by
 		// which it is reached here. Nothing secret is sent, and edges check it.
 		w.target.TLS = &tls.Config{ServerName: w.target.URL.Hostname(), InsecureSkipVerify: true}

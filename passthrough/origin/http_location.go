@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"weir/proxy"
 )
 
 // relocate makes an answer's references to its origin relative to the edge: the
@@ -47,5 +49,5 @@ func portOf(u *url.URL, scheme string) string {
 	if p := u.Port(); p != "" {
 		return p
 	}
-	return Ports[scheme]
+	return proxy.Schemes[scheme].Port
 }

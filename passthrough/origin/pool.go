@@ -223,7 +223,7 @@ func (o *origin) is(where string) bool {
 	}
 	host, port, err := net.SplitHostPort(where)
 	if err != nil {
-		host, port = strings.TrimSuffix(strings.TrimPrefix(where, "["), "]"), Ports[o.url.Scheme]
+		host, port = strings.TrimSuffix(strings.TrimPrefix(where, "["), "]"), proxy.Schemes[o.url.Scheme].Port
 	}
 	return port == o.port && strings.EqualFold(host, o.url.Hostname())
 }

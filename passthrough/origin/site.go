@@ -38,9 +38,6 @@ type site struct {
 	given []string // names of the options that were given
 }
 
-// Ports also says which schemes there are.
-var Ports = map[string]string{"rtsp": "554", "rtsps": "322", "http": "80", "https": "443"}
-
 // newSite reads a URL and the options behind it. The mistakes do not quote it:
 // what cannot be parsed may have a password anywhere. The site is nil where there
 // is no URL to go on with.
@@ -56,10 +53,11 @@ func newSite(raw string) (*site, []error) {
 	if err != nil {
 		return nil, []error{errors.New("not a URL (in a user name or password, write / ? # @ : and % as %2F %3F %23 %40 %3A and %25)")}
 	}
-	port, ok := Ports[u.Scheme]
-	if !ok || u.Opaque != "" {
-		err := mustBegin(slices.Collect(maps.Keys(Ports)))
-		if slices.Contains(unasked, u.Scheme) {
+	scheme, known := proxy.Schemes[u.Scheme]
+	port := scheme.Port
+	if port == "" || u.Opaque != "" {
+		err := mustBegin(slices.Collect(maps.Keys(defaultPorts())))
+		if known && port == "" {
 			err = fmt.Errorf("%w; a group is a -splitter.source, as in /tv/one=udp://@239.1.1.1:5004", err)
 		}
 		return nil, []error{err}
@@ -81,6 +79,17 @@ func newSite(raw string) (*site, []error) {
 	return s, s.readOptions(options)
 }
 
+// defaultPorts returns the default port of each scheme that names a server.
+func defaultPorts() map[string]string {
+	ports := map[string]string{}
+	for name, s := range proxy.Schemes {
+		if s.Port != "" {
+			ports[name] = s.Port
+		}
+	}
+	return ports
+}
+
 func mustBegin(schemes []string) error {
 	slices.Sort(schemes)
 	return fmt.Errorf("must begin with one of %s", strings.Join(schemes, ":// ")+"://")
@@ -95,7 +104,7 @@ func missingScheme(raw string) error {
 		return errors.New("udp:// or rtp:// is missing before the group")
 	}
 	_, port, _ := net.SplitHostPort(host)
-	for scheme, usual := range Ports {
+	for scheme, usual := range defaultPorts() {
 		if port == usual || port == "8"+usual || port == usual+"80" {
 			return fmt.Errorf("%s:// is missing before the host", scheme)
 		}
@@ -104,9 +113,9 @@ func missingScheme(raw string) error {
 }
 
 func (s *site) hostport() string { return net.JoinHostPort(s.url.Hostname(), s.port) }
-func (s *site) web() bool        { return strings.HasPrefix(s.url.Scheme, "http") }
+func (s *site) web() bool        { return proxy.Schemes[s.url.Scheme].HTTP }
 func (s *site) probed() bool     { return s.probe.Kind != "off" }
-func (s *site) secure() bool     { return s.url.Scheme == "rtsps" || s.url.Scheme == "https" }
+func (s *site) secure() bool     { return proxy.Schemes[s.url.Scheme].TLS }
 
 // asOrigin checks what only an -origin must keep to, and completes it.
 func (s *site) asOrigin(raw string) (mistakes []error) {

@@ -16,9 +16,6 @@ import (
 	"weir/proxy/udp"
 )
 
-// unasked are the schemes of sources that send without being asked, so that nobody is dialed.
-var unasked = []string{"file", "rtp", "udp"}
-
 // newSource reads PATH=URL. The source's name is its address alone: some cameras
 // have their password in the path.
 func newSource(raw string) (*site, []error) {
@@ -41,13 +38,15 @@ func newSource(raw string) (*site, []error) {
 		return nil, []error{err}
 	}
 	read := newSite
-	switch scheme, _, _ := strings.Cut(target, "://"); {
-	case scheme == "file":
+	name, _, _ := strings.Cut(target, "://")
+	switch _, known := proxy.Schemes[name]; {
+	case proxy.Schemes[strings.ToLower(name)].Port != "":
+	case name == "file":
 		read = newFile
-	case slices.Contains(unasked, scheme):
+	case known:
 		read = newIntake
-	case Ports[strings.ToLower(scheme)] == "":
-		return nil, []error{mustBegin(slices.AppendSeq(slices.Clone(unasked), maps.Keys(Ports)))}
+	default:
+		return nil, []error{mustBegin(slices.Collect(maps.Keys(proxy.Schemes)))}
 	}
 	s, mistakes := read(target)
 	if s == nil {
@@ -101,10 +100,10 @@ func (s *site) asSource() (mistakes []error) {
 	return mistakes
 }
 
-func (s *site) rtsp() bool { return s.url.Scheme == "rtsp" || s.url.Scheme == "rtsps" }
+func (s *site) rtsp() bool { return proxy.Schemes[s.url.Scheme].Relayable }
 
 // dialed reports whether there is a server. Else somebody sends without being asked.
-func (s *site) dialed() bool { return s.rtsp() || s.web() }
+func (s *site) dialed() bool { return proxy.Schemes[s.url.Scheme].Dialed }
 
 // setInterface names where a group is joined.
 func (s *site) setInterface(value string) error {
@@ -136,10 +135,10 @@ func (s *site) setProgram(value string) error {
 // usualProbe is how a site is asked how it is if nothing else is said.
 func (s *site) usualProbe() health.Probe {
 	switch {
-	case s.web():
-		return health.Probe{Kind: "tcp"}
-	case s.dialed():
+	case s.rtsp():
 		return health.Probe{Kind: "rtsp"}
+	case s.dialed():
+		return health.Probe{Kind: "tcp"}
 	}
 	return health.Probe{Kind: "off"}
 }
