@@ -13,7 +13,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
 	"weir/splitter/flow"
-	"weir/splitter/title"
+	"weir/splitter/internal/vod"
 )
 
 // titled is an Upstream that has stored films: over HTTP they are no business of feeds.
@@ -25,7 +25,7 @@ type titled interface {
 	// Run plays recordings until ctx is done.
 	Run(ctx context.Context)
 	// Show opens the film of a path over RTSP; nil if there is none.
-	Show(ctx context.Context, path string) (*title.Show, error)
+	Show(ctx context.Context, path string) (*vod.Show, error)
 	// Held is how many bytes of films are kept because somebody plays them.
 	Held() int64
 	// Channel is the way to a live stream of a film; nil if a path is none.
@@ -54,7 +54,7 @@ func (s *Splitter) channelOf(f *feed) (film string) {
 
 // A film is what viewers over RTSP set up who may go where they want in it.
 type film struct {
-	*title.Show
+	*vod.Show
 	s      *Splitter
 	stream *stream // what metrics count it as
 }
@@ -66,7 +66,7 @@ var (
 
 // filmOf opens the film that a viewer asks for over RTSP; nil if the path is that of no film. Configured sources come first,
 // and feeds that run: a library may have the paths of cameras, too.
-func (s *Splitter) filmOf(ctx context.Context, v *proxy.Viewer) (*title.Show, error) {
+func (s *Splitter) filmOf(ctx context.Context, v *proxy.Viewer) (*vod.Show, error) {
 	if s.titles == nil || !s.titles.Shows(v.Path) || proxy.OriginsOf(s.env.Upstream).Source(v.Path) || s.plays(v.Path) {
 		return nil, nil
 	}
@@ -159,7 +159,7 @@ func (f *films) status() []FeedStatus {
 	for _, v := range f.onNoChannel() {
 		st := by[v.film.Path()]
 		if st == nil {
-			st = &FeedStatus{Path: v.film.Path(), State: "up", Origin: title.Origin, Tracks: encodings(v.film.Media())}
+			st = &FeedStatus{Path: v.film.Path(), State: "up", Origin: vod.Origin, Tracks: encodings(v.film.Media())}
 			by[st.Path], sessions[st.Path] = st, v.film.Sessions()
 		}
 		st.Watching++

@@ -8,15 +8,15 @@ import (
 	"weir/proxy"
 	"weir/proxy/rtsp"
 	"weir/splitter/flow"
-	"weir/splitter/reel"
-	"weir/splitter/title"
+	"weir/splitter/internal/vod"
+	"weir/splitter/internal/vod/playout"
 )
 
 // A channelPlay is a viewer's on a channel of a film.
 type channelPlay struct {
 	v     *filmViewer
 	s     *session
-	on    title.Channel
+	on    vod.Channel
 	later time.Duration // by how much time stamps are later than those of the channel
 	end   *time.Timer   // of the film
 }
@@ -135,7 +135,7 @@ func opened(ctx context.Context, f *feed, long time.Duration) *flow.Opening {
 
 // momentOf is what a time stamp of the first track of a channel means.
 func momentOf(f *feed, stamp uint32) time.Time {
-	return reel.Moment(stamp, f.sdp.Media[0].ClockRate, time.Now())
+	return playout.Moment(stamp, f.sdp.Media[0].ClockRate, time.Now())
 }
 
 // news is told when a flow has something new.

@@ -13,16 +13,16 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/rtsp"
 	"weir/splitter/flow"
-	"weir/splitter/reel"
+	"weir/splitter/internal/vod/playout"
 )
 
 // An ownPlay is a film that one viewer has alone: a place in packets that all viewers of the film share, and a pace. It is the taker of
 // a reel.
 type ownPlay struct {
 	v       *filmViewer
-	spot    reel.Spot // where it begins, and once done is closed, where it has come to
-	began   time.Time // see reel.Began; while it runs, it is written with the viewer's lock
-	stamped time.Time // the same by the time stamps, whose clock stands still while nothing plays
+	spot    playout.Spot // where it begins, and once done is closed, where it has come to
+	began   time.Time    // see reel.Began; while it runs, it is written with the viewer's lock
+	stamped time.Time    // the same by the time stamps, whose clock stands still while nothing plays
 	tracks  []ownTrack
 	to      sender
 	bytes   int       // since the last flush
@@ -84,7 +84,7 @@ func (v *filmViewer) playOwn(ctx context.Context, c *rtsp.Conn, from time.Durati
 var errNoRoom = errors.New("what is played of films takes all of -splitter.title-memory")
 
 // fits is nil if there is room for what the viewer wants to play.
-func (v *filmViewer) fits(ctx context.Context, at reel.Spot) error {
+func (v *filmViewer) fits(ctx context.Context, at playout.Spot) error {
 	ok, err := v.film.Fits(ctx, at, v.rest.numbers == nil)
 	if err == nil && !ok {
 		err = &proxy.Refusal{Reason: proxy.Full, RetryAfter: 10 * time.Second, Err: errNoRoom}
@@ -120,7 +120,7 @@ func (x *ownPlay) number(clock time.Time) []rtsp.Start {
 	starts := make([]rtsp.Start, len(x.tracks))
 	for i := range x.tracks {
 		t := &x.tracks[i]
-		t.offset, t.last = reel.Stamp(x.stamped, t.rate), reel.Stamp(clock, t.rate)
+		t.offset, t.last = playout.Stamp(x.stamped, t.rate), playout.Stamp(clock, t.rate)
 		starts[i] = rtsp.Start{Known: true, Seq: t.next, Timestamp: t.last}
 	}
 	return starts
@@ -226,7 +226,7 @@ func (x *ownPlay) report(bye bool) {
 		if !t.on {
 			continue
 		}
-		b := rtp.SenderReport{SSRC: t.ssrc, Time: at, RTP: reel.Stamp(at, t.rate), Packets: t.packets, Octets: t.octets}.Append(nil, x.v.cname)
+		b := rtp.SenderReport{SSRC: t.ssrc, Time: at, RTP: playout.Stamp(at, t.rate), Packets: t.packets, Octets: t.octets}.Append(nil, x.v.cname)
 		if bye {
 			b = rtp.AppendBye(b, t.ssrc)
 		}

@@ -17,8 +17,8 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/wire"
-	"weir/splitter/film/filmtest"
-	"weir/splitter/title"
+	"weir/splitter/internal/vod"
+	"weir/splitter/internal/vod/vodtest"
 )
 
 // openRecording opens a splitter with a film that another one plays to it over RTSP. It returns how often that was dialled.
@@ -26,7 +26,7 @@ func openRecording(t *testing.T, mode string) (edge, origin *cinema) {
 	t.Helper()
 	origin = openCinema(t, "")
 	edge = &cinema{Splitter: newTestSplitter(t, Options{}), streams: &proxytest.Upstream{DialFunc: origin.plays(t)}}
-	titles, err := title.New(title.Options{Titles: []string{"/film=rtsp:///film" + mode}}, edge.streams, proxytest.Logger(t))
+	titles, err := vod.New(vod.Options{Titles: []string{"/film=rtsp:///film" + mode}}, edge.streams, proxytest.Logger(t))
 	proxytest.Must(t, err)
 	edge.env.Upstream, edge.titles = titles, titles
 	proxytest.Background(t, edge.Run)
@@ -141,16 +141,16 @@ func TestRecordingBeginsAnew(t *testing.T) {
 		p := c.connect(t, "/film/near/0", "")
 		p.WatchBoth()
 		last, stamp := -1, uint32(0)
-		for pictures := 0; pictures < 130*filmtest.Pictures; {
+		for pictures := 0; pictures < 130*vodtest.Pictures; {
 			ch, pkt := p.Frame()
 			if ch != 0 {
 				continue
 			}
-			n, begins := filmtest.Number(rtp.Payload(pkt))
+			n, begins := vodtest.Number(rtp.Payload(pkt))
 			if !begins {
 				continue
 			}
-			if step := rtp.Timestamp(pkt) - stamp; last >= 0 && (n != (last+1)%(60*filmtest.Pictures) || step < 3590 || step > 3610) {
+			if step := rtp.Timestamp(pkt) - stamp; last >= 0 && (n != (last+1)%(60*vodtest.Pictures) || step < 3590 || step > 3610) {
 				t.Fatalf("picture %d comes after %d, and is shown %d ticks later", n, last, step)
 			}
 			last, stamp = n, rtp.Timestamp(pkt)
@@ -181,12 +181,12 @@ func TestShortRecordingBeginsAnew(t *testing.T) {
 		p := c.connect(t, "/film/near/0", "")
 		p.WatchBoth()
 		last, stamp, longest := -1, uint32(0), uint32(0)
-		for pictures := 0; pictures < 130*filmtest.Pictures; {
+		for pictures := 0; pictures < 130*vodtest.Pictures; {
 			ch, pkt := p.Frame()
 			if ch != 0 {
 				continue
 			}
-			n, begins := filmtest.Number(rtp.Payload(pkt))
+			n, begins := vodtest.Number(rtp.Payload(pkt))
 			if !begins {
 				continue
 			}

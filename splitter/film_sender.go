@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"weir/proxy"
-	"weir/splitter/reel"
+	"weir/splitter/internal/vod/playout"
 )
 
 // A sender is how packets go to one viewer.
@@ -130,7 +130,7 @@ func (w *datagrams) send() error {
 // taken goes by the pace of start bursts: nobody says what has come.
 func (w *datagrams) taken(ctx context.Context) error {
 	n := w.n
-	if w.n = 0; n >= reel.Most && !proxy.Sleep(ctx, paceEvery) {
+	if w.n = 0; n >= playout.Most && !proxy.Sleep(ctx, paceEvery) {
 		return ctx.Err()
 	}
 	return nil

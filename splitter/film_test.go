@@ -22,8 +22,8 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/wire"
-	"weir/splitter/film/filmtest"
-	"weir/splitter/title"
+	"weir/splitter/internal/vod"
+	"weir/splitter/internal/vod/vodtest"
 )
 
 // A cinema is a splitter with a film at /film, in made-up time.
@@ -58,17 +58,17 @@ func (c *cinema) changes(how func()) {
 	how()
 }
 
-var filmOfMinute = filmtest.File(60)
+var filmOfMinute = vodtest.File(60)
 
 func openCinema(t *testing.T, mode string, channels ...string) *cinema {
 	t.Helper()
-	return openCinemaOf(t, title.Options{Titles: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels})
+	return openCinemaOf(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels})
 }
 
-func openCinemaOf(t *testing.T, o title.Options) *cinema {
+func openCinemaOf(t *testing.T, o vod.Options) *cinema {
 	t.Helper()
 	streams := &proxytest.Upstream{}
-	titles, err := title.New(o, streams, proxytest.Logger(t))
+	titles, err := vod.New(o, streams, proxytest.Logger(t))
 	proxytest.Must(t, err)
 	c := &cinema{Splitter: newTestSplitter(t, Options{}), streams: streams, reads: map[string]int{}, etag: `"one"`}
 	titles.ReadThrough(c)
@@ -171,14 +171,14 @@ func (p *filmPlayer) take(channel byte, pkt []byte) {
 	if int32(ts-p.last[i]) > 0 || p.last[i] == 0 {
 		p.last[i] = ts
 	}
-	n, begins := filmtest.Number(rtp.Payload(pkt))
+	n, begins := vodtest.Number(rtp.Payload(pkt))
 	if !begins {
 		return
 	}
-	rate, each := 90000.0, float64(filmtest.Pictures)
+	rate, each := 90000.0, float64(vodtest.Pictures)
 	is := float64(n) / each
 	if i == 1 {
-		rate, each = 48000, filmtest.Sounds
+		rate, each = 48000, vodtest.Sounds
 		is = float64(n)/each - 0.04 // the first picture is shown later than it is decoded
 	}
 	after := float64(int32(ts-p.stamp[i])) / rate
@@ -287,7 +287,7 @@ func TestFilmIsReadOnce(t *testing.T) {
 // Who finds no room for a place of their own is told so. There is room for all who watch the same, and again when others have left.
 func TestNoRoomForFilm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinemaOf(t, title.Options{Titles: []string{"/film=http://origin/film.mp4"}, Memory: 1})
+		c := openCinemaOf(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4"}, Memory: 1})
 		one, other := c.enter(t, ""), c.enter(t, "")
 		one.play("npt=10-")
 		one.watch(200 * time.Millisecond)

@@ -15,7 +15,7 @@ import (
 	"weir/proxy/rtsp"
 	"weir/proxy/wire"
 	"weir/splitter/flow"
-	"weir/splitter/reel"
+	"weir/splitter/internal/vod/playout"
 )
 
 // A filmViewer is a viewer of a film, who has a place in it. Near on demand they have that on one of the film's channels, which they
@@ -50,7 +50,7 @@ type play interface {
 type resumePoint struct {
 	at      time.Duration // in the film
 	known   bool          // spot is
-	spot    reel.Spot     // the next packet
+	spot    playout.Spot  // the next packet
 	numbers []flow.Number // nil: nothing was sent yet
 	clock   time.Time     // of the time stamps
 }

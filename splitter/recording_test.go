@@ -12,7 +12,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/splitter"
-	"weir/splitter/title"
+	"weir/splitter/internal/vod"
 )
 
 // A recording costs its origin one connection and one DESCRIBE: what finds that it is none of the splitter's is
@@ -60,7 +60,7 @@ func TestRecordingIsPlayedOnce(t *testing.T) {
 
 func recordingIsPlayedOnce(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
-	titles, err := title.New(title.Options{Titles: []string{"/cinema/*=" + origin.URL() + "/vod/*"}}, &proxytest.Upstream{}, proxytest.Logger(t))
+	titles, err := vod.New(vod.Options{Titles: []string{"/cinema/*=" + origin.URL() + "/vod/*"}}, &proxytest.Upstream{}, proxytest.Logger(t))
 	proxytest.Must(t, err)
 	s, err := splitter.New(edgeOptions(), proxy.Env{Next: proxy.Refuse, Upstream: titles, Gate: proxy.Open, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
 	proxytest.Must(t, err)

@@ -23,7 +23,6 @@ import (
 	"weir/proxy/front"
 	"weir/proxy/inherit"
 	"weir/splitter"
-	"weir/splitter/title"
 )
 
 // modes are the rungs there are. To add one: a folder, and a line here.
@@ -46,7 +45,7 @@ type config struct {
 	admin   *admin.Options
 	origins *passthrough.OriginOptions
 	cluster *cluster.Options
-	titles  *title.Options
+	titles  *splitter.VODOptions
 	access  *access.Options
 	builds  map[string]proxy.Build
 
@@ -67,7 +66,7 @@ type config struct {
 func newConfig(name string) *config {
 	fs := flag.NewFlagSet(name, flag.ContinueOnError)
 	fs.SetOutput(io.Discard) // mistakes are reported once, by main
-	c := &config{fs: fs, front: front.Flags(fs), gate: admission.Flags(fs), admin: admin.Flags(fs), origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), titles: title.Flags(fs), access: access.Flags(fs), builds: map[string]proxy.Build{}}
+	c := &config{fs: fs, front: front.Flags(fs), gate: admission.Flags(fs), admin: admin.Flags(fs), origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), titles: splitter.VODFlags(fs), access: access.Flags(fs), builds: map[string]proxy.Build{}}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.builds[m] = modes()[m](fs)
 	}

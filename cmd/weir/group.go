@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/title"
+	"weir/splitter"
 )
 
 // An audience is what weir group is asked about: viewers of one film, each of whom wants to see it from the beginning.
@@ -84,7 +84,7 @@ func (a *audience) compare() *listing {
 
 	viewers := float64(a.arrivals)
 	add("one stream each", mean(viewers), 0, "nothing")
-	channels := float64(title.Channels(a.length, a.every))
+	channels := float64(splitter.VODChannelCount(a.length, a.every))
 	add("near on demand, "+counted(int(channels), "channel"), mean(channelStreams(viewers, channels)), 0, "up to "+short((a.length/time.Duration(channels)).Round(time.Second)))
 	streams, kept := windowStreams(viewers, float64(a.window)/float64(a.length))
 	add("grouped, window of "+short(a.window), mean(streams), kept, "nothing")

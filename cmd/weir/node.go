@@ -20,7 +20,7 @@ import (
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
 	"weir/proxy/front"
-	"weir/splitter/title"
+	"weir/splitter"
 )
 
 // quickDrain is how long viewers may stay when a person at a terminal ends the
@@ -81,7 +81,7 @@ func newNode(c *config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 	origins.Optional = slices.ContainsFunc(c.titles.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
 	balancer := passthrough.NewBalancer(origins, reg, log)
 	n.parts = append(n.parts, admin.Named{Name: "origins", Part: balancer})
-	titles, err := title.New(*c.titles, balancer, log)
+	titles, err := splitter.NewVOD(*c.titles, balancer, log)
 	if err != nil {
 		return nil, err
 	}

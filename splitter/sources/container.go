@@ -5,19 +5,19 @@ import (
 	"errors"
 	"time"
 
-	"weir/splitter/fmp4"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/bmff"
 )
 
 // A container reads the segments of one playlist, each of which goes on where the one before has ended.
 type container interface {
 	// tracks are those that are read, pictures first. They stay the same.
-	tracks() []*fmp4.Track
+	tracks() []*bmff.Track
 	// read gives the samples of a segment as they are decoded, until give returns an error, which it returns as well. errTracks says that
 	// there are others now, and any other error that the segment is damaged. The last one may be read anew.
-	read(s *segment, give func(*fmp4.Sample) error) error
+	read(s *segment, give func(*bmff.Sample) error) error
 	// write makes packets of the sample that is being given. Its times may have been moved.
-	write(x *fmp4.Sample, to func(pkt []byte))
+	write(x *bmff.Sample, to func(pkt []byte))
 }
 
 // errEnough ends what reads a segment.
@@ -32,7 +32,7 @@ func contain(s *segment, kind string, first int, near time.Duration) (container,
 	if s.head == nil {
 		return nil, nonsense("the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
 	}
-	about, err := fmp4.Read(s.head)
+	about, err := bmff.Read(s.head)
 	if err != nil {
 		return nil, nonsense("%w", err)
 	}
@@ -46,15 +46,15 @@ func contain(s *segment, kind string, first int, near time.Duration) (container,
 // Boxes are segments of fragmented MP4.
 type boxes struct {
 	head  []byte // what stood before the last one
-	about *fmp4.Header
+	about *bmff.Header
 	out   []*frames.Writer
 }
 
-func (b *boxes) tracks() []*fmp4.Track { return b.about.Tracks }
+func (b *boxes) tracks() []*bmff.Track { return b.about.Tracks }
 
-func (b *boxes) read(s *segment, give func(*fmp4.Sample) error) error {
+func (b *boxes) read(s *segment, give func(*bmff.Sample) error) error {
 	if !bytes.Equal(s.head, b.head) {
-		about, err := fmp4.Read(s.head)
+		about, err := bmff.Read(s.head)
 		if err == nil {
 			err = sameTracks(b.about.Tracks, about.Tracks)
 		}
@@ -72,6 +72,6 @@ func (b *boxes) read(s *segment, give func(*fmp4.Sample) error) error {
 	return err
 }
 
-func (b *boxes) write(x *fmp4.Sample, to func(pkt []byte)) {
+func (b *boxes) write(x *bmff.Sample, to func(pkt []byte)) {
 	b.about.Tracks[x.Track].Write(b.out[x.Track], x, to)
 }

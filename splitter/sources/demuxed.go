@@ -10,15 +10,15 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
-	"weir/splitter/fmp4"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/mpegts"
 )
 
 // Demuxed are segments of MPEG-TS, or of sound alone, of which one track is read.
 type demuxed struct {
 	kind  string // "video" or "audio"
-	track *fmp4.Track
+	track *bmff.Track
 	out   *frames.Writer // says what its packets are called
 
 	stream *mpegts.Demuxer
@@ -31,7 +31,7 @@ type demuxed struct {
 	last  time.Duration // when the last packet was decoded
 	step  time.Duration // how much later than the one before
 
-	give func(*fmp4.Sample) error
+	give func(*bmff.Sample) error
 	err  error // why no more is given of this segment
 }
 
@@ -40,16 +40,16 @@ var _ mpegts.Sink = (*demuxed)(nil)
 // newDemuxed reads as much of a segment as tells what there is.
 func newDemuxed(s *segment, kind string, number int, near time.Duration) (*demuxed, error) {
 	d := &demuxed{kind: kind, last: near}
-	if err := d.read(s, func(*fmp4.Sample) error { return errEnough }); d.track == nil {
+	if err := d.read(s, func(*bmff.Sample) error { return errEnough }); d.track == nil {
 		return nil, nonsense("no %s that is known comes with the playlist's segments: %w", kind, cmp.Or(err, errEmpty))
 	}
 	d.out = d.track.Writer(number)
 	return d, nil
 }
 
-func (d *demuxed) tracks() []*fmp4.Track { return []*fmp4.Track{d.track} }
+func (d *demuxed) tracks() []*bmff.Track { return []*bmff.Track{d.track} }
 
-func (d *demuxed) read(s *segment, give func(*fmp4.Sample) error) error {
+func (d *demuxed) read(s *segment, give func(*bmff.Sample) error) error {
 	if d.stream == nil || s.breaks || s.next != d.next+1 {
 		d.stream, d.fresh = mpegts.NewDemuxer(d), true
 		d.stream.Most = maxPayload
@@ -89,12 +89,12 @@ func (d *demuxed) Begin(s *sdp.Session, _ []uint32) {
 	if d.track == nil {
 		d.track = t
 	}
-	d.number, d.err = i, cmp.Or(d.err, sameTracks(d.tracks(), []*fmp4.Track{t}))
+	d.number, d.err = i, cmp.Or(d.err, sameTracks(d.tracks(), []*bmff.Track{t}))
 }
 
 // trackOf is a track of a transport stream as other players know it.
-func trackOf(m *sdp.Media) *fmp4.Track {
-	t := &fmp4.Track{Type: m.Type, About: m.Encoding + "/" + strconv.Itoa(m.ClockRate), Fmtp: m.Fmtp, Rate: m.ClockRate}
+func trackOf(m *sdp.Media) *bmff.Track {
+	t := &bmff.Track{Type: m.Type, About: m.Encoding + "/" + strconv.Itoa(m.ClockRate), Fmtp: m.Fmtp, Rate: m.ClockRate}
 	if m.Channels != "" {
 		t.About += "/" + m.Channels
 	}
@@ -122,7 +122,7 @@ func (d *demuxed) Packet(track int, pkt []byte) {
 	if d.fresh && d.last != 0 {
 		d.turns = time.Duration(math.Round(float64(d.last-at.Decoded)/float64(turn))) * turn
 	}
-	x := fmp4.Sample{Decoded: at.Decoded + d.turns, Shown: at.Shown + d.turns, Data: pkt}
+	x := bmff.Sample{Decoded: at.Decoded + d.turns, Shown: at.Shown + d.turns, Data: pkt}
 	if step := x.Decoded - d.last; step > 0 && !d.fresh {
 		d.step = step
 	}
@@ -132,7 +132,7 @@ func (d *demuxed) Packet(track int, pkt []byte) {
 }
 
 // write implements container. What the stream has made is a packet already.
-func (d *demuxed) write(x *fmp4.Sample, to func(pkt []byte)) {
+func (d *demuxed) write(x *bmff.Sample, to func(pkt []byte)) {
 	d.seq++
 	pkt := x.Data
 	pkt[1] = pkt[1]&0x80 | d.out.Type

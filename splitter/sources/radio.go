@@ -16,7 +16,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sdp"
-	"weir/splitter/station"
+	"weir/splitter/internal/format/icy"
 )
 
 // maxPlaylist is how long a list of stations may be, in bytes.
@@ -62,8 +62,8 @@ func saysSound(res *http.Response) bool {
 
 // A radio is a station that plays.
 type radio struct {
-	*station.Station
-	seam *station.Seam
+	*icy.Station
+	seam *icy.Seam
 	end  func()
 }
 
@@ -78,14 +78,14 @@ func openRadio(res *http.Response, body io.Reader, end func()) (Source, error) {
 	if isFile(res) && res.Header.Get("Icy-Name") == "" {
 		return nil, nonsense("it is a file of %d bytes, not a station", res.ContentLength)
 	}
-	s, err := station.Open(res.Header, body)
-	if errors.Is(err, station.ErrFormat) {
+	s, err := icy.Open(res.Header, body)
+	if errors.Is(err, icy.ErrFormat) {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the station sends nothing to hear: %w", err)
 	}
-	return &radio{s, &station.Seam{}, end}, nil
+	return &radio{s, &icy.Seam{}, end}, nil
 }
 
 // Description implements Source.

@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
-	"weir/splitter/fmp4"
+	"weir/splitter/internal/format/bmff"
 )
 
 // Renditions are a live playlist of HLS that becomes tracks of pictures and sound: its segments are fragmented MP4, or the sound has a
@@ -56,7 +56,7 @@ func openRenditions(ctx context.Context, l *list, first *segment, sound *list, e
 	if err != nil {
 		return nil, err
 	}
-	err = main.in.read(first, func(x *fmp4.Sample) error {
+	err = main.in.read(first, func(x *bmff.Sample) error {
 		if x.Track > 0 {
 			return nil
 		}
@@ -71,7 +71,7 @@ func openRenditions(ctx context.Context, l *list, first *segment, sound *list, e
 			r.lacks = lacksSound(err)
 		}
 	}
-	r.what, err = fmp4.Describe(r.tracks())
+	r.what, err = bmff.Describe(r.tracks())
 	return r, err
 }
 
@@ -117,7 +117,7 @@ func (r *renditions) add(l *list, first *segment) (*rendition, error) {
 }
 
 // tracks are those of all playlists, as they are numbered in the description.
-func (r *renditions) tracks() (all []*fmp4.Track) {
+func (r *renditions) tracks() (all []*bmff.Track) {
 	for _, s := range r.all {
 		all = append(all, s.in.tracks()...)
 	}
@@ -187,7 +187,7 @@ func (s *rendition) play(ctx context.Context, r *renditions, next *segment, to S
 		return nil
 	}
 	placed := false
-	err := s.in.read(next, func(x *fmp4.Sample) error {
+	err := s.in.read(next, func(x *bmff.Sample) error {
 		if !placed {
 			s.place(r, x.Decoded)
 			placed = true
@@ -221,7 +221,7 @@ func (s *rendition) play(ctx context.Context, r *renditions, next *segment, to S
 const unheard = time.Second
 
 // give gives a sample when it is due.
-func (s *rendition) give(ctx context.Context, r *renditions, x *fmp4.Sample, to Sink) {
+func (s *rendition) give(ctx context.Context, r *renditions, x *bmff.Sample, to Sink) {
 	by := s.overdue(r, x.Decoded)
 	if by > unheard && s.in.tracks()[x.Track].Type == "audio" {
 		return
@@ -265,8 +265,8 @@ func (s *rendition) overdue(r *renditions, at time.Duration) time.Duration {
 var errTracks = errors.New("the playlist has other tracks now")
 
 // sameTracks is errTracks if players of some tracks cannot go on with others. Pictures may become others.
-func sameTracks(before, now []*fmp4.Track) error {
-	if !slices.EqualFunc(before, now, func(a, b *fmp4.Track) bool { return b.Like(a) }) {
+func sameTracks(before, now []*bmff.Track) error {
+	if !slices.EqualFunc(before, now, func(a, b *bmff.Track) bool { return b.Like(a) }) {
 		return errTracks
 	}
 	return nil

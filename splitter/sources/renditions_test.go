@@ -21,7 +21,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/rtp"
-	"weir/splitter/fmp4"
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
 )
@@ -129,19 +129,19 @@ func TestFragments(t *testing.T) {
 	}))
 	defer server.Close()
 
-	about, err := fmp4.Read(s.head.Bytes)
+	about, err := bmff.Read(s.head.Bytes)
 	proxytest.Must(t, err)
-	samples := func(segment int) []fmp4.Sample {
+	samples := func(segment int) []bmff.Sample {
 		all, err := about.Samples(files[fmt.Sprint(segment)])
 		proxytest.Must(t, err)
 		return all
 	}
 	played := samples(n - behind)
-	begins := played[slices.IndexFunc(played, func(x fmp4.Sample) bool { return x.Track == 0 })].Shown
-	f := func(name string, sounds []fmp4.Sample) {
+	begins := played[slices.IndexFunc(played, func(x bmff.Sample) bool { return x.Track == 0 })].Shown
+	f := func(name string, sounds []bmff.Sample) {
 		t.Helper()
 		media := listen(t, server.URL+"/"+name+".m3u8")
-		want := sounds[slices.IndexFunc(sounds, func(x fmp4.Sample) bool { return x.Track == 1 && x.Shown >= begins })].Shown - begins
+		want := sounds[slices.IndexFunc(sounds, func(x bmff.Sample) bool { return x.Track == 1 && x.Shown >= begins })].Shown - begins
 		after := func(i int) time.Duration {
 			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(about.Tracks[i].Rate)
 		}

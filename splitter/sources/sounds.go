@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
-	"weir/splitter/station"
+	"weir/splitter/internal/format/icy"
 )
 
 // Sounds are a live playlist of HLS whose segments are frames of AAC or MP3 alone, as radio stations have it (RFC 8216 §3.4). They are
@@ -34,7 +34,7 @@ func isSounds(s *segment) bool {
 }
 
 func openSounds(l *list, first *segment, end context.CancelFunc) (Source, error) {
-	s, err := station.Open(http.Header{}, bytes.NewReader(first.data))
+	s, err := icy.Open(http.Header{}, bytes.NewReader(first.data))
 	if err != nil {
 		return nil, nonsense("the playlist's segments are sound that cannot be read: %w", err)
 	}
@@ -69,7 +69,7 @@ func (s *sounds) Run(ctx context.Context, to Sink) error {
 }
 
 func (s *sounds) play(ctx context.Context, from io.Reader, to Sink) error {
-	in, err := station.Open(http.Header{}, from)
+	in, err := icy.Open(http.Header{}, from)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *sounds) play(ctx context.Context, from io.Reader, to Sink) error {
 		return errTracks
 	}
 	rate := uint64(s.what.Media[0].ClockRate)
-	return in.Run(ctx, &station.Seam{}, &punctual{Sink: to, ctx: ctx, rate: rate, due: pace{most: hole}})
+	return in.Run(ctx, &icy.Seam{}, &punctual{Sink: to, ctx: ctx, rate: rate, due: pace{most: hole}})
 }
 
 // Close implements Source.

@@ -1,108 +1,34 @@
-// Package filmtest makes films for tests, whose pictures and sounds say which ones they are. No decoder can show them.
+// Package filmtest makes the synthetic assets of splitter/internal/vod/vodtest available to tests outside the splitter
+// tree, which cannot import that package.
 package filmtest
 
 import (
-	"bytes"
-	"context"
-	"encoding/binary"
-
-	"weir/splitter/mp4"
+	"weir/splitter/internal/vod/vodtest"
 )
 
-// What a film has. Pictures are shown one later than they are decoded, as if there were B-frames.
+// Aliases of the types that moved.
+type (
+	Memory    = vodtest.Memory
+	Recording = vodtest.Recording
+)
+
+// Constants that moved.
 const (
-	Pictures = 25 // per second, of which the first one is a key frame
-	Sounds   = 50 // per second
+	Pictures = vodtest.Pictures
+	Sounds   = vodtest.Sounds
 )
 
-const (
-	pictureRate = 12800
-	soundRate   = 48000
-	keySize     = 3000 // bytes: that takes several packets
-	size        = 200
-)
-
-// File is a film that lasts for so many seconds, as a fragmented MP4 with H.264 and Opus.
+// File calls [vodtest.File].
 func File(seconds int) []byte {
-	tracks := []mp4.Stored{
-		{Codec: "avc1.42C01E", Rate: pictureRate, Width: 96, Height: 64, Entry: pictureEntry()},
-		{Codec: "Opus", Rate: soundRate, Channels: 2, Entry: soundEntry()},
-	}
-	b := bytes.Clone(mp4.StoredHead(tracks).Bytes)
-	for s := range seconds {
-		var c mp4.Cut
-		c.Track(1, int64(s*pictureRate))
-		for i := range Pictures {
-			c.Add(picture(s*Pictures+i), pictureRate/Pictures, pictureRate/Pictures, i == 0)
-		}
-		c.Track(2, int64(s*soundRate))
-		for i := range Sounds {
-			c.Add(numbered(0xfc, s*Sounds+i, size), soundRate/Sounds, 0, true)
-		}
-		b = append(b, c.Fragment(int64(s+1))...)
-	}
-	return b
+	return vodtest.File(seconds)
 }
 
-// picture is one unit, behind its length.
-func picture(n int) []byte {
-	unit := numbered(0x41, n, size)
-	if n%Pictures == 0 {
-		unit = numbered(0x65, n, keySize)
-	}
-	return append(binary.BigEndian.AppendUint32(nil, uint32(len(unit))), unit...)
+// Number calls [vodtest.Number].
+func Number(payload []byte) (int, bool) {
+	return vodtest.Number(payload)
 }
 
-func numbered(first byte, n, size int) []byte {
-	b := make([]byte, size)
-	b[0] = first
-	binary.BigEndian.PutUint32(b[1:], uint32(n))
-	return b
-}
-
-// Number says which picture or sound begins in the payload of a packet. It is false for parameter sets, and for what goes on with one.
-func Number(payload []byte) (n int, begins bool) {
-	switch {
-	case payload[0]&31 == 28 && payload[0] != 0xfc: // a part of a unit: its header is in two bytes
-		if payload[1]&0x80 == 0 {
-			return 0, false
-		}
-		payload = payload[1:]
-	case payload[0]&31 == 7 && payload[0] != 0xfc, payload[0]&31 == 8 && payload[0] != 0xfc:
-		return 0, false
-	}
-	return int(binary.BigEndian.Uint32(payload[1:])), true
-}
-
-func box(kind string, content ...[]byte) []byte {
-	body := bytes.Join(content, nil)
-	return append(append(binary.BigEndian.AppendUint32(nil, uint32(len(body)+8)), kind...), body...)
-}
-
-func pictureEntry() []byte {
-	entry := make([]byte, 78)
-	entry[7] = 1
-	binary.BigEndian.PutUint16(entry[24:], 96)
-	binary.BigEndian.PutUint16(entry[26:], 64)
-	entry[41], entry[75] = 1, 24
-	sps, pps := []byte{0x67, 0x42, 0xc0, 0x1e, 0xd9, 0x01, 0x80}, []byte{0x68, 0xce, 0x3c, 0x80}
-	return box("avc1", entry, box("avcC", []byte{1, 0x42, 0xc0, 0x1e, 0xff, 0xe1, 0, byte(len(sps))}, sps, []byte{1, 0, byte(len(pps))}, pps))
-}
-
-func soundEntry() []byte {
-	entry := make([]byte, 28)
-	entry[7], entry[17], entry[19] = 1, 2, 16
-	binary.BigEndian.PutUint16(entry[24:], soundRate)
-	return box("Opus", entry, box("dOps", []byte{0, 2, 1, 0x38, 0, 0, 0xbb, 0x80, 0, 0, 0}))
-}
-
-// Memory is a film.File.
-type Memory []byte
-
-// Size implements film.File.
-func (m Memory) Size() int64 { return int64(len(m)) }
-
-// Range implements film.File.
-func (m Memory) Range(ctx context.Context, from, to int64) ([]byte, error) {
-	return m[min(from, m.Size()):min(to, m.Size())], ctx.Err()
+// Picture calls [vodtest.Picture].
+func Picture(sample []byte) int {
+	return vodtest.Picture(sample)
 }

@@ -1,9 +1,0 @@
-package film
-
-import (
-	"testing"
-
-	"weir/proxy/proxytest"
-)
-
-func TestMain(m *testing.M) { proxytest.Main(m) }

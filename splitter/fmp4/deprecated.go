@@ -1,0 +1,26 @@
+// Package fmp4 forwards to splitter/internal/format/bmff.
+//
+// Deprecated: This package is kept for compatibility and gets no new features.
+package fmp4
+
+import (
+	"weir/proxy/sdp"
+	"weir/splitter/internal/format/bmff"
+)
+
+// Aliases of the types that moved.
+type (
+	Header = bmff.Header
+	Track  = bmff.Track
+	Sample = bmff.Sample
+)
+
+// Read calls [bmff.Read].
+func Read(b []byte) (*Header, error) {
+	return bmff.Read(b)
+}
+
+// Describe calls [bmff.Describe].
+func Describe(tracks []*Track) (*sdp.Session, error) {
+	return bmff.Describe(tracks)
+}

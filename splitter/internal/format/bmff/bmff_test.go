@@ -1,0 +1,168 @@
+package bmff
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/cliptest"
+	"weir/proxy/rtp"
+	"weir/splitter/mp4"
+	"weir/splitter/mpegts"
+)
+
+// film is a flow as fragmented MP4.
+func film(t testing.TB, clip *cliptest.Clip) (head, segment []byte) {
+	t.Helper()
+	p, err := mp4.New(clip, clip.Media)
+	proxytest.Must(t, err)
+	begin := p.Newest()
+	for p.Work(1000) {
+	}
+	p.Close()
+	for f := begin.Next(t.Context()); f != nil; f = f.Next(t.Context()) {
+		head, segment = f.Head.Bytes, append(segment, f.Bytes...)
+	}
+	return head, segment
+}
+
+func broadcast(t testing.TB) (head, segment []byte) {
+	t.Helper()
+	file, err := os.ReadFile("../../../../proxy/origintest/clip.ts")
+	proxytest.Must(t, err)
+	r := &cliptest.Recorder{}
+	proxytest.Must(t, mpegts.NewDemuxer(r).Take(file))
+	return film(t, &r.Clip)
+}
+
+func read(t testing.TB, head, segment []byte) (*Header, []Sample) {
+	t.Helper()
+	h, err := Read(head)
+	proxytest.Must(t, err)
+	samples, err := h.Samples(segment)
+	proxytest.Must(t, err)
+	return h, samples
+}
+
+// What is read of a film makes the same film again.
+func TestSamples(t *testing.T) {
+	head, segment := broadcast(t)
+	h, samples := read(t, head, segment)
+	again := &cliptest.Clip{}
+	about, err := Describe(h.Tracks)
+	proxytest.Must(t, err)
+	again.Media = about.Media
+	for i, track := range h.Tracks {
+		again.First = append(again.First, track.Stamp(samples[0].Shown))
+		w := track.Writer(i)
+		for _, s := range samples {
+			if s.Track == i {
+				track.Write(w, &s, func(pkt []byte) {
+					if len(rtp.Payload(pkt)) > maxPayload {
+						t.Fatalf("a payload has %d bytes", len(rtp.Payload(pkt)))
+					}
+					again.Packets = append(again.Packets, cliptest.Packet{Track: i, At: s.Decoded.Seconds(), Raw: bytes.Clone(pkt)})
+				})
+			}
+		}
+	}
+	slices.SortStableFunc(again.Packets, func(a, b cliptest.Packet) int { return cmp.Compare(a.At, b.At) })
+	of := func(all []Sample, track int) (some []Sample) {
+		for _, s := range all {
+			if s.Track == track {
+				some = append(some, s)
+			}
+		}
+		return some
+	}
+	head, segment = film(t, again)
+	_, twice := read(t, head, segment)
+	for track, least := range []int{190, 300} { // of 8 s
+		a, b := of(samples, track), of(twice, track)
+		if len(a) < least || len(b) < len(a)-3 {
+			t.Fatalf("track %d has %d samples, and then %d", track, len(a), len(b))
+		}
+		for i := range b {
+			if d := (b[i].Shown - b[0].Shown) - (a[i].Shown - a[0].Shown); !bytes.Equal(a[i].Data, b[i].Data) || d.Abs() > time.Millisecond {
+				t.Fatalf("sample %d of track %d: %d bytes, and then %d, which are shown %v later", i, track, len(a[i].Data), len(b[i].Data), d)
+			}
+		}
+	}
+}
+
+// A key frame gets the parameter sets that stand in the header only.
+func TestSets(t *testing.T) {
+	track := &Track{codec: rtp.H264, sets: [][]byte{{0x67, 1}, {0x68, 2}}}
+	f := func(picture, want string) {
+		t.Helper()
+		var data []byte
+		for u := range strings.SplitSeq(picture, " ") {
+			data = append(append(data, 0, 0, 0, byte(len(u))), u...)
+		}
+		if got := string(bytes.Join(track.units(data), []byte(" "))); got != want {
+			t.Errorf("%q becomes %q, want %q", picture, got, want)
+		}
+	}
+	f("\x41ordinary", "\x41ordinary")
+	f("\x65key", "\x67\x01 \x68\x02 \x65key")
+	f("\x09\x10 \x65key", "\x09\x10 \x67\x01 \x68\x02 \x65key")
+	f("\x67set \x65key", "\x67set \x65key")
+}
+
+// What is protected is refused with a word about it.
+func TestLocked(t *testing.T) {
+	head, _ := broadcast(t)
+	_, err := Read(bytes.Replace(head, []byte("avc1"), []byte("encv"), -1))
+	if err == nil || !strings.Contains(err.Error(), "DRM") {
+		t.Errorf("%v", err)
+	}
+}
+
+// A segment that claims more samples than it can have is not given the memory for them.
+func TestCountless(t *testing.T) {
+	head, _ := broadcast(t)
+	h, err := Read(head)
+	proxytest.Must(t, err)
+	atom := func(kind string, parts ...[]byte) []byte {
+		body := bytes.Join(parts, nil)
+		return append(append(binary.BigEndian.AppendUint32(nil, uint32(8+len(body))), kind...), body...)
+	}
+	f := func(runs int, want bool) {
+		t.Helper()
+		track := binary.BigEndian.AppendUint32([]byte{0, 2, 0, 0}, h.Tracks[0].id)
+		run := atom("trun", []byte{0, 0, 0, 0, 0, 0, 4, 0}) // 1024 samples of which it says nothing
+		segment := atom("moof", atom("mfhd", make([]byte, 8)), atom("traf", atom("tfhd", track), bytes.Repeat(run, runs)))
+		segment = append(segment, atom("mdat")...)
+		if samples, err := h.Samples(segment); (err == nil) != want || len(samples) > maxSamples {
+			t.Errorf("%d samples of %d bytes: %v", len(samples), len(segment), err)
+		}
+	}
+	f(1, true)
+	f(1000, false)
+}
+
+func FuzzSamples(f *testing.F) {
+	head, segment := broadcast(f)
+	f.Add(head, segment[:min(len(segment), 20_000)], 30, byte(1))
+	f.Fuzz(func(_ *testing.T, head, segment []byte, at int, with byte) {
+		if len(segment) > 0 {
+			segment = bytes.Clone(segment)
+			segment[uint(at)%uint(len(segment))] ^= with
+		}
+		h, err := Read(head)
+		if err != nil {
+			return
+		}
+		samples, _ := h.Samples(segment) //nolint:errcheck // it may be broken
+		for _, s := range samples {
+			track := h.Tracks[s.Track]
+			track.Write(track.Writer(0), &s, func([]byte) {})
+		}
+	})
+}

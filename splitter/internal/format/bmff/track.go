@@ -1,0 +1,186 @@
+package bmff
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/Eyevinn/mp4ff/hevc"
+	box "github.com/Eyevinn/mp4ff/mp4"
+	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
+
+	"weir/proxy/rtp"
+	"weir/splitter/frames"
+)
+
+// A Track is one that a flow can carry.
+type Track struct {
+	Type  string // "video" or "audio"
+	About string // as rtpmap has it
+	Fmtp  string
+	Rate  int // ticks a second of RTP
+
+	codec rtp.Codec    // of pictures
+	sets  [][]byte     // their parameter sets, in the order in which a decoder wants them
+	voice frames.Voice // of sound
+
+	id    uint32
+	scale int64 // ticks a second in the file
+	later int64 // is added to times in the file
+	extra *box.TrexBox
+}
+
+// trackOf reads a sample entry. It is nil for what a flow does not carry, and an error for what is locked.
+func trackOf(entry box.Box) (*Track, error) {
+	switch x := entry.(type) {
+	case *box.VisualSampleEntryBox:
+		if x.Type() == "encv" {
+			return nil, locked("pictures", x.Sinf)
+		}
+		return pictures(x), nil
+	case *box.AudioSampleEntryBox:
+		if x.Type() == "enca" {
+			return nil, locked("sound", x.Sinf)
+		}
+		return sound(x), nil
+	}
+	return nil, nil
+}
+
+// locked says that somebody sells the keys.
+func locked(what string, about *box.SinfBox) error {
+	scheme := "an unknown scheme"
+	if about != nil && about.Schm != nil {
+		scheme = about.Schm.SchemeType
+	}
+	return fmt.Errorf("the %s is protected by DRM (%s): only players with a licence can open that", what, scheme)
+}
+
+func pictures(x *box.VisualSampleEntryBox) *Track {
+	t := &Track{Type: "video", Rate: 90000}
+	text := func(sets [][]byte) string {
+		var all []string
+		for _, s := range sets {
+			all = append(all, base64.StdEncoding.EncodeToString(s))
+		}
+		return strings.Join(all, ",")
+	}
+	switch {
+	case x.AvcC != nil:
+		t.codec, t.About, t.sets = rtp.H264, "H264/90000", slices.Concat(x.AvcC.SPSnalus, x.AvcC.PPSnalus)
+		t.Fmtp = fmt.Sprintf("packetization-mode=1;profile-level-id=%02X%02X%02X", x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication)
+		if len(t.sets) > 0 {
+			t.Fmtp += ";sprop-parameter-sets=" + text(t.sets)
+		}
+	case x.HvcC != nil:
+		t.codec, t.About = rtp.H265, "H265/90000"
+		var said []string
+		for _, kind := range []struct {
+			name string
+			is   hevc.NaluType
+		}{{"sprop-vps", hevc.NALU_VPS}, {"sprop-sps", hevc.NALU_SPS}, {"sprop-pps", hevc.NALU_PPS}} {
+			if sets := x.HvcC.GetNalusForType(kind.is); len(sets) > 0 {
+				t.sets, said = append(t.sets, sets...), append(said, kind.name+"="+text(sets))
+			}
+		}
+		t.Fmtp = strings.Join(said, ";")
+	default:
+		return nil
+	}
+	return t
+}
+
+func sound(x *box.AudioSampleEntryBox) *Track {
+	t := &Track{Type: "audio"}
+	switch {
+	case x.Type() == "Opus":
+		t.voice, t.Rate, t.About = frames.Opus, 48000, "opus/48000/2"
+	case x.Dac3 != nil:
+		channels, _ := x.Dac3.ChannelInfo()
+		t.voice, t.Rate = frames.AC3, x.Dac3.SamplingFrequency()
+		t.About = fmt.Sprintf("AC3/%d/%d", t.Rate, channels)
+	case x.Esds != nil && x.Esds.DecConfigDescriptor != nil:
+		return t.elementary(x.Esds.DecConfigDescriptor)
+	default:
+		return nil
+	}
+	return t
+}
+
+// elementary reads what is said of AAC and MPEG audio (ISO/IEC 14496-1 §7.2.6.6).
+func (t *Track) elementary(d *box.DecoderConfigDescriptor) *Track {
+	if d.ObjectType == 0x69 || d.ObjectType == 0x6b {
+		t.voice, t.Rate, t.About = frames.MPEG, 90000, "MPA/90000"
+		return t
+	}
+	var about mpeg4audio.AudioSpecificConfig
+	if d.DecSpecificInfo == nil || about.Unmarshal(d.DecSpecificInfo.DecConfig) != nil || about.SampleRate <= 0 {
+		return nil
+	}
+	t.voice, t.Rate = frames.AAC, about.SampleRate
+	t.About = fmt.Sprintf("MPEG4-GENERIC/%d/%d", t.Rate, about.ChannelCount)
+	t.Fmtp = "streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(d.DecSpecificInfo.DecConfig)
+	return t
+}
+
+// payloadType is that of the track with a number in a description.
+func payloadType(number int) int { return 96 + number }
+
+// Writer makes packets of the track with a number in a description, which fit datagrams.
+func (t *Track) Writer(number int) *frames.Writer {
+	return &frames.Writer{Type: uint8(payloadType(number)), SSRC: uint32(number) + 1, Most: maxPayload}
+}
+
+// maxPayload is what fits a datagram on all usual ways, in bytes.
+const maxPayload = 1400
+
+// Like reports whether players of a track can go on with another one. Parameter sets may be others: they come with the pictures.
+func (t *Track) Like(o *Track) bool {
+	return t.About == o.About && (t.Type == "video" || t.Fmtp == o.Fmtp)
+}
+
+// Stamp is the time stamp of RTP for a time of the encoder's clock.
+func (t *Track) Stamp(at time.Duration) uint32 {
+	rate := int64(t.Rate)
+	return uint32(int64(at/time.Second)*rate + (int64(at%time.Second)*rate+int64(time.Second)/2)/int64(time.Second))
+}
+
+// Write gives the packets of a sample.
+func (t *Track) Write(w *frames.Writer, s *Sample, give func(pkt []byte)) {
+	ts := t.Stamp(s.Shown)
+	if t.Type == "audio" {
+		w.Frame(t.voice, s.Data, ts, give)
+		return
+	}
+	units := t.units(s.Data)
+	for i, u := range units {
+		w.Unit(t.codec, u, ts, i == len(units)-1, give)
+	}
+}
+
+// units are those of a picture. A key frame has parameter sets before it.
+func (t *Track) units(data []byte) (all [][]byte) {
+	key, sets := false, false
+	for len(data) > 4 {
+		n := binary.BigEndian.Uint32(data)
+		if data = data[4:]; n == 0 || uint64(n) > uint64(len(data)) {
+			break
+		}
+		u := data[:n]
+		data = data[n:]
+		key, sets = key || t.codec.Starts(u), sets || t.codec.HasSets(u)
+		all = append(all, u)
+	}
+	if key && !sets {
+		at := 0
+		if k := frames.Kind(t.codec, all[0][0]); t.codec == rtp.H264 && k == 9 || t.codec == rtp.H265 && k == 35 {
+			at = 1 // what says that a picture begins has to be first
+		}
+		return slices.Insert(all, at, t.sets...)
+	}
+	return all
+}

@@ -1,0 +1,116 @@
+package icy
+
+import (
+	"encoding/hex"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
+
+	"weir/proxy/sdp"
+	"weir/splitter/frames"
+)
+
+// A format is what players have to know before the first frame. MP3 may change its rate from frame to frame.
+type format struct {
+	codec    codec
+	rate     int // samples per second, of AAC
+	channels int // of AAC
+	profile  int // of AAC: its object type
+}
+
+type codec byte
+
+const (
+	mpeg codec = iota // MP3 and its older layers
+	aac
+	opus
+)
+
+// payloadType is that of RTP.
+func (f format) payloadType() int {
+	if f.codec == mpeg {
+		return 14 // RFC 3551
+	}
+	return 96
+}
+
+// clock is that of time stamps, in ticks per second.
+func (f format) clock() int {
+	switch f.codec {
+	case mpeg:
+		return 90000
+	case opus:
+		return 48000
+	}
+	return f.rate
+}
+
+// voice is how frames of the format go into packets.
+func (f format) voice() frames.Voice {
+	return [...]frames.Voice{mpeg: frames.MPEG, aac: frames.AAC, opus: frames.Opus}[f.codec]
+}
+
+// coding is how a format is called in a description, and what is said of it.
+func (f format) coding() (name, parameters string, err error) {
+	switch f.codec {
+	case mpeg:
+		return "MPA/90000", "", nil
+	case opus:
+		return "opus/48000/2", "sprop-stereo=1", nil
+	}
+	c := mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectType(f.profile), SampleRate: f.rate, ChannelCount: f.channels}
+	config, err := c.Marshal()
+	return fmt.Sprintf("MPEG4-GENERIC/%d/%d", f.rate, f.channels),
+		"streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(config), err
+}
+
+// describe is for players, with what the station says of itself.
+func (f format) describe(h http.Header) (*sdp.Session, error) {
+	name, parameters, err := f.coding()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrFormat, err)
+	}
+	var b strings.Builder
+	line := func(before, what string) {
+		if what != "" {
+			b.WriteString(before + what + "\r\n")
+		}
+	}
+	line("v=", "0")
+	line("o=", "- 0 0 IN IP4 127.0.0.1")
+	line("s=", said(h, "Name"))
+	line("i=", said(h, "Description"))
+	line("t=", "0 0")
+	line("a=keywds:", said(h, "Genre"))
+	kind := strconv.Itoa(f.payloadType())
+	line("m=", "audio 0 RTP/AVP "+kind)
+	line("b=AS:", bitRate(h))
+	line("a=rtpmap:"+kind+" ", name)
+	line("a=fmtp:"+kind+" ", parameters)
+	return sdp.Parse([]byte(b.String()))
+}
+
+// said is what a station says of itself, on one line.
+func said(h http.Header, field string) string {
+	for _, before := range []string{"Icy-", "Ice-"} {
+		if v := strings.Join(strings.Fields(decode([]byte(h.Get(before+field)))), " "); v != "" {
+			return v
+		}
+	}
+	return ""
+}
+
+// bitRate is in kbit/s. Some servers say it twice, or more behind it.
+func bitRate(h http.Header) string {
+	v := said(h, "Br")
+	if end := strings.IndexFunc(v, func(r rune) bool { return r < '0' || r > '9' }); end >= 0 {
+		v = v[:end]
+	}
+	if n, _ := strconv.Atoi(v); n < 8 || n > 2000 {
+		return ""
+	}
+	return v
+}

@@ -1,0 +1,130 @@
+package icy
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"weir/splitter/frames"
+)
+
+// An oggReader takes packets of Opus out of pages (RFC 3533, RFC 7845). Stations begin another stream with each title.
+type oggReader struct {
+	in    *bufio.Reader
+	title func(string)
+
+	sizes  []byte // of the page's segments that have not been read
+	opens  bool   // the page begins a stream
+	packet []byte
+	f      frame
+}
+
+var errOgg = errors.New("the station sends broken Ogg")
+
+func (o *oggReader) next() (*frame, error) {
+	for {
+		first, err := o.read()
+		if err != nil {
+			return nil, err
+		}
+		switch p := o.packet; {
+		case bytes.HasPrefix(p, []byte("OpusTags")):
+			if title := comments(p[8:]); title != "" {
+				o.title(title)
+			}
+		case bytes.HasPrefix(p, []byte("OpusHead")):
+		case first:
+			return nil, fmt.Errorf("%w but Ogg with %.8q", ErrFormat, p)
+		default:
+			if ticks := frames.OpusTicks(p); ticks > 0 {
+				o.f = frame{data: p, lasts: time.Duration(ticks) * time.Second / 48000, of: format{codec: opus}}
+				return &o.f, nil
+			}
+		}
+	}
+}
+
+// read reads the next packet. first says that a stream begins with it.
+func (o *oggReader) read() (first bool, err error) {
+	o.packet = o.packet[:0]
+	for {
+		for len(o.sizes) == 0 {
+			if err := o.page(); err != nil {
+				return false, err
+			}
+		}
+		n := int(o.sizes[0])
+		o.sizes = o.sizes[1:]
+		at := len(o.packet)
+		if at+n > maxTags {
+			return false, errOgg
+		}
+		o.packet = append(o.packet, make([]byte, n)...)
+		if _, err := io.ReadFull(o.in, o.packet[at:]); err != nil {
+			return false, err
+		}
+		if n < 255 {
+			first, o.opens = o.opens, false
+			return first, nil
+		}
+	}
+}
+
+// maxTags is how long a packet may be: tags have pictures.
+const maxTags = 16 << 20
+
+// page reads the header of the next page.
+func (o *oggReader) page() error {
+	var h [27]byte
+	if _, err := io.ReadFull(o.in, h[:]); err != nil {
+		return err
+	}
+	if string(h[:4]) != "OggS" || h[4] != 0 {
+		return errOgg
+	}
+	o.sizes = make([]byte, h[26])
+	if _, err := io.ReadFull(o.in, o.sizes); err != nil {
+		return err
+	}
+	if h[5]&1 == 0 {
+		o.packet = o.packet[:0] // what it would go on with is lost
+	}
+	o.opens = h[5]&2 != 0
+	return nil
+}
+
+// comments reads what is on the air out of the tags of a file, "" if they do not say.
+func comments(b []byte) string {
+	take := func() (text []byte) {
+		if len(b) < 4 {
+			return nil
+		}
+		n := int(min(binary.LittleEndian.Uint32(b), uint32(len(b)-4)))
+		text, b = b[4:4+n], b[4+n:]
+		return text
+	}
+	take() // who has made the file
+	if len(b) < 4 {
+		return ""
+	}
+	b = b[4:]
+	var artist, title string
+	for len(b) > 4 {
+		name, value, _ := strings.Cut(decode(take()), "=")
+		switch strings.ToUpper(name) {
+		case "ARTIST":
+			artist = value
+		case "TITLE":
+			title = value
+		}
+	}
+	if artist != "" && title != "" {
+		return artist + " - " + title
+	}
+	return artist + title
+}

@@ -1,0 +1,219 @@
+package icy
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+)
+
+// mp3 is a frame of 128 kbit/s that can be told from others.
+func mp3(n int) []byte {
+	f := make([]byte, 417)
+	copy(f, "\xff\xfb\x90\xc4")
+	binary.BigEndian.PutUint32(f[100:], uint32(n))
+	return f
+}
+
+// adts is a frame of AAC, 48 kHz stereo, with its header.
+func adts(n int) []byte {
+	f := make([]byte, 200)
+	copy(f, []byte{0xff, 0xf1, 0x4c, 0x80, 200 >> 3, 0x1f, 0xfc})
+	binary.BigEndian.PutUint32(f[100:], uint32(n))
+	return f
+}
+
+// ogg is a page with one packet.
+func ogg(kind byte, packet string) []byte {
+	h := make([]byte, 27)
+	copy(h, "OggS")
+	h[5] = kind
+	n := len(packet)
+	for ; n >= 255; n -= 255 {
+		h = append(h, 255)
+		h[26]++
+	}
+	h[26]++
+	return append(append(h, byte(n)), packet...)
+}
+
+func tags(values ...string) string {
+	b := binary.LittleEndian.AppendUint32([]byte("OpusTags\x00\x00\x00\x00"), uint32(len(values)))
+	for _, v := range values {
+		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(v))), v...)
+	}
+	return string(b)
+}
+
+// A taker is a Listener.
+type taker struct {
+	packet func(pkt []byte, now time.Time)
+	titles []string
+}
+
+func (l *taker) Packet(_ int, pkt []byte, now time.Time) { l.packet(pkt, now) }
+func (l *taker) Title(title string)                      { l.titles = append(l.titles, title) }
+
+// hear opens a station and returns the payloads, titles and error that it gives until its end.
+func hear(t *testing.T, h http.Header, sent []byte, seam *Seam) (s *Station, sound [][]byte, titles []string, err error) {
+	t.Helper()
+	s, err = Open(h, bytes.NewReader(sent))
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	l := &taker{packet: func(pkt []byte, _ time.Time) { sound = append(sound, bytes.Clone(rtp.Payload(pkt))) }}
+	err = s.Run(t.Context(), seam, l)
+	return s, sound, l.titles, err
+}
+
+// A radio that plays files sends their tags and headers, too, and begins anywhere. Only sound gets through, with the titles in
+// between.
+func TestMP3(t *testing.T) {
+	info := mp3(0)
+	copy(info[36:], "Xing")
+	sound := slices.Concat([]byte("the end of a frame \xff\xfb\x90"), mp3(1), mp3(2), []byte("TAG"), make([]byte, 125),
+		[]byte("ID3\x04\x00\x00\x00\x00\x00\x05\xff\xfb\x90\xc4-"), info, mp3(3), mp3(4), []byte("noise"), mp3(5), mp3(6), mp3(7), []byte("ID3\x04\x00\x00\x00\x00\x00\x00"))
+	var sent []byte
+	for i, said := range []string{"", "StreamTitle='Bj\xf6rk - It's Oh So Quiet';StreamUrl='http://example.com';", ""} {
+		sent = append(append(sent, sound[1000*i:min(1000*(i+1), len(sound))]...), byte((len(said)+15)/16))
+		sent = append(append(sent, said...), make([]byte, (16-len(said)%16)%16)...)
+	}
+	sent = append(sent, sound[3000:]...)
+	h := http.Header{"Icy-Metaint": {"1000"}, "Icy-Name": {"Radio  One"}, "Icy-Br": {"128,128"}, "Icy-Genre": {"Pop"}}
+	s, got, titles, err := hear(t, h, sent, &Seam{})
+	if !errors.Is(err, io.EOF) {
+		t.Errorf("ends with %v", err)
+	}
+	for i, p := range got {
+		if !bytes.Equal(p[4:], mp3(i+1)) {
+			t.Errorf("packet %d has something else", i)
+		}
+	}
+	if len(got) != 7 {
+		t.Errorf("%d frames, want 7", len(got))
+	}
+	if want := []string{"", "Björk - It's Oh So Quiet"}; !slices.Equal(titles, want) {
+		t.Errorf("titles %q, want %q", titles, want)
+	}
+	if a := s.About; a.Name() != "Radio One" || a.BitRate() != 128000 || a.Attribute("keywds") != "Pop" || a.Media[0].Encoding != "MPA" {
+		t.Errorf("described as %+v", a)
+	}
+}
+
+func TestAAC(t *testing.T) {
+	s, got, _, _ := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), adts(3)), &Seam{})
+	if len(got) != 3 || !bytes.Equal(got[1], append([]byte{0, 16, 193 >> 5, 193 << 3 & 0xff}, adts(2)[7:]...)) {
+		t.Errorf("%d packets, %x", len(got), got)
+	}
+	if m := s.About.Media[0]; m.Encoding != "MPEG4-GENERIC" || m.ClockRate != 48000 || !strings.HasSuffix(m.Fmtp, "config=1190") {
+		t.Errorf("%+v", m)
+	}
+	low := adts(4)
+	low[2] = 0x58 // 22.05 kHz: players would have to begin anew
+	if _, got, _, err := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low), &Seam{}); !errors.Is(err, errOther) || len(got) != 2 {
+		t.Errorf("another rate: %d packets, %v", len(got), err)
+	}
+}
+
+// A station in Ogg begins another stream with each title. Vorbis is refused with a word about it.
+func TestOpus(t *testing.T) {
+	long := "\x78" + strings.Repeat("x", 600)
+	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("ARTIST=A", "title=B")), ogg(0, "\x78one"), ogg(0, long),
+		ogg(2, "OpusHead"), ogg(0, tags("TITLE=C")), ogg(0, "\x78two"))
+	s, got, titles, _ := hear(t, http.Header{}, sent, &Seam{})
+	if want := []string{"\x78one", long, "\x78two"}; fmt.Sprintf("%s", got) != fmt.Sprintf("%s", want) {
+		t.Errorf("%q", got)
+	}
+	if want := []string{"A - B", "C"}; !slices.Equal(titles, want) {
+		t.Errorf("titles %q, want %q", titles, want)
+	}
+	if s.About.Media[0].Encoding != "opus" {
+		t.Errorf("%+v", s.About.Media[0])
+	}
+	if _, err := Open(http.Header{}, bytes.NewReader(ogg(2, "\x01vorbis"))); !errors.Is(err, ErrFormat) || !strings.Contains(err.Error(), "vorbis") {
+		t.Errorf("Vorbis: %v", err)
+	}
+	if _, err := Open(http.Header{}, bytes.NewReader(make([]byte, 2*maxNoise))); !errors.Is(err, ErrFormat) {
+		t.Errorf("noise: %v", err)
+	}
+}
+
+// A connection that is lost and made again costs no frame, and repeats none, as long as the server still has them.
+func TestSeam(t *testing.T) {
+	f := func(name string, lost time.Duration, from, to int, want ...int) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				seam := &Seam{}
+				var before []byte
+				for i := range 100 {
+					before = append(before, mp3(i)...)
+				}
+				hear(t, http.Header{}, before, seam)
+				time.Sleep(lost)
+				in, out := io.Pipe()
+				go func() {
+					for i := from; i < to; i++ {
+						out.Write(mp3(i)) //nolint:errcheck // the test sees it
+					}
+					time.Sleep(time.Second)
+					out.Write(append(mp3(to), mp3(to+1)...)) //nolint:errcheck // likewise
+					out.Close()
+				}()
+				s, err := Open(http.Header{}, in)
+				proxytest.Must(t, err)
+				var got []int
+				last := seam.at
+				s.Run(context.Background(), seam, &taker{packet: func(pkt []byte, now time.Time) { //nolint:errcheck // it ends
+					if got = append(got, int(binary.BigEndian.Uint32(rtp.Payload(pkt)[104:]))); now.Before(last) {
+						t.Errorf("frame %d came %v before the last one", got[len(got)-1], last.Sub(now))
+					}
+					last = now
+				}})
+				if got[0] != want[0] || got[len(got)-1] != to+1 || len(got) != to+2-want[0] {
+					t.Errorf("got %d to %d in %d frames, want all from %d to %d", got[0], got[len(got)-1], len(got), want[0], to+1)
+				}
+			})
+		})
+	}
+	f("the server still has it", 3*time.Second, 50, 215, 100)
+	f("the server has begun anew", time.Second, 1000, 1100, 1024) // 2 s: until the next frame came
+}
+
+func TestDecode(t *testing.T) {
+	f := func(in, want string) {
+		t.Helper()
+		if got := decode([]byte(in)); got != want {
+			t.Errorf("%q: %q, want %q", in, got, want)
+		}
+	}
+	f("Björk", "Björk")
+	f("Bj\xf6rk \x96 J\xf3ga", "Björk – Jóga")
+	f("\xca\xe8\xed\xee - \xc3\xf0\xf3\xef\xef\xe0", "Кино - Группа")
+}
+
+func FuzzOpen(f *testing.F) {
+	f.Add("7", append(mp3(1), mp3(2)...))
+	f.Add("", append(adts(1), adts(2)...))
+	f.Add("", slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("TITLE=C")), ogg(0, "\x78two")))
+	f.Fuzz(func(t *testing.T, every string, sent []byte) {
+		s, err := Open(http.Header{"Icy-Metaint": {every}}, bytes.NewReader(sent))
+		if err == nil {
+			s.Run(t.Context(), &Seam{}, &taker{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends
+				if len(rtp.Payload(pkt)) == 0 {
+					t.Error("a packet without sound")
+				}
+			}})
+		}
+	})
+}

@@ -1,0 +1,285 @@
+package asset
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"weir/proxy/proxytest"
+)
+
+// A disk is a file on it, that counts how often it is read.
+type disk struct {
+	*os.File
+	reads int
+}
+
+func open(t testing.TB, path string) *disk {
+	t.Helper()
+	f, err := os.Open(path)
+	proxytest.Must(t, err)
+	t.Cleanup(func() { f.Close() })
+	return &disk{File: f}
+}
+
+func (d *disk) Size() int64 {
+	s, _ := d.Stat()
+	return s.Size()
+}
+
+func (d *disk) Range(_ context.Context, from, to int64) ([]byte, error) {
+	d.reads++
+	b := make([]byte, max(0, min(to, d.Size())-from))
+	_, err := d.ReadAt(b, from)
+	return b, err
+}
+
+// ffmpeg makes a file in a folder and returns its path.
+func ffmpeg(t testing.TB, dir string, args ...string) string {
+	t.Helper()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	cmd := exec.Command("ffmpeg", append([]string{"-nostdin", "-y", "-v", "error"}, args...)...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("ffmpeg %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return filepath.Join(dir, args[len(args)-1])
+}
+
+// clip is a film of 20 s with B-frames, sound, and a key frame each 2 s, once for all tests.
+var clip = sync.OnceValues(func() ([]byte, error) {
+	dir, err := os.MkdirTemp("", "weir-film-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	at := filepath.Join(dir, "clip.mp4")
+	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=20", "-f", "lavfi", "-i", "sine=r=44100:d=20",
+		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "2", "-g", "50", "-sc_threshold", "0", "-c:a", "aac", at).CombinedOutput()
+	if err != nil {
+		return nil, errors.New(string(out))
+	}
+	return os.ReadFile(at)
+})
+
+// folder has clip.mp4, whose header is last.
+func folder(t testing.TB) string {
+	t.Helper()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	dir := t.TempDir()
+	b, err := clip()
+	proxytest.Must(t, err)
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "clip.mp4"), b, 0o600))
+	return dir
+}
+
+// all is a film and all its segments.
+func all(t testing.TB, path string) (f *Film, b []byte) {
+	t.Helper()
+	d := open(t, path)
+	f, err := Open(t.Context(), d)
+	if err != nil {
+		t.Fatalf("%s: %v", filepath.Base(path), err)
+	}
+	for n := range f.Segments {
+		s, err := f.Cut(t.Context(), d, n, All, 0)
+		if err != nil {
+			t.Fatalf("%s: segment %d: %v", filepath.Base(path), n, err)
+		}
+		b = append(b, s...)
+	}
+	return f, b
+}
+
+// A packet is one of a file as ffprobe sees it.
+type packet struct {
+	shown float64
+	size  string
+}
+
+// packets are those of pictures and of sound.
+func packets(t testing.TB, path string) map[string][]packet {
+	t.Helper()
+	out, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "packet=codec_type,pts_time,size", "-of", "csv=p=0", path).Output()
+	proxytest.Must(t, err)
+	all := map[string][]packet{}
+	for line := range strings.Lines(string(out)) {
+		fields := strings.Split(strings.TrimSpace(line), ",")
+		if len(fields) < 3 { // what else ffprobe has to say
+			continue
+		}
+		at, err := strconv.ParseFloat(fields[1], 64)
+		proxytest.Must(t, err)
+		all[fields[0]] = append(all[fields[0]], packet{at, fields[2]})
+	}
+	return all
+}
+
+// Sound and pictures of all segments together are those of the file, and are shown together as there.
+func TestSegmentsAreTheFilm(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	f := func(name string, args ...string) {
+		t.Helper()
+		at := ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4"}, args...), name)...)
+		film, got := all(t, at)
+		cut := filepath.Join(dir, "cut_"+name)
+		proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(film.Head.Bytes), got...), 0o600))
+		off := math.NaN()
+		original, copied := packets(t, at), packets(t, cut)
+		for _, kind := range []string{"video", "audio"} {
+			want, have := original[kind], copied[kind]
+			if len(want) != len(have) {
+				t.Errorf("%s: %d packets of %s, want %d", name, len(have), kind, len(want))
+				continue
+			}
+			for i := range want {
+				if math.IsNaN(off) {
+					off = have[i].shown - want[i].shown
+				}
+				if late := have[i].shown - want[i].shown - off; math.Abs(late) > 0.001 || have[i].size != want[i].size {
+					t.Errorf("%s: packet %d of %s has %s bytes and is %.3f s late, want %s bytes in time", name, i, kind, have[i].size, late, want[i].size)
+					break
+				}
+			}
+		}
+	}
+	f("first.mp4", "-c", "copy", "-movflags", "+faststart")
+	f("noedits.mp4", "-c", "copy", "-use_editlist", "0")
+	f("fragments.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov")
+	f("rates.mp4", "-vf", "select='not(mod(n,7))+gt(mod(n,50),20)'", "-fps_mode", "vfr", "-c:v", "libx264", "-preset", "ultrafast", "-bf", "3", "-c:a", "copy")
+	f("headed.mp4", "-c", "copy", "-movflags", "frag_keyframe") // the first samples are the header's own
+	f("group.mp4", "-an", "-t", "1.5", "-c", "copy", "-movflags", "frag_keyframe")
+	f("late.mp4", "-itsoffset", "0.5", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy")
+}
+
+// Where a file has its header, how it is cut up, and what else is in it makes no difference.
+func TestLayouts(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	f := func(like, name string, args ...string) {
+		t.Helper()
+		original, want := all(t, filepath.Join(dir, like))
+		film, got := all(t, ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4"}, args...), name)...))
+		if !bytes.Equal(got, want) {
+			t.Errorf("%s: %d bytes, others than the %d of %s", name, len(got), len(want), like)
+		}
+		if film.Head.Type != original.Head.Type {
+			t.Errorf("%s: %s, want %s as in %s", name, film.Head.Type, original.Head.Type, like)
+		}
+		if n := len(film.Segments); n != 5 || !film.Keyed || film.Rate != 25 {
+			t.Errorf("%s: %d segments, %.3f pictures per second, keyed: %v, want 5, 25, true", name, n, film.Rate, film.Keyed)
+		}
+	}
+	f("clip.mp4", "first.mp4", "-c", "copy", "-movflags", "+faststart")
+	f("clip.mp4", "quicktime.mov", "-c", "copy")
+	f("clip.mp4", "three.mp4", "-map", "0:v", "-map", "0:v", "-map", "0:v", "-map", "0:a", "-c", "copy")
+	ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov", "frames.mp4") // lists its key frames at its end
+	f("frames.mp4", "none.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+skip_trailer")
+	f("frames.mp4", "bases.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+default_base_moof")
+	f("frames.mp4", "segments.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+dash+global_sidx")
+}
+
+// A film is opened by two ranges, however long it is, and a segment takes one more.
+func TestFewReads(t *testing.T) {
+	t.Parallel()
+	d := open(t, ffmpeg(t, folder(t), "-stream_loop", "120", "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "long.mp4"))
+	f, err := Open(t.Context(), d)
+	proxytest.Must(t, err)
+	opened := d.reads
+	_, err = f.Cut(t.Context(), d, 300, All, 0)
+	proxytest.Must(t, err)
+	if opened > 2 || d.reads > opened+1 || f.Weight > 3<<20 {
+		t.Errorf("read %d times to open 40 minutes and %d for a segment, %d bytes in memory, want 2, 1 and less than 3 MiB", opened, d.reads-opened, f.Weight)
+	}
+}
+
+// Where the sound ends before the pictures, silence goes on: players would stand still.
+func TestSilence(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	film, segments := all(t, ffmpeg(t, dir, "-i", "clip.mp4", "-t", "9", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy", "short.mp4"))
+	cut := filepath.Join(dir, "cut.mp4")
+	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(film.Head.Bytes), segments...), 0o600))
+	sound := packets(t, cut)["audio"]
+	for i, p := range sound[1:] {
+		if step := p.shown - sound[i].shown; math.Abs(step-1024/44100.) > 0.001 {
+			t.Errorf("at %.3f s the next frame of sound comes after %.3f s", sound[i].shown, step)
+		}
+	}
+	if end := sound[len(sound)-1].shown; end < 20 {
+		t.Errorf("the sound ends at %.3f s, want it to last as long as the pictures", end)
+	}
+}
+
+// Where a film begins anew, each track goes on behind its end: browsers drop pictures if only the sound goes back.
+func TestLoop(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	for _, path := range []string{filepath.Join(dir, "clip.mp4"), ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov", "pieces.mp4")} {
+		d := open(t, path)
+		f, err := Open(t.Context(), d)
+		proxytest.Must(t, err)
+		last, err := f.Cut(t.Context(), d, len(f.Segments)-1, All, 7*f.Loop)
+		proxytest.Must(t, err)
+		next, err := f.Cut(t.Context(), d, 0, All, 8*f.Loop)
+		proxytest.Must(t, err)
+		for i, track := range f.Head.Tracks() {
+			at, lasts := f.Head.Apart(last)[i].Shown()
+			again, _ := f.Head.Apart(next)[i].Shown()
+			if gap := float64(again-at-lasts) / float64(track.Rate); gap < 0 || gap > 0.1 {
+				t.Errorf("%s: %s goes on %.4f s after its end", filepath.Base(path), track.Codec, gap)
+			}
+		}
+	}
+}
+
+// Phones hold their pictures as the chip has them, and say how to turn them.
+func TestUpright(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	b, err := clip()
+	proxytest.Must(t, err)
+	b = bytes.Clone(b)
+	turned := []byte("\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00")
+	copy(b[bytes.Index(b, []byte("tkhd"))+44:], turned)
+	film, err := Open(t.Context(), memory(b))
+	proxytest.Must(t, err)
+	if !bytes.Contains(film.Head.Bytes, turned) || !bytes.Contains(film.Head.Tracks()[0].Head, turned) {
+		t.Error("the film lies on its side: its head does not say how to turn the pictures")
+	}
+}
+
+// Sound that goes on behind the pictures leaves the length of a fragmented film as it is.
+func TestLastFragments(t *testing.T) {
+	t.Parallel()
+	film, _ := all(t, ffmpeg(t, folder(t), "-t", "9", "-i", "clip.mp4", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy",
+		"-movflags", "frag_keyframe+empty_moov+skip_trailer", "-frag_duration", "1000000", "sound.mp4"))
+	if lasts := film.Lasts().Seconds(); math.Abs(lasts-9) > 0.5 {
+		t.Errorf("it lasts for %.2f s, want about 9 s", lasts)
+	}
+}
+
+// Of several tracks of sound that is played which most players know, wherever it is.
+func TestKnownSound(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	f := func(name, first string) {
+		t.Helper()
+		film, _ := all(t, ffmpeg(t, dir, "-i", "clip.mp4", "-map", "0:v", "-map", "0:a", "-map", "0:a", "-c", "copy", "-c:a:0", first, name))
+		if codecs := film.Head.Codecs; !strings.HasSuffix(codecs, ",mp4a.40.2") {
+			t.Errorf("%s: it plays %s, want AAC and not %s", name, codecs, first)
+		}
+	}
+	f("ac3.mp4", "ac3")
+	f("eac3.mp4", "eac3")
+	f("ac3.ts", "ac3")
+}

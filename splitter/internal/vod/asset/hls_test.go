@@ -1,0 +1,242 @@
+package asset
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+)
+
+// A site has files in a folder, that name each other. It counts how often they are read.
+type site struct {
+	path  string
+	reads *int
+	size  int64
+}
+
+func siteOf(path string) *site { return &site{path: path, reads: new(int)} }
+
+func (s *site) Size() int64 { return s.size }
+
+func (s *site) Range(_ context.Context, from, to int64) ([]byte, error) {
+	*s.reads++
+	b, err := os.ReadFile(s.path)
+	if err != nil {
+		return nil, broken("%s is missing at its origin", filepath.Base(s.path))
+	}
+	s.size = int64(len(b))
+	return b[min(from, s.size):min(to, s.size)], nil
+}
+
+func (s *site) Beside(uri string) (File, error) {
+	return &site{path: filepath.Join(filepath.Dir(s.path), uri), reads: s.reads}, nil
+}
+
+// segments are all that a film is cut into, of one variant.
+func segments(t testing.TB, f *Film, from File) (b []byte) {
+	t.Helper()
+	for n := range f.Segments {
+		s, err := f.Cut(t.Context(), from, n, All, 0)
+		if err != nil {
+			t.Fatalf("segment %d: %v", n, err)
+		}
+		b = append(b, s...)
+	}
+	return b
+}
+
+// hls makes a playlist of clip.mp4 in a folder of its own, and returns its path. The name of one that leads to others is all.m3u8.
+func hls(t testing.TB, dir, name, playlist string, args ...string) string {
+	t.Helper()
+	proxytest.Must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
+	file := "film.m3u8"
+	if playlist == "all.m3u8" {
+		file = "film%v.m3u8"
+	}
+	ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4", "-c", "copy", "-f", "hls", "-hls_time", "4", "-hls_playlist_type", "vod"}, args...), filepath.Join(name, file))...)
+	return filepath.Join(dir, name, playlist)
+}
+
+// same reports whether a film has the packets that are wanted, so many seconds off at most, in a file of its segments.
+func same(t testing.TB, film *Film, from File, want map[string][]packet, within float64) {
+	t.Helper()
+	cut := filepath.Join(t.TempDir(), "cut.mp4")
+	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(film.Head.Bytes), segments(t, film, from)...), 0o600))
+	got := packets(t, cut)
+	if len(got["video"]) == 0 {
+		t.Error("there are no pictures")
+		return
+	}
+	off := got["video"][0].shown - want["video"][0].shown
+	for _, kind := range []string{"video", "audio"} {
+		if len(got[kind]) != len(want[kind]) {
+			t.Errorf("%d packets of %s, want %d", len(got[kind]), kind, len(want[kind]))
+			continue
+		}
+		for i, p := range got[kind] {
+			if late := p.shown - want[kind][i].shown - off; math.Abs(late) > within {
+				t.Errorf("packet %d of %s is %.4f s late", i, kind, late)
+				break
+			}
+		}
+	}
+}
+
+var apart = []string{"-map", "0:v", "-map", "0:a", "-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "all.m3u8"}
+
+// Sound and pictures of a playlist are those of the film that it was made of, however its segments are stored.
+func TestPlaylistIsTheFilm(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	want := packets(t, filepath.Join(dir, "clip.mp4"))
+	f := func(name, playlist string, args ...string) {
+		t.Run(name, func(t *testing.T) {
+			from := siteOf(hls(t, dir, name, playlist, args...))
+			film, err := Open(t.Context(), from)
+			proxytest.Must(t, err)
+			opened := *from.reads
+			same(t, film, from, want, 0.001)
+			if len(film.Segments) != 5 || film.Rate != 25 || (film.Lasts()-20*time.Second).Abs() > 30*time.Millisecond || opened > 9 {
+				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 5, 25, 20s, 9 at most", len(film.Segments), film.Rate, film.Lasts(), opened)
+			}
+		})
+	}
+	f("ts", "film.m3u8", "-output_ts_offset", "95435") // the clock goes round after 8 s
+	f("fmp4", "film.m3u8", "-hls_segment_type", "fmp4", "-hls_flags", "single_file")
+	f("apart", "all.m3u8", apart...)
+	f("rounded", "all.m3u8", append(apart, "-hls_segment_type", "fmp4", "-hls_flags", "round_durations")...)
+}
+
+// A playlist may put films together whose clocks have nothing to do with each other, each with a header of its own.
+func TestClocksThatBeginAnew(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	ffmpeg(t, dir, "-stream_loop", "1", "-i", "clip.mp4", "-c", "copy", "twice.mp4")
+	want := packets(t, filepath.Join(dir, "twice.mp4"))
+	f := func(name, anew string, args ...string) {
+		t.Helper()
+		at := hls(t, dir, name, "film.m3u8", args...)
+		text, err := os.ReadFile(at)
+		proxytest.Must(t, err)
+		if b, err := os.ReadFile(filepath.Join(dir, name, "init.mp4")); err == nil {
+			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name, "again.mp4"), b, 0o600))
+		}
+		_, once, _ := bytes.Cut(text, []byte("#EXTINF"))
+		again := append([]byte("#EXT-X-DISCONTINUITY\n"+anew+"#EXTINF"), once...)
+		proxytest.Must(t, os.WriteFile(at, append(bytes.TrimSuffix(text, []byte("#EXT-X-ENDLIST\n")), again...), 0o600))
+		from := siteOf(at)
+		film, err := Open(t.Context(), from)
+		proxytest.Must(t, err)
+		same(t, film, from, want, 0.02) // sound ends later than its playlist says
+		if len(film.Segments) != 10 {
+			t.Errorf("%s: %d segments, want 10", name, len(film.Segments))
+		}
+	}
+	f("ts", "")
+	f("fmp4", "#EXT-X-MAP:URI=\"again.mp4\"\n", "-hls_segment_type", "fmp4")
+}
+
+// Codecs of transport streams are told to players as those of MP4 are.
+func TestStreamedCodecs(t *testing.T) {
+	proxytest.Slow(t)
+	t.Parallel()
+	dir := folder(t)
+	f := func(name, codecs string, args ...string) {
+		t.Run(name, func(t *testing.T) {
+			ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4", "-t", "3"}, args...), name+".ts")...)
+			ffmpeg(t, dir, "-i", name+".ts", "-c", "copy", name+".mp4")
+			want := packets(t, filepath.Join(dir, name+".mp4"))
+			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name+".m3u8"), []byte("#EXTM3U\n#EXT-X-TARGETDURATION:3\n#EXTINF:3,\n"+name+".ts\n#EXT-X-ENDLIST\n"), 0o600))
+			from := siteOf(filepath.Join(dir, name+".m3u8"))
+			film, err := Open(t.Context(), from)
+			proxytest.Must(t, err)
+			same(t, film, from, want, 0.001)
+			file := append(bytes.Clone(film.Head.Bytes), segments(t, film, from)...)
+			decode := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-i", "-", "-f", "null", "-")
+			decode.Stdin = bytes.NewReader(file)
+			if out, err := decode.CombinedOutput(); err != nil || len(out) > 0 {
+				t.Errorf("it cannot be decoded: %v\n%.500s", err, out)
+			}
+			if film.Head.Codecs != codecs {
+				t.Errorf("codecs %s, want %s", film.Head.Codecs, codecs)
+			}
+		})
+	}
+	f("new", "hvc1.1.6.L30.90,ac-3", "-c:v", "libx265", "-preset", "ultrafast", "-x265-params", "log-level=error", "-c:a", "ac3")
+	f("mp3", "avc1.4D400A,mp4a.6B", "-c:v", "copy", "-c:a", "libmp3lame")
+	f("opus", "avc1.4D400A,Opus", "-c:v", "copy", "-c:a", "libopus")
+}
+
+// Who has a playlist that cannot be played is told what is wrong with it.
+func TestBrokenPlaylists(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	at := hls(t, dir, "ts", "film.m3u8")
+	read := func(path string) string {
+		b, err := os.ReadFile(path)
+		proxytest.Must(t, err)
+		return string(b)
+	}
+	ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "ts/unkeyed.ts")
+	whole, first := read(at), read(filepath.Join(dir, "ts", "film0.ts"))
+	f := func(name, text, want string) {
+		t.Helper()
+		at := filepath.Join(dir, "ts", "broken.m3u8")
+		proxytest.Must(t, os.WriteFile(at, []byte(text), 0o600))
+		from := siteOf(at)
+		film, err := Open(t.Context(), from)
+		for n := 0; err == nil && n < len(film.Segments); n++ {
+			_, err = film.Cut(t.Context(), from, n, All, 0)
+		}
+		var wrong Broken
+		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
+		}
+	}
+	put := func(name, content string) string {
+		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "ts", name), []byte(content), 0o600))
+		return strings.Replace(whole, "film0.ts", name, 1)
+	}
+	f("without an end", strings.TrimSuffix(strings.Replace(whole, "TYPE:VOD", "TYPE:EVENT", 1), "#EXT-X-ENDLIST\n"), "it is that of a live stream")
+	f("without segments", "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-ENDLIST\n", "no segments")
+	f("without variants", "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"film.m3u8\"\n", "no variants")
+	f("a list of songs", "#EXTM3U\n#EXTINF:9,\nsong.mp3\n", "cannot be read")
+	f("the first segment is missing", strings.Replace(whole, "film0.ts", "none.ts", 1), "none.ts is missing")
+	f("another segment is missing", strings.Replace(whole, "film2.ts", "none.ts", 1), "none.ts is missing")
+	f("a variant is missing", "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nnone.m3u8\n", "none.m3u8 is missing")
+	f("encrypted", strings.Replace(whole, "#EXTINF", "#EXT-X-KEY:METHOD=AES-128,URI=\"key\"\n#EXTINF", 1), "encrypted (AES-128)")
+	f("empty segment", put("empty.ts", ""), "empty.ts is empty")
+	f("text", put("text.ts", "<html>There is no film here.</html>"), "text.ts: no track")
+	f("without key frames", strings.Replace(whole, "film0.ts", "unkeyed.ts", 1), "unkeyed.ts: the pictures have no key frame")
+	f("scrambled", put("scrambled.ts", scrambled(first)), "scrambled.ts: no track of the transport stream is known here, or they are encrypted")
+	f("truncated range", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:100000000@0\nfilm0.ts", 1), "has 100000000 bytes")
+	f("a range beyond the end", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:10000000@0\nfilm0.ts", 1), "film0.ts: the file is truncated")
+	head := func(name string) string {
+		return strings.Replace(whole, "#EXTINF", "#EXT-X-MAP:URI=\""+name+"\"\n#EXTINF", 1)
+	}
+	f("a header for some", strings.Replace(whole, "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../clip.mp4\"", 1), "others have none")
+	ffmpeg(t, dir, "-i", "clip.mp4", "-t", "1", "-s", "32x32", "small.mp4")
+	f("other sizes", strings.Replace(head("../clip.mp4"), "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../small.mp4\"", 1), "small.mp4 (EXT-X-MAP) have other codecs or sizes")
+	f("without lengths", regexp.MustCompile("#EXTINF:.*").ReplaceAllString(whole, "#EXTINF:0,"), "does not say how long its segments are")
+	f("other clocks", strings.Replace(whole, "film4.ts", "film0.ts", 1)+"", "earlier or later than the playlist says")
+}
+
+// scrambled says of each packet behind the tables that it is encrypted.
+func scrambled(ts string) string {
+	b := []byte(ts)
+	for p := b; len(p) >= 188; p = p[188:] {
+		if p[1]&0x1f == 1 { // where ffmpeg has its tracks
+			p[3] |= 0x80
+		}
+	}
+	return string(b)
+}

@@ -1,0 +1,235 @@
+package asset
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	box "github.com/Eyevinn/mp4ff/mp4"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/vodtest"
+)
+
+// Memory is a file that is there already.
+type memory []byte
+
+func (m memory) Size() int64 { return int64(len(m)) }
+
+func (m memory) Range(_ context.Context, from, to int64) ([]byte, error) {
+	return m[min(from, m.Size()):min(to, m.Size())], nil
+}
+
+// Who has a film that cannot be played is told what is wrong with it.
+func TestBroken(t *testing.T) {
+	t.Parallel()
+	dir := folder(t)
+	read := func(path string) []byte {
+		b, err := os.ReadFile(path)
+		proxytest.Must(t, err)
+		return b
+	}
+	f := func(name string, file []byte, want string) {
+		t.Helper()
+		_, err := Open(t.Context(), memory(file))
+		var wrong Broken
+		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
+		}
+	}
+	last := read(filepath.Join(dir, "clip.mp4"))
+	first := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "first.mp4"))
+	pieces := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+dash+global_sidx", "pieces.mp4"))
+	f("empty", nil, "empty")
+	f("text", []byte("<html>There is no film here.</html>"), "no MP4")
+	f("truncated, header last", last[:len(last)/2], "truncated")
+	f("truncated, header first", first[:len(first)/2], "truncated")
+	f("truncated fragments", pieces[:len(pieces)/2], "truncated")
+	f("ends in the header", first[:200], "truncated")
+	f("without key frames", unkeyed(last), "no key frame")
+	f("other codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc1"), []byte("xvc1")), []byte("mp4a"), []byte("xp4a")), "no track is of a codec")
+	f("joined", joined(t, last, 1, 2), "have other codecs or sizes")
+	f("sound without pictures' tables", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a table")
+}
+
+// unkeyed is a film whose list of key frames is empty.
+func unkeyed(film []byte) []byte {
+	b := bytes.Clone(film)
+	at := bytes.Index(b, []byte("stss")) - 4
+	size := binary.BigEndian.Uint32(b[at:])
+	binary.BigEndian.PutUint32(b[at:], 16)
+	binary.BigEndian.PutUint32(b[at+12:], 0)
+	binary.BigEndian.PutUint32(b[at+16:], size-16)
+	copy(b[at+20:], "free")
+	return b
+}
+
+// joined is a film with two descriptions of its pictures, as if films of two encoders were joined: one is that of the first
+// pictures, and one that of the last.
+func joined(t *testing.T, film []byte, first, last uint32) []byte {
+	at := bytes.LastIndex(film, []byte("moov")) - 4
+	decoded, err := decode(film[at:], 0)
+	proxytest.Must(t, err)
+	s := decoded.(*box.MoovBox).Traks[0].Mdia.Minf.Stbl
+	sps := append(bytes.Clone(s.Stsd.AvcX.AvcC.SPSnalus[0]), 1)
+	other, err := box.CreateAvcC([][]byte{sps}, s.Stsd.AvcX.AvcC.PPSnalus, true)
+	proxytest.Must(t, err)
+	s.Stsd.AddChild(box.CreateVisualSampleEntryBox("avc1", s.Stsd.AvcX.Width, s.Stsd.AvcX.Height, other))
+	chunks := s.Stsc.Entries
+	s.Stsc = &box.StscBox{}
+	for _, c := range chunks {
+		proxytest.Must(t, s.Stsc.AddEntry(c.FirstChunk, c.SamplesPerChunk, first))
+	}
+	c := chunks[len(chunks)-1]
+	proxytest.Must(t, s.Stsc.AddEntry(c.FirstChunk+100, c.SamplesPerChunk, last))
+	for i, child := range s.Children {
+		if child.Type() == "stsc" {
+			s.Children[i] = s.Stsc
+		}
+	}
+	b := bytes.NewBuffer(bytes.Clone(film[:at]))
+	proxytest.Must(t, decoded.Encode(b))
+	return b.Bytes()
+}
+
+// What was cut out of a film that was joined may have the last description alone.
+func TestOtherDescription(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	b, err := clip()
+	proxytest.Must(t, err)
+	first, err := Open(t.Context(), memory(b))
+	proxytest.Must(t, err)
+	last, err := Open(t.Context(), memory(joined(t, b, 2, 2)))
+	proxytest.Must(t, err)
+	if bytes.Equal(first.Head.Bytes, last.Head.Bytes) {
+		t.Error("its pictures are shown by a description that none of them has")
+	}
+}
+
+// A film with one key frame is played from its beginning.
+func TestOneKeyFrame(t *testing.T) {
+	t.Parallel()
+	film, _ := all(t, ffmpeg(t, folder(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264", "-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
+	if len(film.Segments) != 3 || film.Keyed || film.Longest() != longest {
+		t.Errorf("%d segments of up to %v, each with a key frame: %v, want 3 of up to 20s, false", len(film.Segments), film.Longest(), film.Keyed)
+	}
+}
+
+// A last picture that lasts for days, as a damaged film may say, costs no more silence than has room.
+func TestDaysOfSilence(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	b, err := clip()
+	proxytest.Must(t, err)
+	b = bytes.ReplaceAll(b, []byte("edts"), []byte("free")) // what they show would end earlier
+	at := bytes.Index(b, []byte("stts")) + 12               // that of the pictures: one entry, for all of them
+	binary.BigEndian.PutUint32(b[at+4:], 1<<31/500)
+	film, err := Open(t.Context(), memory(b))
+	proxytest.Must(t, err)
+	for _, x := range film.media.(*tables).tracks {
+		if x.quiet.frames > maxQuiet {
+			t.Errorf("%d frames of silence", x.quiet.frames)
+		}
+	}
+}
+
+// The media of a film may be behind the first 4 GB of its file.
+func TestLargeFile(t *testing.T) {
+	t.Parallel()
+	const before = 10 << 30
+	dir := folder(t)
+	_, want := all(t, filepath.Join(dir, "clip.mp4"))
+	small, err := os.ReadFile(filepath.Join(dir, "clip.mp4"))
+	proxytest.Must(t, err)
+	at := bytes.LastIndex(small, []byte("moov")) - 4
+	decoded, err := decode(small[at:], 0)
+	proxytest.Must(t, err)
+	moov := decoded.(*box.MoovBox)
+	for _, trak := range moov.Traks {
+		s := trak.Mdia.Minf.Stbl
+		far := &box.Co64Box{}
+		for _, offset := range s.Stco.ChunkOffset {
+			far.ChunkOffset = append(far.ChunkOffset, before+uint64(offset))
+		}
+		for i, child := range s.Children {
+			if child == box.Box(s.Stco) {
+				s.Children[i] = far
+			}
+		}
+	}
+	large, err := os.Create(filepath.Join(dir, "large.mp4"))
+	proxytest.Must(t, err)
+	defer large.Close()
+	_, err = large.Write(binary.BigEndian.AppendUint64([]byte("\x00\x00\x00\x01free"), before))
+	proxytest.Must(t, err)
+	_, err = large.WriteAt(small[:at], before)
+	proxytest.Must(t, err)
+	_, err = large.Seek(before+int64(at), 0)
+	proxytest.Must(t, err)
+	proxytest.Must(t, moov.Encode(large))
+	if _, got := all(t, large.Name()); !bytes.Equal(got, want) {
+		t.Errorf("%d bytes of segments, others than the %d of the same film in a small file", len(got), len(want))
+	}
+}
+
+// Whatever a file says, it is read or refused.
+func FuzzOpen(f *testing.F) {
+	f.Add([]byte("\x00\x00\x00\x10ftypisom\x00\x00\x02\x00\x00\x00\x00\x08moov"))
+	if b, err := clip(); err == nil {
+		f.Add(b[bytes.LastIndex(b, []byte("moov"))-4:])
+	}
+	f.Fuzz(func(t *testing.T, file []byte) {
+		film, err := Open(t.Context(), memory(file))
+		if err != nil {
+			return
+		}
+		for n := range min(len(film.Segments), 20) {
+			film.Cut(t.Context(), memory(file), n, All, 0) //nolint:errcheck // it need not be right
+		}
+	})
+}
+
+// A wide file has fragments that lie far apart.
+type wide struct {
+	head, fragment []byte
+	each, count    int64
+	reads          int
+}
+
+func (w *wide) Size() int64 { return int64(len(w.head)) + w.each*w.count }
+
+func (w *wide) Range(_ context.Context, from, to int64) ([]byte, error) {
+	w.reads++
+	b := make([]byte, min(to, w.Size())-from)
+	put := func(at int64, what []byte) {
+		if at < to && at+int64(len(what)) > from {
+			copy(b[max(0, at-from):], what[max(0, from-at):])
+		}
+	}
+	put(0, w.head)
+	for n := range w.count {
+		put(int64(len(w.head))+n*w.each, w.fragment)
+	}
+	return b, nil
+}
+
+// Who has a file of many fragments without an index is told so soon, whatever its size.
+func TestManyFragments(t *testing.T) {
+	b := vodtest.File(1)
+	moof, mdat := bytes.Index(b, []byte("moof"))-4, bytes.Index(b, []byte("mdat"))-4
+	w := &wide{head: b[:moof], fragment: b[moof:], each: 20 << 20, count: 1000}
+	binary.BigEndian.PutUint32(b[mdat:], uint32(w.each)-uint32(mdat-moof))
+	_, err := Open(t.Context(), w)
+	if wrong := Broken(""); !errors.As(err, &wrong) || !strings.Contains(err.Error(), "no index") || w.reads > 15 {
+		t.Errorf("%v after %d reads, want a Broken after 15 at most", err, w.reads)
+	}
+	if tooMany(10, 10*50_000, 1<<30) {
+		t.Error("a film of 1 GB cannot begin with fragments of 50 kB")
+	}
+}

@@ -1,0 +1,92 @@
+package asset
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/Eyevinn/mp4ff/hevc"
+	box "github.com/Eyevinn/mp4ff/mp4"
+
+	"weir/proxy/rtp"
+)
+
+// A Taker gets samples, those of one track after those of another. mp4.Cut is one.
+type Taker interface {
+	// Track begins with the samples of a track, which are numbered from 1 on. The first one is decoded at a time in ticks.
+	Track(number int, at int64)
+	// Add takes a sample of that track: how long it lasts, and how much later than decoded it is shown, in ticks. Its data
+	// never changes.
+	Add(data []byte, ticks, shift int, key bool)
+}
+
+// Samples gives those of a segment as they are in the file: units of H.264 and H.265 have their length in four bytes before
+// each.
+func (f *Film) Samples(ctx context.Context, from File, n int, to Taker) (err error) {
+	defer surprised(&err)
+	if n < 0 || n >= len(f.Segments) {
+		return ErrNone
+	}
+	return f.media.gather(ctx, from, n, f.every(), to)
+}
+
+// every is all tracks.
+func (f *Film) every() (all []int) {
+	for i := range f.tracks {
+		all = append(all, i)
+	}
+	return all
+}
+
+// Needs are what a decoder has to know before the first sample.
+type Needs struct {
+	Sets     [][]byte // parameter sets of H.264 and H.265, in the order in which decoders want them
+	Config   []byte   // of AAC: its AudioSpecificConfig (ISO/IEC 14496-3 §1.6)
+	Hertz    int      // samples of sound per second
+	Channels int
+}
+
+// A Track is one that is played.
+type Track struct {
+	Needs
+	Codec string // as RFC 6381 has it
+	Rate  int    // ticks per second
+}
+
+// Time is that of ticks.
+func (t *Track) Time(ticks int64) time.Duration { return rtp.Span(ticks, t.Rate) }
+
+// Tracks are those that Samples gives, pictures first.
+func (f *Film) Tracks() (all []Track) {
+	for _, t := range f.tracks {
+		all = append(all, Track{t.needs, t.Codec, t.Rate})
+	}
+	return all
+}
+
+// needsOf copies what it takes, or all of the file's header would stay in memory.
+func needsOf(stsd *box.StsdBox) (n Needs) {
+	add := func(sets [][]byte) {
+		for _, s := range sets {
+			n.Sets = append(n.Sets, bytes.Clone(s))
+		}
+	}
+	switch x := stsd.Children[0].(type) {
+	case *box.VisualSampleEntryBox:
+		if x.AvcC != nil {
+			add(x.AvcC.SPSnalus)
+			add(x.AvcC.PPSnalus)
+		}
+		if x.HvcC != nil {
+			add(x.HvcC.GetNalusForType(hevc.NALU_VPS))
+			add(x.HvcC.GetNalusForType(hevc.NALU_SPS))
+			add(x.HvcC.GetNalusForType(hevc.NALU_PPS))
+		}
+	case *box.AudioSampleEntryBox:
+		n.Hertz, n.Channels = int(x.SampleRate), int(x.ChannelCount)
+		if x.Esds != nil && x.Esds.DecConfigDescriptor != nil && x.Esds.DecConfigDescriptor.DecSpecificInfo != nil {
+			n.Config = bytes.Clone(x.Esds.DecConfigDescriptor.DecSpecificInfo.DecConfig)
+		}
+	}
+	return n
+}

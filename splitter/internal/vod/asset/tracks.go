@@ -1,0 +1,223 @@
+package asset
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/Eyevinn/mp4ff/hevc"
+	box "github.com/Eyevinn/mp4ff/mp4"
+
+	"weir/splitter/mp4"
+)
+
+// An entry is a track that was chosen, as the file has it.
+type entry struct {
+	*box.TrakBox
+	begins int64 // where the edit list begins, in ticks
+	lasts  int64 // what it shows of the track; 0: all
+	waits  int64 // before that there is nothing for so long
+}
+
+// samples is how many the header has itself. Those of fragments come behind them.
+func (e *entry) samples() int {
+	if stsz := e.Mdia.Minf.Stbl.Stsz; stsz != nil {
+		return int(stsz.SampleNumber)
+	}
+	return 0
+}
+
+// choose takes the first track of pictures and the first one of sound that players know: what most of them know, and then what is enabled.
+// The header is that which was decoded.
+func (f *Film) choose(moov *box.MoovBox, header []byte) (chosen []entry, err error) {
+	traks := slices.Clone(moov.Traks)
+	slices.SortStableFunc(traks, func(a, b *box.TrakBox) int { return cmp.Or(rare(a)-rare(b), disabled(a)-disabled(b)) })
+	var codecs []string
+	for _, kind := range []string{"vide", "soun"} {
+		for _, t := range traks {
+			if t.Mdia == nil || t.Mdia.Hdlr == nil || t.Mdia.Hdlr.HandlerType != kind || t.Mdia.Mdhd == nil || t.Mdia.Minf == nil || t.Mdia.Minf.Stbl == nil || t.Tkhd == nil {
+				continue
+			}
+			inUse(t.Mdia.Minf.Stbl)
+			s, name := storedAs(t.Mdia.Minf.Stbl.Stsd)
+			if s == nil || t.Mdia.Mdhd.Timescale == 0 {
+				codecs = append(codecs, name)
+				continue
+			}
+			s.Rate, s.Matrix = int(t.Mdia.Mdhd.Timescale), matrixOf(header, slices.Index(moov.Traks, t))
+			e := entry{TrakBox: t}
+			if err := e.readEdits(moov); err != nil {
+				return nil, err
+			}
+			one := track{Stored: *s, needs: needsOf(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
+			if !one.lasts(t.Mdia.Minf.Stbl.Stsd) {
+				return nil, broken("its parts have other codecs or sizes than the first one")
+			}
+			f.tracks = append(f.tracks, one)
+			chosen = append(chosen, e)
+			break
+		}
+	}
+	if len(chosen) == 0 {
+		return nil, broken("no track is of a codec that players know: it has %q", codecs)
+	}
+	var all []mp4.Stored
+	for _, t := range f.tracks {
+		all = append(all, t.Stored)
+	}
+	f.Head = mp4.StoredHead(all)
+	return chosen, nil
+}
+
+// inUse leaves the descriptions that the header's samples have: several, where films were joined. Fragments have the first one.
+func inUse(b *box.StblBox) {
+	if b.Stsd == nil || b.Stsc == nil || len(b.Stsd.Children) < 2 {
+		return
+	}
+	var used []box.Box
+	for i := range b.Stsc.Entries {
+		if x := b.Stsd.Children[b.Stsc.GetSampleDescriptionID(i+1)-1]; !slices.Contains(used, x) {
+			used = append(used, x)
+		}
+	}
+	b.Stsd.Children = append(used, b.Stsd.Children[0])[:max(len(used), 1)]
+}
+
+// lasts reports whether a player can go on with the track through all of its descriptions: it is told the first one only.
+func (t track) lasts(stsd *box.StsdBox) bool {
+	for i := range stsd.Children[1:] {
+		next := &box.StsdBox{Children: stsd.Children[i+1:]}
+		s, _ := storedAs(next)
+		if s == nil {
+			return false
+		}
+		s.Rate = t.Rate
+		if !t.like(track{Stored: *s, needs: needsOf(next)}) {
+			return false
+		}
+	}
+	return true
+}
+
+// rare is 1 for sound that many players do not know: with it, some refuse the pictures as well.
+func rare(t *box.TrakBox) int {
+	if t.Mdia == nil || t.Mdia.Minf == nil || t.Mdia.Minf.Stbl == nil || t.Mdia.Minf.Stbl.Stsd == nil {
+		return 0
+	}
+	for _, x := range t.Mdia.Minf.Stbl.Stsd.Children {
+		if slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, x.Type()) {
+			return 1
+		}
+	}
+	return 0
+}
+
+func disabled(t *box.TrakBox) int {
+	if t.Tkhd == nil || t.Tkhd.Flags&1 == 0 {
+		return 1
+	}
+	return 0
+}
+
+// readEdits takes over an edit list of one piece, with nothing before it at most: that is what cameras and encoders write.
+func (e *entry) readEdits(moov *box.MoovBox) error {
+	if e.Edts == nil || len(e.Edts.Elst) == 0 || moov.Mvhd == nil || moov.Mvhd.Timescale == 0 {
+		return nil
+	}
+	ticks := func(d uint64) int64 {
+		return int64(float64(d) * float64(e.Mdia.Mdhd.Timescale) / float64(moov.Mvhd.Timescale))
+	}
+	pieces := 0
+	for _, x := range e.Edts.Elst[0].Entries {
+		switch {
+		case x.MediaTime < 0:
+			e.waits += ticks(x.SegmentDuration)
+		case pieces > 0:
+			return broken("its edit list has several pieces: it has to be written anew")
+		default:
+			pieces, e.begins, e.lasts = 1, x.MediaTime, ticks(x.SegmentDuration)
+		}
+	}
+	return nil
+}
+
+// storedAs is what players are told of a sample entry; nil if they do not know the codec.
+func storedAs(stsd *box.StsdBox) (s *mp4.Stored, name string) {
+	if stsd == nil || len(stsd.Children) == 0 {
+		return nil, "nothing"
+	}
+	s, name = &mp4.Stored{}, stsd.Children[0].Type()
+	switch x := stsd.Children[0].(type) {
+	case *box.VisualSampleEntryBox:
+		s.Codec, s.Width, s.Height = pictureCodec(x), int(x.Width), int(x.Height)
+		if s.Width == 0 || s.Height == 0 {
+			return nil, name
+		}
+	case *box.AudioSampleEntryBox:
+		s.Codec, s.Channels = soundCodec(x), int(x.ChannelCount)
+	}
+	var b bytes.Buffer
+	if s.Codec == "" || stsd.Children[0].Encode(&b) != nil {
+		return nil, name
+	}
+	s.Entry = b.Bytes()
+	return s, name
+}
+
+// pictureCodec names a codec as RFC 6381 does, and the specifications that it leads to; "" for one that no browser knows.
+func pictureCodec(x *box.VisualSampleEntryBox) string {
+	switch {
+	case x.AvcC != nil:
+		return fmt.Sprintf("%s.%02X%02X%02X", x.Type(), x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication)
+	case x.HvcC != nil:
+		sets := x.HvcC.GetNalusForType(hevc.NALU_SPS)
+		if len(sets) == 0 {
+			return ""
+		}
+		sps, err := hevc.ParseSPSNALUnit(sets[0])
+		if err != nil {
+			return ""
+		}
+		x.SetType("hvc1") // AVPlayer takes no hev1, and the sets are all here
+		return hevc.CodecString("hvc1", sps)
+	case x.Av1C != nil:
+		depth, tier := 8, "M"
+		if x.Av1C.HighBitdepth == 1 {
+			depth += 2 + 2*int(x.Av1C.TwelveBit)
+		}
+		if x.Av1C.SeqTier0 == 1 {
+			tier = "H"
+		}
+		return fmt.Sprintf("av01.%d.%02d%s.%02d", x.Av1C.SeqProfile, x.Av1C.SeqLevelIdx0, tier, depth)
+	case x.VppC != nil && x.Type() == "vp09":
+		return fmt.Sprintf("vp09.%02d.%02d.%02d", x.VppC.Profile, x.VppC.Level, x.VppC.BitDepth)
+	}
+	return ""
+}
+
+// soundCodec is pictureCodec for sound.
+func soundCodec(x *box.AudioSampleEntryBox) string {
+	switch x.Type() {
+	case "Opus", "ac-3", "ec-3", "fLaC":
+		return x.Type()
+	case "mp4a":
+		if x.Esds == nil || x.Esds.DecConfigDescriptor == nil {
+			return ""
+		}
+		d := x.Esds.DecConfigDescriptor
+		if d.ObjectType != 0x40 {
+			return fmt.Sprintf("mp4a.%02X", d.ObjectType)
+		}
+		if d.DecSpecificInfo == nil || len(d.DecSpecificInfo.DecConfig) < 2 {
+			return ""
+		}
+		config := d.DecSpecificInfo.DecConfig
+		kind := int(config[0] >> 3)
+		if kind == 31 {
+			kind = 32 + int(config[0]&7)<<3 + int(config[1]>>5)
+		}
+		return fmt.Sprintf("mp4a.40.%d", kind)
+	}
+	return ""
+}

@@ -1,0 +1,32 @@
+package vod
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Whoever waits gets a thing though the patience of the one who fetched it was over.
+func TestShelfOutlivesWhoAskedFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newShelf[int](100)
+		fetch := func(ctx context.Context) (int, int64, error) {
+			select {
+			case <-time.After(3 * time.Second):
+				return 7, 1, nil
+			case <-ctx.Done():
+				return 0, 0, ctx.Err()
+			}
+		}
+		go func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			l.get(ctx, "film", fetch) //nolint:errcheck // it is too late
+		}()
+		synctest.Wait()
+		if got, err := l.get(t.Context(), "film", fetch); got != 7 || err != nil {
+			t.Errorf("got %d, %v", got, err)
+		}
+	})
+}

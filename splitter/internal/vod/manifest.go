@@ -1,0 +1,66 @@
+package vod
+
+import (
+	"context"
+	"encoding/xml"
+	"fmt"
+	"strings"
+	"time"
+
+	"weir/splitter/mp4"
+)
+
+// manifest lists the same segments for players of DASH (ISO/IEC 23009-1), by their tracks. Sound is that of the first variant
+// that has some.
+func (t *Titles) manifest(ctx context.Context, w *work) (*answer, error) {
+	all, err := t.variants(ctx, w)
+	if err != nil {
+		return nil, err
+	}
+	var lasts, longest time.Duration
+	for _, v := range all {
+		lasts = max(lasts, v.Lasts())
+		longest = max(longest, v.Longest())
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, xml.Header+`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="static"`+
+		` mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS" maxSegmentDuration="PT%.3fS">`+"\n<Period>\n", lasts.Seconds(), longest.Seconds(), longest.Seconds())
+	for _, kind := range []string{"video", "audio"} {
+		open := false
+		for _, v := range all {
+			for i, track := range v.Head.Tracks() {
+				if (track.Width > 0) != (kind == "video") || open && kind == "audio" {
+					continue
+				}
+				if !open {
+					fmt.Fprintf(&b, `<AdaptationSet contentType="%s" mimeType="%s/mp4" startWithSAP="1">`+"\n", kind, kind)
+				}
+				open = true
+				represent(&b, v, i, track)
+			}
+		}
+		if open {
+			b.WriteString("</AdaptationSet>\n")
+		}
+	}
+	b.WriteString("</Period>\n</MPD>\n")
+	return listed("application/dash+xml", b.String()), nil
+}
+
+// represent lists one track of a film. Its time is that of the pictures, in milliseconds, for sound as well.
+func represent(b *strings.Builder, v variant, i int, track mp4.Track) {
+	most, _ := v.Bits()
+	name := pieceName{variant: v.number, version: v.Version, track: i, number: -1}
+	about := fmt.Sprintf(`width="%d" height="%d" frameRate="%d/1000"`, track.Width, track.Height, max(1, int(v.Rate*1000+0.5)))
+	if track.Width == 0 {
+		about = fmt.Sprintf(`audioSamplingRate="%d"`, track.Rate)
+	}
+	fmt.Fprintf(b, `<Representation id="%d-%d" bandwidth="%d" codecs="%s" %s>`+"\n", v.number, i, most, track.Codec, about)
+	fmt.Fprintf(b, `<SegmentTemplate timescale="1000" presentationTimeOffset="%d" startNumber="0" initialization="%s" media="%s$Number$.m4s"><SegmentTimeline>`+"\n",
+		milliseconds(v.Segments[0].Begins), name, name.head())
+	for _, s := range v.Segments {
+		at := milliseconds(s.Begins)
+		fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, milliseconds(s.Begins+s.Lasts)-at)
+	}
+	b.WriteString("</SegmentTimeline></SegmentTemplate>\n</Representation>\n")
+}

@@ -1,0 +1,117 @@
+package vod
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/asset"
+)
+
+func TestTitles(t *testing.T) {
+	f := func(flag, path string, want ...string) {
+		t.Helper()
+		x, err := newTitle(flag)
+		if err != nil {
+			t.Errorf("%s: %v", flag, err)
+		} else if got := x.films(path); !slices.Equal(got, want) {
+			t.Errorf("%s: %s is %q, want %q", flag, path, got, want)
+		}
+	}
+	f("/cinema/film=http://o/film.mp4", "/cinema/film", "http://o/film.mp4")
+	f("/cinema/film=http://o/film.mp4#every=2m", "/cinema/film", "http://o/film.mp4")
+	f("/cinema/film=http://o/film.mp4#mode=near,every=2m", "/cinema/film", "http://o/film.mp4")
+	f("/cinema/film=http://o/film.mp4", "/cinema/film/more")
+	f("/cinema/*=http://o/films/*.mp4", "/cinema/a", "http://o/films/a.mp4")
+	f("/cinema/*=http://o/films/*.mp4", "/cinema/new/a 1?", "http://o/films/new/a%201%3F.mp4")
+	f("/cinema/*=http://o/films/*.mp4", "/cinema")
+	f("/cinema/*=rtsp://o/vod/*", "/cinema/a b", "rtsp://o/vod/a%20b")
+	f("/cinema/film=rtsp:///vod/film", "/cinema/film", "rtsp:///vod/film")
+	f("/*-hd=/films/*-{720,1080}.mp4", "/a-hd", "/films/a-720.mp4", "/films/a-1080.mp4")
+}
+
+func TestMistakes(t *testing.T) {
+	f := func(flag, want string) {
+		t.Helper()
+		err := (&Options{Titles: []string{flag}}).Validate()
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v, want %q", flag, err, want)
+		}
+	}
+	f("http://o/film.mp4", "PATH=URL")
+	f("/=http://o/film.mp4", "PATH=URL")
+	f("/a/*=http://o/film.mp4", "one * each")
+	f("/a=http://u:secret@o/*.mp4", "one * each")
+	f("/a=ftp://u:secret@o/film", "http://")
+	f("/a=rtsp://u:secret@o/{a,b}", "no variants")
+	f("/a=film.mp4", "http://")
+	f("/a=10.0.0.7:80/film.mp4", "must begin with http://")
+	f("/a=u:secret@o:80/film.mp4", "must begin with http://")
+	f("/a", "a blank is written %20") // what is left of /a b=http://o/a b.mp4
+	f("/a=http://u:secret@o/film.mp4#mode=live", "the options are mode=near")
+	f("/a=http://u:secret@o/film.mp4#mode=near,every=5", "and every, of 10s or more")
+	f("/a=http://u:secret@o/film.mp4#every=1s", "and every, of 10s or more")
+	f("/a=http://u:secret@o/{a,b}{c,d}.mp4", "not a URL")
+}
+
+// People write lists in many ways.
+func TestReadList(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "one.yaml")
+	f := func(text, want string) {
+		t.Helper()
+		proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600))
+		got, err := readList(file)
+		if said := fmt.Sprint(got, err); !strings.Contains(said, want) {
+			t.Errorf("%q: %s, want %s", text, said, want)
+		}
+	}
+	f("- /a\n- /b # the second one\n", "[/a /b] <nil>")
+	f("\uFEFF-\t/a\r\n\r\n-\t/b c\r\n-\r\n", "[/a /b c] <nil>")
+	f("\t- /a\n\t- /b", "[/a /b] <nil>")
+	f("", "a line for each film, such as - /cinema/film")
+	f("[]", "a line for each film")
+	f("/a\n/b\n", "a line for each film")
+	f("films:\n- /a\n", "a line for each film")
+	f("- /a\n- b.mp4\n", "line 2 is not the path of a title")
+	f("- /a\n- film: /b\n", "line 2 is not the path of a title")
+	f("- '/a\n", "yaml: ")
+}
+
+// A piece has one name, and what is called alike is none.
+func TestNames(t *testing.T) {
+	for _, p := range []pieceName{{0, "ab12", asset.All, -1, 0}, {3, "ab12", asset.All, 700, 0}, {0, "ab12", 1, 0, 0}, {0, "ab12", 0, -1, 0}, {0, "ab12", asset.All, 3, 70000}} {
+		if got, ok := parsePiece(p.String()); !ok || got != p {
+			t.Errorf("%s: %+v, %v, want %+v", p, got, ok, p)
+		}
+	}
+	for _, name := range []string{"film_0.m4s", "film_0_ab12_all_01.m4s", "film_0_ab12_all_-2.m4s", "film_0_ab12_x_1.m4s", "film_0_ab12_all_1.ts", "film_0_ab12_all_init.m4s", "film_-1_ab12_all_1.m4s", "film_0_ab12_all_1_0.m4s", "film_0_ab12_all_init_3.mp4"} {
+		if p, ok := parsePiece(name); ok {
+			t.Errorf("%s is %+v, want none", name, p)
+		}
+	}
+}
+
+func TestWindow(t *testing.T) {
+	f := func(s string, want Window, text string) {
+		t.Helper()
+		w := usualWindow
+		if err := w.Set(s); err != nil || w != want || w.String() != text {
+			t.Errorf("%s is %v (%v), want %s", s, w, err, text)
+		}
+	}
+	f("30s", Window{30 * time.Second, 256 << 20}, "30s,256MiB")
+	f("1GiB", Window{time.Minute, 1 << 30}, "1m0s,1GiB")
+	f("2m, 512MiB", Window{2 * time.Minute, 512 << 20}, "2m0s,512MiB")
+	for _, s := range []string{"", "soon", "1m,2m", "1MiB", "-5s"} {
+		w := usualWindow
+		if err := errors.Join(w.Set(s), w.validate()); err == nil {
+			t.Errorf("%q is %v", s, w)
+		}
+	}
+}

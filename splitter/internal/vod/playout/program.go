@@ -1,0 +1,167 @@
+// Package reel has stored films as packets of RTP.
+//
+//	film ──► Piece: the packets of a segment, made once for all who play it ──► Run: gives them when they are due
+//
+// Whoever plays a reel has only a place in it, and numbers of their own. Time stamps run with a clock, whatever is played (Stamp): so they
+// go on when somebody goes elsewhere in a film. For channels that is the wall clock, so that those of all edges belong together.
+//
+// Recordings that come as packets are reels, too (Recorded): whoever has the packets binds them into pieces.
+//
+// The package knows no viewers and keeps no pieces: who opens a reel says where they come from. A Run has one goroutine, which
+// reads ahead. Codecs that RTP does not have here are left out: FLAC and E-AC-3.
+package playout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sort"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"weir/proxy/sdp"
+	"weir/splitter/internal/vod/asset"
+)
+
+// A Reel is a film that goes out as RTP. Any goroutine may use it.
+type Reel struct {
+	Session *sdp.Session  // the tracks, as those of a live stream
+	Lasts   time.Duration // from the first picture on, as all places that are asked for
+	Room    *Room         // for what is played of it and of others
+
+	parts  parts
+	film   *asset.Film // nil of a recording
+	tracks []*track    // by those of the film; nil: left out
+	pieces Pieces
+	took   atomic.Int64 // ns: how long a piece takes to come, with a little memory for worse times
+	source Source       // of a recording
+	stands bool         // see Recorded
+}
+
+// parts is how a film is cut into segments.
+type parts interface {
+	count() int
+	part(n int) asset.Segment
+}
+
+type segments []asset.Segment
+
+func (s segments) count() int               { return len(s) }
+func (s segments) part(n int) asset.Segment { return s[n] }
+
+// Pieces returns the packets of a segment, which Pack has made. Many may want the same at once.
+type Pieces func(ctx context.Context, segment int) (*Piece, error)
+
+// piece returns the packets of a segment, and notes how long that takes.
+func (r *Reel) piece(ctx context.Context, segment int) (*Piece, error) {
+	began := time.Now()
+	p, err := r.pieces(ctx, segment)
+	r.took.Store(max(int64(time.Since(began)), r.took.Load()*7/8))
+	return p, err
+}
+
+// A track is one that goes out.
+type track struct {
+	asset.Track
+	*payload
+	number int // in the description
+}
+
+// ErrSilent says that no track of a film can go out.
+var ErrSilent = errors.New("no track of the film is of a codec that RTP has")
+
+// New makes a reel. Its name is for players.
+func New(f *asset.Film, name string, pieces Pieces) (*Reel, error) {
+	r := &Reel{Lasts: f.Lasts(), parts: segments(f.Segments), film: f, pieces: pieces}
+	most, _ := f.Bits()
+	var b strings.Builder
+	fmt.Fprintf(&b, "v=0\r\ns=%s\r\nb=AS:%d\r\n", strings.Map(printed, name), most/1000+1)
+	number := 0
+	for _, t := range f.Tracks() {
+		p := payloadOf(&t)
+		if p == nil {
+			r.tracks = append(r.tracks, nil)
+			continue
+		}
+		r.tracks = append(r.tracks, &track{t, p, number})
+		fmt.Fprintf(&b, "m=%s 0 RTP/AVP %d\r\na=rtpmap:%d %s\r\n", p.kind, p.typ, p.typ, p.coding)
+		if p.about != "" {
+			fmt.Fprintf(&b, "a=fmtp:%d %s\r\n", p.typ, p.about)
+		}
+		number++
+	}
+	if number == 0 {
+		return nil, ErrSilent
+	}
+	var err error
+	r.Session, err = sdp.Parse([]byte(b.String()))
+	return r, err
+}
+
+func printed(r rune) rune {
+	if r < ' ' {
+		return ' '
+	}
+	return r
+}
+
+// Description is for viewers who may go to any place.
+func (r *Reel) Description() []byte {
+	return []byte(strings.Replace(string(r.Session.Edge()), "a=range:npt=now-", fmt.Sprintf("a=range:npt=0-%.3f", r.Lasts.Seconds()), 1))
+}
+
+// first is when the first picture is shown, in the time of the film.
+func (r *Reel) first() time.Duration { return r.parts.part(0).Begins }
+
+// A Spot is between two packets. The zero Spot is the beginning.
+type Spot struct{ segment, packet int }
+
+// mostBack is in how many segments before a place a key frame is looked for. They have none if it is rarer than 20 s.
+const mostBack = 3
+
+// Seek finds the last place from where a player can begin up to a time, and when what is there is shown. If no key frame is near, it
+// is the beginning of a segment. A place before the beginning, of a film that begins soon, is the beginning.
+func (r *Reel) Seek(ctx context.Context, to time.Duration) (Spot, time.Duration, error) {
+	to = min(max(0, to), r.Lasts)
+	if r.source != nil {
+		return r.source.Seek(ctx, to)
+	}
+	at, last := r.segment(to)
+	for n := last; n >= max(0, last-mostBack); n-- {
+		p, err := r.piece(ctx, n)
+		if err != nil {
+			return Spot{}, 0, err
+		}
+		if b, ok := p.before(at); ok {
+			return Spot{n, b.packet}, max(0, b.shown-r.first()), nil
+		}
+	}
+	return Spot{last, 0}, r.parts.part(last).Begins - r.first(), nil
+}
+
+// Find finds what is due at a time, for players who know what was before.
+func (r *Reel) Find(ctx context.Context, to time.Duration) (Spot, error) {
+	at, n := r.segment(to)
+	p, err := r.piece(ctx, n)
+	if err != nil {
+		return Spot{}, err
+	}
+	i := 0
+	for x := p.behind(0); x.part != nil && x.due() < at; x.skip() {
+		i++
+	}
+	return Spot{n, i}, nil
+}
+
+// Load reads what is at a spot. Run does so by itself: this tells whether it can.
+func (r *Reel) Load(ctx context.Context, at Spot) error {
+	_, err := r.piece(ctx, at.segment)
+	return err
+}
+
+// segment is the one that has a place, which at is in the time of the film.
+func (r *Reel) segment(to time.Duration) (at time.Duration, n int) {
+	at = min(to, r.Lasts) + r.first()
+	return at, sort.Search(r.parts.count()-1, func(i int) bool { return r.parts.part(i+1).Begins > at })
+}

@@ -1,0 +1,118 @@
+package playout
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"time"
+
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/internal/vod/asset"
+)
+
+// Each is how long the pieces of a recording are: a viewer gets one when it is whole.
+const Each = 250 * time.Millisecond
+
+// grace is how late a piece of a recording may be. A film that stands still then is better than one that jumps.
+const grace = 50 * time.Millisecond
+
+// ErrEnd says that a recording has ended, which may be earlier than its origin has said.
+var ErrEnd = errors.New("the recording has ended")
+
+// A Source has what is played of a recording.
+type Source interface {
+	// Piece returns one that lasts for Each, or less at the end; ErrEnd behind it. The deadline of the context is when
+	// it is needed.
+	Piece(ctx context.Context, n int) (*Piece, error)
+	// Seek finds the last place from where a player can begin up to a time, and when what is there is shown.
+	Seek(ctx context.Context, to time.Duration) (Spot, time.Duration, error)
+}
+
+// Recorded makes a reel of a recording that its origin plays. Where its viewers can stand still, Run ends with an error when a
+// piece does not come in time. A channel goes on by the clock.
+func Recorded(s *sdp.Session, lasts time.Duration, from Source, stands bool) *Reel {
+	return &Reel{Session: s, Lasts: lasts, parts: even(lasts), pieces: from.Piece, source: from, stands: stands}
+}
+
+// even parts are those of something that lasts so long.
+type even time.Duration
+
+func (e even) count() int { return Count(time.Duration(e)) }
+
+func (e even) part(n int) asset.Segment {
+	begins := time.Duration(n) * Each
+	return asset.Segment{Begins: begins, Lasts: min(Each, time.Duration(e)-begins)}
+}
+
+// Count is how many pieces a recording has.
+func Count(lasts time.Duration) int { return max(1, int((lasts+Each-1)/Each)) }
+
+// A Loose packet is in no piece yet.
+type Loose struct {
+	Track int           // in the description
+	Data  []byte        // its time stamp is that of the recording
+	Due   time.Duration // when it may leave; never earlier than the one before of the track
+	Shown time.Duration // when what it has is shown
+	Key   bool          // a player can begin with it
+}
+
+// Bind makes a piece of packets, which it sorts. Pictures says that the first track has them.
+func Bind(all []Loose, pictures bool) *Piece {
+	slices.SortStableFunc(all, func(a, b Loose) int { return cmp.Compare(a.Due, b.Due) })
+	size := 0
+	for i := range all {
+		size += len(all[i].Data)
+	}
+	p := &Piece{pictures: pictures}
+	if len(all) == 0 {
+		return p
+	}
+	p.first = &part{data: make([]byte, 0, size), packets: make([]packet, 0, len(all))}
+	for i, x := range all {
+		if x.Key {
+			p.begins = append(p.begins, begin{i, x.Shown})
+		}
+		p.first.data = append(p.first.data, x.Data...)
+		p.first.packets = append(p.first.packets, packet{x.Due, int32(len(p.first.data)), int32(x.Track)})
+	}
+	return p
+}
+
+// Span is when the first and the last packet of a track are due, and when the one after is, if it goes on like that.
+func (p *Piece) Span(track int) (first, last, next time.Duration, any bool) {
+	step := time.Duration(0)
+	if p.first == nil {
+		return 0, 0, 0, false
+	}
+	for _, x := range p.first.packets {
+		if int(x.track) != track {
+			continue
+		}
+		if !any {
+			first, last, any = x.due, x.due, true
+		}
+		if x.due > last {
+			step, last = x.due-last, x.due
+		}
+	}
+	return first, last, last + step, any
+}
+
+// Begin is the last place in a piece from where a player can begin up to a time. With a time before all of them it is the first
+// packet.
+func (p *Piece) Begin(number int, to time.Duration) (at Spot, shown time.Duration, keyed bool) {
+	b, keyed := p.before(to)
+	if !keyed {
+		b.shown = time.Duration(number) * Each
+	}
+	if !keyed && p.first != nil {
+		b.shown = p.first.packets[0].due
+	}
+	return Spot{number, b.packet}, b.shown, keyed
+}
+
+// Restamp writes the time stamp of a packet.
+func Restamp(pkt []byte, ticks uint32) { binary.BigEndian.PutUint32(pkt[4:rtp.HeaderLen], ticks) }

@@ -1,0 +1,28 @@
+package vod
+
+import (
+	"testing"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// The log names the origin of a recording that does not answer, once for all viewers.
+func TestOriginOfRecordingsIsDown(t *testing.T) {
+	t.Parallel()
+	origin := proxytest.ClosedAddr(t)
+	core, said := observer.New(zap.WarnLevel)
+	titles, err := New(Options{Titles: []string{"/film=rtsp://user:secret@" + origin + "/film"}}, &proxytest.Upstream{}, zap.New(core))
+	proxytest.Must(t, err)
+	for range 2 {
+		if s, err := titles.Show(t.Context(), "/film"); s != nil || proxy.Refused(err).Reason != proxy.OriginDown {
+			t.Errorf("got %v and %v", s, err)
+		}
+	}
+	if all := said.All(); len(all) != 1 || all[0].ContextMap()["origin"] != origin {
+		t.Errorf("the log says %v", all)
+	}
+}

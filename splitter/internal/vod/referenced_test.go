@@ -1,0 +1,117 @@
+package vod
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"weir/proxy/proxytest"
+)
+
+// putList gives an origin /hls/all.m3u8, a playlist of /film.mp4 in two variants that share their sound.
+func putList(t *testing.T, o *origin) {
+	t.Helper()
+	dir := t.TempDir()
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "film.mp4"), o.files["/film.mp4"], 0o600))
+	cmd := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-i", "film.mp4", "-f", "lavfi", "-i", "sine=r=48000:d=10", "-map", "0:v", "-map", "0:v", "-map", "1:a",
+		"-c:v", "copy", "-c:a", "aac", "-b:v:0", "1M", "-b:v:1", "2M", "-f", "hls", "-hls_time", "4", "-hls_playlist_type", "vod", "-hls_segment_filename", "%v/%d.ts",
+		"-var_stream_map", "v:0,agroup:sound v:1,agroup:sound a:0,agroup:sound", "-master_pl_name", "all.m3u8", "%v/film.m3u8")
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	proxytest.Must(t, filepath.Walk(dir, func(at string, info os.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			b, err := os.ReadFile(at)
+			proxytest.Must(t, err)
+			o.put("/hls"+strings.TrimPrefix(at, dir), b)
+		}
+		return err
+	}))
+}
+
+// A playlist at the origin is a title with all its variants. What it names has names here, and nothing else has.
+func TestPlaylistIsATitle(t *testing.T) {
+	t.Parallel()
+	o, get := rig(t, "/list=ORIGIN/hls/all.m3u8")
+	putList(t, o)
+	_, index := get("/list/index.m3u8")
+	if strings.Count(index, "CODECS=\"avc1") != 2 || !strings.Contains(index, "film_0.m3u8") || !strings.Contains(index, "film_16.m3u8") {
+		t.Errorf("want two variants, got\n%s", index)
+	}
+	if _, mpd := get("/list/manifest.mpd"); strings.Count(mpd, "<Representation") != 3 {
+		t.Errorf("want two representations of the pictures and one of the sound, got\n%s", mpd)
+	}
+	for _, name := range []string{"film_0.m3u8", "film_16.m3u8"} {
+		_, list := get("/list/" + name)
+		all := regexp.MustCompile(`film_[^"\n]*`).FindAllString(list, -1)
+		if len(all) != 4 {
+			t.Errorf("%s has %d names, want a header and 3 segments", name, len(all))
+		}
+		for _, piece := range all {
+			if code, body := get("/list/" + piece); code != http.StatusOK || len(body) < 500 {
+				t.Errorf("%s: %d, %d bytes", piece, code, len(body))
+			}
+		}
+	}
+	if code, _ := get("/list/film_0.0123456789abcdef.m4s"); code == http.StatusOK {
+		t.Error("there is a file that no playlist names")
+	}
+}
+
+// A playlist that is replaced has another film from then on, and so has one that it leads to. Its files may have other names by then.
+func TestReplacedPlaylist(t *testing.T) {
+	t.Parallel()
+	o, get := rig(t, "/list=ORIGIN/hls/all.m3u8")
+	putList(t, o)
+	_, before := get("/list/film_0.m3u8")
+	o.put("/hls/0/film.m3u8", append(o.files["/hls/0/film.m3u8"], "# the same again\n"...))
+	_, now := get("/list/film_0.m3u8")
+	if before == now || strings.Count(now, "#EXTINF") != 3 {
+		t.Errorf("want 3 segments with other names, got\n%s", now)
+	}
+	o.put("/hls/new/film.m3u8", o.files["/hls/0/film.m3u8"])
+	o.put("/hls/all.m3u8", bytes.Replace(o.files["/hls/all.m3u8"], []byte("0/film.m3u8"), []byte("new/film.m3u8"), 1))
+	for i := range 3 {
+		o.put(fmt.Sprintf("/hls/new/%d.ts", i), o.files[fmt.Sprintf("/hls/0/%d.ts", i)])
+	}
+	o.drop("/hls/0/film.m3u8")
+	if code, again := get("/list/film_0.m3u8"); code != http.StatusOK || strings.Count(again, "#EXTINF") != 3 {
+		t.Errorf("its playlist has another name now: %d\n%s", code, again)
+	}
+	o.put("/hls/all.m3u8", nil)
+	if code, said := get("/list/film_0.m3u8"); code != http.StatusBadGateway || !strings.Contains(said, "empty") {
+		t.Errorf("the playlist is empty now: %d %s, want 502", code, said)
+	}
+}
+
+// Who asks for a film of files that are not to be had is told which. Files of another server are not asked for.
+func TestPlaylistLeadsNowhere(t *testing.T) {
+	t.Parallel()
+	asked := false
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked = true }))
+	defer other.Close()
+	o, get := rig(t, "/*=ORIGIN/hls/0/*.m3u8")
+	putList(t, o)
+	whole := string(o.files["/hls/0/film.m3u8"])
+	o.put("/hls/0/missing.m3u8", []byte(strings.Replace(whole, "2.ts", "none.ts?token=secret", 1)))
+	o.put("/hls/0/elsewhere.m3u8", []byte(strings.Replace(whole, "0.ts", other.URL+"/0.ts", 1)))
+	f := func(path, want string) {
+		t.Helper()
+		if code, said := get(path); code != http.StatusBadGateway || !strings.Contains(said, want) || strings.Contains(said, "secret") {
+			t.Errorf("%s: %d %s, want 502 and %q", path, code, said, want)
+		}
+	}
+	f("/missing/index.m3u8", "none.ts is missing at its origin")
+	f("/elsewhere/index.m3u8", "files of another server")
+	if asked {
+		t.Error("another server was asked")
+	}
+}

@@ -1,0 +1,112 @@
+package rtspcache
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/playout"
+)
+
+// Viewers who come within the window share one session, and each sees all of it from the beginning.
+func TestFollowers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := open(t, 60, 1<<30, 20*time.Second)
+		var playing sync.WaitGroup
+		for range 10 {
+			for range 2 { // at once
+				playing.Go(func() {
+					p := c.enter(t)
+					start := time.Now()
+					proxytest.Must(t, p.watch(0, 0))
+					if took := time.Since(start); p.pictures != 60*pictures || took > 61*time.Second || p.late > 0 {
+						t.Errorf("%d pictures have come in %v, with stops of %v", p.pictures, took, p.late)
+					}
+				})
+			}
+			time.Sleep(15 * time.Second)
+		}
+		playing.Wait()
+		if c.played() != 1 {
+			t.Errorf("the origin has played %d times", c.played())
+		}
+	})
+}
+
+// Viewers come at random, 1, 10 or 100 of them in each length of the film. Who comes too long after the one before costs a
+// session, and nobody else does.
+func TestArrivals(t *testing.T) {
+	f := func(each, viewers int) {
+		t.Run(fmt.Sprint(each), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { arrive(t, each, viewers) })
+		})
+	}
+	f(1, 60)
+	f(10, 80)
+	f(100, 1000)
+}
+
+// gaps are the times between arrivals at random, in random order. Their lengths are as even as chance has them on average, so
+// that few will do.
+func gaps(n int, average time.Duration) []time.Duration {
+	all := make([]time.Duration, n)
+	for i := range all {
+		all[i] = time.Duration(-math.Log(1-(float64(i)+0.5)/float64(n)) * float64(average))
+	}
+	rand.New(rand.NewPCG(1, 2)).Shuffle(n, func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
+}
+
+func arrive(t *testing.T, each, viewers int) {
+	const (
+		lasts  = 420 * time.Second
+		window = 2 * time.Second
+		shares = window + time.Duration(kept)*playout.Each // the beginning stays, so that one may begin later by as much
+	)
+	c := open(t, int(lasts/time.Second), 1<<30, window)
+	c.step, c.log = pictures, zap.NewNop()
+	var watching sync.WaitGroup
+	alone := 1
+	for _, gap := range gaps(viewers, lasts/time.Duration(each)) {
+		watching.Go(func() { c.glance(t, shares+2*time.Second) })
+		if gap > shares {
+			alone++
+		}
+		time.Sleep(gap)
+	}
+	watching.Wait()
+	cost := 0
+	for _, from := range c.from { // all leave early, and the next one may go on there with another session
+		if from == "0" || from == "8" {
+			cost++
+		}
+	}
+	want := 1 + float64(viewers-1)*math.Exp(-float64(each)*shares.Seconds()/lasts.Seconds())
+	t.Logf("%d viewers, %d of them alone: %d sessions, want %.0f", viewers, alone, cost, want)
+	if off := float64(cost)/want - 1; math.Abs(off) > 0.05 {
+		t.Errorf("%d viewers have cost %d sessions, want %.0f", viewers, cost, want)
+	}
+}
+
+// glance reads the beginning as fast as it is played, two seconds at a time.
+func (c *cinema) glance(t *testing.T, lasts time.Duration) {
+	v := c.Enter()
+	_, _, err := v.Seek(t.Context(), 0)
+	began := time.Now()
+	for n := 0; n < int(lasts/playout.Each) && err == nil; n++ {
+		if n%int(2*time.Second/playout.Each) == 0 {
+			time.Sleep(time.Until(began.Add(time.Duration(n) * playout.Each)))
+		} else if n < kept { // it stays anyway
+			continue
+		}
+		_, err = v.Piece(t.Context(), n)
+	}
+	proxytest.Must(t, err)
+}

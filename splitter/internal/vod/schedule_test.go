@@ -1,0 +1,246 @@
+package vod
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/internal/vod/playout"
+	"weir/splitter/internal/vod/vodtest"
+)
+
+// A library has films in memory, by the folder of their titles.
+type library map[string][]byte
+
+func (l library) ServeRTSP(context.Context, *proxy.RTSPConn) {}
+
+func (l library) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	folder, _, _ := strings.Cut(r.URL.Path[1:], "/")
+	if l[folder] == nil {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Etag", `"`+folder+`"`)
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(l[folder]))
+}
+
+// open has titles of all that there is, whatever their files are called.
+func (l library) open(t *testing.T, option string) *Titles {
+	t.Helper()
+	var o Options
+	for _, name := range slices.Sorted(maps.Keys(l)) {
+		o.Titles = append(o.Titles, "/"+name+"=http://origin/"+name+".mp4"+option)
+	}
+	x, err := New(o, &proxytest.Upstream{}, proxytest.Logger(t))
+	proxytest.Must(t, err)
+	x.ReadThrough(l)
+	return x
+}
+
+// A restorer stores a film anew now and then.
+type restorer struct {
+	library
+	film  []byte
+	times int
+}
+
+func (s *restorer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Etag", fmt.Sprintf(`"%d"`, s.times))
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(s.film))
+}
+
+// All viewers of a film share its tables, though it was read again for some of them: others had to have its place on the shelf,
+// or its file was stored anew.
+func TestFilmIsKeptOnce(t *testing.T) {
+	all := library{"one": vodtest.File(8), "two": vodtest.File(9)}
+	x := all.open(t, "")
+	x.films.room = 1
+	open := func(name string) *opened {
+		t.Helper()
+		w, _ := x.find("/" + name + "/")
+		o, _, err := x.open(t.Context(), w, 0, true)
+		proxytest.Must(t, err)
+		return o
+	}
+	first := open("one")
+	open("two")
+	if again := open("one"); again == first || again.film != first.film {
+		t.Error("a film that had to leave the shelf is kept twice")
+	}
+	origin := &restorer{film: all["one"]}
+	x.ReadThrough(origin)
+	for origin.times = range 3 {
+		if again := open("one"); again == first || again.film != first.film {
+			t.Errorf("a film that was stored anew %d times is kept twice", origin.times+1)
+		}
+	}
+	origin.film, origin.times = all["two"], 3
+	if open("one").film == first.film {
+		t.Error("another film is taken for the old one")
+	}
+}
+
+// A screen is a sink that checks that each picture comes when the clock says so.
+type screen struct {
+	t      *testing.T
+	of     *programme
+	seq    map[int]uint16
+	titles []string
+	shown  int
+}
+
+func (s *screen) Title(title string)         { s.titles = append(s.titles, title) }
+func (s *screen) Lost(int)                   {}
+func (s *screen) Report(int, uint64, uint32) {}
+func (s *screen) Packet(track int, pkt []byte, now time.Time) {
+	if last, ok := s.seq[track]; ok && rtp.Seq(pkt) != last+1 {
+		s.t.Errorf("track %d: number %d comes after %d", track, rtp.Seq(pkt), last)
+	}
+	s.seq[track] = rtp.Seq(pkt)
+	n, begins := vodtest.Number(rtp.Payload(pkt))
+	if track != 0 || !begins {
+		return
+	}
+	at := playout.Moment(rtp.Timestamp(pkt), 90000, now)
+	_, place := s.of.at(at.Add(time.Millisecond))
+	if off := place.Seconds() - float64(n)/vodtest.Pictures; math.Abs(off) > 0.002 {
+		s.t.Fatalf("picture %d is shown %.3f s after the beginning", n, place.Seconds())
+	}
+	if late := now.Sub(at); late > 2*time.Second || late < -200*time.Millisecond {
+		s.t.Fatalf("picture %d comes %v late", n, late)
+	}
+	s.shown++
+}
+
+// A channel of several films shows each picture at its time, and begins anew behind the last one.
+func TestListOfFilms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := library{"a": vodtest.File(8), "b": vodtest.File(13)}.open(t, "")
+		file := filepath.Join(t.TempDir(), "one.yaml")
+		proxytest.Must(t, os.WriteFile(file, []byte("- /a\n- /none\n- /b # the second one\n"), 0o600))
+		p, err := x.listed(t.Context(), file)
+		proxytest.Must(t, err)
+		s := &screen{t: t, of: p, seq: map[int]uint16{}}
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+		defer cancel()
+		if err := p.Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("it ends: %v", err)
+		}
+		if s.shown < 50*vodtest.Pictures || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
+			t.Errorf("%d pictures of %q were shown", s.shown, s.titles)
+		}
+	})
+}
+
+// Whoever lists a film that cannot be shown is told why.
+func TestFollows(t *testing.T) {
+	x := library{"a": vodtest.File(8), "moment": vodtest.File(1)}.open(t, "")
+	first, err := x.Show(t.Context(), "/a")
+	proxytest.Must(t, err)
+	other := *first
+	other.Reel = &playout.Reel{Session: &sdp.Session{Media: slices.Clone(first.Session.Media)}}
+	other.Session.Media[0].Encoding = "H265"
+	moment, err := x.Show(t.Context(), "/moment")
+	proxytest.Must(t, err)
+	f := func(s *Show, want string) {
+		t.Helper()
+		if got := fmt.Sprint(follows([]*Show{first}, s)); !strings.Contains(got, want) {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	f(first, "<nil>")
+	f(nil, "there is none")
+	f(moment, "less than 2s")
+	f(&other, "H265/90000 and opus/48000/2 instead of H264/90000 and")
+}
+
+// Encoders describe the same AAC in two ways.
+func TestAlike(t *testing.T) {
+	f := func(a, b string, want bool) {
+		t.Helper()
+		session := func(config string) *sdp.Session {
+			s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/1\r\na=fmtp:97 mode=AAC-hbr;config=" + config + "\r\n"))
+			proxytest.Must(t, err)
+			return s
+		}
+		if got := alike(session(a), session(b)); got != want {
+			t.Errorf("%s and %s: %v, want %v", a, b, got, want)
+		}
+	}
+	f("1188", "118856e500", true)
+	f("1188", "1190", false)
+	f("1310", "131056e59d4800", false) // it has the layer
+}
+
+// All channels of a film have the same time stamps at any moment.
+func TestChannelsShareTheirClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := library{"a": vodtest.File(40)}.open(t, "#mode=near,every=10s")
+		for _, at := range []string{"/a/near/0", "/a/near/3"} {
+			of, way := x.Channel(at)
+			if of != "/a" || way == nil {
+				t.Fatalf("%s is a channel of %q", at, of)
+			}
+			link, err := way.DialRTSP(t.Context(), proxy.Want{Path: at})
+			proxytest.Must(t, err)
+			source, err := link.Conn.(channelConn).Open(t.Context())
+			proxytest.Must(t, err)
+			s := &screen{t: t, of: source.(*programme), seq: map[int]uint16{}}
+			ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
+			source.Run(ctx, s) //nolint:errcheck // it was told to end
+			cancel()
+			if s.shown < 45*vodtest.Pictures {
+				t.Errorf("%s: %d pictures were shown", at, s.shown)
+			}
+		}
+		for _, at := range []string{"/a/near/x", "/a/near/04", "/b/near/0", "/near/0", "/a"} {
+			if _, way := x.Channel(at); way != nil {
+				t.Errorf("%s is a channel", at)
+			}
+		}
+	})
+}
+
+// A film of a moment has no channels: they would do nothing but begin.
+func TestNoChannelOfAMoment(t *testing.T) {
+	x := library{"a": vodtest.File(1)}.open(t, "#mode=near")
+	if s, err := x.Show(t.Context(), "/a"); err != nil || s.Near {
+		t.Errorf("viewers share channels of %+v (%v)", s, err)
+	}
+	if _, err := x.staggered(t.Context(), "/a", 0); err == nil || proxy.Refused(err).Reason != proxy.NotFound {
+		t.Errorf("a channel of it: %v", err)
+	}
+}
+
+// The log says once why a film cannot be played, however often players ask.
+func TestBrokenFilmIsToldOnce(t *testing.T) {
+	x := library{"a": vodtest.File(4)[:500]}.open(t, "")
+	core, said := observer.New(zap.WarnLevel)
+	x.log = zap.New(core)
+	for range 3 {
+		if _, err := x.Show(t.Context(), "/a"); err == nil {
+			t.Fatal("it can be played")
+		}
+	}
+	if said.Len() != 1 {
+		t.Errorf("that was told %d times", said.Len())
+	}
+}

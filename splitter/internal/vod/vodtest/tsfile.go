@@ -1,0 +1,171 @@
+package vodtest
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"sort"
+)
+
+// A Recording is a transport stream as recorders write it, of any size: it is made where it is read. It has the pictures and the sounds of File.
+type Recording struct {
+	Seconds int
+	Packets func(second int) int   // how many there are in a second: those that are left say nothing
+	Clock   func(second int) int64 // what the clock says then, of 90000 ticks a second
+	Late    int                    // by how many seconds sound stands behind the pictures of its time
+
+	starts []int64 // of seconds, in packets
+	Reads  []int64 // where it was read
+}
+
+const (
+	packetSize = 188
+	tablePID   = 0x1000
+	picturePID = 0x100
+	soundPID   = 0x101
+)
+
+// Size implements film.File.
+func (r *Recording) Size() int64 { return r.begins(r.Seconds) * packetSize }
+
+// begins is the packet with which a second does.
+func (r *Recording) begins(second int) int64 {
+	for len(r.starts) <= r.Seconds {
+		n := len(r.starts)
+		if n == 0 {
+			r.starts = append(r.starts, 0)
+			continue
+		}
+		r.starts = append(r.starts, r.starts[n-1]+int64(r.Packets(n-1)))
+	}
+	return r.starts[second]
+}
+
+// Range implements film.File.
+func (r *Recording) Range(ctx context.Context, from, to int64) ([]byte, error) {
+	r.Reads = append(r.Reads, from)
+	to = min(to, r.Size())
+	if from >= to {
+		return nil, ctx.Err()
+	}
+	first := sort.Search(r.Seconds, func(n int) bool { return r.begins(n+1)*packetSize > from })
+	b := make([]byte, 0, to-from+int64(2*packetSize*r.Packets(first)))
+	for n := first; n < r.Seconds && r.begins(n)*packetSize < to; n++ {
+		b = r.second(b, n)
+	}
+	skip := from - r.begins(first)*packetSize
+	return b[skip : skip+to-from], ctx.Err()
+}
+
+// second appends all packets of a second.
+func (r *Recording) second(b []byte, n int) []byte {
+	x := make(packets, 0, packetSize*(r.Packets(n)+Pictures))
+	x.table(0, 0, []byte{0, 1, 0xe0 | tablePID>>8, tablePID & 0xff})
+	x.table(tablePID, 2, []byte{0xe0 | picturePID>>8, picturePID & 0xff, 0xf0, 0,
+		0x1b, 0xe0 | picturePID>>8, picturePID & 0xff, 0xf0, 0,
+		0x06, 0xe0 | soundPID>>8, soundPID & 0xff, 0xf0, 10, 5, 4, 'O', 'p', 'u', 's', 0x7f, 2, 0x80, 2})
+	for i := range Pictures {
+		at := r.Clock(n) + int64(i*90000/Pictures)
+		x.unit(picturePID, 0xe0, at+90000/Pictures, at, stream(n*Pictures+i))
+		for k := 0; k < Sounds/Pictures && n >= r.Late; k++ {
+			number := i*Sounds/Pictures + k
+			at := r.Clock(n-r.Late) + int64(number*90000/Sounds)
+			x.unit(soundPID, 0xbd, at, at, append([]byte{0x7f, 0xe0, size}, numbered(0xfc, (n-r.Late)*Sounds+number, size)...))
+		}
+		x.fill(packetSize * (r.Packets(n) * (i + 1) / Pictures))
+	}
+	x.count(n)
+	return append(b, x[:packetSize*r.Packets(n)]...)
+}
+
+var empty = append([]byte{0x47, 0x1f, 0xff, 0x10}, make([]byte, packetSize-4)...)
+
+// stream is a picture as a byte stream has it, a key frame behind its parameter sets.
+func stream(n int) []byte {
+	b, size := []byte("\x00\x00\x00\x01\x09\xf0"), size
+	head := byte(0x41)
+	if n%Pictures == 0 {
+		b = append(b, "\x00\x00\x00\x01\x67\x4d\x40\x0a\xec\xa3\x13\x60\x22\x00\x00\x03\x00\x02\x00\x00\x03\x00\x64\x1e\x24\x4b\x2c\x00\x00\x00\x01\x68\xce\x0f\xc8"...)
+		head, size = 0x65, keySize
+	}
+	b = append(b, 0, 0, 0, 1, head)
+	for shift := 28; shift >= 0; shift -= 7 { // nothing may look like the beginning of a unit
+		b = append(b, 0x80|byte(n>>shift))
+	}
+	return append(b, bytes.Repeat([]byte{0xa5}, size)...)
+}
+
+// Picture says which one a sample of a Recording is.
+func Picture(sample []byte) (n int) {
+	for len(sample) > 4 {
+		size := 4 + int(binary.BigEndian.Uint32(sample))
+		if kind := sample[4] & 31; kind == 1 || kind == 5 {
+			for _, b := range sample[5:10] {
+				n = n<<7 | int(b&0x7f)
+			}
+			return n
+		}
+		sample = sample[size:]
+	}
+	return -1
+}
+
+// packets are those of a second.
+type packets []byte
+
+// unit appends a picture or a sound.
+func (x *packets) unit(pid uint16, id byte, shown, decoded int64, data []byte) {
+	head := []byte{0, 0, 1, id, 0, 0, 0x84, 0xc0, 10}
+	for i, at := range []int64{shown, decoded} {
+		head = append(head, byte(0x31-0x20*i)|byte(at>>29)&0x0e, byte(at>>22), byte(at>>14)|1, byte(at>>7), byte(at<<1)|1)
+	}
+	first := byte(0x40)
+	for rest := append(head, data...); len(rest) > 0; first = 0 {
+		n := min(len(rest), packetSize-4)
+		p := []byte{0x47, first | byte(pid>>8), byte(pid), 0x10}
+		if fill := packetSize - 4 - n; fill > 0 {
+			p[3] = 0x30
+			p = append(append(p, byte(fill-1)), make([]byte, fill-1)...)
+		}
+		*x = append(append(*x, p...), rest[:n]...)
+		rest = rest[n:]
+	}
+}
+
+// table appends one that has a packet of its own.
+func (x *packets) table(pid uint16, id byte, body []byte) {
+	t := append([]byte{id, 0xb0, byte(len(body) + 9), 0, 1, 0xc1, 0, 0}, body...)
+	sum := ^uint32(0)
+	for _, b := range t {
+		sum ^= uint32(b) << 24
+		for range 8 {
+			sum = sum<<1 ^ 0x04c11db7*(sum>>31)
+		}
+	}
+	p := append([]byte{0x47, 0x40 | byte(pid>>8), byte(pid), 0x10, 0}, binary.BigEndian.AppendUint32(t, sum)...)
+	*x = append(append(*x, p...), bytes.Repeat([]byte{0xff}, packetSize-len(p))...)
+}
+
+// count numbers the packets of each track, of which each second has as many.
+func (x packets) count(second int) {
+	all, next := map[uint16]int{}, map[uint16]int{}
+	each := func(do func(pid uint16, p []byte)) {
+		for p := x; len(p) > 0; p = p[packetSize:] {
+			if pid := binary.BigEndian.Uint16(p[1:]) & 0x1fff; pid != 0x1fff {
+				do(pid, p)
+			}
+		}
+	}
+	each(func(pid uint16, _ []byte) { all[pid]++ })
+	each(func(pid uint16, p []byte) {
+		p[3] |= byte(second*all[pid]+next[pid]) & 15
+		next[pid]++
+	})
+}
+
+// fill appends packets that say nothing, up to a size.
+func (x *packets) fill(size int) {
+	for len(*x) < size {
+		*x = append(*x, empty...)
+	}
+}

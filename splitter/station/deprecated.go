@@ -1,0 +1,28 @@
+// Package station forwards to splitter/internal/format/icy.
+//
+// Deprecated: This package is kept for compatibility and gets no new features.
+package station
+
+import (
+	"io"
+	"net/http"
+
+	"weir/splitter/internal/format/icy"
+)
+
+// Aliases of the types that moved.
+type (
+	Station  = icy.Station
+	Seam     = icy.Seam
+	Listener = icy.Listener
+)
+
+// Errors that moved.
+var (
+	ErrFormat = icy.ErrFormat
+)
+
+// Open calls [icy.Open].
+func Open(h http.Header, body io.Reader) (*Station, error) {
+	return icy.Open(h, body)
+}

@@ -1,0 +1,43 @@
+// Package title forwards to splitter/internal/vod.
+//
+// Deprecated: Use [weir/splitter.NewVOD] and [weir/splitter.VODFlags].
+package title
+
+import (
+	"flag"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/internal/vod"
+)
+
+// Aliases of the types that moved.
+type (
+	Titles  = vod.Titles
+	Show    = vod.Show
+	Channel = vod.Channel
+	Options = vod.Options
+	Window  = vod.Window
+)
+
+// Constants that moved.
+const (
+	Origin = vod.Origin
+)
+
+// New calls [vod.New].
+func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Titles, error) {
+	return vod.New(o, behind, log)
+}
+
+// Flags calls [vod.Flags].
+func Flags(fs *flag.FlagSet) *Options {
+	return vod.Flags(fs)
+}
+
+// Channels calls [vod.Channels].
+func Channels(lasts, every time.Duration) int {
+	return vod.Channels(lasts, every)
+}
