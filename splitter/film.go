@@ -19,15 +19,15 @@ import (
 // titled is an Upstream that has stored films: over HTTP they are no business of feeds.
 type titled interface {
 	// Has reports whether a path over HTTP may be about a film.
-	Has(path string) bool
+	HasHTTPPath(path string) bool
 	// Shows reports whether a path over RTSP may be that of a film.
-	Shows(path string) bool
+	HasRTSPPath(path string) bool
 	// Run plays recordings until ctx is done.
 	Run(ctx context.Context)
 	// Show opens the film of a path over RTSP; nil if there is none.
-	Show(ctx context.Context, path string) (*vod.Show, error)
+	OpenPresentation(ctx context.Context, path string) (*vod.Presentation, error)
 	// Held is how many bytes of films are kept because somebody plays them.
-	Held() int64
+	PlayoutBytes() int64
 	// Channel is the way to a live stream of a film; nil if a path is none.
 	Channel(path string) (of string, way proxy.Upstream)
 }
@@ -35,10 +35,10 @@ type titled interface {
 // A filmChannel is the way to a live stream that is made of films.
 type filmChannel interface {
 	// Place is where in a film it is; 0 before it has begun.
-	Place(now time.Time) time.Duration
+	Offset(now time.Time) time.Duration
 }
 
-func (s *Splitter) isFilm(path string) bool { return s.titles != nil && s.titles.Has(path) }
+func (s *Splitter) isFilm(path string) bool { return s.titles != nil && s.titles.HasHTTPPath(path) }
 
 // channelOf has a feed read its film, if it is a channel of one, and returns the path of that. No other edge is asked.
 func (s *Splitter) channelOf(f *feed) (film string) {
@@ -54,7 +54,7 @@ func (s *Splitter) channelOf(f *feed) (film string) {
 
 // A film is what viewers over RTSP set up who may go where they want in it.
 type film struct {
-	*vod.Show
+	*vod.Presentation
 	s      *Splitter
 	stream *stream // what metrics count it as
 }
@@ -66,11 +66,11 @@ var (
 
 // filmOf opens the film that a viewer asks for over RTSP; nil if the path is that of no film. Configured sources come first,
 // and feeds that run: a library may have the paths of cameras, too.
-func (s *Splitter) filmOf(ctx context.Context, v *proxy.Viewer) (*vod.Show, error) {
-	if s.titles == nil || !s.titles.Shows(v.Path) || proxy.OriginsOf(s.env.Upstream).Source(v.Path) || s.plays(v.Path) {
+func (s *Splitter) filmOf(ctx context.Context, v *proxy.Viewer) (*vod.Presentation, error) {
+	if s.titles == nil || !s.titles.HasRTSPPath(v.Path) || proxy.OriginsOf(s.env.Upstream).Source(v.Path) || s.plays(v.Path) {
 		return nil, nil
 	}
-	return s.titles.Show(ctx, v.Path)
+	return s.titles.OpenPresentation(ctx, v.Path)
 }
 
 // plays reports whether a path has a live stream. One that is only asked for may turn out to be none.
@@ -96,7 +96,7 @@ func (c *conn) showing(ctx context.Context, v *proxy.Viewer) (*film, error) {
 }
 
 // Path implements rtsp.Stream.
-func (f *film) Path() string { return f.Show.Path }
+func (f *film) Path() string { return f.Presentation.Path }
 
 // Media implements rtsp.Stream.
 func (f *film) Media() []sdp.Media { return f.Session.Media }
@@ -159,7 +159,7 @@ func (f *films) status() []FeedStatus {
 	for _, v := range f.onNoChannel() {
 		st := by[v.film.Path()]
 		if st == nil {
-			st = &FeedStatus{Path: v.film.Path(), State: "up", Origin: vod.Origin, Tracks: encodings(v.film.Media())}
+			st = &FeedStatus{Path: v.film.Path(), State: "up", Origin: vod.ChannelOrigin, Tracks: encodings(v.film.Media())}
 			by[st.Path], sessions[st.Path] = st, v.film.Sessions()
 		}
 		st.Watching++

@@ -31,7 +31,7 @@ func (x *channelPlay) stop(bye bool) resumePoint {
 	x.s.rest("ended")
 	x.s.feed.leave(x.s)
 	x.v.bytes.Add(x.s.bytes.Load())
-	rest := resumePoint{at: x.on.Place(now), numbers: x.s.after, clock: now.Add(x.later)}
+	rest := resumePoint{at: x.on.Offset(now), numbers: x.s.after, clock: now.Add(x.later)}
 	if rest.numbers == nil { // the channel has had nothing for them
 		rest.numbers = x.v.rest.numbers
 	}
@@ -60,20 +60,20 @@ func (v *filmViewer) playChannel(ctx context.Context, c *rtsp.Conn, to time.Dura
 	}
 	x := &channelPlay{v: v, s: s, on: on}
 	v.set(x, "ready") // the channel counts them from here on
-	o := opened(ctx, f, v.film.Opens())
+	o := opened(ctx, f, v.film.ChannelStartTimeout())
 	if o == nil { // its last key frame is too long ago
 		f.leave(s)
 		v.set(nil, "ready")
-		return v.playOwn(ctx, c, on.Place(time.Now()), false, begin)
+		return v.playOwn(ctx, c, on.Offset(time.Now()), false, begin)
 	}
 	now := time.Now()
 	began := momentOf(f, o.Tracks[0].Timestamp)
-	place := min(on.Place(began), v.film.Lasts)
+	place := min(on.Offset(began), v.film.Lasts)
 	if v.rest.numbers != nil {
 		o.GoOn(v.rest.numbers)
 	}
 	x.later = momentOf(f, o.Tracks[0].Timestamp).Sub(began)
-	x.end = time.AfterFunc(v.film.Lasts-on.Place(now)-beforeNext, func() { v.over(x) })
+	x.end = time.AfterFunc(v.film.Lasts-on.Offset(now)-beforeNext, func() { v.over(x) })
 	s.listens(now)
 	answer, out := begin(x, place, startsOf(o)), c.Out.(*conn)
 	if !v.udp {
@@ -135,7 +135,7 @@ func opened(ctx context.Context, f *feed, long time.Duration) *flow.Opening {
 
 // momentOf is what a time stamp of the first track of a channel means.
 func momentOf(f *feed, stamp uint32) time.Time {
-	return playout.Moment(stamp, f.sdp.Media[0].ClockRate, time.Now())
+	return playout.TimeOfTimestamp(stamp, f.sdp.Media[0].ClockRate, time.Now())
 }
 
 // news is told when a flow has something new.

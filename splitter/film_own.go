@@ -20,9 +20,9 @@ import (
 // a reel.
 type ownPlay struct {
 	v       *filmViewer
-	spot    playout.Spot // where it begins, and once done is closed, where it has come to
-	began   time.Time    // see reel.Began; while it runs, it is written with the viewer's lock
-	stamped time.Time    // the same by the time stamps, whose clock stands still while nothing plays
+	spot    playout.Position // where it begins, and once done is closed, where it has come to
+	began   time.Time        // see reel.Began; while it runs, it is written with the viewer's lock
+	stamped time.Time        // the same by the time stamps, whose clock stands still while nothing plays
 	tracks  []ownTrack
 	to      sender
 	bytes   int       // since the last flush
@@ -70,7 +70,7 @@ func (v *filmViewer) playOwn(ctx context.Context, c *rtsp.Conn, from time.Durati
 	default:
 		clock = v.rest.clock.Add(afterLast)
 	}
-	x.began, x.stamped = v.film.Began(now, at), v.film.Began(clock, at)
+	x.began, x.stamped = v.film.StartTime(now, at), v.film.StartTime(clock, at)
 	starts := x.number(clock)
 	x.to = v.newSender()
 	run, cancel := context.WithCancel(context.Background())
@@ -84,8 +84,8 @@ func (v *filmViewer) playOwn(ctx context.Context, c *rtsp.Conn, from time.Durati
 var errNoRoom = errors.New("what is played of films takes all of -splitter.title-memory")
 
 // fits is nil if there is room for what the viewer wants to play.
-func (v *filmViewer) fits(ctx context.Context, at playout.Spot) error {
-	ok, err := v.film.Fits(ctx, at, v.rest.numbers == nil)
+func (v *filmViewer) fits(ctx context.Context, at playout.Position) error {
+	ok, err := v.film.HasBudget(ctx, at, v.rest.numbers == nil)
 	if err == nil && !ok {
 		err = &proxy.Refusal{Reason: proxy.Full, RetryAfter: 10 * time.Second, Err: errNoRoom}
 	}
@@ -120,7 +120,7 @@ func (x *ownPlay) number(clock time.Time) []rtsp.Start {
 	starts := make([]rtsp.Start, len(x.tracks))
 	for i := range x.tracks {
 		t := &x.tracks[i]
-		t.offset, t.last = playout.Stamp(x.stamped, t.rate), playout.Stamp(clock, t.rate)
+		t.offset, t.last = playout.TimestampAt(x.stamped, t.rate), playout.TimestampAt(clock, t.rate)
 		starts[i] = rtsp.Start{Known: true, Seq: t.next, Timestamp: t.last}
 	}
 	return starts
@@ -174,7 +174,7 @@ func (x *ownPlay) stop(bye bool) resumePoint {
 	}
 	x.to.send() //nolint:errcheck // who does not take it has gone
 	now := time.Now()
-	rest := resumePoint{at: x.v.film.Place(x.began, now), known: true, spot: x.spot, clock: x.clock(now)}
+	rest := resumePoint{at: x.v.film.Offset(x.began, now), known: true, spot: x.spot, clock: x.clock(now)}
 	for _, t := range x.tracks {
 		rest.numbers = append(rest.numbers, flow.After(t.next-1, t.last, t.rate))
 	}
@@ -226,7 +226,7 @@ func (x *ownPlay) report(bye bool) {
 		if !t.on {
 			continue
 		}
-		b := rtp.SenderReport{SSRC: t.ssrc, Time: at, RTP: playout.Stamp(at, t.rate), Packets: t.packets, Octets: t.octets}.Append(nil, x.v.cname)
+		b := rtp.SenderReport{SSRC: t.ssrc, Time: at, RTP: playout.TimestampAt(at, t.rate), Packets: t.packets, Octets: t.octets}.Append(nil, x.v.cname)
 		if bye {
 			b = rtp.AppendBye(b, t.ssrc)
 		}

@@ -141,16 +141,16 @@ func TestRecordingBeginsAnew(t *testing.T) {
 		p := c.connect(t, "/film/near/0", "")
 		p.WatchBoth()
 		last, stamp := -1, uint32(0)
-		for pictures := 0; pictures < 130*vodtest.Pictures; {
+		for pictures := 0; pictures < 130*vodtest.VideoFrameRate; {
 			ch, pkt := p.Frame()
 			if ch != 0 {
 				continue
 			}
-			n, begins := vodtest.Number(rtp.Payload(pkt))
+			n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
 			if !begins {
 				continue
 			}
-			if step := rtp.Timestamp(pkt) - stamp; last >= 0 && (n != (last+1)%(60*vodtest.Pictures) || step < 3590 || step > 3610) {
+			if step := rtp.Timestamp(pkt) - stamp; last >= 0 && (n != (last+1)%(60*vodtest.VideoFrameRate) || step < 3590 || step > 3610) {
 				t.Fatalf("picture %d comes after %d, and is shown %d ticks later", n, last, step)
 			}
 			last, stamp = n, rtp.Timestamp(pkt)
@@ -181,12 +181,12 @@ func TestShortRecordingBeginsAnew(t *testing.T) {
 		p := c.connect(t, "/film/near/0", "")
 		p.WatchBoth()
 		last, stamp, longest := -1, uint32(0), uint32(0)
-		for pictures := 0; pictures < 130*vodtest.Pictures; {
+		for pictures := 0; pictures < 130*vodtest.VideoFrameRate; {
 			ch, pkt := p.Frame()
 			if ch != 0 {
 				continue
 			}
-			n, begins := vodtest.Number(rtp.Payload(pkt))
+			n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
 			if !begins {
 				continue
 			}

@@ -130,7 +130,7 @@ func (w *datagrams) send() error {
 // taken goes by the pace of start bursts: nobody says what has come.
 func (w *datagrams) taken(ctx context.Context) error {
 	n := w.n
-	if w.n = 0; n >= playout.Most && !proxy.Sleep(ctx, paceEvery) {
+	if w.n = 0; n >= playout.MaxBurst && !proxy.Sleep(ctx, paceEvery) {
 		return ctx.Err()
 	}
 	return nil

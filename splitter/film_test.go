@@ -58,7 +58,7 @@ func (c *cinema) changes(how func()) {
 	how()
 }
 
-var filmOfMinute = vodtest.File(60)
+var filmOfMinute = vodtest.FragmentedMP4(60)
 
 func openCinema(t *testing.T, mode string, channels ...string) *cinema {
 	t.Helper()
@@ -171,14 +171,14 @@ func (p *filmPlayer) take(channel byte, pkt []byte) {
 	if int32(ts-p.last[i]) > 0 || p.last[i] == 0 {
 		p.last[i] = ts
 	}
-	n, begins := vodtest.Number(rtp.Payload(pkt))
+	n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
 	if !begins {
 		return
 	}
-	rate, each := 90000.0, float64(vodtest.Pictures)
+	rate, each := 90000.0, float64(vodtest.VideoFrameRate)
 	is := float64(n) / each
 	if i == 1 {
-		rate, each = 48000, vodtest.Sounds
+		rate, each = 48000, vodtest.AudioFrameRate
 		is = float64(n)/each - 0.04 // the first picture is shown later than it is decoded
 	}
 	after := float64(int32(ts-p.stamp[i])) / rate
@@ -297,12 +297,12 @@ func TestNoRoomForFilm(t *testing.T) {
 		one.Ask(453, "PLAY", "", "Range", "npt=40-")
 		other.play("npt=40-")
 		other.watch(200 * time.Millisecond)
-		if c.titles.Held() == 0 {
+		if c.titles.PlayoutBytes() == 0 {
 			t.Error("what is played takes no room")
 		}
 		other.Ask(200, "TEARDOWN", "")
 		synctest.Wait()
-		if n := c.titles.Held(); n != 0 {
+		if n := c.titles.PlayoutBytes(); n != 0 {
 			t.Errorf("%d bytes are left of viewers who have gone", n)
 		}
 		one.play("")

@@ -45,7 +45,7 @@ func newMetrics(reg prometheus.Registerer, s *Splitter) *metrics {
 				if s.titles == nil {
 					return 0
 				}
-				return float64(s.titles.Held())
+				return float64(s.titles.PlayoutBytes())
 			}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_splitter_feeds", Help: "Feeds that live."},
 			func() float64 { return float64(len(s.list())) }),
@@ -138,7 +138,7 @@ func (f *feed) status() FeedStatus {
 	f.mu.Unlock()
 	st.Viewers = foremost(st.Viewers)
 	if c, ok := f.pull.upstream.(filmChannel); ok {
-		st.PositionS, st.Saved = position(c.Place(time.Now())), saved(st.Watching)
+		st.PositionS, st.Saved = position(c.Offset(time.Now())), saved(st.Watching)
 	}
 	select {
 	case <-f.opened:

@@ -15,7 +15,7 @@ type VODOptions = vod.Options
 
 // VODLibrary is a [proxy.Upstream] that serves stored files as HLS, DASH and RTSP. A Splitter finds it in its
 // upstream chain.
-type VODLibrary = vod.Titles
+type VODLibrary = vod.Library
 
 // VODFlags declares the VOD flags on fs.
 func VODFlags(fs *flag.FlagSet) *VODOptions { return vod.Flags(fs) }
@@ -28,4 +28,6 @@ func NewVOD(o VODOptions, next proxy.Upstream, log *zap.Logger) (*VODLibrary, er
 
 // VODChannelCount returns the number of near-VOD channels for an asset of the given duration, if the channels are
 // about interval apart.
-func VODChannelCount(duration, interval time.Duration) int { return vod.Channels(duration, interval) }
+func VODChannelCount(duration, interval time.Duration) int {
+	return vod.ChannelCount(duration, interval)
+}

@@ -11,25 +11,25 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Film    = asset.Film
+	Film    = asset.Asset
 	File    = asset.File
-	Folder  = asset.Folder
-	Broken  = asset.Broken
+	Folder  = asset.PlaylistFile
+	Broken  = asset.FormatError
 	Segment = asset.Segment
-	Taker   = asset.Taker
-	Needs   = asset.Needs
+	Taker   = asset.SampleSink
+	Needs   = asset.DecoderConfig
 	Track   = asset.Track
 )
 
 // Constants that moved.
 const (
-	Whole = asset.Whole
-	All   = asset.All
+	Whole = asset.WholeFile
+	All   = asset.AllTracks
 )
 
 // Errors that moved.
 var (
-	ErrNone = asset.ErrNone
+	ErrNone = asset.ErrNotFound
 )
 
 // Open calls [asset.Open].
@@ -42,12 +42,12 @@ func OpenVariant(ctx context.Context, f File, n int) (*Film, error) {
 	return asset.OpenVariant(ctx, f, n)
 }
 
-// Names calls [asset.Names].
+// Names calls [asset.ReferencedURIs].
 func Names(ctx context.Context, f File) ([]string, error) {
-	return asset.Names(ctx, f)
+	return asset.ReferencedURIs(ctx, f)
 }
 
-// NameOf calls [asset.NameOf].
+// NameOf calls [asset.DisplayName].
 func NameOf(uri string) string {
-	return asset.NameOf(uri)
+	return asset.DisplayName(uri)
 }

@@ -10,14 +10,14 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Header = bmff.Header
+	Header = bmff.Init
 	Track  = bmff.Track
 	Sample = bmff.Sample
 )
 
-// Read calls [bmff.Read].
+// Read calls [bmff.ReadInit].
 func Read(b []byte) (*Header, error) {
-	return bmff.Read(b)
+	return bmff.ReadInit(b)
 }
 
 // Describe calls [bmff.Describe].

@@ -13,64 +13,64 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Reel   = playout.Reel
-	Piece  = playout.Piece
-	Pieces = playout.Pieces
-	Spot   = playout.Spot
-	Room   = playout.Room
-	Taker  = playout.Taker
-	Source = playout.Source
-	Loose  = playout.Loose
+	Reel   = playout.Program
+	Piece  = playout.Segment
+	Pieces = playout.SegmentLoader
+	Spot   = playout.Position
+	Room   = playout.Budget
+	Taker  = playout.PacketSink
+	Source = playout.RecordingSource
+	Loose  = playout.TimedPacket
 )
 
 // Constants that moved.
 const (
-	Each = playout.Each
-	Most = playout.Most
+	Each = playout.RecordingSegmentDuration
+	Most = playout.MaxBurst
 )
 
 // Errors that moved.
 var (
 	ErrEnd    = playout.ErrEnd
-	ErrSilent = playout.ErrSilent
+	ErrSilent = playout.ErrNoTracks
 )
 
 // New calls [playout.New].
-func New(f *asset.Film, name string, pieces Pieces) (*Reel, error) {
+func New(f *asset.Asset, name string, pieces Pieces) (*Reel, error) {
 	return playout.New(f, name, pieces)
 }
 
-// Recorded calls [playout.Recorded].
+// Recorded calls [playout.NewRecording].
 func Recorded(s *sdp.Session, lasts time.Duration, from Source, stands bool) *Reel {
-	return playout.Recorded(s, lasts, from, stands)
+	return playout.NewRecording(s, lasts, from, stands)
 }
 
-// NewRoom calls [playout.NewRoom].
+// NewRoom calls [playout.NewBudget].
 func NewRoom(most int64) *Room {
-	return playout.NewRoom(most)
+	return playout.NewBudget(most)
 }
 
-// Count calls [playout.Count].
+// Count calls [playout.RecordingSegmentCount].
 func Count(lasts time.Duration) int {
-	return playout.Count(lasts)
+	return playout.RecordingSegmentCount(lasts)
 }
 
-// Bind calls [playout.Bind].
+// Bind calls [playout.NewSegment].
 func Bind(all []Loose, video bool) *Piece {
-	return playout.Bind(all, video)
+	return playout.NewSegment(all, video)
 }
 
-// Restamp calls [playout.Restamp].
+// Restamp calls [playout.SetTimestamp].
 func Restamp(pkt []byte, ticks uint32) {
-	playout.Restamp(pkt, ticks)
+	playout.SetTimestamp(pkt, ticks)
 }
 
-// Stamp calls [playout.Stamp].
+// Stamp calls [playout.TimestampAt].
 func Stamp(at time.Time, rate int) uint32 {
-	return playout.Stamp(at, rate)
+	return playout.TimestampAt(at, rate)
 }
 
-// Moment calls [playout.Moment].
+// Moment calls [playout.TimeOfTimestamp].
 func Moment(ts uint32, rate int, near time.Time) time.Time {
-	return playout.Moment(ts, rate, near)
+	return playout.TimeOfTimestamp(ts, rate, near)
 }

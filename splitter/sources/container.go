@@ -32,13 +32,13 @@ func contain(s *segment, kind string, first int, near time.Duration) (container,
 	if s.head == nil {
 		return nil, nonsense("the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
 	}
-	about, err := bmff.Read(s.head)
+	about, err := bmff.ReadInit(s.head)
 	if err != nil {
 		return nil, nonsense("%w", err)
 	}
 	b := &boxes{head: s.head, about: about}
 	for i, t := range about.Tracks {
-		b.out = append(b.out, t.Writer(first+i))
+		b.out = append(b.out, t.NewPacketizer(first+i))
 	}
 	return b, nil
 }
@@ -46,7 +46,7 @@ func contain(s *segment, kind string, first int, near time.Duration) (container,
 // Boxes are segments of fragmented MP4.
 type boxes struct {
 	head  []byte // what stood before the last one
-	about *bmff.Header
+	about *bmff.Init
 	out   []*frames.Writer
 }
 
@@ -54,7 +54,7 @@ func (b *boxes) tracks() []*bmff.Track { return b.about.Tracks }
 
 func (b *boxes) read(s *segment, give func(*bmff.Sample) error) error {
 	if !bytes.Equal(s.head, b.head) {
-		about, err := bmff.Read(s.head)
+		about, err := bmff.ReadInit(s.head)
 		if err == nil {
 			err = sameTracks(b.about.Tracks, about.Tracks)
 		}
@@ -73,5 +73,5 @@ func (b *boxes) read(s *segment, give func(*bmff.Sample) error) error {
 }
 
 func (b *boxes) write(x *bmff.Sample, to func(pkt []byte)) {
-	b.about.Tracks[x.Track].Write(b.out[x.Track], x, to)
+	b.about.Tracks[x.Track].Packetize(b.out[x.Track], x, to)
 }

@@ -43,7 +43,7 @@ func newDemuxed(s *segment, kind string, number int, near time.Duration) (*demux
 	if err := d.read(s, func(*bmff.Sample) error { return errEnough }); d.track == nil {
 		return nil, nonsense("no %s that is known comes with the playlist's segments: %w", kind, cmp.Or(err, errEmpty))
 	}
-	d.out = d.track.Writer(number)
+	d.out = d.track.NewPacketizer(number)
 	return d, nil
 }
 
@@ -137,7 +137,7 @@ func (d *demuxed) write(x *bmff.Sample, to func(pkt []byte)) {
 	pkt := x.Data
 	pkt[1] = pkt[1]&0x80 | d.out.Type
 	binary.BigEndian.PutUint16(pkt[2:], d.seq)
-	binary.BigEndian.PutUint32(pkt[4:], d.track.Stamp(x.Shown))
+	binary.BigEndian.PutUint32(pkt[4:], d.track.Timestamp(x.Shown))
 	binary.BigEndian.PutUint32(pkt[8:], d.out.SSRC)
 	to(pkt)
 }

@@ -62,8 +62,8 @@ func saysSound(res *http.Response) bool {
 
 // A radio is a station that plays.
 type radio struct {
-	*icy.Station
-	seam *icy.Seam
+	*icy.Reader
+	seam *icy.ResumeState
 	end  func()
 }
 
@@ -85,7 +85,7 @@ func openRadio(res *http.Response, body io.Reader, end func()) (Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the station sends nothing to hear: %w", err)
 	}
-	return &radio{s, &icy.Seam{}, end}, nil
+	return &radio{s, &icy.ResumeState{}, end}, nil
 }
 
 // Description implements Source.
@@ -101,7 +101,7 @@ func (r *radio) Follow(before Follower) {
 // Run implements Source.
 func (r *radio) Run(ctx context.Context, to Sink) error {
 	defer context.AfterFunc(ctx, r.end)()
-	err := r.Station.Run(ctx, r.seam, to)
+	err := r.Reader.Run(ctx, r.seam, to)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -111,5 +111,5 @@ func (r *radio) Run(ctx context.Context, to Sink) error {
 // Close implements Source. What the next life needs stays.
 func (r *radio) Close() {
 	r.end()
-	r.Station, r.end = nil, func() {}
+	r.Reader, r.end = nil, func() {}
 }

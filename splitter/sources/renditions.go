@@ -150,7 +150,7 @@ func (r *renditions) Run(ctx context.Context, to Sink) error {
 	r.due.most = r.most()
 	date := rtp.NTP(time.Now())
 	for i, t := range r.tracks() {
-		to.Report(i, date, t.Stamp(r.begins))
+		to.Report(i, date, t.Timestamp(r.begins))
 	}
 	ended := make(chan error, len(r.all))
 	for _, s := range r.all {
@@ -266,7 +266,7 @@ var errTracks = errors.New("the playlist has other tracks now")
 
 // sameTracks is errTracks if players of some tracks cannot go on with others. Pictures may become others.
 func sameTracks(before, now []*bmff.Track) error {
-	if !slices.EqualFunc(before, now, func(a, b *bmff.Track) bool { return b.Like(a) }) {
+	if !slices.EqualFunc(before, now, func(a, b *bmff.Track) bool { return b.IsCompatible(a) }) {
 		return errTracks
 	}
 	return nil

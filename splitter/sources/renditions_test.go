@@ -129,7 +129,7 @@ func TestFragments(t *testing.T) {
 	}))
 	defer server.Close()
 
-	about, err := bmff.Read(s.head.Bytes)
+	about, err := bmff.ReadInit(s.head.Bytes)
 	proxytest.Must(t, err)
 	samples := func(segment int) []bmff.Sample {
 		all, err := about.Samples(files[fmt.Sprint(segment)])

@@ -77,7 +77,7 @@ func (s *sounds) play(ctx context.Context, from io.Reader, to Sink) error {
 		return errTracks
 	}
 	rate := uint64(s.what.Media[0].ClockRate)
-	return in.Run(ctx, &icy.Seam{}, &punctual{Sink: to, ctx: ctx, rate: rate, due: pace{most: hole}})
+	return in.Run(ctx, &icy.ResumeState{}, &punctual{Sink: to, ctx: ctx, rate: rate, due: pace{most: hole}})
 }
 
 // Close implements Source.

@@ -12,9 +12,9 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Station  = icy.Station
-	Seam     = icy.Seam
-	Listener = icy.Listener
+	Station  = icy.Reader
+	Seam     = icy.ResumeState
+	Listener = icy.Sink
 )
 
 // Errors that moved.

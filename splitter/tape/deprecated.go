@@ -14,19 +14,19 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Tape   = rtspcache.Tape
-	Room   = rtspcache.Room
-	Viewer = rtspcache.Viewer
-	Dial   = rtspcache.Dial
+	Tape   = rtspcache.Recording
+	Room   = rtspcache.Cache
+	Viewer = rtspcache.Reader
+	Dial   = rtspcache.DialFunc
 )
 
 // Errors that moved.
 var (
-	ErrNone    = rtspcache.ErrNone
+	ErrNone    = rtspcache.ErrNotFound
 	ErrChanged = rtspcache.ErrChanged
 )
 
-// NewRoom calls [rtspcache.NewRoom].
+// NewRoom calls [rtspcache.New].
 func NewRoom(size proxy.Bytes, window time.Duration, log *zap.Logger) *Room {
-	return rtspcache.NewRoom(size, window, log)
+	return rtspcache.New(size, window, log)
 }

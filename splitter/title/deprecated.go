@@ -15,16 +15,16 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Titles  = vod.Titles
-	Show    = vod.Show
+	Titles  = vod.Library
+	Show    = vod.Presentation
 	Channel = vod.Channel
 	Options = vod.Options
-	Window  = vod.Window
+	Window  = vod.RecordingWindow
 )
 
 // Constants that moved.
 const (
-	Origin = vod.Origin
+	Origin = vod.ChannelOrigin
 )
 
 // New calls [vod.New].
@@ -37,7 +37,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	return vod.Flags(fs)
 }
 
-// Channels calls [vod.Channels].
+// Channels calls [vod.ChannelCount].
 func Channels(lasts, every time.Duration) int {
-	return vod.Channels(lasts, every)
+	return vod.ChannelCount(lasts, every)
 }

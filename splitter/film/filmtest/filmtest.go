@@ -8,27 +8,27 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Memory    = vodtest.Memory
-	Recording = vodtest.Recording
+	Memory    = vodtest.MemoryFile
+	Recording = vodtest.TSFile
 )
 
 // Constants that moved.
 const (
-	Pictures = vodtest.Pictures
-	Sounds   = vodtest.Sounds
+	Pictures = vodtest.VideoFrameRate
+	Sounds   = vodtest.AudioFrameRate
 )
 
-// File calls [vodtest.File].
+// File calls [vodtest.FragmentedMP4].
 func File(seconds int) []byte {
-	return vodtest.File(seconds)
+	return vodtest.FragmentedMP4(seconds)
 }
 
-// Number calls [vodtest.Number].
+// Number calls [vodtest.FrameNumber].
 func Number(payload []byte) (int, bool) {
-	return vodtest.Number(payload)
+	return vodtest.FrameNumber(payload)
 }
 
-// Picture calls [vodtest.Picture].
+// Picture calls [vodtest.TSFrameNumber].
 func Picture(sample []byte) int {
-	return vodtest.Picture(sample)
+	return vodtest.TSFrameNumber(sample)
 }

@@ -37,20 +37,20 @@ func splitChannel(at string) (film string, number int, ok bool) {
 
 // Channel returns the way to a live stream that is made of films, and what all channels have in common that viewers may go between: the
 // path of their film. It is nil if a path is none. Each edge makes the same by itself.
-func (t *Titles) Channel(at string) (of string, way proxy.Upstream) {
+func (t *Library) Channel(at string) (of string, way proxy.Upstream) {
 	if file := t.lists[at]; file != "" {
 		return at, &channelWay{path: at, open: func(ctx context.Context) (*programme, error) { return t.listed(ctx, file) }}
 	}
 	film, number, ok := splitChannel(at)
-	if !ok || !t.Shows(film) {
+	if !ok || !t.HasRTSPPath(film) {
 		return "", nil
 	}
 	return film, &channelWay{path: at, open: func(ctx context.Context) (*programme, error) { return t.staggered(ctx, film, number) }}
 }
 
 // staggered is a channel of a film near on demand.
-func (t *Titles) staggered(ctx context.Context, film string, number int) (*programme, error) {
-	s, err := t.Show(ctx, film)
+func (t *Library) staggered(ctx context.Context, film string, number int) (*programme, error) {
+	s, err := t.OpenPresentation(ctx, film)
 	if err != nil {
 		return nil, err
 	}
@@ -59,22 +59,22 @@ func (t *Titles) staggered(ctx context.Context, film string, number int) (*progr
 	}
 	if s.tape != nil { // the beginning comes while the end is played
 		s.tape.punctual(number)
-		p := newProgramme([]*Show{s.onChannel(), s.onChannel()}, s.channels.ahead(number))
+		p := newProgramme([]*Presentation{s.onChannel(), s.onChannel()}, s.channels.ahead(number))
 		p.later = func(by time.Duration) { s.tape.later(number, by) }
 		return p, nil
 	}
-	return newProgramme([]*Show{s}, s.channels.ahead(number)), nil
+	return newProgramme([]*Presentation{s}, s.channels.ahead(number)), nil
 }
 
 // listed is a channel of the films that a file lists. Those that cannot follow the first one are left out.
-func (t *Titles) listed(ctx context.Context, file string) (*programme, error) {
+func (t *Library) listed(ctx context.Context, file string) (*programme, error) {
 	paths, err := readList(file)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %w", file, err)}
 	}
-	var all []*Show
+	var all []*Presentation
 	for _, at := range paths {
-		s, err := t.Show(ctx, at)
+		s, err := t.OpenPresentation(ctx, at)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -94,7 +94,7 @@ func (t *Titles) listed(ctx context.Context, file string) (*programme, error) {
 }
 
 // follows reports why a film, nil if there is none, cannot be on a channel behind others.
-func follows(others []*Show, s *Show) error {
+func follows(others []*Presentation, s *Presentation) error {
 	switch {
 	case s == nil:
 		return errors.New("there is none: the list has paths of -splitter.title, which mostly have no .mp4")
@@ -120,7 +120,7 @@ func alike(a, b *sdp.Session) bool {
 	return sdp.Same(plain(a), plain(b), false)
 }
 
-func tracksOf(s *Show) string {
+func tracksOf(s *Presentation) string {
 	var all []string
 	for _, m := range s.Session.Media {
 		name := strings.TrimSuffix(fmt.Sprintf("%s/%d/%s", m.Encoding, m.ClockRate, m.Channels), "/")
@@ -171,10 +171,10 @@ type channelWay struct {
 }
 
 // Origin is what stands for the origin of films in the status.
-const Origin = "films"
+const ChannelOrigin = "films"
 
 // Place is where the channel is in the film that it shows; 0 before it was opened.
-func (w *channelWay) Place(now time.Time) time.Duration {
+func (w *channelWay) Offset(now time.Time) time.Duration {
 	p := w.runs.Load()
 	if p == nil {
 		return 0
@@ -190,7 +190,7 @@ func (*channelWay) RoundTrip(*http.Request) (*http.Response, error) {
 
 // DialRTSP implements proxy.Upstream.
 func (w *channelWay) DialRTSP(context.Context, proxy.Want) (*proxy.Link, error) {
-	return &proxy.Link{Conn: channelConn{way: w}, URL: &url.URL{Scheme: "film", Path: w.path}, Origin: Origin, Fail: func(error) {}}, nil
+	return &proxy.Link{Conn: channelConn{way: w}, URL: &url.URL{Scheme: "film", Path: w.path}, Origin: ChannelOrigin, Fail: func(error) {}}, nil
 }
 
 // A channelConn opens a channel, and can do nothing else but be closed.

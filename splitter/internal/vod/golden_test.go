@@ -55,7 +55,7 @@ func testMedia(t testing.TB) memoryOrigin {
 }
 
 // libraryOver returns a library that serves each file of origin at /vod/NAME, without a cache.
-func libraryOver(t testing.TB, origin http.RoundTripper, log *zap.Logger) *Titles {
+func libraryOver(t testing.TB, origin http.RoundTripper, log *zap.Logger) *Library {
 	t.Helper()
 	l, err := New(Options{Titles: []string{"/vod/*=/*"}}, &proxytest.Upstream{RoundTripFunc: origin.RoundTrip}, log)
 	proxytest.Must(t, err)
@@ -63,7 +63,7 @@ func libraryOver(t testing.TB, origin http.RoundTripper, log *zap.Logger) *Title
 	return l
 }
 
-func httpGet(ctx context.Context, l *Titles, path string) (status int, body string) {
+func httpGet(ctx context.Context, l *Library, path string) (status int, body string) {
 	w := httptest.NewRecorder()
 	rung{l}.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
 	return w.Code, w.Body.String()
@@ -86,7 +86,7 @@ func (d *packetDigest) Flush(context.Context) error { return nil }
 var segmentURI = regexp.MustCompile(`film_\w+\.(mp4|m4s)`)
 
 // writeOutputs writes every output of the asset at dir to w: text as it is, and media as a digest.
-func writeOutputs(t *testing.T, w io.Writer, l *Titles, dir string) {
+func writeOutputs(t *testing.T, w io.Writer, l *Library, dir string) {
 	get := func(name string) string {
 		status, body := httpGet(t.Context(), l, dir+"/"+name)
 		if status != http.StatusOK {
@@ -106,10 +106,10 @@ func writeOutputs(t *testing.T, w io.Writer, l *Titles, dir string) {
 			fmt.Fprintf(w, "> %s: %d bytes, %.8x\n", uri, len(body), sha256.Sum256([]byte(body)))
 		}
 	}
-	s, err := l.Show(t.Context(), dir)
+	s, err := l.OpenPresentation(t.Context(), dir)
 	proxytest.Must(t, err)
 	d := &packetDigest{Hash: sha256.New(), start: time.Now()}
-	_, err = s.Run(t.Context(), playout.Spot{}, s.Began(d.start, 0), d)
+	_, err = s.Run(t.Context(), playout.Position{}, s.StartTime(d.start, 0), d)
 	proxytest.Must(t, err)
 	sdp := bytes.ReplaceAll(s.Description(), []byte("\r\n"), []byte("\n"))
 	fmt.Fprintf(w, "--- %s over RTSP\n%s> %d RTP packets, %.8x\n", dir, sdp, d.packets, d.Sum(nil))
@@ -119,7 +119,7 @@ func writeOutputs(t *testing.T, w io.Writer, l *Titles, dir string) {
 // on how it was muxed, and the edges of a cluster may run different versions.
 func TestGoldenOutput(t *testing.T) {
 	origin := testMedia(t)
-	origin["synthetic.mp4"] = vodtest.File(5)
+	origin["synthetic.mp4"] = vodtest.FragmentedMP4(5)
 	var got bytes.Buffer
 	for _, name := range []string{
 		"progressive.mp4", "mfra.mp4", "sidx.mp4", "noindex.mp4", "single.ts", "ts.m3u8", "fmp4.m3u8",

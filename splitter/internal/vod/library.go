@@ -35,7 +35,7 @@ import (
 )
 
 // Titles is an Upstream that has films besides what is behind it.
-type Titles struct {
+type Library struct {
 	proxy.Upstream
 	all     []*title
 	log     *zap.Logger
@@ -44,20 +44,20 @@ type Titles struct {
 	films   *shelf[*opened]            // by the path of the file, and the variant
 	held    sync.Map                   // weak pointers to all films that somebody has, likewise
 	named   *shelf[*names]             // by the path of the playlist
-	pieces  *shelf[*playout.Piece]     // that are played over RTSP
-	played  *playout.Room              // for films that somebody plays
+	pieces  *shelf[*playout.Segment]   // that are played over RTSP
+	played  *playout.Budget            // for films that somebody plays
 	join    string                     // see Options
 	lists   map[string]string          // files that list the films of a channel, by its path
 	down    sync.Map                   // hosts of origins that do not answer, which the log has been told
 	broken  *lru.Cache[string, string] // why films cannot be played, by their path, likewise
 	tapes   *shelf[*recording]         // recordings, by path
-	room    *rtspcache.Room
+	room    *rtspcache.Cache
 }
 
-var _ proxy.Wrapper = (*Titles)(nil)
+var _ proxy.Wrapper = (*Library)(nil)
 
 // New returns titles of options that Validate has passed, before an Upstream. ReadThrough is to be called before anybody asks.
-func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Titles, error) {
+func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Library, error) {
 	all, err := o.titles()
 	lists, wrong := o.channels()
 	if err = errors.Join(err, wrong); err != nil {
@@ -66,37 +66,37 @@ func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Titles, error) {
 	broken, _ := lru.New[string, string](1000) // errs on a size below 1 only
 	log = log.Named("title")
 	window := o.Window
-	if window == (Window{}) {
+	if window == (RecordingWindow{}) {
 		window = usualWindow
 	}
-	return &Titles{
+	return &Library{
 		Upstream: behind, all: all, log: log, origins: newTransport(), broken: broken, join: o.Join, lists: lists,
 		films: newShelf[*opened](filmRoom), named: newShelf[*names](nameRoom),
-		pieces: newShelf[*playout.Piece](pieceRoom), played: playout.NewRoom(int64(o.Memory)),
-		tapes: newShelf[*recording](filmRoom), room: rtspcache.NewRoom(window.Bytes, window.Time, log),
+		pieces: newShelf[*playout.Segment](pieceRoom), played: playout.NewBudget(int64(o.Memory)),
+		tapes: newShelf[*recording](filmRoom), room: rtspcache.New(window.Bytes, window.Time, log),
 	}, nil
 }
 
 // ReadThrough has films read by way of the first rung, for the cache to keep them.
-func (t *Titles) ReadThrough(first proxy.Handler) { t.cached = proxy.Fetch(first) }
+func (t *Library) ReadThrough(first proxy.Handler) { t.cached = proxy.Fetch(first) }
 
 // Unwrap implements proxy.Wrapper.
-func (t *Titles) Unwrap() proxy.Upstream { return t.Upstream }
+func (t *Library) Unwrap() proxy.Upstream { return t.Upstream }
 
 // Has reports whether a path over HTTP may be about a film.
-func (t *Titles) Has(path string) bool {
+func (t *Library) HasHTTPPath(path string) bool {
 	w, _ := t.find(path)
 	return w != nil && !w.recorded()
 }
 
 // Shows reports whether a path over RTSP may be that of a film.
-func (t *Titles) Shows(path string) bool {
+func (t *Library) HasRTSPPath(path string) bool {
 	w, _ := t.find(path + "/")
 	return w != nil
 }
 
 // Held is how many bytes of films are kept because somebody plays them over RTSP.
-func (t *Titles) Held() int64 { return t.played.Held() }
+func (t *Library) PlayoutBytes() int64 { return t.played.Held() }
 
 // A work is what a path below a title means: one film, in variants.
 type work struct {
@@ -107,7 +107,7 @@ type work struct {
 }
 
 // find returns the work that a path is about, and what it names there.
-func (t *Titles) find(at string) (*work, string) {
+func (t *Library) find(at string) (*work, string) {
 	folder, name := path.Split(at)
 	if folder = strings.TrimSuffix(folder, "/"); !ours(name) || folder == "" {
 		return nil, ""
@@ -124,7 +124,7 @@ func (t *Titles) find(at string) (*work, string) {
 }
 
 // RoundTrip implements http.RoundTripper.
-func (t *Titles) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t *Library) RoundTrip(req *http.Request) (*http.Response, error) {
 	w, name := t.find(req.URL.Path)
 	if w == nil || w.recorded() || req.Method != http.MethodGet && req.Method != http.MethodHead {
 		return t.Upstream.RoundTrip(req)
@@ -158,14 +158,14 @@ func (t *Titles) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // tellMissing says where a film was looked for: a mistake in -splitter.title shows so.
-func (t *Titles) tellMissing(w *work) {
+func (t *Library) tellMissing(w *work) {
 	if e := t.log.Check(zap.DebugLevel, "no such film"); e != nil {
 		e.Write(zap.String("path", w.path), zap.String("url", redact("=" + w.films[0])[1:]))
 	}
 }
 
 // tellBroken says in the log why a film cannot be played: once, since players ask again and again.
-func (t *Titles) tellBroken(w *work, wrong error) {
+func (t *Library) tellBroken(w *work, wrong error) {
 	level := zap.WarnLevel
 	if said, _ := t.broken.Get(w.path); said == wrong.Error() {
 		level = zap.DebugLevel
@@ -175,7 +175,7 @@ func (t *Titles) tellBroken(w *work, wrong error) {
 }
 
 // answer makes what a name stands for.
-func (t *Titles) answer(ctx context.Context, w *work, name, query string) (*answer, error) {
+func (t *Library) answer(ctx context.Context, w *work, name, query string) (*answer, error) {
 	switch name {
 	case "":
 		return t.page(ctx, w)

@@ -12,15 +12,15 @@ import (
 
 // manifest lists the same segments for players of DASH (ISO/IEC 23009-1), by their tracks. Sound is that of the first variant
 // that has some.
-func (t *Titles) manifest(ctx context.Context, w *work) (*answer, error) {
+func (t *Library) manifest(ctx context.Context, w *work) (*answer, error) {
 	all, err := t.variants(ctx, w)
 	if err != nil {
 		return nil, err
 	}
 	var lasts, longest time.Duration
 	for _, v := range all {
-		lasts = max(lasts, v.Lasts())
-		longest = max(longest, v.Longest())
+		lasts = max(lasts, v.Duration())
+		longest = max(longest, v.MaxSegmentDuration())
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, xml.Header+`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="static"`+
@@ -49,7 +49,7 @@ func (t *Titles) manifest(ctx context.Context, w *work) (*answer, error) {
 
 // represent lists one track of a film. Its time is that of the pictures, in milliseconds, for sound as well.
 func represent(b *strings.Builder, v variant, i int, track mp4.Track) {
-	most, _ := v.Bits()
+	most, _ := v.Bitrates()
 	name := pieceName{variant: v.number, version: v.Version, track: i, number: -1}
 	about := fmt.Sprintf(`width="%d" height="%d" frameRate="%d/1000"`, track.Width, track.Height, max(1, int(v.Rate*1000+0.5)))
 	if track.Width == 0 {

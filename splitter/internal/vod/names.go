@@ -77,7 +77,7 @@ type pieceName struct {
 // head is what all names of a track begin with.
 func (p pieceName) head() string {
 	track := "all"
-	if p.track != asset.All {
+	if p.track != asset.AllTracks {
 		track = strconv.Itoa(p.track)
 	}
 	return fmt.Sprintf("%s%d_%s_%s_", prefix, p.variant, p.version, track)
@@ -103,7 +103,7 @@ func parsePiece(name string) (p pieceName, ok bool) {
 		return p, false
 	}
 	p.variant, _ = strconv.Atoi(fields[0])
-	p.version, p.track, p.number = fields[1], asset.All, -1
+	p.version, p.track, p.number = fields[1], asset.AllTracks, -1
 	if fields[2] != "all" {
 		p.track, _ = strconv.Atoi(fields[2])
 	}

@@ -29,14 +29,14 @@ const (
 
 // channels are those of a film.
 type channels struct {
-	*asset.Film
+	*asset.Asset
 	count     int64
 	recording *recording // nil of a film
 }
 
 // channelsOf are about so far apart: they share the film evenly.
-func channelsOf(f *asset.Film, every time.Duration) channels {
-	return channels{Film: f, count: int64(Channels(f.Loop, every))}
+func channelsOf(f *asset.Asset, every time.Duration) channels {
+	return channels{Asset: f, count: int64(ChannelCount(f.Loop, every))}
 }
 
 // few is how many channels a short film has all the same, where they are not too close together for that. With one alone, viewers who want
@@ -44,7 +44,7 @@ func channelsOf(f *asset.Film, every time.Duration) channels {
 const few = 4
 
 // Channels is on how many channels a film runs that lasts so long, if they are to be so far apart.
-func Channels(lasts, every time.Duration) int {
+func ChannelCount(lasts, every time.Duration) int {
 	every = min(every, max(lasts/few, leastStagger))
 	return max(1, int(math.Round(float64(lasts)/float64(every))))
 }
@@ -69,7 +69,7 @@ func (c channels) ahead(channel int) time.Duration {
 // made up, and would have caches store the same bytes without end.
 func (c channels) shows(loop int64, now time.Time) bool {
 	first, _ := c.at(0, now)
-	return loop <= first+3+int64(4*c.Longest()/c.Loop) && loop >= first-2-int64(time.Hour/c.Loop)
+	return loop <= first+3+int64(4*c.MaxSegmentDuration()/c.Loop) && loop >= first-2-int64(time.Hour/c.Loop)
 }
 
 // Ways to join a channel.
@@ -97,7 +97,7 @@ func (c channels) join(how string, to time.Duration, now time.Time) (best int) {
 }
 
 // near is the playlist of the closest channel, in all variants.
-func (t *Titles) near(ctx context.Context, w *work, query string) (*answer, error) {
+func (t *Library) near(ctx context.Context, w *work, query string) (*answer, error) {
 	all, err := t.variants(ctx, w)
 	if err != nil {
 		return nil, err
@@ -107,14 +107,14 @@ func (t *Titles) near(ctx context.Context, w *work, query string) (*answer, erro
 	if q.Get("t") != "" && (err != nil || !(seconds >= 0 && seconds < 1e6)) {
 		return refusal(http.StatusBadRequest, "t is a place in the film, in seconds."), nil
 	}
-	closest := channelsOf(all[0].Film, w.every).join(t.join, time.Duration(seconds*float64(time.Second)), time.Now())
+	closest := channelsOf(all[0].Asset, w.every).join(t.join, time.Duration(seconds*float64(time.Second)), time.Now())
 	a := multivariant(all, func(variant int) string { return channelName(closest, variant) })
 	a.keeps = 0
 	return a, nil
 }
 
 // channel is one variant of what a channel shows.
-func (t *Titles) channel(ctx context.Context, w *work, channel, variant int) (*answer, error) {
+func (t *Library) channel(ctx context.Context, w *work, channel, variant int) (*answer, error) {
 	o, _, err := t.open(ctx, w, variant, true)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (t *Titles) channel(ctx context.Context, w *work, channel, variant int) (*a
 // the channel is.
 func (c channels) playlist(channel, variant int, now time.Time) string {
 	last := c.Loop - c.Segments[len(c.Segments)-1].Begins + c.Segments[0].Begins
-	target := targetOf(max(c.Longest(), last))
+	target := targetOf(max(c.MaxSegmentDuration(), last))
 	loop, place := c.at(channel, now)
 	began := now.Add(-place) // of this loop
 	n := 0
@@ -154,7 +154,7 @@ func (c channels) playlist(channel, variant int, now time.Time) string {
 	for range 4 {
 		back()
 	}
-	name := pieceName{variant: variant, version: c.Version, track: asset.All, number: -1}
+	name := pieceName{variant: variant, version: c.Version, track: asset.AllTracks, number: -1}
 	var b strings.Builder
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-MAP:URI=\"%s\"\n",
 		int(target/time.Second), loop*int64(len(c.Segments))+int64(n), name)

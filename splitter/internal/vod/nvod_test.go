@@ -12,8 +12,8 @@ import (
 )
 
 // filmOf is a film of segments that last for so many seconds.
-func filmOf(lasts ...float64) *asset.Film {
-	f := &asset.Film{Version: "ab"}
+func filmOf(lasts ...float64) *asset.Asset {
+	f := &asset.Asset{Version: "ab"}
 	at := 80 * time.Millisecond
 	for _, l := range lasts {
 		d := time.Duration(l * float64(time.Second))
@@ -55,7 +55,7 @@ func TestClosest(t *testing.T) {
 func TestChannels(t *testing.T) {
 	f := func(lasts, every time.Duration, want int) {
 		t.Helper()
-		if n := Channels(lasts, every); n != want {
+		if n := ChannelCount(lasts, every); n != want {
 			t.Errorf("%v, every %v: %d channels, want %d", lasts, every, n, want)
 		}
 	}

@@ -22,7 +22,7 @@ const (
 // An opened is a film that is open.
 type opened struct {
 	which
-	film  *asset.Film
+	film  *asset.Asset
 	lists editions // of its own file, and of the playlists that it names
 }
 
@@ -37,7 +37,7 @@ type which struct {
 func (w *which) name() string { return fmt.Sprint(w.path, " ", w.variant) }
 
 // An unplayable is an error that viewers are told of.
-type unplayable struct{ asset.Broken }
+type unplayable struct{ asset.FormatError }
 
 // which is the film that has a number. Those of one file are maxVariants apart.
 func (w *work) which(number int) (*which, error) {
@@ -50,7 +50,7 @@ func (w *work) which(number int) (*which, error) {
 
 // open returns a variant of a work. Fresh says that it is to be
 // looked whether the film is still that one: its origin is asked once in keepLists.
-func (t *Titles) open(ctx context.Context, w *work, variant int, fresh bool) (*opened, *source, error) {
+func (t *Library) open(ctx context.Context, w *work, variant int, fresh bool) (*opened, *source, error) {
 	which, err := w.which(variant)
 	if err != nil {
 		return nil, nil, err
@@ -71,7 +71,7 @@ func (t *Titles) open(ctx context.Context, w *work, variant int, fresh bool) (*o
 }
 
 // forget drops a film that has changed, and what its playlists named.
-func (t *Titles) forget(o *opened) {
+func (t *Library) forget(o *opened) {
 	t.films.drop(o.name(), o)
 	for path := range o.lists {
 		t.named.remove(path)
@@ -79,11 +79,11 @@ func (t *Titles) forget(o *opened) {
 }
 
 // check asks whether a film is still as it was. One that is broken by now is another one: opening it tells what is wrong.
-func (t *Titles) check(ctx context.Context, o *opened) error {
+func (t *Library) check(ctx context.Context, o *opened) error {
 	for path, e := range o.lists {
 		s := &source{t: t, path: path, edition: e, soon: true}
 		_, err := s.Range(ctx, 0, 1)
-		if wrong := asset.Broken(""); errors.As(err, &wrong) || errors.Is(err, errNoFilm) && path != o.path {
+		if wrong := asset.FormatError(""); errors.As(err, &wrong) || errors.Is(err, errNoFilm) && path != o.path {
 			return errChanged
 		}
 		if err != nil {
@@ -94,25 +94,25 @@ func (t *Titles) check(ctx context.Context, o *opened) error {
 }
 
 // take returns a film that is open, or opens it.
-func (t *Titles) take(ctx context.Context, w *which) (*opened, error) {
+func (t *Library) take(ctx context.Context, w *which) (*opened, error) {
 	return t.films.get(ctx, w.name(), func(ctx context.Context) (*opened, int64, error) { return t.read(ctx, w) })
 }
 
 // source reads the version of a film that is open.
-func (t *Titles) source(o *opened) *source {
+func (t *Library) source(o *opened) *source {
 	return &source{t: t, path: o.path, url: o.url, edition: o.lists[o.path], lists: maps.Clone(o.lists)} // which it may add to
 }
 
 // read opens a film.
-func (t *Titles) read(ctx context.Context, w *which) (*opened, int64, error) {
+func (t *Library) read(ctx context.Context, w *which) (*opened, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	s := &source{t: t, path: w.path, url: w.url, lists: editions{}}
 	f, err := asset.OpenVariant(ctx, s, w.variant)
-	if wrong := asset.Broken(""); errors.As(err, &wrong) {
+	if wrong := asset.FormatError(""); errors.As(err, &wrong) {
 		err = &unplayable{wrong}
 	}
-	if errors.Is(err, asset.ErrNone) {
+	if errors.Is(err, asset.ErrNotFound) {
 		err = errNoPiece
 	}
 	if err != nil {
@@ -124,9 +124,9 @@ func (t *Titles) read(ctx context.Context, w *which) (*opened, int64, error) {
 
 // shared returns the film that somebody watches already, if it is the same: the shelf may have had no room for it any more, or
 // its file was stored anew. A second copy of its tables would take megabytes.
-func (t *Titles) shared(name string, f *asset.Film) *asset.Film {
+func (t *Library) shared(name string, f *asset.Asset) *asset.Asset {
 	if held, ok := t.held.Load(name); ok {
-		if old := held.(weak.Pointer[asset.Film]).Value(); old != nil && old.Version == f.Version {
+		if old := held.(weak.Pointer[asset.Asset]).Value(); old != nil && old.Version == f.Version {
 			return old
 		}
 	}

@@ -18,7 +18,7 @@ type Options struct {
 	// Join says which channel a viewer near on demand gets: closest, next or prior.
 	Join string // default closest
 	// Window bounds what is kept of recordings that origins play over RTSP.
-	Window Window // default 1m,256MiB
+	Window RecordingWindow // default 1m,256MiB
 	// Channels are PATH=FILE: live streams of the films that a file lists.
 	Channels []string
 	// Memory bounds what is kept of films because viewers over RTSP play it. A viewer with a place of their own takes one or two segments,

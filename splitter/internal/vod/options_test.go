@@ -85,7 +85,7 @@ func TestReadList(t *testing.T) {
 
 // A piece has one name, and what is called alike is none.
 func TestNames(t *testing.T) {
-	for _, p := range []pieceName{{0, "ab12", asset.All, -1, 0}, {3, "ab12", asset.All, 700, 0}, {0, "ab12", 1, 0, 0}, {0, "ab12", 0, -1, 0}, {0, "ab12", asset.All, 3, 70000}} {
+	for _, p := range []pieceName{{0, "ab12", asset.AllTracks, -1, 0}, {3, "ab12", asset.AllTracks, 700, 0}, {0, "ab12", 1, 0, 0}, {0, "ab12", 0, -1, 0}, {0, "ab12", asset.AllTracks, 3, 70000}} {
 		if got, ok := parsePiece(p.String()); !ok || got != p {
 			t.Errorf("%s: %+v, %v, want %+v", p, got, ok, p)
 		}
@@ -98,16 +98,16 @@ func TestNames(t *testing.T) {
 }
 
 func TestWindow(t *testing.T) {
-	f := func(s string, want Window, text string) {
+	f := func(s string, want RecordingWindow, text string) {
 		t.Helper()
 		w := usualWindow
 		if err := w.Set(s); err != nil || w != want || w.String() != text {
 			t.Errorf("%s is %v (%v), want %s", s, w, err, text)
 		}
 	}
-	f("30s", Window{30 * time.Second, 256 << 20}, "30s,256MiB")
-	f("1GiB", Window{time.Minute, 1 << 30}, "1m0s,1GiB")
-	f("2m, 512MiB", Window{2 * time.Minute, 512 << 20}, "2m0s,512MiB")
+	f("30s", RecordingWindow{30 * time.Second, 256 << 20}, "30s,256MiB")
+	f("1GiB", RecordingWindow{time.Minute, 1 << 30}, "1m0s,1GiB")
+	f("2m, 512MiB", RecordingWindow{2 * time.Minute, 512 << 20}, "2m0s,512MiB")
 	for _, s := range []string{"", "soon", "1m,2m", "1MiB", "-5s"} {
 		w := usualWindow
 		if err := errors.Join(w.Set(s), w.validate()); err == nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // page is for browsers. They play the file itself, and get of it what they need; or its segments, if they do not know such files.
-func (t *Titles) page(ctx context.Context, w *work) (*answer, error) {
+func (t *Library) page(ctx context.Context, w *work) (*answer, error) {
 	v, err := t.first(ctx, w)
 	if err != nil {
 		return nil, err

@@ -18,12 +18,12 @@ const playlistType = "application/vnd.apple.mpegurl"
 
 // A variant is a film of a work that can be played.
 type variant struct {
-	*asset.Film
+	*asset.Asset
 	number int
 }
 
 // variants opens all films of a work. Those that are missing or broken are left out while there is another.
-func (t *Titles) variants(ctx context.Context, w *work) (all []variant, err error) {
+func (t *Library) variants(ctx context.Context, w *work) (all []variant, err error) {
 	for file := range w.films {
 		o, _, wrong := t.open(ctx, w, file, true)
 		if wrong != nil {
@@ -39,7 +39,7 @@ func (t *Titles) variants(ctx context.Context, w *work) (all []variant, err erro
 }
 
 // others opens what a file stands for besides its first film, some at once: each takes some requests, and two segments in memory.
-func (t *Titles) others(ctx context.Context, w *work, file, count int) (all []variant) {
+func (t *Library) others(ctx context.Context, w *work, file, count int) (all []variant) {
 	films := make([]*opened, count)
 	var g errgroup.Group
 	g.SetLimit(4)
@@ -59,7 +59,7 @@ func (t *Titles) others(ctx context.Context, w *work, file, count int) (all []va
 }
 
 // first opens the first film of a work that can be played.
-func (t *Titles) first(ctx context.Context, w *work) (v variant, err error) {
+func (t *Library) first(ctx context.Context, w *work) (v variant, err error) {
 	for file := range w.films {
 		o, _, wrong := t.open(ctx, w, file, true)
 		if wrong == nil {
@@ -79,7 +79,7 @@ func telling(before, now error) error {
 }
 
 // index is the playlist that viewers are told of.
-func (t *Titles) index(ctx context.Context, w *work) (*answer, error) {
+func (t *Library) index(ctx context.Context, w *work) (*answer, error) {
 	all, err := t.variants(ctx, w)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func multivariant(all []variant, name func(variant int) string) *answer {
 		b.WriteString("#EXT-X-INDEPENDENT-SEGMENTS\n")
 	}
 	for _, v := range all {
-		most, usual := v.Bits()
+		most, usual := v.Bitrates()
 		fmt.Fprintf(&b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q", most, usual, v.Head.Codecs)
 		if v.Head.Width > 0 {
 			fmt.Fprintf(&b, ",RESOLUTION=%dx%d", v.Head.Width, v.Head.Height)
@@ -130,12 +130,12 @@ func targetOf(longest time.Duration) time.Duration {
 }
 
 // playlist lists the segments of a film.
-func playlist(f *asset.Film, number int) *answer {
-	name := pieceName{variant: number, version: f.Version, track: asset.All, number: -1}
+func playlist(f *asset.Asset, number int) *answer {
+	name := pieceName{variant: number, version: f.Version, track: asset.AllTracks, number: -1}
 	var b strings.Builder
 	b.Grow(200 + 64*len(f.Segments))
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:0\n#EXT-X-PLAYLIST-TYPE:VOD\n#EXT-X-MAP:URI=\"%s\"\n",
-		targetOf(f.Longest())/time.Second, name)
+		targetOf(f.MaxSegmentDuration())/time.Second, name)
 	for n, s := range f.Segments {
 		name.number = n
 		fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", s.Lasts.Seconds(), name)
@@ -145,7 +145,7 @@ func playlist(f *asset.Film, number int) *answer {
 }
 
 // piece answers for the names that playlists have.
-func (t *Titles) piece(ctx context.Context, w *work, name string) (*answer, error) {
+func (t *Library) piece(ctx context.Context, w *work, name string) (*answer, error) {
 	if n, ok := numberIn(name, ".m3u8"); ok {
 		o, _, err := t.open(ctx, w, n, true)
 		if err != nil {
@@ -168,12 +168,12 @@ func (t *Titles) piece(ctx context.Context, w *work, name string) (*answer, erro
 		return nil, errNoPiece
 	}
 	body, err := cut(ctx, o, from, p)
-	var wrong asset.Broken
+	var wrong asset.FormatError
 	switch {
 	case errors.Is(err, errChanged):
 		t.forget(o)
 		return nil, errNoPiece
-	case errors.Is(err, asset.ErrNone):
+	case errors.Is(err, asset.ErrNotFound):
 		return nil, errNoPiece
 	case errors.As(err, &wrong):
 		return nil, &unplayable{wrong}
@@ -185,15 +185,15 @@ func (t *Titles) piece(ctx context.Context, w *work, name string) (*answer, erro
 
 func cut(ctx context.Context, o *opened, from *source, p pieceName) ([]byte, error) {
 	if p.number >= 0 {
-		return o.film.Cut(ctx, from, p.number, p.track, time.Duration(p.loop)*o.film.Loop)
+		return o.film.MuxSegment(ctx, from, p.number, p.track, time.Duration(p.loop)*o.film.Loop)
 	}
-	if p.track == asset.All {
+	if p.track == asset.AllTracks {
 		return o.film.Head.Bytes, nil
 	}
 	if tracks := o.film.Head.Tracks(); p.track >= 0 && p.track < len(tracks) {
 		return tracks[p.track].Head, nil
 	}
-	return nil, asset.ErrNone
+	return nil, asset.ErrNotFound
 }
 
 // milliseconds are those of a time, rounded.

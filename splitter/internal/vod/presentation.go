@@ -15,9 +15,12 @@ import (
 	"weir/splitter/internal/vod/rtspcache"
 )
 
+// Reel is the field name under which a Presentation embeds its program. It is part of the released API.
+type Reel = playout.Program
+
 // A Show is a film for viewers over RTSP.
-type Show struct {
-	*playout.Reel
+type Presentation struct {
+	*Reel
 	Path    string // that of the title
 	Version string // of the film
 	Near    bool   // viewers share channels; else each of them is where they want to be
@@ -25,11 +28,11 @@ type Show struct {
 	channels channels
 	join     string
 	tape     *recording // nil of a film
-	viewer   *rtspcache.Viewer
+	viewer   *rtspcache.Reader
 }
 
 // Sessions is how often the origin plays the film now: for films that are files that is once for all.
-func (s *Show) Sessions() int {
+func (s *Presentation) Sessions() int {
 	if s.tape == nil {
 		return 1
 	}
@@ -37,7 +40,7 @@ func (s *Show) Sessions() int {
 }
 
 // Show opens the film of a path. It is nil where there is none. Errors are *proxy.Refusal.
-func (t *Titles) Show(ctx context.Context, at string) (*Show, error) {
+func (t *Library) OpenPresentation(ctx context.Context, at string) (*Presentation, error) {
 	w, _ := t.find(at + "/")
 	if w == nil {
 		return nil, nil
@@ -51,7 +54,7 @@ func (t *Titles) Show(ctx context.Context, at string) (*Show, error) {
 	case errors.Is(err, errNoFilm):
 		t.tellMissing(w)
 		return nil, nil
-	case errors.As(err, &wrong), errors.Is(err, playout.ErrSilent):
+	case errors.As(err, &wrong), errors.Is(err, playout.ErrNoTracks):
 		t.tellBroken(w, err)
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	case err != nil:
@@ -61,7 +64,7 @@ func (t *Titles) Show(ctx context.Context, at string) (*Show, error) {
 }
 
 // show is of the first variant that can be played: a viewer over RTSP stays with it.
-func (t *Titles) show(ctx context.Context, w *work) (*Show, error) {
+func (t *Library) show(ctx context.Context, w *work) (*Presentation, error) {
 	v, err := t.first(ctx, w)
 	if err != nil {
 		return nil, err
@@ -70,10 +73,10 @@ func (t *Titles) show(ctx context.Context, w *work) (*Show, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Show{Path: w.path, Version: o.film.Version, channels: channelsOf(o.film, w.every), join: t.join}
+	s := &Presentation{Path: w.path, Version: o.film.Version, channels: channelsOf(o.film, w.every), join: t.join}
 	s.Near = w.near && s.channels.run()
-	s.Reel, err = playout.New(o.film, path.Base(w.path), func(ctx context.Context, n int) (*playout.Piece, error) {
-		return t.pieces.get(ctx, fmt.Sprint(o.path, " ", o.film.Version, " ", n), func(ctx context.Context) (*playout.Piece, int64, error) {
+	s.Reel, err = playout.New(o.film, path.Base(w.path), func(ctx context.Context, n int) (*playout.Segment, error) {
+		return t.pieces.get(ctx, fmt.Sprint(o.path, " ", o.film.Version, " ", n), func(ctx context.Context) (*playout.Segment, int64, error) {
 			return t.pack(ctx, s.Reel, o, n)
 		})
 	})
@@ -86,33 +89,33 @@ func (t *Titles) show(ctx context.Context, w *work) (*Show, error) {
 
 // pack reads a segment of a film, and makes packets of it. It goes on with a file that was stored anew as it was: origins name
 // its versions by when that was.
-func (t *Titles) pack(ctx context.Context, r *playout.Reel, o *opened, segment int) (*playout.Piece, int64, error) {
+func (t *Library) pack(ctx context.Context, r *playout.Program, o *opened, segment int) (*playout.Segment, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	p, err := r.Pack(ctx, t.source(o), segment)
+	p, err := r.Packetize(ctx, t.source(o), segment)
 	if errors.Is(err, errChanged) {
 		t.forget(o)
 		if now, wrong := t.take(ctx, &o.which); wrong == nil && now.film.Version == o.film.Version {
-			p, err = r.Pack(ctx, t.source(now), segment)
+			p, err = r.Packetize(ctx, t.source(now), segment)
 		}
 	}
-	if wrong := asset.Broken(""); errors.As(err, &wrong) {
+	if wrong := asset.FormatError(""); errors.As(err, &wrong) {
 		t.log.Warn("a film cannot be played on", zap.String("path", o.path), zap.Error(err))
 	}
 	if err != nil {
 		return nil, 0, err
 	}
-	return p, p.Weight(), nil
+	return p, p.MemorySize(), nil
 }
 
 // Join is the channel that somebody joins who wants to be at a place now.
-func (s *Show) Join(place time.Duration, now time.Time) Channel {
+func (s *Presentation) Join(place time.Duration, now time.Time) Channel {
 	return Channel{s, s.channels.join(s.join, place, now)}
 }
 
 // A Channel is a live stream of a film, which begins anew when it has ended.
 type Channel struct {
-	of     *Show
+	of     *Presentation
 	number int
 }
 
@@ -120,7 +123,7 @@ type Channel struct {
 func (c Channel) Path() string { return fmt.Sprintf("%s/%s/%d", c.of.Path, nearFolder, c.number) }
 
 // Place is where in the film the channel is at a moment. Of a packet that is the moment that its time stamp means, which is rounded.
-func (c Channel) Place(at time.Time) time.Duration {
+func (c Channel) Offset(at time.Time) time.Duration {
 	const rounded = time.Millisecond / 4
 	_, place := c.of.channels.at(c.number, at.Add(rounded))
 	return max(0, place-rounded)

@@ -18,26 +18,26 @@ import (
 )
 
 // A Window bounds what is kept of recordings.
-type Window struct {
+type RecordingWindow struct {
 	Time  time.Duration // behind each viewer
 	Bytes proxy.Bytes   // of all recordings together
 }
 
-var usualWindow = Window{time.Minute, 256 << 20}
+var usualWindow = RecordingWindow{time.Minute, 256 << 20}
 
 // leastWindow has room for what a few viewers need at the moment.
 const leastWindow = 16 << 20
 
 // String implements flag.Value.
-func (w *Window) String() string {
-	if w == nil || *w == (Window{}) {
+func (w *RecordingWindow) String() string {
+	if w == nil || *w == (RecordingWindow{}) {
 		return ""
 	}
 	return fmt.Sprint(w.Time, ",", w.Bytes)
 }
 
 // Set implements flag.Value. What is not said stays.
-func (w *Window) Set(s string) error {
+func (w *RecordingWindow) Set(s string) error {
 	first, second, both := strings.Cut(s, ",")
 	if d, err := time.ParseDuration(strings.TrimSpace(first)); err == nil {
 		w.Time = d
@@ -56,8 +56,8 @@ func (w *Window) Set(s string) error {
 
 var errWindow = errors.New("must be a time, a size, or both, as in 1m,256MiB")
 
-func (w *Window) validate() error {
-	if *w != (Window{}) && (w.Time < 0 || w.Bytes < leastWindow) {
+func (w *RecordingWindow) validate() error {
+	if *w != (RecordingWindow{}) && (w.Time < 0 || w.Bytes < leastWindow) {
 		return fmt.Errorf("-splitter.window %v: the time must be 0 or more, the size 16MiB or more, as in 2m,1GiB", w)
 	}
 	return nil
@@ -70,7 +70,7 @@ func isRecording(s string) bool {
 
 // A recording is a tape that may run on channels.
 type recording struct {
-	*rtspcache.Tape
+	*rtspcache.Recording
 	late sync.Map // time.Duration by channel: how far it is behind the clock
 }
 
@@ -93,17 +93,17 @@ func (r *recording) behind(channel int) time.Duration {
 func (w *work) recorded() bool { return isRecording(w.films[0]) }
 
 // Run plays recordings until ctx is done.
-func (t *Titles) Run(ctx context.Context) { t.room.Run(ctx) }
+func (t *Library) Run(ctx context.Context) { t.room.Run(ctx) }
 
 // record opens a recording for a viewer. It is nil where there is none.
-func (t *Titles) record(ctx context.Context, w *work) (*Show, error) {
+func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
 	for {
 		r, err := t.tapes.get(ctx, w.path, func(ctx context.Context) (*recording, int64, error) {
 			r, err := t.room.Open(ctx, func(ctx context.Context) (viewer.Options, error) { return t.dial(ctx, w.films[0]) })
 			if err != nil {
 				return nil, 0, err
 			}
-			return &recording{Tape: r}, r.Weight(), nil
+			return &recording{Recording: r}, r.MemorySize(), nil
 		})
 		if err == nil {
 			err = r.Check(ctx, keepLists)
@@ -112,7 +112,7 @@ func (t *Titles) record(ctx context.Context, w *work) (*Show, error) {
 		case errors.Is(err, rtspcache.ErrChanged):
 			t.tapes.drop(w.path, r)
 			continue
-		case errors.Is(err, rtspcache.ErrNone):
+		case errors.Is(err, rtspcache.ErrNotFound):
 			t.tapes.drop(w.path, r)
 			t.log.Debug("no such recording", zap.String("path", w.path), zap.String("url", redact("=" + w.films[0])[1:]))
 			return nil, nil
@@ -123,14 +123,14 @@ func (t *Titles) record(ctx context.Context, w *work) (*Show, error) {
 		if err != nil {
 			return nil, proxy.Refused(err)
 		}
-		c := channelsOf(&asset.Film{Loop: r.Lasts}, w.every)
+		c := channelsOf(&asset.Asset{Loop: r.Lasts}, w.every)
 		c.recording = r
-		return &Show{Reel: r.Enter().Reel(true), Path: w.path, Version: fmt.Sprintf("%p", r), Near: w.near && c.run(), channels: c, join: t.join, tape: r}, nil
+		return &Presentation{Reel: r.NewReader().Program(true), Path: w.path, Version: fmt.Sprintf("%p", r), Near: w.near && c.run(), channels: c, join: t.join, tape: r}, nil
 	}
 }
 
 // dial reaches the origin of a recording: the one that is named, or those of -origin.
-func (t *Titles) dial(ctx context.Context, at string) (viewer.Options, error) {
+func (t *Library) dial(ctx context.Context, at string) (viewer.Options, error) {
 	if u, err := url.Parse(at); err == nil && u.Host != "" {
 		return viewer.Options{URL: at}, nil
 	}
@@ -152,27 +152,27 @@ func (t *Titles) dial(ctx context.Context, at string) (viewer.Options, error) {
 }
 
 // onChannel is the same film for a channel: that goes on by the clock, and several may have other places in a recording.
-func (s *Show) onChannel() *Show {
+func (s *Presentation) onChannel() *Presentation {
 	if s.tape == nil {
 		return s
 	}
 	c := *s
-	c.viewer = s.tape.Enter()
-	c.Reel = c.viewer.Reel(false)
+	c.viewer = s.tape.NewReader()
+	c.Reel = c.viewer.Program(false)
 	return &c
 }
 
 // prepareFor is how long before it begins on a channel a recording is asked for.
 const prepareFor = 4 * time.Second
 
-func (s *Show) prepare() {
+func (s *Presentation) prepare() {
 	if s.viewer != nil {
-		s.viewer.Prepare()
+		s.viewer.Prefetch()
 	}
 }
 
 // Opens is how long a channel takes at most until it shows something.
-func (s *Show) Opens() time.Duration {
+func (s *Presentation) ChannelStartTimeout() time.Duration {
 	if s.tape == nil {
 		return time.Second
 	}

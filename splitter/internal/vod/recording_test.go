@@ -18,7 +18,7 @@ func TestOriginOfRecordingsIsDown(t *testing.T) {
 	titles, err := New(Options{Titles: []string{"/film=rtsp://user:secret@" + origin + "/film"}}, &proxytest.Upstream{}, zap.New(core))
 	proxytest.Must(t, err)
 	for range 2 {
-		if s, err := titles.Show(t.Context(), "/film"); s != nil || proxy.Refused(err).Reason != proxy.OriginDown {
+		if s, err := titles.OpenPresentation(t.Context(), "/film"); s != nil || proxy.Refused(err).Reason != proxy.OriginDown {
 			t.Errorf("got %v and %v", s, err)
 		}
 	}

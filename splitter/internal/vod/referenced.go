@@ -21,7 +21,7 @@ type names struct {
 }
 
 // locate is the URL of a file of a film; errNoFilm if the name is not that of one.
-func (t *Titles) locate(ctx context.Context, w *work, name string) (string, error) {
+func (t *Library) locate(ctx context.Context, w *work, name string) (string, error) {
 	in := namedIn(name)
 	switch {
 	case !strings.HasSuffix(name, ".m4s"):
@@ -44,7 +44,7 @@ func (t *Titles) locate(ctx context.Context, w *work, name string) (string, erro
 }
 
 // uri is what a playlist calls a file. One that it does not know may be new there.
-func (t *Titles) uri(ctx context.Context, in, file string) (string, error) {
+func (t *Library) uri(ctx context.Context, in, file string) (string, error) {
 	get := func(soon bool) (*names, error) {
 		return t.named.get(ctx, in, func(ctx context.Context) (*names, int64, error) { return t.names(ctx, in, soon) })
 	}
@@ -63,12 +63,12 @@ func (t *Titles) uri(ctx context.Context, in, file string) (string, error) {
 }
 
 // names reads a playlist.
-func (t *Titles) names(ctx context.Context, at string, soon bool) (*names, int64, error) {
+func (t *Library) names(ctx context.Context, at string, soon bool) (*names, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	s := &source{t: t, path: at, named: path.Base(at), soon: soon}
-	all, err := asset.Names(ctx, s)
-	if wrong := asset.Broken(""); errors.As(err, &wrong) {
+	all, err := asset.ReferencedURIs(ctx, s)
+	if wrong := asset.FormatError(""); errors.As(err, &wrong) {
 		err = errNoFilm
 	}
 	if err != nil {

@@ -15,21 +15,21 @@ import (
 
 // A programme shows films one after another, over and over, by the clock. It is a source of a flow.
 type programme struct {
-	shows []*Show
+	shows []*Presentation
 	ahead atomic.Int64           // ns, of a programme that has begun in 1970
 	later func(by time.Duration) // is told when it goes back; may be nil
 
 	to     sources.Sink
-	now    *Show
-	behind *Show     // what comes then
-	ends   time.Time // what is shown now
-	told   time.Time // when the one behind was told last to prepare
-	began  time.Time // see reel.Began
-	next   []uint16  // sequence numbers, by track
+	now    *Presentation
+	behind *Presentation // what comes then
+	ends   time.Time     // what is shown now
+	told   time.Time     // when the one behind was told last to prepare
+	began  time.Time     // see reel.Began
+	next   []uint16      // sequence numbers, by track
 	pkt    []byte
 }
 
-func newProgramme(shows []*Show, ahead time.Duration) *programme {
+func newProgramme(shows []*Presentation, ahead time.Duration) *programme {
 	p := &programme{shows: shows, next: make([]uint16, len(shows[0].Session.Media))}
 	p.ahead.Store(int64(ahead))
 	return p
@@ -66,17 +66,17 @@ func (p *programme) Run(ctx context.Context, to sources.Sink) error {
 	p.to = to
 	now = time.Now()
 	for i := range p.next {
-		to.Report(i, rtp.NTP(now), playout.Stamp(now, p.rate(i)))
+		to.Report(i, rtp.NTP(now), playout.TimestampAt(now, p.rate(i)))
 	}
 	for {
 		p.now, p.behind = p.shows[film], p.shows[(film+1)%len(p.shows)]
 		p.ends = begins.Add(p.now.channels.Loop)
-		p.began = p.now.Began(begins, 0)
+		p.began = p.now.StartTime(begins, 0)
 		to.Title(path.Base(p.now.Path))
 		if _, err := p.now.Run(ctx, spot, p.began, p); err != nil {
 			return err
 		}
-		film, begins, spot = (film+1)%len(p.shows), p.ends, playout.Spot{}
+		film, begins, spot = (film+1)%len(p.shows), p.ends, playout.Position{}
 		if p.behind.tape != nil {
 			if spot, begins, err = p.enter(ctx, film, begins); err != nil {
 				return err
@@ -87,7 +87,7 @@ func (p *programme) Run(ctx context.Context, to sources.Sink) error {
 
 // enter finds where to begin with a film that has begun at a time. An origin plays a recording no faster than it lasts, so what
 // was due before would come too late for ever: the channel goes back to what is there.
-func (p *programme) enter(ctx context.Context, film int, begins time.Time) (playout.Spot, time.Time, error) {
+func (p *programme) enter(ctx context.Context, film int, begins time.Time) (playout.Position, time.Time, error) {
 	const punctual = 20 * time.Millisecond
 	s := p.shows[film]
 	spot, at, err := s.Seek(ctx, time.Since(begins))
@@ -108,7 +108,7 @@ func (p *programme) rate(track int) int { return p.shows[0].Session.Media[track]
 func (p *programme) Packet(track int, pkt []byte) {
 	p.pkt = append(p.pkt[:0], pkt...)
 	binary.BigEndian.PutUint16(p.pkt[2:], p.next[track])
-	binary.BigEndian.PutUint32(p.pkt[4:], rtp.Timestamp(pkt)+playout.Stamp(p.began, p.rate(track)))
+	binary.BigEndian.PutUint32(p.pkt[4:], rtp.Timestamp(pkt)+playout.TimestampAt(p.began, p.rate(track)))
 	p.next[track]++
 	p.to.Packet(track, p.pkt, time.Now())
 }

@@ -43,7 +43,7 @@ func (l library) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // open has titles of all that there is, whatever their files are called.
-func (l library) open(t *testing.T, option string) *Titles {
+func (l library) open(t *testing.T, option string) *Library {
 	t.Helper()
 	var o Options
 	for _, name := range slices.Sorted(maps.Keys(l)) {
@@ -70,7 +70,7 @@ func (s *restorer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // All viewers of a film share its tables, though it was read again for some of them: others had to have its place on the shelf,
 // or its file was stored anew.
 func TestFilmIsKeptOnce(t *testing.T) {
-	all := library{"one": vodtest.File(8), "two": vodtest.File(9)}
+	all := library{"one": vodtest.FragmentedMP4(8), "two": vodtest.FragmentedMP4(9)}
 	x := all.open(t, "")
 	x.films.room = 1
 	open := func(name string) *opened {
@@ -115,13 +115,13 @@ func (s *screen) Packet(track int, pkt []byte, now time.Time) {
 		s.t.Errorf("track %d: number %d comes after %d", track, rtp.Seq(pkt), last)
 	}
 	s.seq[track] = rtp.Seq(pkt)
-	n, begins := vodtest.Number(rtp.Payload(pkt))
+	n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
 	if track != 0 || !begins {
 		return
 	}
-	at := playout.Moment(rtp.Timestamp(pkt), 90000, now)
+	at := playout.TimeOfTimestamp(rtp.Timestamp(pkt), 90000, now)
 	_, place := s.of.at(at.Add(time.Millisecond))
-	if off := place.Seconds() - float64(n)/vodtest.Pictures; math.Abs(off) > 0.002 {
+	if off := place.Seconds() - float64(n)/vodtest.VideoFrameRate; math.Abs(off) > 0.002 {
 		s.t.Fatalf("picture %d is shown %.3f s after the beginning", n, place.Seconds())
 	}
 	if late := now.Sub(at); late > 2*time.Second || late < -200*time.Millisecond {
@@ -133,7 +133,7 @@ func (s *screen) Packet(track int, pkt []byte, now time.Time) {
 // A channel of several films shows each picture at its time, and begins anew behind the last one.
 func TestListOfFilms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := library{"a": vodtest.File(8), "b": vodtest.File(13)}.open(t, "")
+		x := library{"a": vodtest.FragmentedMP4(8), "b": vodtest.FragmentedMP4(13)}.open(t, "")
 		file := filepath.Join(t.TempDir(), "one.yaml")
 		proxytest.Must(t, os.WriteFile(file, []byte("- /a\n- /none\n- /b # the second one\n"), 0o600))
 		p, err := x.listed(t.Context(), file)
@@ -144,7 +144,7 @@ func TestListOfFilms(t *testing.T) {
 		if err := p.Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("it ends: %v", err)
 		}
-		if s.shown < 50*vodtest.Pictures || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
+		if s.shown < 50*vodtest.VideoFrameRate || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
 			t.Errorf("%d pictures of %q were shown", s.shown, s.titles)
 		}
 	})
@@ -152,17 +152,17 @@ func TestListOfFilms(t *testing.T) {
 
 // Whoever lists a film that cannot be shown is told why.
 func TestFollows(t *testing.T) {
-	x := library{"a": vodtest.File(8), "moment": vodtest.File(1)}.open(t, "")
-	first, err := x.Show(t.Context(), "/a")
+	x := library{"a": vodtest.FragmentedMP4(8), "moment": vodtest.FragmentedMP4(1)}.open(t, "")
+	first, err := x.OpenPresentation(t.Context(), "/a")
 	proxytest.Must(t, err)
 	other := *first
-	other.Reel = &playout.Reel{Session: &sdp.Session{Media: slices.Clone(first.Session.Media)}}
+	other.Reel = &playout.Program{Session: &sdp.Session{Media: slices.Clone(first.Session.Media)}}
 	other.Session.Media[0].Encoding = "H265"
-	moment, err := x.Show(t.Context(), "/moment")
+	moment, err := x.OpenPresentation(t.Context(), "/moment")
 	proxytest.Must(t, err)
-	f := func(s *Show, want string) {
+	f := func(s *Presentation, want string) {
 		t.Helper()
-		if got := fmt.Sprint(follows([]*Show{first}, s)); !strings.Contains(got, want) {
+		if got := fmt.Sprint(follows([]*Presentation{first}, s)); !strings.Contains(got, want) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
@@ -193,7 +193,7 @@ func TestAlike(t *testing.T) {
 // All channels of a film have the same time stamps at any moment.
 func TestChannelsShareTheirClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := library{"a": vodtest.File(40)}.open(t, "#mode=near,every=10s")
+		x := library{"a": vodtest.FragmentedMP4(40)}.open(t, "#mode=near,every=10s")
 		for _, at := range []string{"/a/near/0", "/a/near/3"} {
 			of, way := x.Channel(at)
 			if of != "/a" || way == nil {
@@ -207,7 +207,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
 			source.Run(ctx, s) //nolint:errcheck // it was told to end
 			cancel()
-			if s.shown < 45*vodtest.Pictures {
+			if s.shown < 45*vodtest.VideoFrameRate {
 				t.Errorf("%s: %d pictures were shown", at, s.shown)
 			}
 		}
@@ -221,8 +221,8 @@ func TestChannelsShareTheirClock(t *testing.T) {
 
 // A film of a moment has no channels: they would do nothing but begin.
 func TestNoChannelOfAMoment(t *testing.T) {
-	x := library{"a": vodtest.File(1)}.open(t, "#mode=near")
-	if s, err := x.Show(t.Context(), "/a"); err != nil || s.Near {
+	x := library{"a": vodtest.FragmentedMP4(1)}.open(t, "#mode=near")
+	if s, err := x.OpenPresentation(t.Context(), "/a"); err != nil || s.Near {
 		t.Errorf("viewers share channels of %+v (%v)", s, err)
 	}
 	if _, err := x.staggered(t.Context(), "/a", 0); err == nil || proxy.Refused(err).Reason != proxy.NotFound {
@@ -232,11 +232,11 @@ func TestNoChannelOfAMoment(t *testing.T) {
 
 // The log says once why a film cannot be played, however often players ask.
 func TestBrokenFilmIsToldOnce(t *testing.T) {
-	x := library{"a": vodtest.File(4)[:500]}.open(t, "")
+	x := library{"a": vodtest.FragmentedMP4(4)[:500]}.open(t, "")
 	core, said := observer.New(zap.WarnLevel)
 	x.log = zap.New(core)
 	for range 3 {
-		if _, err := x.Show(t.Context(), "/a"); err == nil {
+		if _, err := x.OpenPresentation(t.Context(), "/a"); err == nil {
 			t.Fatal("it can be played")
 		}
 	}

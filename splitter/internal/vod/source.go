@@ -40,7 +40,7 @@ func newTransport() *http.Transport {
 }
 
 // fromOrigin asks for a file of a film. A playlist is not for players, of which the cache would think: they get another one.
-func (t *Titles) fromOrigin(req *http.Request, at string) (*http.Response, error) {
+func (t *Library) fromOrigin(req *http.Request, at string) (*http.Response, error) {
 	res, err := t.ask(req, at)
 	if err == nil && strings.Contains(strings.ToLower(res.Header.Get("Content-Type")), "mpegurl") {
 		res.Header.Set("Content-Type", "application/octet-stream")
@@ -48,7 +48,7 @@ func (t *Titles) fromOrigin(req *http.Request, at string) (*http.Response, error
 	return res, err
 }
 
-func (t *Titles) ask(req *http.Request, at string) (*http.Response, error) {
+func (t *Library) ask(req *http.Request, at string) (*http.Response, error) {
 	u, err := url.Parse(at)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: err}
@@ -80,7 +80,7 @@ func (t *Titles) ask(req *http.Request, at string) (*http.Response, error) {
 }
 
 // heard notes whether an origin answers. The log is told once when it does not any more.
-func (t *Titles) heard(host string, err error) {
+func (t *Library) heard(host string, err error) {
 	if err == nil {
 		t.down.Delete(host)
 		return
@@ -101,7 +101,7 @@ type editions map[string]edition
 
 // A source reads one edition of a file as it is in the cache. It implements film.Folder for one goroutine.
 type source struct {
-	t     *Titles
+	t     *Library
 	path  string
 	url   string // at the origin
 	named string // what a playlist calls it; "" for the film's own file
@@ -110,7 +110,7 @@ type source struct {
 	edition
 }
 
-var _ asset.Folder = (*source)(nil)
+var _ asset.PlaylistFile = (*source)(nil)
 
 // Size implements film.File.
 func (s *source) Size() int64 { return s.size }
@@ -137,10 +137,10 @@ func besides(at, uri string) (string, error) {
 	}
 	to, err := base.Parse(uri)
 	if err != nil {
-		return "", asset.Broken("a name in the playlist is no URL")
+		return "", asset.FormatError("a name in the playlist is no URL")
 	}
 	if !strings.EqualFold(to.Host, base.Host) || !strings.EqualFold(to.Scheme, base.Scheme) {
-		return "", asset.Broken(fmt.Sprintf("the playlist names files of another server, %.100s", to.Host))
+		return "", asset.FormatError(fmt.Sprintf("the playlist names files of another server, %.100s", to.Host))
 	}
 	to.User, to.Fragment = base.User, ""
 	return to.String(), nil
@@ -148,7 +148,7 @@ func besides(at, uri string) (string, error) {
 
 // Range implements film.File.
 func (s *source) Range(ctx context.Context, from, to int64) ([]byte, error) {
-	whole := s.named != "" && from == 0 && to == asset.Whole
+	whole := s.named != "" && from == 0 && to == asset.WholeFile
 	if s.mark != "" && !whole {
 		to = min(to, s.size)
 	}
@@ -193,14 +193,14 @@ func (s *source) Range(ctx context.Context, from, to int64) ([]byte, error) {
 func (s *source) all(res *http.Response) ([]byte, error) {
 	var b bytes.Buffer
 	if n := res.ContentLength; n > 0 {
-		b.Grow(int(min(n, asset.Whole)) + bytes.MinRead)
+		b.Grow(int(min(n, asset.WholeFile)) + bytes.MinRead)
 	}
-	n, err := b.ReadFrom(io.LimitReader(res.Body, asset.Whole+1))
+	n, err := b.ReadFrom(io.LimitReader(res.Body, asset.WholeFile+1))
 	if err != nil {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.NameOf(s.named), err)}
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(s.named), err)}
 	}
-	if n > asset.Whole {
-		return nil, asset.Broken(fmt.Sprintf("%s has more than %d MiB", asset.NameOf(s.named), asset.Whole>>20))
+	if n > asset.WholeFile {
+		return nil, asset.FormatError(fmt.Sprintf("%s has more than %d MiB", asset.DisplayName(s.named), asset.WholeFile>>20))
 	}
 	err = s.keep(res, max(n, res.ContentLength))
 	if err == nil && s.lists != nil && hls.IsHLS(b.Bytes()) {
@@ -224,19 +224,19 @@ func (s *source) look(res *http.Response, from int64) (skip int64, err error) {
 		}
 	case http.StatusOK:
 		if n, err := fmt.Sscan(res.Header.Get("Content-Length"), &size); n == 0 || err != nil {
-			return 0, asset.Broken("its origin does not say how long it is")
+			return 0, asset.FormatError("its origin does not say how long it is")
 		}
 		if skip = from; skip > maxSkip {
-			return 0, asset.Broken("its origin gives no ranges of it: a film of this size needs a server that does, such as nginx")
+			return 0, asset.FormatError("its origin gives no ranges of it: a film of this size needs a server that does, such as nginx")
 		}
 	case http.StatusRequestedRangeNotSatisfiable:
 		if strings.HasSuffix(res.Header.Get("Content-Range"), "/0") {
-			return 0, asset.Broken("the file is empty")
+			return 0, asset.FormatError("the file is empty")
 		}
 		return 0, errChanged
 	case http.StatusNotFound, http.StatusGone:
 		if s.named != "" {
-			return 0, asset.Broken(asset.NameOf(s.named) + " is missing at its origin")
+			return 0, asset.FormatError(asset.DisplayName(s.named) + " is missing at its origin")
 		}
 		return 0, errNoFilm
 	case http.StatusServiceUnavailable:

@@ -41,9 +41,9 @@ func broadcast(t testing.TB) (head, segment []byte) {
 	return film(t, &r.Clip)
 }
 
-func read(t testing.TB, head, segment []byte) (*Header, []Sample) {
+func read(t testing.TB, head, segment []byte) (*Init, []Sample) {
 	t.Helper()
-	h, err := Read(head)
+	h, err := ReadInit(head)
 	proxytest.Must(t, err)
 	samples, err := h.Samples(segment)
 	proxytest.Must(t, err)
@@ -59,11 +59,11 @@ func TestSamples(t *testing.T) {
 	proxytest.Must(t, err)
 	again.Media = about.Media
 	for i, track := range h.Tracks {
-		again.First = append(again.First, track.Stamp(samples[0].Shown))
-		w := track.Writer(i)
+		again.First = append(again.First, track.Timestamp(samples[0].Shown))
+		w := track.NewPacketizer(i)
 		for _, s := range samples {
 			if s.Track == i {
-				track.Write(w, &s, func(pkt []byte) {
+				track.Packetize(w, &s, func(pkt []byte) {
 					if len(rtp.Payload(pkt)) > maxPayload {
 						t.Fatalf("a payload has %d bytes", len(rtp.Payload(pkt)))
 					}
@@ -118,7 +118,7 @@ func TestSets(t *testing.T) {
 // What is protected is refused with a word about it.
 func TestLocked(t *testing.T) {
 	head, _ := broadcast(t)
-	_, err := Read(bytes.Replace(head, []byte("avc1"), []byte("encv"), -1))
+	_, err := ReadInit(bytes.Replace(head, []byte("avc1"), []byte("encv"), -1))
 	if err == nil || !strings.Contains(err.Error(), "DRM") {
 		t.Errorf("%v", err)
 	}
@@ -127,7 +127,7 @@ func TestLocked(t *testing.T) {
 // A segment that claims more samples than it can have is not given the memory for them.
 func TestCountless(t *testing.T) {
 	head, _ := broadcast(t)
-	h, err := Read(head)
+	h, err := ReadInit(head)
 	proxytest.Must(t, err)
 	atom := func(kind string, parts ...[]byte) []byte {
 		body := bytes.Join(parts, nil)
@@ -155,14 +155,14 @@ func FuzzSamples(f *testing.F) {
 			segment = bytes.Clone(segment)
 			segment[uint(at)%uint(len(segment))] ^= with
 		}
-		h, err := Read(head)
+		h, err := ReadInit(head)
 		if err != nil {
 			return
 		}
 		samples, _ := h.Samples(segment) //nolint:errcheck // it may be broken
 		for _, s := range samples {
 			track := h.Tracks[s.Track]
-			track.Write(track.Writer(0), &s, func([]byte) {})
+			track.Packetize(track.NewPacketizer(0), &s, func([]byte) {})
 		}
 	})
 }

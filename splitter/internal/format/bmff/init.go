@@ -20,7 +20,7 @@ import (
 )
 
 // A Header says what segments have.
-type Header struct {
+type Init struct {
 	Tracks []*Track // pictures first; one at least
 }
 
@@ -69,7 +69,7 @@ func decode[B box.Box](b []byte, at int) (x B, err error) {
 }
 
 // Read reads a header.
-func Read(b []byte) (h *Header, err error) {
+func ReadInit(b []byte) (h *Init, err error) {
 	defer surprised(&err)
 	var moov *box.MoovBox
 	err = each(b, func(kind string, at, _ int, whole []byte) (err error) {
@@ -88,8 +88,8 @@ func Read(b []byte) (h *Header, err error) {
 }
 
 // choose takes the first track of pictures and the first one of sound that are of use.
-func choose(moov *box.MoovBox) (*Header, error) {
-	h, others := &Header{}, []string(nil)
+func choose(moov *box.MoovBox) (*Init, error) {
+	h, others := &Init{}, []string(nil)
 	for _, kind := range []string{"vide", "soun"} {
 		for _, t := range moov.Traks {
 			if t.Tkhd == nil || t.Mdia == nil || t.Mdia.Hdlr == nil || t.Mdia.Hdlr.HandlerType != kind || t.Mdia.Mdhd == nil || t.Mdia.Mdhd.Timescale == 0 ||

@@ -37,7 +37,7 @@ func claimed(boxes []byte) (n int) {
 }
 
 // Samples are those of a segment, in the order in which they are decoded.
-func (h *Header) Samples(segment []byte) (all []Sample, err error) {
+func (h *Init) Samples(segment []byte) (all []Sample, err error) {
 	defer surprised(&err)
 	var moof *box.MoofBox
 	count := 0
@@ -62,7 +62,7 @@ func (h *Header) Samples(segment []byte) (all []Sample, err error) {
 }
 
 // add adds the samples of a fragment.
-func (h *Header) add(all []Sample, f *box.Fragment) ([]Sample, error) {
+func (h *Init) add(all []Sample, f *box.Fragment) ([]Sample, error) {
 	for i, t := range h.Tracks {
 		samples, err := f.GetFullSamples(t.extra)
 		if err != nil {

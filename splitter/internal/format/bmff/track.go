@@ -131,7 +131,7 @@ func (t *Track) elementary(d *box.DecoderConfigDescriptor) *Track {
 func payloadType(number int) int { return 96 + number }
 
 // Writer makes packets of the track with a number in a description, which fit datagrams.
-func (t *Track) Writer(number int) *frames.Writer {
+func (t *Track) NewPacketizer(number int) *frames.Writer {
 	return &frames.Writer{Type: uint8(payloadType(number)), SSRC: uint32(number) + 1, Most: maxPayload}
 }
 
@@ -139,19 +139,19 @@ func (t *Track) Writer(number int) *frames.Writer {
 const maxPayload = 1400
 
 // Like reports whether players of a track can go on with another one. Parameter sets may be others: they come with the pictures.
-func (t *Track) Like(o *Track) bool {
+func (t *Track) IsCompatible(o *Track) bool {
 	return t.About == o.About && (t.Type == "video" || t.Fmtp == o.Fmtp)
 }
 
 // Stamp is the time stamp of RTP for a time of the encoder's clock.
-func (t *Track) Stamp(at time.Duration) uint32 {
+func (t *Track) Timestamp(at time.Duration) uint32 {
 	rate := int64(t.Rate)
 	return uint32(int64(at/time.Second)*rate + (int64(at%time.Second)*rate+int64(time.Second)/2)/int64(time.Second))
 }
 
 // Write gives the packets of a sample.
-func (t *Track) Write(w *frames.Writer, s *Sample, give func(pkt []byte)) {
-	ts := t.Stamp(s.Shown)
+func (t *Track) Packetize(w *frames.Writer, s *Sample, give func(pkt []byte)) {
+	ts := t.Timestamp(s.Shown)
 	if t.Type == "audio" {
 		w.Frame(t.voice, s.Data, ts, give)
 		return

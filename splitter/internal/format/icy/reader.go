@@ -24,7 +24,7 @@ var ErrFormat = errors.New("neither MP3, AAC nor Opus")
 var errOther = errors.New("the station sends another format now")
 
 // A Station is an answer that is being read, by one goroutine.
-type Station struct {
+type Reader struct {
 	About *sdp.Session // for viewers
 
 	in     frameReader
@@ -53,8 +53,8 @@ type frameReader interface{ next() (*frame, error) }
 const maxFrame = 64 << 10
 
 // Open reads of an answer until it knows what there is to hear.
-func Open(h http.Header, body io.Reader) (*Station, error) {
-	s := &Station{tellTo: func(string) {}, answer: &awaited{Reader: body}}
+func Open(h http.Header, body io.Reader) (*Reader, error) {
+	s := &Reader{tellTo: func(string) {}, answer: &awaited{Reader: body}}
 	s.came = bufio.NewReaderSize(s.answer, maxFrame)
 	s.sound = bufio.NewReaderSize(newTitled(h, s.came, s.tell), maxFrame)
 	in := s.sound
@@ -76,7 +76,7 @@ func Open(h http.Header, body io.Reader) (*Station, error) {
 }
 
 // tell passes a title on.
-func (s *Station) tell(title string) {
+func (s *Reader) tell(title string) {
 	if title != s.title {
 		s.title = title
 		s.tellTo(title)
@@ -84,7 +84,7 @@ func (s *Station) tell(title string) {
 }
 
 // next is the next frame.
-func (s *Station) next() (*frame, error) {
+func (s *Reader) next() (*frame, error) {
 	f, err := s.first, error(nil)
 	if s.first = nil; f == nil {
 		if f, err = s.in.next(); err != nil {
@@ -98,7 +98,7 @@ func (s *Station) next() (*frame, error) {
 }
 
 // exhausted reports, once, that all which had come has been read, and that more had to be waited for.
-func (s *Station) exhausted(f *frame) bool {
+func (s *Reader) exhausted(f *frame) bool {
 	left := s.sound.Buffered() + s.came.Buffered()
 	if scan, ok := s.in.(*scanner); ok {
 		left -= scan.size // it is read when the next frame is
@@ -130,7 +130,7 @@ func (a *awaited) Read(b []byte) (int, error) {
 const maxPayload = 1400
 
 // give passes a frame on as RTP.
-func (s *Station) give(f *frame, now time.Time, to Listener) {
+func (s *Reader) give(f *frame, now time.Time, to Sink) {
 	clock := time.Duration(f.of.clock())
 	ts := uint32(s.played/time.Second*clock + s.played%time.Second*clock/time.Second)
 	s.played += f.lasts

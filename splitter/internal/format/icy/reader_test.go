@@ -66,7 +66,7 @@ func (l *taker) Packet(_ int, pkt []byte, now time.Time) { l.packet(pkt, now) }
 func (l *taker) Title(title string)                      { l.titles = append(l.titles, title) }
 
 // hear opens a station and returns the payloads, titles and error that it gives until its end.
-func hear(t *testing.T, h http.Header, sent []byte, seam *Seam) (s *Station, sound [][]byte, titles []string, err error) {
+func hear(t *testing.T, h http.Header, sent []byte, seam *ResumeState) (s *Reader, sound [][]byte, titles []string, err error) {
 	t.Helper()
 	s, err = Open(h, bytes.NewReader(sent))
 	if err != nil {
@@ -91,7 +91,7 @@ func TestMP3(t *testing.T) {
 	}
 	sent = append(sent, sound[3000:]...)
 	h := http.Header{"Icy-Metaint": {"1000"}, "Icy-Name": {"Radio  One"}, "Icy-Br": {"128,128"}, "Icy-Genre": {"Pop"}}
-	s, got, titles, err := hear(t, h, sent, &Seam{})
+	s, got, titles, err := hear(t, h, sent, &ResumeState{})
 	if !errors.Is(err, io.EOF) {
 		t.Errorf("ends with %v", err)
 	}
@@ -112,7 +112,7 @@ func TestMP3(t *testing.T) {
 }
 
 func TestAAC(t *testing.T) {
-	s, got, _, _ := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), adts(3)), &Seam{})
+	s, got, _, _ := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), adts(3)), &ResumeState{})
 	if len(got) != 3 || !bytes.Equal(got[1], append([]byte{0, 16, 193 >> 5, 193 << 3 & 0xff}, adts(2)[7:]...)) {
 		t.Errorf("%d packets, %x", len(got), got)
 	}
@@ -121,7 +121,7 @@ func TestAAC(t *testing.T) {
 	}
 	low := adts(4)
 	low[2] = 0x58 // 22.05 kHz: players would have to begin anew
-	if _, got, _, err := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low), &Seam{}); !errors.Is(err, errOther) || len(got) != 2 {
+	if _, got, _, err := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low), &ResumeState{}); !errors.Is(err, errOther) || len(got) != 2 {
 		t.Errorf("another rate: %d packets, %v", len(got), err)
 	}
 }
@@ -131,7 +131,7 @@ func TestOpus(t *testing.T) {
 	long := "\x78" + strings.Repeat("x", 600)
 	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("ARTIST=A", "title=B")), ogg(0, "\x78one"), ogg(0, long),
 		ogg(2, "OpusHead"), ogg(0, tags("TITLE=C")), ogg(0, "\x78two"))
-	s, got, titles, _ := hear(t, http.Header{}, sent, &Seam{})
+	s, got, titles, _ := hear(t, http.Header{}, sent, &ResumeState{})
 	if want := []string{"\x78one", long, "\x78two"}; fmt.Sprintf("%s", got) != fmt.Sprintf("%s", want) {
 		t.Errorf("%q", got)
 	}
@@ -154,7 +154,7 @@ func TestSeam(t *testing.T) {
 	f := func(name string, lost time.Duration, from, to int, want ...int) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				seam := &Seam{}
+				seam := &ResumeState{}
 				var before []byte
 				for i := range 100 {
 					before = append(before, mp3(i)...)
@@ -209,7 +209,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, every string, sent []byte) {
 		s, err := Open(http.Header{"Icy-Metaint": {every}}, bytes.NewReader(sent))
 		if err == nil {
-			s.Run(t.Context(), &Seam{}, &taker{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends
+			s.Run(t.Context(), &ResumeState{}, &taker{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends
 				if len(rtp.Payload(pkt)) == 0 {
 					t.Error("a packet without sound")
 				}

@@ -12,7 +12,7 @@ import (
 
 // A Seam is where the sound of a station has been cut off, for the next answer to go on behind it. The zero value is ready: nothing
 // has been heard.
-type Seam struct {
+type ResumeState struct {
 	heard []uint64  // the newest frames, oldest first
 	at    time.Time // when the newest one came
 }
@@ -30,7 +30,7 @@ const (
 
 var seed = maphash.MakeSeed()
 
-func (m *Seam) note(f *frame, now time.Time) {
+func (m *ResumeState) note(f *frame, now time.Time) {
 	if m.at = now; len(m.heard) == certain {
 		m.heard = slices.Delete(m.heard, 0, 1)
 	}
@@ -38,7 +38,7 @@ func (m *Seam) note(f *frame, now time.Time) {
 }
 
 // A Listener takes what a station sends. It must not wait.
-type Listener interface {
+type Sink interface {
 	// Packet takes a packet of RTP, which is valid during the call, and when it came.
 	Packet(medium int, pkt []byte, now time.Time)
 	// Title is told what is on the air from the next packet on.
@@ -47,7 +47,7 @@ type Listener interface {
 
 // Run gives packets away until the station ends or ctx is done. Servers begin with sound that has been on the air already. Whoever
 // has heard the station before gets only what is missing.
-func (s *Station) Run(ctx context.Context, seam *Seam, to Listener) error {
+func (s *Reader) Run(ctx context.Context, seam *ResumeState, to Sink) error {
 	s.tellTo = to.Title
 	if s.title != "" || len(seam.heard) == 0 { // what was on the air before a broken line still is, until the station says more
 		to.Title(s.title)
@@ -76,7 +76,7 @@ func (s *Station) Run(ctx context.Context, seam *Seam, to Listener) error {
 }
 
 // resume gives away what has been on the air since the seam.
-func (s *Station) resume(seam *Seam, to Listener) error {
+func (s *Reader) resume(seam *ResumeState, to Sink) error {
 	var held []*frame
 	for began := time.Now(); time.Since(began) < settles; {
 		f, err := s.next()

@@ -32,25 +32,25 @@ type File interface {
 }
 
 // A Folder is a File that names others, as a playlist does.
-type Folder interface {
+type PlaylistFile interface {
 	File
 	// Beside returns a file that this one has by a URI.
 	Beside(uri string) (File, error)
 }
 
 // Whole is how long files are at most that a playlist names, in bytes. A Range from 0 up to it wants all of such a file.
-const Whole = 64 << 20
+const WholeFile = 64 << 20
 
 // A Broken is an error that says what is wrong with a file. All others are about reading it.
-type Broken string
+type FormatError string
 
 // Error implements error.
-func (b Broken) Error() string { return string(b) }
+func (b FormatError) Error() string { return string(b) }
 
-func broken(format string, args ...any) error { return Broken(fmt.Sprintf(format, args...)) }
+func broken(format string, args ...any) error { return FormatError(fmt.Sprintf(format, args...)) }
 
 // A Film is where everything is in a file.
-type Film struct {
+type Asset struct {
 	Head     *mp4.Head
 	Segments []Segment
 	Version  string  // the same for the same file, whoever has read it
@@ -78,7 +78,7 @@ type Segment struct {
 // A track is one that is played.
 type track struct {
 	mp4.Stored
-	needs Needs
+	needs DecoderConfig
 	id    uint32 // in the file
 	later int64  // what is added to the file's time stamps, in ticks
 	quiet quiet  // of a list; tables have their own
@@ -87,24 +87,24 @@ type track struct {
 // media has the samples of segments.
 type media interface {
 	// gather adds the samples that a segment has of some tracks, by their places in Film.tracks.
-	gather(ctx context.Context, f File, n int, tracks []int, c Taker) error
+	gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error
 }
 
 // ErrNone says that there is no such segment or track.
-var ErrNone = errors.New("the film has no such part")
+var ErrNotFound = errors.New("the film has no such part")
 
 // All stands for all tracks.
-const All = -1
+const AllTracks = -1
 
 // Cut is a segment, of all tracks or only one, that is shown so much later than in the film. A track that is alone has the number 1,
 // as Track.Head has it.
-func (f *Film) Cut(ctx context.Context, from File, n, only int, later time.Duration) (segment []byte, err error) {
+func (f *Asset) MuxSegment(ctx context.Context, from File, n, only int, later time.Duration) (segment []byte, err error) {
 	defer surprised(&err)
 	if n < 0 || n >= len(f.Segments) || only >= len(f.tracks) {
-		return nil, ErrNone
+		return nil, ErrNotFound
 	}
 	tracks := []int{only}
-	if only == All {
+	if only == AllTracks {
 		tracks = f.every()
 	}
 	var c mp4.Cut
@@ -118,13 +118,13 @@ func (f *Film) Cut(ctx context.Context, from File, n, only int, later time.Durat
 }
 
 // Lasts is the length of the film.
-func (f *Film) Lasts() time.Duration {
+func (f *Asset) Duration() time.Duration {
 	last := f.Segments[len(f.Segments)-1]
 	return last.Begins + last.Lasts - f.Segments[0].Begins
 }
 
 // Longest is the length of the longest segment.
-func (f *Film) Longest() (d time.Duration) {
+func (f *Asset) MaxSegmentDuration() (d time.Duration) {
 	for _, s := range f.Segments {
 		d = max(d, s.Lasts)
 	}
@@ -132,10 +132,10 @@ func (f *Film) Longest() (d time.Duration) {
 }
 
 // Bits are per second, at most and on average. The most is that of a segment that is no mere rest.
-func (f *Film) Bits() (most, usual int64) {
+func (f *Asset) Bitrates() (most, usual int64) {
 	var size int64
 	var lasts time.Duration
-	longest := f.Longest()
+	longest := f.MaxSegmentDuration()
 	for _, s := range f.Segments {
 		size, lasts = size+s.Size, lasts+s.Lasts
 		if s.Lasts >= longest/2 {

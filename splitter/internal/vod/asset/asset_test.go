@@ -82,7 +82,7 @@ func folder(t testing.TB) string {
 }
 
 // all is a film and all its segments.
-func all(t testing.TB, path string) (f *Film, b []byte) {
+func all(t testing.TB, path string) (f *Asset, b []byte) {
 	t.Helper()
 	d := open(t, path)
 	f, err := Open(t.Context(), d)
@@ -90,7 +90,7 @@ func all(t testing.TB, path string) (f *Film, b []byte) {
 		t.Fatalf("%s: %v", filepath.Base(path), err)
 	}
 	for n := range f.Segments {
-		s, err := f.Cut(t.Context(), d, n, All, 0)
+		s, err := f.MuxSegment(t.Context(), d, n, AllTracks, 0)
 		if err != nil {
 			t.Fatalf("%s: segment %d: %v", filepath.Base(path), n, err)
 		}
@@ -195,7 +195,7 @@ func TestFewReads(t *testing.T) {
 	f, err := Open(t.Context(), d)
 	proxytest.Must(t, err)
 	opened := d.reads
-	_, err = f.Cut(t.Context(), d, 300, All, 0)
+	_, err = f.MuxSegment(t.Context(), d, 300, AllTracks, 0)
 	proxytest.Must(t, err)
 	if opened > 2 || d.reads > opened+1 || f.Weight > 3<<20 {
 		t.Errorf("read %d times to open 40 minutes and %d for a segment, %d bytes in memory, want 2, 1 and less than 3 MiB", opened, d.reads-opened, f.Weight)
@@ -228,9 +228,9 @@ func TestLoop(t *testing.T) {
 		d := open(t, path)
 		f, err := Open(t.Context(), d)
 		proxytest.Must(t, err)
-		last, err := f.Cut(t.Context(), d, len(f.Segments)-1, All, 7*f.Loop)
+		last, err := f.MuxSegment(t.Context(), d, len(f.Segments)-1, AllTracks, 7*f.Loop)
 		proxytest.Must(t, err)
-		next, err := f.Cut(t.Context(), d, 0, All, 8*f.Loop)
+		next, err := f.MuxSegment(t.Context(), d, 0, AllTracks, 8*f.Loop)
 		proxytest.Must(t, err)
 		for i, track := range f.Head.Tracks() {
 			at, lasts := f.Head.Apart(last)[i].Shown()
@@ -263,7 +263,7 @@ func TestLastFragments(t *testing.T) {
 	t.Parallel()
 	film, _ := all(t, ffmpeg(t, folder(t), "-t", "9", "-i", "clip.mp4", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy",
 		"-movflags", "frag_keyframe+empty_moov+skip_trailer", "-frag_duration", "1000000", "sound.mp4"))
-	if lasts := film.Lasts().Seconds(); math.Abs(lasts-9) > 0.5 {
+	if lasts := film.Duration().Seconds(); math.Abs(lasts-9) > 0.5 {
 		t.Errorf("it lasts for %.2f s, want about 9 s", lasts)
 	}
 }

@@ -30,7 +30,7 @@ func newFragments(moov *box.MoovBox, tracks []track) *fragments {
 }
 
 // fragmented plans the segments of a file whose fragments say where their samples are.
-func (f *Film) fragmented(s *scanner, header place, moov *box.MoovBox, chosen []entry) error {
+func (f *Asset) fragmented(s *scanner, header place, moov *box.MoovBox, chosen []entry) error {
 	f.align(chosen, make([]int64, len(chosen)))
 	m := newFragments(moov, f.tracks)
 	s.next = header.end()
@@ -68,7 +68,7 @@ func (f *Film) fragmented(s *scanner, header place, moov *box.MoovBox, chosen []
 	for _, t := range m.header {
 		f.Weight += t.weight()
 	}
-	f.Loop, err = m.loop(s, f.Lasts())
+	f.Loop, err = m.loop(s, f.Duration())
 	return err
 }
 
@@ -233,7 +233,7 @@ func (m *fragments) samples(x *box.MoofBox, track uint32) (all []located, begins
 }
 
 // gather implements media.
-func (m *fragments) gather(ctx context.Context, f File, n int, tracks []int, c Taker) error {
+func (m *fragments) gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error {
 	p := piece{from: m.points[n].at, to: m.points[n+1].at}
 	if err := p.read(ctx, f); err != nil {
 		return err

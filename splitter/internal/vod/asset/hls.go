@@ -21,7 +21,7 @@ type list struct {
 }
 
 // gather implements media.
-func (l *list) gather(ctx context.Context, f File, n int, tracks []int, c Taker) error {
+func (l *list) gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error {
 	at := l.pictures.shots[n]
 	base, err := l.base(ctx, f, at.life)
 	if err != nil {
@@ -66,7 +66,7 @@ const late = time.Second / 2
 
 // hear gives the sound that belongs to a segment, out of shots that are cut elsewhere. own is what the segment's shot has, if
 // that was read.
-func (l *list) hear(ctx context.Context, f File, n int, own []strand, number int, c Taker) error {
+func (l *list) hear(ctx context.Context, f File, n int, own []strand, number int, c SampleSink) error {
 	from, to := time.Duration(math.MinInt64/2), time.Duration(math.MaxInt64/2)
 	if n > 0 {
 		from = l.pictures.shots[n].at
@@ -90,7 +90,7 @@ func (l *list) hear(ctx context.Context, f File, n int, own []strand, number int
 				return err
 			}
 		}
-		if size += weigh(strands[l.heard:][:1]); size > Whole {
+		if size += weigh(strands[l.heard:][:1]); size > WholeFile {
 			return broken("the playlist of its sound goes on for long behind that of the pictures")
 		}
 		s := strands[l.heard]

@@ -15,7 +15,7 @@ import (
 type listing struct {
 	ctx   context.Context
 	root  File
-	film  *Film
+	film  *Asset
 	list  list
 	texts []byte // of all playlists
 	bits  int64  // per second at most; 0: nobody says it
@@ -27,7 +27,7 @@ type listing struct {
 const maxVariants = 16
 
 // listed opens a film that a playlist names, or one of its variants.
-func (f *Film) listed(s *scanner, n int) error {
+func (f *Asset) listed(s *scanner, n int) error {
 	text, err := s.text()
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func (f *Film) listed(s *scanner, n int) error {
 	}
 	if !h.Multivariant {
 		if n > 0 {
-			return ErrNone
+			return ErrNotFound
 		}
 		return l.open("", h, "")
 	}
@@ -48,7 +48,7 @@ func (f *Film) listed(s *scanner, n int) error {
 	case f.Variants == 0:
 		return broken("the playlist has no variants")
 	case n >= f.Variants:
-		return ErrNone
+		return ErrNotFound
 	}
 	v := variants[n]
 	l.bits = v.Bandwidth
@@ -74,7 +74,7 @@ func (s *scanner) text() ([]byte, error) {
 }
 
 // Names are the URIs of the files that a playlist names. Of any other file there are none.
-func Names(ctx context.Context, f File) (all []string, err error) {
+func ReferencedURIs(ctx context.Context, f File) (all []string, err error) {
 	s := scanner{ctx: ctx, file: f}
 	if head, err := s.peek(0, int64(playlist.HeadSize)); err != nil || !playlist.IsHLS(head) {
 		return nil, err
@@ -128,7 +128,7 @@ func (l *listing) read(uri string) (*playlist.HLS, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := f.Range(l.ctx, 0, Whole)
+	text, err := f.Range(l.ctx, 0, WholeFile)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (l *listing) strip(s **strip, uri string, h *playlist.HLS) (first []strand,
 		return nil, err
 	}
 	if len(first[0].samples) == 0 {
-		return nil, broken("%s has nothing to begin with", NameOf(h.Segments[0].URI))
+		return nil, broken("%s has nothing to begin with", DisplayName(h.Segments[0].URI))
 	}
 	return first, nil
 }
@@ -211,7 +211,7 @@ func (l *listing) hear(uri string) ([]strand, error) {
 	}
 	i := slices.IndexFunc(l.list.sound.tracks, track.heard)
 	if i < 0 {
-		return nil, broken("%s: there is no sound that players know", NameOf(uri))
+		return nil, broken("%s: there is no sound that players know", DisplayName(uri))
 	}
 	l.list.heard, l.list.track = i, len(l.film.tracks)
 	l.film.tracks = append(slices.Clip(l.film.tracks), l.list.sound.tracks[i])
@@ -244,7 +244,7 @@ func (l *listing) end(s *strip, last []strand) error {
 	}
 	if off := s.begins(last) - base - s.shots[n].at; n > 0 && len(s.lives) == 1 {
 		if off.Abs() > hole*time.Second+s.end/10 {
-			return broken("%s begins %v earlier or later than the playlist says", NameOf(s.shots[n].URI), off.Abs().Round(time.Second))
+			return broken("%s begins %v earlier or later than the playlist says", DisplayName(s.shots[n].URI), off.Abs().Round(time.Second))
 		}
 		s.stretch(off)
 	}
@@ -275,7 +275,7 @@ func (l *listing) finish(h *playlist.HLS, first, heard []strand) {
 	for i := range f.Segments {
 		f.Segments[i].Size = int64(float64(l.bits) / 8 * f.Segments[i].Lasts.Seconds())
 	}
-	f.Loop = max(f.Lasts(), l.decoded+time.Millisecond) // for what is rounded
+	f.Loop = max(f.Duration(), l.decoded+time.Millisecond) // for what is rounded
 	if pictures := &first[0]; f.tracks[0].Width > 0 {
 		f.Rate = pictures.rate(f.tracks[0].Rate)
 	}

@@ -42,10 +42,10 @@ func (s *site) Beside(uri string) (File, error) {
 }
 
 // segments are all that a film is cut into, of one variant.
-func segments(t testing.TB, f *Film, from File) (b []byte) {
+func segments(t testing.TB, f *Asset, from File) (b []byte) {
 	t.Helper()
 	for n := range f.Segments {
-		s, err := f.Cut(t.Context(), from, n, All, 0)
+		s, err := f.MuxSegment(t.Context(), from, n, AllTracks, 0)
 		if err != nil {
 			t.Fatalf("segment %d: %v", n, err)
 		}
@@ -67,7 +67,7 @@ func hls(t testing.TB, dir, name, playlist string, args ...string) string {
 }
 
 // same reports whether a film has the packets that are wanted, so many seconds off at most, in a file of its segments.
-func same(t testing.TB, film *Film, from File, want map[string][]packet, within float64) {
+func same(t testing.TB, film *Asset, from File, want map[string][]packet, within float64) {
 	t.Helper()
 	cut := filepath.Join(t.TempDir(), "cut.mp4")
 	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(film.Head.Bytes), segments(t, film, from)...), 0o600))
@@ -105,8 +105,8 @@ func TestPlaylistIsTheFilm(t *testing.T) {
 			proxytest.Must(t, err)
 			opened := *from.reads
 			same(t, film, from, want, 0.001)
-			if len(film.Segments) != 5 || film.Rate != 25 || (film.Lasts()-20*time.Second).Abs() > 30*time.Millisecond || opened > 9 {
-				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 5, 25, 20s, 9 at most", len(film.Segments), film.Rate, film.Lasts(), opened)
+			if len(film.Segments) != 5 || film.Rate != 25 || (film.Duration()-20*time.Second).Abs() > 30*time.Millisecond || opened > 9 {
+				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 5, 25, 20s, 9 at most", len(film.Segments), film.Rate, film.Duration(), opened)
 			}
 		})
 	}
@@ -195,9 +195,9 @@ func TestBrokenPlaylists(t *testing.T) {
 		from := siteOf(at)
 		film, err := Open(t.Context(), from)
 		for n := 0; err == nil && n < len(film.Segments); n++ {
-			_, err = film.Cut(t.Context(), from, n, All, 0)
+			_, err = film.MuxSegment(t.Context(), from, n, AllTracks, 0)
 		}
-		var wrong Broken
+		var wrong FormatError
 		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
 		}

@@ -37,7 +37,7 @@ func TestBroken(t *testing.T) {
 	f := func(name string, file []byte, want string) {
 		t.Helper()
 		_, err := Open(t.Context(), memory(file))
-		var wrong Broken
+		var wrong FormatError
 		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
 		}
@@ -116,8 +116,8 @@ func TestOtherDescription(t *testing.T) {
 func TestOneKeyFrame(t *testing.T) {
 	t.Parallel()
 	film, _ := all(t, ffmpeg(t, folder(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264", "-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
-	if len(film.Segments) != 3 || film.Keyed || film.Longest() != longest {
-		t.Errorf("%d segments of up to %v, each with a key frame: %v, want 3 of up to 20s, false", len(film.Segments), film.Longest(), film.Keyed)
+	if len(film.Segments) != 3 || film.Keyed || film.MaxSegmentDuration() != longest {
+		t.Errorf("%d segments of up to %v, each with a key frame: %v, want 3 of up to 20s, false", len(film.Segments), film.MaxSegmentDuration(), film.Keyed)
 	}
 }
 
@@ -190,7 +190,7 @@ func FuzzOpen(f *testing.F) {
 			return
 		}
 		for n := range min(len(film.Segments), 20) {
-			film.Cut(t.Context(), memory(file), n, All, 0) //nolint:errcheck // it need not be right
+			film.MuxSegment(t.Context(), memory(file), n, AllTracks, 0) //nolint:errcheck // it need not be right
 		}
 	})
 }
@@ -221,12 +221,12 @@ func (w *wide) Range(_ context.Context, from, to int64) ([]byte, error) {
 
 // Who has a file of many fragments without an index is told so soon, whatever its size.
 func TestManyFragments(t *testing.T) {
-	b := vodtest.File(1)
+	b := vodtest.FragmentedMP4(1)
 	moof, mdat := bytes.Index(b, []byte("moof"))-4, bytes.Index(b, []byte("mdat"))-4
 	w := &wide{head: b[:moof], fragment: b[moof:], each: 20 << 20, count: 1000}
 	binary.BigEndian.PutUint32(b[mdat:], uint32(w.each)-uint32(mdat-moof))
 	_, err := Open(t.Context(), w)
-	if wrong := Broken(""); !errors.As(err, &wrong) || !strings.Contains(err.Error(), "no index") || w.reads > 15 {
+	if wrong := FormatError(""); !errors.As(err, &wrong) || !strings.Contains(err.Error(), "no index") || w.reads > 15 {
 		t.Errorf("%v after %d reads, want a Broken after 15 at most", err, w.reads)
 	}
 	if tooMany(10, 10*50_000, 1<<30) {

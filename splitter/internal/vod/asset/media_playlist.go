@@ -56,7 +56,7 @@ func newStrip(uri string, h *playlist.HLS) (*strip, error) {
 		case len(x.Locks)+len(x.InitLocks) > 0:
 			return nil, broken("its segments are encrypted (%.100s)", append(x.Locks, x.InitLocks...)[0].Method)
 		case x.Gap:
-			return nil, broken("the playlist says that %s is missing", NameOf(x.URI))
+			return nil, broken("the playlist says that %s is missing", DisplayName(x.URI))
 		case (x.Init < 0) != (h.Segments[0].Init < 0):
 			return nil, broken("some of its segments have a header (EXT-X-MAP), and others have none")
 		}
@@ -126,7 +126,7 @@ func (s *strip) begin(ctx context.Context, root File, r playlist.Range) error {
 		s.tracks = tracks
 	}
 	if !slices.EqualFunc(s.tracks, tracks, track.like) {
-		return broken("%s and %s (EXT-X-MAP) have other codecs or sizes", NameOf(s.heads[0].URI), NameOf(r.URI))
+		return broken("%s and %s (EXT-X-MAP) have other codecs or sizes", DisplayName(s.heads[0].URI), DisplayName(r.URI))
 	}
 	s.holds = append(s.holds, holds)
 	return nil
@@ -162,10 +162,10 @@ func (s *strip) fetch(ctx context.Context, root File, r playlist.Range) (*piece,
 	}
 	p := &piece{from: r.Offset, to: r.Offset + r.Size}
 	if r.Size == 0 {
-		p.from, p.to = 0, Whole
+		p.from, p.to = 0, WholeFile
 	}
-	if p.to-p.from > Whole {
-		return nil, broken("%s: a segment has %d bytes", NameOf(r.URI), r.Size)
+	if p.to-p.from > WholeFile {
+		return nil, broken("%s: a segment has %d bytes", DisplayName(r.URI), r.Size)
 	}
 	if p.data, err = f.Range(ctx, p.from, p.to); err != nil {
 		return nil, err
@@ -175,9 +175,9 @@ func (s *strip) fetch(ctx context.Context, root File, r playlist.Range) (*piece,
 	case r.Size > 0 && have < p.to:
 		return nil, about(r.URI, truncated(p.to, have))
 	case r.Size == 0 && f.Size() > have:
-		return nil, broken("%s: a segment has %d bytes", NameOf(r.URI), f.Size())
+		return nil, broken("%s: a segment has %d bytes", DisplayName(r.URI), f.Size())
 	case len(p.data) == 0:
-		return nil, broken("%s is empty", NameOf(r.URI))
+		return nil, broken("%s is empty", DisplayName(r.URI))
 	}
 	p.to = have
 	return p, nil
@@ -188,23 +188,23 @@ func beside(f File, uri string) (File, error) {
 	if uri == "" {
 		return f, nil
 	}
-	x, ok := f.(Folder)
+	x, ok := f.(PlaylistFile)
 	if !ok {
-		return nil, broken("it is a playlist, and %s is out of reach", NameOf(uri))
+		return nil, broken("it is a playlist, and %s is out of reach", DisplayName(uri))
 	}
 	return x.Beside(uri)
 }
 
 // about says which file is broken.
 func about(uri string, err error) error {
-	if wrong := Broken(""); uri != "" && errors.As(err, &wrong) {
-		return broken("%s: %s", NameOf(uri), wrong)
+	if wrong := FormatError(""); uri != "" && errors.As(err, &wrong) {
+		return broken("%s: %s", DisplayName(uri), wrong)
 	}
 	return err
 }
 
 // NameOf is the name of a file as everybody may read it: what else a URI has may be secret.
-func NameOf(uri string) string {
+func DisplayName(uri string) string {
 	at, _, _ := strings.Cut(uri, "?")
 	return fmt.Sprintf("%.100s", at[strings.LastIndexByte(at, '/')+1:])
 }
@@ -224,7 +224,7 @@ func openFragments(header *piece) ([]track, container, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	var f Film
+	var f Asset
 	entries, err := f.choose(moov, b)
 	if err != nil {
 		return nil, nil, err

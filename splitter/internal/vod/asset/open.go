@@ -22,22 +22,22 @@ const (
 
 // Open reads what a file says of itself. Of an MP4 that takes two ranges mostly: the beginning, and the header's rest or the header. Of
 // a playlist with variants it is the first one.
-func Open(ctx context.Context, f File) (*Film, error) { return OpenVariant(ctx, f, 0) }
+func Open(ctx context.Context, f File) (*Asset, error) { return OpenVariant(ctx, f, 0) }
 
 // OpenVariant is Open for one of Film.Variants.
-func OpenVariant(ctx context.Context, f File, n int) (film *Film, err error) {
+func OpenVariant(ctx context.Context, f File, n int) (film *Asset, err error) {
 	defer surprised(&err)
 	s := scanner{ctx: ctx, file: f}
 	head, err := s.peek(0, 2<<10)
 	if err != nil {
 		return nil, err
 	}
-	film = &Film{Variants: 1}
+	film = &Asset{Variants: 1}
 	switch {
 	case playlist.IsHLS(head):
 		err = film.listed(&s, n)
 	case n > 0:
-		err = ErrNone
+		err = ErrNotFound
 	case gridOf(head).size > 0:
 		err = film.recorded(&s, gridOf(head))
 	default:
@@ -50,7 +50,7 @@ func OpenVariant(ctx context.Context, f File, n int) (film *Film, err error) {
 }
 
 // mp4 reads the header of an MP4.
-func (f *Film) mp4(s *scanner) error {
+func (f *Asset) mp4(s *scanner) error {
 	header, err := s.find("moov")
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 )
 
 // progressive plans the segments of a file whose header says where each sample is.
-func (f *Film) progressive(size int64, moov *box.MoovBox, chosen []entry) error {
+func (f *Asset) progressive(size int64, moov *box.MoovBox, chosen []entry) error {
 	m := &tables{}
 	for i := range chosen {
 		t, err := newTable(chosen[i].Mdia.Minf.Stbl, size)
@@ -33,7 +33,7 @@ func (f *Film) progressive(size int64, moov *box.MoovBox, chosen []entry) error 
 	m.later = f.align(chosen, first)
 	f.Keyed = m.cut(f.tracks)
 	f.Segments = m.segments(f.tracks)
-	f.Loop = f.Lasts()
+	f.Loop = f.Duration()
 	for i, t := range m.tracks {
 		at, ticks := t.decoded(t.to + t.quiet.frames - 1)
 		f.Loop = max(f.Loop, rtp.Span(at+int64(ticks)-first[i], f.tracks[i].Rate)+time.Millisecond) // for what is rounded
@@ -114,7 +114,7 @@ func (m *tables) segments(tracks []track) (all []Segment) {
 
 // align relates the tracks as their edit lists do, and moves all by the same time so that nothing is decoded before 0. first is
 // when the first sample of each is decoded. It returns what is added to the time stamps of each.
-func (f *Film) align(chosen []entry, first []int64) (later []int64) {
+func (f *Asset) align(chosen []entry, first []int64) (later []int64) {
 	var early time.Duration
 	for i, e := range chosen {
 		early = max(early, rtp.Span(e.begins-e.waits-first[i], f.tracks[i].Rate))

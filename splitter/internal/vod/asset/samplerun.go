@@ -22,7 +22,7 @@ type sample struct {
 }
 
 // give passes the samples on.
-func (s *strand) give(c Taker, number int) {
+func (s *strand) give(c SampleSink, number int) {
 	if len(s.samples) == 0 {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // A Taker gets samples, those of one track after those of another. mp4.Cut is one.
-type Taker interface {
+type SampleSink interface {
 	// Track begins with the samples of a track, which are numbered from 1 on. The first one is decoded at a time in ticks.
 	Track(number int, at int64)
 	// Add takes a sample of that track: how long it lasts, and how much later than decoded it is shown, in ticks. Its data
@@ -22,16 +22,16 @@ type Taker interface {
 
 // Samples gives those of a segment as they are in the file: units of H.264 and H.265 have their length in four bytes before
 // each.
-func (f *Film) Samples(ctx context.Context, from File, n int, to Taker) (err error) {
+func (f *Asset) Samples(ctx context.Context, from File, n int, to SampleSink) (err error) {
 	defer surprised(&err)
 	if n < 0 || n >= len(f.Segments) {
-		return ErrNone
+		return ErrNotFound
 	}
 	return f.media.gather(ctx, from, n, f.every(), to)
 }
 
 // every is all tracks.
-func (f *Film) every() (all []int) {
+func (f *Asset) every() (all []int) {
 	for i := range f.tracks {
 		all = append(all, i)
 	}
@@ -39,12 +39,15 @@ func (f *Film) every() (all []int) {
 }
 
 // Needs are what a decoder has to know before the first sample.
-type Needs struct {
+type DecoderConfig struct {
 	Sets     [][]byte // parameter sets of H.264 and H.265, in the order in which decoders want them
 	Config   []byte   // of AAC: its AudioSpecificConfig (ISO/IEC 14496-3 §1.6)
 	Hertz    int      // samples of sound per second
 	Channels int
 }
+
+// Needs is the field name under which a Track embeds its DecoderConfig. It is part of the released API.
+type Needs = DecoderConfig
 
 // A Track is one that is played.
 type Track struct {
@@ -57,7 +60,7 @@ type Track struct {
 func (t *Track) Time(ticks int64) time.Duration { return rtp.Span(ticks, t.Rate) }
 
 // Tracks are those that Samples gives, pictures first.
-func (f *Film) Tracks() (all []Track) {
+func (f *Asset) Tracks() (all []Track) {
 	for _, t := range f.tracks {
 		all = append(all, Track{t.needs, t.Codec, t.Rate})
 	}
@@ -65,7 +68,7 @@ func (f *Film) Tracks() (all []Track) {
 }
 
 // needsOf copies what it takes, or all of the file's header would stay in memory.
-func needsOf(stsd *box.StsdBox) (n Needs) {
+func needsOf(stsd *box.StsdBox) (n DecoderConfig) {
 	add := func(sets [][]byte) {
 		for _, s := range sets {
 			n.Sets = append(n.Sets, bytes.Clone(s))

@@ -215,7 +215,7 @@ type tables struct {
 const maxPiece = 256 << 20
 
 // gather implements media. Where tracks lie apart in the file, each is read by itself.
-func (m *tables) gather(ctx context.Context, f File, n int, tracks []int, c Taker) error {
+func (m *tables) gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error {
 	var pieces []piece
 	var wanted int64
 	for _, i := range tracks {

@@ -48,7 +48,7 @@ func (t *table) hush(until int64) {
 }
 
 // addQuiet adds what samples from one up to another have of silence.
-func (t *table) addQuiet(c Taker, from, to int) {
+func (t *table) addQuiet(c SampleSink, from, to int) {
 	for n := max(from, t.to); n < to; n++ {
 		c.Add(t.quiet.frame, int(t.quiet.ticks), 0, true)
 	}

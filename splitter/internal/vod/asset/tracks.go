@@ -30,7 +30,7 @@ func (e *entry) samples() int {
 
 // choose takes the first track of pictures and the first one of sound that players know: what most of them know, and then what is enabled.
 // The header is that which was decoded.
-func (f *Film) choose(moov *box.MoovBox, header []byte) (chosen []entry, err error) {
+func (f *Asset) choose(moov *box.MoovBox, header []byte) (chosen []entry, err error) {
 	traks := slices.Clone(moov.Traks)
 	slices.SortStableFunc(traks, func(a, b *box.TrakBox) int { return cmp.Or(rare(a)-rare(b), disabled(a)-disabled(b)) })
 	var codecs []string

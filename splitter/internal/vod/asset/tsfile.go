@@ -38,7 +38,7 @@ const (
 )
 
 // gather implements media.
-func (r *recording) gather(ctx context.Context, f File, n int, tracks []int, c Taker) error {
+func (r *recording) gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error {
 	from, to := time.Duration(n)*r.every, time.Duration(n+1)*r.every
 	if n+1 == r.count {
 		to = math.MaxInt64 / 2

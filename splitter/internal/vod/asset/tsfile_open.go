@@ -15,7 +15,7 @@ import (
 const maxHead = 16 << 20
 
 // recorded opens a transport stream in one file, by its beginning and its end.
-func (f *Film) recorded(s *scanner, g grid) error {
+func (f *Asset) recorded(s *scanner, g grid) error {
 	r := &recording{grid: g, size: s.size(), jumps: []jump{{}}}
 	first, err := r.open(s)
 	if err != nil {
@@ -68,7 +68,7 @@ func (r *recording) open(s *scanner) (*strand, error) {
 		if err == nil && (most || have > glance || slices.ContainsFunc(r.tracks, track.heard) || !mpegts.HasSound(ts)) {
 			break
 		}
-		if wrong := Broken(""); err != nil && (most || !errors.As(err, &wrong)) {
+		if wrong := FormatError(""); err != nil && (most || !errors.As(err, &wrong)) {
 			return nil, err
 		}
 		if head, err = s.file.Range(s.ctx, 0, min(4*have, r.size)); err != nil {

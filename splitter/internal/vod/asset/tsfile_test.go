@@ -32,8 +32,8 @@ func TestRecordingIsTheFilm(t *testing.T) {
 			proxytest.Must(t, err)
 			opened := d.reads
 			same(t, film, d, want, 0.001)
-			if len(film.Segments) != 8 || film.Rate != 25 || (film.Lasts()-60*time.Second).Abs() > 100*time.Millisecond || opened > 2 {
-				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 8, 25, 1m, 2 at most", len(film.Segments), film.Rate, film.Lasts(), opened)
+			if len(film.Segments) != 8 || film.Rate != 25 || (film.Duration()-60*time.Second).Abs() > 100*time.Millisecond || opened > 2 {
+				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 8, 25, 1m, 2 at most", len(film.Segments), film.Rate, film.Duration(), opened)
 			}
 		})
 	}
@@ -54,7 +54,7 @@ func (s *samples) Track(number int, at int64) {
 }
 
 func (s *samples) Add(data []byte, _, _ int, _ bool) {
-	n := vodtest.Picture
+	n := vodtest.TSFrameNumber
 	if len(data) < 5 { // silence
 		return
 	}
@@ -64,7 +64,7 @@ func (s *samples) Add(data []byte, _, _ int, _ bool) {
 	s.numbers[s.track] = append(s.numbers[s.track], n(data))
 }
 
-func segment(t *testing.T, f *Film, from File, n int) *samples {
+func segment(t *testing.T, f *Asset, from File, n int) *samples {
 	t.Helper()
 	var s samples
 	if err := f.Samples(t.Context(), from, n, &s); err != nil {
@@ -78,8 +78,8 @@ func segment(t *testing.T, f *Film, from File, n int) *samples {
 func TestLongRecording(t *testing.T) {
 	t.Parallel()
 	f := func(name string, looks int, clock func(n int) int64) {
-		tape := func() *vodtest.Recording {
-			return &vodtest.Recording{Seconds: 4 * 3600, Late: 1, Clock: clock, Packets: func(n int) int { return 250 + n*7919%1500 + n/1800%3*500 }}
+		tape := func() *vodtest.TSFile {
+			return &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Clock: clock, Packets: func(n int) int { return 250 + n*7919%1500 + n/1800%3*500 }}
 		}
 		one, other := tape(), tape()
 		film, err := Open(t.Context(), one)
@@ -87,8 +87,8 @@ func TestLongRecording(t *testing.T) {
 		opened := len(one.Reads)
 		again, err := Open(t.Context(), other)
 		proxytest.Must(t, err)
-		if len(film.Segments) != 1800 || film.Lasts() != 4*time.Hour || film.Version != again.Version || opened > looks {
-			t.Errorf("%s: %d segments of %v, versions %s and %s, opened by %d looks, want 1800 of 4h, the same, and %d", name, len(film.Segments), film.Lasts(), film.Version, again.Version, opened, looks)
+		if len(film.Segments) != 1800 || film.Duration() != 4*time.Hour || film.Version != again.Version || opened > looks {
+			t.Errorf("%s: %d segments of %v, versions %s and %s, opened by %d looks, want 1800 of 4h, the same, and %d", name, len(film.Segments), film.Duration(), film.Version, again.Version, opened, looks)
 		}
 		order := []int{1000, 1001, 1799, 0, 900}
 		for _, n := range order {
@@ -100,12 +100,12 @@ func TestLongRecording(t *testing.T) {
 			if want := segment(t, again, other, n); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s: segment %d is another one for somebody who has looked elsewhere before", name, n)
 			}
-			first, pictures, sounds := 8*n*vodtest.Pictures, got.numbers[0], got.numbers[1]
-			if begins := 8 * n * vodtest.Sounds; n > 0 && sounds[0] != begins+2 || n < 1799 && len(sounds) < 8*vodtest.Sounds {
-				t.Errorf("%s: segment %d has %d sounds from %d on, want %d from %d on", name, n, len(sounds), sounds[0], 8*vodtest.Sounds, begins+2)
+			first, pictures, sounds := 8*n*vodtest.VideoFrameRate, got.numbers[0], got.numbers[1]
+			if begins := 8 * n * vodtest.AudioFrameRate; n > 0 && sounds[0] != begins+2 || n < 1799 && len(sounds) < 8*vodtest.AudioFrameRate {
+				t.Errorf("%s: segment %d has %d sounds from %d on, want %d from %d on", name, n, len(sounds), sounds[0], 8*vodtest.AudioFrameRate, begins+2)
 			}
-			if pictures[0] != first || len(pictures) != 8*vodtest.Pictures || got.at[0] != int64(first)*3600 || len(one.Reads)-before > 9 {
-				t.Errorf("%s: segment %d has %d pictures from %d on, decoded at %d, after %d looks, want %d from %d on", name, n, len(pictures), pictures[0], got.at[0], len(one.Reads)-before, 8*vodtest.Pictures, first)
+			if pictures[0] != first || len(pictures) != 8*vodtest.VideoFrameRate || got.at[0] != int64(first)*3600 || len(one.Reads)-before > 9 {
+				t.Errorf("%s: segment %d has %d pictures from %d on, decoded at %d, after %d looks, want %d from %d on", name, n, len(pictures), pictures[0], got.at[0], len(one.Reads)-before, 8*vodtest.VideoFrameRate, first)
 			}
 		}
 	}
@@ -124,19 +124,19 @@ func TestLongRecording(t *testing.T) {
 // Where a recorder had nothing for some minutes, the last picture stands still: players would stop without any.
 func TestHoleInRecording(t *testing.T) {
 	t.Parallel()
-	tape := &vodtest.Recording{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 { return int64(n+n/2005*100) * 90000 }}
+	tape := &vodtest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 { return int64(n+n/2005*100) * 90000 }}
 	film, err := Open(t.Context(), tape)
 	proxytest.Must(t, err)
 	f := func(n, first, count int) {
 		t.Helper()
 		got := segment(t, film, tape, n)
-		if pictures := got.numbers[0]; len(pictures) != count || pictures[0] != first*vodtest.Pictures {
-			t.Errorf("segment %d has %d pictures from %v on, want %d from %d on", n, len(pictures), pictures[0], count, first*vodtest.Pictures)
+		if pictures := got.numbers[0]; len(pictures) != count || pictures[0] != first*vodtest.VideoFrameRate {
+			t.Errorf("segment %d has %d pictures from %v on, want %d from %d on", n, len(pictures), pictures[0], count, first*vodtest.VideoFrameRate)
 		}
 	}
-	f(249, 1992, 8*vodtest.Pictures)
+	f(249, 1992, 8*vodtest.VideoFrameRate)
 	f(255, 2004, 1) // in the middle of the hole
-	f(264, 2012, 8*vodtest.Pictures)
+	f(264, 2012, 8*vodtest.VideoFrameRate)
 }
 
 // Who has a recording that cannot be played is told what is wrong with it. One that breaks off is played up to there.
@@ -151,7 +151,7 @@ func TestBrokenRecordings(t *testing.T) {
 	f := func(name string, file []byte, want string) {
 		t.Helper()
 		_, err := Open(t.Context(), memory(file))
-		var wrong Broken
+		var wrong FormatError
 		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
 		}
@@ -164,14 +164,14 @@ func TestBrokenRecordings(t *testing.T) {
 	film, err := Open(t.Context(), half)
 	proxytest.Must(t, err)
 	segments(t, film, half)
-	if film.Lasts() < 9*time.Second || film.Lasts() > 11*time.Second {
-		t.Errorf("half of 20 s lasts for %v", film.Lasts())
+	if film.Duration() < 9*time.Second || film.Duration() > 11*time.Second {
+		t.Errorf("half of 20 s lasts for %v", film.Duration())
 	}
 }
 
 // A packaged tape is a playlist of it, with a file for each two seconds.
 type packaged struct {
-	*vodtest.Recording
+	*vodtest.TSFile
 	text  string
 	reads *int
 	first int // second
@@ -190,19 +190,19 @@ func (p *packaged) Range(ctx context.Context, from, to int64) ([]byte, error) {
 		return []byte(p.text[from:to]), nil
 	}
 	begins := int64(p.first) * 1000 * 188
-	return p.Recording.Range(ctx, begins+from, begins+to)
+	return p.TSFile.Range(ctx, begins+from, begins+to)
 }
 
 func (p *packaged) Beside(uri string) (File, error) {
 	n, err := strconv.Atoi(strings.TrimSuffix(uri, ".ts"))
-	return &packaged{p.Recording, "", p.reads, n}, err
+	return &packaged{p.TSFile, "", p.reads, n}, err
 }
 
 // A playlist of four hours is opened by its text, its first segment and its last one. Sound that stands behind the pictures of
 // its time, as senders have it, comes with them.
 func TestLongPlaylist(t *testing.T) {
 	t.Parallel()
-	tape := &vodtest.Recording{Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) }}
+	tape := &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) }}
 	text := "#EXTM3U\n#EXT-X-TARGETDURATION:2\n"
 	for n := range tape.Seconds / 2 {
 		text += fmt.Sprintf("#EXTINF:2.0,\n%d.ts\n", 2*n)
@@ -212,13 +212,13 @@ func TestLongPlaylist(t *testing.T) {
 	proxytest.Must(t, err)
 	opened := *from.reads
 	got := segment(t, film, from, 5000)
-	if len(film.Segments) != 7200 || film.Lasts() != 4*time.Hour || film.Weight > 2<<20 || opened != 3 || *from.reads != 5 {
-		t.Errorf("%d segments of %v, %d bytes in memory, read %d times, and %d for a segment, want 7200 of 4h, 2 MiB at most, 3, and 2", len(film.Segments), film.Lasts(), film.Weight, opened, *from.reads-opened)
+	if len(film.Segments) != 7200 || film.Duration() != 4*time.Hour || film.Weight > 2<<20 || opened != 3 || *from.reads != 5 {
+		t.Errorf("%d segments of %v, %d bytes in memory, read %d times, and %d for a segment, want 7200 of 4h, 2 MiB at most, 3, and 2", len(film.Segments), film.Duration(), film.Weight, opened, *from.reads-opened)
 	}
-	if pictures := got.numbers[0]; pictures[0] != 10000*vodtest.Pictures || len(pictures) != 2*vodtest.Pictures || got.at[0] != int64(pictures[0])*3600 {
+	if pictures := got.numbers[0]; pictures[0] != 10000*vodtest.VideoFrameRate || len(pictures) != 2*vodtest.VideoFrameRate || got.at[0] != int64(pictures[0])*3600 {
 		t.Errorf("segment 5000 has %d pictures from %d on, decoded at %d", len(pictures), pictures[0], got.at[0])
 	}
-	if sounds, first := got.numbers[1], 10000*vodtest.Sounds+2; sounds[0] != first || len(sounds) != 2*vodtest.Sounds { // the key frame is shown 40 ms late
-		t.Errorf("segment 5000 has %d sounds from %d on, want %d from %d on", len(sounds), sounds[0], 2*vodtest.Sounds, first)
+	if sounds, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; sounds[0] != first || len(sounds) != 2*vodtest.AudioFrameRate { // the key frame is shown 40 ms late
+		t.Errorf("segment 5000 has %d sounds from %d on, want %d from %d on", len(sounds), sounds[0], 2*vodtest.AudioFrameRate, first)
 	}
 }

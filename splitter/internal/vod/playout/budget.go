@@ -7,16 +7,16 @@ import (
 
 // A Room bounds what is kept of films because somebody plays it, in bytes of packets. What several play counts once. A nil Room
 // has no bound.
-type Room struct {
+type Budget struct {
 	most int64 // 0: there is no bound
 	held atomic.Int64
 }
 
 // NewRoom makes a room for so many bytes; 0 is no bound.
-func NewRoom(most int64) *Room { return &Room{most: most} }
+func NewBudget(most int64) *Budget { return &Budget{most: most} }
 
 // Held is how many bytes are played.
-func (r *Room) Held() int64 { return r.held.Load() }
+func (r *Budget) Held() int64 { return r.held.Load() }
 
 // A share is how many play a piece. It does not keep the piece in memory.
 type share struct {
@@ -24,13 +24,13 @@ type share struct {
 	players atomic.Int64
 }
 
-func (r *Room) enter(s *share) {
+func (r *Budget) enter(s *share) {
 	if r != nil && s != nil && s.players.Add(1) == 1 {
 		r.held.Add(s.weight)
 	}
 }
 
-func (r *Room) leave(s *share) {
+func (r *Budget) leave(s *share) {
 	if r != nil && s != nil && s.players.Add(-1) == 0 {
 		r.held.Add(-s.weight)
 	}
@@ -38,7 +38,7 @@ func (r *Room) leave(s *share) {
 
 // fits reports whether there is room for one more who plays a piece. Somebody new leaves an eighth to those who are there, and
 // who pause or go elsewhere. One piece always fits.
-func (r *Room) fits(s *share, isNew bool) bool {
+func (r *Budget) fits(s *share, isNew bool) bool {
 	if s.players.Load() > 0 {
 		return true
 	}
@@ -50,7 +50,7 @@ func (r *Room) fits(s *share, isNew bool) bool {
 }
 
 // Fits reports whether there is room for one more who plays from a spot on. isNew says that they have not played yet.
-func (r *Reel) Fits(ctx context.Context, at Spot, isNew bool) (bool, error) {
+func (r *Program) HasBudget(ctx context.Context, at Position, isNew bool) (bool, error) {
 	if r.Room == nil || r.Room.most == 0 {
 		return true, nil
 	}

@@ -3,11 +3,11 @@ package playout
 import "time"
 
 // Stamp is the time stamp that a track has at a moment. All reels have the same ones, whoever plays them.
-func Stamp(at time.Time, rate int) uint32 { return ticks(time.Duration(at.UnixNano()), rate) }
+func TimestampAt(at time.Time, rate int) uint32 { return ticks(time.Duration(at.UnixNano()), rate) }
 
 // Moment is the inverse of Stamp, for a moment near another one.
-func Moment(ts uint32, rate int, near time.Time) time.Time {
-	off := int64(int32(ts - Stamp(near, rate)))
+func TimeOfTimestamp(ts uint32, rate int, near time.Time) time.Time {
+	off := int64(int32(ts - TimestampAt(near, rate)))
 	return near.Add(time.Duration(off * int64(time.Second) / int64(rate)))
 }
 

@@ -25,18 +25,18 @@ import (
 )
 
 // A Reel is a film that goes out as RTP. Any goroutine may use it.
-type Reel struct {
+type Program struct {
 	Session *sdp.Session  // the tracks, as those of a live stream
 	Lasts   time.Duration // from the first picture on, as all places that are asked for
-	Room    *Room         // for what is played of it and of others
+	Room    *Budget       // for what is played of it and of others
 
 	parts  parts
-	film   *asset.Film // nil of a recording
-	tracks []*track    // by those of the film; nil: left out
-	pieces Pieces
-	took   atomic.Int64 // ns: how long a piece takes to come, with a little memory for worse times
-	source Source       // of a recording
-	stands bool         // see Recorded
+	film   *asset.Asset // nil of a recording
+	tracks []*track     // by those of the film; nil: left out
+	pieces SegmentLoader
+	took   atomic.Int64    // ns: how long a piece takes to come, with a little memory for worse times
+	source RecordingSource // of a recording
+	stands bool            // see Recorded
 }
 
 // parts is how a film is cut into segments.
@@ -51,10 +51,10 @@ func (s segments) count() int               { return len(s) }
 func (s segments) part(n int) asset.Segment { return s[n] }
 
 // Pieces returns the packets of a segment, which Pack has made. Many may want the same at once.
-type Pieces func(ctx context.Context, segment int) (*Piece, error)
+type SegmentLoader func(ctx context.Context, segment int) (*Segment, error)
 
 // piece returns the packets of a segment, and notes how long that takes.
-func (r *Reel) piece(ctx context.Context, segment int) (*Piece, error) {
+func (r *Program) piece(ctx context.Context, segment int) (*Segment, error) {
 	began := time.Now()
 	p, err := r.pieces(ctx, segment)
 	r.took.Store(max(int64(time.Since(began)), r.took.Load()*7/8))
@@ -69,12 +69,12 @@ type track struct {
 }
 
 // ErrSilent says that no track of a film can go out.
-var ErrSilent = errors.New("no track of the film is of a codec that RTP has")
+var ErrNoTracks = errors.New("no track of the film is of a codec that RTP has")
 
 // New makes a reel. Its name is for players.
-func New(f *asset.Film, name string, pieces Pieces) (*Reel, error) {
-	r := &Reel{Lasts: f.Lasts(), parts: segments(f.Segments), film: f, pieces: pieces}
-	most, _ := f.Bits()
+func New(f *asset.Asset, name string, pieces SegmentLoader) (*Program, error) {
+	r := &Program{Lasts: f.Duration(), parts: segments(f.Segments), film: f, pieces: pieces}
+	most, _ := f.Bitrates()
 	var b strings.Builder
 	fmt.Fprintf(&b, "v=0\r\ns=%s\r\nb=AS:%d\r\n", strings.Map(printed, name), most/1000+1)
 	number := 0
@@ -92,7 +92,7 @@ func New(f *asset.Film, name string, pieces Pieces) (*Reel, error) {
 		number++
 	}
 	if number == 0 {
-		return nil, ErrSilent
+		return nil, ErrNoTracks
 	}
 	var err error
 	r.Session, err = sdp.Parse([]byte(b.String()))
@@ -107,22 +107,22 @@ func printed(r rune) rune {
 }
 
 // Description is for viewers who may go to any place.
-func (r *Reel) Description() []byte {
+func (r *Program) Description() []byte {
 	return []byte(strings.Replace(string(r.Session.Edge()), "a=range:npt=now-", fmt.Sprintf("a=range:npt=0-%.3f", r.Lasts.Seconds()), 1))
 }
 
 // first is when the first picture is shown, in the time of the film.
-func (r *Reel) first() time.Duration { return r.parts.part(0).Begins }
+func (r *Program) first() time.Duration { return r.parts.part(0).Begins }
 
 // A Spot is between two packets. The zero Spot is the beginning.
-type Spot struct{ segment, packet int }
+type Position struct{ segment, packet int }
 
 // mostBack is in how many segments before a place a key frame is looked for. They have none if it is rarer than 20 s.
 const mostBack = 3
 
 // Seek finds the last place from where a player can begin up to a time, and when what is there is shown. If no key frame is near, it
 // is the beginning of a segment. A place before the beginning, of a film that begins soon, is the beginning.
-func (r *Reel) Seek(ctx context.Context, to time.Duration) (Spot, time.Duration, error) {
+func (r *Program) Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error) {
 	to = min(max(0, to), r.Lasts)
 	if r.source != nil {
 		return r.source.Seek(ctx, to)
@@ -131,37 +131,37 @@ func (r *Reel) Seek(ctx context.Context, to time.Duration) (Spot, time.Duration,
 	for n := last; n >= max(0, last-mostBack); n-- {
 		p, err := r.piece(ctx, n)
 		if err != nil {
-			return Spot{}, 0, err
+			return Position{}, 0, err
 		}
 		if b, ok := p.before(at); ok {
-			return Spot{n, b.packet}, max(0, b.shown-r.first()), nil
+			return Position{n, b.packet}, max(0, b.shown-r.first()), nil
 		}
 	}
-	return Spot{last, 0}, r.parts.part(last).Begins - r.first(), nil
+	return Position{last, 0}, r.parts.part(last).Begins - r.first(), nil
 }
 
 // Find finds what is due at a time, for players who know what was before.
-func (r *Reel) Find(ctx context.Context, to time.Duration) (Spot, error) {
+func (r *Program) Find(ctx context.Context, to time.Duration) (Position, error) {
 	at, n := r.segment(to)
 	p, err := r.piece(ctx, n)
 	if err != nil {
-		return Spot{}, err
+		return Position{}, err
 	}
 	i := 0
 	for x := p.behind(0); x.part != nil && x.due() < at; x.skip() {
 		i++
 	}
-	return Spot{n, i}, nil
+	return Position{n, i}, nil
 }
 
 // Load reads what is at a spot. Run does so by itself: this tells whether it can.
-func (r *Reel) Load(ctx context.Context, at Spot) error {
+func (r *Program) Load(ctx context.Context, at Position) error {
 	_, err := r.piece(ctx, at.segment)
 	return err
 }
 
 // segment is the one that has a place, which at is in the time of the film.
-func (r *Reel) segment(to time.Duration) (at time.Duration, n int) {
+func (r *Program) segment(to time.Duration) (at time.Duration, n int) {
 	at = min(to, r.Lasts) + r.first()
 	return at, sort.Search(r.parts.count()-1, func(i int) bool { return r.parts.part(i+1).Begins > at })
 }

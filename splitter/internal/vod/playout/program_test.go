@@ -17,15 +17,15 @@ import (
 )
 
 // open makes a reel of a film that lasts for so many seconds, and says how often each segment was packed.
-func open(t *testing.T, seconds int) (r *Reel, packed map[int]int) {
+func open(t *testing.T, seconds int) (r *Program, packed map[int]int) {
 	t.Helper()
-	file := vodtest.Memory(vodtest.File(seconds))
+	file := vodtest.MemoryFile(vodtest.FragmentedMP4(seconds))
 	f, err := asset.Open(t.Context(), file)
 	proxytest.Must(t, err)
 	packed = map[int]int{}
-	r, err = New(f, "a film", func(ctx context.Context, n int) (*Piece, error) {
+	r, err = New(f, "a film", func(ctx context.Context, n int) (*Segment, error) {
 		packed[n]++
-		return r.Pack(ctx, file, n)
+		return r.Packetize(ctx, file, n)
 	})
 	proxytest.Must(t, err)
 	return r, packed
@@ -47,7 +47,7 @@ type recorder struct {
 }
 
 func (r *recorder) Packet(track int, pkt []byte) {
-	if n, begins := vodtest.Number(rtp.Payload(pkt)); begins {
+	if n, begins := vodtest.FrameNumber(rtp.Payload(pkt)); begins {
 		r.began[track] = append(r.began[track], came{n, time.Since(r.start), rtp.Timestamp(pkt)})
 	}
 	r.n++
@@ -72,11 +72,11 @@ func TestRun(t *testing.T) {
 			t.Fatalf("a player who wants %v begins at %v (%v), want the key frame before", place, shown, err)
 		}
 		got := recorder{start: time.Now()}
-		_, err = r.Run(t.Context(), spot, r.Began(time.Now(), shown), &got)
+		_, err = r.Run(t.Context(), spot, r.StartTime(time.Now(), shown), &got)
 		if took := time.Since(got.start); err != nil || took != 20*time.Second-shown {
 			t.Errorf("it ends after %v (%v)", took, err)
 		}
-		for track, rate := range []int{vodtest.Pictures, vodtest.Sounds} {
+		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
 			if n := len(got.began[track]); n < 15*rate-2 {
 				t.Errorf("track %d: %d have come, want %d", track, n, 15*rate)
 			}
@@ -95,7 +95,7 @@ func TestRun(t *testing.T) {
 				}
 			}
 		}
-		if got.most > Most {
+		if got.most > MaxBurst {
 			t.Errorf("%d packets come at once", got.most)
 		}
 		if want := map[int]int{1: 2, 2: 1, 3: 1, 4: 1}; !maps.Equal(packed, want) { // Seek wanted one, too: the test keeps none
@@ -108,7 +108,7 @@ func TestRun(t *testing.T) {
 func TestSeekWithFewKeyFrames(t *testing.T) {
 	r, _ := open(t, 40)
 	all, keyed := r.pieces, map[int]bool{0: true, 3: true}
-	r.pieces = func(ctx context.Context, n int) (*Piece, error) {
+	r.pieces = func(ctx context.Context, n int) (*Segment, error) {
 		p, err := all(ctx, n)
 		if err == nil && !keyed[n] {
 			p.begins = nil
@@ -127,19 +127,19 @@ func TestRunGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := open(t, 12)
 		got := recorder{start: time.Now()}
-		spot, began := Spot{}, r.Began(time.Now(), 0)
+		spot, began := Position{}, r.StartTime(time.Now(), 0)
 		for spot.segment < len(r.film.Segments)-1 || time.Since(began) < 12*time.Second {
 			ctx, cancel := context.WithTimeout(t.Context(), 1234*time.Millisecond)
 			next, err := r.Run(ctx, spot, began, &got)
 			cancel()
-			place := r.Place(began, time.Now())
+			place := r.Offset(began, time.Now())
 			if spot = next; err == nil {
 				break
 			}
 			time.Sleep(time.Hour)
-			began = r.Began(time.Now(), place)
+			began = r.StartTime(time.Now(), place)
 		}
-		for track, rate := range []int{vodtest.Pictures, vodtest.Sounds} {
+		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
 			for i, c := range got.began[track] {
 				if c.number != i {
 					t.Fatalf("track %d: %d comes after %d", track, c.number, i-1)
@@ -157,14 +157,14 @@ func TestRunHoldsTheRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := open(t, 12)
 		all, first := r.pieces, weak.Pointer[part]{}
-		r.pieces = func(ctx context.Context, n int) (*Piece, error) {
+		r.pieces = func(ctx context.Context, n int) (*Segment, error) {
 			p, err := all(ctx, n)
 			if n == 0 {
 				first = weak.Make(p.first)
 			}
 			return p, err
 		}
-		go r.Run(t.Context(), Spot{}, r.Began(time.Now(), 0), &recorder{start: time.Now()}) //nolint:errcheck // it is told to end
+		go r.Run(t.Context(), Position{}, r.StartTime(time.Now(), 0), &recorder{start: time.Now()}) //nolint:errcheck // it is told to end
 		looks := func() bool {
 			synctest.Wait()
 			runtime.GC()
@@ -185,7 +185,7 @@ func TestRunReadsAhead(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r, _ := open(t, 20)
 			all, asked := r.pieces, map[int]time.Time{}
-			r.pieces = func(ctx context.Context, n int) (*Piece, error) {
+			r.pieces = func(ctx context.Context, n int) (*Segment, error) {
 				asked[n] = time.Now()
 				if n > 0 { // where the player begins is there already
 					time.Sleep(takes)
@@ -196,7 +196,7 @@ func TestRunReadsAhead(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := recorder{start: time.Now()}
-			_, err := r.Run(t.Context(), Spot{}, r.Began(time.Now(), 0), &got)
+			_, err := r.Run(t.Context(), Position{}, r.StartTime(time.Now(), 0), &got)
 			proxytest.Must(t, err)
 			for n, s := range r.film.Segments[1:] {
 				if ahead := s.Begins - asked[n+1].Sub(got.start); ahead < takes || ahead > most+hold {
@@ -204,7 +204,7 @@ func TestRunReadsAhead(t *testing.T) {
 				}
 			}
 			for _, c := range got.began[0] {
-				if late := c.at - time.Duration(c.number)*time.Second/vodtest.Pictures; late > hold {
+				if late := c.at - time.Duration(c.number)*time.Second/vodtest.VideoFrameRate; late > hold {
 					t.Fatalf("segments take %v to come, and picture %d comes %v late", takes, c.number, late)
 				}
 			}
@@ -231,7 +231,7 @@ func TestStamp(t *testing.T) {
 	now := time.Unix(1_800_000_000, 123456789)
 	for _, rate := range []int{90000, 48000, 44100, 8000} {
 		for _, off := range []time.Duration{0, -10 * time.Second, time.Hour} {
-			if got := Moment(Stamp(now.Add(off), rate), rate, now).Sub(now.Add(off)); got.Abs() > time.Second/time.Duration(rate) {
+			if got := TimeOfTimestamp(TimestampAt(now.Add(off), rate), rate, now).Sub(now.Add(off)); got.Abs() > time.Second/time.Duration(rate) {
 				t.Errorf("%d Hz: a moment %v later is off by %v", rate, off, got)
 			}
 		}

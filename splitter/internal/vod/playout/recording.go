@@ -14,7 +14,7 @@ import (
 )
 
 // Each is how long the pieces of a recording are: a viewer gets one when it is whole.
-const Each = 250 * time.Millisecond
+const RecordingSegmentDuration = 250 * time.Millisecond
 
 // grace is how late a piece of a recording may be. A film that stands still then is better than one that jumps.
 const grace = 50 * time.Millisecond
@@ -23,35 +23,37 @@ const grace = 50 * time.Millisecond
 var ErrEnd = errors.New("the recording has ended")
 
 // A Source has what is played of a recording.
-type Source interface {
+type RecordingSource interface {
 	// Piece returns one that lasts for Each, or less at the end; ErrEnd behind it. The deadline of the context is when
 	// it is needed.
-	Piece(ctx context.Context, n int) (*Piece, error)
+	Piece(ctx context.Context, n int) (*Segment, error)
 	// Seek finds the last place from where a player can begin up to a time, and when what is there is shown.
-	Seek(ctx context.Context, to time.Duration) (Spot, time.Duration, error)
+	Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error)
 }
 
 // Recorded makes a reel of a recording that its origin plays. Where its viewers can stand still, Run ends with an error when a
 // piece does not come in time. A channel goes on by the clock.
-func Recorded(s *sdp.Session, lasts time.Duration, from Source, stands bool) *Reel {
-	return &Reel{Session: s, Lasts: lasts, parts: even(lasts), pieces: from.Piece, source: from, stands: stands}
+func NewRecording(s *sdp.Session, lasts time.Duration, from RecordingSource, stands bool) *Program {
+	return &Program{Session: s, Lasts: lasts, parts: even(lasts), pieces: from.Piece, source: from, stands: stands}
 }
 
 // even parts are those of something that lasts so long.
 type even time.Duration
 
-func (e even) count() int { return Count(time.Duration(e)) }
+func (e even) count() int { return RecordingSegmentCount(time.Duration(e)) }
 
 func (e even) part(n int) asset.Segment {
-	begins := time.Duration(n) * Each
-	return asset.Segment{Begins: begins, Lasts: min(Each, time.Duration(e)-begins)}
+	begins := time.Duration(n) * RecordingSegmentDuration
+	return asset.Segment{Begins: begins, Lasts: min(RecordingSegmentDuration, time.Duration(e)-begins)}
 }
 
 // Count is how many pieces a recording has.
-func Count(lasts time.Duration) int { return max(1, int((lasts+Each-1)/Each)) }
+func RecordingSegmentCount(lasts time.Duration) int {
+	return max(1, int((lasts+RecordingSegmentDuration-1)/RecordingSegmentDuration))
+}
 
 // A Loose packet is in no piece yet.
-type Loose struct {
+type TimedPacket struct {
 	Track int           // in the description
 	Data  []byte        // its time stamp is that of the recording
 	Due   time.Duration // when it may leave; never earlier than the one before of the track
@@ -60,13 +62,13 @@ type Loose struct {
 }
 
 // Bind makes a piece of packets, which it sorts. Pictures says that the first track has them.
-func Bind(all []Loose, pictures bool) *Piece {
-	slices.SortStableFunc(all, func(a, b Loose) int { return cmp.Compare(a.Due, b.Due) })
+func NewSegment(all []TimedPacket, pictures bool) *Segment {
+	slices.SortStableFunc(all, func(a, b TimedPacket) int { return cmp.Compare(a.Due, b.Due) })
 	size := 0
 	for i := range all {
 		size += len(all[i].Data)
 	}
-	p := &Piece{pictures: pictures}
+	p := &Segment{pictures: pictures}
 	if len(all) == 0 {
 		return p
 	}
@@ -82,7 +84,7 @@ func Bind(all []Loose, pictures bool) *Piece {
 }
 
 // Span is when the first and the last packet of a track are due, and when the one after is, if it goes on like that.
-func (p *Piece) Span(track int) (first, last, next time.Duration, any bool) {
+func (p *Segment) SendTimes(track int) (first, last, next time.Duration, any bool) {
 	step := time.Duration(0)
 	if p.first == nil {
 		return 0, 0, 0, false
@@ -103,16 +105,16 @@ func (p *Piece) Span(track int) (first, last, next time.Duration, any bool) {
 
 // Begin is the last place in a piece from where a player can begin up to a time. With a time before all of them it is the first
 // packet.
-func (p *Piece) Begin(number int, to time.Duration) (at Spot, shown time.Duration, keyed bool) {
+func (p *Segment) StartPosition(number int, to time.Duration) (at Position, shown time.Duration, keyed bool) {
 	b, keyed := p.before(to)
 	if !keyed {
-		b.shown = time.Duration(number) * Each
+		b.shown = time.Duration(number) * RecordingSegmentDuration
 	}
 	if !keyed && p.first != nil {
 		b.shown = p.first.packets[0].due
 	}
-	return Spot{number, b.packet}, b.shown, keyed
+	return Position{number, b.packet}, b.shown, keyed
 }
 
 // Restamp writes the time stamp of a packet.
-func Restamp(pkt []byte, ticks uint32) { binary.BigEndian.PutUint32(pkt[4:rtp.HeaderLen], ticks) }
+func SetTimestamp(pkt []byte, ticks uint32) { binary.BigEndian.PutUint32(pkt[4:rtp.HeaderLen], ticks) }

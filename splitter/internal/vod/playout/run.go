@@ -10,7 +10,7 @@ import (
 )
 
 // A Taker gets packets when they are due.
-type Taker interface {
+type PacketSink interface {
 	// Packet takes one of a track, as the description counts. It has no number and no SSRC, and its time stamp is that of the
 	// film. It must not be changed.
 	Packet(track int, pkt []byte)
@@ -19,7 +19,7 @@ type Taker interface {
 }
 
 // Most is how many packets come between two calls of Flush.
-const Most = 64
+const MaxBurst = 64
 
 const (
 	// hold is how long sound waits for the next picture at most: only the number of writes costs.
@@ -33,18 +33,18 @@ const (
 )
 
 // Began is when a film has begun, by the clock that Run goes by, that is at a place now.
-func (r *Reel) Began(now time.Time, place time.Duration) time.Time {
+func (r *Program) StartTime(now time.Time, place time.Duration) time.Time {
 	return now.Add(-place - r.first())
 }
 
 // Place is the inverse: where a film is now.
-func (r *Reel) Place(began, now time.Time) time.Duration {
+func (r *Program) Offset(began, now time.Time) time.Duration {
 	return min(max(0, now.Sub(began)-r.first()), r.Lasts)
 }
 
 // Run plays the film from a place on, and returns at its end, or where it had to stop and why. What was due before now comes
 // at once.
-func (r *Reel) Run(ctx context.Context, at Spot, began time.Time, to Taker) (Spot, error) {
+func (r *Program) Run(ctx context.Context, at Position, began time.Time, to PacketSink) (Position, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	next := r.order(ctx, at.segment, began)
 	defer func() { cancel(); <-next.done }()
@@ -80,23 +80,23 @@ func (r *Reel) Run(ctx context.Context, at Spot, began time.Time, to Taker) (Spo
 			proxy.Sleep(ctx, end-time.Since(began))
 			return at, ctx.Err()
 		}
-		at = Spot{at.segment + 1, 0}
+		at = Position{at.segment + 1, 0}
 	}
 }
 
 // ahead is how long before the end of a piece the next one is asked for.
-func (r *Reel) ahead() time.Duration {
+func (r *Program) ahead() time.Duration {
 	return min(leastAhead+2*time.Duration(r.took.Load()), mostAhead)
 }
 
 // play gives the packets that are due before a time, and returns how many.
-func (r *rest) play(ctx context.Context, before time.Duration, began time.Time, to Taker) (given int, err error) {
+func (r *rest) play(ctx context.Context, before time.Duration, began time.Time, to PacketSink) (given int, err error) {
 	for r.part != nil && r.due() < before {
 		if !proxy.Sleep(ctx, time.Until(onBeat(began.Add(r.leaves())))) {
 			return given, ctx.Err()
 		}
 		now := time.Since(began)
-		for n := 0; n < Most && r.part != nil && r.due() <= now; n++ {
+		for n := 0; n < MaxBurst && r.part != nil && r.due() <= now; n++ {
 			to.Packet(r.take())
 			given++
 		}
@@ -129,17 +129,17 @@ func (r rest) leaves() time.Duration {
 // An order is a piece that is on its way.
 type order struct {
 	done  chan struct{}
-	piece *Piece
+	piece *Segment
 	err   error
 }
 
-func (r *Reel) order(ctx context.Context, segment int, began time.Time) *order {
+func (r *Program) order(ctx context.Context, segment int, began time.Time) *order {
 	o := &order{done: make(chan struct{})}
 	go r.deliver(ctx, segment, began, o)
 	return o
 }
 
-func (r *Reel) deliver(ctx context.Context, segment int, began time.Time, o *order) {
+func (r *Program) deliver(ctx context.Context, segment int, began time.Time, o *order) {
 	defer close(o.done)
 	if r.stands {
 		late, cancel := context.WithDeadline(ctx, began.Add(r.parts.part(segment).Begins+grace))

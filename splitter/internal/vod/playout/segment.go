@@ -11,7 +11,7 @@ import (
 )
 
 // A Piece is the packets of a segment, in the order in which they leave. It never changes.
-type Piece struct {
+type Segment struct {
 	first    *part // nil: there are no packets
 	begins   []begin
 	pictures bool   // the first track has them
@@ -43,7 +43,7 @@ type begin struct {
 }
 
 // Weight is in bytes of memory.
-func (p *Piece) Weight() (n int64) {
+func (p *Segment) MemorySize() (n int64) {
 	for x := p.first; x != nil; x = x.next {
 		n += int64(cap(x.data) + 16*cap(x.packets))
 	}
@@ -58,7 +58,7 @@ type rest struct {
 }
 
 // behind is the rest behind so many packets.
-func (p *Piece) behind(packets int) rest {
+func (p *Segment) behind(packets int) rest {
 	r := rest{p.first, packets, p.pictures}
 	r.settle()
 	return r
@@ -92,7 +92,7 @@ func (r *rest) take() (int, []byte) {
 }
 
 // before is the last begin up to a time, if there is one.
-func (p *Piece) before(at time.Duration) (b begin, ok bool) {
+func (p *Segment) before(at time.Duration) (b begin, ok bool) {
 	for _, next := range p.begins {
 		if next.shown > at {
 			break
@@ -135,23 +135,23 @@ func (f *frames) Add(data []byte, ticks, shift int, key bool) {
 }
 
 // Pack makes the packets of a segment, which is read from the film's file.
-func (r *Reel) Pack(ctx context.Context, from asset.File, segment int) (*Piece, error) {
+func (r *Program) Packetize(ctx context.Context, from asset.File, segment int) (*Segment, error) {
 	f := frames{tracks: r.tracks}
 	if err := r.film.Samples(ctx, from, segment, &f); err != nil {
 		return nil, err
 	}
 	slices.SortStableFunc(f.all, func(a, b frame) int { return cmp.Compare(a.due, b.due) }) // pictures first
-	p := packer{Piece: &Piece{pictures: r.Session.Media[0].Type == "video"}, left: f.size}
+	p := packer{Segment: &Segment{pictures: r.Session.Media[0].Type == "video"}, left: f.size}
 	for i := range f.all {
 		p.add(&f.all[i])
 	}
-	p.share = &share{weight: p.Weight()}
-	return p.Piece, nil
+	p.share = &share{weight: p.MemorySize()}
+	return p.Segment, nil
 }
 
 // A packer makes a piece.
 type packer struct {
-	*Piece
+	*Segment
 	last  *part
 	count int // packets
 	left  int // bytes of frames that are yet to come

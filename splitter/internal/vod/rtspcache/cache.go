@@ -16,7 +16,7 @@ import (
 )
 
 // A Room is the memory that all tapes share, and the life of their sessions.
-type Room struct {
+type Cache struct {
 	Size   proxy.Bytes   // of all pieces together; the newest one always finds a place
 	Window time.Duration // how long a piece stays after a viewer has had it
 	Log    *zap.Logger
@@ -26,17 +26,17 @@ type Room struct {
 
 	mu    sync.Mutex
 	used  int64
-	tapes map[*Tape]struct{} // that have something in memory
-	full  time.Time          // when there was no room last but for what viewers need at once
+	tapes map[*Recording]struct{} // that have something in memory
+	full  time.Time               // when there was no room last but for what viewers need at once
 }
 
 // NewRoom returns a room that is yet to run.
-func NewRoom(size proxy.Bytes, window time.Duration, log *zap.Logger) *Room {
-	return &Room{Size: size, Window: window, Log: log, start: make(chan *pull), closed: make(chan struct{}), tapes: map[*Tape]struct{}{}}
+func New(size proxy.Bytes, window time.Duration, log *zap.Logger) *Cache {
+	return &Cache{Size: size, Window: window, Log: log, start: make(chan *pull), closed: make(chan struct{}), tapes: map[*Recording]struct{}{}}
 }
 
 // Run plays what viewers ask for until ctx is done.
-func (r *Room) Run(ctx context.Context) {
+func (r *Cache) Run(ctx context.Context) {
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	defer close(r.closed)
@@ -55,7 +55,7 @@ func (r *Room) Run(ctx context.Context) {
 }
 
 // begin starts a session, nil for none.
-func (r *Room) begin(p *pull) {
+func (r *Cache) begin(p *pull) {
 	if p == nil {
 		return
 	}
@@ -72,7 +72,7 @@ const (
 )
 
 // tidy sweeps tapes that nobody plays: others do so by themselves.
-func (r *Room) tidy(now time.Time) {
+func (r *Cache) tidy(now time.Time) {
 	r.mu.Lock()
 	all := slices.Collect(maps.Keys(r.tapes))
 	r.mu.Unlock()
@@ -84,26 +84,26 @@ func (r *Room) tidy(now time.Time) {
 }
 
 // Used is how much memory pieces take, in bytes.
-func (r *Room) Used() int64 {
+func (r *Cache) Used() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.used
 }
 
 // put has a piece take a place, and makes room for it. The lock is held, as for all that follows.
-func (t *Tape) put(n int, c *cell) {
+func (t *Recording) put(n int, c *cell) {
 	t.drop(n)
 	t.cells[n] = c
 	if t.count++; t.count == 1 {
 		t.room.tapes[t] = struct{}{}
 		t.room.used += t.table()
 	}
-	if t.room.used += c.weight(); t.room.used > int64(t.room.Size) && time.Since(t.room.full) >= playout.Each {
+	if t.room.used += c.weight(); t.room.used > int64(t.room.Size) && time.Since(t.room.full) >= playout.RecordingSegmentDuration {
 		t.room.evict(c)
 	}
 }
 
-func (t *Tape) drop(n int) {
+func (t *Recording) drop(n int) {
 	c := t.cells[n]
 	if c == nil {
 		return
@@ -117,9 +117,9 @@ func (t *Tape) drop(n int) {
 }
 
 // sweep forgets what was not needed for a while, and viewers who have left.
-func (t *Tape) sweep(now time.Time) {
+func (t *Recording) sweep(now time.Time) {
 	t.swept = now
-	maps.DeleteFunc(t.viewers, func(v *Viewer, _ struct{}) bool { return v.left(now) })
+	maps.DeleteFunc(t.viewers, func(v *Reader, _ struct{}) bool { return v.left(now) })
 	t.each(func(n, ahead int, c *cell) {
 		if ahead == nobody && n >= kept && now.Sub(c.used) > t.room.Window {
 			t.drop(n)
@@ -128,13 +128,13 @@ func (t *Tape) sweep(now time.Time) {
 }
 
 // left reports whether a viewer has left, or pauses.
-func (v *Viewer) left(now time.Time) bool { return !v.waits && now.Sub(v.heard) > gone }
+func (v *Reader) left(now time.Time) bool { return !v.waits && now.Sub(v.heard) > gone }
 
 // nobody is how far a piece is ahead of the next viewer if there is none behind it.
 const nobody = math.MaxInt
 
 // each visits what is in memory, and says how far ahead of the next viewer it is.
-func (t *Tape) each(do func(n, ahead int, c *cell)) {
+func (t *Recording) each(do func(n, ahead int, c *cell)) {
 	places := t.places()
 	behind := -1
 	for n, left := 0, t.count; left > 0; n++ {
@@ -155,7 +155,7 @@ func (t *Tape) each(do func(n, ahead int, c *cell)) {
 }
 
 // places are where viewers are, in order.
-func (t *Tape) places() []int {
+func (t *Recording) places() []int {
 	now := time.Now()
 	all := make([]int, 0, len(t.viewers))
 	for v := range t.viewers {
@@ -171,9 +171,9 @@ func (t *Tape) places() []int {
 // spares one piece, and what viewers need at once: nobody is to stand still because others have come. An eighth more than
 // needed goes, so that it is not looked for each time. Where there was no room, that is not looked for again before viewers
 // have had a piece.
-func (r *Room) evict(spared *cell) {
+func (r *Cache) evict(spared *cell) {
 	type place struct {
-		t        *Tape
+		t        *Recording
 		n, ahead int
 		*cell
 	}

@@ -17,12 +17,12 @@ import (
 )
 
 // Dial says how the origin of a recording is reached. What it returns has a connection, or is dialled.
-type Dial func(ctx context.Context) (viewer.Options, error)
+type DialFunc func(ctx context.Context) (viewer.Options, error)
 
 // Why there is no recording, or no more of it.
 var (
 	// ErrNone says that there is nothing, or a live stream.
-	ErrNone = errors.New("there is no such recording")
+	ErrNotFound = errors.New("there is no such recording")
 	// ErrChanged says that the origin has another recording there now.
 	ErrChanged = errors.New("the recording has changed")
 
@@ -42,9 +42,9 @@ const longest = 48 * time.Hour
 const answerTime = 5 * time.Second
 
 // Open asks an origin what it has. Errors are *proxy.Refusal or ErrNone.
-func (r *Room) Open(ctx context.Context, dial Dial) (*Tape, error) {
+func (r *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 	now := time.Now()
-	t := &Tape{room: r, dial: dial, log: r.Log, viewers: map[*Viewer]struct{}{}, more: make(chan struct{}), opened: now, checked: now}
+	t := &Recording{room: r, dial: dial, log: r.Log, viewers: map[*Reader]struct{}{}, more: make(chan struct{}), opened: now, checked: now}
 	view, err := t.view(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (r *Room) Open(ctx context.Context, dial Dial) (*Tape, error) {
 	t.told = view.SDP()
 	t.Lasts = lasts(t.told)
 	if t.Lasts == 0 || t.Lasts > longest {
-		return nil, ErrNone
+		return nil, ErrNotFound
 	}
 	if t.Session, err = sdp.Parse(t.told.Edge()); err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
@@ -61,7 +61,7 @@ func (r *Room) Open(ctx context.Context, dial Dial) (*Tape, error) {
 	if slices.ContainsFunc(t.Session.Media, func(m sdp.Media) bool { return m.ClockRate == 0 }) {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin does not say how fast the clock of a track is")}
 	}
-	t.length = playout.Count(t.Lasts)
+	t.length = playout.RecordingSegmentCount(t.Lasts)
 	t.cells = make([]*cell, t.length)
 	return t, nil
 }
@@ -77,7 +77,7 @@ func lasts(s *sdp.Session) time.Duration {
 
 // Check asks the origin whether it still has the same recording, unless it was heard of within a while. If not, the error is ErrChanged or
 // ErrNone. An origin that does not answer leaves viewers with what is in memory.
-func (t *Tape) Check(ctx context.Context, within time.Duration) error {
+func (t *Recording) Check(ctx context.Context, within time.Duration) error {
 	fresh, some := t.due(within)
 	if !fresh {
 		view, err := t.describe(ctx, nil)
@@ -85,7 +85,7 @@ func (t *Tape) Check(ctx context.Context, within time.Duration) error {
 			view.Leave()
 			t.trust()
 		}
-		if err != nil && (!some || errors.Is(err, ErrChanged) || errors.Is(err, ErrNone)) {
+		if err != nil && (!some || errors.Is(err, ErrChanged) || errors.Is(err, ErrNotFound)) {
 			return err
 		}
 	}
@@ -96,7 +96,7 @@ func (t *Tape) Check(ctx context.Context, within time.Duration) error {
 }
 
 // due reports whether the recording was heard of lately, and whether some of it is in memory. If not, one viewer asks for all.
-func (t *Tape) due(within time.Duration) (fresh, some bool) {
+func (t *Recording) due(within time.Duration) (fresh, some bool) {
 	t.room.mu.Lock()
 	defer t.room.mu.Unlock()
 	if fresh = t.stale || time.Since(t.checked) < within; !fresh {
@@ -106,7 +106,7 @@ func (t *Tape) due(within time.Duration) (fresh, some bool) {
 }
 
 // trust forgets what a session has found to be wrong with the recording: it may have been the server that was about to end.
-func (t *Tape) trust() {
+func (t *Recording) trust() {
 	t.room.mu.Lock()
 	defer t.room.mu.Unlock()
 	t.length, t.fixed = len(t.cells), false
@@ -114,7 +114,7 @@ func (t *Tape) trust() {
 
 // outdated reports whether new viewers are better off with another tape. That of a recording that grows lasts for a while: all who come
 // meanwhile share it.
-func (t *Tape) outdated(within time.Duration) bool {
+func (t *Recording) outdated(within time.Duration) bool {
 	t.room.mu.Lock()
 	defer t.room.mu.Unlock()
 	return t.stale || t.grown && time.Since(t.opened) >= within
@@ -124,7 +124,7 @@ func (t *Tape) outdated(within time.Duration) bool {
 const rounding = time.Second
 
 // describe connects to the origin, and makes sure that it still has the same recording.
-func (t *Tape) describe(ctx context.Context, packet func(track int, pkt []byte)) (*viewer.Viewer, error) {
+func (t *Recording) describe(ctx context.Context, packet func(track int, pkt []byte)) (*viewer.Viewer, error) {
 	view, err := t.view(ctx, packet)
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func (t *Tape) describe(ctx context.Context, packet func(track int, pkt []byte))
 	return view, nil
 }
 
-func (t *Tape) view(ctx context.Context, packet func(track int, pkt []byte)) (*viewer.Viewer, error) {
+func (t *Recording) view(ctx context.Context, packet func(track int, pkt []byte)) (*viewer.Viewer, error) {
 	o, err := t.dial(ctx)
 	if err != nil {
 		return nil, proxy.Refused(err)
@@ -163,7 +163,7 @@ func refusal(err error) error {
 	case errors.As(err, &answer):
 		switch answer.Code {
 		case 404, 410:
-			return ErrNone
+			return ErrNotFound
 		case 457, 501:
 			return errFixed
 		case 401, 403:

@@ -215,16 +215,16 @@ func frame(channel byte, pkt []byte) []byte {
 // A cinema has a recording in memory.
 type cinema struct {
 	*origin
-	*Room
-	*Tape
+	*Cache
+	*Recording
 }
 
 func open(t *testing.T, seconds int, size proxy.Bytes, window time.Duration) *cinema {
 	t.Helper()
-	c := &cinema{origin: &origin{t: t, seconds: seconds}, Room: NewRoom(size, window, proxytest.Logger(t))}
+	c := &cinema{origin: &origin{t: t, seconds: seconds}, Cache: New(size, window, proxytest.Logger(t))}
 	proxytest.Go(t, c.Run)
 	var err error
-	c.Tape, err = c.Open(t.Context(), c.origin.dial)
+	c.Recording, err = c.Open(t.Context(), c.origin.dial)
 	proxytest.Must(t, err)
 	return c
 }
@@ -232,8 +232,8 @@ func open(t *testing.T, seconds int, size proxy.Bytes, window time.Duration) *ci
 // A player takes what is played of a recording, and checks that all of it comes in time.
 type player struct {
 	t        testing.TB
-	r        *playout.Reel
-	spot     playout.Spot
+	r        *playout.Program
+	spot     playout.Position
 	began    time.Time
 	next     int       // picture
 	pictures int       // that have come
@@ -241,7 +241,7 @@ type player struct {
 	late     time.Duration
 }
 
-func (c *cinema) enter(t testing.TB) *player { return &player{t: t, r: c.Enter().Reel(true)} }
+func (c *cinema) enter(t testing.TB) *player { return &player{t: t, r: c.NewReader().Program(true)} }
 
 // watch plays from a place, for a while, or to the end if that is 0.
 func (p *player) watch(from, lasts time.Duration) error {
@@ -255,7 +255,7 @@ func (p *player) watch(from, lasts time.Duration) error {
 	if err != nil {
 		return err
 	}
-	p.spot, p.next, p.began = spot, -1, p.r.Began(time.Now(), at)
+	p.spot, p.next, p.began = spot, -1, p.r.StartTime(time.Now(), at)
 	return p.run(ctx)
 }
 

@@ -25,29 +25,29 @@ import (
 )
 
 const (
-	lookAhead = int(12 * time.Second / playout.Each) // a session is opened so long before a viewer needs it: origins begin with a key frame before
-	nearby    = int(2 * time.Second / playout.Each)  // what comes so soon is waited for
-	cushion   = 2                                    // pieces that are there besides the first one before a viewer begins: origins are not punctual
-	kept      = int(10 * time.Second / playout.Each) // the beginning
-	gone      = 3 * time.Second                      // a viewer who has asked for nothing for so long has left, or pauses
-	askAgain  = time.Second                          // after an origin has failed
+	lookAhead = int(12 * time.Second / playout.RecordingSegmentDuration) // a session is opened so long before a viewer needs it: origins begin with a key frame before
+	nearby    = int(2 * time.Second / playout.RecordingSegmentDuration)  // what comes so soon is waited for
+	cushion   = 2                                                        // pieces that are there besides the first one before a viewer begins: origins are not punctual
+	kept      = int(10 * time.Second / playout.RecordingSegmentDuration) // the beginning
+	gone      = 3 * time.Second                                          // a viewer who has asked for nothing for so long has left, or pauses
+	askAgain  = time.Second                                              // after an origin has failed
 )
 
 // A Tape is a recording.
-type Tape struct {
+type Recording struct {
 	Session *sdp.Session // the tracks, as those of a live stream
 	Lasts   time.Duration
 
 	told *sdp.Session // by the origin
-	room *Room
-	dial Dial
+	room *Cache
+	dial DialFunc
 	log  *zap.Logger
 
 	// Guarded by Room.mu.
 	cells   []*cell // nil: not in memory
 	count   int     // of those that are
 	pulls   []*pull
-	viewers map[*Viewer]struct{}
+	viewers map[*Reader]struct{}
 	more    chan struct{} // closed when something has changed
 	length  int           // cells that there are, as far as is known
 	fixed   bool          // the origin cannot begin anywhere but at the beginning
@@ -63,56 +63,56 @@ type Tape struct {
 
 // A cell is a piece in memory, which may be empty.
 type cell struct {
-	*playout.Piece
+	*playout.Segment
 	by   *pull
 	part bool      // it lacks the beginning: who brought it has begun there
 	used time.Time // by a viewer, or when it came
 }
 
 // weight is in bytes of memory.
-func (c *cell) weight() int64 { return c.Weight() + 200 }
+func (c *cell) weight() int64 { return c.MemorySize() + 200 }
 
 // A Viewer is at one place of a tape. It implements reel.Source.
-type Viewer struct {
-	t     *Tape
+type Reader struct {
+	t     *Recording
 	at    int       // the piece that was asked for last
 	first int       // where the viewer has begun
 	heard time.Time // when
 	waits bool      // for it
 }
 
-var _ playout.Source = (*Viewer)(nil)
+var _ playout.RecordingSource = (*Reader)(nil)
 
 // Enter returns a new viewer.
-func (t *Tape) Enter() *Viewer { return &Viewer{t: t} }
+func (t *Recording) NewReader() *Reader { return &Reader{t: t} }
 
 // Reel is the recording as the viewer plays it. See reel.Recorded for those who can stand still.
-func (v *Viewer) Reel(stands bool) *playout.Reel {
-	return playout.Recorded(v.t.Session, v.t.Lasts, v, stands)
+func (v *Reader) Program(stands bool) *playout.Program {
+	return playout.NewRecording(v.t.Session, v.t.Lasts, v, stands)
 }
 
 // Prepare has the beginning come, for a viewer who needs it soon, and says so again each second.
-func (v *Viewer) Prepare() {
+func (v *Reader) Prefetch() {
 	_, _, fresh, _ := v.take(0)
 	v.t.room.begin(fresh)
 	v.rest()
 }
 
 // Weight is in bytes of memory, about, without what is kept of the recording: the Room counts that.
-func (t *Tape) Weight() int64 { return 16<<10 + t.table() }
+func (t *Recording) MemorySize() int64 { return 16<<10 + t.table() }
 
 // table is what it takes to know where pieces are, in bytes. That of a day of sound is larger than its beginning.
-func (t *Tape) table() int64 { return int64(8 * len(t.cells)) }
+func (t *Recording) table() int64 { return int64(8 * len(t.cells)) }
 
 // Sessions is how many the origin plays now.
-func (t *Tape) Sessions() int {
+func (t *Recording) Sessions() int {
 	t.room.mu.Lock()
 	defer t.room.mu.Unlock()
 	return len(t.pulls)
 }
 
 // Piece implements reel.Source.
-func (v *Viewer) Piece(ctx context.Context, n int) (*playout.Piece, error) {
+func (v *Reader) Piece(ctx context.Context, n int) (*playout.Segment, error) {
 	for {
 		p, more, fresh, err := v.take(n)
 		v.t.room.begin(fresh)
@@ -126,7 +126,7 @@ func (v *Viewer) Piece(ctx context.Context, n int) (*playout.Piece, error) {
 }
 
 // take returns a piece, or what to wait for. A session that is to begin for it is fresh.
-func (v *Viewer) take(n int) (p *playout.Piece, more <-chan struct{}, fresh *pull, err error) {
+func (v *Reader) take(n int) (p *playout.Segment, more <-chan struct{}, fresh *pull, err error) {
 	t, now := v.t, time.Now()
 	t.room.mu.Lock()
 	defer t.room.mu.Unlock()
@@ -136,7 +136,7 @@ func (v *Viewer) take(n int) (p *playout.Piece, more <-chan struct{}, fresh *pul
 	}
 	missing := n
 	if c := v.has(n); c != nil {
-		c.used, p = now, c.Piece
+		c.used, p = now, c.Segment
 		for missing < min(n+lookAhead, t.length) && v.has(missing) != nil {
 			missing++
 		}
@@ -156,13 +156,13 @@ func (v *Viewer) take(n int) (p *playout.Piece, more <-chan struct{}, fresh *pul
 }
 
 // moves notes where a viewer is.
-func (v *Viewer) moves(n int, now time.Time) {
+func (v *Reader) moves(n int, now time.Time) {
 	v.at, v.heard, v.waits = n, now, false
 	v.t.viewers[v] = struct{}{}
 }
 
 // has returns a piece if it is all that the viewer needs there.
-func (v *Viewer) has(n int) *cell {
+func (v *Reader) has(n int) *cell {
 	if c := v.t.cells[n]; c != nil && (!c.part || n == v.first) {
 		return c
 	}
@@ -170,18 +170,18 @@ func (v *Viewer) has(n int) *cell {
 }
 
 // comes reports whether some session brings a piece in time to a viewer who is at another one.
-func (t *Tape) comes(n, at int) bool {
+func (t *Recording) comes(n, at int) bool {
 	return slices.ContainsFunc(t.pulls, func(p *pull) bool { return !p.over && p.next <= n && max(p.next, p.goal) >= at-nearby })
 }
 
 // changed wakes up all who wait.
-func (t *Tape) changed() {
+func (t *Recording) changed() {
 	close(t.more)
 	t.more = make(chan struct{})
 }
 
 // wait returns when there is something new, or false when the viewer waits no more.
-func (v *Viewer) wait(ctx context.Context, more <-chan struct{}) bool {
+func (v *Reader) wait(ctx context.Context, more <-chan struct{}) bool {
 	select {
 	case <-more:
 		return true
@@ -192,7 +192,7 @@ func (v *Viewer) wait(ctx context.Context, more <-chan struct{}) bool {
 }
 
 // rest notes that the viewer waits for nothing.
-func (v *Viewer) rest() {
+func (v *Reader) rest() {
 	v.t.room.mu.Lock()
 	defer v.t.room.mu.Unlock()
 	v.heard, v.waits = time.Now(), false

@@ -68,7 +68,7 @@ func arrive(t *testing.T, each, viewers int) {
 	const (
 		lasts  = 420 * time.Second
 		window = 2 * time.Second
-		shares = window + time.Duration(kept)*playout.Each // the beginning stays, so that one may begin later by as much
+		shares = window + time.Duration(kept)*playout.RecordingSegmentDuration // the beginning stays, so that one may begin later by as much
 	)
 	c := open(t, int(lasts/time.Second), 1<<30, window)
 	c.step, c.log = pictures, zap.NewNop()
@@ -97,12 +97,12 @@ func arrive(t *testing.T, each, viewers int) {
 
 // glance reads the beginning as fast as it is played, two seconds at a time.
 func (c *cinema) glance(t *testing.T, lasts time.Duration) {
-	v := c.Enter()
+	v := c.NewReader()
 	_, _, err := v.Seek(t.Context(), 0)
 	began := time.Now()
-	for n := 0; n < int(lasts/playout.Each) && err == nil; n++ {
-		if n%int(2*time.Second/playout.Each) == 0 {
-			time.Sleep(time.Until(began.Add(time.Duration(n) * playout.Each)))
+	for n := 0; n < int(lasts/playout.RecordingSegmentDuration) && err == nil; n++ {
+		if n%int(2*time.Second/playout.RecordingSegmentDuration) == 0 {
+			time.Sleep(time.Until(began.Add(time.Duration(n) * playout.RecordingSegmentDuration)))
 		} else if n < kept { // it stays anyway
 			continue
 		}

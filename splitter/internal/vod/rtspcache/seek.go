@@ -8,7 +8,7 @@ import (
 )
 
 // Seek implements reel.Source. What is not in memory is asked of the origin, which says where it begins.
-func (v *Viewer) Seek(ctx context.Context, to time.Duration) (playout.Spot, time.Duration, error) {
+func (v *Reader) Seek(ctx context.Context, to time.Duration) (playout.Position, time.Duration, error) {
 	s := seeking{v: v, to: to}
 	for {
 		more, fresh, err := s.look()
@@ -17,18 +17,18 @@ func (v *Viewer) Seek(ctx context.Context, to time.Duration) (playout.Spot, time
 			return s.spot, s.shown, err
 		}
 		if !v.wait(ctx, more) {
-			return playout.Spot{}, 0, late(ctx)
+			return playout.Position{}, 0, late(ctx)
 		}
 	}
 }
 
 // seeking is a viewer's way to a place.
 type seeking struct {
-	v     *Viewer
+	v     *Reader
 	to    time.Duration
 	n     int   // the piece that has it
 	pull  *pull // that was opened for that place
-	spot  playout.Spot
+	spot  playout.Position
 	shown time.Duration
 }
 
@@ -68,11 +68,11 @@ func (s *seeking) look() (more <-chan struct{}, fresh *pull, err error) {
 	case p.err != nil:
 		return nil, nil, p.err
 	case p.next > p.first:
-		piece := &playout.Piece{}
+		piece := &playout.Segment{}
 		if c := t.cells[p.first]; c != nil { // there may be no room for it any more
-			piece = c.Piece
+			piece = c.Segment
 		}
-		s.spot, s.shown, _ = piece.Begin(p.first, s.to)
+		s.spot, s.shown, _ = piece.StartPosition(p.first, s.to)
 		return s.once(p.first), nil, nil
 	}
 	return t.more, nil, nil
@@ -82,7 +82,7 @@ func (s *seeking) look() (more <-chan struct{}, fresh *pull, err error) {
 func (s *seeking) inMemory() (ok bool) {
 	t := s.v.t
 	for n := s.n; n >= 0 && t.cells[n] != nil; n-- {
-		if s.spot, s.shown, ok = t.cells[n].Begin(n, s.to); ok || n == 0 {
+		if s.spot, s.shown, ok = t.cells[n].StartPosition(n, s.to); ok || n == 0 {
 			s.v.first = n
 			return true
 		}
@@ -106,7 +106,7 @@ func (s *seeking) once(n int) <-chan struct{} {
 }
 
 // openedFor returns the session that was opened for a place and is to begin there.
-func (t *Tape) openedFor(n int) *pull {
+func (t *Recording) openedFor(n int) *pull {
 	for _, p := range t.pulls {
 		if !p.over && p.goal == n && p.next <= p.first+cushion {
 			return p
@@ -116,7 +116,7 @@ func (t *Tape) openedFor(n int) *pull {
 }
 
 // soon reports whether some session brings a piece soon, behind others that are there.
-func (t *Tape) soon(n int) bool {
+func (t *Recording) soon(n int) bool {
 	for _, p := range t.pulls {
 		if !p.over && p.answered && p.next <= n && n-p.next < nearby {
 			return true

@@ -23,7 +23,7 @@ func TestSeek(t *testing.T) {
 		f := func(to, wait time.Duration, from int, sessions int) {
 			t.Helper()
 			proxytest.Must(t, p.watch(to, wait))
-			if first := p.next - p.pictures; first != from*pictures || p.late > playout.Each {
+			if first := p.next - p.pictures; first != from*pictures || p.late > playout.RecordingSegmentDuration {
 				t.Errorf("who goes to %v begins with picture %d, want %d; stopped for %v", to, first, from*pictures, p.late)
 			}
 			if c.played() != sessions {

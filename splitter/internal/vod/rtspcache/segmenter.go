@@ -17,11 +17,11 @@ type cutter struct {
 	p      *pull
 	tracks []*cutTrack // those towards viewers, as they count on both sides
 	early  []earlyPacket
-	open   [][]playout.Loose // pieces that are not whole, from pull.next on
-	next   int               // the first of them
-	held   int               // bytes that are in none yet, or in one that is not whole
-	whole  bool              // the first one has its beginning
-	last   []playout.Loose   // the piece before
+	open   [][]playout.TimedPacket // pieces that are not whole, from pull.next on
+	next   int                     // the first of them
+	held   int                     // bytes that are in none yet, or in one that is not whole
+	whole  bool                    // the first one has its beginning
+	last   []playout.TimedPacket   // the piece before
 }
 
 // An earlyPacket came before the answer to PLAY.
@@ -57,7 +57,7 @@ type cutTrack struct {
 // with before, the first piece lacks nothing.
 func (c *cutter) begin(p *pull, from time.Duration, tracks []viewer.Track) {
 	c.p, c.next = p, p.first
-	c.whole = from <= time.Duration(p.first)*playout.Each+blur || p.first > p.goal
+	c.whole = from <= time.Duration(p.first)*playout.RecordingSegmentDuration+blur || p.first > p.goal
 	key := max(0, slices.IndexFunc(tracks, func(t viewer.Track) bool { return t.Media.Type == "video" && !t.Refused }))
 	for i, t := range tracks {
 		x := &cutTrack{rate: t.Media.ClockRate, codec: rtp.CodecOf(t.Media.Encoding), keys: i == key, absent: t.Refused || t.Media.Type == "application", at: rtp.Ticks(from, t.Media.ClockRate), due: from}
@@ -94,8 +94,8 @@ func (c *cutter) take(track int, pkt []byte) {
 	}
 	t := c.tracks[track]
 	fresh := c.date(t, rtp.Timestamp(pkt))
-	c.add(t, playout.Loose{Track: track, Data: t.stored(pkt), Due: t.due, Shown: max(0, rtp.Span(t.at, t.rate))}, fresh)
-	for len(c.open) > 0 && c.past(time.Duration(c.next+1)*playout.Each) {
+	c.add(t, playout.TimedPacket{Track: track, Data: t.stored(pkt), Due: t.due, Shown: max(0, rtp.Span(t.at, t.rate))}, fresh)
+	for len(c.open) > 0 && c.past(time.Duration(c.next+1)*playout.RecordingSegmentDuration) {
 		c.seal()
 	}
 }
@@ -116,7 +116,7 @@ func (c *cutter) date(t *cutTrack, ts uint32) (fresh bool) {
 // stored is a packet as viewers are told of its track, in the time of the recording.
 func (t *cutTrack) stored(pkt []byte) []byte {
 	own := slices.Clone(pkt)
-	playout.Restamp(own, uint32(t.at))
+	playout.SetTimestamp(own, uint32(t.at))
 	if t.types != nil {
 		typ, _ := t.types.Of(own[1])
 		own[1] = own[1]&0x80 | typ
@@ -125,7 +125,7 @@ func (t *cutTrack) stored(pkt []byte) []byte {
 }
 
 // add puts a packet into the piece in which it is due. With a key frame, players begin with the first packet of the picture.
-func (c *cutter) add(t *cutTrack, x playout.Loose, fresh bool) {
+func (c *cutter) add(t *cutTrack, x playout.TimedPacket, fresh bool) {
 	piece := min(max(c.next, pieceAt(x.Due)), len(c.p.t.cells)-1)
 	for len(c.open) <= piece-c.next {
 		c.open = append(c.open, nil)
@@ -179,7 +179,7 @@ func (c *cutter) past(end time.Duration) bool {
 // seal gives the next piece away.
 func (c *cutter) seal() {
 	all, part := c.open[0], !c.whole
-	var later []playout.Loose
+	var later []playout.TimedPacket
 	if len(c.open) > 1 {
 		later = c.open[1]
 	}

@@ -35,7 +35,7 @@ func FuzzCutter(f *testing.F) {
 				continue
 			}
 			for track := range 2 {
-				if first, last, _, any := c.Span(track); any && (first > last || last >= time.Duration(n+1)*time.Second/4 && n < length-1) {
+				if first, last, _, any := c.SendTimes(track); any && (first > last || last >= time.Duration(n+1)*time.Second/4 && n < length-1) {
 					t.Errorf("piece %d has what is due from %v to %v", n, first, last)
 				}
 			}

@@ -15,9 +15,9 @@ import (
 
 // cutting returns a session that somebody has opened for a tape of so many pieces, and that nobody runs.
 func cutting(t testing.TB, pieces int) *pull {
-	r := NewRoom(1<<20, time.Minute, zap.NewNop())
-	x := &Tape{Session: proxytest.ParseSDP(t, proxytest.SDPFilm), Lasts: time.Duration(pieces) * playout.Each, room: r, log: r.Log, cells: make([]*cell, pieces), length: pieces, viewers: map[*Viewer]struct{}{}, more: make(chan struct{})}
-	x.Enter().take(0) //nolint:errcheck // it has a session begin
+	r := New(1<<20, time.Minute, zap.NewNop())
+	x := &Recording{Session: proxytest.ParseSDP(t, proxytest.SDPFilm), Lasts: time.Duration(pieces) * playout.RecordingSegmentDuration, room: r, log: r.Log, cells: make([]*cell, pieces), length: pieces, viewers: map[*Reader]struct{}{}, more: make(chan struct{})}
+	x.NewReader().take(0) //nolint:errcheck // it has a session begin
 	p := x.pulls[0]
 	p.stop, p.quiet = func(error) {}, time.AfterFunc(time.Hour, func() {})
 	t.Cleanup(func() { p.quiet.Stop() })
@@ -46,9 +46,9 @@ func (p *pull) sends(lasts time.Duration, stamp uint32) {
 func TestNextKey(t *testing.T) {
 	p := cutting(t, 40)
 	p.answer(5)
-	p.beginsAt(5*playout.Each + 40*time.Millisecond)
+	p.beginsAt(5*playout.RecordingSegmentDuration + 40*time.Millisecond)
 	p.sends(2*time.Second, 0)
-	v := p.t.Enter()
+	v := p.t.NewReader()
 	for n := range 10 {
 		if piece, _, fresh, err := v.take(n); piece == nil || fresh != nil || err != nil {
 			t.Errorf("piece %d: %v, another session: %v, %v", n, piece, fresh != nil, err)

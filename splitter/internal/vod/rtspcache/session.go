@@ -16,7 +16,7 @@ import (
 
 // A pull is one session at the origin, which plays from one place on.
 type pull struct {
-	t     *Tape
+	t     *Recording
 	goal  int           // the piece that it was opened for
 	place time.Duration // that is asked for
 	cut   cutter        // for the goroutine that reads packets
@@ -38,7 +38,7 @@ const (
 )
 
 // open makes a session for a piece, which Room.begin starts. The lock is held.
-func (t *Tape) open(goal int, place time.Duration) *pull {
+func (t *Recording) open(goal int, place time.Duration) *pull {
 	p := &pull{t: t, goal: goal, place: place, first: goal, next: goal}
 	if t.fixed {
 		p.place, p.first, p.next = 0, 0, 0
@@ -119,7 +119,7 @@ func (p *pull) answer(first int) {
 	p.answered, p.first, p.next = true, first, first
 	for n := p.goal; n < first; n++ { // the origin has nothing to begin with before
 		if t.cells[n] == nil {
-			t.put(n, &cell{Piece: playout.Bind(nil, false), by: p, used: time.Now()})
+			t.put(n, &cell{Segment: playout.NewSegment(nil, false), by: p, used: time.Now()})
 		}
 	}
 	for v := range t.viewers { // who goes there begins where the origin does
@@ -134,12 +134,12 @@ func (p *pull) answer(first int) {
 func (p *pull) packet(track int, pkt []byte) { p.cut.take(track, pkt) }
 
 // bring takes the next piece, and what is before and behind it. It ends the session if that was the last one that is needed.
-func (p *pull) bring(all, last, later []playout.Loose, part bool) {
+func (p *pull) bring(all, last, later []playout.TimedPacket, part bool) {
 	p.quiet.Reset(silence)
 	t := p.t
 	var c *cell
 	if all, lacks := p.lacks(all, last, later, part); lacks {
-		c = &cell{Piece: playout.Bind(all, t.Session.Media[0].Type == "video"), by: p, part: part, used: time.Now()}
+		c = &cell{Segment: playout.NewSegment(all, t.Session.Media[0].Type == "video"), by: p, part: part, used: time.Now()}
 	}
 	t.room.mu.Lock()
 	defer t.room.mu.Unlock()
@@ -166,7 +166,7 @@ func (p *pull) bring(all, last, later []playout.Loose, part bool) {
 }
 
 // lacks reports whether the next piece is not in memory yet, and what it has.
-func (p *pull) lacks(all, last, later []playout.Loose, part bool) ([]playout.Loose, bool) {
+func (p *pull) lacks(all, last, later []playout.TimedPacket, part bool) ([]playout.TimedPacket, bool) {
 	p.t.room.mu.Lock()
 	defer p.t.room.mu.Unlock()
 	if p.over || p.next >= p.t.length {
@@ -222,7 +222,7 @@ func (p *pull) awaited() bool {
 // end notes how a session has ended.
 func (p *pull) end(err error) {
 	t := p.t
-	t.log.Debug("session for a recording has ended", zap.Duration("from", p.place), zap.Duration("to", time.Duration(p.next)*playout.Each), zap.Error(err))
+	t.log.Debug("session for a recording has ended", zap.Duration("from", p.place), zap.Duration("to", time.Duration(p.next)*playout.RecordingSegmentDuration), zap.Error(err))
 	t.room.mu.Lock()
 	defer t.room.mu.Unlock()
 	p.over = true

@@ -16,25 +16,25 @@ const (
 )
 
 // pieceAt is the piece that has what is due at a time.
-func pieceAt(due time.Duration) int { return int((due + before) / playout.Each) }
+func pieceAt(due time.Duration) int { return int((due + before) / playout.RecordingSegmentDuration) }
 
 // fit has the next piece begin where the one before ends, and end where the one behind begins. Last and later are what the
 // session has brought before and behind it. The lock is held.
-func (p *pull) fit(all, last, later []playout.Loose) []playout.Loose {
-	begins := time.Duration(p.next)*playout.Each - before
+func (p *pull) fit(all, last, later []playout.TimedPacket) []playout.TimedPacket {
+	begins := time.Duration(p.next)*playout.RecordingSegmentDuration - before
 	if c := p.foreign(p.next - 1); c != nil {
-		there := func(x playout.Loose) bool { return x.Due <= c.last(x.Track)+blur }
-		all = slices.DeleteFunc(all, func(x playout.Loose) bool { return x.Due < begins+blur && there(x) })
+		there := func(x playout.TimedPacket) bool { return x.Due <= c.last(x.Track)+blur }
+		all = slices.DeleteFunc(all, func(x playout.TimedPacket) bool { return x.Due < begins+blur && there(x) })
 		for _, x := range last {
 			if x.Due >= begins-blur && !there(x) {
 				all = append(all, x)
 			}
 		}
 	}
-	ends := begins + playout.Each
+	ends := begins + playout.RecordingSegmentDuration
 	if c := p.foreign(p.next + 1); c != nil && !c.part {
-		there := func(x playout.Loose) bool { return x.Due >= c.first(x.Track)-blur }
-		all = slices.DeleteFunc(all, func(x playout.Loose) bool { return x.Due >= ends-blur && there(x) })
+		there := func(x playout.TimedPacket) bool { return x.Due >= c.first(x.Track)-blur }
+		all = slices.DeleteFunc(all, func(x playout.TimedPacket) bool { return x.Due >= ends-blur && there(x) })
 		for _, x := range later {
 			if x.Due < ends+blur && !there(x) {
 				all = append(all, x)
@@ -46,9 +46,9 @@ func (p *pull) fit(all, last, later []playout.Loose) []playout.Loose {
 
 // entrance is where a session begins that is to go on with a piece: with the last key frame that is there. From any other place some
 // origins, as GStreamer's, send the pictures since then as if all were shown at once.
-func (t *Tape) entrance(n int) time.Duration {
+func (t *Recording) entrance(n int) time.Duration {
 	for last := n - 1; last >= max(0, n-lookAhead) && t.cells[last] != nil; last-- {
-		if _, shown, keyed := t.cells[last].Begin(last, time.Duration(n)*playout.Each); keyed {
+		if _, shown, keyed := t.cells[last].StartPosition(last, time.Duration(n)*playout.RecordingSegmentDuration); keyed {
 			return shown + blur // before it, the origin would begin with the one before
 		}
 	}
@@ -56,13 +56,13 @@ func (t *Tape) entrance(n int) time.Duration {
 }
 
 // follows is when the first packet is due that belongs behind a piece.
-func (t *Tape) follows(n int) time.Duration {
-	at := time.Duration(n+1) * playout.Each
+func (t *Recording) follows(n int) time.Duration {
+	at := time.Duration(n+1) * playout.RecordingSegmentDuration
 	if n < 0 || t.cells[n] == nil {
 		return at
 	}
 	for track := range t.Session.Media {
-		if _, last, next, any := t.cells[n].Span(track); any && next > last {
+		if _, last, next, any := t.cells[n].SendTimes(track); any && next > last {
 			at = min(at, next)
 		}
 	}
@@ -78,14 +78,14 @@ func (p *pull) foreign(n int) *cell {
 }
 
 func (c *cell) first(track int) time.Duration {
-	if first, _, _, any := c.Span(track); any {
+	if first, _, _, any := c.SendTimes(track); any {
 		return first
 	}
 	return math.MaxInt64
 }
 
 func (c *cell) last(track int) time.Duration {
-	if _, last, _, any := c.Span(track); any {
+	if _, last, _, any := c.SendTimes(track); any {
 		return last
 	}
 	return -time.Hour

@@ -8,7 +8,7 @@ import (
 )
 
 // A Recording is a transport stream as recorders write it, of any size: it is made where it is read. It has the pictures and the sounds of File.
-type Recording struct {
+type TSFile struct {
 	Seconds int
 	Packets func(second int) int   // how many there are in a second: those that are left say nothing
 	Clock   func(second int) int64 // what the clock says then, of 90000 ticks a second
@@ -26,10 +26,10 @@ const (
 )
 
 // Size implements film.File.
-func (r *Recording) Size() int64 { return r.begins(r.Seconds) * packetSize }
+func (r *TSFile) Size() int64 { return r.begins(r.Seconds) * packetSize }
 
 // begins is the packet with which a second does.
-func (r *Recording) begins(second int) int64 {
+func (r *TSFile) begins(second int) int64 {
 	for len(r.starts) <= r.Seconds {
 		n := len(r.starts)
 		if n == 0 {
@@ -42,7 +42,7 @@ func (r *Recording) begins(second int) int64 {
 }
 
 // Range implements film.File.
-func (r *Recording) Range(ctx context.Context, from, to int64) ([]byte, error) {
+func (r *TSFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	r.Reads = append(r.Reads, from)
 	to = min(to, r.Size())
 	if from >= to {
@@ -58,21 +58,21 @@ func (r *Recording) Range(ctx context.Context, from, to int64) ([]byte, error) {
 }
 
 // second appends all packets of a second.
-func (r *Recording) second(b []byte, n int) []byte {
-	x := make(packets, 0, packetSize*(r.Packets(n)+Pictures))
+func (r *TSFile) second(b []byte, n int) []byte {
+	x := make(packets, 0, packetSize*(r.Packets(n)+VideoFrameRate))
 	x.table(0, 0, []byte{0, 1, 0xe0 | tablePID>>8, tablePID & 0xff})
 	x.table(tablePID, 2, []byte{0xe0 | picturePID>>8, picturePID & 0xff, 0xf0, 0,
 		0x1b, 0xe0 | picturePID>>8, picturePID & 0xff, 0xf0, 0,
 		0x06, 0xe0 | soundPID>>8, soundPID & 0xff, 0xf0, 10, 5, 4, 'O', 'p', 'u', 's', 0x7f, 2, 0x80, 2})
-	for i := range Pictures {
-		at := r.Clock(n) + int64(i*90000/Pictures)
-		x.unit(picturePID, 0xe0, at+90000/Pictures, at, stream(n*Pictures+i))
-		for k := 0; k < Sounds/Pictures && n >= r.Late; k++ {
-			number := i*Sounds/Pictures + k
-			at := r.Clock(n-r.Late) + int64(number*90000/Sounds)
-			x.unit(soundPID, 0xbd, at, at, append([]byte{0x7f, 0xe0, size}, numbered(0xfc, (n-r.Late)*Sounds+number, size)...))
+	for i := range VideoFrameRate {
+		at := r.Clock(n) + int64(i*90000/VideoFrameRate)
+		x.unit(picturePID, 0xe0, at+90000/VideoFrameRate, at, stream(n*VideoFrameRate+i))
+		for k := 0; k < AudioFrameRate/VideoFrameRate && n >= r.Late; k++ {
+			number := i*AudioFrameRate/VideoFrameRate + k
+			at := r.Clock(n-r.Late) + int64(number*90000/AudioFrameRate)
+			x.unit(soundPID, 0xbd, at, at, append([]byte{0x7f, 0xe0, size}, numbered(0xfc, (n-r.Late)*AudioFrameRate+number, size)...))
 		}
-		x.fill(packetSize * (r.Packets(n) * (i + 1) / Pictures))
+		x.fill(packetSize * (r.Packets(n) * (i + 1) / VideoFrameRate))
 	}
 	x.count(n)
 	return append(b, x[:packetSize*r.Packets(n)]...)
@@ -84,7 +84,7 @@ var empty = append([]byte{0x47, 0x1f, 0xff, 0x10}, make([]byte, packetSize-4)...
 func stream(n int) []byte {
 	b, size := []byte("\x00\x00\x00\x01\x09\xf0"), size
 	head := byte(0x41)
-	if n%Pictures == 0 {
+	if n%VideoFrameRate == 0 {
 		b = append(b, "\x00\x00\x00\x01\x67\x4d\x40\x0a\xec\xa3\x13\x60\x22\x00\x00\x03\x00\x02\x00\x00\x03\x00\x64\x1e\x24\x4b\x2c\x00\x00\x00\x01\x68\xce\x0f\xc8"...)
 		head, size = 0x65, keySize
 	}
@@ -96,7 +96,7 @@ func stream(n int) []byte {
 }
 
 // Picture says which one a sample of a Recording is.
-func Picture(sample []byte) (n int) {
+func TSFrameNumber(sample []byte) (n int) {
 	for len(sample) > 4 {
 		size := 4 + int(binary.BigEndian.Uint32(sample))
 		if kind := sample[4] & 31; kind == 1 || kind == 5 {

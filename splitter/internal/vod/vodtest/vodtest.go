@@ -11,8 +11,8 @@ import (
 
 // What a film has. Pictures are shown one later than they are decoded, as if there were B-frames.
 const (
-	Pictures = 25 // per second, of which the first one is a key frame
-	Sounds   = 50 // per second
+	VideoFrameRate = 25 // per second, of which the first one is a key frame
+	AudioFrameRate = 50 // per second
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 )
 
 // File is a film that lasts for so many seconds, as a fragmented MP4 with H.264 and Opus.
-func File(seconds int) []byte {
+func FragmentedMP4(seconds int) []byte {
 	tracks := []mp4.Stored{
 		{Codec: "avc1.42C01E", Rate: pictureRate, Width: 96, Height: 64, Entry: pictureEntry()},
 		{Codec: "Opus", Rate: soundRate, Channels: 2, Entry: soundEntry()},
@@ -32,12 +32,12 @@ func File(seconds int) []byte {
 	for s := range seconds {
 		var c mp4.Cut
 		c.Track(1, int64(s*pictureRate))
-		for i := range Pictures {
-			c.Add(picture(s*Pictures+i), pictureRate/Pictures, pictureRate/Pictures, i == 0)
+		for i := range VideoFrameRate {
+			c.Add(picture(s*VideoFrameRate+i), pictureRate/VideoFrameRate, pictureRate/VideoFrameRate, i == 0)
 		}
 		c.Track(2, int64(s*soundRate))
-		for i := range Sounds {
-			c.Add(numbered(0xfc, s*Sounds+i, size), soundRate/Sounds, 0, true)
+		for i := range AudioFrameRate {
+			c.Add(numbered(0xfc, s*AudioFrameRate+i, size), soundRate/AudioFrameRate, 0, true)
 		}
 		b = append(b, c.Fragment(int64(s+1))...)
 	}
@@ -47,7 +47,7 @@ func File(seconds int) []byte {
 // picture is one unit, behind its length.
 func picture(n int) []byte {
 	unit := numbered(0x41, n, size)
-	if n%Pictures == 0 {
+	if n%VideoFrameRate == 0 {
 		unit = numbered(0x65, n, keySize)
 	}
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(unit))), unit...)
@@ -61,7 +61,7 @@ func numbered(first byte, n, size int) []byte {
 }
 
 // Number says which picture or sound begins in the payload of a packet. It is false for parameter sets, and for what goes on with one.
-func Number(payload []byte) (n int, begins bool) {
+func FrameNumber(payload []byte) (n int, begins bool) {
 	switch {
 	case payload[0]&31 == 28 && payload[0] != 0xfc: // a part of a unit: its header is in two bytes
 		if payload[1]&0x80 == 0 {
@@ -97,12 +97,12 @@ func soundEntry() []byte {
 }
 
 // Memory is a film.File.
-type Memory []byte
+type MemoryFile []byte
 
 // Size implements film.File.
-func (m Memory) Size() int64 { return int64(len(m)) }
+func (m MemoryFile) Size() int64 { return int64(len(m)) }
 
 // Range implements film.File.
-func (m Memory) Range(ctx context.Context, from, to int64) ([]byte, error) {
+func (m MemoryFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	return m[min(from, m.Size()):min(to, m.Size())], ctx.Err()
 }
