@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 
@@ -122,66 +120,6 @@ func lines(ts *testscript.TestScript, neg bool, args []string) {
 	n := strings.Count(ts.ReadFile(args[0]), "\n")
 	if (fmt.Sprint(n) == args[1]) == neg {
 		ts.Fatalf("%s has %d lines, want %s", args[0], n, args[1])
-	}
-}
-
-// TestFloorPlan holds the floor plan of ARCHITECTURE.md: packages import what is
-// below them, and neighbours do not know each other.
-func TestFloorPlan(t *testing.T) {
-	floor := func(pkg string) int {
-		switch pkg {
-		case "weir/proxy/wire", "weir/proxy/sdp", "weir/proxy/rtp", "weir/proxy/auth", "weir/proxy/udp", "weir/proxy/playlist", "weir/proxy/textfile", "weir/proxy/inherit", "weir/proxy/cgroup", "weir/proxy/tcp", "weir/proxy/moment",
-			"weir/proxy/forward", "weir/proxy/viewer", "weir/proxy/rtsp", "weir/proxy":
-			return 0
-		case "weir/cmd/weir":
-			return 2
-		case "weir/proxy/proxytest", "weir/proxy/proxytest/edgetest", "weir/proxy/proxytest/cliptest":
-			return 3 // for tests: may import anything, and nothing may import it
-		default:
-			return 1
-		}
-	}
-	out, err := exec.Command("go", "list", "-json=ImportPath,Imports", "weir/...").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dec := json.NewDecoder(strings.NewReader(string(out)))
-	seen := 0
-	for dec.More() {
-		var p struct {
-			ImportPath string
-			Imports    []string
-		}
-		if err := dec.Decode(&p); err != nil {
-			t.Fatal(err)
-		}
-		seen++
-		for _, imp := range p.Imports {
-			if !strings.HasPrefix(imp, "weir/") || floor(p.ImportPath) == 3 {
-				continue
-			}
-			from, to := floor(p.ImportPath), floor(imp)
-			// Within floor 0 the contract is above the formats, and forward, viewer and rtsp above the contract.
-			top := []string{"weir/proxy/forward", "weir/proxy/viewer", "weir/proxy/rtsp"}
-			downInZero := from == 0 && to == 0 && p.ImportPath != "weir/proxy/wire" &&
-				(imp != "weir/proxy" || slices.Contains(top, p.ImportPath)) && !slices.Contains(top, imp)
-			// The rooms of one mode use each other, and its folder has names for them.
-			mode, _, _ := strings.Cut(strings.TrimPrefix(imp, "weir/"), "/")
-			oneMode := from == 1 && imp != "weir/"+mode && strings.HasPrefix(p.ImportPath+"/", "weir/"+mode+"/") && mode != "proxy"
-			if to >= from && !downInZero && !oneMode {
-				t.Errorf("%s (floor %d) imports %s (floor %d)", p.ImportPath, from, imp, to)
-			}
-		}
-		// What holds media in memory knows nothing of those who watch.
-		if p.ImportPath == "weir/splitter/flow" && slices.Contains(p.Imports, "weir/proxy") {
-			t.Errorf("%s imports the contract, which is about viewers", p.ImportPath)
-		}
-		if slices.Contains(p.Imports, "testing") && floor(p.ImportPath) != 3 {
-			t.Errorf("%s has testing in the binary", p.ImportPath)
-		}
-	}
-	if seen < 10 {
-		t.Errorf("saw %d packages only", seen)
 	}
 }
 

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Groups of packages for floorPlan. Each is a list of patterns, relative to the module and separated by spaces.
+// "a/..." matches a and every package below it, "a/*" only those below it.
+const (
+	system    = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile "
+	formats   = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/internal/* "
+	contract  = " proxy "
+	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward "
+	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
+	modeTrees = " splitter/... cache/... passthrough/... admission/... "
+
+	// base is what every service and mode may import.
+	base = system + formats + contract + endpoints
+	// testSupport may import anything, package testing included. Only tests may import it.
+	testSupport = " proxy/proxytest/... "
+)
+
+// A layer is a set of packages and the packages of this module that they may import.
+type layer struct{ packages, mayImport string }
+
+// floorPlan lists the layers of ARCHITECTURE.md. The first row that matches a package applies.
+var floorPlan = []layer{
+	{"proxy/wire", ""},
+	{system + formats, system + formats},
+	{contract, system + formats},
+	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
+	{endpoints, system + formats + contract},
+	{services, base},
+
+	{"splitter/flow", system + formats + "splitter/*"}, // media in memory knows nothing of viewers
+	{"splitter/...", base + "splitter/*"},
+	{"cache/...", base + "cache/*"},
+	{"passthrough/...", base + "passthrough/*"},
+	{"admission/...", base + "admission/*"},
+
+	{"cmd/weir/*", base + "cmd/weir/*"},
+	{"cmd/weir", base + services + modeTrees + "cmd/weir/*"},
+	{"deploy/...", ""},
+}
+
+// TestFloorPlan checks the imports of every package against floorPlan.
+func TestFloorPlan(t *testing.T) {
+	t.Parallel()
+	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "weir/...").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := strings.Count(string(out), "\n"); n < 10 {
+		t.Errorf("go list printed only %d packages", n)
+	}
+	for line := range strings.Lines(string(out)) {
+		fields := strings.Fields(line)
+		pkg, imports := strings.TrimPrefix(fields[0], "weir/"), fields[1:]
+		if matchesAny(testSupport, pkg) {
+			continue
+		}
+		row := slices.IndexFunc(floorPlan, func(l layer) bool { return matchesAny(l.packages, pkg) })
+		if row < 0 {
+			t.Errorf("%s is in no layer of floorPlan", pkg)
+			continue
+		}
+		for _, path := range imports {
+			imported, isOurs := strings.CutPrefix(path, "weir/")
+			switch {
+			case path == "testing" || isOurs && matchesAny(testSupport, imported):
+				t.Errorf("%s imports %s, which is for tests only", pkg, path)
+			case isOurs && !matchesAny(floorPlan[row].mayImport, imported):
+				t.Errorf("%s must not import %s", pkg, imported)
+			}
+		}
+	}
+}
+
+// matchesAny reports whether one of the patterns matches pkg.
+func matchesAny(patterns, pkg string) bool {
+	return slices.ContainsFunc(strings.Fields(patterns), func(pattern string) bool {
+		if root, ok := strings.CutSuffix(pattern, "/..."); ok {
+			return pkg == root || strings.HasPrefix(pkg, root+"/")
+		}
+		if root, ok := strings.CutSuffix(pattern, "*"); ok {
+			return strings.HasPrefix(pkg, root)
+		}
+		return pkg == pattern
+	})
+}
