@@ -28,6 +28,9 @@ func TestPackageOnDebian(t *testing.T) {
 	if out := d.run(t, "systemd-analyze", "verify", "weir.service"); out != "" {
 		t.Errorf("systemd says of the unit:\n%s", out)
 	}
+	if unit := d.run(t, "cat", "/usr/lib/systemd/system/weir.service"); !strings.Contains(unit, "\nNotifyAccess=all\n") {
+		t.Error("the unit lacks NotifyAccess=all, so systemd ignores the process that replaces a crashed one")
+	}
 	for _, file := range []string{"man/man1/weir.1.gz", "bash-completion/completions/weir", "zsh/vendor-completions/_weir", "fish/vendor_completions.d/weir.fish"} {
 		if !d.has("/usr/share/" + file) {
 			t.Errorf("there is no %s", file)
