@@ -84,6 +84,7 @@ func challenges(hello *tls.ClientHelloInfo) bool {
 
 // obtain has certificates ordered, and takes over the renewed ones, until ctx is done.
 func (p *keyPair) obtain(ctx context.Context) {
+	p.order.removeTempFiles()
 	for failures := 0; ctx.Err() == nil; {
 		all, err := p.ordered(ctx)
 		if ctx.Err() != nil {
@@ -156,4 +157,18 @@ func (p *keyPair) issuedFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 		return nil, errors.New("there is no certificate yet")
 	}
 	return cmp.Or((*all)[strings.ToLower(hello.ServerName)], p.inUse.Load()), nil
+}
+
+// removeTempFiles deletes the copies of private keys that a crash left in the ACME cache. autocert.DirCache writes each
+// entry to a temporary file first, named after the entry and a random number.
+func (o *order) removeTempFiles() {
+	dir, _ := o.manager.Cache.(autocert.DirCache)
+	files, _ := os.ReadDir(string(dir)) // the directory need not exist yet
+	for _, f := range files {
+		entry := strings.TrimRight(f.Name(), "0123456789")
+		name, _, _ := strings.Cut(entry, "+")
+		if entry != f.Name() && (entry == "acme_account+key" || slices.Contains(o.names, name)) {
+			os.Remove(filepath.Join(string(dir), f.Name())) //nolint:errcheck // the next start tries again
+		}
+	}
 }
