@@ -2,16 +2,27 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 
 	"weir/proxy/admin"
 )
 
-// check asks a running node whether it is ready: the health check of containers
-// and of keepalived. It takes all flags of a node, whose environment and file say where
-// the door is, and heeds only those: the file may be half edited, or an agent's.
+// check runs weir check, the health check for containers and keepalived. Every failure exits with 1, because Docker
+// reserves 2.
 func check(ctx context.Context, in invocation) error {
+	err := checkReadiness(ctx, in)
+	if errors.Is(err, errUsage) {
+		return errors.New(err.Error())
+	}
+	return err
+}
+
+// checkReadiness accepts all flags of an edge, so that it can share the edge's environment and configuration file,
+// but uses only those of the admin API. Errors in the file are warnings: a half-edited file must not take a healthy
+// edge out of rotation.
+func checkReadiness(ctx context.Context, in invocation) error {
 	fs := flag.NewFlagSet("weir check", flag.ContinueOnError)
 	door := admin.Flags(fs)
 	newConfig("weir").fs.VisitAll(func(f *flag.Flag) {
@@ -19,7 +30,11 @@ func check(ctx context.Context, in invocation) error {
 			fs.Var(unheeded(switches(f)), f.Name, "")
 		}
 	})
-	if err := parseTool(fs, in, "[flags]", "Asks a running node whether it is ready. The exit code is 0 or 1."); err != nil {
+	err := parseTool(fs, in, "[flags]", "Asks a running node whether it is ready. The exit code is 0 or 1.")
+	if fileErr, ok := errors.AsType[fileError](err); ok {
+		fmt.Fprintf(in.stderr, "weir: warning: %v\n", fileErr)
+		salvageFile(fs)
+	} else if err != nil {
 		return err
 	}
 	if fs.NArg() > 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -148,4 +149,26 @@ func distance(a, b string) int {
 		}
 	}
 	return row[len(b)]
+}
+
+// readEnv sets the flags that are not set yet from the environment. Empty variables count as unset.
+func readEnv(fs *flag.FlagSet) error {
+	var errs []error
+	given := setFlags(fs)
+	fs.VisitAll(func(f *flag.Flag) {
+		value := os.Getenv(envName(f.Name))
+		if value == "" || slices.Contains(given, f.Name) {
+			return
+		}
+		if err := fs.Set(f.Name, value); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", envName(f.Name), badValue(f, value, err)))
+		}
+	})
+	return errors.Join(errs...)
+}
+
+// setFlags returns the names of the flags that have been set.
+func setFlags(fs *flag.FlagSet) (names []string) {
+	fs.Visit(func(f *flag.Flag) { names = append(names, f.Name) })
+	return names
 }

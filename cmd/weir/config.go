@@ -8,9 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/peterbourgon/ff/v3"
 	"go.uber.org/zap"
 
 	"weir/admission"
@@ -95,35 +93,20 @@ func (c *config) parse(args []string) error {
 	if help, ok := errors.AsType[errHelp](err); ok {
 		return helpWanted{c.manual(), help.topic}
 	}
-	c.fs.Visit(func(f *flag.Flag) { c.given = append(c.given, f.Name) })
+	c.given = setFlags(c.fs)
 	if len(rest) > 0 {
 		err = errors.Join(err, fmt.Errorf("%q is not a flag", rest[0]))
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, errUsage)
 	}
-	err = ff.Parse(c.fs, nil,
-		ff.WithEnvVarPrefix("WEIR"),
-		ff.WithConfigFileFlag("config"), ff.WithConfigFileParser(c.fileParser(c.fs)))
+	if err = readEnv(c.fs); err == nil {
+		err = c.readFile(c.fs, false)
+	}
 	if err != nil {
-		return fmt.Errorf("%w%s (%w)", err, c.hint(err), errUsage)
+		return fmt.Errorf("%w (%w)", err, errUsage)
 	}
 	return nil
-}
-
-// hint says what is missing in a duration without a unit in the environment, the commonest
-// mistake.
-func (c *config) hint(err error) (hint string) {
-	c.fs.VisitAll(func(f *flag.Flag) {
-		v, ok := f.Value.(flag.Getter)
-		if !ok || !strings.Contains(err.Error(), `"`+f.Name+`" from `) || !strings.HasSuffix(err.Error(), ": parse error") {
-			return
-		}
-		if _, ok := v.Get().(time.Duration); ok {
-			hint = ": a duration has a unit, as in 90s or 1h30m"
-		}
-	})
-	return hint
 }
 
 // envName is what a flag is called in the environment.

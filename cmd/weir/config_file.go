@@ -1,16 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/peterbourgon/ff/v3"
 	"github.com/peterbourgon/ff/v3/ffyaml"
 
 	"weir/proxy/textfile"
@@ -44,31 +41,49 @@ func (m mistake) Error() string {
 	return fmt.Sprintf("line %d: %v", m.line, m.err)
 }
 
-// fileParser reads -config for a set of flags. A key that stands there several times, or
-// has a list, means all its values; of a flag that has only one, the last counts. It goes
-// on after a mistake, and reports all of them together.
-func (r *fileReading) fileParser(fs *flag.FlagSet) ff.ConfigFileParser {
-	return func(file io.Reader, set func(name, value string) error) error {
-		text, err := textfile.Read(file, textfile.Short)
-		if err == nil {
-			err = r.read(fs, textfile.Clean(text), set)
-		}
-		name := fs.Lookup("config").Value
-		var errs []error
-		for _, m := range r.wrong {
-			errs = append(errs, fmt.Errorf("%s: %w", name, m))
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", name, err))
-		}
-		if len(errs) == 0 {
-			return nil
-		}
-		return ffyaml.ParseError{Inner: errors.Join(errs...)}
+// A fileError reports that the configuration file is unreadable or invalid.
+type fileError struct{ error }
+
+// readFile sets the flags that are not set yet from the file that -config names, and returns all its errors together.
+// A repeated key or a list sets a repeatable flag once per value; other flags take the last value. If isShared, the
+// file is also another command's, and unknown keys are ignored.
+func (r *fileReading) readFile(fs *flag.FlagSet, isShared bool) error {
+	name := fs.Lookup("config").Value.String()
+	if name == "" {
+		return nil
+	}
+	text, err := textfile.ReadFile(name, textfile.Short)
+	if err != nil {
+		return fileError{fmt.Errorf("-config: %w", err)}
+	}
+	err = r.read(fs, textfile.Clean(text), isShared)
+	var errs []error
+	for _, m := range r.wrong {
+		errs = append(errs, fmt.Errorf("%s: %w", name, m))
+	}
+	if err != nil {
+		errs = append(errs, fmt.Errorf("%s: %w", name, err))
+	}
+	if len(errs) == 0 {
+		return nil
+	}
+	return fileError{errors.Join(errs...)}
+}
+
+// topLevelKey matches the start of a line that begins a top-level YAML key.
+var topLevelKey = regexp.MustCompile(`(?m)^[\w"']`)
+
+// salvageFile applies those top-level keys of an invalid configuration file that are valid on their own.
+func salvageFile(fs *flag.FlagSet) {
+	text, _ := textfile.ReadFile(fs.Lookup("config").Value.String(), textfile.Short) // readFile has reported the error
+	text = textfile.Clean(text)
+	for _, key := range slices.Backward(topLevelKey.FindAllIndex(text, -1)) { // backwards, because the last value wins
+		new(fileReading).read(fs, text[key[0]:], true) //nolint:errcheck // invalid keys are skipped
+		text = text[:key[0]]
 	}
 }
 
-func (r *fileReading) read(fs *flag.FlagSet, text []byte, set func(name, value string) error) error {
+func (r *fileReading) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	if n := textfile.Foreign(text); n > 0 {
 		return fmt.Errorf("line %d is not in UTF-8: save the file in that encoding", n)
 	}
@@ -82,10 +97,11 @@ func (r *fileReading) read(fs *flag.FlagSet, text []byte, set func(name, value s
 	if more {
 		r.passedOver = append(r.passedOver, "only the first document is read")
 	}
+	given := setFlags(fs)
 	for _, s := range settings {
 		f := fs.Lookup(s.name)
 		if f == nil {
-			if set(s.name, "") != nil { // else the file is another command's, too
+			if !isShared {
 				r.wrong = append(r.wrong, mistake{line: s.values[0].line, err: noSuchKey(fs, s.name)})
 			}
 			continue
@@ -93,9 +109,12 @@ func (r *fileReading) read(fs *flag.FlagSet, text []byte, set func(name, value s
 		if s.choose(f) {
 			r.passedOver = append(r.passedOver, fmt.Sprintf("%s takes one value: the one in line %d counts, none before it", s.name, s.values[0].line))
 		}
+		if slices.Contains(given, s.name) {
+			continue
+		}
 		for _, v := range s.values {
-			if err := v.give(func(text string) error { return set(s.name, text) }); err != nil {
-				r.wrong = append(r.wrong, mistake{v.line, s.name, badValue(f, v.text, cmp.Or(errors.Unwrap(err), err))})
+			if err := v.give(func(text string) error { return fs.Set(s.name, text) }); err != nil {
+				r.wrong = append(r.wrong, mistake{v.line, s.name, badValue(f, v.text, err)})
 			}
 		}
 	}

@@ -10,8 +10,6 @@ import (
 	"net/url"
 	"os"
 	"strings"
-
-	"github.com/peterbourgon/ff/v3"
 )
 
 // parseTool parses the command line of a command that speaks to a node: then the
@@ -26,8 +24,12 @@ func parseTool(fs *flag.FlagSet, in invocation, synopsis, text string) error {
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, errUsage)
 	}
-	err = ff.Parse(fs, append([]string{"--"}, rest...), ff.WithEnvVarPrefix("WEIR"), ff.WithIgnoreUndefined(true),
-		ff.WithConfigFileFlag("config"), ff.WithConfigFileParser(new(fileReading).fileParser(fs))) // what is passed over, the node says
+	if err = fs.Parse(append([]string{"--"}, rest...)); err == nil {
+		err = readEnv(fs)
+	}
+	if err == nil {
+		err = new(fileReading).readFile(fs, true) // the file may be an edge's, which reports what it ignores
+	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, errUsage)
 	}
