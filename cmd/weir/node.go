@@ -114,6 +114,9 @@ func newNode(c *config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 	}
 	reg.MustRegister(n.admin)
 	c.estate.Settle()
+	if !c.estate.Inherits() { // after an upgrade, the old process may still be writing
+		n.change.removeTempFiles()
+	}
 	return n, nil
 }
 

@@ -9,7 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
+
+	"go.uber.org/zap"
 
 	"weir/passthrough"
 	"weir/proxy"
@@ -22,6 +26,12 @@ type savedSources struct {
 	file   string            // "" if none is kept
 	byPath map[string]string // URL and options, by the canonical path
 }
+
+// sourceFileHeader is the first line of the source file. removeTempFiles also recognizes older releases' files by it.
+const sourceFileHeader = "# Sources that came by request. Weir writes this file.\n"
+
+// errSourceFileFull rejects a change after which the next start could not read the source file.
+var errSourceFileFull = errors.New("-splitter.source-file would exceed its limit of 4 MiB; delete other sources first")
 
 // readSources reads the file, which need not be there yet.
 func readSources(file string) (savedSources, error) {
@@ -58,11 +68,14 @@ func readSources(file string) (savedSources, error) {
 // write replaces the file as a whole. It has passwords.
 func (k savedSources) write() error {
 	var b strings.Builder
-	b.WriteString("# Sources that came by request. Weir writes this file.\n")
+	b.WriteString(sourceFileHeader)
 	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
 		b.WriteString(sourceFlag(path, k.byPath[path]) + "\n")
 	}
-	f, err := os.CreateTemp(filepath.Dir(k.file), filepath.Base(k.file)+".*") // which only its owner can read
+	if b.Len() > textfile.Short {
+		return errSourceFileFull
+	}
+	f, err := os.CreateTemp(filepath.Dir(k.file), filepath.Base(k.file)+".tmp*") // which only its owner can read
 	if err != nil {
 		return err
 	}
@@ -109,4 +122,49 @@ func configuredSources(o passthrough.OriginOptions) map[string]bool {
 // sourceFlag is a source as -splitter.source has it.
 func sourceFlag(path, target string) string {
 	return strings.ReplaceAll((&url.URL{Path: path}).EscapedPath(), "=", "%3D") + "=" + target
+}
+
+// removeTempFiles deletes the copies of the source file, passwords included, that a crash during a write left behind.
+// No other process may be writing the file.
+func removeTempFiles(file string, log *zap.Logger) {
+	if file == "" {
+		return
+	}
+	entries, _ := os.ReadDir(filepath.Dir(file)) // the directory need not exist yet
+	for _, e := range entries {
+		name := filepath.Join(filepath.Dir(file), e.Name())
+		suffix, ok := strings.CutPrefix(e.Name(), filepath.Base(file)+".")
+		if !ok || !e.Type().IsRegular() || !isTempFile(name, suffix) {
+			continue
+		}
+		if err := os.Remove(name); err != nil {
+			log.Warn("cannot remove a temporary file that may hold passwords; delete it by hand", zap.Error(err))
+		}
+	}
+}
+
+// isTempFile reports whether name, which is the source file's name followed by a dot and suffix, is a temporary file.
+// Older releases used a bare random number as the suffix. So may an operator's backup, which must stay: it is
+// recognized by a short number, a date, a recent Unix time, or other content.
+func isTempFile(name, suffix string) bool {
+	digits, isMarked := strings.CutPrefix(suffix, "tmp")
+	n, err := strconv.ParseUint(digits, 10, 32)
+	if err != nil || isMarked {
+		return err == nil
+	}
+	info, err := os.Stat(name)
+	if err != nil {
+		return false
+	}
+	isRecent := func(t time.Time) bool { return t.Sub(info.ModTime()).Abs() < 31*24*time.Hour }
+	if n < 1e6 || isRecent(time.Unix(int64(n), 0)) {
+		return false
+	}
+	for _, layout := range []string{"20060102", "2006010215", "0601021504", "02012006", "01022006"} {
+		if t, err := time.Parse(layout, digits); err == nil && t.Year() >= 2020 && t.Before(time.Now().AddDate(0, 0, 2)) {
+			return false
+		}
+	}
+	text, err := textfile.ReadFile(name, textfile.Short)
+	return err == nil && (len(text) == 0 || strings.HasPrefix(string(text), sourceFileHeader))
 }

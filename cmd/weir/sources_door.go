@@ -112,7 +112,7 @@ func refuseSource(w http.ResponseWriter, err error) bool {
 	switch {
 	case err == nil:
 		return false
-	case errors.Is(err, errConfigured), errors.Is(err, errNotKept):
+	case errors.Is(err, errConfigured), errors.Is(err, errNotKept), errors.Is(err, errSourceFileFull):
 		code = http.StatusConflict
 	case errors.Is(err, errMistaken):
 		code = http.StatusBadRequest
@@ -146,4 +146,11 @@ func (r *reloader) setSource(path, target string) error {
 	r.savedSources = next
 	r.log.Info("source changed by request", zap.String("path", path), zap.Bool("removed", target == ""))
 	return nil
+}
+
+// removeTempFiles cleans up next to the source file. The lock keeps it from deleting the file of a write in progress.
+func (r *reloader) removeTempFiles() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	removeTempFiles(r.savedSources.file, r.log)
 }

@@ -218,6 +218,7 @@ func (n *node) catchUp(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-n.estate.Released():
+		n.change.removeTempFiles()
 		n.change.reload() //nolint:errcheck // it is logged
 	}
 }
