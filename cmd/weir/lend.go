@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/wire"
 )
@@ -49,6 +51,7 @@ type lender struct {
 	loan
 	net.Listener
 	from feeder
+	log  *zap.Logger
 }
 
 // newLender returns nil where nothing can be lent.
@@ -59,7 +62,7 @@ func (n *node) newLender() *lender {
 			continue
 		}
 		if l, err := net.Listen("tcp", "127.0.0.1:0"); err == nil {
-			return &lender{loan{l.Addr().String(), rand.Text()}, l, f}
+			return &lender{loan{l.Addr().String(), rand.Text()}, l, f, n.log}
 		}
 	}
 	return nil
@@ -82,8 +85,9 @@ func (l *lender) serve(ctx context.Context) {
 
 // lend serves one connection, which it closes.
 func (l *lender) lend(ctx context.Context, c *net.TCPConn) {
-	defer c.Close()                                 //nolint:errcheck // nothing is left to be said
-	c.SetReadDeadline(time.Now().Add(lendPatience)) //nolint:errcheck // the read says it
+	defer proxy.Recover(l.log, proxy.ScopeRTSP, nil)
+	defer c.Close()                             //nolint:errcheck // nothing is left to be said
+	c.SetDeadline(time.Now().Add(lendPatience)) //nolint:errcheck // the read says it
 	in := bufio.NewReaderSize(c, maxLoanLine)
 	line, err := in.ReadSlice('\n')
 	secret, path, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), " ")
@@ -102,7 +106,7 @@ func (l *lender) lend(ctx context.Context, c *net.TCPConn) {
 	if err != nil || !ok {
 		return
 	}
-	c.SetReadDeadline(time.Time{}) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Time{}) //nolint:errcheck // the read says it
 	v, err := (&proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true, Path: path}).Asking(first)
 	if err != nil {
 		return

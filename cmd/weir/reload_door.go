@@ -52,6 +52,11 @@ func writeJSON(w io.Writer, v any) {
 // show prints what is in force, in YAML: first what was set, then the defaults.
 func (r *reloader) show(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	io.WriteString(w, r.effectiveConfig()) //nolint:errcheck // the client has gone
+}
+
+// effectiveConfig renders the response of GET /config, so that r.mu is not held while a client reads it.
+func (r *reloader) effectiveConfig() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var set, defaults strings.Builder
@@ -66,7 +71,7 @@ func (r *reloader) show(w http.ResponseWriter, _ *http.Request) {
 		}
 		fmt.Fprintf(&set, "%s: %s   # %s\n", name, visible(v.flag), strings.TrimPrefix(v.from, "; "))
 	}
-	fmt.Fprintf(w, "%s\n# Defaults:\n%s", &set, &defaults) //nolint:errcheck // who asked has gone
+	return set.String() + "\n# Defaults:\n" + defaults.String()
 }
 
 // visible is a flag's value in YAML, without secrets.
