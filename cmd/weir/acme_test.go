@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"weir/proxy/proxytest"
 )
@@ -22,11 +23,8 @@ func TestACME(t *testing.T) {
 	proxytest.Slow(t)
 	proxytest.Need(t, "go", "golang")
 	host, dir := proxytest.Host(), t.TempDir()
-	authority(t, host, dir)
-	edge := exec.Command("weir", "-https", host+":5001", "-http", "", "-rtsp", "", "-splitter.udp", "", "-admin", host+adminPort,
-		"-tls.acme", "edge.example.org", "-tls.acme-dir", filepath.Join(dir, "kept"), "-tls.acme-url", "https://"+host+":14000/dir")
-	edge.Env = append(os.Environ(), "SSL_CERT_FILE="+filepath.Join(dir, "cert.pem"))
-	proxytest.Start(t, edge)
+	authority(t, host, dir, 15*time.Second)
+	startACMEEdge(t, "weir", host, dir, host+":14000")
 
 	var first *x509.Certificate
 	proxytest.WaitFor(t, "a certificate", func() bool {
@@ -50,7 +48,7 @@ func TestACME(t *testing.T) {
 }
 
 // authority runs Pebble, and the DNS in which all names are host's.
-func authority(t *testing.T, host, dir string) {
+func authority(t *testing.T, host, dir string, validity time.Duration) {
 	t.Helper()
 	build := exec.Command("go", "build", "-modfile=deploy/pebble.mod", "-o", dir+"/",
 		"github.com/letsencrypt/pebble/v2/cmd/pebble", "github.com/letsencrypt/pebble/v2/cmd/pebble-challtestsrv")
@@ -66,7 +64,7 @@ func authority(t *testing.T, host, dir string) {
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
 		"listenAddress": host + ":14000", "managementListenAddress": host + ":15000", "httpPort": 5002, "tlsPort": 5001,
 		"certificate": filepath.Join(dir, "cert.pem"), "privateKey": filepath.Join(dir, "key.pem"),
-		"profiles": map[string]any{"default": map[string]any{"description": "short", "validityPeriod": 15}},
+		"profiles": map[string]any{"default": map[string]any{"description": "short", "validityPeriod": int(validity.Seconds())}},
 	}})
 	proxytest.Must(t, err)
 	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "pebble.json"), config, 0o600))
@@ -98,4 +96,42 @@ func rootOf(t *testing.T, host string) []byte {
 	root, err := io.ReadAll(res.Body)
 	proxytest.Must(t, err)
 	return root
+}
+
+// TestReadsOlderACMEDirectory starts on the ACME directory of the last release. The CA is unreachable, so the
+// certificate can only be the stored one. Temporary copies of keys are removed.
+func TestReadsOlderACMEDirectory(t *testing.T) {
+	t.Parallel()
+	older := olderWeir(t, releases[len(releases)-1])
+	host, dir := proxytest.Host(), t.TempDir()
+	authority(t, host, dir, 24*time.Hour)
+	start := func(program, ca string) (*proxytest.Process, *x509.Certificate) {
+		p := startACMEEdge(t, program, host, dir, ca)
+		var cert *x509.Certificate
+		proxytest.WaitFor(t, "a certificate", func() bool {
+			cert = shownFor("edge.example.org", host+":5001")
+			return cert != nil
+		})
+		return p, cert
+	}
+	p, issued := start(older, host+":14000")
+	p.Kill()
+	for _, name := range []string{"edge.example.org2596996162", "acme_account+key4039455774"} {
+		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "kept", name), []byte("key"), 0o600))
+	}
+	if _, served := start("weir", proxytest.ClosedAddr(t)); !served.Equal(issued) {
+		t.Error("the edge serves a certificate other than the stored one")
+	}
+	if left, _ := filepath.Glob(filepath.Join(dir, "kept", "*[0-9]")); len(left) > 0 {
+		t.Errorf("temporary files remain: %q", left)
+	}
+}
+
+// startACMEEdge starts an edge that gets the certificate for edge.example.org from the CA at the address ca.
+func startACMEEdge(t *testing.T, program, host, dir, ca string) *proxytest.Process {
+	cmd := exec.Command(program, "-https", host+":5001", "-http", "", "-rtsp", "", "-splitter.udp", "",
+		"-admin", host+adminPort, "-tls.acme", "edge.example.org", "-tls.acme-dir", filepath.Join(dir, "kept"),
+		"-tls.acme-url", "https://"+ca+"/dir")
+	cmd.Env = append(os.Environ(), "SSL_CERT_FILE="+filepath.Join(dir, "cert.pem"))
+	return proxytest.Start(t, cmd)
 }

@@ -7,17 +7,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
 )
 
 // TestOlderDisk: what an older commit has stored on the disk is there for this one, whole, and the
 // origin is not asked for it.
-func TestOlderDisk(t *testing.T) {
-	t.Parallel()
-	older := olderWeir(t)
+func TestOlderDisk(t *testing.T) { forEachRelease(t, readsOlderDiskCache) }
+
+func readsOlderDiskCache(t *testing.T, older string) {
 	files := map[string][]byte{"/note.txt": patternOf("note", 0, 100), "/seg(7).ts": patternOf("segment", 0, 300<<10), "/film.mp4": patternOf("film", 0, 5<<20)}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
@@ -59,4 +62,59 @@ func storedIn(t *testing.T, dir string) (n int64) {
 		}
 	}
 	return n
+}
+
+// TestReadsOlderSourcesAndPurges kills the last release after it has stored a source and purged a prefix and a tag.
+// The current binary must have the source, and must not serve what was purged.
+func TestReadsOlderSourcesAndPurges(t *testing.T) {
+	t.Parallel()
+	older := olderWeir(t, releases[len(releases)-1])
+	camera := edgetest.Origin(t, origintest.Options{User: "me", Password: "secret"})
+	origin := newCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("Surrogate-Key", filepath.Base(r.URL.Path))
+		w.Write(make([]byte, 100)) //nolint:errcheck // the client checks the body
+	})
+	host, dir := proxytest.Host(), t.TempDir()
+	admin, cacheDir := "http://"+host+adminPort, filepath.Join(dir, "cache")
+	start := func(program string) *cacheEdge {
+		return runCache(t, host+httpPort, exec.Command(program, "-http", host+httpPort, "-rtsp", host+rtspPort,
+			"-admin", host+adminPort, "-splitter.udp", "", "-passthrough.udp", "", "-origin", origin.URL,
+			"-cache.dir", cacheDir, "-cache.disk", "64MiB", "-splitter.source-file", filepath.Join(dir, "sources")),
+			admin+"/readyz")
+	}
+	e := start(older)
+	paths := []string{"/kept", "/prefix/file", "/tagged"}
+	for _, path := range paths {
+		e.get(t.Context(), path).is(t, path, http.StatusOK, make([]byte, 100))
+	}
+	proxytest.WaitFor(t, "all objects on disk", func() bool { return storedIn(t, cacheDir) == 300 })
+	source := strings.Replace(camera.URL(), "//", "//me:secret@", 1) + "/live/clock#max=3"
+	put, err := http.NewRequest(http.MethodPut, admin+"/sources/cam/a=b", strings.NewReader(source))
+	proxytest.Must(t, err)
+	res, err := e.viewer.Do(put)
+	proxytest.Must(t, err)
+	res.Body.Close()
+	// Restoring the objects simulates a crash before the sweep: only the stored purge rules hide them then.
+	backup := t.TempDir()
+	proxytest.Must(t, os.CopyFS(backup, os.DirFS(cacheDir)))
+	for _, rule := range []string{"-prefix=/prefix/", "-tag=tagged"} {
+		proxytest.Must(t, exec.Command(older, "purge", "-admin", admin, rule).Run())
+	}
+	e.Kill()
+	rules, err := os.ReadFile(filepath.Join(cacheDir, "purges"))
+	proxytest.Must(t, err)
+	proxytest.Must(t, os.RemoveAll(cacheDir))
+	proxytest.Must(t, os.CopyFS(cacheDir, os.DirFS(backup)))
+	proxytest.Must(t, os.WriteFile(filepath.Join(cacheDir, "purges"), rules, 0o600))
+
+	e = start("weir")
+	proxytest.Dial(t, "rtsp://"+host+rtspPort+"/cam/a=b").Ask(200, "DESCRIBE", "")
+	isHit := func(path string) bool { return e.get(t.Context(), path, "Cache-Control", "only-if-cached").hit() }
+	proxytest.WaitFor(t, "a hit for /kept", func() bool { return isHit("/kept") })
+	for _, path := range paths[1:] {
+		if isHit(path) {
+			t.Errorf("%s was purged, but is a hit", path)
+		}
+	}
 }

@@ -65,9 +65,9 @@ func (f *countedFiles) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // TestMixedCluster: an edge of an older commit and one of today do for each other what edges of one
 // version do.
-func TestMixedCluster(t *testing.T) {
-	t.Parallel()
-	older := olderWeir(t)
+func TestMixedCluster(t *testing.T) { forEachRelease(t, runMixedCluster) }
+
+func runMixedCluster(t *testing.T, older string) {
 	today, err := exec.LookPath("weir")
 	proxytest.Must(t, err)
 	patiently(t, func(t testing.TB) {

@@ -7,21 +7,38 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"sync"
 	"testing"
 
 	"weir/proxy/proxytest"
 )
 
-// olderCommit is one that people run: what worked with it goes on working, also between edges.
-const olderCommit = "255d6a9"
+// releases are the commits that users run. Their stored files and cluster protocol must keep working.
+var releases = []string{"255d6a9", "041f2c9"}
+
+// forEachRelease runs test as a parallel subtest with the binary of each release.
+func forEachRelease(t *testing.T, test func(t *testing.T, older string)) {
+	t.Parallel()
+	for _, commit := range releases {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, olderWeir(t, commit))
+		})
+	}
+}
+
+// buildingRelease keeps parallel tests from building the same release twice.
+var buildingRelease sync.Mutex
 
 // olderWeir returns the program of that commit. It is built once, and stays in build/.
-func olderWeir(t testing.TB) string {
+func olderWeir(t testing.TB, commit string) string {
 	t.Helper()
 	proxytest.Slow(t)
+	buildingRelease.Lock()
+	defer buildingRelease.Unlock()
 	root, err := filepath.Abs("../..")
 	proxytest.Must(t, err)
-	program := filepath.Join(root, "build", "weir-"+olderCommit)
+	program := filepath.Join(root, "build", "weir-"+commit)
 	if _, err := os.Stat(program); err == nil {
 		return program
 	}
@@ -34,12 +51,12 @@ func olderWeir(t testing.TB) string {
 		}
 		return err
 	}
-	if run(root, "git", "cat-file", "-e", olderCommit+"^{commit}") != nil {
-		t.Skipf("commit %s is not in the history that is here: git fetch --unshallow brings it", olderCommit)
+	if run(root, "git", "cat-file", "-e", commit+"^{commit}") != nil {
+		t.Skipf("commit %s is not in the history that is here: git fetch --unshallow brings it", commit)
 	}
 	dir := t.TempDir()
 	file, source, made := filepath.Join(dir, "source.zip"), filepath.Join(dir, "source"), filepath.Join(dir, "weir")
-	proxytest.Must(t, run(root, "git", "archive", "--format=zip", "-o", file, olderCommit))
+	proxytest.Must(t, run(root, "git", "archive", "--format=zip", "-o", file, commit))
 	archive, err := zip.OpenReader(file)
 	proxytest.Must(t, err)
 	defer archive.Close()
@@ -60,7 +77,7 @@ func olderWeir(t testing.TB) string {
 		if os.Getenv("CI") != "" {
 			skip = t.Fatalf
 		}
-		skip("commit %s cannot be built here: are the modules there that it needs?", olderCommit)
+		skip("commit %s cannot be built here: are the modules there that it needs?", commit)
 	}
 	proxytest.Must(t, os.MkdirAll(filepath.Dir(program), 0o755))
 	proxytest.Must(t, install(made, program))

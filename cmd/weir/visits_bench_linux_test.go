@@ -38,7 +38,7 @@ func BenchmarkVisits(b *testing.B) {
 		return startRelay(b, name, addr, exec.Command(binary, "-mode", "splitter", "-origin", origin, "-rtsp", addr, "-http", "",
 			"-admin", "127.0.0.1:0", "-splitter.udp", "", "-log.level", "warn"))
 	}
-	all := []*relay{edge("older", olderWeir(b)), edge("weir", buildWeir(b)), {name: "bare", addr: bare.line(b), pid: bare.pid}}
+	all := []*relay{edge("older", olderWeir(b, releases[0])), edge("weir", buildWeir(b)), {name: "bare", addr: bare.line(b), pid: bare.pid}}
 	for b.Loop() {
 		for range visitRounds {
 			for _, r := range all {
