@@ -82,6 +82,7 @@ func New(o Options, env proxy.Env) (*Splitter, error) {
 	s := &Splitter{opt: o, ignore: proxy.ParseParameters(o.Ignore, ""), env: env, log: env.Log.Named("splitter"), closed: make(chan struct{}), start: make(chan *feed),
 		herd: newHerd(), logins: newLoginBackoff(), memory: newMemory(), nextFiles: newNextFiles(), edgeTime: edgePatience, joinTime: grace,
 		pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past)), feeds: map[name]*feed{}}
+	s.pool.SetLogger(s.log)
 	s.titles, _ = proxy.Face[titled](env.Upstream)
 	s.decoder = still.New(o.Decoder)
 	s.batches.New = func() any { return newBatch(s.udp) }

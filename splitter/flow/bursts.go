@@ -1,6 +1,10 @@
 package flow
 
-import "time"
+import (
+	"time"
+
+	"weir/proxy"
+)
 
 // What ends a burst, besides the end of a leading picture. Every burst is one write for each viewer, and only the
 // number of writes matters.
@@ -67,6 +71,7 @@ func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 
 // expire is the timer's.
 func (f *Flow) expire() {
+	defer proxy.Recover(f.log, proxy.ScopeSource, nil)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.bursts.armed {

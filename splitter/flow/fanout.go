@@ -5,6 +5,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
 )
 
 // A Receiver is a reader as a worker sees it.
@@ -12,6 +16,14 @@ type Receiver interface {
 	// Flush writes what the flow has, without waiting for anybody, and reports
 	// whether it has left some for the next round. b is the worker's.
 	Flush(b Batch) (left bool)
+}
+
+// An Aborter is a Receiver that can be ended after a panic in its Flush. The pool logs the panic, removes the receiver
+// from the fan-out and calls Abort on the goroutine that called Flush, with none of this package's locks held. A
+// receiver that is no Aborter is only removed.
+type Aborter interface {
+	// Abort ends the viewer or packager. Like Flush, it must not block.
+	Abort(err error)
 }
 
 // A Batch gathers what receivers have for the network. It is for one worker, which sends it when all
@@ -22,6 +34,7 @@ type Batch interface{ Send() }
 // It never waits for any of them.
 type worker struct {
 	wake chan struct{} // capacity 1
+	log  *zap.Logger   // for panics; may be nil
 
 	mu    sync.Mutex
 	queue []*share
@@ -45,7 +58,8 @@ func newWorkers(n int) []*worker {
 }
 
 // run serves until ctx is done.
-func (w *worker) run(ctx context.Context, b Batch) {
+func (w *worker) run(ctx context.Context, newBatch func() Batch) {
+	b := newBatch()
 	var turn []Receiver // of one share; kept for its room
 	for {
 		select {
@@ -55,18 +69,24 @@ func (w *worker) run(ctx context.Context, b Batch) {
 		}
 		for _, s := range w.take() {
 			s.queued.Store(false) // before looking: what is published from here on queues it again
-			left := false
 			turn = s.all(turn)
-			for _, r := range turn {
-				left = r.Flush(b) || left
-			}
+			left := s.flush(turn, b)
 			clear(turn) // who leaves is not to be kept
-			b.Send()
+			if !w.send(b) {
+				b = newBatch()
+			}
 			if left {
 				s.enqueue() // behind the others
 			}
 		}
 	}
+}
+
+// send sends a batch. It reports false after a panic, which leaves the batch in an unknown state.
+func (w *worker) send(b Batch) (ok bool) {
+	defer proxy.Recover(w.log, proxy.ScopeFanout, nil)
+	b.Send()
+	return true
 }
 
 func (w *worker) take() []*share {
@@ -84,6 +104,31 @@ func (w *worker) push(s *share) {
 	select {
 	case w.wake <- struct{}{}:
 	default:
+	}
+}
+
+// flush flushes receivers and reports whether any has more to write. A receiver that panics is aborted, and the rest
+// are still flushed. There is one deferred call per round, not per receiver, to keep it off the hot path.
+func (s *share) flush(receivers []Receiver, b Batch) (more bool) {
+	i := 0
+	defer func() {
+		if v := recover(); v != nil {
+			s.abort(receivers[i], proxy.ReportPanic(s.w.log, proxy.ScopeFanout, v))
+			more = s.flush(receivers[i+1:], b) || more
+		}
+	}()
+	for ; i < len(receivers); i++ {
+		more = receivers[i].Flush(b) || more
+	}
+	return more
+}
+
+// abort removes and ends a receiver that has panicked.
+func (s *share) abort(r Receiver, err error) {
+	defer proxy.Recover(s.w.log, proxy.ScopeFanout, nil)
+	s.remove(r)
+	if a, ok := r.(Aborter); ok {
+		a.Abort(err)
 	}
 }
 

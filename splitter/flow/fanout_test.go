@@ -65,7 +65,7 @@ func runWorkers(t *testing.T, n int) []*worker {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, w := range ws {
-		wg.Go(func() { w.run(ctx, nothing{}) })
+		wg.Go(func() { w.run(ctx, func() Batch { return nothing{} }) })
 	}
 	t.Cleanup(func() { cancel(); wg.Wait() })
 	return ws
@@ -122,7 +122,7 @@ func TestLeftoversAreServed(t *testing.T) {
 		ws := newWorkers(1)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go ws[0].run(ctx, nothing{})
+		go ws[0].run(ctx, func() Batch { return nothing{} })
 		f := newFanout(ws)
 		r := newNews(new(atomic.Int64))
 		r.leaves.Store(5)

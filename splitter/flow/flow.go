@@ -21,6 +21,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 )
@@ -30,6 +32,7 @@ import (
 type Flow struct {
 	ring    *ring // written with mu held
 	fanout  *fanout
+	log     *zap.Logger            // for panics on timer goroutines; may be nil
 	publish func()                 // called after each publication, with mu held: must not block
 	long    atomic.Bool            // a packet has come that does not fit a datagram
 	title   atomic.Pointer[string] // what is on the air; nil if nobody says

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 
+	"go.uber.org/zap"
+
 	"weir/proxy/sdp"
 )
 
@@ -12,6 +14,7 @@ import (
 type Pool struct {
 	workers []*worker
 	past    budget
+	log     *zap.Logger
 }
 
 // NewPool makes some workers, which Run runs. All flows together keep no more of the past than some bytes; 0: each is
@@ -20,11 +23,19 @@ func NewPool(workers int, past int64) *Pool {
 	return &Pool{workers: newWorkers(workers), past: budget{max: past}}
 }
 
+// SetLogger sets the logger for recovered panics. Call it before Run and New.
+func (p *Pool) SetLogger(log *zap.Logger) {
+	p.log = log
+	for _, w := range p.workers {
+		w.log = log
+	}
+}
+
 // Run serves readers until ctx is done. Each worker has a batch of its own.
 func (p *Pool) Run(ctx context.Context, newBatch func() Batch) {
 	var wg sync.WaitGroup
 	for _, w := range p.workers {
-		wg.Go(func() { w.run(ctx, newBatch()) })
+		wg.Go(func() { w.run(ctx, newBatch) })
 	}
 	wg.Wait()
 }
@@ -33,7 +44,7 @@ func (p *Pool) Run(ctx context.Context, newBatch func() Batch) {
 func (p *Pool) New(s *sdp.Session) *Flow {
 	out := newFanout(p.workers)
 	f := newFlow(s, newCNAME(), out.publish)
-	f.fanout = out
+	f.fanout, f.log = out, p.log
 	f.ring.budget, f.ring.watched = &p.past, out.watched
 	return f
 }
@@ -53,9 +64,7 @@ func (c *Crowd) Publish() { c.out.publish() }
 // Flush serves all receivers at once, workers or not.
 func (c *Crowd) Flush() {
 	for _, s := range c.out.shares {
-		for _, r := range s.all(nil) {
-			r.Flush(nil)
-		}
+		s.flush(s.all(nil), nil)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/rtp"
 )
 
@@ -48,6 +49,7 @@ func (f *Flow) maybeReport(now time.Time) {
 
 // reportAnyway is the reporter's.
 func (f *Flow) reportAnyway() {
+	defer proxy.Recover(f.log, proxy.ScopeSource, nil)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.over {
@@ -137,8 +139,8 @@ func (f *Flow) RoundTrip(r rtp.Reception, since, now time.Time) time.Duration {
 		return 0
 	}
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	sent, ok := f.clock.sent(r.Last, now)
-	f.mu.Unlock()
 	d := now.Sub(sent) - r.Delay
 	if !ok || sent.Before(since.Add(-time.Millisecond)) || d < -time.Millisecond {
 		return 0
