@@ -29,7 +29,8 @@ func newHLSPackager(f *feed, terms hls.Terms) (maker, error) {
 		return nil, err
 	}
 	c.last = c.made.Newest()
-	c.list = hls.New(hls.Options{Part: f.s.opt.Part, Window: f.s.opt.Window, Query: f.query, Date: c.made.Date, Terms: terms})
+	c.list = hls.New(hls.Options{Part: f.s.opt.Part, Window: f.s.opt.Window, MaxBytes: int64(f.s.opt.HLSMemory),
+		Query: f.query, Date: c.made.Date, Terms: terms})
 	c.dash = dash.New(c.list, f.query)
 	for c.made.Work(workPiece) {
 	}

@@ -67,6 +67,9 @@ type Options struct {
 	Part time.Duration // default 300ms
 	// Window is how far back the HLS of a feed goes. Playlists have seven segments at least.
 	Window time.Duration // default 14s
+	// HLSMemory bounds the media that one stream's live HLS and DASH hold. Zero means 256 MiB, or 2 MiB per second
+	// of Window if that is more.
+	HLSMemory proxy.Bytes
 	// Decoder is the program that makes JPEGs of key frames. It takes the arguments of ffmpeg. Without one there are none.
 	Decoder string // default ffmpeg
 }
@@ -90,6 +93,8 @@ func Flags(fs *flag.FlagSet) proxy.Build {
 	fs.StringVar(&o.Index, "front.index", "on", "`on|off`: whether browsers that ask for / see a list of the live streams that they may watch")
 	fs.DurationVar(&o.Part, "splitter.hls-part", 300*time.Millisecond, "how long a part of low-latency HLS is, 100ms to 2s. Little brings players nearer to the live edge and costs requests; three round trips are the least")
 	fs.DurationVar(&o.Window, "splitter.hls-window", 14*time.Second, "how far back the HLS of a live stream goes, seven segments at least. Much lets viewers go back, and takes memory for each stream that is watched so")
+	fs.Var(&o.HLSMemory, "splitter.hls-memory", "most `bytes` that the live HLS and DASH segments of one stream may take, "+
+		"at least 16MiB; at the limit, playlists get shorter. 0: 256MiB, or 2MiB per second of -splitter.hls-window if that is more")
 	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg", "`program` that makes snapshot.jpg of a key frame, with the arguments of ffmpeg. Empty, or not found: there is only snapshot.mp4")
 	return func(env proxy.Env) (proxy.Mode, error) {
 		if env.Dry {
@@ -154,6 +159,9 @@ func (o *Options) Validate() error {
 	}
 	if o.Window < 0 || o.Window > 12*time.Hour {
 		bad("hls-window", o.Window, "0 to 12h")
+	}
+	if o.HLSMemory != 0 && o.HLSMemory < 16<<20 {
+		bad("hls-memory", o.HLSMemory, "0, or 16MiB or more")
 	}
 	switch o.Start {
 	case flow.StartInstant, flow.StartBurst, flow.StartKeyframe:

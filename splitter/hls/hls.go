@@ -27,6 +27,9 @@ type Options struct {
 	Part time.Duration // default 300ms
 	// Window is how far back a playlist goes; it has seven segments at least.
 	Window time.Duration
+	// MaxBytes bounds the media that the muxer holds. At the bound, playlists list fewer segments than Window asks
+	// for. The default is 256 MiB, or 2 MiB per second of Window if that is more.
+	MaxBytes int64
 	// Query is added to all that playlists name, with no question mark.
 	Query string
 	// Date tells when a fragment was taken.
@@ -44,14 +47,16 @@ type Muxer struct {
 	early []*mp4.Fragment // before there is enough to begin with
 	date  time.Time       // of the time 0 of the flow
 
-	segments []segment // the last one is open
-	gathered []*mp4.Fragment
-	parts    int           // so far
-	key      time.Duration // when the last key frame began
-	room     int           // pictures that a part has room for
-	count    int           // pictures of the open segment
-	likely   int           // pictures that it will have, if it ends as the last one did
-	clock    clock
+	segments     []segment // the last one is open
+	listed       int       // number of complete segments in the playlist
+	gathered     []*mp4.Fragment
+	partDuration time.Duration // total of gathered
+	parts        int           // so far
+	key          time.Duration // when the last key frame began
+	room         int           // pictures that a part has room for
+	count        int           // pictures of the open segment
+	likely       int           // pictures that it will have, if it ends as the last one did
+	clock        clock
 
 	now atomic.Pointer[state]
 }
@@ -61,6 +66,7 @@ func New(o Options) *Muxer {
 	var b [4]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
 	o.Part = cmp.Or(o.Part, 300*time.Millisecond)
+	o.MaxBytes = cmp.Or(o.MaxBytes, max(256<<20, int64(o.Window/time.Second)*(2<<20)))
 	m := &Muxer{opt: o, terms: o.Terms, epoch: hex.EncodeToString(b[:])}
 	m.now.Store(&state{next: make(chan struct{})})
 	return m

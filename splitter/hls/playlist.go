@@ -35,7 +35,7 @@ func (s *state) newest() (number int64, place int) {
 // show lists what there is, and wakes those who wait for it.
 func (m *Muxer) show() {
 	old := m.now.Load()
-	s := &state{segments: append([]segment(nil), m.segments...), lists: m.lists(), next: make(chan struct{})}
+	s := &state{segments: append([]segment(nil), m.segments...), lists: m.listed, next: make(chan struct{})}
 	s.low = m.list(s, true)
 	if n := len(old.segments); n > 0 && old.segments[n-1].number == m.segments[len(m.segments)-1].number {
 		s.plain = old.plain

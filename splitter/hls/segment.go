@@ -1,6 +1,7 @@
 package hls
 
 import (
+	"slices"
 	"time"
 
 	"weir/splitter/mp4"
@@ -22,7 +23,7 @@ type segment struct {
 	head   *mp4.Head
 	begins time.Duration
 	lasts  time.Duration
-	size   int
+	size   int64  // bytes, including the part that is not closed yet
 	parts  []part // only ever appended to: states share it
 	zero   time.Time
 	apart  *apart
@@ -33,23 +34,27 @@ func (m *Muxer) take(f *mp4.Fragment, edge bool) {
 	open := &m.segments[len(m.segments)-1]
 	lasts := f.Begins - open.begins
 	another := f.Head != open.head
+	limit := m.segmentLimit(lasts)
+	full := open.size+int64(len(f.Bytes)) > limit || f.Key && open.size > limit/2 // cut at a keyframe if possible
 	switch {
-	case lasts == 0:
+	case m.count == 0:
 	case another || f.Away && f.Key:
 		m.cut(f, true, another)
-	case edge || f.Key && (lasts >= shortest || lasts+f.Begins-m.key > m.Target()+slack) || lasts >= max(longest, m.Target()):
+	case edge || full || f.Key && (lasts >= shortest || lasts+f.Begins-m.key > m.Target()+slack) || lasts >= max(longest, m.Target()):
 		m.cut(f, false, false)
 	case f.Away:
 		m.closePart() // no part lasts as long as the source was away
 	}
-	if m.gatheredFor()+f.Lasts > m.terms.Part {
+	if m.partDuration+f.Lasts > m.terms.Part {
 		m.closePart()
 	}
 	if m.gathered = append(m.gathered, f); f.Key {
 		m.key = f.Begins
 	}
 	m.count++
-	if m.gatheredFor()+f.Lasts > m.terms.Part || m.leavesWhole() { // no other picture has room: it need not be waited for
+	m.partDuration += f.Lasts
+	m.segments[len(m.segments)-1].size += int64(len(f.Bytes))
+	if m.partDuration+f.Lasts > m.terms.Part || m.leavesWhole() { // no other picture has room: it need not be waited for
 		m.closePart()
 	}
 }
@@ -61,20 +66,12 @@ func (m *Muxer) leavesWhole() bool {
 	return m.count == len(m.gathered) && m.gathered[0].Key && m.count == m.likely%m.room
 }
 
-// gatheredFor is how long the part is that is not closed yet.
-func (m *Muxer) gatheredFor() (d time.Duration) {
-	for _, f := range m.gathered {
-		d += f.Lasts
-	}
-	return d
-}
-
 // closePart adds what was gathered to the open segment, in one piece.
 func (m *Muxer) closePart() {
 	if len(m.gathered) == 0 {
 		return
 	}
-	p, size := part{number: m.parts, lasts: m.gatheredFor()}, 0
+	p, size := part{number: m.parts, lasts: m.partDuration}, 0
 	for _, f := range m.gathered {
 		size += len(f.Bytes)
 	}
@@ -84,12 +81,11 @@ func (m *Muxer) closePart() {
 		p.key = p.key || f.Key
 	}
 	clear(m.gathered) // they keep all that follow them
-	m.gathered = m.gathered[:0]
+	m.gathered, m.partDuration = m.gathered[:0], 0
 	m.parts++
 	open := &m.segments[len(m.segments)-1]
 	open.parts = append(open.parts, p)
 	open.lasts += p.lasts
-	open.size += size
 }
 
 // cut ends the open segment and begins another one with a fragment.
@@ -111,20 +107,52 @@ func (m *Muxer) cut(f *mp4.Fragment, breaks, another bool) {
 	m.forget()
 }
 
-// forget drops what no player may ask for any more.
+// forget slides the playlist window after a segment is complete, and drops the segments that players can no longer
+// ask for. The window is bounded by duration, by count and in bytes.
 func (m *Muxer) forget() {
-	n := len(m.segments) - 1 // of them are complete
-	if old := n - kept - m.lists(); old > 0 {
+	complete := m.segments[:len(m.segments)-1]
+	most := min(m.listed+1, max(listed, int(m.opt.Window/minAverageSegment))) // the media sequence never goes back
+	var length time.Duration
+	for m.listed = 0; m.listed < most && (m.listed < listed || length < m.opt.Window); m.listed++ {
+		length += complete[len(complete)-1-m.listed].lasts
+	}
+	retained := min(len(complete), m.listed+kept)
+	if n := m.countFitting(complete); n < retained {
+		retained, m.listed = n, min(m.listed, n, max(n-kept, minWindowSegments))
+	}
+	if old := len(complete) - retained; old > 0 {
 		m.segments = append([]segment(nil), m.segments[old:]...)
 	}
 }
 
-// lists is how many complete segments a playlist has, if there are as many.
-func (m *Muxer) lists() (n int) {
+// countFitting returns how many of the newest complete segments fit in the window's byte limit, at least one.
+func (m *Muxer) countFitting(complete []segment) (n int) {
+	var size int64
 	var length time.Duration
-	for i := len(m.segments) - 2; i >= 0 && (n < listed || length < m.opt.Window); i-- {
-		length += m.segments[i].lasts
+	for _, g := range slices.Backward(complete) {
+		if size, length = size+g.size, length+g.lasts; size > m.windowLimit(length) {
+			break
+		}
 		n++
 	}
-	return n
+	return max(n, 1)
+}
+
+// Byte limits. Besides Options.MaxBytes, media may not exceed maxByteRate by its own timestamps, so that a source
+// with a slow or stopped clock costs less than a valid stream does.
+const (
+	minWindowSegments = 3                      // complete segments that fit in MaxBytes besides the open one (RFC 8216 §6.2.2)
+	minAverageSegment = 500 * time.Millisecond // bounds the segment count when every keyframe is a discontinuity
+	maxByteRate       = 200e6 / 8
+	segmentAllowance  = 16 << 20 // bytes that a segment may have above maxByteRate: the largest frame
+)
+
+// segmentLimit returns the most bytes that a segment of the given duration may have.
+func (m *Muxer) segmentLimit(d time.Duration) int64 {
+	return min(m.opt.MaxBytes/(minWindowSegments+1), segmentAllowance+int64(max(d, 0).Seconds()*maxByteRate))
+}
+
+// windowLimit returns the most bytes that complete segments of the given total duration may have.
+func (m *Muxer) windowLimit(d time.Duration) int64 {
+	return minWindowSegments * m.segmentLimit(d/minWindowSegments)
 }

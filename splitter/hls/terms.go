@@ -62,8 +62,9 @@ func ParseTerms(text string) (t Terms, err error) {
 func (m *Muxer) begin(fs []*mp4.Fragment) bool {
 	m.early = append(m.early, fs...)
 	first, edge := -1, -1
+	var size int64
 	for i, f := range m.early {
-		if f.Key {
+		if size += int64(len(f.Bytes)); f.Key {
 			if edge = i; first < 0 {
 				first = i
 			}
@@ -77,10 +78,10 @@ func (m *Muxer) begin(fs []*mp4.Fragment) bool {
 	m.early = m.early[first:]
 	edge -= first
 	if m.early[edge].Begins-m.early[0].Begins < enough {
-		if last.Begins-m.early[0].Begins < longest {
+		if d := last.Begins - m.early[0].Begins; d < longest && (size <= m.windowLimit(d) || len(m.early) == 1) {
 			return false
 		}
-		edge = len(m.early) - 1 // key frames are too rare to wait for one
+		edge = len(m.early) - 1 // keyframes are too rare, or the media too large, to wait
 	}
 	m.promise(m.early[:edge])
 	m.date = m.opt.Date(last).Add(-last.Begins)
@@ -106,9 +107,9 @@ func (m *Muxer) promise(past []*mp4.Fragment) {
 		picture = max(picture, f.Lasts)
 	}
 	last := past[len(past)-1]
-	length := last.Begins + last.Lasts - past[0].Begins
+	length := max(last.Begins+last.Lasts-past[0].Begins, time.Millisecond)
 	between = max(between, last.Begins+last.Lasts-key)
-	usual := length / time.Duration(len(past))
+	usual := max(length/time.Duration(len(past)), 1)
 	if past[0].Head.Width > 0 {
 		t.rate = 1 / usual.Seconds()
 		if whole := math.Round(t.rate); math.Abs(t.rate-whole) < whole/2000 { // 29.97 is none
