@@ -21,6 +21,7 @@ const (
 	ScopeProbe    PanicScope = "probe"    // a health check of an origin
 	ScopeRTSP     PanicScope = "rtsp"     // a viewer's RTSP connection or datagram
 	ScopeHTTP     PanicScope = "http"     // an HTTP request
+	ScopeCluster  PanicScope = "cluster"  // a gossip message, or a reaction to one
 )
 
 // panics is package-level state because, like the Go runtime's metrics, it describes the process.
@@ -30,7 +31,7 @@ var panics = func() *prometheus.CounterVec {
 		Help: "Recovered panics. Each is a bug that ended one stream or connection; the log has its stack.",
 	}, []string{"scope"})
 	for _, s := range []PanicScope{
-		ScopeSource, ScopeFanout, ScopePackager, ScopeVOD, ScopeFill, ScopeRelay, ScopeProbe, ScopeRTSP, ScopeHTTP,
+		ScopeSource, ScopeFanout, ScopePackager, ScopeVOD, ScopeFill, ScopeRelay, ScopeProbe, ScopeRTSP, ScopeHTTP, ScopeCluster,
 	} {
 		v.WithLabelValues(string(s))
 	}

@@ -171,7 +171,10 @@ var cacheStatus = []byte("\r\nCache-Status: ")
 
 // done is the Hit's Done. The header is the cache's to use anew after that.
 func (x *hit) done(n int64) {
-	x.status = int(x.Header[9]-'0')*100 + int(x.Header[10]-'0')*10 + int(x.Header[11]-'0') // HTTP/1.1 200
+	x.status = http.StatusInternalServerError // if Wait has panicked, there is no header
+	if len(x.Header) >= len("HTTP/1.1 200") {
+		x.status = int(x.Header[9]-'0')*100 + int(x.Header[10]-'0')*10 + int(x.Header[11]-'0')
+	}
 	if i := bytes.LastIndex(x.Header, cacheStatus); i >= 0 {
 		line, _, _ := bytes.Cut(x.Header[i+len(cacheStatus):], []byte("\r"))
 		if x.cache = "hit"; bytes.Contains(line, []byte("detail=stale")) {

@@ -193,6 +193,19 @@ func TestOwnPages(t *testing.T) {
 	}
 }
 
+func TestHandlerPanicIsReported(t *testing.T) {
+	panics := proxytest.WatchPanics(t, proxy.ScopeHTTP)
+	c := config()
+	c.Log = panics.Log
+	c.Routes = map[string]http.HandlerFunc{"GET /bug": func(http.ResponseWriter, *http.Request) { panic("BUG") }}
+	a := start(t, Options{}, c)
+	if _, err := http.Get("http://" + a.Addr().String() + "/bug"); err == nil {
+		t.Error("the request was not aborted")
+	}
+	panics.Expect("TestHandlerPanicIsReported")
+	get200(t, a, "/livez")
+}
+
 func TestMethods(t *testing.T) {
 	a := start(t, Options{}, config())
 	f := func(method, target string, code int, allow string) {

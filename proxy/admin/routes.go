@@ -43,7 +43,22 @@ func (a *Admin) routes() http.Handler {
 			guarded("/"+p.Name+"/", http.StripPrefix("/"+p.Name, own.Admin()).ServeHTTP)
 		}
 	}
-	return withHeaders(mux)
+	return a.reportPanics(withHeaders(mux))
+}
+
+// reportPanics logs and counts a handler's panic, which net/http would only write to the debug log.
+func (a *Admin) reportPanics(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() {
+			if v := recover(); v != nil {
+				if v != http.ErrAbortHandler {
+					proxy.ReportPanic(a.log, proxy.ScopeHTTP, v) //nolint:errcheck // the request is aborted
+				}
+				panic(http.ErrAbortHandler)
+			}
+		}()
+		next.ServeHTTP(w, r)
+	})
 }
 
 // withHeaders sets what every answer carries; a handler that needs more than

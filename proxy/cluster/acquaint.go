@@ -120,6 +120,7 @@ type stranger struct {
 
 // unknown is where a packet comes from, if that is a node of this cluster that is not known.
 func (c *Cluster) unknown(s stranger) []netip.AddrPort {
+	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	if !c.ours(s.packet) {
 		return nil
 	}

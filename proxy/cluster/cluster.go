@@ -191,7 +191,7 @@ func (c *Cluster) work(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.views.changed:
-			c.views.tell()
+			c.notifyWatchers()
 		case <-tick.C:
 			c.lookAtKeys()
 			c.tend(time.Now())
@@ -201,7 +201,17 @@ func (c *Cluster) work(ctx context.Context) {
 
 // tend forgets what is over and says what is to be said again.
 func (c *Cluster) tend(now time.Time) {
+	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
+	for _, at := range c.expire(now) {
+		c.log.Error("another node has this node's name, give one of them another -cluster.name", zap.Stringer("address", at))
+	}
+}
+
+// expire drops expired records and members, republishes what is due, and returns the addresses of newly found nodes
+// that have this node's name.
+func (c *Cluster) expire(now time.Time) []netip.AddrPort {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.table.sweep(now) {
 		c.views.outdate()
 	}
@@ -210,11 +220,7 @@ func (c *Cluster) tend(now time.Time) {
 	if now.Sub(c.voice.said) >= sayEvery {
 		c.say(now)
 	}
-	namesakes := c.conflict.note(c.others(now))
-	c.mu.Unlock()
-	for _, at := range namesakes {
-		c.log.Error("another node has this node's name, give one of them another -cluster.name", zap.Stringer("address", at))
-	}
+	return c.conflict.note(c.others(now))
 }
 
 // Drain implements proxy.Drainer: the others are told that this node takes nothing

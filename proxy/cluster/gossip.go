@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"weir/proxy"
+
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 )
@@ -87,6 +89,7 @@ func (c *Cluster) Told(topic string) iter.Seq2[string, []byte] {
 
 // hear takes a record that another node sent; relay says whether to send it on.
 func (c *Cluster) hear(b []byte, relay bool) {
+	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	r, why := decodeRecord(b)
 	now := time.Now()
 	c.mu.Lock()
@@ -171,12 +174,14 @@ func (d delegate) NotifyMsg(b []byte) { d.c.hear(b, true) }
 
 // GetBroadcasts implements memberlist.Delegate.
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
+	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	return d.c.voice.broadcasts(overhead, limit)
 }
 
 // LocalState implements memberlist.Delegate: a version, and then all that is live,
 // each record after its length.
 func (d delegate) LocalState(bool) []byte {
+	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	now := time.Now()
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
@@ -194,6 +199,7 @@ func (d delegate) LocalState(bool) []byte {
 // they may have been cut off. What the first node has told to one that has just
 // started, they know.
 func (d delegate) MergeRemoteState(b []byte, _ bool) {
+	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	d.c.mu.Lock()
 	relay := len(d.c.table.nodes) > 1
 	d.c.mu.Unlock()

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy"
+
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 )
@@ -79,7 +81,8 @@ var errUnfit = errors.New("does not say who it is, or there are too many")
 
 // NotifyAlive implements memberlist.AliveDelegate: it keeps out who is no node of
 // this kind, before memberlist remembers anything of it.
-func (e events) NotifyAlive(n *memberlist.Node) error {
+func (e events) NotifyAlive(n *memberlist.Node) (err error) {
+	defer proxy.Recover(e.c.log, proxy.ScopeCluster, func(cause error) { err = cause })
 	if n.Name == e.c.self.start {
 		return nil
 	}
@@ -117,6 +120,7 @@ func (e events) NotifyUpdate(n *memberlist.Node) { e.c.joins(n) }
 func (e events) NotifyLeave(n *memberlist.Node) { e.c.leaves(n.Name, time.Now()) }
 
 func (c *Cluster) joins(n *memberlist.Node) {
+	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	i, err := decodeIdentity(n.Meta)
 	if n.Name == c.self.start || err != nil {
 		return
@@ -148,6 +152,7 @@ func (c *Cluster) enter(n *memberlist.Node, i Identity, now time.Time) (fresh bo
 
 // leaves marks a member as left.
 func (c *Cluster) leaves(name string, now time.Time) {
+	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	if m, again := c.exit(name, now); m.left {
 		c.log.Info("node left", zap.String("node", m.Name), zap.Stringer("address", m.gossip), zap.Bool("said_so", m.bye), zap.Bool("is_back", again))
 	}

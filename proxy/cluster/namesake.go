@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"time"
 
+	"weir/proxy"
+
 	"github.com/hashicorp/memberlist"
 )
 
@@ -110,6 +112,7 @@ func (c *Cluster) others(now time.Time) (all []*member) {
 // started within the same millisecond are one start for memberlist, at two addresses; it
 // says so with each exchange, every half minute.
 func (e events) NotifyConflict(is, other *memberlist.Node) {
+	defer proxy.Recover(e.c.log, proxy.ScopeCluster, nil)
 	if is.Name == e.c.self.start {
 		e.c.mu.Lock()
 		defer e.c.mu.Unlock()

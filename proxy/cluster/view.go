@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"weir/proxy"
 )
 
 // A view is what follows from members and states: one node per ID.
@@ -31,10 +33,13 @@ func (v *views) outdate() {
 	}
 }
 
-// tell calls those who watch.
-func (v *views) tell() {
-	for _, f := range v.watches {
-		f()
+// notifyWatchers calls the functions that were registered with OnChange.
+func (c *Cluster) notifyWatchers() {
+	for _, f := range c.views.watches {
+		func() {
+			defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
+			f()
+		}()
 	}
 }
 

@@ -66,6 +66,11 @@ func (e httpErrors) Write(b []byte) (int, error) {
 	text := strings.TrimSpace(string(b))
 	failure, handshake := strings.CutPrefix(text, "http: TLS handshake error from ")
 	switch {
+	case strings.HasPrefix(text, "http: panic serving"), strings.HasPrefix(text, "http2: panic serving"):
+		// net/http logs from the function that recovered, so the stack still shows the panic. This covers handlers,
+		// the fast path and TLS callbacks. It does not log http.ErrAbortHandler.
+		message, _, _ := strings.Cut(text, "\n")
+		proxy.ReportPanic(e.f.log, proxy.ScopeHTTP, message) //nolint:errcheck // net/http ends the request
 	case handshake && strings.HasSuffix(failure, ": EOF"): // see conn.handshake
 	case handshake:
 		from, why, _ := strings.Cut(failure, ": ")
@@ -143,6 +148,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	defer cancel()
 	s := &served{cancel: cancel, socket: socketOf(r), w: w}
 	defer s.over()
+	defer s.closeOnPanic()
 	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithServed(ctx, s)))
 	if s.over() { // what breaks off must not look whole, nor its connection be used again
 		panic(http.ErrAbortHandler)
@@ -251,7 +257,7 @@ type connKey struct{}
 // withConn is http.Server.ConnContext.
 func withConn(ctx context.Context, nc net.Conn) context.Context {
 	switch c := nc.(type) {
-	case *quickConn:
+	case *quickConn, *conn:
 		return context.WithValue(ctx, connKey{}, c)
 	case *tls.Conn:
 		if below, ok := c.NetConn().(*conn); ok {

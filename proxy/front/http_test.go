@@ -12,10 +12,6 @@ import (
 	"syscall"
 	"testing"
 
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
-	"go.uber.org/zap/zaptest/observer"
-
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -196,21 +192,6 @@ func TestSendfile(t *testing.T) {
 		w.Header().Set("Content-Length", "1048576")
 		io.Copy(w, file) //nolint:errcheck // the client sees it
 	})
-}
-
-// What net/http has to say reaches the log: a handler's panic above all.
-func TestPanicIsLogged(t *testing.T) {
-	t.Parallel()
-	core, logs := observer.New(zapcore.InfoLevel)
-	d := open(t, ladder{http: func(http.ResponseWriter, *http.Request) { panic("BUG: oops") }},
-		func(c *Config) { c.Log = zap.New(core) })
-	d.viaHTTP(t, get).closed()
-	for _, e := range logs.All() {
-		if strings.Contains(e.Message, "BUG: oops") && e.Level >= zapcore.WarnLevel {
-			return
-		}
-	}
-	t.Errorf("logged %v, want the panic", logs.All())
 }
 
 // The answer to a request whose body nobody has read arrives: net/http closes

@@ -58,6 +58,7 @@ func (a *anteroom) enter(c net.Conn, f func(net.Conn)) {
 	a.waiting[c] = struct{}{}
 	a.wg.Go(func() {
 		defer a.leave(c)
+		defer proxy.Recover(a.l.log, a.l.panicScope(), func(error) { c.Close() })
 		f(c)
 	})
 }

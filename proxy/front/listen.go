@@ -86,6 +86,13 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 
 func (l *listener) isRTSP() bool { return strings.HasPrefix(l.protocol, "rtsp") }
 
+func (l *listener) panicScope() proxy.PanicScope {
+	if l.isRTSP() {
+		return proxy.ScopeRTSP
+	}
+	return proxy.ScopeHTTP
+}
+
 // The following may be called on a nil listener: one that is off.
 
 func (l *listener) addr() net.Addr {
@@ -187,6 +194,7 @@ func (l *listener) acceptOne() (net.Conn, error) {
 // admit is letIn for a connection that comes by itself; nil if it is refused, and
 // closed soon.
 func (l *listener) admit(c net.Conn) *conn {
+	defer proxy.Recover(l.log, l.panicScope(), func(error) { c.Close() })
 	vc, refusal := l.letIn(c, c.RemoteAddr())
 	switch {
 	case refusal == nil:

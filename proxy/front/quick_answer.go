@@ -57,20 +57,22 @@ func (c *quickConn) answer(b []byte) (n int, err error) {
 		c.checked = &q.viewer
 		return 0, nil
 	}
-	if h.Wait != nil {
-		c.await(h)
-	}
 	return n, c.write(h)
 }
 
 // write sends an answer. It fails when the viewer takes next to nothing for too
 // long; not when it is slow.
 func (c *quickConn) write(h *proxy.Hit) (err error) {
+	var sent int64
+	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
+	if h.Wait != nil {
+		c.await(h)
+	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
 	c.out = c.vec
 	var taken progress
-	sent, more := int64(-len(h.Header)), true
-	for more {
+	sent = int64(-len(h.Header))
+	for more := true; more; {
 		c.limitStall()
 		var n int64
 		n, err = tcp.WriteBuffers(c.Conn, &c.out)
@@ -78,7 +80,6 @@ func (c *quickConn) write(h *proxy.Hit) (err error) {
 		sent += n
 		more = errors.Is(err, os.ErrDeadlineExceeded) && (n >= minTaken || taken.made(c.tcp, c.written.Load()))
 	}
-	h.Done(max(sent, 0))
 	c.answered = time.Now()
 	return err
 }

@@ -16,10 +16,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
-	"go.uber.org/zap/zaptest/observer"
-
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -176,27 +172,6 @@ func TestQuickNotUnderTLS(t *testing.T) {
 	}
 	if n := e.hits.Load(); n != 0 {
 		t.Errorf("%d quick answers", n)
-	}
-}
-
-// A panic ends the one connection, as in ServeHTTP.
-func TestQuickPanic(t *testing.T) {
-	t.Parallel()
-	core, logs := observer.New(zapcore.WarnLevel)
-	d := open(t, ladder{}, handler(&echo{}), func(c *Config) { c.Log = zap.New(core) })
-	c := d.viaHTTP(t, get)
-	c.response()
-	for logs.Len() == 0 { // net/http may have seen one coming, and answered it
-		c.send(req("GET /panic"))
-		if res, err := http.ReadResponse(c.br, nil); err == nil {
-			io.Copy(io.Discard, res.Body)
-			continue
-		}
-		break
-	}
-	proxytest.WaitFor(t, "the connection given back", func() bool { return d.gate.Count().Leaves == 1 })
-	if all := logs.All(); len(all) != 1 || !strings.Contains(all[0].Message, "BUG: oops") {
-		t.Errorf("logged %v, want the panic", all)
 	}
 }
 

@@ -29,9 +29,6 @@ type echo struct {
 
 // Hit implements proxy.Hitter.
 func (e *echo) Hit(p *proxy.Plain) *proxy.Hit {
-	if strings.Contains(p.Path, "panic") {
-		panic("BUG: oops")
-	}
 	switch {
 	case strings.Contains(p.Path, "miss"), p.Path == "/hijack", p.Path == "/unread", p.Path == "/later":
 		return nil

@@ -34,6 +34,7 @@ func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 // serveRTSP serves a connection that has been added; tunnel makes the stream that it carries if that came by HTTP.
 // Viewers stay for hours, and what stands on the stack meanwhile is multiplied by them: so it is little.
 func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *conn, tunnel func() net.Conn) {
+	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
 	defer f.end(c, cancel)
 	if rc := f.meet(ctx, c, tunnel); rc != nil {
 		f.cfg.Handler.ServeRTSP(proxy.WithServed(ctx, &served{cancel: cancel}), rc)

@@ -43,6 +43,17 @@ func (s *served) over() (ended bool) {
 	return s.ended
 }
 
+// closeOnPanic closes an HTTP/1 connection whose handler panics, because net/http does not close one that was
+// hijacked. It must be deferred.
+func (s *served) closeOnPanic() {
+	if v := recover(); v != nil {
+		if v != http.ErrAbortHandler && s.socket != nil {
+			s.socket.Close()
+		}
+		panic(v)
+	}
+}
+
 // socketOf is the connection of a request that has it alone.
 func socketOf(r *http.Request) *conn {
 	if r.ProtoMajor > 1 {

@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"sync"
+	"testing"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+func TestPanicInWatcherSparesOthers(t *testing.T) {
+	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)
+	a := setup{name: "a"}.make(t)
+	a.log = panics.Log
+	sawDrain := make(chan struct{})
+	notify := sync.OnceFunc(func() { close(sawDrain) })
+	a.OnChange(func() { panic("BUG: injected") })
+	a.OnChange(func() {
+		if a.node("b").State == Draining {
+			notify()
+		}
+	})
+	b := start(t, "b", a.run())
+	panics.Expect("TestPanicInWatcherSparesOthers")
+	b.Drain()
+	<-sawDrain
+}
+
+// A handler that panics drops its message and releases the lock.
+func TestPanicInGossipHandlerIsRecovered(t *testing.T) {
+	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)
+	p := still(t)
+	p.log = panics.Log
+	r := sample()
+	p.table.nodes, p.members.all = nil, nil // storing into them panics
+	delegate{p.Cluster}.NotifyMsg(r.append(nil))
+	panics.Expect("NotifyMsg")
+	p.joined(t, "x", 1)
+	panics.Expect("NotifyJoin")
+
+	p.table, p.members.all = newTable(p.self.ID), map[string]*member{}
+	p.joined(t, "a", 1)
+	delegate{p.Cluster}.NotifyMsg(r.append(nil))
+	if got := p.told(r.topic); got != "a=/a.ts" {
+		t.Errorf("after the panics, received %q", got)
+	}
+}
