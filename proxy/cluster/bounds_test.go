@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"io"
 	"net"
 	"testing"
 	"time"
@@ -90,4 +91,35 @@ func TestStreamsAreBounded(t *testing.T) {
 	proxytest.WaitFor(t, "all are given back", func() bool { return open() == 0 })
 	b := start(t, "b", a)
 	meet(t, a, b)
+}
+
+// An endlessConn always has data to read.
+type endlessConn struct{ net.Conn }
+
+func (endlessConn) Read(b []byte) (int, error) { return len(b), nil }
+func (endlessConn) Close() error               { return nil }
+
+func TestInboundBytesAreBounded(t *testing.T) {
+	tr := still(t).transport
+	first, second := tr.track(endlessConn{}, true), tr.track(endlessConn{}, true)
+	_, err := io.CopyN(io.Discard, first, maxInboundBytes/2)
+	proxytest.Must(t, err)
+	if n, err := io.Copy(io.Discard, second); n != maxInboundBytes/2 || err != errInboundLimit {
+		t.Errorf("read %d bytes, %v, want %d and the limit", n, err, maxInboundBytes/2)
+	}
+	second.Close()
+	if _, err := io.CopyN(io.Discard, first, maxInboundBytes/2); err != nil {
+		t.Errorf("after the other stream was closed: %v", err)
+	}
+}
+
+func TestDepartedPeersArePruned(t *testing.T) {
+	now := time.Now()
+	gone, recent := newID("gone"), newID("recent")
+	u := &Upstream{out: map[ID]time.Time{gone: now.Add(-time.Second), recent: now.Add(peerOut)}}
+	u.greeted.Store(gone, greeted{200, now.Add(-time.Second)})
+	u.prune(now)
+	if _, ok := u.greeted.Load(gone); ok || len(u.out) != 1 || !u.isOut(recent, now) {
+		t.Errorf("probe result kept: %v; excluded peers: %v", ok, u.out)
+	}
 }

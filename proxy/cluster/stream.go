@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 )
@@ -9,8 +10,9 @@ import (
 // A stream is a connection that the transport counts, and closes when it ends.
 type stream struct {
 	net.Conn
-	t       *transport
-	inbound bool
+	t        *transport
+	inbound  bool
+	received int // counted in connections.received, and guarded like it
 }
 
 // connections are the streams that are open, and the dials that are to become some.
@@ -18,9 +20,10 @@ type connections struct {
 	dials  context.Context // of all dials, since memberlist's interface has none
 	hangUp context.CancelFunc
 
-	mu      sync.Mutex
-	streams map[*stream]struct{}
-	inbound int
+	mu       sync.Mutex
+	streams  map[*stream]struct{}
+	inbound  int
+	received int // bytes read from the open inbound streams
 }
 
 // track takes a connection in; nil if there are too many, or no more wanted.
@@ -30,7 +33,7 @@ func (t *transport) track(conn net.Conn, inbound bool) *stream {
 	if t.closed() || !t.conns.room(inbound) {
 		return nil
 	}
-	s := &stream{conn, t, inbound}
+	s := &stream{Conn: conn, t: t, inbound: inbound}
 	t.conns.add(s)
 	return s
 }
@@ -59,9 +62,24 @@ func (c *connections) remove(s *stream) {
 		delete(c.streams, s)
 		if s.inbound {
 			c.inbound--
+			c.received -= s.received
 		}
 	}
 }
+
+// charge counts n bytes read from an inbound stream, and reports whether they fit in maxInboundBytes.
+func (c *connections) charge(s *stream, n int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, isOpen := c.streams[s]; !isOpen || c.received+n > maxInboundBytes {
+		return false
+	}
+	s.received += n
+	c.received += n
+	return true
+}
+
+var errInboundLimit = errors.New("too much gossip is being received at once")
 
 // drop closes the connections that this node made, or all.
 func (c *connections) drop(all bool) {
@@ -78,6 +96,10 @@ func (c *connections) drop(all bool) {
 func (s *stream) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	s.t.traffic.tcpIn.Add(uint64(n))
+	if s.inbound && n > 0 && !s.t.conns.charge(s, n) {
+		s.t.reject(oversize)
+		return 0, errInboundLimit
+	}
 	return n, err
 }
 

@@ -21,6 +21,9 @@ const (
 	// maxStreams is how many connections others may have at once. Memberlist gives
 	// each five seconds, and none of them has shown a key yet.
 	maxStreams = 128
+	// maxInboundBytes limits what all open inbound connections together may have sent. memberlist buffers up to 20 MiB
+	// for each before it checks the key. A full state exchange is below 10 MiB.
+	maxInboundBytes = 64 << 20
 	// socketBuffer is asked for, in bytes; gossip comes in bursts.
 	socketBuffer = 1 << 20
 )

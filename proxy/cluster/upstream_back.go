@@ -20,6 +20,7 @@ func (u *Upstream) recall(ctx context.Context) {
 			return
 		case <-tick.C:
 			u.greetOut()
+			u.prune(time.Now())
 		}
 	}
 }
@@ -46,4 +47,16 @@ func (u *Upstream) judge(n *Node, code int) {
 	} else {
 		u.out[n.ID] = time.Now().Add(peerOut)
 	}
+}
+
+// prune drops expired entries, which would otherwise pile up as peers come and go.
+func (u *Upstream) prune(now time.Time) {
+	for id, last := range u.greeted.Range {
+		if now.Sub(last.(greeted).at) >= fresh {
+			u.greeted.Delete(id)
+		}
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	maps.DeleteFunc(u.out, func(_ ID, until time.Time) bool { return now.After(until) })
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -128,7 +129,7 @@ func optionsOf(c net.Conn, host, protocol string) (code int) {
 	if _, err := fmt.Fprintf(c, "OPTIONS * %s\r\nHost: %s\r\nCSeq: 1\r\nConnection: close\r\n\r\n", protocol, host); err != nil {
 		return 0
 	}
-	line, _ := bufio.NewReader(c).ReadString('\n')
+	line, _ := bufio.NewReader(io.LimitReader(c, 1<<10)).ReadString('\n')
 	_, rest, _ := strings.Cut(line, " ")
 	_, _ = fmt.Sscan(rest, &code) // 0 if there is none
 	return code
