@@ -66,6 +66,7 @@ type Log struct {
 
 	mu          sync.Mutex
 	buf, spare  []byte
+	flushing    int // bytes that are being written, which return to buf if that fails
 	lines, lost uint64
 	failure     error // of the last write
 }
@@ -137,7 +138,7 @@ func (l *Log) moved() bool {
 func (l *Log) flush() {
 	l.mu.Lock()
 	b := l.buf
-	l.buf, l.spare = l.spare[:0], nil
+	l.buf, l.spare, l.flushing = l.spare[:0], nil, len(b)
 	l.mu.Unlock()
 	n := 0
 	if len(b) > 0 {
@@ -147,7 +148,7 @@ func (l *Log) flush() {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n < len(b) {
+	if l.flushing = 0; n < len(b) {
 		l.buf, l.spare = append(b[n:], l.buf...), l.buf[:0]
 		return
 	}
@@ -172,7 +173,7 @@ func (l *Log) note(err error) {
 func (l *Log) write(e *entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.buf) > most {
+	if len(l.buf)+l.flushing > most {
 		l.lost++
 		return
 	}

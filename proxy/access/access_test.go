@@ -222,6 +222,30 @@ func TestLinesWaitForRoom(t *testing.T) {
 	}
 }
 
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
+
+// Lines that arrive during a slow write that then fails count against the same limit.
+func TestBufferIsBoundedDuringFailingWrites(t *testing.T) {
+	var l *Log
+	e := &entry{path: strings.Repeat("/x", 500)}
+	l, err := New(Options{File: "-"}, writerFunc(func([]byte) (int, error) {
+		for lost := l.lost; l.lost == lost; {
+			l.write(e)
+		}
+		return 0, syscall.EIO
+	}), zap.NewNop())
+	proxytest.Must(t, err)
+	l.write(e)
+	for range 3 {
+		l.flush()
+	}
+	if len(l.buf) > most+2<<10 {
+		t.Errorf("%d bytes are buffered, want about %d", len(l.buf), most)
+	}
+}
+
 // BenchmarkHit is what the log adds to a cache hit, whose own cost is more than 20 µs.
 func BenchmarkHit(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())

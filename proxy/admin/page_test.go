@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/proxytest"
 )
 
 // What parts report, as far as the page reads it.
@@ -134,6 +135,17 @@ func TestPageOfManyStreams(t *testing.T) {
 	inOrder(t, body, `Streams <small>5000</small>`, `4800 more`)
 	found := pageOf(t, "?q=CAM/4711", part)
 	inOrder(t, found, `value="CAM/4711"`, `Streams <small>1</small>`, `/cam/4711<small>`)
+}
+
+func TestPageCacheIsBounded(t *testing.T) {
+	a := newAdmin(Options{}, config(), proxytest.NewPipes())
+	for i := range 2 * kept {
+		_, err := a.write(fmt.Sprint("search", i))
+		proxytest.Must(t, err)
+	}
+	if n := len(a.page.made); n > kept {
+		t.Errorf("%d pages are cached, want at most %d", n, kept)
+	}
 }
 
 // A status of any shape gives a page.
