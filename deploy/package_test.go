@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/udp"
 )
 
 const shippedConfig = "/etc/weir/weir.yaml"
@@ -34,6 +36,12 @@ func TestPackageOnDebian(t *testing.T) {
 	for _, file := range []string{"man/man1/weir.1.gz", "bash-completion/completions/weir", "zsh/vendor-completions/_weir", "fish/vendor_completions.d/weir.fish"} {
 		if !d.has("/usr/share/" + file) {
 			t.Errorf("there is no %s", file)
+		}
+	}
+	sysctls := d.run(t, "cat", "/usr/lib/sysctl.d/30-weir.conf")
+	for _, name := range []string{"wmem_max", "rmem_max"} {
+		if !strings.Contains(sysctls, "\nnet.core."+name+" = "+strconv.Itoa(udp.BufferSize)+"\n") {
+			t.Errorf("the package does not set %s to udp.BufferSize:\n%s", name, sysctls)
 		}
 	}
 	d.run(t, "sed", "-i", "s|^#origin: .*|origin: "+origin+"|", shippedConfig)

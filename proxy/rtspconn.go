@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net"
+	"net/netip"
 	"sync/atomic"
 
 	"weir/proxy/wire"
@@ -77,6 +78,16 @@ func NewRTSPConn(c net.Conn, first *wire.Request, v *Viewer, tcp *net.TCPConn, c
 // TCP returns the socket below the connection, for raw writes; nil under TLS.
 // Reading from it loses what Conn has buffered.
 func (c *RTSPConn) TCP() *net.TCPConn { return c.tcp }
+
+// DialedAddr returns the local address that the client connected to. Clients drop UDP media from any other source.
+// It is zero if the client came through a load balancer (PROXY protocol), because the client then never saw it.
+func (c *RTSPConn) DialedAddr() netip.Addr {
+	local, ok := c.LocalAddr().(*net.TCPAddr)
+	if !ok || c.tcp != nil && c.tcp.RemoteAddr().String() != c.RemoteAddr().String() {
+		return netip.Addr{}
+	}
+	return local.AddrPort().Addr().Unmap()
+}
 
 // Sent reports n bytes written past Conn: by TCP, or by UDP for a session of
 // this connection. They are counted as the connection's, and keep it from being

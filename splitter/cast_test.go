@@ -160,7 +160,7 @@ func TestHeralds(t *testing.T) {
 	b, to := newBatch(u), player.LocalAddr().(*net.UDPAddr)
 	b.heralds = heralds{}
 	for seq := range byte(3) {
-		b.add(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "picture"...), to)
+		b.add(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "picture"...), to, netip.Addr{})
 	}
 	b.Send()
 	for seq := uint16(0xfffe); seq != 3; seq++ {

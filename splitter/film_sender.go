@@ -3,6 +3,7 @@ package splitter
 import (
 	"context"
 	"net"
+	"net/netip"
 
 	"weir/proxy"
 	"weir/splitter/internal/vod/playout"
@@ -27,6 +28,7 @@ func (v *filmViewer) newSender() sender {
 		return w
 	}
 	w := &datagrams{c: v.conn, rtp: make([]*net.UDPAddr, len(v.film.Media())), rtcp: make([]*net.UDPAddr, len(v.film.Media()))}
+	w.from = v.conn.DialedAddr()
 	for _, t := range v.tracks {
 		w.rtp[t.Number], w.rtcp[t.Number] = t.RTP, t.RTCP
 	}
@@ -94,13 +96,14 @@ func (c *conn) hand(b *[]byte) error {
 type datagrams struct {
 	c         *conn
 	rtp, rtcp []*net.UDPAddr // by track
+	from      netip.Addr
 	b         *batch
 	n         int // packets since taken
 }
 
 func (w *datagrams) packet(track int, pkt []byte) []byte {
 	own := w.copy(pkt)
-	w.b.add(own, w.rtp[track])
+	w.b.add(own, w.rtp[track], w.from)
 	w.n++
 	w.c.Sent(len(own))
 	return own
@@ -108,7 +111,7 @@ func (w *datagrams) packet(track int, pkt []byte) []byte {
 
 func (w *datagrams) report(track int, pkt []byte) {
 	own := w.copy(pkt)
-	w.b.report(own, w.rtcp[track])
+	w.b.report(own, w.rtcp[track], w.from)
 }
 
 func (w *datagrams) copy(pkt []byte) []byte {

@@ -67,7 +67,7 @@ func (o *rtpOutput) tell(reports [][]byte) {
 	defer o.mu.Unlock()
 	for i, r := range reports {
 		if r != nil {
-			o.sends.report(r, o.to[i].rtcp)
+			o.sends.report(r, o.to[i].rtcp, netip.Addr{})
 		}
 	}
 	o.sends.Send()
@@ -114,11 +114,11 @@ func (o *rtpOutput) some(n int) (left bool) {
 		case pkt == nil:
 			return false
 		case ch%2 == 1:
-			o.sends.report(pkt, o.to[ch/2].rtcp)
+			o.sends.report(pkt, o.to[ch/2].rtcp, netip.Addr{})
 		case len(pkt) > udp.MaxPayload || !rtp.Valid(pkt):
 			o.feed.s.losses.tooLong.Add(1)
 		default:
-			o.sends.add(pkt, o.to[ch/2].rtp)
+			o.sends.add(pkt, o.to[ch/2].rtp, netip.Addr{})
 			o.feed.stream.sent.Add(uint64(len(pkt)))
 			if o.sent != nil {
 				o.sent(len(pkt))

@@ -95,6 +95,7 @@ func (h signalling) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*
 	s := newSession(f, of.Conn().Out.(*conn), of, ticket)
 	if t.RTP != nil {
 		s.udp = newUDPTarget(len(s.channels))
+		s.udp.from = s.conn.DialedAddr()
 	}
 	if t.Group != nil {
 		err = f.cast.join(s)

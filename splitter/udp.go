@@ -3,6 +3,7 @@ package splitter
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -91,18 +92,17 @@ func (b *batch) copy(pkt []byte) []byte {
 }
 
 // add takes a datagram of RTP; pkt is used until the next send.
-func (b *batch) add(pkt []byte, to *net.UDPAddr) {
+func (b *batch) add(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	if b.heralds != nil {
 		b.heralds.before(pkt, to, b.rtp)
 	}
-	b.rtp.Add(pkt, to)
+	b.rtp.AddFrom(pkt, to, from)
 }
 
 // report takes a datagram of RTCP likewise.
-func (b *batch) report(pkt []byte, to *net.UDPAddr) { b.rtcp.Add(pkt, to) }
+func (b *batch) report(pkt []byte, to *net.UDPAddr, from netip.Addr) { b.rtcp.AddFrom(pkt, to, from) }
 
-// Send implements Batch. It sends what was added. What a full socket does not take is lost, as
-// datagrams may be.
+// Send implements Batch. It sends what was added, without blocking.
 func (b *batch) Send() {
 	if b.u != nil {
 		b.u.lost.Add(uint64(b.rtp.Send() + b.rtcp.Send()))
@@ -112,6 +112,8 @@ func (b *batch) Send() {
 
 // A udpTarget is where a session's datagrams go.
 type udpTarget struct {
+	from netip.Addr // the source address: the one that the viewer dialed
+
 	mu        sync.Mutex
 	rtp, rtcp []*net.UDPAddr // by track; nil: not set up
 	s         *session       // while it plays
@@ -184,7 +186,7 @@ func (u *udpTarget) report(b *batch, reports [][]byte) {
 	defer u.mu.Unlock()
 	for i, r := range reports {
 		if u.rtcp[i] != nil && r != nil {
-			b.report(r, u.rtcp[i])
+			b.report(r, u.rtcp[i], u.from)
 		}
 	}
 }
@@ -233,12 +235,12 @@ func (u *udpTarget) some(b *batch, n int) bool {
 		case pkt == nil:
 			return true
 		case ch%2 == 1:
-			b.report(pkt, u.rtcp[ch/2])
+			b.report(pkt, u.rtcp[ch/2], u.from)
 		case len(pkt) > udp.MaxPayload || !rtp.Valid(pkt):
 			b.u.tooLong.Add(1)
 			continue
 		default:
-			b.add(pkt, u.rtp[ch/2])
+			b.add(pkt, u.rtp[ch/2], u.from)
 		}
 		s.sent(len(pkt))
 		s.conn.Sent(len(pkt))

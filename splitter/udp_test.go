@@ -2,6 +2,8 @@ package splitter
 
 import (
 	"net"
+	"net/netip"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -471,5 +473,25 @@ func TestBye(t *testing.T) {
 	r.feed.flow.End(time.Now())
 	for i := range r.rtcp {
 		getsGoodbye(t, r, i)
+	}
+}
+
+// Clients drop media from any address but the one that they dialed.
+func TestUDPLeavesFromDialedAddress(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs a second loopback address")
+	}
+	r := newUDPRig(t, ":0")
+	r.view.udp.from = netip.MustParseAddr("127.0.0.2")
+	r.cam.Picture(true, 3, time.Now())
+	r.play()
+	proxytest.WaitFor(t, "start burst sent", func() bool { return r.view.bytes.Load() > 0 })
+	r.feed.flow.End(time.Now())
+	for _, c := range []*net.UDPConn{r.rtp[0], r.rtcp[0]} {
+		c.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read reports it
+		if _, from, err := c.ReadFromUDPAddrPort(make([]byte, 2048)); err != nil || from.Addr() != r.view.udp.from {
+			t.Errorf("datagram from %v, %v; want %v", from, err, r.view.udp.from)
+		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
 	"weir/proxy/front"
+	"weir/proxy/udp"
 	"weir/splitter"
 )
 
@@ -98,6 +99,9 @@ func newNode(c *config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 	handler, err := n.addModes(c, env)
 	if err != nil {
 		return nil, err
+	}
+	if !slices.Equal(c.ladder(), []string{"cache"}) {
+		udp.WarnIfBuffersCapped(log)
 	}
 	titles.ReadThrough(handler)
 	n.front, err = front.New(front.Config{Options: *c.front, Handler: wrap(handler), Gate: keeper, Peer: n.peer(), Estate: c.estate, Waits: func() bool { return balancer.Waits() || gate.Drains() }, Metrics: reg, Log: log})

@@ -32,6 +32,9 @@ contents:
   - src: deploy/package/weir.service
     dst: /usr/lib/systemd/system/weir.service
     file_info: {mode: 0644}
+  - src: deploy/package/30-weir.conf
+    dst: /usr/lib/sysctl.d/30-weir.conf
+    file_info: {mode: 0644}
   - src: ${MADE}/weir.1.gz
     dst: /usr/share/man/man1/weir.1.gz
     expand: true

@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"time"
-
-	"weir/proxy/udp"
 )
 
 // moveEvery is how often a viewer's address may change: his router has given him
@@ -25,8 +23,8 @@ func (t *track) bind(l *leg, client [2]int) error {
 		return err
 	}
 	t.pair = pair
-	for kind, c := range []*net.UDPConn{pair.RTP, pair.RTCP} {
-		t.lanes[kind] = udp.NewLane(c)
+	t.lanes[0], t.lanes[1] = pair.Lanes()
+	for kind := range t.to {
 		t.to[kind] = newLatch(t.conn.rc.RemoteAddr(), client[kind])
 	}
 	l.mu.Lock()

@@ -96,7 +96,7 @@ func (in Intake) Listen() (*net.UDPConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", in.At, err)
 	}
-	bufferFor(c, receiveBuffer)
+	SetReceiveBuffer(c, receiveBuffer)
 	if !in.At.Addr().IsMulticast() {
 		return c, nil
 	}

@@ -48,10 +48,23 @@ func (in Intake) bind() (*net.UDPConn, error) {
 	return c.(*net.UDPConn), nil
 }
 
-// bufferFor asks for a buffer, beyond what the system allows everybody if it can.
-func bufferFor(c *net.UDPConn, size int) {
-	c.SetReadBuffer(size) //nolint:errcheck // less than that works too
+// SetReceiveBuffer requests a receive buffer of size bytes. With CAP_NET_ADMIN it may exceed net.core.rmem_max.
+func SetReceiveBuffer(c *net.UDPConn, size int) {
+	c.SetReadBuffer(size) //nolint:errcheck // a smaller buffer works too
 	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, size) }) // only root may
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, size) })
 	}
+}
+
+// bufferSizes returns the buffer sizes that the kernel granted. Linux reports twice the requested size (socket(7)).
+func bufferSizes(c *net.UDPConn) (send, receive int, ok bool) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0, 0, false
+	}
+	_ = raw.Control(func(fd uintptr) {
+		send, _ = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF)
+		receive, _ = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF)
+	})
+	return send / 2, receive / 2, send > 0 && receive > 0
 }

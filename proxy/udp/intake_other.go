@@ -15,6 +15,9 @@ func (in Intake) bind() (*net.UDPConn, error) {
 	return net.ListenUDP("udp", at)
 }
 
-func bufferFor(c *net.UDPConn, size int) {
-	c.SetReadBuffer(size) //nolint:errcheck // less than that works too
+// SetReceiveBuffer requests a receive buffer of size bytes.
+func SetReceiveBuffer(c *net.UDPConn, size int) {
+	c.SetReadBuffer(size) //nolint:errcheck // a smaller buffer works too
 }
+
+func bufferSizes(*net.UDPConn) (send, receive int, ok bool) { return 0, 0, false }

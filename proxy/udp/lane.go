@@ -3,81 +3,96 @@ package udp
 import (
 	"errors"
 	"net"
+	"net/netip"
+	"slices"
 	"syscall"
 )
 
 const (
-	// batchSize is how many messages one system call sends.
+	// batchSize is the number of messages per system call.
 	batchSize = 64
-	// maxSegments and maxMessage bound what the kernel cuts into datagrams by
-	// itself (UDP_MAX_SEGMENTS, and a datagram's length).
+	// maxSegments and maxMessage bound one GSO message: UDP_MAX_SEGMENTS, and the length of a datagram.
 	maxSegments = 64
 	maxMessage  = 65000
-	// recent is how many messages back a datagram still finds company: video and
-	// sound of one viewer take turns.
+	// recent is how many messages are searched for one with the same destination. A viewer's video and audio packets
+	// alternate.
 	recent = 3
 )
 
-// A Lane gathers datagrams that leave by one socket. It is for one goroutine.
+// A Lane collects datagrams for one socket and sends them with few system calls. It never blocks: datagrams that do
+// not fit in the send buffer wait in a bounded backlog. It is not safe for concurrent use.
 //
-// Where the kernel can (segmentation offload, UDP_SEGMENT of Linux), datagrams of
-// one length for one address travel through it as one message, which costs a
-// third; the last one may be shorter, as that of a picture is. Their order for
-// each address stays.
+// With UDP GSO (UDP_SEGMENT on Linux), datagrams of equal length for one destination pass through the kernel as one
+// message, at a third of the cost. The last datagram of a message may be shorter, as the last packet of a frame is.
+// The order per destination is preserved.
 type Lane struct {
-	out   sender
-	parts [batchSize]part
-	n     int
-	lost  int
-	whole bool // nothing is to be cut by the kernel
+	writer
+	backlog  *backlog
+	wildcard bool // the socket is bound to the unspecified address, so each datagram can choose its source
+	parts    [batchSize]part
+	n        int
 }
 
-// A part is what a message is made of.
+// A part is one message: a datagram, or several that the kernel separates (GSO).
 type part struct {
 	to     *net.UDPAddr
+	from   netip.Addr // zero: the routing table chooses
 	bufs   [][]byte
-	size   int  // of the datagrams; the last one may be shorter
-	length int  // in all
-	closed bool // takes no more
+	size   int  // of each datagram; the last one may be shorter
+	length int  // of all datagrams
+	closed bool // no datagram may be added
 }
 
-// A sender sends messages by one socket, without waiting.
+// A sender is the platform's interface to one socket.
 type sender interface {
-	// send returns how many of the first have been sent. If that is none, err says why, if anything does.
+	// send sends up to batchSize messages without blocking, and returns how many it sent. If it sent none, err may
+	// give the reason.
 	send(parts []part) (n int, err error)
+	// wait blocks until the send buffer has room or the socket is closed.
+	wait()
 }
 
-// NewLane returns a Lane of a socket, which stays the caller's.
-func NewLane(c *net.UDPConn) *Lane { return newLane(c, isIPv6(c)) }
+// NewLane returns a Lane for c. The caller still owns c; closing it discards the backlog.
+func NewLane(c *net.UDPConn) *Lane { return newLane(c, c, newBacklog(smallBacklog, isIPv6(c), c)) }
 
-func newLane(c syscall.Conn, v6 bool) *Lane {
-	return &Lane{out: newSender(c, v6), whole: !cuts(c)}
+// newLane returns a Lane that sends through out, which is bound to the same address as c.
+func newLane(c *net.UDPConn, out syscall.Conn, b *backlog) *Lane {
+	ip := c.LocalAddr().(*net.UDPAddr).IP
+	return &Lane{writer: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
 }
 
 func isIPv6(c *net.UDPConn) bool { return c.LocalAddr().(*net.UDPAddr).IP.To4() == nil }
 
-// Add takes a datagram; pkt and to are used until the next Send. Datagrams share
-// a message if to is the same pointer.
-func (l *Lane) Add(pkt []byte, to *net.UDPAddr) {
+// Add queues a datagram. The caller must not change pkt before the next Send, and must never change *to. Datagrams
+// can share a GSO message only if to is the same pointer.
+func (l *Lane) Add(pkt []byte, to *net.UDPAddr) { l.AddFrom(pkt, to, netip.Addr{}) }
+
+// AddFrom is like Add, but sets the source address, which must be the same for all datagrams with the same to. It
+// ignores from if that is zero or if the socket is bound to a specific address.
+func (l *Lane) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	if !l.whole && l.join(pkt, to) {
 		return
 	}
 	p := &l.parts[l.n]
 	*p = part{to: to, bufs: append(p.bufs[:0], pkt), size: len(pkt), length: len(pkt)}
+	if l.wildcard {
+		p.from = from
+	}
 	if l.n++; l.n == batchSize {
 		l.flush()
 	}
 }
 
-// join adds a datagram to the last message for its address. Behind a shorter one
-// there is none, and none that is longer than the first.
+// join appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the first,
+// and none may follow a shorter one.
 func (l *Lane) join(pkt []byte, to *net.UDPAddr) bool {
 	for i := l.n - 1; i >= max(0, l.n-recent); i-- {
 		p := &l.parts[i]
 		if p.to != to {
 			continue
 		}
-		if p.closed || len(pkt) > p.size || len(pkt) == 0 || len(p.bufs) == maxSegments || p.length+len(pkt) > maxMessage {
+		isFull := p.closed || len(p.bufs) == maxSegments || p.length+len(pkt) > maxMessage
+		if isFull || len(pkt) > p.size || len(pkt) == 0 {
 			return false
 		}
 		p.bufs, p.length, p.closed = append(p.bufs, pkt), p.length+len(pkt), len(pkt) < p.size
@@ -86,56 +101,70 @@ func (l *Lane) join(pkt []byte, to *net.UDPAddr) bool {
 	return false
 }
 
-// Send sends what was added, and returns how many datagrams since the last call
-// the socket did not take. It does not wait for a full socket, and one datagram
-// that cannot be sent does not stop the others.
+// Send sends the queued datagrams without blocking. It returns the number of datagrams lost since the last call,
+// including those dropped from the socket's backlog. A datagram that cannot be sent does not stop the others.
 func (l *Lane) Send() (lost int) {
 	l.flush()
-	lost, l.lost = l.lost, 0
+	lost, l.lost = l.lost+l.backlog.takeLost(), 0
 	return lost
 }
 
 func (l *Lane) flush() {
-	for at := 0; at < l.n; {
-		n, err := l.out.send(l.parts[at:l.n])
-		at += n
-		switch {
-		case n > 0:
-		case errors.Is(err, syscall.EAGAIN):
-			for _, p := range l.parts[at:l.n] {
-				l.lost += len(p.bufs)
-			}
-			at = l.n
-		default:
-			l.single(&l.parts[at], err)
-			at++
-		}
+	if rest := l.write(l.backlog.divert(l.parts[:l.n])); len(rest) > 0 {
+		l.backlog.add(rest)
 	}
-	l.forget()
-}
-
-// single sends the datagrams of a message that did not pass one by one, if it
-// may be that they are what the kernel did not want to cut: a network card
-// without checksums says EIO, and will again; too long for the route is EINVAL.
-func (l *Lane) single(p *part, err error) {
-	if len(p.bufs) == 1 {
-		l.lost++
-		return
-	}
-	l.whole = l.whole || errors.Is(err, syscall.EIO)
-	for _, pkt := range p.bufs {
-		if n, _ := l.out.send([]part{{to: p.to, bufs: [][]byte{pkt}}}); n != 1 {
-			l.lost++
-		}
-	}
-}
-
-// forget lets go of the datagrams: a lane may rest for long, and packets keep
-// what they are a part of.
-func (l *Lane) forget() {
-	for i := range l.n {
+	for i := range l.n { // an idle Lane must not keep the packets' buffers alive
 		clear(l.parts[i].bufs)
 		l.parts[i].to = nil
 	}
 	l.n = 0
+}
+
+// A writer sends messages through one socket and handles their errors.
+type writer struct {
+	out   sender
+	lost  int  // datagrams that the kernel rejected
+	whole bool // GSO is not available
+}
+
+func newWriter(c syscall.Conn, v6 bool) writer { return writer{out: newSender(c, v6), whole: !cuts(c)} }
+
+// write sends messages in order until the send buffer is full, and returns the rest.
+func (w *writer) write(parts []part) (rest []part) {
+	for len(parts) > 0 {
+		n, err := w.out.send(parts[:min(len(parts), batchSize)])
+		if n == 0 {
+			if errors.Is(err, syscall.EAGAIN) || !w.retry(&parts[0], err) {
+				break
+			}
+			n = 1
+		}
+		parts = parts[n:]
+	}
+	return parts
+}
+
+// retry resends a rejected message datagram by datagram. GSO fails with EIO on a NIC without checksum offload, and
+// with EINVAL if the segments exceed the route's MTU. A source address fails once the host no longer has it. If the
+// send buffer fills up, retry leaves the unsent datagrams in p and returns false.
+func (w *writer) retry(p *part, err error) (done bool) {
+	if len(p.bufs) == 1 && !p.from.IsValid() {
+		w.lost++
+		return true
+	}
+	w.whole = w.whole || errors.Is(err, syscall.EIO)
+	for i := range p.bufs {
+		one := []part{{to: p.to, from: p.from, bufs: p.bufs[i : i+1]}}
+		n, err := w.out.send(one)
+		if n == 0 && p.from.IsValid() && !errors.Is(err, syscall.EAGAIN) {
+			p.from, one[0].from = netip.Addr{}, netip.Addr{}
+			n, err = w.out.send(one)
+		}
+		if errors.Is(err, syscall.EAGAIN) {
+			p.bufs = slices.Delete(p.bufs, 0, i)
+			return false
+		}
+		w.lost += 1 - n
+	}
+	return true
 }

@@ -15,20 +15,20 @@ import (
 // Both sockets are of one group (SO_REUSEPORT), whose program gives all that
 // comes in to the first one. c was bound without the option: a port in use was
 // refused.
-func quiet(c *net.UDPConn) (*os.File, error) {
+func quiet(c *net.UDPConn, buffer int, polled bool) (*os.File, error) {
 	rc, err := c.SyscallConn()
 	if err != nil {
 		return nil, err
 	}
 	var f *os.File
-	controlErr := rc.Control(func(fd uintptr) { f, err = sibling(int(fd)) })
+	controlErr := rc.Control(func(fd uintptr) { f, err = sibling(int(fd), buffer, polled) })
 	if controlErr != nil {
 		return nil, controlErr
 	}
 	return f, err
 }
 
-func sibling(first int) (*os.File, error) {
+func sibling(first, buffer int, polled bool) (*os.File, error) {
 	to, err := unix.Getsockname(first)
 	if err != nil {
 		return nil, os.NewSyscallError("getsockname", err)
@@ -37,7 +37,11 @@ func sibling(first int) (*os.File, error) {
 	if _, ok := to.(*unix.SockaddrInet6); ok {
 		family = unix.AF_INET6
 	}
-	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0) // blocking: the poller takes no notice of it
+	kind := unix.SOCK_DGRAM | unix.SOCK_CLOEXEC
+	if polled {
+		kind |= unix.SOCK_NONBLOCK // os.NewFile registers only non-blocking descriptors with the poller
+	}
+	fd, err := unix.Socket(family, kind, 0)
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
@@ -45,13 +49,15 @@ func sibling(first int) (*os.File, error) {
 		unix.Close(fd) //nolint:errcheck // it was never used
 		return nil, err
 	}
+	unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, buffer) //nolint:errcheck // a smaller buffer works too
 	return os.NewFile(uintptr(fd), "udp"), nil
 }
 
 // join binds fd beside first. Where it cannot, first shares its port with nobody.
 func join(first, fd, family int, to unix.Sockaddr) (err error) {
+	wasShared, _ := unix.GetsockoptInt(first, unix.SOL_SOCKET, unix.SO_REUSEPORT)
 	defer func() {
-		if err != nil {
+		if err != nil && wasShared == 0 {
 			unix.SetsockoptInt(first, unix.SOL_SOCKET, unix.SO_REUSEPORT, 0) //nolint:errcheck // it has none that it was not given here
 		}
 	}()
@@ -69,7 +75,6 @@ func join(first, fd, family int, to unix.Sockaddr) (err error) {
 			return os.NewSyscallError("setsockopt SO_REUSEPORT", err)
 		}
 	}
-	unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, sendBuffer) //nolint:errcheck // less than that works too
 	if err := unix.Bind(fd, to); err != nil {
 		return os.NewSyscallError("bind", err)
 	}

@@ -3,6 +3,7 @@ package udp
 import (
 	"encoding/binary"
 	"net"
+	"net/netip"
 	"os"
 	"syscall"
 	"unsafe"
@@ -18,7 +19,7 @@ type socket struct {
 	ms   [batchSize]mmsghdr
 	to   [batchSize]unix.RawSockaddrInet6 // or, for an IPv4 socket, the shorter one in its place
 	iovs []unix.Iovec
-	oobs [batchSize][unix.SizeofCmsghdr + 8]byte
+	oobs [batchSize][2*unix.SizeofCmsghdr + 8 + 24]byte // UDP_SEGMENT and IPV6_PKTINFO, with padding
 
 	n     int // of this call: messages to send, then those that were sent
 	errno syscall.Errno
@@ -51,6 +52,7 @@ func newSender(c syscall.Conn, v6 bool) sender {
 type broken struct{ err error }
 
 func (b broken) send([]part) (int, error) { return 0, b.err }
+func (broken) wait()                      {}
 
 // send implements sender.
 func (s *socket) send(parts []part) (int, error) {
@@ -67,9 +69,16 @@ func (s *socket) send(parts []part) (int, error) {
 		*h = unix.Msghdr{Name: (*byte)(unsafe.Pointer(&s.to[i])), Namelen: s.address(i, p.to), Iov: &s.iovs[at]}
 		h.SetIovlen(len(p.bufs))
 		at += len(p.bufs)
+		oob, n := s.oobs[i][:], 0
 		if len(p.bufs) > 1 {
-			h.Control = &s.oobs[i][0]
-			h.SetControllen(cut(s.oobs[i][:], p.size))
+			n = cut(oob, p.size)
+		}
+		if p.from.IsValid() {
+			n += s.putSource(oob[n:], p.from)
+		}
+		if n > 0 {
+			h.Control = &oob[0]
+			h.SetControllen(n)
 		}
 	}
 	s.n, s.errno = len(parts), 0
@@ -96,6 +105,14 @@ func (s *socket) sendmmsg(fd uintptr) {
 			return
 		}
 	}
+}
+
+// wait implements sender. Linux reports a socket as writable while its send buffer is less than half full.
+func (s *socket) wait() {
+	s.raw.Write(func(fd uintptr) bool { //nolint:errcheck // the next send reports a closed socket
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
+		return n > 0 || err != nil
+	})
 }
 
 func iovec(b []byte) unix.Iovec {
@@ -157,9 +174,27 @@ func cuts(c syscall.Conn) bool {
 // cut writes the control message that says how long the datagrams of a message
 // are (udp(7)), and returns its length.
 func cut(oob []byte, size int) int {
-	h := (*unix.Cmsghdr)(unsafe.Pointer(&oob[0]))
-	h.Level, h.Type = unix.SOL_UDP, unix.UDP_SEGMENT
-	h.SetLen(unix.CmsgLen(2))
-	binary.NativeEndian.PutUint16(oob[unix.CmsgLen(0):], uint16(size))
+	*(*uint16)(putControl(oob, unix.SOL_UDP, unix.UDP_SEGMENT, 2)) = uint16(size)
 	return unix.CmsgSpace(2)
+}
+
+// putSource writes the control message that sets the source address (ip(7), RFC 3542 §6), and returns its length.
+// A dual-stack socket accepts IP_PKTINFO for IPv4 destinations.
+func (s *socket) putSource(oob []byte, from netip.Addr) int {
+	if from.Is4() {
+		data := putControl(oob, unix.IPPROTO_IP, unix.IP_PKTINFO, unix.SizeofInet4Pktinfo)
+		*(*unix.Inet4Pktinfo)(data) = unix.Inet4Pktinfo{Spec_dst: from.As4()}
+		return unix.CmsgSpace(unix.SizeofInet4Pktinfo)
+	}
+	data := putControl(oob, unix.IPPROTO_IPV6, unix.IPV6_PKTINFO, unix.SizeofInet6Pktinfo)
+	*(*unix.Inet6Pktinfo)(data) = unix.Inet6Pktinfo{Addr: from.As16(), Ifindex: s.zone.of(from.Zone())}
+	return unix.CmsgSpace(unix.SizeofInet6Pktinfo)
+}
+
+// putControl writes the header of a control message, and returns where its data of the given size belongs.
+func putControl(oob []byte, level, kind int32, size int) unsafe.Pointer {
+	h := (*unix.Cmsghdr)(unsafe.Pointer(&oob[0]))
+	h.Level, h.Type = level, kind
+	h.SetLen(unix.CmsgLen(size))
+	return unsafe.Pointer(&oob[unix.CmsgLen(0)])
 }

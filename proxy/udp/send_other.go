@@ -5,8 +5,10 @@ package udp
 import (
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
@@ -34,15 +36,29 @@ func newSender(c syscall.Conn, v6 bool) sender {
 func (s *socket) send(parts []part) (int, error) {
 	s.ms = s.ms[:0]
 	for _, p := range parts {
-		s.ms = append(s.ms, ipv4.Message{Buffers: p.bufs, Addr: p.to})
+		s.ms = append(s.ms, ipv4.Message{Buffers: p.bufs, Addr: p.to, OOB: sourceControl(p.from)})
 	}
 	defer clear(s.ms) // they keep packets alive
 	n, err := s.pc.WriteBatch(s.ms, dontWait)
 	return max(n, 0), err
 }
 
+// wait implements sender.
+func (*socket) wait() { time.Sleep(time.Millisecond) }
+
+// sourceControl returns the control message that sets the source address, or nil if the system has none.
+func sourceControl(from netip.Addr) []byte {
+	switch {
+	case from.Is4():
+		return (&ipv4.ControlMessage{Src: from.AsSlice()}).Marshal()
+	case from.Is6():
+		return (&ipv6.ControlMessage{Src: from.AsSlice()}).Marshal()
+	}
+	return nil
+}
+
 // cuts: no other system is known to cut messages into datagrams.
 func cuts(syscall.Conn) bool { return false }
 
 // quiet: no other system is known to need one.
-func quiet(*net.UDPConn) (*os.File, error) { return nil, errors.ErrUnsupported }
+func quiet(*net.UDPConn, int, bool) (*os.File, error) { return nil, errors.ErrUnsupported }

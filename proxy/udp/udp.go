@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync"
+	"syscall"
 
 	"weir/proxy/inherit"
 )
@@ -15,13 +17,22 @@ import (
 // IPv4, in bytes.
 const MaxPayload = 1472
 
-// sendBuffer is asked for each socket, in bytes: a key frame for many.
-const sendBuffer = 4 << 20
+// spareSockets is the number of sockets that drain the backlog of a Quiet pair, and spareBuffer the send buffer that
+// each requests. Together they queue no more in the kernel than one socket of BufferSize.
+const (
+	spareSockets = 32
+	spareBuffer  = BufferSize / spareSockets
+)
 
-// A Pair is an even port for RTP and the next one for RTCP.
+// A Pair is an even port for RTP and the next one for RTCP. Both fields may refer to the same socket.
 type Pair struct {
 	RTP, RTCP *net.UDPConn
-	quiet     *os.File // sends for RTP; nil: that does so itself
+
+	quiet  *os.File   // sends in place of RTP; may be nil
+	spares []*os.File // drain the RTP backlog; without any, RTP does
+
+	once                    sync.Once
+	rtpBacklog, rtcpBacklog *backlog
 }
 
 // Listen binds a pair. Port 0 finds a free one; another must be even.
@@ -61,37 +72,63 @@ func listenOne(estate *inherit.Estate, a net.UDPAddr) (*net.UDPConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for UDP on %s: %w", a.String(), errors.Unwrap(err))
 	}
-	c.SetWriteBuffer(sendBuffer) //nolint:errcheck // less than that works too
+	c.SetWriteBuffer(BufferSize) //nolint:errcheck // less than that works too
 	return c, nil
 }
 
-// Quiet makes lanes of RTP use a socket of their own on the same port, where that is cheaper
-// (Linux). It is for pairs that serve many viewers, and called before there are lanes.
+// Quiet prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one that costs
+// less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it before Lanes.
 func (p *Pair) Quiet() {
-	f, err := quiet(p.RTP)
-	if err == nil {
-		p.quiet = f
+	p.quiet, _ = quiet(p.RTP, BufferSize, false) // without it, RTP sends
+	for p.quiet != nil && len(p.spares) < spareSockets {
+		f, err := quiet(p.RTP, spareBuffer, true)
+		if err != nil {
+			break
+		}
+		p.spares = append(p.spares, f)
+	}
+	p.once.Do(func() { p.makeBacklogs(largeBacklog) })
+}
+
+func (p *Pair) makeBacklogs(limit int) {
+	var sockets []syscall.Conn
+	for _, f := range p.spares {
+		sockets = append(sockets, f)
+	}
+	if sockets == nil {
+		sockets = append(sockets, p.RTP)
+	}
+	p.rtpBacklog = newBacklog(limit, isIPv6(p.RTP), sockets...)
+	p.rtcpBacklog = p.rtpBacklog
+	if p.RTCP != p.RTP {
+		p.rtcpBacklog = newBacklog(smallBacklog, isIPv6(p.RTCP), p.RTCP)
 	}
 }
 
-// Lanes returns lanes for RTP and RTCP, for one goroutine.
+// Lanes returns a new Lane for each port. All lanes of a port share its backlog.
 func (p *Pair) Lanes() (rtp, rtcp *Lane) {
+	p.once.Do(func() { p.makeBacklogs(smallBacklog) })
+	var out syscall.Conn = p.RTP
 	if p.quiet != nil {
-		return newLane(p.quiet, isIPv6(p.RTP)), NewLane(p.RTCP)
+		out = p.quiet
 	}
-	return NewLane(p.RTP), NewLane(p.RTCP)
+	return newLane(p.RTP, out, p.rtpBacklog), newLane(p.RTCP, p.RTCP, p.rtcpBacklog)
 }
 
 // Port is that of RTP.
 func (p *Pair) Port() int { return p.RTP.LocalAddr().(*net.UDPAddr).Port }
 
-// Close closes both sockets; a nil Pair has none.
+// Close closes the sockets and discards their backlogs. It does nothing on a nil Pair.
 func (p *Pair) Close() {
-	if p != nil {
-		p.RTP.Close()
-		p.RTCP.Close()
-		if p.quiet != nil {
-			p.quiet.Close() //nolint:errcheck // only sent to
-		}
+	if p == nil {
+		return
 	}
+	p.RTP.Close()
+	p.RTCP.Close()
+	for _, f := range append([]*os.File{p.quiet}, p.spares...) {
+		f.Close() //nolint:errcheck // send-only, or nil
+	}
+	p.once.Do(func() { p.makeBacklogs(0) })
+	p.rtpBacklog.close()
+	p.rtcpBacklog.close()
 }

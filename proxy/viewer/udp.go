@@ -7,12 +7,10 @@ import (
 	"net/netip"
 
 	"weir/proxy/rtp"
+	"weir/proxy/udp"
 )
 
-const (
-	udpReadBuffer = 4 << 20 // asked for; the kernel gives what its limit allows
-	pairTries     = 100
-)
+const pairTries = 100
 
 // A udpPair is the two sockets of a track over UDP, and the far end of them.
 type udpPair struct {
@@ -28,8 +26,7 @@ func (p *udpPair) listen(conn net.Conn) (err error) {
 	if err != nil {
 		return err
 	}
-	// Without the buffer the viewer works, and loses more under load.
-	_ = p.rtp.SetReadBuffer(udpReadBuffer)
+	udp.SetReceiveBuffer(p.rtp, udp.BufferSize)
 	return nil
 }
 

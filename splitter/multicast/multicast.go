@@ -71,7 +71,7 @@ func (w Way) Open(group netip.Addr) (*Sender, error) {
 		return nil, err
 	}
 	s := &Sender{Pair: &udp.Pair{RTP: c, RTCP: c}, Source: source, out: ipv4.NewPacketConn(c)}
-	c.SetWriteBuffer(sendBuffer) //nolint:errcheck // less than that works too
+	c.SetWriteBuffer(udp.BufferSize) //nolint:errcheck // less than that works too
 	if dev != nil {
 		err = s.out.SetMulticastInterface(dev)
 	}
@@ -106,9 +106,6 @@ func everybody(a netip.Addr) bool {
 		return p.Contains(a) && ^binary.BigEndian.Uint32(four[:])<<p.Bits() == 0
 	})
 }
-
-// sendBuffer is asked for the socket, in bytes: a key frame.
-const sendBuffer = 4 << 20
 
 // source is the address that packets to a group come from.
 func (w Way) source(dev *net.Interface, group netip.Addr) (netip.Addr, error) {

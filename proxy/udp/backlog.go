@@ -1,0 +1,214 @@
+package udp
+
+import (
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+const (
+	// largeBacklog and smallBacklog bound the backlog, in bytes, of a port that serves many viewers and of any other
+	// socket. One host can use at most half.
+	largeBacklog = 128 << 20
+	smallBacklog = 8 << 20
+	// maxDelay is how long a datagram may wait in a backlog before it is dropped.
+	maxDelay = 2 * time.Second
+	// timeSlice is how long a host keeps a socket before it lets waiting hosts go first.
+	timeSlice = 20 * time.Millisecond
+	// datagramOverhead is the memory charged for each queued datagram besides its bytes.
+	datagramOverhead = 128
+)
+
+// A backlog holds the datagrams that did not fit in a port's send buffer.
+//
+// The kernel charges a datagram to its socket until the NIC has sent it. A keyframe for many viewers therefore exceeds
+// any send buffer, and the default net.core.wmem_max holds less than two keyframes of 1080p.
+//
+// Each destination host has its own queue, drained by a goroutine that exists while the queue does. The goroutines
+// borrow sockets from a pool and return them at most half full. A host behind a slow link, or one that has stopped
+// answering ARP, thus blocks one socket of the pool, and the other hosts use the rest.
+type backlog struct {
+	limit  int
+	v6     bool
+	pool   chan *pooledSocket
+	hosts  atomic.Int32 // len(queues), for the hot path
+	lost   atomic.Int64
+	drains sync.WaitGroup
+
+	mu     sync.Mutex
+	queues map[netip.Addr]*hostQueue
+	bytes  int
+	closed bool
+}
+
+// A pooledSocket is a socket that drains queues. Its writer is created on first use.
+type pooledSocket struct {
+	conn syscall.Conn
+	writer
+}
+
+// A hostQueue is the backlog of one destination host. backlog.mu guards it.
+type hostQueue struct {
+	host    netip.Addr
+	waiting []queuedMessage
+	bytes   int // includes the messages that the drain goroutine has taken but not yet sent
+}
+
+// A queuedMessage is a copy of a message in a backlog.
+type queuedMessage struct {
+	part
+	bytes   int // charged to the backlog
+	expires time.Time
+}
+
+func newBacklog(limit int, v6 bool, sockets ...syscall.Conn) *backlog {
+	b := &backlog{limit: limit, v6: v6, pool: make(chan *pooledSocket, len(sockets))}
+	for _, c := range sockets {
+		b.pool <- &pooledSocket{conn: c}
+	}
+	return b
+}
+
+func hostOf(p *part) netip.Addr { return p.to.AddrPort().Addr().Unmap() }
+
+// divert queues the messages for hosts that already have a queue, so that they keep their order, and returns the
+// others. It reorders parts.
+func (b *backlog) divert(parts []part) (direct []part) {
+	if b.hosts.Load() == 0 {
+		return parts
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := 0
+	for i := range parts {
+		if q := b.queues[hostOf(&parts[i])]; q != nil {
+			b.push(q, &parts[i])
+			continue
+		}
+		parts[n], parts[i] = parts[i], parts[n] // swapped, because each part reuses its bufs
+		n++
+	}
+	return parts[:n]
+}
+
+// add queues copies of parts.
+func (b *backlog) add(parts []part) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
+		return
+	}
+	if b.queues == nil {
+		b.queues = map[netip.Addr]*hostQueue{}
+	}
+	for i := range parts {
+		host := hostOf(&parts[i])
+		q := b.queues[host]
+		if q == nil {
+			q = &hostQueue{host: host}
+			b.queues[host] = q
+			b.hosts.Add(1)
+			b.drains.Go(func() { b.drain(q) })
+		}
+		b.push(q, &parts[i])
+	}
+}
+
+// push appends a copy of p to q. It drops p if q would then hold more than remains free, so that long queues leave
+// room for short ones. b.mu must be held.
+func (b *backlog) push(q *hostQueue, p *part) {
+	size := p.length + len(p.bufs)*datagramOverhead
+	if q.bytes+size > b.limit-b.bytes-size {
+		b.lost.Add(int64(len(p.bufs)))
+		return
+	}
+	m := queuedMessage{part: *p, bytes: size, expires: time.Now().Add(maxDelay)}
+	m.bufs = make([][]byte, len(p.bufs))
+	data := make([]byte, 0, p.length)
+	for i, pkt := range p.bufs {
+		data = append(data, pkt...)
+		m.bufs[i] = data[len(data)-len(pkt):]
+	}
+	q.waiting = append(q.waiting, m)
+	q.bytes += size
+	b.bytes += size
+}
+
+// drain sends q's messages until there are none left.
+func (b *backlog) drain(q *hostQueue) {
+	for taken := b.take(q); len(taken) > 0; {
+		s := <-b.pool
+		if s.out == nil {
+			s.writer = newWriter(s.conn, b.v6)
+		}
+		for start := time.Now(); len(taken) > 0 && time.Since(start) < timeSlice; {
+			n := s.writeQueued(taken)
+			b.release(q, taken[:n])
+			b.lost.Add(int64(s.lost))
+			s.lost = 0
+			s.out.wait()
+			if taken = taken[n:]; len(taken) == 0 {
+				taken = b.take(q)
+			}
+		}
+		b.pool <- s
+	}
+}
+
+// writeQueued sends messages until the send buffer is full, and returns how many were sent or have expired.
+func (w *writer) writeQueued(queued []queuedMessage) (n int) {
+	for now := time.Now(); n < len(queued) && now.After(queued[n].expires); n++ {
+		w.lost += len(queued[n].bufs)
+	}
+	parts := make([]part, min(len(queued)-n, batchSize))
+	for i := range parts {
+		parts[i] = queued[n+i].part
+	}
+	rest := w.write(parts)
+	n += len(parts) - len(rest)
+	if len(rest) > 0 {
+		queued[n].part = rest[0] // it may have been sent in part
+	}
+	return n
+}
+
+// take returns the messages that wait in q. If there are none, it removes q.
+func (b *backlog) take(q *hostQueue) []queuedMessage {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	taken := q.waiting
+	if q.waiting = nil; len(taken) == 0 {
+		delete(b.queues, q.host)
+		b.hosts.Add(-1)
+	}
+	return taken
+}
+
+// release frees messages that have left q.
+func (b *backlog) release(q *hostQueue, done []queuedMessage) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i := range done {
+		q.bytes -= done[i].bytes
+		b.bytes -= done[i].bytes
+	}
+	clear(done)
+}
+
+// takeLost returns the number of datagrams dropped since the last call.
+func (b *backlog) takeLost() int {
+	if b.lost.Load() == 0 { // cheaper than Swap, which would make all workers contend for the cache line
+		return 0
+	}
+	return int(b.lost.Swap(0))
+}
+
+// close waits for the drain goroutines. The sockets must be closed first.
+func (b *backlog) close() {
+	b.mu.Lock()
+	b.closed = true
+	b.mu.Unlock()
+	b.drains.Wait()
+}
