@@ -71,7 +71,7 @@ func (a *apart) begin() (known <-chan struct{}) {
 		close(a.known)
 		return a.known
 	}
-	a.demux, a.from = mpegts.NewDemuxer(a), a.feed.flow.ReadPast()
+	a.demux, a.from = mpegts.NewDemuxer(a), a.feed.flow.NewHistoryReader()
 	for left, err := true, error(nil); left; {
 		if left, err = a.work(); err != nil { // in the past there were other tracks than later
 			a.forget()
@@ -98,7 +98,7 @@ func (a *apart) work() (left bool, err error) {
 		}
 		n += len(pkt)
 		a.sent = rtp.Timestamp(pkt)
-		if err := a.demux.Take(rtp.Payload(pkt)); err != nil {
+		if err := a.demux.Demux(rtp.Payload(pkt)); err != nil {
 			return false, err
 		}
 	}
@@ -154,7 +154,7 @@ func (a *apart) flush() (left bool, err error) {
 	switch {
 	case a.flow == nil: // somebody may wait for a key frame
 		idle = max(idle, firstPicture)
-	case a.flow.Watched():
+	case a.flow.HasReceivers():
 		a.asked = now
 	}
 	if err != nil || now.Sub(a.asked) > idle {

@@ -122,7 +122,7 @@ func crowd(b *testing.B, viewers int, channels []int) (cam *proxytest.Camera, al
 		for i, ch := range channels {
 			view.setUp(i, ch)
 		}
-		o := f.flow.Open(flow.StartBurst, time.Now())
+		o := f.flow.FindStart(flow.StartBurst, time.Now())
 		c.begin([]byte("RTSP/1.0 200 OK\r\n\r\n"), view, o)
 		all = append(all, c)
 	}

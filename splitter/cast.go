@@ -32,7 +32,7 @@ type cast struct {
 	over    bool                    // the feed has ended
 	payer   atomic.Pointer[session] // who stands for what the group needs; written with mu held
 
-	ears    []*multicast.Ear
+	ears    []*multicast.Listener
 	hearing sync.WaitGroup
 	heard   map[netip.AddrPort]time.Time // receivers that report, and when they did last
 }
@@ -198,7 +198,7 @@ func (c *cast) leave(s *session) {
 
 // play begins to send, unless that has begun. The first viewer's start burst goes to the group: whoever hears nothing
 // else sees a picture at once, too.
-func (c *cast) play(s *session, o *flow.Opening) {
+func (c *cast) play(s *session, o *flow.StartPoint) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, is := c.members[s]; !is || c.out == nil {

@@ -138,7 +138,7 @@ func TestCastMoves(t *testing.T) {
 		b: candidate{key: 1, group: f.cast.addr, source: f.cast.addr}.append(make([]byte, 8)), until: time.Now().Add(time.Hour),
 	}}}}, "a", "a"}
 	for _, s := range f.s.views() {
-		f.cast.play(s, f.flow.Open(flow.StartEdge, time.Now()))
+		f.cast.play(s, f.flow.FindStart(flow.StartEdge, time.Now()))
 	}
 	proxytest.WaitFor(t, "the viewer is let go", func() bool { return len(f.s.views()) == 0 })
 	f.cast.mu.Lock()

@@ -57,7 +57,7 @@ func (c *cast) turned(x *turn, sends bool) (lost []*session) {
 	c.feed.log.Info("another edge sends the group now", zap.Stringer("group", c.addr), zap.Bool("this_one", sends))
 	if !sends {
 		c.sends.stop()
-	} else if o := c.feed.flow.Open(flow.StartEdge, time.Now()); c.sends.start(o) {
+	} else if o := c.feed.flow.FindStart(flow.StartEdge, time.Now()); c.sends.start(o) {
 		c.sends.tell(o.Reports())
 		c.hearing.Go(c.sends.pace)
 	}

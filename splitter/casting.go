@@ -10,8 +10,8 @@ import (
 // casting is what the multicasts of all feeds share.
 type casting struct {
 	on     bool
-	way    multicast.Way
-	groups multicast.Groups
+	way    multicast.SocketConfig
+	groups multicast.GroupRange
 
 	mu    sync.Mutex
 	taken map[netip.Addr]name
@@ -23,7 +23,7 @@ func (c *casting) begin(o Options) (err error) {
 		return nil
 	}
 	c.on, c.taken = true, map[netip.Addr]name{}
-	c.way = multicast.Way{TTL: o.MulticastTTL, Interface: o.MulticastInterface}
+	c.way = multicast.SocketConfig{TTL: o.MulticastTTL, Interface: o.MulticastInterface}
 	c.groups, err = multicast.ParseGroups(o.Multicast)
 	return err
 }

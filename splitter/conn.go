@@ -63,14 +63,14 @@ func newConn(s *Splitter, rc *proxy.RTSPConn) *conn {
 func (c *conn) Write(b []byte) (int, error) { return c.say(b, nil, nil) }
 
 // begin takes PLAY's 200, behind which the media of a session begins.
-func (c *conn) begin(answer []byte, s *session, o *flow.Opening) {
+func (c *conn) begin(answer []byte, s *session, o *flow.StartPoint) {
 	if _, err := c.say(answer, s, o); err == nil {
 		s.begin(o)
 	}
 }
 
 // say takes an answer, and a session that plays over this connection from there on; nil for none.
-func (c *conn) say(b []byte, s *session, o *flow.Opening) (int, error) {
+func (c *conn) say(b []byte, s *session, o *flow.StartPoint) (int, error) {
 	c.mu.Lock()
 	if c.dead != nil {
 		defer c.mu.Unlock()
@@ -90,7 +90,7 @@ func (c *conn) say(b []byte, s *session, o *flow.Opening) (int, error) {
 		c.play = s
 		s.Start(o)
 		if s.unmapped { // copies have the ring's channels
-			s.Copied()
+			s.ShareFastStart()
 		}
 		c.out = s.appendFirst(c.out)
 	}

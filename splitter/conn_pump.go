@@ -96,7 +96,7 @@ func (c *conn) chunk() []byte {
 			return nil
 		}
 	}
-	return c.play.Piece(maxWrite)
+	return c.play.Peek(maxWrite)
 }
 
 // took notes that n bytes of the last chunk have been written.

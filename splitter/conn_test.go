@@ -117,10 +117,10 @@ type rig struct {
 
 	client net.Conn
 	wire   *wire.Reader
-	read   atomic.Int64  // bytes read by the viewer
-	want   flow.Reader   // before the next packet that the viewer may get
-	media  int           // bytes of frames read
-	open   *flow.Opening // of the last play
+	read   atomic.Int64     // bytes read by the viewer
+	want   flow.Reader      // before the next packet that the viewer may get
+	media  int              // bytes of frames read
+	open   *flow.StartPoint // of the last play
 }
 
 // What a viewer's connection can be like.
@@ -218,8 +218,8 @@ func TestLetGo(t *testing.T) {
 // play answers PLAY.
 func (r *rig) play() {
 	r.t.Helper()
-	r.open = r.feed.flow.Open(r.view.conn.s.opt.Start, r.at)
-	r.want = r.feed.flow.Read()
+	r.open = r.feed.flow.FindStart(r.view.conn.s.opt.Start, r.at)
+	r.want = r.feed.flow.NewReader()
 	r.want.Start(r.open)
 	r.begin([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.view, r.open)
 	if m := r.next(); !bytes.HasPrefix(m.(*wire.Response).Raw, []byte("RTSP/1.0 200")) {
@@ -597,7 +597,7 @@ func TestBegin(t *testing.T) {
 		t.Helper()
 		r := newRig(t, line{})
 		r.cam.Picture(true, 1, r.at)
-		o := r.feed.flow.Open(flow.StartBurst, r.at)
+		o := r.feed.flow.FindStart(flow.StartBurst, r.at)
 		if strings.HasPrefix(answer, "RTSP/1.0 200") {
 			r.begin([]byte(answer), r.view, o)
 		} else if _, err := io.WriteString(r.conn, answer); err != nil {

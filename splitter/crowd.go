@@ -23,7 +23,7 @@ type rider[P piece[P]] struct {
 }
 
 // ride has a viewer served in a crowd for as long as that goes well, and returns what they were given last.
-func ride[P piece[P]](ctx context.Context, crowd *flow.Crowd, out *reply, p P, give func(P) error) (last P, err error) {
+func ride[P piece[P]](ctx context.Context, crowd *flow.ReceiverGroup, out *reply, p P, give func(P) error) (last P, err error) {
 	r := &rider[P]{out: out, give: give, off: make(chan struct{}), at: p}
 	out.ride()
 	leave := crowd.Join(r)

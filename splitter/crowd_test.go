@@ -42,7 +42,7 @@ func TestRides(t *testing.T) {
 	t.Parallel()
 	pool := flow.NewPool(2, 0)
 	proxytest.Background(t, func(ctx context.Context) error { pool.Run(ctx, func() flow.Batch { return idle{} }); return nil })
-	crowd := pool.Crowd()
+	crowd := pool.NewGroup()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()

@@ -158,9 +158,9 @@ func (f *feed) become(s *sdp.Session) {
 	f.flow = f.s.pool.New(s)
 	switch {
 	case f.channel != "":
-		f.flow.Identify(f.channel)
+		f.flow.SetIdentity(f.channel)
 	case f.s.casting.on || len(f.s.pushes) > 0:
-		f.flow.Identify(f.whole())
+		f.flow.SetIdentity(f.whole())
 	}
 }
 
@@ -241,7 +241,7 @@ func (f *feed) play(ctx context.Context, pl *pull) error {
 	if f.pull.avoid = ""; !stood || errors.Is(err, errQuiet) || errors.Is(err, errSilent) || errors.Is(err, errLeaves) {
 		f.pull.avoid = pl.link.Origin
 	}
-	f.flow.Away()
+	f.flow.SourceLost()
 	f.setState("away", "")
 	return err
 }

@@ -264,7 +264,7 @@ func TestSourceComesBack(t *testing.T) {
 		if stateOf(f) != "away" || len(o.fails) != 1 {
 			t.Errorf("the source is gone: the feed is %s, the link was blamed %d times", stateOf(f), len(o.fails))
 		}
-		if r := f.flow.Read(); r.Ready() {
+		if r := f.flow.NewReader(); r.Ready() {
 			t.Error("a viewer starts at the picture of a source that is gone")
 		}
 		<-time.After(3 * time.Second)

@@ -41,7 +41,7 @@ func (x *channelPlay) stop(bye bool) resumePoint {
 // Stop leaves the ring. Viewers of a film may go on elsewhere, with the numbers that come next.
 func (s *session) Stop() {
 	if s.feed.channel != "" {
-		s.after = s.Numbers()
+		s.after = s.Positions()
 	}
 	s.Reader.Stop()
 }
@@ -70,7 +70,7 @@ func (v *filmViewer) playChannel(ctx context.Context, c *rtsp.Conn, to time.Dura
 	began := momentOf(f, o.Tracks[0].Timestamp)
 	place := min(on.Offset(began), v.film.Lasts)
 	if v.rest.numbers != nil {
-		o.GoOn(v.rest.numbers)
+		o.ContinueFrom(v.rest.numbers)
 	}
 	x.later = momentOf(f, o.Tracks[0].Timestamp).Sub(began)
 	x.end = time.AfterFunc(v.film.Lasts-on.Offset(now)-beforeNext, func() { v.over(x) })
@@ -112,15 +112,15 @@ const (
 
 // opened waits until a channel, which may have begun just now, has a key frame and all tracks, and a picture has come. It
 // returns nil if there is no key frame for long.
-func opened(ctx context.Context, f *feed, long time.Duration) *flow.Opening {
+func opened(ctx context.Context, f *feed, long time.Duration) *flow.StartPoint {
 	ctx, cancel := context.WithTimeout(ctx, long)
 	defer cancel()
 	more := make(news, 1)
 	defer f.flow.Join(more)()
 	for {
 		now := time.Now()
-		o := f.flow.Open(flow.StartInstant, now)
-		lacks := slices.ContainsFunc(o.Tracks, func(t flow.TrackOpening) bool { return !t.Known })
+		o := f.flow.FindStart(flow.StartInstant, now)
+		lacks := slices.ContainsFunc(o.Tracks, func(t flow.TrackStart) bool { return !t.Known })
 		if !lacks && (f.sdp.Media[0].Type != "video" || now.Sub(momentOf(f, o.Newest)) < freshly) {
 			return o
 		}

@@ -176,7 +176,7 @@ func (x *ownPlay) stop(bye bool) resumePoint {
 	now := time.Now()
 	rest := resumePoint{at: x.v.film.Offset(x.began, now), known: true, spot: x.spot, clock: x.clock(now)}
 	for _, t := range x.tracks {
-		rest.numbers = append(rest.numbers, flow.After(t.next-1, t.last, t.rate))
+		rest.numbers = append(rest.numbers, flow.NextPosition(t.next-1, t.last, t.rate))
 	}
 	return rest
 }

@@ -48,11 +48,11 @@ type play interface {
 
 // A resumePoint is where a viewer has stopped. The zero one is before the beginning.
 type resumePoint struct {
-	at      time.Duration    // in the film
-	known   bool             // spot is
-	spot    playout.Position // the next packet
-	numbers []flow.Number    // nil: nothing was sent yet
-	clock   time.Time        // of the time stamps
+	at      time.Duration      // in the film
+	known   bool               // spot is
+	spot    playout.Position   // the next packet
+	numbers []flow.RTPPosition // nil: nothing was sent yet
+	clock   time.Time          // of the time stamps
 }
 
 // setUp adds a track. With the first one the viewer gets a place at the gate.

@@ -34,7 +34,7 @@ func (s *Splitter) glance(w http.ResponseWriter, r *http.Request) bool {
 		http.Error(w, "Nobody is watching the stream now: ask again while somebody does.", http.StatusNotFound)
 		return true
 	}
-	a, err := &hls.Answer{Type: "text/plain; charset=utf-8", Pieces: [][]byte{[]byte(f.flow.Title())}}, error(nil)
+	a, err := &hls.Response{Type: "text/plain; charset=utf-8", Pieces: [][]byte{[]byte(f.flow.Title())}}, error(nil)
 	if name != titleName {
 		a, err = s.snapshot(r.Context(), f, name)
 	}

@@ -29,14 +29,14 @@ type edgeHLS struct {
 	asking *sync.WaitGroup // the output's
 
 	mu       sync.Mutex
-	known    hls.Terms
+	known    hls.Continuity
 	passages map[string]*passage // by what was asked for
 }
 
 // A passage is an answer from another edge.
 type passage struct {
 	came  chan struct{} // closed when the rest is there
-	a     *hls.Answer
+	a     *hls.Response
 	err   error
 	until time.Time // it is good until then
 }
@@ -65,7 +65,7 @@ const (
 )
 
 // elsewhere is who packages at the edge that the feed comes from; nil if this edge is to do it. r.mu is held.
-func (r *hlsOutput) elsewhere(terms hls.Terms) maker {
+func (r *hlsOutput) elsewhere(terms hls.Continuity) maker {
 	edges, ok := proxy.Face[proxy.Edges](r.feed.pull.upstream)
 	edge := r.feed.fromEdge()
 	if !ok || edge == "" || edge == r.alone {
@@ -83,13 +83,13 @@ func (e *edgeHLS) close() {
 	e.stop()
 }
 
-func (e *edgeHLS) terms() hls.Terms {
+func (e *edgeHLS) terms() hls.Continuity {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.known
 }
 
-func (e *edgeHLS) ask(ctx context.Context, name string, query url.Values) (*hls.Answer, error) {
+func (e *edgeHLS) ask(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	about := url.Values{}
 	for _, directive := range []string{"_HLS_msn", "_HLS_part"} {
 		if v := query.Get(directive); v != "" {
@@ -101,7 +101,7 @@ func (e *edgeHLS) ask(ctx context.Context, name string, query url.Values) (*hls.
 	case <-p.came:
 		return p.a, p.err
 	case <-ctx.Done():
-		return nil, hls.ErrLate
+		return nil, hls.ErrTimeout
 	}
 }
 
@@ -167,7 +167,7 @@ func (e *edgeHLS) fetch(p *passage, name, query string) {
 	}
 }
 
-func (e *edgeHLS) get(name, query string) (*hls.Answer, error) {
+func (e *edgeHLS) get(name, query string) (*hls.Response, error) {
 	query = strings.Trim(e.feed.query+"&"+query, "&")
 	req := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: e.feed.path + name, RawQuery: query}, Header: http.Header{}}).WithContext(e.ctx)
 	req.Header.Set(liveField, e.terms().String())
@@ -177,7 +177,7 @@ func (e *edgeHLS) get(name, query string) (*hls.Answer, error) {
 		return nil, fmt.Errorf("%w: %w", errElsewhere, err)
 	}
 	defer res.Body.Close()
-	terms, err := hls.ParseTerms(res.Header.Get(liveField))
+	terms, err := hls.ParseContinuity(res.Header.Get(liveField))
 	switch {
 	case err != nil && res.StatusCode == http.StatusServiceUnavailable:
 		return nil, errElsewhere
@@ -194,7 +194,7 @@ func (e *edgeHLS) get(name, query string) (*hls.Answer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errElsewhere, err)
 	}
-	return &hls.Answer{Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: keeps(res.Header.Get("Cache-Control"))}, nil
+	return &hls.Response{Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: keeps(res.Header.Get("Cache-Control"))}, nil
 }
 
 // refusedBy reads what refuseHLS has said; nil for an answer.
@@ -205,11 +205,11 @@ func refusedBy(res *http.Response) error {
 	case res.StatusCode == http.StatusBadRequest:
 		return hls.ErrDirectives
 	case res.StatusCode == http.StatusNotFound:
-		return hls.ErrNone
+		return hls.ErrNotFound
 	case res.Header.Get("Cache-Control") == "no-store":
-		return dash.ErrSoon
+		return dash.ErrRetry
 	}
-	return hls.ErrLate
+	return hls.ErrTimeout
 }
 
 // keeps reads what cacheControl has said.

@@ -71,7 +71,7 @@ func directives(query string) url.Values {
 }
 
 // headOf is what writeAnswer says, as it goes over the wire.
-func headOf(a *hls.Answer) []byte {
+func headOf(a *hls.Response) []byte {
 	b := append(make([]byte, 0, 200), "HTTP/1.1 200 OK\r\nContent-Type: "...)
 	b = strconv.AppendInt(append(append(b, a.Type...), "\r\nContent-Length: "...), int64(a.Size()), 10)
 	b = append(b, "\r\nAccess-Control-Allow-Origin: *\r\nCache-Control: "...)

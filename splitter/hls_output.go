@@ -19,7 +19,7 @@ import (
 // them. Players ask again and again; each is one viewer all the same.
 type hlsOutput struct {
 	feed *feed
-	kept *lru.Cache[name, hls.Terms] // what players of each feed know, also of one that has ended
+	kept *lru.Cache[name, hls.Continuity] // what players of each feed know, also of one that has ended
 
 	mu     sync.Mutex            // before feed.mu
 	made   atomic.Pointer[maker] // nil: nobody asks; changes with mu held
@@ -37,11 +37,11 @@ type hlsOutput struct {
 // A maker makes what players ask for. It is an hlsPackager, or another edge's: see edgeHLS.
 type maker interface {
 	// ask gets what is called name, below the feed's path. errElsewhere says that somebody else has to make it.
-	ask(ctx context.Context, name string, query url.Values) (*hls.Answer, error)
+	ask(ctx context.Context, name string, query url.Values) (*hls.Response, error)
 	// work takes in what the feed has brought, and reports whether it has left some.
 	work() (left bool)
 	// terms are what has been promised to players.
-	terms() hls.Terms
+	terms() hls.Continuity
 	// close does not wait.
 	close()
 }
@@ -69,7 +69,7 @@ func (r *hlsOutput) enter(v *proxy.Viewer) (*player, error) {
 
 // ask gets what is called name, below the feed's path. If the edge that makes it fails, it waits until the feed comes from
 // elsewhere: players go on with what is made then.
-func (r *hlsOutput) ask(ctx context.Context, name string, query url.Values) (*hls.Answer, error) {
+func (r *hlsOutput) ask(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	for {
 		m, err := r.roll()
 		if err != nil {
@@ -81,7 +81,7 @@ func (r *hlsOutput) ask(ctx context.Context, name string, query url.Values) (*hl
 		}
 		r.leave(m, errors.Is(err, errNever))
 		if !r.feed.renewed(ctx) {
-			return nil, hls.ErrLate
+			return nil, hls.ErrTimeout
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (r *hlsOutput) roll() (*maker, error) {
 		return m, nil
 	}
 	if r.feed.is("ended") { // or somebody would package for ever
-		return nil, hls.ErrOver
+		return nil, hls.ErrEnded
 	}
 	now := time.Now()
 	// Players that come from another edge must not see numbers go back, either: segments last for more than a second.
@@ -181,7 +181,7 @@ func (r *hlsOutput) over() {
 }
 
 // terms are what has been promised to players.
-func (r *hlsOutput) terms() hls.Terms {
+func (r *hlsOutput) terms() hls.Continuity {
 	if m := r.made.Load(); m != nil {
 		return (*m).terms()
 	}
@@ -190,7 +190,7 @@ func (r *hlsOutput) terms() hls.Terms {
 }
 
 // promised takes from another edge what players have been promised there, for when this one begins to package.
-func (r *hlsOutput) promised(terms hls.Terms) {
+func (r *hlsOutput) promised(terms hls.Continuity) {
 	if known, _ := r.kept.Get(r.feed.name); terms.Part > 0 && terms.Number > known.Number {
 		r.kept.Add(r.feed.name, terms)
 	}

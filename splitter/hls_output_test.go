@@ -13,7 +13,7 @@ import (
 // An edge that is restarted now and then goes on packaging for the others. One that fails again and again does not.
 func TestEdgeThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kept, err := lru.New[name, hls.Terms](1)
+		kept, err := lru.New[name, hls.Continuity](1)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,13 +17,13 @@ type hlsPackager struct {
 	made *mp4.Packager
 	last *mp4.Fragment // that list has
 	list *hls.Muxer
-	dash *dash.Lister // of list
+	dash *dash.Muxer // of list
 }
 
 // newHLSPackager has cut the past.
-func newHLSPackager(f *feed, terms hls.Terms) (maker, error) {
+func newHLSPackager(f *feed, terms hls.Continuity) (maker, error) {
 	shown, media := f.elementary()
-	c := &hlsPackager{from: shown.ReadPast()}
+	c := &hlsPackager{from: shown.NewHistoryReader()}
 	var err error
 	if c.made, err = mp4.New(&c.from, media); err != nil {
 		return nil, err
@@ -48,12 +48,12 @@ func (c *hlsPackager) work() (left bool) {
 	return left
 }
 
-func (c *hlsPackager) ask(ctx context.Context, name string, query url.Values) (*hls.Answer, error) {
+func (c *hlsPackager) ask(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	switch {
 	case name == indexName:
-		return c.list.Index(ctx, hls.Low)
+		return c.list.Index(ctx, hls.LowLatencyPlaylist)
 	case name == plainName:
-		return c.list.Index(ctx, hls.Plain)
+		return c.list.Index(ctx, hls.StandardPlaylist)
 	case name == manifestName:
 		return c.dash.Manifest(ctx)
 	case strings.HasPrefix(name[1:], dash.Prefix):
@@ -62,7 +62,7 @@ func (c *hlsPackager) ask(ctx context.Context, name string, query url.Values) (*
 	return c.list.Get(ctx, name[1:], query)
 }
 
-func (c *hlsPackager) terms() hls.Terms { return c.list.Terms() }
+func (c *hlsPackager) terms() hls.Continuity { return c.list.Continuity() }
 
 // close lets go of the ring.
 func (c *hlsPackager) close() {

@@ -42,7 +42,7 @@ func (s *Splitter) serveHLS(w http.ResponseWriter, r *http.Request, f *feed, nam
 		return
 	}
 	defer ticket.Close()
-	if terms, err := hls.ParseTerms(r.Header.Get(liveField)); v.Peer && err == nil {
+	if terms, err := hls.ParseContinuity(r.Header.Get(liveField)); v.Peer && err == nil {
 		f.hlsOutput.promised(terms)
 	}
 	p, err := f.hlsOutput.enter(v)
@@ -53,7 +53,7 @@ func (s *Splitter) serveHLS(w http.ResponseWriter, r *http.Request, f *feed, nam
 	}
 	defer f.hlsOutput.players.done(p)
 	a, err := f.hlsOutput.ask(r.Context(), name, r.URL.Query())
-	if v.Peer && !errors.Is(err, hls.ErrOver) {
+	if v.Peer && !errors.Is(err, hls.ErrEnded) {
 		w.Header().Set(liveField, f.hlsOutput.terms().String())
 	}
 	if err != nil {
@@ -69,7 +69,7 @@ func (s *Splitter) serveHLS(w http.ResponseWriter, r *http.Request, f *feed, nam
 }
 
 // writeAnswer returns how many bytes went out of each piece. What has a number in its name never changes.
-func (s *Splitter) writeAnswer(w http.ResponseWriter, r *http.Request, a *hls.Answer) (sent []int) {
+func (s *Splitter) writeAnswer(w http.ResponseWriter, r *http.Request, a *hls.Response) (sent []int) {
 	h := w.Header()
 	h.Set("Content-Type", a.Type)
 	h.Set("Content-Length", strconv.Itoa(a.Size()))
@@ -96,13 +96,13 @@ func (s *Splitter) refuseHLS(w http.ResponseWriter, err error) {
 	case errors.Is(err, mp4.ErrTracks):
 		http.Error(w, "The stream has "+err.Error(), http.StatusUnsupportedMediaType)
 		return
-	case errors.Is(err, dash.ErrSoon):
+	case errors.Is(err, dash.ErrRetry):
 		w.Header().Set("Cache-Control", "no-store")
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	case errors.Is(err, hls.ErrDirectives):
 		refusal = &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
-	case errors.Is(err, hls.ErrNone):
+	case errors.Is(err, hls.ErrNotFound):
 		refusal = &proxy.Refusal{Reason: proxy.NotFound, Err: err}
 	default:
 		refusal = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Err: err}

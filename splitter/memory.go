@@ -21,8 +21,8 @@ const (
 // A memory is what is remembered of names, whether they have a feed now or not. Splitter.mu guards verdicts and complaints.
 type memory struct {
 	verdicts   *lru.Cache[name, verdict]
-	complaints *lru.Cache[name, proxy.Reason] // why there was no feed, as it was logged last
-	promised   *lru.Cache[name, hls.Terms]    // to players of HLS
+	complaints *lru.Cache[name, proxy.Reason]   // why there was no feed, as it was logged last
+	promised   *lru.Cache[name, hls.Continuity] // to players of HLS
 }
 
 // A verdict is why a path has no feed.
@@ -34,7 +34,7 @@ type verdict struct {
 func newMemory() (m memory) {
 	m.verdicts, _ = lru.New[name, verdict](rememberPaths) // errs on a size below 1 only
 	m.complaints, _ = lru.New[name, proxy.Reason](rememberPaths)
-	m.promised, _ = lru.New[name, hls.Terms](rememberPaths)
+	m.promised, _ = lru.New[name, hls.Continuity](rememberPaths)
 	return m
 }
 

@@ -132,7 +132,7 @@ func (o *Options) Validate() error {
 		if _, err := multicast.ParseGroups(o.Multicast); err != nil {
 			errs = append(errs, fmt.Errorf("-splitter.multicast: %w", err))
 		}
-		if err := (multicast.Way{TTL: o.MulticastTTL}).Validate(); err != nil {
+		if err := (multicast.SocketConfig{TTL: o.MulticastTTL}).Validate(); err != nil {
 			errs = append(errs, fmt.Errorf("-splitter.multicast-ttl: %w", err))
 		}
 	}
@@ -151,7 +151,7 @@ func (o *Options) Validate() error {
 	if o.Timeout < 100*time.Millisecond {
 		bad("timeout", o.Timeout, "100ms or more")
 	}
-	if o.Past != 0 && o.Past < flow.MinPast {
+	if o.Past != 0 && o.Past < flow.MinCacheBytes {
 		bad("past", o.Past, "0, or 16MiB or more")
 	}
 	if o.Part != 0 && (o.Part < 100*time.Millisecond || o.Part > 2*time.Second) {

@@ -17,7 +17,7 @@ import (
 
 // An outlet is how a feed's MP4 goes to a viewer over HTTP or a WebSocket. Whoever takes nothing for the lag gets an error.
 type outlet interface {
-	declare(context.Context, *mp4.Head) error // before the bytes of a head
+	declare(context.Context, *mp4.InitSegment) error // before the bytes of a head
 	write(context.Context, []byte) error
 	end(whole bool) // whole: all has been written that there was
 }
@@ -56,7 +56,7 @@ type reply struct {
 	riding bool    // it does
 }
 
-func (o *reply) declare(_ context.Context, head *mp4.Head) error {
+func (o *reply) declare(_ context.Context, head *mp4.InitSegment) error {
 	h := o.w.Header()
 	h.Set("Content-Type", head.Type)
 	h.Set("Cache-Control", "no-store")
@@ -152,7 +152,7 @@ type socket struct {
 	lag  time.Duration
 }
 
-func (o *socket) declare(ctx context.Context, head *mp4.Head) error {
+func (o *socket) declare(ctx context.Context, head *mp4.InitSegment) error {
 	return o.message(ctx, websocket.MessageText, []byte(head.Type))
 }
 

@@ -19,8 +19,8 @@ type output[P packager] struct {
 	from   flow.Reader
 	made   P // nil: nobody watches
 	users  int
-	remove func()      // takes it out of the fan-out
-	crowd  *flow.Crowd // those who have all of it that there is; made with the first packager
+	remove func()              // takes it out of the fan-out
+	crowd  *flow.ReceiverGroup // those who have all of it that there is; made with the first packager
 }
 
 // A packager makes an endless file. It is a pointer.
@@ -38,10 +38,10 @@ type kind[P packager] struct {
 	pack func(from *flow.Reader, media []sdp.Media) (P, error)
 }
 
-var mp4Kind = kind[*mp4.Packager]{false, (*flow.Flow).Read, func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) }}
+var mp4Kind = kind[*mp4.Packager]{false, (*flow.Flow).NewReader, func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) }}
 
 func radioKind(f radio.Format) kind[*radio.Packager] {
-	return kind[*radio.Packager]{false, (*flow.Flow).ReadPast, func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) { return radio.New(from, media, f) }}
+	return kind[*radio.Packager]{false, (*flow.Flow).NewHistoryReader, func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) { return radio.New(from, media, f) }}
 }
 
 // workPiece is how many bytes of packets a worker packages before it turns to others.
@@ -66,7 +66,7 @@ func (f *output[P]) hold() (P, error) {
 		for made.Work(workPiece) {
 		}
 		if f.crowd == nil {
-			f.crowd = f.feed.s.pool.Crowd()
+			f.crowd = f.feed.s.pool.NewGroup()
 		}
 		f.made, f.users, f.remove = made, 0, shown.Join(f)
 		made.Work(workPiece) // what was published before the fan-out knew us

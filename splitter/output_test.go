@@ -19,7 +19,7 @@ func TestRefusedOutputHoldsNothing(t *testing.T) {
 	for n := range 100 {
 		picture(n)
 	}
-	if r := f.flow.ReadPast(); !r.More() {
+	if r := f.flow.NewHistoryReader(); !r.More() {
 		t.Fatal("there is no past to begin with")
 	}
 	if _, err := f.radio[".mp3"].hold(); err == nil {

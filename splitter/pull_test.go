@@ -431,7 +431,7 @@ func TestRefusedPicture(t *testing.T) {
 		f, stop := live(t, o, Options{})
 		defer stop()
 		<-f.opened
-		if r := f.flow.Read(); f.err != nil || strings.Contains(string(f.body), "video") || !r.Ready() {
+		if r := f.flow.NewReader(); f.err != nil || strings.Contains(string(f.body), "video") || !r.Ready() {
 			t.Errorf("%v; viewers are told\n%s", f.err, f.body)
 		}
 	})

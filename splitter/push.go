@@ -142,7 +142,7 @@ func (p *push) once(ctx context.Context, pacer *multicast.Pacer) error {
 func (p *push) sendPlain(ctx context.Context, f *feed, out *multicast.Sender) {
 	o := newRTPOutput(f, out, p.To)
 	o.sent = func(n int) { p.sent.Add(uint64(n)) }
-	at := f.flow.Open(flow.StartBurst, time.Now())
+	at := f.flow.FindStart(flow.StartBurst, time.Now())
 	o.start(at)
 	o.tell(at.Reports())
 	o.pace()
@@ -203,7 +203,7 @@ const announceEvery = 10 * time.Second
 
 // announce tells players of a push where they look for such, and takes that back in the end.
 func (p *push) announce(ctx context.Context, source netip.Addr) {
-	to := p.Announced()
+	to := p.SAPAddr()
 	if !to.IsValid() {
 		return
 	}
@@ -218,10 +218,10 @@ func (p *push) announce(ctx context.Context, source netip.Addr) {
 	text := p.text
 	p.mu.Unlock()
 	for ctx.Err() == nil {
-		out.RTP.WriteToUDPAddrPort(multicast.Announcement(source, text, false), to) //nolint:errcheck // the next one may come through
+		out.RTP.WriteToUDPAddrPort(multicast.SAPPacket(source, text, false), to) //nolint:errcheck // the next one may come through
 		proxy.Sleep(ctx, announceEvery)
 	}
-	out.RTP.WriteToUDPAddrPort(multicast.Announcement(source, text, true), to) //nolint:errcheck // players forget it by themselves
+	out.RTP.WriteToUDPAddrPort(multicast.SAPPacket(source, text, true), to) //nolint:errcheck // players forget it by themselves
 }
 
 // describe answers with the description of a push, at /sdp/ and its path, and reports whether there is one.

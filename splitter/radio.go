@@ -20,19 +20,19 @@ func isRadio(ending string) bool {
 // between for whoever asks for them (ICY).
 type listener struct {
 	*watcher
-	titles radio.Metadata
+	titles radio.ICYInterleaver
 }
 
 // serveRadio answers with the sound of a feed.
 func (s *Splitter) serveRadio(w http.ResponseWriter, r *http.Request, f *feed) {
 	ending := belowFeed(r.URL.Path)
-	serveFile(s, w, r, f, f.radio[ending], func(of *watcher, made *radio.Packager, first *radio.Piece) (err error) {
+	serveFile(s, w, r, f, f.radio[ending], func(of *watcher, made *radio.Packager, first *radio.Chunk) (err error) {
 		ctx, out := s.endless(w, r, radio.Formats[ending].Type)
 		of.out = out
-		x := &listener{of, radio.Metadata{Every: interval(r)}}
+		x := &listener{of, radio.ICYInterleaver{Every: interval(r)}}
 		introduce(w.Header(), f.sdp, x.titles.Every)
 		if r.Method != http.MethodHead {
-			err = follow(ctx, of, made, first, func(p *radio.Piece) error { return x.give(ctx, p) })
+			err = follow(ctx, of, made, first, func(p *radio.Chunk) error { return x.give(ctx, p) })
 		}
 		out.end(err == nil)
 		return err
@@ -78,7 +78,7 @@ func introduce(h http.Header, about *sdp.Session, every int) {
 // joined lends room to put sound and titles together.
 var joined = sync.Pool{New: func() any { return new([]byte) }}
 
-func (x *listener) give(ctx context.Context, p *radio.Piece) error {
+func (x *listener) give(ctx context.Context, p *radio.Chunk) error {
 	b := p.Bytes
 	if x.titles.Due(len(b)) {
 		lent := joined.Get().(*[]byte)

@@ -70,7 +70,7 @@ func (s *session) hearAll(pkt []byte) {
 
 // hear takes a report block.
 func (s *session) hear(r rtp.Reception, now time.Time) {
-	i, rate := s.feed.flow.TrackOf(r.SSRC)
+	i, rate := s.feed.flow.TrackBySSRC(r.SSRC)
 	if i < 0 {
 		return
 	}

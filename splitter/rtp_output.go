@@ -39,7 +39,7 @@ func newRTPOutput(f *feed, out *multicast.Sender, to netip.AddrPort) *rtpOutput 
 }
 
 // start begins with what an opening has, and reports whether that is news: somebody has to pace it then.
-func (o *rtpOutput) start(at *flow.Opening) bool {
+func (o *rtpOutput) start(at *flow.StartPoint) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.remove != nil {

@@ -28,9 +28,9 @@ type session struct {
 	channels []int // interleaved channel of RTP; -1: not set up
 	unmapped bool  // the viewer wants what stands in the ring: no copy, no other channels
 
-	flow.Reader               // its place; guarded like the data plane
-	remove      func()        // takes it out of the fan-out; nil while it does not play
-	after       []flow.Number // what comes next for who watches a film, since Stop
+	flow.Reader                    // its place; guarded like the data plane
+	remove      func()             // takes it out of the fan-out; nil while it does not play
+	after       []flow.RTPPosition // what comes next for who watches a film, since Stop
 
 	bytes atomic.Uint64
 	jumps atomic.Uint64
@@ -62,7 +62,7 @@ func (s *session) setUp(track, channel int) {
 }
 
 // begin gives the session to the fan-out; its 200 has been written.
-func (s *session) begin(o *flow.Opening) {
+func (s *session) begin(o *flow.StartPoint) {
 	s.setState("playing")
 	if s.casts() {
 		s.feed.cast.play(s, o)
@@ -105,7 +105,7 @@ func (s *session) goodbye(now time.Time) {
 	if !s.playing() {
 		return
 	}
-	byes := s.feed.flow.Goodbyes(now)
+	byes := s.feed.flow.ByePackets(now)
 	if s.udp == nil {
 		b := s.appendReports(nil, byes) // while it plays: no track is set up meanwhile
 		s.rest("ended")
@@ -217,7 +217,7 @@ func (s *session) sent(n int) {
 }
 
 // mapped reports whether what the viewer gets next differs from what stands in the ring.
-func (s *session) mapped() bool { return s.Squeezed() || !s.unmapped }
+func (s *session) mapped() bool { return s.NeedsRewrite() || !s.unmapped }
 
 // appendMapped appends what the ring has for a viewer who chose other channels,
 // or some of the tracks only, or who is in his burst; about maxMapped bytes at most.
@@ -246,7 +246,7 @@ func (s *session) appendFirst(b []byte) []byte {
 	if s.mapped() {
 		b = s.appendMapped(b)
 	} else {
-		piece := s.Piece(maxMapped) // whole packets
+		piece := s.Peek(maxMapped) // whole packets
 		b = append(b, piece...)
 		s.Advance(len(piece))
 	}

@@ -132,7 +132,7 @@ func (f *feed) Describe(v *proxy.Viewer) (text []byte, besides wire.Header) {
 func (f *feed) SSRC(track int) uint32 { return f.flow.SSRC(track) }
 
 // Datagrams implements rtsp.Stream.
-func (f *feed) Datagrams() bool { return !f.flow.Large() }
+func (f *feed) Datagrams() bool { return !f.flow.HasLargePackets() }
 
 // Play implements rtsp.Player. Live is where everybody is: it begins with the last key frame.
 func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.Span, []rtsp.Start) []byte) error {
@@ -144,12 +144,12 @@ func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok fu
 			start = flow.StartEdge
 		}
 	}
-	o := s.feed.flow.Open(start, time.Now())
+	o := s.feed.flow.FindStart(start, time.Now())
 	c.Out.(*conn).begin(ok(rtsp.Span{}, startsOf(o)), s, o)
 	return nil
 }
 
-func startsOf(o *flow.Opening) []rtsp.Start {
+func startsOf(o *flow.StartPoint) []rtsp.Start {
 	at := make([]rtsp.Start, len(o.Tracks))
 	for i, t := range o.Tracks {
 		at[i] = rtsp.Start{Known: t.Known, Seq: t.Seq, Timestamp: t.Timestamp}

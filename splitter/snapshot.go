@@ -78,15 +78,15 @@ func (x *shot) look(ctx context.Context) ([]byte, error) {
 	if first == nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}
 	}
-	if b := first.Still(); b != nil {
+	if b := first.Snapshot(); b != nil {
 		return b, nil
 	}
 	return nil, errNoPictures
 }
 
 // snapshot is the last key frame of a feed, in the form that a name says.
-func (s *Splitter) snapshot(ctx context.Context, f *feed, name string) (*hls.Answer, error) {
-	a := &hls.Answer{Type: "video/mp4"}
+func (s *Splitter) snapshot(ctx context.Context, f *feed, name string) (*hls.Response, error) {
+	a := &hls.Response{Type: "video/mp4"}
 	decoder := (*still.Decoder)(nil)
 	if name == jpegName {
 		a.Type, decoder = "image/jpeg", s.decoder
@@ -99,7 +99,7 @@ func (s *Splitter) snapshot(ctx context.Context, f *feed, name string) (*hls.Ans
 func (s *Splitter) refuseSnapshot(w http.ResponseWriter, err error) {
 	refusal := (*proxy.Refusal)(nil)
 	switch {
-	case errors.Is(err, still.ErrNone):
+	case errors.Is(err, still.ErrNoDecoder):
 		http.Error(w, "This edge has no decoder (-splitter.decoder). The same picture is in snapshot.mp4.", http.StatusNotFound)
 	case errors.Is(err, errNoPictures):
 		http.Error(w, "The stream has no pictures that can be shown here.", http.StatusNotFound)

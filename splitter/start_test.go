@@ -32,7 +32,7 @@ type asked struct {
 // isInstant fails unless packets are an instant start: the pictures of a group, all
 // within a few milliseconds before the newest one, then everything as it stands in the
 // ring, with nothing missing on any track.
-func isInstant(t *testing.T, o *flow.Opening, cam *proxytest.Camera, got []asked, pictures, live int) {
+func isInstant(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, got []asked, pictures, live int) {
 	t.Helper()
 	newest := cam.TS[0] - 3600*uint32(live) // of the last picture before PLAY
 	var burst []asked

@@ -37,9 +37,9 @@ func newMetrics(reg prometheus.Registerer, s *Splitter) *metrics {
 		counter("weir_splitter_udp_lost_total", "Datagrams that a socket did not take.", &s.losses.lost),
 		counter("weir_splitter_udp_too_long_total", "Packets too long for a datagram, not sent to viewers over UDP.", &s.losses.tooLong),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_splitter_past_bytes", Help: "Bytes that feeds keep for new viewers to start with."},
-			func() float64 { kept, _ := s.pool.Past(); return float64(kept) }),
+			func() float64 { kept, _ := s.pool.CacheStats(); return float64(kept) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_splitter_past_dropped_total", Help: "Times a feed gave up what it kept for new viewers because all together had too much."},
-			func() float64 { _, dropped := s.pool.Past(); return float64(dropped) }),
+			func() float64 { _, dropped := s.pool.CacheStats(); return float64(dropped) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_splitter_title_bytes", Help: "Bytes of films that are kept because viewers over RTSP play them."},
 			func() float64 {
 				if s.titles == nil {
@@ -147,7 +147,7 @@ func (f *feed) status() FeedStatus {
 	}
 	if f.err == nil {
 		st.Tracks = encodings(f.sdp.Media)
-		st.InBytes, st.InLost = f.flow.Received(), f.pull.lost.Load()
+		st.InBytes, st.InLost = f.flow.BytesReceived(), f.pull.lost.Load()
 		st.Title = f.flow.Title()
 		st.Group = f.cast.status()
 	}

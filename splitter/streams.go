@@ -68,7 +68,7 @@ func (m *streams) of(label string) *stream {
 func (m *streams) receive(f *feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := f.flow.Received()
+	now := f.flow.BytesReceived()
 	f.stream.received += now - f.received
 	f.received = now
 	missing := f.pull.lost.Load()

@@ -13,7 +13,7 @@ import (
 // transportEnding is what the name of a feed's transport stream ends with.
 const transportEnding = ".ts"
 
-var transportKind = kind[*mpegts.Packager]{true, (*flow.Flow).Read,
+var transportKind = kind[*mpegts.Packager]{true, (*flow.Flow).NewReader,
 	func(from *flow.Reader, media []sdp.Media) (*mpegts.Packager, error) {
 		p, err := mpegts.New(from, media)
 		if err == nil {

@@ -91,14 +91,14 @@ func transportStreamGoesOn(t testing.TB) {
 	res, b := hear(t, url+clock+".ts", 400*188)
 	l := &timeline{}
 	d := mpegts.NewDemuxer(l)
-	proxytest.Must(t, d.Take(b))
+	proxytest.Must(t, d.Demux(b))
 	began, before := time.Now(), l.at(0)
 	origin.Die()
 	proxytest.Must(t, origin.Revive())
 	for l.at(0) < before+3*time.Second || l.at(1) < before+3*time.Second {
 		_, err := io.ReadFull(res.Body, b[:188])
 		proxytest.Must(t, err)
-		proxytest.Must(t, d.Take(b[:188]))
+		proxytest.Must(t, d.Demux(b[:188]))
 	}
 	if l.lives != 1 {
 		t.Errorf("the clock of the stream has jumped %d times", l.lives-1)

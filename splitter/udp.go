@@ -133,7 +133,7 @@ func (u *udpTarget) setUp(track int, rtp, rtcp *net.UDPAddr) {
 }
 
 // begin sends the start burst at its own pace and then joins the fan-out.
-func (u *udpTarget) begin(s *session, o *flow.Opening) {
+func (u *udpTarget) begin(s *session, o *flow.StartPoint) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.s != nil || !s.playing() {

@@ -26,8 +26,8 @@ type udpRig struct {
 	feed *feed
 	view *session
 	conn *conn
-	sent atomic.Int64  // bytes that the connection was told of
-	open *flow.Opening // of the last play
+	sent atomic.Int64     // bytes that the connection was told of
+	open *flow.StartPoint // of the last play
 
 	rtp, rtcp [2]*net.UDPConn // the viewer's, by track
 }
@@ -65,7 +65,7 @@ func listenLoopback(t *testing.T) (*net.UDPConn, *net.UDPAddr) {
 
 // play begins as signalling does.
 func (r *udpRig) play() {
-	r.open = r.feed.flow.Open(r.s.opt.Start, time.Now())
+	r.open = r.feed.flow.FindStart(r.s.opt.Start, time.Now())
 	r.view.begin(r.open)
 }
 

@@ -29,8 +29,8 @@ func feedOf(t testing.TB, s *Splitter, at time.Time) (*feed, *proxytest.Camera) 
 
 // fromHere is a reader of what comes next.
 func fromHere(f *feed) *flow.Reader {
-	r := f.flow.Read()
-	r.Start(f.flow.Open(flow.StartEdge, time.Now()))
+	r := f.flow.NewReader()
+	r.Start(f.flow.FindStart(flow.StartEdge, time.Now()))
 	return &r
 }
 
@@ -60,7 +60,7 @@ func readAll(r *flow.Reader, channels ...uint8) (got []packetRead) {
 // published waits until the newest packet of a camera's track can be read.
 func published(t testing.TB, f *feed, c *proxytest.Camera, track int) {
 	t.Helper()
-	r := f.flow.Read()
+	r := f.flow.NewReader()
 	proxytest.WaitFor(t, "all is published", func() bool {
 		ps := readAll(&r, uint8(2*track))
 		return len(ps) > 0 && ps[len(ps)-1].seq == c.Seq[track]-1

@@ -20,7 +20,7 @@ type watcher struct {
 	viewer       *proxy.Viewer
 	ticket       proxy.Ticket
 	stream       *stream
-	crowd        *flow.Crowd
+	crowd        *flow.ReceiverGroup
 	met          *metrics
 	out          outlet // set before anything is written
 	since        time.Time
@@ -102,7 +102,7 @@ func enter[F any](ctx context.Context, x *watcher, f *feed, start func(context.C
 
 // show writes fragments.
 func (w *watcher) show(ctx context.Context, made *mp4.Packager, first *mp4.Fragment) error {
-	head := (*mp4.Head)(nil)
+	head := (*mp4.InitSegment)(nil)
 	return follow(ctx, w, made, first, func(f *mp4.Fragment) error {
 		another := f.Head != head
 		head = f.Head

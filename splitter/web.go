@@ -62,7 +62,7 @@ func belowFeed(path string) string {
 		return ""
 	}
 	name := path[i:]
-	if ending := pathpkg.Ext(name); isEnding(ending) && len(name) > len(ending)+1 && !hls.IsSound(name[1:]) {
+	if ending := pathpkg.Ext(name); isEnding(ending) && len(name) > len(ending)+1 && !hls.IsPackedAudio(name[1:]) {
 		return ending
 	}
 	if i == 0 {
@@ -138,7 +138,7 @@ func readsPages(accept string) bool {
 }
 
 // own are the parameters that players of feeds over HTTP take for themselves.
-var own = append(proxy.Parameters{"_hls_*"}, page.Own...)
+var own = append(proxy.Parameters{"_hls_*"}, page.PlayerParams...)
 
 // seen is the feed that a request over HTTP is for, below which it names something.
 func (s *Splitter) seen(ctx context.Context, below string) (*feed, error) {

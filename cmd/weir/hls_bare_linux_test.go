@@ -103,7 +103,7 @@ func (s *bareHLS) turn(fd int, buf []byte) error {
 	line, _, _ := bytes.Cut(buf[:n], []byte(" HTTP/1.1\r\n"))
 	wanted := strings.TrimPrefix(string(line), "GET /")
 	switch {
-	case !strings.HasPrefix(wanted, hls.Low):
+	case !strings.HasPrefix(wanted, hls.LowLatencyPlaylist):
 		give(fd, s.file(wanted))
 	case s.seen[fd] == s.number:
 		s.waiting = append(s.waiting, fd)
@@ -132,7 +132,7 @@ func give(fd int, b []byte) {
 
 // renew tells those who wait when there is another playlist.
 func (s *bareHLS) renew() {
-	list := s.get(hls.Low)
+	list := s.get(hls.LowLatencyPlaylist)
 	if bytes.Equal(list, s.list) {
 		return
 	}
@@ -167,7 +167,7 @@ func (s *bareHLS) get(name string) []byte {
 // A bareCamera makes fragments of the size that those of the source's stream have.
 type bareCamera struct {
 	began time.Time
-	head  *mp4.Head
+	head  *mp4.InitSegment
 	n     int
 }
 
@@ -175,7 +175,7 @@ const barePicture = sourcePeriod / sourceGroup // its length
 
 // past is what there is before the first viewer comes: two whole groups, and the beginning of another.
 func (c *bareCamera) past() (fs []*mp4.Fragment) {
-	c.head = &mp4.Head{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
+	c.head = &mp4.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
 	c.began = time.Now().Add(-2*sourcePeriod - barePicture)
 	for range 2*sourceGroup + 1 {
 		fs = append(fs, c.next())

@@ -36,7 +36,7 @@ func BenchmarkHLS(b *testing.B) {
 	bare := startHelper(b, "hls")
 	compare(b, binary, hlsViewers, &liveServer{relay: weir, url: "http://" + weir.addr + "/live/index.m3u8"},
 		hlsPeer(b, "gohlslib-0.3s", 300*time.Millisecond), hlsPeer(b, "gohlslib-0.2s", 200*time.Millisecond),
-		&liveServer{relay: &relay{name: "bare", pid: bare.pid}, url: "http://" + bare.line(b) + "/" + hls.Low})
+		&liveServer{relay: &relay{name: "bare", pid: bare.pid}, url: "http://" + bare.line(b) + "/" + hls.LowLatencyPlaylist})
 }
 
 // BenchmarkFilm measures what 150 viewers of live.mp4 cost for the same stream, beside as many over RTSP by TCP.

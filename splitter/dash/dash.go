@@ -24,7 +24,7 @@ import (
 const Prefix = hls.Prefix + "dash_"
 
 // A Lister makes the manifests of one flow. Any goroutine may use it.
-type Lister struct {
+type Muxer struct {
 	from  *hls.Muxer
 	query string
 	epoch string // in names: those of two listers differ
@@ -36,14 +36,14 @@ type Lister struct {
 }
 
 // New lists what a muxer has. The query is added to all that manifests name, with no question mark.
-func New(from *hls.Muxer, query string) *Lister {
+func New(from *hls.Muxer, query string) *Muxer {
 	var b [4]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
-	return &Lister{from: from, query: query, epoch: hex.EncodeToString(b[:])}
+	return &Muxer{from: from, query: query, epoch: hex.EncodeToString(b[:])}
 }
 
 // Manifest tells what there is now. It waits for the first segments.
-func (l *Lister) Manifest(ctx context.Context) (*hls.Answer, error) {
+func (l *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
 	all, listed, err := l.from.Segments(ctx)
 	if err != nil {
 		return nil, err
@@ -53,15 +53,15 @@ func (l *Lister) Manifest(ctx context.Context) (*hls.Answer, error) {
 	if n := all[len(all)-1].Number; n > l.newest {
 		l.newest, l.text = n, l.write(all[len(all)-listed:])
 	}
-	return &hls.Answer{Type: "application/dash+xml", Pieces: [][]byte{l.text, ending()}}, nil
+	return &hls.Response{Type: "application/dash+xml", Pieces: [][]byte{l.text, ending()}}, nil
 }
 
 // ErrSoon says that a segment is there now, and in the next manifest.
-var ErrSoon = errors.New("the segment has just come: it is in the manifest")
+var ErrRetry = errors.New("the segment has just come: it is in the manifest")
 
 // Get answers for what manifests name. ffmpeg also asks for what follows the last segment, again and again until that
 // is there, and then once more by the manifest. So it is told to come again, when it is worth it.
-func (l *Lister) Get(ctx context.Context, name string) (*hls.Answer, error) {
+func (l *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 	all, _, err := l.from.Segments(ctx)
 	if err != nil {
 		return nil, err
@@ -69,16 +69,16 @@ func (l *Lister) Get(ctx context.Context, name string) (*hls.Answer, error) {
 	track, kind, number := l.parse(name)
 	for i := range all {
 		if pieces := file(&all[i], track, kind, number); pieces != nil {
-			return &hls.Answer{Type: "video/mp4", Pieces: pieces, Keeps: 6 * l.from.Target()}, nil
+			return &hls.Response{Type: "video/mp4", Pieces: pieces, Keeps: 6 * l.from.TargetDuration()}, nil
 		}
 	}
 	if last := &all[len(all)-1]; kind == "seg" && has(last, track) && follows(last, track, number) {
-		if err := l.from.Follow(ctx, last.Number); err != nil {
+		if err := l.from.WaitSegment(ctx, last.Number); err != nil {
 			return nil, err
 		}
-		return nil, ErrSoon
+		return nil, ErrRetry
 	}
-	return nil, hls.ErrNone
+	return nil, hls.ErrNotFound
 }
 
 // file is what a segment has of a track: its media if it is shown at a time, or its head.
@@ -104,12 +104,12 @@ func follows(s *hls.Segment, track int, time int64) bool {
 }
 
 // name is what a file of a track is called, up to its number.
-func (l *Lister) name(track int, kind string) string {
+func (l *Muxer) name(track int, kind string) string {
 	return Prefix + l.epoch + "_" + strconv.Itoa(track) + "_" + kind + "_"
 }
 
 // parse returns what name makes names of; no kind if it did not.
-func (l *Lister) parse(name string) (track int, kind string, number int64) {
+func (l *Muxer) parse(name string) (track int, kind string, number int64) {
 	rest, ours := strings.CutPrefix(name, Prefix+l.epoch+"_")
 	rest, _, _ = strings.Cut(rest, ".")
 	fields := strings.Split(rest, "_")
@@ -128,7 +128,7 @@ func (l *Lister) parse(name string) (track int, kind string, number int64) {
 // ahead of the flow's. All are ticks of the track. It lasts for 0 if there is nothing of the track.
 func place(s *hls.Segment, track int) (at, lasts, later int64) {
 	later = ticks(time.Duration(s.Zero.UnixNano()), s.Head.Tracks()[track].Rate)
-	at, lasts = s.Tracks()[track].Shown()
+	at, lasts = s.Tracks()[track].Span()
 	return at + later, lasts, later
 }
 

@@ -62,13 +62,13 @@ func seconds(t testing.TB, s string) time.Duration {
 // A player reads each manifest as strict ones do, and remembers the last one.
 type player struct {
 	t     testing.TB
-	l     *Lister
+	l     *Muxer
 	seen  map[string]string // files that have been fetched
 	needs map[string]string // of each track, by its period
 	edge  time.Duration     // how far the newest picture is behind the clock
 }
 
-func newPlayer(t testing.TB, l *Lister) *player {
+func newPlayer(t testing.TB, l *Muxer) *player {
 	return &player{t: t, l: l, seen: map[string]string{}, needs: map[string]string{}}
 }
 
@@ -182,7 +182,7 @@ func TestManifest(t *testing.T) {
 			t.Errorf("the segment to come: %v before it is there", <-came)
 		}
 		f.run(25 * 2)
-		if synctest.Wait(); len(came) == 0 || !errors.Is(<-came, ErrSoon) {
+		if synctest.Wait(); len(came) == 0 || !errors.Is(<-came, ErrRetry) {
 			t.Error("nobody is told that the segment to come is there")
 		}
 
@@ -225,8 +225,8 @@ func TestManifest(t *testing.T) {
 			t.Errorf("the query of the stream is missing:\n%s", a.Pieces[0])
 		}
 		for _, name := range []string{"weir_dash_0_0_init_0.mp4", p.l.name(2, "init") + "1.mp4", p.l.name(-1, "seg") + "1.m4s", p.l.name(0, "seg") + "x", p.l.name(0, "x") + "1"} {
-			if _, err := p.l.Get(t.Context(), name); !errors.Is(err, hls.ErrNone) {
-				t.Errorf("%s: %v, want %v", name, err, hls.ErrNone)
+			if _, err := p.l.Get(t.Context(), name); !errors.Is(err, hls.ErrNotFound) {
+				t.Errorf("%s: %v, want %v", name, err, hls.ErrNotFound)
 			}
 		}
 		f.list.Close()

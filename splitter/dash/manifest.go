@@ -20,8 +20,8 @@ type period struct {
 }
 
 // write makes a manifest of segments, up to what changes with each answer.
-func (l *Lister) write(all []hls.Segment) []byte {
-	target := l.from.Target().Seconds()
+func (l *Muxer) write(all []hls.Segment) []byte {
+	target := l.from.TargetDuration().Seconds()
 	var window, longest time.Duration
 	for i := range all {
 		window += all[i].Lasts
@@ -58,7 +58,7 @@ func date(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z"
 
 // period returns the one that segments are of. The first one of all begins in 1970, so that another packager of the
 // same pictures says the same.
-func (l *Lister) period(all []hls.Segment) *period {
+func (l *Muxer) period(all []hls.Segment) *period {
 	for _, p := range l.periods {
 		if p.inits == all[0].Inits {
 			return p
@@ -107,7 +107,7 @@ func frameRate(rate float64) string {
 }
 
 // list writes a period with what segments have of each track.
-func (l *Lister) list(b *strings.Builder, p *period, all []hls.Segment) {
+func (l *Muxer) list(b *strings.Builder, p *period, all []hls.Segment) {
 	fmt.Fprintf(b, "<Period id=\"%s\" start=\"PT%.3fS\">\n", p.id, p.start.Seconds())
 	for i, t := range all[0].Head.Tracks() {
 		kind, channels := "video", ""
@@ -129,7 +129,7 @@ func (l *Lister) list(b *strings.Builder, p *period, all []hls.Segment) {
 }
 
 // more is the query as it stands in an attribute of a template.
-func (l *Lister) more() string {
+func (l *Muxer) more() string {
 	if l.query == "" {
 		return ""
 	}

@@ -3,7 +3,7 @@ package flow
 import "sync/atomic"
 
 // MinPast is the least bound of a budget, in bytes: twice what one ring may keep.
-const MinPast = 2 * maxGroup
+const MinCacheBytes = 2 * maxGroup
 
 // A budget bounds what all rings of an edge keep for viewers who are yet to come.
 // A ring that nobody watches gives up what it keeps before one that is watched,

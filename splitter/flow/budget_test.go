@@ -121,16 +121,16 @@ func TestStartIsBoundedInPackets(t *testing.T) {
 
 // A flow spends from its pool's budget, and gives back when it ends.
 func TestFlowSpends(t *testing.T) {
-	p := NewPool(0, MinPast)
+	p := NewPool(0, MinCacheBytes)
 	in := p.New(parseSDP(t, avSDP))
 	c := proxytest.NewCamera(in.Packet)
 	in.Begin(parseSDP(t, avSDP), time.Now())
 	c.Picture(true, 8, time.Now())
-	if kept, _ := p.Past(); kept < 8000 || p.past.max != MinPast {
+	if kept, _ := p.CacheStats(); kept < 8000 || p.past.max != MinCacheBytes {
 		t.Errorf("%d bytes are kept of %d", kept, p.past.max)
 	}
 	in.End(time.Now())
-	if kept, _ := p.Past(); kept != 0 {
+	if kept, _ := p.CacheStats(); kept != 0 {
 		t.Errorf("%d bytes are kept at the end", kept)
 	}
 }
@@ -139,10 +139,10 @@ func TestFlowSpends(t *testing.T) {
 // that a feed keeps.
 func TestLeastPast(t *testing.T) {
 	c := newCamera(t, avSDP)
-	c.ring.budget, c.ring.watched = &budget{max: MinPast}, func() bool { return true }
+	c.ring.budget, c.ring.watched = &budget{max: MinCacheBytes}, func() bool { return true }
 	now := time.Now()
 	c.source(now)
-	r := c.Read()
+	r := c.NewReader()
 	c.Picture(true, maxGroup/1100, now)
 	if !r.Ready() {
 		t.Error("a viewer who waits does not start")

@@ -86,7 +86,7 @@ func (q *squeeze) copy(to *slab, at cursor) (edge cursor) {
 
 // Copied has a reader who has just started take the squeeze from copies, if others begin with it as well. Then it is not Squeezed:
 // they stand there as they go out.
-func (r *Reader) Copied() {
+func (r *Reader) ShareFastStart() {
 	if q := r.squeeze; q != nil && r.moved == nil && q.several.Load() {
 		if first := q.copies.enter(q, r.at); first.s != nil {
 			r.at, r.squeeze, r.copied = first, nil, q

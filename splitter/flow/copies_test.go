@@ -13,8 +13,8 @@ import (
 // frames reads on as a viewer over TCP is served: frame by frame what is squeezed, else pieces of odd sizes.
 func frames(r *Reader, size int) (b []byte, pieces int) {
 	for r.Ready() && r.More() {
-		if !r.Squeezed() {
-			piece := r.Piece(size)
+		if !r.NeedsRewrite() {
+			piece := r.Peek(size)
 			n := min(size, len(piece))
 			b = append(append(b, piece[:n]...), r.Advance(n)...)
 			pieces++
@@ -76,20 +76,20 @@ func TestCopiesAreWhatOneAloneGets(t *testing.T) {
 }
 
 func copiesAndOneAlone(t *testing.T, c *camera, now time.Time) {
-	begin := func() (*Reader, *Opening) {
-		o := c.Open(StartInstant, now)
-		r := c.Read()
+	begin := func() (*Reader, *StartPoint) {
+		o := c.FindStart(StartInstant, now)
+		r := c.NewReader()
 		r.Start(o)
 		return &r, o
 	}
 	alone, _ := begin()
-	if alone.Copied(); !alone.Squeezed() {
+	if alone.ShareFastStart(); !alone.NeedsRewrite() {
 		t.Error("copies were made for one viewer")
 	}
 	var viewers []*Reader
 	for range 3 {
 		r, _ := begin()
-		if r.Copied(); r.Squeezed() {
+		if r.ShareFastStart(); r.NeedsRewrite() {
 			t.Fatal("no copies were made for several viewers")
 		}
 		viewers = append(viewers, r)
@@ -97,7 +97,7 @@ func copiesAndOneAlone(t *testing.T, c *camera, now time.Time) {
 	if viewers[0].at != viewers[1].at {
 		t.Error("copies were made twice")
 	}
-	if got, want := viewers[0].Numbers(), alone.Numbers(); !slices.Equal(got, want) {
+	if got, want := viewers[0].Positions(), alone.Positions(); !slices.Equal(got, want) {
 		t.Errorf("amid copies the next numbers are %v, want %v", got, want)
 	}
 	late := viewers[2]
@@ -137,20 +137,20 @@ func copiesAreOfOneMoment(t *testing.T) {
 	c.source(now)
 	c.Picture(true, 3, now)
 	c.Hear(now)
-	before := c.Open(StartInstant, now)
+	before := c.FindStart(StartInstant, now)
 	c.Picture(false, 3, now)
-	after := c.Open(StartInstant, now)
+	after := c.FindStart(StartInstant, now)
 	if after.squeeze == before.squeeze {
 		t.Error("viewers who begin a picture apart have the same squeeze")
 	}
 	c.Hear(now) // nobody can read it yet
-	again := c.Open(StartInstant, now)
+	again := c.FindStart(StartInstant, now)
 	if again.squeeze != after.squeeze {
 		t.Error("viewers who begin between the same two pictures have another squeeze")
 	}
-	r := c.Read()
+	r := c.NewReader()
 	r.Start(again)
-	r.Copied()
+	r.ShareFastStart()
 	c.flushNow(now)
 	b, _ := frames(&r, 1<<20)
 	for i, want := range again.Tracks {
@@ -172,8 +172,8 @@ func TestCopiesStayWhileTheyAreRead(t *testing.T) { synctest.Test(t, copiesStayW
 func copiesStayWhileTheyAreRead(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	begin := func(c *camera) *Reader {
-		r := c.Read()
-		r.Start(c.Open(StartInstant, now))
+		r := c.NewReader()
+		r.Start(c.FindStart(StartInstant, now))
 		return &r
 	}
 	crowd := func(fill byte) (c *camera, alone, shares *Reader) {
@@ -184,13 +184,13 @@ func copiesStayWhileTheyAreRead(t *testing.T) {
 			c.Send(0, now, true, append([]byte{[]byte{0x65, 0x41}[min(n, 1)]}, bytes.Repeat([]byte{fill}, 1000)...)...)
 		}
 		alone, shares = begin(c), begin(c)
-		shares.Copied()
+		shares.ShareFastStart()
 		c.Picture(false, 1, now) // nobody else begins there
 		return c, alone, shares
 	}
 	_, alone, slow := crowd(1)
 	want, _ := frames(alone, 1<<20)
-	b := slow.Piece(5000)
+	b := slow.Peek(5000)
 	got := append(bytes.Clone(b), slow.Advance(len(b))...)
 	for fill := range byte(5) {
 		_, _, other := crowd(2 + fill)

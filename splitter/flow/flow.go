@@ -107,7 +107,7 @@ func (f *Flow) End(now time.Time) {
 func (f *Flow) Join(r Receiver) (leave func()) { return f.fanout.add(r) }
 
 // Watched reports whether there are receivers.
-func (f *Flow) Watched() bool { return f.fanout.watched() }
+func (f *Flow) HasReceivers() bool { return f.fanout.watched() }
 
 // source tells that the next packets come from another life of the source.
 // Viewers wait for its first key frame; the old picture is no place to start.
@@ -121,7 +121,7 @@ func (f *Flow) source(now time.Time) {
 
 // Away tells that the source is gone: nobody shall start at a picture that has
 // ended.
-func (f *Flow) Away() {
+func (f *Flow) SourceLost() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.ring.forget()
@@ -144,10 +144,10 @@ func (f *Flow) stop() {
 }
 
 // Large reports whether a packet has come that does not fit a datagram.
-func (f *Flow) Large() bool { return f.long.Load() }
+func (f *Flow) HasLargePackets() bool { return f.long.Load() }
 
 // Received is how many bytes of RTP were taken in.
-func (f *Flow) Received() uint64 {
+func (f *Flow) BytesReceived() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.bytes
@@ -177,7 +177,7 @@ func (f *Flow) Title() string {
 func (f *Flow) SSRC(track int) uint32 { return f.tracks[track].num.SSRC }
 
 // TrackOf is the track that has an SSRC, and the rate of its time stamps; -1 for none.
-func (f *Flow) TrackOf(ssrc uint32) (i, rate int) {
+func (f *Flow) TrackBySSRC(ssrc uint32) (i, rate int) {
 	i = slices.IndexFunc(f.tracks, func(t *track) bool { return t.num.SSRC == ssrc })
 	if i < 0 {
 		return i, 0

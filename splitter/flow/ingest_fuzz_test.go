@@ -39,7 +39,7 @@ func fuzzStep(c *camera, op byte, track int, arg []byte, now time.Time) {
 	case 4:
 		c.again(now)
 	case 5:
-		c.Away()
+		c.SourceLost()
 	case 6:
 		if len(arg) >= 8 {
 			c.SenderReport(track%3, binary.BigEndian.Uint64(arg), uint32(len(arg))<<28)
@@ -57,7 +57,7 @@ func fuzzStep(c *camera, op byte, track int, arg []byte, now time.Time) {
 // first packet that it gets.
 func checkOpening(t *testing.T, c *camera, now time.Time) {
 	t.Helper()
-	o := c.Open(StartBurst, now)
+	o := c.FindStart(StartBurst, now)
 	if o.waits {
 		if o.at != (cursor{}) {
 			t.Fatal("a viewer who waits is somewhere")

@@ -124,7 +124,7 @@ func TestStartHasParameterSets(t *testing.T) {
 	c.Send(0, now, false, 0x68, 0xce)
 	c.Send(0, now, true, 0x65, 0x88)
 	c.Picture(false, 1, now)
-	at := c.Open(StartBurst, now).at
+	at := c.FindStart(StartBurst, now).at
 	got := seen(&at)
 	if len(got) != 6 || got[0].ch != 0 || got[0].seq != first {
 		t.Errorf("a viewer starts with packet %d of track %d (%d packets), want %d of 0 (6)", got[0].seq, got[0].ch, len(got), first)
@@ -138,13 +138,13 @@ func TestAwayForgetsTheStart(t *testing.T) {
 	c.source(now)
 	c.Picture(true, 1, now)
 	c.Picture(false, 1, now)
-	c.Away()
-	if o := c.Open(StartBurst, now); !o.waits || o.at != (cursor{}) {
+	c.SourceLost()
+	if o := c.FindStart(StartBurst, now); !o.waits || o.at != (cursor{}) {
 		t.Error("a viewer starts at the old picture")
 	}
 	c.again(now)
 	c.Picture(true, 1, now)
-	at := c.Open(StartBurst, now).at
+	at := c.FindStart(StartBurst, now).at
 	if got := seen(&at, 0); len(got) != 1 || got[0].bytes[12] != 0x65 {
 		t.Errorf("a viewer starts with %d packets, want the new key frame", len(got))
 	}
@@ -372,7 +372,7 @@ func TestBackChannels(t *testing.T) {
 	if !c.clock.settled {
 		t.Error("the clock waits for reports of back channels")
 	}
-	o := c.Open(StartBurst, now)
+	o := c.FindStart(StartBurst, now)
 	for i, want := range []bool{false, true, false, true} {
 		if o.Tracks[i].Known != want {
 			t.Errorf("track %d: known is %v", i, o.Tracks[i].Known)
@@ -407,7 +407,7 @@ func TestOpens(t *testing.T) {
 		c.Hear(now.Add(21 * time.Millisecond))
 		now = now.Add(40 * time.Millisecond)
 	}
-	o := c.Open(StartBurst, now)
+	o := c.FindStart(StartBurst, now)
 	at := o.at
 	first := seen(&at, 0, 2)[0]
 	if first.ch != 0 || first.bytes[12] != 0x65 {
@@ -432,7 +432,7 @@ func TestOpensAtTheEdge(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, radioSDP)
 	c.source(now)
-	if o := c.Open(StartBurst, now); o.Tracks[0].Known || o.Tracks[0].Report != nil {
+	if o := c.FindStart(StartBurst, now); o.Tracks[0].Known || o.Tracks[0].Report != nil {
 		t.Errorf("a track without a packet opens with %+v", o.Tracks[0])
 	}
 	for range 30 {
@@ -440,7 +440,7 @@ func TestOpensAtTheEdge(t *testing.T) {
 		now = now.Add(20 * time.Millisecond)
 	}
 	c.flush(now)
-	o := c.Open(StartBurst, now)
+	o := c.FindStart(StartBurst, now)
 	if o.at != *c.ring.head.Load() || !o.Tracks[0].Known || o.Tracks[0].Seq != 30 {
 		t.Errorf("at the edge: opens with %+v at %d, want number 30 at %d", o.Tracks[0], o.at.offset(), c.ring.head.Load().offset())
 	}
@@ -448,7 +448,7 @@ func TestOpensAtTheEdge(t *testing.T) {
 		t.Errorf("opens at %d, want %v after %d", o.Tracks[0].Timestamp, want, c.TS[0])
 	}
 	c.Hear(now) // not published yet, but behind the start
-	if o := c.Open(StartBurst, now); o.Tracks[0].Seq != 30 {
+	if o := c.FindStart(StartBurst, now); o.Tracks[0].Seq != 30 {
 		t.Errorf("opens with number %d, but 30 is behind the start", o.Tracks[0].Seq)
 	}
 }
@@ -462,7 +462,7 @@ func TestOpensInANewLife(t *testing.T) {
 	c.Hear(now)
 	c.again(now)
 	c.Picture(true, 1, now)
-	if o := c.Open(StartBurst, now); !o.Tracks[0].Known || o.Tracks[1].Known {
+	if o := c.FindStart(StartBurst, now); !o.Tracks[0].Known || o.Tracks[1].Known {
 		t.Errorf("video %+v, sound %+v: want only video known", o.Tracks[0], o.Tracks[1])
 	}
 }
@@ -498,7 +498,7 @@ func TestSenderReports(t *testing.T) {
 			}
 			times[i] = append(times[i], now.Sub(start))
 		}
-		o := c.Open(StartBurst, now)
+		o := c.FindStart(StartBurst, now)
 		for i, to := range o.Tracks {
 			if settled := now.Sub(start) >= settleTime; settled != (to.Report != nil) {
 				t.Errorf("track %d opens with a report of %d bytes after %v", i, len(to.Report), now.Sub(start))

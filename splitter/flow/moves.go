@@ -11,26 +11,28 @@ import (
 // numbers go on (RFC 2326 appendix B).
 
 // A Number is what comes next of a track: that sequence number, and no time stamp before that one (After).
-type Number struct {
+type RTPPosition struct {
 	Seq       uint16
 	Timestamp uint32
 }
 
 // After is what comes after a packet: pictures are 40 ms apart, more or less.
-func After(seq uint16, ts uint32, rate int) Number { return Number{seq + 1, ts + uint32(rate/25)} }
+func NextPosition(seq uint16, ts uint32, rate int) RTPPosition {
+	return RTPPosition{seq + 1, ts + uint32(rate/25)}
+}
 
 // Numbers are those of what the reader would read next, by track; nil if it has no place.
-func (r *Reader) Numbers() []Number {
+func (r *Reader) Positions() []RTPPosition {
 	if r.at.s == nil {
 		return nil
 	}
 	f := r.flow
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	next := make([]Number, len(f.tracks))
+	next := make([]RTPPosition, len(f.tracks))
 	for i, t := range f.tracks {
 		seq, ts := t.num.Last()
-		next[i] = After(seq, ts, t.Rate)
+		next[i] = NextPosition(seq, ts, t.Rate)
 	}
 	found, missing := make([]bool, len(next)), len(next)
 	look := func(from cursor, q *squeeze) {
@@ -60,17 +62,17 @@ func (r *Reader) Numbers() []Number {
 
 // GoOn has a viewer begin with the numbers that come next for them. Time stamps are those of the flow, or later by the same time
 // on all tracks.
-func (o *Opening) GoOn(next []Number) {
+func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 	later := time.Duration(0)
 	for i, t := range o.Tracks {
 		if t.Known {
 			later = max(later, o.flow.tracks[i].Ticks(next[i].Timestamp-t.Timestamp))
 		}
 	}
-	o.moved = &move{make([]Number, len(next))}
+	o.moved = &move{make([]RTPPosition, len(next))}
 	for i := range o.Tracks {
 		t, m := &o.Tracks[i], &o.moved.by[i]
-		*m = Number{next[i].Seq - t.Seq, uint32(int64(later) * int64(o.flow.tracks[i].Rate) / int64(time.Second))}
+		*m = RTPPosition{next[i].Seq - t.Seq, uint32(int64(later) * int64(o.flow.tracks[i].Rate) / int64(time.Second))}
 		t.Seq += m.Seq
 		t.Timestamp += m.Timestamp
 		m.report(t.Report)
@@ -78,7 +80,7 @@ func (o *Opening) GoOn(next []Number) {
 }
 
 // A move is by how much the numbers that a viewer gets differ from those in the ring, by track.
-type move struct{ by []Number }
+type move struct{ by []RTPPosition }
 
 // patch gives the copy of a packet of a channel the viewer's numbers.
 func (m *move) patch(channel uint8, pkt []byte) {
@@ -92,7 +94,7 @@ func (m *move) patch(channel uint8, pkt []byte) {
 }
 
 // report changes the time stamp of a sender report.
-func (n *Number) report(pkt []byte) {
+func (n *RTPPosition) report(pkt []byte) {
 	if _, _, ts, ok := rtp.Report(pkt); ok {
 		binary.BigEndian.PutUint32(pkt[16:], ts+n.Timestamp)
 	}

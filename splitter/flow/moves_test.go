@@ -19,29 +19,29 @@ func TestNumbersGoOnInAnotherFlow(t *testing.T) {
 	}
 	other.Picture(true, 2, now)
 	other.Picture(false, 2, now)
-	r := one.Read()
+	r := one.NewReader()
 	if !r.Ready() {
 		t.Fatal("there is no key frame")
 	}
 	first, _, _ := r.Next()
 	seq, ts := rtp.Seq(first), rtp.Timestamp(first)
-	next := r.Numbers()
+	next := r.Positions()
 	if next[0].Seq != seq+1 || int32(next[0].Timestamp-ts) <= 0 {
 		t.Fatalf("after number %d at %d comes %+v", seq, ts, next[0])
 	}
 	r.Stop()
-	if r.Numbers() != nil {
+	if r.Positions() != nil {
 		t.Error("a reader without a place has numbers")
 	}
-	o := other.Open(StartBurst, now)
-	o.GoOn(next)
+	o := other.FindStart(StartBurst, now)
+	o.ContinueFrom(next)
 	if got := o.Tracks[0]; got.Seq != next[0].Seq || int32(got.Timestamp-next[0].Timestamp) < 0 {
 		t.Errorf("the other flow begins with number %d at %d, want %+v or later", got.Seq, got.Timestamp, next[0])
 	}
 	r.Start(o)
 	for want := next[0].Seq; r.More(); {
 		pkt, ch, changed := r.Next()
-		if !changed || !r.Squeezed() {
+		if !changed || !r.NeedsRewrite() {
 			t.Fatal("a packet goes out as it stands in the ring")
 		}
 		own := bytes.Clone(pkt)
@@ -72,12 +72,12 @@ func TestNumbersOfWhoLeavesAtOnce(t *testing.T) {
 		c.Hear(now)
 	}
 	c.flushNow(now)
-	o := c.Open(StartInstant, now)
-	r := c.Read()
+	o := c.FindStart(StartInstant, now)
+	r := c.NewReader()
 	r.Start(o)
 	wants := func(picture, sound uint16) {
 		t.Helper()
-		if got := r.Numbers(); got[0].Seq != picture || got[1].Seq != sound {
+		if got := r.Positions(); got[0].Seq != picture || got[1].Seq != sound {
 			t.Errorf("pictures go on with number %d and sound with %d, want %d and %d", got[0].Seq, got[1].Seq, picture, sound)
 		}
 	}

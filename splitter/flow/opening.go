@@ -16,19 +16,19 @@ const (
 
 // An Opening is how a viewer begins: where, and what they are told.
 // Drop it once the viewer has started: a cursor that is kept keeps all that follows alive.
-type Opening struct {
+type StartPoint struct {
 	flow    *Flow
 	at      cursor
-	waits   bool           // for a key frame: at is nowhere
-	after   int64          // bytes of the ring before the last key frame, if it will not do; else -1
-	squeeze *squeeze       // nil: all as it stands in the ring
-	moved   *move          // see GoOn
-	Tracks  []TrackOpening // by track
-	Newest  uint32         // time stamp of the newest picture that the viewer begins with, if there are any
+	waits   bool         // for a key frame: at is nowhere
+	after   int64        // bytes of the ring before the last key frame, if it will not do; else -1
+	squeeze *squeeze     // nil: all as it stands in the ring
+	moved   *move        // see GoOn
+	Tracks  []TrackStart // by track
+	Newest  uint32       // time stamp of the newest picture that the viewer begins with, if there are any
 }
 
 // A TrackOpening is for RTP-Info, and the report that relates the track's clock.
-type TrackOpening struct {
+type TrackStart struct {
 	Known     bool // where the viewer begins with the track
 	Seq       uint16
 	Timestamp uint32
@@ -37,7 +37,7 @@ type TrackOpening struct {
 
 // Reports are those that relate the tracks to each other: with them a player is in
 // sync from the first picture on.
-func (o *Opening) Reports() [][]byte {
+func (o *StartPoint) Reports() [][]byte {
 	all := make([][]byte, len(o.Tracks))
 	for i, t := range o.Tracks {
 		all[i] = t.Report
@@ -48,10 +48,10 @@ func (o *Opening) Reports() [][]byte {
 // Open finds where a viewer starts in one of the ways above, with the sequence number of each track's
 // first packet, and the time stamps that belong to the moment at which the first
 // packet of all is played.
-func (f *Flow) Open(start string, now time.Time) *Opening {
+func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	o := &Opening{flow: f, after: -1, Tracks: make([]TrackOpening, len(f.tracks)), Newest: f.lead.picture.newest}
+	o := &StartPoint{flow: f, after: -1, Tracks: make([]TrackStart, len(f.tracks)), Newest: f.lead.picture.newest}
 	o.at, o.waits = f.ring.start()
 	switch {
 	case start == StartInstant:
@@ -84,7 +84,7 @@ func (f *Flow) Open(start string, now time.Time) *Opening {
 
 // firsts finds each track's first packet behind the start, and tells when the first of
 // all is played (zero: there is none) and whose it is.
-func (f *Flow) firsts(o *Opening) (first time.Time, leader int) {
+func (f *Flow) firsts(o *StartPoint) (first time.Time, leader int) {
 	missing := 1 // how many tracks are not found yet
 	if o.squeeze == nil {
 		missing = f.clock.begun()
@@ -110,7 +110,7 @@ func (f *Flow) firsts(o *Opening) (first time.Time, leader int) {
 
 // fill completes a track. One that has nothing behind the start goes on with its
 // next number. That of the first packet of all has its time already.
-func (to *TrackOpening) fill(t *track, first time.Time, leads bool) {
+func (to *TrackStart) fill(t *track, first time.Time, leads bool) {
 	if !to.Known {
 		seq, _ := t.num.Last()
 		to.Known, to.Seq = true, seq+1

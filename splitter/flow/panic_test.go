@@ -49,7 +49,7 @@ func TestReceiverPanicAbortsOnlyThatReceiver(t *testing.T) {
 		p, sent := NewPool(1, 0), make(chan struct{}, 1)
 		p.SetLogger(panics.Log)
 		startPool(t, p, func() { sent <- struct{}{} })
-		group := p.Crowd()
+		group := p.NewGroup()
 		receivers := []*fakeReceiver{{faulty: true}, {}, {faulty: true}, {faulty: true}, {}, {faulty: true}}
 		for _, r := range receivers {
 			defer group.Join(r)()
@@ -77,7 +77,7 @@ func TestWorkerSurvivesBatchPanic(t *testing.T) {
 	p, sent := NewPool(1, 0), make(chan struct{})
 	p.SetLogger(panics.Log)
 	startPool(t, p, func() { sent <- struct{}{}; panic("in Send") })
-	group := p.Crowd()
+	group := p.NewGroup()
 	defer group.Join(&fakeReceiver{})()
 	for range 2 {
 		group.Publish()
@@ -94,7 +94,7 @@ func TestBurstTimerPanicReleasesLock(t *testing.T) {
 	defer f.stop()
 	f.Packet(0, append([]byte{0x80}, make([]byte, 171)...), time.Now())
 	panics.Expect("TestBurstTimerPanicReleasesLock")
-	if n := f.Received(); n != 172 {
+	if n := f.BytesReceived(); n != 172 {
 		t.Errorf("received %d bytes, want 172", n)
 	}
 }

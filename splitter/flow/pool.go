@@ -50,23 +50,23 @@ func (p *Pool) New(s *sdp.Session) *Flow {
 }
 
 // A Crowd is who reads what is made of a flow. The workers that serve the flow's readers serve them, too.
-type Crowd struct{ out *fanout }
+type ReceiverGroup struct{ out *fanout }
 
 // Crowd returns one that is empty.
-func (p *Pool) Crowd() *Crowd { return &Crowd{newFanout(p.workers)} }
+func (p *Pool) NewGroup() *ReceiverGroup { return &ReceiverGroup{newFanout(p.workers)} }
 
 // Join has a worker serve a receiver whenever something was published, until leave is called.
-func (c *Crowd) Join(r Receiver) (leave func()) { return c.out.add(r) }
+func (c *ReceiverGroup) Join(r Receiver) (leave func()) { return c.out.add(r) }
 
 // Publish tells the workers that there is something new. It does not block.
-func (c *Crowd) Publish() { c.out.publish() }
+func (c *ReceiverGroup) Publish() { c.out.publish() }
 
 // Flush serves all receivers at once, workers or not.
-func (c *Crowd) Flush() {
+func (c *ReceiverGroup) Flush() {
 	for _, s := range c.out.shares {
 		s.flush(s.all(nil), nil)
 	}
 }
 
 // Past is how many bytes all flows keep for new readers, and how often one had to give up what it kept.
-func (p *Pool) Past() (bytes, dropped int64) { return p.past.used.Load(), p.past.dropped.Load() }
+func (p *Pool) CacheStats() (bytes, dropped int64) { return p.past.used.Load(), p.past.dropped.Load() }

@@ -22,11 +22,11 @@ type Reader struct {
 }
 
 // Read is a reader that begins at the last key frame, or with the next one if none is at hand.
-func (f *Flow) Read() Reader { return Reader{flow: f, waits: true, after: -1} }
+func (f *Flow) NewReader() Reader { return Reader{flow: f, waits: true, after: -1} }
 
 // ReadPast is a reader that begins with more of the past, as far as that is kept.
-func (f *Flow) ReadPast() Reader {
-	r := f.Read()
+func (f *Flow) NewHistoryReader() Reader {
+	r := f.NewReader()
 	if past := f.ring.past.Load(); past != nil {
 		r.at, r.waits = *past, false
 	}
@@ -34,7 +34,7 @@ func (f *Flow) ReadPast() Reader {
 }
 
 // Start puts the reader where its viewer begins to play.
-func (r *Reader) Start(o *Opening) {
+func (r *Reader) Start(o *StartPoint) {
 	r.leaveCopies()
 	r.flow, r.at, r.waits, r.after, r.squeeze, r.moved = o.flow, o.at, o.waits, o.after, o.squeeze, o.moved
 }
@@ -85,7 +85,7 @@ func (r *Reader) More() bool {
 
 // Piece is the published bytes behind the reader as they stand in the ring, about limit at most: packets
 // with the interleaved header of RTSP before each (RFC 2326 §10.12). Advance goes past them.
-func (r *Reader) Piece(limit int) []byte {
+func (r *Reader) Peek(limit int) []byte {
 	b, _ := r.at.run(limit)
 	return b
 }
@@ -123,7 +123,7 @@ func (r *Reader) Next() (pkt []byte, channel uint8, squeezed bool) {
 }
 
 // Squeezed reports whether the next packet is not to go out as it stands in the ring.
-func (r *Reader) Squeezed() bool {
+func (r *Reader) NeedsRewrite() bool {
 	if pkt, ch, _ := r.at.packet(); pkt != nil {
 		r.maybeUnsqueeze(pkt, ch)
 	}

@@ -114,7 +114,7 @@ func (f *Flow) SenderReport(i int, ntp uint64, rtpTime uint32) {
 
 // Goodbyes are, by track, a last report, without which some receivers take no RTCP
 // (RFC 3550 §6.1), with the goodbye (§6.6); nil where nothing was sent.
-func (f *Flow) Goodbyes(now time.Time) [][]byte {
+func (f *Flow) ByePackets(now time.Time) [][]byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.byes(now)

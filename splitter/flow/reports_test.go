@@ -82,7 +82,7 @@ func TestReportsWithoutMedia(t *testing.T) {
 				times = append(times, time.Since(start))
 			}
 			if time.Since(start) == 15*time.Second {
-				c.Away()
+				c.SourceLost()
 			}
 		}
 		last := -4 * time.Second // the first within one

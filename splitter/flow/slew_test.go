@@ -68,7 +68,7 @@ func TestReportsFollowDrift(t *testing.T) {
 			t.Errorf("%s: the clock is the origin's: %v", what, s.clock.theirs)
 		}
 		// Reports stay near what is played: players drop those that do not.
-		o := s.Open(StartBurst, s.last)
+		o := s.FindStart(StartBurst, s.last)
 		for i, to := range o.Tracks {
 			_, _, ts := srOf(t, to.Report)
 			_, last := s.tracks[i].num.Last()

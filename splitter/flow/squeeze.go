@@ -20,7 +20,7 @@ type squeeze struct {
 	track int    // of the pictures
 	last  uint32 // time stamp of the newest picture before the live edge
 
-	others []TrackOpening // by track: the number that comes next behind the edge, but of the pictures
+	others []TrackStart // by track: the number that comes next behind the edge, but of the pictures
 
 	several atomic.Bool // viewers begin with it
 	copies  copies
@@ -80,7 +80,7 @@ func (f *Flow) squeezed() *squeeze {
 	f.moment = &squeeze{end: f.ring.here().offset(), track: f.lead.track, last: f.lead.picture.newest}
 	for i, t := range f.tracks {
 		seq, _ := t.num.Last()
-		f.moment.others = append(f.moment.others, TrackOpening{Known: t.begun && i != f.lead.track, Seq: seq + 1})
+		f.moment.others = append(f.moment.others, TrackStart{Known: t.begun && i != f.lead.track, Seq: seq + 1})
 	}
 	return f.moment
 }

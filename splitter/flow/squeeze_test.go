@@ -37,8 +37,8 @@ func TestInstantStartAmidReorderedPictures(t *testing.T) {
 	picture(3, 0x41, true)
 	picture(1, 0x01, true)
 	picture(2, 0x01, false) // the first half
-	o := c.Open(StartInstant, now)
-	s := c.Read()
+	o := c.FindStart(StartInstant, now)
+	s := c.NewReader()
 	s.Start(o)
 	c.Hear(now)
 	picture(2, 0x01, true)
@@ -109,8 +109,8 @@ func TestInstantStartOfTwoVideos(t *testing.T) {
 		}
 	}
 	pictures(50, true)
-	o := c.Open(StartInstant, now)
-	s := c.Read()
+	o := c.FindStart(StartInstant, now)
+	s := c.NewReader()
 	s.Start(o)
 	pictures(10, false)
 	c.flushNow(now)

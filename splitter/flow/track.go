@@ -56,7 +56,7 @@ func newTrack(rate int) *track {
 
 // Identify has the packets of a flow say that they are of a name: of all flows of that name alike, so that another edge can
 // go on with it. It comes before the first packet.
-func (f *Flow) Identify(name string) {
+func (f *Flow) SetIdentity(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, t := range f.tracks {

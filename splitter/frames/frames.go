@@ -15,10 +15,10 @@ import (
 )
 
 // Origin is the time of the first picture, in ticks: there is room before it for what is decoded earlier.
-const Origin = 1 << 20
+const TimelineStart = 1 << 20
 
 // A Line makes one time of time stamps, which go round. The zero value is ready.
-type Line struct {
+type Timeline struct {
 	Last uint32 // the time stamp of what is shown last
 	At   int64  // when that is, in ticks
 
@@ -26,16 +26,16 @@ type Line struct {
 }
 
 // Of is the time of a time stamp that is less than half a round away from the last one.
-func (l *Line) Of(ts uint32) int64 { return l.At + int64(int32(ts-l.Last)) }
+func (l *Timeline) Unwrap(ts uint32) int64 { return l.At + int64(int32(ts-l.Last)) }
 
 // Move is Of for what comes next. It reports whether that follows what was before, most ticks later at most. A
 // clock that is set back goes on from where it was.
-func (l *Line) Move(ts uint32, rate int, most int64) (at int64, follows bool) {
+func (l *Timeline) Advance(ts uint32, rate int, most int64) (at int64, follows bool) {
 	if !l.begun {
-		l.begun, l.Last, l.At = true, ts, Origin
+		l.begun, l.Last, l.At = true, ts, TimelineStart
 		return l.At, false
 	}
-	if at = l.Of(ts); at < l.At-10*int64(rate) {
+	if at = l.Unwrap(ts); at < l.At-10*int64(rate) {
 		l.Last, l.At = ts, l.At+int64(rate)
 		return l.At, false
 	}
@@ -45,6 +45,9 @@ func (l *Line) Move(ts uint32, rate int, most int64) (at int64, follows bool) {
 	}
 	return at, follows
 }
+
+// Line is the name under which [VideoDepacketizer] embeds its Timeline.
+type Line = Timeline
 
 func number(s string) int {
 	n, _ := strconv.Atoi(s) // 0 stands for what is not said

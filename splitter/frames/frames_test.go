@@ -24,17 +24,17 @@ func TestOrderThatIsNotTold(t *testing.T) {
 
 // Frames say how long they are: by that they are found again, whole or in pieces.
 func TestHeaders(t *testing.T) {
-	f := func(name string, read func([]byte) (Header, bool), b []byte, want Header) {
+	f := func(name string, read func([]byte) (AudioHeader, bool), b []byte, want AudioHeader) {
 		t.Helper()
 		if got, ok := read(append(b, make([]byte, 8)...)); !ok || got != want {
 			t.Errorf("%s: %+v, %v, want %+v", name, got, ok, want)
 		}
 	}
-	f("MP3, 128 kbit/s", MPEGHeader, []byte{0xff, 0xfb, 0x90, 0x64}, Header{Size: 417, Rate: 44100, Samples: 1152, Channels: 2, Layer: 3})
-	f("MP3, 24 kHz, 64 kbit/s, mono", MPEGHeader, []byte{0xff, 0xf3, 0x84, 0xc4}, Header{Size: 192, Rate: 24000, Samples: 576, Channels: 1, Layer: 3})
-	f("MP3, 11.025 kHz", MPEGHeader, []byte{0xff, 0xe3, 0x10, 0xc4}, Header{Size: 52, Rate: 11025, Samples: 576, Channels: 1, Layer: 3})
-	f("layer 2, 192 kbit/s", MPEGHeader, []byte{0xff, 0xfd, 0xa4, 0x00}, Header{Size: 576, Rate: 48000, Samples: 1152, Channels: 2, Layer: 2})
-	f("AC-3, 192 kbit/s", AC3Header, []byte{0x0b, 0x77, 0, 0, 0x14, 0x40, 0x40}, Header{Size: 768, Rate: 48000, Samples: 1536, Channels: 2})
+	f("MP3, 128 kbit/s", MPEGHeader, []byte{0xff, 0xfb, 0x90, 0x64}, AudioHeader{Size: 417, Rate: 44100, Samples: 1152, Channels: 2, Layer: 3})
+	f("MP3, 24 kHz, 64 kbit/s, mono", MPEGHeader, []byte{0xff, 0xf3, 0x84, 0xc4}, AudioHeader{Size: 192, Rate: 24000, Samples: 576, Channels: 1, Layer: 3})
+	f("MP3, 11.025 kHz", MPEGHeader, []byte{0xff, 0xe3, 0x10, 0xc4}, AudioHeader{Size: 52, Rate: 11025, Samples: 576, Channels: 1, Layer: 3})
+	f("layer 2, 192 kbit/s", MPEGHeader, []byte{0xff, 0xfd, 0xa4, 0x00}, AudioHeader{Size: 576, Rate: 48000, Samples: 1152, Channels: 2, Layer: 2})
+	f("AC-3, 192 kbit/s", AC3Header, []byte{0x0b, 0x77, 0, 0, 0x14, 0x40, 0x40}, AudioHeader{Size: 768, Rate: 48000, Samples: 1536, Channels: 2})
 	for _, b := range [][]byte{{0xff, 0xfb, 0x00, 0}, {0xff, 0xfb, 0xf0, 0}, {0xff, 0xfb, 0x9c, 0}, {0xff, 0xeb, 0x90, 0}, {0xff, 0xf9, 0x90, 0}, {1, 2, 3, 4}} {
 		if _, ok := MPEGHeader(b); ok {
 			t.Errorf("%x is taken for a frame", b)
@@ -54,11 +54,11 @@ func TestPieces(t *testing.T) {
 	packet := func(offset int, data ...byte) []byte {
 		return append(append(header[:rtp.HeaderLen:rtp.HeaderLen], 0, 0, byte(offset>>8), byte(offset)), data...)
 	}
-	sounds, n := SoundsOf(&s.Media[0]), 0
+	sounds, n := NewAudioDepacketizer(&s.Media[0]), 0
 	take := func(pkt []byte, want int) {
 		t.Helper()
 		n = 0
-		sounds.Take(pkt, func(got []byte, ts uint32, ticks int) {
+		sounds.Depacketize(pkt, func(got []byte, ts uint32, ticks int) {
 			if len(got) != len(frame) || ticks != 2351 || ts != uint32(2351*n) {
 				t.Errorf("a frame of %d bytes at %d, %d ticks long", len(got), ts, ticks)
 			}
@@ -101,13 +101,13 @@ func FuzzPackets(f *testing.F) {
 			a.split(payload, put)
 		}
 		OpusTicks(payload)
-		for _, s := range []*Sounds{{Voice: MPEG, Rate: 90000}, {Voice: AC3, Rate: 48000}} {
+		for _, s := range []*AudioDepacketizer{{Voice: MPEG, Rate: 90000}, {Voice: AC3, Rate: 48000}} {
 			pkt := append(append([]byte{0x80}, make([]byte, rtp.HeaderLen-1)...), payload...)
-			s.Take(pkt, func([]byte, uint32, int) {})
-			s.Take(pkt, func([]byte, uint32, int) {})
+			s.Depacketize(pkt, func([]byte, uint32, int) {})
+			s.Depacketize(pkt, func([]byte, uint32, int) {})
 		}
-		LookOf(rtp.H264, [][]byte{append([]byte{0x67}, payload...), {0x68, 1}})               //nolint:errcheck // it is to end
-		LookOf(rtp.H265, [][]byte{{0x40, 1}, append([]byte{0x42, 1}, payload...), {0x44, 1}}) //nolint:errcheck // likewise
+		ParseVideoParams(rtp.H264, [][]byte{append([]byte{0x67}, payload...), {0x68, 1}})               //nolint:errcheck // it is to end
+		ParseVideoParams(rtp.H265, [][]byte{{0x40, 1}, append([]byte{0x42, 1}, payload...), {0x44, 1}}) //nolint:errcheck // likewise
 	})
 }
 
@@ -117,10 +117,10 @@ func TestClockStandsStill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, pkt := PicturesOf(&s.Media[0]), make([]byte, 60000)
+	v, pkt := NewVideoDepacketizer(&s.Media[0]), make([]byte, 60000)
 	pkt[0], pkt[rtp.HeaderLen] = 0x80, 0x65
 	for range 2 * maxPicture / len(pkt) {
-		v.Take(pkt)
+		v.Depacketize(pkt)
 	}
 	if n := len(v.now.data); n > maxPicture+len(pkt) {
 		t.Errorf("the picture has %d MiB", n>>20)

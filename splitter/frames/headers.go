@@ -3,7 +3,7 @@ package frames
 import "github.com/bluenviron/mediacommon/v2/pkg/codecs/ac3"
 
 // A Header is what a frame of MPEG audio or AC-3 says of itself.
-type Header struct {
+type AudioHeader struct {
 	Size     int // of the whole frame, in bytes
 	Rate     int // samples per second
 	Samples  int // of the frame
@@ -12,7 +12,7 @@ type Header struct {
 }
 
 // Ticks is how long the frame lasts, of so many a second.
-func (h *Header) Ticks(rate int) int { return (h.Samples*rate + h.Rate/2) / h.Rate }
+func (h *AudioHeader) Ticks(rate int) int { return (h.Samples*rate + h.Rate/2) / h.Rate }
 
 // mpegBitRates are in kbit/s, by layer: of MPEG-1, and of MPEG-2, whose layers 2 and 3 have the same (ISO/IEC 11172-3
 // §2.4.2.3, 13818-3 §2.4.2.3).
@@ -30,7 +30,7 @@ var mpegBitRates = [2][3][15]int{
 }
 
 // MPEGHeader reads the first bytes of a frame of MPEG audio. Frames of a free bit rate are none.
-func MPEGHeader(b []byte) (h Header, ok bool) {
+func MPEGHeader(b []byte) (h AudioHeader, ok bool) {
 	if len(b) < 4 || b[0] != 0xff || b[1]&0xe0 != 0xe0 {
 		return h, false
 	}
@@ -42,7 +42,7 @@ func MPEGHeader(b []byte) (h Header, ok bool) {
 	if version == 3 {
 		low = 0
 	}
-	h = Header{Layer: layer, Samples: 1152, Channels: 2, Rate: []int{44100, 48000, 32000}[rate] >> low}
+	h = AudioHeader{Layer: layer, Samples: 1152, Channels: 2, Rate: []int{44100, 48000, 32000}[rate] >> low}
 	if version == 0 { // "MPEG-2.5"
 		h.Rate /= 2
 	}
@@ -62,7 +62,7 @@ func MPEGHeader(b []byte) (h Header, ok bool) {
 }
 
 // AC3Header reads the first bytes of a frame of AC-3 (ATSC A/52 §5.3).
-func AC3Header(b []byte) (h Header, ok bool) {
+func AC3Header(b []byte) (h AudioHeader, ok bool) {
 	var sync ac3.SyncInfo
 	if len(b) < 8 || sync.Unmarshal(b) != nil || b[5]>>3 > 10 { // above is E-AC-3
 		return h, false
@@ -71,11 +71,11 @@ func AC3Header(b []byte) (h Header, ok bool) {
 	if about.Unmarshal(b[5:]) != nil {
 		return h, false
 	}
-	return Header{Size: sync.FrameSize(), Rate: sync.SampleRate(), Samples: 1536, Channels: about.ChannelCount()}, true
+	return AudioHeader{Size: sync.FrameSize(), Rate: sync.SampleRate(), Samples: 1536, Channels: about.ChannelCount()}, true
 }
 
 // mpeg takes whole frames, or a piece of one, out of a packet (RFC 2250 §3.5).
-func (s *Sounds) mpeg(p []byte, give func(frame []byte, ticks int)) {
+func (s *AudioDepacketizer) mpeg(p []byte, give func(frame []byte, ticks int)) {
 	if len(p) < 4 {
 		return
 	}
@@ -83,7 +83,7 @@ func (s *Sounds) mpeg(p []byte, give func(frame []byte, ticks int)) {
 }
 
 // ac3 takes whole frames, or a piece of one, out of a packet (RFC 4184 §4.1).
-func (s *Sounds) ac3(p []byte, give func(frame []byte, ticks int)) {
+func (s *AudioDepacketizer) ac3(p []byte, give func(frame []byte, ticks int)) {
 	if len(p) < 2 {
 		return
 	}
@@ -91,7 +91,7 @@ func (s *Sounds) ac3(p []byte, give func(frame []byte, ticks int)) {
 }
 
 // join cuts data into frames by their headers. begins says that a frame begins with it; else it goes on.
-func (s *Sounds) join(data []byte, begins bool, read func([]byte) (Header, bool), give func(frame []byte, ticks int)) {
+func (s *AudioDepacketizer) join(data []byte, begins bool, read func([]byte) (AudioHeader, bool), give func(frame []byte, ticks int)) {
 	if begins {
 		s.part = s.part[:0]
 	} else if len(s.part) == 0 {

@@ -11,10 +11,10 @@ import (
 )
 
 // ErrSets says that a decoder could not begin yet.
-var ErrSets = errors.New("no parameter sets yet")
+var ErrNoParameterSets = errors.New("no parameter sets yet")
 
 // A Look is what parameter sets say of pictures. It never changes.
-type Look struct {
+type VideoParams struct {
 	Codec rtp.Codec
 	Sets  [][]byte // in the order in which a decoder wants them
 
@@ -26,8 +26,8 @@ type Look struct {
 }
 
 // LookOf reads parameter sets, in the order in which a decoder wants them.
-func LookOf(codec rtp.Codec, sets [][]byte) (*Look, error) {
-	l := &Look{Codec: codec, Sets: sets}
+func ParseVideoParams(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
+	l := &VideoParams{Codec: codec, Sets: sets}
 	switch codec {
 	case rtp.H265:
 		return l, l.h265()
@@ -38,10 +38,10 @@ func LookOf(codec rtp.Codec, sets [][]byte) (*Look, error) {
 	return l, l.h264()
 }
 
-func (l *Look) h264() error {
-	s, p := l.OfKind(7), l.OfKind(8)
+func (l *VideoParams) h264() error {
+	s, p := l.SetsOfType(7), l.SetsOfType(8)
 	if len(s) == 0 || len(p) == 0 || len(s[0]) < 4 {
-		return ErrSets
+		return ErrNoParameterSets
 	}
 	l.H264 = &h264.SPS{}
 	if err := l.H264.Unmarshal(s[0]); err != nil {
@@ -49,7 +49,7 @@ func (l *Look) h264() error {
 	}
 	l.Width, l.High = l.H264.Width(), l.H264.Height()
 	if v := l.H264.VUI; v != nil && v.BitstreamRestriction != nil {
-		l.lag = min(int(v.BitstreamRestriction.MaxNumReorderFrames), MaxLag)
+		l.lag = min(int(v.BitstreamRestriction.MaxNumReorderFrames), MaxReorderDepth)
 	}
 	return nil
 }
@@ -57,10 +57,10 @@ func (l *Look) h264() error {
 // h265About is where H.265's sequence parameter sets have said of which profile and level they are.
 const h265About = 15
 
-func (l *Look) h265() error {
-	s := l.OfKind(33)
-	if len(s) == 0 || len(l.OfKind(32)) == 0 || len(l.OfKind(34)) == 0 {
-		return ErrSets
+func (l *VideoParams) h265() error {
+	s := l.SetsOfType(33)
+	if len(s) == 0 || len(l.SetsOfType(32)) == 0 || len(l.SetsOfType(34)) == 0 {
+		return ErrNoParameterSets
 	}
 	l.H265 = &h265.SPS{}
 	if err := l.H265.Unmarshal(s[0]); err != nil || len(h264.EmulationPreventionRemove(s[0])) < h265About {
@@ -68,15 +68,15 @@ func (l *Look) h265() error {
 	}
 	l.Width, l.High = l.H265.Width(), l.H265.Height()
 	if n := len(l.H265.MaxNumReorderPics); n > 0 {
-		l.lag = min(int(l.H265.MaxNumReorderPics[n-1]), MaxLag)
+		l.lag = min(int(l.H265.MaxNumReorderPics[n-1]), MaxReorderDepth)
 	}
 	return nil
 }
 
 // OfKind are the parameter sets of a type of units.
-func (l *Look) OfKind(kind byte) (some [][]byte) {
+func (l *VideoParams) SetsOfType(kind byte) (some [][]byte) {
 	for _, s := range l.Sets {
-		if Kind(l.Codec, s[0]) == kind {
+		if NALType(l.Codec, s[0]) == kind {
 			some = append(some, s)
 		}
 	}

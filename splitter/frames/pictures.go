@@ -8,11 +8,11 @@ import (
 )
 
 // A Picture is an access unit with the times at which it is decoded and shown, in ticks of its track from Origin on.
-type Picture struct {
-	Data []byte // its units, each behind its length in four bytes
-	Look *Look  // another one than before where the parameter sets have changed
-	Key  bool   // a decoder can begin with it
-	Away bool   // the source was away before it
+type AccessUnit struct {
+	Data []byte       // its units, each behind its length in four bytes
+	Look *VideoParams // another one than before where the parameter sets have changed
+	Key  bool         // a decoder can begin with it
+	Away bool         // the source was away before it
 
 	Shown, Decoded int64
 	Lasts          int64 // until the next one is decoded, if that follows it
@@ -21,7 +21,7 @@ type Picture struct {
 // A frame is a picture that is being gathered, or waits for the next one.
 type frame struct {
 	units
-	look           *Look
+	look           *VideoParams
 	shown, decoded int64
 	good           bool // it can be decoded, as far as is known
 	away           bool // the source was away before it
@@ -36,14 +36,14 @@ func (f *frame) begin() {
 }
 
 // Pictures are the pictures of a track.
-type Pictures struct {
+type VideoDepacketizer struct {
 	Rate int  // ticks per second
 	On   bool // a key frame has come: there are pictures from here on
 	Line      // of when they are shown
 
 	codec  rtp.Codec
-	look   *Look    // nil: nothing can be decoded yet
-	sets   [][]byte // that a decoder has by now
+	look   *VideoParams // nil: nothing can be decoded yet
+	sets   [][]byte     // that a decoder has by now
 	order  order
 	unit   rtp.Unit
 	number uint16 // of the last packet
@@ -51,7 +51,7 @@ type Pictures struct {
 	before *frame
 	timed  bool  // it is known when now is shown
 	usual  int64 // how long a picture lasts
-	done   Picture
+	done   AccessUnit
 	fresh  bool // no picture has come yet that is decoded after the key frame and shown after it
 
 	keyed uint32 // time stamp of the last key frame, or of the first picture
@@ -60,7 +60,7 @@ type Pictures struct {
 }
 
 // PicturesOf is nil for a track without pictures, or with such as the package does not know.
-func PicturesOf(m *sdp.Media) *Pictures {
+func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 	codec := rtp.CodecOf(m.Encoding)
 	if m.Type != "video" || codec != rtp.H264 && codec != rtp.H265 {
 		return nil
@@ -69,12 +69,12 @@ func PicturesOf(m *sdp.Media) *Pictures {
 	if rate <= 0 {
 		rate = 90000
 	}
-	return &Pictures{Rate: rate, codec: codec, sets: rtp.Sets(m.Fmtp), now: newFrame(codec), before: newFrame(codec)}
+	return &VideoDepacketizer{Rate: rate, codec: codec, sets: rtp.Sets(m.Fmtp), now: newFrame(codec), before: newFrame(codec)}
 }
 
 // Take takes a packet. It returns the picture before if that is complete: only when the next one begins it is known how
 // long it lasts. What it returns is good until the next call.
-func (v *Pictures) Take(pkt []byte) (done *Picture) {
+func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	payload := rtp.Payload(pkt)
 	v.sets = v.codec.Learn(v.sets, payload)
 	if v.unit.Follow(v.codec, pkt); v.unit.Begins {
@@ -93,7 +93,7 @@ func (v *Pictures) Take(pkt []byte) (done *Picture) {
 
 // begin says when the picture whose first packet has come is shown, and with that how long the one before lasts.
 // What comes more than half a second later, and later than usual, does not follow: the source was away.
-func (v *Pictures) begin(ts uint32) (done *Picture) {
+func (v *VideoDepacketizer) begin(ts uint32) (done *AccessUnit) {
 	v.recover(ts)
 	if v.now.key && (v.look == nil || !slices.EqualFunc(v.look.Sets, v.sets, slices.Equal[[]byte])) {
 		v.renew()
@@ -101,7 +101,7 @@ func (v *Pictures) begin(ts uint32) (done *Picture) {
 	if v.now.good = v.look != nil && (v.On || v.now.key); !v.now.good {
 		return nil
 	}
-	at, follows := v.Move(ts, v.Rate, max(int64(v.Rate/2), 4*v.usual))
+	at, follows := v.Advance(ts, v.Rate, max(int64(v.Rate/2), 4*v.usual))
 	if !follows {
 		v.order.begin(at, v.look.lag, v.Rate/25)
 	}
@@ -120,7 +120,7 @@ func (v *Pictures) begin(ts uint32) (done *Picture) {
 const rare = 8
 
 // recover takes a recovery point for a key frame where none come.
-func (v *Pictures) recover(ts uint32) {
+func (v *VideoDepacketizer) recover(ts uint32) {
 	switch {
 	case v.now.key || !v.known:
 		v.keyed, v.known, v.lacks = ts, true, false
@@ -131,21 +131,21 @@ func (v *Pictures) recover(ts uint32) {
 }
 
 // renew reads the parameter sets that a key frame comes with. What cannot be read changes nothing.
-func (v *Pictures) renew() {
-	if l, err := LookOf(v.codec, v.sets); err == nil {
+func (v *VideoDepacketizer) renew() {
+	if l, err := ParseVideoParams(v.codec, v.sets); err == nil {
 		v.look = l
 	}
 }
 
 // finish is the picture before, which lasts until the next one is decoded if that follows it.
-func (v *Pictures) finish(follows bool) *Picture {
+func (v *VideoDepacketizer) finish(follows bool) *AccessUnit {
 	f := v.before
 	if follows || v.usual == 0 {
 		v.usual = v.now.decoded - f.decoded
 	}
-	v.done = Picture{Data: f.data, Look: f.look, Key: f.key, Away: f.away, Shown: f.shown, Decoded: f.decoded, Lasts: v.usual}
+	v.done = AccessUnit{Data: f.data, Look: f.look, Key: f.key, Away: f.away, Shown: f.shown, Decoded: f.decoded, Lasts: v.usual}
 	return &v.done
 }
 
 // Usual is how long a picture lasts, 0 before that is known.
-func (v *Pictures) Usual() int64 { return v.usual }
+func (v *VideoDepacketizer) FrameDuration() int64 { return v.usual }

@@ -15,24 +15,24 @@ func TestPictureWithoutItsEnd(t *testing.T) {
 		t.Helper()
 		m := &sdp.Media{Type: "video"}
 		m.Encoding = encoding
-		v := PicturesOf(m)
-		v.look, v.On = &Look{Codec: v.codec}, true
+		v := NewVideoDepacketizer(m)
+		v.look, v.On = &VideoParams{Codec: v.codec}, true
 		whole := append(bytes.Clone(header), 0x80, 1, 2, 3)
 		broken := append(bytes.Clone(header), bytes.Repeat([]byte{0x41}, 300)...)
-		w := &Writer{Type: 96, Most: 100}
+		w := &Packetizer{Type: 96, Most: 100}
 		var got [][]byte
 		take := func(pkt []byte) {
-			if p := v.Take(pkt); p != nil {
+			if p := v.Depacketize(pkt); p != nil {
 				got = append(got, bytes.Clone(p.Data))
 			}
 		}
-		w.Unit(v.codec, whole, 0, false, take)
-		w.Unit(v.codec, broken, 0, true, func(pkt []byte) {
+		w.WriteNAL(v.codec, whole, 0, false, take)
+		w.WriteNAL(v.codec, broken, 0, true, func(pkt []byte) {
 			if !rtp.Marker(pkt) {
 				take(pkt)
 			}
 		})
-		w.Unit(v.codec, whole, 3600, true, take)
+		w.WriteNAL(v.codec, whole, 3600, true, take)
 		want := append(binary.BigEndian.AppendUint32(nil, uint32(len(whole))), whole...)
 		if len(got) != 1 || !bytes.Equal(got[0], want) {
 			t.Errorf("%s: pictures %.20x, want %x alone", encoding, got, want)

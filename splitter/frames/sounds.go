@@ -11,21 +11,21 @@ import (
 )
 
 // A Voice is a codec of sound, by its name in SDP.
-type Voice string
+type AudioCodec string
 
 // Voices whose frames are known.
 const (
-	AAC   Voice = "MPEG4-GENERIC" // RFC 3640
-	MPEG  Voice = "MPA"           // MPEG audio, MP3 among it (RFC 2250)
-	AC3   Voice = "AC3"           // RFC 4184
-	Opus  Voice = "OPUS"          // RFC 7587
-	Mulaw Voice = "PCMU"          // G.711, a packet is a frame
-	Alaw  Voice = "PCMA"
+	AAC   AudioCodec = "MPEG4-GENERIC" // RFC 3640
+	MPEG  AudioCodec = "MPA"           // MPEG audio, MP3 among it (RFC 2250)
+	AC3   AudioCodec = "AC3"           // RFC 4184
+	Opus  AudioCodec = "OPUS"          // RFC 7587
+	Mulaw AudioCodec = "PCMU"          // G.711, a packet is a frame
+	Alaw  AudioCodec = "PCMA"
 )
 
 // Sounds are the frames of sound of a track.
-type Sounds struct {
-	Voice    Voice
+type AudioDepacketizer struct {
+	Voice    AudioCodec
 	Rate     int // ticks per second of its time stamps
 	Channels int // as far as the description says; 1 at least
 
@@ -37,8 +37,8 @@ type Sounds struct {
 }
 
 // SoundsOf is nil for a track without sound, or with such as the package does not know.
-func SoundsOf(m *sdp.Media) *Sounds {
-	s := &Sounds{Voice: Voice(strings.ToUpper(m.Encoding)), Rate: m.ClockRate, Channels: max(1, number(m.Channels))}
+func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
+	s := &AudioDepacketizer{Voice: AudioCodec(strings.ToUpper(m.Encoding)), Rate: m.ClockRate, Channels: max(1, number(m.Channels))}
 	if m.Type != "audio" {
 		return nil
 	}
@@ -60,7 +60,7 @@ func SoundsOf(m *sdp.Media) *Sounds {
 }
 
 // configure reads what is said of AAC. Without a configuration it is the plain profile.
-func (s *Sounds) configure(fmtp string) (ok bool) {
+func (s *AudioDepacketizer) configure(fmtp string) (ok bool) {
 	var err error
 	s.units = accessUnits{size: number(parameter(fmtp, "sizelength")), index: number(parameter(fmtp, "indexlength"))}
 	if s.Config, err = hex.DecodeString(parameter(fmtp, "config")); err != nil || s.AAC.Unmarshal(s.Config) != nil {
@@ -74,7 +74,7 @@ func (s *Sounds) configure(fmtp string) (ok bool) {
 
 // Take takes a packet, and puts each frame that is complete with its time stamp and how many ticks it lasts. A frame is
 // good until put returns.
-func (s *Sounds) Take(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
+func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
 	ts := rtp.Timestamp(pkt)
 	give := func(frame []byte, ticks int) {
 		if ticks > 0 && len(frame) > 0 {

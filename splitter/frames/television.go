@@ -9,11 +9,11 @@ import (
 
 // TelevisionOf is PicturesOf for MPEG-1 and MPEG-2 video, which only transport streams have. The data of its pictures is as an encoder
 // wrote it: there are no units with lengths, and no parameter sets but before the key frames.
-func TelevisionOf(m *sdp.Media) *Pictures {
+func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
 	if m.Type != "video" || rtp.CodecOf(m.Encoding) != rtp.MPEG {
 		return nil
 	}
-	return &Pictures{Rate: 90000, codec: rtp.MPEG, now: newFrame(rtp.MPEG), before: newFrame(rtp.MPEG)}
+	return &VideoDepacketizer{Rate: 90000, codec: rtp.MPEG, now: newFrame(rtp.MPEG), before: newFrame(rtp.MPEG)}
 }
 
 // slices takes some of a picture (RFC 2250 §3.4). After a loss it waits for the next slice. What the picture is says its own header: that

@@ -43,7 +43,7 @@ func (u *units) add(p []byte, follows bool) {
 	if len(p) <= header {
 		return
 	}
-	if kind = Kind(u.codec, p[0]); !u.whole(kind) {
+	if kind = NALType(u.codec, p[0]); !u.whole(kind) {
 		u.piece(p, header, kind)
 		return
 	}
@@ -63,7 +63,7 @@ func (u *units) add(p []byte, follows bool) {
 }
 
 // Kind is the type of a unit by its first byte.
-func Kind(codec rtp.Codec, first byte) byte {
+func NALType(codec rtp.Codec, first byte) byte {
 	if codec == rtp.H265 {
 		return first >> 1 & 63
 	}
@@ -79,7 +79,7 @@ func (u *units) whole(kind byte) bool {
 }
 
 func (u *units) unit(b []byte) {
-	u.note(Kind(u.codec, b[0]))
+	u.note(NALType(u.codec, b[0]))
 	u.soon = u.soon || u.codec.Recovers(b)
 	u.data = append(binary.BigEndian.AppendUint32(u.data, uint32(len(b))), b...)
 }

@@ -8,7 +8,7 @@ import (
 
 // A Writer puts units of pictures and frames of sound into packets of RTP, as Pictures and Sounds read them. Each track has
 // its own, for one goroutine. What it gives is good during the call.
-type Writer struct {
+type Packetizer struct {
 	Type uint8 // of the payload
 	SSRC uint32
 	Most int // bytes of a payload; Opus and G.711 are never cut
@@ -18,7 +18,7 @@ type Writer struct {
 }
 
 // begin begins a packet. last says that a picture ends with it, or a frame of sound.
-func (w *Writer) begin(ts uint32, last bool) {
+func (w *Packetizer) begin(ts uint32, last bool) {
 	kind := w.Type
 	if last {
 		kind |= 0x80
@@ -31,7 +31,7 @@ func (w *Writer) begin(ts uint32, last bool) {
 
 // Unit gives a unit of a picture, in pieces if it is long (RFC 6184 §5.8, RFC 7798 §4.4.3). last says that the picture ends
 // with it.
-func (w *Writer) Unit(codec rtp.Codec, unit []byte, ts uint32, last bool, give func(pkt []byte)) {
+func (w *Packetizer) WriteNAL(codec rtp.Codec, unit []byte, ts uint32, last bool, give func(pkt []byte)) {
 	head := 1
 	if codec == rtp.H265 {
 		head = 2
@@ -66,7 +66,7 @@ func (w *Writer) Unit(codec rtp.Codec, unit []byte, ts uint32, last bool, give f
 const maxHeader = 4
 
 // Frame gives a frame of sound, in pieces if it is long.
-func (w *Writer) Frame(voice Voice, frame []byte, ts uint32, give func(pkt []byte)) {
+func (w *Packetizer) WriteAudio(voice AudioCodec, frame []byte, ts uint32, give func(pkt []byte)) {
 	room := w.Most - maxHeader
 	if voice != AAC && voice != MPEG && voice != AC3 {
 		room = max(1, len(frame))
@@ -80,7 +80,7 @@ func (w *Writer) Frame(voice Voice, frame []byte, ts uint32, give func(pkt []byt
 }
 
 // soundHeader appends what stands before a piece of a frame: the one that begins at a place, where no piece is longer than room.
-func soundHeader(b []byte, voice Voice, size, at, room int) []byte {
+func soundHeader(b []byte, voice AudioCodec, size, at, room int) []byte {
 	switch voice {
 	case AAC: // RFC 3640 §3.3.6: the size of the whole frame, in 13 bits
 		return append(b, 0, 16, byte(size>>5), byte(size<<3))

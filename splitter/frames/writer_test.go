@@ -22,15 +22,15 @@ func described(t *testing.T, kind, about, fmtp string) *sdp.Media {
 func TestWriteSound(t *testing.T) {
 	f := func(about, fmtp string, frame []byte, most, packets int) {
 		t.Helper()
-		s := SoundsOf(described(t, "audio", about, fmtp))
-		w, n := Writer{Type: 96, SSRC: 7, Most: most}, 0
+		s := NewAudioDepacketizer(described(t, "audio", about, fmtp))
+		w, n := Packetizer{Type: 96, SSRC: 7, Most: most}, 0
 		var got [][]byte
 		for range 2 {
-			w.Frame(s.Voice, frame, 5, func(pkt []byte) {
+			w.WriteAudio(s.Voice, frame, 5, func(pkt []byte) {
 				if n++; len(rtp.Payload(pkt)) > most && s.Voice != Opus {
 					t.Errorf("%s: a payload has %d bytes, want %d at most", about, len(rtp.Payload(pkt)), most)
 				}
-				s.Take(pkt, func(frame []byte, ts uint32, _ int) {
+				s.Depacketize(pkt, func(frame []byte, ts uint32, _ int) {
 					if got = append(got, bytes.Clone(frame)); ts != 5 {
 						t.Errorf("%s: time stamp %d", about, ts)
 					}
@@ -61,8 +61,8 @@ func TestWritePictures(t *testing.T) {
 	f := func(codec rtp.Codec, head string) {
 		t.Helper()
 		whole := append([]byte(head), bytes.Repeat([]byte("picture"), 100)...)
-		w, n, u := Writer{Type: 96, Most: 100}, 0, units{codec: codec, open: -1}
-		w.Unit(codec, whole, 5, true, func(pkt []byte) {
+		w, n, u := Packetizer{Type: 96, Most: 100}, 0, units{codec: codec, open: -1}
+		w.WriteNAL(codec, whole, 5, true, func(pkt []byte) {
 			n++
 			if len(rtp.Payload(pkt)) > 100 || rtp.Marker(pkt) != (n == 8) || rtp.Timestamp(pkt) != 5 || int(rtp.Seq(pkt)) != n {
 				t.Errorf("packet %d of %d: % x", rtp.Seq(pkt), n, pkt[:16])

@@ -10,14 +10,14 @@ import (
 )
 
 // An Answer is a playlist or a file.
-type Answer struct {
+type Response struct {
 	Type   string
 	Pieces [][]byte
 	Keeps  time.Duration // how long caches may have it; 0: they ask again
 }
 
 // Size is its length in bytes.
-func (a *Answer) Size() (n int) {
+func (a *Response) Size() (n int) {
 	for _, b := range a.Pieces {
 		n += len(b)
 	}
@@ -27,30 +27,30 @@ func (a *Answer) Size() (n int) {
 // ErrDirectives says that a player has asked for what cannot come, ErrNone that there is no such file.
 var (
 	ErrDirectives = errors.New("no such part is about to come")
-	ErrNone       = errors.New("no such part of the stream")
+	ErrNotFound   = errors.New("no such part of the stream")
 )
 
 const playlistType = "application/vnd.apple.mpegurl"
 
 // Index is the playlist that viewers are told of; the stream itself is in the one called name. It waits for the first state.
-func (m *Muxer) Index(ctx context.Context, name string) (*Answer, error) {
+func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
 	s, err := m.first(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &Answer{Type: playlistType, Pieces: [][]byte{m.variant(s, name)}}, nil
+	return &Response{Type: playlistType, Pieces: [][]byte{m.variant(s, name)}}, nil
 }
 
 // Get answers for the names that playlists have. Playlists with parts are waited for as their query says.
-func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Answer, error) {
+func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Response, error) {
 	s, err := m.first(ctx)
 	if err != nil {
 		return nil, err
 	}
 	switch name {
-	case Plain:
-		return &Answer{Type: playlistType, Pieces: [][]byte{s.plain}}, nil
-	case Low:
+	case StandardPlaylist:
+		return &Response{Type: playlistType, Pieces: [][]byte{s.plain}}, nil
+	case LowLatencyPlaylist:
 		return m.reload(ctx, s, query)
 	}
 	kind, number := m.parse(name)
@@ -62,7 +62,7 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Answer
 	if a := m.file(s, kind, number); a != nil {
 		return a, nil
 	}
-	return nil, ErrNone
+	return nil, ErrNotFound
 }
 
 // parse returns what name makes names of; no kind if it did not.
@@ -78,8 +78,8 @@ func (m *Muxer) parse(name string) (kind string, number int64) {
 }
 
 // reload waits for a playlist that has a part, or anything later (rfc8216bis §6.2.5.2).
-func (m *Muxer) reload(ctx context.Context, s *state, query url.Values) (*Answer, error) {
-	a := &Answer{Type: playlistType}
+func (m *Muxer) reload(ctx context.Context, s *state, query url.Values) (*Response, error) {
+	a := &Response{Type: playlistType}
 	segment, place := query.Get("_HLS_msn"), query.Get("_HLS_part")
 	if segment != "" || place != "" {
 		number, err := strconv.ParseInt(segment, 10, 64)
@@ -111,14 +111,14 @@ func (m *Muxer) reload(ctx context.Context, s *state, query url.Values) (*Answer
 func (m *Muxer) ahead() int { return max(3, int(3*time.Second/m.terms.Part)) }
 
 // limit is how long a player waits for what is next.
-func (m *Muxer) limit() time.Duration { return 3 * m.Target() }
+func (m *Muxer) limit() time.Duration { return 3 * m.TargetDuration() }
 
 // Target is how long segments were promised to be at most: see Terms. It is known when there is an answer.
-func (m *Muxer) Target() time.Duration { return time.Duration(m.terms.Segment) * time.Second }
+func (m *Muxer) TargetDuration() time.Duration { return time.Duration(m.terms.Segment) * time.Second }
 
 // file finds what a playlist names.
-func (m *Muxer) file(s *state, kind string, number int64) *Answer {
-	a := &Answer{Type: "video/mp4", Keeps: 2 * m.limit()}
+func (m *Muxer) file(s *state, kind string, number int64) *Response {
+	a := &Response{Type: "video/mp4", Keeps: 2 * m.limit()}
 	switch kind {
 	case "init":
 		a.Pieces = s.init(number)

@@ -12,7 +12,7 @@ import (
 type Segment struct {
 	Number int64
 	Inits  int // heads before its own
-	Head   *mp4.Head
+	Head   *mp4.InitSegment
 	Lasts  time.Duration
 	// Zero is when the time 0 of the flow was by the clock of this machine. It follows when a camera's clock drifts away, by
 	// so little from one segment to the next that no player minds.
@@ -35,7 +35,7 @@ func (m *Muxer) Segments(ctx context.Context) (all []Segment, listed int, err er
 }
 
 // Follow waits until there is a complete segment behind a number.
-func (m *Muxer) Follow(ctx context.Context, number int64) error {
+func (m *Muxer) WaitSegment(ctx context.Context, number int64) error {
 	_, err := m.wait(ctx, m.limit(), func(s *state) bool { return s.segments[len(s.segments)-1].number > number+1 })
 	return err
 }
@@ -43,22 +43,22 @@ func (m *Muxer) Follow(ctx context.Context, number int64) error {
 // An apart is a segment by its tracks, from when somebody asks.
 type apart struct {
 	once   sync.Once
-	tracks []mp4.Strand
+	tracks []mp4.TrackRun
 
 	packing sync.Once
 	packed  []byte // without MP4
 }
 
 // Tracks takes the segment apart, once for all who ask. The media stays where it is.
-func (s *Segment) Tracks() []mp4.Strand { return s.of.tracks() }
+func (s *Segment) Tracks() []mp4.TrackRun { return s.of.tracks() }
 
-func (g *segment) tracks() []mp4.Strand {
+func (g *segment) tracks() []mp4.TrackRun {
 	g.apart.once.Do(func() {
 		var pieces [][]byte
 		for _, p := range g.parts {
 			pieces = append(pieces, p.bytes)
 		}
-		g.apart.tracks = g.head.Apart(pieces...)
+		g.apart.tracks = g.head.SplitTracks(pieces...)
 	})
 	return g.apart.tracks
 }

@@ -15,7 +15,7 @@ import (
 
 // A flow makes fragments as a camera does.
 type flow struct {
-	head    *mp4.Head
+	head    *mp4.InitSegment
 	picture time.Duration
 	group   int // pictures from one key frame to the next
 	n       int
@@ -23,7 +23,7 @@ type flow struct {
 }
 
 func newFlow(picture time.Duration, group int) *flow {
-	return &flow{head: &mp4.Head{Codecs: "avc1.64001F,mp4a.40.2", Bytes: []byte("head"), Width: 1280, Height: 720}, picture: picture, group: group}
+	return &flow{head: &mp4.InitSegment{Codecs: "avc1.64001F,mp4a.40.2", Bytes: []byte("head"), Width: 1280, Height: 720}, picture: picture, group: group}
 }
 
 // next is so many fragments. The length of pictures jitters by a hundredth.
@@ -108,7 +108,7 @@ func number(t testing.TB, s string) float64 {
 func (p *player) reload() (text string) {
 	t := p.t
 	t.Helper()
-	text = get(t, p.m, Low)
+	text = get(t, p.m, LowLatencyPlaylist)
 	promises := tag(text, "TARGETDURATION") + " " + tag(text, "PART-INF") + " " + tag(text, "SERVER-CONTROL")
 	if p.promises != "" && promises != p.promises {
 		t.Errorf("promises were %s, and are %s now", p.promises, promises)

@@ -35,13 +35,13 @@ type Options struct {
 	// Date tells when a fragment was taken.
 	Date func(*mp4.Fragment) time.Time
 	// Terms are those of the muxer before, if there was one for the same players.
-	Terms Terms
+	Terms Continuity
 }
 
 // A Muxer makes the playlists of one flow. Add and Close are for one goroutine at a time, all else for any.
 type Muxer struct {
 	opt   Options
-	terms Terms
+	terms Continuity
 	epoch string // in names: those of two muxers differ
 
 	early []*mp4.Fragment // before there is enough to begin with
@@ -102,8 +102,8 @@ func (m *Muxer) Close() {
 
 // ErrOver says that the flow has ended, ErrLate that what was asked for has not come in time.
 var (
-	ErrOver = errors.New("the stream has ended")
-	ErrLate = errors.New("nothing new has come")
+	ErrEnded   = errors.New("the stream has ended")
+	ErrTimeout = errors.New("nothing new has come")
 )
 
 // patience is how long a request waits for the first playlist.
@@ -124,12 +124,12 @@ func (m *Muxer) wait(ctx context.Context, limit time.Duration, will func(*state)
 		select {
 		case <-s.next:
 		case <-late.C:
-			return nil, ErrLate
+			return nil, ErrTimeout
 		case <-ctx.Done():
-			return nil, ErrLate
+			return nil, ErrTimeout
 		}
 	}
-	return nil, ErrOver
+	return nil, ErrEnded
 }
 
 // first is the state that there is, or the first one.

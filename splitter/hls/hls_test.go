@@ -27,7 +27,7 @@ func TestRules(t *testing.T) {
 				}
 				m.Add(camera.next(1)...)
 			}
-			if plain := get(t, m, Plain); strings.Contains(plain, "PART") || strings.Count(plain, "#EXTINF") < 7 {
+			if plain := get(t, m, StandardPlaylist); strings.Contains(plain, "PART") || strings.Count(plain, "#EXTINF") < 7 {
 				t.Errorf("the playlist for players without low latency:\n%s", plain)
 			}
 		})
@@ -49,7 +49,7 @@ func TestIndex(t *testing.T) {
 		f.Bytes = make([]byte, 20_000) // 4 Mbit/s
 		m.Add(f)
 	}
-	a, err := m.Index(t.Context(), Low)
+	a, err := m.Index(t.Context(), LowLatencyPlaylist)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestIndex(t *testing.T) {
 	if n := number(t, attribute(text, "BANDWIDTH")); n < 4e6 || n > 5.5e6 {
 		t.Errorf("%v bits per second at most, want 4 to 5.5 million", n)
 	}
-	if !strings.HasSuffix(text, "\n"+Low+"?channel=2\n") {
+	if !strings.HasSuffix(text, "\n"+LowLatencyPlaylist+"?channel=2\n") {
 		t.Errorf("the query of the stream is missing:\n%s", text)
 	}
 }
@@ -88,13 +88,13 @@ func TestEdge(t *testing.T) {
 func TestReload(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m, camera := muxerOf(Options{Part: eighth, Terms: Terms{Number: 99}}), newFlow(40*time.Millisecond, 52)
+		m, camera := muxerOf(Options{Part: eighth, Terms: Continuity{Number: 99}}), newFlow(40*time.Millisecond, 52)
 		m.Add(camera.next(2*52 + 3 + 7)...) // segments 99 and 100, and two parts of 101
 		ask := func(query string) <-chan error {
 			q, _ := url.ParseQuery(query)
 			done := make(chan error, 1)
 			go func() {
-				_, err := m.Get(context.Background(), Low, q)
+				_, err := m.Get(context.Background(), LowLatencyPlaylist, q)
 				done <- err
 			}()
 			synctest.Wait()
@@ -138,13 +138,13 @@ func TestReload(t *testing.T) {
 		answered("a part that the segment did not get, when the next segment has one", behind, true)
 		answered("the next segment", segment, true)
 		began := time.Now()
-		if err := <-ask("_HLS_msn=102&_HLS_part=4"); !errors.Is(err, ErrLate) || time.Since(began) != 6*time.Second {
-			t.Errorf("a source that is away: %v after %v, want %v after 6 s", err, time.Since(began), ErrLate)
+		if err := <-ask("_HLS_msn=102&_HLS_part=4"); !errors.Is(err, ErrTimeout) || time.Since(began) != 6*time.Second {
+			t.Errorf("a source that is away: %v after %v, want %v after 6 s", err, time.Since(began), ErrTimeout)
 		}
 		last := ask("_HLS_msn=102&_HLS_part=4")
 		m.Close()
-		if err := <-last; !errors.Is(err, ErrOver) {
-			t.Errorf("the end: %v, want %v", err, ErrOver)
+		if err := <-last; !errors.Is(err, ErrEnded) {
+			t.Errorf("the end: %v, want %v", err, ErrEnded)
 		}
 	})
 }
@@ -168,8 +168,8 @@ func TestHint(t *testing.T) {
 			t.Errorf("the part is %s, want the last seven pictures of the segment", got)
 		}
 		for _, name := range []string{strings.Replace(p.hint, "part", "part9", 1), Prefix + "0_seg0.m4s", Prefix + "x", Prefix + m.epoch + "_seg3.m4s", Prefix + m.epoch + "_part.m4s"} {
-			if _, err := m.Get(t.Context(), name, nil); !errors.Is(err, ErrNone) {
-				t.Errorf("%s: %v, want %v", name, err, ErrNone)
+			if _, err := m.Get(t.Context(), name, nil); !errors.Is(err, ErrNotFound) {
+				t.Errorf("%s: %v, want %v", name, err, ErrNotFound)
 			}
 		}
 		m.Close()
@@ -191,7 +191,7 @@ func TestBreaks(t *testing.T) {
 	if p.breaks != 1 || strings.Count(text, "EXT-X-MAP") != 1 {
 		t.Errorf("after a gap, want one discontinuity and no other head:\n%s", text)
 	}
-	camera.n, camera.head = 300, &mp4.Head{Codecs: "avc1.42001E", Bytes: []byte("other"), Width: 640, Height: 360}
+	camera.n, camera.head = 300, &mp4.InitSegment{Codecs: "avc1.42001E", Bytes: []byte("other"), Width: 640, Height: 360}
 	m.Add(camera.next(60)...)
 	if text = p.reload(); p.breaks != 2 || strings.Count(text, "EXT-X-MAP") != 2 || get(t, m, attribute(text[strings.LastIndex(text, "EXT-X-MAP"):], "URI")) != "other" {
 		t.Errorf("after another encoder, want two discontinuities and two heads:\n%s", text)
@@ -203,7 +203,7 @@ func TestBreaks(t *testing.T) {
 	if got := number(t, tag(text, "DISCONTINUITY-SEQUENCE")); got != before+2 || p.breaks != 0 {
 		t.Errorf("when they have left the window: %v, want %v", got, before+2)
 	}
-	next := muxerOf(Options{Terms: m.Terms()})
+	next := muxerOf(Options{Terms: m.Continuity()})
 	next.Add(newFlow(30*time.Millisecond, 60).next(200)...) // by itself it would take longer parts and segments
 	p.m, p.hint = next, ""
 	text = p.reload()

@@ -13,10 +13,10 @@ import (
 // MPEG audio stands in segments as it is (RFC 8216 §3.4): hls.js and iPhones do not take it in MP4. There are no parts of
 // those: nobody needs a radio with low latency.
 
-func packed(h *mp4.Head) bool { return h.Layer > 0 }
+func packed(h *mp4.InitSegment) bool { return h.Layer > 0 }
 
 // codecs are as players of HLS know them.
-func codecs(h *mp4.Head) string {
+func codecs(h *mp4.InitSegment) string {
 	if packed(h) {
 		return fmt.Sprintf("mp4a.40.%d", 31+h.Layer) // ISO/IEC 14496-3 §1.5.1
 	}
@@ -52,6 +52,6 @@ func timeTag(at time.Duration) []byte {
 var soundName = regexp.MustCompile("^" + Prefix + `[0-9a-f]{8}_seg\d+\.mp3$`)
 
 // IsSound reports whether a playlist may call a segment so that ends like an endless file.
-func IsSound(name string) bool {
+func IsPackedAudio(name string) bool {
 	return strings.HasPrefix(name, Prefix) && soundName.MatchString(name)
 }

@@ -58,13 +58,13 @@ func TestMP3(t *testing.T) {
 	for f = f.After(); f != nil; f = f.After() {
 		m.Add(f)
 	}
-	index, err := m.Index(t.Context(), Low)
+	index, err := m.Index(t.Context(), LowLatencyPlaylist)
 	proxytest.Must(t, err)
 	if got := attribute(string(index.Pieces[0]), "CODECS"); got != "mp4a.40.34" {
 		t.Errorf("codecs %s, want those of MP3 in HLS", got)
 	}
-	list := get(t, m, Low)
-	if strings.Contains(list, "EXT-X-MAP") || strings.Contains(list, "PART") || list != get(t, m, Plain) {
+	list := get(t, m, LowLatencyPlaylist)
+	if strings.Contains(list, "EXT-X-MAP") || strings.Contains(list, "PART") || list != get(t, m, StandardPlaylist) {
 		t.Errorf("want segments alone:\n%s", list)
 	}
 	next, times := 0, []uint64(nil)
@@ -72,7 +72,7 @@ func TestMP3(t *testing.T) {
 		if line = strings.TrimSpace(line); strings.HasPrefix(line, "#") {
 			continue
 		}
-		if !IsSound(line) {
+		if !IsPackedAudio(line) {
 			t.Errorf("%s is not known as a segment", line)
 		}
 		tag, frames := []byte(get(t, m, line))[:73], []byte(get(t, m, line))[73:]

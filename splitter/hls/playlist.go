@@ -8,9 +8,9 @@ import (
 
 // Names of playlists, beside those that viewers are told of.
 const (
-	Low    = "weir_low.m3u8"   // with parts
-	Plain  = "weir_plain.m3u8" // the same segments without
-	Prefix = "weir_"           // of all names but those that viewers are told of
+	LowLatencyPlaylist = "weir_low.m3u8"   // with parts
+	StandardPlaylist   = "weir_plain.m3u8" // the same segments without
+	Prefix             = "weir_"           // of all names but those that viewers are told of
 )
 
 // A state is what players may ask for at a time. It never changes.

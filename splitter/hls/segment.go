@@ -20,7 +20,7 @@ type segment struct {
 	number int64
 	breaks int64 // discontinuities before it
 	inits  int   // heads before its own
-	head   *mp4.Head
+	head   *mp4.InitSegment
 	begins time.Duration
 	lasts  time.Duration
 	size   int64  // bytes, including the part that is not closed yet
@@ -40,7 +40,7 @@ func (m *Muxer) take(f *mp4.Fragment, edge bool) {
 	case m.count == 0:
 	case another || f.Away && f.Key:
 		m.cut(f, true, another)
-	case edge || full || f.Key && (lasts >= shortest || lasts+f.Begins-m.key > m.Target()+slack) || lasts >= max(longest, m.Target()):
+	case edge || full || f.Key && (lasts >= shortest || lasts+f.Begins-m.key > m.TargetDuration()+slack) || lasts >= max(longest, m.TargetDuration()):
 		m.cut(f, false, false)
 	case f.Away:
 		m.closePart() // no part lasts as long as the source was away

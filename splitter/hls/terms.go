@@ -9,7 +9,7 @@ import (
 )
 
 // Terms are what playlists promise. Players stop when they change.
-type Terms struct {
+type Continuity struct {
 	Part    time.Duration // no part is longer; 0: nothing was promised yet
 	Segment int           // seconds that no segment is longer than, as long as there are key frames: see longest
 	Number  int64         // of the first segment
@@ -30,7 +30,7 @@ const (
 )
 
 // Terms are what a muxer that follows this one has to keep to.
-func (m *Muxer) Terms() Terms {
+func (m *Muxer) Continuity() Continuity {
 	s := m.now.Load()
 	if s.segments == nil {
 		return m.opt.Terms
@@ -41,18 +41,18 @@ func (m *Muxer) Terms() Terms {
 }
 
 // String is how one edge tells another, which reads it with ParseTerms.
-func (t Terms) String() string {
+func (t Continuity) String() string {
 	return fmt.Sprintf("part=%d segment=%d number=%d breaks=%d", t.Part.Milliseconds(), t.Segment, t.Number, t.Breaks)
 }
 
 // ParseTerms fails if there are none. What a later version adds is passed over.
-func ParseTerms(text string) (t Terms, err error) {
+func ParseContinuity(text string) (t Continuity, err error) {
 	var part int64
 	if _, err := fmt.Sscanf(text, "part=%d segment=%d number=%d breaks=%d", &part, &t.Segment, &t.Number, &t.Breaks); err != nil {
-		return Terms{}, fmt.Errorf("terms %q: %w", text, err)
+		return Continuity{}, fmt.Errorf("terms %q: %w", text, err)
 	}
 	if t.Part = time.Duration(part) * time.Millisecond; part < 0 || t.Segment < 0 || t.Number < 0 || t.Breaks < 0 {
-		return Terms{}, fmt.Errorf("terms %q: less than nothing", text)
+		return Continuity{}, fmt.Errorf("terms %q: less than nothing", text)
 	}
 	return t, nil
 }

@@ -17,7 +17,7 @@ type Track struct {
 }
 
 // Tracks tells of each track, in the order in which Apart has them.
-func (h *Head) Tracks() []Track {
+func (h *InitSegment) Tracks() []Track {
 	h.once.Do(func() {
 		for _, f := range h.forms {
 			h.tracks = append(h.tracks, Track{f.codec, f.rate, f.hertz, f.width, f.high, f.parts, newHead([]*form{f}).Bytes})
@@ -27,14 +27,14 @@ func (h *Head) Tracks() []Track {
 }
 
 // A Strand is what one track has in fragments that follow each other.
-type Strand struct {
+type TrackRun struct {
 	run
 	end int64 // of the last sample, in ticks
 }
 
 // Apart takes fragments apart that are to be read with the head. Their media is not copied.
-func (h *Head) Apart(fragments ...[]byte) []Strand {
-	ss := make([]Strand, len(h.forms))
+func (h *InitSegment) SplitTracks(fragments ...[]byte) []TrackRun {
+	ss := make([]TrackRun, len(h.forms))
 	for i := range ss {
 		ss[i].track = 1 // of a file that has no other
 	}
@@ -55,7 +55,7 @@ func number32(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
 
 // add takes over what run.append has written into a fragment. A sample lasts until the next one, also where there was a
 // small step between two fragments.
-func (s *Strand) add(track, fragment []byte) {
+func (s *TrackRun) add(track, fragment []byte) {
 	at := int64(binary.BigEndian.Uint64(track[36:]))
 	if n := len(s.samples); n == 0 {
 		s.at, s.end = at, at
@@ -75,7 +75,7 @@ func (s *Strand) add(track, fragment []byte) {
 }
 
 // Size is how many samples there are, and how many bytes.
-func (s *Strand) Size() (samples, bytes int) {
+func (s *TrackRun) Size() (samples, bytes int) {
 	for _, x := range s.samples {
 		bytes += len(x.data)
 	}
@@ -83,7 +83,7 @@ func (s *Strand) Size() (samples, bytes int) {
 }
 
 // Append appends the media of all samples.
-func (s *Strand) Append(to []byte) []byte {
+func (s *TrackRun) Append(to []byte) []byte {
 	for _, x := range s.samples {
 		to = append(to, x.data...)
 	}
@@ -91,12 +91,12 @@ func (s *Strand) Append(to []byte) []byte {
 }
 
 // Shown is when the first sample is shown, in ticks of the track, and for how long all are together.
-func (s *Strand) Shown() (at, lasts int64) {
+func (s *TrackRun) Span() (at, lasts int64) {
 	if len(s.samples) == 0 {
 		return 0, 0
 	}
 	at = s.at + int64(s.samples[0].shift)
-	for when, i := s.at, 0; i < min(len(s.samples), frames.MaxLag+1); i++ {
+	for when, i := s.at, 0; i < min(len(s.samples), frames.MaxReorderDepth+1); i++ {
 		at = min(at, when+int64(s.samples[i].shift))
 		when += int64(s.samples[i].ticks)
 	}
@@ -104,7 +104,7 @@ func (s *Strand) Shown() (at, lasts int64) {
 }
 
 // Fragment is all of it as one fragment, so many ticks later. The media stays where it is.
-func (s *Strand) Fragment(number, later int64) [][]byte {
+func (s *TrackRun) Fragment(number, later int64) [][]byte {
 	r := s.run
 	r.at += later
 	pieces := [][]byte{header(number, []run{r}, false)}

@@ -21,12 +21,12 @@ func TestApart(t *testing.T) {
 	}
 	var fragments [][]byte
 	var file []byte
-	var head *Head
+	var head *InitSegment
 	for f := begin.After(); f != nil; f = f.After() {
 		fragments, head = append(fragments, f.Bytes), f.Head
 		file = append(file, f.Bytes...)
 	}
-	for i, s := range head.Apart(fragments...) {
+	for i, s := range head.SplitTracks(fragments...) {
 		shown, decoded := times(t, file, i+1)
 		alone := bytes.Join(s.Fragment(7, 500), nil)
 		var parts fmp4.Parts
@@ -40,7 +40,7 @@ func TestApart(t *testing.T) {
 				t.Errorf("sample %d of track %d: shown at %d, decoded at %d, want %d and %d", k, i, gotShown[k], gotDecoded[k], shown[k]+500, decoded[k]+500)
 			}
 		}
-		if at, lasts := s.Shown(); at != shown[0] || lasts < decoded[len(decoded)-1]-decoded[0] {
+		if at, lasts := s.Span(); at != shown[0] || lasts < decoded[len(decoded)-1]-decoded[0] {
 			t.Errorf("track %d is shown at %d for %d, want %d", i, at, lasts, shown[0])
 		}
 		decode(t, append(head.Tracks()[i].Head, alone...), "-f", "null", "-")
@@ -58,10 +58,10 @@ func TestStill(t *testing.T) {
 			for p.Work(1000) {
 			}
 			first := p.Start(t.Context())
-			if n := bytes.Count(decode(t, first.Still(), "-fps_mode", "passthrough", "-f", "framemd5", "-"), []byte("\n0,")); n != 1 {
+			if n := bytes.Count(decode(t, first.Snapshot(), "-fps_mode", "passthrough", "-f", "framemd5", "-"), []byte("\n0,")); n != 1 {
 				t.Errorf("%d pictures, want one", n)
 			}
-			if p.Newest().Still() != nil {
+			if p.Newest().Snapshot() != nil {
 				t.Error("a picture that needs others is one by itself")
 			}
 		})

@@ -21,7 +21,7 @@ func film(t testing.TB, src Source, media []sdp.Media) (file []byte) {
 	for p.Work(1000) {
 	}
 	p.Close()
-	var head *Head
+	var head *InitSegment
 	for f := begin.Next(t.Context()); f != nil; f = f.Next(t.Context()) {
 		if f.Head != head {
 			head = f.Head

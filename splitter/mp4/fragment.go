@@ -11,9 +11,9 @@ import (
 type Fragment struct {
 	chain.Link[Fragment]
 
-	Head  *Head // what it is to be read with; another one than before goes out in front of it
-	Key   bool  // a player can begin here
-	Away  bool  // time has passed without pictures, or without sound if there is only that: the source was away
+	Head  *InitSegment // what it is to be read with; another one than before goes out in front of it
+	Key   bool         // a player can begin here
+	Away  bool         // time has passed without pictures, or without sound if there is only that: the source was away
 	Bytes []byte
 
 	Begins, Lasts time.Duration // in the time of the file: when it is decoded, and for how long

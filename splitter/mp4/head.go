@@ -21,7 +21,7 @@ type form struct {
 }
 
 // A Head is what a player reads before the first fragment. It never changes.
-type Head struct {
+type InitSegment struct {
 	Type   string // media type, with the codecs, and that of sound which is left out ("unheard")
 	Codecs string // as RFC 6381 has them, with commas
 	Bytes  []byte
@@ -35,10 +35,10 @@ type Head struct {
 }
 
 // newHead declares tracks, which get the numbers 1, 2 …
-func newHead(forms []*form) *Head {
+func newHead(forms []*form) *InitSegment {
 	var tracks, extends []byte
 	var codecs []string
-	h := &Head{forms: forms}
+	h := &InitSegment{forms: forms}
 	media := "audio/mp4"
 	for i, f := range forms {
 		tracks = append(tracks, f.track(i+1, 0, 0, emptyTables)...)

@@ -15,7 +15,7 @@ func FuzzLook(f *testing.F) {
 			rtp.H264: {append([]byte{0x67}, set...), {0x68, 1}},
 			rtp.H265: {{0x40, 1}, append([]byte{0x42, 1}, set...), {0x44, 1}},
 		} {
-			if l, err := frames.LookOf(codec, sets); err == nil {
+			if l, err := frames.ParseVideoParams(codec, sets); err == nil {
 				formOf(l, 90000)
 			}
 		}

@@ -39,9 +39,9 @@ var ErrTracks = errors.New("no track of H.264, H.265, AAC, MPEG audio, Opus or G
 // for any.
 type Packager struct {
 	src   Source
-	video *pictures // nil: there is only sound
-	audio *sounds   // nil: there are only pictures
-	head  *Head     // nil: nothing can be shown yet
+	video *pictures    // nil: there is only sound
+	audio *sounds      // nil: there are only pictures
+	head  *InitSegment // nil: nothing can be shown yet
 
 	unheard string // the codec of sound that is left out; "" for none
 
@@ -60,8 +60,8 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 		if !m.Watchable() {
 			continue
 		}
-		if v := frames.PicturesOf(m); v != nil && p.video == nil {
-			p.video = &pictures{Pictures: v, track: i}
+		if v := frames.NewVideoDepacketizer(m); v != nil && p.video == nil {
+			p.video = &pictures{VideoDepacketizer: v, track: i}
 		}
 		if v := voiceOf(m); v != nil && p.audio == nil {
 			p.audio = &sounds{voice: *v, track: i}
@@ -105,11 +105,11 @@ func (p *Packager) Newest() *Fragment { return p.newest.Load() }
 
 // Date returns when the pictures of a fragment were taken, or its sound if there is only that.
 func (p *Packager) Date(f *Fragment) time.Time {
-	track, l := 0, (*frames.Line)(nil)
+	track, l := 0, (*frames.Timeline)(nil)
 	if p.video != nil {
 		track, l = p.video.track, &p.video.Line
 	} else {
-		track, l = p.audio.track, &p.audio.Line
+		track, l = p.audio.track, &p.audio.Timeline
 	}
 	return p.src.Date(l.Last, track).Add(f.Begins - p.time(l.At))
 }

@@ -31,7 +31,7 @@ func TestPicturesInOrder(t *testing.T) {
 			shown, decoded := times(t, file, 1)
 			want := c.Shown[:len(c.Shown)-1] // the last one lasts until another comes
 			for i, first := 0, c.Shown[0]; i < len(want); i++ {
-				want[i] += frames.Origin - first
+				want[i] += frames.TimelineStart - first
 			}
 			if !slices.Equal(shown, want) {
 				t.Errorf("pictures are shown at %v, want %v", shown, want)

@@ -13,8 +13,8 @@ import (
 // pictures that have it beside them in MP4.
 func stationOf(media []sdp.Media) *sounds {
 	for i := range media {
-		if s := frames.SoundsOf(&media[i]); s != nil && s.Voice == frames.MPEG && media[i].Watchable() {
-			return &sounds{voice: voice{Sounds: s, pack: bytes.Clone}, track: i}
+		if s := frames.NewAudioDepacketizer(&media[i]); s != nil && s.Voice == frames.MPEG && media[i].Watchable() {
+			return &sounds{voice: voice{AudioDepacketizer: s, pack: bytes.Clone}, track: i}
 		}
 	}
 	return nil
@@ -27,7 +27,7 @@ func unheardOf(media []sdp.Media) string {
 		if m.Type != "audio" || !m.Watchable() {
 			continue
 		}
-		switch name := strings.ToUpper(m.Encoding); frames.Voice(name) {
+		switch name := strings.ToUpper(m.Encoding); frames.AudioCodec(name) {
 		case frames.MPEG:
 			return "MPEG audio"
 		case frames.AC3:
@@ -51,7 +51,7 @@ func (p *Packager) declareMPEG(frame []byte) {
 }
 
 // mpegForm has the object types of ISO/IEC 14496-1 §7.2.6.6: MPEG-2 is what has lower rates.
-func mpegForm(h *frames.Header, rate int) *form {
+func mpegForm(h *frames.AudioHeader, rate int) *form {
 	object := byte(0x6b)
 	if h.Rate < 32000 {
 		object = 0x69

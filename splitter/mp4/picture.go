@@ -8,15 +8,15 @@ import (
 
 // pictures is the track of pictures.
 type pictures struct {
-	*frames.Pictures
+	*frames.VideoDepacketizer
 	track int
-	look  *frames.Look // what the head is of; nil before the first picture
+	look  *frames.VideoParams // what the head is of; nil before the first picture
 }
 
 // picture takes a packet of pictures.
 func (p *Packager) picture(pkt []byte) {
 	v := p.video
-	f := v.Take(pkt)
+	f := v.Depacketize(pkt)
 	if f != nil {
 		p.show(f)
 	}
@@ -26,7 +26,7 @@ func (p *Packager) picture(pkt []byte) {
 }
 
 // renew makes a head of the parameter sets that a picture comes with.
-func (p *Packager) renew(l *frames.Look) {
+func (p *Packager) renew(l *frames.VideoParams) {
 	p.video.look = l
 	forms := []*form{formOf(l, p.video.Rate)}
 	if p.audio != nil {
@@ -38,7 +38,7 @@ func (p *Packager) renew(l *frames.Look) {
 }
 
 // show makes a fragment of a picture.
-func (p *Packager) show(f *frames.Picture) {
+func (p *Packager) show(f *frames.AccessUnit) {
 	if f.Look != p.video.look {
 		p.renew(f.Look)
 	}

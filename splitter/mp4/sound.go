@@ -20,18 +20,18 @@ var (
 // A voice is how a codec of sound goes into MP4.
 type voice struct {
 	form
-	*frames.Sounds
+	*frames.AudioDepacketizer
 	pack    func(frame []byte) []byte        // makes a sample of a frame
 	silence func() (frame []byte, ticks int) // nil: there is none to fill gaps with
 }
 
 // voiceOf is nil for what MP4 or browsers do not know.
 func voiceOf(m *sdp.Media) *voice {
-	s := frames.SoundsOf(m)
+	s := frames.NewAudioDepacketizer(m)
 	if s == nil {
 		return nil
 	}
-	v := &voice{Sounds: s, pack: bytes.Clone}
+	v := &voice{AudioDepacketizer: s, pack: bytes.Clone}
 	switch s.Voice {
 	case frames.AAC:
 		return v.aac()

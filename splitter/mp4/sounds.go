@@ -6,15 +6,15 @@ import "weir/splitter/frames"
 // at all: what is missing is filled with silence.
 type sounds struct {
 	voice
-	track       int
-	frames.Line       // where there are no pictures
-	on          bool  // there is something to go with
-	end         int64 // of the sound so far
-	heard       int64 // the time of the pictures when sound came last
-	silent      bool  // none comes
-	away        bool  // none came for a while before the samples
-	samples     []sample
-	starts      []int64 // of samples
+	track           int
+	frames.Timeline       // where there are no pictures
+	on              bool  // there is something to go with
+	end             int64 // of the sound so far
+	heard           int64 // the time of the pictures when sound came last
+	silent          bool  // none comes
+	away            bool  // none came for a while before the samples
+	samples         []sample
+	starts          []int64 // of samples
 }
 
 // begin lets sound go from a time of the pictures on.
@@ -30,7 +30,7 @@ func (p *Packager) sound(pkt []byte) {
 		return
 	}
 	a.silent = false
-	a.Take(pkt, func(frame []byte, ts uint32, ticks int) {
+	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) {
 		if a.Voice == frames.MPEG {
 			p.declareMPEG(frame)
 		}
@@ -57,11 +57,11 @@ func (p *Packager) appendSound() {
 func (p *Packager) heardAt(ts uint32) int64 {
 	a, v := p.audio, p.video
 	if v == nil {
-		at, _ := a.Move(ts, a.Rate, 0)
+		at, _ := a.Advance(ts, a.Rate, 0)
 		return at
 	}
 	a.heard = v.At
-	return a.ticksAt(v.Of(p.src.Align(ts, a.track, v.track)), v.Rate)
+	return a.ticksAt(v.Unwrap(p.src.Align(ts, a.track, v.track)), v.Rate)
 }
 
 // place puts a frame where it is heard. Small steps of the clock are not followed one by one.

@@ -86,7 +86,7 @@ func TestSoundKeepsUp(t *testing.T) {
 	f := func(drift float64) {
 		t.Helper()
 		const rate, ticks = 48000, 1024
-		a := &sounds{voice: voice{Sounds: &frames.Sounds{Rate: rate}, pack: bytes.Clone}}
+		a := &sounds{voice: voice{AudioDepacketizer: &frames.AudioDepacketizer{Rate: rate}, pack: bytes.Clone}}
 		for i := range 60 * rate / ticks {
 			at := int64(float64(i*ticks) * drift)
 			a.place(at, []byte{1}, ticks)

@@ -4,11 +4,11 @@ import "slices"
 
 // Still is a whole file of the one picture that a fragment has, which a player or a decoder shows by itself. It is nil if
 // there is none that can be decoded alone.
-func (f *Fragment) Still() []byte {
+func (f *Fragment) Snapshot() []byte {
 	if !f.Key || f.Head.Width == 0 {
 		return nil
 	}
-	form, picture := f.Head.forms[0], f.Head.Apart(f.Bytes)[0].samples[0]
+	form, picture := f.Head.forms[0], f.Head.SplitTracks(f.Bytes)[0].samples[0]
 	const lasts = 1000 // ms: some players do not show what is over at once
 	ticks := lasts * form.rate / 1000
 	kind := box("ftyp", []byte("isom"), words(512), []byte("isomiso2mp41"))

@@ -1,7 +1,7 @@
 package mp4
 
 // A Stored is a track of a file, as that declares it.
-type Stored struct {
+type TrackInfo struct {
 	Codec         string // as RFC 6381 has it
 	Rate          int    // ticks per second
 	Width, Height int    // in pixels; 0 for sound
@@ -11,7 +11,7 @@ type Stored struct {
 }
 
 // StoredHead declares tracks of a file, which get the numbers 1, 2 …
-func StoredHead(tracks []Stored) *Head {
+func NewInitSegment(tracks []TrackInfo) *InitSegment {
 	var forms []*form
 	for _, t := range tracks {
 		f := &form{codec: t.Codec, kind: "soun", rate: t.Rate, hertz: t.Rate, parts: t.Channels, width: t.Width, high: t.Height, entry: t.Entry, matrix: t.Matrix}
@@ -24,19 +24,21 @@ func StoredHead(tracks []Stored) *Head {
 }
 
 // A Cut gathers stored samples for a fragment. They are copied when that is made.
-type Cut struct{ runs []run }
+type FragmentBuilder struct{ runs []run }
 
 // Track begins with the samples of another track, of which the first one is decoded at a time in ticks.
-func (c *Cut) Track(number int, at int64) { c.runs = append(c.runs, run{track: number, at: at}) }
+func (c *FragmentBuilder) StartTrack(number int, at int64) {
+	c.runs = append(c.runs, run{track: number, at: at})
+}
 
 // Add takes a sample of that track: how long it lasts, and how much later than decoded it is shown, in ticks.
-func (c *Cut) Add(data []byte, ticks, shift int, key bool) {
+func (c *FragmentBuilder) Add(data []byte, ticks, shift int, key bool) {
 	r := &c.runs[len(c.runs)-1]
 	r.samples = append(r.samples, sample{data, ticks, shift, key})
 }
 
 // Move has a track decoded by so many ticks later.
-func (c *Cut) Move(number int, ticks int64) {
+func (c *FragmentBuilder) Shift(number int, ticks int64) {
 	for i := range c.runs {
 		if c.runs[i].track == number {
 			c.runs[i].at += ticks
@@ -45,7 +47,7 @@ func (c *Cut) Move(number int, ticks int64) {
 }
 
 // Fragment is all of it. There is none of a track without samples.
-func (c *Cut) Fragment(number int64) []byte {
+func (c *FragmentBuilder) Fragment(number int64) []byte {
 	var some []run
 	for _, r := range c.runs {
 		if len(r.samples) > 0 {

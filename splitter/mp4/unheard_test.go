@@ -15,7 +15,7 @@ func TestUnheard(t *testing.T) {
 	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.Recorder{}
-	proxytest.Must(t, mpegts.NewDemuxer(r).Take(file))
+	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	f := func(encoding, want string) {
 		t.Helper()
 		r.Next, r.Media[1].Encoding = 0, encoding

@@ -10,7 +10,7 @@ import (
 )
 
 // formOf is how pictures are declared of which parameter sets say something.
-func formOf(l *frames.Look, rate int) *form {
+func formOf(l *frames.VideoParams, rate int) *form {
 	f := &form{kind: "vide", rate: rate, width: l.Width, high: l.High}
 	if l.H265 != nil {
 		f.h265(l)
@@ -21,8 +21,8 @@ func formOf(l *frames.Look, rate int) *form {
 }
 
 // h264 writes an avcC (ISO/IEC 14496-15 §5.3.3).
-func (f *form) h264(l *frames.Look) {
-	s, p := l.OfKind(7), l.OfKind(8)
+func (f *form) h264(l *frames.VideoParams) {
+	s, p := l.SetsOfType(7), l.SetsOfType(8)
 	about := s[0][1:4] // profile, constraints, level
 	f.codec = fmt.Sprintf("avc1.%X", about)
 	config := append([]byte{1, about[0], about[1], about[2], 0xff, 0xe0 | byte(len(s))}, lengths(s)...)
@@ -35,15 +35,15 @@ func (f *form) h264(l *frames.Look) {
 }
 
 // h265 writes an hvcC (ISO/IEC 14496-15 §8.3.3).
-func (f *form) h265(l *frames.Look) {
-	sps, plain := l.H265, h264.EmulationPreventionRemove(l.OfKind(33)[0])
+func (f *form) h265(l *frames.VideoParams) {
+	sps, plain := l.H265, h264.EmulationPreventionRemove(l.SetsOfType(33)[0])
 	about := plain[3:15] // profile, what it is compatible with, constraints, level
 	f.codec = h265Codec(about)
 	config := append([]byte{1}, about...)
 	config = append(config, 0xf0, 0, 0xfc, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8), 0xf8|byte(sps.BitDepthChromaMinus8),
 		0, 0, (sps.MaxSubLayersMinus1+1)<<3|plain[2]&1<<2|3, 3)
 	for _, kind := range []byte{32, 33, 34} {
-		of := l.OfKind(kind)
+		of := l.SetsOfType(kind)
 		config = append(be16(append(config, 0x80|kind), len(of)), lengths(of)...)
 	}
 	f.entry = f.picture("hvc1", box("hvcC", config))

@@ -7,12 +7,12 @@ import (
 
 // Alone takes sound that stands alone, as live playlists may have it beside their pictures (RFC 8216 §3.4): whole frames of AAC, MPEG
 // audio or AC-3, behind a tag that says when the first one is heard. If none does, that is at a time of the stream's clock.
-func (d *Demuxer) Alone(b []byte, near int64) error {
+func (d *Demuxer) DemuxPackedAudio(b []byte, near int64) error {
 	b, at := untagged(b, near)
 	if d.tracks == nil {
 		v := voiceOf(b)
 		if v == nil {
-			return ErrNone
+			return ErrNoSupportedTracks
 		}
 		d.tracks = []*track{d.trackOf(v, 0)}
 	}

@@ -19,12 +19,12 @@ type Sink interface {
 }
 
 // A Moment is when something is decoded and shown, since the zero of the stream's clock. It goes on when that goes round.
-type Moment struct{ Decoded, Shown time.Duration }
+type FrameTime struct{ Decoded, Shown time.Duration }
 
 // Errors of Take.
 var (
-	ErrOther = errors.New("the tracks have become others")
-	ErrNone  = errors.New("no track of the transport stream is known here, or they are encrypted")
+	ErrTracksChanged     = errors.New("the tracks have become others")
+	ErrNoSupportedTracks = errors.New("no track of the transport stream is known here, or they are encrypted")
 )
 
 const (
@@ -45,7 +45,7 @@ type Demuxer struct {
 	Most int
 
 	to      Sink
-	now     Moment
+	now     FrameTime
 	tables  tables
 	tracks  []*track
 	by      map[uint16]*track
@@ -64,17 +64,17 @@ type Demuxer struct {
 type heldPacket struct {
 	track int
 	data  []byte
-	at    Moment
+	at    FrameTime
 }
 
 // NewDemuxer makes one that gives what it finds to a sink.
 func NewDemuxer(to Sink) *Demuxer { return &Demuxer{to: to} }
 
 // Now is the moment of the packet that a Sink is given. It is for that one alone.
-func (d *Demuxer) Now() Moment { return d.now }
+func (d *Demuxer) Now() FrameTime { return d.now }
 
 // Take takes packets, of which each has 188 bytes. After an error nothing more comes.
-func (d *Demuxer) Take(b []byte) error {
+func (d *Demuxer) Demux(b []byte) error {
 	if d.session == nil && d.stored == nil {
 		if d.read += len(b); d.read > patience {
 			return d.settle()
@@ -144,7 +144,7 @@ func (d *Demuxer) choose() error {
 func (d *Demuxer) goOn(now []*track) error {
 	for _, t := range slices.Concat(now, d.tracks) {
 		if t.voice != ac3Sound && (!slices.ContainsFunc(now, t.alike) || !slices.ContainsFunc(d.tracks, t.alike)) {
-			return ErrOther
+			return ErrTracksChanged
 		}
 	}
 	was := func(t *track) bool { return slices.ContainsFunc(d.tracks, t.isAt) }
@@ -165,7 +165,7 @@ func (d *Demuxer) goOn(now []*track) error {
 // damaged ones.
 func (d *Demuxer) same(t *track) error {
 	if t.others > 25 && d.stored == nil && t.voice != ac3Sound && t == d.tracks[slices.IndexFunc(d.tracks, t.alike)] {
-		return ErrOther
+		return ErrTracksChanged
 	}
 	return nil
 }
@@ -277,7 +277,7 @@ func (d *Demuxer) give(t *track, pkt []byte) {
 }
 
 // pass gives the sink what viewers are told of.
-func (d *Demuxer) pass(track int, pkt []byte, at Moment) {
+func (d *Demuxer) pass(track int, pkt []byte, at FrameTime) {
 	if d.session.Media[track].Watchable() {
 		d.now = at
 		d.to.Packet(track, pkt)

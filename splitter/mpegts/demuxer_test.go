@@ -23,7 +23,7 @@ func apart(t testing.TB, name string) *cliptest.Clip {
 	r := &cliptest.Recorder{}
 	d := NewDemuxer(r)
 	for b := range slices.Chunk(file, 7*size) {
-		proxytest.Must(t, d.Take(b))
+		proxytest.Must(t, d.Demux(b))
 	}
 	if r.Lives != 1 {
 		t.Fatalf("a stream has %d lives, want 1", r.Lives)
@@ -69,7 +69,7 @@ func TestClockJumps(t *testing.T) {
 	f := func(name string, stream []byte, lives int) {
 		t.Helper()
 		r := &cliptest.Recorder{}
-		proxytest.Must(t, NewDemuxer(r).Take(stream))
+		proxytest.Must(t, NewDemuxer(r).Demux(stream))
 		if r.Lives != lives {
 			t.Errorf("%s: %d lives, want %d", name, r.Lives, lives)
 		}
@@ -131,9 +131,9 @@ func TestTablesChange(t *testing.T) {
 		t.Helper()
 		r := &cliptest.Recorder{}
 		d := NewDemuxer(r)
-		proxytest.Must(t, d.Take(before))
+		proxytest.Must(t, d.Demux(before))
 		r.Packets = nil
-		if err := d.Take(after); err != want {
+		if err := d.Demux(after); err != want {
 			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 		var n [2]int
@@ -161,8 +161,8 @@ func TestTablesChange(t *testing.T) {
 	f("one comes before the first", placed(clip[:half], firstPID, 0x200), first, nil)
 	f("AC-3 comes", clip[:half], one(firstPID, firstPID+1, ac3), nil)
 	f("and goes", placed(clip[:half], firstPID, firstPID+1, ac3), one(firstPID, firstPID+1), nil)
-	f("MPEG audio comes", clip[:half], one(firstPID, firstPID+1, mpeg), ErrOther)
-	f("and goes", placed(clip[:half], firstPID, firstPID+1, mpeg), one(firstPID, firstPID+1), ErrOther)
+	f("MPEG audio comes", clip[:half], one(firstPID, firstPID+1, mpeg), ErrTracksChanged)
+	f("and goes", placed(clip[:half], firstPID, firstPID+1, mpeg), one(firstPID, firstPID+1), ErrTracksChanged)
 }
 
 // Receivers that let one programme pass may list others, which are not in the stream. It plays all the same, live and stored.
@@ -179,17 +179,17 @@ func TestListedProgrammesAreMissing(t *testing.T) {
 	}
 	r := &cliptest.Recorder{}
 	d := NewDemuxer(r)
-	proxytest.Must(t, d.Take(stream))
+	proxytest.Must(t, d.Demux(stream))
 	if len(r.Media) != 2 || len(r.Packets) < 300 {
 		t.Errorf("%d packets of %d tracks come in 8 s", len(r.Packets), len(r.Media))
 	}
 	late := channel{pid: 0x200}
-	if err := d.Take(late.table(nil, 2, 1, declare([]byte{0xe3, 0, 0xf0, 0}, 0x300, kind{0x24, nil}))); err != nil {
+	if err := d.Demux(late.table(nil, 2, 1, declare([]byte{0xe3, 0, 0xf0, 0}, 0x300, kind{0x24, nil}))); err != nil {
 		t.Errorf("another programme comes late: %v", err)
 	}
 	want, err := Read(0, clip)
 	proxytest.Must(t, err)
-	for name, pieces := range map[string][][]byte{"whole": {stream}, "behind its tables": {Tables(stream), stream}} {
+	for name, pieces := range map[string][][]byte{"whole": {stream}, "behind its tables": {PSIPackets(stream), stream}} {
 		got, err := Read(0, pieces...)
 		if err != nil || len(got) != 2 || len(got[0].Frames) != len(want[0].Frames) || len(got[1].Frames) != len(want[1].Frames) {
 			t.Errorf("%s: %d tracks, %v, want all that there is", name, len(got), err)
@@ -201,8 +201,8 @@ func TestListedProgrammesAreMissing(t *testing.T) {
 func TestSoundChanges(t *testing.T) {
 	list, program, sound := channel{pid: programsPID}, channel{pid: programPID}, channel{pid: firstPID}
 	d := NewDemuxer(&cliptest.Recorder{})
-	proxytest.Must(t, d.Take(list.table(nil, 0, 1, []byte{0, 1, 0xe0 | programPID>>8, programPID & 0xff})))
-	proxytest.Must(t, d.Take(program.table(nil, 2, 1, declare([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, kind{0x0f, nil}))))
+	proxytest.Must(t, d.Demux(list.table(nil, 0, 1, []byte{0, 1, 0xe0 | programPID>>8, programPID & 0xff})))
+	proxytest.Must(t, d.Demux(program.table(nil, 2, 1, declare([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, kind{0x0f, nil}))))
 	at := int64(0)
 	f := func(frames int, config string, want error) {
 		t.Helper()
@@ -210,7 +210,7 @@ func TestSoundChanges(t *testing.T) {
 		for range frames {
 			frame := adts([]byte(config))(nil, make([]byte, 100), 1024)
 			at += 1920
-			err = cmp.Or(err, d.Take(sound.cut(nil, unit(nil, 0xc0, len(frame), at, at), frame, start{})))
+			err = cmp.Or(err, d.Demux(sound.cut(nil, unit(nil, 0xc0, len(frame), at, at), frame, start{})))
 		}
 		if err != want {
 			t.Errorf("%d frames of %x: %v, want %v", frames, config, err, want)
@@ -220,7 +220,7 @@ func TestSoundChanges(t *testing.T) {
 	f(50, stereo, nil)
 	f(10, mono, nil)
 	f(50, stereo, nil)
-	f(50, mono, ErrOther)
+	f(50, mono, ErrTracksChanged)
 }
 
 // date is where the time stands of a unit that begins with a packet, nil if none does.
@@ -275,8 +275,8 @@ func fuzzed(f *testing.F, read func(t *testing.T, stream []byte)) {
 func FuzzDemuxer(f *testing.F) {
 	fuzzed(f, func(_ *testing.T, stream []byte) {
 		d := NewDemuxer(&cliptest.Recorder{})
-		if d.Take(stream) == nil {
-			d.Take(stream) //nolint:errcheck // it is to end
+		if d.Demux(stream) == nil {
+			d.Demux(stream) //nolint:errcheck // it is to end
 		}
 	})
 }
@@ -284,14 +284,14 @@ func FuzzDemuxer(f *testing.F) {
 // What is damaged in a stored stream is left out: the units that are left have something in them.
 func FuzzRead(f *testing.F) {
 	fuzzed(f, func(t *testing.T, stream []byte) {
-		all, _ := Read(0, Tables(stream), stream)
-		sound, _ := ReadSound(0, stream)
+		all, _ := Read(0, PSIPackets(stream), stream)
+		sound, _ := ReadPackedAudio(0, stream)
 		for _, s := range append(all, sound...) {
 			for _, x := range s.Frames {
 				if s.Sound != nil {
 					continue
 				}
-				for unit := range x.Units() {
+				for unit := range x.NALUnits() {
 					if len(unit) < 2 {
 						t.Errorf("a unit has %d bytes", len(unit))
 					}

@@ -12,7 +12,7 @@ import (
 
 // An Entrance has a transport stream begin where a decoder can: with its tables and a key frame. Before that the tables are kept
 // back, without which nobody begins; all else passes. Of several programmes it can let one pass alone. It is for one goroutine.
-type Entrance struct {
+type StartFilter struct {
 	Program int // its number; 0: all pass
 
 	tables tables
@@ -29,7 +29,7 @@ type Entrance struct {
 const maxShut = 5 * time.Second
 
 // Take returns what of some packets passes, which is good until the next call. The error says that there is no such programme.
-func (e *Entrance) Take(ts []byte, now time.Time) ([]byte, error) {
+func (e *StartFilter) Filter(ts []byte, now time.Time) ([]byte, error) {
 	if e.open && e.Program == 0 {
 		return ts, nil
 	}
@@ -49,9 +49,9 @@ func (e *Entrance) Take(ts []byte, now time.Time) ([]byte, error) {
 }
 
 // Found reports whether it is known that the programme is there.
-func (e *Entrance) Found() bool { return len(e.passes) > 0 }
+func (e *StartFilter) HasProgram() bool { return len(e.passes) > 0 }
 
-func (e *Entrance) packet(p []byte) error {
+func (e *StartFilter) packet(p []byte) error {
 	pid, begins, data := uint16(p[1]&0x1f)<<8|uint16(p[2]), p[1]&0x40 != 0, payloadOf(p)
 	if pid == programsPID || slices.Contains(e.tables.order, pid) {
 		if e.tables.take(pid, begins, data) && e.Program != 0 {
@@ -99,7 +99,7 @@ func payloadOf(p []byte) []byte {
 }
 
 // choose finds out what belongs to the programme.
-func (e *Entrance) choose() error {
+func (e *StartFilter) choose() error {
 	i := slices.Index(e.tables.numbers, uint16(e.Program))
 	if i < 0 {
 		e.passes = nil
@@ -114,14 +114,14 @@ func (e *Entrance) choose() error {
 }
 
 // alone is a table of programmes that has only the one.
-func (e *Entrance) alone() []byte {
+func (e *StartFilter) alone() []byte {
 	i := slices.Index(e.tables.numbers, uint16(e.Program))
 	body := binary.BigEndian.AppendUint16(nil, uint16(e.Program))
 	return e.list.table(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.tables.order[i]))
 }
 
 // table passes a packet of a table, or keeps it until there is something to begin with.
-func (e *Entrance) table(pid uint16, begins bool, p []byte) {
+func (e *StartFilter) table(pid uint16, begins bool, p []byte) {
 	if e.open {
 		e.out = append(e.out, p...)
 		return
@@ -139,7 +139,7 @@ func (e *Entrance) table(pid uint16, begins bool, p []byte) {
 }
 
 // silent reports whether it is known that there are no pictures.
-func (e *Entrance) silent() bool {
+func (e *StartFilter) silent() bool {
 	for i, pid := range e.tables.order {
 		if e.Program != 0 && e.tables.numbers[i] != uint16(e.Program) {
 			continue
@@ -157,7 +157,7 @@ func (e element) shows() bool {
 }
 
 // enter lets the tables pass, from here on as they come.
-func (e *Entrance) enter() {
+func (e *StartFilter) enter() {
 	e.open = true
 	e.out = append(e.out, e.held[programsPID]...)
 	for _, pid := range e.tables.order {
@@ -189,7 +189,7 @@ func hasSets(unit []byte) bool {
 
 // Mark has a packet say that decoding may begin with it, if that is so and there is room to say it: players and outputs look there.
 // Where each picture has parameter sets they tell nothing.
-func (e *Entrance) Mark(p []byte) {
+func (e *StartFilter) MarkRandomAccess(p []byte) {
 	if p[1]&0x40 == 0 || p[3]&0x30 != 0x30 || p[4] == 0 {
 		return
 	}

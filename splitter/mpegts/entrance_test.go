@@ -22,11 +22,11 @@ func clipFile(t *testing.T) []byte {
 }
 
 // enters is what passes an entrance, in pieces as datagrams have them.
-func enters(t *testing.T, e *Entrance, stream []byte) (passes []byte) {
+func enters(t *testing.T, e *StartFilter, stream []byte) (passes []byte) {
 	t.Helper()
 	now := time.Now()
 	for b := range slices.Chunk(stream, 7*size) {
-		out, err := e.Take(b, now)
+		out, err := e.Filter(b, now)
 		proxytest.Must(t, err)
 		passes = append(passes, out...)
 	}
@@ -60,7 +60,7 @@ func TestEntrance(t *testing.T) {
 	f := func(name string, stream []byte) {
 		t.Helper()
 		for _, from := range []int{0, 30, 1000} { // packets
-			passes := enters(t, &Entrance{}, stream[from*size:])
+			passes := enters(t, &StartFilter{}, stream[from*size:])
 			begins := 0
 			for begins < len(passes) && pidOf(passes[begins:]) != programsPID {
 				begins += size
@@ -81,9 +81,9 @@ func TestEntrance(t *testing.T) {
 	f("one that does not say where to begin", silent)
 
 	pictures, want := keys(clip)
-	var e Entrance
+	var e StartFilter
 	for p := range slices.Chunk(silent, size) {
-		e.Mark(p)
+		e.MarkRandomAccess(p)
 	}
 	if all, marked := keys(silent); all != pictures || marked != want || want < 8 {
 		t.Errorf("%d of %d pictures are marked as key frames, want %d of %d", marked, all, want, pictures)
@@ -95,13 +95,13 @@ func TestEntranceWithoutPictures(t *testing.T) {
 	var c, list, program channel
 	list.pid, program.pid, c.pid = programsPID, programPID, firstPID
 	sound := c.cut(nil, unit(nil, 0xc0, 100, 0, 0), make([]byte, 100), start{})
-	if got := enters(t, &Entrance{}, sound); !bytes.Equal(got, sound) {
+	if got := enters(t, &StartFilter{}, sound); !bytes.Equal(got, sound) {
 		t.Errorf("%d bytes pass of %d", len(got), len(sound))
 	}
 	about := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, declare(nil, firstPID, kind{0x0f, nil})...)
 	stream := program.table(list.table(nil, 0, 1, []byte{0, 1, 0xe0 | programPID>>8, programPID & 0xff}), 2, 1, about)
 	stream = append(stream, sound...)
-	if got := enters(t, &Entrance{}, stream); !bytes.Equal(got, stream) {
+	if got := enters(t, &StartFilter{}, stream); !bytes.Equal(got, stream) {
 		t.Errorf("with tables %d bytes pass of %d", len(got), len(stream))
 	}
 }
@@ -143,7 +143,7 @@ func twins(t *testing.T) (stream []byte) {
 func TestProgram(t *testing.T) {
 	stream := twins(t)
 	for n := range 2 {
-		passes := enters(t, &Entrance{Program: n + 1}, stream)
+		passes := enters(t, &StartFilter{Program: n + 1}, stream)
 		channels := map[uint16]bool{}
 		for p := range slices.Chunk(passes, size) {
 			if pid := pidOf(p); pid >= firstOwn {
@@ -151,24 +151,24 @@ func TestProgram(t *testing.T) {
 			}
 		}
 		r := &cliptest.Recorder{}
-		proxytest.Must(t, NewDemuxer(r).Take(passes))
+		proxytest.Must(t, NewDemuxer(r).Demux(passes))
 		if pictures, _ := keys(passes); len(channels) != 3 || len(r.Media) != 2 || pictures < 190 || len(r.Packets) < 500 {
 			t.Errorf("programme %d has %d pictures on %d channels, and becomes %d packets of %d tracks", n+1, pictures, len(channels), len(r.Packets), len(r.Media))
 		}
 	}
-	e := Entrance{Program: 5}
-	if _, err := e.Take(stream[:20*size], time.Now()); err == nil || !strings.Contains(err.Error(), "no programme 5: it has [1 2]") {
+	e := StartFilter{Program: 5}
+	if _, err := e.Filter(stream[:20*size], time.Now()); err == nil || !strings.Contains(err.Error(), "no programme 5: it has [1 2]") {
 		t.Errorf("%v", err)
 	}
-	e, list := Entrance{Program: 1}, channel{pid: programsPID}
+	e, list := StartFilter{Program: 1}, channel{pid: programsPID}
 	for _, number := range []byte{1, 3} { // at the same place
-		_, err := e.Take(list.table(nil, 0, 1, []byte{0, number, 0xe0 | programPID>>8, programPID & 0xff}), time.Now())
+		_, err := e.Filter(list.table(nil, 0, 1, []byte{0, number, 0xe0 | programPID>>8, programPID & 0xff}), time.Now())
 		if (err == nil) != (number == 1) {
 			t.Errorf("with programme %d alone: %v", number, err)
 		}
 	}
 	// What has come together with the table that has it no more is taken, too.
-	if out, err := e.Take(list.table(nil, 0, 1, []byte{0, 3, 0xe0 | programPID>>8, programPID & 0xff}), time.Now()); err != nil || len(out) > 0 {
+	if out, err := e.Filter(list.table(nil, 0, 1, []byte{0, 3, 0xe0 | programPID>>8, programPID & 0xff}), time.Now()); err != nil || len(out) > 0 {
 		t.Errorf("%d bytes pass of a programme that has gone, %v", len(out), err)
 	}
 }
@@ -188,9 +188,9 @@ func FuzzEntrance(f *testing.F) {
 		stream := programme.table(list.table(nil, 0, 1, before), 2, 1, about)
 		stream = picture.cut(stream, unit(nil, 0xe0, 100, 0, 0), []byte("\x00\x00\x01\x67"), start{})
 		stream = list.table(list.table(stream, 0, 1, after), 0, 1, after)
-		e := Entrance{Program: program}
+		e := StartFilter{Program: program}
 		for p := range slices.Chunk(append(stream, stream...), size) {
-			if out, _ := e.Take(p, time.Now()); len(out)%size != 0 { //nolint:errcheck // there may be no such programme
+			if out, _ := e.Filter(p, time.Now()); len(out)%size != 0 { //nolint:errcheck // there may be no such programme
 				t.Errorf("%d bytes are no whole packets", len(out))
 			}
 		}

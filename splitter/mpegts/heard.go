@@ -34,7 +34,7 @@ type sound struct {
 // sounds gives frames of sound as packets.
 func sounds(t *track, data []byte, at int64, dated bool, give func(*track, []byte)) {
 	t.hear(data, at, dated, func(s *sound) {
-		t.out.Frame(t.voice.sound, s.data, uint32(t.now), func(pkt []byte) { give(t, pkt) })
+		t.out.WriteAudio(t.voice.sound, s.data, uint32(t.now), func(pkt []byte) { give(t, pkt) })
 	})
 }
 

@@ -297,7 +297,7 @@ func TestStart(t *testing.T) {
 		}
 	}
 	late := p.Start(t.Context())
-	if got := (late.At - duration(frames.Origin) + lead).Round(time.Millisecond); got != 1600*time.Millisecond {
+	if got := (late.At - duration(frames.TimelineStart) + lead).Round(time.Millisecond); got != 1600*time.Millisecond {
 		t.Errorf("one who comes after 49 pictures begins at %v, want 1.6 s", got)
 	}
 	if b := p.Skip(late); b != late {

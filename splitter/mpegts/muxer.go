@@ -52,7 +52,7 @@ type muxer struct {
 
 // video is the track of pictures.
 type video struct {
-	*frames.Pictures
+	*frames.VideoDepacketizer
 	channel
 	track int
 }
@@ -65,7 +65,7 @@ func newMuxer(p *Packager, media []sdp.Media) *muxer {
 		if !media[i].Watchable() {
 			continue
 		}
-		if v := cmp.Or(frames.PicturesOf(&media[i]), frames.TelevisionOf(&media[i])); v != nil && m.video == nil {
+		if v := cmp.Or(frames.NewVideoDepacketizer(&media[i]), frames.NewMPEG2Depacketizer(&media[i])); v != nil && m.video == nil {
 			m.video = &video{v, channel{pid: pid}, i}
 			m.about = declare(m.about, pid, pictureKind(&media[i]))
 			m.clock = &m.video.channel
@@ -104,7 +104,7 @@ func registration(name string) []byte { return append([]byte{5, byte(len(name))}
 
 func (m *muxer) take(pkt []byte, track int) {
 	if v := m.video; v != nil && track == v.track {
-		if f := v.Take(pkt); f != nil {
+		if f := v.Depacketize(pkt); f != nil {
 			m.picture(f)
 		}
 		return
@@ -114,7 +114,7 @@ func (m *muxer) take(pkt []byte, track int) {
 		return
 	}
 	a := m.audio[i]
-	a.Take(pkt, func(frame []byte, ts uint32, ticks int) { a.add(m.heardAt(a, ts), frame, ticks) })
+	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) { a.add(m.heardAt(a, ts), frame, ticks) })
 	m.maybeAlone(a)
 }
 
@@ -123,13 +123,13 @@ func (m *muxer) flush() {}
 // heardAt is when a time stamp of sound is played, in ticks of 90 kHz: by the clock of the pictures, or else of the first track.
 func (m *muxer) heardAt(a *audio, ts uint32) int64 {
 	if v := m.video; v != nil {
-		return ticks(v.Of(m.p.src.Align(ts, a.track, v.track)), v.Rate)
+		return ticks(v.Unwrap(m.p.src.Align(ts, a.track, v.track)), v.Rate)
 	}
 	first := m.audio[0]
 	if a != first {
 		ts = m.p.src.Align(ts, a.track, first.track)
 	}
-	at, _ := first.Move(ts, first.Rate, 0) // it may be silent itself
+	at, _ := first.Advance(ts, first.Rate, 0) // it may be silent itself
 	return ticks(at, first.Rate)
 }
 
@@ -139,7 +139,7 @@ func ticks(at int64, rate int) int64 { return at/int64(rate)*90000 + at%int64(ra
 func duration(ticks int64) time.Duration { return rtp.Span(ticks, 90000) }
 
 // picture makes a burst of a picture and the sound that has come.
-func (m *muxer) picture(f *frames.Picture) {
+func (m *muxer) picture(f *frames.AccessUnit) {
 	v := m.video
 	shown, decoded := ticks(f.Shown, v.Rate), ticks(f.Decoded, v.Rate)
 	m.begin(f.Key, duration(decoded)-lead)
@@ -154,7 +154,7 @@ func (m *muxer) maybeAlone(a *audio) {
 	from, to := a.gathered()
 	wait := 100 * time.Millisecond
 	if m.video != nil {
-		wait = max(alone, 4*duration(ticks(m.video.Usual(), m.video.Rate)))
+		wait = max(alone, 4*duration(ticks(m.video.FrameDuration(), m.video.Rate)))
 	} else if a != m.audio[0] {
 		wait = alone
 	}

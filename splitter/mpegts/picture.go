@@ -20,7 +20,7 @@ func pictureKind(m *sdp.Media) kind {
 
 // accessUnit appends a picture as a byte stream (H.264 annex B, H.265 annex B), behind a delimiter, and a key frame behind its
 // parameter sets. MPEG-2 video is a byte stream already.
-func accessUnit(b []byte, f *frames.Picture) []byte {
+func accessUnit(b []byte, f *frames.AccessUnit) []byte {
 	codec := f.Look.Codec
 	if codec == rtp.MPEG {
 		return append(b, f.Data...)
@@ -39,7 +39,7 @@ func accessUnit(b []byte, f *frames.Picture) []byte {
 	}
 	for data := f.Data; len(data) > 4; {
 		n := 4 + int(binary.BigEndian.Uint32(data))
-		if frames.Kind(codec, data[4]) != delimiter {
+		if frames.NALType(codec, data[4]) != delimiter {
 			b = append(append(b, 0, 0, 0, 1), data[4:n]...)
 		}
 		data = data[n:]
@@ -50,7 +50,7 @@ func accessUnit(b []byte, f *frames.Picture) []byte {
 // has reports whether there is a unit of a type.
 func has(data []byte, codec rtp.Codec, kind byte) bool {
 	for len(data) > 4 {
-		if frames.Kind(codec, data[4]) == kind {
+		if frames.NALType(codec, data[4]) == kind {
 			return true
 		}
 		data = data[4+binary.BigEndian.Uint32(data):]

@@ -17,7 +17,7 @@ const (
 )
 
 // samples decodes G.711. Between two samples there are steps in a straight line. It is nil for rates that do not go into 48000.
-func samples(s *frames.Sounds) func(b, frame []byte, _ int) []byte {
+func samples(s *frames.AudioDepacketizer) func(b, frame []byte, _ int) []byte {
 	steps := samplesRate / s.Rate
 	if s.Channels > 2 || steps*s.Rate != samplesRate {
 		return nil
@@ -41,7 +41,7 @@ func samples(s *frames.Sounds) func(b, frame []byte, _ int) []byte {
 	}
 }
 
-func decode(v frames.Voice, frame []byte) []byte {
+func decode(v frames.AudioCodec, frame []byte) []byte {
 	if v == frames.Alaw {
 		var c g711.Alaw
 		c.Unmarshal(frame)

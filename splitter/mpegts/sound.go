@@ -7,8 +7,8 @@ import (
 
 // audio is a track of sound. What comes between two pictures is one unit.
 type audio struct {
-	*frames.Sounds
-	frames.Line // where there are no pictures
+	*frames.AudioDepacketizer
+	frames.Timeline // where there are no pictures
 	channel
 	track int
 	kind  kind
@@ -32,11 +32,11 @@ const maxChunk = 60000
 
 // audioOf is nil for what players of transport streams do not know.
 func audioOf(m *sdp.Media) *audio {
-	s := frames.SoundsOf(m)
+	s := frames.NewAudioDepacketizer(m)
 	if s == nil {
 		return nil
 	}
-	a := &audio{Sounds: s, id: 0xc0, wrap: func(b, frame []byte, _ int) []byte { return append(b, frame...) }}
+	a := &audio{AudioDepacketizer: s, id: 0xc0, wrap: func(b, frame []byte, _ int) []byte { return append(b, frame...) }}
 	switch s.Voice {
 	case frames.AAC:
 		a.kind, a.wrap = kind{0x0f, nil}, adts(s.Config)

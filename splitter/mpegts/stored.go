@@ -11,11 +11,11 @@ import (
 )
 
 // A Strand is what one track has in a piece of a stored transport stream.
-type Strand struct {
-	Codec  rtp.Codec      // of pictures
-	Sound  *frames.Sounds // nil: these are pictures
-	Rate   int            // ticks per second of its frames
-	Frames []Frame        // in the order in which they are decoded
+type ElementaryStream struct {
+	Codec  rtp.Codec                 // of pictures
+	Sound  *frames.AudioDepacketizer // nil: these are pictures
+	Rate   int                       // ticks per second of its frames
+	Frames []Frame                   // in the order in which they are decoded
 }
 
 // A Frame is a picture or a frame of sound. Its times do not go round.
@@ -29,8 +29,8 @@ type Frame struct {
 // Read takes pieces of a stored transport stream apart that follow each other, and have its tables: the first track of each codec of the
 // first programme with pictures, those with pictures first. Times are those that are closest to near, in ticks of 90 kHz; 0: as they are.
 // What is damaged is left out.
-func Read(near int64, pieces ...[]byte) ([]Strand, error) {
-	r := reader{strands: map[*voice]*Strand{}}
+func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
+	r := reader{strands: map[*voice]*ElementaryStream{}}
 	r.near, r.stored = near, r.take
 	// Where programmes are missing it is known late which one is chosen: what comes before that is wanted, too.
 	if t := (tables{}); len(pieces) > 0 && t.find(pieces[0]) != nil && len(t.there) < len(t.order) {
@@ -38,12 +38,12 @@ func Read(near int64, pieces ...[]byte) ([]Strand, error) {
 		r.choose() //nolint:errcheck // there are no tracks yet that could become others
 	}
 	for _, ts := range pieces {
-		if err := r.Take(ts); err != nil {
+		if err := r.Demux(ts); err != nil {
 			return nil, err
 		}
 	}
 	r.close()
-	var all []Strand
+	var all []ElementaryStream
 	for _, media := range []string{"video", "audio"} {
 		for _, t := range r.tracks {
 			if s := r.strands[t.voice]; s != nil && len(s.Frames) > 0 && t.voice.media == media && s.describe(t) {
@@ -53,13 +53,13 @@ func Read(near int64, pieces ...[]byte) ([]Strand, error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, ErrNone
+		return nil, ErrNoSupportedTracks
 	}
 	return all, nil
 }
 
 // Tables are the packets of a transport stream that say which tracks it has, as far as Read has to know; nil: they have not come.
-func Tables(ts []byte) (packets []byte) {
+func PSIPackets(ts []byte) (packets []byte) {
 	var t tables
 	return t.find(ts)
 }
@@ -67,18 +67,18 @@ func Tables(ts []byte) (packets []byte) {
 // A reader gathers what a Demuxer finds.
 type reader struct {
 	Demuxer
-	strands map[*voice]*Strand
+	strands map[*voice]*ElementaryStream
 }
 
 // describe reads what the first frames have said of sound.
-func (s *Strand) describe(t *track) bool {
+func (s *ElementaryStream) describe(t *track) bool {
 	if s.Rate = int(t.rate); t.voice.media == "video" {
 		return true
 	}
 	t.came = true
 	d, err := describe([]*track{t})
 	if err == nil {
-		s.Sound = frames.SoundsOf(&d.Media[0])
+		s.Sound = frames.NewAudioDepacketizer(&d.Media[0])
 	}
 	return s.Sound != nil
 }
@@ -90,7 +90,7 @@ func (r *reader) take(t *track, unit []byte, at int64, dated bool) {
 	}
 	s := r.strands[t.voice]
 	if s == nil {
-		s = &Strand{Codec: t.voice.codec}
+		s = &ElementaryStream{Codec: t.voice.codec}
 		r.strands[t.voice] = s
 	}
 	if t.voice.media == "video" {
@@ -100,7 +100,7 @@ func (r *reader) take(t *track, unit []byte, at int64, dated bool) {
 	s.sound(t, unit, at, dated)
 }
 
-func (s *Strand) sound(t *track, data []byte, at int64, dated bool) {
+func (s *ElementaryStream) sound(t *track, data []byte, at int64, dated bool) {
 	t.hear(data, at, dated, func(x *sound) {
 		s.Frames = append(s.Frames, Frame{bytes.Clone(x.data), t.now, t.now, x.ticks, true})
 	})
@@ -110,7 +110,7 @@ func (s *Strand) sound(t *track, data []byte, at int64, dated bool) {
 const usual = 90000 / 25
 
 // picture takes a unit, which is a picture if it has a time. Else it goes on with the one before, or is the next one if it says so.
-func (s *Strand) picture(t *track, unit []byte, at int64, dated bool) {
+func (s *ElementaryStream) picture(t *track, unit []byte, at int64, dated bool) {
 	n := len(s.Frames)
 	f := Frame{Data: make([]byte, 0, len(unit)+32), Shown: at, Decoded: at - t.lag()}
 	if !dated {
@@ -148,7 +148,7 @@ func (f *Frame) add(codec rtp.Codec, data []byte, holed bool) (begins bool) {
 		if len(unit) < 2 {
 			continue // it is damaged
 		}
-		switch frames.Kind(codec, unit[0]) {
+		switch frames.NALType(codec, unit[0]) {
 		case delimiter:
 			begins = true
 		case filler:
@@ -177,25 +177,25 @@ func stampOf(b []byte) int64 {
 }
 
 // ReadSound is Read for a file of AAC, AC-3 or MPEG audio alone, which says when it begins.
-func ReadSound(near int64, pieces ...[]byte) ([]Strand, error) {
+func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	b, at := untagged(slices.Concat(pieces...), 0)
 	if near > 0 {
 		at = near + (at-near)<<31>>31
 	}
 	t := &track{rate: 90000, voice: voiceOf(b)}
 	if t.voice == nil {
-		return nil, ErrNone
+		return nil, ErrNoSupportedTracks
 	}
-	s := &Strand{}
+	s := &ElementaryStream{}
 	s.sound(t, b, at, true)
 	if len(s.Frames) == 0 || !s.describe(t) {
-		return nil, ErrNone
+		return nil, ErrNoSupportedTracks
 	}
-	return []Strand{*s}, nil
+	return []ElementaryStream{*s}, nil
 }
 
 // Units are those of a picture.
-func (f *Frame) Units() iter.Seq[[]byte] {
+func (f *Frame) NALUnits() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for b := f.Data; len(b) > 4; {
 			n := 4 + int(binary.BigEndian.Uint32(b))

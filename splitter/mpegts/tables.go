@@ -181,7 +181,7 @@ func (e *element) private() *voice {
 }
 
 // HasSound reports whether some of a transport stream says in its tables that there is sound.
-func HasSound(ts []byte) bool {
+func HasAudio(ts []byte) bool {
 	var t tables
 	for ; len(ts) >= size; ts = ts[size:] {
 		t.take(uint16(ts[1]&0x1f)<<8|uint16(ts[2]), ts[1]&0x40 != 0, payloadOf(ts[:size]))

@@ -42,7 +42,7 @@ type track struct {
 	others int    // frames in a row that are not as about and fmtp say
 	other  string // what they are
 
-	out frames.Writer
+	out frames.Packetizer
 }
 
 // A voice is a codec, and how it becomes RTP.
@@ -51,14 +51,14 @@ type voice struct {
 	about  string // as rtpmap has it; "" where the first frame says it
 	frames func(t *track, data []byte, at int64, dated bool, give func(*track, []byte))
 	codec  rtp.Codec                              // of pictures
-	sound  frames.Voice                           // of sound
+	sound  frames.AudioCodec                      // of sound
 	read   func(t *track, b []byte) (sound, bool) // the next frame of sound
 }
 
 // moment is that of the frame that is being given.
-func (t *track) moment() Moment {
+func (t *track) moment() FrameTime {
 	shown := rtp.Span(t.now, t.rate)
-	return Moment{shown - duration(t.early), shown}
+	return FrameTime{shown - duration(t.early), shown}
 }
 
 // alike reports whether another track has the same codec.
@@ -80,7 +80,7 @@ func (d *Demuxer) newTrack(e *element, number int) *track {
 
 func (d *Demuxer) trackOf(v *voice, number int) *track {
 	return &track{number: number, voice: v, about: v.about, rate: 90000,
-		out: frames.Writer{Type: payloadType, SSRC: uint32(number), Most: cmp.Or(d.Most, maxPayload)}}
+		out: frames.Packetizer{Type: payloadType, SSRC: uint32(number), Most: cmp.Or(d.Most, maxPayload)}}
 }
 
 // payloadType is that of all tracks: they do not share a session.
@@ -104,7 +104,7 @@ func describe(tracks []*track) (*sdp.Session, error) {
 		}
 	}
 	if come == 0 {
-		return nil, ErrNone
+		return nil, ErrNoSupportedTracks
 	}
 	s, err := sdp.Parse([]byte(b.String()))
 	if err != nil {
@@ -131,7 +131,7 @@ func pictures(t *track, data []byte, at int64, dated bool, give func(*track, []b
 	for unit != nil {
 		var after []byte
 		after, data = nextUnit(data, t.holed)
-		t.out.Unit(t.voice.codec, unit, uint32(t.now), after == nil, func(pkt []byte) { give(t, pkt) })
+		t.out.WriteNAL(t.voice.codec, unit, uint32(t.now), after == nil, func(pkt []byte) { give(t, pkt) })
 		unit = after
 	}
 }

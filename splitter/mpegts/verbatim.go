@@ -11,7 +11,7 @@ import (
 type verbatim struct {
 	p     *Packager
 	track int
-	line  frames.Line // of when packets were sent
+	line  frames.Timeline // of when packets were sent
 
 	b        []byte
 	from, to int64  // when the first and the last packet of b were sent
@@ -33,7 +33,7 @@ func (v *verbatim) take(pkt []byte, track int) {
 	if track != v.track {
 		return
 	}
-	at, _ := v.line.Move(rtp.Timestamp(pkt), 90000, 0)
+	at, _ := v.line.Advance(rtp.Timestamp(pkt), 90000, 0)
 	if v.keyed == 0 {
 		v.keyed = at
 	}

@@ -64,7 +64,7 @@ const announcePort = 9875
 
 // Announced is where players look for a push (RFC 2974 §3), by how far it goes. It is not valid for what goes to one
 // address.
-func (p *Push) Announced() netip.AddrPort {
+func (p *Push) SAPAddr() netip.AddrPort {
 	a := p.To.Addr()
 	to := netip.AddrFrom4([4]byte{224, 2, 127, 254})
 	switch b := a.As4(); {
@@ -79,7 +79,7 @@ func (p *Push) Announced() netip.AddrPort {
 }
 
 // Announcement is a packet that announces a description (RFC 2974 §6), or takes that back.
-func Announcement(source netip.Addr, text string, over bool) []byte {
+func SAPPacket(source netip.Addr, text string, over bool) []byte {
 	h := fnv.New32a()
 	h.Write([]byte(text)) //nolint:errcheck // never fails
 	flags := byte(0x20)

@@ -7,10 +7,10 @@ import (
 )
 
 // An Ear hears what receivers send to a group, such as how well they hear it.
-type Ear struct{ c *net.UDPConn }
+type Listener struct{ c *net.UDPConn }
 
 // Listen joins a group at a port. Listen before there are receivers: what they say first matters, too.
-func (w Way) Listen(group netip.Addr, port int) (*Ear, error) {
+func (w SocketConfig) Listen(group netip.Addr, port int) (*Listener, error) {
 	dev, err := w.device()
 	if err != nil {
 		return nil, err
@@ -23,11 +23,11 @@ func (w Way) Listen(group netip.Addr, port int) (*Ear, error) {
 		c.Close()
 		return nil, err
 	}
-	return &Ear{c}, nil
+	return &Listener{c}, nil
 }
 
 // Run calls heard for each datagram until the Ear is closed. pkt is used until it returns.
-func (e *Ear) Run(heard func(from netip.AddrPort, pkt []byte)) {
+func (e *Listener) Run(heard func(from netip.AddrPort, pkt []byte)) {
 	b := make([]byte, 1500)
 	for {
 		n, from, err := e.c.ReadFromUDPAddrPort(b)
@@ -41,7 +41,7 @@ func (e *Ear) Run(heard func(from netip.AddrPort, pkt []byte)) {
 }
 
 // Close leaves the group. A nil Ear has joined none.
-func (e *Ear) Close() {
+func (e *Listener) Close() {
 	if e != nil {
 		e.c.Close()
 	}

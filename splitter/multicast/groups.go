@@ -15,34 +15,34 @@ const (
 )
 
 // Groups are the addresses from which streams get theirs.
-type Groups struct{ prefix netip.Prefix }
+type GroupRange struct{ prefix netip.Prefix }
 
 // ParseGroups reads a range of multicast addresses, such as 239.20.0.0/16. One address is a range, too.
-func ParseGroups(s string) (Groups, error) {
+func ParseGroups(s string) (GroupRange, error) {
 	p, err := netip.ParsePrefix(s)
 	if a, aerr := netip.ParseAddr(s); aerr == nil {
 		p, err = netip.PrefixFrom(a, a.BitLen()), nil
 	}
 	switch {
 	case err != nil:
-		return Groups{}, fmt.Errorf("%q is no range of addresses such as 239.20.0.0/16", s)
+		return GroupRange{}, fmt.Errorf("%q is no range of addresses such as 239.20.0.0/16", s)
 	case !p.Addr().Is4() || !p.Addr().IsMulticast() || p.Bits() < 4:
-		return Groups{}, fmt.Errorf("%s: must lie in 224.0.0.0/4; 239.0.0.0/8 is for networks of one's own", s)
+		return GroupRange{}, fmt.Errorf("%s: must lie in 224.0.0.0/4; 239.0.0.0/8 is for networks of one's own", s)
 	}
-	g := Groups{p.Masked()}
+	g := GroupRange{p.Masked()}
 	if _, ok := g.Choose("", func(netip.Addr) bool { return false }); !ok {
-		return Groups{}, fmt.Errorf("%s: switches send all of these to everybody, as they do 224.0.0.0/24", s)
+		return GroupRange{}, fmt.Errorf("%s: switches send all of these to everybody, as they do 224.0.0.0/24", s)
 	}
 	return g, nil
 }
 
 // Has reports whether a group is one of these.
-func (g Groups) Has(a netip.Addr) bool { return g.prefix.Contains(a) && !flooded(a) }
+func (g GroupRange) Has(a netip.Addr) bool { return g.prefix.Contains(a) && !flooded(a) }
 
 // size is how many addresses there are.
-func (g Groups) size() uint32 { return 1 << min(31, 32-g.prefix.Bits()) }
+func (g GroupRange) size() uint32 { return 1 << min(31, 32-g.prefix.Bits()) }
 
-func (g Groups) at(i uint32) netip.Addr {
+func (g GroupRange) at(i uint32) netip.Addr {
 	b := g.prefix.Addr().As4()
 	n := uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
 	n += i
@@ -50,7 +50,7 @@ func (g Groups) at(i uint32) netip.Addr {
 }
 
 // Choose returns the group of a name: always the same, unless that is taken. It is false when all are.
-func (g Groups) Choose(name string, taken func(netip.Addr) bool) (netip.Addr, bool) {
+func (g GroupRange) Choose(name string, taken func(netip.Addr) bool) (netip.Addr, bool) {
 	h := fnv.New32a()
 	h.Write([]byte(name)) //nolint:errcheck // never fails
 	n := g.size()

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func groups(t *testing.T, s string) Groups {
+func groups(t *testing.T, s string) GroupRange {
 	t.Helper()
 	g, err := ParseGroups(s)
 	if err != nil {

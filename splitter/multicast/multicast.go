@@ -17,7 +17,7 @@ import (
 )
 
 // A Way is how packets leave towards groups.
-type Way struct {
+type SocketConfig struct {
 	// TTL is how many routers a packet may pass, and one more: 1 stays in the segment.
 	TTL int
 	// Broadcast lets packets go to everybody in a segment.
@@ -27,7 +27,7 @@ type Way struct {
 }
 
 // Validate reports what makes no sense. It looks at no interface: one may come later.
-func (w Way) Validate() error {
+func (w SocketConfig) Validate() error {
 	if w.TTL < 1 || w.TTL > 255 {
 		return fmt.Errorf("TTL %d: must be 1 to 255", w.TTL)
 	}
@@ -35,7 +35,7 @@ func (w Way) Validate() error {
 }
 
 // device returns the interface, nil for the kernel's choice.
-func (w Way) device() (*net.Interface, error) {
+func (w SocketConfig) device() (*net.Interface, error) {
 	if w.Interface == "" {
 		return nil, nil
 	}
@@ -54,7 +54,7 @@ type Sender struct {
 }
 
 // Open makes a socket for a group, or another address. Receivers on this machine hear it only after Loop.
-func (w Way) Open(group netip.Addr) (*Sender, error) {
+func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 	dev, err := w.device()
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func everybody(a netip.Addr) bool {
 }
 
 // source is the address that packets to a group come from.
-func (w Way) source(dev *net.Interface, group netip.Addr) (netip.Addr, error) {
+func (w SocketConfig) source(dev *net.Interface, group netip.Addr) (netip.Addr, error) {
 	if dev == nil {
 		c, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: group.AsSlice(), Port: announcePort}) // sends nothing
 		if err != nil {

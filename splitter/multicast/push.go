@@ -19,7 +19,7 @@ type Push struct {
 	RTP       bool           // else there is nothing around the transport stream
 	Plain     bool           // RTP of each track: the first one at To, each next one two ports on
 	Broadcast bool           // to a whole segment
-	Way       Way
+	Way       SocketConfig
 	Rate      proxy.BitRate // of the transport stream, filled up; 0: as the pictures need
 	Name      string        // in announcements; "" for the path
 	Silent    bool          // is not announced

@@ -44,7 +44,7 @@ func TestEverybody(t *testing.T) {
 			t.Errorf("%s: %v, want %v", addr, got, want)
 		}
 	}
-	if _, err := (Way{TTL: 1}).Open(netip.MustParseAddr("127.255.255.255")); err == nil || !strings.Contains(err.Error(), "#broadcast") {
+	if _, err := (SocketConfig{TTL: 1}).Open(netip.MustParseAddr("127.255.255.255")); err == nil || !strings.Contains(err.Error(), "#broadcast") {
 		t.Errorf("%v, want how to have a broadcast", err)
 	}
 }

@@ -19,12 +19,12 @@ var (
 )
 
 // Film is a page that plays a file beside it, with a place to go to in it. It is the same for everybody.
-func Film(name, file string) (header http.Header, html []byte) {
+func VODFile(name, file string) (header http.Header, html []byte) {
 	return film(name, file, "", filmJS, "media-src 'self'")
 }
 
 // Segments is such a page that plays what a playlist beside it lists, of a media type with its codecs.
-func Segments(name, playlist, media string) (header http.Header, html []byte) {
+func VODPlaylist(name, playlist, media string) (header http.Header, html []byte) {
 	return film(name, playlist, media, segmentsJS, "media-src blob:; connect-src 'self'")
 }
 

@@ -29,7 +29,7 @@ var (
 )
 
 // Own are the parameters that the player takes for itself, in lower case.
-var Own = []string{"embed", "latency"}
+var PlayerParams = []string{"embed", "latency"}
 
 // A view is what templates are given.
 type view struct {

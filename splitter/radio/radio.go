@@ -33,7 +33,7 @@ type Source interface {
 // A Format is a kind of endless file.
 type Format struct {
 	Type  string // media type
-	voice frames.Voice
+	voice frames.AudioCodec
 }
 
 // Formats are by what the name of a file ends with.
@@ -58,27 +58,27 @@ const (
 // A Packager makes the pieces of one flow. New, Work and Close are for one goroutine at a time, Start and Skip for any.
 type Packager struct {
 	src    Source
-	sounds *frames.Sounds
+	sounds *frames.AudioDepacketizer
 	track  int
 	header func(frame []byte) []byte // goes before each frame; nil: none does
 
 	data  []byte        // of the piece that is being made
 	lasts time.Duration // so far
 	title *Title
-	tail  *Piece
+	tail  *Chunk
 	end   time.Duration // of the tail
 
-	newest, start atomic.Pointer[Piece]
+	newest, start atomic.Pointer[Chunk]
 }
 
 // New packages the first track of a flow that is of a format.
 func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 	for i := range media {
-		s := frames.SoundsOf(&media[i])
+		s := frames.NewAudioDepacketizer(&media[i])
 		if s == nil || s.Voice != f.voice || !media[i].Watchable() {
 			continue
 		}
-		p := &Packager{src: src, sounds: s, track: i, title: &Title{}, tail: &Piece{Link: chain.New[Piece]()}}
+		p := &Packager{src: src, sounds: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
 		if s.Voice == frames.AAC {
 			if p.header = adts(&s.AAC); p.header == nil {
 				return nil, ErrTracks
@@ -101,7 +101,7 @@ func (p *Packager) Work(limit int) (left bool) {
 		n += len(pkt)
 		if track == p.track {
 			p.name(p.src.Title())
-			p.sounds.Take(pkt, p.frame)
+			p.sounds.Depacketize(pkt, p.frame)
 		}
 	}
 	return true
@@ -132,7 +132,7 @@ func (p *Packager) cut() {
 	if len(p.data) == 0 {
 		return
 	}
-	next := &Piece{Link: chain.New[Piece](), Bytes: append([]byte(nil), p.data...), Title: p.title, at: p.end}
+	next := &Chunk{Link: chain.New[Chunk](), Bytes: append([]byte(nil), p.data...), Title: p.title, at: p.end}
 	p.end += p.lasts
 	p.data, p.lasts = p.data[:0], 0
 	p.newest.Store(next)
@@ -150,7 +150,7 @@ func (p *Packager) Close() { p.tail.End() }
 
 // Start returns the piece that a new viewer begins with, and waits for one if there is none. It is nil if none comes, or ctx is
 // done.
-func (p *Packager) Start(ctx context.Context) *Piece {
+func (p *Packager) Start(ctx context.Context) *Chunk {
 	first := p.start.Load()
 	if len(first.Bytes) == 0 {
 		return first.Next(ctx)
@@ -159,7 +159,7 @@ func (p *Packager) Start(ctx context.Context) *Piece {
 }
 
 // Skip returns where somebody goes on whose turn is x: there, or where a new viewer begins if that is far behind.
-func (p *Packager) Skip(x *Piece) *Piece {
+func (p *Packager) Skip(x *Chunk) *Chunk {
 	if p.newest.Load().at-x.at < maxBehind {
 		return x
 	}
@@ -167,8 +167,8 @@ func (p *Packager) Skip(x *Piece) *Piece {
 }
 
 // A Piece is some frames, the same for everybody.
-type Piece struct {
-	chain.Link[Piece]
+type Chunk struct {
+	chain.Link[Chunk]
 
 	Bytes []byte
 	Title *Title

@@ -63,7 +63,7 @@ func newStation(t *testing.T) (*station, *Packager) {
 }
 
 // gather is all there is from a piece on.
-func gather(p *Packager, x *Piece) (all []byte, titles []string) {
+func gather(p *Packager, x *Chunk) (all []byte, titles []string) {
 	for ; ; x = x.After() {
 		all, titles = append(all, x.Bytes...), append(titles, x.Title.Text)
 		if x == p.newest.Load() {
@@ -130,7 +130,7 @@ func TestTitles(t *testing.T) {
 	begin := p.start.Load()
 	f := func(every int) {
 		t.Helper()
-		m := Metadata{Every: every}
+		m := ICYInterleaver{Every: every}
 		var got, sound []byte
 		for x := begin; x != nil; x = x.After() {
 			if due := m.Due(len(x.Bytes)); !due {

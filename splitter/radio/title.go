@@ -32,7 +32,7 @@ func newTitle(text string) *Title {
 }
 
 // Metadata puts titles between the sound of one viewer.
-type Metadata struct {
+type ICYInterleaver struct {
 	Every int // bytes of sound; 0: never
 
 	since int // bytes of sound since the last one
@@ -40,10 +40,10 @@ type Metadata struct {
 }
 
 // Due reports whether a title, or the word that it is still the same, belongs into the next n bytes of sound.
-func (m *Metadata) Due(n int) bool { return m.Every > 0 && m.since+n >= m.Every }
+func (m *ICYInterleaver) Due(n int) bool { return m.Every > 0 && m.since+n >= m.Every }
 
 // Append writes sound with what belongs in between. It has to see all sound that the viewer gets.
-func (m *Metadata) Append(to, sound []byte, t *Title) []byte {
+func (m *ICYInterleaver) Append(to, sound []byte, t *Title) []byte {
 	for m.Due(len(sound)) {
 		n := m.Every - m.since
 		to = append(append(to, sound[:n]...), m.tell(t)...)
@@ -53,14 +53,14 @@ func (m *Metadata) Append(to, sound []byte, t *Title) []byte {
 }
 
 // Pass is Append where no title is due.
-func (m *Metadata) Pass(sound []byte) []byte {
+func (m *ICYInterleaver) Pass(sound []byte) []byte {
 	m.since += len(sound)
 	return sound
 }
 
 var same = []byte{0}
 
-func (m *Metadata) tell(t *Title) []byte {
+func (m *ICYInterleaver) tell(t *Title) []byte {
 	if m.told == t || len(t.block) == 0 && m.told == nil {
 		return same
 	}

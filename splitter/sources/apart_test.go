@@ -55,7 +55,7 @@ func clipParts(t *testing.T) *cliptest.Clip {
 	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.Recorder{}
-	proxytest.Must(t, mpegts.NewDemuxer(r).Take(file))
+	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	return &r.Clip
 }
 
@@ -86,7 +86,7 @@ func transports(t *testing.T, c *cliptest.Clip, track int, lasts time.Duration) 
 	}
 	if track > 0 {
 		for _, ts := range all {
-			earlier(ts, frames.Origin*int64(90000-c.Media[track].ClockRate)/int64(c.Media[track].ClockRate))
+			earlier(ts, frames.TimelineStart*int64(90000-c.Media[track].ClockRate)/int64(c.Media[track].ClockRate))
 		}
 	}
 	return all
@@ -109,16 +109,16 @@ func earlier(ts []byte, ticks int64) {
 // packed are segments of AAC alone, behind tags with their times, which are those that transports has.
 func packed(t *testing.T, c *cliptest.Clip, track int, lasts time.Duration) (all [][]byte) {
 	t.Helper()
-	in, n, rate := frames.SoundsOf(&c.Media[track]), 0, c.Media[track].ClockRate
+	in, n, rate := frames.NewAudioDepacketizer(&c.Media[track]), 0, c.Media[track].ClockRate
 	head := []byte(nil)
 	s := &single{Clip: c, track: track}
 	c.Next = 0
 	for pkt, _ := s.Packet(); pkt != nil; pkt, _ = s.Packet() {
-		in.Take(pkt, func(frame []byte, _ uint32, ticks int) {
+		in.Depacketize(pkt, func(frame []byte, _ uint32, ticks int) {
 			at := time.Duration(n*ticks) * time.Second / time.Duration(rate)
 			if n++; at >= time.Duration(len(all))*lasts {
 				head = append([]byte("ID3\x04\x00\x00\x00\x00\x00\x3f"+"PRIV\x00\x00\x00\x35\x00\x00"), "com.apple.streaming.transportStreamTimestamp\x00"...)
-				head = binary.BigEndian.AppendUint64(head, uint64(frames.Origin+int64(at)*9/100_000))
+				head = binary.BigEndian.AppendUint64(head, uint64(frames.TimelineStart+int64(at)*9/100_000))
 				all = append(all, head)
 			}
 			size := len(frame) + 7
@@ -178,17 +178,17 @@ type ensemble struct {
 }
 
 func looks(media []sdp.Media) (look [2]func(pkt []byte, note func(string, uint32))) {
-	pictures, sounds, first, begun := frames.PicturesOf(&media[0]), frames.SoundsOf(&media[1]), uint32(0), false
+	pictures, sounds, first, begun := frames.NewVideoDepacketizer(&media[0]), frames.NewAudioDepacketizer(&media[1]), uint32(0), false
 	look[0] = func(pkt []byte, note func(string, uint32)) {
 		if !begun {
 			first, begun = rtp.Timestamp(pkt), true
 		}
-		if p := pictures.Take(pkt); p != nil {
-			note(string(p.Data[max(0, len(p.Data)-200):]), first+uint32(p.Shown-frames.Origin))
+		if p := pictures.Depacketize(pkt); p != nil {
+			note(string(p.Data[max(0, len(p.Data)-200):]), first+uint32(p.Shown-frames.TimelineStart))
 		}
 	}
 	look[1] = func(pkt []byte, note func(string, uint32)) {
-		sounds.Take(pkt, func(frame []byte, ts uint32, _ int) { note(string(frame), ts) })
+		sounds.Depacketize(pkt, func(frame []byte, ts uint32, _ int) { note(string(frame), ts) })
 	}
 	return look
 }

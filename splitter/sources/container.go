@@ -47,7 +47,7 @@ func contain(s *segment, kind string, first int, near time.Duration) (container,
 type boxes struct {
 	head  []byte // what stood before the last one
 	about *bmff.Init
-	out   []*frames.Writer
+	out   []*frames.Packetizer
 }
 
 func (b *boxes) tracks() []*bmff.Track { return b.about.Tracks }

@@ -19,7 +19,7 @@ import (
 type demuxed struct {
 	kind  string // "video" or "audio"
 	track *bmff.Track
-	out   *frames.Writer // says what its packets are called
+	out   *frames.Packetizer // says what its packets are called
 
 	stream *mpegts.Demuxer
 	next   uint64 // the number behind the last segment
@@ -64,12 +64,12 @@ func (d *demuxed) read(s *segment, give func(*bmff.Sample) error) error {
 
 func (d *demuxed) take(s *segment) (err error) {
 	if isSounds(s) {
-		return cmp.Or(d.stream.Alone(s.data, int64((d.last+d.step)/time.Microsecond*9/100)), d.stream.Flush())
+		return cmp.Or(d.stream.DemuxPackedAudio(s.data, int64((d.last+d.step)/time.Microsecond*9/100)), d.stream.Flush())
 	}
 	align := aligner{}
 	for _, part := range [][]byte{s.head, s.data} { // tables may stand before all segments
 		for b := range slices.Chunk(part, piece) {
-			align.take(b, func(ts []byte) { err = cmp.Or(err, d.stream.Take(ts)) })
+			align.take(b, func(ts []byte) { err = cmp.Or(err, d.stream.Demux(ts)) })
 			if cmp.Or(d.err, err) != nil {
 				return err
 			}
@@ -101,7 +101,7 @@ func trackOf(m *sdp.Media) *bmff.Track {
 	switch {
 	case rtp.CodecOf(m.Encoding) == rtp.H264:
 		t.Fmtp = "packetization-mode=1"
-	case frames.Voice(m.Encoding) == frames.AAC:
+	case frames.AudioCodec(m.Encoding) == frames.AAC:
 		t.Fmtp = "streamtype=5;profile-level-id=1;mode=AAC-hbr;" + m.Fmtp
 	}
 	return t

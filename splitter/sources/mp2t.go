@@ -28,7 +28,7 @@ const (
 type packer struct {
 	clock clock
 	count *counters // nil: what is missing is known already
-	door  mpegts.Entrance
+	door  mpegts.StartFilter
 	rest  []byte // of a single programme: too little for a packet
 	wrong error  // there is no such programme
 	seq   uint16
@@ -54,7 +54,7 @@ func (p *packer) put(ts []byte, now time.Time, to Sink) {
 	if lost > 0 {
 		to.Lost(lost)
 	}
-	passes, err := p.door.Take(ts, now)
+	passes, err := p.door.Filter(ts, now)
 	if p.wrong = cmp.Or(p.wrong, err); p.door.Program == 0 {
 		p.give(passes, now, to)
 		return
@@ -72,7 +72,7 @@ func (p *packer) give(ts []byte, now time.Time, to Sink) {
 		pkt := append(p.pkt[:rtpHeader], ts[:n]...)
 		for b := pkt[rtpHeader:]; len(b) > 0; b = b[tsLen:] {
 			p.clock.see(b[:tsLen], now)
-			p.door.Mark(b[:tsLen])
+			p.door.MarkRandomAccess(b[:tsLen])
 		}
 		p.seq++
 		binary.BigEndian.PutUint16(pkt[2:], p.seq)

@@ -22,7 +22,7 @@ type newcomer struct {
 
 func (n newcomer) Packet(medium int, pkt []byte, now time.Time) {
 	n.basin.Packet(medium, pkt, now)
-	r := n.flow.Read()
+	r := n.flow.NewReader()
 	if !r.Ready() || !r.More() {
 		return
 	}

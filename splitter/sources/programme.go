@@ -33,12 +33,12 @@ func choose(ctx context.Context, s Source, program string) error {
 	if m.choose(int(n)); n == 0 {
 		return nil // all pass
 	}
-	door, now, wrong := mpegts.Entrance{Program: int(n)}, time.Now(), error(nil)
+	door, now, wrong := mpegts.StartFilter{Program: int(n)}, time.Now(), error(nil)
 	err = m.ahead(ctx, func(ts []byte) bool {
 		if wrong == nil {
-			_, wrong = door.Take(ts, now)
+			_, wrong = door.Filter(ts, now)
 		}
-		return wrong != nil || door.Found()
+		return wrong != nil || door.HasProgram()
 	})
 	if wrong != nil {
 		return nonsense("%w", wrong)

@@ -13,14 +13,14 @@ import (
 // An arrival is when something of a medium began by our clock, as far as that can be told by when its packets come. What has
 // several frames of sound leaves when the last one is over, and waiting on the way only makes packets later: the earliest counts.
 type arrival struct {
-	sounds *frames.Sounds // nil for pictures, and for sound of which nobody knows how long it lasts
+	sounds *frames.AudioDepacketizer // nil for pictures, and for sound of which nobody knows how long it lasts
 	rate   int
 	at     time.Time // zero before the first packet
 	ts     uint32    // its time stamp
 }
 
 func newArrival(m *sdp.Media) arrival {
-	a := arrival{sounds: frames.SoundsOf(m), rate: m.ClockRate}
+	a := arrival{sounds: frames.NewAudioDepacketizer(m), rate: m.ClockRate}
 	if a.rate <= 0 {
 		a.rate = 90000
 	}
@@ -31,7 +31,7 @@ func (a *arrival) note(pkt []byte, now time.Time) {
 	began, ts := now, rtp.Timestamp(pkt)
 	if a.sounds != nil {
 		lasts, frame := time.Duration(0), time.Duration(0)
-		a.sounds.Take(pkt, func(_ []byte, _ uint32, ticks int) {
+		a.sounds.Depacketize(pkt, func(_ []byte, _ uint32, ticks int) {
 			frame = a.span(uint32(ticks))
 			lasts += frame
 		})

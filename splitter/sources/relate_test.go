@@ -82,7 +82,7 @@ func TestTogether(t *testing.T) {
 						tell(pictures, stamps(at - off)[pictures])
 					}
 				}
-				r, now := in.Read(), stamps(lasts)
+				r, now := in.NewReader(), stamps(lasts)
 				apart := time.Duration(int32(r.Align(now[pictures], pictures, sound)-now[sound])) * time.Second / 48000
 				if apart.Abs() > most {
 					t.Errorf("sound and pictures are %v apart, want %v at most", apart, most)

@@ -28,7 +28,7 @@ import (
 
 // A show is the clip as fragmented MP4, in segments that begin with key frames.
 type show struct {
-	head     *mp4.Head
+	head     *mp4.InitSegment
 	segments [][][]byte // the fragments of each
 }
 
@@ -37,7 +37,7 @@ func newShow(t *testing.T) (s show) {
 	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.Recorder{}
-	proxytest.Must(t, mpegts.NewDemuxer(r).Take(file))
+	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	p, err := mp4.New(&r.Clip, r.Media)
 	proxytest.Must(t, err)
 	begin := p.Newest()
@@ -100,7 +100,7 @@ func TestFragments(t *testing.T) {
 	for i, fragments := range s.segments {
 		whole := bytes.Join(fragments, nil)
 		files[fmt.Sprint(i)], files[fmt.Sprint(i, ".locked")] = whole, lock(whole, key, number7)
-		for k, track := range s.head.Apart(fragments...) {
+		for k, track := range s.head.SplitTracks(fragments...) {
 			files[fmt.Sprint("track", k, "-", i)] = bytes.Join(track.Fragment(int64(i)+1, 0), nil)
 		}
 	}

@@ -59,7 +59,7 @@ func roll(ctx context.Context, l *list, end context.CancelFunc, res *http.Respon
 	if !isTS && isSounds(first) {
 		return openSounds(l, first, end)
 	}
-	if isTS && (sound == nil || mpegts.HasSound(rest)) {
+	if isTS && (sound == nil || mpegts.HasAudio(rest)) {
 		return newRolling(l, first, end), nil
 	}
 	apart, err := openRenditions(ctx, l, first, sound, end)

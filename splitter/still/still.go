@@ -16,7 +16,7 @@ import (
 )
 
 // ErrNone says that there is no program.
-var ErrNone = errors.New("no decoder is at hand")
+var ErrNoDecoder = errors.New("no decoder is at hand")
 
 const (
 	maxMemory = 256 << 20 // bytes in one piece
@@ -44,7 +44,7 @@ func New(program string) *Decoder {
 // JPEG decodes the first picture of an MP4, when it is its turn: the program never has more than half of the cores.
 func (d *Decoder) JPEG(ctx context.Context, film []byte) ([]byte, error) {
 	if d.program == "" {
-		return nil, ErrNone
+		return nil, ErrNoDecoder
 	}
 	select {
 	case d.turns <- struct{}{}:

@@ -39,8 +39,8 @@ func TestFailures(t *testing.T) {
 			t.Errorf("%s: %v, want %s", program, err, want)
 		}
 	}
-	f("", ErrNone.Error())
-	f("/none/decoder", ErrNone.Error())
+	f("", ErrNoDecoder.Error())
+	f("/none/decoder", ErrNoDecoder.Error())
 	f(script(t, "echo it is broken >&2; exit 1"), "it is broken")
 	f(script(t, "exit 0"), "0 bytes")
 	ctx, cancel := context.WithCancel(t.Context())

@@ -14,9 +14,9 @@ func (t *Library) page(ctx context.Context, w *work) (*answer, error) {
 		return nil, err
 	}
 	name := path.Base(w.path)
-	header, html := page.Film(name, fileName(v.number))
+	header, html := page.VODFile(name, fileName(v.number))
 	if !v.Plays {
-		header, html = page.Segments(name, playlistName(v.number), v.Head.Type)
+		header, html = page.VODPlaylist(name, playlistName(v.number), v.Head.Type)
 	}
 	a := listed(header.Get("Content-Type"), string(html))
 	a.field = header

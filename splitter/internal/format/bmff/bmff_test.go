@@ -37,7 +37,7 @@ func broadcast(t testing.TB) (head, segment []byte) {
 	file, err := os.ReadFile("../../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.Recorder{}
-	proxytest.Must(t, mpegts.NewDemuxer(r).Take(file))
+	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	return film(t, &r.Clip)
 }
 

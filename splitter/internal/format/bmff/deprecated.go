@@ -19,9 +19,11 @@ func (t *Track) Stamp(at time.Duration) uint32 { return t.Timestamp(at) }
 // Writer is the former name of NewPacketizer.
 //
 // Deprecated: Use [Track.NewPacketizer].
-func (t *Track) Writer(number int) *frames.Writer { return t.NewPacketizer(number) }
+func (t *Track) Writer(number int) *frames.Packetizer { return t.NewPacketizer(number) }
 
 // Write is the former name of Packetize.
 //
 // Deprecated: Use [Track.Packetize].
-func (t *Track) Write(w *frames.Writer, s *Sample, emit func(pkt []byte)) { t.Packetize(w, s, emit) }
+func (t *Track) Write(w *frames.Packetizer, s *Sample, emit func(pkt []byte)) {
+	t.Packetize(w, s, emit)
+}

@@ -24,9 +24,9 @@ type Track struct {
 	Fmtp  string
 	Rate  int // ticks a second of RTP
 
-	codec rtp.Codec    // of pictures
-	sets  [][]byte     // their parameter sets, in the order in which a decoder wants them
-	voice frames.Voice // of sound
+	codec rtp.Codec         // of pictures
+	sets  [][]byte          // their parameter sets, in the order in which a decoder wants them
+	voice frames.AudioCodec // of sound
 
 	id    uint32
 	scale int64 // ticks a second in the file
@@ -131,8 +131,8 @@ func (t *Track) elementary(d *box.DecoderConfigDescriptor) *Track {
 func payloadType(number int) int { return 96 + number }
 
 // Writer makes packets of the track with a number in a description, which fit datagrams.
-func (t *Track) NewPacketizer(number int) *frames.Writer {
-	return &frames.Writer{Type: uint8(payloadType(number)), SSRC: uint32(number) + 1, Most: maxPayload}
+func (t *Track) NewPacketizer(number int) *frames.Packetizer {
+	return &frames.Packetizer{Type: uint8(payloadType(number)), SSRC: uint32(number) + 1, Most: maxPayload}
 }
 
 // maxPayload is what fits a datagram on all usual ways, in bytes.
@@ -150,15 +150,15 @@ func (t *Track) Timestamp(at time.Duration) uint32 {
 }
 
 // Write gives the packets of a sample.
-func (t *Track) Packetize(w *frames.Writer, s *Sample, give func(pkt []byte)) {
+func (t *Track) Packetize(w *frames.Packetizer, s *Sample, give func(pkt []byte)) {
 	ts := t.Timestamp(s.Shown)
 	if t.Type == "audio" {
-		w.Frame(t.voice, s.Data, ts, give)
+		w.WriteAudio(t.voice, s.Data, ts, give)
 		return
 	}
 	units := t.units(s.Data)
 	for i, u := range units {
-		w.Unit(t.codec, u, ts, i == len(units)-1, give)
+		w.WriteNAL(t.codec, u, ts, i == len(units)-1, give)
 	}
 }
 
@@ -177,7 +177,7 @@ func (t *Track) units(data []byte) (all [][]byte) {
 	}
 	if key && !sets {
 		at := 0
-		if k := frames.Kind(t.codec, all[0][0]); t.codec == rtp.H264 && k == 9 || t.codec == rtp.H265 && k == 35 {
+		if k := frames.NALType(t.codec, all[0][0]); t.codec == rtp.H264 && k == 9 || t.codec == rtp.H265 && k == 35 {
 			at = 1 // what says that a picture begins has to be first
 		}
 		return slices.Insert(all, at, t.sets...)

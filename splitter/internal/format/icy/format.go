@@ -49,8 +49,8 @@ func (f format) clock() int {
 }
 
 // voice is how frames of the format go into packets.
-func (f format) voice() frames.Voice {
-	return [...]frames.Voice{mpeg: frames.MPEG, aac: frames.AAC, opus: frames.Opus}[f.codec]
+func (f format) voice() frames.AudioCodec {
+	return [...]frames.AudioCodec{mpeg: frames.MPEG, aac: frames.AAC, opus: frames.Opus}[f.codec]
 }
 
 // coding is how a format is called in a description, and what is said of it.

@@ -33,7 +33,7 @@ type Reader struct {
 	answer *awaited
 	first  *frame // that About was made of, until Run gives it away
 	format format
-	out    frames.Writer
+	out    frames.Packetizer
 	played time.Duration // sound so far
 	title  string        // the last one
 	tellTo func(title string)
@@ -70,7 +70,7 @@ func Open(h http.Header, body io.Reader) (*Reader, error) {
 		return nil, err
 	}
 	s.format = s.first.of
-	s.out = frames.Writer{Type: uint8(s.format.payloadType()), Most: maxPayload}
+	s.out = frames.Packetizer{Type: uint8(s.format.payloadType()), Most: maxPayload}
 	s.About, err = s.format.describe(h)
 	return s, err
 }
@@ -134,5 +134,5 @@ func (s *Reader) give(f *frame, now time.Time, to Sink) {
 	clock := time.Duration(f.of.clock())
 	ts := uint32(s.played/time.Second*clock + s.played%time.Second*clock/time.Second)
 	s.played += f.lasts
-	s.out.Frame(f.of.voice(), f.data, ts, func(pkt []byte) { to.Packet(0, pkt, now) })
+	s.out.WriteAudio(f.of.voice(), f.data, ts, func(pkt []byte) { to.Packet(0, pkt, now) })
 }

@@ -51,7 +51,7 @@ func broken(format string, args ...any) error { return FormatError(fmt.Sprintf(f
 
 // A Film is where everything is in a file.
 type Asset struct {
-	Head     *mp4.Head
+	Head     *mp4.InitSegment
 	Segments []Segment
 	Version  string  // the same for the same file, whoever has read it
 	Rate     float64 // pictures per second, on average; 0 without pictures
@@ -77,7 +77,7 @@ type Segment struct {
 
 // A track is one that is played.
 type track struct {
-	mp4.Stored
+	mp4.TrackInfo
 	needs DecoderConfig
 	id    uint32 // in the file
 	later int64  // what is added to the file's time stamps, in ticks
@@ -107,12 +107,12 @@ func (f *Asset) MuxSegment(ctx context.Context, from File, n, only int, later ti
 	if only == AllTracks {
 		tracks = f.every()
 	}
-	var c mp4.Cut
+	var c mp4.FragmentBuilder
 	if err := f.media.gather(ctx, from, n, tracks, &c); err != nil {
 		return nil, err
 	}
 	for k, i := range tracks {
-		c.Move(k+1, rtp.Ticks(later, f.tracks[i].Rate))
+		c.Shift(k+1, rtp.Ticks(later, f.tracks[i].Rate))
 	}
 	return c.Fragment(int64(n) + 1), nil
 }

@@ -233,8 +233,8 @@ func TestLoop(t *testing.T) {
 		next, err := f.MuxSegment(t.Context(), d, 0, AllTracks, 8*f.Loop)
 		proxytest.Must(t, err)
 		for i, track := range f.Head.Tracks() {
-			at, lasts := f.Head.Apart(last)[i].Shown()
-			again, _ := f.Head.Apart(next)[i].Shown()
+			at, lasts := f.Head.SplitTracks(last)[i].Span()
+			again, _ := f.Head.SplitTracks(next)[i].Span()
 			if gap := float64(again-at-lasts) / float64(track.Rate); gap < 0 || gap > 0.1 {
 				t.Errorf("%s: %s goes on %.4f s after its end", filepath.Base(path), track.Codec, gap)
 			}

@@ -261,11 +261,11 @@ func (l *listing) end(s *strip, last []strand) error {
 func (l *listing) finish(h *playlist.HLS, first, heard []strand) {
 	f, shots := l.film, l.list.pictures.shots
 	l.list.pictures.end = l.shown
-	var all []mp4.Stored
+	var all []mp4.TrackInfo
 	for _, t := range f.tracks {
-		all = append(all, t.Stored)
+		all = append(all, t.TrackInfo)
 	}
-	f.Head = mp4.StoredHead(all)
+	f.Head = mp4.NewInitSegment(all)
 	for i, x := range shots {
 		f.Segments = append(f.Segments, Segment{Begins: x.at, Lasts: l.list.pictures.ends(i) - x.at})
 	}

@@ -101,7 +101,7 @@ func (s *strip) open(ctx context.Context, root File) ([]strand, error) {
 	if s.heads == nil {
 		read := mpegts.Read
 		if p.data[0] != 0x47 {
-			read = mpegts.ReadSound
+			read = mpegts.ReadPackedAudio
 		}
 		m, err := openStream(read, p.data)
 		if err != nil {

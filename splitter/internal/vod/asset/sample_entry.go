@@ -10,7 +10,7 @@ import (
 )
 
 // declared is a track of a transport stream as an MP4 would have it. It is an error if a player could not begin with what has come.
-func declared(s *mpegts.Strand) (t track, err error) {
+func declared(s *mpegts.ElementaryStream) (t track, err error) {
 	entry, err := entryOf(s)
 	if err != nil {
 		return t, err
@@ -22,10 +22,10 @@ func declared(s *mpegts.Strand) (t track, err error) {
 		return t, broken("no track is of a codec that players know: it has %q", name)
 	}
 	stored.Rate = s.Rate
-	return track{Stored: *stored, needs: needsOf(stsd), quiet: quietOf(stsd, int64(s.Rate))}, nil
+	return track{TrackInfo: *stored, needs: needsOf(stsd), quiet: quietOf(stsd, int64(s.Rate))}, nil
 }
 
-func entryOf(s *mpegts.Strand) (box.Box, error) {
+func entryOf(s *mpegts.ElementaryStream) (box.Box, error) {
 	if s.Sound == nil {
 		return pictureEntry(s)
 	}
@@ -72,35 +72,35 @@ func ac3Entry(frame []byte) (box.Box, error) {
 }
 
 // pictureEntry goes by the parameter sets of the first key frame.
-func pictureEntry(s *mpegts.Strand) (box.Box, error) {
+func pictureEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	look, err := lookOf(s)
 	if err != nil {
 		return nil, err
 	}
 	if s.Codec == rtp.H265 {
-		about, err := box.CreateHvcC(look.OfKind(32), look.OfKind(33), look.OfKind(34), true, true, true, true)
+		about, err := box.CreateHvcC(look.SetsOfType(32), look.SetsOfType(33), look.SetsOfType(34), true, true, true, true)
 		if err != nil {
 			return nil, broken("its pictures cannot be read: %v", err)
 		}
 		return box.CreateVisualSampleEntryBox("hvc1", uint16(look.Width), uint16(look.High), about), nil
 	}
-	about, err := box.CreateAvcC(look.OfKind(7), look.OfKind(8), true)
+	about, err := box.CreateAvcC(look.SetsOfType(7), look.SetsOfType(8), true)
 	if err != nil {
 		return nil, broken("its pictures cannot be read: %v", err)
 	}
 	return box.CreateVisualSampleEntryBox("avc1", uint16(look.Width), uint16(look.High), about), nil
 }
 
-func lookOf(s *mpegts.Strand) (*frames.Look, error) {
+func lookOf(s *mpegts.ElementaryStream) (*frames.VideoParams, error) {
 	var sets [][]byte
 	for _, f := range s.Frames {
-		for unit := range f.Units() {
+		for unit := range f.NALUnits() {
 			sets = s.Codec.Learn(sets, unit)
 		}
 		if !f.Key {
 			continue
 		}
-		look, err := frames.LookOf(s.Codec, sets)
+		look, err := frames.ParseVideoParams(s.Codec, sets)
 		if err != nil {
 			return nil, broken("its pictures cannot be read: %v", err)
 		}

@@ -98,7 +98,7 @@ func (s *strand) between(from, to int64) {
 
 // strandOf is that of a transport stream, which says when frames come. A small step is none: times are rounded. One of more than most is
 // another clock.
-func strandOf(x *mpegts.Strand, most time.Duration) (s strand) {
+func strandOf(x *mpegts.ElementaryStream, most time.Duration) (s strand) {
 	usual, small := x.Rate/25, int64(0)
 	if x.Sound != nil {
 		small = int64(x.Rate / 100)
@@ -130,7 +130,7 @@ func strandOf(x *mpegts.Strand, most time.Duration) (s strand) {
 const hole = 10
 
 // during is what of a transport stream is decoded from one time up to another. What comes then tells how long the last sample lasts.
-func during(x *mpegts.Strand, from, to int64, most time.Duration) strand {
+func during(x *mpegts.ElementaryStream, from, to int64, most time.Duration) strand {
 	some := *x
 	some.Frames = x.Frames[countTo(x, from):]
 	n := countTo(&some, to)
@@ -141,7 +141,7 @@ func during(x *mpegts.Strand, from, to int64, most time.Duration) strand {
 }
 
 // countTo is how many frames are decoded before a time.
-func countTo(x *mpegts.Strand, at int64) int {
+func countTo(x *mpegts.ElementaryStream, at int64) int {
 	if i := slices.IndexFunc(x.Frames, func(f mpegts.Frame) bool { return f.Decoded >= at }); i >= 0 {
 		return i
 	}

@@ -50,7 +50,7 @@ func (f *Asset) choose(moov *box.MoovBox, header []byte) (chosen []entry, err er
 			if err := e.readEdits(moov); err != nil {
 				return nil, err
 			}
-			one := track{Stored: *s, needs: needsOf(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
+			one := track{TrackInfo: *s, needs: needsOf(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
 			if !one.lasts(t.Mdia.Minf.Stbl.Stsd) {
 				return nil, broken("its parts have other codecs or sizes than the first one")
 			}
@@ -62,11 +62,11 @@ func (f *Asset) choose(moov *box.MoovBox, header []byte) (chosen []entry, err er
 	if len(chosen) == 0 {
 		return nil, broken("no track is of a codec that players know: it has %q", codecs)
 	}
-	var all []mp4.Stored
+	var all []mp4.TrackInfo
 	for _, t := range f.tracks {
-		all = append(all, t.Stored)
+		all = append(all, t.TrackInfo)
 	}
-	f.Head = mp4.StoredHead(all)
+	f.Head = mp4.NewInitSegment(all)
 	return chosen, nil
 }
 
@@ -93,7 +93,7 @@ func (t track) lasts(stsd *box.StsdBox) bool {
 			return false
 		}
 		s.Rate = t.Rate
-		if !t.like(track{Stored: *s, needs: needsOf(next)}) {
+		if !t.like(track{TrackInfo: *s, needs: needsOf(next)}) {
 			return false
 		}
 	}
@@ -143,11 +143,11 @@ func (e *entry) readEdits(moov *box.MoovBox) error {
 }
 
 // storedAs is what players are told of a sample entry; nil if they do not know the codec.
-func storedAs(stsd *box.StsdBox) (s *mp4.Stored, name string) {
+func storedAs(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
 	if stsd == nil || len(stsd.Children) == 0 {
 		return nil, "nothing"
 	}
-	s, name = &mp4.Stored{}, stsd.Children[0].Type()
+	s, name = &mp4.TrackInfo{}, stsd.Children[0].Type()
 	switch x := stsd.Children[0].(type) {
 	case *box.VisualSampleEntryBox:
 		s.Codec, s.Width, s.Height = pictureCodec(x), int(x.Width), int(x.Height)

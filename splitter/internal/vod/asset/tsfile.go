@@ -94,7 +94,7 @@ const (
 )
 
 // lastKey is the last key frame up to a time, nil if there is none.
-func lastKey(s *mpegts.Strand, at int64) (last *mpegts.Frame) {
+func lastKey(s *mpegts.ElementaryStream, at int64) (last *mpegts.Frame) {
 	for i, x := range s.Frames {
 		if x.Key && x.Decoded <= at {
 			last = &s.Frames[i]
@@ -105,7 +105,7 @@ func lastKey(s *mpegts.Strand, at int64) (last *mpegts.Frame) {
 
 // border is when a segment begins that is wanted at a time: with the last key frame before. If there is none for longest, it
 // begins then, and ok is false.
-func (r *recording) border(s *mpegts.Strand, at time.Duration) (begins time.Duration, ok bool) {
+func (r *recording) border(s *mpegts.ElementaryStream, at time.Duration) (begins time.Duration, ok bool) {
 	if at <= 0 || at >= r.lasts() {
 		return at, true
 	}
@@ -116,7 +116,7 @@ func (r *recording) border(s *mpegts.Strand, at time.Duration) (begins time.Dura
 }
 
 // around reads what is needed for a segment: from the key frame before it up to the sound that belongs to its last picture.
-func (r *recording) around(ctx context.Context, f File, from, to time.Duration) ([]mpegts.Strand, error) {
+func (r *recording) around(ctx context.Context, f File, from, to time.Duration) ([]mpegts.ElementaryStream, error) {
 	early, late := before, behind
 	for {
 		first, err := r.seek(ctx, f, from-early)
@@ -143,7 +143,7 @@ func (r *recording) around(ctx context.Context, f File, from, to time.Duration) 
 }
 
 // covers reports whether all tracks go on at a time.
-func covers(all []mpegts.Strand, at time.Duration) bool {
+func covers(all []mpegts.ElementaryStream, at time.Duration) bool {
 	for _, s := range all {
 		if n := len(s.Frames); n == 0 || s.Frames[n-1].Decoded < rtp.Ticks(at, s.Rate) {
 			return false
@@ -209,7 +209,7 @@ func (r *recording) clock(ctx context.Context, f File, at int64) (int64, error) 
 }
 
 // read returns what is between two places in the file, in the time of the film.
-func (r *recording) read(ctx context.Context, f File, from, to int64) ([]mpegts.Strand, error) {
+func (r *recording) read(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
 	all, err := r.raw(ctx, f, from, to)
 	if err != nil {
 		return nil, err
@@ -226,10 +226,10 @@ func (r *recording) read(ctx context.Context, f File, from, to int64) ([]mpegts.
 func (r *recording) lasts() time.Duration { return r.route.end().time }
 
 // clockOf is what the clock says when the first frame is decoded, in ticks of 90 kHz.
-func clockOf(s *mpegts.Strand) int64 { return s.Frames[0].Decoded * 90000 / int64(s.Rate) }
+func clockOf(s *mpegts.ElementaryStream) int64 { return s.Frames[0].Decoded * 90000 / int64(s.Rate) }
 
 // raw are frames by the clock of the stream. There may be none.
-func (r *recording) raw(ctx context.Context, f File, from, to int64) ([]mpegts.Strand, error) {
+func (r *recording) raw(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
 	p := piece{from: r.align(from), to: min(to, r.size)}
 	if p.to-p.from > maxPiece {
 		return nil, broken("a segment of it has %d bytes", p.to-p.from)
@@ -240,7 +240,7 @@ func (r *recording) raw(ctx context.Context, f File, from, to int64) ([]mpegts.S
 	return r.parse(p.data)
 }
 
-func (r *recording) parse(b []byte) ([]mpegts.Strand, error) {
+func (r *recording) parse(b []byte) ([]mpegts.ElementaryStream, error) {
 	return r.stream.frames(0, r.tables, r.bare(b))
 }
 
@@ -251,7 +251,7 @@ type jump struct{ at, later int64 }
 const blur = 1 << 20
 
 // date has frames come in the time of the film that were read between two places.
-func (r *recording) date(all []mpegts.Strand, from, to int64) {
+func (r *recording) date(all []mpegts.ElementaryStream, from, to int64) {
 	if len(all[0].Frames) == 0 {
 		return
 	}

@@ -103,7 +103,7 @@ func (r *recording) jump(ctx context.Context, f File, from, to int64) error {
 }
 
 // leap is what makes a picture follow the one before that has another clock, in ticks of 90 kHz; 0: there is none.
-func leap(s *mpegts.Strand) int64 {
+func leap(s *mpegts.ElementaryStream) int64 {
 	rate := int64(s.Rate)
 	usual := rate / 25
 	for i, f := range s.Frames[1:] {

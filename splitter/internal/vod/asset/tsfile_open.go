@@ -31,11 +31,11 @@ func (f *Asset) recorded(s *scanner, g grid) error {
 	}
 	r.divide(last)
 	f.tracks = r.tracks
-	var all []mp4.Stored
+	var all []mp4.TrackInfo
 	for _, t := range f.tracks {
-		all = append(all, t.Stored)
+		all = append(all, t.TrackInfo)
 	}
-	f.Head = mp4.StoredHead(all)
+	f.Head = mp4.NewInitSegment(all)
 	for n := range r.count {
 		x := Segment{Begins: r.lag + time.Duration(n)*r.every, Lasts: r.every}
 		if n+1 == r.count {
@@ -62,10 +62,10 @@ func (r *recording) open(s *scanner) (*strand, error) {
 	head, err := s.data, error(nil)
 	for {
 		ts, have := r.bare(head), int64(len(head))
-		r.tables = slices.Clone(mpegts.Tables(ts))
+		r.tables = slices.Clone(mpegts.PSIPackets(ts))
 		r.stream, err = openStream(mpegts.Read, ts)
 		most := have >= r.size || have >= maxHead
-		if err == nil && (most || have > glance || slices.ContainsFunc(r.tracks, track.heard) || !mpegts.HasSound(ts)) {
+		if err == nil && (most || have > glance || slices.ContainsFunc(r.tracks, track.heard) || !mpegts.HasAudio(ts)) {
 			break
 		}
 		if wrong := FormatError(""); err != nil && (most || !errors.As(err, &wrong)) {
@@ -116,7 +116,7 @@ func (r *recording) last(s *scanner) (time.Duration, error) {
 const mostEmpty = 64 << 20
 
 // ends is when the last frame has been decoded, of all tracks.
-func (r *recording) ends(all []mpegts.Strand) (end time.Duration) {
+func (r *recording) ends(all []mpegts.ElementaryStream) (end time.Duration) {
 	for i := range all {
 		s := strandOf(&all[i], hole*time.Second)
 		end = max(end, rtp.Span(s.end(), r.tracks[i].Rate))

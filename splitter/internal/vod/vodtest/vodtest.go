@@ -24,18 +24,18 @@ const (
 
 // File is a film that lasts for so many seconds, as a fragmented MP4 with H.264 and Opus.
 func FragmentedMP4(seconds int) []byte {
-	tracks := []mp4.Stored{
+	tracks := []mp4.TrackInfo{
 		{Codec: "avc1.42C01E", Rate: pictureRate, Width: 96, Height: 64, Entry: pictureEntry()},
 		{Codec: "Opus", Rate: soundRate, Channels: 2, Entry: soundEntry()},
 	}
-	b := bytes.Clone(mp4.StoredHead(tracks).Bytes)
+	b := bytes.Clone(mp4.NewInitSegment(tracks).Bytes)
 	for s := range seconds {
-		var c mp4.Cut
-		c.Track(1, int64(s*pictureRate))
+		var c mp4.FragmentBuilder
+		c.StartTrack(1, int64(s*pictureRate))
 		for i := range VideoFrameRate {
 			c.Add(picture(s*VideoFrameRate+i), pictureRate/VideoFrameRate, pictureRate/VideoFrameRate, i == 0)
 		}
-		c.Track(2, int64(s*soundRate))
+		c.StartTrack(2, int64(s*soundRate))
 		for i := range AudioFrameRate {
 			c.Add(numbered(0xfc, s*AudioFrameRate+i, size), soundRate/AudioFrameRate, 0, true)
 		}

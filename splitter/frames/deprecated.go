@@ -1,0 +1,131 @@
+package frames
+
+import (
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+)
+
+// Picture is the former name of AccessUnit.
+//
+// Deprecated: Use [AccessUnit].
+type Picture = AccessUnit
+
+// Pictures is the former name of VideoDepacketizer.
+//
+// Deprecated: Use [VideoDepacketizer].
+type Pictures = VideoDepacketizer
+
+// Sounds is the former name of AudioDepacketizer.
+//
+// Deprecated: Use [AudioDepacketizer].
+type Sounds = AudioDepacketizer
+
+// Writer is the former name of Packetizer.
+//
+// Deprecated: Use [Packetizer].
+type Writer = Packetizer
+
+// Voice is the former name of AudioCodec.
+//
+// Deprecated: Use [AudioCodec].
+type Voice = AudioCodec
+
+// Look is the former name of VideoParams.
+//
+// Deprecated: Use [VideoParams].
+type Look = VideoParams
+
+// Kind is the former name of NALType.
+//
+// Deprecated: Use [NALType].
+func Kind(codec rtp.Codec, first byte) byte { return NALType(codec, first) }
+
+// TelevisionOf is the former name of NewMPEG2Depacketizer.
+//
+// Deprecated: Use [NewMPEG2Depacketizer].
+func TelevisionOf(m *sdp.Media) *VideoDepacketizer { return NewMPEG2Depacketizer(m) }
+
+// PicturesOf is the former name of NewVideoDepacketizer.
+//
+// Deprecated: Use [NewVideoDepacketizer].
+func PicturesOf(m *sdp.Media) *VideoDepacketizer { return NewVideoDepacketizer(m) }
+
+// SoundsOf is the former name of NewAudioDepacketizer.
+//
+// Deprecated: Use [NewAudioDepacketizer].
+func SoundsOf(m *sdp.Media) *AudioDepacketizer { return NewAudioDepacketizer(m) }
+
+// LookOf is the former name of ParseVideoParams.
+//
+// Deprecated: Use [ParseVideoParams].
+func LookOf(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
+	return ParseVideoParams(codec, sets)
+}
+
+// Of is the former name of Unwrap.
+//
+// Deprecated: Use [Timeline.Unwrap].
+func (l *Timeline) Of(ts uint32) int64 { return l.Unwrap(ts) }
+
+// Move is the former name of Advance.
+//
+// Deprecated: Use [Timeline.Advance].
+func (l *Timeline) Move(ts uint32, rate int, most int64) (at int64, follows bool) {
+	return l.Advance(ts, rate, most)
+}
+
+// Header is the former name of AudioHeader.
+//
+// Deprecated: Use [AudioHeader].
+type Header = AudioHeader
+
+// MaxLag is the former name of MaxReorderDepth.
+//
+// Deprecated: Use [MaxReorderDepth].
+const MaxLag = MaxReorderDepth
+
+// ErrSets is the former name of ErrNoParameterSets.
+//
+// Deprecated: Use [ErrNoParameterSets].
+var ErrSets = ErrNoParameterSets
+
+// OfKind is the former name of SetsOfType.
+//
+// Deprecated: Use [VideoParams.SetsOfType].
+func (l *VideoParams) OfKind(kind byte) (some [][]byte) { return l.SetsOfType(kind) }
+
+// Usual is the former name of FrameDuration.
+//
+// Deprecated: Use [VideoDepacketizer.FrameDuration].
+func (v *VideoDepacketizer) Usual() int64 { return v.FrameDuration() }
+
+// Take is the former name of Depacketize.
+//
+// Deprecated: Use [VideoDepacketizer.Depacketize].
+func (v *VideoDepacketizer) Take(pkt []byte) (done *AccessUnit) { return v.Depacketize(pkt) }
+
+// Take is the former name of Depacketize.
+//
+// Deprecated: Use [AudioDepacketizer.Depacketize].
+func (s *AudioDepacketizer) Take(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
+	s.Depacketize(pkt, put)
+}
+
+// Unit is the former name of WriteNAL.
+//
+// Deprecated: Use [Packetizer.WriteNAL].
+func (w *Packetizer) Unit(codec rtp.Codec, unit []byte, ts uint32, last bool, give func(pkt []byte)) {
+	w.WriteNAL(codec, unit, ts, last, give)
+}
+
+// Frame is the former name of WriteAudio.
+//
+// Deprecated: Use [Packetizer.WriteAudio].
+func (w *Packetizer) Frame(voice AudioCodec, frame []byte, ts uint32, give func(pkt []byte)) {
+	w.WriteAudio(voice, frame, ts, give)
+}
+
+// Origin is the former name of TimelineStart.
+//
+// Deprecated: Use [TimelineStart].
+const Origin = TimelineStart

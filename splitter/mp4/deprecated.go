@@ -1,0 +1,51 @@
+package mp4
+
+// Head is the former name of InitSegment.
+//
+// Deprecated: Use [InitSegment].
+type Head = InitSegment
+
+// Stored is the former name of TrackInfo.
+//
+// Deprecated: Use [TrackInfo].
+type Stored = TrackInfo
+
+// StoredHead is the former name of NewInitSegment.
+//
+// Deprecated: Use [NewInitSegment].
+func StoredHead(tracks []TrackInfo) *InitSegment { return NewInitSegment(tracks) }
+
+// Cut is the former name of FragmentBuilder.
+//
+// Deprecated: Use [FragmentBuilder].
+type Cut = FragmentBuilder
+
+// Strand is the former name of TrackRun.
+//
+// Deprecated: Use [TrackRun].
+type Strand = TrackRun
+
+// Apart is the former name of SplitTracks.
+//
+// Deprecated: Use [InitSegment.SplitTracks].
+func (h *InitSegment) Apart(fragments ...[]byte) []TrackRun { return h.SplitTracks(fragments...) }
+
+// Shown is the former name of Span.
+//
+// Deprecated: Use [TrackRun.Span].
+func (s *TrackRun) Shown() (at, lasts int64) { return s.Span() }
+
+// Track is the former name of StartTrack.
+//
+// Deprecated: Use [FragmentBuilder.StartTrack].
+func (c *FragmentBuilder) Track(number int, at int64) { c.StartTrack(number, at) }
+
+// Move is the former name of Shift.
+//
+// Deprecated: Use [FragmentBuilder.Shift].
+func (c *FragmentBuilder) Move(number int, ticks int64) { c.Shift(number, ticks) }
+
+// Still is the former name of Snapshot.
+//
+// Deprecated: Use [Fragment.Snapshot].
+func (f *Fragment) Still() []byte { return f.Snapshot() }

@@ -1,0 +1,78 @@
+package mpegts
+
+import (
+	"iter"
+	"time"
+)
+
+// Entrance is the former name of StartFilter.
+//
+// Deprecated: Use [StartFilter].
+type Entrance = StartFilter
+
+// Strand is the former name of ElementaryStream.
+//
+// Deprecated: Use [ElementaryStream].
+type Strand = ElementaryStream
+
+// Moment is the former name of FrameTime.
+//
+// Deprecated: Use [FrameTime].
+type Moment = FrameTime
+
+// Alone is the former name of DemuxPackedAudio.
+//
+// Deprecated: Use [Demuxer.DemuxPackedAudio].
+func (d *Demuxer) Alone(b []byte, near int64) error { return d.DemuxPackedAudio(b, near) }
+
+// Take is the former name of Demux.
+//
+// Deprecated: Use [Demuxer.Demux].
+func (d *Demuxer) Take(b []byte) error { return d.Demux(b) }
+
+// Take is the former name of Filter.
+//
+// Deprecated: Use [StartFilter.Filter].
+func (e *StartFilter) Take(ts []byte, now time.Time) ([]byte, error) { return e.Filter(ts, now) }
+
+// Mark is the former name of MarkRandomAccess.
+//
+// Deprecated: Use [StartFilter.MarkRandomAccess].
+func (e *StartFilter) Mark(p []byte) { e.MarkRandomAccess(p) }
+
+// Found is the former name of HasProgram.
+//
+// Deprecated: Use [StartFilter.HasProgram].
+func (e *StartFilter) Found() bool { return e.HasProgram() }
+
+// HasSound is the former name of HasAudio.
+//
+// Deprecated: Use [HasAudio].
+func HasSound(ts []byte) bool { return HasAudio(ts) }
+
+// ReadSound is the former name of ReadPackedAudio.
+//
+// Deprecated: Use [ReadPackedAudio].
+func ReadSound(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
+	return ReadPackedAudio(near, pieces...)
+}
+
+// Tables is the former name of PSIPackets.
+//
+// Deprecated: Use [PSIPackets].
+func Tables(ts []byte) (packets []byte) { return PSIPackets(ts) }
+
+// ErrOther is the former name of ErrTracksChanged.
+//
+// Deprecated: Use [ErrTracksChanged].
+var ErrOther = ErrTracksChanged
+
+// ErrNone is the former name of ErrNoSupportedTracks.
+//
+// Deprecated: Use [ErrNoSupportedTracks].
+var ErrNone = ErrNoSupportedTracks
+
+// Units is the former name of NALUnits.
+//
+// Deprecated: Use [Frame.NALUnits].
+func (f *Frame) Units() iter.Seq[[]byte] { return f.NALUnits() }

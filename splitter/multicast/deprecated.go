@@ -1,0 +1,30 @@
+package multicast
+
+import "net/netip"
+
+// Way is the former name of SocketConfig.
+//
+// Deprecated: Use [SocketConfig].
+type Way = SocketConfig
+
+// Ear is the former name of Listener.
+//
+// Deprecated: Use [Listener].
+type Ear = Listener
+
+// Groups is the former name of GroupRange.
+//
+// Deprecated: Use [GroupRange].
+type Groups = GroupRange
+
+// Announced is the former name of SAPAddr.
+//
+// Deprecated: Use [Push.SAPAddr].
+func (p *Push) Announced() netip.AddrPort { return p.SAPAddr() }
+
+// Announcement is the former name of SAPPacket.
+//
+// Deprecated: Use [SAPPacket].
+func Announcement(source netip.Addr, text string, over bool) []byte {
+	return SAPPacket(source, text, over)
+}

@@ -1,0 +1,11 @@
+package radio
+
+// Piece is the former name of Chunk.
+//
+// Deprecated: Use [Chunk].
+type Piece = Chunk
+
+// Metadata is the former name of ICYInterleaver.
+//
+// Deprecated: Use [ICYInterleaver].
+type Metadata = ICYInterleaver

@@ -1,0 +1,6 @@
+package still
+
+// ErrNone is the former name of ErrNoDecoder.
+//
+// Deprecated: Use [ErrNoDecoder].
+var ErrNone = ErrNoDecoder
