@@ -74,7 +74,7 @@ func (s *source) change(state, origin string) {
 func newFeed(n name, s *Splitter) *feed {
 	f := &feed{
 		name: n, s: s, log: s.log.With(zap.String("path", n.path)),
-		pull:     puller{path: n.path, query: n.query, upstream: s.env.Upstream, transport: s.opt.Transport, timeout: s.opt.Timeout, edgeTime: s.edgeTime, logins: s.logins},
+		pull:     puller{path: n.path, query: n.query, upstream: s.env.Upstream, transport: s.opt.Transport, timeout: s.opt.Timeout, edgeTime: s.edgeTime, logins: s.logins, log: s.log},
 		opened:   make(chan struct{}),
 		source:   source{state: "opening", since: time.Now(), news: make(chan struct{})},
 		audience: newAudience(),

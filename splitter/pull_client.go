@@ -28,7 +28,7 @@ func (r *rtspReader) options(conn net.Conn) viewer.Options {
 		URL: r.pl.link.URL.String(), Conn: conn, UserAgent: "Weir", Timeout: r.pl.of.timeout, Partial: true,
 		Header:   func(method string) wire.Header { return r.pl.marks(method, again) },
 		OnPacket: r.packet, OnRTCP: r.report,
-		Refused: r.pl.refused, Asked: r.pl.told,
+		Refused: r.pl.refused, Asked: r.pl.told, Log: r.pl.of.log,
 	}
 }
 

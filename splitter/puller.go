@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/viewer"
@@ -20,6 +22,7 @@ type puller struct {
 	path      string
 	query     string // of viewers: part of the stream's name
 	upstream  proxy.Upstream
+	log       *zap.Logger
 	logins    *loginBackoff
 	transport string           // "tcp", "udp" or "auto"
 	timeout   time.Duration    // for each answer, and for the silence of a source

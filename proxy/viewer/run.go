@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/wire"
 )
 
@@ -25,24 +26,31 @@ var ErrBye = errors.New("stream ended: the source said goodbye")
 // viewer and is called once.
 func (v *Viewer) Run(ctx context.Context) error {
 	var owned sync.WaitGroup
-	owned.Go(v.read)
+	spawn := func(f func()) {
+		owned.Go(func() {
+			defer proxy.Recover(v.o.Log, proxy.ScopeSource, v.conn.fail)
+			f()
+		})
+	}
+	spawn(v.read)
 	if v.o.Transport == "udp" {
 		for _, t := range v.tracks {
 			if t.refused {
 				continue
 			}
-			owned.Go(func() { v.readUDP(t, t.udp.rtp, bufferSize, v.packet) })
-			owned.Go(func() { v.readUDP(t, t.udp.rtcp, smallBuffer, v.control) })
+			spawn(func() { v.readUDP(t, t.udp.rtp, bufferSize, v.packet) })
+			spawn(func() { v.readUDP(t, t.udp.rtcp, smallBuffer, v.control) })
 		}
 	}
-	owned.Go(v.report)
+	spawn(v.report)
 	err := v.watch(ctx)
 	v.Close()
 	owned.Wait()
 	return err
 }
 
-func (v *Viewer) watch(ctx context.Context) error {
+func (v *Viewer) watch(ctx context.Context) (err error) {
+	defer proxy.Recover(v.o.Log, proxy.ScopeSource, func(cause error) { err = cause })
 	alive := time.NewTicker(min(v.session.idle/2, maxKeepAlive))
 	defer alive.Stop()
 	for {

@@ -19,6 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy/auth"
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
@@ -60,6 +62,8 @@ type Options struct {
 	OnPacket func(track int, pkt []byte)
 	// OnRTCP is the same for RTCP packets. May be nil.
 	OnRTCP func(track int, pkt []byte)
+	// Log receives the stack of a panic in Run, including one in a callback. It may be nil.
+	Log *zap.Logger
 }
 
 // Stats is what a viewer has seen so far.

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/bluenviron/gortsplib/v4/pkg/auth"
 	"github.com/bluenviron/gortsplib/v4/pkg/base"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 )
@@ -212,4 +214,24 @@ func TestBadOptions(t *testing.T) {
 	f(Options{URL: "rtsp://jo%0Ae:secret@127.0.0.1/cam"}, "control character")
 	f(Options{URL: "rtsp://127.0.0.1/cam", Transport: "smoke"}, "smoke")
 	f(Options{URL: "rtsp://joe:secret@127.0.0.1:1/cam?secret"}, "refused")
+}
+
+func TestPanicEndsRun(t *testing.T) {
+	t.Parallel()
+	for _, transport := range []string{"tcp", "udp"} {
+		panics := proxytest.WatchPanics(t, proxy.ScopeSource)
+		o := Options{URL: serve(t, nil).url("/cam"), Transport: transport, Log: panics.Log}
+		var isRunning atomic.Bool
+		o.OnPacket = func(int, []byte) {
+			if isRunning.Load() {
+				panic("bad packet")
+			}
+		}
+		v := open1(t, o)
+		isRunning.Store(true)
+		if err := v.Run(t.Context()); !contains(err, "bad packet") {
+			t.Errorf("%s: Run = %v, want the panic", transport, err)
+		}
+		panics.Expect("TestPanicEndsRun")
+	}
 }

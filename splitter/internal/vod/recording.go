@@ -132,7 +132,7 @@ func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
 // dial reaches the origin of a recording: the one that is named, or those of -origin.
 func (t *Library) dial(ctx context.Context, at string) (viewer.Options, error) {
 	if u, err := url.Parse(at); err == nil && u.Host != "" {
-		return viewer.Options{URL: at}, nil
+		return viewer.Options{URL: at, Log: t.log}, nil
 	}
 	_, rest, _ := strings.Cut(at, "://")
 	clean, err := proxy.CleanPath(rest)
@@ -148,7 +148,7 @@ func (t *Library) dial(ctx context.Context, at string) (viewer.Options, error) {
 		link.Close() //nolint:errcheck // it is of no use
 		return viewer.Options{}, err
 	}
-	return viewer.Options{URL: link.URL.String(), Conn: conn}, nil
+	return viewer.Options{URL: link.URL.String(), Conn: conn, Log: t.log}, nil
 }
 
 // onChannel is the same film for a channel: that goes on by the clock, and several may have other places in a recording.
