@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,8 +52,9 @@ type Gate struct {
 	drains      atomic.Bool // an operator has ordered it
 	connections *connections
 	pressure    *pressure
-	next        proxy.Handler // what Wrap was given
-	wrapped     *changing     // and what it has returned; nil before
+	next        proxy.Handler  // what Wrap was given
+	wrapped     *changing      // and what it has returned; nil before
+	resolver    proxy.Resolver // next, if it is one
 	streams     *streams
 	ledger      *ledger
 	refusals    refusals
@@ -93,6 +95,7 @@ func New(cfg Config) (*Gate, error) {
 // recordings only.
 func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 	g.next, g.wrapped = next, &changing{}
+	g.resolver, _ = next.(proxy.Resolver)
 	g.wrapped.Store(newWrap(next, &g.o, g.streams, g.plays))
 	if _, ok := next.(proxy.Hitter); ok {
 		return changingHitter{g.wrapped}
@@ -189,14 +192,33 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 			return err
 		}
 	}
+	if g.resolver != nil && v.Protocol == "http" {
+		v.Route = g.resolver.Resolve(v.Method, requestPath(v))
+	}
 	return r.credentials.Check(ctx, v, now)
+}
+
+// requestPath returns the canonical path of an HTTP request including its trailing slash, which Viewer.Path lacks.
+func requestPath(v *proxy.Viewer) string {
+	if target, _, _ := strings.Cut(v.Target, "?"); v.Path != "/" && strings.HasSuffix(target, "/") {
+		return v.Path + "/"
+	}
+	return v.Path
 }
 
 // Admit implements proxy.Admitter.
 func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	if v.Peer || v.Protocol == "http" && v.Method == http.MethodOptions {
+	if v.Peer || v.Protocol == "http" && v.Method == http.MethodOptions || v.Route.Exists && v.Route.IsPage() {
 		return free{}, nil
 	}
+	t, err := g.takeSlot(ctx, v)
+	if err == nil && v.Route.Exists && v.Route.Kind == proxy.RouteContinuous {
+		t = continuousTicket{t}
+	}
+	return t, err
+}
+
+func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	now, who := time.Now(), guestOf(ctx, v)
 	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol == "rtsp" { // it may be long since they were looked at
 		if err := c.Admits(v, now); err != nil {
@@ -256,6 +278,10 @@ func (g *Gate) identify(v *proxy.Viewer) identity {
 	id.key.subject, id.key.addr = v.Subject, id.client
 	k := playlist.Of(v.Path)
 	id.download = !k.Lists() && !k.Listed()
+	if r := &v.Route; r.Exists && r.Kind != proxy.RouteVOD { // a VOD pattern may also match an origin's folders
+		id.key.stream, id.key.query, id.stream = r.Stream, r.Query, r.Stream
+		return id
+	}
 	stream, single := g.streams.of(v.Path)
 	if single && g.ledger.watches(g.around(v)) {
 		stream = g.streams.around(v.Path)

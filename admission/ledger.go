@@ -222,7 +222,7 @@ func (l *ledger) enter(id identity, who guest, now time.Time) *place {
 	}
 	if p.key != (webKey{}) {
 		p.served = nil // each request has its visit
-		p.key.stream = p.stream
+		p.key.stream, p.key.query = p.stream, strings.Clone(p.key.query)
 		if p.key.subject != "" {
 			p.key.subject = p.subject
 		}

@@ -52,6 +52,7 @@ type identity struct {
 type webKey struct {
 	addr            netip.Addr
 	subject, stream string
+	query           string // proxy.Route.Query
 }
 
 var _ proxy.Ticket = (*place)(nil)
@@ -78,6 +79,17 @@ func (p *place) Close() {
 		return
 	}
 	p.ledger.leave(p)
+}
+
+// A continuousTicket is the ticket of a response that lasts as long as its connection. No further request follows, so
+// it does not keep the slot for Options.Window.
+type continuousTicket struct{ proxy.Ticket }
+
+func (continuousTicket) Failed() {}
+
+func (t continuousTicket) Close() {
+	t.Ticket.Failed()
+	t.Ticket.Close()
 }
 
 // free is the ticket of those who are not counted.

@@ -66,6 +66,14 @@ type Viewer struct {
 	Grant   any    // what else the gate has found, for its own use; nil for nothing
 
 	Recorded bool // may have recordings only: over RTSP modes refuse what is live, over HTTP the gate does
+
+	// Route is the stream that an HTTP request reads. Check sets it if the handler is a Resolver.
+	Route Route
+	// StreamOnly reports that the credentials cover Route.Stream, but not a file at Path.
+	StreamOnly bool
+	// StreamCheck is set if the credentials cover a file at Path, but are not known to cover Route.Stream. It must
+	// succeed before the stream is served.
+	StreamCheck StreamChecker
 }
 
 // Asking is v with another request of RTSP: the same viewer, who is to be

@@ -40,6 +40,12 @@ func CleanPath(escaped string) (string, error) {
 	return path.Clean(p), nil
 }
 
+// IsCleanPath reports whether a decoded path is in the form that CleanPath returns. Removing a file extension from a
+// clean path can leave a dot segment behind.
+func IsCleanPath(p string) bool {
+	return strings.HasPrefix(p, "/") && path.Clean(p) == p && !climbs(p) && (utf8.ValidString(p) || !misleads(p))
+}
+
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
 // climbs reports whether a segment leads upwards, also for servers that take what stands

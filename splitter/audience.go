@@ -93,6 +93,7 @@ func (f *feed) refused() error {
 
 // join counts a viewer; false if the feed has ended.
 func (f *feed) join(v member) bool {
+	f.releaseAllowance()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.source.state == "ended" {

@@ -27,6 +27,9 @@ type feed struct {
 	pull    puller
 	channel string // the path of a film, if the feed is a channel of it: viewers go from one to another
 
+	// allowance releases the share of the client that started the feed; it may be nil. See releaseAllowance.
+	allowance func()
+
 	mp4Output output[*mp4.Packager]
 	chunks    chunks // of it
 	transport output[*mpegts.Packager]

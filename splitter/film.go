@@ -70,6 +70,11 @@ func (s *Splitter) filmOf(ctx context.Context, v *proxy.Viewer) (*vod.Presentati
 	if s.titles == nil || !s.titles.HasRTSPPath(v.Path) || proxy.OriginsOf(s.env.Upstream).Source(v.Path) || s.plays(v.Path) {
 		return nil, nil
 	}
+	release, err := s.reserveVOD(ctx, v, v.Path)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	return s.titles.OpenPresentation(ctx, v.Path)
 }
 

@@ -28,6 +28,7 @@ func (s *Splitter) attend(ctx context.Context, path string) {
 // runFeed is a feed's life, and what is left of it.
 func (s *Splitter) runFeed(ctx context.Context, f *feed) {
 	f.run(ctx)
+	f.releaseAllowance()
 	if f.err == nil {
 		s.met.streams.receive(f)
 	}
@@ -75,7 +76,11 @@ func (s *Splitter) complain(n name, err error) {
 
 // lookup is find for a viewer, who may be another edge.
 func (s *Splitter) lookup(ctx context.Context, v *proxy.Viewer, n name) (*feed, error) {
-	f, err := s.find(ctx, n, v.Peer)
+	release, err := s.reserveFeed(ctx, v, n)
+	if err != nil {
+		return nil, err
+	}
+	f, err := s.findCharged(ctx, n, v.Peer, release)
 	if isLoginRefused(err) {
 		s.logins.demand(n.path)
 	}
@@ -92,7 +97,19 @@ func (s *Splitter) lookup(ctx context.Context, v *proxy.Viewer, n name) (*feed, 
 // it plays; direct has a new one ask origins only. Errors are *proxy.Refusal, but for
 // errStored.
 func (s *Splitter) find(ctx context.Context, n name, direct bool) (*feed, error) {
-	f, fresh, err := s.takeInTurn(ctx, n, direct)
+	f, err := s.findCharged(ctx, n, direct, nil)
+	if err == nil {
+		f.releaseAllowance() // the node itself needs the feed
+	}
+	return f, err
+}
+
+// findCharged is find with a share of an allowance, or nil. A new feed keeps the share until its first viewer joins.
+func (s *Splitter) findCharged(ctx context.Context, n name, direct bool, release func()) (*feed, error) {
+	f, fresh, err := s.takeInTurn(ctx, n, direct, release)
+	if !fresh && release != nil {
+		release()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -117,9 +134,9 @@ func (s *Splitter) find(ctx context.Context, n name, direct bool) (*feed, error)
 }
 
 // takeInTurn is take, and waits while other queries of the path may yet turn out to be no feeds.
-func (s *Splitter) takeInTurn(ctx context.Context, n name, direct bool) (f *feed, fresh bool, err error) {
+func (s *Splitter) takeInTurn(ctx context.Context, n name, direct bool, release func()) (f *feed, fresh bool, err error) {
 	for {
-		f, fresh, err = s.take(n, direct)
+		f, fresh, err = s.take(n, direct, release)
 		if full := (*crowding)(nil); !errors.As(err, &full) {
 			return f, fresh, err
 		} else if !wait(ctx, full.opened) {
@@ -144,7 +161,7 @@ func wait(ctx context.Context, done <-chan struct{}) bool {
 
 // take returns the feed of a name, or a fresh one that is yet to be started, or the
 // verdict on it.
-func (s *Splitter) take(n name, direct bool) (f *feed, fresh bool, err error) {
+func (s *Splitter) take(n name, direct bool, release func()) (f *feed, fresh bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f := s.feeds[n]; f != nil {
@@ -167,6 +184,7 @@ func (s *Splitter) take(n name, direct bool) (f *feed, fresh bool, err error) {
 		return nil, false, &crowding{other}
 	}
 	f = newFeed(n, s)
+	f.allowance = release
 	f.pull.direct.Store(direct)
 	f.touch()
 	s.feeds[n] = f
@@ -175,6 +193,7 @@ func (s *Splitter) take(n name, direct bool) (f *feed, fresh bool, err error) {
 
 // drop forgets a feed that never began to run.
 func (s *Splitter) drop(f *feed) {
+	f.releaseAllowance()
 	f.err = proxy.Refused(context.Canceled)
 	f.setState("ended", "")
 	close(f.opened)
@@ -183,6 +202,13 @@ func (s *Splitter) drop(f *feed) {
 	if s.feeds[f.name] == f {
 		delete(s.feeds, f.name)
 	}
+}
+
+// feedNamed returns the feed n in any state, or nil.
+func (s *Splitter) feedNamed(n name) *feed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.feeds[n]
 }
 
 // has reports whether a path has a feed, or that of a film a channel.

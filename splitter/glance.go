@@ -2,7 +2,6 @@ package splitter
 
 import (
 	"net/http"
-	"strings"
 
 	"weir/proxy"
 	"weir/splitter/hls"
@@ -11,16 +10,11 @@ import (
 // titleName is what a station has on the air, as text, below the feed's path.
 const titleName = "/title.txt"
 
-// isGlance reports whether a name is for those who only look at a feed that runs: they wake none.
-func isGlance(below string) bool {
-	return below == jpegName || below == stillName || below == titleName
-}
-
 // glance answers with the last key frame of a feed that runs, or its title.
 func (s *Splitter) glance(w http.ResponseWriter, r *http.Request) bool {
-	v, name := proxy.ViewerFrom(r.Context()), belowFeed(r.URL.Path)
-	f := s.running(v, name)
-	if f == nil && !s.knows(strings.TrimSuffix(r.URL.Path, name)) {
+	v := proxy.ViewerFrom(r.Context())
+	f, name := s.activeFeed(routedName(v)), v.Route.Suffix
+	if f == nil && !s.knows(v.Route.Stream) {
 		return false
 	}
 	ticket := s.admitHTTP(w, r)

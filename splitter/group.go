@@ -4,18 +4,12 @@ import (
 	"net/http"
 
 	"weir/proxy"
-	"weir/proxy/udp"
 )
 
-// serveGroup answers players of udpxy's or msd_lite's with what comes from the group that they name, and reports whether it
-// has answered: not for groups that viewers may not name. The query is of no account: it says how other proxies are to
-// buffer.
+// serveGroup serves the multicast group that a udpxy or msd_lite client names in its URL. The query is ignored: it
+// sets buffer sizes for those proxies.
 func (s *Splitter) serveGroup(w http.ResponseWriter, r *http.Request) bool {
-	path, _, ok := udp.GroupPath(r.URL.Path)
-	if !ok || r.Method != http.MethodGet && r.Method != http.MethodHead || !proxy.OriginsOf(s.env.Upstream).Source(path) {
-		return false
-	}
-	f, err := s.lookup(r.Context(), proxy.ViewerFrom(r.Context()), name{path: path})
+	f, err := s.openFeed(r.Context(), proxy.ViewerFrom(r.Context()))
 	if err != nil {
 		s.refuseHTTP(w, err)
 		return true

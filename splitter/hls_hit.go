@@ -15,32 +15,33 @@ import (
 )
 
 // hlsHit answers what a player of HLS or DASH asks for again and again, without net/http. It waits for what is about to come.
-// ours says that nobody else has such a name.
-func (s *Splitter) hlsHit(p *proxy.Plain) (h *proxy.Hit, ours bool) {
-	below := belowFeed(p.Path)
-	if !strings.HasPrefix(below, "/"+hls.Prefix) {
-		return nil, false
+func (s *Splitter) hlsHit(p *proxy.Plain, route proxy.Route) (h *proxy.Hit) {
+	if route.Kind != proxy.RouteSegmented || p.Viewer.Peer || p.Viewer.Recorded || p.Viewer.StreamCheck != nil {
+		return nil
 	}
-	if p.Viewer.Peer || p.Viewer.Recorded {
-		return nil, true
-	}
-	f := s.running(p.Viewer, below)
+	n := s.feedName(p.Viewer, route)
+	f := s.activeFeed(n)
 	if f == nil {
-		return nil, true
+		return nil
+	}
+	if n.query != "" {
+		counted := *p
+		counted.Viewer = streamViewer(p.Viewer, route, n)
+		p = &counted
 	}
 	x := f.hlsOutput.players.take(p.Viewer)
 	if x == nil {
-		return nil, true
+		return nil
 	}
 	ticket, err := proxy.AdmitPlain(s.env.Gate, p, true)
 	if err != nil {
 		f.hlsOutput.players.done(x)
-		return nil, true // they are told the usual way
+		return nil // they are told the usual way
 	}
-	head, query := p.Head, p.Query
+	head, query, suffix := p.Head, p.Query, route.Suffix
 	h = &proxy.Hit{}
 	h.Wait = func(ctx context.Context) {
-		a, err := f.hlsOutput.ask(ctx, below, directives(query))
+		a, err := f.hlsOutput.ask(ctx, suffix, directives(query))
 		if err != nil {
 			ticket.Failed()
 			h.Header, h.Body = s.refusalOf(err)
@@ -58,7 +59,7 @@ func (s *Splitter) hlsHit(p *proxy.Plain) (h *proxy.Hit, ours bool) {
 		ticket.Close()
 		f.hlsOutput.players.done(x)
 	}
-	return h, true
+	return h
 }
 
 // directives are what a query says about how to answer, if anything.

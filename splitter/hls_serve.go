@@ -21,11 +21,11 @@ const (
 
 // playlists answers for the HLS and the DASH of a feed.
 func (s *Splitter) playlists(w http.ResponseWriter, r *http.Request) bool {
-	name := belowFeed(r.URL.Path)
-	f, err := s.seen(r.Context(), name)
+	v := proxy.ViewerFrom(r.Context())
+	f, err := s.openFeed(r.Context(), v)
 	switch {
 	case err == nil:
-		s.serveHLS(w, r, f, name)
+		s.serveHLS(w, r, f, v.Route.Suffix)
 	case unknownTo(err):
 		return false
 	default:

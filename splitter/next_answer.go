@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"weir/proxy"
 )
 
 // A nextAnswer is an answer of the next rung that counts only if there is something: else it is held back.
@@ -20,6 +22,10 @@ type nextAnswer struct {
 	body   []byte // of what is held back
 	over   bool   // there was more of it
 	known  bool   // the next rung has had it: its errors count, too
+
+	// hasStream reports whether the splitter may serve a viewer that the next mode has refused for lack of a slot:
+	// pages need none, and the viewer may hold one for the stream.
+	hasStream func() bool
 }
 
 // States of a nextAnswer.
@@ -33,22 +39,23 @@ const (
 // maxHeld is how much of an error page is held back.
 const maxHeld = 64 << 10
 
-// offer has the next rung answer, unless it is known to have nothing, or takes long and live says that there is a feed. It
+// offer has the next rung answer, unless it is known to have nothing, or takes long and there is a feed. It
 // reports whether that was the answer; if not, o has what it was.
-func (s *Splitter) offer(w http.ResponseWriter, r *http.Request, live func(context.Context) bool) (o *nextAnswer, answered bool) {
+func (s *Splitter) offer(w http.ResponseWriter, r *http.Request, route proxy.Route) (o *nextAnswer, answered bool) {
 	key := r.Host + r.URL.EscapedPath()
 	if s.nextFiles.lacks(key) {
 		return nil, false
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	o = &nextAnswer{ResponseWriter: w, header: w.Header().Clone(), known: s.nextFiles.present.Contains(key)}
+	o.hasStream = func() bool { return route.Stream == "" || route.IsPage() || s.knows(route.Stream) }
 	if o.header == nil {
 		o.header = http.Header{}
 	}
 	looked := make(chan struct{})
 	timer := time.AfterFunc(s.nextFiles.patience, func() {
 		defer close(looked)
-		if !o.known && o.state.Load() == unknown && live(ctx) && o.state.CompareAndSwap(unknown, late) {
+		if !o.known && o.state.Load() == unknown && s.isLive(ctx, r.URL.Path, route) && o.state.CompareAndSwap(unknown, late) {
 			cancel()
 		}
 	})
@@ -62,7 +69,7 @@ func (s *Splitter) offer(w http.ResponseWriter, r *http.Request, live func(conte
 		s.nextFiles.present.Add(key, struct{}{})
 		return o, true
 	}
-	if r.Context().Err() == nil {
+	if r.Context().Err() == nil && o.code != http.StatusTooManyRequests {
 		s.nextFiles.refused(key, o.code)
 	}
 	return o, false
@@ -100,7 +107,7 @@ func (o *nextAnswer) WriteHeader(code int) {
 	}
 	o.code = code
 	nothing := code == http.StatusNotFound || code == http.StatusGone || code == http.StatusForbidden || code >= http.StatusInternalServerError && !o.known
-	if nothing {
+	if nothing || code == http.StatusTooManyRequests && !o.known && o.hasStream() {
 		o.state.CompareAndSwap(unknown, absent)
 	} else if o.state.CompareAndSwap(unknown, counts) {
 		o.pass()

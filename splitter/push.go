@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -226,13 +225,10 @@ func (p *push) announce(ctx context.Context, source netip.Addr) {
 
 // describe answers with the description of a push, at /sdp/ and its path, and reports whether there is one.
 func (s *Splitter) describe(w http.ResponseWriter, r *http.Request) bool {
-	path, below := strings.CutPrefix(r.URL.Path, "/sdp")
-	if !below {
-		return false
-	}
+	path := proxy.ViewerFrom(r.Context()).Route.Stream
 	var found *push
 	for _, p := range s.pushes {
-		if (path == p.Path || path == p.Path+".sdp") && (found == nil || p.Plain) { // others are found without
+		if path == p.Path && (found == nil || p.Plain) { // others are found without
 			found = p
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"sync"
 
+	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/splitter/radio"
 )
@@ -25,7 +26,7 @@ type listener struct {
 
 // serveRadio answers with the sound of a feed.
 func (s *Splitter) serveRadio(w http.ResponseWriter, r *http.Request, f *feed) {
-	ending := belowFeed(r.URL.Path)
+	ending := proxy.ViewerFrom(r.Context()).Route.Suffix
 	serveFile(s, w, r, f, f.radio[ending], func(of *watcher, made *radio.Packager, first *radio.Chunk) (err error) {
 		ctx, out := s.endless(w, r, radio.Formats[ending].Type)
 		of.out = out

@@ -58,7 +58,9 @@ type Splitter struct {
 	closed  chan struct{} // by the end of Run: feeds are begun no more
 	start   chan *feed    // to Run, whose context feeds live in
 	herd    *herd
-	logins  *loginBackoff
+
+	allowances *allowances
+	logins     *loginBackoff
 
 	mu    sync.Mutex
 	feeds map[name]*feed // none that has ended
@@ -84,6 +86,7 @@ func New(o Options, env proxy.Env) (*Splitter, error) {
 		pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past)), feeds: map[name]*feed{}}
 	s.pool.SetLogger(s.log)
 	s.titles, _ = proxy.Face[titled](env.Upstream)
+	s.allowances = newAllowances()
 	s.decoder = still.New(o.Decoder)
 	s.batches.New = func() any { return newBatch(s.udp) }
 	s.scratch.New = func() any { b := make([]byte, 0, maxMapped+udp.MaxPayload); return &b }

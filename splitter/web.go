@@ -6,118 +6,145 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	pathpkg "path"
 	"slices"
 	"strings"
 
 	"weir/proxy"
-	"weir/splitter/hls"
 	"weir/splitter/page"
 )
 
 // mp4Name is what the MP4 of a feed is called, below the feed's path.
 const mp4Name = "/live.mp4"
 
-// ServeHTTP implements proxy.Handler. An output of a new kind needs a name in belowFeed, a case in serves, an output
-// in each feed, and an end in bye.go. Feeds play in browsers: each has a page at its path with a slash
-// behind it, and beside that an endless MP4 and HLS. What the next rung has of the same name comes first.
+// ServeHTTP implements proxy.Handler. A new output needs a suffix in routeSuffix, a case in handlerFor, an output in
+// each feed, and an end in bye.go. A file of the same name in the next mode takes precedence over an output.
 func (s *Splitter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if s.describe(w, r) || s.serveGroup(w, r) {
-		return
-	}
-	serve, below := s.serves(r)
-	if serve == nil {
-		s.env.Next.ServeHTTP(w, r)
-		return
-	}
-	if strings.HasPrefix(below, "/"+hls.Prefix) || proxy.ViewerFrom(r.Context()).Peer { // nobody else has such names, or it was looked for
-		if !serve(w, r) {
-			s.env.Next.ServeHTTP(w, r)
-		}
-		return
-	}
-	o, answered := s.offer(w, r, func(ctx context.Context) bool {
-		if r.URL.Path == "/" { // a home page may take its time
-			return false
-		}
-		if isGlance(below) {
-			return s.running(proxy.ViewerFrom(ctx), below) != nil
-		}
-		if isEnding(below) && !s.knows(strings.TrimSuffix(r.URL.Path, below)) { // most such names are of files, which may be slow
-			return false
-		}
-		_, err := s.seen(ctx, below)
-		return err == nil
-	})
-	if !answered && !serve(w, r) && !o.replay() {
-		s.env.Next.ServeHTTP(w, r)
-	}
-}
-
-// belowFeed is the name that a path over HTTP adds to that of a feed, with the slash, or the ending; "" if it is none that
-// feeds have.
-func belowFeed(path string) string {
-	i := strings.LastIndexByte(path, '/')
-	if i < 0 {
-		return ""
-	}
-	name := path[i:]
-	if ending := pathpkg.Ext(name); isEnding(ending) && len(name) > len(ending)+1 && !hls.IsPackedAudio(name[1:]) {
-		return ending
-	}
-	if i == 0 {
-		return ""
-	}
-	if name == mp4Name || name == indexName || name == plainName || name == manifestName || isGlance(name) || strings.HasPrefix(name[1:], hls.Prefix) {
-		return name
-	}
-	return ""
-}
-
-// isEnding reports whether feeds have files whose names are theirs with an ending.
-func isEnding(ending string) bool { return ending == transportEnding || isRadio(ending) }
-
-// serves returns what would answer a request, nil for nothing, and the name that the request adds to a feed's. The answer
-// reports whether there was something to answer with.
-func (s *Splitter) serves(r *http.Request) (answer func(http.ResponseWriter, *http.Request) bool, below string) {
 	v := proxy.ViewerFrom(r.Context())
-	if r.Method != http.MethodGet && r.Method != http.MethodHead || v.Recorded {
-		return nil, ""
+	route := s.routeOf(v, r.Method, r.URL.Path)
+	serve := s.handlerFor(r, route)
+	if serve == nil {
+		s.serveNext(w, r, route)
+		return
 	}
-	path := r.URL.Path
-	if s.isFilm(path) {
-		return nil, ""
+	if route.Stream != "" {
+		serve = s.asStream(route, serve)
 	}
-	below = belowFeed(path)
+	var o *nextAnswer
+	if !v.Peer && !v.StreamOnly && mayBeFile(route) { // a peer has looked for the file already
+		var answered bool
+		if o, answered = s.offer(w, r, route); answered {
+			return
+		}
+	}
+	if !serve(w, r) && !o.replay() {
+		s.serveNext(w, r, route)
+	}
+}
+
+// mayBeFile reports whether an origin may have a file at the URL of route. That is not so for names that only Weir
+// generates, for multicast groups and for SDP files.
+func mayBeFile(route proxy.Route) bool {
+	return route.Stream == "" || route.Suffix != "" && !isOwnHLSName(route.Suffix)
+}
+
+var errStreamOnly = errors.New("the credentials cover a stream of this name, but not a file")
+
+// serveNext passes a request to the next mode, unless the viewer is authorized only for a stream.
+func (s *Splitter) serveNext(w http.ResponseWriter, r *http.Request, route proxy.Route) {
+	v := proxy.ViewerFrom(r.Context())
+	if v.StreamOnly {
+		s.refuseHTTP(w, &proxy.Refusal{Reason: proxy.Forbidden, Err: errStreamOnly})
+		return
+	}
+	if route.IsPage() && route.Kind == proxy.RouteVOD { // it opens the asset, and takes no slot
+		release, err := s.reserveVOD(r.Context(), v, route.Stream)
+		if err != nil {
+			s.refuseHTTP(w, err)
+			return
+		}
+		defer release()
+	}
+	s.env.Next.ServeHTTP(w, r)
+}
+
+// A routeHandler serves a request, or reports false without writing anything if there is no such stream.
+type routeHandler func(http.ResponseWriter, *http.Request) bool
+
+// handlerFor returns the handler of a request, or nil if only the next mode can serve it.
+func (s *Splitter) handlerFor(r *http.Request, route proxy.Route) routeHandler {
+	v, path, accept := proxy.ViewerFrom(r.Context()), r.URL.Path, r.Header.Get("Accept")
 	switch {
-	case v.Peer && r.Header.Get(liveField) != "" && below != "" && below != mp4Name && !isGlance(below) && !isEnding(below):
-		return s.playlists, below
+	case r.Method != http.MethodGet && r.Method != http.MethodHead, v.Recorded, route.Kind == proxy.RouteVOD:
+	case route.Kind == proxy.RouteSDP:
+		return s.describe
+	case route.Kind == proxy.RouteContinuous && route.Suffix == "":
+		return s.serveGroup
+	case v.Peer && route.Kind == proxy.RouteSegmented && r.Header.Get(liveField) != "":
+		return s.playlists
 	case v.Peer:
-		return nil, ""
-	case below == mp4Name:
-		return s.of(mp4Name, s.serveMP4), below
-	case below == transportEnding:
-		return s.of(below, s.serveTransport), below
-	case isRadio(below) && proxy.OriginsOf(s.env.Upstream).Source(path): // the station itself is called /one.mp3
-		return s.of("", s.serveRadio), ""
-	case isRadio(below):
-		return s.of(below, s.serveRadio), below
-	case below == indexName && strings.Contains(r.URL.RawQuery, "_HLS_"): // ours has no parts
-		return nil, ""
-	case isGlance(below):
-		return s.glance, below
-	case below != "":
-		return s.playlists, below
-	case !strings.HasSuffix(path, "/") && strings.Contains(r.Header.Get("Accept"), "text/html") && s.knows(path):
-		return s.toPage, ""
-	case !strings.HasSuffix(path, "/") || !readsPages(r.Header.Get("Accept")):
-		return nil, ""
-	case path != "/":
-		return s.page, ""
-	case s.opt.Index != "off":
-		return s.index, ""
+	case route.Suffix == mp4Name:
+		return s.withFeed(s.serveMP4)
+	case route.Suffix == transportEnding:
+		return s.withFeed(s.serveTransport)
+	case isRadio(route.Suffix):
+		return s.withFeed(s.serveRadio)
+	case route.Suffix == indexName && strings.Contains(r.URL.RawQuery, "_HLS_"): // ours has no parts
+	case route.Kind == proxy.RoutePreview:
+		return s.glance
+	case route.Kind == proxy.RouteSegmented:
+		return s.playlists
+	case route.Kind == proxy.RoutePage && readsPages(accept):
+		return s.page
+	case path == "/" && readsPages(accept) && s.opt.Index != "off":
+		return s.index
+	case !strings.HasSuffix(path, "/") && strings.Contains(accept, "text/html") && s.knows(path):
+		return s.toPage
 	}
-	return nil, ""
+	return nil
+}
+
+// asStream returns a handler that authorizes the stream of route and calls serve with a streamViewer in the context.
+func (s *Splitter) asStream(route proxy.Route, serve routeHandler) routeHandler {
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		v, err := s.authorize(r.Context(), route)
+		switch {
+		case err == nil:
+			return serve(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
+		case !s.knows(route.Stream): // probably a missing segment
+			return false
+		}
+		s.refuseHTTP(w, err)
+		return true
+	}
+}
+
+// authorize returns the streamViewer of a request, and an error if its credentials do not cover the stream of route.
+func (s *Splitter) authorize(ctx context.Context, route proxy.Route) (*proxy.Viewer, error) {
+	v := proxy.ViewerFrom(ctx)
+	v = streamViewer(v, route, s.feedName(v, route))
+	if v.StreamCheck != nil {
+		return v, v.StreamCheck.CheckStream(ctx, v)
+	}
+	return v, nil
+}
+
+// isLive reports whether the splitter can serve a request that the next mode is slow to respond to.
+func (s *Splitter) isLive(ctx context.Context, path string, route proxy.Route) bool {
+	switch {
+	case route.Stream == "":
+		return path != "/" // a home page may be slow; other such requests are redirects to a known stream
+	case strings.HasPrefix(route.Suffix, ".") && !s.knows(route.Stream): // most such names are files, which may be slow
+		return false
+	}
+	v, err := s.authorize(ctx, route)
+	if err != nil {
+		return false
+	}
+	if route.Kind == proxy.RoutePreview {
+		return s.activeFeed(routedName(v)) != nil
+	}
+	_, err = s.openFeed(ctx, v)
+	return err == nil
 }
 
 // knows reports whether a path is that of a configured source, of a feed that runs, or of a film. It asks no origin.
@@ -140,29 +167,18 @@ func readsPages(accept string) bool {
 // own are the parameters that players of feeds over HTTP take for themselves.
 var own = append(proxy.Parameters{"_hls_*"}, page.PlayerParams...)
 
-// seen is the feed that a request over HTTP is for, below which it names something.
-func (s *Splitter) seen(ctx context.Context, below string) (*feed, error) {
-	v := *proxy.ViewerFrom(ctx)
-	f, err := s.lookup(ctx, &v, s.nameBelow(&v, below))
-	if err == nil && below != "" && below != transportEnding {
+// openFeed returns the feed of a streamViewer, and starts it if necessary.
+func (s *Splitter) openFeed(ctx context.Context, v *proxy.Viewer) (*feed, error) {
+	f, err := s.lookup(ctx, v, routedName(v))
+	if suffix := v.Route.Suffix; err == nil && suffix != "" && suffix != transportEnding && !v.Route.IsPage() {
 		f.apart.ready(ctx)
 	}
 	return f, err
 }
 
-// nameBelow is the feed that a viewer over HTTP means, whose path becomes that of the feed.
-func (s *Splitter) nameBelow(v *proxy.Viewer, below string) name {
-	v.Path, v.Query = strings.TrimSuffix(v.Path, below), own.Strip(v.Query)
-	return s.nameOf(v, v.Taken)
-}
-
-// running is seen for those who wake no camera: nil if there is no such feed now.
-func (s *Splitter) running(v *proxy.Viewer, below string) *feed {
-	named := *v
-	n := s.nameBelow(&named, below)
-	s.mu.Lock()
-	f := s.feeds[n]
-	s.mu.Unlock()
+// activeFeed returns the feed n if it is playing, or nil. It never starts a pull.
+func (s *Splitter) activeFeed(n name) *feed {
+	f := s.feedNamed(n)
 	if f == nil || f.opens() || f.err != nil {
 		return nil
 	}
@@ -187,14 +203,15 @@ func (s *Splitter) isOff(path string, err error) bool {
 	return proxy.Refused(err).Reason == proxy.NotFound && proxy.OriginsOf(s.env.Upstream).Source(path)
 }
 
-// of returns what answers with the feed that a request names with something below it.
-func (s *Splitter) of(below string, serve func(http.ResponseWriter, *http.Request, *feed)) func(http.ResponseWriter, *http.Request) bool {
+// withFeed returns a handler that opens the feed of the request and passes it to serve.
+func (s *Splitter) withFeed(serve func(http.ResponseWriter, *http.Request, *feed)) routeHandler {
 	return func(w http.ResponseWriter, r *http.Request) bool {
-		f, err := s.seen(r.Context(), below)
+		v := proxy.ViewerFrom(r.Context())
+		f, err := s.openFeed(r.Context(), v)
 		switch {
 		case err == nil:
 			serve(w, r, f)
-		case unknownTo(err) && !s.isOff(strings.TrimSuffix(r.URL.Path, below), err):
+		case unknownTo(err) && !s.isOff(v.Route.Stream, err):
 			return false
 		default:
 			s.refuseHTTP(w, err)
@@ -203,13 +220,18 @@ func (s *Splitter) of(below string, serve func(http.ResponseWriter, *http.Reques
 	}
 }
 
-// page answers for a camera that is configured also while it is off: the page tries again.
+// page serves the player page. A configured source has one even while it is down, because the player retries.
 func (s *Splitter) page(w http.ResponseWriter, r *http.Request) bool {
-	path := strings.TrimSuffix(r.URL.Path, "/")
-	if _, err := s.seen(r.Context(), ""); err != nil && !proxy.OriginsOf(s.env.Upstream).Source(path) {
+	v := proxy.ViewerFrom(r.Context())
+	_, err := s.openFeed(r.Context(), v)
+	switch {
+	case err == nil, s.isSource(v.Route.Stream):
+		page.Player(w, r, v.Route.Stream)
+	case errors.Is(err, errClientAllowance), errors.Is(err, errNodeAllowance):
+		s.refuseHTTP(w, err)
+	default:
 		return false
 	}
-	page.Player(w, r, path)
 	return true
 }
 
@@ -242,18 +264,19 @@ func (s *Splitter) index(w http.ResponseWriter, r *http.Request) bool {
 
 // Hit implements proxy.Hitter for parts and segments of feeds, and for the rung to the right. Where that has nothing, a feed may.
 func (s *Splitter) Hit(p *proxy.Plain) *proxy.Hit {
-	if h, ours := s.hlsHit(p); ours {
-		return h
+	route := s.routeOf(p.Viewer, http.MethodGet, p.Path)
+	if isOwnHLSName(route.Suffix) {
+		return s.hlsHit(p, route)
 	}
 	next, ok := s.env.Next.(proxy.Hitter)
-	if !ok {
+	if !ok || p.Viewer.StreamOnly || !mayBeFile(route) {
 		return nil
 	}
 	h := next.Hit(p)
 	if h == nil || len(h.Header) <= len("HTTP/1.1 4") || h.Header[len("HTTP/1.1 ")] < '4' {
 		return h
 	}
-	if belowFeed(p.Path) != "" || strings.HasSuffix(p.Path, "/") {
+	if route.Stream != "" || strings.HasSuffix(p.Path, "/") {
 		h.Done(0)
 		return nil
 	}

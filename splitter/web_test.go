@@ -312,7 +312,7 @@ func TestHitsPass(t *testing.T) {
 		t.Helper()
 		next := &hits{header: header}
 		e, _, _ := newWeb(t, edgeOptions(), next, proxy.Open)
-		if hit := e.Hit(&proxy.Plain{Path: path}); (hit != nil) != passes || next.done == passes {
+		if hit := e.Hit(&proxy.Plain{Path: path, Viewer: &proxy.Viewer{}}); (hit != nil) != passes || next.done == passes {
 			t.Errorf("%.12s for %s: passes: %v, given back: %v", header, path, hit != nil, next.done)
 		}
 	}

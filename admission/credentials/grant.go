@@ -24,7 +24,12 @@ type Grant struct {
 }
 
 // A scope is a set of paths in the form of proxy.CleanPath.
-type scope interface{ Allows(path string) bool }
+type scope interface {
+	// Allows reports whether the scope covers the file at path.
+	Allows(path string) bool
+	// allowsStream reports whether the scope covers stream when it is requested at path.
+	allowsStream(stream, path string) bool
+}
 
 // Under are the paths that are one of these or lie below it: "/a" has "/a" and
 // "/a/b", not "/ab"; "/" has all.
@@ -40,18 +45,49 @@ func (u Under) Allows(path string) bool {
 	return false
 }
 
+// allowsStream also accepts a prefix of the URL, so that a grant for /cam.ts opens /cam in that form alone.
+func (u Under) allowsStream(stream, path string) bool { return u.Allows(stream) || u.Allows(path) }
+
+// An access is what a grant allows of one request. An HTTP request such as /cam.ts names both a file and a stream.
+type access struct {
+	file, stream bool
+	recorded     bool // the file only if it is a recording
+}
+
 // Admits is nil if g is good for what v asks for.
 func (g *Grant) Admits(v *proxy.Viewer, now time.Time) error {
+	_, err := g.access(v, now)
+	return err
+}
+
+// access returns what g allows of the request of v, or a refusal if that is nothing.
+func (g *Grant) access(v *proxy.Viewer, now time.Time) (access, error) {
 	switch {
 	case !g.Until.IsZero() && !now.Before(g.Until):
-		return refuse(proxy.Forbidden, "credentials have expired")
+		return access{}, refuse(proxy.Forbidden, "credentials have expired")
 	case g.from.IsValid() && !g.from.Contains(v.Addr.Addr()):
-		return refuse(proxy.Forbidden, "credentials are for another address")
-	case g.scope != nil && !g.scope.Allows(v.Path):
-		return refuse(proxy.Forbidden, "credentials are for another path")
+		return access{}, refuse(proxy.Forbidden, "credentials are for another address")
 	}
-	if ok, _ := g.permissions.allow(v); !ok {
-		return refuse(proxy.Forbidden, "credentials have no permission to read this path, nor to play back a recording of it")
+	stream := v.Route.Stream
+	a := access{
+		file:   g.scope == nil || g.scope.Allows(v.Path),
+		stream: stream != "" && (g.scope == nil || g.scope.allowsStream(stream, v.Path)),
 	}
-	return nil
+	inScope := a.file || a.stream
+	a.stream = a.stream && (g.permissions == nil || g.permissions.read.allowsStream(stream, v.Path))
+	if v.Route.Kind == proxy.RouteVOD { // the cache serves VOD, so the file is the stream
+		a.file = a.stream
+	} else if a.file {
+		a.file, a.recorded = g.permissions.allow(v)
+	}
+	if a.stream && a.recorded {
+		a.file, a.recorded = false, false
+	}
+	switch {
+	case a.file || a.stream:
+		return a, nil
+	case !inScope:
+		return a, refuse(proxy.Forbidden, "credentials are for another path")
+	}
+	return a, refuse(proxy.Forbidden, "credentials have no permission to read this path, nor to play back a recording of it")
 }

@@ -77,12 +77,19 @@ func (q *question) shows() bool { return q.User != "" || q.Password != "" || q.T
 // grants is what a yes is good for: what was asked, and no other path.
 func (q *question) grants() *Grant {
 	path := cmp.Or(q.opens, "/"+q.Path)
-	g := &Grant{scope: Under{path}, Token: q.Token}
+	g := &Grant{scope: hookScope(path), Token: q.Token}
 	if q.Token != "" {
 		g.Path = path
 	}
 	return g
 }
+
+// A hookScope is the path that a hook has approved. It covers the files below that path, but no other stream.
+type hookScope string
+
+func (h hookScope) Allows(path string) bool { return Under{string(h)}.Allows(path) }
+
+func (h hookScope) allowsStream(stream, _ string) bool { return stream == string(h) }
 
 // A hook is somebody over HTTP who knows who may come in.
 type hook struct {

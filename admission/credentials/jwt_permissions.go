@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"weir/proxy"
@@ -30,6 +31,10 @@ func (s scopes) Allows(path string) bool {
 	return false
 }
 
+func (s scopes) allowsStream(stream, path string) bool {
+	return slices.ContainsFunc(s, func(one scope) bool { return one.allowsStream(stream, path) })
+}
+
 // allow reports whether a viewer may have what they ask for, and whether only if it turns
 // out to be a recording. Nil permissions allow all.
 func (p *permissions) allow(v *proxy.Viewer) (ok, recorded bool) {
@@ -39,10 +44,15 @@ func (p *permissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 	if path, is := archived(v); is {
 		return path != "" && p.playback.Allows(path), false
 	}
+	if v.Protocol == "rtsp" {
+		live := p.read.allowsStream(v.Path, v.Path)
+		recorded = !live && p.playback.allowsStream(v.Path, v.Path)
+		return live || recorded, recorded
+	}
 	if p.read.Allows(v.Path) {
 		return true, false
 	}
-	recorded = p.playback.Allows(v.Path) && (v.Protocol == "rtsp" || whole(v.Path))
+	recorded = p.playback.Allows(v.Path) && whole(v.Path)
 	return recorded, recorded
 }
 
@@ -121,6 +131,8 @@ func (n named) Allows(p string) bool {
 	return p == string(n) || path.Dir(p) == string(n) && isPiece(p)
 }
 
+func (n named) allowsStream(stream, _ string) bool { return stream == string(n) }
+
 // matching are the streams whose names without the first slash match, and the
 // files of their HLS.
 type matching struct{ *regexp.Regexp }
@@ -131,4 +143,8 @@ func (m matching) Allows(p string) bool {
 	}
 	dir := path.Dir(p)
 	return isPiece(p) && dir != "/" && m.MatchString(strings.TrimPrefix(dir, "/"))
+}
+
+func (m matching) allowsStream(stream, _ string) bool {
+	return m.MatchString(strings.TrimPrefix(stream, "/"))
 }

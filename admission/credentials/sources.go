@@ -166,9 +166,13 @@ func (c *Sources) May(v *proxy.Viewer, path string, now time.Time) bool {
 		return true
 	}
 	at := *v
-	at.Path = path
+	at.Path, at.Route = path, proxy.Route{Stream: path}
 	g, ok := v.Grant.(*Grant)
-	return ok && c.hook == nil && g.Admits(&at, now) == nil
+	if !ok || c.hook != nil {
+		return false
+	}
+	a, err := g.access(&at, now)
+	return err == nil && a.stream
 }
 
 // Remembered is how many credentials are known to be good, and how many may be at most.

@@ -28,20 +28,74 @@ func (c *Sources) verdict(ctx context.Context, v *proxy.Viewer, s *shown, query 
 	default:
 		return t.no
 	}
-	c.class.look(t.grant.class, now)
-	v.Subject, v.Class, v.Grant = t.grant.Subject, t.grant.class, t.grant
-	_, v.Recorded = t.grant.permissions.allow(v)
-	if v.Subject == "" && t.grant.Max > 0 {
-		v.Subject = nameless(t.grant, v)
+	c.apply(t.grant, v, now)
+	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file
+	switch {
+	case v.Route.Stream == "" || t.access.stream:
+	case c.hook != nil:
+		v.StreamCheck = &hookStreamCheck{c, *s, query}
+	default:
+		v.StreamCheck = denyStream{}
 	}
 	return nil
 }
 
+// apply records in v the identity that g gives it.
+func (c *Sources) apply(g *Grant, v *proxy.Viewer, now time.Time) {
+	c.class.look(g.class, now)
+	v.Subject, v.Class, v.Grant = g.Subject, g.class, g
+	if v.Subject == "" && g.Max > 0 {
+		v.Subject = nameless(g, v)
+	}
+}
+
+// askHook queries the hook. If the URL can name either a stream or a file, it starts with the likelier one, and tries
+// the other after a denial. That way the segments of an origin's playlist share one cached result.
 func (c *Sources) askHook(ctx context.Context, v *proxy.Viewer, s *shown, query string) (*Grant, error) {
 	if path, is := archived(v); is && path == "" {
 		return nil, refuse(proxy.Forbidden, "the name of the recording is not acceptable")
 	}
-	return c.hook.ask(ctx, asking(v, s, query))
+	q, r := asking(v, s, query), &v.Route
+	if r.Stream == "" || r.Stream[1:] == q.Path {
+		return c.hook.ask(ctx, q)
+	}
+	other := r.Stream[1:]
+	if r.Exists || strings.HasPrefix(r.Suffix, "/") {
+		q.Path, other = other, q.Path
+	}
+	g, err := c.hook.ask(ctx, q)
+	if err == nil || proxy.Refused(err).Reason == proxy.NoVerdict {
+		return g, err
+	}
+	q.Path = other
+	return c.hook.ask(ctx, q)
+}
+
+// A hookStreamCheck queries the hook about the stream of a request that was accepted as a request for a file.
+type hookStreamCheck struct {
+	sources *Sources
+	shown   shown
+	query   string
+}
+
+// CheckStream implements proxy.StreamChecker.
+func (h *hookStreamCheck) CheckStream(ctx context.Context, v *proxy.Viewer) error {
+	q := asking(v, &h.shown, h.query)
+	q.Path = v.Route.Stream[1:]
+	g, err := h.sources.hook.ask(ctx, q)
+	if err != nil {
+		return h.sources.refusal(err, v, time.Now())
+	}
+	h.sources.apply(g, v, time.Now())
+	return nil
+}
+
+// denyStream is the proxy.StreamChecker of credentials that cover a file, but not the stream of the same name.
+type denyStream struct{}
+
+// CheckStream implements proxy.StreamChecker.
+func (denyStream) CheckStream(context.Context, *proxy.Viewer) error {
+	return refuse(proxy.Forbidden, "credentials are for another stream")
 }
 
 // nameless is the subject of a grant that has none, but a limit for it: what was
@@ -56,16 +110,17 @@ func nameless(g *Grant, v *proxy.Viewer) string {
 
 // A trial is what the sources have said so far.
 type trial struct {
-	v     *proxy.Viewer
-	now   time.Time
-	grant *Grant
-	no    error // the one that says most; nil before the first
+	v      *proxy.Viewer
+	now    time.Time
+	grant  *Grant
+	access access
+	no     error // the one that says most; nil before the first
 }
 
 // good reports whether a source has said yes, to what v asks for.
 func (t *trial) good(g *Grant, err error) bool {
 	if err == nil {
-		err = g.Admits(t.v, t.now)
+		t.access, err = g.access(t.v, t.now)
 	}
 	if err == nil {
 		t.grant = g

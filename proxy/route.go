@@ -1,0 +1,49 @@
+package proxy
+
+import "context"
+
+// A Resolver is a Handler that serves streams under URLs other than their own path, such as /cam/live.mp4 and /cam.ts
+// for /cam. Admission control resolves each HTTP request once, in Check, and stores the result in Viewer.Route, so that
+// the stream that is authorized and counted is the stream that is served. An RTSP request needs no resolving: its
+// stream is Viewer.Path.
+//
+// A Resolver must honor Viewer.StreamOnly and Viewer.StreamCheck.
+type Resolver interface {
+	// Resolve returns the route of an HTTP request. path is the result of CleanHTTPPath. Resolve does no I/O.
+	Resolve(method, path string) Route
+}
+
+// A Route identifies the stream that an HTTP request reads, and the form in which it is delivered.
+type Route struct {
+	Kind   RouteKind
+	Stream string // canonical path of the stream; empty for RouteFile
+	Query  string // selects one of several streams at that path; set by the handler when it serves the stream
+	Suffix string // names the output: "/" for the player page, "/live.mp4", ".ts", "/index.m3u8" and so on
+
+	// Exists reports that the stream is known to exist. Otherwise the request may just as well be for a file: most
+	// URLs that end in .ts are segments at an HTTP origin.
+	Exists bool
+}
+
+// A RouteKind classifies a Route. The zero value means that the request has not been resolved.
+type RouteKind uint8
+
+// The kinds of routes.
+const (
+	RouteFile       RouteKind = iota + 1 // names no stream; only a file at an origin can match
+	RoutePage                            // the player page of a live stream
+	RouteSegmented                       // an HLS or DASH playlist or segment of a live stream
+	RouteContinuous                      // one response that lasts until the client disconnects
+	RoutePreview                         // a snapshot or the now-playing title
+	RouteSDP                             // the SDP file of a multicast push
+	RouteVOD                             // the page, a playlist or a segment of a VOD asset
+)
+
+// IsPage reports whether the route is the player page of a live stream or a VOD asset.
+func (r *Route) IsPage() bool { return r.Suffix == "/" }
+
+// A StreamChecker authorizes the stream of a request that Check accepted only as a request for a file.
+type StreamChecker interface {
+	// CheckStream returns a *Refusal unless v may read v.Route.Stream. It may block, and may update v as Check does.
+	CheckStream(ctx context.Context, v *Viewer) error
+}
