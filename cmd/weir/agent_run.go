@@ -6,8 +6,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.uber.org/zap"
 
 	"weir/passthrough"
@@ -27,8 +25,7 @@ type agentNode struct {
 
 // newAgentNode builds all parts and binds their sockets. Nothing runs yet.
 func newAgentNode(c *agentConfig, log *zap.Logger, level zap.AtomicLevel) (*agentNode, error) {
-	reg := prometheus.NewRegistry()
-	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	reg := newRegistry()
 	n := &agentNode{log: log, notice: c.notice}
 	peers := proxy.Alone
 	if !c.cluster.Off() {
@@ -48,62 +45,21 @@ func newAgentNode(c *agentConfig, log *zap.Logger, level zap.AtomicLevel) (*agen
 	return n, err
 }
 
-// run starts the parts and waits for a signal, for ctx, or for a part that fails; then
-// it says that the origin is going, and leaves. A second signal returns errTwice at
-// once, with parts still running.
+// run runs the agent until a signal arrives, ctx is done or a part fails. It then reports the origin as draining, and
+// returns. A second signal returns [cli.ErrAborted] at once, with parts still running.
 func (n *agentNode) run(ctx context.Context, signals <-chan os.Signal) error {
-	base := context.WithoutCancel(ctx) // parts end in order, not all at once
-	failed := make(chan error, 1)
-	heeding, enough := context.WithCancel(base)
-	defer enough()
-	go heedHangups(heeding, func() error { return reloadKeys(n.peers) }, n.log)
-	parts := []*running{start(base, "admin", n.admin, failed)}
-	for _, p := range n.parts {
-		parts = append(parts, start(base, p.Name, p.Part, failed))
-	}
-	go tellSystemd(heeding, n.admin.Live, n.log)
-	var err error
-	notice := n.notice
+	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopServing()
+	go heedHangups(serving, func() error { return reloadKeys(n.peers) }, n.log)
+	parts := startParts(ctx, n.admin, n.parts, n.log)
+	go tellSystemd(serving, n.admin.Live, n.log)
 	select {
 	case sig := <-signals:
-		n.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", notice))
+		n.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", n.notice))
 	case <-ctx.Done():
-	case err = <-failed:
+	case err := <-parts.Failed():
 		n.log.Error("part failed", zap.Error(err))
-		notice = 0
+		return errors.Join(err, parts.Shutdown(0, signals))
 	}
-	n.drain()
-	down := make(chan error, 1)
-	go n.takeDown(notice, parts, down)
-	select {
-	case downErr := <-down:
-		return errors.Join(err, downErr)
-	case <-signals:
-		return errTwice
-	}
-}
-
-// drain tells edges and balancers that the origin is going.
-func (n *agentNode) drain() {
-	n.admin.Drain()
-	for _, p := range n.parts {
-		if d, ok := p.Part.(proxy.Drainer); ok {
-			d.Drain()
-		}
-	}
-}
-
-// takeDown waits until all have heard, and ends the parts in the opposite order of
-// their start.
-func (n *agentNode) takeDown(notice time.Duration, parts []*running, down chan<- error) {
-	time.Sleep(notice) // a second signal does not wait for it: see run
-	var errs []error
-	for i := len(parts) - 1; i >= 0; i-- {
-		parts[i].stop()
-		if err := <-parts[i].done; err != nil {
-			errs = append(errs, err)
-		}
-	}
-	n.log.Info("stopped")
-	down <- errors.Join(errs...)
+	return parts.Shutdown(n.notice, signals)
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.uber.org/zap"
 
 	"weir/admission"
@@ -51,8 +49,7 @@ type node struct {
 // newNode builds all parts and binds their sockets. Nothing runs yet. It reports
 // all mistakes in the configuration together.
 func newNode(c *config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
-	reg := prometheus.NewRegistry()
-	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	reg := newRegistry()
 	reg.MustRegister(proxy.PanicMetrics())
 	n := &node{log: log, notice: c.front.DrainNotice, timeout: c.front.DrainTimeout, reg: reg, succession: newSuccession(c.estate)}
 	env := proxy.Env{Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.estate}
@@ -153,120 +150,45 @@ func (n *node) addModes(c *config, env proxy.Env) (proxy.Handler, error) {
 	return env.Next, errors.Join(errs...)
 }
 
-// A running part.
-type running struct {
-	name string
-	stop context.CancelFunc
-	done chan error // one value, when Run has returned; then it is closed
-}
-
-func start(ctx context.Context, name string, p interface{ Run(context.Context) error }, failed chan<- error) *running {
-	ctx, stop := context.WithCancel(ctx)
-	r := &running{name, stop, make(chan error, 1)}
-	go r.run(ctx, p, failed)
-	return r
-}
-
-func (r *running) run(ctx context.Context, p interface{ Run(context.Context) error }, failed chan<- error) {
-	err := p.Run(ctx)
-	if err == nil && ctx.Err() == nil {
-		err = errors.New("ended by itself")
-	}
-	if err != nil {
-		err = fmt.Errorf("%s: %w", r.name, err)
-		select {
-		case failed <- err:
-		default: // another part has failed before
-		}
-	}
-	r.done <- err
-	close(r.done)
-}
-
-// run starts the parts and waits for a signal, for ctx, or for a part that fails;
-// then it lets viewers go and takes the parts down. SIGTERM leaves time for load
-// balancers to notice and for viewers to end; anything else is quick. A second
-// signal returns errTwice at once, with parts still running.
+// run runs the edge until a signal arrives, ctx is done, a part fails or a new process takes over. Only SIGTERM leaves
+// time for load balancers to notice and for viewers to finish. A second signal returns [cli.ErrAborted] at once, with
+// parts still running.
 func (n *node) run(ctx context.Context, signals <-chan os.Signal) error {
-	base := context.WithoutCancel(ctx) // parts end in order, not all at once
-	failed := make(chan error, 1)
-	heeding, enough := context.WithCancel(base)
-	defer enough()
-	go heedHangups(heeding, n.reloads, n.log)
-	go heed(heeding, n.replaces, replaceSignals...)
-	door := start(base, "admin", n.admin, failed)
-	var parts []*running
-	for _, p := range n.parts {
-		parts = append(parts, start(base, p.Name, n.inTime(p), failed))
-	}
-	parts = append([]*running{door}, parts...)
+	base := context.WithoutCancel(ctx)
+	serving, stopServing := context.WithCancel(base)
+	defer stopServing()
+	go heedHangups(serving, n.reloads, n.log)
+	go heed(serving, n.replaces, replaceSignals...)
+	parts := startParts(ctx, n.admin, n.deferGossip(n.parts), n.log)
 	n.estate.Serving(nil)
 	if n.estate.Inherits() {
-		go n.catchUp(heeding)
-	}
-	if n.estate.Inherits() {
-		go feedWatchdog(heeding, n.admin.Live, n.log)
+		go n.catchUp(serving)
+		go feedWatchdog(serving, n.admin.Live, n.log)
 	} else {
-		go tellSystemd(heeding, n.admin.Live, n.log)
+		go tellSystemd(serving, n.admin.Live, n.log)
 	}
 	var err error
-	patient := false
+	isGraceful := false
 	select {
 	case sig := <-signals:
-		patient = sig != os.Interrupt
+		isGraceful = sig != os.Interrupt
 		n.log.Info("draining", zap.Stringer("signal", sig))
 	case <-ctx.Done():
 	case heir := <-n.heirs:
-		go heed(base, func() {}, append([]os.Signal{syscall.SIGHUP}, replaceSignals...)...) // which would end it now
-		enough()
+		// Without a handler, these signals would now kill the process.
+		go heed(base, func() {}, append([]os.Signal{syscall.SIGHUP}, replaceSignals...)...)
+		stopServing()
 		return n.resign(heir, parts, signals)
-	case err = <-failed:
+	case err = <-parts.Failed():
 		n.log.Error("part failed", zap.Error(err))
 	}
 	if n.estate != nil {
-		go n.refuseHeir(heeding)
+		go n.refuseHeir(serving)
 	}
-	down := make(chan error, 1)
-	go n.takeDown(patient, parts, down)
-	select {
-	case downErr := <-down:
-		return errors.Join(err, downErr)
-	case <-signals:
-		return errTwice
-	}
-}
-
-// drain tells the parts that drain.
-func (n *node) drain() {
-	n.admin.Drain()
-	for _, p := range n.parts {
-		if d, ok := p.Part.(proxy.Drainer); ok {
-			d.Drain()
-		}
-	}
-}
-
-// takeDown lets viewers go, and ends the parts.
-func (n *node) takeDown(patient bool, parts []*running, down chan<- error) {
-	n.drain()
-	if patient {
-		time.Sleep(n.notice) // a second signal does not wait for it: see run
-	} else {
+	notice := n.notice
+	if !isGraceful {
+		notice = 0
 		n.front.SetDrainTimeout(quickDrain)
 	}
-	n.end(parts, down)
-}
-
-// end ends the parts in the opposite order of their start. The admin door is first in parts: it tells how things are
-// until the end.
-func (n *node) end(parts []*running, down chan<- error) {
-	var errs []error
-	for i := len(parts) - 1; i >= 0; i-- {
-		parts[i].stop()
-		if err := <-parts[i].done; err != nil {
-			errs = append(errs, err)
-		}
-	}
-	n.log.Info("stopped")
-	down <- errors.Join(errs...)
+	return errors.Join(err, parts.Shutdown(notice, signals))
 }

@@ -20,6 +20,7 @@ import (
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
+	"weir/proxy/cluster"
 	"weir/proxy/inherit"
 )
 
@@ -131,12 +132,12 @@ func (n *node) serveReplace(w http.ResponseWriter, _ *http.Request) {
 
 // resign leaves everything to the new process but the viewers who are here, and returns when the last of them has gone.
 // A signal gives them the time that they have when a node ends.
-func (n *node) resign(heir *inherit.Heir, parts []*running, signals <-chan os.Signal) error {
+func (n *node) resign(heir *inherit.Heir, parts *partGroup, signals <-chan os.Signal) error {
 	n.announce(heir)
 	n.front.Succeed()
-	n.drain()
+	parts.Drain()
 	down := make(chan error, 1)
-	go n.end(parts, down)
+	go func() { down <- parts.Stop() }()
 	go n.release(heir, parts)
 	hurried := false
 	others := make(chan *inherit.Heir, 1)
@@ -197,15 +198,12 @@ func (n *node) refuseHeir(ctx context.Context) {
 }
 
 // release gives the new process what only one can have: the operators' door, gossip, and the folder of the cache.
-func (n *node) release(heir *inherit.Heir, parts []*running) {
+func (n *node) release(heir *inherit.Heir, parts *partGroup) {
 	defer heir.Release()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, r := range parts {
-		if r.name == "admin" || r.name == "cluster" {
-			wg.Go(func() { r.stop(); <-r.done })
-		}
-	}
+	wg.Go(func() { parts.StopPart("admin") })
+	wg.Go(func() { parts.StopPart("cluster") })
 	for _, p := range n.parts {
 		if y, ok := p.Part.(proxy.Yielder); ok {
 			wg.Go(y.Yield)
@@ -223,17 +221,20 @@ func (n *node) catchUp(ctx context.Context) {
 	}
 }
 
-// inTime returns what runs a part. Gossip begins when the process before this one has ended its own.
-func (n *node) inTime(p admin.Named) interface{ Run(context.Context) error } {
-	if p.Name != "cluster" {
-		return p.Part
+// deferGossip returns parts with the cluster wrapped, so that it starts only after the old process has stopped its own.
+func (n *node) deferGossip(parts []admin.Named) []admin.Named {
+	parts = slices.Clone(parts)
+	for i, p := range parts {
+		if c, ok := p.Part.(*cluster.Cluster); ok {
+			parts[i].Part = latecomer{c, n.estate.Released()}
+		}
 	}
-	return latecomer{p.Part, n.estate.Released()}
+	return parts
 }
 
 // A latecomer runs once something is free.
 type latecomer struct {
-	proxy.Part
+	*cluster.Cluster
 	free <-chan struct{}
 }
 
@@ -241,7 +242,7 @@ type latecomer struct {
 func (l latecomer) Run(ctx context.Context) error {
 	select {
 	case <-l.free:
-		return l.Part.Run(ctx)
+		return l.Cluster.Run(ctx)
 	case <-ctx.Done():
 		return nil
 	}
