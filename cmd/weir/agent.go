@@ -40,8 +40,11 @@ func agentCommand(ctx context.Context, in invocation) error {
 	if err := c.parse(in.args); err != nil {
 		return err
 	}
+	if c.drain && c.ready {
+		return fmt.Errorf("-drain and -ready: one or the other (%w)", errUsage)
+	}
 	if c.drain || c.ready {
-		return c.order(ctx, in)
+		return drainOrigin(ctx, in, c.admin, c.drain)
 	}
 	if err := c.complete(); err != nil {
 		return err

@@ -93,16 +93,16 @@ func TestAgentOrders(t *testing.T) {
 			t.Errorf("%s: token %q", args, token)
 		}
 	}
-	f(200, `{"draining":true}`, "-drain", "POST /agent/drain", "the origin is out of rotation; who is connected stays\n", "")
+	f(200, `{"draining":true}`, "-drain", "POST /agent/drain", "the origin is out of rotation; connected viewers stay\n", "")
 	f(200, `{"draining":false}`, "-ready -admin.token secret", "POST /agent/ready", "the origin is in rotation\n", "")
-	f(200, `{"draining":false}`, "-drain", "POST /agent/drain", "", "is this the door of an agent?")
-	f(200, `hello`, "-ready", "POST /agent/ready", "", `it answers "hello"`)
-	f(401, ``, "-drain", "POST /agent/drain", "", "asks for its token")
-	f(401, ``, "-drain -admin.token secret", "POST /agent/drain", "", "another token")
-	f(404, ``, "-drain", "POST /agent/drain", "", "is no agent")
+	f(200, `{"draining":false}`, "-drain", "POST /agent/drain", "", "unexpected response")
+	f(200, `hello`, "-ready", "POST /agent/ready", "", `"hello": unexpected response`)
+	f(401, ``, "-drain", "POST /agent/drain", "", "a token is required")
+	f(401, ``, "-drain -admin.token secret", "POST /agent/drain", "", "the token is wrong")
+	f(404, ``, "-drain", "POST /agent/drain", "", "not an agent")
 	f(403, `Not here.`, "-drain", "POST /agent/drain", "", "status 403: Not here.")
 	_, err := runAgentCommand(t, "-drain", "-admin", proxytest.ClosedAddr(t))
-	if err == nil || !strings.Contains(err.Error(), "is the agent running") {
+	if err == nil || !strings.Contains(err.Error(), "is weir running") {
 		t.Errorf("nobody there: %v", err)
 	}
 	if _, err := runAgentCommand(t, "-drain", "-admin", "a b"); err == nil || !strings.Contains(err.Error(), `-admin "a b"`) {

@@ -17,13 +17,13 @@ const clearScreen = "\x1b[H\x1b[2J"
 
 // A board is a command that shows what a running node has, once or again and again.
 type board struct {
-	*door
+	*adminClient
 	in          invocation
 	json, watch bool
 }
 
 func newBoard(fs *flag.FlagSet, in invocation) *board {
-	b := &board{door: newDoor(fs), in: in}
+	b := &board{adminClient: newAdminClient(fs), in: in}
 	fs.BoolVar(&b.json, "json", false, "print JSON, as the node answers")
 	fs.BoolVar(&b.watch, "watch", false, "print it anew every two seconds, until Ctrl-C")
 	return b
@@ -37,7 +37,7 @@ func (b *board) parse(fs *flag.FlagSet, text string) error {
 	if fs.NArg() > 0 {
 		return fmt.Errorf("%q is no flag (%w)", fs.Arg(0), errUsage)
 	}
-	return b.open()
+	return nil
 }
 
 // show prints what look returns: an answer for programs, and a table for people.

@@ -1,6 +1,9 @@
+// Package ctl implements the commands that are clients of the admin API: viewers, streams, origins, drain, purge,
+// upgrade, and the -drain and -ready flags of agent.
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -19,77 +22,94 @@ import (
 )
 
 const (
-	// doorPatience bounds a question to a node.
-	doorPatience = 10 * time.Second
-	// maxDoorList bounds what is read of a list, in bytes: 10,000 viewers with long paths.
-	maxDoorList = 32 << 20
+	// requestTimeout is the default time limit of a request to the admin API.
+	requestTimeout = 10 * time.Second
+	// maxResponseSize limits what is read of a response. It fits a list of 10,000 viewers with long paths.
+	maxResponseSize = 32 << 20
 )
 
-// A door is the operators' door of a running node, as a command sees it.
-type door struct {
-	flags  *admin.Options
-	url    *url.URL
-	client *http.Client
+// An adminClient calls the admin API of a running edge or agent.
+type adminClient struct {
+	options *admin.Options
+	timeout time.Duration
 }
 
-// newDoor declares the flags that say where the door is.
-func newDoor(fs *flag.FlagSet) *door {
-	return &door{flags: admin.Flags(fs), client: &http.Client{
-		Transport:     &http.Transport{},                                                             // no proxy from the environment
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the token is for this node
-		Timeout:       doorPatience,
-	}}
+// newAdminClient declares the flags that locate the admin API, and returns a client that uses their values.
+func newAdminClient(fs *flag.FlagSet) *adminClient {
+	return &adminClient{admin.Flags(fs), requestTimeout}
 }
 
-// open is called once the flags have been parsed.
-func (d *door) open() (err error) {
-	d.url, err = serverURL("-admin", d.flags.Addr)
-	return err
+// An adminRequest is one call of the admin API.
+type adminRequest struct {
+	method   string
+	path     string // unescaped, without the leading slash
+	query    url.Values
+	body     any    // sent as JSON, unless nil
+	notFound string // the likely cause of a 404; empty to show the server's message
 }
 
-func (d *door) close() { d.client.CloseIdleConnections() }
+// errUnexpectedResponse reports a response that is not what the admin API sends.
+var errUnexpectedResponse = errors.New("unexpected response: is -admin the address of the admin API?")
 
-// ask sends a request without a body, and reads the JSON of its answer into answer. Each part of the path is one
-// segment or more: what is in it is escaped, but for slashes.
-func (d *door) ask(ctx context.Context, method, path string, query url.Values, answer any) error {
-	u := *d.url
-	u.Path, u.RawQuery = "/"+path, query.Encode()
-	req, err := http.NewRequestWithContext(ctx, method, u.String(), http.NoBody)
+// do sends r and decodes the JSON response into result.
+func (c *adminClient) do(ctx context.Context, r adminRequest, result any) error {
+	base, err := serverURL("-admin", c.options.Addr)
 	if err != nil {
 		return err
 	}
-	if d.flags.Token != "" {
-		req.Header.Set("Authorization", "Bearer "+d.flags.Token)
-	}
-	at := proxy.Redact(d.url)
-	res, err := d.client.Do(req)
-	if err != nil {
-		return fmt.Errorf("ask the node at %s: %w", at, hinted(ctx, err, "is it running, and is -admin right?"))
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxDoorList))
-	if err != nil {
-		return fmt.Errorf("ask the node at %s: %w", at, err)
-	}
-	if err := d.refusal(res.StatusCode, body); err != nil {
-		return fmt.Errorf("the node at %s %w", at, err)
-	}
-	if err := json.Unmarshal(body, answer); err != nil {
-		return fmt.Errorf("the node at %s answers what is no JSON: is this the door of a node?", at)
+	if err := c.roundTrip(ctx, *base, r, result); err != nil {
+		return fmt.Errorf("admin API at %s: %w", proxy.Redact(base), err)
 	}
 	return nil
 }
 
-// refusal says what a status means, nil for yes.
-func (d *door) refusal(code int, body []byte) error {
-	switch {
-	case code == http.StatusOK:
-		return nil
-	case code == http.StatusUnauthorized && d.flags.Token == "":
-		return errors.New("asks for its token: set WEIR_ADMIN_TOKEN or -admin.token")
-	case code == http.StatusUnauthorized:
-		return errors.New("has another token than that of WEIR_ADMIN_TOKEN or -admin.token")
+func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, result any) error {
+	var body bytes.Buffer
+	if r.body != nil {
+		enc := json.NewEncoder(&body)
+		enc.SetEscapeHTML(false) // otherwise each "&" takes six bytes
+		if err := enc.Encode(r.body); err != nil {
+			return err
+		}
 	}
-	said := answer.Printable(strings.TrimSpace(string(body[:min(len(body), 300)])))
-	return fmt.Errorf("says no: %s", cmp.Or(said, http.StatusText(code)))
+	u.Path, u.RawQuery = "/"+r.path, r.query.Encode()
+	req, err := http.NewRequestWithContext(ctx, r.method, u.String(), &body)
+	if err != nil {
+		return err
+	}
+	if r.body != nil {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	if c.options.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.options.Token)
+	}
+	// The token must reach only this server, so the client uses no proxy and follows no redirect.
+	client := http.Client{
+		Transport:     &http.Transport{DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Timeout:       c.timeout,
+	}
+	res, err := client.Do(req)
+	if err != nil {
+		return hinted(ctx, err, "is weir running, and is -admin right?")
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
+	if err != nil {
+		return err
+	}
+	message := answer.Printable(strings.TrimSpace(string(text[:min(len(text), 300)])))
+	switch code := res.StatusCode; {
+	case code == http.StatusUnauthorized && c.options.Token == "":
+		return errors.New("a token is required: set WEIR_ADMIN_TOKEN or -admin.token")
+	case code == http.StatusUnauthorized:
+		return errors.New("the token is wrong: check WEIR_ADMIN_TOKEN or -admin.token")
+	case code == http.StatusNotFound && r.notFound != "":
+		return errors.New(r.notFound)
+	case code != http.StatusOK:
+		return fmt.Errorf("status %d: %s", code, cmp.Or(message, http.StatusText(code)))
+	case json.Unmarshal(text, result) != nil:
+		return fmt.Errorf("%.80q: %w", message, errUnexpectedResponse)
+	}
+	return nil
 }

@@ -16,7 +16,6 @@ import (
 func originsCommand(ctx context.Context, in invocation) error {
 	fs := flag.NewFlagSet("weir origins", flag.ContinueOnError)
 	b := newBoard(fs, in)
-	defer b.close()
 	drain := fs.String("drain", "", "send nobody new to the origin of this `name`. Live streams move elsewhere in their turn, where they can")
 	resume := fs.String("resume", "", "bring back the origin of this `name`")
 	if err := b.parse(fs, "Lists the origins of a running node and how they are. Before work on one, for example:\n\n  weir origins -drain 10.0.0.1:554"); err != nil {
@@ -29,7 +28,7 @@ func originsCommand(ctx context.Context, in invocation) error {
 	if name == "" {
 		return b.show(ctx, b.origins)
 	}
-	if err := b.ask(ctx, method, "origins/drain/"+name, nil, new(any)); err != nil {
+	if err := b.do(ctx, adminRequest{method: method, path: "origins/drain/" + name}, new(any)); err != nil {
 		return err
 	}
 	fmt.Fprintln(in.stdout, name, done)
@@ -38,7 +37,7 @@ func originsCommand(ctx context.Context, in invocation) error {
 
 func (b *board) origins(ctx context.Context) (any, *listing, error) {
 	var s origin.Status
-	if err := b.ask(ctx, http.MethodGet, "origins/list", nil, &s); err != nil {
+	if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "origins/list"}, &s); err != nil {
 		return nil, nil, err
 	}
 	t := &listing{head: []string{"ORIGIN", "FOR", "STATE", "SESSIONS", "DIALS", "FAILED", "WHY"}, wide: 6}

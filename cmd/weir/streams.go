@@ -25,14 +25,13 @@ type streamList struct {
 func streamsCommand(ctx context.Context, in invocation) error {
 	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
 	b := newBoard(fs, in)
-	defer b.close()
 	limit := fs.Int("limit", 100, "how many to list, up to 10000")
 	if err := b.parse(fs, "Lists what is watched on a running node, over RTSP and HTTP, with the most viewers first."); err != nil {
 		return err
 	}
 	return b.show(ctx, func(ctx context.Context) (any, *listing, error) {
 		var l streamList
-		if err := b.ask(ctx, http.MethodGet, "admission/streams", url.Values{"limit": {strconv.Itoa(*limit)}}, &l); err != nil {
+		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "admission/streams", query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
 			return nil, nil, err
 		}
 		return l, l.listing(), nil
@@ -58,8 +57,7 @@ func (l *streamList) listing() *listing {
 // drainCommand has load balancers send nobody to a running node.
 func drainCommand(ctx context.Context, in invocation) error {
 	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
-	b := &board{door: newDoor(fs), in: in}
-	defer b.close()
+	b := &board{adminClient: newAdminClient(fs), in: in}
 	end := fs.Bool("end", false, "have them send viewers again")
 	if err := b.parse(fs, "Has load balancers send nobody new to a running node, whose /readyz then says 503. Nobody is refused, and nobody has to leave."); err != nil {
 		return err
@@ -68,7 +66,7 @@ func drainCommand(ctx context.Context, in invocation) error {
 	if *end {
 		method, done = http.MethodDelete, "the node takes viewers again"
 	}
-	if err := b.ask(ctx, method, "admission/drain", nil, new(any)); err != nil {
+	if err := b.do(ctx, adminRequest{method: method, path: "admission/drain"}, new(any)); err != nil {
 		return err
 	}
 	fmt.Fprintln(in.stdout, done)

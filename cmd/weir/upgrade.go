@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"weir/proxy/admin"
 )
 
 // upgradePatience is longer than a node waits for its new process.
@@ -14,9 +16,7 @@ const upgradePatience = 2 * time.Minute
 // upgradeCommand has a new process take the place of a running one.
 func upgradeCommand(ctx context.Context, in invocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
-	d := newDoor(fs)
-	d.client.Timeout = upgradePatience
-	defer d.close()
+	client := &adminClient{admin.Flags(fs), upgradePatience}
 	if err := parseTool(fs, in, "[flags]", `Starts the program of a running node anew, with its command line, and has the new process take its place. Nobody is cut: the old process ends with its last viewer.
 
 It is for a new version, and for changes that a reload does not take over. If the new process does not serve, the old one goes on, and the reason is told. SIGUSR2 to the node does the same.`); err != nil {
@@ -25,13 +25,10 @@ It is for a new version, and for changes that a reload does not take over. If th
 	if fs.NArg() > 0 {
 		return fmt.Errorf("%q is no flag (%w)", fs.Arg(0), errUsage)
 	}
-	if err := d.open(); err != nil {
-		return err
-	}
 	ctx, stop := untilSignal(ctx, in.signals)
 	defer stop()
-	var s successor
-	if err := d.ask(ctx, http.MethodPost, "upgrade", nil, &s); err != nil {
+	var s struct{ PID int }
+	if err := client.do(ctx, adminRequest{method: http.MethodPost, path: "upgrade"}, &s); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintf(in.stdout, "process %d serves; the old one ends with its last viewer\n", s.PID)

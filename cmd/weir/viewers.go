@@ -39,7 +39,6 @@ type viewing struct {
 func viewersCommand(ctx context.Context, in invocation) error {
 	fs := flag.NewFlagSet("weir viewers", flag.ContinueOnError)
 	v := &viewing{board: newBoard(fs, in)}
-	defer v.close()
 	fs.StringVar(&v.kick, "kick", "", "throw out the viewer with this `ID`. They may not come back to that stream for a minute, or for -for")
 	fs.StringVar(&v.ban, "ban", "", "throw out all viewers of this `address` or prefix, and keep them out for a day, or for -for")
 	fs.StringVar(&v.unban, "unban", "", "let an `address` or prefix in again")
@@ -69,7 +68,7 @@ func (v *viewing) act(ctx context.Context, method, path, done string) error {
 	if v.span != 0 {
 		query.Set("for", v.span.String())
 	}
-	if err := v.ask(ctx, method, path, query, new(any)); err != nil {
+	if err := v.do(ctx, adminRequest{method: method, path: path, query: query}, new(any)); err != nil {
 		return err
 	}
 	fmt.Fprintln(v.in.stdout, done)
@@ -84,7 +83,7 @@ func (v *viewing) look(ctx context.Context) (any, *listing, error) {
 		}
 	}
 	var l viewerList
-	if err := v.ask(ctx, http.MethodGet, "admission/viewers", query, &l); err != nil {
+	if err := v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l); err != nil {
 		return nil, nil, err
 	}
 	t := &listing{head: []string{"ID", "ADDRESS", "USER", "PATH", "VIA", "SINCE", "SENT"}, wide: 3}
