@@ -1,17 +1,18 @@
+// Package agent implements weir agent, which runs next to an unmodified origin server and reports its health and
+// load to edges and load balancers.
 package main
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
-	"io"
 	"os"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/passthrough"
+	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
 )
@@ -28,7 +29,9 @@ const (
 // An agentConfig is what an agent's flags say. Of config it has what reads flags and
 // makes the log, the door and the cluster.
 type agentConfig struct {
-	config
+	*commonConfig
+	admin        *admin.Options
+	cluster      *cluster.Options
 	origin       *passthrough.AgentOptions
 	notice       time.Duration
 	drain, ready bool
@@ -37,6 +40,7 @@ type agentConfig struct {
 // agentCommand is the process beside an origin that knows nothing of it.
 func agentCommand(ctx context.Context, in invocation) error {
 	c := newAgentConfig()
+	c.release = in.version
 	if err := c.parse(in.args); err != nil {
 		return err
 	}
@@ -59,23 +63,15 @@ func agentCommand(ctx context.Context, in invocation) error {
 }
 
 func newAgentConfig() *agentConfig {
-	fs := flag.NewFlagSet("weir agent", flag.ContinueOnError)
-	fs.SetOutput(io.Discard) // mistakes are reported once, by main
-	c := &agentConfig{config: config{fs: fs, admin: admin.Flags(fs), cluster: cluster.Flags(fs)}, origin: passthrough.AgentFlags(fs)}
+	common := newCommonConfig("weir agent")
+	fs := common.fs
+	c := &agentConfig{commonConfig: common, admin: admin.Flags(fs), cluster: cluster.Flags(fs), origin: passthrough.AgentFlags(fs)}
 	c.set("admin", agentDoor)
 	fs.BoolVar(&c.drain, "drain", false, "tell the agent that runs here, at -admin, to take its origin out of rotation, until -ready or until the agent starts anew. Nobody who is connected is cut")
 	fs.BoolVar(&c.ready, "ready", false, "tell the agent that runs here, at -admin, to bring its origin back into rotation")
 	fs.DurationVar(&c.notice, "drain.notice", 5*time.Second, "how long the agent says that its origin is going, after a signal, before it leaves. Less than a balancer's check interval loses viewers. A second signal does not wait")
-	c.logFlags()
-	fs.String("config", "", "`file` in YAML with the flags' names as keys. The command line and the environment win over it")
 	c.manual = func() manual { return newManual(fs, "weir agent [flags]", agentText) }
 	return c
-}
-
-// logFlags are those of an edge.
-func (c *agentConfig) logFlags() {
-	c.fs.StringVar(&c.logLevel, "log.level", "info", "`debug|info|warn|error`: the least important messages to log")
-	c.fs.StringVar(&c.logFormat, "log.format", "", "`console|json`: how messages are written. Empty: console on a terminal, otherwise json")
 }
 
 // agentText says what an agent is for.
@@ -105,12 +101,7 @@ func (c *agentConfig) complete() error {
 	if c.notice < 0 {
 		errs = append(errs, fmt.Errorf("-drain.notice %v: must not be negative", c.notice))
 	}
-	if _, err := zap.ParseAtomicLevel(c.logLevel); err != nil {
-		errs = append(errs, fmt.Errorf("-log.level: %w", err))
-	}
-	if f := c.logFormat; f != "" && f != "console" && f != "json" {
-		errs = append(errs, fmt.Errorf("-log.format %q: must be console or json", f))
-	}
+	errs = append(errs, c.validateLog())
 	return errors.Join(errs...)
 }
 
@@ -121,4 +112,54 @@ func (c *agentConfig) identity() cluster.Identity {
 		id.Services = append(id.Services, cluster.Service{Proto: s.Proto, Host: s.Host, Port: s.Port})
 	}
 	return id
+}
+
+// An agentNode is a running agent: its parts in the order in which they start.
+type agentNode struct {
+	log    *zap.Logger
+	admin  *admin.Admin
+	parts  []admin.Named    // without the admin door
+	peers  *cluster.Cluster // nil without
+	notice time.Duration
+}
+
+// newAgentNode builds all parts and binds their sockets. Nothing runs yet.
+func newAgentNode(c *agentConfig, log *zap.Logger, level zap.AtomicLevel) (*agentNode, error) {
+	reg := newRegistry()
+	n := &agentNode{log: log, notice: c.notice}
+	peers := proxy.Alone
+	if !c.cluster.Off() {
+		gossip, err := cluster.New(cluster.Config{Options: *c.cluster, Identity: c.identity(), Metrics: reg, Log: log})
+		if err != nil {
+			return nil, err
+		}
+		peers, n.peers = gossip, gossip
+		n.parts = append(n.parts, admin.Named{Name: "cluster", Part: gossip})
+	}
+	a, err := passthrough.NewAgent(*c.origin, peers, reg, log)
+	if err != nil {
+		return nil, err
+	}
+	n.parts = append(n.parts, admin.Named{Name: "agent", Part: a})
+	n.admin, err = admin.New(*c.admin, admin.Config{Parts: n.parts, Level: level, Metrics: reg, Version: c.release, Log: log})
+	return n, err
+}
+
+// run runs the agent until a signal arrives, ctx is done or a part fails. It then reports the origin as draining, and
+// returns. A second signal returns [cli.ErrAborted] at once, with parts still running.
+func (n *agentNode) run(ctx context.Context, signals <-chan os.Signal) error {
+	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopServing()
+	go heedHangups(serving, func() error { return reloadKeys(n.peers) }, n.log)
+	parts := startParts(ctx, n.admin, n.parts, n.log)
+	go tellSystemd(serving, n.admin.Live, n.log)
+	select {
+	case sig := <-signals:
+		n.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", n.notice))
+	case <-ctx.Done():
+	case err := <-parts.Failed():
+		n.log.Error("part failed", zap.Error(err))
+		return errors.Join(err, parts.Shutdown(0, signals))
+	}
+	return parts.Shutdown(n.notice, signals)
 }

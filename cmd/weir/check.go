@@ -1,3 +1,4 @@
+// Package tools implements the commands check, group, load, passwd, sign and warm.
 package main
 
 import (

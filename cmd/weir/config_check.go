@@ -37,6 +37,7 @@ func (c *config) complaints(parsed error) (texts []string) {
 		return []string{parsed.Error()}
 	}
 	all := slices.Clone(c.wrong)
+	c.isolated = map[*setting][]alone{}
 	for _, err := range []error{c.validate(), c.validateModes(), c.front.ReadFiles(), c.validateGate()} {
 		if err == nil {
 			continue
@@ -92,7 +93,7 @@ func (c *config) lineOf(text string, named []string) int {
 	for _, name := range named {
 		for _, s := range c.settings {
 			if s.name == name {
-				return s.lineOf(text)
+				return c.lineOfValue(s, text)
 			}
 		}
 	}
@@ -101,17 +102,17 @@ func (c *config) lineOf(text string, named []string) int {
 
 // lineOf is the line of the value that causes the message by itself, or else of the last one that
 // the message shows.
-func (s *setting) lineOf(text string) int {
+func (c *config) lineOfValue(s *setting, text string) int {
 	line := s.values[0].line
 	if len(s.values) == 1 {
 		return line
 	}
-	if s.alone == nil {
+	if c.isolated[s] == nil {
 		for _, v := range s.values {
-			s.alone = append(s.alone, newAlone(s.name, v.text))
+			c.isolated[s] = append(c.isolated[s], newAlone(s.name, v.text))
 		}
 	}
-	for i, a := range s.alone {
+	for i, a := range c.isolated[s] {
 		if strings.Contains(a.wrong, text) {
 			return s.values[i].line
 		}

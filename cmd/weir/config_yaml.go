@@ -28,7 +28,6 @@ var errNoSetting = errors.New("must be KEY: VALUE, with a blank behind the colon
 type setting struct {
 	name   string
 	values []scalar
-	alone  []alone // of the values; nil until somebody looks
 }
 
 // A scalar is a value as it is written.

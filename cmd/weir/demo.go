@@ -1,3 +1,4 @@
+// Package demo implements weir demo, which runs two origins, an edge and some viewers in one process.
 package main
 
 import (
@@ -31,6 +32,7 @@ It also takes all flags of the edge: see weir -h all.`
 // front of them, and a few viewers so that there is something to see.
 func demo(ctx context.Context, in invocation) error {
 	c := newConfig("weir demo")
+	c.release = in.version
 	for name, value := range map[string]string{"rtsp": "127.0.0.1:8554", "http": "127.0.0.1:8080",
 		"splitter.udp": "127.0.0.1:8000", "log.level": "warn", "drain.notice": "0s"} {
 		c.set(name, value)
@@ -135,15 +137,6 @@ func (d *demonstration) build(c *config, log *zap.Logger, level zap.AtomicLevel)
 	}
 	d.node, err = newNode(c, log, level)
 	return err
-}
-
-// spawn runs a function in the background; stop asks it to end and waits for it,
-// and may be called again.
-func spawn(ctx context.Context, run func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { run(ctx) })
-	return func() { cancel(); wg.Wait() }
 }
 
 // forward hands on signals until done.

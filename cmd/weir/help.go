@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -34,15 +35,6 @@ More:     weir -h all          every flag; weir -h cache: those of one group
 Commands: demo (see it all on this machine), agent, check, completion, config,
           drain, group, load, man, origins, passwd, purge, sign, streams,
           upgrade, viewers, warm
-`
-
-// firstSteps is for a person who types weir and nothing else.
-const firstSteps = `weir stands between viewers and origin servers. Begin with one of these:
-
-  weir demo                              see it all on this machine
-  weir -origin rtsp://10.0.0.1:554       your camera or media server
-  weir -origin http://10.0.0.1           your HLS, DASH or files, cached
-  weir -h                                the most important flags
 `
 
 // A group is flags that belong together. Their names begin with one of the prefixes.
@@ -78,16 +70,7 @@ func helpCommand(ctx context.Context, in invocation) error {
 		in.args = []string{"-h"}
 		return cmd(ctx, in)
 	}
-	return helpWanted{edgeManual(newConfig("weir").fs), topic}
-}
-
-// edgeManual is the manual of the edge.
-func edgeManual(fs *flag.FlagSet) manual {
-	return newManual(fs, "weir [flags]", `Stands between viewers and origins, for example:
-
-  weir -origin rtsp://10.0.0.1:554
-
-Every flag can stand in the environment (WEIR_SPLITTER_LINGER=20s) or in -config.`)
+	return helpWanted{manual: edgeManual(newConfig("weir").fs), topic: topic}
 }
 
 // print writes the manual. That of the edge is long: it is printed by topics.
@@ -153,4 +136,19 @@ func describe(w io.Writer, options []option) {
 		}
 		fmt.Fprint(w, "\n\n")
 	}
+}
+
+// manuals returns the manual of the edge, then those of the other commands by name.
+func manuals() []manual {
+	all := []manual{readManual("", serve)}
+	for _, name := range slices.Sorted(maps.Keys(commands())) {
+		all = append(all, readManual(name, commands()[name]))
+	}
+	return all
+}
+
+func readManual(name string, c command) manual {
+	help, _ := errors.AsType[helpWanted](c(context.Background(), invocation{args: []string{"-h"}, stdout: io.Discard, stderr: io.Discard}))
+	help.command = name
+	return help.manual
 }

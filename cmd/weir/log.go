@@ -12,7 +12,7 @@ import (
 
 // logger makes the node's log on w, and the level that can be changed while it
 // runs. What Go's standard log is told goes there, too.
-func (c *config) logger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
+func (c *commonConfig) logger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
 	level, err := zap.ParseAtomicLevel(c.logLevel)
 	if err != nil {
 		level = zap.NewAtomicLevel() // validate reports it

@@ -10,17 +10,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
-
-	"go.uber.org/zap"
-
-	"weir/proxy/inherit"
 )
 
 // Exit codes.
@@ -30,9 +25,6 @@ const (
 	exitUsage  = 2
 	exitTwice  = 130 // a second signal
 )
-
-// errUsage is wrapped by errors of a command line that cannot be read.
-var errUsage = errors.New("-h tells the flags")
 
 func main() { os.Exit(run()) }
 
@@ -48,7 +40,7 @@ func run() int {
 			return exitUsage
 		}
 	}
-	err := cmd(context.Background(), invocation{args, signals, os.Stdout, os.Stderr})
+	err := cmd(context.Background(), invocation{args: args, signals: signals, stdout: os.Stdout, stderr: os.Stderr, version: release()})
 	if help, ok := errors.AsType[helpWanted](err); ok {
 		err = help.print(os.Stdout)
 	}
@@ -63,13 +55,6 @@ func run() int {
 		return exitUsage
 	}
 	return exitFailed
-}
-
-// An invocation is what a command is given.
-type invocation struct {
-	args           []string
-	signals        <-chan os.Signal
-	stdout, stderr io.Writer
 }
 
 // A command is one of weir's.
@@ -96,45 +81,4 @@ func noCommand(name string) string {
 		return fmt.Sprintf("no command %q%s", name, didYouMean(near))
 	}
 	return fmt.Sprintf("no command %q; there are %s, and weir alone is the edge", name, commandNames(", "))
-}
-
-// serve is the edge node.
-func serve(ctx context.Context, in invocation) (err error) {
-	c := newConfig("weir")
-	if c.estate, err = inherit.Claim(); err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			c.estate.Serving(err)
-		}
-	}()
-	if err := c.parse(in.args); errors.Is(err, errUsage) {
-		c.mistakes = err // newNode reports it with all others
-	} else if err != nil {
-		return err
-	}
-	if c.version {
-		fmt.Fprintln(in.stdout, versionLine())
-		return nil
-	}
-	idle := c.untouched()
-	if idle && terminal(in.stderr) {
-		fmt.Fprint(in.stderr, firstSteps)
-		return nil
-	}
-	c.again = func() (*config, error) { next := newConfig("weir"); return next, next.parse(in.args) }
-	log, level := c.logger(in.stderr)
-	if idle {
-		log.Warn("nothing is configured: begin with weir -origin rtsp://HOST, with weir demo, or with weir -h")
-	}
-	if strays := c.strays(os.Environ()); len(strays) > 0 {
-		log.Warn("no flag is named as these variables are", zap.Strings("environment", strays))
-	}
-	c.warn(log)
-	n, err := newNode(c, log, level)
-	if err != nil {
-		return err
-	}
-	return n.run(ctx, in.signals)
 }

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -48,21 +45,6 @@ func newManual(fs *flag.FlagSet, synopsis, text string) manual {
 		m.options = append(m.options, option{f.Name, value, text})
 	})
 	return m
-}
-
-// manuals returns the manual of the edge, then those of the other commands by name.
-func manuals() []manual {
-	all := []manual{readManual("", serve)}
-	for _, name := range slices.Sorted(maps.Keys(commands())) {
-		all = append(all, readManual(name, commands()[name]))
-	}
-	return all
-}
-
-func readManual(name string, c command) manual {
-	help, _ := errors.AsType[helpWanted](c(context.Background(), invocation{args: []string{"-h"}, stdout: io.Discard, stderr: io.Discard}))
-	help.command = name
-	return help.manual
 }
 
 // brief is the beginning of a text, for lists.

@@ -15,6 +15,7 @@ import (
 	"weir/admission"
 	"weir/passthrough"
 	"weir/proxy"
+	"weir/proxy/access"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
 	"weir/proxy/front"
@@ -25,9 +26,6 @@ import (
 // quickDrain is how long viewers may stay when a person at a terminal ends the
 // node.
 const quickDrain = 3 * time.Second
-
-// errTwice says that a second signal came: everything ends at once.
-var errTwice = errors.New("second signal")
 
 // A node is one edge: its parts in the order in which they start. They end in
 // the opposite order.
@@ -109,7 +107,7 @@ func newNode(c *config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 		return nil, err
 	}
 	n.parts = append(n.parts, admin.Named{Name: "front", Part: n.front})
-	n.admin, err = admin.New(*c.admin, admin.Config{Parts: n.parts, Level: level, Metrics: reg, Version: release(), Estate: c.estate, Log: log, Routes: n.changes(c, gate, balancer, level)})
+	n.admin, err = admin.New(*c.admin, admin.Config{Parts: n.parts, Level: level, Metrics: reg, Version: c.release, Estate: c.estate, Log: log, Routes: n.changes(c, gate, balancer, level)})
 	if err != nil {
 		return nil, err
 	}
@@ -191,4 +189,18 @@ func (n *node) run(ctx context.Context, signals <-chan os.Signal) error {
 		n.front.SetDrainTimeout(quickDrain)
 	}
 	return errors.Join(err, parts.Shutdown(notice, signals))
+}
+
+// addAccessLog stands a log around the gate and around the ladder, if there is to be one. It starts before
+// the parts that have viewers, and so ends after them: the last viewers have their lines, too.
+func (n *node) addAccessLog(c *config, gate *admission.Gate) (keeper proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
+	if c.access.File == "" {
+		return gate, gate.Wrap, nil
+	}
+	l, err := access.New(*c.access, os.Stdout, n.log)
+	if err != nil {
+		return nil, nil, err
+	}
+	n.parts = append(n.parts, admin.Named{Name: "access-log", Part: l})
+	return l.Gate(gate), func(h proxy.Handler) proxy.Handler { return l.Wrap(gate.Wrap(h)) }, nil
 }

@@ -156,7 +156,7 @@ func TestPurgeCommandStops(t *testing.T) {
 	}))
 	defer silent.Close()
 	var out bytes.Buffer
-	err := purgeCommand(context.Background(), invocation{[]string{"-admin", silent.URL, "-prefix", "/"}, signals, &out, &out})
+	err := purgeCommand(context.Background(), invocation{args: []string{"-admin", silent.URL, "-prefix", "/"}, signals: signals, stdout: &out, stderr: &out})
 	if !errors.Is(err, errInterrupted) {
 		t.Errorf("%v, want %v", err, errInterrupted)
 	}

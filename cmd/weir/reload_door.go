@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 
@@ -86,20 +85,4 @@ func visible(f *flag.Flag) string {
 		return `"***"`
 	}
 	return inYAML(f, value)
-}
-
-// source is where the value of a flag comes from; "" for its default.
-func (c *config) source(name string) string {
-	if slices.Contains(c.given, name) {
-		return "command line"
-	}
-	if os.Getenv(envName(name)) != "" {
-		return envName(name)
-	}
-	for _, s := range c.settings {
-		if s.name == name {
-			return fmt.Sprintf("%s, line %d", c.fs.Lookup("config").Value, s.values[0].line)
-		}
-	}
-	return ""
 }

@@ -53,22 +53,3 @@ func (l *streamList) listing() *listing {
 	}
 	return t
 }
-
-// drainCommand has load balancers send nobody to a running node.
-func drainCommand(ctx context.Context, in invocation) error {
-	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
-	b := &board{adminClient: newAdminClient(fs), in: in}
-	end := fs.Bool("end", false, "have them send viewers again")
-	if err := b.parse(fs, "Has load balancers send nobody new to a running node, whose /readyz then says 503. Nobody is refused, and nobody has to leave."); err != nil {
-		return err
-	}
-	method, done := http.MethodPut, "the node drains"
-	if *end {
-		method, done = http.MethodDelete, "the node takes viewers again"
-	}
-	if err := b.do(ctx, adminRequest{method: method, path: "admission/drain"}, new(any)); err != nil {
-		return err
-	}
-	fmt.Fprintln(in.stdout, done)
-	return nil
-}

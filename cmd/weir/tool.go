@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 )
 
 // parseTool parses the command line of a command that speaks to a node: then the
@@ -92,4 +93,13 @@ func counted(n int, noun string) string {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// spawn runs a function in the background; stop asks it to end and waits for it,
+// and may be called again.
+func spawn(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { run(ctx) })
+	return func() { cancel(); wg.Wait() }
 }

@@ -17,17 +17,3 @@ func release() string {
 	}
 	return cmp.Or(version, recorded, "dev")
 }
-
-func versionLine() string {
-	line := "weir " + release()
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return line
-	}
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" {
-			line += " " + s.Value
-		}
-	}
-	return line + " " + info.GoVersion
-}

@@ -226,7 +226,7 @@ func TestWarmStops(t *testing.T) {
 	stdin, typist := io.Pipe()
 	defer typist.Close()
 	var out, errs bytes.Buffer
-	err := warm(context.Background(), invocation{[]string{"-edge", endless.URL, "/a", "-"}, signals, &out, &errs}, stdin)
+	err := warm(context.Background(), invocation{args: []string{"-edge", endless.URL, "/a", "-"}, signals: signals, stdout: &out, stderr: &errs}, stdin)
 	if !errors.Is(err, errInterrupted) || !strings.HasPrefix(out.String(), "0 URLs") {
 		t.Errorf("%v, %q", err, out.String())
 	}
