@@ -23,34 +23,32 @@ const breaks = `
 func TestPageComesBack(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
-		n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", edgetest.Origin(t, origintest.Options{}).URL())
-		page := openTab(t, "about:blank")
-		page.call("Page.enable", nil, &struct{}{})
-		page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": breaks}, &struct{}{})
-		page.call("Page.navigate", map[string]any{"url": "http://" + n.front.HTTPAddr().String() + demoPath + "/"}, &struct{}{})
-		var sockets int
-		proxytest.WaitFor(t, "the page is there", func() bool {
-			page.eval("document.readyState === 'complete' && window.sockets ? sockets.length : -1", &sockets)
-			return sockets >= 0
-		})
-		if sockets > 0 {
-			t.Error("the page asks for the stream before somebody looks")
-		}
-		plays := func(what string, want int) {
-			t.Helper()
-			proxytest.WaitFor(t, what, func() bool {
-				var now pageReport
-				page.eval(howItPlays, &now)
-				page.eval("sockets.length", &sockets)
-				return sockets >= want && now.Frames > 0 && now.Message == ""
-			})
-		}
-		page.eval("away = false, document.dispatchEvent(new Event('visibilitychange'))", new(bool))
-		plays("pictures", 1)
-		page.eval("away = true, document.querySelector('video').muted = false, sockets.at(-1).close(), true", new(bool))
-		plays("another connection in the background", 2)
-		page.eval("sockets.at(-1).onmessage = null, sockets.at(-1).close = () => {}, late(), true", new(bool))
-		plays("another connection behind a dead one", 3)
+	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", edgetest.Origin(t, origintest.Options{}).URL())
+	page := openTab(t, "about:blank")
+	page.call("Page.enable", nil, &struct{}{})
+	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": breaks}, &struct{}{})
+	page.call("Page.navigate", map[string]any{"url": "http://" + n.front.HTTPAddr().String() + demoPath + "/"}, &struct{}{})
+	var sockets int
+	proxytest.WaitFor(t, "the page is there", func() bool {
+		page.eval("document.readyState === 'complete' && window.sockets ? sockets.length : -1", &sockets)
+		return sockets >= 0
 	})
+	if sockets > 0 {
+		t.Error("the page asks for the stream before somebody looks")
+	}
+	plays := func(what string, want int) {
+		t.Helper()
+		proxytest.WaitFor(t, what, func() bool {
+			var now pageReport
+			page.eval(howItPlays, &now)
+			page.eval("sockets.length", &sockets)
+			return sockets >= want && now.Frames > 0 && now.Message == ""
+		})
+	}
+	page.eval("away = false, document.dispatchEvent(new Event('visibilitychange'))", new(bool))
+	plays("pictures", 1)
+	page.eval("away = true, document.querySelector('video').muted = false, sockets.at(-1).close(), true", new(bool))
+	plays("another connection in the background", 2)
+	page.eval("sockets.at(-1).onmessage = null, sockets.at(-1).close = () => {}, late(), true", new(bool))
+	plays("another connection behind a dead one", 3)
 }

@@ -22,7 +22,7 @@ import (
 func TestLiveDASHPlays(t *testing.T) {
 	needBrowser(t, "shaka-player.compiled.js")
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		const keys = "k1 0123456789abcdef0123456789abcdef"
 		file := filepath.Join(t.TempDir(), "keys")
 		proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
@@ -44,10 +44,9 @@ func TestLiveDASHPlays(t *testing.T) {
 		page := liveTab(t, "dash "+manifest, "shaka "+manifest)
 		var now []liveReport
 		// Times in a manifest are those of the clock: what is shown then was taken after a moment.
-		shows := func(what string, after time.Time) {
+		shows := func(what string, after time.Time) error {
 			t.Helper()
-			proxytest.WaitFor(t, what, func() bool {
-				page.eval("window.look ? look() : null", &now)
+			err := page.awaitPlayers(what, &now, func() bool {
 				for _, r := range now {
 					if r.First == 0 || r.Time < float64(after.UnixMilli())/1000 {
 						return false
@@ -56,13 +55,15 @@ func TestLiveDASHPlays(t *testing.T) {
 				return len(now) == 2
 			})
 			for _, r := range now {
-				t.Logf("%s: %+v", what, r)
-				if r.Width != 640 || strings.Contains(strings.Join(r.Errors, " "), "fatal") {
-					t.Errorf("%s: %d pixels wide, errors: %v", what, r.Width, r.Errors)
+				if err == nil && r.Width != 640 {
+					t.Errorf("%s: width %d, want 640", what, r.Width)
 				}
 			}
+			return err
 		}
-		shows("both play", time.Now())
+		if err := shows("both play", time.Now()); err != nil {
+			return err
+		}
 		page.photograph("dash")
 		if f := feedOf(n); f.Watching != 1 {
 			t.Errorf("%d viewers, want the browser", f.Watching)
@@ -73,8 +74,10 @@ func TestLiveDASHPlays(t *testing.T) {
 			}
 		}
 		proxytest.WaitFor(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
-		shows("another source", time.Now().Add(time.Second))
+		if err := shows("another source", time.Now().Add(time.Second)); err != nil {
+			return err
+		}
 		answers.Store(edge())
-		shows("another edge", time.Now().Add(2*time.Second))
+		return shows("another edge", time.Now().Add(2*time.Second))
 	})
 }

@@ -19,7 +19,7 @@ import (
 func TestHLSOutlivesEdge(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		origin := edgetest.Origin(t, origintest.Options{})
 		key := filepath.Join(t.TempDir(), "keys")
 		proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
@@ -41,24 +41,21 @@ func TestHLSOutlivesEdge(t *testing.T) {
 		}
 		page := liveTab(t, "hls http://"+hosts[plays]+httpPort+demoPath+"/index.m3u8")
 		var now []liveReport
-		more := func(what string, frames int) {
+		more := func(what string, frames int) error {
 			t.Helper()
 			until := -1
-			proxytest.WaitFor(t, what, func() bool {
-				page.eval("window.look ? look() : null", &now)
+			return page.awaitPlayers(what, &now, func() bool {
 				if until < 0 && len(now) == 1 && now[0].Frames > 0 {
 					until = now[0].Frames + frames
 				}
 				return until > 0 && now[0].Frames > until
 			})
-			t.Logf("%s: %+v", what, now[0])
-			if strings.Contains(strings.Join(now[0].Errors, " "), "fatal") {
-				t.Errorf("%s: %v", what, now[0].Errors)
-			}
 		}
-		more("plays", 150)
+		if err := more("plays", 150); err != nil {
+			return err
+		}
 		edges[packs].Kill()
-		more("goes on", 250) // more than it has in its buffer
+		return more("goes on", 250) // more than it has in its buffer
 	})
 }
 

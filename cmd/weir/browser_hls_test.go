@@ -13,30 +13,31 @@ import (
 func TestLiveHLSPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
 		n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL())
 		path := "hls http://" + n.front.HTTPAddr().String() + demoPath
 		page := liveTab(t, path+"/index.m3u8", path+"/plain.m3u8")
 		var now []liveReport
-		plays := func(seconds float64) {
+		plays := func(seconds float64) error {
 			t.Helper()
 			var from []float64
-			proxytest.WaitFor(t, "both play on", func() bool {
-				page.eval("window.look ? look() : null", &now)
+			err := page.awaitPlayers("both play on", &now, func() bool {
 				if from == nil && len(now) == 2 && now[0].First > 0 && now[1].First > 0 {
 					from = []float64{now[0].Time, now[1].Time}
 				}
 				return from != nil && now[0].Time > from[0]+seconds && now[1].Time > from[1]+seconds
 			})
 			for _, r := range now {
-				t.Logf("%+v", r)
-				if r.Width != 640 || strings.Contains(strings.Join(r.Errors, " "), "fatal") {
-					t.Errorf("%d pixels wide, errors: %v", r.Width, r.Errors)
+				if err == nil && r.Width != 640 {
+					t.Errorf("width %d, want 640", r.Width)
 				}
 			}
+			return err
 		}
-		plays(8)
+		if err := plays(8); err != nil {
+			return err
+		}
 		if *strict && now[0].Behind > 1.5 {
 			t.Errorf("%.1f s behind live, want 1.5", now[0].Behind)
 		}
@@ -47,9 +48,12 @@ func TestLiveHLSPlays(t *testing.T) {
 			}
 		}
 		proxytest.WaitFor(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
-		plays(10)
+		if err := plays(10); err != nil {
+			return err
+		}
 		if f := feedOf(n); f.Watching != 1 {
 			t.Errorf("%d viewers, want the browser", f.Watching)
 		}
+		return nil
 	})
 }

@@ -1,11 +1,15 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"weir/proxy/proxytest"
 )
 
 // A liveReport is what a viewer has seen.
@@ -29,4 +33,21 @@ func liveTab(t testing.TB, plays ...string) *tab {
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return openTab(t, server.URL+"/live.html?"+query.Encode())
+}
+
+// awaitPlayers polls the players of a page that liveTab opened until done returns true. It returns an error if a player
+// gives up, which hls.js, dash.js and Shaka do when the machine pauses.
+func (b *tab) awaitPlayers(what string, reports *[]liveReport, done func() bool) (err error) {
+	b.t.Helper()
+	proxytest.WaitFor(b.t, what, func() bool {
+		b.eval("window.look ? look() : null", reports)
+		for _, r := range *reports {
+			if strings.Contains(strings.Join(r.Errors, " "), "fatal") {
+				err = fmt.Errorf("%s: the player gave up: %v", what, r.Errors)
+			}
+		}
+		return err != nil || done()
+	})
+	b.t.Logf("%s: %+v", what, *reports)
+	return err
 }

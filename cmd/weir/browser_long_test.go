@@ -104,34 +104,32 @@ func TestWallPlaysOn(t *testing.T) {
 	}
 	proxytest.Need(t, chromium, chromium)
 	const frames = 20
-	patiently(t, func(t testing.TB) {
-		origin := edgetest.Origin(t, origintest.Options{Clip: pictureClip(t, t.TempDir(), "160x90", "60k", 50)})
-		page, _ := openWall(t, origin, frames)
-		var shown []int
-		look := func() {
-			page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
-				.map(v => v ? v.getVideoPlaybackQuality().totalVideoFrames : 0)`, &shown)
-		}
-		allPlay := func(what string, from []int) {
-			t.Helper()
-			proxytest.WaitFor(t, what, func() bool {
-				look()
-				on := 0
-				for i, k := range shown {
-					if k > from[i]+25 {
-						on++
-					}
+	origin := edgetest.Origin(t, origintest.Options{Clip: pictureClip(t, t.TempDir(), "160x90", "60k", 50)})
+	page, _ := openWall(t, origin, frames)
+	var shown []int
+	look := func() {
+		page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
+			.map(v => v ? v.getVideoPlaybackQuality().totalVideoFrames : 0)`, &shown)
+	}
+	allPlay := func(what string, from []int) {
+		t.Helper()
+		proxytest.WaitFor(t, what, func() bool {
+			look()
+			on := 0
+			for i, k := range shown {
+				if k > from[i]+25 {
+					on++
 				}
-				return on == frames
-			})
-		}
-		allPlay("all show pictures", make([]int, frames))
-		origin.Die()
-		<-time.After(3 * time.Second)
-		look()
-		from := slices.Clone(shown)
-		proxytest.Must(t, origin.Revive())
-		allPlay("all go on", from)
-		page.photograph("wall20")
-	})
+			}
+			return on == frames
+		})
+	}
+	allPlay("all show pictures", make([]int, frames))
+	origin.Die()
+	<-time.After(3 * time.Second)
+	look()
+	from := slices.Clone(shown)
+	proxytest.Must(t, origin.Revive())
+	allPlay("all go on", from)
+	page.photograph("wall20")
 }

@@ -48,45 +48,43 @@ func feedOf(n *node) (f splitter.FeedStatus) {
 func TestPagePlays(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
-		const keys = "k1 0123456789abcdef0123456789abcdef"
-		file := filepath.Join(t.TempDir(), "keys")
-		proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
-		token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
-		proxytest.Must(t, err)
-		origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
-		n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL(),
-			"-admission.keys", file, "-admission.carry", "off")
-		page := openTab(t, "http://"+n.front.HTTPAddr().String()+demoPath+"/?latency&token="+token)
-		var now pageReport
-		plays := func(more int) {
-			t.Helper()
-			until := now.Frames + more
-			proxytest.WaitFor(t, "pictures, live", func() bool {
-				page.eval(howItPlays, &now)
-				return now.Frames > until && now.Width == 640 && now.Behind < 0.5 && now.Message == ""
-			})
-		}
-		plays(25)
-		t.Logf("%.2f s behind the newest picture", now.Behind)
-		page.photograph("player")
-		for _, o := range origins {
-			if strings.HasSuffix(o.URL(), "//"+feedOf(n).Origin) {
-				o.Die()
-			}
-		}
-		proxytest.WaitFor(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
-		plays(25)
-		if f := feedOf(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
-			t.Errorf("%d viewers after the source was replaced, want the one", f.Watching)
-		}
-		page.call("Page.enable", nil, &struct{}{})
-		page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
-		page.call("Page.reload", nil, &struct{}{})
-		proxytest.WaitFor(t, "a browser that cannot play it says so", func() bool {
+	const keys = "k1 0123456789abcdef0123456789abcdef"
+	file := filepath.Join(t.TempDir(), "keys")
+	proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
+	token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
+	proxytest.Must(t, err)
+	origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
+	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL(),
+		"-admission.keys", file, "-admission.carry", "off")
+	page := openTab(t, "http://"+n.front.HTTPAddr().String()+demoPath+"/?latency&token="+token)
+	var now pageReport
+	plays := func(more int) {
+		t.Helper()
+		until := now.Frames + more
+		proxytest.WaitFor(t, "pictures, live", func() bool {
 			page.eval(howItPlays, &now)
-			return strings.Contains(now.Message, "cannot play")
+			return now.Frames > until && now.Width == 640 && now.Behind < 0.5 && now.Message == ""
 		})
+	}
+	plays(25)
+	t.Logf("%.2f s behind the newest picture", now.Behind)
+	page.photograph("player")
+	for _, o := range origins {
+		if strings.HasSuffix(o.URL(), "//"+feedOf(n).Origin) {
+			o.Die()
+		}
+	}
+	proxytest.WaitFor(t, "another pull", func() bool { f := feedOf(n); return f.Pulls == 2 && f.State == "up" })
+	plays(25)
+	if f := feedOf(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
+		t.Errorf("%d viewers after the source was replaced, want the one", f.Watching)
+	}
+	page.call("Page.enable", nil, &struct{}{})
+	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
+	page.call("Page.reload", nil, &struct{}{})
+	proxytest.WaitFor(t, "a browser that cannot play it says so", func() bool {
+		page.eval(howItPlays, &now)
+		return strings.Contains(now.Message, "cannot play")
 	})
 }
 
@@ -113,25 +111,23 @@ func TestPageWall(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
 	const frames = 8
-	patiently(t, func(t testing.TB) {
-		origin := edgetest.Origin(t, origintest.Options{})
-		page, edge := openWall(t, origin, frames)
-		proxytest.WaitFor(t, "all show pictures", func() bool {
-			var playing int
-			page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
-				.filter(v => v && v.getVideoPlaybackQuality().totalVideoFrames > 10).length`, &playing)
-			return playing == frames
-		})
-		page.photograph("wall")
-		res, err := http.Get(edge + demoPath + "/live.mp4") // somebody watches on
-		proxytest.Must(t, err)
-		defer res.Body.Close()
-		page.call("Page.navigate", map[string]any{"url": edge + "/"}, &struct{}{})
-		proxytest.WaitFor(t, "the list has a picture", func() bool {
-			var width int
-			page.eval(`(document.querySelector('li video') || {}).videoWidth || 0`, &width)
-			return width == 640
-		})
-		page.photograph("list")
+	origin := edgetest.Origin(t, origintest.Options{})
+	page, edge := openWall(t, origin, frames)
+	proxytest.WaitFor(t, "all show pictures", func() bool {
+		var playing int
+		page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
+			.filter(v => v && v.getVideoPlaybackQuality().totalVideoFrames > 10).length`, &playing)
+		return playing == frames
 	})
+	page.photograph("wall")
+	res, err := http.Get(edge + demoPath + "/live.mp4") // somebody watches on
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	page.call("Page.navigate", map[string]any{"url": edge + "/"}, &struct{}{})
+	proxytest.WaitFor(t, "the list has a picture", func() bool {
+		var width int
+		page.eval(`(document.querySelector('li video') || {}).videoWidth || 0`, &width)
+		return width == 640
+	})
+	page.photograph("list")
 }

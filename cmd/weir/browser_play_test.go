@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -29,7 +31,7 @@ func TestBrowsers(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir()
 		storedStreams(t, dir)
 		liveStreams(t, dir)
@@ -46,14 +48,14 @@ func TestBrowsers(t *testing.T) {
 		f("dash.js ranges", "dash", edge+"/ranges/stream.mpd", 0.7)
 		f("dash.js live", "dash", edge+"/live/stream.mpd", 0)
 		browse(t, wall.serve(t))
-		wall.await(t)
-		for _, p := range wall.plays {
-			p.check(t, wall.newest[p.name])
+		if err := wall.await(t); err != nil {
+			return err
 		}
 		for _, o := range []*talliedOrigin{origin, low} {
 			o.noneOdd(t)
 			o.onlyOnce(t, "segment or range", func(asked string) bool { return strings.Contains(asked, ".m4s") || strings.Contains(asked, ".mp4") })
 		}
+		return nil
 	})
 }
 
@@ -135,58 +137,54 @@ func (w *wall) receive(rw http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// await returns when every player is done, or has met what it could not get over,
-// or it has taken too long.
-func (w *wall) await(t testing.TB) {
+// await waits until every player has finished or failed, and returns the players' failures.
+func (w *wall) await(t testing.TB) error {
 	t.Helper()
 	ended := map[string]bool{}
-	timeout := time.NewTimer(browserPatience)
-	defer timeout.Stop()
-	for len(ended) < len(w.plays) {
+	ctx, cancel := context.WithTimeout(t.Context(), browserPatience)
+	defer cancel()
+	for len(ended) < len(w.plays) && ctx.Err() == nil {
 		select {
 		case r := <-w.reports:
 			w.newest[r.name] = &r.browserReport
 			if r.Done || len(r.Errors) > 0 {
 				ended[r.name] = true
 			}
-		case <-timeout.C:
-			return // check tells who is not done
+		case <-ctx.Done():
 		}
 	}
+	var errs []error
+	for _, p := range w.plays {
+		t.Logf("%s: %+v", p.name, w.newest[p.name])
+		if err := p.check(w.newest[p.name]); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", p.name, err))
+		}
+	}
+	return errors.Join(errs...)
 }
 
-// check asserts that a player played on, and after a seek from there.
-func (p *play) check(t testing.TB, r *browserReport) {
-	t.Helper()
-	if r == nil {
-		t.Errorf("%s: the page said nothing", p.name)
-		return
-	}
-	t.Logf("%s: %+v", p.name, *r)
-	if !r.Done || len(r.Errors) > 0 {
-		t.Errorf("%s: not played to the end: %v", p.name, r.Errors)
-		return
-	}
-	if r.Played < 5 || *strict && r.Took > 3*r.Played {
-		t.Errorf("%s: played %.1f s in %.1f s, want 5 s or more in about the same time", p.name, r.Played, r.Took)
-	}
-	// A machine with much else to do shows few of the pictures.
-	if r.Frames == 0 || *strict && r.Frames < 100 {
-		t.Errorf("%s: %d pictures in all, want 25 in each second", p.name, r.Frames)
-	}
-	if !p.seek {
-		return
-	}
-	if r.Had {
-		t.Errorf("%s: had %.1f s loaded before it went there: nothing was sought", p.name, r.Target)
-	}
-	late := 3.0 // on a busy machine the page hears late of it
+// check returns an error unless the player played to the end, and continued at the target of its seek.
+func (p *play) check(r *browserReport) error {
+	late := 3.0 // seconds; a busy machine delivers the seeked event late
 	if *strict {
 		late = 0.5
 	}
-	if off := r.Landed - r.Target; off < -0.5 || off > late || r.At < r.Landed+3 {
-		t.Errorf("%s: sought to %.1f s, played on from %.1f s to %.1f s, want 3 s from there", p.name, r.Target, r.Landed, r.At)
+	switch {
+	case r == nil:
+		return errors.New("the page sent no report")
+	case !r.Done || len(r.Errors) > 0:
+		return fmt.Errorf("did not play to the end: %v", r.Errors)
+	case r.Played < 5 || *strict && r.Took > 3*r.Played:
+		return fmt.Errorf("played %.1f s in %.1f s, want at least 5 s in about real time", r.Played, r.Took)
+	case r.Frames == 0 || *strict && r.Frames < 100: // a busy machine renders few of the frames
+		return fmt.Errorf("%d frames in all, want 25 per second", r.Frames)
+	case p.seek && r.Had:
+		return fmt.Errorf("the seek target %.1f s was already buffered", r.Target)
+	case p.seek && (r.Landed < r.Target-0.5 || r.Landed > r.Target+late || r.At < r.Landed+3):
+		return fmt.Errorf("seeked to %.1f s, played from %.1f s to %.1f s, want 3 s from the target",
+			r.Target, r.Landed, r.At)
 	}
+	return nil
 }
 
 // storedStreams makes a minute of HLS and DASH, with a file for each segment, and

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -13,7 +14,7 @@ import (
 func TestStationPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		station := httptest.NewServer(http.HandlerFunc(playSilence))
 		t.Cleanup(station.Close)
 		n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/radio/one="+station.URL+"/stream.mp3")
@@ -22,7 +23,7 @@ func TestStationPlays(t *testing.T) {
 		page.hears(t, "hls.js", 4)
 		var now []liveReport
 		if page.eval("look()", &now); strings.Contains(strings.Join(now[0].Errors, " "), "fatal") {
-			t.Errorf("hls.js: %v", now[0].Errors)
+			return fmt.Errorf("hls.js: %v", now[0].Errors)
 		}
 		page.call("Page.navigate", map[string]any{"url": url + "/"}, &struct{}{})
 		page.hears(t, "the page", 1)
@@ -37,6 +38,7 @@ func TestStationPlays(t *testing.T) {
 			return len(titles) > 1 && message == ""
 		})
 		page.photograph("station")
+		return nil
 	})
 }
 

@@ -66,10 +66,6 @@ func (g *edgeGroup) seeEachOther() {
 // other.
 func TestOneForAllPartitionOwnerDies(t *testing.T) {
 	t.Parallel() // it mostly waits
-	patiently(t, oneForAllPartitionOwnerDies)
-}
-
-func oneForAllPartitionOwnerDies(t testing.TB) {
 	g := newEdges(t, 4)
 	all := g.oneForAll()
 	before := g.onePackager(g.edges, false)

@@ -18,27 +18,24 @@ import (
 func TestDrainSpreadsTheEnds(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
-	patiently(t, func(t testing.TB) { // a test that has paused sees all ends at once
-		addr := proxytest.ClosedAddr(t)
-		edge := proxytest.Start(t, exec.Command("weir", "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
-			"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "5s"))
-		proxytest.WaitFor(t, "the edge listens", func() bool { return dial(addr) == nil })
-		var all []*edgetest.Watcher
-		for range 5 {
-			all = append(all, edgetest.Watch(t, "rtsp://"+addr+demoPath, "tcp"))
-		}
-		edgetest.More(t, all, 0, 1)
-		edge.Signal(syscall.SIGTERM)
-		proxytest.Must(t, edge.Wait())
-		var ends []time.Time
-		for _, w := range all {
-			proxytest.WaitFor(t, "a viewer's end", func() bool { return w.Over() != nil })
-			packets := w.Received(0)
-			ends = append(ends, packets[len(packets)-1].At)
-		}
-		slices.SortFunc(ends, time.Time.Compare)
-		if spread := ends[len(ends)-1].Sub(ends[0]); spread < 100*time.Millisecond {
-			t.Errorf("the last pictures of five viewers came within %v, want 100ms or more", spread)
-		}
-	})
+	addr := proxytest.ClosedAddr(t)
+	edge := proxytest.Start(t, exec.Command("weir", "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
+		"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "15s"))
+	proxytest.WaitFor(t, "the edge listens", func() bool { return dial(addr) == nil })
+	var all []*edgetest.Watcher
+	for range 5 {
+		all = append(all, edgetest.Watch(t, "rtsp://"+addr+demoPath, "tcp"))
+	}
+	edgetest.More(t, all, 0, 1)
+	edge.Signal(syscall.SIGTERM)
+	proxytest.Must(t, edge.Wait())
+	var ends []time.Duration // by RTP timestamp, which a pause of this process does not change
+	for _, w := range all {
+		proxytest.WaitFor(t, "a viewer's end", func() bool { return w.Over() != nil })
+		packets := w.Received(0)
+		ends = append(ends, time.Duration(int32(packets[len(packets)-1].Stamp-all[0].Received(0)[0].Stamp))*time.Second/90000)
+	}
+	if spread := slices.Max(ends) - slices.Min(ends); spread < 100*time.Millisecond {
+		t.Errorf("the last pictures of five viewers came within %v, want 100ms or more", spread)
+	}
 }

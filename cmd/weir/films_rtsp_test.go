@@ -43,27 +43,27 @@ func TestFilmsOverRTSP(t *testing.T) {
 		for _, transport := range []string{"tcp", "udp"} {
 			t.Run("ffmpeg"+path+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				sometimes(t, 4, func(t testing.TB) error { return ffmpegTells(t, url+path, transport, within) })
+				proxytest.Retry(t, func(t testing.TB) error { return ffmpegTells(t, url+path, transport, within) })
 			})
 			t.Run("gstreamer"+path+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				sometimes(t, 4, func(t testing.TB) error { return gstTells(t, url+path, transport, within) })
+				proxytest.Retry(t, func(t testing.TB) error { return gstTells(t, url+path, transport, within) })
 			})
 		}
 		t.Run("ffmpeg/recording"+path, func(t *testing.T) {
 			t.Parallel()
-			sometimes(t, 4, func(t testing.TB) error { return ffmpegTells(t, again+path, "tcp", within) })
+			proxytest.Retry(t, func(t testing.TB) error { return ffmpegTells(t, again+path, "tcp", within) })
 		})
 		t.Run("gstreamer/recording"+path, func(t *testing.T) {
 			t.Parallel()
-			sometimes(t, 4, func(t testing.TB) error { return gstTells(t, again+path, "udp", within) })
+			proxytest.Retry(t, func(t testing.TB) error { return gstTells(t, again+path, "udp", within) })
 		})
 
 	}
 	for _, path := range []string{"/packaged", "/recorded"} {
 		t.Run("ffmpeg"+path, func(t *testing.T) {
 			t.Parallel()
-			sometimes(t, 4, func(t testing.TB) error { return ffmpegTells(t, url+path, "tcp", 1.1) })
+			proxytest.Retry(t, func(t testing.TB) error { return ffmpegTells(t, url+path, "tcp", 1.1) })
 		})
 	}
 	t.Run("browsers", func(t *testing.T) { // a channel is a live stream, with all that these have

@@ -45,11 +45,11 @@ func TestGatePlayers(t *testing.T) {
 	f := func(how, url, ffmpegBy, gstreamerBy string) {
 		t.Run("ffmpeg/"+how+"/"+ffmpegBy, func(t *testing.T) {
 			t.Parallel()
-			patiently(t, func(t testing.TB) { ffmpegPlays(t, url, ffmpegBy) })
+			proxytest.Retry(t, func(t testing.TB) error { return ffmpegPlays(t, url, ffmpegBy) })
 		})
 		t.Run("gstreamer/"+how+"/"+gstreamerBy, func(t *testing.T) {
 			t.Parallel()
-			patiently(t, func(t testing.TB) { gstreamer(t, url, gstreamerBy, 50, 90, nil) })
+			proxytest.Retry(t, func(t testing.TB) error { return gstreamer(t, url, gstreamerBy, 50, 90, nil) })
 		})
 	}
 	f("digest", "rtsp://ann:annssecret@"+g.rtsp+demoPath, "tcp", "udp")
@@ -176,7 +176,7 @@ func TestGateHook(t *testing.T) {
 func TestGateBrowser(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir()
 		storedStreams(t, dir)
 		for _, name := range []string{"player.html", "player.js"} {
@@ -216,12 +216,12 @@ func TestGateBrowser(t *testing.T) {
 		here.plays = append(here.plays, other.plays...)
 		browse(t, below)
 		browse(t, elsewhere)
-		here.await(t)
-		for _, p := range here.plays {
-			p.check(t, here.newest[p.name])
+		if err := here.await(t); err != nil {
+			return err
 		}
 		if asked.n.Load() > 0 {
 			t.Errorf("the origin was asked %s", &asked)
 		}
+		return nil
 	})
 }

@@ -11,10 +11,6 @@ import (
 // memory. The viewers of the others go on, with -strict after a second and a group of pictures.
 func TestOwnerHangs(t *testing.T) {
 	t.Parallel() // it mostly waits
-	patiently(t, ownerHangs)
-}
-
-func ownerHangs(t testing.TB) {
 	g := newEdges(t, 3)
 	var all []*watcher
 	for _, e := range g.edges {

@@ -21,26 +21,19 @@ func TestOriginsAreKilled(t *testing.T) {
 	}
 }
 
-// bears has an origin fail and fails the test where viewers notice too much. How long that is by
-// the clock counts only where it is strict, and there it counts each time. Else it may be the
-// machine's fault: what is wrong with us is wrong three times.
+// bears injects a fault into origin i, and fails the test if viewers notice too much of it. Wall-clock limits apply
+// only in strict mode.
 func (r *rig) bears(f fault, i int) {
 	r.t.Helper()
-	for tries := 3; ; tries-- {
-		figures := r.suffer(f, i)
-		problems := 0
-		for _, n := range figures {
-			r.judge(f, n)
-			problems += len(n.problems)
-		}
-		r.t.Logf("%s of %s\n%s", f.name, r.origins[i].name, table(figures))
-		switch {
-		case problems == 0:
-			return
-		case r.strict || tries == 1:
-			r.t.Errorf("%s: %d problems", f.name, problems)
-			return
-		}
+	figures := r.suffer(f, i)
+	problems := 0
+	for _, n := range figures {
+		r.judge(f, n)
+		problems += len(n.problems)
+	}
+	r.t.Logf("%s of %s\n%s", f.name, r.origins[i].name, table(figures))
+	if problems > 0 {
+		r.t.Errorf("%s: %d problems", f.name, problems)
 	}
 }
 

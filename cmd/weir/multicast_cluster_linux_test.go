@@ -12,10 +12,10 @@ import (
 func TestOneSender(t *testing.T) {
 	t.Parallel() // it mostly waits
 	need(t, "ffmpeg")
-	patiently(t, oneSender)
+	proxytest.Retry(t, oneSender)
 }
 
-func oneSender(t testing.TB) {
+func oneSender(t testing.TB) (ffmpegErr error) {
 	l := newLAN(t, "origin", "edge1", "edge2", "first", "second", "tv")
 	l.multicasts()
 	l.hosts["origin"].origin()
@@ -38,9 +38,9 @@ func oneSender(t testing.TB) {
 	// An edge whose word comes late is taken for gone, and then both send for a moment.
 	proxytest.WaitFor(t, "one edge alone sending the group", func() bool { return b.senders(t) == 1 })
 	tv := make(chan struct{}, 1)
-	done := make(chan struct{})
-	go func() { defer close(done); l.hosts["tv"].hearsGroup("udp://239.30.1.1:5004", tv) }()
-	defer func() { <-done }()
+	done := make(chan error, 1)
+	go func() { done <- hearsGroup(l.hosts["tv"], "udp://239.30.1.1:5004", tv) }()
+	defer func() { ffmpegErr = <-done }()
 	<-tv
 	sender, left := edges[0], b
 	if b.from == edges[1].addr {
@@ -61,6 +61,7 @@ func oneSender(t testing.TB) {
 	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Patience {
 		t.Errorf("%08x goes on as %08x", last.ssrc, left.ssrc)
 	}
+	return nil
 }
 
 // senders is how many addresses a group comes from within a second and a half.

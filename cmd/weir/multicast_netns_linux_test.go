@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net"
 	"os/exec"
 	"regexp"
@@ -118,10 +119,10 @@ func (v *groupViewer) hears() bool {
 // is there, and to nobody else's line. Players play it.
 func TestMulticast(t *testing.T) {
 	t.Parallel() // it mostly waits
-	patiently(t, multicast)
+	proxytest.Retry(t, multicast)
 }
 
-func multicast(t testing.TB) {
+func multicast(t testing.TB) error {
 	l := newLAN(t, "origin", "edge", "first", "second", "other")
 	l.multicasts()
 	edge, first, second := l.hosts["edge"], l.hosts["first"], l.hosts["second"]
@@ -179,23 +180,26 @@ func multicast(t testing.TB) {
 		<-time.After(time.Second)
 		return edge.sent()-before < 10_000 // a sixth of the stream
 	})
-	playMulticast(t, l.hosts["origin"], first, second, origin, "rtsp://"+edge.addr+":8554/live/clock")
+	return playMulticast(t, l.hosts["origin"], first, second, origin, "rtsp://"+edge.addr+":8554/live/clock")
 }
 
 // playMulticast has ffmpeg and GStreamer play at once, on two hosts. They go on when the origin was away for 3 s.
-func playMulticast(t testing.TB, origin, first, second *host, source *origintest.Origin, url string) {
+func playMulticast(t testing.TB, origin, first, second *host, source *origintest.Origin, url string) error {
 	t.Helper()
 	need(t, "ffmpeg")
 	needGst(t)
 	gst := second.start(python, "testdata/gstplayer.py", strings.Replace(url, "rtsp:", "rtspu:", 1), "play=6")
-	begun, done := make(chan struct{}, 1), make(chan struct{})
-	go func() { defer close(done); first.hearsGroup(url, begun, "-rtsp_transport", "udp_multicast") }()
+	begun, done := make(chan struct{}, 1), make(chan error, 1)
+	go func() { done <- hearsGroup(first, url, begun, "-rtsp_transport", "udp_multicast") }()
 	<-begun
 	source.Die()
 	<-time.After(3 * time.Second)
 	origin.in(func() { proxytest.Must(t, source.Revive()) })
-	<-done
-	if err := gst.Wait(); err != nil || *strict && !strings.Contains(gst.Said(), `"lost": 0`) {
-		t.Errorf("GStreamer: %v, %s", err, gst.Said())
+	if err := <-done; err != nil {
+		return err
 	}
+	if err := gst.Wait(); err != nil || *strict && !strings.Contains(gst.Said(), `"lost": 0`) {
+		return fmt.Errorf("GStreamer: %v, %s", err, gst.Said())
+	}
+	return nil
 }

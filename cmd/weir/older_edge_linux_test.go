@@ -70,13 +70,11 @@ func TestMixedCluster(t *testing.T) { forEachRelease(t, runMixedCluster) }
 func runMixedCluster(t *testing.T, older string) {
 	today, err := exec.LookPath("weir")
 	proxytest.Must(t, err)
-	patiently(t, func(t testing.TB) {
-		edges := newMixedCluster(t, older, today)
-		onePull(t, edges)
-		oneFill(t, edges)
-		purgesAreTold(t, edges)
-		bansAreTold(t, edges)
-	})
+	edges := newMixedCluster(t, older, today)
+	onePull(t, edges)
+	oneFill(t, edges)
+	purgesAreTold(t, edges)
+	bansAreTold(t, edges)
 }
 
 // newMixedCluster starts two edges of two programs, which see each other.

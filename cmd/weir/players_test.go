@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
@@ -34,28 +35,6 @@ func takeSeat() (leave func()) {
 	return func() { <-playing }
 }
 
-// patiently is for real players, who lose their way when they get too little of the machine, and for edges
-// of a cluster, which go to the origin themselves when another one says nothing for a second: a fault of ours
-// shows each time. With -strict there is one try.
-func patiently(t *testing.T, test func(t testing.TB)) {
-	t.Helper()
-	proxytest.Tries(t, tries(3), test)
-}
-
-// sometimes fails the test if a player does it in none of n tries.
-func sometimes(t testing.TB, n int, plays func(t testing.TB) error) {
-	t.Helper()
-	proxytest.Tries(t, tries(n), func(t testing.TB) { proxytest.Must(t, plays(t)) })
-}
-
-// tries is how many tries a test has that asks for n.
-func tries(n int) int {
-	if *strict {
-		return 1
-	}
-	return n
-}
-
 // TestPlayers plays live through a whole edge with the players that people use.
 func TestPlayers(t *testing.T) {
 	t.Parallel()
@@ -64,11 +43,11 @@ func TestPlayers(t *testing.T) {
 	for _, transport := range []string{"tcp", "udp", "http"} {
 		t.Run("ffmpeg/"+transport, func(t *testing.T) {
 			t.Parallel()
-			patiently(t, func(t testing.TB) { ffmpegPlays(t, url, transport) })
+			proxytest.Retry(t, func(t testing.TB) error { return ffmpegPlays(t, url, transport) })
 		})
 		t.Run("gstreamer/"+transport, func(t *testing.T) {
 			t.Parallel()
-			patiently(t, func(t testing.TB) { gstreamer(t, url, transport, 75, 140, nil) })
+			proxytest.Retry(t, func(t testing.TB) error { return gstreamer(t, url, transport, 75, 140, nil) })
 		})
 	}
 }
@@ -77,11 +56,11 @@ func TestPlayers(t *testing.T) {
 // GStreamer over UDP goes on as if nothing had been.
 func TestPlayerSurvivesOutage(t *testing.T) {
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		n, origin := startEdge(t)
 		url := "rtsp://" + n.front.RTSPAddr().String() + demoPath
 		// It holds back 2 s: 50 of the pictures are from before.
-		gstreamer(t, url, "udp", 125, 230, func(shows func() int) {
+		return gstreamer(t, url, "udp", 125, 230, func(shows func() int) {
 			proxytest.WaitFor(t, "a second was shown", func() bool { return shows() >= 25 })
 			outage(t, n, origin, 1500*time.Millisecond)
 		})
@@ -153,7 +132,7 @@ func need(t testing.TB, program string) {
 }
 
 // ffmpegPlays decodes 3 s, and counts what it was.
-func ffmpegPlays(t testing.TB, url, transport string) {
+func ffmpegPlays(t testing.TB, url, transport string) error {
 	t.Helper()
 	need(t, "ffmpeg")
 	defer takeSeat()()
@@ -165,12 +144,13 @@ func ffmpegPlays(t testing.TB, url, transport string) {
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil || stderr.Len() > 0 {
-		t.Errorf("ffmpeg: %v\n%s", err, stderr.String())
+		return fmt.Errorf("ffmpeg: %v\n%s", err, stderr.String())
 	}
 	frames := decoded(out)
 	if frames["0"] < 65 || frames["1"] < 125 {
-		t.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want about 75 and 140", frames["0"], frames["1"])
+		return fmt.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want about 75 and 140", frames["0"], frames["1"])
 	}
+	return nil
 }
 
 // decoded counts frames by the number of their track, in what ffmpeg says of each.
@@ -185,7 +165,7 @@ func decoded(framecrc []byte) map[string]int {
 
 // gstreamer decodes and presents in time until it has shown that many pictures and
 // pieces of sound; meanwhile runs beside it, and can ask how many pictures it has shown.
-func gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwhile func(shows func() int)) {
+func gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwhile func(shows func() int)) error {
 	t.Helper()
 	need(t, "gst-launch-1.0")
 	defer takeSeat()()
@@ -207,15 +187,16 @@ func gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwh
 		meanwhile(out.count)
 	}
 	if err := cmd.Wait(); err != nil && ctx.Err() == nil {
-		t.Errorf("gst-launch-1.0: %v", err)
+		return fmt.Errorf("gst-launch-1.0: %v", err)
 	}
 	text := out.text.String()
 	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" {
-		t.Errorf("gst-launch-1.0: %s\n%s", m, tail(text))
+		return fmt.Errorf("gst-launch-1.0: %s\n%s", m, tail(text))
 	}
 	if out.pictures < pictures || out.sounds < sounds {
-		t.Errorf("%d pictures and %d pieces of sound, want %d and %d:\n%s", out.pictures, out.sounds, pictures, sounds, tail(shownLine.ReplaceAllString(text, "")))
+		return fmt.Errorf("%d pictures and %d pieces of sound, want %d and %d:\n%s", out.pictures, out.sounds, pictures, sounds, tail(shownLine.ReplaceAllString(text, "")))
 	}
+	return nil
 }
 
 // What GStreamer says of each.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"net"
 	"os/exec"
 	"slices"
@@ -40,7 +41,11 @@ func TestPush(t *testing.T) {
 	var playing sync.WaitGroup
 	begun := make(chan struct{}, 4)
 	play := func(h, url string) {
-		playing.Go(func() { l.hosts[h].hearsGroup(url, begun) })
+		playing.Go(func() {
+			if err := hearsGroup(l.hosts[h], url, begun); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 	play("one", "udp://239.20.1.1:5004")
 	play("two", "rtp://239.20.1.2:5004")
@@ -75,8 +80,7 @@ func announces(t *testing.T, to *net.UDPConn, lines ...string) {
 }
 
 // hearsGroup has ffmpeg decode 8 s of what is sent to a host, with options for what it reads, and says when it has begun.
-func (h *host) hearsGroup(url string, begun chan<- struct{}, options ...string) {
-	t := h.lan.t
+func hearsGroup(h *host, url string, begun chan<- struct{}, options ...string) error {
 	args := slices.Concat([]string{"netns", "exec", h.space, "ffmpeg", "-nostdin", "-v", "error", "-protocol_whitelist", "http,tcp,rtp,udp"}, options,
 		[]string{"-i", url, "-t", "8", "-f", "framecrc", "-"})
 	cmd := exec.Command("ip", args...)
@@ -93,8 +97,9 @@ func (h *host) hearsGroup(url string, begun chan<- struct{}, options ...string) 
 	}
 	text := out.text.String()
 	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 || *strict && (v < 100 || a < 200) { // a machine that is too busy loses packets
-		t.Errorf("%s: %v, %d pictures and %d pieces of sound\n%.2000s", url, err, v, a, said)
+		return fmt.Errorf("%s: %v, %d pictures and %d pieces of sound\n%.2000s", url, err, v, a, said)
 	}
+	return nil
 }
 
 // crcs is what ffmpeg has decoded.

@@ -21,32 +21,30 @@ import (
 func TestRecordingThroughOutage(t *testing.T) {
 	need(t, "ffmpeg")
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
-		n, origin := startEdge(t)
-		name := filepath.Join(t.TempDir(), "recording.mkv")
-		ctx, cancel := context.WithTimeout(context.Background(), playersHave)
-		defer cancel()
-		r := record(t, ctx, "rtsp://"+n.front.RTSPAddr().String()+demoPath, name)
-		before := r.reaches(t, 2*time.Second)
-		outage(t, n, origin, 3*time.Second)
-		after := r.reaches(t, before+2500*time.Millisecond)
-		r.reaches(t, after+2*time.Second)
-		r.end(t)
-		if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", name, "-f", "null", "-").CombinedOutput(); err != nil || len(out) > 0 {
-			t.Errorf("the recording does not play: %v\n%s", err, out)
-		}
-		for _, stream := range []string{"v", "a"} {
-			times := packetTimes(t, ctx, name, stream)
-			for i := range times[1:] {
-				if times[i+1] < times[i] {
-					t.Errorf("stream %s goes back from %v to %v", stream, times[i], times[i+1])
-				}
-			}
-			if last := times[len(times)-1]; last < after+time.Second {
-				t.Errorf("stream %s ends after %v, want more than a second after %v", stream, last, after)
+	n, origin := startEdge(t)
+	name := filepath.Join(t.TempDir(), "recording.mkv")
+	ctx, cancel := context.WithTimeout(context.Background(), playersHave)
+	defer cancel()
+	r := record(t, ctx, "rtsp://"+n.front.RTSPAddr().String()+demoPath, name)
+	before := r.reaches(t, 2*time.Second)
+	outage(t, n, origin, 3*time.Second)
+	after := r.reaches(t, before+2500*time.Millisecond)
+	r.reaches(t, after+2*time.Second)
+	r.end(t)
+	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", name, "-f", "null", "-").CombinedOutput(); err != nil || len(out) > 0 {
+		t.Errorf("the recording does not play: %v\n%s", err, out)
+	}
+	for _, stream := range []string{"v", "a"} {
+		times := packetTimes(t, ctx, name, stream)
+		for i := range times[1:] {
+			if times[i+1] < times[i] {
+				t.Errorf("stream %s goes back from %v to %v", stream, times[i], times[i+1])
 			}
 		}
-	})
+		if last := times[len(times)-1]; last < after+time.Second {
+			t.Errorf("stream %s ends after %v, want more than a second after %v", stream, last, after)
+		}
+	}
 }
 
 // An ffmpegRecording is ffmpeg that writes to a file.

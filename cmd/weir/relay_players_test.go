@@ -62,7 +62,7 @@ func playAll(t *testing.T, o *playedOrigin, url string) {
 	f("gstreamer/live", func(t *testing.T, transport string) { gstLive(t, url+o.live, transport) })
 	f("gstreamer/seek", func(t *testing.T, transport string) { gstSeeks(t, url+o.vod, transport, o.seek) })
 	f("viewer/seek", func(t *testing.T, transport string) {
-		patiently(t, func(t testing.TB) { viewerSeeks(t, url+o.vod, transport, o.seek) })
+		viewerSeeks(t, url+o.vod, transport, o.seek)
 	})
 }
 
@@ -86,7 +86,7 @@ func noneLeft(t testing.TB, o *playedOrigin) {
 
 // ffmpegLive decodes 3 s. Pictures begin with a key frame.
 func ffmpegLive(t testing.TB, url, transport string) {
-	sometimes(t, 4, func(t testing.TB) error { return ffmpegDecodes(t, url, transport) })
+	proxytest.Retry(t, func(t testing.TB) error { return ffmpegDecodes(t, url, transport) })
 }
 
 func ffmpegDecodes(t testing.TB, url, transport string) error {
@@ -106,7 +106,7 @@ func ffmpegDecodes(t testing.TB, url, transport string) error {
 func ffmpegSeeks(t testing.TB, url, transport string, to int) {
 	// What has come over UDP before it seeks, ffmpeg takes for what it sought. On a busy machine
 	// that may be all that it looks at. Over TCP it was seen to miss pictures after a pause.
-	sometimes(t, 4, func(t testing.TB) error { return ffmpegSought(t, url, transport, to) })
+	proxytest.Retry(t, func(t testing.TB) error { return ffmpegSought(t, url, transport, to) })
 }
 
 func ffmpegSought(t testing.TB, url, transport string, to int) error {
@@ -195,7 +195,7 @@ func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, 
 
 // gstLive plays, pauses, and plays on.
 func gstLive(t testing.TB, url, transport string) {
-	sometimes(t, 4, func(t testing.TB) error {
+	proxytest.Retry(t, func(t testing.TB) error {
 		p, err := gstSteps(t, url, transport, "play=2", "pause=1", "play=1")
 		if err == nil && (p[0].Lost > 0 || p[0].Gap > 0.2) {
 			err = fmt.Errorf("2 s: %+v, want no gap", p[0])
@@ -209,7 +209,7 @@ func gstLive(t testing.TB, url, transport string) {
 // with no edge between (1.22). It reckons positions by when packets come, and does not come to
 // rest when it has none in stock: both happen on a busy machine.
 func gstSeeks(t testing.TB, url, transport string, to int) {
-	sometimes(t, 4, func(t testing.TB) error { return gstSought(t, url, transport, to) })
+	proxytest.Retry(t, func(t testing.TB) error { return gstSought(t, url, transport, to) })
 }
 
 func gstSought(t testing.TB, url, transport string, to int) error {

@@ -43,10 +43,6 @@ func (h *host) watches(url string, some int64) (leave func()) {
 func TestGroupAsSource(t *testing.T) {
 	t.Parallel() // it mostly waits
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	patiently(t, groupAsSource)
-}
-
-func groupAsSource(t testing.TB) {
 	l := newLAN(t, "sender", "one", "two", "viewer")
 	l.multicasts()
 	const group = "239.30.1.1"

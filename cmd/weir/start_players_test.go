@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"regexp"
@@ -17,7 +18,7 @@ import (
 func TestStartIsLive(t *testing.T) {
 	need(t, "gst-launch-1.0")
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		n, _ := startEdge(t)
 		url := "rtsp://" + n.front.RTSPAddr().String() + demoPath
 		for i := range 10 { // it may hit upon the next key frame; 7 pictures more, and the next one comes at another time
@@ -36,9 +37,9 @@ func TestStartIsLive(t *testing.T) {
 			if late > 100*time.Millisecond {
 				t.Errorf("late by %v; %d pictures came at once", late, burst)
 			}
-			return
+			return nil
 		}
-		t.Error("the player never began in the middle of a group")
+		return errors.New("the player never began in the middle of a group")
 	})
 }
 

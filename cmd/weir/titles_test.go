@@ -49,18 +49,18 @@ func TestFilmPlays(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		origin, edge := filmOf(t)
 		wall := &wall{reports: make(chan namedReport, 1000), newest: map[string]*browserReport{}}
 		wall.add("hls.js", "hls", edge+"index.m3u8?token=page", 0.7)
 		wall.add("dash.js", "dash", edge+"manifest.mpd?token=page", 0.7)
 		browse(t, wall.serve(t))
-		wall.await(t)
-		for _, p := range wall.plays {
-			p.check(t, wall.newest[p.name])
+		if err := wall.await(t); err != nil {
+			return err
 		}
 		origin.noneOdd(t)
 		origin.onlyOnce(t, "slice", func(string) bool { return true })
+		return nil
 	})
 }
 
@@ -69,28 +69,26 @@ func TestFilmPage(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
-		_, edge := filmOf(t)
-		page := openTab(t, edge)
-		plays := func(from float64) {
-			t.Helper()
-			var at float64
-			proxytest.WaitFor(t, fmt.Sprintf("it plays from %v s", from), func() bool {
-				page.eval("document.querySelector('video') ? document.querySelector('video').currentTime : 0", &at)
-				return at > from+1 && at < from+30
-			})
-		}
-		var ready bool
-		proxytest.WaitFor(t, "the film is there", func() bool {
-			page.eval("(v => !!v && v.duration > 59 && v.videoWidth == 640)(document.querySelector('video'))", &ready)
-			return ready
+	_, edge := filmOf(t)
+	page := openTab(t, edge)
+	plays := func(from float64) {
+		t.Helper()
+		var at float64
+		proxytest.WaitFor(t, fmt.Sprintf("it plays from %v s", from), func() bool {
+			page.eval("document.querySelector('video') ? document.querySelector('video').currentTime : 0", &at)
+			return at > from+1 && at < from+30
 		})
-		page.eval("document.querySelector('video').play(), true", &ready)
-		plays(0)
-		page.eval("document.querySelector('video').currentTime = 40, true", &ready)
-		plays(40)
-		page.photograph("film")
+	}
+	var ready bool
+	proxytest.WaitFor(t, "the film is there", func() bool {
+		page.eval("(v => !!v && v.duration > 59 && v.videoWidth == 640)(document.querySelector('video'))", &ready)
+		return ready
 	})
+	page.eval("document.querySelector('video').play(), true", &ready)
+	plays(0)
+	page.eval("document.querySelector('video').currentTime = 40, true", &ready)
+	plays(40)
+	page.photograph("film")
 }
 
 // TestFilmsOfPlaylists: what a packager or a recorder has stored plays in browsers as an MP4 does, on the film's page as well, and its
@@ -99,7 +97,7 @@ func TestFilmsOfPlaylists(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		origin, titles := otherFilms(t)
 		n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", titles)
 		edge := "http://" + n.front.HTTPAddr().String()
@@ -107,9 +105,8 @@ func TestFilmsOfPlaylists(t *testing.T) {
 		wall.add("/recorded/ hls.js", "hls", edge+"/recorded/index.m3u8?token=page", 0.7)
 		wall.add("/packaged/ dash.js", "dash", edge+"/packaged/manifest.mpd?token=page", 0.7)
 		browse(t, wall.serve(t))
-		wall.await(t)
-		for _, p := range wall.plays {
-			p.check(t, wall.newest[p.name])
+		if err := wall.await(t); err != nil {
+			return err
 		}
 		for _, film := range []string{"/packaged/", "/recorded/"} {
 			page := openTab(t, edge+film)
@@ -127,6 +124,7 @@ func TestFilmsOfPlaylists(t *testing.T) {
 		}
 		origin.noneOdd(t)
 		origin.onlyOnce(t, "file or slice", func(string) bool { return true })
+		return nil
 	})
 }
 
@@ -135,7 +133,7 @@ func TestNearOnDemand(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	patiently(t, func(t testing.TB) {
+	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir() // its sound ends after one loop, at 8 s
 		ffmpegMakes(t, dir, "-stream_loop", "-1", "-i", clipPath(t), "-t", "10", "-c", "copy", "-bsf:a", "aac_adtstoasc", "film.mp4")
 		origin := tallied(t, &fileOrigin{dir})
@@ -143,18 +141,20 @@ func TestNearOnDemand(t *testing.T) {
 		page := liveTab(t, "hls http://"+n.front.HTTPAddr().String()+"/film/near.m3u8?t=5")
 		var now []liveReport
 		var from float64
-		proxytest.WaitFor(t, "the film is shown twice", func() bool {
-			page.eval("window.look ? look() : null", &now)
+		err := page.awaitPlayers("the film is shown twice", &now, func() bool {
 			if from == 0 && len(now) == 1 && now[0].First > 0 {
 				from = now[0].Time
 			}
 			return from > 0 && now[0].Time > from+20
 		})
-		t.Logf("%+v", now[0])
-		if r := now[0]; r.Width != 640 || strings.Contains(strings.Join(r.Errors, " "), "fatal") || *strict && (r.Stalls > 0 || r.Gap > 200) {
+		if err != nil {
+			return err
+		}
+		if r := now[0]; r.Width != 640 || *strict && (r.Stalls > 0 || r.Gap > 200) {
 			t.Errorf("%d pixels wide, %d stalls, %.0f ms without a picture, errors: %v", r.Width, r.Stalls, r.Gap, r.Errors)
 		}
 		origin.onlyOnce(t, "slice", func(string) bool { return true })
+		return nil
 	})
 }
 
@@ -162,10 +162,6 @@ func TestNearOnDemand(t *testing.T) {
 func TestFilmInCluster(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
-	patiently(t, filmInCluster)
-}
-
-func filmInCluster(t testing.TB) {
 	origin, film := filmOrigin(t)
 	others, titles := otherFilms(t)
 	key := filepath.Join(t.TempDir(), "keys")

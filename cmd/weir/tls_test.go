@@ -86,7 +86,7 @@ func TestPlayersUnderTLS(t *testing.T) {
 	addr := n.front.RTSPSAddr().String()
 	t.Run("ffmpeg", func(t *testing.T) {
 		t.Parallel()
-		patiently(t, func(t testing.TB) { ffmpegPlays(t, "rtsps://"+addr+demoPath, "tcp") })
+		proxytest.Retry(t, func(t testing.TB) error { return ffmpegPlays(t, "rtsps://"+addr+demoPath, "tcp") })
 	})
 	t.Run("signalling", func(t *testing.T) {
 		t.Parallel()

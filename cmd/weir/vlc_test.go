@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"testing"
@@ -18,13 +19,13 @@ func TestVLC(t *testing.T) {
 	for _, below := range []string{"/index.m3u8", "/plain.m3u8", "/manifest.mpd", ".ts"} {
 		t.Run(below[1:], func(t *testing.T) {
 			t.Parallel()
-			patiently(t, func(t testing.TB) { vlcPlays(t, "http://"+n.front.HTTPAddr().String()+demoPath+below) })
+			proxytest.Retry(t, func(t testing.TB) error { return vlcPlays(t, "http://"+n.front.HTTPAddr().String()+demoPath+below) })
 		})
 	}
 }
 
 // vlcPlays has ffmpeg decode two seconds of what VLC gives on, as it would to its decoders.
-func vlcPlays(t testing.TB, url string) {
+func vlcPlays(t testing.TB, url string) error {
 	t.Helper()
 	defer takeSeat()()
 	ctx, cancel := context.WithTimeout(context.Background(), playersHave)
@@ -43,6 +44,7 @@ func vlcPlays(t testing.TB, url string) {
 	cancel()
 	vlc.Wait() //nolint:errcheck // it was killed
 	if frames := decoded(text); err != nil || frames["0"] < 40 || frames["1"] < 80 {
-		t.Errorf("VLC gives on %d and %d frames of 2 s: %v", frames["0"], frames["1"], err)
+		return fmt.Errorf("VLC gives on %d and %d frames of 2 s: %v", frames["0"], frames["1"], err)
 	}
+	return nil
 }
