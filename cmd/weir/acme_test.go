@@ -24,7 +24,7 @@ func TestACME(t *testing.T) {
 	proxytest.Need(t, "go", "golang")
 	host, dir := proxytest.Host(), t.TempDir()
 	authority(t, host, dir, 15*time.Second)
-	startACMEEdge(t, "weir", host, dir, host+":14000")
+	startACMEEdge(t, weir(t), host, dir, host+":14000")
 
 	var first *x509.Certificate
 	proxytest.WaitFor(t, "a certificate", func() bool {
@@ -119,7 +119,7 @@ func TestReadsOlderACMEDirectory(t *testing.T) {
 	for _, name := range []string{"edge.example.org2596996162", "acme_account+key4039455774"} {
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "kept", name), []byte("key"), 0o600))
 	}
-	if _, served := start("weir", proxytest.ClosedAddr(t)); !served.Equal(issued) {
+	if _, served := start(weir(t), proxytest.ClosedAddr(t)); !served.Equal(issued) {
 		t.Error("the edge serves a certificate other than the stored one")
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "kept", "*[0-9]")); len(left) > 0 {

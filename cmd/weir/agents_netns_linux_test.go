@@ -59,7 +59,7 @@ func TestOriginsComeAndGo(t *testing.T) {
 
 	order := func(flag string) {
 		t.Helper()
-		if out, err := exec.Command("ip", "netns", "exec", o1.space, "weir", "agent", flag).CombinedOutput(); err != nil {
+		if out, err := exec.Command("ip", "netns", "exec", o1.space, weir(t), "agent", flag).CombinedOutput(); err != nil {
 			t.Fatalf("agent %s: %s", flag, out)
 		}
 	}

@@ -40,7 +40,7 @@ func TestLiveDASHPlays(t *testing.T) {
 			r.SetURL(&url.URL{Scheme: "http", Host: answers.Load().front.HTTPAddr().String()})
 		}})
 		t.Cleanup(balancer.Close)
-		manifest := balancer.URL + demoPath + "/manifest.mpd?token=" + token
+		manifest := balancer.URL + livePath + "/manifest.mpd?token=" + token
 		page := liveTab(t, "dash "+manifest, "shaka "+manifest)
 		var now []liveReport
 		// Times in a manifest are those of the clock: what is shown then was taken after a moment.

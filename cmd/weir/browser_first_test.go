@@ -19,7 +19,7 @@ import (
 func pictureClip(t testing.TB, dir, size, rate string, keys int) []byte {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	ffmpegMakes(t, dir, "-f", "lavfi", "-i", "testsrc2=size="+size+":rate=25", "-i", clipPath(t), "-map", "0:v", "-map", "1:a", "-frames:v", "200",
+	ffmpegMakes(t, dir, "-f", "lavfi", "-i", "testsrc2=size="+size+":rate=25", "-i", clipPath(), "-map", "0:v", "-map", "1:a", "-frames:v", "200",
 		"-c:v", "libx264", "-profile:v", "main", "-pix_fmt", "yuv420p", "-preset", "ultrafast", "-bf", "0", "-b:v", rate, "-maxrate", rate, "-bufsize", rate,
 		"-x264-params", fmt.Sprintf("keyint=%d:min-keyint=%[1]d:scenecut=0:repeat-headers=1:nal-hrd=cbr", keys), "-c:a", "copy", "pictures.ts")
 	b, err := os.ReadFile(filepath.Join(dir, "pictures.ts"))
@@ -70,8 +70,8 @@ func BenchmarkFirstPicture(b *testing.B) {
 			}))
 			b.Cleanup(beside.Close)
 			n := startNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL())
-			edge := "http://" + n.front.HTTPAddr().String() + demoPath
-			edgetest.Watch(b, "rtsp://"+n.front.RTSPAddr().String()+demoPath, "tcp")
+			edge := "http://" + n.front.HTTPAddr().String() + livePath
+			edgetest.Watch(b, "rtsp://"+n.front.RTSPAddr().String()+livePath, "tcp")
 			<-time.After(2 * time.Duration(seconds) * time.Second) // there is a past
 			tab := openTab(b, beside.URL+"/none")
 			tab.call("Page.enable", nil, &struct{}{})

@@ -53,7 +53,7 @@ func TestPlaysOn(t *testing.T) {
 	}
 	needBrowser(t, "shaka-player.compiled.js")
 	n, _ := startEdge(t, "-http", "127.0.0.1:0")
-	base := "http://" + n.front.HTTPAddr().String() + demoPath
+	base := "http://" + n.front.HTTPAddr().String() + livePath
 	f := func(name string, behind float64, open func(t *testing.T) *tab) {
 		t.Run(name, func(t *testing.T) {
 			page := open(t)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,7 +16,6 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/splitter"
 )
 
 var photos = flag.String("photos", "", "`folder` for pictures of the edge's own pages")
@@ -33,16 +33,6 @@ const howItPlays = `(() => {
 		Frames: v.getVideoPlaybackQuality().totalVideoFrames, Width: v.videoWidth, Message: document.getElementById('message').textContent };
 })()`
 
-// feedOf is what a node's status says of the demo's stream.
-func feedOf(n *node) (f splitter.FeedStatus) {
-	for _, p := range n.parts {
-		if st, ok := p.Part.Status().(splitter.Status); ok && len(st.Feeds) == 1 {
-			f = st.Feeds[0]
-		}
-	}
-	return f
-}
-
 // TestPagePlays: somebody who opens a stream of an edge in a browser sees moving pictures, within half a second of
 // what has come, with nothing but the token in the address. The source is replaced, and they go on.
 func TestPagePlays(t *testing.T) {
@@ -56,7 +46,7 @@ func TestPagePlays(t *testing.T) {
 	origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
 	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL(),
 		"-admission.keys", file, "-admission.carry", "off")
-	page := openTab(t, "http://"+n.front.HTTPAddr().String()+demoPath+"/?latency&token="+token)
+	page := openTab(t, "http://"+n.front.HTTPAddr().String()+livePath+"/?latency&token="+token)
 	var now pageReport
 	plays := func(more int) {
 		t.Helper()
@@ -97,7 +87,7 @@ func openWall(t testing.TB, origin *origintest.Origin, frames int) (page *tab, e
 			return
 		}
 		w.Header().Set("Content-Type", "text/html")
-		fmt.Fprint(w, "<!DOCTYPE html><title>wall</title>", strings.Repeat(`<iframe width=190 height=120 src="`+demoPath+`/?embed"></iframe>`, frames))
+		fmt.Fprint(w, "<!DOCTYPE html><title>wall</title>", strings.Repeat(`<iframe width=190 height=120 src="`+livePath+`/?embed"></iframe>`, frames))
 	}))
 	t.Cleanup(wall.Close)
 	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL(), "-origin", wall.URL)
@@ -120,7 +110,7 @@ func TestPageWall(t *testing.T) {
 		return playing == frames
 	})
 	page.photograph("wall")
-	res, err := http.Get(edge + demoPath + "/live.mp4") // somebody watches on
+	res, err := http.Get(edge + livePath + "/live.mp4") // somebody watches on
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	page.call("Page.navigate", map[string]any{"url": edge + "/"}, &struct{}{})
@@ -130,4 +120,72 @@ func TestPageWall(t *testing.T) {
 		return width == 640
 	})
 	page.photograph("list")
+}
+
+// breaks has a page keep its sockets where a test finds them, and believe that nobody looks at it while away is true. What it does after 45 s
+// of silence is done by late.
+const breaks = `
+	window.away = true;
+	Object.defineProperty(document, 'hidden', { get: () => window.away });
+	window.sockets = [];
+	window.WebSocket = class extends WebSocket { constructor(...all) { super(...all); sockets.push(this); } };
+	const wait = window.setTimeout;
+	window.setTimeout = (done, ms) => { if (ms === 45000) window.late = done; return wait(done, ms); };`
+
+// TestPageComesBack: a page that nobody has looked at yet asks for nothing. One that is heard in the background goes on after a break, and
+// behind a connection that is dead.
+func TestPageComesBack(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", edgetest.Origin(t, origintest.Options{}).URL())
+	page := openTab(t, "about:blank")
+	page.call("Page.enable", nil, &struct{}{})
+	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": breaks}, &struct{}{})
+	page.call("Page.navigate", map[string]any{"url": "http://" + n.front.HTTPAddr().String() + livePath + "/"}, &struct{}{})
+	var sockets int
+	proxytest.WaitFor(t, "the page is there", func() bool {
+		page.eval("document.readyState === 'complete' && window.sockets ? sockets.length : -1", &sockets)
+		return sockets >= 0
+	})
+	if sockets > 0 {
+		t.Error("the page asks for the stream before somebody looks")
+	}
+	plays := func(what string, want int) {
+		t.Helper()
+		proxytest.WaitFor(t, what, func() bool {
+			var now pageReport
+			page.eval(howItPlays, &now)
+			page.eval("sockets.length", &sockets)
+			return sockets >= want && now.Frames > 0 && now.Message == ""
+		})
+	}
+	page.eval("away = false, document.dispatchEvent(new Event('visibilitychange'))", new(bool))
+	plays("pictures", 1)
+	page.eval("away = true, document.querySelector('video').muted = false, sockets.at(-1).close(), true", new(bool))
+	plays("another connection in the background", 2)
+	page.eval("sockets.at(-1).onmessage = null, sockets.at(-1).close = () => {}, late(), true", new(bool))
+	plays("another connection behind a dead one", 3)
+}
+
+// TestPageSaysWhySilent: a broadcast whose sound no browser plays beside pictures shows its pictures, and the page names the sound.
+func TestPageSaysWhySilent(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	tv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		cmd := exec.CommandContext(r.Context(), "ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
+			"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "ac3", "-f", "mpegts", "-flush_packets", "1", "-")
+		cmd.Stdout = w
+		cmd.Run() //nolint:errcheck // it ends with the request
+	}))
+	t.Cleanup(tv.Close)
+	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/tv="+tv.URL+"/#program=1")
+	page := openTab(t, "http://"+n.front.HTTPAddr().String()+"/tv/")
+	proxytest.WaitFor(t, "pictures, and why there is no sound", func() bool {
+		var now pageReport
+		var button string
+		page.eval(howItPlays, &now)
+		page.eval("document.getElementById('sound')?.textContent || ''", &button)
+		return now.Frames > 25 && now.Message == "" && button == "No sound: AC-3"
+	})
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // players is where make deps puts the players that pages use.
-const players = "../../build/players"
+var players = repoPath("build/players")
 
 // browserPatience is how long a browser may take to start, and to play.
 const browserPatience = 2 * proxytest.Patience
@@ -97,7 +97,7 @@ func (w *wall) serve(t testing.TB) (url string) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", w.page)
 	mux.HandleFunc("POST /report", w.receive)
-	mux.Handle("GET /", http.FileServer(http.Dir("testdata/browser")))
+	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
 	for _, name := range []string{"hls.min.js", "dash.all.min.js"} {
 		mux.HandleFunc("GET /"+name, func(rw http.ResponseWriter, r *http.Request) {
 			http.ServeFile(rw, r, filepath.Join(players, name))
@@ -191,7 +191,7 @@ func (p *play) check(r *browserReport) error {
 // with segments that are ranges of one file.
 func storedStreams(t testing.TB, dir string) {
 	t.Helper()
-	ffmpegMakes(t, dir, "-i", clipPath(t), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4") // a form that both can be made of
+	ffmpegMakes(t, dir, "-i", clipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4") // a form that both can be made of
 	f := func(name string, hls, dash []string) {
 		mkdir(t, dir, name)
 		ffmpegMakes(t, filepath.Join(dir, name), slices.Concat([]string{"-stream_loop", "-1", "-i", "../clip.mp4",
@@ -228,24 +228,4 @@ func mkdir(t testing.TB, dir, name string) {
 	if err := os.Mkdir(filepath.Join(dir, name), 0o755); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// A fileOrigin serves a folder as nginx does.
-type fileOrigin struct{ dir string }
-
-func (o *fileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	kinds := map[string]string{".m3u8": "application/vnd.apple.mpegurl", ".mpd": "application/dash+xml", ".m4s": "video/iso.segment", ".mp4": "video/mp4", ".ts": "video/mp2t"}
-	name := filepath.Join(o.dir, filepath.FromSlash(filepath.Clean("/"+r.URL.Path)))
-	info, err := os.Stat(name)
-	kind := kinds[filepath.Ext(name)]
-	if err != nil || kind == "" {
-		http.NotFound(w, r)
-		return
-	}
-	if *direct {
-		w.Header().Set("Access-Control-Allow-Origin", "*")
-	}
-	w.Header().Set("Content-Type", kind)
-	w.Header().Set("Etag", fmt.Sprintf(`"%x-%x"`, info.ModTime().Unix(), info.Size()))
-	http.ServeFile(w, r, name)
 }

@@ -17,7 +17,7 @@ func TestStatusPageActs(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	n := startNode(t, "-rtsp", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL())
-	viewer := edgetest.Watch(t, "rtsp://"+n.front.RTSPAddr().String()+demoPath, "tcp")
+	viewer := edgetest.Watch(t, "rtsp://"+n.front.RTSPAddr().String()+livePath, "tcp")
 	page := openTab(t, "http://"+n.admin.Addr().String()+"/")
 	// press presses the button with this label as soon as it is there, and waits until it has done its work.
 	press := func(label, then string) {

@@ -4,7 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -110,4 +113,44 @@ func (b *tab) photograph(name string) {
 	var answer struct{ Data []byte }
 	b.call("Page.captureScreenshot", map[string]any{"format": "png"}, &answer)
 	proxytest.Must(b.t, os.WriteFile(filepath.Join(*photos, name+".png"), answer.Data, 0o644))
+}
+
+// A liveReport is what a viewer has seen.
+type liveReport struct {
+	First, Behind, Time   float64 // ms, s, s
+	Gap                   float64 // the longest time without another picture, in ms, but for the first 5 s
+	Stalls, Frames, Width int
+	Errors                []string
+}
+
+// liveTab opens a page that plays live streams. Each is the name of a player and an address.
+func liveTab(t testing.TB, plays ...string) *tab {
+	query := url.Values{"src": plays}
+	mux := http.NewServeMux()
+	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
+	for _, name := range []string{"hls.min.js", "dash.all.min.js", "shaka-player.compiled.js"} {
+		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
+			http.ServeFile(w, r, filepath.Join(players, name))
+		})
+	}
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return openTab(t, server.URL+"/live.html?"+query.Encode())
+}
+
+// awaitPlayers polls the players of a page that liveTab opened until done returns true. It returns an error if a player
+// gives up, which hls.js, dash.js and Shaka do when the machine pauses.
+func (b *tab) awaitPlayers(what string, reports *[]liveReport, done func() bool) (err error) {
+	b.t.Helper()
+	proxytest.WaitFor(b.t, what, func() bool {
+		b.eval("window.look ? look() : null", reports)
+		for _, r := range *reports {
+			if strings.Contains(strings.Join(r.Errors, " "), "fatal") {
+				err = fmt.Errorf("%s: the player gave up: %v", what, r.Errors)
+			}
+		}
+		return err != nil || done()
+	})
+	b.t.Logf("%s: %+v", what, *reports)
+	return err
 }

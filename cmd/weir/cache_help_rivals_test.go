@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -99,4 +101,13 @@ func cacheProgram(t testing.TB, name, debian string) string {
 	}
 	t.Skipf("%s is not installed (Debian: apt-get install %s)", name, debian)
 	return ""
+}
+
+// cacheFlag returns the value of one of Weir's flags, for servers that know it by
+// another name.
+func cacheFlag(flags []string, name, otherwise string) string {
+	if i := slices.Index(flags, name); i >= 0 {
+		return cmp.Or(flags[i+1], otherwise)
+	}
+	return otherwise
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -37,8 +36,7 @@ func startCache(t testing.TB, origin string, flags ...string) *cacheEdge {
 	if *cacheSubject != "weir" {
 		return runCache(t, addr, cacheRival(t, *cacheSubject, addr, origin, flags), "http://"+addr+"/ready")
 	}
-	// TestMain has put it into PATH.
-	e := runCache(t, addr, exec.Command("weir", append([]string{"-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
+	e := runCache(t, addr, exec.Command(weir(t), append([]string{"-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
 		"-origin", origin, "-origin.check", "0", "-drain.notice", "0s", "-log.level", "warn"}, flags...)...), "http://"+admin+"/readyz")
 	e.admin = admin
 	return e
@@ -93,17 +91,6 @@ func (a cacheAnswer) is(t testing.TB, what string, status int, body []byte) {
 	}
 }
 
-// common is the length of what two begin with alike.
-func common(a, b []byte) int {
-	n := min(len(a), len(b))
-	for i := range n {
-		if a[i] != b[i] {
-			return i
-		}
-	}
-	return n
-}
-
 // get asks for a path; fields are names and values of the request's header. Any
 // goroutine may call it.
 func (e *cacheEdge) get(ctx context.Context, path string, fields ...string) cacheAnswer {
@@ -149,13 +136,4 @@ func (e *cacheEdge) begin(ctx context.Context, method, path string, fields ...st
 		}
 		return a
 	}
-}
-
-// cacheFlag returns the value of one of Weir's flags, for servers that know it by
-// another name.
-func cacheFlag(flags []string, name, otherwise string) string {
-	if i := slices.Index(flags, name); i >= 0 {
-		return cmp.Or(flags[i+1], otherwise)
-	}
-	return otherwise
 }

@@ -13,9 +13,6 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// originKills is 20 where the bar is measured, with as many viewers as it speaks of.
-var originKills = flag.Int("originkills", 2, "TestOriginsAreKilled: how `often` an origin is killed")
-
 // partition is 60s where the bar is measured.
 var partition = flag.Duration("partition", 4*time.Second, "Partition: for `how long` gossip does not pass")
 
@@ -223,4 +220,27 @@ func (g *edgeGroup) ownerDies(all []*watcher) (dying *host) {
 	}
 	g.stood = several
 	return dying
+}
+
+// TestOwnerHangs: the edge that pulls for all stops without a word, as a machine does that is out of
+// memory. The viewers of the others go on, with -strict after a second and a group of pictures.
+func TestOwnerHangs(t *testing.T) {
+	t.Parallel() // it mostly waits
+	g := newEdges(t, 3)
+	var all []*watcher
+	for _, e := range g.edges {
+		all = append(all, g.hosts["viewers"].watch("rtsp://"+e.addr+":8554/live/clock", 3)...)
+	}
+	hung, _ := owner(t, g.edges, false)
+	left := slices.DeleteFunc(all, func(w *watcher) bool { return strings.Contains(w.url, hung.addr+":") })
+	for _, w := range left {
+		w.forget()
+	}
+	g.running[slices.Index(g.edges, hung)].Freeze()
+	goOn(t, "while "+hung.name+" hangs", left)
+	gap := content(t, left)
+	t.Logf("longest gap of %d viewers: %v", len(left), gap)
+	if *strict && gap > time.Second+gopTime {
+		t.Errorf("a gap of %v", gap)
+	}
 }

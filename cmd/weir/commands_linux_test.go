@@ -57,7 +57,7 @@ func filmSite(t *testing.T) string {
 		proxytest.Must(t, os.WriteFile(filepath.Join(site, name), []byte(playlist), 0o600))
 	}
 	proxytest.Must(t, os.Mkdir(filepath.Join(site, "films"), 0o755))
-	ffmpegMakes(t, filepath.Join(site, "films"), "-i", clipPath(t), "-c", "copy", "-bsf:a", "aac_adtstoasc", "alien.mp4")
+	ffmpegMakes(t, filepath.Join(site, "films"), "-i", clipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "alien.mp4")
 	return site
 }
 

@@ -63,7 +63,7 @@ func zshCompletion(w io.Writer, all []manual) {
 			pattern, shift = "*", ""
 		}
 		fmt.Fprintf(w, "\t%s) %sflags=(\n", pattern, shift)
-		for _, spec := range m.zshSpecs() {
+		for _, spec := range zshSpecs(m) {
 			fmt.Fprintf(w, "\t\t%s\n", quoted(spec))
 		}
 		fmt.Fprint(w, "\t) ;;\n")
@@ -72,7 +72,7 @@ func zshCompletion(w io.Writer, all []manual) {
 }
 
 // zshSpecs are a command's arguments for zsh's _arguments.
-func (m manual) zshSpecs() (specs []string) {
+func zshSpecs(m manual) (specs []string) {
 	if words := m.words(); len(m.options) == 0 && words != nil {
 		return []string{":word:(" + strings.Join(words, " ") + ")"}
 	}

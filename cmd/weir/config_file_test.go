@@ -1,15 +1,10 @@
 package main
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
-	"reflect"
-	"slices"
 	"strings"
 	"testing"
-
-	"go.yaml.in/yaml/v3"
 
 	"weir/proxy/proxytest"
 )
@@ -130,25 +125,6 @@ func TestConfigPassedOver(t *testing.T) {
 	f("http: :1\n---\n# no more\n", "http", ":1", "")
 }
 
-// Each flag that collects values says so: that is how the file knows. Those that have them between commas are listed.
-func TestCollects(t *testing.T) {
-	see := func(f *flag.Flag) {
-		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !collects(f) && !slices.Contains(commaLists, f.Name) {
-			t.Errorf("-%s does not say that it may be repeated", f.Name)
-		}
-		if between := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); between && !collects(f) && !slices.Contains(commaLists, f.Name) {
-			t.Errorf("-%s has several values between commas, and is none of commaLists", f.Name)
-		}
-	}
-	newConfig("weir").fs.VisitAll(see)
-	newAgentConfig().fs.VisitAll(see)
-	for _, name := range commaLists {
-		if newConfig("weir").fs.Lookup(name) == nil {
-			t.Errorf("there is no flag -%s", name)
-		}
-	}
-}
-
 func TestConfigMistakes(t *testing.T) {
 	f := func(text string, want ...string) {
 		t.Helper()
@@ -200,46 +176,4 @@ func TestConfigBelowCommandLine(t *testing.T) {
 	if got := c.fs.Lookup("origin").Value.String(); err != nil || got != "http://c" || c.front.HTTP != ":1" {
 		t.Errorf("origin %q, http %q, %v", got, c.front.HTTP, err)
 	}
-}
-
-// FuzzReadSettings: each key comes once, with its values, and written out flat they are
-// read as the same.
-func FuzzReadSettings(f *testing.F) {
-	f.Add("a: [b, c]\na: {d: e}")
-	f.Add("a: &x {b: 1}\nc: {<<: *x}")
-	f.Add("a: ~\nb: \"\\0 \"\nc: |\n  d\n  e\n---\nf")
-	f.Fuzz(func(t *testing.T, text string) {
-		all, _, err := readSettings([]byte(text), nil)
-		if err != nil {
-			return
-		}
-		flat, err := yaml.Marshal(written(all))
-		if err != nil {
-			t.Fatalf("%q: %v", text, err)
-		}
-		again, more, err := readSettings(flat, nil)
-		if err != nil || more || !slices.EqualFunc(all, again, sameSetting) {
-			t.Fatalf("%q is read as %v, and that, written as %q, as %v, %v, %v", text, all, flat, again, more, err)
-		}
-	})
-}
-
-// written is a file that says the same with a list for each key, and with quotes.
-func written(all []*setting) *yaml.Node {
-	quoted := func(s string) *yaml.Node {
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s, Style: yaml.DoubleQuotedStyle}
-	}
-	file := &yaml.Node{Kind: yaml.MappingNode}
-	for _, s := range all {
-		list := &yaml.Node{Kind: yaml.SequenceNode}
-		for _, v := range s.values {
-			list.Content = append(list.Content, quoted(v.text))
-		}
-		file.Content = append(file.Content, quoted(s.name), list)
-	}
-	return file
-}
-
-func sameSetting(a, b *setting) bool {
-	return a.name == b.name && len(a.values) > 0 && slices.EqualFunc(a.values, b.values, func(a, b scalar) bool { return a.text == b.text })
 }

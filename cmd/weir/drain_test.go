@@ -19,12 +19,12 @@ func TestDrainSpreadsTheEnds(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	addr := proxytest.ClosedAddr(t)
-	edge := proxytest.Start(t, exec.Command("weir", "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
+	edge := proxytest.Start(t, exec.Command(weir(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
 		"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "15s"))
 	proxytest.WaitFor(t, "the edge listens", func() bool { return dial(addr) == nil })
 	var all []*edgetest.Watcher
 	for range 5 {
-		all = append(all, edgetest.Watch(t, "rtsp://"+addr+demoPath, "tcp"))
+		all = append(all, edgetest.Watch(t, "rtsp://"+addr+livePath, "tcp"))
 	}
 	edgetest.More(t, all, 0, 1)
 	edge.Signal(syscall.SIGTERM)

@@ -13,7 +13,7 @@ func TestFilmByMulticast(t *testing.T) {
 	l := newLAN(t, "origin", "edge", "first", "second")
 	l.multicasts()
 	dir := t.TempDir()
-	ffmpegMakes(t, dir, "-i", clipPath(t), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	ffmpegMakes(t, dir, "-i", clipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
 	ffmpegMakes(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "film.mp4")
 	origin, edge := l.hosts["origin"], l.hosts["edge"]
 	origin.start("origin", "-addr", origin.addr+":554", "-http", origin.addr+":80", "-files", dir)
@@ -24,8 +24,8 @@ func TestFilmByMulticast(t *testing.T) {
 	})
 
 	const channel = "/film/near/1"
-	one, group := l.hosts["first"].joins(edge, channel)
-	other, again := l.hosts["second"].joins(edge, channel)
+	one, group := joins(l.hosts["first"], edge, channel)
+	other, again := joins(l.hosts["second"], edge, channel)
 	if again != group {
 		t.Errorf("the channel has groups %s and %s", group, again)
 	}
@@ -56,7 +56,7 @@ func TestFilmByMulticast(t *testing.T) {
 	oneFlow()
 
 	// Who asks for the film itself is on one of its channels, too, and stays there.
-	viewer, _ := l.hosts["first"].joins(edge, "/film")
+	viewer, _ := joins(l.hosts["first"], edge, "/film")
 	if res := viewer.ask("PLAY", "", "Range", "npt=50-"); res.Code != 200 || !viewer.hears() {
 		t.Errorf("the film by multicast: %d", res.Code)
 	}

@@ -42,7 +42,7 @@ func TestFormsPlayOn(t *testing.T) {
 			"cvlc", "--quiet", url, "--sout", "#std{access=file,mux=ts,dst="+filepath.Join(dir, name)+"}", "vlc://quit")
 	}
 	for name, url := range gst {
-		players[name] = l.hosts[name].start(python, "testdata/gstplayer.py", url, "play=20")
+		players[name] = l.hosts[name].start(python, script("gstplayer.py"), url, "play=20")
 	}
 	<-time.After(10 * time.Second)
 	origin.Die()

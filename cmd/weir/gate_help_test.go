@@ -9,13 +9,11 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,28 +55,6 @@ func (l *logged) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
-}
-
-// seenRequests are requests as they reached an origin, in full.
-type seenRequests struct {
-	n   atomic.Int64
-	mu  sync.Mutex
-	all strings.Builder
-}
-
-func (s *seenRequests) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	s.n.Add(1)
-	s.mu.Lock()
-	fmt.Fprintf(&s.all, "%s %s %v\n", r.Method, r.RequestURI, r.Header)
-	s.mu.Unlock()
-	w.Header().Set("Cache-Control", "max-age=60")
-	fmt.Fprintf(w, "this is %s", r.URL.Path)
-}
-
-func (s *seenRequests) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.all.String()
 }
 
 // gateKey is dear to make.

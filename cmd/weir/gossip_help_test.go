@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"iter"
 	"slices"
@@ -18,9 +17,6 @@ import (
 	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
 )
-
-// strict is for a machine that has nothing else to do.
-var strict = flag.Bool("strict", false, "tests of clusters and of origins that die fail also by how long it took, and how long viewers saw nothing")
 
 // A gossiper is an edge's way to the others: a real node of a cluster, on loopback. It
 // may be away for a while, while the edge goes on, as when its network is broken.

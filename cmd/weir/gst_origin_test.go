@@ -18,9 +18,6 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// python is Debian's: another one has no bindings of GStreamer.
-const python = "/usr/bin/python3"
-
 // A playedOrigin is an origin of some make, for players: what it has, and what it
 // sees of them.
 type playedOrigin struct {
@@ -43,7 +40,7 @@ type seen struct {
 func ownOrigin(t *testing.T) *playedOrigin {
 	t.Helper()
 	o := edgetest.Origin(t, origintest.Options{UDP: true})
-	return &playedOrigin{name: "origintest", url: o.URL(), live: demoPath, vod: "/vod/clip", seek: 3, seen: func() seen {
+	return &playedOrigin{name: "origintest", url: o.URL(), live: livePath, vod: "/vod/clip", seek: 3, seen: func() seen {
 		c := o.Counts()
 		return seen{Sessions: c.Playing, Connections: c.Open, Requests: c.Requests}
 	}}
@@ -54,7 +51,7 @@ func gstOrigin(t *testing.T) *playedOrigin {
 	t.Helper()
 	needGst(t)
 	need(t, "ffmpeg")
-	cmd := exec.Command(python, "testdata/gstorigin.py", longClip(t))
+	cmd := exec.Command(python, script("gstorigin.py"), longClip(t))
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
 	proxytest.Must(t, err)
@@ -89,34 +86,12 @@ func endGst(t testing.TB, cmd *exec.Cmd, stdin io.Closer) {
 func longClip(t testing.TB) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "clip.mp4")
-	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-stream_loop", "2", "-i", "../../proxy/origintest/clip.ts",
+	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-stream_loop", "2", "-i", clipPath(),
 		"-c", "copy", "-movflags", "+faststart", file).CombinedOutput()
 	if err != nil {
 		t.Fatalf("ffmpeg: %v\n%s", err, out)
 	}
 	return file
-}
-
-// gstForPython looks for what Python scripts play and serve with.
-var gstForPython = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command(python, "-c", `
-import gi
-gi.require_version("Gst", "1.0")
-gi.require_version("GstRtspServer", "1.0")
-from gi.repository import Gst, GstRtspServer
-Gst.init(None)
-assert all(map(Gst.ElementFactory.find, "openh264enc avenc_aac qtdemux rtph264pay rtpmp4gpay playbin rtspsrc avdec_h264 avdec_aac".split()))
-`).CombinedOutput()
-})
-
-// needGst is need for them.
-func needGst(t testing.TB) {
-	t.Helper()
-	proxytest.Slow(t)
-	if out, err := gstForPython(); err != nil {
-		t.Logf("%v\n%s", err, out)
-		proxytest.Missing(t, "GStreamer for Python, with all that is used,", playersFrom+" python3-gi gir1.2-gst-rtsp-server-1.0")
-	}
 }
 
 // A gstProcess is a running gstorigin.py.

@@ -74,9 +74,9 @@ func helpCommand(ctx context.Context, in invocation) error {
 }
 
 // print writes the manual. That of the edge is long: it is printed by topics.
-func (h helpWanted) print(w io.Writer) error {
+func printHelp(w io.Writer, h helpWanted) error {
 	if h.synopsis == "weir [flags]" {
-		return h.printTopic(w)
+		return printTopic(w, h)
 	}
 	fmt.Fprintf(w, "Usage: %s\n\n%s\n\n", h.synopsis, strings.Join(h.text, "\n\n"))
 	describe(w, h.options)
@@ -87,7 +87,7 @@ func (h helpWanted) print(w io.Writer) error {
 }
 
 // printTopic explains the most important flags, all, a group, or one.
-func (h helpWanted) printTopic(w io.Writer) error {
+func printTopic(w io.Writer, h helpWanted) error {
 	if h.topic == "" {
 		_, err := io.WriteString(w, firstHelp)
 		return err

@@ -19,6 +19,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
+const (
+	lowSegment = 2 * time.Second        // of the low-latency origin
+	lowPart    = 500 * time.Millisecond // of a segment
+)
+
 // lowLatencyOrigin is a live stream, video only, of the maker of MediaMTX, until
 // the test ends. It has its first segment when it is returned.
 func lowLatencyOrigin(t testing.TB) http.Handler {
@@ -61,7 +66,7 @@ func feedPictures(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track,
 // clipPictures are the clip's access units, and its last parameter sets.
 func clipPictures(t testing.TB) (pictures [][][]byte, sps, pps []byte) {
 	t.Helper()
-	f, err := os.Open(clipFile)
+	f, err := os.Open(clipPath())
 	if err != nil {
 		t.Fatal(err)
 	}

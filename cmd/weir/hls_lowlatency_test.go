@@ -14,11 +14,6 @@ import (
 	"github.com/bluenviron/gohlslib/v2/pkg/playlist"
 )
 
-const (
-	lowSegment = 2 * time.Second        // of the low-latency origin
-	lowPart    = 500 * time.Millisecond // of a segment
-)
-
 // TestLowLatencyHLSViewersCostOneRequest: viewers who wait at the origin for
 // each next part of a live stream cost it one request for each part and one for
 // each playlist that has it, however many they are.

@@ -2,30 +2,14 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
-	"flag"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
-	"time"
-
-	"go.uber.org/zap"
-
-	"weir/cache"
-	"weir/proxy"
-	"weir/proxy/proxytest"
 )
-
-// clipFile is 8 s of H.264 and AAC that repeat without a seam, a group of
-// pictures each second.
-const clipFile = "../../proxy/origintest/clip.ts"
 
 // A hash tells whether a body came whole.
 type hash [sha256.Size]byte
@@ -147,91 +131,4 @@ func (o *talliedOrigin) noneOdd(t testing.TB) {
 	if len(o.odd) > 0 && !*direct {
 		t.Errorf("%d requests at the origin have what is a viewer's own, such as %s", len(o.odd), o.odd[0])
 	}
-}
-
-// edgeOf runs an edge that caches what an HTTP origin has until the test ends,
-// and returns its URL: with -direct, the origin's own.
-func edgeOf(t testing.TB, origin string, more ...string) (url string) {
-	t.Helper()
-	if *direct {
-		return origin
-	}
-	flags := []string{"-mode", "cache", "-http", "127.0.0.1:0", "-rtsp", "", "-admin", "127.0.0.1:0",
-		"-origin", origin, "-cache.memory", "512MiB", "-drain.notice", "0s"}
-	n := runNode(t, proxytest.Logger(t).WithOptions(zap.IncreaseLevel(zap.InfoLevel)), append(flags, more...)...)
-	return "http://" + n.front.HTTPAddr().String()
-}
-
-// cacheMode runs the cache until the test ends, with no sockets of its own.
-func cacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
-	t.Helper()
-	fs := flag.NewFlagSet("cache", flag.ContinueOnError)
-	build := cache.Flags(fs)
-	proxytest.Must(t, fs.Parse(flags))
-	m, err := build(env)
-	proxytest.Must(t, err)
-	proxytest.Background(t, m.Run)
-	return m
-}
-
-// A handled is a http.RoundTripper to a handler without a socket, so that time can be made up
-// (testing/synctest).
-type handled struct{ http.Handler }
-
-// RoundTrip implements http.RoundTripper. The answer is there when all of it is, with its length and
-// its time, as a server has it.
-func (h handled) RoundTrip(r *http.Request) (*http.Response, error) {
-	in := r.Clone(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: r.URL.Path, Query: r.URL.RawQuery}))
-	in.RequestURI = r.URL.RequestURI()
-	rec := httptest.NewRecorder()
-	h.ServeHTTP(rec, in)
-	res := rec.Result()
-	res.Request = r
-	res.Header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
-	if res.StatusCode == http.StatusOK {
-		res.ContentLength = int64(rec.Body.Len())
-		res.Header.Set("Content-Length", fmt.Sprint(res.ContentLength))
-	}
-	return res, nil
-}
-
-// cached returns a client of an edge's cache that stands before an origin, all without sockets:
-// with -direct, of the origin itself.
-func cached(t testing.TB, origin http.Handler) *http.Client {
-	t.Helper()
-	if *direct {
-		return &http.Client{Transport: handled{origin}}
-	}
-	env := proxytest.Env(t)
-	env.Upstream = &proxytest.Upstream{RoundTripFunc: handled{origin}.RoundTrip}
-	return &http.Client{Transport: handled{cacheMode(t, env)}}
-}
-
-// ffmpegMakes runs ffmpeg in a folder until it is done.
-func ffmpegMakes(t testing.TB, dir string, args ...string) {
-	t.Helper()
-	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "ffmpeg", append([]string{"-nostdin", "-v", "error"}, args...)...)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("ffmpeg %s: %v\n%s", strings.Join(args, " "), err, tail(string(out)))
-	}
-}
-
-// clipPath is the clip's path from anywhere.
-func clipPath(t testing.TB) string {
-	t.Helper()
-	p, err := filepath.Abs(clipFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
-// readAll reads a body and tells its hash.
-func readAll(r io.Reader) ([]byte, hash, error) {
-	b, err := io.ReadAll(r)
-	return b, sha256.Sum256(b), err
 }

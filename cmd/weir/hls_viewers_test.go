@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/http/httptrace"
 	"net/url"
 	"strings"
@@ -17,6 +18,9 @@ import (
 	"time"
 
 	"github.com/bluenviron/gohlslib/v2/pkg/playlist"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
 )
 
 // sites are whose pages viewers watch on.
@@ -100,7 +104,7 @@ func watchSliding(t testing.TB, control string, viewers int) {
 	}
 	wg.Wait()
 	took := time.Since(began)
-	stalest := s.check(t, all, end)
+	stalest := checkViewers(t, s, all, end)
 	origin.noneOdd(t)
 	segments := origin.onlyOnce(t, "segment", func(asked string) bool { return strings.Contains(asked, ".ts") })
 	playlists := origin.total("/live/index.m3u8")
@@ -112,7 +116,7 @@ func watchSliding(t testing.TB, control string, viewers int) {
 
 // check asserts that every viewer got all, and in time, and returns how stale the
 // stalest playlist was.
-func (s *slidingStream) check(t testing.TB, viewers []*hlsViewer, end time.Time) (stalest time.Duration) {
+func checkViewers(t testing.TB, s *slidingStream, viewers []*hlsViewer, end time.Time) (stalest time.Duration) {
 	t.Helper()
 	want := s.newest(end.Add(-s.target - s.target/4)) // seen at the last reload, at the latest
 	var complaints []string
@@ -127,14 +131,6 @@ func (s *slidingStream) check(t testing.TB, viewers []*hlsViewer, end time.Time)
 		t.Errorf("a playlist was stale by %v, want at most a target duration, %v", stalest, s.target)
 	}
 	return stalest
-}
-
-// few fails the test if there are complaints, and tells the first ones.
-func few(t testing.TB, complaints []string) {
-	t.Helper()
-	if n := len(complaints); n > 0 {
-		t.Errorf("%d complaints:\n%s", n, strings.Join(complaints[:min(n, 3)], "\n"))
-	}
 }
 
 // A surfer asks an edge for things as the page of a site does.
@@ -270,14 +266,41 @@ func (v *hlsViewer) fetch(ctx context.Context, ref string) error {
 	return err
 }
 
-// waitUntil returns false if ctx ended first.
-func waitUntil(ctx context.Context, at time.Time) bool {
-	timer := time.NewTimer(time.Until(at))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
+// A handled is a http.RoundTripper to a handler without a socket, so that time can be made up
+// (testing/synctest).
+type handled struct{ http.Handler }
+
+// RoundTrip implements http.RoundTripper. The answer is there when all of it is, with its length and
+// its time, as a server has it.
+func (h handled) RoundTrip(r *http.Request) (*http.Response, error) {
+	in := r.Clone(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: r.URL.Path, Query: r.URL.RawQuery}))
+	in.RequestURI = r.URL.RequestURI()
+	rec := httptest.NewRecorder()
+	h.ServeHTTP(rec, in)
+	res := rec.Result()
+	res.Request = r
+	res.Header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
+	if res.StatusCode == http.StatusOK {
+		res.ContentLength = int64(rec.Body.Len())
+		res.Header.Set("Content-Length", fmt.Sprint(res.ContentLength))
 	}
+	return res, nil
+}
+
+// cached returns a client of an edge's cache that stands before an origin, all without sockets:
+// with -direct, of the origin itself.
+func cached(t testing.TB, origin http.Handler) *http.Client {
+	t.Helper()
+	if *direct {
+		return &http.Client{Transport: handled{origin}}
+	}
+	env := proxytest.Env(t)
+	env.Upstream = &proxytest.Upstream{RoundTripFunc: handled{origin}.RoundTrip}
+	return &http.Client{Transport: handled{cacheMode(t, env)}}
+}
+
+// readAll reads a body and tells its hash.
+func readAll(r io.Reader) ([]byte, hash, error) {
+	b, err := io.ReadAll(r)
+	return b, sha256.Sum256(b), err
 }

@@ -36,15 +36,13 @@ func (r *rig) watched() map[string]*figure {
 		f := &figure{viewers: len(all)}
 		figures[kind] = f
 		for _, w := range all {
-			w.mu.Lock()
-			f.silence, f.picture = max(f.silence, w.any.longest()), max(f.picture, w.film.longest())
-			f.broken += w.broken
-			f.step = max(f.step, w.step)
-			w.any.gap, w.film.gap, w.broken, w.step = 0, 0, 0, 0
-			if w.ended || w.back > 0 {
-				f.wrong("%v; time went back %d times", w.err, w.back)
+			s := w.takeStats()
+			f.silence, f.picture = max(f.silence, s.packetGap), max(f.picture, s.videoGap)
+			f.broken += s.brokenGOPs
+			f.step = max(f.step, s.reportStep)
+			if s.err != nil {
+				f.wrong("%v", s.err)
 			}
-			w.mu.Unlock()
 		}
 	}
 	for kind, all := range r.playing {
@@ -110,9 +108,6 @@ func table(figures map[string]*figure) string {
 	}
 	return b.String()
 }
-
-// gopTime is gop, and what a picture takes.
-const gopTime = 1040 * time.Millisecond
 
 // reportStep is less than a frame of sound: players that go by reports would see time go
 // back otherwise.

@@ -1,6 +1,9 @@
 package main
 
-import "testing"
+import (
+	"flag"
+	"testing"
+)
 
 // TestOriginsAreKilled: of two origins one is killed, or stops, or is cut off, over and
 // over; viewers of all kinds go on. With -originkills 20 there are as many viewers as the
@@ -59,3 +62,6 @@ func (r *rig) judge(f fault, n *figure) {
 		n.wrong("%d were nearly over before it", n.late)
 	}
 }
+
+// originKills is 20 where the bar is measured, with as many viewers as it speaks of.
+var originKills = flag.Int("originkills", 2, "TestOriginsAreKilled: how `often` an origin is killed")

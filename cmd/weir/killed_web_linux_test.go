@@ -14,13 +14,6 @@ import (
 	"github.com/bluenviron/gohlslib/v2/pkg/playlist"
 )
 
-// browse returns a client whose connections are a host's.
-func (h *host) browse() *http.Client {
-	transport := &http.Transport{DialContext: h.dial, MaxIdleConnsPerHost: 100, DisableCompression: true}
-	h.lan.t.Cleanup(transport.CloseIdleConnections)
-	return &http.Client{Transport: transport}
-}
-
 // A download is one file on its way.
 type download struct {
 	client *http.Client

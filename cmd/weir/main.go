@@ -42,7 +42,7 @@ func run() int {
 	}
 	err := cmd(context.Background(), invocation{args: args, signals: signals, stdout: os.Stdout, stderr: os.Stderr, version: release()})
 	if help, ok := errors.AsType[helpWanted](err); ok {
-		err = help.print(os.Stdout)
+		err = printHelp(os.Stdout, help)
 	}
 	switch {
 	case err == nil:

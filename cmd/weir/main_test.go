@@ -1,11 +1,12 @@
 package main
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"net"
 	"os"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -45,15 +46,6 @@ func setUp(env *testscript.Env) error {
 	return freePorts(env)
 }
 
-// Ports for edges on an address from proxytest.Host. The usual ones would not do: the demo, an edge or
-// Prometheus may have those on all addresses of this machine.
-const (
-	rtspPort   = ":18554"
-	httpPort   = ":18080"
-	adminPort  = ":19090"
-	gossipPort = ":17946"
-)
-
 // freePorts gives scripts addresses on which nobody listens: $RTSP $HTTP $RTSPS
 // $HTTPS $ADMIN $ORIGIN $GOSSIP and the even $UDP, all on $HOST.
 func freePorts(env *testscript.Env) error {
@@ -85,44 +77,6 @@ func freePorts(env *testscript.Env) error {
 	return nil
 }
 
-func evenUDP(host string) (net.PacketConn, error) {
-	for {
-		c, err := net.ListenPacket("udp", host+":0")
-		if err != nil || c.LocalAddr().(*net.UDPAddr).Port%2 == 0 {
-			return c, err
-		}
-		defer c.Close() // not before: the same one would come again
-	}
-}
-
-// jsonnum compares a number of a JSON object: jsonnum FILE KEY >= 5.
-func jsonnum(ts *testscript.TestScript, neg bool, args []string) {
-	if len(args) != 4 {
-		ts.Fatalf("usage: jsonnum file key >=|<=|== number")
-	}
-	var obj map[string]float64
-	ts.Check(json.Unmarshal([]byte(ts.ReadFile(args[0])), &obj))
-	got, ok := obj[args[1]]
-	if !ok {
-		ts.Fatalf("no %q in %v", args[1], obj)
-	}
-	var want float64
-	_, err := fmt.Sscan(args[3], &want)
-	ts.Check(err)
-	holds := map[string]bool{">=": got >= want, "<=": got <= want, "==": got == want}[args[2]]
-	if holds == neg {
-		ts.Fatalf("%s is %v, want %s %v", args[1], got, args[2], want)
-	}
-}
-
-// lines counts the lines of a file: lines FILE N.
-func lines(ts *testscript.TestScript, neg bool, args []string) {
-	n := strings.Count(ts.ReadFile(args[0]), "\n")
-	if (fmt.Sprint(n) == args[1]) == neg {
-		ts.Fatalf("%s has %d lines, want %s", args[0], n, args[1])
-	}
-}
-
 // TestPinned holds the one version of gortsplib that has code: later ones of v4
 // are empty.
 func TestPinned(t *testing.T) {
@@ -139,6 +93,34 @@ func TestPinned(t *testing.T) {
 func TestFlagTexts(t *testing.T) {
 	newConfig("weir").fs.VisitAll(func(f *flag.Flag) {
 		if len(f.Usage) < 20 || strings.HasSuffix(f.Usage, ".") {
+			t.Errorf("-%s: %q", f.Name, f.Usage)
+		}
+	})
+}
+
+// Each flag that collects values says so: that is how the file knows. Those that have them between commas are listed.
+func TestCollects(t *testing.T) {
+	see := func(f *flag.Flag) {
+		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !collects(f) && !slices.Contains(commaLists, f.Name) {
+			t.Errorf("-%s does not say that it may be repeated", f.Name)
+		}
+		if between := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); between && !collects(f) && !slices.Contains(commaLists, f.Name) {
+			t.Errorf("-%s has several values between commas, and is none of commaLists", f.Name)
+		}
+	}
+	newConfig("weir").fs.VisitAll(see)
+	newAgentConfig().fs.VisitAll(see)
+	for _, name := range commaLists {
+		if newConfig("weir").fs.Lookup(name) == nil {
+			t.Errorf("there is no flag -%s", name)
+		}
+	}
+}
+
+// TestAgentFlagTexts: every flag says something, in the style of the others.
+func TestAgentFlagTexts(t *testing.T) {
+	newAgentConfig().fs.VisitAll(func(f *flag.Flag) {
+		if len(f.Usage) < 20 && f.Name != "log.level" || strings.HasSuffix(f.Usage, ".") {
 			t.Errorf("-%s: %q", f.Name, f.Usage)
 		}
 	})

@@ -26,13 +26,13 @@ func BenchmarkGroupFirstPicture(b *testing.B) {
 	proxytest.WaitFor(b, "the stream is described", func() bool { _, err := os.Stat(about); return err == nil })
 	edge.edge(nil, "-splitter.source", "/tv/one="+about, "-splitter.multicast", "239.20.0.0/16")
 	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.states() != "" })
-	if v, _ := l.hosts["first"].joins(edge, "/tv/one"); !v.hears() {
+	if v, _ := joins(l.hosts["first"], edge, "/tv/one"); !v.hears() {
 		b.Fatal("nothing comes")
 	}
 	var all []float64
 	for b.Loop() {
 		for range 20 {
-			out, err := exec.Command("ip", "netns", "exec", l.hosts["late"].space, python, "testdata/gstfirst.py", "rtsp://"+edge.addr+":8554/tv/one").Output()
+			out, err := exec.Command("ip", "netns", "exec", l.hosts["late"].space, python, script("gstfirst.py"), "rtsp://"+edge.addr+":8554/tv/one").Output()
 			ms := 0.0
 			if _, serr := fmt.Sscan(string(out), &ms); err != nil || serr != nil {
 				b.Fatalf("GStreamer: %v, %s", err, out)
@@ -61,7 +61,7 @@ func BenchmarkGroupViewers(b *testing.B) {
 	measure := func(many int) {
 		for ; viewers < many; viewers++ {
 			at := l.hosts[[]string{"first", "second"}[viewers%2]]
-			if v, _ := at.joins(edge, "/live/clock"); !v.hears() {
+			if v, _ := joins(at, edge, "/live/clock"); !v.hears() {
 				b.Fatal("nothing comes")
 			}
 		}

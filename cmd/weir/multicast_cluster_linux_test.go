@@ -27,11 +27,11 @@ func oneSender(t testing.TB) (ffmpegErr error) {
 	for _, e := range edges {
 		e.sees("edge1:alive edge2:alive")
 	}
-	a, group := l.hosts["first"].joins(edges[0], "/live/clock")
+	a, group := joins(l.hosts["first"], edges[0], "/live/clock")
 	if !a.hears() {
 		t.Fatal("nothing comes")
 	}
-	b, again := l.hosts["second"].joins(edges[1], "/live/clock")
+	b, again := joins(l.hosts["second"], edges[1], "/live/clock")
 	if group != again {
 		t.Errorf("two edges have groups %s and %s for a stream", group, again)
 	}

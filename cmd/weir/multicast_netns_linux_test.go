@@ -3,9 +3,7 @@ package main
 import (
 	"fmt"
 	"net"
-	"os/exec"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,41 +14,6 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/wire"
 )
-
-// multicasts has a lan's bridge send groups to their members only, and its hosts know the way to them.
-func (l *lan) multicasts() {
-	l.ip("-n", l.hub, "link", "set", "media", "type", "bridge", "mcast_snooping", "1", "mcast_querier", "1", "mcast_query_interval", "100",
-		"mcast_startup_query_interval", "100", "mcast_igmp_version", "3") // with version 2 a host is silent when it hears another one's report
-	for _, h := range l.hosts {
-		l.ip("-n", h.space, "route", "add", "224.0.0.0/4", "dev", "media")
-	}
-}
-
-// members are the hosts whose lines a group is sent to.
-func (l *lan) members(group string) string {
-	out, err := exec.Command("bridge", "-n", l.hub, "mdb", "show").Output()
-	if err != nil {
-		l.t.Fatal("bridge mdb show:", err)
-	}
-	var all []string
-	for name := range l.hosts {
-		if regexp.MustCompile(`port ` + name + ` grp ` + regexp.QuoteMeta(group) + ` `).Match(out) {
-			all = append(all, name)
-		}
-	}
-	slices.Sort(all)
-	return strings.Join(all, " ")
-}
-
-// sent is how many bytes have left a host by its line for media.
-func (h *host) sent() int {
-	out, err := exec.Command("ip", "netns", "exec", h.space, "cat", "/sys/class/net/media/statistics/tx_bytes").Output()
-	n, aerr := strconv.Atoi(strings.TrimSpace(string(out)))
-	if err != nil || aerr != nil {
-		h.lan.t.Fatal("bytes sent:", err, aerr)
-	}
-	return n
-}
 
 // A groupViewer is a viewer over RTSP who takes pictures by multicast.
 type groupViewer struct {
@@ -66,7 +29,7 @@ type groupViewer struct {
 var groupOf = regexp.MustCompile(`^RTP/AVP;multicast;destination=([0-9.]+);source=([0-9.]+);port=(\d+)-(\d+);ttl=1;ssrc=`)
 
 // joins has a viewer on a host ask for the pictures of a stream, join their group, and play.
-func (h *host) joins(edge *host, path string) (v *groupViewer, group string) {
+func joins(h *host, edge *host, path string) (v *groupViewer, group string) {
 	t := h.lan.t
 	t.Helper()
 	conn, err := h.dial(t.Context(), "tcp", edge.addr+":8554")
@@ -130,7 +93,7 @@ func multicast(t testing.TB) error {
 	edge.edge(nil, "-origin", "rtsp://"+l.hosts["origin"].addr, "-splitter.multicast", "239.20.0.0/16")
 	proxytest.WaitFor(t, "the edge is up", func() bool { return edge.states() != "" })
 
-	v, group := first.joins(edge, "/live/clock")
+	v, group := joins(first, edge, "/live/clock")
 	all := []*groupViewer{v}
 	copies := func() float64 { // that leave, of what comes
 		came := 0
@@ -153,7 +116,7 @@ func multicast(t testing.TB) error {
 	one := copies()
 	for range 25 {
 		for _, h := range []*host{first, second} {
-			v, again := h.joins(edge, "/live/clock")
+			v, again := joins(h, edge, "/live/clock")
 			if again != group {
 				t.Errorf("the stream has groups %s and %s", group, again)
 			}
@@ -188,7 +151,7 @@ func playMulticast(t testing.TB, origin, first, second *host, source *origintest
 	t.Helper()
 	need(t, "ffmpeg")
 	needGst(t)
-	gst := second.start(python, "testdata/gstplayer.py", strings.Replace(url, "rtsp:", "rtspu:", 1), "play=6")
+	gst := second.start(python, script("gstplayer.py"), strings.Replace(url, "rtsp:", "rtspu:", 1), "play=6")
 	begun, done := make(chan struct{}, 1), make(chan error, 1)
 	go func() { done <- hearsGroup(first, url, begun, "-rtsp_transport", "udp_multicast") }()
 	<-begun

@@ -36,7 +36,6 @@ type watcher struct {
 	step   time.Duration // the most by which a report's time differed from what the one before made of it
 	stamps [8]uint32
 	begun  [8]bool
-	stats  func() viewer.Stats
 }
 
 // lull is how long a stream of pictures is not silent.
@@ -86,9 +85,6 @@ func (h *host) watchBy(transport, url string, n int) (all []*watcher) {
 func (w *watcher) run(ctx context.Context) {
 	v, err := w.h.open(ctx, viewer.Options{URL: w.url, Transport: w.by, OnPacket: w.packet, OnRTCP: w.report})
 	if err == nil {
-		w.mu.Lock()
-		w.stats = v.Stats
-		w.mu.Unlock()
 		err = v.Run(ctx)
 	}
 	w.mu.Lock()
@@ -260,4 +256,27 @@ func (f *files) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 		w.(http.Flusher).Flush()
 		<-time.After(60 * time.Millisecond)
 	}
+}
+
+// gopTime is gop, and what a picture takes.
+const gopTime = 1040 * time.Millisecond
+
+// playbackStats is what a watcher has noticed since the statistics were last taken.
+type playbackStats struct {
+	packetGap, videoGap time.Duration // the longest
+	brokenGOPs          int           // times that video resumed without a keyframe
+	reportStep          time.Duration // the largest disagreement between two RTCP sender reports
+	err                 error         // the session ended, or timestamps went backwards
+}
+
+// takeStats returns the statistics and resets them.
+func (w *watcher) takeStats() playbackStats {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := playbackStats{w.any.longest(), w.film.longest(), w.broken, w.step, nil}
+	w.any.gap, w.film.gap, w.broken, w.step = 0, 0, 0, 0
+	if w.ended || w.back > 0 {
+		s.err = fmt.Errorf("%v; timestamps went backwards %d times", w.err, w.back)
+	}
+	return s
 }

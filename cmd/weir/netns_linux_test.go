@@ -10,8 +10,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -168,7 +170,7 @@ func (h *host) start(args ...string) *proxytest.Process {
 
 // edge starts an edge of the cluster on a host. Viewers who are slow on a busy machine stay.
 func (h *host) edge(join *host, flags ...string) *proxytest.Process {
-	args := []string{"weir", "-cluster.listen", h.talk + ":7946", "-cluster.name", h.name, "-cluster.key-file", h.lan.key,
+	args := []string{weir(h.lan.t), "-cluster.listen", h.talk + ":7946", "-cluster.name", h.name, "-cluster.key-file", h.lan.key,
 		"-admin", "127.0.0.1:9090", "-rtsp", h.addr + ":8554", "-http", h.addr + ":8080", "-splitter.udp", "", "-passthrough.udp", ""}
 	if !*strict {
 		args = append(args, "-splitter.lag", "1m", "-passthrough.lag", "1m", "-front.first-byte", "10m", "-front.idle", "10m")
@@ -181,7 +183,7 @@ func (h *host) edge(join *host, flags ...string) *proxytest.Process {
 
 // agent starts an agent beside the RTSP server of a host.
 func (h *host) agent(join *host, flags ...string) *proxytest.Process {
-	return h.start(append([]string{"weir", "agent", "-rtsp", h.addr + ":554", "-probe", "rtsp=describe:/live/clock", "-cluster.listen", h.talk + ":7946",
+	return h.start(append([]string{weir(h.lan.t), "agent", "-rtsp", h.addr + ":554", "-probe", "rtsp=describe:/live/clock", "-cluster.listen", h.talk + ":7946",
 		"-cluster.name", h.name, "-cluster.key-file", h.lan.key, "-cluster.join", join.talk + ":7946", "-drain.notice", "2s"}, flags...)...)
 }
 
@@ -257,4 +259,52 @@ func (h *host) states() string {
 func (h *host) sees(want string) {
 	h.lan.t.Helper()
 	proxytest.WaitFor(h.lan.t, h.name+" sees "+want, func() bool { return h.states() == want })
+}
+
+// browse returns a client whose connections are a host's.
+func (h *host) browse() *http.Client {
+	transport := &http.Transport{DialContext: h.dial, MaxIdleConnsPerHost: 100, DisableCompression: true}
+	h.lan.t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
+}
+
+// multicasts has a lan's bridge send groups to their members only, and its hosts know the way to them.
+func (l *lan) multicasts() {
+	l.ip("-n", l.hub, "link", "set", "media", "type", "bridge", "mcast_snooping", "1", "mcast_querier", "1", "mcast_query_interval", "100",
+		"mcast_startup_query_interval", "100", "mcast_igmp_version", "3") // with version 2 a host is silent when it hears another one's report
+	for _, h := range l.hosts {
+		l.ip("-n", h.space, "route", "add", "224.0.0.0/4", "dev", "media")
+	}
+}
+
+// members are the hosts whose lines a group is sent to.
+func (l *lan) members(group string) string {
+	out, err := exec.Command("bridge", "-n", l.hub, "mdb", "show").Output()
+	if err != nil {
+		l.t.Fatal("bridge mdb show:", err)
+	}
+	var all []string
+	for name := range l.hosts {
+		if regexp.MustCompile(`port ` + name + ` grp ` + regexp.QuoteMeta(group) + ` `).Match(out) {
+			all = append(all, name)
+		}
+	}
+	slices.Sort(all)
+	return strings.Join(all, " ")
+}
+
+// sent is how many bytes have left a host by its line for media.
+func (h *host) sent() int {
+	out, err := exec.Command("ip", "netns", "exec", h.space, "cat", "/sys/class/net/media/statistics/tx_bytes").Output()
+	n, aerr := strconv.Atoi(strings.TrimSpace(string(out)))
+	if err != nil || aerr != nil {
+		h.lan.t.Fatal("bytes sent:", err, aerr)
+	}
+	return n
+}
+
+// sends has a host send pictures and sound to a group, as MPEG-TS, with the format and target that ffmpeg knows.
+func (h *host) sends(format, target string) *proxytest.Process {
+	return h.start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
+		"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "aac", "-f", format, target)
 }

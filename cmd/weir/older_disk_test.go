@@ -41,7 +41,7 @@ func readsOlderDiskCache(t *testing.T, older string) {
 	proxytest.WaitFor(t, "the older one has written all", func() bool { return storedIn(t, dir) == 100+300<<10+5<<20 })
 	e.Signal(os.Interrupt)
 	proxytest.Must(t, e.Wait())
-	e = start("weir")
+	e = start(weir(t))
 	for path, want := range files {
 		var a cacheAnswer
 		proxytest.WaitFor(t, path+" is there", func() bool {
@@ -108,7 +108,7 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	proxytest.Must(t, os.CopyFS(cacheDir, os.DirFS(backup)))
 	proxytest.Must(t, os.WriteFile(filepath.Join(cacheDir, "purges"), rules, 0o600))
 
-	e = start("weir")
+	e = start(weir(t))
 	proxytest.Dial(t, "rtsp://"+host+rtspPort+"/cam/a=b").Ask(200, "DESCRIBE", "")
 	isHit := func(path string) bool { return e.get(t.Context(), path, "Cache-Control", "only-if-cached").hit() }
 	proxytest.WaitFor(t, "a hit for /kept", func() bool { return isHit("/kept") })

@@ -68,9 +68,7 @@ func (f *countedFiles) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestMixedCluster(t *testing.T) { forEachRelease(t, runMixedCluster) }
 
 func runMixedCluster(t *testing.T, older string) {
-	today, err := exec.LookPath("weir")
-	proxytest.Must(t, err)
-	edges := newMixedCluster(t, older, today)
+	edges := newMixedCluster(t, older, weir(t))
 	onePull(t, edges)
 	oneFill(t, edges)
 	purgesAreTold(t, edges)

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"sync"
 	"testing"
 
 	"weir/proxy/proxytest"
@@ -27,18 +26,15 @@ func forEachRelease(t *testing.T, test func(t *testing.T, older string)) {
 	}
 }
 
-// buildingRelease keeps parallel tests from building the same release twice.
-var buildingRelease sync.Mutex
-
 // olderWeir returns the program of that commit. It is built once, and stays in build/.
 func olderWeir(t testing.TB, commit string) string {
 	t.Helper()
 	proxytest.Slow(t)
-	buildingRelease.Lock()
-	defer buildingRelease.Unlock()
-	root, err := filepath.Abs("../..")
-	proxytest.Must(t, err)
+	root := moduleRoot()
 	program := filepath.Join(root, "build", "weir-"+commit)
+	unlock, err := lockBuild(program)
+	proxytest.Must(t, err)
+	defer unlock()
 	if _, err := os.Stat(program); err == nil {
 		return program
 	}

@@ -1,9 +1,15 @@
 package main
 
 import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -31,7 +37,7 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 	t.Cleanup(station.Close)
 	n := startNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", camera.URL(), "-splitter.source", "/radio/one="+station.URL)
 	var players []*proxytest.Process
-	for _, path := range []string{demoPath + ".ts", "/radio/one.mp3"} {
+	for _, path := range []string{livePath + ".ts", "/radio/one.mp3"} {
 		players = append(players, proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-analyzeduration", "500000", "-probesize", "50000",
 			"-i", "http://"+n.front.HTTPAddr().String()+path, "-flush_packets", "1", "-f", "framecrc", "-")))
 	}
@@ -54,5 +60,81 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 		if said := regexp.MustCompile(`(?m)^\[.*`).FindString(p.Said()); p.Over() || said != "" {
 			t.Errorf("%v: ended: %v, %s", p.Cmd.Args, p.Over(), said)
 		}
+	}
+}
+
+// TestRecordingThroughOutage: ffmpeg records while the source is away for three
+// seconds. It is not disconnected, the recording plays, and its time never goes back.
+func TestRecordingThroughOutage(t *testing.T) {
+	need(t, "ffmpeg")
+	t.Parallel()
+	n, origin := startEdge(t)
+	name := filepath.Join(t.TempDir(), "recording.mkv")
+	ctx, cancel := context.WithTimeout(context.Background(), playersHave)
+	defer cancel()
+	r := record(t, ctx, "rtsp://"+n.front.RTSPAddr().String()+livePath, name)
+	before := r.reaches(t, 2*time.Second)
+	outage(t, n, origin, 3*time.Second)
+	after := r.reaches(t, before+2500*time.Millisecond)
+	r.reaches(t, after+2*time.Second)
+	r.end(t)
+	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", name, "-f", "null", "-").CombinedOutput(); err != nil || len(out) > 0 {
+		t.Errorf("the recording does not play: %v\n%s", err, out)
+	}
+	for _, stream := range []string{"v", "a"} {
+		times := packetTimes(t, ctx, name, stream)
+		for i := range times[1:] {
+			if times[i+1] < times[i] {
+				t.Errorf("stream %s goes back from %v to %v", stream, times[i], times[i+1])
+			}
+		}
+		if last := times[len(times)-1]; last < after+time.Second {
+			t.Errorf("stream %s ends after %v, want more than a second after %v", stream, last, after)
+		}
+	}
+}
+
+// An ffmpegRecording is ffmpeg that writes to a file.
+type ffmpegRecording struct {
+	cmd      *exec.Cmd
+	keys     io.Writer
+	progress *bufio.Scanner
+	said     bytes.Buffer
+}
+
+func record(t testing.TB, ctx context.Context, url, name string) *ffmpegRecording {
+	t.Helper()
+	r := &ffmpegRecording{cmd: exec.CommandContext(ctx, "ffmpeg", "-v", "error", "-stats_period", "0.1", "-progress", "pipe:1", "-rtsp_transport", "tcp", "-i", url, "-c", "copy", name)}
+	keys, err := r.cmd.StdinPipe()
+	proxytest.Must(t, err)
+	progress, err := r.cmd.StdoutPipe()
+	proxytest.Must(t, err)
+	r.keys, r.progress, r.cmd.Stderr = keys, bufio.NewScanner(progress), &r.said
+	proxytest.Must(t, r.cmd.Start())
+	return r
+}
+
+// reaches waits until so much is recorded, and returns how much it is.
+func (r *ffmpegRecording) reaches(t testing.TB, want time.Duration) time.Duration {
+	t.Helper()
+	for r.progress.Scan() {
+		var µs int64
+		if n, _ := fmt.Sscanf(r.progress.Text(), "out_time_us=%d", &µs); n == 1 && time.Duration(µs)*time.Microsecond >= want {
+			return time.Duration(µs) * time.Microsecond
+		}
+	}
+	t.Fatalf("ffmpeg ends before it has recorded %v: %v\n%s", want, r.cmd.Wait(), r.said.String())
+	return 0
+}
+
+// end ends the recording as a person would.
+func (r *ffmpegRecording) end(t testing.TB) {
+	t.Helper()
+	_, err := io.WriteString(r.keys, "q")
+	proxytest.Must(t, err)
+	for r.progress.Scan() { // until it has closed it
+	}
+	if err := r.cmd.Wait(); err != nil || r.said.Len() > 0 {
+		t.Errorf("ffmpeg records: %v\n%s", err, r.said.String())
 	}
 }

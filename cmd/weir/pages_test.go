@@ -99,7 +99,7 @@ func TestPagesConfiguration(t *testing.T) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
-			if _, err := configured(t, string(block[1])); err != nil {
+			if err := newConfig("weir").parse([]string{"-config", proxytest.File(t, "weir.yaml", block[1])}); err != nil {
 				t.Errorf("%s: %v in\n%s", file, err, block[1])
 			}
 		}

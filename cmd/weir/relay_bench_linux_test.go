@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -69,8 +68,6 @@ type relay struct {
 	costs  []float64 // µs per packet, by round
 	delays []float64 // ms, by round
 }
-
-func median(x []float64) float64 { return slices.Sorted(slices.Values(x))[len(x)/2] }
 
 // round lets the viewers play and notes what that cost.
 func (r *relay) round(b *testing.B) {

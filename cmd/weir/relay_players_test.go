@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -16,10 +15,6 @@ import (
 
 	"weir/proxy/proxytest"
 )
-
-// direct shows what players do without an edge: where a test fails then too, the
-// edge has no part in it.
-var direct = flag.Bool("direct", false, "TestRelayPlayers: ask the origins themselves, with no edge between")
 
 // gop is the longest time between two key frames that the origins have.
 const gop = 1.0 // s
@@ -179,7 +174,7 @@ func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, 
 	ctx, cancel := context.WithTimeout(t.Context(), playersHave)
 	defer cancel()
 	uri := strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1)
-	cmd := exec.CommandContext(ctx, python, append([]string{"testdata/gstplayer.py", uri}, steps...)...)
+	cmd := exec.CommandContext(ctx, python, append([]string{script("gstplayer.py"), uri}, steps...)...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -31,7 +31,7 @@ func TestSurvivesScrapes(t *testing.T) {
 	for i := range sources {
 		fmt.Fprintf(&config, "splitter.source: /cam/%d=%s/live/clock#probe=off\n", i, camera.URL())
 	}
-	proxytest.Start(t, exec.Command("weir", "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
+	proxytest.Start(t, exec.Command(weir(t), "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
 		"-rtsp", host+rtspPort, "-http", "", "-admin", host+adminPort, "-splitter.udp", "", "-passthrough.udp", "",
 		"-splitter.linger", "100ms", "-splitter.timeout", "1m", "-splitter.lag", "1m", "-origin.timeout", "1m"))
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: proxytest.Patience}

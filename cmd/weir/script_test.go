@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -20,80 +21,11 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"go.uber.org/zap"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/viewer"
 	"weir/proxy/wire"
 )
-
-// originMain is an origin as a process.
-func originMain() {
-	fs := flag.NewFlagSet("origin", flag.ExitOnError)
-	addr := fs.String("addr", "127.0.0.1:0", "")
-	user := fs.String("user", "", "")
-	password := fs.String("password", "", "")
-	files := fs.String("http", "", "")
-	dir := fs.String("files", "", "")
-	web := fs.String("replica", "", "")
-	live := fs.String("live", "", "")
-	radio := fs.String("radio", "", "")
-	lag := fs.Duration("lag", 0, "")
-	window := fs.Int64("window", replicaWindow, "")
-	fs.Parse(os.Args[1:]) //nolint:errcheck // exits
-	if *web != "" {
-		go (&replica{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // who asks it finds out
-	}
-	if *radio != "" {
-		go http.ListenAndServe(*radio, http.HandlerFunc(playSilence)) //nolint:errcheck,gosec // likewise
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
-	defer stop()
-	opt := origintest.Options{Addr: *addr, HTTP: *files, User: *user, Password: *password, Log: zap.NewNop()}
-	if *live != "" {
-		opt.Live = strings.Split(*live, ",")
-	}
-	if *dir != "" {
-		opt.Files = os.DirFS(*dir)
-	}
-	o, err := origintest.New(opt)
-	if err == nil {
-		err = o.Run(ctx)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-}
-
-// playSilence is a radio station with nothing to say, in MP3 of 128 kbit/s. Whoever wants to know hears each second how long
-// it has been silent.
-func playSilence(w http.ResponseWriter, r *http.Request) {
-	frame := append([]byte{0xff, 0xfb, 0x90, 0xc4}, make([]byte, 413)...)
-	w.Header().Set("Content-Type", "audio/mpeg")
-	w.Header().Set("Icy-Name", "Silence")
-	const second = 38 // frames
-	titles := r.Header.Get("Icy-Metadata") == "1"
-	if titles {
-		w.Header().Set("Icy-Metaint", strconv.Itoa(second*len(frame)))
-	}
-	tick := time.NewTicker(26 * time.Millisecond)
-	defer tick.Stop()
-	for n := 1; r.Context().Err() == nil; n++ {
-		w.Write(frame) //nolint:errcheck // the listener may have gone
-		if titles && n%second == 0 {
-			title := make([]byte, 1+32)
-			title[0] = 2
-			copy(title[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
-			w.Write(title) //nolint:errcheck // likewise
-		}
-		if n > 100 { // these come at once
-			w.(http.Flusher).Flush() //nolint:errcheck // likewise
-			<-tick.C
-		}
-	}
-}
 
 // crowdMain is many viewers of one stream, as a process, until it is interrupted. It tells how many
 // played to the end (alive) or were closed by the server, what they lost, and how many got more
@@ -233,14 +165,6 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("await %s: last was %s", strings.Join(args, " "), last)
 }
 
-func dial(addr string) error {
-	c, err := net.DialTimeout("tcp", addr, time.Second)
-	if err == nil {
-		c.Close()
-	}
-	return err
-}
-
 // get prints what an HTTP GET answers: get [-u USER:PASSWORD] URL.
 func get(ts *testscript.TestScript, neg bool, args []string) {
 	user, password, url := "", "", args[len(args)-1]
@@ -261,34 +185,6 @@ func get(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-// metric is one of a node's.
-func metric(admin, name string) (float64, error) {
-	res, err := http.Get("http://" + admin + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer res.Body.Close()
-	for lines := bufio.NewScanner(res.Body); lines.Scan(); {
-		if n, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
-			return strconv.ParseFloat(n, 64)
-		}
-	}
-	return 0, fmt.Errorf("no %s", name)
-}
-
-func holds(url, status, text string) (bool, string) {
-	res, err := http.Get(url)
-	if err != nil {
-		return false, err.Error()
-	}
-	defer res.Body.Close()
-	b, err := io.ReadAll(res.Body)
-	if err != nil {
-		return false, err.Error()
-	}
-	return fmt.Sprint(res.StatusCode) == status && strings.Contains(string(b), text), fmt.Sprintf("%d %s", res.StatusCode, b)
-}
-
 // rtsp sends one request and checks the status code: rtsp METHOD URL CODE.
 func rtsp(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 3 {
@@ -307,4 +203,93 @@ func rtsp(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("%s %s: %+v, want %s", args[0], args[1], m, args[2])
 	}
 	fmt.Fprintf(ts.Stdout(), "%d %s %v\n", res.Code, res.Phrase, res.Header)
+}
+
+// certify writes a certificate of that name to cert.pem, and its key to key.pem:
+// certify NAME.
+func certify(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: certify name")
+	}
+	ts.Check(writePair(ts.MkAbs("."), args[0]))
+}
+
+// shows says whether a new connection is shown the certificate of that name.
+func shows(addr, name string) (bool, string) {
+	c, err := tls.Dial("tcp", addr, strangers())
+	if err != nil {
+		return false, err.Error()
+	}
+	defer c.Close()
+	got := c.ConnectionState().PeerCertificates[0].Subject.CommonName
+	return got == name, got
+}
+
+// h2 asks by HTTP/2 and checks the status: h2 URL STATUS.
+func h2(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: h2 url status")
+	}
+	tr := &http.Transport{TLSClientConfig: strangers(), ForceAttemptHTTP2: true}
+	defer tr.CloseIdleConnections()
+	res, err := (&http.Client{Transport: tr}).Get(args[0])
+	ts.Check(err)
+	defer res.Body.Close()
+	if res.Proto != "HTTP/2.0" || fmt.Sprint(res.StatusCode) != args[1] {
+		ts.Fatalf("GET %s: %s %s, want HTTP/2.0 %s", args[0], res.Proto, res.Status, args[1])
+	}
+}
+
+// askFor sends a request, checks the status, and prints the answer: ask METHOD URL STATUS [BODY
+// ['NAME: VALUE' ...]].
+func askFor(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 3 {
+		ts.Fatalf("usage: ask method url status [body ['name: value' ...]]")
+	}
+	body, fields := "", []string(nil)
+	if len(args) > 3 {
+		body, fields = args[3], args[4:]
+	}
+	req, err := http.NewRequest(args[0], args[1], strings.NewReader(body))
+	ts.Check(err)
+	for _, f := range fields {
+		name, value, _ := strings.Cut(f, ": ")
+		req.Header.Set(name, value)
+	}
+	res, err := http.DefaultClient.Do(req)
+	ts.Check(err)
+	defer res.Body.Close()
+	_, err = io.Copy(ts.Stdout(), res.Body)
+	ts.Check(err)
+	if strconv.Itoa(res.StatusCode) != args[2] {
+		ts.Fatalf("%s %s: %s, want %s", args[0], args[1], res.Status, args[2])
+	}
+}
+
+// jsonnum compares a number of a JSON object: jsonnum FILE KEY >= 5.
+func jsonnum(ts *testscript.TestScript, neg bool, args []string) {
+	if len(args) != 4 {
+		ts.Fatalf("usage: jsonnum file key >=|<=|== number")
+	}
+	var obj map[string]float64
+	ts.Check(json.Unmarshal([]byte(ts.ReadFile(args[0])), &obj))
+	got, ok := obj[args[1]]
+	if !ok {
+		ts.Fatalf("no %q in %v", args[1], obj)
+	}
+	var want float64
+	_, err := fmt.Sscan(args[3], &want)
+	ts.Check(err)
+	holds := map[string]bool{">=": got >= want, "<=": got <= want, "==": got == want}[args[2]]
+	if holds == neg {
+		ts.Fatalf("%s is %v, want %s %v", args[1], got, args[2], want)
+	}
+}
+
+// lines counts the lines of a file: lines FILE N.
+func lines(ts *testscript.TestScript, neg bool, args []string) {
+	n := strings.Count(ts.ReadFile(args[0]), "\n")
+	if (fmt.Sprint(n) == args[1]) == neg {
+		ts.Fatalf("%s has %d lines, want %s", args[0], n, args[1])
+	}
 }

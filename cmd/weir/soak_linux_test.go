@@ -3,9 +3,12 @@ package main
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,7 +58,113 @@ func denies(t testing.TB, name string, n int) {
 // purge has the caching edge forget what is below a prefix.
 func (r *rig) purge(prefix string) {
 	r.t.Helper()
-	if out, err := exec.Command("ip", "netns", "exec", r.split.space, "weir", "purge", "-prefix", prefix).CombinedOutput(); err != nil {
+	if out, err := exec.Command("ip", "netns", "exec", r.split.space, weir(r.t), "purge", "-prefix", prefix).CombinedOutput(); err != nil {
 		r.t.Errorf("weir purge: %v: %s", err, out)
 	}
+}
+
+// A holding is something that a process may take and not give back.
+type holding struct {
+	name   string
+	metric string
+	unit   float64
+	room   float64 // by how much it may differ from time to time, besides a quarter
+}
+
+var holdings = []holding{
+	{"heap, MiB", "go_memstats_heap_alloc_bytes", 1 << 20, 8},
+	{"resident, MiB", "process_resident_memory_bytes", 1 << 20, 64}, // the cache may fill up
+	{"goroutines", "go_goroutines", 1, 30},
+	{"descriptors", "process_open_fds", 1, 30},
+}
+
+// A soaking is what edges hold after each round, and what their viewers complained of.
+type soaking struct {
+	edges  []*host
+	held   map[string][]float64 // by edge and holding
+	rounds int
+	errors map[string][]string // by kind of viewer
+}
+
+func newSoaking(edges ...*host) *soaking {
+	return &soaking{edges: edges, held: map[string][]float64{}, errors: map[string][]string{}}
+}
+
+// note adds a round, in which viewers noticed that.
+func (s *soaking) note(figures map[string]*figure) {
+	s.rounds++
+	for kind, f := range figures {
+		s.errors[kind] = append(s.errors[kind], f.problems...)
+	}
+	for _, e := range s.edges {
+		e.ask("http://127.0.0.1:9090/debug/pprof/heap?gc=1") //nolint:errcheck // it collects garbage, and is asked for what is left next
+		_, text, err := e.ask("http://127.0.0.1:9090/metrics")
+		if err != nil {
+			s.errors[e.name+" itself"] = append(s.errors[e.name+" itself"], err.Error())
+			continue
+		}
+		for _, h := range holdings {
+			key := e.name + " " + h.name
+			s.held[key] = append(s.held[key], metricOf(string(text), h.metric)/h.unit)
+		}
+	}
+}
+
+// metricOf is the value of a metric without labels, 0 if there is none.
+func metricOf(text, name string) (v float64) {
+	for line := range strings.Lines(text) {
+		if value, ok := strings.CutPrefix(line, name+" "); ok {
+			fmt.Sscan(value, &v) //nolint:errcheck // it is a number
+		}
+	}
+	return v
+}
+
+// grown reports whether there is more at the end: the median of the last third of the rounds
+// counts, against that of the first.
+func grown(all []float64, room float64) (first, last float64, more bool) {
+	third := max(1, len(all)/3)
+	first, last = median(all[:third]), median(all[len(all)-third:])
+	return first, last, last > first*1.25+room
+}
+
+// judge prints a table, and fails the test if anything in it has grown.
+func (s *soaking) judge(t testing.TB) {
+	t.Helper()
+	var b strings.Builder
+	fmt.Fprintf(&b, "%d rounds\n  %-24s %10s %10s %10s\n", s.rounds, "", "first", "last", "most")
+	for _, e := range s.edges {
+		for _, h := range holdings {
+			all := s.held[e.name+" "+h.name]
+			if len(all) == 0 {
+				continue
+			}
+			first, last, more := grown(all, h.room)
+			if more {
+				t.Errorf("%s: %s from %.1f to %.1f", e.name, h.name, first, last)
+			}
+			fmt.Fprintf(&b, "  %-24s %10.1f %10.1f %10.1f\n", e.name+" "+h.name, first, last, slices.Max(all))
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(s.errors)) {
+		errs := s.errors[kind]
+		fmt.Fprintf(&b, "  %-24s %10d\n", "errors, "+kind, len(errs))
+		if len(errs) > 0 {
+			t.Errorf("%s: %d errors, the first: %s", kind, len(errs), errs[0])
+		}
+	}
+	fmt.Println(b.String()) // also where nothing is wrong
+}
+
+func TestGrown(t *testing.T) {
+	f := func(want bool, all ...float64) {
+		t.Helper()
+		if _, _, got := grown(all, 30); got != want {
+			t.Errorf("%v has grown: %v", all, got)
+		}
+	}
+	f(false, 100)
+	f(false, 100, 90, 120, 500, 130, 110)
+	f(true, 100, 100, 130, 140, 160, 170)
+	f(true, 10, 60)
 }

@@ -9,14 +9,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// sends has a host send pictures and sound to a group, as MPEG-TS, with the format and target that ffmpeg knows.
-func (h *host) sends(format, target string) *proxytest.Process {
-	return h.start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
-		"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "aac", "-f", format, target)
-}
-
 // watches has a host take some of an endless answer, and then go on with it until leave is called.
-func (h *host) watches(url string, some int64) (leave func()) {
+func watches(h *host, url string, some int64) (leave func()) {
 	t := h.lan.t
 	t.Helper()
 	ctx, leave := context.WithCancel(t.Context())
@@ -58,7 +52,7 @@ func TestGroupAsSource(t *testing.T) {
 	}
 	// An edge that has nothing to tell of a source in time is passed by, and then both join.
 	proxytest.WaitFor(t, "the sender sending", func() bool { return l.hosts["sender"].sent() > 100_000 })
-	leave := []func(){viewer.watches("http://"+a.addr+":8080/tv/one.ts", 100_000), viewer.watches("http://"+b.addr+":8080/tv/one.ts", 100_000)}
+	leave := []func(){watches(viewer, "http://"+a.addr+":8080/tv/one.ts", 100_000), watches(viewer, "http://"+b.addr+":8080/tv/one.ts", 100_000)}
 	if who := l.members(group); who != "one" && who != "two" {
 		t.Errorf("%q have joined the group, want one edge", who)
 	}
@@ -68,7 +62,7 @@ func TestGroupAsSource(t *testing.T) {
 	proxytest.WaitFor(t, "the group is left", func() bool { return l.members(group) == "" })
 
 	// Players of udpxy's name the group, and get no other one than is allowed.
-	defer viewer.watches("http://"+b.addr+":8080/rtp/"+group+":5004", 100_000)()
+	defer watches(viewer, "http://"+b.addr+":8080/rtp/"+group+":5004", 100_000)()
 	if who := l.members(group); who != "one" && who != "two" {
 		t.Errorf("%q have joined the group that a viewer names, want one edge", who)
 	}

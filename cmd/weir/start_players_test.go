@@ -20,7 +20,7 @@ func TestStartIsLive(t *testing.T) {
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		n, _ := startEdge(t)
-		url := "rtsp://" + n.front.RTSPAddr().String() + demoPath
+		url := "rtsp://" + n.front.RTSPAddr().String() + livePath
 		for i := range 10 { // it may hit upon the next key frame; 7 pictures more, and the next one comes at another time
 			pictures := 40 + 7*i
 			shown := shownAt(t, url, pictures)

@@ -17,7 +17,7 @@ import (
 // asks for both playlists, the header and the segment.
 func BenchmarkFilmFirstSegment(b *testing.B) {
 	dir := b.TempDir()
-	ffmpegMakes(b, dir, "-i", clipPath(b), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	ffmpegMakes(b, dir, "-i", clipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
 	ffmpegMakes(b, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "7200", "-c", "copy", "film.mp4")
 	var ranges atomic.Int64
 	files := &fileOrigin{dir}

@@ -39,7 +39,7 @@ func TestFlashAndTone(t *testing.T) {
 	for _, urls := range [][]string{{"udp://239.20.1.1:5004"}, outputs(one, "/group"), outputs(one, "/list"), outputs(two, "/web"), outputs(two, "/list")} {
 		playing.Go(func() {
 			for _, url := range urls {
-				two.seesAndHears(url)
+				seesAndHears(two, url)
 			}
 		})
 	}
@@ -52,7 +52,7 @@ var (
 )
 
 // seesAndHears fails if a flash and its tone do not begin together.
-func (h *host) seesAndHears(url string) {
+func seesAndHears(h *host, url string) {
 	out, err := exec.Command("ip", "netns", "exec", h.space, "ffmpeg", "-nostdin", "-i", url, "-t", "6", "-filter_complex",
 		"[0:v]signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-[v];[0:a]silencedetect=n=-30dB:d=0.2[a]", "-map", "[v]", "-map", "[a]", "-f", "null", "-").CombinedOutput()
 	var tones []float64

@@ -46,7 +46,7 @@ func newUpgradeRig(t *testing.T) *upgradeRig {
 	r.finish = sync.OnceFunc(func() { close(r.over) })
 	dir := t.TempDir()
 	r.program, r.log = filepath.Join(dir, "weir"), filepath.Join(dir, "log")
-	r.install(r.real())
+	r.install(weir(t))
 	r.camera = edgetest.Origin(t, origintest.Options{})
 	files := http.NewServeMux()
 	stream := newSlidingStream(time.Second, 20*time.Minute)
@@ -76,12 +76,6 @@ func newUpgradeRig(t *testing.T) *upgradeRig {
 		t.Fatalf("systemd hears %q", got)
 	}
 	return r
-}
-
-func (r *upgradeRig) real() string {
-	path, err := exec.LookPath("weir")
-	proxytest.Must(r.t, err)
-	return path
 }
 
 // install has the program be another one, as a package manager does.
@@ -187,7 +181,7 @@ func (c *callers) more(t *testing.T, what string, n int64) {
 
 // upgrade is the command.
 func (r *upgradeRig) upgrade() (said string, err error) {
-	out, err := exec.Command("weir", "upgrade", "-admin", r.host+adminPort).CombinedOutput()
+	out, err := exec.Command(weir(r.t), "upgrade", "-admin", r.host+adminPort).CombinedOutput()
 	return string(out), err
 }
 
@@ -276,7 +270,7 @@ func TestUpgrade(t *testing.T) {
 	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "exit status 7") {
 		t.Errorf("a program that ends: %v, %s", err, out)
 	}
-	r.install(r.real())
+	r.install(weir(t))
 	config := filepath.Join(filepath.Dir(r.program), "weir.yaml")
 	proxytest.Must(t, os.WriteFile(config, []byte("splitter.linger: often\n"), 0o600))
 	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "splitter.linger") {

@@ -19,7 +19,7 @@ func TestVLC(t *testing.T) {
 	for _, below := range []string{"/index.m3u8", "/plain.m3u8", "/manifest.mpd", ".ts"} {
 		t.Run(below[1:], func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return vlcPlays(t, "http://"+n.front.HTTPAddr().String()+demoPath+below) })
+			proxytest.Retry(t, func(t testing.TB) error { return vlcPlays(t, "http://"+n.front.HTTPAddr().String()+livePath+below) })
 		})
 	}
 }
