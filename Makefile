@@ -44,33 +44,44 @@ test: RACE := -race
 test: CGO := CGO_ENABLED=1
 # No goroutine outlives its test, so the race detector need not wait a second for more at the end of each package.
 TESTS := CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -race -p 3 -vet=off -ldflags=-w -parallel 8
-WHOLE := ./cmd/weir ./deploy
+# The longest suites come first. Three packages with three tests each is what two cores can carry.
+WHOLE := $(addprefix ./cmd/weir/e2e/,media browser multicast cluster failover cache node) ./cmd/weir ./deploy \
+         ./cmd/weir/e2e/bench ./cmd/weir/internal/...
+E2E_LIMIT := -p 3 -parallel 3
 # Of the others these take longest. They begin first, so that none runs alone at the end.
 LONG  := ./splitter ./cache
+OTHERS = $$($(GO) list $(LONG) ./... | grep -vxF "$$($(GO) list $(WHOLE))")
 
 .PHONY: test
 test: deps lint ## everything that must hold: lint, unit, end-to-end with real players
 	@GOGC=400 $(GO) list -export -test -deps $(WHOLE) >/dev/null # compiled first, as they take longest
 	@echo "$(GO) test $(WHOLE) and, with -race, all others"; \
-	$(GO) test -vet=off -ldflags=-w -parallel 8 -timeout 20m $(WHOLE) & whole=$$!; \
-	$(TESTS) -timeout 20m $$($(GO) list $(LONG) ./... | grep -vxF "$$($(GO) list $(WHOLE))"); rc=$$?; \
+	$(GO) test -vet=off -ldflags=-w $(E2E_LIMIT) -timeout 20m $(WHOLE) & whole=$$!; \
+	$(TESTS) -timeout 20m $(OTHERS); rc=$$?; \
 	wait $$whole && exit $$rc
 
 .PHONY: race
 race: deps ## the tests of make test, all with the race detector
-	$(TESTS) -timeout 30m ./cmd/weir ./deploy ./...
+	$(TESTS) $(E2E_LIMIT) -timeout 30m $(WHOLE)
+	$(TESTS) -timeout 30m $(OTHERS)
 
 .PHONY: check
 check: lint ## for the many times a day: test without players, browsers and namespaces
 	$(GO) test -vet=off -p 4 -parallel 16 -timeout 5m -short ./...
 
+# Tests with wall-clock limits run one at a time.
+STRICT := $(GO) test -vet=off -p 1 -parallel 1 -timeout 60m
+
 .PHONY: soak
 soak: deps ## what takes long by its nature: viewers of all kinds for SOAK=10m, then origins, edges and gossip that die again and again
-	$(GO) test -vet=off -timeout 0 -run '^TestSoak$$' ./cmd/weir -args -soak $(SOAK)
-	: one after another, as these are strict about time
-	$(GO) test -vet=off -parallel 1 -timeout 60m -run 'OneForAll|OwnerDies|OwnerHangs|Partition|ComeAndGo|OneSender|GroupAsSource|DrainSpreads|Gossip|Killed|CacheKill|Browsers|Survive|RelayPlayers' ./cmd/weir -args -strict -originkills 20 -kills 20 -partition 12s
+	$(GO) test -vet=off -timeout 0 -run '^TestSoak$$' ./cmd/weir/e2e/failover -args -soak $(SOAK)
+	$(STRICT) ./cmd/weir/e2e/failover -args -strict -originkills 20
+	$(STRICT) ./cmd/weir/e2e/cluster -args -strict -partition 12s
+	$(STRICT) -run Crash ./cmd/weir/e2e/cache -args -strict -kills 20
+	$(STRICT) -run 'Drain|Scrapes' ./cmd/weir/e2e/node -args -strict -scrapes 1000
+	$(STRICT) -run 'OneSender|MulticastSource|Browsers|Survive|RelayPlayers' $(addprefix ./cmd/weir/e2e/,multicast browser media) -args -strict
 	$(TESTS) -timeout 10m -run FailoverMany ./passthrough/relay -args -sessions 1000
-	$(GO) test -vet=off -timeout 15m -run PlaysOn ./cmd/weir -args -play 1m
+	$(GO) test -vet=off -timeout 15m -run PlaysOn ./cmd/weir/e2e/browser -args -play 1m
 
 # Without a cache, GOGC saves the linter a third of its CPU, and the compiler a twentieth.
 lint packager: export GOGC := 400

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 )
 
@@ -20,7 +21,7 @@ var madeElsewhere = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|h
 // addresses are those of hosts in namespaces: 10.0.0.1 to 10.0.0.4 are origins, and the reader is at 10.0.0.5.
 func TestCommandsOfManual(t *testing.T) {
 	t.Parallel()
-	need(t, "ffplay")
+	harness.Need(t, "ffplay")
 	site := filmSite(t)
 	manual, err := filepath.Glob(filepath.Join("..", "..", "docs", "*.md"))
 	proxytest.Must(t, err)
@@ -57,14 +58,14 @@ func filmSite(t *testing.T) string {
 		proxytest.Must(t, os.WriteFile(filepath.Join(site, name), []byte(playlist), 0o600))
 	}
 	proxytest.Must(t, os.Mkdir(filepath.Join(site, "films"), 0o755))
-	ffmpegMakes(t, filepath.Join(site, "films"), "-i", clipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "alien.mp4")
+	harness.FfmpegMakes(t, filepath.Join(site, "films"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "alien.mp4")
 	return site
 }
 
 // A reader types the commands of a page, in one folder and a network of its own.
 type reader struct {
 	t      *testing.T
-	lan    *lan
+	lan    *harness.Lan
 	folder string
 	site   string                        // what the origins have over HTTP
 	runs   map[string]*proxytest.Process // what runs on, by host and door
@@ -72,17 +73,17 @@ type reader struct {
 
 func newReader(t *testing.T, site, page string) *reader {
 	names := []string{"one", "two", "three", "four", "reader"}
-	l := newLAN(t, names...)
+	l := harness.NewLAN(t, names...)
 	for i, name := range names {
-		h := l.hosts[name]
+		h := l.Hosts[name]
 		addr := fmt.Sprintf("10.0.0.%d", i+1)
-		l.batch(h.space, "addr flush dev gossip\naddr flush dev media\naddr add "+addr+"/24 dev media\n"+ // like most machines it has one address
+		l.Batch(h.Space, "addr flush dev gossip\naddr flush dev media\naddr add "+addr+"/24 dev media\n"+ // like most machines it has one address
 			"route add 224.0.0.0/4 dev media\n") // and a way to groups
 		asked := name == "one" || strings.Contains(page, addr)
 		stands := name == "three" && strings.Contains(page, "weir agent") // beside it
 		if name != "reader" && (asked || stands) {
-			h.start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1", "-http", "0.0.0.0:80", "-files", site, "-radio", "0.0.0.0:8000")
-			h.awaits(addr+":554", addr+":80", addr+":8000")
+			h.Start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1", "-http", "0.0.0.0:80", "-files", site, "-radio", "0.0.0.0:8000")
+			h.Awaits(addr+":554", addr+":80", addr+":8000")
 		}
 	}
 	r := &reader{t: t, lan: l, folder: t.TempDir(), site: site, runs: map[string]*proxytest.Process{}}
@@ -100,7 +101,7 @@ func newReader(t *testing.T, site, page string) *reader {
 // command makes a command for a host's shell. The host has a name and a /var/cache of its own.
 func (r *reader) command(host, line string) *exec.Cmd {
 	line = strings.Replace(line, "go run ./cmd/weir", "./weir", 1)
-	cmd := exec.Command("ip", "netns", "exec", r.lan.hosts[host].space, "unshare", "--uts", "sh", "-c",
+	cmd := exec.Command("ip", "netns", "exec", r.lan.Hosts[host].Space, "unshare", "--uts", "sh", "-c",
 		`hostname "$0" && mount -t tmpfs weir /var/cache && exec sh -c "$1"`, host, line)
 	cmd.Dir = r.folder
 	cmd.Stdin = strings.NewReader("PASSWORD\n")
@@ -164,7 +165,7 @@ func (r *reader) does(line string) {
 
 // sends has an origin's machine send television to a group that the reader takes for a source.
 func (r *reader) sends(group string) {
-	r.lan.hosts["one"].sends("mpegts", "udp://"+group+"?pkt_size=1316")
+	r.lan.Hosts["one"].Sends("mpegts", "udp://"+group+"?pkt_size=1316")
 }
 
 // lists has an origin's machine make television with a live playlist, at a path of its site.
@@ -172,7 +173,7 @@ func (r *reader) lists(path string) {
 	r.t.Helper()
 	file := filepath.Join(r.site, filepath.FromSlash(path))
 	proxytest.Must(r.t, os.MkdirAll(filepath.Dir(file), 0o755))
-	r.lan.hosts["one"].sends("hls", file)
+	r.lan.Hosts["one"].Sends("hls", file)
 	proxytest.WaitFor(r.t, "there is a playlist", func() bool {
 		_, err := os.Stat(file)
 		return err == nil
@@ -195,7 +196,7 @@ func (r *reader) serves(host, line string) {
 		if p.Over() {
 			return true
 		}
-		answer, err := r.lan.hosts[host].web.Get("http://" + door + "/livez")
+		answer, err := r.lan.Hosts[host].Web.Get("http://" + door + "/livez")
 		if err == nil {
 			answer.Body.Close()
 		}

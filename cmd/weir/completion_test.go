@@ -9,12 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/edge"
 	"weir/proxy/proxytest"
 )
 
 // completes loads a shell's completions. The function that it returns checks what the shell offers
 // behind some words, which have slashes between them. script prints these offers.
-func completes(t *testing.T, shell, script string, write func(io.Writer, []manual)) func(words string, want ...string) {
+func completes(t *testing.T, shell, script string, write func(io.Writer, []cli.Manual)) func(words string, want ...string) {
 	t.Helper()
 	t.Parallel()
 	proxytest.Need(t, shell, shell)
@@ -40,7 +42,7 @@ func completes(t *testing.T, shell, script string, write func(io.Writer, []manua
 }
 
 func edgeFlags() (flags []string) {
-	for _, name := range flagNames(newConfig("weir").fs) {
+	for _, name := range flagNames(edge.NewConfig("weir").Fs) {
 		flags = append(flags, "-"+name)
 	}
 	return flags
@@ -67,7 +69,7 @@ _arguments() { print -l -- ${${${@#\*}%%\[*}#:word:} }
 _describe() { print -l -- ${commands%%:*} }
 words=(${(s:/:)1} '') CURRENT=$(( ${#words} ))
 _weir
-`, func(w io.Writer, all []manual) {
+`, func(w io.Writer, all []cli.Manual) {
 		io.WriteString(w, "compdef() { }\n") //nolint:errcheck // a strings.Builder
 		zshCompletion(w, all)
 	})

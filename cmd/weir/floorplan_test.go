@@ -20,7 +20,7 @@ const (
 	// base is what every service and mode may import.
 	base = system + formats + contract + endpoints
 	// testSupport may import anything, package testing included. Only tests may import it.
-	testSupport = " proxy/proxytest/... "
+	testSupport = " proxy/proxytest/... cmd/weir/internal/harness cmd/weir/e2e/* "
 )
 
 // A layer is a set of packages and the packages of this module that they may import.
@@ -41,8 +41,10 @@ var floorPlan = []layer{
 	{"passthrough/...", base + "passthrough/*"},
 	{"admission/...", base + "admission/*"},
 
-	{"cmd/weir/*", base + "cmd/weir/*"},
-	{"cmd/weir", base + services + modeTrees + "cmd/weir/*"},
+	{"cmd/weir/answer cmd/weir/internal/cli", base},
+	{"cmd/weir/load", base + "cmd/weir/answer"},
+	{"cmd/weir/internal/service", base + services + "cmd/weir/internal/cli"},
+	{"cmd/weir/...", base + services + modeTrees + "cmd/weir/*"},
 	{"deploy/...", ""},
 }
 

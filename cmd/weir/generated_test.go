@@ -13,6 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -50,23 +53,23 @@ func flagsPage() string {
 	var b strings.Builder
 	fmt.Fprint(&b, "# Flags\n\n```sh\nweir -h            # the most important ones\nweir help origin   # all about one\n```\n\n"+
 		"Each flag can also stand in the environment, or in a [configuration file](operations.md#configuration).\n")
-	edge := newConfig("weir").fs
+	flags := edge.NewConfig("weir").Fs
 	for _, g := range groups {
 		var of []*flag.Flag
-		edge.VisitAll(func(f *flag.Flag) {
+		flags.VisitAll(func(f *flag.Flag) {
 			if g.has(f.Name) {
 				of = append(of, f)
 			}
 		})
 		flagTable(&b, g.title, of)
 	}
-	var agent []*flag.Flag
-	newAgentConfig().fs.VisitAll(func(f *flag.Flag) {
-		if same := edge.Lookup(f.Name); same == nil || same.Usage != f.Usage {
-			agent = append(agent, f)
+	var own []*flag.Flag
+	agent.NewAgentConfig().Fs.VisitAll(func(f *flag.Flag) {
+		if same := flags.Lookup(f.Name); same == nil || same.Usage != f.Usage {
+			own = append(own, f)
 		}
 	})
-	flagTable(&b, "weir agent", agent)
+	flagTable(&b, "weir agent", own)
 	fmt.Fprint(&b, "\n`-config`, `-admin` and `-cluster.…` are as above; `-admin` is `127.0.0.1:9091` here. The other commands explain their flags with `-h`.\n")
 	return b.String()
 }
@@ -86,15 +89,15 @@ var constForm = regexp.MustCompile(`(\w+)="[^"]*"`)
 // metricsPage has the metrics of a node with all that has some, and those of an agent.
 func metricsPage(t *testing.T) string {
 	dir := t.TempDir()
-	proxytest.Must(t, writePair(dir, "edge"))
-	n := startNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen", "127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB",
+	proxytest.Must(t, harness.WritePair(dir, "edge"))
+	n := harness.StartNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen", "127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB",
 		"-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5")
-	agent := newAgentConfig()
-	proxytest.Must(t, agent.parse([]string{"-rtsp", "127.0.0.1:1"}))
-	_, err := passthrough.NewAgent(*agent.origin, proxy.Alone, n.reg, zap.NewNop())
+	c := agent.NewAgentConfig()
+	proxytest.Must(t, c.Parse([]string{"-rtsp", "127.0.0.1:1"}))
+	_, err := passthrough.NewAgent(*c.Origin, proxy.Alone, n.Reg, zap.NewNop())
 	proxytest.Must(t, err)
 	all := make(chan *prometheus.Desc, 1000)
-	n.reg.Describe(all)
+	n.Reg.Describe(all)
 	close(all)
 	var rows []string
 	for d := range all {

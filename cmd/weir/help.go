@@ -9,6 +9,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/edge"
 )
 
 // firstHelp has the flags that most users need, on one screen.
@@ -61,46 +64,46 @@ func (g group) has(flag string) bool {
 }
 
 // helpCommand is weir help: of nothing, a command, a group of flags, or a flag.
-func helpCommand(ctx context.Context, in invocation) error {
-	topic := topicOf(in.args)
+func helpCommand(ctx context.Context, in cli.Invocation) error {
+	topic := cli.TopicOf(in.Args)
 	if topic == "h" || topic == "help" {
-		return helpWanted{manual: newManual(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a flag, a group of flags, or a command.")}
+		return cli.HelpWanted{Manual: cli.NewManual(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a flag, a group of flags, or a command.")}
 	}
 	if cmd := commands()[topic]; cmd != nil {
-		in.args = []string{"-h"}
+		in.Args = []string{"-h"}
 		return cmd(ctx, in)
 	}
-	return helpWanted{manual: edgeManual(newConfig("weir").fs), topic: topic}
+	return cli.HelpWanted{Manual: edge.EdgeManual(edge.NewConfig("weir").Fs), Topic: topic}
 }
 
 // print writes the manual. That of the edge is long: it is printed by topics.
-func printHelp(w io.Writer, h helpWanted) error {
-	if h.synopsis == "weir [flags]" {
+func printHelp(w io.Writer, h cli.HelpWanted) error {
+	if h.Synopsis == "weir [flags]" {
 		return printTopic(w, h)
 	}
-	fmt.Fprintf(w, "Usage: %s\n\n%s\n\n", h.synopsis, strings.Join(h.text, "\n\n"))
-	describe(w, h.options)
-	if len(h.options) > 0 {
+	fmt.Fprintf(w, "Usage: %s\n\n%s\n\n", h.Synopsis, strings.Join(h.Text, "\n\n"))
+	describe(w, h.Options)
+	if len(h.Options) > 0 {
 		fmt.Fprintln(w, "Every flag can stand in the environment, such as WEIR_ADMIN_TOKEN for -admin.token, or in -config.")
 	}
 	return nil
 }
 
 // printTopic explains the most important flags, all, a group, or one.
-func printTopic(w io.Writer, h helpWanted) error {
-	if h.topic == "" {
+func printTopic(w io.Writer, h cli.HelpWanted) error {
+	if h.Topic == "" {
 		_, err := io.WriteString(w, firstHelp)
 		return err
 	}
-	if i := slices.IndexFunc(h.options, func(o option) bool { return o.name == h.topic }); i >= 0 && h.topic != "origin" {
-		describe(w, h.options[i:i+1])
+	if i := slices.IndexFunc(h.Options, func(o cli.Option) bool { return o.Name == h.Topic }); i >= 0 && h.Topic != "origin" {
+		describe(w, h.Options[i:i+1])
 		return nil
 	}
 	found := false
 	for _, g := range groups {
-		if h.topic == "all" || h.topic == g.name || slices.Contains(g.prefixes, h.topic) {
+		if h.Topic == "all" || h.Topic == g.name || slices.Contains(g.prefixes, h.Topic) {
 			fmt.Fprintf(w, "%s\n\n", g.title)
-			describe(w, slices.DeleteFunc(slices.Clone(h.options), func(o option) bool { return !g.has(o.name) }))
+			describe(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.Option) bool { return !g.has(o.Name) }))
 			found = true
 		}
 	}
@@ -111,18 +114,18 @@ func printTopic(w io.Writer, h helpWanted) error {
 	for _, g := range groups {
 		known = append(known, g.name)
 	}
-	for _, o := range h.options {
-		known = append(known, o.name)
+	for _, o := range h.Options {
+		known = append(known, o.Name)
 	}
-	return fmt.Errorf("there is no help for %q%s (%w)", h.topic, didYouMean(nearest(h.topic, known)), errUsage)
+	return fmt.Errorf("there is no help for %q%s (%w)", h.Topic, cli.DidYouMean(cli.Nearest(h.Topic, known)), cli.ErrUsage)
 }
 
 // describe explains options on lines of 80 columns.
-func describe(w io.Writer, options []option) {
+func describe(w io.Writer, options []cli.Option) {
 	for _, o := range options {
-		fmt.Fprintln(w, strings.TrimRight("  -"+o.name+" "+o.value, " "))
+		fmt.Fprintln(w, strings.TrimRight("  -"+o.Name+" "+o.Value, " "))
 		column := 0
-		for word := range strings.FieldsSeq(o.text) {
+		for word := range strings.FieldsSeq(o.Text) {
 			if column > 0 && column+1+len(word) > 80 {
 				column = 0
 				fmt.Fprintln(w)
@@ -139,16 +142,16 @@ func describe(w io.Writer, options []option) {
 }
 
 // manuals returns the manual of the edge, then those of the other commands by name.
-func manuals() []manual {
-	all := []manual{readManual("", serve)}
+func manuals() []cli.Manual {
+	all := []cli.Manual{readManual("", edge.Serve)}
 	for _, name := range slices.Sorted(maps.Keys(commands())) {
 		all = append(all, readManual(name, commands()[name]))
 	}
 	return all
 }
 
-func readManual(name string, c command) manual {
-	help, _ := errors.AsType[helpWanted](c(context.Background(), invocation{args: []string{"-h"}, stdout: io.Discard, stderr: io.Discard}))
-	help.command = name
-	return help.manual
+func readManual(name string, c command) cli.Manual {
+	help, _ := errors.AsType[cli.HelpWanted](c(context.Background(), cli.Invocation{Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard}))
+	help.Command = name
+	return help.Manual
 }

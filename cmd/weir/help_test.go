@@ -6,6 +6,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/edge"
 )
 
 // The first help fits a terminal of 80 columns and 24 lines, and names flags that there are.
@@ -19,7 +22,7 @@ func TestFirstHelp(t *testing.T) {
 			t.Errorf("%d columns: %s", len(l), l)
 		}
 	}
-	fs := newConfig("weir").fs
+	fs := edge.NewConfig("weir").Fs
 	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z.-]*)`).FindAllStringSubmatch(firstHelp, -1) {
 		if m[1] != "h" && fs.Lookup(m[1]) == nil {
 			t.Errorf("there is no flag -%s", m[1])
@@ -29,7 +32,7 @@ func TestFirstHelp(t *testing.T) {
 
 // Each flag is in one group.
 func TestGroups(t *testing.T) {
-	newConfig("weir").fs.VisitAll(func(f *flag.Flag) {
+	edge.NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
 		in := 0
 		for _, g := range groups {
 			if g.has(f.Name) {
@@ -46,7 +49,7 @@ func TestDescribe(t *testing.T) {
 	fs := flag.NewFlagSet("x", flag.ContinueOnError)
 	fs.String("cache.dir", "/x", "`folder` of words "+strings.Repeat("and words ", 12)+"at the end")
 	var out bytes.Buffer
-	describe(&out, newManual(fs, "", "").options)
+	describe(&out, cli.NewManual(fs, "", "").Options)
 	lines := strings.Split(out.String(), "\n")
 	if words := strings.Join(strings.Fields(out.String()), " "); lines[0] != "  -cache.dir folder" || !strings.HasSuffix(words, "at the end. Default: /x") {
 		t.Errorf("%s", &out)

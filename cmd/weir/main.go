@@ -16,6 +16,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/ctl"
+	"weir/cmd/weir/internal/demo"
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/tools"
 )
 
 // Exit codes.
@@ -32,7 +39,7 @@ func main() { os.Exit(run()) }
 func run() int {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
-	args, cmd := os.Args[1:], serve
+	args, cmd := os.Args[1:], edge.Serve
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		name := args[0]
 		if args, cmd = args[1:], commands()[name]; cmd == nil {
@@ -40,30 +47,30 @@ func run() int {
 			return exitUsage
 		}
 	}
-	err := cmd(context.Background(), invocation{args: args, signals: signals, stdout: os.Stdout, stderr: os.Stderr, version: release()})
-	if help, ok := errors.AsType[helpWanted](err); ok {
+	err := cmd(context.Background(), cli.Invocation{Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: release()})
+	if help, ok := errors.AsType[cli.HelpWanted](err); ok {
 		err = printHelp(os.Stdout, help)
 	}
 	switch {
 	case err == nil:
 		return exitOK
-	case errors.Is(err, errTwice):
+	case errors.Is(err, cli.ErrTwice):
 		return exitTwice
 	}
 	fmt.Fprintf(os.Stderr, "weir: %v\n", err)
-	if errors.Is(err, errUsage) {
+	if errors.Is(err, cli.ErrUsage) {
 		return exitUsage
 	}
 	return exitFailed
 }
 
 // A command is one of weir's.
-type command func(context.Context, invocation) error
+type command func(context.Context, cli.Invocation) error
 
 func commands() map[string]command {
-	return map[string]command{"agent": agentCommand, "demo": demo, "check": check, "load": loadCommand, "purge": purgeCommand, "warm": warmCommand, "sign": signCommand, "group": groupCommand,
-		"viewers": viewersCommand, "streams": streamsCommand, "origins": originsCommand, "drain": drainCommand, "passwd": passwdCommand,
-		"man": manCommand, "config": configCommand, "upgrade": upgradeCommand, "completion": completionCommand, "help": helpCommand}
+	return map[string]command{"agent": agent.AgentCommand, "demo": demo.Demo, "check": tools.Check, "load": tools.LoadCommand, "purge": ctl.PurgeCommand, "warm": tools.WarmCommand, "sign": tools.SignCommand, "group": tools.GroupCommand,
+		"viewers": ctl.ViewersCommand, "streams": ctl.StreamsCommand, "origins": ctl.OriginsCommand, "drain": ctl.DrainCommand, "passwd": tools.PasswdCommand,
+		"man": manCommand, "config": edge.ConfigCommand, "upgrade": ctl.UpgradeCommand, "completion": completionCommand, "help": helpCommand}
 }
 
 // commandNames lists the commands.
@@ -77,8 +84,8 @@ func noCommand(name string) string {
 	if strings.Contains(name, "://") {
 		return "a URL needs a flag before it: weir -origin URL"
 	}
-	if near := nearest(name, slices.Sorted(maps.Keys(commands()))); len(near) > 0 {
-		return fmt.Sprintf("no command %q%s", name, didYouMean(near))
+	if near := cli.Nearest(name, slices.Sorted(maps.Keys(commands()))); len(near) > 0 {
+		return fmt.Sprintf("no command %q%s", name, cli.DidYouMean(near))
 	}
 	return fmt.Sprintf("no command %q; there are %s, and weir alone is the edge", name, commandNames(", "))
 }

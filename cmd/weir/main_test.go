@@ -12,6 +12,10 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 )
 
@@ -21,7 +25,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) //nolint:errcheck // else each command takes a second to end
 	testscript.Main(m, map[string]func(){
 		"weir":   main,
-		"origin": originMain,
+		"origin": harness.OriginMain,
 		"crowd":  crowdMain,
 	})
 }
@@ -41,7 +45,7 @@ func TestScripts(t *testing.T) {
 
 // setUp has a few scripts run at once: many would get too little of the machine.
 func setUp(env *testscript.Env) error {
-	env.Defer(takeSeat())
+	env.Defer(harness.TakeSeat())
 	env.Setenv("GORACE", os.Getenv("GORACE"))
 	return freePorts(env)
 }
@@ -51,7 +55,7 @@ func setUp(env *testscript.Env) error {
 func freePorts(env *testscript.Env) error {
 	host := proxytest.Host()
 	env.Setenv("HOST", host)
-	env.Setenv("GOSSIP", host+gossipPort) // one that is free for TCP may be taken for UDP
+	env.Setenv("GOSSIP", host+harness.GossipPort) // one that is free for TCP may be taken for UDP
 	for _, name := range []string{"RTSP", "HTTP", "RTSPS", "HTTPS", "ADMIN", "ORIGIN", "RTSP2", "HTTP2", "ADMIN2"} {
 		l, err := net.Listen("tcp", host+":0")
 		if err != nil {
@@ -61,7 +65,7 @@ func freePorts(env *testscript.Env) error {
 		env.Setenv(name, l.Addr().String())
 	}
 	for _, name := range []string{"UDP", "UDP2"} {
-		c, err := evenUDP(host)
+		c, err := harness.EvenUDP(host)
 		if err != nil {
 			return err
 		}
@@ -91,7 +95,7 @@ func TestPinned(t *testing.T) {
 
 // TestFlagTexts: every flag says something, in the style of the others.
 func TestFlagTexts(t *testing.T) {
-	newConfig("weir").fs.VisitAll(func(f *flag.Flag) {
+	edge.NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
 		if len(f.Usage) < 20 || strings.HasSuffix(f.Usage, ".") {
 			t.Errorf("-%s: %q", f.Name, f.Usage)
 		}
@@ -101,17 +105,17 @@ func TestFlagTexts(t *testing.T) {
 // Each flag that collects values says so: that is how the file knows. Those that have them between commas are listed.
 func TestCollects(t *testing.T) {
 	see := func(f *flag.Flag) {
-		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !collects(f) && !slices.Contains(commaLists, f.Name) {
+		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !cli.Collects(f) && !slices.Contains(cli.CommaLists, f.Name) {
 			t.Errorf("-%s does not say that it may be repeated", f.Name)
 		}
-		if between := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); between && !collects(f) && !slices.Contains(commaLists, f.Name) {
+		if between := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); between && !cli.Collects(f) && !slices.Contains(cli.CommaLists, f.Name) {
 			t.Errorf("-%s has several values between commas, and is none of commaLists", f.Name)
 		}
 	}
-	newConfig("weir").fs.VisitAll(see)
-	newAgentConfig().fs.VisitAll(see)
-	for _, name := range commaLists {
-		if newConfig("weir").fs.Lookup(name) == nil {
+	edge.NewConfig("weir").Fs.VisitAll(see)
+	agent.NewAgentConfig().Fs.VisitAll(see)
+	for _, name := range cli.CommaLists {
+		if edge.NewConfig("weir").Fs.Lookup(name) == nil {
 			t.Errorf("there is no flag -%s", name)
 		}
 	}
@@ -119,7 +123,7 @@ func TestCollects(t *testing.T) {
 
 // TestAgentFlagTexts: every flag says something, in the style of the others.
 func TestAgentFlagTexts(t *testing.T) {
-	newAgentConfig().fs.VisitAll(func(f *flag.Flag) {
+	agent.NewAgentConfig().Fs.VisitAll(func(f *flag.Flag) {
 		if len(f.Usage) < 20 && f.Name != "log.level" || strings.HasSuffix(f.Usage, ".") {
 			t.Errorf("-%s: %q", f.Name, f.Usage)
 		}

@@ -6,36 +6,38 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"weir/cmd/weir/internal/cli"
 )
 
 // manCommand prints the man page, weir(1).
-func manCommand(_ context.Context, in invocation) error {
-	_, err := parsePrinter(in, "weir man", "Prints the manual page, for man(1):\n\n  weir man | man -l -")
+func manCommand(_ context.Context, in cli.Invocation) error {
+	_, err := cli.ParsePrinter(in, "weir man", "Prints the manual page, for man(1):\n\n  weir man | man -l -")
 	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(in.stdout, manPage(manuals()))
+	_, err = io.WriteString(in.Stdout, manPage(manuals()))
 	return err
 }
 
 // manPage writes the macros of man(7).
-func manPage(all []manual) string {
+func manPage(all []cli.Manual) string {
 	edge := all[0]
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH WEIR 1 \"\" \"weir %s\" \"User Commands\"\n.ad l\n.nh\n", roff(release()))
 	b.WriteString(".SH NAME\nweir \\- streaming edge between viewers and origins\n.SH SYNOPSIS\n")
 	for _, m := range all {
-		fmt.Fprintf(&b, ".B %s\n.br\n", roff(m.synopsis))
+		fmt.Fprintf(&b, ".B %s\n.br\n", roff(m.Synopsis))
 	}
 	b.WriteString(".SH DESCRIPTION\n")
-	writeText(&b, edge.text)
+	writeText(&b, edge.Text)
 	b.WriteString(".SH OPTIONS\n")
-	writeOptions(&b, edge.options)
+	writeOptions(&b, edge.Options)
 	b.WriteString(".SH COMMANDS\n")
 	for _, m := range all[1:] {
-		fmt.Fprintf(&b, ".SS %s\n", roff(m.synopsis))
-		writeText(&b, m.text)
-		own, shared := apart(m.options, edge.options)
+		fmt.Fprintf(&b, ".SS %s\n", roff(m.Synopsis))
+		writeText(&b, m.Text)
+		own, shared := apart(m.Options, edge.Options)
 		writeOptions(&b, own)
 		if shared {
 			b.WriteString(".PP\nIts other flags are those of the edge.\n")
@@ -54,7 +56,7 @@ The configuration of the service that packages install.
 `
 
 // apart returns the options that differ from the edge's. shared reports whether there are others.
-func apart(options, edge []option) (own []option, shared bool) {
+func apart(options, edge []cli.Option) (own []cli.Option, shared bool) {
 	for _, o := range options {
 		if slices.Contains(edge, o) {
 			shared = true
@@ -75,13 +77,13 @@ func writeText(b *strings.Builder, paragraphs []string) {
 	}
 }
 
-func writeOptions(b *strings.Builder, options []option) {
+func writeOptions(b *strings.Builder, options []cli.Option) {
 	for _, o := range options {
-		fmt.Fprintf(b, ".TP\n\\fB\\-%s\\fR", roff(o.name))
-		if o.value != "" {
-			fmt.Fprintf(b, " \\fI%s\\fR", roff(o.value))
+		fmt.Fprintf(b, ".TP\n\\fB\\-%s\\fR", roff(o.Name))
+		if o.Value != "" {
+			fmt.Fprintf(b, " \\fI%s\\fR", roff(o.Value))
 		}
-		fmt.Fprintf(b, "\n%s\n", roff(o.text))
+		fmt.Fprintf(b, "\n%s\n", roff(o.Text))
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/edge"
 	"weir/proxy/proxytest"
 )
 
@@ -22,7 +24,7 @@ func flagNames(fs *flag.FlagSet) (names []string) {
 func TestManPageIsWhole(t *testing.T) {
 	t.Parallel()
 	page := manPage(manuals())
-	for _, name := range append(flagNames(newConfig("weir").fs), flagNames(newAgentConfig().fs)...) {
+	for _, name := range append(flagNames(edge.NewConfig("weir").Fs), flagNames(agent.NewAgentConfig().Fs)...) {
 		if !regexp.MustCompile(`\\fB\\-` + regexp.QuoteMeta(roff(name)) + `\\fR.*\n[^.]`).MatchString(page) {
 			t.Errorf("the man page does not tell of -%s", name)
 		}
@@ -56,22 +58,22 @@ func TestManReadsThePage(t *testing.T) {
 // the origin.
 func TestConfigHasTheDefaults(t *testing.T) {
 	t.Parallel()
-	text := commentedConfig(newConfig("weir").fs)
+	text := edge.CommentedConfig(edge.NewConfig("weir").Fs)
 	file := filepath.Join(t.TempDir(), "weir.yaml")
-	read := func(text string) *config {
+	read := func(text string) *edge.Config {
 		t.Helper()
-		c := newConfig("weir")
+		c := edge.NewConfig("weir")
 		proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600))
-		if err := c.parse([]string{"-config", file}); err != nil {
+		if err := c.Parse([]string{"-config", file}); err != nil {
 			t.Fatal(err)
 		}
 		return c
 	}
-	if n := len(read(text).origins.Origins); n != 0 {
+	if n := len(read(text).Origins.Origins); n != 0 {
 		t.Errorf("as it comes it names %d origins, want none", n)
 	}
 	c := read(regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(text, "$1"))
-	c.fs.VisitAll(func(f *flag.Flag) {
+	c.Fs.VisitAll(func(f *flag.Flag) {
 		if !strings.Contains(text, "\n#"+f.Name+": ") && f.Name != "config" && f.Name != "version" {
 			t.Errorf("the configuration does not tell of %s", f.Name)
 		}
@@ -79,7 +81,7 @@ func TestConfigHasTheDefaults(t *testing.T) {
 			t.Errorf("%s is %q, want %q", f.Name, got, f.DefValue)
 		}
 	})
-	if got := c.origins.Origins; len(got) != 1 {
+	if got := c.Origins.Origins; len(got) != 1 {
 		t.Errorf("origins %q, want one", got)
 	}
 }

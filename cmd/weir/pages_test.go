@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/edge"
 	"weir/proxy/proxytest"
 )
 
@@ -80,7 +82,7 @@ func TestPagesFlags(t *testing.T) {
 		prefixes = append(prefixes, g.prefixes...)
 	}
 	form := regexp.MustCompile("[`( ]-((?:" + strings.Join(prefixes, "|") + `)\.[a-z-]+)`)
-	known := append(flagNames(newConfig("weir").fs), flagNames(newAgentConfig().fs)...)
+	known := append(flagNames(edge.NewConfig("weir").Fs), flagNames(agent.NewAgentConfig().Fs)...)
 	for _, file := range pages(t) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
@@ -99,7 +101,7 @@ func TestPagesConfiguration(t *testing.T) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
-			if err := newConfig("weir").parse([]string{"-config", proxytest.File(t, "weir.yaml", block[1])}); err != nil {
+			if err := edge.NewConfig("weir").Parse([]string{"-config", proxytest.File(t, "weir.yaml", block[1])}); err != nil {
 				t.Errorf("%s: %v in\n%s", file, err, block[1])
 			}
 		}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 	"weir/proxy/viewer"
 	"weir/proxy/wire"
@@ -135,18 +136,18 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	case neg:
 		ts.Fatalf("await cannot be negated")
 	case len(args) == 2 && args[0] == "tcp":
-		so = func() (bool, string) { err := dial(args[1]); return err == nil, fmt.Sprint(err) }
+		so = func() (bool, string) { err := harness.Dial(args[1]); return err == nil, fmt.Sprint(err) }
 	case len(args) == 2 && args[0] == "refused":
-		so = func() (bool, string) { err := dial(args[1]); return err != nil, fmt.Sprint(err) }
+		so = func() (bool, string) { err := harness.Dial(args[1]); return err != nil, fmt.Sprint(err) }
 	case len(args) == 3 && args[0] == "certificate":
 		so = func() (bool, string) { return shows(args[1], args[2]) }
 	case len(args) == 4 && args[0] == "http":
-		so = func() (bool, string) { return holds(args[1], args[2], args[3]) }
+		so = func() (bool, string) { return harness.Holds(args[1], args[2], args[3]) }
 	case len(args) == 4 && args[0] == "metric":
 		least, err := strconv.ParseFloat(args[3], 64)
 		ts.Check(err)
 		so = func() (bool, string) {
-			n, err := metric(args[1], args[2])
+			n, err := harness.Metric(args[1], args[2])
 			return err == nil && n >= least, fmt.Sprint(n, err)
 		}
 	default:
@@ -211,12 +212,12 @@ func certify(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: certify name")
 	}
-	ts.Check(writePair(ts.MkAbs("."), args[0]))
+	ts.Check(harness.WritePair(ts.MkAbs("."), args[0]))
 }
 
 // shows says whether a new connection is shown the certificate of that name.
 func shows(addr, name string) (bool, string) {
-	c, err := tls.Dial("tcp", addr, strangers())
+	c, err := tls.Dial("tcp", addr, harness.Strangers())
 	if err != nil {
 		return false, err.Error()
 	}
@@ -230,7 +231,7 @@ func h2(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: h2 url status")
 	}
-	tr := &http.Transport{TLSClientConfig: strangers(), ForceAttemptHTTP2: true}
+	tr := &http.Transport{TLSClientConfig: harness.Strangers(), ForceAttemptHTTP2: true}
 	defer tr.CloseIdleConnections()
 	res, err := (&http.Client{Transport: tr}).Get(args[0])
 	ts.Check(err)

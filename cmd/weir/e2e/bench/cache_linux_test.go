@@ -1,0 +1,256 @@
+package bench
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+const (
+	cacheRounds = 3
+	cacheLoad   = "3s" // of each server in a round
+	cacheConns  = "32"
+)
+
+// A cacheServer is measured: by the CPU time of all its processes.
+type cacheServer struct {
+	name, url string
+	pids      []int
+	costs     []float64 // by round
+}
+
+// BenchmarkCacheHit measures what a hit in RAM costs: CPU time of the server's processes
+// for each request of 32 viewers that ask for one object as fast as they are
+// answered. Side by side, round by round: nginx, with tcp_nopush and without, Varnish, and a bare net/http server
+// that writes the same answer from memory, below which nothing made with net/http
+// can come. The medians count.
+func BenchmarkCacheHit(b *testing.B) {
+	harness.CacheProgram(b, "wrk", "wrk")
+	binary := harness.BuildWeir(b)
+	f := func(name string, size int) {
+		b.Run("size="+name, func(b *testing.B) {
+			origin := harness.NewCacheOrigin(b, cachedObject(make([]byte, size)))
+			servers := []*cacheServer{
+				serveCache(b, "weir", harness.WeirCache(binary, origin.URL, "-cache.memory", "512MiB")),
+				serveCache(b, "bare", bareServer(b, size)),
+				serveNginx(b, "nginx", origin.URL, "on"),
+				serveNginx(b, "nginx-push", origin.URL, "off"),
+				serveCache(b, "varnish", func(addr string) *exec.Cmd { return harness.VarnishCache(b, addr, origin.URL) }),
+			}
+			for _, s := range servers {
+				warmObject(b, s.url+"/object.ts")
+			}
+			asked := len(origin.Asked("/object.ts"))
+			for b.Loop() {
+				for range cacheRounds {
+					for _, s := range servers {
+						n, _, spent := s.load(b, s.url+"/object.ts")
+						s.costs = append(s.costs, float64(spent.Microseconds())/n)
+					}
+				}
+			}
+			if n := len(origin.Asked("/object.ts")); n != asked {
+				b.Errorf("%d requests at the origin, want none: these are no hits", n-asked)
+			}
+			report(b, "µs/req", servers)
+		})
+	}
+	f("2KB", 2_000)
+	f("200KB", 200_000)
+	f("2MB", 2_000_000)
+}
+
+// BenchmarkCacheDiskHit measures hits on objects of 1 MiB that Weir has on its disk and
+// not in RAM, and nginx always has there; the kernel has all of them in its page cache. The
+// figure is MB per CPU second; more is better.
+func BenchmarkCacheDiskHit(b *testing.B) {
+	const objects = 200
+	harness.CacheProgram(b, "wrk", "wrk")
+	origin := harness.NewCacheOrigin(b, cachedObject(make([]byte, 1<<20)))
+	servers := []*cacheServer{
+		serveCache(b, "weir", harness.WeirCache(harness.BuildWeir(b), origin.URL, "-cache.memory", "16MiB", "-cache.dir", b.TempDir(), "-cache.disk", "1GiB")),
+		serveNginx(b, "nginx", origin.URL, "on"),
+		serveNginx(b, "nginx-push", origin.URL, "off"),
+	}
+	script := filepath.Join(b.TempDir(), "objects.lua")
+	text := fmt.Sprintf("local n = 0\nfunction request()\n  n = n %% %d + 1\n  return wrk.format('GET', '/' .. n .. '.ts')\nend\n", objects)
+	if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
+		b.Fatal(err)
+	}
+	for _, s := range servers {
+		for range 2 {
+			for n := range objects {
+				warmObject(b, fmt.Sprintf("%s/%d.ts", s.url, n+1))
+			}
+		}
+	}
+	asked := len(origin.Asked("/1.ts"))
+	for b.Loop() {
+		for range cacheRounds {
+			for _, s := range servers {
+				_, mb, spent := s.load(b, s.url, "-s", script)
+				s.costs = append(s.costs, mb/spent.Seconds())
+			}
+		}
+	}
+	if n := len(origin.Asked("/1.ts")); n != asked {
+		b.Errorf("%d requests at the origin for one object, want none: these are no hits", n-asked)
+	}
+	report(b, "MB/CPU-s", servers)
+}
+
+// report tells the medians, and what the first server's is of each other's.
+func report(b *testing.B, unit string, servers []*cacheServer) {
+	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	for i, s := range servers {
+		b.ReportMetric(harness.Median(s.costs), s.name+"-"+unit)
+		if i > 0 {
+			b.ReportMetric(harness.Median(servers[0].costs)/harness.Median(s.costs), servers[0].name+"/"+s.name)
+		}
+	}
+}
+
+// cachedObject is an origin's answer that is good for an hour.
+func cachedObject(body []byte) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "video/mp2t")
+		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("Etag", `"v1"`)
+		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		w.Write(body) //nolint:errcheck // the viewer says it
+	}
+}
+
+// warmObject asks for something twice, so that it is there.
+func warmObject(b *testing.B, url string) {
+	for range 2 {
+		res, err := http.Get(url)
+		if err != nil {
+			b.Fatal(err)
+		}
+		if _, err := io.Copy(io.Discard, res.Body); err != nil || res.StatusCode != http.StatusOK {
+			b.Fatalf("%s: %d, %v", url, res.StatusCode, err)
+		}
+		res.Body.Close()
+	}
+}
+
+// serveCache runs a server until the benchmark ends.
+func serveCache(b *testing.B, name string, command func(addr string) *exec.Cmd) *cacheServer {
+	addr := proxytest.ClosedAddr(b)
+	cmd := command(addr)
+	cmd.Stdout = nil
+	r := startRelay(b, name, addr, cmd)
+	return &cacheServer{name: name, url: "http://" + r.addr, pids: append(children(r.pid), r.pid)}
+}
+
+func serveNginx(b *testing.B, name, origin, noPush string) *cacheServer {
+	return serveCache(b, name, func(addr string) *exec.Cmd {
+		return harness.NginxCache(b, addr, harness.NginxOptions{Origin: origin, Dir: b.TempDir(), NoPush: noPush})
+	})
+}
+
+// children are the processes that a process has started.
+func children(pid int) (pids []int) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid)) // only a bad pattern is an error
+	for _, list := range lists {
+		text, _ := os.ReadFile(list) //nolint:errcheck // a thread that has ended has none
+		for _, f := range strings.Fields(string(text)) {
+			if child, err := strconv.Atoi(f); err == nil {
+				pids = append(pids, child)
+			}
+		}
+	}
+	return pids
+}
+
+// load has wrk ask for a while, and returns the number of answers, their MB, and the
+// CPU time that they cost.
+func (s *cacheServer) load(b *testing.B, url string, args ...string) (n, mb float64, spent time.Duration) {
+	before := s.spent(b)
+	args = append([]string{"-t1", "-c" + cacheConns, "-d" + cacheLoad, "--latency", "--timeout", "10s"}, append(args, url)...)
+	out, err := exec.Command("wrk", args...).CombinedOutput()
+	spent = s.spent(b) - before
+	if err != nil || bytes.Contains(out, []byte("Socket errors")) || bytes.Contains(out, []byte("Non-2xx")) {
+		b.Fatalf("wrk on %s: %v\n%s", s.name, err, out)
+	}
+	n, mb, p99 := readWrk(b, string(out))
+	b.Logf("%s: %.1f µs/req, %.0f MB per CPU second, %.0f req, %.0f MB, p99 %s, %d MB of RSS",
+		s.name, float64(spent.Microseconds())/n, mb/spent.Seconds(), n, mb, p99, s.rss(b)>>20)
+	return n, mb, spent
+}
+
+// readWrk reads "1234 requests in 3.00s, 5.67GB read" and "99% 1.23ms"; a GB of wrk's is
+// a GiB.
+func readWrk(b *testing.B, out string) (n, mb float64, p99 string) {
+	for line := range strings.Lines(out) {
+		f := strings.Fields(line)
+		if len(f) == 2 && f[0] == "99%" {
+			p99 = f[1]
+		}
+		if len(f) != 6 || f[1] != "requests" {
+			continue
+		}
+		var unit string
+		if _, err := fmt.Sscanf(f[0]+" "+f[4], "%f %f%s", &n, &mb, &unit); err != nil {
+			b.Fatalf("wrk says %q: %v", line, err)
+		}
+		mb *= map[string]float64{"KB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30}[unit] / 1e6
+	}
+	if n == 0 || mb == 0 {
+		b.Fatalf("wrk says:\n%s", out)
+	}
+	return n, mb, p99
+}
+
+func (s *cacheServer) spent(b *testing.B) (sum time.Duration) {
+	for _, pid := range s.pids {
+		sum += cpuTime(b, pid)
+	}
+	return sum
+}
+
+func (s *cacheServer) rss(b testing.TB) (sum int64) {
+	for _, pid := range s.pids {
+		sum += harness.RssOf(b, pid)
+	}
+	return sum
+}
+
+// bareServer is this test as a process that serves one object from memory.
+func bareServer(b *testing.B, size int) func(addr string) *exec.Cmd {
+	self, err := os.Executable()
+	if err != nil {
+		b.Fatal(err)
+	}
+	return func(addr string) *exec.Cmd {
+		cmd := exec.Command(self, "-test.run=^TestCacheBareServer$")
+		cmd.Env = append(os.Environ(), fmt.Sprintf("CACHE_BARE=%s %d", addr, size))
+		return cmd
+	}
+}
+
+// TestCacheBareServer is no test but the bare server of BenchmarkCacheHit.
+func TestCacheBareServer(t *testing.T) {
+	addr, size, ok := strings.Cut(os.Getenv("CACHE_BARE"), " ")
+	if !ok {
+		t.Skip("only BenchmarkCacheHit has a use for it")
+	}
+	n, err := strconv.Atoi(size)
+	proxytest.Must(t, err)
+	l, err := net.Listen("tcp", addr)
+	proxytest.Must(t, err)
+	t.Error(http.Serve(l, cachedObject(make([]byte, n))))
+}

@@ -1,0 +1,198 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weir/splitter/hls"
+	"weir/splitter/mp4"
+)
+
+// A bareHLS is live HLS with low latency by the least work: one thread that reads each request by one call, and
+// answers it by another with bytes that are ready. Playlists and parts are those that Weir has of the source's stream. It
+// knows nothing of HTTP but where a request says what it wants, and its viewers must not be slow.
+type bareHLS struct {
+	muxer  *hls.Muxer
+	camera bareCamera
+	list   []byte            // the playlist, with its header
+	number int               // of the playlist
+	ready  map[string][]byte // all else, by what is asked for
+
+	poll, door int         // file descriptors
+	seen       map[int]int // by connection, the number of the playlist that it was given last
+	waiting    []int       // connections
+}
+
+// bareHLSMain is such a server as a process: it prints its address, and ends with its standard input.
+func bareHLSMain(stdin io.Reader, stdout io.Writer) error {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	door, err := l.(*net.TCPListener).File()
+	if err != nil {
+		return err
+	}
+	defer door.Close()
+	s := &bareHLS{ready: map[string][]byte{}, seen: map[int]int{}, door: int(door.Fd())}
+	if s.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+		return os.NewSyscallError("epoll_create1", err)
+	}
+	s.muxer = hls.New(hls.Options{Date: func(f *mp4.Fragment) time.Time { return s.camera.began.Add(f.Begins) }})
+	s.muxer.Add(s.camera.past()...)
+	s.renew()
+	if err := s.watch(s.door); err != nil {
+		return err
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- s.serve() }()
+	fmt.Fprintln(stdout, l.Addr())
+	go func() {
+		_, err := io.Copy(io.Discard, stdin)
+		ended <- err
+	}()
+	return <-ended
+}
+
+func (s *bareHLS) watch(fd int) error {
+	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(s.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}))
+}
+
+func (s *bareHLS) serve() error {
+	events, buf := make([]unix.EpollEvent, 256), make([]byte, 4096)
+	for {
+		n, err := unix.EpollWait(s.poll, events, int(time.Until(s.camera.due())/time.Millisecond)+1)
+		if err != nil && err != unix.EINTR { //nolint:errorlint // it is a number
+			return os.NewSyscallError("epoll_wait", err)
+		}
+		for _, e := range events[:max(n, 0)] {
+			if err := s.turn(int(e.Fd), buf); err != nil {
+				return err
+			}
+		}
+		for !time.Now().Before(s.camera.due()) {
+			s.muxer.Add(s.camera.next())
+			s.renew()
+		}
+	}
+}
+
+// turn is a connection's, or that of the door.
+func (s *bareHLS) turn(fd int, buf []byte) error {
+	if fd == s.door {
+		viewer, _, err := unix.Accept4(fd, unix.SOCK_CLOEXEC)
+		if err != nil {
+			return os.NewSyscallError("accept4", err)
+		}
+		unix.SetsockoptInt(viewer, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1) //nolint:errcheck // as Go does
+		return s.watch(viewer)
+	}
+	n, _ := unix.Read(fd, buf)
+	if n <= 0 {
+		delete(s.seen, fd)
+		return os.NewSyscallError("close", unix.Close(fd))
+	}
+	line, _, _ := bytes.Cut(buf[:n], []byte(" HTTP/1.1\r\n"))
+	wanted := strings.TrimPrefix(string(line), "GET /")
+	switch {
+	case !strings.HasPrefix(wanted, hls.LowLatencyPlaylist):
+		give(fd, s.file(wanted))
+	case s.seen[fd] == s.number:
+		s.waiting = append(s.waiting, fd)
+	default:
+		s.tell(fd)
+	}
+	return nil
+}
+
+// tell gives a viewer the newest playlist.
+func (s *bareHLS) tell(fd int) {
+	s.seen[fd] = s.number
+	give(fd, s.list)
+}
+
+// give writes all, which one call nearly always does.
+func give(fd int, b []byte) {
+	for len(b) > 0 {
+		n, err := unix.Write(fd, b)
+		if err != nil && err != unix.EINTR { //nolint:errorlint // it is a number
+			return // the next read says it
+		}
+		b = b[max(n, 0):]
+	}
+}
+
+// renew tells those who wait when there is another playlist.
+func (s *bareHLS) renew() {
+	list := s.get(hls.LowLatencyPlaylist)
+	if bytes.Equal(list, s.list) {
+		return
+	}
+	s.list = list
+	s.number++
+	clear(s.ready) // what is asked for now is new, too
+	for _, fd := range s.waiting {
+		s.tell(fd)
+	}
+	s.waiting = s.waiting[:0]
+}
+
+func (s *bareHLS) file(name string) []byte {
+	b := s.ready[name]
+	if b == nil {
+		b = s.get(name)
+		s.ready[name] = b
+	}
+	return b
+}
+
+// get makes a whole answer.
+func (s *bareHLS) get(name string) []byte {
+	a, err := s.muxer.Get(context.Background(), name, nil)
+	if err != nil {
+		return []byte("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
+	}
+	head := fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\nAccess-Control-Allow-Origin: *\r\nCache-Control: max-age=12\r\n\r\n", a.Type, a.Size())
+	return bytes.Join(append([][]byte{head}, a.Pieces...), nil)
+}
+
+// A bareCamera makes fragments of the size that those of the source's stream have.
+type bareCamera struct {
+	began time.Time
+	head  *mp4.InitSegment
+	n     int
+}
+
+const barePicture = sourcePeriod / sourceGroup // its length
+
+// past is what there is before the first viewer comes: two whole groups, and the beginning of another.
+func (c *bareCamera) past() (fs []*mp4.Fragment) {
+	c.head = &mp4.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
+	c.began = time.Now().Add(-2*sourcePeriod - barePicture)
+	for range 2*sourceGroup + 1 {
+		fs = append(fs, c.next())
+	}
+	return fs
+}
+
+func (c *bareCamera) next() *mp4.Fragment {
+	size, key := sourcePicture, c.n%sourceGroup == 0
+	if key {
+		size *= 5
+	}
+	const around = 2*sourceSound + 200 // sound, and boxes
+	f := &mp4.Fragment{Head: c.head, Key: key, Bytes: make([]byte, size+around), Begins: time.Duration(c.n) * barePicture, Lasts: barePicture}
+	c.n++
+	return f
+}
+
+// due is when the next fragment is whole.
+func (c *bareCamera) due() time.Time { return c.began.Add(time.Duration(c.n+1) * barePicture) }

@@ -1,0 +1,168 @@
+package bench
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+	"weir/splitter/hls"
+)
+
+const (
+	hlsViewers = 200
+	hlsRounds  = 3
+	hlsWarmUp  = 5 * time.Second
+	hlsFor     = 6 * time.Second // of a round, measured
+)
+
+// BenchmarkHLS measures what 200 players of low-latency HLS cost for a stream of 4 Mbit/s with parts of 0.3 s: the CPU time of
+// the server's process alone, by what each viewer gets in a second. gohlslib, the muxer of MediaMTX, has its turn in the same
+// run with media of the same size, with parts as long, and as short as MediaMTX makes them; and so has a bare server (see bareHLS).
+// The medians are reported.
+func BenchmarkHLS(b *testing.B) {
+	binary := harness.BuildWeir(b)
+	source := startHelper(b, "source")
+	weir, _ := liveEdge(b, binary, source.line(b))
+	bare := startHelper(b, "hls")
+	compare(b, binary, hlsViewers, &liveServer{relay: weir, url: "http://" + weir.addr + "/live/index.m3u8"},
+		hlsPeer(b, "gohlslib-0.3s", 300*time.Millisecond), hlsPeer(b, "gohlslib-0.2s", 200*time.Millisecond),
+		&liveServer{relay: &relay{name: "bare", pid: bare.pid}, url: "http://" + bare.line(b) + "/" + hls.LowLatencyPlaylist})
+}
+
+// BenchmarkFilm measures what 150 viewers of live.mp4 cost for the same stream, beside as many over RTSP by TCP.
+func BenchmarkFilm(b *testing.B) {
+	binary := harness.BuildWeir(b)
+	source := startHelper(b, "source")
+	weir, rtsp := liveEdge(b, binary, source.line(b))
+	compare(b, binary, splitViewers, &liveServer{relay: &relay{name: "film", pid: weir.pid}, url: "http://" + weir.addr + "/live/live.mp4"},
+		&liveServer{relay: &relay{name: "rtsp", pid: weir.pid}, url: "rtsp://" + rtsp + "/live"})
+}
+
+// BenchmarkSegmentHit measures what a request for a part and for a segment costs, beside hits of the cache of the same size.
+func BenchmarkSegmentHit(b *testing.B) {
+	harness.CacheProgram(b, "wrk", "wrk")
+	binary := harness.BuildWeir(b)
+	source := startHelper(b, "source")
+	weir, _ := liveEdge(b, binary, source.line(b))
+	base := "http://" + weir.addr + "/live/"
+	for _, kind := range []string{"part", "seg"} {
+		b.Run(kind, func(b *testing.B) {
+			size := len(bodyOf(b, newestOf(b, base, kind)))
+			origin := harness.NewCacheOrigin(b, cachedObject(make([]byte, size)))
+			live := &cacheServer{name: "live", pids: []int{weir.pid}}
+			cache := serveCache(b, "cache", harness.WeirCache(binary, origin.URL))
+			warmObject(b, cache.url+"/object.ts")
+			for b.Loop() {
+				for range hlsRounds {
+					for s, url := range map[*cacheServer]string{live: newestOf(b, base, kind), cache: cache.url + "/object.ts"} {
+						n, _, spent := s.load(b, url)
+						s.costs = append(s.costs, float64(spent.Microseconds())/n)
+					}
+				}
+			}
+			report(b, "µs/req", []*cacheServer{live, cache})
+		})
+	}
+}
+
+// newestOf is the address of the newest part or segment.
+func newestOf(b *testing.B, base, kind string) string {
+	names := regexp.MustCompile(`weir_[0-9a-f]+_`+kind+`[0-9]+\.m4s"?,?I?`).FindAllString(string(bodyOf(b, base+"weir_low.m3u8")), -1)
+	names = slices.DeleteFunc(names, func(n string) bool { return kind == "part" && !strings.HasSuffix(n, `"`) }) // with a key frame they are larger
+	if len(names) < 2 {
+		b.Fatalf("no %s", kind)
+	}
+	return base + strings.TrimRight(names[len(names)-2], `"`)
+}
+
+func bodyOf(b *testing.B, url string) []byte {
+	res, err := http.Get(url)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != http.StatusOK {
+		b.Fatalf("%s: %s, %v", url, res.Status, err)
+	}
+	return body
+}
+
+// compare lets viewers of several servers play in turn, and reports the medians, and those of the first server beside the others'.
+func compare(b *testing.B, binary string, viewers int, servers ...*liveServer) {
+	for b.Loop() {
+		for range hlsRounds {
+			for _, s := range servers {
+				s.round(b, binary, viewers)
+			}
+		}
+	}
+	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	for _, s := range servers {
+		b.ReportMetric(harness.Median(s.costs), s.name+"-µs/s/viewer")
+	}
+	for _, s := range servers[1:] {
+		b.ReportMetric(harness.Median(servers[0].costs)/harness.Median(s.costs), servers[0].name+"/"+s.name)
+	}
+}
+
+// A liveServer is measured.
+type liveServer struct {
+	*relay
+	url string
+}
+
+// liveEdge runs an edge, whose relay has the address for HTTP, and returns that for RTSP, too.
+func liveEdge(b *testing.B, binary, source string) (weir *relay, rtsp string) {
+	web, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
+	return startRelay(b, "weir", web, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", web,
+		"-admin", "127.0.0.1:0", "-splitter.udp", "", "-splitter.linger", "1m", "-log.level", "warn")), rtsp
+}
+
+// hlsPeer builds gohlslib with a module of its own: nothing else needs it. It makes parts of a length.
+func hlsPeer(b *testing.B, name string, part time.Duration) *liveServer {
+	binary := filepath.Join(b.TempDir(), "hlspeer")
+	build := exec.Command("go", "build", "-o", binary, ".")
+	build.Dir = "testdata/hlspeer"
+	if out, err := build.CombinedOutput(); err != nil {
+		b.Fatalf("go build: %v\n%s", err, out)
+	}
+	addr := proxytest.ClosedAddr(b)
+	r := startRelay(b, name, addr, exec.Command(binary, "-listen", addr, "-part", part.String(), "-sets", sourceSets, "-group", strconv.Itoa(sourceGroup), "-picture", strconv.Itoa(sourcePicture)))
+	return &liveServer{r, "http://" + addr + "/index.m3u8"}
+}
+
+// round measures while viewers play.
+func (s *liveServer) round(b *testing.B, binary string, viewers int) {
+	length := hlsWarmUp + hlsFor + time.Second
+	spent := make(chan time.Duration, 1)
+	time.AfterFunc(hlsWarmUp, func() {
+		before := cpuTime(b, s.pid)
+		time.AfterFunc(hlsFor, func() { spent <- cpuTime(b, s.pid) - before })
+	})
+	cmd := exec.Command(binary, "load", "-url", s.url, "-viewers", strconv.Itoa(viewers), "-for", length.String(), "-json")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	var saw struct {
+		Alive, Errors int
+		Parts, Missed uint64
+		Median        float64 `json:"mbit_per_s_median"`
+	}
+	if json.Unmarshal(out, &saw) != nil || err != nil || saw.Alive != viewers || strings.HasSuffix(s.url, ".m3u8") && saw.Parts == 0 {
+		b.Fatalf("weir load of %s: %v\n%s", s.name, err, out)
+	}
+	cost := float64((<-spent).Microseconds()) / hlsFor.Seconds() / float64(viewers)
+	b.Logf("%s: %.0f µs a second for a viewer, who got %.1f Mbit/s; %d parts, %d segments missed, %d errors", s.name, cost, saw.Median, saw.Parts, saw.Missed, saw.Errors)
+	s.costs = append(s.costs, cost)
+}

@@ -1,0 +1,152 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/tools"
+	"weir/proxy/proxytest"
+	"weir/proxy/viewer"
+	"weir/splitter/film/filmtest"
+)
+
+// A cinema is an edge, in a process of its own, that has a film on demand at /film and near on demand at /near.
+type cinema struct {
+	*proxytest.Process
+	addr, door string // for RTSP, and for operators
+
+	mu   sync.Mutex
+	sent map[string][]int // how often the origin has sent each byte of a file
+}
+
+// filmOrigin is an origin that notes what it sends.
+func (c *cinema) filmOrigin(film []byte) http.HandlerFunc {
+	c.sent = map[string][]int{"/film.mp4": make([]int, len(film)), "/near.mp4": make([]int, len(film))}
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Etag", `"film"`)
+		rec := &harness.Recorder{ResponseWriter: w, Status: http.StatusOK}
+		http.ServeContent(rec, r, "", time.Time{}, bytes.NewReader(film))
+		from := 0
+		fmt.Sscanf(w.Header().Get("Content-Range"), "bytes %d-", &from) //nolint:errcheck // else it is all
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for i := range rec.Body.Len() {
+			c.sent[r.URL.Path][from+i]++
+		}
+	}
+}
+
+func startCinema(t *testing.T, film []byte, every time.Duration) *cinema {
+	t.Helper()
+	c := &cinema{addr: proxytest.ClosedAddr(t), door: proxytest.ClosedAddr(t)}
+	origin := httptest.NewServer(c.filmOrigin(film))
+	t.Cleanup(origin.Close)
+	host, _, _ := net.SplitHostPort(c.addr) // viewers take no datagrams of another one
+	c.Process = proxytest.Start(t, exec.Command(harness.BuildWeir(t), "-rtsp", c.addr, "-http", host+":0", "-admin", c.door, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s", "-log.level", "warn",
+		"-splitter.title", "/film="+origin.URL+"/film.mp4", "-splitter.title", "/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
+	proxytest.WaitFor(t, "the edge listens", func() bool {
+		conn, err := net.Dial("tcp", c.addr)
+		if err == nil {
+			conn.Close()
+		}
+		return err == nil
+	})
+	return c
+}
+
+// sentOnce asserts that the origin has sent each byte of a film once, however many have watched it.
+func (c *cinema) sentOnce(t *testing.T) {
+	t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, sent := range c.sent {
+		once, again := 0, 0
+		for _, times := range sent {
+			once += min(1, times)
+			again += max(0, times-1)
+		}
+		if again > 0 {
+			t.Errorf("the origin has sent %d of the %d bytes of %s again", again, len(sent), name)
+		}
+		t.Logf("the origin has sent %d %% of %s", 100*once/len(sent), name)
+	}
+}
+
+// memory is what the edge takes, and has taken at most (proc(5)).
+func (c *cinema) memory(t *testing.T) string {
+	t.Helper()
+	status, err := exec.Command("grep", "-E", "VmHWM|VmRSS", fmt.Sprintf("/proc/%d/status", c.Cmd.Process.Pid)).Output()
+	proxytest.Must(t, err)
+	return strings.Join(strings.Fields(string(status)), " ")
+}
+
+var watchedChannel = regexp.MustCompile(`(?m)^weir_splitter_stream_viewers\{stream="/near/near/\d+"\} [1-9]`)
+
+// channels is how many channels of the film run.
+func (c *cinema) channels(t *testing.T) int {
+	t.Helper()
+	res, err := http.Get("http://" + c.door + "/metrics")
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	all, err := io.ReadAll(res.Body)
+	proxytest.Must(t, err)
+	return len(watchedChannel.FindAll(all, -1))
+}
+
+var arriveFor = flag.Duration("arrivals", 0, "TestArrivalsNearOnDemand: for `how long` viewers arrive, three minutes before it is measured included; 0 skips it")
+
+// TestArrivalsNearOnDemand: viewers come at random, a hundred in each length of the film, and stay to its end. It tells how many channels
+// run on average, beside what weir group says. The origin sends each byte once.
+func TestArrivalsNearOnDemand(t *testing.T) {
+	if *arriveFor <= 0 {
+		t.Skip("only with -arrivals")
+	}
+	const arrivals, length, every = 100, 3 * time.Minute, 10 * time.Second
+	c := startCinema(t, filmtest.File(int(length.Seconds())), every)
+	ctx, cancel := context.WithTimeout(t.Context(), *arriveFor)
+	defer cancel()
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for ctx.Err() == nil {
+			watching.Go(func() {
+				v, err := viewer.Open(ctx, viewer.Options{URL: "rtsp://" + c.addr + "/near", Timeout: proxytest.Patience})
+				if err == nil {
+					err = v.Run(ctx)
+				}
+				if err != nil && !errors.Is(err, viewer.ErrBye) && ctx.Err() == nil {
+					t.Errorf("a viewer has not seen the end: %v", err)
+				}
+			})
+			select {
+			case <-ctx.Done():
+			case <-time.After(time.Duration(rand.ExpFloat64() * float64(length) / arrivals)):
+			}
+		}
+	})
+	running, looks := 0, 0
+	for began := time.Now(); ctx.Err() == nil; <-time.After(time.Second) {
+		if time.Since(began) > length {
+			running, looks = running+c.channels(t), looks+1
+		}
+	}
+	watching.Wait()
+	c.sentOnce(t)
+	says, err := exec.Command(c.Cmd.Path, "group", "-arrivals", fmt.Sprint(arrivals), "-length", length.String(), "-every", every.String()).Output()
+	proxytest.Must(t, err)
+	t.Logf("%.2f channels ran on average, %.2f are expected\n%s", float64(running)/float64(max(looks, 1)), tools.ChannelStreams(arrivals, float64(length/every)), says)
+}

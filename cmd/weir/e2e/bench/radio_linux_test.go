@@ -1,0 +1,120 @@
+package bench
+
+import (
+	"bufio"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+const (
+	radioListeners = 500
+	radioFor       = 24 * time.Second // of a round: many pieces
+)
+
+// BenchmarkRadio measures what 500 listeners of 128 kbit/s cost: the CPU time of the edge's process in a second. An icecast2, from which
+// the edge has the station, has as many at the same time.
+func BenchmarkRadio(b *testing.B) {
+	proxytest.Need(b, "icecast2", "icecast2")
+	addr, web, door := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
+	icecast := startRelay(b, "icecast2", addr, exec.Command("icecast2", "-c", icecastConfig(b, addr)))
+	go broadcast(b, addr)
+	station := "http://" + addr + "/one"
+	proxytest.WaitFor(b, "the station is on the air", func() bool {
+		res, err := http.Get(station)
+		if err == nil {
+			res.Body.Close()
+		}
+		return err == nil && res.StatusCode == http.StatusOK
+	})
+	weir := startRelay(b, "weir", web, exec.Command(harness.BuildWeir(b), "-splitter.source", "/radio="+station, "-rtsp", "", "-http", web,
+		"-admin", door, "-splitter.udp", "", "-passthrough.udp", "", "-log.level", "warn"))
+	for _, url := range []string{station, "http://" + web + "/radio.mp3"} {
+		startHelper(b, "watchers", "WATCHED="+url, fmt.Sprint("WATCHERS=", radioListeners)).line(b)
+	}
+	<-time.After(10 * time.Second) // what they get to begin with is over
+	var first []float64
+	for range 20 {
+		first = append(first, firstSound(b, "http://"+web+"/radio.mp3").Seconds()*1000)
+	}
+	var ours, theirs []float64
+	for b.Loop() {
+		for range splitRounds {
+			w, i := cpuTime(b, weir.pid), cpuTime(b, icecast.pid)
+			<-time.After(radioFor)
+			w, i = cpuTime(b, weir.pid)-w, cpuTime(b, icecast.pid)-i
+			b.Logf("weir: %v, icecast2: %v of %v", w, i, radioFor)
+			ours, theirs = append(ours, w.Seconds()*1000/radioFor.Seconds()), append(theirs, i.Seconds()*1000/radioFor.Seconds())
+		}
+	}
+	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(harness.Median(ours), "ms/s")
+	b.ReportMetric(harness.Median(theirs), "icecast2-ms/s")
+	b.ReportMetric(harness.Median(ours)/harness.Median(theirs), "weir/icecast2")
+	b.ReportMetric(slices.Max(first), "ms-first-sound")
+}
+
+// firstSound is how long a new listener waits for a second of sound, with which players begin.
+func firstSound(b *testing.B, url string) time.Duration {
+	began := time.Now()
+	res, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url)
+	proxytest.Must(b, err)
+	defer res.Body.Close()
+	_, err = io.CopyN(io.Discard, res.Body, 128_000/8)
+	proxytest.Must(b, err)
+	return time.Since(began)
+}
+
+const icecastPassword = "on the air"
+
+// icecastConfig is for a server that runs as nobody.
+func icecastConfig(b *testing.B, addr string) (name string) {
+	host, port, _ := net.SplitHostPort(addr)
+	dir, err := os.MkdirTemp("", "icecast")
+	proxytest.Must(b, err)
+	b.Cleanup(func() { os.RemoveAll(dir) })
+	proxytest.Must(b, os.Chmod(dir, 0o777)) //nolint:gosec // nobody writes there
+	name = filepath.Join(dir, "icecast.xml")
+	proxytest.Must(b, os.WriteFile(name, []byte(strings.NewReplacer("HOST", host, "PORT", port, "DIR", dir, "PASSWORD", icecastPassword).Replace(
+		`<icecast><hostname>HOST</hostname><limits><clients>2000</clients><sources>2</sources></limits>
+		<authentication><source-password>PASSWORD</source-password><admin-user>admin</admin-user><admin-password>PASSWORD</admin-password></authentication>
+		<listen-socket><port>PORT</port><bind-address>HOST</bind-address></listen-socket>
+		<paths><logdir>DIR</logdir><webroot>DIR</webroot><adminroot>DIR</adminroot></paths>
+		<logging><accesslog>access.log</accesslog><errorlog>error.log</errorlog><loglevel>1</loglevel></logging>
+		<security><chroot>0</chroot><changeowner><user>nobody</user><group>nogroup</group></changeowner></security></icecast>`)), 0o644)) //nolint:gosec // it is read as nobody
+	return name
+}
+
+// broadcast sends an icecast2 silence in MP3 of 128 kbit/s until the benchmark ends.
+func broadcast(b *testing.B, addr string) {
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		b.Error(err)
+		return
+	}
+	b.Cleanup(func() { conn.Close() })
+	fmt.Fprintf(conn, "PUT /one HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nContent-Type: audio/mpeg\r\n\r\n", addr,
+		base64.StdEncoding.EncodeToString([]byte("source:"+icecastPassword)))
+	if answer, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(answer, "200") {
+		b.Errorf("icecast2 answers the station with %q, %v", answer, err)
+		return
+	}
+	frame := make([]byte, 417) // 1152 samples at 44100 Hz
+	copy(frame, "\xff\xfb\x90\xc4")
+	for began, n := time.Now(), 0; err == nil; n++ {
+		<-time.After(time.Until(began.Add(time.Duration(n) * 1152 * time.Second / 44100)))
+		_, err = conn.Write(frame)
+	}
+}

@@ -1,0 +1,112 @@
+package bench
+
+import (
+	"context"
+	"net"
+	"net/http/httptest"
+	"os/exec"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+	"weir/proxy/viewer"
+)
+
+// BenchmarkFilmgoers measures what 150 viewers of a film over RTSP cost, beside as many of a live stream with the same media of 4 Mbit/s:
+// the CPU time of the edge's process for each packet. Near on demand there are those who have just come, and those who have gone elsewhere
+// since: their numbers are their own. All have their turn in the same run, round by round, and the medians are reported.
+func BenchmarkFilmgoers(b *testing.B) {
+	binary, film := harness.BuildWeir(b), filmOfFourMegabits(b)
+	edge := func(name string, flags ...string) *relay {
+		addr := proxytest.ClosedAddr(b)
+		host, _, _ := net.SplitHostPort(addr) // viewers take no datagrams of another one
+		return startRelay(b, name, addr, exec.Command(binary, append([]string{"-rtsp", addr, "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
+			"-splitter.udp", host + ":0", "-splitter.linger", "0s", "-log.level", "warn"}, flags...)...))
+	}
+	source := edge("source", "-splitter.title", "/live="+film)
+	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/film="+film, "-splitter.title", "/near="+film+"#mode=near,every=30s")
+	for _, transport := range []string{"tcp", "udp"} {
+		b.Run("transport="+transport, func(b *testing.B) {
+			all := []*filmgoers{{name: "live", path: "/live/near/0"}, {name: "near", path: "/near"}, {name: "near-moved", path: "/near", moves: true}, {name: "alone", path: "/film"}}
+			for b.Loop() {
+				for range splitRounds {
+					for _, f := range all {
+						f.round(b, weir, transport)
+					}
+				}
+			}
+			b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+			for _, f := range all {
+				b.ReportMetric(harness.Median(f.costs), f.name+"-µs/packet")
+			}
+			for _, f := range all[1:] {
+				b.ReportMetric(harness.Median(f.costs)/harness.Median(all[0].costs), f.name+"/live")
+			}
+		})
+	}
+}
+
+// filmOfFourMegabits is two minutes of noise at an origin, with a key frame every 2 s.
+func filmOfFourMegabits(b *testing.B) (url string) {
+	dir := b.TempDir()
+	harness.FfmpegMakes(b, dir, "-f", "lavfi", "-i", "testsrc2=s=640x360:r=25:d=20,noise=alls=40:allf=t", "-f", "lavfi", "-i", "sine=r=48000:d=20",
+		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M", "-maxrate", "4M", "-bufsize", "2M", "-c:a", "aac", "-shortest", "part.mp4")
+	harness.FfmpegMakes(b, dir, "-stream_loop", "5", "-i", "part.mp4", "-c", "copy", "film.mp4")
+	origin := httptest.NewServer(&harness.FileOrigin{Dir: dir})
+	b.Cleanup(origin.Close)
+	return origin.URL + "/film.mp4"
+}
+
+// filmgoers are 150 viewers who are measured.
+type filmgoers struct {
+	name, path string
+	moves      bool      // they go elsewhere before that
+	costs      []float64 // µs per packet, by round
+}
+
+// round measures while viewers play.
+func (f *filmgoers) round(b *testing.B, edge *relay, transport string) {
+	ctx, leave := context.WithCancel(b.Context())
+	var playing sync.WaitGroup
+	defer playing.Wait()
+	defer leave()
+	var viewers []*viewer.Viewer
+	for range splitViewers {
+		v, err := viewer.Open(ctx, viewer.Options{URL: "rtsp://" + edge.addr + f.path, Transport: transport})
+		if err != nil {
+			b.Fatal(err)
+		}
+		viewers = append(viewers, v)
+		playing.Go(func() {
+			if err := v.Run(ctx); err != nil {
+				b.Errorf("a viewer of %s has lost it: %v", f.name, err)
+			}
+		})
+		<-time.After(5 * time.Millisecond)
+	}
+	for _, v := range viewers {
+		if f.moves {
+			proxytest.Must(b, v.Play(ctx, "npt=0-"))
+			<-time.After(5 * time.Millisecond)
+		}
+	}
+	<-time.After(3 * time.Second)
+	packets := func() (n uint64) {
+		for _, v := range viewers {
+			s := v.Stats()
+			n += s.Packets + s.Lost
+		}
+		return n
+	}
+	before, cpu := packets(), cpuTime(b, edge.pid)
+	<-time.After(splitFor)
+	n, spent := float64(packets()-before), cpuTime(b, edge.pid)-cpu
+	rate := n / splitFor.Seconds() / splitViewers
+	b.Logf("%s: %.2f µs per packet, %.0f packets a second for each viewer, %.1f %% of a core", f.name, float64(spent.Microseconds())/n, rate, 100*spent.Seconds()/splitFor.Seconds())
+	if rate < 350 {
+		b.Fatal("that is not the whole film: too much for this machine")
+	}
+	f.costs = append(f.costs, float64(spent.Microseconds())/n)
+}

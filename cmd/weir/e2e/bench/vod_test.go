@@ -1,0 +1,51 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"regexp"
+	"sync/atomic"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// BenchmarkFilmFirstSegment is how long a player waits for the first segment of a film of two hours that nobody has asked for yet: it
+// asks for both playlists, the header and the segment.
+func BenchmarkFilmFirstSegment(b *testing.B) {
+	dir := b.TempDir()
+	harness.FfmpegMakes(b, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	harness.FfmpegMakes(b, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "7200", "-c", "copy", "film.mp4")
+	var ranges atomic.Int64
+	files := &harness.FileOrigin{Dir: dir}
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ranges.Add(1)
+		r.URL.Path = "/film.mp4" // whatever it is called
+		files.ServeHTTP(w, r)
+	}))
+	b.Cleanup(origin.Close)
+	n := harness.StartNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/cinema/*="+origin.URL+"/*.mp4")
+	get := func(url string) string {
+		res, err := http.Get(url)
+		proxytest.Must(b, err)
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		proxytest.Must(b, err)
+		return string(body)
+	}
+	films := 0
+	for b.Loop() {
+		films++
+		at := fmt.Sprintf("http://%s/cinema/%d/", n.Front.HTTPAddr(), films)
+		get(at + "index.m3u8")
+		names := regexp.MustCompile(`film_0_\w+\.m(p4|4s)`).FindAllString(get(at+"film_0.m3u8"), 2)
+		if len(names) != 2 || len(get(at+names[0])) < 500 || len(get(at+names[1])) < 10000 {
+			b.Fatalf("%s: no segment: %q", path.Base(at), names)
+		}
+	}
+	b.ReportMetric(float64(ranges.Load())/float64(films), "ranges/op")
+}

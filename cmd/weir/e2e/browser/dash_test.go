@@ -1,0 +1,85 @@
+package browser
+
+import (
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// TestLiveDASHPlays: dash.js and Shaka play a camera of RTSP with their defaults. They go on when the source is replaced,
+// and when another edge answers in place of the first one. The token in the address is enough: the page is of another site.
+func TestLiveDASHPlays(t *testing.T) {
+	needBrowser(t, "shaka-player.compiled.js")
+	t.Parallel()
+	proxytest.Retry(t, func(t testing.TB) error {
+		const keys = "k1 0123456789abcdef0123456789abcdef"
+		file := filepath.Join(t.TempDir(), "keys")
+		proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
+		token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
+		proxytest.Must(t, err)
+		origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
+		startEdge := func() *edge.Node {
+			return harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL(),
+				"-admission.keys", file, "-admission.carry", "query")
+		}
+		n := startEdge()
+		var answers atomic.Pointer[edge.Node]
+		answers.Store(n)
+		balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(&url.URL{Scheme: "http", Host: answers.Load().Front.HTTPAddr().String()})
+		}})
+		t.Cleanup(balancer.Close)
+		manifest := balancer.URL + harness.LivePath + "/manifest.mpd?token=" + token
+		page := liveTab(t, "dash "+manifest, "shaka "+manifest)
+		var now []liveReport
+		// Times in a manifest are those of the clock: what is shown then was taken after a moment.
+		shows := func(what string, after time.Time) error {
+			t.Helper()
+			err := page.awaitPlayers(what, &now, func() bool {
+				for _, r := range now {
+					if r.First == 0 || r.Time < float64(after.UnixMilli())/1000 {
+						return false
+					}
+				}
+				return len(now) == 2
+			})
+			for _, r := range now {
+				if err == nil && r.Width != 640 {
+					t.Errorf("%s: width %d, want 640", what, r.Width)
+				}
+			}
+			return err
+		}
+		if err := shows("both play", time.Now()); err != nil {
+			return err
+		}
+		page.photograph("dash")
+		if f := harness.FeedOf(n); f.Watching != 1 {
+			t.Errorf("%d viewers, want the browser", f.Watching)
+		}
+		for _, o := range origins {
+			if strings.HasSuffix(o.URL(), "//"+harness.FeedOf(n).Origin) {
+				o.Die()
+			}
+		}
+		proxytest.WaitFor(t, "another pull", func() bool { f := harness.FeedOf(n); return f.Pulls == 2 && f.State == "up" })
+		if err := shows("another source", time.Now().Add(time.Second)); err != nil {
+			return err
+		}
+		answers.Store(startEdge())
+		return shows("another edge", time.Now().Add(2*time.Second))
+	})
+}

@@ -1,0 +1,125 @@
+package browser
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// TestLiveHLSPlays: hls.js plays a camera of RTSP, with low latency and without. The source is replaced, and both go on.
+func TestLiveHLSPlays(t *testing.T) {
+	needBrowser(t)
+	t.Parallel()
+	proxytest.Retry(t, func(t testing.TB) error {
+		origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
+		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL())
+		path := "hls http://" + n.Front.HTTPAddr().String() + harness.LivePath
+		page := liveTab(t, path+"/index.m3u8", path+"/plain.m3u8")
+		var now []liveReport
+		plays := func(seconds float64) error {
+			t.Helper()
+			var from []float64
+			err := page.awaitPlayers("both play on", &now, func() bool {
+				if from == nil && len(now) == 2 && now[0].First > 0 && now[1].First > 0 {
+					from = []float64{now[0].Time, now[1].Time}
+				}
+				return from != nil && now[0].Time > from[0]+seconds && now[1].Time > from[1]+seconds
+			})
+			for _, r := range now {
+				if err == nil && r.Width != 640 {
+					t.Errorf("width %d, want 640", r.Width)
+				}
+			}
+			return err
+		}
+		if err := plays(8); err != nil {
+			return err
+		}
+		if *harness.Strict && now[0].Behind > 1.5 {
+			t.Errorf("%.1f s behind live, want 1.5", now[0].Behind)
+		}
+		page.photograph("hls")
+		for _, o := range origins {
+			if strings.HasSuffix(o.URL(), "//"+harness.FeedOf(n).Origin) {
+				o.Die()
+			}
+		}
+		proxytest.WaitFor(t, "another pull", func() bool { f := harness.FeedOf(n); return f.Pulls == 2 && f.State == "up" })
+		if err := plays(10); err != nil {
+			return err
+		}
+		if f := harness.FeedOf(n); f.Watching != 1 {
+			t.Errorf("%d viewers, want the browser", f.Watching)
+		}
+		return nil
+	})
+}
+
+// TestHLSOutlivesEdge: hls.js plays at one edge what another one packages. That one is killed, and the player goes on by itself.
+func TestHLSOutlivesEdge(t *testing.T) {
+	needBrowser(t)
+	t.Parallel()
+	proxytest.Retry(t, func(t testing.TB) error {
+		origin := edgetest.Origin(t, origintest.Options{})
+		key := filepath.Join(t.TempDir(), "keys")
+		proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
+		hosts := []string{proxytest.Host(), proxytest.Host()}
+		var edges []*proxytest.Process
+		for i, host := range hosts {
+			edges = append(edges, proxytest.Start(t, exec.Command(harness.Weir(t), "-origin", origin.URL(), "-rtsp", host+harness.RtspPort, "-http", host+harness.HttpPort, "-admin", host+harness.AdminPort,
+				"-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", fmt.Sprint("edge", i), "-cluster.key-file", key,
+				"-cluster.listen", host+harness.GossipPort, "-cluster.join", hosts[1-i]+harness.GossipPort, "-splitter.lag", "1m", "-drain.notice", "0s")))
+		}
+		for _, host := range hosts { // its own state, and that of each node
+			proxytest.WaitFor(t, host+" sees both", func() bool { return strings.Count(said(host, "/status.json"), `"alive"`) == 3 })
+		}
+		// The one that pulls from the origin packages, whoever is asked.
+		proxytest.WaitFor(t, "a playlist", func() bool { return strings.Contains(said(hosts[0], ""), "#EXTINF") })
+		packs, plays := 0, 1
+		if strings.Contains(said(hosts[0], "/status.json"), `"origin":"edge edge1"`) {
+			packs, plays = 1, 0
+		}
+		page := liveTab(t, "hls http://"+hosts[plays]+harness.HttpPort+harness.LivePath+"/index.m3u8")
+		var now []liveReport
+		more := func(what string, frames int) error {
+			t.Helper()
+			until := -1
+			return page.awaitPlayers(what, &now, func() bool {
+				if until < 0 && len(now) == 1 && now[0].Frames > 0 {
+					until = now[0].Frames + frames
+				}
+				return until > 0 && now[0].Frames > until
+			})
+		}
+		if err := more("plays", 150); err != nil {
+			return err
+		}
+		edges[packs].Kill()
+		return more("goes on", 250) // more than it has in its buffer
+	})
+}
+
+// said is what an edge answers: a page of the operators' door, or else the playlist of the live stream.
+func said(host, page string) string {
+	url := "http://" + host + harness.AdminPort + page
+	if page == "" {
+		url = "http://" + host + harness.HttpPort + harness.LivePath + "/weir_low.m3u8"
+	}
+	res, err := http.Get(url)
+	if err != nil {
+		return ""
+	}
+	defer res.Body.Close()
+	b, _ := io.ReadAll(res.Body)
+	return string(b)
+}

@@ -1,0 +1,136 @@
+package browser
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// playFor is a minute where the bar is measured.
+var playFor = flag.Duration("play", 0, "TestPlaysOn: for `how long` the players of browsers play; 0: not at all")
+
+// watchPage has a page of the edge count as live.html does.
+const watchPage = `(() => {
+	const v = document.querySelector('video');
+	if (!v) return false; // it is being loaded
+	const p = { first: performance.now(), last: 0, gap: 0, stalls: 0 };
+	const picture = now => {
+		if (now > p.first + 5000) p.gap = Math.max(p.gap, now - p.last);
+		p.last = now;
+		v.requestVideoFrameCallback(picture);
+	};
+	v.requestVideoFrameCallback(picture);
+	v.addEventListener('waiting', () => p.stalls++);
+	window.look = () => [{ ...p, time: v.currentTime, behind: v.buffered.length ? v.buffered.end(v.buffered.length - 1) - v.currentTime : 99,
+		frames: v.getVideoPlaybackQuality().totalVideoFrames, width: v.videoWidth }];
+	return true;
+})()`
+
+// loadOf is how many programs want to run, on average of the last minutes, where the system tells.
+func loadOf() string {
+	b, err := os.ReadFile("/proc/loadavg")
+	if err != nil {
+		return "unknown"
+	}
+	return fmt.Sprintf("%s on %d processors", strings.Join(strings.Fields(string(b))[:2], ", "), runtime.NumCPU())
+}
+
+// TestPlaysOn: the page, hls.js, Shaka, dash.js and ffmpeg play a live stream for a while, one after another, and never stand still.
+func TestPlaysOn(t *testing.T) {
+	if *playFor == 0 {
+		t.Skip("it takes -play 1m, and a machine that does nothing else")
+	}
+	needBrowser(t, "shaka-player.compiled.js")
+	n, _ := harness.StartEdge(t, "-http", "127.0.0.1:0")
+	base := "http://" + n.Front.HTTPAddr().String() + harness.LivePath
+	f := func(name string, behind float64, open func(t *testing.T) *tab) {
+		t.Run(name, func(t *testing.T) {
+			page := open(t)
+			var now []liveReport
+			proxytest.WaitFor(t, "pictures", func() bool {
+				page.eval("window.look ? look() : null", &now)
+				return len(now) == 1 && now[0].Frames > 10
+			})
+			from := now[0].Frames
+			<-time.After(*playFor)
+			page.eval("look()", &now)
+			page.photograph("long-" + name)
+			r := now[0]
+			t.Logf("%+v; load %s", r, loadOf())
+			if want := int(playFor.Seconds() * 25 * 0.97); r.Frames-from < want || r.Gap > 500 || r.Behind > behind || r.Width != 640 {
+				t.Errorf("%d pictures, want %d; none for %.0f ms, want 500 at most; %.1f s behind live, want %.1f at most. The limits are for a machine with nothing else to do. Its load is %s",
+					r.Frames-from, want, r.Gap, r.Behind, behind, loadOf())
+			}
+		})
+	}
+	f("page", 0.5, func(t *testing.T) *tab {
+		page := openTab(t, base+"/?latency")
+		proxytest.WaitFor(t, "the page", func() (ready bool) {
+			page.eval(watchPage, &ready)
+			return ready
+		})
+		return page
+	})
+	for _, p := range []struct {
+		name, src string
+		behind    float64 // s, at most
+	}{{"hls", "/index.m3u8", 1.5}, {"shaka", "/plain.m3u8", 12}, {"dash", "/manifest.mpd", 8}} {
+		f(p.name, p.behind, func(t *testing.T) *tab { return liveTab(t, p.name+" "+base+p.src) })
+	}
+	t.Run("ffmpeg", func(t *testing.T) {
+		seconds := strconv.Itoa(int(playFor.Seconds()))
+		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", base+"/index.m3u8", "-t", seconds, "-f", "null", "-").CombinedOutput()
+		if err != nil || len(out) > 0 {
+			t.Errorf("%v\n%s", err, out)
+		}
+	})
+}
+
+// TestWallPlaysOn: twenty players in one browser go on by themselves when their only origin was away.
+func TestWallPlaysOn(t *testing.T) {
+	if *playFor == 0 {
+		t.Skip("twenty players need a machine that does nothing else, and -play")
+	}
+	proxytest.Need(t, chromium, chromium)
+	const frames = 20
+	origin := edgetest.Origin(t, origintest.Options{Clip: pictureClip(t, t.TempDir(), "160x90", "60k", 50)})
+	page, _ := openWall(t, origin, frames)
+	var shown []int
+	look := func() {
+		page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
+			.map(v => v ? v.getVideoPlaybackQuality().totalVideoFrames : 0)`, &shown)
+	}
+	allPlay := func(what string, from []int) {
+		t.Helper()
+		proxytest.WaitFor(t, what, func() bool {
+			look()
+			on := 0
+			for i, k := range shown {
+				if k > from[i]+25 {
+					on++
+				}
+			}
+			return on == frames
+		})
+	}
+	allPlay("all show pictures", make([]int, frames))
+	origin.Die()
+	<-time.After(3 * time.Second)
+	look()
+	from := slices.Clone(shown)
+	proxytest.Must(t, origin.Revive())
+	allPlay("all go on", from)
+	page.photograph("wall20")
+}

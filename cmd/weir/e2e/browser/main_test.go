@@ -1,0 +1,10 @@
+// Package browser plays streams in Chromium, with the edge's own pages and with hls.js, dash.js and Shaka.
+package browser
+
+import (
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }

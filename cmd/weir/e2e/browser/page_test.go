@@ -1,0 +1,192 @@
+package browser
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+var photos = flag.String("photos", "", "`folder` for pictures of the edge's own pages")
+
+// A pageReport is what the page's player tells of itself.
+type pageReport struct {
+	Time, Behind  float64 // s
+	Frames, Width int
+	Message       string
+}
+
+const howItPlays = `(() => {
+	const v = document.querySelector('video'), has = v && v.buffered;
+	return !v || document.readyState !== 'complete' ? null : { Time: v.currentTime, Behind: has.length ? has.end(has.length - 1) - v.currentTime : 99,
+		Frames: v.getVideoPlaybackQuality().totalVideoFrames, Width: v.videoWidth, Message: document.getElementById('message').textContent };
+})()`
+
+// TestPagePlays: somebody who opens a stream of an edge in a browser sees moving pictures, within half a second of
+// what has come, with nothing but the token in the address. The source is replaced, and they go on.
+func TestPagePlays(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	const keys = "k1 0123456789abcdef0123456789abcdef"
+	file := filepath.Join(t.TempDir(), "keys")
+	proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
+	token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
+	proxytest.Must(t, err)
+	origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL(),
+		"-admission.keys", file, "-admission.carry", "off")
+	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+"/?latency&token="+token)
+	var now pageReport
+	plays := func(more int) {
+		t.Helper()
+		until := now.Frames + more
+		proxytest.WaitFor(t, "pictures, live", func() bool {
+			page.eval(howItPlays, &now)
+			return now.Frames > until && now.Width == 640 && now.Behind < 0.5 && now.Message == ""
+		})
+	}
+	plays(25)
+	t.Logf("%.2f s behind the newest picture", now.Behind)
+	page.photograph("player")
+	for _, o := range origins {
+		if strings.HasSuffix(o.URL(), "//"+harness.FeedOf(n).Origin) {
+			o.Die()
+		}
+	}
+	proxytest.WaitFor(t, "another pull", func() bool { f := harness.FeedOf(n); return f.Pulls == 2 && f.State == "up" })
+	plays(25)
+	if f := harness.FeedOf(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
+		t.Errorf("%d viewers after the source was replaced, want the one", f.Watching)
+	}
+	page.call("Page.enable", nil, &struct{}{})
+	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
+	page.call("Page.reload", nil, &struct{}{})
+	proxytest.WaitFor(t, "a browser that cannot play it says so", func() bool {
+		page.eval(howItPlays, &now)
+		return strings.Contains(now.Message, "cannot play")
+	})
+}
+
+// openWall shows a page of an edge that has an origin's stream so many times, in frames.
+func openWall(t testing.TB, origin *origintest.Origin, frames int) (page *tab, edge string) {
+	t.Helper()
+	wall := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/wall.html" {
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "text/html")
+		fmt.Fprint(w, "<!DOCTYPE html><title>wall</title>", strings.Repeat(`<iframe width=190 height=120 src="`+harness.LivePath+`/?embed"></iframe>`, frames))
+	}))
+	t.Cleanup(wall.Close)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL(), "-origin", wall.URL)
+	edge = "http://" + n.Front.HTTPAddr().String()
+	return openTab(t, edge+"/wall.html"), edge
+}
+
+// TestPageWall: eight streams play on one page, in frames, though a browser has six connections to a host. The list
+// of streams has a picture of what runs.
+func TestPageWall(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	const frames = 8
+	origin := edgetest.Origin(t, origintest.Options{})
+	page, edge := openWall(t, origin, frames)
+	proxytest.WaitFor(t, "all show pictures", func() bool {
+		var playing int
+		page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
+			.filter(v => v && v.getVideoPlaybackQuality().totalVideoFrames > 10).length`, &playing)
+		return playing == frames
+	})
+	page.photograph("wall")
+	res, err := http.Get(edge + harness.LivePath + "/live.mp4") // somebody watches on
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	page.call("Page.navigate", map[string]any{"url": edge + "/"}, &struct{}{})
+	proxytest.WaitFor(t, "the list has a picture", func() bool {
+		var width int
+		page.eval(`(document.querySelector('li video') || {}).videoWidth || 0`, &width)
+		return width == 640
+	})
+	page.photograph("list")
+}
+
+// breaks has a page keep its sockets where a test finds them, and believe that nobody looks at it while away is true. What it does after 45 s
+// of silence is done by late.
+const breaks = `
+	window.away = true;
+	Object.defineProperty(document, 'hidden', { get: () => window.away });
+	window.sockets = [];
+	window.WebSocket = class extends WebSocket { constructor(...all) { super(...all); sockets.push(this); } };
+	const wait = window.setTimeout;
+	window.setTimeout = (done, ms) => { if (ms === 45000) window.late = done; return wait(done, ms); };`
+
+// TestPageComesBack: a page that nobody has looked at yet asks for nothing. One that is heard in the background goes on after a break, and
+// behind a connection that is dead.
+func TestPageComesBack(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", edgetest.Origin(t, origintest.Options{}).URL())
+	page := openTab(t, "about:blank")
+	page.call("Page.enable", nil, &struct{}{})
+	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": breaks}, &struct{}{})
+	page.call("Page.navigate", map[string]any{"url": "http://" + n.Front.HTTPAddr().String() + harness.LivePath + "/"}, &struct{}{})
+	var sockets int
+	proxytest.WaitFor(t, "the page is there", func() bool {
+		page.eval("document.readyState === 'complete' && window.sockets ? sockets.length : -1", &sockets)
+		return sockets >= 0
+	})
+	if sockets > 0 {
+		t.Error("the page asks for the stream before somebody looks")
+	}
+	plays := func(what string, want int) {
+		t.Helper()
+		proxytest.WaitFor(t, what, func() bool {
+			var now pageReport
+			page.eval(howItPlays, &now)
+			page.eval("sockets.length", &sockets)
+			return sockets >= want && now.Frames > 0 && now.Message == ""
+		})
+	}
+	page.eval("away = false, document.dispatchEvent(new Event('visibilitychange'))", new(bool))
+	plays("pictures", 1)
+	page.eval("away = true, document.querySelector('video').muted = false, sockets.at(-1).close(), true", new(bool))
+	plays("another connection in the background", 2)
+	page.eval("sockets.at(-1).onmessage = null, sockets.at(-1).close = () => {}, late(), true", new(bool))
+	plays("another connection behind a dead one", 3)
+}
+
+// TestPageSaysWhySilent: a broadcast whose sound no browser plays beside pictures shows its pictures, and the page names the sound.
+func TestPageSaysWhySilent(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	tv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		cmd := exec.CommandContext(r.Context(), "ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
+			"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "ac3", "-f", "mpegts", "-flush_packets", "1", "-")
+		cmd.Stdout = w
+		cmd.Run() //nolint:errcheck // it ends with the request
+	}))
+	t.Cleanup(tv.Close)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/tv="+tv.URL+"/#program=1")
+	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/tv/")
+	proxytest.WaitFor(t, "pictures, and why there is no sound", func() bool {
+		var now pageReport
+		var button string
+		page.eval(howItPlays, &now)
+		page.eval("document.getElementById('sound')?.textContent || ''", &button)
+		return now.Frames > 25 && now.Message == "" && button == "No sound: AC-3"
+	})
+}

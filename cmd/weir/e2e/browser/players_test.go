@@ -1,0 +1,232 @@
+package browser
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// players is where make deps puts the players that pages use.
+var players = harness.RepoPath("build/players")
+
+// browserPatience is how long a browser may take to start, and to play.
+const browserPatience = 2 * proxytest.Patience
+
+// TestBrowsers plays live and stored streams through a whole edge with hls.js and
+// dash.js in Chromium, all at once. The page is of another origin than the edge,
+// in the sense that browsers give the word.
+func TestBrowsers(t *testing.T) {
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	needBrowser(t)
+	t.Parallel()
+	proxytest.Retry(t, func(t testing.TB) error {
+		dir := t.TempDir()
+		storedStreams(t, dir)
+		liveStreams(t, dir)
+		origin := harness.Tallied(t, &harness.FileOrigin{Dir: dir})
+		low := harness.Tallied(t, harness.LowLatencyOrigin(t))
+		edge := harness.EdgeOf(t, origin.Url)
+		wall := &wall{reports: make(chan namedReport, 1000), newest: map[string]*browserReport{}}
+		f := func(name, kind, url string, seek float64) { wall.add(name, kind, url+"?token=page", seek) }
+		f("hls.js stored", "hls", edge+"/stored/index.m3u8", 0.7)
+		f("hls.js ranges", "hls", edge+"/ranges/index.m3u8", 0.7)
+		f("hls.js live", "hls", edge+"/live/index.m3u8", 0)
+		f("hls.js low latency", "hls", harness.EdgeOf(t, low.Url)+"/cam/index.m3u8", 0)
+		f("dash.js stored", "dash", edge+"/stored/stream.mpd", 0.7)
+		f("dash.js ranges", "dash", edge+"/ranges/stream.mpd", 0.7)
+		f("dash.js live", "dash", edge+"/live/stream.mpd", 0)
+		browse(t, wall.serve(t))
+		if err := wall.await(t); err != nil {
+			return err
+		}
+		for _, o := range []*harness.TalliedOrigin{origin, low} {
+			o.NoneOdd(t)
+			o.OnlyOnce(t, "segment or range", func(asked string) bool { return strings.Contains(asked, ".m4s") || strings.Contains(asked, ".mp4") })
+		}
+		return nil
+	})
+}
+
+// A browserReport is what testdata/browser/player.js tells.
+type browserReport struct {
+	Done             bool
+	Errors, Warnings []string // of the player; those it did not get over, and others
+	Stalls           int      // that were none of seeking
+	At, Duration     float64  // s
+	First            float64  // where it began, s
+	Played, Took     float64  // from there, s: of the stream, and by the clock
+	Target           float64  // where it was told to seek to, s
+	Had              bool     // it had that loaded before
+	Landed           float64  // where it played on, s
+	Frames, Dropped  int
+}
+
+// A wall is a page with several players on it.
+type wall struct {
+	plays []play // all, before it is served
+
+	reports chan namedReport
+	newest  map[string]*browserReport // by name
+}
+
+// A play is one player's task.
+type play struct {
+	name, query string
+	seek        bool
+}
+
+type namedReport struct {
+	name string
+	browserReport
+}
+
+// serve serves the page until the test ends.
+func (w *wall) serve(t testing.TB) (url string) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", w.page)
+	mux.HandleFunc("POST /report", w.receive)
+	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
+	for _, name := range []string{"hls.min.js", "dash.all.min.js"} {
+		mux.HandleFunc("GET /"+name, func(rw http.ResponseWriter, r *http.Request) {
+			http.ServeFile(rw, r, filepath.Join(players, name))
+		})
+	}
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// add hangs up one more player. seek is the part of the whole to seek to, 0 for
+// none.
+func (w *wall) add(name, kind, src string, seek float64) {
+	q := url.Values{"name": {name}, "kind": {kind}, "src": {src}}
+	if seek > 0 {
+		q.Set("seek", fmt.Sprint(seek))
+	}
+	w.plays = append(w.plays, play{name, q.Encode(), seek > 0})
+}
+
+func (w *wall) page(rw http.ResponseWriter, _ *http.Request) {
+	fmt.Fprintln(rw, `<!DOCTYPE html><meta charset="utf-8"><title>wall</title>`)
+	for _, p := range w.plays {
+		fmt.Fprintf(rw, "<iframe width=480 height=300 allow=autoplay src=\"player.html?%s\"></iframe>\n", strings.ReplaceAll(p.query, "&", "&amp;"))
+	}
+}
+
+func (w *wall) receive(rw http.ResponseWriter, r *http.Request) {
+	report := namedReport{name: r.URL.Query().Get("name")}
+	if err := json.NewDecoder(r.Body).Decode(&report.browserReport); err != nil {
+		http.Error(rw, err.Error(), http.StatusBadRequest)
+		return
+	}
+	select {
+	case w.reports <- report:
+	default: // the test is over
+	}
+}
+
+// await waits until every player has finished or failed, and returns the players' failures.
+func (w *wall) await(t testing.TB) error {
+	t.Helper()
+	ended := map[string]bool{}
+	ctx, cancel := context.WithTimeout(t.Context(), browserPatience)
+	defer cancel()
+	for len(ended) < len(w.plays) && ctx.Err() == nil {
+		select {
+		case r := <-w.reports:
+			w.newest[r.name] = &r.browserReport
+			if r.Done || len(r.Errors) > 0 {
+				ended[r.name] = true
+			}
+		case <-ctx.Done():
+		}
+	}
+	var errs []error
+	for _, p := range w.plays {
+		t.Logf("%s: %+v", p.name, w.newest[p.name])
+		if err := p.check(w.newest[p.name]); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", p.name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// check returns an error unless the player played to the end, and continued at the target of its seek.
+func (p *play) check(r *browserReport) error {
+	late := 3.0 // seconds; a busy machine delivers the seeked event late
+	if *harness.Strict {
+		late = 0.5
+	}
+	switch {
+	case r == nil:
+		return errors.New("the page sent no report")
+	case !r.Done || len(r.Errors) > 0:
+		return fmt.Errorf("did not play to the end: %v", r.Errors)
+	case r.Played < 5 || *harness.Strict && r.Took > 3*r.Played:
+		return fmt.Errorf("played %.1f s in %.1f s, want at least 5 s in about real time", r.Played, r.Took)
+	case r.Frames == 0 || *harness.Strict && r.Frames < 100: // a busy machine renders few of the frames
+		return fmt.Errorf("%d frames in all, want 25 per second", r.Frames)
+	case p.seek && r.Had:
+		return fmt.Errorf("the seek target %.1f s was already buffered", r.Target)
+	case p.seek && (r.Landed < r.Target-0.5 || r.Landed > r.Target+late || r.At < r.Landed+3):
+		return fmt.Errorf("seeked to %.1f s, played from %.1f s to %.1f s, want 3 s from the target",
+			r.Target, r.Landed, r.At)
+	}
+	return nil
+}
+
+// storedStreams makes a minute of HLS and DASH, with a file for each segment, and
+// with segments that are ranges of one file.
+func storedStreams(t testing.TB, dir string) {
+	t.Helper()
+	harness.FfmpegMakes(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4") // a form that both can be made of
+	f := func(name string, hls, dash []string) {
+		mkdir(t, dir, name)
+		harness.FfmpegMakes(t, filepath.Join(dir, name), slices.Concat([]string{"-stream_loop", "-1", "-i", "../clip.mp4",
+			"-t", "60", "-c", "copy", "-f", "hls", "-hls_time", "2", "-hls_playlist_type", "vod", "-hls_segment_type", "fmp4"}, hls, []string{"index.m3u8",
+			"-t", "60", "-c", "copy", "-f", "dash", "-seg_duration", "2"}, dash, []string{"stream.mpd"})...)
+	}
+	f("stored", []string{"-hls_segment_filename", "hls%d.m4s"},
+		[]string{"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name", "dash$RepresentationID$-$Number$.m4s"})
+	f("ranges", []string{"-hls_flags", "single_file", "-hls_segment_filename", "hls.m4s"},
+		[]string{"-single_file", "1", "-single_file_name", "dash$RepresentationID$.mp4"})
+}
+
+// liveStreams makes HLS and DASH in real time until the test ends, and returns
+// when there is something to play.
+func liveStreams(t testing.TB, dir string) {
+	t.Helper()
+	mkdir(t, dir, "live")
+	length := fmt.Sprint((browserPatience + 30*time.Second).Seconds())
+	live := filepath.Join(dir, "live")
+	spawnProgram(t, live, "ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1", "-i", "../clip.mp4",
+		"-t", length, "-c", "copy", "-f", "hls", "-hls_time", "1", "-hls_list_size", "6", "-hls_flags", "temp_file",
+		"-hls_segment_type", "fmp4", "-hls_segment_filename", "hls%d.m4s", "index.m3u8",
+		"-t", length, "-c", "copy", "-f", "dash", "-seg_duration", "1", "-window_size", "8", "-extra_window_size", "600",
+		"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name", "dash$RepresentationID$-$Number$.m4s", "stream.mpd")
+	proxytest.WaitFor(t, "four segments of a live stream", func() bool {
+		_, hls := os.Stat(filepath.Join(live, "hls4.m4s"))
+		_, dash := os.Stat(filepath.Join(live, "dash1-4.m4s"))
+		return hls == nil && dash == nil
+	})
+}
+
+func mkdir(t testing.TB, dir, name string) {
+	t.Helper()
+	if err := os.Mkdir(filepath.Join(dir, name), 0o755); err != nil {
+		t.Fatal(err)
+	}
+}

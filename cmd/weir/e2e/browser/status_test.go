@@ -1,0 +1,61 @@
+package browser
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// TestStatusPageActs: an operator sees a stream, throws out its viewer, drains an origin and the
+// node, and sets the log's level, all on the page.
+func TestStatusPageActs(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	origin := edgetest.Origin(t, origintest.Options{})
+	n := harness.StartNode(t, "-rtsp", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL())
+	viewer := edgetest.Watch(t, "rtsp://"+n.Front.RTSPAddr().String()+harness.LivePath, "tcp")
+	page := openTab(t, "http://"+n.Admin.Addr().String()+"/")
+	// press presses the button with this label as soon as it is there, and waits until it has done its work.
+	press := func(label, then string) {
+		t.Helper()
+		proxytest.WaitFor(t, label, func() (done bool) {
+			page.eval(fmt.Sprintf(`(() => {
+				if (document.readyState !== 'complete') return false;
+				window.confirm = () => true;
+				const b = [...document.querySelectorAll('button')].find((b) => b.textContent === %q);
+				if (b) b.click();
+				return !!b;
+			})()`, label), &done)
+			return done
+		})
+		proxytest.WaitFor(t, label+": "+then, func() (done bool) {
+			page.eval(fmt.Sprintf(`document.getElementById('said').textContent === 'Done.' && !!(%s)`, then), &done)
+			return done
+		})
+	}
+	shown := func(text string) string {
+		return fmt.Sprintf(`document.getElementById('lists').textContent.includes(%q)`, text)
+	}
+	proxytest.WaitFor(t, "a picture of the stream", func() (done bool) {
+		page.eval(`(document.querySelector('video') || {}).videoWidth === 640`, &done)
+		return done
+	})
+	page.photograph("status")
+	press("throw out", "true")
+	proxytest.WaitFor(t, "the viewer is out", func() bool { return viewer.Over() != nil })
+	press("drain", shown("bring back"))
+	press("bring back", "!"+shown("bring back"))
+	press("drain this node", shown("take viewers again"))
+	press("take viewers again", shown("drain this node"))
+	page.eval(`document.getElementById('level').value = 'debug'`, new(string))
+	press("set", "true")
+	var level string
+	if page.eval(`fetch('log/level').then((r) => r.text())`, &level); !strings.Contains(level, "debug") {
+		t.Errorf("the log's level is %s, want debug", level)
+	}
+}

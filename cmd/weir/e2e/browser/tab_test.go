@@ -1,0 +1,156 @@
+package browser
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coder/websocket"
+	"github.com/coder/websocket/wsjson"
+
+	"weir/proxy/proxytest"
+)
+
+// A tab is a page in Chromium that a test looks into, by the DevTools protocol.
+type tab struct {
+	t    testing.TB
+	conn *websocket.Conn
+	last int
+}
+
+// openTab shows a page until the test ends.
+func openTab(t testing.TB, url string) *tab {
+	t.Helper()
+	profile := browse(t, url, "--remote-debugging-port=0")
+	var target string
+	proxytest.WaitFor(t, "Chromium has the page", func() bool {
+		port, err := os.ReadFile(filepath.Join(profile, "DevToolsActivePort"))
+		if err == nil {
+			target, err = findTab(strings.TrimSpace(strings.SplitN(string(port), "\n", 2)[0]), url)
+		}
+		return err == nil
+	})
+	conn, res, err := websocket.Dial(t.Context(), target, nil)
+	proxytest.Must(t, err)
+	if res.Body != nil {
+		res.Body.Close()
+	}
+	conn.SetReadLimit(64 << 20) // pictures
+	t.Cleanup(func() { conn.CloseNow() })
+	return &tab{t: t, conn: conn}
+}
+
+func findTab(port, url string) (target string, err error) {
+	res, err := http.Get("http://127.0.0.1:" + port + "/json/list")
+	if err != nil {
+		return "", err
+	}
+	defer res.Body.Close()
+	var all []struct{ Type, URL, WebSocketDebuggerURL string }
+	if err := json.NewDecoder(res.Body).Decode(&all); err != nil {
+		return "", err
+	}
+	for _, p := range all {
+		if p.Type == "page" && p.URL == url {
+			return p.WebSocketDebuggerURL, nil
+		}
+	}
+	return "", errors.New("no such page")
+}
+
+// call sends a command and reads its result.
+func (b *tab) call(method string, params, result any) {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.t.Context(), proxytest.Patience)
+	defer cancel()
+	b.last++
+	proxytest.Must(b.t, wsjson.Write(ctx, b.conn, map[string]any{"id": b.last, "method": method, "params": params}))
+	for {
+		var answer struct {
+			ID            int
+			Result, Error json.RawMessage
+		}
+		proxytest.Must(b.t, wsjson.Read(ctx, b.conn, &answer))
+		if answer.ID != b.last {
+			continue // an event
+		}
+		if answer.Error != nil {
+			b.t.Fatalf("%s: %s", method, answer.Error)
+		}
+		proxytest.Must(b.t, json.Unmarshal(answer.Result, result))
+		return
+	}
+}
+
+// eval runs a script in the page; what it returns goes into result.
+func (b *tab) eval(script string, result any) {
+	b.t.Helper()
+	var answer struct {
+		Result           struct{ Value json.RawMessage }
+		ExceptionDetails json.RawMessage
+	}
+	b.call("Runtime.evaluate", map[string]any{"expression": script, "returnByValue": true, "awaitPromise": true}, &answer)
+	if answer.ExceptionDetails != nil {
+		b.t.Fatalf("%s: %s", script, answer.ExceptionDetails)
+	}
+	proxytest.Must(b.t, json.Unmarshal(answer.Result.Value, result))
+}
+
+// photograph saves what the page looks like, if -photos names a folder.
+func (b *tab) photograph(name string) {
+	b.t.Helper()
+	if *photos == "" {
+		return
+	}
+	var answer struct{ Data []byte }
+	b.call("Page.captureScreenshot", map[string]any{"format": "png"}, &answer)
+	proxytest.Must(b.t, os.WriteFile(filepath.Join(*photos, name+".png"), answer.Data, 0o644))
+}
+
+// A liveReport is what a viewer has seen.
+type liveReport struct {
+	First, Behind, Time   float64 // ms, s, s
+	Gap                   float64 // the longest time without another picture, in ms, but for the first 5 s
+	Stalls, Frames, Width int
+	Errors                []string
+}
+
+// liveTab opens a page that plays live streams. Each is the name of a player and an address.
+func liveTab(t testing.TB, plays ...string) *tab {
+	query := url.Values{"src": plays}
+	mux := http.NewServeMux()
+	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
+	for _, name := range []string{"hls.min.js", "dash.all.min.js", "shaka-player.compiled.js"} {
+		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
+			http.ServeFile(w, r, filepath.Join(players, name))
+		})
+	}
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return openTab(t, server.URL+"/live.html?"+query.Encode())
+}
+
+// awaitPlayers polls the players of a page that liveTab opened until done returns true. It returns an error if a player
+// gives up, which hls.js, dash.js and Shaka do when the machine pauses.
+func (b *tab) awaitPlayers(what string, reports *[]liveReport, done func() bool) (err error) {
+	b.t.Helper()
+	proxytest.WaitFor(b.t, what, func() bool {
+		b.eval("window.look ? look() : null", reports)
+		for _, r := range *reports {
+			if strings.Contains(strings.Join(r.Errors, " "), "fatal") {
+				err = fmt.Errorf("%s: the player gave up: %v", what, r.Errors)
+			}
+		}
+		return err != nil || done()
+	})
+	b.t.Logf("%s: %+v", what, *reports)
+	return err
+}

@@ -1,0 +1,140 @@
+package cache
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// cacheSubject lets the tests of the cache try another server: it shows what others
+// do, and that the tests see it.
+var cacheSubject = flag.String("cache", "weir", "TestCache…: the `server` that is tested: weir, nginx or varnish")
+
+// A cacheEdge is a process that caches what an origin has.
+type cacheEdge struct {
+	url    string // http://host:port
+	admin  string // host:port; Weir's only
+	viewer *http.Client
+	*proxytest.Process
+}
+
+// startCache runs the edge in front of an origin's URL until the test ends.
+func startCache(t testing.TB, origin string, flags ...string) *cacheEdge {
+	t.Helper()
+	addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
+	if *cacheSubject != "weir" {
+		return runCache(t, addr, harness.CacheRival(t, *cacheSubject, addr, origin, flags), "http://"+addr+"/ready")
+	}
+	e := runCache(t, addr, exec.Command(harness.Weir(t), append([]string{"-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
+		"-origin", origin, "-origin.check", "0", "-drain.notice", "0s", "-log.level", "warn"}, flags...)...), "http://"+admin+"/readyz")
+	e.admin = admin
+	return e
+}
+
+// runCache starts the process and waits until it answers.
+func runCache(t testing.TB, addr string, cmd *exec.Cmd, ready string) *cacheEdge {
+	t.Helper()
+	e := &cacheEdge{url: "http://" + addr, Process: proxytest.Start(t, cmd), viewer: &http.Client{
+		Transport:     &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+	t.Cleanup(func() {
+		e.viewer.CloseIdleConnections()
+		if !e.Over() {
+			e.Signal(os.Interrupt)
+			proxytest.Must(t, e.Wait())
+		}
+	})
+	proxytest.WaitFor(t, "an edge that answers", func() bool {
+		res, err := e.viewer.Get(ready)
+		if err == nil {
+			res.Body.Close()
+		}
+		return err == nil
+	})
+	return e
+}
+
+// A cacheAnswer is what a viewer got, and when.
+type cacheAnswer struct {
+	status      int
+	header      http.Header
+	body        []byte
+	err         error         // it broke off, or there was none
+	asked       time.Time     // when the viewer began to ask
+	first, last time.Duration // since then, of the body
+}
+
+// hit reports whether the edge says that it did not ask the origin (RFC 9211 §2.1).
+// Others than Weir do not say.
+func (a cacheAnswer) hit() bool {
+	return *cacheSubject != "weir" || strings.Contains(a.header.Get("Cache-Status"), "; hit")
+}
+
+// is fails the test unless the answer is whole and exactly this.
+func (a cacheAnswer) is(t testing.TB, what string, status int, body []byte) {
+	t.Helper()
+	if a.err != nil || a.status != status || !bytes.Equal(a.body, body) {
+		t.Errorf("%s: %d with %d bytes, %v; want %d with %d bytes (the same up to %d)",
+			what, a.status, len(a.body), a.err, status, len(body), harness.Common(a.body, body))
+	}
+}
+
+// get asks for a path; fields are names and values of the request's header. Any
+// goroutine may call it.
+func (e *cacheEdge) get(ctx context.Context, path string, fields ...string) cacheAnswer {
+	return e.ask(ctx, http.MethodGet, path, fields...)
+}
+
+func (e *cacheEdge) ask(ctx context.Context, method, path string, fields ...string) cacheAnswer {
+	return e.begin(ctx, method, path, fields...)()
+}
+
+// begin asks, and returns when the first byte of the body has come, or none will. rest reads on.
+func (e *cacheEdge) begin(ctx context.Context, method, path string, fields ...string) (rest func() cacheAnswer) {
+	ctx, cancel := context.WithTimeout(ctx, proxytest.Patience)
+	a := cacheAnswer{asked: time.Now()}
+	over := func() cacheAnswer { cancel(); return a }
+	req, err := http.NewRequestWithContext(ctx, method, e.url+path, nil)
+	if err != nil {
+		a.err = err
+		return over
+	}
+	for pair := range slices.Chunk(fields, 2) {
+		req.Header.Set(pair[0], pair[1])
+	}
+	res, err := e.viewer.Do(req)
+	if err != nil {
+		a.err = err
+		return over
+	}
+	a.status, a.header = res.StatusCode, res.Header
+	one := make([]byte, 1)
+	n, err := io.ReadFull(res.Body, one)
+	a.first = time.Since(a.asked)
+	return func() cacheAnswer {
+		defer cancel()
+		defer res.Body.Close()
+		if err == nil {
+			a.body, err = io.ReadAll(res.Body)
+			a.body = append(one[:n:n], a.body...)
+		}
+		a.last = time.Since(a.asked)
+		if !errors.Is(err, io.EOF) { // an empty body is whole, too
+			a.err = err
+		}
+		return a
+	}
+}

@@ -1,0 +1,121 @@
+package cache
+
+import (
+	"bytes"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// TestOlderDisk: what an older commit has stored on the disk is there for this one, whole, and the
+// origin is not asked for it.
+func TestOlderDisk(t *testing.T) { harness.ForEachRelease(t, readsOlderDiskCache) }
+
+func readsOlderDiskCache(t *testing.T, older string) {
+	files := map[string][]byte{"/note.txt": harness.PatternOf("note", 0, 100), "/seg(7).ts": harness.PatternOf("segment", 0, 300<<10), "/film.mp4": harness.PatternOf("film", 0, 5<<20)}
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("Vary", "Accept-Language")
+		http.ServeContent(w, r, r.URL.Path, time.Time{}, bytes.NewReader(files[r.URL.Path]))
+	}))
+	t.Cleanup(origin.Close)
+	dir := t.TempDir()
+	start := func(program string) *cacheEdge {
+		addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
+		return runCache(t, addr, exec.Command(program, "-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin, "-origin", origin.URL,
+			"-drain.notice", "0s", "-cache.dir", dir, "-cache.disk", "64MiB"), "http://"+admin+"/readyz")
+	}
+	e := start(older)
+	for path, want := range files {
+		e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en").is(t, path, http.StatusOK, want)
+	}
+	proxytest.WaitFor(t, "the older one has written all", func() bool { return storedIn(t, dir) == 100+300<<10+5<<20 })
+	e.Signal(os.Interrupt)
+	proxytest.Must(t, e.Wait())
+	e = start(harness.Weir(t))
+	for path, want := range files {
+		var a cacheAnswer
+		proxytest.WaitFor(t, path+" is there", func() bool {
+			a = e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en", "Cache-Control", "only-if-cached")
+			return a.hit()
+		})
+		a.is(t, path, http.StatusOK, want)
+	}
+}
+
+// storedIn is how many bytes of bodies a folder of the cache has: a file is 4096 bytes longer. Others are beside the folders.
+func storedIn(t *testing.T, dir string) (n int64) {
+	files, err := filepath.Glob(filepath.Join(dir, "??", "*"))
+	proxytest.Must(t, err)
+	for _, name := range files {
+		if info, err := os.Stat(name); err == nil && filepath.Ext(name) != ".tmp" { // it may just have got its name
+			n += info.Size() - 4096
+		}
+	}
+	return n
+}
+
+// TestReadsOlderSourcesAndPurges kills the last release after it has stored a source and purged a prefix and a tag.
+// The current binary must have the source, and must not serve what was purged.
+func TestReadsOlderSourcesAndPurges(t *testing.T) {
+	t.Parallel()
+	older := harness.OlderWeir(t, harness.Releases[len(harness.Releases)-1])
+	camera := edgetest.Origin(t, origintest.Options{User: "me", Password: "secret"})
+	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("Surrogate-Key", filepath.Base(r.URL.Path))
+		w.Write(make([]byte, 100)) //nolint:errcheck // the client checks the body
+	})
+	host, dir := proxytest.Host(), t.TempDir()
+	admin, cacheDir := "http://"+host+harness.AdminPort, filepath.Join(dir, "cache")
+	start := func(program string) *cacheEdge {
+		return runCache(t, host+harness.HttpPort, exec.Command(program, "-http", host+harness.HttpPort, "-rtsp", host+harness.RtspPort,
+			"-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "", "-origin", origin.URL,
+			"-cache.dir", cacheDir, "-cache.disk", "64MiB", "-splitter.source-file", filepath.Join(dir, "sources")),
+			admin+"/readyz")
+	}
+	e := start(older)
+	paths := []string{"/kept", "/prefix/file", "/tagged"}
+	for _, path := range paths {
+		e.get(t.Context(), path).is(t, path, http.StatusOK, make([]byte, 100))
+	}
+	proxytest.WaitFor(t, "all objects on disk", func() bool { return storedIn(t, cacheDir) == 300 })
+	source := strings.Replace(camera.URL(), "//", "//me:secret@", 1) + "/live/clock#max=3"
+	put, err := http.NewRequest(http.MethodPut, admin+"/sources/cam/a=b", strings.NewReader(source))
+	proxytest.Must(t, err)
+	res, err := e.viewer.Do(put)
+	proxytest.Must(t, err)
+	res.Body.Close()
+	// Restoring the objects simulates a crash before the sweep: only the stored purge rules hide them then.
+	backup := t.TempDir()
+	proxytest.Must(t, os.CopyFS(backup, os.DirFS(cacheDir)))
+	for _, rule := range []string{"-prefix=/prefix/", "-tag=tagged"} {
+		proxytest.Must(t, exec.Command(older, "purge", "-admin", admin, rule).Run())
+	}
+	e.Kill()
+	rules, err := os.ReadFile(filepath.Join(cacheDir, "purges"))
+	proxytest.Must(t, err)
+	proxytest.Must(t, os.RemoveAll(cacheDir))
+	proxytest.Must(t, os.CopyFS(cacheDir, os.DirFS(backup)))
+	proxytest.Must(t, os.WriteFile(filepath.Join(cacheDir, "purges"), rules, 0o600))
+
+	e = start(harness.Weir(t))
+	proxytest.Dial(t, "rtsp://"+host+harness.RtspPort+"/cam/a=b").Ask(200, "DESCRIBE", "")
+	isHit := func(path string) bool { return e.get(t.Context(), path, "Cache-Control", "only-if-cached").hit() }
+	proxytest.WaitFor(t, "a hit for /kept", func() bool { return isHit("/kept") })
+	for _, path := range paths[1:] {
+		if isHit(path) {
+			t.Errorf("%s was purged, but is a hit", path)
+		}
+	}
+}

@@ -1,0 +1,275 @@
+package cache
+
+import (
+	"fmt"
+	"io"
+	"mime"
+	"mime/multipart"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// TestCacheBarsNoStore: what cannot be stored is nobody's to wait for. The first
+// five that come at once may wait for one header, to see that it is so; after that
+// all are at the origin together.
+func TestCacheBarsNoStore(t *testing.T) {
+	t.Parallel()
+	var number atomic.Int64
+	others, again := meeting(4), meeting(5)
+	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		n, met := number.Add(1), true
+		switch {
+		case n == 1:
+			<-time.After(300 * time.Millisecond) // in which the others come
+		case n <= 5:
+			met = others()
+		default:
+			met = again()
+		}
+		if !met {
+			w.WriteHeader(http.StatusTeapot) // they were queued
+		}
+		w.Header().Set("Cache-Control", "no-store")
+		fmt.Fprintf(w, "answer %d", n)
+	})
+	e := startCache(t, origin.URL, "-cache.memory", "64MiB", "-cache.timeout", "5m")
+	theirs := map[string]bool{}
+	f := func(what string, bar string) {
+		t.Helper()
+		answers := several(5, func() cacheAnswer { return e.get(t.Context(), "/n.bin") })
+		slowest(t, what, bar, answers, lastByte)
+		for _, a := range answers {
+			if a.err != nil || a.status != http.StatusOK || theirs[string(a.body)] {
+				t.Errorf("%s: %d, %q, %v, want an answer of its own", what, a.status, a.body, a.err)
+			}
+			theirs[string(a.body)] = true
+		}
+	}
+	f("five on no-store", "600 ms")
+	f("and again", "not queued")
+	origin.WasAsked(t, "/n.bin", 10)
+}
+
+// meeting returns what n goroutines call to wait for each other. It is false if some do not come.
+func meeting(n int64) (wait func() bool) {
+	var present atomic.Int64
+	all := make(chan struct{})
+	return func() bool {
+		if present.Add(1) == n {
+			close(all)
+		}
+		select {
+		case <-all:
+			return true
+		case <-time.After(proxytest.Patience / 2): // before the viewers give up
+			return false
+		}
+	}
+}
+
+// TestCacheBarsExpired: those who come at once when an object has expired wait for
+// one validation, and what is still good is not sent again.
+func TestCacheBarsExpired(t *testing.T) {
+	t.Parallel()
+	body := harness.PatternOf("expired", 0, 100_000)
+	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Etag", `"e"`)
+		w.Header().Set("Cache-Control", "max-age=1")
+		if r.Header.Get("If-None-Match") == `"e"` {
+			<-time.After(200 * time.Millisecond)
+			w.Header().Set("Cache-Control", "max-age=3600") // for who is late
+			w.WriteHeader(http.StatusNotModified)
+			return
+		}
+		w.Write(body) //nolint:errcheck // the viewer says it
+	})
+	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
+	e.get(t.Context(), "/e.bin").is(t, "the first", http.StatusOK, body)
+	<-time.After(2100 * time.Millisecond)
+	answers := several(5, func() cacheAnswer { return e.get(t.Context(), "/e.bin") })
+	slowest(t, "five on an expired object", "one validation, 200 ms", answers, lastByte)
+	for _, a := range answers {
+		a.is(t, "one of five", http.StatusOK, body)
+	}
+	origin.WasAsked(t, "/e.bin", 2)
+	if asked := origin.Asked("/e.bin"); len(asked) == 2 && asked[1].Header.Get("If-None-Match") != `"e"` {
+		t.Errorf("the second request has %q, want the ETag", asked[1].Header)
+	}
+}
+
+// fixed is an origin of one small object, which is good for a minute.
+func fixed(t testing.TB, body []byte) *harness.CacheOrigin {
+	return harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Etag", `"f"`)
+		w.Header().Set("Cache-Control", "max-age=60")
+		w.Header().Set("Content-Type", "video/mp4")
+		w.Header().Set("Accept-Ranges", "bytes")
+		w.Header().Set("Content-Length", fmt.Sprint(len(body)))
+		if r.Method != http.MethodHead {
+			w.Write(body) //nolint:errcheck // the viewer says it
+		}
+	})
+}
+
+// TestCacheBarsHead: a stored object answers HEAD. A HEAD that comes first may ask
+// the origin in whatever way, but what comes then is right.
+func TestCacheBarsHead(t *testing.T) {
+	t.Parallel()
+	body := harness.PatternOf("head", 0, 70_000)
+	origin := fixed(t, body)
+	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
+	head := func(path string) {
+		t.Helper()
+		a := e.ask(t.Context(), http.MethodHead, path)
+		if a.err != nil || a.status != http.StatusOK || len(a.body) > 0 || a.header.Get("Content-Length") != "70000" {
+			t.Errorf("HEAD %s: %d, %v, %d bytes, %q", path, a.status, a.err, len(a.body), a.header)
+		}
+	}
+	e.get(t.Context(), "/warm.bin").is(t, "GET", http.StatusOK, body)
+	head("/warm.bin")
+	origin.WasAsked(t, "/warm.bin", 1)
+
+	head("/cold.bin")
+	e.get(t.Context(), "/cold.bin").is(t, "GET after HEAD", http.StatusOK, body)
+	if n := len(origin.Asked("/cold.bin")); n > 2 {
+		t.Errorf("HEAD, then GET: %d requests at the origin, want 1 or 2", n)
+	} else {
+		t.Logf("HEAD, then GET: %d requests at the origin", n)
+	}
+	before := len(origin.Asked("/cold.bin"))
+	head("/cold.bin")
+	e.get(t.Context(), "/cold.bin").is(t, "GET again", http.StatusOK, body)
+	origin.WasAsked(t, "/cold.bin", before)
+}
+
+// TestCacheBarsNotFound: that there is nothing is an answer, too, for as long as the
+// origin says.
+func TestCacheBarsNotFound(t *testing.T) {
+	t.Parallel()
+	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", map[string]string{"/long.bin": "max-age=3600", "/short.bin": "max-age=1"}[r.URL.Path])
+		http.Error(w, "there is none", http.StatusNotFound)
+	})
+	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
+	f := func(path string) {
+		t.Helper()
+		e.get(t.Context(), path).is(t, path, http.StatusNotFound, []byte("there is none\n"))
+	}
+	f("/long.bin")
+	f("/short.bin")
+	proxytest.WaitFor(t, "the origin is asked again", func() bool { f("/short.bin"); return len(origin.Asked("/short.bin")) > 1 })
+	f("/long.bin")
+	origin.WasAsked(t, "/long.bin", 1)
+}
+
+// TestCacheBarsQuery: the order of parameters says nothing, and those that only
+// track viewers are not asked for either.
+func TestCacheBarsQuery(t *testing.T) {
+	t.Parallel()
+	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=60")
+		io.WriteString(w, r.URL.RawQuery) //nolint:errcheck // the viewer says it
+	})
+	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
+	f := func(query, want string, asked int) {
+		t.Helper()
+		e.get(t.Context(), "/q.bin?"+query).is(t, query, http.StatusOK, []byte(want))
+		origin.WasAsked(t, "/q.bin", asked)
+	}
+	f("b=2&a=1", "b=2&a=1", 1)
+	f("b=2&a=1", "b=2&a=1", 1)
+	f("utm_source=mail&b=2&utm_medium=x&a=1", "b=2&a=1", 1)
+	f("a=1&b=2", "a=1&b=2", 2) // the order may be signed
+	f("a=1", "a=1", 3)
+}
+
+// TestCacheBarsRanges: of what is stored, any range is answered without the origin.
+func TestCacheBarsRanges(t *testing.T) {
+	t.Parallel()
+	body := harness.PatternOf("stored", 0, slowSize)
+	origin := fixed(t, body)
+	e := startCache(t, origin.URL, "-cache.memory", "64MiB", "-cache.slice", "64KiB")
+	e.get(t.Context(), "/s.bin").is(t, "all of it", http.StatusOK, body)
+	f := func(ranges string, from, to int) {
+		t.Helper()
+		a := e.get(t.Context(), "/s.bin", "Range", ranges)
+		a.is(t, ranges, http.StatusPartialContent, body[from:to])
+		if got, want := a.header.Get("Content-Range"), fmt.Sprintf("bytes %d-%d/%d", from, to-1, len(body)); got != want {
+			t.Errorf("%s: Content-Range %q, want %q", ranges, got, want)
+		}
+	}
+	f("bytes=0-0", 0, 1)
+	f("bytes=65535-65536", 65535, 65537) // of two slices
+	f("bytes=65536-131071", 65536, 131072)
+	f("bytes=100-", 100, slowSize)
+	f("bytes=-100", slowSize-100, slowSize)
+	f("bytes=65000-9007199254740991", 65000, slowSize) // RFC 8673, and LL-HLS players
+
+	wantRanges(t, e.get(t.Context(), "/s.bin", "Range", "bytes=0-99,600000-600099"), body, [][2]int{{0, 100}, {600000, 600100}})
+	origin.WasAsked(t, "/s.bin", 1)
+
+	past := e.get(t.Context(), "/s.bin", "Range", "bytes=655360-") // the origin may have more by now
+	if past.status != http.StatusRequestedRangeNotSatisfiable || past.header.Get("Content-Range") != "bytes */655360" {
+		t.Errorf("behind the end: %d, %q", past.status, past.header)
+	}
+}
+
+// wantRanges reads an answer of several ranges (RFC 9110 §14.6).
+func wantRanges(t testing.TB, a cacheAnswer, body []byte, spans [][2]int) {
+	t.Helper()
+	kind, params, err := mime.ParseMediaType(a.header.Get("Content-Type"))
+	if a.err != nil || err != nil || a.status != http.StatusPartialContent || kind != "multipart/byteranges" {
+		t.Errorf("two ranges: %d, %v, %v, %q", a.status, a.err, err, a.header)
+		return
+	}
+	if got := a.header.Get("Content-Length"); got != "" && got != fmt.Sprint(len(a.body)) {
+		t.Errorf("two ranges: Content-Length %s, and there are %d", got, len(a.body))
+	}
+	parts := multipart.NewReader(strings.NewReader(string(a.body)), params["boundary"])
+	for _, s := range spans {
+		part, err := parts.NextRawPart()
+		if err != nil {
+			t.Errorf("range %v: %v", s, err)
+			return
+		}
+		got, err := io.ReadAll(part)
+		want := fmt.Sprintf("bytes %d-%d/%d", s[0], s[1]-1, len(body))
+		if err != nil || string(got) != string(body[s[0]:s[1]]) || part.Header.Get("Content-Range") != want || part.Header.Get("Content-Type") != "video/mp4" {
+			t.Errorf("range %v: %d bytes, %v, %q, want %s", s, len(got), err, part.Header, want)
+		}
+	}
+	if _, err := parts.NextRawPart(); err != io.EOF {
+		t.Errorf("behind the last range: %v", err)
+	}
+}
+
+// TestCacheBarsGrowingRange: an open range of what is still being made, of a size that
+// nobody knows yet, gets what there is and what comes (RFC 8673).
+func TestCacheBarsGrowingRange(t *testing.T) {
+	t.Parallel()
+	object := newSlowObject("growing")
+	object.chunked, object.half = true, newHalf()
+	origin := harness.NewCacheOrigin(t, object.ServeHTTP)
+	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
+	whole := began(t, e, "/g.bin", object.half)
+	rest := e.begin(t.Context(), http.MethodGet, "/g.bin", "Range", "bytes=65000-9007199254740991") // does not wait for the fill
+	close(object.half.rest)
+	a := rest()
+	t.Logf("an open range of a growing object: %d, %q, first byte after %v (bar: 5 ms)", a.status, a.header["Content-Range"], a.first)
+	if a.status == http.StatusOK { // a range may always be ignored (RFC 9110 §14.2)
+		a.is(t, "all of it", http.StatusOK, object.body)
+	} else {
+		a.is(t, "the rest of it", http.StatusPartialContent, object.body[65000:])
+		if got := a.header.Get("Content-Range"); !strings.HasPrefix(got, "bytes 65000-") {
+			t.Errorf("Content-Range: %q", got)
+		}
+	}
+	whole().is(t, "the whole of it", http.StatusOK, object.body)
+	origin.WasAsked(t, "/g.bin", 1)
+}

@@ -1,0 +1,172 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// TestPlayersSurviveKilledOrigins: what ffmpeg records plays, and its time never goes
+// back; GStreamer goes on over UDP. It is long, and real players get confused on a busy machine:
+// make soak runs it.
+func TestPlayersSurviveKilledOrigins(t *testing.T) {
+	if !*harness.Strict {
+		t.Skip("only with -strict")
+	}
+	harness.Need(t, "ffmpeg")
+	harness.Need(t, "gst-launch-1.0")
+	t.Parallel() // it mostly waits
+	r := newRig(t, crowding{})
+	recordings := []*recording{r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"), r.record(r.relay, "udp", "mkv")}
+	shows := []*showing{r.show(r.split), r.show(r.relay)}
+	for _, rec := range recordings {
+		proxytest.WaitFor(t, "ffmpeg records", func() bool { return rec.size() > 100<<10 || rec.Over() })
+	}
+	for _, s := range shows {
+		s.more(50)
+	}
+	for n, f := range []fault{killed, killed, parted, stopped} {
+		r.suffer(f, n%2)
+		for _, s := range shows {
+			s.more(25)
+		}
+		for _, rec := range recordings {
+			rec.more()
+		}
+	}
+	for _, s := range shows {
+		s.check()
+	}
+	for _, rec := range recordings {
+		rec.check()
+	}
+}
+
+// A recording is what ffmpeg makes of a live stream as it comes.
+type recording struct {
+	*proxytest.Process
+	t    testing.TB
+	name string
+	from time.Time
+}
+
+func (r *rig) record(h *harness.Host, transport, container string) *recording {
+	rec := &recording{t: r.T, name: filepath.Join(r.T.TempDir(), "recording."+container), from: time.Now()}
+	rec.Process = r.viewers.Start("ffmpeg", "-nostdin", "-v", "warning", "-rtsp_transport", transport, "-i", "rtsp://"+h.Addr+":8554/live/clock",
+		"-c", "copy", "-flush_packets", "1", rec.name)
+	return rec
+}
+
+func (rec *recording) size() int64 {
+	info, err := os.Stat(rec.name)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+// more waits until it has recorded some more.
+func (rec *recording) more() {
+	rec.t.Helper()
+	before := rec.size()
+	proxytest.WaitFor(rec.t, "ffmpeg records on", func() bool { return rec.size() > before+50<<10 || rec.Over() })
+}
+
+// wentBack is what ffmpeg says of time stamps that do not go on.
+var wentBack = regexp.MustCompile(`previous: (\d+), current: (\d+)`)
+
+func (rec *recording) check() {
+	t := rec.t
+	t.Helper()
+	took := time.Since(rec.from)
+	if rec.Over() {
+		t.Errorf("ffmpeg has ended:\n%s", rec.Said())
+		return
+	}
+	rec.Signal(os.Interrupt)
+	rec.Wait() //nolint:errcheck // it is told to end
+	// Of a burst at the start it says that time stamps are unset, or the same, with no edge failing.
+	for _, m := range wentBack.FindAllStringSubmatch(rec.Said(), -1) {
+		before, _ := strconv.Atoi(m[1])
+		if now, _ := strconv.Atoi(m[2]); now < before {
+			t.Errorf("ffmpeg records %s: %s", rec.name, m[0])
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	defer cancel()
+	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vsync", "passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput(); err != nil || *harness.Strict && len(out) > 0 { // over UDP a busy machine loses some
+		t.Errorf("%s does not play: %v\n%s", rec.name, err, harness.Tail(string(out)))
+	}
+	for _, stream := range []string{"v", "a"} {
+		times := harness.PacketTimes(t, ctx, rec.name, stream)
+		for i := range times[1:] {
+			if times[i+1] < times[i] {
+				t.Errorf("%s: stream %s goes back from %v to %v", rec.name, stream, times[i], times[i+1])
+			}
+		}
+		length := times[len(times)-1] - times[0]
+		t.Logf("%s: stream %s has %d packets in %v of %v", filepath.Base(rec.name), stream, len(times), length, took)
+		if *harness.Strict && length < took-5*time.Second {
+			t.Errorf("%s: stream %s is %v long, of %v", rec.name, stream, length, took)
+		}
+	}
+}
+
+// A showing is GStreamer at a live stream, over UDP.
+type showing struct {
+	*proxytest.Process
+	t testing.TB
+}
+
+func (r *rig) show(h *harness.Host) *showing {
+	return &showing{r.viewers.Start("gst-launch-1.0", "-v", "playbin", "uri=rtspu://"+h.Addr+":8554/live/clock",
+		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false"), r.T}
+}
+
+// presented is the time stamp of a picture or a piece of sound that was shown.
+var presented = regexp.MustCompile(`GstFakeSink:(video|audio): last-message = chain.*? pts: (\d+):(\d+):([\d.]+)`)
+
+// at returns the time stamps of what was shown last, in seconds, ten times a second at most.
+func (s *showing) at() (picture, sound float64) {
+	<-time.After(100 * time.Millisecond)
+	for _, m := range presented.FindAllStringSubmatch(harness.Tail(s.Said()), -1) {
+		var hours, minutes, seconds float64
+		fmt.Sscan(m[2]+" "+m[3]+" "+m[4], &hours, &minutes, &seconds) //nolint:errcheck // they are numbers
+		if at := hours*3600 + minutes*60 + seconds; m[1] == "video" {
+			picture = at
+		} else {
+			sound = at
+		}
+	}
+	return picture, sound
+}
+
+// more waits until it has shown so many pictures more, and the sound of that time.
+func (s *showing) more(n int) {
+	s.t.Helper()
+	v, a := s.at()
+	length := float64(n) / 25
+	proxytest.WaitFor(s.t, "GStreamer shows pictures and plays sound", func() bool {
+		picture, sound := s.at()
+		return picture >= v+length && sound >= a+length || s.Over()
+	})
+}
+
+func (s *showing) check() {
+	s.t.Helper()
+	text := s.Said()
+	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" || s.Over() {
+		s.t.Errorf("gst-launch-1.0 ended: %v, %s\n%s", s.Over(), m, harness.Tail(text))
+	}
+	v, a := s.at()
+	s.t.Logf("GStreamer showed pictures up to %.1f s and sound up to %.1f s", v, a)
+}

@@ -1,0 +1,123 @@
+package media
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// A playedOrigin is an origin of some make, for players: what it has, and what it
+// sees of them.
+type playedOrigin struct {
+	name      string
+	url       string // rtsp://host:port
+	live, vod string // paths
+	seek      int    // s: where a key frame and a piece of sound begin at once, so that servers agree on it
+	seen      func() seen
+	players   atomic.Int32 // that have played
+}
+
+// seen is what an origin saw of its viewers.
+type seen struct {
+	Sessions    int            `json:"sessions"`    // now
+	Connections int            `json:"connections"` // now
+	Requests    map[string]int `json:"requests"`    // by method, ever
+}
+
+// ownOrigin runs an origin of ours until the test ends.
+func ownOrigin(t *testing.T) *playedOrigin {
+	t.Helper()
+	o := edgetest.Origin(t, origintest.Options{UDP: true})
+	return &playedOrigin{name: "origintest", url: o.URL(), live: harness.LivePath, vod: "/vod/clip", seek: 3, seen: func() seen {
+		c := o.Counts()
+		return seen{Sessions: c.Playing, Connections: c.Open, Requests: c.Requests}
+	}}
+}
+
+// gstOrigin runs testdata/gstorigin.py until the test ends.
+func gstOrigin(t *testing.T) *playedOrigin {
+	t.Helper()
+	harness.NeedGst(t)
+	harness.Need(t, "ffmpeg")
+	cmd := exec.Command(harness.Python, harness.Script("gstorigin.py"), longClip(t))
+	cmd.Stderr = os.Stderr
+	stdin, err := cmd.StdinPipe()
+	proxytest.Must(t, err)
+	stdout, err := cmd.StdoutPipe()
+	proxytest.Must(t, err)
+	proxytest.Must(t, cmd.Start())
+	t.Cleanup(func() { endGst(t, cmd, stdin) })
+	p := &gstProcess{ask: stdin, answers: bufio.NewScanner(stdout)}
+	addr, err := p.line()
+	proxytest.Must(t, err)
+	return &playedOrigin{name: "gst-rtsp-server", url: "rtsp://" + addr, live: "/live", vod: "/vod", seek: 16, seen: func() seen {
+		s, err := p.seen()
+		if err != nil {
+			t.Error(err)
+		}
+		return s
+	}}
+}
+
+// endGst ends the process as the end of its test would.
+func endGst(t testing.TB, cmd *exec.Cmd, stdin io.Closer) {
+	stdin.Close()
+	late := time.AfterFunc(proxytest.Patience, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
+	defer late.Stop()
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("gstorigin.py: %v", err)
+	}
+}
+
+// longClip makes 24 s of origintest's clip: long enough that a seek is not near
+// its end.
+func longClip(t testing.TB) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "clip.mp4")
+	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-stream_loop", "2", "-i", harness.ClipPath(),
+		"-c", "copy", "-movflags", "+faststart", file).CombinedOutput()
+	if err != nil {
+		t.Fatalf("ffmpeg: %v\n%s", err, out)
+	}
+	return file
+}
+
+// A gstProcess is a running gstorigin.py.
+type gstProcess struct {
+	mu      sync.Mutex // over a question and its answer
+	ask     io.Writer
+	answers *bufio.Scanner
+}
+
+func (p *gstProcess) seen() (s seen, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, err := fmt.Fprintln(p.ask); err != nil {
+		return s, fmt.Errorf("ask gstorigin.py: %w", err)
+	}
+	line, err := p.line()
+	if err != nil {
+		return s, err
+	}
+	return s, json.Unmarshal([]byte(line), &s)
+}
+
+func (p *gstProcess) line() (string, error) {
+	if !p.answers.Scan() {
+		return "", fmt.Errorf("gstorigin.py says no more: %w", io.ErrUnexpectedEOF)
+	}
+	return p.answers.Text(), nil
+}

@@ -1,0 +1,32 @@
+package media
+
+import (
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// TestRecordingsOfGStreamer: viewers share what GStreamer's server plays. The second one has the beginning from memory, and no gap where the
+// next session goes on.
+func TestRecordingsOfGStreamer(t *testing.T) {
+	proxytest.Slow(t)
+	t.Parallel()
+	origin := gstOrigin(t)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.lag", "1m", "-splitter.title", "/film="+origin.url+origin.vod)
+	url := "rtsp://" + n.Front.RTSPAddr().String() + "/film"
+	for plays, lasts := range []string{"1", "8"} {
+		f := framecrc(t, "-rtsp_transport", "tcp", "-i", url, "-copyts", "-t", lasts)
+		for stream, at := range f.at {
+			for i := 1; i < len(at); i++ {
+				if gap := at[i] - at[i-1]; gap > 2*oneFrame {
+					t.Errorf("viewer %d: stream %d has nothing from %.3f s on for %.3f s", plays+1, stream, at[i-1], gap)
+				}
+			}
+		}
+		if seen := origin.seen(); seen.Requests["PLAY"] != plays+1 {
+			t.Errorf("after %d viewers, the origin has played %d times", plays+1, seen.Requests["PLAY"])
+		}
+		proxytest.WaitFor(t, "the session has ended", func() bool { return origin.seen().Connections == 0 })
+	}
+}

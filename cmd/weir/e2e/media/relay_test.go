@@ -1,0 +1,223 @@
+package media
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// gop is the longest time between two key frames that the origins have.
+const gop = 1.0 // s
+
+// TestRelayPlayers plays live and on demand through a whole edge that relays,
+// from our origin and from one of another make, with the players that people use.
+// Those who can pause and seek do. Nothing may be left at the origin afterwards.
+func TestRelayPlayers(t *testing.T) {
+	proxytest.Slow(t)
+	t.Parallel()
+	f := func(name string, make func(*testing.T) *playedOrigin) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			o := make(t)
+			url := o.url
+			if !*harness.Direct {
+				url = "rtsp://" + harness.StartNode(t, "-mode", "passthrough", "-passthrough.lag", "1m", "-passthrough.timeout", "1m", "-origin.timeout", "1m", "-origin", o.url).Front.RTSPAddr().String()
+			}
+			t.Run("players", func(t *testing.T) { playAll(t, o, url) })
+			noneLeft(t, o)
+		})
+	}
+	f("origintest", ownOrigin)
+	f("gst-rtsp-server", gstOrigin)
+}
+
+// playAll runs every player over every transport.
+func playAll(t *testing.T, o *playedOrigin, url string) {
+	f := func(name string, play func(t *testing.T, transport string)) {
+		for _, transport := range []string{"tcp", "udp"} {
+			t.Run(name+"/"+transport, func(t *testing.T) {
+				t.Parallel()
+				play(t, transport)
+				o.players.Add(1) // not if it was skipped
+			})
+		}
+	}
+	f("ffmpeg/live", func(t *testing.T, transport string) { ffmpegLive(t, url+o.live, transport) })
+	f("ffmpeg/seek", func(t *testing.T, transport string) { ffmpegSeeks(t, url+o.vod, transport, o.seek) })
+	f("gstreamer/live", func(t *testing.T, transport string) { gstLive(t, url+o.live, transport) })
+	f("gstreamer/seek", func(t *testing.T, transport string) { gstSeeks(t, url+o.vod, transport, o.seek) })
+	f("viewer/seek", func(t *testing.T, transport string) {
+		viewerSeeks(t, url+o.vod, transport, o.seek)
+	})
+}
+
+// noneLeft asserts that every player was seen to leave, whether or not it said
+// so to the edge.
+func noneLeft(t testing.TB, o *playedOrigin) {
+	t.Helper()
+	if t.Failed() {
+		return // who failed may have left any way
+	}
+	// A session over UDP outlives its player for a minute, if he was cut off while he did not play.
+	left := func() bool { s := o.seen(); return s.Sessions > 0 || s.Connections > 0 }
+	for began := time.Now(); left() && time.Since(began) < proxytest.Patience; {
+		<-time.After(20 * time.Millisecond)
+	}
+	proxytest.WaitFor(t, o.name+" has no session and no connection left", func() bool { return !left() })
+	if s, n := o.seen(), int(o.players.Load()); s.Requests["PLAY"] < n || s.Requests["TEARDOWN"] < n {
+		t.Errorf("%s saw %v of %d players", o.name, s.Requests, n)
+	}
+}
+
+// ffmpegLive decodes 3 s. Pictures begin with a key frame.
+func ffmpegLive(t testing.TB, url, transport string) {
+	proxytest.Retry(t, func(t testing.TB) error { return ffmpegDecodes(t, url, transport) })
+}
+
+func ffmpegDecodes(t testing.TB, url, transport string) error {
+	t.Helper()
+	f := framecrc(t, "-rtsp_transport", transport, "-i", url, "-t", "3")
+	if f.complaints != "" {
+		return fmt.Errorf("ffmpeg: %s", f.complaints)
+	}
+	if v, a := len(f.at[0]), len(f.at[1]); v < 75-25*gop-4 || a < 133 {
+		return fmt.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want 75 less up to a group, and 140", v, a)
+	}
+	return nil
+}
+
+// ffmpegSeeks decodes 1.5 s from the position on: it plays from the begin, reads
+// what there is, and seeks by PAUSE and PLAY with Range.
+func ffmpegSeeks(t testing.TB, url, transport string, to int) {
+	// What has come over UDP before it seeks, ffmpeg takes for what it sought. On a busy machine
+	// that may be all that it looks at. Over TCP it was seen to miss pictures after a pause.
+	proxytest.Retry(t, func(t testing.TB) error { return ffmpegSought(t, url, transport, to) })
+}
+
+func ffmpegSought(t testing.TB, url, transport string, to int) error {
+	t.Helper()
+	from, end := float64(to), float64(to)+1.5
+	// Without -noaccurate_seek it would throw away what comes too early, and a
+	// server that does not seek would go unnoticed.
+	f := framecrc(t, "-noaccurate_seek", "-ss", strconv.Itoa(to), "-rtsp_transport", transport, "-i", url, "-copyts", "-to", fmt.Sprint(end))
+	// Over UDP, ffmpeg sorts packets from before and after into one queue, and
+	// complains of what is not there. So it does with no edge between.
+	if f.complaints != "" && transport == "tcp" {
+		return fmt.Errorf("ffmpeg: %s", f.complaints)
+	}
+	inside := slices.DeleteFunc(slices.Clone(f.at[0]), func(at float64) bool { return at < from-0.001 || at > end })
+	// The first picture after the seek has no time of its own.
+	if len(inside) < 33 || len(f.at[0])-len(inside) > 2 || len(f.at[1]) < 63 {
+		return fmt.Errorf("ffmpeg decoded %d pictures of %v s to %v s, %d others, and %d pieces of sound; want 37, at most 2, and 70",
+			len(inside), from, end, len(f.at[0])-len(inside), len(f.at[1]))
+	}
+	return nil
+}
+
+// frames is what ffmpeg decoded.
+type frames struct {
+	at         map[int][]float64 // s, by stream
+	complaints string
+}
+
+// framecrc decodes.
+func framecrc(t testing.TB, args ...string) frames {
+	t.Helper()
+	harness.Need(t, "ffmpeg")
+	defer harness.TakeSeat()()
+	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayersHave)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "ffmpeg", slices.Concat([]string{"-nostdin", "-v", "warning"}, args, []string{"-f", "framecrc", "-"})...)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("ffmpeg: %v\n%s", err, harness.Tail(stderr.String()))
+	}
+	f := frames{at: map[int][]float64{}, complaints: harness.Tail(stderr.String())}
+	tick := map[int]float64{} // s, by stream
+	for line := range strings.Lines(string(out)) {
+		var stream, stamp, num, den int
+		if n, _ := fmt.Sscanf(line, "#tb %d: %d/%d", &stream, &num, &den); n == 3 {
+			tick[stream] = float64(num) / float64(den)
+		}
+		if n, _ := fmt.Sscanf(line, "%d, %d,", &stream, &stamp); n == 2 {
+			f.at[stream] = append(f.at[stream], float64(stamp)*tick[stream])
+		}
+	}
+	return f
+}
+
+// A gstPlay is what testdata/gstplayer.py tells of one step of playing.
+type gstPlay struct {
+	First, Last float64 // position of a picture, s
+	Gap         float64 // the longest between two pictures, s
+	Lost        int     // RTP packets, by then
+	Luma        float64 // of the first pixels of the last picture, on average
+}
+
+// gstSteps has playbin do some steps.
+func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, error) {
+	t.Helper()
+	harness.NeedGst(t)
+	defer harness.TakeSeat()()
+	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayersHave)
+	defer cancel()
+	uri := strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1)
+	cmd := exec.CommandContext(ctx, harness.Python, append([]string{harness.Script("gstplayer.py"), uri}, steps...)...)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("gstplayer.py: %w\n%s%s", err, out, harness.Tail(stderr.String()))
+	}
+	var plays []gstPlay
+	if err := json.Unmarshal(out, &plays); err != nil {
+		return nil, fmt.Errorf("gstplayer.py: %w in %s", err, out)
+	}
+	return plays, nil
+}
+
+// gstLive plays, pauses, and plays on.
+func gstLive(t testing.TB, url, transport string) {
+	proxytest.Retry(t, func(t testing.TB) error {
+		p, err := gstSteps(t, url, transport, "play=2", "pause=1", "play=1")
+		if err == nil && (p[0].Lost > 0 || p[0].Gap > 0.2) {
+			err = fmt.Errorf("2 s: %+v, want no gap", p[0])
+		}
+		return err
+	})
+}
+
+// gstSeeks plays from the begin, pauses, plays on, and seeks while it plays. Over
+// UDP its jitter buffer counts the numbers that a seek leaves out as lost, as many
+// with no edge between (1.22). It reckons positions by when packets come, and does not come to
+// rest when it has none in stock: both happen on a busy machine.
+func gstSeeks(t testing.TB, url, transport string, to int) {
+	proxytest.Retry(t, func(t testing.TB) error { return gstSought(t, url, transport, to) })
+}
+
+func gstSought(t testing.TB, url, transport string, to int) error {
+	p, err := gstSteps(t, url, transport, "play=0.5", "pause=1", "play=0.5", "seek="+strconv.Itoa(to), "play=0.5")
+	if err != nil {
+		return err
+	}
+	f := func(what string, p gstPlay, from, within float64) error {
+		if d := p.First - from; d < -within || d > within || p.Gap > 0.1 || p.Lost > 0 && (transport == "tcp" || what != "after a seek") {
+			return fmt.Errorf("half a second %s: %+v, want that it begins within %v s of %.3f s, and no gap", what, p, within, from)
+		}
+		return nil
+	}
+	return errors.Join(f("from the begin", p[0], 0, 0.1), f("after a pause", p[1], p[0].Last, 0.1), f("after a seek", p[2], float64(to), gop))
+}

@@ -1,0 +1,134 @@
+package media
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/viewer"
+)
+
+// A seeker is a viewer of a stored stream that knows where it is.
+type seeker struct {
+	*viewer.Viewer
+	mu       sync.Mutex
+	pictures []picture
+}
+
+// A picture is an RTP packet of the first track.
+type picture struct {
+	seq   uint16
+	stamp uint32
+}
+
+func (s *seeker) note(track int, pkt []byte) {
+	if track == 0 {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.pictures = append(s.pictures, picture{rtp.Seq(pkt), rtp.Timestamp(pkt)})
+	}
+}
+
+// since returns the packets that belong to the latest PLAY, by RTP-Info: over UDP, older ones may
+// come after its answer.
+func (s *seeker) since(t testing.TB) (new []picture) {
+	t.Helper()
+	first := s.Tracks()[0].Seq
+	if first == nil {
+		t.Fatalf("no seq for %s in %q", s.Tracks()[0].Control, s.PlayResponse().Header.Get("RTP-Info"))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.pictures {
+		if int16(p.seq-*first) >= 0 {
+			new = append(new, p)
+		}
+	}
+	return new
+}
+
+// at returns the position of a picture in seconds, by Range and RTP-Info.
+func (s *seeker) at(t testing.TB, p picture) (at float64) {
+	t.Helper()
+	r, base := s.PlayResponse().Header.Get("Range"), s.Tracks()[0].RTPTime
+	if n, _ := fmt.Sscanf(r, "npt=%f-", &at); n != 1 || base == nil {
+		t.Fatalf("Range %q, RTP-Info %q", r, s.PlayResponse().Header.Get("RTP-Info"))
+	}
+	return at + float64(int32(p.stamp-*base))/90000
+}
+
+// plays waits until that many seconds have been played since the position, and returns where it is.
+func (s *seeker) plays(t testing.TB, from, seconds float64) (now float64) {
+	t.Helper()
+	proxytest.WaitFor(t, fmt.Sprintf("%v s played", seconds), func() bool {
+		if new := s.since(t); len(new) > 0 {
+			now = s.at(t, new[len(new)-1])
+		}
+		return now >= from+seconds
+	})
+	if first := s.at(t, s.since(t)[0]); math.Abs(first-from) > gop {
+		t.Errorf("it plays from %.3f s on, want within a group of pictures of %.3f s", first, from)
+	}
+	return now
+}
+
+// rests waits until nothing comes any more, and returns where it is.
+func (s *seeker) rests(t testing.TB) float64 {
+	t.Helper()
+	last, since := picture{}, time.Now()
+	proxytest.WaitFor(t, "half a second of silence", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if p := s.pictures[len(s.pictures)-1]; p != last {
+			last, since = p, time.Now()
+		}
+		return time.Since(since) > 500*time.Millisecond
+	})
+	return s.at(t, last)
+}
+
+// viewerSeeks plays, pauses, plays on, and seeks with and without a pause before,
+// and knows at any time where it is by what it was told. Nothing is lost, but for
+// what a server leaves out when it is not paused before it is sought.
+func viewerSeeks(t testing.TB, url, transport string, to int) {
+	s := &seeker{}
+	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayersHave)
+	defer cancel()
+	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: transport, Timeout: proxytest.Patience, OnPacket: s.note})
+	proxytest.Must(t, err)
+	s.Viewer = v
+	run, leave := context.WithCancel(ctx)
+	defer leave()
+	done := make(chan error, 1)
+	go func() { done <- v.Run(run) }()
+
+	s.plays(t, 0, 1)
+	proxytest.Must(t, s.Pause(ctx))
+	paused := s.rests(t)
+	proxytest.Must(t, s.Play(ctx, ""))
+	s.plays(t, paused, 0.5)
+	lost := s.Stats().Lost
+	proxytest.Must(t, s.Play(ctx, "npt="+strconv.Itoa(to)+"-"))
+	s.plays(t, float64(to), 1)
+	leftOut := s.Stats().Lost - lost
+	proxytest.Must(t, s.Pause(ctx))
+	s.rests(t)
+	proxytest.Must(t, s.Play(ctx, "npt=0-"))
+	s.plays(t, 0, 0.5)
+
+	leave()
+	proxytest.Must(t, <-done)
+	if transport == "udp" { // a busy machine may lose a datagram
+		leftOut++
+	}
+	if st := s.Stats(); st.Lost > leftOut || leftOut > 10 || st.Reordered > 0 && transport == "tcp" {
+		t.Errorf("%+v, of which %d were lost when it sought, want that nothing is", st, leftOut)
+	}
+}

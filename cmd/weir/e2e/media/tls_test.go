@@ -1,0 +1,48 @@
+package media
+
+import (
+	"crypto/tls"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// TestPlayersUnderTLS: a real player, and what the edge says is rtsps all along.
+func TestPlayersUnderTLS(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	proxytest.Must(t, harness.WritePair(dir, "edge"))
+	n, _ := harness.StartEdge(t, "-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"))
+	addr := n.Front.RTSPSAddr().String()
+	t.Run("ffmpeg", func(t *testing.T) {
+		t.Parallel()
+		proxytest.Retry(t, func(t testing.TB) error { return harness.FfmpegPlays(t, "rtsps://"+addr+harness.LivePath, "tcp") })
+	})
+	t.Run("signalling", func(t *testing.T) {
+		t.Parallel()
+		signalsUnderTLS(t, addr)
+	})
+}
+
+// signalsUnderTLS plays by hand.
+func signalsUnderTLS(t testing.TB, addr string) {
+	c, err := tls.Dial("tcp", addr, harness.Strangers())
+	proxytest.Must(t, err)
+	url := "rtsps://" + addr + harness.LivePath
+	p := proxytest.NewPlayer(t, c, url)
+	if got := p.Ask(200, "DESCRIBE", "").Header.Get("Content-Base"); got != url+"/" {
+		t.Errorf("Content-Base %s, want %s/", got, url)
+	}
+	p.Ask(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=50000-50001") // it would leave in the clear
+	setup := p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", proxytest.OverTCP)).Header
+	if got := setup.Get("Transport"); !strings.HasPrefix(got, "RTP/AVP/TCP;unicast;interleaved=0-1;ssrc=") {
+		t.Errorf("Transport %s", got)
+	}
+	if got := p.Ask(200, "PLAY", "/").Header.Get("RTP-Info"); !strings.HasPrefix(got, "url="+url+"/trackID=0") {
+		t.Errorf("RTP-Info %s", got)
+	}
+	p.Frame()
+}

@@ -1,0 +1,53 @@
+package media
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// TestVLC plays live over HTTP with VLC, as Debian has it: without RTSP.
+func TestVLC(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
+	harness.Need(t, "ffmpeg")
+	n, _ := harness.StartEdge(t, "-http", "127.0.0.1:0")
+	for _, below := range []string{"/index.m3u8", "/plain.m3u8", "/manifest.mpd", ".ts"} {
+		t.Run(below[1:], func(t *testing.T) {
+			t.Parallel()
+			proxytest.Retry(t, func(t testing.TB) error {
+				return vlcPlays(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+below)
+			})
+		})
+	}
+}
+
+// vlcPlays has ffmpeg decode two seconds of what VLC gives on, as it would to its decoders.
+func vlcPlays(t testing.TB, url string) error {
+	t.Helper()
+	defer harness.TakeSeat()()
+	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayersHave)
+	defer cancel()
+	args := []string{"cvlc", "--quiet", url, "--sout", "#std{access=file,mux=ts,dst=-}", "vlc://quit"}
+	if os.Getuid() == 0 { // with whom VLC does not play
+		args = append([]string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "HOME=/nonexistent"}, args...)
+	}
+	vlc := exec.CommandContext(ctx, args[0], args[1:]...)
+	out, err := vlc.StdoutPipe()
+	proxytest.Must(t, err)
+	proxytest.Must(t, vlc.Start())
+	ffmpeg := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", "pipe:", "-t", "2", "-f", "framecrc", "-")
+	ffmpeg.Stdin = out
+	text, err := ffmpeg.Output()
+	cancel()
+	vlc.Wait() //nolint:errcheck // it was killed
+	if frames := harness.Decoded(text); err != nil || frames["0"] < 40 || frames["1"] < 80 {
+		return fmt.Errorf("VLC gives on %d and %d frames of 2 s: %v", frames["0"], frames["1"], err)
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package node
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// TestACME: an edge gets a certificate by itself, shows it to viewers, and renews it before its end.
+// The authority is Pebble, whose certificates last for some seconds here.
+func TestACME(t *testing.T) {
+	t.Parallel()
+	proxytest.Slow(t)
+	proxytest.Need(t, "go", "golang")
+	host, dir := proxytest.Host(), t.TempDir()
+	authority(t, host, dir, 15*time.Second)
+	startACMEEdge(t, harness.Weir(t), host, dir, host+":14000")
+
+	var first *x509.Certificate
+	proxytest.WaitFor(t, "a certificate", func() bool {
+		first = shownFor("edge.example.org", host+":5001")
+		return first != nil
+	})
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(rootOf(t, host)) {
+		t.Fatal("the authority has no root")
+	}
+	if _, err := first.Verify(x509.VerifyOptions{DNSName: "edge.example.org", Roots: roots, CurrentTime: first.NotBefore}); err != nil {
+		t.Error(err)
+	}
+	if other := shownFor("", host+":5001"); other == nil {
+		t.Error("viewers who name no host are shown nothing")
+	}
+	proxytest.WaitFor(t, "another certificate", func() bool {
+		now := shownFor("edge.example.org", host+":5001")
+		return now != nil && now.SerialNumber.Cmp(first.SerialNumber) != 0
+	})
+}
+
+// authority runs Pebble, and the DNS in which all names are host's.
+func authority(t *testing.T, host, dir string, validity time.Duration) {
+	t.Helper()
+	build := exec.Command("go", "build", "-modfile=deploy/pebble.mod", "-o", dir+"/",
+		"github.com/letsencrypt/pebble/v2/cmd/pebble", "github.com/letsencrypt/pebble/v2/cmd/pebble-challtestsrv")
+	build.Dir = filepath.Join("..", "..")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the authority: %v\n%s", err, out)
+	}
+	own := proxytest.Certificate(t, host)
+	proxytest.WriteCertificate(t, filepath.Join(dir, "cert.pem"), own)
+	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
+	proxytest.Must(t, err)
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
+	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
+		"listenAddress": host + ":14000", "managementListenAddress": host + ":15000", "httpPort": 5002, "tlsPort": 5001,
+		"certificate": filepath.Join(dir, "cert.pem"), "privateKey": filepath.Join(dir, "key.pem"),
+		"profiles": map[string]any{"default": map[string]any{"description": "short", "validityPeriod": int(validity.Seconds())}},
+	}})
+	proxytest.Must(t, err)
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "pebble.json"), config, 0o600))
+	proxytest.Start(t, exec.Command(filepath.Join(dir, "pebble-challtestsrv"), "-defaultIPv4", host, "-defaultIPv6", "", "-dnsserver", host+":8053",
+		"-management", host+":8055", "-http01", "", "-https01", "", "-tlsalpn01", "", "-doh", ""))
+	pebble := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "pebble.json"), "-dnsserver", host+":8053")
+	pebble.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
+	proxytest.Start(t, pebble)
+	proxytest.WaitFor(t, "the authority answers", func() bool { return harness.Dial(host+":14000") == nil && harness.Dial(host+":8055") == nil })
+}
+
+// shownFor is the certificate that a viewer is shown who asks for a name; nil for none.
+func shownFor(name, addr string) *x509.Certificate {
+	c, err := tls.Dial("tcp", addr, &tls.Config{ServerName: name, InsecureSkipVerify: true})
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	return c.ConnectionState().PeerCertificates[0]
+}
+
+// rootOf is the certificate of the authority itself.
+func rootOf(t *testing.T, host string) []byte {
+	t.Helper()
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: harness.Strangers(), DisableKeepAlives: true}}
+	res, err := client.Get("https://" + host + ":15000/intermediates/0")
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	root, err := io.ReadAll(res.Body)
+	proxytest.Must(t, err)
+	return root
+}
+
+// TestReadsOlderACMEDirectory starts on the ACME directory of the last release. The CA is unreachable, so the
+// certificate can only be the stored one. Temporary copies of keys are removed.
+func TestReadsOlderACMEDirectory(t *testing.T) {
+	t.Parallel()
+	older := harness.OlderWeir(t, harness.Releases[len(harness.Releases)-1])
+	host, dir := proxytest.Host(), t.TempDir()
+	authority(t, host, dir, 24*time.Hour)
+	start := func(program, ca string) (*proxytest.Process, *x509.Certificate) {
+		p := startACMEEdge(t, program, host, dir, ca)
+		var cert *x509.Certificate
+		proxytest.WaitFor(t, "a certificate", func() bool {
+			cert = shownFor("edge.example.org", host+":5001")
+			return cert != nil
+		})
+		return p, cert
+	}
+	p, issued := start(older, host+":14000")
+	p.Kill()
+	for _, name := range []string{"edge.example.org2596996162", "acme_account+key4039455774"} {
+		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "kept", name), []byte("key"), 0o600))
+	}
+	if _, served := start(harness.Weir(t), proxytest.ClosedAddr(t)); !served.Equal(issued) {
+		t.Error("the edge serves a certificate other than the stored one")
+	}
+	if left, _ := filepath.Glob(filepath.Join(dir, "kept", "*[0-9]")); len(left) > 0 {
+		t.Errorf("temporary files remain: %q", left)
+	}
+}
+
+// startACMEEdge starts an edge that gets the certificate for edge.example.org from the CA at the address ca.
+func startACMEEdge(t *testing.T, program, host, dir, ca string) *proxytest.Process {
+	cmd := exec.Command(program, "-https", host+":5001", "-http", "", "-rtsp", "", "-splitter.udp", "",
+		"-admin", host+harness.AdminPort, "-tls.acme", "edge.example.org", "-tls.acme-dir", filepath.Join(dir, "kept"),
+		"-tls.acme-url", "https://"+ca+"/dir")
+	cmd.Env = append(os.Environ(), "SSL_CERT_FILE="+filepath.Join(dir, "cert.pem"))
+	return proxytest.Start(t, cmd)
+}

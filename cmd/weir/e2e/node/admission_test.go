@@ -1,0 +1,168 @@
+package node
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// A guarded is an edge with a gate in front of origins for RTSP and HTTP.
+type guarded struct {
+	n          *edge.Node
+	rtsp, http string // host:port
+	said       *logged
+	upstream   harness.SeenRequests // what the HTTP origin was asked
+
+	keys []byte          // for signed URLs
+	rsa  *rsa.PrivateKey // for JSON Web Tokens
+	pem  []byte          // its public part
+}
+
+// A logged is all that a node says, from its start: tests look for secrets in it.
+type logged struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (l *logged) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(b)
+}
+
+func (l *logged) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}
+
+// gateKey is dear to make.
+var gateKey = sync.OnceValue(func() *rsa.PrivateKey {
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		panic(err)
+	}
+	return key
+})
+
+// guard runs such an edge until the test ends. Flags may name files in the folder
+// that it makes: keys, jwt.pem, users.
+func guard(t testing.TB, users string, flags ...string) *guarded {
+	t.Helper()
+	g := &guarded{said: &logged{}, keys: []byte("k1 " + strings.Repeat("0123456789abcdef", 3) + "\nk2 " + strings.Repeat("fedcba9876543210", 3) + "\n")}
+	dir := t.TempDir()
+	g.rsa = gateKey()
+	der, err := x509.MarshalPKIXPublicKey(&g.rsa.PublicKey)
+	proxytest.Must(t, err)
+	g.pem = pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
+	for name, text := range map[string][]byte{"keys": g.keys, "jwt.pem": g.pem, "users": []byte(users)} {
+		proxytest.Must(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
+	}
+	origin := edgetest.Origin(t, origintest.Options{UDP: true, Live: []string{"/a/cam", "/ab/cam", "/b/cam"}})
+	files := httptest.NewServer(&g.upstream)
+	t.Cleanup(files.Close)
+	args := []string{"-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-drain.notice", "0s", "-splitter.lag", "1m",
+		"-splitter.timeout", "1m", "-origin.timeout", "1m", "-front.first-byte", "10m", // a slow machine is no fault
+		"-origin", origin.URL(), "-origin", files.URL}
+	for _, f := range flags {
+		args = append(args, strings.ReplaceAll(f, "DIR", dir))
+	}
+	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(g.said), zap.DebugLevel)
+	g.n = harness.RunNode(t, zap.New(core), args...)
+	g.rtsp, g.http = g.n.Front.RTSPAddr().String(), g.n.Front.HTTPAddr().String()
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the edge said: %s", harness.Tail(g.said.String()))
+		}
+	})
+	return g
+}
+
+// sign mints a token of the first key.
+func (g *guarded) sign(t testing.TB, c admission.Claim) string {
+	t.Helper()
+	if c.Until.IsZero() {
+		c.Until = time.Now().Add(time.Hour)
+	}
+	token, err := admission.Sign(g.keys, "", c)
+	proxytest.Must(t, err)
+	return token
+}
+
+// jwt mints a JSON Web Token.
+func (g *guarded) jwt(t testing.TB, method jwt.SigningMethod, key any, claims jwt.MapClaims) string {
+	t.Helper()
+	token, err := jwt.NewWithClaims(method, claims).SignedString(key)
+	proxytest.Must(t, err)
+	return token
+}
+
+// askHTTP sends a request as it stands, on a connection of its own, and returns
+// the answer's code and header block.
+func (g *guarded) askHTTP(t testing.TB, request string) (code int, header string) {
+	t.Helper()
+	return ask(t, g.http, strings.ReplaceAll(request, "\n", "\r\n")+"Connection: close\r\n\r\n")
+}
+
+// askRTSP sends one request likewise.
+func (g *guarded) askRTSP(t testing.TB, method, url string, fields ...string) (code int, header string) {
+	t.Helper()
+	return ask(t, g.rtsp, method+" "+url+" RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(fields, ""), "\r\n")+"\r\n")
+}
+
+func ask(t testing.TB, addr, text string) (code int, header string) {
+	t.Helper()
+	c, err := net.Dial("tcp", addr)
+	proxytest.Must(t, err)
+	defer c.Close()
+	return exchangeText(t, c, text)
+}
+
+// exchangeText sends text and reads the head of what is answered.
+func exchangeText(t testing.TB, c net.Conn, text string) (code int, header string) {
+	t.Helper()
+	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	_, err := c.Write([]byte(text))
+	proxytest.Must(t, err)
+	r := bufio.NewReaderSize(c, 64<<10)
+	for !strings.HasSuffix(header, "\r\n\r\n") {
+		line, err := r.ReadString('\n')
+		header += line
+		if err != nil {
+			t.Fatalf("%q was answered with %q: %v", text, header, err)
+		}
+	}
+	if _, err := fmt.Sscanf(header[strings.Index(header, " ")+1:], "%d", &code); err != nil {
+		t.Fatalf("%q was answered with %q", text, header)
+	}
+	return code, header
+}
+
+// talk is a player on a connection of its own.
+func (g *guarded) talk(t testing.TB) *proxytest.Player {
+	t.Helper()
+	return proxytest.Dial(t, "rtsp://"+g.rtsp+"/a/cam")
+}

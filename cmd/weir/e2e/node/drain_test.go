@@ -1,0 +1,42 @@
+//go:build unix
+
+package node
+
+import (
+	"os/exec"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// Viewers who stay until the drain's time-out are closed one after another, so that they do not all come back at once.
+func TestDrainSpreadsTheEnds(t *testing.T) {
+	t.Parallel()
+	proxytest.Slow(t)
+	addr := proxytest.ClosedAddr(t)
+	edge := proxytest.Start(t, exec.Command(harness.Weir(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
+		"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "15s"))
+	proxytest.WaitFor(t, "the edge listens", func() bool { return harness.Dial(addr) == nil })
+	var all []*edgetest.Watcher
+	for range 5 {
+		all = append(all, edgetest.Watch(t, "rtsp://"+addr+harness.LivePath, "tcp"))
+	}
+	edgetest.More(t, all, 0, 1)
+	edge.Signal(syscall.SIGTERM)
+	proxytest.Must(t, edge.Wait())
+	var ends []time.Duration // by RTP timestamp, which a pause of this process does not change
+	for _, w := range all {
+		proxytest.WaitFor(t, "a viewer's end", func() bool { return w.Over() != nil })
+		packets := w.Received(0)
+		ends = append(ends, time.Duration(int32(packets[len(packets)-1].Stamp-all[0].Received(0)[0].Stamp))*time.Second/90000)
+	}
+	if spread := slices.Max(ends) - slices.Min(ends); spread < 100*time.Millisecond {
+		t.Errorf("the last pictures of five viewers came within %v, want 100ms or more", spread)
+	}
+}

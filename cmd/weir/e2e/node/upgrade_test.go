@@ -1,0 +1,358 @@
+//go:build unix
+
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// An upgradeRig is a node that is replaced while viewers of all kinds are there.
+type upgradeRig struct {
+	t       *testing.T
+	host    string
+	program string // a link to the program
+	log     string
+	camera  *origintest.Origin
+	edge    *proxytest.Process
+	systemd *net.UnixConn
+	over    chan struct{} // closed: the slow download comes to its end
+	finish  func()
+}
+
+func newUpgradeRig(t *testing.T) *upgradeRig {
+	r := &upgradeRig{t: t, host: proxytest.Host(), over: make(chan struct{})}
+	r.finish = sync.OnceFunc(func() { close(r.over) })
+	dir := t.TempDir()
+	r.program, r.log = filepath.Join(dir, "weir"), filepath.Join(dir, "log")
+	r.install(harness.Weir(t))
+	r.camera = edgetest.Origin(t, origintest.Options{})
+	files := http.NewServeMux()
+	stream := harness.NewSlidingStream(time.Second, 20*time.Minute)
+	stream.Window = 60 // what a player misses, it did not miss by being slow
+	files.Handle("/live/", stream)
+	files.HandleFunc("/slow", r.slow)
+	server := httptest.NewServer(files)
+	t.Cleanup(server.Close)
+	t.Cleanup(r.finish)
+	socket := &net.UnixAddr{Net: "unixgram", Name: filepath.Join(dir, "notify")}
+	var err error
+	r.systemd, err = net.ListenUnixgram("unixgram", socket)
+	proxytest.Must(t, err)
+	t.Cleanup(func() { r.systemd.Close() })
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "weir.yaml"), []byte("splitter.linger: 10s\n"), 0o600))
+	udp, err := harness.EvenUDP(r.host)
+	proxytest.Must(t, err)
+	proxytest.Must(t, udp.Close())
+	cmd := exec.Command("sh", "-c", `exec "$0" "$@" >log 2>&1`, r.program, "-config", "weir.yaml",
+		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+harness.RtspPort, "-http", r.host+harness.HttpPort, "-admin", r.host+harness.AdminPort,
+		"-splitter.udp", udp.LocalAddr().String(), "-cache.dir", filepath.Join(dir, "cache"), "-cache.disk", "64MiB",
+		"-cluster.listen", r.host+harness.GossipPort, "-cluster.name", "edge1")
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "NOTIFY_SOCKET="+socket.Name, "PATH="+dir+":"+os.Getenv("PATH"))
+	r.edge = proxytest.Start(t, cmd)
+	t.Cleanup(r.read)
+	if got := r.told(); got != "READY=1" {
+		t.Fatalf("systemd hears %q", got)
+	}
+	return r
+}
+
+// install has the program be another one, as a package manager does.
+func (r *upgradeRig) install(target string) {
+	proxytest.Must(r.t, os.Symlink(target, r.program+".new"))
+	proxytest.Must(r.t, os.Rename(r.program+".new", r.program))
+}
+
+// read shows what the processes have said if the test has failed, and fails it if one had a fault.
+func (r *upgradeRig) read() {
+	b, err := os.ReadFile(r.log)
+	proxytest.Must(r.t, err)
+	if regexp.MustCompile(`DATA RACE|(?m)^panic|^fatal error`).Match(b) {
+		r.t.Error("a process has a fault")
+	}
+	if r.t.Failed() {
+		r.t.Logf("the processes said:\n%s", b)
+	}
+}
+
+// told is what systemd hears next.
+func (r *upgradeRig) told() string {
+	r.t.Helper()
+	r.systemd.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	b := make([]byte, 200)
+	n, err := r.systemd.Read(b)
+	proxytest.Must(r.t, err)
+	return string(b[:n])
+}
+
+// slow sends half of a file, and the rest when the test says so.
+func (r *upgradeRig) slow(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Length", "2000")
+	w.Write(bytes.Repeat([]byte("a"), 1000)) //nolint:errcheck // who asked finds out
+	w.(http.Flusher).Flush()
+	<-r.over
+	w.Write(bytes.Repeat([]byte("b"), 1000)) //nolint:errcheck // likewise
+}
+
+// ends ends a process that is not the test's child, after the test.
+func (r *upgradeRig) ends(pid int) {
+	r.t.Cleanup(func() {
+		syscall.Kill(pid, syscall.SIGINT) //nolint:errcheck // it may have ended
+		proxytest.WaitFor(r.t, "the end of the last process", func() bool { return syscall.Kill(pid, 0) != nil })
+	})
+}
+
+// watch is a viewer who plays until they are told to leave.
+func (r *upgradeRig) watch(transport string) *edgetest.Watcher {
+	r.t.Helper()
+	w := edgetest.Watch(r.t, "rtsp://"+r.host+harness.RtspPort+"/live/clock", transport)
+	r.goOn(w)
+	return w
+}
+
+// goOn waits for more packets than could have been on their way.
+func (r *upgradeRig) goOn(all ...*edgetest.Watcher) {
+	r.t.Helper()
+	edgetest.More(r.t, all, 0, 100)
+}
+
+// leave ends viewers, who have had no fault and have lost nothing.
+func (r *upgradeRig) leave(all ...*edgetest.Watcher) {
+	r.t.Helper()
+	for i, w := range all {
+		w.Leave()
+		if err, lost := w.Over(), w.Stats().Lost; err != nil || lost > 0 {
+			r.t.Errorf("viewer %d has lost %d packets, and ends with %v", i+1, lost, err)
+		}
+	}
+}
+
+// A callers' loop asks again and again until the test has seen enough.
+type callers struct {
+	n    atomic.Int64
+	stop func()
+}
+
+// again calls ask until stop, which ends its context; an error fails the test.
+func again(t *testing.T, what string, ask func(context.Context) error) *callers {
+	c := &callers{}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			if err := ask(ctx); err != nil {
+				t.Errorf("%s: %v", what, err)
+				return
+			}
+			c.n.Add(1)
+		}
+	})
+	c.stop = func() { cancel(); wg.Wait() }
+	t.Cleanup(c.stop)
+	return c
+}
+
+func (c *callers) more(t *testing.T, what string, n int64) {
+	t.Helper()
+	until := c.n.Load() + n
+	proxytest.WaitFor(t, what, func() bool { return t.Failed() || c.n.Load() >= until })
+}
+
+// upgrade is the command.
+func (r *upgradeRig) upgrade() (said string, err error) {
+	out, err := exec.Command(harness.Weir(r.t), "upgrade", "-admin", r.host+harness.AdminPort).CombinedOutput()
+	return string(out), err
+}
+
+// comes is one new viewer over HTTP and one over RTSP.
+func (r *upgradeRig) comes() error {
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: proxytest.Patience}
+	res, err := client.Get("http://" + r.host + harness.HttpPort + "/live/index.m3u8")
+	if err != nil {
+		return err
+	}
+	res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("HTTP answers %s", res.Status)
+	}
+	c, err := net.Dial("tcp", r.host+harness.RtspPort)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	fmt.Fprintf(c, "DESCRIBE rtsp://%s/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host+harness.RtspPort)
+	b := make([]byte, 12)
+	if _, err := io.ReadFull(c, b); err != nil || string(b) != "RTSP/1.0 200" {
+		return fmt.Errorf("RTSP answers %q, %w", b, err)
+	}
+	return nil
+}
+
+// playsHLS returns a player's next step: the segments that are new in the playlist, none of which it may have missed.
+func (r *upgradeRig) playsHLS() func(context.Context) error {
+	next := 0
+	get := func(name string) (string, error) {
+		res, err := http.Get("http://" + r.host + harness.HttpPort + "/live/" + name)
+		if err != nil {
+			return "", err
+		}
+		defer res.Body.Close()
+		b, err := io.ReadAll(res.Body)
+		if err == nil && res.StatusCode != http.StatusOK {
+			err = errors.New(res.Status)
+		}
+		return string(b), err
+	}
+	return func(ctx context.Context) error {
+		for ctx.Err() == nil {
+			list, err := get("index.m3u8")
+			if err != nil {
+				return err
+			}
+			for line := range strings.Lines(list) {
+				i, err := strconv.Atoi(strings.TrimSuffix(strings.TrimSpace(line), ".ts"))
+				if err != nil || i < next {
+					continue
+				}
+				if next > 0 && i > next {
+					return fmt.Errorf("segment %d follows %d", i, next-1)
+				}
+				next = i + 1
+				_, err = get(strings.TrimSpace(line))
+				return err
+			}
+			time.Sleep(100 * time.Millisecond) // as players do
+		}
+		return nil
+	}
+}
+
+// A new process takes the place of the old one while an RTSP viewer over TCP and one over UDP, a player of HLS and a
+// download go on, and new viewers are served at each moment. One that fails changes nothing, and says why.
+func TestUpgrade(t *testing.T) {
+	t.Parallel()
+	defer harness.TakeSeat()()
+	r := newUpgradeRig(t)
+	tcp, udp := r.watch("tcp"), r.watch("udp")
+	res, err := http.Get("http://" + r.host + harness.HttpPort + "/slow")
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	hls := again(t, "HLS", r.playsHLS())
+	hls.more(t, "HLS", 2)
+	newcomers := again(t, "a new viewer", func(context.Context) error { return r.comes() })
+	newcomers.more(t, "new viewers", 2)
+
+	broken := filepath.Join(t.TempDir(), "broken")
+	proxytest.Must(t, os.WriteFile(broken, []byte("#!/bin/sh\nexit 7\n"), 0o700))
+	r.install(broken)
+	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "exit status 7") {
+		t.Errorf("a program that ends: %v, %s", err, out)
+	}
+	r.install(harness.Weir(t))
+	config := filepath.Join(filepath.Dir(r.program), "weir.yaml")
+	proxytest.Must(t, os.WriteFile(config, []byte("splitter.linger: often\n"), 0o600))
+	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "splitter.linger") {
+		t.Errorf("a mistake in the configuration: %v, %s", err, out)
+	}
+	newcomers.more(t, "new viewers after that", 2)
+
+	// Under systemd a reload has a new process bring what it cannot.
+	proxytest.Must(t, os.WriteFile(config, []byte("splitter.linger: 11s\n"), 0o600))
+	r.edge.Signal(syscall.SIGHUP)
+	pid := 0
+	if _, err := fmt.Sscanf(r.told(), "MAINPID=%d", &pid); err != nil {
+		t.Fatalf("systemd hears of no new process: %v", err)
+	}
+	r.ends(pid)
+	proxytest.WaitFor(t, "the new configuration", func() bool {
+		is, _ := harness.Holds("http://"+r.host+harness.AdminPort+"/config", "200", "splitter.linger: 11s")
+		return is
+	})
+	newcomers.more(t, "new viewers at the new process", 5)
+	hls.more(t, "HLS from the new process", 3)
+	r.goOn(tcp, udp)
+	late := r.watch("tcp")
+	if n := r.camera.Counts().Pulls; n != 1 {
+		t.Errorf("the camera is asked for its stream %d times while there are two processes", n)
+	}
+	if r.edge.Over() {
+		t.Error("the old process has ended before its viewers")
+	}
+	r.finish()
+	if body, err := io.ReadAll(res.Body); len(body) != 2000 || err != nil {
+		t.Errorf("the download has %d bytes, %v", len(body), err)
+	}
+	r.leave(tcp, udp)
+	if err := r.edge.Wait(); err != nil {
+		t.Errorf("the old process: %v", err)
+	}
+	newcomers.more(t, "new viewers after the old process", 2)
+	r.goOn(late)
+	if n := r.camera.Counts().Pulls; n != 2 {
+		t.Errorf("the camera is asked for its stream %d times, want 2: by each process", n)
+	}
+	r.leave(late)
+
+	// The new one can be replaced as well.
+	out, err := r.upgrade()
+	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
+		t.Fatalf("the next process: %v, %s", err, out)
+	}
+	r.ends(pid)
+	newcomers.more(t, "new viewers at the next process", 2)
+	hls.more(t, "HLS from the next process", 2)
+	newcomers.stop()
+	hls.stop()
+}
+
+// If the new process dies while the old one has viewers, another one starts. Signals for a node that serves do not end
+// the old one.
+func TestNewProcessDies(t *testing.T) {
+	t.Parallel()
+	defer harness.TakeSeat()()
+	r := newUpgradeRig(t)
+	here := r.watch("tcp")
+	var died, pid int
+	out, err := r.upgrade()
+	if _, scanErr := fmt.Sscanf(out, "process %d serves", &died); err != nil || scanErr != nil {
+		t.Fatalf("%v, %s", err, out)
+	}
+	proxytest.WaitFor(t, "systemd hears of the new process", func() bool { return strings.HasPrefix(r.told(), "MAINPID=") })
+	r.edge.Signal(syscall.SIGHUP)
+	r.edge.Signal(syscall.SIGUSR2)
+	proxytest.Must(t, syscall.Kill(died, syscall.SIGKILL))
+	proxytest.WaitFor(t, "systemd hears of another process", func() bool {
+		_, err := fmt.Sscanf(r.told(), "MAINPID=%d", &pid)
+		return err == nil
+	})
+	r.ends(pid)
+	proxytest.Must(t, r.comes())
+	r.goOn(here)
+	r.leave(here)
+	if err := r.edge.Wait(); err != nil {
+		t.Errorf("the old process: %v", err)
+	}
+}

@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// errHelp is returned by readFlags when the command line asks for help.
+type ErrHelp struct{ topic string }
+
+func (ErrHelp) Error() string { return "help was asked for" }
+
+// readFlags sets fs by a command line, as package flag does, and returns what stands behind the
+// flags. It goes on after a mistake, and reports all of them together.
+func ReadFlags(fs *flag.FlagSet, args []string) (rest []string, err error) {
+	var errs []error
+	for len(args) > 0 && len(args[0]) > 1 && args[0][0] == '-' {
+		arg := args[0]
+		args = args[1:]
+		if arg == "--" {
+			break
+		}
+		name, value, given := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
+		f := fs.Lookup(name)
+		if f == nil && (name == "h" || name == "help") {
+			return nil, ErrHelp{TopicOf(args)}
+		}
+		if !given && f != nil && Switches(f) {
+			value, given = "true", true
+		}
+		if !given && len(args) > 0 && (f != nil || args[0] == "" || args[0][0] != '-') {
+			value, args, given = args[0], args[1:], true
+		}
+		switch {
+		case f == nil:
+			errs = append(errs, unknownFlag(fs, name))
+		case !given:
+			errs = append(errs, fmt.Errorf("-%s: a value must follow", name))
+		default:
+			if err := fs.Set(name, value); err != nil {
+				errs = append(errs, badValue(f, value, err))
+			}
+		}
+	}
+	return args, errors.Join(errs...)
+}
+
+// topicOf is what stands behind -h.
+func TopicOf(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return strings.TrimLeft(args[0], "-")
+}
+
+// switches reports whether a flag needs no value.
+func Switches(f *flag.Flag) bool {
+	b, ok := f.Value.(interface{ IsBoolFlag() bool })
+	return ok && b.IsBoolFlag()
+}
+
+// badValue says what a flag's value should look like. It repeats numbers only: others may be secret.
+func badValue(f *flag.Flag, value string, err error) error {
+	_, notNumber := strconv.ParseFloat(value, 64)
+	if v, ok := f.Value.(flag.Getter); ok {
+		switch v.Get().(type) {
+		case time.Duration:
+			if notNumber == nil {
+				return fmt.Errorf("-%s %s: which unit? %[2]ss are seconds, %[2]sm minutes", f.Name, value)
+			}
+			return fmt.Errorf("-%s: must be a duration such as 90s or 1h30m", f.Name)
+		case int:
+			return fmt.Errorf("-%s: must be a whole number", f.Name)
+		case float64:
+			return fmt.Errorf("-%s: must be a number", f.Name)
+		case bool:
+			return fmt.Errorf("-%s: must be true or false", f.Name)
+		}
+	}
+	return fmt.Errorf("-%s: %w", f.Name, err)
+}
+
+func unknownFlag(fs *flag.FlagSet, name string) error {
+	near := Nearest(name, namesOf(fs))
+	for i, n := range near {
+		near[i] = "-" + n
+	}
+	return fmt.Errorf("there is no flag -%s%s", name, DidYouMean(near))
+}
+
+func namesOf(fs *flag.FlagSet) (all []string) {
+	fs.VisitAll(func(f *flag.Flag) { all = append(all, f.Name) })
+	return all
+}
+
+func DidYouMean(words []string) string {
+	if len(words) == 0 {
+		return ""
+	}
+	return ": did you mean " + strings.Join(words, " or ") + "?"
+}
+
+// nearest returns the known words that a mistyped one may stand for, at most three. Of a word with
+// dots the last part is enough.
+func Nearest(word string, known []string) (near []string) {
+	plain := func(s string) string {
+		return strings.ToLower(strings.NewReplacer(".", "", "-", "", "_", "").Replace(s))
+	}
+	least := max(1, len(plain(word))/3)
+	for _, k := range known {
+		d := distance(plain(word), plain(k))
+		if i := strings.LastIndexByte(k, '.'); i >= 0 {
+			d = min(d, distance(plain(word), plain(k[i+1:])))
+		}
+		if d < least {
+			near, least = nil, d
+		}
+		if d == least {
+			near = append(near, k)
+		}
+	}
+	if len(near) > 3 {
+		return nil // a word that fits everywhere says nothing
+	}
+	return near
+}
+
+// distance is how many letters must be added, taken out or replaced to make b of a.
+func distance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		before := row[0] // of the row above, one to the left
+		row[0] = i + 1
+		for j := range len(b) {
+			d := before
+			if a[i] != b[j] {
+				d = 1 + slices.Min([]int{before, row[j], row[j+1]})
+			}
+			before, row[j+1] = row[j+1], d
+		}
+	}
+	return row[len(b)]
+}
+
+// readEnv sets the flags that are not set yet from the environment. Empty variables count as unset.
+func readEnv(fs *flag.FlagSet) error {
+	var errs []error
+	given := setFlags(fs)
+	fs.VisitAll(func(f *flag.Flag) {
+		value := os.Getenv(envName(f.Name))
+		if value == "" || slices.Contains(given, f.Name) {
+			return
+		}
+		if err := fs.Set(f.Name, value); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", envName(f.Name), badValue(f, value, err)))
+		}
+	})
+	return errors.Join(errs...)
+}
+
+// setFlags returns the names of the flags that have been set.
+func setFlags(fs *flag.FlagSet) (names []string) {
+	fs.Visit(func(f *flag.Flag) { names = append(names, f.Name) })
+	return names
+}

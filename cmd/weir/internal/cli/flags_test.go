@@ -1,0 +1,23 @@
+package cli
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestNearest(t *testing.T) {
+	known := []string{"origin", "origin.check", "cache.dir", "cache.disk", "cache.timeout", "origin.timeout", "splitter.timeout", "front.timeout"}
+	f := func(word string, want ...string) {
+		t.Helper()
+		if got := Nearest(word, known); !slices.Equal(got, want) {
+			t.Errorf("nearest(%q) = %q, want %q", word, got, want)
+		}
+	}
+	f("orgin", "origin")
+	f("cacheDir", "cache.dir")
+	f("disk", "cache.disk")
+	f("Origin", "origin")
+	f("timeout") // of too many
+	f("pigeon")
+	f("x")
+}

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+)
+
+// TestListingFits: a table is no wider than the terminal, both ends of a long path can be read, and what a
+// viewer has sent does not reach the terminal as it is.
+func TestListingFits(t *testing.T) {
+	l := &Listing{Head: []string{"ID", "PATH", "SENT"}, Wide: 1, Below: "2 viewers",
+		Rows: [][]string{{"a1", "/vod/" + strings.Repeat("é", 100) + "/last.mp4", Size(1.25e9)}, {"a2", "/x\x1b[2J", Size(999)}}}
+	var out strings.Builder
+	l.Print(&out, 40)
+	lines := strings.Split(out.String(), "\n")
+	for _, line := range lines {
+		if n := utf8.RuneCountInString(line); n > 40 {
+			t.Errorf("%d characters: %q", n, line)
+		}
+	}
+	if !strings.HasPrefix(lines[1], "a1  /vod/é") || !strings.HasSuffix(lines[1], "/last.mp4  1.25 GB") || strings.Contains(out.String(), "\x1b") {
+		t.Errorf("%q", out.String())
+	}
+}
+
+func TestAgoAndSize(t *testing.T) {
+	f := func(got, want string) {
+		t.Helper()
+		if got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	f(Ago(59*time.Second), "59s")
+	f(Ago(47*time.Hour), "47h")
+	f(Ago(72*time.Hour), "3d")
+	f(Short(30*time.Second), "30s")
+	f(Short(10*time.Minute), "10m")
+	f(Short(2*time.Hour), "2h")
+	f(Short(90*time.Minute), "1h30m")
+	f(Short(time.Hour+time.Second), "1h0m1s")
+	f(Size(0), "0 B")
+	f(Size(999.6e3), "1 MB")
+	f(Size(12_345), "12.3 kB")
+}

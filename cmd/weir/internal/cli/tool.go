@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+)
+
+// parseTool parses the command line of a command that speaks to a node: then the
+// environment and -config, as the node itself does, of which the file may be.
+func ParseTool(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
+	fs.SetOutput(io.Discard) // mistakes are reported once, by main
+	fs.String("config", "", "`file` in YAML with the flags' names as keys, the node's for instance; command line and environment override it")
+	rest, err := ReadFlags(fs, in.Args)
+	if errors.As(err, new(ErrHelp)) {
+		return HelpWanted{Manual: NewManual(fs, fs.Name()+" "+synopsis, text)}
+	}
+	if err != nil {
+		return fmt.Errorf("%w (%w)", err, ErrUsage)
+	}
+	if err = fs.Parse(append([]string{"--"}, rest...)); err == nil {
+		err = readEnv(fs)
+	}
+	if err == nil {
+		err = new(fileReading).readFile(fs, true) // the file may be an edge's, which reports what it ignores
+	}
+	if err != nil {
+		return fmt.Errorf("%w (%w)", err, ErrUsage)
+	}
+	for _, arg := range fs.Args() {
+		if len(arg) > 1 && arg[0] == '-' {
+			return fmt.Errorf("%s must stand before the first URL (%w)", arg, ErrUsage)
+		}
+	}
+	return nil
+}
+
+// serverURL reads host:port as well as a URL without a path.
+func ServerURL(flag, s string) (*url.URL, error) {
+	full := s
+	if !strings.Contains(s, "://") {
+		full = "http://" + s
+	}
+	u, err := url.Parse(full)
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+		return nil, fmt.Errorf("%s %.80q is neither host:port nor a URL of a server (%w)", flag, s, ErrUsage)
+	}
+	u.Path = ""
+	return u, nil
+}
+
+// hinted returns why ctx ended, if it has; else it adds a hint to an error if the server was not even reached.
+func Hinted(ctx context.Context, err error, hint string) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if u, ok := errors.AsType[*url.Error](err); ok {
+		err = u.Err // what was asked for has been said
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return fmt.Errorf("%w: %s", err, hint)
+	}
+	return err
+}
+
+// errInterrupted says that a signal came before a command was done.
+var ErrInterrupted = errors.New("stopped before the end")
+
+// untilSignal returns a context that ends with the first signal. stop frees what
+// it holds.
+func UntilSignal(ctx context.Context, signals <-chan os.Signal) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	unwatch := Spawn(ctx, func(ctx context.Context) {
+		select {
+		case <-signals:
+			cancel(ErrInterrupted)
+		case <-ctx.Done():
+		}
+	})
+	return ctx, func() { unwatch(); cancel(nil) }
+}
+
+// counted is a number with its noun.
+func Counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// spawn runs a function in the background; stop asks it to end and waits for it,
+// and may be called again.
+func Spawn(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { run(ctx) })
+	return func() { cancel(); wg.Wait() }
+}

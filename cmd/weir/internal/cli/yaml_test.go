@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"slices"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// FuzzReadSettings: each key comes once, with its values, and written out flat they are
+// read as the same.
+func FuzzReadSettings(f *testing.F) {
+	f.Add("a: [b, c]\na: {d: e}")
+	f.Add("a: &x {b: 1}\nc: {<<: *x}")
+	f.Add("a: ~\nb: \"\\0 \"\nc: |\n  d\n  e\n---\nf")
+	f.Fuzz(func(t *testing.T, text string) {
+		all, _, err := readSettings([]byte(text), nil)
+		if err != nil {
+			return
+		}
+		flat, err := yaml.Marshal(written(all))
+		if err != nil {
+			t.Fatalf("%q: %v", text, err)
+		}
+		again, more, err := readSettings(flat, nil)
+		if err != nil || more || !slices.EqualFunc(all, again, sameSetting) {
+			t.Fatalf("%q is read as %v, and that, written as %q, as %v, %v, %v", text, all, flat, again, more, err)
+		}
+	})
+}
+
+// written is a file that says the same with a list for each key, and with quotes.
+func written(all []*Setting) *yaml.Node {
+	quoted := func(s string) *yaml.Node {
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s, Style: yaml.DoubleQuotedStyle}
+	}
+	file := &yaml.Node{Kind: yaml.MappingNode}
+	for _, s := range all {
+		list := &yaml.Node{Kind: yaml.SequenceNode}
+		for _, v := range s.Values {
+			list.Content = append(list.Content, quoted(v.Text))
+		}
+		file.Content = append(file.Content, quoted(s.Name), list)
+	}
+	return file
+}
+
+func sameSetting(a, b *Setting) bool {
+	return a.Name == b.Name && len(a.Values) > 0 && slices.EqualFunc(a.Values, b.Values, func(a, b scalar) bool { return a.Text == b.Text })
+}

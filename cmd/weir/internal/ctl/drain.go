@@ -1,0 +1,50 @@
+package ctl
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+
+	"weir/cmd/weir/internal/cli"
+	"weir/proxy/admin"
+)
+
+// drainOrigin makes the running agent take its origin out of rotation, or put it back if drain is false.
+func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, drain bool) error {
+	r := adminRequest{method: http.MethodPost, path: "agent/ready", notFound: "this is not an agent: is -admin right?"}
+	done := "the origin is in rotation"
+	if drain {
+		r.path, done = "agent/drain", "the origin is out of rotation; connected viewers stay"
+	}
+	ctx, stop := cli.UntilSignal(ctx, in.Signals)
+	defer stop()
+	var state struct{ Draining *bool }
+	if err := (&adminClient{agent, requestTimeout}).do(ctx, r, &state); err != nil {
+		return err
+	}
+	if state.Draining == nil || *state.Draining != drain {
+		return errUnexpectedResponse
+	}
+	fmt.Fprintln(in.Stdout, done)
+	return nil
+}
+
+// drainCommand has load balancers send nobody to a running node.
+func DrainCommand(ctx context.Context, in cli.Invocation) error {
+	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
+	b := &board{adminClient: newAdminClient(fs), in: in}
+	end := fs.Bool("end", false, "have them send viewers again")
+	if err := b.parse(fs, "Has load balancers send nobody new to a running node, whose /readyz then says 503. Nobody is refused, and nobody has to leave."); err != nil {
+		return err
+	}
+	method, done := http.MethodPut, "the node drains"
+	if *end {
+		method, done = http.MethodDelete, "the node takes viewers again"
+	}
+	if err := b.do(ctx, adminRequest{method: method, path: "admission/drain"}, new(any)); err != nil {
+		return err
+	}
+	fmt.Fprintln(in.Stdout, done)
+	return nil
+}

@@ -1,0 +1,57 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"weir/cmd/weir/internal/cli"
+)
+
+// A streamList is what /admission/streams answers.
+type streamList struct {
+	Streams []struct {
+		Path    string `json:"path"`
+		Viewers int    `json:"viewers"`
+		Rate    int64  `json:"viewer_bits_per_second,omitempty"`
+	} `json:"streams"`
+	Total int  `json:"total"`
+	More  bool `json:"more"`
+}
+
+// streamsCommand lists what is watched on a running node.
+func StreamsCommand(ctx context.Context, in cli.Invocation) error {
+	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
+	b := newBoard(fs, in)
+	limit := fs.Int("limit", 100, "how many to list, up to 10000")
+	if err := b.parse(fs, "Lists what is watched on a running node, over RTSP and HTTP, with the most viewers first."); err != nil {
+		return err
+	}
+	return b.show(ctx, func(ctx context.Context) (any, *cli.Listing, error) {
+		var l streamList
+		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "admission/streams", query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
+			return nil, nil, err
+		}
+		return l, l.listing(), nil
+	})
+}
+
+func (l *streamList) listing() *cli.Listing {
+	t := &cli.Listing{Head: []string{"PATH", "VIEWERS", "EACH"}}
+	for _, s := range l.Streams {
+		rate := ""
+		if s.Rate > 0 {
+			rate = fmt.Sprintf("%.3g Mbit/s", float64(s.Rate)/1e6)
+		}
+		t.Rows = append(t.Rows, []string{s.Path, strconv.Itoa(s.Viewers), cmp.Or(rate, "-")})
+	}
+	t.Below = cli.Counted(l.Total, "stream") + " watched"
+	if l.More {
+		t.Below += fmt.Sprintf(", of which %d are listed", len(l.Streams))
+	}
+	return t
+}

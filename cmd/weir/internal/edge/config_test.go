@@ -1,0 +1,179 @@
+package edge
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weir/proxy/proxytest"
+)
+
+// configured is what flags are with a file.
+func configured(t testing.TB, text string, args ...string) (*Config, error) {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "weir.yaml")
+	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := NewConfig("weir")
+	return c, c.Parse(append([]string{"-config", name}, args...))
+}
+
+// A value arrives as it is written, whatever YAML would take it for.
+func TestConfigValue(t *testing.T) {
+	f := func(text, flag, want string) {
+		t.Helper()
+		c, err := configured(t, text)
+		if err != nil {
+			t.Errorf("%q: %v", text, err)
+		} else if got := c.Fs.Lookup(flag).Value.String(); got != want {
+			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
+		}
+	}
+	for _, token := range []string{"0123456", "0x1F", "1_000", "yes", "off", "True", "1.10", "1e5", ".5", "2024-01-02", "12:30:45", "123456789012345678901234567890"} {
+		f("admin.token: "+token, "admin.token", token)
+		f("admission.jwt-audience: "+token, "admission.jwt-audience", token)
+	}
+	f("admission.tokens: [yes, 010]", "admission.tokens", "yes,010")
+	for _, key := range []string{"cluster.name", "admin.token", "admission.jwt-audience", "admission.jwt-issuer"} {
+		f(key+": null", key, "")
+		f(key+": Null", key, "")
+	}
+	f(`admin.token: "null"`, "admin.token", "null")
+	f("admin.token: !!str 0123", "admin.token", "0123")
+	f(`admin.token: "yes "`, "admin.token", "yes ")
+	f("admin.token: |-\n  two\n  lines", "admin.token", "two\nlines")
+	f("admission.cluster: off", "admission.cluster", "off")
+	f("admission.hook-open: yes", "admission.hook-open", "true")
+	f("admission.viewers: 1_000", "admission.viewers", "1000")
+	f("admission.viewers: 1e3", "admission.viewers", "1000")
+	f("admission.rate: 1.50", "admission.rate", "1.5")
+	f("splitter.linger: 0", "splitter.linger", "0s")
+	f("http:", "http", "")
+	f("http: ~", "http", "")
+	f("http: null", "http", "")
+	f(`http: ""`, "http", "")
+	f("admin.token:", "admin.token", "")
+	f("# nothing\n", "http", ":8080")
+	f("", "http", ":8080")
+	f("---\nhttp: :1\n---\n", "http", ":1")
+	f("WEIR_HTTP: :1", "http", ":1")
+}
+
+// All values of a key count, whether it stands there twice or has a list.
+func TestConfigSeveral(t *testing.T) {
+	f := func(text, flag, want string) {
+		t.Helper()
+		c, err := configured(t, text)
+		if err != nil {
+			t.Errorf("%q: %v", text, err)
+		} else if got := c.Fs.Lookup(flag).Value.String(); got != want {
+			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
+		}
+	}
+	f("origin: http://a\norigin: http://b", "origin", "http://a http://b")
+	f("origin: [http://a, http://b]\norigin: http://c", "origin", "http://a http://b http://c")
+	f("origin:\n- http://a#path=/x,max=3\n- http://b", "origin", "http://a http://b")
+	f("origin: |\n  http://a\n  http://b\n", "origin", "http://a http://b")
+	f("origin: http://a\nWEIR_ORIGIN: http://b", "origin", "http://a http://b")
+	f("admission.deny: 127.0.0.1\nadmission.deny: 192.0.2.0/24", "admission.deny", "127.0.0.1,192.0.2.0/24")
+	f("admission: {deny: 127.0.0.1}\nadmission:\n  deny: [192.0.2.0/24]", "admission.deny", "127.0.0.1,192.0.2.0/24")
+	f("front.forwarded: [10.0.0.1, 10.0.0.2]", "front.forwarded", "10.0.0.1/32,10.0.0.2/32")
+	f("mode: [cache, passthrough]", "mode", "cache,passthrough")
+	f("mode: cache\nmode: passthrough", "mode", "cache,passthrough")
+	f("mode: [cache]", "mode", "cache")
+	f("admission.class: [gold=100, silver=85]", "admission.class", "gold=100,silver=85")
+	f("admission.jwt-algorithms: [RS256, ES256]", "admission.jwt-algorithms", "RS256,ES256")
+	f("cache.ignore-query: [a, b]", "cache.ignore-query", "a,b")
+	f("origin.failover: [live, vod]", "origin.failover", "live,vod")
+	f("splitter.groups: [239.1.0.0/16, 239.2.0.0/16#interface=eth1]", "splitter.groups", "239.1.0.0/16,239.2.0.0/16#interface=eth1")
+	f("splitter.window: [2m, 1GiB]", "splitter.window", "2m0s,1GiB")
+	f("http: :1\nhttp: :1", "http", ":1")
+	f("http: [':1']", "http", ":1")
+	f("origin: &o http://a\nsplitter.source: /x=rtsp://a\nadmission.hook: *o", "admission.hook", "http://a")
+	f("admission: {<<: {viewers: 3, rate: 2}, viewers: 4}", "admission.viewers", "4")
+	f("admission: {viewers: 4, <<: [{viewers: 3}, {rate: 2}]}", "admission.rate", "2")
+	f("admission: {<<: [{viewers: 3}, {viewers: 4}]}", "admission.viewers", "3")
+}
+
+// Of a flag that takes one value the last one counts, and of documents the first. The
+// start's log says so, without telling values.
+func TestConfigPassedOver(t *testing.T) {
+	f := func(text, flag, want, warning string) {
+		t.Helper()
+		c, err := configured(t, text)
+		if err != nil {
+			t.Errorf("%q: %v", text, err)
+			return
+		}
+		if got := c.Fs.Lookup(flag).Value.String(); got != want {
+			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
+		}
+		if got := strings.Join(c.PassedOver, "; "); !strings.Contains(got, warning) || (got == "") != (warning == "") || strings.Contains(got, "hush") {
+			t.Errorf("%q: warned of %q, want %q", text, got, warning)
+		}
+	}
+	f("http: :1\n\nhttp: :2", "http", ":2", "http takes one value: the one in line 3 counts")
+	f("http: [':1', ':2']", "http", ":2", "http takes one value")
+	f("http: :1\nhttp:", "http", "", "http takes one value")
+	f("admin.token: hush\nadmin.token: hush2", "admin.token", "hush2", "admin.token takes one value")
+	f("http: :1\nhttp: :1", "http", ":1", "")
+	f("http: :1\n<<: {http: ':2'}", "http", ":1", "")
+	f("http: :1\n---\nhttp: :2", "http", ":1", "only the first document")
+	f("http: :1\n---\na: b\nc: [hush", "http", ":1", "only the first document")
+	f("http: :1\n---\n# no more\n", "http", ":1", "")
+}
+
+func TestConfigMistakes(t *testing.T) {
+	f := func(text string, want ...string) {
+		t.Helper()
+		_, err := configured(t, text)
+		if err == nil {
+			t.Errorf("%q is accepted", text)
+			return
+		}
+		for _, w := range append(want, "weir.yaml: ") {
+			if !strings.Contains(err.Error(), w) || strings.Contains(err.Error(), "hush") {
+				t.Errorf("%q: %v, want %q, and no secret", text, err, want)
+			}
+		}
+	}
+	f("http: :1\nadmin.token: !hush", "line 2: a value that begins with ! must stand in quotes")
+	f("admin.token: !hush hush", "line 1: a value that begins with ! must stand in quotes")
+	f("http: :1\nadmin.token: !hush!hush", "line 2: a value that begins with ! must stand in quotes")
+	f("http: :1\nadmin.token: &hush", "line 2: a value that begins with & must stand in quotes")
+	f("http: :1\nadmin.token: *hush", "line 2: a value that begins with * must stand in quotes")
+	f("admission.tokens: [*hush]", "line 1: a value that begins with * must stand in quotes")
+	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 2: no flag is named like what stands before the colon")
+	f("rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 1: no flag is named like")
+	f("admin.token: {hush}", "line 1: no flag is named like")
+	f("admin.tokn: 1", `"admin.tokn" not defined: did you mean admin.token?`)
+	f("http: :1\nno.such: 1", "line 2", `"no.such" not defined`)
+	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: which unit")
+	f("http: :1\nno.such: 1\nadmission.viewers: many", "weir.yaml: line 2: ", "weir.yaml: line 3: -admission.viewers: must be a whole number")
+	f("origin:http://a", "line 1: must be KEY: VALUE")
+	f("# caf\xe9\nhttp: :1", "line 1 is not in UTF-8")
+	f("http: :1\n  rtsp: :2", "line 2")
+	f("origin: &a [*a]", "more than")
+	f("origin: &a {b: *a}", "more than")
+	f("origin: http://a\n#"+strings.Repeat("x", 4<<20), "more than the 4 MiB")
+}
+
+// However an editor saves the file, it says the same.
+func TestConfigEncodings(t *testing.T) {
+	for as, text := range proxytest.Saved("http: :1\nadmission.realm: Café\n") {
+		c, err := configured(t, string(text))
+		if err != nil || c.Front.HTTP != ":1" || c.Gate.Realm != "Café" {
+			t.Errorf("%s: %v, http %q, realm %q", as, err, c.Front.HTTP, c.Gate.Realm)
+		}
+	}
+}
+
+// The command line counts before the file, of a flag that may be repeated as well.
+func TestConfigBelowCommandLine(t *testing.T) {
+	c, err := configured(t, "origin: [http://a, http://b]\nhttp: :1", "-origin", "http://c")
+	if got := c.Fs.Lookup("origin").Value.String(); err != nil || got != "http://c" || c.Front.HTTP != ":1" {
+		t.Errorf("origin %q, http %q, %v", got, c.Front.HTTP, err)
+	}
+}

@@ -1,0 +1,106 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weir/cmd/weir/internal/cli"
+)
+
+// The configuration begins with the one line that an edge needs.
+const (
+	configHead = `# The configuration of weir. After a change: systemctl reload weir
+
+# Where streams come from. An edge needs no more than this line, without its "#".
+#
+`
+	configExample = `#origin: rtsp://10.0.0.1:554
+
+# All the other flags, each with its default. The command line and the environment
+# (WEIR_ADMIN_TOKEN for admin.token) override what is set here.
+`
+)
+
+// configColumns is how wide comments in the configuration are.
+const configColumns = 96
+
+// notListed are flags that make no sense in a file, and -origin, with which the file begins.
+var notListed = []string{"config", "version", "origin"}
+
+// configCommand prints a configuration in which everything is a comment, or tests one.
+func ConfigCommand(_ context.Context, in cli.Invocation) error {
+	fs := flag.NewFlagSet("weir config", flag.ContinueOnError)
+	file := fs.String("test", "", "`file` to be tested: each mistake is told with its line. Nothing is bound, and a running node notices nothing")
+	rest, err := cli.ReadFlags(fs, in.Args)
+	switch {
+	case errors.As(err, new(cli.ErrHelp)):
+		return cli.HelpWanted{Manual: cli.NewManual(fs, "weir config [-test FILE]", configText)}
+	case err != nil:
+		return fmt.Errorf("%w (%w)", err, cli.ErrUsage)
+	case len(rest) > 0:
+		return fmt.Errorf("it is weir config [-test FILE] (%w)", cli.ErrUsage)
+	case *file != "":
+		return testConfig(*file, in.Stderr)
+	}
+	_, err = io.WriteString(in.Stdout, CommentedConfig(NewConfig("weir").Fs))
+	return err
+}
+
+const configText = `Prints a configuration with every flag of the edge and its default, all of it comments, or tests one:
+
+  weir config > weir.yaml
+  weir config -test weir.yaml`
+
+func CommentedConfig(fs *flag.FlagSet) string {
+	var b strings.Builder
+	_, origins := flag.UnquoteUsage(fs.Lookup("origin"))
+	b.WriteString(configHead + commented(origins) + configExample)
+	fs.VisitAll(func(f *flag.Flag) {
+		if slices.Contains(notListed, f.Name) {
+			return
+		}
+		_, text := flag.UnquoteUsage(f)
+		fmt.Fprintf(&b, "\n%s#%s: %s\n", commented(text), f.Name, defaultInYAML(f))
+	})
+	return b.String()
+}
+
+// commented wraps a text into lines of comments.
+func commented(text string) string {
+	var b strings.Builder
+	column := 0
+	for word := range strings.FieldsSeq(text) {
+		switch {
+		case column == 0:
+			b.WriteString("#")
+		case column+len(word) >= configColumns:
+			b.WriteString("\n#")
+			column = 0
+		}
+		b.WriteString(" " + word)
+		column += 1 + len(word)
+	}
+	return b.String() + "\n"
+}
+
+// plainYAML matches values that need no quotes.
+var plainYAML = regexp.MustCompile(`^[A-Za-z0-9/]([\w./,:%+-]*[\w/%])?$`)
+
+func defaultInYAML(f *flag.Flag) string { return inYAML(f, f.DefValue) }
+
+func inYAML(f *flag.Flag, value string) string {
+	switch {
+	case value == "" && (cli.Collects(f) || slices.Contains(cli.CommaLists, f.Name)):
+		return "[]"
+	case plainYAML.MatchString(value):
+		return value
+	}
+	return strconv.Quote(value)
+}

@@ -1,0 +1,143 @@
+package edge
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/cli"
+	"weir/proxy"
+)
+
+// testConfig tells all that a start with this file would complain of. It binds nothing.
+func testConfig(file string, w io.Writer) error {
+	c := NewConfig("weir")
+	wrong := c.complaints(c.Parse([]string{"-config", file}))
+	for _, text := range c.PassedOver {
+		fmt.Fprintf(w, "%s: warning: %s\n", file, text)
+	}
+	if len(wrong) > 0 {
+		return fmt.Errorf("%s has %s:\n%s", file, cli.Counted(len(wrong), "mistake"), strings.Join(wrong, "\n"))
+	}
+	fmt.Fprintf(w, "%s is good\n", file)
+	return nil
+}
+
+// complaints are all mistakes, in the order of the file's lines; those that the file does not
+// make come first. It is given what parse has said, and reads the files that flags name.
+func (c *Config) complaints(parsed error) (texts []string) {
+	if parsed != nil && len(c.Wrong) == 0 {
+		return []string{parsed.Error()}
+	}
+	all := slices.Clone(c.Wrong)
+	c.isolated = map[*cli.Setting][]alone{}
+	for _, err := range []error{c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateGate()} {
+		if err == nil {
+			continue
+		}
+		for text := range strings.SplitSeq(err.Error(), "\n") {
+			named := c.flagsIn(text)
+			known := func(m cli.Mistake) bool { return m.Err.Error() == text || slices.Contains(named, m.Flag) }
+			if !slices.ContainsFunc(all, known) {
+				all = append(all, cli.Mistake{Line: c.lineOf(text, named), Err: errors.New(text)})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b cli.Mistake) int { return cmp.Compare(a.Line, b.Line) })
+	for _, m := range all {
+		texts = append(texts, m.Error())
+	}
+	return texts
+}
+
+// validateModes reports what is wrong with the flags of the modes.
+func (c *Config) validateModes() error {
+	var errs []error
+	for _, m := range c.ladder() {
+		if build := c.builds[m]; build != nil {
+			_, err := build(proxy.Env{Dry: true})
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// validateGate reads the files of the gate.
+func (c *Config) validateGate() error {
+	_, err := admission.New(admission.Config{Options: *c.Gate, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "",
+		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+	return err
+}
+
+var flagForm = regexp.MustCompile(`(?:^|\s)-([a-z][\w.-]*\w)`)
+
+// flagsIn returns the flags that a message names.
+func (c *Config) flagsIn(text string) (names []string) {
+	for _, m := range flagForm.FindAllStringSubmatch(text, -1) {
+		if c.Fs.Lookup(m[1]) != nil {
+			names = append(names, m[1])
+		}
+	}
+	return names
+}
+
+// lineOf is the line that a message is about: where the first flag stands that it names. 0 is none.
+func (c *Config) lineOf(text string, named []string) int {
+	for _, name := range named {
+		for _, s := range c.Settings {
+			if s.Name == name {
+				return c.lineOfValue(s, text)
+			}
+		}
+	}
+	return 0
+}
+
+// lineOf is the line of the value that causes the message by itself, or else of the last one that
+// the message shows.
+func (c *Config) lineOfValue(s *cli.Setting, text string) int {
+	line := s.Values[0].Line
+	if len(s.Values) == 1 {
+		return line
+	}
+	if c.isolated[s] == nil {
+		for _, v := range s.Values {
+			c.isolated[s] = append(c.isolated[s], newAlone(s.Name, v.Text))
+		}
+	}
+	for i, a := range c.isolated[s] {
+		if strings.Contains(a.wrong, text) {
+			return s.Values[i].Line
+		}
+		if slices.ContainsFunc(a.shown, func(shown string) bool { return strings.Contains(text, " "+shown+":") }) {
+			line = s.Values[i].Line
+		}
+	}
+	return line
+}
+
+// An alone is one value of several, as if it were the only one.
+type alone struct {
+	wrong string
+	shown []string // how messages show it, without secrets
+}
+
+func newAlone(flag, value string) alone {
+	c := NewConfig("weir")
+	if err := c.Fs.Set(flag, value); err != nil {
+		return alone{}
+	}
+	a := alone{shown: strings.Fields(c.Fs.Lookup(flag).Value.String())}
+	if err := errors.Join(c.validate(), c.validateGate()); err != nil {
+		a.wrong = err.Error()
+	}
+	return a
+}

@@ -1,0 +1,207 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/service"
+	"weir/passthrough"
+	"weir/proxy"
+	"weir/proxy/access"
+	"weir/proxy/admin"
+	"weir/proxy/cluster"
+	"weir/proxy/front"
+	"weir/proxy/udp"
+	"weir/splitter"
+)
+
+// quickDrain is how long viewers may stay when a person at a terminal ends the
+// node.
+const quickDrain = 3 * time.Second
+
+// A node is one edge: its parts in the order in which they start. They end in
+// the opposite order.
+type Node struct {
+	log             *zap.Logger
+	Admin           *admin.Admin
+	Front           *front.Front
+	gate            *admission.Gate
+	Peers           *cluster.Cluster // nil: this node is alone
+	shared          proxy.Upstream   // through the peers; nil likewise
+	Parts           []admin.Named    // front last; without the admin door
+	change          *reloader
+	found           *discovery    // nil: this node is alone
+	notice, timeout time.Duration // of a drain
+	Reg             *prometheus.Registry
+	*succession
+}
+
+// newNode builds all parts and binds their sockets. Nothing runs yet. It reports
+// all mistakes in the configuration together.
+func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
+	reg := service.NewRegistry()
+	reg.MustRegister(proxy.PanicMetrics())
+	n := &Node{log: log, notice: c.Front.DrainNotice, timeout: c.Front.DrainTimeout, Reg: reg, succession: newSuccession(c.estate)}
+	env := proxy.Env{Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.estate}
+	if err := c.validate(); err != nil || c.mistakes != nil {
+		_, modeErr := n.addModes(c, env) // what is built here never runs
+		return nil, errors.Join(err, modeErr, c.mistakes)
+	}
+	if err := n.addCluster(c, &env); err != nil {
+		return nil, err
+	}
+	gate, err := admission.New(admission.Config{Options: *c.Gate, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers, Edge: n.edge(), Metrics: reg, Log: log})
+	if err != nil {
+		return nil, err
+	}
+	keeper, wrap, err := n.addAccessLog(c, gate)
+	if err != nil {
+		return nil, err
+	}
+	env.Gate, n.gate = keeper, gate
+	var l legacy
+	if err := c.estate.Note(&l); err != nil {
+		return nil, err
+	}
+	gate.Obey(l.Orders)
+	n.Parts = append(n.Parts, admin.Named{Name: "admission", Part: gate})
+	origins := c.savedSources.beside(*c.Origins)
+	origins.Optional = slices.ContainsFunc(c.titles.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
+	balancer := passthrough.NewBalancer(origins, reg, log)
+	n.Parts = append(n.Parts, admin.Named{Name: "origins", Part: balancer})
+	titles, err := splitter.NewVOD(*c.titles, balancer, log)
+	if err != nil {
+		return nil, err
+	}
+	env.Upstream = titles
+	if n.Peers != nil {
+		balancer.Expect()
+		n.shared = n.Peers.Upstream(titles)
+		n.found = newDiscovery(n.Peers, balancer)
+		n.Parts = append(n.Parts, admin.Named{Name: "discovery", Part: n.found})
+		if err := n.found.inherit(c.estate); err != nil {
+			return nil, err
+		}
+	}
+	handler, err := n.addModes(c, env)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Equal(c.ladder(), []string{"cache"}) {
+		udp.WarnIfBuffersCapped(log)
+	}
+	titles.ReadThrough(handler)
+	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: keeper, Peer: n.peer(), Estate: c.estate, Waits: func() bool { return balancer.Waits() || gate.Drains() }, Metrics: reg, Log: log})
+	if err != nil {
+		return nil, err
+	}
+	if err := n.serve(); err != nil {
+		return nil, err
+	}
+	n.Parts = append(n.Parts, admin.Named{Name: "front", Part: n.Front})
+	n.Admin, err = admin.New(*c.admin, admin.Config{Parts: n.Parts, Level: level, Metrics: reg, Version: c.Release, Estate: c.estate, Log: log, Routes: n.changes(c, gate, balancer, level)})
+	if err != nil {
+		return nil, err
+	}
+	reg.MustRegister(n.Admin)
+	c.estate.Settle()
+	if !c.estate.Inherits() { // after an upgrade, the old process may still be writing
+		n.change.removeTempFiles()
+	}
+	return n, nil
+}
+
+// addModes builds the ladder from the right and returns its first rung.
+func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
+	var errs []error
+	for _, name := range slices.Backward(c.ladder()) {
+		build := c.builds[name]
+		if build == nil {
+			continue // validate says so
+		}
+		given := env
+		if name != "passthrough" && n.shared != nil { // what it relays never goes through a peer
+			given.Upstream = n.shared
+		}
+		if name == "splitter" {
+			var err error
+			if given.Upstream, err = n.borrows(given.Upstream); err != nil {
+				return nil, err
+			}
+		}
+		m, err := build(given)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		n.Parts = append(n.Parts, admin.Named{Name: name, Part: m})
+		env.Next = m
+	}
+	return env.Next, errors.Join(errs...)
+}
+
+// run runs the edge until a signal arrives, ctx is done, a part fails or a new process takes over. Only SIGTERM leaves
+// time for load balancers to notice and for viewers to finish. A second signal returns [cli.ErrAborted] at once, with
+// parts still running.
+func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
+	base := context.WithoutCancel(ctx)
+	serving, stopServing := context.WithCancel(base)
+	defer stopServing()
+	go service.HeedHangups(serving, n.reloads, n.log)
+	go service.Heed(serving, n.replaces, replaceSignals...)
+	parts := service.StartParts(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
+	n.estate.Serving(nil)
+	if n.estate.Inherits() {
+		go n.catchUp(serving)
+		go service.FeedWatchdog(serving, n.Admin.Live, n.log)
+	} else {
+		go service.TellSystemd(serving, n.Admin.Live, n.log)
+	}
+	var err error
+	isGraceful := false
+	select {
+	case sig := <-signals:
+		isGraceful = sig != os.Interrupt
+		n.log.Info("draining", zap.Stringer("signal", sig))
+	case <-ctx.Done():
+	case heir := <-n.heirs:
+		// Without a handler, these signals would now kill the process.
+		go service.Heed(base, func() {}, append([]os.Signal{syscall.SIGHUP}, replaceSignals...)...)
+		stopServing()
+		return n.resign(heir, parts, signals)
+	case err = <-parts.Failed():
+		n.log.Error("part failed", zap.Error(err))
+	}
+	if n.estate != nil {
+		go n.refuseHeir(serving)
+	}
+	notice := n.notice
+	if !isGraceful {
+		notice = 0
+		n.Front.SetDrainTimeout(quickDrain)
+	}
+	return errors.Join(err, parts.Shutdown(notice, signals))
+}
+
+// addAccessLog stands a log around the gate and around the ladder, if there is to be one. It starts before
+// the parts that have viewers, and so ends after them: the last viewers have their lines, too.
+func (n *Node) addAccessLog(c *Config, gate *admission.Gate) (keeper proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
+	if c.access.File == "" {
+		return gate, gate.Wrap, nil
+	}
+	l, err := access.New(*c.access, os.Stdout, n.log)
+	if err != nil {
+		return nil, nil, err
+	}
+	n.Parts = append(n.Parts, admin.Named{Name: "access-log", Part: l})
+	return l.Gate(gate), func(h proxy.Handler) proxy.Handler { return l.Wrap(gate.Wrap(h)) }, nil
+}

@@ -1,0 +1,89 @@
+package edge
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"weir/cmd/weir/internal/cli"
+	"weir/proxy"
+)
+
+// routes are the reloader's at the operators' door.
+func (r *reloader) routes() map[string]http.HandlerFunc {
+	return map[string]http.HandlerFunc{
+		"GET /config":               r.show,
+		"POST /config/reload":       r.serveReload,
+		"GET /sources":              r.listSources,
+		"GET /sources/{path...}":    forPath(r.showSource),
+		"PUT /sources/{path...}":    forPath(r.putSource),
+		"DELETE /sources/{path...}": forPath(r.deleteSource),
+	}
+}
+
+// serveReload answers 422 where the configuration has mistakes.
+func (r *reloader) serveReload(w http.ResponseWriter, _ *http.Request) {
+	done, err := r.reload()
+	w.Header().Set("Content-Type", "application/json")
+	switch {
+	case errors.Is(err, errMistakes):
+		w.WriteHeader(http.StatusUnprocessableEntity)
+	case err != nil:
+		done.Mistakes = []string{err.Error()}
+		w.WriteHeader(http.StatusInternalServerError)
+	}
+	writeJSON(w, done)
+}
+
+func writeJSON(w io.Writer, v any) {
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
+	enc.SetIndent("", "  ")
+	enc.Encode(v) //nolint:errcheck // who asked has gone
+}
+
+// show prints what is in force, in YAML: first what was set, then the defaults.
+func (r *reloader) show(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	io.WriteString(w, r.effectiveConfig()) //nolint:errcheck // the client has gone
+}
+
+// effectiveConfig renders the response of GET /config, so that r.mu is not held while a client reads it.
+func (r *reloader) effectiveConfig() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var set, defaults strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(r.inForce)) {
+		v := r.inForce[name]
+		if v.stale {
+			v.from += "; changed since, which counts after weir upgrade"
+		}
+		if v.from == "" {
+			fmt.Fprintf(&defaults, "%s: %s\n", name, visible(v.flag))
+			continue
+		}
+		fmt.Fprintf(&set, "%s: %s   # %s\n", name, visible(v.flag), strings.TrimPrefix(v.from, "; "))
+	}
+	return set.String() + "\n# Defaults:\n" + defaults.String()
+}
+
+// visible is a flag's value in YAML, without secrets.
+func visible(f *flag.Flag) string {
+	value := f.Value.String()
+	if placeholder, _ := flag.UnquoteUsage(f); placeholder == "secret" && value != "" {
+		return `"***"`
+	}
+	if u, err := url.Parse(value); err == nil && u.Host != "" && !cli.Collects(f) {
+		value = proxy.Redact(u)
+	} else if err != nil && strings.Contains(value, "://") && !cli.Collects(f) {
+		return `"***"`
+	}
+	return inYAML(f, value)
+}

@@ -1,0 +1,90 @@
+package edge
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/proxytest"
+)
+
+// reloadable is a node that does not run, and has a file for its configuration.
+func reloadable(t testing.TB, text string) (r *reloader, write func(string)) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "weir.yaml")
+	write = func(text string) { proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600)) }
+	write(text)
+	read := func() (*Config, error) {
+		c := NewConfig("weir")
+		return c, c.Parse([]string{"-config", file, "-rtsp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", ""})
+	}
+	c, err := read()
+	proxytest.Must(t, err)
+	c.again = read
+	n, err := NewNode(c, zap.NewNop(), zap.NewAtomicLevel())
+	proxytest.Must(t, err)
+	return n.change, write
+}
+
+// Another password in a URL is a change, though no list of flags shows it, and the log's level
+// stays as an operator has set it until the file has another.
+func TestReload(t *testing.T) {
+	r, write := reloadable(t, "origin: rtsp://me:a@10.0.0.1")
+	f := func(text string, want ...string) {
+		t.Helper()
+		write(text)
+		done, err := r.reload()
+		if err != nil || !slices.Equal(done.Changed, want) || len(done.Restart) > 0 {
+			t.Errorf("%q: %+v, %v, want %q", text, done, err, want)
+		}
+	}
+	f("origin: rtsp://me:a@10.0.0.1")
+	r.level.SetLevel(zap.DebugLevel)
+	f("origin: rtsp://me:b@10.0.0.1", "origin")
+	if r.level.Level() != zap.DebugLevel {
+		t.Error("the log's level has changed without a word")
+	}
+	f("origin: rtsp://me:b@10.0.0.1\nlog.level: warn\ncache.prefetch: 3", "cache.prefetch", "log.level")
+	if r.level.Level() != zap.WarnLevel {
+		t.Errorf("the log's level is %v", r.level.Level())
+	}
+	f("", "cache.prefetch", "log.level", "origin")
+}
+
+// A reload sees a change of each flag, also of what the flag's text hides, such as passwords.
+func TestReloadComparesAll(t *testing.T) {
+	NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
+		before, next := NewConfig("weir"), NewConfig("weir")
+		if before.Fs.Set(f.Name, "/a=http://me:one@10.0.0.1/a") != nil || next.Fs.Set(f.Name, "/a=http://me:two@10.0.0.1/a") != nil {
+			return // it takes no URL
+		}
+		r := &reloader{inForce: map[string]inForce{}}
+		r.keep(before, reloaded{})
+		changed, restart := r.compare(next)
+		if got := slices.Concat(changed, restart); !slices.Equal(got, []string{f.Name}) {
+			t.Errorf("-%s has another value, and a reload sees changes of %q", f.Name, got)
+		}
+	})
+}
+
+func BenchmarkReload(b *testing.B) {
+	var cameras strings.Builder
+	cameras.WriteString("splitter.source:\n")
+	for i := range 1000 {
+		fmt.Fprintf(&cameras, "- /cam/%d=rtsp://me:secret@10.0.%d.%d/stream\n", i, i/250, i%250+1)
+	}
+	r, write := reloadable(b, "")
+	b.Run("sources=1000", func(b *testing.B) {
+		for n := 0; b.Loop(); n++ {
+			write([]string{cameras.String(), ""}[n%2])
+			_, err := r.reload()
+			proxytest.Must(b, err)
+		}
+	})
+}

@@ -1,0 +1,11 @@
+//go:build unix
+
+package edge
+
+import (
+	"os"
+	"syscall"
+)
+
+// replaceSignals have a node start a new process in its place.
+var replaceSignals = []os.Signal{syscall.SIGUSR2}

@@ -1,0 +1,170 @@
+package edge
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/passthrough"
+	"weir/proxy"
+	"weir/proxy/textfile"
+)
+
+// savedSources are those that come by request at the operators' door. Their file has a line
+// PATH=URL#options for each, as -splitter.source does.
+type savedSources struct {
+	file   string            // "" if none is kept
+	byPath map[string]string // URL and options, by the canonical path
+}
+
+// sourceFileHeader is the first line of the source file. removeTempFiles also recognizes older releases' files by it.
+const sourceFileHeader = "# Sources that came by request. Weir writes this file.\n"
+
+// errSourceFileFull rejects a change after which the next start could not read the source file.
+var errSourceFileFull = errors.New("-splitter.source-file would exceed its limit of 4 MiB; delete other sources first")
+
+// readSources reads the file, which need not be there yet.
+func readSources(file string) (savedSources, error) {
+	k := savedSources{file, map[string]string{}}
+	if file == "" {
+		return k, nil
+	}
+	text, err := textfile.ReadFile(file, textfile.Short)
+	if errors.Is(err, fs.ErrNotExist) {
+		return k, nil
+	}
+	if err != nil {
+		return k, fmt.Errorf("-splitter.source-file: %w", err)
+	}
+	n := 0
+	for line := range strings.Lines(string(textfile.Clean(text))) {
+		n++
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		path, target, _ := strings.Cut(line, "=")
+		path, err := proxy.CleanPath(path)
+		if err == nil {
+			err = passthrough.ValidateSource(sourceFlag(path, target))
+		}
+		if err != nil {
+			return k, fmt.Errorf("-splitter.source-file %s: line %d: %w", file, n, err)
+		}
+		k.byPath[path] = target
+	}
+	return k, nil
+}
+
+// write replaces the file as a whole. It has passwords.
+func (k savedSources) write() error {
+	var b strings.Builder
+	b.WriteString(sourceFileHeader)
+	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
+		b.WriteString(sourceFlag(path, k.byPath[path]) + "\n")
+	}
+	if b.Len() > textfile.Short {
+		return errSourceFileFull
+	}
+	f, err := os.CreateTemp(filepath.Dir(k.file), filepath.Base(k.file)+".tmp*") // which only its owner can read
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name()) //nolint:errcheck // it is gone if all went well
+	_, err = f.WriteString(b.String())
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), k.file)
+}
+
+// with returns a copy in which a path has a target, or none for "".
+func (k savedSources) with(path, target string) savedSources {
+	k.byPath = maps.Clone(k.byPath)
+	if k.byPath[path] = target; target == "" {
+		delete(k.byPath, path)
+	}
+	return k
+}
+
+// beside returns the options with these sources, but for those whose path is configured.
+func (k savedSources) beside(o passthrough.OriginOptions) passthrough.OriginOptions {
+	configured := configuredSources(o)
+	o.Sources = slices.Clone(o.Sources)
+	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
+		if !configured[path] {
+			o.Sources = append(o.Sources, sourceFlag(path, k.byPath[path]))
+		}
+	}
+	return o
+}
+
+func configuredSources(o passthrough.OriginOptions) map[string]bool {
+	paths := map[string]bool{}
+	for _, s := range o.Sources {
+		path, _, _ := strings.Cut(s, "=")
+		if path, err := proxy.CleanPath(path); err == nil {
+			paths[path] = true
+		}
+	}
+	return paths
+}
+
+// sourceFlag is a source as -splitter.source has it.
+func sourceFlag(path, target string) string {
+	return strings.ReplaceAll((&url.URL{Path: path}).EscapedPath(), "=", "%3D") + "=" + target
+}
+
+// removeTempFiles deletes the copies of the source file, passwords included, that a crash during a write left behind.
+// No other process may be writing the file.
+func removeTempFiles(file string, log *zap.Logger) {
+	if file == "" {
+		return
+	}
+	entries, _ := os.ReadDir(filepath.Dir(file)) // the directory need not exist yet
+	for _, e := range entries {
+		name := filepath.Join(filepath.Dir(file), e.Name())
+		suffix, ok := strings.CutPrefix(e.Name(), filepath.Base(file)+".")
+		if !ok || !e.Type().IsRegular() || !isTempFile(name, suffix) {
+			continue
+		}
+		if err := os.Remove(name); err != nil {
+			log.Warn("cannot remove a temporary file that may hold passwords; delete it by hand", zap.Error(err))
+		}
+	}
+}
+
+// isTempFile reports whether name, which is the source file's name followed by a dot and suffix, is a temporary file.
+// Older releases used a bare random number as the suffix. So may an operator's backup, which must stay: it is
+// recognized by a short number, a date, a recent Unix time, or other content.
+func isTempFile(name, suffix string) bool {
+	digits, isMarked := strings.CutPrefix(suffix, "tmp")
+	n, err := strconv.ParseUint(digits, 10, 32)
+	if err != nil || isMarked {
+		return err == nil
+	}
+	info, err := os.Stat(name)
+	if err != nil {
+		return false
+	}
+	isRecent := func(t time.Time) bool { return t.Sub(info.ModTime()).Abs() < 31*24*time.Hour }
+	if n < 1e6 || isRecent(time.Unix(int64(n), 0)) {
+		return false
+	}
+	for _, layout := range []string{"20060102", "2006010215", "0601021504", "02012006", "01022006"} {
+		if t, err := time.Parse(layout, digits); err == nil && t.Year() >= 2020 && t.Before(time.Now().AddDate(0, 0, 2)) {
+			return false
+		}
+	}
+	text, err := textfile.ReadFile(name, textfile.Short)
+	return err == nil && (len(text) == 0 || strings.HasPrefix(string(text), sourceFileHeader))
+}

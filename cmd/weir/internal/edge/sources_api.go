@@ -1,0 +1,156 @@
+package edge
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"weir/passthrough"
+	"weir/proxy"
+)
+
+// maxSource is the longest URL of a source with its options, in bytes.
+const maxSource = 8 << 10
+
+// A sourceStatus is what operators are told of a source: no password, and not the path of its URL,
+// which may be one.
+type sourceStatus struct {
+	Kept bool `json:"kept"` // it came by request, and can be changed so
+	passthrough.OriginStatus
+}
+
+func (r *reloader) listSources(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	writeJSON(w, r.sources(""))
+}
+
+// sources are those of a path, or all of them for "".
+func (r *reloader) sources(path string) []sourceStatus {
+	r.mu.Lock()
+	configured := configuredSources(r.configured)
+	r.mu.Unlock()
+	all := []sourceStatus{}
+	for _, o := range r.origins.Status().(passthrough.Status).Origins {
+		if o.Path != "" && (path == "" || path == o.Path) {
+			all = append(all, sourceStatus{!configured[o.Path], o})
+		}
+	}
+	return all
+}
+
+// forPath gives a handler the path that stands behind /sources.
+func forPath(h func(w http.ResponseWriter, req *http.Request, path string)) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		path, err := proxy.CleanPath(strings.TrimPrefix(req.URL.EscapedPath(), "/sources"))
+		if err != nil || path == "/" {
+			http.Error(w, "Behind /sources belongs the path of a stream, as in /sources/cam/door.", http.StatusBadRequest)
+			return
+		}
+		h(w, req, path)
+	}
+}
+
+func (r *reloader) showSource(w http.ResponseWriter, _ *http.Request, path string) {
+	r.tellSource(w, http.StatusOK, path)
+}
+
+func (r *reloader) tellSource(w http.ResponseWriter, code int, path string) {
+	all := r.sources(path)
+	if len(all) == 0 {
+		http.Error(w, "There is no source for this path.", http.StatusNotFound)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	writeJSON(w, all[0])
+}
+
+// putSource sets the source of a path. The body is its URL with options, as behind PATH= in
+// -splitter.source.
+func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path string) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSource))
+	target := strings.TrimSpace(string(body))
+	if err != nil || target == "" || strings.ContainsAny(target, "\r\n") {
+		http.Error(w, "The body is to be the URL of the source in one line, as in rtsp://10.0.0.9/stream1.", http.StatusBadRequest)
+		return
+	}
+	code := http.StatusOK
+	if len(r.sources(path)) == 0 {
+		code = http.StatusCreated
+	}
+	if !refuseSource(w, r.setSource(path, target)) {
+		r.tellSource(w, code, path)
+	}
+}
+
+func (r *reloader) deleteSource(w http.ResponseWriter, _ *http.Request, path string) {
+	if len(r.sources(path)) == 0 {
+		r.tellSource(w, http.StatusNotFound, path)
+		return
+	}
+	if !refuseSource(w, r.setSource(path, "")) {
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
+// errConfigured and errNotKept are answered by 409: the request is good, but not here.
+var (
+	errConfigured = errors.New("this path has its source from the configuration, and is changed there")
+	errNotKept    = errors.New("no file is named to keep sources in: set -splitter.source-file")
+)
+
+// errMistaken is wrapped by what is wrong with a URL.
+var errMistaken = errors.New("not a source")
+
+// refuseSource answers for an error, if there is one.
+func refuseSource(w http.ResponseWriter, err error) bool {
+	code := http.StatusInternalServerError
+	switch {
+	case err == nil:
+		return false
+	case errors.Is(err, errConfigured), errors.Is(err, errNotKept), errors.Is(err, errSourceFileFull):
+		code = http.StatusConflict
+	case errors.Is(err, errMistaken):
+		code = http.StatusBadRequest
+	}
+	http.Error(w, err.Error(), code)
+	return true
+}
+
+// setSource sets the source of a path, or removes it for "", and keeps that before it counts.
+func (r *reloader) setSource(path, target string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case configuredSources(r.configured)[path]:
+		return errConfigured
+	case r.savedSources.file == "":
+		return errNotKept
+	}
+	if target != "" {
+		if err := passthrough.ValidateSource(sourceFlag(path, target)); err != nil {
+			return fmt.Errorf("%w: %w", errMistaken, err)
+		}
+	}
+	next := r.savedSources.with(path, target)
+	if err := next.write(); err != nil {
+		return fmt.Errorf("keep the source: %w", err)
+	}
+	if err := r.origins.Configure(next.beside(r.configured)); err != nil {
+		return err
+	}
+	r.savedSources = next
+	r.log.Info("source changed by request", zap.String("path", path), zap.Bool("removed", target == ""))
+	return nil
+}
+
+// removeTempFiles cleans up next to the source file. The lock keeps it from deleting the file of a write in progress.
+func (r *reloader) removeTempFiles() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	removeTempFiles(r.savedSources.file, r.log)
+}

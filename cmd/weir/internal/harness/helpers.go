@@ -1,0 +1,139 @@
+package harness
+
+import (
+	"bufio"
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"math/big"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+func Tail(s string) string { return s[max(0, len(s)-2000):] }
+
+// few fails the test if there are complaints, and tells the first ones.
+func Few(t testing.TB, complaints []string) {
+	t.Helper()
+	if n := len(complaints); n > 0 {
+		t.Errorf("%d complaints:\n%s", n, strings.Join(complaints[:min(n, 3)], "\n"))
+	}
+}
+
+// waitUntil returns false if ctx ended first.
+func WaitUntil(ctx context.Context, at time.Time) bool {
+	timer := time.NewTimer(time.Until(at))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func Dial(addr string) error {
+	c, err := net.DialTimeout("tcp", addr, time.Second)
+	if err == nil {
+		c.Close()
+	}
+	return err
+}
+
+// metric is one of a node's.
+func Metric(admin, name string) (float64, error) {
+	res, err := http.Get("http://" + admin + "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	defer res.Body.Close()
+	for lines := bufio.NewScanner(res.Body); lines.Scan(); {
+		if n, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
+			return strconv.ParseFloat(n, 64)
+		}
+	}
+	return 0, fmt.Errorf("no %s", name)
+}
+
+func Holds(url, status, text string) (bool, string) {
+	res, err := http.Get(url)
+	if err != nil {
+		return false, err.Error()
+	}
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	if err != nil {
+		return false, err.Error()
+	}
+	return fmt.Sprint(res.StatusCode) == status && strings.Contains(string(b), text), fmt.Sprintf("%d %s", res.StatusCode, b)
+}
+
+func Median(x []float64) float64 { return slices.Sorted(slices.Values(x))[len(x)/2] }
+
+func EvenUDP(host string) (net.PacketConn, error) {
+	for {
+		c, err := net.ListenPacket("udp", host+":0")
+		if err != nil || c.LocalAddr().(*net.UDPAddr).Port%2 == 0 {
+			return c, err
+		}
+		defer c.Close() // not before: the same one would come again
+	}
+}
+
+// strangers is how clients of tests come in under TLS: what the certificate says
+// is looked at by those who care.
+func Strangers() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
+
+func WritePair(dir, name string) error {
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return err
+	}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour)}
+	cert, certErr := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
+	key, keyErr := x509.MarshalPKCS8PrivateKey(private)
+	write := func(file, kind string, der []byte) error {
+		return os.WriteFile(filepath.Join(dir, file), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
+	}
+	return errors.Join(certErr, keyErr, write("cert.pem", "CERTIFICATE", cert), write("key.pem", "PRIVATE KEY", key))
+}
+
+// common is the length of what two begin with alike.
+func Common(a, b []byte) int {
+	n := min(len(a), len(b))
+	for i := range n {
+		if a[i] != b[i] {
+			return i
+		}
+	}
+	return n
+}
+
+// rssOf is the memory of a process that is in RAM, in bytes.
+func RssOf(t testing.TB, pid int) int64 {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var size, resident int64
+	if _, err := fmt.Sscan(string(text), &size, &resident); err != nil {
+		t.Fatal(err)
+	}
+	return resident * int64(os.Getpagesize())
+}

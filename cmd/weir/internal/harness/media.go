@@ -1,0 +1,48 @@
+package harness
+
+import (
+	"context"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"weir/proxy/proxytest"
+)
+
+// ffmpegMakes runs ffmpeg in a folder until it is done.
+func FfmpegMakes(t testing.TB, dir string, args ...string) {
+	t.Helper()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "ffmpeg", append([]string{"-nostdin", "-v", "error"}, args...)...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("ffmpeg %s: %v\n%s", strings.Join(args, " "), err, Tail(string(out)))
+	}
+}
+
+// clipPath returns the path of 8 s of H.264 and AAC that loop seamlessly, with a keyframe every second.
+func ClipPath() string { return RepoPath("proxy/origintest/clip.ts") }
+
+// filmOrigin has a minute of film. title is that as the edge's flag has it.
+func FilmOrigin(t testing.TB) (origin *TalliedOrigin, title string) {
+	t.Helper()
+	dir := t.TempDir()
+	FfmpegMakes(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	FfmpegMakes(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "film.mp4")
+	origin = Tallied(t, &FileOrigin{Dir: dir})
+	return origin, "/cinema/*=" + origin.Url + "/*.mp4"
+}
+
+// otherFilms is an origin with that minute as a packager has it, with its sound apart, and as a recorder has it.
+func OtherFilms(t testing.TB) (origin *TalliedOrigin, titles string) {
+	t.Helper()
+	dir := t.TempDir()
+	FfmpegMakes(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	FfmpegMakes(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "recorded.ts")
+	FfmpegMakes(t, dir, "-i", "recorded.ts", "-c", "copy", "-map", "0:v", "-map", "0:a", "-f", "hls", "-hls_time", "4", "-hls_playlist_type", "vod",
+		"-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "packaged.m3u8", "part%v.m3u8")
+	origin = Tallied(t, &FileOrigin{Dir: dir})
+	return origin, "/packaged=" + origin.Url + "/packaged.m3u8 /recorded=" + origin.Url + "/recorded.ts"
+}

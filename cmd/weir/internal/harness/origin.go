@@ -1,0 +1,130 @@
+package harness
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/origintest"
+)
+
+// originMain is an origin as a process.
+func OriginMain() {
+	fs := flag.NewFlagSet("origin", flag.ExitOnError)
+	addr := fs.String("addr", "127.0.0.1:0", "")
+	user := fs.String("user", "", "")
+	password := fs.String("password", "", "")
+	files := fs.String("http", "", "")
+	dir := fs.String("files", "", "")
+	web := fs.String("replica", "", "")
+	live := fs.String("live", "", "")
+	radio := fs.String("radio", "", "")
+	lag := fs.Duration("lag", 0, "")
+	window := fs.Int64("window", ReplicaWindow, "")
+	fs.Parse(os.Args[1:]) //nolint:errcheck // exits
+	if *web != "" {
+		go (&replica{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // who asks it finds out
+	}
+	if *radio != "" {
+		go http.ListenAndServe(*radio, http.HandlerFunc(PlaySilence)) //nolint:errcheck,gosec // likewise
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
+	opt := origintest.Options{Addr: *addr, HTTP: *files, User: *user, Password: *password, Log: zap.NewNop()}
+	if *live != "" {
+		opt.Live = strings.Split(*live, ",")
+	}
+	if *dir != "" {
+		opt.Files = os.DirFS(*dir)
+	}
+	o, err := origintest.New(opt)
+	if err == nil {
+		err = o.Run(ctx)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// playSilence is a radio station with nothing to say, in MP3 of 128 kbit/s. Whoever wants to know hears each second how long
+// it has been silent.
+func PlaySilence(w http.ResponseWriter, r *http.Request) {
+	frame := append([]byte{0xff, 0xfb, 0x90, 0xc4}, make([]byte, 413)...)
+	w.Header().Set("Content-Type", "audio/mpeg")
+	w.Header().Set("Icy-Name", "Silence")
+	const second = 38 // frames
+	titles := r.Header.Get("Icy-Metadata") == "1"
+	if titles {
+		w.Header().Set("Icy-Metaint", strconv.Itoa(second*len(frame)))
+	}
+	tick := time.NewTicker(26 * time.Millisecond)
+	defer tick.Stop()
+	for n := 1; r.Context().Err() == nil; n++ {
+		w.Write(frame) //nolint:errcheck // the listener may have gone
+		if titles && n%second == 0 {
+			title := make([]byte, 1+32)
+			title[0] = 2
+			copy(title[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
+			w.Write(title) //nolint:errcheck // likewise
+		}
+		if n > 100 { // these come at once
+			w.(http.Flusher).Flush() //nolint:errcheck // likewise
+			<-tick.C
+		}
+	}
+}
+
+// A fileOrigin serves a folder as nginx does.
+type FileOrigin struct{ Dir string }
+
+func (o *FileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	kinds := map[string]string{".m3u8": "application/vnd.apple.mpegurl", ".mpd": "application/dash+xml", ".m4s": "video/iso.segment", ".mp4": "video/mp4", ".ts": "video/mp2t"}
+	name := filepath.Join(o.Dir, filepath.FromSlash(filepath.Clean("/"+r.URL.Path)))
+	info, err := os.Stat(name)
+	kind := kinds[filepath.Ext(name)]
+	if err != nil || kind == "" {
+		http.NotFound(w, r)
+		return
+	}
+	if *Direct {
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+	}
+	w.Header().Set("Content-Type", kind)
+	w.Header().Set("Etag", fmt.Sprintf(`"%x-%x"`, info.ModTime().Unix(), info.Size()))
+	http.ServeFile(w, r, name)
+}
+
+// seenRequests are requests as they reached an origin, in full.
+type SeenRequests struct {
+	N   atomic.Int64
+	mu  sync.Mutex
+	all strings.Builder
+}
+
+func (s *SeenRequests) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.N.Add(1)
+	s.mu.Lock()
+	fmt.Fprintf(&s.all, "%s %s %v\n", r.Method, r.RequestURI, r.Header)
+	s.mu.Unlock()
+	w.Header().Set("Cache-Control", "max-age=60")
+	fmt.Fprintf(w, "this is %s", r.URL.Path)
+}
+
+func (s *SeenRequests) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.all.String()
+}

@@ -1,0 +1,134 @@
+package harness
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// A hash tells whether a body came whole.
+type Hash [sha256.Size]byte
+
+// A talliedOrigin is an HTTP origin that remembers what it was asked for, and
+// what it answered with 200.
+type TalliedOrigin struct {
+	Url     string
+	handler http.Handler
+
+	mu     sync.Mutex
+	asked  map[string]int    // by path?query, and the range after a space
+	bodies map[string][]Hash // by path: the different ones
+	odd    []string          // requests that must not reach an origin
+}
+
+// tally is such an origin without a socket.
+func Tally(h http.Handler) *TalliedOrigin {
+	return &TalliedOrigin{handler: h, asked: map[string]int{}, bodies: map[string][]Hash{}}
+}
+
+// tallied serves until the test ends, and then waits for who is being served.
+func Tallied(t testing.TB, h http.Handler) *TalliedOrigin {
+	t.Helper()
+	o := Tally(h)
+	server := httptest.NewServer(o)
+	t.Cleanup(server.Close)
+	o.Url = server.URL
+	return o
+}
+
+func (o *TalliedOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	o.mu.Lock()
+	o.asked[strings.TrimSpace(r.URL.RequestURI()+" "+r.Header.Get("Range"))]++
+	// What makes no difference to the answer is not sent: it would be one viewer's.
+	if r.URL.Query().Has("token") || r.Header.Get("Origin") != "" {
+		o.odd = append(o.odd, fmt.Sprintf("%s %s of %q", r.Method, r.URL, r.Header.Get("Origin")))
+	}
+	o.mu.Unlock()
+	rec := &Recorder{ResponseWriter: w, Status: http.StatusOK}
+	o.handler.ServeHTTP(rec, r)
+	if rec.Status == http.StatusOK {
+		o.mu.Lock()
+		o.bodies[r.URL.Path] = append(o.bodies[r.URL.Path], sha256.Sum256(rec.Body.Bytes()))
+		o.mu.Unlock()
+	}
+}
+
+// A recorder keeps what a handler answers.
+type Recorder struct {
+	http.ResponseWriter
+	Status int
+	Body   bytes.Buffer
+}
+
+func (r *Recorder) WriteHeader(status int) {
+	r.Status = status
+	r.ResponseWriter.WriteHeader(status)
+}
+
+func (r *Recorder) Write(b []byte) (int, error) {
+	r.Body.Write(b)
+	return r.ResponseWriter.Write(b)
+}
+
+// asks returns how often that was asked for of which is says yes.
+func (o *TalliedOrigin) Asks(is func(asked string) bool) map[string]int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	m := map[string]int{}
+	for what, n := range o.asked {
+		if is(what) {
+			m[what] = n
+		}
+	}
+	return m
+}
+
+// onlyOnce asserts that nothing of its kind was asked for twice, and returns how
+// much was.
+func (o *TalliedOrigin) OnlyOnce(t testing.TB, kind string, is func(asked string) bool) int {
+	t.Helper()
+	asked := o.Asks(is)
+	var complaints []string
+	for what, n := range asked {
+		if n != 1 && !*Direct {
+			complaints = append(complaints, fmt.Sprintf("%s %s: %d requests at the origin, want 1", kind, what, n))
+		}
+	}
+	Few(t, complaints)
+	return len(asked)
+}
+
+// total is how many requests there were for a path, with any query or none.
+func (o *TalliedOrigin) Total(path string) (n int) {
+	for _, times := range o.Asks(func(asked string) bool { return asked == path || strings.HasPrefix(asked, path+"?") }) {
+		n += times
+	}
+	return n
+}
+
+// sent reports whether a body was ever sent for a path.
+func (o *TalliedOrigin) Sent(path string, body Hash) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, h := range o.bodies[path] {
+		if h == body {
+			return true
+		}
+	}
+	return false
+}
+
+// noneOdd asserts that nothing of a viewer's own has reached the origin.
+func (o *TalliedOrigin) NoneOdd(t testing.TB) {
+	t.Helper()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.odd) > 0 && !*Direct {
+		t.Errorf("%d requests at the origin have what is a viewer's own, such as %s", len(o.odd), o.odd[0])
+	}
+}

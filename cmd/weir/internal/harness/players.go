@@ -1,0 +1,196 @@
+package harness
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+)
+
+// playersFrom are Debian's packages of real players.
+const playersFrom = "ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-good gstreamer1.0-plugins-bad gstreamer1.0-libav"
+
+// gstElements looks for what gst-launch-1.0 plays with.
+var gstElements = sync.OnceValue(func() (err error) {
+	for _, element := range []string{"playbin", "rtspsrc", "rtph264depay", "rtpmp4gdepay", "h264parse", "avdec_h264", "avdec_aac"} {
+		err = errors.Join(err, exec.Command("gst-inspect-1.0", "--exists", element).Run())
+	}
+	return err
+})
+
+// need is proxytest.Need for real players, with all that they play with.
+func Need(t testing.TB, program string) {
+	t.Helper()
+	proxytest.Need(t, program, playersFrom)
+	if program == "gst-launch-1.0" && gstElements() != nil {
+		proxytest.Missing(t, "a part of GStreamer", playersFrom)
+	}
+}
+
+// ffmpegPlays decodes 3 s, and counts what it was.
+func FfmpegPlays(t testing.TB, url, transport string) error {
+	t.Helper()
+	Need(t, "ffmpeg")
+	defer TakeSeat()()
+	ctx, cancel := context.WithTimeout(context.Background(), PlayersHave)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "warning", "-rtsp_transport", transport, "-i", url,
+		"-t", "3", "-f", "framecrc", "-")
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil || stderr.Len() > 0 {
+		return fmt.Errorf("ffmpeg: %v\n%s", err, stderr.String())
+	}
+	frames := Decoded(out)
+	if frames["0"] < 65 || frames["1"] < 125 {
+		return fmt.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want about 75 and 140", frames["0"], frames["1"])
+	}
+	return nil
+}
+
+// decoded counts frames by the number of their track, in what ffmpeg says of each.
+func Decoded(framecrc []byte) map[string]int {
+	frames := map[string]int{}
+	for line := range strings.Lines(string(framecrc)) {
+		track, _, _ := strings.Cut(line, ",")
+		frames[track]++
+	}
+	return frames
+}
+
+// gstreamer decodes and presents in time until it has shown that many pictures and
+// pieces of sound; meanwhile runs beside it, and can ask how many pictures it has shown.
+func Gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwhile func(shows func() int)) error {
+	t.Helper()
+	Need(t, "gst-launch-1.0")
+	defer TakeSeat()()
+	ctx, cancel := context.WithTimeout(context.Background(), PlayersHave)
+	defer cancel()
+	// playbin links what rtspsrc brings as it comes; gst-launch's own linking of two
+	// branches loses a race now and then. rtspt, rtspu and rtsph name the transport.
+	cmd := exec.CommandContext(ctx, "gst-launch-1.0", "-v", "playbin",
+		"uri="+strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1),
+		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false")
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = proxytest.Patience
+	out := &shown{wantPictures: pictures, wantSounds: sounds, enough: cancel}
+	cmd.Stdout, cmd.Stderr = out, out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if meanwhile != nil {
+		meanwhile(out.count)
+	}
+	if err := cmd.Wait(); err != nil && ctx.Err() == nil {
+		return fmt.Errorf("gst-launch-1.0: %v", err)
+	}
+	text := out.text.String()
+	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" {
+		return fmt.Errorf("gst-launch-1.0: %s\n%s", m, Tail(text))
+	}
+	if out.pictures < pictures || out.sounds < sounds {
+		return fmt.Errorf("%d pictures and %d pieces of sound, want %d and %d:\n%s", out.pictures, out.sounds, pictures, sounds, Tail(shownLine.ReplaceAllString(text, "")))
+	}
+	return nil
+}
+
+// What GStreamer says of each.
+const (
+	shownPicture = "GstFakeSink:video: last-message = chain"
+	shownSound   = "GstFakeSink:audio: last-message = chain"
+)
+
+var shownLine = regexp.MustCompile(`.*last-message = chain.*\n`)
+
+// shown is what a player says, until it has shown enough.
+type shown struct {
+	wantPictures, wantSounds int
+	enough                   func()
+
+	mu               sync.Mutex
+	text             bytes.Buffer
+	counted          int // bytes of text, in whole lines
+	pictures, sounds int
+}
+
+// count returns the pictures so far.
+func (s *shown) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pictures
+}
+
+func (s *shown) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.text.Write(b)
+	lines := s.text.Bytes()[s.counted:]
+	lines = lines[:bytes.LastIndexByte(lines, '\n')+1]
+	s.counted += len(lines)
+	s.pictures += bytes.Count(lines, []byte(shownPicture))
+	s.sounds += bytes.Count(lines, []byte(shownSound))
+	if s.pictures >= s.wantPictures && s.sounds >= s.wantSounds || s.lacksTrack() {
+		s.enough()
+	}
+	return len(b), nil
+}
+
+// lacksTrack reports whether one track has played for long without the other. On a busy machine playbin
+// may begin with one, and take the other some seconds later or never.
+func (s *shown) lacksTrack() bool {
+	return s.pictures == 0 && s.sounds > 5*s.wantSounds || s.sounds == 0 && s.pictures > 5*s.wantPictures
+}
+
+// python is Debian's: another one has no bindings of GStreamer.
+const Python = "/usr/bin/python3"
+
+// gstForPython looks for what Python scripts play and serve with.
+var gstForPython = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command(Python, "-c", `
+import gi
+gi.require_version("Gst", "1.0")
+gi.require_version("GstRtspServer", "1.0")
+from gi.repository import Gst, GstRtspServer
+Gst.init(None)
+assert all(map(Gst.ElementFactory.find, "openh264enc avenc_aac qtdemux rtph264pay rtpmp4gpay playbin rtspsrc avdec_h264 avdec_aac".split()))
+`).CombinedOutput()
+})
+
+// needGst is need for them.
+func NeedGst(t testing.TB) {
+	t.Helper()
+	proxytest.Slow(t)
+	if out, err := gstForPython(); err != nil {
+		t.Logf("%v\n%s", err, out)
+		proxytest.Missing(t, "GStreamer for Python, with all that is used,", playersFrom+" python3-gi gir1.2-gst-rtsp-server-1.0")
+	}
+}
+
+// packetTimes are those at which a stream of a file is decoded.
+func PacketTimes(t testing.TB, ctx context.Context, name, stream string) (times []time.Duration) {
+	t.Helper()
+	out, err := exec.CommandContext(ctx, "ffprobe", "-v", "error", "-select_streams", stream, "-show_entries", "packet=dts_time", "-of", "csv=p=0", name).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range strings.Fields(string(out)) {
+		if s, err := strconv.ParseFloat(strings.Trim(line, ","), 64); err == nil {
+			times = append(times, time.Duration(s*float64(time.Second)))
+		}
+	}
+	if len(times) < 75 {
+		t.Fatalf("%d packets in stream %s", len(times), stream)
+	}
+	return times
+}

@@ -1,0 +1,104 @@
+package harness
+
+import (
+	"archive/zip"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"weir/proxy/proxytest"
+)
+
+// releases are the commits that users run. Their stored files and cluster protocol must keep working.
+var Releases = []string{"255d6a9", "041f2c9"}
+
+// forEachRelease runs test as a parallel subtest with the binary of each release.
+func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
+	t.Parallel()
+	for _, commit := range Releases {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, OlderWeir(t, commit))
+		})
+	}
+}
+
+// olderWeir returns the program of that commit. It is built once, and stays in build/.
+func OlderWeir(t testing.TB, commit string) string {
+	t.Helper()
+	proxytest.Slow(t)
+	root := moduleRoot()
+	program := filepath.Join(root, "build", "weir-"+commit)
+	unlock, err := lockBuild(program)
+	proxytest.Must(t, err)
+	defer unlock()
+	if _, err := os.Stat(program); err == nil {
+		return program
+	}
+	run := func(dir, name string, args ...string) error {
+		cmd := exec.Command(name, args...)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Logf("%s: %s", cmd, out)
+		}
+		return err
+	}
+	if run(root, "git", "cat-file", "-e", commit+"^{commit}") != nil {
+		t.Skipf("commit %s is not in the history that is here: git fetch --unshallow brings it", commit)
+	}
+	dir := t.TempDir()
+	file, source, made := filepath.Join(dir, "source.zip"), filepath.Join(dir, "source"), filepath.Join(dir, "weir")
+	proxytest.Must(t, run(root, "git", "archive", "--format=zip", "-o", file, commit))
+	archive, err := zip.OpenReader(file)
+	proxytest.Must(t, err)
+	defer archive.Close()
+	proxytest.Must(t, os.CopyFS(source, archive))
+	// With today's golang.org/x, on which most libraries build, and without its folder's name in it, Go's cache has what was
+	// compiled before.
+	modules, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	proxytest.Must(t, err)
+	edit := []string{"mod", "edit"}
+	for _, m := range regexp.MustCompile(`\t(golang\.org/x/\S+) (v\S+)`).FindAllSubmatch(modules, -1) {
+		edit = append(edit, fmt.Sprintf("-require=%s@%s", m[1], m[2]))
+	}
+	proxytest.Must(t, run(source, "go", edit...))
+	proxytest.Must(t, run(root, "sh", "-c", `cat go.sum deploy/lint/go.sum >>"$0"`, filepath.Join(source, "go.sum")))
+	quick := "-gcflags=weir/...=-l -dwarf=false" // to compile, not to run
+	if run(source, "go", "build", quick, "-trimpath", "-buildvcs=false", "-mod=mod", "-o", made, "./cmd/weir") != nil {
+		skip := t.Skipf
+		if os.Getenv("CI") != "" {
+			skip = t.Fatalf
+		}
+		skip("commit %s cannot be built here: are the modules there that it needs?", commit)
+	}
+	proxytest.Must(t, os.MkdirAll(filepath.Dir(program), 0o755))
+	proxytest.Must(t, install(made, program))
+	return program
+}
+
+// install has a program be there whole or not at all: other tests may look for it.
+func install(made, program string) error {
+	b, err := os.ReadFile(made)
+	if err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(program), "new")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name()) // it has another name then
+	if _, err = f.Write(b); err == nil {
+		err = f.Chmod(0o755)
+	}
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
+	}
+	if err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), program)
+}

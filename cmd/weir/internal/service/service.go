@@ -1,0 +1,127 @@
+// Package service runs the parts of an edge or an agent as a long-lived process: it starts them in order, drains and
+// stops them in reverse, handles signals, and notifies systemd.
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"go.uber.org/zap"
+
+	"weir/cmd/weir/internal/cli"
+	"weir/proxy"
+	"weir/proxy/admin"
+)
+
+// A partGroup is the running parts of a process.
+type PartGroup struct {
+	log    *zap.Logger
+	parts  []*runningPart // in start order
+	failed chan error     // holds the first failure
+}
+
+// A runner is what a partGroup needs of a part. It may also be a [proxy.Drainer].
+type runner interface{ Run(context.Context) error }
+
+// A runningPart is a part and the goroutine that runs it.
+type runningPart struct {
+	name string
+	runner
+	cancel context.CancelFunc
+	done   chan error // receives the result of Run, and is then closed
+}
+
+// startParts starts the admin API and then the parts. The admin API stops last, so that it reports the drain to the
+// end. Canceling ctx does not stop the parts, because they must stop in order.
+func StartParts(ctx context.Context, api *admin.Admin, parts []admin.Named, log *zap.Logger) *PartGroup {
+	g := &PartGroup{log: log, failed: make(chan error, 1)}
+	g.start(ctx, "admin", api)
+	for _, p := range parts {
+		g.start(ctx, p.Name, p.Part)
+	}
+	return g
+}
+
+func (g *PartGroup) start(ctx context.Context, name string, r runner) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	p := &runningPart{name, r, cancel, make(chan error, 1)}
+	g.parts = append(g.parts, p)
+	go func() {
+		defer close(p.done)
+		err := r.Run(ctx)
+		if err == nil && ctx.Err() == nil {
+			err = errors.New("stopped unexpectedly")
+		}
+		if err != nil {
+			err = fmt.Errorf("%s: %w", name, err)
+			select {
+			case g.failed <- err:
+			default: // another part failed first
+			}
+		}
+		p.done <- err
+	}()
+}
+
+// Failed receives the error of the first part that stops by itself.
+func (g *PartGroup) Failed() <-chan error { return g.failed }
+
+// Drain calls Drain on every part that implements [proxy.Drainer].
+func (g *PartGroup) Drain() {
+	for _, p := range g.parts {
+		if d, ok := p.runner.(proxy.Drainer); ok {
+			d.Drain()
+		}
+	}
+}
+
+// StopPart stops the named part, if there is one, and waits for it.
+func (g *PartGroup) StopPart(name string) {
+	for _, p := range g.parts {
+		if p.name == name {
+			p.cancel()
+			<-p.done
+		}
+	}
+}
+
+// Stop stops the parts in reverse start order, each after the one before has returned.
+func (g *PartGroup) Stop() error {
+	var errs []error
+	for _, p := range slices.Backward(g.parts) {
+		p.cancel()
+		errs = append(errs, <-p.done)
+	}
+	g.log.Info("stopped")
+	return errors.Join(errs...)
+}
+
+// Shutdown drains the parts, gives load balancers the time notice to see that, and stops the parts. A signal makes it
+// return [cli.ErrAborted] at once, with parts still running.
+func (g *PartGroup) Shutdown(notice time.Duration, signals <-chan os.Signal) error {
+	stopped := make(chan error, 1)
+	go func() {
+		g.Drain()
+		time.Sleep(notice)
+		stopped <- g.Stop()
+	}()
+	select {
+	case err := <-stopped:
+		return err
+	case <-signals:
+		return cli.ErrTwice
+	}
+}
+
+// newRegistry returns a metrics registry with the collectors of the Go runtime and the process.
+func NewRegistry() *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return r
+}

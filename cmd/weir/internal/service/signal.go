@@ -1,0 +1,48 @@
+package service
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/cluster"
+)
+
+// heed calls f at each of some signals, until ctx is done. There may be none.
+func Heed(ctx context.Context, f func(), signals ...os.Signal) {
+	if len(signals) == 0 { // Notify would take all
+		return
+	}
+	heard := make(chan os.Signal, 1)
+	signal.Notify(heard, signals...)
+	defer signal.Stop(heard)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-heard:
+			f()
+		}
+	}
+}
+
+// heedHangups reloads at SIGHUP, until ctx is done. What is in files of their own (certificates,
+// users, keys, lists) is read again when it changes, without a signal.
+func HeedHangups(ctx context.Context, reload func() error, log *zap.Logger) {
+	Heed(ctx, func() {
+		if err := reload(); err != nil {
+			log.Warn("not all is read again, what was read last goes on", zap.Error(err))
+		}
+	}, syscall.SIGHUP)
+}
+
+// reloadKeys has the keys of the cluster read again. c is nil for a node that is alone.
+func ReloadKeys(c *cluster.Cluster) error {
+	if c == nil {
+		return nil
+	}
+	return c.Reload()
+}

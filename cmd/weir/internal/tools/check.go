@@ -1,0 +1,63 @@
+// Package tools implements the commands check, group, load, passwd, sign and warm.
+package tools
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+
+	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/edge"
+	"weir/proxy/admin"
+)
+
+// check runs weir check, the health check for containers and keepalived. Every failure exits with 1, because Docker
+// reserves 2.
+func Check(ctx context.Context, in cli.Invocation) error {
+	err := checkReadiness(ctx, in)
+	if errors.Is(err, cli.ErrUsage) {
+		return errors.New(err.Error())
+	}
+	return err
+}
+
+// checkReadiness accepts all flags of an edge, so that it can share the edge's environment and configuration file,
+// but uses only those of the admin API. Errors in the file are warnings: a half-edited file must not take a healthy
+// edge out of rotation.
+func checkReadiness(ctx context.Context, in cli.Invocation) error {
+	fs := flag.NewFlagSet("weir check", flag.ContinueOnError)
+	door := admin.Flags(fs)
+	edge.NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
+		if fs.Lookup(f.Name) == nil && f.Name != "config" {
+			fs.Var(unheeded(cli.Switches(f)), f.Name, "")
+		}
+	})
+	err := cli.ParseTool(fs, in, "[flags]", "Asks a running node whether it is ready. The exit code is 0 or 1.")
+	if fileErr, ok := errors.AsType[cli.FileError](err); ok {
+		fmt.Fprintf(in.Stderr, "weir: warning: %v\n", fileErr)
+		cli.SalvageFile(fs)
+	} else if err != nil {
+		return err
+	}
+	if fs.NArg() > 0 {
+		return fmt.Errorf("%q is not a flag (%w)", fs.Arg(0), cli.ErrUsage)
+	}
+	if err := admin.Check(ctx, door.Addr, door.Token); err != nil {
+		return err
+	}
+	fmt.Fprintln(in.Stdout, "ready")
+	return nil
+}
+
+// An unheeded flag takes any value. It is true for one that needs none.
+type unheeded bool
+
+// Set implements flag.Value.
+func (unheeded) Set(string) error { return nil }
+
+// String implements flag.Value.
+func (unheeded) String() string { return "" }
+
+// IsBoolFlag is what package flag asks.
+func (u unheeded) IsBoolFlag() bool { return bool(u) }

@@ -1,0 +1,98 @@
+package tools
+
+import (
+	"bytes"
+	"math"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+
+	"weir/cmd/weir/internal/cli"
+	"weir/proxy/proxytest"
+)
+
+// The manual shows what the command says.
+func TestGroupInManual(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/titles.md")
+	proxytest.Must(t, err)
+	_, rest, _ := strings.Cut(string(page), "\nweir group ")
+	line, _, _ := strings.Cut(rest, "#")
+	var out bytes.Buffer
+	proxytest.Must(t, GroupCommand(t.Context(), cli.Invocation{Args: strings.Fields(line), Stdout: &out}))
+	if !strings.Contains(rest, "```\n"+out.String()+"```") {
+		t.Errorf("weir group %s says\n%s", line, &out)
+	}
+}
+
+// TestGroupStreams compares the formulas with 20,000 viewers who come at random. With 100 viewers in each length of the film that is
+// an average over 200 lengths. With one viewer in each it is one over 20,000: 200 would be off by 7 % by chance.
+func TestGroupStreams(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, viewers := range []float64{1, 10, 100} {
+		at := make([]float64, 20_000) // when each comes, in lengths of the film
+		for i := 1; i < len(at); i++ {
+			at[i] = at[i-1] + random.ExpFloat64()/viewers
+		}
+		f := func(what string, sum, want float64) {
+			t.Helper()
+			if got := sum / at[len(at)-1]; math.Abs(got-want) > 0.05*want {
+				t.Errorf("%v viewers, %s: %.3f, want %.3f", viewers, what, got, want)
+			}
+		}
+		f("channels", runChannels(at, 24), ChannelStreams(viewers, 24))
+		streams, kept := runWindow(at, 1/viewers)
+		wantStreams, wantKept := windowStreams(viewers, 1/viewers)
+		f("window", streams, wantStreams)
+		f("kept in the window", kept, wantKept)
+		wantStreams, wantKept, window := patchStreams(viewers)
+		streams, kept = runPatching(at, window)
+		f("patching", streams, wantStreams)
+		f("kept for patching", kept, wantKept)
+	}
+}
+
+// runChannels returns for how long channels run in all. A viewer joins the channel that has begun the film last. It runs until the
+// film ends there.
+func runChannels(at []float64, channels float64) (streams float64) {
+	last := -1.0
+	for _, now := range at {
+		if begun := math.Floor(now * channels); begun != last {
+			streams += begun/channels + 1 - now
+			last = begun
+		}
+	}
+	return streams
+}
+
+// runWindow returns for how long streams run in all, and the same for films that are kept.
+func runWindow(at []float64, window float64) (streams, kept float64) {
+	before := math.Inf(-1)
+	for _, now := range at {
+		if gap := now - before; gap <= window {
+			kept += gap // all along the film
+		} else {
+			streams++
+		}
+		before = now
+	}
+	return streams, kept
+}
+
+// runPatching is runWindow for patching. The edge keeps each place of the film until the last viewer is there who waits for it.
+func runPatching(at []float64, window float64) (streams, kept float64) {
+	whole, behind := at[0], 0.0 // when the whole stream began, and how far behind it the last viewer is
+	streams = 1
+	for _, now := range at[1:] {
+		if patch := now - whole; patch <= window {
+			streams += patch
+			kept += behind * (patch - behind)
+			behind = patch
+			continue
+		}
+		kept += behind * (1 - behind)
+		streams++
+		whole, behind = now, 0
+	}
+	return streams, kept
+}

@@ -1,0 +1,78 @@
+package tools
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/crypto/bcrypt"
+	"golang.org/x/term"
+
+	"weir/cmd/weir/internal/cli"
+)
+
+// passwdCommand prints a line for -admission.users. The password comes from standard input: command
+// lines show in process lists.
+func PasswdCommand(_ context.Context, in cli.Invocation) error {
+	fs := flag.NewFlagSet("weir passwd", flag.ContinueOnError)
+	err := cli.ParseTool(fs, in, "NAME", "Asks for a password, and prints a line for the file of -admission.users:\n\n  weir passwd anna >> users.txt")
+	if err != nil {
+		return err
+	}
+	name := fs.Arg(0)
+	if fs.NArg() != 1 || name == "" || strings.ContainsAny(name, ": \t") {
+		return fmt.Errorf("say one name, without blanks and colons (%w)", cli.ErrUsage)
+	}
+	password, err := readPassword(in)
+	if err != nil {
+		return fmt.Errorf("read the password: %w", err)
+	}
+	hash, err := bcrypt.GenerateFromPassword(password, bcrypt.DefaultCost)
+	if err != nil {
+		return fmt.Errorf("hash the password: %w", err)
+	}
+	fmt.Fprintf(in.Stdout, "%s:%s\n", name, hash)
+	return nil
+}
+
+// readPassword shows nothing of what is typed at a terminal. A signal ends it, and the terminal is as it was.
+func readPassword(in cli.Invocation) ([]byte, error) {
+	read := readLine
+	stdin := int(os.Stdin.Fd())
+	if before, err := term.GetState(stdin); err == nil {
+		fmt.Fprint(in.Stderr, "Password: ")
+		defer fmt.Fprintln(in.Stderr)
+		defer term.Restore(stdin, before) //nolint:errcheck // there is nobody else to tell
+		read = func() ([]byte, error) { return term.ReadPassword(stdin) }
+	}
+	var password []byte
+	typed := make(chan error, 1)
+	go func() { // it cannot be called off, and ends with the process
+		var err error
+		password, err = read()
+		typed <- err
+	}()
+	select {
+	case err := <-typed:
+		if err == nil && len(password) == 0 {
+			err = errors.New("it is empty")
+		}
+		return password, err
+	case <-in.Signals:
+		return nil, cli.ErrTwice // there is nothing to take down: the first signal is enough
+	}
+}
+
+// readLine reads from what is no terminal.
+func readLine() ([]byte, error) {
+	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return []byte(strings.TrimRight(line, "\r\n")), err
+}
