@@ -28,7 +28,7 @@ func (t *Listing) Print(w io.Writer, width int) {
 	all := append([][]string{t.Head}, t.Rows...)
 	for _, row := range all {
 		for i := range row {
-			row[i] = strings.Map(visibleRune, row[i])
+			row[i] = strings.Map(VisibleRune, row[i])
 		}
 	}
 	widths := make([]int, len(t.Head))
@@ -54,8 +54,8 @@ func (t *Listing) Print(w io.Writer, width int) {
 	}
 }
 
-// visibleRune keeps what viewers and origins say from writing on the terminal as it likes.
-func visibleRune(r rune) rune {
+// VisibleRune keeps what viewers and origins say from writing on the terminal as it likes.
+func VisibleRune(r rune) rune {
 	if unicode.IsPrint(r) {
 		return r
 	}

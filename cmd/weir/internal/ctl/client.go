@@ -16,7 +16,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/cmd/weir/answer"
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
 	"weir/proxy/admin"
@@ -99,7 +98,7 @@ func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, 
 	if err != nil {
 		return err
 	}
-	message := answer.Printable(strings.TrimSpace(string(text[:min(len(text), 300)])))
+	message := strings.Map(cli.VisibleRune, strings.TrimSpace(string(text[:min(len(text), 300)])))
 	switch code := res.StatusCode; {
 	case code == http.StatusUnauthorized && c.options.Token == "":
 		return errors.New("a token is required: set WEIR_ADMIN_TOKEN or -admin.token")

@@ -135,7 +135,7 @@ func TestPurgeCommandErrors(t *testing.T) {
 	f("the token is wrong", false, "-admin", guarded.URL, "-admin.token", "wrong", "/a")
 	f("has no cache", false, "-admin", none.URL, "/a")
 	f("unexpected response", false, "-admin", other.URL, "/a")
-	f(`status 400: "\"x\" is neither"`, false, "-admin", refusing.URL, "x")
+	f(`status 400: "x" is neither`, false, "-admin", refusing.URL, "x")
 	f("status 307", false, "-admin", moved.URL, "-admin.token", "secret", "/a")
 	f("say what to purge", true)
 	f("say what to purge", true, "-tag", "a", "/b")
