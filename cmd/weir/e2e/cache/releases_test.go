@@ -96,18 +96,15 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	res, err := e.viewer.Do(put)
 	proxytest.Must(t, err)
 	res.Body.Close()
-	// Restoring the objects simulates a crash before the sweep: only the stored purge rules hide them then.
-	backup := t.TempDir()
-	proxytest.Must(t, os.CopyFS(backup, os.DirFS(cacheDir)))
+	// A purge rule is stored only for objects that have not been loaded since a restart. A soft one stays for an hour.
+	e.Kill()
+	e = start(older)
 	for _, rule := range []string{"-prefix=/prefix/", "-tag=tagged"} {
-		proxytest.Must(t, exec.Command(older, "purge", "-admin", admin, rule).Run())
+		proxytest.Must(t, exec.Command(older, "purge", "-admin", admin, "-soft", rule).Run())
 	}
 	e.Kill()
-	rules, err := os.ReadFile(filepath.Join(cacheDir, "purges"))
+	_, err = os.Stat(filepath.Join(cacheDir, "purges"))
 	proxytest.Must(t, err)
-	proxytest.Must(t, os.RemoveAll(cacheDir))
-	proxytest.Must(t, os.CopyFS(cacheDir, os.DirFS(backup)))
-	proxytest.Must(t, os.WriteFile(filepath.Join(cacheDir, "purges"), rules, 0o600))
 
 	e = start(harness.Weir(t))
 	proxytest.Dial(t, "rtsp://"+host+harness.RtspPort+"/cam/a=b").Ask(200, "DESCRIBE", "")
