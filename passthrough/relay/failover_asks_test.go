@@ -13,80 +13,76 @@ import (
 // TestFailoverAsks: what a viewer asks while his session moves is answered by the
 // next origin, in order; what was on its way is asked again.
 func TestFailoverAsks(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, l := watching(e, one, overTCP)
-		p.Send("GET_PARAMETER", "", "x-n", "1")
-		p.Send("SET_PARAMETER", "", "x-n", "2")
-		l.request("GET_PARAMETER")
-		l.request("SET_PARAMETER")
-		l.reset()
-		l2 := two.accept()
-		req := l2.request("DESCRIBE")
-		p.Send("OPTIONS", "", "x-n", "3")
-		p.Send("PAUSE", "", "x-n", "4")
-		p.Send("PLAY", "", "x-n", "5")
-		l2.reply(req, 200, description(1), "Content-Type", "application/sdp")
-		l2.setup("88")
-		l2.play()
-		for n, method := range []string{"GET_PARAMETER", "SET_PARAMETER", "OPTIONS", "PAUSE", "PLAY"} {
-			req := l2.request(method)
-			if got, want := req.Header.Get("x-n"), string(rune('1'+n)); got != want || req.Header.Get("Session") != "88" {
-				t.Errorf("request %s of session %s comes as number %s", got, req.Header.Get("Session"), want)
-			}
-			l2.reply(req, 200, "", "x-n", req.Header.Get("x-n"), "Session", "88")
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p, l := watching(e, one, overTCP)
+	p.Send("GET_PARAMETER", "", "x-n", "1")
+	p.Send("SET_PARAMETER", "", "x-n", "2")
+	l.request("GET_PARAMETER")
+	l.request("SET_PARAMETER")
+	l.reset()
+	l2 := two.accept()
+	req := l2.request("DESCRIBE")
+	p.Send("OPTIONS", "", "x-n", "3")
+	p.Send("PAUSE", "", "x-n", "4")
+	p.Send("PLAY", "", "x-n", "5")
+	l2.reply(req, 200, description(1), "Content-Type", "application/sdp")
+	l2.setup("88")
+	l2.play()
+	for n, method := range []string{"GET_PARAMETER", "SET_PARAMETER", "OPTIONS", "PAUSE", "PLAY"} {
+		req := l2.request(method)
+		if got, want := req.Header.Get("x-n"), string(rune('1'+n)); got != want || req.Header.Get("Session") != "88" {
+			t.Errorf("request %s of session %s comes as number %s", got, req.Header.Get("Session"), want)
 		}
-		for n := range 5 {
-			res := p.Answer()
-			if got, want := res.Header.Get("x-n"), string(rune('1'+n)); got != want || res.Code != 200 || !strings.HasPrefix(res.Header.Get("Session"), p.Session) {
-				t.Errorf("answer %s, code %d, session %s; want answer %s", got, res.Code, res.Header.Get("Session"), want)
-			}
+		l2.reply(req, 200, "", "x-n", req.Header.Get("x-n"), "Session", "88")
+	}
+	for n := range 5 {
+		res := p.Answer()
+		if got, want := res.Header.Get("x-n"), string(rune('1'+n)); got != want || res.Code != 200 || !strings.HasPrefix(res.Header.Get("Session"), p.Session) {
+			t.Errorf("answer %s, code %d, session %s; want answer %s", got, res.Code, res.Header.Get("Session"), want)
 		}
-	})
+	}
 }
 
 // TestFailoverAsksTwice: what the next origin had no time to answer is answered by the one
 // after that, in order.
 func TestFailoverAsksTwice(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		for range 10 { // it may die at any of them
-			one, two, three := newFake(t), newFake(t), newFake(t)
-			e := newEdge(t, quick, one.url(), two.url(), three.url())
-			p, l := watching(e, one, overTCP)
-			l.reset()
-			l2 := two.accept()
-			l2.describe(1)
-			l2.setup("88")
-			play := l2.request("PLAY")
-			const asked = 10
-			for n := range asked {
-				p.Send("GET_PARAMETER", "", "x-n", strconv.Itoa(n))
+	for range 10 { // it may die at any of them
+		one, two, three := newFake(t), newFake(t), newFake(t)
+		e := newEdge(t, quick, one.url(), two.url(), three.url())
+		p, l := watching(e, one, overTCP)
+		l.reset()
+		l2 := two.accept()
+		l2.describe(1)
+		l2.setup("88")
+		play := l2.request("PLAY")
+		const asked = 10
+		for n := range asked {
+			p.Send("GET_PARAMETER", "", "x-n", strconv.Itoa(n))
+		}
+		proxytest.WaitFor(t, "all wait", func() bool {
+			l := e.leg()
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return len(l.parked) == asked
+		})
+		l2.reply(play, 200, "", "Session", "88")
+		l2.request("GET_PARAMETER")
+		l2.reset()
+		l3, _ := three.takesOver(true)
+		for n := range asked {
+			req := l3.request("GET_PARAMETER")
+			if got := req.Header.Get("x-n"); got != strconv.Itoa(n) {
+				t.Errorf("request %s comes as number %d", got, n)
 			}
-			proxytest.WaitFor(t, "all wait", func() bool {
-				l := e.leg()
-				l.mu.Lock()
-				defer l.mu.Unlock()
-				return len(l.parked) == asked
-			})
-			l2.reply(play, 200, "", "Session", "88")
-			l2.request("GET_PARAMETER")
-			l2.reset()
-			l3, _ := three.takesOver(true)
-			for n := range asked {
-				req := l3.request("GET_PARAMETER")
-				if got := req.Header.Get("x-n"); got != strconv.Itoa(n) {
-					t.Errorf("request %s comes as number %d", got, n)
-				}
-				l3.reply(req, 200, "", "x-n", req.Header.Get("x-n"))
-			}
-			for n := range asked {
-				if res := p.Answer(); res.Code != 200 || res.Header.Get("x-n") != strconv.Itoa(n) {
-					t.Errorf("answer %d is %d of request %s", n, res.Code, res.Header.Get("x-n"))
-				}
+			l3.reply(req, 200, "", "x-n", req.Header.Get("x-n"))
+		}
+		for n := range asked {
+			if res := p.Answer(); res.Code != 200 || res.Header.Get("x-n") != strconv.Itoa(n) {
+				t.Errorf("answer %d is %d of request %s", n, res.Code, res.Header.Get("x-n"))
 			}
 		}
-	})
+	}
 }
 
 // TestNudgeInAnAnswer: who looks whether an origin is silent does not disturb an answer that
@@ -111,193 +107,177 @@ func TestNudgeInAnAnswer(t *testing.T) {
 // TestFailoverTeardown: who leaves while his session moves has left; the next
 // origin is told of what it has.
 func TestFailoverTeardown(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, l := watching(e, one, overTCP)
-		l.reset()
-		l2 := two.accept()
-		l2.describe(1)
-		l2.setup("88")
-		l2.request("PLAY")
-		p.Ask(200, "TEARDOWN", "")
-		if got := l2.request("TEARDOWN").Header.Get("Session"); got != "88" {
-			t.Errorf("the next origin is told to end session %s", got)
-		}
-		l2.wantEnd()
-		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
-		p.Session = ""
-		p.Send("DESCRIBE", "") // the connection is good for more
-		two.accept().describe(1)
-		p.Want(200)
-	})
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p, l := watching(e, one, overTCP)
+	l.reset()
+	l2 := two.accept()
+	l2.describe(1)
+	l2.setup("88")
+	l2.request("PLAY")
+	p.Ask(200, "TEARDOWN", "")
+	if got := l2.request("TEARDOWN").Header.Get("Session"); got != "88" {
+		t.Errorf("the next origin is told to end session %s", got)
+	}
+	l2.wantEnd()
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+	p.Session = ""
+	p.Send("DESCRIBE", "") // the connection is good for more
+	two.accept().describe(1)
+	p.Want(200)
 }
 
 // TestFailoverLeaves: so has he whose connection ends.
 func TestFailoverLeaves(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, l := watching(e, one, overTCP)
-		l.reset()
-		l2 := two.accept()
-		l2.request("DESCRIBE")
-		p.Conn.Close()
-		l2.wantEnd()
-		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
-	})
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p, l := watching(e, one, overTCP)
+	l.reset()
+	l2 := two.accept()
+	l2.request("DESCRIBE")
+	p.Conn.Close()
+	l2.wantEnd()
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
 }
 
 // TestFailoverSetUp: a session that has not been played yet moves when it is asked
 // for more, and nothing is played for it.
 func TestFailoverSetUp(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p := e.dial("/cam")
-		p.Send("DESCRIBE", "")
-		l := one.accept()
-		l.describe(2)
-		p.Want(200)
-		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
-		l.setup("77")
-		p.SetUp(p.Want(200))
-		p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
-		l.request("SETUP")
-		l.reset()
-		l2 := two.accept()
-		l2.describe(2)
-		l2.setup("88")
-		if got := l2.setup("88"); !strings.HasSuffix(got.URL, "/trackID=1") || got.Header.Get("Session") != "88" {
-			t.Errorf("the next origin is asked for %s in session %s", got.URL, got.Header.Get("Session"))
-		}
-		p.Want(200)
-		p.Send("PLAY", "")
-		l2.play()
-		p.Want(200)
-		l2.write(frameOf(2, rtpOf(1, 2, 3, key)))
-		p.WantFrame(2, rtpOf(1, 2, 3, key))
-	})
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p := e.dial("/cam")
+	p.Send("DESCRIBE", "")
+	l := one.accept()
+	l.describe(2)
+	p.Want(200)
+	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
+	l.setup("77")
+	p.SetUp(p.Want(200))
+	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
+	l.request("SETUP")
+	l.reset()
+	l2 := two.accept()
+	l2.describe(2)
+	l2.setup("88")
+	if got := l2.setup("88"); !strings.HasSuffix(got.URL, "/trackID=1") || got.Header.Get("Session") != "88" {
+		t.Errorf("the next origin is asked for %s in session %s", got.URL, got.Header.Get("Session"))
+	}
+	p.Want(200)
+	p.Send("PLAY", "")
+	l2.play()
+	p.Want(200)
+	l2.write(frameOf(2, rtpOf(1, 2, 3, key)))
+	p.WantFrame(2, rtpOf(1, 2, 3, key))
 }
 
 // TestFailoverRedirect: an origin that wants to be left alone is left, when another
 // has the sessions.
 func TestFailoverRedirect(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, l := watching(e, one, overTCP)
-		l.write([]byte("REDIRECT rtsp://x/cam RTSP/1.0\r\nCSeq: 9\r\nLocation: rtsp://y/\r\n\r\n"))
-		l.response()
-		l2 := two.accept()
-		req := l2.request("DESCRIBE")
-		l.write(frameOf(0, rtpOf(1, 2, 3, key))) // it plays on meanwhile
-		p.WantPacket(1, 2)
-		l2.reply(req, 200, description(1), "Content-Type", "application/sdp")
-		l2.setup("88")
-		l2.play()
-		l.request("TEARDOWN")
-		l.wantEnd()
-		l2.write(frameOf(0, rtpOf(7, 8, 9, key)))
-		p.WantPacket(1, 3)
-	})
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p, l := watching(e, one, overTCP)
+	l.write([]byte("REDIRECT rtsp://x/cam RTSP/1.0\r\nCSeq: 9\r\nLocation: rtsp://y/\r\n\r\n"))
+	l.response()
+	l2 := two.accept()
+	req := l2.request("DESCRIBE")
+	l.write(frameOf(0, rtpOf(1, 2, 3, key))) // it plays on meanwhile
+	p.WantPacket(1, 2)
+	l2.reply(req, 200, description(1), "Content-Type", "application/sdp")
+	l2.setup("88")
+	l2.play()
+	l.request("TEARDOWN")
+	l.wantEnd()
+	l2.write(frameOf(0, rtpOf(7, 8, 9, key)))
+	p.WantPacket(1, 3)
 }
 
 // TestFailoverBusy: so is one that answers a keep-alive with 503; the answer is the
 // next one's.
 func TestFailoverBusy(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, l := watching(e, one, overTCP)
-		p.Send("GET_PARAMETER", "")
-		l.reply(l.request("GET_PARAMETER"), 503, "")
-		l2, _ := two.takesOver(true)
-		l2.reply(l2.request("GET_PARAMETER"), 200, "", "Session", "88")
-		p.Want(200)
-	})
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p, l := watching(e, one, overTCP)
+	p.Send("GET_PARAMETER", "")
+	l.reply(l.request("GET_PARAMETER"), 503, "")
+	l2, _ := two.takesOver(true)
+	l2.reply(l2.request("GET_PARAMETER"), 200, "", "Session", "88")
+	p.Want(200)
 }
 
 // TestFailoverBusyAlone: where there is no other, the answer is what it is.
 func TestFailoverBusyAlone(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one := newFake(t)
-		e := newEdge(t, quick, one.url())
-		p, l := watching(e, one, overTCP)
-		p.Send("GET_PARAMETER", "")
-		l.reply(l.request("GET_PARAMETER"), 503, "")
-		p.Want(503)
-		l.write(frameOf(0, rtpOf(1, 2, 3, key)))
-		p.WantPacket(1, 2)
-	})
+	one := newFake(t)
+	e := newEdge(t, quick, one.url())
+	p, l := watching(e, one, overTCP)
+	p.Send("GET_PARAMETER", "")
+	l.reply(l.request("GET_PARAMETER"), 503, "")
+	p.Want(503)
+	l.write(frameOf(0, rtpOf(1, 2, 3, key)))
+	p.WantPacket(1, 2)
 }
 
 // TestFailoverNot: where it is not safe, the viewer is let go, so that he knows.
 func TestFailoverNot(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		f := func(what string, dials bool, o Options, describe, offer string, headers ...string) {
-			t.Helper()
-			one, two := newFake(t), newFake(t)
-			e := newEdge(t, o, one.url(), two.url())
-			p := e.dial("/cam")
-			p.Send("DESCRIBE", "", headers...)
-			l := one.accept()
-			l.describeAs(describe)
-			p.Want(200)
-			p.Send("SETUP", "/trackID=0", append([]string{"Transport", offer}, headers...)...)
-			l.setup("77")
-			p.SetUp(p.Want(200))
-			p.Send("PLAY", "", headers...)
-			l.play()
-			p.Want(200)
-			l.reset()
-			if dials {
-				two.accept().describeAs(strings.Replace(describe, "H264", "H265", 1))
-			}
-			p.WantEnd()
-			two.nobody()
+	f := func(what string, dials bool, o Options, describe, offer string, headers ...string) {
+		t.Helper()
+		one, two := newFake(t), newFake(t)
+		e := newEdge(t, o, one.url(), two.url())
+		p := e.dial("/cam")
+		p.Send("DESCRIBE", "", headers...)
+		l := one.accept()
+		l.describeAs(describe)
+		p.Want(200)
+		p.Send("SETUP", "/trackID=0", append([]string{"Transport", offer}, headers...)...)
+		l.setup("77")
+		p.SetUp(p.Want(200))
+		p.Send("PLAY", "", headers...)
+		l.play()
+		p.Want(200)
+		l.reset()
+		if dials {
+			two.accept().describeAs(strings.Replace(describe, "H264", "H265", 1))
 		}
-		off, live := quick, quick
-		off.Failover, live.Failover = "off", "live"
-		cam := description(1)
-		f("another stream", true, quick, cam, overTCP)
-		f("off", false, off, cam, overTCP)
-		f("vod off", false, live, stored(1, "10"), overTCP)
-		f("encrypted", false, quick, cam, "RTP/SAVP/TCP;unicast;interleaved=0-1")
-		f("back channel", false, quick, cam+"m=audio 0 RTP/AVP 0\r\na=control:trackID=1\r\na=sendonly\r\n", overTCP)
-		f("digest", false, quick, cam, overTCP, "Authorization", `Digest username="u", response="x"`)
-		f("a scale that nobody can read", false, quick, cam, overTCP, "Scale", "fast")
-	})
+		p.WantEnd()
+		two.nobody()
+	}
+	off, live := quick, quick
+	off.Failover, live.Failover = "off", "live"
+	cam := description(1)
+	f("another stream", true, quick, cam, overTCP)
+	f("off", false, off, cam, overTCP)
+	f("vod off", false, live, stored(1, "10"), overTCP)
+	f("encrypted", false, quick, cam, "RTP/SAVP/TCP;unicast;interleaved=0-1")
+	f("back channel", false, quick, cam+"m=audio 0 RTP/AVP 0\r\na=control:trackID=1\r\na=sendonly\r\n", overTCP)
+	f("digest", false, quick, cam, overTCP, "Authorization", `Digest username="u", response="x"`)
+	f("a scale that nobody can read", false, quick, cam, overTCP, "Scale", "fast")
 }
 
 // TestFailoverNotSame: as are those of stored streams of other lengths, or other
 // names.
 func TestFailoverNotSame(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		f := func(had, has string) {
-			t.Helper()
-			one, two := newFake(t), newFake(t)
-			e := newEdge(t, quick, one.url(), two.url())
-			p := e.dial("/cam")
-			p.Send("DESCRIBE", "")
-			l := one.accept()
-			l.describeAs(had)
-			p.Want(200)
-			p.Send("SETUP", "/trackID=0", "Transport", overTCP)
-			l.setup("77")
-			p.SetUp(p.Want(200))
-			p.Send("PLAY", "")
-			l.play()
-			p.Want(200)
-			l.reset()
-			two.accept().describeAs(has)
-			p.WantEnd()
-		}
-		f(stored(1, "10"), stored(1, "11"))
-		f(description(1), strings.Replace(description(1), "a=control:trackID=0\r\n", "", 1)) // nobody could call it
-		f(description(1), description(2))
-		f(description(1), "none")
-	})
+	f := func(had, has string) {
+		t.Helper()
+		one, two := newFake(t), newFake(t)
+		e := newEdge(t, quick, one.url(), two.url())
+		p := e.dial("/cam")
+		p.Send("DESCRIBE", "")
+		l := one.accept()
+		l.describeAs(had)
+		p.Want(200)
+		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
+		l.setup("77")
+		p.SetUp(p.Want(200))
+		p.Send("PLAY", "")
+		l.play()
+		p.Want(200)
+		l.reset()
+		two.accept().describeAs(has)
+		p.WantEnd()
+	}
+	f(stored(1, "10"), stored(1, "11"))
+	f(description(1), strings.Replace(description(1), "a=control:trackID=0\r\n", "", 1)) // nobody could call it
+	f(description(1), description(2))
+	f(description(1), "none")
 }
 
 // TestFailoverCredentials: the edge's own hold everywhere, and so do a viewer's of
@@ -305,40 +285,38 @@ func TestFailoverNotSame(t *testing.T) {
 func TestFailoverCredentials(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := testOrigin(t, "u", "s3cret"), testOrigin(t, "u", "s3cret")
-		with := func(o string) string { return strings.Replace(o, "//", "//u:s3cret@", 1) }
-		e := newEdge(t, quick, with(one.URL()), with(two.URL()))
-		p := e.dial("/live/clock").WatchBoth()
-		fs := following(t)
-		take(p, fs, func() bool { return fs[0].packets > 20 })
-		at, other := playing(t, one, two)
-		at.Die()
-		n := fs[0].packets
-		take(p, fs, func() bool { return fs[0].packets > n+20 && other.Counts().Playing == 1 })
+	one, two := testOrigin(t, "u", "s3cret"), testOrigin(t, "u", "s3cret")
+	with := func(o string) string { return strings.Replace(o, "//", "//u:s3cret@", 1) }
+	e := newEdge(t, quick, with(one.URL()), with(two.URL()))
+	p := e.dial("/live/clock").WatchBoth()
+	fs := following(t)
+	take(p, fs, func() bool { return fs[0].packets > 20 })
+	at, other := playing(t, one, two)
+	at.Die()
+	n := fs[0].packets
+	take(p, fs, func() bool { return fs[0].packets > n+20 && other.Counts().Playing == 1 })
 
-		first, second := newFake(t), newFake(t)
-		e = newEdge(t, quick, first.url(), second.url())
-		q := e.dial("/cam")
-		basic := []string{"Authorization", "Basic dTpw"}
-		q.Send("DESCRIBE", "", basic...)
-		l := first.accept()
-		l.describe(1)
-		q.Want(200)
-		q.Send("SETUP", "/trackID=0", append([]string{"Transport", overTCP}, basic...)...)
-		l.setup("77")
-		q.SetUp(q.Want(200))
-		q.Send("PLAY", "", basic...)
-		l.play()
-		q.Want(200)
-		l.reset()
-		l2 := second.accept()
-		for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
-			req := l2.request(method)
-			if got := req.Header.Get("Authorization"); got != basic[1] {
-				t.Errorf("%s has Authorization %q", method, got)
-			}
-			l2.reply(req, 200, description(1), "Content-Type", "application/sdp", "Session", "88", "Transport", req.Header.Get("Transport"))
+	first, second := newFake(t), newFake(t)
+	e = newEdge(t, quick, first.url(), second.url())
+	q := e.dial("/cam")
+	basic := []string{"Authorization", "Basic dTpw"}
+	q.Send("DESCRIBE", "", basic...)
+	l := first.accept()
+	l.describe(1)
+	q.Want(200)
+	q.Send("SETUP", "/trackID=0", append([]string{"Transport", overTCP}, basic...)...)
+	l.setup("77")
+	q.SetUp(q.Want(200))
+	q.Send("PLAY", "", basic...)
+	l.play()
+	q.Want(200)
+	l.reset()
+	l2 := second.accept()
+	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
+		req := l2.request(method)
+		if got := req.Header.Get("Authorization"); got != basic[1] {
+			t.Errorf("%s has Authorization %q", method, got)
 		}
-	})
+		l2.reply(req, 200, description(1), "Content-Type", "application/sdp", "Session", "88", "Transport", req.Header.Get("Transport"))
+	}
 }

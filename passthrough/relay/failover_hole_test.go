@@ -7,8 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"weir/proxy/proxytest"
 )
 
 // TestFailoverTLSMute: an origin that takes the connection and says nothing of its
@@ -51,25 +49,23 @@ func TestFailoverHole(t *testing.T) {
 
 // TestFailoverHoleDial: the same with the balancer's own dials, which give up sooner.
 func TestFailoverHoleDial(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two, three := newFake(t), newFake(t), newFake(t)
-		b := balancer(t, inTurn, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(), "-origin", three.url())
-		dial := b.Dial
-		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if addr == two.addr {
-				<-ctx.Done()
-				return nil, ctx.Err()
-			}
-			return dial(ctx, network, addr)
+	one, two, three := newFake(t), newFake(t), newFake(t)
+	b := balancer(t, inTurn, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(), "-origin", three.url())
+	dial := b.Dial
+	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr == two.addr {
+			<-ctx.Done()
+			return nil, ctx.Err()
 		}
-		e := edgeOver(t, quick, "", b)
-		p, l := watching(e, one, overTCP)
-		l.write(frameOf(0, rtpOf(1, 2, 3, key)))
-		p.WantPacket(1, 2)
-		l.reset()
-		l3, _ := three.takesOver(true)
-		l3.write(frameOf(0, rtpOf(7, 8, 9, key)))
-		p.WantPacket(1, 3)
-		two.nobody()
-	})
+		return dial(context.WithoutCancel(ctx), network, addr) // only the blackholed dial may time out
+	}
+	e := edgeOver(t, quick, "", b)
+	p, l := watching(e, one, overTCP)
+	l.write(frameOf(0, rtpOf(1, 2, 3, key)))
+	p.WantPacket(1, 2)
+	l.reset()
+	l3, _ := three.takesOver(true)
+	l3.write(frameOf(0, rtpOf(7, 8, 9, key)))
+	p.WantPacket(1, 3)
+	two.nobody()
 }

@@ -97,90 +97,84 @@ func playing(t testing.TB, one, two *origintest.Origin) (at, other *origintest.O
 func TestFailoverLive(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := pairOf(t)
-		e := newEdge(t, quick, one.URL(), two.URL())
-		p := e.dial("/live/clock").WatchBoth()
-		fs := following(t)
-		for kill := range 3 {
-			n := fs[0].packets
-			take(p, fs, func() bool { return fs[0].packets > n+30 && fs[2].packets > 20 })
-			at, other := playing(t, one, two)
-			fs[0].gap, fs[2].gap = 0, 0
-			at.Die()
-			n, m := fs[0].packets, fs[2].packets
-			take(p, fs, func() bool {
-				return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
-			})
-			t.Logf("kill %d: video after %v, audio after %v, steps %d and %d", kill, fs[0].gap, fs[2].gap, fs[0].jump, fs[2].jump)
-			if err := at.Revive(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if fs[0].lost+fs[2].lost > 0 {
-			t.Errorf("%d and %d numbers are missing", fs[0].lost, fs[2].lost)
-		}
-		if n := e.places(); n != 1 {
-			t.Errorf("%d places, want 1", n)
-		}
-		p.Ask(200, "GET_PARAMETER", "")
-		p.Ask(200, "TEARDOWN", "")
-		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
-	})
-}
-
-// TestFailoverTLS: from one origin behind TLS to another.
-func TestFailoverTLS(t *testing.T) {
-	t.Parallel()
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		cert := proxytest.Certificate(t)
-		behind := func() *origintest.Origin {
-			return edgetest.Origin(t, origintest.Options{TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
-		}
-		sum := sha256.Sum256(cert.Certificate[0])
-		pin := "#fingerprint=" + hex.EncodeToString(sum[:])
-		one, two := behind(), behind()
-		e := newEdge(t, quick, one.URL()+pin, two.URL()+pin)
-		p := e.dial("/live/clock").WatchBoth()
-		fs := following(t)
-		take(p, fs, func() bool { return fs[0].packets > 50 && fs[2].packets > 10 })
+	one, two := pairOf(t)
+	e := newEdge(t, quick, one.URL(), two.URL())
+	p := e.dial("/live/clock").WatchBoth()
+	fs := following(t)
+	for kill := range 3 {
+		n := fs[0].packets
+		take(p, fs, func() bool { return fs[0].packets > n+30 && fs[2].packets > 20 })
 		at, other := playing(t, one, two)
+		fs[0].gap, fs[2].gap = 0, 0
 		at.Die()
 		n, m := fs[0].packets, fs[2].packets
 		take(p, fs, func() bool {
 			return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
 		})
-		if fs[0].lost+fs[2].lost > 0 {
-			t.Errorf("%d and %d numbers are missing", fs[0].lost, fs[2].lost)
+		t.Logf("kill %d: video after %v, audio after %v, steps %d and %d", kill, fs[0].gap, fs[2].gap, fs[0].jump, fs[2].jump)
+		if err := at.Revive(); err != nil {
+			t.Fatal(err)
 		}
+	}
+	if fs[0].lost+fs[2].lost > 0 {
+		t.Errorf("%d and %d numbers are missing", fs[0].lost, fs[2].lost)
+	}
+	if n := e.places(); n != 1 {
+		t.Errorf("%d places, want 1", n)
+	}
+	p.Ask(200, "GET_PARAMETER", "")
+	p.Ask(200, "TEARDOWN", "")
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+}
+
+// TestFailoverTLS: from one origin behind TLS to another.
+func TestFailoverTLS(t *testing.T) {
+	t.Parallel()
+	cert := proxytest.Certificate(t)
+	behind := func() *origintest.Origin {
+		return edgetest.Origin(t, origintest.Options{TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
+	}
+	sum := sha256.Sum256(cert.Certificate[0])
+	pin := "#fingerprint=" + hex.EncodeToString(sum[:])
+	one, two := behind(), behind()
+	e := newEdge(t, quick, one.URL()+pin, two.URL()+pin)
+	p := e.dial("/live/clock").WatchBoth()
+	fs := following(t)
+	take(p, fs, func() bool { return fs[0].packets > 50 && fs[2].packets > 10 })
+	at, other := playing(t, one, two)
+	at.Die()
+	n, m := fs[0].packets, fs[2].packets
+	take(p, fs, func() bool {
+		return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
 	})
+	if fs[0].lost+fs[2].lost > 0 {
+		t.Errorf("%d and %d numbers are missing", fs[0].lost, fs[2].lost)
+	}
 }
 
 // TestFailoverBeforeTheFirst: an origin dies when it has said what it will send, and has
 // sent nothing: the viewer gets what he was told of.
 func TestFailoverBeforeTheFirst(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p := e.dial("/cam")
-		p.Send("DESCRIBE", "")
-		l := one.accept()
-		l.describe(1)
-		p.Want(200)
-		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
-		l.setup("77") // of SSRC 1
-		p.SetUp(p.Want(200))
-		p.Send("PLAY", "")
-		l.playAs("npt=now-", 300, 5000)
-		p.Want(200)
-		l.reset()
-		l2, _ := two.takesOver(true)
-		l2.write(frameOf(0, rtpOf(0xbbbb, 9, 70, key)))
-		pkt := p.WantPacket(1, 300)
-		if ts := stamp(pkt); ts <= 5000 || ts > 5000+90_000*60 {
-			t.Errorf("time stamp %d, want one soon after 5000", ts)
-		}
-	})
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p := e.dial("/cam")
+	p.Send("DESCRIBE", "")
+	l := one.accept()
+	l.describe(1)
+	p.Want(200)
+	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
+	l.setup("77") // of SSRC 1
+	p.SetUp(p.Want(200))
+	p.Send("PLAY", "")
+	l.playAs("npt=now-", 300, 5000)
+	p.Want(200)
+	l.reset()
+	l2, _ := two.takesOver(true)
+	l2.write(frameOf(0, rtpOf(0xbbbb, 9, 70, key)))
+	pkt := p.WantPacket(1, 300)
+	if ts := stamp(pkt); ts <= 5000 || ts > 5000+90_000*60 {
+		t.Errorf("time stamp %d, want one soon after 5000", ts)
+	}
 }
 
 // TestFailoverSilent: an origin that plays and has gone silent is left for another,
@@ -188,24 +182,25 @@ func TestFailoverBeforeTheFirst(t *testing.T) {
 func TestFailoverSilent(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := pairOf(t)
-		e := newEdge(t, quick, one.URL(), two.URL())
-		p := e.dial("/live/clock").WatchBoth()
-		fs := following(t)
-		take(p, fs, func() bool { return fs[0].packets > 30 })
-		at, other := playing(t, one, two)
-		at.Stall(true)
-		n, m := fs[0].packets, fs[2].packets
-		take(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+30 && fs[2].packets > m+20 })
-		t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
-		if n := at.Counts().Playing; n != 0 {
-			t.Errorf("%d still play at the origin that was left", n)
-		}
-		if n := fs[0].lost + fs[2].lost; n > 0 {
-			t.Errorf("%d numbers are missing", n)
-		}
+	one, two := pairOf(t)
+	e := newEdge(t, quick, one.URL(), two.URL())
+	p := e.dial("/live/clock").WatchBoth()
+	fs := following(t)
+	take(p, fs, func() bool { return fs[0].packets > 30 })
+	at, other := playing(t, one, two)
+	at.Stall(true)
+	stalled := e.leg()
+	proxytest.WaitFor(t, "the session has moved", func() bool {
+		stalled.listen(time.Now())
+		return e.leg() != stalled
 	})
+	n, m := fs[0].packets, fs[2].packets
+	take(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+30 && fs[2].packets > m+20 })
+	t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
+	proxytest.WaitFor(t, "the stalled origin has no session", func() bool { return at.Counts().Playing == 0 })
+	if n := fs[0].lost + fs[2].lost; n > 0 {
+		t.Errorf("%d numbers are missing", n)
+	}
 }
 
 // TestFailoverSilentAlone: a viewer of an origin that is silent, and the only one,
@@ -213,23 +208,24 @@ func TestFailoverSilent(t *testing.T) {
 func TestFailoverSilentAlone(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		only := testOrigin(t, "", "")
-		e := newEdge(t, quick, only.URL())
-		p := e.dial("/live/clock").WatchBoth()
-		fs := following(t)
-		take(p, fs, func() bool { return fs[0].packets > 30 })
-		only.Stall(true)
-		l := e.leg()
-		proxytest.WaitFor(t, "another origin is looked for", func() bool { return l.patient.Load().After(time.Now().Add(seekAgain / 2)) })
-		only.Stall(false)
-		n := fs[0].packets
-		take(p, fs, func() bool { return fs[0].packets > n+50 })
-		p.Ask(200, "GET_PARAMETER", "")
-		if n := only.Counts().Connections; n != 1 {
-			t.Errorf("%d connections, want 1", n)
-		}
+	only := testOrigin(t, "", "")
+	e := newEdge(t, quick, only.URL())
+	p := e.dial("/live/clock").WatchBoth()
+	fs := following(t)
+	take(p, fs, func() bool { return fs[0].packets > 30 })
+	only.Stall(true)
+	l := e.leg()
+	proxytest.WaitFor(t, "another origin is looked for", func() bool {
+		e.relay.listen(time.Now())
+		return l.patient.Load().After(time.Now().Add(seekAgain / 2))
 	})
+	only.Stall(false)
+	n := fs[0].packets
+	take(p, fs, func() bool { return fs[0].packets > n+50 })
+	p.Ask(200, "GET_PARAMETER", "")
+	if n := only.Counts().Connections; n != 1 {
+		t.Errorf("%d connections, want 1", n)
+	}
 }
 
 // leg is that of the edge's only connection.
@@ -254,48 +250,46 @@ func legOf(t testing.TB, r *Relay) *leg {
 func TestFailoverUDP(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		for _, gone := range []bool{false, true} {
-			one, two := pairOf(t)
-			e := newEdge(t, quick, one.URL(), two.URL())
-			p := e.dial("/live/clock")
-			pair, offer := udpPair(t, "127.0.0.1")
-			p.Ask(200, "DESCRIBE", "")
-			p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
-			p.Ask(200, "PLAY", "")
-			f := &follower{t: t, what: "video"}
-			take := func(more int, done func() bool) {
-				for n := f.packets; f.packets < n+more || !done(); {
-					b := make([]byte, 2048)
-					n, err := pair.RTP.Read(b)
-					if err != nil {
-						t.Fatal(err)
-					}
-					f.packet(b[:n])
+	for _, gone := range []bool{false, true} {
+		one, two := pairOf(t)
+		e := newEdge(t, quick, one.URL(), two.URL())
+		p := e.dial("/live/clock")
+		pair, offer := udpPair(t, "127.0.0.1")
+		p.Ask(200, "DESCRIBE", "")
+		p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
+		p.Ask(200, "PLAY", "")
+		f := &follower{t: t, what: "video"}
+		take := func(more int, done func() bool) {
+			for n := f.packets; f.packets < n+more || !done(); {
+				b := make([]byte, 2048)
+				n, err := pair.RTP.Read(b)
+				if err != nil {
+					t.Fatal(err)
 				}
+				f.packet(b[:n])
 			}
-			take(30, func() bool { return true })
-			at, other := playing(t, one, two)
-			if gone {
-				p.Conn.Close()
-			}
-			f.gap = 0
-			at.Die()
-			take(30, func() bool { return other.Counts().Playing == 1 })
-			t.Logf("gone %v: video after %v", gone, f.gap)
-			if f.lost > 0 {
-				t.Errorf("%d numbers are missing", f.lost)
-			}
-			if gone {
-				q := e.dial("/live/clock")
-				q.Session = p.Session
-				q.Ask(200, "TEARDOWN", "")
-			} else {
-				p.Ask(200, "TEARDOWN", "")
-			}
-			proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
 		}
-	})
+		take(30, func() bool { return true })
+		at, other := playing(t, one, two)
+		if gone {
+			p.Conn.Close()
+		}
+		f.gap = 0
+		at.Die()
+		take(30, func() bool { return other.Counts().Playing == 1 })
+		t.Logf("gone %v: video after %v", gone, f.gap)
+		if f.lost > 0 {
+			t.Errorf("%d numbers are missing", f.lost)
+		}
+		if gone {
+			q := e.dial("/live/clock")
+			q.Session = p.Session
+			q.Ask(200, "TEARDOWN", "")
+		} else {
+			p.Ask(200, "TEARDOWN", "")
+		}
+		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+	}
 }
 
 // TestFailoverMute: an origin that answers nothing is passed over, and blamed.
@@ -316,14 +310,12 @@ func TestFailoverMute(t *testing.T) {
 
 // TestFailoverStops: the relay ends while a session moves.
 func TestFailoverStops(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, l := staged(e, one, "/cam", overTCP)
-		l.reset()
-		two.accept().request("DESCRIBE")
-		e.drain()
-		e.stop()
-		p.WantEnd()
-	})
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p, l := staged(e, one, "/cam", overTCP)
+	l.reset()
+	two.accept().request("DESCRIBE")
+	e.drain()
+	e.stop()
+	p.WantEnd()
 }

@@ -108,60 +108,46 @@ func (e *edge) at(origin string) (n int) {
 	return n
 }
 
-// bear has nobody leave an origin because it is silent.
-func (e *edge) bear() {
-	e.relay.mu.Lock()
-	defer e.relay.mu.Unlock()
-	for c := range e.relay.conns {
-		if l := c.leg.Load(); l != nil {
-			l.patient.Store(time.Now().Add(time.Hour))
-		}
-	}
-}
-
 // sessions is how many move at once in TestFailoverMany. A thousand need some 8000 files.
 var sessions = flag.Int("sessions", 40, "how many sessions move at once")
 
 // TestFailoverMany: many sessions move at once, and the origin that is left is
 // asked by a few at a time. It says how long that takes with real sockets.
 func TestFailoverMany(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		viewers := *sessions
-		one, two := newCrowd(t), newCrowd(t)
-		e := newEdge(t, quick, "rtsp://"+one.addr+"#weight=1000", "rtsp://"+two.addr) // one has all but a few at first
-		var all []*player
-		for n := range viewers {
-			all = append(all, e.dial(fmt.Sprintf("/cam%d", n)).Watch())
-			e.bear()
-		}
-		two.mu.Lock()
-		two.crush = crush{}
-		two.mu.Unlock()
-		stays := map[string]bool{} // those that are at the other one from the start
-		for _, s := range e.relay.Status().(Status).Sessions {
-			stays[s.Path] = s.Origin == two.addr
-		}
-		first, began := e.at(two.addr), time.Now()
-		one.die()
-		proxytest.WaitFor(t, "all have moved", func() bool {
-			return e.at(two.addr) == viewers
-		})
-		t.Logf("%d sessions moved in %v", viewers-first, time.Since(began))
-		for n, p := range all {
-			if p.Frame(); !stays[fmt.Sprintf("/cam%d", n)] {
-				p.Frame()
-			}
-		}
-		two.mu.Lock()
-		if c := two.crush; c.mostAsking > maxMoves || c.mostComing > maxMoves {
-			t.Errorf("%d moves and %d connections at once, want %d", c.mostAsking, c.mostComing, maxMoves)
-		}
-		two.mu.Unlock()
-		if n := e.places(); n != viewers {
-			t.Errorf("%d places, want %d", n, viewers)
-		}
-		for _, p := range all {
-			p.Conn.Close()
-		}
+	viewers := *sessions
+	one, two := newCrowd(t), newCrowd(t)
+	e := newEdge(t, quick, "rtsp://"+one.addr+"#weight=1000", "rtsp://"+two.addr) // one has all but a few at first
+	var all []*player
+	for n := range viewers {
+		all = append(all, e.dial(fmt.Sprintf("/cam%d", n)).Watch())
+	}
+	two.mu.Lock()
+	two.crush = crush{}
+	two.mu.Unlock()
+	stays := map[string]bool{} // those that are at the other one from the start
+	for _, s := range e.relay.Status().(Status).Sessions {
+		stays[s.Path] = s.Origin == two.addr
+	}
+	first, began := e.at(two.addr), time.Now()
+	one.die()
+	proxytest.WaitFor(t, "all have moved", func() bool {
+		return e.at(two.addr) == viewers
 	})
+	t.Logf("%d sessions moved in %v", viewers-first, time.Since(began))
+	for n, p := range all {
+		if p.Frame(); !stays[fmt.Sprintf("/cam%d", n)] {
+			p.Frame()
+		}
+	}
+	two.mu.Lock()
+	if c := two.crush; c.mostAsking > maxMoves || c.mostComing > maxMoves {
+		t.Errorf("%d moves and %d connections at once, want %d", c.mostAsking, c.mostComing, maxMoves)
+	}
+	two.mu.Unlock()
+	if n := e.places(); n != viewers {
+		t.Errorf("%d places, want %d", n, viewers)
+	}
+	for _, p := range all {
+		p.Conn.Close()
+	}
 }

@@ -27,40 +27,38 @@ func tlsOrigin(t testing.TB) (o *origintest.Origin, origin string) {
 func TestFailoverTLSTrust(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, first := tlsOrigin(t)
-		two, second := tlsOrigin(t)
-		stranger, _ := tlsOrigin(t)
-		if !strings.HasPrefix(first, "rtsps://") {
-			t.Fatalf("the origin is %s", first)
+	one, first := tlsOrigin(t)
+	two, second := tlsOrigin(t)
+	stranger, _ := tlsOrigin(t)
+	if !strings.HasPrefix(first, "rtsps://") {
+		t.Fatalf("the origin is %s", first)
+	}
+	_, ca, _ := strings.Cut(first, "#")
+	e := newEdge(t, quick, first, stranger.URL()+"#"+ca, second)
+	p := e.dial("/live/clock").WatchBoth()
+	fs := following(t)
+	for kill := range 2 {
+		n, m := fs[0].packets, fs[2].packets
+		take(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 })
+		at, other := playing(t, one, two)
+		fs[0].gap = 0
+		at.Die()
+		n, m = fs[0].packets, fs[2].packets
+		take(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 && other.Counts().Playing == 1 })
+		t.Logf("kill %d: video after %v", kill, fs[0].gap)
+		if err := at.Revive(); err != nil {
+			t.Fatal(err)
 		}
-		_, ca, _ := strings.Cut(first, "#")
-		e := newEdge(t, quick, first, stranger.URL()+"#"+ca, second)
-		p := e.dial("/live/clock").WatchBoth()
-		fs := following(t)
-		for kill := range 2 {
-			n, m := fs[0].packets, fs[2].packets
-			take(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 })
-			at, other := playing(t, one, two)
-			fs[0].gap = 0
-			at.Die()
-			n, m = fs[0].packets, fs[2].packets
-			take(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 && other.Counts().Playing == 1 })
-			t.Logf("kill %d: video after %v", kill, fs[0].gap)
-			if err := at.Revive(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if n := fs[0].lost + fs[2].lost; n > 0 {
-			t.Errorf("%d numbers are missing", n)
-		}
-		if n := stranger.Counts().Playing; n > 0 {
-			t.Errorf("an origin that nobody vouches for has %d sessions", n)
-		}
-		if n := e.places(); n != 1 {
-			t.Errorf("%d places, want 1", n)
-		}
-	})
+	}
+	if n := fs[0].lost + fs[2].lost; n > 0 {
+		t.Errorf("%d numbers are missing", n)
+	}
+	if n := stranger.Counts().Playing; n > 0 {
+		t.Errorf("an origin that nobody vouches for has %d sessions", n)
+	}
+	if n := e.places(); n != 1 {
+		t.Errorf("%d places, want 1", n)
+	}
 }
 
 // pairOnOne is two sessions on one connection, a track each, on channels 0 and 2.
@@ -91,90 +89,86 @@ func pairOnOne(e *edge, f *fake) (p *player, sessions [2]string, l *fakeLink) {
 // TestFailoverTwoSessions: both sessions of a connection move, each with its track,
 // its channel and its numbers.
 func TestFailoverTwoSessions(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, sessions, l := pairOnOne(e, one)
-		l.write(append(frameOf(0, rtpOf(1, 10, 3, key)), frameOf(2, rtpOf(2, 20, 3, key))...))
-		p.WantFrame(0, rtpOf(1, 10, 3, key))
-		p.WantFrame(2, rtpOf(2, 20, 3, key))
-		l.reset()
-		l2 := two.accept()
-		l2.describe(2)
-		ids, at := map[string]string{}, map[string]byte{} // of tracks
-		for n := range 2 {
-			req := l2.setup("8" + string(rune('0'+n)))
-			if req.Header.Get("Session") != "" {
-				t.Errorf("a session is set up inside %s", req.Header.Get("Session"))
-			}
-			track := req.URL[strings.LastIndex(req.URL, "/"):]
-			ids[track] = "8" + string(rune('0'+n))
-			at[track] = byte(parseTransports(req.Header.Get("Transport"))[0].Channels[0])
+	one, two := newFake(t), newFake(t)
+	e := newEdge(t, quick, one.url(), two.url())
+	p, sessions, l := pairOnOne(e, one)
+	l.write(append(frameOf(0, rtpOf(1, 10, 3, key)), frameOf(2, rtpOf(2, 20, 3, key))...))
+	p.WantFrame(0, rtpOf(1, 10, 3, key))
+	p.WantFrame(2, rtpOf(2, 20, 3, key))
+	l.reset()
+	l2 := two.accept()
+	l2.describe(2)
+	ids, at := map[string]string{}, map[string]byte{} // of tracks
+	for n := range 2 {
+		req := l2.setup("8" + string(rune('0'+n)))
+		if req.Header.Get("Session") != "" {
+			t.Errorf("a session is set up inside %s", req.Header.Get("Session"))
 		}
-		if len(ids) != 2 {
-			t.Fatalf("tracks %v are set up", ids)
+		track := req.URL[strings.LastIndex(req.URL, "/"):]
+		ids[track] = "8" + string(rune('0'+n))
+		at[track] = byte(parseTransports(req.Header.Get("Transport"))[0].Channels[0])
+	}
+	if len(ids) != 2 {
+		t.Fatalf("tracks %v are set up", ids)
+	}
+	for range 2 {
+		l2.play()
+	}
+	l2.write(append(frameOf(at["/trackID=0"], rtpOf(5, 50, 3, key)), frameOf(at["/trackID=1"], rtpOf(6, 60, 3, key))...))
+	for _, want := range []struct {
+		channel byte
+		ssrc    uint32
+		seq     uint16
+	}{{0, 1, 11}, {2, 2, 21}} {
+		if ch, pkt := p.Frame(); ch != want.channel || string(pkt[8:12]) != string(rtpOf(want.ssrc, 0, 0, key)[8:12]) || pkt[3] != byte(want.seq) {
+			t.Errorf("channel %d: %x, want %+v", ch, pkt, want)
 		}
-		for range 2 {
-			l2.play()
+	}
+	for n, s := range sessions {
+		p.Session = s
+		p.Send("TEARDOWN", "")
+		req := l2.request("TEARDOWN")
+		if want := ids["/trackID="+string(rune('0'+n))]; req.Header.Get("Session") != want {
+			t.Errorf("session %d ends as %s, want %s", n, req.Header.Get("Session"), want)
 		}
-		l2.write(append(frameOf(at["/trackID=0"], rtpOf(5, 50, 3, key)), frameOf(at["/trackID=1"], rtpOf(6, 60, 3, key))...))
-		for _, want := range []struct {
-			channel byte
-			ssrc    uint32
-			seq     uint16
-		}{{0, 1, 11}, {2, 2, 21}} {
-			if ch, pkt := p.Frame(); ch != want.channel || string(pkt[8:12]) != string(rtpOf(want.ssrc, 0, 0, key)[8:12]) || pkt[3] != byte(want.seq) {
-				t.Errorf("channel %d: %x, want %+v", ch, pkt, want)
-			}
-		}
-		for n, s := range sessions {
-			p.Session = s
-			p.Send("TEARDOWN", "")
-			req := l2.request("TEARDOWN")
-			if want := ids["/trackID="+string(rune('0'+n))]; req.Header.Get("Session") != want {
-				t.Errorf("session %d ends as %s, want %s", n, req.Header.Get("Session"), want)
-			}
-			l2.reply(req, 200, "")
-			p.Want(200)
-		}
-		proxytest.WaitFor(t, "the places are free", func() bool { return e.places() == 0 })
-	})
+		l2.reply(req, 200, "")
+		p.Want(200)
+	}
+	proxytest.WaitFor(t, "the places are free", func() bool { return e.places() == 0 })
 }
 
 // TestFailoverTwoSessionsNot: where one of them cannot move, neither does, and what
 // the next origin has of them is ended there.
 func TestFailoverTwoSessionsNot(t *testing.T) {
-	proxytest.Tries(t, 3, func(t testing.TB) {
-		f := func(what string, next func(*fakeLink)) {
-			t.Helper()
-			one, two := newFake(t), newFake(t)
-			e := newEdge(t, quick, one.url(), two.url())
-			p, _, l := pairOnOne(e, one)
-			l.reset()
-			l2 := two.accept()
-			l2.describe(2)
-			next(l2)
-			l2.wantEnd()
-			p.WantEnd()
-			proxytest.WaitFor(t, what+": the places are free", func() bool { return e.places() == 0 })
+	f := func(what string, next func(*fakeLink)) {
+		t.Helper()
+		one, two := newFake(t), newFake(t)
+		e := newEdge(t, quick, one.url(), two.url())
+		p, _, l := pairOnOne(e, one)
+		l.reset()
+		l2 := two.accept()
+		l2.describe(2)
+		next(l2)
+		l2.wantEnd()
+		p.WantEnd()
+		proxytest.WaitFor(t, what+": the places are free", func() bool { return e.places() == 0 })
+	}
+	f("the second is refused", func(l *fakeLink) {
+		l.setup("80")
+		l.reply(l.request("SETUP"), 453, "")
+		if got := l.request("TEARDOWN").Header.Get("Session"); got != "80" {
+			t.Errorf("session %s is ended", got)
 		}
-		f("the second is refused", func(l *fakeLink) {
-			l.setup("80")
-			l.reply(l.request("SETUP"), 453, "")
-			if got := l.request("TEARDOWN").Header.Get("Session"); got != "80" {
-				t.Errorf("session %s is ended", got)
-			}
-		})
-		f("both have one name", func(l *fakeLink) {
-			l.setup("80")
-			l.setup("80")
-			l.request("TEARDOWN")
-		})
-		f("the second does not play", func(l *fakeLink) {
-			l.setup("80")
-			l.setup("81")
-			l.play()
-			l.reply(l.request("PLAY"), 453, "")
-		})
+	})
+	f("both have one name", func(l *fakeLink) {
+		l.setup("80")
+		l.setup("80")
+		l.request("TEARDOWN")
+	})
+	f("the second does not play", func(l *fakeLink) {
+		l.setup("80")
+		l.setup("81")
+		l.play()
+		l.reply(l.request("PLAY"), 453, "")
 	})
 }

@@ -43,7 +43,7 @@ func newEdge(t testing.TB, o Options, origins ...string) *edge {
 func tellingEdge(t testing.TB, o *origintest.Origin) *edge {
 	t.Helper()
 	e := newEdge(t, quick, o.URL())
-	e.relay.farewell = proxytest.Patience
+	e.relay.timing.teardown = proxytest.Patience
 	return e
 }
 
@@ -57,6 +57,10 @@ func edgeOver(t testing.TB, o Options, listen string, up proxy.Upstream) *edge {
 	var err error
 	if e.relay, err = New(o, env); err != nil {
 		t.Fatal(err)
+	}
+	const long = proxytest.Patience // the default limits are tested with a fake clock
+	e.relay.timing = timing{
+		stallCheck: time.Hour, teardown: farewell, queue: long, move: long, step: long, firstResponse: long,
 	}
 	f, drain := edgetest.Front(t, front.Options{RTSP: cmp.Or(listen, proxytest.Host()+":0")}, e.relay, e.gate)
 	e.addr = f.RTSPAddr().String()

@@ -145,7 +145,7 @@ func (c *conn) connect(ctx context.Context, want proxy.Want) (link *proxy.Link, 
 		if link, err = c.r.Env.Upstream.DialRTSP(ctx, want); err != nil {
 			return nil, nil, cmp.Or(failed, err) // who was there says more than that nobody is left
 		}
-		if nc, err = handshake(ctx, link, min(stepLimit, c.r.opt.Timeout/2)); err == nil {
+		if nc, err = handshake(ctx, link, min(c.r.timing.step, c.r.opt.Timeout/2)); err == nil {
 			return link, nc, nil
 		}
 		link.Fail(err)

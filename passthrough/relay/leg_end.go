@@ -239,7 +239,7 @@ func (l *leg) close() {
 	for _, s := range l.list() {
 		l.dismiss(s)
 	}
-	t := time.NewTimer(l.r.farewell)
+	t := time.NewTimer(l.r.timing.teardown)
 	defer t.Stop()
 	select {
 	case <-l.hush():

@@ -12,7 +12,7 @@ import (
 // enter has the next origin play, gives it what the viewers have asked meanwhile,
 // and makes it the sessions' place. Media comes from the first PLAY on.
 func (m *move) enter(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, moveLimit)
+	ctx, cancel := context.WithTimeout(ctx, m.old.r.timing.move)
 	defer cancel()
 	now := time.Now()
 	for _, st := range m.stand {
@@ -33,7 +33,7 @@ func (m *move) enter(ctx context.Context) error {
 
 // play has a session go on.
 func (m *move) play(ctx context.Context, st *standing) error {
-	ctx, cancel := context.WithTimeout(ctx, stepLimit)
+	ctx, cancel := context.WithTimeout(ctx, m.old.r.timing.step)
 	defer cancel()
 	st.s.mu.Lock()
 	saved := st.s.play.request

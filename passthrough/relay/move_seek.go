@@ -53,7 +53,7 @@ func (m *move) seek(ctx, life context.Context) error {
 func (m *move) turn(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	end := m.until
 	if end.IsZero() {
-		end = m.began.Add(turnLimit)
+		end = m.began.Add(m.old.r.timing.queue)
 	}
 	waits, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
@@ -61,7 +61,7 @@ func (m *move) turn(ctx context.Context) (context.Context, context.CancelFunc, e
 		return nil, nil, err
 	}
 	if m.until.IsZero() {
-		m.until = time.Now().Add(moveLimit)
+		m.until = time.Now().Add(m.old.r.timing.move)
 	}
 	ctx, cancel = context.WithDeadline(ctx, m.until)
 	return ctx, cancel, nil
@@ -69,7 +69,7 @@ func (m *move) turn(ctx context.Context) (context.Context, context.CancelFunc, e
 
 // prepare has the next origin describe the stream and set up the sessions.
 func (m *move) prepare(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, stepLimit)
+	ctx, cancel := context.WithTimeout(ctx, m.old.r.timing.step)
 	defer cancel()
 	if err := m.describe(ctx); err != nil {
 		return err
@@ -112,7 +112,7 @@ func (m *move) hurry(ctx context.Context, ex *exchange) (*wire.Response, error) 
 	if m.tried.calm || !proxy.OriginsOf(m.old.r.Env.Upstream).Others(m.old.conn.rc.Viewer.Path, m.tried.avoid...) {
 		return m.ask(ctx, ex)
 	}
-	hasty, cancel := context.WithTimeout(ctx, hastyLimit)
+	hasty, cancel := context.WithTimeout(ctx, m.old.r.timing.firstResponse)
 	defer cancel()
 	res, err := m.ask(hasty, ex)
 	if hasty.Err() != nil && ctx.Err() == nil {

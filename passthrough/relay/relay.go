@@ -121,15 +121,27 @@ type Relay struct {
 	Forward   *forward.Handler // HTTP
 	id        string           // in Via
 	began     time.Time
-	inboxes   sync.Pool     // of *inbox
-	moveTurns moveTurns     // of moves
-	farewell  time.Duration // the constant, but in tests
+	inboxes   sync.Pool // of *inbox
+	moveTurns moveTurns // of moves
+	timing    timing
 
 	mu       sync.Mutex
 	sessions map[string]*session // by the id that the viewer knows
 	conns    map[*conn]struct{}
 	stopped  bool
 	idle     chan struct{} // closed when the last conn has gone, once stopped
+}
+
+// timing holds the time limits that have no flag. Tests on real sockets extend them, so that a busy machine does not
+// look like a slow origin.
+type timing struct {
+	stallCheck, teardown             time.Duration
+	queue, move, step, firstResponse time.Duration // of a migration
+}
+
+var defaultTiming = timing{
+	stallCheck: quietEvery, teardown: farewell,
+	queue: turnLimit, move: moveLimit, step: stepLimit, firstResponse: hastyLimit,
 }
 
 var (
@@ -143,7 +155,7 @@ func New(o Options, env proxy.Env) (*Relay, error) {
 		return nil, err
 	}
 	r := &Relay{opt: o, Env: env, log: env.Log.Named("relay"), id: "weir-" + strings.ToLower(rand.Text()[:10]),
-		began: time.Now(), sessions: map[string]*session{}, conns: map[*conn]struct{}{}, idle: make(chan struct{}), farewell: farewell}
+		began: time.Now(), sessions: map[string]*session{}, conns: map[*conn]struct{}{}, idle: make(chan struct{}), timing: defaultTiming}
 	r.inboxes.New = newInbox
 	r.moveTurns.byOrigin = map[string]*originTurns{}
 	r.Forward = forward.New(forward.Options{Upstream: env.Upstream, ID: r.id, Lag: o.Lag, Timeout: o.Timeout, Log: r.log})
@@ -162,7 +174,7 @@ const lookEvery = time.Second
 func (r *Relay) Run(ctx context.Context) error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
-	quiet := time.NewTicker(quietEvery)
+	quiet := time.NewTicker(r.timing.stallCheck)
 	defer quiet.Stop()
 	var looks sync.WaitGroup
 	defer looks.Wait()
