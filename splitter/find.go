@@ -27,6 +27,7 @@ func (s *Splitter) attend(ctx context.Context, path string) {
 
 // runFeed is a feed's life, and what is left of it.
 func (s *Splitter) runFeed(ctx context.Context, f *feed) {
+	defer proxy.Recover(f.log, proxy.ScopeSource, func(error) { s.forget(f) }) // from closing the outputs
 	f.run(ctx)
 	f.releaseAllowance()
 	if f.err == nil {
@@ -44,27 +45,31 @@ const takeWithin = time.Second
 
 // note forgets a feed that has ended, and remembers why if it never was one.
 func (s *Splitter) note(f *feed) {
+	if s.forget(f) && f.err != nil && !errors.Is(f.err, errStored) {
+		s.complain(f.name, f.err)
+	}
+}
+
+// forget removes an ended feed and caches its error. It reports false if a newer feed has replaced it.
+func (s *Splitter) forget(f *feed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f.err == nil {
 		s.memory.complaints.Remove(f.name)
 	}
 	if s.feeds[f.name] != f {
-		return // another has taken its place: what this one has to say is old
+		return false
 	}
 	delete(s.feeds, f.name)
-	if f.err == nil {
-		return
+	if f.err != nil {
+		s.memory.judge(f.name, f.err)
 	}
-	if !errors.Is(f.err, errStored) {
-		s.complain(f.name, f.err)
-	}
-	s.memory.judge(f.name, f.err)
+	return true
 }
 
 // complain says why a path has no feed. Paths that viewers invent are kept out of the
 // log, and so is what has been said before: a camera that is off is asked for again and
-// again. s.mu is held.
+// again.
 func (s *Splitter) complain(n name, err error) {
 	level := zap.InfoLevel
 	reason := proxy.Refused(err).Reason
@@ -137,6 +142,10 @@ func (s *Splitter) findCharged(ctx context.Context, n name, direct bool, release
 func (s *Splitter) takeInTurn(ctx context.Context, n name, direct bool, release func()) (f *feed, fresh bool, err error) {
 	for {
 		f, fresh, err = s.take(n, direct, release)
+		if errors.Is(err, errQueries) {
+			s.log.Warn("viewers ask for more queries of a path than it may have; if some make no difference, add them to -cache.ignore-query",
+				zap.String("path", n.path), zap.Int("streams", maxQueries))
+		}
 		if full := (*crowding)(nil); !errors.As(err, &full) {
 			return f, fresh, err
 		} else if !wait(ctx, full.opened) {

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"go.uber.org/zap"
-
 	"weir/proxy"
 )
 
@@ -57,8 +55,6 @@ func (s *Splitter) room(n name) (wait *feed, err error) {
 		}
 	}
 	if watched >= maxQueries {
-		s.log.Warn("viewers ask for more queries of a path than it may have; if some make no difference, add them to -cache.ignore-query",
-			zap.String("path", n.path), zap.Int("streams", watched))
 		return nil, &proxy.Refusal{Reason: proxy.TooMany, Err: errQueries}
 	}
 	if watched+opening < maxQueries {

@@ -74,7 +74,10 @@ type Splitter struct {
 	decoder   *still.Decoder
 }
 
-var _ proxy.Mode = (*Splitter)(nil)
+var (
+	_ proxy.Mode   = (*Splitter)(nil)
+	_ proxy.Pinger = (*Splitter)(nil)
+)
 
 // New makes a splitter and binds its UDP ports.
 func New(o Options, env proxy.Env) (*Splitter, error) {
@@ -164,6 +167,12 @@ func (s *Splitter) Ready() error {
 		}
 	}
 	return nil
+}
+
+// Ping implements proxy.Pinger. It takes the locks that a new stream or viewer needs.
+func (s *Splitter) Ping() {
+	s.met.streams.sent()
+	s.viewers()
 }
 
 func (s *Splitter) list() []*feed {
