@@ -30,7 +30,7 @@ type sink struct {
 	wg    sync.WaitGroup
 }
 
-func newSink(b *testing.B) *sink {
+func newSink(b testing.TB) *sink {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		b.Fatal(err)
@@ -48,7 +48,7 @@ func newSink(b *testing.B) *sink {
 	return d
 }
 
-func (d *sink) add(b *testing.B, c *net.TCPConn) {
+func (d *sink) add(b testing.TB, c *net.TCPConn) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		b.Fatal(err)
@@ -75,8 +75,8 @@ func (d *sink) run() {
 }
 
 // wait returns when so much has come in all.
-func (d *sink) wait(b *testing.B, bytes int64) {
-	for deadline := time.Now().Add(10 * time.Second); d.bytes.Load() < bytes; runtime.Gosched() {
+func (d *sink) wait(b testing.TB, bytes int64) {
+	for deadline := time.Now().Add(proxytest.Patience); d.bytes.Load() < bytes; runtime.Gosched() {
 		if time.Now().After(deadline) {
 			b.Fatalf("%d of %d bytes came", d.bytes.Load(), bytes)
 		}
@@ -93,7 +93,7 @@ func cpu(b *testing.B) time.Duration {
 }
 
 // crowd makes viewers over TCP that play, with these channels, and are served by no worker.
-func crowd(b *testing.B, viewers int, channels []int) (cam *proxytest.Camera, all []flow.Receiver, d *sink) {
+func crowd(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, all []flow.Receiver, d *sink) {
 	s := newTestSplitter(b, Options{})
 	s.log, s.pool = zap.NewNop(), flow.NewPool(1, 0)
 	f, cam := feedOf(b, s, time.Now())
@@ -170,4 +170,22 @@ func BenchmarkFanout(b *testing.B) {
 		f("tcp", viewers, []int{0, 2})
 	}
 	f("tcp-mapped", 100, []int{2, 0})
+}
+
+// The fan-out allocates nothing for a viewer: a frame costs 50 viewers no more allocations than one.
+func TestFanoutAllocations(t *testing.T) {
+	allocations := func(viewers int) float64 {
+		cam, all, d := crowd(t, viewers, []int{0, 2})
+		return testing.AllocsPerRun(100, func() {
+			want := d.bytes.Load() + int64(viewers)*4*(1012+frame)
+			cam.Picture(false, 4, time.Now())
+			for _, r := range all {
+				r.Flush(nil)
+			}
+			d.wait(t, want)
+		})
+	}
+	if one, many := allocations(1), allocations(50); many > one+1 {
+		t.Errorf("%v allocations per frame for 50 viewers, %v for one", many, one)
+	}
 }

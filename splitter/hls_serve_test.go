@@ -125,3 +125,23 @@ func TestPlaylistOfOrigin(t *testing.T) {
 		t.Errorf("a reload that waits: got %q, want the origin's", got)
 	}
 }
+
+func TestHLSHitAllocations(t *testing.T) {
+	e, url, origin := newWeb(t, edgeOptions(), &files{}, proxy.Open)
+	segment := clock + "/" + lines(text(t, get(t, url+clock+"/weir_plain.m3u8")))[0]
+	origin.Stall(true) // the segment stays listed, and the pull allocates nothing
+	req := &proxy.Plain{Path: segment, Viewer: &proxy.Viewer{
+		Path: segment, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1",
+	}}
+	n := testing.AllocsPerRun(1000, func() {
+		h := e.Hit(req)
+		if h == nil {
+			t.Fatal("the request missed the fast path")
+		}
+		h.Wait(t.Context())
+		h.Done(0)
+	})
+	if n > 10 { // 9 without the race detector
+		t.Errorf("%v allocations per segment, want at most 10", n)
+	}
+}
