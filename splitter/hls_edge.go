@@ -11,7 +11,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/splitter/dash"
@@ -24,9 +27,12 @@ type edgeHLS struct {
 	edge   string // as in proxy.Link.Origin
 	edges  proxy.Edges
 	feed   name
+	log    *zap.Logger
 	ctx    context.Context // of what is asked for: whoever was the first to ask may leave
 	stop   context.CancelFunc
 	asking *sync.WaitGroup // the output's
+
+	reading atomic.Int64 // bytes reserved for the responses that are being read
 
 	mu       sync.Mutex
 	known    hls.Continuity
@@ -57,7 +63,9 @@ const (
 	edgeMemory = time.Minute
 	// passageFresh is how long an answer is given to others that changes at any time.
 	passageFresh = 250 * time.Millisecond
-	// maxEdgeAnswer is the longest answer, in bytes: more than segments have.
+	// maxEdgeRequests bounds the requests that are pending or cached. Clients can invent names and directives.
+	maxEdgeRequests = 1024
+	// maxEdgeAnswer bounds the bytes of all responses that are being read at once. No segment is that large.
 	maxEdgeAnswer = 256 << 20
 	// maxPassages is how many bytes of answers are kept for others when a new question is asked. One segment or playlist
 	// may be asked for by many names.
@@ -72,7 +80,7 @@ func (r *hlsOutput) elsewhere(terms hls.Continuity) maker {
 		return nil
 	}
 	ctx, stop := context.WithCancel(context.Background()) // close ends it
-	return &edgeHLS{edge: edge, edges: edges, feed: r.feed.name, ctx: ctx, stop: stop, asking: &r.asking, known: terms, passages: map[string]*passage{}}
+	return &edgeHLS{edge: edge, edges: edges, feed: r.feed.name, log: r.feed.log, ctx: ctx, stop: stop, asking: &r.asking, known: terms, passages: map[string]*passage{}}
 }
 
 func (e *edgeHLS) work() bool { return false }
@@ -92,7 +100,7 @@ func (e *edgeHLS) terms() hls.Continuity {
 func (e *edgeHLS) ask(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	about := url.Values{}
 	for _, directive := range []string{"_HLS_msn", "_HLS_part"} {
-		if v := query.Get(directive); v != "" {
+		if v := query.Get(directive); v != "" && strings.HasSuffix(name, ".m3u8") {
 			about.Set(directive, v)
 		}
 	}
@@ -115,7 +123,10 @@ func (e *edgeHLS) passage(name, query string) *passage {
 	}
 	e.forget(now)
 	p := &passage{came: make(chan struct{}), err: errElsewhere}
-	if e.ctx.Err() != nil {
+	if len(e.passages) >= maxEdgeRequests {
+		p.err = hls.ErrLate
+	}
+	if e.ctx.Err() != nil || len(e.passages) >= maxEdgeRequests {
 		close(p.came)
 		return p
 	}
@@ -160,6 +171,7 @@ func (p *passage) size() int {
 // fetch asks the other edge.
 func (e *edgeHLS) fetch(p *passage, name, query string) {
 	defer close(p.came)
+	defer proxy.Recover(e.log, proxy.ScopePackager, nil) // p.err is still errElsewhere
 	p.a, p.err = e.get(name, query)
 	p.until = time.Now().Add(passageFresh)
 	if p.err == nil && p.a.Keeps > 0 {
@@ -190,11 +202,27 @@ func (e *edgeHLS) get(name, query string) (*hls.Response, error) {
 	if err := refusedBy(res); err != nil {
 		return nil, err
 	}
-	b, err := io.ReadAll(io.LimitReader(res.Body, maxEdgeAnswer))
+	b, err := e.read(res)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errElsewhere, err)
+		return nil, err
 	}
 	return &hls.Response{Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: keeps(res.Header.Get("Cache-Control"))}, nil
+}
+
+// read returns the body of a response. Edges always state its length.
+func (e *edgeHLS) read(res *http.Response) ([]byte, error) {
+	if res.ContentLength < 0 {
+		return nil, errNever
+	}
+	defer e.reading.Add(-res.ContentLength)
+	if e.reading.Add(res.ContentLength) > maxEdgeAnswer || res.ContentLength > maxEdgeAnswer {
+		return nil, hls.ErrLate
+	}
+	b := make([]byte, res.ContentLength)
+	if _, err := io.ReadFull(res.Body, b); err != nil {
+		return nil, fmt.Errorf("%w: %w", errElsewhere, err)
+	}
+	return b, nil
 }
 
 // refusedBy reads what refuseHLS has said; nil for an answer.

@@ -59,6 +59,9 @@ func (r *hlsOutput) enter(v *proxy.Viewer) (*player, error) {
 	if p := r.players.take(v); p != nil {
 		return p, nil
 	}
+	if r.players.isFull() {
+		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: playerGone}
+	}
 	p := &player{watcher: watcher{viewer: v, since: time.Now()}}
 	if !r.feed.join(&p.watcher) {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
@@ -212,3 +215,6 @@ func (r *hlsOutput) close() {
 		(*m).close()
 	}
 }
+
+// Abort implements flow.Aborter. The next request starts a new packager.
+func (r *hlsOutput) Abort(error) { r.over() }

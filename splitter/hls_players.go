@@ -71,3 +71,12 @@ func (s *hlsPlayers) dismiss(since time.Time) (gone []*player, left int) {
 	}
 	return gone, len(s.players)
 }
+
+// maxPlayers bounds the players of one feed. A client that varies its User-Agent creates one with each request.
+const maxPlayers = 100_000
+
+func (s *hlsPlayers) isFull() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.players) >= maxPlayers
+}
