@@ -86,6 +86,7 @@ func newFeed(n name, s *Splitter) *feed {
 	if n.query != "" {
 		f.log = f.log.With(zap.String("query", n.shown()))
 	}
+	f.pull.log = f.log
 	f.mp4Output.feed, f.mp4Output.kind, f.hlsOutput.feed, f.hlsOutput.kept = f, mp4Kind, f, s.memory.promised
 	f.apart.feed = f
 	f.transport.feed, f.transport.kind = f, transportKind
@@ -101,12 +102,31 @@ func newFeed(n name, s *Splitter) *feed {
 // run is the life of a feed. It returns when nobody wants it any more, when its
 // source stays away too long or comes back as something else, or when ctx ends.
 func (f *feed) run(ctx context.Context) {
+	gaveUp, err := f.follow(ctx)
+	if !f.opens() {
+		f.end(ctx, gaveUp)
+		return
+	}
+	if f.flow != nil {
+		f.flow.End(time.Now())
+	}
+	f.err = err
+	f.setState("ended", "")
+	close(f.opened)
+}
+
+// follow pulls the stream until it ends. The error is why the feed could not be opened, or a recovered panic.
+func (f *feed) follow(ctx context.Context) (gaveUp bool, err error) {
+	defer proxy.Recover(f.log, proxy.ScopeSource, func(cause error) {
+		gaveUp, err = true, &proxy.Refusal{Reason: proxy.OriginBad, Err: cause}
+		if pl := f.pull.current; pl != nil {
+			defer proxy.Recover(f.log, proxy.ScopeSource, nil)
+			pl.close()
+		}
+	})
 	pl, err := f.open(ctx)
 	if err != nil {
-		f.err = err
-		f.setState("ended", "")
-		close(f.opened)
-		return
+		return false, err
 	}
 	f.touch() // they may have waited for longer than the grace
 	f.s.met.streams.begin(f)
@@ -123,7 +143,7 @@ func (f *feed) run(ctx context.Context) {
 		f.log.Warn("feed away", zap.String("origin", pl.link.Origin), zap.Error(err))
 		pl = f.reopen(ctx)
 	}
-	f.end(ctx, pl == nil)
+	return pl == nil, nil
 }
 
 // open makes the first pull, which tells what the feed is. Who dies before he plays has not the last word if there
@@ -225,6 +245,7 @@ func (f *feed) play(ctx context.Context, pl *pull) error {
 	defer pl.close()
 	began := time.Now()
 	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	unwanted := make(chan struct{})
 	go f.waitUnwanted(ctx, cancel, unwanted)
 	err := pl.watch(ctx)

@@ -101,6 +101,7 @@ func (pl *pull) begin() {
 
 func (pl *pull) run(ctx context.Context) {
 	defer close(pl.ended)
+	defer proxy.Recover(pl.of.log, proxy.ScopeSource, func(cause error) { pl.err = cause })
 	pl.err = pl.reader.run(ctx)
 }
 
@@ -116,8 +117,9 @@ func (pl *pull) arrived(medium int, now time.Time) *flow.Flow {
 
 // close ends the session at the origin, and returns when nothing comes from there any more.
 func (pl *pull) close() {
+	pl.of.current = nil
+	defer pl.link.Close()
 	pl.end()
-	pl.link.Close()
 }
 
 func (pl *pull) end() {

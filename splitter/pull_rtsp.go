@@ -57,6 +57,7 @@ func (pl *pull) handOver() *proxy.Found {
 		pl.close()
 		return nil
 	}
+	pl.of.current = nil
 	link := *pl.link
 	link.URL = r.given
 	return &proxy.Found{Link: &link, Conn: conn, Query: pl.of.query, Answer: answer, CSeq: cseq}

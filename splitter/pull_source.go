@@ -18,7 +18,7 @@ var _ sources.Sink = (*sourceReader)(nil)
 
 // describe implements reader.
 func (r *sourceReader) describe(ctx context.Context) (s *sdp.Session, err error) {
-	if r.source, err = sources.Open(ctx, r.pl.link); err != nil {
+	if r.source, err = sources.OpenLogged(ctx, r.pl.link, r.pl.of.log); err != nil {
 		return nil, err
 	}
 	if p, ok := r.source.(sources.Partial); ok {

@@ -23,6 +23,7 @@ type puller struct {
 	query     string // of viewers: part of the stream's name
 	upstream  proxy.Upstream
 	log       *zap.Logger
+	current   *pull // the pull that is open, to be closed after a panic; nil for none
 	logins    *loginBackoff
 	transport string           // "tcp", "udp" or "auto"
 	timeout   time.Duration    // for each answer, and for the silence of a source
@@ -124,6 +125,7 @@ func (p *puller) try(ctx context.Context, w proxy.Want, target *url.URL) (*pull,
 	if !link.RTSP() {
 		pl.reader = &sourceReader{pl: pl}
 	}
+	p.current = pl
 	if err := p.logins.check(p.path, link); err != nil {
 		pl.close()
 		p.avoid = link.Origin

@@ -53,9 +53,9 @@ func (l *list) played(s *segment) {
 
 // follow gives segments as they are listed, and then says why there are no more.
 func (l *list) follow(ctx context.Context, segments chan<- *segment, ended chan<- error) {
-	err := l.getAll(ctx, segments)
-	close(segments)
-	ended <- err
+	defer close(segments)
+	defer proxy.Recover(l.web.log, proxy.ScopeSource, func(cause error) { ended <- cause })
+	ended <- l.getAll(ctx, segments)
 }
 
 // errEnded says that a playlist has come to its end.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/bmff"
@@ -154,7 +155,10 @@ func (r *renditions) Run(ctx context.Context, to Sink) error {
 	}
 	ended := make(chan error, len(r.all))
 	for _, s := range r.all {
-		go func() { ended <- s.run(getting, r, to) }()
+		go func() {
+			defer proxy.Recover(s.web.log, proxy.ScopeSource, func(cause error) { ended <- cause })
+			ended <- s.run(getting, r, to)
+		}()
 	}
 	var why error
 	for range r.all {

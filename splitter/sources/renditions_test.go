@@ -32,7 +32,7 @@ type show struct {
 	segments [][][]byte // the fragments of each
 }
 
-func newShow(t *testing.T) (s show) {
+func newShow(t testing.TB) (s show) {
 	t.Helper()
 	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)

@@ -11,6 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
+	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/proxy/textfile"
@@ -21,6 +24,7 @@ import (
 // own, and reports to another one.
 type session struct {
 	what   *sdp.Session
+	log    *zap.Logger
 	conns  []*net.UDPConn
 	media  []*ear
 	clocks *relation
@@ -36,16 +40,16 @@ func newSession(what *sdp.Session) *session {
 	return &session{what: what, clocks: newRelation(what), news: make(chan struct{}, 1), ended: make(chan error, 1)}
 }
 
-func openFile(ctx context.Context, u *url.URL) (Source, error) {
+func openFile(ctx context.Context, u *url.URL, log *zap.Logger) (Source, error) {
 	text, err := textfile.ReadFile(u.Path, textfile.Short)
 	if err != nil {
 		return nil, err
 	}
-	return openDescribed(ctx, text, u.Query().Get("interface"))
+	return openDescribed(ctx, text, u.Query().Get("interface"), log)
 }
 
 // openDescribed joins what a description names, on an interface if one is named, and waits for the first packet.
-func openDescribed(ctx context.Context, text []byte, on string) (Source, error) {
+func openDescribed(ctx context.Context, text []byte, on string, log *zap.Logger) (Source, error) {
 	what, err := sdp.ParseSaved(textfile.Clean(text))
 	if err != nil {
 		return nil, nonsense("%w", err)
@@ -54,6 +58,7 @@ func openDescribed(ctx context.Context, text []byte, on string) (Source, error) 
 		return openIntake(ctx, udp.Intake{At: at.At, From: at.From, Interface: on})
 	}
 	s := newSession(what)
+	s.log = log
 	for i := range what.Media {
 		if err := s.listen(i, on); err != nil {
 			s.Close()
@@ -126,14 +131,12 @@ func (s *session) listen(medium int, on string) error {
 // hear takes what comes to a port until that is closed: media at one port only, since another medium's may come to the one for
 // reports.
 func (e *ear) hear(conn *net.UDPConn, media bool) {
+	defer proxy.Recover(e.s.log, proxy.ScopeSource, e.s.fail)
 	buf := make([]byte, maxDatagram)
 	for {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
 		if err != nil {
-			select {
-			case e.s.ended <- err:
-			default:
-			}
+			e.s.fail(err)
 			return
 		}
 		if b := buf[:n]; !e.from.IsValid() || from.Addr().Unmap() == e.from {
@@ -175,6 +178,13 @@ func (e *ear) take(b []byte, now time.Time) {
 	}
 	if lost := e.order.Take(b, now, func(b []byte) { (*to).Packet(e.medium, b, now) }); lost > 0 {
 		(*to).Lost(lost)
+	}
+}
+
+func (s *session) fail(err error) {
+	select {
+	case s.ended <- err:
+	default:
 	}
 }
 

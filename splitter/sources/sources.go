@@ -25,6 +25,8 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/sdp"
 )
@@ -64,8 +66,11 @@ type Opener interface {
 
 // Open begins to read a source, and returns when it is known what that is. The context bounds this only. The link stays
 // its owner's, who closes it last. An error that is a *proxy.Refusal says what is wrong with what comes.
-func Open(ctx context.Context, l *proxy.Link) (Source, error) {
-	s, err := open(ctx, l)
+func Open(ctx context.Context, l *proxy.Link) (Source, error) { return OpenLogged(ctx, l, nil) }
+
+// OpenLogged is Open with a logger for panics on the source's goroutines.
+func OpenLogged(ctx context.Context, l *proxy.Link, log *zap.Logger) (Source, error) {
+	s, err := open(ctx, l, log)
 	program, _ := strings.CutPrefix(l.URL.Fragment, "program=")
 	if err != nil || program == "" {
 		return s, err
@@ -77,7 +82,7 @@ func Open(ctx context.Context, l *proxy.Link) (Source, error) {
 	return s, nil
 }
 
-func open(ctx context.Context, l *proxy.Link) (Source, error) {
+func open(ctx context.Context, l *proxy.Link, log *zap.Logger) (Source, error) {
 	if o, ok := l.Conn.(Opener); ok {
 		return o.Open(ctx)
 	}
@@ -87,9 +92,9 @@ func open(ctx context.Context, l *proxy.Link) (Source, error) {
 		u.Fragment = ""
 		return openDatagrams(ctx, &u)
 	case "file":
-		return openFile(ctx, l.URL)
+		return openFile(ctx, l.URL, log)
 	case "http", "https":
-		return openWeb(ctx, l)
+		return openWeb(ctx, l, log)
 	}
 	return nil, fmt.Errorf("no source is read from %s://", l.URL.Scheme)
 }

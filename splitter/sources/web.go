@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/forward"
 	"weir/proxy/playlist"
@@ -29,6 +31,7 @@ import (
 // the link's, whose origin was chosen.
 type web struct {
 	link   *proxy.Link
+	log    *zap.Logger
 	client http.Client
 	used   atomic.Bool // the link's connection
 	mute   atomic.Bool // a handshake of TLS has begun, and not succeeded
@@ -172,8 +175,9 @@ func refused(code int) error {
 const recognized = 1 << 10
 
 // openWeb asks for the link's URL, and goes by what comes: names and media types are often wrong.
-func openWeb(ctx context.Context, l *proxy.Link) (Source, error) {
+func openWeb(ctx context.Context, l *proxy.Link, log *zap.Logger) (Source, error) {
 	w := newWeb(l)
+	w.log = log
 	living, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	end := func() {
 		cancel()
@@ -217,7 +221,7 @@ func openWeb(ctx context.Context, l *proxy.Link) (Source, error) {
 		if err != nil {
 			return nil, inTime(ctx, err)
 		}
-		return openDescribed(ctx, text, "")
+		return openDescribed(ctx, text, "", log)
 	}
 	return nil, nonsense("what comes is no MPEG-TS: it begins with %.16q", head)
 }
