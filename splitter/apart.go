@@ -142,6 +142,12 @@ func (a *apart) Flush(flow.Batch) (left bool) {
 	return left
 }
 
+// Abort implements flow.Aborter. The next viewer starts a new demuxer.
+func (a *apart) Abort(error) {
+	a.end()
+	a.feed.endShown()
+}
+
 func (a *apart) flush() (left bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -3,8 +3,10 @@ package splitter
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,9 +34,10 @@ type cast struct {
 	over    bool                    // the feed has ended
 	payer   atomic.Pointer[session] // who stands for what the group needs; written with mu held
 
-	ears    []*multicast.Listener
-	hearing sync.WaitGroup
-	heard   map[netip.AddrPort]time.Time // receivers that report, and when they did last
+	ears      []*multicast.Listener
+	listenErr error // why receiver reports cannot be received; logged once mu is released
+	hearing   sync.WaitGroup
+	heard     map[netip.AddrPort]time.Time // receivers that report, and when they did last
 }
 
 var errOver = errors.New("its feed has ended")
@@ -61,14 +64,26 @@ func (f *film) Cast(ctx context.Context) (rtsp.Cast, error) {
 
 // Group implements rtsp.Cast.
 func (f *feed) Group(track int) (*rtsp.Group, error) {
-	c := &f.cast
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := c.open(); err != nil {
+	g, warning, err := f.cast.group(track)
+	if warning != nil {
+		f.log.Warn("receivers of multicast are not heard", zap.Error(warning))
+	}
+	if err != nil {
 		f.log.Warn("no multicast", zap.Error(err))
 		return nil, &proxy.Refusal{Reason: proxy.BadTransport, Err: err}
 	}
-	return &rtsp.Group{Addr: c.addr, Port: c.sends.to[track].rtp.Port, Source: c.source(), TTL: f.s.casting.way.TTL}, nil
+	return g, nil
+}
+
+// group opens the group if necessary. warning is a pending listenErr.
+func (c *cast) group(track int) (g *rtsp.Group, warning, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.open(); err != nil {
+		return nil, nil, err
+	}
+	warning, c.listenErr = c.listenErr, nil
+	return &rtsp.Group{Addr: c.addr, Port: c.sends.to[track].rtp.Port, Source: c.source(), TTL: c.feed.s.casting.way.TTL}, warning, nil
 }
 
 // open makes what a group needs; mu is held. Nothing is sent yet.
@@ -94,6 +109,7 @@ func (c *cast) open() error {
 	c.gone = make(chan struct{})
 	c.out, c.members, c.heard = out, map[*session]bool{}, map[netip.AddrPort]time.Time{}
 	c.sends = newRTPOutput(c.feed, out, netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
+	c.sends.aborted = func(cause error) { c.spawn(func() { c.abort(cause) }) }
 	c.sends.sent = func(n int) {
 		if p := c.payer.Load(); p != nil {
 			p.ticket.Sent(n)
@@ -109,11 +125,11 @@ func (c *cast) open() error {
 func (c *cast) listen(port int) {
 	ear, err := c.feed.s.casting.way.Listen(c.addr, port)
 	if err != nil {
-		c.feed.log.Warn("receivers of multicast are not heard", zap.Error(err))
+		c.listenErr = err
 		return
 	}
 	c.ears = append(c.ears, ear)
-	c.hearing.Go(func() { ear.Run(c.hear) })
+	c.spawn(func() { ear.Run(c.hear) })
 }
 
 // close gives back what open has made; mu is held.
@@ -213,13 +229,13 @@ func (c *cast) play(s *session, o *flow.StartPoint) {
 	sends, _, news := c.feed.s.turns.look(c.turn)
 	if first {
 		x, gone := c.turn, c.gone
-		c.hearing.Go(func() { c.follow(x, news, gone) })
+		c.spawn(func() { c.follow(x, news, gone) })
 	}
 	if !sends {
 		return
 	}
 	if c.sends.start(o) {
-		s.conn.work.Go(c.sends.pace)
+		s.conn.spawn(c.sends.pace)
 	}
 	c.sends.tell(o.Reports()) // whoever hears the group only is in step at once, too
 }
@@ -238,3 +254,20 @@ func (c *cast) batch() *batch {
 
 // casts reports whether the viewer is in the feed's group.
 func (s *session) casts() bool { return s.of != nil && s.of.Casts() }
+
+// spawn runs f on a goroutine that end waits for. A panic ends the sessions of the group.
+func (c *cast) spawn(f func()) {
+	c.hearing.Go(func() {
+		defer proxy.Recover(c.feed.log, proxy.ScopeRTSP, c.abort)
+		f()
+	})
+}
+
+func (c *cast) abort(cause error) {
+	c.mu.Lock()
+	members := slices.Collect(maps.Keys(c.members))
+	c.mu.Unlock()
+	for _, s := range members {
+		s.of.Close(cause.Error())
+	}
+}

@@ -31,15 +31,11 @@ func (u *udpTarget) lead(s *session, reports [][]byte, stop chan struct{}) {
 	tick := time.NewTicker(paceEvery)
 	defer tick.Stop()
 	for began := time.Now(); ; {
-		u.mu.Lock()
-		if u.stop != stop {
-			u.mu.Unlock()
+		caughtUp, stopped := u.leadOnce(b, stop)
+		if stopped {
 			return
 		}
-		done := u.some(b, paceBurst) && time.Since(began) > leadTime
-		b.Send()
-		u.mu.Unlock()
-		if done {
+		if caughtUp && time.Since(began) > leadTime {
 			u.rest()
 			return
 		}
@@ -48,6 +44,16 @@ func (u *udpTarget) lead(s *session, reports [][]byte, stop chan struct{}) {
 		case <-tick.C:
 		}
 	}
+}
+
+func (u *udpTarget) leadOnce(b *batch, stop chan struct{}) (caughtUp, stopped bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.stop != stop {
+		return false, true
+	}
+	defer b.Send()
+	return u.some(b, paceBurst), false
 }
 
 // hearsLead reports whether the viewer's player takes what is not sent to the group. ffmpeg does not: it binds to the

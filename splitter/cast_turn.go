@@ -23,10 +23,12 @@ func (c *cast) follow(x *turn, news, gone <-chan struct{}) {
 		}
 		var sends bool
 		sends, _, news = c.feed.s.turns.look(x)
+		c.feed.log.Info("another edge sends the group now", zap.Stringer("group", x.group), zap.Bool("this_one", sends))
 		for _, s := range c.turned(x, sends) {
 			s.of.Close("its group has another sender")
 		}
 	}
+	c.feed.log.Info("another stream has the same group on another edge, and keeps it", zap.Stringer("group", x.group))
 	for _, s := range c.move(x) {
 		s.of.Close("its group is another stream's")
 	}
@@ -39,7 +41,6 @@ func (c *cast) move(x *turn) (lost []*session) {
 	if c.turn != x {
 		return nil
 	}
-	c.feed.log.Info("another stream has the same group on another edge, and keeps it", zap.Stringer("group", c.addr))
 	lost = slices.Collect(maps.Keys(c.members))
 	c.close()
 	c.feed.s.casting.release(c.addr)
@@ -54,12 +55,11 @@ func (c *cast) turned(x *turn, sends bool) (lost []*session) {
 	if c.turn != x || c.feed.s.turns.moves(x) {
 		return nil
 	}
-	c.feed.log.Info("another edge sends the group now", zap.Stringer("group", c.addr), zap.Bool("this_one", sends))
 	if !sends {
 		c.sends.stop()
 	} else if o := c.feed.flow.FindStart(flow.StartEdge, time.Now()); c.sends.start(o) {
 		c.sends.tell(o.Reports())
-		c.hearing.Go(c.sends.pace)
+		c.spawn(c.sends.pace)
 	}
 	for s := range c.members {
 		if s.hearsLead() {

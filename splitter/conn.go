@@ -71,15 +71,24 @@ func (c *conn) begin(answer []byte, s *session, o *flow.StartPoint) {
 
 // say takes an answer, and a session that plays over this connection from there on; nil for none.
 func (c *conn) say(b []byte, s *session, o *flow.StartPoint) (int, error) {
+	if err := c.enqueue(b, s, o); err != nil {
+		if errors.Is(err, errSlow) {
+			c.fail(err)
+		}
+		return 0, err
+	}
+	c.kick()
+	return len(b), nil
+}
+
+func (c *conn) enqueue(b []byte, s *session, o *flow.Opening) error {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.dead != nil {
-		defer c.mu.Unlock()
-		return 0, c.dead
+		return c.dead
 	}
 	if len(c.out)+len(b) > maxAnswer+maxWrite {
-		c.mu.Unlock()
-		c.fail(errSlow)
-		return 0, errSlow
+		return errSlow
 	}
 	if c.out == nil {
 		c.borrow()
@@ -94,9 +103,7 @@ func (c *conn) say(b []byte, s *session, o *flow.StartPoint) (int, error) {
 		}
 		c.out = s.appendFirst(c.out)
 	}
-	c.mu.Unlock()
-	c.kick()
-	return len(b), nil
+	return nil
 }
 
 // write takes what is neither an answer nor stands in the ring, behind a whole packet.
@@ -126,25 +133,41 @@ func (c *conn) Flush(flow.Batch) (left bool) {
 
 // kick writes what there is, unless somebody does already: he will see it.
 func (c *conn) kick() {
-	c.mu.Lock()
-	if c.busy && c.play != nil {
-		c.play.catchUp() // he may take long over what is in out
-	}
-	if c.busy || c.dead != nil || !c.more() {
-		c.mu.Unlock()
+	if !c.claim() {
 		return
 	}
-	c.busy = true
-	if c.raw == nil {
-		c.work.Go(c.waitBlocking) // with mu held: nobody may begin after Close
-		c.mu.Unlock()
-		return
-	}
-	c.mu.Unlock()
 	if err := c.raw.Write(c.wrote); err != nil {
 		c.fail(err)
 	}
 }
+
+// claim reports whether there is data to write and the caller must write it to c.raw.
+func (c *conn) claim() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.busy && c.play != nil {
+		c.play.catchUp() // he may take long over what is in out
+	}
+	if c.busy || c.dead != nil || !c.more() {
+		return false
+	}
+	c.busy = true
+	if c.raw == nil {
+		c.spawn(c.waitBlocking) // with mu held: nobody may begin after Close
+	}
+	return c.raw != nil
+}
+
+// spawn runs f on a goroutine that ServeRTSP waits for. A panic closes the connection.
+func (c *conn) spawn(f func()) {
+	c.work.Go(func() {
+		defer proxy.Recover(c.s.log, proxy.ScopeRTSP, c.fail)
+		f()
+	})
+}
+
+// Abort implements flow.Aborter.
+func (c *conn) Abort(cause error) { c.fail(cause) }
 
 // more reports whether there is anything to write; mu is held.
 func (c *conn) more() bool {

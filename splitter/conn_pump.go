@@ -11,7 +11,7 @@ func (c *conn) tryPump(fd uintptr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, done := c.pump(fd); !done {
-		c.work.Go(c.waitSocket)
+		c.spawn(c.waitSocket)
 	}
 	return true
 }
@@ -61,7 +61,7 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 		}
 		if err != nil {
 			c.dead = err
-			c.work.Go(c.closeSocket) // not here: the caller holds the socket
+			c.spawn(c.closeSocket) // not here: the caller holds the socket
 			break
 		}
 		if n < len(b) {
@@ -132,17 +132,9 @@ func (c *conn) giveBack() {
 func (c *conn) waitBlocking() {
 	var buf []byte
 	for {
-		c.mu.Lock()
-		b := c.chunk()
-		if len(b) == 0 || c.dead != nil {
-			c.busy = false
-			c.mu.Unlock()
+		if buf = c.takeChunk(buf[:0]); len(buf) == 0 {
 			return
 		}
-		b = b[:min(len(b), maxPiece)]
-		buf = append(buf[:0], b...)
-		c.took(len(b))
-		c.mu.Unlock()
 		c.progress()
 		if _, err := c.RTSPConn.Write(buf); err != nil {
 			if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -152,4 +144,18 @@ func (c *conn) waitBlocking() {
 			return
 		}
 	}
+}
+
+// takeChunk appends the next bytes to write to buf. If there are none, the connection stops being busy.
+func (c *conn) takeChunk(buf []byte) []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.chunk()
+	if len(b) == 0 || c.dead != nil {
+		c.busy = false
+		return buf
+	}
+	buf = append(buf, b[:min(len(b), maxPiece)]...)
+	c.took(len(buf))
+	return buf
 }

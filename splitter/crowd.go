@@ -27,12 +27,12 @@ func ride[P piece[P]](ctx context.Context, crowd *flow.ReceiverGroup, out *reply
 	r := &rider[P]{out: out, give: give, off: make(chan struct{}), at: p}
 	out.ride()
 	leave := crowd.Join(r)
+	defer leave()
 	r.Flush(nil) // what came before the crowd knew them
 	select {
 	case <-r.off:
 	case <-ctx.Done():
 	}
-	leave()
 	r.mu.Lock()
 	r.over = true // a worker may still come by
 	last, err = r.at, r.err
@@ -60,6 +60,16 @@ func (r *rider[P]) Flush(flow.Batch) (left bool) {
 		}
 	}
 	return false
+}
+
+// Abort implements flow.Aborter.
+func (r *rider[P]) Abort(cause error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.over {
+		r.over, r.err = true, cause
+		close(r.off)
+	}
 }
 
 // ride has writes wait no more. A deadline would end them.

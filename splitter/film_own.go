@@ -76,7 +76,7 @@ func (v *filmViewer) playOwn(ctx context.Context, c *rtsp.Conn, from time.Durati
 	run, cancel := context.WithCancel(context.Background())
 	x.cancel = cancel
 	c.Out.Write(begin(x, at, starts)) //nolint:errcheck // its reader finds out
-	v.conn.work.Go(func() { x.run(run) })
+	v.conn.spawn(func() { x.run(run) })
 	return nil
 }
 
@@ -127,12 +127,7 @@ func (x *ownPlay) number(clock time.Time) []rtsp.Start {
 }
 
 func (x *ownPlay) run(ctx context.Context) {
-	err := x.to.taken(ctx) // or the answers to somebody who seeks all the time would pile up with what follows them
-	x.report(false)
-	for again := err == nil; again; again = x.outlasts(ctx, err) {
-		x.spot, err = x.v.film.Run(ctx, x.spot, x.began, x)
-	}
-	close(x.done)
+	err := x.play(ctx)
 	if ctx.Err() != nil {
 		return
 	}
@@ -140,6 +135,16 @@ func (x *ownPlay) run(ctx context.Context) {
 		x.v.film.s.log.Debug("a film has broken off", zap.String("path", x.v.film.Path()), zap.Error(err))
 	}
 	x.v.over(x)
+}
+
+func (x *ownPlay) play(ctx context.Context) error {
+	defer close(x.done)
+	err := x.to.taken(ctx) // or the answers to somebody who seeks all the time would pile up with what follows them
+	x.report(false)
+	for again := err == nil; again; again = x.outlasts(ctx, err) {
+		x.spot, err = x.v.film.Run(ctx, x.spot, x.began, x)
+	}
+	return err
 }
 
 // retryEvery is how often an origin is asked again that has failed.

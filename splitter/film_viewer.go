@@ -162,6 +162,7 @@ func (v *filmViewer) set(x play, state string) {
 
 // over ends a play that has come to the end of the film. The next PLAY begins anew.
 func (v *filmViewer) over(x play) {
+	defer proxy.Recover(v.film.s.log, proxy.ScopeVOD, v.conn.fail)
 	v.acting.Lock()
 	defer v.acting.Unlock()
 	v.mu.Lock()

@@ -55,6 +55,7 @@ func (s *Splitter) offer(w http.ResponseWriter, r *http.Request, route proxy.Rou
 	looked := make(chan struct{})
 	timer := time.AfterFunc(s.nextFiles.patience, func() {
 		defer close(looked)
+		defer proxy.Recover(s.log, proxy.ScopeHTTP, nil)
 		if !o.known && o.state.Load() == unknown && s.isLive(ctx, r.URL.Path, route) && o.state.CompareAndSwap(unknown, late) {
 			cancel()
 		}

@@ -120,3 +120,6 @@ func (f *output[P]) Flush(flow.Batch) (left bool) {
 	f.crowd.Publish()
 	return left
 }
+
+// Abort implements flow.Aborter. The viewers are disconnected, and the next one gets a new packager.
+func (f *output[P]) Abort(error) { f.end() }

@@ -88,9 +88,10 @@ func (p *push) warn(ctx context.Context) {
 // complain logs what is new.
 func (p *push) complain(err error) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.said != err.Error() {
-		p.said = err.Error()
+	repeated := p.said == err.Error()
+	p.said = err.Error()
+	p.mu.Unlock()
+	if !repeated {
 		p.log.Warn("stream is not sent, or not all of it", zap.Error(err))
 	}
 }
@@ -98,8 +99,8 @@ func (p *push) complain(err error) {
 // begins logs that it is sent.
 func (p *push) begins(from netip.Addr) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.said = ""
+	p.mu.Unlock()
 	p.log.Info("stream is sent", zap.Stringer("from", from), zap.Int("ttl", p.Way.TTL))
 }
 
@@ -110,7 +111,8 @@ func (p *push) is(state, text string) {
 }
 
 // once sends a feed until it ends.
-func (p *push) once(ctx context.Context, pacer *multicast.Pacer) error {
+func (p *push) once(ctx context.Context, pacer *multicast.Pacer) (err error) {
+	defer proxy.Recover(p.log, proxy.ScopePackager, func(cause error) { err = cause })
 	f, err := p.s.find(ctx, name{path: p.Path}, false)
 	if err != nil {
 		return err
@@ -139,15 +141,18 @@ func (p *push) once(ctx context.Context, pacer *multicast.Pacer) error {
 
 // sendPlain sends the packets of a feed as they are.
 func (p *push) sendPlain(ctx context.Context, f *feed, out *multicast.Sender) {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
 	o := newRTPOutput(f, out, p.To)
+	o.aborted = abort
 	o.sent = func(n int) { p.sent.Add(uint64(n)) }
 	at := f.flow.FindStart(flow.StartBurst, time.Now())
 	o.start(at)
+	defer o.stop()
 	o.tell(at.Reports())
 	o.pace()
 	<-ctx.Done()
 	proxy.Sleep(context.WithoutCancel(ctx), headStart) // for the goodbyes of a feed that has ended
-	o.stop()
 }
 
 var errRate = errors.New("pictures are left out: the stream needs more than its constant rate, or the machine is too slow")

@@ -30,12 +30,12 @@ func (s *Splitter) serveRadio(w http.ResponseWriter, r *http.Request, f *feed) {
 	serveFile(s, w, r, f, f.radio[ending], func(of *watcher, made *radio.Packager, first *radio.Chunk) (err error) {
 		ctx, out := s.endless(w, r, radio.Formats[ending].Type)
 		of.out = out
+		defer out.end(false)
 		x := &listener{of, radio.ICYInterleaver{Every: interval(r)}}
 		introduce(w.Header(), f.sdp, x.titles.Every)
 		if r.Method != http.MethodHead {
 			err = follow(ctx, of, made, first, func(p *radio.Chunk) error { return x.give(ctx, p) })
 		}
-		out.end(err == nil)
 		return err
 	})
 }

@@ -14,9 +14,10 @@ import (
 
 // An rtpOutput sends the packets of a feed to one place, each once, whoever is there. To the flow it is one more receiver.
 type rtpOutput struct {
-	feed *feed
-	to   []placeOf // by track
-	sent func(int) // is told of bytes of media; nil: nobody wants to know
+	feed    *feed
+	to      []placeOf         // by track
+	sent    func(int)         // is told of bytes of media; nil: nobody wants to know
+	aborted func(cause error) // called after a panic on a worker; it must not block
 
 	mu     sync.Mutex
 	sends  *batch
@@ -96,6 +97,9 @@ func (o *rtpOutput) Flush(flow.Batch) (left bool) {
 	defer o.mu.Unlock()
 	return o.remove != nil && !o.pacing && o.some(maxFlush)
 }
+
+// Abort implements flow.Aborter.
+func (o *rtpOutput) Abort(cause error) { o.aborted(cause) }
 
 // some sends at most n packets, and reports whether any are left; mu is held.
 func (o *rtpOutput) some(n int) (left bool) {

@@ -19,6 +19,7 @@ func (s *Splitter) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
 	out := newConn(s, rc)
 	c := s.rtsp.NewConn(rc, out)
 	defer context.AfterFunc(ctx, func() {
+		defer proxy.Recover(s.log, proxy.ScopeRTSP, out.fail)
 		letFilmsGo(filmViewersOf(c))
 		letGo(viewsOf(c))
 		c.End("its time is over")

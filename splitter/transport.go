@@ -31,10 +31,10 @@ func (s *Splitter) serveTransport(w http.ResponseWriter, r *http.Request, f *fee
 	serveFile(s, w, r, f, &f.transport, func(x *watcher, made *mpegts.Packager, first *mpegts.Burst) (err error) {
 		ctx, out := s.endless(w, r, "video/mp2t")
 		x.out = out
+		defer out.end(false)
 		if r.Method != http.MethodHead {
 			err = follow(ctx, x, made, first, func(b *mpegts.Burst) error { return x.write(ctx, b.Bytes) })
 		}
-		out.end(err == nil)
 		return err
 	})
 }

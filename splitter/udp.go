@@ -143,10 +143,10 @@ func (u *udpTarget) begin(s *session, o *flow.StartPoint) {
 	u.s, u.pacing, u.stop = s, true, make(chan struct{})
 	stop := u.stop
 	if s.casts() {
-		s.conn.work.Go(func() { u.lead(s, o.Reports(), stop) })
+		s.conn.spawn(func() { u.lead(s, o.Reports(), stop) })
 		return
 	}
-	s.conn.work.Go(func() { u.pace(s, o.Reports(), stop) })
+	s.conn.spawn(func() { u.pace(s, o.Reports(), stop) })
 }
 
 // pace owns the cursor until it has caught up; it ends with rest at the latest.
@@ -160,24 +160,24 @@ func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 	s.enter(u) // while it paces, the workers pass it by
 	tick := time.NewTicker(paceEvery)
 	defer tick.Stop()
-	for {
-		u.mu.Lock()
-		if u.stop != stop { // s may play again by now, with a pacing of its own
-			u.mu.Unlock()
-			return
-		}
-		u.pacing = !u.some(b, paceBurst)
-		done := !u.pacing
-		b.Send() // with mu held: nothing may overtake it
-		u.mu.Unlock()
-		if done {
-			return
-		}
+	for !u.paceOnce(b, stop) {
 		select {
 		case <-stop:
 		case <-tick.C:
 		}
 	}
+}
+
+// paceOnce sends the next part of the start burst, and reports whether the pacing is over.
+func (u *udpTarget) paceOnce(b *batch, stop <-chan struct{}) (done bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.stop != stop { // s may play again by now, with a pacing of its own
+		return true
+	}
+	u.pacing = !u.some(b, paceBurst)
+	b.Send() // with mu held: nothing may overtake it
+	return !u.pacing
 }
 
 // report adds RTCP to b, by track.
@@ -214,6 +214,16 @@ func (u *udpTarget) Flush(b flow.Batch) (left bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.s != nil && !u.pacing && !u.some(b.(*batch), maxFlush)
+}
+
+// Abort implements flow.Aborter.
+func (u *udpTarget) Abort(cause error) {
+	u.mu.Lock()
+	s := u.s
+	u.mu.Unlock()
+	if s != nil {
+		s.of.Close(cause.Error())
+	}
 }
 
 // some adds at most n packets to b, and reports whether none are left.

@@ -71,6 +71,8 @@ func (s *Splitter) serveMP4(w http.ResponseWriter, r *http.Request, f *feed) {
 	serveFile(s, w, r, f, &f.mp4Output, func(x *watcher, made *mp4.Packager, first *mp4.Fragment) error {
 		out, ctx, err := f.outletFor(w, r)
 		x.out = out
+		whole := false
+		defer func() { out.end(whole) }()
 		switch {
 		case err != nil:
 		case r.Method == http.MethodHead:
@@ -78,7 +80,7 @@ func (s *Splitter) serveMP4(w http.ResponseWriter, r *http.Request, f *feed) {
 		default:
 			err = x.show(ctx, made, first)
 		}
-		out.end(err == nil)
+		whole = err == nil
 		return err
 	})
 }

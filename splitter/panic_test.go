@@ -1,0 +1,136 @@
+package splitter_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/url"
+	"runtime"
+	"runtime/debug"
+	"sync/atomic"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/front"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/sdp"
+	"weir/splitter"
+	"weir/splitter/sources"
+)
+
+// A buggySource panics in one of its methods. It is its own link.
+type buggySource struct {
+	net.Conn
+	in    string
+	about *sdp.Session
+}
+
+func (s buggySource) fail(method string) {
+	if s.in == method {
+		panic("injected")
+	}
+}
+
+func (s buggySource) Open(context.Context) (sources.Source, error) {
+	s.fail("Open")
+	return buggyStream{s}, nil
+}
+
+type buggyStream struct{ of buggySource }
+
+func (s buggyStream) Description() *sdp.Session { s.of.fail("Description"); return s.of.about }
+func (s buggyStream) Close()                    { s.of.fail("Close") }
+
+func (s buggyStream) Run(context.Context, sources.Sink) error {
+	s.of.fail("Run")
+	return io.EOF
+}
+
+// watchedEdge runs an edge for RTSP and HTTP that logs to log.
+func watchedEdge(t *testing.T, log *zap.Logger, up proxy.Upstream, gate proxy.Admitter) *edge {
+	o := edgeOptions()
+	o.Wait = 0
+	s, err := splitter.New(o, proxy.Env{
+		Next: proxy.Refuse, Upstream: up, Gate: gate, Peers: proxy.Alone, Log: log, Metrics: prometheus.NewRegistry(),
+	})
+	proxytest.Must(t, err)
+	proxytest.Background(t, s.Run)
+	f, _ := edgetest.Front(t, front.Options{RTSP: "127.0.0.1:0", HTTP: "127.0.0.1:0"}, s, proxy.Open)
+	return &edge{Splitter: s, url: "rtsp://" + f.RTSPAddr().String(), web: f.HTTPAddr().String()}
+}
+
+func TestPanicInSourceEndsOneFeed(t *testing.T) {
+	t.Parallel()
+	origins := balancer(t, edgetest.Origin(t, origintest.Options{}).URL())
+	for _, method := range []string{"Open", "Description", "Run", "Close"} {
+		panics := proxytest.WatchPanics(t, proxy.ScopeSource)
+		link, peer := net.Pipe()
+		up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+			if w.Path == clock {
+				return origins.DialRTSP(ctx, w)
+			}
+			source := buggySource{link, method, proxytest.ParseSDP(t, proxytest.SDPFilm)}
+			return &proxy.Link{Conn: source, URL: &url.URL{Scheme: "file"}, Fail: func(error) {}}, nil
+		}}
+		e := watchedEdge(t, panics.Log, up, proxy.Open)
+		healthy := edgetest.Watch(t, e.url+clock, "tcp")
+		talk(t, e).ask("DESCRIBE", e.url+"/buggy")
+		panics.Expect("." + method)
+		if _, err := peer.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+			t.Errorf("%s: the link was not closed: %v", method, err)
+		}
+		proxytest.WaitFor(t, "the end of the feed", func() bool { return e.feed("/buggy") == nil })
+		e.Ping()
+		more(t, 0, 5, healthy)
+	}
+}
+
+// A buggyGate gives the next viewer a ticket that panics when a fan-out worker counts bytes on it.
+type buggyGate struct {
+	proxytest.Gate
+	next atomic.Bool
+}
+
+func (g *buggyGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
+	ticket, err := g.Gate.Admit(ctx, v)
+	if g.next.Swap(false) {
+		ticket = buggyTicket{ticket}
+	}
+	return ticket, err
+}
+
+type buggyTicket struct{ proxy.Ticket }
+
+func (buggyTicket) Sent(int) {
+	if bytes.Contains(debug.Stack(), []byte("flow.(*worker)")) {
+		panic("injected")
+	}
+}
+
+func TestPanicOnWorkerEndsOneViewer(t *testing.T) {
+	t.Parallel()
+	origin := edgetest.Origin(t, origintest.Options{})
+	for _, transport := range []string{"tcp", "udp", "/live.mp4", ".ts"} {
+		panics, gate := proxytest.WatchPanics(t, proxy.ScopeFanout), &buggyGate{}
+		e := watchedEdge(t, panics.Log, balancer(t, origin.URL()), gate)
+		healthy := crowd(t, 2*runtime.GOMAXPROCS(0), e.url+clock, "tcp") // on every worker
+		gate.next.Store(true)
+		if transport == "tcp" || transport == "udp" {
+			w := edgetest.Watch(t, e.url+clock, transport)
+			proxytest.WaitFor(t, transport+": the viewer's end", func() bool { return w.Over() != nil })
+		} else {
+			io.Copy(io.Discard, get(t, "http://"+e.web+clock+transport).Body) //nolint:errcheck // it must end
+		}
+		panics.Expect("buggyTicket")
+		proxytest.WaitFor(t, transport+": the release of the slot", func() bool { return gate.Count().Closes == 1 })
+		more(t, 0, 5, healthy...)
+		unharmed(t, e, healthy...)
+	}
+}
