@@ -31,21 +31,21 @@ import (
 //
 // All methods may be called by any goroutine, Run once.
 type Agent struct {
-	opts     Options
-	peers    proxy.Peers
-	log      *zap.Logger
-	services []*watched
-	own      ownConns
-	check    net.Listener  // nil: no agent checks
-	news     chan struct{} // of one: there is something to tell at once
-	known    chan struct{} // closed when all services have been probed
+	opts          Options
+	peers         proxy.Peers
+	log           *zap.Logger
+	services      []*monitoredService
+	probeConns    probeConnSet
+	checkListener net.Listener  // nil: no agent checks
+	changed       chan struct{} // of one: there is something to tell at once
+	allProbed     chan struct{} // closed when all services have been probed
 
 	mu         sync.Mutex
 	draining   bool
-	unknown    int // services that have not been probed yet
-	meter      meter
-	machine    measures
-	trouble    string // with measuring
+	unprobed   int // services that have not been probed yet
+	meter      rateMeter
+	machine    hostStats
+	measureErr string // with measuring
 	lastReport report.Report
 	reportedAt time.Time
 }
@@ -62,17 +62,17 @@ func New(o Options, peers proxy.Peers, reg prometheus.Registerer, log *zap.Logge
 		return nil, err
 	}
 	probes, _ := o.probes() // Validate has looked
-	a := &Agent{opts: o, peers: peers, log: log.Named("agent"), news: make(chan struct{}, 1), known: make(chan struct{})}
+	a := &Agent{opts: o, peers: peers, log: log.Named("agent"), changed: make(chan struct{}, 1), allProbed: make(chan struct{})}
 	for i, s := range o.Services() {
-		a.services = append(a.services, newWatched(s, i, probes[s.Proto], o.Rise))
+		a.services = append(a.services, newMonitoredService(s, i, probes[s.Proto], o.Rise))
 	}
-	a.unknown = len(a.services)
+	a.unprobed = len(a.services)
 	if o.AgentCheck != "" {
 		l, err := net.Listen("tcp", o.AgentCheck)
 		if err != nil {
 			return nil, fmt.Errorf("-agent-check %s: %w", o.AgentCheck, err)
 		}
-		a.check = l
+		a.checkListener = l
 	}
 	a.register(reg)
 	return a, nil
@@ -80,22 +80,22 @@ func New(o Options, peers proxy.Peers, reg prometheus.Registerer, log *zap.Logge
 
 // CheckAddr is where agent checks are answered; nil if they are not.
 func (a *Agent) CheckAddr() net.Addr {
-	if a.check == nil {
+	if a.checkListener == nil {
 		return nil
 	}
-	return a.check.Addr()
+	return a.checkListener.Addr()
 }
 
 // Run probes, measures and tells until ctx is done.
 func (a *Agent) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for _, s := range a.services {
-		wg.Go(func() { a.watch(ctx, s) })
+		wg.Go(func() { a.probeLoop(ctx, s) })
 	}
-	if a.check != nil {
-		wg.Go(func() { a.answerChecks(ctx) })
+	if a.checkListener != nil {
+		wg.Go(func() { a.serveChecks(ctx) })
 	}
-	a.work(ctx)
+	a.reportLoop(ctx)
 	wg.Wait()
 	return nil
 }
@@ -103,28 +103,28 @@ func (a *Agent) Run(ctx context.Context) error {
 // measureEvery is how often the machine is measured, tellEvery how often edges are
 // told when nothing has happened: reports count for report.TTL, and some get lost.
 const (
-	measureEvery = time.Second
-	tellEvery    = 2 * time.Second
+	measureInterval = time.Second
+	reportInterval  = 2 * time.Second
 )
 
 // work measures and tells. The first report is told when there is something to say of
 // the services, or a second later.
-func (a *Agent) work(ctx context.Context) {
-	tick := time.NewTicker(measureEvery)
+func (a *Agent) reportLoop(ctx context.Context) {
+	tick := time.NewTicker(measureInterval)
 	defer tick.Stop()
 	a.measure(time.Now())
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.news:
+		case <-a.changed:
 		case <-tick.C:
 			a.measure(time.Now())
-			if !a.due(time.Now()) {
+			if !a.isReportDue(time.Now()) {
 				continue
 			}
 		}
-		a.tell(time.Now())
+		a.publish(time.Now())
 	}
 }
 
@@ -143,12 +143,12 @@ func (a *Agent) setDraining(on bool) {
 		return
 	}
 	a.log.Info(map[bool]string{true: "origin taken out of rotation", false: "origin back in rotation"}[on])
-	a.hasNews()
+	a.notify()
 }
 
-func (a *Agent) hasNews() {
+func (a *Agent) notify() {
 	select {
-	case a.news <- struct{}{}:
+	case a.changed <- struct{}{}:
 	default: // it will be told with what is waiting
 	}
 }
@@ -180,7 +180,7 @@ func (a *Agent) Ready() error {
 	}
 	var bad []string
 	for _, s := range a.services {
-		if text := s.trouble(); text != "" {
+		if text := s.problem(); text != "" {
 			bad = append(bad, s.Proto+" "+text)
 		}
 	}

@@ -18,35 +18,35 @@ const (
 	// a moment.
 	maxChecks = 16
 	// checkPatience bounds one.
-	checkPatience = time.Second
+	checkTimeout = time.Second
 	// maxCheckAsk bounds what is read of a question, in bytes, and maxCheckWhy what is
 	// told of a reason.
-	maxCheckAsk, maxCheckWhy = 1 << 10, 100
+	maxCheckRequestBytes, maxReasonLen = 1 << 10, 100
 )
 
 // answerChecks is the far end of HAProxy's agent-check: whoever connects gets a line
 // and is closed. It begins when all services have been probed, since one that is told
 // to be down is taken out.
-func (a *Agent) answerChecks(ctx context.Context) {
-	stop := context.AfterFunc(ctx, func() { a.check.Close() }) //nolint:errcheck // ends Accept
+func (a *Agent) serveChecks(ctx context.Context) {
+	stop := context.AfterFunc(ctx, func() { a.checkListener.Close() }) //nolint:errcheck // ends Accept
 	defer stop()
 	select {
-	case <-a.known:
+	case <-a.allProbed:
 	case <-ctx.Done():
 		return
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	places := make(chan struct{}, maxChecks)
+	slots := make(chan struct{}, maxChecks)
 	for ctx.Err() == nil {
-		c, err := a.check.Accept()
+		c, err := a.checkListener.Accept()
 		if err != nil {
-			health.Sleep(ctx, checkPatience/10) // no descriptors, or the end
+			health.Sleep(ctx, checkTimeout/10) // no descriptors, or the end
 			continue
 		}
 		select {
-		case places <- struct{}{}:
-			wg.Go(func() { a.answerCheck(c); <-places })
+		case slots <- struct{}{}:
+			wg.Go(func() { a.serveCheck(c); <-slots })
 		default:
 			c.Close()
 		}
@@ -55,16 +55,16 @@ func (a *Agent) answerChecks(ctx context.Context) {
 
 // answerCheck tells one balancer. What it may have sent (agent-send) is read, or the
 // system would reset the connection, the answer with it.
-func (a *Agent) answerCheck(c net.Conn) {
+func (a *Agent) serveCheck(c net.Conn) {
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(checkPatience)) //nolint:errcheck // the write says it
+	c.SetDeadline(time.Now().Add(checkTimeout)) //nolint:errcheck // the write says it
 	if _, err := io.WriteString(c, a.checkLine()); err != nil {
 		return
 	}
 	if tcp, ok := c.(*net.TCPConn); ok {
 		tcp.CloseWrite() //nolint:errcheck // it is closed at any rate
 	}
-	io.CopyN(io.Discard, c, maxCheckAsk) //nolint:errcheck // who asked may have gone
+	io.CopyN(io.Discard, c, maxCheckRequestBytes) //nolint:errcheck // who asked may have gone
 }
 
 // checkLine is what a balancer is told. It keeps apart what the operator wants (ready,
@@ -75,14 +75,14 @@ func (a *Agent) checkLine() string {
 	if a.draining {
 		return "drain\n"
 	}
-	why := ""
+	reason := ""
 	for _, s := range a.services {
-		if s.well() {
+		if s.isHealthy() {
 			return fmt.Sprintf("ready up %d%%\n", checkWeight(a.load()))
 		}
-		why = s.Proto + " " + s.trouble()
+		reason = s.Proto + " " + s.problem()
 	}
-	return "down #" + checkWhy(why) + "\n"
+	return "down #" + sanitizeReason(reason) + "\n"
 }
 
 // checkWeight is in percent of the weight that the balancer gave the server. With 0 it
@@ -93,12 +93,12 @@ func checkWeight(load float64) int {
 
 // checkWhy makes a reason one line of visible ASCII. What a line is split at, and what
 // begins a reason, are left out.
-func checkWhy(s string) string {
+func sanitizeReason(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' || r == ',' || r == '#' {
 			return ' '
 		}
 		return r
 	}, s)
-	return s[:min(len(s), maxCheckWhy)]
+	return s[:min(len(s), maxReasonLen)]
 }

@@ -12,13 +12,13 @@ import (
 )
 
 func TestCheckLine(t *testing.T) {
-	o := quickAgent()
+	o := fastOptions()
 	o.RTSP, o.HTTP = "127.0.0.1:1", "127.0.0.1:2"
 	f := func(rtsp, web error, draining bool, cpu float64, want string) {
 		t.Helper()
-		a := newTestAgent(t, o, newEar())
-		a.note(a.services[0], rtsp, 0, time.Now())
-		a.note(a.services[1], web, 0, time.Now())
+		a := newTestAgent(t, o, newFakePeers())
+		a.recordProbe(a.services[0], rtsp, 0, time.Now())
+		a.recordProbe(a.services[1], web, 0, time.Now())
 		a.draining, a.machine.cpu = draining, cpu
 		if got := a.checkLine(); got != want {
 			t.Errorf("rtsp %v, http %v, draining %v, CPU %v: %q, want %q", rtsp, web, draining, cpu, got, want)
@@ -39,9 +39,9 @@ func TestCheckLine(t *testing.T) {
 // and many who say nothing keep nobody out for longer than a second.
 func TestAgentCheck(t *testing.T) {
 	t.Parallel()
-	server, o := newMum(t), quickAgent()
+	server, o := newSilentServer(t), fastOptions()
 	o.HTTP, o.AgentCheck = server.Addr().String(), "127.0.0.1:0"
-	a := runAgent(t, o, newEar())
+	a := runAgent(t, o, newFakePeers())
 	ask := func(say string) (string, error) {
 		c, err := net.Dial("tcp", a.CheckAddr().String())
 		if err != nil {

@@ -17,11 +17,11 @@ import (
 
 // TestAgentTellsWellAndUnwell: an origin that dies and returns is told, each of its
 // services by its own bit.
-func TestAgentTellsWellAndUnwell(t *testing.T) {
-	server, ear := webOrigin(t), newEar()
-	o := quickAgent()
+func TestAgentReportsHealth(t *testing.T) {
+	server, ear := httpOrigin(t), newFakePeers()
+	o := fastOptions()
 	o.RTSP, o.HTTP = hostOf(server.URL()), hostOf(server.HTTPURL())
-	o.Probes = words{"rtsp=describe:/live/clock", "http=http:/hello.txt=200"}
+	o.Probes = listFlag{"rtsp=describe:/live/clock", "http=http:/hello.txt=200"}
 	a := runAgent(t, o, ear)
 	ear.await(t, "both services well", func(r report.Report) bool { return r.Well == 0b11 })
 	if err := a.Ready(); err != nil {
@@ -43,12 +43,12 @@ func TestAgentTellsWellAndUnwell(t *testing.T) {
 func TestAgentProbesTLS(t *testing.T) {
 	web := httptest.NewTLSServer(http.NotFoundHandler())
 	defer web.Close()
-	plain := newMum(t)
+	plain := newSilentServer(t)
 	f := func(addr, probe string, ok bool) {
 		t.Helper()
-		o := quickAgent()
-		o.HTTPS, o.Probes, o.Timeout = addr, words{probe}, 10*time.Second
-		a := newTestAgent(t, o, newEar())
+		o := fastOptions()
+		o.HTTPS, o.Probes, o.Timeout = addr, listFlag{probe}, 10*time.Second
+		a := newTestAgent(t, o, newFakePeers())
 		ctx, cancel := context.WithTimeout(t.Context(), map[bool]time.Duration{true: 10 * time.Second, false: 100 * time.Millisecond}[ok])
 		defer cancel()
 		if err := a.services[0].probe.Do(ctx, a.services[0].target); (err == nil) != ok {
@@ -62,8 +62,8 @@ func TestAgentProbesTLS(t *testing.T) {
 
 // TestAgentIsUnwellUntilAProbeWorks: an origin that was never there is not told to be
 // well, not even until the third failure.
-func TestAgentIsUnwellUntilAProbeWorks(t *testing.T) {
-	ear, o := newEar(), quickAgent()
+func TestUnhealthyUntilFirstSuccess(t *testing.T) {
+	ear, o := newFakePeers(), fastOptions()
 	o.RTSP = proxytest.ClosedAddr(t)
 	o.Check = time.Hour // one probe, and no second one while the test runs
 	a := newTestAgent(t, o, ear)
@@ -71,7 +71,7 @@ func TestAgentIsUnwellUntilAProbeWorks(t *testing.T) {
 	f := func(probes string, want uint32) {
 		t.Helper()
 		for _, p := range probes {
-			a.note(a.services[0], map[rune]error{'-': io.EOF}[p], 0, time.Now())
+			a.recordProbe(a.services[0], map[rune]error{'-': io.EOF}[p], 0, time.Now())
 		}
 		if r := a.report(); r.Well != want {
 			t.Errorf("after %s: %+v", probes, r)
@@ -90,8 +90,8 @@ func TestAgentIsUnwellUntilAProbeWorks(t *testing.T) {
 
 // TestAgentDrains: by the door, and back again.
 func TestAgentDrains(t *testing.T) {
-	server, ear := webOrigin(t), newEar()
-	o := quickAgent()
+	server, ear := httpOrigin(t), newFakePeers()
+	o := fastOptions()
 	o.RTSP = hostOf(server.URL())
 	a := runAgent(t, o, ear)
 	ear.await(t, "well", func(r report.Report) bool { return r.Well == 1 && !r.Draining })
@@ -105,7 +105,7 @@ func TestAgentDrains(t *testing.T) {
 	}
 	post("/drain", "{\"draining\":true}\n")
 	ear.await(t, "draining told", func(r report.Report) bool { return r.Draining && r.Well == 1 })
-	if _, ttl, _ := ear.told(); ttl != drainTTL {
+	if _, ttl, _ := ear.lastReport(); ttl != drainTTL {
 		t.Errorf("it counts for %v", ttl)
 	}
 	if err := a.Ready(); err == nil || err.Error() != "draining" {
@@ -113,7 +113,7 @@ func TestAgentDrains(t *testing.T) {
 	}
 	post("/ready", "{\"draining\":false}\n")
 	ear.await(t, "back told", func(r report.Report) bool { return !r.Draining && r.Well == 1 })
-	if _, ttl, _ := ear.told(); ttl != report.TTL || a.Ready() != nil {
+	if _, ttl, _ := ear.lastReport(); ttl != report.TTL || a.Ready() != nil {
 		t.Errorf("it counts for %v, ready %v", ttl, a.Ready())
 	}
 	w := httptest.NewRecorder()
@@ -123,17 +123,17 @@ func TestAgentDrains(t *testing.T) {
 }
 
 // TestAgentTellsInTime: much at once, little within two seconds.
-func TestAgentTellsInTime(t *testing.T) {
-	o := quickAgent()
+func TestReportTiming(t *testing.T) {
+	o := fastOptions()
 	o.HTTP, o.Capacity = "127.0.0.1:1", 100
 	now := time.Now()
 	f := func(since time.Duration, sessions, later int, cpu float64, want bool) {
 		t.Helper()
-		a := newTestAgent(t, o, newEar())
+		a := newTestAgent(t, o, newFakePeers())
 		a.machine.sessions = sessions
-		a.tell(now)
+		a.publish(now)
 		a.machine.sessions, a.machine.cpu = later, cpu
-		if got := a.due(now.Add(since)); got != want {
+		if got := a.isReportDue(now.Add(since)); got != want {
 			t.Errorf("%v after: %d and then %d sessions, CPU %v: due %v", since, sessions, later, cpu, got)
 		}
 	}
@@ -148,29 +148,29 @@ func TestAgentTellsInTime(t *testing.T) {
 }
 
 func TestAgentLoad(t *testing.T) {
-	f := func(m measures, capacity int, bandwidth proxy.BitRate, want float64) {
+	f := func(m hostStats, capacity int, bandwidth proxy.BitRate, want float64) {
 		t.Helper()
 		a := &Agent{opts: Options{Capacity: capacity, Bandwidth: bandwidth}, machine: m}
 		if got := a.load(); got != want {
 			t.Errorf("load of %+v with %d and %v = %v, want %v", m, capacity, bandwidth, got, want)
 		}
 	}
-	f(measures{}, 0, 0, 0)
-	f(measures{cpu: 0.5, pressure: 0.25}, 0, 0, 0.5)
-	f(measures{cpu: 0.25, pressure: 0.75}, 0, 0, 0.375)
-	f(measures{sessions: 90, rate: 1e9}, 0, 0, 0)
-	f(measures{sessions: 90, rate: 1e9, cpu: 0.1}, 100, 0, 0.9)
-	f(measures{sessions: 90, rate: 95e7}, 100, 1e9, 0.95)
-	f(measures{sessions: 200}, 100, 0, 1)
+	f(hostStats{}, 0, 0, 0)
+	f(hostStats{cpu: 0.5, pressure: 0.25}, 0, 0, 0.5)
+	f(hostStats{cpu: 0.25, pressure: 0.75}, 0, 0, 0.375)
+	f(hostStats{sessions: 90, rate: 1e9}, 0, 0, 0)
+	f(hostStats{sessions: 90, rate: 1e9, cpu: 0.1}, 100, 0, 0.9)
+	f(hostStats{sessions: 90, rate: 95e7}, 100, 1e9, 0.95)
+	f(hostStats{sessions: 200}, 100, 0, 1)
 }
 
 func TestMeter(t *testing.T) {
-	var m meter
+	var m rateMeter
 	at := time.Now()
 	f := func(busy, total, sent uint64, hasSent bool, cpu float64, rate proxy.BitRate) {
 		t.Helper()
 		at = at.Add(time.Second)
-		got := m.add(counters{at: at, cpu: cpuTime{busy, total}, sent: sent, hasSent: hasSent})
+		got := m.add(hostCounters{at: at, cpu: cpuTime{busy, total}, sent: sent, hasSent: hasSent})
 		if math.Abs(got.cpu-cpu) > 1e-9 || got.rate != rate {
 			t.Errorf("busy %d of %d, sent %d: %+v, want %v and %v", busy, total, sent, got, cpu, rate)
 		}
@@ -185,9 +185,9 @@ func TestMeter(t *testing.T) {
 
 // TestAgentStatus is for the page: what is not known is not zero.
 func TestAgentStatus(t *testing.T) {
-	o := quickAgent()
+	o := fastOptions()
 	o.HTTP = "127.0.0.1:1"
-	a := newTestAgent(t, o, newEar())
+	a := newTestAgent(t, o, newFakePeers())
 	s := a.Status().(Status)
 	if s.Sessions != nil || s.Told != nil || s.Services[0].State != "idle" {
 		t.Errorf("before: %+v", s)
@@ -195,9 +195,9 @@ func TestAgentStatus(t *testing.T) {
 	if err, ok := a.Ready().(proxy.Degraded); !ok || err != "http has not been probed yet" {
 		t.Errorf("ready before: %v", a.Ready())
 	}
-	a.machine = measures{sessions: 3, counted: true}
-	a.note(a.services[0], nil, 0, time.Now())
-	a.tell(time.Now())
+	a.machine = hostStats{sessions: 3, counted: true}
+	a.recordProbe(a.services[0], nil, 0, time.Now())
+	a.publish(time.Now())
 	s = a.Status().(Status)
 	if s.Sessions == nil || *s.Sessions != 3 || s.Told == nil || s.Told.Sessions != 3 || s.Services[0].State != "up" {
 		t.Errorf("after: %+v", s)

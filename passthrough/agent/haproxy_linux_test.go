@@ -34,14 +34,14 @@ listen pool
 func TestAgentCheckOfHAProxy(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "haproxy", "haproxy")
-	server, o := webOrigin(t), quickAgent()
+	server, o := httpOrigin(t), fastOptions()
 	o.RTSP, o.AgentCheck, o.Capacity = hostOf(server.URL()), "127.0.0.1:0", 4
-	a := runAgent(t, o, newEar())
+	a := runAgent(t, o, newFakePeers())
 
 	dir := t.TempDir()
 	stats, file := filepath.Join(dir, "s"), filepath.Join(dir, "haproxy.cfg")
 	host, port, _ := net.SplitHostPort(a.CheckAddr().String())
-	text := fmt.Sprintf(haproxyConfig, stats, filepath.Join(dir, "l"), o.RTSP, host, port, newMum(t).Addr().(*net.TCPAddr).Port)
+	text := fmt.Sprintf(haproxyConfig, stats, filepath.Join(dir, "l"), o.RTSP, host, port, newSilentServer(t).Addr().(*net.TCPAddr).Port)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

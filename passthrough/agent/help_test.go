@@ -19,7 +19,7 @@ import (
 )
 
 // earPeers is a cluster that remembers what was told last, and how often.
-type earPeers struct {
+type fakePeers struct {
 	proxy.Peers
 	mu   sync.Mutex
 	last report.Report
@@ -27,9 +27,9 @@ type earPeers struct {
 	n    int
 }
 
-func newEar() *earPeers { return &earPeers{Peers: proxy.Alone} }
+func newFakePeers() *fakePeers { return &fakePeers{Peers: proxy.Alone} }
 
-func (e *earPeers) Tell(topic string, b []byte, ttl time.Duration) {
+func (e *fakePeers) Tell(topic string, b []byte, ttl time.Duration) {
 	r, err := report.Parse(b)
 	if topic != report.Topic || err != nil {
 		panic(fmt.Sprintf("told %q %x: %v", topic, b, err))
@@ -39,19 +39,19 @@ func (e *earPeers) Tell(topic string, b []byte, ttl time.Duration) {
 	e.last, e.ttl, e.n = r, ttl, e.n+1
 }
 
-func (e *earPeers) told() (report.Report, time.Duration, int) {
+func (e *fakePeers) lastReport() (report.Report, time.Duration, int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.last, e.ttl, e.n
 }
 
-func (e *earPeers) await(t testing.TB, what string, is func(report.Report) bool) {
+func (e *fakePeers) await(t testing.TB, what string, is func(report.Report) bool) {
 	t.Helper()
-	proxytest.WaitFor(t, what, func() bool { r, _, n := e.told(); return n > 0 && is(r) })
+	proxytest.WaitFor(t, what, func() bool { r, _, n := e.lastReport(); return n > 0 && is(r) })
 }
 
 // quickAgent are options that find out soon.
-func quickAgent() Options {
+func fastOptions() Options {
 	return Options{Check: 20 * time.Millisecond, Rise: 2, Fall: 3, Timeout: proxytest.Patience, Weight: 1}
 }
 
@@ -73,7 +73,7 @@ func runAgent(t testing.TB, o Options, peers proxy.Peers) *Agent {
 }
 
 // webOrigin is an origin that serves files, too.
-func webOrigin(t testing.TB) *origintest.Origin {
+func httpOrigin(t testing.TB) *origintest.Origin {
 	t.Helper()
 	return edgetest.Origin(t, origintest.Options{HTTP: proxytest.Host() + ":0"})
 }
@@ -82,7 +82,7 @@ func hostOf(url string) string { return url[strings.Index(url, "://")+3:] }
 
 // newMum runs a server that accepts and says nothing. Its port is none that servers get who want any: agents count by port, and other
 // tests have servers at other addresses.
-func newMum(t testing.TB) net.Listener {
+func newSilentServer(t testing.TB) net.Listener {
 	t.Helper()
 	var l net.Listener
 	proxytest.WaitFor(t, "there is a port", func() (ok bool) {

@@ -10,19 +10,19 @@ import (
 )
 
 // readMachine reads what the kernel counts. What it cannot read is left out, and said.
-func readMachine(iface string) (c counters, err error) {
+func readMachine(iface string) (c hostCounters, err error) {
 	var errs [3]error
-	c.cpu, errs[0] = parsed("/proc/stat", parseCPU)
-	c.sent, errs[1] = parsed("/proc/net/dev", func(text string) (uint64, error) { return parseSent(text, iface) })
+	c.cpu, errs[0] = parseFile("/proc/stat", parseCPU)
+	c.sent, errs[1] = parseFile("/proc/net/dev", func(text string) (uint64, error) { return parseSent(text, iface) })
 	c.hasSent = errs[1] == nil
-	c.pressure, errs[2] = parsed("/proc/pressure/cpu", parsePressure)
+	c.pressure, errs[2] = parseFile("/proc/pressure/cpu", parsePressure)
 	if errors.Is(errs[2], fs.ErrNotExist) || errors.Is(errs[2], errors.ErrUnsupported) {
 		errs[2] = nil // a kernel made or started without it
 	}
 	return c, errors.Join(errs[:]...)
 }
 
-func parsed[T any](file string, parse func(string) (T, error)) (v T, err error) {
+func parseFile[T any](file string, parse func(string) (T, error)) (v T, err error) {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return v, err

@@ -16,17 +16,17 @@ import (
 // families, and the agent's own are not.
 func TestAgentCounts(t *testing.T) {
 	t.Parallel()
-	rtsp, web := newMum(t), newMum(t)
-	o := quickAgent()
+	rtsp, web := newSilentServer(t), newSilentServer(t)
+	o := fastOptions()
 	o.RTSP, o.HTTP, o.Fall = rtsp.Addr().String(), web.Addr().String(), 1000
-	o.Probes = words{"rtsp=rtsp", "http=http:/"} // which nobody answers: they stay
-	ear := newEar()
+	o.Probes = listFlag{"rtsp=rtsp", "http=http:/"} // which nobody answers: they stay
+	ear := newFakePeers()
 	a := runAgent(t, o, ear)
 	proxytest.WaitFor(t, "two probes under way", func() bool {
-		a.own.mu.Lock()
-		defer a.own.mu.Unlock()
+		a.probeConns.mu.Lock()
+		defer a.probeConns.mu.Unlock()
 		open := 0
-		for _, closed := range a.own.closed {
+		for _, closed := range a.probeConns.closed {
 			if closed.IsZero() {
 				open++
 			}
@@ -86,21 +86,21 @@ func TestEstablished(t *testing.T) {
 
 // TestOwnConnsAreRemembered: a probe that ends while the kernel is asked is not
 // counted, and is forgotten by the next time.
-func TestOwnConnsAreRemembered(t *testing.T) {
-	l := newMum(t)
-	var own ownConns
+func TestProbeConnsAreRemembered(t *testing.T) {
+	l := newSilentServer(t)
+	var own probeConnSet
 	c, err := own.dial(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := ownProbe{c.LocalAddr().(*net.TCPAddr).AddrPort(), uint16(l.Addr().(*net.TCPAddr).Port)}
+	at := probeConnKey{c.LocalAddr().(*net.TCPAddr).AddrPort(), uint16(l.Addr().(*net.TCPAddr).Port)}
 	began := time.Now()
 	c.Close()
-	own.forget(began)
+	own.prune(began)
 	if !own.has(at) {
 		t.Error("forgotten by the measurement during which it ended")
 	}
-	own.forget(time.Now().Add(time.Second))
+	own.prune(time.Now().Add(time.Second))
 	if own.has(at) {
 		t.Error("not forgotten by the next one")
 	}
@@ -167,17 +167,17 @@ func TestReadMachine(t *testing.T) {
 
 // FuzzKernel: whatever the kernel says, nothing breaks.
 func FuzzKernel(f *testing.F) {
-	socket := make([]byte, diagHeader+diagAnswer)
+	socket := make([]byte, diagHeader+diagResponse)
 	socket[0], socket[4], socket[diagHeader] = byte(len(socket)), unix.SOCK_DIAG_BY_FAMILY, unix.AF_INET6
 	f.Add(socket)
-	f.Add(diagAsk(unix.AF_INET))
+	f.Add(newDiagRequest(unix.AF_INET))
 	f.Add([]byte{20, 0, 0, 0, unix.NLMSG_ERROR, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xfe, 0xff, 0xff, 0xff})
 	f.Add([]byte{16, 0, 0, 0, unix.NLMSG_DONE, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Add([]byte("cpu  10 1 5 100 4 2 3 7\neth0: 7 1 0 0 0 0 0 0 20 1\nsome avg10=25.00 avg60=5"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sockets := 0
 		diagRead(b, func(uint16, netip.AddrPort) { sockets++ }) //nolint:errcheck // most make no sense
-		if sockets > len(b)/(diagHeader+diagAnswer) {
+		if sockets > len(b)/(diagHeader+diagResponse) {
 			t.Errorf("%d sockets in %d bytes", sockets, len(b))
 		}
 		if c, _ := parseCPU(string(b)); c.busy > c.total && c.total > 0 {

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 )
 
-func readMachine(string) (counters, error) { return counters{}, nil }
+func readMachine(string) (hostCounters, error) { return hostCounters{}, nil }
 
 var errNotMeasured = errors.New("connections and load are measured on Linux only")
 

@@ -16,7 +16,7 @@ import (
 
 // measure looks at the machine.
 func (a *Agent) measure(now time.Time) {
-	ports, countErr := a.count(now)
+	ports, countErr := a.countConns(now)
 	read, readErr := readMachine(a.opts.Interface)
 	read.at = now
 	text := ""
@@ -30,10 +30,10 @@ func (a *Agent) measure(now time.Time) {
 		a.machine.sessions += n
 	}
 	for _, s := range a.services {
-		s.connections = ports[portIn(s.Addr)]
+		s.connections = ports[portOf(s.Addr)]
 	}
-	news := text != a.trouble
-	a.trouble = text
+	news := text != a.measureErr
+	a.measureErr = text
 	a.mu.Unlock()
 	if news && text != "" {
 		a.log.Warn("not all can be measured", zap.String("error", text))
@@ -42,22 +42,22 @@ func (a *Agent) measure(now time.Time) {
 
 // count returns how many connections there are to each port of the services, but for
 // the agent's own.
-func (a *Agent) count(now time.Time) (map[uint16]int, error) {
+func (a *Agent) countConns(now time.Time) (map[uint16]int, error) {
 	ports := map[uint16]int{}
 	for _, s := range a.services {
-		ports[portIn(s.Addr)] = 0
+		ports[portOf(s.Addr)] = 0
 	}
 	err := established(func(port uint16, remote netip.AddrPort) {
-		if n, ours := ports[port]; ours && !a.own.has(ownProbe{remote, port}) {
+		if n, ours := ports[port]; ours && !a.probeConns.has(probeConnKey{remote, port}) {
 			ports[port] = n + 1
 		}
 	})
-	a.own.forget(now)
+	a.probeConns.prune(now)
 	return ports, err
 }
 
 // counters are what a machine counts since its start, and the pressure on its CPU.
-type counters struct {
+type hostCounters struct {
 	at       time.Time
 	cpu      cpuTime
 	sent     uint64 // bytes
@@ -69,12 +69,12 @@ type counters struct {
 type cpuTime struct{ busy, total uint64 }
 
 // A meter makes rates of counters.
-type meter struct {
-	last      counters
-	cpu, sent average
+type rateMeter struct {
+	last      hostCounters
+	cpu, sent movingAverage
 }
 
-func (m *meter) add(c counters) measures {
+func (m *rateMeter) add(c hostCounters) hostStats {
 	old := m.last
 	m.last = c
 	if old.cpu.total > 0 && c.cpu.total > old.cpu.total && c.cpu.busy >= old.cpu.busy {
@@ -84,17 +84,17 @@ func (m *meter) add(c counters) measures {
 	if old.hasSent && c.hasSent && seconds > 0 && c.sent >= old.sent {
 		m.sent.add(float64(c.sent-old.sent) * 8 / seconds)
 	}
-	return measures{rate: proxy.BitRate(m.sent.value), cpu: min(m.cpu.value, 1), pressure: c.pressure}
+	return hostStats{rate: proxy.BitRate(m.sent.value), cpu: min(m.cpu.value, 1), pressure: c.pressure}
 }
 
 // An average follows what is measured with a third of each step, since one second of
 // segments is not like the next.
-type average struct {
+type movingAverage struct {
 	value float64
 	known bool
 }
 
-func (a *average) add(v float64) {
+func (a *movingAverage) add(v float64) {
 	if !a.known {
 		a.value, a.known = v, true
 		return
@@ -105,39 +105,39 @@ func (a *average) add(v float64) {
 // ownConns are the connections of the agent's probes, which are not to be counted
 // as viewers. One that was closed is remembered for the measurement under way. The
 // zero value is ready.
-type ownConns struct {
+type probeConnSet struct {
 	mu     sync.Mutex
-	closed map[ownProbe]time.Time // zero while open
+	closed map[probeConnKey]time.Time // zero while open
 }
 
 // An ownProbe is where such a connection comes from, and the port that it leads to: a viewer of another
 // service may come from the same place.
-type ownProbe struct {
+type probeConnKey struct {
 	from netip.AddrPort
 	to   uint16
 }
 
-func (o *ownConns) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (o *probeConnSet) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
 	at := c.LocalAddr().(*net.TCPAddr).AddrPort()
-	p := ownProbe{netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port()), uint16(c.RemoteAddr().(*net.TCPAddr).Port)}
+	p := probeConnKey{netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port()), uint16(c.RemoteAddr().(*net.TCPAddr).Port)}
 	o.set(p, time.Time{})
-	return &ownConn{c, o, p}, nil
+	return &probeConn{c, o, p}, nil
 }
 
-func (o *ownConns) set(p ownProbe, closed time.Time) {
+func (o *probeConnSet) set(p probeConnKey, closed time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed == nil {
-		o.closed = map[ownProbe]time.Time{}
+		o.closed = map[probeConnKey]time.Time{}
 	}
 	o.closed[p] = closed
 }
 
-func (o *ownConns) has(p ownProbe) bool {
+func (o *probeConnSet) has(p probeConnKey) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	_, ok := o.closed[p]
@@ -145,22 +145,22 @@ func (o *ownConns) has(p ownProbe) bool {
 }
 
 // forget drops what was closed before a time.
-func (o *ownConns) forget(t time.Time) {
+func (o *probeConnSet) prune(t time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.closed, func(_ ownProbe, closed time.Time) bool { return !closed.IsZero() && closed.Before(t) })
+	maps.DeleteFunc(o.closed, func(_ probeConnKey, closed time.Time) bool { return !closed.IsZero() && closed.Before(t) })
 }
 
 // An ownConn is the connection of a probe.
-type ownConn struct {
+type probeConn struct {
 	net.Conn
-	of *ownConns
-	is ownProbe
+	set *probeConnSet
+	key probeConnKey
 }
 
 // Close implements net.Conn.
-func (c *ownConn) Close() error {
+func (c *probeConn) Close() error {
 	err := c.Conn.Close()
-	c.of.set(c.is, time.Now())
+	c.set.set(c.key, time.Now())
 	return err
 }

@@ -17,13 +17,13 @@ type Options struct {
 	// Advertise is where edges reach the services: HOST for all, PROTO=HOST:PORT for
 	// one. By default it is the address of gossip, with the service's port, or the
 	// service's own address if that is not one of loopback.
-	Advertise words
+	Advertise listFlag
 	// Paths are prefixes that the origin serves; none for all. Weight is its share
 	// against others.
-	Paths  words
+	Paths  listFlag
 	Weight int // default 1, at most 1000
 	// Probes are PROTO=PROBE: how a service is asked whether it is well.
-	Probes words // default rtsp=rtsp rtsps=rtsp http=tcp https=tcp
+	Probes listFlag // default rtsp=rtsp rtsps=rtsp http=tcp https=tcp
 	// Check is the time between two probes of a service, a fifth of it, but at least
 	// 200 ms, while one fails.
 	Check time.Duration // default 1s
@@ -67,7 +67,7 @@ func Flags(fs *flag.FlagSet) *Options {
 }
 
 // words is a flag that collects words: repeated, or with blanks or commas between them.
-type words []string
+type listFlag []string
 
 // What divides several values in one, by what they are. Other commas are part of a value:
 // paths and their queries may have some.
@@ -78,7 +78,7 @@ var (
 )
 
 // Set implements flag.Value.
-func (w *words) Set(s string) error {
+func (w *listFlag) Set(s string) error {
 	next := nextAddress
 	switch {
 	case strings.HasPrefix(s, "/"):
@@ -91,4 +91,4 @@ func (w *words) Set(s string) error {
 }
 
 // String implements flag.Value.
-func (w *words) String() string { return strings.Join(*w, " ") }
+func (w *listFlag) String() string { return strings.Join(*w, " ") }

@@ -62,7 +62,7 @@ func TestAgentProbes(t *testing.T) {
 }
 
 // TestAgentMistakes: each is told with its flag.
-func TestAgentMistakes(t *testing.T) {
+func TestInvalidOptions(t *testing.T) {
 	f := func(line string, want ...string) {
 		t.Helper()
 		err := agentOptions(t, line).Validate()
@@ -93,10 +93,10 @@ func TestAgentMistakes(t *testing.T) {
 }
 
 // Several values may stand in one, between blanks or commas; other commas stay.
-func TestWordsInOne(t *testing.T) {
+func TestListFlag(t *testing.T) {
 	f := func(value string, want ...string) {
 		t.Helper()
-		var w words
+		var w listFlag
 		if err := w.Set(value); err != nil || !slices.Equal(w, want) {
 			t.Errorf("Set(%q) gives %q, %v, want %q", value, w, err, want)
 		}

@@ -13,7 +13,7 @@ import (
 const drainTTL = 10 * time.Minute
 
 // notable is how much load, or connections, must change to be told at once.
-const notable = 0.1
+const significantChange = 0.1
 
 // report is what is to be told now. The caller locks.
 func (a *Agent) report() report.Report {
@@ -22,7 +22,7 @@ func (a *Agent) report() report.Report {
 		Draining: a.draining, Uncounted: !a.machine.counted,
 	}
 	for _, s := range a.services {
-		if s.well() {
+		if s.isHealthy() {
 			r.Well |= s.bit
 		}
 	}
@@ -43,19 +43,19 @@ func (a *Agent) load() float64 {
 
 // due reports whether there is something to tell after a measurement: much has
 // changed, or it was long ago.
-func (a *Agent) due(now time.Time) bool {
+func (a *Agent) isReportDue(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if now.Sub(a.reportedAt) >= tellEvery-measureEvery/2 {
+	if now.Sub(a.reportedAt) >= reportInterval-measureInterval/2 {
 		return true
 	}
 	r := a.report()
 	sessions := math.Abs(float64(r.Sessions - a.lastReport.Sessions))
-	return math.Abs(r.Load-a.lastReport.Load) >= notable || sessions >= notable*float64(max(a.lastReport.Sessions, 1))
+	return math.Abs(r.Load-a.lastReport.Load) >= significantChange || sessions >= significantChange*float64(max(a.lastReport.Sessions, 1))
 }
 
 // tell tells the edges.
-func (a *Agent) tell(now time.Time) {
+func (a *Agent) publish(now time.Time) {
 	a.mu.Lock()
 	r := a.report()
 	a.lastReport, a.reportedAt = r, now
@@ -68,7 +68,7 @@ func (a *Agent) tell(now time.Time) {
 }
 
 // A measures is what was measured of the machine last.
-type measures struct {
+type hostStats struct {
 	sessions int // connections to the services
 	counted  bool
 	rate     proxy.BitRate

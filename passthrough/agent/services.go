@@ -17,7 +17,7 @@ import (
 // agentProtos are the protocols of services, in the order of Services.
 var agentProtos = []string{"rtsp", "rtsps", "http", "https"}
 
-func isWeb(proto string) bool { return proxy.Schemes[proto].HTTP }
+func isHTTP(proto string) bool { return proxy.Schemes[proto].HTTP }
 
 // A Service is one of the origin's doors.
 type Service struct {
@@ -38,8 +38,8 @@ func (o *Options) Services() (all []Service) {
 }
 
 func (o *Options) service(proto, addr string) Service {
-	s := Service{Proto: proto, Addr: addr, Port: portIn(addr)}
-	if host, _, err := net.SplitHostPort(addr); err == nil && !local(host) {
+	s := Service{Proto: proto, Addr: addr, Port: portOf(addr)}
+	if host, _, err := net.SplitHostPort(addr); err == nil && !isLoopback(host) {
 		s.Host = host
 	}
 	for _, a := range o.Advertise {
@@ -48,7 +48,7 @@ func (o *Options) service(proto, addr string) Service {
 			s.Host = strings.Trim(a, "[]")
 		case p == proto:
 			s.Host, _, _ = net.SplitHostPort(at)
-			s.Port = portIn(at)
+			s.Port = portOf(at)
 			return s
 		}
 	}
@@ -56,13 +56,13 @@ func (o *Options) service(proto, addr string) Service {
 }
 
 // local reports whether a host is this machine to itself only.
-func local(host string) bool {
+func isLoopback(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && (a.Unmap().IsLoopback() || a.IsUnspecified())
 }
 
 // portIn is 0 where there is none.
-func portIn(hostport string) uint16 {
+func portOf(hostport string) uint16 {
 	_, port, _ := net.SplitHostPort(hostport)
 	n, _ := strconv.ParseUint(port, 10, 16)
 	return uint16(n)
@@ -79,15 +79,15 @@ func (o *Options) Validate() error {
 	if len(o.Services()) == 0 {
 		errs = append(errs, errors.New("-rtsp, -rtsps, -http and -https: at least one is needed, to say where the origin is"))
 	}
-	o.validatePlaces(must)
+	o.validateAddresses(must)
 	o.validateNumbers(must)
 	_, err := o.probes()
 	return errors.Join(append(errs, err)...)
 }
 
-func (o *Options) validatePlaces(must func(ok bool, flag string, value any, want string)) {
+func (o *Options) validateAddresses(must func(ok bool, flag string, value any, want string)) {
 	for _, s := range o.Services() {
-		must(complete(s.Addr), s.Proto, s.Addr, "host:port of the origin")
+		must(isHostPort(s.Addr), s.Proto, s.Addr, "host:port of the origin")
 	}
 	for _, a := range o.Advertise {
 		must(o.canAdvertise(a), "advertise", a, "a host, or PROTO=HOST:PORT of a service that there is")
@@ -115,15 +115,15 @@ func (o *Options) validateNumbers(must func(ok bool, flag string, value any, wan
 }
 
 // complete reports whether s is a host and a port that is not 0.
-func complete(s string) bool {
+func isHostPort(s string) bool {
 	host, _, err := net.SplitHostPort(s)
-	return err == nil && host != "" && portIn(s) != 0
+	return err == nil && host != "" && portOf(s) != 0
 }
 
 func (o *Options) canAdvertise(s string) bool {
 	host := strings.Trim(s, "[]")
 	if proto, at, one := strings.Cut(s, "="); one {
-		if !complete(at) || !slices.ContainsFunc(o.Services(), func(s Service) bool { return s.Proto == proto }) {
+		if !isHostPort(at) || !slices.ContainsFunc(o.Services(), func(s Service) bool { return s.Proto == proto }) {
 			return false
 		}
 		host, _, _ = net.SplitHostPort(at)
@@ -137,7 +137,7 @@ func (o *Options) probes() (map[string]health.Probe, error) {
 	all := map[string]health.Probe{}
 	for _, s := range o.Services() {
 		kind := "tcp"
-		if !isWeb(s.Proto) {
+		if !isHTTP(s.Proto) {
 			kind = "rtsp"
 		}
 		all[s.Proto] = health.Probe{Kind: kind}
@@ -154,7 +154,7 @@ func (o *Options) probes() (map[string]health.Probe, error) {
 			err = fmt.Errorf("there is no -%s", proto)
 		case given[proto]:
 			err = fmt.Errorf("%s has a probe already", proto)
-		case err == nil && p.Kind != "tcp" && p.Web() != isWeb(proto):
+		case err == nil && p.Kind != "tcp" && p.Web() != isHTTP(proto):
 			err = fmt.Errorf("%s is no probe for %s", p.Kind, proto)
 		}
 		if err != nil {

@@ -13,10 +13,10 @@ import (
 // request of 56 or an answer of at least 72, with attributes behind. Numbers are the
 // machine's own, ports and addresses big endian.
 const (
-	diagHeader, diagRequest, diagAnswer = 16, 56, 72
+	diagHeader, diagRequest, diagResponse = 16, 56, 72
 
-	diagState    = 1 << 1 // a set of states: established
-	diagPatience = 1      // s; the kernel answers at once
+	diagState   = 1 << 1 // a set of states: established
+	diagTimeout = 1      // s; the kernel answers at once
 )
 
 // established calls visit for each TCP connection of this network namespace, with its
@@ -28,7 +28,7 @@ func established(visit func(port uint16, remote netip.AddrPort)) error {
 		return fmt.Errorf("count connections: netlink: %w", err)
 	}
 	defer unix.Close(fd) //nolint:errcheck // nothing is left to be done about it
-	err = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: diagPatience})
+	err = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: diagTimeout})
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		if err == nil {
 			err = dump(fd, family, visit)
@@ -42,7 +42,7 @@ func established(visit func(port uint16, remote netip.AddrPort)) error {
 
 // dump asks for the connections of one family.
 func dump(fd int, family byte, visit func(uint16, netip.AddrPort)) error {
-	if err := unix.Sendto(fd, diagAsk(family), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+	if err := unix.Sendto(fd, newDiagRequest(family), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
 	buf := make([]byte, 64<<10) // the kernel fills 32 KiB at most
@@ -61,7 +61,7 @@ func dump(fd int, family byte, visit func(uint16, netip.AddrPort)) error {
 }
 
 // diagAsk is the request for all established TCP connections of a family.
-func diagAsk(family byte) []byte {
+func newDiagRequest(family byte) []byte {
 	b := make([]byte, diagHeader+diagRequest)
 	binary.NativeEndian.PutUint32(b, uint32(len(b)))
 	binary.NativeEndian.PutUint16(b[4:], unix.SOCK_DIAG_BY_FAMILY)
@@ -93,7 +93,7 @@ func diagRead(b []byte, visit func(uint16, netip.AddrPort)) (done bool, err erro
 			}
 			return true, nil
 		case unix.SOCK_DIAG_BY_FAMILY:
-			if len(body) < diagAnswer {
+			if len(body) < diagResponse {
 				return false, errDiag
 			}
 			visit(diagSocket(body))

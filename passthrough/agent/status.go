@@ -46,12 +46,12 @@ type ServiceStatus struct {
 // Status implements proxy.Part.
 func (a *Agent) Status() any {
 	s := Status{Services: []ServiceStatus{}, Capacity: a.opts.Capacity}
-	if a.check != nil {
+	if a.checkListener != nil {
 		s.Check = a.checkLine()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s.Draining, s.Trouble, s.ToldAt = a.draining, a.trouble, a.reportedAt
+	s.Draining, s.Trouble, s.ToldAt = a.draining, a.measureErr, a.reportedAt
 	m := a.machine
 	s.Rate, s.CPU, s.Pressure, s.Load = m.rate, m.cpu, m.pressure, a.load()
 	if m.counted {
@@ -68,10 +68,10 @@ func (a *Agent) Status() any {
 }
 
 // status is called with the Agent's lock held.
-func (w *watched) status() ServiceStatus {
+func (w *monitoredService) status() ServiceStatus {
 	s := ServiceStatus{
 		Proto: w.Proto, Addr: w.Addr, State: health.Idle, Since: w.since, Sessions: w.connections,
-		LastError: w.lastErr, LastErrorAt: w.lastErrAt, Probe: w.kind, Probes: w.probes, Failures: w.failures, Took: w.took.Seconds(),
+		LastError: w.lastErr, LastErrorAt: w.lastErrAt, Probe: w.kind, Probes: w.probes, Failures: w.failures, Took: w.probeDuration.Seconds(),
 	}
 	if w.health.Known {
 		s.State = w.health.State()
@@ -93,7 +93,7 @@ func (a *Agent) register(reg prometheus.Registerer) {
 	gauge("load_ratio", "Load of the origin's machine; 1 is full.", nil, func() float64 { return a.load() })
 	gauge("draining", "1 while the origin is out of rotation.", nil, func() float64 { return oneIf(a.draining) })
 	for _, w := range a.services {
-		gauge("service_up", "1 while the probe of a service works.", prometheus.Labels{"proto": w.Proto}, func() float64 { return oneIf(w.well()) })
+		gauge("service_up", "1 while the probe of a service works.", prometheus.Labels{"proto": w.Proto}, func() float64 { return oneIf(w.isHealthy()) })
 	}
 }
 

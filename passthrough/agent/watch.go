@@ -15,7 +15,7 @@ import (
 )
 
 // A watched is a service and what is known of it; that belongs to the Agent's lock.
-type watched struct {
+type monitoredService struct {
 	Service
 	bit    uint32 // of Report.Well
 	kind   string
@@ -27,14 +27,14 @@ type watched struct {
 	lastErr          string
 	lastErrAt        time.Time
 	probes, failures uint64
-	took             time.Duration
+	probeDuration    time.Duration
 	connections      int
 }
 
 // newWatched returns a service that is unwell until the first probe works, or as many in
 // a row as it takes later.
-func newWatched(s Service, place int, p health.Probe, rise int) *watched {
-	w := &watched{Service: s, bit: 1 << place, kind: p.Kind, probe: p}
+func newMonitoredService(s Service, index int, p health.Probe, rise int) *monitoredService {
+	w := &monitoredService{Service: s, bit: 1 << index, kind: p.Kind, probe: p}
 	w.target = health.Target{URL: &url.URL{Scheme: s.Proto, Host: s.Addr}, Addr: s.Addr}
 	if proxy.Schemes[s.Proto].TLS {
 		// The certificate is for the name that viewers know, which is hardly the one by
@@ -45,12 +45,12 @@ func newWatched(s Service, place int, p health.Probe, rise int) *watched {
 	return w
 }
 
-func (w *watched) well() bool { return !w.health.Down }
+func (w *monitoredService) isHealthy() bool { return !w.health.Down }
 
 // trouble is why a service is not well; empty if it is.
-func (w *watched) trouble() string {
+func (w *monitoredService) problem() string {
 	switch {
-	case w.well():
+	case w.isHealthy():
 		return ""
 	case !w.health.Known:
 		return "has not been probed yet"
@@ -59,8 +59,8 @@ func (w *watched) trouble() string {
 }
 
 // watch probes a service until ctx is done.
-func (a *Agent) watch(ctx context.Context, w *watched) {
-	w.target.Dial = a.own.dial
+func (a *Agent) probeLoop(ctx context.Context, w *monitoredService) {
+	w.target.Dial = a.probeConns.dial
 	for {
 		a.probe(ctx, w)
 		a.mu.Lock()
@@ -73,7 +73,7 @@ func (a *Agent) watch(ctx context.Context, w *watched) {
 }
 
 // probe asks a service once.
-func (a *Agent) probe(ctx context.Context, w *watched) {
+func (a *Agent) probe(ctx context.Context, w *monitoredService) {
 	pctx, cancel := context.WithTimeout(ctx, a.opts.Timeout)
 	defer cancel()
 	began := time.Now()
@@ -84,18 +84,18 @@ func (a *Agent) probe(ctx context.Context, w *watched) {
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no answer to the %s probe within %v", w.kind, a.opts.Timeout)
 	}
-	a.probed(w, err, time.Since(began))
+	a.handleProbe(w, err, time.Since(began))
 }
 
 // runProbe runs one health check. A panic, for example in a parser, counts as a failed check.
-func (a *Agent) runProbe(ctx context.Context, w *watched) (err error) {
+func (a *Agent) runProbe(ctx context.Context, w *monitoredService) (err error) {
 	defer proxy.Recover(a.log, proxy.ScopeProbe, func(cause error) { err = cause })
 	return w.probe.Do(ctx, w.target)
 }
 
 // probed takes note of a probe.
-func (a *Agent) probed(w *watched, err error, took time.Duration) {
-	flipped := a.note(w, err, took, time.Now())
+func (a *Agent) handleProbe(w *monitoredService, err error, took time.Duration) {
+	flipped := a.recordProbe(w, err, took, time.Now())
 	switch {
 	case !flipped:
 		return
@@ -104,28 +104,28 @@ func (a *Agent) probed(w *watched, err error, took time.Duration) {
 	default:
 		a.log.Warn("service unwell", zap.String("proto", w.Proto), zap.String("addr", w.Addr), zap.Error(err))
 	}
-	a.hasNews()
+	a.notify()
 }
 
 // note reports whether the service is well now and was not, or the other way round, or
 // whether it was found unwell to begin with.
-func (a *Agent) note(w *watched, err error, took time.Duration, now time.Time) (flipped bool) {
+func (a *Agent) recordProbe(w *monitoredService, err error, took time.Duration, now time.Time) (flipped bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	first, before := !w.health.Known, w.well()
+	first, before := !w.health.Known, w.isHealthy()
 	w.health.Probed(err == nil, true, now, a.opts.Rise, a.opts.Fall)
 	w.probes++
-	w.took = took
+	w.probeDuration = took
 	if err != nil {
 		w.failures++
 		w.lastErr, w.lastErrAt = fmt.Sprintf("%.1000s", err), now
 	}
 	if first {
-		if a.unknown--; a.unknown == 0 {
-			close(a.known)
+		if a.unprobed--; a.unprobed == 0 {
+			close(a.allProbed)
 		}
 	}
-	flipped = first || before != w.well()
+	flipped = first || before != w.isHealthy()
 	if flipped {
 		w.since = now
 	}

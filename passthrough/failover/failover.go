@@ -25,15 +25,15 @@ const (
 )
 
 // Of is what a set of flags says of failover, if it has its flags.
-func Of(fs *flag.FlagSet) (what For, strict bool) {
-	what = defaultFailover
+func Of(fs *flag.FlagSet) (kind For, strict bool) {
+	kind = defaultFailover
 	if f := fs.Lookup(failoverName); f != nil {
-		what = *f.Value.(*For)
+		kind = *f.Value.(*For)
 	}
 	if f := fs.Lookup(strictName); f != nil {
 		strict = f.Value.String() == "true"
 	}
-	return what, strict
+	return kind, strict
 }
 
 // Flag declares -origin.failover, which sets f, and -origin.strict. They are
@@ -50,8 +50,8 @@ func (f *For) Set(s string) error {
 		*f = For(s)
 		return nil
 	}
-	for what := range strings.SplitSeq(s, ",") {
-		if !slices.Contains([]string{"live", "vod", "http"}, what) {
+	for kind := range strings.SplitSeq(s, ",") {
+		if !slices.Contains([]string{"live", "vod", "http"}, kind) {
 			return errors.New("must be some of live,vod,http, or off")
 		}
 	}
@@ -68,9 +68,9 @@ func (f *For) String() string {
 }
 
 // Has reports whether what ("live", "vod", "http") goes on.
-func (f *For) Has(what string) bool {
+func (f *For) Has(kind string) bool {
 	for one := range strings.SplitSeq(f.String(), ",") {
-		if one == what {
+		if one == kind {
 			return true
 		}
 	}

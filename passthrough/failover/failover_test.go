@@ -17,9 +17,9 @@ func TestFailoverFlag(t *testing.T) {
 			t.Errorf("%v: %s, %v; want %q", args, got.String(), err, want)
 			return
 		}
-		for _, what := range has {
-			if !got.Has(what) {
-				t.Errorf("%v does not have %s", args, what)
+		for _, kind := range has {
+			if !got.Has(kind) {
+				t.Errorf("%v does not have %s", args, kind)
 			}
 		}
 		if want == "off" && (got.Has("live") || got.Has("off") && got.Has("vod")) {

@@ -30,26 +30,26 @@ const (
 	// strikeShare is how many sessions that go on outweigh a failure: else one
 	// bad stream among hundreds of good ones that last for hours would eject
 	// their origin again and again.
-	strikeShare = 10
+	sessionsPerFailure = 10
 
-	ejectFirst = 5 * time.Second // doubled each time
-	ejectMost  = 5 * time.Minute
-	forgive    = time.Minute // of good time for each ejection
+	baseEjectionTime      = 5 * time.Second // doubled each time
+	maxEjectionTime       = 5 * time.Minute
+	ejectionDecayInterval = time.Minute // of good time for each ejection
 )
 
 // A Health is what is known of one origin, a state machine that its callers tell
 // the time. The zero value knows nothing.
 type Health struct {
-	Known     bool // it has been tried
-	Down      bool
-	Good, bad int       // probes in a row
-	Strikes   int       // failures in a row
-	struck    time.Time // the last of them
-	until     time.Time // ejected until then; zero if not
-	Undialed  bool      // down or ejected, and no dial has worked since
-	ejections int       // not forgiven yet
-	calm      time.Time // when good time began
-	Recovered time.Time // when it last came back; zero if never
+	Known              bool // it has been tried
+	Down               bool
+	Good, failedProbes int       // probes in a row
+	Strikes            int       // failures in a row
+	lastFailure        time.Time // the last of them
+	ejectedUntil       time.Time // ejected until then; zero if not
+	Undialed           bool      // down or ejected, and no dial has worked since
+	ejections          int       // not forgiven yet
+	healthySince       time.Time // when good time began
+	Recovered          time.Time // when it last came back; zero if never
 }
 
 // State is one word for it: idle, up, down or ejected.
@@ -57,7 +57,7 @@ func (h *Health) State() string {
 	switch {
 	case h.Down:
 		return Down
-	case !h.until.IsZero():
+	case !h.ejectedUntil.IsZero():
 		return Ejected
 	case h.Known:
 		return Up
@@ -66,12 +66,12 @@ func (h *Health) State() string {
 }
 
 // Usable reports whether viewers may be sent there.
-func (h *Health) Usable() bool { return !h.Down && h.until.IsZero() }
+func (h *Health) Usable() bool { return !h.Down && h.ejectedUntil.IsZero() }
 
 // EndEjection ends an ejection whose time is over.
 func (h *Health) EndEjection(now time.Time) {
-	if !h.until.IsZero() && !now.Before(h.until) {
-		h.Recovered, h.until, h.Undialed = h.until, time.Time{}, false
+	if !h.ejectedUntil.IsZero() && !now.Before(h.ejectedUntil) {
+		h.Recovered, h.ejectedUntil, h.Undialed = h.ejectedUntil, time.Time{}, false
 	}
 }
 
@@ -82,7 +82,7 @@ func (h *Health) DialFailed(now time.Time, probed bool) {
 	switch {
 	case probed:
 		h.Down, h.Undialed = true, true
-	case h.until.IsZero():
+	case h.ejectedUntil.IsZero():
 		h.eject(now)
 		h.Undialed = true
 	}
@@ -96,18 +96,18 @@ func (h *Health) DialWorked(now time.Time) {
 	switch {
 	case !h.Undialed:
 	case h.Down:
-		h.rise(now)
+		h.markUp(now)
 	default:
-		h.until, h.Undialed, h.Recovered = time.Time{}, false, now
+		h.ejectedUntil, h.Undialed, h.Recovered = time.Time{}, false, now
 	}
 }
 
 // rise begins another life. What died took its sessions along, and these its good name:
 // that is no more than one failure.
-func (h *Health) rise(now time.Time) {
-	h.Down, h.Undialed, h.Good, h.bad, h.Strikes, h.Recovered = false, false, 0, 0, 0, now
-	if !h.until.IsZero() {
-		h.until, h.ejections, h.calm = time.Time{}, max(0, h.ejections-1), now
+func (h *Health) markUp(now time.Time) {
+	h.Down, h.Undialed, h.Good, h.failedProbes, h.Strikes, h.Recovered = false, false, 0, 0, 0, now
+	if !h.ejectedUntil.IsZero() {
+		h.ejectedUntil, h.ejections, h.healthySince = time.Time{}, max(0, h.ejections-1), now
 	}
 }
 
@@ -116,24 +116,24 @@ func (h *Health) Probed(ok, dialed bool, now time.Time, rise, fall int) {
 	h.Known = true
 	if !ok {
 		h.Good = 0
-		h.bad++
-		if h.Down = h.Down || h.bad >= fall; h.Down {
+		h.failedProbes++
+		if h.Down = h.Down || h.failedProbes >= fall; h.Down {
 			h.Undialed = !dialed
 		}
 		return
 	}
-	h.bad = 0
+	h.failedProbes = 0
 	h.Good++
 	if h.Down && h.Good >= rise {
-		h.rise(now)
+		h.markUp(now)
 	}
 }
 
 // Pause is the time to the next probe: a fifth of the usual one while probes fail, within 10 % so that edges and
 // origins do not fall into step.
-func (h *Health) Pause(usual time.Duration) time.Duration {
-	d := usual
-	if h.Down || h.bad > 0 {
+func (h *Health) Pause(interval time.Duration) time.Duration {
+	d := interval
+	if h.Down || h.failedProbes > 0 {
 		d = min(d, max(d/5, Quickest))
 	}
 	return time.Duration(float64(d) * (0.9 + 0.2*rand.Float64()))
@@ -144,13 +144,13 @@ func (h *Health) Pause(usual time.Duration) time.Duration {
 // do without the origin.
 func (h *Health) Failed(now time.Time, sessions int, mayEject bool) (ejected bool) {
 	h.Known = true
-	if now.Sub(h.struck) > StrikeAge {
+	if now.Sub(h.lastFailure) > StrikeAge {
 		h.Strikes = 0
 	}
 	h.Strikes++
-	h.struck = now
-	h.forgive(now)
-	if h.Strikes < max(StrikesOut, sessions/strikeShare) || !mayEject || !h.Usable() {
+	h.lastFailure = now
+	h.decayEjections(now)
+	if h.Strikes < max(StrikesOut, sessions/sessionsPerFailure) || !mayEject || !h.Usable() {
 		return false
 	}
 	h.eject(now)
@@ -161,25 +161,25 @@ func (h *Health) Failed(now time.Time, sessions int, mayEject bool) (ejected boo
 func (h *Health) Worked() { h.Known, h.Strikes = true, 0 }
 
 func (h *Health) eject(now time.Time) {
-	h.forgive(now)
-	d := ejectMost
+	h.decayEjections(now)
+	d := maxEjectionTime
 	if h.ejections < 6 { // 5 s doubled six times is more than 5 min
-		d = ejectFirst << h.ejections
+		d = baseEjectionTime << h.ejections
 	}
 	h.ejections++
 	h.Strikes = 0
-	h.until = now.Add(d)
-	h.calm = h.until
+	h.ejectedUntil = now.Add(d)
+	h.healthySince = h.ejectedUntil
 }
 
 // forgive takes one ejection off for each minute without a failure.
-func (h *Health) forgive(now time.Time) {
-	good := now.Sub(h.calm)
+func (h *Health) decayEjections(now time.Time) {
+	good := now.Sub(h.healthySince)
 	if good < 0 {
 		return // still ejected
 	}
-	h.ejections = max(0, h.ejections-int(good/forgive))
-	h.calm = now
+	h.ejections = max(0, h.ejections-int(good/ejectionDecayInterval))
+	h.healthySince = now
 }
 
 // Share is the part of its weight that an origin gets: from a tenth to all of it

@@ -73,7 +73,7 @@ func TestHealthOfProbes(t *testing.T) {
 // Without probes only time brings back what could not be dialed, or a viewer.
 // TestAnotherLife: an origin that died under its sessions, and was restarted, is not held
 // for bad, nor worse each time.
-func TestAnotherLife(t *testing.T) {
+func TestRestartClearsEjection(t *testing.T) {
 	var h Health
 	now := epoch
 	for range 20 {
@@ -105,7 +105,7 @@ func TestHealthWithoutProbes(t *testing.T) {
 }
 
 // strikes lets an origin fail until it is out, and returns for how long it is.
-func strikes(t testing.TB, h *Health, now time.Time) time.Duration {
+func failUntilEjected(t testing.TB, h *Health, now time.Time) time.Duration {
 	t.Helper()
 	h.EndEjection(now)
 	for i := range StrikesOut {
@@ -113,7 +113,7 @@ func strikes(t testing.TB, h *Health, now time.Time) time.Duration {
 			t.Fatalf("failure %d: ejected = %v", i+1, ejected)
 		}
 	}
-	return h.until.Sub(now)
+	return h.ejectedUntil.Sub(now)
 }
 
 func TestEjectionGrowsAndIsForgiven(t *testing.T) {
@@ -121,10 +121,10 @@ func TestEjectionGrowsAndIsForgiven(t *testing.T) {
 	now := epoch
 	f := func(want time.Duration) {
 		t.Helper()
-		if got := strikes(t, &h, now); got != want {
+		if got := failUntilEjected(t, &h, now); got != want {
 			t.Errorf("ejected for %v, want %v", got, want)
 		}
-		now = h.until
+		now = h.ejectedUntil
 	}
 	f(5 * time.Second)
 	f(10 * time.Second)
@@ -140,7 +140,7 @@ func TestEjectionGrowsAndIsForgiven(t *testing.T) {
 	f(5 * time.Second)
 }
 
-func TestStrikes(t *testing.T) {
+func TestConsecutiveFailures(t *testing.T) {
 	var h Health
 	h.Failed(epoch, 0, true)
 	h.Failed(epoch, 0, true)
@@ -192,7 +192,7 @@ func TestSlowStart(t *testing.T) {
 		t.Errorf("share without slow start = %v", got)
 	}
 	h = Health{}
-	until := epoch.Add(strikes(t, &h, epoch))
+	until := epoch.Add(failUntilEjected(t, &h, epoch))
 	h.EndEjection(until.Add(3 * time.Second))
 	f(8*time.Second, 0.19)
 }

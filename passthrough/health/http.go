@@ -108,18 +108,18 @@ func parsePlaylist(text []byte) (pl mediaPlaylist, err error) {
 }
 
 // A playlistMark is where a playlist was, and since when.
-type playlistMark struct {
+type playlistProgress struct {
 	sequence uint64
 	last     string
 	since    time.Time
 }
 
-func (m *playlistMark) advance(pl mediaPlaylist, now time.Time) error {
+func (m *playlistProgress) advance(pl mediaPlaylist, now time.Time) error {
 	if pl.ended {
 		return nil
 	}
 	if m.since.IsZero() || m.sequence != pl.sequence || m.last != pl.last {
-		*m = playlistMark{pl.sequence, pl.last, now}
+		*m = playlistProgress{pl.sequence, pl.last, now}
 		return nil
 	}
 	if stuck := now.Sub(m.since); stuck > max(3*pl.target, staleAfter) {

@@ -32,7 +32,7 @@ type Probe struct {
 	SignIn       bool // rtsp also asks for the stream, to see whether the password is right
 	SignInStatus int  // the status that answered this; 0 for none
 
-	seen playlistMark
+	seen playlistProgress
 }
 
 // A Target is the server that a Probe asks.
@@ -70,14 +70,14 @@ func ParseProbe(s string) (Probe, error) {
 		return Probe{}, errors.New("must be one of tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path")
 	}
 	path, query, _ := strings.Cut(rest, "?")
-	if !strings.HasPrefix(path, "/") || strings.ContainsFunc(rest, notPrinted) {
+	if !strings.HasPrefix(path, "/") || strings.ContainsFunc(rest, isControl) {
 		return Probe{}, fmt.Errorf("%s needs a path, as in %s:/live", kind, kind)
 	}
 	p.Path, p.Query = path, strings.ReplaceAll(query, " ", "%20")
 	return p, nil
 }
 
-func notPrinted(r rune) bool { return r < ' ' || r == 0x7f }
+func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
 // cutStatus reads =200 or =200-399 off the end.
 func (p *Probe) cutStatus(s string) (rest string, err error) {
@@ -111,7 +111,7 @@ func (p *Probe) Do(ctx context.Context, t Target) error {
 	defer c.Close()
 	stop := context.AfterFunc(ctx, func() { c.Close() }) //nolint:errcheck // to end what waits for it
 	defer stop()
-	err = p.ask(c, t)
+	err = p.check(c, t)
 	if err != nil && ctx.Err() != nil {
 		err = ctx.Err()
 	}
@@ -122,7 +122,7 @@ func (p *Probe) Do(ctx context.Context, t Target) error {
 }
 
 // ask talks on a connection that ends with the time.
-func (p *Probe) ask(c net.Conn, t Target) error {
+func (p *Probe) check(c net.Conn, t Target) error {
 	switch p.Kind {
 	case "tcp":
 		return nil

@@ -30,7 +30,7 @@ func target(t testing.TB, raw string) Target {
 }
 
 // ask does one probe.
-func ask(t testing.TB, probe string, target Target) error {
+func runProbe(t testing.TB, probe string, target Target) error {
 	t.Helper()
 	p, err := ParseProbe(probe)
 	if err != nil {
@@ -76,7 +76,7 @@ func TestProbeRTSP(t *testing.T) {
 	closed := "rtsp://" + proxytest.ClosedAddr(t)
 	f := func(probe, server, want string) {
 		t.Helper()
-		wantProbe(t, probe+" of "+server, ask(t, probe, target(t, server)), want)
+		wantProbe(t, probe+" of "+server, runProbe(t, probe, target(t, server)), want)
 	}
 	f("tcp", o.URL(), "")
 	f("tcp", closed, "connection refused")
@@ -93,7 +93,7 @@ func TestProbeRTSP(t *testing.T) {
 }
 
 // answering is a server that sends a text to everybody who has asked something.
-func answering(t testing.TB, text string) string {
+func fixedServer(t testing.TB, text string) string {
 	t.Helper()
 	addr, conns := proxytest.Listen(t, "127.0.0.1")
 	go func() {
@@ -107,11 +107,11 @@ func answering(t testing.TB, text string) string {
 	return addr
 }
 
-func TestProbeStrangers(t *testing.T) {
+func TestProbeUnusualResponses(t *testing.T) {
 	f := func(probe, scheme, text, want string) {
 		t.Helper()
-		addr := answering(t, text)
-		wantProbe(t, fmt.Sprintf("%s answered %q", probe, text), ask(t, probe, target(t, scheme+"://"+addr)), want)
+		addr := fixedServer(t, text)
+		wantProbe(t, fmt.Sprintf("%s answered %q", probe, text), runProbe(t, probe, target(t, scheme+"://"+addr)), want)
 	}
 	f("rtsp", "rtsp", "RTSP/1.0 401 Unauthorized\r\nCSeq: 1\r\n\r\n", "")
 	f("rtsp", "rtsp", "RTSP/1.0 503 \r\nCSeq: 1\r\n\r\n", "")
@@ -125,7 +125,7 @@ func TestProbeStrangers(t *testing.T) {
 
 // A server that accepts and says nothing fails a probe in time, and so does one
 // that nobody waits for any more.
-func TestProbeMute(t *testing.T) {
+func TestProbeTimeout(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	for _, probe := range []string{"rtsp", "describe:/x", "http:/x", "hls:/x"} {
 		p, err := ParseProbe(probe)
@@ -155,7 +155,7 @@ func TestProbeHTTP(t *testing.T) {
 	server.Header = http.Header{"X-Key": {"k"}, "Host": {"cdn.example"}}
 	f := func(probe, want string) {
 		t.Helper()
-		wantProbe(t, probe, ask(t, probe, server), want)
+		wantProbe(t, probe, runProbe(t, probe, server), want)
 	}
 	f("http:/up?key=s3cr", "")
 	f("http:/up?key=s3cr=200", "")
@@ -172,7 +172,7 @@ func TestPlaylistMustAdvance(t *testing.T) {
 	live := func(sequence int, target, last string) string {
 		return fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:%s\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:4,\n%s\n", target, sequence, last)
 	}
-	var m playlistMark
+	var m playlistProgress
 	f := func(after time.Duration, text, want string) {
 		t.Helper()
 		pl, err := parsePlaylist([]byte(text))
@@ -250,6 +250,6 @@ func TestProbeLimitsResponseHeaders(t *testing.T) {
 		go io.WriteString(far, text) //nolint:errcheck // ends when the probe closes the pipe
 		server := target(t, "http://origin")
 		server.Dial = func(context.Context, string, string) (net.Conn, error) { return near, nil }
-		wantProbe(t, "endless headers", ask(t, "http:/", server), "headers exceed")
+		wantProbe(t, "endless headers", runProbe(t, "http:/", server), "headers exceed")
 	}
 }

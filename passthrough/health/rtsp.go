@@ -22,7 +22,7 @@ func newRTSPClient(c net.Conn) *rtspClient {
 	return &rtspClient{Conn: c, r: wire.NewLenientReader(bufio.NewReader(c))}
 }
 
-func (c *rtspClient) ask(req *wire.Request) (*wire.Response, error) {
+func (c *rtspClient) do(req *wire.Request) (*wire.Response, error) {
 	c.cseq++
 	h := wire.Header{{Name: "CSeq", Value: strconv.Itoa(c.cseq)}, {Name: "User-Agent", Value: "Weir"}}
 	req.Header = append(h, req.Header...)
@@ -45,7 +45,7 @@ func (p *Probe) options(c net.Conn, t Target) error {
 	u := *t.URL
 	u.User, u.Path, u.RawPath, u.RawQuery = nil, "/", "", ""
 	client := newRTSPClient(c)
-	_, err := client.ask(&wire.Request{Method: "OPTIONS", URL: u.String()})
+	_, err := client.do(&wire.Request{Method: "OPTIONS", URL: u.String()})
 	if err == nil && p.SignIn {
 		p.describe(client, t) //nolint:errcheck // a server that does not have it is well all the same
 	}
@@ -53,15 +53,15 @@ func (p *Probe) options(c net.Conn, t Target) error {
 }
 
 func (p *Probe) describe(c *rtspClient, t Target) error {
-	who := &auth.Client{}
+	creds := &auth.Client{}
 	if user := t.URL.User; user != nil {
-		who.User = user.Username()
-		who.Password, _ = user.Password()
+		creds.User = user.Username()
+		creds.Password, _ = user.Password()
 	}
 	uri := p.URL(t).String()
-	res, err := describeAs(c, uri, who)
-	if err == nil && res.Code == 401 && who.Learn(res.Header) {
-		res, err = describeAs(c, uri, who)
+	res, err := describeAs(c, uri, creds)
+	if err == nil && res.Code == 401 && creds.Learn(res.Header) {
+		res, err = describeAs(c, uri, creds)
 	}
 	if err != nil {
 		return err
@@ -73,10 +73,10 @@ func (p *Probe) describe(c *rtspClient, t Target) error {
 	return err
 }
 
-func describeAs(c *rtspClient, uri string, who *auth.Client) (*wire.Response, error) {
+func describeAs(c *rtspClient, uri string, creds *auth.Client) (*wire.Response, error) {
 	req := &wire.Request{Method: "DESCRIBE", URL: uri, Header: wire.Header{{Name: "Accept", Value: "application/sdp"}}}
-	if a := who.Authorization("DESCRIBE", uri); a != "" {
+	if a := creds.Authorization("DESCRIBE", uri); a != "" {
 		req.Header.Add("Authorization", a)
 	}
-	return c.ask(req)
+	return c.do(req)
 }

@@ -25,7 +25,7 @@ var _ proxy.Adminer = (*Balancer)(nil)
 func (b *Balancer) Admin() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", adminHelp)
-	mux.HandleFunc("GET /list", func(w http.ResponseWriter, _ *http.Request) { answer(w, b.Status()) })
+	mux.HandleFunc("GET /list", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, b.Status()) })
 	mux.HandleFunc("PUT /drain/{name...}", b.serveDrain)
 	mux.HandleFunc("DELETE /drain/{name...}", b.serveDrain)
 	return mux
@@ -46,7 +46,7 @@ func (b *Balancer) serveDrain(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	b.log.Info("an operator changes whether an origin drains", zap.String("origin", name), zap.Bool("draining", on))
-	answer(w, map[string]int{"origins": n})
+	writeJSON(w, map[string]int{"origins": n})
 }
 
 // drain returns how many origins have the name.
@@ -55,19 +55,19 @@ func (b *Balancer) drain(name string, on bool, now time.Time) (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, o := range all {
-		if o.name != name && o.site.name != name {
+		if o.name != name && o.originConfig.name != name {
 			continue
 		}
 		n++
-		if o.word.ordered && !on {
+		if o.agent.adminDrain && !on {
 			o.health.Recovered = now
 		}
-		o.word.ordered = on
+		o.agent.adminDrain = on
 	}
 	return n
 }
 
-func answer(w http.ResponseWriter, v any) {
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(v) //nolint:errcheck // the operator has left
 }

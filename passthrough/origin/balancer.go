@@ -42,27 +42,27 @@ const (
 
 // A Balancer is a proxy.Upstream and a proxy.Part.
 type Balancer struct {
-	opts   Options
-	groups groups
-	hints  rate.Sometimes // at -splitter.groups
-	log    *zap.Logger
-	met    *metrics
+	opts      Options
+	groups    multicastAllowlist
+	groupHint rate.Sometimes // at -splitter.groups
+	log       *zap.Logger
+	metrics   *metrics
 
 	// Replaced by tests of faults.
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	resumed atomic.Uint64 // bodies that went on with another origin
-	memory  *streamMemory
+	streams *streamTracker
 
-	discoveries
+	discoveryState
 	changed chan struct{} // of one: sites have come or gone
 
-	mu        sync.Mutex
-	directory directory
-	retired   []*origin // not configured any more, with live sessions
-	hopes     time.Time // until then more origins are expected to be discovered; see Expect
-	probing   bool      // Run will bring up again what is down
+	mu                sync.Mutex
+	table             originTable
+	retired           []*origin // not configured any more, with live sessions
+	discoveryDeadline time.Time // until then more origins are expected to be discovered; see Expect
+	probing           bool      // Run will bring up again what is down
 }
 
 var (
@@ -78,19 +78,19 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	origins, err1 := o.origins()
 	sources, err2 := o.sources()
 	groups, err3 := o.groups()
-	if err := errors.Join(err1, err2, err3, o.validateRest()); err != nil {
+	if err := errors.Join(err1, err2, err3, o.validateScalars()); err != nil {
 		panic(fmt.Sprintf("BUG: origin.NewBalancer with options that were not validated: %v", err))
 	}
-	o.Optional = o.Optional || len(groups.within) > 0
-	b := &Balancer{opts: o, groups: groups, hints: rate.Sometimes{Interval: time.Minute}, log: log.Named("passthrough"), directory: newDirectory(origins, sources),
-		discoveries: discoveries{finds: map[string]*site{}, unfit: map[string]bool{}}, changed: make(chan struct{}, 1)}
+	o.Optional = o.Optional || len(groups.networks) > 0
+	b := &Balancer{opts: o, groups: groups, groupHint: rate.Sometimes{Interval: time.Minute}, log: log.Named("passthrough"), table: newOriginTable(origins, sources),
+		discoveryState: discoveryState{discovered: map[string]*originConfig{}, invalid: map[string]bool{}}, changed: make(chan struct{}, 1)}
 	b.Dial = (&net.Dialer{KeepAlive: keepAlive}).DialContext
 	b.lookup = lookup
-	for _, s := range b.directory.sites {
+	for _, s := range b.table.sites {
 		b.replace(s, b.unresolved(s))
 	}
-	b.met = newMetrics(reg, b)
-	b.memory = newStreamMemory(reg)
+	b.metrics = newMetrics(reg, b)
+	b.streams = newStreamTracker(reg)
 	return b
 }
 
@@ -99,8 +99,8 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 func (b *Balancer) Always() (paths []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, path := range slices.Sorted(maps.Keys(b.directory.sources)) {
-		if b.directory.sources[path].sites[0].always {
+	for _, path := range slices.Sorted(maps.Keys(b.table.sources)) {
+		if b.table.sources[path].sites[0].always {
 			paths = append(paths, path)
 		}
 	}
@@ -111,29 +111,29 @@ func (b *Balancer) Always() (paths []string) {
 func (b *Balancer) Sources() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Sorted(maps.Keys(b.directory.sources))
+	return slices.Sorted(maps.Keys(b.table.sources))
 }
 
 // Source reports whether a path has a -splitter.source, or names a group that viewers may name.
 func (b *Balancer) Source(path string) bool {
-	if _, ok := b.groups.at(path); ok {
+	if _, ok := b.groups.lookup(path); ok {
 		return true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.directory.sources[path] != nil
+	return b.table.sources[path] != nil
 }
 
 // refusal is the error for a viewer when none of the candidates could be
 // reached; errs are those of the dials.
-func refusal(ctx context.Context, errs []error) error {
+func dialRefusal(ctx context.Context, errs []error) error {
 	err := errors.Join(errs...)
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return ctx.Err() // nobody is left to be told
 	case len(errs) == 0:
 		return &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
-	case ctx.Err() != nil || !slices.ContainsFunc(errs, inTime):
+	case ctx.Err() != nil || !slices.ContainsFunc(errs, isHardFailure):
 		return &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: err}
 	default:
 		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: retryAfter, Err: err}
@@ -141,7 +141,7 @@ func refusal(ctx context.Context, errs []error) error {
 }
 
 // inTime reports whether a dial failed before anybody's patience had ended.
-func inTime(err error) bool {
+func isHardFailure(err error) bool {
 	return !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
@@ -157,24 +157,24 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.log.Warn("no origin is configured (-origin), or known yet", zap.Int("viewers_are_answered", answer))
 	}
 	b.setProbing(b.opts.Check > 0)
-	running := tenders{}
-	start := func(s *site) *watcher {
+	running := monitorSet{}
+	start := func(s *originConfig) *worker {
 		ctx, stop := context.WithCancel(ctx)
-		w := &watcher{stop, make(chan struct{})}
+		w := &worker{stop, make(chan struct{})}
 		go func() {
 			defer close(w.done)
-			b.tend(ctx, s)
+			b.monitor(ctx, s)
 		}()
 		return w
 	}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	b.follow(start, running)
+	b.syncMonitors(start, running)
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 		case <-b.changed:
-			b.follow(start, running)
+			b.syncMonitors(start, running)
 		case now := <-tick.C:
 			b.handOver(now) // without a cluster nobody else does
 			b.mu.Lock()
@@ -195,7 +195,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 
 // Ping implements [proxy.Pinger].
 func (b *Balancer) Ping() {
-	b.memory.mark(0) // takes the lock of the HTTP stream tables
+	b.streams.progressOf(0) // takes the lock of the HTTP stream tables
 	b.mu.Lock()
 	defer b.mu.Unlock()
 }
@@ -217,5 +217,5 @@ func (o *origin) closeIdle() {
 func (b *Balancer) all() []*origin {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.directory.all()
+	return b.table.all()
 }

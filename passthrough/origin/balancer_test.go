@@ -23,10 +23,10 @@ import (
 
 func balancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
-	return logging(t, zap.NewNop(), args...)
+	return balancerWithLog(t, zap.NewNop(), args...)
 }
 
-func logging(t testing.TB, log *zap.Logger, args ...string) *Balancer {
+func balancerWithLog(t testing.TB, log *zap.Logger, args ...string) *Balancer {
 	t.Helper()
 	o := parse(t, args...)
 	if err := o.Validate(); err != nil {
@@ -39,7 +39,7 @@ func logging(t testing.TB, log *zap.Logger, args ...string) *Balancer {
 }
 
 // inTurn makes the first pick the first origin, and the next the next.
-const inTurn = "-origin.balance=roundrobin"
+const roundRobinFlag = "-origin.balance=roundrobin"
 
 func dial(t testing.TB, b *Balancer, w proxy.Want) *proxy.Link {
 	t.Helper()
@@ -88,7 +88,7 @@ func TestLink(t *testing.T) {
 func TestRefusedDialMovesOn(t *testing.T) {
 	down := proxytest.ClosedAddr(t)
 	up, _ := proxytest.Listen(t, "127.0.0.1")
-	b := balancer(t, inTurn, "-origin", "http://"+up, "-origin", "rtsp://"+down, "-origin", "rtsp://"+up)
+	b := balancer(t, roundRobinFlag, "-origin", "http://"+up, "-origin", "rtsp://"+down, "-origin", "rtsp://"+up)
 	if got := dial(t, b, proxy.Want{Path: "/cam"}).Origin; got != up {
 		t.Errorf("origin = %s, want %s", got, up)
 	}
@@ -103,9 +103,9 @@ func TestRefusedDialMovesOn(t *testing.T) {
 
 // What looked dead and is back is found when what looked alive is dead: nobody waits for
 // a probe to tell.
-func TestBackBeforeItIsProbed(t *testing.T) {
+func TestRecoveredOriginIsLastResort(t *testing.T) {
 	first, second := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
-	b := balancer(t, inTurn, "-origin", "rtsp://"+first, "-origin", "rtsp://"+second)
+	b := balancer(t, roundRobinFlag, "-origin", "rtsp://"+first, "-origin", "rtsp://"+second)
 	b.setProbing(true)
 	at := map[string]string{} // where they are now
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -173,7 +173,7 @@ func TestTargetURL(t *testing.T) {
 	f := func(base, path, want string) {
 		t.Helper()
 		b := balancer(t, "-origin", base)
-		l := b.link(nil, nil, b.all()[0], path)
+		l := b.newLink(nil, nil, b.all()[0], path)
 		if got := l.URL.String(); got != want {
 			t.Errorf("%s asked for %s: %s, want %s", base, path, got, want)
 		}
@@ -196,7 +196,7 @@ func TestTLS(t *testing.T) {
 	f := func(base, want string) {
 		t.Helper()
 		b := balancer(t, "-origin", base)
-		cfg := b.link(nil, nil, b.all()[0], "/").TLS
+		cfg := b.newLink(nil, nil, b.all()[0], "/").TLS
 		if cfg == nil || cfg.ServerName != want || cfg.MinVersion != tls.VersionTLS12 || cfg.InsecureSkipVerify {
 			t.Errorf("%s: TLS = %+v, want server %q, at least 1.2", base, cfg, want)
 		}
@@ -237,19 +237,19 @@ func TestAllOriginsDown(t *testing.T) {
 }
 
 // silent is a dial that nobody answers.
-func silent(ctx context.Context, _, _ string) (net.Conn, error) {
+func hangingDial(ctx context.Context, _, _ string) (net.Conn, error) {
 	<-ctx.Done()
 	return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
 }
 
-func TestSilentOrigins(t *testing.T) {
+func TestDialTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin", "rtsp://a", "-origin", "rtsp://b")
-		b.Dial = silent
+		b.Dial = hangingDial
 		start := time.Now()
 		_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
 		wantRefusal(t, err, proxy.OriginSlow, 5*time.Second)
-		if got := time.Since(start); got != 3*time.Second+beside {
+		if got := time.Since(start); got != 3*time.Second+fallbackDelay {
 			t.Errorf("two silent origins took %v, want the timeout of one beside the other's", got)
 		}
 	})
@@ -257,12 +257,12 @@ func TestSilentOrigins(t *testing.T) {
 
 // An origin that does not answer is not waited for if another does. It is found out all the
 // same, and has nobody in the end.
-func TestDialBeside(t *testing.T) {
+func TestFallbackDial(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	f := func(what string, answers time.Duration, state string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, inTurn, "-origin", "rtsp://a", "-origin", "rtsp://b")
+			b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b")
 			b.Dial = func(ctx context.Context, _, host string) (net.Conn, error) {
 				if host == "a:554" {
 					select {
@@ -275,7 +275,7 @@ func TestDialBeside(t *testing.T) {
 			}
 			start := time.Now()
 			link, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
-			if err != nil || link.Origin != "b:554" || time.Since(start) != beside {
+			if err != nil || link.Origin != "b:554" || time.Since(start) != fallbackDelay {
 				t.Fatalf("%s: %v, %v after %v", what, link, err, time.Since(start))
 			}
 			time.Sleep(2 * time.Second)
@@ -292,8 +292,8 @@ func TestDialBeside(t *testing.T) {
 // A viewer with little patience ends the search, but says little of the origin.
 func TestDeadlineEndsTheSearch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, inTurn, "-origin", "rtsp://a", "-origin", "rtsp://b")
-		b.Dial = silent
+		b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b")
+		b.Dial = hangingDial
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := b.DialRTSP(ctx, proxy.Want{Path: "/cam"})

@@ -48,7 +48,7 @@ func TestBenchProcess(t *testing.T) {
 			_, _ = w.Write(body)
 		})
 	case "edge":
-		b := webBalancer(t, "-origin", origin)
+		b := httpBalancer(t, "-origin", origin)
 		h = http.HandlerFunc((&relay.Relay{
 			Env:     proxy.Env{Gate: proxy.Open},
 			Forward: forward.New(forward.Options{Upstream: b, ID: "weir-bench", Lag: time.Minute, Log: zap.NewNop()}),
@@ -63,7 +63,7 @@ func TestBenchProcess(t *testing.T) {
 }
 
 // process starts this test binary in a role and returns its address.
-func process(b *testing.B, role string) (c *exec.Cmd, addr string) {
+func startRole(b *testing.B, role string) (c *exec.Cmd, addr string) {
 	b.Helper()
 	c = exec.Command(os.Args[0], "-test.run=^TestBenchProcess$")
 	c.Env = append(os.Environ(), benchRole+"="+role)
@@ -179,8 +179,8 @@ func view(b *testing.B, addr string, n int) {
 // BenchmarkForward: bodies of 10 MB for no more CPU than HAProxy takes. Each is a
 // process of its own; rounds alternate, the medians count.
 func BenchmarkForward(b *testing.B) {
-	_, origin := process(b, "origin")
-	edge, edgeAddr := process(b, "edge http://"+origin)
+	_, origin := startRole(b, "origin")
+	edge, edgeAddr := startRole(b, "edge http://"+origin)
 	plain, plainAddr := haproxy(b, origin, "")
 	splice, spliceAddr := haproxy(b, origin, "option splice-auto")
 	waitFor(b, edgeAddr, plainAddr, spliceAddr)

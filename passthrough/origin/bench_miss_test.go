@@ -23,7 +23,7 @@ func missAmong(b *testing.B, n int, path string) {
 	}
 	bal := balancer(b, args...)
 	for _, o := range bal.all() {
-		o.http.RegisterProtocol("http", known{})
+		o.http.RegisterProtocol("http", instantTransport{})
 	}
 	req, err := http.NewRequestWithContext(b.Context(), http.MethodGet, path, nil)
 	if err != nil {
@@ -40,8 +40,8 @@ func missAmong(b *testing.B, n int, path string) {
 }
 
 // known is an origin whose answer is there.
-type known struct{}
+type instantTransport struct{}
 
-func (known) RoundTrip(*http.Request) (*http.Response, error) {
+func (instantTransport) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: 200, Header: http.Header{}, Body: http.NoBody}, nil
 }

@@ -21,15 +21,15 @@ func (b *Balancer) Configure(o Options) error {
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	b.discovering.Lock()
-	defer b.discovering.Unlock()
-	sites, heirs, added := b.compare(slices.Concat(origins, sources))
-	left, removed := b.adopt(sites, heirs)
+	b.configMu.Lock()
+	defer b.configMu.Unlock()
+	configs, successors, added := b.diffConfig(slices.Concat(origins, sources))
+	left, removed := b.applyConfig(configs, successors)
 	for _, o := range left {
 		o.closeIdle()
 	}
 	if added+removed > 0 {
-		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed), zap.Int("sites", len(sites)))
+		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed), zap.Int("sites", len(configs)))
 	}
 	select {
 	case b.changed <- struct{}{}:
@@ -39,98 +39,98 @@ func (b *Balancer) Configure(o Options) error {
 }
 
 // identity is what a site is known by while its options change.
-type identity struct {
-	web    bool
+type configKey struct {
+	http   bool
 	source string
 	name   string
 }
 
-func (s *site) identity() identity { return identity{s.web(), s.source, s.name} }
+func (s *originConfig) key() configKey { return configKey{s.isHTTP(), s.source, s.name} }
 
 // compare replaces each site that there is already by itself, and makes the origins of the
 // others, of which some are added and some have only changed. Where that is in their options the
 // state stays.
-func (b *Balancer) compare(given []*site) (sites []*site, heirs map[*site][]*origin, added int) {
-	before := map[identity]*site{}
+func (b *Balancer) diffConfig(given []*originConfig) (configs []*originConfig, successors map[*originConfig][]*origin, added int) {
+	before := map[configKey]*originConfig{}
 	b.mu.Lock()
-	for _, s := range b.directory.sites {
-		if !s.found {
-			before[s.identity()] = s
+	for _, s := range b.table.sites {
+		if !s.discovered {
+			before[s.key()] = s
 		}
 	}
 	b.mu.Unlock()
-	heirs = map[*site][]*origin{}
+	successors = map[*originConfig][]*origin{}
 	for _, s := range given {
-		old := before[s.identity()]
+		old := before[s.key()]
 		if old != nil && old.raw == s.raw {
-			sites = append(sites, old)
+			configs = append(configs, old)
 			continue
 		}
-		sites = append(sites, s)
+		configs = append(configs, s)
 		switch {
 		case old == nil:
 			added++
-			heirs[s] = b.unresolved(s)
-		case s.succeeds(old):
-			heirs[s] = b.inherit(s, b.of(old))
+			successors[s] = b.unresolved(s)
+		case s.isSameTarget(old):
+			successors[s] = b.inherit(s, b.originsOf(old))
 		default:
-			heirs[s] = b.unresolved(s)
+			successors[s] = b.unresolved(s)
 		}
 	}
-	return sites, heirs, added
+	return configs, successors, added
 }
 
 // succeeds reports whether s asks the same server for the same, and is probed alike.
-func (s *site) succeeds(old *site) bool {
+func (s *originConfig) isSameTarget(old *originConfig) bool {
 	a, b := *s.url, *old.url
 	a.User, b.User = nil, nil
 	return a == b && reflect.DeepEqual(s.probe, old.probe)
 }
 
-func (b *Balancer) inherit(s *site, from []*origin) (all []*origin) {
+func (b *Balancer) inherit(s *originConfig, from []*origin) (all []*origin) {
 	for _, o := range from {
 		if !reflect.DeepEqual(s.url.User, o.url.User) || !reflect.DeepEqual(s.header, o.header) {
-			b.loginAnew(o.state)
+			b.resetLogin(o.originState)
 		}
 		at, _ := netip.ParseAddrPort(o.addr) // the zero address is for a name that was not looked up yet
-		all = append(all, b.newOrigin(s, o.state, at.Addr(), o.name != o.site.name))
+		all = append(all, b.newOrigin(s, o.originState, at.Addr(), o.name != o.originConfig.name))
 	}
 	return all
 }
 
 // adopt makes these the configured sites. It returns the origins of all that were replaced or
 // removed, and how many sites were removed.
-func (b *Balancer) adopt(sites []*site, heirs map[*site][]*origin) (left []*origin, removed int) {
-	stays, known, inherited := map[*site]bool{}, map[identity]bool{}, map[*state]bool{}
-	for _, s := range sites {
-		stays[s], known[s.identity()] = true, true
-		for _, o := range heirs[s] {
-			inherited[o.state] = true
+func (b *Balancer) applyConfig(configs []*originConfig, successors map[*originConfig][]*origin) (left []*origin, removed int) {
+	kept, known, inherited := map[*originConfig]bool{}, map[configKey]bool{}, map[*originState]bool{}
+	for _, s := range configs {
+		kept[s], known[s.key()] = true, true
+		for _, o := range successors[s] {
+			inherited[o.originState] = true
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now := slices.Clone(sites)
-	for _, s := range b.directory.sites {
+	now := slices.Clone(configs)
+	for _, s := range b.table.sites {
 		switch {
-		case s.found:
+		case s.discovered:
 			now = append(now, s)
-		case !stays[s]:
-			left = append(left, b.directory.origins[s]...)
-			delete(b.directory.origins, s)
-			if !known[s.identity()] {
+		case !kept[s]:
+			left = append(left, b.table.origins[s]...)
+			delete(b.table.origins, s)
+			if !known[s.key()] {
 				removed++
 			}
 		}
 	}
 	for _, o := range left {
-		if !inherited[o.state] {
+		if !inherited[o.originState] {
 			b.retired = append(b.retired, o)
 		}
 	}
-	b.directory.sites = now
-	maps.Copy(b.directory.origins, heirs)
-	b.directory.regroup(sites, stays, heirs)
+	b.table.sites = now
+	maps.Copy(b.table.origins, successors)
+	b.table.regroup(configs, kept, successors)
 	return left, removed
 }
 
@@ -146,10 +146,10 @@ func (b *Balancer) handOverRetired(now time.Time) {
 	for _, o := range b.retired {
 		for c, l := range o.links {
 			if l.due.IsZero() {
-				l.due = b.turn(now)
+				l.due = b.randomHandoverTime(now)
 			}
-			if !now.Before(l.due) && (o.source == "" || b.directory.sources[l.path] != nil) && b.elsewhere(l.path, nil, b.proven) {
-				close(l.tell)
+			if !now.Before(l.due) && (o.source == "" || b.table.sources[l.path] != nil) && b.hasAlternative(l.path, nil, b.isVerified) {
+				close(l.leave)
 				delete(o.links, c)
 			}
 		}
@@ -157,6 +157,6 @@ func (b *Balancer) handOverRetired(now time.Time) {
 }
 
 // proven reports whether viewers can be sent to an origin who are well where they are.
-func (b *Balancer) proven(o *origin) bool {
-	return o.usable() && (o.health.Known || !b.probing || !o.probed())
+func (b *Balancer) isVerified(o *origin) bool {
+	return o.isUsable() && (o.health.Known || !b.probing || !o.isProbed())
 }

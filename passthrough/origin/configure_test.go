@@ -11,7 +11,7 @@ import (
 )
 
 // told reports whether a link has been told to go elsewhere.
-func told(l *proxy.Link) bool {
+func isLeaving(l *proxy.Link) bool {
 	select {
 	case <-l.Leave:
 		return true
@@ -21,7 +21,7 @@ func told(l *proxy.Link) bool {
 }
 
 // passes lets so much time go by for those whose origin is gone.
-func passes(b *Balancer, d time.Duration) {
+func advanceHandover(b *Balancer, d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.handOverRetired(time.Now())
@@ -38,17 +38,17 @@ func TestConfigureOrigins(t *testing.T) {
 	if all := status(b); len(all) != 2 || all[0].Sessions != 1 {
 		t.Errorf("with another weight and another origin: %+v", all)
 	}
-	if got := chosen(t, b, 40); got[a] == 0 || got[z] == 0 {
+	if got := dialCounts(t, b, 40); got[a] == 0 || got[z] == 0 {
 		t.Errorf("chosen of two: %v", got)
 	}
 	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+z)))
-	if got := chosen(t, b, 10); got[z] != 10 {
+	if got := dialCounts(t, b, 10); got[z] != 10 {
 		t.Errorf("chosen after %s was removed: %v", a, got)
 	}
-	if told(first) {
+	if isLeaving(first) {
 		t.Error("the session of a removed origin leaves before its turn")
 	}
-	if passes(b, time.Minute); !told(first) {
+	if advanceHandover(b, time.Minute); !isLeaving(first) {
 		t.Error("the session of a removed origin is not handed over")
 	}
 }
@@ -61,9 +61,9 @@ func TestConfigureLastOrigin(t *testing.T) {
 	proxytest.Must(t, b.Configure(parse(t)))
 	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
-	passes(b, time.Minute)
+	advanceHandover(b, time.Minute)
 	l.Fail(errors.New("silent")) // it may still be told of
-	if told(l) {
+	if isLeaving(l) {
 		t.Error("told to leave for nowhere")
 	}
 }
@@ -74,14 +74,14 @@ func TestConfigureSources(t *testing.T) {
 	b := balancer(t, "-origin=rtsp://"+gate, "-splitter.source=/door=rtsp://"+door)
 	l := dial(t, b, proxy.Want{Path: "/door"})
 	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+gate)))
-	if passes(b, time.Minute); b.Source("/door") || told(l) {
+	if advanceHandover(b, time.Minute); b.Source("/door") || isLeaving(l) {
 		t.Error("a removed source is there, or its session is to go to an origin that may have another stream")
 	}
 	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+gate, "-splitter.source=/door=rtsp://"+gate+"#always")))
 	if got := dial(t, b, proxy.Want{Path: "/door"}).Origin; got != gate || len(b.Always()) != 1 {
 		t.Errorf("the source is %s, always: %v", got, b.Always())
 	}
-	if passes(b, time.Minute); !told(l) {
+	if advanceHandover(b, time.Minute); !isLeaving(l) {
 		t.Error("the session of a replaced source stays")
 	}
 	if err := b.Configure(parse(t, "-splitter.source=/door=ftp://"+gate)); err == nil || !b.Source("/door") {

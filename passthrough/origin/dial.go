@@ -20,20 +20,20 @@ import (
 // fails; a place is counted from before the dial until the link is closed. When all that
 // looked alive are dead, those that looked dead are tried, for one may have come back.
 func (b *Balancer) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
-	if in, ok := b.groups.at(w.Path); ok && !b.hasSource(w.Path) {
+	if in, ok := b.groups.lookup(w.Path); ok && !b.hasSource(w.Path) {
 		return in.link(w)
 	}
-	q := query{path: w.Path, origin: w.Origin, avoid: w.Avoid}
+	q := originQuery{path: w.Path, origin: w.Origin, avoid: w.Avoid}
 	all, err := b.candidates(q)
 	if err != nil {
 		b.hintAtGroups(w.Path, err)
 		return nil, err
 	}
 	switch first := all[0]; {
-	case !first.rtsp() && !w.AnySource:
+	case !first.isRTSP() && !w.AnySource:
 		return nil, &proxy.Refusal{Reason: proxy.OnlySplit, Err: errNotRelayed}
-	case !first.dialed():
-		return b.listen(first, w.Path), nil
+	case !first.isDialed():
+		return b.passiveLink(first, w.Path), nil
 	}
 	if !w.AnySource {
 		if all, err = b.beginLogin(w.Path, all...); err != nil {
@@ -57,7 +57,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, err
 		}
 	}
 	if link == nil {
-		return nil, refusal(ctx, errs)
+		return nil, dialRefusal(ctx, errs)
 	}
 	if o := link.Conn.(*linkConn).o; o.hasCredentials() && !w.AnySource {
 		b.trackLogin(link, o, w.Path)
@@ -67,37 +67,37 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, err
 
 // beside is how long a dial may take before the next origin is dialed beside it: a packet
 // that was lost has been sent again by then (RFC 6298 §2.1).
-const beside = 1500 * time.Millisecond
+const fallbackDelay = 1500 * time.Millisecond
 
 // A race is dials of one origin after the other, until one answers: the next when the one
 // before fails, or while it takes too long.
-type race struct {
-	b    *Balancer
-	ctx  context.Context
-	left []*origin // nobody has dialed them yet
-	runs int       // dials under way
-	done chan finish
+type dialRace struct {
+	b         *Balancer
+	ctx       context.Context
+	remaining []*origin // nobody has dialed them yet
+	pending   int       // dials under way
+	done      chan dialResult
 }
 
 // A finish is how a dial has ended.
-type finish struct {
-	o     *origin
-	leave func()
-	c     net.Conn
-	err   error
+type dialResult struct {
+	o       *origin
+	release func()
+	c       net.Conn
+	err     error
 }
 
 // dialAny returns a link to the first origin that answers, nil if none does. Dials that are
 // too late for that go on for as long as they may, for what they tell of their origins.
 func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (link *proxy.Link, errs []error) {
-	dials, cancel := outlive(ctx)
-	r := &race{b: b, ctx: dials, left: all, done: make(chan finish, len(all))}
+	dials, cancel := withDeadlineOnly(ctx)
+	r := &dialRace{b: b, ctx: dials, remaining: all, done: make(chan dialResult, len(all))}
 	defer func() {
-		if r.runs == 0 {
+		if r.pending == 0 {
 			cancel()
 			return
 		}
-		go r.end(cancel)
+		go r.cleanUp(cancel)
 	}()
 	gone := context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.Canceled) { // else their own deadline has come
@@ -105,17 +105,17 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 		}
 	})
 	defer gone()
-	late := time.NewTimer(beside)
+	late := time.NewTimer(fallbackDelay)
 	defer late.Stop()
 	r.start(true)
-	for r.runs > 0 {
+	for r.pending > 0 {
 		select {
 		case f := <-r.done:
-			r.runs--
+			r.pending--
 			if f.err == nil {
-				return b.link(f.c.(*net.TCPConn), f.leave, f.o, path), nil
+				return b.newLink(f.c.(*net.TCPConn), f.release, f.o, path), nil
 			}
-			f.leave()
+			f.release()
 			errs = append(errs, f.err)
 			if dials.Err() != nil {
 				<-ctx.Done() // their deadline is this one's, but two timers do not fire at once
@@ -126,7 +126,7 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 		case <-late.C:
 		}
 		if r.start(false) {
-			late.Reset(beside)
+			late.Reset(fallbackDelay)
 		}
 	}
 	return nil, errs
@@ -134,19 +134,19 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 
 // start dials the next origin; false if there is none. first is for the best of them, who
 // is counted on already.
-func (r *race) start(first bool) bool {
-	for len(r.left) > 0 {
-		o := r.left[0]
-		r.left = r.left[1:]
-		leave, ok := o.claim(first)
+func (r *dialRace) start(first bool) bool {
+	for len(r.remaining) > 0 {
+		o := r.remaining[0]
+		r.remaining = r.remaining[1:]
+		release, ok := o.tryAcquire(first)
 		first = false
 		if !ok {
 			continue // others have filled it meanwhile
 		}
-		r.runs++
+		r.pending++
 		go func() {
 			c, err := r.b.connect(r.ctx, o)
-			r.done <- finish{o, leave, c, err}
+			r.done <- dialResult{o, release, c, err}
 		}()
 		return true
 	}
@@ -154,18 +154,18 @@ func (r *race) start(first bool) bool {
 }
 
 // end waits for the dials that have lost.
-func (r *race) end(cancel context.CancelFunc) {
+func (r *dialRace) cleanUp(cancel context.CancelFunc) {
 	defer cancel()
-	for range r.runs {
+	for range r.pending {
 		f := <-r.done
-		if f.leave(); f.err == nil {
+		if f.release(); f.err == nil {
 			f.c.Close()
 		}
 	}
 }
 
 // outlive is a context with the deadline of another, whose end does not end it.
-func outlive(ctx context.Context) (context.Context, context.CancelFunc) {
+func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	if !ok {
@@ -178,18 +178,18 @@ func outlive(ctx context.Context) (context.Context, context.CancelFunc) {
 // A linkConn leaves its origin when it is closed.
 type linkConn struct {
 	*net.TCPConn // nil for what is not dialed
-	reads        io.Reader
+	reader       io.Reader
 	b            *Balancer
 	o            *origin
-	leave        func()
+	release      func()
 }
 
 // Read implements net.Conn.
-func (c *linkConn) Read(b []byte) (int, error) { return c.reads.Read(b) }
+func (c *linkConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
 // Close implements net.Conn.
 func (c *linkConn) Close() error {
-	c.leave()
+	c.release()
 	c.b.linkClosed(c.o, c)
 	if c.TCPConn == nil {
 		return nil
@@ -197,10 +197,10 @@ func (c *linkConn) Close() error {
 	return c.TCPConn.Close()
 }
 
-func (b *Balancer) link(conn *net.TCPConn, leave func(), o *origin, path string) *proxy.Link {
-	c := &linkConn{TCPConn: conn, b: b, o: o, leave: leave}
+func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
+	c := &linkConn{TCPConn: conn, b: b, o: o, release: release}
 	if conn != nil {
-		c.reads = tcp.Of(conn)
+		c.reader = tcp.Of(conn)
 	}
 	return &proxy.Link{
 		Conn:   c,
@@ -209,7 +209,7 @@ func (b *Balancer) link(conn *net.TCPConn, leave func(), o *origin, path string)
 		Header: o.header,
 		TLS:    o.tlsConfig(),
 		Origin: o.name,
-		Fail:   func(err error) { b.failed(o, err) },
+		Fail:   func(err error) { b.recordFailure(o, err) },
 	}
 }
 
@@ -233,13 +233,13 @@ func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 		err = &dialError{o.name, err}
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // else the viewer has gone, which says nothing of the origin
-		b.dialed(o, err, err == nil || ctx.Err() == nil && !health.OwnFault(err))
+		b.recordDial(o, err, err == nil || ctx.Err() == nil && !health.OwnFault(err))
 	}
 	return c, err
 }
 
 // dialWeb connects to an origin in the clear, for its transport.
-func (b *Balancer) dialWeb(ctx context.Context, o *origin) (net.Conn, error) {
+func (b *Balancer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
 	c, err := b.connect(ctx, o)
 	if err != nil {
 		return nil, err
@@ -248,14 +248,14 @@ func (b *Balancer) dialWeb(ctx context.Context, o *origin) (net.Conn, error) {
 }
 
 // dialWebTLS is dialWeb for an origin under TLS.
-func (b *Balancer) dialWebTLS(ctx context.Context, o *origin) (net.Conn, error) {
+func (b *Balancer) dialHTTPS(ctx context.Context, o *origin) (net.Conn, error) {
 	c, err := b.connect(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
-	secure, err := underTLS(ctx, c, o.tlsConfig())
+	secure, err := handshake(ctx, c, o.tlsConfig())
 	if err != nil {
 		return nil, err
 	}

@@ -18,12 +18,12 @@ import (
 // trust is whom an origin's certificate is checked against: the system's
 // authorities, those of a file, or nobody but the one certificate with a
 // fingerprint, as cameras have that sign their own.
-type trust struct {
+type tlsTrust struct {
 	roots       *x509.CertPool
 	fingerprint []byte // SHA-256 of the leaf
 }
 
-func (t *trust) readCA(file string) error {
+func (t *tlsTrust) readCA(file string) error {
 	info, err := os.Stat(file)
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func (t *trust) readCA(file string) error {
 	return nil
 }
 
-func (t *trust) readFingerprint(s string) error {
+func (t *tlsTrust) readFingerprint(s string) error {
 	sum, err := hex.DecodeString(strings.ReplaceAll(s, ":", "")) // openssl writes colons
 	if err != nil || len(sum) != sha256.Size {
 		return errors.New("must be 64 hexadecimal digits, the SHA-256 of the certificate")
@@ -51,7 +51,7 @@ func (t *trust) readFingerprint(s string) error {
 	return nil
 }
 
-func (t *trust) check(secure bool) error {
+func (t *tlsTrust) check(secure bool) error {
 	switch {
 	case t.roots != nil && t.fingerprint != nil:
 		return errors.New("ca, fingerprint: one of them at most")
@@ -64,7 +64,7 @@ func (t *trust) check(secure bool) error {
 var errFingerprint = errors.New("the certificate has another fingerprint")
 
 // verify compares the leaf's fingerprint.
-func (t *trust) verify(cs tls.ConnectionState) error {
+func (t *tlsTrust) verify(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return errFingerprint
 	}
@@ -76,8 +76,8 @@ func (t *trust) verify(cs tls.ConnectionState) error {
 }
 
 // tlsConfig is nil where the site speaks in the clear; else the caller's own.
-func (s *site) tlsConfig() *tls.Config {
-	if !s.secure() {
+func (s *originConfig) tlsConfig() *tls.Config {
+	if !s.isTLS() {
 		return nil
 	}
 	host, _, _ := strings.Cut(s.url.Hostname(), "%") // a zone is in no certificate
@@ -90,7 +90,7 @@ func (s *site) tlsConfig() *tls.Config {
 }
 
 // underTLS shakes hands on a connection, and closes it if that fails.
-func underTLS(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, error) {
+func handshake(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, error) {
 	secure := tls.Client(c, cfg)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		c.Close() //nolint:errcheck // of no use

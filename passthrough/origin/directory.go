@@ -4,61 +4,61 @@ import "slices"
 
 // A directory says which origins there are for a path. Each site stands in the pools of its paths,
 // and has the origins that its name stands for. The balancer's lock guards it.
-type directory struct {
-	sites   []*site // in the order they were given, sources last, and then those that were discovered
+type originTable struct {
+	sites   []*originConfig // in the order they were given, sources last, and then those that were discovered
 	pools   []*pool
-	sources map[string]*pool    // by path
-	origins map[*site][]*origin // has an entry for every element of sites
-	byName  map[string]*origin  // built on demand by named; nil after any change
+	sources map[string]*pool            // by path
+	origins map[*originConfig][]*origin // has an entry for every element of sites
+	byName  map[string]*origin          // built on demand by named; nil after any change
 }
 
 // newDirectory returns one whose sites have no origins yet.
-func newDirectory(origins, sources []*site) directory {
-	d := directory{sites: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*site][]*origin{}}
-	for _, s := range d.sites {
-		d.origins[s] = nil
+func newOriginTable(origins, sources []*originConfig) originTable {
+	t := originTable{sites: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*originConfig][]*origin{}}
+	for _, s := range t.sites {
+		t.origins[s] = nil
 	}
 	for _, s := range origins {
-		d.add(s)
+		t.add(s)
 	}
 	for _, s := range sources {
-		d.sources[s.source] = newSourcePool(s)
+		t.sources[s.source] = newSourcePool(s)
 	}
-	return d
+	return t
 }
 
-func newSourcePool(s *site) *pool {
-	return &pool{path: s.source, source: true, sites: []*site{s}, turns: turns{}}
+func newSourcePool(s *originConfig) *pool {
+	return &pool{path: s.source, source: true, sites: []*originConfig{s}, rr: roundRobinState{}}
 }
 
 // all returns the origins of all sites, in their order.
-func (d *directory) all() (all []*origin) {
-	for _, s := range d.sites {
-		all = append(all, d.origins[s]...)
+func (t *originTable) all() (all []*origin) {
+	for _, s := range t.sites {
+		all = append(all, t.origins[s]...)
 	}
 	return all
 }
 
 // named returns the first origin with the given name, or nil.
-func (d *directory) named(name string) *origin {
-	if d.byName == nil {
-		d.byName = map[string]*origin{}
-		for _, o := range slices.Backward(d.all()) {
-			d.byName[o.name] = o
+func (t *originTable) lookup(name string) *origin {
+	if t.byName == nil {
+		t.byName = map[string]*origin{}
+		for _, o := range slices.Backward(t.all()) {
+			t.byName[o.name] = o
 		}
 	}
-	return d.byName[name]
+	return t.byName[name]
 }
 
 // pool returns the pool of a path: that of a source, or the one with the longest
 // prefix that ends where a segment does.
-func (d *directory) pool(web bool, path string) *pool {
-	if p := d.sources[path]; p != nil && !web {
+func (t *originTable) pool(web bool, path string) *pool {
+	if p := t.sources[path]; p != nil && !web {
 		return p
 	}
 	var best *pool
-	for _, p := range d.pools {
-		if p.web == web && within(path, p.path) && (best == nil || len(p.path) > len(best.path)) {
+	for _, p := range t.pools {
+		if p.http == web && isUnder(path, p.path) && (best == nil || len(p.path) > len(best.path)) {
 			best = p
 		}
 	}
@@ -66,71 +66,71 @@ func (d *directory) pool(web bool, path string) *pool {
 }
 
 // add puts a site in the pools of its paths.
-func (d *directory) add(s *site) {
+func (t *originTable) add(s *originConfig) {
 	for _, path := range s.paths {
-		i := slices.IndexFunc(d.pools, func(p *pool) bool { return p.web == s.web() && p.path == path })
+		i := slices.IndexFunc(t.pools, func(p *pool) bool { return p.http == s.isHTTP() && p.path == path })
 		if i < 0 {
-			i = len(d.pools)
-			d.pools = append(d.pools, &pool{web: s.web(), path: path, turns: turns{}})
+			i = len(t.pools)
+			t.pools = append(t.pools, &pool{http: s.isHTTP(), path: path, rr: roundRobinState{}})
 		}
-		d.pools[i].sites = append(d.pools[i].sites, s)
+		t.pools[i].sites = append(t.pools[i].sites, s)
 	}
 }
 
 // replace sets the origins of a site, and what its pools have of it.
-func (d *directory) replace(s *site, origins []*origin) {
-	if _, ok := d.origins[s]; !ok {
+func (t *originTable) replace(s *originConfig, origins []*origin) {
+	if _, ok := t.origins[s]; !ok {
 		return // it has gone while its name was looked up
 	}
-	d.origins[s], d.byName = origins, nil
-	for _, p := range d.pools {
+	t.origins[s], t.byName = origins, nil
+	for _, p := range t.pools {
 		if slices.Contains(p.sites, s) {
-			p.refill(d.origins)
+			p.refill(t.origins)
 		}
 	}
 	if s.source != "" {
-		d.sources[s.source].refill(d.origins)
+		t.sources[s.source].refill(t.origins)
 	}
 }
 
 // remove takes out a site, and pools that have no other.
-func (d *directory) remove(s *site) {
-	d.sites = slices.DeleteFunc(d.sites, func(x *site) bool { return x == s })
-	delete(d.origins, s)
-	d.byName = nil
-	for _, p := range d.pools {
+func (t *originTable) remove(s *originConfig) {
+	t.sites = slices.DeleteFunc(t.sites, func(x *originConfig) bool { return x == s })
+	delete(t.origins, s)
+	t.byName = nil
+	for _, p := range t.pools {
 		if slices.Contains(p.sites, s) {
-			p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(x *site) bool { return x == s })
-			p.refill(d.origins)
+			p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(x *originConfig) bool { return x == s })
+			p.refill(t.origins)
 		}
 	}
-	d.prune()
+	t.prune()
 }
 
-func (d *directory) prune() {
-	d.pools = slices.DeleteFunc(d.pools, func(p *pool) bool { return len(p.sites) == 0 })
+func (t *originTable) prune() {
+	t.pools = slices.DeleteFunc(t.pools, func(p *pool) bool { return len(p.sites) == 0 })
 }
 
 // regroup puts sites that are new into their pools, and takes out those that are gone.
-func (d *directory) regroup(sites []*site, stays map[*site]bool, heirs map[*site][]*origin) {
-	for _, p := range d.pools {
-		p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(s *site) bool { return !s.found && !stays[s] })
+func (t *originTable) regroup(configs []*originConfig, kept map[*originConfig]bool, successors map[*originConfig][]*origin) {
+	for _, p := range t.pools {
+		p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(s *originConfig) bool { return !s.discovered && !kept[s] })
 	}
 	sources := map[string]*pool{}
-	for _, s := range sites {
+	for _, s := range configs {
 		switch {
-		case s.source == "" && heirs[s] != nil:
-			d.add(s)
-		case s.source != "" && heirs[s] == nil:
-			sources[s.source] = d.sources[s.source]
+		case s.source == "" && successors[s] != nil:
+			t.add(s)
+		case s.source != "" && successors[s] == nil:
+			sources[s.source] = t.sources[s.source]
 		case s.source != "":
 			sources[s.source] = newSourcePool(s)
-			sources[s.source].refill(d.origins)
+			sources[s.source].refill(t.origins)
 		}
 	}
-	d.sources, d.byName = sources, nil
-	d.prune()
-	for _, p := range d.pools {
-		p.refill(d.origins)
+	t.sources, t.byName = sources, nil
+	t.prune()
+	for _, p := range t.pools {
+		p.refill(t.origins)
 	}
 }

@@ -31,7 +31,7 @@ func reporting(f report.Found, sessions int, load float64) report.Found {
 }
 
 // chosen dials n times, keeps the links, and counts them by origin.
-func chosen(t testing.TB, b *Balancer, n int) map[string]int {
+func dialCounts(t testing.TB, b *Balancer, n int) map[string]int {
 	t.Helper()
 	got := map[string]int{}
 	for range n {
@@ -48,14 +48,14 @@ func TestDiscoveredJoinStatic(t *testing.T) {
 	if all := status(b); len(all) != 2 || all[0].Agent != "agent "+static || all[0].Discovered || !all[1].Discovered || all[1].Word != "ready" {
 		t.Fatalf("origins = %+v", all)
 	}
-	if got := chosen(t, b, 40); got[static] < 10 || got[found] < 10 {
+	if got := dialCounts(t, b, 40); got[static] < 10 || got[found] < 10 {
 		t.Errorf("chosen: %v", got)
 	}
 	b.Discover(nil)
 	if all := status(b); len(all) != 1 || all[0].Agent != "" {
 		t.Errorf("origins = %+v", all)
 	}
-	if got := chosen(t, b, 5); got[static] != 5 {
+	if got := dialCounts(t, b, 5); got[static] != 5 {
 		t.Errorf("chosen: %v", got)
 	}
 }
@@ -90,12 +90,12 @@ func TestDiscoveredAlone(t *testing.T) {
 }
 
 // An HTTP origin that drains serves on while there is no other: its viewers' requests look like new ones.
-func TestDrainOfTheOnlyWebOrigin(t *testing.T) {
+func TestDrainOfOnlyHTTPOrigin(t *testing.T) {
 	f := func(others []report.Found, want string) {
 		t.Helper()
 		b := balancer(t)
 		b.Discover(append(others, report.Found{Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true}))
-		all, err := b.candidates(query{web: true, path: "/live/index.m3u8"})
+		all, err := b.candidates(originQuery{http: true, path: "/live/index.m3u8"})
 		if err != nil || all[0].name != want {
 			t.Errorf("%v, %v, want %s first", all, err, want)
 		}
@@ -104,14 +104,14 @@ func TestDrainOfTheOnlyWebOrigin(t *testing.T) {
 	f([]report.Found{{Node: "b", URL: "http://192.0.2.2:80", Weight: 1}}, "192.0.2.2:80")
 }
 
-func TestDrainIsHonoured(t *testing.T) {
+func TestDrainIsHonored(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	for _, b := range []*Balancer{balancer(t), balancer(t, "-origin=rtsp://"+a, "-origin=rtsp://"+z)} {
 		draining := rtspAt(a)
 		draining.Draining = true
 		b.Discover([]report.Found{draining, rtspAt(z)})
-		if got := chosen(t, b, 20); got[z] != 20 {
+		if got := dialCounts(t, b, 20); got[z] != 20 {
 			t.Errorf("chosen: %v", got)
 		}
 		b.Discover([]report.Found{draining})
@@ -129,18 +129,18 @@ func TestDrainIsHonoured(t *testing.T) {
 	}
 }
 
-func TestUnwellIsLastResort(t *testing.T) {
+func TestUnhealthyIsLastResort(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t)
 	unwell := rtspAt(a)
 	unwell.Unwell = true
 	b.Discover([]report.Found{unwell, rtspAt(z)})
-	if got := chosen(t, b, 10); got[z] != 10 {
+	if got := dialCounts(t, b, 10); got[z] != 10 {
 		t.Errorf("chosen: %v", got)
 	}
 	b.Discover([]report.Found{unwell})
-	if got := chosen(t, b, 1); got[a] != 1 {
+	if got := dialCounts(t, b, 1); got[a] != 1 {
 		t.Errorf("chosen: %v", got)
 	}
 }
@@ -155,11 +155,11 @@ func TestSilentAndBusyComeLast(t *testing.T) {
 	for _, last := range []report.Found{silent, reporting(rtspAt(a), 0, 0.97)} {
 		b := balancer(t)
 		b.Discover([]report.Found{last, reporting(rtspAt(z), 300, 0.5)})
-		if got := chosen(t, b, 10); got[z] != 10 {
+		if got := dialCounts(t, b, 10); got[z] != 10 {
 			t.Errorf("chosen: %v", got)
 		}
 		b.Discover([]report.Found{last})
-		if got := chosen(t, b, 2); got[a] != 2 {
+		if got := dialCounts(t, b, 2); got[a] != 2 {
 			t.Errorf("alone it is chosen: %v", got)
 		}
 	}
@@ -171,11 +171,11 @@ func TestReportedLoad(t *testing.T) {
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin.balance=leastconn")
 	b.Discover([]report.Found{reporting(rtspAt(a), 100, 0), reporting(rtspAt(z), 110, 0)})
-	if got := chosen(t, b, 20); got[a] < 14 || got[a] > 16 {
+	if got := dialCounts(t, b, 20); got[a] < 14 || got[a] > 16 {
 		t.Errorf("100 and 110 sessions, and 20 more went to %v, want 15 to the first", got)
 	}
 	b.Discover([]report.Found{reporting(rtspAt(a), 300, 0), reporting(rtspAt(z), 110, 0)})
-	if got := chosen(t, b, 10); got[z] != 10 {
+	if got := dialCounts(t, b, 10); got[z] != 10 {
 		t.Errorf("chosen: %v", got)
 	}
 }
@@ -188,7 +188,7 @@ func TestStaleReportIsUnknown(t *testing.T) {
 	heavy := rtspAt(z)
 	heavy.Weight = 2
 	b.Discover([]report.Found{rtspAt(a), reporting(heavy, 200, 0)})
-	got := chosen(t, b, 30)
+	got := dialCounts(t, b, 30)
 	if got[a] == 0 || got[a] > 20 {
 		t.Errorf("of two, one unheard and one with 200 sessions and twice the weight, 30 more went to %v", got)
 	}
@@ -200,7 +200,7 @@ func TestCapacity(t *testing.T) {
 	full := reporting(rtspAt(a), 8, 0)
 	full.Capacity = 10
 	b.Discover([]report.Found{full})
-	if got := chosen(t, b, 2); got[a] != 2 {
+	if got := dialCounts(t, b, 2); got[a] != 2 {
 		t.Errorf("chosen: %v", got)
 	}
 	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
@@ -211,7 +211,7 @@ func TestCapacity(t *testing.T) {
 // since counts until it must be another.
 func TestOpenedSinceTheReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w word
+		var w agentState
 		f := reporting(rtspAt("10.0.0.1:554"), 5, 0)
 		load := func(want int) {
 			t.Helper()
@@ -225,7 +225,7 @@ func TestOpenedSinceTheReport(t *testing.T) {
 		time.Sleep(time.Second)
 		w.update(f, time.Now())
 		load(8)
-		time.Sleep(reportEvery)
+		time.Sleep(maxReportInterval)
 		w.update(f, time.Now())
 		load(5)
 		f.Report = nil
@@ -281,7 +281,7 @@ func TestDiscoveredChanges(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t)
 	b.Discover([]report.Found{rtspAt(a)})
-	chosen(t, b, 3)
+	dialCounts(t, b, 3)
 	other := rtspAt(a)
 	other.Weight, other.Paths = 7, []string{"/vod"}
 	b.Discover([]report.Found{other})
@@ -336,7 +336,7 @@ func BenchmarkCandidates(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for range b.N {
-				if _, err := bal.candidates(query{path: "/cam", look: true}); err != nil {
+				if _, err := bal.candidates(originQuery{path: "/cam", dryRun: true}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -357,7 +357,7 @@ func BenchmarkCandidates(b *testing.B) {
 
 // Whose agent has said goodbye is out of rotation if that is all that is known of it,
 // and as before if it is configured.
-func TestAgentSaysGoodbye(t *testing.T) {
+func TestAgentLeaves(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	gone := rtspAt(a)
 	gone.Gone = true
@@ -367,18 +367,18 @@ func TestAgentSaysGoodbye(t *testing.T) {
 	wantRefusal(t, err, proxy.OriginDown, retryAfter)
 	b = balancer(t, "-origin=rtsp://"+a)
 	b.Discover([]report.Found{gone})
-	chosen(t, b, 1)
+	dialCounts(t, b, 1)
 }
 
 // Of two agents beside one origin the one that is there has the word.
-func TestLiveAgentHasTheWord(t *testing.T) {
+func TestLiveAgentWins(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t)
 	gone, here := rtspAt(a), rtspAt(a)
 	gone.Node, gone.Gone = "a", true
 	here.Node = "b"
 	b.Discover([]report.Found{gone, here})
-	chosen(t, b, 1)
+	dialCounts(t, b, 1)
 	if all := status(b); len(all) != 1 || all[0].Agent != "b" {
 		t.Errorf("origins = %+v", all)
 	}
@@ -389,10 +389,10 @@ func TestOthers(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	one, two := balancer(t, "-origin=rtsp://"+a), balancer(t, "-origin=rtsp://"+a, "-origin=rtsp://"+z)
-	f := func(b *Balancer, than string, want bool) {
+	f := func(b *Balancer, excluded string, want bool) {
 		t.Helper()
-		if got := b.Others("/cam", than); got != want {
-			t.Errorf("of %d origins there is another than %s: %v", len(status(b)), than, got)
+		if got := b.Others("/cam", excluded); got != want {
+			t.Errorf("of %d origins there is another than %s: %v", len(status(b)), excluded, got)
 		}
 	}
 	f(one, a, false)
@@ -400,14 +400,14 @@ func TestOthers(t *testing.T) {
 	f(two, a, true)
 	f(two, "edge b", true)
 	for range health.StrikesOut {
-		two.failed(two.all()[1], errors.New("reset"))
+		two.recordFailure(two.all()[1], errors.New("reset"))
 	}
 	if s := status(two)[1].State; s != health.Ejected {
 		t.Errorf("the other one is %s", s)
 	}
 	f(two, a, true) // it has answered badly, and a does not answer
 	two.setProbing(true)
-	two.dialed(two.all()[1], errors.New("no route"), true)
+	two.recordDial(two.all()[1], errors.New("no route"), true)
 	f(two, a, false)
 	f(balancer(t, "-origin.failover=vod", "-origin=rtsp://"+a, "-origin=rtsp://"+z), a, false)
 }
@@ -424,9 +424,9 @@ func TestGone(t *testing.T) {
 	}
 	f("well", false)
 	b.setProbing(true)
-	b.dialed(b.all()[0], errors.New("no route"), true)
+	b.recordDial(b.all()[0], errors.New("no route"), true)
 	f("down", true)
-	b.dialed(b.all()[0], nil, true)
+	b.recordDial(b.all()[0], nil, true)
 	f("back", false)
 	silent := rtspAt(a)
 	silent.Silent = true

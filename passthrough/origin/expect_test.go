@@ -45,7 +45,7 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		if b.Waits() {
 			t.Error("load balancers are told to keep viewers away")
 		}
-		<-time.After(hopeFor)
+		<-time.After(discoveryGrace)
 		refuses("/cam", proxy.NoOrigin, 0)
 	})
 }

@@ -13,13 +13,13 @@ import (
 )
 
 // groups are those that viewers may name by themselves (udp.GroupPath).
-type groups struct {
-	within []netip.Prefix
-	on     string // the interface where they are joined; "": as the system has its routes
+type multicastAllowlist struct {
+	networks []netip.Prefix
+	iface    string // the interface where they are joined; "": as the system has its routes
 }
 
 // groups reads -splitter.groups.
-func (o Options) groups() (g groups, err error) {
+func (o Options) groups() (g multicastAllowlist, err error) {
 	networks, options, _ := strings.Cut(o.Groups, "#")
 	for text := range strings.SplitSeq(networks, ",") {
 		if text = strings.TrimSpace(text); text == "" {
@@ -36,10 +36,10 @@ func (o Options) groups() (g groups, err error) {
 		if err != nil || !network.Addr().IsMulticast() || network.Addr().Is4In6() || network.Bits() < least {
 			return g, fmt.Errorf("-splitter.groups %s: must be groups, as in 239.1.0.0/16", text)
 		}
-		g.within = append(g.within, network)
+		g.networks = append(g.networks, network)
 	}
 	if on, ok := strings.CutPrefix(options, "interface="); ok && on != "" && !strings.Contains(on, ",") {
-		g.on = on
+		g.iface = on
 	} else if options != "" {
 		return g, fmt.Errorf("-splitter.groups: #%s: there is only #interface=NAME, once and at the end", options)
 	}
@@ -47,51 +47,51 @@ func (o Options) groups() (g groups, err error) {
 }
 
 // A group is one that a path names.
-type group struct{ udp.Intake }
+type multicastGroup struct{ udp.Intake }
 
 // at returns the group of a path, if viewers may name it. The path has to be the one that GroupPath returns.
-func (g *groups) at(path string) (group, bool) {
-	if len(g.within) == 0 {
-		return group{}, false
+func (g *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
+	if len(g.networks) == 0 {
+		return multicastGroup{}, false
 	}
 	one, in, ok := udp.GroupPath(path)
 	if !ok || one != path {
-		return group{}, false
+		return multicastGroup{}, false
 	}
-	in.Interface = g.on
-	for _, network := range g.within {
+	in.Interface = g.iface
+	for _, network := range g.networks {
 		if network.Contains(in.At.Addr()) {
-			return group{in}, true
+			return multicastGroup{in}, true
 		}
 	}
-	return group{}, false
+	return multicastGroup{}, false
 }
 
 // link is that of a source which nobody has configured: there is nothing to be known of it.
-func (g group) link(w proxy.Want) (*proxy.Link, error) {
+func (g multicastGroup) link(w proxy.Want) (*proxy.Link, error) {
 	if !w.AnySource {
 		return nil, &proxy.Refusal{Reason: proxy.OnlySplit, Err: errNotRelayed}
 	}
-	return &proxy.Link{Conn: nowhere{}, URL: g.URL("udp"), Origin: g.At.String(), Fail: func(error) {}}, nil
+	return &proxy.Link{Conn: nopConn{}, URL: g.URL("udp"), Origin: g.At.String(), Fail: func(error) {}}, nil
 }
 
 // hintAtGroups tells operators, once a minute, which flag is why a path has no origin if it names a group.
 func (b *Balancer) hintAtGroups(path string, why error) {
 	one, _, named := udp.GroupPath(path)
-	if _, may := b.groups.at(one); named && !may && proxy.Refused(why).Reason == proxy.NoOrigin {
-		b.hints.Do(func() { b.log.Info("a viewer names a group that is not in -splitter.groups", zap.String("path", path)) })
+	if _, may := b.groups.lookup(one); named && !may && proxy.Refused(why).Reason == proxy.NoOrigin {
+		b.groupHint.Do(func() { b.log.Info("a viewer names a group that is not in -splitter.groups", zap.String("path", path)) })
 	}
 }
 
 // nowhere is the connection of a link that has none.
-type nowhere struct{ net.Conn }
+type nopConn struct{ net.Conn }
 
 // Close implements net.Conn.
-func (nowhere) Close() error { return nil }
+func (nopConn) Close() error { return nil }
 
 // hasSource reports whether a path has a -splitter.source.
 func (b *Balancer) hasSource(path string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.directory.sources[path] != nil
+	return b.table.sources[path] != nil
 }

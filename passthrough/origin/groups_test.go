@@ -53,7 +53,7 @@ func TestGroups(t *testing.T) {
 func TestHintAtGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
-		b := logging(t, zap.New(core), "-splitter.groups", "239.1.0.0/16")
+		b := balancerWithLog(t, zap.New(core), "-splitter.groups", "239.1.0.0/16")
 		f := func(path string, want int) {
 			t.Helper()
 			_, err := b.DialRTSP(t.Context(), proxy.Want{Path: path, AnySource: true})

@@ -8,23 +8,23 @@ import (
 
 // A departure is what a link is told when its origin drains: to go elsewhere, when its
 // turn comes. The balancer's lock guards it.
-type departure struct {
+type handoverState struct {
 	path   string
 	opened time.Time
 	due    time.Time     // zero: the origin does not drain
-	tell   chan struct{} // closed when it is time
+	leave  chan struct{} // closed when it is time
 }
 
 // linkOpened notes a link, and returns what tells it to leave.
 func (b *Balancer) linkOpened(o *origin, c *linkConn, path string) <-chan struct{} {
-	l := &departure{path: path, opened: time.Now(), tell: make(chan struct{})}
+	l := &handoverState{path: path, opened: time.Now(), leave: make(chan struct{})}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if o.links == nil {
-		o.links = map[*linkConn]*departure{}
+		o.links = map[*linkConn]*handoverState{}
 	}
 	o.links[c] = l
-	return l.tell
+	return l.leave
 }
 
 // linkClosed is the opposite of linkOpened.
@@ -47,12 +47,12 @@ func (b *Balancer) handOver(now time.Time) {
 	for _, o := range all {
 		for c, l := range o.links {
 			switch {
-			case !o.word.leaves():
+			case !o.agent.isDraining():
 				l.due = time.Time{}
 			case l.due.IsZero():
-				l.due = b.turn(now)
-			case !now.Before(l.due) && b.elsewhere(l.path, []string{o.name}, (*origin).usable):
-				close(l.tell)
+				l.due = b.randomHandoverTime(now)
+			case !now.Before(l.due) && b.hasAlternative(l.path, []string{o.name}, (*origin).isUsable):
+				close(l.leave)
 				delete(o.links, c)
 			}
 		}
@@ -60,22 +60,24 @@ func (b *Balancer) handOver(now time.Time) {
 }
 
 // turn is when somebody's turn to leave has come.
-func (b *Balancer) turn(now time.Time) time.Time { return now.Add(rand.N(b.opts.Handover)) }
+func (b *Balancer) randomHandoverTime(now time.Time) time.Time {
+	return now.Add(rand.N(b.opts.Handover))
+}
 
 // Others reports whether a live path has an origin that is up besides some, by their names,
 // or besides the one that an edge of such a name may have it from. One that is ejected is up:
 // it has answered badly, but who is silent does not answer at all.
 // With -origin.failover without live nobody is to leave one for another.
-func (b *Balancer) Others(path string, than ...string) bool {
+func (b *Balancer) Others(path string, excluded ...string) bool {
 	if !b.opts.Failover.Has("live") {
 		return false
 	}
-	if _, ok := b.groups.at(path); ok && !b.hasSource(path) {
+	if _, ok := b.groups.lookup(path); ok && !b.hasSource(path) {
 		return false // what comes to a group comes from nowhere else
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.elsewhere(path, than, (*origin).reachable)
+	return b.hasAlternative(path, excluded, (*origin).isReachable)
 }
 
 // Gone reports whether an origin, by its name, is believed to be dead, by dials, probes or
@@ -83,29 +85,29 @@ func (b *Balancer) Others(path string, than ...string) bool {
 func (b *Balancer) Gone(origin string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	o := b.directory.named(origin)
-	return o != nil && (o.health.Down || o.word.unwell || o.word.silent)
+	o := b.table.lookup(origin)
+	return o != nil && (o.health.Down || o.agent.unhealthy || o.agent.unreachable)
 }
 
 // elsewhere reports whether a live path has an origin besides some that will do. The lock
 // is held.
-func (b *Balancer) elsewhere(path string, than []string, does func(*origin) bool) bool {
-	p := b.directory.pool(false, path)
+func (b *Balancer) hasAlternative(path string, excluded []string, does func(*origin) bool) bool {
+	p := b.table.pool(false, path)
 	if p == nil {
 		return false
 	}
-	n, strangers := 0, slices.Clone(than)
+	n, unknown := 0, slices.Clone(excluded)
 	for _, o := range p.origins {
-		if slices.Contains(than, o.name) {
-			strangers = slices.DeleteFunc(strangers, func(name string) bool { return name == o.name })
-		} else if does(o) && !o.full(time.Now()) {
+		if slices.Contains(excluded, o.name) {
+			unknown = slices.DeleteFunc(unknown, func(name string) bool { return name == o.name })
+		} else if does(o) && !o.isFull(time.Now()) {
 			n++
 		}
 	}
-	return n > 1 || n == 1 && len(strangers) == 0 // whoever is none of ours may have it from the only one
+	return n > 1 || n == 1 && len(unknown) == 0 // whoever is none of ours may have it from the only one
 }
 
 // reachable reports whether viewers may go there, if only for want of something better.
-func (o *origin) reachable() bool {
-	return !o.health.Down && !o.health.Undialed && !o.word.refuses()
+func (o *origin) isReachable() bool {
+	return !o.health.Down && !o.health.Undialed && !o.agent.rejectsSessions()
 }

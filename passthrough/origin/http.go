@@ -22,10 +22,10 @@ func (b *Balancer) newTransport(o *origin) *http.Transport {
 	http1.SetHTTP1(true)
 	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return b.dialWeb(ctx, o)
+			return b.dialHTTP(ctx, o)
 		},
 		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return b.dialWebTLS(ctx, o)
+			return b.dialHTTPS(ctx, o)
 		},
 		Protocols:          http1,
 		DisableCompression: true, // bodies pass as they are
@@ -54,24 +54,24 @@ func (b *Balancer) newTransport(o *origin) *http.Transport {
 // context's. Where an origin is late with what can be had from others, they are asked, too
 // (http_hedge.go).
 func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
-	body := hold(req.Body)
-	res, err := b.search(req, body)
+	body := newRetryableBody(req.Body)
+	res, err := b.tryOrigins(req, body)
 	body.release(err == nil)
 	return res, err
 }
 
-func (b *Balancer) search(req *http.Request, body *heldBody) (*http.Response, error) {
-	q := query{web: true, path: req.URL.Path, stick: b.memory.streamKey(req.URL.Path), origin: req.URL.Host}
-	t := &trip{b: b, req: req, body: body, limit: limitOf(req, body), began: time.Now()}
-	if body.empty() { // else nothing can be asked twice for sure
-		t.pool = b.alternatives(q, req)
-		t.stream = b.streamOf(t.pool, q, req)
+func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Response, error) {
+	q := originQuery{http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path), origin: req.URL.Host}
+	rr := &retryRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
+	if body.isEmpty() { // else nothing can be asked twice for sure
+		rr.pool = b.failoverPool(q, req)
+		rr.stream = b.newStreamRequest(rr.pool, q, req)
 	}
-	if t.stream != nil {
-		q.prefer = b.memory.holder(t.stream.stick, time.Now())
+	if rr.stream != nil {
+		q.prefer = b.streams.pinnedOrigin(rr.stream.streamID, time.Now())
 	}
-	if t.mirrored = b.mirrored(q, req); t.mirrored && q.prefer == "" {
-		q.prefer = b.memory.mirror(req)
+	if rr.mirrored = b.isMirrored(q, req); rr.mirrored && q.prefer == "" {
+		q.prefer = b.streams.mirrorOf(req)
 	}
 	origins, err := b.candidates(q)
 	if err != nil {
@@ -79,30 +79,30 @@ func (b *Balancer) search(req *http.Request, body *heldBody) (*http.Response, er
 		return nil, err
 	}
 	for left := origins; len(left) > 0; {
-		o, res, err := t.hedged(left[0], left[1:])
-		left = t.unasked(left[1:], len(left))
-		last := len(left) == 0 || req.Context().Err() != nil || t.over()
+		o, res, err := rr.sendHedged(left[0], left[1:])
+		left = rr.untried(left[1:], len(left))
+		last := len(left) == 0 || req.Context().Err() != nil || rr.isExpired()
 		switch {
-		case err == nil && !last && t.seeks(res):
-			t.setAside(res)
-		case err == nil && !last && worthAnother(req, res) && (body.empty() || req.GetBody != nil):
-			t.record.unwell = append(t.record.unwell, o)
-			t.setAside(res)
-		case err == nil && t.outdone(res):
-			return t.failed()
+		case err == nil && !last && rr.seeksOtherVersion(res):
+			rr.keepFallback(res)
+		case err == nil && !last && shouldRetry(req, res) && (body.isEmpty() || req.GetBody != nil):
+			rr.log.failed = append(rr.log.failed, o)
+			rr.keepFallback(res)
+		case err == nil && rr.discardIfWorse(res):
+			return rr.giveUp()
 		case err == nil:
-			o, res = t.better(o, res, origins)
-			return t.answered(o, res, q), nil
-		case last || !t.repeatable(err):
-			return t.failed()
+			o, res = rr.improve(o, res, origins)
+			return rr.finish(o, res, q), nil
+		case last || !rr.canRetry(err):
+			return rr.giveUp()
 		}
 	}
-	return t.failed()
+	return rr.giveUp()
 }
 
 // others are the origins that might go on with a body of o.
-func (b *Balancer) others(q query, o *origin) []*origin {
-	q.avoid, q.look = []string{o.name}, true
+func (b *Balancer) otherOrigins(q originQuery, o *origin) []*origin {
+	q.avoid, q.dryRun = []string{o.name}, true
 	others, err := b.candidates(q)
 	if err != nil {
 		return nil
@@ -111,17 +111,17 @@ func (b *Balancer) others(q query, o *origin) []*origin {
 }
 
 // A wait is how long an origin may take until its answer's header.
-type wait struct {
-	most time.Duration             // 0 for as long as the request's context has
-	may  func() (end, blamed bool) // asked when it is over; nil: it ends, and is the origin's fault
-	mild bool                      // it is nobody's fault
+type headerTimeout struct {
+	soft      time.Duration             // 0 for as long as the request's context has
+	onExpiry  func() (end, blamed bool) // asked when it is over; nil: it ends, and is the origin's fault
+	blameless bool                      // it is nobody's fault
 
-	limit time.Duration // it ends then in any case; 0 for never
+	hard time.Duration // it ends then in any case; 0 for never
 }
 
 // ask sends one request to one origin. The answer's body holds a place at the
 // origin until it has been read, broken off or closed.
-func (b *Balancer) ask(o *origin, out *http.Request, w wait) (*http.Response, error) {
+func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
 	if o.hasCredentials() {
 		if _, err := b.beginLogin(out.URL.Path, o); err != nil {
 			if out.Body != nil {
@@ -131,58 +131,58 @@ func (b *Balancer) ask(o *origin, out *http.Request, w wait) (*http.Response, er
 		}
 	}
 	viewer := out.Context()
-	e := &call{leave: o.enter()}
-	if w.most > 0 || w.limit > 0 { // else nobody breaks it off before there is a body
+	e := &inflightRequest{release: o.acquire()}
+	if w.soft > 0 || w.hard > 0 { // else nobody breaks it off before there is a body
 		ctx, cancel := context.WithCancel(viewer)
 		e.cancel, out = cancel, out.WithContext(ctx)
 	}
-	if w.most > 0 {
-		defer time.AfterFunc(w.most, func() {
-			end, blamed := true, !w.mild
-			if w.may != nil {
-				end, blamed = w.may()
+	if w.soft > 0 {
+		defer time.AfterFunc(w.soft, func() {
+			end, blamed := true, !w.blameless
+			if w.onExpiry != nil {
+				end, blamed = w.onExpiry()
 			}
-			if e.mild.Store(!blamed); end {
-				e.silence()
+			if e.blameless.Store(!blamed); end {
+				e.timeOut()
 			}
 		}).Stop()
 	}
-	if w.limit > 0 {
-		limit := e.clock(w.limit)
+	if w.hard > 0 {
+		limit := e.startTimer(w.hard)
 		defer limit.stop(true)
 		if out.Body != nil {
-			out.Body = &clockedBody{out.Body, limit}
+			out.Body = &uploadBody{out.Body, limit}
 		}
 	}
-	o.awaited.Add(1)
+	o.awaitingHeader.Add(1)
 	res, err := o.http.RoundTrip(out)
-	o.awaited.Add(-1)
+	o.awaitingHeader.Add(-1)
 	if err != nil {
 		e.end()
-		return nil, b.blame(viewer, o, e.reason(err))
+		return nil, b.reportError(viewer, o, e.wrapErr(err))
 	}
 	if code := res.StatusCode; o.hasCredentials() && (code == http.StatusUnauthorized || code < http.StatusBadRequest) {
 		b.finishLogin(o, out.URL.Path, code != http.StatusUnauthorized)
 	}
-	res.Body = e.body(res.Body)
-	o.relocate(res.Header, out.Host)
+	res.Body = e.wrapBody(res.Body)
+	o.rewriteLocation(res.Header, out.Host)
 	return res, nil
 }
 
 // blame counts an error against an origin if it is the origin's. A failed dial
 // has been counted by connect.
-func (b *Balancer) blame(viewer context.Context, o *origin, err error) error {
+func (b *Balancer) reportError(viewer context.Context, o *origin, err error) error {
 	var dial *dialError
 	var refused *proxy.Refusal
-	if viewer.Err() == nil && !errors.As(err, &dial) && !errors.As(err, &refused) && !errors.Is(err, errLate) {
-		b.failed(o, err)
+	if viewer.Err() == nil && !errors.As(err, &dial) && !errors.As(err, &refused) && !errors.Is(err, errHedged) {
+		b.recordFailure(o, err)
 	}
 	return err
 }
 
 // outgoing is req as it goes to an origin, without a body. It shares the
 // trailers, which are filled in when the body has been read.
-func (b *Balancer) outgoing(req *http.Request, o *origin) *http.Request {
+func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 	out := new(http.Request)
 	*out = *req
 	if req.Header == nil || len(o.header) > 0 || o.url.User != nil { // else there is nothing to add
@@ -190,7 +190,7 @@ func (b *Balancer) outgoing(req *http.Request, o *origin) *http.Request {
 		maps.Copy(out.Header, req.Header)
 		maps.Copy(out.Header, o.header)
 	}
-	out.URL = o.asked(req.URL)
+	out.URL = o.httpURL(req.URL)
 	out.URL.RawQuery, out.URL.ForceQuery = req.URL.RawQuery, req.URL.ForceQuery
 	if b.opts.Host != "preserve" {
 		out.Host = ""
@@ -208,7 +208,7 @@ func (b *Balancer) outgoing(req *http.Request, o *origin) *http.Request {
 
 // asked is the URL to ask this origin for over HTTP: the path stands in it as it is written,
 // and a source has one of its own.
-func (s *site) asked(u *url.URL) *url.URL {
+func (s *originConfig) httpURL(u *url.URL) *url.URL {
 	out := *s.url
 	if s.source == "" {
 		proxy.SetPath(&out, strings.TrimSuffix(out.EscapedPath(), "/")+proxy.WrittenPath(u))

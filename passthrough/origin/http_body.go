@@ -11,7 +11,7 @@ import (
 // A heldBody is a request's body that may have to go to more than one origin. A
 // transport closes what it was given even where it could not dial; what has not
 // been read by then is still good.
-type heldBody struct {
+type retryableBody struct {
 	body io.ReadCloser
 	used atomic.Bool // read from
 
@@ -22,63 +22,63 @@ type heldBody struct {
 }
 
 // hold takes over a request's body; nil and http.NoBody are the same.
-func hold(body io.ReadCloser) *heldBody {
+func newRetryableBody(body io.ReadCloser) *retryableBody {
 	if body == nil {
 		body = http.NoBody
 	}
-	return &heldBody{body: body}
+	return &retryableBody{body: body}
 }
 
-func (h *heldBody) empty() bool { return h.body == http.NoBody }
-func (h *heldBody) fresh() bool { return h.empty() || !h.used.Load() }
+func (b *retryableBody) isEmpty() bool  { return b.body == http.NoBody }
+func (b *retryableBody) isUnread() bool { return b.isEmpty() || !b.used.Load() }
 
 // next returns the body for the next origin.
-func (h *heldBody) next(again func() (io.ReadCloser, error)) (io.ReadCloser, error) {
+func (b *retryableBody) next(again func() (io.ReadCloser, error)) (io.ReadCloser, error) {
 	switch {
-	case h.empty():
+	case b.isEmpty():
 		return nil, nil // tells the transport that it may repeat by itself
-	case h.fresh():
-		h.mu.Lock()
-		h.closed = false // by a transport that has not begun to send it
-		h.mu.Unlock()
-		return h, nil
+	case b.isUnread():
+		b.mu.Lock()
+		b.closed = false // by a transport that has not begun to send it
+		b.mu.Unlock()
+		return b, nil
 	case again == nil:
-		return nil, errSpent
+		return nil, errBodyConsumed
 	}
-	h.mu.Lock()
-	h.copied = true
-	h.mu.Unlock()
+	b.mu.Lock()
+	b.copied = true
+	b.mu.Unlock()
 	return again()
 }
 
-var errSpent = errors.New("the request's body has been sent already")
+var errBodyConsumed = errors.New("the request's body has been sent already")
 
 // Read implements io.Reader.
-func (h *heldBody) Read(p []byte) (int, error) {
-	h.used.Store(true)
-	return h.body.Read(p)
+func (b *retryableBody) Read(p []byte) (int, error) {
+	b.used.Store(true)
+	return b.body.Read(p)
 }
 
 // Close implements io.Closer, for transports.
-func (h *heldBody) Close() error {
-	h.mu.Lock()
-	closable := h.closable
-	h.closed = true
-	h.mu.Unlock()
+func (b *retryableBody) Close() error {
+	b.mu.Lock()
+	closable := b.closable
+	b.closed = true
+	b.mu.Unlock()
 	if !closable {
 		return nil
 	}
-	return h.body.Close()
+	return b.body.Close()
 }
 
 // release ends the search for an origin. If one has answered, its transport may
 // still be reading.
-func (h *heldBody) release(answered bool) {
-	h.mu.Lock()
-	unused := !answered || h.closed || h.copied || h.empty()
-	h.closable = !unused
-	h.mu.Unlock()
+func (b *retryableBody) release(answered bool) {
+	b.mu.Lock()
+	unused := !answered || b.closed || b.copied || b.isEmpty()
+	b.closable = !unused
+	b.mu.Unlock()
 	if unused {
-		h.body.Close() //nolint:errcheck // http.RoundTripper's duty
+		b.body.Close() //nolint:errcheck // http.RoundTripper's duty
 	}
 }

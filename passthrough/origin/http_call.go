@@ -11,92 +11,92 @@ import (
 
 // Why a call was broken off by us: it counts against the origin, or another was only faster.
 var (
-	errSilent = errors.New("silent for too long")
-	errLate   = errors.New("later than another")
+	errStalled = errors.New("silent for too long")
+	errHedged  = errors.New("later than another")
 )
 
 // A call is one request at one origin, until its answer's body has ended.
-type call struct {
-	cancel context.CancelFunc // nil: it is broken off by closing the answer
-	answer io.Closer          // nil while there is none
-	leave  func()
-	once   sync.Once
-	silent atomic.Bool
-	mild   atomic.Bool // that is not held against the origin
+type inflightRequest struct {
+	cancel    context.CancelFunc // nil: it is broken off by closing the answer
+	respBody  io.Closer          // nil while there is none
+	release   func()
+	once      sync.Once
+	timedOut  atomic.Bool
+	blameless atomic.Bool // that is not held against the origin
 }
 
 // end gives the place at the origin back.
-func (e *call) end() {
-	e.once.Do(func() {
-		if e.cancel != nil {
-			e.cancel()
+func (r *inflightRequest) end() {
+	r.once.Do(func() {
+		if r.cancel != nil {
+			r.cancel()
 		}
-		e.leave()
+		r.release()
 	})
 }
 
 // silence breaks the call off because the origin says nothing.
-func (e *call) silence() {
-	e.silent.Store(true)
-	if e.cancel != nil {
-		e.cancel()
+func (r *inflightRequest) timeOut() {
+	r.timedOut.Store(true)
+	if r.cancel != nil {
+		r.cancel()
 		return
 	}
-	e.answer.Close() //nolint:errcheck // it is given up
+	r.respBody.Close() //nolint:errcheck // it is given up
 }
 
 // reason is why a read or a wait has ended.
-func (e *call) reason(err error) error {
+func (r *inflightRequest) wrapErr(err error) error {
 	switch {
-	case e.silent.Load() && e.mild.Load():
-		return errLate
-	case e.silent.Load():
-		return errSilent
+	case r.timedOut.Load() && r.blameless.Load():
+		return errHedged
+	case r.timedOut.Load():
+		return errStalled
 	}
 	return err
 }
 
 // body ends the call with the answer's body.
-func (e *call) body(body io.ReadCloser) io.ReadCloser {
-	e.answer = body
+func (r *inflightRequest) wrapBody(body io.ReadCloser) io.ReadCloser {
+	r.respBody = body
 	if rw, ok := body.(io.ReadWriteCloser); ok {
-		return &switched{rw, e}
+		return &upgradedBody{rw, r}
 	}
-	return &answerBody{body, e}
+	return &responseBody{body, r}
 }
 
-type answerBody struct {
+type responseBody struct {
 	io.ReadCloser
-	*call
+	*inflightRequest
 }
 
-func (b *answerBody) Read(p []byte) (int, error) {
+func (b *responseBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err != nil {
 		b.end()
-		err = b.reason(err)
+		err = b.wrapErr(err)
 	}
 	return n, err
 }
 
-func (b *answerBody) Close() error {
+func (b *responseBody) Close() error {
 	defer b.end()
 	return b.ReadCloser.Close()
 }
 
 // switched is the body of a 101: a connection whose halves end one by one.
-type switched struct {
+type upgradedBody struct {
 	io.ReadWriteCloser
-	*call
+	*inflightRequest
 }
 
-func (s *switched) Close() error {
+func (s *upgradedBody) Close() error {
 	defer s.end()
 	return s.ReadWriteCloser.Close()
 }
 
 // CloseWrite is what a proxy looks for to pass on the end of one half.
-func (s *switched) CloseWrite() error {
+func (s *upgradedBody) CloseWrite() error {
 	if c, ok := s.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // spoken has each request that comes to an origin answered by hand.
-func spoken(b *Balancer, f func(addr string, r *http.Request, c net.Conn)) {
+func serveRaw(b *Balancer, f func(addr string, r *http.Request, c net.Conn)) {
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
 		go func() {
@@ -35,7 +35,7 @@ func spoken(b *Balancer, f func(addr string, r *http.Request, c net.Conn)) {
 }
 
 // TestPauseBreaksNothing: a file whose origin only pauses goes on, whatever others have.
-func TestPauseBreaksNothing(t *testing.T) {
+func TestPausedBodyCompletes(t *testing.T) {
 	const file = "0123456789"
 	f := func(origins int, down bool) {
 		t.Helper()
@@ -45,7 +45,7 @@ func TestPauseBreaksNothing(t *testing.T) {
 				args = append(args, "-origin", fmt.Sprintf("http://%c", 'a'+i))
 			}
 			b := rankedBalancer(t, args...)
-			spoken(b, func(addr string, r *http.Request, c net.Conn) {
+			serveRaw(b, func(addr string, r *http.Request, c net.Conn) {
 				if addr != "a:80" {
 					fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: %q\r\nContent-Length: 10\r\n\r\n%s", addr, strings.ToUpper("abcdefghij"))
 					return
@@ -63,7 +63,7 @@ func TestPauseBreaksNothing(t *testing.T) {
 					}
 					return dial(ctx, network, addr)
 				}
-				b.dialed(b.all()[1], io.ErrClosedPipe, true)
+				b.recordDial(b.all()[1], io.ErrClosedPipe, true)
 			}
 			res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil))
 			if err != nil {
@@ -73,7 +73,7 @@ func TestPauseBreaksNothing(t *testing.T) {
 				t.Errorf("%d origins, others down %v: %q, %v", origins, down, got, err)
 			}
 			res.Body.Close()
-			if n := charges(b)[0]; n != 0 {
+			if n := failureCounts(b)[0]; n != 0 {
 				t.Errorf("%d origins, others down %v: a pause counts %d times", origins, down, n)
 			}
 			closeIdle(b)
@@ -100,7 +100,7 @@ func TestGetWithABody(t *testing.T) {
 		t.Cleanup(s.Close)
 		return s.URL
 	}
-	b := webBalancer(t, "-origin", origin(503), "-origin", origin(200))
+	b := httpBalancer(t, "-origin", origin(503), "-origin", origin(200))
 	for _, length := range []int64{-1, 5} {
 		req := newRequest(t, "GET", "/live/x/nothing.ts", io.NopCloser(strings.NewReader("query")))
 		req.ContentLength, req.GetBody = length, nil
@@ -110,7 +110,7 @@ func TestGetWithABody(t *testing.T) {
 		}
 		res.Body.Close()
 	}
-	if n := charges(b); second.Load() != 0 || n[1] != 0 {
+	if n := failureCounts(b); second.Load() != 0 || n[1] != 0 {
 		t.Errorf("the second was asked %d times, and is charged with %v", second.Load(), n)
 	}
 }
@@ -127,8 +127,8 @@ func TestUploadAfterADeadOrigin(t *testing.T) {
 		fmt.Fprintf(w, "%d %v", n, err)
 	}))
 	t.Cleanup(s.Close)
-	b := webBalancer(t, "-origin", "http://127.0.0.1:1", "-origin", s.URL)
-	edge := webEdge(t, b, &proxytest.Gate{})
+	b := httpBalancer(t, "-origin", "http://127.0.0.1:1", "-origin", s.URL)
+	edge := httpEdge(t, b, &proxytest.Gate{})
 	body, write := io.Pipe()
 	req, err := http.NewRequestWithContext(t.Context(), "POST", edge.URL+"/up", body)
 	if err != nil {
@@ -152,7 +152,7 @@ func TestUploadAfterADeadOrigin(t *testing.T) {
 }
 
 // TestLastIsOnesOwn: what one viewer was told is not told another.
-func TestLastIsOnesOwn(t *testing.T) {
+func TestCachedPlaylistIsPerViewer(t *testing.T) {
 	f := func(what, control, alice, bob string, header ...string) {
 		t.Helper()
 		one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 999)
@@ -163,14 +163,14 @@ func TestLastIsOnesOwn(t *testing.T) {
 				return true
 			}
 		}
-		b := lives(t, one, two)
-		url := ahead(t, b, 0) + "/index.m3u8?token="
-		fetched(t, b, "GET", url+alice, header...)
+		b := newLiveBalancer(t, one, two)
+		url := dirPreferring(t, b, 0) + "/index.m3u8?token="
+		fetchText(t, b, "GET", url+alice, header...)
 		one.kill()
 		if len(header) > 0 {
 			header[1] = bob
 		}
-		if _, text := fetched(t, b, "GET", url+bob, header...); strings.Contains(text, "alice") {
+		if _, text := fetchText(t, b, "GET", url+bob, header...); strings.Contains(text, "alice") {
 			t.Errorf("%s: the other viewer is told %q", what, text)
 		}
 	}
@@ -181,27 +181,27 @@ func TestLastIsOnesOwn(t *testing.T) {
 
 // TestSlowIsNoFault: origins that take their time for what takes its time everywhere are
 // not blamed for it.
-func TestSlowIsNoFault(t *testing.T) {
+func TestUniformLatencyIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
-		piped(b, func(string, *http.Request) (string, time.Duration) { return "x", 8 * time.Second })
+		servePipes(b, func(string, *http.Request) (string, time.Duration) { return "x", 8 * time.Second })
 		var all sync.WaitGroup
 		for i := range 12 {
-			all.Go(func() { took(t, b, "GET", fmt.Sprintf("/report/%d", i)) })
+			all.Go(func() { latency(t, b, "GET", fmt.Sprintf("/report/%d", i)) })
 		}
 		all.Wait()
 		for i, o := range b.all() {
-			if o.ejects > 0 || charges(b)[i] > 0 {
-				t.Errorf("%s is charged with %d, and was ejected %d times", o.name, charges(b)[i], o.ejects)
+			if o.ejects > 0 || failureCounts(b)[i] > 0 {
+				t.Errorf("%s is charged with %d, and was ejected %d times", o.name, failureCounts(b)[i], o.ejects)
 			}
 		}
 		closeIdle(b)
 	})
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-		dir, one := ahead(t, b, 0), b.all()[0]
+		dir, one := dirPreferring(t, b, 0), b.all()[0]
 		var next time.Time // when there is another segment
-		spoken(b, func(addr string, r *http.Request, c net.Conn) {
+		serveRaw(b, func(addr string, r *http.Request, c net.Conn) {
 			if d := time.Until(next); strings.Contains(r.URL.RawQuery, "msn") && d > 0 {
 				time.Sleep(d)
 				if addr == one.addr {
@@ -211,14 +211,14 @@ func TestSlowIsNoFault(t *testing.T) {
 			p := strings.Replace(livePlaylist(7, 3), "DURATION:60", "DURATION:4", 1)
 			fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(p), p)
 		})
-		fetched(t, b, "GET", dir+"/index.m3u8")
+		fetchText(t, b, "GET", dir+"/index.m3u8")
 		next = time.Now().Add(7 * time.Second) // the encoder has a hiccup
 		var all sync.WaitGroup
 		for range 4 {
-			all.Go(func() { took(t, b, "GET", dir+"/index.m3u8?_HLS_msn=10") })
+			all.Go(func() { latency(t, b, "GET", dir+"/index.m3u8?_HLS_msn=10") })
 		}
 		all.Wait()
-		if n := charges(b); n[0]+n[1] > 0 || one.ejects > 0 {
+		if n := failureCounts(b); n[0]+n[1] > 0 || one.ejects > 0 {
 			t.Errorf("the encoder's hiccup counts against the origins: %v, %d", n, one.ejects)
 		}
 		closeIdle(b)
@@ -228,15 +228,15 @@ func TestSlowIsNoFault(t *testing.T) {
 
 // TestHangingIsNoSign: requests that hang are no sign that an origin is well; those that
 // are being answered are.
-func TestHangingIsNoSign(t *testing.T) {
+func TestHangingRequestsDoNotPreventEjection(t *testing.T) {
 	for hanging, want := range map[int64]string{0: health.Up, 300: health.Ejected} {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
 		o := b.all()[0]
-		b.worked(o)
+		b.recordSuccess(o)
 		o.sessions = 300
-		o.awaited.Store(hanging)
+		o.awaitingHeader.Store(hanging)
 		for range health.StrikesOut {
-			b.failed(o, errSilent)
+			b.recordFailure(o, errStalled)
 		}
 		if s := status(b)[0].State; s != want {
 			t.Errorf("%d of 300 hang: %s, want %s", hanging, s, want)
@@ -246,13 +246,13 @@ func TestHangingIsNoSign(t *testing.T) {
 
 // TestBrokenPlaylist: a playlist that does not come whole is asked of another, and soon.
 func TestBrokenPlaylist(t *testing.T) {
-	f := func(part string, hangs bool, most time.Duration) {
+	f := func(part string, hangs bool, limit time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-			dir, one := ahead(t, b, 0), b.all()[0]
+			dir, one := dirPreferring(t, b, 0), b.all()[0]
 			var broken atomic.Bool
-			spoken(b, func(addr string, _ *http.Request, c net.Conn) {
+			serveRaw(b, func(addr string, _ *http.Request, c net.Conn) {
 				p := livePlaylist(7, 3)
 				fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(p))
 				if addr != one.addr || !broken.Load() {
@@ -265,11 +265,11 @@ func TestBrokenPlaylist(t *testing.T) {
 				}
 				c.Close()
 			})
-			fetched(t, b, "GET", dir+"/index.m3u8")
+			fetchText(t, b, "GET", dir+"/index.m3u8")
 			broken.Store(true)
 			start := time.Now()
-			code, text := fetched(t, b, "GET", dir+"/index.m3u8")
-			if d := time.Since(start); code != 200 || text != livePlaylist(7, 3) || d > most {
+			code, text := fetchText(t, b, "GET", dir+"/index.m3u8")
+			if d := time.Since(start); code != 200 || text != livePlaylist(7, 3) || d > limit {
 				t.Errorf("%q, hangs %v: %d, %d bytes after %v", part, hangs, code, len(text), d)
 			}
 			closeIdle(b)
@@ -278,25 +278,25 @@ func TestBrokenPlaylist(t *testing.T) {
 	}
 	for _, part := range []string{"", "#EXT", "#EXTM3U\n#EXT-X-VERSION:3\n"} {
 		f(part, false, 0)
-		f(part, true, leastQuiet)
+		f(part, true, minStallTimeout)
 	}
 }
 
 // TestLookingTakesNoTurn: who might go on with a file is not passed over for that when it is
 // his turn.
-func TestLookingTakesNoTurn(t *testing.T) {
+func TestDryRunKeepsRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
 		var mu sync.Mutex
 		asked := map[string]int{}
-		spoken(b, func(addr string, _ *http.Request, c net.Conn) {
+		serveRaw(b, func(addr string, _ *http.Request, c net.Conn) {
 			mu.Lock()
 			defer mu.Unlock()
 			asked[addr]++
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nEtag: \"v\"\r\nContent-Length: 5\r\n\r\n01234")
 		})
 		for range 30 {
-			fetched(t, b, "GET", "/film.mp4")
+			fetchText(t, b, "GET", "/film.mp4")
 		}
 		for addr, n := range asked {
 			if n != 10 {
@@ -308,10 +308,10 @@ func TestLookingTakesNoTurn(t *testing.T) {
 }
 
 // TestLists: a playlist has a file if it names it, and not one that is called similarly.
-func TestLists(t *testing.T) {
-	l := &lastPlaylist{text: []byte("#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:2,\nseg17.ts\n#EXTINF:2,\r\nhttp://cdn/x/seg18.ts?t=1\r\n")}
+func TestPlaylistReferences(t *testing.T) {
+	l := &cachedPlaylist{text: []byte("#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:2,\nseg17.ts\n#EXTINF:2,\r\nhttp://cdn/x/seg18.ts?t=1\r\n")}
 	for name, want := range map[string]bool{"seg17.ts": true, "seg18.ts": true, "init.mp4": true, "7.ts": false, ".ts": false, "seg1": false, "seg19.ts": false} {
-		if l.lists(name) != want {
+		if l.references(name) != want {
 			t.Errorf("%s: %v", name, !want)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 
 // ways is a balancer of two origins, the second of which answers at once, and a
 // folder whose files are asked of the first one.
-func ways(t testing.TB, first answerer) (b *Balancer, dir string) {
+func hedgingBalancer(t testing.TB, first responder) (b *Balancer, dir string) {
 	t.Helper()
 	b = balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-	dir = ahead(t, b, 0)
-	piped(b, func(addr string, r *http.Request) (string, time.Duration) {
+	dir = dirPreferring(t, b, 0)
+	servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
 		if addr == b.all()[0].addr {
 			return first(addr, r)
 		}
@@ -29,10 +29,10 @@ func ways(t testing.TB, first answerer) (b *Balancer, dir string) {
 }
 
 // took is how long an answer takes to come.
-func took(t testing.TB, b *Balancer, method, url string) time.Duration {
+func latency(t testing.TB, b *Balancer, method, url string) time.Duration {
 	t.Helper()
 	began := time.Now()
-	if code, _ := fetched(t, b, method, url); code != http.StatusOK {
+	if code, _ := fetchText(t, b, method, url); code != http.StatusOK {
 		t.Errorf("%s %s: %d", method, url, code)
 	}
 	return time.Since(began)
@@ -40,20 +40,20 @@ func took(t testing.TB, b *Balancer, method, url string) time.Duration {
 
 // An origin that takes requests and says nothing costs viewers a second, and only
 // until it is ejected.
-func TestSilentOriginIsPassedOver(t *testing.T) {
+func TestHungOriginIsHedged(t *testing.T) {
 	f := func(name string, silent, want time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			after := time.Duration(0)
-			b, dir := ways(t, func(string, *http.Request) (string, time.Duration) { return livePlaylist(7, 3), after })
-			_, _ = fetched(t, b, "GET", dir+name)
+			b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return livePlaylist(7, 3), after })
+			_, _ = fetchText(t, b, "GET", dir+name)
 			after = silent
 			for range 3 {
-				if d := took(t, b, "GET", dir+name); d != want {
+				if d := latency(t, b, "GET", dir+name); d != want {
 					t.Errorf("%s: took %v, want %v", name, d, want)
 				}
 			}
-			if d := took(t, b, "GET", dir+name); silent > want && want < health.StrikeAge && d != 0 {
+			if d := latency(t, b, "GET", dir+name); silent > want && want < health.StrikeAge && d != 0 {
 				t.Errorf("%s: the fourth took %v", name, d)
 			}
 			closeIdle(b)
@@ -67,16 +67,16 @@ func TestSilentOriginIsPassedOver(t *testing.T) {
 }
 
 // It is the same for what is of no stream and goes to whoever is less busy.
-func TestSilentOriginOfFiles(t *testing.T) {
+func TestHungFileOriginIsHedged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, _ := ways(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
+		b, _ := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
 		late := 0
 		for i := range 100 {
-			d := took(t, b, "GET", fmt.Sprintf("/film%c.mp4", 'a'+i%26))
+			d := latency(t, b, "GET", fmt.Sprintf("/film%c.mp4", 'a'+i%26))
 			if d != 0 {
 				late++
 			}
-			if d != 0 && d != leastLate {
+			if d != 0 && d != minHedgeDelay {
 				t.Errorf("took %v", d)
 			}
 		}
@@ -99,9 +99,9 @@ func TestSlowOriginIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := 1500 * time.Millisecond
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-		url, one := ahead(t, b, 0)+"/seg7.ts", b.all()[0]
+		url, one := dirPreferring(t, b, 0)+"/seg7.ts", b.all()[0]
 		var asked [2]atomic.Int32
-		piped(b, func(addr string, _ *http.Request) (string, time.Duration) {
+		servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
 			if addr == one.addr {
 				asked[0].Add(1)
 			} else {
@@ -110,17 +110,17 @@ func TestSlowOriginIsWaitedFor(t *testing.T) {
 			return "x", slow
 		})
 		for i := range 10 {
-			if d := took(t, b, "GET", url); d != slow {
+			if d := latency(t, b, "GET", url); d != slow {
 				t.Errorf("request %d took %v, want %v", i, d, slow)
 			}
 		}
 		if one, two := asked[0].Load(), asked[1].Load(); one != 10 || two != 1 {
 			t.Errorf("%d and %d requests, want 10 and 1", one, two)
 		}
-		if failed := charges(b); failed[0] != 0 || failed[1] != 0 {
+		if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 {
 			t.Errorf("%v failed", failed)
 		}
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 		closeIdle(b)
 	})
 }
@@ -131,10 +131,10 @@ func TestNotHedged(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, append(flags, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")...)
-			url := ahead(t, b, 0) + "/seg7.ts"
-			piped(b, func(string, *http.Request) (string, time.Duration) { return "", 20 * time.Second })
-			if d := took(t, b, method, url); d != 20*time.Second || b.memory.hedged.Load() != 0 {
-				t.Errorf("%s: took %v, %d hedged", method, d, b.memory.hedged.Load())
+			url := dirPreferring(t, b, 0) + "/seg7.ts"
+			servePipes(b, func(string, *http.Request) (string, time.Duration) { return "", 20 * time.Second })
+			if d := latency(t, b, method, url); d != 20*time.Second || b.streams.hedged.Load() != 0 {
+				t.Errorf("%s: took %v, %d hedged", method, d, b.streams.hedged.Load())
 			}
 			closeIdle(b)
 		})
@@ -149,10 +149,10 @@ func TestNotHedged(t *testing.T) {
 func TestHedgeLearns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b")
-		piped(b, func(string, *http.Request) (string, time.Duration) { return "x", 10 * time.Second })
+		servePipes(b, func(string, *http.Request) (string, time.Duration) { return "x", 10 * time.Second })
 		var asked uint64
 		for range 20 {
-			took(t, b, "GET", "/poll")
+			latency(t, b, "GET", "/poll")
 			synctest.Wait() // the connection is free again
 		}
 		for _, o := range b.all() {
@@ -171,25 +171,25 @@ func TestHedgeLearns(t *testing.T) {
 // it has been found out.
 func TestHedgesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, dir := ways(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
-		b.memory.give(b.directory.pools[0], -missBurst, time.Now())
-		b.memory.give(b.directory.pools[0], -1, time.Now())
-		if d := took(t, b, "GET", dir+"/seg7.ts"); d < leastLate || d > leastLate+2*payAgain {
+		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
+		b.streams.credit(b.table.pools[0], -retryBurst, time.Now())
+		b.streams.credit(b.table.pools[0], -1, time.Now())
+		if d := latency(t, b, "GET", dir+"/seg7.ts"); d < minHedgeDelay || d > minHedgeDelay+2*budgetPollInterval {
 			t.Errorf("took %v", d) // the budget has grown meanwhile
 		}
-		b.memory.give(b.directory.pools[0], -5*missRate, time.Now()) // five seconds of it
-		d := took(t, b, "GET", dir+"/seg7.ts")
+		b.streams.credit(b.table.pools[0], -5*retryRate, time.Now()) // five seconds of it
+		d := latency(t, b, "GET", dir+"/seg7.ts")
 		if d < 4*time.Second || d > 6*time.Second {
 			t.Errorf("took %v, want that it waits for the budget", d)
 		}
-		b.memory.give(b.directory.pools[0], -1000*missRate, time.Now())
+		b.streams.credit(b.table.pools[0], -1000*retryRate, time.Now())
 		went := make(chan time.Duration, 10)
 		for i := range cap(went) {
-			go func() { went <- took(t, b, "GET", fmt.Sprintf("%s/seg%d.ts", dir, i)) }()
+			go func() { went <- latency(t, b, "GET", fmt.Sprintf("%s/seg%d.ts", dir, i)) }()
 		}
-		b.failed(b.all()[0], errSilent) // the third in a row
+		b.recordFailure(b.all()[0], errStalled) // the third in a row
 		for range cap(went) {
-			if d := <-went; d > leastLate+2*payAgain {
+			if d := <-went; d > minHedgeDelay+2*budgetPollInterval {
 				t.Errorf("took %v though the origin has been found out", d)
 			}
 		}
@@ -204,19 +204,19 @@ func TestHedge(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-			url := ahead(t, b, 0) + name
-			piped(b, func(addr string, _ *http.Request) (string, time.Duration) {
+			url := dirPreferring(t, b, 0) + name
+			servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
 				if addr == b.all()[0].addr {
 					return first, after
 				}
 				return second, later
 			})
 			began := time.Now()
-			code, body := fetched(t, b, "GET", url)
+			code, body := fetchText(t, b, "GET", url)
 			if d := time.Since(began); code != want || d != took || code == 200 && body == "" {
 				t.Errorf("%s, %q after %v and %q after %v: %d %q after %v, want %d after %v", name, first, after, second, later, code, body, d, want, took)
 			}
-			placesAreBack(t, b)
+			wantSessionsReleased(t, b)
 			closeIdle(b)
 		})
 	}
@@ -236,11 +236,11 @@ func TestHedge(t *testing.T) {
 // One to whom nobody would be sent is asked if there is no better one.
 func TestHedgeWithTheEjected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, dir := ways(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
+		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
 		for range health.StrikesOut {
-			b.failed(b.all()[1], errUnwell)
+			b.recordFailure(b.all()[1], errServerFailure)
 		}
-		if d := took(t, b, "GET", dir+"/7.ts"); d != leastLate {
+		if d := latency(t, b, "GET", dir+"/7.ts"); d != minHedgeDelay {
 			t.Errorf("took %v", d)
 		}
 		closeIdle(b)
@@ -250,7 +250,7 @@ func TestHedgeWithTheEjected(t *testing.T) {
 // A dial that hangs is a silence, too.
 func TestHedgeWhileDialing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, dir := ways(t, nil)
+		b, dir := hedgingBalancer(t, nil)
 		dial := b.Dial
 		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if addr == b.all()[0].addr {
@@ -259,22 +259,22 @@ func TestHedgeWhileDialing(t *testing.T) {
 			}
 			return dial(ctx, network, addr)
 		}
-		if d := took(t, b, "GET", dir+"/7.ts"); d != leastLate {
+		if d := latency(t, b, "GET", dir+"/7.ts"); d != minHedgeDelay {
 			t.Errorf("took %v", d)
 		}
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 		closeIdle(b)
 	})
 }
 
-func TestUsual(t *testing.T) {
-	f := func(most, want time.Duration, took ...time.Duration) {
+func TestLatencyEstimate(t *testing.T) {
+	f := func(limit, want time.Duration, took ...time.Duration) {
 		t.Helper()
-		var u usual
+		var u latencyEstimate
 		for _, d := range took {
-			u.note(d)
+			u.observe(d)
 		}
-		if got := u.late(most); got != want {
+		if got := u.threshold(limit); got != want {
 			t.Errorf("%v: late after %v, want %v", took, got, want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // station answers each request with these pieces, and hangs up.
-func station(t *testing.T, secure *tls.Config, pieces ...string) (addr string) {
+func icyServer(t *testing.T, secure *tls.Config, pieces ...string) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -45,11 +45,11 @@ func station(t *testing.T, secure *tls.Config, pieces ...string) (addr string) {
 }
 
 // A station that says ICY where others say HTTP/1.0 is heard.
-func TestStationThatSaysICY(t *testing.T) {
+func TestICYResponse(t *testing.T) {
 	t.Parallel()
 	f := func(what, want string, pieces ...string) {
 		t.Helper()
-		b := balancerRun(t, "-origin", "http://"+station(t, nil, pieces...))
+		b := balancerRun(t, "-origin", "http://"+icyServer(t, nil, pieces...))
 		res, err := b.RoundTrip(newRequest(t, "GET", "/;stream.mp3", nil))
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
@@ -68,11 +68,11 @@ func TestStationThatSaysICY(t *testing.T) {
 }
 
 // The same under TLS, where connections in the clear are not what net/http reads.
-func TestStationUnderTLS(t *testing.T) {
+func TestICYResponseOverTLS(t *testing.T) {
 	t.Parallel()
 	cert := proxytest.Certificate(t)
 	sum := sha256.Sum256(cert.Certificate[0])
-	addr := station(t, &tls.Config{Certificates: []tls.Certificate{cert}}, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")
+	addr := icyServer(t, &tls.Config{Certificates: []tls.Certificate{cert}}, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")
 	b := balancerRun(t, "-origin", "https://"+addr+"#fingerprint="+hex.EncodeToString(sum[:]))
 	res, err := b.RoundTrip(newRequest(t, "GET", "/", nil))
 	if err != nil {
@@ -85,9 +85,9 @@ func TestStationUnderTLS(t *testing.T) {
 }
 
 // A probe takes such a station for one that is up.
-func TestProbeOfAStation(t *testing.T) {
+func TestProbeAcceptsICY(t *testing.T) {
 	t.Parallel()
-	o := balancer(t, "-origin", "http://"+station(t, nil, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")+"#probe=http:/").all()[0]
+	o := balancer(t, "-origin", "http://"+icyServer(t, nil, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")+"#probe=http:/").all()[0]
 	if err := o.checker.Do(t.Context(), health.Target{URL: o.probeURL(), Addr: o.addr}); err != nil {
 		t.Error(err)
 	}

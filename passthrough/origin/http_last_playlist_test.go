@@ -15,12 +15,12 @@ import (
 // a stream that pauses, and not one that goes back.
 func TestPlaylistPauses(t *testing.T) {
 	one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 997)
-	b := lives(t, one, two)
-	url := ahead(t, b, 0) + "/index.m3u8"
+	b := newLiveBalancer(t, one, two)
+	url := dirPreferring(t, b, 0) + "/index.m3u8"
 	f := func(ask string, want, back uint64) {
 		t.Helper()
-		if n := sequence(t, b, url+ask); n != want || b.memory.back.Load() != back {
-			t.Errorf("%s: sequence = %d, %d went back, want %d, %d", ask, n, b.memory.back.Load(), want, back)
+		if n := sequence(t, b, url+ask); n != want || b.streams.regressed.Load() != back {
+			t.Errorf("%s: sequence = %d, %d went back, want %d, %d", ask, n, b.streams.regressed.Load(), want, back)
 		}
 	}
 	f("", 1000, 0)
@@ -35,20 +35,20 @@ func TestPlaylistPauses(t *testing.T) {
 	f("", 1001, 1)
 	two.first.Store(997) // too far
 	f("", 997, 2)
-	age(b, 4*time.Minute) // longer than three target durations
+	ageProgress(b, 4*time.Minute) // longer than three target durations
 	f("", 997, 2)
 	two.first.Store(996)
 	f("", 997, 2)
-	age(b, 4*time.Minute)
+	ageProgress(b, 4*time.Minute)
 	f("", 996, 2)
-	if n := b.memory.lastPlaylists.Len(); n != 1 {
+	if n := b.streams.lastPlaylists.Len(); n != 1 {
 		t.Errorf("%d playlists are kept", n)
 	}
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 }
 
 // What is answered is that of before, but for what says that it is something else.
-func TestPlaylistAgain(t *testing.T) {
+func TestCachedPlaylistHeaders(t *testing.T) {
 	one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 999)
 	two.hook = func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Etag", `"two"`)
@@ -56,9 +56,9 @@ func TestPlaylistAgain(t *testing.T) {
 		fmt.Fprint(w, livePlaylist(999, 6))
 		return true
 	}
-	b := lives(t, one, two)
-	url := ahead(t, b, 0) + "/index.m3u8"
-	_, before := fetched(t, b, "GET", url)
+	b := newLiveBalancer(t, one, two)
+	url := dirPreferring(t, b, 0) + "/index.m3u8"
+	_, before := fetchText(t, b, "GET", url)
 	one.kill()
 	res, err := b.RoundTrip(newRequest(t, "GET", url, nil))
 	if err != nil {
@@ -80,9 +80,9 @@ func TestSegmentComesLater(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-			dir, gone := ahead(t, b, 0), new(atomic.Bool)
+			dir, gone := dirPreferring(t, b, 0), new(atomic.Bool)
 			began := time.Now()
-			piped(b, func(addr string, r *http.Request) (string, time.Duration) {
+			servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
 				switch {
 				case addr == b.all()[0].addr && gone.Load():
 					return hangUp, 0
@@ -93,18 +93,18 @@ func TestSegmentComesLater(t *testing.T) {
 				}
 				return "404 Not Found", 0
 			})
-			_, _ = fetched(t, b, "GET", dir+"/index.m3u8")
+			_, _ = fetchText(t, b, "GET", dir+"/index.m3u8")
 			gone.Store(true)
-			got, _ := fetched(t, b, "GET", dir+name)
+			got, _ := fetchText(t, b, "GET", dir+name)
 			if d := time.Since(began); got != code || d != want {
 				t.Errorf("%s after %v: %d after %v, want %d after %v", name, behind, got, d, code, want)
 			}
 			closeIdle(b)
 		})
 	}
-	const share = time.Minute / laterShare // the target duration is a minute
+	const share = time.Minute / segmentRetryDivisor // the target duration is a minute
 	f("/seg1005.ts", 0, 0, 200)
 	f("/seg1005.ts", 20*time.Second, 2*share, 200)
-	f("/seg1005.ts", time.Hour, laterTimes*share, 404)
+	f("/seg1005.ts", time.Hour, segmentRetries*share, 404)
 	f("/seg1006.ts", 20*time.Second, 0, 404)
 }

@@ -19,7 +19,7 @@ import (
 
 // asked sends a request that waits three seconds for a header, and returns what the viewer is
 // told, and after what time.
-func asked(t *testing.T, b *Balancer, method, url string, body io.Reader) (code int, after time.Duration) {
+func timedRequest(t *testing.T, b *Balancer, method, url string, body io.Reader) (code int, after time.Duration) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(forward.Patient(t.Context(), 3*time.Second), method, url, body)
 	if err != nil {
@@ -40,15 +40,15 @@ func asked(t *testing.T, b *Balancer, method, url string, body io.Reader) (code 
 }
 
 // takes has origins read each request whole, and say 200 when so much time has passed.
-func takes(b *Balancer, late func(addr string) time.Duration) {
+func serveSlowly(b *Balancer, late func(addr string) time.Duration) {
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
-		go answerLate(far, late(addr))
+		go respondLate(far, late(addr))
 		return near, nil
 	}
 }
 
-func answerLate(c net.Conn, after time.Duration) {
+func respondLate(c net.Conn, after time.Duration) {
 	defer c.Close()
 	in := bufio.NewReader(c)
 	for {
@@ -72,17 +72,17 @@ func answerLate(c net.Conn, after time.Duration) {
 }
 
 // Nobody waits for ever for an origin that takes requests and says nothing.
-func TestViewersOfAHungOriginAreTold(t *testing.T) {
+func TestHungOriginTimesOut(t *testing.T) {
 	f := func(method, url, body string, late time.Duration, code int, after time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a")
-			takes(b, func(string) time.Duration { return late })
+			serveSlowly(b, func(string) time.Duration { return late })
 			var upload io.Reader
 			if body != "" {
 				upload = io.MultiReader(strings.NewReader(body))
 			}
-			if got, took := asked(t, b, method, url, upload); got != code || took != after {
+			if got, took := timedRequest(t, b, method, url, upload); got != code || took != after {
 				t.Errorf("%s %s: %d after %v, want %d after %v", method, url, got, took, code, after)
 			}
 			closeIdle(b)
@@ -104,7 +104,7 @@ func TestViewersOfAHungOriginAreTold(t *testing.T) {
 func TestSlowUploadIsNoHungOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a")
-		takes(b, func(string) time.Duration { return 0 })
+		serveSlowly(b, func(string) time.Duration { return 0 })
 		r, w := io.Pipe()
 		go func() {
 			for range 10 {
@@ -113,7 +113,7 @@ func TestSlowUploadIsNoHungOrigin(t *testing.T) {
 			}
 			w.Close()
 		}()
-		if code, took := asked(t, b, "POST", "/a.txt", r); code != 200 || took != 80*time.Second {
+		if code, took := timedRequest(t, b, "POST", "/a.txt", r); code != 200 || took != 80*time.Second {
 			t.Errorf("%d after %v", code, took)
 		}
 		closeIdle(b)
@@ -127,14 +127,14 @@ func TestNextOriginAfterAHungOne(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin.failover=live", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b")
 			first := ""
-			takes(b, func(addr string) time.Duration {
+			serveSlowly(b, func(addr string) time.Duration {
 				if first == "" || first == addr {
 					first = addr
 					return time.Hour
 				}
 				return 0
 			})
-			if got, took := asked(t, b, method, "/a.txt", nil); got != code || took != 3*time.Second {
+			if got, took := timedRequest(t, b, method, "/a.txt", nil); got != code || took != 3*time.Second {
 				t.Errorf("%s: %d after %v, want %d", method, got, took, code)
 			}
 			closeIdle(b)
@@ -154,8 +154,8 @@ func TestManyHungOrigins(t *testing.T) {
 			args = append(args, "-origin", "http://o"+string(rune('a'+i/10))+string(rune('a'+i%10)))
 		}
 		b := balancer(t, args...)
-		takes(b, func(string) time.Duration { return time.Hour })
-		if code, took := asked(t, b, "GET", "/a.txt", nil); code != 504 || took > 12*time.Second {
+		serveSlowly(b, func(string) time.Duration { return time.Hour })
+		if code, took := timedRequest(t, b, "GET", "/a.txt", nil); code != 504 || took > 12*time.Second {
 			t.Errorf("%d after %v", code, took)
 		}
 		closeIdle(b)

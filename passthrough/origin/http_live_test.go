@@ -77,7 +77,7 @@ func (o *liveOrigin) kill() {
 func (o *liveOrigin) revive(b *Balancer, first uint64) {
 	o.first.Store(first)
 	o.down.Store(false)
-	forget(b)
+	resetHealth(b)
 }
 
 // liveBalancer has origins that can be killed.
@@ -95,20 +95,20 @@ func liveBalancer(t testing.TB, b *Balancer, origins ...*liveOrigin) *Balancer {
 		return dial(ctx, network, addr)
 	}
 	t.Cleanup(func() { closeIdle(b) })
-	return unhurried(b)
+	return withLongTimeouts(b)
 }
 
 // unhurried has no origin be late, or be silent for too long, because the machine is slow.
-func unhurried(b *Balancer) *Balancer {
+func withLongTimeouts(b *Balancer) *Balancer {
 	for _, o := range b.all() {
-		o.answers.note(time.Hour)
-		o.pauses.note(time.Hour)
+		o.headerLatency.observe(time.Hour)
+		o.bodyLatency.observe(time.Hour)
 	}
 	return b
 }
 
 // lives returns a Balancer of origins.
-func lives(t testing.TB, origins ...*liveOrigin) *Balancer {
+func newLiveBalancer(t testing.TB, origins ...*liveOrigin) *Balancer {
 	t.Helper()
 	var args []string
 	for _, o := range origins {
@@ -118,11 +118,11 @@ func lives(t testing.TB, origins ...*liveOrigin) *Balancer {
 }
 
 // ahead returns the path of a folder whose requests go to the i-th origin first.
-func ahead(t testing.TB, b *Balancer, i int) string {
+func dirPreferring(t testing.TB, b *Balancer, i int) string {
 	t.Helper()
 	for n := range 1000 {
 		dir := fmt.Sprintf("/live/%d", n)
-		if all, err := b.candidates(query{web: true, path: dir, stick: dir, look: true}); err == nil && all[0] == b.all()[i] {
+		if all, err := b.candidates(originQuery{http: true, path: dir, stickyKey: dir, dryRun: true}); err == nil && all[0] == b.all()[i] {
 			return dir
 		}
 	}
@@ -131,7 +131,7 @@ func ahead(t testing.TB, b *Balancer, i int) string {
 }
 
 // fetched asks b, and returns the code and the body.
-func fetched(t testing.TB, b *Balancer, method, url string, header ...string) (code int, body string) {
+func fetchText(t testing.TB, b *Balancer, method, url string, header ...string) (code int, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), method, url, nil)
 	if err != nil {
@@ -156,7 +156,7 @@ func fetched(t testing.TB, b *Balancer, method, url string, header ...string) (c
 // sequence asks for a playlist, and returns its media sequence number.
 func sequence(t testing.TB, b *Balancer, url string) uint64 {
 	t.Helper()
-	code, body := fetched(t, b, "GET", url)
+	code, body := fetchText(t, b, "GET", url)
 	s, ok := scanPlaylist([]byte(body))
 	if code != http.StatusOK || !ok {
 		t.Errorf("%s: %d %q", url, code, body)
@@ -165,13 +165,13 @@ func sequence(t testing.TB, b *Balancer, url string) uint64 {
 }
 
 // age lets all that b remembers of playlists be older.
-func age(b *Balancer, d time.Duration) {
-	m := b.memory
+func ageProgress(b *Balancer, d time.Duration) {
+	m := b.streams
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, id := range m.marks.Keys() {
-		at, _ := m.marks.Peek(id)
-		at.advanced, at.barren = at.advanced.Add(-d), at.barren.Add(-d)
-		m.marks.Add(id, at)
+	for _, id := range m.progress.Keys() {
+		at, _ := m.progress.Peek(id)
+		at.advanced, at.searchFailed = at.advanced.Add(-d), at.searchFailed.Add(-d)
+		m.progress.Add(id, at)
 	}
 }

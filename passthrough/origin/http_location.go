@@ -11,7 +11,7 @@ import (
 // relocate makes an answer's references to its origin relative to the edge: the
 // path only, without the base. References to elsewhere stay. host is what the
 // origin was told it is called, "" for its address.
-func (o *origin) relocate(h http.Header, host string) {
+func (o *origin) rewriteLocation(h http.Header, host string) {
 	for _, name := range []string{"Location", "Content-Location"} {
 		if v := h.Get(name); v != "" {
 			h.Set(name, localURL(v, o.url, host))
@@ -24,7 +24,7 @@ func localURL(raw string, base *url.URL, host string) string {
 	if err != nil || u.Opaque != "" || u.Host == "" && !strings.HasPrefix(u.Path, "/") {
 		return raw // not for us, or relative to what was asked for
 	}
-	if u.Host != "" && !sameServer(u, base) && !strings.EqualFold(u.Host, host) {
+	if u.Host != "" && !isSameServer(u, base) && !strings.EqualFold(u.Host, host) {
 		return raw
 	}
 	prefix := strings.TrimSuffix(base.EscapedPath(), "/")
@@ -37,7 +37,7 @@ func localURL(raw string, base *url.URL, host string) string {
 	return "/" + strings.TrimLeft(rest, "/") + local.String()
 }
 
-func sameServer(u, base *url.URL) bool {
+func isSameServer(u, base *url.URL) bool {
 	scheme := u.Scheme
 	if scheme == "" {
 		scheme = base.Scheme

@@ -8,9 +8,9 @@ import (
 func TestLocation(t *testing.T) {
 	f := func(base, host, in, want string) {
 		t.Helper()
-		o := webBalancer(t, "-origin", base).all()[0]
+		o := httpBalancer(t, "-origin", base).all()[0]
 		h := http.Header{"Location": {in}, "Content-Location": {in}, "Link": {in}}
-		o.relocate(h, host)
+		o.rewriteLocation(h, host)
 		if got := h.Get("Location"); got != want || h.Get("Content-Location") != want || h.Get("Link") != in {
 			t.Errorf("%s: Location %q becomes %q, want %q", base, in, got, want)
 		}

@@ -17,29 +17,29 @@ import (
 const maxMirrors = 16384
 
 // A reading is a stored file as its reader knows it.
-type reading struct {
+type downloadKey struct {
 	path string // as it is written
-	by   string // its validator, or its reader
+	tag  string // its validator, or its reader
 }
 
 // readingOf returns the reading that a request goes on with; ok is false if it begins one.
-func readingOf(req *http.Request) (r reading, ok bool) {
+func downloadOf(req *http.Request) (r downloadKey, ok bool) {
 	h := req.Header
 	r.path = proxy.WrittenPath(req.URL)
 	for _, name := range []string{"If-Range", "If-None-Match", "If-Modified-Since"} {
-		if r.by = h.Get(name); r.by != "" {
+		if r.tag = h.Get(name); r.tag != "" {
 			return r, true
 		}
 	}
 	if from := h.Get("Range"); from == "" || strings.HasPrefix(from, "bytes=0-") {
 		return r, false
 	}
-	r.by = reader(req)
-	return r, r.by != ""
+	r.tag = clientKey(req)
+	return r, r.tag != ""
 }
 
 // reader is what a viewer who tells no validator is known by; "" for the edge itself.
-func reader(req *http.Request) string {
+func clientKey(req *http.Request) string {
 	if a := proxy.ViewerFrom(req.Context()).Addr.Addr(); a.IsValid() {
 		return a.String() + " " + req.UserAgent()
 	}
@@ -48,21 +48,23 @@ func reader(req *http.Request) string {
 
 // mirror returns the name of the origin that a request's reading began with; "" if that is not
 // known, or several have the very same file.
-func (m *streamMemory) mirror(req *http.Request) string {
-	r, ok := readingOf(req)
+func (m *streamTracker) mirrorOf(req *http.Request) string {
+	r, ok := downloadOf(req)
 	if !ok {
 		return ""
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	name, _ := m.mirrors.Get(m.reading(r))
+	name, _ := m.mirrors.Get(m.downloadID(r))
 	return name
 }
 
-func (m *streamMemory) reading(r reading) uint64 { return m.id(nameIn{path: r.path, query: r.by}) }
+func (m *streamTracker) downloadID(r downloadKey) uint64 {
+	return m.id(resourceKey{path: r.path, query: r.tag})
+}
 
 // reads takes note of whose file a reader is given.
-func (m *streamMemory) reads(req *http.Request, res *http.Response, o *origin) {
+func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
 	if req.Method != http.MethodGet || res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
 		return
 	}
@@ -73,7 +75,7 @@ func (m *streamMemory) reads(req *http.Request, res *http.Response, o *origin) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, is := range []string{res.Header.Get("Etag"), res.Header.Get("Last-Modified")} {
-		id, name := m.reading(reading{path, is}), o.name
+		id, name := m.downloadID(downloadKey{path, is}), o.name
 		if old, ok := m.mirrors.Get(id); ok && old != name {
 			name = "" // they have the same: any of them may go on
 		}
@@ -81,14 +83,14 @@ func (m *streamMemory) reads(req *http.Request, res *http.Response, o *origin) {
 			m.mirrors.Add(id, name)
 		}
 	}
-	if by := reader(req); by != "" {
-		m.mirrors.Add(m.reading(reading{path, by}), o.name)
+	if by := clientKey(req); by != "" {
+		m.mirrors.Add(m.downloadID(downloadKey{path, by}), o.name)
 	}
 }
 
 // another reports whether an origin has another file than the one of which a piece is asked
 // for, or none.
-func another(req *http.Request, res *http.Response) bool {
+func isOtherVersion(req *http.Request, res *http.Response) bool {
 	is := req.Header.Get("If-Range")
 	if is == "" || req.Header.Get("Range") == "" {
 		return false

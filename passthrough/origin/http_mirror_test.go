@@ -20,7 +20,7 @@ import (
 // mirrors are two origins with the same file, asked in turn, each with an ETag of its own.
 func mirrors(t *testing.T, file []byte) *Balancer {
 	t.Helper()
-	return roundRobin(stores(t, &store{file: file, header: etag(`"1a"`)}, &store{file: file, header: etag(`"2b"`)}))
+	return roundRobin(fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)}))
 }
 
 func roundRobin(b *Balancer) *Balancer {
@@ -32,7 +32,7 @@ func roundRobin(b *Balancer) *Balancer {
 }
 
 // piece asks for some bytes, and returns the ETag of the file that they are of.
-func piece(t *testing.T, b *Balancer, from int, file []byte, fields ...string) (etag string) {
+func fetchRange(t *testing.T, b *Balancer, from int, file []byte, fields ...string) (etag string) {
 	t.Helper()
 	req := newRequest(t, http.MethodGet, "/film.mp4", nil)
 	req = req.WithContext(proxy.WithViewer(req.Context(), &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.1:1")}))
@@ -60,13 +60,13 @@ func TestDownloadStaysWithItsMirror(t *testing.T) {
 	b := mirrors(t, file)
 	seen := map[string]bool{}
 	for range 4 {
-		began := piece(t, b, 0, file)
+		began := fetchRange(t, b, 0, file)
 		seen[began] = true
 		for from := 1000; from < len(file); from += 1000 {
-			if got := piece(t, b, from, file); got != began {
+			if got := fetchRange(t, b, from, file); got != began {
 				t.Fatalf("began with %s, and from %d on %s", began, from, got)
 			}
-			if got := piece(t, b, from, file, "If-Range", began); got != began {
+			if got := fetchRange(t, b, from, file, "If-Range", began); got != began {
 				t.Fatalf("asked for %s from %d on, got %s", began, from, got)
 			}
 		}
@@ -77,16 +77,16 @@ func TestDownloadStaysWithItsMirror(t *testing.T) {
 }
 
 // Mirrors that have the very same file share the work of those who go on with it.
-func TestMirrorsAlike(t *testing.T) {
+func TestIdenticalMirrorsShareLoad(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
-	one, two := &store{file: file, header: etag(`"1a"`)}, &store{file: file, header: etag(`"1a"`)}
-	b := roundRobin(stores(t, one, two))
+	one, two := &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"1a"`)}
+	b := roundRobin(fileBalancer(t, one, two))
 	for range 2 {
-		piece(t, b, 0, file)
+		fetchRange(t, b, 0, file)
 	}
 	for range 10 {
-		piece(t, b, 5000, file, "If-Range", `"1a"`)
+		fetchRange(t, b, 5000, file, "If-Range", `"1a"`)
 	}
 	if a, b := one.asked.Load(), two.asked.Load(); a != 6 || b != 6 {
 		t.Errorf("asked %d and %d times, want 6 each", a, b)
@@ -94,19 +94,19 @@ func TestMirrorsAlike(t *testing.T) {
 }
 
 // A piece comes from who has that file, though nobody remembers who that was.
-func TestPieceOfAnUnknownMirror(t *testing.T) {
+func TestRangeFindsItsMirror(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
 	b := mirrors(t, file)
 	for from := range 10 {
-		b.memory.mirrors.Purge()
+		b.streams.mirrors.Purge()
 		for _, tag := range []string{`"1a"`, `"2b"`} {
-			if got := piece(t, b, from, file, "If-Range", tag); got != tag {
+			if got := fetchRange(t, b, from, file, "If-Range", tag); got != tag {
 				t.Errorf("asked for %s, got %s", tag, got)
 			}
 		}
 	}
-	if failed := charges(b); failed[0]+failed[1] != 0 {
+	if failed := failureCounts(b); failed[0]+failed[1] != 0 {
 		t.Errorf("%v counted as failures", failed)
 	}
 }
@@ -115,8 +115,8 @@ func TestPieceOfAnUnknownMirror(t *testing.T) {
 func TestMirrorThatDied(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
-	b := stores(t, &store{file: file, header: etag(`"1a"`)}, &store{file: file, header: etag(`"2b"`)}, &store{file: file, header: etag(`"3c"`)})
-	if c, err := once(b, b.all()[0].addr).Dial(t.Context(), "tcp", b.all()[0].addr); err == nil { // the only time
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)}, &fileOrigin{file: file, header: etag(`"3c"`)})
+	if c, err := dialOnce(b, b.all()[0].addr).Dial(t.Context(), "tcp", b.all()[0].addr); err == nil { // the only time
 		c.Close()
 	}
 	if n, err := fetch(t, b, file, "Range", "bytes=5000-", "If-Range", `"1a"`); err != nil || n != len(file) {
@@ -126,16 +126,16 @@ func TestMirrorThatDied(t *testing.T) {
 
 // Who wants the rest of a file that nobody has any more gets all of another one, whatever other
 // mirrors say.
-func TestWholeFileForWantOfItsRest(t *testing.T) {
+func TestWholeFileWhenRangeIsGone(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
 	f := func(codes ...int) { // of those that are asked after the first; 0 cannot be reached
 		t.Helper()
-		all := []*store{{file: file, header: etag(`"2b"`)}}
+		all := []*fileOrigin{{file: file, header: etag(`"2b"`)}}
 		for _, code := range codes {
-			all = append(all, &store{hook: func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }})
+			all = append(all, &fileOrigin{hook: func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }})
 		}
-		b := stores(t, all...)
+		b := fileBalancer(t, all...)
 		dial := b.Dial
 		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			for i, code := range codes {
@@ -158,11 +158,11 @@ func TestWholeFileForWantOfItsRest(t *testing.T) {
 // Nor does it wait for a mirror that says nothing.
 func TestWholeFileBesideASilentMirror(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, _ := ways(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
+		b, _ := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
 		for range 10 { // either of them may be the first
-			forget(b)
+			resetHealth(b)
 			began := time.Now()
-			code, body := fetched(t, b, "GET", "/film.mp4", "Range", "bytes=5000-", "If-Range", `"1a"`)
+			code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=5000-", "If-Range", `"1a"`)
 			if took := time.Since(began); code != http.StatusOK || body == "" || took > time.Minute {
 				t.Errorf("%d, %d bytes after %v", code, len(body), took)
 			}
@@ -172,21 +172,21 @@ func TestWholeFileBesideASilentMirror(t *testing.T) {
 }
 
 // A validator that somebody makes up does not have all origins asked each time.
-func TestValidatorThatNobodyHas(t *testing.T) {
+func TestUnknownValidatorIsBudgeted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c", "-origin", "http://d")
 		var asked atomic.Int64
-		piped(b, func(string, *http.Request) (string, time.Duration) {
+		servePipes(b, func(string, *http.Request) (string, time.Duration) {
 			asked.Add(1)
 			return "film", 0
 		})
 		const requests = 100
 		for range requests {
-			if code, body := fetched(t, b, "GET", "/film.mp4", "Range", "bytes=1-", "If-Range", `"x"`); code != http.StatusOK || body != "film" {
+			if code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=1-", "If-Range", `"x"`); code != http.StatusOK || body != "film" {
 				t.Fatalf("%d %q", code, body)
 			}
 		}
-		if n := asked.Load(); n > requests*(1+missShare)+missBurst {
+		if n := asked.Load(); n > requests*(1+retryRatio)+retryBurst {
 			t.Errorf("%d requests for %d", n, requests)
 		}
 		closeIdle(b)
@@ -194,18 +194,18 @@ func TestValidatorThatNobodyHas(t *testing.T) {
 }
 
 // Whoever reads a film is not forgotten for all the segments that go by.
-func TestSegmentsAreNotReadings(t *testing.T) {
+func TestSegmentsAreNotTracked(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
 	b := mirrors(t, file)
 	for n := range 10 {
-		fetched(t, b, "GET", fmt.Sprintf("/live/seg%d.ts", n))
+		fetchText(t, b, "GET", fmt.Sprintf("/live/seg%d.ts", n))
 	}
-	if n := b.memory.mirrors.Len(); n != 0 {
+	if n := b.streams.mirrors.Len(); n != 0 {
 		t.Errorf("%d are remembered", n)
 	}
-	fetched(t, b, "GET", "/film.mp4")
-	if b.memory.mirrors.Len() == 0 {
+	fetchText(t, b, "GET", "/film.mp4")
+	if b.streams.mirrors.Len() == 0 {
 		t.Error("a film is not remembered")
 	}
 }

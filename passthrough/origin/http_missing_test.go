@@ -12,7 +12,7 @@ import (
 )
 
 // coded answers what is below /live/ with a code; 0 is none at all.
-func coded(t testing.TB, code int) *liveOrigin {
+func statusOrigin(t testing.TB, code int) *liveOrigin {
 	t.Helper()
 	o := newLiveOrigin(t, 1)
 	o.hook = func(w http.ResponseWriter, _ *http.Request) bool {
@@ -31,14 +31,14 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 		t.Helper()
 		var origins []*liveOrigin
 		for _, code := range codes {
-			origins = append(origins, coded(t, code))
+			origins = append(origins, statusOrigin(t, code))
 		}
-		b := lives(t, origins...)
-		dir := ahead(t, b, 0)
+		b := newLiveBalancer(t, origins...)
+		dir := dirPreferring(t, b, 0)
 		if len(codes) > 1 {
-			b.memory.had(b.directory.pools[0], dir+"/x", time.Now())
+			b.streams.recordDir(b.table.pools[0], dir+"/x", time.Now())
 		}
-		code, body := fetched(t, b, method, dir+"/"+name)
+		code, body := fetchText(t, b, method, dir+"/"+name)
 		if code != want || method != "HEAD" && body != fmt.Sprint(want) {
 			t.Errorf("%s %s %v: %d %q, want %d", method, name, codes, code, body, want)
 		}
@@ -49,10 +49,10 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 		if !slices.Equal(got, asked) {
 			t.Errorf("%s %s %v: asked %v, want %v", method, name, codes, got, asked)
 		}
-		if failed := charges(b); failed[0] != 0 {
+		if failed := failureCounts(b); failed[0] != 0 {
 			t.Errorf("%s %s %v: %v failed", method, name, codes, failed)
 		}
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 	}
 	f("GET", "seg1.ts", 200, []int64{1, 1}, 404, 200)
 	f("GET", "seg1.ts", 200, []int64{1, 1}, 410, 200)
@@ -72,60 +72,60 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 
 // One other origin at most, and one that fails is no reason for an error.
 func TestMissingAtManyOrigins(t *testing.T) {
-	one, two, three := coded(t, 404), coded(t, 404), coded(t, 404)
-	b := lives(t, one, two, three)
-	b.memory.had(b.directory.pools[0], "/live/x", time.Now())
-	if code, _ := fetched(t, b, "GET", "/live/seg1.ts"); code != 404 {
+	one, two, three := statusOrigin(t, 404), statusOrigin(t, 404), statusOrigin(t, 404)
+	b := newLiveBalancer(t, one, two, three)
+	b.streams.recordDir(b.table.pools[0], "/live/x", time.Now())
+	if code, _ := fetchText(t, b, "GET", "/live/seg1.ts"); code != 404 {
 		t.Errorf("code = %d", code)
 	}
 	if n := one.asked.Load() + two.asked.Load() + three.asked.Load(); n != 2 {
 		t.Errorf("%d origins were asked, want 2", n)
 	}
-	one, two = coded(t, 404), coded(t, 0)
-	b = lives(t, one, two)
-	dir := ahead(t, b, 0)
-	b.memory.had(b.directory.pools[0], dir+"/x", time.Now())
-	if code, body := fetched(t, b, "GET", dir+"/seg1.ts"); code != 404 || body != "404" {
+	one, two = statusOrigin(t, 404), statusOrigin(t, 0)
+	b = newLiveBalancer(t, one, two)
+	dir := dirPreferring(t, b, 0)
+	b.streams.recordDir(b.table.pools[0], dir+"/x", time.Now())
+	if code, body := fetchText(t, b, "GET", dir+"/seg1.ts"); code != 404 || body != "404" {
 		t.Errorf("%d %q, want 404", code, body)
 	}
 }
 
 // Names that somebody invents do not become two requests each.
-func TestStormOfMissing(t *testing.T) {
+func TestMissingRetriesAreBudgeted(t *testing.T) {
 	const storm = 300
 	f := func(dir string, atLeast, atMost int64) {
 		t.Helper()
 		one, two := newLiveOrigin(t, 1), newLiveOrigin(t, 1)
-		b := lives(t, one, two)
-		if code, _ := fetched(t, b, "GET", "/live/seg1.ts"); code != 200 {
+		b := newLiveBalancer(t, one, two)
+		if code, _ := fetchText(t, b, "GET", "/live/seg1.ts"); code != 200 {
 			t.Fatalf("code = %d", code)
 		}
 		began := time.Now()
 		one.asked.Store(0)
 		two.asked.Store(0)
 		for i := range storm {
-			if code, _ := fetched(t, b, "GET", fmt.Sprintf("%s/invented%d.ts", strings.ReplaceAll(dir, "N", fmt.Sprint(i)), i)); code != 404 {
+			if code, _ := fetchText(t, b, "GET", fmt.Sprintf("%s/invented%d.ts", strings.ReplaceAll(dir, "N", fmt.Sprint(i)), i)); code != 404 {
 				t.Fatalf("code = %d", code)
 			}
 		}
 		if atMost > 0 {
-			atMost += int64(missRate * (time.Since(began).Seconds() + 1))
+			atMost += int64(retryRate * (time.Since(began).Seconds() + 1))
 		}
 		extra := one.asked.Load() + two.asked.Load() - storm
 		if extra < atLeast || extra > atMost {
 			t.Errorf("%s: %d requests more than %d, want %d to %d", dir, extra, storm, atLeast, atMost)
 		}
-		if failed := charges(b); failed[0] != 0 || failed[1] != 0 {
+		if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 {
 			t.Errorf("%v failed", failed)
 		}
 		// What exists is found whatever has been asked for before, as time goes by.
-		b.memory.give(b.directory.pools[0], 1, time.Now())
+		b.streams.credit(b.table.pools[0], 1, time.Now())
 		two.first.Store(700)
-		if code, _ := fetched(t, b, "GET", "/live/seg701.ts"); code != 200 {
+		if code, _ := fetchText(t, b, "GET", "/live/seg701.ts"); code != 200 {
 			t.Errorf("a segment that one origin has: %d", code)
 		}
 	}
-	f("/live", storm*missShare, storm*missShare+missBurst)
+	f("/live", storm*retryRatio, storm*retryRatio+retryBurst)
 	f("/no/N/such", 0, 0)
 }
 
@@ -133,27 +133,27 @@ func TestStormOfMissing(t *testing.T) {
 // requests, and no viewer sees it.
 func TestMissingIsFoundHoweverOften(t *testing.T) {
 	one, two := newLiveOrigin(t, 1), newLiveOrigin(t, 1000)
-	b := lives(t, one, two)
-	dir := ahead(t, b, 0)
-	b.memory.had(b.directory.pools[0], dir+"/x", time.Now())
+	b := newLiveBalancer(t, one, two)
+	dir := dirPreferring(t, b, 0)
+	b.streams.recordDir(b.table.pools[0], dir+"/x", time.Now())
 	for i := range 100 {
-		if code, _ := fetched(t, b, "GET", dir+"/seg1001.ts"); code != 200 {
+		if code, _ := fetchText(t, b, "GET", dir+"/seg1001.ts"); code != 200 {
 			t.Fatalf("request %d: %d", i, code)
 		}
 	}
-	if n := b.memory.found.Load(); n != 100 {
+	if n := b.streams.found.Load(); n != 100 {
 		t.Errorf("%d found, want 100", n)
 	}
 }
 
-func TestFolders(t *testing.T) {
+func TestKnownDirs(t *testing.T) {
 	now := time.Now()
-	m := newStreamMemory(prometheus.NewRegistry())
+	m := newStreamTracker(prometheus.NewRegistry())
 	p := &pool{}
-	m.had(p, "/live/a/12/seg.ts", now)
+	m.recordDir(p, "/live/a/12/seg.ts", now)
 	f := func(in *pool, path string, at time.Duration, want bool) {
 		t.Helper()
-		if got := m.knows(in, path, now.Add(at)); got != want {
+		if got := m.hasDir(in, path, now.Add(at)); got != want {
 			t.Errorf("knows(%q) after %v = %v", path, at, got)
 		}
 	}
@@ -162,9 +162,9 @@ func TestFolders(t *testing.T) {
 	f(p, "/live/a/index.m3u8", 0, true)
 	f(p, "/live/b/seg.ts", 0, false)
 	f(p, "/seg.ts", 0, false)
-	f(p, "/live/a/12/other.ts", folderAge, false)
+	f(p, "/live/a/12/other.ts", dirTTL, false)
 	f(&pool{}, "/live/a/12/other.ts", 0, false)
-	m.had(p, "/seg.ts", now)
+	m.recordDir(p, "/seg.ts", now)
 	f(p, "/other.ts", 0, true)
 	f(p, "/new/other.ts", 0, false)
 }

@@ -19,7 +19,7 @@ import (
 
 // follow is a player: it reloads a playlist until it is told to stop, and fails
 // the test when that goes back.
-func follow(t testing.TB, b *Balancer, url string, stop <-chan struct{}, loads *atomic.Int64) {
+func pollPlaylist(t testing.TB, b *Balancer, url string, stop <-chan struct{}, loads *atomic.Int64) {
 	var seen uint64
 	for {
 		select {
@@ -41,12 +41,12 @@ func follow(t testing.TB, b *Balancer, url string, stop <-chan struct{}, loads *
 // than the other's.
 func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 	origins := []*liveOrigin{newLiveOrigin(t, 1000), newLiveOrigin(t, 990)}
-	b := lives(t, origins...)
+	b := newLiveBalancer(t, origins...)
 	stop, loads := make(chan struct{}), new([6]atomic.Int64)
 	var wg sync.WaitGroup
 	for i := range loads {
-		url := fmt.Sprintf("%s/index%d.m3u8", ahead(t, b, i%2), i/2)
-		wg.Go(func() { follow(t, b, url, stop, &loads[i]) })
+		url := fmt.Sprintf("%s/index%d.m3u8", dirPreferring(t, b, i%2), i/2)
+		wg.Go(func() { pollPlaylist(t, b, url, stop, &loads[i]) })
 	}
 	finish := sync.OnceFunc(func() {
 		close(stop)
@@ -59,7 +59,7 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 			until[i] = loads[i].Load() + 2
 		}
 		proxytest.WaitFor(t, "players go on", func() bool {
-			unhurried(b) // some hundred answers later it would be forgotten
+			withLongTimeouts(b) // some hundred answers later it would be forgotten
 			for i := range loads {
 				if loads[i].Load() < until[i] && !t.Failed() {
 					return false
@@ -85,29 +85,29 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		some()
 	}
 	finish()
-	if b.memory.withheld.Load() == 0 || b.memory.back.Load() != 0 {
-		t.Errorf("%d withheld and %d passed although they were behind, want some and none", b.memory.withheld.Load(), b.memory.back.Load())
+	if b.streams.withheld.Load() == 0 || b.streams.regressed.Load() != 0 {
+		t.Errorf("%d withheld and %d passed although they were behind, want some and none", b.streams.withheld.Load(), b.streams.regressed.Load())
 	}
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 }
 
 // The origin that is behind is left alone for a while, also by segments.
 func TestStreamGoesWhereItIsAhead(t *testing.T) {
 	one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 500)
-	b := lives(t, one, two)
-	dir := ahead(t, b, 1)
+	b := newLiveBalancer(t, one, two)
+	dir := dirPreferring(t, b, 1)
 	one.first.Store(400)
 	if n := sequence(t, b, dir+"/index.m3u8"); n != 500 {
 		t.Fatalf("sequence = %d, want 500", n)
 	}
 	one.first.Store(600) // unknown to viewers
 	two.revive(b, 3)     // has begun anew
-	if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || b.memory.withheld.Load() != 1 {
-		t.Fatalf("sequence = %d, %d withheld, want 600, 1", n, b.memory.withheld.Load())
+	if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || b.streams.withheld.Load() != 1 {
+		t.Fatalf("sequence = %d, %d withheld, want 600, 1", n, b.streams.withheld.Load())
 	}
 	asked := two.asked.Load()
 	for range 10 {
-		_, seg := fetched(t, b, "GET", dir+"/seg601.ts")
+		_, seg := fetchText(t, b, "GET", dir+"/seg601.ts")
 		if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || seg != "601" {
 			t.Errorf("sequence %d, segment %q, want 600, 601", n, seg)
 		}
@@ -116,51 +116,51 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 		t.Errorf("the origin that is behind was asked %d times", two.asked.Load()-asked)
 	}
 	one.kill()
-	age(b, time.Hour)
+	ageProgress(b, time.Hour)
 	if n := sequence(t, b, dir+"/index.m3u8"); n != 3 {
 		t.Errorf("the only one is at 3, %d came", n)
 	}
 }
 
 // Where no origin has come as far, the best passes, and is believed in the end.
-func TestPlaylistOfTheOnlyOne(t *testing.T) {
+func TestPlaylistRestart(t *testing.T) {
 	core, logged := observer.New(zap.WarnLevel)
 	one, two, three := newLiveOrigin(t, 1000), newLiveOrigin(t, 500), newLiveOrigin(t, 502)
-	b := liveBalancer(t, logging(t, zap.New(core), "-origin.check=0", "-origin", one.URL, "-origin", two.URL, "-origin", three.URL), one, two, three)
-	url := ahead(t, b, 0) + "/index.m3u8?token="
+	b := liveBalancer(t, balancerWithLog(t, zap.New(core), "-origin.check=0", "-origin", one.URL, "-origin", two.URL, "-origin", three.URL), one, two, three)
+	url := dirPreferring(t, b, 0) + "/index.m3u8?token="
 	f := func(want, back uint64) {
 		t.Helper()
 		if n := sequence(t, b, url+fmt.Sprint(back)); n != want {
 			t.Errorf("sequence = %d, want %d", n, want)
 		}
-		if n := b.memory.back.Load(); n != back {
+		if n := b.streams.regressed.Load(); n != back {
 			t.Errorf("%d went back, want %d", n, back)
 		}
 	}
 	f(1000, 0)
 	one.kill()
 	f(502, 1)
-	age(b, -time.Hour) // nothing grows old meanwhile
-	tried := b.memory.marks.Values()[0].barren
+	ageProgress(b, -time.Hour) // nothing grows old meanwhile
+	tried := b.streams.progress.Values()[0].searchFailed
 	asked := two.asked.Load() + three.asked.Load()
 	f(502, 2) // from where it was best, without asking around again
 	f(502, 3)
 	if n := two.asked.Load() + three.asked.Load() - asked; n != 2 {
 		t.Errorf("%d requests for 2", n)
 	}
-	if again := b.memory.marks.Values()[0].barren; again != tried {
+	if again := b.streams.progress.Values()[0].searchFailed; again != tried {
 		t.Error("who does not look puts off those who would")
 	}
 	if n := logged.FilterMessageSnippet("goes back").Len(); n != 1 {
 		t.Errorf("%d lines in the log, want 1", n)
 	}
 	one.revive(b, 1001)
-	age(b, time.Hour+2*time.Second) // somebody looks again
+	ageProgress(b, time.Hour+2*time.Second) // somebody looks again
 	f(1001, 3)
 	one.kill()
 	three.kill()
-	age(b, 4*time.Minute) // longer than three target durations
-	f(500, 3)             // this is a stream of its own now
+	ageProgress(b, 4*time.Minute) // longer than three target durations
+	f(500, 3)                     // this is a stream of its own now
 	two.first.Store(490)
 	f(490, 4)
 }
@@ -172,14 +172,14 @@ func TestPlaylistBreaksOff(t *testing.T) {
 		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler)
 	}
-	b := lives(t, one, two)
-	if n := sequence(t, b, ahead(t, b, 0)+"/index.m3u8"); n != 10 {
+	b := newLiveBalancer(t, one, two)
+	if n := sequence(t, b, dirPreferring(t, b, 0)+"/index.m3u8"); n != 10 {
 		t.Errorf("sequence = %d, want 10", n)
 	}
-	if failed := charges(b); failed[0] != 1 {
+	if failed := failureCounts(b); failed[0] != 1 {
 		t.Errorf("%v failed", failed)
 	}
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 }
 
 // What is compared is what says that it goes back, to all who ask for the same.
@@ -197,20 +197,20 @@ func TestPlaylistsThatAreNotCompared(t *testing.T) {
 			}
 		}
 		one.hook, two.hook = hook(1000), hook(500)
-		b := lives(t, one, two)
-		url := ahead(t, b, 0) + ask
-		_, _ = fetched(t, b, "GET", url)
+		b := newLiveBalancer(t, one, two)
+		url := dirPreferring(t, b, 0) + ask
+		_, _ = fetchText(t, b, "GET", url)
 		one.hook = hook(400)
-		if _, body := fetched(t, b, "GET", url); body != strings.ReplaceAll(answer, "§", "400") {
+		if _, body := fetchText(t, b, "GET", url); body != strings.ReplaceAll(answer, "§", "400") {
 			t.Errorf("%s: %.80q came, %d bytes", what, body, len(body))
 		}
 		if n := two.asked.Load(); n != 0 {
 			t.Errorf("%s: another origin was asked", what)
 		}
-		if n := b.memory.marks.Len(); n != 0 {
+		if n := b.streams.progress.Len(); n != 0 {
 			t.Errorf("%s: %d marks", what, n)
 		}
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 	}
 	live := strings.Replace(livePlaylist(7, 3), ":7\n", ":§\n", 1)
 	f("encoded", "/index.m3u8", live, "Content-Encoding", "gzip")
@@ -223,7 +223,7 @@ func TestPlaylistsThatAreNotCompared(t *testing.T) {
 	f("something else", "/index.m3u8", "§ is not a playlist")
 	f("short", "/index.m3u8", "§")
 	f("empty", "/index.m3u8", "")
-	f("long", "/index.m3u8", live+strings.Repeat("#§\n", mostScanned/3))
+	f("long", "/index.m3u8", live+strings.Repeat("#§\n", maxScannedBytes/3))
 	f("ended", "/index.m3u8", live+"#EXT-X-ENDLIST\n")
 }
 
@@ -246,7 +246,7 @@ func TestNoPlaylistIsWaitedFor(t *testing.T) {
 			}
 			all = append(all, o)
 		}
-		b := lives(t, all...)
+		b := newLiveBalancer(t, all...)
 		res, err := b.RoundTrip(newRequest(t, "GET", path, nil))
 		if err != nil {
 			t.Fatal(err)
@@ -266,8 +266,8 @@ func TestNoPlaylistIsWaitedFor(t *testing.T) {
 // An update leaves out what its viewer has from the same origin.
 func TestDeltaOfAnotherOrigin(t *testing.T) {
 	one, two := newLiveOrigin(t, 10), newLiveOrigin(t, 10)
-	b := lives(t, one, two)
-	url := ahead(t, b, 0) + "/index.m3u8?a=b&_HLS_msn=16&_HLS_skip=YES"
+	b := newLiveBalancer(t, one, two)
+	url := dirPreferring(t, b, 0) + "/index.m3u8?a=b&_HLS_msn=16&_HLS_skip=YES"
 	f := func(o *liveOrigin, want string) {
 		t.Helper()
 		_ = sequence(t, b, url)
@@ -285,48 +285,48 @@ func TestDeltaOfAnotherOrigin(t *testing.T) {
 // Origins that may hold their answers back are not waited for one after the other.
 func TestBlockingPlaylistThatIsBehind(t *testing.T) {
 	one, two, three := newLiveOrigin(t, 10), newLiveOrigin(t, 5), newLiveOrigin(t, 5)
-	b := lives(t, one, two, three)
-	url := ahead(t, b, 0) + "/index.m3u8"
+	b := newLiveBalancer(t, one, two, three)
+	url := dirPreferring(t, b, 0) + "/index.m3u8"
 	_ = sequence(t, b, url)
 	one.first.Store(4)
 	if n := sequence(t, b, url+"?_HLS_msn=16"); n != 5 || two.asked.Load()+three.asked.Load() != 1 {
 		t.Errorf("sequence %d, %d others were asked, want 5, 1", n, two.asked.Load()+three.asked.Load())
 	}
-	if n := sequence(t, b, url); n != 5 || b.memory.back.Load() != 2 {
-		t.Errorf("sequence %d, %d went back, want 5, 2", n, b.memory.back.Load())
+	if n := sequence(t, b, url); n != 5 || b.streams.regressed.Load() != 2 {
+		t.Errorf("sequence %d, %d went back, want 5, 2", n, b.streams.regressed.Load())
 	}
 }
 
-func TestMemoryIsBounded(t *testing.T) {
-	b := lives(t, newLiveOrigin(t, 1), newLiveOrigin(t, 1))
-	m, now := b.memory, time.Now()
-	for i := range 3 * maxMarks {
+func TestStreamTablesAreBounded(t *testing.T) {
+	b := newLiveBalancer(t, newLiveOrigin(t, 1), newLiveOrigin(t, 1))
+	m, now := b.streams, time.Now()
+	for i := range 3 * maxStreamEntries {
 		req := newRequest(t, "GET", fmt.Sprintf("/%d/%d/index.m3u8?x=%s", i, i, strings.Repeat("x", 100)), nil)
-		q := query{web: true, path: req.URL.Path, stick: b.memory.streamKey(req.URL.Path)}
-		s := b.streamOf(b.alternatives(q, req), q, req)
-		m.passed(s.playlist, scan{}, "o", now)
-		m.hold(s.stick, "o", now)
-		m.had(s.pool, s.path, now)
+		q := originQuery{http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path)}
+		s := b.newStreamRequest(b.failoverPool(q, req), q, req)
+		m.recordPlaylist(s.playlistID, playlistInfo{}, "o", now)
+		m.pin(s.streamID, "o", now)
+		m.recordDir(s.pool, s.path, now)
 	}
-	if m.marks.Len() != maxMarks || m.holders.Len() != maxMarks || m.folders.Len() != maxMarks {
-		t.Errorf("%d marks, %d holders, %d folders", m.marks.Len(), m.holders.Len(), m.folders.Len())
+	if m.progress.Len() != maxStreamEntries || m.pins.Len() != maxStreamEntries || m.dirs.Len() != maxStreamEntries {
+		t.Errorf("%d marks, %d holders, %d folders", m.progress.Len(), m.pins.Len(), m.dirs.Len())
 	}
 }
 
-func TestMarkHolds(t *testing.T) {
+func TestProgressExpires(t *testing.T) {
 	now := time.Now()
 	f := func(target, since time.Duration, want bool) {
 		t.Helper()
-		m := mark{target: target, advanced: now.Add(-since)}
-		if got := m.holds(now); got != want {
+		m := playlistProgress{target: target, advanced: now.Add(-since)}
+		if got := m.isCurrent(now); got != want {
 			t.Errorf("target %v, after %v: holds = %v", target, since, got)
 		}
 	}
-	f(time.Second, leastGrace, true)
-	f(time.Second, leastGrace+1, false)
+	f(time.Second, minPlaylistTTL, true)
+	f(time.Second, minPlaylistTTL+1, false)
 	f(6*time.Second, 18*time.Second, true)
 	f(6*time.Second, 18*time.Second+1, false)
-	if (&mark{}).holds(now) {
+	if (&playlistProgress{}).isCurrent(now) {
 		t.Error("what was never seen holds")
 	}
 }

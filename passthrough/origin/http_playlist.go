@@ -14,47 +14,47 @@ import (
 
 // mostScanned is how long a playlist may be, in bytes, to be read whole and
 // compared; a day of segments of 6 s is 1 MB. Longer ones pass as they are.
-const mostScanned = 1 << 20
+const maxScannedBytes = 1 << 20
 
 // A scannedBody is a playlist that has been read whole.
-type scannedBody struct {
+type playlistBody struct {
 	*bytes.Reader
-	scan scan
+	info playlistInfo
 	text []byte
 }
 
 // Close implements io.Closer.
-func (scannedBody) Close() error { return nil }
+func (playlistBody) Close() error { return nil }
 
 // scanOf returns what is known of an answer's playlist, if it is a live one that
 // can be compared.
-func scanOf(res *http.Response) (s scan, ok bool) {
-	body, ok := res.Body.(*scannedBody)
+func playlistInfoOf(res *http.Response) (s playlistInfo, ok bool) {
+	body, ok := res.Body.(*playlistBody)
 	if ok {
-		s = body.scan
+		s = body.info
 	}
 	return s, ok
 }
 
 // read reads an answer whole if it is a playlist that is to be compared. An error
 // is the origin's, and another may be asked.
-func (t *trip) read(o *origin, out *http.Request, res *http.Response, watched bool) error {
-	if t.stream == nil || !t.stream.scanned || !canCompare(res) {
+func (rr *retryRequest) scanResponse(o *origin, out *http.Request, res *http.Response, watched bool) error {
+	if rr.stream == nil || !rr.stream.compare || !canCompare(res) {
 		return nil
 	}
 	quiet := time.Duration(0)
 	switch {
-	case watched && t.stream.blocks: // it may have said hello already, and be held back
-		quiet = patience
+	case watched && rr.stream.blocking: // it may have said hello already, and be held back
+		quiet = maxStallTimeout
 	case watched:
-		quiet = min(max(leastQuiet, quietTimes*time.Duration(o.pauses.ns.Load())), patience)
+		quiet = min(max(minStallTimeout, stallFactor*time.Duration(o.bodyLatency.ns.Load())), maxStallTimeout)
 	default: // the viewer has no header yet
-		quiet = t.limit
+		quiet = rr.hardTimeout
 	}
 	err := readPlaylist(res, quiet)
 	if err != nil {
 		res.Body.Close() //nolint:errcheck // it is broken
-		return t.b.blame(out.Context(), o, err)
+		return rr.b.reportError(out.Context(), o, err)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (t *trip) read(o *origin, out *http.Request, res *http.Response, watched bo
 // one that is made for one viewer says nothing of those of others.
 func canCompare(res *http.Response) bool {
 	h := res.Header
-	return res.StatusCode == http.StatusOK && res.ContentLength <= mostScanned && h.Get("Set-Cookie") == "" &&
+	return res.StatusCode == http.StatusOK && res.ContentLength <= maxScannedBytes && h.Get("Set-Cookie") == "" &&
 		slices.Contains([]string{"", "identity"}, strings.ToLower(h.Get("Content-Encoding"))) &&
 		!strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
 }
@@ -72,57 +72,57 @@ func canCompare(res *http.Response) bool {
 // media playlist of no more than mostScanned bytes; else it leaves it as it was.
 // Silence for as long as quiet is an error, if that is not 0.
 func readPlaylist(res *http.Response, quiet time.Duration) error {
-	src, ok := res.Body.(*answerBody)
+	src, ok := res.Body.(*responseBody)
 	if !ok {
 		return nil
 	}
 	inner := src.ReadCloser
-	watch := &watchedReader{Reader: inner, most: quiet}
+	watch := &timeoutReader{Reader: inner, timeout: quiet}
 	if quiet > 0 {
-		watch.call = src.call
+		watch.request = src.inflightRequest
 	}
 	r := bufio.NewReaderSize(watch, playlist.HeadSize)
 	head, err := r.Peek(playlist.HeadSize)
 	if err != nil && err != io.EOF {
 		src.end()
-		return src.reason(err)
+		return src.wrapErr(err)
 	}
-	src.ReadCloser = partRead{r, inner}
+	src.ReadCloser = prefixedBody{r, inner}
 	if !playlist.IsHLS(head) {
-		watch.call = nil
+		watch.request = nil
 		return nil
 	}
-	text, err := io.ReadAll(io.LimitReader(src, mostScanned+1))
+	text, err := io.ReadAll(io.LimitReader(src, maxScannedBytes+1))
 	if err != nil {
 		return err
 	}
 	s, ok := scanPlaylist(text)
-	if len(text) > mostScanned || !ok {
-		watch.call = nil
-		src.ReadCloser = partRead{io.MultiReader(bytes.NewReader(text), r), inner}
+	if len(text) > maxScannedBytes || !ok {
+		watch.request = nil
+		src.ReadCloser = prefixedBody{io.MultiReader(bytes.NewReader(text), r), inner}
 		return nil
 	}
 	src.Close() //nolint:errcheck // it was read to its end
-	res.Body = &scannedBody{bytes.NewReader(text), s, text}
+	res.Body = &playlistBody{bytes.NewReader(text), s, text}
 	return nil
 }
 
 // A partRead is a body of which something has been read ahead.
-type partRead struct {
+type prefixedBody struct {
 	io.Reader
 	io.Closer
 }
 
 // A watchedReader breaks its call off when a read takes too long.
-type watchedReader struct {
+type timeoutReader struct {
 	io.Reader
-	call *call // nil: nobody watches
-	most time.Duration
+	request *inflightRequest // nil: nobody watches
+	timeout time.Duration
 }
 
-func (w *watchedReader) Read(p []byte) (int, error) {
-	if w.call != nil {
-		defer time.AfterFunc(w.most, w.call.silence).Stop()
+func (w *timeoutReader) Read(p []byte) (int, error) {
+	if w.request != nil {
+		defer time.AfterFunc(w.timeout, w.request.timeOut).Stop()
 	}
 	return w.Reader.Read(p)
 }

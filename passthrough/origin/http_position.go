@@ -10,35 +10,35 @@ import (
 
 // mostTarget bounds what a playlist may say of its target duration: nobody is to
 // hold on to an old one for hours.
-const mostTarget = time.Minute
+const maxTargetDuration = time.Minute
 
 // A position is how far a live playlist has come (RFC 8216 §4.3.3.2, §4.3.3.3).
-type position struct {
+type playlistPosition struct {
 	first         uint64 // media sequence number of the first segment
 	next          uint64 // of the one to come
 	discontinuity uint64
 }
 
 // before reports whether a player that knows q would be taken back by p.
-func (p position) before(q position) bool {
+func (p playlistPosition) isBefore(q playlistPosition) bool {
 	return cmp.Or(cmp.Compare(p.first, q.first), cmp.Compare(p.next, q.next), cmp.Compare(p.discontinuity, q.discontinuity)) < 0
 }
 
 // A scan is what is to be known of a media playlist.
-type scan struct {
-	position
+type playlistInfo struct {
+	playlistPosition
 	target time.Duration // mostTarget at most
 	ended  bool
 }
 
 // scanPlaylist tells how far a playlist has come. ok is false for what is no media playlist, and
 // for one with numbers that are none.
-func scanPlaylist(text []byte) (s scan, ok bool) {
+func scanPlaylist(text []byte) (s playlistInfo, ok bool) {
 	h, err := playlist.ReadHLS(text)
 	if err != nil || h.Multivariant || h.Misnumbered { // a list of variants does not advance
-		return scan{}, false
+		return playlistInfo{}, false
 	}
-	return scan{position{h.Sequence, h.Next(), h.Discontinuity}, min(h.Target, mostTarget), h.Ended}, true
+	return playlistInfo{playlistPosition{h.Sequence, h.Next(), h.Discontinuity}, min(h.Target, maxTargetDuration), h.Ended}, true
 }
 
 // blockingPrefix begins the names of the parameters that ask for a version of a
@@ -46,11 +46,11 @@ func scanPlaylist(text []byte) (s scan, ok bool) {
 const blockingPrefix = "_HLS_"
 
 var (
-	blocking = proxy.Parameters{"_hls_*"}
-	skipping = proxy.Parameters{"_hls_skip"}
+	deliveryDirectives = proxy.Parameters{"_hls_*"}
+	skipDirective      = proxy.Parameters{"_hls_skip"}
 	// ofRequests are parameters that say who asks and when, and not for what: the same playlist
 	// has other ones for each viewer. What is not among them keeps playlists apart,
 	// which only forgets more than it must.
-	ofRequests = proxy.Parameters{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
+	perViewerParams = proxy.Parameters{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
 		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id"}
 )

@@ -7,15 +7,15 @@ import (
 )
 
 func TestScanPlaylist(t *testing.T) {
-	f := func(text string, want scan, ok bool) {
+	f := func(text string, want playlistInfo, ok bool) {
 		t.Helper()
 		text = strings.ReplaceAll(text, "|", "\n")
 		if got, gotOK := scanPlaylist([]byte(text)); gotOK != ok || ok && got != want {
 			t.Errorf("scanPlaylist(%q) = %+v, %v, want %+v, %v", text, got, gotOK, want, ok)
 		}
 	}
-	at := func(first, next, discontinuity uint64) scan {
-		return scan{position: position{first, next, discontinuity}, target: 6 * time.Second}
+	at := func(first, next, discontinuity uint64) playlistInfo {
+		return playlistInfo{playlistPosition: playlistPosition{first, next, discontinuity}, target: 6 * time.Second}
 	}
 	const head = "#EXTM3U|#EXT-X-TARGETDURATION:6|"
 	f(head, at(0, 0, 0), true)
@@ -23,33 +23,33 @@ func TestScanPlaylist(t *testing.T) {
 	f(head+"#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-DISCONTINUITY-SEQUENCE:3|#EXTINF:6,|a.ts|||# remark|#EXT-X-PART:URI=\"p\"|", at(7, 8, 3), true)
 	f("\ufeff"+strings.ReplaceAll(head, "|", "\r\n")+"#EXT-X-MEDIA-SEQUENCE:7 \r\n#EXTINF:6,\r\na.ts\r\n", at(7, 8, 0), true)
 	f(head+"#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-SKIP:RECENTLY-REMOVED-DATERANGES=\"x\", SKIPPED-SEGMENTS=10|#EXTINF:6,|a.ts", at(7, 18, 0), true)
-	f("#EXTM3U|#EXT-X-TARGETDURATION:86400|", scan{target: mostTarget}, true)
-	f(head+"#EXTINF:6,|a.ts|#EXT-X-ENDLIST", scan{position: position{0, 1, 0}, target: 6 * time.Second, ended: true}, true)
+	f("#EXTM3U|#EXT-X-TARGETDURATION:86400|", playlistInfo{target: maxTargetDuration}, true)
+	f(head+"#EXTINF:6,|a.ts|#EXT-X-ENDLIST", playlistInfo{playlistPosition: playlistPosition{0, 1, 0}, target: 6 * time.Second, ended: true}, true)
 	f(head+"#EXT-X-MEDIA-SEQUENCE:2305843009213693951", at(1<<61-1, 1<<61-1, 0), true)
 	for _, bad := range []string{"", "x", "#EXTM3U|a.ts", head + "#EXT-X-STREAM-INF:BANDWIDTH=1|a.m3u8", " " + head, head + "#EXT-X-MEDIA-SEQUENCE:4611686018427387904",
 		head + "#EXT-X-MEDIA-SEQUENCE:-1", head + "#EXT-X-MEDIA-SEQUENCE", head + "#EXT-X-SKIP:X=1"} {
-		f(bad, scan{}, false)
+		f(bad, playlistInfo{}, false)
 	}
 }
 
 func TestPositions(t *testing.T) {
-	f := func(p, q position, want bool) {
+	f := func(p, q playlistPosition, want bool) {
 		t.Helper()
-		if got := p.before(q); got != want {
+		if got := p.isBefore(q); got != want {
 			t.Errorf("%v before %v = %v", p, q, got)
 		}
 	}
-	f(position{1, 9, 9}, position{2, 3, 0}, true)
-	f(position{2, 3, 0}, position{1, 9, 9}, false)
-	f(position{2, 3, 9}, position{2, 4, 0}, true)
-	f(position{2, 4, 0}, position{2, 4, 1}, true)
-	f(position{2, 4, 1}, position{2, 4, 1}, false)
+	f(playlistPosition{1, 9, 9}, playlistPosition{2, 3, 0}, true)
+	f(playlistPosition{2, 3, 0}, playlistPosition{1, 9, 9}, false)
+	f(playlistPosition{2, 3, 9}, playlistPosition{2, 4, 0}, true)
+	f(playlistPosition{2, 4, 0}, playlistPosition{2, 4, 1}, true)
+	f(playlistPosition{2, 4, 1}, playlistPosition{2, 4, 1}, false)
 }
 
 func TestPlaylistQuery(t *testing.T) {
 	f := func(raw, want string) {
 		t.Helper()
-		if got := ofRequests.Strip(raw); got != want {
+		if got := perViewerParams.Strip(raw); got != want {
 			t.Errorf("ofRequests.Strip(%q) = %q, want %q", raw, got, want)
 		}
 	}
@@ -70,11 +70,11 @@ func FuzzScanPlaylist(f *testing.F) {
 		if !ok {
 			return
 		}
-		if s.next < s.first || s.target < 0 || s.target > mostTarget {
+		if s.next < s.first || s.target < 0 || s.target > maxTargetDuration {
 			t.Errorf("%q is read as %+v", text, s)
 		}
 		more, ok := scanPlaylist(append(append([]byte{}, text...), "\n#EXTINF:2,\nmore.ts\n"...))
-		if !ok || !s.before(more.position) || more.next != s.next+1 {
+		if !ok || !s.isBefore(more.playlistPosition) || more.next != s.next+1 {
 			t.Errorf("%q is read as %+v, and with one more as %+v, %v", text, s, more, ok)
 		}
 	})
@@ -96,5 +96,5 @@ func BenchmarkScanPlaylist(b *testing.B) {
 		})
 	}
 	f("live", 6)
-	f("1MiB", mostScanned/27)
+	f("1MiB", maxScannedBytes/27)
 }

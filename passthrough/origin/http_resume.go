@@ -12,8 +12,8 @@ const (
 	// resumeTries is how many origins are asked to go on before the viewer is
 	// told. A MiB further on they are forgotten: only an origin that breaks off
 	// all the time is to be given up.
-	resumeTries    = 3
-	resumeProgress = 1 << 20
+	maxResumeAttempts = 3
+	resumeProgress    = 1 << 20
 
 	// An origin may keep silent in the middle of a stored file for quietTimes the
 	// longest it was before, in this file or others, from leastQuiet to patience, until another is asked
@@ -21,9 +21,9 @@ const (
 	// wander about where it is the way to all of them that is at fault. Nothing
 	// but trouble makes one pause there; bodies that wait for new media have no
 	// length and are left alone.
-	leastQuiet = time.Second
-	quietTimes = 5
-	patience   = 10 * time.Second
+	minStallTimeout = time.Second
+	stallFactor     = 5
+	maxStallTimeout = 10 * time.Second
 
 	// clockSkew is how much older than its answer a file must be for its date to
 	// be a strong validator (RFC 9110 §8.8.2.2).
@@ -31,16 +31,16 @@ const (
 )
 
 // An extent is a run of bytes of a file: from first to last, both included.
-type extent struct{ first, last, total int64 }
+type byteRange struct{ first, last, total int64 }
 
 // parseContentRange reads the field of a 206 (RFC 9110 §14.4). What does not say
 // exactly which bytes there are, and of how many, is no use here.
-func parseContentRange(s string) (e extent, ok bool) {
+func parseContentRange(s string) (e byteRange, ok bool) {
 	unit, rest, ok1 := strings.Cut(s, " ")
 	run, total, ok2 := strings.Cut(rest, "/")
 	first, last, ok3 := strings.Cut(run, "-")
 	if !ok1 || !ok2 || !ok3 || !strings.EqualFold(unit, "bytes") {
-		return extent{}, false
+		return byteRange{}, false
 	}
 	for _, n := range []struct {
 		text string
@@ -48,7 +48,7 @@ func parseContentRange(s string) (e extent, ok bool) {
 	}{{first, &e.first}, {last, &e.last}, {total, &e.total}} {
 		v, err := strconv.ParseUint(n.text, 10, 63) // digits only
 		if err != nil {
-			return extent{}, false
+			return byteRange{}, false
 		}
 		*n.to = int64(v)
 	}
@@ -56,8 +56,8 @@ func parseContentRange(s string) (e extent, ok bool) {
 }
 
 // A pin is what a body must still be when another origin goes on with it.
-type pin struct {
-	extent
+type resumeValidator struct {
+	byteRange
 	etag     string // strong
 	modified string // where there is no etag
 	encoding string
@@ -65,12 +65,12 @@ type pin struct {
 
 // pinned returns the pin of an answer, if a part of it is known to fit another
 // answer's part: stored, of known length, and with a strong validator.
-func pinned(req *http.Request, res *http.Response) (pin, bool) {
-	e, ok := extentOf(res)
+func newResumeValidator(req *http.Request, res *http.Response) (resumeValidator, bool) {
+	e, ok := byteRangeOf(res)
 	if !ok || req.Method != http.MethodGet || res.ContentLength != e.last-e.first+1 || len(res.Trailer) > 0 {
-		return pin{}, false
+		return resumeValidator{}, false
 	}
-	p := pin{extent: e, etag: res.Header.Get("Etag"), encoding: res.Header.Get("Content-Encoding")}
+	p := resumeValidator{byteRange: e, etag: res.Header.Get("Etag"), encoding: res.Header.Get("Content-Encoding")}
 	if p.etag != "" {
 		return p, strings.HasPrefix(p.etag, `"`)
 	}
@@ -78,14 +78,14 @@ func pinned(req *http.Request, res *http.Response) (pin, bool) {
 	return p, p.modified != ""
 }
 
-func extentOf(res *http.Response) (extent, bool) {
+func byteRangeOf(res *http.Response) (byteRange, bool) {
 	switch {
 	case res.StatusCode == http.StatusOK && res.ContentLength > 0:
-		return extent{0, res.ContentLength - 1, res.ContentLength}, true
+		return byteRange{0, res.ContentLength - 1, res.ContentLength}, true
 	case res.StatusCode == http.StatusPartialContent:
 		return parseContentRange(res.Header.Get("Content-Range"))
 	}
-	return extent{}, false
+	return byteRange{}, false
 }
 
 // strongDate is Last-Modified if it is strong, else "".
@@ -100,41 +100,41 @@ func strongDate(h http.Header) string {
 
 // goesOn reports whether an answer is exactly the rest of the pinned one from
 // offset next on.
-func (p pin) goesOn(res *http.Response, next int64) bool {
+func (v resumeValidator) isContinuation(res *http.Response, next int64) bool {
 	e, ok := parseContentRange(res.Header.Get("Content-Range"))
 	return ok && res.StatusCode == http.StatusPartialContent &&
-		e == extent{next, p.last, p.total} && res.ContentLength == p.last-next+1 && len(res.Trailer) == 0 &&
-		res.Header.Get("Etag") == p.etag && (p.etag != "" || res.Header.Get("Last-Modified") == p.modified) &&
-		res.Header.Get("Content-Encoding") == p.encoding
+		e == byteRange{next, v.last, v.total} && res.ContentLength == v.last-next+1 && len(res.Trailer) == 0 &&
+		res.Header.Get("Etag") == v.etag && (v.etag != "" || res.Header.Get("Last-Modified") == v.modified) &&
+		res.Header.Get("Content-Encoding") == v.encoding
 }
 
 // request asks for the rest; the viewer's own conditions have been met.
-func (p pin) request(req *http.Request, next int64) *http.Request {
+func (v resumeValidator) request(req *http.Request, next int64) *http.Request {
 	out := req.Clone(req.Context())
 	for _, name := range []string{"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since"} {
 		out.Header.Del(name)
 	}
-	out.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", next, p.last))
-	if p.etag != "" {
-		out.Header.Set("If-Range", p.etag)
+	out.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", next, v.last))
+	if v.etag != "" {
+		out.Header.Set("If-Range", v.etag)
 	} else {
-		out.Header.Set("If-Range", p.modified)
+		out.Header.Set("If-Range", v.modified)
 	}
 	out.Body, out.ContentLength, out.TransferEncoding = nil, 0, nil
 	return out
 }
 
 // resumable lets the body of an answer go on elsewhere if it can.
-func resumable(b *Balancer, req *http.Request, o *origin, res *http.Response, q query) {
+func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response, q originQuery) {
 	if !b.opts.Failover.Has("http") {
 		return
 	}
-	p, ok := pinned(req, res)
-	src, open := res.Body.(*answerBody)
+	p, ok := newResumeValidator(req, res)
+	src, open := res.Body.(*responseBody)
 	if !ok || !open { // a playlist has been read already
 		return
 	}
-	r := &resumedBody{rest: remainder{b, req, o, q, p}, next: p.first, mark: p.first}
-	_ = r.attach(part{o, src}) // it cannot be closed yet
+	r := &resumableBody{fetcher: rangeFetcher{b, req, o, q, p}, next: p.first, retryOffset: p.first}
+	_ = r.attach(bodySource{o, src}) // it cannot be closed yet
 	res.Body = r
 }

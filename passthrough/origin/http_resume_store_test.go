@@ -31,7 +31,7 @@ func content(n int) []byte {
 }
 
 // A store serves one file, and dies where it is told to.
-type store struct {
+type fileOrigin struct {
 	file   []byte
 	header http.Header                              // of every answer
 	date   time.Time                                // filesDate if zero
@@ -43,7 +43,7 @@ type store struct {
 	last  atomic.Pointer[http.Header] // of the last request
 }
 
-func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *fileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.asked.Add(1)
 	s.last.Store(&r.Header)
 	maps.Copy(w.Header(), s.header)
@@ -58,7 +58,7 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case s.hook != nil:
 		s.hook(w, r)
 	case s.dieAt > 0 && s.died.CompareAndSwap(false, true):
-		http.ServeContent(&dying{ResponseWriter: w, left: s.dieAt}, r, "x", date, bytes.NewReader(s.file))
+		http.ServeContent(&resettingWriter{ResponseWriter: w, left: s.dieAt}, r, "x", date, bytes.NewReader(s.file))
 	default:
 		http.ServeContent(w, r, "x", date, bytes.NewReader(s.file))
 	}
@@ -66,12 +66,12 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // dying resets its connection after some bytes, as a kernel does for a process
 // that was killed.
-type dying struct {
+type resettingWriter struct {
 	http.ResponseWriter
 	left int64
 }
 
-func (d *dying) Write(b []byte) (int, error) {
+func (d *resettingWriter) Write(b []byte) (int, error) {
 	n, err := d.ResponseWriter.Write(b[:min(int64(len(b)), d.left)])
 	if d.left -= int64(n); d.left > 0 || err != nil {
 		return n, err
@@ -90,7 +90,7 @@ func (d *dying) Write(b []byte) (int, error) {
 func etag(s string) http.Header { return http.Header{"Etag": {s}, "Content-Type": {"video/mp4"}} }
 
 // stores starts origins and a Balancer that asks them in this order.
-func stores(t testing.TB, all ...*store) *Balancer {
+func fileBalancer(t testing.TB, all ...*fileOrigin) *Balancer {
 	t.Helper()
 	var args []string
 	for _, s := range all {
@@ -98,7 +98,7 @@ func stores(t testing.TB, all ...*store) *Balancer {
 		t.Cleanup(srv.Close)
 		args = append(args, "-origin", srv.URL)
 	}
-	b := unhurried(webBalancer(t, args...))
+	b := withLongTimeouts(httpBalancer(t, args...))
 	proxytest.Background(t, b.Run)
 	return b
 }
@@ -106,7 +106,7 @@ func stores(t testing.TB, all ...*store) *Balancer {
 // fetch gets the file, and fails unless it begins like it.
 func fetch(t testing.TB, b *Balancer, want []byte, header ...string) (got int, err error) {
 	t.Helper()
-	forget(b)
+	resetHealth(b)
 	req := newRequest(t, "GET", "/film.mp4", nil)
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])

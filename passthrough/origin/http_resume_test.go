@@ -19,8 +19,8 @@ import (
 
 func TestKilledOriginIsNotSeen(t *testing.T) {
 	file := content(10 << 20)
-	dies := &store{file: file, header: etag(`"v1"`), dieAt: 3 << 20}
-	b := stores(t, dies, &store{file: file, header: etag(`"v1"`)})
+	dies := &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 3 << 20}
+	b := fileBalancer(t, dies, &fileOrigin{file: file, header: etag(`"v1"`)})
 	res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil))
 	if err != nil {
 		t.Fatal(err)
@@ -30,18 +30,18 @@ func TestKilledOriginIsNotSeen(t *testing.T) {
 	if n, err := io.Copy(sum, res.Body); err != nil || n != 10<<20 || [32]byte(sum.Sum(nil)) != sha256.Sum256(file) {
 		t.Errorf("%d bytes, %v, or another hash", n, err)
 	}
-	if failed := charges(b); b.resumed.Load() != 1 || failed[0] != 1 || failed[1] != 0 {
+	if failed := failureCounts(b); b.resumed.Load() != 1 || failed[0] != 1 || failed[1] != 0 {
 		t.Errorf("%d resumed, %v failed, want 1, [1 0]", b.resumed.Load(), failed)
 	}
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 }
 
 func TestResume(t *testing.T) {
 	file := content(1 << 20)
 	f := func(what string, header http.Header, wantRange string, want []byte, ask ...string) {
 		t.Helper()
-		second := &store{file: file, header: header}
-		b := stores(t, &store{file: file, header: header, dieAt: 300_000}, second)
+		second := &fileOrigin{file: file, header: header}
+		b := fileBalancer(t, &fileOrigin{file: file, header: header, dieAt: 300_000}, second)
 		if n, err := fetch(t, b, want, ask...); err != nil {
 			t.Errorf("%s: %d bytes, %v", what, n, err)
 			return
@@ -64,9 +64,9 @@ func TestResume(t *testing.T) {
 }
 
 // Where the rest is not certain to be of the same file, the viewer sees an error.
-func TestResumeNot(t *testing.T) {
+func TestUnsafeResumeFails(t *testing.T) {
 	file := content(1 << 20)
-	f := func(what string, first http.Header, second *store, ask ...string) {
+	f := func(what string, first http.Header, second *fileOrigin, ask ...string) {
 		t.Helper()
 		if second.file == nil {
 			second.file = file
@@ -74,35 +74,35 @@ func TestResumeNot(t *testing.T) {
 		if second.header == nil {
 			second.header = first
 		}
-		b := stores(t, &store{file: file, header: first, dieAt: 300_000}, second)
-		n, err := fetch(t, once(b, b.all()[0].addr), file, ask...)
+		b := fileBalancer(t, &fileOrigin{file: file, header: first, dieAt: 300_000}, second)
+		n, err := fetch(t, dialOnce(b, b.all()[0].addr), file, ask...)
 		if err == nil {
 			t.Errorf("%s: %d bytes and a clean end", what, n)
 		}
 		if b.resumed.Load() != 0 {
 			t.Errorf("%s: resumed", what)
 		}
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 	}
 	v1 := etag(`"v1"`)
-	f("another etag", v1, &store{header: etag(`"v2"`)})
-	f("weak etags", etag(`W/"v1"`), &store{})
-	f("no etag there", v1, &store{header: etag("")})
-	f("shorter", v1, &store{file: file[:1<<19]})
-	f("longer", v1, &store{file: append(bytes.Clone(file), 'x')})
-	f("whole file again", v1, &store{hook: rest(file, 200, 0, 0, "")})
-	f("wrong start", v1, &store{hook: rest(file, 206, 1, 0, "/1048576")})
-	f("wrong end", v1, &store{hook: rest(file, 206, 0, -1, "/1048576")})
-	f("wrong total", v1, &store{hook: rest(file, 206, 0, 0, "/1048577")})
-	f("total unknown", v1, &store{hook: rest(file, 206, 0, 0, "/*")})
-	f("no Content-Range", v1, &store{hook: rest(file, 206, 0, 0, "")})
-	f("other coding", v1, &store{hook: rest(file, 206, 0, 0, "/1048576", "Content-Encoding", "br")})
-	f("length unknown", v1, &store{hook: rest(file, 206, 0, 0, "/1048576", "Content-Length", "")})
-	f("not found", v1, &store{hook: rest(file, 404, 0, 0, "")})
-	f("range not satisfiable", v1, &store{hook: rest(file, 416, 0, 0, "/1048576")})
-	f("bad", v1, &store{hook: rest(file, 503, 0, 0, "/1048576")})
-	young := &store{file: file, header: etag(""), date: time.Now(), dieAt: 300_000}
-	b := stores(t, young, &store{file: file, header: etag(""), date: young.date})
+	f("another etag", v1, &fileOrigin{header: etag(`"v2"`)})
+	f("weak etags", etag(`W/"v1"`), &fileOrigin{})
+	f("no etag there", v1, &fileOrigin{header: etag("")})
+	f("shorter", v1, &fileOrigin{file: file[:1<<19]})
+	f("longer", v1, &fileOrigin{file: append(bytes.Clone(file), 'x')})
+	f("whole file again", v1, &fileOrigin{hook: rangeHandler(file, 200, 0, 0, "")})
+	f("wrong start", v1, &fileOrigin{hook: rangeHandler(file, 206, 1, 0, "/1048576")})
+	f("wrong end", v1, &fileOrigin{hook: rangeHandler(file, 206, 0, -1, "/1048576")})
+	f("wrong total", v1, &fileOrigin{hook: rangeHandler(file, 206, 0, 0, "/1048577")})
+	f("total unknown", v1, &fileOrigin{hook: rangeHandler(file, 206, 0, 0, "/*")})
+	f("no Content-Range", v1, &fileOrigin{hook: rangeHandler(file, 206, 0, 0, "")})
+	f("other coding", v1, &fileOrigin{hook: rangeHandler(file, 206, 0, 0, "/1048576", "Content-Encoding", "br")})
+	f("length unknown", v1, &fileOrigin{hook: rangeHandler(file, 206, 0, 0, "/1048576", "Content-Length", "")})
+	f("not found", v1, &fileOrigin{hook: rangeHandler(file, 404, 0, 0, "")})
+	f("range not satisfiable", v1, &fileOrigin{hook: rangeHandler(file, 416, 0, 0, "/1048576")})
+	f("bad", v1, &fileOrigin{hook: rangeHandler(file, 503, 0, 0, "/1048576")})
+	young := &fileOrigin{file: file, header: etag(""), date: time.Now(), dieAt: 300_000}
+	b := fileBalancer(t, young, &fileOrigin{file: file, header: etag(""), date: young.date})
 	if n, err := fetch(t, b, file); err == nil {
 		t.Errorf("date too young: %d bytes and a clean end", n)
 	}
@@ -110,7 +110,7 @@ func TestResumeNot(t *testing.T) {
 
 // rest answers with what was asked for, but says something else of it: the first
 // and last byte moved, another total.
-func rest(file []byte, code int, first, last int64, total string, header ...string) func(http.ResponseWriter, *http.Request) {
+func rangeHandler(file []byte, code int, first, last int64, total string, header ...string) func(http.ResponseWriter, *http.Request) {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var from, to int64
 		_, _ = fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &from, &to)
@@ -131,15 +131,15 @@ func rest(file []byte, code int, first, last int64, total string, header ...stri
 // What rest says is taken where nothing of it was changed.
 func TestResumeByHand(t *testing.T) {
 	file := content(1 << 20)
-	b := stores(t, &store{file: file, header: etag(`"v1"`), dieAt: 300_000},
-		&store{header: etag(`"v1"`), hook: rest(file, 206, 0, 0, "/1048576")})
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 300_000},
+		&fileOrigin{header: etag(`"v1"`), hook: rangeHandler(file, 206, 0, 0, "/1048576")})
 	if n, err := fetch(t, b, file); err != nil || b.resumed.Load() != 1 {
 		t.Errorf("%d bytes, %v, %d resumed", n, err, b.resumed.Load())
 	}
 }
 
 // once lets an origin be dialed once only.
-func once(b *Balancer, origin string) *Balancer {
+func dialOnce(b *Balancer, origin string) *Balancer {
 	var dials atomic.Int32
 	dial := b.Dial
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -154,7 +154,7 @@ func once(b *Balancer, origin string) *Balancer {
 // An origin that is the only one may come back at once.
 func TestResumeAtTheSameOrigin(t *testing.T) {
 	file := content(1 << 20)
-	b := stores(t, &store{file: file, header: etag(`"v1"`), dieAt: 300_000})
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 300_000})
 	if n, err := fetch(t, b, file); err != nil {
 		t.Errorf("%d bytes, %v", n, err)
 	}
@@ -163,23 +163,23 @@ func TestResumeAtTheSameOrigin(t *testing.T) {
 // Nobody is asked for ever.
 func TestResumeGivesUp(t *testing.T) {
 	file := content(1 << 20)
-	s := &store{file: file, header: etag(`"v1"`)}
+	s := &fileOrigin{file: file, header: etag(`"v1"`)}
 	s.hook = func(w http.ResponseWriter, r *http.Request) {
-		http.ServeContent(&dying{ResponseWriter: w, left: 100}, r, "x", filesDate, bytes.NewReader(file))
+		http.ServeContent(&resettingWriter{ResponseWriter: w, left: 100}, r, "x", filesDate, bytes.NewReader(file))
 	}
-	b := stores(t, s)
-	if n, err := fetch(t, b, file); !errors.Is(err, io.ErrUnexpectedEOF) || n > 100*(resumeTries+1) {
+	b := fileBalancer(t, s)
+	if n, err := fetch(t, b, file); !errors.Is(err, io.ErrUnexpectedEOF) || n > 100*(maxResumeAttempts+1) {
 		t.Errorf("%d bytes, %v", n, err)
 	}
-	if got := s.asked.Load(); got != resumeTries+1 {
-		t.Errorf("%d requests, want %d", got, resumeTries+1)
+	if got := s.asked.Load(); got != maxResumeAttempts+1 {
+		t.Errorf("%d requests, want %d", got, maxResumeAttempts+1)
 	}
 }
 
 // A file that ends too early without an error is one that breaks off.
 func TestResumeAfterEarlyEnd(t *testing.T) {
 	file := content(1 << 20)
-	short := &store{file: file, hook: func(w http.ResponseWriter, r *http.Request) {
+	short := &fileOrigin{file: file, hook: func(w http.ResponseWriter, r *http.Request) {
 		c, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			t.Error(err)
@@ -188,18 +188,18 @@ func TestResumeAfterEarlyEnd(t *testing.T) {
 		defer c.Close()
 		fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: \"v1\"\r\nContent-Length: %d\r\n\r\n%s", len(file), file[:1000])
 	}}
-	b := stores(t, short, &store{file: file, header: etag(`"v1"`)})
+	b := fileBalancer(t, short, &fileOrigin{file: file, header: etag(`"v1"`)})
 	if n, err := fetch(t, b, file); err != nil || b.resumed.Load() != 1 {
 		t.Errorf("%d bytes, %v, %d resumed", n, err, b.resumed.Load())
 	}
-	if n, err := fetch(t, stores(t, short), file); err == nil {
+	if n, err := fetch(t, fileBalancer(t, short), file); err == nil {
 		t.Errorf("nobody else: %d bytes and a clean end", n)
 	}
 }
 
 func TestViewerLeavingHurtsNoOrigin(t *testing.T) {
 	file := content(8 << 20)
-	b := stores(t, &store{file: file, header: etag(`"v1"`)}, &store{file: file, header: etag(`"v1"`)})
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`)}, &fileOrigin{file: file, header: etag(`"v1"`)})
 	ctx, cancel := context.WithCancel(t.Context())
 	res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil).WithContext(ctx))
 	if err != nil {
@@ -213,21 +213,21 @@ func TestViewerLeavingHurtsNoOrigin(t *testing.T) {
 	if _, err := io.Copy(io.Discard, res.Body); !errors.Is(err, context.Canceled) {
 		t.Errorf("read: %v, want context.Canceled", err)
 	}
-	if failed := charges(b); failed[0] != 0 || failed[1] != 0 || b.resumed.Load() != 0 {
+	if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 || b.resumed.Load() != 0 {
 		t.Errorf("%v failed, %d resumed", failed, b.resumed.Load())
 	}
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 }
 
 // silentStore answers requests on pipes: the first half of the file from a, and
 // then nothing; the rest from b, and after a while from slow; nothing from others.
-func silentStore(t testing.TB, addr string, c net.Conn) {
+func stallingOrigin(t testing.TB, addr string, c net.Conn) {
 	defer c.Close()
 	buf := make([]byte, 4096)
 	n, _ := c.Read(buf)
 	req := string(buf[:n])
 	if strings.HasPrefix(addr, "slow:") {
-		time.Sleep(2 * leastLate)
+		time.Sleep(2 * minHedgeDelay)
 	}
 	switch {
 	case strings.HasPrefix(addr, "mute"):
@@ -248,7 +248,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 			b := rankedBalancer(t, origins...)
 			b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 				near, far := net.Pipe()
-				go silentStore(t, addr, far)
+				go stallingOrigin(t, addr, far)
 				return near, nil
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -259,7 +259,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 			}
 			start := time.Now()
 			got, _ := io.ReadAll(res.Body)
-			if took := time.Since(start); string(got) != want || took < leastQuiet || took > after {
+			if took := time.Since(start); string(got) != want || took < minStallTimeout || took > after {
 				t.Errorf("%v: read %q after %v, want %q after %v", origins, got, time.Since(start), want, after)
 			}
 			res.Body.Close()
@@ -268,43 +268,43 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 			}
 		})
 	}
-	f("0123456789", leastQuiet, "-origin", "http://a", "-origin", "http://b")
-	f("0123456789", leastQuiet+leastLate, "-origin", "http://a", "-origin", "http://mute", "-origin", "http://b")
-	f("0123456789", leastQuiet+2*leastLate, "-origin", "http://a", "-origin", "http://mute1", "-origin", "http://mute2", "-origin", "http://b")
-	f("0123456789", leastQuiet+5*leastLate, "-origin", "http://a", "-origin", "http://slow")
+	f("0123456789", minStallTimeout, "-origin", "http://a", "-origin", "http://b")
+	f("0123456789", minStallTimeout+minHedgeDelay, "-origin", "http://a", "-origin", "http://mute", "-origin", "http://b")
+	f("0123456789", minStallTimeout+2*minHedgeDelay, "-origin", "http://a", "-origin", "http://mute1", "-origin", "http://mute2", "-origin", "http://b")
+	f("0123456789", minStallTimeout+5*minHedgeDelay, "-origin", "http://a", "-origin", "http://slow")
 	f("01234", time.Minute, "-origin", "http://a") // nobody else: it may come back
 }
 
-func TestQuiet(t *testing.T) {
+func TestStallTimeout(t *testing.T) {
 	f := func(gap time.Duration, moves int, want time.Duration) {
 		t.Helper()
-		if got := (&pauses{gap: gap, moves: moves}).quiet(); got != want {
+		if got := (&stallEstimate{longest: gap, searches: moves}).timeout(); got != want {
 			t.Errorf("gap %v, %d moves: quiet = %v, want %v", gap, moves, got, want)
 		}
 	}
-	f(0, 0, leastQuiet)
-	f(150*time.Millisecond, 0, leastQuiet)
+	f(0, 0, minStallTimeout)
+	f(150*time.Millisecond, 0, minStallTimeout)
 	f(time.Second, 0, 5*time.Second)
-	f(time.Minute, 0, patience)
+	f(time.Minute, 0, maxStallTimeout)
 	f(time.Second, 1, 5*time.Second)
 	f(0, 2, 4*time.Second)
-	f(0, 1000, patience)
+	f(0, 1000, maxStallTimeout)
 }
 
 func TestContentRange(t *testing.T) {
-	f := func(s string, want extent, ok bool) {
+	f := func(s string, want byteRange, ok bool) {
 		t.Helper()
 		if got, gotOK := parseContentRange(s); gotOK != ok || ok && got != want {
 			t.Errorf("parseContentRange(%q) = %v, %v, want %v, %v", s, got, gotOK, want, ok)
 		}
 	}
-	f("bytes 0-0/1", extent{0, 0, 1}, true)
-	f("Bytes 5-9/10", extent{5, 9, 10}, true)
-	f("bytes 5-9/9223372036854775807", extent{5, 9, 1<<63 - 1}, true)
+	f("bytes 0-0/1", byteRange{0, 0, 1}, true)
+	f("Bytes 5-9/10", byteRange{5, 9, 10}, true)
+	f("bytes 5-9/9223372036854775807", byteRange{5, 9, 1<<63 - 1}, true)
 	for _, bad := range []string{"", "bytes", "bytes 0-0", "bytes 0-1/1", "bytes 2-1/10", "bytes */10", "bytes 0-1/*", "items 0-1/10",
 		"bytes=0-1/10", "bytes  0-1/10", "bytes 0-1/10 ", "bytes +0-1/10", "bytes -0-1/10", "bytes 0x0-1/10", "bytes 0-1/10/11", "bytes 0-1-2/10",
 		"bytes 0-1/9223372036854775808", "bytes 0-1, 5-6/10"} {
-		f(bad, extent{}, false)
+		f(bad, byteRange{}, false)
 	}
 }
 
@@ -331,15 +331,15 @@ func FuzzContentRange(f *testing.F) {
 func TestClosedWhileRead(t *testing.T) {
 	file := content(1 << 20)
 	begun := make(chan struct{})
-	half := &store{file: file, hook: func(w http.ResponseWriter, r *http.Request) {
+	half := &fileOrigin{file: file, hook: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"v1"`)
 		w.Header().Set("Content-Length", fmt.Sprint(len(file)))
 		_, _ = w.Write(file[:1000])
 		_ = http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	}}
-	other := &store{file: file, header: etag(`"v1"`)}
-	b := stores(t, half, other)
+	other := &fileOrigin{file: file, header: etag(`"v1"`)}
+	b := fileBalancer(t, half, other)
 	res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil))
 	if err != nil {
 		t.Fatal(err)
@@ -358,10 +358,10 @@ func TestClosedWhileRead(t *testing.T) {
 	if err := <-read; err == nil {
 		t.Error("a closed body goes on")
 	}
-	if failed := charges(b); failed[0] != 0 || other.asked.Load() != 0 {
+	if failed := failureCounts(b); failed[0] != 0 || other.asked.Load() != 0 {
 		t.Errorf("%v failed, the other was asked %d times, want none", failed, other.asked.Load())
 	}
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 }
 
 // A request that no limit could have broken off is broken off all the same once its body is given up.
@@ -373,21 +373,21 @@ func TestBodyIsGivenUp(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer origin.Close()
-	b := webBalancer(t, "-origin", origin.URL)
-	origins, err := b.candidates(query{web: true, path: "/a"})
+	b := httpBalancer(t, "-origin", origin.URL)
+	origins, err := b.candidates(originQuery{http: true, path: "/a"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := b.ask(origins[0], b.outgoing(newRequest(t, "GET", "/a", nil), origins[0]), wait{})
+	res, err := b.send(origins[0], b.originRequest(newRequest(t, "GET", "/a", nil), origins[0]), headerTimeout{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(res.Body, make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	time.AfterFunc(10*time.Millisecond, res.Body.(*answerBody).silence)
-	if _, err := res.Body.Read(make([]byte, 1)); !errors.Is(err, errSilent) {
-		t.Errorf("the read that waits ends with %v, want %v", err, errSilent)
+	time.AfterFunc(10*time.Millisecond, res.Body.(*responseBody).timeOut)
+	if _, err := res.Body.Read(make([]byte, 1)); !errors.Is(err, errStalled) {
+		t.Errorf("the read that waits ends with %v, want %v", err, errStalled)
 	}
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 }

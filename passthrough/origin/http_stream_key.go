@@ -17,7 +17,7 @@ import (
 //
 // Where numbered media is no segment, a folder of films has one origin, bounded by that
 // origin's load.
-func (m *streamMemory) streamKey(p string) string {
+func (m *streamTracker) streamKey(p string) string {
 	switch k := playlist.Of(p); {
 	case playlist.Endless(p):
 		return p
@@ -29,18 +29,18 @@ func (m *streamMemory) streamKey(p string) string {
 
 // isPlaylist reports whether a path is a playlist of HLS: by its name, or because it was one when
 // it was last read.
-func (m *streamMemory) isPlaylist(p string) bool {
+func (m *streamTracker) isPlaylist(p string) bool {
 	if k := playlist.Of(p); k == playlist.Playlist || !playlist.MayList(p) {
 		return k == playlist.Playlist
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, ok := m.playlists.Get(m.id(nameIn{path: p}))
+	_, ok := m.playlists.Get(m.id(resourceKey{path: p}))
 	return ok
 }
 
 // sniff looks at the beginning of an answer that may be a playlist though its name does not say so.
-func (m *streamMemory) sniff(p string, res *http.Response) {
+func (m *streamTracker) sniff(p string, res *http.Response) {
 	if res.StatusCode == http.StatusOK && playlist.MayList(p) && !playlist.Of(p).Lists() {
 		res.Body = &sniffedBody{ReadCloser: res.Body, m: m, path: p}
 	}
@@ -49,7 +49,7 @@ func (m *streamMemory) sniff(p string, res *http.Response) {
 // A sniffedBody is a body whose first line may make its path a playlist.
 type sniffedBody struct {
 	io.ReadCloser
-	m    *streamMemory
+	m    *streamTracker
 	path string
 	seen bool
 }
@@ -60,7 +60,7 @@ func (s *sniffedBody) Read(b []byte) (int, error) {
 		s.seen = true
 		if playlist.IsHLS(b[:n]) {
 			s.m.mu.Lock()
-			s.m.playlists.Add(s.m.id(nameIn{path: s.path}), struct{}{})
+			s.m.playlists.Add(s.m.id(resourceKey{path: s.path}), struct{}{})
 			s.m.mu.Unlock()
 		}
 	}

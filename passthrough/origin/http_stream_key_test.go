@@ -9,7 +9,7 @@ import (
 )
 
 func TestStreamKey(t *testing.T) {
-	m := newStreamMemory(prometheus.NewRegistry())
+	m := newStreamTracker(prometheus.NewRegistry())
 	f := func(path, want string) {
 		t.Helper()
 		if got := m.streamKey(path); got != want {
@@ -51,8 +51,8 @@ func TestPlaylistsByAnyName(t *testing.T) {
 				return true
 			}
 		}
-		b := lives(t, one, two)
-		url := ahead(t, b, 0) + name
+		b := newLiveBalancer(t, one, two)
+		url := dirPreferring(t, b, 0) + name
 		sequence(t, b, url) // from either
 		asked := one.asked.Load()
 		sequence(t, b, url)

@@ -12,21 +12,21 @@ import (
 
 // An answerer is asked by an origin's address for what to say to a request, and
 // when: a body, or "404 Not Found" and the like, or hangUp.
-type answerer func(addr string, r *http.Request) (text string, after time.Duration)
+type responder func(addr string, r *http.Request) (text string, after time.Duration)
 
 const hangUp = "hang up"
 
 // piped gives b origins at the other end of pipes.
-func piped(b *Balancer, a answerer) {
+func servePipes(b *Balancer, a responder) {
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
-		go answerOn(far, addr, a)
+		go serveConn(far, addr, a)
 		return near, nil
 	}
 }
 
 // answerOn answers one request after the other until the other side closes.
-func answerOn(c net.Conn, addr string, a answerer) {
+func serveConn(c net.Conn, addr string, a responder) {
 	defer c.Close()
 	in := bufio.NewReader(c)
 	for {
@@ -55,11 +55,11 @@ func answerOn(c net.Conn, addr string, a answerer) {
 	}
 }
 
-func TestFirstOf(t *testing.T) {
+func TestMoveToFront(t *testing.T) {
 	one, two, three := &origin{name: "1"}, &origin{name: "2"}, &origin{name: "3"}
 	f := func(name string, usable []*origin, want ...*origin) {
 		t.Helper()
-		got := firstOf([]*origin{one, two, three}, usable, name)
+		got := moveToFront([]*origin{one, two, three}, usable, name)
 		for i := range want {
 			if got[i] != want[i] {
 				t.Errorf("%s: %d is %s, want %s", name, i, got[i].name, want[i].name)

@@ -20,14 +20,14 @@ import (
 
 // aRank is how many places of others each origin of webBalancer has less than the
 // next.
-const aRank = 1000
+const loadStep = 1000
 
 // webBalancer is a rankedBalancer for real sockets: it asks no other origin because the machine is busy.
-func webBalancer(t testing.TB, args ...string) *Balancer {
+func httpBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := rankedBalancer(t, args...)
 	for _, o := range b.all() {
-		o.answers.note(proxytest.Patience)
+		o.headerLatency.observe(proxytest.Patience)
 	}
 	return b
 }
@@ -38,13 +38,13 @@ func rankedBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := balancer(t, append([]string{"-origin.balance=leastconn", "-origin.check=0"}, args...)...)
 	for i, o := range b.all() {
-		o.sessions = i * aRank
+		o.sessions = i * loadStep
 	}
 	return b
 }
 
 // forget makes origins that have failed as good as new.
-func forget(b *Balancer) {
+func resetHealth(b *Balancer) {
 	for _, o := range b.all() {
 		b.mu.Lock()
 		o.health = health.Health{}
@@ -94,7 +94,7 @@ func newRequest(t testing.TB, method, url string, body io.Reader) *http.Request 
 func TestHTTPThrough(t *testing.T) {
 	s := httpOrigin(t)
 	host := strings.TrimPrefix(s.URL, "http://")
-	b := webBalancer(t, "-origin", "rtsp://"+proxytest.ClosedAddr(t), "-origin", "http://u:p%2Fq@"+host+"/base")
+	b := httpBalancer(t, "-origin", "rtsp://"+proxytest.ClosedAddr(t), "-origin", "http://u:p%2Fq@"+host+"/base")
 	proxytest.Background(t, b.Run)
 	f := func(url, want string) {
 		t.Helper()
@@ -115,7 +115,7 @@ func TestHTTPThrough(t *testing.T) {
 func TestHTTPWithHost(t *testing.T) {
 	other, s := httpOrigin(t), httpOrigin(t)
 	host := strings.TrimPrefix(s.URL, "http://")
-	b := webBalancer(t, "-origin", other.URL, "-origin", s.URL)
+	b := httpBalancer(t, "-origin", other.URL, "-origin", s.URL)
 	proxytest.Background(t, b.Run)
 	if got, want := get(t, b, s.URL+"/x"), "GET "+host+" /x"; got != want {
 		t.Errorf("the server was asked %q, want %q", got, want)
@@ -123,7 +123,7 @@ func TestHTTPWithHost(t *testing.T) {
 }
 
 func TestHTTPFollowsNoRedirect(t *testing.T) {
-	b := webBalancer(t, "-origin", httpOrigin(t).URL)
+	b := httpBalancer(t, "-origin", httpOrigin(t).URL)
 	proxytest.Background(t, b.Run)
 	res, err := b.RoundTrip(newRequest(t, http.MethodGet, "/moved", nil))
 	if err != nil {
@@ -136,7 +136,7 @@ func TestHTTPFollowsNoRedirect(t *testing.T) {
 }
 
 func TestHTTPRequestIsNotChanged(t *testing.T) {
-	b := webBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", "http://u:p@"+strings.TrimPrefix(httpOrigin(t).URL, "http://"))
+	b := httpBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", "http://u:p@"+strings.TrimPrefix(httpOrigin(t).URL, "http://"))
 	proxytest.Background(t, b.Run)
 	req := newRequest(t, http.MethodGet, "/x", nil)
 	req.Host = "viewers.example"
@@ -158,7 +158,7 @@ type noRewind struct{ io.Reader }
 
 func TestHTTPFallback(t *testing.T) {
 	s := httpOrigin(t)
-	b := webBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", s.URL)
+	b := httpBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", s.URL)
 	proxytest.Background(t, b.Run)
 	f := func(method string, body io.Reader, want string) {
 		t.Helper()
@@ -177,34 +177,34 @@ func TestHTTPFallback(t *testing.T) {
 	f(http.MethodPost, strings.NewReader("once more"), "once more")
 
 	// What no origin has read is still good.
-	body := &closed{Reader: strings.NewReader("once")}
+	body := &closeCounter{Reader: strings.NewReader("once")}
 	f(http.MethodPost, body, "once")
 	proxytest.WaitFor(t, "the body is closed", func() bool { return body.n.Load() == 1 })
 }
 
-type closed struct {
+type closeCounter struct {
 	io.Reader
 	n atomic.Int32
 }
 
-func (c *closed) Close() error { c.n.Add(1); return nil }
+func (c *closeCounter) Close() error { c.n.Add(1); return nil }
 
 // placesAreBack fails the test unless every origin was left as often as entered.
-func placesAreBack(t testing.TB, b *Balancer) {
+func wantSessionsReleased(t testing.TB, b *Balancer) {
 	t.Helper()
 	for _, o := range b.all() {
 		proxytest.WaitFor(t, "places at origin "+o.name+" are given back, once", func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
-			return o.sessions%aRank == 0
+			return o.sessions%loadStep == 0
 		})
 	}
 }
 
-func TestHTTPPlacesAreGivenBack(t *testing.T) {
+func TestHTTPSessionsAreReleased(t *testing.T) {
 	long := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
 	defer long.Close()
-	b := webBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", long.URL)
+	b := httpBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", long.URL)
 	proxytest.Background(t, b.Run)
 	f := func(end func(io.ReadCloser)) {
 		t.Helper()
@@ -214,15 +214,15 @@ func TestHTTPPlacesAreGivenBack(t *testing.T) {
 		}
 		o := b.all()[1]
 		b.mu.Lock()
-		if o.sessions%aRank != 1 {
+		if o.sessions%loadStep != 1 {
 			t.Errorf("%d places are taken while the body is read", o.sessions)
 		}
 		b.mu.Unlock()
 		end(res.Body)
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 		res.Body.Close()
 		res.Body.Close()
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 	}
 	f(func(r io.ReadCloser) { _, _ = io.Copy(io.Discard, r) })
 	f(func(r io.ReadCloser) { r.Close() })
@@ -233,7 +233,7 @@ func TestHTTPHeadersForTheOrigin(t *testing.T) {
 	var host string
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got, host = r.Header, r.Host }))
 	defer s.Close()
-	b := webBalancer(t, "-origin", s.URL)
+	b := httpBalancer(t, "-origin", s.URL)
 	proxytest.Background(t, b.Run)
 	f := func(preserve bool, header http.Header, wantHost string) {
 		t.Helper()
@@ -261,7 +261,7 @@ func TestHTTPHeadersForTheOrigin(t *testing.T) {
 // Two origins never share a connection, and each keeps its own.
 func TestHTTPPools(t *testing.T) {
 	one, two := httpOrigin(t), httpOrigin(t)
-	b := webBalancer(t, "-origin", one.URL, "-origin", two.URL)
+	b := httpBalancer(t, "-origin", one.URL, "-origin", two.URL)
 	proxytest.Background(t, b.Run)
 	for range 5 {
 		for _, s := range []*httptest.Server{one, two} {
@@ -278,8 +278,8 @@ func TestHTTPPools(t *testing.T) {
 }
 
 func TestHTTPNoOrigin(t *testing.T) {
-	b := webBalancer(t, "-origin", "rtsp://127.0.0.1", "-splitter.source", "/cam=rtsp://127.0.0.1")
-	body := &closed{Reader: strings.NewReader("x")}
+	b := httpBalancer(t, "-origin", "rtsp://127.0.0.1", "-splitter.source", "/cam=rtsp://127.0.0.1")
+	body := &closeCounter{Reader: strings.NewReader("x")}
 	_, err := b.RoundTrip(newRequest(t, http.MethodPost, "/cam", body))
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 	if n := body.n.Load(); n != 1 {
@@ -288,7 +288,7 @@ func TestHTTPNoOrigin(t *testing.T) {
 }
 
 func TestHTTPAllDown(t *testing.T) {
-	b := webBalancer(t, "-origin", "http://u:s3cr@"+proxytest.ClosedAddr(t), "-origin", "https://u:s3cr@"+proxytest.ClosedAddr(t))
+	b := httpBalancer(t, "-origin", "http://u:s3cr@"+proxytest.ClosedAddr(t), "-origin", "https://u:s3cr@"+proxytest.ClosedAddr(t))
 	_, err := b.RoundTrip(newRequest(t, http.MethodGet, "/x", nil))
 	if r := wantRefusal(t, err, proxy.OriginDown, 5*time.Second); strings.Contains(r.Error(), "s3cr") || strings.Count(r.Error(), "origin 127") != 2 {
 		t.Errorf("error = %q, want both origins and no secret", r)
@@ -298,7 +298,7 @@ func TestHTTPAllDown(t *testing.T) {
 func TestHTTPDeadline(t *testing.T) {
 	f := func(what string, dial func(context.Context, string, string) (net.Conn, error), origin string) {
 		t.Helper()
-		b := webBalancer(t, "-origin", origin, "-origin", "http://"+proxytest.ClosedAddr(t))
+		b := httpBalancer(t, "-origin", origin, "-origin", "http://"+proxytest.ClosedAddr(t))
 		if dial != nil {
 			b.Dial = dial
 		}
@@ -322,7 +322,7 @@ func TestHTTPDeadline(t *testing.T) {
 
 func TestHTTPViewerLeaves(t *testing.T) {
 	mute, conns := proxytest.Listen(t, "127.0.0.1")
-	b := webBalancer(t, "-origin", "http://"+mute)
+	b := httpBalancer(t, "-origin", "http://"+mute)
 	proxytest.Background(t, b.Run)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {

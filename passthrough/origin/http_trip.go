@@ -12,11 +12,11 @@ import (
 
 // worthAnother reports whether another origin may know better than an answer
 // says. 501 and others are about the request.
-func worthAnother(req *http.Request, res *http.Response) bool {
-	return (req.Method == http.MethodGet || req.Method == http.MethodHead) && unwell(res.StatusCode)
+func shouldRetry(req *http.Request, res *http.Response) bool {
+	return (req.Method == http.MethodGet || req.Method == http.MethodHead) && isServerFailure(res.StatusCode)
 }
 
-func unwell(code int) bool {
+func isServerFailure(code int) bool {
 	switch code {
 	case http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
@@ -25,66 +25,66 @@ func unwell(code int) bool {
 }
 
 // A trip is one request on its way to one origin after the other.
-type trip struct {
+type retryRequest struct {
 	b    *Balancer
 	req  *http.Request
-	body *heldBody
+	body *retryableBody
 
-	pool   *pool   // of those who may be asked for the same; nil if nobody else may
-	stream *stream // nil if its origins are not compared
-	wait   wait    // for the next answer
+	pool    *pool          // of those who may be asked for the same; nil if nobody else may
+	stream  *streamRequest // nil if its origins are not compared
+	timeout headerTimeout  // for the next answer
 
-	limit time.Duration // until an origin's header; 0 for none
-	began time.Time
+	hardTimeout time.Duration // until an origin's header; 0 for none
+	start       time.Time
 
 	mirrored bool // there are others who may have the same file
 
-	record record
-	spare  *http.Response // the best of those that were passed over
-	paid   int            // for how many origins that were asked for a file which others have not
+	log      attemptLog
+	fallback *http.Response // the best of those that were passed over
+	spent    int            // for how many origins that were asked for a file which others have not
 }
 
 // A record is which origins were asked, and what went wrong.
-type record struct {
-	asked  []*origin
-	unwell []*origin // that gave bad answers
+type attemptLog struct {
+	tried  []*origin
+	failed []*origin // that gave bad answers
 	errs   []error
 }
 
-func (r *record) add(more record) {
-	r.asked = append(r.asked, more.asked...)
-	r.unwell = append(r.unwell, more.unwell...)
+func (r *attemptLog) add(more attemptLog) {
+	r.tried = append(r.tried, more.tried...)
+	r.failed = append(r.failed, more.failed...)
 	r.errs = append(r.errs, more.errs...)
 }
 
-func (t *trip) ask(o *origin) (*http.Response, error) {
-	out := t.b.outgoing(t.req, o)
+func (rr *retryRequest) attempt(o *origin) (*http.Response, error) {
+	out := rr.b.originRequest(rr.req, o)
 	var err error
-	if out.Body, err = t.body.next(t.req.GetBody); err != nil {
-		t.record.errs = append(t.record.errs, err)
+	if out.Body, err = rr.body.next(rr.req.GetBody); err != nil {
+		rr.log.errs = append(rr.log.errs, err)
 		return nil, err
 	}
-	t.record.asked = append(t.record.asked, o)
-	t.withoutDelta(o, out)
-	res, err := t.send(o, out, t.wait)
+	rr.log.tried = append(rr.log.tried, o)
+	rr.dropSkipDirective(o, out)
+	res, err := rr.send(o, out, rr.timeout)
 	if err != nil {
-		t.record.errs = append(t.record.errs, err)
+		rr.log.errs = append(rr.log.errs, err)
 	}
 	return res, err
 }
 
 // send asks an origin; two may be asked at once.
-func (t *trip) send(o *origin, out *http.Request, w wait) (*http.Response, error) {
+func (rr *retryRequest) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
 	began := time.Now()
-	w.limit = t.limit
-	res, err := t.b.ask(o, out, w)
+	w.hard = rr.hardTimeout
+	res, err := rr.b.send(o, out, w)
 	if err != nil {
 		return nil, err
 	}
-	if t.stream == nil || !t.stream.blocks {
-		o.answers.note(time.Since(began))
+	if rr.stream == nil || !rr.stream.blocking {
+		o.headerLatency.observe(time.Since(began))
 	}
-	if err := t.read(o, out, res, w.most > 0); err != nil {
+	if err := rr.scanResponse(o, out, res, w.soft > 0); err != nil {
 		return nil, err
 	}
 	return res, nil
@@ -92,95 +92,95 @@ func (t *trip) send(o *origin, out *http.Request, w wait) (*http.Response, error
 
 // seeks reports whether another origin is asked for the file of which a piece is wanted, since
 // this one has another, or none. What is not found is paid for.
-func (t *trip) seeks(res *http.Response) bool {
-	if t.pool == nil || !another(t.req, res) || !t.b.memory.spend(t.pool, time.Now()) {
+func (rr *retryRequest) seeksOtherVersion(res *http.Response) bool {
+	if rr.pool == nil || !isOtherVersion(rr.req, res) || !rr.b.streams.spend(rr.pool, time.Now()) {
 		return false
 	}
-	t.paid++
+	rr.spent++
 	return true
 }
 
 // What an answer is worth, the least first.
 const (
-	anError = iota // of the origin's own
-	aWord          // about what is asked for: that there is none
-	aFile
+	rankServerError = iota // of the origin's own
+	rankClientError        // about what is asked for: that there is none
+	rankSuccess
 )
 
-func worth(res *http.Response) int {
+func responseRank(res *http.Response) int {
 	switch {
 	case res.StatusCode < http.StatusBadRequest:
-		return aFile
-	case !unwell(res.StatusCode):
-		return aWord
+		return rankSuccess
+	case !isServerFailure(res.StatusCode):
+		return rankClientError
 	}
-	return anError
+	return rankServerError
 }
 
 // setAside keeps an answer for want of a better one, unless there is a better one already. Where
 // nobody has the file that is read, its reader gets another one from the beginning.
-func (t *trip) setAside(res *http.Response) {
-	if t.outdone(res) {
+func (rr *retryRequest) keepFallback(res *http.Response) {
+	if rr.discardIfWorse(res) {
 		return
 	}
-	t.drop()
-	t.spare = res
+	rr.closeFallback()
+	rr.fallback = res
 }
 
 // outdone reports whether an answer is worse than what was set aside: then nobody reads it.
-func (t *trip) outdone(res *http.Response) bool {
-	if t.spare == nil || worth(t.spare) <= worth(res) {
+func (rr *retryRequest) discardIfWorse(res *http.Response) bool {
+	if rr.fallback == nil || responseRank(rr.fallback) <= responseRank(res) {
 		return false
 	}
 	res.Body.Close() //nolint:errcheck // nobody reads it
 	return true
 }
 
-func (t *trip) drop() {
-	if t.spare != nil {
-		t.spare.Body.Close() //nolint:errcheck // nobody reads it
+func (rr *retryRequest) closeFallback() {
+	if rr.fallback != nil {
+		rr.fallback.Body.Close() //nolint:errcheck // nobody reads it
 	}
 }
 
 // answered ends the trip with the answer of o. Bad answers count against their
 // origins only now that another has done better: else a viewer with a path that no
 // origin can serve could have all of them ejected.
-func (t *trip) answered(o *origin, res *http.Response, q query) *http.Response {
-	t.drop()
-	if t.paid > 0 && !another(t.req, res) { // what is found costs nothing
-		t.b.memory.give(t.pool, float64(t.paid), time.Now())
+func (rr *retryRequest) finish(o *origin, res *http.Response, q originQuery) *http.Response {
+	rr.closeFallback()
+	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // what is found costs nothing
+		rr.b.streams.credit(rr.pool, float64(rr.spent), time.Now())
 	}
-	if !unwell(res.StatusCode) {
-		t.b.worked(o)
-		for _, bad := range t.record.unwell {
-			t.b.failed(bad, errUnwell)
+	if !isServerFailure(res.StatusCode) {
+		rr.b.recordSuccess(o)
+		for _, bad := range rr.log.failed {
+			rr.b.recordFailure(bad, errServerFailure)
 		}
 	}
-	if t.mirrored {
-		t.b.memory.reads(t.req, res, o)
+	if rr.mirrored {
+		rr.b.streams.recordDownload(rr.req, res, o)
 	}
-	resumable(t.b, t.req, o, res, q)
-	if t.mirrored && t.stream == nil {
-		t.b.memory.sniff(t.req.URL.Path, res)
+	makeResumable(rr.b, rr.req, o, res, q)
+	if rr.mirrored && rr.stream == nil {
+		rr.b.streams.sniff(rr.req.URL.Path, res)
 	}
 	return res
 }
 
-var errUnwell = errors.New("answers with an error where others do not")
+var errServerFailure = errors.New("answers with an error where others do not")
 
 // repeatable reports whether another origin may be asked after err.
-func (t *trip) repeatable(err error) bool {
+func (rr *retryRequest) canRetry(err error) bool {
 	var dial *dialError
 	var refused *proxy.Refusal
 	switch {
 	case errors.As(err, &dial):
-		return t.body.fresh() || t.req.GetBody != nil
+		return rr.body.isUnread() || rr.req.GetBody != nil
 	case errors.As(err, &refused): // the viewer's fault
 		return false
-	case saidNothing(err): // it may still be at work on what it was asked to do
-		return t.req.Method == http.MethodGet || t.req.Method == http.MethodHead
-	case t.body.empty() || t.req.GetBody != nil:
-		return idempotent[t.req.Method]
+	case isTimeout(err): // it may still be at work on what it was asked to do
+		return rr.req.Method == http.MethodGet || rr.req.Method == http.MethodHead
+	case rr.body.isEmpty() || rr.req.GetBody != nil:
+		return idempotent[rr.req.Method]
 	}
 	return false
 }
@@ -192,27 +192,27 @@ var idempotent = map[string]bool{
 }
 
 // failed ends a trip without a good answer.
-func (t *trip) failed() (*http.Response, error) {
-	if t.spare != nil {
-		return t.spare, nil
+func (rr *retryRequest) giveUp() (*http.Response, error) {
+	if rr.fallback != nil {
+		return rr.fallback, nil
 	}
-	ctx, err := t.req.Context(), errors.Join(t.record.errs...)
+	ctx, err := rr.req.Context(), errors.Join(rr.log.errs...)
 	var refused *proxy.Refusal
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return nil, ctx.Err() // nobody is left to be told
 	case errors.As(err, &refused):
 		return nil, refused
-	case ctx.Err() != nil || slices.ContainsFunc(t.record.errs, saidNothing):
+	case ctx.Err() != nil || slices.ContainsFunc(rr.log.errs, isTimeout):
 		return nil, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: err}
-	case slices.ContainsFunc(t.record.errs, dialed):
+	case slices.ContainsFunc(rr.log.errs, isAfterDial):
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, RetryAfter: retryAfter, Err: err}
 	}
-	return nil, refusal(ctx, t.record.errs)
+	return nil, dialRefusal(ctx, rr.log.errs)
 }
 
 // dialed reports whether an error came after the dial.
-func dialed(err error) bool {
+func isAfterDial(err error) bool {
 	var dial *dialError
 	return !errors.As(err, &dial)
 }

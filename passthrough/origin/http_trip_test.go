@@ -16,7 +16,7 @@ import (
 )
 
 // hangsUp reads requests and hangs up, and counts them.
-func hangsUp(t testing.TB) (url string, asked *atomic.Int32) {
+func closingOrigin(t testing.TB) (url string, asked *atomic.Int32) {
 	t.Helper()
 	asked = new(atomic.Int32)
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -30,13 +30,13 @@ func hangsUp(t testing.TB) (url string, asked *atomic.Int32) {
 
 // An origin that hangs up may have acted: another is asked only for what may be
 // repeated.
-func TestHTTPAnswerLost(t *testing.T) {
-	bad, _ := hangsUp(t)
-	b := webBalancer(t, "-origin", bad, "-origin", httpOrigin(t).URL)
+func TestHTTPResponseLost(t *testing.T) {
+	bad, _ := closingOrigin(t)
+	b := httpBalancer(t, "-origin", bad, "-origin", httpOrigin(t).URL)
 	proxytest.Background(t, b.Run)
 	f := func(method string, body io.Reader, want string) {
 		t.Helper()
-		forget(b)
+		resetHealth(b)
 		res, err := b.RoundTrip(newRequest(t, method, "/x", body))
 		if err != nil {
 			if want != "" {
@@ -63,8 +63,8 @@ func TestHTTPAnswerLost(t *testing.T) {
 }
 
 func TestHTTPBodyCannotBeRewound(t *testing.T) {
-	bad, _ := hangsUp(t)
-	b := webBalancer(t, "-origin", bad, "-origin", httpOrigin(t).URL)
+	bad, _ := closingOrigin(t)
+	b := httpBalancer(t, "-origin", bad, "-origin", httpOrigin(t).URL)
 	proxytest.Background(t, b.Run)
 	req := newRequest(t, http.MethodPut, "/x", noRewind{strings.NewReader("x")})
 	broken := errors.New("broken")
@@ -75,7 +75,7 @@ func TestHTTPBodyCannotBeRewound(t *testing.T) {
 }
 
 // answers returns an origin that gives one status to everything.
-func answers(t testing.TB, code int, header ...string) string {
+func fixedStatusOrigin(t testing.TB, code int, header ...string) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for i := 0; i < len(header); i += 2 {
@@ -89,7 +89,7 @@ func answers(t testing.TB, code int, header ...string) string {
 }
 
 // charges are the failures that the origins are charged with, in order.
-func charges(b *Balancer) (failed []int) {
+func failureCounts(b *Balancer) (failed []int) {
 	for _, o := range b.all() {
 		b.mu.Lock()
 		failed = append(failed, o.health.Strikes)
@@ -98,14 +98,14 @@ func charges(b *Balancer) (failed []int) {
 	return failed
 }
 
-func TestHTTPBadAnswers(t *testing.T) {
+func TestHTTPServerErrors(t *testing.T) {
 	f := func(method string, want int, failed []int, codes ...int) {
 		t.Helper()
 		var args []string
 		for _, code := range codes {
-			args = append(args, "-origin", answers(t, code))
+			args = append(args, "-origin", fixedStatusOrigin(t, code))
 		}
-		b := webBalancer(t, args...)
+		b := httpBalancer(t, args...)
 		proxytest.Background(t, b.Run)
 		res, err := b.RoundTrip(newRequest(t, method, "/x", nil))
 		if err != nil {
@@ -114,10 +114,10 @@ func TestHTTPBadAnswers(t *testing.T) {
 		if body, err := io.ReadAll(res.Body); res.StatusCode != want || err != nil || method != "HEAD" && string(body) != http.StatusText(want) {
 			t.Errorf("%s %v: %d %q, %v, want %d", method, codes, res.StatusCode, body, err, want)
 		}
-		if got := charges(b); !slices.Equal(got, failed) {
+		if got := failureCounts(b); !slices.Equal(got, failed) {
 			t.Errorf("%s %v: %v failed, want %v", method, codes, got, failed)
 		}
-		placesAreBack(t, b)
+		wantSessionsReleased(t, b)
 	}
 	f("GET", 200, []int{1, 0}, 503, 200)
 	f("HEAD", 200, []int{1, 1, 0}, 502, 504, 200)
@@ -131,8 +131,8 @@ func TestHTTPBadAnswers(t *testing.T) {
 }
 
 // A bad answer is better than none.
-func TestHTTPBadAnswerAndNone(t *testing.T) {
-	b := webBalancer(t, "-origin", answers(t, 503, "Retry-After", "7"), "-origin", "http://"+proxytest.ClosedAddr(t))
+func TestHTTPServerErrorBeatsNoResponse(t *testing.T) {
+	b := httpBalancer(t, "-origin", fixedStatusOrigin(t, 503, "Retry-After", "7"), "-origin", "http://"+proxytest.ClosedAddr(t))
 	proxytest.Background(t, b.Run)
 	res, err := b.RoundTrip(newRequest(t, "GET", "/x", nil))
 	if err != nil {

@@ -23,7 +23,7 @@ func TestScrapeWithThousandsOfSources(t *testing.T) {
 	}
 	b := NewBalancer(o, prometheus.NewRegistry(), zap.NewNop())
 	metrics, n := make(chan prometheus.Metric), 0
-	go func() { (&named{b: b}).Collect(metrics); close(metrics) }()
+	go func() { (&originCollector{b: b}).Collect(metrics); close(metrics) }()
 	for range metrics {
 		b.Ping()
 		b.Gone("cam4999.example:554")
@@ -36,54 +36,54 @@ func TestScrapeWithThousandsOfSources(t *testing.T) {
 
 func TestErrorTextIsBounded(t *testing.T) {
 	b := balancer(t, "-origin", "http://a")
-	b.failed(b.all()[0], errors.New(strings.Repeat("x", 2*maxErrorLen)))
+	b.recordFailure(b.all()[0], errors.New(strings.Repeat("x", 2*maxErrorLen)))
 	if n := len(status(b)[0].LastError); n != maxErrorLen {
 		t.Errorf("kept %d bytes, want %d", n, maxErrorLen)
 	}
 }
 
 func TestPlaylistCacheIsBounded(t *testing.T) {
-	m := newStreamMemory(prometheus.NewRegistry())
-	m.keep(&stream{text: 1}, lastPlaylist{text: make([]byte, maxLastText+1)})
+	m := newStreamTracker(prometheus.NewRegistry())
+	m.cachePlaylist(&streamRequest{cacheID: 1}, cachedPlaylist{text: make([]byte, maxCachedPlaylistBytes+1)})
 	if m.lastPlaylists.Len() != 0 {
 		t.Error("kept an oversized playlist")
 	}
-	for i := range uint64(2 * maxLastPlaylists) {
-		m.keep(&stream{text: i + 1}, lastPlaylist{})
+	for i := range uint64(2 * maxCachedPlaylists) {
+		m.cachePlaylist(&streamRequest{cacheID: i + 1}, cachedPlaylist{})
 	}
-	if n := m.lastPlaylists.Len(); n != maxLastPlaylists {
-		t.Errorf("kept %d playlists, want %d", n, maxLastPlaylists)
+	if n := m.lastPlaylists.Len(); n != maxCachedPlaylists {
+		t.Errorf("kept %d playlists, want %d", n, maxCachedPlaylists)
 	}
 }
 
 func TestPathTablesAreBounded(t *testing.T) {
 	var args []string
-	for i := range few + 1 {
+	for i := range sampleSize + 1 {
 		args = append(args, "-origin", fmt.Sprintf("http://o%d", i))
 	}
 	b := balancer(t, args...)
-	m, p := b.memory, b.directory.pools[0]
+	m, p := b.streams, b.table.pools[0]
 	for i := range maxMirrors + 1 {
 		req := newRequest(t, http.MethodGet, fmt.Sprint("/file", i), nil)
 		res := &http.Response{StatusCode: 200, ContentLength: 8, Header: http.Header{"Etag": {`"1"`}},
 			Body: io.NopCloser(strings.NewReader("#EXTM3U\n"))}
-		m.reads(req, res, b.all()[0])
+		m.recordDownload(req, res, b.all()[0])
 		m.sniff(req.URL.Path, res)
 		io.Copy(io.Discard, res.Body) //nolint:errcheck // reads from memory
-		p.near(req.URL.Path)
+		p.sampleByKey(req.URL.Path)
 	}
-	if m.mirrors.Len() != maxMirrors || m.playlists.Len() != maxMarks || p.roll.nearest.Len() != maxNearest {
-		t.Errorf("table sizes: %d, %d, %d", m.mirrors.Len(), m.playlists.Len(), p.roll.nearest.Len())
+	if m.mirrors.Len() != maxMirrors || m.playlists.Len() != maxStreamEntries || p.index.nearest.Len() != maxRendezvousKeys {
+		t.Errorf("table sizes: %d, %d, %d", m.mirrors.Len(), m.playlists.Len(), p.index.nearest.Len())
 	}
 }
 
 func TestInvalidDiscoveriesAreBounded(t *testing.T) {
 	b := balancer(t)
 	var found []report.Found
-	for i := range maxUnfit + 1 {
+	for i := range maxInvalidURLs + 1 {
 		found = append(found, report.Found{URL: fmt.Sprintf("rtsp://name%d", i)})
 	}
-	if b.Discover(found); len(b.unfit) != maxUnfit {
-		t.Errorf("%d URLs are remembered, want %d", len(b.unfit), maxUnfit)
+	if b.Discover(found); len(b.invalid) != maxInvalidURLs {
+		t.Errorf("%d URLs are remembered, want %d", len(b.invalid), maxInvalidURLs)
 	}
 }

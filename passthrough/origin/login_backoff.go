@@ -66,10 +66,12 @@ func (l *loginBackoff) finish(path uint64, accepted bool, now time.Time) {
 }
 
 // hasCredentials reports whether the edge logs in to the origin.
-func (s *site) hasCredentials() bool { return s.url.User != nil || s.header["Authorization"] != nil }
+func (s *originConfig) hasCredentials() bool {
+	return s.url.User != nil || s.header["Authorization"] != nil
+}
 
 // loginKey returns the key of path in loginBackoff.paths.
-func (b *Balancer) loginKey(path string) uint64 { return b.memory.id(nameIn{path: path}) }
+func (b *Balancer) loginKey(path string) uint64 { return b.streams.id(resourceKey{path: path}) }
 
 // beginLogin removes from origins those at which a login for path has to wait, and records an attempt at the first of
 // the rest. It returns a refusal if none is left.
@@ -125,9 +127,9 @@ func (b *Balancer) finishProbeLogin(o *origin, err error) {
 	case err == nil:
 		l.probeDelay = 0
 	case health.IsAuthFailure(err) && o.hasCredentials():
-		l.probeDelay = min(max(loginRetryDelay, 2*l.probeDelay), loginRefused)
+		l.probeDelay = min(max(loginRetryDelay, 2*l.probeDelay), rejectedLoginInterval)
 		if o.source != "" {
-			l.probeDelay = loginRefused
+			l.probeDelay = rejectedLoginInterval
 		}
 		l.probeErr, l.probeRetryAt = err, time.Now().Add(l.probeDelay)
 	}

@@ -97,7 +97,7 @@ func TestHTTPProbesBackOffAfterRejectedLogin(t *testing.T) {
 
 func TestDescribeProbeBacksOffAfterRejectedLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s#probe=describe"), &camera{}
+		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s#probe=describe"), &fakeCamera{}
 		cam.password.Store("new")
 		b.Dial = cam.dial
 		proxytest.Background(t, b.Run)
@@ -116,14 +116,14 @@ func TestDescribeProbeBacksOffAfterRejectedLogin(t *testing.T) {
 // While pulls keep failing with a wrong password, probes add no failed logins of their own.
 func TestProbesAddNoLoginsToRejectedPulls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s"), &camera{}
+		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s"), &fakeCamera{}
 		cam.password.Store("new")
 		b.Dial = cam.dial
 		proxytest.Background(t, b.Run)
 		o := b.all()[0]
 		for range 60 {
 			time.Sleep(10 * time.Second)
-			link := b.link(nil, o.enter(), o, "/cam")
+			link := b.newLink(nil, o.acquire(), o, "/cam")
 			link.Fail(&proxy.Refusal{Reason: proxy.OriginRefused})
 			time.Sleep(time.Second)
 			link.Close()

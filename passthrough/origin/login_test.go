@@ -21,13 +21,13 @@ import (
 )
 
 // A camera answers OPTIONS to everybody, and DESCRIBE to those who know its password.
-type camera struct {
+type fakeCamera struct {
 	password atomic.Value // a string
 	asked    atomic.Int64 // DESCRIBEs
 	off      atomic.Bool
 }
 
-func (c *camera) dial(context.Context, string, string) (net.Conn, error) {
+func (c *fakeCamera) dial(context.Context, string, string) (net.Conn, error) {
 	if c.off.Load() {
 		return nil, errors.New("no route")
 	}
@@ -36,7 +36,7 @@ func (c *camera) dial(context.Context, string, string) (net.Conn, error) {
 	return near, nil
 }
 
-func (c *camera) serve(conn net.Conn) {
+func (c *fakeCamera) serve(conn net.Conn) {
 	defer conn.Close()
 	for in := wire.NewReader(bufio.NewReader(conn)); ; {
 		msg, err := in.Next()
@@ -63,7 +63,7 @@ func (c *camera) serve(conn net.Conn) {
 }
 
 // gathered are the values of a metric by the source they are of.
-func gathered(t *testing.T, reg prometheus.Gatherer, name string) map[string]float64 {
+func gaugesBySource(t *testing.T, reg prometheus.Gatherer, name string) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
 	proxytest.Must(t, err)
@@ -85,7 +85,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
 		reg := prometheus.NewPedanticRegistry()
 		b := NewBalancer(parse(t, "-splitter.source", "/cam/7=rtsp://admin:old@192.0.2.7/s"), reg, zap.New(core))
-		cam := &camera{}
+		cam := &fakeCamera{}
 		cam.password.Store("new")
 		b.Dial = cam.dial
 		proxytest.Background(t, b.Run)
@@ -98,10 +98,10 @@ func TestSourceRefusesPassword(t *testing.T) {
 			if err := b.Ready(); (err != nil) != (trouble != "") || err != nil && !strings.Contains(err.Error(), "source /cam/7 (192.0.2.7:554) refuses the password") {
 				t.Errorf("Ready() = %v", err)
 			}
-			if got := gathered(t, reg, "weir_passthrough_origin_up")["/cam/7"]; got != up {
+			if got := gaugesBySource(t, reg, "weir_passthrough_origin_up")["/cam/7"]; got != up {
 				t.Errorf("up is %v, want %v", got, up)
 			}
-			if got := gathered(t, reg, "weir_passthrough_origin_password_refused")["/cam/7"]; got != refused {
+			if got := gaugesBySource(t, reg, "weir_passthrough_origin_password_refused")["/cam/7"]; got != refused {
 				t.Errorf("password_refused is %v, want %v", got, refused)
 			}
 		}
@@ -123,7 +123,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 			t.Error("a camera that has come back is not asked")
 		}
 		cam.password.Store("old")
-		time.Sleep(loginRefused + 10*time.Second)
+		time.Sleep(rejectedLoginInterval + 10*time.Second)
 		f("", 1, 0)
 		if logs.FilterMessage("source gives the stream").Len() != 1 {
 			t.Error("the log does not say that all is well again")
@@ -132,17 +132,17 @@ func TestSourceRefusesPassword(t *testing.T) {
 }
 
 // A mistyped path shows as a wrong password does, and a source whose URL was put right is asked with the next probe.
-func TestSourceIsPutRight(t *testing.T) {
+func TestCorrectedSourceRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := func(url string) Options { return parse(t, "-splitter.source", "/cam/7="+url) }
 		b := NewBalancer(source("rtsp://admin:new@192.0.2.7/S"), prometheus.NewRegistry(), zap.NewNop())
-		cam := &camera{}
+		cam := &fakeCamera{}
 		cam.password.Store("new")
 		b.Dial = cam.dial
 		proxytest.Background(t, b.Run)
 		f := func(trouble string) {
 			t.Helper()
-			time.Sleep(loginAbsent + 6*time.Second)
+			time.Sleep(missingStreamInterval + 6*time.Second)
 			if got := status(b)[0].Trouble; got != trouble {
 				t.Errorf("trouble is %q, want %q", got, trouble)
 			}
@@ -164,9 +164,9 @@ func TestOriginDownIsAWarning(t *testing.T) {
 	f := func(err error, up float64) {
 		t.Helper()
 		for range 3 {
-			b.probed(b.all()[0], err, true, time.Millisecond)
+			b.recordProbe(b.all()[0], err, true, time.Millisecond)
 		}
-		if got := gathered(t, reg, "weir_passthrough_origin_up"); len(got) != 2 || got[""] != up || got["/cam"] != 1 {
+		if got := gaugesBySource(t, reg, "weir_passthrough_origin_up"); len(got) != 2 || got[""] != up || got["/cam"] != 1 {
 			t.Errorf("up is %v, want %v for the origin", got, up)
 		}
 	}

@@ -26,10 +26,10 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 		probeFailures: counter("probe_failures", "Probes of origins that failed."),
 		ejections:     counter("ejections", "Times an origin got no viewers for a while because it had let some down."),
 	}
-	reg.MustRegister(&named{b: b})
+	reg.MustRegister(&originCollector{b: b})
 	for _, state := range []string{health.Idle, health.Up, health.Down, health.Ejected} {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origins", Help: "Origins by what is believed of them.",
-			ConstLabels: prometheus.Labels{"state": state}}, func() float64 { return float64(b.count(state)) }))
+			ConstLabels: prometheus.Labels{"state": state}}, func() float64 { return float64(b.countInState(state)) }))
 	}
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_resumed_total", Help: "HTTP bodies that went on with another origin, or the same anew."},
 		func() float64 { return float64(b.resumed.Load()) }))
@@ -39,7 +39,7 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 }
 
 // count returns how many origins are in a state.
-func (b *Balancer) count(state string) (n int) {
+func (b *Balancer) countInState(state string) (n int) {
 	all := b.all()
 	b.mu.Lock()
 	defer b.mu.Unlock()

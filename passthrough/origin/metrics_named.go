@@ -10,9 +10,9 @@ import (
 
 // named are the metrics that name origins. Configured ones always have their name, also while they are
 // dead; those that were discovered get one as proxy.Names gives them. All addresses of a name are one.
-type named struct {
-	b     *Balancer
-	finds proxy.Names
+type originCollector struct {
+	b               *Balancer
+	discoveredNames proxy.Names
 }
 
 func originDesc(name, help string) *prometheus.Desc {
@@ -20,56 +20,56 @@ func originDesc(name, help string) *prometheus.Desc {
 }
 
 var (
-	originUp      = originDesc("up", "1 while an origin can be used or drains, 0 while it is down, ejected, or gives no stream. source is the path of a -splitter.source.")
-	originInUse   = originDesc("in_use", "Sessions and requests in progress at an origin.")
-	originRefuses = originDesc("password_refused", "1 while a -splitter.source refuses the edge's password.")
+	originUp       = originDesc("up", "1 while an origin can be used or drains, 0 while it is down, ejected, or gives no stream. source is the path of a -splitter.source.")
+	originInUse    = originDesc("in_use", "Sessions and requests in progress at an origin.")
+	originRejected = originDesc("password_refused", "1 while a -splitter.source refuses the edge's password.")
 )
 
 // A label is what tells origins apart in metrics.
-type label struct{ origin, source string }
+type originLabels struct{ origin, source string }
 
 // A sum is what all origins of a label are together.
-type sum struct {
-	up, refuses float64
-	inUse       int
+type originTotals struct {
+	up, rejected float64
+	inUse        int
 }
 
 // Describe implements prometheus.Collector.
-func (n *named) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{originUp, originInUse, originRefuses} {
+func (c *originCollector) Describe(to chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{originUp, originInUse, originRejected} {
 		to <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (n *named) Collect(to chan<- prometheus.Metric) {
-	for l, s := range n.sums() {
+func (c *originCollector) Collect(to chan<- prometheus.Metric) {
+	for l, s := range c.sums() {
 		gauge := func(d *prometheus.Desc, value float64) {
 			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, l.origin, l.source)
 		}
 		gauge(originUp, s.up)
 		gauge(originInUse, float64(s.inUse))
 		if l.source != "" {
-			gauge(originRefuses, s.refuses)
+			gauge(originRejected, s.rejected)
 		}
 	}
 }
 
-func (n *named) sums() map[label]*sum {
-	sums := map[label]*sum{}
-	n.b.mu.Lock()
-	defer n.b.mu.Unlock()
-	for _, site := range n.b.directory.sites {
-		l := label{site.name, site.source}
-		if site.found {
-			l.origin = n.finds.Of(site.name)
+func (c *originCollector) sums() map[originLabels]*originTotals {
+	sums := map[originLabels]*originTotals{}
+	c.b.mu.Lock()
+	defer c.b.mu.Unlock()
+	for _, site := range c.b.table.sites {
+		l := originLabels{site.name, site.source}
+		if site.discovered {
+			l.origin = c.discoveredNames.Of(site.name)
 		}
 		s := sums[l]
 		if s == nil {
-			s = &sum{}
+			s = &originTotals{}
 			sums[l] = s
 		}
-		for _, o := range n.b.directory.origins[site] {
+		for _, o := range c.b.table.origins[site] {
 			s.add(o)
 		}
 	}
@@ -77,14 +77,14 @@ func (n *named) sums() map[label]*sum {
 }
 
 // add is called with the balancer's lock held.
-func (s *sum) add(o *origin) {
+func (s *originTotals) add(o *origin) {
 	o.health.EndEjection(time.Now())
 	s.inUse += o.sessions
 	switch {
-	case o.login.refused():
-		s.refuses = 1
-	case o.login.fails():
-	case o.usable(), o.health.Usable() && o.word.leaves(): // work on an origin is no alarm
+	case o.login.isRejected():
+		s.rejected = 1
+	case o.login.isFailing():
+	case o.isUsable(), o.health.Usable() && o.agent.isDraining(): // work on an origin is no alarm
 		s.up = 1
 	}
 }

@@ -13,69 +13,69 @@ import (
 
 // dialed takes note of a viewer's dial. decisive is false where a failure may not
 // be the origin's: it is then looked at, but not taken down.
-func (b *Balancer) dialed(o *origin, err error, decisive bool) {
-	b.met.dials.Inc()
-	b.observe(o, err, func(now time.Time) {
+func (b *Balancer) recordDial(o *origin, err error, decisive bool) {
+	b.metrics.dials.Inc()
+	b.updateState(o, err, func(now time.Time) {
 		o.dials++
 		o.lastDial = now
 		switch {
 		case err == nil:
 			o.health.DialWorked(now)
 		case decisive:
-			o.health.DialFailed(now, b.probing && o.probed())
+			o.health.DialFailed(now, b.probing && o.isProbed())
 		}
 		if err != nil {
 			o.failures++
 		}
 	})
 	if err != nil {
-		b.met.dialFailures.Inc()
-		o.askForProbe()
+		b.metrics.dialFailures.Inc()
+		o.requestProbe()
 	}
 }
 
 // failed takes note that an origin that could be dialed let a viewer down: it
 // reset, went silent, answered 5xx. Dials that failed are noted by connect, and a
 // viewer who left is no failure.
-func (b *Balancer) failed(o *origin, err error) {
+func (b *Balancer) recordFailure(o *origin, err error) {
 	var dial *dialError
-	if err == nil || errors.As(err, &dial) || errors.Is(err, context.Canceled) || b.doubtLogin(o, err) {
+	if err == nil || errors.As(err, &dial) || errors.Is(err, context.Canceled) || b.handleRejection(o, err) {
 		return
 	}
 	ejected := false
-	text := b.observe(o, err, func(now time.Time) {
-		ejected = o.health.Failed(now, o.sessions-int(o.awaited.Load()), b.mayEject(o, now))
+	text := b.updateState(o, err, func(now time.Time) {
+		ejected = o.health.Failed(now, o.sessions-int(o.awaitingHeader.Load()), b.canEject(o, now))
 		if ejected {
 			o.ejects++
 		}
 	})
 	b.log.Debug("origin failed", zap.String("origin", o.name), zap.String("error", text))
 	if ejected {
-		b.met.ejections.Inc()
+		b.metrics.ejections.Inc()
 	}
-	o.askForProbe()
+	o.requestProbe()
 }
 
 // worked takes note that an origin did what was asked of it.
-func (b *Balancer) worked(o *origin) {
-	b.observe(o, nil, func(time.Time) { o.health.Worked() })
+func (b *Balancer) recordSuccess(o *origin) {
+	b.updateState(o, nil, func(time.Time) { o.health.Worked() })
 }
 
 // probed takes note of a probe, and of whether it could dial.
-func (b *Balancer) probed(o *origin, err error, dialed bool, took time.Duration) {
-	b.met.probes.Inc()
+func (b *Balancer) recordProbe(o *origin, err error, dialed bool, took time.Duration) {
+	b.metrics.probes.Inc()
 	if err != nil {
-		b.met.probeFailures.Inc()
+		b.metrics.probeFailures.Inc()
 	}
-	b.observe(o, err, func(now time.Time) {
+	b.updateState(o, err, func(now time.Time) {
 		o.probes++
-		o.probedAt, o.probeTook = now, took
+		o.probedAt, o.probeDuration = now, took
 		if err != nil {
 			o.probeFails++
 		}
 		o.health.Probed(err == nil, dialed, now, b.opts.Rise, b.opts.Fall)
 		if err != nil && o.health.Down {
-			o.login.asked = time.Time{} // what comes back may have another password
+			o.login.checkedAt = time.Time{} // what comes back may have another password
 		}
 	})
 }
@@ -85,7 +85,7 @@ const maxErrorLen = 1000
 
 // observe lets change change what is known of o, with the lock held, and tells
 // the log if o's state is another then. It returns err's text without secrets.
-func (b *Balancer) observe(o *origin, err error, change func(now time.Time)) (text string) {
+func (b *Balancer) updateState(o *origin, err error, change func(now time.Time)) (text string) {
 	if err != nil {
 		text = fmt.Sprintf("%.*s", maxErrorLen, o.redact(err.Error()))
 	}
@@ -95,7 +95,7 @@ func (b *Balancer) observe(o *origin, err error, change func(now time.Time)) (te
 	before := o.health.State()
 	change(now)
 	if err != nil {
-		o.remember(text, now)
+		o.setLastError(text, now)
 	}
 	after := o.health.State()
 	if after != before {
@@ -103,34 +103,34 @@ func (b *Balancer) observe(o *origin, err error, change func(now time.Time)) (te
 	}
 	switch {
 	case o.health.Usable():
-		o.why = ""
+		o.downReason = ""
 	case after != before:
-		o.why = text
+		o.downReason = text
 	}
-	news := o.logged != after && (err == nil || after != health.Up) // a failure that is not believed yet is no news
-	if news {
+	changed := o.logged != after && (err == nil || after != health.Up) // a failure that is not believed yet is no news
+	if changed {
 		o.logged = after
 	}
 	b.mu.Unlock()
-	if news {
+	if changed {
 		level := zap.InfoLevel
 		if after != health.Up {
 			level = zap.WarnLevel
 		}
-		b.log.Log(level, "origin "+after, zap.String("origin", o.name), source(o), reason(text))
+		b.log.Log(level, "origin "+after, zap.String("origin", o.name), sourceField(o), reasonField(text))
 	}
 	return text
 }
 
 // source tells cameras apart, whose origins may be one recorder.
-func source(o *origin) zap.Field {
+func sourceField(o *origin) zap.Field {
 	if o.source == "" {
 		return zap.Skip()
 	}
 	return zap.String("path", o.source)
 }
 
-func reason(text string) zap.Field {
+func reasonField(text string) zap.Field {
 	if text == "" {
 		return zap.Skip()
 	}
@@ -138,19 +138,19 @@ func reason(text string) zap.Field {
 }
 
 // mayEject asks all pools of o; the lock is held.
-func (b *Balancer) mayEject(o *origin, now time.Time) bool {
-	for _, p := range b.directory.pools {
-		if p.has(o) && !p.mayEject(now) {
+func (b *Balancer) canEject(o *origin, now time.Time) bool {
+	for _, p := range b.table.pools {
+		if p.has(o) && !p.canEject(now) {
 			return false
 		}
 	}
-	p := b.directory.sources[o.source] // nil also for a source that is gone
-	return p == nil || p.mayEject(now)
+	p := b.table.sources[o.source] // nil also for a source that is gone
+	return p == nil || p.canEject(now)
 }
 
 func (p *pool) has(o *origin) bool {
 	for _, other := range p.origins {
-		if other.state == o.state {
+		if other.originState == o.originState {
 			return true
 		}
 	}

@@ -59,10 +59,10 @@ const Shortest = 10 * time.Millisecond
 // Flags declares the flags of the way to the origins.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.Var((*list)(&o.Origins), "origin", "`URL` of an origin: rtsp://, rtsps://, http:// or https://, then host:port[/base]; repeatable, or several between commas. Default ports are 554, 322, 80 and 443. A name with several addresses is several origins. Options stand behind #, between commas (a comma in one is %2C, a blank %20). weight=2: its share, 1 to 1000. path=/vod/: the pool it is in; a request goes to the pool with the longest matching path. max=500: sessions at once. ca=FILE or fingerprint=SHA256: whom to trust instead of the system's authorities. header=Name: value: sent with HTTP requests. probe=tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path or off: how it is probed, by default rtsp for RTSP and tcp for HTTP. Use off for a camera that takes one connection only")
+	fs.Var((*urlListFlag)(&o.Origins), "origin", "`URL` of an origin: rtsp://, rtsps://, http:// or https://, then host:port[/base]; repeatable, or several between commas. Default ports are 554, 322, 80 and 443. A name with several addresses is several origins. Options stand behind #, between commas (a comma in one is %2C, a blank %20). weight=2: its share, 1 to 1000. path=/vod/: the pool it is in; a request goes to the pool with the longest matching path. max=500: sessions at once. ca=FILE or fingerprint=SHA256: whom to trust instead of the system's authorities. header=Name: value: sent with HTTP requests. probe=tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path or off: how it is probed, by default rtsp for RTSP and tcp for HTTP. Use off for a camera that takes one connection only")
 	// By its name a flag of the splitter, for that is who asks for cameras; but
 	// it names an origin, and nobody else may know where origins are.
-	fs.Var((*list)(&o.Sources), "splitter.source", "`PATH=URL`: where the live stream of exactly one path comes from, such as /cam/door=rtsp://10.0.0.9/stream1; repeatable, or several between commas. Besides rtsp:// and rtsps:// there are udp://@239.1.1.1:5004 and rtp://@239.1.1.1:5004 for MPEG-TS, http:// and https:// for MPEG-TS, live HLS and radio stations, and the path or URL of an SDP file. Only the mode splitter can serve those. Options stand behind #, between commas (a comma in one is %2C, a blank %20). always: pulled even while nobody watches. interface=eth1: where a group is joined. program=5: one programme alone of a transport stream that has several. max, ca, fingerprint, header and probe: as for -origin")
+	fs.Var((*urlListFlag)(&o.Sources), "splitter.source", "`PATH=URL`: where the live stream of exactly one path comes from, such as /cam/door=rtsp://10.0.0.9/stream1; repeatable, or several between commas. Besides rtsp:// and rtsps:// there are udp://@239.1.1.1:5004 and rtp://@239.1.1.1:5004 for MPEG-TS, http:// and https:// for MPEG-TS, live HLS and radio stations, and the path or URL of an SDP file. Only the mode splitter can serve those. Options stand behind #, between commas (a comma in one is %2C, a blank %20). always: pulled even while nobody watches. interface=eth1: where a group is joined. program=5: one programme alone of a transport stream that has several. max, ca, fingerprint, header and probe: as for -origin")
 	fs.StringVar(&o.Groups, "splitter.groups", "", "`networks` of the groups that viewers may name by themselves, as udpxy and msd_lite have it: with 239.1.0.0/16 an edge serves http://edge/udp/239.1.2.3:5004. Several stand between commas. #interface=eth1 at the end says where groups are joined. Empty: viewers name none")
 	fs.StringVar(&o.Balance, "origin.balance", "p2c", "`p2c|leastconn|roundrobin|hash`: how a pool shares its viewers. p2c: the less busy of two, drawn by weight. leastconn: the least busy of all. roundrobin: each in turn. hash: the same path goes to the same origin while that has at most 1.25 times its share")
 	fs.DurationVar(&o.Check, "origin.check", 5*time.Second, "time between two probes of an origin, a fifth of it while one fails. Too little bothers origins, too much finds out late that one is back. 0: no probes")
@@ -83,10 +83,10 @@ func (o Options) Validate() error {
 	_, err1 := o.origins()
 	_, err2 := o.sources()
 	_, err3 := o.groups()
-	return errors.Join(err1, err2, err3, o.validateRest())
+	return errors.Join(err1, err2, err3, o.validateScalars())
 }
 
-func (o Options) validateRest() error {
+func (o Options) validateScalars() error {
 	var errs []error
 	must := func(ok bool, flag string, value any, want string) {
 		if !ok {
@@ -106,47 +106,47 @@ func (o Options) validateRest() error {
 }
 
 // origins returns the sites of -origin in order.
-func (o Options) origins() (sites []*site, err error) {
+func (o Options) origins() (configs []*originConfig, err error) {
 	var errs []error
 	seen := map[string]bool{} // name and kind: Want.Origin must be clear
 	for _, raw := range o.Origins {
-		s, mistakes := newSite(raw)
+		s, problems := parseConfig(raw)
 		if s != nil {
 			s.raw = raw
-			mistakes = append(mistakes, s.asOrigin(raw)...)
-			key := fmt.Sprint(s.web(), strings.ToLower(s.name))
+			problems = append(problems, s.finishOrigin(raw)...)
+			key := fmt.Sprint(s.isHTTP(), strings.ToLower(s.name))
 			if seen[key] {
-				mistakes = append(mistakes, errors.New("given twice"))
+				problems = append(problems, errors.New("given twice"))
 			}
 			seen[key] = true
 		}
-		for _, err := range mistakes {
+		for _, err := range problems {
 			errs = append(errs, fmt.Errorf("-origin %s: %w", redactText(raw), err))
 		}
-		sites = append(sites, s)
+		configs = append(configs, s)
 	}
-	return sites, errors.Join(errs...)
+	return configs, errors.Join(errs...)
 }
 
 // sources returns the sites of -splitter.source in order.
-func (o Options) sources() (sites []*site, err error) {
+func (o Options) sources() (configs []*originConfig, err error) {
 	var errs []error
 	seen := map[string]bool{}
 	for _, raw := range o.Sources {
-		s, mistakes := newSource(raw)
+		s, problems := parseSource(raw)
 		if s != nil && seen[s.source] {
-			mistakes = append(mistakes, errors.New("the path is given twice"))
+			problems = append(problems, errors.New("the path is given twice"))
 		}
-		for _, err := range mistakes {
+		for _, err := range problems {
 			errs = append(errs, fmt.Errorf("-splitter.source %s: %w", redactSource(raw), err))
 		}
 		if s != nil {
 			s.raw = raw
 			seen[s.source] = true
 		}
-		sites = append(sites, s)
+		configs = append(configs, s)
 	}
-	return sites, errors.Join(errs...)
+	return configs, errors.Join(errs...)
 }
 
 // ValidateSource reports what is wrong with one of Sources, without credentials.
@@ -185,7 +185,7 @@ func redactText(raw string) string {
 
 // A list is a flag that may be given more than once, or hold several URLs between
 // blanks or commas, as in an environment variable. An option behind a URL may hold a blank.
-type list []string
+type urlListFlag []string
 
 // next is where another URL begins behind a comma or a line, in a list of origins and in
 // one of sources. Other commas are part of a URL or of its options.
@@ -195,7 +195,7 @@ var (
 )
 
 // Set implements flag.Value.
-func (l *list) Set(s string) error {
+func (l *urlListFlag) Set(s string) error {
 	next := nextOrigin
 	if before, _, _ := strings.Cut(s, "://"); strings.Contains(before, "=") {
 		next = nextSource
@@ -215,7 +215,7 @@ func (l *list) Set(s string) error {
 }
 
 // String implements flag.Value, without credentials.
-func (l *list) String() string {
+func (l *urlListFlag) String() string {
 	if l == nil {
 		return ""
 	}

@@ -31,14 +31,14 @@ func parse(t testing.TB, args ...string) Options {
 }
 
 // siteOf reads one -origin.
-func siteOf(t testing.TB, raw string) *site {
+func configOf(t testing.TB, raw string) *originConfig {
 	t.Helper()
 	o := Options{Origins: []string{raw}}
-	sites, err := o.origins()
+	configs, err := o.origins()
 	if err != nil {
 		t.Fatalf("-origin %s: %v", raw, err)
 	}
-	return sites[0]
+	return configs[0]
 }
 
 func TestFlags(t *testing.T) {
@@ -61,7 +61,7 @@ func TestFlags(t *testing.T) {
 func TestOriginURL(t *testing.T) {
 	f := func(raw, name, addr string) {
 		t.Helper()
-		s := siteOf(t, raw)
+		s := configOf(t, raw)
 		if s.name != name || s.hostport() != addr {
 			t.Errorf("%q = name %q, address %q, want %q, %q", raw, s.name, s.hostport(), name, addr)
 		}
@@ -81,7 +81,7 @@ func TestOriginURL(t *testing.T) {
 
 func TestOriginOptionsOfURL(t *testing.T) {
 	fingerprint := strings.Repeat("0a", 32)
-	s := siteOf(t, "https://cdn/base#weight=3,path=/vod/,path=/a%2Cb,max=500,header=X-Key: s,header=x-key: t%2Cu,fingerprint="+fingerprint+",probe=http:/up?a=b=200-299")
+	s := configOf(t, "https://cdn/base#weight=3,path=/vod/,path=/a%2Cb,max=500,header=X-Key: s,header=x-key: t%2Cu,fingerprint="+fingerprint+",probe=http:/up?a=b=200-299")
 	if s.weight != 3 || s.max != 500 || !slices.Equal(s.paths, []string{"/vod", "/a,b"}) || hex.EncodeToString(s.trust.fingerprint) != fingerprint {
 		t.Errorf("site = %+v", s)
 	}
@@ -91,14 +91,14 @@ func TestOriginOptionsOfURL(t *testing.T) {
 	if p := s.probe; p.Kind != "http" || p.Path != "/up" || p.Query != "a=b" || p.Low != 200 || p.High != 299 {
 		t.Errorf("probe = %+v", p)
 	}
-	if s := siteOf(t, "rtsp://cam"); s.weight != 1 || s.max != 0 || !slices.Equal(s.paths, []string{"/"}) || s.probe.Kind != "rtsp" {
+	if s := configOf(t, "rtsp://cam"); s.weight != 1 || s.max != 0 || !slices.Equal(s.paths, []string{"/"}) || s.probe.Kind != "rtsp" {
 		t.Errorf("defaults of rtsp = %+v", s)
 	}
-	if s := siteOf(t, "http://cdn#"); s.probe.Kind != "tcp" {
+	if s := configOf(t, "http://cdn#"); s.probe.Kind != "tcp" {
 		t.Errorf("defaults of http = %+v", s)
 	}
 	colons := strings.ToUpper(strings.TrimSuffix(strings.Repeat("0a:", 32), ":"))
-	if s := siteOf(t, "rtsps://cam#fingerprint="+colons); hex.EncodeToString(s.trust.fingerprint) != fingerprint {
+	if s := configOf(t, "rtsps://cam#fingerprint="+colons); hex.EncodeToString(s.trust.fingerprint) != fingerprint {
 		t.Errorf("a fingerprint with colons is read as %x", s.trust.fingerprint)
 	}
 }
@@ -303,10 +303,10 @@ func TestNewBalancerWantsValidOptions(t *testing.T) {
 }
 
 // Several URLs may stand in one value, between blanks or commas; a URL's own commas stay.
-func TestSeveralInOne(t *testing.T) {
+func TestSeveralURLsInOneFlag(t *testing.T) {
 	f := func(value string, want ...string) {
 		t.Helper()
-		var l list
+		var l urlListFlag
 		if err := l.Set(value); err != nil || !slices.Equal(l, want) {
 			t.Errorf("Set(%q) gives %q, %v, want %q", value, l, err, want)
 		}
@@ -347,12 +347,12 @@ func FuzzOptions(f *testing.F) {
 		if err != nil && !strings.Contains(options, "T0p") && (strings.Contains(err.Error(), secret) || strings.Contains(err.Error(), "T0p")) {
 			t.Errorf("password %q, options %q: %v", secret, options, err)
 		}
-		if s := (*list)(&o.Origins).String(); strings.Contains(s, secret) || strings.Contains(s, "T0p") {
+		if s := (*urlListFlag)(&o.Origins).String(); strings.Contains(s, secret) || strings.Contains(s, "T0p") {
 			t.Errorf("password %q prints as %q", secret, s)
 		}
 		if err == nil {
 			b := NewBalancer(o, prometheus.NewRegistry(), zap.NewNop())
-			for _, s := range slices.Collect(maps.Keys(b.directory.origins)) {
+			for _, s := range slices.Collect(maps.Keys(b.table.origins)) {
 				s.redact(s.target("/x").String())
 			}
 		}

@@ -15,8 +15,8 @@ import (
 // An origin is one address of a site: a server with media. It does not change,
 // but for its state.
 type origin struct {
-	*site
-	*state
+	*originConfig
+	*originState
 	name string          // the site's, and @ADDR if that has several addresses
 	addr string          // to dial: the address, or host:port while that is not known
 	http *http.Transport // its own connections; nil for RTSP
@@ -24,60 +24,60 @@ type origin struct {
 
 // A state is what is known of an origin. It outlives the origin when the site's
 // name gets or loses another address, which only changes the origin's name.
-type state struct {
+type originState struct {
 	mu   *sync.Mutex   // the balancer's: a choice looks at all origins of a pool at once
 	wake chan struct{} // asks for a probe at once; capacity 1
 
-	health   health.Health
-	word     word // its agent's
-	login    login
-	backoff  loginBackoff
-	links    map[*linkConn]*departure
-	logged   string // the state that the log was told last
-	sessions int
-	promised int       // sessions that have chosen this origin and have not entered
-	chosen   time.Time // when it was last chosen
+	health     health.Health
+	agent      agentState // its agent's
+	login      loginState
+	backoff    loginBackoff
+	links      map[*linkConn]*handoverState
+	logged     string // the state that the log was told last
+	sessions   int
+	reserved   int       // sessions that have chosen this origin and have not entered
+	reservedAt time.Time // when it was last chosen
 
-	answers, pauses usual        // over HTTP: until an answer's header, and in a body
-	awaited         atomic.Int64 // requests over HTTP without an answer yet: none of them goes on
+	headerLatency, bodyLatency latencyEstimate // over HTTP: until an answer's header, and in a body
+	awaitingHeader             atomic.Int64    // requests over HTTP without an answer yet: none of them goes on
 
 	checker health.Probe // used by the one that watches
-	history
+	originStats
 }
 
 // A history is what the status page and metrics tell of an origin; nothing is decided by it. The balancer's lock
 // guards it.
-type history struct {
+type originStats struct {
 	dials, failures            uint64
 	lastDial                   time.Time
 	lastErr                    string
 	lastErrAt                  time.Time
-	why                        string    // it is down or ejected
+	downReason                 string    // it is down or ejected
 	since                      time.Time // it is in its state
 	probes, probeFails, ejects uint64
 	probedAt                   time.Time
-	probeTook                  time.Duration
+	probeDuration              time.Duration
 }
 
 // promiseAge is how long one who has chosen an origin may take to enter it. It
 // only has to outlast a busy scheduler.
-const promiseAge = time.Second
+const reservationTTL = time.Second
 
-func (b *Balancer) newState(s *site) *state {
-	return &state{mu: &b.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.probe}
+func (b *Balancer) newState(s *originConfig) *originState {
+	return &originState{mu: &b.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.probe}
 }
 
 // newOrigin returns an origin of s. addr is where it is, its zero value for where
 // the system finds the name; one of several has it in its name.
-func (b *Balancer) newOrigin(s *site, st *state, addr netip.Addr, several bool) *origin {
-	o := &origin{site: s, state: st, name: s.name, addr: s.hostport()}
+func (b *Balancer) newOrigin(s *originConfig, st *originState, addr netip.Addr, several bool) *origin {
+	o := &origin{originConfig: s, originState: st, name: s.name, addr: s.hostport()}
 	if addr.IsValid() {
 		o.addr = hostport(addr, s.port)
 	}
 	if several {
 		o.name += "@" + addr.String()
 	}
-	if s.web() {
+	if s.isHTTP() {
 		o.http = b.newTransport(o)
 	}
 	return o
@@ -85,7 +85,7 @@ func (b *Balancer) newOrigin(s *site, st *state, addr netip.Addr, several bool) 
 
 // target is the URL to ask this origin for; escaped is a path as it stands in a
 // URL. A source has a URL of its own, whatever it is asked for.
-func (s *site) target(escaped string) *url.URL {
+func (s *originConfig) target(escaped string) *url.URL {
 	u := *s.url
 	if s.source != "" {
 		return &u
@@ -98,79 +98,79 @@ func (s *site) target(escaped string) *url.URL {
 
 // enter counts a session or a request in progress until leave, which may be
 // called more than once.
-func (o *origin) enter() (leave func()) {
+func (o *origin) acquire() (release func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.count()
+	return o.acquireLocked()
 }
 
 // claim is enter for sessions that heed the origin's cap. first is the one that
 // candidates put first, which has promised the place to the caller.
-func (o *origin) claim(first bool) (leave func(), ok bool) {
+func (o *origin) tryAcquire(first bool) (release func(), ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !first {
-		if o.full(time.Now()) {
+		if o.isFull(time.Now()) {
 			return nil, false
 		}
-		o.promised++ // count takes one back, which must not be somebody else's
+		o.reserved++ // count takes one back, which must not be somebody else's
 	}
-	return o.count(), true
+	return o.acquireLocked(), true
 }
 
 // count is called with mu held.
-func (o *origin) count() (leave func()) {
+func (o *origin) acquireLocked() (release func()) {
 	o.sessions++
-	o.word.opened++
-	o.promised = max(0, o.promised-1)
+	o.agent.opened++
+	o.reserved = max(0, o.reserved-1)
 	var once sync.Once
-	return func() { once.Do(o.left) }
+	return func() { once.Do(o.release) }
 }
 
-func (o *origin) left() {
+func (o *origin) release() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.sessions--
-	o.word.opened = max(0, o.word.opened-1)
+	o.agent.opened = max(0, o.agent.opened-1)
 }
 
 // promise counts a session that is about to enter, so that many who choose at
 // once do not all see the same load; mu is held.
-func (o *origin) promise(now time.Time) {
-	o.promised = o.load(now) - o.sessions + 1 // load forgets the old ones
-	o.chosen = now
+func (o *origin) reserve(now time.Time) {
+	o.reserved = o.load(now) - o.sessions + 1 // load forgets the old ones
+	o.reservedAt = now
 }
 
 // load is the sessions there are, and those that are about to come; mu is held.
 // Promises that were not kept are forgotten.
 func (o *origin) load(now time.Time) int {
-	if now.Sub(o.chosen) > promiseAge {
-		o.promised = 0
+	if now.Sub(o.reservedAt) > reservationTTL {
+		o.reserved = 0
 	}
-	return o.sessions + o.promised
+	return o.sessions + o.reserved
 }
 
 // full is called with mu held. What an agent counts are all edges' sessions.
-func (o *origin) full(now time.Time) bool {
+func (o *origin) isFull(now time.Time) bool {
 	own := o.load(now)
 	if o.max > 0 && own >= o.max {
 		return true
 	}
 	all := own
-	if n, ok := o.word.load(); ok {
-		all = n + o.promised
+	if n, ok := o.agent.load(); ok {
+		all = n + o.reserved
 	}
-	return o.word.capacity > 0 && all >= o.word.capacity
+	return o.agent.capacity > 0 && all >= o.agent.capacity
 }
 
 // usable reports whether viewers may be sent there; mu is held.
-func (s *state) usable() bool { return s.health.Usable() && !s.word.refuses() }
+func (s *originState) isUsable() bool { return s.health.Usable() && !s.agent.rejectsSessions() }
 
 // remember is called with mu held.
-func (o *origin) remember(text string, now time.Time) { o.lastErr, o.lastErrAt = text, now }
+func (o *origin) setLastError(text string, now time.Time) { o.lastErr, o.lastErrAt = text, now }
 
 // askForProbe never blocks.
-func (s *state) askForProbe() {
+func (s *originState) requestProbe() {
 	select {
 	case s.wake <- struct{}{}:
 	default: // it has been asked for
@@ -179,7 +179,7 @@ func (s *state) askForProbe() {
 
 // redact takes the origin's secrets out of a text written elsewhere. A short
 // password may take more with it than itself; that is the lesser evil.
-func (s *site) redact(text string) string {
+func (s *originConfig) redact(text string) string {
 	var secrets []string
 	for _, q := range []string{s.url.RawQuery, s.probe.Query} {
 		if q != "" {
@@ -192,7 +192,7 @@ func (s *site) redact(text string) string {
 			secrets = append(secrets, password, "***", url.QueryEscape(password), "***", url.PathEscape(password), "***")
 		}
 	}
-	if s.source != "" && s.dialed() && len(s.url.Path) > 1 { // see newSource
+	if s.source != "" && s.isDialed() && len(s.url.Path) > 1 { // see newSource
 		secrets = append(secrets, s.url.EscapedPath(), "/***", s.url.Path, "/***")
 	}
 	return strings.NewReplacer(secrets...).Replace(text)

@@ -26,7 +26,7 @@ func (panicConn) Close() error                { return nil }
 func TestPanicFailsOneProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		panics := proxytest.WatchPanics(t, proxy.ScopeProbe)
-		b, cam := logging(t, panics.Log, "-origin", "rtsp://192.0.2.7"), &camera{}
+		b, cam := balancerWithLog(t, panics.Log, "-origin", "rtsp://192.0.2.7"), &fakeCamera{}
 		var dials atomic.Int32
 		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if dials.Add(1) == 1 {
@@ -66,7 +66,7 @@ func TestPanicInBackgroundRequest(t *testing.T) {
 			})}
 			go s.Serve(l) //nolint:errcheck // ends with Close
 			defer s.Close()
-			b := logging(t, panics.Log, inTurn, "-origin", "http://192.0.2.7", "-origin", "http://192.0.2.8")
+			b := balancerWithLog(t, panics.Log, roundRobinFlag, "-origin", "http://192.0.2.7", "-origin", "http://192.0.2.8")
 			b.Dial = l.DialContext
 			b.all()[1].http.RegisterProtocol("http", panicTransport{})
 			res, err := b.RoundTrip(newRequest(t, http.MethodGet, "/file", nil))

@@ -9,7 +9,7 @@ import (
 )
 
 // crowd is a balancer of a hundred origins; the last one has the weight of a hundred others.
-func crowd(t *testing.T, flags ...string) *Balancer {
+func largeBalancer(t *testing.T, flags ...string) *Balancer {
 	t.Helper()
 	for i := range 100 {
 		url := fmt.Sprintf("-origin=http://10.0.0.%d", i+1)
@@ -21,9 +21,9 @@ func crowd(t *testing.T, flags ...string) *Balancer {
 	return balancer(t, flags...)
 }
 
-func candidatesOf(t *testing.T, b *Balancer, q query) []*origin {
+func candidatesOf(t *testing.T, b *Balancer, q originQuery) []*origin {
 	t.Helper()
-	q.web, q.look = true, true
+	q.http, q.dryRun = true, true
 	all, err := b.candidates(q)
 	if err != nil {
 		t.Fatal(err)
@@ -33,10 +33,10 @@ func candidatesOf(t *testing.T, b *Balancer, q query) []*origin {
 
 // Requests go to many origins by weight, as they go to few.
 func TestManyOriginsShareByWeight(t *testing.T) {
-	b := crowd(t)
+	b := largeBalancer(t)
 	got := map[string]int{}
 	for range 4000 {
-		got[candidatesOf(t, b, query{path: "/"})[0].name]++
+		got[candidatesOf(t, b, originQuery{path: "/"})[0].name]++
 	}
 	if n := got["10.0.0.100:80"]; n < 1700 || n > 2400 || len(got) != 100 {
 		t.Errorf("%d of 4000 requests went to the one that has half of the weight, and all to %d origins", n, len(got))
@@ -46,16 +46,16 @@ func TestManyOriginsShareByWeight(t *testing.T) {
 // A stream has the same origins, in the same order, whether there are many or all are looked at:
 // other edges have to agree.
 func TestStreamsAmongManyOrigins(t *testing.T) {
-	b := crowd(t)
+	b := largeBalancer(t)
 	for i := range 50 {
 		key := fmt.Sprintf("/live/%d", i)
-		var all []choice
+		var all []candidate
 		for _, o := range b.all() {
-			all = append(all, choice{origin: o, weight: float64(o.weight)})
+			all = append(all, candidate{origin: o, weight: float64(o.weight)})
 		}
 		rendezvous(all, key)
 		for range 2 { // the second time it is remembered
-			for j, o := range candidatesOf(t, b, query{path: key, stick: key})[:enough] {
+			for j, o := range candidatesOf(t, b, originQuery{path: key, stickyKey: key})[:minUsableSample] {
 				if o != all[j].origin {
 					t.Errorf("%s: choice %d is %s, want %s", key, j, o.name, all[j].name)
 				}
@@ -66,23 +66,23 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 
 // Where nearly all of many are dead, the others are found.
 func TestFewOfManyOriginsLive(t *testing.T) {
-	b := crowd(t)
+	b := largeBalancer(t)
 	for _, o := range b.all()[2:] {
 		o.health.Down = true
 	}
-	for _, stick := range []string{"", "/live/a"} {
-		all := candidatesOf(t, b, query{path: "/", stick: stick})
+	for _, key := range []string{"", "/live/a"} {
+		all := candidatesOf(t, b, originQuery{path: "/", stickyKey: key})
 		if len(all) != 2 || all[0].health.Down || all[1].health.Down {
-			t.Errorf("stick %q: %d candidates", stick, len(all))
+			t.Errorf("stick %q: %d candidates", key, len(all))
 		}
 	}
 }
 
 // Whoever reads a file from one of many goes on there.
 func TestPreferredOfMany(t *testing.T) {
-	b := crowd(t)
+	b := largeBalancer(t)
 	for _, o := range b.all() {
-		if all := candidatesOf(t, b, query{path: "/", prefer: o.name}); all[0] != o {
+		if all := candidatesOf(t, b, originQuery{path: "/", prefer: o.name}); all[0] != o {
 			t.Errorf("%s is not the first", o.name)
 		}
 	}
@@ -90,12 +90,12 @@ func TestPreferredOfMany(t *testing.T) {
 
 // One of many that has come back gets little at first.
 func TestSlowStartAmongMany(t *testing.T) {
-	b := crowd(t)
+	b := largeBalancer(t)
 	heavy := b.all()[99]
 	heavy.health.Recovered = time.Now()
 	n := 0
 	for range 1000 {
-		if all := candidatesOf(t, b, query{path: "/"}); slices.Index(all, heavy) == 0 {
+		if all := candidatesOf(t, b, originQuery{path: "/"}); slices.Index(all, heavy) == 0 {
 			n++
 		}
 	}
@@ -107,15 +107,15 @@ func TestSlowStartAmongMany(t *testing.T) {
 // The first few of many are those that a sort of all would put first.
 func TestBestFirst(t *testing.T) {
 	for range 100 {
-		cs := make([]choice, 200)
+		cs := make([]candidate, 200)
 		for i := range cs {
 			cs[i].score = float64(rand.N(1000))
 		}
 		want := slices.SortedFunc(slices.Values(cs), byScore)
 		bestFirst(cs)
-		same := func(a, b choice) bool { return a.score == b.score }
-		if !slices.EqualFunc(cs[:few], want[:few], same) || !slices.EqualFunc(slices.SortedFunc(slices.Values(cs), byScore), want, same) {
-			t.Fatalf("%v, want %v first", cs, want[:few])
+		same := func(a, b candidate) bool { return a.score == b.score }
+		if !slices.EqualFunc(cs[:sampleSize], want[:sampleSize], same) || !slices.EqualFunc(slices.SortedFunc(slices.Values(cs), byScore), want, same) {
+			t.Fatalf("%v, want %v first", cs, want[:sampleSize])
 		}
 	}
 }

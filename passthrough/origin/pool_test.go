@@ -15,7 +15,7 @@ import (
 )
 
 // who returns the names of the candidates, in alphabetical order.
-func who(t testing.TB, b *Balancer, q query) (all []string) {
+func candidateNames(t testing.TB, b *Balancer, q originQuery) (all []string) {
 	t.Helper()
 	origins, err := b.candidates(q)
 	if err != nil {
@@ -33,7 +33,7 @@ func TestPools(t *testing.T) {
 		"-origin", "http://web#path=/web", "-origin", "https://both#path=/web,path=/vod")
 	f := func(web bool, path string, want ...string) {
 		t.Helper()
-		if got := who(t, b, query{web: web, path: path}); !slices.Equal(got, want) {
+		if got := candidateNames(t, b, originQuery{http: web, path: path}); !slices.Equal(got, want) {
 			t.Errorf("web %v, %s: %q, want %q", web, path, got, want)
 		}
 	}
@@ -79,7 +79,7 @@ func TestNamedOrigin(t *testing.T) {
 	b := balancer(t, "-origin", "http://Cdn.example/base", "-origin", "http://[::1]", "-origin", "http://other:8080")
 	f := func(origin string, want ...string) {
 		t.Helper()
-		if got := who(t, b, query{web: true, path: "/", origin: origin}); !slices.Equal(got, want) {
+		if got := candidateNames(t, b, originQuery{http: true, path: "/", origin: origin}); !slices.Equal(got, want) {
 			t.Errorf("origin %q: %q, want %q", origin, got, want)
 		}
 	}
@@ -97,25 +97,25 @@ func TestNamedOrigin(t *testing.T) {
 // Down origins get nothing while another is usable, and are the last resort, two
 // of them at most, those first that were not tried for longest.
 func TestLastResort(t *testing.T) {
-	b := balancer(t, inTurn, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c", "-origin", "rtsp://d")
+	b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c", "-origin", "rtsp://d")
 	b.setProbing(true)
 	gone := errors.New("no route")
 	take := func(i int) {
-		b.dialed(b.all()[i], gone, true)
+		b.recordDial(b.all()[i], gone, true)
 		b.all()[i].lastDial = time.Unix(int64(i), 0)
 	}
 	take(1)
 	take(0)
 	take(2)
-	if got := who(t, b, query{path: "/"}); !slices.Equal(got, []string{"d:554"}) {
+	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"d:554"}) {
 		t.Errorf("one of four is up: candidates = %q", got)
 	}
 	take(3)
-	if got := who(t, b, query{path: "/"}); !slices.Equal(got, []string{"a:554", "b:554"}) {
+	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"a:554", "b:554"}) {
 		t.Errorf("all are down: candidates = %q, want the two tried longest ago", got)
 	}
-	b.dialed(b.all()[0], nil, true)
-	if got := who(t, b, query{path: "/"}); !slices.Equal(got, []string{"a:554"}) || status(b)[0].State != "up" {
+	b.recordDial(b.all()[0], nil, true)
+	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"a:554"}) || status(b)[0].State != "up" {
 		t.Errorf("a was there after all: candidates = %q", got)
 	}
 }
@@ -124,10 +124,10 @@ func TestLastResort(t *testing.T) {
 func TestEjectedComesLast(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
 	for range health.StrikesOut {
-		b.failed(b.all()[0], errors.New("reset"))
+		b.recordFailure(b.all()[0], errors.New("reset"))
 	}
 	for range 20 {
-		all, err := b.candidates(query{web: true, path: "/"})
+		all, err := b.candidates(originQuery{http: true, path: "/"})
 		if err != nil || len(all) != 2 || all[0].name != "b:80" {
 			t.Fatalf("candidates = %v, %v, want b and then a", all, err)
 		}
@@ -137,7 +137,7 @@ func TestEjectedComesLast(t *testing.T) {
 func TestCap(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	other, _ := proxytest.Listen(t, "127.0.0.1")
-	b := balancer(t, inTurn, "-origin", "rtsp://"+addr+"#max=2", "-origin", "rtsp://"+other+"#max=1")
+	b := balancer(t, roundRobinFlag, "-origin", "rtsp://"+addr+"#max=2", "-origin", "rtsp://"+other+"#max=1")
 	var links []*proxy.Link
 	for range 3 {
 		links = append(links, dial(t, b, proxy.Want{Path: "/"}))
@@ -159,18 +159,18 @@ func TestCap(t *testing.T) {
 }
 
 // Who comes because another origin has failed does not take the place that somebody else was promised.
-func TestPromiseOfAnother(t *testing.T) {
+func TestFallbackKeepsReservation(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://127.0.0.1:1#max=2")
-	all, err := b.candidates(query{path: "/"})
+	all, err := b.candidates(originQuery{path: "/"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []bool{true, false} {
-		if _, ok := all[0].claim(false); ok != want {
+		if _, ok := all[0].tryAcquire(false); ok != want {
 			t.Errorf("a place of two, one of them promised: %v, want %v", ok, want)
 		}
 	}
-	if _, ok := all[0].claim(true); !ok {
+	if _, ok := all[0].tryAcquire(true); !ok {
 		t.Error("the promised place is gone")
 	}
 }

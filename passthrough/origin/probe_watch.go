@@ -16,12 +16,12 @@ import (
 )
 
 // watchers are the goroutines that probe the origins of one site, one each.
-type watchers struct {
+type proberSet struct {
 	b       *Balancer
-	running map[*origin]*watcher
+	running map[*origin]*worker
 }
 
-type watcher struct {
+type worker struct {
 	stop context.CancelFunc
 	done chan struct{}
 }
@@ -29,7 +29,7 @@ type watcher struct {
 // set starts and stops watchers so that exactly these origins have one. It waits
 // for those that end: an origin that has only changed its name is not to be
 // probed twice at once.
-func (w *watchers) set(ctx context.Context, origins []*origin) {
+func (w *proberSet) set(ctx context.Context, origins []*origin) {
 	if w.b.opts.Check <= 0 {
 		return
 	}
@@ -41,21 +41,21 @@ func (w *watchers) set(ctx context.Context, origins []*origin) {
 		}
 	}
 	for _, o := range origins {
-		if w.running[o] == nil && o.probed() {
+		if w.running[o] == nil && o.isProbed() {
 			ctx, stop := context.WithCancel(ctx)
-			w.running[o] = &watcher{stop, make(chan struct{})}
-			go w.b.watch(ctx, o, w.running[o].done)
+			w.running[o] = &worker{stop, make(chan struct{})}
+			go w.b.probeLoop(ctx, o, w.running[o].done)
 		}
 	}
 }
 
 // watch probes an origin until ctx is done.
-func (b *Balancer) watch(ctx context.Context, o *origin, done chan<- struct{}) {
+func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{}) {
 	defer close(done)
 	for {
 		began := time.Now()
 		b.probe(ctx, o)
-		if !o.await(ctx, b.pause(o)) || !health.SleepUntil(ctx, began.Add(min(health.Quickest, b.opts.Check))) {
+		if !o.waitForProbe(ctx, b.probeInterval(o)) || !health.SleepUntil(ctx, began.Add(min(health.Quickest, b.opts.Check))) {
 			return
 		}
 	}
@@ -63,7 +63,7 @@ func (b *Balancer) watch(ctx context.Context, o *origin, done chan<- struct{}) {
 
 // await waits for d or until a probe is asked for; it reports whether ctx still
 // goes on.
-func (o *origin) await(ctx context.Context, d time.Duration) bool {
+func (o *origin) waitForProbe(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -76,7 +76,7 @@ func (o *origin) await(ctx context.Context, d time.Duration) bool {
 }
 
 // pause is the time to the next probe.
-func (b *Balancer) pause(o *origin) time.Duration {
+func (b *Balancer) probeInterval(o *origin) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return o.health.Pause(b.opts.Check)
@@ -92,7 +92,7 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		dialed = err == nil
 		return c, err
 	}
-	o.checker.SignIn, o.checker.SignInStatus = b.loginDue(o), 0
+	o.checker.SignIn, o.checker.SignInStatus = b.isLoginCheckDue(o), 0
 	err := b.runProbe(dctx, o, health.Target{URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial})
 	if ctx.Err() != nil || health.OwnFault(err) {
 		return // which says nothing of the origin
@@ -100,9 +100,9 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no answer to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
 	}
-	b.probed(o, err, dialed, time.Since(began))
+	b.recordProbe(o, err, dialed, time.Since(began))
 	if o.source != "" && (o.checker.SignInStatus != 0 || err == nil && o.checker.SignIn) {
-		b.loggedIn(o, o.checker.SignInStatus)
+		b.recordLoginCheck(o, o.checker.SignInStatus)
 	}
 }
 
@@ -121,7 +121,7 @@ func (b *Balancer) runProbe(ctx context.Context, o *origin, t health.Target) (er
 // path, if there is one.
 func (o *origin) probeURL() *url.URL {
 	u := *o.url
-	if o.source != "" && o.site.probe.Path != "" {
+	if o.source != "" && o.originConfig.probe.Path != "" {
 		u.Path, u.RawPath, u.RawQuery = "", "", ""
 	}
 	return &u

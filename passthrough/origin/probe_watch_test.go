@@ -20,17 +20,17 @@ import (
 
 // A network is what tests dial instead of the real one. TCP probes are content
 // with it.
-type network struct {
+type fakeNetwork struct {
 	mu    sync.Mutex
 	dead  map[string]bool // by address; they refuse
 	dials map[string][]time.Time
 }
 
-func newNetwork() *network {
-	return &network{dead: map[string]bool{}, dials: map[string][]time.Time{}}
+func newFakeNetwork() *fakeNetwork {
+	return &fakeNetwork{dead: map[string]bool{}, dials: map[string][]time.Time{}}
 }
 
-func (n *network) dial(_ context.Context, _, addr string) (net.Conn, error) {
+func (n *fakeNetwork) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.dials[addr] = append(n.dials[addr], time.Now())
@@ -42,14 +42,14 @@ func (n *network) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	return c, nil
 }
 
-func (n *network) kill(addr string, dead bool) {
+func (n *fakeNetwork) kill(addr string, dead bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.dead[addr] = dead
 }
 
 // gaps returns the times between the dials of an address since the last call.
-func (n *network) gaps(addr string) (gaps []time.Duration) {
+func (n *fakeNetwork) gaps(addr string) (gaps []time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	d := n.dials[addr]
@@ -62,18 +62,18 @@ func (n *network) gaps(addr string) (gaps []time.Duration) {
 	return gaps
 }
 
-func (n *network) dialed(addr string) bool {
+func (n *fakeNetwork) dialed(addr string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.dials[addr]) > 0
 }
 
 // inBubble runs a test with a fake clock and a running balancer on a fake network.
-func inBubble(t *testing.T, f func(t *testing.T, b *Balancer, n *network), args ...string) {
+func withFakeClock(t *testing.T, f func(t *testing.T, b *Balancer, n *fakeNetwork), args ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		b, n := balancer(t, args...), newNetwork()
-		b.Dial, b.lookup = n.dial, (&nameServer{}).lookup
+		b, n := balancer(t, args...), newFakeNetwork()
+		b.Dial, b.lookup = n.dial, (&fakeResolver{}).lookup
 		proxytest.Background(t, b.Run)
 		synctest.Wait()
 		f(t, b, n)
@@ -93,7 +93,7 @@ func wantGaps(t testing.TB, what string, gaps []time.Duration, about time.Durati
 }
 
 func TestProbesComeInTime(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		if s := status(b)[0]; s.State != "up" || s.Probes != 1 || s.Probe != "tcp" || s.LastProbeAt.IsZero() || s.Dials != 0 {
 			t.Errorf("at the start: %+v, want one probe", s)
 		}
@@ -116,14 +116,14 @@ func TestProbesComeInTime(t *testing.T) {
 }
 
 func TestQuickCheckIsNeverSlower(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		n.kill("a:80", true)
 		time.Sleep(time.Second)
 		n.gaps("a:80")
 		time.Sleep(time.Second)
 		wantGaps(t, "down", n.gaps("a:80"), 100*time.Millisecond)
 	}, "-origin", "http://a", "-origin.check", "100ms")
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		n.kill("a:80", true)
 		time.Sleep(2 * time.Second)
 		n.gaps("a:80")
@@ -140,7 +140,7 @@ func TestQuickCheckIsNeverSlower(t *testing.T) {
 // viewer until it is back, a probe comes at once, and rise good ones bring it
 // back.
 func TestKillAndReturn(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		a := b.all()[0]
 		time.Sleep(time.Second)
 		n.kill("a:80", true)
@@ -153,7 +153,7 @@ func TestKillAndReturn(t *testing.T) {
 			t.Errorf("after the first dial: %+v, want down, and a probe at once", s)
 		}
 		for range 100 {
-			if all, err := b.candidates(query{web: true, path: "/"}); err != nil || len(all) != 1 || all[0] == a {
+			if all, err := b.candidates(originQuery{http: true, path: "/"}); err != nil || len(all) != 1 || all[0] == a {
 				t.Fatalf("candidates = %v, %v, want b alone", all, err)
 			}
 		}
@@ -170,7 +170,7 @@ func TestKillAndReturn(t *testing.T) {
 
 // Viewers who try a dead camera all the time do not have it probed all the time.
 func TestProbesAreBounded(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		n.kill("a:554", true)
 		for range 1000 {
 			_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
@@ -184,9 +184,9 @@ func TestProbesAreBounded(t *testing.T) {
 }
 
 func TestEjectionEnds(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		for range health.StrikesOut {
-			b.failed(b.all()[0], errors.New("reset"))
+			b.recordFailure(b.all()[0], errors.New("reset"))
 		}
 		f := func(want string) {
 			t.Helper()
@@ -209,11 +209,11 @@ func TestEjectionEnds(t *testing.T) {
 // After its return an origin gets a tenth of its share, and all of it later; at
 // the start of the program it gets all at once.
 func TestSlowStartOfReturned(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		share := func() float64 {
 			got := 0
 			for range 1000 {
-				all, err := b.candidates(query{web: true, path: "/"})
+				all, err := b.candidates(originQuery{http: true, path: "/"})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -242,11 +242,11 @@ func TestSlowStartOfReturned(t *testing.T) {
 		f("half way", 0.55/1.55)
 		time.Sleep(15 * time.Second)
 		f("in the end", 0.5)
-	}, inTurn, "-origin", "http://a", "-origin", "http://b", "-origin.slow-start", "30s")
+	}, roundRobinFlag, "-origin", "http://a", "-origin", "http://b", "-origin.slow-start", "30s")
 }
 
 func TestCheckOff(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		time.Sleep(time.Minute)
 		n.kill("a:80", true)
 		if _, err := b.connect(t.Context(), b.all()[0]); err == nil {
@@ -255,7 +255,7 @@ func TestCheckOff(t *testing.T) {
 		if s := status(b)[0]; s.Probes != 0 || s.Probe != "off" || s.State != "ejected" {
 			t.Errorf("after a dial that failed: %+v", s)
 		}
-		if got := who(t, b, query{web: true, path: "/"}); fmt.Sprint(got) != "[a:80 b:80]" {
+		if got := candidateNames(t, b, originQuery{http: true, path: "/"}); fmt.Sprint(got) != "[a:80 b:80]" {
 			t.Errorf("candidates = %v", got)
 		}
 		time.Sleep(5 * time.Second)
@@ -267,7 +267,7 @@ func TestCheckOff(t *testing.T) {
 
 // A camera that takes one connection only has none taken by probes.
 func TestProbeOff(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *Balancer, n *network) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		time.Sleep(time.Minute)
 		if s := status(b)[0]; s.Probes != 0 || s.Probe != "off" || n.dialed("a:554") {
 			t.Errorf("after a minute: %+v", s)
@@ -309,7 +309,7 @@ func TestOriginDiesAndComesBack(t *testing.T) {
 	state(0, "up")
 }
 
-func TestMuteOrigin(t *testing.T) {
+func TestProbeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin", "rtsp://10.0.0.1")
 		b.Dial = func(context.Context, string, string) (net.Conn, error) {

@@ -19,25 +19,25 @@ func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 func hostport(addr netip.Addr, port string) string { return net.JoinHostPort(addr.String(), port) }
 
 // literal returns the address that a site has instead of a name.
-func (s *site) literal() (netip.Addr, bool) {
+func (s *originConfig) literalAddr() (netip.Addr, bool) {
 	addr, err := netip.ParseAddr(s.url.Hostname())
 	return addr, err == nil
 }
 
 // unresolved is a site whose name has not been looked up yet: one origin, dialed
 // by its name.
-func (b *Balancer) unresolved(s *site) []*origin {
-	addr, _ := s.literal()
+func (b *Balancer) unresolved(s *originConfig) []*origin {
+	addr, _ := s.literalAddr()
 	return []*origin{b.newOrigin(s, b.newState(s), addr, false)}
 }
 
 // tend looks a site's name up again and again, and has its origins probed. A
 // look-up that fails leaves what there is.
-func (b *Balancer) tend(ctx context.Context, s *site) {
-	w := &watchers{b: b, running: map[*origin]*watcher{}}
+func (b *Balancer) monitor(ctx context.Context, s *originConfig) {
+	w := &proberSet{b: b, running: map[*origin]*worker{}}
 	defer w.set(ctx, nil)
-	if _, ok := s.literal(); ok || !s.dialed() {
-		w.set(ctx, b.of(s))
+	if _, ok := s.literalAddr(); ok || !s.isDialed() {
+		w.set(ctx, b.originsOf(s))
 		<-ctx.Done()
 		return
 	}
@@ -49,10 +49,10 @@ func (b *Balancer) tend(ctx context.Context, s *site) {
 		case err == nil:
 			b.useAddresses(s, addrs)
 		default:
-			b.unresolvable(s, err, !failing)
+			b.recordLookupFailure(s, err, !failing)
 		}
 		failing = err != nil
-		w.set(ctx, b.of(s))
+		w.set(ctx, b.originsOf(s))
 		if !health.Sleep(ctx, b.opts.Resolve) {
 			return
 		}
@@ -60,7 +60,7 @@ func (b *Balancer) tend(ctx context.Context, s *site) {
 }
 
 // resolve returns the addresses of a site's name, sorted; at least one.
-func (b *Balancer) resolve(ctx context.Context, s *site) ([]netip.Addr, error) {
+func (b *Balancer) resolve(ctx context.Context, s *originConfig) ([]netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
 	addrs, err := b.lookup(ctx, s.url.Hostname())
@@ -79,19 +79,19 @@ func (b *Balancer) resolve(ctx context.Context, s *site) ([]netip.Addr, error) {
 
 // unresolvable takes note of a look-up that failed; it is logged at the first in
 // a row.
-func (b *Balancer) unresolvable(s *site, err error, tell bool) {
+func (b *Balancer) recordLookupFailure(s *originConfig, err error, tell bool) {
 	if tell {
 		b.log.Warn("origin not resolved", zap.String("origin", s.name), zap.Error(err))
 	}
-	for _, o := range b.of(s) {
-		b.observe(o, err, func(time.Time) {})
+	for _, o := range b.originsOf(s) {
+		b.updateState(o, err, func(time.Time) {})
 	}
 }
 
 // useAddresses makes these addresses the origins of s. An address that was there before
 // keeps its state; so does the one that a name stood for before it was looked up.
-func (b *Balancer) useAddresses(s *site, addrs []netip.Addr) {
-	before := b.of(s)
+func (b *Balancer) useAddresses(s *originConfig, addrs []netip.Addr) {
+	before := b.originsOf(s)
 	several := len(addrs) > 1
 	var now []*origin
 	for _, addr := range addrs {
@@ -111,7 +111,7 @@ func (b *Balancer) useAddresses(s *site, addrs []netip.Addr) {
 
 // successor returns the origin for an address: the one that is there, or that
 // under another name, or a new one.
-func (b *Balancer) successor(s *site, before []*origin, addr netip.Addr, several bool) *origin {
+func (b *Balancer) successor(s *originConfig, before []*origin, addr netip.Addr, several bool) *origin {
 	st := b.newState(s)
 	for _, o := range before {
 		if o.addr == hostport(addr, s.port) {
@@ -125,22 +125,22 @@ func (b *Balancer) successor(s *site, before []*origin, addr netip.Addr, several
 			return &n
 		}
 		if o.addr == s.hostport() && !several { // the name itself, so far
-			st = o.state
+			st = o.originState
 		}
 	}
 	return b.newOrigin(s, st, addr, several)
 }
 
 // of returns the origins of a site.
-func (b *Balancer) of(s *site) []*origin {
+func (b *Balancer) originsOf(s *originConfig) []*origin {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Clone(b.directory.origins[s])
+	return slices.Clone(b.table.origins[s])
 }
 
 // replace sets the origins of a site, and what its pools have of it.
-func (b *Balancer) replace(s *site, origins []*origin) {
+func (b *Balancer) replace(s *originConfig, origins []*origin) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.directory.replace(s, origins)
+	b.table.replace(s, origins)
 }

@@ -17,12 +17,12 @@ import (
 )
 
 // A nameServer is what tests ask instead of the system's resolver.
-type nameServer struct {
+type fakeResolver struct {
 	mu      sync.Mutex
 	records map[string][]string
 }
 
-func (n *nameServer) set(host string, addrs ...string) {
+func (n *fakeResolver) set(host string, addrs ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.records == nil {
@@ -31,7 +31,7 @@ func (n *nameServer) set(host string, addrs ...string) {
 	n.records[host] = addrs
 }
 
-func (n *nameServer) lookup(_ context.Context, host string) (addrs []netip.Addr, err error) {
+func (n *fakeResolver) lookup(_ context.Context, host string) (addrs []netip.Addr, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	records, ok := n.records[host]
@@ -55,7 +55,7 @@ func origins(b *Balancer) string {
 
 func TestNamesAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, dns, n := balancer(t, "-origin", "http://cdn/base", "-origin", "http://10.9.9.9:81", "-splitter.source", "/cam=rtsp://camera/x"), &nameServer{}, newNetwork()
+		b, dns, n := balancer(t, "-origin", "http://cdn/base", "-origin", "http://10.9.9.9:81", "-splitter.source", "/cam=rtsp://camera/x"), &fakeResolver{}, newFakeNetwork()
 		b.lookup, b.Dial = dns.lookup, n.dial
 		dns.set("cdn", "10.0.0.2", "10.0.0.1", "::ffff:10.0.0.1", "2001:db8::1")
 		dns.set("camera", "10.0.0.7")
@@ -71,20 +71,20 @@ func TestNamesAreFollowed(t *testing.T) {
 		}
 		proxytest.Background(t, b.Run)
 		f("at the start", "cdn:80/base@10.0.0.1=10.0.0.1:80 cdn:80/base@10.0.0.2=10.0.0.2:80 cdn:80/base@2001:db8::1=[2001:db8::1]:80")
-		if got := who(t, b, query{web: true, path: "/", origin: "cdn"}); len(got) != 3 {
+		if got := candidateNames(t, b, originQuery{http: true, path: "/", origin: "cdn"}); len(got) != 3 {
 			t.Errorf("the host and port name %q, want all three", got)
 		}
 
 		kept := b.all()[0]
-		leave := kept.enter()
-		b.failed(kept, errors.New("reset"))
+		release := kept.acquire()
+		b.recordFailure(kept, errors.New("reset"))
 		dns.set("cdn", "10.0.0.1")
 		time.Sleep(30 * time.Second)
 		f("one is left", "cdn:80/base=10.0.0.1:80")
 		if s := status(b)[0]; s.Sessions != 1 || s.LastError != "reset" || s.Probes < 6 {
 			t.Errorf("the one that stays has lost what is known of it: %+v", s)
 		}
-		leave()
+		release()
 		if s := status(b)[0]; s.Sessions != 0 {
 			t.Errorf("a session that began under its old name has left: %+v", s)
 		}
@@ -112,8 +112,8 @@ func TestNamesAreFollowed(t *testing.T) {
 // Before the first look-up, and when it fails, a name is dialed as it is.
 func TestUnresolvedIsDialedByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, n := balancer(t, "-origin", "http://cdn"), newNetwork()
-		dns := &nameServer{}
+		b, n := balancer(t, "-origin", "http://cdn"), newFakeNetwork()
+		dns := &fakeResolver{}
 		b.lookup, b.Dial = dns.lookup, n.dial
 		c, err := b.connect(t.Context(), b.all()[0])
 		if err != nil {
@@ -145,9 +145,9 @@ func TestTwoRecords(t *testing.T) {
 	}
 	_, second := proxytest.Listen(t, net.JoinHostPort(two, port))
 
-	dns := &nameServer{}
+	dns := &fakeResolver{}
 	dns.set("pair.example", one, two)
-	b := balancer(t, inTurn, "-origin.resolve", "10ms", "-origin.check", "0", "-origin", "rtsp://pair.example:"+port+"/live")
+	b := balancer(t, roundRobinFlag, "-origin.resolve", "10ms", "-origin.check", "0", "-origin", "rtsp://pair.example:"+port+"/live")
 	b.lookup = dns.lookup
 	proxytest.Background(t, b.Run)
 	wait := func(what string, n int) {

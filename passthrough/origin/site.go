@@ -19,21 +19,21 @@ import (
 
 // A site is one -origin or -splitter.source as it was configured. Its host may
 // stand for several addresses, each an origin of its own. It does not change.
-type site struct {
+type originConfig struct {
 	raw    string   // as it was written, with credentials
 	name   string   // for people and Want.Origin: host:port, and the base if there is one
 	port   string   //
 	url    *url.URL // with credentials; the path is the base, or a source's own
 	source string   // the one path that a source is for; "" for an origin of many
 
-	paths  []string // of the pools it is in, canonical
-	weight int
-	max    int         // sessions at once; 0 is no limit
-	header http.Header // for HTTP; a Host among them is asked for instead of the URL's
-	probe  health.Probe
-	trust  trust
-	always bool
-	found  bool // it was discovered, not configured
+	paths      []string // of the pools it is in, canonical
+	weight     int
+	max        int         // sessions at once; 0 is no limit
+	header     http.Header // for HTTP; a Host among them is asked for instead of the URL's
+	probe      health.Probe
+	trust      tlsTrust
+	always     bool
+	discovered bool // it was discovered, not configured
 
 	given []string // names of the options that were given
 }
@@ -41,7 +41,7 @@ type site struct {
 // newSite reads a URL and the options behind it. The mistakes do not quote it:
 // what cannot be parsed may have a password anywhere. The site is nil where there
 // is no URL to go on with.
-func newSite(raw string) (*site, []error) {
+func parseConfig(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	if strings.Contains(options, "@") {
 		return nil, []error{errors.New("a # in a user name or password is written %23, an @ in an option %40")}
@@ -56,7 +56,7 @@ func newSite(raw string) (*site, []error) {
 	scheme, known := proxy.Schemes[u.Scheme]
 	port := scheme.Port
 	if port == "" || u.Opaque != "" {
-		err := mustBegin(slices.Collect(maps.Keys(defaultPorts())))
+		err := schemeError(slices.Collect(maps.Keys(defaultPorts())))
 		if known && port == "" {
 			err = fmt.Errorf("%w; a group is a -splitter.source, as in /tv/one=udp://@239.1.1.1:5004", err)
 		}
@@ -74,7 +74,7 @@ func newSite(raw string) (*site, []error) {
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return nil, []error{fmt.Errorf("port %s is not one of 1 to 65535", port)}
 	}
-	s := &site{url: u, port: port, weight: 1}
+	s := &originConfig{url: u, port: port, weight: 1}
 	s.name = strings.TrimSuffix(s.hostport()+u.EscapedPath(), "/")
 	return s, s.readOptions(options)
 }
@@ -90,7 +90,7 @@ func defaultPorts() map[string]string {
 	return ports
 }
 
-func mustBegin(schemes []string) error {
+func schemeError(schemes []string) error {
 	slices.Sort(schemes)
 	return fmt.Errorf("must begin with one of %s", strings.Join(schemes, ":// ")+"://")
 }
@@ -112,40 +112,40 @@ func missingScheme(raw string) error {
 	return errNoScheme
 }
 
-func (s *site) hostport() string { return net.JoinHostPort(s.url.Hostname(), s.port) }
-func (s *site) web() bool        { return proxy.Schemes[s.url.Scheme].HTTP }
-func (s *site) probed() bool     { return s.probe.Kind != "off" }
-func (s *site) secure() bool     { return proxy.Schemes[s.url.Scheme].TLS }
+func (s *originConfig) hostport() string { return net.JoinHostPort(s.url.Hostname(), s.port) }
+func (s *originConfig) isHTTP() bool     { return proxy.Schemes[s.url.Scheme].HTTP }
+func (s *originConfig) isProbed() bool   { return s.probe.Kind != "off" }
+func (s *originConfig) isTLS() bool      { return proxy.Schemes[s.url.Scheme].TLS }
 
 // asOrigin checks what only an -origin must keep to, and completes it.
-func (s *site) asOrigin(raw string) (mistakes []error) {
+func (s *originConfig) finishOrigin(raw string) (problems []error) {
 	if ext := path.Ext(s.url.Path); ext == ".m3u8" || ext == ".mpd" {
-		mistakes = append(mistakes, errors.New("an origin is a server, not a playlist: viewers ask for its paths"))
+		problems = append(problems, errors.New("an origin is a server, not a playlist: viewers ask for its paths"))
 	}
 	raw, _, _ = strings.Cut(raw, "#")
 	if s.url.RawQuery != "" || s.url.ForceQuery || strings.Contains(s.url.EscapedPath(), "@") || strings.HasSuffix(raw, "?") {
-		mistakes = append(mistakes, errors.New("a base has no ? and no @ (in a user name or password they are written %3F and %40, and / as %2F)"))
+		problems = append(problems, errors.New("a base has no ? and no @ (in a user name or password they are written %3F and %40, and / as %2F)"))
 	}
 	if s.probe.Kind == "describe" && s.probe.Path == "" {
-		mistakes = append(mistakes, errors.New("probe: describe needs a path, as in describe:/live/clock"))
+		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
 	if s.always {
-		mistakes = append(mistakes, errors.New("always: only a -splitter.source can be"))
+		problems = append(problems, errors.New("always: only a -splitter.source can be"))
 	}
 	if s.url.Fragment != "" {
-		mistakes = append(mistakes, errors.New("program: only a -splitter.source has one"))
+		problems = append(problems, errors.New("program: only a -splitter.source has one"))
 	}
 	if len(s.paths) == 0 {
 		s.paths = []string{"/"}
 	}
-	return mistakes
+	return problems
 }
 
 // repeatableOptions are those that may be given more than once.
 var repeatableOptions = []string{"path", "header"}
 
-func (s *site) readOptions(options string) (mistakes []error) {
-	s.probe = s.usualProbe()
+func (s *originConfig) readOptions(options string) (problems []error) {
+	s.probe = s.defaultProbe()
 	for option := range strings.SplitSeq(options, ",") {
 		name, value, hasValue := strings.Cut(option, "=")
 		if name = strings.TrimSpace(name); name == "" && !hasValue {
@@ -158,21 +158,21 @@ func (s *site) readOptions(options string) (mistakes []error) {
 		case slices.Contains(s.given, name) && !slices.Contains(repeatableOptions, name):
 			err = errors.New("given twice")
 		default:
-			err = s.set(name, value, hasValue)
+			err = s.setOption(name, value, hasValue)
 		}
 		s.given = append(s.given, name)
 		if err != nil {
-			mistakes = append(mistakes, fmt.Errorf("%s: %w", optionName(name), err))
+			problems = append(problems, fmt.Errorf("%s: %w", optionName(name), err))
 		}
 	}
-	if err := s.trust.check(s.secure()); err != nil {
-		mistakes = append(mistakes, err)
+	if err := s.trust.check(s.isTLS()); err != nil {
+		problems = append(problems, err)
 	}
-	return mistakes
+	return problems
 }
 
 // set reads one option. Its errors quote no values: a header may be a secret.
-func (s *site) set(name, value string, hasValue bool) (err error) {
+func (s *originConfig) setOption(name, value string, hasValue bool) (err error) {
 	switch name {
 	case "always":
 		if hasValue {
@@ -180,9 +180,9 @@ func (s *site) set(name, value string, hasValue bool) (err error) {
 		}
 		s.always = true
 	case "weight":
-		s.weight, err = number(value, 1000)
+		s.weight, err = parseCount(value, 1000)
 	case "max":
-		s.max, err = number(value, 1e6)
+		s.max, err = parseCount(value, 1e6)
 	case "path":
 		err = s.addPath(value)
 	case "header":
@@ -211,15 +211,15 @@ func optionName(name string) string {
 	return name
 }
 
-func number(value string, most int) (int, error) {
+func parseCount(value string, limit int) (int, error) {
 	n, err := strconv.Atoi(value)
-	if err != nil || n < 1 || n > most {
-		return 0, fmt.Errorf("must be a number from 1 to %d", most)
+	if err != nil || n < 1 || n > limit {
+		return 0, fmt.Errorf("must be a number from 1 to %d", limit)
 	}
 	return n, nil
 }
 
-func (s *site) addPath(value string) error {
+func (s *originConfig) addPath(value string) error {
 	path, err := proxy.CleanPath((&url.URL{Path: value}).EscapedPath())
 	if err != nil || !strings.HasPrefix(value, "/") {
 		return errors.New("must be a path like /vod/")
@@ -232,17 +232,17 @@ func (s *site) addPath(value string) error {
 }
 
 // framing are the headers that are not for an operator to set.
-var framing = []string{"Connection", "Content-Length", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade"}
+var hopByHopHeaders = []string{"Connection", "Content-Length", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade"}
 
-func (s *site) addHeader(value string) error {
+func (s *originConfig) addHeader(value string) error {
 	name, content, ok := strings.Cut(value, ":")
 	name, content = http.CanonicalHeaderKey(strings.TrimSpace(name)), strings.Trim(content, " \t")
 	switch {
-	case !s.web():
+	case !s.isHTTP():
 		return errors.New("only for http:// and https://")
-	case !ok || !isToken(name) || strings.ContainsFunc(content, control):
+	case !ok || !isToken(name) || strings.ContainsFunc(content, isControl):
 		return errors.New("must be Name: value")
-	case slices.Contains(framing, name):
+	case slices.Contains(hopByHopHeaders, name):
 		return errors.New("this one is the connection's own")
 	}
 	if s.header == nil {
@@ -252,7 +252,7 @@ func (s *site) addHeader(value string) error {
 	return nil
 }
 
-func control(r rune) bool { return r < ' ' || r == 0x7f }
+func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
 // isToken is RFC 9110 §5.6.2.
 func isToken(s string) bool {
@@ -261,7 +261,7 @@ func isToken(s string) bool {
 	})
 }
 
-func (s *site) setProbe(value string) error {
+func (s *originConfig) setProbe(value string) error {
 	if value == "off" {
 		s.probe = health.Probe{Kind: value}
 		return nil
@@ -270,10 +270,10 @@ func (s *site) setProbe(value string) error {
 	if err != nil {
 		return err
 	}
-	if !s.dialed() {
+	if !s.isDialed() {
 		return errors.New("there is no server to be asked")
 	}
-	if p.Kind != "tcp" && p.Web() != s.web() {
+	if p.Kind != "tcp" && p.Web() != s.isHTTP() {
 		return fmt.Errorf("%s is not for %s://", p.Kind, s.url.Scheme)
 	}
 	s.probe = p

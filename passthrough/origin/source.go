@@ -18,7 +18,7 @@ import (
 
 // newSource reads PATH=URL. The source's name is its address alone: some cameras
 // have their password in the path.
-func newSource(raw string) (*site, []error) {
+func parseSource(raw string) (*originConfig, []error) {
 	path, target, ok := strings.Cut(raw, "=")
 	if !ok || path == "" {
 		return nil, []error{errors.New("must be PATH=URL")}
@@ -37,78 +37,78 @@ func newSource(raw string) (*site, []error) {
 		}
 		return nil, []error{err}
 	}
-	read := newSite
+	read := parseConfig
 	name, _, _ := strings.Cut(target, "://")
 	switch _, known := proxy.Schemes[name]; {
 	case proxy.Schemes[strings.ToLower(name)].Port != "":
 	case name == "file":
-		read = newFile
+		read = parseFileSource
 	case known:
-		read = newIntake
+		read = parseUDPSource
 	default:
-		return nil, []error{mustBegin(slices.Collect(maps.Keys(proxy.Schemes)))}
+		return nil, []error{schemeError(slices.Collect(maps.Keys(proxy.Schemes)))}
 	}
-	s, mistakes := read(target)
+	s, problems := read(target)
 	if s == nil {
-		return nil, mistakes
+		return nil, problems
 	}
 	s.source = path
-	return s, append(mistakes, s.asSource()...)
+	return s, append(problems, s.finishSource()...)
 }
 
 // newIntake is newSite for where datagrams come that nobody is asked for.
-func newIntake(raw string) (*site, []error) {
+func parseUDPSource(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	in, err := udp.ParseIntake(raw)
 	if err != nil {
 		return nil, []error{err}
 	}
 	scheme, _, _ := strings.Cut(raw, "://")
-	s := &site{url: in.URL(scheme), port: strconv.Itoa(int(in.At.Port())), weight: 1}
+	s := &originConfig{url: in.URL(scheme), port: strconv.Itoa(int(in.At.Port())), weight: 1}
 	return s, s.readOptions(options)
 }
 
 // newFile is newSource for a description of what comes without being asked for.
-func newFile(raw string) (*site, []error) {
+func parseFileSource(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	u, err := url.Parse(raw)
 	if err != nil || u.Host != "" || u.Path == "" {
 		return nil, []error{errors.New("must be the whole path of an SDP file, as in file:///etc/weir/one.sdp")}
 	}
-	s := &site{url: u, weight: 1}
-	mistakes := s.readOptions(options)
+	s := &originConfig{url: u, weight: 1}
+	problems := s.readOptions(options)
 	text, err := textfile.ReadFile(u.Path, textfile.Short)
 	if err == nil {
 		_, err = sdp.ParseSaved(textfile.Clean(text))
 	}
 	if err != nil {
-		mistakes = append(mistakes, err)
+		problems = append(problems, err)
 	}
-	return s, mistakes
+	return s, problems
 }
 
 // asSource checks what only a -splitter.source must keep to, and completes it.
-func (s *site) asSource() (mistakes []error) {
+func (s *originConfig) finishSource() (problems []error) {
 	if s.name = s.hostport(); s.url.Scheme == "file" {
 		s.name = s.url.Path
 	}
 	for _, name := range []string{"weight", "path"} {
 		if slices.Contains(s.given, name) {
-			mistakes = append(mistakes, fmt.Errorf("%s: a source has none, it is alone on its path", name))
+			problems = append(problems, fmt.Errorf("%s: a source has none, it is alone on its path", name))
 		}
 	}
-	return mistakes
+	return problems
 }
 
-func (s *site) rtsp() bool { return proxy.Schemes[s.url.Scheme].Relayable }
+func (s *originConfig) isRTSP() bool { return proxy.Schemes[s.url.Scheme].Relayable }
 
 // dialed reports whether there is a server. Else somebody sends without being asked.
-func (s *site) dialed() bool { return proxy.Schemes[s.url.Scheme].Dialed }
+func (s *originConfig) isDialed() bool { return proxy.Schemes[s.url.Scheme].Dialed }
 
 // setInterface names where a group is joined.
-func (s *site) setInterface(value string) error {
+func (s *originConfig) setInterface(value string) error {
 	switch {
-	case s.dialed():
+	case s.isDialed():
 		return errors.New("only for udp://, rtp:// and SDP files")
 	case value == "":
 		return errors.New("must be the name of an interface, or its address")
@@ -121,11 +121,11 @@ func (s *site) setInterface(value string) error {
 
 // setProgram names one programme of a transport stream that has several. What reads the source finds it behind the URL, where no
 // server sees it.
-func (s *site) setProgram(value string) error {
-	if s.rtsp() {
+func (s *originConfig) setProgram(value string) error {
+	if s.isRTSP() {
 		return errors.New("not for rtsp://")
 	}
-	n, err := number(value, 65535)
+	n, err := parseCount(value, 65535)
 	if err == nil {
 		s.url.Fragment = "program=" + strconv.Itoa(n)
 	}
@@ -133,11 +133,11 @@ func (s *site) setProgram(value string) error {
 }
 
 // usualProbe is how a site is asked how it is if nothing else is said.
-func (s *site) usualProbe() health.Probe {
+func (s *originConfig) defaultProbe() health.Probe {
 	switch {
-	case s.rtsp():
+	case s.isRTSP():
 		return health.Probe{Kind: "rtsp"}
-	case s.dialed():
+	case s.isDialed():
 		return health.Probe{Kind: "tcp"}
 	}
 	return health.Probe{Kind: "off"}
@@ -147,18 +147,18 @@ func (s *site) usualProbe() health.Probe {
 var errNotRelayed = errors.New("the source is no RTSP server: -mode needs splitter")
 
 // listen returns the way to a source that is not dialed. What its reader tells of it counts as dials do.
-func (b *Balancer) listen(o *origin, path string) *proxy.Link {
-	leave, _ := o.claim(true)
-	link := b.link(nil, leave, o, path)
-	link.Fail = func(err error) { b.dialed(o, err, true) }
+func (b *Balancer) passiveLink(o *origin, path string) *proxy.Link {
+	release, _ := o.tryAcquire(true)
+	link := b.newLink(nil, release, o, path)
+	link.Fail = func(err error) { b.recordDial(o, err, true) }
 	return link
 }
 
 // OnlySplit returns the paths of sources that no relay can serve.
 func (o Options) OnlySplit() (paths []string) {
-	sites, _ := o.sources() // mistakes are for Validate
-	for _, s := range sites {
-		if s != nil && !s.rtsp() {
+	configs, _ := o.sources() // mistakes are for Validate
+	for _, s := range configs {
+		if s != nil && !s.isRTSP() {
 			paths = append(paths, s.source)
 		}
 	}

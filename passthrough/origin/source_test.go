@@ -9,7 +9,7 @@ import (
 )
 
 // A source that nobody dials is handed out with a URL that says all, counts as a session, and is what its reader says.
-func TestListenedSource(t *testing.T) {
+func TestPassiveSource(t *testing.T) {
 	f := func(source, name, url string) {
 		t.Helper()
 		b := balancer(t, "-splitter.source", "/tv="+source)

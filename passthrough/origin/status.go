@@ -60,7 +60,7 @@ func (b *Balancer) Status() any {
 }
 
 func (b *Balancer) status(o *origin) OriginStatus {
-	probe := o.site.probe.Kind
+	probe := o.originConfig.probe.Kind
 	if b.opts.Check == 0 {
 		probe = "off"
 	}
@@ -68,44 +68,44 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	defer b.mu.Unlock()
 	o.health.EndEjection(time.Now())
 	s := OriginStatus{
-		Name: o.name, Scheme: o.url.Scheme, Path: o.source, Pools: o.paths, Weight: o.weight, Sessions: o.sessions, Discovered: o.found,
+		Name: o.name, Scheme: o.url.Scheme, Path: o.source, Pools: o.paths, Weight: o.weight, Sessions: o.sessions, Discovered: o.discovered,
 		State: o.health.State(), Since: o.since, Worse: o.login.since,
 		Dials: o.dials, Failures: o.failures, Ejections: o.ejects,
 		LastError: o.lastErr, LastErrorAt: o.lastErrAt,
 		Probe: probe, Probes: o.probes, ProbeFailures: o.probeFails,
-		LastProbeAt: o.probedAt, LastProbe: o.probeTook.Seconds(),
+		LastProbeAt: o.probedAt, LastProbe: o.probeDuration.Seconds(),
 	}
 	if !o.health.Usable() {
-		s.Reason = o.why
+		s.Reason = o.downReason
 	}
-	if o.login.fails() {
-		s.Trouble = o.trouble(o.login)
+	if o.login.isFailing() {
+		s.Trouble = o.loginProblem(o.login)
 	}
-	o.word.status(&s, time.Now())
+	o.agent.fillStatus(&s, time.Now())
 	return s
 }
 
 // errNone is what is wrong where there is nothing to go to.
-var errNone = errors.New("no origin is configured")
+var errNoOrigins = errors.New("no origin is configured")
 
 // Ready implements proxy.Part. A node without a usable origin for something is
 // degraded only: what it has already, it can still give.
 func (b *Balancer) Ready() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.directory.sites) == 0 {
+	if len(b.table.sites) == 0 {
 		if b.opts.Optional {
 			return nil
 		}
-		return proxy.Degraded(errNone.Error())
+		return proxy.Degraded(errNoOrigins.Error())
 	}
-	pools := slices.Clone(b.directory.pools)
-	for _, s := range b.directory.sites {
+	pools := slices.Clone(b.table.pools)
+	for _, s := range b.table.sites {
 		if s.source != "" {
-			pools = append(pools, b.directory.sources[s.source])
+			pools = append(pools, b.table.sources[s.source])
 		}
 	}
-	if wrong := strings.Trim(gone(pools)+"; "+b.streamless(), "; "); wrong != "" {
+	if wrong := strings.Trim(outages(pools)+"; "+b.failingSources(), "; "); wrong != "" {
 		return proxy.Degraded(wrong)
 	}
 	return nil
@@ -119,13 +119,13 @@ func (b *Balancer) Ready() error {
 func (b *Balancer) Usable() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.directory.sites) == 0 && !b.opts.Optional {
-		return errNone
+	if len(b.table.sites) == 0 && !b.opts.Optional {
+		return errNoOrigins
 	}
-	if len(b.directory.pools) == 0 || slices.ContainsFunc(b.directory.pools, func(p *pool) bool { return p.gone(time.Now()) == "" }) {
+	if len(b.table.pools) == 0 || slices.ContainsFunc(b.table.pools, func(p *pool) bool { return p.outage(time.Now()) == "" }) {
 		return nil
 	}
-	return errors.New(gone(b.directory.pools))
+	return errors.New(outages(b.table.pools))
 }
 
 // KeepsHost reports whether HTTP origins are asked for the viewer's Host
@@ -133,14 +133,14 @@ func (b *Balancer) Usable() error {
 func (b *Balancer) KeepsHost() bool { return b.opts.Host == "preserve" }
 
 // mostGone is how many pools are named.
-const mostGone = 5
+const maxListed = 5
 
 // gone names the pools without a usable origin, "" if there are none; the balancer's
 // lock is held.
-func gone(pools []*pool) string {
+func outages(pools []*pool) string {
 	var all []string
 	for _, p := range pools {
-		if why := p.gone(time.Now()); why != "" {
+		if why := p.outage(time.Now()); why != "" {
 			all = append(all, why)
 		}
 	}
@@ -148,38 +148,38 @@ func gone(pools []*pool) string {
 }
 
 func shorten(all []string) []string {
-	if more := len(all) - mostGone; more > 0 {
-		all = append(all[:mostGone], fmt.Sprintf("and %d more", more))
+	if more := len(all) - maxListed; more > 0 {
+		all = append(all[:maxListed], fmt.Sprintf("and %d more", more))
 	}
 	return all
 }
 
 // gone says why the pool has no usable origin, "" if it has one; the balancer's
 // lock is held.
-func (p *pool) gone(now time.Time) string {
+func (p *pool) outage(now time.Time) string {
 	var why []string
 	for _, o := range p.origins {
 		o.health.EndEjection(now)
-		if o.usable() {
+		if o.isUsable() {
 			return ""
 		}
-		state, reason := o.health.State(), o.why
-		if o.word.refuses() {
-			state, reason = o.word.says(), "its agent says so"
-			if o.word.ordered {
+		state, reason := o.health.State(), o.downReason
+		if o.agent.rejectsSessions() {
+			state, reason = o.agent.label(), "its agent says so"
+			if o.agent.adminDrain {
 				reason = "an operator has ordered it"
 			}
 		}
 		why = append(why, fmt.Sprintf("%s %s (%s)", o.name, state, reason))
 	}
-	return fmt.Sprintf("no origin for %s: %s", p.title(), strings.Join(why, ", "))
+	return fmt.Sprintf("no origin for %s: %s", p.label(), strings.Join(why, ", "))
 }
 
-func (p *pool) title() string {
+func (p *pool) label() string {
 	switch {
 	case p.source:
 		return "source " + p.path
-	case p.web:
+	case p.http:
 		return "http " + p.path
 	}
 	return "rtsp " + p.path

@@ -22,7 +22,7 @@ import (
 func TestFailIsRemembered(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	core, logs := observer.New(zap.DebugLevel)
-	b := logging(t, zap.New(core), "-splitter.source", "/cam=rtsp://admin:s3%2Fcr@"+addr+"/user=a_password=s3cr?key=s3cr")
+	b := balancerWithLog(t, zap.New(core), "-splitter.source", "/cam=rtsp://admin:s3%2Fcr@"+addr+"/user=a_password=s3cr?key=s3cr")
 	l := dial(t, b, proxy.Want{Path: "/cam"})
 	for range 2 * health.StrikesOut {
 		l.Fail(fmt.Errorf("describe %s as admin:s3/cr: 401", l.URL))
@@ -42,19 +42,19 @@ func TestFailIsRemembered(t *testing.T) {
 	}
 }
 
-func TestLogTellsOnlyChanges(t *testing.T) {
+func TestOnlyStateChangesAreLogged(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
-	b := logging(t, zap.New(core), "-origin", "rtsp://u:s3cr@a", "-origin", "rtsp://b")
+	b := balancerWithLog(t, zap.New(core), "-origin", "rtsp://u:s3cr@a", "-origin", "rtsp://b")
 	b.setProbing(true)
 	a := b.all()[0]
 	for range 3 {
-		b.dialed(a, errors.New("no route as s3cr"), true)
+		b.recordDial(a, errors.New("no route as s3cr"), true)
 	}
 	for range 3 {
-		b.probed(a, nil, true, time.Millisecond)
+		b.recordProbe(a, nil, true, time.Millisecond)
 	}
 	for range 5 {
-		b.failed(a, errors.New("reset"))
+		b.recordFailure(a, errors.New("reset"))
 	}
 	var got []string
 	for _, e := range logs.All() {
@@ -78,7 +78,7 @@ func TestHalfOfAPoolStays(t *testing.T) {
 		got := 0
 		for _, o := range b.all() {
 			for range health.StrikesOut {
-				b.failed(o, errors.New("reset"))
+				b.recordFailure(o, errors.New("reset"))
 			}
 			if o.health.State() == health.Ejected {
 				got++
@@ -98,14 +98,14 @@ func TestHalfOfAPoolStays(t *testing.T) {
 
 // Failures count when they come in a row; what a viewer does is none, and a dial
 // that failed has been counted before.
-func TestWorkedEndsARow(t *testing.T) {
+func TestSuccessResetsFailures(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
 	a := b.all()[0]
 	for range 2 * health.StrikesOut {
-		b.failed(a, errors.New("answer 502"))
-		b.failed(a, fmt.Errorf("get: %w", context.Canceled))
-		b.failed(a, fmt.Errorf("get: %w", &dialError{"a:80", errors.New("no route")}))
-		b.worked(a)
+		b.recordFailure(a, errors.New("answer 502"))
+		b.recordFailure(a, fmt.Errorf("get: %w", context.Canceled))
+		b.recordFailure(a, fmt.Errorf("get: %w", &dialError{"a:80", errors.New("no route")}))
+		b.recordSuccess(a)
 	}
 	if s := status(b)[0]; s.State != "up" || s.Ejections != 0 || s.LastError != "answer 502" {
 		t.Errorf("status = %+v, want up", s)
@@ -144,8 +144,8 @@ func TestReady(t *testing.T) {
 	cam := "no origin for source /cam: c:554 ejected (origin c:554: no route as s3cr to c:554)"
 	f("a dead camera", cam, "<nil>")
 	for range b.opts.Fall {
-		b.probed(all[2], errors.New("http probe: answer 503"), true, time.Second)
-		b.probed(all[1], errors.New("rtsp probe: EOF"), true, time.Second)
+		b.recordProbe(all[2], errors.New("http probe: answer 503"), true, time.Second)
+		b.recordProbe(all[1], errors.New("rtsp probe: EOF"), true, time.Second)
 	}
 	web := "no origin for http /vod: w:80 down (http probe: answer 503)"
 	f("a pool that is gone", web+"; "+cam, "<nil>")
@@ -176,12 +176,12 @@ func TestMetrics(t *testing.T) {
 	b := NewBalancer(parse(t, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c"), reg, zap.NewNop())
 	all := b.all()
 	b.setProbing(true)
-	b.dialed(all[0], errors.New("no route"), true)
-	b.dialed(all[1], nil, true)
-	all[1].enter()
-	b.probed(all[0], errors.New("no route"), true, 0)
+	b.recordDial(all[0], errors.New("no route"), true)
+	b.recordDial(all[1], nil, true)
+	all[1].acquire()
+	b.recordProbe(all[0], errors.New("no route"), true, 0)
 	for range health.StrikesOut {
-		b.failed(all[1], errors.New("reset"))
+		b.recordFailure(all[1], errors.New("reset"))
 	}
 	families, err := reg.Gather()
 	if err != nil {

@@ -20,40 +20,40 @@ const (
 
 // A choice is an origin as the strategies see it. They sort choices, the best
 // first: the rest is for when dials fail.
-type choice struct {
+type candidate struct {
 	*origin
-	weight float64 // above 0; less than configured after a recovery
-	load   int     // own sessions, or those that the origin's agent counts
-	known  bool    // the latter
-	score  float64 // the strategy's own: less is better
+	weight   float64 // above 0; less than configured after a recovery
+	load     int     // own sessions, or those that the origin's agent counts
+	reported bool    // the latter
+	score    float64 // the strategy's own: less is better
 }
 
 // busy is the load for its weight. Nobody is less busy than the idle, whatever
 // its weight: else the heaviest would get all requests that come one by one.
-func (c *choice) busy() float64 {
+func (c *candidate) relativeLoad() float64 {
 	if c.load == 0 {
 		return 0
 	}
 	return float64(c.load+1) / c.weight
 }
 
-func byScore(a, b choice) int { return cmp.Compare(a.score, b.score) }
+func byScore(a, b candidate) int { return cmp.Compare(a.score, b.score) }
 
 // bestFirst sorts choices by their score; of many, only the first few are in order.
-func bestFirst(cs []choice) {
-	if len(cs) <= few {
+func bestFirst(cs []candidate) {
+	if len(cs) <= sampleSize {
 		slices.SortStableFunc(cs, byScore)
 		return
 	}
-	slices.SortStableFunc(cs[:few], byScore)
-	for i := few; i < len(cs); i++ {
+	slices.SortStableFunc(cs[:sampleSize], byScore)
+	for i := sampleSize; i < len(cs); i++ {
 		c := cs[i]
-		if c.score >= cs[few-1].score {
+		if c.score >= cs[sampleSize-1].score {
 			continue
 		}
-		cs[i] = cs[few-1]
-		at, _ := slices.BinarySearchFunc(cs[:few-1], c, byScore)
-		copy(cs[at+1:few], cs[at:few-1])
+		cs[i] = cs[sampleSize-1]
+		at, _ := slices.BinarySearchFunc(cs[:sampleSize-1], c, byScore)
+		copy(cs[at+1:sampleSize], cs[at:sampleSize-1])
 		cs[at] = c
 	}
 }
@@ -61,7 +61,7 @@ func bestFirst(cs []choice) {
 // shuffle brings choices into random order, the heavy ones rather first: as if
 // each were drawn by weight from those that are left (Efraimidis, Spirakis
 // 2006).
-func shuffle(cs []choice) {
+func shuffle(cs []candidate) {
 	for i := range cs {
 		cs[i].score = rand.ExpFloat64() / cs[i].weight
 	}
@@ -71,25 +71,25 @@ func shuffle(cs []choice) {
 // powerOfTwo draws two by weight and prefers the less busy. Unlike the least busy
 // of all, it does not send everybody to one that takes sessions and loses them
 // at once.
-func powerOfTwo(cs []choice) {
+func powerOfTwo(cs []candidate) {
 	shuffle(cs)
 	lessBusyFirst(cs)
 }
 
 // lessBusyFirst decides between the first two.
-func lessBusyFirst(cs []choice) {
-	if len(cs) > 1 && cs[1].busy() < cs[0].busy() {
+func lessBusyFirst(cs []candidate) {
+	if len(cs) > 1 && cs[1].relativeLoad() < cs[0].relativeLoad() {
 		cs[0], cs[1] = cs[1], cs[0]
 	}
 }
 
 // byLot is less than any difference of two loads for their weights.
-const byLot = 1e-10
+const tieBreaker = 1e-10
 
 // leastBusy prefers the least busy of all, and draws among equals, the heavy ones rather.
-func leastBusy(cs []choice) {
+func leastBusy(cs []candidate) {
 	for i := range cs {
-		cs[i].score = cs[i].busy() + byLot*rand.ExpFloat64()/cs[i].weight
+		cs[i].score = cs[i].relativeLoad() + tieBreaker*rand.ExpFloat64()/cs[i].weight
 	}
 	bestFirst(cs)
 }
@@ -97,18 +97,18 @@ func leastBusy(cs []choice) {
 // turns is smooth weighted round robin: every origin gains its weight at each
 // turn, and the richest serves and pays what all have gained. It holds what each
 // has.
-type turns map[*state]float64
+type roundRobinState map[*originState]float64
 
-func (t turns) sort(cs []choice) {
+func (t roundRobinState) sort(cs []candidate) {
 	sum := 0.0
 	for i := range cs {
-		t[cs[i].state] += cs[i].weight
+		t[cs[i].originState] += cs[i].weight
 		sum += cs[i].weight
-		cs[i].score = -t[cs[i].state]
+		cs[i].score = -t[cs[i].originState]
 	}
 	bestFirst(cs)
 	if len(cs) > 0 {
-		t[cs[0].state] -= sum
+		t[cs[0].originState] -= sum
 	}
 }
 
@@ -116,7 +116,7 @@ func (t turns) sort(cs []choice) {
 // weights; one that comes or goes moves no other's keys. An origin that has its
 // share and a quarter comes after those that have not, so that one famous stream
 // does not drown its origin.
-func rendezvous(cs []choice, key string) {
+func rendezvous(cs []candidate, key string) {
 	total, weights := 1, 0.0
 	for i := range cs {
 		cs[i].score = -math.Log(hash(cs[i].name, key)) / cs[i].weight

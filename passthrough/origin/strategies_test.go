@@ -21,11 +21,11 @@ import (
 func spread(t testing.TB, b *Balancer, n int) (counts []int) {
 	t.Helper()
 	for i := range n {
-		all, err := b.candidates(query{path: fmt.Sprintf("/live/%d", i)})
+		all, err := b.candidates(originQuery{path: fmt.Sprintf("/live/%d", i)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		all[0].enter()
+		all[0].acquire()
 	}
 	for _, s := range status(b) {
 		counts = append(counts, s.Sessions)
@@ -86,22 +86,22 @@ func TestManyAtOnce(t *testing.T) {
 }
 
 // Not even when all have chosen before the first enters.
-func TestPromisesCount(t *testing.T) {
+func TestReservationsCount(t *testing.T) {
 	for _, strategy := range []string{"p2c", "leastconn"} {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://a#weight=2", "-origin", "rtsp://b")
 		var chosen []*origin
 		for range 300 {
-			all, err := b.candidates(query{path: "/"})
+			all, err := b.candidates(originQuery{path: "/"})
 			if err != nil {
 				t.Fatal(err)
 			}
 			chosen = append(chosen, all[0])
 		}
 		for _, o := range chosen {
-			o.enter()
+			o.acquire()
 		}
-		if s := status(b); !near(s[0].Sessions, 200) || !near(s[1].Sessions, 100) || b.all()[0].promised != 0 {
-			t.Errorf("%s: %d and %d sessions, %d still promised, want 200, 100 and 0", strategy, s[0].Sessions, s[1].Sessions, b.all()[0].promised)
+		if s := status(b); !near(s[0].Sessions, 200) || !near(s[1].Sessions, 100) || b.all()[0].reserved != 0 {
+			t.Errorf("%s: %d and %d sessions, %d still promised, want 200, 100 and 0", strategy, s[0].Sessions, s[1].Sessions, b.all()[0].reserved)
 		}
 	}
 }
@@ -112,11 +112,11 @@ func TestOneByOne(t *testing.T) {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "http://a#weight=2", "-origin", "http://b")
 		picks := map[string]int{}
 		for range 3000 {
-			all, err := b.candidates(query{web: true, path: "/"})
+			all, err := b.candidates(originQuery{http: true, path: "/"})
 			if err != nil {
 				t.Fatal(err)
 			}
-			all[0].enter()()
+			all[0].acquire()()
 			picks[all[0].name]++
 		}
 		if !near(picks["a:80"], 2000) || !near(picks["b:80"], 1000) {
@@ -126,10 +126,10 @@ func TestOneByOne(t *testing.T) {
 }
 
 func TestRoundRobinIsSmooth(t *testing.T) {
-	b := balancer(t, inTurn, "-origin", "http://a#weight=2", "-origin", "http://b")
+	b := balancer(t, roundRobinFlag, "-origin", "http://a#weight=2", "-origin", "http://b")
 	got := ""
 	for range 6 {
-		all, err := b.candidates(query{web: true, path: "/"})
+		all, err := b.candidates(originQuery{http: true, path: "/"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,15 +140,15 @@ func TestRoundRobinIsSmooth(t *testing.T) {
 	}
 }
 
-func choices(loads ...int) []choice {
-	var cs []choice
+func choices(loads ...int) []candidate {
+	var cs []candidate
 	for i, load := range loads {
-		cs = append(cs, choice{origin: &origin{name: fmt.Sprintf("10.0.0.%d:554", i+1)}, weight: 1, load: load})
+		cs = append(cs, candidate{origin: &origin{name: fmt.Sprintf("10.0.0.%d:554", i+1)}, weight: 1, load: load})
 	}
 	return cs
 }
 
-func names(cs []choice) (all []string) {
+func names(cs []candidate) (all []string) {
 	for _, c := range cs {
 		all = append(all, c.name)
 	}
@@ -178,7 +178,7 @@ func TestPowerOfTwo(t *testing.T) {
 }
 
 func TestHashIsStable(t *testing.T) {
-	pick := func(cs []choice, key string) string {
+	pick := func(cs []candidate, key string) string {
 		rendezvous(cs, key)
 		return cs[0].name
 	}
@@ -207,24 +207,24 @@ func TestHashIsStable(t *testing.T) {
 // One famous stream fills its origin up to the bound, and then the next one.
 func TestHashBound(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
-	q := query{web: true, path: "/", stick: "/famous"}
+	q := originQuery{http: true, path: "/", stickyKey: "/famous"}
 	all, err := b.candidates(q)
 	if err != nil {
 		t.Fatal(err)
 	}
 	home := all[0]
-	home.enter()
+	home.acquire()
 	for range 7 {
 		if all, err = b.candidates(q); err != nil || all[0] != home {
 			t.Fatalf("%s before there is any load, want %s", all[0].name, home.name)
 		}
-		all[0].enter()
+		all[0].acquire()
 	}
 	for range 292 {
 		if all, err = b.candidates(q); err != nil {
 			t.Fatal(err)
 		}
-		all[0].enter()
+		all[0].acquire()
 	}
 	if got := home.sessions; got < 100 || got > 126 {
 		t.Errorf("%d of 300 sessions at the stream's own origin, want at most 1.25 times its share of 100", got)
@@ -233,8 +233,8 @@ func TestHashBound(t *testing.T) {
 
 // A stick key hashes whatever the flag says, and without one the flag's hash goes
 // by the path.
-func TestStick(t *testing.T) {
-	first := func(b *Balancer, q query) string {
+func TestStickyKey(t *testing.T) {
+	first := func(b *Balancer, q originQuery) string {
 		all, err := b.candidates(q)
 		if err != nil {
 			t.Fatal(err)
@@ -246,9 +246,9 @@ func TestStick(t *testing.T) {
 	seen := map[string]bool{}
 	for i := range 20 {
 		key := fmt.Sprintf("/%d", i)
-		want := first(h, query{path: key})
+		want := first(h, originQuery{path: key})
 		seen[want] = true
-		if got := first(b, query{path: "/", stick: key}); got != want {
+		if got := first(b, originQuery{path: "/", stickyKey: key}); got != want {
 			t.Errorf("stick %s = %s, want %s", key, got, want)
 		}
 	}
@@ -257,15 +257,15 @@ func TestStick(t *testing.T) {
 	}
 }
 
-func TestPromisesAreForgotten(t *testing.T) {
+func TestReservationsExpire(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://a#max=1")
-	if _, err := b.candidates(query{path: "/"}); err != nil {
+	if _, err := b.candidates(originQuery{path: "/"}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := b.candidates(query{path: "/"})
+	_, err := b.candidates(originQuery{path: "/"})
 	wantRefusal(t, err, proxy.Full, 5*time.Second)
-	b.all()[0].chosen = time.Now().Add(-2 * promiseAge)
-	if _, err := b.candidates(query{path: "/"}); err != nil {
+	b.all()[0].reservedAt = time.Now().Add(-2 * reservationTTL)
+	if _, err := b.candidates(originQuery{path: "/"}); err != nil {
 		t.Errorf("one who has chosen and never came keeps the place: %v", err)
 	}
 }
@@ -282,11 +282,11 @@ func BenchmarkPick(b *testing.B) {
 				bal := balancer(b, args...)
 				b.ReportAllocs()
 				for b.Loop() {
-					all, err := bal.candidates(query{web: true, path: "/live/stream/segment1.ts"})
+					all, err := bal.candidates(originQuery{http: true, path: "/live/stream/segment1.ts"})
 					if err != nil {
 						b.Fatal(err)
 					}
-					all[0].enter()()
+					all[0].acquire()()
 				}
 			})
 		}

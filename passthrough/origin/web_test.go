@@ -15,7 +15,7 @@ import (
 )
 
 // webEdge is a Relay over b behind a real socket.
-func webEdge(t testing.TB, b *Balancer, gate *proxytest.Gate) *httptest.Server {
+func httpEdge(t testing.TB, b *Balancer, gate *proxytest.Gate) *httptest.Server {
 	t.Helper()
 	env := proxytest.Env(t)
 	env.Upstream, env.Gate = b, gate
@@ -41,11 +41,11 @@ func request(t testing.TB, edge *httptest.Server, method, path string, body io.R
 	return res, string(b), err
 }
 
-func TestWebTickets(t *testing.T) {
+func TestRelayedTickets(t *testing.T) {
 	file := content(3 << 20)
-	b := stores(t, &store{file: file, header: etag(`"v1"`)})
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`)})
 	gate := &proxytest.Gate{}
-	edge := webEdge(t, b, gate)
+	edge := httpEdge(t, b, gate)
 	if _, body, err := request(t, edge, "GET", "/film.mp4", nil); err != nil || body != string(file) {
 		t.Fatalf("%d bytes, %v", len(body), err)
 	}
@@ -57,36 +57,36 @@ func TestWebTickets(t *testing.T) {
 
 // What dies halfway and cannot go on is an error to the viewer, and its place is
 // given back.
-func TestWebBrokenBody(t *testing.T) {
+func TestRelayedBrokenBody(t *testing.T) {
 	file := content(1 << 20)
-	b := stores(t, &store{file: file, header: etag(`W/"v1"`), dieAt: 300_000})
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`W/"v1"`), dieAt: 300_000})
 	gate := &proxytest.Gate{}
-	if res, body, err := request(t, webEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil || res.StatusCode != 200 {
+	if res, body, err := request(t, httpEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil || res.StatusCode != 200 {
 		t.Errorf("%s, %d bytes and a clean end", res.Status, len(body))
 	}
 	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
 }
 
 // The whole way: a viewer's download outlives its origin.
-func TestWebResumes(t *testing.T) {
+func TestRelayedDownloadResumes(t *testing.T) {
 	file := content(4 << 20)
-	b := stores(t, &store{file: file, header: etag(`"v1"`), dieAt: 1 << 20}, &store{file: file, header: etag(`"v1"`)})
-	if _, body, err := request(t, webEdge(t, b, &proxytest.Gate{}), "GET", "/film.mp4", nil); err != nil || body != string(file) {
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 1 << 20}, &fileOrigin{file: file, header: etag(`"v1"`)})
+	if _, body, err := request(t, httpEdge(t, b, &proxytest.Gate{}), "GET", "/film.mp4", nil); err != nil || body != string(file) {
 		t.Errorf("%d bytes, %v", len(body), err)
 	}
 }
 
-func TestWebPostIsSentOnce(t *testing.T) {
-	bad, asked := hangsUp(t)
-	other, otherAsked := hangsUp(t)
-	edge := webEdge(t, balancerRun(t, "-origin", bad, "-origin", other), &proxytest.Gate{})
+func TestRelayedPostIsSentOnce(t *testing.T) {
+	bad, asked := closingOrigin(t)
+	other, otherAsked := closingOrigin(t)
+	edge := httpEdge(t, balancerRun(t, "-origin", bad, "-origin", other), &proxytest.Gate{})
 	res, _, _ := request(t, edge, "POST", "/x", strings.NewReader("body"))
 	if n := asked.Load() + otherAsked.Load(); res.StatusCode != 502 || n != 1 {
 		t.Errorf("%s, sent %d times, want 502 and once", res.Status, n)
 	}
 	// Nobody has seen a request that could not be sent.
 	ok := httpOrigin(t)
-	edge = webEdge(t, balancerRun(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", ok.URL), &proxytest.Gate{})
+	edge = httpEdge(t, balancerRun(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", ok.URL), &proxytest.Gate{})
 	if res, _, _ := request(t, edge, "POST", "/x", io.MultiReader(strings.NewReader("body"))); !strings.HasSuffix(res.Header.Get("Asked"), " body") {
 		t.Errorf("%s, the origin was asked %q", res.Status, res.Header.Get("Asked"))
 	}
@@ -94,14 +94,14 @@ func TestWebPostIsSentOnce(t *testing.T) {
 
 func balancerRun(t testing.TB, args ...string) *Balancer {
 	t.Helper()
-	b := webBalancer(t, args...)
+	b := httpBalancer(t, args...)
 	proxytest.Background(t, b.Run)
 	return b
 }
 
 // A low-latency playlist blocks until there is something new; nothing times out
 // meanwhile, and nobody else is asked.
-func TestWebBlockingPlaylist(t *testing.T) {
+func TestRelayedBlockingPlaylist(t *testing.T) {
 	asked, ready := make(chan string, 2), make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked <- r.URL.RequestURI()
@@ -109,7 +109,7 @@ func TestWebBlockingPlaylist(t *testing.T) {
 		fmt.Fprint(w, "#EXTM3U")
 	}))
 	t.Cleanup(s.Close)
-	edge := webEdge(t, balancerRun(t, "-origin", s.URL, "-origin", answers(t, 404)), &proxytest.Gate{})
+	edge := httpEdge(t, balancerRun(t, "-origin", s.URL, "-origin", fixedStatusOrigin(t, 404)), &proxytest.Gate{})
 	got := make(chan string, 1)
 	go func() {
 		_, body, err := request(t, edge, "GET", "/cam/index.m3u8?_HLS_msn=7&_HLS_part=1", nil)
@@ -130,7 +130,7 @@ func TestWebBlockingPlaylist(t *testing.T) {
 }
 
 // A websocket goes all the way, and its place lasts as long.
-func TestWebUpgrade(t *testing.T) {
+func TestRelayedUpgrade(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, buf, err := http.NewResponseController(w).Hijack()
 		if err != nil {
@@ -144,7 +144,7 @@ func TestWebUpgrade(t *testing.T) {
 	}))
 	t.Cleanup(s.Close)
 	b, gate := balancerRun(t, "-origin", s.URL), &proxytest.Gate{}
-	c, err := net.Dial("tcp", strings.TrimPrefix(webEdge(t, b, gate).URL, "http://"))
+	c, err := net.Dial("tcp", strings.TrimPrefix(httpEdge(t, b, gate).URL, "http://"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestWebUpgrade(t *testing.T) {
 		t.Errorf("read %q, %v", got, err)
 	}
 	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
-	placesAreBack(t, b)
+	wantSessionsReleased(t, b)
 	if got := gate.Tickets()[0].Bytes(); got != len("hello after the half-close") {
 		t.Errorf("%d bytes counted", got)
 	}

@@ -21,8 +21,8 @@ import (
 // TestRelayBabble: eight viewers and an origin who say all kinds of things, right
 // and wrong, in any order. The relay stays upright, nothing is left in the end, and
 // nobody hears a word that was for another.
-func TestRelayBabble(t *testing.T) {
-	f := newFake(t)
+func TestRandomTraffic(t *testing.T) {
+	f := newScriptedOrigin(t)
 	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", f.addr)
 		if err != nil {
@@ -30,13 +30,13 @@ func TestRelayBabble(t *testing.T) {
 		}
 		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: f.addr, Path: w.Path}, Origin: f.addr, Fail: func(error) {}}, nil
 	}}
-	e := edgeOver(t, Options{UDP: "23000-23999", Timeout: 100 * time.Millisecond, Beat: time.Millisecond, Lag: 200 * time.Millisecond}, "", up)
+	e := edgeWithUpstream(t, Options{UDP: "23000-23999", Timeout: 100 * time.Millisecond, Beat: time.Millisecond, Lag: 200 * time.Millisecond}, "", up)
 	go func() {
 		for c := range f.links {
-			go (&babbler{t: t, c: c, r: rand.New(rand.NewPCG(3, rand.Uint64()))}).originate()
+			go (&chaosPeer{t: t, c: c, r: rand.New(rand.NewPCG(3, rand.Uint64()))}).runOrigin()
 		}
 	}()
-	ids := &gossip{}
+	ids := &sessionIDs{}
 	var viewers sync.WaitGroup
 	for n := range 8 {
 		r := rand.New(rand.NewPCG(4, uint64(n)))
@@ -47,7 +47,7 @@ func TestRelayBabble(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				(&babbler{t: t, c: c, r: r, mark: fmt.Sprintf("viewer%d", n), ids: ids, url: "rtsp://" + e.addr + "/cam"}).view()
+				(&chaosPeer{t: t, c: c, r: r, mark: fmt.Sprintf("viewer%d", n), ids: ids, url: "rtsp://" + e.addr + "/cam"}).runViewer()
 			}
 		})
 	}
@@ -60,18 +60,18 @@ func TestRelayBabble(t *testing.T) {
 }
 
 // gossip is the sessions over TCP that viewers have heard of.
-type gossip struct {
+type sessionIDs struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (g *gossip) tell(id string) {
+func (g *sessionIDs) add(id string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.all = append(g.all, id)
 }
 
-func (g *gossip) any(r *rand.Rand) string {
+func (g *sessionIDs) any(r *rand.Rand) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.all) == 0 {
@@ -81,13 +81,13 @@ func (g *gossip) any(r *rand.Rand) string {
 }
 
 // A babbler is one end of a connection.
-type babbler struct {
+type chaosPeer struct {
 	t    testing.TB
 	c    net.Conn
 	r    *rand.Rand
 	mark string // who it is for: in all that is said
 
-	ids *gossip
+	ids *sessionIDs
 	url string
 
 	mu      sync.Mutex
@@ -96,9 +96,9 @@ type babbler struct {
 	foreign []string // CSeqs of requests in a session that is not ours
 }
 
-func (b *babbler) one(of ...string) string { return of[b.r.IntN(len(of))] }
+func (b *chaosPeer) pick(of ...string) string { return of[b.r.IntN(len(of))] }
 
-func (b *babbler) say(text string) bool {
+func (b *chaosPeer) send(text string) bool {
 	b.c.SetWriteDeadline(time.Now().Add(time.Second)) //nolint:errcheck // the write says it
 	for len(text) > 0 {
 		n := 1 + b.r.IntN(len(text))
@@ -110,22 +110,22 @@ func (b *babbler) say(text string) bool {
 	return true
 }
 
-func (b *babbler) frame() string {
-	return string(frameOf(byte(b.r.IntN(4)), []byte(b.mark+strings.Repeat("x", b.r.IntN(3000)))))
+func (b *chaosPeer) frame() string {
+	return string(interleavedFrame(byte(b.r.IntN(4)), []byte(b.mark+strings.Repeat("x", b.r.IntN(3000)))))
 }
 
 // view is a viewer's life.
-func (b *babbler) view() {
+func (b *chaosPeer) runViewer() {
 	heard := make(chan struct{})
 	b.c.SetReadDeadline(time.Now().Add(2 * time.Second)) //nolint:errcheck // the read says it
-	go b.listen(heard)
+	go b.readLoop(heard)
 	defer func() {
 		b.c.Close()
 		<-heard
 	}()
-	b.say("DESCRIBE " + b.url + " RTSP/1.0\r\nCSeq: 0\r\nX-Mark: " + b.mark + "\r\n\r\n")
+	b.send("DESCRIBE " + b.url + " RTSP/1.0\r\nCSeq: 0\r\nX-Mark: " + b.mark + "\r\n\r\n")
 	for n := range 12 {
-		if !b.say(b.request(n + 1)) {
+		if !b.send(b.request(n + 1)) {
 			return
 		}
 		<-time.After(time.Duration(b.r.IntN(4)) * time.Millisecond) // some pipelined, some not
@@ -133,35 +133,35 @@ func (b *babbler) view() {
 }
 
 // request is what a viewer says next.
-func (b *babbler) request(n int) string {
+func (b *chaosPeer) request(n int) string {
 	b.mu.Lock()
 	id := b.session
 	b.mu.Unlock()
 	cseq := fmt.Sprint(n)
 	switch b.r.IntN(24) {
 	case 0:
-		return b.one("\r\n", "$", "RTSP/1.0 200 OK\r\n\r\n", "PLAY\r\n\r\n", "X y RTSP/2.0\r\n\r\n", "\x00\xff\r\n")
+		return b.pick("\r\n", "$", "RTSP/1.0 200 OK\r\n\r\n", "PLAY\r\n\r\n", "X y RTSP/2.0\r\n\r\n", "\x00\xff\r\n")
 	case 1, 2, 3:
 		return b.frame()
 	case 4:
-		return b.steal(cseq)
+		return b.foreignRequest(cseq)
 	case 5:
-		return b.one("RTSP/1.0 200 OK\r\nCSeq: 1\r\nX-Mark: "+b.mark+"\r\n\r\n", "RTSP/1.0 404\r\n\r\n")
+		return b.pick("RTSP/1.0 200 OK\r\nCSeq: 1\r\nX-Mark: "+b.mark+"\r\n\r\n", "RTSP/1.0 404\r\n\r\n")
 	}
-	method := b.one("SETUP", "SETUP", "SETUP", "PLAY", "PLAY", "PAUSE", "GET_PARAMETER", "OPTIONS", "DESCRIBE", "TEARDOWN", "RECORD", "BABBLE")
-	url := b.url + b.one("", "", "/", "/trackID=0", "/../x")
+	method := b.pick("SETUP", "SETUP", "SETUP", "PLAY", "PLAY", "PAUSE", "GET_PARAMETER", "OPTIONS", "DESCRIBE", "TEARDOWN", "RECORD", "BABBLE")
+	url := b.url + b.pick("", "", "/", "/trackID=0", "/../x")
 	out := method + " " + url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nX-Mark: " + b.mark + "\r\n"
 	if id != "" && b.r.IntN(8) > 0 {
 		out += "Session: " + id + "\r\n"
 	}
 	if method == "SETUP" {
-		out += "Transport: " + b.one(overTCP, "RTP/AVP/TCP;unicast", "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP;unicast;client_port=5000-5001", "x") + "\r\n"
+		out += "Transport: " + b.pick(overTCP, "RTP/AVP/TCP;unicast", "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP;unicast;client_port=5000-5001", "x") + "\r\n"
 	}
 	switch b.r.IntN(12) {
 	case 0:
 		out += "Content-Length: 4\r\n\r\nbody"
 	case 1:
-		out += b.one("Content-Length: 1\r\nContent-Length: 2\r\n", "Proxy-Require: x\r\n", "X-Fold:\r\n folded\r\n") + "\r\n"
+		out += b.pick("Content-Length: 1\r\nContent-Length: 2\r\n", "Proxy-Require: x\r\n", "X-Fold:\r\n folded\r\n") + "\r\n"
 	default:
 		out += "\r\n"
 	}
@@ -169,18 +169,18 @@ func (b *babbler) request(n int) string {
 }
 
 // steal names a session that may be another viewer's.
-func (b *babbler) steal(cseq string) string {
+func (b *chaosPeer) foreignRequest(cseq string) string {
 	id := b.ids.any(b.r)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !slices.Contains(b.own, id) {
 		b.foreign = append(b.foreign, cseq)
 	}
-	return b.one("PLAY", "TEARDOWN", "PAUSE") + " " + b.url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nX-Mark: " + b.mark + "\r\nSession: " + id + "\r\n\r\n"
+	return b.pick("PLAY", "TEARDOWN", "PAUSE") + " " + b.url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nX-Mark: " + b.mark + "\r\nSession: " + id + "\r\n\r\n"
 }
 
 // listen hears what the edge says, and checks whom it is for.
-func (b *babbler) listen(heard chan<- struct{}) {
+func (b *chaosPeer) readLoop(heard chan<- struct{}) {
 	defer close(heard)
 	in := wire.NewReader(bufio.NewReader(b.c))
 	for {
@@ -194,21 +194,21 @@ func (b *babbler) listen(heard chan<- struct{}) {
 				b.t.Errorf("%s is sent %.20q", b.mark, m.Payload)
 			}
 		case *wire.Request:
-			b.forUs(m.Header)
+			b.checkMark(m.Header)
 		case *wire.Response:
-			b.forUs(m.Header)
+			b.checkMark(m.Header)
 			b.note(m)
 		}
 	}
 }
 
-func (b *babbler) forUs(h wire.Header) {
+func (b *chaosPeer) checkMark(h wire.Header) {
 	if got := h.Get("X-Mark"); got != "" && got != b.mark {
 		b.t.Errorf("%s is told what is for %s", b.mark, got)
 	}
 }
 
-func (b *babbler) note(res *wire.Response) {
+func (b *chaosPeer) note(res *wire.Response) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if res.Code == 200 && slices.Contains(b.foreign, res.Header.Get("CSeq")) {
@@ -219,13 +219,13 @@ func (b *babbler) note(res *wire.Response) {
 		return
 	}
 	if id != b.session && strings.Contains(res.Header.Get("Transport"), "/TCP") {
-		defer b.ids.tell(id)
+		defer b.ids.add(id)
 	}
 	b.session, b.own = id, append(b.own, id)
 }
 
 // originate is an origin's life on one connection.
-func (b *babbler) originate() {
+func (b *chaosPeer) runOrigin() {
 	defer b.c.Close()
 	b.c.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
 	in := wire.NewReader(bufio.NewReader(b.c))
@@ -254,7 +254,7 @@ func (b *babbler) originate() {
 }
 
 // reply answers a request, most of the time.
-func (b *babbler) reply(req *wire.Request) bool {
+func (b *chaosPeer) reply(req *wire.Request) bool {
 	head := "\r\nX-Mark: " + b.mark + "\r\nCSeq: " + req.Header.Get("CSeq") + "\r\n"
 	switch b.r.IntN(40) {
 	case 0:
@@ -263,26 +263,26 @@ func (b *babbler) reply(req *wire.Request) bool {
 		b.c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // it only makes the end ruder
 		return false
 	case 2:
-		return b.say("RTSP/1.0 100 Continue\r\n\r\nRTSP/1.0 200 OK\r\nCSeq: 777\r\n\r\nRTSP/1.0 200 OK\r\n\r\n")
+		return b.send("RTSP/1.0 100 Continue\r\n\r\nRTSP/1.0 200 OK\r\nCSeq: 777\r\n\r\nRTSP/1.0 200 OK\r\n\r\n")
 	case 3:
-		return b.say(b.one("nonsense\r\n", "HTTP/1.0 200 OK\r\n\r\n"))
+		return b.send(b.pick("nonsense\r\n", "HTTP/1.0 200 OK\r\n\r\n"))
 	case 4:
 		return true // silence
 	case 5:
-		return b.say("RTSP/1.0 " + b.one("404 No", "454 Gone", "401 Who", "302 There\r\nLocation: rtsp://127.0.0.1:1/x", "500") + head + "\r\n")
+		return b.send("RTSP/1.0 " + b.pick("404 No", "454 Gone", "401 Who", "302 There\r\nLocation: rtsp://127.0.0.1:1/x", "500") + head + "\r\n")
 	case 6:
-		b.say("GET_PARAMETER * RTSP/1.0\r\nX-Mark: " + b.mark + "\r\nCSeq: 5\r\nSession: 1\r\n\r\n")
+		b.send("GET_PARAMETER * RTSP/1.0\r\nX-Mark: " + b.mark + "\r\nCSeq: 5\r\nSession: 1\r\n\r\n")
 	}
 	for range b.r.IntN(4) {
-		b.say(b.frame())
+		b.send(b.frame())
 	}
 	switch req.Method {
 	case "DESCRIBE":
-		body := description(2)
+		body := liveSDP(2)
 		head += "Content-Type: application/sdp\r\nContent-Length: " + fmt.Sprint(len(body)) + "\r\n\r\n" + body
-		return b.say("RTSP/1.0 200 OK" + head)
+		return b.send("RTSP/1.0 200 OK" + head)
 	case "SETUP":
-		head += "Session: " + b.one("1", "1", "1", "2") + "\r\nTransport: " + req.Header.Get("Transport") + "\r\n"
+		head += "Session: " + b.pick("1", "1", "1", "2") + "\r\nTransport: " + req.Header.Get("Transport") + "\r\n"
 	}
-	return b.say("RTSP/1.0 200 OK" + head + "\r\n")
+	return b.send("RTSP/1.0 200 OK" + head + "\r\n")
 }

@@ -10,7 +10,7 @@ import (
 const (
 	// idleBeats is for how many beats nothing may come before a leg waits for its
 	// socket as others do: it is paused, or at its end.
-	idleBeats = 10
+	maxIdleTicks = 10
 	// lowWater is how much an origin may send before the socket wakes anybody up
 	// between two beats, in bytes.
 	lowWater = 64 << 10
@@ -19,111 +19,111 @@ const (
 // A beatReader reads from an origin. While media comes, it leaves what arrives in
 // the socket until the next beat, and then reads all there is. It is for one
 // goroutine; media may be set by any.
-type beatReader struct {
-	c     net.Conn
-	raw   syscall.RawConn // nil: no beat, TLS, or a system that cannot
-	media atomic.Bool
-	beat  time.Duration
-	began time.Time // beats are counted from then, the same for all
-	low   int       // how many bytes wake up who waits for the socket
+type batchReader struct {
+	conn      net.Conn
+	raw       syscall.RawConn // nil: no beat, TLS, or a system that cannot
+	isPlaying atomic.Bool
+	interval  time.Duration
+	epoch     time.Time // beats are counted from then, the same for all
+	lowWater  int       // how many bytes wake up who waits for the socket
 
-	look  func(fd uintptr) bool // g.peek, bound once
-	try   func(fd uintptr)      // the same, once only
-	found bool                  // something can be read, were it the end
-	told  bool                  // ready has said so
-	full  bool                  // the last read found so much that there may well be more
+	peekFunc func(fd uintptr) bool // g.peek, bound once
+	pollFunc func(fd uintptr)      // the same, once only
+	readable bool                  // something can be read, were it the end
+	isReady  bool                  // ready has said so
+	full     bool                  // the last read found so much that there may well be more
 
-	nudged atomic.Bool // whoever reads is to come back at once
-	spare  int         // how many nudges are not heeded: what is read must not be lost
-	owes   bool        // one was not
+	interrupted atomic.Bool // whoever reads is to come back at once
+	deferBudget int         // how many nudges are not heeded: what is read must not be lost
+	deferred    bool        // one was not
 }
 
-func newBeatReader(c net.Conn, beat time.Duration, began time.Time) *beatReader {
-	g := &beatReader{c: c, beat: beat, began: began, low: 1}
+func newBatchReader(c net.Conn, beat time.Duration, began time.Time) *batchReader {
+	r := &batchReader{conn: c, interval: beat, epoch: began, lowWater: 1}
 	if beat > 0 {
-		g.raw = rawConn(c)
+		r.raw = rawConn(c)
 	}
-	g.look = g.peek
-	g.try = func(fd uintptr) { g.peek(fd) }
-	return g
+	r.peekFunc = r.peek
+	r.pollFunc = func(fd uintptr) { r.peek(fd) }
+	return r
 }
 
 // Read implements io.Reader.
-func (g *beatReader) Read(b []byte) (n int, err error) {
+func (r *batchReader) Read(b []byte) (n int, err error) {
 	for {
-		if err = g.ready(); err == nil {
-			n, err = g.c.Read(b)
-			g.told, g.full = false, n > len(b)/2
+		if err = r.waitReadable(); err == nil {
+			n, err = r.conn.Read(b)
+			r.isReady, r.full = false, n > len(b)/2
 		}
-		if g.spare == 0 || n > 0 || !woken(err) {
+		if r.deferBudget == 0 || n > 0 || !isInterrupt(err) {
 			return n, err
 		}
-		g.spare, g.owes = g.spare-1, true
-		g.calm()
+		r.deferBudget, r.deferred = r.deferBudget-1, true
+		r.clearInterrupt()
 	}
 }
 
 // undisturbed does what reads something that must be read in one go. One nudge waits for
 // that; who takes longer than until the next may be gone in the middle.
-func (g *beatReader) undisturbed(read func()) {
-	g.spare = 1
+func (r *batchReader) deferInterrupt(read func()) {
+	r.deferBudget = 1
 	read()
-	if g.spare = 0; g.owes {
-		g.owes = false
-		g.nudge()
+	if r.deferBudget = 0; r.deferred {
+		r.deferred = false
+		r.interrupt()
 	}
 }
 
 // ready waits until the next Read has something, so that nobody has to hold a
 // buffer while nothing comes.
-func (g *beatReader) ready() error {
-	if g.raw == nil || g.told {
+func (r *batchReader) waitReadable() error {
+	if r.raw == nil || r.isReady {
 		return nil
 	}
-	g.found = false
-	for n := 0; !g.found && g.media.Load() && !g.nudged.Load() && n < idleBeats; n++ {
-		g.wakeAt(lowWater)
-		if !g.full {
-			time.Sleep(g.beat - time.Since(g.began)%g.beat)
+	r.readable = false
+	for n := 0; !r.readable && r.isPlaying.Load() && !r.interrupted.Load() && n < maxIdleTicks; n++ {
+		r.setLowWater(lowWater)
+		if !r.full {
+			time.Sleep(r.interval - time.Since(r.epoch)%r.interval)
 		}
-		g.full = false
-		if err := g.raw.Control(g.try); err != nil {
+		r.full = false
+		if err := r.raw.Control(r.pollFunc); err != nil {
 			return err
 		}
 	}
-	if !g.found {
-		g.wakeAt(1)
-		if err := g.raw.Read(g.look); err != nil {
+	if !r.readable {
+		r.setLowWater(1)
+		if err := r.raw.Read(r.peekFunc); err != nil {
 			return err
 		}
 	}
-	g.told = true
+	r.isReady = true
 	return nil
 }
 
 // nudge has who reads come back, with an error that says that time is over; calm
 // lets him read again.
-func (g *beatReader) nudge() {
-	g.nudged.Store(true)
-	g.c.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // closed: the next read says it
+func (r *batchReader) interrupt() {
+	r.interrupted.Store(true)
+	r.conn.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // closed: the next read says it
 }
 
-func (g *beatReader) calm() {
-	g.nudged.Store(false)
-	g.c.SetReadDeadline(time.Time{}) //nolint:errcheck // likewise
+func (r *batchReader) clearInterrupt() {
+	r.interrupted.Store(false)
+	r.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // likewise
 }
 
 // peek finds out whether there is something to be read; it is called again when
 // the socket has more.
-func (g *beatReader) peek(fd uintptr) bool {
-	g.found = readable(fd)
-	return g.found
+func (r *batchReader) peek(fd uintptr) bool {
+	r.readable = isReadable(fd)
+	return r.readable
 }
 
 // wakeAt says how many bytes are to wake up who waits for the socket.
-func (g *beatReader) wakeAt(low int) {
-	if low != g.low {
-		g.low = low
-		g.raw.Control(func(fd uintptr) { setLowWater(fd, low) }) //nolint:errcheck // closed: the next read says it
+func (r *batchReader) setLowWater(low int) {
+	if low != r.lowWater {
+		r.lowWater = low
+		r.raw.Control(func(fd uintptr) { setLowWater(fd, low) }) //nolint:errcheck // closed: the next read says it
 	}
 }

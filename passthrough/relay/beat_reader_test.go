@@ -24,7 +24,7 @@ func tcpPair(t testing.TB) (near, far net.Conn) {
 	return near, far
 }
 
-func put(t testing.TB, c net.Conn, s string) {
+func writeString(t testing.TB, c net.Conn, s string) {
 	t.Helper()
 	if _, err := io.WriteString(c, s); err != nil {
 		t.Fatal(err)
@@ -33,35 +33,35 @@ func put(t testing.TB, c net.Conn, s string) {
 
 // gathering reads from a socket in made-up time, in which beats are exact: all that it reads has come
 // before.
-func gathering(t *testing.T, beat time.Duration, do func(t *testing.T, g *beatReader, far net.Conn)) {
+func withBatchReader(t *testing.T, beat time.Duration, do func(t *testing.T, g *batchReader, far net.Conn)) {
 	t.Helper()
 	near, far := tcpPair(t)
 	synctest.Test(t, func(t *testing.T) {
-		g := newBeatReader(near, beat, time.Now())
-		g.media.Store(true)
+		g := newBatchReader(near, beat, time.Now())
+		g.isPlaying.Store(true)
 		do(t, g, far)
 	})
 }
 
 // wantRead fails the test unless this is read, at that time after the first beat.
-func wantRead(t testing.TB, g *beatReader, want string, at time.Duration) {
+func wantRead(t testing.TB, g *batchReader, want string, at time.Duration) {
 	t.Helper()
 	b := make([]byte, 4)
 	n, err := g.Read(b)
-	if string(b[:n]) != want || (err != nil) != (want == "") || time.Since(g.began) != at {
-		t.Errorf("read %q, %v after %v, want %q after %v", b[:n], err, time.Since(g.began), want, at)
+	if string(b[:n]) != want || (err != nil) != (want == "") || time.Since(g.epoch) != at {
+		t.Errorf("read %q, %v after %v, want %q after %v", b[:n], err, time.Since(g.epoch), want, at)
 	}
 }
 
 // TestBeatReaderLumps: while media comes, what arrives between two beats is one read, and the end
 // is noticed with the next.
-func TestBeatReaderLumps(t *testing.T) {
+func TestBatchReaderBatches(t *testing.T) {
 	const beat = 40 * time.Millisecond
-	gathering(t, beat, func(t *testing.T, g *beatReader, far net.Conn) {
-		put(t, far, "a")
-		put(t, far, "b")
+	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
+		writeString(t, far, "a")
+		writeString(t, far, "b")
 		wantRead(t, g, "ab", beat)
-		put(t, far, "c")
+		writeString(t, far, "c")
 		wantRead(t, g, "c", 2*beat)
 		far.Close()
 		wantRead(t, g, "", 3*beat)
@@ -69,10 +69,10 @@ func TestBeatReaderLumps(t *testing.T) {
 }
 
 // TestBeatReaderFull: what did not fit is read without waiting for the next beat.
-func TestBeatReaderFull(t *testing.T) {
+func TestBatchReaderFullBuffer(t *testing.T) {
 	const beat = 40 * time.Millisecond
-	gathering(t, beat, func(t *testing.T, g *beatReader, far net.Conn) {
-		put(t, far, "12345678")
+	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
+		writeString(t, far, "12345678")
 		wantRead(t, g, "1234", beat)
 		wantRead(t, g, "5678", beat)
 	})
@@ -80,22 +80,22 @@ func TestBeatReaderFull(t *testing.T) {
 
 // TestBeatReaderBeats: all legs wake up at the same time, so that the processor may
 // sleep between.
-func TestBeatReaderBeats(t *testing.T) {
+func TestBatchReaderSharedTick(t *testing.T) {
 	const beat = 40 * time.Millisecond
-	gathering(t, beat, func(t *testing.T, g *beatReader, far net.Conn) {
-		g.began = g.began.Add(-time.Hour)
+	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
+		g.epoch = g.epoch.Add(-time.Hour)
 		time.Sleep(beat / 3) // it begins between two
-		put(t, far, "x")
+		writeString(t, far, "x")
 		wantRead(t, g, "x", time.Hour+beat)
 	})
 }
 
 // TestBeatReaderWaits: where nothing comes for long, it is noticed at once when
 // something does, and the end as well.
-func TestBeatReaderWaits(t *testing.T) {
+func TestBatchReaderIdle(t *testing.T) {
 	near, far := tcpPair(t)
-	g := newBeatReader(near, time.Millisecond, time.Now())
-	g.media.Store(true)
+	g := newBatchReader(near, time.Millisecond, time.Now())
+	g.isPlaying.Store(true)
 	read := make(chan string)
 	go func() {
 		b := make([]byte, 100)
@@ -108,9 +108,9 @@ func TestBeatReaderWaits(t *testing.T) {
 			read <- string(b[:n])
 		}
 	}()
-	idle := time.NewTimer(3 * idleBeats * time.Millisecond)
+	idle := time.NewTimer(3 * maxIdleTicks * time.Millisecond)
 	<-idle.C
-	put(t, far, "x") // one byte wakes it up: it is not left at the mark of busy times
+	writeString(t, far, "x") // one byte wakes it up: it is not left at the mark of busy times
 	if got := <-read; got != "x" {
 		t.Errorf("read %q", got)
 	}
@@ -121,11 +121,11 @@ func TestBeatReaderWaits(t *testing.T) {
 }
 
 // TestBeatReaderClosed: a leg that is closed does not wait any more.
-func TestBeatReaderClosed(t *testing.T) {
+func TestBatchReaderClosed(t *testing.T) {
 	near, _ := tcpPair(t)
-	g := newBeatReader(near, time.Millisecond, time.Now())
+	g := newBatchReader(near, time.Millisecond, time.Now())
 	ended := make(chan error, 1)
-	go func() { ended <- g.ready() }()
+	go func() { ended <- g.waitReadable() }()
 	near.Close()
 	select {
 	case err := <-ended:
@@ -138,11 +138,11 @@ func TestBeatReaderClosed(t *testing.T) {
 }
 
 // TestBeatReaderPlain: what is no socket is read as it comes.
-func TestBeatReaderPlain(t *testing.T) {
+func TestBatchReaderWithoutSocket(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
-	g := newBeatReader(near, time.Hour, time.Now())
-	g.media.Store(true)
+	g := newBatchReader(near, time.Hour, time.Now())
+	g.isPlaying.Store(true)
 	go func() {
 		io.WriteString(far, "x") //nolint:errcheck // the read says it
 		far.Close()

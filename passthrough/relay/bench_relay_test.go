@@ -25,14 +25,14 @@ func BenchmarkRelayMedia(b *testing.B) {
 		})
 	})
 	for _, beat := range []time.Duration{0, 40 * time.Millisecond} {
-		o := quick
+		o := testOptions
 		o.Beat, o.Lag = beat, time.Minute
 		run := func(b *testing.B, transport func() (io.Reader, string)) {
-			f := newFake(b)
+			f := newScriptedOrigin(b)
 			e := newEdge(b, o, f.url())
 			benchMedia(b, func() (net.Conn, io.Reader) {
 				media, offer := transport()
-				p, l := staged(e, f, "/cam", offer)
+				p, l := playOneTrack(e, f, "/cam", offer)
 				if media == nil {
 					media = p.Conn
 				}
@@ -74,7 +74,7 @@ func benchMedia(b *testing.B, open func() (origin net.Conn, viewer io.Reader)) {
 		origins = append(origins, origin)
 		viewers.Go(func() { io.CopyBuffer(io.Discard, struct{ io.Reader }{viewer}, make([]byte, 128<<10)) }) //nolint:errcheck // until it is closed
 	}
-	packet := frameOf(0, make([]byte, 1200))
+	packet := interleavedFrame(0, make([]byte, 1200))
 	picture := time.NewTicker(40 * time.Millisecond)
 	defer picture.Stop()
 	runtime.LockOSThread() // its CPU is that of the origins

@@ -22,31 +22,31 @@ import (
 const (
 	// maxUnanswered is how many requests of one connection may be on their way:
 	// who asks faster is not read.
-	maxUnanswered = 16
+	maxPendingRequests = 16
 	// maxAsked is how many requests of an origin a viewer may owe an answer to.
-	maxAsked = 16
+	maxOriginRequests = 16
 )
 
 // errMoved closes a connection whose viewer asks for another stream: a connection
 // has one rung, chosen once, and players dial again.
-var errMoved = errors.New("another stream")
+var errStreamChanged = errors.New("another stream")
 
 // A conn is a viewer's connection. Requests are read by serve's goroutine; what
 // goes to the viewer is written by it and by the goroutines of legs.
-type conn struct {
-	r        *Relay
-	rc       *proxy.RTSPConn
-	log      *zap.Logger
-	in       *rtsp.Reader
-	leg      atomic.Pointer[leg] // to the origin; nil before the first request; of serve's goroutine, and of one that moves
-	slots    chan struct{}       // a token for each request not yet answered
-	work     sync.WaitGroup
-	gone     atomic.Bool  // the viewer's end is closed; sessions over UDP may live on
-	lastly   moment.Time  // the viewer's last request, or that end
-	frames   []byte       // scratch of serve's goroutine
-	deadline moment.Time  // of writes
-	writing  atomic.Int32 // how many are writing
-	held     moment.Time  // the last write that had to wait
+type viewerConn struct {
+	relay         *Relay
+	rc            *proxy.RTSPConn
+	log           *zap.Logger
+	in            *rtsp.Reader
+	upstream      atomic.Pointer[upstreamConn] // to the origin; nil before the first request; of serve's goroutine, and of one that moves
+	slots         chan struct{}                // a token for each request not yet answered
+	wg            sync.WaitGroup
+	closed        atomic.Bool  // the viewer's end is closed; sessions over UDP may live on
+	lastActive    moment.Time  // the viewer's last request, or that end
+	frameBuf      []byte       // scratch of serve's goroutine
+	writeDeadline moment.Time  // of writes
+	writing       atomic.Int32 // how many are writing
+	lastBlocked   moment.Time  // the last write that had to wait
 
 	cancel context.CancelFunc // of serve's context
 
@@ -55,29 +55,29 @@ type conn struct {
 	crashed     context.Context
 	markCrashed context.CancelFunc
 
-	hung   chan struct{} // closed by hangUp
-	once   sync.Once
-	reason string // why; read it after hung
+	aborted     chan struct{} // closed by hangUp
+	abortOnce   sync.Once
+	abortReason string // why; read it after hung
 
-	mu       sync.Mutex
-	queue    []*exchange // not yet answered, in the order in which they came
-	flushing bool        // somebody writes answers
-	flushed  *sync.Cond  // when he has; on mu
-	cseq     int         // of our requests to the viewer
-	asked    map[string]asking
-	channels [256]bool // the viewer's interleaved channels that are in use
+	mu             sync.Mutex
+	queue          []*exchange // not yet answered, in the order in which they came
+	flushing       bool        // somebody writes answers
+	flushed        *sync.Cond  // when he has; on mu
+	cseq           int         // of our requests to the viewer
+	originRequests map[string]originRequest
+	channels       [256]bool // the viewer's interleaved channels that are in use
 }
 
 // An asking is a request of an origin that the viewer has not answered yet.
-type asking struct {
-	leg  *leg
-	cseq string // the origin's
+type originRequest struct {
+	upstream *upstreamConn
+	cseq     string // the origin's
 }
 
-func newConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *conn {
-	c := &conn{r: r, rc: rc, cancel: cancel, log: r.log.With(zap.String("path", rc.Viewer.Path), zap.Stringer("viewer", rc.Viewer.Addr)),
-		in: rtsp.NewReader(rc), slots: make(chan struct{}, maxUnanswered),
-		hung: make(chan struct{}), asked: map[string]asking{}}
+func newViewerConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *viewerConn {
+	c := &viewerConn{relay: r, rc: rc, cancel: cancel, log: r.log.With(zap.String("path", rc.Viewer.Path), zap.Stringer("viewer", rc.Viewer.Addr)),
+		in: rtsp.NewReader(rc), slots: make(chan struct{}, maxPendingRequests),
+		aborted: make(chan struct{}), originRequests: map[string]originRequest{}}
 	c.flushed = sync.NewCond(&c.mu)
 	c.crashed, c.markCrashed = context.WithCancel(context.Background())
 	return c
@@ -85,84 +85,84 @@ func newConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *conn {
 
 // serve returns when the connection and the sessions made on it have ended. ctx
 // is the one that c can cancel.
-func (c *conn) serve(ctx context.Context) {
-	defer context.AfterFunc(ctx, func() { c.hangUp("its time is over") })()
+func (c *viewerConn) serve(ctx context.Context) {
+	defer context.AfterFunc(ctx, func() { c.abort("its time is over") })()
 	c.guard(func() {
-		if err := c.read(ctx); err != io.EOF {
+		if err := c.readLoop(ctx); err != io.EOF {
 			c.log.Debug("viewer's connection ends", zap.Error(err))
 		}
 	})
-	c.lastly.Store(time.Now())
-	c.gone.Store(true)
+	c.lastActive.Store(time.Now())
+	c.closed.Store(true)
 	c.rc.Close()
-	c.guard(c.leave)
-	c.hangUp("the viewer has gone")
-	c.work.Wait()
+	c.guard(c.closeUpstreams)
+	c.abort("the viewer has gone")
+	c.wg.Wait()
 	if c.crashed.Err() != nil {
 		c.releaseAfterPanic()
 	}
 }
 
 // guard calls f. If f panics, the connection and its sessions end, and the rest of the process is unaffected.
-func (c *conn) guard(f func()) {
+func (c *viewerConn) guard(f func()) {
 	defer proxy.Recover(c.log, proxy.ScopeRelay, func(err error) {
 		c.markCrashed()
-		c.hangUp(err.Error())
+		c.abort(err.Error())
 	})
 	f()
 }
 
 // spawn runs f under guard on a goroutine that serve waits for.
-func (c *conn) spawn(f func()) { c.work.Go(func() { c.guard(f) }) }
+func (c *viewerConn) spawn(f func()) { c.wg.Go(func() { c.guard(f) }) }
 
 // releaseAfterPanic frees the admission slots and ports that a panic left allocated to sessions and unfinished SETUPs.
-func (c *conn) releaseAfterPanic() {
-	for _, s := range c.r.list() {
+func (c *viewerConn) releaseAfterPanic() {
+	for _, s := range c.relay.listSessions() {
 		if s.conn == c {
-			c.guard(func() { s.end(c.why()) })
+			c.guard(func() { s.end(c.closeReason()) })
 		}
 	}
 	c.mu.Lock()
 	queue := slices.Clone(c.queue)
 	c.mu.Unlock()
 	for _, ex := range queue {
-		if ex.leg != nil && ex.leg.conn == c { // otherwise another connection's goroutine still owns it
+		if ex.upstream != nil && ex.upstream.viewer == c { // otherwise another connection's goroutine still owns it
 			c.guard(ex.dropSetup)
 		}
 	}
 }
 
 // why is the reason for which the connection and its sessions end.
-func (c *conn) why() string {
+func (c *viewerConn) closeReason() string {
 	select {
-	case <-c.hung:
-		return c.reason
+	case <-c.aborted:
+		return c.abortReason
 	default:
 		return "the viewer has gone"
 	}
 }
 
 // hangUp ends the connection and all its sessions; only the first reason counts.
-func (c *conn) hangUp(reason string) {
-	c.once.Do(func() {
-		c.reason = reason
-		close(c.hung)
+func (c *viewerConn) abort(reason string) {
+	c.abortOnce.Do(func() {
+		c.abortReason = reason
+		close(c.aborted)
 		c.cancel() // serve may be waiting for an origin
 		c.rc.Close()
 	})
 }
 
-func (c *conn) viewerIP() netip.Addr { return addrOf(c.rc.RemoteAddr()) }
+func (c *viewerConn) viewerIP() netip.Addr { return addrOf(c.rc.RemoteAddr()) }
 
 // secure reports whether nothing may leave in the clear.
-func (c *conn) secure() bool { return c.rc.Viewer.Secure }
+func (c *viewerConn) isSecure() bool { return c.rc.Viewer.Secure }
 
-func (c *conn) read(ctx context.Context) error {
+func (c *viewerConn) readLoop(ctx context.Context) error {
 	for {
 		m, err := c.in.Next()
 		switch {
 		case errors.Is(err, wire.ErrMalformed):
-			c.offend()
+			c.reportAbuse()
 			code, phrase := wire.Code(err)
 			c.write((&wire.Response{Code: code, Phrase: phrase}).Append(nil))
 			return err
@@ -171,11 +171,11 @@ func (c *conn) read(ctx context.Context) error {
 		}
 		switch m := m.(type) {
 		case *wire.Request:
-			err = c.request(ctx, m)
+			err = c.handleRequest(ctx, m)
 		case *wire.Response:
-			c.reply(m)
+			c.handleResponse(m)
 		case *wire.Frame:
-			c.frame(m)
+			c.handleFrame(m)
 		}
 		if err != nil {
 			return err
@@ -184,26 +184,26 @@ func (c *conn) read(ctx context.Context) error {
 }
 
 // request takes one request; an error ends the connection.
-func (c *conn) request(ctx context.Context, req *wire.Request) error {
+func (c *viewerConn) handleRequest(ctx context.Context, req *wire.Request) error {
 	select {
 	case c.slots <- struct{}{}:
-	case <-c.hung:
+	case <-c.aborted:
 		return io.EOF
 	}
-	c.lastly.Store(time.Now()) // some players keep a session alive without naming it
+	c.lastActive.Store(time.Now()) // some players keep a session alive without naming it
 	c.rc.Viewer.Taken.StripRequest(req)
 	ex := &exchange{conn: c, req: req}
 	c.mu.Lock()
 	c.queue = append(c.queue, ex)
 	c.mu.Unlock()
 	err := c.forward(ctx, ex)
-	if err == nil || errors.Is(err, errMoved) {
+	if err == nil || errors.Is(err, errStreamChanged) {
 		return err
 	}
 	refusal := proxy.Refused(err)
 	c.refuse(ex, refusal)
 	if refusal.Reason == proxy.BadRequest {
-		c.offend()
+		c.reportAbuse()
 		return err
 	}
 	return nil
@@ -212,79 +212,81 @@ func (c *conn) request(ctx context.Context, req *wire.Request) error {
 // offend tells the gate of what nobody can make sense of. It has looked at
 // credentials before the first rung, and is not asked again here: a connection has
 // one stream.
-func (c *conn) offend() { c.r.Env.Gate.Offend(c.rc.Viewer.Addr.Addr(), proxy.BadRequest) }
+func (c *viewerConn) reportAbuse() {
+	c.relay.Env.Gate.Offend(c.rc.Viewer.Addr.Addr(), proxy.BadRequest)
+}
 
 // refuse answers a request that no origin answers.
-func (c *conn) refuse(ex *exchange, r *proxy.Refusal) {
+func (c *viewerConn) refuse(ex *exchange, r *proxy.Refusal) {
 	ex.dropSetup()
-	c.r.met.refused.WithLabelValues(string(r.Reason)).Inc()
+	c.relay.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
 	c.log.Debug("refused", zap.String("method", ex.req.Method), zap.Error(r))
 	res := r.Response(ex.req)
 	if r.Reason == proxy.UnknownFeature {
-		res.Header.Add("Unsupported", strings.Join(unsupported(ex.req.Header), ", "))
+		res.Header.Add("Unsupported", strings.Join(unsupportedOptions(ex.req.Header), ", "))
 	}
-	c.answer(ex, res)
+	c.respond(ex, res)
 }
 
 // forward brings a request to the origin, or answers it here.
-func (c *conn) forward(ctx context.Context, ex *exchange) error {
-	if err := c.vet(ex.req); err != nil {
+func (c *viewerConn) forward(ctx context.Context, ex *exchange) error {
+	if err := c.validate(ex.req); err != nil {
 		return err
 	}
 	if h := ex.req.Header.Get("Session"); h != "" {
 		id, _, _ := parseSession(h)
-		if ex.session = c.r.session(id, c); ex.session == nil {
+		if ex.session = c.relay.lookupSession(id, c); ex.session == nil {
 			return &proxy.Refusal{Reason: proxy.NoSession}
 		}
-		ex.session.lifeline.heard(c)
-		ex.leg = ex.session.leg()
+		ex.session.keepalive.touchFrom(c)
+		ex.upstream = ex.session.upstream()
 		if ex.req.Method == "SETUP" { // another stream's track in this session would be one the gate was not asked about
-			if path, _, err := proxy.RequestTarget(ex.req); err != nil || !ex.leg.urls.owns(path) {
+			if path, _, err := proxy.RequestTarget(ex.req); err != nil || !ex.upstream.urls.owns(path) {
 				return &proxy.Refusal{Reason: proxy.NotFound, Err: err}
 			}
 		}
-		return ex.leg.forward(ctx, ex)
+		return ex.upstream.forward(ctx, ex)
 	}
 	if ex.req.URL == "*" {
-		return c.local(ex)
+		return c.respondLocally(ex)
 	}
 	path, _, err := proxy.RequestTarget(ex.req)
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
-	l := c.leg.Load()
-	if l != nil && !l.urls.owns(path) || l == nil && path != c.rc.Viewer.Path {
-		return errMoved
+	uc := c.upstream.Load()
+	if uc != nil && !uc.urls.owns(path) || uc == nil && path != c.rc.Viewer.Path {
+		return errStreamChanged
 	}
-	if ex.leg = l; l != nil && l.busy() {
-		return ex.leg.forward(ctx, ex)
+	if ex.upstream = uc; uc != nil && uc.hasSessions() {
+		return ex.upstream.forward(ctx, ex)
 	}
-	return c.open(ctx, ex)
+	return c.forwardSessionless(ctx, ex)
 }
 
 // vet refuses what never goes to an origin.
-func (c *conn) vet(req *wire.Request) error {
+func (c *viewerConn) validate(req *wire.Request) error {
 	switch {
 	case req.Header.Get("CSeq") == "", req.Header.Count("Session") > 1: // who reads the other one?
 		return &proxy.Refusal{Reason: proxy.BadRequest}
 	case req.Method == "ANNOUNCE" || req.Method == "RECORD":
 		return &proxy.Refusal{Reason: proxy.ReadOnly}
-	case len(unsupported(req.Header)) > 0:
+	case len(unsupportedOptions(req.Header)) > 0:
 		return &proxy.Refusal{Reason: proxy.UnknownFeature}
-	case looped(req.Header, c.r.id):
+	case isLoop(req.Header, c.relay.id):
 		return &proxy.Refusal{Reason: proxy.Loop}
 	}
 	return nil
 }
 
 // local answers what names no stream: it is the edge that is asked.
-func (c *conn) local(ex *exchange) error {
+func (c *viewerConn) respondLocally(ex *exchange) error {
 	if ex.req.Method != "OPTIONS" {
 		return &proxy.Refusal{Reason: proxy.BadRequest}
 	}
 	res := &wire.Response{Code: 200, Phrase: "OK"}
 	res.Header.Add("CSeq", ex.req.Header.Get("CSeq"))
 	res.Header.Add("Public", proxy.RTSPMethods)
-	c.answer(ex, res)
+	c.respond(ex, res)
 	return nil
 }

@@ -17,13 +17,13 @@ import (
 
 // TestConnAnswers: answers leave in the order of the requests, and who has given
 // one may go on only when it has left: media behind it is the next he writes.
-func TestConnAnswers(t *testing.T) {
+func TestResponsesKeepOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
 		v := &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.1:5000")}
-		r := &Relay{opt: Options{Lag: time.Minute}, log: zap.NewNop()}
-		c := newConn(r, proxy.NewRTSPConn(near, &wire.Request{}, v, nil, nil), func() {})
+		r := &Relay{opts: Options{Lag: time.Minute}, log: zap.NewNop()}
+		c := newViewerConn(r, proxy.NewRTSPConn(near, &wire.Request{}, v, nil, nil), func() {})
 		var all []*exchange
 		for range 3 {
 			ex := &exchange{conn: c}
@@ -32,7 +32,7 @@ func TestConnAnswers(t *testing.T) {
 		}
 		gone := make(chan int, 3)
 		give := func(n int) {
-			c.answer(all[n], &wire.Response{Code: 200 + n})
+			c.respond(all[n], &wire.Response{Code: 200 + n})
 			gone <- n
 		}
 		give(2) // too early: it waits, nobody else does

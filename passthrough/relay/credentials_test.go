@@ -11,23 +11,23 @@ import (
 // TestRelayEdgeCredentials: those in the origin's URL are the edge's own.
 func TestRelayEdgeCredentials(t *testing.T) {
 	o := testOrigin(t, "u", "s3cret")
-	e := newEdge(t, quick, strings.Replace(o.URL(), "//", "//u:s3cret@", 1))
+	e := newEdge(t, testOptions, strings.Replace(o.URL(), "//", "//u:s3cret@", 1))
 	p := e.dial("/live/clock").Watch()
 	p.Frame()
 	p.Ask(200, "TEARDOWN", "")
 	if s := p.Texts.String(); strings.Contains(s, "s3cret") || strings.Contains(s, "Authenticate") || strings.Contains(s, "u:") {
 		t.Errorf("the viewer reads\n%s", s)
 	}
-	wrong := newEdge(t, quick, strings.Replace(o.URL(), "//", "//u:wrong@", 1))
+	wrong := newEdge(t, testOptions, strings.Replace(o.URL(), "//", "//u:wrong@", 1))
 	if res := wrong.dial("/live/clock").Ask(502, "DESCRIBE", ""); res.Header.Get("WWW-Authenticate") != "" {
-		t.Errorf("the viewer is asked\n%s", text(res.Header))
+		t.Errorf("the viewer is asked\n%s", headerText(res.Header))
 	}
 }
 
 // TestRelayBasic: an origin that asks for it in the middle of a session.
-func TestRelayBasic(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, strings.Replace(f.url(), "//", "//u:s3cret@", 1))
+func TestRelayBasicAuth(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, strings.Replace(f.url(), "//", "//u:s3cret@", 1))
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP, "Authorization", "Basic mine")
 	l := f.accept()
@@ -51,7 +51,7 @@ func TestRelayBasic(t *testing.T) {
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 401, "", "WWW-Authenticate", `Digest realm="x", nonce="b"`)
 	l.reply(l.request("PAUSE"), 500, "")
-	if p.Want(500); !e.only().playing.Load() {
+	if p.Want(500); !e.onlySession().playing.Load() {
 		t.Error("a session is paused that the origin does not pause")
 	}
 }
@@ -60,9 +60,9 @@ func TestRelayBasic(t *testing.T) {
 // have that out between them.
 func TestRelayViewerCredentials(t *testing.T) {
 	o := testOrigin(t, "u", "s3cret")
-	e := newEdge(t, quick, o.URL())
+	e := newEdge(t, testOptions, o.URL())
 	if res := e.dial("/live/clock").Ask(401, "DESCRIBE", ""); res.Header.Count("WWW-Authenticate") == 0 {
-		t.Errorf("401 says\n%s", text(res.Header))
+		t.Errorf("401 says\n%s", headerText(res.Header))
 	}
 	open := func(user string) error {
 		v, err := rtspviewer.Open(t.Context(), rtspviewer.Options{URL: "rtsp://" + user + "@" + e.addr + "/live/clock", Timeout: proxytest.Patience})
@@ -81,8 +81,8 @@ func TestRelayViewerCredentials(t *testing.T) {
 
 // After a rejected login, neither the same viewer nor another one causes a second attempt.
 func TestRejectedLoginIsNotRepeated(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, strings.Replace(f.url(), "//", "//u:wrong@", 1))
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, strings.Replace(f.url(), "//", "//u:wrong@", 1))
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
@@ -93,5 +93,5 @@ func TestRejectedLoginIsNotRepeated(t *testing.T) {
 	p.Ask(502, "DESCRIBE", "")
 	e.dial("/cam").Ask(502, "DESCRIBE", "")
 	l.wantEnd()
-	f.nobody()
+	f.wantNoDial()
 }

@@ -10,34 +10,34 @@ import (
 
 // moveEvery is how often a viewer's address may change: his router has given him
 // another port.
-const moveEvery = 5 * time.Second
+const relatchInterval = 5 * time.Second
 
 // bind opens the ports of a track whose viewer wants UDP.
-func (t *track) bind(l *leg, client [2]int) error {
+func (t *track) bindUDP(uc *upstreamConn, client [2]int) error {
 	local, _ := t.conn.rc.LocalAddr().(*net.TCPAddr)
 	if local == nil {
 		local = &net.TCPAddr{}
 	}
-	pair, err := l.r.ports.listen(local)
+	pair, err := uc.relay.ports.listen(local)
 	if err != nil {
 		return err
 	}
 	t.pair = pair
 	t.lanes[0], t.lanes[1] = pair.Lanes()
-	for kind := range t.to {
-		t.to[kind] = newLatch(t.conn.rc.RemoteAddr(), client[kind])
+	for kind := range t.latches {
+		t.latches[kind] = newAddrLatch(t.conn.rc.RemoteAddr(), client[kind])
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	t.talks = l.sdp != nil && l.sdp.BackChannel()
+	uc.mu.Lock()
+	defer uc.mu.Unlock()
+	t.backChannel = uc.sdp != nil && uc.sdp.BackChannel()
 	return nil
 }
 
 // hear reads what the viewer sends to a track's port: reports, media of a back
 // channel, and packets that are only to open the way through his router.
-func (t *track) hear(c *net.UDPConn, kind byte) {
+func (t *track) readUDP(c *net.UDPConn, kind byte) {
 	size := 2 << 10 // reports are short
-	if t.talks {
+	if t.backChannel {
 		size = 64 << 10
 	}
 	b := make([]byte, 4+size) // room for the header of a frame
@@ -47,19 +47,19 @@ func (t *track) hear(c *net.UDPConn, kind byte) {
 			return
 		}
 		pkt := b[4 : 4+n]
-		if !t.to[kind].from(from, pkt, time.Now()) {
+		if !t.latches[kind].accept(from, pkt, time.Now()) {
 			continue
 		}
-		t.s.lifeline.seen()
+		t.session.keepalive.touch()
 		// Before PLAY a player's packets only open the way, and some origins close a
 		// connection on which there is data too early.
-		if !t.s.playing.Load() || kind == 1 && !isRTCP(pkt) || kind == 0 && (!t.talks || n < 12) {
+		if !t.session.playing.Load() || kind == 1 && !isRTCP(pkt) || kind == 0 && (!t.backChannel || n < 12) {
 			continue
 		}
-		w := t.way.Load()
+		w := t.source.Load()
 		b[0], b[1], b[2], b[3] = '$', byte(w.channels[kind]), byte(n>>8), byte(n)
-		w.seam.back(kind, pkt)
-		w.leg.write(b[:4+n])
+		w.splicer.rewriteFeedback(kind, pkt)
+		w.conn.write(b[:4+n])
 	}
 }
 
@@ -69,47 +69,47 @@ func isRTCP(b []byte) bool { return len(b) >= 8 && b[0]>>6 == 2 && b[1] >= 192 &
 // where his first packet came from (a router may have changed the port), which
 // must be the address that his requests come from. After that only a report of
 // the same sender moves it, now and then. hear's goroutine writes it.
-type latch struct {
-	ip     netip.Addr
-	addr   atomic.Pointer[net.UDPAddr]
-	fixed  bool      // a packet has come
-	ssrc   uint32    // of its sender
-	at     time.Time // when it moved
-	origin netip.AddrPort
+type addrLatch struct {
+	ip        netip.Addr
+	addr      atomic.Pointer[net.UDPAddr]
+	latched   bool      // a packet has come
+	ssrc      uint32    // of its sender
+	changedAt time.Time // when it moved
+	remote    netip.AddrPort
 }
 
-func newLatch(viewer net.Addr, port int) *latch {
+func newAddrLatch(viewer net.Addr, port int) *addrLatch {
 	a, ok := viewer.(*net.TCPAddr)
 	if !ok {
-		return &latch{}
+		return &addrLatch{}
 	}
-	l := &latch{ip: addrOf(viewer)}
+	l := &addrLatch{ip: addrOf(viewer)}
 	l.addr.Store(&net.UDPAddr{IP: a.IP, Port: port, Zone: a.Zone})
 	return l
 }
 
 // from takes a packet, and reports whether it is the viewer's.
-func (l *latch) from(a netip.AddrPort, pkt []byte, now time.Time) bool {
+func (l *addrLatch) accept(a netip.AddrPort, pkt []byte, now time.Time) bool {
 	a = netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 	if a.Addr().WithZone("") != l.ip.WithZone("") {
 		return false
 	}
-	ssrc := sender(pkt)
+	ssrc := senderSSRC(pkt)
 	switch {
-	case !l.fixed:
-		l.fixed, l.ssrc = true, ssrc
-	case a == l.origin:
+	case !l.latched:
+		l.latched, l.ssrc = true, ssrc
+	case a == l.remote:
 		return true
-	case !isRTCP(pkt) || ssrc != l.ssrc || now.Sub(l.at) < moveEvery:
+	case !isRTCP(pkt) || ssrc != l.ssrc || now.Sub(l.changedAt) < relatchInterval:
 		return false
 	}
-	l.origin, l.at = a, now
+	l.remote, l.changedAt = a, now
 	l.addr.Store(net.UDPAddrFromAddrPort(a))
 	return true
 }
 
 // sender is who says it sends a packet, 0 if it says nothing.
-func sender(pkt []byte) uint32 {
+func senderSSRC(pkt []byte) uint32 {
 	switch {
 	case isRTCP(pkt):
 		return binary.BigEndian.Uint32(pkt[4:])

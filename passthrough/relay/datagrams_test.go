@@ -21,11 +21,11 @@ func receiverReport(ssrc uint32) []byte {
 
 // report sends a receiver report to a session's first track, and waits until it
 // was taken for a sign of life.
-func report(t testing.TB, from *net.UDPConn, e *edge, s *session) {
+func sendReport(t testing.TB, from *net.UDPConn, e *edge, s *session) {
 	t.Helper()
-	before := s.lifeline.lastly.Load()
+	before := s.keepalive.lastSeen.Load()
 	send(t, from, receiverReport(9), e.host(), s.tracks[0].pair.Port()+1)
-	proxytest.WaitFor(t, "the report is heard", func() bool { return s.lifeline.lastly.Load().After(before) })
+	proxytest.WaitFor(t, "the report is heard", func() bool { return s.keepalive.lastSeen.Load().After(before) })
 }
 
 // host is the address on which the edge listens.
@@ -70,8 +70,8 @@ func serverPort(t testing.TB, transport string) int {
 // TestUDPBothWays: packets are datagrams from the ports that were named, reports
 // are interleaved at the origin, and nothing is before PLAY or while paused.
 func TestUDPBothWays(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	pair, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", offer+";mode=play")
@@ -86,26 +86,26 @@ func TestUDPBothWays(t *testing.T) {
 	if got := res.Header.Get("Transport"); !strings.HasPrefix(got, offer+";") || !strings.HasSuffix(got, ";ssrc=ABCD") {
 		t.Errorf("Transport %s", got)
 	}
-	s := e.only()
-	report(t, pair.RTCP, e, s) // before PLAY it only opens the way
+	s := e.onlySession()
+	sendReport(t, pair.RTCP, e, s) // before PLAY it only opens the way
 	p.Send("PLAY", "")
 	l.play()
 	p.Want(200)
 	big := bytes.Repeat([]byte{7}, 2000)
-	l.write(bytes.Join([][]byte{frameOf(6, []byte("one")), frameOf(9, []byte("nobody's")), frameOf(7, []byte("report")), frameOf(6, big)}, nil))
+	l.write(bytes.Join([][]byte{interleavedFrame(6, []byte("one")), interleavedFrame(9, []byte("nobody's")), interleavedFrame(7, []byte("report")), interleavedFrame(6, big)}, nil))
 	wantDatagram(t, pair.RTP, []byte("one"), e.host(), port)
 	wantDatagram(t, pair.RTP, big, e.host(), port)
 	wantDatagram(t, pair.RTCP, []byte("report"), e.host(), port+1)
 	send(t, pair.RTCP, []byte("no report at all"), e.host(), port+1)
 	send(t, pair.RTP, make([]byte, 100), e.host(), port)
-	report(t, pair.RTCP, e, s)
+	sendReport(t, pair.RTCP, e, s)
 	if got := l.frame(); !bytes.Equal(got, append([]byte{7}, receiverReport(9)...)) {
 		t.Errorf("the origin hears %x, want a report on channel 7", got)
 	}
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 200, "")
 	p.Want(200)
-	report(t, pair.RTCP, e, s)
+	sendReport(t, pair.RTCP, e, s)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
 	p.Want(200)
@@ -115,7 +115,7 @@ func TestUDPBothWays(t *testing.T) {
 	if got := e.gate.Tickets()[0].Bytes(); got != len("one")+len("report")+len(big) {
 		t.Errorf("the ticket is told of %d bytes", got)
 	}
-	if got := e.relay.met.tooLong.Load(); got != 1 {
+	if got := e.relay.metrics.tooLong.Load(); got != 1 {
 		t.Errorf("%d packets too long, want 1", got)
 	}
 }
@@ -123,8 +123,8 @@ func TestUDPBothWays(t *testing.T) {
 // TestUDPSource: datagrams come from the address that the viewer has asked, also
 // where the front listens on all.
 func TestUDPSource(t *testing.T) {
-	f := newFake(t)
-	e := edgeOver(t, quick, "0.0.0.0:0", balancer(t, "-origin", f.url()))
+	f := newScriptedOrigin(t)
+	e := edgeWithUpstream(t, testOptions, "0.0.0.0:0", balancer(t, "-origin", f.url()))
 	_, port, _ := net.SplitHostPort(e.addr)
 	pair, offer := udpPair(t, "127.0.0.1")
 	p := proxytest.Dial(t, "rtsp://127.0.0.2:"+port+"/cam", "127.0.0.1")
@@ -135,33 +135,33 @@ func TestUDPSource(t *testing.T) {
 	p.Send("PLAY", "")
 	l.play()
 	p.Want(200)
-	l.write(frameOf(0, []byte("one")))
+	l.write(interleavedFrame(0, []byte("one")))
 	wantDatagram(t, pair.RTP, []byte("one"), "127.0.0.2", from)
 }
 
 // TestUDPLatch: where a router has given the viewer another port, media goes
 // there, but never to another address.
 func TestUDPLatch(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	said, offer := udpPair(t, "127.0.0.1")
 	routed, _ := udpPair(t, "127.0.0.1")
 	thief, _ := udpPair(t, "127.0.0.2")
-	p, l := staged(e, f, "/cam", offer)
-	s := e.only()
+	p, l := playOneTrack(e, f, "/cam", offer)
+	s := e.onlySession()
 	port := s.tracks[0].pair.Port()
-	l.write(frameOf(0, []byte("as said")))
+	l.write(interleavedFrame(0, []byte("as said")))
 	wantDatagram(t, said.RTP, []byte("as said"), e.host(), port)
 	send(t, thief.RTP, []byte("mine"), e.host(), port)
-	before := s.lifeline.lastly.Load()
+	before := s.keepalive.lastSeen.Load()
 	send(t, routed.RTP, make([]byte, 12), e.host(), port)
-	proxytest.WaitFor(t, "the packet is heard", func() bool { return s.lifeline.lastly.Load().After(before) })
+	proxytest.WaitFor(t, "the packet is heard", func() bool { return s.keepalive.lastSeen.Load().After(before) })
 	send(t, thief.RTP, []byte("mine"), e.host(), port)
 	send(t, said.RTP, []byte("late"), e.host(), port)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
 	p.Want(200)
-	l.write(frameOf(0, []byte("where it is")))
+	l.write(interleavedFrame(0, []byte("where it is")))
 	wantDatagram(t, routed.RTP, []byte("where it is"), e.host(), port)
 }
 
@@ -169,11 +169,11 @@ func TestUDPLatch(t *testing.T) {
 // now and then.
 func TestLatch(t *testing.T) {
 	now := time.Unix(1000, 0)
-	l := newLatch(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 40000}, 5000)
+	l := newAddrLatch(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 40000}, 5000)
 	f := func(from string, pkt []byte, after time.Duration, ok bool, to string) {
 		t.Helper()
 		now = now.Add(after)
-		if got := l.from(netip.MustParseAddrPort(from), pkt, now); got != ok {
+		if got := l.accept(netip.MustParseAddrPort(from), pkt, now); got != ok {
 			t.Errorf("packet from %s: %v", from, got)
 		}
 		if got := l.addr.Load().String(); got != to {
@@ -183,7 +183,7 @@ func TestLatch(t *testing.T) {
 	f("10.0.0.2:5000", nil, 0, false, "10.0.0.1:5000")
 	f("[::ffff:10.0.0.2]:5000", nil, 0, false, "10.0.0.1:5000")
 	f("[::ffff:10.0.0.1]:6000", receiverReport(9), 0, true, "10.0.0.1:6000")
-	f("10.0.0.1:7000", receiverReport(9), moveEvery-1, false, "10.0.0.1:6000")
+	f("10.0.0.1:7000", receiverReport(9), relatchInterval-1, false, "10.0.0.1:6000")
 	f("10.0.0.1:7000", receiverReport(8), time.Minute, false, "10.0.0.1:6000")
 	f("10.0.0.1:7000", make([]byte, 12), 0, false, "10.0.0.1:6000")
 	f("10.0.0.1:7000", nil, 0, false, "10.0.0.1:6000")
@@ -196,13 +196,13 @@ func TestLatch(t *testing.T) {
 // TestUDPBackChannel: where the stream has one, what the viewer sends reaches
 // the origin.
 func TestUDPBackChannel(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	pair, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
-	l.reply(l.request("DESCRIBE"), 200, description(1)+"m=audio 0 RTP/AVP 0\r\na=sendonly\r\na=control:trackID=1\r\n", "Content-Type", "application/sdp")
+	l.reply(l.request("DESCRIBE"), 200, liveSDP(1)+"m=audio 0 RTP/AVP 0\r\na=sendonly\r\na=control:trackID=1\r\n", "Content-Type", "application/sdp")
 	p.Want(200)
 	p.Send("SETUP", "/trackID=1", "Transport", offer)
 	l.setup("77")
@@ -231,12 +231,12 @@ func freePair(t testing.TB, host string) string {
 // TestUDPExhausted: without a pair of ports the viewer is told to try TCP, and
 // one that was used rests.
 func TestUDPExhausted(t *testing.T) {
-	o, host := quick, proxytest.Host()
+	o, host := testOptions, proxytest.Host()
 	o.UDP = freePair(t, host)
-	f := newFake(t)
-	e := edgeOver(t, o, host+":0", balancer(t, "-origin", f.url()))
+	f := newScriptedOrigin(t)
+	e := edgeWithUpstream(t, o, host+":0", balancer(t, "-origin", f.url()))
 	_, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
+	p, l := playOneTrack(e, f, "/cam", offer)
 	q := e.dial("/cam")
 	q.Ask(461, "SETUP", "/trackID=0", "Transport", offer)
 	p.Send("TEARDOWN", "")
@@ -252,9 +252,9 @@ func TestUDPExhausted(t *testing.T) {
 
 // TestUDPOff: TCP is left, also where it is not the first choice.
 func TestUDPOff(t *testing.T) {
-	o := quick
+	o := testOptions
 	o.UDP = ""
-	f := newFake(t)
+	f := newScriptedOrigin(t)
 	e := newEdge(t, o, f.url())
 	p := e.dial("/cam")
 	p.Ask(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=5000-5001")
@@ -267,9 +267,9 @@ func TestUDPOff(t *testing.T) {
 
 // TestUDPMixed: one session has one kind of transport.
 func TestUDPMixed(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, _ := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, _ := playOneTrack(e, f, "/cam", overTCP)
 	_, offer := udpPair(t, "127.0.0.1")
 	p.Ask(461, "SETUP", "/trackID=1", "Transport", offer)
 	if n := e.relay.ports.inUse(); n != 0 {

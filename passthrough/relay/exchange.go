@@ -16,29 +16,29 @@ import (
 
 // Bounds of what is tried for one request before there is a session.
 const (
-	maxTries     = 3
+	maxRetries   = 3
 	maxRedirects = 3
 )
 
 // An exchange is a request on its way to an origin and back.
 type exchange struct {
-	conn    *conn                // who is to be answered; nil: nobody, it is our own
-	req     *wire.Request        // as the viewer sent it
-	session *session             // that it names; nil for none
-	leg     *leg                 // that it goes by
-	setup   *setup               // of a SETUP
-	offer   string               // its Transport
-	cseq    string               // ours, by which the origin's answer is known
-	again   bool                 // sent once more, with credentials
-	paused  bool                 // by a PAUSE that the origin may yet refuse
-	origin  string               // the session's id at the origin, where session is not there yet
-	heed    func(*wire.Response) // is told of the answer by the leg's goroutine; nil: nobody
-	done    chan outcome         // who waits for the answer; nil: nobody does
-	answer  []byte               // for the viewer, once there is one; conn.mu
+	conn            *viewerConn          // who is to be answered; nil: nobody, it is our own
+	req             *wire.Request        // as the viewer sent it
+	session         *session             // that it names; nil for none
+	upstream        *upstreamConn        // that it goes by
+	setup           *pendingSetup        // of a SETUP
+	transport       string               // its Transport
+	cseq            string               // ours, by which the origin's answer is known
+	authRetried     bool                 // sent once more, with credentials
+	paused          bool                 // by a PAUSE that the origin may yet refuse
+	originSessionID string               // the session's id at the origin, where session is not there yet
+	onResponse      func(*wire.Response) // is told of the answer by the leg's goroutine; nil: nobody
+	done            chan exchangeResult  // who waits for the answer; nil: nobody does
+	response        []byte               // for the viewer, once there is one; conn.mu
 }
 
 // An outcome is what became of an exchange.
-type outcome struct {
+type exchangeResult struct {
 	res *wire.Response
 	err error
 }
@@ -47,50 +47,50 @@ type outcome struct {
 // back. An origin that fails before it has said anything makes room for the
 // next, and a redirect is followed here: many viewers cannot, and none is to
 // know where origins are.
-func (c *conn) open(ctx context.Context, ex *exchange) error {
+func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error {
 	want := proxy.Want{Path: c.rc.Viewer.Path}
-	var target *url.URL // that a redirect names
-	var suspects []*leg // that ended before they said anything
+	var target *url.URL        // that a redirect names
+	var silent []*upstreamConn // that ended before they said anything
 	for tries, redirects := 0, 0; ; {
-		if err := c.reach(ctx, ex, want, target); err != nil {
+		if err := c.ensureUpstream(ctx, ex, want, target); err != nil {
 			return err
 		}
-		l := ex.leg
-		res, err := l.known(ex.req), error(nil)
+		uc := ex.upstream
+		res, err := uc.cachedDescribe(ex.req), error(nil)
 		if res == nil {
-			res, err = l.ask(ctx, ex)
+			res, err = uc.roundTrip(ctx, ex)
 		}
 		switch {
-		case err == nil && !redirected(res):
-			for _, s := range suspects { // where another answers, it was not the request
+		case err == nil && !isRedirect(res):
+			for _, s := range silent { // where another answers, it was not the request
 				s.link.Fail(s.cause())
 			}
-			return l.answered(ex, res)
+			return uc.finishExchange(ex, res)
 		case err == nil:
 			if redirects++; redirects > maxRedirects {
 				return &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("too many redirects")}
 			}
-			if target, err = location(res); err != nil {
+			if target, err = redirectTarget(res); err != nil {
 				return err
 			}
 			want.Origin, want.Avoid = target.Host, nil
-		case ctx.Err() != nil || !l.cut() || tries == maxTries || proxy.Refused(err).Reason == proxy.OriginRefused:
+		case ctx.Err() != nil || !uc.isRetryable() || tries == maxRetries || proxy.Refused(err).Reason == proxy.OriginRefused:
 			return err
 		default:
 			tries++
-			c.log.Debug("next origin", zap.String("origin", l.link.Origin), zap.Error(err))
-			if !l.spoke() {
-				suspects = append(suspects, l)
-				want.Avoid = append(want.Avoid, l.link.Origin)
+			c.log.Debug("next origin", zap.String("origin", uc.link.Origin), zap.Error(err))
+			if !uc.hasResponded() {
+				silent = append(silent, uc)
+				want.Avoid = append(want.Avoid, uc.link.Origin)
 			}
 		}
-		l.close()
+		uc.close()
 		ex.dropSetup()
 	}
 }
 
 // location is where a redirect points.
-func location(res *wire.Response) (*url.URL, error) {
+func redirectTarget(res *wire.Response) (*url.URL, error) {
 	u, err := url.Parse(res.Header.Get("Location"))
 	if err != nil || u.Host == "" {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("redirected to nowhere")}
@@ -98,36 +98,36 @@ func location(res *wire.Response) (*url.URL, error) {
 	return u, nil
 }
 
-func redirected(res *wire.Response) bool {
+func isRedirect(res *wire.Response) bool {
 	return res.Code >= 300 && res.Code < 400 && res.Code != 304 && res.Header.Get("Location") != ""
 }
 
 // reach makes sure that there is a leg. That it was there does not say that it
 // still is: origins close what has been idle, or was not let in.
-func (c *conn) reach(ctx context.Context, ex *exchange, want proxy.Want, target *url.URL) error {
-	if l := c.leg.Load(); l != nil && !l.over() {
-		ex.leg = l
+func (c *viewerConn) ensureUpstream(ctx context.Context, ex *exchange, want proxy.Want, target *url.URL) error {
+	if uc := c.upstream.Load(); uc != nil && !uc.isClosed() {
+		ex.upstream = uc
 		return nil
 	}
-	l, err := c.dial(ctx, ex.req.URL, want, target)
+	uc, err := c.dial(ctx, ex.req.URL, want, target)
 	switch {
 	case err != nil && len(want.Avoid) > 0 && proxy.Refused(err).Err == nil: // nobody was left to be dialled
-		return c.leg.Load().cause() // the last one that was there says why
+		return c.upstream.Load().cause() // the last one that was there says why
 	case err != nil && target != nil: // and to nobody who is not known
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s: %w", target.Host, err)}
 	case err != nil:
 		return err
 	}
-	c.leg.Store(l)
-	ex.leg = l
+	c.upstream.Store(uc)
+	ex.upstream = uc
 	return nil
 }
 
 // known is the answer to a request that the origin need not be asked: an earlier rung has, in the same words. It
 // is given once.
-func (l *leg) known(req *wire.Request) *wire.Response {
-	found := l.found
-	l.found = nil
+func (uc *upstreamConn) cachedDescribe(req *wire.Request) *wire.Response {
+	found := uc.described
+	uc.described = nil
 	if found == nil || req.Method != "DESCRIBE" || req.Header.Count("Authorization")+req.Header.Count("Require") > 0 {
 		return nil
 	}
@@ -138,9 +138,9 @@ func (l *leg) known(req *wire.Request) *wire.Response {
 }
 
 // ask sends a request and waits for its answer.
-func (l *leg) ask(ctx context.Context, ex *exchange) (*wire.Response, error) {
-	ex.done, ex.again = make(chan outcome, 1), false
-	if err := l.forward(ctx, ex); err != nil {
+func (uc *upstreamConn) roundTrip(ctx context.Context, ex *exchange) (*wire.Response, error) {
+	ex.done, ex.authRetried = make(chan exchangeResult, 1), false
+	if err := uc.forward(ctx, ex); err != nil {
 		return nil, err
 	}
 	return ex.wait(ctx)
@@ -159,101 +159,101 @@ func (ex *exchange) wait(ctx context.Context) (*wire.Response, error) {
 // forward sends a viewer's request. The answer comes by answered, from the leg's
 // goroutine, unless somebody waits for it. While the leg's sessions move to
 // another origin it waits, too.
-func (l *leg) forward(ctx context.Context, ex *exchange) error {
+func (uc *upstreamConn) forward(ctx context.Context, ex *exchange) error {
 	for {
-		next, waits := l.park(ex)
+		next, parked := uc.park(ex)
 		switch {
-		case waits:
+		case parked:
 			return nil
 		case next != nil:
-			ex.leg = next
+			ex.upstream = next
 			return next.forward(ctx, ex)
 		case ex.req.Method == "SETUP":
-			if err := l.prepare(ctx, ex); err != nil {
+			if err := uc.prepareSetup(ctx, ex); err != nil {
 				return err
 			}
 		}
-		err := l.send(ex)
-		if err == nil || !l.departs() || ex.done != nil {
+		err := uc.send(ex)
+		if err == nil || !uc.isMigrating() || ex.done != nil {
 			return err
 		}
 		ex.dropSetup() // the origin has gone meanwhile
-		ex.offer = ""
+		ex.transport = ""
 	}
 }
 
 // answered passes an origin's answer on to the viewer, changed as he must see it,
 // and does what it means.
-func (l *leg) answered(ex *exchange, res *wire.Response) error {
-	out := responseChange{session: l.sessionField(ex.session)}
+func (uc *upstreamConn) finishExchange(ex *exchange, res *wire.Response) error {
+	out := responseRewrite{session: uc.sessionHeader(ex.session)}
 	switch { // what has ended has done so before the viewer hears of it: he may ask on at once
-	case redirected(res): // in the middle of a session: nobody can follow
+	case isRedirect(res): // in the middle of a session: nobody can follow
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s", res.Header.Get("Location"))}
 	case res.Code == 454 && ex.session != nil:
 		ex.dropSetup()
 		ex.session.end("the origin does not know it")
 	case ex.req.Method == "SETUP":
 		var err error
-		if out.transport, err = l.setUp(ex, res); err != nil {
+		if out.transport, err = uc.finishSetup(ex, res); err != nil {
 			return err
 		}
-		out.session = l.sessionField(ex.session)
+		out.session = uc.sessionHeader(ex.session)
 	case ex.req.Method == "TEARDOWN" && ex.session != nil && res.Code == 200:
 		ex.session.end("TEARDOWN")
 	case res.Code != 200 && ex.paused:
 		ex.session.playing.Store(true) // still
 	case res.Code != 200:
 	case ex.req.Method == "DESCRIBE":
-		l.described(res)
-		if err := l.forbid(); err != nil {
+		uc.handleDescribe(res)
+		if err := uc.checkVODOnly(); err != nil {
 			return err
 		}
-		saved := keepRequest(ex.req)
-		l.mu.Lock()
-		l.asks, l.earlier = saved, nil
-		l.mu.Unlock()
-		l.urls.rename(nil)
+		saved := saveRequest(ex.req)
+		uc.mu.Lock()
+		uc.describeRequest, uc.originalTracks = saved, nil
+		uc.mu.Unlock()
+		uc.urls.setAliases(nil)
 	case ex.session != nil:
-		ex.session.did(l, ex.req, res)
+		ex.session.onResponse(uc, ex.req, res)
 	}
-	ex.conn.answer(ex, l.forViewer(ex, res, out))
+	ex.conn.respond(ex, uc.rewriteResponse(ex, res, out))
 	return nil
 }
 
 // forViewer is an origin's answer as the viewer may see it.
-func (l *leg) forViewer(ex *exchange, res *wire.Response, f responseChange) *wire.Response {
-	f.cseq, f.urls, f.credentials = ex.req.Header.Get("CSeq"), l.urls, l.own
+func (uc *upstreamConn) rewriteResponse(ex *exchange, res *wire.Response, f responseRewrite) *wire.Response {
+	f.cseq, f.urls, f.credentials = ex.req.Header.Get("CSeq"), uc.urls, uc.hasCredentials
 	h := headerForViewer(res.Header, f)
-	if ex.session != nil && h.Get("RTP-Info") != "" && ex.session.seams != nil { // what answers PLAY is of the leg's goroutine
-		edit(h, "RTP-Info", ex.session.renumbered)
+	if ex.session != nil && h.Get("RTP-Info") != "" && ex.session.splicers != nil { // what answers PLAY is of the leg's goroutine
+		editHeader(h, "RTP-Info", ex.session.rewriteRTPInfo)
 	}
-	return &wire.Response{Code: res.Code, Phrase: res.Phrase, Header: h, Body: l.body(res)}
+	return &wire.Response{Code: res.Code, Phrase: res.Phrase, Header: h, Body: uc.rewriteBody(res)}
 }
 
 // headerForViewer is an origin's header as the viewer may see it. A session that
 // is not ours to name is not named: some origins do before there is one, and
 // players would bring that name back.
-func headerForViewer(h wire.Header, f responseChange) wire.Header {
+func headerForViewer(h wire.Header, f responseRewrite) wire.Header {
 	if f.session == "" {
-		h = without(h, "Session")
+		h = withoutHeaders(h, "Session")
 	}
 	return responseHeader(h, f)
 }
 
 // described learns what a stream is, and makes its description the edge's.
-func (l *leg) described(res *wire.Response) {
+func (uc *upstreamConn) handleDescribe(res *wire.Response) {
 	if base := res.Header.Get("Content-Location"); base != "" {
-		l.urls.learn(base)
+		uc.urls.learn(base)
 	}
 	if isSDP(res) {
-		l.learn(res.Body)
+		uc.storeSDP(res.Body)
 	}
 }
 
 // body is an answer's body for the viewer.
-func (l *leg) body(res *wire.Response) []byte {
+func (uc *upstreamConn) rewriteBody(res *wire.Response) []byte {
 	if isSDP(res) {
-		return sdp.Facing(viewerSDP(res.Body, l.urls), l.conn.rc.Viewer.Addr.Addr())
+		return sdp.Facing(viewerSDP(res.Body, uc.urls), uc.viewer.rc.Viewer.Addr.Addr())
 	}
 	return res.Body
 }
@@ -265,7 +265,7 @@ func isSDP(res *wire.Response) bool {
 
 func (ex *exchange) dropSetup() {
 	if ex.setup != nil {
-		ex.setup.drop()
+		ex.setup.release()
 		ex.setup = nil
 	}
 }

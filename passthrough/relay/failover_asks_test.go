@@ -12,10 +12,10 @@ import (
 
 // TestFailoverAsks: what a viewer asks while his session moves is answered by the
 // next origin, in order; what was on its way is asked again.
-func TestFailoverAsks(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := watching(e, one, overTCP)
+func TestFailoverReplaysRequests(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playCamera(e, one, overTCP)
 	p.Send("GET_PARAMETER", "", "x-n", "1")
 	p.Send("SET_PARAMETER", "", "x-n", "2")
 	l.request("GET_PARAMETER")
@@ -26,7 +26,7 @@ func TestFailoverAsks(t *testing.T) {
 	p.Send("OPTIONS", "", "x-n", "3")
 	p.Send("PAUSE", "", "x-n", "4")
 	p.Send("PLAY", "", "x-n", "5")
-	l2.reply(req, 200, description(1), "Content-Type", "application/sdp")
+	l2.reply(req, 200, liveSDP(1), "Content-Type", "application/sdp")
 	l2.setup("88")
 	l2.play()
 	for n, method := range []string{"GET_PARAMETER", "SET_PARAMETER", "OPTIONS", "PAUSE", "PLAY"} {
@@ -46,11 +46,11 @@ func TestFailoverAsks(t *testing.T) {
 
 // TestFailoverAsksTwice: what the next origin had no time to answer is answered by the one
 // after that, in order.
-func TestFailoverAsksTwice(t *testing.T) {
+func TestFailoverReplaysRequestsTwice(t *testing.T) {
 	for range 10 { // it may die at any of them
-		one, two, three := newFake(t), newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url(), three.url())
-		p, l := watching(e, one, overTCP)
+		one, two, three := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
+		e := newEdge(t, testOptions, one.url(), two.url(), three.url())
+		p, l := playCamera(e, one, overTCP)
 		l.reset()
 		l2 := two.accept()
 		l2.describe(1)
@@ -61,7 +61,7 @@ func TestFailoverAsksTwice(t *testing.T) {
 			p.Send("GET_PARAMETER", "", "x-n", strconv.Itoa(n))
 		}
 		proxytest.WaitFor(t, "all wait", func() bool {
-			l := e.leg()
+			l := e.upstream()
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			return len(l.parked) == asked
@@ -69,7 +69,7 @@ func TestFailoverAsksTwice(t *testing.T) {
 		l2.reply(play, 200, "", "Session", "88")
 		l2.request("GET_PARAMETER")
 		l2.reset()
-		l3, _ := three.takesOver(true)
+		l3, _ := three.acceptFailover(true)
 		for n := range asked {
 			req := l3.request("GET_PARAMETER")
 			if got := req.Header.Get("x-n"); got != strconv.Itoa(n) {
@@ -87,19 +87,19 @@ func TestFailoverAsksTwice(t *testing.T) {
 
 // TestNudgeInAnAnswer: who looks whether an origin is silent does not disturb an answer that
 // comes in two pieces.
-func TestNudgeInAnAnswer(t *testing.T) {
+func TestInterruptDuringResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one")
-		st.origins[0].halves = 200 * time.Millisecond
-		seated(t, st, func(s *seat) {
-			s.takes(time.Second)
-			st.origins[0].shows(0, true) // else a picture would come between them
+		st := newMemUpstream(packetInterval, "one")
+		st.origins[0].splitDelay = 200 * time.Millisecond
+		withMemViewer(t, st, func(s *memViewer) {
+			s.receiveFor(time.Second)
+			st.origins[0].setVideo(0, true) // else a picture would come between them
 			s.Send("GET_PARAMETER", "")
 			time.Sleep(100 * time.Millisecond)
-			legOf(t, s.relay).reader.nudge()
+			onlyUpstream(t, s.relay).reader.interrupt()
 			s.Want(200)
-			st.origins[0].shows(0, false)
-			s.takes(time.Second)
+			st.origins[0].setVideo(0, false)
+			s.receiveFor(time.Second)
 		})
 	})
 }
@@ -107,9 +107,9 @@ func TestNudgeInAnAnswer(t *testing.T) {
 // TestFailoverTeardown: who leaves while his session moves has left; the next
 // origin is told of what it has.
 func TestFailoverTeardown(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := watching(e, one, overTCP)
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playCamera(e, one, overTCP)
 	l.reset()
 	l2 := two.accept()
 	l2.describe(1)
@@ -120,7 +120,7 @@ func TestFailoverTeardown(t *testing.T) {
 		t.Errorf("the next origin is told to end session %s", got)
 	}
 	l2.wantEnd()
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 	p.Session = ""
 	p.Send("DESCRIBE", "") // the connection is good for more
 	two.accept().describe(1)
@@ -128,23 +128,23 @@ func TestFailoverTeardown(t *testing.T) {
 }
 
 // TestFailoverLeaves: so has he whose connection ends.
-func TestFailoverLeaves(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := watching(e, one, overTCP)
+func TestFailoverViewerDisconnects(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playCamera(e, one, overTCP)
 	l.reset()
 	l2 := two.accept()
 	l2.request("DESCRIBE")
 	p.Conn.Close()
 	l2.wantEnd()
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // TestFailoverSetUp: a session that has not been played yet moves when it is asked
 // for more, and nothing is played for it.
-func TestFailoverSetUp(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
+func TestFailoverBeforePlay(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := one.accept()
@@ -166,61 +166,61 @@ func TestFailoverSetUp(t *testing.T) {
 	p.Send("PLAY", "")
 	l2.play()
 	p.Want(200)
-	l2.write(frameOf(2, rtpOf(1, 2, 3, key)))
-	p.WantFrame(2, rtpOf(1, 2, 3, key))
+	l2.write(interleavedFrame(2, rtpPacket(1, 2, 3, nalIDR)))
+	p.WantFrame(2, rtpPacket(1, 2, 3, nalIDR))
 }
 
 // TestFailoverRedirect: an origin that wants to be left alone is left, when another
 // has the sessions.
 func TestFailoverRedirect(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := watching(e, one, overTCP)
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playCamera(e, one, overTCP)
 	l.write([]byte("REDIRECT rtsp://x/cam RTSP/1.0\r\nCSeq: 9\r\nLocation: rtsp://y/\r\n\r\n"))
 	l.response()
 	l2 := two.accept()
 	req := l2.request("DESCRIBE")
-	l.write(frameOf(0, rtpOf(1, 2, 3, key))) // it plays on meanwhile
+	l.write(interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR))) // it plays on meanwhile
 	p.WantPacket(1, 2)
-	l2.reply(req, 200, description(1), "Content-Type", "application/sdp")
+	l2.reply(req, 200, liveSDP(1), "Content-Type", "application/sdp")
 	l2.setup("88")
 	l2.play()
 	l.request("TEARDOWN")
 	l.wantEnd()
-	l2.write(frameOf(0, rtpOf(7, 8, 9, key)))
+	l2.write(interleavedFrame(0, rtpPacket(7, 8, 9, nalIDR)))
 	p.WantPacket(1, 3)
 }
 
 // TestFailoverBusy: so is one that answers a keep-alive with 503; the answer is the
 // next one's.
-func TestFailoverBusy(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := watching(e, one, overTCP)
+func TestFailoverOn503(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playCamera(e, one, overTCP)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 503, "")
-	l2, _ := two.takesOver(true)
+	l2, _ := two.acceptFailover(true)
 	l2.reply(l2.request("GET_PARAMETER"), 200, "", "Session", "88")
 	p.Want(200)
 }
 
 // TestFailoverBusyAlone: where there is no other, the answer is what it is.
-func TestFailoverBusyAlone(t *testing.T) {
-	one := newFake(t)
-	e := newEdge(t, quick, one.url())
-	p, l := watching(e, one, overTCP)
+func Test503WithoutOtherOrigin(t *testing.T) {
+	one := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url())
+	p, l := playCamera(e, one, overTCP)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 503, "")
 	p.Want(503)
-	l.write(frameOf(0, rtpOf(1, 2, 3, key)))
+	l.write(interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR)))
 	p.WantPacket(1, 2)
 }
 
 // TestFailoverNot: where it is not safe, the viewer is let go, so that he knows.
-func TestFailoverNot(t *testing.T) {
+func TestUnsafeFailoverDisconnects(t *testing.T) {
 	f := func(what string, dials bool, o Options, describe, offer string, headers ...string) {
 		t.Helper()
-		one, two := newFake(t), newFake(t)
+		one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 		e := newEdge(t, o, one.url(), two.url())
 		p := e.dial("/cam")
 		p.Send("DESCRIBE", "", headers...)
@@ -238,27 +238,27 @@ func TestFailoverNot(t *testing.T) {
 			two.accept().describeAs(strings.Replace(describe, "H264", "H265", 1))
 		}
 		p.WantEnd()
-		two.nobody()
+		two.wantNoDial()
 	}
-	off, live := quick, quick
+	off, live := testOptions, testOptions
 	off.Failover, live.Failover = "off", "live"
-	cam := description(1)
-	f("another stream", true, quick, cam, overTCP)
+	cam := liveSDP(1)
+	f("another stream", true, testOptions, cam, overTCP)
 	f("off", false, off, cam, overTCP)
-	f("vod off", false, live, stored(1, "10"), overTCP)
-	f("encrypted", false, quick, cam, "RTP/SAVP/TCP;unicast;interleaved=0-1")
-	f("back channel", false, quick, cam+"m=audio 0 RTP/AVP 0\r\na=control:trackID=1\r\na=sendonly\r\n", overTCP)
-	f("digest", false, quick, cam, overTCP, "Authorization", `Digest username="u", response="x"`)
-	f("a scale that nobody can read", false, quick, cam, overTCP, "Scale", "fast")
+	f("vod off", false, live, vodSDP(1, "10"), overTCP)
+	f("encrypted", false, testOptions, cam, "RTP/SAVP/TCP;unicast;interleaved=0-1")
+	f("back channel", false, testOptions, cam+"m=audio 0 RTP/AVP 0\r\na=control:trackID=1\r\na=sendonly\r\n", overTCP)
+	f("digest", false, testOptions, cam, overTCP, "Authorization", `Digest username="u", response="x"`)
+	f("a scale that nobody can read", false, testOptions, cam, overTCP, "Scale", "fast")
 }
 
 // TestFailoverNotSame: as are those of stored streams of other lengths, or other
 // names.
-func TestFailoverNotSame(t *testing.T) {
+func TestFailoverSDPMismatch(t *testing.T) {
 	f := func(had, has string) {
 		t.Helper()
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
+		one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+		e := newEdge(t, testOptions, one.url(), two.url())
 		p := e.dial("/cam")
 		p.Send("DESCRIBE", "")
 		l := one.accept()
@@ -274,10 +274,10 @@ func TestFailoverNotSame(t *testing.T) {
 		two.accept().describeAs(has)
 		p.WantEnd()
 	}
-	f(stored(1, "10"), stored(1, "11"))
-	f(description(1), strings.Replace(description(1), "a=control:trackID=0\r\n", "", 1)) // nobody could call it
-	f(description(1), description(2))
-	f(description(1), "none")
+	f(vodSDP(1, "10"), vodSDP(1, "11"))
+	f(liveSDP(1), strings.Replace(liveSDP(1), "a=control:trackID=0\r\n", "", 1)) // nobody could call it
+	f(liveSDP(1), liveSDP(2))
+	f(liveSDP(1), "none")
 }
 
 // TestFailoverCredentials: the edge's own hold everywhere, and so do a viewer's of
@@ -287,17 +287,17 @@ func TestFailoverCredentials(t *testing.T) {
 	t.Parallel()
 	one, two := testOrigin(t, "u", "s3cret"), testOrigin(t, "u", "s3cret")
 	with := func(o string) string { return strings.Replace(o, "//", "//u:s3cret@", 1) }
-	e := newEdge(t, quick, with(one.URL()), with(two.URL()))
+	e := newEdge(t, testOptions, with(one.URL()), with(two.URL()))
 	p := e.dial("/live/clock").WatchBoth()
-	fs := following(t)
-	take(p, fs, func() bool { return fs[0].packets > 20 })
-	at, other := playing(t, one, two)
+	fs := newCheckers(t)
+	receiveUntil(p, fs, func() bool { return fs[0].packets > 20 })
+	at, other := findPlaying(t, one, two)
 	at.Die()
 	n := fs[0].packets
-	take(p, fs, func() bool { return fs[0].packets > n+20 && other.Counts().Playing == 1 })
+	receiveUntil(p, fs, func() bool { return fs[0].packets > n+20 && other.Counts().Playing == 1 })
 
-	first, second := newFake(t), newFake(t)
-	e = newEdge(t, quick, first.url(), second.url())
+	first, second := newScriptedOrigin(t), newScriptedOrigin(t)
+	e = newEdge(t, testOptions, first.url(), second.url())
 	q := e.dial("/cam")
 	basic := []string{"Authorization", "Basic dTpw"}
 	q.Send("DESCRIBE", "", basic...)
@@ -317,6 +317,6 @@ func TestFailoverCredentials(t *testing.T) {
 		if got := req.Header.Get("Authorization"); got != basic[1] {
 			t.Errorf("%s has Authorization %q", method, got)
 		}
-		l2.reply(req, 200, description(1), "Content-Type", "application/sdp", "Session", "88", "Transport", req.Header.Get("Transport"))
+		l2.reply(req, 200, liveSDP(1), "Content-Type", "application/sdp", "Session", "88", "Transport", req.Header.Get("Transport"))
 	}
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // A house is a relay in front of a stage, for players in memory.
-type house struct {
+type memEdge struct {
 	logged *observer.ObservedLogs
 	gate   *proxytest.Gate
 	relay  *Relay
@@ -33,11 +33,11 @@ type house struct {
 
 // opens has a house until the test has done what it is given. Then all has ended, and each
 // place was given back once.
-func opens(t testing.TB, st *stage, do func(h *house)) {
+func withMemEdge(t testing.TB, st *memUpstream, do func(h *memEdge)) {
 	t.Helper()
 	core, logged := observer.New(zap.InfoLevel)
 	env := proxytest.Env(t)
-	h := &house{t: t, logged: logged, gate: &proxytest.Gate{}}
+	h := &memEdge{t: t, logged: logged, gate: &proxytest.Gate{}}
 	env.Gate, env.Upstream, env.Log = h.gate, st, cmp.Or(st.log, zap.New(core))
 	if st.wrap != nil {
 		env.Upstream = st.wrap(st)
@@ -54,7 +54,7 @@ func opens(t testing.TB, st *stage, do func(h *house)) {
 		h.work.Wait()
 		stop()
 		for _, a := range st.origins {
-			a.falls(dead)
+			a.setState(dead)
 		}
 		st.work.Wait()
 		for _, ticket := range h.gate.Tickets() {
@@ -67,7 +67,7 @@ func opens(t testing.TB, st *stage, do func(h *house)) {
 }
 
 // dial is a player on a connection of its own.
-func (h *house) dial(path string) *player {
+func (h *memEdge) dial(path string) *player {
 	near, far := net.Pipe()
 	h.conns = append(h.conns, near)
 	v := &proxy.Viewer{Addr: netip.MustParseAddrPort("127.0.0.1:1"), Protocol: "rtsp", Path: path}
@@ -77,24 +77,24 @@ func (h *house) dial(path string) *player {
 }
 
 // A seat is the only player of a house, and what he sees.
-type seat struct {
-	*house
+type memViewer struct {
+	*memEdge
 	*player
-	*follower
+	*continuityChecker
 }
 
 // seated has a player play in a house of his own.
-func seated(t testing.TB, st *stage, do func(s *seat)) {
+func withMemViewer(t testing.TB, st *memUpstream, do func(s *memViewer)) {
 	t.Helper()
-	opens(t, st, func(h *house) {
+	withMemEdge(t, st, func(h *memEdge) {
 		p := h.dial("/cam")
 		p.Play(cmp.Or(st.offer, overTCP), st.header...)
-		do(&seat{h, p, &follower{t: t, what: "video"}})
+		do(&memViewer{h, p, &continuityChecker{t: t, what: "video"}})
 	})
 }
 
 // takes takes packets for a time.
-func (s *seat) takes(d time.Duration) {
+func (s *memViewer) receiveFor(d time.Duration) {
 	s.player.T.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		_, pkt := s.Frame()
@@ -107,7 +107,7 @@ func (s *seat) takes(d time.Duration) {
 
 // ends waits for the end of the connection, and returns how long that took. One line
 // of the log has to say why, in words that begin so.
-func (s *seat) ends(why string) time.Duration {
+func (s *memViewer) wantDisconnect(why string) time.Duration {
 	s.player.T.Helper()
 	began := time.Now()
 	s.Conn.SetReadDeadline(began.Add(time.Minute))
@@ -125,18 +125,18 @@ func (s *seat) ends(why string) time.Duration {
 // when it has been silent for a second, or for five of the gaps that are usual; sooner
 // if it is believed to be dead besides.
 func TestFailoverFrozen(t *testing.T) {
-	f := func(what string, gap time.Duration, gone bool, least, most time.Duration) {
+	f := func(what string, gap time.Duration, gone bool, least, limit time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			st := newStage(gap, "one", "two")
+			st := newMemUpstream(gap, "one", "two")
 			st.gone = gone
-			seated(t, st, func(s *seat) {
-				s.takes(5 * time.Second)
-				st.origins[0].falls(frozen)
-				s.takes(15 * time.Second)
+			withMemViewer(t, st, func(s *memViewer) {
+				s.receiveFor(5 * time.Second)
+				st.origins[0].setState(frozen)
+				s.receiveFor(15 * time.Second)
 				t.Logf("%s: packets again after %v", what, s.gap)
-				if s.gap < least || s.gap > most {
-					t.Errorf("%s: packets again after %v, want %v to %v", what, s.gap, least, most)
+				if s.gap < least || s.gap > limit {
+					t.Errorf("%s: packets again after %v, want %v to %v", what, s.gap, least, limit)
 				}
 			})
 			if _, n := st.origins[0].counts(); n == 0 {

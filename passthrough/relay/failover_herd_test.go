@@ -13,7 +13,7 @@ import (
 )
 
 // follows takes packets until the connection ends.
-func (f *follower) follows(p *player) {
+func (f *continuityChecker) readAll(p *player) {
 	for {
 		m, err := p.In.Next()
 		if err != nil {
@@ -28,42 +28,42 @@ func (f *follower) follows(p *player) {
 // TestFailoverHerd: origins die at once under many sessions. All go on, and the one that is
 // left is asked by a few at a time from each that died; so it is behind TLS, where shaking
 // hands is what costs it most.
-func TestFailoverHerd(t *testing.T) {
-	const each, gap = 2 * maxMoves, 200 * time.Millisecond
+func TestFailoverLimitsConcurrency(t *testing.T) {
+	const each, gap = 2 * maxMigrations, 200 * time.Millisecond
 	f := func(what string, die int, cfg *tls.Config) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			st := newStage(gap, []string{"one", "two", "three"}[3-die-1:]...)
+			st := newMemUpstream(gap, []string{"one", "two", "three"}[3-die-1:]...)
 			for _, a := range st.origins {
 				a.tls = cfg
 				a.edit = func(*wire.Request, *wire.Response) { time.Sleep(10 * time.Millisecond) }
 			}
 			last := st.origins[die]
-			opens(t, st, func(h *house) {
-				var all []*follower
+			withMemEdge(t, st, func(h *memEdge) {
+				var all []*continuityChecker
 				var watch sync.WaitGroup
 				for n := range each * (die + 1) {
 					st.first.Store(int32(n % (die + 1)))
-					p, f := h.dial(fmt.Sprintf("/cam%d", n)).Watch(), &follower{t: t, what: what}
+					p, f := h.dial(fmt.Sprintf("/cam%d", n)).Watch(), &continuityChecker{t: t, what: what}
 					all = append(all, f)
-					watch.Go(func() { f.follows(p) })
+					watch.Go(func() { f.readAll(p) })
 				}
 				time.Sleep(5 * time.Second)
 				last.mu.Lock()
-				last.crush = crush{}
+				last.load = setupLoad{}
 				last.mu.Unlock()
 				for _, a := range st.origins[:die] {
-					a.falls(dead)
+					a.setState(dead)
 				}
-				time.Sleep(moveLimit)
+				time.Sleep(migrationTimeout)
 				for _, s := range h.relay.Status().(Status).Sessions {
 					if s.Origin != last.name {
 						t.Errorf("%s: a session is at %s", what, s.Origin)
 					}
 				}
 				last.mu.Lock()
-				if c := last.crush; c.mostAsking != maxMoves || c.mostComing != die*maxMoves {
-					t.Errorf("%s: %d were coming and %d asking at once, want %d and %d", what, c.mostComing, c.mostAsking, die*maxMoves, maxMoves)
+				if c := last.load; c.maxDescribing != maxMigrations || c.maxConnecting != die*maxMigrations {
+					t.Errorf("%s: %d were coming and %d asking at once, want %d and %d", what, c.maxConnecting, c.maxDescribing, die*maxMigrations, maxMigrations)
 				}
 				last.mu.Unlock()
 				if n := h.gate.Count(); n.Admits != len(all) || n.Closes != 0 {

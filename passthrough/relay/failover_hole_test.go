@@ -11,46 +11,46 @@ import (
 
 // TestFailoverTLSMute: an origin that takes the connection and says nothing of its
 // certificate is passed over, as one is that says nothing later.
-func TestFailoverTLSMute(t *testing.T) {
-	got := onward(t, func(st *stage) {
+func TestFailoverTLSHandshakeStalls(t *testing.T) {
+	got := failoverGap(t, func(st *memUpstream) {
 		st.origins[1].tls = &tls.Config{}
-		st.origins[1].falls(frozen)
+		st.origins[1].setState(frozen)
 	})
 	t.Logf("packets again after %v", got)
-	if got < often || got > stepLimit+often {
-		t.Errorf("packets again after %v, want at most %v", got, stepLimit+often)
+	if got < packetInterval || got > stepTimeout+packetInterval {
+		t.Errorf("packets again after %v, want at most %v", got, stepTimeout+packetInterval)
 	}
 }
 
 // TestFailoverHole: so is one whose dials do not come about, though that takes all the
 // time that one dial may take.
-func TestFailoverHole(t *testing.T) {
-	f := func(what string, most time.Duration, harm func(st *stage)) {
+func TestFailoverBlackhole(t *testing.T) {
+	f := func(what string, limit time.Duration, harm func(st *memUpstream)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			st := newStage(often, "one", "two", "three")
-			seated(t, st, func(s *seat) {
-				s.takes(5 * time.Second)
+			st := newMemUpstream(packetInterval, "one", "two", "three")
+			withMemViewer(t, st, func(s *memViewer) {
+				s.receiveFor(5 * time.Second)
 				harm(st)
-				s.takes(15 * time.Second)
+				s.receiveFor(15 * time.Second)
 				t.Logf("%s: packets again after %v", what, s.gap)
-				if s.gap > most {
-					t.Errorf("%s: packets again after %v, want at most %v", what, s.gap, most)
+				if s.gap > limit {
+					t.Errorf("%s: packets again after %v, want at most %v", what, s.gap, limit)
 				}
 			})
 		})
 	}
-	f("the first has fallen silent", 2*time.Second, func(st *stage) { st.origins[0].falls(hole) })
-	f("the first dies, the second is not to be reached", dialLimit+farewell+often, func(st *stage) {
-		st.origins[1].falls(hole)
-		st.origins[0].falls(dead)
+	f("the first has fallen silent", 2*time.Second, func(st *memUpstream) { st.origins[0].setState(blackholed) })
+	f("the first dies, the second is not to be reached", dialTimeout+teardownTimeout+packetInterval, func(st *memUpstream) {
+		st.origins[1].setState(blackholed)
+		st.origins[0].setState(dead)
 	})
 }
 
 // TestFailoverHoleDial: the same with the balancer's own dials, which give up sooner.
-func TestFailoverHoleDial(t *testing.T) {
-	one, two, three := newFake(t), newFake(t), newFake(t)
-	b := balancer(t, inTurn, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(), "-origin", three.url())
+func TestFailoverBlackholeWithBalancer(t *testing.T) {
+	one, two, three := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
+	b := balancer(t, roundRobin, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(), "-origin", three.url())
 	dial := b.Dial
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == two.addr {
@@ -59,13 +59,13 @@ func TestFailoverHoleDial(t *testing.T) {
 		}
 		return dial(context.WithoutCancel(ctx), network, addr) // only the blackholed dial may time out
 	}
-	e := edgeOver(t, quick, "", b)
-	p, l := watching(e, one, overTCP)
-	l.write(frameOf(0, rtpOf(1, 2, 3, key)))
+	e := edgeWithUpstream(t, testOptions, "", b)
+	p, l := playCamera(e, one, overTCP)
+	l.write(interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR)))
 	p.WantPacket(1, 2)
 	l.reset()
-	l3, _ := three.takesOver(true)
-	l3.write(frameOf(0, rtpOf(7, 8, 9, key)))
+	l3, _ := three.acceptFailover(true)
+	l3.write(interleavedFrame(0, rtpPacket(7, 8, 9, nalIDR)))
 	p.WantPacket(1, 3)
-	two.nobody()
+	two.wantNoDial()
 }

@@ -17,7 +17,7 @@ import (
 // A follower checks, packet by packet, that a track goes on: one SSRC, numbers
 // that follow one another, time stamps that do not go back by more than pictures
 // out of order may.
-type follower struct {
+type continuityChecker struct {
 	t       testing.TB
 	what    string
 	started bool
@@ -31,7 +31,7 @@ type follower struct {
 	jump    uint32        // the largest step of time stamps
 }
 
-func (f *follower) packet(pkt []byte) {
+func (f *continuityChecker) packet(pkt []byte) {
 	f.t.Helper()
 	now := time.Now()
 	ssrc, seq, ts := rtp.SSRC(pkt), rtp.Seq(pkt), rtp.Timestamp(pkt)
@@ -55,12 +55,12 @@ func (f *follower) packet(pkt []byte) {
 }
 
 // following is followers of both tracks of the clip, on channels 0 and 2.
-func following(t testing.TB) map[byte]*follower {
-	return map[byte]*follower{0: {t: t, what: "video"}, 2: {t: t, what: "audio"}}
+func newCheckers(t testing.TB) map[byte]*continuityChecker {
+	return map[byte]*continuityChecker{0: {t: t, what: "video"}, 2: {t: t, what: "audio"}}
 }
 
 // take takes frames until done says so.
-func take(p *player, fs map[byte]*follower, done func() bool) {
+func receiveUntil(p *player, fs map[byte]*continuityChecker, done func() bool) {
 	p.T.Helper()
 	end := time.Now().Add(proxytest.Patience)
 	for !done() {
@@ -76,12 +76,12 @@ func take(p *player, fs map[byte]*follower, done func() bool) {
 
 // pairOf is two origins with the same clip, one of which has the edge's next
 // session.
-func pairOf(t testing.TB) (one, two *origintest.Origin) {
+func twoOrigins(t testing.TB) (one, two *origintest.Origin) {
 	return testOrigin(t, "", ""), testOrigin(t, "", "")
 }
 
 // playing finds the one of two origins that somebody watches.
-func playing(t testing.TB, one, two *origintest.Origin) (at, other *origintest.Origin) {
+func findPlaying(t testing.TB, one, two *origintest.Origin) (at, other *origintest.Origin) {
 	t.Helper()
 	proxytest.WaitFor(t, "one of two plays", func() bool {
 		a, b := one.Counts().Playing, two.Counts().Playing
@@ -97,18 +97,18 @@ func playing(t testing.TB, one, two *origintest.Origin) (at, other *origintest.O
 func TestFailoverLive(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	one, two := pairOf(t)
-	e := newEdge(t, quick, one.URL(), two.URL())
+	one, two := twoOrigins(t)
+	e := newEdge(t, testOptions, one.URL(), two.URL())
 	p := e.dial("/live/clock").WatchBoth()
-	fs := following(t)
+	fs := newCheckers(t)
 	for kill := range 3 {
 		n := fs[0].packets
-		take(p, fs, func() bool { return fs[0].packets > n+30 && fs[2].packets > 20 })
-		at, other := playing(t, one, two)
+		receiveUntil(p, fs, func() bool { return fs[0].packets > n+30 && fs[2].packets > 20 })
+		at, other := findPlaying(t, one, two)
 		fs[0].gap, fs[2].gap = 0, 0
 		at.Die()
 		n, m := fs[0].packets, fs[2].packets
-		take(p, fs, func() bool {
+		receiveUntil(p, fs, func() bool {
 			return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
 		})
 		t.Logf("kill %d: video after %v, audio after %v, steps %d and %d", kill, fs[0].gap, fs[2].gap, fs[0].jump, fs[2].jump)
@@ -119,12 +119,12 @@ func TestFailoverLive(t *testing.T) {
 	if fs[0].lost+fs[2].lost > 0 {
 		t.Errorf("%d and %d numbers are missing", fs[0].lost, fs[2].lost)
 	}
-	if n := e.places(); n != 1 {
+	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
 	p.Ask(200, "GET_PARAMETER", "")
 	p.Ask(200, "TEARDOWN", "")
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // TestFailoverTLS: from one origin behind TLS to another.
@@ -137,14 +137,14 @@ func TestFailoverTLS(t *testing.T) {
 	sum := sha256.Sum256(cert.Certificate[0])
 	pin := "#fingerprint=" + hex.EncodeToString(sum[:])
 	one, two := behind(), behind()
-	e := newEdge(t, quick, one.URL()+pin, two.URL()+pin)
+	e := newEdge(t, testOptions, one.URL()+pin, two.URL()+pin)
 	p := e.dial("/live/clock").WatchBoth()
-	fs := following(t)
-	take(p, fs, func() bool { return fs[0].packets > 50 && fs[2].packets > 10 })
-	at, other := playing(t, one, two)
+	fs := newCheckers(t)
+	receiveUntil(p, fs, func() bool { return fs[0].packets > 50 && fs[2].packets > 10 })
+	at, other := findPlaying(t, one, two)
 	at.Die()
 	n, m := fs[0].packets, fs[2].packets
-	take(p, fs, func() bool {
+	receiveUntil(p, fs, func() bool {
 		return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
 	})
 	if fs[0].lost+fs[2].lost > 0 {
@@ -154,9 +154,9 @@ func TestFailoverTLS(t *testing.T) {
 
 // TestFailoverBeforeTheFirst: an origin dies when it has said what it will send, and has
 // sent nothing: the viewer gets what he was told of.
-func TestFailoverBeforeTheFirst(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
+func TestFailoverBeforeFirstPacket(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := one.accept()
@@ -169,33 +169,33 @@ func TestFailoverBeforeTheFirst(t *testing.T) {
 	l.playAs("npt=now-", 300, 5000)
 	p.Want(200)
 	l.reset()
-	l2, _ := two.takesOver(true)
-	l2.write(frameOf(0, rtpOf(0xbbbb, 9, 70, key)))
+	l2, _ := two.acceptFailover(true)
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 70, nalIDR)))
 	pkt := p.WantPacket(1, 300)
-	if ts := stamp(pkt); ts <= 5000 || ts > 5000+90_000*60 {
+	if ts := timestamp(pkt); ts <= 5000 || ts > 5000+90_000*60 {
 		t.Errorf("time stamp %d, want one soon after 5000", ts)
 	}
 }
 
 // TestFailoverSilent: an origin that plays and has gone silent is left for another,
 // once.
-func TestFailoverSilent(t *testing.T) {
+func TestFailoverOnStall(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	one, two := pairOf(t)
-	e := newEdge(t, quick, one.URL(), two.URL())
+	one, two := twoOrigins(t)
+	e := newEdge(t, testOptions, one.URL(), two.URL())
 	p := e.dial("/live/clock").WatchBoth()
-	fs := following(t)
-	take(p, fs, func() bool { return fs[0].packets > 30 })
-	at, other := playing(t, one, two)
+	fs := newCheckers(t)
+	receiveUntil(p, fs, func() bool { return fs[0].packets > 30 })
+	at, other := findPlaying(t, one, two)
 	at.Stall(true)
-	stalled := e.leg()
+	stalled := e.upstream()
 	proxytest.WaitFor(t, "the session has moved", func() bool {
-		stalled.listen(time.Now())
-		return e.leg() != stalled
+		stalled.checkHandover(time.Now())
+		return e.upstream() != stalled
 	})
 	n, m := fs[0].packets, fs[2].packets
-	take(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+30 && fs[2].packets > m+20 })
+	receiveUntil(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+30 && fs[2].packets > m+20 })
 	t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
 	proxytest.WaitFor(t, "the stalled origin has no session", func() bool { return at.Counts().Playing == 0 })
 	if n := fs[0].lost + fs[2].lost; n > 0 {
@@ -205,23 +205,23 @@ func TestFailoverSilent(t *testing.T) {
 
 // TestFailoverSilentAlone: a viewer of an origin that is silent, and the only one,
 // stays.
-func TestFailoverSilentAlone(t *testing.T) {
+func TestStallWithoutOtherOrigin(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
 	only := testOrigin(t, "", "")
-	e := newEdge(t, quick, only.URL())
+	e := newEdge(t, testOptions, only.URL())
 	p := e.dial("/live/clock").WatchBoth()
-	fs := following(t)
-	take(p, fs, func() bool { return fs[0].packets > 30 })
+	fs := newCheckers(t)
+	receiveUntil(p, fs, func() bool { return fs[0].packets > 30 })
 	only.Stall(true)
-	l := e.leg()
+	l := e.upstream()
 	proxytest.WaitFor(t, "another origin is looked for", func() bool {
-		e.relay.listen(time.Now())
-		return l.patient.Load().After(time.Now().Add(seekAgain / 2))
+		e.relay.checkHandovers(time.Now())
+		return l.nextStallCheck.Load().After(time.Now().Add(minSearchDelay / 2))
 	})
 	only.Stall(false)
 	n := fs[0].packets
-	take(p, fs, func() bool { return fs[0].packets > n+50 })
+	receiveUntil(p, fs, func() bool { return fs[0].packets > n+50 })
 	p.Ask(200, "GET_PARAMETER", "")
 	if n := only.Counts().Connections; n != 1 {
 		t.Errorf("%d connections, want 1", n)
@@ -229,17 +229,17 @@ func TestFailoverSilentAlone(t *testing.T) {
 }
 
 // leg is that of the edge's only connection.
-func (e *edge) leg() *leg {
+func (e *edge) upstream() *upstreamConn {
 	e.t.Helper()
-	return legOf(e.t, e.relay)
+	return onlyUpstream(e.t, e.relay)
 }
 
-func legOf(t testing.TB, r *Relay) *leg {
+func onlyUpstream(t testing.TB, r *Relay) *upstreamConn {
 	t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for c := range r.conns {
-		return c.leg.Load()
+		return c.upstream.Load()
 	}
 	t.Fatal("there is no connection")
 	return nil
@@ -251,14 +251,14 @@ func TestFailoverUDP(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
 	for _, gone := range []bool{false, true} {
-		one, two := pairOf(t)
-		e := newEdge(t, quick, one.URL(), two.URL())
+		one, two := twoOrigins(t)
+		e := newEdge(t, testOptions, one.URL(), two.URL())
 		p := e.dial("/live/clock")
 		pair, offer := udpPair(t, "127.0.0.1")
 		p.Ask(200, "DESCRIBE", "")
 		p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
 		p.Ask(200, "PLAY", "")
-		f := &follower{t: t, what: "video"}
+		f := &continuityChecker{t: t, what: "video"}
 		take := func(more int, done func() bool) {
 			for n := f.packets; f.packets < n+more || !done(); {
 				b := make([]byte, 2048)
@@ -270,7 +270,7 @@ func TestFailoverUDP(t *testing.T) {
 			}
 		}
 		take(30, func() bool { return true })
-		at, other := playing(t, one, two)
+		at, other := findPlaying(t, one, two)
 		if gone {
 			p.Conn.Close()
 		}
@@ -288,19 +288,19 @@ func TestFailoverUDP(t *testing.T) {
 		} else {
 			p.Ask(200, "TEARDOWN", "")
 		}
-		proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+		proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 	}
 }
 
 // TestFailoverMute: an origin that answers nothing is passed over, and blamed.
-func TestFailoverMute(t *testing.T) {
+func TestFailoverSkipsUnresponsiveOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one", "two", "three")
-		seated(t, st, func(s *seat) {
-			s.takes(time.Second)
-			st.origins[1].falls(frozen)
-			st.origins[0].falls(dead)
-			s.takes(5 * time.Second)
+		st := newMemUpstream(packetInterval, "one", "two", "three")
+		withMemViewer(t, st, func(s *memViewer) {
+			s.receiveFor(time.Second)
+			st.origins[1].setState(frozen)
+			st.origins[0].setState(dead)
+			s.receiveFor(5 * time.Second)
 		})
 		if dials, blamed := st.origins[1].counts(); dials != 1 || blamed == 0 {
 			t.Errorf("the mute origin is dialled %d times, and blamed %d times", dials, blamed)
@@ -309,10 +309,10 @@ func TestFailoverMute(t *testing.T) {
 }
 
 // TestFailoverStops: the relay ends while a session moves.
-func TestFailoverStops(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := staged(e, one, "/cam", overTCP)
+func TestShutdownDuringFailover(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playOneTrack(e, one, "/cam", overTCP)
 	l.reset()
 	two.accept().request("DESCRIBE")
 	e.drain()

@@ -15,21 +15,21 @@ import (
 
 // A crowd is an origin that answers whoever asks, sends one packet to who plays,
 // and counts who does not play yet.
-type crowd struct {
+type countingOrigin struct {
 	addr string
 	work sync.WaitGroup
 
 	mu    sync.Mutex
 	conns []net.Conn
-	crush crush
+	load  setupLoad
 }
 
-func newCrowd(t testing.TB) *crowd {
+func newCountingOrigin(t testing.TB) *countingOrigin {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &crowd{addr: l.Addr().String()}
+	c := &countingOrigin{addr: l.Addr().String()}
 	c.work.Go(func() {
 		for {
 			nc, err := l.Accept()
@@ -38,7 +38,7 @@ func newCrowd(t testing.TB) *crowd {
 			}
 			c.mu.Lock()
 			c.conns = append(c.conns, nc)
-			c.crush.enter(1, 0)
+			c.load.add(1, 0)
 			c.mu.Unlock()
 			c.work.Go(func() { c.serve(nc) })
 		}
@@ -51,7 +51,7 @@ func newCrowd(t testing.TB) *crowd {
 	return c
 }
 
-func (c *crowd) die() {
+func (c *countingOrigin) die() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, nc := range c.conns {
@@ -60,7 +60,7 @@ func (c *crowd) die() {
 	}
 }
 
-func (c *crowd) serve(nc net.Conn) {
+func (c *countingOrigin) serve(nc net.Conn) {
 	in := wire.NewReader(bufio.NewReader(nc))
 	for {
 		m, err := in.Next()
@@ -78,7 +78,7 @@ func (c *crowd) serve(nc net.Conn) {
 		case "DESCRIBE":
 			c.enter(0, 1)
 			res.Header.Add("Content-Type", "application/sdp")
-			res.Body = []byte(description(1))
+			res.Body = []byte(liveSDP(1))
 		case "SETUP":
 			res.Header.Add("Transport", req.Header.Get("Transport"))
 		case "PLAY":
@@ -86,20 +86,20 @@ func (c *crowd) serve(nc net.Conn) {
 		}
 		out := res.Append(nil)
 		if req.Method == "PLAY" {
-			out = append(out, frameOf(0, rtpOf(1, 2, 3, key))...)
+			out = append(out, interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR))...)
 		}
 		nc.Write(out) //nolint:errcheck // the read says it
 	}
 }
 
-func (c *crowd) enter(coming, asking int) {
+func (c *countingOrigin) enter(coming, asking int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.crush.enter(coming, asking)
+	c.load.add(coming, asking)
 }
 
 // at is how many sessions are at an origin.
-func (e *edge) at(origin string) (n int) {
+func (e *edge) sessionsAt(origin string) (n int) {
 	for _, s := range e.relay.Status().(Status).Sessions {
 		if s.Origin == origin {
 			n++
@@ -115,23 +115,23 @@ var sessions = flag.Int("sessions", 40, "how many sessions move at once")
 // asked by a few at a time. It says how long that takes with real sockets.
 func TestFailoverMany(t *testing.T) {
 	viewers := *sessions
-	one, two := newCrowd(t), newCrowd(t)
-	e := newEdge(t, quick, "rtsp://"+one.addr+"#weight=1000", "rtsp://"+two.addr) // one has all but a few at first
+	one, two := newCountingOrigin(t), newCountingOrigin(t)
+	e := newEdge(t, testOptions, "rtsp://"+one.addr+"#weight=1000", "rtsp://"+two.addr) // one has all but a few at first
 	var all []*player
 	for n := range viewers {
 		all = append(all, e.dial(fmt.Sprintf("/cam%d", n)).Watch())
 	}
 	two.mu.Lock()
-	two.crush = crush{}
+	two.load = setupLoad{}
 	two.mu.Unlock()
 	stays := map[string]bool{} // those that are at the other one from the start
 	for _, s := range e.relay.Status().(Status).Sessions {
 		stays[s.Path] = s.Origin == two.addr
 	}
-	first, began := e.at(two.addr), time.Now()
+	first, began := e.sessionsAt(two.addr), time.Now()
 	one.die()
 	proxytest.WaitFor(t, "all have moved", func() bool {
-		return e.at(two.addr) == viewers
+		return e.sessionsAt(two.addr) == viewers
 	})
 	t.Logf("%d sessions moved in %v", viewers-first, time.Since(began))
 	for n, p := range all {
@@ -140,11 +140,11 @@ func TestFailoverMany(t *testing.T) {
 		}
 	}
 	two.mu.Lock()
-	if c := two.crush; c.mostAsking > maxMoves || c.mostComing > maxMoves {
-		t.Errorf("%d moves and %d connections at once, want %d", c.mostAsking, c.mostComing, maxMoves)
+	if c := two.load; c.maxDescribing > maxMigrations || c.maxConnecting > maxMigrations {
+		t.Errorf("%d moves and %d connections at once, want %d", c.maxDescribing, c.maxConnecting, maxMigrations)
 	}
 	two.mu.Unlock()
-	if n := e.places(); n != viewers {
+	if n := e.slotsInUse(); n != viewers {
 		t.Errorf("%d places, want %d", n, viewers)
 	}
 	for _, p := range all {

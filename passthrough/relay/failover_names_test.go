@@ -6,14 +6,14 @@ import (
 )
 
 // renamed has an origin name its tracks and number its payload types in a way of its own.
-var renamed = strings.NewReplacer("trackID=", "streamid=", "AVP 96", "AVP 100 101", ":96", ":100")
+var otherNames = strings.NewReplacer("trackID=", "streamid=", "AVP 96", "AVP 100 101", ":96", ":100")
 
 // TestFailoverNames: an origin that calls tracks and payload types otherwise goes on with a
 // session, and its viewer uses the names he knows; also for what he asks for later, and
 // with the origin after that.
-func TestFailoverNames(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
+func TestFailoverMapsControlURLs(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := one.accept()
@@ -25,12 +25,12 @@ func TestFailoverNames(t *testing.T) {
 	p.Send("PLAY", "")
 	l.play()
 	p.Want(200)
-	l.write(frameOf(0, rtpOf(7, 100, 1000, key)))
+	l.write(interleavedFrame(0, rtpPacket(7, 100, 1000, nalIDR)))
 	p.WantPacket(7, 100)
 	l.reset()
 
 	l2 := two.accept()
-	l2.reply(l2.request("DESCRIBE"), 200, renamed.Replace(description(2)), "Content-Type", "application/sdp", "Content-Base", "rtsp://198.51.100.7/there/")
+	l2.reply(l2.request("DESCRIBE"), 200, otherNames.Replace(liveSDP(2)), "Content-Type", "application/sdp", "Content-Base", "rtsp://198.51.100.7/there/")
 	wantURL := func(got, want string) {
 		t.Helper()
 		if got != want {
@@ -42,9 +42,9 @@ func TestFailoverNames(t *testing.T) {
 	l2.play()
 	e.wantAt(two)
 	from := func(pt byte, seq uint16) []byte {
-		b := rtpOf(9, seq, 5000, key)
+		b := rtpPacket(9, seq, 5000, nalIDR)
 		b[1] = b[1]&0x80 | pt
-		return frameOf(0, b)
+		return interleavedFrame(0, b)
 	}
 	l2.write(append(from(101, 1), from(100, 2)...)) // of 101 the viewer knows nothing
 	if pkt := p.WantPacket(7, 101); pkt[1] != 0x80|96 {
@@ -60,9 +60,9 @@ func TestFailoverNames(t *testing.T) {
 	if got := p.Want(200).Header.Get("RTP-Info"); strings.Contains(got, "streamid") || !strings.Contains(got, "/cam/trackID=0;seq=102") || !strings.Contains(got, "/cam/trackID=1") {
 		t.Errorf("RTP-Info: %s", got)
 	}
-	b := rtpOf(11, 1, 5, key)
+	b := rtpPacket(11, 1, 5, nalIDR)
 	b[1] = 100
-	l2.write(frameOf(2, b))
+	l2.write(interleavedFrame(2, b))
 	if _, pkt := p.Frame(); pkt[1] != 96 {
 		t.Errorf("payload type %d of a track that was set up later", pkt[1])
 	}
@@ -74,7 +74,7 @@ func TestFailoverNames(t *testing.T) {
 	wantURL(l.setup("99").URL, p.URL+"/trackID=1")
 	l.play()
 	e.wantAt(one)
-	l.write(frameOf(0, rtpOf(13, 1000, 1, key)))
+	l.write(interleavedFrame(0, rtpPacket(13, 1000, 1, nalIDR)))
 	if pkt := p.WantPacket(7, 102); pkt[1] != 0x80|96 {
 		t.Errorf("back at the first: payload type %d", pkt[1]&0x7f)
 	}

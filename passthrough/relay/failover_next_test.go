@@ -7,20 +7,20 @@ import (
 )
 
 // often is between two packets.
-const often = 40 * time.Millisecond
+const packetInterval = 40 * time.Millisecond
 
 // onward has the first of four origins die under a player, the next ones being as
 // bad is told, and returns for how long there was nothing, or when the connection
 // ended.
-func onward(t *testing.T, harm func(st *stage)) (gap time.Duration) {
+func failoverGap(t *testing.T, harm func(st *memUpstream)) (gap time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one", "two", "three", "four")
-		seated(t, st, func(s *seat) {
-			s.takes(5 * time.Second)
+		st := newMemUpstream(packetInterval, "one", "two", "three", "four")
+		withMemViewer(t, st, func(s *memViewer) {
+			s.receiveFor(5 * time.Second)
 			harm(st)
-			st.origins[0].falls(dead)
-			s.takes(20 * time.Second)
+			st.origins[0].setState(dead)
+			s.receiveFor(20 * time.Second)
 			gap = s.gap
 			for _, a := range st.origins {
 				if a.dieAt != "" && a.state() != dead {
@@ -37,53 +37,53 @@ func onward(t *testing.T, harm func(st *stage)) (gap time.Duration) {
 
 // TestFailoverNext: an origin dies, and the next is no better: one behind that takes
 // over.
-func TestFailoverNext(t *testing.T) {
-	f := func(what string, most time.Duration, harm func(st *stage)) {
+func TestFailoverSkipsBadOrigins(t *testing.T) {
+	f := func(what string, limit time.Duration, harm func(st *memUpstream)) {
 		t.Helper()
-		got := onward(t, harm)
+		got := failoverGap(t, harm)
 		t.Logf("%s: packets again after %v", what, got)
-		if got > most {
-			t.Errorf("%s: packets again after %v, want at most %v", what, got, most)
+		if got > limit {
+			t.Errorf("%s: packets again after %v, want at most %v", what, got, limit)
 		}
 	}
-	f("all are well", often, func(*stage) {})
+	f("all are well", packetInterval, func(*memUpstream) {})
 	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
-		f("the second dies of "+method, 2*often, func(st *stage) { st.origins[1].diesOf(method) })
-		f("the second and the third die of "+method, 2*often, func(st *stage) {
-			st.origins[1].diesOf(method)
-			st.origins[2].diesOf(method)
+		f("the second dies of "+method, 2*packetInterval, func(st *memUpstream) { st.origins[1].crashOn(method) })
+		f("the second and the third die of "+method, 2*packetInterval, func(st *memUpstream) {
+			st.origins[1].crashOn(method)
+			st.origins[2].crashOn(method)
 		})
 	}
-	f("the second is dead", often, func(st *stage) { st.origins[1].falls(dead) })
-	f("the second is frozen", hastyLimit+often, func(st *stage) { st.origins[1].falls(frozen) })
-	f("the second and the third are frozen", 2*hastyLimit+often, func(st *stage) {
-		st.origins[1].falls(frozen)
-		st.origins[2].falls(frozen)
+	f("the second is dead", packetInterval, func(st *memUpstream) { st.origins[1].setState(dead) })
+	f("the second is frozen", firstResponseTimeout+packetInterval, func(st *memUpstream) { st.origins[1].setState(frozen) })
+	f("the second and the third are frozen", 2*firstResponseTimeout+packetInterval, func(st *memUpstream) {
+		st.origins[1].setState(frozen)
+		st.origins[2].setState(frozen)
 	})
-	f("the others are slow", 2*hastyLimit+slowness+often, func(st *stage) {
+	f("the others are slow", 2*firstResponseTimeout+describeDelay+packetInterval, func(st *memUpstream) {
 		for _, a := range st.origins[1:] {
-			a.falls(slow)
+			a.setState(slow)
 		}
 	})
-	f("the third is slow, the others dead", hastyLimit+slowness+often, func(st *stage) {
-		st.origins[1].falls(frozen)
-		st.origins[2].falls(slow)
-		st.origins[3].falls(dead)
+	f("the third is slow, the others dead", firstResponseTimeout+describeDelay+packetInterval, func(st *memUpstream) {
+		st.origins[1].setState(frozen)
+		st.origins[2].setState(slow)
+		st.origins[3].setState(dead)
 	})
 }
 
 // TestFailoverBack: the only other origin dies while it is asked, and the first one is back.
-func TestFailoverBack(t *testing.T) {
+func TestFailoverReturnsToFirstOrigin(t *testing.T) {
 	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
 		synctest.Test(t, func(t *testing.T) {
-			st := newStage(often, "one", "two")
-			seated(t, st, func(s *seat) {
-				s.takes(5 * time.Second)
-				st.origins[1].diesOf(method)
-				st.origins[0].falls(dead)
-				st.origins[0].falls(well)
-				s.takes(5 * time.Second)
-				if s.gap > 2*often {
+			st := newMemUpstream(packetInterval, "one", "two")
+			withMemViewer(t, st, func(s *memViewer) {
+				s.receiveFor(5 * time.Second)
+				st.origins[1].crashOn(method)
+				st.origins[0].setState(dead)
+				st.origins[0].setState(healthy)
+				s.receiveFor(5 * time.Second)
+				if s.gap > 2*packetInterval {
 					t.Errorf("%s: packets again after %v", method, s.gap)
 				}
 			})
@@ -94,52 +94,52 @@ func TestFailoverBack(t *testing.T) {
 // TestFailoverAllGone: where no origin is left the viewer's connection ends, at once
 // where that can be known at once, and one line of the log tells of it.
 func TestFailoverAllGone(t *testing.T) {
-	f := func(what, why string, least, most time.Duration, harm func(st *stage)) {
+	f := func(what, why string, least, limit time.Duration, harm func(st *memUpstream)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			st := newStage(often, "one", "two", "three", "four", "five")
-			seated(t, st, func(s *seat) {
-				s.takes(5 * time.Second)
+			st := newMemUpstream(packetInterval, "one", "two", "three", "four", "five")
+			withMemViewer(t, st, func(s *memViewer) {
+				s.receiveFor(5 * time.Second)
 				harm(st)
-				st.origins[0].falls(dead)
-				got := s.ends(why)
+				st.origins[0].setState(dead)
+				got := s.wantDisconnect(why)
 				t.Logf("%s: the connection ends after %v", what, got)
-				if got < least || got > most {
-					t.Errorf("%s: the connection ends after %v, want %v to %v", what, got, least, most)
+				if got < least || got > limit {
+					t.Errorf("%s: the connection ends after %v, want %v to %v", what, got, least, limit)
 				}
 			})
 		})
 	}
-	rest := func(do func(a *actor)) func(st *stage) {
-		return func(st *stage) {
+	rest := func(do func(a *memOrigin)) func(st *memUpstream) {
+		return func(st *memUpstream) {
 			for _, a := range st.origins[1:] {
 				do(a)
 			}
 		}
 	}
-	f("dead", stayNoOrigin, 0, 0, rest(func(a *actor) { a.falls(dead) }))
+	f("dead", reasonNoOrigin, 0, 0, rest(func(a *memOrigin) { a.setState(dead) }))
 	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
-		f("they die of "+method, stayRefused, 0, 0, rest(func(a *actor) { a.diesOf(method) }))
+		f("they die of "+method, reasonRefused, 0, 0, rest(func(a *memOrigin) { a.crashOn(method) }))
 	}
-	f("frozen", staySlow, moveLimit, moveLimit+farewell, rest(func(a *actor) { a.falls(frozen) }))
-	f("dials do not come about", staySlow, 0, moveLimit+farewell, rest(func(a *actor) { a.falls(hole) }))
+	f("frozen", reasonTimeout, migrationTimeout, migrationTimeout+teardownTimeout, rest(func(a *memOrigin) { a.setState(frozen) }))
+	f("dials do not come about", reasonTimeout, 0, migrationTimeout+teardownTimeout, rest(func(a *memOrigin) { a.setState(blackholed) }))
 }
 
 // TestFailoverFlaps: one of two origins is always dead, in turns, and the viewer has
 // them all the time.
 func TestFailoverFlaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one", "two")
-		seated(t, st, func(s *seat) {
-			s.takes(time.Second)
+		st := newMemUpstream(packetInterval, "one", "two")
+		withMemViewer(t, st, func(s *memViewer) {
+			s.receiveFor(time.Second)
 			for n := range 40 {
-				st.origins[n%2].falls(dead)
-				s.takes(time.Duration(1+n) * 10 * time.Millisecond) // at least one packet
-				st.origins[n%2].falls(well)
+				st.origins[n%2].setState(dead)
+				s.receiveFor(time.Duration(1+n) * 10 * time.Millisecond) // at least one packet
+				st.origins[n%2].setState(healthy)
 			}
-			s.takes(time.Second)
+			s.receiveFor(time.Second)
 			t.Logf("at most %v without packets", s.gap)
-			if s.gap > 2*often {
+			if s.gap > 2*packetInterval {
 				t.Errorf("%v without packets", s.gap)
 			}
 			if n := s.gate.Count(); n.Admits != 1 || n.Closes != 0 {
@@ -155,17 +155,17 @@ func TestFailoverFrozenAll(t *testing.T) {
 	f := func(which int, d time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			st := newStage(often, "one", "two")
-			seated(t, st, func(s *seat) {
-				s.takes(5 * time.Second)
+			st := newMemUpstream(packetInterval, "one", "two")
+			withMemViewer(t, st, func(s *memViewer) {
+				s.receiveFor(5 * time.Second)
 				for _, a := range st.origins {
-					a.falls(frozen)
+					a.setState(frozen)
 				}
-				thaw := time.AfterFunc(d, func() { st.origins[which].falls(well) })
+				thaw := time.AfterFunc(d, func() { st.origins[which].setState(healthy) })
 				defer thaw.Stop()
-				s.takes(d + 5*time.Second)
+				s.receiveFor(d + 5*time.Second)
 				t.Logf("origin %d is well after %v: packets after %v", which+1, d, s.gap)
-				if s.gap < d-often {
+				if s.gap < d-packetInterval {
 					t.Errorf("packets after %v", s.gap)
 				}
 			})

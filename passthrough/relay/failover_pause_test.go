@@ -13,14 +13,14 @@ import (
 
 // TestFailoverPaused: who is paused when his origin dies goes on whenever he wants to.
 func TestFailoverPaused(t *testing.T) {
-	for _, pause := range []time.Duration{time.Second, turnLimit - time.Second, turnLimit + time.Second, 10 * time.Minute} {
+	for _, pause := range []time.Duration{time.Second, queueTimeout - time.Second, queueTimeout + time.Second, 10 * time.Minute} {
 		for range 5 { // there may be luck in it
 			synctest.Test(t, func(t *testing.T) {
-				st := newStage(often, "one", "two")
-				seated(t, st, func(s *seat) {
-					s.takes(time.Second)
+				st := newMemUpstream(packetInterval, "one", "two")
+				withMemViewer(t, st, func(s *memViewer) {
+					s.receiveFor(time.Second)
 					s.Ask(200, "PAUSE", "")
-					st.origins[0].falls(dead)
+					st.origins[0].setState(dead)
 					time.Sleep(pause)
 					s.Conn.SetDeadline(time.Now().Add(time.Minute))
 					s.Ask(200, "PLAY", "")
@@ -33,9 +33,9 @@ func TestFailoverPaused(t *testing.T) {
 
 // TestFailoverPausedMeanwhile: who pauses while another origin is looked for holds no place
 // in the queue of those who move.
-func TestFailoverPausedMeanwhile(t *testing.T) {
+func TestPauseDuringFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one", "two")
+		st := newMemUpstream(packetInterval, "one", "two")
 		st.origins[0].edit = func(req *wire.Request, res *wire.Response) {
 			if req.Method == "GET_PARAMETER" {
 				res.Code = 503
@@ -46,19 +46,19 @@ func TestFailoverPausedMeanwhile(t *testing.T) {
 				time.Sleep(500 * time.Millisecond)
 			}
 		}
-		seated(t, st, func(s *seat) {
-			s.takes(5 * time.Second)
+		withMemViewer(t, st, func(s *memViewer) {
+			s.receiveFor(5 * time.Second)
 			s.Send("GET_PARAMETER", "") // has somebody look
-			s.takes(200 * time.Millisecond)
+			s.receiveFor(200 * time.Millisecond)
 			s.Send("PAUSE", "")
 			s.Answer()
 			s.Answer()
 			time.Sleep(time.Minute)
-			s.relay.moveTurns.mu.Lock()
-			for name, l := range s.relay.moveTurns.byOrigin {
+			s.relay.migrations.mu.Lock()
+			for name, l := range s.relay.migrations.byOrigin {
 				t.Errorf("%s: %d places are taken after a minute", name, len(l.tokens))
 			}
-			s.relay.moveTurns.mu.Unlock()
+			s.relay.migrations.mu.Unlock()
 			s.Conn.SetDeadline(time.Now().Add(time.Minute))
 			s.Ask(200, "PLAY", "")
 			s.Frame()
@@ -68,16 +68,16 @@ func TestFailoverPausedMeanwhile(t *testing.T) {
 
 // TestMoveEndsInTime: a move that had a turn and finds the queue full waits for no more
 // than its time, and does not ask for a turn over and over.
-func TestMoveEndsInTime(t *testing.T) {
+func TestMigrationDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Relay{moveTurns: moveTurns{byOrigin: map[string]*originTurns{}}}
-		for range maxMoves {
-			if _, err := r.moveTurns.enter(t.Context(), "from x"); err != nil {
+		r := &Relay{migrations: migrationLimiter{byOrigin: map[string]*originSemaphore{}}}
+		for range maxMigrations {
+			if _, err := r.migrations.acquire(t.Context(), "from x"); err != nil {
 				t.Fatal(err)
 			}
 		}
-		m := (&leg{r: r, link: &proxy.Link{Origin: "x"}, log: proxytest.Env(t).Log}).newMove()
-		m.began, m.until = m.began.Add(-turnLimit), m.began.Add(time.Second)
+		m := (&upstreamConn{relay: r, link: &proxy.Link{Origin: "x"}, log: proxytest.Env(t).Log}).newMigration()
+		m.start, m.deadline = m.start.Add(-queueTimeout), m.start.Add(time.Second)
 		start := time.Now()
 		if err := m.find(t.Context(), t.Context()); err == nil || time.Since(start) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(start))
@@ -86,9 +86,9 @@ func TestMoveEndsInTime(t *testing.T) {
 }
 
 // TestRelayTooLong: a SETUP that says more than is kept is passed on as any other.
-func TestRelayTooLong(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+func TestOversizedSetupPreventsFailover(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
@@ -96,7 +96,7 @@ func TestRelayTooLong(t *testing.T) {
 	p.Want(200)
 	long := []string{"Transport", overTCP}
 	for range 10 {
-		long = append(long, "X-Long", strings.Repeat("x", maxKept/10))
+		long = append(long, "X-Long", strings.Repeat("x", maxSavedRequestBytes/10))
 	}
 	p.Send("SETUP", "/trackID=0", long...)
 	l.setup("77")
@@ -106,7 +106,7 @@ func TestRelayTooLong(t *testing.T) {
 	if got := p.Want(200).Header.Get("RTP-Info"); got == "" {
 		t.Error("no RTP-Info")
 	}
-	l.write(frameOf(0, rtpOf(1, 1, 2, key)))
+	l.write(interleavedFrame(0, rtpPacket(1, 1, 2, nalIDR)))
 	p.WantPacket(1, 1)
 	l.reset()
 	p.WantEnd()

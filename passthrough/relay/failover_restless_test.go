@@ -16,17 +16,17 @@ import (
 
 // A restless viewer asks all the time, one thing after the other. What is not said
 // otherwise belongs to the goroutine that asks.
-type restless struct {
+type randomViewer struct {
 	*player
-	rand    *rand.Rand
-	answers chan *wire.Response // closed when the connection has ended
-	ssrc    uint32              // of who listens
-	codes   map[int]int         // answers, 0 for the end of the connection
+	rand      *rand.Rand
+	responses chan *wire.Response // closed when the connection has ended
+	ssrc      uint32              // of who listens
+	codes     map[int]int         // answers, 0 for the end of the connection
 }
 
 // listens takes what comes until the connection ends; media has to be of one source.
-func (r *restless) listens() {
-	defer close(r.answers)
+func (r *randomViewer) readLoop() {
+	defer close(r.responses)
 	for {
 		m, err := r.In.Next()
 		if err != nil {
@@ -36,12 +36,12 @@ func (r *restless) listens() {
 		case *wire.Frame:
 			r.media(m)
 		case *wire.Response:
-			r.answers <- m
+			r.responses <- m
 		}
 	}
 }
 
-func (r *restless) media(m *wire.Frame) {
+func (r *randomViewer) media(m *wire.Frame) {
 	if m.Channel != 0 || !rtp.Valid(m.Payload) {
 		return
 	}
@@ -54,7 +54,7 @@ func (r *restless) media(m *wire.Frame) {
 
 // says sends a request, and reports whether it was answered; else the connection has ended,
 // which it may at any time.
-func (r *restless) says(method string, header ...string) bool {
+func (r *randomViewer) request(method string, header ...string) bool {
 	r.CSeq++
 	req := wire.Request{Method: method, URL: r.URL}
 	req.Header.Add("CSeq", fmt.Sprint(r.CSeq))
@@ -67,7 +67,7 @@ func (r *restless) says(method string, header ...string) bool {
 		return false
 	}
 	select {
-	case res, ok := <-r.answers:
+	case res, ok := <-r.responses:
 		if !ok {
 			r.codes[0]++
 			return false
@@ -84,13 +84,13 @@ func (r *restless) says(method string, header ...string) bool {
 }
 
 // stirs asks until it is to stop, and leaves in one of the ways there are.
-func (r *restless) stirs(stop <-chan struct{}) {
+func (r *randomViewer) run(stop <-chan struct{}) {
 	defer r.Conn.Close()
 	for {
 		select {
 		case <-stop:
 			if r.rand.IntN(2) == 0 {
-				r.says("TEARDOWN")
+				r.request("TEARDOWN")
 			}
 			return
 		case <-time.After(time.Duration(r.rand.IntN(40)) * time.Millisecond):
@@ -98,18 +98,18 @@ func (r *restless) stirs(stop <-chan struct{}) {
 		answered := true
 		switch r.rand.IntN(80) {
 		case 0:
-			r.says("TEARDOWN")
+			r.request("TEARDOWN")
 			return
 		case 1:
 			return // without a word
 		case 2, 3, 4, 5, 6, 7, 8, 9:
-			answered = r.says("PAUSE")
+			answered = r.request("PAUSE")
 		case 10, 11, 12, 13, 14, 15, 16, 17:
-			answered = r.says("GET_PARAMETER")
+			answered = r.request("GET_PARAMETER")
 		case 18, 19, 20, 21, 22, 23:
-			answered = r.says("PLAY", "Range", fmt.Sprintf("npt=%d-", r.rand.IntN(1000)))
+			answered = r.request("PLAY", "Range", fmt.Sprintf("npt=%d-", r.rand.IntN(1000)))
 		default:
-			answered = r.says("PLAY")
+			answered = r.request("PLAY")
 		}
 		if !answered {
 			return
@@ -120,13 +120,13 @@ func (r *restless) stirs(stop <-chan struct{}) {
 // TestFailoverRestless: origins are killed in turns under viewers who pause, seek,
 // and leave meanwhile. Each request is answered, in order, or the connection ends; no
 // place is left, and none given back twice.
-func TestFailoverRestless(t *testing.T) {
+func TestFailoverUnderRandomRequests(t *testing.T) {
 	const viewers = 30
 	cfg := &tls.Config{Certificates: []tls.Certificate{proxytest.Certificate(t)}}
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(200*time.Millisecond, "one", "two", "three")
+		st := newMemUpstream(200*time.Millisecond, "one", "two", "three")
 		for _, a := range st.origins {
-			a.tls, a.sdp = cfg, stored(1, "1000")
+			a.tls, a.sdp = cfg, vodSDP(1, "1000")
 			a.edit = func(req *wire.Request, res *wire.Response) {
 				time.Sleep(time.Millisecond)
 				if from := req.Header.Get("Range"); req.Method == "PLAY" && from != "" {
@@ -134,24 +134,24 @@ func TestFailoverRestless(t *testing.T) {
 				}
 			}
 		}
-		opens(t, st, func(h *house) {
+		withMemEdge(t, st, func(h *memEdge) {
 			codes, stop := map[int]int{}, make(chan struct{})
-			var those []*restless
+			var those []*randomViewer
 			var work sync.WaitGroup
 			for n := range viewers {
 				st.first.Store(int32(n % len(st.origins)))
-				r := &restless{player: h.dial(fmt.Sprintf("/cam%d", n)).Watch(), rand: rand.New(rand.NewPCG(8, uint64(n))),
-					answers: make(chan *wire.Response, 1), codes: map[int]int{}}
+				r := &randomViewer{player: h.dial(fmt.Sprintf("/cam%d", n)).Watch(), rand: rand.New(rand.NewPCG(8, uint64(n))),
+					responses: make(chan *wire.Response, 1), codes: map[int]int{}}
 				those = append(those, r)
-				work.Go(r.listens)
+				work.Go(r.readLoop)
 			}
 			for _, r := range those {
-				work.Go(func() { r.stirs(stop) })
+				work.Go(func() { r.run(stop) })
 			}
 			for n := range 10 {
 				time.Sleep(150 * time.Millisecond)
-				st.origins[n%len(st.origins)].falls(dead)
-				st.origins[n%len(st.origins)].falls(well)
+				st.origins[n%len(st.origins)].setState(dead)
+				st.origins[n%len(st.origins)].setState(healthy)
 			}
 			close(stop)
 			work.Wait()
@@ -161,7 +161,7 @@ func TestFailoverRestless(t *testing.T) {
 				}
 			}
 			t.Logf("answers by code, 0 for the end of the connection: %v", codes)
-			if n := h.relay.met.moves.Load(); n == 0 {
+			if n := h.relay.metrics.moves.Load(); n == 0 {
 				t.Error("no session has moved")
 			}
 			time.Sleep(time.Minute)

@@ -10,7 +10,7 @@ import (
 )
 
 // reception is what a viewer says of a source.
-func reception(of uint32, seq uint32, last uint32) []byte {
+func receptionReport(of uint32, seq uint32, last uint32) []byte {
 	b := []byte{0x81, 201, 0, 7, 0, 0, 0, 9}
 	b = binary.BigEndian.AppendUint32(b, of)
 	b = append(b, 0, 0, 0, 0)
@@ -22,23 +22,23 @@ func reception(of uint32, seq uint32, last uint32) []byte {
 
 // TestFailoverReports: RTCP is of the numbers that each side knows, in both
 // directions, and over both transports of the viewer.
-func TestFailoverReports(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := watching(e, one, overTCP)
+func TestFailoverRewritesRTCP(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playCamera(e, one, overTCP)
 	at := time.Unix(1_700_000_000, 0)
-	l.write(frameOf(0, rtpOf(0xaaaa, 100, 9000, key)))
+	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 100, 9000, nalIDR)))
 	p.WantPacket(0xaaaa, 100)
-	first := reportOf(0xaaaa, at, 9000)
-	l.write(frameOf(1, first))
+	first := senderReport(0xaaaa, at, 9000)
+	l.write(interleavedFrame(1, first))
 	p.WantFrame(1, first)
-	l.write(frameOf(1, rtp.AppendBye(reportOf(0xaaaa, at, 9100), 0xaaaa)))
-	p.WantFrame(1, reportOf(0xaaaa, at, 9100)) // the end is not for the viewer
-	l2, _ := two.takesOver(true)
-	l2.write(frameOf(1, reportOf(0xbbbb, at, 500))) // of what nobody has seen
-	l2.write(frameOf(0, rtpOf(0xbbbb, 7, 500, slice)))
-	l2.write(frameOf(0, rtpOf(0xbbbb, 8, 900, key)))
-	l2.write(frameOf(1, reportOf(0xbbbb, at.Add(20*time.Millisecond), 900)))
+	l.write(interleavedFrame(1, rtp.AppendBye(senderReport(0xaaaa, at, 9100), 0xaaaa)))
+	p.WantFrame(1, senderReport(0xaaaa, at, 9100)) // the end is not for the viewer
+	l2, _ := two.acceptFailover(true)
+	l2.write(interleavedFrame(1, senderReport(0xbbbb, at, 500))) // of what nobody has seen
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 7, 500, nalSlice)))
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 8, 900, nalIDR)))
+	l2.write(interleavedFrame(1, senderReport(0xbbbb, at.Add(20*time.Millisecond), 900)))
 	pkt := p.WantPacket(0xaaaa, 101)
 	ch, sr := p.Frame()
 	ssrc, ntp, ts, ok := rtp.Report(sr)
@@ -50,10 +50,10 @@ func TestFailoverReports(t *testing.T) {
 		t.Errorf("behind the report: %x", sr)
 	}
 	e.wantAt(two)
-	p.Write(string(frameOf(1, reception(0xaaaa, 0x10065, 4711))))
+	p.Write(string(interleavedFrame(1, receptionReport(0xaaaa, 0x10065, 4711))))
 	f := l2.frame()
 	moved := due.Sub(at.Add(20*time.Millisecond)).Seconds() * (1 << 16)
-	want := reception(0xbbbb, 0x10008, 4711-uint32(int32(moved)))
+	want := receptionReport(0xbbbb, 0x10008, 4711-uint32(int32(moved)))
 	heard := binary.BigEndian.Uint32(f[len(f)-8:]) - binary.BigEndian.Uint32(want[len(want)-8:]) // when the report went out, by its clock
 	if f[0] != 1 || !slices.Equal(f[1:len(f)-8], want[:len(want)-8]) || heard+2 > 4 {
 		t.Errorf("the origin hears %x, want %x", f[1:], want)
@@ -62,31 +62,31 @@ func TestFailoverReports(t *testing.T) {
 
 // TestFailoverEndAlone: where there is no other origin, the viewer learns that the
 // stream has ended.
-func TestFailoverEndAlone(t *testing.T) {
-	one := newFake(t)
-	e := newEdge(t, quick, one.url())
-	p, l := watching(e, one, overTCP)
-	bye := rtp.AppendBye(reportOf(0xaaaa, time.Now(), 9100), 0xaaaa)
-	l.write(frameOf(1, bye))
+func TestByeWithoutOtherOrigin(t *testing.T) {
+	one := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url())
+	p, l := playCamera(e, one, overTCP)
+	bye := rtp.AppendBye(senderReport(0xaaaa, time.Now(), 9100), 0xaaaa)
+	l.write(interleavedFrame(1, bye))
 	n := len(bye) - 8
 	p.WantFrame(1, bye[:n])
 	p.WantFrame(1, bye)
 }
 
 // TestFailoverSets: pictures of another kind come with what a decoder needs.
-func TestFailoverSets(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, l := watching(e, one, overTCP)
-	l.write(frameOf(0, rtpOf(0xaaaa, 100, 9000, key)))
+func TestFailoverInsertsParameterSets(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, l := playCamera(e, one, overTCP)
+	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 100, 9000, nalIDR)))
 	p.WantPacket(0xaaaa, 100)
 	l.reset()
 	l2 := two.accept()
-	l2.describeAs(description(1) + "a=fmtp:96 sprop-parameter-sets=Z0I=,aM4=\r\n")
+	l2.describeAs(liveSDP(1) + "a=fmtp:96 sprop-parameter-sets=Z0I=,aM4=\r\n")
 	l2.setup("88")
 	l2.play()
-	l2.write(frameOf(0, rtpOf(0xbbbb, 65535, 10, key)))
-	l2.write(frameOf(0, rtpOf(0xbbbb, 0, 20, slice)))
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 65535, 10, nalIDR)))
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 0, 20, nalSlice)))
 	var stamps []uint32
 	for i, want := range []string{"\x67\x42", "\x68\xce", "\x65\x01\x02\x03", "\x61\x01\x02\x03"} {
 		pkt := p.WantPacket(0xaaaa, uint16(101+i))

@@ -21,9 +21,9 @@ import (
 
 // A stage is an upstream whose origins are in memory, so that time can be made up. It
 // dials as the balancer does.
-type stage struct {
+type memUpstream struct {
 	proxy.NoOrigins
-	origins []*actor
+	origins []*memOrigin
 	first   atomic.Int32  // of the origins, for who is not there yet
 	gone    bool          // those that are frozen are believed to be dead
 	offer   string        // the viewer's Transport; "" for overTCP
@@ -35,13 +35,13 @@ type stage struct {
 }
 
 // dialLimit is how long a stage waits for one dial: the default of -origin.timeout.
-const dialLimit = 3 * time.Second
+const dialTimeout = 3 * time.Second
 
 // slowness is how long one that is slow takes.
-const slowness = 2 * time.Second
+const describeDelay = 2 * time.Second
 
 // An actor is an origin of a stage, which plays a packet each gap.
-type actor struct {
+type memOrigin struct {
 	name string
 	gap  time.Duration
 	ssrc uint32
@@ -49,53 +49,53 @@ type actor struct {
 	edit func(req *wire.Request, res *wire.Response) // of what it answers; nil: nothing
 	tls  *tls.Config                                 // nil: none
 	// halves is the time between the two pieces in which it answers; 0: at once.
-	halves time.Duration
+	splitDelay time.Duration
 
 	mu     sync.Mutex
-	crush  crush
-	is     condition
+	load   setupLoad
+	health originHealth
 	dieAt  string // the method that it dies of
 	mute   bool   // it plays nothing
-	group  int    // pictures from one that can be decoded to the next; 0: each can
+	gop    int    // pictures from one that can be decoded to the next; 0: each can
 	links  []net.Conn
 	dials  int
 	failed int // how often it has been blamed
 }
 
 // A condition is what an origin suffers from.
-type condition int
+type originHealth int
 
 const (
-	well   condition = iota
-	slow             // it takes its time to describe
-	frozen           // it takes what it is sent and answers nothing, as after SIGSTOP
-	hole             // its dials do not come about, and what it has is frozen
-	dead             // it has closed all, and refuses
+	healthy    originHealth = iota
+	slow                    // it takes its time to describe
+	frozen                  // it takes what it is sent and answers nothing, as after SIGSTOP
+	blackholed              // its dials do not come about, and what it has is frozen
+	dead                    // it has closed all, and refuses
 )
 
 // A crush is who is at an origin and does not play yet: from the dial on, and from DESCRIBE
 // on. Of both it knows the most that there were at once.
-type crush struct{ coming, asking, mostComing, mostAsking int }
+type setupLoad struct{ connecting, describing, maxConnecting, maxDescribing int }
 
-func (c *crush) enter(coming, asking int) {
-	c.coming, c.asking = c.coming+coming, c.asking+asking
-	c.mostComing, c.mostAsking = max(c.mostComing, c.coming), max(c.mostAsking, c.asking)
+func (c *setupLoad) add(coming, asking int) {
+	c.connecting, c.describing = c.connecting+coming, c.describing+asking
+	c.maxConnecting, c.maxDescribing = max(c.maxConnecting, c.connecting), max(c.maxDescribing, c.describing)
 }
 
-var _ proxy.Upstream = (*stage)(nil)
+var _ proxy.Upstream = (*memUpstream)(nil)
 
 // newStage is a stage of origins that play as often as this.
-func newStage(gap time.Duration, names ...string) *stage {
-	st := &stage{}
+func newMemUpstream(gap time.Duration, names ...string) *memUpstream {
+	st := &memUpstream{}
 	for n, name := range names {
-		st.origins = append(st.origins, &actor{name: name, gap: gap, ssrc: uint32(n + 1), sdp: description(1)})
+		st.origins = append(st.origins, &memOrigin{name: name, gap: gap, ssrc: uint32(n + 1), sdp: liveSDP(1)})
 	}
 	return st
 }
 
 // DialRTSP implements proxy.Upstream: the first that is not to be avoided, and the
 // next where that one cannot be reached.
-func (st *stage) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (st *memUpstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
 	for n := range st.origins {
 		a := st.origins[(n+int(st.first.Load()))%len(st.origins)]
 		if slices.Contains(w.Avoid, a.name) {
@@ -104,8 +104,8 @@ func (st *stage) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error
 		switch a.state() {
 		case dead:
 			continue
-		case hole:
-			dctx, cancel := context.WithTimeout(ctx, dialLimit)
+		case blackholed:
+			dctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			<-dctx.Done()
 			cancel()
 			if ctx.Err() != nil {
@@ -118,15 +118,15 @@ func (st *stage) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error
 	return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 }
 
-func (st *stage) link(a *actor) *proxy.Link {
+func (st *memUpstream) link(a *memOrigin) *proxy.Link {
 	near, far := net.Pipe()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.dials++
 	a.links = append(a.links, far)
-	a.crush.enter(1, 0)
+	a.load.add(1, 0)
 	st.work.Go(func() { a.serve(&st.work, far) })
-	link := &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: a.name, Path: "/cam"}, Origin: a.name, Fail: a.blame}
+	link := &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: a.name, Path: "/cam"}, Origin: a.name, Fail: a.countFailure}
 	if a.tls != nil {
 		link.TLS = &tls.Config{InsecureSkipVerify: true}
 	}
@@ -134,37 +134,37 @@ func (st *stage) link(a *actor) *proxy.Link {
 }
 
 // RoundTrip implements proxy.Upstream.
-func (st *stage) RoundTrip(*http.Request) (*http.Response, error) {
+func (st *memUpstream) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 }
 
 // Others is as the balancer's, which does not know who is frozen.
-func (st *stage) Others(_ string, than ...string) bool {
-	return slices.ContainsFunc(st.origins, func(a *actor) bool { return !slices.Contains(than, a.name) && a.state() != dead })
+func (st *memUpstream) Others(_ string, than ...string) bool {
+	return slices.ContainsFunc(st.origins, func(a *memOrigin) bool { return !slices.Contains(than, a.name) && a.state() != dead })
 }
 
 // Gone is as the balancer's.
-func (st *stage) Gone(origin string) bool {
-	return st.gone && slices.ContainsFunc(st.origins, func(a *actor) bool { return a.name == origin && a.state() != well })
+func (st *memUpstream) Gone(origin string) bool {
+	return st.gone && slices.ContainsFunc(st.origins, func(a *memOrigin) bool { return a.name == origin && a.state() != healthy })
 }
 
-func (a *actor) blame(error) {
+func (a *memOrigin) countFailure(error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.failed++
 }
 
-func (a *actor) state() condition {
+func (a *memOrigin) state() originHealth {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.is
+	return a.health
 }
 
 // falls puts an origin into a condition.
-func (a *actor) falls(into condition) {
+func (a *memOrigin) setState(into originHealth) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.is = into
+	a.health = into
 	if into != dead {
 		return
 	}
@@ -176,65 +176,65 @@ func (a *actor) falls(into condition) {
 
 // shows has it play so many pictures for each that can be decoded, 0 for only such; or
 // nothing.
-func (a *actor) shows(group int, mute bool) {
+func (a *memOrigin) setVideo(group int, mute bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.group, a.mute = group, mute
+	a.gop, a.mute = group, mute
 }
 
 // unit is the picture that it plays after n others, 0 for none.
-func (a *actor) unit(n uint16) byte {
+func (a *memOrigin) nalType(n uint16) byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
-	case a.is > slow || a.mute:
+	case a.health > slow || a.mute:
 		return 0
-	case a.group > 0 && (int(n)+1)%a.group != 0:
-		return slice
+	case a.gop > 0 && (int(n)+1)%a.gop != 0:
+		return nalSlice
 	}
-	return key
+	return nalIDR
 }
 
 // diesOf has it die of the next request with a method.
-func (a *actor) diesOf(method string) {
+func (a *memOrigin) crashOn(method string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.dieAt = method
 }
 
-func (a *actor) dies(method string) bool {
+func (a *memOrigin) crashesOn(method string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.dieAt == method
 }
 
 // counts is how often it was dialled, and blamed.
-func (a *actor) counts() (dials, failed int) {
+func (a *memOrigin) counts() (dials, failed int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.dials, a.failed
 }
 
 // settles notes that somebody plays, or has gone before that.
-func (a *actor) settles(asked bool) {
+func (a *memOrigin) endSetup(asked bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.crush.coming--; asked {
-		a.crush.asking--
+	if a.load.connecting--; asked {
+		a.load.describing--
 	}
 }
 
-func (a *actor) asks() {
+func (a *memOrigin) beginDescribe() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.crush.enter(0, 1)
+	a.load.add(0, 1)
 }
 
-func (a *actor) serve(work *sync.WaitGroup, c net.Conn) {
+func (a *memOrigin) serve(work *sync.WaitGroup, c net.Conn) {
 	defer c.Close()
 	if a.tls != nil && a.state() > slow {
 		io.Copy(io.Discard, c) //nolint:errcheck // until the other side has enough
-		a.settles(false)
+		a.endSetup(false)
 		return
 	} else if a.tls != nil {
 		c = tls.Server(c, a.tls)
@@ -244,7 +244,7 @@ func (a *actor) serve(work *sync.WaitGroup, c net.Conn) {
 	in, asked, plays, paused := wire.NewReader(bufio.NewReader(c)), false, false, atomic.Bool{}
 	defer func() {
 		if !plays {
-			a.settles(asked)
+			a.endSetup(asked)
 		}
 	}()
 	for {
@@ -258,24 +258,24 @@ func (a *actor) serve(work *sync.WaitGroup, c net.Conn) {
 		}
 		if req.Method == "DESCRIBE" && !asked {
 			asked = true
-			a.asks()
+			a.beginDescribe()
 		}
 		if req.Method == "DESCRIBE" && a.state() == slow {
-			time.Sleep(slowness)
+			time.Sleep(describeDelay)
 		}
-		if a.dies(req.Method) {
-			a.falls(dead)
+		if a.crashesOn(req.Method) {
+			a.setState(dead)
 			return
 		}
 		paused.Store(req.Method == "PAUSE" || req.Method != "PLAY" && paused.Load())
-		out, first := a.says(req), req.Method == "PLAY" && !plays
+		out, first := a.response(req), req.Method == "PLAY" && !plays
 		if first { // who has the answer makes room for the next
 			plays = true
-			a.settles(asked)
+			a.endSetup(asked)
 		}
-		if a.halves > 0 {
+		if a.splitDelay > 0 {
 			c.Write(out[:len(out)/2]) //nolint:errcheck // the read says it
-			time.Sleep(a.halves)
+			time.Sleep(a.splitDelay)
 			out = out[len(out)/2:]
 		}
 		c.Write(out) //nolint:errcheck // the read says it
@@ -285,7 +285,7 @@ func (a *actor) serve(work *sync.WaitGroup, c net.Conn) {
 	}
 }
 
-func (a *actor) says(req *wire.Request) []byte {
+func (a *memOrigin) response(req *wire.Request) []byte {
 	res := wire.Response{Code: 200, Phrase: "OK"}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	res.Header.Add("Session", "1")
@@ -303,13 +303,13 @@ func (a *actor) says(req *wire.Request) []byte {
 }
 
 // play plays until its connection has ended.
-func (a *actor) play(c net.Conn, paused *atomic.Bool, done <-chan struct{}) {
+func (a *memOrigin) play(c net.Conn, paused *atomic.Bool, done <-chan struct{}) {
 	tick := time.NewTicker(a.gap)
 	defer tick.Stop()
 	for n := uint16(1); ; {
-		if unit := a.unit(n); unit != 0 && !paused.Load() {
+		if unit := a.nalType(n); unit != 0 && !paused.Load() {
 			n++
-			c.Write(frameOf(0, rtpOf(a.ssrc, n, uint32(n)*3600, unit))) //nolint:errcheck // done says it
+			c.Write(interleavedFrame(0, rtpPacket(a.ssrc, n, uint32(n)*3600, unit))) //nolint:errcheck // done says it
 		}
 		select {
 		case <-tick.C:

@@ -34,17 +34,17 @@ func TestFailoverTLSTrust(t *testing.T) {
 		t.Fatalf("the origin is %s", first)
 	}
 	_, ca, _ := strings.Cut(first, "#")
-	e := newEdge(t, quick, first, stranger.URL()+"#"+ca, second)
+	e := newEdge(t, testOptions, first, stranger.URL()+"#"+ca, second)
 	p := e.dial("/live/clock").WatchBoth()
-	fs := following(t)
+	fs := newCheckers(t)
 	for kill := range 2 {
 		n, m := fs[0].packets, fs[2].packets
-		take(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 })
-		at, other := playing(t, one, two)
+		receiveUntil(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 })
+		at, other := findPlaying(t, one, two)
 		fs[0].gap = 0
 		at.Die()
 		n, m = fs[0].packets, fs[2].packets
-		take(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 && other.Counts().Playing == 1 })
+		receiveUntil(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 && other.Counts().Playing == 1 })
 		t.Logf("kill %d: video after %v", kill, fs[0].gap)
 		if err := at.Revive(); err != nil {
 			t.Fatal(err)
@@ -56,13 +56,13 @@ func TestFailoverTLSTrust(t *testing.T) {
 	if n := stranger.Counts().Playing; n > 0 {
 		t.Errorf("an origin that nobody vouches for has %d sessions", n)
 	}
-	if n := e.places(); n != 1 {
+	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
 }
 
 // pairOnOne is two sessions on one connection, a track each, on channels 0 and 2.
-func pairOnOne(e *edge, f *fake) (p *player, sessions [2]string, l *fakeLink) {
+func playTwoSessions(e *edge, f *scriptedOrigin) (p *player, sessions [2]string, l *scriptedConn) {
 	e.t.Helper()
 	p = e.dial("/cam")
 	p.Send("DESCRIBE", "")
@@ -89,12 +89,12 @@ func pairOnOne(e *edge, f *fake) (p *player, sessions [2]string, l *fakeLink) {
 // TestFailoverTwoSessions: both sessions of a connection move, each with its track,
 // its channel and its numbers.
 func TestFailoverTwoSessions(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
-	p, sessions, l := pairOnOne(e, one)
-	l.write(append(frameOf(0, rtpOf(1, 10, 3, key)), frameOf(2, rtpOf(2, 20, 3, key))...))
-	p.WantFrame(0, rtpOf(1, 10, 3, key))
-	p.WantFrame(2, rtpOf(2, 20, 3, key))
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
+	p, sessions, l := playTwoSessions(e, one)
+	l.write(append(interleavedFrame(0, rtpPacket(1, 10, 3, nalIDR)), interleavedFrame(2, rtpPacket(2, 20, 3, nalIDR))...))
+	p.WantFrame(0, rtpPacket(1, 10, 3, nalIDR))
+	p.WantFrame(2, rtpPacket(2, 20, 3, nalIDR))
 	l.reset()
 	l2 := two.accept()
 	l2.describe(2)
@@ -114,13 +114,13 @@ func TestFailoverTwoSessions(t *testing.T) {
 	for range 2 {
 		l2.play()
 	}
-	l2.write(append(frameOf(at["/trackID=0"], rtpOf(5, 50, 3, key)), frameOf(at["/trackID=1"], rtpOf(6, 60, 3, key))...))
+	l2.write(append(interleavedFrame(at["/trackID=0"], rtpPacket(5, 50, 3, nalIDR)), interleavedFrame(at["/trackID=1"], rtpPacket(6, 60, 3, nalIDR))...))
 	for _, want := range []struct {
 		channel byte
 		ssrc    uint32
 		seq     uint16
 	}{{0, 1, 11}, {2, 2, 21}} {
-		if ch, pkt := p.Frame(); ch != want.channel || string(pkt[8:12]) != string(rtpOf(want.ssrc, 0, 0, key)[8:12]) || pkt[3] != byte(want.seq) {
+		if ch, pkt := p.Frame(); ch != want.channel || string(pkt[8:12]) != string(rtpPacket(want.ssrc, 0, 0, nalIDR)[8:12]) || pkt[3] != byte(want.seq) {
 			t.Errorf("channel %d: %x, want %+v", ch, pkt, want)
 		}
 	}
@@ -134,38 +134,38 @@ func TestFailoverTwoSessions(t *testing.T) {
 		l2.reply(req, 200, "")
 		p.Want(200)
 	}
-	proxytest.WaitFor(t, "the places are free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the places are free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // TestFailoverTwoSessionsNot: where one of them cannot move, neither does, and what
 // the next origin has of them is ended there.
-func TestFailoverTwoSessionsNot(t *testing.T) {
-	f := func(what string, next func(*fakeLink)) {
+func TestFailoverTwoSessionsIsAtomic(t *testing.T) {
+	f := func(what string, next func(*scriptedConn)) {
 		t.Helper()
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
-		p, _, l := pairOnOne(e, one)
+		one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+		e := newEdge(t, testOptions, one.url(), two.url())
+		p, _, l := playTwoSessions(e, one)
 		l.reset()
 		l2 := two.accept()
 		l2.describe(2)
 		next(l2)
 		l2.wantEnd()
 		p.WantEnd()
-		proxytest.WaitFor(t, what+": the places are free", func() bool { return e.places() == 0 })
+		proxytest.WaitFor(t, what+": the places are free", func() bool { return e.slotsInUse() == 0 })
 	}
-	f("the second is refused", func(l *fakeLink) {
+	f("the second is refused", func(l *scriptedConn) {
 		l.setup("80")
 		l.reply(l.request("SETUP"), 453, "")
 		if got := l.request("TEARDOWN").Header.Get("Session"); got != "80" {
 			t.Errorf("session %s is ended", got)
 		}
 	})
-	f("both have one name", func(l *fakeLink) {
+	f("both have one name", func(l *scriptedConn) {
 		l.setup("80")
 		l.setup("80")
 		l.request("TEARDOWN")
 	})
-	f("the second does not play", func(l *fakeLink) {
+	f("the second does not play", func(l *scriptedConn) {
 		l.setup("80")
 		l.setup("81")
 		l.play()

@@ -12,13 +12,13 @@ import (
 
 // TestFailoverStored: a viewer of a stored stream goes on from where he is, though
 // the next origin may begin a little earlier.
-func TestFailoverStored(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
+func TestFailoverVOD(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
 	p, start := e.dial("/film"), time.Now()
 	p.Send("DESCRIBE", "")
 	l := one.accept()
-	l.describeAs(stored(1, "7200.000"))
+	l.describeAs(vodSDP(1, "7200.000"))
 	p.Want(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l.setup("77")
@@ -26,23 +26,23 @@ func TestFailoverStored(t *testing.T) {
 	p.Send("PLAY", "", "Range", "npt=60-120", "Scale", "1.0", "x-mood", "good")
 	l.playAs("npt=58.000-120.000", 100, 1_000_000)
 	p.Want(200)
-	l.write(frameOf(0, rtpOf(0xaaaa, 100, 1_000_000, key)))
+	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 100, 1_000_000, nalIDR)))
 	p.WantPacket(0xaaaa, 100)
-	l.write(frameOf(0, rtpOf(0xaaaa, 101, 1_000_000+90_000*10, slice))) // 10 s
+	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 101, 1_000_000+90_000*10, nalSlice))) // 10 s
 	last := p.WantPacket(0xaaaa, 101)
 	l.reset()
 	l2 := two.accept()
-	l2.describeAs(stored(1, "7200.000"))
+	l2.describeAs(vodSDP(1, "7200.000"))
 	l2.setup("88")
 	if got := l2.playAs("npt=66.000-120.000", 9, 7_000_000); got != "npt=68.000-120.000" {
 		t.Errorf("the next origin is asked for %s", got)
 	}
-	l2.write(frameOf(0, rtpOf(0xbbbb, 9, 7_000_000, key)))
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 7_000_000, nalIDR)))
 	next := p.WantPacket(0xaaaa, 102)
-	if step := stamp(next) - stamp(last); step <= 0 || step > 90*(time.Since(start)+time.Second).Milliseconds() {
+	if step := timestamp(next) - timestamp(last); step <= 0 || step > 90*(time.Since(start)+time.Second).Milliseconds() {
 		t.Errorf("the time stamp goes on by %d", step)
 	}
-	l2.write(frameOf(0, rtpOf(0xbbbb, 10, 7_000_000+90_000*4, slice))) // at 70 s
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 10, 7_000_000+90_000*4, nalSlice))) // at 70 s
 	p.WantPacket(0xaaaa, 103)
 	e.wantAt(two)
 
@@ -53,7 +53,7 @@ func TestFailoverStored(t *testing.T) {
 	l2.reset()
 	p.Send("GET_PARAMETER", "")
 	l3 := one.accept()
-	l3.describeAs(stored(1, "7200.000"))
+	l3.describeAs(vodSDP(1, "7200.000"))
 	l3.setup("99")
 	l3.reply(l3.request("GET_PARAMETER"), 200, "")
 	p.Want(200)
@@ -62,24 +62,24 @@ func TestFailoverStored(t *testing.T) {
 		t.Errorf("the next origin is asked for %s", got)
 	}
 	info := p.Want(200).Header.Get("RTP-Info")
-	l3.write(frameOf(0, rtpOf(0xcccc, 500, 4711, key)))
+	l3.write(interleavedFrame(0, rtpPacket(0xcccc, 500, 4711, nalIDR)))
 	third := p.WantPacket(0xaaaa, 104)
-	if want := fmt.Sprintf("seq=104;rtptime=%d", uint32(stamp(third))); !strings.HasSuffix(info, want) {
+	if want := fmt.Sprintf("seq=104;rtptime=%d", uint32(timestamp(third))); !strings.HasSuffix(info, want) {
 		t.Errorf("RTP-Info is %s, want %s", info, want)
 	}
-	if stamp(third) <= stamp(next) {
+	if timestamp(third) <= timestamp(next) {
 		t.Errorf("time stamps go back")
 	}
 }
 
 // TestFailoverScale: a viewer who winds on goes on winding where he is.
 func TestFailoverScale(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
 	p := e.dial("/film")
 	p.Send("DESCRIBE", "")
 	l := one.accept()
-	l.describeAs(stored(1, "7200.000"))
+	l.describeAs(vodSDP(1, "7200.000"))
 	p.Want(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l.setup("77")
@@ -87,34 +87,34 @@ func TestFailoverScale(t *testing.T) {
 	p.Send("PLAY", "", "Range", "npt=60-", "Scale", "4.0")
 	l.playAs("npt=60.000-7200.000", 100, 1_000_000)
 	p.Want(200)
-	l.write(frameOf(0, rtpOf(0xaaaa, 100, 1_000_000, key)))
+	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 100, 1_000_000, nalIDR)))
 	p.WantPacket(0xaaaa, 100)
-	l.write(frameOf(0, rtpOf(0xaaaa, 101, 1_000_000+5*90_000, slice)))
+	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 101, 1_000_000+5*90_000, nalSlice)))
 	p.WantPacket(0xaaaa, 101)
 	l.reset()
 	l2 := two.accept()
-	l2.describeAs(stored(1, "7200.000"))
+	l2.describeAs(vodSDP(1, "7200.000"))
 	l2.setup("88")
 	req := l2.request("PLAY")
 	if from, scale := req.Header.Get("Range"), req.Header.Get("Scale"); from != "npt=80.000-7200.000" || scale != "4.0" {
 		t.Errorf("the next origin is asked for %s, Scale %s", from, scale)
 	}
 	l2.reply(req, 200, "", "Session", "88", "Range", "npt=80.000-7200.000", "Scale", "4.0")
-	l2.write(frameOf(0, rtpOf(0xbbbb, 9, 7_000_000, key)))
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 7_000_000, nalIDR)))
 	p.WantPacket(0xaaaa, 102)
 }
 
 // TestFailoverSought: a viewer who has sought while he was watching is where he wanted to
 // be, as soon as the origin is.
-func TestFailoverSought(t *testing.T) {
+func TestFailoverAfterSeek(t *testing.T) {
 	f := func(reaches bool) {
 		t.Helper()
-		one, two := newFake(t), newFake(t)
-		e := newEdge(t, quick, one.url(), two.url())
+		one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+		e := newEdge(t, testOptions, one.url(), two.url())
 		p := e.dial("/film")
 		p.Send("DESCRIBE", "")
 		l := one.accept()
-		l.describeAs(stored(1, "7200.000"))
+		l.describeAs(vodSDP(1, "7200.000"))
 		p.Want(200)
 		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 		l.setup("77")
@@ -122,69 +122,69 @@ func TestFailoverSought(t *testing.T) {
 		p.Send("PLAY", "", "Range", "npt=60-")
 		l.playAs("npt=60.000-7200.000", 100, 1_000_000)
 		p.Want(200)
-		l.write(frameOf(0, rtpOf(0xaaaa, 100, 1_000_000, key)))
+		l.write(interleavedFrame(0, rtpPacket(0xaaaa, 100, 1_000_000, nalIDR)))
 		p.WantPacket(0xaaaa, 100)
 		p.Send("PLAY", "", "Range", "npt=3000-")
 		l.playAs("npt=3000.000-7200.000", 102, 5_000_000)
 		p.Want(200)
-		l.write(frameOf(0, rtpOf(0xaaaa, 101, 1_003_000, slice))) // is on its way yet
+		l.write(interleavedFrame(0, rtpPacket(0xaaaa, 101, 1_003_000, nalSlice))) // is on its way yet
 		p.WantPacket(0xaaaa, 101)
 		if !reaches {
 			l.reset()
 			p.WantEnd() // nobody knows how far he would have come
 			return
 		}
-		l.write(frameOf(0, rtpOf(0xaaaa, 102, 5_000_000, key)))
-		l.write(frameOf(0, rtpOf(0xaaaa, 103, 5_000_000+2*90_000, slice)))
+		l.write(interleavedFrame(0, rtpPacket(0xaaaa, 102, 5_000_000, nalIDR)))
+		l.write(interleavedFrame(0, rtpPacket(0xaaaa, 103, 5_000_000+2*90_000, nalSlice)))
 		p.WantPacket(0xaaaa, 102)
 		p.WantPacket(0xaaaa, 103)
 		l.reset()
 		l2 := two.accept()
-		l2.describeAs(stored(1, "7200.000"))
+		l2.describeAs(vodSDP(1, "7200.000"))
 		l2.setup("88")
 		if got := l2.playAs("npt=3002.000-7200.000", 9, 7_000_000); got != "npt=3002.000-7200.000" {
 			t.Errorf("the next origin is asked for %s", got)
 		}
-		l2.write(frameOf(0, rtpOf(0xbbbb, 9, 7_000_000, key)))
+		l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 7_000_000, nalIDR)))
 		p.WantPacket(0xaaaa, 104)
 	}
 	f(true)
 	f(false)
 }
 
-func stamp(pkt []byte) int64 {
+func timestamp(pkt []byte) int64 {
 	return int64(pkt[4])<<24 | int64(pkt[5])<<16 | int64(pkt[6])<<8 | int64(pkt[7])
 }
 
 // TestFailoverStoredClip: the same with origins that really play.
-func TestFailoverStoredClip(t *testing.T) {
+func TestFailoverVODClip(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
-		one, two := pairOf(t)
-		e := newEdge(t, quick, one.URL(), two.URL())
+		one, two := twoOrigins(t)
+		e := newEdge(t, testOptions, one.URL(), two.URL())
 		p := e.dial("/vod/clip")
 		p.Ask(200, "DESCRIBE", "")
 		p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=0-1"))
 		p.Ask(200, "SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 		start := time.Now()
 		p.Ask(200, "PLAY", "", "Range", "npt=4-")
-		fs := following(t)
-		take(p, fs, func() bool { return fs[0].packets > 20 })
-		at, other := playing(t, one, two)
+		fs := newCheckers(t)
+		receiveUntil(p, fs, func() bool { return fs[0].packets > 20 })
+		at, other := findPlaying(t, one, two)
 		at.Die()
 		if time.Since(start) > 2*time.Second {
 			return errors.New("the origin played too close to the end of the clip before it was killed")
 		}
 		n := fs[0].packets
-		take(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+20 })
+		receiveUntil(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+20 })
 		t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
 		for range 4000 { // to its end, which is the viewer's
 			m, err := p.In.Next()
 			if err != nil {
 				t.Fatal(err)
 			}
-			if isEnd(m) {
+			if isBye(m) {
 				return nil
 			}
 		}

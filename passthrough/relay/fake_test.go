@@ -15,22 +15,22 @@ import (
 )
 
 // A fake is an origin whose every word a test says.
-type fake struct {
+type scriptedOrigin struct {
 	t     testing.TB
 	addr  string
 	links <-chan net.Conn
 }
 
-func newFake(t testing.TB) *fake {
+func newScriptedOrigin(t testing.TB) *scriptedOrigin {
 	t.Helper()
 	addr, links := proxytest.Listen(t, "127.0.0.1")
-	return &fake{t: t, addr: addr, links: links}
+	return &scriptedOrigin{t: t, addr: addr, links: links}
 }
 
-func (f *fake) url() string { return "rtsp://" + f.addr }
+func (f *scriptedOrigin) url() string { return "rtsp://" + f.addr }
 
 // A fakeLink is one connection to a fake.
-type fakeLink struct {
+type scriptedConn struct {
 	t      testing.TB
 	c      net.Conn
 	in     *wire.Reader
@@ -38,13 +38,13 @@ type fakeLink struct {
 }
 
 // accept waits for the edge's next connection.
-func (f *fake) accept() *fakeLink {
+func (f *scriptedOrigin) accept() *scriptedConn {
 	f.t.Helper()
 	select {
 	case c := <-f.links:
 		f.t.Cleanup(func() { c.Close() })
 		c.SetDeadline(time.Now().Add(proxytest.Patience))
-		return &fakeLink{t: f.t, c: c, in: wire.NewReader(bufio.NewReader(c))}
+		return &scriptedConn{t: f.t, c: c, in: wire.NewReader(bufio.NewReader(c))}
 	case <-time.After(proxytest.Patience):
 		f.t.Fatal("nobody dials the origin")
 		return nil
@@ -52,7 +52,7 @@ func (f *fake) accept() *fakeLink {
 }
 
 // request returns the next request, of that method unless that is "".
-func (l *fakeLink) request(method string) *wire.Request {
+func (l *scriptedConn) request(method string) *wire.Request {
 	l.t.Helper()
 	for {
 		m, err := l.in.Next()
@@ -74,7 +74,7 @@ func (l *fakeLink) request(method string) *wire.Request {
 }
 
 // frame returns the next frame: channel and payload.
-func (l *fakeLink) frame() []byte {
+func (l *scriptedConn) frame() []byte {
 	l.t.Helper()
 	if len(l.frames) == 0 {
 		m, err := l.in.Next()
@@ -90,7 +90,7 @@ func (l *fakeLink) frame() []byte {
 }
 
 // response returns the answer to a request of the origin's own.
-func (l *fakeLink) response() *wire.Response {
+func (l *scriptedConn) response() *wire.Response {
 	l.t.Helper()
 	m, err := l.in.Next()
 	res, ok := m.(*wire.Response)
@@ -100,7 +100,7 @@ func (l *fakeLink) response() *wire.Response {
 	return res
 }
 
-func (l *fakeLink) write(b []byte) {
+func (l *scriptedConn) write(b []byte) {
 	l.t.Helper()
 	if _, err := l.c.Write(b); err != nil {
 		l.t.Fatalf("the origin writes: %v", err)
@@ -108,7 +108,7 @@ func (l *fakeLink) write(b []byte) {
 }
 
 // reply answers a request; header is names and values by turns.
-func (l *fakeLink) reply(req *wire.Request, code int, body string, header ...string) {
+func (l *scriptedConn) reply(req *wire.Request, code int, body string, header ...string) {
 	l.t.Helper()
 	res := wire.Response{Code: code, Phrase: "Said", Body: []byte(body)}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
@@ -120,7 +120,7 @@ func (l *fakeLink) reply(req *wire.Request, code int, body string, header ...str
 
 // wantEnd waits until the edge has closed the connection; what comes before is
 // dropped.
-func (l *fakeLink) wantEnd() {
+func (l *scriptedConn) wantEnd() {
 	l.t.Helper()
 	for {
 		if _, err := l.in.Next(); err != nil {
@@ -133,12 +133,12 @@ func (l *fakeLink) wantEnd() {
 }
 
 // describe answers DESCRIBE with a description of some tracks.
-func (l *fakeLink) describe(tracks int) {
+func (l *scriptedConn) describe(tracks int) {
 	l.t.Helper()
-	l.reply(l.request("DESCRIBE"), 200, description(tracks), "Content-Type", "application/sdp")
+	l.reply(l.request("DESCRIBE"), 200, liveSDP(tracks), "Content-Type", "application/sdp")
 }
 
-func description(tracks int) string {
+func liveSDP(tracks int) string {
 	var b strings.Builder
 	b.WriteString("v=0\r\no=- 1 1 IN IP4 198.51.100.7\r\ns=x\r\nc=IN IP4 198.51.100.7\r\nt=0 0\r\n")
 	for i := range tracks {
@@ -148,7 +148,7 @@ func description(tracks int) string {
 }
 
 // setup answers SETUP with a session, and the channels that are asked for.
-func (l *fakeLink) setup(session string) *wire.Request {
+func (l *scriptedConn) setup(session string) *wire.Request {
 	l.t.Helper()
 	req := l.request("SETUP")
 	l.reply(req, 200, "", "Session", session, "Transport", req.Header.Get("Transport")+";ssrc=00000001")
@@ -156,7 +156,7 @@ func (l *fakeLink) setup(session string) *wire.Request {
 }
 
 // play answers PLAY.
-func (l *fakeLink) play() *wire.Request {
+func (l *scriptedConn) play() *wire.Request {
 	l.t.Helper()
 	req := l.request("PLAY")
 	l.reply(req, 200, "", "Session", req.Header.Get("Session"))
@@ -165,7 +165,7 @@ func (l *fakeLink) play() *wire.Request {
 
 // staged is a player and the origin's end of what he watches: one track, on
 // channels 0 and 1 or the ports in offer.
-func staged(e *edge, f *fake, path, offer string) (*player, *fakeLink) {
+func playOneTrack(e *edge, f *scriptedOrigin, path, offer string) (*player, *scriptedConn) {
 	e.t.Helper()
 	p := e.dial(path)
 	p.Send("DESCRIBE", "")
@@ -182,10 +182,10 @@ func staged(e *edge, f *fake, path, offer string) (*player, *fakeLink) {
 }
 
 // firstOfTwo is a player who has set up the first of two tracks, and the origin's end.
-func firstOfTwo(t testing.TB) (*player, *fakeLink) {
+func setUpFirstTrack(t testing.TB) (*player, *scriptedConn) {
 	t.Helper()
-	f := newFake(t)
-	p := newEdge(t, quick, f.url()).dial("/cam")
+	f := newScriptedOrigin(t)
+	p := newEdge(t, testOptions, f.url()).dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.describe(2)

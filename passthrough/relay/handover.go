@@ -14,200 +14,200 @@ import (
 
 const (
 	// quietEvery is how often legs are looked at for origins that have gone silent.
-	quietEvery = 200 * time.Millisecond
+	stallCheckInterval = 200 * time.Millisecond
 	// listenAgain is how long a leg that was woken for a silence is not woken again.
-	listenAgain = time.Second
+	stallRecheckDelay = time.Second
 	// steady is how long an origin must have played for its silence to be believed at
 	// once: where all are silent, sessions would go round. After a shorter time the next one
 	// is left alone for restLeast at least.
-	steady    = 2 * time.Second
-	restLeast = 5 * time.Second
+	minStablePlay = 2 * time.Second
+	minStallGrace = 5 * time.Second
 	// seekAgain is how long a leg for which no other origin was found stays where it
 	// is before another look; each time twice as long, up to seekRarely.
-	seekAgain  = time.Second
-	seekRarely = time.Minute
+	minSearchDelay = time.Second
+	maxSearchDelay = time.Minute
 )
 
 // Why sessions are to leave an origin that is still there.
 var (
-	errQuiet    = errors.New("the origin has gone silent")
-	errMute     = fmt.Errorf("%w: it never played", errQuiet) // as it does where a stream has no publisher
-	errRedirect = errors.New("the origin asks its viewers to leave")
-	errEnded    = errors.New("the origin says that the stream has ended")
-	errBusy     = errors.New("the origin is not available any more")
-	errDrains   = errors.New("the origin drains")
+	errStalled     = errors.New("the origin has gone silent")
+	errNoMedia     = fmt.Errorf("%w: it never played", errStalled) // as it does where a stream has no publisher
+	errRedirect    = errors.New("the origin asks its viewers to leave")
+	errEnded       = errors.New("the origin says that the stream has ended")
+	errUnavailable = errors.New("the origin is not available any more")
+	errDraining    = errors.New("the origin drains")
 )
 
 // A wish is to leave an origin that is still there: another one is found first.
 // It belongs to the goroutine of the leg.
-type wish struct {
-	why   error
-	found chan *move // of who looks; nil: nobody does
-	next  time.Time  // no other look before
-	wait  time.Duration
-	byes  []heldBye   // what was kept from viewers
-	held  []heldReply // likewise
+type handoverState struct {
+	cause     error
+	result    chan *migration // of who looks; nil: nobody does
+	retryAt   time.Time       // no other look before
+	backoff   time.Duration
+	byes      []heldBye      // what was kept from viewers
+	responses []heldResponse // likewise
 }
 
 // A heldBye is an RTCP packet that says that a track has ended: viewers believe
 // it.
 type heldBye struct {
-	to  *route
+	to  *channelRoute
 	pkt []byte
 }
 
 // A heldReply is an answer that another origin may give better.
-type heldReply struct {
+type heldResponse struct {
 	ex  *exchange
 	res *wire.Response
 }
 
 // woken reports whether a read has ended only because somebody wants to be heard.
-func woken(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
+func isInterrupt(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
 // turn is called when the leg's goroutine was woken up, or wants to leave. It
 // returns the move that is to be made, nil to go on reading.
-func (l *leg) turn(ctx, life context.Context) *move {
-	l.reader.calm()
-	w, now := &l.wish, time.Now()
+func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *migration {
+	uc.reader.clearInterrupt()
+	w, now := &uc.handover, time.Now()
 	select {
-	case m := <-w.found:
-		w.found = nil
-		if m.err == nil && m.holds() && (!errors.Is(m.cause, errQuiet) || l.silent(now)) && l.fixed() == "" {
+	case m := <-w.result:
+		w.result = nil
+		if m.err == nil && m.isCurrent() && (!errors.Is(m.cause, errStalled) || uc.isStalled(now)) && uc.migrationBlocker() == "" {
 			return m
 		}
-		l.resign(m)
+		uc.cancelHandover(m)
 		return nil
 	default:
 	}
-	if w.why == nil && l.sentAway() && !now.Before(w.next) {
-		w.why = errDrains
+	if w.cause == nil && uc.isDraining() && !now.Before(w.retryAt) {
+		w.cause = errDraining
 	}
 	switch {
-	case w.found != nil || w.why == nil && !l.silent(now):
-	case now.Before(w.next):
-		l.stay(w.next)
-	case l.fixed() != "":
-		l.stay(now.Add(seekRarely))
+	case w.result != nil || w.cause == nil && !uc.isStalled(now):
+	case now.Before(w.retryAt):
+		uc.postponeHandover(w.retryAt)
+	case uc.migrationBlocker() != "":
+		uc.postponeHandover(now.Add(maxSearchDelay))
 	default:
-		l.sendScout(ctx, life)
+		uc.startSearch(ctx, connCtx)
 	}
 	return nil
 }
 
 // stay has the leg be where it is until then at least.
-func (l *leg) stay(until time.Time) {
-	l.patient.Store(until)
-	l.resign(nil)
+func (uc *upstreamConn) postponeHandover(until time.Time) {
+	uc.nextStallCheck.Store(until)
+	uc.cancelHandover(nil)
 }
 
 // sendScout has somebody look for another origin.
-func (l *leg) sendScout(ctx, life context.Context) {
-	w, m := &l.wish, l.newMove()
-	m.cause = w.why
-	if _, plays := l.pulse.Plays(); m.cause == nil && plays {
-		m.cause = errQuiet
+func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
+	w, m := &uc.handover, uc.newMigration()
+	m.cause = w.cause
+	if _, plays := uc.stall.Plays(); m.cause == nil && plays {
+		m.cause = errStalled
 	} else if m.cause == nil {
-		m.cause = errMute
+		m.cause = errNoMedia
 	}
-	w.why = m.cause
-	if errors.Is(m.cause, errQuiet) {
-		m.rest = l.respite()
+	w.cause = m.cause
+	if errors.Is(m.cause, errStalled) {
+		m.stallGrace = uc.stallGrace()
 	}
-	w.found = make(chan *move, 1)
-	found := w.found
-	l.conn.spawn(func() { l.scout(ctx, life, m, found) })
+	w.result = make(chan *migration, 1)
+	found := w.result
+	uc.viewer.spawn(func() { uc.search(ctx, connCtx, m, found) })
 }
 
 // fixed is why the sessions cannot leave, "" if they can.
-func (l *leg) fixed() string {
+func (uc *upstreamConn) migrationBlocker() string {
 	why, stored := "", false
-	l.locked(func() { why, stored = l.reasonToStay(), l.sdp != nil && l.sdp.Stored() })
-	for _, s := range l.list() {
+	uc.locked(func() { why, stored = uc.sdpMigrationBlocker(), uc.sdp != nil && uc.sdp.Stored() })
+	for _, s := range uc.listSessions() {
 		if why == "" {
-			why = s.fixed(stored)
+			why = s.positionBlocker(stored)
 		}
 	}
 	return why
 }
 
 // scout looks for another origin while the present one is read on.
-func (l *leg) scout(ctx, life context.Context, m *move, found chan<- *move) {
+func (uc *upstreamConn) search(ctx, connCtx context.Context, m *migration, found chan<- *migration) {
 	defer func() {
 		found <- m
-		l.reader.nudge()
+		uc.reader.interrupt()
 	}()
 	m.err = errClosed // the result if find panics
-	m.err = m.find(ctx, life)
+	m.err = m.find(ctx, connCtx)
 }
 
 // resign goes on with the origin that there is: what was kept from viewers they
 // get.
-func (l *leg) resign(m *move) {
-	w := &l.wish
+func (uc *upstreamConn) cancelHandover(m *migration) {
+	w := &uc.handover
 	if m != nil {
 		if m.err == nil {
-			m.drop()
+			m.abandon()
 		}
-		w.wait = min(max(seekAgain, 2*w.wait), seekRarely)
-		w.next = time.Now().Add(w.wait)
-		l.patient.Store(w.next)
+		w.backoff = min(max(minSearchDelay, 2*w.backoff), maxSearchDelay)
+		w.retryAt = time.Now().Add(w.backoff)
+		uc.nextStallCheck.Store(w.retryAt)
 	}
 	for _, b := range w.byes {
-		l.single(b.to, b.pkt)
+		uc.sendPacket(b.to, b.pkt)
 	}
-	for _, h := range w.held {
-		if err := l.answered(h.ex, h.res); err != nil {
+	for _, h := range w.responses {
+		if err := uc.finishExchange(h.ex, h.res); err != nil {
 			h.ex.conn.refuse(h.ex, proxy.Refused(err))
 		}
 	}
 	if len(w.byes) > 0 {
-		l.settle(l.routes.Load(), nil)
+		uc.flush(uc.routes.Load(), nil)
 	}
-	w.byes, w.held, w.why = nil, nil, nil
+	w.byes, w.responses, w.cause = nil, nil, nil
 }
 
 // quit takes leave of an origin that is still there.
-func (l *leg) quit(m *move) {
-	if !errors.Is(m.cause, errQuiet) {
-		for _, s := range l.list() {
-			l.tell("TEARDOWN", s)
+func (uc *upstreamConn) teardownForHandover(m *migration) {
+	if !errors.Is(m.cause, errStalled) {
+		for _, s := range uc.listSessions() {
+			uc.sendInternal("TEARDOWN", s)
 		}
 	}
-	l.fail(m.cause)
+	uc.fail(m.cause)
 }
 
 // release gives back the requests whose answers were kept, when the leg is over:
 // they move, too, or fail.
-func (l *leg) release() {
-	for _, h := range l.wish.held {
-		if _, waits := l.park(h.ex); !waits {
-			l.give(h.ex, outcome{err: l.cause()})
+func (uc *upstreamConn) releaseHeld() {
+	for _, h := range uc.handover.responses {
+		if _, parked := uc.park(h.ex); !parked {
+			uc.complete(h.ex, exchangeResult{err: uc.cause()})
 		}
 	}
-	l.wish.held, l.wish.byes = nil, nil
+	uc.handover.responses, uc.handover.byes = nil, nil
 }
 
 // wants has the leg look for another origin.
-func (l *leg) wants(why error) {
-	l.wish.why = why
-	l.reader.nudge()
+func (uc *upstreamConn) requestHandover(why error) {
+	uc.handover.cause = why
+	uc.reader.interrupt()
 }
 
 // tries reports whether another origin may be looked for.
-func (l *leg) tries() bool {
-	return !time.Now().Before(l.wish.next) && l.busy() && l.fixed() == ""
+func (uc *upstreamConn) canHandOver() bool {
+	return !time.Now().Before(uc.handover.retryAt) && uc.hasSessions() && uc.migrationBlocker() == ""
 }
 
 // holds reports whether the sessions that a move has set up are still those that
 // there are.
-func (m *move) holds() bool {
-	all := m.old.list()
-	if len(all) != len(m.stand) {
+func (m *migration) isCurrent() bool {
+	all := m.old.listSessions()
+	if len(all) != len(m.sessions) {
 		return false
 	}
-	for _, st := range m.stand {
-		if !slices.Contains(all, st.s) || len(st.tracks) != st.s.count() {
+	for _, ms := range m.sessions {
+		if !slices.Contains(all, ms.session) || len(ms.tracks) != ms.session.numTracks() {
 			return false
 		}
 	}
@@ -216,24 +216,24 @@ func (m *move) holds() bool {
 
 // keeps takes an answer from which an origin seems about to go: the next may
 // answer better.
-func (l *leg) keeps(ex *exchange, res *wire.Response) bool {
+func (uc *upstreamConn) holdResponse(ex *exchange, res *wire.Response) bool {
 	alive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" || ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
-	if res.Code != 503 || ex.session == nil || !alive || !l.tries() {
+	if res.Code != 503 || ex.session == nil || !alive || !uc.canHandOver() {
 		return false
 	}
 	if ex.conn != nil {
-		l.wish.held = append(l.wish.held, heldReply{ex, res})
+		uc.handover.responses = append(uc.handover.responses, heldResponse{ex, res})
 	}
-	l.wants(fmt.Errorf("%w: %s answered 503", errBusy, ex.req.Method))
+	uc.requestHandover(fmt.Errorf("%w: %s answered 503", errUnavailable, ex.req.Method))
 	return true
 }
 
 // ends takes what says that a track has ended, if another origin may go on with it.
-func (l *leg) ends(to *route, pkt []byte) bool {
-	if len(l.wish.byes) > maxTracks || !l.tries() {
+func (uc *upstreamConn) holdBye(to *channelRoute, pkt []byte) bool {
+	if len(uc.handover.byes) > maxTracks || !uc.canHandOver() {
 		return false
 	}
-	l.wish.byes = append(l.wish.byes, heldBye{to, slices.Clone(pkt)})
-	l.wants(errEnded)
+	uc.handover.byes = append(uc.handover.byes, heldBye{to, slices.Clone(pkt)})
+	uc.requestHandover(errEnded)
 	return true
 }

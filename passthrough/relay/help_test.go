@@ -16,7 +16,7 @@ import (
 )
 
 // quick are options with which nobody is given up because a machine is slow.
-var quick = Options{UDP: "22000-22999", Timeout: proxytest.Patience, Beat: 5 * time.Millisecond, Lag: proxytest.Patience}
+var testOptions = Options{UDP: "22000-22999", Timeout: proxytest.Patience, Beat: 5 * time.Millisecond, Lag: proxytest.Patience}
 
 // An edge is a relay behind a real front. When its test ends it is drained; then
 // nothing that it gave out may be left, and each place was given back once.
@@ -32,24 +32,24 @@ type edge struct {
 // newEdge is an edge in front of origins, tried in that order.
 func newEdge(t testing.TB, o Options, origins ...string) *edge {
 	t.Helper()
-	args := []string{inTurn}
+	args := []string{roundRobin}
 	for _, origin := range origins {
 		args = append(args, "-origin", origin)
 	}
-	return edgeOver(t, o, "", balancer(t, args...))
+	return edgeWithUpstream(t, o, "", balancer(t, args...))
 }
 
 // tellingEdge is one that waits until its origin has heard each last TEARDOWN, on a busy machine too.
-func tellingEdge(t testing.TB, o *origintest.Origin) *edge {
+func edgeAwaitingTeardown(t testing.TB, o *origintest.Origin) *edge {
 	t.Helper()
-	e := newEdge(t, quick, o.URL())
-	e.relay.timing.teardown = proxytest.Patience
+	e := newEdge(t, testOptions, o.URL())
+	e.relay.timeouts.teardown = proxytest.Patience
 	return e
 }
 
 // edgeOver is one over another upstream. It listens on an address of its own unless it is told
 // one: nobody else's datagrams come there.
-func edgeOver(t testing.TB, o Options, listen string, up proxy.Upstream) *edge {
+func edgeWithUpstream(t testing.TB, o Options, listen string, up proxy.Upstream) *edge {
 	t.Helper()
 	e := &edge{t: t, gate: &proxytest.Gate{}}
 	env := proxytest.Env(t)
@@ -59,8 +59,8 @@ func edgeOver(t testing.TB, o Options, listen string, up proxy.Upstream) *edge {
 		t.Fatal(err)
 	}
 	const long = proxytest.Patience // the default limits are tested with a fake clock
-	e.relay.timing = timing{
-		stallCheck: time.Hour, teardown: farewell, queue: long, move: long, step: long, firstResponse: long,
+	e.relay.timeouts = timeouts{
+		stallCheck: time.Hour, teardown: teardownTimeout, queue: long, migration: long, step: long, firstResponse: long,
 	}
 	f, drain := edgetest.Front(t, front.Options{RTSP: cmp.Or(listen, proxytest.Host()+":0")}, e.relay, e.gate)
 	e.addr = f.RTSPAddr().String()
@@ -68,14 +68,14 @@ func edgeOver(t testing.TB, o Options, listen string, up proxy.Upstream) *edge {
 	t.Cleanup(func() {
 		e.drain()
 		e.stop()
-		e.wantNothingLeft()
+		e.wantNoLeaks()
 	})
 	return e
 }
 
-func (e *edge) wantNothingLeft() {
+func (e *edge) wantNoLeaks() {
 	e.t.Helper()
-	if n := len(e.relay.list()); n > 0 {
+	if n := len(e.relay.listSessions()); n > 0 {
 		e.t.Errorf("%d sessions are left", n)
 	}
 	if n := e.relay.ports.inUse(); n > 0 {
@@ -89,7 +89,7 @@ func (e *edge) wantNothingLeft() {
 }
 
 // places is how many places are taken.
-func (e *edge) places() (n int) {
+func (e *edge) slotsInUse() (n int) {
 	for _, ticket := range e.gate.Tickets() {
 		if ticket.Closes() == 0 {
 			n++
@@ -110,7 +110,7 @@ func (e *edge) dial(path string, from ...string) *player {
 const overTCP = proxytest.OverTCP
 
 // frameOf is an interleaved frame.
-func frameOf(channel byte, payload []byte) []byte {
+func interleavedFrame(channel byte, payload []byte) []byte {
 	return append([]byte{'$', channel, byte(len(payload) >> 8), byte(len(payload))}, payload...)
 }
 

@@ -15,14 +15,14 @@ import (
 
 // TestRelayLag: who takes nothing is closed when the lag is over, and his place at the origin
 // free; until then the origin is held back, so that what waits is bounded by what sockets hold.
-func TestRelayLag(t *testing.T) {
+func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
-	o := quick
+	o := testOptions
 	o.Lag = time.Second
-	f := newFake(t)
+	f := newScriptedOrigin(t)
 	e := newEdge(t, o, f.url())
-	_, l := staged(e, f, "/cam", overTCP)
-	frame, longest := frameOf(0, make([]byte, 60000)), time.Duration(0)
+	_, l := playOneTrack(e, f, "/cam", overTCP)
+	frame, longest := interleavedFrame(0, make([]byte, 60000)), time.Duration(0)
 	sent, held := 0, 0 // bytes: by the origin, and before it first had to wait
 	last := time.Now()
 	for err := error(nil); err == nil; sent += len(frame) {
@@ -42,27 +42,27 @@ func TestRelayLag(t *testing.T) {
 	if held > 64<<20 {
 		t.Errorf("%d MiB wait for a viewer who takes nothing", held>>20)
 	}
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // TestRelaySlowViewer: one who takes nothing for a while is no fault of the
 // origin's, though its answers are not read meanwhile; he misses nothing.
 func TestRelaySlowViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one")
+		st := newMemUpstream(packetInterval, "one")
 		st.lag = time.Hour
-		seated(t, st, func(s *seat) {
-			s.takes(5 * time.Second)
-			time.Sleep(often * 3 / 2)
-			st.origins[0].shows(0, true) // one picture is on its way, and stays there
+		withMemViewer(t, st, func(s *memViewer) {
+			s.receiveFor(5 * time.Second)
+			time.Sleep(packetInterval * 3 / 2)
+			st.origins[0].setVideo(0, true) // one picture is on its way, and stays there
 			s.Send("GET_PARAMETER", "")
-			time.Sleep(4 * s.relay.opt.Timeout)
+			time.Sleep(4 * s.relay.opts.Timeout)
 			s.Want(200)
 			if len(s.Frames) != 1 {
 				t.Errorf("%d frames, want 1", len(s.Frames))
 			}
-			st.origins[0].shows(0, false)
-			s.takes(time.Second)
+			st.origins[0].setVideo(0, false)
+			s.receiveFor(time.Second)
 			if dials, blamed := st.origins[0].counts(); dials != 1 || blamed != 0 {
 				t.Errorf("the origin is dialled %d times, and blamed %d times", dials, blamed)
 			}
@@ -74,7 +74,7 @@ func TestRelaySlowViewer(t *testing.T) {
 // told.
 func TestRelayDrain(t *testing.T) {
 	o := testOrigin(t, "", "")
-	e := tellingEdge(t, o)
+	e := edgeAwaitingTeardown(t, o)
 	var players []*player
 	for range 3 {
 		players = append(players, e.dial("/live/clock").Watch())
@@ -94,7 +94,7 @@ func TestRelayDrain(t *testing.T) {
 	for _, p := range players {
 		p.WantEnd()
 	}
-	if n := e.places(); n != 0 {
+	if n := e.slotsInUse(); n != 0 {
 		t.Errorf("%d places are taken", n)
 	}
 	proxytest.WaitFor(t, "the origin has no sessions", func() bool { return o.Counts().Open == 0 })
@@ -105,9 +105,9 @@ func TestRelayDrain(t *testing.T) {
 
 // TestRelayStops: whoever waits for an origin does not keep the relay.
 func TestRelayStops(t *testing.T) {
-	o := quick
+	o := testOptions
 	o.Timeout = time.Minute
-	f := newFake(t)
+	f := newScriptedOrigin(t)
 	env := proxytest.Env(t)
 	env.Upstream = balancer(t, "-origin", f.url())
 	r, err := New(o, env)
@@ -133,13 +133,13 @@ func TestRelayStops(t *testing.T) {
 }
 
 // TestRelayManyUnanswered: who asks faster than he is answered is not read.
-func TestRelayManyUnanswered(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+func TestPipelinedRequestsAreBounded(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	one := []byte("GET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 1\r\nSession: " + p.Session + "\r\n\r\n")
-	p.Write(string(bytes.Repeat(one, 2*maxUnanswered)))
-	for range maxUnanswered {
+	p.Write(string(bytes.Repeat(one, 2*maxPendingRequests)))
+	for range maxPendingRequests {
 		l.request("GET_PARAMETER")
 	}
 	l.c.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) //nolint:errcheck // the read says it

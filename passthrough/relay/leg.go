@@ -24,55 +24,55 @@ import (
 
 // readBuffer is what is read from an origin at once, in bytes: more than one
 // interleaved frame can have (RFC 2326 §10.12).
-const readBuffer = 72 << 10
+const readBufferSize = 72 << 10
 
 // farewell is how long an origin may take to answer a last TEARDOWN, but in tests.
-const farewell = 500 * time.Millisecond
+const teardownTimeout = 500 * time.Millisecond
 
 // A leg is the connection to an origin on behalf of one viewer's connection. Its
 // read goroutine hands media on and answers out.
-type leg struct {
-	r    *Relay
-	conn *conn // that dialled it, and is told when it fails
-	link *proxy.Link
-	nc   net.Conn // link, or TLS over it
-	urls *urls
-	log  *zap.Logger
+type upstreamConn struct {
+	relay  *Relay
+	viewer *viewerConn // that dialled it, and is told when it fails
+	link   *proxy.Link
+	nc     net.Conn // link, or TLS over it
+	urls   *urlMapper
+	log    *zap.Logger
 
-	request string // the URL it was made for, as the viewer wrote it
-	creds   auth.Client
-	own     bool               // credentials are the edge's, not the viewer's
-	abort   context.CancelFunc // ends a move
-	reader  *beatReader
-	in      *inbox       // nil while there is nothing to read
-	came    bool         // media, since settle has last looked
-	talked  bool         // a message has come
-	found   *proxy.Found // what an earlier rung has asked here, until the viewer has
-	routes  atomic.Pointer[routes]
-	done    chan struct{} // closed when read has returned
-	pulse   rtp.Pulse     // of media, from PLAY on
-	patient moment.Time   // until when it is not found silent
-	wish    wish
+	requestURL      string // the URL it was made for, as the viewer wrote it
+	creds           auth.Client
+	hasCredentials  bool               // credentials are the edge's, not the viewer's
+	cancelMigration context.CancelFunc // ends a move
+	reader          *batchReader
+	in              *readBuffer  // nil while there is nothing to read
+	gotMedia        bool         // media, since settle has last looked
+	gotMessage      bool         // a message has come
+	described       *proxy.Found // what an earlier rung has asked here, until the viewer has
+	routes          atomic.Pointer[routingTable]
+	done            chan struct{} // closed when read has returned
+	stall           rtp.Pulse     // of media, from PLAY on
+	nextStallCheck  moment.Time   // until when it is not found silent
+	handover        handoverState
 
-	mu        sync.Mutex // taken before Relay.mu and session.mu, and before that of the leg to which sessions move
-	cseq      int
-	pending   []*exchange // sent and not answered, in order
-	patience  *time.Timer // runs while there are any
-	answers   int
-	rested    int                 // answers when rest last looked
-	idle      *time.Timer         // calls rest
-	sessions  map[string]*session // by the origin's id
-	channels  [256]bool           // interleaved channels in use
-	sdp       *sdp.Session        // nil: not known
-	quiet     chan struct{}       // not nil: by us it is over; closed when nothing is pending
-	err       error               // why it is over
-	from      *leg                // whose sessions are on their way here; nil: none are
-	moveState                     // for a move
+	mu                   sync.Mutex // taken before Relay.mu and session.mu, and before that of the leg to which sessions move
+	cseq                 int
+	pending              []*exchange // sent and not answered, in order
+	responseTimer        *time.Timer // runs while there are any
+	responses            int
+	responsesAtIdleCheck int                 // answers when rest last looked
+	idleTimer            *time.Timer         // calls rest
+	sessions             map[string]*session // by the origin's id
+	channels             [256]bool           // interleaved channels in use
+	sdp                  *sdp.Session        // nil: not known
+	drained              chan struct{}       // not nil: by us it is over; closed when nothing is pending
+	err                  error               // why it is over
+	predecessor          *upstreamConn       // whose sessions are on their way here; nil: none are
+	migrationState                           // for a move
 }
 
 // dial connects to an origin. target, if there is one, is the URL to ask for
 // there in place of the upstream's.
-func (c *conn) dial(ctx context.Context, request string, want proxy.Want, target *url.URL) (*leg, error) {
+func (c *viewerConn) dial(ctx context.Context, request string, want proxy.Want, target *url.URL) (*upstreamConn, error) {
 	found := c.rc.Found()
 	if found == nil || want.Origin != "" {
 		found.Close()
@@ -87,65 +87,65 @@ func (c *conn) dial(ctx context.Context, request string, want proxy.Want, target
 	if target != nil {
 		u.Path, u.RawPath, u.RawQuery = target.Path, target.RawPath, target.RawQuery
 	}
-	l := c.newLeg(link, nc, request, &u)
-	l.cseq, l.talked, l.found = found.CSeq, found.Answer != nil, found
-	if old := c.leg.Load(); old != nil {
-		l.inherit(old)
+	uc := c.newUpstream(link, nc, request, &u)
+	uc.cseq, uc.gotMessage, uc.described = found.CSeq, found.Answer != nil, found
+	if old := c.upstream.Load(); old != nil {
+		uc.inherit(old)
 	}
-	c.begin(ctx, l)
-	return l, nil
+	c.startUpstream(ctx, uc)
+	return uc, nil
 }
 
 // newLeg makes a leg of a connection to an origin that is asked for u.
-func (c *conn) newLeg(link *proxy.Link, nc net.Conn, request string, u *url.URL) *leg {
-	l := &leg{r: c.r, conn: c, link: link, nc: nc, pulse: rtp.Pulse{Paced: true}, urls: newURLs(request, c.rc.Viewer.Path, u), request: request,
-		log: c.log.With(zap.String("origin", link.Origin)), reader: newBeatReader(nc, c.r.opt.Beat, c.r.began), done: make(chan struct{}),
-		sessions: map[string]*session{}, moveState: moveState{wake: make(chan struct{}, 1)}}
+func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, u *url.URL) *upstreamConn {
+	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.Pulse{Paced: true}, urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
+		log: c.log.With(zap.String("origin", link.Origin)), reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch), done: make(chan struct{}),
+		sessions: map[string]*session{}, migrationState: migrationState{wake: make(chan struct{}, 1)}}
 	if user := link.URL.User; user != nil {
-		l.creds.User = user.Username()
-		l.creds.Password, _ = user.Password()
-		l.own = true
+		uc.creds.User = user.Username()
+		uc.creds.Password, _ = user.Password()
+		uc.hasCredentials = true
 	}
-	l.routes.Store(newRoutes())
-	return l
+	uc.routes.Store(newRoutingTable())
+	return uc
 }
 
 // begin has a leg read; life is the connection's, and that of legs to which its
 // sessions move.
-func (c *conn) begin(life context.Context, l *leg) {
-	ctx, abort := context.WithCancel(life)
-	l.abort = abort
-	l.patience = time.AfterFunc(time.Hour, func() { c.guard(l.late) })
-	l.patience.Stop()
-	l.idle = time.AfterFunc(rtsp.Timeout, func() { c.guard(l.rest) })
+func (c *viewerConn) startUpstream(connCtx context.Context, uc *upstreamConn) {
+	ctx, abort := context.WithCancel(connCtx)
+	uc.cancelMigration = abort
+	uc.responseTimer = time.AfterFunc(time.Hour, func() { c.guard(uc.onResponseTimeout) })
+	uc.responseTimer.Stop()
+	uc.idleTimer = time.AfterFunc(rtsp.Timeout, func() { c.guard(uc.closeIfIdle) })
 	c.spawn(func() {
-		defer context.AfterFunc(c.crashed, func() { c.guard(func() { l.fail(errClosed) }) })()
-		l.read(ctx, life)
+		defer context.AfterFunc(c.crashed, func() { c.guard(func() { uc.fail(errClosed) }) })()
+		uc.run(ctx, connCtx)
 	})
 }
 
 // inherit takes over what was learnt of the stream by the leg before, if that was
 // to the same place: origins close what is idle between DESCRIBE and SETUP.
-func (l *leg) inherit(old *leg) {
-	if l.urls.origin != old.urls.origin || l.urls.originPath != old.urls.originPath || l.urls.originQuery != old.urls.originQuery {
+func (uc *upstreamConn) inherit(old *upstreamConn) {
+	if uc.urls.origin != old.urls.origin || uc.urls.originPath != old.urls.originPath || uc.urls.originQuery != old.urls.originQuery {
 		return
 	}
 	old.mu.Lock()
 	defer old.mu.Unlock()
-	l.urls, l.request, l.sdp, l.asks, l.earlier = old.urls, old.request, old.sdp, old.asks, old.earlier
+	uc.urls, uc.requestURL, uc.sdp, uc.describeRequest, uc.originalTracks = old.urls, old.requestURL, old.sdp, old.describeRequest, old.originalTracks
 }
 
 // connect goes as far as TLS, where there is any; who fails there makes room for
 // the next.
-func (c *conn) connect(ctx context.Context, want proxy.Want) (link *proxy.Link, nc net.Conn, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.r.opt.Timeout)
+func (c *viewerConn) connect(ctx context.Context, want proxy.Want) (link *proxy.Link, nc net.Conn, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.relay.opts.Timeout)
 	defer cancel()
 	var failed error
-	for range maxTries {
-		if link, err = c.r.Env.Upstream.DialRTSP(ctx, want); err != nil {
+	for range maxRetries {
+		if link, err = c.relay.Env.Upstream.DialRTSP(ctx, want); err != nil {
 			return nil, nil, cmp.Or(failed, err) // who was there says more than that nobody is left
 		}
-		if nc, err = handshake(ctx, link, min(c.r.timing.step, c.r.opt.Timeout/2)); err == nil {
+		if nc, err = handshake(ctx, link, min(c.relay.timeouts.step, c.relay.opts.Timeout/2)); err == nil {
 			return link, nc, nil
 		}
 		link.Fail(err)
@@ -157,119 +157,119 @@ func (c *conn) connect(ctx context.Context, want proxy.Want) (link *proxy.Link, 
 }
 
 // handshake takes no longer than most, so that there is time for another origin.
-func handshake(ctx context.Context, link *proxy.Link, most time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func handshake(ctx context.Context, link *proxy.Link, limit time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return link.Secure(ctx)
 }
 
 // send sends an exchange's request as the origin is to see it.
-func (l *leg) send(ex *exchange) error {
-	target, err := l.urls.toOrigin(ex.req.URL)
+func (uc *upstreamConn) send(ex *exchange) error {
+	target, err := uc.urls.toOrigin(ex.req.URL)
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
-	if err := l.enqueue(ex); err != nil {
+	if err := uc.enqueue(ex); err != nil {
 		return err
 	}
 	out := &wire.Request{Method: ex.req.Method, URL: target, Body: ex.req.Body}
-	out.Header = requestHeader(without(ex.req.Header, l.foreign(ex)...), l.change(ex, target))
-	l.write(out.Append(nil))
+	out.Header = requestHeader(withoutHeaders(ex.req.Header, uc.droppedHeaders(ex)...), uc.headerRewrite(ex, target))
+	uc.write(out.Append(nil))
 	return nil
 }
 
 // enqueue assigns ex its CSeq and adds it to the pending requests. It fails if the connection has ended.
-func (l *leg) enqueue(ex *exchange) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.err != nil {
-		return l.err
+func (uc *upstreamConn) enqueue(ex *exchange) error {
+	uc.mu.Lock()
+	defer uc.mu.Unlock()
+	if uc.err != nil {
+		return uc.err
 	}
 	if ex.session != nil {
-		ex.paused = ex.session.does(ex.req.Method) || ex.paused // it may be asked twice, with credentials
-		ex.req = ex.session.goesOn(ex.req)
+		ex.paused = ex.session.onRequest(ex.req.Method) || ex.paused // it may be asked twice, with credentials
+		ex.req = ex.session.withResumeRange(ex.req)
 	}
-	l.meets(ex.req)
-	l.cseq++
-	ex.cseq = strconv.Itoa(l.cseq)
-	if l.pending = append(l.pending, ex); len(l.pending) == 1 {
-		l.patience.Reset(l.r.opt.Timeout)
+	uc.noteDigest(ex.req)
+	uc.cseq++
+	ex.cseq = strconv.Itoa(uc.cseq)
+	if uc.pending = append(uc.pending, ex); len(uc.pending) == 1 {
+		uc.responseTimer.Reset(uc.relay.opts.Timeout)
 	}
 	return nil
 }
 
 // foreign are the fields that are nothing to the origin unless the relay says
 // what they mean there.
-func (l *leg) foreign(ex *exchange) (names []string) {
-	if ex.session == nil && ex.origin == "" {
+func (uc *upstreamConn) droppedHeaders(ex *exchange) (names []string) {
+	if ex.session == nil && ex.originSessionID == "" {
 		names = append(names, "Session")
 	}
-	if ex.offer == "" {
+	if ex.transport == "" {
 		names = append(names, "Transport")
 	}
 	return names
 }
 
 // change is what a request's header becomes.
-func (l *leg) change(ex *exchange, target string) requestChange {
-	c := requestChange{cseq: ex.cseq, via: l.r.id, credentials: l.own, urls: l.urls,
-		authorization: l.creds.Authorization(ex.req.Method, target)}
-	if c.session = ex.origin; c.session == "" && ex.session != nil {
-		c.session = ex.session.at.Load().origin
+func (uc *upstreamConn) headerRewrite(ex *exchange, target string) requestRewrite {
+	c := requestRewrite{cseq: ex.cseq, via: uc.relay.id, credentials: uc.hasCredentials, urls: uc.urls,
+		authorization: uc.creds.Authorization(ex.req.Method, target)}
+	if c.session = ex.originSessionID; c.session == "" && ex.session != nil {
+		c.session = ex.session.binding.Load().id
 	}
-	c.transport = ex.offer
+	c.transport = ex.transport
 	return c
 }
 
 // write writes to the origin; whole calls come one after another. An origin that
 // takes nothing is as good as dead.
-func (l *leg) write(b []byte) {
-	l.nc.SetWriteDeadline(time.Now().Add(l.r.opt.Timeout)) //nolint:errcheck // the write says it
-	if _, err := l.nc.Write(b); err != nil {
-		l.fail(err)
+func (uc *upstreamConn) write(b []byte) {
+	uc.nc.SetWriteDeadline(time.Now().Add(uc.relay.opts.Timeout)) //nolint:errcheck // the write says it
+	if _, err := uc.nc.Write(b); err != nil {
+		uc.fail(err)
 	}
 }
 
 // tell sends a request that no viewer has made.
-func (l *leg) tell(method string, s *session) {
+func (uc *upstreamConn) sendInternal(method string, s *session) {
 	req := &wire.Request{Method: method, URL: s.url()}
 	req.Header.Add("User-Agent", "Weir")
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	l.send(&exchange{req: req, session: s, leg: l}) //nolint:errcheck // if it is over, so is the session
+	uc.send(&exchange{req: req, session: s, upstream: uc}) //nolint:errcheck // if it is over, so is the session
 }
 
 // asked takes a request of the origin.
-func (l *leg) asked(req *wire.Request) {
+func (uc *upstreamConn) handleRequest(req *wire.Request) {
 	switch {
 	case req.Method == "REDIRECT": // it wants to drain; viewers would not understand
-		l.log.Debug("origin asks its viewers to leave")
-		if l.tries() {
-			l.wants(errRedirect)
+		uc.log.Debug("origin asks its viewers to leave")
+		if uc.canHandOver() {
+			uc.requestHandover(errRedirect)
 		}
-	case l.conn.ask(l, req):
+	case uc.viewer.forwardOriginRequest(uc, req):
 		return
 	}
 	res := &wire.Response{Code: 200, Phrase: "OK"}
-	l.reply(res, req.Header.Get("CSeq"))
+	uc.reply(res, req.Header.Get("CSeq"))
 }
 
 // reply answers a request of the origin's.
-func (l *leg) reply(res *wire.Response, cseq string) {
-	f := requestChange{cseq: cseq, via: l.r.id, urls: l.urls}
-	if s := l.only(res.Header.Get("Session")); s != nil {
-		f.session = s.at.Load().origin
+func (uc *upstreamConn) reply(res *wire.Response, cseq string) {
+	f := requestRewrite{cseq: cseq, via: uc.relay.id, urls: uc.urls}
+	if s := uc.sessionByViewerID(res.Header.Get("Session")); s != nil {
+		f.session = s.binding.Load().id
 	}
 	out := &wire.Response{Code: res.Code, Phrase: res.Phrase, Header: requestHeader(res.Header, f), Body: res.Body}
-	l.write(out.Append(nil))
+	uc.write(out.Append(nil))
 }
 
 // only returns the session of a viewer's id on this leg.
-func (l *leg) only(header string) *session {
+func (uc *upstreamConn) sessionByViewerID(header string) *session {
 	id, _, _ := parseSession(header)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, s := range l.sessions {
+	uc.mu.Lock()
+	defer uc.mu.Unlock()
+	for _, s := range uc.sessions {
 		if s.id == id {
 			return s
 		}
@@ -278,26 +278,26 @@ func (l *leg) only(header string) *session {
 }
 
 // toViewer is the header of an origin's request as the viewer may see it.
-func (l *leg) toViewer(h wire.Header, cseq string) wire.Header {
-	f := responseChange{cseq: cseq, urls: l.urls}
+func (uc *upstreamConn) rewriteOriginRequest(h wire.Header, cseq string) wire.Header {
+	f := responseRewrite{cseq: cseq, urls: uc.urls}
 	id, _, _ := parseSession(h.Get("Session"))
-	l.mu.Lock()
-	s := l.sessions[id]
-	l.mu.Unlock()
-	f.session = l.sessionField(s)
+	uc.mu.Lock()
+	s := uc.sessions[id]
+	uc.mu.Unlock()
+	f.session = uc.sessionHeader(s)
 	return headerForViewer(h, f)
 }
 
-func (l *leg) sessionField(s *session) string {
+func (uc *upstreamConn) sessionHeader(s *session) string {
 	if s == nil {
 		return ""
 	}
-	return formatSession(s.id, s.lifeline.timeout)
+	return formatSession(s.id, s.keepalive.timeout)
 }
 
 // locked calls f with l.mu held, and releases the lock even if f panics.
-func (l *leg) locked(f func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (uc *upstreamConn) locked(f func()) {
+	uc.mu.Lock()
+	defer uc.mu.Unlock()
 	f()
 }

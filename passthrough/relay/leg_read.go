@@ -14,27 +14,27 @@ import (
 
 // read serves the origin's side until it ends, and then brings the sessions that
 // are left to another origin: what knows of their media is this goroutine's.
-func (l *leg) read(ctx, life context.Context) {
-	defer close(l.done)
-	defer l.abort()
-	defer l.fail(errClosed) // has an effect only after a panic
-	m, err := l.serve(ctx, life)
+func (uc *upstreamConn) run(ctx, connCtx context.Context) {
+	defer close(uc.done)
+	defer uc.cancelMigration()
+	defer uc.fail(errClosed) // has an effect only after a panic
+	m, err := uc.readLoop(ctx, connCtx)
 	if m != nil {
-		l.quit(m)
+		uc.teardownForHandover(m)
 	}
-	l.fail(err)
-	l.release()
-	l.shut()
-	l.move(ctx, life, m)
+	uc.fail(err)
+	uc.releaseHeld()
+	uc.releaseBuffer()
+	uc.migrate(ctx, connCtx, m)
 }
 
 // serve reads until the connection ends, or the sessions are to leave it: then
 // there is a move that has found another.
-func (l *leg) serve(ctx, life context.Context) (*move, error) {
+func (uc *upstreamConn) readLoop(ctx, connCtx context.Context) (*migration, error) {
 	for {
-		err := l.next()
-		if woken(err) {
-			if m := l.turn(ctx, life); m != nil {
+		err := uc.readNext()
+		if isInterrupt(err) {
+			if m := uc.pollHandover(ctx, connCtx); m != nil {
 				return m, m.cause
 			}
 		} else if err != nil {
@@ -44,32 +44,32 @@ func (l *leg) serve(ctx, life context.Context) (*move, error) {
 }
 
 // next takes what comes next: media in place, or a message.
-func (l *leg) next() error {
-	if err := l.open(); err != nil {
+func (uc *upstreamConn) readNext() error {
+	if err := uc.acquireBuffer(); err != nil {
 		return err
 	}
-	b, err := l.in.Peek(1)
+	b, err := uc.in.Peek(1)
 	if err != nil {
 		return err
 	}
 	if b[0] == '$' {
-		return l.media()
+		return uc.forwardFrames()
 	}
 	var m any
-	l.reader.undisturbed(func() { m, err = l.in.msgs.Next() })
-	if woken(err) { // what has been read of it is lost
+	uc.reader.deferInterrupt(func() { m, err = uc.in.msgs.Next() })
+	if isInterrupt(err) { // what has been read of it is lost
 		return io.ErrUnexpectedEOF
 	} else if err != nil {
 		return err
 	}
-	l.talked = true
+	uc.gotMessage = true
 	switch m := m.(type) {
 	case *wire.Response:
-		l.response(m)
+		uc.handleResponse(m)
 	case *wire.Request:
-		l.asked(m)
+		uc.handleRequest(m)
 	case *wire.Frame: // behind a blank line
-		l.handOn(m.Channel, m.Payload)
+		uc.forwardFrame(m.Channel, m.Payload)
 	}
 	return nil
 }
@@ -77,97 +77,97 @@ func (l *leg) next() error {
 // An inbox is a buffer to read into. Legs share a pool of them: one is held from
 // when there is something to read until all that has been read is dealt with. It
 // is then still in the processor's cache for the next leg.
-type inbox struct {
+type readBuffer struct {
 	*bufio.Reader
 	msgs *wire.Reader
 }
 
-func newInbox() any {
-	br := bufio.NewReaderSize(nil, readBuffer)
-	return &inbox{br, wire.NewLenientReader(br)}
+func newReadBuffer() any {
+	br := bufio.NewReaderSize(nil, readBufferSize)
+	return &readBuffer{br, wire.NewLenientReader(br)}
 }
 
 // open waits for something to read, and then has a buffer for it.
-func (l *leg) open() error {
-	if l.in != nil && l.in.Buffered() > 0 {
+func (uc *upstreamConn) acquireBuffer() error {
+	if uc.in != nil && uc.in.Buffered() > 0 {
 		return nil
 	}
-	l.shut()
-	if err := l.reader.ready(); err != nil {
+	uc.releaseBuffer()
+	if err := uc.reader.waitReadable(); err != nil {
 		return err
 	}
-	l.in = l.r.inboxes.Get().(*inbox)
-	l.in.Reset(l.reader)
-	l.in.msgs.Resume(l.talked)
+	uc.in = uc.relay.readBuffers.Get().(*readBuffer)
+	uc.in.Reset(uc.reader)
+	uc.in.msgs.Resume(uc.gotMessage)
 	return nil
 }
 
 // shut gives the buffer back.
-func (l *leg) shut() {
-	if l.in != nil {
-		l.in.Reset(nil)
-		l.r.inboxes.Put(l.in)
-		l.in = nil
+func (uc *upstreamConn) releaseBuffer() {
+	if uc.in != nil {
+		uc.in.Reset(nil)
+		uc.relay.readBuffers.Put(uc.in)
+		uc.in = nil
 	}
 }
 
 // response finds the request that an answer is for, by its number, or by its
 // place where an origin gives none.
-func (l *leg) response(res *wire.Response) {
+func (uc *upstreamConn) handleResponse(res *wire.Response) {
 	if res.Code < 200 { // 100 Continue says nothing
 		return
 	}
-	ex := l.dequeue(res.Header.Get("CSeq"))
+	ex := uc.dequeue(res.Header.Get("CSeq"))
 	switch {
 	case ex == nil:
-		l.log.Debug("answer to no question", zap.Int("code", res.Code))
-	case res.Code == 401 && !ex.again && l.creds.Learn(res.Header):
-		ex.again = true
-		if err := l.send(ex); err != nil {
-			l.give(ex, outcome{err: err})
+		uc.log.Debug("answer to no question", zap.Int("code", res.Code))
+	case res.Code == 401 && !ex.authRetried && uc.creds.Learn(res.Header):
+		ex.authRetried = true
+		if err := uc.send(ex); err != nil {
+			uc.complete(ex, exchangeResult{err: err})
 		}
-	case res.Code == 401 && l.own: // it is the edge that was not let in
+	case res.Code == 401 && uc.hasCredentials: // it is the edge that was not let in
 		err := &proxy.Refusal{Reason: proxy.OriginRefused}
-		if !l.busy() { // close the connection, so that the next attempt passes the upstream's login backoff
-			l.link.Fail(err)
-			l.fail(errClosed)
+		if !uc.hasSessions() { // close the connection, so that the next attempt passes the upstream's login backoff
+			uc.link.Fail(err)
+			uc.fail(errClosed)
 		}
-		l.give(ex, outcome{err: err})
-	case l.keeps(ex, res):
+		uc.complete(ex, exchangeResult{err: err})
+	case uc.holdResponse(ex, res):
 	default:
-		if l.own && res.Code == 200 && (ex.req.Method == "DESCRIBE" || ex.req.Method == "SETUP") {
-			l.link.Fail(nil) // reports a successful login
+		if uc.hasCredentials && res.Code == 200 && (ex.req.Method == "DESCRIBE" || ex.req.Method == "SETUP") {
+			uc.link.Fail(nil) // reports a successful login
 		}
-		l.give(ex, outcome{res: res})
+		uc.complete(ex, exchangeResult{res: res})
 	}
 }
 
 // dequeue removes and returns the pending request with the given CSeq, or the oldest one if cseq is empty. It returns
 // nil if there is none.
-func (l *leg) dequeue(cseq string) *exchange {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.answers++
-	i := slices.IndexFunc(l.pending, func(ex *exchange) bool { return cseq == "" || ex.cseq == cseq })
+func (uc *upstreamConn) dequeue(cseq string) *exchange {
+	uc.mu.Lock()
+	defer uc.mu.Unlock()
+	uc.responses++
+	i := slices.IndexFunc(uc.pending, func(ex *exchange) bool { return cseq == "" || ex.cseq == cseq })
 	if i < 0 {
 		return nil
 	}
-	ex := l.pending[i]
-	l.pending = slices.Delete(l.pending, i, i+1)
-	switch l.patience.Stop(); {
-	case len(l.pending) > 0:
-		l.patience.Reset(l.r.opt.Timeout)
-	case l.quiet != nil:
-		close(l.quiet)
-		l.quiet = nil
+	ex := uc.pending[i]
+	uc.pending = slices.Delete(uc.pending, i, i+1)
+	switch uc.responseTimer.Stop(); {
+	case len(uc.pending) > 0:
+		uc.responseTimer.Reset(uc.relay.opts.Timeout)
+	case uc.drained != nil:
+		close(uc.drained)
+		uc.drained = nil
 	}
 	return ex
 }
 
 // give brings an outcome to whoever waits for it.
-func (l *leg) give(ex *exchange, o outcome) {
-	if ex.heed != nil && o.err == nil {
-		ex.heed(o.res)
+func (uc *upstreamConn) complete(ex *exchange, o exchangeResult) {
+	if ex.onResponse != nil && o.err == nil {
+		ex.onResponse(o.res)
 	}
 	switch {
 	case ex.done != nil:
@@ -176,7 +176,7 @@ func (l *leg) give(ex *exchange, o outcome) {
 	case ex.conn == nil:
 		return
 	case o.err == nil:
-		o.err = l.answered(ex, o.res)
+		o.err = uc.finishExchange(ex, o.res)
 	}
 	if o.err != nil {
 		ex.conn.refuse(ex, proxy.Refused(o.err))

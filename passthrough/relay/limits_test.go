@@ -13,9 +13,9 @@ import (
 
 // TestRelayStreamBelow: the gate was asked of one stream; what merely stands
 // below it is another, and wants a connection of its own.
-func TestRelayStreamBelow(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+func TestSubpathNeedsNewConnection(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/live")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
@@ -27,18 +27,18 @@ func TestRelayStreamBelow(t *testing.T) {
 }
 
 // TestRelaySessionTwice: whose reading of two would count?
-func TestRelaySessionTwice(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+func TestDuplicateSessionHeader(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Ask(400, "PAUSE", "", "Session", "another")
 	l.request("TEARDOWN")
 }
 
 // TestRelayForeignFields: a session is the edge's to name, and so is a transport.
-func TestRelayForeignFields(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+func TestStrayHeadersAreDropped(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "", "Session", "", "Transport", "RTP/AVP;client_port=1-2", "X-Kept", "yes")
 	l := f.accept()
@@ -51,10 +51,10 @@ func TestRelayForeignFields(t *testing.T) {
 }
 
 // TestRelayTooManyTracks: one place does not take all ports.
-func TestRelayTooManyTracks(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+func TestTracksPerSessionAreBounded(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	for n := 1; n < maxTracks; n++ {
 		p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast")
 		l.setup("77")
@@ -65,8 +65,8 @@ func TestRelayTooManyTracks(t *testing.T) {
 
 // TestRelayNoChannels: some cameras agree, and leave out what was offered.
 func TestRelayNoChannels(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=6-7")
 	l := f.accept()
@@ -78,47 +78,47 @@ func TestRelayNoChannels(t *testing.T) {
 
 // TestRelayRefusedTeardown: what the origin does not end has not ended.
 func TestRelayRefusedTeardown(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("TEARDOWN", "/trackID=0")
 	l.reply(l.request("TEARDOWN"), 405, "")
 	p.Want(405)
-	if n := e.places(); n != 1 {
+	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places are taken, want 1", n)
 	}
 	p.Send("TEARDOWN", "")
 	l.reply(l.request("TEARDOWN"), 200, "")
 	p.Want(200)
-	if n := e.places(); n != 0 {
+	if n := e.slotsInUse(); n != 0 {
 		t.Errorf("%d places are taken", n)
 	}
 }
 
 // TestLegRests: a leg without a session is closed when nothing has been said for
 // one look, and the viewer who comes back has another.
-func TestLegRests(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+func TestIdleUpstreamIsClosed(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.describe(1)
 	p.Want(200)
-	legs := func() (all []*leg) {
+	legs := func() (all []*upstreamConn) {
 		e.relay.mu.Lock()
 		defer e.relay.mu.Unlock()
 		for c := range e.relay.conns {
-			all = append(all, c.leg.Load())
+			all = append(all, c.upstream.Load())
 		}
 		return all
 	}
-	legs()[0].rest() // an answer has come since the last look
+	legs()[0].closeIfIdle() // an answer has come since the last look
 	p.Send("DESCRIBE", "")
 	l.describe(1)
 	p.Want(200)
-	legs()[0].rest()
-	legs()[0].rest()
+	legs()[0].closeIfIdle()
+	legs()[0].closeIfIdle()
 	l.wantEnd()
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l = f.accept()
@@ -128,27 +128,27 @@ func TestLegRests(t *testing.T) {
 
 // TestLegBlame: an origin is blamed for what it does by itself, and for being
 // slow, not for how it takes what a viewer asks.
-func TestLegBlame(t *testing.T) {
+func TestUpstreamFailureReporting(t *testing.T) {
 	f := func(want bool, err error, waiting ...*exchange) {
 		t.Helper()
 		var blamed atomic.Bool
-		l := &leg{link: &proxy.Link{Fail: func(error) { blamed.Store(true) }}}
-		l.blame(err, waiting)
+		l := &upstreamConn{link: &proxy.Link{Fail: func(error) { blamed.Store(true) }}}
+		l.reportFailure(err, waiting)
 		if blamed.Load() != want {
 			t.Errorf("%v with %d waiting: blamed %v", err, len(waiting), !want)
 		}
 	}
 	f(true, net.ErrClosed)
 	f(true, net.ErrClosed, &exchange{}) // our own
-	f(false, net.ErrClosed, &exchange{conn: &conn{}})
-	f(true, &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("no answer")}, &exchange{conn: &conn{}})
+	f(false, net.ErrClosed, &exchange{conn: &viewerConn{}})
+	f(true, &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("no answer")}, &exchange{conn: &viewerConn{}})
 }
 
 // TestRelayPoison: what every origin hangs up on is not held against them; one
 // that hangs up where another answers is.
-func TestRelayPoison(t *testing.T) {
-	one, two := newFake(t), newFake(t)
-	e := newEdge(t, quick, one.url(), two.url())
+func TestPoisonRequestDoesNotEject(t *testing.T) {
+	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, one.url(), two.url())
 	struck := func() (n int) {
 		for _, o := range status(e.relay.Env.Upstream.(*origin.Balancer)) {
 			if o.LastError != "" {
@@ -157,7 +157,7 @@ func TestRelayPoison(t *testing.T) {
 		}
 		return n
 	}
-	hangUp := func(f *fake) {
+	hangUp := func(f *scriptedOrigin) {
 		l := f.accept()
 		l.request("DESCRIBE")
 		l.c.Close()
@@ -181,9 +181,9 @@ func TestRelayPoison(t *testing.T) {
 
 // Once maxTracks+1 RTCP BYE packets are held back, the next one passes to the viewer.
 func TestHeldByesAreBounded(t *testing.T) {
-	l := &leg{}
-	l.wish.byes = make([]heldBye, maxTracks+1)
-	if l.ends(&route{}, nil) {
+	l := &upstreamConn{}
+	l.handover.byes = make([]heldBye, maxTracks+1)
+	if l.holdBye(&channelRoute{}, nil) {
 		t.Error("held back one more BYE")
 	}
 }

@@ -16,27 +16,27 @@ import (
 func TestMediaUnchanged(t *testing.T) {
 	for _, beat := range []time.Duration{0, 5 * time.Millisecond, 40 * time.Millisecond} {
 		t.Run(beat.String(), func(t *testing.T) {
-			o := quick
+			o := testOptions
 			o.Beat = beat
-			f := newFake(t)
-			p, l := staged(newEdge(t, o, f.url()), f, "/cam", overTCP)
+			f := newScriptedOrigin(t)
+			p, l := playOneTrack(newEdge(t, o, f.url()), f, "/cam", overTCP)
 			r := rand.New(rand.NewPCG(1, uint64(beat)))
 			var sent [][]byte
 			var stream []byte
 			for n := range 300 {
 				payload := randomPayload(r, n)
 				sent = append(sent, payload)
-				stream = append(stream, frameOf(byte(n%2), payload)...)
+				stream = append(stream, interleavedFrame(byte(n%2), payload)...)
 				switch r.IntN(8) {
 				case 0:
 					stream = append(stream, "\r\n"...)
 				case 1:
 					stream = append(stream, "RTSP/1.0 200 OK\r\nCSeq: nobody's\r\nContent-Length: 3\r\n\r\n$$$"...)
 				case 2:
-					stream = append(stream, frameOf(9, payload)...) // a channel that was not set up
+					stream = append(stream, interleavedFrame(9, payload)...) // a channel that was not set up
 				}
 			}
-			go scatter(l.c, stream, r)
+			go writeChunks(l.c, stream, r)
 			for n, payload := range sent {
 				p.WantFrame(byte(n%2), payload)
 			}
@@ -64,7 +64,7 @@ func randomPayload(r *rand.Rand, n int) []byte {
 }
 
 // scatter writes in pieces of any size, and closes.
-func scatter(c net.Conn, b []byte, r *rand.Rand) {
+func writeChunks(c net.Conn, b []byte, r *rand.Rand) {
 	defer c.Close()
 	for len(b) > 0 {
 		n := min(len(b), 1+r.IntN(1<<r.IntN(18)))
@@ -78,8 +78,8 @@ func scatter(c net.Conn, b []byte, r *rand.Rand) {
 // TestMediaChannels: the viewer's numbers hold, whatever the origin chooses, for
 // one track, and for two that have changed places.
 func TestMediaChannels(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=10-11")
 	l := f.accept()
@@ -97,14 +97,14 @@ func TestMediaChannels(t *testing.T) {
 	p.Send("PLAY", "")
 	l.play()
 	p.Want(200)
-	l.write(bytes.Join([][]byte{frameOf(2, []byte("a")), frameOf(10, []byte("b")), frameOf(3, []byte("c")), frameOf(11, []byte("d")), frameOf(0, []byte("e")), frameOf(2, nil)}, nil))
+	l.write(bytes.Join([][]byte{interleavedFrame(2, []byte("a")), interleavedFrame(10, []byte("b")), interleavedFrame(3, []byte("c")), interleavedFrame(11, []byte("d")), interleavedFrame(0, []byte("e")), interleavedFrame(2, nil)}, nil))
 	p.WantFrame(10, []byte("a"))
 	p.WantFrame(2, []byte("b"))
 	p.WantFrame(11, []byte("c"))
 	p.WantFrame(3, []byte("d"))
 	p.WantFrame(10, nil)
 
-	p.Write(string(bytes.Join([][]byte{frameOf(2, []byte("B")), frameOf(99, []byte("?")), frameOf(11, []byte("C"))}, nil)))
+	p.Write(string(bytes.Join([][]byte{interleavedFrame(2, []byte("B")), interleavedFrame(99, []byte("?")), interleavedFrame(11, []byte("C"))}, nil)))
 	for _, want := range []string{"\x0aB", "\x03C"} {
 		if got := l.frame(); string(got) != want {
 			t.Errorf("the origin hears %q, want %q", got, want)
@@ -114,9 +114,9 @@ func TestMediaChannels(t *testing.T) {
 
 // TestMediaSameChannels: a viewer who wants the same numbers twice gets others.
 func TestMediaSameChannels(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("SETUP", "/trackID=1", "Transport", overTCP)
 	l.setup("77")
 	if got := p.Want(200).Header.Get("Transport"); !strings.HasPrefix(got, "RTP/AVP/TCP;unicast;interleaved=2-3") {
@@ -126,24 +126,24 @@ func TestMediaSameChannels(t *testing.T) {
 
 // TestMediaUpward: what the viewer sends reaches the origin while it plays, and
 // only then.
-func TestMediaUpward(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+func TestMediaFromViewer(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l := f.accept()
 	l.setup("77")
 	p.SetUp(p.Want(200))
-	p.Write(string(frameOf(1, []byte("before PLAY"))))
+	p.Write(string(interleavedFrame(1, []byte("before PLAY"))))
 	p.Send("PLAY", "")
 	l.play()
 	p.Want(200)
 	speech := bytes.Repeat([]byte("hello"), 13000)
-	p.Write(string(frameOf(0, speech)))
+	p.Write(string(interleavedFrame(0, speech)))
 	if got := l.frame(); got[0] != 0 || !bytes.Equal(got[1:], speech) {
 		t.Errorf("the origin hears %d bytes on %d", len(got)-1, got[0])
 	}
-	p.Write("PAUSE " + p.URL + " RTSP/1.0\r\nCSeq: 3\r\nSession: " + p.Session + "\r\n\r\n" + string(frameOf(1, []byte("paused"))))
+	p.Write("PAUSE " + p.URL + " RTSP/1.0\r\nCSeq: 3\r\nSession: " + p.Session + "\r\n\r\n" + string(interleavedFrame(1, []byte("paused"))))
 	l.reply(l.request("PAUSE"), 200, "")
 	p.Answer()
 	p.CSeq = 3
@@ -158,16 +158,16 @@ func TestMediaUpward(t *testing.T) {
 // TestMediaAfterTeardown: the connection can be used for another session; what
 // still comes of the old one is nobody's.
 func TestMediaAfterTeardown(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("TEARDOWN", "")
 	req := l.request("TEARDOWN")
-	l.write(frameOf(0, []byte("last")))
+	l.write(interleavedFrame(0, []byte("last")))
 	l.reply(req, 200, "")
 	p.Want(200)
 	p.WantFrame(0, []byte("last"))
-	l.write(frameOf(0, []byte("too late")))
+	l.write(interleavedFrame(0, []byte("too late")))
 	p.Session = ""
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=4-5")
 	l.setup("78")
@@ -175,17 +175,17 @@ func TestMediaAfterTeardown(t *testing.T) {
 	p.Send("PLAY", "")
 	l.play()
 	p.Want(200)
-	l.write(frameOf(4, []byte("new")))
+	l.write(interleavedFrame(4, []byte("new")))
 	p.WantFrame(4, []byte("new"))
 }
 
 // TestMediaEnd: the end comes behind the last frame.
 func TestMediaEnd(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	last := bytes.Repeat([]byte("x"), 60000)
-	l.write(frameOf(0, last))
+	l.write(interleavedFrame(0, last))
 	l.c.Close()
 	p.WantFrame(0, last)
 	p.WantEnd()
@@ -194,18 +194,18 @@ func TestMediaEnd(t *testing.T) {
 // TestRoutes: routes that are handed out do not change.
 func TestRoutes(t *testing.T) {
 	s, other := &session{}, &session{}
-	a := &track{s: s, viewer: [2]int{4, 5}}
-	a.way.Store(&way{channels: [2]int{0, 1}})
-	b := &track{s: other, viewer: [2]int{6, 7}}
-	b.way.Store(&way{channels: [2]int{2, 3}})
-	none := newRoutes()
+	a := &track{session: s, viewerChannels: [2]int{4, 5}}
+	a.source.Store(&trackSource{channels: [2]int{0, 1}})
+	b := &track{session: other, viewerChannels: [2]int{6, 7}}
+	b.source.Store(&trackSource{channels: [2]int{2, 3}})
+	none := newRoutingTable()
 	one := none.with(a)
 	two := one.with(b)
 	left := two.without(s)
-	f := func(r *routes, up4, up6 int16, down0, down2 *track) {
+	f := func(r *routingTable, up4, up6 int16, down0, down2 *track) {
 		t.Helper()
-		if r.up[4] != up4 || r.up[6] != up6 || r.down[0].t != down0 || r.down[2].t != down2 {
-			t.Errorf("up %d, %d, down %p, %p", r.up[4], r.up[6], r.down[0].t, r.down[2].t)
+		if r.up[4] != up4 || r.up[6] != up6 || r.down[0].track != down0 || r.down[2].track != down2 {
+			t.Errorf("up %d, %d, down %p, %p", r.up[4], r.up[6], r.down[0].track, r.down[2].track)
 		}
 	}
 	f(none, -1, -1, nil, nil)
@@ -216,15 +216,15 @@ func TestRoutes(t *testing.T) {
 
 // TestMediaLargeMessage: a description as large as can be, in the middle of media.
 func TestMediaLargeMessage(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("GET_PARAMETER", "")
 	req := l.request("GET_PARAMETER")
-	l.write(frameOf(0, []byte("before")))
+	l.write(interleavedFrame(0, []byte("before")))
 	body := strings.Repeat("$", wire.MaxBody)
 	l.reply(req, 200, body)
-	l.write(frameOf(0, []byte("behind")))
+	l.write(interleavedFrame(0, []byte("behind")))
 	if res := p.Want(200); string(res.Body) != body {
 		t.Errorf("body of %d bytes, want %d", len(res.Body), len(body))
 	}

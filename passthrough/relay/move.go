@@ -17,12 +17,12 @@ const (
 	// moveLimit is how long a move may take once it has its turn, and turnLimit how long it
 	// waits for that: players who get nothing for longer give up by themselves, and who is
 	// cut comes back at once, with all the others who were.
-	moveLimit = 10 * time.Second
-	turnLimit = 30 * time.Second
+	migrationTimeout = 10 * time.Second
+	queueTimeout     = 30 * time.Second
 	// stepLimit is how long one origin may take for all that a move asks of it, and
 	// hastyLimit for its first answer, as long as there is yet another.
-	stepLimit  = 3 * time.Second
-	hastyLimit = time.Second
+	stepTimeout          = 3 * time.Second
+	firstResponseTimeout = time.Second
 )
 
 // userAgent is who asks for tracks of sessions that move: for GStreamer, some
@@ -31,141 +31,141 @@ const userAgent = "Weir"
 
 // A move brings the sessions of a leg to another origin. It is of the leg's
 // goroutine, as is all that is known of their media.
-type move struct {
-	old   *leg
-	began time.Time
-	tried tried
-	next  *leg
-	has   *sdp.Session // the stream there
-	stand []*standing
-	leave []func()      // of moveTurns
-	cause error         // why an origin is left that is still there
-	rest  time.Duration // for how long the next one's silence is none
-	until time.Time     // for so long origins are tried; zero: it had no turn yet
-	last  error         // why an origin would not do
-	err   error         // why none would
+type migration struct {
+	old        *upstreamConn
+	start      time.Time
+	tried      attemptHistory
+	next       *upstreamConn
+	sdp        *sdp.Session // the stream there
+	sessions   []*migratingSession
+	releases   []func()      // of moveTurns
+	cause      error         // why an origin is left that is still there
+	stallGrace time.Duration // for how long the next one's silence is none
+	deadline   time.Time     // for so long origins are tried; zero: it had no turn yet
+	lastErr    error         // why an origin would not do
+	err        error         // why none would
 }
 
 // tried are the origins that a move has tried.
-type tried struct {
-	avoid []string // all that are not to be tried again
-	slow  []string // those of them who were given up in haste
-	calm  bool     // nobody is any more
-	died  bool     // one has died meanwhile
-	twice bool     // they are tried again
+type attemptHistory struct {
+	avoid       []string // all that are not to be tried again
+	slow        []string // those of them who were given up in haste
+	fullTimeout bool     // nobody is any more
+	died        bool     // one has died meanwhile
+	retried     bool     // they are tried again
 }
 
-func (l *leg) newMove() *move {
-	return &move{old: l, began: time.Now(), tried: tried{avoid: []string{l.link.Origin}}}
+func (uc *upstreamConn) newMigration() *migration {
+	return &migration{old: uc, start: time.Now(), tried: attemptHistory{avoid: []string{uc.link.Origin}}}
 }
 
 // move is called when the leg is over: it brings its sessions elsewhere, or lets
 // them go. m has found another origin already, or is nil.
-func (l *leg) move(ctx, life context.Context, m *move) {
-	goes := l.departs()
-	if !goes {
-		l.abort()
+func (uc *upstreamConn) migrate(ctx, connCtx context.Context, m *migration) {
+	migrating := uc.isMigrating()
+	if !migrating {
+		uc.cancelMigration()
 	}
-	if m == nil && l.wish.found != nil { // somebody looks
-		m = <-l.wish.found
+	if m == nil && uc.handover.result != nil { // somebody looks
+		m = <-uc.handover.result
 	}
-	if m != nil && (m.err != nil || !goes || !m.holds() || !l.plays()) {
-		m.drop()
+	if m != nil && (m.err != nil || !migrating || !m.isCurrent() || !uc.isPlaying()) {
+		m.abandon()
 		m = nil
 	}
-	if !goes {
+	if !migrating {
 		return
 	}
 	var err error
 	if m == nil {
-		err = l.await(ctx)
-		m = l.newMove()
+		err = uc.awaitActivity(ctx)
+		m = uc.newMigration()
 	}
 	if err == nil {
-		err = m.run(ctx, life)
+		err = m.run(ctx, connCtx)
 	}
 	if err != nil {
-		l.strand(err)
+		uc.failSessions(err)
 	}
 }
 
 // plays reports whether a session does.
-func (l *leg) plays() bool {
-	return slices.ContainsFunc(l.list(), func(s *session) bool { return s.playing.Load() })
+func (uc *upstreamConn) isPlaying() bool {
+	return slices.ContainsFunc(uc.listSessions(), func(s *session) bool { return s.playing.Load() })
 }
 
 // await waits until there is something to move for: a session that plays, or a
 // request.
-func (l *leg) await(ctx context.Context) error {
-	if l.plays() {
+func (uc *upstreamConn) awaitActivity(ctx context.Context) error {
+	if uc.isPlaying() {
 		return nil
 	}
 	select {
-	case <-l.wake:
+	case <-uc.wake:
 		return nil
 	case <-ctx.Done():
-		return &cannotMove{stayGone, nil}
+		return &migrationError{reasonViewerGone, nil}
 	}
 }
 
 // run has the sessions go on with an origin, or the next, as long as there is one.
-func (m *move) run(ctx, life context.Context) error {
-	if why := m.old.fixed(); why != "" {
-		m.drop()
-		return &cannotMove{why, nil}
+func (m *migration) run(ctx, connCtx context.Context) error {
+	if why := m.old.migrationBlocker(); why != "" {
+		m.abandon()
+		return &migrationError{why, nil}
 	}
-	m.began, m.until = time.Now(), time.Time{} // whoever has looked so far had time of his own
+	m.start, m.deadline = time.Now(), time.Time{} // whoever has looked so far had time of his own
 	for {
 		if m.next == nil {
-			if err := m.find(ctx, life); err != nil {
+			if err := m.find(ctx, connCtx); err != nil {
 				return err
 			}
 		}
-		err := m.enter(ctx)
+		err := m.switchOver(ctx)
 		if err == nil {
-			m.release()
-			m.told()
+			m.releaseSlots()
+			m.logSuccess()
 			return nil
 		}
-		m.last = err
-		m.drop()
+		m.lastErr = err
+		m.abandon()
 	}
 }
 
 // find tries origins until one has set up the sessions, or there is none.
-func (m *move) find(ctx, life context.Context) error {
+func (m *migration) find(ctx, connCtx context.Context) error {
 	for {
-		err := m.seek(ctx, life)
+		err := m.tryOrigin(ctx, connCtx)
 		if err == nil {
 			return nil
 		}
-		m.drop()
-		var s *cannotMove
+		m.abandon()
+		var s *migrationError
 		switch {
 		case ctx.Err() != nil:
-			return &cannotMove{stayGone, nil}
-		case !time.Now().Before(m.until): // or it has waited for its turn for too long
-			return cmp.Or(m.last, error(&cannotMove{staySlow, err}))
-		case errors.As(err, &s) && s.reason == stayNoOrigin:
-			if m.tried.again(m.cause == nil) {
+			return &migrationError{reasonViewerGone, nil}
+		case !time.Now().Before(m.deadline): // or it has waited for its turn for too long
+			return cmp.Or(m.lastErr, error(&migrationError{reasonTimeout, err}))
+		case errors.As(err, &s) && s.reason == reasonNoOrigin:
+			if m.tried.reset(m.cause == nil) {
 				continue
 			}
-			return cmp.Or(m.last, err) // who was there says more than that nobody is left
+			return cmp.Or(m.lastErr, err) // who was there says more than that nobody is left
 		}
 		m.old.log.Debug("another origin does not take the sessions", zap.Error(err))
-		m.last = err
+		m.lastErr = err
 	}
 }
 
 // again has them be tried again, where that is worth it. gone is whether the one before is: it may
 // be back.
-func (t *tried) again(gone bool) bool {
+func (t *attemptHistory) reset(gone bool) bool {
 	switch {
-	case t.died && !t.twice && gone:
-		t.twice, t.avoid, t.slow = true, nil, nil
+	case t.died && !t.retried && gone:
+		t.retried, t.avoid, t.slow = true, nil, nil
 	case len(t.slow) > 0: // better late than never
 		t.avoid = slices.DeleteFunc(t.avoid, func(name string) bool { return slices.Contains(t.slow, name) })
-		t.slow, t.calm = nil, true
+		t.slow, t.fullTimeout = nil, true
 	default:
 		return false
 	}
@@ -173,31 +173,31 @@ func (t *tried) again(gone bool) bool {
 }
 
 // drop gives up what an attempt has come to.
-func (m *move) drop() {
+func (m *migration) abandon() {
 	if m.next != nil {
-		for _, st := range m.stand {
-			if st.origin != "" {
-				m.next.disown(st.origin)
+		for _, ms := range m.sessions {
+			if ms.id != "" {
+				m.next.teardownOrphan(ms.id)
 			}
 		}
 		m.next.close() // its goroutine has had the media
 	}
-	m.next, m.stand = nil, nil
-	m.release()
+	m.next, m.sessions = nil, nil
+	m.releaseSlots()
 }
 
 // told says that the sessions have moved.
-func (m *move) told() {
-	m.old.r.met.moves.Add(1)
+func (m *migration) logSuccess() {
+	m.old.relay.metrics.moves.Add(1)
 	m.old.log.Info("sessions moved to another origin", zap.String("to", m.next.link.Origin), zap.NamedError("cause", m.old.cause()),
-		zap.Duration("after", time.Since(m.began).Round(time.Millisecond)), zap.Int("sessions", len(m.stand)))
+		zap.Duration("after", time.Since(m.start).Round(time.Millisecond)), zap.Int("sessions", len(m.sessions)))
 }
 
 // disown ends a session that an origin has, and nobody knows.
-func (l *leg) disown(origin string) {
-	req := &wire.Request{Method: "TEARDOWN", URL: l.request}
+func (uc *upstreamConn) teardownOrphan(origin string) {
+	req := &wire.Request{Method: "TEARDOWN", URL: uc.requestURL}
 	req.Header.Add("User-Agent", userAgent)
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	l.send(&exchange{req: req, origin: origin, leg: l}) //nolint:errcheck // if it is over, so is the session
+	uc.send(&exchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // if it is over, so is the session
 }

@@ -10,7 +10,7 @@ import (
 const (
 	// maxMoves is how many sessions' moves are at work at once from one origin, and
 	// to one: that which is left is not to die of those that come.
-	maxMoves = 8
+	maxMigrations = 8
 	// maxJitter is by how much a move waits at most before it waits for its turn, when
 	// many begin at once: else they would come in the order in which they were lost,
 	// which is that in which their origin dropped them.
@@ -18,21 +18,21 @@ const (
 )
 
 // A moveTurns has those who move wait for their turn, by the name of an origin.
-type moveTurns struct {
+type migrationLimiter struct {
 	mu       sync.Mutex
-	byOrigin map[string]*originTurns
+	byOrigin map[string]*originSemaphore
 }
 
 // An originTurns is the moves from, or to, one origin.
-type originTurns struct {
+type originSemaphore struct {
 	tokens chan struct{}
 	users  int // who hold a token, or wait for one; moveTurns.mu
 }
 
 // enter waits for a turn, which leave ends. It errs when ctx ends first.
-func (q *moveTurns) enter(ctx context.Context, name string) (leave func(), err error) {
-	l, ahead := q.join(name)
-	if ahead >= maxMoves {
+func (l *migrationLimiter) acquire(ctx context.Context, name string) (leave func(), err error) {
+	sem, ahead := l.ref(name)
+	if ahead >= maxMigrations {
 		jitter := time.NewTimer(rand.N(min(maxJitter, time.Duration(ahead)*time.Millisecond)))
 		defer jitter.Stop()
 		select {
@@ -41,41 +41,41 @@ func (q *moveTurns) enter(ctx context.Context, name string) (leave func(), err e
 		}
 	}
 	select {
-	case l.tokens <- struct{}{}:
-		return func() { <-l.tokens; q.part(name, l) }, nil
+	case sem.tokens <- struct{}{}:
+		return func() { <-sem.tokens; l.unref(name, sem) }, nil
 	case <-ctx.Done():
-		q.part(name, l)
+		l.unref(name, sem)
 		return nil, ctx.Err()
 	}
 }
 
-func (q *moveTurns) join(name string) (l *originTurns, ahead int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if l = q.byOrigin[name]; l == nil {
-		l = &originTurns{tokens: make(chan struct{}, maxMoves)}
-		q.byOrigin[name] = l
+func (l *migrationLimiter) ref(name string) (sem *originSemaphore, ahead int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if sem = l.byOrigin[name]; sem == nil {
+		sem = &originSemaphore{tokens: make(chan struct{}, maxMigrations)}
+		l.byOrigin[name] = sem
 	}
-	l.users++
-	return l, l.users - 1
+	sem.users++
+	return sem, sem.users - 1
 }
 
-func (q *moveTurns) part(name string, l *originTurns) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if l.users--; l.users == 0 {
-		delete(q.byOrigin, name)
+func (l *migrationLimiter) unref(name string, sem *originSemaphore) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if sem.users--; sem.users == 0 {
+		delete(l.byOrigin, name)
 	}
 }
 
 // awaitTurn waits for a turn; release gives back all that were had.
-func (m *move) awaitTurn(ctx context.Context, name string) error {
-	leave, err := m.old.r.moveTurns.enter(ctx, name)
+func (m *migration) acquireSlot(ctx context.Context, name string) error {
+	leave, err := m.old.relay.migrations.acquire(ctx, name)
 	if err != nil {
-		return &cannotMove{staySlow, err}
+		return &migrationError{reasonTimeout, err}
 	}
-	stop := context.AfterFunc(m.old.conn.crashed, leave)
-	m.leave = append(m.leave, func() {
+	stop := context.AfterFunc(m.old.viewer.crashed, leave)
+	m.releases = append(m.releases, func() {
 		if stop() {
 			leave()
 		}
@@ -83,9 +83,9 @@ func (m *move) awaitTurn(ctx context.Context, name string) error {
 	return nil
 }
 
-func (m *move) release() {
-	for _, leave := range m.leave {
+func (m *migration) releaseSlots() {
+	for _, leave := range m.releases {
 		leave()
 	}
-	m.leave = nil
+	m.releases = nil
 }

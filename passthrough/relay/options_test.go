@@ -40,13 +40,13 @@ func TestRelayOptions(t *testing.T) {
 
 // TestRelayReady: a relay is as ready as its way to the origins.
 func TestRelayReady(t *testing.T) {
-	f := newFake(t)
-	if err := newEdge(t, quick, f.url()).relay.Ready(); err != nil {
+	f := newScriptedOrigin(t)
+	if err := newEdge(t, testOptions, f.url()).relay.Ready(); err != nil {
 		t.Error(err)
 	}
 	env := proxytest.Env(t)
-	env.Upstream = usable{err: proxy.Degraded("one is down")}
-	r, err := New(quick, env)
+	env.Upstream = readyUpstream{err: proxy.Degraded("one is down")}
+	r, err := New(testOptions, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,10 +55,10 @@ func TestRelayReady(t *testing.T) {
 	}
 }
 
-type usable struct {
+type readyUpstream struct {
 	proxy.Upstream
 	proxy.NoOrigins
 	err error
 }
 
-func (u usable) Usable() error { return u.err }
+func (u readyUpstream) Usable() error { return u.err }

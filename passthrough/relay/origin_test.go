@@ -18,7 +18,7 @@ import (
 )
 
 // reset closes a connection as a process that dies does.
-func (l *fakeLink) reset() {
+func (l *scriptedConn) reset() {
 	l.c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // it has gone already, then
 	l.c.Close()
 }
@@ -26,8 +26,8 @@ func (l *fakeLink) reset() {
 // TestRelayNextOrigin: the viewer does not notice origins that fail before they
 // have said anything.
 func TestRelayNextOrigin(t *testing.T) {
-	closes, resets, good := newFake(t), newFake(t), newFake(t)
-	e := newEdge(t, quick, "rtsp://"+proxytest.ClosedAddr(t), closes.url(), resets.url(), good.url())
+	closes, resets, good := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, "rtsp://"+proxytest.ClosedAddr(t), closes.url(), resets.url(), good.url())
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	closes.accept().c.Close()
@@ -36,16 +36,16 @@ func TestRelayNextOrigin(t *testing.T) {
 	l.reset()
 	good.accept().setup("77")
 	p.Want(200)
-	if n := e.places(); n != 1 {
+	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
 }
 
 // TestRelayNextOriginAuth: the next origin asks for credentials, too.
 func TestRelayNextOriginAuth(t *testing.T) {
-	bad := newFake(t)
+	bad := newScriptedOrigin(t)
 	good := testOrigin(t, "u", "s3cret")
-	e := newEdge(t, quick, strings.Replace(bad.url(), "//", "//u:s3cret@", 1), strings.Replace(good.URL(), "//", "//u:s3cret@", 1))
+	e := newEdge(t, testOptions, strings.Replace(bad.url(), "//", "//u:s3cret@", 1), strings.Replace(good.URL(), "//", "//u:s3cret@", 1))
 	p := e.dial("/live/clock")
 	p.Send("DESCRIBE", "")
 	l := bad.accept()
@@ -60,8 +60,8 @@ func TestRelayNextOriginAuth(t *testing.T) {
 // TestRelayIdleOrigin: an origin that closes between DESCRIBE and SETUP is dialled
 // again.
 func TestRelayIdleOrigin(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
@@ -76,12 +76,12 @@ func TestRelayIdleOrigin(t *testing.T) {
 // TestRelayIdleOriginKeepsNames: what the origin has named on the connection that it
 // closed is known on the next.
 func TestRelayIdleOriginKeepsNames(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
-	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(description(1), "trackID=0", f.url()+"/elsewhere/7"), "Content-Type", "application/sdp")
+	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(liveSDP(1), "trackID=0", f.url()+"/elsewhere/7"), "Content-Type", "application/sdp")
 	p.Want(200)
 	l.c.Close()
 	p.Send("SETUP", "rtsp://"+e.addr+"/elsewhere/7", "Transport", overTCP)
@@ -109,7 +109,7 @@ func TestRelayTLS(t *testing.T) {
 		}
 		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsps", Host: addr, Path: w.Path}, TLS: &tls.Config{InsecureSkipVerify: true}, Origin: addr, Fail: func(error) {}}, nil
 	}}
-	e := edgeOver(t, quick, "", up)
+	e := edgeWithUpstream(t, testOptions, "", up)
 	p := e.dial("/live/clock").Watch()
 	for range 50 {
 		p.Frame()
@@ -122,7 +122,7 @@ func TestRelayTLS(t *testing.T) {
 
 // TestRelayTLSFails: an origin with which there is no TLS makes room for the next.
 func TestRelayTLSFails(t *testing.T) {
-	bad, good := newFake(t), newFake(t)
+	bad, good := newScriptedOrigin(t), newScriptedOrigin(t)
 	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
 		f, cfg := bad, &tls.Config{InsecureSkipVerify: true}
 		if slices.Contains(w.Avoid, "bad") {
@@ -134,7 +134,7 @@ func TestRelayTLSFails(t *testing.T) {
 		}
 		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: f.addr, Path: w.Path}, TLS: cfg, Origin: "bad", Fail: func(error) {}}, nil
 	}}
-	e := edgeOver(t, quick, "", up)
+	e := edgeWithUpstream(t, testOptions, "", up)
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	bad.accept().c.Close()
@@ -144,10 +144,10 @@ func TestRelayTLSFails(t *testing.T) {
 
 // TestRelayOriginsFail: what a viewer is told if none is left.
 func TestRelayOriginsFail(t *testing.T) {
-	fake := newFake(t)
-	f := func(what string, want int, origin string, does func(*fakeLink)) *player {
+	fake := newScriptedOrigin(t)
+	f := func(what string, want int, origin string, does func(*scriptedConn)) *player {
 		t.Helper()
-		p := newEdge(t, quick, origin).dial("/cam")
+		p := newEdge(t, testOptions, origin).dial("/cam")
 		p.Send("DESCRIBE", "")
 		if does != nil {
 			l := fake.accept()
@@ -155,17 +155,17 @@ func TestRelayOriginsFail(t *testing.T) {
 			does(l)
 		}
 		if res := p.Answer(); res.Code != want || res.Header.Get("CSeq") != "1" || want != 502 && res.Header.Get("Retry-After") == "" {
-			t.Errorf("%s: answered %d\n%swant %d", what, res.Code, text(res.Header), want)
+			t.Errorf("%s: answered %d\n%swant %d", what, res.Code, headerText(res.Header), want)
 		}
 		return p
 	}
 	f("refused", 503, "rtsp://"+proxytest.ClosedAddr(t), nil)
-	f("closed", 503, fake.url(), func(l *fakeLink) { l.c.Close() })
-	f("nonsense", 502, fake.url(), func(l *fakeLink) { l.write([]byte("HTTP/1.1 200 OK\r\n\r\n")) })
-	f("smuggling", 502, fake.url(), func(l *fakeLink) {
+	f("closed", 503, fake.url(), func(l *scriptedConn) { l.c.Close() })
+	f("nonsense", 502, fake.url(), func(l *scriptedConn) { l.write([]byte("HTTP/1.1 200 OK\r\n\r\n")) })
+	f("smuggling", 502, fake.url(), func(l *scriptedConn) {
 		l.write([]byte("RTSP/1.0 200 OK\r\nCSeq: 1\r\nContent-Length: 0\r\nContent-Length: 5\r\n\r\n"))
 	})
-	p := f("half an answer", 503, fake.url(), func(l *fakeLink) {
+	p := f("half an answer", 503, fake.url(), func(l *scriptedConn) {
 		l.write([]byte("RTSP/1.0 200 OK\r\nCSeq: 1\r\n"))
 		l.c.Close()
 	})
@@ -177,7 +177,7 @@ func TestRelayOriginsFail(t *testing.T) {
 // TestRelayOriginDies: in the middle of a session the viewer's connection ends at
 // once, so that he knows.
 func TestRelayOriginDies(t *testing.T) {
-	o := quick
+	o := testOptions
 	o.Beat = 40 * time.Millisecond
 	live := testOrigin(t, "", "")
 	e := newEdge(t, o, live.URL())
@@ -190,7 +190,7 @@ func TestRelayOriginDies(t *testing.T) {
 	live.Die()
 	p.WantEnd()
 	q.WantEnd()
-	proxytest.WaitFor(t, "the places are free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "the places are free", func() bool { return e.slotsInUse() == 0 })
 	if err := live.Revive(); err != nil {
 		t.Fatal(err)
 	}
@@ -201,15 +201,15 @@ func TestRelayOriginDies(t *testing.T) {
 // answers there is one.
 func TestRelayOriginStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one")
-		seated(t, st, func(s *seat) {
-			s.takes(time.Second)
-			st.origins[0].shows(0, true)
+		st := newMemUpstream(packetInterval, "one")
+		withMemViewer(t, st, func(s *memViewer) {
+			s.receiveFor(time.Second)
+			st.origins[0].setVideo(0, true)
 			time.Sleep(time.Minute)
 			s.Ask(200, "GET_PARAMETER", "")
-			st.origins[0].shows(0, false)
-			s.takes(time.Second)
-			st.origins[0].falls(frozen)
+			st.origins[0].setVideo(0, false)
+			s.receiveFor(time.Second)
+			st.origins[0].setState(frozen)
 			s.Ask(504, "GET_PARAMETER", "")
 			s.WantEnd()
 		})
@@ -219,14 +219,14 @@ func TestRelayOriginStalls(t *testing.T) {
 // TestRelaySilentOrigin: one that never says anything is waited for as long as an answer may take.
 func TestRelaySilentOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStage(often, "one")
-		st.origins[0].falls(frozen)
-		opens(t, st, func(h *house) {
+		st := newMemUpstream(packetInterval, "one")
+		st.origins[0].setState(frozen)
+		withMemEdge(t, st, func(h *memEdge) {
 			began := time.Now()
 			if res := h.dial("/cam").Ask(504, "DESCRIBE", ""); res.Header.Get("Retry-After") == "" {
-				t.Errorf("answered\n%s", text(res.Header))
+				t.Errorf("answered\n%s", headerText(res.Header))
 			}
-			if d := time.Since(began); d < h.relay.opt.Timeout || d > h.relay.opt.Timeout+farewell {
+			if d := time.Since(began); d < h.relay.opts.Timeout || d > h.relay.opts.Timeout+teardownTimeout {
 				t.Errorf("answered after %v", d)
 			}
 		})

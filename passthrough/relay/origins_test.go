@@ -13,7 +13,7 @@ import (
 )
 
 // inTurn has origins asked in the order in which they are given.
-const inTurn = "-origin.balance=roundrobin"
+const roundRobin = "-origin.balance=roundrobin"
 
 // balancer is the real way to origins, by its flags.
 func balancer(t testing.TB, args ...string) *origin.Balancer {

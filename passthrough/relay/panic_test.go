@@ -59,29 +59,29 @@ func (c panicConn) Write(b []byte) (int, error) { c.u.trip("write"); return c.Co
 func TestPanicEndsOneSession(t *testing.T) {
 	for _, tc := range []struct {
 		name, op, stack string
-		trigger         func(*stage, *seat)
+		trigger         func(*memUpstream, *memViewer)
 	}{
-		{"viewer reader", "write", "conn).read", func(_ *stage, s *seat) { s.Send("OPTIONS", "") }},
-		{"origin reader", "read", "relay.(*beatReader).Read", func(*stage, *seat) {}},
-		{"failover", "dial", "conn).connect", func(st *stage, _ *seat) { st.origins[0].falls(dead) }},
-		{"failover of a stalled origin", "dial", "conn).connect", func(st *stage, _ *seat) { st.origins[0].falls(frozen) }},
-		{"stall detector", "gone", "Relay).Run", func(st *stage, _ *seat) { st.origins[0].falls(frozen) }},
-		{"response timer", "fail", "panicUpstream", func(st *stage, s *seat) {
+		{"viewer reader", "write", "conn).read", func(_ *memUpstream, s *memViewer) { s.Send("OPTIONS", "") }},
+		{"origin reader", "read", "relay.(*beatReader).Read", func(*memUpstream, *memViewer) {}},
+		{"failover", "dial", "conn).connect", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(dead) }},
+		{"failover of a stalled origin", "dial", "conn).connect", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
+		{"stall detector", "gone", "Relay).Run", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
+		{"response timer", "fail", "panicUpstream", func(st *memUpstream, s *memViewer) {
 			s.Ask(200, "PAUSE", "")
-			st.origins[0].falls(frozen)
+			st.origins[0].setState(frozen)
 			s.Send("OPTIONS", "")
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				panics, up := proxytest.WatchPanics(t, proxy.ScopeRelay), &panicUpstream{}
-				st := newStage(often, "one", "two")
+				st := newMemUpstream(packetInterval, "one", "two")
 				st.log, st.wrap = panics.Log, up.wrap
-				seated(t, st, func(s *seat) {
+				withMemViewer(t, st, func(s *memViewer) {
 					st.first.Store(1)
 					other := s.dial("/other").Watch()
 					other.Ask(200, "PAUSE", "")
-					s.takes(5 * time.Second)
+					s.receiveFor(5 * time.Second)
 					up.armed.Store(tc.op)
 					tc.trigger(st, s)
 					s.Conn.SetReadDeadline(time.Now().Add(time.Minute))
@@ -92,11 +92,11 @@ func TestPanicEndsOneSession(t *testing.T) {
 					if n := s.gate.Count().Closes; n != 1 {
 						t.Errorf("%d slots released, want 1", n)
 					}
-					s.relay.moveTurns.mu.Lock()
-					if n := len(s.relay.moveTurns.byOrigin); n != 0 {
+					s.relay.migrations.mu.Lock()
+					if n := len(s.relay.migrations.byOrigin); n != 0 {
 						t.Errorf("%d failover queues are still in use", n)
 					}
-					s.relay.moveTurns.mu.Unlock()
+					s.relay.migrations.mu.Unlock()
 					other.Ask(200, "PLAY", "")
 					other.Frame()
 				})
@@ -110,15 +110,15 @@ func TestPanicEndsOneSession(t *testing.T) {
 func TestPanicEndsUDPSession(t *testing.T) {
 	for _, name := range []string{"RTCP reader", "keep-alive"} {
 		t.Run(name, func(t *testing.T) {
-			f, panics, up := newFake(t), proxytest.WatchPanics(t, proxy.ScopeRelay), &panicUpstream{}
-			e := edgeOver(t, quick, "", up.wrap(balancer(t, "-origin", f.url())))
+			f, panics, up := newScriptedOrigin(t), proxytest.WatchPanics(t, proxy.ScopeRelay), &panicUpstream{}
+			e := edgeWithUpstream(t, testOptions, "", up.wrap(balancer(t, "-origin", f.url())))
 			e.relay.log = panics.Log
 			pair, offer := udpPair(t, "127.0.0.1")
-			p, _ := staged(e, f, "/cam", offer)
-			s := e.only()
+			p, _ := playOneTrack(e, f, "/cam", offer)
+			s := e.onlySession()
 			up.armed.Store("write")
 			if name == "keep-alive" {
-				s.lifeline.asked.Store(time.Now().Add(-time.Hour))
+				s.keepalive.lastRequest.Store(time.Now().Add(-time.Hour))
 			} else {
 				send(t, pair.RTCP, receiverReport(9), e.host(), s.tracks[0].pair.Port()+1)
 			}

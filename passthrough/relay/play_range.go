@@ -14,12 +14,12 @@ import (
 // A playRange is a Range of RTSP (RFC 2326 §12.29) from a position on.
 type playRange struct {
 	clock bool          // in the time of day, else in normal play time
-	at    time.Duration // since the begin, or since 1970
+	start time.Duration // since the begin, or since 1970
 	end   string        // as it was written; "" if it is open
 }
 
 // clockForm is the time of day (RFC 2326 §3.7); fractions may be there or not.
-const clockForm = "20060102T150405Z"
+const clockLayout = "20060102T150405Z"
 
 // parsePlayRange reads "npt=2.5-7" or "clock=20261108T143720.25Z-". ok is false where
 // the position is not said: "npt=now-", "npt=-5", other units.
@@ -33,10 +33,10 @@ func parsePlayRange(value string) (s playRange, ok bool) {
 	s.end = strings.TrimSpace(end)
 	switch strings.ToLower(strings.TrimSpace(unit)) {
 	case "npt":
-		s.at, ok = parseNPT(strings.TrimSpace(from))
+		s.start, ok = parseNPT(strings.TrimSpace(from))
 	case "clock":
-		t, err := time.Parse(clockForm, strings.TrimSpace(from))
-		s.clock, s.at, ok = true, time.Duration(t.UnixNano()), err == nil && t.Year() > 1900 && t.Year() < 2200
+		t, err := time.Parse(clockLayout, strings.TrimSpace(from))
+		s.clock, s.start, ok = true, time.Duration(t.UnixNano()), err == nil && t.Year() > 1900 && t.Year() < 2200
 	}
 	if !ok || strings.ContainsFunc(s.end, func(r rune) bool { return r <= ' ' || r > '~' || r == ',' }) {
 		return playRange{}, false
@@ -65,25 +65,25 @@ func parseNPT(s string) (time.Duration, bool) {
 }
 
 // String writes it as the value of a Range.
-func (s playRange) String() string {
-	if s.clock {
-		return "clock=" + time.Unix(0, int64(s.at)).UTC().Format("20060102T150405.000Z") + "-" + s.end
+func (r playRange) String() string {
+	if r.clock {
+		return "clock=" + time.Unix(0, int64(r.start)).UTC().Format("20060102T150405.000Z") + "-" + r.end
 	}
-	return fmt.Sprintf("npt=%.3f-%s", s.at.Seconds(), s.end)
+	return fmt.Sprintf("npt=%.3f-%s", r.start.Seconds(), r.end)
 }
 
 // over reports whether at is at the end, or nearly.
-func (s playRange) over(at time.Duration) bool {
-	end, ok := parsePlayRange(s.unit() + "=" + s.end + "-")
-	return ok && at >= end.at-nearEnd
+func (r playRange) isNearEnd(at time.Duration) bool {
+	end, ok := parsePlayRange(r.unit() + "=" + r.end + "-")
+	return ok && at >= end.start-endMargin
 }
 
 // nearEnd is how far before its end a stream counts as ended: the last pictures
 // are not worth another origin, and positions are known to within some.
-const nearEnd = time.Second
+const endMargin = time.Second
 
-func (s playRange) unit() string {
-	if s.clock {
+func (r playRange) unit() string {
+	if r.clock {
 		return "clock"
 	}
 	return "npt"
@@ -91,7 +91,7 @@ func (s playRange) unit() string {
 
 // fromNow reports whether a Range is a live viewer's: from now on, or from a
 // beginning that there is not.
-func fromNow(value string) bool {
+func isLiveRange(value string) bool {
 	if value == "" {
 		return true
 	}
@@ -106,30 +106,30 @@ func fromNow(value string) bool {
 }
 
 // A play is what a viewer has last asked for by PLAY. The session's lock guards it.
-type play struct {
-	target  string        // the URL, as the viewer wrote it
-	request *wire.Request // nil: none, or too long to be kept
-	several bool          // PLAYs, each for a track
-	owes    string        // Range of the next one that has none: the session was paused at another origin
+type playState struct {
+	target      string        // the URL, as the viewer wrote it
+	request     *wire.Request // nil: none, or too long to be kept
+	perTrack    bool          // PLAYs, each for a track
+	resumeRange string        // Range of the next one that has none: the session was paused at another origin
 }
 
 // A playhead is where a session's viewer is in a stream that has positions. It belongs
 // to the goroutine of the leg.
 type playhead struct {
-	known  bool
-	from   playRange // what the tracks' ticks are counted from
-	queued bool      // a PLAY may wait behind another
-	odd    bool      // at a speed that nobody can read
-	scale  float64   // of the stream's time to the clock's (RFC 2326 §12.34); 0: 1
+	known    bool
+	from     playRange // what the tracks' ticks are counted from
+	queued   bool      // a PLAY may wait behind another
+	badScale bool      // at a speed that nobody can read
+	scale    float64   // of the stream's time to the clock's (RFC 2326 §12.34); 0: 1
 }
 
 // played notes an answer to PLAY. Of what it does not say the request counts, and
 // then where the viewer was.
-func (p *playhead) played(req *wire.Request, res *wire.Response, at playRange, playing bool) {
+func (p *playhead) update(req *wire.Request, res *wire.Response, at playRange, playing bool) {
 	asked, asks := parsePlayRange(req.Header.Get("Range"))
 	said, says := parsePlayRange(res.Header.Get("Range"))
 	p.queued = playing && req.Header.Get("Range") != ""
-	p.scale, p.odd = parseScale(cmp.Or(res.Header.Get("Scale"), req.Header.Get("Scale")))
+	p.scale, p.badScale = parseScale(cmp.Or(res.Header.Get("Scale"), req.Header.Get("Scale")))
 	switch {
 	case says:
 		if said.end == "" && asks && asked.clock == said.clock {
@@ -145,7 +145,7 @@ func (p *playhead) played(req *wire.Request, res *wire.Response, at playRange, p
 }
 
 // ends notes where the stream does, by its description, if no answer has said so.
-func (p *playhead) ends(length string) {
+func (p *playhead) setDefaultEnd(length string) {
 	if all, ok := parsePlayRange(length); ok && p.from.end == "" && p.from.clock == all.clock {
 		p.from.end = all.end
 	}
@@ -162,17 +162,17 @@ func parseScale(v string) (scale float64, odd bool) {
 }
 
 // on is where the viewer is when so much has been played since from.
-func (p *playhead) on(played time.Duration) playRange {
+func (p *playhead) positionAfter(played time.Duration) playRange {
 	at, scale := p.from, cmp.Or(p.scale, 1)
-	at.at = max(0, at.at+time.Duration(float64(played)*scale))
+	at.start = max(0, at.start+time.Duration(float64(played)*scale))
 	return at
 }
 
 // over reports whether the viewer is at the end, or nearly; backwards it is the
 // beginning.
-func (p *playhead) over(at time.Duration) bool {
+func (p *playhead) isNearEnd(at time.Duration) bool {
 	if p.scale < 0 {
-		return !p.from.clock && at <= nearEnd
+		return !p.from.clock && at <= endMargin
 	}
-	return p.from.over(at)
+	return p.from.isNearEnd(at)
 }

@@ -30,10 +30,10 @@ func TestParsePlayRange(t *testing.T) {
 	}
 }
 
-func TestFromNow(t *testing.T) {
+func TestIsLiveRange(t *testing.T) {
 	f := func(in string, want bool) {
 		t.Helper()
-		if got := fromNow(in); got != want {
+		if got := isLiveRange(in); got != want {
 			t.Errorf("fromNow(%q) = %v, want %v", in, got, want)
 		}
 	}
@@ -59,7 +59,7 @@ func TestPlayhead(t *testing.T) {
 			}
 		}
 		where, _ := parsePlayRange(at)
-		if p.played(req, res, where, false); p.from.String() != want {
+		if p.update(req, res, where, false); p.from.String() != want {
 			t.Errorf("asked for %q, told %q, at %q: %s, want %s", asked, said, at, p.from, want)
 		}
 	}
@@ -72,10 +72,10 @@ func TestPlayhead(t *testing.T) {
 	f("clock=20261108T143720Z-", "npt=now-", "npt=12-", "clock=20261108T143720.000Z-")
 }
 
-func TestPlayRangeOver(t *testing.T) {
+func TestPlayRangeNearEnd(t *testing.T) {
 	f := func(in string, at time.Duration, want bool) {
 		t.Helper()
-		if s, _ := parsePlayRange(in); s.over(at) != want {
+		if s, _ := parsePlayRange(in); s.isNearEnd(at) != want {
 			t.Errorf("%s is over at %v: %v, want %v", in, at, !want, want)
 		}
 	}
@@ -91,17 +91,17 @@ func TestPosition(t *testing.T) {
 	now := time.Now()
 	f := func(want time.Duration, ticks ...int64) {
 		t.Helper()
-		s := &session{playhead: playhead{known: true, from: playRange{at: time.Minute}}}
+		s := &session{playhead: playhead{known: true, from: playRange{start: time.Minute}}}
 		for i, n := range ticks {
 			tr := &track{}
-			tr.medium.ClockRate = 1000 * (i + 1)
-			tr.last = sample{at: now, ticks: n}
+			tr.media.ClockRate = 1000 * (i + 1)
+			tr.last = packetSample{at: now, ticks: n}
 			if n < 0 {
-				tr.last = sample{at: now.Add(-time.Minute), ticks: -n}
+				tr.last = packetSample{at: now.Add(-time.Minute), ticks: -n}
 			}
 			s.tracks = append(s.tracks, tr)
 		}
-		if got := s.position().at; got != want {
+		if got := s.position().start; got != want {
 			t.Errorf("position after %d: %v, want %v", ticks, got, want)
 		}
 	}
@@ -122,12 +122,12 @@ func TestScale(t *testing.T) {
 		if scale != "" {
 			req.Header.Add("Scale", scale)
 		}
-		p.played(req, res, playRange{}, false)
-		if p.odd != odd {
-			t.Errorf("Scale %q is odd: %v", scale, p.odd)
+		p.update(req, res, playRange{}, false)
+		if p.badScale != odd {
+			t.Errorf("Scale %q is odd: %v", scale, p.badScale)
 		}
-		if got := p.on(played).at; !odd && (got != want || p.over(got) != over) {
-			t.Errorf("Scale %q, after %v: at %v, over %v; want %v, %v", scale, played, got, p.over(got), want, over)
+		if got := p.positionAfter(played).start; !odd && (got != want || p.isNearEnd(got) != over) {
+			t.Errorf("Scale %q, after %v: at %v, over %v; want %v, %v", scale, played, got, p.isNearEnd(got), want, over)
 		}
 	}
 	const s = time.Second
@@ -144,7 +144,7 @@ func TestScale(t *testing.T) {
 	req, res := &wire.Request{}, &wire.Response{}
 	req.Header.Add("Scale", "8")
 	res.Header.Add("Scale", "4") // as fast as it can
-	if p.played(req, res, playRange{}, false); p.scale != 4 {
+	if p.update(req, res, playRange{}, false); p.scale != 4 {
 		t.Errorf("scale %v", p.scale)
 	}
 }
@@ -159,10 +159,10 @@ func FuzzParsePlayRange(f *testing.F) {
 			return
 		}
 		again, ok := parsePlayRange(s.String())
-		if !ok || again.clock != s.clock || again.end != s.end || (again.at-s.at).Abs() > time.Millisecond {
+		if !ok || again.clock != s.clock || again.end != s.end || (again.start-s.start).Abs() > time.Millisecond {
 			t.Errorf("%q is %s, and that is %s", in, s, again)
 		}
-		s.over(s.at)
+		s.isNearEnd(s.start)
 	})
 }
 

@@ -11,15 +11,15 @@ import (
 
 // TestPortsRest: a port that was used is left alone for a while; what is still on
 // its way to it is not for the next one.
-func TestPortsRest(t *testing.T) {
+func TestPortReuseDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPorts(20001, 20004)
+		p := newPortPool(20001, 20004)
 		if p.first != 20002 || p.count != 1 {
 			t.Fatalf("pairs from %d, %d of them, want one at 20002", p.first, p.count)
 		}
 		f := func(want bool) {
 			t.Helper()
-			if got := p.take(20002); got != want {
+			if got := p.reserve(20002); got != want {
 				t.Errorf("taken: %v, want %v", got, want)
 			}
 		}
@@ -28,12 +28,12 @@ func TestPortsRest(t *testing.T) {
 		if n := p.inUse(); n != 1 {
 			t.Errorf("%d in use, want 1", n)
 		}
-		p.give(20002, time.Now().Add(resting))
+		p.releaseAt(20002, time.Now().Add(portReuseDelay))
 		if n := p.inUse(); n != 0 {
 			t.Errorf("%d in use, want 0", n)
 		}
 		f(false)
-		time.Sleep(resting - time.Millisecond)
+		time.Sleep(portReuseDelay - time.Millisecond)
 		f(false)
 		time.Sleep(time.Millisecond)
 		f(true)
@@ -48,7 +48,7 @@ func TestPortsTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	p := newPorts(other.Port(), other.Port()+1)
+	p := newPortPool(other.Port(), other.Port()+1)
 	at := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}
 	if pair, err := p.listen(at); err == nil {
 		pair.Close()
@@ -72,10 +72,10 @@ func TestPortsTaken(t *testing.T) {
 }
 
 func TestPortsNone(t *testing.T) {
-	if _, err := newPorts(20001, 20002).listen(&net.TCPAddr{}); err == nil {
+	if _, err := newPortPool(20001, 20002).listen(&net.TCPAddr{}); err == nil {
 		t.Error("a pair of an odd and an even port")
 	}
-	if n := (*ports)(nil).inUse(); n != 0 {
+	if n := (*portPool)(nil).inUse(); n != 0 {
 		t.Errorf("%d in use of none", n)
 	}
 }

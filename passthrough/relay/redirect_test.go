@@ -7,8 +7,8 @@ import (
 
 // TestRelayRedirect: redirects are followed here, to origins that are known.
 func TestRelayRedirect(t *testing.T) {
-	entry, behind := newFake(t), newFake(t)
-	e := newEdge(t, quick, entry.url(), behind.url())
+	entry, behind := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, entry.url(), behind.url())
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l := entry.accept()
@@ -18,7 +18,7 @@ func TestRelayRedirect(t *testing.T) {
 		t.Errorf("the origin is asked for %s", got)
 	}
 	p.Want(200)
-	if n := e.places(); n != 1 {
+	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
 	if strings.Contains(p.Texts.String(), behind.addr) || strings.Contains(p.Texts.String(), "inner") {
@@ -29,11 +29,11 @@ func TestRelayRedirect(t *testing.T) {
 // TestRelayBadRedirect: to nobody who is not known, to nowhere, and round and
 // round.
 func TestRelayBadRedirect(t *testing.T) {
-	fake := newFake(t)
-	stranger := newFake(t)
+	fake := newScriptedOrigin(t)
+	stranger := newScriptedOrigin(t)
 	f := func(what, location string, times int) {
 		t.Helper()
-		e := newEdge(t, quick, fake.url())
+		e := newEdge(t, testOptions, fake.url())
 		p := e.dial("/cam")
 		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 		for range times {
@@ -41,7 +41,7 @@ func TestRelayBadRedirect(t *testing.T) {
 			l.reply(l.request("SETUP"), 301, "", "Location", location)
 		}
 		p.Want(502)
-		if n := e.places(); n != 0 {
+		if n := e.slotsInUse(); n != 0 {
 			t.Errorf("%s: %d places are taken", what, n)
 		}
 		if strings.Contains(p.Texts.String(), "Location") {

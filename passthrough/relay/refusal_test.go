@@ -14,12 +14,12 @@ import (
 // TestRelayMalformed: where two readers could disagree about where a message
 // ends, the connection does; nothing of it reaches the origin.
 func TestRelayMalformed(t *testing.T) {
-	fake := newFake(t)
-	e := newEdge(t, quick, fake.url())
+	fake := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, fake.url())
 	offences := 0
 	f := func(what, header string, want int) {
 		t.Helper()
-		p, l := staged(e, fake, "/cam", overTCP)
+		p, l := playOneTrack(e, fake, "/cam", overTCP)
 		p.Write("SET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 9\r\nSession: " + p.Session + "\r\nX-Evil: 1\r\n" + header + "\r\n")
 		if res := p.Answer(); res.Code != want {
 			t.Errorf("%s: answered %d, want %d", what, res.Code, want)
@@ -27,7 +27,7 @@ func TestRelayMalformed(t *testing.T) {
 		p.WantEnd()
 		req := l.request("TEARDOWN")
 		if req.Header.Get("X-Evil") != "" {
-			t.Errorf("%s: the origin gets %s", what, text(req.Header))
+			t.Errorf("%s: the origin gets %s", what, headerText(req.Header))
 		}
 		l.reply(req, 200, "")
 		l.wantEnd()
@@ -45,10 +45,10 @@ func TestRelayMalformed(t *testing.T) {
 }
 
 // TestRelayNoSequence: a request without CSeq cannot be answered.
-func TestRelayNoSequence(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, _ := staged(e, f, "/cam", overTCP)
+func TestMissingCSeq(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, _ := playOneTrack(e, f, "/cam", overTCP)
 	p.Write("GET_PARAMETER " + p.URL + " RTSP/1.0\r\nSession: " + p.Session + "\r\n\r\n")
 	if res := p.Answer(); res.Code != 400 {
 		t.Errorf("answered %d", res.Code)
@@ -63,7 +63,7 @@ func TestRelayNoSequence(t *testing.T) {
 func TestRelayLoop(t *testing.T) {
 	addr := proxytest.ClosedAddr(t)
 	b := balancer(t, "-origin", "rtsp://"+addr)
-	e := edgeOver(t, quick, addr, b)
+	e := edgeWithUpstream(t, testOptions, addr, b)
 	e.dial("/cam").Ask(502, "DESCRIBE", "")
 	if n := status(b)[0].Dials; n != 1 {
 		t.Errorf("%d dials, want 1", n)
@@ -72,11 +72,11 @@ func TestRelayLoop(t *testing.T) {
 
 // TestRelayRefusals: what never goes to an origin.
 func TestRelayRefusals(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	if res := p.Ask(551, "GET_PARAMETER", "", "Proxy-Require", "a, b"); res.Header.Get("Unsupported") != "a, b" {
-		t.Errorf("551 says %s", text(res.Header))
+		t.Errorf("551 says %s", headerText(res.Header))
 	}
 	p.Ask(405, "ANNOUNCE", "")
 	p.Ask(405, "RECORD", "")
@@ -84,7 +84,7 @@ func TestRelayRefusals(t *testing.T) {
 	p.Ask(454, "PAUSE", "")
 	p.Session = ""
 	if res := p.Ask(200, "OPTIONS", "*"); res.Header.Get("Public") != proxy.RTSPMethods {
-		t.Errorf("OPTIONS * is answered\n%s", text(res.Header))
+		t.Errorf("OPTIONS * is answered\n%s", headerText(res.Header))
 	}
 	p.Send("GET_PARAMETER", "") // what the origin is asked next is this
 	l.reply(l.request("GET_PARAMETER"), 200, "")
@@ -93,8 +93,8 @@ func TestRelayRefusals(t *testing.T) {
 
 // TestRelayRefusedSetup: the origin is not asked for what the edge cannot give.
 func TestRelayRefusedSetup(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	e.gate.RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
 	p := e.dial("/cam")
 	p.Ask(453, "SETUP", "/trackID=0", "Transport", overTCP)
@@ -110,8 +110,8 @@ func TestRelayRefusedSetup(t *testing.T) {
 // TestRelayBandwidth: what the description says that a stream needs is
 // declared, and who cannot have it gets no place.
 func TestRelayBandwidth(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	e.gate.RefuseDeclare = &proxy.Refusal{Reason: proxy.NoBandwidth}
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
@@ -125,8 +125,8 @@ func TestRelayBandwidth(t *testing.T) {
 
 // TestRelayAnotherStream: a connection is for one stream; the viewer dials again.
 func TestRelayAnotherStream(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	f.accept().describe(1)
@@ -137,15 +137,15 @@ func TestRelayAnotherStream(t *testing.T) {
 }
 
 // TestRelayTellsNoAddress: nothing that a viewer reads says where the origin is.
-func TestRelayTellsNoAddress(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, "rtsp://u:s3cret@"+f.addr+"/inner")
+func TestOriginAddressIsHidden(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, "rtsp://u:s3cret@"+f.addr+"/inner")
 	hidden := regexp.MustCompile(`198\.51\.100|` + strings.TrimPrefix(f.addr, "127.0.0.1:") + `|inner|s3cret|SECRETID`)
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	base := "rtsp://" + f.addr + "/inner/cam/"
-	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(description(1), "trackID", base+"trackID"),
+	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(liveSDP(1), "trackID", base+"trackID"),
 		"Content-Type", "application/sdp", "Content-Base", base, "Content-Location", "http://198.51.100.7/x", "Via", "RTSP/1.0 198.51.100.7",
 		"Session", "SECRETID;timeout=60", "WWW-Authenticate", `Basic realm="198.51.100.7"`)
 	p.Want(200)
@@ -172,8 +172,8 @@ func TestRelayTellsNoAddress(t *testing.T) {
 
 // A session takes tracks of its own stream only: the gate was not asked about
 // what lies below it.
-func TestRelayTracksOfOthers(t *testing.T) {
-	p, l := firstOfTwo(t)
+func TestSetupOfOtherStreamIsRefused(t *testing.T) {
+	p, l := setUpFirstTrack(t)
 	for _, other := range []string{"/below/trackID=0", "/below"} {
 		p.Ask(404, "SETUP", other, "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 	}

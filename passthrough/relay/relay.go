@@ -113,35 +113,35 @@ func (o *Options) ports() (lo, hi int, err error) {
 // A Relay is the mode for sessions that the origin itself must serve, live or
 // on demand: it is a proxy.Mode.
 type Relay struct {
-	opt       Options
-	Env       proxy.Env
-	log       *zap.Logger
-	met       *relayMetrics
-	ports     *ports           // nil: no UDP
-	Forward   *forward.Handler // HTTP
-	id        string           // in Via
-	began     time.Time
-	inboxes   sync.Pool // of *inbox
-	moveTurns moveTurns // of moves
-	timing    timing
+	opts        Options
+	Env         proxy.Env
+	log         *zap.Logger
+	metrics     *relayMetrics
+	ports       *portPool        // nil: no UDP
+	Forward     *forward.Handler // HTTP
+	id          string           // in Via
+	epoch       time.Time
+	readBuffers sync.Pool        // of *inbox
+	migrations  migrationLimiter // of moves
+	timeouts    timeouts
 
 	mu       sync.Mutex
 	sessions map[string]*session // by the id that the viewer knows
-	conns    map[*conn]struct{}
+	conns    map[*viewerConn]struct{}
 	stopped  bool
 	idle     chan struct{} // closed when the last conn has gone, once stopped
 }
 
 // timing holds the time limits that have no flag. Tests on real sockets extend them, so that a busy machine does not
 // look like a slow origin.
-type timing struct {
-	stallCheck, teardown             time.Duration
-	queue, move, step, firstResponse time.Duration // of a migration
+type timeouts struct {
+	stallCheck, teardown                  time.Duration
+	queue, migration, step, firstResponse time.Duration // of a migration
 }
 
-var defaultTiming = timing{
-	stallCheck: quietEvery, teardown: farewell,
-	queue: turnLimit, move: moveLimit, step: stepLimit, firstResponse: hastyLimit,
+var defaultTimeouts = timeouts{
+	stallCheck: stallCheckInterval, teardown: teardownTimeout,
+	queue: queueTimeout, migration: migrationTimeout, step: stepTimeout, firstResponse: firstResponseTimeout,
 }
 
 var (
@@ -154,43 +154,43 @@ func New(o Options, env proxy.Env) (*Relay, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &Relay{opt: o, Env: env, log: env.Log.Named("relay"), id: "weir-" + strings.ToLower(rand.Text()[:10]),
-		began: time.Now(), sessions: map[string]*session{}, conns: map[*conn]struct{}{}, idle: make(chan struct{}), timing: defaultTiming}
-	r.inboxes.New = newInbox
-	r.moveTurns.byOrigin = map[string]*originTurns{}
+	r := &Relay{opts: o, Env: env, log: env.Log.Named("relay"), id: "weir-" + strings.ToLower(rand.Text()[:10]),
+		epoch: time.Now(), sessions: map[string]*session{}, conns: map[*viewerConn]struct{}{}, idle: make(chan struct{}), timeouts: defaultTimeouts}
+	r.readBuffers.New = newReadBuffer
+	r.migrations.byOrigin = map[string]*originSemaphore{}
 	r.Forward = forward.New(forward.Options{Upstream: env.Upstream, ID: r.id, Lag: o.Lag, Timeout: o.Timeout, Log: r.log})
 	if lo, hi, _ := o.ports(); hi > 0 {
-		r.ports = newPorts(lo, hi)
+		r.ports = newPortPool(lo, hi)
 	}
-	r.met = newRelayMetrics(env.Metrics, r)
+	r.metrics = newRelayMetrics(env.Metrics, r)
 	return r, nil
 }
 
 // lookEvery is how often sessions are looked at for viewers who have gone.
-const lookEvery = time.Second
+const keepaliveCheckInterval = time.Second
 
 // Run implements proxy.Part: it ends sessions whose viewers have gone without a
 // word.
 func (r *Relay) Run(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(keepaliveCheckInterval)
 	defer tick.Stop()
-	quiet := time.NewTicker(r.timing.stallCheck)
+	quiet := time.NewTicker(r.timeouts.stallCheck)
 	defer quiet.Stop()
 	var looks sync.WaitGroup
 	defer looks.Wait()
 	for {
 		select {
 		case now := <-tick.C:
-			for _, s := range r.list() {
-				if s.lifeline.looked.CompareAndSwap(false, true) { // an origin that does not read holds up its own only
+			for _, s := range r.listSessions() {
+				if s.keepalive.checking.CompareAndSwap(false, true) { // an origin that does not read holds up its own only
 					looks.Go(func() {
-						defer s.lifeline.looked.Store(false)
-						s.conn.guard(func() { s.look(now) })
+						defer s.keepalive.checking.Store(false)
+						s.conn.guard(func() { s.checkKeepalive(now) })
 					})
 				}
 			}
 		case now := <-quiet.C:
-			r.listen(now)
+			r.checkHandovers(now)
 		case <-ctx.Done():
 			r.stop()
 			return nil
@@ -199,13 +199,13 @@ func (r *Relay) Run(ctx context.Context) error {
 }
 
 // listen looks for origins that have gone silent.
-func (r *Relay) listen(now time.Time) {
+func (r *Relay) checkHandovers(now time.Time) {
 	r.mu.Lock()
 	conns := slices.Collect(maps.Keys(r.conns))
 	r.mu.Unlock()
 	for _, c := range conns {
-		if l := c.leg.Load(); l != nil {
-			c.guard(func() { l.listen(now) })
+		if uc := c.upstream.Load(); uc != nil {
+			c.guard(func() { uc.checkHandover(now) })
 		}
 	}
 }
@@ -217,7 +217,7 @@ func (r *Relay) stop() {
 	left := slices.Collect(maps.Keys(r.conns))
 	r.mu.Unlock()
 	for _, c := range left {
-		c.hangUp("the relay stops")
+		c.abort("the relay stops")
 	}
 	if len(left) > 0 {
 		<-r.idle
@@ -228,7 +228,7 @@ func (r *Relay) stop() {
 func (r *Relay) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c := newConn(r, rc, cancel)
+	c := newViewerConn(r, rc, cancel)
 	r.mu.Lock()
 	if r.stopped {
 		r.mu.Unlock()
@@ -241,7 +241,7 @@ func (r *Relay) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
 	c.serve(ctx)
 }
 
-func (r *Relay) removeConn(c *conn) {
+func (r *Relay) removeConn(c *viewerConn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if delete(r.conns, c); r.stopped && len(r.conns) == 0 {
@@ -252,11 +252,11 @@ func (r *Relay) removeConn(c *conn) {
 // session returns the session that a viewer names. Another connection than the
 // one it was made on may name it (RFC 2326 §1.1: sessions are not bound to
 // connections) if that one has gone, and it is the same viewer.
-func (r *Relay) session(id string, c *conn) *session {
+func (r *Relay) lookupSession(id string, c *viewerConn) *session {
 	r.mu.Lock()
 	s := r.sessions[id]
 	r.mu.Unlock()
-	if s == nil || s.conn != c && !(s.udp() && s.conn.gone.Load() && c.rc.Viewer.Same(s.conn.rc.Viewer)) {
+	if s == nil || s.conn != c && !(s.isUDP() && s.conn.closed.Load() && c.rc.Viewer.Same(s.conn.rc.Viewer)) {
 		return nil
 	}
 	return s
@@ -274,7 +274,7 @@ func (r *Relay) removeSession(s *session) {
 	delete(r.sessions, s.id)
 }
 
-func (r *Relay) list() []*session {
+func (r *Relay) listSessions() []*session {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Collect(maps.Values(r.sessions))

@@ -11,55 +11,55 @@ import (
 // A requestChange is what changes in a request's header on its way to the
 // origin. A field that is set is written, also where the viewer sent none; one
 // that is "" stays as it came.
-type requestChange struct {
+type requestRewrite struct {
 	cseq, session, transport string
 	authorization            string // the edge's answer to a challenge
 	credentials              bool   // the edge has its own for this origin: the viewer's stay here
 	via                      string // this edge's id
-	urls                     *urls
+	urls                     *urlMapper
 }
 
 // requestHeader is a viewer's header as the origin gets it. Order, case and
 // unknown fields are kept. Content-Length is left to wire, which knows the body.
-func requestHeader(h wire.Header, c requestChange) wire.Header {
-	h = without(h, "Content-Length", "Proxy-Require", "Weir-Peer")
+func requestHeader(h wire.Header, c requestRewrite) wire.Header {
+	h = withoutHeaders(h, "Content-Length", "Proxy-Require", "Weir-Peer")
 	if c.credentials || c.authorization != "" {
-		h = without(h, "Authorization", "Proxy-Authorization")
+		h = withoutHeaders(h, "Authorization", "Proxy-Authorization")
 	}
-	set(&h, "CSeq", c.cseq)
-	set(&h, "Session", c.session)
-	set(&h, "Transport", c.transport)
-	set(&h, "Authorization", c.authorization)
+	setHeader(&h, "CSeq", c.cseq)
+	setHeader(&h, "Session", c.session)
+	setHeader(&h, "Transport", c.transport)
+	setHeader(&h, "Authorization", c.authorization)
 	if c.via != "" {
-		set(&h, "Via", strings.Join(append(h.Values("Via"), "RTSP/1.0 "+c.via), ", "))
+		setHeader(&h, "Via", strings.Join(append(h.Values("Via"), "RTSP/1.0 "+c.via), ", "))
 	}
 	if c.urls != nil {
-		edit(h, "KeyMgmt", func(v string) string { return mapKeyMgmt(v, c.urls.toOrigin) })
+		editHeader(h, "KeyMgmt", func(v string) string { return mapKeyMgmt(v, c.urls.toOrigin) })
 	}
 	return h
 }
 
 // A responseChange is what changes in a response's header on its way to the
 // viewer; see requestChange.
-type responseChange struct {
+type responseRewrite struct {
 	cseq, session, transport string
 	credentials              bool // the edge has its own for this origin: challenges stay here
-	urls                     *urls
+	urls                     *urlMapper
 }
 
 // responseHeader is an origin's header as the viewer gets it. Order, case and
 // unknown fields are kept; Content-Length is left to wire. What Content-Base
 // names is learnt.
-func responseHeader(h wire.Header, c responseChange) wire.Header {
-	h = without(h, "Content-Length", "Via", "Weir-Peer")
+func responseHeader(h wire.Header, c responseRewrite) wire.Header {
+	h = withoutHeaders(h, "Content-Length", "Via", "Weir-Peer")
 	if c.credentials {
-		h = without(h, "WWW-Authenticate", "Proxy-Authenticate", "Authentication-Info")
+		h = withoutHeaders(h, "WWW-Authenticate", "Proxy-Authenticate", "Authentication-Info")
 	}
-	set(&h, "CSeq", c.cseq)
-	set(&h, "Session", c.session)
-	set(&h, "Transport", c.transport)
-	edit(h, "Public", publicMethods)
-	edit(h, "Allow", publicMethods)
+	setHeader(&h, "CSeq", c.cseq)
+	setHeader(&h, "Session", c.session)
+	setHeader(&h, "Transport", c.transport)
+	editHeader(h, "Public", publicMethods)
+	editHeader(h, "Allow", publicMethods)
 	if c.urls == nil {
 		return h
 	}
@@ -67,18 +67,18 @@ func responseHeader(h wire.Header, c responseChange) wire.Header {
 		c.urls.learn(base)
 	}
 	for _, name := range []string{"Content-Base", "Content-Location", "Location"} {
-		h = slices.DeleteFunc(h, func(f wire.Field) bool { return strings.EqualFold(f.Name, name) && foreign(f.Value) })
-		edit(h, name, c.urls.toViewer)
+		h = slices.DeleteFunc(h, func(f wire.Field) bool { return strings.EqualFold(f.Name, name) && isForeignURL(f.Value) })
+		editHeader(h, name, c.urls.toViewer)
 	}
-	edit(h, "RTP-Info", func(v string) string { return mapRTPInfo(v, c.urls) })
-	edit(h, "KeyMgmt", func(v string) string {
+	editHeader(h, "RTP-Info", func(v string) string { return mapRTPInfo(v, c.urls) })
+	editHeader(h, "KeyMgmt", func(v string) string {
 		return mapKeyMgmt(v, func(s string) (string, error) { return c.urls.toViewer(s), nil })
 	})
 	return h
 }
 
 // without returns a copy of h that has none of these fields.
-func without(h wire.Header, names ...string) wire.Header {
+func withoutHeaders(h wire.Header, names ...string) wire.Header {
 	out := make(wire.Header, 0, len(h)+4)
 	for _, f := range h {
 		if !slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, f.Name) }) {
@@ -90,7 +90,7 @@ func without(h wire.Header, names ...string) wire.Header {
 
 // set leaves one field of that name, where the first one was; where there was
 // none it comes last, but CSeq first. Nothing is done for "".
-func set(h *wire.Header, name, value string) {
+func setHeader(h *wire.Header, name, value string) {
 	if value == "" {
 		return
 	}
@@ -108,7 +108,7 @@ func set(h *wire.Header, name, value string) {
 	}
 }
 
-func edit(h wire.Header, name string, f func(string) string) {
+func editHeader(h wire.Header, name string, f func(string) string) {
 	for i := range h {
 		if strings.EqualFold(h[i].Name, name) {
 			h[i].Value = oneLine(f(h[i].Value))
@@ -127,7 +127,7 @@ func oneLine(value string) string {
 
 // foreign reports whether a URL has a scheme that is not RTSP's: it would lead
 // the viewer past the edge.
-func foreign(s string) bool {
+func isForeignURL(s string) bool {
 	_, _, _, ok := splitURL(s)
 	scheme, _, absolute := strings.Cut(s, ":")
 	return !ok && absolute && !strings.ContainsAny(scheme, "/?#")
@@ -135,7 +135,7 @@ func foreign(s string) bool {
 
 // looped reports whether a request has come through the edge of this id before
 // (RFC 2068 §14.44: the second word is who received it).
-func looped(h wire.Header, id string) bool {
+func isLoop(h wire.Header, id string) bool {
 	for _, v := range h.Values("Via") {
 		for hop := range strings.SplitSeq(v, ",") {
 			if f := strings.Fields(hop); len(f) > 1 && f[1] == id {
@@ -148,7 +148,7 @@ func looped(h wire.Header, id string) bool {
 
 // unsupported is what a proxy is required to know (RFC 2326 §12.27). No option
 // has ever been registered that this one would.
-func unsupported(h wire.Header) (options []string) {
+func unsupportedOptions(h wire.Header) (options []string) {
 	for _, v := range h.Values("Proxy-Require") {
 		for option := range strings.SplitSeq(v, ",") {
 			if option = strings.TrimSpace(option); option != "" {

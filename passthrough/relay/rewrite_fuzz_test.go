@@ -33,8 +33,8 @@ func FuzzURLs(f *testing.F) {
 			link.User = url.UserPassword("admin", "s3cret")
 		}
 		request := "rtsp://edge:8554" + (&url.URL{Path: path}).EscapedPath()
-		u := newURLs(request, path, link)
-		rest := joined(u.originPath, tail) + u.originQuery
+		u := newURLMapper(request, path, link)
+		rest := joinPath(u.originPath, tail) + u.originQuery
 		if flags&2 != 0 {
 			rest = u.originPath + u.originQuery + tail
 		}
@@ -50,7 +50,7 @@ func FuzzURLs(f *testing.F) {
 		}
 		back, err := u.toOrigin(named)
 		_, _, got, _ := splitURL(back)
-		if p, e := proxy.CleanPath(pathOf(strings.TrimPrefix(named, "rtsp://edge:8554"))); e != nil || !u.within(p) {
+		if p, e := proxy.CleanPath(pathOf(strings.TrimPrefix(named, "rtsp://edge:8554"))); e != nil || !u.contains(p) {
 			return // over the length of a path
 		}
 		if err != nil || got != rest && !(tail == "" && strings.HasPrefix(got, u.originPath)) {
@@ -69,11 +69,11 @@ func FuzzForeignURLs(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, request, answer string) {
 		for _, link := range []string{"rtsp://198.51.100.7/cam", "rtsps://u:s3cret@198.51.100.7/x?channel=1"} {
-			u := mapping(t, "rtsp://edge/cam", "/cam", link)
+			u := newTestMapper(t, "rtsp://edge/cam", "/cam", link)
 			u.learn(answer)
 			out, err := u.toOrigin(request)
 			if _, authority, rest, ok := splitURL(out); err == nil && out != "*" {
-				if p, err := proxy.CleanPath(pathOf(rest)); !ok || err != nil || strings.ContainsAny(authority, "@/?# \r\n") || strings.ContainsAny(out, " \r\n\x00") || !u.mapped && !u.within(p) {
+				if p, err := proxy.CleanPath(pathOf(rest)); !ok || err != nil || strings.ContainsAny(authority, "@/?# \r\n") || strings.ContainsAny(out, " \r\n\x00") || !u.mapped && !u.contains(p) {
 					t.Errorf("%s: %q goes to the origin as %q", link, request, out)
 				}
 			}
@@ -100,7 +100,7 @@ func FuzzRTPInfo(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, value string) {
 		for _, link := range []string{"rtsp://198.51.100.7/cam", "rtsp://198.51.100.7/x?channel=1"} {
-			got := mapRTPInfo(value, mapping(t, "rtsp://edge/cam", "/cam", link))
+			got := mapRTPInfo(value, newTestMapper(t, "rtsp://edge/cam", "/cam", link))
 			if !slices.Equal(numbers(got), numbers(value)) {
 				t.Errorf("%q became %q", value, got)
 			}
@@ -118,9 +118,9 @@ func FuzzSDP(f *testing.F) {
 	f.Add("v=0\r\na=source-filter: incl IN IP4 * 198.51.100.7\r\nm=audio 0 RTP/AVP 0\r\na=rtcp:5001 IN IP4 198.51.100.7\r\na=rtcp-mux\r\n")
 	f.Add("a=control:rtsp://198.51.100.7/control:rtsp://h/\r\nc=\r\no=\r\nm=\r\na=")
 	f.Fuzz(func(t *testing.T, body string) {
-		u := mapping(t, "rtsp://edge/cam", "/cam", "rtsp://u:s3cret@198.51.100.7/x?channel=1")
+		u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://u:s3cret@198.51.100.7/x?channel=1")
 		got := string(viewerSDP([]byte(body), u))
-		body = withoutPlaces(body)
+		body = withoutAddressAttributes(body)
 		before, after := lineEnd.Split(body, -1), lineEnd.Split(got, -1)
 		if len(before) != len(after) || !slices.Equal(lineEnd.FindAllString(body, -1), lineEnd.FindAllString(got, -1)) {
 			t.Fatalf("%q became %q", body, got)
@@ -147,19 +147,19 @@ func FuzzSDP(f *testing.F) {
 }
 
 // withoutPlaces leaves out the lines that say where packets come from.
-func withoutPlaces(body string) string {
+func withoutAddressAttributes(body string) string {
 	return strings.Join(slices.DeleteFunc(sdpLines(body), func(l string) bool {
 		l = strings.TrimRight(l, "\r\n")
-		return strings.HasPrefix(l, "a=") && place(l)
+		return strings.HasPrefix(l, "a=") && isAddressAttribute(l)
 	}), "")
 }
 
 // touched are the fields that are not the same on both sides.
-var touched = []string{"cseq", "session", "transport", "content-length", "via", "proxy-require", "weir-peer", "keymgmt", "authorization",
+var rewrittenHeaders = []string{"cseq", "session", "transport", "content-length", "via", "proxy-require", "weir-peer", "keymgmt", "authorization",
 	"proxy-authorization", "www-authenticate", "proxy-authenticate", "authentication-info", "content-base", "content-location", "location", "rtp-info", "public", "allow"}
 
 func untouched(h wire.Header) wire.Header {
-	return slices.DeleteFunc(slices.Clone(h), func(f wire.Field) bool { return slices.Contains(touched, strings.ToLower(f.Name)) })
+	return slices.DeleteFunc(slices.Clone(h), func(f wire.Field) bool { return slices.Contains(rewrittenHeaders, strings.ToLower(f.Name)) })
 }
 
 // FuzzHeaders: one message that comes in is one message that goes out, with the
@@ -178,26 +178,26 @@ func FuzzHeaders(f *testing.F) {
 		if err != nil {
 			return
 		}
-		u := mapping(t, request, "/cam", "rtsp://u:s3cret@198.51.100.7/x?channel=1")
+		u := newTestMapper(t, request, "/cam", "rtsp://u:s3cret@198.51.100.7/x?channel=1")
 		switch m := m.(type) {
 		case *wire.Request:
-			h := requestHeader(m.Header, requestChange{cseq: given, session: given, transport: given, via: given, authorization: given, urls: u})
+			h := requestHeader(m.Header, requestRewrite{cseq: given, session: given, transport: given, via: given, authorization: given, urls: u})
 			out, err := u.toOrigin(m.URL)
 			if err != nil {
 				out = "*"
 			}
 			again := onlyMessage(t, (&wire.Request{Method: m.Method, URL: out, Header: h, Body: m.Body}).Append(nil))
 			if again, ok := again.(*wire.Request); ok {
-				same(t, m.Header, h, again.Header, m.Body, again.Body)
+				wantSameMessage(t, m.Header, h, again.Header, m.Body, again.Body)
 			}
 		case *wire.Response:
 			if strings.ContainsAny(request, "\r\n\x00") {
 				return // no reader hands out such a URL
 			}
-			h := responseHeader(m.Header, responseChange{cseq: given, session: given, transport: given, urls: u})
+			h := responseHeader(m.Header, responseRewrite{cseq: given, session: given, transport: given, urls: u})
 			again := onlyMessage(t, (&wire.Response{Code: m.Code, Phrase: m.Phrase, Header: h, Body: m.Body}).Append(nil))
 			if again, ok := again.(*wire.Response); ok {
-				same(t, m.Header, h, again.Header, m.Body, again.Body)
+				wantSameMessage(t, m.Header, h, again.Header, m.Body, again.Body)
 			}
 		}
 	})
@@ -220,7 +220,7 @@ func onlyMessage(t testing.TB, b []byte) any {
 	return m
 }
 
-func same(t testing.TB, in, out, again wire.Header, body, bodyAgain []byte) {
+func wantSameMessage(t testing.TB, in, out, again wire.Header, body, bodyAgain []byte) {
 	t.Helper()
 	if string(body) != string(bodyAgain) {
 		t.Errorf("body %q became %q", body, bodyAgain)

@@ -18,7 +18,7 @@ func message(t testing.TB, s string) any {
 	return m
 }
 
-func text(h wire.Header) string {
+func headerText(h wire.Header) string {
 	var b strings.Builder
 	for _, f := range h {
 		b.WriteString(f.Name + ": " + f.Value + "\n")
@@ -27,54 +27,54 @@ func text(h wire.Header) string {
 }
 
 func TestRequestHeader(t *testing.T) {
-	u := mapping(t, "rtsp://edge/door", "/door", "rtsp://u:s3cret@198.51.100.7/cam")
-	f := func(c requestChange, in, want string) {
+	u := newTestMapper(t, "rtsp://edge/door", "/door", "rtsp://u:s3cret@198.51.100.7/cam")
+	f := func(c requestRewrite, in, want string) {
 		t.Helper()
 		h := message(t, "SETUP rtsp://edge/door RTSP/1.0\n"+in+"\n").(*wire.Request).Header
-		before := text(h)
-		if got := text(requestHeader(h, c)); got != want {
+		before := headerText(h)
+		if got := headerText(requestHeader(h, c)); got != want {
 			t.Errorf("%+v: got\n%swant\n%s", c, got, want)
 		}
-		if text(h) != before {
-			t.Errorf("the viewer's own header has changed to\n%s", text(h))
+		if headerText(h) != before {
+			t.Errorf("the viewer's own header has changed to\n%s", headerText(h))
 		}
 	}
-	f(requestChange{cseq: "71", session: "ORIGIN", transport: "RTP/AVP/TCP;unicast;interleaved=0-1", via: "edge-1", urls: u},
+	f(requestRewrite{cseq: "71", session: "ORIGIN", transport: "RTP/AVP/TCP;unicast;interleaved=0-1", via: "edge-1", urls: u},
 		"User-Agent: LibVLC/3.0.20\nCSEQ: 4\nx-playlist-seek-id: 7\nTransport: RTP/AVP;unicast;client_port=5000-5001\nVia: RTSP/1.0 a\nSession: EDGE\n"+
 			"Require: x\nProxy-Require: y\nWeir-Peer: n,1,k\nVia: RTSP/1.0 b\nAuthorization: Digest a\nBlocksize: 1400\nSession: two\nRange: npt=5-\n"+
 			"KeyMgmt: prot=mikey; uri=\"rtsp://edge/door\"; data=\"AQ;A=\"\n",
 		"User-Agent: LibVLC/3.0.20\nCSEQ: 71\nx-playlist-seek-id: 7\nTransport: RTP/AVP/TCP;unicast;interleaved=0-1\nVia: RTSP/1.0 a, RTSP/1.0 b, RTSP/1.0 edge-1\nSession: ORIGIN\n"+
 			"Require: x\nAuthorization: Digest a\nBlocksize: 1400\nRange: npt=5-\n"+
 			"KeyMgmt: prot=mikey; uri=\"rtsp://198.51.100.7/cam\"; data=\"AQ;A=\"\n")
-	f(requestChange{}, "CSeq: 1\nContent-Type: text/parameters\nScale: 2\n", "CSeq: 1\nContent-Type: text/parameters\nScale: 2\n")
-	f(requestChange{cseq: "2", via: "e"}, "Scale: 2\n", "CSeq: 2\nScale: 2\nVia: RTSP/1.0 e\n")
-	f(requestChange{credentials: true}, "Authorization: a\nProxy-Authorization: b\nCSeq: 1\n", "CSeq: 1\n")
-	f(requestChange{authorization: "Basic x"}, "CSeq: 1\nauthorization: a\n", "CSeq: 1\nAuthorization: Basic x\n")
-	f(requestChange{session: "a\r\nEvil: 1"}, "CSeq: 1\n", "CSeq: 1\nSession: aEvil: 1\n")
-	f(requestChange{urls: u}, "KeyMgmt: prot=mikey; uri=\"rtsp://elsewhere/x\"\n", "KeyMgmt: prot=mikey; uri=\"rtsp://elsewhere/x\"\n")
+	f(requestRewrite{}, "CSeq: 1\nContent-Type: text/parameters\nScale: 2\n", "CSeq: 1\nContent-Type: text/parameters\nScale: 2\n")
+	f(requestRewrite{cseq: "2", via: "e"}, "Scale: 2\n", "CSeq: 2\nScale: 2\nVia: RTSP/1.0 e\n")
+	f(requestRewrite{credentials: true}, "Authorization: a\nProxy-Authorization: b\nCSeq: 1\n", "CSeq: 1\n")
+	f(requestRewrite{authorization: "Basic x"}, "CSeq: 1\nauthorization: a\n", "CSeq: 1\nAuthorization: Basic x\n")
+	f(requestRewrite{session: "a\r\nEvil: 1"}, "CSeq: 1\n", "CSeq: 1\nSession: aEvil: 1\n")
+	f(requestRewrite{urls: u}, "KeyMgmt: prot=mikey; uri=\"rtsp://elsewhere/x\"\n", "KeyMgmt: prot=mikey; uri=\"rtsp://elsewhere/x\"\n")
 }
 
 func TestResponseHeader(t *testing.T) {
-	u := mapping(t, "rtsp://edge:8554/door", "/door", "rtsp://u:s3cret@198.51.100.7/cam")
-	f := func(c responseChange, in, want string) {
+	u := newTestMapper(t, "rtsp://edge:8554/door", "/door", "rtsp://u:s3cret@198.51.100.7/cam")
+	f := func(c responseRewrite, in, want string) {
 		t.Helper()
 		h := message(t, "RTSP/1.0 200 OK\n"+in+"\n").(*wire.Response).Header
-		if got := text(responseHeader(h, c)); got != want {
+		if got := headerText(responseHeader(h, c)); got != want {
 			t.Errorf("%+v: got\n%swant\n%s", c, got, want)
 		}
 	}
-	f(responseChange{cseq: "4", session: "EDGE;timeout=60", transport: "RTP/AVP;unicast", urls: u, credentials: true},
+	f(responseRewrite{cseq: "4", session: "EDGE;timeout=60", transport: "RTP/AVP;unicast", urls: u, credentials: true},
 		"Server: gortsplib\nTransport: RTP/AVP/TCP;interleaved=0-1\nVia: RTSP/1.0 x\nSession: ORIGIN;timeout=65\nContent-Base: rtsp://10.0.0.9/cam/\n"+
 			"Content-Location: rtsp://10.0.0.9/cam?x\nPublic: OPTIONS, ANNOUNCE, PLAY, record\nAllow: PLAY\nRetry-After: 5\nContent-Length: 0\nWWW-Authenticate: Digest x\n"+
 			"RTP-Info: url=rtsp://10.0.0.9/cam/trackID=0;seq=1;rtptime=2\nRange: npt=0-10\nDate: x\nKeyMgmt: prot=mikey;uri=\"rtsp://10.0.0.9/cam\"\n",
 		"CSeq: 4\nServer: gortsplib\nTransport: RTP/AVP;unicast\nSession: EDGE;timeout=60\nContent-Base: rtsp://edge:8554/door/\n"+
 			"Content-Location: rtsp://edge:8554/door?x\nPublic: OPTIONS, PLAY\nAllow: PLAY\nRetry-After: 5\n"+
 			"RTP-Info: url=rtsp://edge:8554/door/trackID=0;seq=1;rtptime=2\nRange: npt=0-10\nDate: x\nKeyMgmt: prot=mikey;uri=\"rtsp://edge:8554/door\"\n")
-	f(responseChange{cseq: "4"}, "CSeq: 99\nWWW-Authenticate: Digest x\n", "CSeq: 4\nWWW-Authenticate: Digest x\n")
-	f(responseChange{urls: u}, "Location: rtsp://10.0.0.9:8554/other\nCSeq: 1\n", "Location: rtsp://edge:8554/other\nCSeq: 1\n")
-	f(responseChange{urls: u}, "Location: http://10.0.0.9/other\nlocation: mms:x\nLocation: /a:b\n", "Location: /a:b\n")
-	f(responseChange{urls: u}, "Content-Base: rtsp://10.0.0.9/media/\n", "Content-Base: rtsp://edge:8554/media/\n")
-	if !u.within("/media/track1") {
+	f(responseRewrite{cseq: "4"}, "CSeq: 99\nWWW-Authenticate: Digest x\n", "CSeq: 4\nWWW-Authenticate: Digest x\n")
+	f(responseRewrite{urls: u}, "Location: rtsp://10.0.0.9:8554/other\nCSeq: 1\n", "Location: rtsp://edge:8554/other\nCSeq: 1\n")
+	f(responseRewrite{urls: u}, "Location: http://10.0.0.9/other\nlocation: mms:x\nLocation: /a:b\n", "Location: /a:b\n")
+	f(responseRewrite{urls: u}, "Content-Base: rtsp://10.0.0.9/media/\n", "Content-Base: rtsp://edge:8554/media/\n")
+	if !u.contains("/media/track1") {
 		t.Error("Content-Base was not learnt")
 	}
 }
@@ -82,7 +82,7 @@ func TestResponseHeader(t *testing.T) {
 func TestVia(t *testing.T) {
 	f := func(via string, want bool) {
 		t.Helper()
-		if got := looped(wire.Header{{Name: "VIA", Value: "RTSP/1.0 first"}, {Name: "Via", Value: via}}, "edge-1"); got != want {
+		if got := isLoop(wire.Header{{Name: "VIA", Value: "RTSP/1.0 first"}, {Name: "Via", Value: via}}, "edge-1"); got != want {
 			t.Errorf("looped(%q) = %v", via, got)
 		}
 	}
@@ -92,17 +92,17 @@ func TestVia(t *testing.T) {
 	f("RTSP/1.0 a (edge-1)", false)
 	f("edge-1", false)
 	h := wire.Header{{Name: "CSeq", Value: "1"}}
-	if !looped(requestHeader(h, requestChange{via: "edge-1"}), "edge-1") {
+	if !isLoop(requestHeader(h, requestRewrite{via: "edge-1"}), "edge-1") {
 		t.Error("the edge does not know its own Via")
 	}
 }
 
 func TestUnsupported(t *testing.T) {
 	h := message(t, "SETUP rtsp://h/ RTSP/1.0\nproxy-require: a, ,b\nProxy-Require: com.example.c\nRequire: d\n\n").(*wire.Request).Header
-	if got := unsupported(h); !slices.Equal(got, []string{"a", "b", "com.example.c"}) {
+	if got := unsupportedOptions(h); !slices.Equal(got, []string{"a", "b", "com.example.c"}) {
 		t.Errorf("unsupported = %q", got)
 	}
-	if got := unsupported(nil); got != nil {
+	if got := unsupportedOptions(nil); got != nil {
 		t.Errorf("unsupported of nothing = %q", got)
 	}
 }
@@ -121,7 +121,7 @@ func TestPublicMethods(t *testing.T) {
 }
 
 func TestMapRTPInfo(t *testing.T) {
-	u := mapping(t, "rtsp://edge/door", "/door", "rtsp://u:s3cret@198.51.100.7/cam?channel=1")
+	u := newTestMapper(t, "rtsp://edge/door", "/door", "rtsp://u:s3cret@198.51.100.7/cam?channel=1")
 	f := func(in, want string) {
 		t.Helper()
 		if got := mapRTPInfo(in, u); got != want {
@@ -147,7 +147,7 @@ const hikvision = "v=0\r\no=- 1109162014219182 1109162014219192 IN IP4 10.0.0.9\
 	"a=key-mgmt:mikey AQ==\r\na=range:npt=0-596.458\r\n"
 
 func TestViewerSDP(t *testing.T) {
-	u := mapping(t, "rtsp://edge/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
+	u := newTestMapper(t, "rtsp://edge/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
 	want := strings.NewReplacer("IN IP4 10.0.0.9\r\ns=", "IN IP4 127.0.0.1\r\ns=", "c=IN IP4 10.0.0.9", "c=IN IP4 0.0.0.0",
 		"rtsp://admin:s3cret@10.0.0.9:554/Streaming/Channels/101", "rtsp://edge/door").Replace(hikvision)
 	if got := string(viewerSDP([]byte(hikvision), u)); got != want {
@@ -157,7 +157,7 @@ func TestViewerSDP(t *testing.T) {
 
 // TestSDPLines: one line at a time, in a description of one track.
 func TestSDPLines(t *testing.T) {
-	u := mapping(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/cam")
+	u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/cam")
 	f := func(in, want string) {
 		t.Helper()
 		if got := string(viewerSDP([]byte(in), u)); got != want {
@@ -178,30 +178,30 @@ func TestSDPLines(t *testing.T) {
 	f("o\nc\rm\r\na\n", "o\nc\rm\r\na\n")
 	f("z=\ngarbage\n\n=\na=range:clock=1-\nb=AS:1\n", "z=\ngarbage\n\n=\na=range:clock=1-\nb=AS:1\n")
 	f("", "")
-	if u.within("/") || !u.within("/cam/x") {
+	if u.contains("/") || !u.contains("/cam/x") {
 		t.Error("controls were learnt wrongly")
 	}
 	viewerSDP([]byte("a=control:rtsp://10.0.0.9/elsewhere/video\r\n"), u)
-	if !u.within("/elsewhere/video") {
+	if !u.contains("/elsewhere/video") {
 		t.Error("an absolute control elsewhere is not within the stream")
 	}
 }
 
 // BenchmarkResponseHeader: the answer to a viewer's PLAY, on its way.
 func BenchmarkResponseHeader(b *testing.B) {
-	u := mapping(b, "rtsp://edge:8554/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
+	u := newTestMapper(b, "rtsp://edge:8554/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
 	h := message(b, "RTSP/1.0 200 OK\nCSeq: 71\nServer: GStreamer RTSP server\nSession: 0123456789;timeout=60\nRange: npt=0-596.458\n"+
 		"RTP-Info: url=rtsp://10.0.0.9/Streaming/Channels/101/trackID=1;seq=17;rtptime=5, url=rtsp://10.0.0.9/Streaming/Channels/101/trackID=2;seq=1;rtptime=6\n"+
 		"Date: Mon, 02 Nov 2026 10:00:00 GMT\n\n").(*wire.Response).Header
 	b.ReportAllocs()
 	for b.Loop() {
-		responseHeader(h, responseChange{cseq: "4", session: "EDGE;timeout=60", urls: u})
+		responseHeader(h, responseRewrite{cseq: "4", session: "EDGE;timeout=60", urls: u})
 	}
 }
 
 // BenchmarkViewerSDP: the body of the answer to DESCRIBE.
 func BenchmarkViewerSDP(b *testing.B) {
-	u := mapping(b, "rtsp://edge:8554/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
+	u := newTestMapper(b, "rtsp://edge:8554/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
 	body := []byte(hikvision)
 	b.ReportAllocs()
 	for b.Loop() {

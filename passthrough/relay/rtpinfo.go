@@ -8,7 +8,7 @@ import (
 // mapRTPInfo maps the URLs of RTP-Info (RFC 2326 §12.33) and leaves the rest as
 // it is. URLs may hold commas and semicolons: one ends where the next parameter
 // begins.
-func mapRTPInfo(value string, u *urls) string {
+func mapRTPInfo(value string, u *urlMapper) string {
 	var b strings.Builder
 	for value != "" {
 		name, from, _ := nextParameter(value)
@@ -26,7 +26,7 @@ func mapRTPInfo(value string, u *urls) string {
 }
 
 // mapQuoted maps a URL that may stand in quotes, as RFC 7826 has it.
-func mapQuoted(s string, u *urls) string {
+func mapQuoted(s string, u *urlMapper) string {
 	if len(s) > 1 && s[0] == '"' {
 		if i := strings.IndexByte(s[1:], '"'); i >= 0 {
 			return `"` + u.toViewer(s[1:i+1]) + s[i+1:]
@@ -58,15 +58,15 @@ func nextParameter(s string) (name string, from, end int) {
 }
 
 // An info is what RTP-Info says of one track.
-type info struct {
-	url        string
-	seq        uint16
-	ts         uint32
-	seqs, tses bool // they are said
+type rtpInfo struct {
+	url           string
+	seq           uint16
+	ts            uint32
+	hasSeq, hasTS bool // they are said
 }
 
 // parseRTPInfo reads RTP-Info; what it does not know it leaves out.
-func parseRTPInfo(value string) (all []info) {
+func parseRTPInfo(value string) (all []rtpInfo) {
 	for value != "" && len(all) <= maxTracks {
 		name, from, _ := nextParameter(value)
 		value = value[from:]
@@ -74,14 +74,14 @@ func parseRTPInfo(value string) (all []info) {
 		v := strings.Trim(value[:end], " \t")
 		switch {
 		case name == "url=":
-			all = append(all, info{url: strings.Trim(v, `"`)})
+			all = append(all, rtpInfo{url: strings.Trim(v, `"`)})
 		case len(all) == 0:
 		case name == "seq=":
 			n, err := strconv.ParseUint(v, 10, 16)
-			all[len(all)-1].seq, all[len(all)-1].seqs = uint16(n), err == nil
+			all[len(all)-1].seq, all[len(all)-1].hasSeq = uint16(n), err == nil
 		case name == "rtptime=":
 			n, err := strconv.ParseUint(v, 10, 32)
-			all[len(all)-1].ts, all[len(all)-1].tses = uint32(n), err == nil
+			all[len(all)-1].ts, all[len(all)-1].hasTS = uint32(n), err == nil
 		}
 	}
 	return all
@@ -89,7 +89,7 @@ func parseRTPInfo(value string) (all []info) {
 
 // sameTrack reports whether a URL as it was asked for is what a control or an
 // RTP-Info names, which may be relative.
-func sameTrack(url, name string) bool {
+func isSameTrack(url, name string) bool {
 	_, _, rest, absolute := splitURL(name)
 	if !absolute {
 		name = strings.Trim(name, "/")
@@ -103,17 +103,17 @@ func sameTrack(url, name string) bool {
 }
 
 // formatRTPInfo is the reverse.
-func formatRTPInfo(all []info) string {
+func formatRTPInfo(all []rtpInfo) string {
 	var b strings.Builder
 	for i, f := range all {
 		if i > 0 {
 			b.WriteByte(',')
 		}
 		b.WriteString("url=" + f.url)
-		if f.seqs {
+		if f.hasSeq {
 			b.WriteString(";seq=" + strconv.Itoa(int(f.seq)))
 		}
-		if f.tses {
+		if f.hasTS {
 			b.WriteString(";rtptime=" + strconv.FormatUint(uint64(f.ts), 10))
 		}
 	}

@@ -9,56 +9,56 @@ import (
 )
 
 // aTrack is a track that has brought its last packet at a time.
-func aTrack(kind, encoding string, rate int, last sample) *track {
+func newTestTrack(kind, encoding string, rate int, last packetSample) *track {
 	t := &track{}
-	t.medium = sdp.Media{Type: kind, Format: sdp.Format{Encoding: encoding, ClockRate: rate, PayloadType: 96}}
+	t.media = sdp.Media{Type: kind, Format: sdp.Format{Encoding: encoding, ClockRate: rate, PayloadType: 96}}
 	t.last = last
 	return t
 }
 
 // two is a session with pictures at 90 kHz and sound at 48 kHz, that ended together.
 func twoTracks(now time.Time) (s *session, video, audio *track) {
-	video = aTrack("video", "H264", 90000, sample{at: now, ssrc: 1, seq: 10, ts: 1000})
-	audio = aTrack("audio", "OPUS", 48000, sample{at: now, ssrc: 2, seq: 65535, ts: 0xfffffff0})
+	video = newTestTrack("video", "H264", 90000, packetSample{at: now, ssrc: 1, seq: 10, ts: 1000})
+	audio = newTestTrack("audio", "OPUS", 48000, packetSample{at: now, ssrc: 2, seq: 65535, ts: 0xfffffff0})
 	return &session{tracks: []*track{video, audio}}, video, audio
 }
 
 // TestSeamGap: all tracks go on after the same time; pictures wait for one that can
 // be decoded, and sound does not.
-func TestSeamGap(t *testing.T) {
+func TestSplicerGap(t *testing.T) {
 	now := time.Now()
 	s, video, audio := twoTracks(now)
-	s.depart(now)
+	s.beginSplice(now)
 	f := func(tr *track, after time.Duration, seq uint16, ts uint32, unit byte, wantSeq uint16, wantTS uint32) {
 		t.Helper()
-		pkt := rtpOf(99, seq, ts, unit)
-		_, ok := tr.seam.pass(pkt, now.Add(after))
+		pkt := rtpPacket(99, seq, ts, unit)
+		_, ok := tr.splicer.rewrite(pkt, now.Add(after))
 		if !ok {
-			pkt = rtpOf(0, 0, 0, 0)
+			pkt = rtpPacket(0, 0, 0, 0)
 		}
 		if rtp.Seq(pkt) != wantSeq || rtp.Timestamp(pkt) != wantTS || ok && rtp.SSRC(pkt) != tr.last.ssrc {
 			t.Errorf("packet %d, %d after %v: %d, %d of %d; want %d, %d", seq, ts, after, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt), wantSeq, wantTS)
 		}
 	}
-	f(video, 1*time.Second, 500, 777, slice, 0, 0)
+	f(video, 1*time.Second, 500, 777, nalSlice, 0, 0)
 	f(audio, 1*time.Second, 7, 70, 0, 0, 48000-16)
-	f(video, 2*time.Second, 501, 3777, key, 11, 181000)
+	f(video, 2*time.Second, 501, 3777, nalIDR, 11, 181000)
 	f(audio, 2*time.Second, 9, 48070, 0, 2, 96000-16) // 8 was lost, and is seen to be
-	f(video, 2*time.Second, 503, 6777, slice, 13, 184000)
-	f(video, 2*time.Second, 502, 3777, slice, 12, 181000) // comes late
-	s.depart(now.Add(3 * time.Second))                    // and again
+	f(video, 2*time.Second, 503, 6777, nalSlice, 13, 184000)
+	f(video, 2*time.Second, 502, 3777, nalSlice, 12, 181000) // comes late
+	s.beginSplice(now.Add(3 * time.Second))                  // and again
 	f(audio, 4*time.Second, 1000, 5, 0, 3, 4*48000-16)
-	f(video, 4*time.Second, 0, 5, key, 14, 4*90000+1000+3000)
+	f(video, 4*time.Second, 0, 5, nalIDR, 14, 4*90000+1000+3000)
 }
 
 // TestSeamBack: time stamps go on though the next origin is at once there, and
 // though the track had come further than time has.
-func TestSeamBack(t *testing.T) {
+func TestSplicerTimestampsAdvance(t *testing.T) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)
-	s.depart(now)
-	pkt := rtpOf(99, 1, 1, key)
-	if _, ok := video.seam.pass(pkt, now); !ok || rtp.Timestamp(pkt) != 1001 {
+	s.beginSplice(now)
+	pkt := rtpPacket(99, 1, 1, nalIDR)
+	if _, ok := video.splicer.rewrite(pkt, now); !ok || rtp.Timestamp(pkt) != 1001 {
 		t.Errorf("time stamp %d, passes %v", rtp.Timestamp(pkt), ok)
 	}
 }
@@ -66,20 +66,20 @@ func TestSeamBack(t *testing.T) {
 // TestSeamOver: what the viewer has is over before what follows begins, also where
 // pictures came in the order of decoding or a packet has several frames of sound, and no
 // track goes on apart from the others for that.
-func TestSeamOver(t *testing.T) {
+func TestSplicerAvoidsOverlap(t *testing.T) {
 	now := time.Now()
 	s, video, audio := twoTracks(now)
 	for _, ts := range []uint32{1000, 1000 + 3*3600, 1000 + 3600, 1000 + 2*3600} {
-		video.note(rtpOf(1, 0, ts, slice))
+		video.observe(rtpPacket(1, 0, ts, nalSlice))
 	}
 	for i := range uint32(5) {
-		audio.note(rtpOf(2, 0, (i-4)*4096-16, 0)) // 85 ms each
+		audio.observe(rtpPacket(2, 0, (i-4)*4096-16, 0)) // 85 ms each
 	}
-	s.depart(now)
-	sound, picture := rtpOf(99, 1, 5, 0), rtpOf(98, 1, 70, key)
+	s.beginSplice(now)
+	sound, picture := rtpPacket(99, 1, 5, 0), rtpPacket(98, 1, 70, nalIDR)
 	at := now.Add(10 * time.Millisecond)
-	audio.seam.pass(sound, at)
-	video.seam.pass(picture, at)
+	audio.splicer.rewrite(sound, at)
+	video.splicer.rewrite(picture, at)
 	if got, want := rtp.Timestamp(sound), uint32(4096-16); got != want {
 		t.Errorf("sound at %d, want %d, where the last packet ends", got, want)
 	}
@@ -90,38 +90,38 @@ func TestSeamOver(t *testing.T) {
 }
 
 // TestSeamPromise: who has been told what packets will come gets these, from whomever.
-func TestSeamPromise(t *testing.T) {
+func TestSplicerKeepsRTPInfo(t *testing.T) {
 	now := time.Now()
-	video, audio := aTrack("video", "H264", 90000, sample{}), aTrack("audio", "OPUS", 48000, sample{})
+	video, audio := newTestTrack("video", "H264", 90000, packetSample{}), newTestTrack("audio", "OPUS", 48000, packetSample{})
 	s := &session{tracks: []*track{video, audio}}
-	video.promise, video.ssrc = promise{now, 500, 9000}, 7
-	audio.promise = promise{now, 65535, 0xfffffff0}
-	s.depart(now)
+	video.announced, video.ssrc = announcedPacket{now, 500, 9000}, 7
+	audio.announced = announcedPacket{now, 65535, 0xfffffff0}
+	s.beginSplice(now)
 	f := func(tr *track, seq uint16, ts uint32, unit byte, ssrc uint32, wantSeq uint16, wantTS uint32) {
 		t.Helper()
-		pkt := rtpOf(99, seq, ts, unit)
-		if _, ok := tr.seam.pass(pkt, now.Add(time.Second)); !ok || rtp.SSRC(pkt) != ssrc || rtp.Seq(pkt) != wantSeq || rtp.Timestamp(pkt) != wantTS {
+		pkt := rtpPacket(99, seq, ts, unit)
+		if _, ok := tr.splicer.rewrite(pkt, now.Add(time.Second)); !ok || rtp.SSRC(pkt) != ssrc || rtp.Seq(pkt) != wantSeq || rtp.Timestamp(pkt) != wantTS {
 			t.Errorf("passes %v: %d, %d of %d; want %d, %d of %d", ok, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt), wantSeq, wantTS, ssrc)
 		}
 	}
-	f(video, 1, 4711, key, 7, 500, 99000)
+	f(video, 1, 4711, nalIDR, 7, 500, 99000)
 	f(audio, 2, 4711, 0, 99, 65535, 48000-16)
 	f(audio, 3, 4712, 0, 99, 0, 48001-16)
 }
 
 // TestSeamSaid: an origin that begins with pictures of the past and sound of the
 // present says so by its reports, or by its answer to PLAY.
-func TestSeamSaid(t *testing.T) {
-	f := func(tell func(video, audio *seam)) {
+func TestSplicerSyncsTracks(t *testing.T) {
+	f := func(tell func(video, audio *splicer)) {
 		t.Helper()
 		now := time.Now()
 		s, video, audio := twoTracks(now)
-		s.depart(now)
-		tell(video.seam, audio.seam)
+		s.beginSplice(now)
+		tell(video.splicer, audio.splicer)
 		at := now.Add(2 * time.Second)
-		sound, picture := rtpOf(99, 1, 48000, 0), rtpOf(98, 1, 0, key) // at 1 s, and at 0 s
-		audio.seam.pass(sound, at)
-		video.seam.pass(picture, at)
+		sound, picture := rtpPacket(99, 1, 48000, 0), rtpPacket(98, 1, 0, nalIDR) // at 1 s, and at 0 s
+		audio.splicer.rewrite(sound, at)
+		video.splicer.rewrite(picture, at)
 		if got := rtp.Timestamp(sound); got != 2*48000-16 {
 			t.Errorf("sound at %d", got)
 		}
@@ -129,33 +129,33 @@ func TestSeamSaid(t *testing.T) {
 			t.Errorf("picture at %d, want %d", got, 90000+1000)
 		}
 	}
-	f(func(video, audio *seam) {
+	f(func(video, audio *splicer) {
 		ntp := time.Unix(1e9, 0)
-		video.reports(reportOf(98, ntp, 0))
-		audio.reports(reportOf(99, ntp.Add(time.Second), 48000))
+		video.rewriteRTCP(senderReport(98, ntp, 0))
+		audio.rewriteRTCP(senderReport(99, ntp.Add(time.Second), 48000))
 	})
-	f(func(video, audio *seam) { video.info, audio.info = ref{known: true}, ref{known: true} })
+	f(func(video, audio *splicer) { video.info, audio.info = syncPoint{known: true}, syncPoint{known: true} })
 }
 
 // TestSeamWall: origins that do not agree on the time of day do not bring players
 // who go by it back or forth; what is told of the tracks' relation holds. Where they
 // agree, reports come back to the time of day bit by bit.
-func TestSeamWall(t *testing.T) {
+func TestSplicerSlewsNTP(t *testing.T) {
 	f := func(off, want time.Duration) {
 		t.Helper()
 		now, ntp := time.Now(), time.Unix(1e9, 0)
 		s, video, audio := twoTracks(now)
-		video.reported = ref{true, ntp, 1000}
-		s.depart(now)
+		video.lastReport = syncPoint{true, ntp, 1000}
+		s.beginSplice(now)
 		// report is how far a track's report is off the line of those before the move.
 		report := func(tr *track, after time.Duration) time.Duration {
-			r := reportOf(50, ntp.Add(off+2*time.Second+after), uint32(after*time.Duration(tr.medium.ClockRate)/time.Second))
-			tr.seam.reports(r)
+			r := senderReport(50, ntp.Add(off+2*time.Second+after), uint32(after*time.Duration(tr.media.ClockRate)/time.Second))
+			tr.splicer.rewriteRTCP(r)
 			_, got, _, _ := rtp.Report(r)
 			return rtp.FromNTP(got).Sub(ntp.Add(2*time.Second + after))
 		}
 		for _, tr := range []*track{video, audio} {
-			tr.seam.pass(rtpOf(50, 1, 0, key), now.Add(2*time.Second))
+			tr.splicer.rewrite(rtpPacket(50, 1, 0, nalIDR), now.Add(2*time.Second))
 			if d := report(tr, 0); d.Abs() > time.Microsecond {
 				t.Errorf("%v apart: the first report is %v off", off, d)
 			}
@@ -182,51 +182,51 @@ func TestSeamWall(t *testing.T) {
 
 // TestSeamSource: an encoder that is replaced behind the origin is joined, too;
 // what only repairs packets is not taken for one.
-func TestSeamSource(t *testing.T) {
+func TestSplicerSSRCChange(t *testing.T) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)
-	s.depart(now)
+	s.beginSplice(now)
 	f := func(ssrc uint32, seq uint16, kind byte, unit byte, want uint16) {
 		t.Helper()
-		pkt := rtpOf(ssrc, seq, 5, unit)
+		pkt := rtpPacket(ssrc, seq, 5, unit)
 		pkt[1] = kind
-		if _, ok := video.seam.pass(pkt, now.Add(time.Second)); ok != (want != 0) || ok && (rtp.Seq(pkt) != want || rtp.SSRC(pkt) != 1) {
+		if _, ok := video.splicer.rewrite(pkt, now.Add(time.Second)); ok != (want != 0) || ok && (rtp.Seq(pkt) != want || rtp.SSRC(pkt) != 1) {
 			t.Errorf("packet %d of %d: passes %v as %d of %d, want %d", seq, ssrc, ok, rtp.Seq(pkt), rtp.SSRC(pkt), want)
 		}
 	}
-	f(50, 100, 96, key, 11)
-	f(51, 7, 97, slice, 0)
-	f(50, 101, 96, slice, 12)
-	f(52, 9, 96, slice, 0)
-	f(52, 10, 96, key, 13)
+	f(50, 100, 96, nalIDR, 11)
+	f(51, 7, 97, nalSlice, 0)
+	f(50, 101, 96, nalSlice, 12)
+	f(52, 9, 96, nalSlice, 0)
+	f(52, 10, 96, nalIDR, 13)
 }
 
 // TestSeamGate: pictures of an origin that says nothing of where decoding may begin
 // pass in the end.
-func TestSeamGate(t *testing.T) {
+func TestSplicerKeyframeTimeout(t *testing.T) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)
-	s.depart(now)
-	if _, ok := video.seam.pass(rtpOf(9, 1, 1, slice), now.Add(gateLimit-1)); ok {
+	s.beginSplice(now)
+	if _, ok := video.splicer.rewrite(rtpPacket(9, 1, 1, nalSlice), now.Add(keyframeTimeout-1)); ok {
 		t.Error("passes early")
 	}
-	if _, ok := video.seam.pass(rtpOf(9, 2, 1, slice), now.Add(gateLimit)); !ok {
+	if _, ok := video.splicer.rewrite(rtpPacket(9, 2, 1, nalSlice), now.Add(keyframeTimeout)); !ok {
 		t.Error("does not pass")
 	}
 }
 
-func FuzzSeam(f *testing.F) {
+func FuzzSplicer(f *testing.F) {
 	f.Add([]byte{}, []byte{})
-	f.Add(rtpOf(9, 1, 1, key), reportOf(9, time.Unix(1e9, 0), 1))
+	f.Add(rtpPacket(9, 1, 1, nalIDR), senderReport(9, time.Unix(1e9, 0), 1))
 	f.Fuzz(func(t *testing.T, pkt, report []byte) {
 		now := time.Unix(1e9, 0)
 		s, video, audio := twoTracks(now)
-		s.depart(now)
+		s.beginSplice(now)
 		for i, tr := range []*track{video, audio, video} {
-			seq, ts := tr.seam.num.Last()
+			seq, ts := tr.splicer.num.Last()
 			b := append([]byte(nil), pkt...)
-			first := !tr.seam.begun
-			if _, ok := tr.seam.pass(b, now.Add(time.Duration(i)*time.Second)); ok {
+			first := !tr.splicer.started
+			if _, ok := tr.splicer.rewrite(b, now.Add(time.Duration(i)*time.Second)); ok {
 				if rtp.SSRC(b) != tr.last.ssrc {
 					t.Fatalf("SSRC %d", rtp.SSRC(b))
 				}
@@ -235,22 +235,22 @@ func FuzzSeam(f *testing.F) {
 				}
 			}
 			r := append([]byte(nil), report...)
-			tr.seam.reports(r)
-			tr.seam.back(1, r)
+			tr.splicer.rewriteRTCP(r)
+			tr.splicer.rewriteFeedback(1, r)
 		}
 	})
 }
 
 // BenchmarkSeam: what a packet of a session that has moved costs more than another.
-func BenchmarkSeam(b *testing.B) {
+func BenchmarkSplicer(b *testing.B) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)
-	s.depart(now)
-	pkt := append(rtpOf(9, 1, 1, key), make([]byte, 1200)...)
+	s.beginSplice(now)
+	pkt := append(rtpPacket(9, 1, 1, nalIDR), make([]byte, 1200)...)
 	in := append([]byte(nil), pkt[:rtp.HeaderLen]...)
 	b.ReportAllocs()
 	for b.Loop() {
 		copy(pkt, in)
-		video.seam.pass(pkt, time.Now())
+		video.splicer.rewrite(pkt, time.Now())
 	}
 }

@@ -10,9 +10,9 @@ import (
 )
 
 // only returns the one session there is.
-func (e *edge) only() *session {
+func (e *edge) onlySession() *session {
 	e.t.Helper()
-	all := e.relay.list()
+	all := e.relay.listSessions()
 	if len(all) != 1 {
 		e.t.Fatalf("%d sessions, want 1", len(all))
 	}
@@ -20,17 +20,17 @@ func (e *edge) only() *session {
 }
 
 // TestSessionNames: ids are the edge's; two origins' equal ones do not collide.
-func TestSessionNames(t *testing.T) {
-	first, second := newFake(t), newFake(t)
-	e := newEdge(t, quick, first.url(), second.url())
-	p1, l1 := staged(e, first, "/cam", overTCP)
-	p2, l2 := staged(e, second, "/cam", overTCP)
+func TestSessionIDs(t *testing.T) {
+	first, second := newScriptedOrigin(t), newScriptedOrigin(t)
+	e := newEdge(t, testOptions, first.url(), second.url())
+	p1, l1 := playOneTrack(e, first, "/cam", overTCP)
+	p2, l2 := playOneTrack(e, second, "/cam", overTCP)
 	if p1.Session == p2.Session || p1.Session == "77" || len(p1.Session) < 20 {
 		t.Errorf("sessions %s and %s", p1.Session, p2.Session)
 	}
 	for _, s := range []struct {
 		p *player
-		l *fakeLink
+		l *scriptedConn
 	}{{p2, l2}, {p1, l1}} {
 		s.p.Send("TEARDOWN", "")
 		req := s.l.request("TEARDOWN")
@@ -45,8 +45,8 @@ func TestSessionNames(t *testing.T) {
 
 // TestSessionTimeout: the viewer is given no more than the origin gives.
 func TestSessionTimeout(t *testing.T) {
-	fake := newFake(t)
-	e := newEdge(t, quick, fake.url())
+	fake := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, fake.url())
 	f := func(origin, want string) {
 		t.Helper()
 		p := e.dial("/cam")
@@ -66,7 +66,7 @@ func TestSessionTimeout(t *testing.T) {
 // has gone the same viewer's on another, but nobody else's to use.
 func TestSessionSecondConnection(t *testing.T) {
 	o := testOrigin(t, "", "")
-	e := newEdge(t, quick, o.URL())
+	e := newEdge(t, testOptions, o.URL())
 	_, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/vod/clip")
 	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
@@ -75,9 +75,9 @@ func TestSessionSecondConnection(t *testing.T) {
 	again := e.dial("/vod/clip")
 	again.Session = p.Session
 	again.Ask(454, "GET_PARAMETER", "")
-	s := e.only()
+	s := e.onlySession()
 	p.Conn.Close()
-	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
 	again.Ask(200, "GET_PARAMETER", "")
 	again.Ask(200, "PAUSE", "")
 	again.Ask(200, "PLAY", "", "Range", "npt=4-")
@@ -92,7 +92,7 @@ func TestSessionSecondConnection(t *testing.T) {
 	again.Session = p.Session
 	again.Ask(200, "TEARDOWN", "")
 	again.Ask(454, "GET_PARAMETER", "")
-	proxytest.WaitFor(t, "its place is free", func() bool { return e.places() == 1 })
+	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 1 })
 	overTCP.Ask(200, "GET_PARAMETER", "")
 }
 
@@ -101,27 +101,27 @@ func TestSessionSecondConnection(t *testing.T) {
 func TestSessionOutlivesConnection(t *testing.T) {
 	t.Parallel()
 	o := testOrigin(t, "", "")
-	e := tellingEdge(t, o)
+	e := edgeAwaitingTeardown(t, o)
 	pair, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/live/clock")
 	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
 	p.Ask(200, "PLAY", "")
 	p.Conn.Close()
-	s := e.only()
-	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
+	s := e.onlySession()
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
 	b := make([]byte, 2048)
 	for range 50 {
 		if _, err := pair.RTP.Read(b); err != nil {
 			t.Fatal(err)
 		}
 	}
-	report(t, pair.RTCP, e, s)
-	heard := s.lifeline.lastly.Load()
-	s.look(heard.Add(rtsp.Grace))
-	if e.places() != 1 {
+	sendReport(t, pair.RTCP, e, s)
+	heard := s.keepalive.lastSeen.Load()
+	s.checkKeepalive(heard.Add(rtsp.Grace))
+	if e.slotsInUse() != 1 {
 		t.Fatal("ended too early")
 	}
-	s.look(heard.Add(rtsp.Grace + 1))
+	s.checkKeepalive(heard.Add(rtsp.Grace + 1))
 	<-s.done
 	proxytest.WaitFor(t, "the origin is told", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
 }
@@ -129,10 +129,10 @@ func TestSessionOutlivesConnection(t *testing.T) {
 // TestSessionOutlivedByAnother: of two on one connection, the one over TCP ends
 // with it.
 func TestSessionOutlivedByAnother(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	_, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
+	p, l := playOneTrack(e, f, "/cam", offer)
 	p.Session = ""
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l.setup("78")
@@ -141,27 +141,27 @@ func TestSessionOutlivedByAnother(t *testing.T) {
 	if got := l.request("TEARDOWN").Header.Get("Session"); got != "78" {
 		t.Errorf("session %s ends", got)
 	}
-	proxytest.WaitFor(t, "one place is free", func() bool { return e.places() == 1 })
+	proxytest.WaitFor(t, "one place is free", func() bool { return e.slotsInUse() == 1 })
 }
 
 // TestSessionAdopted: a viewer who goes on with another connection speaks as
 // seldom as he was told that he may.
 func TestSessionAdopted(t *testing.T) {
 	o := testOrigin(t, "", "")
-	e := newEdge(t, quick, o.URL())
+	e := newEdge(t, testOptions, o.URL())
 	_, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/live/clock")
 	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
 	p.Ask(200, "PLAY", "")
 	p.Conn.Close()
-	s := e.only()
-	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
+	s := e.onlySession()
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
 	again := e.dial("/live/clock")
 	again.Session = p.Session
 	again.Ask(200, "GET_PARAMETER", "")
-	s.look(time.Now().Add(s.lifeline.timeout))
+	s.checkKeepalive(time.Now().Add(s.keepalive.timeout))
 	again.Ask(200, "GET_PARAMETER", "")
-	s.look(time.Now().Add(s.lifeline.timeout + 2*slack))
+	s.checkKeepalive(time.Now().Add(s.keepalive.timeout + 2*timeoutGrace))
 	again.Ask(454, "GET_PARAMETER", "")
 }
 
@@ -169,27 +169,27 @@ func TestSessionAdopted(t *testing.T) {
 // first one, however long he had been silent on it.
 func TestSessionAdoptedAndLeft(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	_, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
+	p, l := playOneTrack(e, f, "/cam", offer)
 	p.Conn.Close()
-	s := e.only()
-	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
+	s := e.onlySession()
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
 	again := e.dial("/cam")
 	again.Session = p.Session
 	again.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
 	again.Want(200)
-	s.lifeline.lastly.Store(s.lifeline.lastly.Load().Add(-rtsp.Grace))
+	s.keepalive.lastSeen.Store(s.keepalive.lastSeen.Load().Add(-rtsp.Grace))
 	again.Conn.Close()
-	proxytest.WaitFor(t, "the second one is, too", s.lifeline.orphan)
-	left := s.lifeline.speaks.Load().lastly.Load()
-	s.look(left.Add(rtsp.Grace))
-	if e.places() != 1 {
+	proxytest.WaitFor(t, "the second one is, too", s.keepalive.isOrphaned)
+	left := s.keepalive.controlConn.Load().lastActive.Load()
+	s.checkKeepalive(left.Add(rtsp.Grace))
+	if e.slotsInUse() != 1 {
 		t.Fatal("ended too early")
 	}
-	s.look(left.Add(rtsp.Grace + 1))
+	s.checkKeepalive(left.Add(rtsp.Grace + 1))
 	<-s.done
 }
 
@@ -197,37 +197,37 @@ func TestSessionAdoptedAndLeft(t *testing.T) {
 // lose his position.
 func TestSessionPausedAndLeft(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	_, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
+	p, l := playOneTrack(e, f, "/cam", offer)
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 200, "")
 	p.Want(200)
 	p.Conn.Close()
-	s := e.only()
-	proxytest.WaitFor(t, "the connection is seen to have gone", s.lifeline.orphan)
-	left := s.lifeline.speaks.Load().lastly.Load()
-	s.look(left.Add(s.lifeline.timeout))
-	if e.places() != 1 {
+	s := e.onlySession()
+	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
+	left := s.keepalive.controlConn.Load().lastActive.Load()
+	s.checkKeepalive(left.Add(s.keepalive.timeout))
+	if e.slotsInUse() != 1 {
 		t.Fatal("ended too early")
 	}
-	s.look(left.Add(s.lifeline.timeout + slack + 1))
+	s.checkKeepalive(left.Add(s.keepalive.timeout + timeoutGrace + 1))
 	<-s.done
 }
 
 // TestSessionKeptAlive: a viewer who speaks by reports only does not lose his
 // session at the origin.
 func TestSessionKeptAlive(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	pair, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
-	s := e.only()
-	report(t, pair.RTCP, e, s)
-	asked := s.lifeline.asked.Load()
-	s.look(asked.Add(s.lifeline.timeout / 2))
-	s.look(asked.Add(s.lifeline.timeout/2 + 1))
+	p, l := playOneTrack(e, f, "/cam", offer)
+	s := e.onlySession()
+	sendReport(t, pair.RTCP, e, s)
+	asked := s.keepalive.lastRequest.Load()
+	s.checkKeepalive(asked.Add(s.keepalive.timeout / 2))
+	s.checkKeepalive(asked.Add(s.keepalive.timeout/2 + 1))
 	req := l.request("OPTIONS")
 	if req.Header.Get("Session") != "77" || req.URL != p.URL {
 		t.Errorf("the origin is asked about %s, session %q", req.URL, req.Header.Get("Session"))
@@ -239,48 +239,48 @@ func TestSessionKeptAlive(t *testing.T) {
 }
 
 // TestSessionNotNamed: a viewer over UDP without reports lives as long as anything is asked on the connection.
-func TestSessionNotNamed(t *testing.T) {
+func TestKeepaliveWithoutSessionHeader(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	_, offer := udpPair(t, "127.0.0.1")
-	p, _ := staged(e, f, "/cam", offer)
-	s := e.only()
-	began := s.lifeline.lastly.Load()
+	p, _ := playOneTrack(e, f, "/cam", offer)
+	s := e.onlySession()
+	began := s.keepalive.lastSeen.Load()
 	p.Session = ""
 	p.URL = "*"
 	p.Ask(200, "OPTIONS", "")
-	s.look(began.Add(s.lifeline.timeout + slack + 1))
-	if e.places() != 1 {
+	s.checkKeepalive(began.Add(s.keepalive.timeout + timeoutGrace + 1))
+	if e.slotsInUse() != 1 {
 		t.Error("ended, although the viewer speaks")
 	}
 }
 
 // TestSessionSilent: also with its connection open, a viewer over UDP who says
 // nothing for longer than agreed has gone.
-func TestSessionSilent(t *testing.T) {
+func TestSessionTimesOut(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	_, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
-	s := e.only()
-	gone := time.Now().Add(-s.lifeline.timeout - slack)
-	s.conn.lastly.Store(gone)
-	s.lifeline.lastly.Store(gone)
+	p, l := playOneTrack(e, f, "/cam", offer)
+	s := e.onlySession()
+	gone := time.Now().Add(-s.keepalive.timeout - timeoutGrace)
+	s.conn.lastActive.Store(gone)
+	s.keepalive.lastSeen.Store(gone)
 	l.reply(l.request("TEARDOWN"), 200, "")
-	proxytest.WaitFor(t, "its place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 0 })
 	p.Ask(454, "GET_PARAMETER", "")
 }
 
 // TestSessionWithoutGoodbye: over TCP the end of the connection is the end, and
 // the origin is told.
-func TestSessionWithoutGoodbye(t *testing.T) {
+func TestDisconnectWithoutTeardown(t *testing.T) {
 	o := testOrigin(t, "", "")
-	e := tellingEdge(t, o)
+	e := edgeAwaitingTeardown(t, o)
 	e.dial("/live/clock").Watch().Conn.Close()
 	proxytest.WaitFor(t, "the session is over at both ends", func() bool {
-		return o.Counts().Playing == 0 && o.Counts().Open == 0 && e.places() == 0
+		return o.Counts().Playing == 0 && o.Counts().Open == 0 && e.slotsInUse() == 0
 	})
 	if n := o.Counts().Requests["TEARDOWN"]; n != 1 {
 		t.Errorf("the origin is told %d times", n)
@@ -288,23 +288,23 @@ func TestSessionWithoutGoodbye(t *testing.T) {
 }
 
 // TestSessionForgotten: what the origin does not know any more, nobody does.
-func TestSessionForgotten(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+func TestSessionUnknownToOrigin(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("PLAY", "")
 	l.reply(l.request("PLAY"), 454, "")
 	p.Want(454)
-	proxytest.WaitFor(t, "its place is free", func() bool { return e.places() == 0 })
+	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 0 })
 	p.Ask(454, "PLAY", "")
 }
 
 // TestSessionForgottenInSetup: nor are the ports kept that were to be its.
-func TestSessionForgottenInSetup(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+func TestSessionUnknownInSetup(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	_, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
+	p, l := playOneTrack(e, f, "/cam", offer)
 	p.Send("SETUP", "/trackID=1", "Transport", offer)
 	l.reply(l.request("SETUP"), 454, "")
 	p.Want(454)
@@ -316,12 +316,12 @@ func TestSessionForgottenInSetup(t *testing.T) {
 // TestSessionNamedInDescription: some origins name a session before there is one,
 // and players would bring that name back.
 func TestSessionNamedInDescription(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
-	l.reply(l.request("DESCRIBE"), 200, description(1), "Content-Type", "application/sdp", "Session", "77;timeout=60")
+	l.reply(l.request("DESCRIBE"), 200, liveSDP(1), "Content-Type", "application/sdp", "Session", "77;timeout=60")
 	if got := p.Want(200).Header.Get("Session"); got != "" {
 		t.Errorf("the viewer is given session %q", got)
 	}
@@ -330,8 +330,8 @@ func TestSessionNamedInDescription(t *testing.T) {
 // TestSessionGivenTwice: some origins have one session for a connection, whether
 // a SETUP names it or not. It is one here, too, with one place.
 func TestSessionGivenTwice(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	p := e.dial("/cam")
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l := f.accept()
@@ -342,7 +342,7 @@ func TestSessionGivenTwice(t *testing.T) {
 	if got := p.Want(200).Header.Get("Session"); got != first {
 		t.Errorf("two sessions, %s and %s", first, got)
 	}
-	if n := e.places(); n != 1 {
+	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
 }
@@ -350,10 +350,10 @@ func TestSessionGivenTwice(t *testing.T) {
 // TestSessionEndsDuringSetup: a track that comes when its session has ended is
 // not kept.
 func TestSessionEndsDuringSetup(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
 	_, offer := udpPair(t, "127.0.0.1")
-	p, l := staged(e, f, "/cam", offer)
+	p, l := playOneTrack(e, f, "/cam", offer)
 	_, offer = udpPair(t, "127.0.0.1")
 	p.Send("SETUP", "/trackID=1", "Transport", offer)
 	late := l.request("SETUP")
@@ -368,20 +368,20 @@ func TestSessionEndsDuringSetup(t *testing.T) {
 
 // TestSessionRefusedPause: the origin goes on, and so do the viewer's reports.
 func TestSessionRefusedPause(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 405, "")
 	p.Want(405)
-	if !e.only().playing.Load() {
+	if !e.onlySession().playing.Load() {
 		t.Error("it is taken for paused")
 	}
 }
 
 // An origin may name its session in the answer to the first SETUP only.
 func TestSessionNamedOnce(t *testing.T) {
-	p, l := firstOfTwo(t)
+	p, l := setUpFirstTrack(t)
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;interleaved=2-3")
 	req := l.request("SETUP")
 	l.reply(req, 200, "", "Transport", req.Header.Get("Transport"))

@@ -21,7 +21,7 @@ func testOrigin(t testing.TB, user, password string) *origintest.Origin {
 func TestRelayLive(t *testing.T) {
 	t.Parallel()
 	o := testOrigin(t, "", "")
-	e := tellingEdge(t, o)
+	e := edgeAwaitingTeardown(t, o)
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/live/clock", transport)
 		proxytest.WaitFor(t, transport+" brings media", func() bool { return v.Stats().Packets > 100 })
@@ -41,7 +41,7 @@ func TestRelayLive(t *testing.T) {
 			t.Errorf("%s: status = %+v", transport, st)
 		}
 		v.Leave()
-		proxytest.WaitFor(t, "the session is over at both ends", func() bool { return o.Counts().Playing == 0 && len(e.relay.list()) == 0 })
+		proxytest.WaitFor(t, "the session is over at both ends", func() bool { return o.Counts().Playing == 0 && len(e.relay.listSessions()) == 0 })
 	}
 	if c := o.Counts(); c.Requests["TEARDOWN"] < 2 || c.Connections != 2 {
 		t.Errorf("the origin has seen %+v, want 2 connections with a TEARDOWN each", c)
@@ -54,9 +54,9 @@ func TestRelayLive(t *testing.T) {
 }
 
 // TestRelayStored: pause, go on, seek, and the end of the stream.
-func TestRelayStored(t *testing.T) {
+func TestRelayVOD(t *testing.T) {
 	o := testOrigin(t, "", "")
-	e := newEdge(t, quick, o.URL())
+	e := newEdge(t, testOptions, o.URL())
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/vod/clip", transport)
 		proxytest.WaitFor(t, "media comes", func() bool { return v.Stats().Packets > 20 })
@@ -87,14 +87,14 @@ func TestRelayStored(t *testing.T) {
 // TestRelayHeaders: order, case and unknown fields pass in both directions;
 // what is between neighbours does not.
 func TestRelayHeaders(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Write("PLAY " + p.URL + " RTSP/1.0\r\nx-First: 1\r\ncSEQ: 0042\r\nScale: 2.0\r\nSpeed: 1\r\nRange: npt=5-\r\nsession: " + p.Session +
 		"\r\nX-Playlist-Seek-Id: 7\r\nx-playlist-seek-id: 8\r\n\r\n")
 	req := l.request("PLAY")
 	via := req.Header.Get("Via")
-	if got, want := text(req.Header), "x-First: 1\ncSEQ: "+req.Header.Get("CSeq")+"\nScale: 2.0\nSpeed: 1\nRange: npt=5-\nsession: 77\nX-Playlist-Seek-Id: 7\nx-playlist-seek-id: 8\nVia: "+via+"\n"; got != want {
+	if got, want := headerText(req.Header), "x-First: 1\ncSEQ: "+req.Header.Get("CSeq")+"\nScale: 2.0\nSpeed: 1\nRange: npt=5-\nsession: 77\nX-Playlist-Seek-Id: 7\nx-playlist-seek-id: 8\nVia: "+via+"\n"; got != want {
 		t.Errorf("the origin gets\n%s, want\n%s", got, want)
 	}
 	if req.URL != p.URL || !strings.HasPrefix(via, "RTSP/1.0 weir-") {
@@ -103,7 +103,7 @@ func TestRelayHeaders(t *testing.T) {
 	l.write([]byte("RTSP/1.0 200 Fine By Me\r\nServer: x y\r\nrange: npt=5-9\r\ncseq: " + req.Header.Get("CSeq") + "\r\nSESSION: 77\r\nX-A: 2\r\nX-A: 1\r\n" +
 		"RTP-Info: url=rtsp://" + f.addr + "/cam/trackID=0;seq=1;rtptime=2\r\n\r\n"))
 	res := p.Answer()
-	if got, want := text(res.Header), "Server: x y\nrange: npt=5-9\ncseq: 0042\nSESSION: "+p.Session+";timeout=60\nX-A: 2\nX-A: 1\nRTP-Info: url="+p.URL+"/trackID=0;seq=1;rtptime=2\n"; got != want {
+	if got, want := headerText(res.Header), "Server: x y\nrange: npt=5-9\ncseq: 0042\nSESSION: "+p.Session+";timeout=60\nX-A: 2\nX-A: 1\nRTP-Info: url="+p.URL+"/trackID=0;seq=1;rtptime=2\n"; got != want {
 		t.Errorf("the viewer gets\n%s, want\n%s", got, want)
 	}
 	if res.Phrase != "Fine By Me" {
@@ -123,9 +123,9 @@ func TestRelayHeaders(t *testing.T) {
 // is given here while those before it are on their way, and where the origin
 // answers in another order or without CSeq.
 func TestRelayPipelined(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	one := func(method, url, cseq string) string {
 		return method + " " + url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nSession: " + p.Session + "\r\n\r\n"
 	}
@@ -159,19 +159,19 @@ func TestRelayPipelined(t *testing.T) {
 }
 
 // TestRelayPatience: what real players and cameras write, though it is odd.
-func TestRelayPatience(t *testing.T) {
-	f := newFake(t)
-	e := newEdge(t, quick, f.url())
-	p, l := staged(e, f, "/cam", overTCP)
+func TestLenientParsing(t *testing.T) {
+	f := newScriptedOrigin(t)
+	e := newEdge(t, testOptions, f.url())
+	p, l := playOneTrack(e, f, "/cam", overTCP)
 	long := strings.Repeat("k", 4<<10)
 	p.Write("\r\n\r\nGET_PARAMETER " + p.URL + " RTSP/1.0\nCSeq: 5\nSession:\n " + p.Session + "\nX-Token: " + long + "\nX-Fold: a\n\tb\n\n")
 	req := l.request("GET_PARAMETER")
 	if req.Header.Get("X-Token") != long || req.Header.Get("X-Fold") != "a b" || req.Header.Get("Session") != "77" {
-		t.Errorf("the origin gets\n%s", text(req.Header))
+		t.Errorf("the origin gets\n%s", headerText(req.Header))
 	}
 	l.write([]byte("\r\nRTSP/1.0 200\nCSeq: " + req.Header.Get("CSeq") + "\nX-Fold: c\n d\nX-Token: " + long + "\n\n"))
 	res := p.Answer()
 	if res.Code != 200 || res.Phrase != "" || res.Header.Get("CSeq") != "5" || res.Header.Get("X-Fold") != "c d" || res.Header.Get("X-Token") != long {
-		t.Errorf("the viewer gets %d %q\n%s", res.Code, res.Phrase, text(res.Header))
+		t.Errorf("the viewer gets %d %q\n%s", res.Code, res.Phrase, headerText(res.Header))
 	}
 }

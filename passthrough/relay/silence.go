@@ -9,21 +9,21 @@ import (
 
 // listen looks, now and then, whether an origin that plays has gone silent, or wants
 // its sessions to go elsewhere; if so it wakes up the leg's goroutine.
-func (l *leg) listen(now time.Time) {
-	if now.Before(l.patient.Load()) || !l.silent(now) && !l.sentAway() {
+func (uc *upstreamConn) checkHandover(now time.Time) {
+	if now.Before(uc.nextStallCheck.Load()) || !uc.isStalled(now) && !uc.isDraining() {
 		return
 	}
-	if l.conn.holds() || !slices.ContainsFunc(l.list(), func(s *session) bool { return s.playing.Load() }) {
+	if uc.viewer.isBackpressured() || !slices.ContainsFunc(uc.listSessions(), func(s *session) bool { return s.playing.Load() }) {
 		return
 	}
-	l.patient.Store(now.Add(listenAgain))
-	l.reader.nudge()
+	uc.nextStallCheck.Store(now.Add(stallRecheckDelay))
+	uc.reader.interrupt()
 }
 
 // sentAway reports whether the origin drains, and it is this leg's turn.
-func (l *leg) sentAway() bool {
+func (uc *upstreamConn) isDraining() bool {
 	select {
-	case <-l.link.Leave:
+	case <-uc.link.Leave:
 		return true
 	default:
 		return false
@@ -32,16 +32,16 @@ func (l *leg) sentAway() bool {
 
 // silent reports whether media that should come has not for long, or for some time from
 // an origin that is believed to be dead.
-func (l *leg) silent(now time.Time) bool {
-	d, limit, gone := l.pulse.Silence(now)
-	return d > limit || d > gone && proxy.OriginsOf(l.r.Env.Upstream).Gone(l.link.Origin)
+func (uc *upstreamConn) isStalled(now time.Time) bool {
+	d, limit, gone := uc.stall.Silence(now)
+	return d > limit || d > gone && proxy.OriginsOf(uc.relay.Env.Upstream).Gone(uc.link.Origin)
 }
 
 // respite is how long the next origin is left alone though it be silent, where the
 // present one is left for that.
-func (l *leg) respite() time.Duration {
-	if d, _ := l.pulse.Plays(); d >= steady {
+func (uc *upstreamConn) stallGrace() time.Duration {
+	if d, _ := uc.stall.Plays(); d >= minStablePlay {
 		return 0
 	}
-	return min(max(restLeast, 2*l.wish.wait), seekRarely)
+	return min(max(minStallGrace, 2*uc.handover.backoff), maxSearchDelay)
 }

@@ -8,26 +8,26 @@ import (
 )
 
 // believed is an upstream whose origin may be believed to be dead.
-type believed struct {
+type goneUpstream struct {
 	proxy.Upstream
 	proxy.NoOrigins
 	dead bool
 }
 
-func (b believed) Gone(string) bool { return b.dead }
+func (b goneUpstream) Gone(string) bool { return b.dead }
 
 // A silent origin is left sooner if it is believed to be dead.
-func TestSilence(t *testing.T) {
+func TestStallThreshold(t *testing.T) {
 	f := func(what string, dead bool, beats int, limit time.Duration) {
 		t.Helper()
-		l := &leg{r: &Relay{Env: proxy.Env{Upstream: believed{dead: dead}}}, link: &proxy.Link{Origin: "a"}}
+		l := &upstreamConn{relay: &Relay{Env: proxy.Env{Upstream: goneUpstream{dead: dead}}}, link: &proxy.Link{Origin: "a"}}
 		now := time.Now()
-		l.pulse.Expect(now)
+		l.stall.Expect(now)
 		for range beats {
 			now = now.Add(40 * time.Millisecond)
-			l.pulse.Beat(now)
+			l.stall.Beat(now)
 		}
-		if l.silent(now.Add(limit-time.Millisecond)) || !l.silent(now.Add(limit+time.Millisecond)) {
+		if l.isStalled(now.Add(limit-time.Millisecond)) || !l.isStalled(now.Add(limit+time.Millisecond)) {
 			t.Errorf("%s: is not taken for silent after %v", what, limit)
 		}
 	}

@@ -23,7 +23,7 @@ func rawConn(c net.Conn) syscall.RawConn {
 
 // readable reports whether a read would not have to wait: for bytes, the end, or
 // an error.
-func readable(fd uintptr) bool {
+func isReadable(fd uintptr) bool {
 	var b [1]byte
 	_, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 	return !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EINTR)

@@ -10,11 +10,11 @@ import (
 )
 
 type relayMetrics struct {
-	refused       *prometheus.CounterVec
-	sent          atomic.Uint64 // bytes of media
-	lost, tooLong atomic.Uint64 // datagrams
-	moves, ends   atomic.Uint64 // of legs' sessions, when their origin was gone
-	movesFailed   *prometheus.CounterVec
+	refused         *prometheus.CounterVec
+	sent            atomic.Uint64 // bytes of media
+	lost, tooLong   atomic.Uint64 // datagrams
+	moves, stranded atomic.Uint64 // of legs' sessions, when their origin was gone
+	movesFailed     *prometheus.CounterVec
 }
 
 func newRelayMetrics(reg prometheus.Registerer, r *Relay) *relayMetrics {
@@ -33,14 +33,14 @@ func newRelayMetrics(reg prometheus.Registerer, r *Relay) *relayMetrics {
 		counter("weir_passthrough_sent_bytes_total", "Bytes of RTSP media to viewers.", m.sent.Load),
 		counter("weir_passthrough_udp_lost_total", "Datagrams that a socket did not take.", m.lost.Load),
 		counter("weir_passthrough_udp_too_long_total", "Packets too long for one datagram on an Ethernet, sent in pieces.", m.tooLong.Load),
-		gauge("weir_passthrough_rtsp_sessions", "RTSP sessions relayed.", func() int { return len(r.list()) }),
+		gauge("weir_passthrough_rtsp_sessions", "RTSP sessions relayed.", func() int { return len(r.listSessions()) }),
 		gauge("weir_passthrough_udp_pairs", "Pairs of UDP ports in use.", r.ports.inUse))
 	return m
 }
 
 // moveFailed counts sessions that ended with their origin.
 func (m *relayMetrics) moveFailed(reason string) {
-	m.ends.Add(1)
+	m.stranded.Add(1)
 	m.movesFailed.WithLabelValues(reason).Inc()
 }
 
@@ -67,8 +67,8 @@ type SessionStatus struct {
 
 // Status implements proxy.Part; it returns a Status.
 func (r *Relay) Status() any {
-	st := Status{SentBytes: r.met.sent.Load(), Moves: r.met.moves.Load(), Stranded: r.met.ends.Load(), Sessions: []SessionStatus{}}
-	for _, s := range r.list() {
+	st := Status{SentBytes: r.metrics.sent.Load(), Moves: r.metrics.moves.Load(), Stranded: r.metrics.stranded.Load(), Sessions: []SessionStatus{}}
+	for _, s := range r.listSessions() {
 		st.Sessions = append(st.Sessions, s.status())
 	}
 	st.Viewers = len(st.Sessions)
@@ -78,9 +78,9 @@ func (r *Relay) Status() any {
 
 func (s *session) status() SessionStatus {
 	v := s.conn.rc.Viewer
-	st := SessionStatus{Path: v.Path, Origin: s.leg().link.Origin, Address: v.Addr.String(), Transport: "tcp", State: "paused",
-		SinceS: float64(time.Since(s.visit.began).Milliseconds()) / 1000, SentBytes: s.visit.bytes.Load(), UserAgent: v.UserAgent}
-	if s.udp() {
+	st := SessionStatus{Path: v.Path, Origin: s.upstream().link.Origin, Address: v.Addr.String(), Transport: "tcp", State: "paused",
+		SinceS: float64(time.Since(s.usage.start).Milliseconds()) / 1000, SentBytes: s.usage.bytes.Load(), UserAgent: v.UserAgent}
+	if s.isUDP() {
 		st.Transport = "udp"
 	}
 	if s.playing.Load() {

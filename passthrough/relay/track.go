@@ -12,47 +12,47 @@ import (
 
 // A track is one medium of a session.
 type track struct {
-	s      *session
-	conn   *conn
-	way    atomic.Pointer[way]
-	viewer [2]int // the viewer's channels, over TCP
+	session        *session
+	conn           *viewerConn
+	source         atomic.Pointer[trackSource]
+	viewerChannels [2]int // the viewer's channels, over TCP
 
-	asks       *wire.Request // his SETUP; nil: more than is kept
-	wants      transport     // what he has agreed to
-	trackState               // of the leg's goroutine
+	setupRequest *wire.Request // his SETUP; nil: more than is kept
+	transport    transport     // what he has agreed to
+	trackState                 // of the leg's goroutine
 
-	pair  *udp.Pair    // nil over TCP
-	lanes [2]*udp.Lane // of the leg's goroutine
-	to    [2]*latch    // where RTP and RTCP go
-	talks bool         // the viewer sends media, too (ONVIF streaming §5.3)
-	freed sync.Once
+	pair        *udp.Pair     // nil over TCP
+	lanes       [2]*udp.Lane  // of the leg's goroutine
+	latches     [2]*addrLatch // where RTP and RTCP go
+	backChannel bool          // the viewer sends media, too (ONVIF streaming §5.3)
+	freed       sync.Once
 }
 
 // A way is where a track comes from. It moves.
-type way struct {
-	leg      *leg
+type trackSource struct {
+	conn     *upstreamConn
 	channels [2]int     // RTP and RTCP
-	seam     *seam      // nil: as the origin numbers
+	splicer  *splicer   // nil: as the origin numbers
 	types    *sdp.Types // nil: as the origin has them
 }
 
 // newTrack takes channels at the origin's side, and channels or ports at the
 // viewer's.
-func (l *leg) newTrack(c *conn, tr transport) (*track, error) {
-	t := &track{conn: c, viewer: [2]int{-1, -1}}
-	pair, ok := l.claim(tr.Channels)
+func (uc *upstreamConn) newTrack(c *viewerConn, tr transport) (*track, error) {
+	t := &track{conn: c, viewerChannels: [2]int{-1, -1}}
+	pair, ok := uc.claimChannels(tr.Channels)
 	if !ok {
 		return nil, &proxy.Refusal{Reason: proxy.BadTransport}
 	}
-	t.way.Store(&way{leg: l, channels: pair})
+	t.source.Store(&trackSource{conn: uc, channels: pair})
 	if tr.TCP {
-		if t.viewer, ok = c.claim(tr.Channels); !ok {
+		if t.viewerChannels, ok = c.claimChannels(tr.Channels); !ok {
 			t.free()
 			return nil, &proxy.Refusal{Reason: proxy.BadTransport}
 		}
 		return t, nil
 	}
-	if err := t.bind(l, tr.Ports); err != nil {
+	if err := t.bindUDP(uc, tr.Ports); err != nil {
 		t.free()
 		return nil, &proxy.Refusal{Reason: proxy.BadTransport, Err: err}
 	}
@@ -60,26 +60,28 @@ func (l *leg) newTrack(c *conn, tr transport) (*track, error) {
 }
 
 // claim reserves a pair of interleaved channels on the origin connection, preferably want.
-func (l *leg) claim(want [2]int) (pair [2]int, ok bool) {
-	l.locked(func() { pair, ok = claimPair(&l.channels, want) })
+func (uc *upstreamConn) claimChannels(want [2]int) (pair [2]int, ok bool) {
+	uc.locked(func() { pair, ok = claimPair(&uc.channels, want) })
 	return pair, ok
 }
 
 // called reports whether a URL that its viewer knows is the track's.
-func (t *track) called(url string) bool { return t.asks != nil && sameTrack(t.asks.URL, url) }
+func (t *track) hasURL(url string) bool {
+	return t.setupRequest != nil && isSameTrack(t.setupRequest.URL, url)
+}
 
 // free gives back what newTrack took; more than once does nothing.
 func (t *track) free() {
 	t.freed.Do(func() {
-		w := t.way.Load()
-		w.leg.locked(func() { releasePair(&w.leg.channels, w.channels) })
-		t.conn.release(t.viewer)
+		w := t.source.Load()
+		w.conn.locked(func() { releasePair(&w.conn.channels, w.channels) })
+		t.conn.releaseChannels(t.viewerChannels)
 		switch {
 		case t.pair == nil:
-		case t.s == nil:
-			t.conn.r.ports.giveBack(t.pair)
+		case t.session == nil:
+			t.conn.relay.ports.freeUnused(t.pair)
 		default:
-			t.conn.r.ports.free(t.pair)
+			t.conn.relay.ports.free(t.pair)
 		}
 	})
 }

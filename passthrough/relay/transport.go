@@ -13,7 +13,7 @@ import (
 // A transport is one offer or answer of a Transport field, as it passes here.
 type transport struct{ rtsp.Transport }
 
-var none = rtsp.None
+var noChannels = rtsp.None
 
 // parseTransports returns those that make sense, in order of preference.
 func parseTransports(value string) (all []transport) {
@@ -30,7 +30,7 @@ func parseTransports(value string) (all []transport) {
 // *proxy.Refusal.
 func chooseTransport(value string, viewer netip.Addr, udp bool) (transport, error) {
 	for _, t := range parseTransports(value) {
-		if t.serves(viewer) && (t.TCP || udp && t.Ports != none) {
+		if t.isUnicastTo(viewer) && (t.TCP || udp && t.Ports != noChannels) {
 			return t, nil
 		}
 	}
@@ -39,7 +39,7 @@ func chooseTransport(value string, viewer netip.Addr, udp bool) (transport, erro
 
 // serves reports whether an offer is of RTP to the viewer who makes it. To send
 // where somebody else says is how a server is made a weapon (RFC 2326 §12.39).
-func (t transport) serves(viewer netip.Addr) bool {
+func (t transport) isUnicastTo(viewer netip.Addr) bool {
 	if t.Multicast || len(t.Profile) < 4 || !strings.EqualFold(t.Profile[:4], "RTP/") {
 		return false
 	}
@@ -52,17 +52,17 @@ func (t transport) serves(viewer netip.Addr) bool {
 
 // forOrigin is a viewer's offer as the origin gets it: one, and interleaved.
 func (t transport) forOrigin(channels [2]int) string {
-	return with(t.Profile+"/TCP;unicast;interleaved="+span(channels), t.Kept)
+	return joinParams(t.Profile+"/TCP;unicast;interleaved="+formatPair(channels), t.Kept)
 }
 
 // answerTCP answers the viewer's offer t with what the origin said of its own.
-func (t transport) answerTCP(origin transport, channels [2]int) string {
-	return with(t.Profile+t.Lower+";unicast;interleaved="+span(channels), origin.Kept)
+func (t transport) responseTCP(origin transport, channels [2]int) string {
+	return joinParams(t.Profile+t.Lower+";unicast;interleaved="+formatPair(channels), origin.Kept)
 }
 
 // answerUDP is answerTCP for an offer of ports.
-func (t transport) answerUDP(origin transport, server [2]int) string {
-	return with(t.Profile+t.Lower+";unicast;client_port="+span(t.Ports)+";server_port="+span(server), origin.Kept)
+func (t transport) responseUDP(origin transport, server [2]int) string {
+	return joinParams(t.Profile+t.Lower+";unicast;client_port="+formatPair(t.Ports)+";server_port="+formatPair(server), origin.Kept)
 }
 
 // ssrc is that of the sender (RFC 2326 §12.39), 0 if it is not said.
@@ -78,11 +78,11 @@ func (t *transport) ssrc() uint32 {
 	return 0
 }
 
-func with(s string, params []string) string {
+func joinParams(s string, params []string) string {
 	return strings.Join(append([]string{s}, params...), ";")
 }
 
-func span(p [2]int) string { return strconv.Itoa(p[0]) + "-" + strconv.Itoa(p[1]) }
+func formatPair(p [2]int) string { return strconv.Itoa(p[0]) + "-" + strconv.Itoa(p[1]) }
 
 // parseSession reads "id;timeout=60" (RFC 2326 §12.37). A timeout of 0 means
 // that none was said.

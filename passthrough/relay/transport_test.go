@@ -28,9 +28,9 @@ func TestChooseTransport(t *testing.T) {
 		if r := got.forOrigin([2]int{2, 3}); r != request {
 			t.Errorf("%q: the origin is asked for %q, want %q", offer, r, request)
 		}
-		a := got.answerTCP(origin, [2]int{0, 1})
+		a := got.responseTCP(origin, [2]int{0, 1})
 		if !got.TCP {
-			a = got.answerUDP(origin, [2]int{20000, 20001})
+			a = got.responseUDP(origin, [2]int{20000, 20001})
 		}
 		if want := answer + `;ssrc=4D1B0A77;mode="play";x-dynamic="ab"`; a != want {
 			t.Errorf("%q: the viewer is told %q, want %q", offer, a, want)
@@ -142,11 +142,11 @@ func FuzzTransport(f *testing.F) {
 		}
 		check(got.forOrigin([2]int{4, 5}), true, got.Kept)
 		if got.TCP {
-			check(got.answerTCP(origin, [2]int{0, 1}), true, origin.Kept)
+			check(got.responseTCP(origin, [2]int{0, 1}), true, origin.Kept)
 			return
 		}
-		check(got.answerUDP(origin, [2]int{20000, 20001}), false, origin.Kept)
-		if again := parseTransports(got.answerUDP(origin, [2]int{20000, 20001})); !reflect.DeepEqual(again[0].Ports, got.Ports) {
+		check(got.responseUDP(origin, [2]int{20000, 20001}), false, origin.Kept)
+		if again := parseTransports(got.responseUDP(origin, [2]int{20000, 20001})); !reflect.DeepEqual(again[0].Ports, got.Ports) {
 			t.Errorf("%q: other ports: %+v", offer, again)
 		}
 	})

@@ -13,7 +13,7 @@ import (
 
 // maxLearnt bounds the names that an origin may add to one stream: its tracks,
 // and bases.
-const maxLearnt = 64
+const maxLearnedURLs = 64
 
 var errURL = errors.New("URL does not belong to the stream")
 
@@ -26,10 +26,10 @@ var errURL = errors.New("URL does not belong to the stream")
 // It works on bytes, for what is behind the stream's name (a slash, an odd
 // escape) must come back as it was named. It may be used by any number of
 // goroutines at once.
-type urls struct {
+type urlMapper struct {
 	scheme, authority string // the viewer's, as written; no authority: he asks with paths
 	path              string // canonical
-	written           string // the same as the viewer writes it
+	rawPath           string // the same as the viewer writes it
 	query             string // of the viewer's first request
 
 	originScheme string
@@ -40,26 +40,26 @@ type urls struct {
 	mapped       bool
 
 	mu       sync.Mutex
-	form     form
-	places   []string // canonical paths that belong to the stream with all below them
-	bases    []string // canonical paths above the stream: of those below, only controls belong to it
-	controls []string // relative controls, rooted
-	aliases  []alias  // of tracks that a viewer knows by another origin's names
+	style    controlURLStyle
+	prefixes []string       // canonical paths that belong to the stream with all below them
+	bases    []string       // canonical paths above the stream: of those below, only controls belong to it
+	controls []string       // relative controls, rooted
+	aliases  []controlAlias // of tracks that a viewer knows by another origin's names
 }
 
 // A form is where an origin that is asked with a query puts the track.
-type form int
+type controlURLStyle int
 
 const (
-	queryFirst form = iota // /cam?channel=1/trackID=0
-	trackFirst             // /cam/trackID=0?channel=1
-	noQuery                // /cam/trackID=0
+	queryFirst controlURLStyle = iota // /cam?channel=1/trackID=0
+	trackFirst                        // /cam/trackID=0?channel=1
+	noQuery                           // /cam/trackID=0
 )
 
 // newURLs maps between the URL of a viewer's request, whose canonical path is
 // path, and link, what to ask the origin for.
-func newURLs(request, path string, link *url.URL) *urls {
-	u := &urls{
+func newURLMapper(request, path string, link *url.URL) *urlMapper {
+	u := &urlMapper{
 		path:         path,
 		originScheme: link.Scheme,
 		origin:       (&url.URL{Scheme: link.Scheme, Host: link.Host}).String(),
@@ -75,11 +75,11 @@ func newURLs(request, path string, link *url.URL) *urls {
 		rest = request
 	}
 	u.scheme, u.authority = scheme, authority
-	head, _, query, ok := behind(rest, path)
+	head, _, query, ok := cutAfterPath(rest, path)
 	if !ok {
 		head = (&url.URL{Path: path}).EscapedPath()
 	}
-	u.written = head
+	u.rawPath = head
 	query, _, _ = sdp.SplitTrack(strings.TrimPrefix(query, "?"))
 	u.query = strings.TrimSuffix(query, "/")
 	return u
@@ -87,11 +87,11 @@ func newURLs(request, path string, link *url.URL) *urls {
 
 // toOrigin returns a URL of a viewer's request as the origin is to be asked. The
 // error is a *proxy.Refusal, for what is no RTSP URL or not within the stream.
-func (u *urls) toOrigin(s string) (string, error) {
+func (u *urlMapper) toOrigin(s string) (string, error) {
 	if s == "*" {
 		return s, nil
 	}
-	if origin, ok := u.renamed(s); ok {
+	if origin, ok := u.aliasToOrigin(s); ok {
 		return origin, nil
 	}
 	scheme, authority, rest, ok := splitURL(s)
@@ -99,7 +99,7 @@ func (u *urls) toOrigin(s string) (string, error) {
 		rest = s
 	}
 	path, err := proxy.CleanPath(pathOf(rest))
-	if err != nil || !ok && !strings.HasPrefix(s, "/") || !u.within(path) {
+	if err != nil || !ok && !strings.HasPrefix(s, "/") || !u.contains(path) {
 		return "", &proxy.Refusal{Reason: proxy.BadRequest, Err: errURL}
 	}
 	out := u.origin + u.restToOrigin(rest, path)
@@ -109,52 +109,52 @@ func (u *urls) toOrigin(s string) (string, error) {
 		}
 		out = scheme + "://" + authority + rest
 	}
-	if broken(s + out) {
+	if hasIllegalChars(s + out) {
 		return "", &proxy.Refusal{Reason: proxy.BadRequest, Err: errURL}
 	}
 	return out, nil
 }
 
 // broken reports whether a URL would end the line that it is written in, or its field.
-func broken(url string) bool {
+func hasIllegalChars(url string) bool {
 	return strings.ContainsFunc(url, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }
 
 // restToOrigin maps what is behind the authority.
-func (u *urls) restToOrigin(rest, path string) string {
+func (u *urlMapper) restToOrigin(rest, path string) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	_, tail, query, ok := behind(rest, u.path)
-	if !u.mapped || !ok || u.named(path) {
+	_, tail, query, ok := cutAfterPath(rest, u.path)
+	if !u.mapped || !ok || u.isLearned(path) {
 		return rest
 	}
 	if u.originQuery == "" {
-		return joined(u.originPath, tail) + query
+		return joinPath(u.originPath, tail) + query
 	}
 	after, ok := strings.CutPrefix(query, "?"+u.query)
 	if !ok || after != "" && after[0] != '/' {
-		after = trackOf(query)
+		after = trackSuffix(query)
 	}
 	tail += after
 	switch {
-	case tail == "" || u.form == queryFirst:
+	case tail == "" || u.style == queryFirst:
 		return u.originPath + u.originQuery + tail
-	case u.form == trackFirst:
-		return joined(u.originPath, tail) + u.originQuery
+	case u.style == trackFirst:
+		return joinPath(u.originPath, tail) + u.originQuery
 	default:
-		return joined(u.originPath, tail)
+		return joinPath(u.originPath, tail)
 	}
 }
 
 // toViewer returns an absolute URL of an origin's answer as the viewer knows it.
 // Whatever server it names, the viewer reads his own: origins behind NAT name
 // addresses that are nobody's business. Other text is returned as it is.
-func (u *urls) toViewer(s string) string {
+func (u *urlMapper) toViewer(s string) string {
 	_, _, rest, ok := splitURL(s)
 	if !ok {
 		return s
 	}
-	if viewer, ok := u.known(s); ok {
+	if viewer, ok := u.aliasToViewer(s); ok {
 		return viewer
 	}
 	if u.mapped {
@@ -171,61 +171,61 @@ func (u *urls) toViewer(s string) string {
 
 // restToViewer maps what is behind the authority. The link's query stays here:
 // it may be a password.
-func (u *urls) restToViewer(rest string) string {
-	_, tail, query, ok := behind(rest, u.originClean)
+func (u *urlMapper) restToViewer(rest string) string {
+	_, tail, query, ok := cutAfterPath(rest, u.originClean)
 	switch {
 	case !ok && u.originQuery == "":
 		return rest
 	case !ok:
-		return pathOf(rest) + trackOf(rest[len(pathOf(rest)):])
+		return pathOf(rest) + trackSuffix(rest[len(pathOf(rest)):])
 	case u.originQuery == "":
-		return joined(u.written, tail) + query
+		return joinPath(u.rawPath, tail) + query
 	}
 	after, same := strings.CutPrefix(query, u.originQuery)
 	if same = same && (after == "" || after[0] == '/'); !same {
-		after = trackOf(query)
+		after = trackSuffix(query)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
 	case tail == "" && after != "":
-		u.form = queryFirst
+		u.style = queryFirst
 	case tail != "" && same:
-		u.form = trackFirst
+		u.style = trackFirst
 	case tail != "" && query == "":
-		u.form = noQuery
+		u.style = noQuery
 	}
-	return joined(u.written, tail+after)
+	return joinPath(u.rawPath, tail+after)
 }
 
 // within reports whether the canonical path of a later request belongs to this
 // stream: its own path, what is below it, or what has been learnt.
-func (u *urls) within(path string) bool {
+func (u *urlMapper) contains(path string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return below(path, u.path) || u.named(path) || slices.Contains(u.bases, path)
+	return isUnder(path, u.path) || u.isLearned(path) || slices.Contains(u.bases, path)
 }
 
 // owns reports whether a request that names no session is about this stream: its
 // own path, or what the origin has named. Anything else is another stream, of
 // which the gate has not been asked.
-func (u *urls) owns(p string) bool {
+func (u *urlMapper) owns(p string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if p == u.path || u.named(p) || slices.Contains(u.bases, p) {
+	if p == u.path || u.isLearned(p) || slices.Contains(u.bases, p) {
 		return true
 	}
-	return slices.ContainsFunc(u.controls, func(c string) bool { return below(p, joined(u.path, c)) })
+	return slices.ContainsFunc(u.controls, func(c string) bool { return isUnder(p, joinPath(u.path, c)) })
 }
 
 // named reports whether the origin itself gave out this path, other than below
 // the stream's; mu is held.
-func (u *urls) named(path string) bool {
-	if slices.ContainsFunc(u.places, func(p string) bool { return below(path, p) }) {
+func (u *urlMapper) isLearned(path string) bool {
+	if slices.ContainsFunc(u.prefixes, func(p string) bool { return isUnder(path, p) }) {
 		return true
 	}
 	for _, base := range u.bases {
-		if slices.ContainsFunc(u.controls, func(c string) bool { return below(path, joined(base, c)) }) {
+		if slices.ContainsFunc(u.controls, func(c string) bool { return isUnder(path, joinPath(base, c)) }) {
 			return true
 		}
 	}
@@ -235,29 +235,29 @@ func (u *urls) named(path string) bool {
 // learn takes a URL that the origin named, a base or a control, for one of this
 // stream. Those above the stream's path (some servers' base is their root) do
 // not make all that is below them part of it.
-func (u *urls) learn(originURL string) {
+func (u *urlMapper) learn(originURL string) {
 	_, _, rest, ok := splitURL(originURL)
 	if !ok {
 		rest = originURL
 	}
 	path, err := proxy.CleanPath(pathOf(rest))
-	if err != nil || !ok && !strings.HasPrefix(rest, "/") || below(path, u.originClean) {
+	if err != nil || !ok && !strings.HasPrefix(rest, "/") || isUnder(path, u.originClean) {
 		return
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if below(u.originClean, path) {
-		u.bases = learnt(u.bases, path)
+	if isUnder(u.originClean, path) {
+		u.bases = appendLearned(u.bases, path)
 		return
 	}
-	u.places = learnt(u.places, path)
+	u.prefixes = appendLearned(u.prefixes, path)
 	if stream, _, ok := sdp.SplitTrack(path); ok { // as proxy.RequestTarget will have it
-		u.bases = learnt(u.bases, canonical(stream))
+		u.bases = appendLearned(u.bases, canonical(stream))
 	}
 }
 
 // learnControl takes a control of the description, absolute or relative.
-func (u *urls) learnControl(control string) {
+func (u *urlMapper) learnControl(control string) {
 	_, _, rest, absolute := splitURL(control)
 	if !absolute {
 		rest = control
@@ -267,7 +267,7 @@ func (u *urls) learnControl(control string) {
 		return
 	}
 	if absolute || strings.HasPrefix(control, "/") {
-		if !below(path, u.originClean) {
+		if !isUnder(path, u.originClean) {
 			u.learn(control)
 			return
 		}
@@ -278,11 +278,11 @@ func (u *urls) learnControl(control string) {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.controls = learnt(u.controls, path)
+	u.controls = appendLearned(u.controls, path)
 }
 
-func learnt(list []string, s string) []string {
-	if slices.Contains(list, s) || len(list) == maxLearnt {
+func appendLearned(list []string, s string) []string {
+	if slices.Contains(list, s) || len(list) == maxLearnedURLs {
 		return list
 	}
 	return append(list, s)

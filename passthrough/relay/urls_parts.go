@@ -24,7 +24,7 @@ func splitURL(s string) (scheme, authority, rest string, ok bool) {
 }
 
 // behind cuts a path and query behind the part whose canonical form is path.
-func behind(rest, path string) (head, tail, query string, ok bool) {
+func cutAfterPath(rest, path string) (head, tail, query string, ok bool) {
 	escaped := pathOf(rest)
 	n := headLen(escaped, path)
 	if canonical(escaped[:n]) != path {
@@ -36,15 +36,15 @@ func behind(rest, path string) (head, tail, query string, ok bool) {
 // headLen is how much of an escaped path holds as many segments as path does,
 // not counting those that CleanPath drops.
 func headLen(escaped, path string) (n int) {
-	for want := segments(path); want > 0 && n < len(escaped); {
+	for want := countSegments(path); want > 0 && n < len(escaped); {
 		end := n + 1 + len(firstSegment(escaped[n+1:]))
-		want -= segments(escaped[n:end])
+		want -= countSegments(escaped[n:end])
 		n = end
 	}
 	return n
 }
 
-func segments(path string) (n int) {
+func countSegments(path string) (n int) {
 	for s := range strings.SplitSeq(path, "/") {
 		if s != "" && s != "." && !strings.EqualFold(s, "%2e") {
 			n++
@@ -76,12 +76,12 @@ func canonical(escaped string) string {
 }
 
 // below reports whether a canonical path is base, or is below it.
-func below(path, base string) bool {
+func isUnder(path, base string) bool {
 	return path == base || strings.HasPrefix(path, strings.TrimSuffix(base, "/")+"/")
 }
 
 // joined appends a tail, which may begin with a slash of its own.
-func joined(path, tail string) string {
+func joinPath(path, tail string) string {
 	if strings.HasPrefix(tail, "/") {
 		path = strings.TrimSuffix(path, "/")
 	}
@@ -89,7 +89,7 @@ func joined(path, tail string) string {
 }
 
 // trackOf is the track behind a query that is not to be passed on, or the slash.
-func trackOf(query string) string {
+func trackSuffix(query string) string {
 	rest, _, _ := sdp.SplitTrack(query)
 	if rest == query && strings.HasSuffix(query, "/") {
 		return "/"

@@ -11,19 +11,19 @@ import (
 	"weir/proxy"
 )
 
-func mapping(t testing.TB, request, path, link string) *urls {
+func newTestMapper(t testing.TB, request, path, link string) *urlMapper {
 	t.Helper()
 	l, err := url.Parse(link)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newURLs(request, path, l)
+	return newURLMapper(request, path, l)
 }
 
 // TestSameName: where viewer and origin call the stream the same, requests go
 // byte by byte as the viewer's Digest has signed them.
-func TestSameName(t *testing.T) {
-	u := mapping(t, "rtsp://edge:8554/a%20b", "/a b", "rtsp://198.51.100.7:554/a%20b")
+func TestUnmappedURLs(t *testing.T) {
+	u := newTestMapper(t, "rtsp://edge:8554/a%20b", "/a b", "rtsp://198.51.100.7:554/a%20b")
 	f := func(in, want string) {
 		t.Helper()
 		if got, err := u.toOrigin(in); got != want || err != nil {
@@ -56,17 +56,17 @@ func TestSameName(t *testing.T) {
 	g("", "")
 	g("http://10.0.0.9/", "http://10.0.0.9/")
 
-	u = mapping(t, "/a", "/a", "rtsp://198.51.100.7/a") // a viewer of paths reads paths
+	u = newTestMapper(t, "/a", "/a", "rtsp://198.51.100.7/a") // a viewer of paths reads paths
 	g("rtsp://10.0.0.9/a/", "/a/")
 	g("rtsp://10.0.0.9?x", "/?x")
 }
 
 // TestMapped: round trips of what real servers name, below a source with a path
 // and credentials of its own.
-func TestMapped(t *testing.T) {
+func TestMappedURLs(t *testing.T) {
 	f := func(request, path, link, origin, viewer string) {
 		t.Helper()
-		u := mapping(t, request, path, link)
+		u := newTestMapper(t, request, path, link)
 		got := u.toViewer(origin)
 		if got != viewer {
 			t.Errorf("%s of %s is %q to the viewer, want %q", origin, link, got, viewer)
@@ -101,7 +101,7 @@ func TestMapped(t *testing.T) {
 // TestMappedRequests: what players make of a mapped stream's URL.
 func TestMappedRequests(t *testing.T) {
 	const dahua = "rtsp://admin:s3cret@198.51.100.7/cam/realmonitor?channel=1&subtype=0"
-	u := mapping(t, "rtsp://edge/a/%64oor?token=a/b", "/a/door", dahua)
+	u := newTestMapper(t, "rtsp://edge/a/%64oor?token=a/b", "/a/door", dahua)
 	f := func(in, want string) {
 		t.Helper()
 		if got, err := u.toOrigin(in); got != want || err != nil {
@@ -119,17 +119,17 @@ func TestMappedRequests(t *testing.T) {
 	if got := u.toViewer("rtsp://10.0.0.9/elsewhere/track1?channel=1&subtype=0"); got != "rtsp://edge/elsewhere/track1" {
 		t.Errorf("a control elsewhere is %q: the link's query has nothing to do there", got)
 	}
-	u = mapping(t, "rtsp://edge/x?token=1", "/x", "rtsp://u:p@[2001:db8::7]:554/y")
+	u = newTestMapper(t, "rtsp://edge/x?token=1", "/x", "rtsp://u:p@[2001:db8::7]:554/y")
 	f("rtsp://edge/x?token=1/trackID=0", "rtsp://[2001:db8::7]:554/y?token=1/trackID=0")
-	u = mapping(t, "rtsp://edge/x", "/x", "rtsp://198.51.100.7/y?a b")
+	u = newTestMapper(t, "rtsp://edge/x", "/x", "rtsp://198.51.100.7/y?a b")
 	f("rtsp://edge/x/1", "rtsp://198.51.100.7/y?a%20b/1")
-	u = mapping(t, "rtsp://edge/x", "/x", "rtsp://198.51.100.7/p%2Fw/..")
+	u = newTestMapper(t, "rtsp://edge/x", "/x", "rtsp://198.51.100.7/p%2Fw/..")
 	f("rtsp://edge/x/1", "rtsp://198.51.100.7/p%2Fw/../1")
 }
 
 // BenchmarkLongPath: a viewer cannot make the edge work hard with one line.
 func BenchmarkLongPath(b *testing.B) {
-	u := mapping(b, "rtsp://edge/x", "/x", "rtsp://u:p@198.51.100.7/y")
+	u := newTestMapper(b, "rtsp://edge/x", "/x", "rtsp://u:p@198.51.100.7/y")
 	in := "rtsp://edge" + strings.Repeat("/.", 4000) + "/x/track1"
 	b.ReportAllocs()
 	for b.Loop() {
@@ -142,9 +142,9 @@ func BenchmarkLongPath(b *testing.B) {
 
 // TestOutside: what does not belong to the stream, or is no URL of RTSP, never
 // reaches the origin.
-func TestOutside(t *testing.T) {
+func TestForeignURLsAreRefused(t *testing.T) {
 	for _, link := range []string{"rtsp://198.51.100.7/cam", "rtsp://u:p@198.51.100.7/cam", "rtsp://198.51.100.7/x?q"} {
-		u := mapping(t, "rtsp://edge/cam", "/cam", link)
+		u := newTestMapper(t, "rtsp://edge/cam", "/cam", link)
 		for _, in := range []string{"", "cam", "rtsp:cam", "http://edge/cam", "rtsp://edge/camera", "rtsp://edge/", "rtsp://edge",
 			"/other", "//edge/cam", "rtsp://edge/cam/../x", "rtsp://edge/cam/%2e%2e/x", "rtsp://edge/cam%2fx", "rtsp://edge/cam/ x", "rtsp://edge/cam?a\r\nb", "rtsp://e\x7f/cam"} {
 			got, err := u.toOrigin(in)
@@ -158,10 +158,10 @@ func TestOutside(t *testing.T) {
 
 func TestLearn(t *testing.T) {
 	for _, link := range []string{"rtsp://198.51.100.7/a/cam", "rtsp://u:p@198.51.100.7/a/cam", "rtsp://198.51.100.7/a/cam?q"} {
-		u := mapping(t, "rtsp://edge/a/cam", "/a/cam", link)
+		u := newTestMapper(t, "rtsp://edge/a/cam", "/a/cam", link)
 		f := func(path string, want bool) {
 			t.Helper()
-			if got := u.within(path); got != want {
+			if got := u.contains(path); got != want {
 				t.Errorf("%s: within(%q) = %v", link, path, got)
 			}
 		}
@@ -202,23 +202,23 @@ func TestLearn(t *testing.T) {
 
 // TestLearnBounded: an origin that names ever new things does not fill memory.
 func TestLearnBounded(t *testing.T) {
-	u := mapping(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/cam")
-	for i := range 10 * maxLearnt {
+	u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/cam")
+	for i := range 10 * maxLearnedURLs {
 		n := strconv.Itoa(i)
 		u.learn("rtsp://h/x" + n + "/trackID=1")
 		u.learnControl("c" + n)
 	}
-	if len(u.places) > maxLearnt || len(u.bases) > maxLearnt || len(u.controls) > maxLearnt {
-		t.Errorf("%d places, %d bases, %d controls", len(u.places), len(u.bases), len(u.controls))
+	if len(u.prefixes) > maxLearnedURLs || len(u.bases) > maxLearnedURLs || len(u.controls) > maxLearnedURLs {
+		t.Errorf("%d places, %d bases, %d controls", len(u.prefixes), len(u.bases), len(u.controls))
 	}
 }
 
 // TestBothDirections: requests and answers cross each other.
-func TestBothDirections(t *testing.T) {
-	u := mapping(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/x?q")
+func TestURLMapperConcurrency(t *testing.T) {
+	u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/x?q")
 	var wg sync.WaitGroup
 	wg.Go(func() { u.learn(u.toViewer("rtsp://h/x/trackID=1?q")); u.learnControl("a") })
-	wg.Go(func() { u.within("/cam"); _, _ = u.toOrigin("rtsp://edge/cam/a") })
+	wg.Go(func() { u.contains("/cam"); _, _ = u.toOrigin("rtsp://edge/cam/a") })
 	wg.Wait()
 }
 
@@ -227,7 +227,7 @@ func TestBothDirections(t *testing.T) {
 func TestOwns(t *testing.T) {
 	f := func(learn []string, path string, want bool) {
 		t.Helper()
-		u := mapping(t, "rtsp://edge/live", "/live", "rtsp://origin/live")
+		u := newTestMapper(t, "rtsp://edge/live", "/live", "rtsp://origin/live")
 		for _, c := range learn {
 			u.learnControl(c)
 		}

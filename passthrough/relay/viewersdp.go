@@ -12,10 +12,10 @@ import (
 // mapped, and learnt with the relative ones, addresses neutralised or left out, and what else
 // says where the origin is. All else is kept byte by byte, line ends included: what is not
 // understood is not ours to change.
-func viewerSDP(body []byte, u *urls) []byte {
+func viewerSDP(body []byte, u *urlMapper) []byte {
 	lines := sdpLines(string(body))
 	groups := multicastMedia(lines)
-	far := u.far(lines)
+	far := u.originAddrs(lines)
 	out := make([]byte, 0, len(body)+64)
 	for i, line := range lines {
 		text := strings.TrimRight(line, "\r\n")
@@ -27,19 +27,19 @@ func viewerSDP(body []byte, u *urls) []byte {
 			text = sdpConnection(text)
 		case "m=":
 			if groups[i] {
-				text = portless(text)
+				text = zeroPort(text)
 			}
 		case "s=":
-			if tells(text, far) {
+			if revealsOrigin(text, far) {
 				text = "s= " // RFC 8866 §5.3
 			}
 		case "i=", "u=", "e=", "p=":
-			if tells(text, far) {
+			if revealsOrigin(text, far) {
 				continue
 			}
 		case "a=":
 			mapped, is := sdpControl(text, u)
-			if place(text) || !is && tells(text, far) {
+			if isAddressAttribute(text) || !is && revealsOrigin(text, far) {
 				continue
 			}
 			text = mapped
@@ -105,15 +105,15 @@ func multicastMedia(lines []string) map[int]bool {
 			at = i
 			groups[at] = session
 		case strings.HasPrefix(l, "c=") && at < 0:
-			session = multicastAddress(l)
+			session = isMulticastLine(l)
 		case strings.HasPrefix(l, "c="):
-			groups[at] = multicastAddress(l)
+			groups[at] = isMulticastLine(l)
 		}
 	}
 	return groups
 }
 
-func multicastAddress(line string) bool {
+func isMulticastLine(line string) bool {
 	f := strings.Fields(line[2:])
 	if len(f) < 3 {
 		return false
@@ -124,7 +124,7 @@ func multicastAddress(line string) bool {
 }
 
 // portless is a media line as RTSP servers write it: the port is agreed in SETUP.
-func portless(line string) string {
+func zeroPort(line string) string {
 	media, rest, ok := strings.Cut(line, " ")
 	_, rest, ok2 := strings.Cut(rest, " ")
 	if !ok || !ok2 {
@@ -135,14 +135,14 @@ func portless(line string) string {
 
 // place reports whether an attribute is of addresses between the origin and the
 // edge (RFC 4570, RFC 3605): players would not take media from elsewhere.
-func place(line string) bool {
+func isAddressAttribute(line string) bool {
 	name, _, _ := strings.Cut(line[2:], ":")
 	name = strings.TrimSpace(name)
 	return strings.EqualFold(name, "source-filter") || strings.EqualFold(name, "rtcp")
 }
 
 // sdpControl maps a=control, and learns it; is tells whether the line is one.
-func sdpControl(line string, u *urls) (mapped string, is bool) {
+func sdpControl(line string, u *urlMapper) (mapped string, is bool) {
 	name, value, ok := strings.Cut(line[2:], ":")
 	if !ok || !strings.EqualFold(strings.TrimSpace(name), "control") {
 		return line, false
@@ -153,7 +153,7 @@ func sdpControl(line string, u *urls) (mapped string, is bool) {
 }
 
 // far are the names and addresses by which a description, or the link, calls the origin.
-func (u *urls) far(lines []string) []string {
+func (u *urlMapper) originAddrs(lines []string) []string {
 	far := sdp.Addresses(lines)
 	if o, err := url.Parse(u.origin); err == nil && sdp.Telling(o.Hostname()) {
 		far = append(far, strings.ToLower(o.Hostname()))
@@ -161,4 +161,4 @@ func (u *urls) far(lines []string) []string {
 	return far
 }
 
-func tells(line string, far []string) bool { return sdp.HasURL(line) || sdp.Tells(line, far) }
+func revealsOrigin(line string, far []string) bool { return sdp.HasURL(line) || sdp.Tells(line, far) }

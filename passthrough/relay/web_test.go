@@ -14,7 +14,7 @@ import (
 )
 
 // TestRelayWeb: a viewer over HTTP has a place until the last byte, or is told why there is none.
-func TestRelayWeb(t *testing.T) {
+func TestRelayHTTP(t *testing.T) {
 	f := func(gate *proxytest.Gate, code int, retry, body string) {
 		t.Helper()
 		env := proxytest.Env(t)

@@ -68,9 +68,9 @@ func Parse(b []byte) (r Report, err error) {
 	r.Draining, r.Uncounted = b[2]&flagDraining != 0, b[2]&flagUncounted != 0
 	rest := b[3:]
 	var n [3]uint64
-	for i, most := range [3]uint64{math.MaxInt32, math.MaxInt64, math.MaxUint32} {
+	for i, limit := range [3]uint64{math.MaxInt32, math.MaxInt64, math.MaxUint32} {
 		v, width := binary.Uvarint(rest)
-		if width <= 0 || v > most {
+		if width <= 0 || v > limit {
 			return Report{}, errReport
 		}
 		n[i], rest = v, rest[width:]
