@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/passthrough/health"
+	"weir/proxy"
 )
 
 // metrics are of the way to the origins, all together; see named for each.
@@ -61,4 +62,85 @@ func (b *Balancer) sessions() (n int) {
 		n += o.sessions
 	}
 	return n
+}
+
+// named are the metrics that name origins. Configured ones always have their name, also while they are
+// dead; those that were discovered get one as proxy.Names gives them. All addresses of a name are one.
+type originCollector struct {
+	b               *Balancer
+	discoveredNames proxy.Names
+}
+
+func originDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("weir_passthrough_origin_"+name, help, []string{"origin", "source"}, nil)
+}
+
+var (
+	originUp       = originDesc("up", "1 while an origin can be used or drains, 0 while it is down, ejected, or gives no stream. source is the path of a -splitter.source.")
+	originInUse    = originDesc("in_use", "Sessions and requests in progress at an origin.")
+	originRejected = originDesc("password_refused", "1 while a -splitter.source refuses the edge's password.")
+)
+
+// A label is what tells origins apart in metrics.
+type originLabels struct{ origin, source string }
+
+// A sum is what all origins of a label are together.
+type originTotals struct {
+	up, rejected float64
+	inUse        int
+}
+
+// Describe implements prometheus.Collector.
+func (c *originCollector) Describe(to chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{originUp, originInUse, originRejected} {
+		to <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c *originCollector) Collect(to chan<- prometheus.Metric) {
+	for l, s := range c.sums() {
+		gauge := func(d *prometheus.Desc, value float64) {
+			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, l.origin, l.source)
+		}
+		gauge(originUp, s.up)
+		gauge(originInUse, float64(s.inUse))
+		if l.source != "" {
+			gauge(originRejected, s.rejected)
+		}
+	}
+}
+
+func (c *originCollector) sums() map[originLabels]*originTotals {
+	sums := map[originLabels]*originTotals{}
+	c.b.mu.Lock()
+	defer c.b.mu.Unlock()
+	for _, site := range c.b.table.sites {
+		l := originLabels{site.name, site.source}
+		if site.discovered {
+			l.origin = c.discoveredNames.Of(site.name)
+		}
+		s := sums[l]
+		if s == nil {
+			s = &originTotals{}
+			sums[l] = s
+		}
+		for _, o := range c.b.table.origins[site] {
+			s.add(o)
+		}
+	}
+	return sums
+}
+
+// add is called with the balancer's lock held.
+func (s *originTotals) add(o *origin) {
+	o.health.EndEjection(time.Now())
+	s.inUse += o.sessions
+	switch {
+	case o.login.isRejected():
+		s.rejected = 1
+	case o.login.isFailing():
+	case o.isUsable(), o.health.Usable() && o.agent.isDraining(): // work on an origin is no alarm
+		s.up = 1
+	}
 }

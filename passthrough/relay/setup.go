@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"time"
 
@@ -225,4 +226,20 @@ func (uc *upstreamConn) addTrack(s *session, t *track, agreed [2]int, types *sdp
 		s.conn.spawn(func() { t.readUDP(t.pair.RTCP, 1) })
 	}
 	return true
+}
+
+var errNotVOD = errors.New("it is not known to be a recording, and the viewer may have only those")
+
+// forbid refuses viewers who may have recordings only, unless the description says that
+// the stream has an end.
+func (uc *upstreamConn) checkVODOnly() error {
+	if !uc.viewer.rc.Viewer.Recorded {
+		return nil
+	}
+	uc.mu.Lock()
+	defer uc.mu.Unlock()
+	if uc.sdp != nil && uc.sdp.Stored() {
+		return nil
+	}
+	return &proxy.Refusal{Reason: proxy.Forbidden, Err: errNotVOD}
 }
