@@ -27,14 +27,14 @@ import (
 
 // The way to the origins: see package origin.
 type (
-	Balancer      = origin.Balancer
-	OriginOptions = origin.Options
-	OriginStatus  = origin.OriginStatus
-	Status        = origin.Status
-	Found         = report.Found
-	Report        = report.Report
-	Probe         = health.Probe
-	Target        = health.Target
+	Balancer         = origin.Balancer
+	OriginOptions    = origin.Options
+	OriginStatus     = origin.OriginStatus
+	Status           = origin.Status
+	DiscoveredOrigin = report.DiscoveredOrigin
+	Report           = report.Report
+	Probe            = health.Probe
+	Target           = health.Target
 )
 
 // What agents say is told under this topic, for so long.
@@ -61,7 +61,7 @@ func ParseReport(b []byte) (Report, error) { return report.Parse(b) }
 func ParseProbe(s string) (Probe, error) { return health.ParseProbe(s) }
 
 // Failover says for what an origin that dies is replaced.
-type Failover = failover.For
+type Failover = failover.Kinds
 
 // FailoverFlag declares -origin.failover and -origin.strict.
 func FailoverFlag(fs *flag.FlagSet, f *Failover) { failover.Flag(fs, f) }

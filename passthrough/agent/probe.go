@@ -64,7 +64,7 @@ func (a *Agent) probeLoop(ctx context.Context, w *monitoredService) {
 	for {
 		a.probe(ctx, w)
 		a.mu.Lock()
-		pause := w.health.Pause(a.opts.Check)
+		pause := w.health.NextInterval(a.opts.Check)
 		a.mu.Unlock()
 		if !health.Sleep(ctx, pause) {
 			return
@@ -78,7 +78,7 @@ func (a *Agent) probe(ctx context.Context, w *monitoredService) {
 	defer cancel()
 	began := time.Now()
 	err := a.runProbe(pctx, w)
-	if ctx.Err() != nil || health.OwnFault(err) {
+	if ctx.Err() != nil || health.IsLocalError(err) {
 		return // which says nothing of the origin
 	}
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -107,7 +107,7 @@ func (o *Options) validateAddresses(must func(ok bool, flag string, value any, w
 
 func (o *Options) validateNumbers(must func(ok bool, flag string, value any, want string)) {
 	must(o.Weight >= 1 && o.Weight <= 1000, "weight", o.Weight, "from 1 to 1000")
-	must(o.Check >= origin.Shortest, "check", o.Check, "at least 10ms")
+	must(o.Check >= origin.MinInterval, "check", o.Check, "at least 10ms")
 	must(o.Rise >= 1, "rise", o.Rise, "at least 1")
 	must(o.Fall >= 1, "fall", o.Fall, "at least 1")
 	must(o.Timeout > 0, "timeout", o.Timeout, "more than 0")
@@ -154,7 +154,7 @@ func (o *Options) probes() (map[string]health.Probe, error) {
 			err = fmt.Errorf("there is no -%s", proto)
 		case given[proto]:
 			err = fmt.Errorf("%s has a probe already", proto)
-		case err == nil && p.Kind != "tcp" && p.Web() != isHTTP(proto):
+		case err == nil && p.Kind != "tcp" && p.IsHTTP() != isHTTP(proto):
 			err = fmt.Errorf("%s is no probe for %s", p.Kind, proto)
 		}
 		if err != nil {

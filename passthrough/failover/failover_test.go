@@ -11,7 +11,7 @@ func TestFailoverFlag(t *testing.T) {
 		t.Helper()
 		fs := flag.NewFlagSet("", flag.ContinueOnError)
 		fs.SetOutput(io.Discard)
-		var got For
+		var got Kinds
 		Flag(fs, &got)
 		if err := fs.Parse(args); (err != nil) != (want == "") || err == nil && got.String() != want {
 			t.Errorf("%v: %s, %v; want %q", args, got.String(), err, want)
@@ -32,7 +32,7 @@ func TestFailoverFlag(t *testing.T) {
 	f([]string{"-origin.failover="}, "")
 	f([]string{"-origin.failover=live,off"}, "")
 	f([]string{"-origin.failover=live, vod"}, "")
-	if zero := For(""); !zero.Has("live") || !zero.Has("vod") || !zero.Has("http") {
+	if zero := Kinds(""); !zero.Has("live") || !zero.Has("vod") || !zero.Has("http") {
 		t.Errorf("without a flag: %s", zero.String())
 	}
 }

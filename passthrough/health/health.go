@@ -24,9 +24,9 @@ const (
 	// enough, silence included: a single stream that went silent is its
 	// publisher's fault more often than its server's. A failure asks for a probe
 	// instead, which sees in no time whether the server is gone.
-	StrikesOut = 3
+	MaxFailures = 3
 	// StrikeAge is how long a failure counts.
-	StrikeAge = 30 * time.Second
+	FailureWindow = 30 * time.Second
 	// strikeShare is how many sessions that go on outweigh a failure: else one
 	// bad stream among hundreds of good ones that last for hours would eject
 	// their origin again and again.
@@ -131,10 +131,10 @@ func (h *Health) Probed(ok, dialed bool, now time.Time, rise, fall int) {
 
 // Pause is the time to the next probe: a fifth of the usual one while probes fail, within 10 % so that edges and
 // origins do not fall into step.
-func (h *Health) Pause(interval time.Duration) time.Duration {
+func (h *Health) NextInterval(interval time.Duration) time.Duration {
 	d := interval
 	if h.Down || h.failedProbes > 0 {
-		d = min(d, max(d/5, Quickest))
+		d = min(d, max(d/5, MinProbeInterval))
 	}
 	return time.Duration(float64(d) * (0.9 + 0.2*rand.Float64()))
 }
@@ -144,13 +144,13 @@ func (h *Health) Pause(interval time.Duration) time.Duration {
 // do without the origin.
 func (h *Health) Failed(now time.Time, sessions int, mayEject bool) (ejected bool) {
 	h.Known = true
-	if now.Sub(h.lastFailure) > StrikeAge {
+	if now.Sub(h.lastFailure) > FailureWindow {
 		h.Strikes = 0
 	}
 	h.Strikes++
 	h.lastFailure = now
 	h.decayEjections(now)
-	if h.Strikes < max(StrikesOut, sessions/sessionsPerFailure) || !mayEject || !h.Usable() {
+	if h.Strikes < max(MaxFailures, sessions/sessionsPerFailure) || !mayEject || !h.Usable() {
 		return false
 	}
 	h.eject(now)
@@ -158,7 +158,7 @@ func (h *Health) Failed(now time.Time, sessions int, mayEject bool) (ejected boo
 }
 
 // Worked ends a row of failures.
-func (h *Health) Worked() { h.Known, h.Strikes = true, 0 }
+func (h *Health) Succeeded() { h.Known, h.Strikes = true, 0 }
 
 func (h *Health) eject(now time.Time) {
 	h.decayEjections(now)
@@ -184,7 +184,7 @@ func (h *Health) decayEjections(now time.Time) {
 
 // Share is the part of its weight that an origin gets: from a tenth to all of it
 // after it has come back, all of it from the start.
-func (h *Health) Share(now time.Time, slowStart time.Duration) float64 {
+func (h *Health) WeightFactor(now time.Time, slowStart time.Duration) float64 {
 	since := now.Sub(h.Recovered)
 	if h.Recovered.IsZero() || since >= slowStart {
 		return 1

@@ -42,13 +42,13 @@ func TestHealthOfProbes(t *testing.T) {
 	var h Health
 	h.Probed(true, true, epoch, 2, 3)
 	wantState(t, "one good probe", &h, epoch, Up)
-	if d := h.Pause(time.Minute); d < 54*time.Second || d > 66*time.Second {
+	if d := h.NextInterval(time.Minute); d < 54*time.Second || d > 66*time.Second {
 		t.Errorf("the next probe comes after %v, though all is well", d)
 	}
 	h.Probed(false, false, epoch, 2, 3)
 	h.Probed(false, false, epoch, 2, 3)
 	wantState(t, "two bad probes", &h, epoch, Up)
-	if d := h.Pause(time.Minute); d < 10*time.Second || d > 14*time.Second {
+	if d := h.NextInterval(time.Minute); d < 10*time.Second || d > 14*time.Second {
 		t.Errorf("the next probe comes after %v, though the last one was bad", d)
 	}
 	h.Probed(true, true, epoch, 2, 3)
@@ -65,7 +65,7 @@ func TestHealthOfProbes(t *testing.T) {
 	h.DialWorked(epoch)
 	wantState(t, "a dial where probes could dial, too", &h, epoch, Down)
 	h = Health{Down: true}
-	if h.Share(at(time.Hour), time.Minute) != 1 {
+	if h.WeightFactor(at(time.Hour), time.Minute) != 1 {
 		t.Error("slow start before it has come back once")
 	}
 }
@@ -77,7 +77,7 @@ func TestRestartClearsEjection(t *testing.T) {
 	var h Health
 	now := epoch
 	for range 20 {
-		for range StrikesOut {
+		for range MaxFailures {
 			h.Failed(now, 0, true)
 		}
 		wantState(t, "after its sessions have ended", &h, now, Ejected)
@@ -108,8 +108,8 @@ func TestHealthWithoutProbes(t *testing.T) {
 func failUntilEjected(t testing.TB, h *Health, now time.Time) time.Duration {
 	t.Helper()
 	h.EndEjection(now)
-	for i := range StrikesOut {
-		if ejected := h.Failed(now, 0, true); ejected != (i == StrikesOut-1) {
+	for i := range MaxFailures {
+		if ejected := h.Failed(now, 0, true); ejected != (i == MaxFailures-1) {
 			t.Fatalf("failure %d: ejected = %v", i+1, ejected)
 		}
 	}
@@ -144,7 +144,7 @@ func TestConsecutiveFailures(t *testing.T) {
 	var h Health
 	h.Failed(epoch, 0, true)
 	h.Failed(epoch, 0, true)
-	h.Worked()
+	h.Succeeded()
 	h.Failed(epoch, 0, true)
 	h.Failed(epoch, 0, true)
 	wantState(t, "a success between four failures", &h, epoch, Up)
@@ -175,7 +175,7 @@ func TestSlowStart(t *testing.T) {
 	var h Health
 	f := func(after time.Duration, want float64) {
 		t.Helper()
-		if got := h.Share(at(after), 30*time.Second); math.Abs(got-want) > 1e-9 {
+		if got := h.WeightFactor(at(after), 30*time.Second); math.Abs(got-want) > 1e-9 {
 			t.Errorf("share %v after its return = %v, want %v", after, got, want)
 		}
 	}
@@ -188,7 +188,7 @@ func TestSlowStart(t *testing.T) {
 	f(15*time.Second, 0.55)
 	f(30*time.Second, 1)
 	f(time.Hour, 1)
-	if got := h.Share(epoch, 0); got != 1 {
+	if got := h.WeightFactor(epoch, 0); got != 1 {
 		t.Errorf("share without slow start = %v", got)
 	}
 	h = Health{}

@@ -11,7 +11,7 @@ import (
 
 // Quickest is the least time between two probes of an origin that fails, unless
 // -origin.check is less.
-const Quickest = 200 * time.Millisecond
+const MinProbeInterval = 200 * time.Millisecond
 
 // Sleep waits for d, for ever if that is 0; it reports whether ctx still goes on.
 func Sleep(ctx context.Context, d time.Duration) bool {
@@ -29,6 +29,6 @@ func SleepUntil(ctx context.Context, t time.Time) bool {
 
 // OwnFault reports whether a dial failed because this machine has run out of files or
 // ports.
-func OwnFault(err error) bool {
+func IsLocalError(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.EADDRNOTAVAIL)
 }

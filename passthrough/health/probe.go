@@ -99,7 +99,7 @@ func (p *Probe) cutStatus(s string) (rest string, err error) {
 }
 
 // Web reports whether a probe asks over HTTP.
-func (p *Probe) Web() bool { return p.Kind == "http" || p.Kind == "hls" }
+func (p *Probe) IsHTTP() bool { return p.Kind == "http" || p.Kind == "hls" }
 
 // Do asks once. Its errors hold neither credentials nor queries; the time-out is
 // that of ctx.

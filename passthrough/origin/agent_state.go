@@ -26,7 +26,7 @@ const maxReportInterval = 3 * time.Second
 const fullLoad = 0.95
 
 // update takes what is found of an origin.
-func (a *agentState) update(f report.Found, now time.Time) {
+func (a *agentState) update(f report.DiscoveredOrigin, now time.Time) {
 	a.node, a.draining, a.unreachable, a.unhealthy, a.capacity = f.Node, f.Draining || f.Gone, f.Silent, f.Unwell, f.Capacity
 	switch {
 	case f.Report == nil || f.Report.Uncounted:

@@ -151,7 +151,7 @@ func isHardFailure(err error) bool {
 func (b *Balancer) Run(ctx context.Context) error {
 	if len(b.all()) == 0 && !b.opts.Optional {
 		answer := http.StatusNotFound
-		if b.Waits() {
+		if b.IsAwaitingDiscovery() {
 			answer = http.StatusServiceUnavailable
 		}
 		b.log.Warn("no origin is configured (-origin), or known yet", zap.Int("viewers_are_answered", answer))

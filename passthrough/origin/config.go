@@ -273,7 +273,7 @@ func (s *originConfig) setProbe(value string) error {
 	if !s.isDialed() {
 		return errors.New("there is no server to be asked")
 	}
-	if p.Kind != "tcp" && p.Web() != s.isHTTP() {
+	if p.Kind != "tcp" && p.IsHTTP() != s.isHTTP() {
 		return fmt.Errorf("%s is not for %s://", p.Kind, s.url.Scheme)
 	}
 	s.probe = p

@@ -233,7 +233,7 @@ func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 		err = &dialError{o.name, err}
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // else the viewer has gone, which says nothing of the origin
-		b.recordDial(o, err, err == nil || ctx.Err() == nil && !health.OwnFault(err))
+		b.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
 	}
 	return c, err
 }

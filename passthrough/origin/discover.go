@@ -28,7 +28,7 @@ type discoveryState struct {
 // paths stay those of the flag. Sessions of an origin that is not found any more go on.
 //
 // What cannot be an origin is logged, once, and left out.
-func (b *Balancer) Discover(found []report.Found) {
+func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 	now := time.Now()
 	b.configMu.Lock()
 	defer b.configMu.Unlock()
@@ -36,7 +36,7 @@ func (b *Balancer) Discover(found []report.Found) {
 	reported := map[*originState]bool{}
 	seen := map[string]bool{}
 	found = slices.Clone(found)
-	slices.SortStableFunc(found, func(a, b report.Found) int { return agentRank(a) - agentRank(b) })
+	slices.SortStableFunc(found, func(a, b report.DiscoveredOrigin) int { return agentRank(a) - agentRank(b) })
 	for _, f := range found {
 		if seen[f.URL] { // of two agents beside one origin the first has the word that is there
 			continue
@@ -68,7 +68,7 @@ func (b *Balancer) Discover(found []report.Found) {
 }
 
 // rank is 0 for what an agent says that is there.
-func agentRank(f report.Found) int {
+func agentRank(f report.DiscoveredOrigin) int {
 	switch {
 	case f.Gone:
 		return 2
@@ -79,7 +79,7 @@ func agentRank(f report.Found) int {
 }
 
 // hear takes an agent's word. An origin that comes back into rotation starts slowly.
-func (b *Balancer) updateAgentState(o *origin, f report.Found, now time.Time) {
+func (b *Balancer) updateAgentState(o *origin, f report.DiscoveredOrigin, now time.Time) {
 	b.mu.Lock()
 	was := o.agent.rejectsSessions()
 	before := o.agent.label()
@@ -95,7 +95,7 @@ func (b *Balancer) updateAgentState(o *origin, f report.Found, now time.Time) {
 }
 
 // configured returns the origin of the flags that is found, nil if it is none.
-func (b *Balancer) findConfigured(f report.Found) *origin {
+func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 	u, err := url.Parse(f.URL)
 	if err != nil {
 		return nil
@@ -117,7 +117,7 @@ func (b *Balancer) findConfigured(f report.Found) *origin {
 
 // discovered returns the site of what is found: the one there is, if it is as it was,
 // else a new one, whose origin keeps what is known of it.
-func (b *Balancer) upsertDiscovered(f report.Found) *originConfig {
+func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 	s, err := discoveredConfig(f)
 	if err != nil {
 		if !b.invalid[f.URL] && len(b.invalid) < maxInvalidURLs {
@@ -157,7 +157,7 @@ const maxWeight = 1000
 
 // foundSite makes a site of what is found. Its host is an address: names are looked up
 // where they are configured.
-func discoveredConfig(f report.Found) (*originConfig, error) {
+func discoveredConfig(f report.DiscoveredOrigin) (*originConfig, error) {
 	s, problems := parseConfig(f.URL)
 	if len(problems) > 0 {
 		return nil, problems[0]
@@ -241,14 +241,14 @@ const discoveryGrace = 15 * time.Second
 // Expect says that origins are discovered (Discover), and is to be called before Run. While there
 // is none, and for paths without one in the first 15 seconds, viewers are told to try again: an
 // edge that has just started knows less than those beside it.
-func (b *Balancer) Expect() {
+func (b *Balancer) ExpectDiscovery() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.discoveryDeadline = time.Now().Add(discoveryGrace)
 }
 
 // Waits reports whether origins are expected, and viewers have nothing until one is known.
-func (b *Balancer) Waits() bool {
+func (b *Balancer) IsAwaitingDiscovery() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return !b.discoveryDeadline.IsZero() && len(b.table.sites) == 0 && !b.opts.Optional

@@ -21,11 +21,11 @@ import (
 )
 
 // rtspAt is what is found of an RTSP origin.
-func rtspAt(addr string) report.Found {
-	return report.Found{Node: "agent " + addr, URL: "rtsp://" + addr, Weight: 1}
+func rtspAt(addr string) report.DiscoveredOrigin {
+	return report.DiscoveredOrigin{Node: "agent " + addr, URL: "rtsp://" + addr, Weight: 1}
 }
 
-func reporting(f report.Found, sessions int, load float64) report.Found {
+func reporting(f report.DiscoveredOrigin, sessions int, load float64) report.DiscoveredOrigin {
 	f.Report = &report.Report{Sessions: sessions, Load: load, Well: 1}
 	return f
 }
@@ -44,7 +44,7 @@ func TestDiscoveredJoinStatic(t *testing.T) {
 	static, _ := proxytest.Listen(t, "127.0.0.1")
 	found, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin=rtsp://"+static)
-	b.Discover([]report.Found{rtspAt(found), rtspAt(static)})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(found), rtspAt(static)})
 	if all := status(b); len(all) != 2 || all[0].Agent != "agent "+static || all[0].Discovered || !all[1].Discovered || all[1].Word != "ready" {
 		t.Fatalf("origins = %+v", all)
 	}
@@ -70,7 +70,7 @@ func TestDiscoveredAlone(t *testing.T) {
 	}
 	onlyVOD := rtspAt(vod)
 	onlyVOD.Paths = []string{"/vod/"}
-	b.Discover([]report.Found{rtspAt(live), onlyVOD, {Node: "mad", URL: "rtsp://name:554"}, {Node: "mad", URL: "ftp://10.0.0.1"}, {Node: "mad", URL: "::"}})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(live), onlyVOD, {Node: "mad", URL: "rtsp://name:554"}, {Node: "mad", URL: "ftp://10.0.0.1"}, {Node: "mad", URL: "::"}})
 	if err := b.Usable(); err != nil {
 		t.Error(err)
 	}
@@ -82,7 +82,7 @@ func TestDiscoveredAlone(t *testing.T) {
 	}
 	f("/cam", live)
 	f("/vod/a", vod)
-	b.Discover([]report.Found{rtspAt(live)})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(live)})
 	f("/vod/a", live)
 	b.Discover(nil)
 	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
@@ -91,17 +91,17 @@ func TestDiscoveredAlone(t *testing.T) {
 
 // An HTTP origin that drains serves on while there is no other: its viewers' requests look like new ones.
 func TestDrainOfOnlyHTTPOrigin(t *testing.T) {
-	f := func(others []report.Found, want string) {
+	f := func(others []report.DiscoveredOrigin, want string) {
 		t.Helper()
 		b := balancer(t)
-		b.Discover(append(others, report.Found{Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true}))
+		b.Discover(append(others, report.DiscoveredOrigin{Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true}))
 		all, err := b.candidates(originQuery{http: true, path: "/live/index.m3u8"})
 		if err != nil || all[0].name != want {
 			t.Errorf("%v, %v, want %s first", all, err, want)
 		}
 	}
 	f(nil, "192.0.2.1:80")
-	f([]report.Found{{Node: "b", URL: "http://192.0.2.2:80", Weight: 1}}, "192.0.2.2:80")
+	f([]report.DiscoveredOrigin{{Node: "b", URL: "http://192.0.2.2:80", Weight: 1}}, "192.0.2.2:80")
 }
 
 func TestDrainIsHonored(t *testing.T) {
@@ -110,11 +110,11 @@ func TestDrainIsHonored(t *testing.T) {
 	for _, b := range []*Balancer{balancer(t), balancer(t, "-origin=rtsp://"+a, "-origin=rtsp://"+z)} {
 		draining := rtspAt(a)
 		draining.Draining = true
-		b.Discover([]report.Found{draining, rtspAt(z)})
+		b.Discover([]report.DiscoveredOrigin{draining, rtspAt(z)})
 		if got := dialCounts(t, b, 20); got[z] != 20 {
 			t.Errorf("chosen: %v", got)
 		}
-		b.Discover([]report.Found{draining})
+		b.Discover([]report.DiscoveredOrigin{draining})
 		if len(status(b)) == 1 { // the other one has no agent, and is not configured
 			_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
 			wantRefusal(t, err, proxy.OriginDown, retryAfter)
@@ -122,7 +122,7 @@ func TestDrainIsHonored(t *testing.T) {
 				t.Errorf("Usable = %v", err)
 			}
 		}
-		b.Discover([]report.Found{rtspAt(a), rtspAt(z)})
+		b.Discover([]report.DiscoveredOrigin{rtspAt(a), rtspAt(z)})
 		if h := b.all()[0].health; h.Recovered.IsZero() {
 			t.Error("an origin that is back in rotation gets all of its share at once")
 		}
@@ -135,11 +135,11 @@ func TestUnhealthyIsLastResort(t *testing.T) {
 	b := balancer(t)
 	unwell := rtspAt(a)
 	unwell.Unwell = true
-	b.Discover([]report.Found{unwell, rtspAt(z)})
+	b.Discover([]report.DiscoveredOrigin{unwell, rtspAt(z)})
 	if got := dialCounts(t, b, 10); got[z] != 10 {
 		t.Errorf("chosen: %v", got)
 	}
-	b.Discover([]report.Found{unwell})
+	b.Discover([]report.DiscoveredOrigin{unwell})
 	if got := dialCounts(t, b, 1); got[a] != 1 {
 		t.Errorf("chosen: %v", got)
 	}
@@ -152,13 +152,13 @@ func TestSilentAndBusyComeLast(t *testing.T) {
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	silent := rtspAt(a)
 	silent.Silent = true
-	for _, last := range []report.Found{silent, reporting(rtspAt(a), 0, 0.97)} {
+	for _, last := range []report.DiscoveredOrigin{silent, reporting(rtspAt(a), 0, 0.97)} {
 		b := balancer(t)
-		b.Discover([]report.Found{last, reporting(rtspAt(z), 300, 0.5)})
+		b.Discover([]report.DiscoveredOrigin{last, reporting(rtspAt(z), 300, 0.5)})
 		if got := dialCounts(t, b, 10); got[z] != 10 {
 			t.Errorf("chosen: %v", got)
 		}
-		b.Discover([]report.Found{last})
+		b.Discover([]report.DiscoveredOrigin{last})
 		if got := dialCounts(t, b, 2); got[a] != 2 {
 			t.Errorf("alone it is chosen: %v", got)
 		}
@@ -170,11 +170,11 @@ func TestReportedLoad(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin.balance=leastconn")
-	b.Discover([]report.Found{reporting(rtspAt(a), 100, 0), reporting(rtspAt(z), 110, 0)})
+	b.Discover([]report.DiscoveredOrigin{reporting(rtspAt(a), 100, 0), reporting(rtspAt(z), 110, 0)})
 	if got := dialCounts(t, b, 20); got[a] < 14 || got[a] > 16 {
 		t.Errorf("100 and 110 sessions, and 20 more went to %v, want 15 to the first", got)
 	}
-	b.Discover([]report.Found{reporting(rtspAt(a), 300, 0), reporting(rtspAt(z), 110, 0)})
+	b.Discover([]report.DiscoveredOrigin{reporting(rtspAt(a), 300, 0), reporting(rtspAt(z), 110, 0)})
 	if got := dialCounts(t, b, 10); got[z] != 10 {
 		t.Errorf("chosen: %v", got)
 	}
@@ -187,7 +187,7 @@ func TestStaleReportIsUnknown(t *testing.T) {
 	b := balancer(t, "-origin.balance=leastconn")
 	heavy := rtspAt(z)
 	heavy.Weight = 2
-	b.Discover([]report.Found{rtspAt(a), reporting(heavy, 200, 0)})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(a), reporting(heavy, 200, 0)})
 	got := dialCounts(t, b, 30)
 	if got[a] == 0 || got[a] > 20 {
 		t.Errorf("of two, one unheard and one with 200 sessions and twice the weight, 30 more went to %v", got)
@@ -199,7 +199,7 @@ func TestCapacity(t *testing.T) {
 	b := balancer(t)
 	full := reporting(rtspAt(a), 8, 0)
 	full.Capacity = 10
-	b.Discover([]report.Found{full})
+	b.Discover([]report.DiscoveredOrigin{full})
 	if got := dialCounts(t, b, 2); got[a] != 2 {
 		t.Errorf("chosen: %v", got)
 	}
@@ -244,7 +244,7 @@ func TestDiscoveredGoesAway(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()
-	b.Discover([]report.Found{rtspAt(a)})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(a)})
 	proxytest.WaitFor(t, "probes", func() bool { all := status(b); return len(all) == 1 && all[0].Probes > 2 })
 	l := dial(t, b, proxy.Want{Path: "/cam"})
 	b.Discover(nil)
@@ -266,7 +266,7 @@ func TestDiscoveredAreProbed(t *testing.T) {
 	b := balancer(t, "-origin.timeout=1s")
 	b.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("nobody is there") }
 	proxytest.Background(t, b.Run)
-	var found []report.Found
+	var found []report.DiscoveredOrigin
 	for port := range 300 {
 		found = append(found, rtspAt(fmt.Sprint("127.0.0.1:", 1+port)))
 		b.Discover(found)
@@ -280,11 +280,11 @@ func TestDiscoveredAreProbed(t *testing.T) {
 func TestDiscoveredChanges(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t)
-	b.Discover([]report.Found{rtspAt(a)})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(a)})
 	dialCounts(t, b, 3)
 	other := rtspAt(a)
 	other.Weight, other.Paths = 7, []string{"/vod"}
-	b.Discover([]report.Found{other})
+	b.Discover([]report.DiscoveredOrigin{other})
 	if all := status(b); len(all) != 1 || all[0].Weight != 7 || all[0].Sessions != 3 || all[0].Pools[0] != "/vod" {
 		t.Errorf("origins = %+v", all)
 	}
@@ -317,11 +317,11 @@ func TestDiscoverWhileAsking(t *testing.T) {
 		})
 	}
 	for i := range 200 {
-		found := []report.Found{reporting(rtspAt(a), i, float64(i%10)/10)}
+		found := []report.DiscoveredOrigin{reporting(rtspAt(a), i, float64(i%10)/10)}
 		found[0].Weight = 1 + i%2
 		found[0].Draining = i%5 == 0
 		if i%3 == 0 {
-			found = append(found, report.Found{Node: "web", URL: web.URL, Weight: 1})
+			found = append(found, report.DiscoveredOrigin{Node: "web", URL: web.URL, Weight: 1})
 		}
 		b.Discover(found)
 	}
@@ -343,7 +343,7 @@ func BenchmarkCandidates(b *testing.B) {
 		})
 	}
 	var args []string
-	var found []report.Found
+	var found []report.DiscoveredOrigin
 	for i := range 20 {
 		addr := "10.0.0." + string(rune('0'+i/10)) + ":55" + string(rune('0'+i%10)) + "0"
 		args = append(args, "-origin=rtsp://"+addr)
@@ -362,11 +362,11 @@ func TestAgentLeaves(t *testing.T) {
 	gone := rtspAt(a)
 	gone.Gone = true
 	b := balancer(t)
-	b.Discover([]report.Found{gone})
+	b.Discover([]report.DiscoveredOrigin{gone})
 	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
 	wantRefusal(t, err, proxy.OriginDown, retryAfter)
 	b = balancer(t, "-origin=rtsp://"+a)
-	b.Discover([]report.Found{gone})
+	b.Discover([]report.DiscoveredOrigin{gone})
 	dialCounts(t, b, 1)
 }
 
@@ -377,7 +377,7 @@ func TestLiveAgentWins(t *testing.T) {
 	gone, here := rtspAt(a), rtspAt(a)
 	gone.Node, gone.Gone = "a", true
 	here.Node = "b"
-	b.Discover([]report.Found{gone, here})
+	b.Discover([]report.DiscoveredOrigin{gone, here})
 	dialCounts(t, b, 1)
 	if all := status(b); len(all) != 1 || all[0].Agent != "b" {
 		t.Errorf("origins = %+v", all)
@@ -399,7 +399,7 @@ func TestOthers(t *testing.T) {
 	f(one, "edge b", false)
 	f(two, a, true)
 	f(two, "edge b", true)
-	for range health.StrikesOut {
+	for range health.MaxFailures {
 		two.recordFailure(two.all()[1], errors.New("reset"))
 	}
 	if s := status(two)[1].State; s != health.Ejected {
@@ -430,7 +430,7 @@ func TestGone(t *testing.T) {
 	f("back", false)
 	silent := rtspAt(a)
 	silent.Silent = true
-	b.Discover([]report.Found{silent})
+	b.Discover([]report.DiscoveredOrigin{silent})
 	f("its agent is not heard of", true)
 }
 
@@ -440,7 +440,7 @@ func TestHandover(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin.handover=10s")
-	b.Discover([]report.Found{rtspAt(a)})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(a)})
 	var links []*proxy.Link
 	for range 40 {
 		links = append(links, dial(t, b, proxy.Want{Path: "/cam"}))
@@ -458,15 +458,15 @@ func TestHandover(t *testing.T) {
 	}
 	draining := rtspAt(a)
 	draining.Draining = true
-	b.Discover([]report.Found{draining})
+	b.Discover([]report.DiscoveredOrigin{draining})
 	now := time.Now()
 	b.handOver(now.Add(time.Minute))
 	if n := told(); n != 0 {
 		t.Errorf("%d were told to leave, and there is nowhere to go", n)
 	}
-	b.Discover([]report.Found{rtspAt(a), rtspAt(z)})
+	b.Discover([]report.DiscoveredOrigin{rtspAt(a), rtspAt(z)})
 	b.handOver(now.Add(time.Minute))
-	b.Discover([]report.Found{draining, rtspAt(z)})
+	b.Discover([]report.DiscoveredOrigin{draining, rtspAt(z)})
 	b.handOver(now)
 	b.handOver(now.Add(5 * time.Second))
 	if n := told(); n < 5 || n > 35 {
@@ -489,10 +489,10 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 			wantRefusal(t, err, want, retry)
 		}
 		refuses("/cam", proxy.NoOrigin, 0)
-		b.Expect()
+		b.ExpectDiscovery()
 		<-time.After(time.Hour) // as long as there is none at all
 		refuses("/cam", proxy.OriginDown, time.Second)
-		if !b.Waits() {
+		if !b.IsAwaitingDiscovery() {
 			t.Error("load balancers are told to send viewers here")
 		}
 		if b.Ready() == nil || b.Usable() == nil {
@@ -502,15 +502,15 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		if err := errors.Join(b.Ready(), b.Usable()); err != nil {
 			t.Errorf("a node that has films is not ready: %v", err)
 		}
-		if b.Waits() {
+		if b.IsAwaitingDiscovery() {
 			t.Error("viewers of films are sent away")
 		}
-		b.Expect()
+		b.ExpectDiscovery()
 		found := rtspAt("127.0.0.1:1")
 		found.Paths = []string{"/vod/"}
-		b.Discover([]report.Found{found})
+		b.Discover([]report.DiscoveredOrigin{found})
 		refuses("/cam", proxy.OriginDown, time.Second)
-		if b.Waits() {
+		if b.IsAwaitingDiscovery() {
 			t.Error("load balancers are told to keep viewers away")
 		}
 		<-time.After(discoveryGrace)

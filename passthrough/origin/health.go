@@ -58,7 +58,7 @@ func (b *Balancer) recordFailure(o *origin, err error) {
 
 // worked takes note that an origin did what was asked of it.
 func (b *Balancer) recordSuccess(o *origin) {
-	b.updateState(o, nil, func(time.Time) { o.health.Worked() })
+	b.updateState(o, nil, func(time.Time) { o.health.Succeeded() })
 }
 
 // probed takes note of a probe, and of whether it could dial.

@@ -235,7 +235,7 @@ func TestHangingRequestsDoNotPreventEjection(t *testing.T) {
 		b.recordSuccess(o)
 		o.sessions = 300
 		o.awaitingHeader.Store(hanging)
-		for range health.StrikesOut {
+		for range health.MaxFailures {
 			b.recordFailure(o, errStalled)
 		}
 		if s := status(b)[0].State; s != want {

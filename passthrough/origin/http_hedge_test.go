@@ -53,7 +53,7 @@ func TestHungOriginIsHedged(t *testing.T) {
 					t.Errorf("%s: took %v, want %v", name, d, want)
 				}
 			}
-			if d := latency(t, b, "GET", dir+name); silent > want && want < health.StrikeAge && d != 0 {
+			if d := latency(t, b, "GET", dir+name); silent > want && want < health.FailureWindow && d != 0 {
 				t.Errorf("%s: the fourth took %v", name, d)
 			}
 			closeIdle(b)
@@ -80,7 +80,7 @@ func TestHungFileOriginIsHedged(t *testing.T) {
 				t.Errorf("took %v", d)
 			}
 		}
-		if late == 0 || late > 2*health.StrikesOut {
+		if late == 0 || late > 2*health.MaxFailures {
 			t.Errorf("%d of 100 were late", late)
 		}
 		closeIdle(b)
@@ -237,7 +237,7 @@ func TestHedge(t *testing.T) {
 func TestHedgeWithTheEjected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
-		for range health.StrikesOut {
+		for range health.MaxFailures {
 			b.recordFailure(b.all()[1], errServerFailure)
 		}
 		if d := latency(t, b, "GET", dir+"/7.ts"); d != minHedgeDelay {

@@ -79,9 +79,9 @@ func TestPathTablesAreBounded(t *testing.T) {
 
 func TestInvalidDiscoveriesAreBounded(t *testing.T) {
 	b := balancer(t)
-	var found []report.Found
+	var found []report.DiscoveredOrigin
 	for i := range maxInvalidURLs + 1 {
-		found = append(found, report.Found{URL: fmt.Sprintf("rtsp://name%d", i)})
+		found = append(found, report.DiscoveredOrigin{URL: fmt.Sprintf("rtsp://name%d", i)})
 	}
 	if b.Discover(found); len(b.invalid) != maxInvalidURLs {
 		t.Errorf("%d URLs are remembered, want %d", len(b.invalid), maxInvalidURLs)

@@ -47,14 +47,14 @@ type Options struct {
 	// handed over to others. 0 leaves them where they are.
 	Handover time.Duration // default 10s
 	// Failover says for what an origin that dies is replaced under its viewers.
-	Failover failover.For // default live,vod,http
+	Failover failover.Kinds // default live,vod,http
 	// Host is which Host HTTP origins are asked for: origin, or preserve for
 	// what the viewer asked for.
 	Host string // default origin
 }
 
 // Shortest is the least time between two probes or look-ups that is no mistake.
-const Shortest = 10 * time.Millisecond
+const MinInterval = 10 * time.Millisecond
 
 // Flags declares the flags of the way to the origins.
 func Flags(fs *flag.FlagSet) *Options {
@@ -94,13 +94,13 @@ func (o Options) validateScalars() error {
 		}
 	}
 	must(slices.Contains(strategies, o.Balance), "origin.balance", o.Balance, "one of "+strings.Join(strategies, ", "))
-	must(o.Check == 0 || o.Check >= Shortest, "origin.check", o.Check, "0 or at least 10ms")
+	must(o.Check == 0 || o.Check >= MinInterval, "origin.check", o.Check, "0 or at least 10ms")
 	must(o.Rise >= 1, "origin.rise", o.Rise, "at least 1")
 	must(o.Fall >= 1, "origin.fall", o.Fall, "at least 1")
 	must(o.Timeout > 0, "origin.timeout", o.Timeout, "more than 0")
 	must(o.SlowStart >= 0, "origin.slow-start", o.SlowStart, "0 or more")
 	must(o.Handover >= 0, "origin.handover", o.Handover, "0 or more")
-	must(o.Resolve == 0 || o.Resolve >= Shortest, "origin.resolve", o.Resolve, "0 or at least 10ms")
+	must(o.Resolve == 0 || o.Resolve >= MinInterval, "origin.resolve", o.Resolve, "0 or at least 10ms")
 	must(o.Host == "origin" || o.Host == "preserve", "origin.host", o.Host, "origin or preserve")
 	return errors.Join(errs...)
 }

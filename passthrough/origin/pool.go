@@ -135,7 +135,7 @@ func (p *pool) classify(some []*origin, q originQuery, now time.Time, slowStart 
 			set.full = set.full || o.isUsable()
 			set.anyFull = true
 		case o.isUsable():
-			set.add(o, float64(o.weight)*o.health.Share(now, slowStart), load)
+			set.add(o, float64(o.weight)*o.health.WeightFactor(now, slowStart), load)
 		case o.health.Down || o.agent.unhealthy:
 			set.down = append(set.down, o)
 		default:

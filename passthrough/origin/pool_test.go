@@ -123,7 +123,7 @@ func TestLastResort(t *testing.T) {
 // What is ejected stands behind what is usable: it does accept connections.
 func TestEjectedComesLast(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
-	for range health.StrikesOut {
+	for range health.MaxFailures {
 		b.recordFailure(b.all()[0], errors.New("reset"))
 	}
 	for range 20 {

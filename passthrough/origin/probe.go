@@ -55,7 +55,7 @@ func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{
 	for {
 		began := time.Now()
 		b.probe(ctx, o)
-		if !o.waitForProbe(ctx, b.probeInterval(o)) || !health.SleepUntil(ctx, began.Add(min(health.Quickest, b.opts.Check))) {
+		if !o.waitForProbe(ctx, b.probeInterval(o)) || !health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, b.opts.Check))) {
 			return
 		}
 	}
@@ -79,7 +79,7 @@ func (o *origin) waitForProbe(ctx context.Context, d time.Duration) bool {
 func (b *Balancer) probeInterval(o *origin) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return o.health.Pause(b.opts.Check)
+	return o.health.NextInterval(b.opts.Check)
 }
 
 // probe asks the origin once how it is.
@@ -94,7 +94,7 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 	}
 	o.checker.SignIn, o.checker.SignInStatus = b.isLoginCheckDue(o), 0
 	err := b.runProbe(dctx, o, health.Target{URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial})
-	if ctx.Err() != nil || health.OwnFault(err) {
+	if ctx.Err() != nil || health.IsLocalError(err) {
 		return // which says nothing of the origin
 	}
 	if errors.Is(err, context.DeadlineExceeded) {

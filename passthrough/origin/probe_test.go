@@ -129,8 +129,8 @@ func TestQuickCheckIsNeverSlower(t *testing.T) {
 		n.gaps("a:80")
 		time.Sleep(2 * time.Second)
 		for _, g := range n.gaps("a:80") {
-			if g < health.Quickest || g > health.Quickest*11/10 {
-				t.Errorf("%v between two probes, want %v", g, health.Quickest)
+			if g < health.MinProbeInterval || g > health.MinProbeInterval*11/10 {
+				t.Errorf("%v between two probes, want %v", g, health.MinProbeInterval)
 			}
 		}
 	}, "-origin", "http://a", "-origin.check", "500ms")
@@ -185,7 +185,7 @@ func TestProbesAreBounded(t *testing.T) {
 
 func TestEjectionEnds(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
-		for range health.StrikesOut {
+		for range health.MaxFailures {
 			b.recordFailure(b.all()[0], errors.New("reset"))
 		}
 		f := func(want string) {
@@ -200,7 +200,7 @@ func TestEjectionEnds(t *testing.T) {
 		f("ejected")
 		time.Sleep(200 * time.Millisecond)
 		f("up")
-		if got := b.all()[0].health.Share(time.Now(), 30*time.Second); got > 0.2 {
+		if got := b.all()[0].health.WeightFactor(time.Now(), 30*time.Second); got > 0.2 {
 			t.Errorf("it has %.2f of its weight at once", got)
 		}
 	}, "-origin", "http://a", "-origin", "http://b")

@@ -81,7 +81,7 @@ func (p *pool) sampleByWeight(now time.Time, slowStart time.Duration) []*origin 
 	sum := p.index.cumWeights[len(p.index.cumWeights)-1]
 	for range 4 * sampleSize { // where a few have most of the weight, all are looked at soon
 		o := p.origins[sort.SearchFloat64s(p.index.cumWeights, rand.Float64()*sum)]
-		if !slices.Contains(drawn, o) && rand.Float64() < o.health.Share(now, slowStart) {
+		if !slices.Contains(drawn, o) && rand.Float64() < o.health.WeightFactor(now, slowStart) {
 			drawn = append(drawn, o)
 		}
 		if len(drawn) == sampleSize {

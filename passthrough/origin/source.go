@@ -155,7 +155,7 @@ func (b *Balancer) passiveLink(o *origin, path string) *proxy.Link {
 }
 
 // OnlySplit returns the paths of sources that no relay can serve.
-func (o Options) OnlySplit() (paths []string) {
+func (o Options) NonRelayableSources() (paths []string) {
 	configs, _ := o.sources() // mistakes are for Validate
 	for _, s := range configs {
 		if s != nil && !s.isRTSP() {

@@ -46,7 +46,7 @@ func TestPassiveSource(t *testing.T) {
 
 func TestOnlySplit(t *testing.T) {
 	o := parse(t, "-splitter.source", "/cam=rtsp://cam", "-splitter.source", "/tv=udp://@239.1.1.1:5004", "-splitter.source", "/web=http://tv/one.ts")
-	if got := o.OnlySplit(); !slices.Equal(got, []string{"/tv", "/web"}) {
+	if got := o.NonRelayableSources(); !slices.Equal(got, []string{"/tv", "/web"}) {
 		t.Errorf("OnlySplit = %q", got)
 	}
 }

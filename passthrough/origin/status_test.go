@@ -24,7 +24,7 @@ func TestFailIsRemembered(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	b := balancerWithLog(t, zap.New(core), "-splitter.source", "/cam=rtsp://admin:s3%2Fcr@"+addr+"/user=a_password=s3cr?key=s3cr")
 	l := dial(t, b, proxy.Want{Path: "/cam"})
-	for range 2 * health.StrikesOut {
+	for range 2 * health.MaxFailures {
 		l.Fail(fmt.Errorf("describe %s as admin:s3/cr: 401", l.URL))
 	}
 	l.Fail(context.Canceled) // a viewer who left
@@ -37,8 +37,8 @@ func TestFailIsRemembered(t *testing.T) {
 			t.Errorf("logged: %s", text)
 		}
 	}
-	if got := logs.FilterMessage("origin failed").FilterLevelExact(zap.DebugLevel).Len(); got != 2*health.StrikesOut {
-		t.Errorf("%d lines about the link, want %d at debug", got, 2*health.StrikesOut)
+	if got := logs.FilterMessage("origin failed").FilterLevelExact(zap.DebugLevel).Len(); got != 2*health.MaxFailures {
+		t.Errorf("%d lines about the link, want %d at debug", got, 2*health.MaxFailures)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestHalfOfAPoolStays(t *testing.T) {
 		b := balancer(t, args...)
 		got := 0
 		for _, o := range b.all() {
-			for range health.StrikesOut {
+			for range health.MaxFailures {
 				b.recordFailure(o, errors.New("reset"))
 			}
 			if o.health.State() == health.Ejected {
@@ -101,7 +101,7 @@ func TestHalfOfAPoolStays(t *testing.T) {
 func TestSuccessResetsFailures(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
 	a := b.all()[0]
-	for range 2 * health.StrikesOut {
+	for range 2 * health.MaxFailures {
 		b.recordFailure(a, errors.New("answer 502"))
 		b.recordFailure(a, fmt.Errorf("get: %w", context.Canceled))
 		b.recordFailure(a, fmt.Errorf("get: %w", &dialError{"a:80", errors.New("no route")}))
@@ -180,7 +180,7 @@ func TestMetrics(t *testing.T) {
 	b.recordDial(all[1], nil, true)
 	all[1].acquire()
 	b.recordProbe(all[0], errors.New("no route"), true, 0)
-	for range health.StrikesOut {
+	for range health.MaxFailures {
 		b.recordFailure(all[1], errors.New("reset"))
 	}
 	families, err := reg.Gather()

@@ -59,7 +59,7 @@ type Options struct {
 	// who have gone silently, and their places at the origin.
 	Lag time.Duration // default 30s
 	// Failover says which sessions go on with another origin when theirs dies.
-	Failover failover.For // default live,vod,http
+	Failover failover.Kinds // default live,vod,http
 	// Strict has them go on only where the description says the same of the pictures, too.
 	Strict bool
 }
@@ -75,7 +75,7 @@ func Flags(fs *flag.FlagSet) proxy.Build {
 		if env.Dry {
 			return nil, o.Validate()
 		}
-		o.Failover, o.Strict = failover.Of(fs) // an origin's flags, which others heed, too
+		o.Failover, o.Strict = failover.FromFlags(fs) // an origin's flags, which others heed, too
 		return New(*o, env)
 	}
 }

@@ -80,7 +80,7 @@ func Parse(b []byte) (r Report, err error) {
 }
 
 // A Found is an origin that was discovered: a service of an origin that has an agent.
-type Found struct {
+type DiscoveredOrigin struct {
 	Node     string   // the agent's name
 	URL      string   // rtsp://10.0.0.1:554
 	Paths    []string // prefixes that it serves; none for all

@@ -86,7 +86,7 @@ func (c *Config) validate() error {
 	if len(c.ladder()) == 0 {
 		errs = append(errs, errors.New("-mode is empty: nobody would be answered"))
 	}
-	if paths := c.Origins.OnlySplit(); len(paths) > 0 && !slices.Contains(c.ladder(), "splitter") {
+	if paths := c.Origins.NonRelayableSources(); len(paths) > 0 && !slices.Contains(c.ladder(), "splitter") {
 		errs = append(errs, fmt.Errorf("-splitter.source %s: is no RTSP server, and needs splitter in -mode", paths[0]))
 	}
 	errs = append(errs, c.ValidateLog())

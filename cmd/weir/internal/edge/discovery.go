@@ -18,11 +18,11 @@ type discovery struct {
 	to      *passthrough.Balancer
 	news    chan struct{} // of one
 
-	before []passthrough.Found // what the process before this one had found
-	hoping time.Time           // until then gossip may not have told of those
+	before []passthrough.DiscoveredOrigin // what the process before this one had found
+	hoping time.Time                      // until then gossip may not have told of those
 
 	mu   sync.Mutex
-	last []passthrough.Found
+	last []passthrough.DiscoveredOrigin
 }
 
 // hopeFor is how long gossip may take to tell a process of what the one before knew.
@@ -40,7 +40,7 @@ func (d *discovery) inherit(estate *inherit.Estate) error {
 }
 
 // known is what was found last.
-func (d *discovery) known() []passthrough.Found {
+func (d *discovery) known() []passthrough.DiscoveredOrigin {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.last
@@ -101,7 +101,7 @@ func (d *discovery) look() {
 
 // findings are the services of origins that have an agent. One that is gone without a
 // word need not mean anything, but what an operator has said of the origin counts on.
-func findings(nodes []cluster.Node, reports map[string]*passthrough.Report) (all []passthrough.Found) {
+func findings(nodes []cluster.Node, reports map[string]*passthrough.Report) (all []passthrough.DiscoveredOrigin) {
 	for _, n := range nodes {
 		if n.Role != cluster.Origin {
 			continue
@@ -109,7 +109,7 @@ func findings(nodes []cluster.Node, reports map[string]*passthrough.Report) (all
 		r := reports[n.Name]
 		for i, s := range n.Services {
 			addr, _ := n.Addr(s.Proto)
-			f := passthrough.Found{Node: n.Name, URL: s.Proto + "://" + addr, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity, Gone: n.Bye}
+			f := passthrough.DiscoveredOrigin{Node: n.Name, URL: s.Proto + "://" + addr, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity, Gone: n.Bye}
 			f.Draining = n.State == cluster.Draining || r != nil && r.Draining
 			if f.Silent = n.State == cluster.Left && !n.Bye; !f.Silent && r != nil {
 				f.Report, f.Unwell = r, r.Well&(1<<i) == 0

@@ -84,7 +84,7 @@ func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	}
 	env.Upstream = titles
 	if n.Peers != nil {
-		balancer.Expect()
+		balancer.ExpectDiscovery()
 		n.shared = n.Peers.Upstream(titles)
 		n.found = newDiscovery(n.Peers, balancer)
 		n.Parts = append(n.Parts, admin.Named{Name: "discovery", Part: n.found})
@@ -100,7 +100,7 @@ func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		udp.WarnIfBuffersCapped(log)
 	}
 	titles.ReadThrough(handler)
-	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: keeper, Peer: n.peer(), Estate: c.estate, Waits: func() bool { return balancer.Waits() || gate.Drains() }, Metrics: reg, Log: log})
+	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: keeper, Peer: n.peer(), Estate: c.estate, Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.Drains() }, Metrics: reg, Log: log})
 	if err != nil {
 		return nil, err
 	}

@@ -36,9 +36,9 @@ type succession struct {
 
 // A legacy is what the new process is told.
 type legacy struct {
-	Found   []passthrough.Found // origins of which agents tell: it need not wait for gossip
-	Streams *loan               // nil: none are lent
-	Orders  admission.Orders    // of the operators
+	Found   []passthrough.DiscoveredOrigin // origins of which agents tell: it need not wait for gossip
+	Streams *loan                          // nil: none are lent
+	Orders  admission.Orders               // of the operators
 }
 
 var (

@@ -1,0 +1,6 @@
+package passthrough
+
+// Found is the former name of DiscoveredOrigin.
+//
+// Deprecated: Use [DiscoveredOrigin].
+type Found = DiscoveredOrigin
