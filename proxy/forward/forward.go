@@ -105,7 +105,10 @@ func (nobody) Failed()  {}
 // upgraded connection included, and of errors. An answer that breaks off ends in a panic with
 // http.ErrAbortHandler, which the viewer sees as an error.
 func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t Tally) {
+	rc := http.NewResponseController(w)
+	a := &answer{ResponseWriter: w, rc: rc, lag: h.lag, tally: t, log: h.log, multiplexed: req.ProtoMajor > 1}
 	if Looped(req.Header, h.id) {
+		a.arm()
 		// Not 502 or 503: an edge that gets those asks the next origin, which
 		// would send the request round once more.
 		t.Failed()
@@ -114,10 +117,9 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t Tally) {
 	}
 	out := Request(req, h.id)
 	if answerHere(w, out) {
+		a.arm() // net/http sends the response when the handler returns
 		return
 	}
-	rc := http.NewResponseController(w)
-	a := &answer{ResponseWriter: w, rc: rc, lag: h.lag, tally: t, multiplexed: req.ProtoMajor > 1}
 	if req.ContentLength != 0 {
 		// The origin may answer while it reads. HTTP/2 has no need of this.
 		_ = rc.EnableFullDuplex()
@@ -129,9 +131,10 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t Tally) {
 		out = out.WithContext(Patient(out.Context(), h.wait))
 	}
 	h.proxy.ServeHTTP(a, underServer(out))
-	if !a.multiplexed { // net/http's last bytes may come long after the origin's
-		a.arm()
+	if a.panicked != nil {
+		panic(http.ErrAbortHandler)
 	}
+	a.arm() // for the last chunk and the trailers, which net/http sends when the handler returns
 }
 
 // underServer makes ReverseProxy cut a broken answer, which it does below an

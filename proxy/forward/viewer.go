@@ -6,6 +6,10 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
 )
 
 // An answer is what ReverseProxy writes to. Each write has a deadline of its own
@@ -15,8 +19,10 @@ type answer struct {
 	rc          *http.ResponseController
 	lag         time.Duration
 	tally       Tally
-	multiplexed bool // HTTP/2: a deadline ends the stream even between writes
-	begun       bool // the final header is there
+	log         *zap.Logger
+	panicked    error // of a flush; later writes fail with it
+	multiplexed bool  // HTTP/2: a deadline ends the stream even between writes
+	begun       bool  // the final header is there
 }
 
 // Unwrap is for http.ResponseController.
@@ -44,6 +50,9 @@ func (a *answer) WriteHeader(code int) {
 
 // Write implements io.Writer.
 func (a *answer) Write(b []byte) (int, error) {
+	if a.panicked != nil {
+		return 0, a.panicked
+	}
 	a.arm()
 	defer a.disarm()
 	n, err := a.ResponseWriter.Write(b)
@@ -57,7 +66,9 @@ func (a *answer) Write(b []byte) (int, error) {
 }
 
 // FlushError implements what http.ResponseController looks for.
-func (a *answer) FlushError() error {
+func (a *answer) FlushError() (err error) {
+	// ReverseProxy also flushes from a timer, where net/http does not recover.
+	defer proxy.Recover(a.log, proxy.ScopeHTTP, func(e error) { a.panicked, err = e, e })
 	a.arm()
 	defer a.disarm()
 	return a.rc.Flush()
@@ -79,10 +90,11 @@ func (a *answer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	_ = c.SetWriteDeadline(time.Now().Add(a.lag)) // for the 101 response; Hijack has cleared the deadlines
 	// Only what is there already: at the end of what the viewer says, net/http's
 	// reader would cancel the request, and with it the other half.
 	early := io.LimitReader(buf.Reader, int64(buf.Reader.Buffered()))
-	return &tunnel{Conn: c, r: io.MultiReader(early, c), lag: a.lag, tally: a.tally}, buf, nil
+	return &tunnel{Conn: c, r: io.MultiReader(early, c), lag: a.lag, tally: a.tally, log: a.log}, buf, nil
 }
 
 // A tunnel is a viewer's connection after an upgrade. It may be silent for ever,
@@ -92,15 +104,18 @@ type tunnel struct {
 	r     io.Reader // has what the viewer sent too early
 	lag   time.Duration
 	tally Tally
+	log   *zap.Logger
 }
 
 func (t *tunnel) Read(b []byte) (int, error) { return t.r.Read(b) }
 
-func (t *tunnel) Write(b []byte) (int, error) {
+// Write runs on a goroutine of ReverseProxy, where net/http does not recover.
+func (t *tunnel) Write(b []byte) (n int, err error) {
+	defer proxy.Recover(t.log, proxy.ScopeHTTP, func(e error) { err = e })
 	if err := t.SetWriteDeadline(time.Now().Add(t.lag)); err != nil {
 		return 0, err
 	}
-	n, err := t.Conn.Write(b)
+	n, err = t.Conn.Write(b)
 	if n > 0 {
 		t.tally.Sent(n)
 	}
