@@ -56,6 +56,7 @@ func (v *viewerRequest) answer(o *object, m *meta, now time.Time) (done bool) {
 		}
 	}
 	if v.req.Method == http.MethodHead || len(b.spans) == 0 || b.length == 0 {
+		v.arm()
 		v.header(m, &b, now)
 		v.w.WriteHeader(b.code)
 		return true
@@ -223,37 +224,46 @@ func (v *viewerRequest) header(m *meta, b *body, now time.Time) {
 // send writes header and body. The first bytes are at hand before the header
 // goes, so that what fails at once is an answer of its own.
 func (v *viewerRequest) send(m *meta, b *body, now time.Time) (done bool) {
-	o := b.o
-	out := writer{viewerRequest: v, object: o}
-	for i, s := range b.spans {
-		r := o.Read(s.From, s.To)
-		p, err := r.Next(v.req.Context())
-		if i == 0 {
-			if err != nil {
-				r.Close()
-				return v.unusable(o, err)
-			}
-			out.arm()
-			out.growing = r.Follows
-			v.report.found(r, r.Lacks(s.To))
-			v.header(m, b, now)
-			v.w.WriteHeader(b.code)
+	out := writer{viewerRequest: v, object: b.o}
+	for i := range b.spans {
+		started, err := out.sendSpan(m, b, i, now)
+		if !started {
+			return v.unusable(b.o, err)
 		}
-		if err == nil && b.parts != nil {
-			out.text(b.parts.Heads[i])
-		}
-		err = out.copy(r, p, err)
-		r.Close()
 		if err != nil {
 			v.c.met.broken.inc()
-			panic(http.ErrAbortHandler) // an answer that breaks off must not look whole
+			panic(http.ErrAbortHandler) // a truncated response must not look complete
 		}
 	}
 	if b.parts != nil {
+		out.arm()
 		out.text(b.parts.Tail)
 	}
-	out.end()
 	return true
+}
+
+// sendSpan writes span i of b, preceded by the response header if it is the first. started is false if it failed
+// before the header was written.
+func (w *writer) sendSpan(m *meta, b *body, i int, now time.Time) (started bool, err error) {
+	s := b.spans[i]
+	r := b.o.Read(s.From, s.To)
+	defer r.Close()
+	p, err := r.Next(w.req.Context())
+	if err != nil && i == 0 {
+		return false, err
+	}
+	defer func() { p.Close() }()
+	w.arm()
+	if i == 0 {
+		w.growing = r.Follows
+		w.report.found(r, r.Lacks(s.To))
+		w.header(m, b, now)
+		w.w.WriteHeader(b.code)
+	}
+	if err == nil && b.parts != nil {
+		w.text(b.parts.Heads[i])
+	}
+	return true, w.copy(r, &p, err)
 }
 
 // unusable is for an object whose first bytes are not to be had: if another may

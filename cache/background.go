@@ -3,20 +3,25 @@ package cache
 import (
 	"context"
 	"sync"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
 )
 
 // A background runs what outlives the viewer who caused it.
 type background struct {
 	ctx context.Context // of all that runs; it ends with the cache
 	end context.CancelFunc
+	log *zap.Logger
 
 	mu      sync.Mutex
 	stopped bool
 	work    sync.WaitGroup
 }
 
-func newBackground() *background {
-	b := &background{}
+func newBackground(log *zap.Logger) *background {
+	b := &background{log: log}
 	b.ctx, b.end = context.WithCancel(context.Background())
 	return b
 }
@@ -28,7 +33,7 @@ func (b *background) spawn(work func()) bool {
 	if b.stopped {
 		return false
 	}
-	b.work.Go(work)
+	b.work.Go(func() { b.protect(work) })
 	return true
 }
 
@@ -39,4 +44,10 @@ func (b *background) stop() {
 	b.mu.Unlock()
 	b.end()
 	b.work.Wait()
+}
+
+// protect calls work and recovers from a panic in it.
+func (b *background) protect(work func()) {
+	defer proxy.Recover(b.log, proxy.ScopeFill, nil)
+	work()
 }

@@ -100,7 +100,8 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	}
 	machine := store.MachineMemory()
 	o.fit(machine, env.Log.Named("cache"))
-	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: "weir-" + strings.ToLower(rand.Text()[:10]), background: newBackground()}
+	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: "weir-" + strings.ToLower(rand.Text()[:10])}
+	c.background = newBackground(c.log)
 	c.keys = keys.Rules{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
 	c.live, c.learned, c.ready = newLiveStreams(&o), newLearned(), newReadyHits(c)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
@@ -170,10 +171,10 @@ func (c *Cache) tidy(ctx context.Context) {
 	for {
 		select {
 		case now := <-tick.C:
-			c.purges.spread.Tick(now)
-			c.store.tidy(now)
+			c.background.protect(func() { c.purges.spread.Tick(now) })
+			c.background.protect(func() { c.store.tidy(now) })
 		case <-ctx.Done():
-			c.purges.spread.Tick(time.Now()) // what was purged in the last second is told, too
+			c.background.protect(func() { c.purges.spread.Tick(time.Now()) }) // what was purged in the last second is told, too
 			return
 		}
 	}

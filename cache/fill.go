@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/cache/rules"
+	"weir/cache/store"
 	"weir/proxy"
 )
 
@@ -28,6 +29,8 @@ type fill struct {
 	text     bool // it is asked for in a coding that the edge can read
 	anew     bool // other caches on the way are to ask the origin, too
 	outdated bool // an unsafe request has succeeded meanwhile; set by the table
+
+	incoming *store.Body // the body being stored, if any
 
 	known  chan struct{} // closed when the result is
 	result result
@@ -96,6 +99,7 @@ func (c *Cache) joinFill(a *fillRequest, req http.Header, seen *object, of *meta
 // run asks the origin, tells what has come of it, and reads the body if it is
 // stored. It outlives whoever asked.
 func (f *fill) run() {
+	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.hint})
 	ctx, silence := limitSilence(ctx, f.c.opt.Timeout)
 	defer silence.stop()
@@ -210,4 +214,21 @@ func (f *fill) rescue(gone bool) bool {
 	f.result.object = o
 	f.settle(outcomeStale, nil)
 	return true
+}
+
+// abort ends a fill that panicked. Its waiters and readers get an error, and the incomplete object is dropped.
+func (f *fill) abort(err error) {
+	err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
+	f.c.met.failures.inc()
+	select {
+	case <-f.known:
+	default:
+		f.fail(err)
+	}
+	if f.forFirst != nil {
+		close(f.forFirst) // the first waiter may be expecting a private response
+	}
+	if f.incoming != nil {
+		f.incoming.End(err)
+	}
 }

@@ -313,6 +313,7 @@ func (h *lentBody) Close() error {
 func (t *fillResponse) fillObject(m *meta, b *store.Body) bool {
 	o := newObject(t.c.store, m)
 	b.Begin(&o.Object)
+	t.incoming = b
 	if t.data != nil { // whoever waits finds it complete
 		err := b.Run(t.ctx, bytes.NewReader(t.data))
 		t.ends(b, err)
@@ -357,7 +358,8 @@ func (t *fillResponse) publish(o *object) {
 	case t.outdated:
 		o.Kill() // it is for those who wait
 	case m.Verdict.Brief:
-		time.AfterFunc(store.Grace, o.Kill) // they need a moment to begin
+		bg := t.c.background
+		time.AfterFunc(store.Grace, func() { bg.protect(o.Kill) }) // they need a moment to begin
 	}
 	close(t.known)
 	t.c.purges.meanwhile(o, m)

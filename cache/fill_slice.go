@@ -7,6 +7,7 @@ import (
 
 	"weir/cache/rules"
 	"weir/cache/store"
+	"weir/proxy"
 )
 
 // ReadPart implements store.Home.
@@ -15,7 +16,8 @@ func (s *storage) ReadPart(ctx context.Context, is store.Description, from, to i
 }
 
 // readPart implements source: it asks the origin.
-func (c *Cache) readPart(ctx context.Context, m *meta, s rules.Span, read func(context.Context, io.Reader) error) error {
+func (c *Cache) readPart(ctx context.Context, m *meta, s rules.Span, read func(context.Context, io.Reader) error) (err error) {
+	defer proxy.Recover(c.log, proxy.ScopeFill, func(e error) { err = e })
 	ctx, silence := limitSilence(ctx, c.opt.Timeout)
 	defer silence.stop()
 	body := c.part(ctx, m, s)

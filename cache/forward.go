@@ -134,6 +134,7 @@ func (v *viewerRequest) looped() bool {
 	if !forward.Looped(v.req.Header, v.c.id) {
 		return false
 	}
+	v.arm()
 	v.ticket.Failed()
 	(&proxy.Refusal{Reason: proxy.Loop}).WriteHTTP(v.w)
 	return true

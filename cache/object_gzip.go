@@ -46,6 +46,5 @@ func (v *viewerRequest) sendPacked(m *meta, b *body, now time.Time) (done bool) 
 		v.c.met.broken.inc()
 		panic(http.ErrAbortHandler)
 	}
-	out.end()
 	return true
 }

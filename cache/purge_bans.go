@@ -141,6 +141,7 @@ const sweepBatch = 2048
 
 // sweep applies the bans to all objects of which there are notes, and drops them then. It is false if it could not.
 func (r *bans) sweep(ctx context.Context) bool {
+	defer proxy.Recover(r.c.log, proxy.ScopeFill, nil)
 	r.mu.Lock()
 	last, none := r.log.Last, len(r.log.Purges) == 0
 	r.mu.Unlock()

@@ -41,6 +41,7 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
 		v.get()
 	case req.Method == http.MethodOptions && v.c.media(media.Guess(v.req.URL.Path)) && media.Preflight(v.w, v.req.Header):
+		v.arm()
 	default:
 		v.forward("method", nil)
 	}
@@ -271,7 +272,9 @@ func (v *viewerRequest) hint(hint http.Header) {
 	for name, values := range hint {
 		h[name] = values
 	}
+	v.arm()
 	v.w.WriteHeader(http.StatusEarlyHints)
+	v.setWriteDeadline(time.Time{}) // in HTTP/2 it would reset the stream while the fill is still running
 	for name := range hint {
 		delete(h, name)
 	}
@@ -290,6 +293,7 @@ func (v *viewerRequest) fail(err error) {
 	if v.fromPeer() { // what this edge says of its own accord is no origin's word
 		err = &proxy.Refusal{Reason: proxy.SecondHand, Err: err}
 	}
+	v.arm()
 	v.ticket.Failed()
 	v.cors()
 	v.w.Header()["Cache-Status"] = v.report.append(nil, v.c.id, 0)
@@ -300,6 +304,7 @@ func (v *viewerRequest) fail(err error) {
 func (v *viewerRequest) fromPeer() bool { return proxy.ViewerFrom(v.req.Context()).Peer }
 
 func (v *viewerRequest) refuse(code int, text string) {
+	v.arm()
 	v.ticket.Failed()
 	v.cors()
 	v.w.Header()["Cache-Status"] = v.report.append(nil, v.c.id, 0)

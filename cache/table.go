@@ -243,13 +243,16 @@ func (s *tableShard) list() (all []*object) {
 // tidy forgets what was not to be shared long ago.
 func (t *table) tidy(now time.Time) {
 	for i := range t.shards {
-		s := &t.shards[i]
-		s.mu.Lock()
-		for _, e := range s.entries {
-			if e.empty(now) {
-				s.drop(e)
-			}
+		t.shards[i].tidy(now)
+	}
+}
+
+func (s *tableShard) tidy(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.entries {
+		if e.empty(now) {
+			s.drop(e)
 		}
-		s.mu.Unlock()
 	}
 }

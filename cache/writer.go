@@ -18,17 +18,6 @@ type writer struct {
 	err     error
 }
 
-// arm gives the viewer a time to take what comes next. A ResponseWriter without
-// deadlines, as proxy.Fetch has, has no slow viewer either.
-func (w *writer) arm() {
-	deadline := time.Now().Add(w.c.opt.Lag)
-	if d, ok := w.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
-		_ = d.SetWriteDeadline(deadline)
-		return
-	}
-	_ = w.control().SetWriteDeadline(deadline)
-}
-
 // control is made when it is needed first: most answers need none.
 func (w *writer) control() *http.ResponseController {
 	if w.rc == nil {
@@ -37,22 +26,17 @@ func (w *writer) control() *http.ResponseController {
 	return w.rc
 }
 
-// end leaves no deadline behind where it would end a stream between writes.
-func (w *writer) end() {
-	if w.req.ProtoMajor > 1 {
-		_ = w.control().SetWriteDeadline(time.Time{})
-	}
-}
-
 // copy takes all of a reader to the viewer, the first piece of which is there.
-func (w *writer) copy(r *store.Reader, p store.Piece, err error) error {
+func (w *writer) copy(r *store.Reader, p *store.Piece, err error) error {
 	for err == nil && p.N > 0 {
-		err = w.piece(&p)
+		err = w.piece(p)
 		p.Close()
+		*p = store.Piece{}
 		if err != nil || w.err != nil {
 			return cmp.Or(err, w.err)
 		}
-		if p, err = w.next(r); p.N > 0 {
+		// After a wait, the end of a chunked response needs a new deadline too.
+		if *p, err = w.next(r); p.N > 0 || r.Waited {
 			w.arm()
 		}
 	}
@@ -104,4 +88,17 @@ func (w *writer) text(s string) {
 	n, err := io.WriteString(w.w, s)
 	w.ticket.Sent(n)
 	w.err = cmp.Or(w.err, err)
+}
+
+// arm gives the viewer -cache.lag to accept the next write. The deadline stays set when the handler returns, because
+// net/http then flushes what it has buffered.
+func (v *viewerRequest) arm() { v.setWriteDeadline(time.Now().Add(v.c.opt.Lag)) }
+
+// setWriteDeadline ignores errors: an in-process ResponseWriter (proxy.Fetch) has neither deadlines nor a slow client.
+func (v *viewerRequest) setWriteDeadline(t time.Time) {
+	if d, ok := v.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
+		_ = d.SetWriteDeadline(t)
+		return
+	}
+	_ = http.NewResponseController(v.w).SetWriteDeadline(t)
 }

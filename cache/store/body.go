@@ -167,11 +167,7 @@ func (b *Body) place(ctx context.Context) ([]byte, error) {
 func (b *Body) enter(ctx context.Context, n int, m *Meta) error {
 	o := b.o
 	b.n, b.full = n, m.ChunkLen(n)
-	o.mu.Lock()
-	s := o.slot(n)
-	there := s.ram != nil || s.disk || s.loading
-	o.mu.Unlock()
-	if there {
+	if o.hasChunk(n) {
 		return nil
 	}
 	c, err := b.room(ctx, o.overhead(n))
@@ -257,15 +253,19 @@ func (b *Body) finish() error {
 			return err
 		}
 	}
-	o.mu.Lock()
-	var gone []Item
-	if b.c != nil {
-		gone = b.complete()
-	}
-	o.mu.Unlock()
-	Evict(gone)
+	Evict(b.completeLast())
 	b.store()
 	return nil
+}
+
+// completeLast completes the short chunk at the end of the body, if there is one.
+func (b *Body) completeLast() (gone []Item) {
+	b.o.mu.Lock()
+	defer b.o.mu.Unlock()
+	if b.c == nil {
+		return nil
+	}
+	return b.complete()
 }
 
 // store hands complete chunks to the disk.

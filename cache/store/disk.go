@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/inherit"
 )
 
@@ -195,9 +196,9 @@ func (d *Disk) Run(ctx context.Context, found func(Record, int)) error {
 	writers.Wait()
 	abort.Stop()
 	d.left.Store(true)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.lock.Close()
+	var lock *os.File
+	d.locked(func() { lock = d.lock })
+	return lock.Close()
 }
 
 // Left reports whether Run has ended.
@@ -302,3 +303,18 @@ func (d *Disk) Paused() bool { return d.faults.paused() }
 
 // Dir is the folder, an absolute path.
 func (d *Disk) Dir() string { return d.o.Dir }
+
+// protect calls f and returns a panic in it as an error. The disk's goroutines call the file system, the record's
+// encoder and the callbacks through it, so that a panic costs one file.
+func (d *Disk) protect(f func()) (err error) {
+	defer proxy.Recover(d.o.Log, proxy.ScopeFill, func(e error) { err = e })
+	f()
+	return nil
+}
+
+// locked calls f with mu held.
+func (d *Disk) locked(f func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f()
+}

@@ -29,9 +29,8 @@ func (d *Disk) expel(gone []fileRef) {
 		if f == nil {
 			continue
 		}
-		d.mu.Lock()
-		mine := d.kill(f, true)
-		d.mu.Unlock()
+		var mine bool
+		d.locked(func() { mine = d.kill(f, true) })
 		if mine {
 			d.bury(f)
 		}

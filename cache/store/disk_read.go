@@ -130,12 +130,13 @@ func fixedOf(f *os.File) (diskHead, error) {
 // failed is what becomes of a chunk that could not be read: it goes, unless the reason may be another one
 // (too many open files).
 func (d *Disk) failed(f *diskFile, err error) error {
-	d.mu.Lock()
-	gone := f.dying // while it was read
-	if !gone && isLost(err) {
-		d.doom(f, true)
-	}
-	d.mu.Unlock()
+	var gone bool
+	d.locked(func() {
+		gone = f.dying // removed while it was being read
+		if !gone && isLost(err) {
+			d.doom(f, true)
+		}
+	})
 	if gone {
 		return errNotOnDisk
 	}

@@ -18,11 +18,16 @@ func (d *Disk) renew(o *diskObject, buf []byte) []byte {
 	if f == nil {
 		return buf
 	}
-	h, buf, err := d.head(f, f.sum, buf)
-	if err != nil {
-		err = errors.Join(errUnwritable, err)
-	} else {
-		err = d.rewrite(f, &h, buf)
+	var h diskHead
+	var err error
+	if p := d.protect(func() {
+		if h, buf, err = d.head(f, f.sum, buf); err != nil {
+			err = errors.Join(errUnwritable, err)
+		} else {
+			err = d.rewrite(f, &h, buf)
+		}
+	}); p != nil {
+		err = errors.Join(errUnwritable, p)
 	}
 	switch {
 	case err == nil:
@@ -30,9 +35,7 @@ func (d *Disk) renew(o *diskObject, buf []byte) []byte {
 	case errors.Is(err, errNotNow):
 	case isLost(err), errors.Is(err, errUnwritable):
 		d.faults.count(err)
-		d.mu.Lock()
-		d.kill(f, true)
-		d.mu.Unlock()
+		d.locked(func() { d.kill(f, true) })
 	default:
 		d.pause(err)
 	}

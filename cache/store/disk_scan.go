@@ -87,7 +87,9 @@ func (d *Disk) scanFolder(ctx context.Context, folder string) {
 		for n < len(names) && names[n].id == names[0].id {
 			n++
 		}
-		d.scanObject(names[:n], buf)
+		if err := d.protect(func() { d.scanObject(names[:n], buf) }); err != nil {
+			d.faults.count(err)
+		}
 		names = names[n:]
 	}
 }
@@ -233,17 +235,16 @@ func (d *Disk) discard(name string) {
 // may be some of themselves.
 func (d *Disk) takeIn(o *diskObject) {
 	files := slices.Clone(o.files)
+	wanted := d.o.Wanted(o.meta) // before register, so that a panic leaves no file busy
 	if !d.register(o) {
 		return
 	}
 	for _, f := range files {
 		if d.makeRoom(f, f.weight) > 0 {
-			d.mu.Lock()
-			d.kill(f, false)
-			d.mu.Unlock()
+			d.locked(func() { d.kill(f, false) })
 		}
 	}
-	if !d.Crowded() || d.o.Wanted(o.meta) || !d.settled(o) {
+	if !d.Crowded() || wanted || !d.settled(o) {
 		d.announce(files)
 	}
 }
@@ -258,8 +259,8 @@ func (d *Disk) settled(o *diskObject) bool {
 // announce tells of files, and lets go of them.
 func (d *Disk) announce(files []*diskFile) {
 	for _, f := range files {
-		if m := d.announced(f); m != nil {
-			d.found(m, f.n)
+		if m := d.announced(f); m != nil && d.protect(func() { d.found(m, f.n) }) != nil {
+			d.locked(func() { d.kill(f, true) })
 		}
 		d.release(f) // not before: if it was evicted meanwhile, Gone comes after found
 	}

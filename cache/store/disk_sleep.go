@@ -112,11 +112,9 @@ func (d *Disk) recall(hash uint64, n note, buf []byte) {
 	for _, f := range o.files {
 		f.verified = n.verified
 	}
-	d.mu.Lock()
-	o.count()
-	d.files.objects[o.meta.Stored().ID] = o
 	files := slices.Clone(o.files)
-	d.mu.Unlock()
+	o.count()
+	d.locked(func() { d.files.objects[o.meta.Stored().ID] = o })
 	d.announce(files)
 }
 

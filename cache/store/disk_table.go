@@ -192,13 +192,13 @@ func (d *Disk) doom(f *diskFile, report bool) {
 
 // release ends what a busy file was busy for.
 func (d *Disk) release(f *diskFile) {
-	d.mu.Lock()
-	f.busy = false
-	dying := f.dying
-	if !dying {
-		d.settle(f.object)
-	}
-	d.mu.Unlock()
+	var dying bool
+	d.locked(func() {
+		f.busy = false
+		if dying = f.dying; !dying {
+			d.settle(f.object)
+		}
+	})
 	if dying {
 		d.index.remove(f.key())
 		d.bury(f)
@@ -228,17 +228,19 @@ func (d *Disk) bury(f *diskFile) {
 	if err != nil {
 		d.pause(err)
 	}
-	d.mu.Lock()
-	report, m := f.report, f.object.meta
-	f.report = false
-	if err != nil {
-		d.work.doomed = append(d.work.doomed, f)
-	} else {
-		d.forget(f)
-	}
-	d.mu.Unlock()
+	var report bool
+	var m Record
+	d.locked(func() {
+		report, m = f.report, f.object.meta
+		f.report = false
+		if err != nil {
+			d.work.doomed = append(d.work.doomed, f)
+		} else {
+			d.forget(f)
+		}
+	})
 	if report {
-		d.o.Gone(m, f.n)
+		_ = d.protect(func() { d.o.Gone(m, f.n) }) // the panic is logged, and the file is gone either way
 	}
 }
 

@@ -12,21 +12,24 @@ import (
 
 // writer does what there is to do, until run is to end and nothing is left.
 func (d *Disk) writer() {
-	var buf []byte // of heads
+	var buf []byte // reused for file headers
 	for {
 		f, o, w := d.next()
-		switch {
-		case f != nil:
-			d.bury(f)
-		case o != nil:
-			buf = d.renew(o, buf)
-			d.mu.Lock()
-			d.work.renewing--
-			d.mu.Unlock()
-		case w != nil:
-			buf = d.serve(w, buf)
-		default:
+		if f == nil && o == nil && w == nil {
 			return
+		}
+		if err := d.protect(func() {
+			switch {
+			case f != nil:
+				d.bury(f)
+			case o != nil:
+				defer d.locked(func() { d.work.renewing-- })
+				buf = d.renew(o, buf)
+			default:
+				buf = d.serve(w, buf)
+			}
+		}); err != nil {
+			d.faults.count(err)
 		}
 	}
 }
@@ -63,16 +66,19 @@ func diskPop[T any](list *[]*T) *T {
 
 // serve does what put was asked for. buf is used for the head and returned, perhaps longer.
 func (d *Disk) serve(w *diskWrite, buf []byte) []byte {
-	buf, ok := d.store(w.f, w.body, buf)
-	d.mu.Lock()
-	d.work.held -= int64(len(w.body))
-	if !ok {
-		d.kill(w.f, false)
-		w.f.report = false // of what was never there
+	defer d.release(w.f) // after done, so that Gone follows done if the file was evicted meanwhile
+	ok := false
+	if err := d.protect(func() { buf, ok = d.store(w.f, w.body, buf) }); err != nil {
+		d.pause(err)
 	}
-	d.mu.Unlock()
+	d.locked(func() {
+		d.work.held -= int64(len(w.body))
+		if !ok {
+			d.kill(w.f, false)
+			w.f.report = false // the file never existed
+		}
+	})
 	w.done(ok)
-	d.release(w.f) // not before: if it was evicted meanwhile, Gone comes after done
 	return buf
 }
 
@@ -155,10 +161,7 @@ func (d *Disk) reserve(f *diskFile, weight int64) bool {
 		case f.dying, d.stuck(), d.work.closing && d.files.unread > 0:
 			return false
 		case len(d.work.doomed) > 0:
-			gone := diskPop(&d.work.doomed)
-			d.mu.Unlock()
-			d.bury(gone)
-			d.mu.Lock()
+			d.buryNext()
 		default:
 			d.changed.Wait()
 		}
@@ -228,4 +231,12 @@ func (d *Disk) createIn(name string) (*os.File, error) {
 		return nil, err
 	}
 	return d.calls.create(name)
+}
+
+// buryNext deletes the first file of the removal queue. mu must be held, and is released meanwhile.
+func (d *Disk) buryNext() {
+	f := diskPop(&d.work.doomed)
+	d.mu.Unlock()
+	defer d.mu.Lock()
+	d.bury(f)
 }

@@ -77,8 +77,8 @@ func (x *index[V]) add(id uint64, weight int64, v V) (gone []V) {
 func (x *index[V]) touch(id uint64) {
 	s := x.of(id)
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.touch(id)
-	s.mu.Unlock()
 }
 
 // remove takes an item out; it is not remembered as one that was evicted.

@@ -305,3 +305,19 @@ func (o *Object) Usage() Usage {
 	}
 	return u
 }
+
+// unlocked calls f with mu released. It reacquires mu even if f panics, because callers unlock with defer.
+func (o *Object) unlocked(f func()) {
+	o.mu.Unlock()
+	defer o.mu.Lock()
+	f()
+}
+
+// hasChunk reports whether chunk n is in RAM or on disk.
+func (o *Object) hasChunk(n int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.slot(n).isEmpty()
+}
+
+func (s slot) isEmpty() bool { return s.ram == nil && !s.disk && !s.loading }

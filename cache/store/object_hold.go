@@ -79,9 +79,8 @@ func (b *Body) squeeze(ctx context.Context, extra int64) (*Chunk, error) {
 		b.leaveBehind(o.meta())
 		first, _ := b.ends()
 		o.forget(first)
-		o.mu.Unlock()
-		c, _ := o.tiers.RAM.TryTake(b.full, extra, 0)
-		o.mu.Lock()
+		var c *Chunk
+		o.unlocked(func() { c, _ = o.tiers.RAM.TryTake(b.full, extra, 0) })
 		if c != nil {
 			return c, nil
 		}

@@ -15,13 +15,8 @@ const smallOnDisk = 64 << 10
 // read.
 func (r *Reader) onDisk(n int, m *Meta) (Piece, bool) {
 	o := r.o
-	o.slot(n).loading = true
-	o.mu.Unlock()
-	p, c, err := o.fromDisk(n, r.off, r.want, m)
-	o.mu.Lock()
+	p, c, err := r.load(n, m)
 	s := o.slot(n)
-	s.loading = false
-	o.notify()
 	switch {
 	case err != nil:
 		s.disk = false
@@ -44,10 +39,10 @@ func (o *Object) keep(n int, c *Chunk) {
 	o.slot(n).ram = c
 	c.Keep()
 	gone := o.completed(n, c)
-	o.mu.Unlock()
-	c.Drop()
-	Evict(gone)
-	o.mu.Lock()
+	o.unlocked(func() {
+		c.Drop()
+		Evict(gone)
+	})
 }
 
 // fromDisk opens chunk n at off, or reads it into a chunk of its own.
@@ -92,4 +87,16 @@ func (o *Object) opened(n int, off, want int64, m *Meta) (Piece, error) {
 	}
 	f.Close() //nolint:errcheck // only read from
 	return Piece{}, cmp.Or(err, ErrGone)
+}
+
+// load reads chunk n from disk while other readers of it wait. o.mu must be held, and is released meanwhile.
+func (r *Reader) load(n int, m *Meta) (p Piece, c *Chunk, err error) {
+	o, off := r.o, r.off
+	o.slot(n).loading = true
+	defer func() {
+		o.slot(n).loading = false
+		o.notify()
+	}()
+	o.unlocked(func() { p, c, err = o.fromDisk(n, off, r.want, m) })
+	return p, c, err
 }

@@ -1,0 +1,145 @@
+package cache
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// faultyUpstream wraps an upstream so that it panics while armed: in RoundTrip if after is negative, otherwise once
+// that many bytes of a response body have been read.
+type faultyUpstream struct {
+	proxy.Upstream
+	after int64
+	armed atomic.Bool
+}
+
+func (u *faultyUpstream) RoundTrip(req *http.Request) (*http.Response, error) {
+	if !u.armed.Load() {
+		return u.Upstream.RoundTrip(req)
+	}
+	if u.after < 0 {
+		return nil, panicAfterDelay()
+	}
+	res, err := u.Upstream.RoundTrip(req)
+	if err == nil {
+		res.Body = readCloser{io.MultiReader(io.LimitReader(res.Body, u.after), panickingReader{}), res.Body}
+	}
+	return res, err
+}
+
+type panickingReader struct{}
+
+func (panickingReader) Read([]byte) (int, error) { return 0, panicAfterDelay() }
+
+// panicAfterDelay first lets other requests join the fill.
+func panicAfterDelay() error {
+	time.Sleep(100 * time.Millisecond)
+	panic("injected")
+}
+
+// newFaultyRig starts a cache with a disk tier and an unarmed faultyUpstream.
+func newFaultyRig(t bubble, after int64, serve http.HandlerFunc) (*rig, *faultyUpstream, *proxytest.PanicWatcher) {
+	u, panics := &faultyUpstream{after: after}, proxytest.WatchPanics(t, proxy.ScopeFill)
+	wrap := func(next proxy.Upstream) proxy.Upstream { u.Upstream = next; return u }
+	r := newRigOn(t, wrap, serve, func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+	r.log = panics.Log
+	<-r.store.tiers.Disk.Scanned()
+	return r, u, panics
+}
+
+func TestPanicEndsOnlyItsFill(t *testing.T) {
+	f := func(name, path string, after int64, body string, header ...string) {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t bubble) {
+				r, u, panics := newFaultyRig(t, after, file(body, `"a"`))
+				u.armed.Store(true)
+				var viewers sync.WaitGroup
+				for range 5 {
+					viewers.Go(func() {
+						if got := r.try("GET", path, header...); got.err == nil && got.StatusCode < 500 {
+							t.Errorf("got %d with %d bytes, want an error", got.StatusCode, len(got.body))
+						}
+					})
+				}
+				viewers.Wait()
+				panics.Expect("panicAfterDelay")
+				synctest.Wait()
+				if ram, disk := r.store.tiers.RAM.Used(), r.store.tiers.Disk.Used(); ram != 0 || disk != 0 {
+					t.Errorf("%d bytes remain in RAM and %d on disk, want none", ram, disk)
+				}
+				r.Ping()
+				u.armed.Store(false)
+				r.is(r.get(path), 200, body, "stored")
+			})
+		})
+	}
+	f("before the header", "/a.mp4", -1, "body")
+	f("in the body", "/a.mp4", 300_000, noise(600_000))
+	f("in a playlist", "/a.m3u8", 10, "#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n")
+	f("in the first slice", "/a.mp4", 10, noise(3<<20), "Range", "bytes=0-99")
+}
+
+func TestPanicInSliceFill(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		body := noise(3 << 20)
+		r, u, panics := newFaultyRig(t, -1, file(body, `"a"`))
+		r.is(r.get("/a.mp4", "Range", "bytes=0-9"), 206, body[:10], "stored")
+		u.armed.Store(true)
+		r.is(r.get("/a.mp4", "Range", "bytes=2500000-2500009"), 502, "*", "")
+		panics.Expect("readPart")
+		u.armed.Store(false)
+		r.is(r.get("/a.mp4"), 200, body, "")
+	})
+}
+
+func TestPanicInBackgroundRevalidation(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r, u, panics := newFaultyRig(t, -1, page("x", "Cache-Control", "max-age=0, stale-while-revalidate=600"))
+		r.get("/a.txt")
+		u.armed.Store(true)
+		r.is(r.get("/a.txt"), 200, "x", "detail=stale")
+		panics.Expect("panicAfterDelay")
+		u.armed.Store(false)
+		r.is(r.get("/a.txt", "Cache-Control", "no-cache"), 200, "x", "stored")
+	})
+}
+
+func TestPanicInPrefetch(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r, u, panics := newFaultyRig(t, -1, newLive(10).ServeHTTP)
+		r.get("/live/seg10.ts")
+		r.get("/live/index.m3u8")
+		time.Sleep(time.Second) // an object triggers a prefetch once a second at most
+		u.armed.Store(true)
+		r.is(r.get("/live/seg10.ts"), 200, "*", "; hit")
+		panics.Expect("panicAfterDelay")
+		u.armed.Store(false)
+		r.is(r.get("/live/seg11.ts"), 200, "segment 11 of life one", "stored")
+	})
+}
+
+type panickingWriter struct{ http.ResponseWriter }
+
+func (panickingWriter) Write([]byte) (int, error) { panic("injected") }
+
+func TestPanicInResponseReleasesObject(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := newRig(t, file("body", `"a"`))
+		r.get("/a.mp4")
+		func() {
+			defer func() { _ = recover() }() // as net/http does
+			r.ServeHTTP(panickingWriter{httptest.NewRecorder()}, httptest.NewRequest("GET", "/a.mp4", nil))
+			t.Error("no panic")
+		}()
+		r.emptyRAM()
+	})
+}
