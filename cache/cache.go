@@ -91,6 +91,7 @@ type Cache struct {
 var (
 	_ proxy.Mode    = (*Cache)(nil)
 	_ proxy.Yielder = (*Cache)(nil)
+	_ proxy.Pinger  = (*Cache)(nil)
 )
 
 // New returns a cache that nobody runs yet. It locks the disk tier's folder.
@@ -194,6 +195,28 @@ func (c *Cache) Ready() error {
 		return proxy.Degraded(fmt.Sprintf("%d live playlist(s) in use stand still, %s among them", len(names), names[0]))
 	}
 	return nil
+}
+
+// Ping implements proxy.Pinger. None of the locks that it takes is held over I/O, so a slow disk does not delay it.
+// It skips the locks of individual objects.
+func (c *Cache) Ping() {
+	locks := []sync.Locker{&c.background.mu, &c.purges.mu}
+	if c.purges.bans != nil {
+		locks = append(locks, &c.purges.bans.mu)
+	}
+	for i := range c.store.table.shards {
+		locks = append(locks, &c.store.table.shards[i].mu)
+	}
+	for _, l := range locks {
+		l.Lock()
+		l.Unlock() //nolint:staticcheck // acquiring the lock is the check
+	}
+	c.live.streams.Of("") // these lookups take the lock of their table
+	c.live.latest.Len()
+	c.learned.demands.Len()
+	c.learned.textUntil.Len()
+	c.learned.changed.Len()
+	c.store.tiers.Ping()
 }
 
 // Admin implements proxy.Adminer.

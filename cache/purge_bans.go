@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,14 +29,16 @@ type bans struct {
 
 	list atomic.Pointer[[]recent] // what log has; never changed
 
-	mu    sync.Mutex // also held while the file is written: only purges wait for it
+	saving chan struct{} // holds a token while the file is written; only other saves wait for it
+
+	mu    sync.Mutex
 	log   purge.Log
 	later bool // wakeLater is to be called
 }
 
 // newBans returns the bans that stand in a file.
 func newBans(c *Cache, file string) (*bans, error) {
-	r := &bans{c: c, file: file, fresh: make(chan struct{}, 1), log: purge.Log{Most: purgesKept}}
+	r := &bans{c: c, file: file, fresh: make(chan struct{}, 1), saving: make(chan struct{}, 1), log: purge.Log{Most: purgesKept}}
 	r.list.Store(&[]recent{})
 	var purges []purge.Order
 	err := store.Load(file, &purges)
@@ -59,17 +62,23 @@ const softWait = time.Hour
 
 // add makes a purge a ban.
 func (r *bans) add(p purge.Order) error {
+	r.record(p)
+	if !p.Soft {
+		defer r.wake()
+	}
+	return r.save()
+}
+
+// record puts a ban into effect in memory.
+func (r *bans) record(p purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.Add(p, p.At)
 	r.changed()
-	if !p.Soft {
-		defer r.wake()
-	} else if !r.later {
+	if p.Soft && !r.later {
 		r.later = true
 		time.AfterFunc(softWait, r.wakeLater)
 	}
-	return r.write()
 }
 
 // changed has what log says applied. mu is held.
@@ -97,13 +106,28 @@ func (r *bans) wakeLater() {
 	r.wake()
 }
 
-// write has the file say what log says. mu is held, so that the newest is written last.
-func (r *bans) write() error {
-	purges := make([]purge.Order, 0, len(r.log.Purges))
-	for i := range r.log.Purges { // the oldest first
-		purges = append(purges, r.log.Purges[len(r.log.Purges)-1-i].Order)
+// save writes the current bans to the file, or removes the file if there are none. It reads them after taking its
+// turn, so the newest state is written last.
+func (r *bans) save() error {
+	r.saving <- struct{}{}
+	defer func() { <-r.saving }()
+	if orders := r.orders(); len(orders) > 0 {
+		return store.Save(r.file, orders)
 	}
-	return store.Save(r.file, purges)
+	if err := os.Remove(r.file); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// orders returns the bans, oldest first.
+func (r *bans) orders() (orders []purge.Order) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, n := range slices.Backward(r.log.Purges) {
+		orders = append(orders, n.Order)
+	}
+	return orders
 }
 
 // about are the bans that an object falls under.
@@ -161,31 +185,19 @@ func (r *bans) sweep(ctx context.Context) bool {
 	}) {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err := r.drop(last); err != nil {
+	r.drop(last)
+	if err := r.save(); err != nil {
 		r.c.store.tiers.Disk.Fault(err)
 	}
 	return true
 }
 
-// drop forgets the bans up to a number. mu is held.
-func (r *bans) drop(last uint64) error {
-	left := r.log.Purges[:0:0]
-	for _, n := range r.log.Purges {
-		if n.Number > last {
-			left = append(left, n)
-		}
-	}
-	r.log.Purges = left
+// drop removes the bans numbered up to last.
+func (r *bans) drop(last uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.log.Purges = slices.DeleteFunc(r.log.Purges, func(n purge.Numbered) bool { return n.Number <= last })
 	r.changed()
-	if len(left) > 0 {
-		return r.write()
-	}
-	if err := os.Remove(r.file); !errors.Is(err, fs.ErrNotExist) { // bans that came together were over together
-		return err
-	}
-	return nil
 }
 
 // ban makes a purge hold for objects of which there is only a note, as far as they cannot be found by it.

@@ -237,3 +237,23 @@ func TestDiskHangsAtTheEnd(t *testing.T) {
 		}
 	})
 }
+
+func TestPingIgnoresHungDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		resume := make(chan struct{})
+		defer close(resume)
+		r := startDisk(t, DiskOptions{Dir: t.TempDir()}, func(d *Disk) {
+			d.calls.rename = func(from, to string) error { <-resume; return os.Rename(from, to) }
+		})
+		ram, err := NewRAM(4<<20, MinChunk, "lru")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ram.Close()
+		for n := range 2 * diskWriters {
+			r.put(diskPiece{diskMetaOf(1), n, nil}, func(bool) {})
+		}
+		synctest.Wait()
+		(&Tiers{RAM: ram, Disk: r.Disk}).Ping()
+	})
+}

@@ -85,5 +85,4 @@ func (m *memory) close() {
 	for _, c := range m.classes {
 		c.close()
 	}
-	m.classes = nil
 }

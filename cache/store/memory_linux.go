@@ -159,3 +159,5 @@ func (c *blocks) close() {
 	unix.Munmap(c.mapping) // ours, and whole: it cannot fail
 	c.mapping, c.inUse, c.clean, c.ready, c.slots = nil, nil, nil, nil, 0
 }
+
+func (c *blocks) ping() { ping(&c.mu) }

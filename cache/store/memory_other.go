@@ -14,3 +14,4 @@ func (c *blocks) take() []byte { return make([]byte, c.size) }
 func (c *blocks) trim([]byte)  {}
 func (c *blocks) free([]byte)  {}
 func (c *blocks) close()       {}
+func (c *blocks) ping()        {}

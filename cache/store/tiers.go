@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"io"
+	"sync"
 	"sync/atomic"
 )
 
@@ -63,4 +64,26 @@ func (t *Tiers) lead(m *Meta) int64 {
 		return m.Chunk
 	}
 	return max(t.RAM.Limit()/32, 2*m.Chunk)
+}
+
+// Ping acquires and releases each lock that all objects share. It does no I/O.
+func (t *Tiers) Ping() {
+	t.RAM.index.weight() // takes the lock of every shard
+	for _, c := range t.RAM.mem.classes {
+		c.ping()
+	}
+	if d := t.Disk; d != nil {
+		d.index.weight()
+		ping(&d.mu)
+		ping(&d.faults.mu)
+		ping(&d.backlog.mu)
+		for i := range d.notes.shards {
+			ping(&d.notes.shards[i].mu)
+		}
+	}
+}
+
+func ping(mu *sync.Mutex) {
+	mu.Lock()
+	mu.Unlock() //nolint:staticcheck // acquiring the lock is the check
 }
