@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"io"
+	"math"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -132,4 +134,29 @@ func BenchmarkHitAtHand(b *testing.B) {
 		a := r.Hit(p)
 		a.Done(2000)
 	}
+}
+
+func TestHitAllocations(t *testing.T) {
+	r := newRig(t, file(noise(2000), `"a"`))
+	r.env.Gate = proxy.Open
+	r.get("/a.ts")
+	proxytest.WaitFor(t, "the fill has ended", func() bool { res, _ := r.hit("/a.ts", false); return res != nil })
+	p := &proxy.Plain{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
+	if n := minAllocs(func() { r.Hit(p).Done(2000) }); n > 0 {
+		t.Errorf("%v allocations per hit on the fast path, want 0", n)
+	}
+	w, req := nowhere{http.Header{}}, httptest.NewRequest("GET", "/a.ts", nil)
+	if n := minAllocs(func() { r.ServeHTTP(w, req) }); n > 11 {
+		t.Errorf("%v allocations per hit through net/http, want at most 11", n)
+	}
+}
+
+// minAllocs returns the fewest allocations of several calls of f. Under the race detector, sync.Pool drops items at
+// random.
+func minAllocs(f func()) float64 {
+	least := math.Inf(1)
+	for range 20 {
+		least = min(least, testing.AllocsPerRun(1, f))
+	}
+	return least
 }
