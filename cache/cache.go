@@ -84,6 +84,7 @@ type Cache struct {
 	learned    *learned
 	purges     purges
 	ready      readyHits
+	buffering  atomic.Int64 // see readAll
 	forward    *forward.Handler
 	background *background
 }

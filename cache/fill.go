@@ -79,6 +79,9 @@ func (c *Cache) joinFill(a *fillRequest, req http.Header, seen *object, of *meta
 				return
 			}
 		}
+		if f = nil; c.store.table.pending.Load() >= maxPendingFills {
+			return
+		}
 		if e.unsliced.After(time.Now()) {
 			want = nil
 		}

@@ -41,7 +41,7 @@ func (t *fillResponse) parse(m *meta) error {
 	if !cl.Lists() {
 		return nil
 	}
-	data, err := io.ReadAll(io.LimitReader(t.body, playlist.MaxSize+1))
+	data, err := t.c.readAll(io.LimitReader(t.body, playlist.MaxSize+1))
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,8 @@ const (
 	demandsKept = 10 * time.Minute
 	// maxDemands bounds the folders that are remembered.
 	maxDemands = 4096
+	// maxDemandBytes bounds the header names that are remembered for one directory.
+	maxDemandBytes = 1024
 	// maxVain is how often in a folder more is told in vain, one step after the other, before an
 	// answer that may be no refusal is taken for what it says, and a refusal gets all steps at once.
 	maxVain = 3
@@ -146,6 +148,8 @@ func (l *learned) learn(a *fillRequest, r refusal, more, atOnce bool) {
 	case more && atOnce:
 		w.vain = 0 // the next one tells which of it was wanted: all of it would divide viewers
 	case r != noRefusal || w.good && len(names) == len(w.names):
+		return
+	case len(names) > maxFields || len(strings.Join(names, "")) > maxDemandBytes:
 		return
 	default:
 		w.names, w.good = names, true

@@ -127,7 +127,7 @@ func (c *Cache) completed(res *http.Response, again func() *http.Request, watche
 		return err
 	}
 	came := res.Body
-	first, err := io.ReadAll(watched(io.LimitReader(came, to)))
+	first, err := c.readAll(watched(io.LimitReader(came, to)))
 	res.Body = readCloser{io.MultiReader(bytes.NewReader(first), came), came}
 	rest := c.join(again, version{res.Header.Clone(), size}, rules.Span{From: to, To: size})
 	next := make([]byte, min(1, size-to))

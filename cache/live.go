@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+	"weak"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
 
 	"weir/cache/keys"
@@ -18,22 +18,21 @@ import (
 // liveStreams is what is known of live streams.
 type liveStreams struct {
 	streams *media.Streams
-	latest  *lru.Cache[string, latestPlaylist] // by key without _HLS_*
+	latest  *hashedLRU[latestPlaylist] // by key without _HLS_*
 }
 
 // maxStreams is how many live playlists are known at once.
 const maxStreams = 4096
 
 func newLiveStreams(o *Options) liveStreams {
-	latest, _ := lru.New[string, latestPlaylist](maxStreams) // fails for 0 only
-	return liveStreams{media.NewStreams(maxStreams, max(int64(o.Memory)/16, 4<<20)), latest}
+	return liveStreams{media.NewStreams(maxStreams, max(int64(o.Memory)/16, 4<<20)), newHashedLRU[latestPlaylist](maxStreams)}
 }
 
 // A latestPlaylist is the newest version of a live playlist that blocking requests have
 // brought.
 type latestPlaylist struct {
-	object *object
-	is     *media.Playlist
+	object weak.Pointer[object] // weak, because the RAM tier stops counting an evicted object
+	is     *media.Playlist      // without its URIs
 }
 
 // ruled applies the rules for media to what RFC 9111 says of an answer.
@@ -90,18 +89,27 @@ func (c *Cache) listed(o *object, is *media.Playlist, was *object) {
 	c.doubt(ch.Stale, host, now)
 	c.ahead(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)
 	if _, _, skip, _ := media.Blocking(m.Query); skip == "" && is.Class == media.LivePlaylist {
-		c.live.setLatest(name, latestPlaylist{o, is}) // viewers get it from now on
+		c.live.setLatest(name, o, is) // viewers get it from now on
 	}
 }
 
 // setLatest remembers a version of a live playlist, unless a newer one is known:
 // answers may overtake each other.
-func (l *liveStreams) setLatest(name string, n latestPlaylist) {
-	old, ok := l.latest.Peek(name)
-	if ok && !old.object.IsDead() && old.is.First <= n.is.Last && old.is.Holds(n.is.Last+1, n.is.Parts) {
+func (l *liveStreams) setLatest(name string, o *object, p *media.Playlist) {
+	if old, q := l.getLatest(name); old != nil && q.First <= p.Last && q.Holds(p.Last+1, p.Parts) {
 		return
 	}
-	l.latest.Add(name, n)
+	position := &media.Playlist{Class: p.Class, Target: p.Target, First: p.First, Last: p.Last, Parts: p.Parts}
+	l.latest.Add(name, latestPlaylist{weak.Make(o), position})
+}
+
+// getLatest returns the newest version of a live playlist, or nil if that is no longer cached.
+func (l *liveStreams) getLatest(name string) (*object, *media.Playlist) {
+	n, _ := l.latest.Get(name)
+	if o := n.object.Value(); o != nil && !o.IsDead() {
+		return o, n.is
+	}
+	return nil, nil
 }
 
 // rehabilitate forgets that things were not there, now that a playlist lists them.
@@ -173,19 +181,19 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 	if c.options().Media != mediaAware || !playlist.MayList(path) {
 		return nil, nil
 	}
-	n, ok := c.live.latest.Get(k.Stream())
-	if !ok || n.object.IsDead() || !n.object.matches(h) {
+	o, p := c.live.getLatest(k.Stream())
+	if o == nil || !o.matches(h) {
 		return nil, nil
 	}
-	m := n.object.meta.Load()
+	m := o.meta.Load()
 	msn, part, skip, blocks := media.Blocking(k.Query)
 	switch {
 	case skip != "" || m.Key == k.ID || m.age(now) >= m.Verdict.Fresh:
 		return nil, nil
-	case blocks && n.is.Holds(msn, part):
-		return n.object, m
-	case !blocks && m.age(now) < min(n.is.Target/2, 3*time.Second):
-		return n.object, m
+	case blocks && p.Holds(msn, part):
+		return o, m
+	case !blocks && m.age(now) < min(p.Target/2, 3*time.Second):
+		return o, m
 	}
 	return nil, nil
 }

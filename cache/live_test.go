@@ -364,7 +364,7 @@ func TestConclusionsComeFirst(t *testing.T) {
 			}
 			drawn++
 			now, _ := r.store.table.find("/live/i.m3u8", nil)
-			if n, _ := r.live.latest.Peek("/live/i.m3u8"); now != nil && now != before || n.object != before {
+			if latest, _ := r.live.getLatest("/live/i.m3u8"); now != nil && now != before || latest != nil && latest != before {
 				t.Error("the new playlist is there already")
 			}
 			return nil

@@ -35,14 +35,19 @@ func (o *object) Ended(size int64) { o.update(func(m *meta) { m.Size = size }) }
 // Weight implements store.Description.
 func (o *object) Weight() int64 {
 	m := o.meta.Load()
-	size := 1024 + 2*len(m.Key)
-	for name, values := range m.Header {
+	size := 1024 + 2*len(m.Key) + len(m.Query) + len(m.Host) + len(m.Variant) + 16*(len(m.Tags)+len(m.Vary))
+	return int64(size + headerWeight(m.Header) + headerWeight(m.Asks))
+}
+
+// headerWeight estimates the heap size of h in bytes.
+func headerWeight(h http.Header) (size int) {
+	for name, values := range h {
 		size += 64 + len(name)
 		for _, v := range values {
 			size += 16 + len(v)
 		}
 	}
-	return int64(size)
+	return size
 }
 
 // Durable implements store.Description.

@@ -60,7 +60,11 @@ func TestPanicEndsOnlyItsFill(t *testing.T) {
 	f := func(name, path string, after int64, body string, header ...string) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
-				r, u, panics := newFaultyRig(t, after, file(body, `"a"`))
+				serve := plainFile(body, false) // without ranges, or readers would fetch the rest in slices
+				if len(header) > 0 {
+					serve = file(body, `"a"`)
+				}
+				r, u, panics := newFaultyRig(t, after, serve)
 				u.armed.Store(true)
 				var viewers sync.WaitGroup
 				for range 5 {

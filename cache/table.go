@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -16,12 +17,20 @@ const tableShards = 64
 
 // A table finds objects by key, and the fills that are to bring them. Its locks
 // are held for the look only; objects' locks come before them.
-type table struct{ shards [tableShards]tableShard }
+type table struct {
+	shards  [tableShards]tableShard
+	pending atomic.Int64 // fills in all entries
+}
+
+// maxPendingFills bounds the fills that are waiting for the origin. A fill outlives the request that started it, so
+// admission control does not bound them.
+const maxPendingFills = 16384
 
 type tableShard struct {
 	mu      sync.RWMutex
 	entries map[string]*entry // by id
 	places  map[string]*entry // by place, see keys.PlaceOf: the first one about it
+	marked  int               // bytes of the entries that were marked since the last count
 }
 
 // An entry is all there is of one key.
@@ -36,7 +45,32 @@ type entry struct {
 }
 
 func (e *entry) empty(now time.Time) bool {
-	return len(e.objects) == 0 && len(e.fills) == 0 && !e.unshared.After(now) && !e.unsliced.After(now)
+	return len(e.objects) == 0 && len(e.fills) == 0 && !e.isMarked(now)
+}
+
+// maxMarkedBytes bounds, per shard, the entries that are marked as unshared or unsliced. They need no object, so the
+// RAM tier does not bound them.
+const maxMarkedBytes = 256 << 10
+
+func (e *entry) isMarked(now time.Time) bool { return e.unshared.After(now) || e.unsliced.After(now) }
+
+func (e *entry) weight() int { return 256 + len(e.id) }
+
+// addMark accounts for a newly marked entry. At the bound it clears all other marks, which costs each of their keys
+// one more coalesced request. mu must be held.
+func (s *tableShard) addMark(e *entry, now time.Time) {
+	if s.marked += e.weight(); s.marked <= maxMarkedBytes {
+		return
+	}
+	s.marked = e.weight()
+	for _, other := range s.entries {
+		if other == e {
+			continue
+		}
+		if other.unshared, other.unsliced = (time.Time{}), (time.Time{}); other.empty(now) {
+			s.drop(other)
+		}
+	}
 }
 
 func newTable() *table {
@@ -135,9 +169,16 @@ func (t *table) change(id string, f func(e *entry)) {
 	if e == nil {
 		e = s.add(id)
 	}
+	now := time.Now()
+	wasMarked := e.isMarked(now)
+	fills := len(e.fills)
 	f(e)
-	if e.empty(time.Now()) {
+	t.pending.Add(int64(len(e.fills) - fills))
+	switch {
+	case e.empty(now):
 		s.drop(e)
+	case !wasMarked && e.isMarked(now):
+		s.addMark(e, now)
 	}
 }
 
@@ -250,9 +291,13 @@ func (t *table) tidy(now time.Time) {
 func (s *tableShard) tidy(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.marked = 0
 	for _, e := range s.entries {
-		if e.empty(now) {
+		switch {
+		case e.empty(now):
 			s.drop(e)
+		case e.isMarked(now):
+			s.marked += e.weight()
 		}
 	}
 }

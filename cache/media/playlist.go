@@ -59,7 +59,7 @@ func ofMPD(path string, d *playlist.DASH) *Playlist {
 			m.Life, m.Begun = strconv.FormatInt(d.Born.Unix(), 10), d.Born
 		}
 	}
-	r := resolver{keys.BaseOf(path)}
+	r := &resolver{base: keys.BaseOf(path)}
 	if d.Beside {
 		m.Pieces = r.with(m.Pieces, "./")
 	}
@@ -79,7 +79,7 @@ func hostless(uri string) string {
 
 // ofHLS resolves what a playlist names.
 func ofHLS(path string, h *playlist.HLS) *Playlist {
-	r := resolver{keys.BaseOf(path)}
+	r := &resolver{base: keys.BaseOf(path)}
 	if h.Multivariant {
 		m := &Playlist{Class: Multivariant, Last: -1}
 		for _, v := range h.Variants {
@@ -142,12 +142,19 @@ func (m *Playlist) numbered() bool { return m.Class == LivePlaylist || m.Class =
 
 // A resolver turns the URIs in a playlist into what the front would make of a
 // request for them.
-type resolver struct{ base *url.URL }
+type resolver struct {
+	base *url.URL
+	size int // bytes resolved so far
+}
+
+// maxResolved bounds the resolved URIs of one playlist in bytes. Each repeats the playlist's directory, so they can be
+// far larger than the playlist. URIs beyond the bound are treated like those of another host.
+const maxResolved = 16 << 20
 
 // resolve returns what a URI is of this host; none if it is of another, has a variable whose value
 // only players know, or is not acceptable to the front.
-func (r resolver) resolve(uri string) keys.Target {
-	if uri == "" || strings.Contains(uri, "{$") {
+func (r *resolver) resolve(uri string) keys.Target {
+	if uri == "" || r.size > maxResolved || strings.Contains(uri, "{$") {
 		return keys.Target{}
 	}
 	ref, err := url.Parse(keys.Written(uri))
@@ -160,11 +167,12 @@ func (r resolver) resolve(uri string) keys.Target {
 	if err != nil || p == r.base.Path && u.RawQuery == "" {
 		return keys.Target{}
 	}
+	r.size += len(p) + len(u.RawQuery)
 	return keys.Target{Path: p, Query: strings.Clone(u.RawQuery)} // else it would keep the whole playlist
 }
 
 // with appends a URI, resolved, unless it was the last one: parts may be ranges of one file.
-func (r resolver) with(list []keys.Target, uri string) []keys.Target {
+func (r *resolver) with(list []keys.Target, uri string) []keys.Target {
 	t := r.resolve(uri)
 	if t == (keys.Target{}) || len(list) > 0 && list[len(list)-1] == t {
 		return list

@@ -76,7 +76,13 @@ func (s *Streams) take(t *stream, m *Playlist, now time.Time) (uris, names []key
 // in them with their host, beside what the playlist itself holds.
 func (s *Streams) weigh(t *stream) {
 	const each = 350
-	weight := int64(1024)
+	m := t.newest
+	weight := int64(1024 + len(t.name) + len(m.Turn) + len(t.turned))
+	for _, list := range [][]keys.Target{m.Pieces, m.Variants, t.inits} { // these may repeat a URI
+		for _, uri := range list {
+			weight += int64(32 + len(uri.Path) + len(uri.Query))
+		}
+	}
 	for _, l := range t.numbers {
 		weight += each + int64(len(t.host)+2*len(l.Path)+len(l.Query))
 	}

@@ -369,3 +369,13 @@ func TestStreamsWeight(t *testing.T) {
 		t.Errorf("of nothing %d bytes and %d places are left", s.weight, len(s.places))
 	}
 }
+
+func TestStreamsCountLongNames(t *testing.T) {
+	s := NewStreams(4096, 1<<20)
+	for i := range 100 {
+		s.Saw(fmt.Sprint(livePath, "?", i, strings.Repeat("x", 60_000)), window(t, "s", 0, 2), second(0))
+	}
+	if n := len(s.Paths()); n > 1<<20/60_000 {
+		t.Errorf("%d names of 60 kB are tracked in 1 MiB", n)
+	}
+}

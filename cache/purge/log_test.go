@@ -85,3 +85,13 @@ func FuzzPurgeLog(f *testing.F) {
 		}
 	})
 }
+
+func TestLogMergesAtItsBound(t *testing.T) {
+	l := Log{Most: 4}
+	for i := range 20 {
+		l.Add(Order{URL: fmt.Sprintf("/vod/%d.ts", i)}, time.Now())
+		if len(l.Purges) > l.Most {
+			t.Fatalf("%d purges, want at most %d", len(l.Purges), l.Most)
+		}
+	}
+}

@@ -24,6 +24,8 @@ const (
 	// purgeMarks is how many topics of nodes are remembered, those of nodes that
 	// have gone included: 512 starts of nodes.
 	purgeMarks = 512 * purgeTopics
+	// maxPending bounds the purges that wait for the next tick. Further ones are merged into the last.
+	maxPending = 16384
 )
 
 // A Spreader carries purges to the other nodes of the cluster and theirs to this
@@ -75,7 +77,14 @@ func NewSpreader(peers proxy.Peers, apply func(Order)) *Spreader {
 func (s *Spreader) Tell(p Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.waiting = append(s.waiting, p)
+	if len(s.waiting) < maxPending {
+		s.waiting = append(s.waiting, p.fit())
+		return
+	}
+	last, merged := &s.waiting[maxPending-1], Log{Most: 1}
+	merged.Add(*last, p.At)
+	merged.Add(p, p.At)
+	*last = merged.Purges[0].Order
 }
 
 // Tick tells what is new and applies what others tell. It is to be called once a

@@ -135,3 +135,18 @@ func TestPurgeRoom(t *testing.T) {
 	f(600, func(i int) Order { return Order{URL: fmt.Sprintf("/vod/title-0007/720p/segment-%05d.ts", i)} })
 	f(350, func(i int) Order { return Order{Tag: fmt.Sprintf("%016x", uint64(i)*11400714819323198485)} })
 }
+
+func TestPendingPurgesAreBounded(t *testing.T) {
+	s := NewSpreader(nil, nil)
+	for i := range maxPending + 100 {
+		s.Tell(Order{URL: fmt.Sprintf("/vod/%d.ts", i)})
+	}
+	if len(s.waiting) != maxPending {
+		t.Errorf("%d purges are pending, want %d", len(s.waiting), maxPending)
+	}
+	for i := maxPending - 1; i < maxPending+100; i++ {
+		if p := (Order{URL: fmt.Sprintf("/vod/%d.ts", i)}); !covered(p, s.waiting[maxPending-1:]) {
+			t.Errorf("%+v was lost", p)
+		}
+	}
+}

@@ -219,7 +219,7 @@ func (b *Body) complete() (gone []Item) {
 	c := b.c
 	o := b.o
 	gone = o.completed(b.n, c)
-	if o.tiers.Disk != nil && !o.dead && o.is.Durable() {
+	if o.tiers.Disk != nil && !o.dead && b.n <= maxDiskChunk && o.is.Durable() {
 		b.ready = append(b.ready, ready{b.n, c}) // takes over the hold
 		o.tiers.Disk.backlog.unwritten.Add(1)
 	} else {

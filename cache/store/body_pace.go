@@ -119,8 +119,9 @@ func (b *Body) ends() (first, last int64) {
 // forget drops the chunks before an offset. o.mu is held, and the object is dead.
 func (o *Object) forget(before int64) {
 	m := o.meta()
-	for n := range min(len(o.slots), int(before/m.Chunk)) {
-		if s := &o.slots[n]; s.ram != nil && s.whole {
+	end, _ := o.search(int(before / m.Chunk))
+	for i := range end {
+		if s := &o.slots[i]; s.ram != nil && s.whole {
 			o.vacate(s)
 		}
 	}

@@ -29,9 +29,10 @@ func (o *Object) startSlice(n int, want int64) bool {
 // gap returns where the bytes end that are missing from chunk n on; to at most. mu is held.
 func (o *Object) gap(n int, to int64) int64 {
 	m := o.meta()
-	for k := n + 1; k < len(o.slots) && int64(k)*m.Chunk < to; k++ {
-		if s := o.slots[k]; s.ram != nil || s.disk || s.loading {
-			return int64(k) * m.Chunk
+	next, _ := o.search(n + 1)
+	for _, s := range o.slots[next:] {
+		if !s.isEmpty() {
+			return min(int64(s.n)*m.Chunk, to)
 		}
 	}
 	return to

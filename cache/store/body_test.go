@@ -84,3 +84,17 @@ func TestLateReader(t *testing.T) {
 	f(false, false)
 	f(true, true)
 }
+
+// The slots of a continuous stream must not grow with the bytes that have passed through it.
+func TestEmptySlotsAreReused(t *testing.T) {
+	o := &Object{}
+	for n := range 10_000 {
+		o.slot(n).disk = true
+		if n >= 4 {
+			o.slot(n - 4).disk = false
+		}
+	}
+	if cap(o.slots) > 16 || !o.peek(9996).disk || o.peek(9995).disk {
+		t.Errorf("%d slots for 4 chunks: %+v", cap(o.slots), o.slots)
+	}
+}

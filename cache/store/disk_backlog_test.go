@@ -86,3 +86,12 @@ func TestLostToASlowDisk(t *testing.T) {
 		return r.Failures() > before
 	})
 }
+
+func TestBacklogIsBounded(t *testing.T) {
+	var b backlog
+	for n := range backlogLen + 1 {
+		if got := b.add(lateChunk{n: n}); got != (n < backlogLen) {
+			t.Fatalf("add of chunk %d = %v", n, got)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"math"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -33,6 +34,9 @@ func (d *Disk) path(c chunkName) string {
 	name := c.String()
 	return d.o.Dir + string(filepath.Separator) + name[:2] + string(filepath.Separator) + name
 }
+
+// maxDiskChunk is the highest chunk number that a file name can hold.
+const maxDiskChunk = math.MaxInt32
 
 const diskTemp = ".tmp"
 

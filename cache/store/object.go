@@ -1,8 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +30,7 @@ type Object struct {
 	asleep atomic.Bool  // only a note is kept of it, see Lull
 
 	mu       sync.Mutex
-	slots    []slot
+	slots    []slot  // sorted by chunk number; sparse, so that its size does not depend on the size of the object
 	bodies   []*Body // running
 	audience audience
 	secured  int           // slots that are
@@ -48,6 +50,7 @@ type audience struct {
 
 // A slot is where a chunk of an object is.
 type slot struct {
+	n       int // chunk number
 	ram     *Chunk
 	disk    bool
 	whole   bool  // ram has all of it
@@ -79,12 +82,33 @@ func (o *Object) overhead(n int) int64 {
 	return o.is.Weight()
 }
 
-// slot returns slot n, making it if need be. mu is held.
-func (o *Object) slot(n int) *slot {
-	for len(o.slots) <= n {
-		o.slots = append(o.slots, slot{})
+// search returns the index in slots at which chunk n is or would be. mu must be held.
+func (o *Object) search(n int) (i int, ok bool) {
+	if n < len(o.slots) && o.slots[n].n == n {
+		return n, true
 	}
-	return &o.slots[n]
+	return slices.BinarySearchFunc(o.slots, n, func(s slot, n int) int { return cmp.Compare(s.n, n) })
+}
+
+// peek returns a copy of the slot of chunk n, which is empty if there is none. mu must be held.
+func (o *Object) peek(n int) slot {
+	if i, ok := o.search(n); ok {
+		return o.slots[i]
+	}
+	return slot{}
+}
+
+// slot returns the slot of chunk n, adding it if necessary. The pointer is valid until the next call. mu must be held.
+func (o *Object) slot(n int) *slot {
+	i, ok := o.search(n)
+	if !ok {
+		if len(o.slots) == cap(o.slots) {
+			o.slots = slices.DeleteFunc(o.slots, slot.isEmpty)
+			i, _ = o.search(n)
+		}
+		o.slots = slices.Insert(o.slots, i, slot{n: n})
+	}
+	return &o.slots[i]
 }
 
 // notify wakes all who wait. mu is held.
@@ -133,11 +157,11 @@ func (o *Object) completed(n int, c *Chunk) (gone []Item) {
 func (o *Object) Evicted(n int, c *Chunk) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if n >= len(o.slots) || o.slots[n].ram != c {
+	if o.peek(n).ram != c {
 		return
 	}
 	m := o.meta()
-	s := &o.slots[n]
+	s := o.slot(n)
 	if s.disk || m.Sliced {
 		o.unpack()
 		o.vacate(s)
@@ -153,10 +177,10 @@ func (o *Object) Evicted(n int, c *Chunk) {
 func (o *Object) Unwritten(n int) (c *Chunk, wanted bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.dead || n >= len(o.slots) || o.slots[n].disk {
+	if o.dead || o.peek(n).disk {
 		return nil, false
 	}
-	if s := &o.slots[n]; s.ram != nil && s.whole {
+	if s := o.peek(n); s.ram != nil && s.whole {
 		s.ram.Hold()
 		return s.ram, true
 	}
@@ -184,10 +208,10 @@ func (o *Object) Written(n int, ok bool) (wanted bool) {
 func (o *Object) Lost(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if n >= len(o.slots) {
+	if len(o.slots) == 0 {
 		return
 	}
-	s := &o.slots[n]
+	s := o.slot(n)
 	s.disk = false
 	o.awaited(s)
 	if s.ram == nil && !o.meta().Sliced || !o.anything() {
@@ -222,9 +246,9 @@ func (o *Object) die() {
 	}
 	o.dead = true
 	o.tiers.Home.Forget(o.is)
-	for n := range o.slots {
-		if s := &o.slots[n]; s.ram != nil && s.whole {
-			o.tiers.RAM.Remove(o.item(n), s.ram)
+	for _, s := range o.slots {
+		if s.ram != nil && s.whole {
+			o.tiers.RAM.Remove(o.item(s.n), s.ram)
 		}
 	}
 	if m := o.meta(); m.Sliced && o.tiers.Huge(m.Size) {
@@ -246,10 +270,10 @@ func (o *Object) bury() {
 			o.vacate(s)
 		}
 		if s.disk {
-			onDisk = append(onDisk, n)
+			onDisk = append(onDisk, s.n)
 		}
-		*s = slot{}
 	}
+	o.slots = nil
 	if len(onDisk) > 0 {
 		o.tiers.Disk.Remove(o.id, onDisk...)
 	}
@@ -295,12 +319,12 @@ func (o *Object) Usage() Usage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	u := Usage{Filling: len(o.bodies) > 0, Readers: o.audience.readers}
-	for n, slot := range o.slots {
+	for _, slot := range o.slots {
 		if slot.ram != nil {
 			u.Memory += int64(len(slot.ram.Bytes()))
 		}
 		if slot.disk {
-			u.Disk += int64(m.ChunkLen(n))
+			u.Disk += int64(m.ChunkLen(slot.n))
 		}
 	}
 	return u
@@ -317,7 +341,7 @@ func (o *Object) unlocked(f func()) {
 func (o *Object) hasChunk(n int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !o.slot(n).isEmpty()
+	return !o.peek(n).isEmpty()
 }
 
 func (s slot) isEmpty() bool { return s.ram == nil && !s.disk && !s.loading }

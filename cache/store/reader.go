@@ -83,10 +83,7 @@ func (o *Object) Lacks(from, to int64) bool {
 	defer o.mu.Unlock()
 	first := from / m.Chunk
 	for n := first; n*m.Chunk < to && n < first+lookAhead; n++ {
-		var s slot
-		if n < int64(len(o.slots)) {
-			s = o.slots[n]
-		}
+		s := o.peek(int(n))
 		next := max(from, n*m.Chunk) // that is not here
 		if s.ram != nil {
 			next = max(next, n*m.Chunk+int64(len(s.ram.Bytes())))
@@ -182,7 +179,7 @@ func (r *Reader) inRAM(c *Chunk, n int, m *Meta) (Piece, bool) {
 	}
 	c.Hold()
 	r.moved(int64(to - from))
-	s := &r.o.slots[n]
+	s := r.o.slot(n)
 	if s.secured && m.Sliced {
 		r.o.secure(s, false)
 	}
@@ -302,7 +299,7 @@ func (o *Object) HoldAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]b
 		return held, bufs, false
 	}
 	for i := range n {
-		if s := &o.slots[i]; s.ram == nil || !s.whole {
+		if s := &o.slots[i]; s.n != i || s.ram == nil || !s.whole {
 			return held, bufs, false
 		}
 	}

@@ -1,0 +1,39 @@
+package cache
+
+import (
+	"errors"
+	"io"
+	"sync/atomic"
+)
+
+const (
+	// maxBuffering bounds the bytes that all calls of readAll hold at once.
+	maxBuffering = 64 << 20
+	// smallBuffer is the size up to which readAll ignores maxBuffering, so that live playlists are always read.
+	smallBuffer = 64 << 10
+)
+
+var errBuffersFull = errors.New("too many large playlists or partial responses are being read at once")
+
+// readAll reads r onto the heap, outside the RAM tier. It fails with errBuffersFull at the bound.
+func (c *Cache) readAll(r io.Reader) ([]byte, error) {
+	counted := &countingReader{r: r, total: &c.buffering}
+	defer func() { c.buffering.Add(-counted.n) }()
+	return io.ReadAll(counted)
+}
+
+// countingReader adds the bytes that it reads to a total shared by all calls of readAll.
+type countingReader struct {
+	r     io.Reader
+	n     int64
+	total *atomic.Int64
+}
+
+func (c *countingReader) Read(b []byte) (int, error) {
+	n, err := c.r.Read(b)
+	c.n += int64(n)
+	if c.total.Add(int64(n)) > maxBuffering && c.n > smallBuffer {
+		err = errBuffersFull
+	}
+	return n, err
+}
