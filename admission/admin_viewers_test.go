@@ -42,7 +42,7 @@ func TestThrowOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t)
 		for _, protocol := range []string{"rtsp", "http"} {
-			v := proxytest.Asks(protocol, "/cam/index.m3u8", 1)
+			v := proxytest.NewViewer(protocol, "/cam/index.m3u8", 1)
 			v.Subject = "ann"
 			s, ticket := served(t, g, v)
 			ticket.Sent(700)
@@ -60,7 +60,7 @@ func TestThrowOut(t *testing.T) {
 			ticket.Close()
 			f := func(path string, n int, want proxy.Reason) {
 				t.Helper()
-				again, err := g.admit(proxytest.Asks(protocol, path, n))
+				again, err := g.admit(proxytest.NewViewer(protocol, path, n))
 				wantReason(t, path, err, want)
 				if err == nil {
 					again.Close()
@@ -82,8 +82,8 @@ func TestOrderedBan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t) // without -admission.ban
 		defer running(g)()
-		s, ticket := served(t, g, proxytest.Asks("rtsp", "/cam", 1))
-		other, _ := served(t, g, proxytest.Asks("rtsp", "/cam", 9))
+		s, ticket := served(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
+		other, _ := served(t, g, proxytest.NewViewer("rtsp", "/cam", 9))
 		orders[any](t, g, "PUT", "/bans/10.0.0.0/29?for=1h", 200)
 		if s.ends.Load() == 0 || other.ends.Load() != 0 {
 			t.Errorf("ended %d times, and %d times another", s.ends.Load(), other.ends.Load())
@@ -93,7 +93,7 @@ func TestOrderedBan(t *testing.T) {
 			t.Helper()
 			_, err := g.Accept(proxytest.Addr(2).Addr())
 			wantReason(t, "accept", err, want)
-			wantReason(t, "check", g.Check(t.Context(), proxytest.Asks("http", "/cam", 2)), want)
+			wantReason(t, "check", g.Check(t.Context(), proxytest.NewViewer("http", "/cam", 2)), want)
 		}
 		f(proxy.Banned)
 		if b := orders[struct{ Bans []banStatus }](t, g, "GET", "/bans", 200).Bans; len(b) != 1 || b[0].Address != "10.0.0.0/29" || b[0].By != "operator" {
@@ -139,7 +139,7 @@ func TestDrainOrder(t *testing.T) {
 	if err := g.Ready(); err == nil || !g.Drains() {
 		t.Errorf("Ready() = %v while it drains", err)
 	}
-	if _, err := g.admit(proxytest.Asks("rtsp", "/cam", 1)); err != nil {
+	if _, err := g.admit(proxytest.NewViewer("rtsp", "/cam", 1)); err != nil {
 		t.Error(err)
 	}
 	orders[any](t, g, "DELETE", "/drain", 200)
@@ -152,7 +152,7 @@ func TestDrainOrder(t *testing.T) {
 func TestManyViewersListed(t *testing.T) {
 	g := gateOf(t, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
 	for n := range 100_000 {
-		if _, err := g.Admit(t.Context(), proxytest.Asks("rtsp", fmt.Sprint("/cam", n%50), n)); err != nil {
+		if _, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", fmt.Sprint("/cam", n%50), n)); err != nil {
 			t.Fatal(err)
 		}
 	}

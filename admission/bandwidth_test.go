@@ -15,7 +15,7 @@ func TestDeclaredBandwidth(t *testing.T) {
 	g := gateOf(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=200kbit/s")
 	take := func(rate proxy.BitRate, want proxy.Reason) proxy.Ticket {
 		t.Helper()
-		ticket, err := g.Admit(t.Context(), proxytest.Asks("rtsp", "/a", 1))
+		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", 1))
 		if err == nil {
 			if err = ticket.Declare(rate); err != nil {
 				ticket.Close()
@@ -45,7 +45,7 @@ func TestAssumedBandwidth(t *testing.T) {
 		g := gateOf(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=2Mbit/s")
 		in := 0
 		for n := range 20 {
-			ticket, err := g.Admit(t.Context(), proxytest.Asks(protocol, "/a/index.m3u8", n))
+			ticket, err := g.Admit(t.Context(), proxytest.NewViewer(protocol, "/a/index.m3u8", n))
 			if err == nil && (protocol == "http" || ticket.Declare(0) == nil) {
 				in++
 			}
@@ -62,7 +62,7 @@ func TestLearnedBandwidth(t *testing.T) {
 	g := gateOf(t)
 	ask := func(path string, want proxy.BitRate) {
 		t.Helper()
-		if _, err := g.Admit(t.Context(), proxytest.Asks("http", path, 1)); err != nil {
+		if _, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, 1)); err != nil {
 			t.Fatal(err)
 		}
 		if s := g.ledger.status(); s.Needed != want {
@@ -77,7 +77,7 @@ func TestLearnedBandwidth(t *testing.T) {
 
 func TestBandwidthOfClasses(t *testing.T) {
 	g := gateOf(t, "-admission.bandwidth=10Mbit/s", "-admission.class=gold=100,bronze=50")
-	v := proxytest.Asks("rtsp", "/a", 1)
+	v := proxytest.NewViewer("rtsp", "/a", 1)
 	ticket, _ := g.Admit(t.Context(), v)
 	if err := ticket.Declare(6 * mbit); proxytest.ReasonOf(err) != proxy.NoBandwidth {
 		t.Errorf("bronze: %v", err)
@@ -95,7 +95,7 @@ func TestBandwidthOfClasses(t *testing.T) {
 func TestMeasuredBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t, "-admission.bandwidth=20Mbit/s")
-		ticket, err := g.Admit(t.Context(), proxytest.Asks("rtsp", "/a", 1))
+		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", 1))
 		if err != nil || ticket.Declare(mbit) != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +120,7 @@ func TestMeasuredBandwidth(t *testing.T) {
 		if s := g.ledger.status(); s.Needed != 8*mbit || s.Sent > 1000 {
 			t.Errorf("in a pause: %+v", s)
 		}
-		other, err := g.Admit(t.Context(), proxytest.Asks("rtsp", "/a", 2))
+		other, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", 2))
 		if err != nil || other.Declare(0) != nil {
 			t.Fatal(err)
 		}
@@ -146,7 +146,7 @@ func TestSegmentsAreMeasuredOverTheirLength(t *testing.T) {
 		g := gateOf(t)
 		for i := range 120 {
 			if i%6 == 0 {
-				ticket, err := g.Admit(t.Context(), proxytest.Asks("http", "/a/x.ts", 1))
+				ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", "/a/x.ts", 1))
 				if err != nil {
 					t.Fatal(err)
 				}

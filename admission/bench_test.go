@@ -11,7 +11,7 @@ import (
 // BenchmarkKnown is what each request for a segment costs a viewer who is in.
 func BenchmarkKnown(b *testing.B) {
 	g := gateOf(b, "-admission.viewers=1000", "-admission.per-client=10", "-admission.bandwidth=10Gbit/s", "-admission.rate=100000")
-	v := proxytest.Asks("http", "/cam/1.ts", 1)
+	v := proxytest.NewViewer("http", "/cam/1.ts", 1)
 	b.ReportAllocs()
 	for b.Loop() {
 		ticket, err := g.admit(v)
@@ -30,7 +30,7 @@ func BenchmarkAdmit(b *testing.B) {
 		"-admission.bandwidth=1Tbit/s", "-admission.rate=10000000", "-admission.client-rate=10000000", "-admission.class=gold=100,bronze=70")
 	var all []*proxy.Viewer
 	for n := range 20000 {
-		v := proxytest.Asks("rtsp", fmt.Sprintf("/cam%d", n%100), n)
+		v := proxytest.NewViewer("rtsp", fmt.Sprintf("/cam%d", n%100), n)
 		v.Subject = fmt.Sprint("subject", n)
 		all = append(all, v)
 	}

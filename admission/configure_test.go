@@ -28,7 +28,7 @@ func TestConfigure(t *testing.T) {
 	g := gateOf(t, "-admission.viewers=1")
 	f := func(n int, want proxy.Reason) {
 		t.Helper()
-		v := proxytest.Asks("rtsp", "/a", n)
+		v := proxytest.NewViewer("rtsp", "/a", n)
 		err := g.Check(t.Context(), v)
 		if err == nil {
 			_, err = g.Admit(t.Context(), v)
@@ -42,7 +42,7 @@ func TestConfigure(t *testing.T) {
 	configured(t, g, "-admission.viewers=2")
 	f(2, "")
 	f(3, proxy.Full)
-	configured(t, g, "-admission.deny="+proxytest.Asks("rtsp", "/a", 3).Addr.Addr().String())
+	configured(t, g, "-admission.deny="+proxytest.NewViewer("rtsp", "/a", 3).Addr.Addr().String())
 	f(3, proxy.Forbidden)
 	f(4, "")
 	configured(t, g, "-admission.keys="+proxytest.File(t, "keys", keysText))
@@ -97,7 +97,7 @@ func TestConfigureGoesOn(t *testing.T) {
 		for n := range 3 {
 			configured(t, g, append(args, "-admission.viewers="+strconv.Itoa(10+n))...)
 			time.Sleep(outlive + time.Second)
-			if err := g.Check(ctx, proxytest.Asks("rtsp", "/a", n)); err != nil {
+			if err := g.Check(ctx, proxytest.NewViewer("rtsp", "/a", n)); err != nil {
 				t.Fatalf("after change %d the hook lets nobody in: %v", n+1, err)
 			}
 		}
@@ -109,12 +109,12 @@ func TestConfigureGoesOn(t *testing.T) {
 // TestConfigureWrap: what is around the ladder changes, too.
 func TestConfigureWrap(t *testing.T) {
 	g := gateOf(t)
-	h := g.Wrap(&proxytest.Next{})
+	h := g.Wrap(&proxytest.NextHandler{})
 	f := func(paced bool) {
 		t.Helper()
 		w := (*h.(*changing).now.Load()).(*wrapper)
 		r := httptest.NewRequest("GET", "/film.mp4", nil)
-		a := w.answer(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), proxytest.Asks("http", "/film.mp4", 1))))
+		a := w.answer(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/film.mp4", 1))))
 		if got := a != nil && a.paces; got != paced {
 			t.Errorf("paced %v, want %v", got, paced)
 		}

@@ -26,7 +26,7 @@ func TestQuickDownloadsNeedNothingAfterwards(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g := gateOf(t, "-admission.bandwidth=10Mbit/s")
 			for n := range viewers {
-				ticket, err := g.Admit(t.Context(), proxytest.Asks("http", path, n))
+				ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, n))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -39,7 +39,7 @@ func TestQuickDownloadsNeedNothingAfterwards(t *testing.T) {
 				}
 				g.seconds(1)
 			}
-			if _, err := g.Admit(t.Context(), proxytest.Asks("rtsp", "/cam", 99)); err != nil {
+			if _, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/cam", 99)); err != nil {
 				t.Errorf("%d of %s: the next one over RTSP: %v", viewers, path, err)
 			}
 		})
@@ -57,7 +57,7 @@ func TestOpenDownloads(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			g := gateOf(t, flags...)
-			ticket, err := g.Admit(t.Context(), proxytest.Asks("http", path, 1))
+			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, 1))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -92,7 +92,7 @@ func TestOpenDownloads(t *testing.T) {
 func TestDownloadsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t, "-admission.bandwidth=10Mbit/s")
-		v := proxytest.Asks("http", "/big.bin", 1)
+		v := proxytest.NewViewer("http", "/big.bin", 1)
 		ticket, err := g.Admit(t.Context(), v)
 		if err != nil {
 			t.Fatal(err)
@@ -103,7 +103,7 @@ func TestDownloadsAgain(t *testing.T) {
 		}
 		ticket.Close()
 		for n := range 5 {
-			if _, err := g.Admit(t.Context(), proxytest.Asks("http", fmt.Sprintf("/cam%d/index.m3u8", n), 2)); err != nil {
+			if _, err := g.Admit(t.Context(), proxytest.NewViewer("http", fmt.Sprintf("/cam%d/index.m3u8", n), 2)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -124,7 +124,7 @@ func TestDownloadsThenStream(t *testing.T) {
 		g := gateOf(t, "-admission.bandwidth=5Mbit/s", "-admission.assume=1Mbit/s")
 		ask := func(path string, n, bytes int, want proxy.Reason) {
 			t.Helper()
-			ticket, err := g.Admit(t.Context(), proxytest.Asks("http", path, n))
+			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, n))
 			if proxytest.ReasonOf(err) != want {
 				t.Fatalf("%s: %v, want %q", path, err, want)
 			}

@@ -120,7 +120,7 @@ func TestPeersAreNoViewers(t *testing.T) {
 		for _, protocol := range []string{"rtsp", "http"} {
 			g := gateOf(t, flags...)
 			for n := range 50 {
-				v := proxytest.Asks(protocol, "/a/"+string(rune('a'+n%26)), 1)
+				v := proxytest.NewViewer(protocol, "/a/"+string(rune('a'+n%26)), 1)
 				v.Peer = true
 				ticket, err := g.admit(v)
 				if err == nil {
@@ -139,10 +139,10 @@ func TestPeersAreNoViewers(t *testing.T) {
 			}
 			var err error
 			for range 2 { // the first may find room
-				if err = refusedOrDeclared(g.admit(proxytest.Asks(protocol, "/v/"+protocol+".mp4", 2))); err != nil {
+				if err = refusedOrDeclared(g.admit(proxytest.NewViewer(protocol, "/v/"+protocol+".mp4", 2))); err != nil {
 					break
 				}
-				err = refusedOrDeclared(g.admit(proxytest.Asks(protocol, "/w/"+protocol+".mp4", 2)))
+				err = refusedOrDeclared(g.admit(proxytest.NewViewer(protocol, "/w/"+protocol+".mp4", 2)))
 			}
 			wantReason(t, flags[0]+" "+protocol, err, want)
 		}
@@ -169,8 +169,8 @@ func TestPeersAreNotPaced(t *testing.T) {
 	f := func(peer, paced bool) {
 		t.Helper()
 		g := gateOf(t, "-admission.pace=1Mbit/s", "-admission.burst=1KiB")
-		w := newWrap(&proxytest.Next{}, &g.o, g.streams, watchesNothing).(*wrapper)
-		v := proxytest.Asks("http", "/film.mp4", 1)
+		w := newWrap(&proxytest.NextHandler{}, &g.o, g.streams, watchesNothing).(*wrapper)
+		v := proxytest.NewViewer("http", "/film.mp4", 1)
 		v.Peer = peer
 		r := httptest.NewRequest("GET", "/film.mp4", nil)
 		a := w.answer(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), v)))

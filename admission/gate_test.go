@@ -31,7 +31,7 @@ func TestExactly(t *testing.T) {
 					protocol, path = "http", path+"/index.m3u8"
 				}
 				wg.Go(func() {
-					ticket, err := g.admit(proxytest.Asks(protocol, path, n))
+					ticket, err := g.admit(proxytest.NewViewer(protocol, path, n))
 					switch {
 					case err == nil:
 						in.Add(1)
@@ -68,7 +68,7 @@ func TestManyRequestsAreOneViewer(t *testing.T) {
 		g := gateOf(t, "-admission.viewers=2", "-admission.window=30s")
 		f := func(path string, n int, want proxy.Reason) {
 			t.Helper()
-			ticket, err := g.admit(proxytest.Asks("http", path, n))
+			ticket, err := g.admit(proxytest.NewViewer("http", path, n))
 			if proxytest.ReasonOf(err) != want {
 				t.Fatalf("%s for %d: %v, want %q", path, n, err, want)
 			}
@@ -96,17 +96,17 @@ func TestManyRequestsAreOneViewer(t *testing.T) {
 func TestOpenRequestKeepsItsViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t, "-admission.viewers=1")
-		ticket, err := g.admit(proxytest.Asks("http", "/cam/index.m3u8", 1))
+		ticket, err := g.admit(proxytest.NewViewer("http", "/cam/index.m3u8", 1))
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Hour)
-		if _, err := g.admit(proxytest.Asks("http", "/cam/index.m3u8", 2)); proxytest.ReasonOf(err) != proxy.Full {
+		if _, err := g.admit(proxytest.NewViewer("http", "/cam/index.m3u8", 2)); proxytest.ReasonOf(err) != proxy.Full {
 			t.Errorf("another one: %v, want full", err)
 		}
 		ticket.Close()
 		time.Sleep(30 * time.Second)
-		if _, err := g.admit(proxytest.Asks("http", "/cam/index.m3u8", 2)); err != nil {
+		if _, err := g.admit(proxytest.NewViewer("http", "/cam/index.m3u8", 2)); err != nil {
 			t.Errorf("another one, later: %v", err)
 		}
 	})
@@ -123,7 +123,7 @@ func TestLimits(t *testing.T) {
 		t.Helper()
 		g := gateOf(t, flags...)
 		for i, a := range asks {
-			v := proxytest.Asks(a.protocol, a.path, a.client)
+			v := proxytest.NewViewer(a.protocol, a.path, a.client)
 			v.Subject, v.Class = a.subject, a.class
 			if _, err := g.Admit(t.Context(), v); proxytest.ReasonOf(err) != a.want {
 				t.Errorf("%v, %d: %+v: %v", flags, i, a, err)
@@ -147,7 +147,7 @@ func TestLimits(t *testing.T) {
 func TestGrantLimitsItsSubject(t *testing.T) {
 	g := gateOf(t)
 	one := func(n int) *proxy.Viewer {
-		v := proxytest.Asks("rtsp", "/a", n)
+		v := proxytest.NewViewer("rtsp", "/a", n)
 		v.Subject, v.Grant = "ann", &credentials.Grant{Subject: "ann", Max: 1}
 		return v
 	}
@@ -167,7 +167,7 @@ func TestGrantLimitsItsSubject(t *testing.T) {
 func TestPeersAreNotCounted(t *testing.T) {
 	g := gateOf(t, "-admission.viewers=1")
 	for range 3 {
-		v := proxytest.Asks("rtsp", "/a", 1)
+		v := proxytest.NewViewer("rtsp", "/a", 1)
 		v.Peer = true
 		ticket, err := g.admit(v)
 		if err != nil || ticket.Declare(1<<40) != nil {
@@ -184,7 +184,7 @@ func TestTableOfViewersIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // where no time passes, and nobody leaves
 		g := gateOf(t)
 		for n := range maxWeb + 1000 {
-			ticket, err := g.Admit(t.Context(), proxytest.Asks("http", "/x/index.m3u8", n))
+			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", "/x/index.m3u8", n))
 			if err != nil {
 				t.Fatal(n, err)
 			}
@@ -199,13 +199,13 @@ func TestTableOfViewersIsBounded(t *testing.T) {
 func TestRefusalsAreCounted(t *testing.T) {
 	g := gateOf(t, "-admission.viewers=1")
 	for n := range 3 {
-		g.Admit(t.Context(), proxytest.Asks("rtsp", "/a", n)) //nolint:errcheck // counted
+		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", n)) //nolint:errcheck // counted
 	}
 	if n := g.Status().(status).Refused[proxy.Full]; n != 2 {
 		t.Errorf("%d refused, want 2", n)
 	}
 	// A plain request asks a second time, where it can be told why.
-	v := proxytest.Asks("http", "/a/index.m3u8", 3)
+	v := proxytest.NewViewer("http", "/a/index.m3u8", 3)
 	if _, err := proxy.AdmitPlain(g, &proxy.Plain{Viewer: v}, false); err == nil {
 		t.Fatal("there was room")
 	}
@@ -239,7 +239,7 @@ func TestFirstRequestsAreCountedApart(t *testing.T) {
 		}
 	}
 	shows := func(protocol, query, authorization string) *proxy.Viewer {
-		v := proxytest.Asks(protocol, "/a/x.m3u8", 1)
+		v := proxytest.NewViewer(protocol, "/a/x.m3u8", 1)
 		v.Query, v.Authorization = query, authorization
 		return v
 	}
@@ -276,7 +276,7 @@ func TestCertificatesAreCredentials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := proxytest.Asks("rtsp", "/a", 1)
+	v := proxytest.NewViewer("rtsp", "/a", 1)
 	if err := g.Check(t.Context(), v); proxytest.ReasonOf(err) != proxy.Unauthorized {
 		t.Errorf("without a certificate: %v", err)
 	}
@@ -290,7 +290,7 @@ func TestCertificatesAreCredentials(t *testing.T) {
 func TestSubjectLimit(t *testing.T) {
 	g := gateOf(t)
 	for n, want := range []proxy.Reason{"", proxy.TooMany} {
-		v := proxytest.Asks("rtsp", "/a", n)
+		v := proxytest.NewViewer("rtsp", "/a", n)
 		v.Grant, v.Subject = &credentials.Grant{Max: 1}, "token-1"
 		if _, err := g.Admit(t.Context(), v); proxytest.ReasonOf(err) != want {
 			t.Errorf("number %d: %v, want %q", n+1, err, want)
@@ -303,7 +303,7 @@ func TestSubjectLimit(t *testing.T) {
 func TestExpiredMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t)
-		v := proxytest.Asks("rtsp", "/a", 1)
+		v := proxytest.NewViewer("rtsp", "/a", 1)
 		v.Grant = &credentials.Grant{Until: time.Now().Add(time.Minute)}
 		if _, err := g.Admit(t.Context(), v); err != nil {
 			t.Error(err)
@@ -319,7 +319,7 @@ func TestExpiredMeanwhile(t *testing.T) {
 func TestOptionsTakeNoPlace(t *testing.T) {
 	g := gateOf(t, "-admission.viewers=1")
 	for n := range 3 {
-		v := proxytest.Asks("http", "/a/x.m3u8", n)
+		v := proxytest.NewViewer("http", "/a/x.m3u8", n)
 		v.Method = "OPTIONS"
 		if _, err := g.Admit(t.Context(), v); err != nil {
 			t.Error(err)
@@ -333,7 +333,7 @@ func TestErrorsTakeNoPlace(t *testing.T) {
 	g := gateOf(t, "-admission.viewers=1")
 	admit := func(path string, n int) proxy.Ticket {
 		t.Helper()
-		ticket, err := g.admit(proxytest.Asks("http", path, n))
+		ticket, err := g.admit(proxytest.NewViewer("http", path, n))
 		if err != nil {
 			t.Fatalf("%s for %d: %v", path, n, err)
 		}
@@ -341,7 +341,7 @@ func TestErrorsTakeNoPlace(t *testing.T) {
 	}
 	full := func(what string) {
 		t.Helper()
-		if _, err := g.admit(proxytest.Asks("http", "/other/index.m3u8", 99)); proxytest.ReasonOf(err) != proxy.Full {
+		if _, err := g.admit(proxytest.NewViewer("http", "/other/index.m3u8", 99)); proxytest.ReasonOf(err) != proxy.Full {
 			t.Errorf("%s: %v, want full", what, err)
 		}
 	}

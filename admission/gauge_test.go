@@ -43,7 +43,7 @@ type edge struct {
 
 // comes is a viewer of a stream; nil if he is refused.
 func (e edge) comes(stream string, n int) proxy.Ticket {
-	ticket, err := e.Admit(e.t.Context(), proxytest.Asks("rtsp", stream, n))
+	ticket, err := e.Admit(e.t.Context(), proxytest.NewViewer("rtsp", stream, n))
 	if err != nil {
 		return nil
 	}
@@ -247,7 +247,7 @@ func TestGaugesOfMany(t *testing.T) {
 func TestGaugeStaysTheSame(t *testing.T) {
 	g := gateOf(t, "-admission.per-stream=1000")
 	for n := range 600 {
-		g.Admit(t.Context(), proxytest.Asks("rtsp", fmt.Sprint("/", n/2), n)) //nolint:errcheck // no limit is reached
+		g.Admit(t.Context(), proxytest.NewViewer("rtsp", fmt.Sprint("/", n/2), n)) //nolint:errcheck // no limit is reached
 	}
 	first := g.ledger.gauge(8)
 	for range 50 {
@@ -260,7 +260,7 @@ func TestGaugeStaysTheSame(t *testing.T) {
 		}
 	}
 	for n := range 2 { // as many as the least of those that are told: it comes in their place
-		g.Admit(t.Context(), proxytest.Asks("rtsp", "/!", n)) //nolint:errcheck // no limit is reached
+		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/!", n)) //nolint:errcheck // no limit is reached
 	}
 	if other := g.ledger.gauge(8); other.counts[0].name != "/!" || g.ledger.far(first, other) {
 		t.Errorf("another that is as large is to be told: %v", other.counts)
@@ -276,7 +276,7 @@ func TestSubjectsAreTold(t *testing.T) {
 		t.Helper()
 		g := gateOf(t, flags...)
 		for n := range 3 {
-			v := proxytest.Asks("rtsp", "/a", n)
+			v := proxytest.NewViewer("rtsp", "/a", n)
 			v.Subject, v.Grant = "ann", &credentials.Grant{Max: max}
 			g.Admit(t.Context(), v) //nolint:errcheck // no limit is reached
 		}
@@ -297,7 +297,7 @@ func TestLastWord(t *testing.T) {
 		g.peers = others
 		ctx, stop := context.WithCancel(t.Context())
 		go g.Run(ctx) //nolint:errcheck // ends with ctx
-		g.Admit(ctx, proxytest.Asks("rtsp", "/a", 1))
+		g.Admit(ctx, proxytest.NewViewer("rtsp", "/a", 1))
 		pass(5 * time.Second)
 		a := &otherEdges{}
 		sum := func() int {

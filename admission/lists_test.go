@@ -284,7 +284,7 @@ func TestListsAllocateNothing(t *testing.T) {
 
 // A list is read alike however it was saved.
 func TestListAsSaved(t *testing.T) {
-	for as, saved := range proxytest.Saved("10.0.0.0/8\n192.0.2.7 # café\n") {
+	for as, saved := range proxytest.TextEncodings("10.0.0.0/8\n192.0.2.7 # café\n") {
 		if l, err := parseList(saved); err != nil || l.Size() != 2 || !l.Contains(proxytest.Addr(1).Addr()) {
 			t.Errorf("in %s: %v, %v", as, l, err)
 		}

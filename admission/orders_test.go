@@ -12,7 +12,7 @@ import (
 // What operators have ordered holds in a new process, too.
 func TestOrdersGoOn(t *testing.T) {
 	old, next := gateOf(t), gateOf(t)
-	v := proxytest.Asks("http", "/x", 1)
+	v := proxytest.NewViewer("http", "/x", 1)
 	p, err := bannedPrefix(v.Addr.Addr().String())
 	proxytest.Must(t, err)
 	proxytest.Must(t, old.ordered.add(p, time.Hour, time.Now()))
@@ -25,7 +25,7 @@ func TestOrdersGoOn(t *testing.T) {
 	if _, err := next.Accept(v.Addr.Addr()); proxytest.ReasonOf(err) != proxy.Banned || !next.Drains() {
 		t.Errorf("a banned viewer gets %v, and the node drains: %v", err, next.Drains())
 	}
-	if _, err := next.Accept(proxytest.Asks("http", "/x", 2).Addr.Addr()); err != nil {
+	if _, err := next.Accept(proxytest.NewViewer("http", "/x", 2).Addr.Addr()); err != nil {
 		t.Errorf("another viewer gets %v", err)
 	}
 }

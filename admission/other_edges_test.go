@@ -126,12 +126,12 @@ func TestClusterCounts(t *testing.T) {
 			synctest.Wait()
 		})
 	}
-	plain := func(n int) *proxy.Viewer { return proxytest.Asks("rtsp", "/a", n) }
+	plain := func(n int) *proxy.Viewer { return proxytest.NewViewer("rtsp", "/a", n) }
 	f("-admission.viewers=5", plain, proxy.Full)
 	f("-admission.per-stream=5", plain, proxy.Full)
 	f("-admission.bandwidth=55Mbit/s", plain, proxy.NoBandwidth)
 	f("-admission.per-subject=5", func(n int) *proxy.Viewer {
-		v := proxytest.Asks("rtsp", "/a", n)
+		v := proxytest.NewViewer("rtsp", "/a", n)
 		v.Subject = "ann"
 		return v
 	}, proxy.TooMany)
@@ -140,7 +140,7 @@ func TestClusterCounts(t *testing.T) {
 func TestGaugeFits(t *testing.T) {
 	g := gateOf(t, "-admission.per-stream=9")
 	for n := range 300 {
-		g.Admit(t.Context(), proxytest.Asks("rtsp", string(rune('a'+n%26))+string(rune('a'+n/26)), n)) //nolint:errcheck // no limit is reached
+		g.Admit(t.Context(), proxytest.NewViewer("rtsp", string(rune('a'+n%26))+string(rune('a'+n/26)), n)) //nolint:errcheck // no limit is reached
 	}
 	if n := len(g.ledger.gauge(countsAmong(4)).encode(1)); n > maxGauge || n < maxGauge-gaugeCount {
 		t.Errorf("%d bytes", n)
@@ -150,7 +150,7 @@ func TestGaugeFits(t *testing.T) {
 // FuzzGauge gives an edge what others might tell it.
 func FuzzGauge(f *testing.F) {
 	g := gateOf(f, "-admission.per-stream=9")
-	g.Admit(f.Context(), proxytest.Asks("rtsp", "/a", 1)) //nolint:errcheck // no limit is reached
+	g.Admit(f.Context(), proxytest.NewViewer("rtsp", "/a", 1)) //nolint:errcheck // no limit is reached
 	f.Add(g.ledger.gauge(9).encode(1))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := &otherEdges{}

@@ -107,7 +107,7 @@ func TestPacerRate(t *testing.T) {
 
 // onPipes serves h in memory until the test ends.
 func onPipes(t *testing.T, h http.Handler, http2 bool) *http.Client {
-	l := proxytest.NewPipes()
+	l := proxytest.NewPipeListener()
 	p := new(http.Protocols)
 	p.SetHTTP1(!http2)
 	p.SetUnencryptedHTTP2(http2)

@@ -59,10 +59,10 @@ func TestDeniedViewersEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t, "-admission.deny="+deny, "-admission.window=5m")
 		defer running(g)()
-		rtsp, session := served(t, g, proxytest.Asks("rtsp", "/cam", 1))
-		film, download := served(t, g, proxytest.Asks("http", "/film.mp4", 1))
-		other, _ := served(t, g, proxytest.Asks("rtsp", "/cam", 2))
-		_, idle := served(t, g, proxytest.Asks("http", "/cam/index.m3u8", 1))
+		rtsp, session := served(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
+		film, download := served(t, g, proxytest.NewViewer("http", "/film.mp4", 1))
+		other, _ := served(t, g, proxytest.NewViewer("rtsp", "/cam", 2))
+		_, idle := served(t, g, proxytest.NewViewer("http", "/cam/index.m3u8", 1))
 		idle.Close()
 		f := func(when string, ended bool, viewers int) {
 			t.Helper()
@@ -96,7 +96,7 @@ func TestDeletedUsersEnd(t *testing.T) {
 		g := gateOf(t, "-admission.users="+file)
 		defer running(g)()
 		in := func(name, password string, n int) *fakeServed {
-			v := proxytest.Asks("rtsp", "/cam", n)
+			v := proxytest.NewViewer("rtsp", "/cam", n)
 			v.Authorization = proxytest.BasicAuth(name, password)
 			s, _ := served(t, g, v)
 			return s

@@ -174,7 +174,7 @@ func (h *hitter) Hit(*proxy.Plain) *proxy.Hit {
 }
 
 func TestWrapRTSP(t *testing.T) {
-	next := &proxytest.Next{}
+	next := &proxytest.NextHandler{}
 	_, c := proxytest.RTSPConn(t, "OPTIONS rtsp://edge/a RTSP/1.0\r\nCSeq: 1\r\n\r\n")
 	newWrap(next, &Options{}, newStreams(), watchesNothing).ServeRTSP(context.Background(), c)
 	if got := next.RTSP(); len(got) != 1 {

@@ -40,7 +40,7 @@ func startServer(t testing.TB, serve http.HandlerFunc) (*httptest.Server, *http.
 	if _, ok := t.(bubble); !ok {
 		return httptest.NewServer(serve), to
 	}
-	l := proxytest.NewPipes()
+	l := proxytest.NewPipeListener()
 	to.DialContext = l.DialContext
 	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: serve}}
 	s.Start()
@@ -91,7 +91,7 @@ func newRigOn(t testing.TB, wrap func(proxy.Upstream) proxy.Upstream, serve http
 
 func testOptions() Options {
 	return Options{Memory: 64 << 20, Slice: 1 << 20, Policy: "2q", Media: mediaAware, Prefetch: 1, Frozen: "serve", Ignore: strings.Join(keys.DefaultIgnore, ","),
-		Timeout: 10 * proxytest.Patience, Lag: 10 * proxytest.Patience}
+		Timeout: 10 * proxytest.Timeout, Lag: 10 * proxytest.Timeout}
 }
 
 func (r *rig) start(change ...func(*Options)) {

@@ -123,7 +123,7 @@ func TestNotStored(t *testing.T) {
 			default:
 				select {
 				case <-together:
-				case <-time.After(proxytest.Patience):
+				case <-time.After(proxytest.Timeout):
 					t.Error("they queue")
 				}
 			}
@@ -431,7 +431,7 @@ func TestSlowViewer(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		body := noise(3 << 20) // in memory: nothing takes any of it for him
 		r := newRig(t, file(body, `"a"`))
-		slow, err := r.edge.Listener.(*proxytest.Pipes).Dial()
+		slow, err := r.edge.Listener.(*proxytest.PipeListener).Dial()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -210,7 +210,7 @@ func TestPurgedUnderAReader(t *testing.T) {
 		reader := o.Read(0, -1)
 		defer reader.Close()
 		o.Kill()
-		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 		defer cancel()
 		done := make(chan string)
 		go func() {

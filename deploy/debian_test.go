@@ -42,9 +42,9 @@ func newDebian(t *testing.T) *debian {
 	d.keeper = proxytest.Start(t, exec.Command("unshare", "--mount", "sh", "-euc", layer, "sh", d.root))
 	t.Cleanup(d.keeper.Kill)
 	d.root += "/root"
-	proxytest.WaitFor(t, "system made", func() bool { return d.keeper.Over() || strings.Contains(d.keeper.Said(), "made") })
-	if d.keeper.Over() {
-		t.Skip("no layers of file systems here:", d.keeper.Said())
+	proxytest.WaitFor(t, "system made", func() bool { return d.keeper.HasExited() || strings.Contains(d.keeper.Output(), "made") })
+	if d.keeper.HasExited() {
+		t.Skip("no layers of file systems here:", d.keeper.Output())
 	}
 	return d
 }

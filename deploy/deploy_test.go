@@ -137,7 +137,7 @@ func TestHAProxy(t *testing.T) {
 	// Two failures, a second apart, and what a check takes.
 	for _, listener := range []string{"rtsp", "http"} {
 		proxytest.WaitFor(t, listener+"/edge1 down", func() bool {
-			return strings.Contains(s.balancer.Said(), "Server "+listener+"/edge1 is DOWN")
+			return strings.Contains(s.balancer.Output(), "Server "+listener+"/edge1 is DOWN")
 		})
 	}
 	if refuses(s.edges[0].rtsp) {

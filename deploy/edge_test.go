@@ -119,7 +119,7 @@ type audience struct {
 // join lets one more in, from an address of its own, and waits until media has come.
 func (a *audience) join(t *testing.T) {
 	t.Helper()
-	w, err := edgetest.Open(viewer.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Patience, Dial: stranger()})
+	w, err := edgetest.Open(viewer.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: stranger()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func stranger() func(ctx context.Context, network, addr string) (net.Conn, error
 // goOn waits until everybody has got more, and nobody has missed anything.
 func (a *audience) goOn(t *testing.T) {
 	t.Helper()
-	edgetest.More(t, a.members, 0, 10)
+	edgetest.WaitForPackets(t, a.members, 0, 10)
 	for i, v := range a.members {
 		if lost := v.Stats().Lost; lost > 0 {
 			t.Errorf("viewer %d has missed %d packets", i, lost)

@@ -105,7 +105,7 @@ func (d *debian) plays(t *testing.T) {
 	p := proxytest.Start(t, cmd)
 	ready()
 	viewer := edgetest.Watch(t, "rtsp://"+rtsp+"/live/clock", "tcp")
-	edgetest.More(t, []*edgetest.Watcher{viewer}, 0, 10)
+	edgetest.WaitForPackets(t, []*edgetest.Watcher{viewer}, 0, 10)
 	viewer.Leave()
 	p.Signal(syscall.SIGINT)
 	if err := p.Wait(); err != nil {
@@ -122,7 +122,7 @@ func systemd(t *testing.T) (name string, ready func()) {
 	t.Cleanup(func() { socket.Close() })
 	return name, func() {
 		t.Helper()
-		socket.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+		socket.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 		b := make([]byte, 100)
 		if n, err := socket.Read(b); err != nil || string(b[:n]) != "READY=1" {
 			t.Fatalf("the edge tells systemd %q, %v", b[:n], err)

@@ -82,8 +82,8 @@ type Env struct {
 	Peers    Peers
 	Log      *zap.Logger
 	Metrics  prometheus.Registerer
-	Estate   *inherit.Estate // what the node's process before has left, and the next one inherits; nil: nothing
-	Dry      bool            // Build only validates the flags: it binds nothing, and returns no mode
+	Estate   *inherit.State // what the node's process before has left, and the next one inherits; nil: nothing
+	Dry      bool           // Build only validates the flags: it binds nothing, and returns no mode
 }
 
 // Build makes a mode from its flags. It validates, binds the sockets the mode

@@ -47,7 +47,7 @@ func TestBroadcast(t *testing.T) {
 	o := edgeOptions()
 	o.Linger = time.Millisecond
 	e := idleEdge(t, o, proxy.Env{Next: &files{}, Upstream: balancer(t, url), Gate: proxy.Open, Peers: proxy.Alone})
-	e.SetOriginPatience(proxytest.Patience)
+	e.SetOriginPatience(proxytest.Timeout)
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, proxy.Open)
 	at := "http://" + f.HTTPAddr().String() + "/tv"

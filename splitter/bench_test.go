@@ -76,7 +76,7 @@ func (d *sink) run() {
 
 // wait returns when so much has come in all.
 func (d *sink) wait(b testing.TB, bytes int64) {
-	for deadline := time.Now().Add(proxytest.Patience); d.bytes.Load() < bytes; runtime.Gosched() {
+	for deadline := time.Now().Add(proxytest.Timeout); d.bytes.Load() < bytes; runtime.Gosched() {
 		if time.Now().After(deadline) {
 			b.Fatalf("%d of %d bytes came", d.bytes.Load(), bytes)
 		}
@@ -103,7 +103,7 @@ func crowd(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, al
 		b.Fatal(err)
 	}
 	defer l.Close()
-	cam.Picture(true, 1, time.Now()) // opens the gate
+	cam.SendFrame(true, 1, time.Now()) // opens the gate
 	for range viewers {
 		far, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -149,9 +149,9 @@ func BenchmarkFanout(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				want := d.bytes.Load() + int64(viewers)*(16*(1012+frame)+2*(16+frame))
-				cam.Hear(time.Now())
-				cam.Hear(time.Now())
-				cam.Picture(rounds%50 == 0, 16, time.Now())
+				cam.SendAudio(time.Now())
+				cam.SendAudio(time.Now())
+				cam.SendFrame(rounds%50 == 0, 16, time.Now())
 				start, before := time.Now(), cpu(b)
 				for _, r := range all {
 					r.Flush(nil)
@@ -178,7 +178,7 @@ func TestFanoutAllocations(t *testing.T) {
 		cam, all, d := crowd(t, viewers, []int{0, 2})
 		return testing.AllocsPerRun(100, func() {
 			want := d.bytes.Load() + int64(viewers)*4*(1012+frame)
-			cam.Picture(false, 4, time.Now())
+			cam.SendFrame(false, 4, time.Now())
 			for _, r := range all {
 				r.Flush(nil)
 			}

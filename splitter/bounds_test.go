@@ -47,7 +47,7 @@ func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 	first, err := out.hold()
 	proxytest.Must(t, err)
 	first.armed = true
-	cam.Picture(true, 1, time.Now())
+	cam.SendFrame(true, 1, time.Now())
 	panics.Expect("buggyPackager")
 	proxytest.WaitFor(t, "a new packager for the next viewer", func() bool {
 		next, err := out.hold()

@@ -25,7 +25,7 @@ func castOf(t *testing.T, gate *proxytest.Gate) *feed {
 	s.casting.on, s.casting.way.TTL = true, 1
 	work(t, s)
 	f, cam := feedOf(t, s, time.Now())
-	cam.Picture(true, 1, time.Now())
+	cam.SendFrame(true, 1, time.Now())
 	f.cast.addr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	t.Cleanup(f.cast.end)
 	return f

@@ -35,7 +35,7 @@ func newTestSplitter(t testing.TB, o Options) *Splitter {
 	}
 	usual(&o.Linger, time.Second)
 	usual(&o.Wait, 30*time.Second)
-	usual(&o.Lag, 10*proxytest.Patience)
+	usual(&o.Lag, 10*proxytest.Timeout)
 	usual(&o.Timeout, time.Second)
 	o.Transport, o.Start, o.Ignore = "tcp", cmp.Or(o.Start, flow.StartBurst), cmp.Or(o.Ignore, "*")
 	s, err := New(o, proxytest.Env(t))
@@ -134,7 +134,7 @@ func newRig(t *testing.T, l line) *rig {
 	t.Helper()
 	s := newTestSplitter(t, Options{Lag: l.lag})
 	work(t, s)
-	r := &rig{t: t, at: time.Now().Add(10 * proxytest.Patience)}
+	r := &rig{t: t, at: time.Now().Add(10 * proxytest.Timeout)}
 	r.feed, r.cam = feedOf(t, s, r.at)
 	client, server := slowPair(t)
 	v := &proxy.Viewer{Path: "/cam", Protocol: "rtsp"}
@@ -179,11 +179,11 @@ func TestLetGo(t *testing.T) {
 	f := func(l line) {
 		t.Helper()
 		r := newRig(t, l)
-		r.cam.Picture(true, 1, r.at)
-		r.cam.Hear(r.at)
+		r.cam.SendFrame(true, 1, r.at)
+		r.cam.SendAudio(r.at)
 		r.play()
 		for range 40 { // more than the sockets take: the last packet is cut
-			r.cam.Picture(false, 20, r.at)
+			r.cam.SendFrame(false, 20, r.at)
 		}
 		gone := make(chan struct{})
 		go func() { defer close(gone); letGo([]*session{r.view}) }()
@@ -206,10 +206,10 @@ func TestLetGo(t *testing.T) {
 	f(line{channels: []int{4, 8}})
 
 	r := newRig(t, line{})
-	r.cam.Picture(true, 1, r.at)
+	r.cam.SendFrame(true, 1, r.at)
 	r.play()
 	for range 40 {
-		r.cam.Picture(false, 20, r.at)
+		r.cam.SendFrame(false, 20, r.at)
 	}
 	proxytest.WaitFor(t, "the socket is full", func() bool { return r.parked.Load() > 0 })
 	letGo([]*session{r.view}) // it returns
@@ -238,7 +238,7 @@ func (r *rig) answer(n int) {
 // next is the next message that the viewer reads.
 func (r *rig) next() any {
 	r.t.Helper()
-	r.client.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	m, err := r.wire.Next()
 	if err != nil {
 		r.t.Fatalf("the viewer reads: %v", err)
@@ -335,8 +335,8 @@ func TestSlowViewerGetsAll(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			for n := range pictures {
-				r.cam.Picture(n == 0, perPicture, r.at)
-				r.cam.Hear(r.at)
+				r.cam.SendFrame(n == 0, perPicture, r.at)
+				r.cam.SendAudio(r.at)
 			}
 		})
 		wg.Go(func() {
@@ -380,7 +380,7 @@ func TestSlowViewerGetsAll(t *testing.T) {
 func (r *rig) fill() {
 	r.t.Helper()
 	for range 40 {
-		r.cam.Picture(false, 8, r.at)
+		r.cam.SendFrame(false, 8, r.at)
 	}
 	proxytest.WaitFor(r.t, "the socket is full", func() bool {
 		r.conn.mu.Lock()
@@ -395,7 +395,7 @@ func TestParkedIsHandedBack(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	r := newRig(t, line{lag: 5 * time.Second})
-	r.cam.Picture(true, 8, r.at)
+	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	r.frames(8)
 	for range 2 {
@@ -404,7 +404,7 @@ func TestParkedIsHandedBack(t *testing.T) {
 		r.idle()
 		<-time.After(r.lag + 50*time.Millisecond)
 		before := r.parked.Load()
-		r.cam.Picture(false, 2, r.at)
+		r.cam.SendFrame(false, 2, r.at)
 		r.frames(2)
 		if r.parked.Load() != before {
 			t.Error("a viewer with room is waited for")
@@ -419,7 +419,7 @@ func TestStuckViewerIsClosed(t *testing.T) {
 		t.Helper()
 		l.lag = 300 * time.Millisecond
 		r := newRig(t, l)
-		r.cam.Picture(true, 8, r.at)
+		r.cam.SendFrame(true, 8, r.at)
 		start := time.Now()
 		r.play()
 		r.fill()
@@ -452,7 +452,7 @@ func TestTricklingViewerStays(t *testing.T) {
 	proxytest.Slow(t)
 	const lag = 8 * time.Second
 	r := newRig(t, line{lag: lag})
-	r.cam.Picture(true, 8, r.at)
+	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	r.fill()
 	tick := time.NewTicker(lag / 12)
@@ -473,10 +473,10 @@ func TestFarBehindJumps(t *testing.T) {
 	t.Parallel()
 	eachLine(t, func(t *testing.T, l line) {
 		r := newRig(t, l)
-		r.cam.Picture(true, 8, r.at)
+		r.cam.SendFrame(true, 8, r.at)
 		r.play()
 		for n := range 60 * 8 { // 4 MB, a key frame every half
-			r.cam.Picture(n%60 == 0, 8, r.at)
+			r.cam.SendFrame(n%60 == 0, 8, r.at)
 		}
 		last := r.cam.Seq[0] - 1
 		jumps := 0
@@ -506,11 +506,11 @@ func TestFarBehindJumps(t *testing.T) {
 func TestFarBehindInOneGroup(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, line{})
-	r.cam.Picture(true, 8, r.at)
+	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	const pictures = 3 << 20 / 8000 // three times what makes a viewer jump
 	for range pictures {
-		r.cam.Picture(false, 8, r.at)
+		r.cam.SendFrame(false, 8, r.at)
 	}
 	r.frames(8 * (1 + pictures))
 	if n := r.view.jumps.Load(); n != 0 {
@@ -523,7 +523,7 @@ func TestRestCompletesThePacket(t *testing.T) {
 	t.Parallel()
 	eachLine(t, func(t *testing.T, l line) {
 		r := newRig(t, l)
-		r.cam.Picture(true, 8, r.at)
+		r.cam.SendFrame(true, 8, r.at)
 		r.play()
 		r.fill()
 		r.view.rest("paused")
@@ -531,7 +531,7 @@ func TestRestCompletesThePacket(t *testing.T) {
 		cut := len(r.out)
 		r.conn.mu.Unlock()
 		r.answer(77)
-		r.cam.Picture(true, 8, r.at)
+		r.cam.SendFrame(true, 8, r.at)
 		for {
 			if m, ok := r.next().(*wire.Response); ok {
 				if m.Header.Get("CSeq") != "77" {
@@ -553,7 +553,7 @@ func TestCloseWhileParked(t *testing.T) {
 	t.Parallel()
 	eachLine(t, func(t *testing.T, l line) {
 		r := newRig(t, l)
-		r.cam.Picture(true, 8, r.at)
+		r.cam.SendFrame(true, 8, r.at)
 		r.play()
 		r.fill()
 		done := make(chan struct{})
@@ -561,7 +561,7 @@ func TestCloseWhileParked(t *testing.T) {
 		r.Close()
 		select {
 		case <-done:
-		case <-time.After(proxytest.Patience):
+		case <-time.After(proxytest.Timeout):
 			t.Fatal("somebody still waits for the socket")
 		}
 		if n := metric(t, r.s, "slow_total"); n != 0 {
@@ -574,12 +574,12 @@ func TestCloseWhileParked(t *testing.T) {
 func TestViewerHangsUp(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, line{})
-	r.cam.Picture(true, 8, r.at)
+	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	r.client.(*net.TCPConn).SetLinger(0) //nolint:errcheck // then it is closed without
 	r.client.Close()
 	proxytest.WaitFor(t, "the connection is dead", func() bool {
-		r.cam.Picture(false, 1, r.at)
+		r.cam.SendFrame(false, 1, r.at)
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
 		return r.dead != nil && !r.busy
@@ -596,7 +596,7 @@ func TestBegin(t *testing.T) {
 	f := func(answer string, want string) {
 		t.Helper()
 		r := newRig(t, line{})
-		r.cam.Picture(true, 1, r.at)
+		r.cam.SendFrame(true, 1, r.at)
 		o := r.feed.flow.FindStart(flow.StartBurst, r.at)
 		if strings.HasPrefix(answer, "RTSP/1.0 200") {
 			r.begin([]byte(answer), r.view, o)
@@ -604,7 +604,7 @@ func TestBegin(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.answer(1)
-		r.client.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+		r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 		buf := make([]byte, len(want))
 		if _, err := io.ReadFull(r.client, buf); err != nil || string(buf) != want {
 			t.Errorf("after %q the viewer reads %q, %v", answer, buf, err)
@@ -624,10 +624,10 @@ func TestReportsComeFirst(t *testing.T) {
 		r := newRig(t, l)
 		start := time.Now().Add(-2 * time.Second)
 		for n := range 50 { // settled by time, and reported in the ring
-			r.cam.Picture(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
-			r.cam.Hear(start.Add(time.Duration(n) * 40 * time.Millisecond))
+			r.cam.SendFrame(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
+			r.cam.SendAudio(start.Add(time.Duration(n) * 40 * time.Millisecond))
 		}
-		r.cam.Picture(true, 2, time.Now())
+		r.cam.SendFrame(true, 2, time.Now())
 		r.play()
 		for i, ch := range r.view.channels {
 			if ch < 0 {
@@ -643,7 +643,7 @@ func TestReportsComeFirst(t *testing.T) {
 		if r.view.channels[1] < 0 {
 			reports--
 		}
-		r.cam.Picture(false, 1, time.Now().Add(5*time.Second))
+		r.cam.SendFrame(false, 1, time.Now().Add(5*time.Second))
 		r.frames(1 + reports) // later ones stand in the ring
 	})
 }

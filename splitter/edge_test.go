@@ -36,7 +36,7 @@ type edge struct {
 
 // edgeOptions are what most tests want: nobody is given up for being slow.
 func edgeOptions() splitter.Options {
-	const long = 10 * proxytest.Patience
+	const long = 10 * proxytest.Timeout
 	return splitter.Options{UDP: "127.0.0.1:0", Linger: long, Wait: long, Lag: long, Timeout: long, Transport: "tcp", Start: "instant", Ignore: "token"}
 }
 
@@ -57,7 +57,7 @@ func newEdgeWith(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy
 // newSplitter runs an edge that has no front yet.
 func newSplitter(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy.Admitter, peers proxy.Peers) *edge {
 	t.Helper()
-	e := idleEdge(t, o, proxy.Env{Next: &proxytest.Next{}, Upstream: up, Gate: gate, Peers: peers})
+	e := idleEdge(t, o, proxy.Env{Next: &proxytest.NextHandler{}, Upstream: up, Gate: gate, Peers: peers})
 	unhurried(e.Splitter, o)
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
 	return e
@@ -76,9 +76,9 @@ func idleEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
 
 // unhurried has a splitter wait for other edges, and for viewers who are about to join, as long as tests do.
 func unhurried(s *splitter.Splitter, o splitter.Options) {
-	s.SetEdgePatience(proxytest.Patience)
-	if o.Linger >= proxytest.Patience { // else the test is about the end of a feed
-		s.SetJoinTime(proxytest.Patience)
+	s.SetEdgePatience(proxytest.Timeout)
+	if o.Linger >= proxytest.Timeout { // else the test is about the end of a feed
+		s.SetJoinTime(proxytest.Timeout)
 	}
 }
 
@@ -96,7 +96,7 @@ func balancer(t testing.TB, urls ...string) *passthrough.Balancer {
 			t.Fatal(err)
 		}
 	}
-	o.Timeout = proxytest.Patience // for a dial, on a busy machine
+	o.Timeout = proxytest.Timeout // for a dial, on a busy machine
 	return passthrough.NewBalancer(*o, prometheus.NewRegistry(), proxytest.Logger(t))
 }
 
@@ -124,7 +124,7 @@ func crowd(t testing.TB, n int, url, transport string) []*edgetest.Watcher {
 // more waits until each of ws has received n more packets on a track.
 func more(t testing.TB, track, n int, ws ...*edgetest.Watcher) {
 	t.Helper()
-	edgetest.More(t, ws, track, n)
+	edgetest.WaitForPackets(t, ws, track, n)
 }
 
 // ask sends raw requests on a connection of its own and returns the answers, in
@@ -136,8 +136,8 @@ func ask(t testing.TB, e *edge, n int, requests ...string) []string {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck
-	io.WriteString(c, strings.Join(requests, ""))     //nolint:errcheck
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck
+	io.WriteString(c, strings.Join(requests, ""))    //nolint:errcheck
 	return answers(c, n)
 }
 

@@ -407,7 +407,7 @@ func TestLongWatchedStaysSmall(t *testing.T) {
 	t.Parallel()
 	o := newFakeOrigin()
 	o.sdp, o.mute = head+h264, true
-	s := newTestSplitter(t, Options{Timeout: proxytest.Patience})
+	s := newTestSplitter(t, Options{Timeout: proxytest.Timeout})
 	s.env.Upstream = o.upstream()
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
@@ -448,7 +448,7 @@ func watchTCP(t *testing.T, s *Splitter) *wire.Reader {
 	done := make(chan struct{})
 	go func() { defer close(done); s.ServeRTSP(t.Context(), rc) }()
 	t.Cleanup(func() { client.Close(); <-done })
-	client.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the reads say it
+	client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the reads say it
 	r := wire.NewReader(bufio.NewReader(client))
 	session := ""
 	for i, req := range []string{
@@ -472,7 +472,7 @@ func watchTCP(t *testing.T, s *Splitter) *wire.Reader {
 // A session at rest keeps nothing of the stream.
 func TestPausedKeepsNothing(t *testing.T) {
 	r := newRig(t, line{})
-	r.cam.Picture(true, 8, time.Now())
+	r.cam.SendFrame(true, 8, time.Now())
 	r.play()
 	r.view.rest("paused")
 	if !r.view.hasStopped() {

@@ -449,7 +449,7 @@ func TestViewerIsCountedOnce(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		p.Answer()
+		p.ReadResponse()
 	})
 }
 
@@ -550,7 +550,7 @@ func TestSeeksPileNothingUp(t *testing.T) {
 			synctest.Wait()
 		}
 		for range seeks {
-			if res := p.Answer(); res.Code != 200 {
+			if res := p.ReadResponse(); res.Code != 200 {
 				t.Fatalf("answered %d", res.Code)
 			}
 		}

@@ -40,7 +40,7 @@ func (n *near) AskEdge(edge string, req *http.Request) (*http.Response, error) {
 	n.asked.Add(1)
 	req = req.Clone(req.Context())
 	req.URL = &url.URL{Scheme: "http", Host: n.http, Path: req.URL.Path, RawQuery: req.URL.RawQuery}
-	req.Header.Set("Weir-Peer", edgetest.Mark)
+	req.Header.Set("Weir-Peer", edgetest.PeerToken)
 	return http.DefaultTransport.RoundTrip(req)
 }
 

@@ -25,7 +25,7 @@ func talk(t testing.TB, e *edge) talker {
 // ask returns the answer; one of code 0 if the connection has ended instead.
 func (c talker) ask(method, url string, header ...string) *wire.Response {
 	c.say(method, url, header...)
-	res, err := c.NextAnswer()
+	res, err := c.TryReadResponse()
 	if err != nil {
 		return &wire.Response{}
 	}
@@ -35,7 +35,7 @@ func (c talker) ask(method, url string, header ...string) *wire.Response {
 // say sends a request. That the connection has ended shows at the next read.
 func (c talker) say(method, url string, header ...string) {
 	c.CSeq++
-	c.Conn.SetDeadline(time.Now().Add(proxytest.Patience))                                                   //nolint:errcheck // the read says it
+	c.Conn.SetDeadline(time.Now().Add(proxytest.Timeout))                                                    //nolint:errcheck // the read says it
 	c.Conn.Write([]byte(request(method, url, append([]string{fmt.Sprint("CSeq: ", c.CSeq)}, header...)...))) //nolint:errcheck // likewise
 }
 
@@ -186,7 +186,7 @@ func TestBabble(t *testing.T) {
 	}
 	wg.Wait()
 	more(t, 0, 5, good)
-	if err := good.Over(); err != nil {
+	if err := good.Err(); err != nil {
 		t.Errorf("a viewer who behaves ended: %v", err)
 	}
 }

@@ -168,7 +168,7 @@ func TestLyingOrigins(t *testing.T) {
 		var e *edge
 		var c talker
 		var res *wire.Response
-		proxytest.Unhurried(t, 300*time.Millisecond, func(limit time.Duration) error {
+		proxytest.RetryWithLongerLimit(t, 300*time.Millisecond, func(limit time.Duration) error {
 			o := edgeOptions()
 			if want == 504 { // what it does say must come within the limit
 				o.Timeout = limit

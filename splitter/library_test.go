@@ -90,7 +90,7 @@ func TestKeepAliveRefused(t *testing.T) {
 		w := edgetest.Watch(t, e.url+"/cam", "tcp")
 		proxytest.WaitFor(t, code+": another pull", func() bool { return e.feed("/cam").Pulls >= 2 })
 		more(t, 0, 5, w)
-		if err := w.Over(); err != nil {
+		if err := w.Err(); err != nil {
 			t.Errorf("%s: the viewer ended: %v", code, err)
 		}
 	}

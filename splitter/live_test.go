@@ -36,7 +36,7 @@ func TestOnePullForAll(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
 	watchers := crowd(t, 50, e.url+clock, "tcp")
-	edgetest.More(t, watchers, 0, 10)
+	edgetest.WaitForPackets(t, watchers, 0, 10)
 	if c := origin.Counts(); c.Pulls != 1 || c.Connections != 1 {
 		t.Errorf("50 viewers at once: %d pulls on %d connections, want 1 on 1", c.Pulls, c.Connections)
 	}
@@ -75,17 +75,17 @@ func TestOriginRestart(t *testing.T) {
 			origin := edgetest.Origin(t, origintest.Options{})
 			e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
 			watchers := crowd(t, 10, e.url+clock, transport)
-			edgetest.More(t, watchers, 0, 30)
+			edgetest.WaitForPackets(t, watchers, 0, 30)
 			origin.Die()
 			proxytest.WaitFor(t, "feed away", func() bool { return e.feed(clock).State == "away" })
 			if err := origin.Revive(); err != nil {
 				t.Fatal(err)
 			}
 			proxytest.WaitFor(t, "another pull", func() bool { return origin.Counts().Pulls > 1 && e.feed(clock).State == "up" })
-			edgetest.More(t, watchers, 0, 60)
-			edgetest.More(t, watchers, 1, 10)
+			edgetest.WaitForPackets(t, watchers, 0, 60)
+			edgetest.WaitForPackets(t, watchers, 1, 10)
 			for _, w := range watchers {
-				if err := w.Over(); err != nil {
+				if err := w.Err(); err != nil {
 					t.Errorf("viewer ended: %v", err)
 				}
 				for track, rate := range []float64{90000, 48000} {
@@ -113,7 +113,7 @@ func continues(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
 		if step := p.Seq - prev.Seq; step == 0 || step > 1000 || whole && step != 1 {
 			t.Fatalf("packet %d: sequence number %d after %d", i+1, p.Seq, prev.Seq)
 		}
-		if step := float64(int32(p.Stamp-prev.Stamp)) / rate; step < 0 || step > proxytest.Patience.Seconds() {
+		if step := float64(int32(p.Stamp-prev.Stamp)) / rate; step < 0 || step > proxytest.Timeout.Seconds() {
 			t.Fatalf("packet %d: time stamp goes on by %.3f s", i+1, step)
 		}
 	}
@@ -123,7 +123,7 @@ func continues(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
 func unharmed(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
 	t.Helper()
 	for _, w := range ws {
-		if err := w.Over(); err != nil {
+		if err := w.Err(); err != nil {
 			t.Errorf("a viewer who behaves ended: %v", err)
 		}
 		if n := w.Stats().Lost; n > 0 {
@@ -273,7 +273,7 @@ func related(t testing.TB, w, order *edgetest.Watcher) {
 	if d := pictures.Sub(sound); d.Abs() > time.Second {
 		t.Errorf("reports put the tracks %v apart", d)
 	}
-	if d := time.Since(pictures); d.Abs() > proxytest.Patience {
+	if d := time.Since(pictures); d.Abs() > proxytest.Timeout {
 		t.Errorf("reports are %v off the clock", d)
 	}
 }
@@ -499,7 +499,7 @@ func TestChangedSSRC(t *testing.T) {
 	origin.ChangeSSRC()
 	more(t, 0, 60, w)
 	continues(t, w.Received(0), 90000, true)
-	if err := w.Over(); err != nil || origin.Counts().Pulls != 1 {
+	if err := w.Err(); err != nil || origin.Counts().Pulls != 1 {
 		t.Errorf("viewer ended: %v; %d pulls, want 1", err, origin.Counts().Pulls)
 	}
 }
@@ -527,7 +527,7 @@ func TestWait(t *testing.T) {
 	more(t, 0, 10, udp)
 	origin.Die()
 	for _, w := range []*edgetest.Watcher{tcp, udp} {
-		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Over() != nil })
+		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Err() != nil })
 	}
 	proxytest.WaitFor(t, "feed gone", func() bool { return e.feed(clock) == nil })
 	if err := origin.Revive(); err != nil {
@@ -599,7 +599,7 @@ func TestSlowViewerHarmsNobody(t *testing.T) {
 	slow := stuck(t, e)
 	proxytest.WaitFor(t, "stuck viewer closed", func() bool { return len(e.feed(clock).Viewers) == 4 })
 	slow.Close()
-	edgetest.More(t, others, 0, 10)
+	edgetest.WaitForPackets(t, others, 0, 10)
 	unharmed(t, e, others...)
 }
 

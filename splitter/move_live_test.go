@@ -23,7 +23,7 @@ func TestMovesToTheOtherOrigin(t *testing.T) {
 			origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
 			e := newEdge(t, edgeOptions(), balancer(t, origins[0].URL(), origins[1].URL()))
 			watchers := crowd(t, 10, e.url+clock, transport)
-			edgetest.More(t, watchers, 0, 30)
+			edgetest.WaitForPackets(t, watchers, 0, 30)
 			in := 0
 			if origins[1].Counts().Playing > 0 {
 				in = 1
@@ -31,13 +31,13 @@ func TestMovesToTheOtherOrigin(t *testing.T) {
 			before := origins[1-in].Counts().Pulls
 			origins[in].Die()
 			proxytest.WaitFor(t, "a pull from the other origin", func() bool { return origins[1-in].Counts().Pulls > before && e.feed(clock).State == "up" })
-			edgetest.More(t, watchers, 0, 40)
-			edgetest.More(t, watchers, 1, 10)
+			edgetest.WaitForPackets(t, watchers, 0, 40)
+			edgetest.WaitForPackets(t, watchers, 1, 10)
 			if n, all := origins[1-in].Counts().Pulls, e.feed(clock).Pulls; n > int(all) {
 				t.Errorf("%d pulls from the other origin, the feed knows of %d", n, all)
 			}
 			for _, w := range watchers {
-				if err := w.Over(); err != nil {
+				if err := w.Err(); err != nil {
 					t.Errorf("viewer ended: %v", err)
 				}
 				for track, rate := range []float64{90000, 48000} {
@@ -56,7 +56,7 @@ func TestLeavesASilentOrigin(t *testing.T) {
 	origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
 	e := newEdge(t, edgeOptions(), balancer(t, origins[0].URL(), origins[1].URL()))
 	watchers := crowd(t, 5, e.url+clock, "tcp")
-	edgetest.More(t, watchers, 0, 30)
+	edgetest.WaitForPackets(t, watchers, 0, 30)
 	left, other := origins[0], origins[1]
 	if other.Counts().Playing > 0 {
 		left, other = other, left
@@ -67,10 +67,10 @@ func TestLeavesASilentOrigin(t *testing.T) {
 	left.Mute(true)
 	left.Stall(true)
 	proxytest.WaitFor(t, "a pull from the other origin", func() bool { return other.Counts().Playing > 0 })
-	edgetest.More(t, watchers, 0, 40)
+	edgetest.WaitForPackets(t, watchers, 0, 40)
 	for _, w := range watchers {
 		continues(t, w.Received(0), 90000, true)
-		if err := w.Over(); err != nil {
+		if err := w.Err(); err != nil {
 			t.Errorf("viewer ended: %v", err)
 		}
 	}

@@ -32,7 +32,7 @@ func TestAnotherConnectionCarriesOn(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	e.SetOrphanGrace(proxytest.Patience)
+	e.SetOrphanGrace(proxytest.Timeout)
 	rtcp, id := orphan(t, e)
 	defer rtcp.Close()
 	c := talk(t, e)
@@ -81,8 +81,8 @@ func TestReportIsAWord(t *testing.T) {
 	reporting, _ := orphan(t, e)
 	defer reporting.Close()
 	proxytest.WaitFor(t, "both connections have gone", func() bool { return e.Orphans() == 2 })
-	reporting.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
-	_, to, err := reporting.ReadFromUDP(make([]byte, 2048))       // a sender report shows the edge's port
+	reporting.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	_, to, err := reporting.ReadFromUDP(make([]byte, 2048))      // a sender report shows the edge's port
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ func TestRefusedOutputHoldsNothing(t *testing.T) {
 	f, cam := feedOf(t, newTestSplitter(t, Options{}), now)
 	picture := func(n int) {
 		now = now.Add(40 * time.Millisecond)
-		cam.Picture(n%25 == 0, 8, now)
+		cam.SendFrame(n%25 == 0, 8, now)
 	}
 	for n := range 100 {
 		picture(n)

@@ -76,7 +76,7 @@ func TestPanicInSourceEndsOneFeed(t *testing.T) {
 			if w.Path == clock {
 				return origins.DialRTSP(ctx, w)
 			}
-			source := buggySource{link, method, proxytest.ParseSDP(t, proxytest.SDPFilm)}
+			source := buggySource{link, method, proxytest.ParseSDP(t, proxytest.SDPVideoAudio)}
 			return &proxy.Link{Conn: source, URL: &url.URL{Scheme: "file"}, Fail: func(error) {}}, nil
 		}}
 		e := watchedEdge(t, panics.Log, up, proxy.Open)
@@ -124,7 +124,7 @@ func TestPanicOnWorkerEndsOneViewer(t *testing.T) {
 		gate.next.Store(true)
 		if transport == "tcp" || transport == "udp" {
 			w := edgetest.Watch(t, e.url+clock, transport)
-			proxytest.WaitFor(t, transport+": the viewer's end", func() bool { return w.Over() != nil })
+			proxytest.WaitFor(t, transport+": the viewer's end", func() bool { return w.Err() != nil })
 		} else {
 			io.Copy(io.Discard, get(t, "http://"+e.web+clock+transport).Body) //nolint:errcheck // it must end
 		}

@@ -33,7 +33,7 @@ func (v *via) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.to, Path: w.Path}, Origin: "edge a", Mark: edgetest.Mark,
+	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.to, Path: w.Path}, Origin: "edge a", Mark: edgetest.PeerToken,
 		Fail: v.fail}, nil
 }
 
@@ -82,7 +82,7 @@ func deadCameraBehindAnEdge(t testing.TB) {
 	w := edgetest.Watch(t, b.url+clock, "tcp")
 	more(t, 0, 20, w)
 	or.Die()
-	proxytest.WaitFor(t, "the viewer's end", func() bool { return w.Over() != nil })
+	proxytest.WaitFor(t, "the viewer's end", func() bool { return w.Err() != nil })
 	if n := v.failed.Load(); n != 0 {
 		t.Errorf("the edge was said to have failed %d times", n)
 	}
@@ -101,7 +101,7 @@ func TestPeerThatHasLostItsSource(t *testing.T) {
 	more(t, 0, 20, edgetest.Watch(t, b.url+clock, "tcp"))
 	dies.Die()
 	proxytest.WaitFor(t, "a pull from the origin", func() bool { f := b.feed(clock); return f.Pulls == 2 && f.State == "up" })
-	proxytest.Dial(t, b.url+clock).Ask(200, "DESCRIBE", "", "Weir-Peer", edgetest.Mark)
+	proxytest.Dial(t, b.url+clock).Ask(200, "DESCRIBE", "", "Weir-Peer", edgetest.PeerToken)
 	if n := or.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
 	}
@@ -134,8 +134,8 @@ func TestPeerThatWaitsIsNotWaitedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer asks.Close()
-	asks.SetDeadline(time.Now().Add(proxytest.Patience))                                                                 //nolint:errcheck // a read says it
-	asks.Write([]byte("DESCRIBE " + b.url + clock + " RTSP/1.0\r\nCSeq: 1\r\nWeir-Peer: " + edgetest.Mark + "\r\n\r\n")) //nolint:errcheck
+	asks.SetDeadline(time.Now().Add(proxytest.Timeout))                                                                       //nolint:errcheck // a read says it
+	asks.Write([]byte("DESCRIBE " + b.url + clock + " RTSP/1.0\r\nCSeq: 1\r\nWeir-Peer: " + edgetest.PeerToken + "\r\n\r\n")) //nolint:errcheck
 	got := make([]byte, 100)
 	n, err := asks.Read(got)
 	if !strings.HasPrefix(string(got[:n]), "RTSP/1.0 503 Second Hand\r\n") {

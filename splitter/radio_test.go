@@ -84,7 +84,7 @@ func TestOldRadio(t *testing.T) {
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	proxytest.Must(t, err)
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // it is a test
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // it is a test
 	_, err = io.WriteString(c, "GET "+clock+".aac HTTP/1.0\r\nicy-metadata:1\r\n\r\n")
 	proxytest.Must(t, err)
 	b := make([]byte, 3000)

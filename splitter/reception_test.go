@@ -40,8 +40,8 @@ func reportRead(r *flow.Reader, track int) (name uint32) {
 // settled plays a feed until reports have gone out, and returns when that was.
 func settled(f *feed, c *proxytest.Camera, from time.Time) (at time.Time) {
 	for at = from; f.flow.FindStart(flow.StartBurst, at).Tracks[0].Report == nil; at = at.Add(40 * time.Millisecond) {
-		c.Picture(at.Equal(from), 1, at)
-		c.Hear(at)
+		c.SendFrame(at.Equal(from), 1, at)
+		c.SendAudio(at)
 	}
 	return at.Add(-40 * time.Millisecond)
 }

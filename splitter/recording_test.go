@@ -29,7 +29,7 @@ func recordingCostsOneConnection(t testing.TB) {
 		return proxy.Env{Next: next, Upstream: balancer(t, origin.URL()), Gate: proxy.Open, Peers: proxy.Alone,
 			Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()}
 	}
-	r, err := relay.New(relay.Options{Timeout: proxytest.Patience, Lag: proxytest.Patience}, env(proxy.Refuse))
+	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env(proxy.Refuse))
 	if err != nil {
 		t.Fatal(err)
 	}

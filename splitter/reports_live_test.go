@@ -46,7 +46,7 @@ func goodbye(t testing.TB) {
 	var feeds [][]*edgetest.Watcher
 	for _, path := range []string{clock, "/live/other"} {
 		ws := append(crowd(t, 5, e.url+path, "tcp"), crowd(t, 5, e.url+path, "udp")...)
-		edgetest.More(t, ws, 0, 40)
+		edgetest.WaitForPackets(t, ws, 0, 40)
 		feeds = append(feeds, ws)
 	}
 	origin.Die()
@@ -64,8 +64,8 @@ func TestGoodbyeOfAnEdge(t *testing.T) {
 		origin := edgetest.Origin(t, origintest.Options{})
 		e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
 		ws := append(crowd(t, 5, e.url+clock, "tcp"), crowd(t, 5, e.url+clock, "udp")...)
-		edgetest.More(t, ws, 0, 10)
-		edgetest.More(t, ws, 1, 10)
+		edgetest.WaitForPackets(t, ws, 0, 10)
+		edgetest.WaitForPackets(t, ws, 1, 10)
 		stop(e)
 		told(t, ws, map[string]int{})
 	}
@@ -78,7 +78,7 @@ func told(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 	t.Helper()
 	before := len(names)
 	for i, w := range ws {
-		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Over() != nil })
+		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Err() != nil })
 		reports := w.Reports()
 		byes := map[uint32]bool{}
 		for _, r := range reports {
@@ -126,7 +126,7 @@ func TestReceptionInStatus(t *testing.T) {
 		t.Helper()
 		proxytest.WaitFor(t, transport+": reception in status", func() bool { return status(transport) != nil })
 		r := status(transport)
-		if r.LossRatio != 0.125 || r.Lost != 77 || r.JitterS != 0.005 || r.RoundTripS <= 0 || r.RoundTripS > proxytest.Patience.Seconds() {
+		if r.LossRatio != 0.125 || r.Lost != 77 || r.JitterS != 0.005 || r.RoundTripS <= 0 || r.RoundTripS > proxytest.Timeout.Seconds() {
 			t.Errorf("%s: %+v", transport, *r)
 		}
 	}
@@ -159,7 +159,7 @@ func TestReceptionInStatus(t *testing.T) {
 	set = udp.ask("SETUP", e.url+clock+"/trackID=0", overUDP(port))
 	udp.ask("PLAY", e.url+clock, sessionID(set))
 	buf := make([]byte, 2000)
-	sock.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck
+	sock.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck
 	n, from, err := sock.ReadFrom(buf)
 	if err != nil {
 		t.Fatal(err)

@@ -40,7 +40,7 @@ func startGuardedEdge(t *testing.T, upstream proxy.Upstream, next proxy.Handler,
 	proxytest.Must(t, err)
 	e := idleEdge(t, edgeOptions(), proxy.Env{Next: next, Upstream: upstream, Gate: gate, Peers: proxy.Alone})
 	unhurried(e.Splitter, edgeOptions())
-	e.SetOriginPatience(proxytest.Patience)
+	e.SetOriginPatience(proxytest.Timeout)
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
 	f, stop := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, gate.Wrap(e.Splitter), gate)
 	e.stopFront = stop

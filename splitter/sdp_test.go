@@ -9,7 +9,7 @@ const (
 	h261      = proxytest.SDPH261
 	opus      = proxytest.SDPOpus
 	metadata  = proxytest.SDPMetadata
-	avSDP     = proxytest.SDPFilm
+	avSDP     = proxytest.SDPVideoAudio
 	silentSDP = avSDP + metadata
 )
 

@@ -20,7 +20,7 @@ func TestSnapshot(t *testing.T) {
 	o.Decoder = "ffmpeg"
 	gate := &proxytest.Gate{}
 	e, url, origin := newWeb(t, o, &files{has: map[string]string{"/shop/snapshot.jpg": "the shop's"}}, gate)
-	e.SetDecoderPatience(proxytest.Patience)
+	e.SetDecoderPatience(proxytest.Timeout)
 	before := origin.Counts().Connections
 	for _, name := range []string{"/snapshot.jpg", "/snapshot.mp4"} {
 		if res := get(t, url+clock+name); res.StatusCode != http.StatusNotFound {

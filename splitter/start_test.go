@@ -16,9 +16,9 @@ func group(t *testing.T, f *feed, c *proxytest.Camera, pictures int) {
 	t.Helper()
 	now := time.Now()
 	for i := range pictures {
-		c.Picture(i == 0, 4, now)
-		c.Hear(now)
-		c.Hear(now)
+		c.SendFrame(i == 0, 4, now)
+		c.SendAudio(now)
+		c.SendAudio(now)
 	}
 	published(t, f, c, c.Sound)
 }
@@ -150,7 +150,7 @@ func TestKeyframeStart(t *testing.T) {
 	group(t, r.feed, r.cam, 20)
 	r.play()
 	first := r.cam.Seq[0]
-	r.cam.Picture(false, 4, time.Now())
+	r.cam.SendFrame(false, 4, time.Now())
 	group(t, r.feed, r.cam, 3)
 	for {
 		f, ok := r.next().(*wire.Frame)
@@ -173,10 +173,10 @@ func TestKeyframeStartWithoutKeyframes(t *testing.T) {
 	r := newRig(t, line{})
 	r.conn.s.opt.Start = flow.StartKeyframe
 	late := r.at.Add(11 * time.Second) // the gate opens by itself
-	r.cam.Picture(false, 4, late)
+	r.cam.SendFrame(false, 4, late)
 	r.play()
 	first := r.cam.Seq[0]
-	r.cam.Picture(false, 4, late)
+	r.cam.SendFrame(false, 4, late)
 	for {
 		f, ok := r.next().(*wire.Frame)
 		if ok && f.Channel == 0 {

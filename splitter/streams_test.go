@@ -40,7 +40,7 @@ func TestMetricsNameStreams(t *testing.T) {
 		}
 	}
 	watchers := crowd(t, 3, e.url+clock, "tcp")
-	edgetest.More(t, watchers, 0, 10)
+	edgetest.WaitForPackets(t, watchers, 0, 10)
 	f("viewers", clock, 3)
 	f("away", clock, 0)
 	f("viewers", "/cam/7", 0)

@@ -29,7 +29,7 @@ func TestIdleViewerStays(t *testing.T) {
 	if err != nil || limit != 0 {
 		t.Errorf("TCP_USER_TIMEOUT is %d ms, %v, want none", limit, err)
 	}
-	r.cam.Picture(true, 8, r.at)
+	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	r.fill()
 	proxytest.WaitFor(t, "a viewer who takes nothing counts as stuck", func() bool { return !later() })

@@ -18,7 +18,7 @@ func TestStuckViewerHoldsLittle(t *testing.T) {
 		t.Helper()
 		r := newRig(t, line{})
 		now := r.at
-		r.cam.Picture(true, 8, now)
+		r.cam.SendFrame(true, 8, now)
 		r.play()
 		r.fill()
 		r.want, r.open = flow.Reader{}, nil // the test's own holds
@@ -28,14 +28,14 @@ func TestStuckViewerHoldsLittle(t *testing.T) {
 			if n%50 == 0 {
 				now = now.Add(2 * time.Second)
 			}
-			r.cam.Picture(n%pictures == pictures-1, packets, now)
+			r.cam.SendFrame(n%pictures == pictures-1, packets, now)
 			media.look()
 			if n%20 == 0 { // what is published is seen by the workers before long
 				served.wait(t)
 			}
 		}
 		proxytest.WaitFor(t, what+": what nobody needs is collected", func() bool {
-			r.cam.Picture(false, 1, now) // has workers look at the viewers again
+			r.cam.SendFrame(false, 1, now) // has workers look at the viewers again
 			return media.bytes() <= 10<<20
 		})
 		r.conn.mu.Lock()
@@ -97,13 +97,13 @@ func TestStuckViewerOfASlowStream(t *testing.T) {
 	if err := r.conn.TCP().SetWriteBuffer(1 << 20); err != nil {
 		t.Fatal(err)
 	}
-	r.cam.Picture(true, 8, r.at)
+	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	start, last := time.Now(), time.Time{}
 	proxytest.WaitFor(t, "closed", func() bool {
 		if time.Since(last) > 200*time.Millisecond { // too little to fill the socket
 			last = time.Now()
-			r.cam.Picture(false, 1, r.at)
+			r.cam.SendFrame(false, 1, r.at)
 		}
 		return r.view.why() == "too slow"
 	})

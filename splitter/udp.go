@@ -38,7 +38,7 @@ type losses struct {
 }
 
 // listenUDP binds the pair. Port 0 finds a free one.
-func listenUDP(estate *inherit.Estate, addr string) (*udpSockets, error) {
+func listenUDP(estate *inherit.State, addr string) (*udpSockets, error) {
 	a, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("-splitter.udp %s: %w", addr, err)

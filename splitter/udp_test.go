@@ -76,13 +76,13 @@ func (r *udpRig) ended(t *testing.T) {
 	go func() { defer close(done); r.conn.work.Wait() }()
 	select {
 	case <-done:
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Fatal("the pacing does not end")
 	}
 }
 
 // get returns the next datagram, nil if none comes.
-func get(c *net.UDPConn) []byte { return within(c, proxytest.Patience) }
+func get(c *net.UDPConn) []byte { return within(c, proxytest.Timeout) }
 
 // within returns the next datagram, nil if none comes for so long.
 func within(c *net.UDPConn, d time.Duration) []byte {
@@ -153,9 +153,9 @@ func TestStartBurstIsPaced(t *testing.T) {
 		}
 	}
 	r.ended(t)
-	r.cam.Picture(false, 3, time.Now()) // from here on the workers send
-	r.cam.Hear(time.Now())
-	r.cam.Picture(false, 3, time.Now())
+	r.cam.SendFrame(false, 3, time.Now()) // from here on the workers send
+	r.cam.SendAudio(time.Now())
+	r.cam.SendFrame(false, 3, time.Now())
 	for i := range uint16(6) {
 		if b := get(r.rtp[0]); b == nil || rtp.Seq(b) != n+i {
 			t.Fatalf("packet %d behind the burst: % x", i, b[:min(12, len(b))])
@@ -210,7 +210,7 @@ func TestRestEndsThePacing(t *testing.T) {
 		drain(t, r.rtp[0])
 		return r.view.bytes.Load()-before < n*16
 	})
-	r.cam.Picture(true, 1, time.Now())
+	r.cam.SendFrame(true, 1, time.Now())
 	if b := within(r.rtp[0], 30*time.Millisecond); b != nil {
 		t.Errorf("after the end came % x", b[:12])
 	}
@@ -222,7 +222,7 @@ func TestRestEndsThePacing(t *testing.T) {
 // A PLAY that is answered when its session has ended begins nothing.
 func TestPlayAfterTheEnd(t *testing.T) {
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.cam.Picture(true, 200, time.Now())
+	r.cam.SendFrame(true, 200, time.Now())
 	r.view.rest("ended")
 	r.play()
 	r.view.udp.mu.Lock()
@@ -237,7 +237,7 @@ func TestPlayAfterTheEnd(t *testing.T) {
 func TestSetUpAfterPause(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.cam.Picture(true, 20, time.Now())
+	r.cam.SendFrame(true, 20, time.Now())
 	_, media := listenLoopback(t)
 	_, reports := listenLoopback(t)
 	for range 200 {
@@ -255,8 +255,8 @@ func TestReportsGoToTheirPort(t *testing.T) {
 	r := newUDPRig(t, "127.0.0.1:0")
 	start := time.Now().Add(-2 * time.Second)
 	for n := range 40 {
-		r.cam.Picture(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
-		r.cam.Hear(start.Add(time.Duration(n) * 40 * time.Millisecond))
+		r.cam.SendFrame(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
+		r.cam.SendAudio(start.Add(time.Duration(n) * 40 * time.Millisecond))
 	}
 	r.play()
 	for i, c := range r.rtcp {
@@ -280,12 +280,12 @@ func TestTooLongForUDP(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
 	r.view.udp.rtp[1] = nil
-	r.cam.Picture(true, 1, time.Now())
+	r.cam.SendFrame(true, 1, time.Now())
 	r.play()
 	get(r.rtp[0])
 	for _, size := range []int{udp.MaxPayload - 12, udp.MaxPayload - 12 + 1, 30000, 100} {
 		r.cam.Send(0, time.Now(), true, append([]byte{0x41}, make([]byte, size-1)...)...)
-		r.cam.Hear(time.Now())
+		r.cam.SendAudio(time.Now())
 	}
 	for _, want := range []int{udp.MaxPayload, 112} {
 		if b := get(r.rtp[0]); len(b) != want {
@@ -301,9 +301,9 @@ func TestTooLongForUDP(t *testing.T) {
 func TestDatagramsAreCounted(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.cam.Picture(true, 10, time.Now())
-	r.cam.Hear(time.Now())
-	r.cam.Picture(false, 10, time.Now())
+	r.cam.SendFrame(true, 10, time.Now())
+	r.cam.SendAudio(time.Now())
+	r.cam.SendFrame(false, 10, time.Now())
 	r.play()
 	want := 0
 	for range 20 {
@@ -319,7 +319,7 @@ func TestDatagramsAreCounted(t *testing.T) {
 func TestInvalidIsNotSent(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.cam.Picture(true, 1, time.Now())
+	r.cam.SendFrame(true, 1, time.Now())
 	r.feed.flow.Packet(0, []byte("no packet at all"), time.Now())
 	r.cam.Send(0, time.Now(), true, 0x41)
 	r.play()
@@ -400,8 +400,8 @@ func TestHandOverKeepsOrder(t *testing.T) {
 func TestLetGoOverUDP(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.cam.Picture(true, 1, time.Now())
-	r.cam.Hear(time.Now())
+	r.cam.SendFrame(true, 1, time.Now())
+	r.cam.SendAudio(time.Now())
 	r.play()
 	r.ended(t)
 	letGo([]*session{r.view})
@@ -409,7 +409,7 @@ func TestLetGoOverUDP(t *testing.T) {
 		getsGoodbye(t, r, i)
 	}
 	drain(t, r.rtp[0])
-	r.cam.Picture(false, 1, time.Now())
+	r.cam.SendFrame(false, 1, time.Now())
 	if b := within(r.rtp[0], 30*time.Millisecond); b != nil {
 		t.Errorf("behind the goodbye came % x", b[:12])
 	}
@@ -420,7 +420,7 @@ func TestLetGoOverUDP(t *testing.T) {
 func TestLargeBurstComesWhole(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.cam.Picture(true, 1, time.Now())
+	r.cam.SendFrame(true, 1, time.Now())
 	r.play()
 	get(r.rtp[0])
 	r.ended(t) // from here on the workers send
@@ -466,8 +466,8 @@ func getsGoodbye(t *testing.T, r *udpRig, track int) {
 func TestBye(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.cam.Picture(true, 1, time.Now())
-	r.cam.Hear(time.Now())
+	r.cam.SendFrame(true, 1, time.Now())
+	r.cam.SendAudio(time.Now())
 	r.play()
 	get(r.rtp[0])
 	r.feed.flow.End(time.Now())
@@ -484,12 +484,12 @@ func TestUDPLeavesFromDialedAddress(t *testing.T) {
 	}
 	r := newUDPRig(t, ":0")
 	r.view.udp.from = netip.MustParseAddr("127.0.0.2")
-	r.cam.Picture(true, 3, time.Now())
+	r.cam.SendFrame(true, 3, time.Now())
 	r.play()
 	proxytest.WaitFor(t, "start burst sent", func() bool { return r.view.bytes.Load() > 0 })
 	r.feed.flow.End(time.Now())
 	for _, c := range []*net.UDPConn{r.rtp[0], r.rtcp[0]} {
-		c.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read reports it
+		c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 		if _, from, err := c.ReadFromUDPAddrPort(make([]byte, 2048)); err != nil || from.Addr() != r.view.udp.from {
 			t.Errorf("datagram from %v, %v; want %v", from, err, r.view.udp.from)
 		}

@@ -74,7 +74,7 @@ func newWeb(t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Adm
 	e = idleEdge(t, o, proxy.Env{Next: next, Upstream: balancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone})
 	unhurried(e.Splitter, o)
 	if f, ok := next.(*files); ok && !f.hangs && f.late == 0 {
-		e.SetOriginPatience(proxytest.Patience)
+		e.SetOriginPatience(proxytest.Timeout)
 	}
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
 	f, stop := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, gate)

@@ -25,7 +25,7 @@ func TestUnknownClass(t *testing.T) {
 		t.Helper()
 		c.jwt = &fakeTokens{token: "a.b.c", grant: &Grant{class: class}}
 		c.known.clear()
-		v := proxytest.Asks("http", "/a", 1)
+		v := proxytest.NewViewer("http", "/a", 1)
 		v.Query = "token=a.b.c"
 		if err := c.Check(t.Context(), v, at.Add(after)); err != nil || v.Class != class {
 			t.Errorf("%s: class %q, %v", class, v.Class, err)

@@ -26,7 +26,7 @@ func TestDigestCurl(t *testing.T) {
 		defer s.Close()
 		f := func(want string, args ...string) {
 			t.Helper()
-			ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+			ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 			defer cancel()
 			args = append(args, "-sS", "-o", "/dev/null", "-w", "%{http_code}", s.URL+"/a/b%20c/?q=1&r=%2f")
 			out, err := exec.CommandContext(ctx, "curl", args...).Output()

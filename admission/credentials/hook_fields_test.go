@@ -17,7 +17,7 @@ import (
 // askedOf returns what a hook is asked about a viewer.
 func askedOf(t *testing.T) func(proxy.Viewer) map[string]string {
 	s := newHookServer(t, hookSaying(http.StatusOK, "X-Admit-TTL", "0"))
-	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Patience, Cookie: "weir-token"}, zap.NewNop())
+	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout, Cookie: "weir-token"}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,14 +61,14 @@ func FuzzWithoutTracking(f *testing.F) {
 // hook sees the query as it is.
 func TestHookTracking(t *testing.T) {
 	s := newHookServer(t, hookSaying(http.StatusOK))
-	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Patience, Cookie: "weir-token"}, zap.NewNop())
+	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout, Cookie: "weir-token"}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxytest.Go(t, c.Run)
 	f := func(path, query string, want int64) {
 		t.Helper()
-		v := proxytest.Asks("http", path, 1)
+		v := proxytest.NewViewer("http", path, 1)
 		v.Query = query
 		if err := c.Check(t.Context(), v, time.Now()); err != nil {
 			t.Error(err)

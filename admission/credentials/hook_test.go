@@ -64,7 +64,7 @@ func theHook(t testing.TB, url string, o Options, log *zap.Logger) *hook {
 	t.Helper()
 	o.Hook = url
 	if o.HookTimeout == 0 {
-		o.HookTimeout = proxytest.Patience
+		o.HookTimeout = proxytest.Timeout
 	}
 	h, err := newHook(&o, log)
 	if err != nil {

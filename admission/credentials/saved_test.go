@@ -15,7 +15,7 @@ func TestFilesAsSaved(t *testing.T) {
 		if err != nil || want == "" {
 			t.Fatalf("%s: %q, %v", what, want, err)
 		}
-		for as, saved := range proxytest.Saved(text) {
+		for as, saved := range proxytest.TextEncodings(text) {
 			if got, err := read(saved); got != want || err != nil {
 				t.Errorf("%s in %s: %q, %v, want %q", what, as, got, err, want)
 			}

@@ -148,7 +148,7 @@ func TestCredentialsDigest(t *testing.T) {
 func TestNameless(t *testing.T) {
 	f := func(g *Grant, sameAddress, same bool) {
 		t.Helper()
-		one, other := proxytest.Asks("rtsp", "/a", 1), proxytest.Asks("rtsp", "/a", 2)
+		one, other := proxytest.NewViewer("rtsp", "/a", 1), proxytest.NewViewer("rtsp", "/a", 2)
 		if sameAddress {
 			other.Addr = one.Addr
 		}
@@ -166,7 +166,7 @@ func TestStaleNonce(t *testing.T) {
 	c := withKeys(t)
 	c.users = &fakeUsers{}
 	for authorization, want := range map[string]error{"Digest stale": ErrChallenged, proxytest.BasicAuth("bob", "wrong"): ErrBad} {
-		v := proxytest.Asks("http", "/a/x.m3u8", 1)
+		v := proxytest.NewViewer("http", "/a/x.m3u8", 1)
 		v.Authorization = authorization
 		if err := c.Check(t.Context(), v, time.Now()); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", authorization, err, want)

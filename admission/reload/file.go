@@ -52,7 +52,7 @@ func (f *File[T]) Get() T { return *f.now.Load() }
 
 // Read reads the file now. An error leaves the last good reading.
 func (f *File[T]) Read() error {
-	text, err := textfile.ReadFile(f.Name, textfile.Long)
+	text, err := textfile.ReadFile(f.Name, textfile.LargeLimit)
 	if err != nil {
 		return fmt.Errorf("-%s: %w", f.flag, err)
 	}

@@ -107,7 +107,7 @@ type DiskOptions struct {
 	Policy  string // of what goes when it is full
 	Queue   int64  // bytes of bodies that may wait, diskQueueBytes at most; 0 is that
 	Log     *zap.Logger
-	Estate  *inherit.Estate         // of the folder's lock; nil: it is taken anew
+	Estate  *inherit.State          // of the folder's lock; nil: it is taken anew
 	New     func() Record           // an empty record, to read one of a file into; a pointer
 	Hash    func(key string) uint64 // the same for all ways to write a key
 	Known   int                     // how many objects are known whole though nobody needs them; 0: all

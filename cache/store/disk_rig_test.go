@@ -112,7 +112,7 @@ func (r *diskRig) write(m *testRecord, n int, body []byte) bool {
 	select {
 	case ok := <-done:
 		return ok
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		r.t.Fatalf("put %d: done was not called", n)
 		return false
 	}

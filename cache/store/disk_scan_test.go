@@ -112,7 +112,7 @@ func TestDiskScanMeanwhile(t *testing.T) {
 	go func() { defer close(ended); d.Run(ctx, meanwhile) }() //nolint:errcheck // has none
 	select {
 	case <-last:
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Error("not all was found")
 	}
 	puts.Wait()

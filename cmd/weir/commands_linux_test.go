@@ -140,9 +140,9 @@ func (r *reader) does(line string) {
 		r.serves(host, line)
 	case strings.HasPrefix(line, "ffplay"), strings.HasPrefix(line, "ffmpeg -i udp:"): // neither would end
 		player := proxytest.Start(r.t, r.command(host, "exec "+line))
-		proxytest.WaitFor(r.t, line+" plays", func() bool { return strings.Contains(player.Said(), "Stream #0:0") || player.Over() })
-		if !strings.Contains(player.Said(), "Stream #0:0") {
-			r.t.Errorf("%s\n%s", line, player.Said())
+		proxytest.WaitFor(r.t, line+" plays", func() bool { return strings.Contains(player.Output(), "Stream #0:0") || player.HasExited() })
+		if !strings.Contains(player.Output(), "Stream #0:0") {
+			r.t.Errorf("%s\n%s", line, player.Output())
 		}
 		player.Kill()
 	case strings.Contains(line, "weir load"): // which fails if a busy machine has lost a viewer
@@ -193,7 +193,7 @@ func (r *reader) serves(host, line string) {
 	p := proxytest.Start(r.t, r.command(host, "exec "+line))
 	r.runs[host+door] = p
 	proxytest.WaitFor(r.t, line+" is alive", func() bool {
-		if p.Over() {
+		if p.HasExited() {
 			return true
 		}
 		answer, err := r.lan.Hosts[host].Web.Get("http://" + door + "/livez")
@@ -202,8 +202,8 @@ func (r *reader) serves(host, line string) {
 		}
 		return err == nil
 	})
-	if p.Over() {
-		r.t.Errorf("%s\n%.2000s", line, p.Said())
+	if p.HasExited() {
+		r.t.Errorf("%s\n%.2000s", line, p.Output())
 	}
 }
 

@@ -42,7 +42,7 @@ func TestPasswdInterrupted(t *testing.T) {
 	cmd.Stdin = tty
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	p := proxytest.Start(t, cmd)
-	proxytest.WaitFor(t, "it asks", func() bool { return strings.Contains(p.Said(), "Password: ") && !shows() })
+	proxytest.WaitFor(t, "it asks", func() bool { return strings.Contains(p.Output(), "Password: ") && !shows() })
 	_, err := keys.WriteString("\x03")
 	proxytest.Must(t, err)
 	if exit, ok := errors.AsType[*exec.ExitError](p.Wait()); !ok || exit.ExitCode() != 130 {

@@ -74,7 +74,7 @@ func (m *member) watch(told context.Context, url string) {
 		}
 	}()
 	packet := make(chan struct{}, 1)
-	v, err := viewer.Open(context.Background(), viewer.Options{URL: url, Timeout: proxytest.Patience, OnPacket: func(int, []byte) {
+	v, err := viewer.Open(context.Background(), viewer.Options{URL: url, Timeout: proxytest.Timeout, OnPacket: func(int, []byte) {
 		select {
 		case packet <- struct{}{}:
 		default:
@@ -101,7 +101,7 @@ func (m *member) watch(told context.Context, url string) {
 			m.more = true
 		case m.err = <-done:
 			return
-		case <-time.After(proxytest.Patience):
+		case <-time.After(proxytest.Timeout):
 			m.more = false
 		}
 	}
@@ -156,7 +156,7 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	last := ""
-	for deadline := time.Now().Add(proxytest.Patience); time.Now().Before(deadline); <-tick.C {
+	for deadline := time.Now().Add(proxytest.Timeout); time.Now().Before(deadline); <-tick.C {
 		ok, is := so()
 		if ok {
 			return
@@ -195,7 +195,7 @@ func rtsp(ts *testscript.TestScript, neg bool, args []string) {
 	c, err := net.Dial("tcp", host)
 	ts.Check(err)
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	fmt.Fprintf(c, "%s %s RTSP/1.0\r\nCSeq: 5\r\n\r\n", args[0], args[1])
 	m, err := wire.NewReader(bufio.NewReader(c)).Next()
 	ts.Check(err)

@@ -48,8 +48,8 @@ func TestAgentCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
-		io.WriteString(c, say)                            //nolint:errcheck // likewise
+		c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+		io.WriteString(c, say)                           //nolint:errcheck // likewise
 		b, err := io.ReadAll(c)
 		return string(b), err
 	}

@@ -52,7 +52,7 @@ func (e *fakePeers) await(t testing.TB, what string, is func(report.Report) bool
 
 // quickAgent are options that find out soon.
 func fastOptions() Options {
-	return Options{Check: 20 * time.Millisecond, Rise: 2, Fall: 3, Timeout: proxytest.Patience, Weight: 1}
+	return Options{Check: 20 * time.Millisecond, Rise: 2, Fall: 3, Timeout: proxytest.Timeout, Weight: 1}
 }
 
 func newTestAgent(t testing.TB, o Options, peers proxy.Peers) *Agent {

@@ -36,7 +36,7 @@ func runProbe(t testing.TB, probe string, target Target) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	return p.Do(ctx, target)
 }

@@ -33,7 +33,7 @@ func balancerWithLog(t testing.TB, log *zap.Logger, args ...string) *Balancer {
 		t.Fatal(err)
 	}
 	if o.Timeout == 3*time.Second && time.Now().Year() > 2000 { // when bubbles begin: these are real sockets
-		o.Timeout = proxytest.Patience
+		o.Timeout = proxytest.Timeout
 	}
 	return NewBalancer(o, prometheus.NewPedanticRegistry(), log)
 }

@@ -31,7 +31,7 @@ func (t *tlsTrust) readCA(file string) error {
 	if !info.Mode().IsRegular() {
 		return errors.New("not a file") // a device may never end
 	}
-	pem, err := textfile.ReadFile(file, textfile.Short)
+	pem, err := textfile.ReadFile(file, textfile.SmallLimit)
 	if err != nil {
 		return err
 	}

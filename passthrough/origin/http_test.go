@@ -27,7 +27,7 @@ func httpBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := rankedBalancer(t, args...)
 	for _, o := range b.all() {
-		o.headerLatency.observe(proxytest.Patience)
+		o.headerLatency.observe(proxytest.Timeout)
 	}
 	return b
 }

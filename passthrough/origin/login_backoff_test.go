@@ -17,7 +17,7 @@ import (
 // basicAuthServer makes b dial an in-memory HTTP server that responds with 401 to paths below /private, and to all
 // paths while reject is set. It returns the number of 401 responses so far.
 func basicAuthServer(t *testing.T, b *Balancer, reject *atomic.Bool) *atomic.Int64 {
-	rejected, l := new(atomic.Int64), proxytest.NewPipes()
+	rejected, l := new(atomic.Int64), proxytest.NewPipeListener()
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if reject.Load() || strings.HasPrefix(r.URL.Path, "/private") {
 			rejected.Add(1)

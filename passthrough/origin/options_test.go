@@ -225,7 +225,7 @@ func TestBadCA(t *testing.T) {
 	proxytest.WriteCertificate(t, file, proxytest.Certificate(t))
 	pem, err := os.ReadFile(file)
 	proxytest.Must(t, err)
-	for as, text := range proxytest.Saved(string(pem)) {
+	for as, text := range proxytest.TextEncodings(string(pem)) {
 		proxytest.Must(t, os.WriteFile(file, text, 0o600))
 		if err := parse(t, "-origin", "rtsps://cam#ca="+file).Validate(); err != nil {
 			t.Errorf("%s: %v", as, err)

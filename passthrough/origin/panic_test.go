@@ -53,7 +53,7 @@ func (panicTransport) RoundTrip(*http.Request) (*http.Response, error) { panic("
 func TestPanicInBackgroundRequest(t *testing.T) {
 	for _, stall := range []string{"header", "body"} {
 		synctest.Test(t, func(t *testing.T) {
-			panics, l := proxytest.WatchPanics(t, proxy.ScopeHTTP), proxytest.NewPipes()
+			panics, l := proxytest.WatchPanics(t, proxy.ScopeHTTP), proxytest.NewPipeListener()
 			s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Etag", `"1"`)
 				w.Header().Set("Content-Length", "2")

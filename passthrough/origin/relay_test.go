@@ -19,7 +19,7 @@ func httpEdge(t testing.TB, b *Balancer, gate *proxytest.Gate) *httptest.Server 
 	t.Helper()
 	env := proxytest.Env(t)
 	env.Upstream, env.Gate = b, gate
-	r, err := relay.New(relay.Options{Timeout: proxytest.Patience, Lag: proxytest.Patience}, env)
+	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	}
 	s := &originConfig{url: u, weight: 1}
 	problems := s.readOptions(options)
-	text, err := textfile.ReadFile(u.Path, textfile.Short)
+	text, err := textfile.ReadFile(u.Path, textfile.SmallLimit)
 	if err == nil {
 		_, err = sdp.ParseSaved(textfile.Clean(text))
 	}

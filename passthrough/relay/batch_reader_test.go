@@ -20,7 +20,7 @@ func tcpPair(t testing.TB) (near, far net.Conn) {
 	}
 	far = <-conns
 	t.Cleanup(func() { near.Close(); far.Close() })
-	near.SetDeadline(time.Now().Add(proxytest.Patience))
+	near.SetDeadline(time.Now().Add(proxytest.Timeout))
 	return near, far
 }
 
@@ -132,7 +132,7 @@ func TestBatchReaderClosed(t *testing.T) {
 		if err == nil {
 			t.Error("ready, though closed")
 		}
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Error("it waits")
 	}
 }

@@ -65,7 +65,7 @@ func TestRelayViewerCredentials(t *testing.T) {
 		t.Errorf("401 says\n%s", headerText(res.Header))
 	}
 	open := func(user string) error {
-		v, err := rtspviewer.Open(t.Context(), rtspviewer.Options{URL: "rtsp://" + user + "@" + e.addr + "/live/clock", Timeout: proxytest.Patience})
+		v, err := rtspviewer.Open(t.Context(), rtspviewer.Options{URL: "rtsp://" + user + "@" + e.addr + "/live/clock", Timeout: proxytest.Timeout})
 		if err == nil {
 			v.Close()
 		}

@@ -62,7 +62,7 @@ func newCheckers(t testing.TB) map[byte]*continuityChecker {
 // take takes frames until done says so.
 func receiveUntil(p *player, fs map[byte]*continuityChecker, done func() bool) {
 	p.T.Helper()
-	end := time.Now().Add(proxytest.Patience)
+	end := time.Now().Add(proxytest.Timeout)
 	for !done() {
 		ch, pkt := p.Frame()
 		if f := fs[ch]; f != nil {

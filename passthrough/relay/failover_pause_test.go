@@ -51,8 +51,8 @@ func TestPauseDuringFailover(t *testing.T) {
 			s.Send("GET_PARAMETER", "") // has somebody look
 			s.receiveFor(200 * time.Millisecond)
 			s.Send("PAUSE", "")
-			s.Answer()
-			s.Answer()
+			s.ReadResponse()
+			s.ReadResponse()
 			time.Sleep(time.Minute)
 			s.relay.migrations.mu.Lock()
 			for name, l := range s.relay.migrations.byOrigin {

@@ -37,7 +37,7 @@ func TestFailoverReplaysRequests(t *testing.T) {
 		l2.reply(req, 200, "", "x-n", req.Header.Get("x-n"), "Session", "88")
 	}
 	for n := range 5 {
-		res := p.Answer()
+		res := p.ReadResponse()
 		if got, want := res.Header.Get("x-n"), string(rune('1'+n)); got != want || res.Code != 200 || !strings.HasPrefix(res.Header.Get("Session"), p.Session) {
 			t.Errorf("answer %s, code %d, session %s; want answer %s", got, res.Code, res.Header.Get("Session"), want)
 		}
@@ -78,7 +78,7 @@ func TestFailoverReplaysRequestsTwice(t *testing.T) {
 			l3.reply(req, 200, "", "x-n", req.Header.Get("x-n"))
 		}
 		for n := range asked {
-			if res := p.Answer(); res.Code != 200 || res.Header.Get("x-n") != strconv.Itoa(n) {
+			if res := p.ReadResponse(); res.Code != 200 || res.Header.Get("x-n") != strconv.Itoa(n) {
 				t.Errorf("answer %d is %d of request %s", n, res.Code, res.Header.Get("x-n"))
 			}
 		}

@@ -268,7 +268,7 @@ func TestSeekDuringFailover(t *testing.T) {
 			s.receiveFor(200 * time.Millisecond)
 			st.origins[0].setVideo(0, true)
 			s.Send("PLAY", "", "Range", "npt=100-")
-			if kept, sought := s.Answer(), s.Answer(); kept.Code != 503 || sought.Code != 200 {
+			if kept, sought := s.ReadResponse(), s.ReadResponse(); kept.Code != 503 || sought.Code != 200 {
 				t.Errorf("what was kept is answered %d, PLAY %d", kept.Code, sought.Code)
 			}
 			st.origins[0].setVideo(0, false)

@@ -21,7 +21,7 @@ import (
 )
 
 // quick are options with which nobody is given up because a machine is slow.
-var testOptions = Options{UDP: "22000-22999", Timeout: proxytest.Patience, Beat: 5 * time.Millisecond, Lag: proxytest.Patience}
+var testOptions = Options{UDP: "22000-22999", Timeout: proxytest.Timeout, Beat: 5 * time.Millisecond, Lag: proxytest.Timeout}
 
 // An edge is a relay behind a real front. When its test ends it is drained; then
 // nothing that it gave out may be left, and each place was given back once.
@@ -48,7 +48,7 @@ func newEdge(t testing.TB, o Options, origins ...string) *edge {
 func edgeAwaitingTeardown(t testing.TB, o *origintest.Origin) *edge {
 	t.Helper()
 	e := newEdge(t, testOptions, o.URL())
-	e.relay.timeouts.teardown = proxytest.Patience
+	e.relay.timeouts.teardown = proxytest.Timeout
 	return e
 }
 
@@ -63,7 +63,7 @@ func edgeWithUpstream(t testing.TB, o Options, listen string, up proxy.Upstream)
 	if e.relay, err = New(o, env); err != nil {
 		t.Fatal(err)
 	}
-	const long = proxytest.Patience // the default limits are tested with a fake clock
+	const long = proxytest.Timeout // the default limits are tested with a fake clock
 	e.relay.timeouts = timeouts{
 		stallCheck: time.Hour, teardown: teardownTimeout, queue: long, migration: long, step: long, firstResponse: long,
 	}
@@ -128,7 +128,7 @@ func udpPair(t testing.TB, ip string) (*udp.Pair, string) {
 	}
 	t.Cleanup(pair.Close)
 	for _, c := range []*net.UDPConn{pair.RTP, pair.RTCP} {
-		c.SetDeadline(time.Now().Add(proxytest.Patience))
+		c.SetDeadline(time.Now().Add(proxytest.Timeout))
 		c.SetReadBuffer(4 << 20) //nolint:errcheck // a busy machine sends much at once
 	}
 	return pair, fmt.Sprintf("RTP/AVP;unicast;client_port=%d-%d", pair.Port(), pair.Port()+1)
@@ -146,7 +146,7 @@ func balancer(t testing.TB, args ...string) *origin.Balancer {
 		t.Fatal(err)
 	}
 	if o.Timeout == 3*time.Second { // the default
-		o.Timeout = proxytest.Patience
+		o.Timeout = proxytest.Timeout
 	}
 	return origin.NewBalancer(*o, prometheus.NewPedanticRegistry(), zap.NewNop())
 }

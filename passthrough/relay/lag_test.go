@@ -124,7 +124,7 @@ func TestRelayStops(t *testing.T) {
 	f.accept().request("DESCRIBE")
 	stop()
 	<-served
-	client.SetReadDeadline(time.Now().Add(proxytest.Patience))                //nolint:errcheck // the read says it
+	client.SetReadDeadline(time.Now().Add(proxytest.Timeout))                 //nolint:errcheck // the read says it
 	if _, err := io.ReadAll(client); errors.Is(err, os.ErrDeadlineExceeded) { // he may be told why, and then it is over
 		t.Error("the viewer's connection goes on")
 	}

@@ -145,7 +145,7 @@ func TestMediaFromViewer(t *testing.T) {
 	}
 	p.Write("PAUSE " + p.URL + " RTSP/1.0\r\nCSeq: 3\r\nSession: " + p.Session + "\r\n\r\n" + string(interleavedFrame(1, []byte("paused"))))
 	l.reply(l.request("PAUSE"), 200, "")
-	p.Answer()
+	p.ReadResponse()
 	p.CSeq = 3
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")

@@ -154,7 +154,7 @@ func TestRelayOriginsFail(t *testing.T) {
 			l.request("DESCRIBE")
 			does(l)
 		}
-		if res := p.Answer(); res.Code != want || res.Header.Get("CSeq") != "1" || want != 502 && res.Header.Get("Retry-After") == "" {
+		if res := p.ReadResponse(); res.Code != want || res.Header.Get("CSeq") != "1" || want != 502 && res.Header.Get("Retry-After") == "" {
 			t.Errorf("%s: answered %d\n%swant %d", what, res.Code, headerText(res.Header), want)
 		}
 		return p

@@ -227,7 +227,7 @@ func (b *chaosPeer) note(res *wire.Response) {
 // originate is an origin's life on one connection.
 func (b *chaosPeer) runOrigin() {
 	defer b.c.Close()
-	b.c.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	b.c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	in := wire.NewReader(bufio.NewReader(b.c))
 	for {
 		m, err := in.Next()

@@ -21,7 +21,7 @@ func TestRelayMalformed(t *testing.T) {
 		t.Helper()
 		p, l := playOneTrack(e, fake, "/cam", overTCP)
 		p.Write("SET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 9\r\nSession: " + p.Session + "\r\nX-Evil: 1\r\n" + header + "\r\n")
-		if res := p.Answer(); res.Code != want {
+		if res := p.ReadResponse(); res.Code != want {
 			t.Errorf("%s: answered %d, want %d", what, res.Code, want)
 		}
 		p.WantEnd()
@@ -50,7 +50,7 @@ func TestMissingCSeq(t *testing.T) {
 	e := newEdge(t, testOptions, f.url())
 	p, _ := playOneTrack(e, f, "/cam", overTCP)
 	p.Write("GET_PARAMETER " + p.URL + " RTSP/1.0\r\nSession: " + p.Session + "\r\n\r\n")
-	if res := p.Answer(); res.Code != 400 {
+	if res := p.ReadResponse(); res.Code != 400 {
 		t.Errorf("answered %d", res.Code)
 	}
 	p.WantEnd()

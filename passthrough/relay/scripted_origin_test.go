@@ -45,9 +45,9 @@ func (f *scriptedOrigin) accept() *scriptedConn {
 	select {
 	case c := <-f.links:
 		f.t.Cleanup(func() { c.Close() })
-		c.SetDeadline(time.Now().Add(proxytest.Patience))
+		c.SetDeadline(time.Now().Add(proxytest.Timeout))
 		return &scriptedConn{t: f.t, c: c, in: wire.NewReader(bufio.NewReader(c))}
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		f.t.Fatal("nobody dials the origin")
 		return nil
 	}

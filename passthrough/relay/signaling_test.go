@@ -102,7 +102,7 @@ func TestRelayHeaders(t *testing.T) {
 	}
 	l.write([]byte("RTSP/1.0 200 Fine By Me\r\nServer: x y\r\nrange: npt=5-9\r\ncseq: " + req.Header.Get("CSeq") + "\r\nSESSION: 77\r\nX-A: 2\r\nX-A: 1\r\n" +
 		"RTP-Info: url=rtsp://" + f.addr + "/cam/trackID=0;seq=1;rtptime=2\r\n\r\n"))
-	res := p.Answer()
+	res := p.ReadResponse()
 	if got, want := headerText(res.Header), "Server: x y\nrange: npt=5-9\ncseq: 0042\nSESSION: "+p.Session+";timeout=60\nX-A: 2\nX-A: 1\nRTP-Info: url="+p.URL+"/trackID=0;seq=1;rtptime=2\n"; got != want {
 		t.Errorf("the viewer gets\n%s, want\n%s", got, want)
 	}
@@ -114,7 +114,7 @@ func TestRelayHeaders(t *testing.T) {
 		t.Errorf("SET_PARAMETER brings %q as %q", req.Body, req.Header.Get("Content-Type"))
 	}
 	l.reply(req, 451, "why\r\n", "Content-Type", "text/plain")
-	if res = p.Answer(); res.Code != 451 || string(res.Body) != "why\r\n" {
+	if res = p.ReadResponse(); res.Code != 451 || string(res.Body) != "why\r\n" {
 		t.Errorf("SET_PARAMETER is answered %d %q", res.Code, res.Body)
 	}
 }
@@ -139,7 +139,7 @@ func TestRelayPipelined(t *testing.T) {
 		t.Helper()
 		var got []string
 		for range want {
-			res := p.Answer()
+			res := p.ReadResponse()
 			got = append(got, fmt.Sprint(res.Code, " ", res.Header.Get("CSeq")))
 			if public := res.Header.Get("Public"); strings.Contains(public, "RECORD") {
 				t.Errorf("Public: %s", public)
@@ -170,7 +170,7 @@ func TestLenientParsing(t *testing.T) {
 		t.Errorf("the origin gets\n%s", headerText(req.Header))
 	}
 	l.write([]byte("\r\nRTSP/1.0 200\nCSeq: " + req.Header.Get("CSeq") + "\nX-Fold: c\n d\nX-Token: " + long + "\n\n"))
-	res := p.Answer()
+	res := p.ReadResponse()
 	if res.Code != 200 || res.Phrase != "" || res.Header.Get("CSeq") != "5" || res.Header.Get("X-Fold") != "c d" || res.Header.Get("X-Token") != long {
 		t.Errorf("the viewer gets %d %q\n%s", res.Code, res.Phrase, headerText(res.Header))
 	}

@@ -9,23 +9,23 @@ import (
 )
 
 // A Keeper is a gate as modes want it.
-type Keeper interface {
+type Admitter interface {
 	proxy.Admitter
 	proxy.Chooser
 }
 
 // A gate writes a line for each RTSP session, whichever mode serves it, and for each refusal.
 type gate struct {
-	Keeper
+	Admitter
 	log *Log
 }
 
 // Gate returns g with a log around it.
-func (l *Log) Gate(g Keeper) proxy.Admitter { return &gate{g, l} }
+func (l *Log) Gate(g Admitter) proxy.Admitter { return &gate{g, l} }
 
 // Check implements proxy.Admitter. What it refuses over HTTP never reaches the ladder.
 func (g *gate) Check(ctx context.Context, v *proxy.Viewer) error {
-	err := g.Keeper.Check(ctx, v)
+	err := g.Admitter.Check(ctx, v)
 	if err != nil {
 		g.refused(v, err)
 	}
@@ -34,7 +34,7 @@ func (g *gate) Check(ctx context.Context, v *proxy.Viewer) error {
 
 // Admit implements proxy.Admitter.
 func (g *gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	t, err := g.Keeper.Admit(ctx, v)
+	t, err := g.Admitter.Admit(ctx, v)
 	switch {
 	case v.Protocol != "rtsp":
 		return t, err // the request has its line

@@ -63,19 +63,19 @@ func Flags(fs *flag.FlagSet) *Options {
 
 // A Named is a part and what operators call it: the line of /readyz, the
 // heading on the page, the key in /status.json and the path of its own pages.
-type Named struct {
+type NamedPart struct {
 	Name string // lower-case letters, digits and dashes; unique
 	Part proxy.Part
 }
 
 // Config is what the door shows and changes. Every field is needed but Parts.
 type Config struct {
-	Parts   []Named                     // in the order they are shown
+	Parts   []NamedPart                 // in the order they are shown
 	Level   zap.AtomicLevel             // of the node's log
 	Metrics prometheus.Gatherer         // what /metrics gathers
 	Version string                      // of the program
 	Routes  map[string]http.HandlerFunc // further ones, by their pattern, behind the guard; may be nil
-	Estate  *inherit.Estate             // of a socket that is listened on already; nil: there is none
+	Estate  *inherit.State              // of a socket that is listened on already; nil: there is none
 	Log     *zap.Logger
 }
 
@@ -117,7 +117,7 @@ func newAdmin(o Options, c Config, ln net.Listener) *Admin {
 
 var partName = regexp.MustCompile(`^[a-z0-9-]+$`)
 
-func checkNames(parts []Named) error {
+func checkNames(parts []NamedPart) error {
 	seen := map[string]bool{}
 	for _, p := range parts {
 		if !partName.MatchString(p.Name) || seen[p.Name] {

@@ -44,7 +44,7 @@ type pagedPart struct {
 
 func (p pagedPart) Admin() http.Handler { return p.pages }
 
-func config(parts ...Named) Config {
+func config(parts ...NamedPart) Config {
 	return Config{
 		Parts: slices.Clone(parts), Level: zap.NewAtomicLevel(), Metrics: prometheus.NewRegistry(),
 		Version: "1.2.3", Log: zap.NewNop(),
@@ -147,9 +147,9 @@ func TestBusyPort(t *testing.T) {
 func TestNewRefuses(t *testing.T) {
 	f := func(addr string, names ...string) {
 		t.Helper()
-		var parts []Named
+		var parts []NamedPart
 		for _, n := range names {
-			parts = append(parts, Named{n, fakePart{}})
+			parts = append(parts, NamedPart{n, fakePart{}})
 		}
 		if a, err := New(Options{Addr: addr}, config(parts...)); err == nil {
 			t.Errorf("New(%q, parts %q) = nil error, want one", addr, names)
@@ -167,9 +167,9 @@ func TestNewRefuses(t *testing.T) {
 // A part's name must not collide with the door's own paths.
 func TestPartNamedLikeAPath(t *testing.T) {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
-	var parts []Named
+	var parts []NamedPart
 	for _, n := range []string{"livez", "metrics", "debug", "log"} {
-		parts = append(parts, Named{n, pagedPart{pages: pages}})
+		parts = append(parts, NamedPart{n, pagedPart{pages: pages}})
 	}
 	a := start(t, Options{}, config(parts...))
 	if got := get200(t, a, "/log/level").body; !strings.Contains(got, "info") {
@@ -183,7 +183,7 @@ func TestPartNamedLikeAPath(t *testing.T) {
 
 func TestOwnPages(t *testing.T) {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Method, " ", r.URL.Path) })
-	a := start(t, Options{}, config(Named{"cache", pagedPart{pages: pages}}))
+	a := start(t, Options{}, config(NamedPart{"cache", pagedPart{pages: pages}}))
 	got := ask(t, "POST", a.Addr().String(), "/cache/purge/x", "")
 	if got.code != 200 || got.body != "POST /purge/x" {
 		t.Errorf("POST /cache/purge/x = %d %q", got.code, got.body)
@@ -257,8 +257,8 @@ func TestMetrics(t *testing.T) {
 
 func TestStatusJSON(t *testing.T) {
 	a := start(t, Options{}, config(
-		Named{"splitter", fakePart{status: map[string]int{"feeds": 3}}},
-		Named{"odd", fakePart{status: func() {}}})) // cannot be marshalled
+		NamedPart{"splitter", fakePart{status: map[string]int{"feeds": 3}}},
+		NamedPart{"odd", fakePart{status: func() {}}})) // cannot be marshalled
 	a.Drain()
 	var got struct {
 		Version  string
@@ -318,7 +318,7 @@ func TestRunEndsSoon(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.grace = proxytest.Patience // a trace takes its time to end on a busy machine
+	a.grace = proxytest.Timeout // a trace takes its time to end on a busy machine
 	stop := proxytest.Background(t, a.Run)
 	c, err := net.Dial("tcp", a.Addr().String())
 	if err != nil {
@@ -353,8 +353,8 @@ func TestRunLeavesAHangingPart(t *testing.T) {
 					<-release
 				}
 			})
-			pipes := proxytest.NewPipes()
-			a := newAdmin(Options{}, config(Named{"stuck", pagedPart{pages: pages}}), pipes)
+			pipes := proxytest.NewPipeListener()
+			a := newAdmin(Options{}, config(NamedPart{"stuck", pagedPart{pages: pages}}), pipes)
 			stop := proxytest.Background(t, a.Run)
 			for _, request := range []string{"GET /livez HT", "GET /stuck/ HTTP/1.1\r\nHost: localhost\r\n\r\n"} {
 				c, err := pipes.Dial()

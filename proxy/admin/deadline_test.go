@@ -18,7 +18,7 @@ func TestWriteTimeoutEndsOnlyStalledClients(t *testing.T) {
 			_, err := w.Write(make([]byte, 1<<20))
 			ended <- err
 		}}
-		pipes := proxytest.NewPipes()
+		pipes := proxytest.NewPipeListener()
 		run(t, newAdmin(Options{}, c, pipes))
 		conn, err := pipes.Dial()
 		proxytest.Must(t, err)

@@ -17,7 +17,7 @@ var health = []string{"/livez", "/healthz", "/readyz", "/readyz?verbose"}
 
 func guardedConfig() Config {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
-	return config(Named{"cache", pagedPart{fakePart{ready: proxy.Degraded("10.9.8.7 is away")}, pages}})
+	return config(NamedPart{"cache", pagedPart{fakePart{ready: proxy.Degraded("10.9.8.7 is away")}, pages}})
 }
 
 // codes asks for each path and fails unless all answer with the code.
@@ -122,7 +122,7 @@ func TestConfiguredHost(t *testing.T) {
 func TestForeignPagesActOnNoPart(t *testing.T) {
 	acted := 0
 	pages := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { acted++ })
-	a := start(t, Options{}, config(Named{"admission", pagedPart{pages: pages}}))
+	a := start(t, Options{}, config(NamedPart{"admission", pagedPart{pages: pages}}))
 	for _, method := range []string{"POST", "PUT", "DELETE"} {
 		for _, from := range [][]string{
 			{"Origin", "http://evil.example"},

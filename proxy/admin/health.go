@@ -27,7 +27,7 @@ type check struct {
 	Why   string // one line; "" if ok
 }
 
-func (a *Admin) checkPart(p Named) check {
+func (a *Admin) checkPart(p NamedPart) check {
 	if a.probes[p.Name].isStuck() { // Ready could block, too
 		return check{p.Name, stateFailed, "not responding"}
 	}

@@ -16,9 +16,9 @@ import (
 func TestReady(t *testing.T) {
 	f := func(code int, want string, errs ...error) {
 		t.Helper()
-		var parts []Named
+		var parts []NamedPart
 		for i, err := range errs {
-			parts = append(parts, Named{fmt.Sprintf("p%d", i), fakePart{ready: err}})
+			parts = append(parts, NamedPart{fmt.Sprintf("p%d", i), fakePart{ready: err}})
 		}
 		addr := start(t, Options{}, config(parts...)).Addr().String()
 		got := ask(t, "GET", addr, "/readyz?verbose", "")
@@ -38,7 +38,7 @@ func TestReady(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
-	a := start(t, Options{}, config(Named{"splitter", fakePart{}}))
+	a := start(t, Options{}, config(NamedPart{"splitter", fakePart{}}))
 	get200(t, a, "/readyz")
 	a.Drain()
 	a.Drain()
@@ -65,7 +65,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("Check(%q, %q) = %q, want %q", base, token, got, want)
 		}
 	}
-	parts := []Named{{"splitter", fakePart{ready: proxy.Degraded("slow")}}, {"passthrough", fakePart{}}}
+	parts := []NamedPart{{"splitter", fakePart{ready: proxy.Degraded("slow")}}, {"passthrough", fakePart{}}}
 	up := start(t, Options{}, config(parts...))
 	addr := up.Addr().String()
 	_, port, _ := net.SplitHostPort(addr)

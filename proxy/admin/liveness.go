@@ -30,7 +30,7 @@ type livenessProbe struct {
 }
 
 // newProbes returns a probe for each part that is a [proxy.Pinger], by name.
-func newProbes(parts []Named) map[string]*livenessProbe {
+func newProbes(parts []NamedPart) map[string]*livenessProbe {
 	probes := map[string]*livenessProbe{}
 	for _, p := range parts {
 		if pinger, ok := p.Part.(proxy.Pinger); ok {

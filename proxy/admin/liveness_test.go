@@ -46,10 +46,10 @@ func expectResponse(t *testing.T, a *Admin, target string, code int, body string
 func TestLivezFailsWhileAPartIsDeadlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cache := newLockingPart()
-		c := config(Named{"splitter", newLockingPart()}, Named{"cache", cache}, Named{"origins", fakePart{}})
+		c := config(NamedPart{"splitter", newLockingPart()}, NamedPart{"cache", cache}, NamedPart{"origins", fakePart{}})
 		core, logged := observer.New(zap.ErrorLevel)
 		c.Log = zap.New(core)
-		a := newAdmin(Options{}, c, proxytest.NewPipes())
+		a := newAdmin(Options{}, c, proxytest.NewPipeListener())
 		run(t, a)
 		time.Sleep(time.Minute + pingInterval/2)
 		expectResponse(t, a, "/livez", 200, "ok\n")
@@ -82,7 +82,7 @@ func TestLivezFailsWhileAPartIsDeadlocked(t *testing.T) {
 func TestLivezToleratesASlowPart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cache := newLockingPart()
-		a := newAdmin(Options{}, config(Named{"cache", cache}), proxytest.NewPipes())
+		a := newAdmin(Options{}, config(NamedPart{"cache", cache}), proxytest.NewPipeListener())
 		run(t, a)
 		time.Sleep(pingInterval / 2)
 		for range 5 {

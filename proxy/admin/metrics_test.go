@@ -12,7 +12,7 @@ import (
 // Metrics say what /readyz says, part by part.
 func TestMetricsOfReadiness(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
-	c := config(Named{"splitter", fakePart{}}, Named{"cache", fakePart{ready: proxy.Degraded("the disk is full")}})
+	c := config(NamedPart{"splitter", fakePart{}}, NamedPart{"cache", fakePart{ready: proxy.Degraded("the disk is full")}})
 	c.Metrics = reg
 	a := start(t, Options{}, c)
 	reg.MustRegister(a)

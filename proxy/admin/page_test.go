@@ -30,7 +30,7 @@ const (
 	cacheReport = `{"hits": 90, "stale": 3, "misses": 7, "objects": 5, "ram_used": 1048576, "ram_limit": 536870912}`
 )
 
-func pageOf(t *testing.T, query string, parts ...Named) string {
+func pageOf(t *testing.T, query string, parts ...NamedPart) string {
 	t.Helper()
 	res := get200(t, start(t, Options{}, config(parts...)), "/"+query)
 	if ct := res.header.Get("Content-Type"); ct != "text/html; charset=utf-8" {
@@ -57,10 +57,10 @@ func inOrder(t *testing.T, body string, wants ...string) {
 func TestPage(t *testing.T) {
 	since := time.Now().Add(-time.Minute)
 	body := pageOf(t, "",
-		Named{"splitter", fakePart{status: json.RawMessage(liveStatus)}},
-		Named{"origins", fakePart{status: json.RawMessage(fmt.Sprintf(originStatus, since.Format(time.RFC3339))), ready: proxy.Degraded("no origin for http /")}},
-		Named{"admission", fakePart{status: json.RawMessage(gateReport)}},
-		Named{"cache", fakePart{status: json.RawMessage(cacheReport), ready: proxy.Degraded("nothing can be written to /disk")}})
+		NamedPart{"splitter", fakePart{status: json.RawMessage(liveStatus)}},
+		NamedPart{"origins", fakePart{status: json.RawMessage(fmt.Sprintf(originStatus, since.Format(time.RFC3339))), ready: proxy.Degraded("no origin for http /")}},
+		NamedPart{"admission", fakePart{status: json.RawMessage(gateReport)}},
+		NamedPart{"cache", fakePart{status: json.RawMessage(cacheReport), ready: proxy.Degraded("nothing can be written to /disk")}})
 	if dir := os.Getenv("ADMIN_PAGE_DIR"); dir != "" { // to look at it in a browser
 		if err := os.WriteFile(dir+"/page.html", []byte(body), 0o644); err != nil {
 			t.Error(err)
@@ -81,7 +81,7 @@ func TestPage(t *testing.T) {
 	if strings.Contains(body, "cache: no origin") || strings.Contains(body, "origins: no origin") {
 		t.Error("what is wrong with an origin is said twice")
 	}
-	if all := pageOf(t, "", Named{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") || !strings.Contains(all, "<title>weir: ready</title>") {
+	if all := pageOf(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") || !strings.Contains(all, "<title>weir: ready</title>") {
 		t.Error("the page does not say that all is well")
 	}
 }
@@ -91,7 +91,7 @@ func TestPageEscapes(t *testing.T) {
 	const evil = `</th></script><script>alert(1)</script><img src=x onerror="alert(2)">'"&{{.}}`
 	status := map[string]any{"feeds": []any{map[string]any{"path": evil, "tracks": evil, "origin": evil, "state": evil}}}
 	origins := map[string]any{"origins": []any{map[string]any{"name": evil, "state": "down", "reason": evil}}}
-	body := pageOf(t, "?q=%3Cscript%3Ealert", Named{"splitter", fakePart{status: status, ready: proxy.Degraded(evil)}}, Named{"origins", fakePart{status: origins}})
+	body := pageOf(t, "?q=%3Cscript%3Ealert", NamedPart{"splitter", fakePart{status: status, ready: proxy.Degraded(evil)}}, NamedPart{"origins", fakePart{status: origins}})
 	if strings.Contains(body, "<script>alert") || strings.Contains(body, "<img") || strings.Contains(body, `"alert(2)"`) {
 		t.Errorf("a hostile string reached the page:\n%s", body)
 	}
@@ -127,7 +127,7 @@ func TestPageOfManyStreams(t *testing.T) {
 	for i := range 5000 {
 		feeds = append(feeds, map[string]any{"path": fmt.Sprintf("/cam/%04d", i), "state": "up", "origin": "10.0.0.1:554", "tracks": strings.Repeat("é", 300), "watching": i % 7})
 	}
-	part := Named{"splitter", fakePart{status: map[string]any{"feeds": feeds}}}
+	part := NamedPart{"splitter", fakePart{status: map[string]any{"feeds": feeds}}}
 	body := pageOf(t, "", part)
 	if n := strings.Count(body, `scope="row"`); n != maxRows || len(body) > 300_000 {
 		t.Errorf("%d rows and %d bytes, want %d and 300000 at most", n, len(body), maxRows)
@@ -138,7 +138,7 @@ func TestPageOfManyStreams(t *testing.T) {
 }
 
 func TestPageCacheIsBounded(t *testing.T) {
-	a := newAdmin(Options{}, config(), proxytest.NewPipes())
+	a := newAdmin(Options{}, config(), proxytest.NewPipeListener())
 	for i := range 2 * kept {
 		_, err := a.write(fmt.Sprint("search", i))
 		proxytest.Must(t, err)
@@ -151,7 +151,7 @@ func TestPageCacheIsBounded(t *testing.T) {
 // A status of any shape gives a page.
 func TestPageShapes(t *testing.T) {
 	for _, status := range []string{`null`, `{}`, `"fine"`, `[{"a":1}]`, `{"feeds":7}`, `{"feeds":[null,{"path":3}]}`, `not json`} {
-		if body := pageOf(t, "", Named{"splitter", fakePart{status: json.RawMessage(status)}}); !strings.Contains(body, "Streams <small>") {
+		if body := pageOf(t, "", NamedPart{"splitter", fakePart{status: json.RawMessage(status)}}); !strings.Contains(body, "Streams <small>") {
 			t.Errorf("page of %s has no streams", status)
 		}
 	}
@@ -215,7 +215,7 @@ func TestPageActs(t *testing.T) {
 	}
 	gate := pagedPart{pages: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, answers[r.URL.Path]) })}
 	origins := fakePart{status: json.RawMessage(`{"origins": [{"name": "a b:80", "state": "up"}, {"name": "c:80", "state": "up", "word": "draining"}]}`)}
-	inOrder(t, pageOf(t, "", Named{"admission", gate}, Named{"origins", origins}),
+	inOrder(t, pageOf(t, "", NamedPart{"admission", gate}, NamedPart{"origins", origins}),
 		`data-method="PUT" data-path="origins/drain/a%20b:80" data-sure="Send nobody new to a b:80?">drain<`,
 		`data-method="DELETE" data-path="origins/drain/c:80" data-sure="">bring back<`,
 		`Viewers <small>70</small>`, `/live/door<small>192.0.2.7, ann over rtsp`,

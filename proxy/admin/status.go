@@ -31,7 +31,7 @@ func (a *Admin) status() status {
 
 // partStatus marshals each part on its own: one that cannot be marshalled (a
 // rate that is not a number, say) must not hide the others.
-func (a *Admin) partStatus(p Named) json.RawMessage {
+func (a *Admin) partStatus(p NamedPart) json.RawMessage {
 	b, err := json.Marshal(p.Part.Status())
 	if err != nil {
 		a.log.Warn("status cannot be shown", zap.String("part", p.Name), zap.Error(err))

@@ -79,7 +79,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		return n == maxStreams
 	})
 	refused := all[len(all)-1]
-	if err := refused.SetReadDeadline(time.Now().Add(proxytest.Patience)); err != nil {
+	if err := refused.SetReadDeadline(time.Now().Add(proxytest.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := refused.Read(make([]byte, 1)); err == nil {

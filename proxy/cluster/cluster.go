@@ -52,7 +52,7 @@ type Config struct {
 	Options  Options  // with Listen
 	Identity Identity // but for Name, ID and Epoch
 	Metrics  prometheus.Registerer
-	Estate   *inherit.Estate // of the sockets; nil: they are new
+	Estate   *inherit.State // of the sockets; nil: they are new
 	Log      *zap.Logger
 }
 
@@ -124,7 +124,7 @@ func newCluster(cfg Config, t tuning) (*Cluster, error) {
 	return c, nil
 }
 
-func (c *Cluster) bind(estate *inherit.Estate) error {
+func (c *Cluster) bind(estate *inherit.State) error {
 	var advertise netip.AddrPort
 	listen, err := c.o.listen()
 	if err == nil {
@@ -141,7 +141,7 @@ func (c *Cluster) bind(estate *inherit.Estate) error {
 }
 
 // Serve sets where this node serves viewers. It is to be called before Run.
-func (c *Cluster) Serve(services []Service) error { return c.self.serve(services) }
+func (c *Cluster) SetServices(services []Service) error { return c.self.serve(services) }
 
 // Address is the one at which others reach this node's gossip.
 func (c *Cluster) Address() netip.Addr { return c.transport.advertise.Addr() }

@@ -72,7 +72,7 @@ func TestNewestWins(t *testing.T) {
 func TestToldIsForgotten(t *testing.T) {
 	t.Parallel()
 	all := several(t, 2)
-	proxytest.Unhurried(t, 500*time.Millisecond, func(ttl time.Duration) error {
+	proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(ttl time.Duration) error {
 		all[0].Tell("short", []byte("x"), ttl)
 		heard := false
 		for end := time.Now().Add(2 * ttl); !heard && time.Now().Before(end); <-time.After(time.Millisecond) {
@@ -140,7 +140,7 @@ func TestReadyWithoutSeeds(t *testing.T) {
 	t.Parallel()
 	quick := fast()
 	quick.patience = 10 * time.Millisecond
-	p := setup{name: "alone", options: Options{Join: Nodes{proxytest.ClosedAddr(t)}}, tuning: quick}.make(t).run()
+	p := setup{name: "alone", options: Options{Join: AddrList{proxytest.ClosedAddr(t)}}, tuning: quick}.make(t).run()
 	proxytest.WaitFor(t, "ready nevertheless", func() bool {
 		_, degraded := p.Ready().(proxy.Degraded)
 		return degraded
@@ -169,7 +169,7 @@ func TestDrain(t *testing.T) {
 func TestLeave(t *testing.T) {
 	t.Parallel()
 	slow := fast()
-	slow.flush, slow.leave = proxytest.Patience, 5*time.Second
+	slow.flush, slow.leave = proxytest.Timeout, 5*time.Second
 	all := tuned(t, 3, slow)
 	var words []string
 	for i := range 20 { // more than goes out while the leave does

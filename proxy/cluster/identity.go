@@ -79,7 +79,7 @@ type Node struct {
 }
 
 // Carries reports whether a node carries a mode; of the mode "" each does.
-func (n *Node) Carries(mode string) bool { return mode == "" || slices.Contains(n.Modes, mode) }
+func (n *Node) HasMode(mode string) bool { return mode == "" || slices.Contains(n.Modes, mode) }
 
 // Addr is host:port of the node's service for a protocol, if it has one.
 func (n *Node) Addr(proto string) (addr string, ok bool) {

@@ -24,7 +24,7 @@ func readKeys(name string) ([][]byte, error) {
 	if name == "" {
 		return nil, nil
 	}
-	text, err := textfile.ReadFile(name, textfile.Short)
+	text, err := textfile.ReadFile(name, textfile.SmallLimit)
 	if err != nil {
 		return nil, fmt.Errorf("-cluster.key-file: %w", err)
 	}

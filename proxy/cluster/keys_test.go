@@ -243,7 +243,7 @@ func TestKeysAreWatched(t *testing.T) {
 
 // The file of keys is read alike however it was saved.
 func TestKeysAsSaved(t *testing.T) {
-	for as, text := range proxytest.Saved("# keys\n" + strings.Repeat("0a", 32) + "\n" + strings.Repeat("0b", 16) + "\n") {
+	for as, text := range proxytest.TextEncodings("# keys\n" + strings.Repeat("0a", 32) + "\n" + strings.Repeat("0b", 16) + "\n") {
 		keys, err := parseKeys(text)
 		if err != nil || len(keys) != 2 || len(keys[0]) != 32 || len(keys[1]) != 16 {
 			t.Errorf("%s: %x, %v", as, keys, err)

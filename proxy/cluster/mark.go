@@ -24,7 +24,7 @@ const (
 
 // Mark returns what Weir-Peer is to say in a request for a path, which is canonical;
 // "" in a cluster without keys, where nobody can tell an edge from a viewer.
-func (c *Cluster) Mark(path string) string { return c.mark(path, time.Now()) }
+func (c *Cluster) PeerToken(path string) string { return c.mark(path, time.Now()) }
 
 func (c *Cluster) mark(path string, now time.Time) string {
 	keys := c.keys()
@@ -42,7 +42,7 @@ func (c *Cluster) keys() [][]byte {
 }
 
 // Verify reports whether a request for a path comes from an edge of this cluster.
-func (c *Cluster) Verify(mark, path string) bool { return c.verify(mark, path, time.Now()) }
+func (c *Cluster) VerifyPeerToken(mark, path string) bool { return c.verify(mark, path, time.Now()) }
 
 func (c *Cluster) verify(mark, path string, now time.Time) bool {
 	if len(mark) > maxMark {

@@ -44,10 +44,10 @@ func TestMark(t *testing.T) {
 
 func TestMarkIsForged(t *testing.T) {
 	b := keyed(t, "b", "00112233445566778899aabbccddeeff")
-	good := b.Mark("/cam")
+	good := b.PeerToken("/cam")
 	for _, mark := range []string{"", ",", ",,", "a", good[:len(good)-2], good + "00", "x" + good, strings.Replace(good, "b,", "c,", 1),
 		strings.ToUpper(good[:1]) + good[1:], strings.Repeat("a", 1000) + good, "b,99999999999999999999," + good[len(good)-64:]} {
-		if b.Verify(mark, "/cam") {
+		if b.VerifyPeerToken(mark, "/cam") {
 			t.Errorf("verified %q", mark)
 		}
 	}
@@ -56,7 +56,7 @@ func TestMarkIsForged(t *testing.T) {
 func TestMarkWithoutKeys(t *testing.T) {
 	a := setup{name: "a"}.make(t)
 	t.Cleanup(func() { a.kill() })
-	if m := a.Mark("/cam"); m != "" || a.Verify("a,1,00", "/cam") {
+	if m := a.PeerToken("/cam"); m != "" || a.VerifyPeerToken("a,1,00", "/cam") {
 		t.Errorf("without keys there is a mark, %q, or anybody is believed", m)
 	}
 }

@@ -27,7 +27,7 @@ type Options struct {
 	Listen string // default none
 	// Join are host[:port] of nodes to begin with: one is enough if it is up, two
 	// or three are better. Names are looked up anew each time.
-	Join Nodes // default port 7946
+	Join AddrList // default port 7946
 	// Advertise is the IP address[:port] at which other nodes reach this one. Needed
 	// where it does not follow from Listen: several addresses, or NAT.
 	Advertise string
@@ -159,17 +159,17 @@ func (o *Options) listen() (netip.AddrPort, error) {
 
 // Nodes is a flag that collects host[:port]: repeated, or with blanks or commas
 // between them.
-type Nodes []string
+type AddrList []string
 
 // Set implements flag.Value.
-func (n *Nodes) Set(s string) error {
+func (n *AddrList) Set(s string) error {
 	words := strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
 	*n = append((*n)[:len(*n):len(*n)], words...)
 	return nil
 }
 
 // String implements flag.Value.
-func (n *Nodes) String() string { return strings.Join(*n, " ") }
+func (n *AddrList) String() string { return strings.Join(*n, " ") }
 
 // seed takes host[:port] apart.
 func seed(s string) (host string, port uint16, err error) {

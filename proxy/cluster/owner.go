@@ -47,7 +47,7 @@ func owner(edges []Node, mode, key string, passOver func(*Node) bool) (best *Nod
 	var d xxhash.Digest
 	for i := range edges {
 		n := &edges[i]
-		if !n.Carries(mode) || n.shut(mode) || passOver(n) {
+		if !n.HasMode(mode) || n.shut(mode) || passOver(n) {
 			continue
 		}
 		d.Reset()

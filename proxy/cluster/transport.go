@@ -59,7 +59,7 @@ type traffic struct{ udpOut, udpIn, tcpOut, tcpIn atomic.Uint64 }
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // bind opens the sockets, of the same port for UDP and TCP.
-func bind(estate *inherit.Estate, listen, advertise netip.AddrPort) (*transport, error) {
+func bind(estate *inherit.State, listen, advertise netip.AddrPort) (*transport, error) {
 	t := &transport{
 		packets: make(chan *memberlist.Packet), strangers: make(chan stranger, 1), streams: make(chan net.Conn),
 		done: make(chan struct{}), conns: connections{streams: map[*stream]struct{}{}}, reject: func(reason) {}, strange: func(netip.AddrPort) bool { return false },
@@ -86,7 +86,7 @@ func bind(estate *inherit.Estate, listen, advertise netip.AddrPort) (*transport,
 	return t, nil
 }
 
-func (t *transport) bind(estate *inherit.Estate, ip net.IP, port int) error {
+func (t *transport) bind(estate *inherit.State, ip net.IP, port int) error {
 	l, err := estate.Listen((&net.TCPAddr{IP: ip, Port: port}).String())
 	if err != nil {
 		return err

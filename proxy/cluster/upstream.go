@@ -110,7 +110,7 @@ func (u *Upstream) link(ctx context.Context, n *Node, path string) (*proxy.Link,
 	}
 	l := u.joins(n, conn)
 	return &proxy.Link{
-		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: addr, Path: path}, Origin: edgeName(n), Mark: u.c.Mark(path),
+		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: addr, Path: path}, Origin: edgeName(n), Mark: u.c.PeerToken(path),
 		Leave: l.leave, Fail: func(err error) { u.failed(n, err) },
 	}, nil
 }

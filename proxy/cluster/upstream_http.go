@@ -119,7 +119,7 @@ func (u *Upstream) ask(n *Node, req *http.Request, patience time.Duration) (*htt
 	out := req.Clone(ctx)
 	out.URL = &url.URL{Scheme: "http", Host: addr, RawQuery: req.URL.RawQuery, ForceQuery: req.URL.ForceQuery}
 	proxy.SetPath(out.URL, written)
-	out.Header["Weir-Peer"] = []string{u.c.Mark(path.Clean(asked))}
+	out.Header["Weir-Peer"] = []string{u.c.PeerToken(path.Clean(asked))}
 	late := time.AfterFunc(patience, func() { cancel(errLate) })
 	pulse := u.pulse(n, func() { cancel(errHung) })
 	pulse.begin()

@@ -18,7 +18,7 @@ import (
 // piped is a share rig in a bubble.
 func piped(t *testing.T, serve http.HandlerFunc) *shareRig {
 	t.Helper()
-	pipes := proxytest.NewPipes()
+	pipes := proxytest.NewPipeListener()
 	r := shareRigOn(t, pipes, serve)
 	r.http.DialContext = pipes.DialContext
 	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return answer(200, "origin"), nil }

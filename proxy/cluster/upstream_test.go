@@ -40,7 +40,7 @@ func newShareRig(t *testing.T, serve http.HandlerFunc) *shareRig {
 		t.Fatal(err)
 	}
 	r := shareRigOn(t, l, serve)
-	r.late, r.greeting, r.http.DialContext = proxytest.Patience, proxytest.Patience, (&net.Dialer{}).DialContext
+	r.late, r.greeting, r.http.DialContext = proxytest.Timeout, proxytest.Timeout, (&net.Dialer{}).DialContext
 	return r
 }
 
@@ -158,7 +158,7 @@ func TestOwnerIsAsked(t *testing.T) {
 	t.Parallel()
 	var r *shareRig
 	r = newShareRig(t, func(w http.ResponseWriter, req *http.Request) {
-		if !r.c.Verify(req.Header.Get("Weir-Peer"), "/a/b c.ts") {
+		if !r.c.VerifyPeerToken(req.Header.Get("Weir-Peer"), "/a/b c.ts") {
 			t.Errorf("mark %q is not good", req.Header.Get("Weir-Peer"))
 		}
 		fmt.Fprint(w, "far ", req.URL.RequestURI())
@@ -183,7 +183,7 @@ func TestOwnerIsAsked(t *testing.T) {
 
 func TestRefusalOfPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pipes := proxytest.NewPipes()
+		pipes := proxytest.NewPipeListener()
 		code := http.StatusOK
 		r := shareRigOn(t, pipes, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
 		r.http.DialContext = pipes.DialContext
@@ -213,7 +213,7 @@ func TestDeadPeerIsPassedOver(t *testing.T) {
 		}
 		r.mu.Lock()
 		for id := range r.out { // this test may take longer
-			r.out[id] = r.out[id].Add(10 * proxytest.Patience)
+			r.out[id] = r.out[id].Add(10 * proxytest.Timeout)
 		}
 		r.mu.Unlock()
 	}
@@ -238,7 +238,7 @@ func TestDeadPeerIsPassedOver(t *testing.T) {
 // An object that takes long is asked of an origin, and says nothing of the peer.
 func TestSlowAnswerIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pipes := proxytest.NewPipes()
+		pipes := proxytest.NewPipeListener()
 		r := shareRigOn(t, pipes, func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path == "/slow" {
 				<-req.Context().Done()
@@ -295,7 +295,7 @@ func TestDrainingPeerIsLeft(t *testing.T) {
 	r.handOver()
 	select {
 	case <-link.Leave:
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Fatal("nobody says that the edge drains")
 	}
 	select {
@@ -377,7 +377,7 @@ func TestDialOfOwner(t *testing.T) {
 	link := r.pull()
 	link.Close()
 	falls := r.sharing().Falls
-	if !r.c.Verify(link.Mark, "/cam") || link.URL.Path != "/cam" || link.Origin != "edge far" || link.TLS != nil {
+	if !r.c.VerifyPeerToken(link.Mark, "/cam") || link.URL.Path != "/cam" || link.Origin != "edge far" || link.TLS != nil {
 		t.Errorf("link = %+v", link)
 	}
 	direct := func(w proxy.Want) {

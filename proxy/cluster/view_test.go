@@ -153,7 +153,7 @@ func TestNamesakesKnow(t *testing.T) {
 // Even two that start at the same moment are told apart.
 func TestNamesakesOfOneMoment(t *testing.T) {
 	a, b := setup{name: "vm"}.make(t), setup{name: "vm"}.make(t)
-	b.o.Join = Nodes{a.transport.advertise.String()}
+	b.o.Join = AddrList{a.transport.advertise.String()}
 	b.self.Epoch, b.voice.epoch, b.self.start = a.self.Epoch, a.voice.epoch, a.self.start
 	b.self.meta = a.self.meta
 	for _, p := range []*peer{a.run(), b.run()} {

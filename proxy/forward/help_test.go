@@ -35,7 +35,7 @@ func (o to) RoundTrip(req *http.Request) (*http.Response, error) {
 func upstream(t testing.TB, h http.HandlerFunc) http.RoundTripper {
 	t.Helper()
 	s := httptest.NewServer(h)
-	tr := &http.Transport{DisableCompression: true, ExpectContinueTimeout: proxytest.Patience}
+	tr := &http.Transport{DisableCompression: true, ExpectContinueTimeout: proxytest.Timeout}
 	t.Cleanup(func() {
 		tr.CloseIdleConnections()
 		s.Close()
@@ -68,7 +68,7 @@ func front(h http.Handler) http.Handler {
 // newHandler gives viewers all the time that a test takes, unless there is a lag.
 func newHandler(t testing.TB, up http.RoundTripper, lag time.Duration) *forward.Handler {
 	if lag == 0 {
-		lag = 10 * proxytest.Patience
+		lag = 10 * proxytest.Timeout
 	}
 	return forward.New(forward.Options{Upstream: up, ID: "weir-a", Lag: lag, Log: proxytest.Logger(t)})
 }
@@ -107,7 +107,7 @@ func serve(t testing.TB, h http.Handler, http2 bool) *edge {
 // servePipes is serve in a bubble.
 func servePipes(t testing.TB, h http.Handler, http2 bool) *edge {
 	t.Helper()
-	pipes := proxytest.NewPipes()
+	pipes := proxytest.NewPipeListener()
 	e := &edge{Server: &httptest.Server{Listener: pipes, Config: &http.Server{Handler: front(h)}}}
 	e.open(t, http2)
 	e.Client().Transport.(*http.Transport).DialContext = pipes.DialContext
@@ -156,7 +156,7 @@ func (e *edge) raw(t testing.TB) *net.TCPConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(proxytest.Patience)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(proxytest.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	return c.(*net.TCPConn)

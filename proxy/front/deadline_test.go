@@ -200,14 +200,14 @@ func TestReadDeadlineMeetsRead(t *testing.T) {
 	defer near.Close()
 	defer far.Close()
 	m := &meeting{Conn: far, entered: make(chan struct{}), passed: make(chan struct{})}
-	c := &rtspConn{Conn: m, socket: &conn{Conn: m, l: &listener{}}, idle: proxytest.Patience}
+	c := &rtspConn{Conn: m, socket: &conn{Conn: m, l: &listener{}}, idle: proxytest.Timeout}
 	start, read := time.Now(), make(chan error)
 	go func() { read <- drainReads(c) }()
 	<-m.entered                   // Read is about to set the idle deadline
 	c.SetReadDeadline(time.Now()) //nolint:errcheck // Read says it
 	close(m.passed)
 	<-read
-	if d := time.Since(start); d >= proxytest.Patience {
+	if d := time.Since(start); d >= proxytest.Timeout {
 		t.Errorf("Read noticed its deadline after %v", d)
 	}
 }

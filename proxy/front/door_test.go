@@ -68,11 +68,11 @@ type door struct {
 // open runs a front on real sockets. Unless it is changed, it has all the time that a test takes.
 func open(t testing.TB, l ladder, change ...func(*Config)) *door {
 	t.Helper()
-	patient := func(c *Config) { c.FirstByte, c.Idle = 10*proxytest.Patience, 10*proxytest.Patience }
+	patient := func(c *Config) { c.FirstByte, c.Idle = 10*proxytest.Timeout, 10*proxytest.Timeout }
 	d := build(t, l, append([]func(*Config){patient}, change...)...)
 	d.dialRTSP, d.dialHTTP = onSockets(d.rtsp), onSockets(d.http)
 	d.dialRTSPS, d.dialHTTPS = onSockets(d.rtsps), onSockets(d.https)
-	d.patience = proxytest.Patience
+	d.patience = proxytest.Timeout
 	d.start(t)
 	return d
 }
@@ -212,7 +212,7 @@ func onPipes(l *listener) (dial func() (net.Conn, error)) {
 		return nil
 	}
 	l.Listener.Close() //nolint:errcheck // it is not used
-	p := proxytest.NewPipes()
+	p := proxytest.NewPipeListener()
 	l.Listener = p
 	return p.Dial
 }

@@ -46,7 +46,7 @@ func TestOptionsWhileDraining(t *testing.T) {
 	if d.Ready() == nil {
 		t.Error("ready though draining")
 	}
-	d.Succeed()
+	d.HandOver()
 	c.send(options)
 	if res := c.answer(); res.Code != 200 {
 		t.Errorf("whoever has come before the new process served gets %d", res.Code)

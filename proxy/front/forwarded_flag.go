@@ -9,7 +9,7 @@ import (
 
 // A Writer is a proxy of Options.Forwarded of which it is known in which field it says
 // who the viewer is: whatever comes in the other is the viewer's own.
-type Writer struct {
+type ForwardingProxy struct {
 	From  netip.Prefix
 	Field string // X-Forwarded-For or Forwarded
 }
@@ -31,7 +31,7 @@ func (o *Options) written(a netip.Addr) (field string) {
 // since a reload compares flags by all that they hold.
 type forwardedFlag struct {
 	proxies *Prefixes
-	writers *[]Writer
+	writers *[]ForwardingProxy
 }
 
 // Set implements flag.Value.
@@ -53,7 +53,7 @@ func (f forwardedFlag) Set(s string) error {
 		if field != xForwardedFor && field != forwarded {
 			return fmt.Errorf("%q: behind # stands forwarded or x-forwarded-for", word)
 		}
-		*f.writers = append(*f.writers, Writer{one[0], field})
+		*f.writers = append(*f.writers, ForwardingProxy{one[0], field})
 	}
 	return nil
 }

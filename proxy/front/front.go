@@ -52,7 +52,7 @@ type Config struct {
 	Handler proxy.Handler // the ladder; asked for what it has at hand, too, if it is a proxy.Hitter
 	Gate    proxy.Admitter
 	Peer    func(mark, path string) bool // is what Weir-Peer says in a request for a path true? nil: there are no edges
-	Estate  *inherit.Estate              // of sockets that are listened on already; nil: there are none
+	Estate  *inherit.State               // of sockets that are listened on already; nil: there are none
 	Waits   func() bool                  // does the node not know yet whom to ask for anything? nil: it does
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
@@ -195,7 +195,7 @@ func (f *Front) SetDrainTimeout(d time.Duration) {
 
 // Succeed says, before Run's context is done, that another process accepts viewers at the same sockets. Those who are
 // here may then stay for as long as they like, until SetDrainTimeout is called.
-func (f *Front) Succeed() { f.succeeded.Store(true) }
+func (f *Front) HandOver() { f.succeeded.Store(true) }
 
 // Ready implements proxy.Part: the listeners are bound from New on. A certificate
 // that viewers refuse is no reason to send them all elsewhere: the other edges

@@ -99,11 +99,11 @@ func (p *keyPair) read() error {
 }
 
 func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := textfile.ReadFile(certFile, textfile.Short)
+	cert, err := textfile.ReadFile(certFile, textfile.SmallLimit)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := textfile.ReadFile(keyFile, textfile.Short)
+	key, err := textfile.ReadFile(keyFile, textfile.SmallLimit)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -114,7 +114,7 @@ func (p *keyPair) readClients() error {
 	if p.clientFile == "" {
 		return nil
 	}
-	text, err := textfile.ReadFile(p.clientFile, textfile.Short)
+	text, err := textfile.ReadFile(p.clientFile, textfile.SmallLimit)
 	if err != nil {
 		return fmt.Errorf("read -tls.client-ca: %w", err)
 	}

@@ -200,8 +200,8 @@ func TestKeyPairAsSaved(t *testing.T) {
 	certText, _ := os.ReadFile(cert)
 	keyText, _ := os.ReadFile(key)
 	keys := map[string][]byte{}
-	maps.Insert(keys, proxytest.Saved(string(keyText)))
-	for as, text := range proxytest.Saved(string(certText)) {
+	maps.Insert(keys, proxytest.TextEncodings(string(keyText)))
+	for as, text := range proxytest.TextEncodings(string(certText)) {
 		if err := errors.Join(os.WriteFile(cert, text, 0o600), os.WriteFile(key, keys[as], 0o600)); err != nil {
 			t.Fatal(err)
 		}

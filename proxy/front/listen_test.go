@@ -41,7 +41,7 @@ func (f *failing) Accept() (net.Conn, error) {
 func TestAcceptSurvivesEMFILE(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		emfile := &net.OpError{Op: "accept", Net: "tcp", Err: syscall.EMFILE}
-		p := proxytest.NewPipes()
+		p := proxytest.NewPipeListener()
 		l := &listener{gate: &proxytest.Gate{}, log: proxytest.Logger(t),
 			Listener: &failing{Listener: p, errs: []error{emfile, emfile, syscall.ECONNABORTED, emfile}}}
 		start := time.Now()

@@ -32,7 +32,7 @@ type Options struct {
 	ProxyProtocol, Forwarded Prefixes
 	// Writers say which of the two fields those of Forwarded write. Of others the one is
 	// believed that comes; if both do, both addresses must be let in.
-	Writers []Writer
+	Writers []ForwardingProxy
 	// FirstByte is how long a new connection may take to agree on TLS and to send
 	// its first request. Too little refuses viewers on bad lines, too much lets silent connections pile up.
 	FirstByte time.Duration // default 10s

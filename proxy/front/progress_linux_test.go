@@ -46,7 +46,7 @@ func TestSteadyViewerIsNotCut(t *testing.T) {
 	f := func(what string, write func(http.ResponseWriter, time.Duration) error, change func(*Config), dial func(*testing.T, *door) net.Conn) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Unhurried(t, 500*time.Millisecond, func(within time.Duration) error {
+			proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(within time.Duration) error {
 				failed := make(chan error, 1)
 				d := open(t, ladder{http: func(w http.ResponseWriter, _ *http.Request) { failed <- write(w, within) }}, change)
 				c := dial(t, d)
@@ -56,7 +56,7 @@ func TestSteadyViewerIsNotCut(t *testing.T) {
 				}
 				select { // he takes nothing any more
 				case <-failed:
-				case <-time.After(proxytest.Patience):
+				case <-time.After(proxytest.Timeout):
 					t.Error("still written to")
 				}
 				return nil

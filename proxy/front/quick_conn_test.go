@@ -258,7 +258,7 @@ func TestQuickStall(t *testing.T) {
 func TestQuickStallSocket(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
-	proxytest.Unhurried(t, 150*time.Millisecond, func(limit time.Duration) error {
+	proxytest.RetryWithLongerLimit(t, 150*time.Millisecond, func(limit time.Duration) error {
 		const size, piece = 16 << 20, 64 << 10
 		var hits, sent atomic.Int64
 		film := make([]byte, size)

@@ -29,7 +29,7 @@ func TestServedEnds(t *testing.T) {
 		ask(d)
 		select {
 		case <-ended:
-		case <-time.After(proxytest.Patience):
+		case <-time.After(proxytest.Timeout):
 			t.Errorf("%s: the handler still writes", name)
 		}
 	}

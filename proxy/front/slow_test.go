@@ -43,7 +43,7 @@ func stuck(t *testing.T, within time.Duration, change func(*Config), ask func(d 
 	select {
 	case err := <-ended:
 		return err
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Fatal("the handler still writes to a viewer who reads nothing")
 		return nil
 	}

@@ -55,7 +55,7 @@ func (d *door) browser(t testing.TB, trust *tls.Config) *http.Client {
 	tr := &http.Transport{TLSClientConfig: trust.Clone(), ForceAttemptHTTP2: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return d.dialHTTPS() }}
 	t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr, Timeout: proxytest.Patience}
+	return &http.Client{Transport: tr, Timeout: proxytest.Timeout}
 }
 
 // Handlers know how a request came in: what they forward has to say it.

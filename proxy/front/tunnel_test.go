@@ -89,7 +89,7 @@ func TestTunnel(t *testing.T) {
 			get.Close()
 			select {
 			case <-ended:
-			case <-time.After(proxytest.Patience):
+			case <-time.After(proxytest.Timeout):
 				t.Error("the viewer has gone, and is served")
 			}
 			proxytest.WaitFor(t, "all connections have ended", func() bool { return d.connections() == 0 })

@@ -128,7 +128,7 @@ func TestDefaultWriteTimeoutWithSendfile(t *testing.T) {
 		http.ServeFile(w, r, name)
 	}}, func(c *Config) { c.Idle = 100 * time.Millisecond })
 	d.viaHTTP(t, get)
-	if wait(proxytest.Patience, ended) {
+	if wait(proxytest.Timeout, ended) {
 		t.Error("the handler still writes to a client that reads nothing")
 	}
 }

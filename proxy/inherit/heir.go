@@ -15,7 +15,7 @@ import (
 const patience = time.Minute
 
 // An Heir is a process that serves in the place of this one.
-type Heir struct {
+type Successor struct {
 	PID   int
 	Ended <-chan error // how it has ended; one value
 	down  *os.File
@@ -24,7 +24,7 @@ type Heir struct {
 
 // Start starts a process that inherits what is open here, and returns when it serves. A process that does not is
 // ended, and the error says why. note is for the new process, in JSON. The caller releases the Heir.
-func (e *Estate) Start(cmd *exec.Cmd, note any) (*Heir, error) {
+func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	t := testament{}
 	var files []*os.File
 	var err error
@@ -60,7 +60,7 @@ func (e *Estate) Start(cmd *exec.Cmd, note any) (*Heir, error) {
 	read.Close() //nolint:errcheck // likewise
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
-	h := &Heir{cmd.Process.Pid, ended, down, func() error { return cmd.Process.Signal(syscall.SIGTERM) }}
+	h := &Successor{cmd.Process.Pid, ended, down, func() error { return cmd.Process.Signal(syscall.SIGTERM) }}
 	if err := h.await(t, said); err != nil {
 		cmd.Process.Kill() //nolint:errcheck // it may have ended
 		h.Release()
@@ -73,7 +73,7 @@ func (e *Estate) Start(cmd *exec.Cmd, note any) (*Heir, error) {
 }
 
 // await tells a process what it inherits, and returns when it serves.
-func (h *Heir) await(t testament, said *os.File) error {
+func (h *Successor) await(t testament, said *os.File) error {
 	limit := time.Now().Add(patience)
 	said.SetReadDeadline(limit)       //nolint:errcheck // the read says it
 	h.down.SetWriteDeadline(limit)    //nolint:errcheck // likewise
@@ -92,7 +92,7 @@ func (h *Heir) await(t testament, said *os.File) error {
 var errMute = errors.New("the new process has ended before it served, and its log may say why")
 
 // Release says that this process has let go of all that only one can have. It may be called more than once.
-func (h *Heir) Release() { h.down.Close() } //nolint:errcheck // that it is closed is all it says
+func (h *Successor) Release() { h.down.Close() } //nolint:errcheck // that it is closed is all it says
 
 // End has the process end as if it had been told to by its supervisor.
-func (h *Heir) End() { h.end() } //nolint:errcheck // it may have ended
+func (h *Successor) Terminate() { h.end() } //nolint:errcheck // it may have ended

@@ -40,7 +40,7 @@ type testament struct {
 
 // An Estate is what a process has from the one before, and what it will leave to the next. All methods may be called
 // by any goroutine. A nil Estate has inherited nothing, and leaves nothing.
-type Estate struct {
+type State struct {
 	note     json.RawMessage
 	up       *os.File // nil: nobody waits
 	released chan struct{}
@@ -57,8 +57,8 @@ type holding struct {
 }
 
 // Claim returns what this process inherits. It is called once, before anything reads the environment.
-func Claim() (*Estate, error) {
-	e := &Estate{released: make(chan struct{}), left: map[string][]*os.File{}}
+func Claim() (*State, error) {
+	e := &State{released: make(chan struct{}), left: map[string][]*os.File{}}
 	if os.Getenv(variable) == "" {
 		close(e.released)
 		return e, nil
@@ -79,17 +79,17 @@ func Claim() (*Estate, error) {
 }
 
 // awaitRelease ends when the process before has released all, or has ended.
-func (e *Estate) awaitRelease(down *os.File) {
+func (e *State) awaitRelease(down *os.File) {
 	io.Copy(io.Discard, down) //nolint:errcheck // it is the end that counts
 	down.Close()              //nolint:errcheck // only read
 	close(e.released)
 }
 
 // Inherits reports whether there was a process before this one.
-func (e *Estate) Inherits() bool { return e != nil && e.up != nil }
+func (e *State) IsSuccessor() bool { return e != nil && e.up != nil }
 
 // Released is closed once the process before has let go of what only one can have, or has ended.
-func (e *Estate) Released() <-chan struct{} {
+func (e *State) Released() <-chan struct{} {
 	if e == nil {
 		return closed
 	}
@@ -99,7 +99,7 @@ func (e *Estate) Released() <-chan struct{} {
 var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // Note reads what the process before has noted for this one into v, which stays as it is if there is nothing.
-func (e *Estate) Note(v any) error {
+func (e *State) DecodeNote(v any) error {
 	if e == nil || len(e.note) == 0 {
 		return nil
 	}
@@ -107,8 +107,8 @@ func (e *Estate) Note(v any) error {
 }
 
 // Serving says that this process serves, or with an error that it will not. The process before goes by the first call.
-func (e *Estate) Serving(err error) {
-	if !e.Inherits() {
+func (e *State) ReportReady(err error) {
+	if !e.IsSuccessor() {
 		return
 	}
 	said := serving
@@ -123,7 +123,7 @@ func (e *Estate) Serving(err error) {
 const serving = "serving"
 
 // Settle closes what was inherited and not asked for: nobody answers there any more.
-func (e *Estate) Settle() {
+func (e *State) CloseUnused() {
 	if e == nil {
 		return
 	}
@@ -138,12 +138,12 @@ func (e *Estate) Settle() {
 }
 
 // Listen is net.Listen for TCP.
-func (e *Estate) Listen(address string) (net.Listener, error) {
+func (e *State) Listen(address string) (net.Listener, error) {
 	return have(e, "tcp "+address, func() (net.Listener, error) { return net.Listen("tcp", address) }, net.FileListener)
 }
 
 // ListenUDP is net.ListenUDP.
-func (e *Estate) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
+func (e *State) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
 	c, err := have(e, "udp "+address.String(), func() (net.PacketConn, error) { return net.ListenUDP("udp", address) }, net.FilePacketConn)
 	if err != nil {
 		return nil, err
@@ -152,12 +152,12 @@ func (e *Estate) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
 }
 
 // Lock returns a file that is locked by being open, as lock makes it: an inherited one is so for both processes.
-func (e *Estate) Lock(name string, lock func(name string) (*os.File, error)) (*os.File, error) {
+func (e *State) Lock(name string, lock func(name string) (*os.File, error)) (*os.File, error) {
 	return have(e, "lock "+name, func() (*os.File, error) { return lock(name) }, func(f *os.File) (*os.File, error) { return duplicate(f, name) })
 }
 
 // have returns what was inherited under a name, or else what open does, and notes it for the next process.
-func have[T any](e *Estate, name string, open func() (T, error), adopt func(*os.File) (T, error)) (T, error) {
+func have[T any](e *State, name string, open func() (T, error), adopt func(*os.File) (T, error)) (T, error) {
 	if e == nil {
 		return open()
 	}
@@ -179,7 +179,7 @@ func have[T any](e *Estate, name string, open func() (T, error), adopt func(*os.
 }
 
 // take returns the first file of a name, nil if there is none.
-func (e *Estate) take(name string) *os.File {
+func (e *State) take(name string) *os.File {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	files := e.left[name]
@@ -191,7 +191,7 @@ func (e *Estate) take(name string) *os.File {
 }
 
 // copies are of all that is still open, for the next process.
-func (e *Estate) copies() (names []string, files []*os.File, err error) {
+func (e *State) copies() (names []string, files []*os.File, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	open := e.held[:0]

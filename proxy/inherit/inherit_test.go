@@ -19,17 +19,17 @@ import (
 // TestMain is the new process of the tests, too.
 func TestMain(m *testing.M) {
 	e, err := inherit.Claim()
-	if !e.Inherits() {
+	if !e.IsSuccessor() {
 		proxytest.Main(m)
 	}
 	heir(e, err)
 }
 
 // heir answers one connection as its note says.
-func heir(e *inherit.Estate, err error) {
+func heir(e *inherit.State, err error) {
 	note := ""
 	if err == nil {
-		err = e.Note(&note)
+		err = e.DecodeNote(&note)
 	}
 	if note == "die" {
 		os.Exit(3)
@@ -45,8 +45,8 @@ func heir(e *inherit.Estate, err error) {
 			err = more
 		}
 	}
-	e.Settle()
-	e.Serving(err)
+	e.CloseUnused()
+	e.ReportReady(err)
 	if err != nil {
 		os.Exit(1)
 	}
@@ -77,7 +77,7 @@ func TestHeir(t *testing.T) {
 	f, err := e.Lock(lock, os.Create)
 	proxytest.Must(t, err)
 	defer f.Close()
-	start := func(note string) (*inherit.Heir, error) {
+	start := func(note string) (*inherit.Successor, error) {
 		return e.Start(exec.Command(os.Args[0], address, lock), note)
 	}
 	for note, want := range map[string]string{"refuse": "the flags are wrong", "die": "exit status 3"} {

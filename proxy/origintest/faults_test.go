@@ -23,8 +23,8 @@ import (
 // have arrived.
 func quiet(t *testing.T, v *viewer, pause time.Duration) {
 	t.Helper()
-	defer v.Conn.SetReadDeadline(time.Now().Add(proxytest.Patience))
-	for end := time.Now().Add(proxytest.Patience); time.Now().Before(end); {
+	defer v.Conn.SetReadDeadline(time.Now().Add(proxytest.Timeout))
+	for end := time.Now().Add(proxytest.Timeout); time.Now().Before(end); {
 		v.Conn.SetReadDeadline(time.Now().Add(pause))
 		if _, err := v.In.Next(); errors.Is(err, os.ErrDeadlineExceeded) {
 			return
@@ -52,7 +52,7 @@ func TestStall(t *testing.T) {
 func TestMute(t *testing.T) {
 	t.Parallel()
 	o := run(t, Options{HTTP: proxytest.Host() + ":0"})
-	proxytest.Unhurried(t, 200*time.Millisecond, func(pause time.Duration) error {
+	proxytest.RetryWithLongerLimit(t, 200*time.Millisecond, func(pause time.Duration) error {
 		v := dial(t, o, "/live/clock")
 		v.ok("OPTIONS", v.URL)
 		o.Mute(true)

@@ -14,7 +14,7 @@ import (
 func tool(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	proxytest.Need(t, name, "ffmpeg")
-	ctx, cancel := context.WithTimeout(context.Background(), 4*proxytest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*proxytest.Timeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, name, append([]string{"-v", "error"}, args...)...).CombinedOutput()
 	if err != nil {

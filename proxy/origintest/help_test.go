@@ -45,7 +45,7 @@ func dial(t testing.TB, o *Origin, path string) *viewer {
 func (v *viewer) do(method, url string, header ...string) *wire.Response {
 	v.T.Helper()
 	v.Send(method, url, header...)
-	res := v.Answer()
+	res := v.ReadResponse()
 	v.Frames = nil
 	return res
 }

@@ -80,7 +80,7 @@ func next(t *testing.T, from <-chan received) received {
 	select {
 	case r := <-from:
 		return r
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Fatal("no packet")
 		return received{}
 	}

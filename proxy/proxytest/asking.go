@@ -21,7 +21,7 @@ func Addr(n int) netip.AddrPort {
 }
 
 // Asks is a viewer who asks for a path from the nth address.
-func Asks(protocol, path string, n int) *proxy.Viewer {
+func NewViewer(protocol, path string, n int) *proxy.Viewer {
 	return &proxy.Viewer{Addr: Addr(n), Protocol: protocol, Path: path, Method: "GET"}
 }
 

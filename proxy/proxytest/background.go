@@ -24,8 +24,8 @@ func Background(t testing.TB, run func(context.Context) error) (stop func()) {
 			if err != nil {
 				t.Errorf("Run: %v", err)
 			}
-		case <-time.After(Patience):
-			t.Errorf("Run goes on %v after its context is done", Patience)
+		case <-time.After(Timeout):
+			t.Errorf("Run goes on %v after its context is done", Timeout)
 		}
 	})
 	t.Cleanup(stop)

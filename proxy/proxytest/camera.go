@@ -48,7 +48,7 @@ func (c *Camera) Send(track int, now time.Time, marker bool, payload ...byte) {
 }
 
 // Picture makes a picture of some packets of 1012 bytes, 40 ms behind the last one.
-func (c *Camera) Picture(key bool, packets int, now time.Time) {
+func (c *Camera) SendFrame(key bool, packets int, now time.Time) {
 	c.TS[0] += 3600
 	for n := range packets {
 		p := make([]byte, 1000)
@@ -61,7 +61,7 @@ func (c *Camera) Picture(key bool, packets int, now time.Time) {
 }
 
 // Hear makes a packet of sound, 20 ms behind the last one.
-func (c *Camera) Hear(now time.Time) {
+func (c *Camera) SendAudio(now time.Time) {
 	c.TS[c.Sound] += 960
 	c.Send(c.Sound, now, true, 1, 2, 3, 4)
 }

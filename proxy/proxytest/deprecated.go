@@ -1,8 +1,12 @@
 package proxytest
 
 import (
+	"iter"
 	"testing"
 	"time"
+
+	"weir/proxy"
+	"weir/proxy/wire"
 )
 
 // Eventually fails the test unless a condition becomes true. It accepts both released call forms:
@@ -32,3 +36,91 @@ func Eventually(t testing.TB, args ...any) {
 	}
 	t.Fatal("usage: Eventually(t, [timeout,] what, cond)")
 }
+
+// Patience is the former name of Timeout.
+//
+// Deprecated: Use [Timeout].
+const Patience = Timeout
+
+// Left is the former name of StatusNextHandler.
+//
+// Deprecated: Use [StatusNextHandler].
+const Left = StatusNextHandler
+
+// SDPFilm is the former name of SDPVideoAudio.
+//
+// Deprecated: Use [SDPVideoAudio].
+const SDPFilm = SDPVideoAudio
+
+// SDPRadio is the former name of SDPAudioOnly.
+//
+// Deprecated: Use [SDPAudioOnly].
+const SDPRadio = SDPAudioOnly
+
+// SDPSpeaker is the former name of SDPBackchannel.
+//
+// Deprecated: Use [SDPBackchannel].
+const SDPSpeaker = SDPBackchannel
+
+// Next is the former name of NextHandler.
+//
+// Deprecated: Use [NextHandler].
+type Next = NextHandler
+
+// Pipes is the former name of PipeListener.
+//
+// Deprecated: Use [PipeListener].
+type Pipes = PipeListener
+
+// NewPipes is the former name of NewPipeListener.
+//
+// Deprecated: Use [NewPipeListener].
+func NewPipes() *PipeListener { return NewPipeListener() }
+
+// Asks is the former name of NewViewer.
+//
+// Deprecated: Use [NewViewer].
+func Asks(protocol, path string, n int) *proxy.Viewer { return NewViewer(protocol, path, n) }
+
+// Saved is the former name of TextEncodings.
+//
+// Deprecated: Use [TextEncodings].
+func Saved(text string) iter.Seq2[string, []byte] { return TextEncodings(text) }
+
+// Unhurried is the former name of RetryWithLongerLimit.
+//
+// Deprecated: Use [RetryWithLongerLimit].
+func Unhurried(t testing.TB, first time.Duration, try func(limit time.Duration) error) {
+	t.Helper()
+	RetryWithLongerLimit(t, first, try)
+}
+
+// Picture is the former name of SendFrame.
+//
+// Deprecated: Use [Camera.SendFrame].
+func (c *Camera) Picture(key bool, packets int, now time.Time) { c.SendFrame(key, packets, now) }
+
+// Hear is the former name of SendAudio.
+//
+// Deprecated: Use [Camera.SendAudio].
+func (c *Camera) Hear(now time.Time) { c.SendAudio(now) }
+
+// Answer is the former name of ReadResponse.
+//
+// Deprecated: Use [Player.ReadResponse].
+func (p *Player) Answer() *wire.Response { return p.ReadResponse() }
+
+// NextAnswer is the former name of TryReadResponse.
+//
+// Deprecated: Use [Player.TryReadResponse].
+func (p *Player) NextAnswer() (*wire.Response, error) { return p.TryReadResponse() }
+
+// Said is the former name of Output.
+//
+// Deprecated: Use [Process.Output].
+func (p *Process) Said() string { return p.Output() }
+
+// Over is the former name of HasExited.
+//
+// Deprecated: Use [Process.HasExited].
+func (p *Process) Over() bool { return p.HasExited() }

@@ -19,7 +19,7 @@ import (
 // *prometheus.Registry, and a cluster of one.
 func Env(t testing.TB) proxy.Env {
 	return proxy.Env{
-		Next:     &Next{},
+		Next:     &NextHandler{},
 		Upstream: &Upstream{},
 		Gate:     &Gate{},
 		Peers:    proxy.Alone,
@@ -203,20 +203,20 @@ func (t *Ticket) Close() {
 }
 
 // Left is the status code with which Next answers.
-const Left = 299
+const StatusNextHandler = 299
 
 // A Next is the rung to the right: it answers everything with Left and
 // remembers it.
-type Next struct {
+type NextHandler struct {
 	mu   sync.Mutex
 	http []string
 	rtsp []string
 }
 
-var _ proxy.Handler = (*Next)(nil)
+var _ proxy.Handler = (*NextHandler)(nil)
 
 // HTTP returns the requests left to it, as "GET /path".
-func (n *Next) HTTP() []string {
+func (n *NextHandler) HTTP() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.http)
@@ -224,27 +224,27 @@ func (n *Next) HTTP() []string {
 
 // RTSP returns the first requests of the connections left to it, as
 // "DESCRIBE rtsp://host/path".
-func (n *Next) RTSP() []string {
+func (n *NextHandler) RTSP() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.rtsp)
 }
 
 // ServeHTTP implements http.Handler.
-func (n *Next) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (n *NextHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.http = append(n.http, r.Method+" "+r.URL.Path)
-	w.WriteHeader(Left)
+	w.WriteHeader(StatusNextHandler)
 }
 
 // ServeRTSP implements proxy.Handler: it answers the first request and closes.
-func (n *Next) ServeRTSP(_ context.Context, c *proxy.RTSPConn) {
+func (n *NextHandler) ServeRTSP(_ context.Context, c *proxy.RTSPConn) {
 	defer c.Close()
 	n.mu.Lock()
 	n.rtsp = append(n.rtsp, c.First.Method+" "+c.First.URL)
 	n.mu.Unlock()
-	res := &wire.Response{Code: Left, Phrase: "Left"}
+	res := &wire.Response{Code: StatusNextHandler, Phrase: "Left"}
 	res.Header.Add("CSeq", c.First.Header.Get("CSeq"))
 	_, _ = c.Write(res.Append(nil)) // the viewer may have gone
 }

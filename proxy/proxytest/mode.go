@@ -70,7 +70,7 @@ func (p promise) check(t testing.TB, build build) {
 type rig struct {
 	t        testing.TB
 	mode     proxy.Mode
-	next     *Next
+	next     *NextHandler
 	upstream *Upstream
 	gate     *Gate
 	cancel   context.CancelFunc
@@ -102,7 +102,7 @@ func prepare(t testing.TB, build build, env proxy.Env) *rig {
 	}
 	return &rig{
 		t: t, mode: mode, done: make(chan error, 1),
-		next: env.Next.(*Next), upstream: env.Upstream.(*Upstream), gate: env.Gate.(*Gate),
+		next: env.Next.(*NextHandler), upstream: env.Upstream.(*Upstream), gate: env.Gate.(*Gate),
 	}
 }
 

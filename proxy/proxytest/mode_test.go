@@ -76,7 +76,7 @@ func TestStuckModesFail(t *testing.T) {
 	f := func(name, want string, bad faults) {
 		wg.Go(func() {
 			for within := 2 * time.Second; ; within *= 2 { // a busy machine may fail before that by another promise
-				if v := judgeWithin(t, within, name, buildTiny(bad)); v.says(want) || within > Patience/4 {
+				if v := judgeWithin(t, within, name, buildTiny(bad)); v.says(want) || within > Timeout/4 {
 					v.wantFailure(want)
 					return
 				}
@@ -107,7 +107,7 @@ type verdict struct {
 // judge holds a mode to one promise, without failing t.
 func judge(t *testing.T, name string, build build) *verdict {
 	t.Helper()
-	return judgeWithin(t, Patience, name, build)
+	return judgeWithin(t, Timeout, name, build)
 }
 
 func judgeWithin(t *testing.T, patience time.Duration, name string, build build) *verdict {

@@ -9,19 +9,19 @@ import (
 
 // Pipes is a listener without sockets, for bubbles of testing/synctest: their time stands still
 // while somebody waits for a socket. Accepted connections come from 192.0.2.7:50000.
-type Pipes struct {
+type PipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
 // NewPipes returns a listener; make it in the bubble where it is used.
-func NewPipes() *Pipes {
-	return &Pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+func NewPipeListener() *PipeListener {
+	return &PipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
 // Dial returns the other end of what Accept will return, once it does.
-func (p *Pipes) Dial() (net.Conn, error) {
+func (p *PipeListener) Dial() (net.Conn, error) {
 	near, far := net.Pipe()
 	select {
 	case p.conns <- pipeEnd{far}:
@@ -32,10 +32,12 @@ func (p *Pipes) Dial() (net.Conn, error) {
 }
 
 // DialContext is Dial as http.Transport wants it, whatever the address.
-func (p *Pipes) DialContext(context.Context, string, string) (net.Conn, error) { return p.Dial() }
+func (p *PipeListener) DialContext(context.Context, string, string) (net.Conn, error) {
+	return p.Dial()
+}
 
 // Accept implements net.Listener.
-func (p *Pipes) Accept() (net.Conn, error) {
+func (p *PipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -45,10 +47,10 @@ func (p *Pipes) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener. It may be called more than once.
-func (p *Pipes) Close() error { p.once.Do(func() { close(p.closed) }); return nil }
+func (p *PipeListener) Close() error { p.once.Do(func() { close(p.closed) }); return nil }
 
 // Addr implements net.Listener.
-func (p *Pipes) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+func (p *PipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
 type pipeEnd struct{ net.Conn }
 

@@ -37,7 +37,7 @@ type Player struct {
 // from is the address that it comes from, if given.
 func Dial(t testing.TB, url string, from ...string) *Player {
 	t.Helper()
-	d := net.Dialer{Timeout: Patience}
+	d := net.Dialer{Timeout: Timeout}
 	for _, ip := range from {
 		d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(ip)}
 	}
@@ -84,9 +84,9 @@ func (p *Player) Send(method, url string, header ...string) {
 }
 
 // Answer returns the next answer; what comes before it is kept.
-func (p *Player) Answer() *wire.Response {
+func (p *Player) ReadResponse() *wire.Response {
 	p.T.Helper()
-	res, err := p.NextAnswer()
+	res, err := p.TryReadResponse()
 	if err != nil {
 		p.T.Fatalf("request %d is not answered: %v", p.CSeq, err)
 	}
@@ -94,7 +94,7 @@ func (p *Player) Answer() *wire.Response {
 }
 
 // NextAnswer is Answer for a connection that may end instead: then it says how.
-func (p *Player) NextAnswer() (*wire.Response, error) {
+func (p *Player) TryReadResponse() (*wire.Response, error) {
 	for {
 		m, err := p.In.Next()
 		if err != nil {
@@ -117,7 +117,7 @@ func (p *Player) NextAnswer() (*wire.Response, error) {
 func (p *Player) Try(method, url string, header ...string) *wire.Response {
 	p.T.Helper()
 	p.Send(method, url, header...)
-	res, _ := p.NextAnswer() // nil says enough
+	res, _ := p.TryReadResponse() // nil says enough
 	return res
 }
 
@@ -160,7 +160,7 @@ func (p *Player) Ask(want int, method, url string, header ...string) *wire.Respo
 // Want is the answer to the latest request.
 func (p *Player) Want(code int) *wire.Response {
 	p.T.Helper()
-	res := p.Answer()
+	res := p.ReadResponse()
 	if res.Code != code {
 		p.T.Fatalf("answered %d %s, want %d", res.Code, res.Phrase, code)
 	}

@@ -54,11 +54,11 @@ func (p *Process) run(started chan<- error) {
 }
 
 func (p *Process) end() {
-	last := time.AfterFunc(Patience, func() { p.Cmd.Process.Kill() }) //nolint:errcheck // it may have ended
+	last := time.AfterFunc(Timeout, func() { p.Cmd.Process.Kill() }) //nolint:errcheck // it may have ended
 	defer last.Stop()
 	p.Cmd.Process.Signal(os.Interrupt) //nolint:errcheck // it may have ended
 	<-p.done
-	said := p.Said()
+	said := p.Output()
 	if mistakes.MatchString(said) {
 		p.t.Errorf("%s has a fault", p.name())
 	}
@@ -70,7 +70,7 @@ func (p *Process) end() {
 func (p *Process) name() string { return filepath.Base(p.Cmd.Path) }
 
 // Said is the end of what the process has said so far.
-func (p *Process) Said() string { return p.output.String() }
+func (p *Process) Output() string { return p.output.String() }
 
 // Signal sends a signal to a process that runs.
 func (p *Process) Signal(s os.Signal) {
@@ -87,7 +87,7 @@ func (p *Process) Kill() {
 }
 
 // Over reports whether the process has ended.
-func (p *Process) Over() bool {
+func (p *Process) HasExited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -101,7 +101,7 @@ func (p *Process) Wait() error {
 	p.t.Helper()
 	select {
 	case <-p.done:
-	case <-time.After(Patience):
+	case <-time.After(Timeout):
 		p.t.Errorf("%s goes on", p.name())
 		p.Kill()
 	}

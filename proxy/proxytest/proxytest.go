@@ -23,7 +23,7 @@ import (
 
 // Patience is how long a test waits for what must come. Nothing that works takes as long, on a
 // busy machine either: only a test that fails waits for all of it.
-const Patience = time.Minute
+const Timeout = time.Minute
 
 // Main runs a package's tests and then fails if goroutines are left. last is called after the tests,
 // to tidy up.
@@ -80,14 +80,14 @@ func waitWithin(t testing.TB, timeout time.Duration, what string, cond func() bo
 // Unhurried tries what has to keep within a limit of time on real sockets, with limits that double
 // from the first: a busy machine exceeds a short one though nothing is wrong. The last try's error
 // fails the test.
-func Unhurried(t testing.TB, first time.Duration, try func(limit time.Duration) error) {
+func RetryWithLongerLimit(t testing.TB, first time.Duration, try func(limit time.Duration) error) {
 	t.Helper()
 	for limit := first; ; limit *= 2 {
 		err := try(limit)
 		switch {
 		case err == nil:
 			return
-		case limit > Patience/10:
+		case limit > Timeout/10:
 			t.Fatalf("with a limit of %v: %v", limit, err)
 		}
 		t.Logf("with a limit of %v: %v", limit, err)
@@ -99,7 +99,7 @@ func patienceOf(t testing.TB) time.Duration {
 	if v, ok := t.(interface{ patience() time.Duration }); ok {
 		return v.patience()
 	}
-	return Patience
+	return Timeout
 }
 
 // Logger writes to the test's log, down to debug. What comes after the test has

@@ -151,7 +151,7 @@ func TestRTSPConnFindsTheTrackBehindTheQuery(t *testing.T) {
 
 func TestNext(t *testing.T) {
 	client, c := RTSPConn(t, "DESCRIBE rtsp://edge/cam RTSP/1.0\r\nCSeq: 3\r\n\r\n")
-	n := &Next{}
+	n := &NextHandler{}
 	n.ServeRTSP(t.Context(), c)
 	if got, err := io.ReadAll(client); err != nil || string(got) != "RTSP/1.0 299 Left\r\nCSeq: 3\r\n\r\n" {
 		t.Errorf("answers %q, %v", got, err)
@@ -175,7 +175,7 @@ func TestTries(t *testing.T) {
 	if got := strings.Join(said, ", "); got != "tidy 1, tidy 2, tidy 3" {
 		t.Errorf("%s", got)
 	}
-	v := &verdict{TB: t, t: t, within: Patience}
+	v := &verdict{TB: t, t: t, within: Timeout}
 	o := &try{TB: v, last: true}
 	done := make(chan struct{})
 	go func() { defer close(done); o.Fatal("the last") }()

@@ -8,7 +8,7 @@ import (
 )
 
 // Saved yields a text, with line feeds, as editors save it, by what they call that.
-func Saved(text string) iter.Seq2[string, []byte] {
+func TextEncodings(text string) iter.Seq2[string, []byte] {
 	wide := func(order binary.AppendByteOrder) []byte {
 		b := order.AppendUint16(nil, 0xFEFF)
 		for _, u := range utf16.Encode([]rune(strings.ReplaceAll(text, "\n", "\r\n"))) {

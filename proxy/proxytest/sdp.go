@@ -8,15 +8,15 @@ import (
 
 // Descriptions of what origins have, and the parts they are made of. Track 0 is video where there is any.
 const (
-	SDPHead     = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=live\r\nt=0 0\r\na=control:*\r\n"
-	SDPH264     = "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1\r\na=control:trackID=0\r\n"
-	SDPH261     = "m=video 0 RTP/AVP 31\r\na=rtpmap:31 H261/90000\r\na=control:trackID=0\r\n"
-	SDPOpus     = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 opus/48000/2\r\na=control:trackID=1\r\n"
-	SDPMetadata = "m=application 0 RTP/AVP 107\r\na=rtpmap:107 vnd.onvif.metadata/90000\r\na=control:trackID=2\r\n"
-	SDPSpeaker  = "m=audio 0 RTP/AVP 8\r\na=sendonly\r\na=control:trackID=9\r\n"
+	SDPHead        = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=live\r\nt=0 0\r\na=control:*\r\n"
+	SDPH264        = "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1\r\na=control:trackID=0\r\n"
+	SDPH261        = "m=video 0 RTP/AVP 31\r\na=rtpmap:31 H261/90000\r\na=control:trackID=0\r\n"
+	SDPOpus        = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 opus/48000/2\r\na=control:trackID=1\r\n"
+	SDPMetadata    = "m=application 0 RTP/AVP 107\r\na=rtpmap:107 vnd.onvif.metadata/90000\r\na=control:trackID=2\r\n"
+	SDPBackchannel = "m=audio 0 RTP/AVP 8\r\na=sendonly\r\na=control:trackID=9\r\n"
 
-	SDPFilm  = SDPHead + SDPH264 + SDPOpus
-	SDPRadio = SDPHead + SDPOpus
+	SDPVideoAudio = SDPHead + SDPH264 + SDPOpus
+	SDPAudioOnly  = SDPHead + SDPOpus
 )
 
 // ParseSDP reads a description that has no mistakes.

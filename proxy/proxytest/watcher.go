@@ -63,7 +63,7 @@ func (w *watcher) ended(after string) {
 // answer is the answer to the last request.
 func (w *watcher) answer() *wire.Response {
 	w.T.Helper()
-	res := w.Answer()
+	res := w.ReadResponse()
 	if got, want := res.Header.Get("CSeq"), fmt.Sprint(w.CSeq); got != want {
 		w.T.Errorf("the answer %d has CSeq %q, want %q", res.Code, got, want)
 	}
@@ -82,7 +82,7 @@ func (w *watcher) refused() {
 	t := w.T
 	t.Helper()
 	switch res := w.answer(); {
-	case res.Code == Left && len(w.rig.next.RTSP()) > 0:
+	case res.Code == StatusNextHandler && len(w.rig.next.RTSP()) > 0:
 	case res.Code < 400:
 		t.Errorf("DESCRIBE without an origin is answered %d %s, want 400 or more", res.Code, res.Phrase)
 	}

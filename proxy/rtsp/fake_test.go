@@ -144,7 +144,7 @@ func usual(t *testing.T) *door {
 // answer reads an answer; one of code 0 if the connection has ended instead.
 func (d *door) answer() *wire.Response {
 	d.t.Helper()
-	d.client.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	d.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	m, err := d.in.Next()
 	if ne := net.Error(nil); err != nil && asTimeout(err, &ne) {
 		d.t.Fatalf("no answer: %v", err)

@@ -20,8 +20,8 @@ import (
 
 // What may be in a file, in bytes. More is refused before it is parsed.
 const (
-	Short = 4 << 20  // configuration, keys, certificates
-	Long  = 64 << 20 // users, lists of addresses
+	SmallLimit = 4 << 20  // configuration, keys, certificates
+	LargeLimit = 64 << 20 // users, lists of addresses
 )
 
 // mark is a byte-order mark in UTF-8.
@@ -103,7 +103,7 @@ func (l *lines) Read(b []byte) (int, error) {
 
 // Foreign is the number of the first line that is not UTF-8; 0 if there is none. Old
 // editors save accents so.
-func Foreign(text []byte) int {
+func FirstInvalidLine(text []byte) int {
 	n := 0
 	for line := range bytes.Lines(text) {
 		if n++; !utf8.Valid(line) {

@@ -95,7 +95,7 @@ func TestReadFile(t *testing.T) {
 func TestForeign(t *testing.T) {
 	f := func(text string, want int) {
 		t.Helper()
-		if got := Foreign([]byte(text)); got != want {
+		if got := FirstInvalidLine([]byte(text)); got != want {
 			t.Errorf("Foreign(%q) = %d, want %d", text, got, want)
 		}
 	}

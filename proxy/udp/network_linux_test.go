@@ -42,7 +42,7 @@ func listenReceiver(t *testing.T, ip string) (*net.UDPConn, *net.UDPAddr) {
 	}
 	t.Cleanup(func() { c.Close() })
 	SetReceiveBuffer(c, BufferSize)
-	c.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // Read reports it
+	c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // Read reports it
 	return c, c.LocalAddr().(*net.UDPAddr)
 }
 

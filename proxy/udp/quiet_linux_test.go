@@ -36,7 +36,7 @@ func TestQuiet(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			deadline := time.Now().Add(proxytest.Patience)
+			deadline := time.Now().Add(proxytest.Timeout)
 			c.SetReadDeadline(deadline)     //nolint:errcheck // the read says it
 			p.RTP.SetReadDeadline(deadline) //nolint:errcheck // the read says it
 			if _, err := c.WriteToUDP([]byte{i}, &net.UDPAddr{IP: from, Port: p.Port()}); err != nil {

@@ -39,7 +39,7 @@ type Pair struct {
 func Listen(addr net.UDPAddr) (*Pair, error) { return ListenIn(nil, addr) }
 
 // ListenIn is Listen for a pair that the next process of the node inherits.
-func ListenIn(estate *inherit.Estate, addr net.UDPAddr) (*Pair, error) {
+func ListenIn(estate *inherit.State, addr net.UDPAddr) (*Pair, error) {
 	for try := 0; ; try++ {
 		p, err := listenPair(estate, addr)
 		if err == nil || addr.Port != 0 || try == 20 {
@@ -48,7 +48,7 @@ func ListenIn(estate *inherit.Estate, addr net.UDPAddr) (*Pair, error) {
 	}
 }
 
-func listenPair(estate *inherit.Estate, a net.UDPAddr) (*Pair, error) {
+func listenPair(estate *inherit.State, a net.UDPAddr) (*Pair, error) {
 	first, err := listenOne(estate, a)
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func listenPair(estate *inherit.Estate, a net.UDPAddr) (*Pair, error) {
 	return &Pair{RTP: first, RTCP: second}, nil
 }
 
-func listenOne(estate *inherit.Estate, a net.UDPAddr) (*net.UDPConn, error) {
+func listenOne(estate *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
 	c, err := estate.ListenUDP(&a)
 	if err != nil {
 		return nil, fmt.Errorf("listen for UDP on %s: %w", a.String(), errors.Unwrap(err))

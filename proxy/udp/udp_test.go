@@ -66,7 +66,7 @@ func TestOneBadAddress(t *testing.T) {
 		}
 		b := make([]byte, 10)
 		for i := range n {
-			c.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+			c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 			if size, err := c.Read(b); err != nil || size != 1 || int(b[0]) != i {
 				t.Fatalf("%v: datagram %d is % x, %v", from, i, b[:size], err)
 			}
@@ -129,7 +129,7 @@ func TestCutMessages(t *testing.T) {
 		b := make([]byte, 2000)
 		for n, c := range sinks {
 			for i, pkt := range want[n] {
-				c.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+				c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 				if size, err := c.Read(b); err != nil || !bytes.Equal(b[:size], pkt) {
 					t.Fatalf("%s: datagram %d for %d has %d bytes, %v, want %d", name, i, n, size, err, len(pkt))
 				}

@@ -177,7 +177,7 @@ func frame(channel byte, pkt []byte) []byte {
 // open1 gives the server all the time that a test takes, unless there is a timeout.
 func open1(t *testing.T, o Options) *Viewer {
 	t.Helper()
-	o.Timeout = cmp.Or(o.Timeout, proxytest.Patience)
+	o.Timeout = cmp.Or(o.Timeout, proxytest.Timeout)
 	v, err := Open(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ func TestSilentServer(t *testing.T) {
 			}
 			return res
 		})
-		proxytest.Unhurried(t, 50*time.Millisecond, func(limit time.Duration) error {
+		proxytest.RetryWithLongerLimit(t, 50*time.Millisecond, func(limit time.Duration) error {
 			_, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: limit})
 			if !proxytest.TimedOut(err) || !contains(err, method) {
 				return fmt.Errorf("Open at a server silent on %s = %v", method, err)
@@ -46,7 +46,7 @@ func TestSilentServer(t *testing.T) {
 // that ignores TEARDOWN cannot hold it.
 func TestUnanswered(t *testing.T) {
 	t.Parallel()
-	proxytest.Unhurried(t, 50*time.Millisecond, func(limit time.Duration) error {
+	proxytest.RetryWithLongerLimit(t, 50*time.Millisecond, func(limit time.Duration) error {
 		s := fakeServer(t, func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 			if req.Method == "PAUSE" || req.Method == "TEARDOWN" {
 				return nil
@@ -83,7 +83,7 @@ func TestStatusError(t *testing.T) {
 		}
 		return res
 	})
-	_, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: proxytest.Patience})
+	_, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: proxytest.Timeout})
 	var e *StatusError
 	if !errors.As(err, &e) || e.Method != "SETUP" || e.Code != 453 || e.Phrase != "No Place Left" || e.RetryAfter != 7*time.Second {
 		t.Errorf("Open = %v (%+v)", err, e)
@@ -105,7 +105,7 @@ func TestRedirect(t *testing.T) {
 	})
 	first := to("rtsp://" + last.addr + "/cam")
 
-	_, err := Open(t.Context(), Options{URL: "rtsp://joe:pass@" + first.addr + "/x", Timeout: proxytest.Patience})
+	_, err := Open(t.Context(), Options{URL: "rtsp://joe:pass@" + first.addr + "/x", Timeout: proxytest.Timeout})
 	var e *StatusError
 	if !errors.As(err, &e) || e.Code != 401 {
 		t.Errorf("redirected to another host: %v, want 401 as credentials stay behind", err)
@@ -116,7 +116,7 @@ func TestRedirect(t *testing.T) {
 	}
 
 	loop := to("/again")
-	if _, err := Open(t.Context(), Options{URL: "rtsp://" + loop.addr + "/x", Timeout: proxytest.Patience}); !contains(err, "over 3 redirects") {
+	if _, err := Open(t.Context(), Options{URL: "rtsp://" + loop.addr + "/x", Timeout: proxytest.Timeout}); !contains(err, "over 3 redirects") {
 		t.Errorf("a loop: %v", err)
 	}
 	if n := len(loop.requests("DESCRIBE")); n != 4 {
@@ -237,7 +237,7 @@ func TestBadServers(t *testing.T) {
 	f := func(what, want string, change answerFunc) {
 		t.Helper()
 		s := fakeServer(t, change)
-		v, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: proxytest.Patience})
+		v, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: proxytest.Timeout})
 		if err == nil {
 			err = v.Run(t.Context())
 		}

@@ -21,7 +21,7 @@ import (
 // that nobody reads in time are lost. It is tried again, more slowly, after an error.
 func byBoth(t *testing.T, try func(l *live, transport string) error) {
 	for _, transport := range []string{"tcp", "udp"} {
-		proxytest.Unhurried(t, 4*time.Millisecond, func(every time.Duration) error {
+		proxytest.RetryWithLongerLimit(t, 4*time.Millisecond, func(every time.Duration) error {
 			if err := try(serve(t, func(l *live) { l.every = every }), transport); err != nil {
 				return fmt.Errorf("%s: %w", transport, err)
 			}
@@ -88,7 +88,7 @@ func TestCredentials(t *testing.T) {
 	f := func(userinfo string, methods []auth.VerifyMethod, want int) {
 		t.Helper()
 		l := serve(t, func(l *live) { l.user, l.server.AuthMethods = "joe", methods })
-		v, err := Open(t.Context(), Options{URL: "rtsp://" + userinfo + l.addr + "/cam", Timeout: proxytest.Patience})
+		v, err := Open(t.Context(), Options{URL: "rtsp://" + userinfo + l.addr + "/cam", Timeout: proxytest.Timeout})
 		var s *StatusError
 		switch {
 		case err == nil:
@@ -111,7 +111,7 @@ func TestCredentials(t *testing.T) {
 func TestRefused(t *testing.T) {
 	t.Parallel()
 	l := serve(t, nil)
-	_, err := Open(t.Context(), Options{URL: l.url("/none?token=secret"), Timeout: proxytest.Patience})
+	_, err := Open(t.Context(), Options{URL: l.url("/none?token=secret"), Timeout: proxytest.Timeout})
 	var s *StatusError
 	if !errors.As(err, &s) || s.Method != "DESCRIBE" || s.Code != 404 || s.RetryAfter != 0 {
 		t.Errorf("Open = %v, want 404", err)

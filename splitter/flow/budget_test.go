@@ -125,7 +125,7 @@ func TestFlowSpends(t *testing.T) {
 	in := p.New(parseSDP(t, avSDP))
 	c := proxytest.NewCamera(in.Packet)
 	in.Begin(parseSDP(t, avSDP), time.Now())
-	c.Picture(true, 8, time.Now())
+	c.SendFrame(true, 8, time.Now())
 	if kept, _ := p.CacheStats(); kept < 8000 || p.past.max != MinCacheBytes {
 		t.Errorf("%d bytes are kept of %d", kept, p.past.max)
 	}
@@ -143,7 +143,7 @@ func TestLeastPast(t *testing.T) {
 	now := time.Now()
 	c.source(now)
 	r := c.NewReader()
-	c.Picture(true, maxGroup/1100, now)
+	c.SendFrame(true, maxGroup/1100, now)
 	if !r.Ready() {
 		t.Error("a viewer who waits does not start")
 	}

@@ -21,9 +21,9 @@ func TestDataTellsNoTime(t *testing.T) {
 		for n := range pictures {
 			now = now.Add(time.Duration(apart) * time.Second)
 			c.TS[0] += uint32(apart*90000 - 3600)
-			c.Picture(true, 1, now)
+			c.SendFrame(true, 1, now)
 			c.TS[1] += uint32(apart*48000 - 960)
-			c.Hear(now)
+			c.SendAudio(now)
 			data(n, c, now.Add(time.Millisecond))
 		}
 		_, had := c.tracks[0].num.Last()
@@ -34,8 +34,8 @@ func TestDataTellsNoTime(t *testing.T) {
 		const gap = 10 * time.Second
 		c.again(now)
 		now = now.Add(gap)
-		c.Hear(now)
-		c.Picture(true, 1, now)
+		c.SendAudio(now)
+		c.SendFrame(true, 1, now)
 		_, has := c.tracks[0].num.Last()
 		if d := c.tracks[0].Ticks(has - had); (d - gap).Abs() > 100*time.Millisecond {
 			t.Errorf("%s: pictures go on after %v, want %v", what, d, gap)
@@ -101,9 +101,9 @@ func TestClockIsSet(t *testing.T) {
 		play := func() {
 			for range 50 {
 				now = now.Add(40 * time.Millisecond)
-				c.Picture(true, 1, now)
-				c.Hear(now)
-				c.Hear(now)
+				c.SendFrame(true, 1, now)
+				c.SendAudio(now)
+				c.SendAudio(now)
 			}
 		}
 		play()
@@ -128,11 +128,11 @@ func TestSoundPauses(t *testing.T) {
 	for _, counts := range []time.Duration{0, 50 * time.Minute} {
 		c, now := newCamera(t, avSDP), time.Now()
 		c.source(now)
-		c.Picture(true, 1, now)
-		c.Hear(now)
+		c.SendFrame(true, 1, now)
+		c.SendAudio(now)
 		_, had := c.tracks[1].num.Last()
 		c.TS[1] += uint32(rtp.Ticks(counts, 48000))
-		c.Hear(now.Add(50 * time.Minute))
+		c.SendAudio(now.Add(50 * time.Minute))
 		if _, has := c.tracks[1].num.Last(); has-had != uint32(rtp.Ticks(counts, 48000))+960 {
 			t.Errorf("time stamps that go on by %v do so by %v", counts, c.tracks[1].Ticks(has-had))
 		}

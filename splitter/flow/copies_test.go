@@ -50,27 +50,27 @@ func TestCopiesAreWhatOneAloneGets(t *testing.T) {
 	pictures := func(n, packets int) func(*camera) {
 		return func(c *camera) {
 			for i := range n {
-				c.Picture(i == 0, packets, now)
-				c.Hear(now)
+				c.SendFrame(i == 0, packets, now)
+				c.SendAudio(now)
 			}
 		}
 	}
 	f("a usual group", pictures(40, 3))
 	f("more bytes than are copied", pictures(40, 50))
 	f("more packets", func(c *camera) {
-		c.Picture(true, 1, now)
+		c.SendFrame(true, 1, now)
 		for range slabPkts + 100 {
 			c.TS[0] += 360
 			c.Send(0, now, true, 0x41, 1, 2)
 		}
 	})
 	f("pictures in another order than shown", func(c *camera) {
-		c.Picture(true, 2, now)
+		c.SendFrame(true, 2, now)
 		key := c.TS[0]
 		for _, shown := range []uint32{3, 1, 2, 6, 4, 5} {
 			c.TS[0] = key + 3600*shown
 			c.Send(0, now, true, 0x41, byte(shown), 2)
-			c.Hear(now)
+			c.SendAudio(now)
 		}
 	})
 }
@@ -112,13 +112,13 @@ func copiesAndOneAlone(t *testing.T, c *camera, now time.Time) {
 				t.Error("nothing was read from copies")
 			}
 		}
-		c.Picture(false, 3, now)
-		c.Hear(now)
+		c.SendFrame(false, 3, now)
+		c.SendAudio(now)
 		c.flushNow(now)
 	}
-	c.Picture(true, 1000, now)
+	c.SendFrame(true, 1000, now)
 	for range 5 {
-		c.Picture(false, 1000, now)
+		c.SendFrame(false, 1000, now)
 	}
 	if !late.CatchUp() {
 		t.Fatal("a viewer who read nothing did not jump")
@@ -135,15 +135,15 @@ func copiesAreOfOneMoment(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	c := newCamera(t, avSDP)
 	c.source(now)
-	c.Picture(true, 3, now)
-	c.Hear(now)
+	c.SendFrame(true, 3, now)
+	c.SendAudio(now)
 	before := c.FindStart(StartInstant, now)
-	c.Picture(false, 3, now)
+	c.SendFrame(false, 3, now)
 	after := c.FindStart(StartInstant, now)
 	if after.squeeze == before.squeeze {
 		t.Error("viewers who begin a picture apart have the same squeeze")
 	}
-	c.Hear(now) // nobody can read it yet
+	c.SendAudio(now) // nobody can read it yet
 	again := c.FindStart(StartInstant, now)
 	if again.squeeze != after.squeeze {
 		t.Error("viewers who begin between the same two pictures have another squeeze")
@@ -185,7 +185,7 @@ func copiesStayWhileTheyAreRead(t *testing.T) {
 		}
 		alone, shares = begin(c), begin(c)
 		shares.ShareFastStart()
-		c.Picture(false, 1, now) // nobody else begins there
+		c.SendFrame(false, 1, now) // nobody else begins there
 		return c, alone, shares
 	}
 	_, alone, slow := crowd(1)

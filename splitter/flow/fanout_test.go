@@ -48,7 +48,7 @@ func (n *news) Flush(Batch) (left bool) {
 
 // wait returns when a publication has been seen.
 func (n *news) wait(t *testing.T, want int64) {
-	late := time.After(proxytest.Patience)
+	late := time.After(proxytest.Timeout)
 	for n.seen.Load() < want {
 		select {
 		case <-n.told:

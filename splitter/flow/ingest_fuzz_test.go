@@ -47,7 +47,7 @@ func fuzzStep(c *camera, op byte, track int, arg []byte, now time.Time) {
 	case 7:
 		c.expire()
 	case 3: // a packet that holds together
-		c.Picture(len(arg)%2 == 0, 1+len(arg)/8, now)
+		c.SendFrame(len(arg)%2 == 0, 1+len(arg)/8, now)
 	default:
 		c.Packet(track, arg, now)
 	}

@@ -91,20 +91,25 @@ func TestGate(t *testing.T) {
 			t.Errorf("%s: %d packets pass, want %d", what, len(got), want)
 		}
 	}
-	f("sound before the key frame", avSDP, 0, func(c *camera) { c.Hear(now); c.Picture(false, 2, now); c.Hear(now) })
-	f("a key frame", avSDP, 4, func(c *camera) { c.Hear(now); c.Picture(true, 2, now); c.Hear(now); c.Picture(false, 1, now) })
-	f("for not quite too long", avSDP, 0, func(c *camera) { c.Hear(now.Add(gateLimit)); c.Picture(false, 1, now.Add(gateLimit)) })
-	f("for too long", avSDP, 2, func(c *camera) { c.Hear(now.Add(gateLimit + 1)); c.Picture(false, 1, now.Add(gateLimit+1)) })
-	f("the next life, where sound goes on at once", avSDP, 4, func(c *camera) {
-		c.Picture(true, 1, now)
-		c.again(now.Add(time.Second))
-		c.Hear(now.Add(time.Second))
-		c.Picture(false, 1, now.Add(2*time.Second))
-		c.Picture(true, 1, now.Add(3*time.Second))
-		c.Hear(now.Add(3 * time.Second))
+	f("sound before the key frame", avSDP, 0, func(c *camera) { c.SendAudio(now); c.SendFrame(false, 2, now); c.SendAudio(now) })
+	f("a key frame", avSDP, 4, func(c *camera) {
+		c.SendAudio(now)
+		c.SendFrame(true, 2, now)
+		c.SendAudio(now)
+		c.SendFrame(false, 1, now)
 	})
-	f("no video", radioSDP, 1, func(c *camera) { c.Hear(now) })
-	f("unknown video", h261SDP, 2, func(c *camera) { c.Hear(now); c.Picture(false, 1, now) })
+	f("for not quite too long", avSDP, 0, func(c *camera) { c.SendAudio(now.Add(gateLimit)); c.SendFrame(false, 1, now.Add(gateLimit)) })
+	f("for too long", avSDP, 2, func(c *camera) { c.SendAudio(now.Add(gateLimit + 1)); c.SendFrame(false, 1, now.Add(gateLimit+1)) })
+	f("the next life, where sound goes on at once", avSDP, 4, func(c *camera) {
+		c.SendFrame(true, 1, now)
+		c.again(now.Add(time.Second))
+		c.SendAudio(now.Add(time.Second))
+		c.SendFrame(false, 1, now.Add(2*time.Second))
+		c.SendFrame(true, 1, now.Add(3*time.Second))
+		c.SendAudio(now.Add(3 * time.Second))
+	})
+	f("no video", radioSDP, 1, func(c *camera) { c.SendAudio(now) })
+	f("unknown video", h261SDP, 2, func(c *camera) { c.SendAudio(now); c.SendFrame(false, 1, now) })
 	f("a key frame of another track", avSDP, 0, func(c *camera) { c.Send(1, now, true, 0x65, 0x88) })
 }
 
@@ -113,17 +118,17 @@ func TestStartHasParameterSets(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
 	c.source(now)
-	c.Picture(true, 3, now)
-	c.Picture(false, 3, now)
-	c.Hear(now)
+	c.SendFrame(true, 3, now)
+	c.SendFrame(false, 3, now)
+	c.SendAudio(now)
 	c.TS[0] += 3600
 	first := c.Seq[0]
 	c.Send(0, now, false, 0x09, 0x10) // access unit delimiter
-	c.Hear(now)
+	c.SendAudio(now)
 	c.Send(0, now, false, 0x67, 0x42) // parameter sets
 	c.Send(0, now, false, 0x68, 0xce)
 	c.Send(0, now, true, 0x65, 0x88)
-	c.Picture(false, 1, now)
+	c.SendFrame(false, 1, now)
 	at := c.FindStart(StartBurst, now).at
 	got := seen(&at)
 	if len(got) != 6 || got[0].ch != 0 || got[0].seq != first {
@@ -136,14 +141,14 @@ func TestAwayForgetsTheStart(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
 	c.source(now)
-	c.Picture(true, 1, now)
-	c.Picture(false, 1, now)
+	c.SendFrame(true, 1, now)
+	c.SendFrame(false, 1, now)
 	c.SourceLost()
 	if o := c.FindStart(StartBurst, now); !o.waits || o.at != (cursor{}) {
 		t.Error("a viewer starts at the old picture")
 	}
 	c.again(now)
-	c.Picture(true, 1, now)
+	c.SendFrame(true, 1, now)
 	at := c.FindStart(StartBurst, now).at
 	if got := seen(&at, 0); len(got) != 1 || got[0].bytes[12] != 0x65 {
 		t.Errorf("a viewer starts with %d packets, want the new key frame", len(got))
@@ -156,7 +161,7 @@ func TestBurstEndsWith(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCamera(t, avSDP)
 			c.source(time.Now())
-			c.Picture(true, 1, time.Now())
+			c.SendFrame(true, 1, time.Now())
 			before := c.count()
 			play(c, time.Now())
 			if got := c.count() - before; got != want {
@@ -164,20 +169,20 @@ func TestBurstEndsWith(t *testing.T) {
 			}
 		})
 	}
-	f("the end of a picture", 1, func(c *camera, now time.Time) { c.Picture(false, 10, now) })
+	f("the end of a picture", 1, func(c *camera, now time.Time) { c.SendFrame(false, 10, now) })
 	f("each end of a picture", 3, func(c *camera, now time.Time) {
 		for range 3 {
-			c.Picture(false, 10, now)
+			c.SendFrame(false, 10, now)
 		}
 	})
 	f("no marker yet", 0, func(c *camera, now time.Time) { c.Send(0, now, false, make([]byte, 1000)...) })
-	f("the marker of sound", 0, func(c *camera, now time.Time) { c.Hear(now); c.Hear(now) })
+	f("the marker of sound", 0, func(c *camera, now time.Time) { c.SendAudio(now); c.SendAudio(now) })
 	f("64 KiB", 3, func(c *camera, now time.Time) {
 		for range 200 { // 200 KB of one picture
 			c.Send(0, now, false, make([]byte, 1000)...)
 		}
 	})
-	f("64 KiB and the marker", 4, func(c *camera, now time.Time) { c.Picture(true, 200, now) })
+	f("64 KiB and the marker", 4, func(c *camera, now time.Time) { c.SendFrame(true, 200, now) })
 	f("the end of a source", 1, func(c *camera, now time.Time) {
 		c.Send(0, now, false, make([]byte, 1000)...)
 		c.again(now)
@@ -214,15 +219,15 @@ func TestHold(t *testing.T) {
 			c := newCamera(t, text)
 			c.source(time.Now())
 			for range pictures {
-				c.Picture(true, 3, time.Now())
+				c.SendFrame(true, 3, time.Now())
 				<-time.After(between)
 			}
 			synctest.Wait()
-			c.Hear(time.Now())
+			c.SendAudio(time.Now())
 			if got := c.after(t); (got - want).Abs() > want/50 {
 				t.Errorf("%s: published after %v, want %v", what, got, want)
 			}
-			c.Hear(time.Now())
+			c.SendAudio(time.Now())
 			if got := c.after(t); (got - want).Abs() > want/50 {
 				t.Errorf("%s, once more: published after %v, want %v", what, got, want)
 			}
@@ -245,12 +250,12 @@ func TestSoundRidesAlong(t *testing.T) {
 		at := from(c.ring)
 		const pictures = 250
 		for n := range pictures {
-			c.Picture(n%50 == 0, 5, time.Now())
+			c.SendFrame(n%50 == 0, 5, time.Now())
 			for _, d := range []time.Duration{1, 20, 19} { // two packets of sound for each picture
 				<-time.After(d * time.Millisecond)
 				synctest.Wait()
 				if d != 19 {
-					c.Hear(time.Now())
+					c.SendAudio(time.Now())
 				}
 			}
 		}
@@ -267,7 +272,7 @@ func TestSoundRidesAlong(t *testing.T) {
 func TestStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCamera(t, radioSDP)
-		c.Hear(time.Now())
+		c.SendAudio(time.Now())
 		c.stop()
 		<-time.After(time.Second)
 		synctest.Wait()
@@ -286,11 +291,11 @@ func TestNumbersGoOn(t *testing.T) {
 	c.source(now)
 	var want []uint16
 	for life := range 4 {
-		c.Picture(true, 1, now)
+		c.SendFrame(true, 1, now)
 		c.Seq[0] += 7 // lost on the way to us
-		c.Picture(false, 2, now)
+		c.SendFrame(false, 2, now)
 		c.Seq[0] += 60000
-		c.Picture(false, 1, now)
+		c.SendFrame(false, 1, now)
 		if life == 0 {
 			want = []uint16{0}
 		} else {
@@ -323,9 +328,9 @@ func TestUnusablePackets(t *testing.T) {
 		c := newCamera(t, avSDP)
 		at := from(c.ring)
 		c.source(now)
-		c.Picture(true, 1, now)
+		c.SendFrame(true, 1, now)
 		c.Packet(track, raw(pkt), now)
-		c.Picture(false, 1, now)
+		c.SendFrame(false, 1, now)
 		got := seen(&at)
 		if len(got) != 2 || got[1].seq != got[0].seq+1 || got[1].ts-got[0].ts != 3600 || c.lost != 1 {
 			t.Errorf("%s: %d packets pass, %d were dropped", what, len(got), c.lost)
@@ -402,9 +407,9 @@ func TestOpens(t *testing.T) {
 	c := newCamera(t, silentSDP)
 	c.source(now)
 	for n := range 60 { // ends with the 10th picture after a key frame
-		c.Picture(n%50 == 0, 4, now)
-		c.Hear(now.Add(time.Millisecond))
-		c.Hear(now.Add(21 * time.Millisecond))
+		c.SendFrame(n%50 == 0, 4, now)
+		c.SendAudio(now.Add(time.Millisecond))
+		c.SendAudio(now.Add(21 * time.Millisecond))
 		now = now.Add(40 * time.Millisecond)
 	}
 	o := c.FindStart(StartBurst, now)
@@ -436,7 +441,7 @@ func TestOpensAtTheEdge(t *testing.T) {
 		t.Errorf("a track without a packet opens with %+v", o.Tracks[0])
 	}
 	for range 30 {
-		c.Hear(now)
+		c.SendAudio(now)
 		now = now.Add(20 * time.Millisecond)
 	}
 	c.flush(now)
@@ -447,7 +452,7 @@ func TestOpensAtTheEdge(t *testing.T) {
 	if want := 20 * time.Millisecond; !near(o.Tracks[0].Timestamp-c.TS[0], want, 48000, 1) {
 		t.Errorf("opens at %d, want %v after %d", o.Tracks[0].Timestamp, want, c.TS[0])
 	}
-	c.Hear(now) // not published yet, but behind the start
+	c.SendAudio(now) // not published yet, but behind the start
 	if o := c.FindStart(StartBurst, now); o.Tracks[0].Seq != 30 {
 		t.Errorf("opens with number %d, but 30 is behind the start", o.Tracks[0].Seq)
 	}
@@ -458,10 +463,10 @@ func TestOpensInANewLife(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
 	c.source(now)
-	c.Picture(true, 1, now)
-	c.Hear(now)
+	c.SendFrame(true, 1, now)
+	c.SendAudio(now)
 	c.again(now)
-	c.Picture(true, 1, now)
+	c.SendFrame(true, 1, now)
 	if o := c.FindStart(StartBurst, now); !o.Tracks[0].Known || o.Tracks[1].Known {
 		t.Errorf("video %+v, sound %+v: want only video known", o.Tracks[0], o.Tracks[1])
 	}
@@ -487,9 +492,9 @@ func TestSenderReports(t *testing.T) {
 	c.source(now)
 	var times [2][]time.Duration
 	for n := range 400 { // 16 s
-		c.Picture(n%50 == 0, 1, now)
-		c.Hear(now)
-		c.Hear(now)
+		c.SendFrame(n%50 == 0, 1, now)
+		c.SendAudio(now)
+		c.SendAudio(now)
 		for _, p := range seen(&at, 1, 3) {
 			i := p.ch / 2
 			ssrc, wall, ts := srOf(t, p.bytes)
@@ -531,12 +536,12 @@ func TestReportsOfTheOrigin(t *testing.T) {
 	c := newCamera(t, avSDP)
 	at := from(c.ring)
 	c.source(now)
-	c.Picture(true, 1, now)
-	c.Hear(now) // belongs to 200 ms before the picture
+	c.SendFrame(true, 1, now)
+	c.SendAudio(now) // belongs to 200 ms before the picture
 	c.SenderReport(0, rtp.NTP(theirs), c.TS[0])
 	c.SenderReport(1, rtp.NTP(theirs), c.TS[1]+9600)
 	c.SenderReport(1, 0, 77) // says nothing of the time
-	c.Picture(false, 1, now.Add(40*time.Millisecond))
+	c.SendFrame(false, 1, now.Add(40*time.Millisecond))
 	got := seen(&at, 1, 3)
 	if len(got) != 2 {
 		t.Fatalf("%d reports, want 2", len(got))

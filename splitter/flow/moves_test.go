@@ -15,10 +15,10 @@ func TestNumbersGoOnInAnotherFlow(t *testing.T) {
 	one.source(now)
 	other.source(now)
 	for range 20 { // the other one has not come as far
-		one.Picture(true, 3, now)
+		one.SendFrame(true, 3, now)
 	}
-	other.Picture(true, 2, now)
-	other.Picture(false, 2, now)
+	other.SendFrame(true, 2, now)
+	other.SendFrame(false, 2, now)
 	r := one.NewReader()
 	if !r.Ready() {
 		t.Fatal("there is no key frame")
@@ -68,8 +68,8 @@ func TestNumbersOfWhoLeavesAtOnce(t *testing.T) {
 	c := newCamera(t, avSDP)
 	c.source(now)
 	for n := range 3 {
-		c.Picture(n == 0, 2, now)
-		c.Hear(now)
+		c.SendFrame(n == 0, 2, now)
+		c.SendAudio(now)
 	}
 	c.flushNow(now)
 	o := c.FindStart(StartInstant, now)
@@ -84,7 +84,7 @@ func TestNumbersOfWhoLeavesAtOnce(t *testing.T) {
 	wants(o.Tracks[0].Seq, o.Tracks[1].Seq)
 	r.Next()
 	wants(o.Tracks[0].Seq+1, o.Tracks[1].Seq)
-	c.Hear(now)
+	c.SendAudio(now)
 	c.flushNow(now)
 	for r.More() {
 		r.Next()

@@ -56,11 +56,11 @@ func TestEncoderIsReplaced(t *testing.T) {
 	c := newCamera(t, avSDP)
 	at := from(c.ring)
 	c.source(now)
-	c.Picture(true, 1, now)
-	c.Picture(false, 1, now.Add(40*time.Millisecond))
+	c.SendFrame(true, 1, now)
+	c.SendFrame(false, 1, now.Add(40*time.Millisecond))
 	c.ID, c.Seq[0], c.TS[0] = 77, 40000, 1<<30
-	c.Picture(false, 1, now.Add(time.Second)) // nobody can decode it
-	c.Picture(true, 1, now.Add(1040*time.Millisecond))
+	c.SendFrame(false, 1, now.Add(time.Second)) // nobody can decode it
+	c.SendFrame(true, 1, now.Add(1040*time.Millisecond))
 	got := seen(&at, 0)
 	if len(got) != 3 {
 		t.Fatalf("%d packets, want 3", len(got))

@@ -25,8 +25,8 @@ func be32(b []byte) uint32 {
 // when that was.
 func (c *camera) settled(from time.Time) (at time.Time) {
 	for at = from; !c.clock.settled; at = at.Add(40 * time.Millisecond) {
-		c.Picture(at.Equal(from), 1, at)
-		c.Hear(at)
+		c.SendFrame(at.Equal(from), 1, at)
+		c.SendAudio(at)
 	}
 	return at.Add(-40 * time.Millisecond)
 }
@@ -43,7 +43,7 @@ func TestRoundTrip(t *testing.T) {
 	later := reported
 	for later.Sub(reported) < 20*time.Second { // four more reports
 		later = later.Add(40 * time.Millisecond)
-		c.Picture(false, 1, later)
+		c.SendFrame(false, 1, later)
 	}
 	f := func(what string, name uint32, delay time.Duration, since, now time.Time, want time.Duration) {
 		t.Helper()
@@ -72,7 +72,7 @@ func TestReportsWithoutMedia(t *testing.T) {
 		c := newCamera(t, avSDP)
 		start := time.Now()
 		c.source(start)
-		c.Picture(true, 1, start)
+		c.SendFrame(true, 1, start)
 		at := c.ring.here()
 		var times []time.Duration
 		for time.Since(start) < 30*time.Second {

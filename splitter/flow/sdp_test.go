@@ -9,9 +9,9 @@ const (
 	h261      = proxytest.SDPH261
 	opus      = proxytest.SDPOpus
 	metadata  = proxytest.SDPMetadata
-	speaker   = proxytest.SDPSpeaker
-	avSDP     = proxytest.SDPFilm
-	radioSDP  = proxytest.SDPRadio
+	speaker   = proxytest.SDPBackchannel
+	avSDP     = proxytest.SDPVideoAudio
+	radioSDP  = proxytest.SDPAudioOnly
 	h261SDP   = head + h261 + opus
 	silentSDP = avSDP + metadata
 )

@@ -171,12 +171,12 @@ func TestInsertKeepsGaps(t *testing.T) {
 	c := newCamera(t, setsSDP)
 	at := c.ring.here()
 	c.source(now)
-	c.Picture(true, 2, now)
+	c.SendFrame(true, 2, now)
 	c.again(now)
 	c.described(parseSDP(t, otherSDP))
-	c.Picture(true, 2, now)
+	c.SendFrame(true, 2, now)
 	c.Seq[0] += 3 // lost
-	c.Picture(true, 1, now)
+	c.SendFrame(true, 1, now)
 	got := seen(&at, 0)
 	var gaps []uint16
 	for i, p := range got[1:] {
@@ -197,7 +197,7 @@ func TestPayloadTypesOfANewSource(t *testing.T) {
 	now := time.Now()
 	c.source(now)
 	c.described(parseSDP(t, setsSDP))
-	c.Picture(true, 1, now)
+	c.SendFrame(true, 1, now)
 	c.again(now)
 	c.described(parseSDP(t, strings.NewReplacer("AVP 96", "AVP 100 101", ":96", ":100", "AVP 97", "AVP 96", ":97", ":96").Replace(otherSDP)))
 	send := func(track int, pt uint8, payload ...byte) {

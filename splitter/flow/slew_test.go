@@ -129,9 +129,9 @@ func TestReportAmidAStartBurst(t *testing.T) {
 	c.source(now)
 	live := func(d time.Duration) {
 		for end := now.Add(d); now.Before(end); now = now.Add(40 * time.Millisecond) {
-			c.Picture(false, 1, now)
-			c.Hear(now)
-			c.Hear(now)
+			c.SendFrame(false, 1, now)
+			c.SendAudio(now)
+			c.SendAudio(now)
 		}
 	}
 	apart := func() time.Duration {
@@ -140,14 +140,14 @@ func TestReportAmidAStartBurst(t *testing.T) {
 		_, sound := a.num.Last()
 		return v.Time(picture).Sub(a.Time(sound))
 	}
-	c.Picture(true, 1, now)
+	c.SendFrame(true, 1, now)
 	live(10 * time.Second)
 	now = now.Add(2 * time.Second)
 	c.again(now)
 	c.reports.last = now.Add(-reportTime) // reports go on while it is away: one is due
-	c.Hear(now)
+	c.SendAudio(now)
 	for i := range 50 { // the past of pictures, not of sound
-		c.Picture(i == 0, 1, now)
+		c.SendFrame(i == 0, 1, now)
 	}
 	live(time.Second)
 	was := apart()

@@ -40,9 +40,9 @@ func TestInstantStartAmidReorderedPictures(t *testing.T) {
 	o := c.FindStart(StartInstant, now)
 	s := c.NewReader()
 	s.Start(o)
-	c.Hear(now)
+	c.SendAudio(now)
 	picture(2, 0x01, true)
-	c.Hear(now)
+	c.SendAudio(now)
 	picture(6, 0x41, true)
 	picture(4, 0x01, true)
 	c.flushNow(now)
@@ -103,7 +103,7 @@ func TestInstantStartOfTwoVideos(t *testing.T) {
 			if key && i == 0 {
 				kind = 0x65
 			}
-			c.Picture(key && i == 0, 1, now)
+			c.SendFrame(key && i == 0, 1, now)
 			c.TS[1] += 3600
 			c.Send(1, now, true, kind, 1, 2)
 		}

@@ -117,7 +117,7 @@ func TestRefreshedBitByBit(t *testing.T) {
 // MPEG-2 video passes as it is, with B-frames too.
 func TestTelevision(t *testing.T) {
 	t.Parallel()
-	c := cliptest.Television(t)
+	c := cliptest.MPEG2Video(t)
 	isWhole(t, c, write(t, bursts(t, c)), 1)
 }
 
@@ -171,7 +171,7 @@ func heard(t *testing.T, c *cliptest.Clip, file string, begins float64) {
 // G.711 comes as samples that players know.
 func TestTelephone(t *testing.T) {
 	t.Parallel()
-	c := cliptest.Telephone(t, 100)
+	c := cliptest.G711Tone(t, 100)
 	sound := run(t, "ffmpeg", "-v", "warning", "-i", write(t, bursts(t, c)), "-ar", "8000", "-ac", "1", "-f", "s16le", "-")
 	if n := len(sound) / 2; n < 100*160*9/10 {
 		t.Errorf("%d samples, want about %d", n, 100*160)
@@ -187,7 +187,7 @@ func TestTelephone(t *testing.T) {
 
 // Samples take thirty times the room of G.711. Where pictures are rare, a second of them gathers, in units that can say how long they are.
 func TestSamplesGather(t *testing.T) {
-	m := cliptest.Telephone(t, 0).Media[0]
+	m := cliptest.G711Tone(t, 0).Media[0]
 	for _, n := range []int{160, 320, 1000} { // of a packet
 		a := audioOf(&m)
 		for at := 0; at < 8000; at += n {
@@ -207,7 +207,7 @@ func TestSamplesGather(t *testing.T) {
 
 // Sound is sent also where the track is silent whose clock is the stream's.
 func TestFirstTrackIsSilent(t *testing.T) {
-	c := cliptest.Telephone(t, 200)
+	c := cliptest.G711Tone(t, 200)
 	c.Media, c.First = slices.Repeat(c.Media, 2), slices.Repeat(c.First, 2)
 	for i := range c.Packets {
 		c.Packets[i].Track = 1
@@ -316,7 +316,7 @@ func TestVerbatim(t *testing.T) {
 	for _, b := range made {
 		file = append(file, b.Bytes...)
 	}
-	c := cliptest.Transport(t, file)
+	c := cliptest.TransportStream(t, file)
 	var got []byte
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)

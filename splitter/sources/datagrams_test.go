@@ -75,7 +75,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 	to := probe.LocalAddr()
 	probe.Close() //nolint:errcheck // the port is free now
 	u, _ := url.Parse(scheme + "://@" + to.String())
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	sender, err := net.Dial("udp4", to.String())
 	if err != nil {

@@ -50,7 +50,7 @@ func TestFirstViewer(t *testing.T) {
 	}))
 	defer server.Close()
 	run := func(path string) (first []byte, err error) {
-		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 		defer cancel()
 		s, err := openURL(t, ctx, server.URL+path)
 		if err != nil {

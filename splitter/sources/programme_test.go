@@ -20,7 +20,7 @@ import (
 func TestNoProgramme(t *testing.T) {
 	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	f := func(s Source, err error) {
 		t.Helper()

@@ -51,7 +51,7 @@ func TestRadio(t *testing.T) {
 	defer server.Close()
 
 	open := func(path string) (string, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 		defer cancel()
 		u, _ := url.Parse(server.URL + path)
 		conn, err := net.Dial("tcp", u.Host)

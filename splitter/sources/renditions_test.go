@@ -168,7 +168,7 @@ func openURL(t *testing.T, ctx context.Context, from string) (Source, error) {
 // listen plays a source until there is some of two media.
 func listen(t *testing.T, from string) []heard {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	s, err := openURL(t, ctx, from)
 	if err != nil {

@@ -41,7 +41,7 @@ func newSession(what *sdp.Session) *session {
 }
 
 func openFile(ctx context.Context, u *url.URL, log *zap.Logger) (Source, error) {
-	text, err := textfile.ReadFile(u.Path, textfile.Short)
+	text, err := textfile.ReadFile(u.Path, textfile.SmallLimit)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func (noted) Title(string) {}
 // What a file describes is listened for, each medium on its ports, however an editor has saved the file, and though it may
 // say that the stream has an end.
 func TestDescribed(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	var ports [2]int
 	for i := range ports {

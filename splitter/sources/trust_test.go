@@ -62,7 +62,7 @@ func TestLedHere(t *testing.T) {
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	for _, path := range []string{"/sent", "/list.m3u", "/live.m3u8"} {
-		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 		defer cancel()
 		u, err := url.Parse(server.URL + path)
 		proxytest.Must(t, err)

@@ -217,7 +217,7 @@ func openWeb(ctx context.Context, l *proxy.Link, log *zap.Logger) (Source, error
 		return nil, inTime(ctx, err)
 	}
 	if described {
-		text, err := textfile.Read(body, textfile.Short)
+		text, err := textfile.Read(body, textfile.SmallLimit)
 		if err != nil {
 			return nil, inTime(ctx, err)
 		}

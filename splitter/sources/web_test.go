@@ -23,7 +23,7 @@ import (
 // get reads a source over HTTP until there are as many packets as wanted.
 func get(t *testing.T, server *httptest.Server, path string, want int) (got []int, err error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	u, _ := url.Parse(server.URL + path)
 	u.User = url.UserPassword("tv", "secret")

@@ -24,7 +24,7 @@ func packet(track int, seq uint16, ts uint32, payload []byte) Packet {
 }
 
 // Telephone is a tone in G.711 that reaches 10000 of 32767, in so many packets of 20 ms.
-func Telephone(t testing.TB, packets int) *Clip {
+func G711Tone(t testing.TB, packets int) *Clip {
 	t.Helper()
 	s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 8\r\n"))
 	proxytest.Must(t, err)
@@ -43,7 +43,7 @@ func Telephone(t testing.TB, packets int) *Clip {
 }
 
 // Transport is a transport stream of 4 Mbit/s in packets as RFC 2250 has them.
-func Transport(t testing.TB, stream []byte) *Clip {
+func TransportStream(t testing.TB, stream []byte) *Clip {
 	t.Helper()
 	s, err := sdp.Parse([]byte("v=0\r\nm=video 0 RTP/AVP 33\r\n"))
 	proxytest.Must(t, err)
@@ -57,7 +57,7 @@ func Transport(t testing.TB, stream []byte) *Clip {
 }
 
 // Television is two seconds of MPEG-2 video with B-frames, in packets as RFC 2250 has them.
-func Television(t testing.TB) *Clip {
+func MPEG2Video(t testing.TB) *Clip {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	stream, err := exec.Command("ffmpeg", "-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2",

@@ -40,13 +40,13 @@ func Front(t testing.TB, opt front.Options, mode proxy.Handler, gate proxy.Admit
 }
 
 // Mark is what other edges say in Weir-Peer, to be known by a PeerFront.
-const Mark = "good"
+const PeerToken = "good"
 
 // PeerFront runs the front of an edge that other edges may ask, for RTSP and HTTP. Its gate is open.
 func PeerFront(t testing.TB, mode proxy.Handler) (f *front.Front, stop func()) {
 	t.Helper()
 	return runFront(t, front.Config{Options: front.Options{RTSP: "127.0.0.1:0", HTTP: "127.0.0.1:0"}, Handler: mode, Gate: proxy.Open,
-		Peer: func(mark, _ string) bool { return mark == Mark }})
+		Peer: func(mark, _ string) bool { return mark == PeerToken }})
 }
 
 func runFront(t testing.TB, c front.Config) (f *front.Front, stop func()) {
@@ -56,7 +56,7 @@ func runFront(t testing.TB, c front.Config) (f *front.Front, stop func()) {
 	}
 	usual := func(d *time.Duration) {
 		if *d == 0 {
-			*d = 10 * proxytest.Patience
+			*d = 10 * proxytest.Timeout
 		}
 	}
 	usual(&c.Options.FirstByte)

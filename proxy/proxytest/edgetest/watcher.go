@@ -66,7 +66,7 @@ func Open(opt viewer.Options) (*Watcher, error) {
 		}
 	}
 	if opt.Timeout == 0 {
-		opt.Timeout = proxytest.Patience
+		opt.Timeout = proxytest.Timeout
 	}
 	var err error
 	if w.Viewer, err = viewer.Open(ctx, opt); err != nil {
@@ -95,7 +95,7 @@ func (w *Watcher) Leave() {
 }
 
 // Over is how the viewer ended; nil while it runs.
-func (w *Watcher) Over() error {
+func (w *Watcher) Err() error {
 	select {
 	case err := <-w.done:
 		w.done <- err
@@ -123,7 +123,7 @@ func (w *Watcher) Reports() [][]byte {
 }
 
 // More waits until each watcher has received n more packets on a track.
-func More(t testing.TB, ws []*Watcher, track, n int) {
+func WaitForPackets(t testing.TB, ws []*Watcher, track, n int) {
 	t.Helper()
 	want := make([]int, len(ws))
 	for i, w := range ws {

@@ -136,7 +136,7 @@ var errNoList = errors.New("it must have a line for each film, such as - /cinema
 
 // readList reads a list in YAML of the paths of titles. YAML knows no tabs, but editors do.
 func readList(file string) (paths []string, err error) {
-	text, err := textfile.ReadFile(file, textfile.Short)
+	text, err := textfile.ReadFile(file, textfile.SmallLimit)
 	if err != nil {
 		return nil, err
 	}

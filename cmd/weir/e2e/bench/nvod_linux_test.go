@@ -124,7 +124,7 @@ func TestArrivalsNearOnDemand(t *testing.T) {
 	watching.Go(func() {
 		for ctx.Err() == nil {
 			watching.Go(func() {
-				v, err := viewer.Open(ctx, viewer.Options{URL: "rtsp://" + c.addr + "/near", Timeout: proxytest.Patience})
+				v, err := viewer.Open(ctx, viewer.Options{URL: "rtsp://" + c.addr + "/near", Timeout: proxytest.Timeout})
 				if err == nil {
 					err = v.Run(ctx)
 				}

@@ -89,7 +89,7 @@ type arrival struct {
 }
 
 func (s *wanderer) watch(ctx context.Context, url string) error {
-	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: s.transport, Timeout: proxytest.Patience, OnPacket: s.packet})
+	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: s.transport, Timeout: proxytest.Timeout, OnPacket: s.packet})
 	if err != nil {
 		return err
 	}

@@ -125,7 +125,7 @@ func (v *visitor) visit() (err error) {
 		return err
 	}
 	defer v.conn.Close()
-	v.conn.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the reads say it
+	v.conn.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the reads say it
 	v.br.Reset(v.conn)
 	v.in = wire.NewReader(v.br)
 	session := ""

@@ -60,7 +60,7 @@ func spawnProgram(t testing.TB, dir, program string, args ...string) {
 	cmd := exec.CommandContext(ctx, "timeout", append([]string{"--kill-after=5", bound, program}, args...)...)
 	cmd.Dir = dir
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // handed on to all
-	cmd.WaitDelay = proxytest.Patience
+	cmd.WaitDelay = proxytest.Timeout
 	said, err := os.Create(filepath.Join(t.TempDir(), "said"))
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 var players = harness.RepoPath("build/players")
 
 // browserPatience is how long a browser may take to start, and to play.
-const browserPatience = 2 * proxytest.Patience
+const browserPatience = 2 * proxytest.Timeout
 
 // TestBrowsers plays live and stored streams through a whole edge with hls.js and
 // dash.js in Chromium, all at once. The page is of another origin than the edge,

@@ -47,7 +47,7 @@ func TestStatusPageActs(t *testing.T) {
 	})
 	page.photograph("status")
 	press("throw out", "true")
-	proxytest.WaitFor(t, "the viewer is out", func() bool { return viewer.Over() != nil })
+	proxytest.WaitFor(t, "the viewer is out", func() bool { return viewer.Err() != nil })
 	press("drain", shown("bring back"))
 	press("bring back", "!"+shown("bring back"))
 	press("drain this node", shown("take viewers again"))

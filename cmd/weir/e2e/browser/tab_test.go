@@ -69,7 +69,7 @@ func findTab(port, url string) (target string, err error) {
 // call sends a command and reads its result.
 func (b *tab) call(method string, params, result any) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(b.t.Context(), proxytest.Timeout)
 	defer cancel()
 	b.last++
 	proxytest.Must(b.t, wsjson.Write(ctx, b.conn, map[string]any{"id": b.last, "method": method, "params": params}))

@@ -165,7 +165,7 @@ func (c *killCrowd) finish(it *shiftingItem, version int, a cacheAnswer) {
 // help. It returns how many those are.
 func (c *killCrowd) remembered(e *cacheEdge) (n int) {
 	c.t.Helper()
-	deadline := time.Now().Add(proxytest.Patience)
+	deadline := time.Now().Add(proxytest.Timeout)
 	for it, was := range c.finished {
 		for time.Until(was.fresh) > time.Second { // what is stale need not be there
 			a := e.get(c.t.Context(), it.path, "Cache-Control", "only-if-cached")

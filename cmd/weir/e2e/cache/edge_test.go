@@ -52,7 +52,7 @@ func runCache(t testing.TB, addr string, cmd *exec.Cmd, ready string) *cacheEdge
 	}}
 	t.Cleanup(func() {
 		e.viewer.CloseIdleConnections()
-		if !e.Over() {
+		if !e.HasExited() {
 			e.Signal(os.Interrupt)
 			proxytest.Must(t, e.Wait())
 		}
@@ -104,7 +104,7 @@ func (e *cacheEdge) ask(ctx context.Context, method, path string, fields ...stri
 
 // begin asks, and returns when the first byte of the body has come, or none will. rest reads on.
 func (e *cacheEdge) begin(ctx context.Context, method, path string, fields ...string) (rest func() cacheAnswer) {
-	ctx, cancel := context.WithTimeout(ctx, proxytest.Patience)
+	ctx, cancel := context.WithTimeout(ctx, proxytest.Timeout)
 	a := cacheAnswer{asked: time.Now()}
 	over := func() cacheAnswer { cancel(); return a }
 	req, err := http.NewRequestWithContext(ctx, method, e.url+path, nil)

@@ -109,7 +109,7 @@ func TestCacheBarsFirstLeaves(t *testing.T) {
 	close(object.half.rest)
 	select {
 	case <-sent:
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Fatal("the fill did not go on")
 	}
 	a := e.get(t.Context(), "/left.bin")

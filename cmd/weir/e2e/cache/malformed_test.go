@@ -156,7 +156,7 @@ func TestCacheBarsSmuggledAnswer(t *testing.T) {
 		e.get(t.Context(), "/short.ts", "Cache-Control", "no-cache").is(t, "short", http.StatusOK, []byte("whole"))
 		select {
 		case <-dropped:
-		case <-time.After(proxytest.Patience):
+		case <-time.After(proxytest.Timeout):
 			t.Fatal("the connection is kept")
 		}
 		e.get(t.Context(), "/next.ts", "Cache-Control", "no-cache").is(t, "next", http.StatusOK, []byte("next"))
@@ -203,7 +203,7 @@ func rawHead(t testing.TB, addr, path string) string {
 	c, err := net.Dial("tcp", addr)
 	proxytest.Must(t, err)
 	defer c.Close()
-	proxytest.Must(t, c.SetDeadline(time.Now().Add(proxytest.Patience)))
+	proxytest.Must(t, c.SetDeadline(time.Now().Add(proxytest.Timeout)))
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: edge\r\nConnection: close\r\n\r\n", path)
 	all, err := io.ReadAll(c)
 	proxytest.Must(t, err)

@@ -141,7 +141,7 @@ func began(t testing.TB, e *cacheEdge, path string, h *half) (wait func() cacheA
 	go func() { answer <- e.get(t.Context(), path) }()
 	select {
 	case <-h.made:
-	case <-time.After(proxytest.Patience):
+	case <-time.After(proxytest.Timeout):
 		t.Fatalf("%s: the origin was not asked", path)
 	}
 	return func() cacheAnswer { return <-answer }

@@ -67,7 +67,7 @@ func meeting(n int64) (wait func() bool) {
 		select {
 		case <-all:
 			return true
-		case <-time.After(proxytest.Patience / 2): // before the viewers give up
+		case <-time.After(proxytest.Timeout / 2): // before the viewers give up
 			return false
 		}
 	}

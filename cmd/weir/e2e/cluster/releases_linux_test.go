@@ -158,7 +158,7 @@ func onePull(t testing.TB, edges []*mixedEdge) {
 					return
 				}
 				t.Cleanup(w.Leave)
-				edgetest.More(t, []*edgetest.Watcher{w}, 0, 1)
+				edgetest.WaitForPackets(t, []*edgetest.Watcher{w}, 0, 1)
 			})
 		}
 	}

@@ -29,7 +29,7 @@ func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	recordings := []*recording{r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"), r.record(r.relay, "udp", "mkv")}
 	shows := []*showing{r.show(r.split), r.show(r.relay)}
 	for _, rec := range recordings {
-		proxytest.WaitFor(t, "ffmpeg records", func() bool { return rec.size() > 100<<10 || rec.Over() })
+		proxytest.WaitFor(t, "ffmpeg records", func() bool { return rec.size() > 100<<10 || rec.HasExited() })
 	}
 	for _, s := range shows {
 		s.more(50)
@@ -78,7 +78,7 @@ func (rec *recording) size() int64 {
 func (rec *recording) more() {
 	rec.t.Helper()
 	before := rec.size()
-	proxytest.WaitFor(rec.t, "ffmpeg records on", func() bool { return rec.size() > before+50<<10 || rec.Over() })
+	proxytest.WaitFor(rec.t, "ffmpeg records on", func() bool { return rec.size() > before+50<<10 || rec.HasExited() })
 }
 
 // wentBack is what ffmpeg says of time stamps that do not go on.
@@ -88,20 +88,20 @@ func (rec *recording) check() {
 	t := rec.t
 	t.Helper()
 	took := time.Since(rec.from)
-	if rec.Over() {
-		t.Errorf("ffmpeg has ended:\n%s", rec.Said())
+	if rec.HasExited() {
+		t.Errorf("ffmpeg has ended:\n%s", rec.Output())
 		return
 	}
 	rec.Signal(os.Interrupt)
 	rec.Wait() //nolint:errcheck // it is told to end
 	// Of a burst at the start it says that time stamps are unset, or the same, with no edge failing.
-	for _, m := range wentBack.FindAllStringSubmatch(rec.Said(), -1) {
+	for _, m := range wentBack.FindAllStringSubmatch(rec.Output(), -1) {
 		before, _ := strconv.Atoi(m[1])
 		if now, _ := strconv.Atoi(m[2]); now < before {
 			t.Errorf("ffmpeg records %s: %s", rec.name, m[0])
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vsync", "passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput(); err != nil || *harness.Strict && len(out) > 0 { // over UDP a busy machine loses some
 		t.Errorf("%s does not play: %v\n%s", rec.name, err, harness.Tail(string(out)))
@@ -138,7 +138,7 @@ var presented = regexp.MustCompile(`GstFakeSink:(video|audio): last-message = ch
 // at returns the time stamps of what was shown last, in seconds, ten times a second at most.
 func (s *showing) at() (picture, sound float64) {
 	<-time.After(100 * time.Millisecond)
-	for _, m := range presented.FindAllStringSubmatch(harness.Tail(s.Said()), -1) {
+	for _, m := range presented.FindAllStringSubmatch(harness.Tail(s.Output()), -1) {
 		var hours, minutes, seconds float64
 		fmt.Sscan(m[2]+" "+m[3]+" "+m[4], &hours, &minutes, &seconds) //nolint:errcheck // they are numbers
 		if at := hours*3600 + minutes*60 + seconds; m[1] == "video" {
@@ -157,15 +157,15 @@ func (s *showing) more(n int) {
 	length := float64(n) / 25
 	proxytest.WaitFor(s.t, "GStreamer shows pictures and plays sound", func() bool {
 		picture, sound := s.at()
-		return picture >= v+length && sound >= a+length || s.Over()
+		return picture >= v+length && sound >= a+length || s.HasExited()
 	})
 }
 
 func (s *showing) check() {
 	s.t.Helper()
-	text := s.Said()
-	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" || s.Over() {
-		s.t.Errorf("gst-launch-1.0 ended: %v, %s\n%s", s.Over(), m, harness.Tail(text))
+	text := s.Output()
+	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" || s.HasExited() {
+		s.t.Errorf("gst-launch-1.0 ended: %v, %s\n%s", s.HasExited(), m, harness.Tail(text))
 	}
 	v, a := s.at()
 	s.t.Logf("GStreamer showed pictures up to %.1f s and sound up to %.1f s", v, a)

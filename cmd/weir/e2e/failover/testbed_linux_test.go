@@ -151,7 +151,7 @@ func (r *rig) link(i int, state string) {
 func (r *rig) suffer(f fault, i int) map[string]*figure {
 	r.T.Helper()
 	r.rounds++
-	ctx, cancel := context.WithTimeout(r.T.Context(), 2*proxytest.Patience)
+	ctx, cancel := context.WithTimeout(r.T.Context(), 2*proxytest.Timeout)
 	defer cancel()
 	after := make(chan struct{})
 	stored, downloads, passing := r.pass(ctx, after)

@@ -75,7 +75,7 @@ func gstOrigin(t *testing.T) *playedOrigin {
 // endGst ends the process as the end of its test would.
 func endGst(t testing.TB, cmd *exec.Cmd, stdin io.Closer) {
 	stdin.Close()
-	late := time.AfterFunc(proxytest.Patience, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
+	late := time.AfterFunc(proxytest.Timeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
 	defer late.Stop()
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("gstorigin.py: %v", err)

@@ -44,8 +44,8 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 	}
 	more := func(what string) {
 		for _, p := range players {
-			before := strings.Count(p.Said(), "\n")
-			proxytest.WaitFor(t, what, func() bool { return p.Over() || strings.Count(p.Said(), "\n") > before+50 })
+			before := strings.Count(p.Output(), "\n")
+			proxytest.WaitFor(t, what, func() bool { return p.HasExited() || strings.Count(p.Output(), "\n") > before+50 })
 		}
 	}
 	more("ffmpeg plays")
@@ -58,8 +58,8 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 	proxytest.Must(t, camera.Revive())
 	more("ffmpeg plays on")
 	for _, p := range players {
-		if said := regexp.MustCompile(`(?m)^\[.*`).FindString(p.Said()); p.Over() || said != "" {
-			t.Errorf("%v: ended: %v, %s", p.Cmd.Args, p.Over(), said)
+		if said := regexp.MustCompile(`(?m)^\[.*`).FindString(p.Output()); p.HasExited() || said != "" {
+			t.Errorf("%v: ended: %v, %s", p.Cmd.Args, p.HasExited(), said)
 		}
 	}
 }

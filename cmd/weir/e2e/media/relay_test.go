@@ -71,7 +71,7 @@ func noneLeft(t testing.TB, o *playedOrigin) {
 	}
 	// A session over UDP outlives its player for a minute, if he was cut off while he did not play.
 	left := func() bool { s := o.seen(); return s.Sessions > 0 || s.Connections > 0 }
-	for began := time.Now(); left() && time.Since(began) < proxytest.Patience; {
+	for began := time.Now(); left() && time.Since(began) < proxytest.Timeout; {
 		<-time.After(20 * time.Millisecond)
 	}
 	proxytest.WaitFor(t, o.name+" has no session and no connection left", func() bool { return !left() })

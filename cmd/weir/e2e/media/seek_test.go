@@ -101,7 +101,7 @@ func viewerSeeks(t testing.TB, url, transport string, to int) {
 	s := &seeker{}
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayersHave)
 	defer cancel()
-	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: transport, Timeout: proxytest.Patience, OnPacket: s.note})
+	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.note})
 	proxytest.Must(t, err)
 	s.Viewer = v
 	run, leave := context.WithCancel(ctx)

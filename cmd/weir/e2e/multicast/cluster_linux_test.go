@@ -59,7 +59,7 @@ func oneSender(t testing.TB) (ffmpegErr error) {
 	}
 	lost, gap := int16(left.seq-last.seq), time.Duration(int32(left.at-last.at))*time.Second/90000
 	t.Logf("the other edge goes on after %v, %d packets and %v of media later", time.Since(died).Round(time.Millisecond), lost, gap)
-	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Patience {
+	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Timeout {
 		t.Errorf("%08x goes on as %08x", last.ssrc, left.ssrc)
 	}
 	return nil

@@ -60,7 +60,7 @@ func joins(h *harness.Host, edge *harness.Host, path string) (v *groupViewer, gr
 func (v *groupViewer) ask(method, track string, header ...string) *wire.Response {
 	v.T.Helper()
 	v.Send(method, track, append(header, "User-Agent", "Lavf")...)
-	res := v.Answer()
+	res := v.ReadResponse()
 	if len(v.Frames)+len(v.Asked) > 0 {
 		v.T.Fatalf("%s: %d frames and %d requests come before the answer", method, len(v.Frames), len(v.Asked))
 	}
@@ -70,7 +70,7 @@ func (v *groupViewer) ask(method, track string, header ...string) *wire.Response
 // hears reports whether packets of RTP come.
 func (v *groupViewer) hears() bool {
 	b := make([]byte, 2000)
-	v.media.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	v.media.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	n, from, err := v.media.ReadFromUDPAddrPort(b)
 	if err != nil || !rtp.Valid(b[:n]) {
 		return false
@@ -162,8 +162,8 @@ func playMulticast(t testing.TB, origin, first, second *harness.Host, source *or
 	if err := <-done; err != nil {
 		return err
 	}
-	if err := gst.Wait(); err != nil || *harness.Strict && !strings.Contains(gst.Said(), `"lost": 0`) {
-		return fmt.Errorf("GStreamer: %v, %s", err, gst.Said())
+	if err := gst.Wait(); err != nil || *harness.Strict && !strings.Contains(gst.Output(), `"lost": 0`) {
+		return fmt.Errorf("GStreamer: %v, %s", err, gst.Output())
 	}
 	return nil
 }

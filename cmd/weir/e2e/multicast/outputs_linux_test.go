@@ -50,13 +50,13 @@ func TestFormsPlayOn(t *testing.T) {
 	<-time.After(3 * time.Second)
 	l.Hosts["origin"].In(func() { proxytest.Must(t, origin.Revive()) })
 	for name, url := range gst {
-		if err := players[name].Wait(); err != nil || !strings.Contains(players[name].Said(), `"lost": 0`) {
-			t.Errorf("GStreamer, %s: %v, %s", url, err, players[name].Said())
+		if err := players[name].Wait(); err != nil || !strings.Contains(players[name].Output(), `"lost": 0`) {
+			t.Errorf("GStreamer, %s: %v, %s", url, err, players[name].Output())
 		}
 	}
 	<-time.After(5 * time.Second) // VLC begins later, and is behind
 	for name, url := range vlc {
-		if players[name].Over() {
+		if players[name].HasExited() {
 			t.Errorf("VLC, %s: it has ended", url)
 		}
 		players[name].Kill()

@@ -70,7 +70,7 @@ func TestPush(t *testing.T) {
 // announces fails if groups are not announced to players, each with a line of its description.
 func announces(t *testing.T, to *net.UDPConn, lines ...string) {
 	t.Helper()
-	to.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	to.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	for b := make([]byte, 2000); len(lines) > 0; {
 		n, err := to.Read(b)
 		if err != nil {

@@ -144,7 +144,7 @@ func ask(t testing.TB, addr, text string) (code int, header string) {
 // exchangeText sends text and reads the head of what is answered.
 func exchangeText(t testing.TB, c net.Conn, text string) (code int, header string) {
 	t.Helper()
-	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	_, err := c.Write([]byte(text))
 	proxytest.Must(t, err)
 	r := bufio.NewReaderSize(c, 64<<10)

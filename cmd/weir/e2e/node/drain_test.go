@@ -27,12 +27,12 @@ func TestDrainSpreadsTheEnds(t *testing.T) {
 	for range 5 {
 		all = append(all, edgetest.Watch(t, "rtsp://"+addr+harness.LivePath, "tcp"))
 	}
-	edgetest.More(t, all, 0, 1)
+	edgetest.WaitForPackets(t, all, 0, 1)
 	edge.Signal(syscall.SIGTERM)
 	proxytest.Must(t, edge.Wait())
 	var ends []time.Duration // by RTP timestamp, which a pause of this process does not change
 	for _, w := range all {
-		proxytest.WaitFor(t, "a viewer's end", func() bool { return w.Over() != nil })
+		proxytest.WaitFor(t, "a viewer's end", func() bool { return w.Err() != nil })
 		packets := w.Received(0)
 		ends = append(ends, time.Duration(int32(packets[len(packets)-1].Stamp-all[0].Received(0)[0].Stamp))*time.Second/90000)
 	}

@@ -36,7 +36,7 @@ func TestAccessLog(t *testing.T) {
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-origin", origin.URL(), "-log.access", file)
 	w, err := edgetest.Open(viewer.Options{URL: "rtsp://" + n.Front.RTSPAddr().String() + "/live/clock?token=s3cr", Transport: "tcp"})
 	proxytest.Must(t, err)
-	edgetest.More(t, []*edgetest.Watcher{w}, 0, 10)
+	edgetest.WaitForPackets(t, []*edgetest.Watcher{w}, 0, 10)
 	w.Leave()
 	res, err := http.Get("http://" + n.Front.HTTPAddr().String() + "/nothing?token=s3cr")
 	proxytest.Must(t, err)

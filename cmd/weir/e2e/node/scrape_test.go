@@ -35,7 +35,7 @@ func TestSurvivesScrapes(t *testing.T) {
 	proxytest.Start(t, exec.Command(harness.Weir(t), "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
 		"-rtsp", host+harness.RtspPort, "-http", "", "-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "",
 		"-splitter.linger", "100ms", "-splitter.timeout", "1m", "-splitter.lag", "1m", "-origin.timeout", "1m"))
-	client := &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: proxytest.Patience}
+	client := &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: proxytest.Timeout}
 	defer client.CloseIdleConnections()
 	get := func(path string) error {
 		res, err := client.Get("http://" + host + harness.AdminPort + path)
@@ -50,9 +50,9 @@ func TestSurvivesScrapes(t *testing.T) {
 	}
 	play := func(source int64) error {
 		url := fmt.Sprintf("rtsp://%s/cam/%d", host+harness.RtspPort, source)
-		w, err := edgetest.Open(viewer.Options{URL: url, Timeout: proxytest.Patience})
+		w, err := edgetest.Open(viewer.Options{URL: url, Timeout: proxytest.Timeout})
 		if err == nil {
-			edgetest.More(t, []*edgetest.Watcher{w}, 0, 25)
+			edgetest.WaitForPackets(t, []*edgetest.Watcher{w}, 0, 25)
 			w.Leave()
 		}
 		return err

@@ -100,7 +100,7 @@ func (r *upgradeRig) read() {
 // told is what systemd hears next.
 func (r *upgradeRig) told() string {
 	r.t.Helper()
-	r.systemd.SetReadDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	r.systemd.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	b := make([]byte, 200)
 	n, err := r.systemd.Read(b)
 	proxytest.Must(r.t, err)
@@ -135,7 +135,7 @@ func (r *upgradeRig) watch(transport string) *edgetest.Watcher {
 // goOn waits for more packets than could have been on their way.
 func (r *upgradeRig) goOn(all ...*edgetest.Watcher) {
 	r.t.Helper()
-	edgetest.More(r.t, all, 0, 100)
+	edgetest.WaitForPackets(r.t, all, 0, 100)
 }
 
 // leave ends viewers, who have had no fault and have lost nothing.
@@ -143,7 +143,7 @@ func (r *upgradeRig) leave(all ...*edgetest.Watcher) {
 	r.t.Helper()
 	for i, w := range all {
 		w.Leave()
-		if err, lost := w.Over(), w.Stats().Lost; err != nil || lost > 0 {
+		if err, lost := w.Err(), w.Stats().Lost; err != nil || lost > 0 {
 			r.t.Errorf("viewer %d has lost %d packets, and ends with %v", i+1, lost, err)
 		}
 	}
@@ -188,7 +188,7 @@ func (r *upgradeRig) upgrade() (said string, err error) {
 
 // comes is one new viewer over HTTP and one over RTSP.
 func (r *upgradeRig) comes() error {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: proxytest.Patience}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: proxytest.Timeout}
 	res, err := client.Get("http://" + r.host + harness.HttpPort + "/live/index.m3u8")
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func (r *upgradeRig) comes() error {
 		return err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Patience)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	fmt.Fprintf(c, "DESCRIBE rtsp://%s/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host+harness.RtspPort)
 	b := make([]byte, 12)
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != "RTSP/1.0 200" {
@@ -298,7 +298,7 @@ func TestUpgrade(t *testing.T) {
 	if n := r.camera.Counts().Pulls; n != 1 {
 		t.Errorf("the camera is asked for its stream %d times while there are two processes", n)
 	}
-	if r.edge.Over() {
+	if r.edge.HasExited() {
 		t.Error("the old process has ended before its viewers")
 	}
 	r.finish()

@@ -121,8 +121,8 @@ func (c *agentConfig) identity() cluster.Identity {
 type agentNode struct {
 	log    *zap.Logger
 	admin  *admin.Admin
-	parts  []admin.Named    // without the admin door
-	peers  *cluster.Cluster // nil without
+	parts  []admin.NamedPart // without the admin door
+	peers  *cluster.Cluster  // nil without
 	notice time.Duration
 }
 
@@ -137,13 +137,13 @@ func newAgentNode(c *agentConfig, log *zap.Logger, level zap.AtomicLevel) (*agen
 			return nil, err
 		}
 		peers, n.peers = gossip, gossip
-		n.parts = append(n.parts, admin.Named{Name: "cluster", Part: gossip})
+		n.parts = append(n.parts, admin.NamedPart{Name: "cluster", Part: gossip})
 	}
 	a, err := passthrough.NewAgent(*c.Origin, peers, reg, log)
 	if err != nil {
 		return nil, err
 	}
-	n.parts = append(n.parts, admin.Named{Name: "agent", Part: a})
+	n.parts = append(n.parts, admin.NamedPart{Name: "agent", Part: a})
 	n.admin, err = admin.New(*c.admin, admin.Config{Parts: n.parts, Level: level, Metrics: reg, Version: c.Release, Log: log})
 	return n, err
 }

@@ -52,7 +52,7 @@ func (r *fileReading) readFile(fs *flag.FlagSet, isShared bool) error {
 	if name == "" {
 		return nil
 	}
-	text, err := textfile.ReadFile(name, textfile.Short)
+	text, err := textfile.ReadFile(name, textfile.SmallLimit)
 	if err != nil {
 		return FileError{fmt.Errorf("-config: %w", err)}
 	}
@@ -75,7 +75,7 @@ var topLevelKey = regexp.MustCompile(`(?m)^[\w"']`)
 
 // salvageFile applies those top-level keys of an invalid configuration file that are valid on their own.
 func SalvageFile(fs *flag.FlagSet) {
-	text, _ := textfile.ReadFile(fs.Lookup("config").Value.String(), textfile.Short) // readFile has reported the error
+	text, _ := textfile.ReadFile(fs.Lookup("config").Value.String(), textfile.SmallLimit) // readFile has reported the error
 	text = textfile.Clean(text)
 	for _, key := range slices.Backward(topLevelKey.FindAllIndex(text, -1)) { // backwards, because the last value wins
 		new(fileReading).read(fs, text[key[0]:], true) //nolint:errcheck // invalid keys are skipped
@@ -84,7 +84,7 @@ func SalvageFile(fs *flag.FlagSet) {
 }
 
 func (r *fileReading) read(fs *flag.FlagSet, text []byte, isShared bool) error {
-	if n := textfile.Foreign(text); n > 0 {
+	if n := textfile.FirstInvalidLine(text); n > 0 {
 		return fmt.Errorf("line %d is not in UTF-8: save the file in that encoding", n)
 	}
 	names := map[string]string{} // a key may be written as the environment has it

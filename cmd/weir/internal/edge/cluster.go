@@ -22,7 +22,7 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 		return err
 	}
 	env.Peers = n.Peers
-	n.Parts = append(n.Parts, admin.Named{Name: "cluster", Part: n.Peers})
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "cluster", Part: n.Peers})
 	return nil
 }
 
@@ -32,7 +32,7 @@ func (n *Node) peer() func(mark, path string) bool {
 	if n.Peers == nil {
 		return nil
 	}
-	return n.Peers.Verify
+	return n.Peers.VerifyPeerToken
 }
 
 // edge tells the gate which addresses are nodes' of the cluster; nil if there are none.
@@ -75,7 +75,7 @@ func (n *Node) serve() error {
 			all = append(all, s)
 		}
 	}
-	if err := n.Peers.Serve(all); err != nil {
+	if err := n.Peers.SetServices(all); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	return nil

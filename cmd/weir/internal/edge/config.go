@@ -49,7 +49,7 @@ type Config struct {
 	version      bool
 	sourceFile   string
 	savedSources savedSources             // in sourceFile, once validate has read it
-	estate       *inherit.Estate          // of the process before this one, for the next one
+	estate       *inherit.State           // of the process before this one, for the next one
 	mistakes     error                    // of the command line, for newNode
 	again        func() (*Config, error)  // reads all of it anew; nil where that is not to be
 	isolated     map[*cli.Setting][]alone // memoizes lineOfValue

@@ -162,7 +162,7 @@ func TestConfigMistakes(t *testing.T) {
 
 // However an editor saves the file, it says the same.
 func TestConfigEncodings(t *testing.T) {
-	for as, text := range proxytest.Saved("http: :1\nadmission.realm: Café\n") {
+	for as, text := range proxytest.TextEncodings("http: :1\nadmission.realm: Café\n") {
 		c, err := configured(t, string(text))
 		if err != nil || c.Front.HTTP != ":1" || c.Gate.Realm != "Café" {
 			t.Errorf("%s: %v, http %q, realm %q", as, err, c.Front.HTTP, c.Gate.Realm)

@@ -29,9 +29,9 @@ type discovery struct {
 const hopeFor = 30 * time.Second
 
 // inherit takes over what the process before this one has found. It is called before Run.
-func (d *discovery) inherit(estate *inherit.Estate) error {
+func (d *discovery) inherit(estate *inherit.State) error {
 	var l legacy
-	if err := estate.Note(&l); err != nil || len(l.Found) == 0 {
+	if err := estate.DecodeNote(&l); err != nil || len(l.Found) == 0 {
 		return err
 	}
 	d.before, d.hoping = l.Found, time.Now().Add(hopeFor)

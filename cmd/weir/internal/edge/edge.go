@@ -24,7 +24,7 @@ func Serve(ctx context.Context, in cli.Invocation) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			c.estate.Serving(err)
+			c.estate.ReportReady(err)
 		}
 	}()
 	if err := c.Parse(in.Args); errors.Is(err, cli.ErrUsage) {

@@ -135,7 +135,7 @@ var _ proxy.Wrapper = (*borrower)(nil)
 // borrows returns an Upstream that asks the process before this one first, if there is one that lends.
 func (n *Node) borrows(u proxy.Upstream) (proxy.Upstream, error) {
 	var l legacy
-	if err := n.estate.Note(&l); err != nil || l.Streams == nil {
+	if err := n.estate.DecodeNote(&l); err != nil || l.Streams == nil {
 		return u, err
 	}
 	return &borrower{Upstream: u, loan: *l.Streams}, nil

@@ -35,9 +35,9 @@ type Node struct {
 	Admin           *admin.Admin
 	Front           *front.Front
 	gate            *admission.Gate
-	Peers           *cluster.Cluster // nil: this node is alone
-	shared          proxy.Upstream   // through the peers; nil likewise
-	Parts           []admin.Named    // front last; without the admin door
+	Peers           *cluster.Cluster  // nil: this node is alone
+	shared          proxy.Upstream    // through the peers; nil likewise
+	Parts           []admin.NamedPart // front last; without the admin door
 	change          *reloader
 	found           *discovery    // nil: this node is alone
 	notice, timeout time.Duration // of a drain
@@ -69,15 +69,15 @@ func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	}
 	env.Gate, n.gate = keeper, gate
 	var l legacy
-	if err := c.estate.Note(&l); err != nil {
+	if err := c.estate.DecodeNote(&l); err != nil {
 		return nil, err
 	}
 	gate.Obey(l.Orders)
-	n.Parts = append(n.Parts, admin.Named{Name: "admission", Part: gate})
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: gate})
 	origins := c.savedSources.beside(*c.Origins)
 	origins.Optional = slices.ContainsFunc(c.titles.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
 	balancer := passthrough.NewBalancer(origins, reg, log)
-	n.Parts = append(n.Parts, admin.Named{Name: "origins", Part: balancer})
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	titles, err := splitter.NewVOD(*c.titles, balancer, log)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		balancer.ExpectDiscovery()
 		n.shared = n.Peers.Upstream(titles)
 		n.found = newDiscovery(n.Peers, balancer)
-		n.Parts = append(n.Parts, admin.Named{Name: "discovery", Part: n.found})
+		n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.found})
 		if err := n.found.inherit(c.estate); err != nil {
 			return nil, err
 		}
@@ -107,14 +107,14 @@ func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	if err := n.serve(); err != nil {
 		return nil, err
 	}
-	n.Parts = append(n.Parts, admin.Named{Name: "front", Part: n.Front})
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "front", Part: n.Front})
 	n.Admin, err = admin.New(*c.admin, admin.Config{Parts: n.Parts, Level: level, Metrics: reg, Version: c.Release, Estate: c.estate, Log: log, Routes: n.changes(c, gate, balancer, level)})
 	if err != nil {
 		return nil, err
 	}
 	reg.MustRegister(n.Admin)
-	c.estate.Settle()
-	if !c.estate.Inherits() { // after an upgrade, the old process may still be writing
+	c.estate.CloseUnused()
+	if !c.estate.IsSuccessor() { // after an upgrade, the old process may still be writing
 		n.change.removeTempFiles()
 	}
 	return n, nil
@@ -143,7 +143,7 @@ func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 			errs = append(errs, err)
 			continue
 		}
-		n.Parts = append(n.Parts, admin.Named{Name: name, Part: m})
+		n.Parts = append(n.Parts, admin.NamedPart{Name: name, Part: m})
 		env.Next = m
 	}
 	return env.Next, errors.Join(errs...)
@@ -159,8 +159,8 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	go service.HeedHangups(serving, n.reloads, n.log)
 	go service.Heed(serving, n.replaces, replaceSignals...)
 	parts := service.StartParts(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
-	n.estate.Serving(nil)
-	if n.estate.Inherits() {
+	n.estate.ReportReady(nil)
+	if n.estate.IsSuccessor() {
 		go n.catchUp(serving)
 		go service.FeedWatchdog(serving, n.Admin.Live, n.log)
 	} else {
@@ -202,6 +202,6 @@ func (n *Node) addAccessLog(c *Config, gate *admission.Gate) (keeper proxy.Admit
 	if err != nil {
 		return nil, nil, err
 	}
-	n.Parts = append(n.Parts, admin.Named{Name: "access-log", Part: l})
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "access-log", Part: l})
 	return l.Gate(gate), func(h proxy.Handler) proxy.Handler { return l.Wrap(gate.Wrap(h)) }, nil
 }

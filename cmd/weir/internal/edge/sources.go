@@ -39,7 +39,7 @@ func readSources(file string) (savedSources, error) {
 	if file == "" {
 		return k, nil
 	}
-	text, err := textfile.ReadFile(file, textfile.Short)
+	text, err := textfile.ReadFile(file, textfile.SmallLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return k, nil
 	}
@@ -72,7 +72,7 @@ func (k savedSources) write() error {
 	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
 		b.WriteString(sourceFlag(path, k.byPath[path]) + "\n")
 	}
-	if b.Len() > textfile.Short {
+	if b.Len() > textfile.SmallLimit {
 		return errSourceFileFull
 	}
 	f, err := os.CreateTemp(filepath.Dir(k.file), filepath.Base(k.file)+".tmp*") // which only its owner can read
@@ -165,6 +165,6 @@ func isTempFile(name, suffix string) bool {
 			return false
 		}
 	}
-	text, err := textfile.ReadFile(name, textfile.Short)
+	text, err := textfile.ReadFile(name, textfile.SmallLimit)
 	return err == nil && (len(text) == 0 || strings.HasPrefix(string(text), sourceFileHeader))
 }

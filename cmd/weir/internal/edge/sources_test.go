@@ -40,7 +40,7 @@ func TestSourceFileStaysWithinItsReadLimit(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "sources")
 	target := "rtsp://127.0.0.1:1/" + strings.Repeat("a", 8000)
 	var text strings.Builder
-	for i := 0; text.Len()+len(target)+100 < textfile.Short; i++ {
+	for i := 0; text.Len()+len(target)+100 < textfile.SmallLimit; i++ {
 		fmt.Fprintf(&text, "/%d=%s\n", i, target)
 	}
 	proxytest.Must(t, os.WriteFile(file, []byte(text.String()), 0o600))

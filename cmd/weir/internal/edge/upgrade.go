@@ -28,10 +28,10 @@ import (
 
 // A succession is how a new process takes the place of this one. Until it serves, nothing changes here.
 type succession struct {
-	estate  *inherit.Estate
-	mu      sync.Mutex         // held while a process starts, and for good once one serves
-	heirs   chan *inherit.Heir // of one, to run
-	program os.FileInfo        // as it was at the start; nil: not known
+	estate  *inherit.State
+	mu      sync.Mutex              // held while a process starts, and for good once one serves
+	heirs   chan *inherit.Successor // of one, to run
+	program os.FileInfo             // as it was at the start; nil: not known
 }
 
 // A legacy is what the new process is told.
@@ -47,8 +47,8 @@ var (
 	errFirst     = errors.New("this process is the first of its container, which ends with it: replace the container")
 )
 
-func newSuccession(estate *inherit.Estate) *succession {
-	s := &succession{estate: estate, heirs: make(chan *inherit.Heir, 1)}
+func newSuccession(estate *inherit.State) *succession {
+	s := &succession{estate: estate, heirs: make(chan *inherit.Successor, 1)}
 	if program, err := program(); err == nil {
 		s.program, _ = os.Stat(program) //nolint:errcheck // then it is not known
 	}
@@ -56,7 +56,7 @@ func newSuccession(estate *inherit.Estate) *succession {
 }
 
 // replace starts the program anew, with the same command line, and returns the new process once that serves.
-func (n *Node) replace() (*inherit.Heir, error) {
+func (n *Node) replace() (*inherit.Successor, error) {
 	switch {
 	case n.estate == nil:
 		return nil, errDemo
@@ -77,7 +77,7 @@ func (n *Node) replace() (*inherit.Heir, error) {
 	return heir, nil
 }
 
-func (n *Node) startAnew() (*inherit.Heir, error) {
+func (n *Node) startAnew() (*inherit.Successor, error) {
 	program, err := program()
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func isWatchdogPID(variable string) bool { return strings.HasPrefix(variable, "W
 
 // renew is replace after a reload: the new process borrows live streams from this one, and means them by the new
 // configuration.
-func (n *Node) renew() (*inherit.Heir, error) {
+func (n *Node) renew() (*inherit.Successor, error) {
 	n.change.reload() //nolint:errcheck // it is logged, and the new process says what is wrong
 	return n.replace()
 }
@@ -134,22 +134,22 @@ func (n *Node) serveReplace(w http.ResponseWriter, _ *http.Request) {
 
 // resign leaves everything to the new process but the viewers who are here, and returns when the last of them has gone.
 // A signal gives them the time that they have when a node ends.
-func (n *Node) resign(heir *inherit.Heir, parts *service.PartGroup, signals <-chan os.Signal) error {
+func (n *Node) resign(heir *inherit.Successor, parts *service.PartGroup, signals <-chan os.Signal) error {
 	n.announce(heir)
-	n.Front.Succeed()
+	n.Front.HandOver()
 	parts.Drain()
 	down := make(chan error, 1)
 	go func() { down <- parts.Stop() }()
 	go n.release(heir, parts)
 	hurried := false
-	others := make(chan *inherit.Heir, 1)
+	others := make(chan *inherit.Successor, 1)
 	for {
 		select {
 		case err := <-down:
 			return err
 		case err := <-heir.Ended:
-			heir = &inherit.Heir{} // of which nothing is heard
-			if err != nil {        // else an operator has ended it, or it has left its place to another one
+			heir = &inherit.Successor{} // of which nothing is heard
+			if err != nil {             // else an operator has ended it, or it has left its place to another one
 				n.log.Error("the new process has died, another one starts", zap.Error(err))
 				go n.startAnother(others)
 			}
@@ -171,7 +171,7 @@ func (n *Node) resign(heir *inherit.Heir, parts *service.PartGroup, signals <-ch
 }
 
 // announce tells people and systemd which process serves.
-func (n *Node) announce(heir *inherit.Heir) {
+func (n *Node) announce(heir *inherit.Successor) {
 	n.log.Info("a new process serves, this one ends with its last viewer", zap.Int("pid", heir.PID))
 	if _, err := daemon.SdNotify(false, fmt.Sprintf("MAINPID=%d\n%s", heir.PID, daemon.SdNotifyWatchdog)); err != nil {
 		n.log.Warn("systemd not told", zap.Error(err))
@@ -179,7 +179,7 @@ func (n *Node) announce(heir *inherit.Heir) {
 }
 
 // startAnother starts a process after one that has died. It tries once: another one may serve already.
-func (n *Node) startAnother(started chan<- *inherit.Heir) {
+func (n *Node) startAnother(started chan<- *inherit.Successor) {
 	time.Sleep(time.Second) // it may die each time
 	heir, err := n.startAnew()
 	if err != nil {
@@ -195,12 +195,12 @@ func (n *Node) refuseHeir(ctx context.Context) {
 	case <-ctx.Done():
 	case heir := <-n.heirs:
 		heir.Release()
-		heir.End()
+		heir.Terminate()
 	}
 }
 
 // release gives the new process what only one can have: the operators' door, gossip, and the folder of the cache.
-func (n *Node) release(heir *inherit.Heir, parts *service.PartGroup) {
+func (n *Node) release(heir *inherit.Successor, parts *service.PartGroup) {
 	defer heir.Release()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -224,7 +224,7 @@ func (n *Node) catchUp(ctx context.Context) {
 }
 
 // deferGossip returns parts with the cluster wrapped, so that it starts only after the old process has stopped its own.
-func (n *Node) deferGossip(parts []admin.Named) []admin.Named {
+func (n *Node) deferGossip(parts []admin.NamedPart) []admin.NamedPart {
 	parts = slices.Clone(parts)
 	for i, p := range parts {
 		if c, ok := p.Part.(*cluster.Cluster); ok {

@@ -87,7 +87,7 @@ func (l *Lan) add(name string, i int) {
 	l.T.Cleanup(func() { l.Ip("netns", "del", h.Space) })
 	transport := &http.Transport{DialContext: h.Dial}
 	l.T.Cleanup(transport.CloseIdleConnections)
-	h.Web = &http.Client{Transport: transport, Timeout: 5 * proxytest.Patience}
+	h.Web = &http.Client{Transport: transport, Timeout: 5 * proxytest.Timeout}
 	l.Hosts[name] = h
 }
 

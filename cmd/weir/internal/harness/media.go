@@ -13,7 +13,7 @@ import (
 func FfmpegMakes(t testing.TB, dir string, args ...string) {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "ffmpeg", append([]string{"-nostdin", "-v", "error"}, args...)...)
 	cmd.Dir = dir

@@ -27,7 +27,7 @@ var Strict = flag.Bool("strict", false, "tests of clusters and of origins that d
 var Direct = flag.Bool("direct", false, "TestRelayPlayers: ask the origins themselves, with no edge between")
 
 // playersHave is how long real players may take for seconds of pictures and sound.
-const PlayersHave = 2 * proxytest.Patience
+const PlayersHave = 2 * proxytest.Timeout
 
 // playing are those who decode now. Real players lose what they come to too late, and each has to
 // have its part of the machine.

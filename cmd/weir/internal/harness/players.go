@@ -83,7 +83,7 @@ func Gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwh
 		"uri="+strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1),
 		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false")
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = proxytest.Patience
+	cmd.WaitDelay = proxytest.Timeout
 	out := &shown{wantPictures: pictures, wantSounds: sounds, enough: cancel}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {

@@ -97,7 +97,7 @@ func (w *Watcher) run(ctx context.Context) {
 
 // open is viewer.Open on a host.
 func (h *Host) Open(ctx context.Context, opt viewer.Options) (v *viewer.Viewer, err error) {
-	opt.Dial, opt.Timeout = (&net.Dialer{}).DialContext, proxytest.Patience
+	opt.Dial, opt.Timeout = (&net.Dialer{}).DialContext, proxytest.Timeout
 	h.In(func() { v, err = viewer.Open(ctx, opt) }) // its sockets are made while it opens
 	return v, err
 }

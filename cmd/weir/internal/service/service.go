@@ -39,7 +39,7 @@ type runningPart struct {
 
 // startParts starts the admin API and then the parts. The admin API stops last, so that it reports the drain to the
 // end. Canceling ctx does not stop the parts, because they must stop in order.
-func StartParts(ctx context.Context, api *admin.Admin, parts []admin.Named, log *zap.Logger) *PartGroup {
+func StartParts(ctx context.Context, api *admin.Admin, parts []admin.NamedPart, log *zap.Logger) *PartGroup {
 	g := &PartGroup{log: log, failed: make(chan error, 1)}
 	g.start(ctx, "admin", api)
 	for _, p := range parts {

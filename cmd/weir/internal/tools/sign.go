@@ -38,7 +38,7 @@ func SignCommand(_ context.Context, in cli.Invocation) error {
 	if err != nil {
 		return err
 	}
-	keys, err := textfile.ReadFile(s.keys, textfile.Short)
+	keys, err := textfile.ReadFile(s.keys, textfile.SmallLimit)
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("-keys: %w: a key is a line with a name and at least 32 characters, such as \"k1 $(openssl rand -hex 32)\"", err)
 	}

@@ -100,7 +100,7 @@ func TestWarm(t *testing.T) {
 
 // Lists of URLs are read however they were saved.
 func TestWarmListAsSaved(t *testing.T) {
-	for as, text := range proxytest.Saved("/vod/café.mp4\n# later\n/vod/b.mp4\n") {
+	for as, text := range proxytest.TextEncodings("/vod/café.mp4\n# later\n/vod/b.mp4\n") {
 		e := newFakeEdge(t, map[string]string{"/vod/caf%C3%A9.mp4": "a", "/vod/b.mp4": "b"})
 		list := filepath.Join(t.TempDir(), "list")
 		proxytest.Must(t, os.WriteFile(list, text, 0o600))

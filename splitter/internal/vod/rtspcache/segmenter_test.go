@@ -16,7 +16,7 @@ import (
 // cutting returns a session that somebody has opened for a tape of so many pieces, and that nobody runs.
 func cutting(t testing.TB, pieces int) *pull {
 	r := New(1<<20, time.Minute, zap.NewNop())
-	x := &Recording{Session: proxytest.ParseSDP(t, proxytest.SDPFilm), Lasts: time.Duration(pieces) * playout.RecordingSegmentDuration, room: r, log: r.Log, cells: make([]*cell, pieces), length: pieces, viewers: map[*Reader]struct{}{}, more: make(chan struct{})}
+	x := &Recording{Session: proxytest.ParseSDP(t, proxytest.SDPVideoAudio), Lasts: time.Duration(pieces) * playout.RecordingSegmentDuration, room: r, log: r.Log, cells: make([]*cell, pieces), length: pieces, viewers: map[*Reader]struct{}{}, more: make(chan struct{})}
 	x.NewReader().take(0) //nolint:errcheck // it has a session begin
 	p := x.pulls[0]
 	p.stop, p.quiet = func(error) {}, time.AfterFunc(time.Hour, func() {})

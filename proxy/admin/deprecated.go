@@ -1,0 +1,6 @@
+package admin
+
+// Named is the former name of NamedPart.
+//
+// Deprecated: Use [NamedPart].
+type Named = NamedPart
