@@ -11,6 +11,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"weir/proxy/sdp"
@@ -75,8 +76,14 @@ func Open(h http.Header, body io.Reader) (*Reader, error) {
 	return s, err
 }
 
+// maxTitleSize bounds a title in bytes. An Ogg comment can have megabytes.
+const maxTitleSize = 4 << 10
+
 // tell passes a title on.
 func (s *Reader) tell(title string) {
+	if len(title) > maxTitleSize {
+		title = strings.Clone(strings.ToValidUTF8(title[:maxTitleSize], ""))
+	}
 	if title != s.title {
 		s.title = title
 		s.tellTo(title)

@@ -217,3 +217,22 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+// After a reconnect, the burst that is searched for the last frame has a bounded size however fast it arrives.
+func TestResumeBufferIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the clock stands still, so burstDuration never ends the burst
+		state := &ResumeState{}
+		hear(t, http.Header{}, slices.Concat(mp3(1), mp3(2)), state)
+		_, got, _, _ := hear(t, http.Header{}, bytes.Repeat(mp3(3), maxBurstSize/len(mp3(3))), state)
+		if len(got) == 0 {
+			t.Error("the whole stream was buffered")
+		}
+	})
+}
+
+func TestTitleIsTruncated(t *testing.T) {
+	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("TITLE="+strings.Repeat("x", 50_000))), ogg(0, "\x78one"))
+	if _, _, titles, _ := hear(t, http.Header{}, sent, &ResumeState{}); len(titles[0]) != maxTitleSize {
+		t.Errorf("the title has %d bytes, want %d", len(titles[0]), maxTitleSize)
+	}
+}

@@ -22,6 +22,8 @@ const (
 	certain = 8
 	// settles is how long the sound that a server sends at once, as it begins, is waited for.
 	settles = 300 * time.Millisecond
+	// maxBurstSize bounds the buffered burst in bytes. Icecast sends 64 KiB by default.
+	maxBurstSize = 4 << 20
 	// rest is between two looks at what has come. Servers send each frame by itself, and to wake up for it costs more than to read it.
 	rest = 500 * time.Millisecond
 	// ahead is by how much a server may be ahead of time. One that sends a file is read as it plays.
@@ -78,12 +80,13 @@ func (s *Reader) Run(ctx context.Context, seam *ResumeState, to Sink) error {
 // resume gives away what has been on the air since the seam.
 func (s *Reader) resume(seam *ResumeState, to Sink) error {
 	var held []*frame
-	for began := time.Now(); time.Since(began) < settles; {
+	for began, size := time.Now(), 0; time.Since(began) < settles && size < maxBurstSize; {
 		f, err := s.next()
 		if err != nil {
 			return err
 		}
 		held = append(held, &frame{bytes.Clone(f.data), f.lasts, f.of})
+		size += len(f.data) + 80 // with the frame struct
 	}
 	now := time.Now()
 	held = missing(held, seam.heard, now.Sub(seam.at))
