@@ -9,11 +9,9 @@
 package bmff
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
-	"github.com/Eyevinn/mp4ff/bits"
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/sdp"
@@ -22,81 +20,40 @@ import (
 // A Header says what segments have.
 type Init struct {
 	Tracks []*Track // pictures first; one at least
+
+	defaults TrackDefaults
 }
 
-// errBroken is for what cannot be read.
-var errBroken = errors.New("the MP4 is damaged")
-
-// surprised makes an error of what nobody has thought of: a segment may say anything.
-func surprised(err *error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("%w: %v", errBroken, p)
-	}
-}
-
-// each calls for the boxes of b, one after the other, with the place and the size of their headers.
-func each(b []byte, do func(kind string, at, head int, whole []byte) error) error {
-	for at := 0; at < len(b); {
-		rest := b[at:]
-		if len(rest) < 8 {
-			return errBroken
-		}
-		head, size := 8, uint64(binary.BigEndian.Uint32(rest))
-		switch {
-		case size == 0:
-			size = uint64(len(rest))
-		case size == 1 && len(rest) >= 16:
-			head, size = 16, binary.BigEndian.Uint64(rest[8:])
-		}
-		if size < uint64(head) || size > uint64(len(rest)) {
-			return errBroken
-		}
-		if err := do(string(rest[4:8]), at, head, rest[:size]); err != nil {
-			return err
-		}
-		at += int(size)
-	}
-	return nil
-}
-
-func decode[B box.Box](b []byte, at int) (x B, err error) {
-	decoded, err := box.DecodeBoxSR(uint64(at), bits.NewFixedSliceReader(b))
-	x, ok := decoded.(B)
-	if err == nil && !ok {
-		err = errBroken
-	}
-	return x, err
-}
-
-// Read reads a header.
-func ReadInit(b []byte) (h *Init, err error) {
-	defer surprised(&err)
+// ReadInit parses an init segment.
+func ReadInit(b []byte) (*Init, error) {
 	var moov *box.MoovBox
-	err = each(b, func(kind string, at, _ int, whole []byte) (err error) {
-		if kind == "moov" {
-			moov, err = decode[*box.MoovBox](whole, at)
+	for x, err := range boxes(b) {
+		if err == nil && x.Type == "moov" {
+			moov, err = Decode[*box.MoovBox](x.Data, int64(x.Offset))
 		}
-		return err
-	})
-	if err == nil && moov == nil {
-		err = errors.New("the MP4 has no header")
+		if err != nil {
+			return nil, err
+		}
 	}
-	if err != nil {
-		return nil, err
+	if moov == nil {
+		return nil, errors.New("the MP4 has no moov box")
 	}
 	return choose(moov)
 }
 
 // choose takes the first track of pictures and the first one of sound that are of use.
 func choose(moov *box.MoovBox) (*Init, error) {
-	h, others := &Init{}, []string(nil)
+	h, others := &Init{defaults: ReadTrackDefaults(moov)}, []string(nil)
 	for _, kind := range []string{"vide", "soun"} {
 		for _, t := range moov.Traks {
-			if t.Tkhd == nil || t.Mdia == nil || t.Mdia.Hdlr == nil || t.Mdia.Hdlr.HandlerType != kind || t.Mdia.Mdhd == nil || t.Mdia.Mdhd.Timescale == 0 ||
-				t.Mdia.Minf == nil || t.Mdia.Minf.Stbl == nil || t.Mdia.Minf.Stbl.Stsd == nil || len(t.Mdia.Minf.Stbl.Stsd.Children) == 0 {
+			if !IsTrackOf(t, kind) || t.Mdia.Mdhd.Timescale == 0 {
 				continue
 			}
-			entry := t.Mdia.Minf.Stbl.Stsd.Children[0]
+			stsd := t.Mdia.Minf.Stbl.Stsd
+			if stsd == nil || len(stsd.Children) == 0 {
+				continue
+			}
+			entry := stsd.Children[0]
 			track, err := trackOf(entry)
 			if err != nil {
 				return nil, err
@@ -106,7 +63,13 @@ func choose(moov *box.MoovBox) (*Init, error) {
 				continue
 			}
 			track.id, track.scale = t.Tkhd.TrackID, int64(t.Mdia.Mdhd.Timescale)
-			track.later, track.extra = later(moov, t), extra(moov, track.id)
+			edits, err := ReadEditList(moov, t)
+			if err != nil {
+				return nil, err
+			}
+			if edits.MediaEdits > 0 {
+				track.later = edits.Delay - edits.MediaTime
+			}
 			h.Tracks = append(h.Tracks, track)
 			break
 		}
@@ -115,32 +78,6 @@ func choose(moov *box.MoovBox) (*Init, error) {
 		return nil, fmt.Errorf("the MP4 has no track that can be played: it has %q", others)
 	}
 	return h, nil
-}
-
-// later is how much later than its samples say a track is shown, in its ticks, by its edit list.
-func later(moov *box.MoovBox, t *box.TrakBox) (ticks int64) {
-	if t.Edts == nil || len(t.Edts.Elst) == 0 || moov.Mvhd == nil || moov.Mvhd.Timescale == 0 {
-		return 0
-	}
-	for _, e := range t.Edts.Elst[0].Entries {
-		if e.MediaTime >= 0 {
-			return ticks - e.MediaTime
-		}
-		ticks += int64(float64(e.SegmentDuration) * float64(t.Mdia.Mdhd.Timescale) / float64(moov.Mvhd.Timescale))
-	}
-	return 0
-}
-
-// extra is what fragments of a track need not say.
-func extra(moov *box.MoovBox, track uint32) *box.TrexBox {
-	if moov.Mvex != nil {
-		for _, x := range moov.Mvex.Trexs {
-			if x.TrackID == track {
-				return x
-			}
-		}
-	}
-	return &box.TrexBox{TrackID: track}
 }
 
 // Describe makes a description of tracks, which may be of several headers.

@@ -2,12 +2,9 @@ package bmff
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"slices"
 	"time"
-
-	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/rtp"
 )
@@ -22,55 +19,49 @@ type Sample struct {
 // maxSamples is more than any segment has. Each takes memory, and a few bytes can claim a thousand of them.
 const maxSamples = 1 << 17
 
-// claimed counts the samples that a fragment says it has.
-func claimed(boxes []byte) (n int) {
-	each(boxes, func(kind string, _, head int, whole []byte) error { //nolint:errcheck // who decodes it finds what is damaged
-		switch body := whole[head:]; {
-		case kind == "moof" || kind == "traf":
-			n += claimed(body)
-		case kind == "trun" && len(body) >= 8:
-			n += int(binary.BigEndian.Uint32(body[4:]))
-		}
-		return nil
-	})
-	return n
-}
-
-// Samples are those of a segment, in the order in which they are decoded.
-func (h *Init) Samples(segment []byte) (all []Sample, err error) {
-	defer surprised(&err)
-	var moof *box.MoofBox
-	count := 0
-	err = each(segment, func(kind string, at, head int, whole []byte) (err error) {
-		switch kind {
-		case "moof":
-			if count += claimed(whole); count > maxSamples {
-				return errBroken
-			}
-			moof, err = decode[*box.MoofBox](whole, at)
-		case "mdat":
-			if moof == nil {
-				return errors.New("the MP4 is not fragmented")
-			}
-			f := &box.Fragment{Moof: moof, Mdat: &box.MdatBox{StartPos: uint64(at), Data: whole[head:], LargeSize: head > 8}}
-			all, err = h.add(all, f)
-		}
-		return err
-	})
+// Samples returns the samples of a media segment in DTS order. After an error, it returns those that it has read.
+func (h *Init) Samples(segment []byte) ([]Sample, error) {
+	all, err := h.readSamples(segment)
 	slices.SortStableFunc(all, func(a, b Sample) int { return cmp.Compare(a.Decoded, b.Decoded) })
 	return all, err
 }
 
-// add adds the samples of a fragment.
-func (h *Init) add(all []Sample, f *box.Fragment) ([]Sample, error) {
-	for i, t := range h.Tracks {
-		samples, err := f.GetFullSamples(t.extra)
+func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
+	var f *Fragment
+	left, isFragmented := maxSamples, false
+	for x, err := range boxes(segment) {
+		switch {
+		case x.Type == "moof":
+			f, err = DecodeFragment(x.Data, int64(x.Offset), h.defaults, left)
+			isFragmented = true
+		case x.Type == "mdat" && f != nil:
+			all, err = h.add(all, f, segment)
+			f, left = nil, left-f.SampleCount
+		case x.Type == "mdat" && !isFragmented:
+			err = errors.New("the MP4 is not fragmented")
+		}
 		if err != nil {
 			return all, err
 		}
+	}
+	return all, nil
+}
+
+// appendSamples appends the samples of a fragment. Samples that overlap are rejected once they exceed the size of
+// the segment, which bounds the work of packetizing them.
+func (h *Init) add(all []Sample, f *Fragment, segment []byte) ([]Sample, error) {
+	size := 0
+	for i, t := range h.Tracks {
+		samples, dts := f.Samples(t.id)
+		dts += t.later
 		for _, s := range samples {
-			at := int64(s.DecodeTime) + t.later
-			all = append(all, Sample{i, rtp.Span(at, t.scale), rtp.Span(at+int64(s.CompositionTimeOffset), t.scale), rtp.Span(int64(s.Dur), t.scale), s.Data})
+			data, err := s.Slice(segment, 0)
+			if size += len(data); err != nil || size > len(segment) {
+				return all, cmp.Or(err, errMalformed)
+			}
+			pts := dts + int64(s.CompositionTimeOffset)
+			all = append(all, Sample{i, rtp.Span(dts, t.scale), rtp.Span(pts, t.scale), rtp.Span(int64(s.Dur), t.scale), data})
+			dts += int64(s.Dur)
 		}
 	}
 	return all, nil

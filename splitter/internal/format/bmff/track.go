@@ -31,7 +31,6 @@ type Track struct {
 	id    uint32
 	scale int64 // ticks a second in the file
 	later int64 // is added to times in the file
-	extra *box.TrexBox
 }
 
 // trackOf reads a sample entry. It is nil for what a flow does not carry, and an error for what is locked.
@@ -61,7 +60,7 @@ func locked(what string, about *box.SinfBox) error {
 }
 
 func pictures(x *box.VisualSampleEntryBox) *Track {
-	t := &Track{Type: "video", Rate: 90000}
+	t := &Track{Type: "video", Rate: 90000, sets: ParameterSets(x)}
 	text := func(sets [][]byte) string {
 		var all []string
 		for _, s := range sets {
@@ -71,7 +70,7 @@ func pictures(x *box.VisualSampleEntryBox) *Track {
 	}
 	switch {
 	case x.AvcC != nil:
-		t.codec, t.About, t.sets = rtp.H264, "H264/90000", slices.Concat(x.AvcC.SPSnalus, x.AvcC.PPSnalus)
+		t.codec, t.About = rtp.H264, "H264/90000"
 		t.Fmtp = fmt.Sprintf("packetization-mode=1;profile-level-id=%02X%02X%02X", x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication)
 		if len(t.sets) > 0 {
 			t.Fmtp += ";sprop-parameter-sets=" + text(t.sets)
@@ -84,7 +83,7 @@ func pictures(x *box.VisualSampleEntryBox) *Track {
 			is   hevc.NaluType
 		}{{"sprop-vps", hevc.NALU_VPS}, {"sprop-sps", hevc.NALU_SPS}, {"sprop-pps", hevc.NALU_PPS}} {
 			if sets := x.HvcC.GetNalusForType(kind.is); len(sets) > 0 {
-				t.sets, said = append(t.sets, sets...), append(said, kind.name+"="+text(sets))
+				said = append(said, kind.name+"="+text(sets))
 			}
 		}
 		t.Fmtp = strings.Join(said, ";")
@@ -99,7 +98,7 @@ func sound(x *box.AudioSampleEntryBox) *Track {
 	switch {
 	case x.Type() == "Opus":
 		t.voice, t.Rate, t.About = frames.Opus, 48000, "opus/48000/2"
-	case x.Dac3 != nil:
+	case x.Dac3 != nil && x.Dac3.FSCod < 3: // 3 is reserved
 		channels, _ := x.Dac3.ChannelInfo()
 		t.voice, t.Rate = frames.AC3, x.Dac3.SamplingFrequency()
 		t.About = fmt.Sprintf("AC3/%d/%d", t.Rate, channels)

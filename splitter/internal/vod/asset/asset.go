@@ -99,8 +99,7 @@ const AllTracks = -1
 // Cut is a segment, of all tracks or only one, that is shown so much later than in the film. A track that is alone has the number 1,
 // as Track.Head has it.
 func (f *Asset) MuxSegment(ctx context.Context, from File, n, only int, later time.Duration) (segment []byte, err error) {
-	defer surprised(&err)
-	if n < 0 || n >= len(f.Segments) || only >= len(f.tracks) {
+	if only < AllTracks || only >= len(f.tracks) {
 		return nil, ErrNotFound
 	}
 	tracks := []int{only}
@@ -108,7 +107,7 @@ func (f *Asset) MuxSegment(ctx context.Context, from File, n, only int, later ti
 		tracks = f.every()
 	}
 	var c mp4.FragmentBuilder
-	if err := f.media.gather(ctx, from, n, tracks, &c); err != nil {
+	if err := f.readSegment(ctx, from, n, tracks, &c); err != nil {
 		return nil, err
 	}
 	for k, i := range tracks {

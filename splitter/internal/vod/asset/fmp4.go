@@ -5,6 +5,8 @@ import (
 	"math"
 	"time"
 
+	"weir/splitter/internal/format/bmff"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/rtp"
@@ -13,20 +15,14 @@ import (
 // fragments are the media of a fragmented file.
 type fragments struct {
 	tracks []track
-	extras map[uint32]*box.TrexBox // what fragments of a track need not say
-	points []point                 // where segments begin, and the end of the last one
-	begins time.Duration           // when the first sample of all is decoded
-	header []*table                // samples before the first fragment, by tracks; nil: there are none
+	extras bmff.TrackDefaults // what fragments of a track need not say
+	points []point            // where segments begin, and the end of the last one
+	begins time.Duration      // when the first sample of all is decoded
+	header []*table           // samples before the first fragment, by tracks; nil: there are none
 }
 
 func newFragments(moov *box.MoovBox, tracks []track) *fragments {
-	m := &fragments{tracks: tracks, extras: map[uint32]*box.TrexBox{}}
-	if moov.Mvex != nil {
-		for _, x := range moov.Mvex.Trexs {
-			m.extras[x.TrackID] = x
-		}
-	}
-	return m
+	return &fragments{tracks: tracks, extras: bmff.ReadTrackDefaults(moov)}
 }
 
 // fragmented plans the segments of a file whose fragments say where their samples are.
@@ -36,6 +32,9 @@ func (f *Asset) fragmented(s *scanner, header place, moov *box.MoovBox, chosen [
 	s.next = header.end()
 	points, err := m.index(s)
 	if err != nil {
+		return err
+	}
+	if err := checkOffsets(points, s.size()); err != nil {
 		return err
 	}
 	if chosen[0].samples() > 0 {
@@ -74,11 +73,14 @@ func (f *Asset) fragmented(s *scanner, header place, moov *box.MoovBox, chosen [
 
 // readHeader reads the tables of a header that has samples itself.
 func (m *fragments) readHeader(chosen []entry, size int64) error {
-	for _, e := range chosen {
+	for i, e := range chosen {
+		if e.samples() > maxSegmentSamples {
+			return broken("the moov box has %d samples before the first fragment", e.samples())
+		}
 		t := &table{}
 		if e.samples() > 0 {
 			var err error
-			if t, err = newTable(e.Mdia.Minf.Stbl, size); err != nil {
+			if t, err = newTable(e.Mdia.Minf.Stbl, size, m.tracks[i].Rate); err != nil {
 				return err
 			}
 		}
@@ -94,15 +96,13 @@ func (m *fragments) first(s *scanner) (first time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
-	x, err := m.moof(s, p)
+	x, err := m.moof(s, p, maxSegmentSamples)
 	if err != nil {
 		return 0, err
 	}
 	first = math.MaxInt64
 	for _, t := range m.tracks {
-		if samples, at, err := m.samples(x, t.id); err != nil {
-			return 0, err
-		} else if len(samples) > 0 {
+		if samples, at := x.Samples(t.id); len(samples) > 0 {
 			first = min(first, rtp.Span(at, t.Rate))
 		}
 	}
@@ -120,15 +120,12 @@ func (m *fragments) loop(s *scanner, least time.Duration) (time.Duration, error)
 		if p.kind != "moof" {
 			continue
 		}
-		x, err := m.moof(s, p)
+		x, err := m.moof(s, p, maxSegmentSamples)
 		if err != nil {
 			return 0, err
 		}
 		for _, t := range m.tracks {
-			samples, at, err := m.samples(x, t.id)
-			if err != nil {
-				return 0, err
-			}
+			samples, at := x.Samples(t.id)
 			for _, s := range samples {
 				at += int64(s.Dur)
 			}
@@ -138,33 +135,32 @@ func (m *fragments) loop(s *scanner, least time.Duration) (time.Duration, error)
 	return least, nil
 }
 
-// moof reads the header of a fragment.
-func (m *fragments) moof(s *scanner, p place) (*box.MoofBox, error) {
-	b, err := s.whole(p)
+// readMoof reads the moof box at p, which may declare up to maxSamples samples.
+func (m *fragments) moof(s *scanner, p place, maxSamples int) (*bmff.Fragment, error) {
+	b, err := s.whole(p, maxIndexSize)
 	if err != nil {
 		return nil, err
 	}
-	decoded, err := decode(b, p.at)
+	x, err := bmff.DecodeFragment(b, p.at, m.extras, maxSamples)
 	if err != nil {
-		return nil, err
+		return nil, broken("cannot parse the fragment at offset %d: %v", p.at, err)
 	}
-	x, ok := decoded.(*box.MoofBox)
-	if !ok {
-		return nil, broken("there is no fragment at %d", p.at)
+	if !x.HasDecodeTimes() {
+		return nil, broken("its fragments do not say when they begin")
 	}
 	return x, nil
 }
 
 // lasts is when the first track of a fragment begins and ends, and whether it begins with a key frame. Both are 0 where it has none.
 func (m *fragments) lasts(s *scanner, p place) (from, to time.Duration, key bool, err error) {
-	x, err := m.moof(s, p)
+	x, err := m.moof(s, p, maxSegmentSamples)
 	if err != nil {
 		return 0, 0, false, err
 	}
 	t := &m.tracks[0]
-	samples, at, err := m.samples(x, t.id)
-	if err != nil || len(samples) == 0 {
-		return 0, 0, false, err
+	samples, at := x.Samples(t.id)
+	if len(samples) == 0 {
+		return 0, 0, false, nil
 	}
 	end := at
 	for _, s := range samples {
@@ -185,51 +181,12 @@ func (m *fragments) rate(s *scanner, at int64) (float64, error) {
 	if err != nil || to == from {
 		return 0, err
 	}
-	x, err := m.moof(s, p)
+	x, err := m.moof(s, p, maxSegmentSamples)
 	if err != nil {
 		return 0, err
 	}
-	samples, _, err := m.samples(x, m.tracks[0].id)
-	return rounded(float64(len(samples)) / (to - from).Seconds()), err
-}
-
-// A located is a sample and its place in the file.
-type located struct {
-	box.Sample
-	at int64
-}
-
-// samples are those of a track in a fragment, and when the first one is decoded.
-func (m *fragments) samples(x *box.MoofBox, track uint32) (all []located, begins int64, err error) {
-	next := int64(x.StartPos)
-	for _, t := range x.Trafs {
-		if t.Tfhd == nil || t.Tfdt == nil {
-			return nil, 0, broken("its fragments do not say when they begin")
-		}
-		base := next // behind the track before
-		if t.Tfhd.HasBaseDataOffset() {
-			base = int64(t.Tfhd.BaseDataOffset)
-		} else if t.Tfhd.DefaultBaseIfMoof() {
-			base = int64(x.StartPos)
-		}
-		next = base
-		for _, r := range t.Truns {
-			r.AddSampleDefaultValues(t.Tfhd, m.extras[t.Tfhd.TrackID])
-			if r.HasDataOffset() {
-				next = base + int64(r.DataOffset)
-			}
-			for _, s := range r.Samples {
-				if t.Tfhd.TrackID == track {
-					all = append(all, located{s, next})
-				}
-				next += int64(s.Size)
-			}
-		}
-		if t.Tfhd.TrackID == track && begins == 0 {
-			begins = int64(t.Tfdt.BaseMediaDecodeTime())
-		}
-	}
-	return all, begins, nil
+	samples, _ := x.Samples(m.tracks[0].id)
+	return rounded(float64(len(samples)) / (to - from).Seconds()), nil
 }
 
 // gather implements media.
@@ -254,10 +211,13 @@ func (m *fragments) strands(p *piece, _ time.Duration) ([]strand, error) {
 	all := make([]strand, len(m.tracks))
 	if p.from == 0 {
 		for i, t := range m.header {
-			all[i] = t.strand(p)
+			var err error
+			if all[i], err = t.strand(p); err != nil {
+				return nil, err
+			}
 		}
 	}
-	for s.next < p.to {
+	for left := maxSegmentSamples; s.next < p.to; {
 		at, err := s.box()
 		if err != nil {
 			return nil, err
@@ -265,10 +225,11 @@ func (m *fragments) strands(p *piece, _ time.Duration) ([]strand, error) {
 		if at.kind != "moof" {
 			continue
 		}
-		x, err := m.moof(s, at)
+		x, err := m.moof(s, at, left)
 		if err != nil {
 			return nil, err
 		}
+		left -= x.SampleCount
 		for i := range all {
 			if err := m.add(&all[i], p, x, m.tracks[i].id); err != nil {
 				return nil, err
@@ -282,20 +243,17 @@ func (m *fragments) strands(p *piece, _ time.Duration) ([]strand, error) {
 }
 
 // add adds the samples that a track has in a fragment.
-func (m *fragments) add(to *strand, p *piece, x *box.MoofBox, track uint32) error {
-	samples, at, err := m.samples(x, track)
-	if err != nil {
-		return err
-	}
+func (m *fragments) add(to *strand, p *piece, x *bmff.Fragment, track uint32) error {
+	samples, at := x.Samples(track)
 	if len(to.samples) == 0 {
 		to.at = at
 	}
 	for _, s := range samples {
-		from := s.at - p.from
-		if from < 0 || from+int64(s.Size) > int64(len(p.data)) {
-			return broken("a fragment has its samples elsewhere")
+		data, err := s.Slice(p.data, p.from)
+		if err != nil {
+			return broken("%v", err)
 		}
-		to.samples = append(to.samples, sample{p.data[from:][:s.Size], int(s.Dur), int(s.CompositionTimeOffset), keyed(s.Flags)})
+		to.samples = append(to.samples, sample{data, int(s.Dur), int(s.CompositionTimeOffset), keyed(s.Flags)})
 	}
 	return nil
 }

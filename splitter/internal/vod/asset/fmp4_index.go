@@ -1,6 +1,7 @@
 package asset
 
 import (
+	"bytes"
 	"encoding/binary"
 	"time"
 
@@ -77,13 +78,8 @@ func (m *fragments) index(s *scanner) ([]point, error) {
 
 // bySegments reads a sidx, if it is about the whole file.
 func (m *fragments) bySegments(s *scanner, p place) ([]point, error) {
-	b, err := s.whole(p)
-	if err != nil {
-		return nil, err
-	}
-	decoded, err := decode(b, p.at)
-	x, ok := decoded.(*box.SidxBox)
-	if err != nil || !ok || x.Timescale == 0 {
+	x, _, err := decodeBox[*box.SidxBox](s, p, maxIndexSize)
+	if err != nil || x.Timescale == 0 {
 		return nil, err
 	}
 	at, time := p.end()+int64(x.FirstOffset), int64(x.EarliestPresentationTime)
@@ -115,12 +111,11 @@ func (m *fragments) byFrames(s *scanner) ([]point, error) {
 	if list.at = s.size() - list.size; list.at < 0 || list.size < size {
 		return nil, nil
 	}
-	if b, err = s.whole(list); err != nil {
+	if b, err = s.peek(list.at, 8); err != nil || !bytes.HasSuffix(b, []byte("mfra")) {
 		return nil, err
 	}
-	decoded, err := decode(b, list.at)
-	x, ok := decoded.(*box.MfraBox)
-	if err != nil || !ok {
+	x, _, err := decodeBox[*box.MfraBox](s, list, maxIndexSize)
+	if err != nil {
 		return nil, err
 	}
 	var points []point
@@ -136,6 +131,9 @@ func (m *fragments) byFrames(s *scanner) ([]point, error) {
 	}
 	if len(points) == 0 {
 		return nil, nil
+	}
+	if err := checkOffsets(points, list.at); err != nil {
+		return nil, err
 	}
 	s.next = points[len(points)-1].at
 	end := points[len(points)-1].time
@@ -153,4 +151,16 @@ func (m *fragments) byFrames(s *scanner) ([]point, error) {
 		}
 	}
 	return append(points, point{list.at, end}), nil
+}
+
+// checkOffsets checks that the offsets from an index do not decrease, and lie in [0, size].
+func checkOffsets(points []point, size int64) error {
+	previous := int64(0)
+	for _, p := range points {
+		if p.at < previous || p.at > size {
+			return broken("the index is corrupt: it has a fragment at offset %d", p.at)
+		}
+		previous = p.at
+	}
+	return nil
 }

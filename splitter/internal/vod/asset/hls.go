@@ -75,7 +75,7 @@ func (l *list) hear(ctx context.Context, f File, n int, own []strand, number int
 		to = l.pictures.shots[n+1].at
 	}
 	var all strand
-	t, size := &l.sound.tracks[l.heard], int64(0)
+	t, size, files := &l.sound.tracks[l.heard], int64(0), 0
 	for i, x := range l.sound.shots {
 		if !l.sounds(i, n, from, to) {
 			continue
@@ -90,7 +90,8 @@ func (l *list) hear(ctx context.Context, f File, n int, own []strand, number int
 				return err
 			}
 		}
-		if size += weigh(strands[l.heard:][:1]); size > WholeFile {
+		size, files = size+weigh(strands[l.heard:][:1]), files+1
+		if size > WholeFile || files > maxSegmentFiles || len(all.samples) > maxSegmentSamples {
 			return broken("the playlist of its sound goes on for long behind that of the pictures")
 		}
 		s := strands[l.heard]

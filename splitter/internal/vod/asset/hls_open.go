@@ -51,7 +51,7 @@ func (f *Asset) listed(s *scanner, n int) error {
 		return ErrNotFound
 	}
 	v := variants[n]
-	l.bits = v.Bandwidth
+	l.bits = min(max(0, v.Bandwidth), maxBitrate)
 	one, err := l.read(v.URI)
 	if err != nil {
 		return err
@@ -102,9 +102,10 @@ func ReferencedURIs(ctx context.Context, f File) (all []string, err error) {
 
 // variantsOf are those that a playlist names, those without pictures last.
 func variantsOf(h *playlist.HLS) (all []playlist.Variant) {
+	seen := map[string]bool{}
 	for _, v := range h.Variants {
-		if !v.IFrames && !v.Rendition && !slices.ContainsFunc(all, func(o playlist.Variant) bool { return o.URI == v.URI }) {
-			all = append(all, v)
+		if !v.IFrames && !v.Rendition && !seen[v.URI] {
+			all, seen[v.URI] = append(all, v), true
 		}
 	}
 	slices.SortStableFunc(all, func(a, b playlist.Variant) int { return blind(a.Codecs) - blind(b.Codecs) })
@@ -260,7 +261,7 @@ func (l *listing) end(s *strip, last []strand) error {
 // finish fills in what the film says of itself.
 func (l *listing) finish(h *playlist.HLS, first, heard []strand) {
 	f, shots := l.film, l.list.pictures.shots
-	l.list.pictures.end = l.shown
+	l.list.pictures.end = max(l.shown, shots[len(shots)-1].at) // EXTINF durations may be rounded up
 	var all []mp4.TrackInfo
 	for _, t := range f.tracks {
 		all = append(all, t.TrackInfo)

@@ -5,10 +5,14 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"weir/splitter/internal/format/bmff"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
@@ -73,9 +77,9 @@ func unkeyed(film []byte) []byte {
 // pictures, and one that of the last.
 func joined(t *testing.T, film []byte, first, last uint32) []byte {
 	at := bytes.LastIndex(film, []byte("moov")) - 4
-	decoded, err := decode(film[at:], 0)
+	decoded, err := bmff.Decode[*box.MoovBox](film[at:], 0)
 	proxytest.Must(t, err)
-	s := decoded.(*box.MoovBox).Traks[0].Mdia.Minf.Stbl
+	s := decoded.Traks[0].Mdia.Minf.Stbl
 	sps := append(bytes.Clone(s.Stsd.AvcX.AvcC.SPSnalus[0]), 1)
 	other, err := box.CreateAvcC([][]byte{sps}, s.Stsd.AvcX.AvcC.PPSnalus, true)
 	proxytest.Must(t, err)
@@ -132,10 +136,12 @@ func TestDaysOfSilence(t *testing.T) {
 	binary.BigEndian.PutUint32(b[at+4:], 1<<31/500)
 	film, err := Open(t.Context(), memory(b))
 	proxytest.Must(t, err)
-	for _, x := range film.media.(*tables).tracks {
-		if x.quiet.frames > maxQuiet {
-			t.Errorf("%d frames of silence", x.quiet.frames)
-		}
+	var total, largest uint32
+	for _, run := range film.media.(packedIndex)[1].runs {
+		total, largest = total+run.silence, max(largest, run.silence)
+	}
+	if total == 0 || total > maxQuiet || largest > maxSegmentSilence {
+		t.Errorf("%d silent frames, and %d in one segment", total, largest)
 	}
 }
 
@@ -148,9 +154,8 @@ func TestLargeFile(t *testing.T) {
 	small, err := os.ReadFile(filepath.Join(dir, "clip.mp4"))
 	proxytest.Must(t, err)
 	at := bytes.LastIndex(small, []byte("moov")) - 4
-	decoded, err := decode(small[at:], 0)
+	moov, err := bmff.Decode[*box.MoovBox](small[at:], 0)
 	proxytest.Must(t, err)
-	moov := decoded.(*box.MoovBox)
 	for _, trak := range moov.Traks {
 		s := trak.Mdia.Minf.Stbl
 		far := &box.Co64Box{}
@@ -231,5 +236,35 @@ func TestManyFragments(t *testing.T) {
 	}
 	if tooMany(10, 10*50_000, 1<<30) {
 		t.Error("a film of 1 GB cannot begin with fragments of 50 kB")
+	}
+}
+
+// A few bytes of trun boxes can declare any number of samples. The segment is refused before they are allocated.
+func TestSegmentSampleLimit(t *testing.T) {
+	file := vodtest.FragmentedMP4(1)
+	a, err := Open(t.Context(), memory(file))
+	proxytest.Must(t, err)
+	trun := []byte("\x00\x00\x00\x10trun\x00\x00\x00\x00\x00\x00\x04\x00") // 1024 samples with default values
+	wrap := func(typ string, payload []byte) []byte {
+		return slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(8+len(payload))), []byte(typ), payload)
+	}
+	moof := wrap("moof", wrap("traf", bytes.Repeat(trun, maxSegmentSamples/1024+1)))
+	copy(file[bytes.Index(file, []byte("moof"))-4:], moof)
+	if _, err := a.MuxSegment(t.Context(), memory(file), 0, AllTracks, 0); !strings.Contains(fmt.Sprint(err), "too many samples") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestLimitedSinkStopsAtItsLimits(t *testing.T) {
+	for size, fit := range map[int]int{0: maxSegmentSamples, 1 << 20: maxPiece >> 20} {
+		sink, data := limitedSink{SampleSink: &samples{}}, make([]byte, size)
+		sink.samples, sink.bytes = fit-1, int64((fit-1)*size)
+		if sink.Add(nil, 1, 0, true); sink.isExceeded() {
+			t.Errorf("%d samples of %d bytes are refused", fit, size)
+		}
+		sink.bytes += int64(size)
+		if sink.Add(data, 1, 0, true); !sink.isExceeded() {
+			t.Errorf("%d samples of %d bytes are accepted", fit+1, size)
+		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	box "github.com/Eyevinn/mp4ff/mp4"
+
 	"weir/proxy/playlist"
 	"weir/splitter/mpegts"
 )
@@ -48,6 +50,8 @@ func newStrip(uri string, h *playlist.HLS) (*strip, error) {
 	switch {
 	case len(h.Segments) == 0:
 		return nil, broken("the playlist has no segments")
+	case len(h.Segments) > maxSegments:
+		return nil, broken("the playlist has %d segments; the limit is %d", len(h.Segments), maxSegments)
 	case !h.Stored:
 		return nil, broken("the playlist has no end (EXT-X-ENDLIST): it is that of a live stream")
 	}
@@ -64,12 +68,14 @@ func newStrip(uri string, h *playlist.HLS) (*strip, error) {
 			s.lives = append(s.lives, i)
 		}
 		s.shots = append(s.shots, shot{x.Range, s.end, len(s.lives) - 1, s.head(h, x.Init)})
-		s.end += x.Length
+		if s.end += x.Length; s.end > maxDuration {
+			return nil, errTooLong
+		}
+		if len(s.heads) > maxHeads {
+			return nil, broken("its segments have more than %d headers (EXT-X-MAP)", maxHeads)
+		}
 	}
-	switch {
-	case len(s.heads) > maxHeads:
-		return nil, broken("its segments have more than %d headers (EXT-X-MAP)", maxHeads)
-	case s.end == 0:
+	if s.end == 0 {
 		return nil, broken("the playlist does not say how long its segments are")
 	}
 	return s, nil
@@ -164,7 +170,7 @@ func (s *strip) fetch(ctx context.Context, root File, r playlist.Range) (*piece,
 	if r.Size == 0 {
 		p.from, p.to = 0, WholeFile
 	}
-	if p.to-p.from > WholeFile {
+	if p.from < 0 || p.to < p.from || p.to-p.from > WholeFile {
 		return nil, broken("%s: a segment has %d bytes", DisplayName(r.URI), r.Size)
 	}
 	if p.data, err = f.Range(ctx, p.from, p.to); err != nil {
@@ -216,11 +222,7 @@ func openFragments(header *piece) ([]track, container, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	b, err := s.whole(at)
-	if err != nil {
-		return nil, nil, err
-	}
-	moov, err := movie(b, at.at)
+	moov, b, err := decodeBox[*box.MoovBox](s, at, maxHeader)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -230,7 +232,7 @@ func openFragments(header *piece) ([]track, container, error) {
 		return nil, nil, err
 	}
 	for i, e := range entries {
-		f.tracks[i].later = e.waits - e.begins
+		f.tracks[i].later = e.Delay - e.MediaTime
 		f.tracks[i].quiet = quietOf(e.Mdia.Minf.Stbl.Stsd, int64(f.tracks[i].Rate))
 	}
 	return f.tracks, newFragments(moov, f.tracks), nil

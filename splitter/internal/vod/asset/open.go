@@ -8,7 +8,8 @@ import (
 	"hash/fnv"
 	"slices"
 
-	"github.com/Eyevinn/mp4ff/bits"
+	"weir/splitter/internal/format/bmff"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/playlist"
@@ -26,7 +27,6 @@ func Open(ctx context.Context, f File) (*Asset, error) { return OpenVariant(ctx,
 
 // OpenVariant is Open for one of Film.Variants.
 func OpenVariant(ctx context.Context, f File, n int) (film *Asset, err error) {
-	defer surprised(&err)
 	s := scanner{ctx: ctx, file: f}
 	head, err := s.peek(0, 2<<10)
 	if err != nil {
@@ -43,6 +43,9 @@ func OpenVariant(ctx context.Context, f File, n int) (film *Asset, err error) {
 	default:
 		err = film.mp4(&s)
 	}
+	if err == nil {
+		err = film.validate()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -55,11 +58,7 @@ func (f *Asset) mp4(s *scanner) error {
 	if err != nil {
 		return err
 	}
-	b, err := s.whole(header)
-	if err != nil {
-		return err
-	}
-	moov, err := movie(b, header.at)
+	moov, b, err := decodeBox[*box.MoovBox](s, header, maxHeader)
 	if err != nil {
 		return err
 	}
@@ -84,18 +83,6 @@ func (f *Asset) mp4(s *scanner) error {
 	return f.progressive(s.size(), moov, entries)
 }
 
-func movie(b []byte, at int64) (*box.MoovBox, error) {
-	decoded, err := decode(lean(make([]byte, 0, len(b)), b), at)
-	if err != nil {
-		return nil, err
-	}
-	moov, ok := decoded.(*box.MoovBox)
-	if !ok {
-		return nil, broken("the header cannot be read")
-	}
-	return moov, nil
-}
-
 // version is a name for a film by its file's size and its header, which says where each sample is. More is what else makes its segments
 // others than a cache may have.
 func version(size int64, header []byte, more ...[]byte) string {
@@ -107,19 +94,15 @@ func version(size int64, header []byte, more ...[]byte) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// surprised makes an error of what nobody has thought of: a file may say anything, and there are others to be played.
-func surprised(err *error) {
-	if p := recover(); p != nil {
-		*err = broken("the file contradicts itself: %v", p)
+// decodeBox reads and decodes a box of up to limit bytes. It also returns the box's bytes.
+func decodeBox[B box.Box](s *scanner, p place, limit int64) (decoded B, b []byte, err error) {
+	if b, err = s.whole(p, limit); err != nil {
+		return decoded, nil, err
 	}
-}
-
-func decode(b []byte, at int64) (box.Box, error) {
-	decoded, err := box.DecodeBoxSR(uint64(at), bits.NewFixedSliceReader(b))
-	if err != nil {
-		return nil, broken("the header cannot be read: %v", err)
+	if decoded, err = bmff.Decode[B](b, p.at); err != nil {
+		return decoded, nil, broken("cannot parse the %s box: %v", p.kind, err)
 	}
-	return decoded, nil
+	return decoded, b, nil
 }
 
 // A place is where a box is.
@@ -176,13 +159,8 @@ func (s *scanner) box() (p place, err error) {
 	case len(head) < 8:
 		return p, truncated(s.next+8, size)
 	}
-	p = place{string(head[4:8]), s.next, int64(binary.BigEndian.Uint32(head))}
-	switch {
-	case p.size == 0:
-		p.size = size - p.at
-	case p.size == 1 && len(head) == 16:
-		p.size = int64(binary.BigEndian.Uint64(head[8:]))
-	}
+	p.at = s.next
+	p.kind, p.size, _ = bmff.ParseHeader(head, size-p.at)
 	if p.size < 8 || p.end() < p.at || p.at == 0 && !slices.Contains(beginnings, p.kind) {
 		return p, broken("this is no MP4")
 	}
@@ -226,9 +204,9 @@ func (s *scanner) size() int64 {
 }
 
 // whole returns all of a box. What was read before is not read again.
-func (s *scanner) whole(p place) ([]byte, error) {
-	if p.size > maxHeader {
-		return nil, broken("the header has %d bytes", p.size)
+func (s *scanner) whole(p place, limit int64) ([]byte, error) {
+	if p.size > limit {
+		return nil, broken("the %s box has %d bytes; the limit is %d", p.kind, p.size, limit)
 	}
 	if _, err := s.peek(p.at, 8); err != nil {
 		return nil, err

@@ -14,13 +14,12 @@ import (
 func (f *Asset) progressive(size int64, moov *box.MoovBox, chosen []entry) error {
 	m := &tables{}
 	for i := range chosen {
-		t, err := newTable(chosen[i].Mdia.Minf.Stbl, size)
+		t, err := newTable(chosen[i].Mdia.Minf.Stbl, size, f.tracks[i].Rate)
 		if err != nil {
 			return err
 		}
 		t.quiet = quietOf(chosen[i].Mdia.Minf.Stbl.Stsd, int64(f.tracks[i].Rate))
 		m.tracks = append(m.tracks, t)
-		f.Weight += t.weight()
 	}
 	lead, pictures := m.tracks[0], f.tracks[0].Width > 0
 	if pictures && lead.keys != nil && len(lead.keys) == 0 {
@@ -42,7 +41,12 @@ func (f *Asset) progressive(size int64, moov *box.MoovBox, chosen []entry) error
 		last, _ := lead.decoded(lead.to - 1)
 		f.Rate = rounded(float64(lead.to-lead.from-1) / rtp.Span(max(last-first[0], 1), f.tracks[0].Rate).Seconds())
 	}
-	f.media, f.Weight = m, f.Weight+int64(len(f.Segments)*(48+16*len(m.tracks)))
+	index := make(packedIndex, len(m.tracks))
+	f.media, f.Weight = index, int64(24*cap(f.Segments))
+	for i, t := range m.tracks {
+		index[i] = t.pack(m.starts[i], m.later[i])
+		f.Weight += index[i].memorySize()
+	}
 	return nil
 }
 
@@ -52,15 +56,15 @@ func (m *tables) trim(chosen []entry, tracks []track) (first []int64, err error)
 	var from time.Duration
 	for i, t := range m.tracks {
 		e := &chosen[i]
-		begins := e.begins
+		begins := e.MediaTime
 		if i > 0 {
-			begins += rtp.Ticks(from, tracks[i].Rate) - e.waits
+			begins += rtp.Ticks(from, tracks[i].Rate) - e.Delay
 		}
 		if err := t.trim(e, begins); err != nil {
 			return nil, err
 		}
 		if i == 0 {
-			from = rtp.Span(t.shown(t.from)-e.begins+e.waits, tracks[i].Rate)
+			from = rtp.Span(t.shown(t.from)-e.MediaTime+e.Delay, tracks[i].Rate)
 		}
 		at, _ := t.decoded(t.from)
 		first = append(first, at)
@@ -117,7 +121,7 @@ func (m *tables) segments(tracks []track) (all []Segment) {
 func (f *Asset) align(chosen []entry, first []int64) (later []int64) {
 	var early time.Duration
 	for i, e := range chosen {
-		early = max(early, rtp.Span(e.begins-e.waits-first[i], f.tracks[i].Rate))
+		early = max(early, rtp.Span(e.MediaTime-e.Delay-first[i], f.tracks[i].Rate))
 	}
 	rate := int64(f.tracks[0].Rate)
 	whole := rtp.Ticks(early, int(rate)) // by whole ticks of the pictures: those of sound are finer
@@ -126,7 +130,7 @@ func (f *Asset) align(chosen []entry, first []int64) (later []int64) {
 	}
 	early = rtp.Span(whole, int(rate))
 	for i, e := range chosen {
-		f.tracks[i].later = rtp.Ticks(early, f.tracks[i].Rate) - e.begins + e.waits
+		f.tracks[i].later = rtp.Ticks(early, f.tracks[i].Rate) - e.MediaTime + e.Delay
 		later = append(later, f.tracks[i].later)
 	}
 	return later
@@ -144,7 +148,7 @@ func (t *table) trim(e *entry, from int64) error {
 		}
 		t.from = n
 	}
-	if end := e.begins + e.lasts; e.lasts > 0 {
+	if end := e.MediaTime + e.Duration; e.Duration > 0 {
 		for t.to > t.from && t.shown(t.to-1) >= end {
 			t.to--
 		}

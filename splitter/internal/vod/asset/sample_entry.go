@@ -29,6 +29,9 @@ func entryOf(s *mpegts.ElementaryStream) (box.Box, error) {
 	if s.Sound == nil {
 		return pictureEntry(s)
 	}
+	if len(s.Frames) == 0 || s.Rate <= 0 {
+		return nil, broken("the audio track has no frames")
+	}
 	first := s.Frames[0].Data
 	switch s.Sound.Voice {
 	case frames.AAC:

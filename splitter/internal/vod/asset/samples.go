@@ -5,7 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/Eyevinn/mp4ff/hevc"
+	"weir/splitter/internal/format/bmff"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/rtp"
@@ -22,12 +23,21 @@ type SampleSink interface {
 
 // Samples gives those of a segment as they are in the file: units of H.264 and H.265 have their length in four bytes before
 // each.
-func (f *Asset) Samples(ctx context.Context, from File, n int, to SampleSink) (err error) {
-	defer surprised(&err)
+func (f *Asset) Samples(ctx context.Context, from File, n int, to SampleSink) error {
+	return f.readSegment(ctx, from, n, f.every(), to)
+}
+
+// readSegment passes the samples that the given tracks have in segment n to sink, within the limits.
+func (f *Asset) readSegment(ctx context.Context, from File, n int, tracks []int, sink SampleSink) error {
 	if n < 0 || n >= len(f.Segments) {
 		return ErrNotFound
 	}
-	return f.media.gather(ctx, from, n, f.every(), to)
+	limited := limitedSink{SampleSink: sink}
+	err := f.media.gather(ctx, from, n, tracks, &limited)
+	if err == nil && limited.isExceeded() {
+		err = broken("segment %d is too large: %d samples of %d bytes in total", n, limited.samples, limited.bytes)
+	}
+	return err
 }
 
 // every is all tracks.
@@ -69,22 +79,9 @@ func (f *Asset) Tracks() (all []Track) {
 
 // needsOf copies what it takes, or all of the file's header would stay in memory.
 func needsOf(stsd *box.StsdBox) (n DecoderConfig) {
-	add := func(sets [][]byte) {
-		for _, s := range sets {
-			n.Sets = append(n.Sets, bytes.Clone(s))
-		}
-	}
 	switch x := stsd.Children[0].(type) {
 	case *box.VisualSampleEntryBox:
-		if x.AvcC != nil {
-			add(x.AvcC.SPSnalus)
-			add(x.AvcC.PPSnalus)
-		}
-		if x.HvcC != nil {
-			add(x.HvcC.GetNalusForType(hevc.NALU_VPS))
-			add(x.HvcC.GetNalusForType(hevc.NALU_SPS))
-			add(x.HvcC.GetNalusForType(hevc.NALU_PPS))
-		}
+		n.Sets = bmff.ParameterSets(x)
 	case *box.AudioSampleEntryBox:
 		n.Hertz, n.Channels = int(x.SampleRate), int(x.ChannelCount)
 		if x.Esds != nil && x.Esds.DecConfigDescriptor != nil && x.Esds.DecConfigDescriptor.DecSpecificInfo != nil {

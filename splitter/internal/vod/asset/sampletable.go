@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 
+	"weir/proxy/rtp"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 )
 
@@ -44,7 +46,7 @@ func (t *table) weight() int64 {
 const maxSamples = 10e6
 
 // newTable reads the tables of a track. They must agree with each other, and with the size of the file.
-func newTable(b *box.StblBox, size int64) (*table, error) {
+func newTable(b *box.StblBox, size int64, timescale int) (*table, error) {
 	if b.Stsz == nil || b.Stts == nil || b.Stsc == nil || b.Stco == nil && b.Co64 == nil {
 		return nil, broken("the header lacks a table of samples")
 	}
@@ -52,14 +54,18 @@ func newTable(b *box.StblBox, size int64) (*table, error) {
 	if t.to == 0 || t.to > maxSamples {
 		return nil, broken("a track has %d samples", t.to)
 	}
-	at, n := int64(0), uint32(0)
+	at, n := int64(0), 0
 	for i, count := range b.Stts.SampleCount {
+		count := int(min(count, uint32(t.to-n)))
 		if count > 0 {
-			t.times = append(t.times, steps{n, b.Stts.SampleTimeDelta[i], at})
+			t.times = append(t.times, steps{uint32(n), b.Stts.SampleTimeDelta[i], at})
 		}
 		n, at = n+count, at+int64(count)*int64(b.Stts.SampleTimeDelta[i])
 	}
-	if len(t.times) == 0 || int(n) < t.to {
+	if at > rtp.Ticks(maxDuration, timescale) {
+		return nil, errTooLong
+	}
+	if n < t.to {
 		return nil, broken("the header does not say when all samples are shown")
 	}
 	if b.Ctts != nil {
@@ -94,7 +100,7 @@ func (t *table) readChunks(b *box.StblBox, size int64) error {
 		}
 		for k := len(t.chunks); k < last && n < t.to; k++ {
 			t.chunks = append(t.chunks, uint32(n))
-			n += int(e.SamplesPerChunk)
+			n += int(min(e.SamplesPerChunk, maxSamples))
 		}
 	}
 	if n < t.to {
@@ -109,7 +115,7 @@ func (t *table) readChunks(b *box.StblBox, size int64) error {
 		}
 		end = max(end, t.places[i]+t.bytes(int(first), next))
 	}
-	if end > size || slices.Min(t.places) < 0 {
+	if end = max(end, slices.Max(t.places)); end > size || slices.Min(t.places) < 0 {
 		return truncated(end, size)
 	}
 	return nil
@@ -177,31 +183,53 @@ func (t *table) key(n int) bool {
 	return ok
 }
 
-// each calls for samples in their order, with the place of each in the file. Silence has none.
-func (t *table) each(from, to int, do func(n int, at int64)) {
+// sampleTiming is the part of a sample's description that tends to repeat.
+type sampleTiming struct {
+	duration  uint32
+	ptsOffset int32
+	isKey     bool
+}
+
+// each visits the samples in [from, to) with their file offsets. It skips inserted silence.
+func (t *table) each(from, to int, visit func(offset, size int64, timing sampleTiming)) {
 	to = min(to, t.to)
 	if from >= to {
 		return
 	}
 	chunk := sort.Search(len(t.chunks), func(i int) bool { return int(t.chunks[i]) > from }) - 1
-	at := t.places[chunk] + t.bytes(int(t.chunks[chunk]), from)
+	stts := sort.Search(len(t.times), func(i int) bool { return int(t.times[i].first) > from }) - 1
+	ctts := sort.Search(len(t.shifts), func(i int) bool { return int(t.shifts[i].first) > from }) - 1
+	offset := t.places[chunk] + t.bytes(int(t.chunks[chunk]), from)
 	for n := from; n < to; n++ {
-		if chunk+1 < len(t.chunks) && int(t.chunks[chunk+1]) == n {
+		for chunk+1 < len(t.chunks) && int(t.chunks[chunk+1]) <= n {
 			chunk++
-			at = t.places[chunk]
+			offset = t.places[chunk]
 		}
-		do(n, at)
-		at += t.size(n)
+		for stts+1 < len(t.times) && int(t.times[stts+1].first) <= n {
+			stts++
+		}
+		for ctts+1 < len(t.shifts) && int(t.shifts[ctts+1].first) <= n {
+			ctts++
+		}
+		timing := sampleTiming{duration: t.times[stts].ticks, isKey: t.key(n)}
+		if ctts >= 0 {
+			timing.ptsOffset = t.shifts[ctts].ticks
+		}
+		visit(offset, t.size(n), timing)
+		offset += t.size(n)
 	}
 }
 
-// strand is all samples, out of a piece that has them.
-func (t *table) strand(p *piece) (s strand) {
-	t.each(0, t.to, func(n int, at int64) {
-		_, ticks := t.decoded(n)
-		s.samples = append(s.samples, sample{p.data[at-p.from:][:t.size(n)], ticks, t.later(n), t.key(n)})
+// run returns all samples. p must start at the beginning of the file, and contain them.
+func (t *table) strand(p *piece) (s strand, err error) {
+	t.each(0, t.to, func(offset, size int64, timing sampleTiming) {
+		if offset+size > int64(len(p.data)) {
+			err = broken("the moov box has samples that lie after the first fragment")
+			return
+		}
+		s.samples = append(s.samples, sample{p.data[offset:][:size], int(timing.duration), int(timing.ptsOffset), timing.isKey})
 	})
-	return s
+	return s, err
 }
 
 // tables are the media of a progressive file.
@@ -213,48 +241,6 @@ type tables struct {
 
 // maxPiece bounds what is read for one segment, in bytes.
 const maxPiece = 256 << 20
-
-// gather implements media. Where tracks lie apart in the file, each is read by itself.
-func (m *tables) gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error {
-	var pieces []piece
-	var wanted int64
-	for _, i := range tracks {
-		p := piece{from: 1 << 62}
-		m.tracks[i].each(m.starts[i][n], m.starts[i][n+1], func(s int, at int64) {
-			p.from, p.to = min(p.from, at), max(p.to, at+m.tracks[i].size(s))
-		})
-		if p.to > 0 {
-			wanted += p.to - p.from
-		}
-		pieces = append(pieces, p)
-	}
-	if all := together(pieces); all.to-all.from <= 2*wanted {
-		if err := all.read(ctx, f); err != nil {
-			return err
-		}
-		for i := range pieces {
-			pieces[i] = all
-		}
-	}
-	for k, i := range tracks {
-		t, from, to := m.tracks[i], m.starts[i][n], m.starts[i][n+1]
-		if from == to {
-			continue
-		}
-		p := &pieces[k]
-		if err := p.read(ctx, f); err != nil {
-			return err
-		}
-		at, _ := t.decoded(from)
-		c.Track(k+1, at+m.later[i])
-		t.each(from, to, func(s int, at int64) {
-			_, ticks := t.decoded(s)
-			c.Add(p.data[at-p.from:][:t.size(s)], ticks, t.later(s), t.key(s))
-		})
-		t.addQuiet(c, from, to)
-	}
-	return nil
-}
 
 // A piece is some of a file.
 type piece struct {
@@ -268,14 +254,6 @@ func (p *piece) Size() int64 { return p.to }
 // Range implements File.
 func (p *piece) Range(_ context.Context, from, to int64) ([]byte, error) {
 	return p.data[min(from, p.to)-p.from : min(to, p.to)-p.from], nil
-}
-
-func together(pieces []piece) piece {
-	all := piece{from: 1 << 62}
-	for _, p := range pieces {
-		all.from, all.to = min(all.from, p.from), max(all.to, p.to)
-	}
-	return all
 }
 
 // read has the data come, if it is not there.

@@ -47,13 +47,6 @@ func (t *table) hush(until int64) {
 	}
 }
 
-// addQuiet adds what samples from one up to another have of silence.
-func (t *table) addQuiet(c SampleSink, from, to int) {
-	for n := max(from, t.to); n < to; n++ {
-		c.Add(t.quiet.frame, int(t.quiet.ticks), 0, true)
-	}
-}
-
 // fill has silence in a strand from one time up to another, as far as nothing else is there and it is worth it: pieces of sound need
 // not end where the pictures do.
 func (q *quiet) fill(s *strand, from, to, worth int64) {
@@ -61,7 +54,7 @@ func (q *quiet) fill(s *strand, from, to, worth int64) {
 		s.at = from
 	}
 	if end := s.end(); q.ticks > 0 && to-end > worth {
-		for range min((to-end)/q.ticks, maxQuiet) {
+		for range min((to-end)/q.ticks, maxSegmentSilence) {
 			s.samples = append(s.samples, sample{q.frame, int(q.ticks), 0, true})
 		}
 	}

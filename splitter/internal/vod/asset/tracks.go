@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/splitter/internal/format/bmff"
+
 	"github.com/Eyevinn/mp4ff/hevc"
 	box "github.com/Eyevinn/mp4ff/mp4"
 
@@ -15,9 +17,7 @@ import (
 // An entry is a track that was chosen, as the file has it.
 type entry struct {
 	*box.TrakBox
-	begins int64 // where the edit list begins, in ticks
-	lasts  int64 // what it shows of the track; 0: all
-	waits  int64 // before that there is nothing for so long
+	bmff.EditList
 }
 
 // samples is how many the header has itself. Those of fragments come behind them.
@@ -36,7 +36,7 @@ func (f *Asset) choose(moov *box.MoovBox, header []byte) (chosen []entry, err er
 	var codecs []string
 	for _, kind := range []string{"vide", "soun"} {
 		for _, t := range traks {
-			if t.Mdia == nil || t.Mdia.Hdlr == nil || t.Mdia.Hdlr.HandlerType != kind || t.Mdia.Mdhd == nil || t.Mdia.Minf == nil || t.Mdia.Minf.Stbl == nil || t.Tkhd == nil {
+			if !bmff.IsTrackOf(t, kind) {
 				continue
 			}
 			inUse(t.Mdia.Minf.Stbl)
@@ -46,16 +46,19 @@ func (f *Asset) choose(moov *box.MoovBox, header []byte) (chosen []entry, err er
 				continue
 			}
 			s.Rate, s.Matrix = int(t.Mdia.Mdhd.Timescale), matrixOf(header, slices.Index(moov.Traks, t))
-			e := entry{TrakBox: t}
-			if err := e.readEdits(moov); err != nil {
-				return nil, err
+			edits, err := bmff.ReadEditList(moov, t)
+			if err != nil {
+				return nil, broken("%v", err)
+			}
+			if edits.MediaEdits > 1 {
+				return nil, broken("its edit list has several pieces: it has to be written anew")
 			}
 			one := track{TrackInfo: *s, needs: needsOf(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
 			if !one.lasts(t.Mdia.Minf.Stbl.Stsd) {
 				return nil, broken("its parts have other codecs or sizes than the first one")
 			}
 			f.tracks = append(f.tracks, one)
-			chosen = append(chosen, e)
+			chosen = append(chosen, entry{t, edits})
 			break
 		}
 	}
@@ -77,8 +80,9 @@ func inUse(b *box.StblBox) {
 	}
 	var used []box.Box
 	for i := range b.Stsc.Entries {
-		if x := b.Stsd.Children[b.Stsc.GetSampleDescriptionID(i+1)-1]; !slices.Contains(used, x) {
-			used = append(used, x)
+		k := int(b.Stsc.GetSampleDescriptionID(i+1)) - 1
+		if k >= 0 && k < len(b.Stsd.Children) && !slices.Contains(used, b.Stsd.Children[k]) {
+			used = append(used, b.Stsd.Children[k])
 		}
 	}
 	b.Stsd.Children = append(used, b.Stsd.Children[0])[:max(len(used), 1)]
@@ -118,28 +122,6 @@ func disabled(t *box.TrakBox) int {
 		return 1
 	}
 	return 0
-}
-
-// readEdits takes over an edit list of one piece, with nothing before it at most: that is what cameras and encoders write.
-func (e *entry) readEdits(moov *box.MoovBox) error {
-	if e.Edts == nil || len(e.Edts.Elst) == 0 || moov.Mvhd == nil || moov.Mvhd.Timescale == 0 {
-		return nil
-	}
-	ticks := func(d uint64) int64 {
-		return int64(float64(d) * float64(e.Mdia.Mdhd.Timescale) / float64(moov.Mvhd.Timescale))
-	}
-	pieces := 0
-	for _, x := range e.Edts.Elst[0].Entries {
-		switch {
-		case x.MediaTime < 0:
-			e.waits += ticks(x.SegmentDuration)
-		case pieces > 0:
-			return broken("its edit list has several pieces: it has to be written anew")
-		default:
-			pieces, e.begins, e.lasts = 1, x.MediaTime, ticks(x.SegmentDuration)
-		}
-	}
-	return nil
 }
 
 // storedAs is what players are told of a sample entry; nil if they do not know the codec.

@@ -44,6 +44,9 @@ func (r *recording) survey(ctx context.Context, f File, last time.Duration, usua
 		later := r.jumps[len(r.jumps)-1].later
 		r.route.add(x.at, rtp.Span(after(r.begun, x.clock+later), 90000))
 	}
+	if len(r.route.marks) < 2 {
+		return 0, broken("the timestamps do not advance")
+	}
 	return r.route.end().time, nil
 }
 
@@ -106,8 +109,8 @@ func (r *recording) jump(ctx context.Context, f File, from, to int64) error {
 func leap(s *mpegts.ElementaryStream) int64 {
 	rate := int64(s.Rate)
 	usual := rate / 25
-	for i, f := range s.Frames[1:] {
-		step := f.Decoded - s.Frames[i].Decoded
+	for i := 1; i < len(s.Frames); i++ {
+		step := s.Frames[i].Decoded - s.Frames[i-1].Decoded
 		if jumps(step, rate) {
 			return (usual - step) * 90000 / rate
 		}

@@ -80,7 +80,11 @@ func (r *recording) open(s *scanner) (*strand, error) {
 		return nil, err
 	}
 	frames := &all[0].Frames
-	*frames = (*frames)[slices.IndexFunc(*frames, func(x mpegts.Frame) bool { return x.Key }):]
+	key := slices.IndexFunc(*frames, func(x mpegts.Frame) bool { return x.Key })
+	if key < 0 {
+		return nil, broken("the pictures have no key frame to begin with")
+	}
+	*frames = (*frames)[key:]
 	first, rate := (*frames)[0], int64(all[0].Rate)
 	r.begun, r.lag = first.Decoded*90000/rate, rtp.Span(first.Shown-first.Decoded, all[0].Rate)
 	begins := strandOf(&all[0], hole*time.Second)

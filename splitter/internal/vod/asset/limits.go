@@ -1,0 +1,53 @@
+package asset
+
+import "time"
+
+// Limits on what a file may declare. They are far above what real files need. Callers size playlists and loops by
+// an asset's durations and counts, and one flipped bit in an index can multiply any of these by billions.
+const (
+	maxDuration  = 7 * 24 * time.Hour
+	maxTimestamp = 100 * 365 * 24 * time.Hour // some encoders count from the Unix epoch
+	maxSegments  = 1 << 17
+	maxBitrate   = 1 << 40
+	maxIndexSize = 32 << 20 // bytes of a sidx, mfra or moof box
+
+	maxSegmentSamples = 1 << 19 // of all tracks; three hours of AAC
+	maxSegmentSilence = 1 << 15 // frames inserted into one segment; about ten minutes
+	maxSegmentFiles   = 1 << 10 // HLS audio segments read for one video segment
+)
+
+var errTooLong = broken("the index declares a duration of more than %d days", int(maxDuration.Hours())/24)
+
+// validate checks the timeline of a newly opened asset against the limits, whatever its container.
+func (f *Asset) validate() error {
+	if n := len(f.Segments); n == 0 || n > maxSegments {
+		return broken("the index declares %d segments; the limit is %d", n, maxSegments)
+	}
+	for n, s := range f.Segments {
+		if s.Lasts < 0 || s.Lasts > maxDuration || s.Begins.Abs() > maxTimestamp || s.Size < 0 {
+			return broken("the index is corrupt: segment %d starts at %v and lasts %v", n, s.Begins, s.Lasts)
+		}
+	}
+	if f.Loop <= 0 || f.Loop < f.Duration() || f.Loop > maxDuration {
+		return errTooLong
+	}
+	return nil
+}
+
+// limitedSink passes samples on until a segment exceeds the limits.
+type limitedSink struct {
+	SampleSink
+	samples int
+	bytes   int64
+}
+
+// Add implements SampleSink.
+func (s *limitedSink) Add(data []byte, duration, ptsOffset int, isKey bool) {
+	s.samples++
+	s.bytes += int64(len(data))
+	if !s.isExceeded() {
+		s.SampleSink.Add(data, duration, ptsOffset, isKey)
+	}
+}
+
+func (s *limitedSink) isExceeded() bool { return s.samples > maxSegmentSamples || s.bytes > maxPiece }

@@ -1,0 +1,134 @@
+package asset
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+)
+
+// packedIndex is the segmentReader of a progressive MP4, with one element per track. It takes about a quarter of the
+// memory of the sample tables that it replaces once the segments are planned.
+type packedIndex []packedTrack
+
+// A packedTrack stores the samples of a track as varints, which can be decoded from the start of any segment.
+// Each sample is
+//
+//	size<<2 | newTiming<<1 | hasGap
+//	index into timings          if newTiming; else as for the previous sample
+//	signed gap in bytes         if hasGap; else the data follows that of the previous sample
+type packedTrack struct {
+	data    []byte
+	timings []sampleTiming // the distinct values, of which most files have few
+	runs    []packedRun    // by segment
+	silence quiet
+}
+
+// A packedRun locates the samples that a track has in one segment.
+type packedRun struct {
+	dts      int64  // of the first sample
+	from, to int64  // the range of the file that contains the samples
+	end      uint32 // offset in packedTrack.data, where the next run starts
+	silence  uint32 // silent frames after the samples
+}
+
+// pack encodes the samples of t. starts has the first sample of each segment, and the end of the last one.
+// dtsOffset is added to all timestamps.
+func (t *table) pack(starts []int, dtsOffset int64) packedTrack {
+	p := packedTrack{silence: t.quiet, runs: make([]packedRun, 0, len(starts)-1)}
+	indexes := map[sampleTiming]uint64{}
+	for n, to := range starts[1:] {
+		from := starts[n]
+		dts, _ := t.decoded(from)
+		run := packedRun{dts: dts + dtsOffset, from: 1 << 62}
+		var previous sampleTiming
+		next, isFirst := int64(0), true
+		t.each(from, to, func(offset, size int64, timing sampleTiming) {
+			run.from, run.to = min(run.from, offset), max(run.to, offset+size)
+			newTiming, hasGap := isFirst || timing != previous, offset != next
+			p.data = binary.AppendUvarint(p.data, uint64(size)<<2|bit(newTiming)<<1|bit(hasGap))
+			if newTiming {
+				i, ok := indexes[timing]
+				if !ok {
+					i = uint64(len(p.timings))
+					indexes[timing], p.timings = i, append(p.timings, timing)
+				}
+				p.data = binary.AppendUvarint(p.data, i)
+			}
+			if hasGap {
+				p.data = binary.AppendVarint(p.data, offset-next)
+			}
+			previous, next, isFirst = timing, offset+size, false
+		})
+		run.end = uint32(len(p.data))
+		run.silence = uint32(min(max(0, to-max(from, t.to)), maxSegmentSilence))
+		p.runs = append(p.runs, run)
+	}
+	p.data, p.timings = slices.Clone(p.data), slices.Clone(p.timings) // drops the spare capacity
+	return p
+}
+
+func bit(b bool) uint64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+func (p *packedTrack) memorySize() int64 {
+	return int64(cap(p.data) + 12*cap(p.timings) + 32*cap(p.runs))
+}
+
+// unpack passes the samples of segment n to sink, as the given track. media must contain the run's range.
+func (p *packedTrack) unpack(n int, media *piece, track int, sink SampleSink) {
+	run := &p.runs[n]
+	b := p.data[:run.end]
+	if n > 0 {
+		b = b[p.runs[n-1].end:]
+	}
+	if len(b) == 0 && run.silence == 0 {
+		return
+	}
+	sink.Track(track, run.dts)
+	var timing sampleTiming
+	for offset := int64(0); len(b) > 0; {
+		head, k := binary.Uvarint(b)
+		b = b[k:]
+		if head&2 != 0 {
+			i, k := binary.Uvarint(b)
+			timing, b = p.timings[i], b[k:]
+		}
+		if head&1 != 0 {
+			gap, k := binary.Varint(b)
+			offset, b = offset+gap, b[k:]
+		}
+		size := int64(head >> 2)
+		sink.Add(media.data[offset-media.from:][:size], int(timing.duration), int(timing.ptsOffset), timing.isKey)
+		offset += size
+	}
+	for range run.silence {
+		sink.Add(p.silence.frame, int(p.silence.ticks), 0, true)
+	}
+}
+
+// gather implements segmentReader. It reads one range if the tracks are interleaved, and else one range per track.
+func (x packedIndex) gather(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
+	ranges := make([]piece, len(tracks))
+	union, wanted := piece{from: 1 << 62}, int64(0)
+	for k, i := range tracks {
+		run := &x[i].runs[n]
+		ranges[k] = piece{from: run.from, to: run.to}
+		union.from, union.to = min(union.from, run.from), max(union.to, run.to)
+		wanted += max(0, run.to-run.from)
+	}
+	for k, i := range tracks {
+		media := &ranges[k]
+		if union.to-union.from <= 2*wanted {
+			media = &union
+		}
+		if err := media.read(ctx, f); err != nil {
+			return err
+		}
+		x[i].unpack(n, media, k+1, sink)
+	}
+	return nil
+}
