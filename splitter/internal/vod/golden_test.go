@@ -32,13 +32,18 @@ var update = flag.Bool("update", false, "rewrite testdata/golden.txt")
 type memoryOrigin map[string][]byte
 
 func (o memoryOrigin) RoundTrip(req *http.Request) (*http.Response, error) {
-	w := httptest.NewRecorder()
-	if b, ok := o[path.Base(req.URL.Path)]; ok {
-		http.ServeContent(w, req, "", time.Time{}, bytes.NewReader(b))
-	} else {
-		http.NotFound(w, req)
+	b, ok := o[path.Base(req.URL.Path)]
+	if !ok {
+		return refusal(http.StatusNotFound, "Not found.").response(req), nil
 	}
-	return w.Result(), nil
+	return serveContent(req, bytes.NewReader(b), int64(len(b))), nil
+}
+
+func serveContent(req *http.Request, content io.ReaderAt, size int64) *http.Response {
+	w := httptest.NewRecorder()
+	w.Header().Set("Content-Type", "application/octet-stream")
+	http.ServeContent(w, req, "", time.Time{}, io.NewSectionReader(content, 0, size))
+	return w.Result()
 }
 
 // testMedia returns an origin with the files in testdata/media.

@@ -52,6 +52,7 @@ type Library struct {
 	broken  *lru.Cache[string, string] // why films cannot be played, by their path, likewise
 	tapes   *shelf[*recording]         // recordings, by path
 	room    *rtspcache.Cache
+	limiter *openLimiter
 }
 
 var _ proxy.Wrapper = (*Library)(nil)
@@ -71,9 +72,10 @@ func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Library, error) {
 	}
 	return &Library{
 		Upstream: behind, all: all, log: log, origins: newTransport(), broken: broken, join: o.Join, lists: lists,
-		films: newShelf[*opened](filmRoom), named: newShelf[*names](nameRoom),
-		pieces: newShelf[*playout.Segment](pieceRoom), played: playout.NewBudget(int64(o.Memory)),
-		tapes: newShelf[*recording](filmRoom), room: rtspcache.New(window.Bytes, window.Time, log),
+		films: newShelf[*opened](minIndexCacheSize+int64(o.MemoryBudget)/4, log), named: newShelf[*names](nameRoom, log),
+		pieces: newShelf[*playout.Segment](pieceRoom, log), played: playout.NewBudget(int64(o.Memory)),
+		tapes: newShelf[*recording](recordingCacheSize, log), room: rtspcache.New(window.Bytes, window.Time, log),
+		limiter: newOpenLimiter(max(minOpenLimit, int64(o.MemoryBudget)/2), all),
 	}, nil
 }
 
@@ -100,10 +102,11 @@ func (t *Library) PlayoutBytes() int64 { return t.played.Held() }
 
 // A work is what a path below a title means: one film, in variants.
 type work struct {
-	path  string        // that of the title, without a slash at the end
-	films []string      // URLs
-	every time.Duration // between channels
-	near  bool          // viewers over RTSP share them
+	path   string        // that of the title, without a slash at the end
+	films  []string      // URLs
+	origin string        // see mount.origin
+	every  time.Duration // between channels
+	near   bool          // viewers over RTSP share them
 }
 
 // find returns the work that a path is about, and what it names there.
@@ -117,7 +120,7 @@ func (t *Library) find(at string) (*work, string) {
 	}
 	for _, x := range t.all {
 		if films := x.films(folder); films != nil {
-			return &work{folder, films, x.every, x.near}, name
+			return &work{folder, films, x.origin, x.every, x.near}, name
 		}
 	}
 	return nil, ""
@@ -129,6 +132,12 @@ func (t *Library) RoundTrip(req *http.Request) (*http.Response, error) {
 	if w == nil || w.recorded() || req.Method != http.MethodGet && req.Method != http.MethodHead {
 		return t.Upstream.RoundTrip(req)
 	}
+	return t.serve(req, w, name)
+}
+
+// serve responds to a request for a name in the directory of an entry.
+func (t *Library) serve(req *http.Request, w *work, name string) (res *http.Response, err error) {
+	defer proxy.Recover(t.log, proxy.ScopeVOD, func(e error) { res, err = nil, internalError(e) })
 	at, err := t.locate(req.Context(), w, name)
 	if err == nil {
 		return t.fromOrigin(req, at)
@@ -191,3 +200,6 @@ func (t *Library) answer(ctx context.Context, w *work, name, query string) (*ans
 	}
 	return t.piece(ctx, w, name)
 }
+
+// internalError returns the refusal for a recovered panic, which most likely a malformed file has caused.
+func internalError(err error) error { return &proxy.Refusal{Reason: proxy.OriginBad, Err: err} }

@@ -4,13 +4,17 @@ import (
 	"context"
 	"sync"
 
+	"weir/proxy"
+
 	lru "github.com/hashicorp/golang-lru/v2/simplelru"
+	"go.uber.org/zap"
 )
 
 // A shelf has what was asked for lately: once for all who ask, and so many bytes together. The newest thing always finds a
 // place.
 type shelf[T comparable] struct {
 	room int64
+	log  *zap.Logger
 
 	mu     sync.Mutex
 	things *lru.LRU[string, *thing[T]]
@@ -19,8 +23,8 @@ type shelf[T comparable] struct {
 
 const shelfMost = 10000 // things
 
-func newShelf[T comparable](room int64) *shelf[T] {
-	l := &shelf[T]{room: room}
+func newShelf[T comparable](room int64, log *zap.Logger) *shelf[T] {
+	l := &shelf[T]{room: room, log: log}
 	l.things, _ = lru.NewLRU(shelfMost, func(_ string, x *thing[T]) { l.weight -= x.weight }) // errs on a size below 1 only
 	return l
 }
@@ -68,7 +72,10 @@ func (l *shelf[T]) take(name string) (x *thing[T], fresh bool) {
 
 func (l *shelf[T]) fill(ctx context.Context, name string, x *thing[T], fetch func(context.Context) (T, int64, error)) {
 	defer close(x.done)
-	it, weight, err := fetch(ctx)
+	it, weight, err := func() (it T, weight int64, err error) {
+		defer proxy.Recover(l.log, proxy.ScopeVOD, func(e error) { err = internalError(e) })
+		return fetch(ctx)
+	}()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x.it, x.err, x.left = it, err, err != nil && ctx.Err() != nil

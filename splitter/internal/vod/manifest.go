@@ -10,6 +10,9 @@ import (
 	"weir/splitter/mp4"
 )
 
+// maxManifestSize bounds an MPD, which lists every segment of every variant.
+const maxManifestSize = 16 << 20
+
 // manifest lists the same segments for players of DASH (ISO/IEC 23009-1), by their tracks. Sound is that of the first variant
 // that has some.
 func (t *Library) manifest(ctx context.Context, w *work) (*answer, error) {
@@ -36,7 +39,9 @@ func (t *Library) manifest(ctx context.Context, w *work) (*answer, error) {
 					fmt.Fprintf(&b, `<AdaptationSet contentType="%s" mimeType="%s/mp4" startWithSAP="1">`+"\n", kind, kind)
 				}
 				open = true
-				represent(&b, v, i, track)
+				if represent(&b, v, i, track); b.Len() > maxManifestSize {
+					return nil, &unplayable{"the DASH manifest would exceed 16 MiB; use HLS, or fewer variants"}
+				}
 			}
 		}
 		if open {

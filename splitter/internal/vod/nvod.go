@@ -128,6 +128,9 @@ func (t *Library) channel(ctx context.Context, w *work, channel, variant int) (*
 	return a, nil
 }
 
+// maxChannelSegments bounds a channel's playlist, for assets whose segments are far shorter than the target duration.
+const maxChannelSegments = 4096
+
 // playlist lists what a channel shows soon and has shown a moment ago. Players begin three target durations before the end: that is where
 // the channel is.
 func (c channels) playlist(channel, variant int, now time.Time) string {
@@ -158,7 +161,7 @@ func (c channels) playlist(channel, variant int, now time.Time) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-MAP:URI=\"%s\"\n",
 		int(target/time.Second), loop*int64(len(c.Segments))+int64(n), name)
-	for starts().Before(now.Add(3 * target)) {
+	for listed := 0; listed < maxChannelSegments && starts().Before(now.Add(3*target)); listed++ {
 		name.number, name.loop = n, loop
 		fmt.Fprintf(&b, "#EXT-X-PROGRAM-DATE-TIME:%s\n#EXTINF:%.5f,\n%s\n", starts().UTC().Format("2006-01-02T15:04:05.000Z"), lasts().Seconds(), name)
 		if n++; n == len(c.Segments) {

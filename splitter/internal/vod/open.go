@@ -13,10 +13,12 @@ import (
 )
 
 const (
-	filmRoom  = 64 << 20
-	pieceRoom = 64 << 20
-	nameRoom  = 16 << 20
-	patience  = 25 * time.Second // for an origin, until a film is open
+	minIndexCacheSize  = 64 << 20  // bytes; a quarter of the memory budget is added
+	minOpenLimit       = 128 << 20 // bytes; half of the memory budget, if that is more
+	recordingCacheSize = 64 << 20
+	pieceRoom          = 64 << 20
+	nameRoom           = 16 << 20
+	patience           = 25 * time.Second // for an origin, until a film is open
 )
 
 // An opened is a film that is open.
@@ -30,6 +32,7 @@ type opened struct {
 type which struct {
 	path    string // of its file, as the cache has it
 	url     string // of that at its origin
+	origin  string // see mount.origin
 	variant int    // of those that the file stands for
 }
 
@@ -45,7 +48,7 @@ func (w *work) which(number int) (*which, error) {
 	if file >= len(w.films) {
 		return nil, errNoPiece
 	}
-	return &which{w.path + "/" + fileName(file), w.films[file], number / maxVariants}, nil
+	return &which{w.path + "/" + fileName(file), w.films[file], w.origin, number / maxVariants}, nil
 }
 
 // open returns a variant of a work. Fresh says that it is to be
@@ -105,10 +108,15 @@ func (t *Library) source(o *opened) *source {
 
 // read opens a film.
 func (t *Library) read(ctx context.Context, w *which) (*opened, int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	s := &source{t: t, path: w.path, url: w.url, lists: editions{}}
-	f, err := asset.OpenVariant(ctx, s, w.variant)
+	var s *source
+	var f *asset.Asset
+	err := t.limiter.do(ctx, w.origin, func(memory *reservation) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		s = &source{t: t, path: w.path, url: w.url, lists: editions{}, memory: memory}
+		f, err = asset.OpenVariant(ctx, s, w.variant)
+		return err
+	})
 	if wrong := asset.FormatError(""); errors.As(err, &wrong) {
 		err = &unplayable{wrong}
 	}

@@ -1,10 +1,12 @@
 package vod
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"net/url"
+	"path"
 	"strings"
 	"time"
 
@@ -24,6 +26,9 @@ type Options struct {
 	// Memory bounds what is kept of films because viewers over RTSP play it. A viewer with a place of their own takes one or two segments,
 	// those who watch the same share them. Too little refuses viewers, too much takes RAM from everything else. Zero is no bound.
 	Memory proxy.Bytes // default 0
+	// MemoryBudget scales the index cache and the memory for concurrent opens. It has no flag of its own: the weir
+	// command derives it from -cache.memory. Zero selects the minimum sizes.
+	MemoryBudget proxy.Bytes
 }
 
 // Flags declares them on fs.
@@ -117,6 +122,9 @@ type title struct {
 	every         time.Duration
 	near          bool // viewers over RTSP share them
 	urls          []string
+	// origin identifies the server for the openLimiter. It is the host or, for a URL without one, the first path
+	// element, by which -origin may select a pool.
+	origin string
 }
 
 func (o *Options) titles() (all []*title, err error) {
@@ -155,6 +163,9 @@ func newTitle(s string) (*title, error) {
 		}
 		t.urls = append(t.urls, one)
 	}
+	u, _ := url.Parse(t.urls[0]) // checkURL has parsed it
+	root, _, _ := strings.Cut(strings.TrimPrefix(path.Dir(u.Path), "/"), "/")
+	t.origin = cmp.Or(u.Host, "/"+root)
 	if len(t.urls) > 1 && isRecording(t.urls[0]) {
 		return nil, errors.New("a recording over RTSP has no variants")
 	}

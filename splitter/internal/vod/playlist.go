@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/proxy"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -26,11 +27,18 @@ type variant struct {
 func (t *Library) variants(ctx context.Context, w *work) (all []variant, err error) {
 	for file := range w.films {
 		o, _, wrong := t.open(ctx, w, file, true)
+		if isInterrupted(ctx, wrong) {
+			return nil, wrong
+		}
 		if wrong != nil {
 			err = telling(err, wrong)
 			continue
 		}
-		all = append(append(all, variant{o.film, file}), t.others(ctx, w, file, o.film.Variants)...)
+		others, wrong := t.others(ctx, w, file, o.film.Variants)
+		if wrong != nil {
+			return nil, wrong
+		}
+		all = append(append(all, variant{o.film, file}), others...)
 	}
 	if len(all) == 0 {
 		return nil, err
@@ -39,23 +47,35 @@ func (t *Library) variants(ctx context.Context, w *work) (all []variant, err err
 }
 
 // others opens what a file stands for besides its first film, some at once: each takes some requests, and two segments in memory.
-func (t *Library) others(ctx context.Context, w *work, file, count int) (all []variant) {
+func (t *Library) others(ctx context.Context, w *work, file, count int) (all []variant, err error) {
 	films := make([]*opened, count)
 	var g errgroup.Group
 	g.SetLimit(4)
 	for i := 1; i < count; i++ {
 		g.Go(func() error {
-			films[i], _, _ = t.open(ctx, w, file+i*maxVariants, true)
-			return nil
+			defer proxy.Recover(t.log, proxy.ScopeVOD, nil)
+			var err error
+			if films[i], _, err = t.open(ctx, w, file+i*maxVariants, true); isInterrupted(ctx, err) {
+				return err
+			}
+			return nil // an unplayable variant is omitted
 		})
 	}
-	g.Wait() //nolint:errcheck // what cannot be played is left out
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
 	for i, o := range films {
 		if o != nil {
 			all = append(all, variant{o.film, file + i*maxVariants})
 		}
 	}
-	return all
+	return all, nil
+}
+
+// isInterrupted reports whether an open failed for a reason that does not lie in the file. Omitting such a variant
+// would put an incomplete playlist in the cache.
+func isInterrupted(ctx context.Context, err error) bool {
+	return errors.Is(err, errBusy) || err != nil && ctx.Err() != nil
 }
 
 // first opens the first film of a work that can be played.
@@ -64,6 +84,9 @@ func (t *Library) first(ctx context.Context, w *work) (v variant, err error) {
 		o, _, wrong := t.open(ctx, w, file, true)
 		if wrong == nil {
 			return variant{o.film, file}, nil
+		}
+		if isInterrupted(ctx, wrong) {
+			return v, wrong
 		}
 		err = telling(err, wrong)
 	}

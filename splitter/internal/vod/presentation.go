@@ -83,7 +83,7 @@ func (t *Library) show(ctx context.Context, w *work) (*Presentation, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Room = t.played
+	s.Room, s.Log = t.played, t.log
 	return s, nil
 }
 

@@ -99,7 +99,11 @@ func (t *Library) Run(ctx context.Context) { t.room.Run(ctx) }
 func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
 	for {
 		r, err := t.tapes.get(ctx, w.path, func(ctx context.Context) (*recording, int64, error) {
-			r, err := t.room.Open(ctx, func(ctx context.Context) (viewer.Options, error) { return t.dial(ctx, w.films[0]) })
+			var r *rtspcache.Recording
+			err := t.limiter.do(ctx, w.origin, func(*reservation) (err error) {
+				r, err = t.room.Open(ctx, func(ctx context.Context) (viewer.Options, error) { return t.dial(ctx, w.films[0]) })
+				return err
+			})
 			if err != nil {
 				return nil, 0, err
 			}
@@ -109,6 +113,8 @@ func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
 			err = r.Check(ctx, keepLists)
 		}
 		switch {
+		case errors.Is(err, errBusy):
+			return nil, err
 		case errors.Is(err, rtspcache.ErrChanged):
 			t.tapes.drop(w.path, r)
 			continue

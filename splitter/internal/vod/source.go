@@ -101,12 +101,13 @@ type editions map[string]edition
 
 // A source reads one edition of a file as it is in the cache. It implements film.Folder for one goroutine.
 type source struct {
-	t     *Library
-	path  string
-	url   string // at the origin
-	named string // what a playlist calls it; "" for the film's own file
-	soon  bool   // what the cache has is good enough only if it was heard of lately
-	lists editions
+	t      *Library
+	path   string
+	url    string // at the origin
+	named  string // what a playlist calls it; "" for the film's own file
+	soon   bool   // what the cache has is good enough only if it was heard of lately
+	lists  editions
+	memory *reservation // set while the asset is being opened
 	edition
 }
 
@@ -126,7 +127,7 @@ func (s *source) Beside(uri string) (asset.File, error) {
 		s.lists[s.path] = s.edition
 	}
 	path := namedName(s.path, s.mark, uri)
-	return &source{t: s.t, path: path, url: at, named: uri, lists: s.lists, edition: s.lists[path]}, nil
+	return &source{t: s.t, path: path, url: at, named: uri, lists: s.lists, edition: s.lists[path], memory: s.memory}, nil
 }
 
 // besides is the URL that a file names at the same server.
@@ -182,7 +183,11 @@ func (s *source) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	if _, err := io.CopyN(io.Discard, res.Body, skip); err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	}
-	data := make([]byte, max(0, min(to, s.size)-from))
+	size := max(0, min(to, s.size)-from)
+	if err := s.memory.charge(size); err != nil {
+		return nil, err
+	}
+	data := make([]byte, size)
 	if _, err := io.ReadFull(res.Body, data); err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %d bytes at %d: %w", len(data), from, err)}
 	}
@@ -195,7 +200,7 @@ func (s *source) all(res *http.Response) ([]byte, error) {
 	if n := res.ContentLength; n > 0 {
 		b.Grow(int(min(n, asset.WholeFile)) + bytes.MinRead)
 	}
-	n, err := b.ReadFrom(io.LimitReader(res.Body, asset.WholeFile+1))
+	n, err := b.ReadFrom(chargedReader{io.LimitReader(res.Body, asset.WholeFile+1), s.memory})
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(s.named), err)}
 	}

@@ -20,6 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy/sdp"
 	"weir/splitter/internal/vod/asset"
 )
@@ -29,6 +31,7 @@ type Program struct {
 	Session *sdp.Session  // the tracks, as those of a live stream
 	Lasts   time.Duration // from the first picture on, as all places that are asked for
 	Room    *Budget       // for what is played of it and of others
+	Log     *zap.Logger   // for recovered panics; may be nil
 
 	parts  parts
 	film   *asset.Asset // nil of a recording

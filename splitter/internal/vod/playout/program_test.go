@@ -1,6 +1,7 @@
 package playout
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"runtime"
@@ -10,6 +11,7 @@ import (
 	"time"
 	"weak"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/vod/asset"
@@ -236,4 +238,34 @@ func TestStamp(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A panic on the goroutine that reads ahead ends that playback with an error.
+func TestPanicInLoaderEndsRun(t *testing.T) {
+	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
+	r, _ := open(t, 4)
+	r.Log, r.pieces = w.Log, func(context.Context, int) (*Segment, error) { panic("injected") }
+	if _, err := r.Run(t.Context(), Position{}, time.Now(), &recorder{}); err == nil {
+		t.Error("Run returned no error")
+	}
+	w.Expect("TestPanicInLoaderEndsRun")
+}
+
+// A corrupt timestamp in the middle of a file delays playback by maxOverhang at most.
+func TestCorruptTimestampDoesNotStallRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := vodtest.MemoryFile(vodtest.FragmentedMP4(12))
+		audio := bytes.SplitAfter(file, []byte("tfdt"))[10] // of the fifth fragment, which starts a segment
+		audio[7] ^= 1                                       // adds 2^32 ticks, which is a day
+		a, err := asset.Open(t.Context(), file)
+		proxytest.Must(t, err)
+		var r *Program
+		r, err = New(a, "", func(ctx context.Context, n int) (*Segment, error) { return r.Packetize(ctx, file, n) })
+		proxytest.Must(t, err)
+		start := time.Now()
+		_, err = r.Run(t.Context(), Position{}, r.StartTime(start, 0), &recorder{})
+		if took := time.Since(start); err != nil || took < maxOverhang || took > maxOverhang+r.Lasts {
+			t.Errorf("Run took %v: %v", took, err)
+		}
+	})
 }

@@ -141,6 +141,7 @@ func (r *Program) order(ctx context.Context, segment int, began time.Time) *orde
 
 func (r *Program) deliver(ctx context.Context, segment int, began time.Time, o *order) {
 	defer close(o.done)
+	defer proxy.Recover(r.Log, proxy.ScopeVOD, func(err error) { o.err = err })
 	if r.stands {
 		late, cancel := context.WithDeadline(ctx, began.Add(r.parts.part(segment).Begins+grace))
 		defer cancel()

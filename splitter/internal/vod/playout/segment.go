@@ -134,6 +134,17 @@ func (f *frames) Add(data []byte, ticks, shift int, key bool) {
 	f.at += int64(ticks)
 }
 
+const (
+	// maxOverhang is how long after the end of its segment a packet is sent at the latest. A corrupt timestamp would
+	// otherwise stall a channel for years.
+	maxOverhang = 10 * time.Minute
+	// maxSegmentSize bounds the packets of a segment in bytes. They can be much larger than the samples, because
+	// every keyframe gets the parameter sets.
+	maxSegmentSize = 288 << 20
+)
+
+const errSegmentTooLarge = asset.FormatError("a segment is too large to send over RTP")
+
 // Pack makes the packets of a segment, which is read from the film's file.
 func (r *Program) Packetize(ctx context.Context, from asset.File, segment int) (*Segment, error) {
 	f := frames{tracks: r.tracks}
@@ -142,8 +153,12 @@ func (r *Program) Packetize(ctx context.Context, from asset.File, segment int) (
 	}
 	slices.SortStableFunc(f.all, func(a, b frame) int { return cmp.Compare(a.due, b.due) }) // pictures first
 	p := packer{Segment: &Segment{pictures: r.Session.Media[0].Type == "video"}, left: f.size}
+	s := r.parts.part(segment)
 	for i := range f.all {
-		p.add(&f.all[i])
+		f.all[i].due = min(f.all[i].due, s.Begins+s.Lasts+maxOverhang)
+		if p.add(&f.all[i]); p.size > maxSegmentSize {
+			return nil, errSegmentTooLarge
+		}
 	}
 	p.share = &share{weight: p.MemorySize()}
 	return p.Segment, nil
@@ -153,6 +168,7 @@ func (r *Program) Packetize(ctx context.Context, from asset.File, segment int) (
 type packer struct {
 	*Segment
 	last  *part
+	size  int // bytes of the packets so far, with their index
 	count int // packets
 	left  int // bytes of frames that are yet to come
 }
@@ -170,6 +186,7 @@ func (p *packer) add(f *frame) {
 		to.data = append(append(append(to.data, 0, 0, 0, 0), head...), body...)
 		to.packets = append(to.packets, packet{f.due, int32(len(to.data)), int32(f.number)})
 		p.count++
+		p.size += len(to.data) - last + 16
 	})
 	if f.marks && last >= 0 {
 		to.data[last+1] |= 0x80

@@ -77,9 +77,12 @@ func (r *Cache) tidy(now time.Time) {
 	all := slices.Collect(maps.Keys(r.tapes))
 	r.mu.Unlock()
 	for _, t := range all {
-		r.mu.Lock()
-		t.sweep(now)
-		r.mu.Unlock()
+		func() {
+			defer proxy.Recover(r.Log, proxy.ScopeVOD, nil)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			t.sweep(now)
+		}()
 	}
 }
 

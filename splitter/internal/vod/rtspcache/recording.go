@@ -88,7 +88,9 @@ func (t *Recording) NewReader() *Reader { return &Reader{t: t} }
 
 // Reel is the recording as the viewer plays it. See reel.Recorded for those who can stand still.
 func (v *Reader) Program(stands bool) *playout.Program {
-	return playout.NewRecording(v.t.Session, v.t.Lasts, v, stands)
+	p := playout.NewRecording(v.t.Session, v.t.Lasts, v, stands)
+	p.Log = v.t.log
+	return p
 }
 
 // Prepare has the beginning come, for a viewer who needs it soon, and says so again each second.

@@ -1,6 +1,7 @@
 package rtspcache
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -11,7 +12,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/viewer"
 	"weir/splitter/internal/vod/playout"
 )
 
@@ -109,4 +112,20 @@ func (c *cinema) glance(t *testing.T, lasts time.Duration) {
 		_, err = v.Piece(t.Context(), n)
 	}
 	proxytest.Must(t, err)
+}
+
+// A panic in a session fails the readers that wait for it. The next session plays.
+func TestPanicEndsOneSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := proxytest.WatchPanics(t, proxy.ScopeVOD)
+		c := open(t, 10, 1<<30, time.Minute)
+		c.log, c.Recording.dial = w.Log, func(context.Context) (viewer.Options, error) { panic("injected") }
+		if err := c.enter(t).watch(0, 0); err == nil {
+			t.Error("the recording played")
+		}
+		w.Expect("TestPanicEndsOneSession")
+		time.Sleep(askAgain)
+		c.Recording.dial = c.origin.dial
+		proxytest.Must(t, c.enter(t).watch(0, 0))
+	})
 }

@@ -31,9 +31,10 @@ type earlyPacket struct {
 }
 
 const (
-	mostHeld = 16 << 20               // bytes: that is a second of 128 Mbit/s
-	waitFor  = 400 * time.Millisecond // a track may be behind the others by so much
-	tooFar   = 5 * time.Second        // no packet is so far from where it belongs
+	mostHeld       = 16 << 20               // bytes: that is a second of 128 Mbit/s
+	packetOverhead = 64                     // bytes of bookkeeping counted for each buffered packet
+	waitFor        = 400 * time.Millisecond // a track may be behind the others by so much
+	tooFar         = 5 * time.Second        // no packet is so far from where it belongs
 )
 
 // A cutTrack is a track on its way into pieces.
@@ -78,7 +79,7 @@ func (c *cutter) begin(p *pull, from time.Duration, tracks []viewer.Track) {
 
 // take takes a packet.
 func (c *cutter) take(track int, pkt []byte) {
-	if c.held += len(pkt); c.held > mostHeld {
+	if c.held += len(pkt) + packetOverhead; c.held > mostHeld {
 		if c.p != nil {
 			c.p.stop(errFlood)
 		}
@@ -184,7 +185,7 @@ func (c *cutter) seal() {
 		later = c.open[1]
 	}
 	for i := range all {
-		c.held -= len(all[i].Data)
+		c.held -= len(all[i].Data) + packetOverhead
 	}
 	c.p.bring(slices.Clone(all), c.last, later, part)
 	c.open, c.next, c.whole, c.last = c.open[1:], c.next+1, true, all

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/viewer"
@@ -88,5 +89,19 @@ func TestFlood(t *testing.T) {
 	flood()
 	if n := len(p.cut.open[0]); why != errFlood || n > mostHeld/size {
 		t.Errorf("%d packets are kept; the session is ended by %v", n, why)
+	}
+}
+
+// A panic while a packet is handled stops the session.
+func TestPanicInSegmenterStopsSession(t *testing.T) {
+	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
+	p := cutting(t, 40)
+	var cause error
+	p.t.log, p.stop = w.Log, func(err error) { cause = err }
+	p.begins()
+	p.packet(2, make([]byte, rtp.HeaderLen)) // there are two tracks
+	w.Expect("rtspcache.")
+	if cause == nil {
+		t.Error("the session was not stopped")
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/rtsp"
 	"weir/proxy/viewer"
 	"weir/splitter/internal/vod/playout"
@@ -62,7 +63,8 @@ func (p *pull) run(ctx context.Context) {
 	p.end(err)
 }
 
-func (p *pull) play(ctx context.Context) error {
+func (p *pull) play(ctx context.Context) (err error) {
+	defer proxy.Recover(p.t.log, proxy.ScopeVOD, func(e error) { err = e })
 	view, err := p.t.describe(ctx, p.packet)
 	if err != nil {
 		return err
@@ -131,7 +133,10 @@ func (p *pull) answer(first int) {
 }
 
 // packet takes one of a track, as the viewer counts.
-func (p *pull) packet(track int, pkt []byte) { p.cut.take(track, pkt) }
+func (p *pull) packet(track int, pkt []byte) {
+	defer proxy.Recover(p.t.log, proxy.ScopeVOD, p.stop)
+	p.cut.take(track, pkt)
+}
 
 // bring takes the next piece, and what is before and behind it. It ends the session if that was the last one that is needed.
 func (p *pull) bring(all, last, later []playout.TimedPacket, part bool) {

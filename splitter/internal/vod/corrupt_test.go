@@ -1,0 +1,179 @@
+package vod
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"net/http"
+	"runtime/metrics"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"weir/proxy/proxytest"
+)
+
+// allocated returns the number of bytes that the process has allocated so far.
+func allocated() uint64 {
+	s := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(s)
+	return s[0].Value.Uint64()
+}
+
+// exercise requests each output of a small, possibly corrupt asset. Any may be refused. It returns an error if one
+// panics, or if they take an amount of memory that is out of proportion to the file.
+func exercise(t testing.TB, origin memoryOrigin, name string) error {
+	const maxBodySize, maxAllocated = 1 << 20, 64 << 20
+	core, logged := observer.New(zap.ErrorLevel)
+	l := libraryOver(t, origin, zap.New(core))
+	l.cached = l // saves a goroutine per read
+	before, largest := allocated(), 0
+	get := func(file string) (body string, ok bool) {
+		status, body := httpGet(t.Context(), l, "/vod/"+name+"/"+file)
+		largest = max(largest, len(body))
+		return body, status == http.StatusOK
+	}
+	if playlist, ok := get("film_0.m3u8"); ok {
+		for _, file := range append(segmentURI.FindAllString(playlist, 4), "manifest.mpd", "film_near_0_0.m3u8") {
+			get(file)
+		}
+		if p, _ := l.OpenPresentation(t.Context(), "/vod/"+name); p != nil {
+			p.Seek(t.Context(), 0)       //nolint:errcheck // it may be refused
+			p.Seek(t.Context(), p.Lasts) //nolint:errcheck // it may be refused
+		}
+	}
+	if all := logged.All(); len(all) > 0 {
+		return fmt.Errorf("%v\n%v", all[0].ContextMap()["panic"], all[0].ContextMap()["stack"])
+	}
+	if n := allocated() - before; largest > maxBodySize || n > maxAllocated {
+		return fmt.Errorf("a response has %d bytes, and %d MiB were allocated", largest, n>>20)
+	}
+	return nil
+}
+
+// indexOffsets returns the offsets of the bytes in the boxes of the given types.
+func indexOffsets(file []byte, types string) (offsets []int) {
+	for at := 0; at+8 <= len(file); at++ {
+		if strings.Contains(types+" ", string(file[at+4:at+8])+" ") {
+			for i := range int(binary.BigEndian.Uint32(file[at:])) {
+				offsets = append(offsets, at+i)
+			}
+		}
+	}
+	return offsets
+}
+
+// No flipped bit in an index causes a panic, a long loop or a large allocation.
+func TestEveryBitFlipInAnIndex(t *testing.T) {
+	origin := testMedia(t)
+	for _, c := range []struct{ asset, file, boxes string }{
+		{"progressive.mp4", "progressive.mp4", "mvhd tkhd elst mdhd stsd stts ctts stss stsc stsz stco"},
+		{"mfra.mp4", "mfra.mp4", "mfra trex"},
+		{"sidx.mp4", "sidx.mp4", "sidx"},
+		{"noindex.mp4", "noindex.mp4", "moof stco stsc"},
+		{"fmp4.m3u8", "init.mp4", "elst mdhd trex"},
+		{"fmp4.m3u8", "fmp4_2.m4s", "moof"},
+		{"ts.m3u8", "ts.m3u8", ""},
+	} {
+		file := origin[c.file]
+		offsets := indexOffsets(file, c.boxes)
+		if c.boxes == "" {
+			for i := range file {
+				offsets = append(offsets, i)
+			}
+		}
+		if len(offsets) == 0 {
+			t.Fatalf("%s has no %s", c.file, c.boxes)
+		}
+		step := 1
+		if testing.Short() {
+			step = 29
+		}
+		for bit := 0; bit < 8*len(offsets); bit += step {
+			at, mask := offsets[bit/8], byte(1<<(bit%8))
+			file[at] ^= mask
+			if err := exercise(t, origin, c.asset); err != nil {
+				t.Fatalf("%s with byte %d XOR %#x: %v", c.file, at, mask, err)
+			}
+			file[at] ^= mask
+		}
+	}
+}
+
+// fuzzAssets fuzzes the files of some assets. Each case is an asset's name and the name of one of its files.
+func fuzzAssets(f *testing.F, cases ...[2]string) {
+	media := testMedia(f)
+	for i, c := range cases {
+		f.Add(uint8(i), media[c[1]])
+	}
+	f.Fuzz(func(t *testing.T, i uint8, data []byte) {
+		c, origin := cases[int(i)%len(cases)], maps.Clone(media)
+		origin[c[1]] = data[:min(len(data), 32<<10)]
+		if err := exercise(t, origin, c[0]); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func single(name string) [2]string { return [2]string{name, name} }
+
+func FuzzProgressiveMP4(f *testing.F) {
+	fuzzAssets(f, single("progressive.mp4"), single("h265_ac3.mp4"), single("vp9_opus.mp4"), single("av1_mp3.mp4"))
+}
+
+func FuzzFragmentedMP4(f *testing.F) {
+	fuzzAssets(f, single("mfra.mp4"), single("sidx.mp4"), single("noindex.mp4"))
+}
+
+func FuzzTSFile(f *testing.F) {
+	fuzzAssets(f, single("ts0.ts"), single("h265_ac3.ts"))
+}
+
+func FuzzHLS(f *testing.F) {
+	fuzzAssets(f, single("ts.m3u8"), [2]string{"ts.m3u8", "ts0.ts"}, [2]string{"ts.m3u8", "ts2.ts"},
+		single("fmp4.m3u8"), [2]string{"fmp4.m3u8", "init.mp4"}, [2]string{"fmp4.m3u8", "fmp4_0.m4s"})
+}
+
+// A playlist that declares too many or too long segments is refused, and the error says why.
+func TestPlaylistLimits(t *testing.T) {
+	origin := testMedia(t)
+	f := func(segment string, count int, want string) {
+		t.Helper()
+		origin["a.m3u8"] = []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat(segment, count) + "#EXT-X-ENDLIST\n")
+		status, body := httpGet(t.Context(), libraryOver(t, origin, zap.NewNop()), "/vod/a.m3u8/index.m3u8")
+		if status != http.StatusBadGateway || !strings.Contains(body, want) {
+			t.Errorf("%d segments: %d %s, want 502 and %q", count, status, body, want)
+		}
+	}
+	f("#EXTINF:1,\nts0.ts\n", 1<<17+1, "131073 segments")
+	f("#EXTINF:3600,\nts0.ts\n", 7*24+1, "more than 7 days")
+}
+
+func TestChannelPlaylistIsBounded(t *testing.T) {
+	durations := make([]float64, 1000)
+	durations[0] = 0.001
+	playlist := channelsOf(filmOf(durations...), stagger).playlist(0, 0, time.Unix(1800000000, 0))
+	if n := strings.Count(playlist, "#EXTINF"); n != maxChannelSegments {
+		t.Errorf("the playlist has %d segments, want %d", n, maxChannelSegments)
+	}
+}
+
+func TestManifestIsBounded(t *testing.T) {
+	proxytest.Slow(t)
+	origin := testMedia(t)
+	origin["long.m3u8"] = []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\nts0.ts\n", 1<<17-1) +
+		"#EXT-X-DISCONTINUITY\n#EXTINF:4,\nts0.ts\n#EXT-X-ENDLIST\n")
+	variants := bytes.NewBufferString("#EXTM3U\n")
+	for i := range 4 {
+		fmt.Fprintf(variants, "#EXT-X-STREAM-INF:BANDWIDTH=1000\n%d/long.m3u8\n", i)
+	}
+	origin["all.m3u8"] = variants.Bytes()
+	status, body := httpGet(t.Context(), libraryOver(t, origin, zap.NewNop()), "/vod/all.m3u8/manifest.mpd")
+	if status != http.StatusBadGateway || !strings.Contains(body, "16 MiB") {
+		t.Errorf("got %d and %d bytes, want 502", status, len(body))
+	}
+}

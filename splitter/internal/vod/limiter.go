@@ -1,0 +1,147 @@
+package vod
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"weir/proxy"
+)
+
+const (
+	minOpenMemory  = 1 << 20 // bytes reserved for an open that has read nothing yet
+	retryHeadroom  = 8 << 20 // bytes reserved for a restarted open, beyond what it is known to need
+	parseExpansion = 4       // bytes of memory per byte read: the response, its copies and the decoded tables
+	maxQueuedOpens = 128     // per origin
+	queueTimeout   = 15 * time.Second
+)
+
+var (
+	errBusy = &proxy.Refusal{
+		Reason: proxy.Overloaded, RetryAfter: 2 * time.Second,
+		Err: errors.New("too many VOD files are being opened; a larger -cache.memory allows more"),
+	}
+	errNeedMemory = errors.New("the open needs a larger reservation")
+)
+
+// An openLimiter bounds the memory of the assets that are being opened. Each origin may use half of it, so one that
+// stalls cannot block the others.
+//
+// The size of an index is unknown until the open is under way, so its reservation grows as it reads. Waiting for more
+// memory while holding some could deadlock. Instead the open is abandoned, queues for the larger amount, and starts
+// again from the cache.
+type openLimiter struct {
+	total       *semaphore.Weighted
+	originLimit int64
+	origins     map[string]*originQueue // read-only
+}
+
+// An originQueue limits the opens of one origin.
+type originQueue struct {
+	memory  *semaphore.Weighted
+	waiting atomic.Int32
+}
+
+func newOpenLimiter(limit int64, mounts []*title) *openLimiter {
+	l := &openLimiter{total: semaphore.NewWeighted(limit), originLimit: limit / 2, origins: map[string]*originQueue{}}
+	for _, m := range mounts {
+		l.origins[m.origin] = &originQueue{memory: semaphore.NewWeighted(l.originLimit)}
+	}
+	return l
+}
+
+// do calls open with a reservation, and again with a larger one if it fails with errNeedMemory. It returns errBusy
+// if the origin's queue is full, or does not advance within queueTimeout.
+func (l *openLimiter) do(ctx context.Context, origin string, open func(*reservation) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, queueTimeout, errBusy)
+	defer cancel()
+	r := &reservation{limiter: l, queue: l.origins[origin]}
+	defer r.release()
+	for need := int64(minOpenMemory); ; {
+		if err := r.wait(ctx, need); err != nil {
+			return err
+		}
+		if err := open(r); !errors.Is(err, errNeedMemory) {
+			return err
+		}
+		need = min(r.used+retryHeadroom, l.originLimit)
+		r.release()
+	}
+}
+
+// A reservation is the memory that one open holds. A nil reservation is unlimited.
+type reservation struct {
+	limiter    *openLimiter
+	queue      *originQueue
+	held, used int64
+}
+
+// tryAcquire adds n bytes to the reservation if they are free and no other open is waiting.
+func (r *reservation) tryAcquire(n int64) bool {
+	if !r.queue.memory.TryAcquire(n) {
+		return false
+	}
+	if !r.limiter.total.TryAcquire(n) {
+		r.queue.memory.Release(n)
+		return false
+	}
+	r.held += n
+	return true
+}
+
+// wait queues for n bytes. The reservation must be empty.
+func (r *reservation) wait(ctx context.Context, n int64) error {
+	if r.tryAcquire(n) {
+		return nil
+	}
+	defer r.queue.waiting.Add(-1)
+	if r.queue.waiting.Add(1) > maxQueuedOpens {
+		return errBusy
+	}
+	if r.queue.memory.Acquire(ctx, n) != nil {
+		return context.Cause(ctx)
+	}
+	if r.limiter.total.Acquire(ctx, n) != nil {
+		r.queue.memory.Release(n)
+		return context.Cause(ctx)
+	}
+	r.held = n
+	return nil
+}
+
+func (r *reservation) release() {
+	r.limiter.total.Release(r.held)
+	r.queue.memory.Release(r.held)
+	r.held, r.used = 0, 0
+}
+
+// charge accounts for n bytes read from the file. An open that needs more than its origin's limit runs alone.
+func (r *reservation) charge(n int64) error {
+	if r == nil {
+		return nil
+	}
+	r.used = min(r.used+n*parseExpansion, r.limiter.originLimit)
+	if r.used > r.held && !r.tryAcquire(r.used-r.held) {
+		return errNeedMemory
+	}
+	return nil
+}
+
+// chargedReader charges a response body of unknown length to a reservation as it is read.
+type chargedReader struct {
+	io.Reader
+	memory *reservation
+}
+
+// Read implements io.Reader.
+func (r chargedReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	if err := r.memory.charge(int64(n)); err != nil {
+		return n, err
+	}
+	return n, err
+}
