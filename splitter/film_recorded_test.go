@@ -65,7 +65,7 @@ func TestRecordingOnDemand(t *testing.T) {
 		if p.shown < 9.8 || p.shown > 10.1 {
 			t.Errorf("after 10 s, the picture of %v s was shown", p.shown)
 		}
-		p.Ask(200, "PAUSE", "")
+		p.Request(200, "PAUSE", "")
 		time.Sleep(time.Hour)
 		p.play("")
 		p.watch(time.Second)
@@ -81,8 +81,8 @@ func TestRecordingOnDemand(t *testing.T) {
 		if p.shown != 59.96 {
 			t.Errorf("the last picture is that of %v s", p.shown)
 		}
-		p.Ask(457, "PLAY", "", "Range", "npt=61-")
-		p.Ask(200, "TEARDOWN", "")
+		p.Request(457, "PLAY", "", "Range", "npt=61-")
+		p.Request(200, "TEARDOWN", "")
 		time.Sleep(10 * time.Second)
 		if n := origin.playing(); n != 0 {
 			t.Errorf("the origin plays to %d with nobody there", n)
@@ -102,7 +102,7 @@ func TestRecordingIsShared(t *testing.T) {
 				for p.byes < 2 {
 					p.take(p.Frame())
 				}
-				p.Ask(200, "TEARDOWN", "")
+				p.Request(200, "TEARDOWN", "")
 			})
 			time.Sleep(2 * time.Second)
 			if st := c.Status().(Status); st.Viewers != n+1 || st.Feeds[0].Saved != n || origin.playing() != 1 {
@@ -213,7 +213,7 @@ func TestRecordingOfBusyOrigin(t *testing.T) {
 		p.play("npt=0-")
 		p.watch(5 * time.Second)
 		origin.env.Gate = &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}}
-		p.Ask(453, "PLAY", "", "Range", "npt=40-")
+		p.Request(453, "PLAY", "", "Range", "npt=40-")
 		p.play("")
 		if p.place < 4.9 || p.place > 5.2 {
 			t.Errorf("goes on at %v s", p.place)

@@ -110,7 +110,7 @@ func (c *cinema) connectAs(t *testing.T, v *proxy.Viewer) *proxytest.Player {
 	p := proxytest.NewPlayer(t, near, options.URL)
 	near.SetDeadline(time.Time{}) //nolint:errcheck // it is a pipe
 	t.Cleanup(func() { near.Close(); synctest.Wait() })
-	p.Ask(200, "OPTIONS", "")
+	p.Request(200, "OPTIONS", "")
 	return p
 }
 
@@ -118,11 +118,11 @@ func (c *cinema) connectAs(t *testing.T, v *proxy.Viewer) *proxytest.Player {
 func (c *cinema) enter(t *testing.T, agent string) *filmPlayer {
 	t.Helper()
 	p := &filmPlayer{Player: c.connect(t, "/film", agent), t: t}
-	if text := string(p.Ask(200, "DESCRIBE", "").Body); !strings.Contains(text, "a=range:npt=0-60.000\r\n") {
+	if text := string(p.Request(200, "DESCRIBE", "").Body); !strings.Contains(text, "a=range:npt=0-60.000\r\n") {
 		t.Errorf("the length is not in\n%s", text)
 	}
 	for i := range 2 {
-		p.SetUp(p.Ask(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
+		p.SaveSession(p.Request(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
 	}
 	return p
 }
@@ -134,7 +134,7 @@ func (p *filmPlayer) play(span string) {
 	if span != "" {
 		header = []string{"Range", span}
 	}
-	res := p.Ask(200, "PLAY", "", header...)
+	res := p.Request(200, "PLAY", "", header...)
 	for len(p.Frames) > 0 { // what came before the answer
 		p.take(p.Frame())
 	}
@@ -219,7 +219,7 @@ func TestFilmOnDemand(t *testing.T) {
 		if p.shown < 1.9 || p.shown > 2.1 {
 			t.Errorf("after 2 s, the picture of %v s was shown", p.shown)
 		}
-		p.Ask(200, "PAUSE", "")
+		p.Request(200, "PAUSE", "")
 		time.Sleep(time.Hour)
 		paused := p.last
 		p.play("")
@@ -247,8 +247,8 @@ func TestFilmOnDemand(t *testing.T) {
 		}
 		p.play("") // it begins anew
 		at(0)
-		p.Ask(457, "PLAY", "", "Range", "npt=61-")
-		p.Ask(200, "TEARDOWN", "")
+		p.Request(457, "PLAY", "", "Range", "npt=61-")
+		p.Request(200, "TEARDOWN", "")
 	})
 }
 
@@ -291,16 +291,16 @@ func TestNoRoomForFilm(t *testing.T) {
 		one, other := c.enter(t, ""), c.enter(t, "")
 		one.play("npt=10-")
 		one.watch(200 * time.Millisecond)
-		other.Ask(453, "PLAY", "", "Range", "npt=40-")
+		other.Request(453, "PLAY", "", "Range", "npt=40-")
 		other.play("npt=9-")
 		other.watch(200 * time.Millisecond)
-		one.Ask(453, "PLAY", "", "Range", "npt=40-")
+		one.Request(453, "PLAY", "", "Range", "npt=40-")
 		other.play("npt=40-")
 		other.watch(200 * time.Millisecond)
 		if c.titles.PlayoutBytes() == 0 {
 			t.Error("what is played takes no room")
 		}
-		other.Ask(200, "TEARDOWN", "")
+		other.Request(200, "TEARDOWN", "")
 		synctest.Wait()
 		if n := c.titles.PlayoutBytes(); n != 0 {
 			t.Errorf("%d bytes are left of viewers who have gone", n)
@@ -328,7 +328,7 @@ func TestFilmNearOnDemand(t *testing.T) {
 		joins("npt=0-")
 		joins("npt=42-")
 		joins("npt=21.5-")
-		p.Ask(200, "PAUSE", "")
+		p.Request(200, "PAUSE", "")
 		time.Sleep(time.Minute)
 		joins("npt=33-")
 		st := c.Status().(Status)
@@ -349,7 +349,7 @@ func TestFilmNearOnDemand(t *testing.T) {
 		for p.byes < 2 {
 			p.take(p.Frame())
 		}
-		p.Ask(200, "TEARDOWN", "")
+		p.Request(200, "TEARDOWN", "")
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if n := len(c.list()); n > 0 {
@@ -366,7 +366,7 @@ func TestGStreamerResumesNearOnDemand(t *testing.T) {
 		p.near = true
 		p.play("npt=12-60")
 		p.watch(2 * time.Second)
-		p.Ask(200, "PAUSE", "")
+		p.Request(200, "PAUSE", "")
 		paused := p.shown
 		time.Sleep(25 * time.Second)
 		p.play("")
@@ -394,7 +394,7 @@ func TestFilmsAreLive(t *testing.T) {
 			if text := p.Texts.String(); !strings.Contains(text, "Range: npt=now-") || strings.Contains(text, "npt=0-") {
 				t.Errorf("%s is no live stream:\n%s", path, text)
 			}
-			p.Ask(200, "TEARDOWN", "")
+			p.Request(200, "TEARDOWN", "")
 		}
 		time.Sleep(100 * time.Millisecond) // the first one has gone for sure, and the second one lingers
 		synctest.Wait()
@@ -402,7 +402,7 @@ func TestFilmsAreLive(t *testing.T) {
 			t.Errorf("the status has %+v", st.Feeds)
 		}
 		p := c.connect(t, "/film/near/4", "") // a minute has four channels
-		p.Ask(404, "DESCRIBE", "")
+		p.Request(404, "DESCRIBE", "")
 	})
 }
 
@@ -579,7 +579,7 @@ func TestFilmsHideNoStream(t *testing.T) {
 		_, stream := openCinema(t, "").titles.Channel("/film/near/0")
 		c := openCinema(t, "")
 		c.away = true
-		c.connect(t, "/film", "").Ask(503, "DESCRIBE", "")
+		c.connect(t, "/film", "").Request(503, "DESCRIBE", "")
 		c.streams.DialFunc = stream.DialRTSP
 		time.Sleep(time.Minute) // it is remembered for a while that there is none
 		p := c.connect(t, "/film", "")
@@ -589,7 +589,7 @@ func TestFilmsHideNoStream(t *testing.T) {
 			t.Errorf("that is no stream:\n%s", text)
 		}
 		c.changes(func() { c.away = false })
-		if text := string(c.connect(t, "/film", "").Ask(200, "DESCRIBE", "").Body); !strings.Contains(text, "npt=now-") {
+		if text := string(c.connect(t, "/film", "").Request(200, "DESCRIBE", "").Body); !strings.Contains(text, "npt=now-") {
 			t.Errorf("a stream that plays is hidden by a film:\n%s", text)
 		}
 	})

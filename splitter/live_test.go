@@ -58,7 +58,7 @@ func TestOneQuestionForAll(t *testing.T) {
 		c.Send("DESCRIBE", clock)
 	}
 	for _, c := range conns {
-		c.Want(200)
+		c.WantStatus(200)
 	}
 	if c := origin.Counts(); c.Connections != 1 || c.Requests["DESCRIBE"] != 1 || c.Pulls != 1 {
 		t.Errorf("50 requests at once: %d connections, %d questions, %d pulls, want 1 each", c.Connections, c.Requests["DESCRIBE"], c.Pulls)

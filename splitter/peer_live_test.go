@@ -101,7 +101,7 @@ func TestPeerThatHasLostItsSource(t *testing.T) {
 	more(t, 0, 20, edgetest.Watch(t, b.url+clock, "tcp"))
 	dies.Die()
 	proxytest.WaitFor(t, "a pull from the origin", func() bool { f := b.feed(clock); return f.Pulls == 2 && f.State == "up" })
-	proxytest.Dial(t, b.url+clock).Ask(200, "DESCRIBE", "", "Weir-Peer", edgetest.PeerToken)
+	proxytest.Dial(t, b.url+clock).Request(200, "DESCRIBE", "", "Weir-Peer", edgetest.PeerToken)
 	if n := or.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
 	}

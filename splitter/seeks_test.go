@@ -25,7 +25,7 @@ func TestSeeks(t *testing.T) {
 						p.play(fmt.Sprintf("npt=%.3f-", 40*random.Float64()))
 						p.watch(time.Duration(random.Int64N(int64(2 * time.Second))))
 					}
-					p.Ask(200, "TEARDOWN", "")
+					p.Request(200, "TEARDOWN", "")
 				})
 			}
 			playing.Wait()

@@ -14,12 +14,12 @@ func TestRelayEdgeCredentials(t *testing.T) {
 	e := newEdge(t, testOptions, strings.Replace(o.URL(), "//", "//u:s3cret@", 1))
 	p := e.dial("/live/clock").Watch()
 	p.Frame()
-	p.Ask(200, "TEARDOWN", "")
+	p.Request(200, "TEARDOWN", "")
 	if s := p.Texts.String(); strings.Contains(s, "s3cret") || strings.Contains(s, "Authenticate") || strings.Contains(s, "u:") {
 		t.Errorf("the viewer reads\n%s", s)
 	}
 	wrong := newEdge(t, testOptions, strings.Replace(o.URL(), "//", "//u:wrong@", 1))
-	if res := wrong.dial("/live/clock").Ask(502, "DESCRIBE", ""); res.Header.Get("WWW-Authenticate") != "" {
+	if res := wrong.dial("/live/clock").Request(502, "DESCRIBE", ""); res.Header.Get("WWW-Authenticate") != "" {
 		t.Errorf("the viewer is asked\n%s", headerText(res.Header))
 	}
 }
@@ -39,19 +39,19 @@ func TestRelayBasicAuth(t *testing.T) {
 	if got := l.setup("77").Header.Get("Authorization"); got != "Basic dTpzM2NyZXQ=" {
 		t.Errorf("the origin gets Authorization %q", got)
 	}
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	if got := l.play().Header.Get("Authorization"); got != "Basic dTpzM2NyZXQ=" {
 		t.Errorf("the origin gets Authorization %q", got)
 	}
-	p.Want(200)
+	p.WantStatus(200)
 	if n := len(e.gate.Tickets()); n != 1 {
 		t.Errorf("%d places were asked for, want 1", n)
 	}
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 401, "", "WWW-Authenticate", `Digest realm="x", nonce="b"`)
 	l.reply(l.request("PAUSE"), 500, "")
-	if p.Want(500); !e.onlySession().playing.Load() {
+	if p.WantStatus(500); !e.onlySession().playing.Load() {
 		t.Error("a session is paused that the origin does not pause")
 	}
 }
@@ -61,7 +61,7 @@ func TestRelayBasicAuth(t *testing.T) {
 func TestRelayViewerCredentials(t *testing.T) {
 	o := testOrigin(t, "u", "s3cret")
 	e := newEdge(t, testOptions, o.URL())
-	if res := e.dial("/live/clock").Ask(401, "DESCRIBE", ""); res.Header.Count("WWW-Authenticate") == 0 {
+	if res := e.dial("/live/clock").Request(401, "DESCRIBE", ""); res.Header.Count("WWW-Authenticate") == 0 {
 		t.Errorf("401 says\n%s", headerText(res.Header))
 	}
 	open := func(user string) error {
@@ -89,9 +89,9 @@ func TestRejectedLoginIsNotRepeated(t *testing.T) {
 	for range 2 { // without credentials, then with them
 		l.reply(l.request("DESCRIBE"), 401, "", "WWW-Authenticate", `Basic realm="x"`)
 	}
-	p.Want(502)
-	p.Ask(502, "DESCRIBE", "")
-	e.dial("/cam").Ask(502, "DESCRIBE", "")
+	p.WantStatus(502)
+	p.Request(502, "DESCRIBE", "")
+	e.dial("/cam").Request(502, "DESCRIBE", "")
 	l.wantEnd()
 	f.wantNoDial()
 }

@@ -18,13 +18,13 @@ func TestFailoverMapsControlURLs(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := one.accept()
 	l.describe(2)
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l.setup("77;timeout=60")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	l.write(interleavedFrame(0, rtpPacket(7, 100, 1000, nalIDR)))
 	p.WantPacket(7, 100)
 	l.reset()
@@ -53,11 +53,11 @@ func TestFailoverMapsControlURLs(t *testing.T) {
 
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 	wantURL(l2.setup("88;timeout=60").URL, second)
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("PLAY", "")
 	req := l2.request("PLAY")
 	l2.reply(req, 200, "", "Session", "88", "RTP-Info", "url="+first+";seq=3;rtptime=8000,url="+second+";seq=1;rtptime=5")
-	if got := p.Want(200).Header.Get("RTP-Info"); strings.Contains(got, "streamid") || !strings.Contains(got, "/cam/trackID=0;seq=102") || !strings.Contains(got, "/cam/trackID=1") {
+	if got := p.WantStatus(200).Header.Get("RTP-Info"); strings.Contains(got, "streamid") || !strings.Contains(got, "/cam/trackID=0;seq=102") || !strings.Contains(got, "/cam/trackID=1") {
 		t.Errorf("RTP-Info: %s", got)
 	}
 	b := rtpPacket(11, 1, 5, nalIDR)

@@ -122,8 +122,8 @@ func TestFailoverLive(t *testing.T) {
 	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
-	p.Ask(200, "GET_PARAMETER", "")
-	p.Ask(200, "TEARDOWN", "")
+	p.Request(200, "GET_PARAMETER", "")
+	p.Request(200, "TEARDOWN", "")
 	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 }
 
@@ -161,13 +161,13 @@ func TestFailoverBeforeFirstPacket(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := one.accept()
 	l.describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l.setup("77") // of SSRC 1
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.playAs("npt=now-", 300, 5000)
-	p.Want(200)
+	p.WantStatus(200)
 	l.reset()
 	l2, _ := two.acceptFailover(true)
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 70, nalIDR)))
@@ -222,7 +222,7 @@ func TestStallWithoutOtherOrigin(t *testing.T) {
 	only.Stall(false)
 	n := fs[0].packets
 	receiveUntil(p, fs, func() bool { return fs[0].packets > n+50 })
-	p.Ask(200, "GET_PARAMETER", "")
+	p.Request(200, "GET_PARAMETER", "")
 	if n := only.Counts().Connections; n != 1 {
 		t.Errorf("%d connections, want 1", n)
 	}
@@ -255,9 +255,9 @@ func TestFailoverUDP(t *testing.T) {
 		e := newEdge(t, testOptions, one.URL(), two.URL())
 		p := e.dial("/live/clock")
 		pair, offer := udpPair(t, "127.0.0.1")
-		p.Ask(200, "DESCRIBE", "")
-		p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
-		p.Ask(200, "PLAY", "")
+		p.Request(200, "DESCRIBE", "")
+		p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", offer))
+		p.Request(200, "PLAY", "")
 		f := &continuityChecker{t: t, what: "video"}
 		take := func(more int, done func() bool) {
 			for n := f.packets; f.packets < n+more || !done(); {
@@ -284,9 +284,9 @@ func TestFailoverUDP(t *testing.T) {
 		if gone {
 			q := e.dial("/live/clock")
 			q.Session = p.Session
-			q.Ask(200, "TEARDOWN", "")
+			q.Request(200, "TEARDOWN", "")
 		} else {
-			p.Ask(200, "TEARDOWN", "")
+			p.Request(200, "TEARDOWN", "")
 		}
 		proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 	}

@@ -19,11 +19,11 @@ func TestFailoverPaused(t *testing.T) {
 				st := newMemUpstream(packetInterval, "one", "two")
 				withMemViewer(t, st, func(s *memViewer) {
 					s.receiveFor(time.Second)
-					s.Ask(200, "PAUSE", "")
+					s.Request(200, "PAUSE", "")
 					st.origins[0].setState(dead)
 					time.Sleep(pause)
 					s.Conn.SetDeadline(time.Now().Add(time.Minute))
-					s.Ask(200, "PLAY", "")
+					s.Request(200, "PLAY", "")
 					s.Frame()
 				})
 			})
@@ -60,7 +60,7 @@ func TestPauseDuringFailover(t *testing.T) {
 			}
 			s.relay.migrations.mu.Unlock()
 			s.Conn.SetDeadline(time.Now().Add(time.Minute))
-			s.Ask(200, "PLAY", "")
+			s.Request(200, "PLAY", "")
 			s.Frame()
 		})
 	})
@@ -93,17 +93,17 @@ func TestOversizedSetupPreventsFailover(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	long := []string{"Transport", overTCP}
 	for range 10 {
 		long = append(long, "X-Long", strings.Repeat("x", maxSavedRequestBytes/10))
 	}
 	p.Send("SETUP", "/trackID=0", long...)
 	l.setup("77")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.playAs("npt=0-", 1, 2)
-	if got := p.Want(200).Header.Get("RTP-Info"); got == "" {
+	if got := p.WantStatus(200).Header.Get("RTP-Info"); got == "" {
 		t.Error("no RTP-Info")
 	}
 	l.write(interleavedFrame(0, rtpPacket(1, 1, 2, nalIDR)))

@@ -97,7 +97,7 @@ func TestInterruptDuringResponse(t *testing.T) {
 			s.Send("GET_PARAMETER", "")
 			time.Sleep(100 * time.Millisecond)
 			onlyUpstream(t, s.relay).reader.interrupt()
-			s.Want(200)
+			s.WantStatus(200)
 			st.origins[0].setVideo(0, false)
 			s.receiveFor(time.Second)
 		})
@@ -115,7 +115,7 @@ func TestFailoverTeardown(t *testing.T) {
 	l2.describe(1)
 	l2.setup("88")
 	l2.request("PLAY")
-	p.Ask(200, "TEARDOWN", "")
+	p.Request(200, "TEARDOWN", "")
 	if got := l2.request("TEARDOWN").Header.Get("Session"); got != "88" {
 		t.Errorf("the next origin is told to end session %s", got)
 	}
@@ -124,7 +124,7 @@ func TestFailoverTeardown(t *testing.T) {
 	p.Session = ""
 	p.Send("DESCRIBE", "") // the connection is good for more
 	two.accept().describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestFailoverLeaves: so has he whose connection ends.
@@ -149,10 +149,10 @@ func TestFailoverBeforePlay(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := one.accept()
 	l.describe(2)
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l.setup("77")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 	l.request("SETUP")
 	l.reset()
@@ -162,10 +162,10 @@ func TestFailoverBeforePlay(t *testing.T) {
 	if got := l2.setup("88"); !strings.HasSuffix(got.URL, "/trackID=1") || got.Header.Get("Session") != "88" {
 		t.Errorf("the next origin is asked for %s in session %s", got.URL, got.Header.Get("Session"))
 	}
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("PLAY", "")
 	l2.play()
-	p.Want(200)
+	p.WantStatus(200)
 	l2.write(interleavedFrame(2, rtpPacket(1, 2, 3, nalIDR)))
 	p.WantFrame(2, rtpPacket(1, 2, 3, nalIDR))
 }
@@ -201,7 +201,7 @@ func TestFailoverOn503(t *testing.T) {
 	l.reply(l.request("GET_PARAMETER"), 503, "")
 	l2, _ := two.acceptFailover(true)
 	l2.reply(l2.request("GET_PARAMETER"), 200, "", "Session", "88")
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestFailoverBusyAlone: where there is no other, the answer is what it is.
@@ -211,7 +211,7 @@ func Test503WithoutOtherOrigin(t *testing.T) {
 	p, l := playCamera(e, one, overTCP)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 503, "")
-	p.Want(503)
+	p.WantStatus(503)
 	l.write(interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR)))
 	p.WantPacket(1, 2)
 }
@@ -226,13 +226,13 @@ func TestUnsafeFailoverDisconnects(t *testing.T) {
 		p.Send("DESCRIBE", "", headers...)
 		l := one.accept()
 		l.describeAs(describe)
-		p.Want(200)
+		p.WantStatus(200)
 		p.Send("SETUP", "/trackID=0", append([]string{"Transport", offer}, headers...)...)
 		l.setup("77")
-		p.SetUp(p.Want(200))
+		p.SaveSession(p.WantStatus(200))
 		p.Send("PLAY", "", headers...)
 		l.play()
-		p.Want(200)
+		p.WantStatus(200)
 		l.reset()
 		if dials {
 			two.accept().describeAs(strings.Replace(describe, "H264", "H265", 1))
@@ -263,13 +263,13 @@ func TestFailoverSDPMismatch(t *testing.T) {
 		p.Send("DESCRIBE", "")
 		l := one.accept()
 		l.describeAs(had)
-		p.Want(200)
+		p.WantStatus(200)
 		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 		l.setup("77")
-		p.SetUp(p.Want(200))
+		p.SaveSession(p.WantStatus(200))
 		p.Send("PLAY", "")
 		l.play()
-		p.Want(200)
+		p.WantStatus(200)
 		l.reset()
 		two.accept().describeAs(has)
 		p.WantEnd()
@@ -303,13 +303,13 @@ func TestFailoverCredentials(t *testing.T) {
 	q.Send("DESCRIBE", "", basic...)
 	l := first.accept()
 	l.describe(1)
-	q.Want(200)
+	q.WantStatus(200)
 	q.Send("SETUP", "/trackID=0", append([]string{"Transport", overTCP}, basic...)...)
 	l.setup("77")
-	q.SetUp(q.Want(200))
+	q.SaveSession(q.WantStatus(200))
 	q.Send("PLAY", "", basic...)
 	l.play()
-	q.Want(200)
+	q.WantStatus(200)
 	l.reset()
 	l2 := second.accept()
 	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {

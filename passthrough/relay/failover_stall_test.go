@@ -227,8 +227,8 @@ func TestEndOfVODIsNoStall(t *testing.T) {
 					t.Errorf("%s: another origin is dialled at the end", said)
 				}
 				s.Conn.SetDeadline(time.Now().Add(time.Minute))
-				s.Ask(200, "PAUSE", "")
-				s.Ask(200, "PLAY", "", "Range", "npt=0-")
+				s.Request(200, "PAUSE", "")
+				s.Request(200, "PLAY", "", "Range", "npt=0-")
 				st.origins[0].setVideo(0, false)
 				s.Frame()
 				start := time.Now()

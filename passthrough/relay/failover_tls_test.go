@@ -68,12 +68,12 @@ func playTwoSessions(e *edge, f *scriptedOrigin) (p *player, sessions [2]string,
 	p.Send("DESCRIBE", "")
 	l = f.accept()
 	l.describe(2)
-	p.Want(200)
+	p.WantStatus(200)
 	for n, offer := range []string{overTCP, "RTP/AVP/TCP;unicast;interleaved=2-3"} {
 		p.Session = ""
 		p.Send("SETUP", "/trackID="+string(rune('0'+n)), "Transport", offer)
 		l.setup("7" + string(rune('0'+n)) + ";timeout=60")
-		sessions[n], _, _ = strings.Cut(p.Want(200).Header.Get("Session"), ";")
+		sessions[n], _, _ = strings.Cut(p.WantStatus(200).Header.Get("Session"), ";")
 	}
 	for n := range sessions {
 		p.Session = sessions[n]
@@ -81,7 +81,7 @@ func playTwoSessions(e *edge, f *scriptedOrigin) (p *player, sessions [2]string,
 		if got := l.play().Header.Get("Session"); got != "7"+string(rune('0'+n)) {
 			e.t.Errorf("session %d is played as %s", n, got)
 		}
-		p.Want(200)
+		p.WantStatus(200)
 	}
 	return p, sessions, l
 }
@@ -132,7 +132,7 @@ func TestFailoverTwoSessions(t *testing.T) {
 			t.Errorf("session %d ends as %s, want %s", n, req.Header.Get("Session"), want)
 		}
 		l2.reply(req, 200, "")
-		p.Want(200)
+		p.WantStatus(200)
 	}
 	proxytest.WaitFor(t, "the places are free", func() bool { return e.slotsInUse() == 0 })
 }

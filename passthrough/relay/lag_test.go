@@ -57,7 +57,7 @@ func TestRelaySlowViewer(t *testing.T) {
 			st.origins[0].setVideo(0, true) // one picture is on its way, and stays there
 			s.Send("GET_PARAMETER", "")
 			time.Sleep(4 * s.relay.opts.Timeout)
-			s.Want(200)
+			s.WantStatus(200)
 			if len(s.Frames) != 1 {
 				t.Errorf("%d frames, want 1", len(s.Frames))
 			}
@@ -82,8 +82,8 @@ func TestRelayDrain(t *testing.T) {
 	_, offer := udpPair(t, "127.0.0.1")
 	for _, gone := range []bool{false, true} {
 		p := e.dial("/live/clock")
-		p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
-		p.Ask(200, "PLAY", "")
+		p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", offer))
+		p.Request(200, "PLAY", "")
 		if gone {
 			p.Conn.Close()
 		} else {

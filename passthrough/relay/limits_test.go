@@ -20,7 +20,7 @@ func TestSubpathNeedsNewConnection(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.reply(l.request("DESCRIBE"), 404, "")
-	p.Want(404)
+	p.WantStatus(404)
 	p.Send("DESCRIBE", "/private")
 	p.WantEnd()
 	l.wantEnd() // without a word of it
@@ -31,7 +31,7 @@ func TestDuplicateSessionHeader(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
 	p, l := playOneTrack(e, f, "/cam", overTCP)
-	p.Ask(400, "PAUSE", "", "Session", "another")
+	p.Request(400, "PAUSE", "", "Session", "another")
 	l.request("TEARDOWN")
 }
 
@@ -47,7 +47,7 @@ func TestStrayHeadersAreDropped(t *testing.T) {
 		t.Errorf("the origin reads\n%s", req.Raw)
 	}
 	l.reply(req, 404, "")
-	p.Want(404)
+	p.WantStatus(404)
 }
 
 // TestRelayTooManyTracks: one place does not take all ports.
@@ -58,9 +58,9 @@ func TestTracksPerSessionAreBounded(t *testing.T) {
 	for n := 1; n < maxTracks; n++ {
 		p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast")
 		l.setup("77")
-		p.Want(200)
+		p.WantStatus(200)
 	}
-	p.Ask(453, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast")
+	p.Request(453, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast")
 }
 
 // TestRelayNoChannels: some cameras agree, and leave out what was offered.
@@ -71,7 +71,7 @@ func TestRelayNoChannels(t *testing.T) {
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=6-7")
 	l := f.accept()
 	l.reply(l.request("SETUP"), 200, "", "Session", "77", "Transport", "RTP/AVP/TCP;unicast")
-	if got := p.Want(200).Header.Get("Transport"); !strings.Contains(got, "interleaved=6-7") {
+	if got := p.WantStatus(200).Header.Get("Transport"); !strings.Contains(got, "interleaved=6-7") {
 		t.Errorf("Transport %s", got)
 	}
 }
@@ -83,13 +83,13 @@ func TestRelayRefusedTeardown(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("TEARDOWN", "/trackID=0")
 	l.reply(l.request("TEARDOWN"), 405, "")
-	p.Want(405)
+	p.WantStatus(405)
 	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places are taken, want 1", n)
 	}
 	p.Send("TEARDOWN", "")
 	l.reply(l.request("TEARDOWN"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 	if n := e.slotsInUse(); n != 0 {
 		t.Errorf("%d places are taken", n)
 	}
@@ -104,7 +104,7 @@ func TestIdleUpstreamIsClosed(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	legs := func() (all []*upstreamConn) {
 		e.relay.mu.Lock()
 		defer e.relay.mu.Unlock()
@@ -116,14 +116,14 @@ func TestIdleUpstreamIsClosed(t *testing.T) {
 	legs()[0].closeIfIdle() // an answer has come since the last look
 	p.Send("DESCRIBE", "")
 	l.describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	legs()[0].closeIfIdle()
 	legs()[0].closeIfIdle()
 	l.wantEnd()
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l = f.accept()
 	l.setup("77")
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestLegBlame: an origin is blamed for what it does by itself, and for being
@@ -166,14 +166,14 @@ func TestPoisonRequestDoesNotEject(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	hangUp(one)
 	hangUp(two)
-	p.Want(503)
+	p.WantStatus(503)
 	if n := struck(); n != 0 {
 		t.Errorf("%d failures counted", n)
 	}
 	p.Send("DESCRIBE", "")
 	hangUp(two) // whose turn it is
 	one.accept().describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	if n := struck(); n != 1 {
 		t.Errorf("%d failures counted, want 1", n)
 	}

@@ -84,7 +84,7 @@ func TestMediaChannels(t *testing.T) {
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=10-11")
 	l := f.accept()
 	l.reply(l.request("SETUP"), 200, "", "Session", "77", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
-	if got := p.SetUp(p.Want(200)).Header.Get("Transport"); got != "RTP/AVP/TCP;unicast;interleaved=10-11" {
+	if got := p.SaveSession(p.WantStatus(200)).Header.Get("Transport"); got != "RTP/AVP/TCP;unicast;interleaved=10-11" {
 		t.Errorf("Transport %s", got)
 	}
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
@@ -93,10 +93,10 @@ func TestMediaChannels(t *testing.T) {
 		t.Errorf("the origin is offered %s, though 2 and 3 are taken there", got)
 	}
 	l.reply(req, 200, "", "Session", "77", "Transport", "RTP/AVP/TCP;unicast;interleaved=10-11")
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	l.write(bytes.Join([][]byte{interleavedFrame(2, []byte("a")), interleavedFrame(10, []byte("b")), interleavedFrame(3, []byte("c")), interleavedFrame(11, []byte("d")), interleavedFrame(0, []byte("e")), interleavedFrame(2, nil)}, nil))
 	p.WantFrame(10, []byte("a"))
 	p.WantFrame(2, []byte("b"))
@@ -119,7 +119,7 @@ func TestMediaSameChannels(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("SETUP", "/trackID=1", "Transport", overTCP)
 	l.setup("77")
-	if got := p.Want(200).Header.Get("Transport"); !strings.HasPrefix(got, "RTP/AVP/TCP;unicast;interleaved=2-3") {
+	if got := p.WantStatus(200).Header.Get("Transport"); !strings.HasPrefix(got, "RTP/AVP/TCP;unicast;interleaved=2-3") {
 		t.Errorf("Transport %s", got)
 	}
 }
@@ -133,11 +133,11 @@ func TestMediaFromViewer(t *testing.T) {
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l := f.accept()
 	l.setup("77")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Write(string(interleavedFrame(1, []byte("before PLAY"))))
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	speech := bytes.Repeat([]byte("hello"), 13000)
 	p.Write(string(interleavedFrame(0, speech)))
 	if got := l.frame(); got[0] != 0 || !bytes.Equal(got[1:], speech) {
@@ -149,7 +149,7 @@ func TestMediaFromViewer(t *testing.T) {
 	p.CSeq = 3
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 	if len(l.frames) > 0 {
 		t.Errorf("the origin hears %q", l.frames)
 	}
@@ -165,16 +165,16 @@ func TestMediaAfterTeardown(t *testing.T) {
 	req := l.request("TEARDOWN")
 	l.write(interleavedFrame(0, []byte("last")))
 	l.reply(req, 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 	p.WantFrame(0, []byte("last"))
 	l.write(interleavedFrame(0, []byte("too late")))
 	p.Session = ""
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=4-5")
 	l.setup("78")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	l.write(interleavedFrame(4, []byte("new")))
 	p.WantFrame(4, []byte("new"))
 }
@@ -225,7 +225,7 @@ func TestMediaLargeMessage(t *testing.T) {
 	body := strings.Repeat("$", wire.MaxBody)
 	l.reply(req, 200, body)
 	l.write(interleavedFrame(0, []byte("behind")))
-	if res := p.Want(200); string(res.Body) != body {
+	if res := p.WantStatus(200); string(res.Body) != body {
 		t.Errorf("body of %d bytes, want %d", len(res.Body), len(body))
 	}
 	p.WantFrame(0, []byte("before"))

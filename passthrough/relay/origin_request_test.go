@@ -17,7 +17,7 @@ func TestOriginRequestsReachViewer(t *testing.T) {
 		l.write([]byte(asks))
 		p.Send("GET_PARAMETER", "")
 		l.reply(l.request("GET_PARAMETER"), 200, "")
-		p.Want(200)
+		p.WantStatus(200)
 		req := p.Asked[i]
 		if req.Method != method || req.URL != p.URL || string(req.Body) != "body" || req.Header.Get("X-A") != "b" || !strings.HasPrefix(req.Header.Get("Session"), p.Session) {
 			t.Fatalf("the viewer is asked %s %s\n%s%s", req.Method, req.URL, headerText(req.Header), req.Body)

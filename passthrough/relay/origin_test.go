@@ -35,7 +35,7 @@ func TestRelayNextOrigin(t *testing.T) {
 	l.request("SETUP")
 	l.reset()
 	good.accept().setup("77")
-	p.Want(200)
+	p.WantStatus(200)
 	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
@@ -54,7 +54,7 @@ func TestRelayNextOriginAuth(t *testing.T) {
 		t.Errorf("the origin gets Authorization %q", got)
 	}
 	l.reset()
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestRelayIdleOrigin: an origin that closes between DESCRIBE and SETUP is dialled
@@ -66,11 +66,11 @@ func TestRelayIdleOrigin(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	l.c.Close()
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	f.accept().setup("77")
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestRelayIdleOriginKeepsNames: what the origin has named on the connection that it
@@ -82,12 +82,12 @@ func TestRelayIdleOriginKeepsNames(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(liveSDP(1), "trackID=0", f.url()+"/elsewhere/7"), "Content-Type", "application/sdp")
-	p.Want(200)
+	p.WantStatus(200)
 	l.c.Close()
 	p.Send("SETUP", "rtsp://"+e.addr+"/elsewhere/7", "Transport", overTCP)
 	l = f.accept()
 	l.setup("77")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	if got := e.gate.Tickets()[0].Declared(); len(got) != 1 {
 		t.Errorf("declared %v", got)
 	}
@@ -114,7 +114,7 @@ func TestRelayTLS(t *testing.T) {
 	for range 50 {
 		p.Frame()
 	}
-	p.Ask(200, "TEARDOWN", "")
+	p.Request(200, "TEARDOWN", "")
 	if strings.Contains(p.Texts.String(), "rtsps") {
 		t.Errorf("the viewer reads\n%s", p.Texts.String())
 	}
@@ -139,7 +139,7 @@ func TestRelayTLSFails(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	bad.accept().c.Close()
 	good.accept().describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestRelayOriginsFail: what a viewer is told if none is left.
@@ -171,7 +171,7 @@ func TestRelayOriginsFail(t *testing.T) {
 	})
 	p.Send("DESCRIBE", "") // it may come again on the same connection
 	fake.accept().describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestRelayOriginDies: in the middle of a session the viewer's connection ends at
@@ -185,8 +185,8 @@ func TestRelayOriginDies(t *testing.T) {
 	p.Frame()
 	_, offer := udpPair(t, "127.0.0.1")
 	q := e.dial("/live/clock")
-	q.SetUp(q.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
-	q.Ask(200, "PLAY", "")
+	q.SaveSession(q.Request(200, "SETUP", "/trackID=0", "Transport", offer))
+	q.Request(200, "PLAY", "")
 	live.Die()
 	p.WantEnd()
 	q.WantEnd()
@@ -206,11 +206,11 @@ func TestRelayOriginStalls(t *testing.T) {
 			s.receiveFor(time.Second)
 			st.origins[0].setVideo(0, true)
 			time.Sleep(time.Minute)
-			s.Ask(200, "GET_PARAMETER", "")
+			s.Request(200, "GET_PARAMETER", "")
 			st.origins[0].setVideo(0, false)
 			s.receiveFor(time.Second)
 			st.origins[0].setState(frozen)
-			s.Ask(504, "GET_PARAMETER", "")
+			s.Request(504, "GET_PARAMETER", "")
 			s.WantEnd()
 		})
 	})
@@ -223,7 +223,7 @@ func TestRelaySilentOrigin(t *testing.T) {
 		st.origins[0].setState(frozen)
 		withMemEdge(t, st, func(h *memEdge) {
 			began := time.Now()
-			if res := h.dial("/cam").Ask(504, "DESCRIBE", ""); res.Header.Get("Retry-After") == "" {
+			if res := h.dial("/cam").Request(504, "DESCRIBE", ""); res.Header.Get("Retry-After") == "" {
 				t.Errorf("answered\n%s", headerText(res.Header))
 			}
 			if d := time.Since(began); d < h.relay.opts.Timeout || d > h.relay.opts.Timeout+teardownTimeout {

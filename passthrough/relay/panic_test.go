@@ -67,7 +67,7 @@ func TestPanicEndsOneSession(t *testing.T) {
 		{"failover of a stalled origin", "dial", "conn).connect", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
 		{"stall detector", "gone", "Relay).Run", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
 		{"response timer", "fail", "panicUpstream", func(st *memUpstream, s *memViewer) {
-			s.Ask(200, "PAUSE", "")
+			s.Request(200, "PAUSE", "")
 			st.origins[0].setState(frozen)
 			s.Send("OPTIONS", "")
 		}},
@@ -80,7 +80,7 @@ func TestPanicEndsOneSession(t *testing.T) {
 				withMemViewer(t, st, func(s *memViewer) {
 					st.first.Store(1)
 					other := s.dial("/other").Watch()
-					other.Ask(200, "PAUSE", "")
+					other.Request(200, "PAUSE", "")
 					s.receiveFor(5 * time.Second)
 					up.armed.Store(tc.op)
 					tc.trigger(st, s)
@@ -97,7 +97,7 @@ func TestPanicEndsOneSession(t *testing.T) {
 						t.Errorf("%d failover queues are still in use", n)
 					}
 					s.relay.migrations.mu.Unlock()
-					other.Ask(200, "PLAY", "")
+					other.Request(200, "PLAY", "")
 					other.Frame()
 				})
 			})

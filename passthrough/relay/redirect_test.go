@@ -17,7 +17,7 @@ func TestRelayRedirect(t *testing.T) {
 	if got := to.setup("77").URL; got != behind.url()+"/inner/7/trackID=0" {
 		t.Errorf("the origin is asked for %s", got)
 	}
-	p.Want(200)
+	p.WantStatus(200)
 	if n := e.slotsInUse(); n != 1 {
 		t.Errorf("%d places, want 1", n)
 	}
@@ -40,7 +40,7 @@ func TestRelayBadRedirect(t *testing.T) {
 			l := fake.accept()
 			l.reply(l.request("SETUP"), 301, "", "Location", location)
 		}
-		p.Want(502)
+		p.WantStatus(502)
 		if n := e.slotsInUse(); n != 0 {
 			t.Errorf("%s: %d places are taken", what, n)
 		}

@@ -64,7 +64,7 @@ func TestRelayLoop(t *testing.T) {
 	addr := proxytest.ClosedAddr(t)
 	b := balancer(t, "-origin", "rtsp://"+addr)
 	e := edgeWithUpstream(t, testOptions, addr, b)
-	e.dial("/cam").Ask(502, "DESCRIBE", "")
+	e.dial("/cam").Request(502, "DESCRIBE", "")
 	if n := status(b)[0].Dials; n != 1 {
 		t.Errorf("%d dials, want 1", n)
 	}
@@ -75,20 +75,20 @@ func TestRelayRefusals(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
 	p, l := playOneTrack(e, f, "/cam", overTCP)
-	if res := p.Ask(551, "GET_PARAMETER", "", "Proxy-Require", "a, b"); res.Header.Get("Unsupported") != "a, b" {
+	if res := p.Request(551, "GET_PARAMETER", "", "Proxy-Require", "a, b"); res.Header.Get("Unsupported") != "a, b" {
 		t.Errorf("551 says %s", headerText(res.Header))
 	}
-	p.Ask(405, "ANNOUNCE", "")
-	p.Ask(405, "RECORD", "")
+	p.Request(405, "ANNOUNCE", "")
+	p.Request(405, "RECORD", "")
 	p.Session = "nobody"
-	p.Ask(454, "PAUSE", "")
+	p.Request(454, "PAUSE", "")
 	p.Session = ""
-	if res := p.Ask(200, "OPTIONS", "*"); res.Header.Get("Public") != proxy.RTSPMethods {
+	if res := p.Request(200, "OPTIONS", "*"); res.Header.Get("Public") != proxy.RTSPMethods {
 		t.Errorf("OPTIONS * is answered\n%s", headerText(res.Header))
 	}
 	p.Send("GET_PARAMETER", "") // what the origin is asked next is this
 	l.reply(l.request("GET_PARAMETER"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestRelayRefusedSetup: the origin is not asked for what the edge cannot give.
@@ -97,14 +97,14 @@ func TestRelayRefusedSetup(t *testing.T) {
 	e := newEdge(t, testOptions, f.url())
 	e.gate.RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
 	p := e.dial("/cam")
-	p.Ask(453, "SETUP", "/trackID=0", "Transport", overTCP)
-	p.Ask(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast")
-	p.Ask(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=5000-5001;destination=127.0.0.9")
-	p.Ask(461, "SETUP", "/trackID=0")
+	p.Request(453, "SETUP", "/trackID=0", "Transport", overTCP)
+	p.Request(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast")
+	p.Request(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=5000-5001;destination=127.0.0.9")
+	p.Request(461, "SETUP", "/trackID=0")
 	p.Send("OPTIONS", "")
 	l := f.accept()
 	l.reply(l.request("OPTIONS"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 }
 
 // TestRelayBandwidth: what the description says that a stream needs is
@@ -116,8 +116,8 @@ func TestRelayBandwidth(t *testing.T) {
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	f.accept().describe(2)
-	p.Want(200)
-	p.Ask(453, "SETUP", "/trackID=0", "Transport", overTCP)
+	p.WantStatus(200)
+	p.Request(453, "SETUP", "/trackID=0", "Transport", overTCP)
 	if got := e.gate.Tickets()[0].Declared(); !slices.Equal(got, []proxy.BitRate{200_000}) {
 		t.Errorf("declared %v", got)
 	}
@@ -130,7 +130,7 @@ func TestRelayAnotherStream(t *testing.T) {
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	f.accept().describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	p.URL = strings.Replace(p.URL, "/cam", "/door", 1)
 	p.Send("DESCRIBE", "")
 	p.WantEnd()
@@ -148,23 +148,23 @@ func TestOriginAddressIsHidden(t *testing.T) {
 	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(liveSDP(1), "trackID", base+"trackID"),
 		"Content-Type", "application/sdp", "Content-Base", base, "Content-Location", "http://198.51.100.7/x", "Via", "RTSP/1.0 198.51.100.7",
 		"Session", "SECRETID;timeout=60", "WWW-Authenticate", `Basic realm="198.51.100.7"`)
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	req := l.request("SETUP")
 	if got, want := req.URL, base+"trackID=0"; got != want {
 		t.Errorf("the origin is asked for %s, want %s", got, want)
 	}
 	l.reply(req, 200, "", "Session", "SECRETID", "Transport", "RTP/AVP/TCP;unicast;source=198.51.100.7;destination=198.51.100.8;interleaved=0-1")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.reply(l.request("PLAY"), 200, "", "Session", "SECRETID", "RTP-Info", "url="+base+"trackID=0;seq=1")
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 302, "", "Location", "rtsp://198.51.100.7/cam")
-	p.Want(502)
+	p.WantStatus(502)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 404, "", "Session", "SECRETID", "Location", "rtsp://198.51.100.7:99/inner/cam")
-	p.Want(404)
+	p.WantStatus(404)
 	if found := hidden.FindAllString(p.Texts.String(), -1); len(found) > 0 {
 		t.Errorf("the viewer reads %q in\n%s", found, p.Texts.String())
 	}
@@ -175,11 +175,11 @@ func TestOriginAddressIsHidden(t *testing.T) {
 func TestSetupOfOtherStreamIsRefused(t *testing.T) {
 	p, l := setUpFirstTrack(t)
 	for _, other := range []string{"/below/trackID=0", "/below"} {
-		p.Ask(404, "SETUP", other, "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
+		p.Request(404, "SETUP", other, "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 	}
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 	if req := l.setup("77"); !strings.HasSuffix(req.URL, "/cam/trackID=1") {
 		t.Errorf("the origin is asked for %s", req.URL)
 	}
-	p.Want(200)
+	p.WantStatus(200)
 }

@@ -173,13 +173,13 @@ func playOneTrack(e *edge, f *scriptedOrigin, path, offer string) (*player, *scr
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.describe(1)
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", offer)
 	l.setup("77;timeout=60")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	return p, l
 }
 
@@ -191,10 +191,10 @@ func setUpFirstTrack(t testing.TB) (*player, *scriptedConn) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.describe(2)
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=0-1")
 	l.setup("77")
-	p.SetUp(p.Want(200))
+	p.SaveSession(p.WantStatus(200))
 	return p, l
 }
 

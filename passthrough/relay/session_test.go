@@ -38,9 +38,9 @@ func TestSessionIDs(t *testing.T) {
 			t.Errorf("the origin is told to end session %s", got)
 		}
 		s.l.reply(req, 200, "")
-		s.p.Want(200)
+		s.p.WantStatus(200)
 	}
-	p1.Ask(454, "PLAY", "")
+	p1.Request(454, "PLAY", "")
 }
 
 // TestSessionTimeout: the viewer is given no more than the origin gives.
@@ -52,7 +52,7 @@ func TestSessionTimeout(t *testing.T) {
 		p := e.dial("/cam")
 		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 		fake.accept().setup("77" + origin)
-		if _, got, _ := strings.Cut(p.Want(200).Header.Get("Session"), ";"); got != want {
+		if _, got, _ := strings.Cut(p.WantStatus(200).Header.Get("Session"), ";"); got != want {
 			t.Errorf("origin's %q: the viewer is given %q, want %q", origin, got, want)
 		}
 	}
@@ -69,31 +69,31 @@ func TestSessionSecondConnection(t *testing.T) {
 	e := newEdge(t, testOptions, o.URL())
 	_, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/vod/clip")
-	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
-	p.Ask(200, "PLAY", "")
+	p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", offer))
+	p.Request(200, "PLAY", "")
 
 	again := e.dial("/vod/clip")
 	again.Session = p.Session
-	again.Ask(454, "GET_PARAMETER", "")
+	again.Request(454, "GET_PARAMETER", "")
 	s := e.onlySession()
 	p.Conn.Close()
 	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
-	again.Ask(200, "GET_PARAMETER", "")
-	again.Ask(200, "PAUSE", "")
-	again.Ask(200, "PLAY", "", "Range", "npt=4-")
+	again.Request(200, "GET_PARAMETER", "")
+	again.Request(200, "PAUSE", "")
+	again.Request(200, "PLAY", "", "Range", "npt=4-")
 	other := e.dial("/vod/clip", "127.0.0.2")
 	other.Session = p.Session
-	other.Ask(454, "TEARDOWN", "")
+	other.Request(454, "TEARDOWN", "")
 
 	overTCP := e.dial("/vod/clip").Watch()
 	again.Session = overTCP.Session
-	again.Ask(454, "TEARDOWN", "")
+	again.Request(454, "TEARDOWN", "")
 
 	again.Session = p.Session
-	again.Ask(200, "TEARDOWN", "")
-	again.Ask(454, "GET_PARAMETER", "")
+	again.Request(200, "TEARDOWN", "")
+	again.Request(454, "GET_PARAMETER", "")
 	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 1 })
-	overTCP.Ask(200, "GET_PARAMETER", "")
+	overTCP.Request(200, "GET_PARAMETER", "")
 }
 
 // TestSessionOutlivesConnection: media over UDP goes on when the connection it
@@ -104,8 +104,8 @@ func TestSessionOutlivesConnection(t *testing.T) {
 	e := edgeAwaitingTeardown(t, o)
 	pair, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/live/clock")
-	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
-	p.Ask(200, "PLAY", "")
+	p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", offer))
+	p.Request(200, "PLAY", "")
 	p.Conn.Close()
 	s := e.onlySession()
 	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
@@ -136,7 +136,7 @@ func TestSessionOutlivedByAnother(t *testing.T) {
 	p.Session = ""
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l.setup("78")
-	p.Want(200)
+	p.WantStatus(200)
 	p.Conn.Close()
 	if got := l.request("TEARDOWN").Header.Get("Session"); got != "78" {
 		t.Errorf("session %s ends", got)
@@ -151,18 +151,18 @@ func TestSessionAdopted(t *testing.T) {
 	e := newEdge(t, testOptions, o.URL())
 	_, offer := udpPair(t, "127.0.0.1")
 	p := e.dial("/live/clock")
-	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", offer))
-	p.Ask(200, "PLAY", "")
+	p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", offer))
+	p.Request(200, "PLAY", "")
 	p.Conn.Close()
 	s := e.onlySession()
 	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
 	again := e.dial("/live/clock")
 	again.Session = p.Session
-	again.Ask(200, "GET_PARAMETER", "")
+	again.Request(200, "GET_PARAMETER", "")
 	s.checkKeepalive(time.Now().Add(s.keepalive.timeout))
-	again.Ask(200, "GET_PARAMETER", "")
+	again.Request(200, "GET_PARAMETER", "")
 	s.checkKeepalive(time.Now().Add(s.keepalive.timeout + 2*timeoutGrace))
-	again.Ask(454, "GET_PARAMETER", "")
+	again.Request(454, "GET_PARAMETER", "")
 }
 
 // TestSessionAdoptedAndLeft: when the second connection has gone, too, he has as long to come back as after the
@@ -180,7 +180,7 @@ func TestSessionAdoptedAndLeft(t *testing.T) {
 	again.Session = p.Session
 	again.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
-	again.Want(200)
+	again.WantStatus(200)
 	s.keepalive.lastSeen.Store(s.keepalive.lastSeen.Load().Add(-rtsp.Grace))
 	again.Conn.Close()
 	proxytest.WaitFor(t, "the second one is, too", s.keepalive.isOrphaned)
@@ -203,7 +203,7 @@ func TestSessionPausedAndLeft(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", offer)
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 	p.Conn.Close()
 	s := e.onlySession()
 	proxytest.WaitFor(t, "the connection is seen to have gone", s.keepalive.isOrphaned)
@@ -235,7 +235,7 @@ func TestSessionKeptAlive(t *testing.T) {
 	l.reply(req, 200, "")
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
-	p.Want(200) // and not the answer to OPTIONS
+	p.WantStatus(200) // and not the answer to OPTIONS
 }
 
 // TestSessionNotNamed: a viewer over UDP without reports lives as long as anything is asked on the connection.
@@ -249,7 +249,7 @@ func TestKeepaliveWithoutSessionHeader(t *testing.T) {
 	began := s.keepalive.lastSeen.Load()
 	p.Session = ""
 	p.URL = "*"
-	p.Ask(200, "OPTIONS", "")
+	p.Request(200, "OPTIONS", "")
 	s.checkKeepalive(began.Add(s.keepalive.timeout + timeoutGrace + 1))
 	if e.slotsInUse() != 1 {
 		t.Error("ended, although the viewer speaks")
@@ -270,7 +270,7 @@ func TestSessionTimesOut(t *testing.T) {
 	s.keepalive.lastSeen.Store(gone)
 	l.reply(l.request("TEARDOWN"), 200, "")
 	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 0 })
-	p.Ask(454, "GET_PARAMETER", "")
+	p.Request(454, "GET_PARAMETER", "")
 }
 
 // TestSessionWithoutGoodbye: over TCP the end of the connection is the end, and
@@ -294,9 +294,9 @@ func TestSessionUnknownToOrigin(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("PLAY", "")
 	l.reply(l.request("PLAY"), 454, "")
-	p.Want(454)
+	p.WantStatus(454)
 	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 0 })
-	p.Ask(454, "PLAY", "")
+	p.Request(454, "PLAY", "")
 }
 
 // TestSessionForgottenInSetup: nor are the ports kept that were to be its.
@@ -307,7 +307,7 @@ func TestSessionUnknownInSetup(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", offer)
 	p.Send("SETUP", "/trackID=1", "Transport", offer)
 	l.reply(l.request("SETUP"), 454, "")
-	p.Want(454)
+	p.WantStatus(454)
 	if n := e.relay.ports.inUse(); n != 0 {
 		t.Errorf("%d pairs are in use", n)
 	}
@@ -322,7 +322,7 @@ func TestSessionNamedInDescription(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.reply(l.request("DESCRIBE"), 200, liveSDP(1), "Content-Type", "application/sdp", "Session", "77;timeout=60")
-	if got := p.Want(200).Header.Get("Session"); got != "" {
+	if got := p.WantStatus(200).Header.Get("Session"); got != "" {
 		t.Errorf("the viewer is given session %q", got)
 	}
 }
@@ -336,10 +336,10 @@ func TestSessionGivenTwice(t *testing.T) {
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	l := f.accept()
 	l.setup("77")
-	first := p.Want(200).Header.Get("Session")
+	first := p.WantStatus(200).Header.Get("Session")
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 	l.setup("77")
-	if got := p.Want(200).Header.Get("Session"); got != first {
+	if got := p.WantStatus(200).Header.Get("Session"); got != first {
 		t.Errorf("two sessions, %s and %s", first, got)
 	}
 	if n := e.slotsInUse(); n != 1 {
@@ -373,7 +373,7 @@ func TestSessionRefusedPause(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 405, "")
-	p.Want(405)
+	p.WantStatus(405)
 	if !e.onlySession().playing.Load() {
 		t.Error("it is taken for paused")
 	}
@@ -385,5 +385,5 @@ func TestSessionNamedOnce(t *testing.T) {
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;interleaved=2-3")
 	req := l.request("SETUP")
 	l.reply(req, 200, "", "Transport", req.Header.Get("Transport"))
-	p.Want(200)
+	p.WantStatus(200)
 }

@@ -81,7 +81,7 @@ func TestUDPBothWays(t *testing.T) {
 		t.Errorf("the origin is offered %s", got)
 	}
 	l.reply(req, 200, "", "Session", "77", "Transport", "RTP/AVP/TCP;unicast;interleaved=6-7;ssrc=ABCD")
-	res := p.SetUp(p.Want(200))
+	res := p.SaveSession(p.WantStatus(200))
 	port := serverPort(t, res.Header.Get("Transport"))
 	if got := res.Header.Get("Transport"); !strings.HasPrefix(got, offer+";") || !strings.HasSuffix(got, ";ssrc=ABCD") {
 		t.Errorf("Transport %s", got)
@@ -90,7 +90,7 @@ func TestUDPBothWays(t *testing.T) {
 	sendReport(t, pair.RTCP, e, s) // before PLAY it only opens the way
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	big := bytes.Repeat([]byte{7}, 2000)
 	l.write(bytes.Join([][]byte{interleavedFrame(6, []byte("one")), interleavedFrame(9, []byte("nobody's")), interleavedFrame(7, []byte("report")), interleavedFrame(6, big)}, nil))
 	wantDatagram(t, pair.RTP, []byte("one"), e.host(), port)
@@ -104,11 +104,11 @@ func TestUDPBothWays(t *testing.T) {
 	}
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 	sendReport(t, pair.RTCP, e, s)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 	if len(l.frames) > 0 {
 		t.Errorf("the origin hears %x", l.frames)
 	}
@@ -131,10 +131,10 @@ func TestUDPSource(t *testing.T) {
 	p.Send("SETUP", "/trackID=0", "Transport", offer)
 	l := f.accept()
 	l.setup("77")
-	from := serverPort(t, p.SetUp(p.Want(200)).Header.Get("Transport"))
+	from := serverPort(t, p.SaveSession(p.WantStatus(200)).Header.Get("Transport"))
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	l.write(interleavedFrame(0, []byte("one")))
 	wantDatagram(t, pair.RTP, []byte("one"), "127.0.0.2", from)
 }
@@ -160,7 +160,7 @@ func TestUDPLatch(t *testing.T) {
 	send(t, said.RTP, []byte("late"), e.host(), port)
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 	l.write(interleavedFrame(0, []byte("where it is")))
 	wantDatagram(t, routed.RTP, []byte("where it is"), e.host(), port)
 }
@@ -203,13 +203,13 @@ func TestUDPBackChannel(t *testing.T) {
 	p.Send("DESCRIBE", "")
 	l := f.accept()
 	l.reply(l.request("DESCRIBE"), 200, liveSDP(1)+"m=audio 0 RTP/AVP 0\r\na=sendonly\r\na=control:trackID=1\r\n", "Content-Type", "application/sdp")
-	p.Want(200)
+	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=1", "Transport", offer)
 	l.setup("77")
-	port := serverPort(t, p.SetUp(p.Want(200)).Header.Get("Transport"))
+	port := serverPort(t, p.SaveSession(p.WantStatus(200)).Header.Get("Transport"))
 	p.Send("PLAY", "")
 	l.play()
-	p.Want(200)
+	p.WantStatus(200)
 	speech := append(make([]byte, 12), "hello"...)
 	send(t, pair.RTP, speech, e.host(), port)
 	if got := l.frame(); !bytes.Equal(got, append([]byte{0}, speech...)) {
@@ -238,16 +238,16 @@ func TestUDPExhausted(t *testing.T) {
 	_, offer := udpPair(t, "127.0.0.1")
 	p, l := playOneTrack(e, f, "/cam", offer)
 	q := e.dial("/cam")
-	q.Ask(461, "SETUP", "/trackID=0", "Transport", offer)
+	q.Request(461, "SETUP", "/trackID=0", "Transport", offer)
 	p.Send("TEARDOWN", "")
 	l.reply(l.request("TEARDOWN"), 200, "")
-	p.Want(200)
-	q.Ask(461, "SETUP", "/trackID=0", "Transport", offer)
+	p.WantStatus(200)
+	q.Request(461, "SETUP", "/trackID=0", "Transport", offer)
 	q.Send("SETUP", "/trackID=0", "Transport", offer+","+overTCP)
-	q.Want(461)
+	q.WantStatus(461)
 	q.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	f.accept().setup("77")
-	q.Want(200)
+	q.WantStatus(200)
 }
 
 // TestUDPOff: TCP is left, also where it is not the first choice.
@@ -257,10 +257,10 @@ func TestUDPOff(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, o, f.url())
 	p := e.dial("/cam")
-	p.Ask(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=5000-5001")
+	p.Request(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=5000-5001")
 	p.Send("SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=5000-5001,"+overTCP)
 	f.accept().setup("77")
-	if got := p.Want(200).Header.Get("Transport"); got != overTCP+";ssrc=00000001" {
+	if got := p.WantStatus(200).Header.Get("Transport"); got != overTCP+";ssrc=00000001" {
 		t.Errorf("Transport %s", got)
 	}
 }
@@ -271,7 +271,7 @@ func TestUDPMixed(t *testing.T) {
 	e := newEdge(t, testOptions, f.url())
 	p, _ := playOneTrack(e, f, "/cam", overTCP)
 	_, offer := udpPair(t, "127.0.0.1")
-	p.Ask(461, "SETUP", "/trackID=1", "Transport", offer)
+	p.Request(461, "SETUP", "/trackID=1", "Transport", offer)
 	if n := e.relay.ports.inUse(); n != 0 {
 		t.Errorf("%d pairs in use", n)
 	}

@@ -66,7 +66,7 @@ func (v *viewer) setup(n int) (ssrcs []string) {
 	for i := range n {
 		res := v.ok("SETUP", fmt.Sprintf("%s/trackID=%d", v.URL, i),
 			"Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1))
-		v.SetUp(res)
+		v.SaveSession(res)
 		_, ssrc, _ := strings.Cut(res.Header.Get("Transport"), "ssrc=")
 		ssrcs = append(ssrcs, ssrc)
 	}

@@ -124,3 +124,20 @@ func (p *Process) Said() string { return p.Output() }
 //
 // Deprecated: Use [Process.HasExited].
 func (p *Process) Over() bool { return p.HasExited() }
+
+// Ask is the former name of Request.
+//
+// Deprecated: Use [Player.Request].
+func (p *Player) Ask(want int, method, url string, header ...string) *wire.Response {
+	return p.Request(want, method, url, header...)
+}
+
+// Want is the former name of WantStatus.
+//
+// Deprecated: Use [Player.WantStatus].
+func (p *Player) Want(code int) *wire.Response { return p.WantStatus(code) }
+
+// SetUp is the former name of SaveSession.
+//
+// Deprecated: Use [Player.SaveSession].
+func (p *Player) SetUp(res *wire.Response) *wire.Response { return p.SaveSession(res) }

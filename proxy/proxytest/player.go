@@ -151,14 +151,14 @@ func (p *Player) WantFrame(channel byte, payload []byte) {
 }
 
 // Ask sends a request and fails the test unless it is answered with this code.
-func (p *Player) Ask(want int, method, url string, header ...string) *wire.Response {
+func (p *Player) Request(want int, method, url string, header ...string) *wire.Response {
 	p.T.Helper()
 	p.Send(method, url, header...)
-	return p.Want(want)
+	return p.WantStatus(want)
 }
 
 // Want is the answer to the latest request.
-func (p *Player) Want(code int) *wire.Response {
+func (p *Player) WantStatus(code int) *wire.Response {
 	p.T.Helper()
 	res := p.ReadResponse()
 	if res.Code != code {
@@ -171,7 +171,7 @@ func (p *Player) Want(code int) *wire.Response {
 }
 
 // SetUp notes the session of an answer to SETUP.
-func (p *Player) SetUp(res *wire.Response) *wire.Response {
+func (p *Player) SaveSession(res *wire.Response) *wire.Response {
 	p.Session, _, _ = strings.Cut(res.Header.Get("Session"), ";")
 	return res
 }
@@ -192,19 +192,19 @@ func (p *Player) WatchBoth() *Player {
 
 func (p *Player) watch(tracks int) {
 	p.T.Helper()
-	p.Ask(200, "DESCRIBE", "")
+	p.Request(200, "DESCRIBE", "")
 	for i := range tracks {
-		p.SetUp(p.Ask(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
+		p.SaveSession(p.Request(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
 	}
-	p.Ask(200, "PLAY", "", "Range", "npt=0-")
+	p.Request(200, "PLAY", "", "Range", "npt=0-")
 }
 
 // Play plays the first track by a Transport, with more in each header.
 func (p *Player) Play(transport string, header ...string) {
 	p.T.Helper()
-	p.Ask(200, "DESCRIBE", "", header...)
-	p.SetUp(p.Ask(200, "SETUP", "/trackID=0", append([]string{"Transport", transport}, header...)...))
-	p.Ask(200, "PLAY", "", header...)
+	p.Request(200, "DESCRIBE", "", header...)
+	p.SaveSession(p.Request(200, "SETUP", "/trackID=0", append([]string{"Transport", transport}, header...)...))
+	p.Request(200, "PLAY", "", header...)
 }
 
 // WantPacket fails the test unless the next frame is an RTP packet of the first track that is

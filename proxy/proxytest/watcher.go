@@ -137,7 +137,7 @@ func (w *watcher) setup() (url string, code int) {
 		track = strings.TrimSuffix(url, "/") + "/" + track
 	}
 	res = w.ask("SETUP", track, "Transport", OverTCP)
-	w.SetUp(res)
+	w.SaveSession(res)
 	return url, res.Code
 }
 

@@ -107,7 +107,7 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	proxytest.Must(t, err)
 
 	e = start(harness.Weir(t))
-	proxytest.Dial(t, "rtsp://"+host+harness.RtspPort+"/cam/a=b").Ask(200, "DESCRIBE", "")
+	proxytest.Dial(t, "rtsp://"+host+harness.RtspPort+"/cam/a=b").Request(200, "DESCRIBE", "")
 	isHit := func(path string) bool { return e.get(t.Context(), path, "Cache-Control", "only-if-cached").hit() }
 	proxytest.WaitFor(t, "a hit for /kept", func() bool { return isHit("/kept") })
 	for _, path := range paths[1:] {

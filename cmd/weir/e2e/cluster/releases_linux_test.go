@@ -261,6 +261,6 @@ func bansAreTold(t testing.TB, edges []*mixedEdge) {
 func (e *mixedEdge) offended(from string, times int) {
 	e.t.Helper()
 	for range times {
-		proxytest.Dial(e.t, "rtsp://"+e.host+harness.RtspPort+"/a/../b", from).Ask(400, "DESCRIBE", "")
+		proxytest.Dial(e.t, "rtsp://"+e.host+harness.RtspPort+"/a/../b", from).Request(400, "DESCRIBE", "")
 	}
 }

@@ -33,15 +33,15 @@ func signalsUnderTLS(t testing.TB, addr string) {
 	proxytest.Must(t, err)
 	url := "rtsps://" + addr + harness.LivePath
 	p := proxytest.NewPlayer(t, c, url)
-	if got := p.Ask(200, "DESCRIBE", "").Header.Get("Content-Base"); got != url+"/" {
+	if got := p.Request(200, "DESCRIBE", "").Header.Get("Content-Base"); got != url+"/" {
 		t.Errorf("Content-Base %s, want %s/", got, url)
 	}
-	p.Ask(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=50000-50001") // it would leave in the clear
-	setup := p.SetUp(p.Ask(200, "SETUP", "/trackID=0", "Transport", proxytest.OverTCP)).Header
+	p.Request(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=50000-50001") // it would leave in the clear
+	setup := p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", proxytest.OverTCP)).Header
 	if got := setup.Get("Transport"); !strings.HasPrefix(got, "RTP/AVP/TCP;unicast;interleaved=0-1;ssrc=") {
 		t.Errorf("Transport %s", got)
 	}
-	if got := p.Ask(200, "PLAY", "/").Header.Get("RTP-Info"); !strings.HasPrefix(got, "url="+url+"/trackID=0") {
+	if got := p.Request(200, "PLAY", "/").Header.Get("RTP-Info"); !strings.HasPrefix(got, "url="+url+"/trackID=0") {
 		t.Errorf("RTP-Info %s", got)
 	}
 	p.Frame()

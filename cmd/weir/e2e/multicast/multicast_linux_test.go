@@ -36,7 +36,7 @@ func joins(h *harness.Host, edge *harness.Host, path string) (v *groupViewer, gr
 	conn, err := h.Dial(t.Context(), "tcp", edge.Addr+":8554")
 	proxytest.Must(t, err)
 	v = &groupViewer{Player: proxytest.NewPlayer(t, conn, "rtsp://"+edge.Addr+":8554"+path)}
-	res := v.SetUp(v.ask("SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1"))
+	res := v.SaveSession(v.ask("SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1"))
 	m := groupOf.FindStringSubmatch(res.Header.Get("Transport"))
 	if res.Code != 200 || m == nil || !strings.HasPrefix(m[2], "10.77.0.") {
 		t.Fatalf("SETUP: %d, %q", res.Code, res.Header.Get("Transport"))
