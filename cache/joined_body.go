@@ -11,6 +11,7 @@ import (
 
 	"weir/cache/rules"
 	"weir/cache/store"
+	"weir/proxy/forward"
 )
 
 // A joinedBody is the bytes of a span in one body, from an origin that may give less at
@@ -73,13 +74,8 @@ type version struct {
 // request for the object.
 func (c *Cache) join(again func() *http.Request, of version, s rules.Span) *joinedBody {
 	return &joinedBody{pos: s.From, end: s.From, to: s.To, ask: func(from int64) (io.ReadCloser, int64, error) {
-		req := again()
 		asked := rules.Span{From: from, To: s.To}
-		req.Header["Range"] = []string{rangeField(asked)}
-		if validator := rules.StrongValidator(of.header); validator != "" {
-			req.Header["If-Range"] = []string{validator}
-		}
-		res, err := c.askOrigin(req)
+		res, err := c.askOrigin(forward.ResumeRequest(again(), from, s.To-1, rules.StrongValidator(of.header)))
 		if err != nil {
 			return nil, 0, err
 		}
@@ -158,13 +154,7 @@ func (c *Cache) wholeFor(req *http.Request, res *http.Response) {
 	if err != nil {
 		return // it is what the origin gives them
 	}
-	again := func() *http.Request {
-		rest := req.Clone(req.Context())
-		for _, name := range []string{"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since"} {
-			delete(rest.Header, name)
-		}
-		return rest
-	}
+	again := func() *http.Request { return req }
 	all := c.join(again, version{res.Header.Clone(), size}, rules.Span{From: 0, To: size})
 	all.body, all.end = res.Body, to
 	becomesWhole(res, size, all)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"weir/proxy/forward"
 )
 
 // maxRanges is how many ranges a request may name. Players ask for one, PDF
@@ -145,28 +147,11 @@ func overlap(spans []Span) bool {
 // "bytes */1000", which a 416 has, is an empty span. Unlike in a request, a number
 // that an int64 cannot hold is an error: the origin speaks of what it has.
 func ParseContentRange(field string) (s Span, size int64, ok bool) {
-	unit, rest, found := strings.Cut(strings.Trim(field, " \t"), " ")
-	if !found || !strings.EqualFold(unit, "bytes") {
+	r, ok := forward.ParseContentRange(strings.Trim(field, " \t"))
+	if !ok || r.Size == math.MaxInt64 || r.Last+1 == math.MaxInt64 { // stands for overflow in a RangeSpec
 		return Span{}, 0, false
 	}
-	spanned, complete, found := strings.Cut(rest, "/")
-	if !found {
-		return Span{}, 0, false
-	}
-	size = -1
-	if complete != "*" {
-		if size, ok = parseDigits(complete); !ok || size == math.MaxInt64 {
-			return Span{}, 0, false
-		}
-	}
-	if spanned == "*" && size >= 0 {
-		return Span{}, size, true
-	}
-	spec, ok := parseRangeSpec(spanned) // of "*", not ok
-	if !ok || spec.From < 0 || spec.To < 0 || spec.To == math.MaxInt64 || size >= 0 && spec.To > size {
-		return Span{}, 0, false
-	}
-	return Span(spec), size, true
+	return Span{r.First, r.Last + 1}, r.Size, true
 }
 
 // ContentRange renders a Content-Range; a size of -1 is "*", and so is an empty

@@ -1,13 +1,13 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 const (
@@ -39,34 +40,9 @@ const (
 	clockSkew = time.Minute
 )
 
-// An extent is a run of bytes of a file: from first to last, both included.
-type byteRange struct{ first, last, total int64 }
-
-// parseContentRange reads the field of a 206 (RFC 9110 §14.4). What does not say
-// exactly which bytes there are, and of how many, is no use here.
-func parseContentRange(s string) (e byteRange, ok bool) {
-	unit, rest, ok1 := strings.Cut(s, " ")
-	run, total, ok2 := strings.Cut(rest, "/")
-	first, last, ok3 := strings.Cut(run, "-")
-	if !ok1 || !ok2 || !ok3 || !strings.EqualFold(unit, "bytes") {
-		return byteRange{}, false
-	}
-	for _, n := range []struct {
-		text string
-		to   *int64
-	}{{first, &e.first}, {last, &e.last}, {total, &e.total}} {
-		v, err := strconv.ParseUint(n.text, 10, 63) // digits only
-		if err != nil {
-			return byteRange{}, false
-		}
-		*n.to = int64(v)
-	}
-	return e, e.first <= e.last && e.last < e.total
-}
-
 // A pin is what a body must still be when another origin goes on with it.
 type resumeValidator struct {
-	byteRange
+	forward.ContentRange
 	etag     string // strong
 	modified string // where there is no etag
 	encoding string
@@ -75,26 +51,16 @@ type resumeValidator struct {
 // pinned returns the pin of an answer, if a part of it is known to fit another
 // answer's part: stored, of known length, and with a strong validator.
 func newResumeValidator(req *http.Request, res *http.Response) (resumeValidator, bool) {
-	e, ok := byteRangeOf(res)
-	if !ok || req.Method != http.MethodGet || res.ContentLength != e.last-e.first+1 || len(res.Trailer) > 0 {
+	e, ok := forward.BodyRange(res)
+	if !ok || e.Size < 0 || req.Method != http.MethodGet || res.ContentLength != e.Len() || len(res.Trailer) > 0 {
 		return resumeValidator{}, false
 	}
-	p := resumeValidator{byteRange: e, etag: res.Header.Get("Etag"), encoding: res.Header.Get("Content-Encoding")}
+	p := resumeValidator{ContentRange: e, etag: res.Header.Get("Etag"), encoding: res.Header.Get("Content-Encoding")}
 	if p.etag != "" {
 		return p, strings.HasPrefix(p.etag, `"`)
 	}
 	p.modified = strongDate(res.Header)
 	return p, p.modified != ""
-}
-
-func byteRangeOf(res *http.Response) (byteRange, bool) {
-	switch {
-	case res.StatusCode == http.StatusOK && res.ContentLength > 0:
-		return byteRange{0, res.ContentLength - 1, res.ContentLength}, true
-	case res.StatusCode == http.StatusPartialContent:
-		return parseContentRange(res.Header.Get("Content-Range"))
-	}
-	return byteRange{}, false
 }
 
 // strongDate is Last-Modified if it is strong, else "".
@@ -110,27 +76,17 @@ func strongDate(h http.Header) string {
 // goesOn reports whether an answer is exactly the rest of the pinned one from
 // offset next on.
 func (v resumeValidator) isContinuation(res *http.Response, next int64) bool {
-	e, ok := parseContentRange(res.Header.Get("Content-Range"))
+	e, ok := forward.BodyRange(res)
 	return ok && res.StatusCode == http.StatusPartialContent &&
-		e == byteRange{next, v.last, v.total} && res.ContentLength == v.last-next+1 && len(res.Trailer) == 0 &&
+		e == forward.ContentRange{First: next, Last: v.Last, Size: v.Size} &&
+		res.ContentLength == e.Len() && len(res.Trailer) == 0 &&
 		res.Header.Get("Etag") == v.etag && (v.etag != "" || res.Header.Get("Last-Modified") == v.modified) &&
 		res.Header.Get("Content-Encoding") == v.encoding
 }
 
 // request asks for the rest; the viewer's own conditions have been met.
 func (v resumeValidator) request(req *http.Request, next int64) *http.Request {
-	out := req.Clone(req.Context())
-	for _, name := range []string{"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since"} {
-		out.Header.Del(name)
-	}
-	out.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", next, v.last))
-	if v.etag != "" {
-		out.Header.Set("If-Range", v.etag)
-	} else {
-		out.Header.Set("If-Range", v.modified)
-	}
-	out.Body, out.ContentLength, out.TransferEncoding = nil, 0, nil
-	return out
+	return forward.ResumeRequest(req, next, v.Last, cmp.Or(v.etag, v.modified))
 }
 
 // resumable lets the body of an answer go on elsewhere if it can.
@@ -143,7 +99,7 @@ func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response
 	if !ok || !open { // a playlist has been read already
 		return
 	}
-	r := &resumableBody{fetcher: rangeFetcher{b, req, o, q, p}, next: p.first, retryOffset: p.first}
+	r := &resumableBody{fetcher: rangeFetcher{b, req, o, q, p}, next: p.First, retryOffset: p.First}
 	_ = r.attach(bodySource{o, src}) // it cannot be closed yet
 	res.Body = r
 }
@@ -206,7 +162,7 @@ func (r *resumableBody) Read(p []byte) (int, error) {
 		n, err := r.read(p)
 		r.next += int64(n)
 		switch {
-		case r.next > r.fetcher.validator.last:
+		case r.next > r.fetcher.validator.Last:
 			r.err = io.EOF
 			r.src.from.bodyLatency.observe(r.pauses.longest)
 			return n, r.err
@@ -377,7 +333,7 @@ func truncatedError(ctx context.Context, r *resumableBody, errs []error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("%w: at byte %d of %d: %w", io.ErrUnexpectedEOF, r.next, r.fetcher.validator.total, errors.Join(errs...))
+	return fmt.Errorf("%w: at byte %d of %d: %w", io.ErrUnexpectedEOF, r.next, r.fetcher.validator.Size, errors.Join(errs...))
 }
 
 var errVersionMismatch = errors.New("does not have the rest of the same file")

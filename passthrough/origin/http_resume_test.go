@@ -291,41 +291,6 @@ func TestStallTimeout(t *testing.T) {
 	f(0, 1000, maxStallTimeout)
 }
 
-func TestContentRange(t *testing.T) {
-	f := func(s string, want byteRange, ok bool) {
-		t.Helper()
-		if got, gotOK := parseContentRange(s); gotOK != ok || ok && got != want {
-			t.Errorf("parseContentRange(%q) = %v, %v, want %v, %v", s, got, gotOK, want, ok)
-		}
-	}
-	f("bytes 0-0/1", byteRange{0, 0, 1}, true)
-	f("Bytes 5-9/10", byteRange{5, 9, 10}, true)
-	f("bytes 5-9/9223372036854775807", byteRange{5, 9, 1<<63 - 1}, true)
-	for _, bad := range []string{"", "bytes", "bytes 0-0", "bytes 0-1/1", "bytes 2-1/10", "bytes */10", "bytes 0-1/*", "items 0-1/10",
-		"bytes=0-1/10", "bytes  0-1/10", "bytes 0-1/10 ", "bytes +0-1/10", "bytes -0-1/10", "bytes 0x0-1/10", "bytes 0-1/10/11", "bytes 0-1-2/10",
-		"bytes 0-1/9223372036854775808", "bytes 0-1, 5-6/10"} {
-		f(bad, byteRange{}, false)
-	}
-}
-
-func FuzzContentRange(f *testing.F) {
-	f.Add("bytes 0-0/1")
-	f.Add("bytes 5-9/*")
-	f.Add("bytes 18446744073709551615-0/1")
-	f.Fuzz(func(t *testing.T, s string) {
-		e, ok := parseContentRange(s)
-		if !ok {
-			return
-		}
-		if e.first < 0 || e.first > e.last || e.last >= e.total {
-			t.Errorf("%q is read as %v", s, e)
-		}
-		if again, ok := parseContentRange(fmt.Sprintf("bytes %d-%d/%d", e.first, e.last, e.total)); !ok || again != e {
-			t.Errorf("%q is read as %v, and that as %v", s, e, again)
-		}
-	})
-}
-
 // Whoever closes a body while another reads it does not hurt its origin, and
 // nobody else is asked.
 func TestClosedWhileRead(t *testing.T) {

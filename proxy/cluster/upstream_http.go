@@ -3,17 +3,16 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 const (
@@ -189,44 +188,25 @@ func (b *peerBody) watched(p []byte) (int, error) {
 // resume asks an origin for the rest, if it can be told that it is the same file's
 // (RFC 9110 §13.1.5, §14.4).
 func (b *peerBody) resume() bool {
-	from, to, ok := b.span()
+	span, ok := forward.BodyRange(b.res)
 	etag := b.res.Header.Get("Etag")
 	if !ok || etag == "" || strings.HasPrefix(etag, "W/") || b.res.Uncompressed {
 		return false
 	}
-	req := b.req.Clone(b.req.Context())
-	req.Header["Range"] = []string{fmt.Sprintf("bytes=%d-%d", from+b.read, to)}
-	req.Header["If-Range"] = []string{etag}
-	delete(req.Header, "If-None-Match")
-	delete(req.Header, "If-Modified-Since")
-	res, err := b.u.next.RoundTrip(req)
+	next := span.First + b.read
+	res, err := b.u.next.RoundTrip(forward.ResumeRequest(b.req, next, span.Last, etag))
 	if err != nil {
 		return false
 	}
-	want := fmt.Sprintf("bytes %d-%d/", from+b.read, to)
-	if res.StatusCode != http.StatusPartialContent || !strings.HasPrefix(res.Header.Get("Content-Range"), want) || res.Header.Get("Etag") != etag {
+	got, ok := forward.BodyRange(res)
+	if !ok || res.StatusCode != http.StatusPartialContent || got.First != next || got.Last != span.Last ||
+		res.Header.Get("Etag") != etag {
 		res.Body.Close() //nolint:errcheck // it is of no use
 		return false
 	}
 	b.ReadCloser.Close() //nolint:errcheck // broken already
 	b.ReadCloser, b.moved = res.Body, true
 	return true
-}
-
-// span are the first and last byte of the answer in the file.
-func (b *peerBody) span() (from, to int64, ok bool) {
-	switch b.res.StatusCode {
-	case http.StatusOK:
-		return 0, b.res.ContentLength - 1, b.res.ContentLength > 0
-	case http.StatusPartialContent:
-		r, isBytes := strings.CutPrefix(b.res.Header.Get("Content-Range"), "bytes ")
-		first, rest, _ := strings.Cut(r, "-")
-		last, _, _ := strings.Cut(rest, "/")
-		from, err1 := strconv.ParseInt(first, 10, 64)
-		to, err2 := strconv.ParseInt(last, 10, 64)
-		return from, to, isBytes && err1 == nil && err2 == nil && to >= from
-	}
-	return 0, 0, false
 }
 
 // Close implements io.Closer.
