@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/cache/keys"
 	"weir/proxy"
 )
@@ -106,4 +108,42 @@ func (o *Options) slice() int64 { return int64(o.Slice) }
 // ignored are the parameters that are dropped from queries.
 func (o *Options) ignored() proxy.Parameters {
 	return proxy.ParseParameters(o.Ignore, strings.Join(keys.DefaultIgnore, ","))
+}
+
+// leastMemory is the smallest RAM tier, in bytes.
+const leastMemory = 4 << 20
+
+// fitting returns how much of a machine's memory the RAM tier may take: half of it, and where there is
+// more than 1 GiB all but 512 MiB or an eighth. The rest is for Go's heap, for sockets, and for the system.
+func fitting(machine int64) int64 {
+	return max(machine-min(machine/2, max(512<<20, machine/8)), leastMemory)
+}
+
+// fit cuts a size that the machine, or the container, has no room for. have is 0 where it is not known.
+func (o *Options) fit(have int64, log *zap.Logger) {
+	if have <= 0 || int64(o.Memory) <= fitting(have) {
+		return
+	}
+	asked := o.Memory
+	o.Memory = proxy.Bytes(fitting(have) &^ (1<<20 - 1))
+	log.Warn("-cache.memory is more than there is room for, and has been cut",
+		zap.Stringer("asked", asked), zap.Stringer("memory", o.Memory), zap.Stringer("machine", proxy.Bytes(have)))
+}
+
+// options are those that hold now, as far as they can change while the cache runs.
+func (c *Cache) options() *Options {
+	if o := c.now.Load(); o != nil {
+		return o
+	}
+	return &c.opt
+}
+
+// Change takes over -cache.media, -cache.frozen, -cache.prefetch and -cache.cookies out of flags
+// that have been validated. What is stored stays, with the lifetime that it has.
+func (c *Cache) Change(fs *flag.FlagSet) {
+	value := func(name string) any { return fs.Lookup(name).Value.(flag.Getter).Get() }
+	o := c.opt
+	o.Media, o.Frozen = value("cache.media").(string), value("cache.frozen").(string)
+	o.Prefetch, o.Cookies = value("cache.prefetch").(int), value("cache.cookies").(bool)
+	c.now.Store(&o)
 }
