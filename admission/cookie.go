@@ -21,7 +21,7 @@ const (
 // came with, for what players fetch without it; nil if none is due: he came with
 // none, has it already, or asks for something that no player begins with.
 func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
-	if name == "" || !k.Lists() && k != playlist.Page {
+	if name == "" || !k.IsManifest() && k != playlist.Page {
 		return nil
 	}
 	g, ok := v.Grant.(*credentials.Grant)

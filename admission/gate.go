@@ -277,7 +277,7 @@ func (g *Gate) identify(v *proxy.Viewer) identity {
 	}
 	id.key.subject, id.key.addr = v.Subject, id.client
 	k := playlist.Of(v.Path)
-	id.download = !k.Lists() && !k.Listed()
+	id.download = !k.IsManifest() && !k.IsStreamResource()
 	if r := &v.Route; r.Exists && r.Kind != proxy.RouteVOD { // a VOD pattern may also match an origin's folders
 		id.key.stream, id.key.query, id.stream = r.Stream, r.Query, r.Stream
 		return id

@@ -69,11 +69,11 @@ func (w *wrapper) serve(rw http.ResponseWriter, r *http.Request) {
 // answer returns nil for a request that needs none.
 func (w *wrapper) answer(rw http.ResponseWriter, r *http.Request) *answer {
 	k := playlist.Of(r.URL.Path)
-	if k.Listed() || k == playlist.Asset {
+	if k.IsStreamResource() || k == playlist.Asset {
 		return nil
 	}
 	v, get := proxy.ViewerFrom(r.Context()), r.Method == http.MethodGet
-	learns, paces, cookie := get && k.Lists(), get && w.paces(v, k), cookieFor(w.cookie, v, k)
+	learns, paces, cookie := get && k.IsManifest(), get && w.paces(v, k), cookieFor(w.cookie, v, k)
 	if !learns && !paces && cookie == nil {
 		return nil
 	}

@@ -19,7 +19,7 @@ func TestRangeOfHugeObjectTakesLittleMemory(t *testing.T) {
 		const size = 1 << 60
 		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
 			specs, _ := rules.ParseRange(req.Header.Get("Range"))
-			s := rules.Span(specs[0])
+			s := rules.ByteRange(specs[0])
 			w.Header().Set("Etag", `"a"`)
 			w.Header().Set("Cache-Control", "max-age=600")
 			w.Header().Set("Content-Range", rules.ContentRange(s, size))
@@ -27,7 +27,7 @@ func TestRangeOfHugeObjectTakesLittleMemory(t *testing.T) {
 			_, _ = w.Write(make([]byte, s.To-s.From))
 		})
 		for _, status := range []string{"stored", "; hit"} {
-			r.is(r.get("/a.mp4", "Range", rangeField(rules.Span{From: 1 << 50, To: 1<<50 + 2})), 206, "\x00\x00", status)
+			r.is(r.get("/a.mp4", "Range", rangeField(rules.ByteRange{From: 1 << 50, To: 1<<50 + 2})), 206, "\x00\x00", status)
 		}
 	})
 }

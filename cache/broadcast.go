@@ -30,15 +30,15 @@ func (c *Cache) onAir(o *object, m *meta, now time.Time) bool {
 	if since < lateAfter || since < numberedAfter && endsInNumber(m.Path) {
 		return false
 	}
-	if name := media.Bare(m.stream()); c.live.streams.Of(name) != nil || endsInNumber(m.Path) && c.live.streams.Of(folderOf(name)) != nil {
+	if name := media.TrimQuery(m.stream()); c.live.streams.Lookup(name) != nil || endsInNumber(m.Path) && c.live.streams.Lookup(folderOf(name)) != nil {
 		return false // listed, or in a folder where an MPD has its segments
 	}
-	return o.Trickles(since)
+	return o.IsRealTime(since)
 }
 
 // mayAir reports whether an object may be a broadcast as far as its header and its name tell.
 func (m *meta) mayAir() bool {
-	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.Validation(m.Header) == nil && !playlist.Piece(m.Path)
+	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.ConditionalHeader(m.Header) == nil && !playlist.IsSegmentName(m.Path)
 }
 
 // endsInNumber reports whether a name ends in a number, its extension aside.

@@ -111,7 +111,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		return nil, fmt.Errorf("-cache.memory %v: %w", o.Memory, err)
 	}
 	c.met = &metrics{}
-	c.store = &storage{table: newTable(), budget: store.NewBudget(machine, ram), diskUse: newDiskUse(), background: c.background, source: c}
+	c.store = &storage{table: newTable(), budget: store.NewMemoryBudget(machine, ram), diskUse: newDiskUse(), background: c.background, source: c}
 	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.met.filled.Uint64}
 	if o.Dir != "" {
 		if err := c.openDisk(); err != nil {
@@ -119,8 +119,8 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		}
 	}
 	c.forward = forward.New(forward.Options{Upstream: forwardTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log})
-	c.purges.spread = purge.NewSpreader(env.Peers, func(p purge.Order) { c.purge(p) })
-	c.purges.door = purge.NewDoor(operatorsView{c}, c.purges.spread.Tell)
+	c.purges.spread = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
+	c.purges.door = purge.NewHandler(operatorsView{c}, c.purges.spread.Send)
 	c.met.register(env.Metrics, c)
 	return c, nil
 }
@@ -130,7 +130,7 @@ func (c *Cache) openDisk() (err error) {
 		return fmt.Errorf("-cache.dir: %w", err)
 	}
 	if c.purges.bans, err = newBans(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges")); err != nil {
-		c.store.tiers.Disk.Fault(fmt.Errorf("read what was purged: %w", err))
+		c.store.tiers.Disk.ReportError(fmt.Errorf("read what was purged: %w", err))
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (c *Cache) diskOptions() store.DiskOptions {
 
 // Run implements proxy.Part.
 func (c *Cache) Run(ctx context.Context) error {
-	defer c.store.budget.Bound()()
+	defer c.store.budget.SetGCLimit()()
 	defer context.AfterFunc(ctx, c.store.diskUse.end)()
 	var wg sync.WaitGroup
 	if c.store.tiers.Disk != nil {
@@ -212,7 +212,7 @@ func (c *Cache) Ping() {
 		l.Lock()
 		l.Unlock() //nolint:staticcheck // acquiring the lock is the check
 	}
-	c.live.streams.Of("") // these lookups take the lock of their table
+	c.live.streams.Lookup("") // these lookups take the lock of their table
 	c.live.latest.Len()
 	c.learned.demands.Len()
 	c.learned.textUntil.Len()
@@ -231,7 +231,7 @@ func (c *Cache) found(r store.Record, n int) {
 		c.store.tiers.Disk.Remove(m.ID) // all of it: the other chunks are no better
 		return
 	}
-	o.OnDisk(n)
+	o.MarkOnDisk(n)
 }
 
 // restored returns the object of a chunk on the disk; nil if there is a better
@@ -251,13 +251,13 @@ func (c *Cache) restored(m *meta) *object {
 	}
 	c.inherited(m)
 	o := newObject(c.store, m)
-	o.Expect(time.Now())
+	o.DelayUnload(time.Now())
 	for _, old := range c.store.table.insert(o, nil) {
-		old.Kill()
+		old.Invalidate()
 	}
 	c.purges.meanwhile(o, m)
 	c.purgedByBan(o, m)
-	if o.IsDead() {
+	if o.IsInvalid() {
 		return nil
 	}
 	return o
@@ -268,7 +268,7 @@ func (c *Cache) restored(m *meta) *object {
 // process may die before that is whole.
 func (c *Cache) outdoes(a, b *meta) bool {
 	if v := rules.StrongValidator(a.Header); v != "" && v == rules.StrongValidator(b.Header) && a.Size == b.Size && a.Status == b.Status {
-		if has, other := c.store.tiers.Disk.Holds(a.ID), c.store.tiers.Disk.Holds(b.ID); has != other {
+		if has, other := c.store.tiers.Disk.BodyBytes(a.ID), c.store.tiers.Disk.BodyBytes(b.ID); has != other {
 			return has > other
 		}
 	}

@@ -27,7 +27,7 @@ const purgeRest = 5 * time.Second
 
 // ownedBy is the key that Peers.Owner is asked about.
 func ownedBy(name string) string {
-	if k := playlist.Of(name); k.Lists() || k.Listed() {
+	if k := playlist.Of(name); k.IsManifest() || k.IsStreamResource() {
 		name = path.Dir(name)
 	}
 	return "cache:" + name
@@ -35,7 +35,7 @@ func ownedBy(name string) string {
 
 // throughOwner returns a context that lets the owner of what a fill is for be asked.
 func (c *Cache) throughOwner(ctx context.Context, a *fillRequest) context.Context {
-	if a.fromPeer || !a.anonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 || a.class == media.Secret || time.Since(time.Unix(0, c.purges.at.Load())) < purgeRest {
+	if a.fromPeer || !a.anonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 || a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.at.Load())) < purgeRest {
 		return ctx
 	}
 	return proxy.Shared(ctx, ownedBy(a.path))

@@ -103,7 +103,7 @@ func (c *Cache) questionOf(p *proxy.Plain) (q question, ok bool) {
 	}
 	host := ""
 	if c.keys.Host {
-		host = keys.HostOf(p.Host, false)
+		host = keys.NormalizeHost(p.Host, false)
 	}
 	return question{key: c.keys.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query), path: p.Path, directives: noDirectives}, true
 }
@@ -150,7 +150,7 @@ func (c *Cache) compose(m *meta) []byte {
 // hold takes all chunks of an object, if they are all there and whole.
 func (h *readyHit) hold(o *object, m *meta) (ok bool) {
 	var bufs [][]byte
-	h.held, bufs, ok = o.HoldAll(&m.Meta, h.held, h.bufs[:0])
+	h.held, bufs, ok = o.PinAll(&m.Meta, h.held, h.bufs[:0])
 	h.Body = net.Buffers(bufs)
 	return ok
 }
@@ -191,7 +191,7 @@ func (h *readyHit) release() {
 	h.cache.ready.bytes.Add(-h.size)
 	h.size = 0
 	for _, c := range h.held {
-		c.Drop()
+		c.Unpin()
 	}
 	clear(h.held)
 	clear(h.bufs[:])

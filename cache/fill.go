@@ -19,9 +19,9 @@ import (
 type fill struct {
 	c         *Cache
 	request   *fillRequest
-	found     *object     // what was stored, and is not good enough; nil: nothing
-	stale     *object     // the same, if it can be validated
-	span      *rules.Span // what is wanted of an object that nothing is known of; nil: all
+	found     *object          // what was stored, and is not good enough; nil: nothing
+	stale     *object          // the same, if it can be validated
+	span      *rules.ByteRange // what is wanted of an object that nothing is known of; nil: all
 	hints     chan http.Header
 	forFirst  chan *http.Response // takes the answer that is for the first viewer only
 	firstLeft chan struct{}       // closed when that viewer does not wait any more; nil: there is none
@@ -30,7 +30,7 @@ type fill struct {
 	anew     bool // other caches on the way are to ask the origin, too
 	outdated bool // an unsafe request has succeeded meanwhile; set by the table
 
-	incoming *store.Body // the body being stored, if any
+	incoming *store.Fill // the body being stored, if any
 
 	known  chan struct{} // closed when the result is
 	result result
@@ -58,7 +58,7 @@ const (
 )
 
 // newFill prepares a fill; leader says that a viewer waits for it.
-func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.Span, leader bool) *fill {
+func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, leader bool) *fill {
 	f := &fill{c: c, request: a, stale: stale, span: want, known: make(chan struct{}), hints: make(chan http.Header, 4)}
 	if leader {
 		f.forFirst, f.firstLeft = make(chan *http.Response), make(chan struct{})
@@ -68,7 +68,7 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.Span, leader 
 
 // joinFill joins the fill for a request, or begins one. seen and of are what was found before:
 // if that has changed meanwhile there is no fill, and the caller looks again.
-func (c *Cache) joinFill(a *fillRequest, req http.Header, seen *object, of *meta, want *rules.Span, leader bool) (f *fill, first bool) {
+func (c *Cache) joinFill(a *fillRequest, req http.Header, seen *object, of *meta, want *rules.ByteRange, leader bool) (f *fill, first bool) {
 	until, _ := c.learned.textUntil.Get(a.key.ID)
 	c.store.table.change(a.key.ID, func(e *entry) {
 		if now := choose(e.objects, req); now != seen || now != nil && now.meta.Load() != of {
@@ -86,7 +86,7 @@ func (c *Cache) joinFill(a *fillRequest, req http.Header, seen *object, of *meta
 			want = nil
 		}
 		stale := seen
-		if stale != nil && (rules.Validation(of.Header) == nil || of.Status >= http.StatusBadRequest) {
+		if stale != nil && (rules.ConditionalHeader(of.Header) == nil || of.Status >= http.StatusBadRequest) {
 			stale = nil
 		}
 		f, first = c.newFill(a, stale, want, leader), true
@@ -149,7 +149,7 @@ func (f *fill) toOrigin(ctx context.Context) *http.Request {
 	}
 	req := f.request.toOrigin(ctx)
 	if f.stale != nil {
-		for name, v := range rules.Validation(f.stale.meta.Load().Header) {
+		for name, v := range rules.ConditionalHeader(f.stale.meta.Load().Header) {
 			req.Header[name] = v
 		}
 	}
@@ -169,7 +169,7 @@ func (f *fill) toOrigin(ctx context.Context) *http.Request {
 }
 
 // rangeField renders a Range of one span; from is -1 for the last to bytes.
-func rangeField(s rules.Span) string {
+func rangeField(s rules.ByteRange) string {
 	if s.From < 0 {
 		return fmt.Sprintf("bytes=-%d", s.To)
 	}
@@ -207,11 +207,11 @@ func (f *fill) broken(err error) {
 // rescue settles the fill with what is stored, if the origin's trouble allows for that.
 func (f *fill) rescue(gone bool) bool {
 	o := f.found
-	if o == nil || o.IsDead() {
+	if o == nil || o.IsInvalid() {
 		return false
 	}
 	m := o.meta.Load()
-	if !m.Verdict.OnError(m.age(time.Now()), gone) {
+	if !m.Verdict.CanServeOnError(m.age(time.Now()), gone) {
 		return false
 	}
 	f.result.object = o

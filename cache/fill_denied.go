@@ -70,7 +70,7 @@ func refusalOf(cl media.Class, status int, h http.Header) refusal {
 		http.StatusTeapot, http.StatusUnavailableForLegalReasons:
 		return maybeRefusal
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
-		if to, err := url.Parse(h.Get("Location")); err == nil && media.Guess(to.Path) != cl {
+		if to, err := url.Parse(h.Get("Location")); err == nil && media.ClassOfPath(to.Path) != cl {
 			return maybeRefusal
 		}
 	case http.StatusOK:
@@ -170,7 +170,7 @@ func (c *Cache) isForAll(k keys.Key, m *meta) bool {
 		return true // nearly always
 	}
 	p := keys.PathOf(m.Path)
-	r := refusalOf(media.Guess(p), m.Status, m.Header)
+	r := refusalOf(media.ClassOfPath(p), m.Status, m.Header)
 	return r == noRefusal || !c.learned.isRefusal(r, k.Host()+path.Dir(p))
 }
 
@@ -189,7 +189,7 @@ func (c *Cache) isFor(k keys.Key, m *meta, own http.Header) bool {
 	if all := c.isForAll(k, m); all || own == nil {
 		return all
 	}
-	cl := media.Guess(keys.PathOf(m.Path))
+	cl := media.ClassOfPath(keys.PathOf(m.Path))
 	left := maps.Clone(own)
 	maps.DeleteFunc(left, func(name string, _ []string) bool { return c.sends(name, cl) })
 	return !hasMoreToSay(refusalOf(cl, m.Status, m.Header), left, m.Vary)

@@ -139,7 +139,7 @@ func (a *fillRequest) more(atOnce bool) *fillRequest {
 // it was told of one viewer. Credentials that viewers show anyway are among these, unless the answer says that
 // it is for everybody.
 func (a *fillRequest) variants(named []string, answer http.Header) []string {
-	if len(a.viewer.credentials) > 0 && !rules.Shares(answer) {
+	if len(a.viewer.credentials) > 0 && !rules.IsPublic(answer) {
 		named = union(named, a.viewer.credentials)
 	}
 	return union(named, a.viewer.extra)

@@ -34,7 +34,7 @@ func (t *fillResponse) partial() {
 	body := t.joinedTo(s, version{m.Header, size}, asked)
 	defer body.Close() //nolint:errcheck // read from only
 	m.Chunk = t.c.store.tiers.ChunkFor(size)
-	b := &store.Body{From: s.From, To: asked.To, Partial: true}
+	b := &store.Fill{From: s.From, To: asked.To, Partial: true}
 	if s.From%m.Chunk != 0 { // the last bytes were asked for: the chunks before are not whole
 		skip := m.Chunk - s.From%m.Chunk
 		if _, err := io.CopyN(io.Discard, t.body, min(skip, asked.To-s.From)); err != nil {
@@ -49,7 +49,7 @@ func (t *fillResponse) partial() {
 }
 
 // joinedTo makes the body that has come, which is part s, all of what is wanted.
-func (t *fillResponse) joinedTo(s rules.Span, of version, wanted rules.Span) *joinedBody {
+func (t *fillResponse) joinedTo(s rules.ByteRange, of version, wanted rules.ByteRange) *joinedBody {
 	j := t.c.join(t.again, of, wanted)
 	j.body, j.end = t.res.Body, s.To
 	t.body = t.silence.body(j)
@@ -62,7 +62,7 @@ func (t *fillResponse) notSliced(m *meta, size int64) {
 	switch {
 	case size < 0:
 		t.settle(outcomeForNone, nil)
-	case m.Verdict.Store && !t.c.store.tiers.Huge(size):
+	case m.Verdict.Store && !t.c.store.tiers.IsOversized(size):
 		t.settle(outcomeAgain, func(e *entry) { e.unsliced = t.answered.Add(unsharedFor) })
 	default:
 		t.settle(outcomeForNone, t.markUnshared)

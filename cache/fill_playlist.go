@@ -21,11 +21,11 @@ const textFor = time.Hour
 // illegible reports whether an answer is such a playlist, and the origin may have another coding.
 func (t *fillResponse) illegible() bool {
 	h := t.res.Header
-	if t.text || t.res.StatusCode != http.StatusOK || len(t.request.header["Accept-Encoding"]) == 0 || rules.Legible(h.Get("Content-Encoding")) {
+	if t.text || t.res.StatusCode != http.StatusOK || len(t.request.header["Accept-Encoding"]) == 0 || rules.CanDecode(h.Get("Content-Encoding")) {
 		return false
 	}
 	cl := media.Classify(t.request.path, h)
-	return cl.Lists() && t.c.media(cl)
+	return cl.IsManifest() && t.c.media(cl)
 }
 
 // parse reads the body of a playlist, whole, and what it says. A name, a type or a
@@ -38,7 +38,7 @@ func (t *fillResponse) parse(m *meta) error {
 	if cl == media.Other && mayList(t.request.path, m.Header) {
 		cl = t.sniff()
 	}
-	if !cl.Lists() {
+	if !cl.IsManifest() {
 		return nil
 	}
 	data, err := t.c.readAll(io.LimitReader(t.body, playlist.MaxSize+1))
@@ -57,19 +57,19 @@ func (t *fillResponse) parse(m *meta) error {
 // read reads a playlist that is there. One that came compressed is stored as text, so that it
 // is for everybody.
 func (t *fillResponse) read(m *meta, cl media.Class) {
-	text, ok := rules.Decoded(t.data, m.Header.Get("Content-Encoding"))
+	text, ok := rules.Decode(t.data, m.Header.Get("Content-Encoding"))
 	if !ok {
 		return
 	}
 	if t.playlist = media.Parse(t.request.name, cl, sited(text, t.request.site)); t.playlist == nil {
 		return
 	}
-	t.playlist.Dated(m.Header, t.answered)
+	t.playlist.SetLastModified(m.Header, t.answered)
 	m.Class = t.playlist.Class
-	if m.Header["Content-Encoding"] != nil && !rules.Fixed(m.Header) {
+	if m.Header["Content-Encoding"] != nil && !rules.HasNoTransform(m.Header) {
 		t.data = text
 		delete(m.Header, "Content-Encoding")
-		rules.Weaken(m.Header)
+		rules.WeakenETag(m.Header)
 	}
 	t.shape(m)
 }
@@ -91,7 +91,7 @@ func sited(text []byte, site string) []byte {
 func mayList(name string, h http.Header) bool {
 	full, _, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	text := strings.HasPrefix(full, "text/") && full != "text/event-stream"
-	return playlist.MayList(name) &&
+	return playlist.MayBeManifest(name) &&
 		(full == "" || text || strings.HasSuffix(full, "/octet-stream") || strings.HasSuffix(full, "xml"))
 }
 

@@ -101,7 +101,7 @@ func TestPlaylistThatNamesItsHost(t *testing.T) {
 		}
 		r.trips("/live/2.ts", 1)
 		r.trips("/live/3.ts", 0)
-		if of := r.live.streams.Of("/live/2.ts"); of == nil {
+		if of := r.live.streams.Lookup("/live/2.ts"); of == nil {
 			t.Error("a segment is of no stream")
 		}
 	})
@@ -226,8 +226,8 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 			if h := got.Header; h.Get("Content-Encoding") != "gzip" || h.Get("Vary") != "Accept-Encoding" || h.Get("Etag") != `W/"a"` {
 				t.Errorf("fields: %v", h)
 			}
-			is := r.store.table.all("/film.m3u8")[0].Packed(t.Context())
-			is.Drop()
+			is := r.store.table.all("/film.m3u8")[0].Gzipped(t.Context())
+			is.Unpin()
 			if before != nil && is != before {
 				t.Error("it is compressed again")
 			}

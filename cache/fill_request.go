@@ -63,7 +63,7 @@ var forMedia = []string{"Accept", "Accept-Language", "Authorization", "Via"}
 
 // media reports whether the rules for media apply to a class.
 func (c *Cache) media(cl media.Class) bool {
-	return cl != media.Other && cl != media.Secret && c.options().Media == mediaAware
+	return cl != media.Other && cl != media.EncryptionKey && c.options().Media == mediaAware
 }
 
 // sends reports whether a field of viewers goes upstream in fills of a class. What
@@ -82,16 +82,16 @@ func isPersonal(name string) bool {
 
 // requestOf makes a viewer's request one for everybody.
 func (c *Cache) requestOf(req *http.Request) *fillRequest {
-	a := &fillRequest{key: c.keys.Of(req), site: req.Host, name: keys.NameOf(req.URL.Path, req.URL.RawPath), path: req.URL.Path, class: media.Guess(req.URL.Path), directives: rules.DirectivesOf(req.Header)}
+	a := &fillRequest{key: c.keys.Of(req), site: req.Host, name: keys.NameOf(req.URL.Path, req.URL.RawPath), path: req.URL.Path, class: media.ClassOfPath(req.URL.Path), directives: rules.DirectivesOf(req.Header)}
 	a.fromPeer = proxy.ViewerFrom(req.Context()).Peer
 	a.cutQuery = strings.Count(req.URL.RawQuery, "&") > strings.Count(a.key.Query, "&") || a.key.Query == "" && req.URL.RawQuery != ""
-	a.header = forward.Fields(req, c.id) // nobody's: no Forwarded
+	a.header = forward.RequestHeader(req, c.id) // nobody's: no Forwarded
 	delete(a.header, "Accept-Encoding")
 	c.sortFields(a)
 	if c.keys.Host {
 		a.host = req.Host
 	}
-	if codings := rules.Codings(req.Header); codings != "" && c.sends("Accept-Encoding", a.class) {
+	if codings := rules.NormalizeAcceptEncoding(req.Header); codings != "" && c.sends("Accept-Encoding", a.class) {
 		a.header["Accept-Encoding"] = []string{codings}
 	}
 	if c.media(a.class) {

@@ -64,8 +64,8 @@ func (t *fillResponse) unchanged() bool {
 	if t.res.StatusCode == http.StatusPartialContent {
 		_, size, _ = rules.ParseContentRange(h.Get("Content-Range"))
 	}
-	return rules.StrongMatch(rules.Sole(h, "Etag"), rules.Sole(m.Header, "Etag")) && size == m.Size && size > 0 &&
-		h.Get("Content-Encoding") == m.Header.Get("Content-Encoding") && !t.stale.IsDead()
+	return rules.StrongMatch(rules.SingleValue(h, "Etag"), rules.SingleValue(m.Header, "Etag")) && size == m.Size && size > 0 &&
+		h.Get("Content-Encoding") == m.Header.Get("Content-Encoding") && !t.stale.IsInvalid()
 }
 
 // validated is for a 304 (RFC 9111 §4.3.4). One about another version says nothing of
@@ -73,7 +73,7 @@ func (t *fillResponse) unchanged() bool {
 func (t *fillResponse) validated() {
 	o := t.stale
 	if !rules.SameVersion(t.res.Header, o.meta.Load().Header) {
-		o.Kill()
+		o.Invalidate()
 		t.settle(outcomeAgain, nil)
 		return
 	}
@@ -91,14 +91,14 @@ func (t *fillResponse) validated() {
 		}
 	})
 	if !m.Verdict.Store {
-		defer o.Kill()
+		defer o.Invalidate()
 	}
 	t.c.purges.meanwhile(o, m)
 	t.c.met.validated.inc()
 	t.result.object = o
 	t.settle(outcomeValidated, nil)
 	if m.Class == media.LivePlaylist && t.c.media(m.Class) {
-		t.c.listed(o, t.c.live.streams.Of(m.stream()), nil) // it was heard of, and has not moved
+		t.c.listed(o, t.c.live.streams.Lookup(m.stream()), nil) // it was heard of, and has not moved
 	}
 }
 
@@ -133,12 +133,12 @@ func (t *fillResponse) store(m *meta) bool {
 	if t.data != nil {
 		m.Size, pieces = int64(len(t.data)), false
 	}
-	if !m.Verdict.Store || m.Size > 0 && t.c.store.tiers.Huge(m.Size) && !pieces {
+	if !m.Verdict.Store || m.Size > 0 && t.c.store.tiers.IsOversized(m.Size) && !pieces {
 		return false
 	}
 	m.Sliced = pieces && m.Status == http.StatusOK && t.repeatable(m) && m.Size > 0
 	m.Chunk = t.c.store.tiers.ChunkFor(m.Size)
-	return t.fillObject(m, &store.Body{To: -1})
+	return t.fillObject(m, &store.Fill{To: -1})
 }
 
 // repeatable reports whether the edge can ask for pieces of the same later. It does not remember what a
@@ -176,7 +176,7 @@ func (t *fillResponse) meta() *meta {
 // notes what it depends on.
 func (t *fillResponse) shape(m *meta) {
 	if t.c.media(m.Class) {
-		media.Unsite(m.Header)
+		media.StripCORS(m.Header)
 		if !t.c.options().Cookies {
 			delete(m.Header, "Set-Cookie")
 		}
@@ -185,7 +185,7 @@ func (t *fillResponse) shape(m *meta) {
 	if m.Header["Content-Encoding"] != nil && !slices.Contains(names, "Accept-Encoding") {
 		names = append(names, "Accept-Encoding") // some origins do not say so
 	}
-	if media.Reflects(m.Header) && !slices.Contains(names, "Origin") {
+	if media.ReflectsOrigin(m.Header) && !slices.Contains(names, "Origin") {
 		names = append(names, "Origin")
 	}
 	m.Vary = t.request.variants(slices.DeleteFunc(names, func(name string) bool {
@@ -210,14 +210,14 @@ func (t *fillResponse) judge(m *meta, status int) {
 // A lifetime that is the edge's own begins when the answer was made by the edge's
 // clock: what the origin's says is for lifetimes that the origin gives.
 func (t *fillResponse) rule(m *meta, status int, h http.Header) {
-	said := rules.Judge(&http.Request{Header: t.request.header}, status, m.Header, t.answered)
+	said := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.answered)
 	m.Verdict = t.c.ruled(m.Class, t.playlist, m, said, t.request)
 	if said.Explicit && m.Verdict.Fresh == said.Fresh {
 		m.Age = rules.InitialAge(h, t.asked, t.answered)
 		return
 	}
 	asked := t.asked
-	if _, _, _, blocks := media.Blocking(m.Query); blocks {
+	if _, _, _, blocks := media.ParseBlockingReload(m.Query); blocks {
 		asked = t.answered // the origin has waited for what is new
 	}
 	m.Age = rules.CorrectedAge(h, asked, t.answered)
@@ -235,7 +235,7 @@ func (t *fillResponse) together(m *meta) {
 	if m.Class == media.Other && t.request.viewer.unusual {
 		return
 	}
-	if v.Why == rules.LacksLifetime && !v.NoCache && rules.Heuristic(m.Status) && m.Class != media.Secret && t.res.ContentLength <= mostTogether {
+	if v.Why == rules.LacksLifetime && !v.NoCache && rules.IsHeuristicallyCacheable(m.Status) && m.Class != media.EncryptionKey && t.res.ContentLength <= mostTogether {
 		v.Store, v.Why, v.Brief, v.SIE = true, rules.NoObstacle, true, 0
 	}
 }
@@ -258,7 +258,7 @@ func (t *fillResponse) findObstacles(m *meta) {
 }
 
 func (t *fillResponse) neverEnds() bool {
-	return t.res.ContentLength < 0 && media.Endless(t.res.Header)
+	return t.res.ContentLength < 0 && media.IsContinuous(t.res.Header)
 }
 
 // unsharedFor is how long nobody waits for others to ask for what turned out not to
@@ -277,7 +277,7 @@ func (t *fillResponse) markUnshared(e *entry) {
 // and lets the others go.
 func (t *fillResponse) giveToFirst() {
 	if t.found != nil && t.res.StatusCode < 400 {
-		t.found.Kill() // there is a newer answer, which is not to be stored
+		t.found.Invalidate() // there is a newer answer, which is not to be stored
 	}
 	t.settle(outcomeForOne, t.markUnshared)
 	if t.forFirst == nil {
@@ -310,7 +310,7 @@ func (h *lentBody) Close() error {
 
 // fillObject makes the object, settles the fill, and reads the body. It is false if there is no
 // memory to begin with: then the fill is not settled, and the body is all there.
-func (t *fillResponse) fillObject(m *meta, b *store.Body) bool {
+func (t *fillResponse) fillObject(m *meta, b *store.Fill) bool {
 	o := newObject(t.c.store, m)
 	b.Begin(&o.Object)
 	t.incoming = b
@@ -323,7 +323,7 @@ func (t *fillResponse) fillObject(m *meta, b *store.Body) bool {
 		t.publish(o)
 		return true
 	}
-	if err := b.Ready(t.ctx); err != nil {
+	if err := b.Reserve(t.ctx); err != nil {
 		b.End(err)
 		return false
 	}
@@ -338,7 +338,7 @@ func (t *fillResponse) fillObject(m *meta, b *store.Body) bool {
 }
 
 // ends counts a fill that has brought all it should, and ends it.
-func (t *fillResponse) ends(b *store.Body, err error) {
+func (t *fillResponse) ends(b *store.Fill, err error) {
 	if err == nil {
 		t.c.met.stored.inc()
 	}
@@ -351,15 +351,15 @@ func (t *fillResponse) publish(o *object) {
 	m := o.meta.Load()
 	t.c.listed(o, t.playlist, t.found) // before anybody sees it, and asks for what it lists
 	for _, old := range t.c.store.table.insert(o, t.fill) {
-		old.Kill()
+		old.Invalidate()
 	}
 	t.c.store.rouse(m.Key) // what the start has found meanwhile is older
 	switch {
 	case t.outdated:
-		o.Kill() // it is for those who wait
+		o.Invalidate() // it is for those who wait
 	case m.Verdict.Brief:
 		bg := t.c.background
-		time.AfterFunc(store.Grace, func() { bg.protect(o.Kill) }) // they need a moment to begin
+		time.AfterFunc(store.OrphanTimeout, func() { bg.protect(o.Invalidate) }) // they need a moment to begin
 	}
 	close(t.known)
 	t.c.purges.meanwhile(o, m)

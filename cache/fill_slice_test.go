@@ -177,7 +177,7 @@ func TestManyRangesAtOnce(t *testing.T) {
 }
 
 func contentRangeOf(from, to int) string {
-	return rangeField(rules.Span{From: int64(from), To: int64(to)})
+	return rangeField(rules.ByteRange{From: int64(from), To: int64(to)})
 }
 
 func TestChangedObject(t *testing.T) {

@@ -66,9 +66,9 @@ func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	default:
 		c.invalidate(k, v.req, res)
 	}
-	if c.media(media.Guess(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
-		media.Unsite(res.Header)
-		media.Expose(res.Header)
+	if c.media(media.ClassOfPath(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
+		media.StripCORS(res.Header)
+		media.AllowCORS(res.Header)
 	}
 	return res, nil
 }
@@ -82,7 +82,7 @@ func (c *Cache) reconsider(k keys.Key, req *http.Request, res *http.Response) {
 	m := &meta{Status: res.StatusCode, Header: res.Header, Class: media.Classify(req.URL.Path, res.Header)}
 	bare := req.Clone(context.Background())
 	delete(bare.Header, "Cache-Control") // what this viewer wants is not about the others
-	v := c.ruled(m.Class, nil, m, rules.Judge(bare, res.StatusCode, res.Header, time.Now()), c.requestOf(req))
+	v := c.ruled(m.Class, nil, m, rules.Evaluate(bare, res.StatusCode, res.Header, time.Now()), c.requestOf(req))
 	if v.Store && res.StatusCode == http.StatusOK && (res.Header["Set-Cookie"] == nil || c.media(m.Class)) {
 		c.store.table.change(k.ID, func(e *entry) { e.unshared = time.Time{} })
 	}
@@ -96,7 +96,7 @@ func (c *Cache) compare(k keys.Key, req *http.Request, res *http.Response) {
 	}
 	h, size := o.meta.Load().Header, o.size()
 	recoded := res.Header.Get("Content-Encoding") != h.Get("Content-Encoding") // as playlists are, see fillResponse.read
-	if !rules.SameVersion(res.Header, h) || rules.Differ(res.Header, h, "Last-Modified") || !recoded && size >= 0 && res.ContentLength >= 0 && size != res.ContentLength {
+	if !rules.SameVersion(res.Header, h) || rules.HeaderDiffers(res.Header, h, "Last-Modified") || !recoded && size >= 0 && res.ContentLength >= 0 && size != res.ContentLength {
 		o.purge(false)
 	}
 }
@@ -119,7 +119,7 @@ func (c *Cache) outdate(id string) {
 	ids := []string{id}
 	c.store.rouse(id)
 	for _, o := range c.store.table.spellings(id) {
-		if other := o.meta.Load().Key; keys.Alike(other, id) {
+		if other := o.meta.Load().Key; keys.Equivalent(other, id) {
 			ids = append(ids, other)
 		}
 	}
@@ -131,7 +131,7 @@ func (c *Cache) outdate(id string) {
 
 // looped answers a request that has passed here before.
 func (v *viewerRequest) looped() bool {
-	if !forward.Looped(v.req.Header, v.c.id) {
+	if !forward.IsLoop(v.req.Header, v.c.id) {
 		return false
 	}
 	v.arm()

@@ -48,8 +48,8 @@ func fillFolder(t testing.TB, dir string, n int) {
 			t.Fatal("not written")
 		}
 		if i < n {
-			c, _ := memory.TryTake(4, 0, 0)
-			c.Grew(copy(c.Free(), "body"))
+			c, _ := memory.TryAlloc(4, 0, 0)
+			c.Advance(copy(c.AvailableBuffer(), "body"))
 			d.Write(storedFile{storedMeta(i), written}, 0, c)
 		}
 	}

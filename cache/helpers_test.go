@@ -112,7 +112,7 @@ func (r *rig) start(change ...func(*Options)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.store.budget = store.NewBudget(0, c.store.tiers.RAM) // tests alone say what others need
+	c.store.budget = store.NewMemoryBudget(0, c.store.tiers.RAM) // tests alone say what others need
 	r.Cache = c
 	stop := proxytest.Background(t, c.Run)
 	edge, to := startServer(t, func(w http.ResponseWriter, req *http.Request) {

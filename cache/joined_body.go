@@ -72,9 +72,9 @@ type version struct {
 
 // join returns a span of a version, of which nothing has been asked for yet; again makes a
 // request for the object.
-func (c *Cache) join(again func() *http.Request, of version, s rules.Span) *joinedBody {
+func (c *Cache) join(again func() *http.Request, of version, s rules.ByteRange) *joinedBody {
 	return &joinedBody{pos: s.From, end: s.From, to: s.To, ask: func(from int64) (io.ReadCloser, int64, error) {
-		asked := rules.Span{From: from, To: s.To}
+		asked := rules.ByteRange{From: from, To: s.To}
 		res, err := c.askOrigin(forward.ResumeRequest(again(), from, s.To-1, rules.StrongValidator(of.header)))
 		if err != nil {
 			return nil, 0, err
@@ -125,7 +125,7 @@ func (c *Cache) completed(res *http.Response, again func() *http.Request, watche
 	came := res.Body
 	first, err := c.readAll(watched(io.LimitReader(came, to)))
 	res.Body = readCloser{io.MultiReader(bytes.NewReader(first), came), came}
-	rest := c.join(again, version{res.Header.Clone(), size}, rules.Span{From: to, To: size})
+	rest := c.join(again, version{res.Header.Clone(), size}, rules.ByteRange{From: to, To: size})
 	next := make([]byte, min(1, size-to))
 	if err == nil {
 		_, err = io.ReadFull(watched(rest), next)
@@ -155,21 +155,21 @@ func (c *Cache) wholeFor(req *http.Request, res *http.Response) {
 		return // it is what the origin gives them
 	}
 	again := func() *http.Request { return req }
-	all := c.join(again, version{res.Header.Clone(), size}, rules.Span{From: 0, To: size})
+	all := c.join(again, version{res.Header.Clone(), size}, rules.ByteRange{From: 0, To: size})
 	all.body, all.end = res.Body, to
 	becomesWhole(res, size, all)
 }
 
 // holds checks that an answer is a part of this version that begins where it should.
 // It returns where the part ends: it may be shorter or longer than what was asked for.
-func (v version) holds(res *http.Response, asked rules.Span) (to int64, err error) {
+func (v version) holds(res *http.Response, asked rules.ByteRange) (to int64, err error) {
 	switch res.StatusCode {
 	case http.StatusPartialContent:
 		s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
 		if !ok || s.From != asked.From || s.To <= s.From {
 			return 0, fmt.Errorf("asked for bytes %d to %d, got Content-Range %q", asked.From, asked.To-1, res.Header.Get("Content-Range"))
 		}
-		if size != v.size || rules.Differ(res.Header, v.header, "Etag") || rules.Differ(res.Header, v.header, "Last-Modified") || v.recoded(res.Header) {
+		if size != v.size || rules.HeaderDiffers(res.Header, v.header, "Etag") || rules.HeaderDiffers(res.Header, v.header, "Last-Modified") || v.recoded(res.Header) {
 			return 0, store.ErrChanged // whatever the origin made of If-Range
 		}
 		return s.To, nil
@@ -186,5 +186,5 @@ func (v version) recoded(part http.Header) bool {
 	if is == "" && rules.StrongValidator(v.header) != "" {
 		return false
 	}
-	return !strings.EqualFold(is, was) && !(rules.PlainCoding(is) && rules.PlainCoding(was))
+	return !strings.EqualFold(is, was) && !(rules.IsIdentity(is) && rules.IsIdentity(was))
 }

@@ -26,7 +26,7 @@ func sparing(body string, whole http.HandlerFunc, fields ...string) http.Handler
 			w.Header().Set(fields[i], fields[i+1])
 		}
 		w.Header().Set("Content-Type", "video/mp4")
-		w.Header().Set("Content-Range", rules.ContentRange(rules.Span{From: int64(from), To: int64(to)}, int64(len(body))))
+		w.Header().Set("Content-Range", rules.ContentRange(rules.ByteRange{From: int64(from), To: int64(to)}, int64(len(body))))
 		w.Header().Set("Content-Length", strconv.Itoa(to-from))
 		w.WriteHeader(http.StatusPartialContent)
 		io.WriteString(w, body[from:to]) //nolint:errcheck // the edge may have enough
@@ -136,7 +136,7 @@ func TestPartsInTwoCodings(t *testing.T) {
 		t.Helper()
 		of := version{http.Header{"Content-Encoding": {first}, "Etag": validator}, 20}
 		part := http.Header{"Content-Encoding": {second}, "Content-Range": {"bytes 10-19/20"}}
-		_, err := of.holds(&http.Response{StatusCode: http.StatusPartialContent, Header: part}, rules.Span{From: 10, To: 20})
+		_, err := of.holds(&http.Response{StatusCode: http.StatusPartialContent, Header: part}, rules.ByteRange{From: 10, To: 20})
 		if (err == nil) != together {
 			t.Errorf("%q and %q, %v: %v", first, second, validator, err)
 		}

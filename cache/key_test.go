@@ -92,7 +92,7 @@ func TestListedAsWritten(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		name, err := keys.NameIn(u)
+		name, err := keys.NameFromURL(u)
 		m := media.Parse(base, media.LivePlaylist, []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\n"+uri+"\n"))
 		if err != nil || m == nil || m.Segments[0] != (keys.Target{Path: name, Query: u.RawQuery}) {
 			t.Errorf("%q in %q: %+v, and players ask for %s: %q", uri, base, m, asked, name)

@@ -15,8 +15,8 @@ import (
 // inherit returns what an older version has stored for a request, nil for nothing.
 func (c *Cache) inherit(k keys.Key, req *http.Request) *object {
 	name := keys.NameOf(req.URL.Path, req.URL.RawPath)
-	id := keys.Formerly(k.ID)
-	if id == k.ID || keys.Special(name) && strings.Contains(strings.ToLower(name), "%2b") { // it has asked for a plus, which may be another file
+	id := keys.LegacyID(k.ID)
+	if id == k.ID || keys.IsRaw(name) && strings.Contains(strings.ToLower(name), "%2b") { // it has asked for a plus, which may be another file
 		return nil
 	}
 	whole := slices.DeleteFunc(slices.Clone(c.store.table.all(id)), c.isFoundStill)
@@ -28,9 +28,9 @@ func (c *Cache) inherit(k keys.Key, req *http.Request) *object {
 	}
 	o.update(func(m *meta) { m.Key, m.Path, m.Query, m.Written = k.ID, name, k.Query, true })
 	for _, old := range c.store.table.insert(o, nil) {
-		old.Kill()
+		old.Invalidate()
 	}
-	if o.IsDead() { // it has died in between, when nobody could find it
+	if o.IsInvalid() { // it has died in between, when nobody could find it
 		c.store.table.remove(o)
 		return nil
 	}
@@ -40,7 +40,7 @@ func (c *Cache) inherit(k keys.Key, req *http.Request) *object {
 // isFoundStill reports whether there may be more of an object on the disk than is known: that is told by its old key.
 func (c *Cache) isFoundStill(o *object) bool {
 	size := o.meta.Load().Size
-	return !c.store.tiers.Disk.HasRead() && (size < 0 || o.Usage().Disk < size)
+	return !c.store.tiers.Disk.IsScanned() && (size < 0 || o.Usage().Disk < size)
 }
 
 // inherited notes whether anything on the disk is of an older version.

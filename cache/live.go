@@ -17,7 +17,7 @@ import (
 
 // liveStreams is what is known of live streams.
 type liveStreams struct {
-	streams *media.Streams
+	streams *media.StreamTracker
 	latest  *hashedLRU[latestPlaylist] // by key without _HLS_*
 }
 
@@ -25,7 +25,7 @@ type liveStreams struct {
 const maxStreams = 4096
 
 func newLiveStreams(o *Options) liveStreams {
-	return liveStreams{media.NewStreams(maxStreams, max(int64(o.Memory)/16, 4<<20)), newHashedLRU[latestPlaylist](maxStreams)}
+	return liveStreams{media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)), newHashedLRU[latestPlaylist](maxStreams)}
 }
 
 // A latestPlaylist is the newest version of a live playlist that blocking requests have
@@ -37,30 +37,30 @@ type latestPlaylist struct {
 
 // ruled applies the rules for media to what RFC 9111 says of an answer.
 func (c *Cache) ruled(cl media.Class, is *media.Playlist, m *meta, v rules.Verdict, a *fillRequest) rules.Verdict {
-	if !c.media(cl) && cl != media.Secret || c.options().Media != mediaAware {
+	if !c.media(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
-	msn, part, _, blocks := media.Blocking(a.key.Query)
-	of := c.live.streams.Of(a.key.Stream())
+	msn, part, _, blocks := media.ParseBlockingReload(a.key.Query)
+	of := c.live.streams.Lookup(a.key.Stream())
 	live := of != nil && of.Class == media.LivePlaylist
 	var target time.Duration
 	if of != nil {
 		target = of.Target
-		if is == nil && cl >= media.Multivariant && cl <= media.StoredMPD && m.Status == http.StatusOK {
+		if is == nil && cl >= media.Multivariant && cl <= media.StaticMPD && m.Status == http.StatusOK {
 			is = of
 		}
 	}
 	if blocks && m.Status == http.StatusOK {
-		blocks = is != nil && is.Holds(msn, part) // not if the origin has ignored it
+		blocks = is != nil && is.Contains(msn, part) // not if the origin has ignored it
 	}
 	if len(a.header["Authorization"]) > 0 && !v.Shared {
 		return v // only as far as the origin has said that it is for others (RFC 9111 §3.5)
 	}
-	ruled := media.Verdict(cl, is, m.Status, v, blocks, live, target)
-	if is != nil && is.Class == media.StoredPlaylist && !v.Explicit && (is.First > 0 || c.live.streams.Lived(a.key.Stream())) {
+	ruled := media.AdjustVerdict(cl, is, m.Status, v, blocks, live, target)
+	if is != nil && is.Class == media.VODPlaylist && !v.Explicit && (is.First > 0 || c.live.streams.WasLive(a.key.Stream())) {
 		// A live one that has ended, for now: encoders end their playlist when they
 		// are restarted.
-		ruled.Fresh = min(ruled.Fresh, max(media.PlainFloor, min(is.Duration()/2, media.PlainCap)))
+		ruled.Fresh = min(ruled.Fresh, max(media.MinLiveTTL, min(is.Duration()/2, media.MaxLiveTTL)))
 	}
 	return ruled
 }
@@ -73,9 +73,9 @@ func (c *Cache) listed(o *object, is *media.Playlist, was *object) {
 	}
 	now, m := time.Now(), o.meta.Load()
 	name, host := m.stream(), m.key().Host()
-	ch := c.live.streams.Saw(name, is, now)
-	since := is.Since(now)
-	if is.Class == media.StoredMPD && was == nil { // nothing of it is stored: no need to look through all there is
+	ch := c.live.streams.Update(name, is, now)
+	since := is.ValidSince(now)
+	if is.Class == media.StaticMPD && was == nil { // nothing of it is stored: no need to look through all there is
 		since = time.Time{}
 	}
 	c.rehabilitate(ch.Listed, host)
@@ -88,7 +88,7 @@ func (c *Cache) listed(o *object, is *media.Playlist, was *object) {
 	}
 	c.doubt(ch.Stale, host, now)
 	c.ahead(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)
-	if _, _, skip, _ := media.Blocking(m.Query); skip == "" && is.Class == media.LivePlaylist {
+	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && is.Class == media.LivePlaylist {
 		c.live.setLatest(name, o, is) // viewers get it from now on
 	}
 }
@@ -96,7 +96,7 @@ func (c *Cache) listed(o *object, is *media.Playlist, was *object) {
 // setLatest remembers a version of a live playlist, unless a newer one is known:
 // answers may overtake each other.
 func (l *liveStreams) setLatest(name string, o *object, p *media.Playlist) {
-	if old, q := l.getLatest(name); old != nil && q.First <= p.Last && q.Holds(p.Last+1, p.Parts) {
+	if old, q := l.getLatest(name); old != nil && q.First <= p.Last && q.Contains(p.Last+1, p.Parts) {
 		return
 	}
 	position := &media.Playlist{Class: p.Class, Target: p.Target, First: p.First, Last: p.Last, Parts: p.Parts}
@@ -106,7 +106,7 @@ func (l *liveStreams) setLatest(name string, o *object, p *media.Playlist) {
 // getLatest returns the newest version of a live playlist, or nil if that is no longer cached.
 func (l *liveStreams) getLatest(name string) (*object, *media.Playlist) {
 	n, _ := l.latest.Get(name)
-	if o := n.object.Value(); o != nil && !o.IsDead() {
+	if o := n.object.Value(); o != nil && !o.IsInvalid() {
 		return o, n.is
 	}
 	return nil, nil
@@ -117,7 +117,7 @@ func (c *Cache) rehabilitate(targets []keys.Target, host string) {
 	for _, t := range targets {
 		for _, o := range c.store.table.all(c.idOf(t, host)) {
 			if o.meta.Load().Status >= 400 {
-				o.Kill()
+				o.Invalidate()
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func (c *Cache) doubt(targets []keys.Target, host string, until time.Time) {
 		return
 	}
 	for folder := range folders {
-		c.ban(purge.Order{Prefix: keys.OfPath(folder), Soft: true, At: time.Now()})
+		c.ban(purge.Order{Prefix: keys.EscapePath(folder), Soft: true, At: time.Now()})
 	}
 	c.store.table.each(func(o *object) bool { // once for all of them: an MPD may have hundreds
 		if m := o.meta.Load(); m.Class == media.Segment && !m.Answered.After(until) && m.key().Host() == host && folders[folderOf(keys.PathOf(m.Path))] {
@@ -178,7 +178,7 @@ func (c *Cache) ahead(targets []keys.Target, host string) {
 // under a request's own key: one that has what a blocking request waits for, or
 // one that was brought by a blocking request a moment ago.
 func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Time) (*object, *meta) {
-	if c.options().Media != mediaAware || !playlist.MayList(path) {
+	if c.options().Media != mediaAware || !playlist.MayBeManifest(path) {
 		return nil, nil
 	}
 	o, p := c.live.getLatest(k.Stream())
@@ -186,11 +186,11 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 		return nil, nil
 	}
 	m := o.meta.Load()
-	msn, part, skip, blocks := media.Blocking(k.Query)
+	msn, part, skip, blocks := media.ParseBlockingReload(k.Query)
 	switch {
 	case skip != "" || m.Key == k.ID || m.age(now) >= m.Verdict.Fresh:
 		return nil, nil
-	case blocks && p.Holds(msn, part):
+	case blocks && p.Contains(msn, part):
 		return o, m
 	case !blocks && m.age(now) < min(p.Target/2, 3*time.Second):
 		return o, m
@@ -210,22 +210,22 @@ func (c *Cache) noticed(o *object, m *meta, now time.Time) {
 	if !c.media(m.Class) {
 		return
 	}
-	c.live.streams.Asked(m.stream(), now)
+	c.live.streams.Touch(m.stream(), now)
 	if m.Class == media.Segment {
-		c.ahead(c.live.streams.After(m.stream(), c.options().Prefetch), m.key().Host())
+		c.ahead(c.live.streams.NextSegments(m.stream(), c.options().Prefetch), m.key().Host())
 	}
 }
 
 // frozen reports whether an answer with a live playlist is to be refused because
 // the stream stands still.
 func (c *Cache) frozen(m *meta, now time.Time) bool {
-	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.streams.Frozen(m.stream(), now)
+	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.streams.IsFrozen(m.stream(), now)
 }
 
 // standing are the live playlists in use that do not move.
 func (l *liveStreams) standing(now time.Time) (names []string) {
 	for _, name := range l.streams.Paths() {
-		if l.streams.Frozen(name, now) {
+		if l.streams.IsFrozen(name, now) {
 			names = append(names, name)
 		}
 	}

@@ -279,7 +279,7 @@ func TestFrozenStream(t *testing.T) {
 // no-cache, no ETag.
 func lowLatency(parts *atomic.Int64, wake *sync.Cond) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		msn, part, _, ok := media.Blocking(req.URL.RawQuery)
+		msn, part, _, ok := media.ParseBlockingReload(req.URL.RawQuery)
 		wake.L.Lock()
 		for ok && parts.Load() <= (msn-1)*4+int64(part) {
 			wake.Wait()

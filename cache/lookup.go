@@ -45,7 +45,7 @@ func (c *Cache) decide(q *question, now time.Time) (f finding) {
 // find returns what is stored for a request, and until when its key is not shared. What is of another key is
 // of use only as it is.
 func (c *Cache) find(k keys.Key, req *http.Request, d rules.Directives, now time.Time) (*object, *meta, time.Time) {
-	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil && m.Verdict.Usability(m.age(now), d) != rules.Spent {
+	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil && m.Verdict.Usability(m.age(now), d) != rules.MustValidate {
 		return o, m, time.Time{}
 	}
 	o, unshared := c.store.lookUp(k.ID, req.Header)

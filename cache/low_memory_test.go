@@ -118,8 +118,8 @@ func TestAnswersEndWhole(t *testing.T) {
 
 // useIn has an object read in another second than this one.
 func (o *object) useIn(t *testing.T, second int) {
-	o.Use(time.Unix(int64(second), 0))
-	r := o.Read(0, -1)
+	o.Touch(time.Unix(int64(second), 0))
+	r := o.NewReader(0, -1)
 	defer r.Close()
 	p, err := r.Next(t.Context())
 	if err != nil {

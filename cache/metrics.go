@@ -90,7 +90,7 @@ func (c *Cache) Status() any {
 	c.store.table.each(func(*object) bool { s.Objects++; return true })
 	if c.store.tiers.Disk != nil {
 		s.DiskUsed = proxy.Bytes(c.store.tiers.Disk.Used())
-		s.Objects += c.store.tiers.Disk.Noted()
+		s.Objects += c.store.tiers.Disk.NumStubs()
 	}
 	return s
 }

@@ -24,7 +24,7 @@ func newObject(s *storage, m *meta) *object {
 	return o
 }
 
-var _ store.Description = (*object)(nil)
+var _ store.ObjectInfo = (*object)(nil)
 
 // Record implements store.Description.
 func (o *object) Record() store.Record { return o.meta.Load() }
@@ -56,7 +56,7 @@ func (o *object) Durable() bool { return o.meta.Load().durable() }
 // Lasting implements store.Description.
 func (o *object) Lasting() bool {
 	m := o.meta.Load()
-	return m.Verdict.Fresh > 0 || rules.Validation(m.Header) != nil
+	return m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil
 }
 
 // Endless implements store.Description.
@@ -65,7 +65,7 @@ func (o *object) Endless() bool { return o.meta.Load().mayAir() }
 // durable reports whether an object is worth a file: live playlists are gone
 // before it is written.
 func (m *meta) durable() bool {
-	return m.Status == http.StatusOK && !m.personal() && m.Class != media.LivePlaylist && m.Class != media.LiveMPD && (m.Verdict.Fresh > 0 || rules.Validation(m.Header) != nil)
+	return m.Status == http.StatusOK && !m.personal() && m.Class != media.LivePlaylist && m.Class != media.LiveMPD && (m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil)
 }
 
 // update replaces the meta; it returns the new one.

@@ -22,29 +22,29 @@ func (o *Options) knownMost() int {
 // rouse makes objects of a key known again of which there are only notes, and of those that are the same key
 // written in another way. It reads files, so no lock is held. It reports whether there were any.
 func (s *storage) rouse(id string) bool {
-	return s.tiers.Disk != nil && s.tiers.Disk.Rouse(id)
+	return s.tiers.Disk != nil && s.tiers.Disk.LoadStubs(id)
 }
 
 // sleeps reports whether there is a note of a key.
 func (s *storage) sleeps(id string) bool {
-	return s.tiers.Disk != nil && s.tiers.Disk.Sleeps(id)
+	return s.tiers.Disk != nil && s.tiers.Disk.HasStub(id)
 }
 
 // lull has the disk keep notes of what is not needed, as long as too much is known.
 func (s *storage) lull(now time.Time) {
-	for looked, turn := 0, 0; turn < tableShards && looked < lullLooks && s.tiers.Disk.Crowded(); turn++ {
+	for looked, turn := 0, 0; turn < tableShards && looked < lullLooks && s.tiers.Disk.ShouldUnload(); turn++ {
 		all := s.table.shards[s.lulled%tableShards].list()
 		s.lulled++
 		looked += len(all)
 		for _, o := range all {
-			o.Lull(now)
+			o.Unload(now)
 		}
 	}
 }
 
 // roused returns what an object is now: another one if it has been lulled, and nil if it has gone since.
 func (o *object) roused() *object {
-	if !o.Asleep() {
+	if !o.IsUnloaded() {
 		return o
 	}
 	id := o.meta.Load().Key

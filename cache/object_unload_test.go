@@ -29,7 +29,7 @@ func TestNotesServe(t *testing.T) {
 	dir := t.TempDir()
 	fillFolder(t, dir, 50)
 	r := sleepers(t, dir, http.NotFound)
-	if known, notes := r.store.tiers.Disk.Known(), r.store.tiers.Disk.Noted(); known > 2 || known+notes != 50 {
+	if known, notes := r.store.tiers.Disk.NumLoaded(), r.store.tiers.Disk.NumStubs(); known > 2 || known+notes != 50 {
 		t.Errorf("%d objects are known whole, and there are %d notes, want 1 or 2, and 50 together", known, notes)
 	}
 	if n := r.Status().(Status).Objects; n != 50 {
@@ -48,7 +48,7 @@ func TestNotesServe(t *testing.T) {
 	}
 	viewers.Wait()
 	r.trips("", 0)
-	if notes := r.store.tiers.Disk.Noted(); notes != 0 {
+	if notes := r.store.tiers.Disk.NumStubs(); notes != 0 {
 		t.Errorf("there are still %d notes of what has been asked for", notes)
 	}
 }
@@ -57,7 +57,7 @@ func TestNotesServe(t *testing.T) {
 func (r *rig) lullAll() {
 	r.emptyRAM()
 	r.store.table.each(func(o *object) bool {
-		o.Lull(time.Now().Add(time.Hour))
+		o.Unload(time.Now().Add(time.Hour))
 		return true
 	})
 }
@@ -73,7 +73,7 @@ func TestNotesComeAndGo(t *testing.T) {
 			r.is(r.get("/long.mp4?b=2&a=1"), 200, long, "")
 			proxytest.WaitFor(t, "all is a note", func() bool {
 				r.lullAll()
-				return r.store.tiers.Disk.Known() == 0 && r.store.tiers.Disk.Noted() == 2
+				return r.store.tiers.Disk.NumLoaded() == 0 && r.store.tiers.Disk.NumStubs() == 2
 			})
 			if all := r.store.table.all("/long.mp4"); len(all) > 0 {
 				t.Errorf("the table still has %v", all)
@@ -127,7 +127,7 @@ func (r *rig) agree() {
 	d := r.store.tiers.Disk
 	proxytest.WaitFor(r.t, "the disk has what it counts", func() bool {
 		files, err := filepath.Glob(filepath.Join(d.Dir(), "??", "*"))
-		return err == nil && d.Used() == int64(len(files))*8<<10 && d.Known()+d.Noted() == len(files) // each object has one
+		return err == nil && d.Used() == int64(len(files))*8<<10 && d.NumLoaded()+d.NumStubs() == len(files) // each object has one
 	})
 }
 
@@ -151,7 +151,7 @@ func TestNotesPurged(t *testing.T) {
 	r.purge(purge.Order{Tag: "site"})
 	proxytest.WaitFor(t, "all has gone, and the bans with it", func() bool {
 		_, err := os.Stat(filepath.Join(dir, "purges"))
-		return r.store.tiers.Disk.Noted() == 0 && os.IsNotExist(err)
+		return r.store.tiers.Disk.NumStubs() == 0 && os.IsNotExist(err)
 	})
 }
 

@@ -17,7 +17,7 @@ import (
 // purges are the orders to forget, and the ways on which they come.
 type purges struct {
 	door   http.Handler // operators'
-	spread *purge.Spreader
+	spread *purge.Broadcaster
 	bans   *bans        // nil without a disk
 	at     atomic.Int64 // when something was purged last, Unix ns
 
@@ -52,11 +52,11 @@ func (c *Cache) about(p purge.Order) func(m *meta) bool {
 	case p.Tag != "":
 		return func(m *meta) bool { return slices.Contains(m.Tags, p.Tag) }
 	case p.Prefix != "":
-		return func(m *meta) bool { return strings.HasPrefix(keys.PlaceOf(m.Key), p.Prefix) }
+		return func(m *meta) bool { return strings.HasPrefix(keys.CanonicalPath(m.Key), p.Prefix) }
 	}
-	t := keys.TargetIn(p.URL)
-	id := keys.Unhosted(c.keys.From("", t.Path, t.Query).ID)
-	return func(m *meta) bool { return keys.Alike(keys.Unhosted(m.Key), id) }
+	t := keys.ParseTarget(p.URL)
+	id := keys.TrimHost(c.keys.From("", t.Path, t.Query).ID)
+	return func(m *meta) bool { return keys.Equivalent(keys.TrimHost(m.Key), id) }
 }
 
 const (
@@ -93,9 +93,9 @@ func (o *object) purge(soft bool) {
 		if soft {
 			o.soften()
 		} else {
-			o.Kill()
+			o.Invalidate()
 		}
-		if !o.Asleep() {
+		if !o.IsUnloaded() {
 			return
 		}
 		o = o.roused()
@@ -135,7 +135,7 @@ func (c *Cache) purge(p purge.Order) (n int) {
 		return true
 	}
 	if p.URL != "" {
-		t := keys.TargetIn(p.URL)
+		t := keys.ParseTarget(p.URL)
 		c.store.rouse(c.keys.From("", t.Path, t.Query).ID)
 		for _, o := range c.store.table.spellings(p.URL) {
 			hit(o)
@@ -152,7 +152,7 @@ func (c *Cache) look(prefix string, limit int) (objects []purge.Object, more boo
 	now := time.Now()
 	c.store.table.each(func(o *object) bool {
 		m := o.meta.Load()
-		if !strings.HasPrefix(keys.PlaceOf(m.Key), prefix) {
+		if !strings.HasPrefix(keys.CanonicalPath(m.Key), prefix) {
 			return true
 		}
 		if more = len(objects) >= limit; !more {
@@ -165,9 +165,9 @@ func (c *Cache) look(prefix string, limit int) (objects []purge.Object, more boo
 	}
 	ctx, cancel := context.WithTimeout(c.background.ctx, lookTime)
 	defer cancel()
-	all := c.store.tiers.Disk.EachAsleep(ctx, false, func(r store.Record, chunks []int) bool {
+	all := c.store.tiers.Disk.EachStub(ctx, false, func(r store.Record, chunks []int) bool {
 		m := r.(*meta)
-		if !strings.HasPrefix(keys.PlaceOf(m.Key), prefix) {
+		if !strings.HasPrefix(keys.CanonicalPath(m.Key), prefix) {
 			return true
 		}
 		if more = len(objects) >= limit; !more {
@@ -185,7 +185,7 @@ const lookTime = 2 * time.Second
 func (c *Cache) sleeper(m *meta, chunks []int) *object {
 	o := newObject(c.store, m)
 	for _, n := range chunks {
-		o.OnDisk(n)
+		o.MarkOnDisk(n)
 	}
 	return o
 }
@@ -193,7 +193,7 @@ func (c *Cache) sleeper(m *meta, chunks []int) *object {
 // status is what operators see of an object.
 func (o *object) status(m *meta, now time.Time) purge.Object {
 	age := m.age(now)
-	s := purge.Object{Key: keys.Shown(m.Key), Variant: m.shownVariant(), Status: m.Status, Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
+	s := purge.Object{Key: keys.Display(m.Key), Variant: m.shownVariant(), Status: m.Status, Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
 		Size: m.Size, Age: age.Seconds(), Fresh: (m.Verdict.Fresh - age).Seconds()}
 	u := o.Usage()
 	s.Memory, s.Disk, s.Filling = u.Memory, u.Disk, u.Filling

@@ -173,11 +173,11 @@ func (r *bans) sweep(ctx context.Context) bool {
 		return true
 	}
 	roused := 0
-	if !r.c.store.tiers.Disk.EachAsleep(ctx, true, func(m store.Record, _ []int) bool {
+	if !r.c.store.tiers.Disk.EachStub(ctx, true, func(m store.Record, _ []int) bool {
 		if len(r.about(m.(*meta))) == 0 {
 			return true
 		}
-		r.c.store.tiers.Disk.Rouse(m.Stored().Key) // restored purges it
+		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // restored purges it
 		if roused++; roused%sweepBatch == 0 {
 			proxy.Sleep(ctx, time.Second)
 		}
@@ -187,7 +187,7 @@ func (r *bans) sweep(ctx context.Context) bool {
 	}
 	r.drop(last)
 	if err := r.save(); err != nil {
-		r.c.store.tiers.Disk.Fault(err)
+		r.c.store.tiers.Disk.ReportError(err)
 	}
 	return true
 }
@@ -196,17 +196,17 @@ func (r *bans) sweep(ctx context.Context) bool {
 func (r *bans) drop(last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.log.Purges = slices.DeleteFunc(r.log.Purges, func(n purge.Numbered) bool { return n.Number <= last })
+	r.log.Purges = slices.DeleteFunc(r.log.Purges, func(n purge.LogEntry) bool { return n.Number <= last })
 	r.changed()
 }
 
 // ban makes a purge hold for objects of which there is only a note, as far as they cannot be found by it.
 func (c *Cache) ban(p purge.Order) {
-	if c.store.tiers.Disk == nil || c.store.tiers.Disk.Left() || p.URL != "" && !c.keys.Host && c.store.tiers.Disk.HasRead() {
+	if c.store.tiers.Disk == nil || c.store.tiers.Disk.IsClosed() || p.URL != "" && !c.keys.Host && c.store.tiers.Disk.IsScanned() {
 		return
 	}
 	if err := c.purges.bans.add(p); err != nil {
-		c.store.tiers.Disk.Fault(fmt.Errorf("write what was purged: %w", err))
+		c.store.tiers.Disk.ReportError(fmt.Errorf("write what was purged: %w", err))
 	}
 }
 

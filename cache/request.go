@@ -40,7 +40,7 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
 		v.get()
-	case req.Method == http.MethodOptions && v.c.media(media.Guess(v.req.URL.Path)) && media.Preflight(v.w, v.req.Header):
+	case req.Method == http.MethodOptions && v.c.media(media.ClassOfPath(v.req.URL.Path)) && media.Preflight(v.w, v.req.Header):
 		v.arm()
 	default:
 		v.forward("method", nil)
@@ -88,13 +88,13 @@ func (v *viewerRequest) look(q *question) (answered bool) {
 		return false
 	}
 	if o != nil && c.onAir(o, m, now) {
-		o.Kill() // it is for those who listen already; whoever comes now begins anew
+		o.Invalidate() // it is for those who listen already; whoever comes now begins anew
 		return false
 	}
 	switch {
-	case f.use == rules.Lingering && m.Class.GoesOn() && c.media(m.Class) && !d.OnlyIfCached:
+	case f.use == rules.StaleWhileRevalidate && m.Class.IsLive() && c.media(m.Class) && !d.OnlyIfCached:
 		return v.awaitFill(o, m, "stale", time.After(bearable))
-	case f.use != rules.Spent:
+	case f.use != rules.MustValidate:
 		return v.hit(o, m, f.use, now)
 	case d.OnlyIfCached:
 		v.refuse(http.StatusGatewayTimeout, "Not Stored")
@@ -110,10 +110,10 @@ func (v *viewerRequest) look(q *question) (answered bool) {
 
 // hit answers with an object that may be used at once. It is false if it has gone.
 func (v *viewerRequest) hit(o *object, m *meta, use rules.Usability, now time.Time) (answered bool) {
-	if use == rules.Lingering {
+	if use == rules.StaleWhileRevalidate {
 		v.c.refresh(v.req, o, m)
 	}
-	v.report = cacheStatus{hit: true, stale: use == rules.Lingering}
+	v.report = cacheStatus{hit: true, stale: use == rules.StaleWhileRevalidate}
 	if v.answer(o, m, now) {
 		return true
 	}
@@ -316,7 +316,7 @@ func (c *Cache) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) { c.env.Next.
 
 // cors lets players on other sites' pages read what is about media.
 func (v *viewerRequest) cors() {
-	if v.c.media(media.Guess(v.req.URL.Path)) {
-		media.Expose(v.w.Header())
+	if v.c.media(media.ClassOfPath(v.req.URL.Path)) {
+		media.AllowCORS(v.w.Header())
 	}
 }

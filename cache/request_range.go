@@ -10,7 +10,7 @@ import (
 // firstSlice is the slice to ask for when nothing is known of an object of which a
 // range is wanted; nil asks for all of it. Viewers who say who they are get all of it
 // or their own.
-func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.Span {
+func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.ByteRange {
 	if o != nil && !o.meta.Load().Sliced || !a.anonymous() || req.Method != http.MethodGet {
 		return nil
 	}
@@ -24,11 +24,11 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 	}
 	unit := c.opt.slice()
 	if specs[0].From < 0 {
-		return &rules.Span{From: -1, To: unit}
+		return &rules.ByteRange{From: -1, To: unit}
 	}
 	from := specs[0].From / unit * unit
 	to := (min(specs[0].To, from+8*unit) + unit - 1) / unit * unit
-	return &rules.Span{From: from, To: max(from+unit, to)}
+	return &rules.ByteRange{From: from, To: max(from+unit, to)}
 }
 
 // endsFor is for how long the origin's word counts on where an object ends: whoever asks for more in
@@ -40,7 +40,7 @@ const endsFor = time.Second
 func (c *Cache) beyond(m *meta, own http.Header, d rules.Directives) bool {
 	fields := own["Range"]
 	if len(fields) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
-		rules.PlainlyWithin(fields[0], m.Size) || time.Since(m.Answered) < endsFor || !rules.RangeHolds(own, m.Header) {
+		rules.IsSimpleRangeWithin(fields[0], m.Size) || time.Since(m.Answered) < endsFor || !rules.IfRangeMatches(own, m.Header) {
 		return false
 	}
 	specs, ok := rules.ParseRange(fields[0])
@@ -63,9 +63,9 @@ func (v *viewerRequest) tooMuch(m *meta, d rules.Directives) bool {
 // grows reports whether an object may still be written to: a live playlist lists it, or it had
 // just been changed when the origin was asked.
 func (c *Cache) grows(m *meta) bool {
-	if of := c.live.streams.Of(m.stream()); of != nil && of.Live() {
+	if of := c.live.streams.Lookup(m.stream()); of != nil && of.Live() {
 		return true
 	}
-	changed, ok := rules.DateIn(m.Header, "Last-Modified")
+	changed, ok := rules.HeaderDate(m.Header, "Last-Modified")
 	return ok && rules.DateOf(m.Header, m.Answered).Sub(changed) < 10*time.Second
 }

@@ -22,7 +22,7 @@ const veryLarge = 1 << 53
 // A body is what of an object goes into an answer.
 type body struct {
 	o         *object
-	spans     []rules.Span // one, or several with parts; its to is -1 if the end is not known
+	spans     []rules.ByteRange // one, or several with parts; its to is -1 if the end is not known
 	parts     *rules.Multipart
 	code      int
 	length    int64 // -1: not known
@@ -34,14 +34,14 @@ type body struct {
 // if the object turned out not to be usable before a byte was sent: then the request looks again.
 func (v *viewerRequest) answer(o *object, m *meta, now time.Time) (done bool) {
 	v.c.use(o, m, now)
-	if o.Asleep() && o.IsDead() { // it has just been lulled
+	if o.IsUnloaded() && o.IsInvalid() { // it has just been lulled
 		return false
 	}
 	if v.c.frozen(m, now) {
 		v.refuse(http.StatusNotFound, "Stream Stands Still")
 		return true
 	}
-	b := body{o: o, code: m.Status, length: m.Size, spans: []rules.Span{{To: m.Size}}}
+	b := body{o: o, code: m.Status, length: m.Size, spans: []rules.ByteRange{{To: m.Size}}}
 	if m.Status == http.StatusOK {
 		if !v.choose(&b, o, m) {
 			return true
@@ -50,9 +50,9 @@ func (v *viewerRequest) answer(o *object, m *meta, now time.Time) (done bool) {
 	}
 	if b.code == http.StatusOK || m.Status != http.StatusOK {
 		b.length = m.Size
-		b.spans = []rules.Span{{To: m.Size}}
+		b.spans = []rules.ByteRange{{To: m.Size}}
 		if v.pack(&b, m) {
-			defer b.packed.Drop()
+			defer b.packed.Unpin()
 		}
 	}
 	if v.req.Method == http.MethodHead || len(b.spans) == 0 || b.length == 0 {
@@ -64,7 +64,7 @@ func (v *viewerRequest) answer(o *object, m *meta, now time.Time) (done bool) {
 	if b.packed != nil {
 		return v.sendPacked(m, &b, now)
 	}
-	if v.onlyStored() && slices.ContainsFunc(b.spans, func(s rules.Span) bool { return o.Lacks(s.From, s.To) }) {
+	if v.onlyStored() && slices.ContainsFunc(b.spans, func(s rules.ByteRange) bool { return o.HasGap(s.From, s.To) }) {
 		v.refuse(http.StatusGatewayTimeout, "Not Stored")
 		return true
 	}
@@ -79,7 +79,7 @@ func (v *viewerRequest) onlyStored() bool {
 // choose makes the body what is asked for, by conditions and ranges. It is false if the viewer has been
 // answered already, or has gone.
 func (v *viewerRequest) choose(b *body, o *object, m *meta) bool {
-	switch rules.Conditions(v.req.Header, m.Header) {
+	switch rules.EvaluatePreconditions(v.req.Header, m.Header) {
 	case rules.NotModified:
 		*b = body{code: http.StatusNotModified, length: -1}
 	case rules.PreconditionFailed:
@@ -96,7 +96,7 @@ func (v *viewerRequest) choose(b *body, o *object, m *meta) bool {
 
 // use notes that an object is asked for.
 func (c *Cache) use(o *object, m *meta, now time.Time) {
-	if o.Use(now) {
+	if o.Touch(now) {
 		c.noticed(o, m, now)
 	}
 }
@@ -105,7 +105,7 @@ func (c *Cache) use(o *object, m *meta, now time.Time) {
 // false if the viewer has gone.
 func (v *viewerRequest) ranges(b *body, o *object, m *meta) bool {
 	fields := v.req.Header["Range"]
-	if len(fields) != 1 || v.req.Method != http.MethodGet || !rules.RangeHolds(v.req.Header, m.Header) {
+	if len(fields) != 1 || v.req.Method != http.MethodGet || !rules.IfRangeMatches(v.req.Header, m.Header) {
 		return true
 	}
 	specs, ok := rules.ParseRange(fields[0])
@@ -123,7 +123,7 @@ func (v *viewerRequest) ranges(b *body, o *object, m *meta) bool {
 		}
 	}
 	if m.Size < 0 {
-		b.growing(rules.Span(specs[0]))
+		b.growing(rules.ByteRange(specs[0]))
 	} else {
 		b.ranges(specs, m)
 	}
@@ -131,8 +131,8 @@ func (v *viewerRequest) ranges(b *body, o *object, m *meta) bool {
 }
 
 // growing makes the answer a range of an object whose size is not known.
-func (b *body) growing(s rules.Span) {
-	b.code, b.spans, b.length = http.StatusPartialContent, []rules.Span{s}, s.To-s.From
+func (b *body) growing(s rules.ByteRange) {
+	b.code, b.spans, b.length = http.StatusPartialContent, []rules.ByteRange{s}, s.To-s.From
 	b.rangeInfo = rules.ContentRange(s, -1)
 	if s.To == veryLarge {
 		b.spans[0].To, b.length = -1, -1
@@ -172,10 +172,10 @@ func (c *Cache) fields(h http.Header, m *meta) {
 		h["Content-Type"] = nil // nothing is guessed
 	}
 	if c.media(m.Class) {
-		media.Expose(h)
+		media.AllowCORS(h)
 	}
 	if m.long() && c.packs(m) {
-		rules.VariesByCoding(h)
+		rules.AddVaryAcceptEncoding(h)
 	}
 }
 
@@ -209,7 +209,7 @@ func (v *viewerRequest) header(m *meta, b *body, now time.Time) {
 	switch {
 	case b.packed != nil:
 		h["Content-Encoding"] = []string{"gzip"}
-		rules.Weaken(h)
+		rules.WeakenETag(h)
 	case b.parts != nil:
 		h["Content-Type"] = []string{b.parts.ContentType}
 	case b.code == http.StatusRequestedRangeNotSatisfiable || b.code == http.StatusPreconditionFailed:
@@ -246,7 +246,7 @@ func (v *viewerRequest) send(m *meta, b *body, now time.Time) (done bool) {
 // before the header was written.
 func (w *writer) sendSpan(m *meta, b *body, i int, now time.Time) (started bool, err error) {
 	s := b.spans[i]
-	r := b.o.Read(s.From, s.To)
+	r := b.o.NewReader(s.From, s.To)
 	defer r.Close()
 	p, err := r.Next(w.req.Context())
 	if err != nil && i == 0 {
@@ -256,7 +256,7 @@ func (w *writer) sendSpan(m *meta, b *body, i int, now time.Time) (started bool,
 	w.arm()
 	if i == 0 {
 		w.growing = r.Follows
-		w.report.found(r, r.Lacks(s.To))
+		w.report.found(r, r.HasGap(s.To))
 		w.header(m, b, now)
 		w.w.WriteHeader(b.code)
 	}
@@ -276,7 +276,7 @@ func (v *viewerRequest) unusable(o *object, err error) (done bool) {
 		v.forward("partial", nil)
 		return true
 	}
-	o.Kill()
+	o.Invalidate()
 	if err == store.ErrGone || err == store.ErrChanged {
 		return false
 	}

@@ -258,7 +258,7 @@ func TestSliceAfterTheEnd(t *testing.T) {
 		}
 		stopped(true)
 		defer stopped(false)
-		rd := o.Read(2<<20, -1)
+		rd := o.NewReader(2<<20, -1)
 		defer rd.Close()
 		if p, err := rd.Next(t.Context()); err == nil {
 			t.Errorf("%d bytes", p.N)

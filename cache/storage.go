@@ -19,20 +19,20 @@ type storage struct {
 	table      *table
 	tiers      store.Tiers
 	diskUse    *diskUse
-	budget     *store.Budget
+	budget     *store.MemoryBudget
 	lulled     int         // shards of the table that lull has looked at; tidy's
 	older      atomic.Bool // an older version has left something on the disk
 	background *background
 	source     source
 }
 
-var _ store.Home = (*storage)(nil)
+var _ store.Backend = (*storage)(nil)
 
 // Forget implements store.Home.
-func (s *storage) Forget(is store.Description) { s.table.remove(is.(*object)) }
+func (s *storage) Forget(is store.ObjectInfo) { s.table.remove(is.(*object)) }
 
 // Release implements store.Home.
-func (s *storage) Release(is store.Description, lull func() bool) bool {
+func (s *storage) Release(is store.ObjectInfo, lull func() bool) bool {
 	return s.table.release(is.(*object), lull)
 }
 
@@ -44,7 +44,7 @@ func (s *storage) Spawn(work func(context.Context)) bool {
 // A source brings parts of objects that are known.
 type source interface {
 	// readPart has read take some of an object's bytes. The context that it is given ends when the source is silent.
-	readPart(ctx context.Context, m *meta, s rules.Span, read func(context.Context, io.Reader) error) error
+	readPart(ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error) error
 }
 
 // A diskUse is for how long the disk tier may be written to.
@@ -83,13 +83,13 @@ func (s *storage) tidy(now time.Time) {
 	s.budget.Balance()
 	if s.tiers.Disk != nil {
 		s.lull(now)
-		s.tiers.Disk.CatchUp()
+		s.tiers.Disk.FlushBacklog()
 	}
 }
 
 // close frees the RAM.
 func (s *storage) close() {
-	s.table.each(func(o *object) bool { o.Abandon(); return true })
+	s.table.each(func(o *object) bool { o.ReleaseRAM(); return true })
 	s.tiers.RAM.Close()
 }
 

@@ -135,9 +135,9 @@ func TestStoredBeforeItsStreamBegan(t *testing.T) {
 func TestNamesStillGood(t *testing.T) {
 	f := func(what string, versions ...string) {
 		t.Helper()
-		s := media.NewStreams(10, 1<<20)
+		s := media.NewStreamTracker(10, 1<<20)
 		for i, text := range versions {
-			c := s.Saw("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(text)), second(float64(i)))
+			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(text)), second(float64(i)))
 			if again := c.Restarted || len(c.Stale) > 0; again && i != 1 || again && len(versions) < 3 {
 				t.Errorf("%s: version %d: %+v", what, i, c)
 			}
@@ -153,10 +153,10 @@ func TestNamesStillGood(t *testing.T) {
 func TestAnotherLifeEachTime(t *testing.T) {
 	f := func(what, text string, vary func(n int) []any) {
 		t.Helper()
-		s := media.NewStreams(10, 1<<20)
+		s := media.NewStreamTracker(10, 1<<20)
 		stale := 0
 		for n := range 60 {
-			c := s.Saw("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(fmt.Sprintf(text, vary(n)...))), second(float64(2*n)))
+			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(fmt.Sprintf(text, vary(n)...))), second(float64(2*n)))
 			if len(c.Stale) > 0 {
 				stale++
 			}

@@ -82,7 +82,7 @@ func newTable() *table {
 }
 
 func (t *table) shard(id string) *tableShard {
-	return &t.shards[xxhash.Sum64String(keys.PlaceOf(id))%tableShards]
+	return &t.shards[xxhash.Sum64String(keys.CanonicalPath(id))%tableShards]
 }
 
 // find returns the newest object for a request, and until when requests of this
@@ -126,7 +126,7 @@ func (t *table) spellings(id string) (all []*object) {
 	s := t.shard(id)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for e := s.places[keys.PlaceOf(id)]; e != nil; e = e.after {
+	for e := s.places[keys.CanonicalPath(id)]; e != nil; e = e.after {
 		all = append(all, e.objects...)
 	}
 	return all
@@ -134,7 +134,7 @@ func (t *table) spellings(id string) (all []*object) {
 
 // add makes an entry. mu is held.
 func (s *tableShard) add(id string) *entry {
-	place := keys.PlaceOf(id)
+	place := keys.CanonicalPath(id)
 	e := &entry{id: id, after: s.places[place]}
 	if e.after != nil {
 		e.after.before = e
@@ -153,9 +153,9 @@ func (s *tableShard) drop(e *entry) {
 	case e.before != nil:
 		e.before.after = e.after
 	case e.after != nil:
-		s.places[keys.PlaceOf(e.id)] = e.after
+		s.places[keys.CanonicalPath(e.id)] = e.after
 	default:
-		delete(s.places, keys.PlaceOf(e.id))
+		delete(s.places, keys.CanonicalPath(e.id))
 	}
 }
 

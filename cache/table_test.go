@@ -32,7 +32,7 @@ func TestSpellings(t *testing.T) {
 				got = append(got, o.meta.Load().Key)
 			}
 			for id, is := range there {
-				if is && keys.PlaceOf(id) == place {
+				if is && keys.CanonicalPath(id) == place {
 					want = append(want, id)
 				}
 			}

@@ -207,9 +207,9 @@ func TestPurgedUnderAReader(t *testing.T) {
 		proxytest.WaitFor(t, "it is on disk", func() bool { return r.onDisk("/short.txt") })
 		o := r.store.table.all("/short.txt")[0]
 		r.emptyRAM()
-		reader := o.Read(0, -1)
+		reader := o.NewReader(0, -1)
 		defer reader.Close()
-		o.Kill()
+		o.Invalidate()
 		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 		defer cancel()
 		done := make(chan string)

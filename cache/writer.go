@@ -29,11 +29,11 @@ func (w *writer) control() *http.ResponseController {
 }
 
 // copy takes all of a reader to the viewer, the first piece of which is there.
-func (w *writer) copy(r *store.Reader, p *store.Piece, err error) error {
+func (w *writer) copy(r *store.Reader, p *store.ReadResult, err error) error {
 	for err == nil && p.N > 0 {
 		err = w.piece(p)
 		p.Close()
-		*p = store.Piece{}
+		*p = store.ReadResult{}
 		if err != nil || w.err != nil {
 			return cmp.Or(err, w.err)
 		}
@@ -49,7 +49,7 @@ func (w *writer) copy(r *store.Reader, p *store.Piece, err error) error {
 const maxWrite = 1 << 20
 
 // piece writes a piece; the time for its first bytes runs already.
-func (w *writer) piece(p *store.Piece) error {
+func (w *writer) piece(p *store.ReadResult) error {
 	if p.File != nil {
 		// The header leaves by itself: net/http would else read the file's first bytes to guess a type.
 		_ = w.control().Flush()
@@ -71,7 +71,7 @@ func (w *writer) piece(p *store.Piece) error {
 }
 
 // write writes n bytes of a piece; of a file it takes those that come next.
-func (w *writer) write(p *store.Piece, from, n int64) (int64, error) {
+func (w *writer) write(p *store.ReadResult, from, n int64) (int64, error) {
 	if p.File != nil {
 		n, err := io.CopyN(w.w, p.File, n)
 		w.c.met.fromDisk.add(n)
@@ -115,13 +115,13 @@ func mayGoUnstored(o *object, err error) bool {
 }
 
 // next returns what comes next of what is stored, after the viewer has got what is not.
-func (w *writer) next(r *store.Reader) (p store.Piece, err error) {
+func (w *writer) next(r *store.Reader) (p store.ReadResult, err error) {
 	for {
 		if p, err = r.Next(w.req.Context()); !mayGoUnstored(w.object, err) {
 			return p, err
 		}
 		if err = w.sendUnstored(r); err != nil {
-			return store.Piece{}, err
+			return store.ReadResult{}, err
 		}
 	}
 }
@@ -131,8 +131,8 @@ func (w *writer) next(r *store.Reader) (p store.Piece, err error) {
 func (w *writer) sendUnstored(r *store.Reader) error {
 	ctx, silence := limitSilence(w.req.Context(), w.c.opt.Timeout)
 	defer silence.stop()
-	from, to := r.Leave()
-	body := w.c.part(ctx, w.object.meta.Load(), rules.Span{From: from, To: to})
+	from, to := r.Detach()
+	body := w.c.part(ctx, w.object.meta.Load(), rules.ByteRange{From: from, To: to})
 	defer body.Close() //nolint:errcheck // read from only
 	b, sent := make([]byte, throughBuffer), int64(maxWrite)
 	for src := silence.body(body); ; {
@@ -148,7 +148,7 @@ func (w *writer) sendUnstored(r *store.Reader) error {
 			w.arm()
 			sent = int64(n)
 		}
-		if err := w.piece(&store.Piece{Bytes: b[:n], N: int64(n)}); err != nil {
+		if err := w.piece(&store.ReadResult{Bytes: b[:n], N: int64(n)}); err != nil {
 			return err
 		}
 	}

@@ -74,7 +74,9 @@ func archived(v *proxy.Viewer) (path string, is bool) {
 
 // whole reports whether a path may be a recording in one file: it is no playlist, and no
 // piece of a stream. Whether it has an end, the answer tells.
-func whole(path string) bool { return playlist.Film(path) && !playlist.Piece(path) && !isPiece(path) }
+func whole(path string) bool {
+	return playlist.IsMediaFile(path) && !playlist.IsSegmentName(path) && !isPiece(path)
+}
 
 // parsePermissions reads an array of {action, path}, or a string of JSON with
 // one. What cannot be read allows nothing: other actions than to watch, a path

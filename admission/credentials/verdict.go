@@ -195,9 +195,9 @@ func watched(p string) string {
 // the stream may have the file. A file that may be a film as well is one only if it is an MP4 that is
 // named as packagers do.
 func isPiece(p string) bool {
-	if !playlist.Film(p) {
+	if !playlist.IsMediaFile(p) {
 		k := playlist.Of(p)
-		return k.Lists() || k.Listed()
+		return k.IsManifest() || k.IsStreamResource()
 	}
 	name := path.Base(p)
 	return strings.HasSuffix(name, ".mp4") && (strings.HasPrefix(name, "init") ||

@@ -44,7 +44,7 @@ var DefaultIgnore = proxy.Parameters{
 func (r *Rules) Of(req *http.Request) Key {
 	host := ""
 	if r.Host {
-		host = HostOf(req.Host, req.TLS != nil)
+		host = NormalizeHost(req.Host, req.TLS != nil)
 	}
 	k := r.From(host, NameOf(req.URL.Path, req.URL.RawPath), req.URL.RawQuery)
 	if req.URL.ForceQuery && req.URL.RawQuery == "" {
@@ -56,7 +56,7 @@ func (r *Rules) Of(req *http.Request) Key {
 // From is Of for what is no request: a name, a query as it came, and a host as by
 // HostOf. It allocates nothing where there is neither host nor query.
 func (r *Rules) From(host, name, query string) Key {
-	id := OfPath(name)
+	id := EscapePath(name)
 	query = r.Ignore.Strip(query)
 	if query != "" {
 		id += "?" + query
@@ -72,14 +72,14 @@ func (r *Rules) From(host, name, query string) Key {
 func (k Key) Stream() string { return plain(k.ID) }
 
 // Host is the key's part of a Host, as by HostOf; "" if hosts are not told apart.
-func (k Key) Host() string { return strings.TrimSuffix(HostIn(k.ID), "\x00") }
+func (k Key) Host() string { return strings.TrimSuffix(HostPrefix(k.ID), "\x00") }
 
 // HostIn returns what an id or a stream's name begins with before its path: a host
 // and a NUL, or nothing.
-func HostIn(id string) string { return id[:strings.IndexByte(id, 0)+1] }
+func HostPrefix(id string) string { return id[:strings.IndexByte(id, 0)+1] }
 
 // Unhosted is an id or a stream's name without its host.
-func Unhosted(id string) string { return id[len(HostIn(id)):] }
+func TrimHost(id string) string { return id[len(HostPrefix(id)):] }
 
 // A Target is what is asked for of a host: a name, and a query as it came. The zero target
 // is none.
@@ -88,15 +88,15 @@ type Target struct{ Path, Query string }
 // String is the target as an id has it: no "?" of a path is taken for a query's.
 func (t Target) String() string {
 	if t.Query == "" {
-		return OfPath(t.Path)
+		return EscapePath(t.Path)
 	}
-	return OfPath(t.Path) + "?" + t.Query
+	return EscapePath(t.Path) + "?" + t.Query
 }
 
 // TargetIn reads what String has written.
-func TargetIn(s string) Target {
+func ParseTarget(s string) Target {
 	path, query, _ := strings.Cut(s, "?")
-	if !Special(path) {
+	if !IsRaw(path) {
 		path = pathUnescaper.Replace(path)
 	}
 	return Target{path, query}
@@ -109,8 +109,8 @@ var (
 
 // OfPath returns a name as it stands in an id: a path is decoded but for "%" and "?", so
 // that no path can be taken for a path with a query.
-func OfPath(name string) string {
-	if strings.ContainsAny(name, "%?") && !Special(name) {
+func EscapePath(name string) string {
+	if strings.ContainsAny(name, "%?") && !IsRaw(name) {
 		return pathEscaper.Replace(name)
 	}
 	return name
@@ -118,7 +118,7 @@ func OfPath(name string) string {
 
 // HostOf returns the one form of a Host field: in lower case, without the port
 // that goes without saying.
-func HostOf(host string, tls bool) string {
+func NormalizeHost(host string, tls bool) string {
 	port := ":80"
 	if tls {
 		port = ":443"

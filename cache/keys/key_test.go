@@ -40,7 +40,7 @@ func TestKey(t *testing.T) {
 func TestMeaning(t *testing.T) {
 	f := func(query, want string) {
 		t.Helper()
-		if got := Meaning(query); got != want {
+		if got := NormalizeQuery(query); got != want {
 			t.Errorf("meaning(%q) = %q, want %q", query, got, want)
 		}
 	}
@@ -63,7 +63,7 @@ func TestMeaning(t *testing.T) {
 func TestAlike(t *testing.T) {
 	f := func(a, b string, want bool) {
 		t.Helper()
-		if got := Alike(a, b); got != want {
+		if got := Equivalent(a, b); got != want {
 			t.Errorf("alike(%q, %q) = %v", a, b, got)
 		}
 	}
@@ -157,7 +157,7 @@ func FuzzKey(f *testing.F) {
 		if again := rules.From("", path, k.Query); again != k {
 			t.Errorf("%q?%q: %q, and again %q", path, query, k, again)
 		}
-		if mixed := rules.From("", path, shuffled(query, seed)); !Alike(mixed.ID, k.ID) {
+		if mixed := rules.From("", path, shuffled(query, seed)); !Equivalent(mixed.ID, k.ID) {
 			t.Errorf("%q?%q: %q, which is not like %q", path, query, k, mixed)
 		}
 		for name := range strings.SplitSeq(k.Query, "&") {

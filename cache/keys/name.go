@@ -19,17 +19,17 @@ func NameOf(path, raw string) string {
 }
 
 // NameIn returns the name of what a URL refers to; its error is that of proxy.CleanPath.
-func NameIn(u *url.URL) (name string, err error) {
+func NameFromURL(u *url.URL) (name string, err error) {
 	path, err := proxy.CleanHTTPPath(u.EscapedPath())
 	return NameOf(path, proxy.RawPath(u, path)), err
 }
 
 // Special reports whether a name is a path as it was written, behind a percent sign, and not the canonical one.
-func Special(name string) bool { return strings.HasPrefix(name, "%") }
+func IsRaw(name string) bool { return strings.HasPrefix(name, "%") }
 
 // PathOf is the canonical path of a name.
 func PathOf(name string) string {
-	if !Special(name) {
+	if !IsRaw(name) {
 		return name
 	}
 	path, _ := proxy.CleanHTTPPath(name[1:]) // nothing else has become a name
@@ -38,7 +38,7 @@ func PathOf(name string) string {
 
 // URLOf is the URL of a name as a request has it.
 func URLOf(name string) *url.URL {
-	if Special(name) {
+	if IsRaw(name) {
 		return &url.URL{Path: PathOf(name), RawPath: name[1:]}
 	}
 	return &url.URL{Path: name}
@@ -47,7 +47,7 @@ func URLOf(name string) *url.URL {
 // BaseOf is the URL that what stands in a playlist of that name is relative to.
 func BaseOf(name string) *url.URL {
 	u := URLOf(name)
-	if Special(name) {
+	if IsRaw(name) {
 		proxy.SetPath(u, name[1:])
 		u.Opaque = ""
 	}
@@ -56,7 +56,7 @@ func BaseOf(name string) *url.URL {
 
 // Written returns a URI of a playlist as players ask for it: what stands there is escaped only
 // where it has to be (WHATWG URL, path percent-encode set).
-func Written(uri string) string {
+func EscapeURI(uri string) string {
 	const digits = "0123456789ABCDEF"
 	if !strings.ContainsFunc(uri, escaped) {
 		return uri
@@ -75,23 +75,23 @@ func Written(uri string) string {
 func escaped(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune("\"<>^`{}", r) }
 
 // PlaceOf is what the ids of all spellings of a path have in common: that path, as by OfPath.
-func PlaceOf(id string) string {
-	name, _, _ := strings.Cut(Unhosted(id), "?")
-	if Special(name) {
-		return OfPath(PathOf(name))
+func CanonicalPath(id string) string {
+	name, _, _ := strings.Cut(TrimHost(id), "?")
+	if IsRaw(name) {
+		return EscapePath(PathOf(name))
 	}
 	return name
 }
 
 // Alike reports whether two ids mean the same, but for how they are written.
-func Alike(a, b string) bool {
+func Equivalent(a, b string) bool {
 	_, x, _ := strings.Cut(a, "?")
 	_, y, _ := strings.Cut(b, "?")
-	return HostIn(a) == HostIn(b) && PlaceOf(a) == PlaceOf(b) && Meaning(x) == Meaning(y)
+	return HostPrefix(a) == HostPrefix(b) && CanonicalPath(a) == CanonicalPath(b) && NormalizeQuery(x) == NormalizeQuery(y)
 }
 
 // Shown is an id as operators read it, and may purge it by.
-func Shown(id string) string {
-	host := HostIn(id)
+func Display(id string) string {
+	host := HostPrefix(id)
 	return strings.TrimSuffix(host, "\x00") + strings.TrimPrefix(id[len(host):], "%")
 }

@@ -11,7 +11,7 @@ type param struct{ name, text string }
 // Meaning returns the one form of all queries that mean the same to most origins: sorted by
 // name, those of one name in the order they came. It is for orders to forget, which may write
 // a query in another way than viewers did.
-func Meaning(raw string) string {
+func NormalizeQuery(raw string) string {
 	var params []param
 	length := 0
 	for piece := range strings.SplitSeq(raw, "&") {

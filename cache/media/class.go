@@ -20,16 +20,16 @@ const (
 	Other Class = iota
 	Multivariant
 	LivePlaylist
-	StoredPlaylist
+	VODPlaylist
 	LiveMPD
-	StoredMPD
-	Segment // parts, init segments and whole media files, too
-	Secret  // keys and licences
+	StaticMPD
+	Segment       // parts, init segments and whole media files, too
+	EncryptionKey // keys and licences
 )
 
 // Guess is the class of a path, by its name, before there is an answer. Any
 // playlist is a LivePlaylist, any MPD a LiveMPD.
-func Guess(name string) Class { return OfKind(playlist.Of(name)) }
+func ClassOfPath(name string) Class { return OfKind(playlist.Of(name)) }
 
 // OfKind is the class of a file by what its name says.
 func OfKind(k playlist.Kind) Class {
@@ -41,7 +41,7 @@ func OfKind(k playlist.Kind) Class {
 	case playlist.Segment, playlist.Part, playlist.Init, playlist.Caption, playlist.Numbered, playlist.Download:
 		return Segment
 	case playlist.Key:
-		return Secret
+		return EncryptionKey
 	}
 	return Other
 }
@@ -49,9 +49,9 @@ func OfKind(k playlist.Kind) Class {
 // Classify is the class of an answer: by Content-Type, else by name. What it says
 // of playlists is right only after Parse.
 func Classify(name string, h http.Header) Class {
-	byName := Guess(name)
-	if byName == Secret {
-		return Secret // no Content-Type of a key is believed: what is stored by mistake is given to everybody
+	byName := ClassOfPath(name)
+	if byName == EncryptionKey {
+		return EncryptionKey // no Content-Type of a key is believed: what is stored by mistake is given to everybody
 	}
 	full, _, err := mime.ParseMediaType(h.Get("Content-Type"))
 	if err != nil && full == "" {
@@ -67,7 +67,7 @@ func Classify(name string, h http.Header) Class {
 
 // Blocking reads _HLS_msn and _HLS_part; ok is false if a query is not that of a
 // blocking request. skip is the value of _HLS_skip. part is -1 if it is not said.
-func Blocking(query string) (msn int64, part int, skip string, ok bool) {
+func ParseBlockingReload(query string) (msn int64, part int, skip string, ok bool) {
 	if !strings.Contains(query, "_HLS_") { // nearly all of them
 		return 0, -1, "", false
 	}
@@ -90,18 +90,18 @@ func Blocking(query string) (msn int64, part int, skip string, ok bool) {
 	return int64(n), int(p), skip, true
 }
 
-var classNames = map[Class]string{Other: "other", Multivariant: "multivariant playlist", LivePlaylist: "live playlist", StoredPlaylist: "playlist",
-	LiveMPD: "live MPD", StoredMPD: "MPD", Segment: "segment", Secret: "key"}
+var classNames = map[Class]string{Other: "other", Multivariant: "multivariant playlist", LivePlaylist: "live playlist", VODPlaylist: "playlist",
+	LiveMPD: "live MPD", StaticMPD: "MPD", Segment: "segment", EncryptionKey: "key"}
 
 // String names a class for operators.
 func (c Class) String() string { return classNames[c] }
 
 // Lists reports whether a class is of what tells players what to load.
-func (cl Class) Lists() bool { return cl >= Multivariant && cl <= StoredMPD }
+func (cl Class) IsManifest() bool { return cl >= Multivariant && cl <= StaticMPD }
 
 // Endless reports whether an answer without a length is of a type that has no end:
 // pictures of a camera, events.
-func Endless(h http.Header) bool {
+func IsContinuous(h http.Header) bool {
 	full, _, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	return full == "multipart/x-mixed-replace" || full == "text/event-stream"
 }

@@ -8,7 +8,7 @@ import (
 func TestGuess(t *testing.T) {
 	f := func(path string, want Class) {
 		t.Helper()
-		if got := Guess(path); got != want {
+		if got := ClassOfPath(path); got != want {
 			t.Errorf("guess(%q) = %v, want %v", path, got, want)
 		}
 	}
@@ -21,8 +21,8 @@ func TestGuess(t *testing.T) {
 	f("/a/1.cmfv", Segment)
 	f("/a/subtitles.vtt", Segment)
 	f("/a/song.mp3", Segment)
-	f("/a/enc.key", Secret)
-	f("/a/drm.lic", Secret)
+	f("/a/enc.key", EncryptionKey)
+	f("/a/drm.lic", EncryptionKey)
 	f("/a/keys.pgp", Other)
 	f("/a.ts/b", Other)
 	f("/", Other)
@@ -65,16 +65,16 @@ func TestClassify(t *testing.T) {
 	f("/a.m3u8", "application/json", Other)
 	f("/a.m3u8", "image/png", Other)
 
-	f("/a.key", "application/octet-stream", Secret)
-	f("/a.key", "video/mp4", Secret)
-	f("/a", "application/vnd.ms-playready.license+xml", Secret)
+	f("/a.key", "application/octet-stream", EncryptionKey)
+	f("/a.key", "video/mp4", EncryptionKey)
+	f("/a", "application/vnd.ms-playready.license+xml", EncryptionKey)
 	f("/a", "application/pgp-keys", Other)
 }
 
 func TestBlocking(t *testing.T) {
 	f := func(query string, msn int64, part int, skip string, ok bool) {
 		t.Helper()
-		gotMSN, gotPart, gotSkip, gotOK := Blocking(query)
+		gotMSN, gotPart, gotSkip, gotOK := ParseBlockingReload(query)
 		if gotMSN != msn || gotPart != part || gotSkip != skip || gotOK != ok {
 			t.Errorf("blocking(%q) = %d, %d, %q, %v, want %d, %d, %q, %v",
 				query, gotMSN, gotPart, gotSkip, gotOK, msn, part, skip, ok)
@@ -98,7 +98,7 @@ func FuzzBlocking(f *testing.F) {
 	f.Add("_HLS_msn=12&_HLS_part=3&_HLS_skip=YES")
 	f.Add("_HLS_msn=%31")
 	f.Fuzz(func(t *testing.T, query string) {
-		msn, part, _, ok := Blocking(query)
+		msn, part, _, ok := ParseBlockingReload(query)
 		if ok && (msn < 0 || part < -1) || !ok && (msn != 0 || part != -1) {
 			t.Errorf("blocking(%q) = %d, %d, %v", query, msn, part, ok)
 		}

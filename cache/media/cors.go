@@ -20,13 +20,13 @@ var (
 )
 
 // Expose lets pages of all sites read an answer.
-func Expose(h http.Header) {
+func AllowCORS(h http.Header) {
 	h["Access-Control-Allow-Origin"] = corsAny
 	h["Access-Control-Expose-Headers"] = corsExposed
 }
 
 // Unsite takes out of an answer what it says to one site.
-func Unsite(h http.Header) {
+func StripCORS(h http.Header) {
 	for name := range h {
 		if strings.HasPrefix(name, "Access-Control-") {
 			delete(h, name)
@@ -49,7 +49,7 @@ func Preflight(w http.ResponseWriter, asked http.Header) bool {
 		return false
 	}
 	h := w.Header()
-	Expose(h)
+	AllowCORS(h)
 	h["Access-Control-Allow-Methods"] = corsMethods
 	h["Access-Control-Max-Age"] = corsMaxAge
 	if fields := asked["Access-Control-Request-Headers"]; len(fields) == 1 && fieldNames(fields[0]) {
@@ -75,7 +75,7 @@ func fieldNames(list string) bool {
 
 // Reflects reports whether an answer is for pages of one origin (WHATWG Fetch,
 // CORS): such as forget to say that it varies by that.
-func Reflects(h http.Header) bool {
+func ReflectsOrigin(h http.Header) bool {
 	v := h.Get("Access-Control-Allow-Origin")
 	return v != "" && v != "*"
 }

@@ -9,8 +9,8 @@ import (
 // The lifetimes of media, where the origin says nothing (RFC 8216bis, B.1, for
 // live playlists) and where its word cannot be meant (see livePlaylistVerdict).
 const (
-	PlainFloor     = 250 * time.Millisecond // of a live playlist
-	PlainCap       = 3 * time.Second
+	MinLiveTTL     = 250 * time.Millisecond // of a live playlist
+	MaxLiveTTL     = 3 * time.Second
 	mpdFloor       = 500 * time.Millisecond
 	mpdUnsaid      = time.Second // without minimumUpdatePeriod
 	multiLife      = 10 * time.Second
@@ -33,14 +33,14 @@ const (
 //
 // What the origin forbids (no-store, private, and whatever else makes an answer
 // not storable but the want of a lifetime) stays forbidden.
-func Verdict(c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration) rules.Verdict {
+func AdjustVerdict(c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration) rules.Verdict {
 	if m != nil {
 		c = m.Class
 	}
 	switch {
 	case c == Other:
 		return v
-	case c == Secret:
+	case c == EncryptionKey:
 		return secretVerdict(v)
 	case !v.Store && v.Why != rules.LacksLifetime:
 		return v
@@ -81,7 +81,7 @@ func secretVerdict(v rules.Verdict) rules.Verdict {
 // half a target duration at most, and by 250 ms to 3 s; no-store and private never come here.
 func livePlaylistVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 	target := m.Duration()
-	v = overruled(v, min(max(target/2, PlainFloor), PlainCap))
+	v = overruled(v, min(max(target/2, MinLiveTTL), MaxLiveTTL))
 	return lenient(v, target, 3*target)
 }
 
@@ -141,7 +141,7 @@ func negativeVerdict(c Class, status int, v rules.Verdict, blocked, live bool, t
 		return v
 	case status != 404 && status != 410 && status < 500:
 		return v
-	case c == StoredPlaylist, c == StoredMPD, c == Segment && !live && target > 0:
+	case c == VODPlaylist, c == StaticMPD, c == Segment && !live && target > 0:
 		life = negativeStored
 	case c == Segment && live && target > 0:
 		life = min(negativeLive, target/4)

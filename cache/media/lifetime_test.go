@@ -28,7 +28,7 @@ func livePL(target time.Duration) *Playlist {
 func TestMediaVerdictFresh(t *testing.T) {
 	f := func(c Class, m *Playlist, v rules.Verdict, blocked, live bool, target, want time.Duration) {
 		t.Helper()
-		got := Verdict(c, m, http.StatusOK, v, blocked, live, target)
+		got := AdjustVerdict(c, m, http.StatusOK, v, blocked, live, target)
 		if !got.Store || got.Why != "" {
 			t.Errorf("class %d, %+v: not stored: %q", c, v, got.Why)
 		}
@@ -59,7 +59,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 	playlist(&Playlist{Class: LivePlaylist, Target: 4 * s}, noCache, true, 2*s) // of an origin that does not block
 
 	// other playlists
-	ended, several := &Playlist{Class: StoredPlaylist, Target: 4 * s}, &Playlist{Class: Multivariant}
+	ended, several := &Playlist{Class: VODPlaylist, Target: 4 * s}, &Playlist{Class: Multivariant}
 	playlist(ended, nothingSaid, false, time.Hour)
 	playlist(ended, saidFresh(5*s), false, 5*s)
 	playlist(ended, noCache, false, 0)
@@ -77,7 +77,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 	mpd(0, 2*s, nothingSaid, s)
 	mpd(4*s, 4*s, saidFresh(s), s)
 	mpd(4*s, 4*s, noCache, 2*s)
-	f(LiveMPD, &Playlist{Class: StoredMPD}, nothingSaid, false, false, 0, time.Hour)
+	f(LiveMPD, &Playlist{Class: StaticMPD}, nothingSaid, false, false, 0, time.Hour)
 
 	f(Segment, nil, nothingSaid, false, true, 20*s, 120*s)
 	f(Segment, nil, nothingSaid, false, true, 2*s, 60*s)
@@ -91,7 +91,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 func TestMediaVerdictForbidden(t *testing.T) {
 	f := func(c Class, m *Playlist, status int, v rules.Verdict, blocked bool) {
 		t.Helper()
-		if got := Verdict(c, m, status, v, blocked, true, time.Second); got.Store {
+		if got := AdjustVerdict(c, m, status, v, blocked, true, time.Second); got.Store {
 			t.Errorf("class %d, status %d, %+v: stored", c, status, v)
 		}
 	}
@@ -107,12 +107,12 @@ func TestMediaVerdictForbidden(t *testing.T) {
 	f(Segment, nil, 403, noLifetime, false)
 	f(Other, nil, 200, noLifetime, false)
 	f(Other, nil, 404, noLifetime, false)
-	f(Secret, nil, 200, saidFresh(time.Hour), false)
-	f(Secret, nil, 404, noLifetime, false)
+	f(EncryptionKey, nil, 200, saidFresh(time.Hour), false)
+	f(EncryptionKey, nil, 404, noLifetime, false)
 
 	public := saidFresh(time.Hour)
 	public.Shared = true
-	if v := Verdict(Secret, nil, 200, public, false, false, 0); !v.Store {
+	if v := AdjustVerdict(EncryptionKey, nil, 200, public, false, false, 0); !v.Store {
 		t.Error("key that is explicitly public: not stored")
 	}
 }
@@ -124,7 +124,7 @@ func TestMediaVerdictStale(t *testing.T) {
 		if m != nil {
 			c = m.Class
 		}
-		got := Verdict(c, m, 200, v, blocked, true, 4*time.Second)
+		got := AdjustVerdict(c, m, 200, v, blocked, true, 4*time.Second)
 		if got.SWR != swr || got.SIE != sie {
 			t.Errorf("class %d, %+v: swr %v, sie %v, want %v, %v", c, v, got.SWR, got.SIE, swr, sie)
 		}
@@ -139,9 +139,9 @@ func TestMediaVerdictStale(t *testing.T) {
 	f(livePL(4*s), own, false, s, 0)
 	f(&Playlist{Class: Multivariant}, nothingSaid, false, 30*s, 24*time.Hour)
 	f(&Playlist{Class: Multivariant}, mustAfter5s, false, -1, -1)
-	f(&Playlist{Class: StoredPlaylist}, nothingSaid, false, -1, 24*time.Hour)
-	f(&Playlist{Class: StoredPlaylist}, mustAfter5s, false, -1, -1)
-	f(&Playlist{Class: StoredMPD}, noCache, false, -1, -1)
+	f(&Playlist{Class: VODPlaylist}, nothingSaid, false, -1, 24*time.Hour)
+	f(&Playlist{Class: VODPlaylist}, mustAfter5s, false, -1, -1)
+	f(&Playlist{Class: StaticMPD}, noCache, false, -1, -1)
 	f(&Playlist{Class: LiveMPD, Update: 2 * s}, noCache, false, -1, 6*s)
 	f(&Playlist{Class: LiveMPD}, nothingSaid, false, -1, 3*s)
 	f(nil, nothingSaid, false, -1, ever)
@@ -152,7 +152,7 @@ func TestMediaVerdictStale(t *testing.T) {
 func TestMediaVerdictNegative(t *testing.T) {
 	f := func(c Class, status int, v rules.Verdict, blocked, live bool, target, want time.Duration) {
 		t.Helper()
-		got := Verdict(c, nil, status, v, blocked, live, target)
+		got := AdjustVerdict(c, nil, status, v, blocked, live, target)
 		if !got.Store || got.Fresh != want || got.SWR != 0 || got.SIE != 0 || got.Immutable {
 			t.Errorf("class %d, status %d, %+v: %+v, want fresh for %v", c, status, v, got, want)
 		}
@@ -167,8 +167,8 @@ func TestMediaVerdictNegative(t *testing.T) {
 	f(LivePlaylist, 400, noLifetime, true, false, 0, 250*time.Millisecond)
 	f(LiveMPD, 404, nothingSaid, false, false, 0, s)
 	f(Multivariant, 404, nothingSaid, false, false, 0, s)
-	f(StoredPlaylist, 410, nothingSaid, false, false, 0, 5*s)
-	f(StoredMPD, 500, noLifetime, false, false, 0, 5*s)
+	f(VODPlaylist, 410, nothingSaid, false, false, 0, 5*s)
+	f(StaticMPD, 500, noLifetime, false, false, 0, 5*s)
 	f(Segment, 404, nothingSaid, false, true, 2*s, s/2)
 	f(Segment, 404, nothingSaid, false, true, 10*s, s)
 	f(Segment, 404, nothingSaid, false, true, 0, s)
@@ -177,13 +177,13 @@ func TestMediaVerdictNegative(t *testing.T) {
 }
 
 func TestMediaVerdictImmutable(t *testing.T) {
-	if v := Verdict(Segment, nil, 206, saidFresh(time.Hour), false, true, time.Second); !v.Immutable {
+	if v := AdjustVerdict(Segment, nil, 206, saidFresh(time.Hour), false, true, time.Second); !v.Immutable {
 		t.Error("segment: not immutable")
 	}
-	if v := Verdict(Segment, nil, 200, noCache, false, true, time.Second); v.Immutable {
+	if v := AdjustVerdict(Segment, nil, 200, noCache, false, true, time.Second); v.Immutable {
 		t.Error("segment with no-cache: immutable")
 	}
-	if v := Verdict(LivePlaylist, livePL(time.Second), 200, noCache, false, true, 0); v.Immutable {
+	if v := AdjustVerdict(LivePlaylist, livePL(time.Second), 200, noCache, false, true, 0); v.Immutable {
 		t.Error("live playlist: immutable")
 	}
 }

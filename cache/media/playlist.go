@@ -39,11 +39,11 @@ type Playlist struct {
 // Parse reads a playlist or MPD of a path. It is nil if the body is none.
 func Parse(path string, c Class, body []byte) *Playlist {
 	switch c {
-	case Multivariant, LivePlaylist, StoredPlaylist:
+	case Multivariant, LivePlaylist, VODPlaylist:
 		if h, err := playlist.ReadHLS(body); err == nil {
 			return ofHLS(path, h)
 		}
-	case LiveMPD, StoredMPD:
+	case LiveMPD, StaticMPD:
 		if d, err := playlist.ReadMPD(body); err == nil {
 			return ofMPD(path, d)
 		}
@@ -52,7 +52,7 @@ func Parse(path string, c Class, body []byte) *Playlist {
 }
 
 func ofMPD(path string, d *playlist.DASH) *Playlist {
-	m := &Playlist{Class: StoredMPD, Last: -1, Update: d.Update, Target: d.Segment, Life: strconv.FormatUint(d.Sum, 16)}
+	m := &Playlist{Class: StaticMPD, Last: -1, Update: d.Update, Target: d.Segment, Life: strconv.FormatUint(d.Sum, 16)}
 	if d.Live {
 		m.Class, m.Life, m.Turn = LiveMPD, "", d.Period
 		if !d.Born.IsZero() {
@@ -92,7 +92,7 @@ func ofHLS(path string, h *playlist.HLS) *Playlist {
 		First: int64(h.First()), Last: int64(h.Next()) - 1, Parts: h.Open, Hint: r.resolve(h.Hint),
 	}
 	if h.Stored {
-		m.Class = StoredPlaylist
+		m.Class = VODPlaylist
 	}
 	m.begunIn(h)
 	for _, s := range h.Segments {
@@ -119,8 +119,8 @@ func ofHLS(path string, h *playlist.HLS) *Playlist {
 
 // Holds reports whether a playlist has what a blocking request waits for; part
 // is -1 if the whole segment is wanted. One that has ended has all there will be.
-func (m *Playlist) Holds(msn int64, part int) bool {
-	if m.Class == StoredPlaylist || msn <= m.Last {
+func (m *Playlist) Contains(msn int64, part int) bool {
+	if m.Class == VODPlaylist || msn <= m.Last {
 		return true
 	}
 	return part >= 0 && msn == m.Last+1 && part < m.Parts
@@ -138,7 +138,7 @@ func (m *Playlist) Duration() time.Duration {
 func (m *Playlist) Live() bool { return m.Class == LivePlaylist }
 
 // numbered reports whether a playlist has media sequence numbers.
-func (m *Playlist) numbered() bool { return m.Class == LivePlaylist || m.Class == StoredPlaylist }
+func (m *Playlist) numbered() bool { return m.Class == LivePlaylist || m.Class == VODPlaylist }
 
 // A resolver turns the URIs in a playlist into what the front would make of a
 // request for them.
@@ -157,13 +157,13 @@ func (r *resolver) resolve(uri string) keys.Target {
 	if uri == "" || r.size > maxResolved || strings.Contains(uri, "{$") {
 		return keys.Target{}
 	}
-	ref, err := url.Parse(keys.Written(uri))
+	ref, err := url.Parse(keys.EscapeURI(uri))
 	if err != nil || ref.Scheme != "" || ref.Host != "" || ref.Opaque != "" || ref.User != nil {
 		return keys.Target{}
 	}
 	ref.Fragment, ref.RawFragment = "", ""
 	u := r.base.ResolveReference(ref)
-	p, err := keys.NameIn(u)
+	p, err := keys.NameFromURL(u)
 	if err != nil || p == r.base.Path && u.RawQuery == "" {
 		return keys.Target{}
 	}

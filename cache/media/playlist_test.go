@@ -65,10 +65,10 @@ func TestParseMediaPlaylist(t *testing.T) {
 	s := time.Second
 	m := f("ffmpeg-live.m3u8", LivePlaylist, s, 5, 8, 0, false)
 	equal("segments", m.Segments, "/cam 1/index5.ts", "/cam 1/index6.ts", "/cam 1/index7.ts", "/cam 1/index8.ts")
-	f("ffmpeg-stored.m3u8", StoredPlaylist, s, 0, 4, 0, false)
+	f("ffmpeg-stored.m3u8", VODPlaylist, s, 0, 4, 0, false)
 	m = f("ffmpeg-fmp4.m3u8", LivePlaylist, s, 3, 5, 0, false)
 	equal("init segments", m.Inits, "/cam 1/init.mp4")
-	m = f("ffmpeg-ranges.m3u8", StoredPlaylist, s, 0, 4, 0, false)
+	m = f("ffmpeg-ranges.m3u8", VODPlaylist, s, 0, 4, 0, false)
 	equal("init segments", m.Inits, "/cam 1/index.m4s")
 	equal("segments", slices.Compact(slices.Clone(m.Segments)), "/cam 1/index.m4s")
 	f("gohlslib-ts.m3u8", LivePlaylist, s, 0, 6, 0, false)
@@ -190,7 +190,7 @@ func TestParseMPD(t *testing.T) {
 		}
 	}
 	s := time.Second
-	f(recorded(t, "ffmpeg-static.mpd"), StoredMPD, 0, s)
+	f(recorded(t, "ffmpeg-static.mpd"), StaticMPD, 0, s)
 	dynamic := recorded(t, "ffmpeg-dynamic.mpd")
 	f(dynamic, LiveMPD, s, s)
 	without := bytes.ReplaceAll(dynamic, []byte(`maxSegmentDuration="PT1.0S"`), nil)
@@ -199,16 +199,16 @@ func TestParseMPD(t *testing.T) {
 
 	f([]byte(`<MPD type="dynamic" minimumUpdatePeriod="P0Y0M0DT0H0M2.5S" maxSegmentDuration="PT4S"><Period/></MPD>`),
 		LiveMPD, 2500*time.Millisecond, 4*s)
-	f([]byte(`<MPD><Period><AdaptationSet><SegmentTemplate timescale="0" duration="6"/></AdaptationSet></Period></MPD>`), StoredMPD, 0, 6*s)
+	f([]byte(`<MPD><Period><AdaptationSet><SegmentTemplate timescale="0" duration="6"/></AdaptationSet></Period></MPD>`), StaticMPD, 0, 6*s)
 	f([]byte(`<?xml version="1.0" encoding="ISO-8859-1"?><d:MPD xmlns:d="urn:mpeg:dash:schema:mpd:2011" maxSegmentDuration="PT4S">
-		<d:ProgramInformation><d:Title>a > b &nbsp;</d:Title></d:ProgramInformation></d:MPD>`), StoredMPD, 0, 4*s)
+		<d:ProgramInformation><d:Title>a > b &nbsp;</d:Title></d:ProgramInformation></d:MPD>`), StaticMPD, 0, 4*s)
 	f([]byte(`<MPD type="dynamic" minimumUpdatePeriod="P9000D"/>`), LiveMPD, time.Hour, 0)
 }
 
 func TestHolds(t *testing.T) {
 	f := func(m *Playlist, msn int64, part int, want bool) {
 		t.Helper()
-		if got := m.Holds(msn, part); got != want {
+		if got := m.Contains(msn, part); got != want {
 			t.Errorf("holds(%d, %d) = %v, want %v", msn, part, got, want)
 		}
 	}
@@ -221,7 +221,7 @@ func TestHolds(t *testing.T) {
 	f(m, 9, 1, true)
 	f(m, 9, 2, false)
 	f(m, 10, 0, false)
-	f(&Playlist{Class: StoredPlaylist, Last: 8}, 99, 0, true)
+	f(&Playlist{Class: VODPlaylist, Last: 8}, 99, 0, true)
 	f(&Playlist{Class: LivePlaylist, Last: -1}, 0, -1, false)
 }
 
@@ -247,7 +247,7 @@ func FuzzParse(f *testing.F) {
 					t.Errorf("%q: %+v", body, to)
 				}
 			}
-			NewStreams(1, 1<<20).Saw("/p", m, time.Unix(1, 0))
+			NewStreamTracker(1, 1<<20).Update("/p", m, time.Unix(1, 0))
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 // A playlist is known by its name, see keys.Key.Stream: different queries and hosts name
 // different streams. Its segments are known by their host and path alone: their
 // queries may be tokens, which change from viewer to viewer.
-type Streams struct {
+type StreamTracker struct {
 	mu     sync.Mutex
 	known  *simplelru.LRU[string, *stream]
 	limit  int64            // bytes, about
@@ -45,8 +45,8 @@ type change struct {
 }
 
 // NewStreams returns a table of at most max playlists, and about limit bytes.
-func NewStreams(max int, limit int64) *Streams {
-	s := &Streams{limit: limit, places: map[string]place{}}
+func NewStreamTracker(max int, limit int64) *StreamTracker {
+	s := &StreamTracker{limit: limit, places: map[string]place{}}
 	known, err := simplelru.NewLRU(max, func(_ string, t *stream) {
 		s.forget(t)
 		s.weight -= t.weight
@@ -59,7 +59,7 @@ func NewStreams(max int, limit int64) *Streams {
 }
 
 // Saw tells of a playlist that the origin has just sent, by its name. m may be nil.
-func (s *Streams) Saw(name string, m *Playlist, now time.Time) change {
+func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) change {
 	if m == nil {
 		return change{}
 	}
@@ -94,7 +94,7 @@ func (s *Streams) Saw(name string, m *Playlist, now time.Time) change {
 
 // begin is Saw for a playlist that is not known, or was of another kind; lived says that it was a live
 // one then.
-func (s *Streams) begin(name string, m *Playlist, lived bool, now time.Time) (c change) {
+func (s *StreamTracker) begin(name string, m *Playlist, lived bool, now time.Time) (c change) {
 	s.known.Remove(name)
 	t := newStream(name, now)
 	t.lived = lived || m.Live()
@@ -107,7 +107,7 @@ func (s *Streams) begin(name string, m *Playlist, lived bool, now time.Time) (c 
 }
 
 // shed forgets playlists until the rest is within the limit.
-func (s *Streams) shed() {
+func (s *StreamTracker) shed() {
 	for s.weight > s.limit {
 		s.known.RemoveOldest()
 	}
@@ -116,7 +116,7 @@ func (s *Streams) shed() {
 // restart forgets what was known of a stream: all of it is stale, and so are all
 // names of the new one, which the old one may have used before anybody
 // remembers. While the numbers are those of the old one, that is true of each new name.
-func (s *Streams) restart(t *stream, m *Playlist, now time.Time) change {
+func (s *StreamTracker) restart(t *stream, m *Playlist, now time.Time) change {
 	c := change{Restarted: true, Stale: t.uris()}
 	s.forget(t)
 	fresh := newStream(t.name, now)
@@ -131,7 +131,7 @@ func (s *Streams) restart(t *stream, m *Playlist, now time.Time) change {
 }
 
 // Asked tells that a viewer has asked for a playlist or one of its segments.
-func (s *Streams) Asked(name string, now time.Time) {
+func (s *StreamTracker) Touch(name string, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, number := s.find(name)
@@ -140,7 +140,7 @@ func (s *Streams) Asked(name string, now time.Time) {
 	}
 	s.known.Get(t.name) // keeps it
 	t.asked = now
-	if number != unnumbered && t.newest.Class == StoredPlaylist {
+	if number != unnumbered && t.newest.Class == VODPlaylist {
 		t.recent[t.turn%len(t.recent)] = number + 1 // 0 is none
 		t.turn++
 	}
@@ -148,7 +148,7 @@ func (s *Streams) Asked(name string, now time.Time) {
 
 // Of returns the newest version of the playlist that lists a segment, part or
 // init segment of a name, or that a name itself is; nil if there is none.
-func (s *Streams) Of(name string) *Playlist {
+func (s *StreamTracker) Lookup(name string) *Playlist {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, _ := s.find(name)
@@ -161,16 +161,16 @@ func (s *Streams) Of(name string) *Playlist {
 // After returns the segments, n at most, behind one that has just been asked for: of a live
 // playlist those that it lists already, of a stored one if the one before was asked for not
 // long ago, since somebody plays it then.
-func (s *Streams) After(name string, n int) []keys.Target {
+func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, number := s.find(name)
-	if t == nil || number == unnumbered || !t.newest.Live() && !(t.newest.Class == StoredPlaylist && t.played(number-1)) {
+	if t == nil || number == unnumbered || !t.newest.Live() && !(t.newest.Class == VODPlaylist && t.played(number-1)) {
 		return nil
 	}
 	var next []keys.Target
 	for i := max(number+1, t.newest.First); i <= min(number+int64(n), t.newest.Last); i++ {
-		if to := t.newest.Segments[i-t.newest.First]; to.Path != "" && t.of(to) != Bare(name) {
+		if to := t.newest.Segments[i-t.newest.First]; to.Path != "" && t.of(to) != TrimQuery(name) {
 			next = append(next, to)
 		}
 	}
@@ -178,7 +178,7 @@ func (s *Streams) After(name string, n int) []keys.Target {
 }
 
 // Lived reports whether a playlist was a live one at some time.
-func (s *Streams) Lived(name string) bool {
+func (s *StreamTracker) WasLive(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, ok := s.known.Peek(name)
@@ -188,7 +188,7 @@ func (s *Streams) Lived(name string) bool {
 // Frozen reports whether a live playlist has not moved for three target
 // durations, although it was asked for: the origin has sent the same again, and
 // that not so long ago that nobody knows any more.
-func (s *Streams) Frozen(name string, now time.Time) bool {
+func (s *StreamTracker) IsFrozen(name string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, _ := s.find(name)

@@ -54,10 +54,10 @@ const madeNow = 5 * time.Second
 
 // Dated notes when a playlist was written, by the edge's clock. What is stored has
 // another life when it is written again.
-func (m *Playlist) Dated(h http.Header, answered time.Time) {
-	written, ok := rules.DateIn(h, "Last-Modified")
+func (m *Playlist) SetLastModified(h http.Header, answered time.Time) {
+	written, ok := rules.HeaderDate(h, "Last-Modified")
 	ago := rules.DateOf(h, answered).Sub(written)
-	if !ok || ago < madeNow || m.Class != StoredPlaylist && m.Class != StoredMPD {
+	if !ok || ago < madeNow || m.Class != VODPlaylist && m.Class != StaticMPD {
 		return
 	}
 	m.Life += " " + written.String()
@@ -66,10 +66,10 @@ func (m *Playlist) Dated(h http.Header, answered time.Time) {
 
 // Since is from when on the segments of a playlist can be: what was stored under their
 // names before is something else. It is the zero time if nobody knows.
-func (m *Playlist) Since(now time.Time) time.Time {
+func (m *Playlist) ValidSince(now time.Time) time.Time {
 	switch m.Class {
 	case LivePlaylist:
-	case StoredPlaylist, LiveMPD, StoredMPD:
+	case VODPlaylist, LiveMPD, StaticMPD:
 		return m.Begun
 	default:
 		return time.Time{}
@@ -82,12 +82,12 @@ func (m *Playlist) Since(now time.Time) time.Time {
 }
 
 // GoesOn reports whether a class is of what is not complete.
-func (cl Class) GoesOn() bool { return cl == LivePlaylist || cl == LiveMPD }
+func (cl Class) IsLive() bool { return cl == LivePlaylist || cl == LiveMPD }
 
 // reborn reports whether a version is of another life than all that were seen. That
 // a live stream ends, or a film is listed for the first time, begins none.
 func (t *stream) reborn(m *Playlist, now time.Time) bool {
-	if m.Life == "" || len(t.lives) == 0 || t.newest.Class.GoesOn() && !m.Class.GoesOn() {
+	if m.Life == "" || len(t.lives) == 0 || t.newest.Class.IsLive() && !m.Class.IsLive() {
 		return false
 	}
 	return !slices.Contains(t.lives, m.Life) && !t.news.usual(now)

@@ -9,23 +9,23 @@ import (
 )
 
 // Bare returns a name without its query.
-func Bare(name string) string {
+func TrimQuery(name string) string {
 	b, _, _ := strings.Cut(name, "?")
 	return b
 }
 
 // of is the bare name of what a stream lists: it is of the same host.
-func (t *stream) of(listed keys.Target) string { return t.host + keys.OfPath(listed.Path) }
+func (t *stream) of(listed keys.Target) string { return t.host + keys.EscapePath(listed.Path) }
 
 // find returns the stream that a name is that of, or of a segment of, and then
 // its number.
-func (s *Streams) find(name string) (*stream, int64) {
-	for _, p := range []string{name, Bare(name)} {
+func (s *StreamTracker) find(name string) (*stream, int64) {
+	for _, p := range []string{name, TrimQuery(name)} {
 		if t, ok := s.known.Peek(p); ok {
 			return t, unnumbered
 		}
 	}
-	p, ok := s.places[Bare(name)]
+	p, ok := s.places[TrimQuery(name)]
 	if !ok {
 		return nil, 0
 	}
@@ -35,7 +35,7 @@ func (s *Streams) find(name string) (*stream, int64) {
 
 // take makes a version the newest of its stream. It returns the URIs that were
 // not listed before, and those of them whose names were not either.
-func (s *Streams) take(t *stream, m *Playlist, now time.Time) (uris, names []keys.Target) {
+func (s *StreamTracker) take(t *stream, m *Playlist, now time.Time) (uris, names []keys.Target) {
 	note := func(old, listed keys.Target) {
 		if old != listed {
 			uris = append(uris, listed)
@@ -74,7 +74,7 @@ func (s *Streams) take(t *stream, m *Playlist, now time.Time) (uris, names []key
 
 // weigh counts what a stream costs, about: tables grow by doubling, and names stand
 // in them with their host, beside what the playlist itself holds.
-func (s *Streams) weigh(t *stream) {
+func (s *StreamTracker) weigh(t *stream) {
 	const each = 350
 	m := t.newest
 	weight := int64(1024 + len(t.name) + len(m.Turn) + len(t.turned))
@@ -95,7 +95,7 @@ func (s *Streams) weigh(t *stream) {
 
 // enter gives places to what has no numbers, unless it has one with a number: a
 // part may be a range of its segment.
-func (s *Streams) enter(t *stream, pieces []keys.Target) {
+func (s *StreamTracker) enter(t *stream, pieces []keys.Target) {
 	for _, to := range pieces {
 		name := t.of(to)
 		if p, ok := s.places[name]; !ok || p.number == unnumbered {
@@ -106,7 +106,7 @@ func (s *Streams) enter(t *stream, pieces []keys.Target) {
 
 // prune drops what is long gone from a playlist: it is remembered for another two
 // lengths of the playlist, because players are late and caches later.
-func (s *Streams) prune(t *stream) {
+func (s *StreamTracker) prune(t *stream) {
 	t.widest = max(t.widest, len(t.newest.Segments), 8)
 	if !t.newest.numbered() {
 		return
@@ -127,7 +127,7 @@ func (s *Streams) prune(t *stream) {
 }
 
 // leave gives up a place, if it has not become that of another.
-func (s *Streams) leave(t *stream, listed keys.Target, number int64) {
+func (s *StreamTracker) leave(t *stream, listed keys.Target, number int64) {
 	name := t.of(listed)
 	if s.places[name] == (place{t.name, number}) {
 		delete(s.places, name)
@@ -135,7 +135,7 @@ func (s *Streams) leave(t *stream, listed keys.Target, number int64) {
 }
 
 // forget gives up all places of a stream.
-func (s *Streams) forget(t *stream) {
+func (s *StreamTracker) forget(t *stream) {
 	for n, l := range t.numbers {
 		s.leave(t, l.Target, n)
 	}
@@ -145,7 +145,7 @@ func (s *Streams) forget(t *stream) {
 }
 
 // Paths returns the playlists that are known.
-func (s *Streams) Paths() []string {
+func (s *StreamTracker) Paths() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.known.Keys()

@@ -53,56 +53,56 @@ func wantChange(t *testing.T, got change, listed, next []string, restarted bool,
 }
 
 func TestStreamsListedAndNext(t *testing.T) {
-	s := NewStreams(10, 1<<20)
-	s.Asked(livePath, second(0)) // not known yet
-	wantChange(t, s.Saw(livePath, window(t, "s", 1, 3), second(0)), segmentNames("s", 1, 3), nil, false, nil)
-	wantChange(t, s.Saw(livePath, window(t, "s", 1, 3), second(1)), nil, nil, false, nil)
-	wantChange(t, s.Saw(livePath, window(t, "s", 2, 4), second(2)), segmentNames("s", 4, 4), nil, false, nil) // nobody asked
+	s := NewStreamTracker(10, 1<<20)
+	s.Touch(livePath, second(0)) // not known yet
+	wantChange(t, s.Update(livePath, window(t, "s", 1, 3), second(0)), segmentNames("s", 1, 3), nil, false, nil)
+	wantChange(t, s.Update(livePath, window(t, "s", 1, 3), second(1)), nil, nil, false, nil)
+	wantChange(t, s.Update(livePath, window(t, "s", 2, 4), second(2)), segmentNames("s", 4, 4), nil, false, nil) // nobody asked
 
-	s.Asked(livePath, second(4))
-	wantChange(t, s.Saw(livePath, window(t, "s", 3, 5), second(4)), segmentNames("s", 5, 5), segmentNames("s", 5, 5), false, nil)
-	s.Asked("/live/s4.ts", second(6))
-	wantChange(t, s.Saw(livePath, window(t, "s", 5, 7), second(8)), segmentNames("s", 6, 7), segmentNames("s", 7, 7), false, nil)
-	wantChange(t, s.Saw(livePath, window(t, "s", 6, 8), second(12)), segmentNames("s", 8, 8), nil, false, nil) // nobody any more
-	wantChange(t, s.Saw(livePath, nil, second(12)), nil, nil, false, nil)
+	s.Touch(livePath, second(4))
+	wantChange(t, s.Update(livePath, window(t, "s", 3, 5), second(4)), segmentNames("s", 5, 5), segmentNames("s", 5, 5), false, nil)
+	s.Touch("/live/s4.ts", second(6))
+	wantChange(t, s.Update(livePath, window(t, "s", 5, 7), second(8)), segmentNames("s", 6, 7), segmentNames("s", 7, 7), false, nil)
+	wantChange(t, s.Update(livePath, window(t, "s", 6, 8), second(12)), segmentNames("s", 8, 8), nil, false, nil) // nobody any more
+	wantChange(t, s.Update(livePath, nil, second(12)), nil, nil, false, nil)
 }
 
 func TestStreamsParts(t *testing.T) {
 	part := func(n int) string { return fmt.Sprintf("#EXT-X-PART:DURATION=1,URI=\"p%d\"", n) }
 	hint := func(n int) string { return fmt.Sprintf("#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"p%d\"", n) }
-	s := NewStreams(10, 1<<20)
-	s.Saw(livePath, window(t, "s", 1, 3, part(0), hint(1)), second(0))
-	s.Asked("/live/p0", second(1))
-	wantChange(t, s.Saw(livePath, window(t, "s", 1, 3, part(0), part(1), hint(2)), second(1)),
+	s := NewStreamTracker(10, 1<<20)
+	s.Update(livePath, window(t, "s", 1, 3, part(0), hint(1)), second(0))
+	s.Touch("/live/p0", second(1))
+	wantChange(t, s.Update(livePath, window(t, "s", 1, 3, part(0), part(1), hint(2)), second(1)),
 		[]string{"/live/p2"}, []string{"/live/p2"}, false, nil)
-	wantChange(t, s.Saw(livePath, window(t, "s", 2, 4, hint(2)), second(2)),
+	wantChange(t, s.Update(livePath, window(t, "s", 2, 4, hint(2)), second(2)),
 		segmentNames("s", 4, 4), segmentNames("s", 4, 4), false, nil)
-	if m := s.Of("/live/p0"); m == nil || m.Last != 4 {
+	if m := s.Lookup("/live/p0"); m == nil || m.Last != 4 {
 		t.Errorf("a part of before: of = %+v", m)
 	}
 	// fewer parts than there were: overtaken
-	s.Saw(livePath, window(t, "s", 2, 4, part(2), hint(3)), second(3))
-	wantChange(t, s.Saw(livePath, window(t, "s", 2, 4, hint(2)), second(3)), nil, nil, false, nil)
-	if m := s.Of(livePath); m.Parts != 1 {
+	s.Update(livePath, window(t, "s", 2, 4, part(2), hint(3)), second(3))
+	wantChange(t, s.Update(livePath, window(t, "s", 2, 4, hint(2)), second(3)), nil, nil, false, nil)
+	if m := s.Lookup(livePath); m.Parts != 1 {
 		t.Errorf("%d parts, want 1: an older version took the place of a newer", m.Parts)
 	}
 }
 
 func TestStreamsLateVersion(t *testing.T) {
-	s := NewStreams(10, 1<<20)
+	s := NewStreamTracker(10, 1<<20)
 	for n := range 4 {
-		s.Saw(livePath, window(t, "s", n, n+5), second(float64(2*n)))
+		s.Update(livePath, window(t, "s", n, n+5), second(float64(2*n)))
 	}
-	wantChange(t, s.Saw(livePath, window(t, "s", 1, 6), second(7)), nil, nil, false, nil)
-	if m := s.Of(livePath); m.Last != 8 {
+	wantChange(t, s.Update(livePath, window(t, "s", 1, 6), second(7)), nil, nil, false, nil)
+	if m := s.Lookup(livePath); m.Last != 8 {
 		t.Errorf("last is %d, want 8", m.Last)
 	}
-	wantChange(t, s.Saw(livePath, window(t, "s", 4, 9), second(8)), segmentNames("s", 9, 9), nil, false, nil)
+	wantChange(t, s.Update(livePath, window(t, "s", 4, 9), second(8)), segmentNames("s", 9, 9), nil, false, nil)
 
 	// ended, and then a version from before that
-	s.Saw(livePath, window(t, "s", 4, 9, "#EXT-X-ENDLIST"), second(9))
-	wantChange(t, s.Saw(livePath, window(t, "s", 4, 9), second(10)), nil, nil, false, nil)
-	if m := s.Of(livePath); m.Class != StoredPlaylist {
+	s.Update(livePath, window(t, "s", 4, 9, "#EXT-X-ENDLIST"), second(9))
+	wantChange(t, s.Update(livePath, window(t, "s", 4, 9), second(10)), nil, nil, false, nil)
+	if m := s.Lookup(livePath); m.Class != VODPlaylist {
 		t.Error("an ended playlist goes on")
 	}
 }
@@ -110,13 +110,13 @@ func TestStreamsLateVersion(t *testing.T) {
 func TestStreamsRestart(t *testing.T) {
 	f := func(what string, before, after *Playlist, stale []string) {
 		t.Helper()
-		s := NewStreams(10, 1<<20)
-		s.Saw(livePath, before, second(0))
-		s.Asked(livePath, second(60))
+		s := NewStreamTracker(10, 1<<20)
+		s.Update(livePath, before, second(0))
+		s.Touch(livePath, second(60))
 		listed := texts(slices.Concat(after.Segments, after.Pieces))
 		t.Log(what)
-		wantChange(t, s.Saw(livePath, after, second(60)), listed, nil, true, stale)
-		if s.Of(livePath) != after {
+		wantChange(t, s.Update(livePath, after, second(60)), listed, nil, true, stale)
+		if s.Lookup(livePath) != after {
 			t.Errorf("%s: the new version is not the newest", what)
 		}
 	}
@@ -137,10 +137,10 @@ func TestStreamsRestart(t *testing.T) {
 func TestStreamsNoRestart(t *testing.T) {
 	f := func(what string, before, after *Playlist, listed []string) {
 		t.Helper()
-		s := NewStreams(10, 1<<20)
-		s.Saw(livePath, before, second(0))
+		s := NewStreamTracker(10, 1<<20)
+		s.Update(livePath, before, second(0))
 		t.Log(what)
-		wantChange(t, s.Saw(livePath, after, second(60)), listed, nil, false, nil)
+		wantChange(t, s.Update(livePath, after, second(60)), listed, nil, false, nil)
 	}
 	f("nobody asked for long", window(t, "s", 0, 5), window(t, "s", 90, 95), segmentNames("s", 90, 95))
 	f("another init segment for an advertisement", window(t, "s", 0, 2, `#EXT-X-MAP:URI="i1.mp4"`),
@@ -159,12 +159,12 @@ func TestStreamsNoRestart(t *testing.T) {
 // After a restart the stream comes by names again that may be stored from before,
 // but which nobody remembers.
 func TestStreamsNamesOfBeforeTheRestart(t *testing.T) {
-	s := NewStreams(10, 1<<20)
-	s.Saw(livePath, window(t, "s", 50, 52), second(0))
-	s.Saw(livePath, window(t, "s", 0, 2), second(60))
-	wantChange(t, s.Saw(livePath, window(t, "s", 1, 3), second(62)), segmentNames("s", 3, 3), nil, false, segmentNames("s", 3, 3))
-	wantChange(t, s.Saw(livePath, window(t, "s", 52, 54), second(164)), segmentNames("s", 52, 54), nil, false, segmentNames("s", 52, 54))
-	wantChange(t, s.Saw(livePath, window(t, "s", 53, 55), second(166)), segmentNames("s", 55, 55), nil, false, nil)
+	s := NewStreamTracker(10, 1<<20)
+	s.Update(livePath, window(t, "s", 50, 52), second(0))
+	s.Update(livePath, window(t, "s", 0, 2), second(60))
+	wantChange(t, s.Update(livePath, window(t, "s", 1, 3), second(62)), segmentNames("s", 3, 3), nil, false, segmentNames("s", 3, 3))
+	wantChange(t, s.Update(livePath, window(t, "s", 52, 54), second(164)), segmentNames("s", 52, 54), nil, false, segmentNames("s", 52, 54))
+	wantChange(t, s.Update(livePath, window(t, "s", 53, 55), second(166)), segmentNames("s", 55, 55), nil, false, nil)
 }
 
 // An encoder that writes a fixed number of files in turn.
@@ -176,37 +176,37 @@ func TestStreamsNamesInTurn(t *testing.T) {
 		}
 		return hls(t, body)
 	}
-	s := NewStreams(10, 1<<20)
-	wantChange(t, s.Saw(livePath, turn(0), second(0)), []string{"/live/0.ts", "/live/1.ts", "/live/2.ts"}, nil, false, nil)
-	wantChange(t, s.Saw(livePath, turn(1), second(2)), []string{"/live/3.ts"}, nil, false, nil)
-	wantChange(t, s.Saw(livePath, turn(2), second(4)), []string{"/live/4.ts"}, nil, false, nil)
-	wantChange(t, s.Saw(livePath, turn(3), second(6)), []string{"/live/0.ts"}, nil, false, []string{"/live/0.ts"})
+	s := NewStreamTracker(10, 1<<20)
+	wantChange(t, s.Update(livePath, turn(0), second(0)), []string{"/live/0.ts", "/live/1.ts", "/live/2.ts"}, nil, false, nil)
+	wantChange(t, s.Update(livePath, turn(1), second(2)), []string{"/live/3.ts"}, nil, false, nil)
+	wantChange(t, s.Update(livePath, turn(2), second(4)), []string{"/live/4.ts"}, nil, false, nil)
+	wantChange(t, s.Update(livePath, turn(3), second(6)), []string{"/live/0.ts"}, nil, false, []string{"/live/0.ts"})
 }
 
 func TestStreamsDelta(t *testing.T) {
-	s := NewStreams(10, 1<<20)
+	s := NewStreamTracker(10, 1<<20)
 	full, delta := hls(t, string(recorded(t, "gohlslib-ll.m3u8"))), hls(t, string(recorded(t, "gohlslib-ll-delta.m3u8")))
-	s.Saw(livePath, full, second(0))
-	if c := s.Saw(livePath, delta, second(0)); c.Restarted || c.Stale != nil {
+	s.Update(livePath, full, second(0))
+	if c := s.Update(livePath, delta, second(0)); c.Restarted || c.Stale != nil {
 		t.Errorf("a delta update: %+v", c)
 	}
-	if c := s.Saw(livePath, full, second(0)); c.Restarted || c.Stale != nil {
+	if c := s.Update(livePath, full, second(0)); c.Restarted || c.Stale != nil {
 		t.Errorf("a full playlist after a delta update: %+v", c)
 	}
 	for _, uri := range texts(slices.Concat(full.Segments, delta.Segments, full.Pieces)) {
-		if m := s.Of(uri); m != full {
+		if m := s.Lookup(uri); m != full {
 			t.Errorf("of(%q) = %p, want %p", uri, m, full)
 		}
 	}
 }
 
 func TestStreamsOf(t *testing.T) {
-	s := NewStreams(10, 1<<20)
+	s := NewStreamTracker(10, 1<<20)
 	m := window(t, "s", 0, 2)
-	s.Saw(livePath, m, second(0))
+	s.Update(livePath, m, second(0))
 	f := func(path string, want *Playlist) {
 		t.Helper()
-		if got := s.Of(path); got != want {
+		if got := s.Lookup(path); got != want {
 			t.Errorf("of(%q) = %p, want %p", path, got, want)
 		}
 	}
@@ -219,47 +219,47 @@ func TestStreamsOf(t *testing.T) {
 
 	// a multivariant playlist and its renditions are each their own
 	several := Parse("/live/main.m3u8", LivePlaylist, []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nindex.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nhd.m3u8\n"))
-	wantChange(t, s.Saw("/live/main.m3u8", several, second(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"}, nil, false, nil)
-	wantChange(t, s.Saw("/live/main.m3u8", several, second(0)), nil, nil, false, nil)
+	wantChange(t, s.Update("/live/main.m3u8", several, second(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"}, nil, false, nil)
+	wantChange(t, s.Update("/live/main.m3u8", several, second(0)), nil, nil, false, nil)
 	f("/live/main.m3u8", several)
 	f("/live/hd.m3u8", nil)
 
 	// streams that differ by their query
-	s.Saw("/tv?channel=1", m, second(0))
+	s.Update("/tv?channel=1", m, second(0))
 	f("/tv?channel=1", m)
 	f("/tv?channel=2", nil)
 }
 
 func TestStreamsFrozen(t *testing.T) {
-	s := NewStreams(10, 1<<20)
+	s := NewStreamTracker(10, 1<<20)
 	f := func(seconds float64, want bool) {
 		t.Helper()
-		if got := s.Frozen(livePath, second(seconds)); got != want {
+		if got := s.IsFrozen(livePath, second(seconds)); got != want {
 			t.Errorf("at %v s: frozen = %v, want %v", seconds, got, want)
 		}
 	}
 	f(0, false)
-	s.Saw(livePath, window(t, "s", 0, 2), second(0))
-	s.Saw(livePath, window(t, "s", 0, 2), second(6))
+	s.Update(livePath, window(t, "s", 0, 2), second(0))
+	s.Update(livePath, window(t, "s", 0, 2), second(6))
 	f(6, false)
-	s.Saw(livePath, window(t, "s", 0, 2), second(6.5))
+	s.Update(livePath, window(t, "s", 0, 2), second(6.5))
 	f(6.5, true)
 	f(13, false) // nobody has looked since
-	s.Saw(livePath, window(t, "s", 1, 3), second(14))
+	s.Update(livePath, window(t, "s", 1, 3), second(14))
 	f(14, false)
 	f(30, false) // nobody has looked
-	s.Saw(livePath, window(t, "s", 1, 3, "#EXT-X-ENDLIST"), second(40))
-	s.Saw(livePath, window(t, "s", 1, 3, "#EXT-X-ENDLIST"), second(50))
+	s.Update(livePath, window(t, "s", 1, 3, "#EXT-X-ENDLIST"), second(40))
+	s.Update(livePath, window(t, "s", 1, 3, "#EXT-X-ENDLIST"), second(50))
 	f(50, false)
 }
 
 func TestStreamsAfter(t *testing.T) {
-	s := NewStreams(10, 1<<20)
-	s.Saw(livePath, window(t, "s", 0, 5, "#EXT-X-ENDLIST"), second(0))
+	s := NewStreamTracker(10, 1<<20)
+	s.Update(livePath, window(t, "s", 0, 5, "#EXT-X-ENDLIST"), second(0))
 	f := func(path string, want ...string) {
 		t.Helper()
-		s.Asked(path, second(1))
-		if got := texts(s.After(path, 2)); !slices.Equal(got, want) {
+		s.Touch(path, second(1))
+		if got := texts(s.NextSegments(path, 2)); !slices.Equal(got, want) {
 			t.Errorf("after(%q) = %q, want %q", path, got, want)
 		}
 	}
@@ -272,45 +272,45 @@ func TestStreamsAfter(t *testing.T) {
 	f(livePath)
 	f("/live/s99.ts")
 
-	s.Saw("/live/x.m3u8", hls(t, string(recorded(t, "ffmpeg-ranges.m3u8"))), second(0))
+	s.Update("/live/x.m3u8", hls(t, string(recorded(t, "ffmpeg-ranges.m3u8"))), second(0))
 	f("/live/index.m4s") // all of it is one file
 	f("/live/index.m4s")
 
-	s = NewStreams(10, 1<<20)
-	s.Saw(livePath, window(t, "s", 0, 5), second(0))
+	s = NewStreamTracker(10, 1<<20)
+	s.Update(livePath, window(t, "s", 0, 5), second(0))
 	f("/live/s1.ts", segmentNames("s", 2, 3)...) // whoever watches live goes on
 	f("/live/s4.ts", segmentNames("s", 5, 5)...)
 	f("/live/s5.ts") // saw says what is next
 }
 
 func TestStreamsBounded(t *testing.T) {
-	s := NewStreams(3, 1<<20)
+	s := NewStreamTracker(3, 1<<20)
 	for i := range 20 {
-		s.Saw(fmt.Sprintf("/live/%d.m3u8", i), window(t, fmt.Sprintf("%d-", i), 0, 4), second(0))
-		s.Asked("/live/0-1.ts", second(0)) // keeps the first
+		s.Update(fmt.Sprintf("/live/%d.m3u8", i), window(t, fmt.Sprintf("%d-", i), 0, 4), second(0))
+		s.Touch("/live/0-1.ts", second(0)) // keeps the first
 	}
-	if s.Of("/live/0.m3u8") == nil || s.Of("/live/18-0.ts") == nil || s.Of("/live/3-0.ts") != nil || s.Of("/live/3.m3u8") != nil {
+	if s.Lookup("/live/0.m3u8") == nil || s.Lookup("/live/18-0.ts") == nil || s.Lookup("/live/3-0.ts") != nil || s.Lookup("/live/3.m3u8") != nil {
 		t.Error("the wrong playlists went")
 	}
 	if len(s.places) != 3*5 {
 		t.Errorf("%d places, want 15", len(s.places))
 	}
 
-	s = NewStreams(1, 1<<20)
+	s = NewStreamTracker(1, 1<<20)
 	for n := range 1000 {
-		s.Saw(livePath, window(t, "s", n, n+9, fmt.Sprintf(`#EXT-X-PART:DURATION=1,URI="p%d"`, n)), second(float64(n)))
+		s.Update(livePath, window(t, "s", n, n+9, fmt.Sprintf(`#EXT-X-PART:DURATION=1,URI="p%d"`, n)), second(float64(n)))
 	}
 	tt, _ := s.known.Peek(livePath)
 	if len(s.places) > 70 || len(tt.numbers) != 30 || len(tt.pieces) != 30 {
 		t.Errorf("%d places, %d numbers, %d pieces", len(s.places), len(tt.numbers), len(tt.pieces))
 	}
-	if s.Of("/live/s980.ts") == nil {
+	if s.Lookup("/live/s980.ts") == nil {
 		t.Error("a segment that has just left the playlist is not known")
 	}
 }
 
 func TestStreamsTogether(t *testing.T) {
-	s := NewStreams(2, 1<<20)
+	s := NewStreamTracker(2, 1<<20)
 	done := make(chan struct{})
 	for g := range 4 {
 		go hammerStreams(t, s, g, done)
@@ -321,14 +321,14 @@ func TestStreamsTogether(t *testing.T) {
 }
 
 // hammerStreams uses all of a table.
-func hammerStreams(t *testing.T, s *Streams, g int, done chan<- struct{}) {
+func hammerStreams(t *testing.T, s *StreamTracker, g int, done chan<- struct{}) {
 	path := fmt.Sprintf("/live/%d.m3u8", g%3)
 	for n := range 50 {
-		s.Saw(path, window(t, "s", n%7, n%7+3), second(float64(n)))
-		s.Asked("/live/s3.ts", second(float64(n)))
-		s.Of("/live/s2.ts")
-		s.After("/live/s2.ts", 1)
-		s.Frozen(path, second(float64(n)))
+		s.Update(path, window(t, "s", n%7, n%7+3), second(float64(n)))
+		s.Touch("/live/s3.ts", second(float64(n)))
+		s.Lookup("/live/s2.ts")
+		s.NextSegments("/live/s2.ts", 1)
+		s.IsFrozen(path, second(float64(n)))
 	}
 	done <- struct{}{}
 }
@@ -342,13 +342,13 @@ func TestStreamsWeight(t *testing.T) {
 	}
 	b.WriteString("#EXT-X-ENDLIST\n")
 	const limit = 2 << 20
-	s := NewStreams(4096, limit)
+	s := NewStreamTracker(4096, limit)
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	for i := range 100 {
 		for range 2 {
-			s.Saw(fmt.Sprintf("/v.m3u8?x=%d", i), Parse("/v.m3u8", LivePlaylist, []byte(b.String())), time.Now())
+			s.Update(fmt.Sprintf("/v.m3u8?x=%d", i), Parse("/v.m3u8", LivePlaylist, []byte(b.String())), time.Now())
 		}
 		if s.weight > limit {
 			t.Fatalf("%d bytes after %d playlists", s.weight, i+1)
@@ -371,9 +371,9 @@ func TestStreamsWeight(t *testing.T) {
 }
 
 func TestStreamsCountLongNames(t *testing.T) {
-	s := NewStreams(4096, 1<<20)
+	s := NewStreamTracker(4096, 1<<20)
 	for i := range 100 {
-		s.Saw(fmt.Sprint(livePath, "?", i, strings.Repeat("x", 60_000)), window(t, "s", 0, 2), second(0))
+		s.Update(fmt.Sprint(livePath, "?", i, strings.Repeat("x", 60_000)), window(t, "s", 0, 2), second(0))
 	}
 	if n := len(s.Paths()); n > 1<<20/60_000 {
 		t.Errorf("%d names of 60 kB are tracked in 1 MiB", n)

@@ -43,7 +43,7 @@ type mention struct {
 }
 
 func newStream(name string, now time.Time) *stream {
-	return &stream{name: name, host: keys.HostIn(name), numbers: map[int64]listed{}, pieces: map[string]mention{}, haunt: -1,
+	return &stream{name: name, host: keys.HostPrefix(name), numbers: map[int64]listed{}, pieces: map[string]mention{}, haunt: -1,
 		heard: now, moved: now}
 }
 
@@ -112,7 +112,7 @@ func disjoint(a, b []keys.Target) bool {
 
 // reused returns the segments of a version whose names had other numbers until now,
 // as encoders make them that write a fixed number of files in turn.
-func (s *Streams) reused(t *stream, m *Playlist) []keys.Target {
+func (s *StreamTracker) reused(t *stream, m *Playlist) []keys.Target {
 	var stale []keys.Target
 	path := func(i int64) string {
 		if i < 0 || i >= int64(len(m.Segments)) {

@@ -46,7 +46,7 @@ const (
 // numbers anew under another epoch; what it told before may be lost to who is away.
 //
 // Tell may be called by any goroutine, Tick by one only.
-type Spreader struct {
+type Broadcaster struct {
 	peers  proxy.Peers
 	apply  func(Order)
 	epoch  uint64 // names this start of this node
@@ -65,16 +65,16 @@ type purgeMark struct {
 }
 
 // NewSpreader returns a spreader that gives what other nodes tell to apply.
-func NewSpreader(peers proxy.Peers, apply func(Order)) *Spreader {
+func NewBroadcaster(peers proxy.Peers, apply func(Order)) *Broadcaster {
 	marks, err := simplelru.NewLRU[purgeMark, uint64](purgeMarks, nil)
 	if err != nil {
 		panic("BUG: room for no marks: " + err.Error())
 	}
-	return &Spreader{peers: peers, apply: apply, epoch: rand.Uint64(), marks: marks}
+	return &Broadcaster{peers: peers, apply: apply, epoch: rand.Uint64(), marks: marks}
 }
 
 // Tell has the other nodes purge, from the next tick on.
-func (s *Spreader) Tell(p Order) {
+func (s *Broadcaster) Send(p Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.waiting) < maxPending {
@@ -92,7 +92,7 @@ func (s *Spreader) Tell(p Order) {
 //
 // All telling is done here, by one goroutine: of two at once, the older message
 // could come to be the newest of its topic.
-func (s *Spreader) Tick(now time.Time) {
+func (s *Broadcaster) Tick(now time.Time) {
 	s.mu.Lock()
 	fresh := s.waiting
 	s.waiting = nil
@@ -113,7 +113,7 @@ func (s *Spreader) Tick(now time.Time) {
 }
 
 // heard returns what is new of what others tell.
-func (s *Spreader) heard() []Order {
+func (s *Broadcaster) heard() []Order {
 	var all []Order
 	for i := range purgeTopics {
 		for _, b := range s.peers.Told(purgeTopic(i)) {
@@ -124,7 +124,7 @@ func (s *Spreader) heard() []Order {
 }
 
 // unheard returns what is new in one message, the oldest first.
-func (s *Spreader) unheard(topic int, b []byte) []Order {
+func (s *Broadcaster) unheard(topic int, b []byte) []Order {
 	epoch, told, ok := decodePurges(b)
 	if !ok || epoch == s.epoch || len(told) == 0 {
 		return nil

@@ -13,9 +13,9 @@ import (
 func TestPurgesSpread(t *testing.T) {
 	c := newFakeCluster("a", "b", "c")
 	one, two := Order{URL: "/live/a.m3u8"}, Order{Tag: "title", Soft: true}
-	c.nodes["a"].spread.Tell(one)
+	c.nodes["a"].spread.Send(one)
 	c.pass(2 * time.Second)
-	c.nodes["b"].spread.Tell(two)
+	c.nodes["b"].spread.Send(two)
 	c.pass(5 * time.Minute)
 	c.nodes["a"].check(t, two)
 	c.nodes["b"].check(t, one)
@@ -26,16 +26,16 @@ func TestPurgesSpread(t *testing.T) {
 // in between; and what he was asked for himself is told.
 func TestPurgeOfThoseAway(t *testing.T) {
 	c := newFakeCluster("a", "b", "c")
-	c.nodes["a"].spread.Tell(Order{URL: "/before"})
+	c.nodes["a"].spread.Send(Order{URL: "/before"})
 	c.pass(3 * time.Second)
 	c.nodes["c"].away = true
 	own := Order{Prefix: "/own/"}
-	c.nodes["c"].spread.Tell(own)
+	c.nodes["c"].spread.Send(own)
 	want := []Order{}
 	for i := range 100 { // a dozen for each topic
 		p := Order{URL: fmt.Sprintf("/vod/%d.ts", i)}
 		want = append(want, p)
-		c.nodes["a"].spread.Tell(p)
+		c.nodes["a"].spread.Send(p)
 		if i%3 == 0 {
 			c.pass(time.Second)
 		}
@@ -66,13 +66,13 @@ func byText(a, b Order) int {
 // heard although it counts from 1 again.
 func TestPurgeAfterRestart(t *testing.T) {
 	c := newFakeCluster("a", "b")
-	c.nodes["a"].spread.Tell(Order{URL: "/1"})
+	c.nodes["a"].spread.Send(Order{URL: "/1"})
 	c.pass(10 * time.Second)
 	b := c.start("b")
 	c.pass(time.Second)
 	b.check(t, Order{URL: "/1"})
 	a := c.start("a")
-	a.spread.Tell(Order{URL: "/2"})
+	a.spread.Send(Order{URL: "/2"})
 	c.pass(2 * time.Second)
 	b.check(t, Order{URL: "/1"}, Order{URL: "/2"})
 }
@@ -92,7 +92,7 @@ func TestPurgeBurst(t *testing.T) {
 		var all []Order
 		for i := range 2000 {
 			all = append(all, of(i))
-			c.nodes["a"].spread.Tell(of(i))
+			c.nodes["a"].spread.Send(of(i))
 			if i%66 == 65 {
 				c.pass(time.Second)
 			}
@@ -124,7 +124,7 @@ func TestPurgeRoom(t *testing.T) {
 		t.Helper()
 		c := newFakeCluster("a", "b")
 		for i := range n {
-			c.nodes["a"].spread.Tell(of(i))
+			c.nodes["a"].spread.Send(of(i))
 		}
 		c.pass(2 * time.Second)
 		if got := c.nodes["b"].store; len(got) != n {
@@ -137,9 +137,9 @@ func TestPurgeRoom(t *testing.T) {
 }
 
 func TestPendingPurgesAreBounded(t *testing.T) {
-	s := NewSpreader(nil, nil)
+	s := NewBroadcaster(nil, nil)
 	for i := range maxPending + 100 {
-		s.Tell(Order{URL: fmt.Sprintf("/vod/%d.ts", i)})
+		s.Send(Order{URL: fmt.Sprintf("/vod/%d.ts", i)})
 	}
 	if len(s.waiting) != maxPending {
 		t.Errorf("%d purges are pending, want %d", len(s.waiting), maxPending)

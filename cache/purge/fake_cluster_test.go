@@ -26,7 +26,7 @@ type fakeNode struct {
 	away    bool
 	has     map[[2]string]fakeMessage // by topic and node
 	store   []Order
-	spread  *Spreader
+	spread  *Broadcaster
 }
 
 type fakeMessage struct {
@@ -44,7 +44,7 @@ func newFakeCluster(names ...string) *fakeCluster {
 
 func (c *fakeCluster) start(name string) *fakeNode {
 	n := &fakeNode{cluster: c, name: name, has: map[[2]string]fakeMessage{}}
-	n.spread = NewSpreader(n, func(p Order) {
+	n.spread = NewBroadcaster(n, func(p Order) {
 		if !p.At.Equal(c.now) {
 			panic(fmt.Sprintf("%s purges as of %v at %v", name, p.At, c.now))
 		}

@@ -30,7 +30,7 @@ const (
 //	shared   uvarint: how many bytes the text has in common with the one before
 //	length   uvarint: of what follows
 //	text     the rest of URL, prefix or tag
-func encodePurges(epoch uint64, purges []Numbered) []byte {
+func encodePurges(epoch uint64, purges []LogEntry) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{purgeVersion}, epoch)
 	before := ""
 	for _, n := range purges {
@@ -61,7 +61,7 @@ func (p *Order) packed() (kind byte, text string) {
 }
 
 // decodePurges reads a message, all of it or nothing.
-func decodePurges(b []byte) (epoch uint64, purges []Numbered, ok bool) {
+func decodePurges(b []byte) (epoch uint64, purges []LogEntry, ok bool) {
 	if len(b) < 9 || len(b) > purgeMessage || b[0] != purgeVersion {
 		return 0, nil, false
 	}
@@ -87,20 +87,20 @@ type purgeReader struct {
 	ok     bool
 }
 
-func (r *purgeReader) next() Numbered {
+func (r *purgeReader) next() LogEntry {
 	number := r.uvarint()
 	kind := r.bytes(1)
 	shared := r.uvarint()
 	tail := r.bytes(r.uvarint())
 	if !r.ok || shared > uint64(len(r.before)) {
 		r.ok = false
-		return Numbered{}
+		return LogEntry{}
 	}
 	text := r.before[:shared] + string(tail)
 	r.before = text
 	p, ok := unpacked(kind[0], text)
 	r.ok = ok
-	return Numbered{Order: p, Number: number}
+	return LogEntry{Order: p, Number: number}
 }
 
 func (r *purgeReader) uvarint() uint64 {

@@ -7,7 +7,7 @@ import (
 )
 
 func TestPurgeGarbage(t *testing.T) {
-	good := encodePurges(7, []Numbered{{Order: Order{URL: "/ab"}, Number: 9}, {Order: Order{URL: "/ac"}, Number: 4}})
+	good := encodePurges(7, []LogEntry{{Order: Order{URL: "/ab"}, Number: 9}, {Order: Order{URL: "/ac"}, Number: 4}})
 	if _, got, ok := decodePurges(good); !ok || len(got) != 2 || got[1].URL != "/ac" || got[1].Number != 4 {
 		t.Fatalf("%q is read as %v %v", good, got, ok)
 	}
@@ -38,7 +38,7 @@ func TestPurgeGarbage(t *testing.T) {
 }
 
 func FuzzDecodePurges(f *testing.F) {
-	f.Add(encodePurges(1, []Numbered{{Order: Order{URL: "/live/a.m3u8?x=1"}, Number: 300}, {Order: Order{Prefix: "/live/", Soft: true}, Number: 2}, {Order: Order{Tag: "t"}, Number: 1}}))
+	f.Add(encodePurges(1, []LogEntry{{Order: Order{URL: "/live/a.m3u8?x=1"}, Number: 300}, {Order: Order{Prefix: "/live/", Soft: true}, Number: 2}, {Order: Order{Tag: "t"}, Number: 1}}))
 	f.Add([]byte{purgeVersion, 0, 0, 0, 0, 0, 0, 0, 0, 1, kindURL, 0, 1, '/'})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		epoch, purges, ok := decodePurges(b)

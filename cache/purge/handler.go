@@ -75,7 +75,7 @@ type door struct {
 //
 // A U or P is a path, or an http(s) URL, of which host and scheme do not count. n is
 // what this node had: the others have their own.
-func NewDoor(s Store, spread func(Order)) http.Handler {
+func NewHandler(s Store, spread func(Order)) http.Handler {
 	d := &door{s, spread}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", help)

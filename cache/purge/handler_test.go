@@ -35,7 +35,7 @@ func knock(t *testing.T, method, target, body string) (res *http.Response, answe
 	t.Helper()
 	s := &fakeStore{}
 	var spread []Order
-	door := NewDoor(s, func(p Order) { spread = append(spread, p) })
+	door := NewHandler(s, func(p Order) { spread = append(spread, p) })
 	w := httptest.NewRecorder()
 	door.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
 	if !reflect.DeepEqual(spread, s.purges) {
@@ -122,7 +122,7 @@ func TestDoorLists(t *testing.T) {
 		t.Helper()
 		s := &fakeStore{}
 		w := httptest.NewRecorder()
-		NewDoor(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", target, nil))
+		NewHandler(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", target, nil))
 		if got := w.Body.String(); w.Code != code || s.prefix != prefix || s.limit != limit || !strings.Contains(got, want) {
 			t.Errorf("%s: %d %q, looked for %d of %q, want %d %q, %d of %q", target, w.Code, got, s.limit, s.prefix, code, want, limit, prefix)
 		}
@@ -140,7 +140,7 @@ func TestDoorLists(t *testing.T) {
 func TestDoorListsObjects(t *testing.T) {
 	s := &fakeStore{objects: []Object{{Key: "/a?b=1&c=2", Status: 200, Type: "video/mp2t", Size: -1, Memory: 5, Fresh: -0.5, Tags: []string{"x"}}}}
 	w := httptest.NewRecorder()
-	NewDoor(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", "/objects", nil))
+	NewHandler(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", "/objects", nil))
 	got, err := io.ReadAll(w.Result().Body)
 	want := `{"objects":[{"key":"/a?b=1&c=2","status":200,"type":"video/mp2t","tags":["x"],"size_bytes":-1,"memory_bytes":5,"disk_bytes":0,"age_s":0,"fresh_s":-0.5}],"more":true}` + "\n"
 	if err != nil || string(got) != want || w.Header().Get("Content-Type") != "application/json" {

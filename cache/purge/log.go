@@ -13,7 +13,7 @@ const maxPurges = 256
 
 // A Numbered purge is one of a topic. The number counts from 1 up; of purges that
 // were made into one it is the highest.
-type Numbered struct {
+type LogEntry struct {
 	Order
 	Number uint64
 	told   time.Time
@@ -21,7 +21,7 @@ type Numbered struct {
 
 // A Log is what a node tells under one topic, the newest first.
 type Log struct {
-	Purges  []Numbered
+	Purges  []LogEntry
 	Last    uint64
 	changed bool // since the last message
 	Most    int  // of them; 0: maxPurges
@@ -30,8 +30,8 @@ type Log struct {
 // Add puts a purge in, in the place of older ones that it covers.
 func (l *Log) Add(p Order, now time.Time) {
 	l.Last++
-	fresh := Numbered{p.fit(), l.Last, now}
-	l.Purges = slices.DeleteFunc(l.Purges, func(old Numbered) bool { return fresh.covers(&old.Order) })
+	fresh := LogEntry{p.fit(), l.Last, now}
+	l.Purges = slices.DeleteFunc(l.Purges, func(old LogEntry) bool { return fresh.covers(&old.Order) })
 	l.Purges = slices.Insert(l.Purges, 0, fresh)
 	l.changed = true
 	if len(l.Purges) > cmp.Or(l.Most, maxPurges) {
@@ -42,7 +42,7 @@ func (l *Log) Add(p Order, now time.Time) {
 // message encodes all that is not over, made wider until it fits.
 func (l *Log) message(epoch uint64, now time.Time) []byte {
 	l.changed = false
-	l.Purges = slices.DeleteFunc(l.Purges, func(n Numbered) bool { return now.Sub(n.told) > purgeTold })
+	l.Purges = slices.DeleteFunc(l.Purges, func(n LogEntry) bool { return now.Sub(n.told) > purgeTold })
 	b := encodePurges(epoch, l.Purges)
 	for len(b) > purgeMessage {
 		l.merge()
@@ -55,12 +55,12 @@ func (l *Log) message(epoch uint64, now time.Time) []byte {
 // the two with the longest common prefix, preferably both hard or both soft. Without
 // two of those, everything becomes a purge of everything.
 func (l *Log) merge() {
-	paths := slices.DeleteFunc(slices.Clone(l.Purges), func(n Numbered) bool { return n.Tag != "" })
+	paths := slices.DeleteFunc(slices.Clone(l.Purges), func(n LogEntry) bool { return n.Tag != "" })
 	if len(paths) < 2 {
 		l.flush()
 		return
 	}
-	slices.SortFunc(paths, func(a, b Numbered) int {
+	slices.SortFunc(paths, func(a, b LogEntry) int {
 		if a.Soft != b.Soft {
 			if a.Soft {
 				return 1
@@ -82,8 +82,8 @@ func (l *Log) merge() {
 func (l *Log) flush() { l.join("/", slices.Clone(l.Purges)...) }
 
 // join puts a purge of a prefix in the place of several.
-func (l *Log) join(prefix string, several ...Numbered) {
-	one := Numbered{Order: Order{Prefix: prefix, Soft: true}}
+func (l *Log) join(prefix string, several ...LogEntry) {
+	one := LogEntry{Order: Order{Prefix: prefix, Soft: true}}
 	for _, n := range several {
 		one.Soft = one.Soft && n.Soft
 		if n.Number > one.Number {
@@ -93,11 +93,11 @@ func (l *Log) join(prefix string, several ...Numbered) {
 			one.At = n.At
 		}
 	}
-	l.Purges = slices.DeleteFunc(l.Purges, func(n Numbered) bool {
-		return slices.ContainsFunc(several, func(s Numbered) bool { return s.Number == n.Number })
+	l.Purges = slices.DeleteFunc(l.Purges, func(n LogEntry) bool {
+		return slices.ContainsFunc(several, func(s LogEntry) bool { return s.Number == n.Number })
 	})
 	l.Purges = append(l.Purges, one)
-	slices.SortFunc(l.Purges, func(a, b Numbered) int { return cmp.Compare(b.Number, a.Number) })
+	slices.SortFunc(l.Purges, func(a, b LogEntry) int { return cmp.Compare(b.Number, a.Number) })
 }
 
 // covers reports whether a purge does what an older one was to do.

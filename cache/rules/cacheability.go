@@ -52,7 +52,7 @@ const (
 // Judge applies RFC 9111 §3 and §4.2, RFC 9213 and RFC 5861 to the answer to a GET
 // (of a 206, to the object it is a piece of). All but Store and Why is right
 // whether or not it may be stored.
-func Judge(req *http.Request, status int, h http.Header, answered time.Time) Verdict {
+func Evaluate(req *http.Request, status int, h http.Header, answered time.Time) Verdict {
 	unfit := unfit(status, h)
 	if status == http.StatusPartialContent {
 		status = http.StatusOK
@@ -73,7 +73,7 @@ func Judge(req *http.Request, status int, h http.Header, answered time.Time) Ver
 }
 
 // Shares reports whether an answer is explicitly for everybody, as Verdict.Shared has it.
-func Shares(h http.Header) bool {
+func IsPublic(h http.Header) bool {
 	p := policyOf(h)
 	return p.shared()
 }
@@ -127,7 +127,7 @@ func forbidden(p *policy, req *http.Request, status int, h http.Header) obstacle
 // lifeless returns LacksLifetime for what would be of no use: never fresh, and
 // not to be validated either.
 func lifeless(v *Verdict, p *policy, status int, h http.Header) obstacle {
-	if v.Explicit || v.Fresh > 0 || guessable(p, status) && Validation(h) != nil {
+	if v.Explicit || v.Fresh > 0 || guessable(p, status) && ConditionalHeader(h) != nil {
 		return NoObstacle
 	}
 	return LacksLifetime
@@ -136,11 +136,11 @@ func lifeless(v *Verdict, p *policy, status int, h http.Header) obstacle {
 // guessable reports whether an answer may be stored without a lifetime: by its
 // status, or because it is said to be cacheable (RFC 9111 §4.2.2).
 func guessable(p *policy, status int) bool {
-	return Heuristic(status) || p.public && understood(status)
+	return IsHeuristicallyCacheable(status) || p.public && understood(status)
 }
 
 // Heuristic reports whether a status is heuristically cacheable (RFC 9110 §15.1).
-func Heuristic(status int) bool {
+func IsHeuristicallyCacheable(status int) bool {
 	switch status {
 	case http.StatusOK, http.StatusNonAuthoritativeInfo, http.StatusNoContent,
 		http.StatusMultipleChoices, http.StatusMovedPermanently, http.StatusPermanentRedirect,

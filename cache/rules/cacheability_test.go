@@ -24,7 +24,7 @@ func headerOf(lines ...string) http.Header {
 func dateAt(after time.Duration) string { return judgedAt.Add(after).Format(http.TimeFormat) }
 
 func judged(asked http.Header, status int, lines ...string) Verdict {
-	return Judge(&http.Request{Method: "GET", Header: asked}, status, headerOf(lines...), judgedAt)
+	return Evaluate(&http.Request{Method: "GET", Header: asked}, status, headerOf(lines...), judgedAt)
 }
 
 func TestRFC9111Section3(t *testing.T) {
@@ -124,7 +124,7 @@ func TestRFC9111Section5_2_2_3(t *testing.T) { // must-understand
 func TestRFC9111Section5_2_2_5(t *testing.T) { // no-store
 	f := func(want obstacle, values ...string) {
 		t.Helper()
-		v := Judge(&http.Request{}, 200, http.Header{"Cache-Control": values}, judgedAt)
+		v := Evaluate(&http.Request{}, 200, http.Header{"Cache-Control": values}, judgedAt)
 		if v.Why != want {
 			t.Errorf("%q: why %q, want %q", values, v.Why, want)
 		}

@@ -22,16 +22,16 @@ const (
 // They are about what would be a 2xx: of another status, proceed (RFC 9110
 // §13.2.1). A cache need not heed If-Match and If-Unmodified-Since (RFC 9111
 // §4.3.2): what is not fresh may fail them where the origin would not.
-func Conditions(req, stored http.Header) outcome {
+func EvaluatePreconditions(req, stored http.Header) outcome {
 	if lines := req["If-Match"]; len(lines) > 0 {
-		if !isStar(lines) && !hasTag(lines, Sole(stored, "Etag"), StrongMatch) {
+		if !isStar(lines) && !hasTag(lines, SingleValue(stored, "Etag"), StrongMatch) {
 			return PreconditionFailed
 		}
 	} else if changedAfter(req, stored) {
 		return PreconditionFailed
 	}
 	if lines := req["If-None-Match"]; len(lines) > 0 {
-		if isStar(lines) || hasTag(lines, Sole(stored, "Etag"), weakMatch) {
+		if isStar(lines) || hasTag(lines, SingleValue(stored, "Etag"), weakMatch) {
 			return NotModified
 		}
 		return proceed
@@ -44,18 +44,18 @@ func Conditions(req, stored http.Header) outcome {
 
 // changedAfter reports whether If-Unmodified-Since fails (RFC 9110 §13.1.4).
 func changedAfter(req, stored http.Header) bool {
-	since, ok := DateIn(req, "If-Unmodified-Since")
+	since, ok := HeaderDate(req, "If-Unmodified-Since")
 	if !ok {
 		return false
 	}
-	changed, ok := DateIn(stored, "Last-Modified")
+	changed, ok := HeaderDate(stored, "Last-Modified")
 	return ok && changed.After(since)
 }
 
 // unchangedSince reports whether If-Modified-Since calls for a 304. What has no
 // Last-Modified was made when it was sent (RFC 9111 §4.3.2).
 func unchangedSince(req, stored http.Header) bool {
-	since, ok := DateIn(req, "If-Modified-Since")
+	since, ok := HeaderDate(req, "If-Modified-Since")
 	if !ok {
 		return false
 	}
@@ -63,19 +63,19 @@ func unchangedSince(req, stored http.Header) bool {
 	if len(stored[name]) == 0 {
 		name = "Date"
 	}
-	changed, ok := DateIn(stored, name)
+	changed, ok := HeaderDate(stored, name)
 	return ok && !changed.After(since)
 }
 
 // RangeHolds evaluates If-Range (RFC 9110 §13.1.5): whether the Range is to be
 // heeded. It is if there is none.
-func RangeHolds(req, stored http.Header) bool {
+func IfRangeMatches(req, stored http.Header) bool {
 	if len(req["If-Range"]) == 0 {
 		return true
 	}
-	said := strings.Trim(Sole(req, "If-Range"), " \t")
+	said := strings.Trim(SingleValue(req, "If-Range"), " \t")
 	if strings.HasPrefix(said, `"`) || strings.HasPrefix(said, "W/") {
-		return StrongMatch(said, Sole(stored, "Etag"))
+		return StrongMatch(said, SingleValue(stored, "Etag"))
 	}
 	date, ok := httpDate(said)
 	changed, strong := strongDate(stored)
@@ -87,13 +87,13 @@ func RangeHolds(req, stored http.Header) bool {
 // ETag that is weak, a date is no use (RFC 9110 §13.1.5).
 func StrongValidator(stored http.Header) string {
 	if len(stored["Etag"]) > 0 {
-		if etag := Sole(stored, "Etag"); StrongMatch(etag, etag) {
+		if etag := SingleValue(stored, "Etag"); StrongMatch(etag, etag) {
 			return etag
 		}
 		return ""
 	}
 	if _, strong := strongDate(stored); strong {
-		return Sole(stored, "Last-Modified")
+		return SingleValue(stored, "Last-Modified")
 	}
 	return ""
 }
@@ -101,23 +101,23 @@ func StrongValidator(stored http.Header) string {
 // strongDate reads a Last-Modified. It is strong if it was a second ago when it
 // was sent: the object cannot have changed twice in its second since.
 func strongDate(stored http.Header) (changed time.Time, strong bool) {
-	changed, ok := DateIn(stored, "Last-Modified")
-	sent, dated := DateIn(stored, "Date")
+	changed, ok := HeaderDate(stored, "Last-Modified")
+	sent, dated := HeaderDate(stored, "Date")
 	return changed, ok && dated && sent.Sub(changed) >= time.Second
 }
 
 // Validation returns the conditions that validate a stored answer (RFC 9111
 // §4.3.1); nil if it has no validator.
-func Validation(stored http.Header) http.Header {
+func ConditionalHeader(stored http.Header) http.Header {
 	var h http.Header
-	if etag := Sole(stored, "Etag"); etag != "" {
+	if etag := SingleValue(stored, "Etag"); etag != "" {
 		h = http.Header{"If-None-Match": {etag}}
 	}
-	if _, ok := DateIn(stored, "Last-Modified"); ok {
+	if _, ok := HeaderDate(stored, "Last-Modified"); ok {
 		if h == nil {
 			h = http.Header{}
 		}
-		h["If-Modified-Since"] = []string{Sole(stored, "Last-Modified")}
+		h["If-Modified-Since"] = []string{SingleValue(stored, "Last-Modified")}
 	}
 	return h
 }

@@ -46,7 +46,7 @@ func SameVersion(update, stored http.Header) bool {
 	if etag, old := update.Get("Etag"), stored.Get("Etag"); etag != "" && old != "" {
 		return weakMatch(etag, old)
 	}
-	return !Differ(update, stored, "Last-Modified")
+	return !HeaderDiffers(update, stored, "Last-Modified")
 }
 
 // StrongMatch is the strong comparison of RFC 9110 §8.8.3.2. What is not quoted
@@ -56,6 +56,6 @@ func StrongMatch(a, b string) bool {
 }
 
 // Differ reports whether two answers say different things in a field that both have.
-func Differ(a, b http.Header, name string) bool {
+func HeaderDiffers(a, b http.Header, name string) bool {
 	return a.Get(name) != "" && b.Get(name) != "" && a.Get(name) != b.Get(name)
 }

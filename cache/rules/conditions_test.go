@@ -19,7 +19,7 @@ func conditioned(etag string) http.Header {
 func TestRFC9110Section13_1_1(t *testing.T) { // If-Match
 	f := func(etag string, want outcome, values ...string) {
 		t.Helper()
-		if got := Conditions(http.Header{"If-Match": values}, conditioned(etag)); got != want {
+		if got := EvaluatePreconditions(http.Header{"If-Match": values}, conditioned(etag)); got != want {
 			t.Errorf("If-Match %q of %s: %v, want %v", values, etag, got, want)
 		}
 	}
@@ -40,7 +40,7 @@ func TestRFC9110Section13_1_1(t *testing.T) { // If-Match
 func TestRFC9110Section13_1_2(t *testing.T) { // If-None-Match
 	f := func(etag string, want outcome, values ...string) {
 		t.Helper()
-		if got := Conditions(http.Header{"If-None-Match": values}, conditioned(etag)); got != want {
+		if got := EvaluatePreconditions(http.Header{"If-None-Match": values}, conditioned(etag)); got != want {
 			t.Errorf("If-None-Match %q of %s: %v, want %v", values, etag, got, want)
 		}
 	}
@@ -74,7 +74,7 @@ func TestRFC9110Section13_1_2(t *testing.T) { // If-None-Match
 func TestRFC9110Section13_1_3(t *testing.T) { // If-Modified-Since
 	f := func(stored http.Header, want outcome, values ...string) {
 		t.Helper()
-		if got := Conditions(http.Header{"If-Modified-Since": values}, stored); got != want {
+		if got := EvaluatePreconditions(http.Header{"If-Modified-Since": values}, stored); got != want {
 			t.Errorf("If-Modified-Since %q of %v: %v, want %v", values, stored, got, want)
 		}
 	}
@@ -97,7 +97,7 @@ func TestRFC9110Section13_1_3(t *testing.T) { // If-Modified-Since
 func TestRFC9110Section13_1_4(t *testing.T) { // If-Unmodified-Since
 	f := func(want outcome, values ...string) {
 		t.Helper()
-		if got := Conditions(http.Header{"If-Unmodified-Since": values}, conditioned("")); got != want {
+		if got := EvaluatePreconditions(http.Header{"If-Unmodified-Since": values}, conditioned("")); got != want {
 			t.Errorf("If-Unmodified-Since %q: %v, want %v", values, got, want)
 		}
 	}
@@ -105,7 +105,7 @@ func TestRFC9110Section13_1_4(t *testing.T) { // If-Unmodified-Since
 	f(PreconditionFailed, dateAt(-time.Hour-time.Second))
 	f(proceed, "x")
 	f(proceed, dateAt(-9*time.Hour), dateAt(0))
-	if got := Conditions(headerOf("If-Unmodified-Since: "+dateAt(-9*time.Hour)), headerOf()); got != proceed {
+	if got := EvaluatePreconditions(headerOf("If-Unmodified-Since: "+dateAt(-9*time.Hour)), headerOf()); got != proceed {
 		t.Errorf("without Last-Modified: %v, want to proceed", got)
 	}
 }
@@ -113,7 +113,7 @@ func TestRFC9110Section13_1_4(t *testing.T) { // If-Unmodified-Since
 func TestRFC9110Section13_2_2(t *testing.T) {
 	f := func(want outcome, lines ...string) {
 		t.Helper()
-		if got := Conditions(headerOf(lines...), conditioned(`"a"`)); got != want {
+		if got := EvaluatePreconditions(headerOf(lines...), conditioned(`"a"`)); got != want {
 			t.Errorf("%q: %v, want %v", lines, got, want)
 		}
 	}
@@ -131,7 +131,7 @@ func TestRFC9110Section13_2_2(t *testing.T) {
 func TestRFC9110Section13_1_5(t *testing.T) { // If-Range
 	f := func(stored http.Header, want bool, values ...string) {
 		t.Helper()
-		if got := RangeHolds(http.Header{"If-Range": values}, stored); got != want {
+		if got := IfRangeMatches(http.Header{"If-Range": values}, stored); got != want {
 			t.Errorf("If-Range %q of %v: %v, want %v", values, stored, got, want)
 		}
 	}
@@ -179,7 +179,7 @@ func TestRFC9110Section8_8(t *testing.T) {
 func TestRFC9111Section4_3_1(t *testing.T) {
 	f := func(want http.Header, lines ...string) {
 		t.Helper()
-		if got := Validation(headerOf(lines...)); !reflect.DeepEqual(got, want) {
+		if got := ConditionalHeader(headerOf(lines...)); !reflect.DeepEqual(got, want) {
 			t.Errorf("validation(%q) = %v, want %v", lines, got, want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // Fixed reports whether nobody on the way may change how an answer is written (RFC 9110
 // §7.7).
-func Fixed(h http.Header) bool {
+func HasNoTransform(h http.Header) bool {
 	for _, line := range h["Cache-Control"] {
 		if strings.Contains(strings.ToLower(line), "no-transform") {
 			return true
@@ -23,18 +23,18 @@ func Fixed(h http.Header) bool {
 }
 
 // Legible reports whether the edge can read a Content-Encoding.
-func Legible(coding string) bool {
-	return PlainCoding(coding) || strings.EqualFold(coding, "gzip") || strings.EqualFold(coding, "x-gzip")
+func CanDecode(coding string) bool {
+	return IsIdentity(coding) || strings.EqualFold(coding, "gzip") || strings.EqualFold(coding, "x-gzip")
 }
 
 // PlainCoding reports whether a Content-Encoding is none.
-func PlainCoding(coding string) bool { return coding == "" || strings.EqualFold(coding, "identity") }
+func IsIdentity(coding string) bool { return coding == "" || strings.EqualFold(coding, "identity") }
 
 // Decoded returns the text of a body; not ok if it is of an unknown coding, broken, or
 // too long.
-func Decoded(body []byte, coding string) (text []byte, ok bool) {
-	if PlainCoding(coding) || !Legible(coding) {
-		return body, Legible(coding)
+func Decode(body []byte, coding string) (text []byte, ok bool) {
+	if IsIdentity(coding) || !CanDecode(coding) {
+		return body, CanDecode(coding)
 	}
 	z, err := gzip.NewReader(bytes.NewReader(body))
 	if err != nil {
@@ -45,14 +45,14 @@ func Decoded(body []byte, coding string) (text []byte, ok bool) {
 }
 
 // Weaken makes an ETag one of the same text in another coding (RFC 9110 §8.8.1).
-func Weaken(h http.Header) {
-	if etag := Sole(h, "Etag"); strings.HasPrefix(etag, `"`) {
+func WeakenETag(h http.Header) {
+	if etag := SingleValue(h, "Etag"); strings.HasPrefix(etag, `"`) {
 		h["Etag"] = []string{"W/" + etag}
 	}
 }
 
 // VariesByCoding says that others may get another coding.
-func VariesByCoding(h http.Header) {
+func AddVaryAcceptEncoding(h http.Header) {
 	if names, _ := VaryOf(h); !slices.Contains(names, "Accept-Encoding") {
 		h["Vary"] = append(slices.Clip(h["Vary"]), "Accept-Encoding")
 	}

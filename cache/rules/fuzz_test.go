@@ -38,14 +38,14 @@ func FuzzJudge(f *testing.F) {
 			h["Cdn-Cache-Control"] = []string{cdn}
 		}
 		req := &http.Request{Header: http.Header{"Cache-Control": {cdn}}}
-		v := Judge(req, int(status), h, judgedAt)
+		v := Evaluate(req, int(status), h, judgedAt)
 		checkVerdict(t, v, DirectivesOf(req.Header))
 		if a := InitialAge(h, judgedAt, judgedAt); a < 0 || a > forever {
 			t.Fatalf("initialAge %v", a)
 		}
 
 		delete(h, "Cdn-Cache-Control")
-		v = Judge(&http.Request{}, int(status), h, judgedAt)
+		v = Evaluate(&http.Request{}, int(status), h, judgedAt)
 		checkVerdict(t, v, DirectivesOf(nil))
 		if strings.Contains(cc, `"`) {
 			return
@@ -56,7 +56,7 @@ func FuzzJudge(f *testing.F) {
 		if v.Store && hasMember(cc, "no-store") && !hasMember(cc, "must-understand") {
 			t.Fatalf("no-store is stored: %q", cc)
 		}
-		if v.Usability(0, DirectivesOf(nil)) != Spent && hasMember(cc, "no-cache") {
+		if v.Usability(0, DirectivesOf(nil)) != MustValidate && hasMember(cc, "no-cache") {
 			t.Fatalf("no-cache is used: %q", cc)
 		}
 	})
@@ -72,10 +72,10 @@ func checkVerdict(t *testing.T, v Verdict, d Directives) {
 	}
 	for _, age := range []time.Duration{0, v.Fresh, forever} {
 		stale := age >= v.Fresh
-		if v.Usability(age, d) != Spent && (v.NoCache || stale && v.Must) {
+		if v.Usability(age, d) != MustValidate && (v.NoCache || stale && v.Must) {
 			t.Fatalf("used at %v: %+v", age, v)
 		}
-		if v.OnError(age, true) && (v.NoCache || stale && v.Must) {
+		if v.CanServeOnError(age, true) && (v.NoCache || stale && v.Must) {
 			t.Fatalf("used on an error at %v: %+v", age, v)
 		}
 	}
@@ -124,15 +124,15 @@ func FuzzConditions(f *testing.F) {
 	f.Fuzz(func(t *testing.T, list, etag, date string) {
 		stored := http.Header{"Etag": {etag}, "Last-Modified": {date}, "Date": {date}}
 		for _, name := range []string{"If-Match", "If-None-Match"} {
-			Conditions(http.Header{name: {list}}, stored)
-			Conditions(http.Header{name: {list}, "If-Modified-Since": {date}, "If-Unmodified-Since": {date}}, stored)
+			EvaluatePreconditions(http.Header{name: {list}}, stored)
+			EvaluatePreconditions(http.Header{name: {list}, "If-Modified-Since": {date}, "If-Unmodified-Since": {date}}, stored)
 		}
 		for tag, rest := nextTag(list); tag != ""; tag, rest = nextTag(rest) {
 			if !weakMatch(tag, tag) {
 				t.Fatalf("%q does not match itself", tag)
 			}
 		}
-		if RangeHolds(http.Header{"If-Range": {list}}, stored) && strings.HasPrefix(etag, "W/") {
+		if IfRangeMatches(http.Header{"If-Range": {list}}, stored) && strings.HasPrefix(etag, "W/") {
 			if _, ok := httpDate(strings.Trim(list, " \t")); !ok {
 				t.Fatalf("If-Range %q holds for %q", list, etag)
 			}
@@ -140,7 +140,7 @@ func FuzzConditions(f *testing.F) {
 		if v := StrongValidator(stored); v != "" && v != etag && v != date {
 			t.Fatalf("strongValidator %q of %q, %q", v, etag, date)
 		}
-		Codings(http.Header{"Accept-Encoding": {list}})
+		NormalizeAcceptEncoding(http.Header{"Accept-Encoding": {list}})
 		names, _ := VaryOf(http.Header{"Vary": {list}})
 		VariantOf(names, http.Header{"Accept-Encoding": {list}, "Accept-Language": {etag}})
 		Invalidated(&http.Request{Method: "POST", URL: &url.URL{Path: "/a"}, Host: etag}, 200, http.Header{"Location": {list}})

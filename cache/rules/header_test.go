@@ -113,7 +113,7 @@ func TestRFC9111Section4_1(t *testing.T) {
 func TestRFC9110Section12_5_3(t *testing.T) { // Accept-Encoding
 	f := func(want string, values ...string) {
 		t.Helper()
-		if got := Codings(http.Header{"Accept-Encoding": values}); got != want {
+		if got := NormalizeAcceptEncoding(http.Header{"Accept-Encoding": values}); got != want {
 			t.Errorf("codings(%q) = %q, want %q", values, got, want)
 		}
 	}

@@ -48,7 +48,7 @@ func onThisHost(req *http.Request, ref string) (other keys.Target, ok bool) {
 	base := keys.BaseOf(keys.NameOf(req.URL.Path, req.URL.RawPath))
 	base.RawQuery = req.URL.RawQuery
 	u = base.ResolveReference(u)
-	name, err := keys.NameIn(u)
+	name, err := keys.NameFromURL(u)
 	if err != nil {
 		return keys.Target{}, false
 	}

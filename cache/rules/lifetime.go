@@ -30,7 +30,7 @@ func lifetime(p *policy, status int, h http.Header, answered time.Time) (life ti
 // expires is what Expires comes to, counted from Date (RFC 9111 §5.3). What is no
 // date, or several, is in the past.
 func expires(h http.Header, answered time.Time) time.Duration {
-	end, ok := DateIn(h, "Expires")
+	end, ok := HeaderDate(h, "Expires")
 	if !ok {
 		return 0
 	}
@@ -40,7 +40,7 @@ func expires(h http.Header, answered time.Time) time.Duration {
 // guessed is a tenth of the time that an object had not changed for when it was
 // sent, which RFC 9111 §4.2.2 calls typical.
 func guessed(h http.Header, answered time.Time) time.Duration {
-	changed, ok := DateIn(h, "Last-Modified")
+	changed, ok := HeaderDate(h, "Last-Modified")
 	if !ok {
 		return 0
 	}
@@ -82,7 +82,7 @@ func ageIn(h http.Header) time.Duration {
 
 // DateOf is when the origin made an answer, by its clock if it says so.
 func DateOf(h http.Header, answered time.Time) time.Time {
-	if date, ok := DateIn(h, "Date"); ok {
+	if date, ok := HeaderDate(h, "Date"); ok {
 		return date
 	}
 	return answered
@@ -90,10 +90,12 @@ func DateOf(h http.Header, answered time.Time) time.Time {
 
 // DateIn reads a field that is one date; it is not ok if it is anything else. name
 // is canonical.
-func DateIn(h http.Header, name string) (date time.Time, ok bool) { return httpDate(Sole(h, name)) }
+func HeaderDate(h http.Header, name string) (date time.Time, ok bool) {
+	return httpDate(SingleValue(h, name))
+}
 
 // Sole returns the value of a field of one line, else "".
-func Sole(h http.Header, name string) string {
+func SingleValue(h http.Header, name string) string {
 	if lines := h[name]; len(lines) == 1 {
 		return lines[0]
 	}

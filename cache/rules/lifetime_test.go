@@ -68,7 +68,7 @@ func TestRFC9111Section5_3(t *testing.T) { // Expires
 		t.Helper()
 		h := headerOf(lines...)
 		h.Set("Last-Modified", dateAt(-100*time.Hour)) // to be guessed from, wrongly
-		v := Judge(&http.Request{}, 200, h, judgedAt)
+		v := Evaluate(&http.Request{}, 200, h, judgedAt)
 		if v.Fresh != want || !v.Explicit {
 			t.Errorf("%q: fresh %v, explicit %v, want %v", lines, v.Fresh, v.Explicit, want)
 		}

@@ -15,7 +15,7 @@ import (
 const maxRanges = 16
 
 // A Span is a piece of an object, in bytes: from, up to and not including to.
-type Span struct{ From, To int64 }
+type ByteRange struct{ From, To int64 }
 
 // A RangeSpec is one range as it was asked for (RFC 9110 §14.1.1). A from of -1
 // means the last to bytes; a to of -1 everything behind from; else to is one
@@ -72,7 +72,7 @@ func parseRangeSpec(s string) (spec RangeSpec, ok bool) {
 
 // PlainlyWithin reports whether a Range field asks for one range that an object of a size
 // has. It is what nearly all ask for, and allocates nothing.
-func PlainlyWithin(field string, size int64) bool {
+func IsSimpleRangeWithin(field string, size int64) bool {
 	set, bytes := strings.CutPrefix(field, "bytes=")
 	spec, ok := parseRangeSpec(set)
 	return bytes && ok && spec.From >= 0 && spec.From < size && spec.To <= size
@@ -102,7 +102,7 @@ func parseDigits(s string) (n int64, ok bool) {
 // be answered with all of it: ranges that overlap, or ask for more than there is.
 //
 // The last bytes of an empty object are all of it, which no Content-Range can say.
-func Resolve(specs []RangeSpec, size int64) (spans []Span, whole bool) {
+func Resolve(specs []RangeSpec, size int64) (spans []ByteRange, whole bool) {
 	if size == 0 && slices.ContainsFunc(specs, func(r RangeSpec) bool { return r.From < 0 && r.To > 0 }) {
 		return nil, true
 	}
@@ -118,23 +118,23 @@ func Resolve(specs []RangeSpec, size int64) (spans []Span, whole bool) {
 }
 
 // in returns the part of an object that a range means; an empty one if there is none.
-func (r RangeSpec) in(size int64) Span {
+func (r RangeSpec) in(size int64) ByteRange {
 	switch {
 	case r.From < 0:
-		return Span{size - min(max(r.To, 0), size), size}
+		return ByteRange{size - min(max(r.To, 0), size), size}
 	case r.To < 0:
-		return Span{min(r.From, size), size}
+		return ByteRange{min(r.From, size), size}
 	}
-	return Span{min(r.From, size), min(r.To, size)}
+	return ByteRange{min(r.From, size), min(r.To, size)}
 }
 
 // overlap reports whether two of the spans share a byte; so they do if together
 // they are longer than the object.
-func overlap(spans []Span) bool {
+func overlap(spans []ByteRange) bool {
 	if len(spans) < 2 {
 		return false
 	}
-	sorted := slices.SortedFunc(slices.Values(spans), func(a, b Span) int { return cmp.Compare(a.From, b.From) })
+	sorted := slices.SortedFunc(slices.Values(spans), func(a, b ByteRange) int { return cmp.Compare(a.From, b.From) })
 	for i, s := range sorted[1:] {
 		if s.From < sorted[i].To {
 			return true
@@ -146,17 +146,17 @@ func overlap(spans []Span) bool {
 // ParseContentRange reads "bytes 0-99/1000" (RFC 9110 §14.4). size is -1 for "*";
 // "bytes */1000", which a 416 has, is an empty span. Unlike in a request, a number
 // that an int64 cannot hold is an error: the origin speaks of what it has.
-func ParseContentRange(field string) (s Span, size int64, ok bool) {
+func ParseContentRange(field string) (s ByteRange, size int64, ok bool) {
 	r, ok := forward.ParseContentRange(strings.Trim(field, " \t"))
 	if !ok || r.Size == math.MaxInt64 || r.Last+1 == math.MaxInt64 { // stands for overflow in a RangeSpec
-		return Span{}, 0, false
+		return ByteRange{}, 0, false
 	}
-	return Span{r.First, r.Last + 1}, r.Size, true
+	return ByteRange{r.First, r.Last + 1}, r.Size, true
 }
 
 // ContentRange renders a Content-Range; a size of -1 is "*", and so is an empty
 // span.
-func ContentRange(s Span, size int64) string {
+func ContentRange(s ByteRange, size int64) string {
 	b := append(make([]byte, 0, 64), "bytes "...)
 	if s.From < s.To {
 		b = strconv.AppendInt(b, s.From, 10)
@@ -174,12 +174,12 @@ func ContentRange(s Span, size int64) string {
 
 // Within returns what a span means of an object of a size, -1 for one that is not
 // known; a from of -1 is as in a RangeSpec.
-func (s Span) Within(size int64) Span {
+func (s ByteRange) Within(size int64) ByteRange {
 	switch {
 	case s.From < 0:
-		return Span{max(0, size-s.To), size}
+		return ByteRange{max(0, size-s.To), size}
 	case size >= 0:
-		return Span{s.From, min(s.To, size)}
+		return ByteRange{s.From, min(s.To, size)}
 	}
 	return s
 }

@@ -15,7 +15,7 @@ type Multipart struct {
 
 // NewMultipart prepares the answer for spans of an object. An empty contentType is
 // that of an object without one: the parts have none either.
-func NewMultipart(spans []Span, size int64, contentType string) *Multipart {
+func NewMultipart(spans []ByteRange, size int64, contentType string) *Multipart {
 	// Random, so that nobody can make an object that holds it.
 	boundary := rand.Text()
 	m := &Multipart{

@@ -65,7 +65,7 @@ func TestParseRange(t *testing.T) {
 
 // RFC 9110 §14.1.2, §15.5.17.
 func TestResolve(t *testing.T) {
-	f := func(field string, size int64, wantWhole bool, want ...Span) {
+	f := func(field string, size int64, wantWhole bool, want ...ByteRange) {
 		t.Helper()
 		specs, ok := ParseRange(field)
 		got, whole := Resolve(specs, size)
@@ -73,15 +73,15 @@ func TestResolve(t *testing.T) {
 			t.Errorf("resolve(%q, %d) = %v, %v, want %v, %v", field, size, got, whole, want, wantWhole)
 		}
 	}
-	f("bytes=0-9", 100, false, Span{0, 10})
-	f("bytes=0-", 100, false, Span{0, 100})
-	f("bytes=99-", 100, false, Span{99, 100})
-	f("bytes=90-200", 100, false, Span{90, 100})
-	f("bytes=90-9007199254740991", 100, false, Span{90, 100})
-	f("bytes=0-99999999999999999999", 100, false, Span{0, 100})
-	f("bytes=-10", 100, false, Span{90, 100})
-	f("bytes=-200", 100, false, Span{0, 100})
-	f("bytes=-99999999999999999999", 100, false, Span{0, 100})
+	f("bytes=0-9", 100, false, ByteRange{0, 10})
+	f("bytes=0-", 100, false, ByteRange{0, 100})
+	f("bytes=99-", 100, false, ByteRange{99, 100})
+	f("bytes=90-200", 100, false, ByteRange{90, 100})
+	f("bytes=90-9007199254740991", 100, false, ByteRange{90, 100})
+	f("bytes=0-99999999999999999999", 100, false, ByteRange{0, 100})
+	f("bytes=-10", 100, false, ByteRange{90, 100})
+	f("bytes=-200", 100, false, ByteRange{0, 100})
+	f("bytes=-99999999999999999999", 100, false, ByteRange{0, 100})
 
 	f("bytes=100-", 100, false)
 	f("bytes=100-200", 100, false)
@@ -91,9 +91,9 @@ func TestResolve(t *testing.T) {
 	f("bytes=-1", 0, true) // all there is
 	f("bytes=-0", 0, false)
 
-	f("bytes=50-59,0-9", 100, false, Span{50, 60}, Span{0, 10})
-	f("bytes=0-9,10-19", 100, false, Span{0, 10}, Span{10, 20})
-	f("bytes=0-9,200-300,-0,-10", 100, false, Span{0, 10}, Span{90, 100})
+	f("bytes=50-59,0-9", 100, false, ByteRange{50, 60}, ByteRange{0, 10})
+	f("bytes=0-9,10-19", 100, false, ByteRange{0, 10}, ByteRange{10, 20})
+	f("bytes=0-9,200-300,-0,-10", 100, false, ByteRange{0, 10}, ByteRange{90, 100})
 	f("bytes=0-9,9-19", 100, true)
 	f("bytes=50-59,0-50", 100, true)
 	f("bytes=0-,0-", 100, true)
@@ -103,23 +103,23 @@ func TestResolve(t *testing.T) {
 
 // RFC 9110 §14.4.
 func TestParseContentRange(t *testing.T) {
-	f := func(field string, want Span, wantSize int64, wantOK bool) {
+	f := func(field string, want ByteRange, wantSize int64, wantOK bool) {
 		t.Helper()
 		s, size, ok := ParseContentRange(field)
 		if s != want || size != wantSize || ok != wantOK {
 			t.Errorf("parseContentRange(%q) = %v, %d, %v, want %v, %d, %v", field, s, size, ok, want, wantSize, wantOK)
 		}
 	}
-	f("bytes 0-99/1000", Span{0, 100}, 1000, true)
-	f("bytes 0-99/100", Span{0, 100}, 100, true)
-	f("Bytes 5-5/*", Span{5, 6}, -1, true)
-	f("bytes */1000", Span{}, 1000, true)
-	f("bytes */0", Span{}, 0, true)
-	f("bytes 0-9223372036854775805/9223372036854775806", Span{0, math.MaxInt64 - 1}, math.MaxInt64-1, true)
+	f("bytes 0-99/1000", ByteRange{0, 100}, 1000, true)
+	f("bytes 0-99/100", ByteRange{0, 100}, 100, true)
+	f("Bytes 5-5/*", ByteRange{5, 6}, -1, true)
+	f("bytes */1000", ByteRange{}, 1000, true)
+	f("bytes */0", ByteRange{}, 0, true)
+	f("bytes 0-9223372036854775805/9223372036854775806", ByteRange{0, math.MaxInt64 - 1}, math.MaxInt64-1, true)
 
 	bad := func(field string) {
 		t.Helper()
-		f(field, Span{}, 0, false)
+		f(field, ByteRange{}, 0, false)
 	}
 	bad("")
 	bad("bytes")
@@ -144,22 +144,22 @@ func TestParseContentRange(t *testing.T) {
 }
 
 func TestContentRange(t *testing.T) {
-	f := func(s Span, size int64, want string) {
+	f := func(s ByteRange, size int64, want string) {
 		t.Helper()
 		if got := ContentRange(s, size); got != want {
 			t.Errorf("contentRange(%v, %d) = %q, want %q", s, size, got, want)
 		}
 	}
-	f(Span{0, 100}, 1000, "bytes 0-99/1000")
-	f(Span{5, 6}, -1, "bytes 5-5/*")
-	f(Span{}, 1000, "bytes */1000")
-	f(Span{}, 0, "bytes */0")
+	f(ByteRange{0, 100}, 1000, "bytes 0-99/1000")
+	f(ByteRange{5, 6}, -1, "bytes 5-5/*")
+	f(ByteRange{}, 1000, "bytes */1000")
+	f(ByteRange{}, 0, "bytes */0")
 }
 
 // A reader of multiparts finds each span's bytes, and no byte more is sent than was said.
 func TestMultipart(t *testing.T) {
 	object := []byte("0123456789abcdefghijklmnopqrstuvwxyz")
-	f := func(contentType string, spans ...Span) {
+	f := func(contentType string, spans ...ByteRange) {
 		t.Helper()
 		m := NewMultipart(spans, int64(len(object)), contentType)
 		var body bytes.Buffer
@@ -183,10 +183,10 @@ func TestMultipart(t *testing.T) {
 			t.Errorf("%v: after the last part: %v, want its end", spans, err)
 		}
 	}
-	f("video/mp4", Span{0, 10}, Span{20, 36})
-	f("text/plain; charset=utf-8", Span{30, 31}, Span{5, 6}, Span{0, 2})
-	f("", Span{0, 1}, Span{2, 3})
-	f("video/mp4", Span{0, 36})
+	f("video/mp4", ByteRange{0, 10}, ByteRange{20, 36})
+	f("text/plain; charset=utf-8", ByteRange{30, 31}, ByteRange{5, 6}, ByteRange{0, 2})
+	f("", ByteRange{0, 1}, ByteRange{2, 3})
+	f("video/mp4", ByteRange{0, 36})
 }
 
 func checkPart(t *testing.T, r *mimepart.Reader, contentType, contentRange string, want []byte) {
@@ -205,7 +205,7 @@ func checkPart(t *testing.T, r *mimepart.Reader, contentType, contentRange strin
 }
 
 func TestMultipartBoundaries(t *testing.T) {
-	spans := []Span{{0, 1}, {2, 3}}
+	spans := []ByteRange{{0, 1}, {2, 3}}
 	if a, b := NewMultipart(spans, 9, ""), NewMultipart(spans, 9, ""); a.ContentType == b.ContentType {
 		t.Errorf("two answers have the same boundary: %q", a.ContentType)
 	}

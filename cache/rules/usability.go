@@ -12,9 +12,9 @@ import (
 type Usability uint8
 
 const (
-	Spent     Usability = iota // only after the origin has validated it
-	Lingering                  // at once, while it is validated in the background (RFC 5861 §3)
-	Usable                     // at once
+	MustValidate         Usability = iota // only after the origin has validated it
+	StaleWhileRevalidate                  // at once, while it is validated in the background (RFC 5861 §3)
+	Usable                                // at once
 )
 
 // Usability says how an object of this age may be used (RFC 9111 §4.2, §5.2.1.1-4).
@@ -25,19 +25,19 @@ func (v *Verdict) Usability(age time.Duration, d Directives) Usability {
 	}
 	switch {
 	case v.NoCache, d.NoCache:
-		return Spent
+		return MustValidate
 	case d.MaxAge >= 0 && age > d.MaxAge, d.MinFresh >= 0 && v.Fresh-age < d.MinFresh:
-		return Spent
+		return MustValidate
 	case fresh:
 		return Usable
 	case v.Must:
-		return Spent
+		return MustValidate
 	case age-v.Fresh < v.SWR && d.MaxAge < 0: // viewers who name a max-age want nothing stale: RFC 9111 §5.2.1.1
-		return Lingering
+		return StaleWhileRevalidate
 	case d.MaxStale >= 0 && age-v.Fresh <= d.MaxStale:
 		return Usable
 	}
-	return Spent
+	return MustValidate
 }
 
 // OnError says whether an object of this age may be used although it is spent,
@@ -46,7 +46,7 @@ func (v *Verdict) Usability(age time.Duration, d Directives) Usability {
 //
 // What a viewer asks for is a preference (RFC 9111 §5.2.1) and does not stand in
 // the way: an old picture is better than none.
-func (v *Verdict) OnError(age time.Duration, gone bool) bool {
+func (v *Verdict) CanServeOnError(age time.Duration, gone bool) bool {
 	switch {
 	case v.NoCache:
 		return false

@@ -20,64 +20,64 @@ func TestUsability(t *testing.T) {
 	// RFC 9111 §4.2: fresh while the lifetime is greater than the age.
 	f("max-age=9", 0, plain, Usable)
 	f("max-age=9", 9*s-1, plain, Usable)
-	f("max-age=9", 9*s, plain, Spent)
-	f("max-age=0", 0, plain, Spent)
+	f("max-age=9", 9*s, plain, MustValidate)
+	f("max-age=0", 0, plain, MustValidate)
 
 	// RFC 9111 §5.2.1.1, max-age
 	f("max-age=9", 5*s, "Cache-Control: max-age=5", Usable)
-	f("max-age=9", 5*s+1, "Cache-Control: max-age=5", Spent)
-	f("max-age=9", 1, "Cache-Control: max-age=0", Spent)
-	f("max-age=9", 10*s, "Cache-Control: max-age=20", Spent)
+	f("max-age=9", 5*s+1, "Cache-Control: max-age=5", MustValidate)
+	f("max-age=9", 1, "Cache-Control: max-age=0", MustValidate)
+	f("max-age=9", 10*s, "Cache-Control: max-age=20", MustValidate)
 	f("max-age=9", 10*s, "Cache-Control: max-age=20, max-stale=2", Usable)
-	f("max-age=9", 10*s, "Cache-Control: max-age=5, max-stale=2", Spent)
+	f("max-age=9", 10*s, "Cache-Control: max-age=5, max-stale=2", MustValidate)
 
 	// RFC 9111 §5.2.1.2, max-stale
 	f("max-age=9", 11*s, "Cache-Control: max-stale=2", Usable)
-	f("max-age=9", 11*s+1, "Cache-Control: max-stale=2", Spent)
+	f("max-age=9", 11*s+1, "Cache-Control: max-stale=2", MustValidate)
 	f("max-age=9", 99999*time.Hour, "Cache-Control: max-stale", Usable)
-	f("max-age=9, must-revalidate", 10*s, "Cache-Control: max-stale", Spent)
-	f("max-age=9, proxy-revalidate", 10*s, "Cache-Control: max-stale", Spent)
-	f("s-maxage=9", 10*s, "Cache-Control: max-stale", Spent)
-	f("max-age=9, no-cache", 1, "Cache-Control: max-stale", Spent)
+	f("max-age=9, must-revalidate", 10*s, "Cache-Control: max-stale", MustValidate)
+	f("max-age=9, proxy-revalidate", 10*s, "Cache-Control: max-stale", MustValidate)
+	f("s-maxage=9", 10*s, "Cache-Control: max-stale", MustValidate)
+	f("max-age=9, no-cache", 1, "Cache-Control: max-stale", MustValidate)
 
 	// RFC 9111 §5.2.1.3, min-fresh
 	f("max-age=9", 5*s, "Cache-Control: min-fresh=4", Usable)
-	f("max-age=9", 5*s+1, "Cache-Control: min-fresh=4", Spent)
-	f("max-age=9, stale-while-revalidate=9", 10*s, "Cache-Control: min-fresh=0", Spent)
+	f("max-age=9", 5*s+1, "Cache-Control: min-fresh=4", MustValidate)
+	f("max-age=9, stale-while-revalidate=9", 10*s, "Cache-Control: min-fresh=0", MustValidate)
 
 	// RFC 9111 §5.2.1.4 and §5.4, no-cache and Pragma
-	f("max-age=9", 1, "Cache-Control: no-cache", Spent)
-	f("max-age=9", 1, "Pragma: no-cache", Spent)
-	f("max-age=9, stale-while-revalidate=9", 10*s, "Cache-Control: no-cache", Spent)
+	f("max-age=9", 1, "Cache-Control: no-cache", MustValidate)
+	f("max-age=9", 1, "Pragma: no-cache", MustValidate)
+	f("max-age=9, stale-while-revalidate=9", 10*s, "Cache-Control: no-cache", MustValidate)
 
 	// RFC 9111 §5.2.2.4, no-cache of the origin
-	f("max-age=9, no-cache", 0, plain, Spent)
-	f("max-age=9, no-cache, immutable, stale-while-revalidate=9", 0, plain, Spent)
+	f("max-age=9, no-cache", 0, plain, MustValidate)
+	f("max-age=9, no-cache, immutable, stale-while-revalidate=9", 0, plain, MustValidate)
 
 	// RFC 5861 §3
 	f("max-age=9, stale-while-revalidate=3", 8*s, plain, Usable)
-	f("max-age=9, stale-while-revalidate=3", 9*s, plain, Lingering)
-	f("max-age=9, stale-while-revalidate=3", 12*s-1, plain, Lingering)
-	f("max-age=9, stale-while-revalidate=3", 12*s, plain, Spent)
+	f("max-age=9, stale-while-revalidate=3", 9*s, plain, StaleWhileRevalidate)
+	f("max-age=9, stale-while-revalidate=3", 12*s-1, plain, StaleWhileRevalidate)
+	f("max-age=9, stale-while-revalidate=3", 12*s, plain, MustValidate)
 	f("max-age=9, stale-while-revalidate=3", 13*s, "Cache-Control: max-stale=9", Usable)
-	f("max-age=9, stale-while-revalidate=0", 9*s, plain, Spent)
-	f("max-age=9, stale-while-revalidate=3, must-revalidate", 9*s, plain, Spent)
-	f("max-age=9, stale-while-revalidate=3", 10*s, "Cache-Control: max-age=60", Spent)
+	f("max-age=9, stale-while-revalidate=0", 9*s, plain, MustValidate)
+	f("max-age=9, stale-while-revalidate=3, must-revalidate", 9*s, plain, MustValidate)
+	f("max-age=9, stale-while-revalidate=3", 10*s, "Cache-Control: max-age=60", MustValidate)
 
 	// RFC 8246 §2
-	f("max-age=9, immutable", 8*s, "Cache-Control: no-cache", Spent)
+	f("max-age=9, immutable", 8*s, "Cache-Control: no-cache", MustValidate)
 	f("max-age=9, immutable", 8*s, "Cache-Control: max-age=0", Usable)
-	f("max-age=9, immutable", 8*s, "Cache-Control: max-age=5", Spent)
-	f("max-age=9, immutable", 8*s, "Cache-Control: max-age=0, min-fresh=5", Spent)
-	f("max-age=9, immutable", 9*s, "Cache-Control: max-age=0", Spent)
-	f("max-age=9, immutable, stale-while-revalidate=9", 9*s, "Cache-Control: max-age=0", Spent)
+	f("max-age=9, immutable", 8*s, "Cache-Control: max-age=5", MustValidate)
+	f("max-age=9, immutable", 8*s, "Cache-Control: max-age=0, min-fresh=5", MustValidate)
+	f("max-age=9, immutable", 9*s, "Cache-Control: max-age=0", MustValidate)
+	f("max-age=9, immutable, stale-while-revalidate=9", 9*s, "Cache-Control: max-age=0", MustValidate)
 }
 
 func TestRFC9111Section4_2_4(t *testing.T) {
 	f := func(cacheControl string, age time.Duration, gone, want bool) {
 		t.Helper()
 		v := judged(nil, 200, "Cache-Control: "+cacheControl)
-		if got := v.OnError(age, gone); got != want {
+		if got := v.CanServeOnError(age, gone); got != want {
 			t.Errorf("%q of %v, gone %v: %v, want %v", cacheControl, age, gone, got, want)
 		}
 	}
@@ -143,8 +143,8 @@ func BenchmarkHitDecision(b *testing.B) {
 				if v.Usability(time.Second, DirectivesOf(asked)) != Usable {
 					b.Fatal("not usable")
 				}
-				Conditions(asked, stored)
-				RangeHolds(asked, stored)
+				EvaluatePreconditions(asked, stored)
+				IfRangeMatches(asked, stored)
 			}
 		})
 	}
@@ -162,9 +162,9 @@ func TestHitDecisionDoesNotAllocate(t *testing.T) {
 		asked := headerOf(lines...)
 		n := testing.AllocsPerRun(100, func() {
 			v.Usability(time.Second, DirectivesOf(asked))
-			Conditions(asked, stored)
-			RangeHolds(asked, stored)
-			Codings(asked)
+			EvaluatePreconditions(asked, stored)
+			IfRangeMatches(asked, stored)
+			NormalizeAcceptEncoding(asked)
 		})
 		if n != 0 {
 			t.Errorf("asked with %q: %v allocations, want none", lines, n)

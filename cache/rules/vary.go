@@ -36,7 +36,7 @@ func VariantOf(names []string, req http.Header) string {
 		switch lines := req[name]; {
 		case name == "Accept-Encoding":
 			b.WriteString(": ")
-			b.WriteString(Codings(req))
+			b.WriteString(NormalizeAcceptEncoding(req))
 		case name == "Referer" && len(lines) > 0:
 			b.WriteString(": ")
 			b.WriteString(SiteOf(lines[0]))
@@ -84,7 +84,7 @@ var codingSets = [...]string{
 // Codings returns the one Accept-Encoding that goes upstream for all that mean
 // the same: of br, gzip and zstd those that the viewer takes, "" for none. Which
 // of them it likes best is not asked.
-func Codings(req http.Header) string {
+func NormalizeAcceptEncoding(req http.Header) string {
 	var named, taken int
 	others := false // "*": those that are not named, too (RFC 9110 §12.5.3)
 	for member := range Members(req["Accept-Encoding"]) {

@@ -9,7 +9,7 @@ import (
 
 // A Budget shares the memory of a small machine, or container, between the RAM tier and Go's heap, where
 // each file on the disk takes about 200 bytes.
-type Budget struct {
+type MemoryBudget struct {
 	machine int64 // bytes; 0: not known
 	ram     *RAM
 	heap    func() int64
@@ -18,19 +18,19 @@ type Budget struct {
 
 // NewBudget shares a machine's memory, in bytes, between a RAM tier and Go's heap; 0 is a machine of which
 // nothing is known, and shares nothing.
-func NewBudget(machine int64, r *RAM) *Budget {
-	return &Budget{machine: machine, ram: r, heap: goMemory}
+func NewMemoryBudget(machine int64, r *RAM) *MemoryBudget {
+	return &MemoryBudget{machine: machine, ram: r, heap: goMemory}
 }
 
 // least is what the RAM tier keeps however large the heap is.
-func (b *Budget) least() int64 { return b.ram.limit / 8 }
+func (b *MemoryBudget) least() int64 { return b.ram.limit / 8 }
 
 // slack is what neither has: it is for sockets, stacks of the system, and what comes between two looks.
-func (b *Budget) slack() int64 { return b.machine / 8 }
+func (b *MemoryBudget) slack() int64 { return b.machine / 8 }
 
 // Bound has the garbage collector work harder before the heap takes what the RAM tier keeps. It returns
 // what undoes that. A limit that somebody has set (GOMEMLIMIT) stays.
-func (b *Budget) Bound() (undo func()) {
+func (b *MemoryBudget) SetGCLimit() (undo func()) {
 	if b.machine == 0 || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return func() {}
 	}
@@ -39,13 +39,13 @@ func (b *Budget) Bound() (undo func()) {
 }
 
 // Yield leaves the RAM tier the least, for good.
-func (b *Budget) Yield() {
+func (b *MemoryBudget) Yield() {
 	b.modest.Store(true)
 	b.Balance()
 }
 
 // Balance takes from the RAM tier what the heap has more than the tier has left it.
-func (b *Budget) Balance() {
+func (b *MemoryBudget) Balance() {
 	if b.modest.Load() {
 		b.ram.Yield(b.ram.limit - b.least())
 		return

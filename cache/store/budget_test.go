@@ -5,12 +5,12 @@ import "testing"
 // room is how much the RAM tier gives out, in bytes.
 func (r *RAM) room() (sum int64) {
 	var all []*Chunk
-	for c, _ := r.TryTake(100_000, 0, 0); c != nil; c, _ = r.TryTake(100_000, 0, 0) {
+	for c, _ := r.TryAlloc(100_000, 0, 0); c != nil; c, _ = r.TryAlloc(100_000, 0, 0) {
 		all = append(all, c)
 		sum += c.weight
 	}
 	for _, c := range all {
-		c.Drop()
+		c.Unpin()
 	}
 	return sum
 }
@@ -25,7 +25,7 @@ func TestHeapAndRAMShareOneBudget(t *testing.T) {
 	defer r.mem.close()
 	f := func(heap, want int64) {
 		t.Helper()
-		b := &Budget{machine: 32 << 20, ram: r, heap: func() int64 { return heap }}
+		b := &MemoryBudget{machine: 32 << 20, ram: r, heap: func() int64 { return heap }}
 		b.Balance()
 		if got := r.room(); got < want-r.slack() || got > want+r.slack() {
 			t.Errorf("with a heap of %d the RAM tier has room for %d bytes, want %d", heap, got, want)

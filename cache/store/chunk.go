@@ -23,7 +23,7 @@ const kept = 1 << 24
 
 // Hold is for whoever reads or writes the block: it stays until they drop it. The caller
 // has the object's mu, and found c in a slot.
-func (c *Chunk) Hold() {
+func (c *Chunk) Pin() {
 	if c.refs.Add(1)%kept == 1 {
 		c.ram.held.Add(c.weight)
 	}
@@ -31,19 +31,19 @@ func (c *Chunk) Hold() {
 
 // HoldAhead is Hold for readers that are still to come to the chunk. The store makes
 // fills go slower where much waits for its readers (Tight).
-func (c *Chunk) HoldAhead() {
-	c.Hold()
+func (c *Chunk) PinAhead() {
+	c.Pin()
 	c.ram.ahead.Add(c.weight)
 }
 
 // DropAhead gives back a hold of HoldAhead.
-func (c *Chunk) DropAhead() {
+func (c *Chunk) UnpinAhead() {
 	c.ram.ahead.Add(-c.weight)
-	c.Drop()
+	c.Unpin()
 }
 
 // Drop gives a hold back.
-func (c *Chunk) Drop() {
+func (c *Chunk) Unpin() {
 	n := c.refs.Add(-1)
 	if n < 0 || n%kept == kept-1 {
 		panic("BUG: a chunk dropped twice")
@@ -57,36 +57,36 @@ func (c *Chunk) Drop() {
 }
 
 // Keep is for the object: a chunk that is only kept may be evicted.
-func (c *Chunk) Keep() { c.refs.Add(kept) }
+func (c *Chunk) Attach() { c.refs.Add(kept) }
 
 // Leave takes the chunk from its object.
-func (c *Chunk) Leave() {
+func (c *Chunk) Detach() {
 	if c.refs.Add(-kept) == 0 {
 		c.ram.release(c)
 	}
 }
 
 // inUse reports whether somebody reads or writes a chunk: to evict it would free nothing.
-func inUse(it Item) bool { return it.chunk.refs.Load()%kept != 0 }
+func inUse(it RAMEntry) bool { return it.chunk.refs.Load()%kept != 0 }
 
 // Bytes are what is there. The owner's lock guards how many they are.
 func (c *Chunk) Bytes() []byte { return c.mem[:c.have] }
 
 // Free is where the next bytes go; whoever has written them there says so with Grew.
-func (c *Chunk) Free() []byte { return c.mem[c.have:] }
+func (c *Chunk) AvailableBuffer() []byte { return c.mem[c.have:] }
 
 // Grew tells that there are n bytes more. The caller has the owner's lock.
-func (c *Chunk) Grew(n int) { c.have += n }
+func (c *Chunk) Advance(n int) { c.have += n }
 
 // An Item is what the RAM's index knows of a chunk.
-type Item struct {
-	owner Owner
+type RAMEntry struct {
+	owner ChunkOwner
 	n     int
 	chunk *Chunk
 }
 
 // An Owner is what chunks belong to: an object. No lock of the store is held when it is called.
-type Owner interface {
+type ChunkOwner interface {
 	// Record is the newest one.
 	Record() Record
 	// Evicted tells that chunk n has to leave the RAM.
@@ -103,7 +103,7 @@ type Owner interface {
 type RAM struct {
 	limit   int64
 	mem     *memory
-	index   *index[Item]
+	index   *index[RAMEntry]
 	used    atomic.Int64  // bytes of blocks, in pages, and what objects cost besides
 	held    atomic.Int64  // those of them that cannot go, since somebody reads or writes them
 	ahead   atomic.Int64  // those of held that wait for their readers
@@ -122,7 +122,7 @@ func NewRAM(limit, largest int64, policy string) (*RAM, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &RAM{limit: limit, mem: mem, index: newIndex[Item](policy, limit, largest), freed: make(chan struct{}, 1), Patience: time.Second}
+	r := &RAM{limit: limit, mem: mem, index: newIndex[RAMEntry](policy, limit, largest), freed: make(chan struct{}, 1), Patience: time.Second}
 	r.index.spare(inUse)
 	return r, nil
 }
@@ -135,7 +135,7 @@ func (r *RAM) Used() int64 { return r.used.Load() }
 
 // Tight reports whether an eighth of the RAM waits for its readers: then each body is only a chunk
 // ahead of them.
-func (r *RAM) Tight() bool { return r.ahead.Load() > r.limit/8 }
+func (r *RAM) IsUnderPressure() bool { return r.ahead.Load() > r.limit/8 }
 
 // Close gives the memory back, unless somebody still reads from it.
 func (r *RAM) Close() {
@@ -146,8 +146,8 @@ func (r *RAM) Close() {
 
 // Add puts chunk n of an owner into the index, as id, and returns what must go for it: Evict is called with that once
 // the owner's lock is not held any more. The same chunk of the same thing had better have the same id whenever it comes.
-func (r *RAM) Add(id uint64, o Owner, n int, c *Chunk) (gone []Item) {
-	return r.index.add(id, c.weight, Item{o, n, c})
+func (r *RAM) Add(id uint64, o ChunkOwner, n int, c *Chunk) (gone []RAMEntry) {
+	return r.index.add(id, c.weight, RAMEntry{o, n, c})
 }
 
 // Touch says that a chunk was used.
@@ -155,7 +155,7 @@ func (r *RAM) Touch(id uint64) { r.index.touch(id) }
 
 // Remove takes a chunk out of the index, if it is what is there as id.
 func (r *RAM) Remove(id uint64, c *Chunk) {
-	r.index.removeIf(id, func(it Item) bool { return it.chunk == c })
+	r.index.removeIf(id, func(it RAMEntry) bool { return it.chunk == c })
 }
 
 // ErrNoMemory is why nothing can be stored.
@@ -165,10 +165,10 @@ var ErrNoMemory = errors.New("no memory: viewers hold all of it")
 // bookkeeping, held once. It evicts what it must, and waits while everything is held by viewers.
 // It is nil if stop comes first, patience runs out, or the object is too large for what is left:
 // then nothing can be stored.
-func (r *RAM) Take(n int, extra, size int64, stop <-chan struct{}) *Chunk {
+func (r *RAM) Alloc(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 	var timeout <-chan time.Time
 	for {
-		c, crowded := r.TryTake(n, extra, size)
+		c, crowded := r.TryAlloc(n, extra, size)
 		if c != nil || crowded {
 			return c
 		}
@@ -188,7 +188,7 @@ func (r *RAM) Take(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 }
 
 // TryTake is Take for who does not wait. crowded is whether smaller objects may still find room.
-func (r *RAM) TryTake(n int, extra, size int64) (c *Chunk, crowded bool) {
+func (r *RAM) TryAlloc(n int, extra, size int64) (c *Chunk, crowded bool) {
 	weight := pages(n) + extra
 	crowded = r.held.Add(weight) > r.share(weight, size)
 	if !crowded && r.reserve(weight) {
@@ -269,7 +269,7 @@ func (r *RAM) release(c *Chunk) {
 func pages(n int) int64 { return (int64(n) + minBlock - 1) &^ (minBlock - 1) }
 
 // Evict tells objects which of their chunks have gone from the index.
-func Evict(gone []Item) {
+func Evict(gone []RAMEntry) {
 	for _, it := range gone {
 		it.owner.Evicted(it.n, it.chunk)
 	}

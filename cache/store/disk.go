@@ -202,7 +202,7 @@ func (d *Disk) Run(ctx context.Context, found func(Record, int)) error {
 }
 
 // Left reports whether Run has ended.
-func (d *Disk) Left() bool { return d.left.Load() }
+func (d *Disk) IsClosed() bool { return d.left.Load() }
 
 func (d *Disk) abort() { d.end(&d.work.aborted) }
 
@@ -272,7 +272,7 @@ func (d *Disk) Remove(id uint64, n ...int) {
 }
 
 // Holds is how many bytes of an object's body are on the disk.
-func (d *Disk) Holds(id uint64) (n int64) {
+func (d *Disk) BodyBytes(id uint64) (n int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if o := d.files.objects[id]; o != nil {
@@ -296,7 +296,7 @@ func (d *Disk) Used() int64 {
 func (d *Disk) Failures() uint64 { return d.faults.failures() }
 
 // Fault counts what went wrong in the folder, or because of the disk, elsewhere.
-func (d *Disk) Fault(err error) { d.faults.count(err) }
+func (d *Disk) ReportError(err error) { d.faults.count(err) }
 
 // Paused reports whether nothing is written now, since the disk has failed.
 func (d *Disk) Paused() bool { return d.faults.paused() }

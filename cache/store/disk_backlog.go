@@ -26,7 +26,7 @@ type backlog struct {
 
 // A lateChunk is a chunk that waits.
 type lateChunk struct {
-	o     Owner
+	o     ChunkOwner
 	n     int
 	tries int
 }
@@ -53,16 +53,16 @@ func (b *backlog) take() (l lateChunk, ok bool) {
 }
 
 // Write has a complete chunk written, now or when there is time. It takes over the caller's hold on the chunk.
-func (d *Disk) Write(o Owner, n int, c *Chunk) { d.attempt(lateChunk{o: o, n: n}, c) }
+func (d *Disk) Write(o ChunkOwner, n int, c *Chunk) { d.attempt(lateChunk{o: o, n: n}, c) }
 
 func (d *Disk) attempt(l lateChunk, c *Chunk) {
 	d.put(diskPiece{l.o.Record(), l.n, c.Bytes()}, func(ok bool) {
-		c.Drop()
+		c.Unpin()
 		wanted := l.o.Written(l.n, ok)
 		switch {
 		case ok:
 			d.backlog.unwritten.Add(-1)
-			d.CatchUp()
+			d.FlushBacklog()
 		case wanted:
 			d.postpone(lateChunk{l.o, l.n, l.tries + 1})
 		default:
@@ -92,7 +92,7 @@ func (d *Disk) Unwritten() int64 {
 }
 
 // CatchUp writes what waits, as far as the disk has time. It is called now and then.
-func (d *Disk) CatchUp() {
+func (d *Disk) FlushBacklog() {
 	if !d.backlog.writing.CompareAndSwap(false, true) {
 		return // somebody does
 	}

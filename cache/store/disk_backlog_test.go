@@ -25,7 +25,7 @@ func (p *pending) Written(_ int, ok bool) bool {
 func (p *pending) Unwritten(int) (*Chunk, bool) {
 	c := p.c.Load()
 	if c != nil {
-		c.Hold()
+		c.Pin()
 	}
 	return c, !p.ok.Load()
 }
@@ -39,9 +39,9 @@ func (r *diskRig) pend(n int) (all []*pending) {
 	}
 	for range n {
 		p := &pending{testRecord: diskMetaOf(newDiskID())}
-		c, _ := memory.TryTake(300_000, 0, 0)
-		c.Grew(len(c.Free()))
-		c.Keep()
+		c, _ := memory.TryAlloc(300_000, 0, 0)
+		c.Advance(len(c.AvailableBuffer()))
+		c.Attach()
 		p.c.Store(c)
 		r.Write(p, 0, c)
 		all = append(all, p)
@@ -82,7 +82,7 @@ func TestLostToASlowDisk(t *testing.T) {
 	p.c.Store(nil)
 	r.eventually("a failure is counted", func() bool {
 		time.Sleep(time.Millisecond)
-		r.CatchUp()
+		r.FlushBacklog()
 		return r.Failures() > before
 	})
 }

@@ -66,11 +66,11 @@ func TestPanicInDiskScanCostsOneFile(t *testing.T) {
 func TestPanicInDiskReadLeavesObjectUsable(t *testing.T) {
 	o := &Object{}
 	o.Init(&Tiers{}, &described{meta: Meta{Size: 1 << 20, Chunk: 1 << 20}}, "no disk tier")
-	o.OnDisk(0)
+	o.MarkOnDisk(0)
 	for range 2 {
 		func() {
 			defer func() { _ = recover() }()
-			_, err := o.Read(0, -1).Next(t.Context())
+			_, err := o.NewReader(0, -1).Next(t.Context())
 			t.Errorf("Next = %v, want a panic", err)
 		}()
 	}

@@ -22,7 +22,7 @@ const scanPatience = time.Second
 // AwaitScan reports whether more may be known now than a moment ago.
 func (d *Disk) AwaitScan(ctx context.Context) bool {
 	left := scanPatience - time.Since(d.opened)
-	if left <= 0 || d.HasRead() {
+	if left <= 0 || d.IsScanned() {
 		return false
 	}
 	select {
@@ -244,7 +244,7 @@ func (d *Disk) takeIn(o *diskObject) {
 			d.locked(func() { d.kill(f, false) })
 		}
 	}
-	if !d.Crowded() || wanted || !d.settled(o) {
+	if !d.ShouldUnload() || wanted || !d.settled(o) {
 		d.announce(files)
 	}
 }

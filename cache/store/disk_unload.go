@@ -12,23 +12,23 @@ import (
 // when nobody needs them, and roused when somebody asks: then their files say again what they are.
 
 // Known is how many objects are known whole.
-func (d *Disk) Known() int {
+func (d *Disk) NumLoaded() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.files.objects)
 }
 
 // Noted is how many objects there are of which only a note is kept.
-func (d *Disk) Noted() int { return int(d.notes.count.Load()) }
+func (d *Disk) NumStubs() int { return int(d.notes.count.Load()) }
 
 // Sleeps reports whether there is a note of a key.
-func (d *Disk) Sleeps(key string) bool { return d.Noted() > 0 && d.notes.has(d.o.Hash(key)) }
+func (d *Disk) HasStub(key string) bool { return d.NumStubs() > 0 && d.notes.has(d.o.Hash(key)) }
 
 // Scanned is closed when the folder has been read.
 func (d *Disk) Scanned() <-chan struct{} { return d.scanned }
 
 // HasRead reports whether the folder has been read.
-func (d *Disk) HasRead() bool {
+func (d *Disk) IsScanned() bool {
 	select {
 	case <-d.scanned:
 		return true
@@ -38,11 +38,11 @@ func (d *Disk) HasRead() bool {
 }
 
 // Crowded reports whether more objects are known whole than there are to be.
-func (d *Disk) Crowded() bool { return d.o.Known > 0 && d.Known() > d.o.Known }
+func (d *Disk) ShouldUnload() bool { return d.o.Known > 0 && d.NumLoaded() > d.o.Known }
 
 // Lull keeps a note of an object, and forgets all else. It is false if m is not what stands on the disk, or
 // something is being done to its files.
-func (d *Disk) Lull(m Record) bool {
+func (d *Disk) Unload(m Record) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o := d.files.objects[m.Stored().ID]
@@ -70,8 +70,8 @@ func (d *Disk) reduce(o *diskObject, busy bool) bool {
 
 // Rouse has found told of all objects whose keys mean the same as this one, if there are notes of any. It reads their
 // files.
-func (d *Disk) Rouse(key string) (any bool) {
-	if d.Noted() == 0 {
+func (d *Disk) LoadStubs(key string) (any bool) {
+	if d.NumStubs() == 0 {
 		return false
 	}
 	hash := d.o.Hash(key)
@@ -150,7 +150,7 @@ func (d *Disk) condemned(s fileRef) *diskFile {
 	}
 	_, m, err := d.tell(c, make([]byte, diskBlock))
 	if err == nil && !d.notes.drop(d.o.Hash(m.Stored().Key), c) { // its object may have other chunks
-		d.Rouse(m.Stored().Key)
+		d.LoadStubs(m.Stored().Key)
 		if f := d.lookFor(c); f != nil {
 			return f
 		}
@@ -175,7 +175,7 @@ func (d *Disk) tell(c chunkName, buf []byte) (h diskHead, m Record, err error) {
 
 // EachAsleep calls f with what the files say of each object of which there is a note, and with the numbers of its chunks,
 // until it returns false. It reports whether it has come to all of them. With rests it works a fifth of the time only, for the sake of others.
-func (d *Disk) EachAsleep(ctx context.Context, rests bool, f func(m Record, chunks []int) bool) (all bool) {
+func (d *Disk) EachStub(ctx context.Context, rests bool, f func(m Record, chunks []int) bool) (all bool) {
 	all = true
 	buf := make([]byte, diskBlock)
 	for i := range d.notes.shards {

@@ -12,7 +12,7 @@ import (
 // A Body is bytes on their way into an object: all of it, or a slice. It outlives the viewer who caused it.
 // Readers do not slow it, but for objects so large that one far ahead would push everything else
 // out.
-type Body struct {
+type Fill struct {
 	From    int64
 	To      int64 // one behind its last byte; -1: the end, wherever it is
 	Partial bool  // not the whole object
@@ -36,29 +36,29 @@ type ready struct {
 }
 
 // covers reports whether the body is going to bring a byte. o.mu is held.
-func (b *Body) covers(off int64) bool { return b.pos <= off && (b.To < 0 || off < b.To) }
+func (b *Fill) covers(off int64) bool { return b.pos <= off && (b.To < 0 || off < b.To) }
 
 // Begin lets a body come into an object. It must be ended.
-func (b *Body) Begin(o *Object) {
+func (b *Fill) Begin(o *Object) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	b.begin(o)
 }
 
 // begin is Begin with o.mu held.
-func (b *Body) begin(o *Object) {
+func (b *Fill) begin(o *Object) {
 	b.o = o
 	b.pos, b.n, b.began = b.From, -1, time.Now()
 	b.o.bodies = append(b.o.bodies, b)
 }
 
 // End takes it out again; what was left incomplete goes.
-func (b *Body) End(err error) {
+func (b *Fill) End(err error) {
 	o := b.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	b.letGo()
-	o.bodies = slices.DeleteFunc(o.bodies, func(g *Body) bool { return g == b })
+	o.bodies = slices.DeleteFunc(o.bodies, func(g *Fill) bool { return g == b })
 	if o.audience.readers == 0 {
 		o.parted()
 	}
@@ -80,19 +80,19 @@ func (b *Body) End(err error) {
 
 // letGo drops the hold on the current chunk, and the chunk if it is not
 // complete. o.mu is held.
-func (b *Body) letGo() {
+func (b *Fill) letGo() {
 	if b.c == nil {
 		return
 	}
 	if s := b.o.slot(b.n); s.ram == b.c && !s.whole {
 		b.o.vacate(s)
 	}
-	b.c.Drop()
+	b.c.Unpin()
 	b.c = nil
 }
 
 // Run reads a body until its end, or until there is no more to be filled. ctx ends it.
-func (b *Body) Run(ctx context.Context, body io.Reader) error {
+func (b *Fill) Run(ctx context.Context, body io.Reader) error {
 	for {
 		if done, err := b.pace(ctx); done || err != nil {
 			return err
@@ -119,7 +119,7 @@ func (b *Body) Run(ctx context.Context, body io.Reader) error {
 }
 
 // beyond is called when all that was wanted has come.
-func (b *Body) beyond(body io.Reader) error {
+func (b *Fill) beyond(body io.Reader) error {
 	if b.Partial {
 		return nil
 	}
@@ -131,14 +131,14 @@ func (b *Body) beyond(body io.Reader) error {
 }
 
 // Ready takes memory for what comes first. Without an error viewers may be shown the object.
-func (b *Body) Ready(ctx context.Context) error {
+func (b *Fill) Reserve(ctx context.Context) error {
 	_, err := b.place(ctx)
 	b.shown = err == nil
 	return err
 }
 
 // place returns where the next bytes go; nothing if no more are wanted.
-func (b *Body) place(ctx context.Context) ([]byte, error) {
+func (b *Fill) place(ctx context.Context) ([]byte, error) {
 	o := b.o
 	m := o.meta()
 	if b.To >= 0 && b.pos >= b.To || m.Size > 0 && b.pos >= m.Size {
@@ -153,7 +153,7 @@ func (b *Body) place(ctx context.Context) ([]byte, error) {
 	at := int(b.pos - int64(n)*m.Chunk)
 	switch {
 	case b.c != nil:
-		return b.c.Free(), nil
+		return b.c.AvailableBuffer(), nil
 	case b.Partial:
 		return nil, nil // somebody else has this, and what comes behind it
 	}
@@ -164,7 +164,7 @@ func (b *Body) place(ctx context.Context) ([]byte, error) {
 }
 
 // enter begins chunk n, if nobody else has it.
-func (b *Body) enter(ctx context.Context, n int, m *Meta) error {
+func (b *Fill) enter(ctx context.Context, n int, m *Meta) error {
 	o := b.o
 	b.n, b.full = n, m.ChunkLen(n)
 	if o.hasChunk(n) {
@@ -178,17 +178,17 @@ func (b *Body) enter(ctx context.Context, n int, m *Meta) error {
 	defer o.mu.Unlock()
 	if s := o.slot(n); s.ram == nil {
 		s.ram, s.whole = c, false
-		c.Keep()
+		c.Attach()
 		b.c = c
 		return nil
 	}
-	c.Drop()
+	c.Unpin()
 	return nil
 }
 
 // room returns memory for the chunk that begins, and extra bytes of bookkeeping.
-func (b *Body) room(ctx context.Context, extra int64) (*Chunk, error) {
-	if c := b.o.tiers.RAM.Take(b.full, extra, max(b.o.size(), b.pos), ctx.Done()); c != nil {
+func (b *Fill) room(ctx context.Context, extra int64) (*Chunk, error) {
+	if c := b.o.tiers.RAM.Alloc(b.full, extra, max(b.o.size(), b.pos), ctx.Done()); c != nil {
 		return c, nil
 	}
 	if b.o.sliced() || !b.shown {
@@ -198,14 +198,14 @@ func (b *Body) room(ctx context.Context, extra int64) (*Chunk, error) {
 }
 
 // took accounts for k bytes that have come, and wakes who waits for them.
-func (b *Body) took(k int) (gone []Item) {
+func (b *Fill) took(k int) (gone []RAMEntry) {
 	o := b.o
 	o.tiers.Filled.Add(uint64(k))
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	b.pos += int64(k)
 	if b.c != nil {
-		b.c.Grew(k)
+		b.c.Advance(k)
 		if len(b.c.Bytes()) == b.full {
 			gone = b.complete()
 		}
@@ -215,7 +215,7 @@ func (b *Body) took(k int) (gone []Item) {
 }
 
 // complete hands the current chunk over. o.mu is held.
-func (b *Body) complete() (gone []Item) {
+func (b *Fill) complete() (gone []RAMEntry) {
 	c := b.c
 	o := b.o
 	gone = o.completed(b.n, c)
@@ -223,14 +223,14 @@ func (b *Body) complete() (gone []Item) {
 		b.ready = append(b.ready, ready{b.n, c}) // takes over the hold
 		o.tiers.Disk.backlog.unwritten.Add(1)
 	} else {
-		c.Drop()
+		c.Unpin()
 	}
 	b.c = nil
 	return gone
 }
 
 // finish is the end of a body: the size is known now, if it was not.
-func (b *Body) finish() error {
+func (b *Fill) finish() error {
 	o := b.o
 	m := o.meta()
 	want := m.Size
@@ -259,7 +259,7 @@ func (b *Body) finish() error {
 }
 
 // completeLast completes the short chunk at the end of the body, if there is one.
-func (b *Body) completeLast() (gone []Item) {
+func (b *Fill) completeLast() (gone []RAMEntry) {
 	b.o.mu.Lock()
 	defer b.o.mu.Unlock()
 	if b.c == nil {
@@ -269,7 +269,7 @@ func (b *Body) completeLast() (gone []Item) {
 }
 
 // store hands complete chunks to the disk.
-func (b *Body) store() {
+func (b *Fill) store() {
 	for _, r := range b.ready {
 		b.o.tiers.Disk.Write(b.o, r.n, r.c)
 	}
@@ -289,7 +289,7 @@ func (o *Object) startSlice(n int, want int64) bool {
 	}
 	to = o.gap(n, min(max(to, min(want, from+8*unit)), m.Size))
 	to = min((to+m.Chunk-1)/m.Chunk*m.Chunk, m.Size)
-	b := &Body{From: from, To: to, Partial: true}
+	b := &Fill{From: from, To: to, Partial: true}
 	b.begin(o)
 	if !o.tiers.Home.Spawn(b.fetch) {
 		o.bodies = o.bodies[:len(o.bodies)-1]
@@ -311,6 +311,6 @@ func (o *Object) gap(n int, to int64) int64 {
 }
 
 // fetch has the object's home bring the slice.
-func (b *Body) fetch(ctx context.Context) {
+func (b *Fill) fetch(ctx context.Context) {
 	b.End(b.o.tiers.Home.ReadPart(ctx, b.o.is, b.From, b.To, b.Run))
 }

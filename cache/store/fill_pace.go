@@ -6,7 +6,7 @@ import (
 )
 
 // Grace is how long a body of a huge object goes on without anybody who reads it.
-const Grace = 2 * time.Second
+const OrphanTimeout = 2 * time.Second
 
 // idleGrace is how long a body goes on without readers if nobody knows that it ever ends.
 const idleGrace = 30 * time.Second
@@ -15,7 +15,7 @@ const idleGrace = 30 * time.Second
 // nobody reads any more. What a huge object of unknown size has, it keeps only as
 // long as somebody reads it: it cannot be stored. Neither can one that nobody finds
 // any more, and it may never end.
-func (b *Body) pace(ctx context.Context) (done bool, err error) {
+func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	o := b.o
 	m := o.meta()
 	o.mu.Lock()
@@ -24,8 +24,8 @@ func (b *Body) pace(ctx context.Context) (done bool, err error) {
 		o.die()
 		return true, ErrAbandoned
 	}
-	huge := !b.Partial && (o.tiers.Huge(max(m.Size, b.pos)) || o.dead && m.Size < 0)
-	if !huge && !(m.Sliced && o.tiers.RAM.Tight()) {
+	huge := !b.Partial && (o.tiers.IsOversized(max(m.Size, b.pos)) || o.dead && m.Size < 0)
+	if !huge && !(m.Sliced && o.tiers.RAM.IsUnderPressure()) {
 		return false, nil
 	}
 	if !m.Sliced {
@@ -41,7 +41,7 @@ func (b *Body) pace(ctx context.Context) (done bool, err error) {
 
 // awaitRoom waits until there is room ahead of who reads. Once nobody does, what is huge ends, and all
 // else is stored for others. o.mu is held.
-func (b *Body) awaitRoom(ctx context.Context, m *Meta, huge bool) (done bool, err error) {
+func (b *Fill) awaitRoom(ctx context.Context, m *Meta, huge bool) (done bool, err error) {
 	o := b.o
 	for {
 		if len(o.audience.followers) == 0 {
@@ -69,7 +69,7 @@ func (b *Body) awaitRoom(ctx context.Context, m *Meta, huge bool) (done bool, er
 
 // leaveBehind lets go of those who follow a broadcast from too far behind, if somebody keeps up with it:
 // their answers break off, and nobody else has to wait for them. o.mu is held.
-func (b *Body) leaveBehind(m *Meta) {
+func (b *Fill) leaveBehind(m *Meta) {
 	if !b.o.is.Endless() || !b.slow(time.Since(b.began)) {
 		return
 	}
@@ -86,29 +86,29 @@ func (b *Body) leaveBehind(m *Meta) {
 
 // idle reports whether what comes is for nobody: there is no reader, and there
 // will be none, or the end of it is not in sight. o.mu is held.
-func (b *Body) idle(m *Meta, now time.Time) bool {
+func (b *Fill) idle(m *Meta, now time.Time) bool {
 	o := b.o
 	alone := now.Sub(o.audience.left)
 	switch {
 	case o.audience.readers > 0 || m.Size >= 0 && !o.dead:
 		return false
 	case o.dead, !o.is.Lasting():
-		return alone > Grace
+		return alone > OrphanTimeout
 	}
 	return alone > idleGrace
 }
 
 // awaitFollower waits for the first reader: viewers learn of an object when its
 // body has begun. o.mu is held.
-func (b *Body) awaitFollower(ctx context.Context) {
-	ctx, cancel := context.WithDeadline(ctx, b.began.Add(Grace))
+func (b *Fill) awaitFollower(ctx context.Context) {
+	ctx, cancel := context.WithDeadline(ctx, b.began.Add(OrphanTimeout))
 	defer cancel()
 	for len(b.o.audience.followers) == 0 && b.o.wait(ctx) == nil {
 	}
 }
 
 // ends returns the offsets of the slowest and the fastest follower. o.mu is held.
-func (b *Body) ends() (first, last int64) {
+func (b *Fill) ends() (first, last int64) {
 	first = b.pos
 	for r := range b.o.audience.followers {
 		first, last = min(first, r.off), max(last, min(r.off, b.pos))
@@ -132,10 +132,10 @@ func (o *Object) forget(before int64) {
 const fastAir = 4 << 20
 
 // slow reports whether a body that has come for so long has the pace of a broadcast. o.mu is held.
-func (b *Body) slow(since time.Duration) bool { return float64(b.pos) < fastAir*since.Seconds() }
+func (b *Fill) slow(since time.Duration) bool { return float64(b.pos) < fastAir*since.Seconds() }
 
 // Trickles reports whether an object is still coming, since so long ago, and at the pace of a broadcast.
-func (o *Object) Trickles(since time.Duration) bool {
+func (o *Object) IsRealTime(since time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.bodies) > 0 && o.bodies[0].slow(since)

@@ -8,7 +8,7 @@ import (
 
 // A described object is one of a test.
 type described struct {
-	Description
+	ObjectInfo
 	meta    Meta
 	lasting bool
 }
@@ -22,7 +22,7 @@ func TestIdle(t *testing.T) {
 	f := func(what string, o *Object, is described, after time.Duration, want bool) {
 		t.Helper()
 		o.is, o.audience.left = &is, now
-		if got := (&Body{o: o}).idle(o.meta(), now.Add(after)); got != want {
+		if got := (&Fill{o: o}).idle(o.meta(), now.Add(after)); got != want {
 			t.Errorf("%s after %v: idle = %v", what, after, got)
 		}
 	}
@@ -52,9 +52,9 @@ func TestLateReader(t *testing.T) {
 		come := func(name string) *Object {
 			o := &Object{}
 			o.Init(&Tiers{RAM: ram}, &described{meta: Meta{Size: 64 << 10, Chunk: 64 << 10}}, name)
-			o.Use(time.Unix(1, 0))
-			c := ram.Take(64<<10, 500, 64<<10, nil)
-			c.Grew(64 << 10)
+			o.Touch(time.Unix(1, 0))
+			c := ram.Alloc(64<<10, 500, 64<<10, nil)
+			c.Advance(64 << 10)
 			o.mu.Lock()
 			o.slot(0).ram = c
 			gone := o.completed(0, c)
@@ -67,9 +67,9 @@ func TestLateReader(t *testing.T) {
 			come(fmt.Sprint(i))
 		}
 		if again {
-			film.Use(time.Unix(9, 0))
+			film.Touch(time.Unix(9, 0))
 		}
-		r := film.Read(0, -1)
+		r := film.NewReader(0, -1)
 		defer r.Close()
 		if p, err := r.Next(t.Context()); err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ var (
 // describes it. It must be set up by Init.
 type Object struct {
 	tiers  *Tiers
-	is     Description
+	is     ObjectInfo
 	id     uint64
 	hash   uint64       // of what it is: chunks keep their place in the index' memory
 	used   atomic.Int64 // when it was last asked for, in seconds of the Unix epoch
@@ -31,7 +31,7 @@ type Object struct {
 
 	mu       sync.Mutex
 	slots    []slot  // sorted by chunk number; sparse, so that its size does not depend on the size of the object
-	bodies   []*Body // running
+	bodies   []*Fill // running
 	audience audience
 	secured  int           // slots that are
 	dead     bool          // not to be found any more; chunks go with the last reader
@@ -60,7 +60,7 @@ type slot struct {
 }
 
 // Init sets an object up. name is the same whenever the same thing comes, and of nothing else.
-func (o *Object) Init(t *Tiers, is Description, name string) {
+func (o *Object) Init(t *Tiers, is ObjectInfo, name string) {
 	m := is.Record().Stored()
 	o.tiers, o.is, o.id, o.audience.left = t, is, m.ID, m.Answered
 	o.hash = xxhash.Sum64String(name)
@@ -137,7 +137,7 @@ func (o *Object) wait(ctx context.Context) error {
 
 // completed takes over a chunk that has been filled. Its body keeps its hold.
 // mu is held; what it returns is evicted after.
-func (o *Object) completed(n int, c *Chunk) (gone []Item) {
+func (o *Object) completed(n int, c *Chunk) (gone []RAMEntry) {
 	s := o.slot(n)
 	s.whole = true
 	o.tiers.RAM.Shrink(c, o.overhead(n))
@@ -181,7 +181,7 @@ func (o *Object) Unwritten(n int) (c *Chunk, wanted bool) {
 		return nil, false
 	}
 	if s := o.peek(n); s.ram != nil && s.whole {
-		s.ram.Hold()
+		s.ram.Pin()
 		return s.ram, true
 	}
 	return nil, true
@@ -233,7 +233,7 @@ func (o *Object) anything() bool {
 }
 
 // Kill makes the object one that is not found any more. Who reads it may finish.
-func (o *Object) Kill() {
+func (o *Object) Invalidate() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.die()
@@ -251,7 +251,7 @@ func (o *Object) die() {
 			o.tiers.RAM.Remove(o.item(s.n), s.ram)
 		}
 	}
-	if m := o.meta(); m.Sliced && o.tiers.Huge(m.Size) {
+	if m := o.meta(); m.Sliced && o.tiers.IsOversized(m.Size) {
 		o.forget(m.Size) // too much to be kept for its readers, who can have it fetched again
 	}
 	o.bury()
@@ -280,14 +280,14 @@ func (o *Object) bury() {
 }
 
 // IsDead reports whether the object is not to be found any more.
-func (o *Object) IsDead() bool {
+func (o *Object) IsInvalid() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.dead
 }
 
 // Abandon frees what is in RAM; what is on disk stays. It is for the end.
-func (o *Object) Abandon() {
+func (o *Object) ReleaseRAM() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for n := range o.slots {
@@ -297,14 +297,14 @@ func (o *Object) Abandon() {
 }
 
 // OnDisk tells that the disk has a chunk.
-func (o *Object) OnDisk(n int) {
+func (o *Object) MarkOnDisk(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.slot(n).disk = true
 }
 
 // Use notes that the object is asked for. It reports whether that is the first time in this second.
-func (o *Object) Use(now time.Time) bool { return o.used.Swap(now.Unix()) != now.Unix() }
+func (o *Object) Touch(now time.Time) bool { return o.used.Swap(now.Unix()) != now.Unix() }
 
 // A Usage is what an object has of the tiers.
 type Usage struct {

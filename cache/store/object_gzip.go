@@ -20,7 +20,7 @@ const packAgain = 10 * time.Second
 
 // Packed returns a whole object, compressed once for everybody, and held; nil if that
 // is not possible now. The work ends with ctx.
-func (o *Object) Packed(ctx context.Context) *Chunk {
+func (o *Object) Gzipped(ctx context.Context) *Chunk {
 	o.mu.Lock()
 	p, first := o.packed, false
 	if p == nil || !p.again.IsZero() && time.Now().After(p.again) {
@@ -35,7 +35,7 @@ func (o *Object) Packed(ctx context.Context) *Chunk {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if p.c != nil {
-		p.c.Hold()
+		p.c.Pin()
 	}
 	return p.c
 }
@@ -43,7 +43,7 @@ func (o *Object) Packed(ctx context.Context) *Chunk {
 // pack compresses an object. If it fails viewers get the text for a while.
 func (o *Object) pack(ctx context.Context, p *packing) {
 	defer close(p.done)
-	r := o.Read(0, -1)
+	r := o.NewReader(0, -1)
 	defer r.Close() // the object is not buried before
 	c := o.compressed(ctx, r)
 	o.mu.Lock()
@@ -74,16 +74,16 @@ func (o *Object) compressed(ctx context.Context, r *Reader) *Chunk {
 	if z.Close() != nil || int64(b.Len()) > max(o.tiers.Slice, MinChunk) {
 		return nil
 	}
-	c, _ := o.tiers.RAM.TryTake(b.Len(), 0, 0)
+	c, _ := o.tiers.RAM.TryAlloc(b.Len(), 0, 0)
 	if c != nil {
-		c.Grew(copy(c.Free(), b.Bytes()))
-		c.Keep()
-		c.Drop()
+		c.Advance(copy(c.AvailableBuffer(), b.Bytes()))
+		c.Attach()
+		c.Unpin()
 	}
 	return c
 }
 
-func (p *Piece) copyTo(w io.Writer) error {
+func (p *ReadResult) copyTo(w io.Writer) error {
 	if p.File != nil {
 		_, err := io.CopyN(w, p.File, p.N)
 		return err
@@ -95,7 +95,7 @@ func (p *Piece) copyTo(w io.Writer) error {
 // unpack drops what is compressed. mu is held.
 func (o *Object) unpack() {
 	if p := o.packed; p != nil && p.c != nil {
-		p.c.Leave()
+		p.c.Detach()
 		p.c, o.packed = nil, nil
 	}
 }

@@ -19,22 +19,22 @@ func TestPackedLater(t *testing.T) {
 		text := strings.Repeat("#EXTINF:4,\n", 5000)
 		o := &Object{}
 		o.Init(&Tiers{RAM: ram, Slice: 1 << 20, Filled: new(atomic.Uint64)}, &described{meta: Meta{Size: int64(len(text)), Chunk: 64 << 10}}, "list")
-		b := &Body{To: -1}
+		b := &Fill{To: -1}
 		b.Begin(o)
 		if err := b.Run(t.Context(), strings.NewReader(text)); err != nil {
 			t.Fatal(err)
 		}
-		r := o.Read(0, -1) // it stays in RAM
+		r := o.NewReader(0, -1) // it stays in RAM
 		defer r.Close()
 		b.End(nil)
 		f := func(when string, want bool) {
 			t.Helper()
-			c := o.Packed(t.Context())
+			c := o.Gzipped(t.Context())
 			if (c != nil) != want {
 				t.Errorf("%s: compressed %v, want %v", when, c != nil, want)
 			}
 			if c != nil {
-				c.Drop()
+				c.Unpin()
 			}
 		}
 		ram.Yield(2 * ram.Limit())

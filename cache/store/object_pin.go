@@ -24,11 +24,11 @@ func (o *Object) secure(s *slot, hold bool) {
 	s.secured = hold
 	if hold {
 		o.secured++
-		s.ram.HoldAhead()
+		s.ram.PinAhead()
 		return
 	}
 	o.secured--
-	s.ram.DropAhead()
+	s.ram.UnpinAhead()
 }
 
 // joined is called when somebody begins to read what nobody has read or filled.
@@ -57,7 +57,7 @@ func (o *Object) vacate(s *slot) {
 	o.secure(s, false)
 	c := s.ram
 	s.ram, s.whole = nil, false
-	c.Leave()
+	c.Detach()
 }
 
 func (o *Object) sliced() bool { return o.meta().Sliced }
@@ -65,7 +65,7 @@ func (o *Object) sliced() bool { return o.meta().Sliced }
 // squeeze finds a place for what comes next of an answer that has begun and cannot be fetched
 // again, where viewers hold all memory: its readers give up what all of them have had, and
 // nobody else finds the object any more. It goes on like this as long as anybody reads.
-func (b *Body) squeeze(ctx context.Context, extra int64) (*Chunk, error) {
+func (b *Fill) squeeze(ctx context.Context, extra int64) (*Chunk, error) {
 	o := b.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -80,7 +80,7 @@ func (b *Body) squeeze(ctx context.Context, extra int64) (*Chunk, error) {
 		first, _ := b.ends()
 		o.forget(first)
 		var c *Chunk
-		o.unlocked(func() { c, _ = o.tiers.RAM.TryTake(b.full, extra, 0) })
+		o.unlocked(func() { c, _ = o.tiers.RAM.TryAlloc(b.full, extra, 0) })
 		if c != nil {
 			return c, nil
 		}

@@ -6,7 +6,7 @@ import "time"
 const lullAfter = 10 * time.Second
 
 // Lull has only a note kept of an object, if it is on the disk and nobody needs it.
-func (o *Object) Lull(now time.Time) {
+func (o *Object) Unload(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.dead || !o.idle(now) {
@@ -14,7 +14,7 @@ func (o *Object) Lull(now time.Time) {
 	}
 	o.asleep.Store(true) // before the look at used: whoever uses the object looks in the other order
 	m := o.is.Record()
-	if !o.unused(now) || !o.tiers.Home.Release(o.is, func() bool { return o.tiers.Disk.Lull(m) }) {
+	if !o.unused(now) || !o.tiers.Home.Release(o.is, func() bool { return o.tiers.Disk.Unload(m) }) {
 		o.asleep.Store(false)
 		return
 	}
@@ -42,10 +42,10 @@ func (o *Object) unused(now time.Time) bool {
 }
 
 // Asleep reports whether there is only a note of the object: then it is another one that is found.
-func (o *Object) Asleep() bool { return o.asleep.Load() }
+func (o *Object) IsUnloaded() bool { return o.asleep.Load() }
 
 // Expect says that somebody may be about to read the object: it is not lulled for a while.
-func (o *Object) Expect(now time.Time) {
+func (o *Object) DelayUnload(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.audience.left = now

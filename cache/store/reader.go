@@ -27,7 +27,7 @@ type Reader struct {
 
 // A Piece is what a reader gets: bytes of a chunk that is held, or a file of
 // which n bytes are to be sent. It must be closed.
-type Piece struct {
+type ReadResult struct {
 	Bytes []byte
 	File  *os.File
 	N     int64
@@ -37,9 +37,9 @@ type Piece struct {
 }
 
 // Close gives back what the piece holds.
-func (p *Piece) Close() {
+func (p *ReadResult) Close() {
 	if p.chunk != nil {
-		p.chunk.Drop()
+		p.chunk.Unpin()
 	}
 	if p.File != nil {
 		p.File.Close() //nolint:errcheck // only read from
@@ -48,7 +48,7 @@ func (p *Piece) Close() {
 
 // Read begins to read from off to want, or to the end if want is -1. The reader
 // must be closed.
-func (o *Object) Read(off, want int64) *Reader {
+func (o *Object) NewReader(off, want int64) *Reader {
 	r := &Reader{o: o, off: off, want: want}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -68,10 +68,10 @@ const lookAhead = 256
 
 // Lacks reports whether a part of an object that is fetched in slices is neither here nor
 // on its way, from the reader to to (-1: its end).
-func (r *Reader) Lacks(to int64) bool { return r.o.Lacks(r.off, to) }
+func (r *Reader) HasGap(to int64) bool { return r.o.HasGap(r.off, to) }
 
 // Lacks is that of a reader at from.
-func (o *Object) Lacks(from, to int64) bool {
+func (o *Object) HasGap(from, to int64) bool {
 	m := o.meta()
 	if !m.Sliced || m.Size < 0 {
 		return false
@@ -89,7 +89,7 @@ func (o *Object) Lacks(from, to int64) bool {
 			next = max(next, n*m.Chunk+int64(len(s.ram.Bytes())))
 		}
 		here := s.whole || s.disk || s.loading || next >= min(to, (n+1)*m.Chunk)
-		if !here && !slices.ContainsFunc(o.bodies, func(b *Body) bool { return b.covers(next) }) {
+		if !here && !slices.ContainsFunc(o.bodies, func(b *Fill) bool { return b.covers(next) }) {
 			return true
 		}
 	}
@@ -132,14 +132,14 @@ func (o *Object) size() int64 { return o.meta().Size }
 // Next returns what is there at the reader's offset; it waits for it, or has it
 // fetched. The end is a piece without bytes. Errors are visible to the viewer: the
 // answer is cut.
-func (r *Reader) Next(ctx context.Context) (p Piece, err error) {
+func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 	o := r.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for {
 		m := o.meta()
 		if m.Size >= 0 && r.off >= m.Size || r.want >= 0 && r.off >= r.want {
-			return Piece{}, nil
+			return ReadResult{}, nil
 		}
 		n := int(r.off / m.Chunk)
 		s := o.slot(n)
@@ -154,20 +154,20 @@ func (r *Reader) Next(ctx context.Context) (p Piece, err error) {
 		}
 		if !s.loading {
 			if err := r.need(n, m); err != nil {
-				return Piece{}, err
+				return ReadResult{}, err
 			}
 		}
 		r.Waited = true
 		if err := o.wait(ctx); err != nil {
-			return Piece{}, err
+			return ReadResult{}, err
 		}
 	}
 }
 
 // inRAM returns what a chunk has. o.mu is held.
-func (r *Reader) inRAM(c *Chunk, n int, m *Meta) (Piece, bool) {
+func (r *Reader) inRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
 	if c == nil {
-		return Piece{}, false
+		return ReadResult{}, false
 	}
 	from := int(r.off - int64(n)*m.Chunk)
 	to := len(c.Bytes())
@@ -175,9 +175,9 @@ func (r *Reader) inRAM(c *Chunk, n int, m *Meta) (Piece, bool) {
 		to = int(min(int64(to), r.want-int64(n)*m.Chunk))
 	}
 	if from >= to {
-		return Piece{}, false
+		return ReadResult{}, false
 	}
-	c.Hold()
+	c.Pin()
 	r.moved(int64(to - from))
 	s := r.o.slot(n)
 	if s.secured && m.Sliced {
@@ -187,7 +187,7 @@ func (r *Reader) inRAM(c *Chunk, n int, m *Meta) (Piece, bool) {
 		s.touched = r.o.used.Load()
 		r.o.tiers.RAM.Touch(r.o.item(n))
 	}
-	return Piece{chunk: c, Bytes: c.Bytes()[from:to], N: int64(to - from), Disk: r.loaded == n+1}, true
+	return ReadResult{chunk: c, Bytes: c.Bytes()[from:to], N: int64(to - from), Disk: r.loaded == n+1}, true
 }
 
 // moved notes that the reader has got further. o.mu is held.
@@ -244,7 +244,7 @@ func (r *Reader) need(n int, m *Meta) error {
 }
 
 // Leave says that the reader needs nothing of the object for now. It returns what they lack.
-func (r *Reader) Leave() (from, to int64) {
+func (r *Reader) Detach() (from, to int64) {
 	o, m := r.o, r.o.meta()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -291,7 +291,7 @@ func (o *Object) has(need int64) bool {
 
 // HoldAll appends all chunks of an object to held, which are to be dropped, and their bytes to bufs. It is false, and
 // nothing is held, if m is not its newest record, or they are not all in RAM and whole.
-func (o *Object) HoldAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
+func (o *Object) PinAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := m.Chunks()
@@ -306,7 +306,7 @@ func (o *Object) HoldAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]b
 	second := o.used.Load()
 	for i := range n {
 		s := &o.slots[i]
-		s.ram.Hold()
+		s.ram.Pin()
 		held, bufs = append(held, s.ram), append(bufs, s.ram.Bytes())
 		if s.touched != second {
 			s.touched = second

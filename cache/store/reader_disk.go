@@ -13,7 +13,7 @@ const smallOnDisk = 64 << 10
 // onDisk returns a file, or loads a chunk that is small or not verified yet into
 // RAM, where the caller looks next. o.mu is held; it is given up while files are
 // read.
-func (r *Reader) onDisk(n int, m *Meta) (Piece, bool) {
+func (r *Reader) onDisk(n int, m *Meta) (ReadResult, bool) {
 	o := r.o
 	p, c, err := r.load(n, m)
 	s := o.slot(n)
@@ -28,54 +28,54 @@ func (r *Reader) onDisk(n int, m *Meta) (Piece, bool) {
 		r.loaded = n + 1
 		o.keep(n, c)
 	default:
-		c.Drop()
+		c.Unpin()
 	}
-	return Piece{}, false
+	return ReadResult{}, false
 }
 
 // keep puts a chunk that was loaded from disk into its slot, and drops it. mu is
 // held, and given up for a moment.
 func (o *Object) keep(n int, c *Chunk) {
 	o.slot(n).ram = c
-	c.Keep()
+	c.Attach()
 	gone := o.completed(n, c)
 	o.unlocked(func() {
-		c.Drop()
+		c.Unpin()
 		Evict(gone)
 	})
 }
 
 // fromDisk opens chunk n at off, or reads it into a chunk of its own.
-func (o *Object) fromDisk(n int, off, want int64, m *Meta) (p Piece, c *Chunk, err error) {
+func (o *Object) fromDisk(n int, off, want int64, m *Meta) (p ReadResult, c *Chunk, err error) {
 	length := m.ChunkLen(n)
 	if length > smallOnDisk {
 		if p, err = o.opened(n, off, want, m); !errors.Is(err, ErrUnverified) {
 			return p, nil, err
 		}
 	}
-	if c, _ = o.tiers.RAM.TryTake(length, o.overhead(n), m.Size); c == nil { // there is no room for it: it is sent as it is on the disk
+	if c, _ = o.tiers.RAM.TryAlloc(length, o.overhead(n), m.Size); c == nil { // there is no room for it: it is sent as it is on the disk
 		if err = o.tiers.Disk.Verify(o.id, n); err == nil {
 			p, err = o.opened(n, off, want, m)
 		}
 		return p, nil, err
 	}
-	got, err := o.tiers.Disk.Read(o.id, n, c.Free())
+	got, err := o.tiers.Disk.Read(o.id, n, c.AvailableBuffer())
 	if err == nil && got != length {
 		err = ErrGone
 	}
 	if err != nil {
-		c.Drop()
-		return Piece{}, nil, err
+		c.Unpin()
+		return ReadResult{}, nil, err
 	}
-	c.Grew(got)
-	return Piece{}, c, nil
+	c.Advance(got)
+	return ReadResult{}, c, nil
 }
 
 // opened returns the file of chunk n at off.
-func (o *Object) opened(n int, off, want int64, m *Meta) (Piece, error) {
+func (o *Object) opened(n int, off, want int64, m *Meta) (ReadResult, error) {
 	f, size, err := o.tiers.Disk.Open(o.id, n)
 	if err != nil {
-		return Piece{}, err
+		return ReadResult{}, err
 	}
 	at := off - int64(n)*m.Chunk
 	left := size - at
@@ -83,14 +83,14 @@ func (o *Object) opened(n int, off, want int64, m *Meta) (Piece, error) {
 		left = min(left, want-off)
 	}
 	if _, err = f.Seek(at, io.SeekCurrent); err == nil && left > 0 {
-		return Piece{File: f, N: left}, nil
+		return ReadResult{File: f, N: left}, nil
 	}
 	f.Close() //nolint:errcheck // only read from
-	return Piece{}, cmp.Or(err, ErrGone)
+	return ReadResult{}, cmp.Or(err, ErrGone)
 }
 
 // load reads chunk n from disk while other readers of it wait. o.mu must be held, and is released meanwhile.
-func (r *Reader) load(n int, m *Meta) (p Piece, c *Chunk, err error) {
+func (r *Reader) load(n int, m *Meta) (p ReadResult, c *Chunk, err error) {
 	o, off := r.o, r.off
 	o.slot(n).loading = true
 	defer func() {

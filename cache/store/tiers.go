@@ -12,26 +12,26 @@ type Tiers struct {
 	RAM    *RAM
 	Disk   *Disk // nil: none
 	Slice  int64 // bytes that are fetched at a time, at least
-	Home   Home
+	Home   Backend
 	Filled *atomic.Uint64 // counts bytes that have come
 }
 
 // A Home is whoever finds objects, and gets what is missing of them. The object's lock is held when it is called, but
 // in ReadPart; no lock of a tier is.
-type Home interface {
+type Backend interface {
 	// Forget has an object not found any more.
-	Forget(Description)
+	Forget(ObjectInfo)
 	// Release does the same if lull, which it calls, makes the object a note. It is false if it does not.
-	Release(is Description, lull func() bool) bool
+	Release(is ObjectInfo, lull func() bool) bool
 	// ReadPart has read take some of an object's bytes. The context that it is given ends when the source is silent.
-	ReadPart(ctx context.Context, is Description, from, to int64, read func(context.Context, io.Reader) error) error
+	ReadPart(ctx context.Context, is ObjectInfo, from, to int64, read func(context.Context, io.Reader) error) error
 	// Spawn runs something that outlives the viewer who caused it. It is false once all ends.
 	Spawn(work func(context.Context)) bool
 }
 
 // A Description is what is known of an object but its bytes. The object's lock may be held when it is asked, but in
 // Ended.
-type Description interface {
+type ObjectInfo interface {
 	Record() Record   // the newest
 	Ended(size int64) // tells how long it is, where that was not known
 	Weight() int64    // bytes that it costs besides its own
@@ -56,11 +56,11 @@ func (t *Tiers) ChunkFor(size int64) int64 {
 
 // Huge reports whether an object would push too much else out: an eighth of the
 // RAM. The body of one does not run far ahead of its fastest reader.
-func (t *Tiers) Huge(size int64) bool { return size > t.RAM.Limit()/8 }
+func (t *Tiers) IsOversized(size int64) bool { return size > t.RAM.Limit()/8 }
 
 // lead is how far that is: little where RAM is tight, and then for all that can be fetched again.
 func (t *Tiers) lead(m *Meta) int64 {
-	if m.Sliced && t.RAM.Tight() {
+	if m.Sliced && t.RAM.IsUnderPressure() {
 		return m.Chunk
 	}
 	return max(t.RAM.Limit()/32, 2*m.Chunk)

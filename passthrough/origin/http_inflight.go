@@ -115,7 +115,7 @@ const slowRequestFactor = 3
 // limitOf is how long an origin may take until its answer's header, 0 for as long as the
 // request's context lasts.
 func headerTimeoutOf(req *http.Request, body *retryableBody) time.Duration {
-	limit := forward.Patience(req.Context())
+	limit := forward.HeaderTimeout(req.Context())
 	if !body.isEmpty() || strings.Contains(req.URL.RawQuery, blockingPrefix+"msn=") {
 		limit *= slowRequestFactor
 	}

@@ -68,7 +68,7 @@ func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o 
 	if req.Method != http.MethodGet || res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
 		return
 	}
-	if res.StatusCode == http.StatusOK && playlist.Of(req.URL.Path).Listed() {
+	if res.StatusCode == http.StatusOK && playlist.Of(req.URL.Path).IsStreamResource() {
 		return // nobody reads a segment in pieces, and there are so many that they would push out all else
 	}
 	path := proxy.WrittenPath(req.URL)

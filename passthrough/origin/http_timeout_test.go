@@ -21,7 +21,7 @@ import (
 // told, and after what time.
 func timedRequest(t *testing.T, b *Balancer, method, url string, body io.Reader) (code int, after time.Duration) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(forward.Patient(t.Context(), 3*time.Second), method, url, body)
+	req, err := http.NewRequestWithContext(forward.WithHeaderTimeout(t.Context(), 3*time.Second), method, url, body)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -205,9 +205,9 @@ func dirsOf(p string) []string {
 // origin's load.
 func (m *streamTracker) streamKey(p string) string {
 	switch k := playlist.Of(p); {
-	case playlist.Endless(p):
+	case playlist.MayBeContinuous(p):
 		return p
-	case k.Lists(), k.Listed(), k == playlist.Numbered, m.isPlaylist(p):
+	case k.IsManifest(), k.IsStreamResource(), k == playlist.Numbered, m.isPlaylist(p):
 		return path.Dir(p)
 	}
 	return ""
@@ -216,7 +216,7 @@ func (m *streamTracker) streamKey(p string) string {
 // isPlaylist reports whether a path is a playlist of HLS: by its name, or because it was one when
 // it was last read.
 func (m *streamTracker) isPlaylist(p string) bool {
-	if k := playlist.Of(p); k == playlist.Playlist || !playlist.MayList(p) {
+	if k := playlist.Of(p); k == playlist.Playlist || !playlist.MayBeManifest(p) {
 		return k == playlist.Playlist
 	}
 	m.mu.Lock()
@@ -227,7 +227,7 @@ func (m *streamTracker) isPlaylist(p string) bool {
 
 // sniff looks at the beginning of an answer that may be a playlist though its name does not say so.
 func (m *streamTracker) sniff(p string, res *http.Response) {
-	if res.StatusCode == http.StatusOK && playlist.MayList(p) && !playlist.Of(p).Lists() {
+	if res.StatusCode == http.StatusOK && playlist.MayBeManifest(p) && !playlist.Of(p).IsManifest() {
 		res.Body = &sniffedBody{ReadCloser: res.Body, m: m, path: p}
 	}
 }

@@ -90,7 +90,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 }
 
 // A Tally is told what becomes of a request; a proxy.Ticket is one.
-type Tally interface {
+type StatsRecorder interface {
 	Sent(n int) // bytes of the body, as they go to the viewer
 	Failed()    // the answer is an error
 }
@@ -104,10 +104,10 @@ func (nobody) Failed()  {}
 // t is told of the body's bytes as they go to the viewer, those of an
 // upgraded connection included, and of errors. An answer that breaks off ends in a panic with
 // http.ErrAbortHandler, which the viewer sees as an error.
-func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t Tally) {
+func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorder) {
 	rc := http.NewResponseController(w)
 	a := &answer{ResponseWriter: w, rc: rc, lag: h.lag, tally: t, log: h.log, multiplexed: req.ProtoMajor > 1}
-	if Looped(req.Header, h.id) {
+	if IsLoop(req.Header, h.id) {
 		a.arm()
 		// Not 502 or 503: an edge that gets those asks the next origin, which
 		// would send the request round once more.
@@ -128,7 +128,7 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t Tally) {
 		out.Body = up
 	}
 	if h.wait > 0 {
-		out = out.WithContext(Patient(out.Context(), h.wait))
+		out = out.WithContext(WithHeaderTimeout(out.Context(), h.wait))
 	}
 	h.proxy.ServeHTTP(a, underServer(out))
 	if a.panicked != nil {

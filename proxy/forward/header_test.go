@@ -113,7 +113,7 @@ func TestVia(t *testing.T) {
 func TestLooped(t *testing.T) {
 	f := func(via string, want bool) {
 		t.Helper()
-		if got := forward.Looped(http.Header{"Via": {"1.1 first", via}}, "me"); got != want {
+		if got := forward.IsLoop(http.Header{"Via": {"1.1 first", via}}, "me"); got != want {
 			t.Errorf("Looped(%q) = %v, want %v", via, got, want)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 func Request(req *http.Request, id string) *http.Request {
 	out := new(http.Request)
 	*out = *req
-	out.Header = Fields(req, id)
+	out.Header = RequestHeader(req, id)
 	out.Close = false
 	setForwarded(out.Header, req)
 	if _, ok := out.Header["User-Agent"]; !ok {
@@ -27,7 +27,7 @@ func Request(req *http.Request, id string) *http.Request {
 }
 
 // Fields are those of a viewer's request that go upstream, with id in Via, and without a word of who asks.
-func Fields(req *http.Request, id string) http.Header {
+func RequestHeader(req *http.Request, id string) http.Header {
 	h := req.Header.Clone()
 	if h == nil {
 		h = http.Header{}

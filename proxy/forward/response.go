@@ -32,7 +32,7 @@ func addVia(h http.Header, major, minor int, id string) {
 
 // Looped reports whether a request has passed the edge of this id before: its
 // origins lead back to it.
-func Looped(h http.Header, id string) bool {
+func IsLoop(h http.Header, id string) bool {
 	for _, line := range h["Via"] {
 		for hop := range strings.SplitSeq(line, ",") {
 			if f := strings.Fields(hop); len(f) > 1 && f[1] == id {

@@ -18,7 +18,7 @@ type answer struct {
 	http.ResponseWriter
 	rc          *http.ResponseController
 	lag         time.Duration
-	tally       Tally
+	tally       StatsRecorder
 	log         *zap.Logger
 	panicked    error // of a flush; later writes fail with it
 	multiplexed bool  // HTTP/2: a deadline ends the stream even between writes
@@ -103,7 +103,7 @@ type tunnel struct {
 	net.Conn
 	r     io.Reader // has what the viewer sent too early
 	lag   time.Duration
-	tally Tally
+	tally StatsRecorder
 	log   *zap.Logger
 }
 

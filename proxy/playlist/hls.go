@@ -27,13 +27,13 @@ type HLS struct {
 	Independent   bool          // each segment begins with a key frame, also those of its variants
 	Blocks        bool          // requests may wait for what is to come (CAN-BLOCK-RELOAD)
 
-	Segments []SegmentOf
-	Parts    []PartOf // of all segments, those of the one that is not there yet at the end
-	Open     int      // how many of Parts are of the segment to come
-	Hint     string   // URI of the part to come
-	Break    bool     // as in SegmentOf, of the segment to come
-	Hints    []string // URIs of all that is to come
-	Inits    []Range  // what segments are initialised with, in the order in which it is said
+	Segments []MediaSegment
+	Parts    []PartialSegment // of all segments, those of the one that is not there yet at the end
+	Open     int              // how many of Parts are of the segment to come
+	Hint     string           // URI of the part to come
+	Break    bool             // as in SegmentOf, of the segment to come
+	Hints    []string         // URIs of all that is to come
+	Inits    []Range          // what segments are initialised with, in the order in which it is said
 }
 
 // A Variant is one playlist of a multivariant one.
@@ -49,7 +49,7 @@ type Variant struct {
 }
 
 // A Lock is how something is encrypted.
-type Lock struct {
+type EncryptionKey struct {
 	Method string // "AES-128", "SAMPLE-AES" …
 	Format string // whose keys they are: "identity" if nobody sells them
 	URI    string // where the key is
@@ -64,7 +64,7 @@ type Range struct {
 }
 
 // A SegmentOf is a segment of a media playlist.
-type SegmentOf struct {
+type MediaSegment struct {
 	Range
 	Length time.Duration
 	Time   time.Time // EXT-X-PROGRAM-DATE-TIME; zero if it is not said of this very segment
@@ -72,12 +72,12 @@ type SegmentOf struct {
 	Break  bool      // the encoder began anew with it: EXT-X-DISCONTINUITY, or the same EXT-X-MAP once more
 	Init   int       // the index in Inits of what it begins with, -1 if nothing
 
-	Locks     []Lock // the key of any opens it; none: it is not encrypted
-	InitLocks []Lock // the same of what it begins with
+	Locks     []EncryptionKey // the key of any opens it; none: it is not encrypted
+	InitLocks []EncryptionKey // the same of what it begins with
 }
 
 // A PartOf is a part of a segment.
-type PartOf struct {
+type PartialSegment struct {
 	URI    string
 	Gap    bool
 	Length time.Duration
@@ -91,7 +91,7 @@ func (h *HLS) Next() uint64 { return h.First() + uint64(len(h.Segments)) }
 
 // Sound is the URI of the playlist that has the sound of a variant, in the language that players take unasked. It is "" where the
 // variant has the sound itself, or none.
-func (h *HLS) Sound(of *Variant) string {
+func (h *HLS) AudioURI(of *Variant) string {
 	var best Variant
 	for _, v := range h.Variants {
 		if v.Rendition && v.Audio != "" && v.Audio == of.Audio && (best.URI == "" || v.Default && !best.Default) {
@@ -138,13 +138,13 @@ type reader struct {
 	hlsOnly bool // it has a tag that no other list has
 	err     error
 
-	variant Variant   // whose URI comes
-	segment SegmentOf // whose URI comes
-	init    int       // the index of the latest EXT-X-MAP
-	locks   []Lock    // of what comes, one of each format; replaced, never changed
-	initBy  []Lock    // those of the latest EXT-X-MAP
-	ranged  bool      // the segment has a BYTERANGE without a place
-	listed  bool      // a tag has announced a URI: players take other lines for remarks
+	variant Variant         // whose URI comes
+	segment MediaSegment    // whose URI comes
+	init    int             // the index of the latest EXT-X-MAP
+	locks   []EncryptionKey // of what comes, one of each format; replaced, never changed
+	initBy  []EncryptionKey // those of the latest EXT-X-MAP
+	ranged  bool            // the segment has a BYTERANGE without a place
+	listed  bool            // a tag has announced a URI: players take other lines for remarks
 
 	variables []string // names as they are used, and values by turns (EXT-X-DEFINE)
 	replacer  *strings.Replacer
@@ -218,7 +218,7 @@ func (r *reader) segmentTag(tag, value string) {
 		h.Inits = append(h.Inits, m)
 		r.init, r.initBy = len(h.Inits)-1, r.locks
 	case "#EXT-X-PART":
-		h.Parts = append(h.Parts, PartOf{r.attribute(value, "URI"), r.attribute(value, "GAP") == "YES", seconds(r.attribute(value, "DURATION"))})
+		h.Parts = append(h.Parts, PartialSegment{r.attribute(value, "URI"), r.attribute(value, "GAP") == "YES", seconds(r.attribute(value, "DURATION"))})
 		h.Open++
 	case "#EXT-X-PRELOAD-HINT":
 		uri := r.attribute(value, "URI")
@@ -245,7 +245,7 @@ func (r *reader) uri(uri string) {
 		s.Offset = h.Segments[n-1].Offset + h.Segments[n-1].Size
 	}
 	h.Segments = append(h.Segments, s)
-	r.segment, r.ranged, r.listed, h.Open = SegmentOf{}, false, false, 0
+	r.segment, r.ranged, r.listed, h.Open = MediaSegment{}, false, false, 0
 }
 
 // maxLocks is how many ways there are to open one segment at most.
@@ -253,7 +253,7 @@ const maxLocks = 4
 
 // key takes what opens all that follows. One of another format stands beside those before it.
 func (r *reader) key(value string) {
-	k := Lock{r.attribute(value, "METHOD"), r.attribute(value, "KEYFORMAT"), r.attribute(value, "URI"), r.attribute(value, "IV")}
+	k := EncryptionKey{r.attribute(value, "METHOD"), r.attribute(value, "KEYFORMAT"), r.attribute(value, "URI"), r.attribute(value, "IV")}
 	if k.Method == "NONE" {
 		r.locks = nil
 		return
@@ -261,7 +261,7 @@ func (r *reader) key(value string) {
 	if k.Format == "" {
 		k.Format = "identity"
 	}
-	others := slices.DeleteFunc(slices.Clone(r.locks), func(o Lock) bool { return o.Format == k.Format })
+	others := slices.DeleteFunc(slices.Clone(r.locks), func(o EncryptionKey) bool { return o.Format == k.Format })
 	if len(others) < maxLocks {
 		r.locks = append(others, k)
 	}

@@ -22,16 +22,16 @@ func TestReadMediaPlaylist(t *testing.T) {
 			t.Errorf("%s\n%+v, %v\nwant %+v", text, got, err, want)
 		}
 	}
-	seg := func(uri string, seconds float64) SegmentOf {
-		return SegmentOf{Range: Range{URI: uri}, Length: time.Duration(seconds * float64(time.Second)), Init: -1}
+	seg := func(uri string, seconds float64) MediaSegment {
+		return MediaSegment{Range: Range{URI: uri}, Length: time.Duration(seconds * float64(time.Second)), Init: -1}
 	}
-	four := HLS{Target: 4 * time.Second, Segments: []SegmentOf{seg("1.ts", 4)}}
+	four := HLS{Target: 4 * time.Second, Segments: []MediaSegment{seg("1.ts", 4)}}
 	f(list("#EXTINF:4,|1.ts"), four)
 	f(list("#EXTINF:4,a title, with a comma|1.ts|"), four)
 	f([]byte("\xef\xbb\xbf"+strings.ReplaceAll(string(list("#EXTINF:4,|1.ts|")), "\n", " \r\n")), four)
 	f(list("stray|#EXTINF:4,|# a remark||1.ts|stray"), four)
 	f(list("#EXT-X-KEY:METHOD=NONE|#EXTINF:4,|1.ts|#EXT-X-DATERANGE:ID=\"x\",SCTE35-OUT=0xFC30"), four)
-	f(list("#EXTINF:nan,|1.ts"), HLS{Target: 4 * time.Second, Segments: []SegmentOf{seg("1.ts", 0)}})
+	f(list("#EXTINF:nan,|1.ts"), HLS{Target: 4 * time.Second, Segments: []MediaSegment{seg("1.ts", 0)}})
 	f([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:6.5\n"), HLS{Target: 6500 * time.Millisecond})
 	f([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:99999999999\n"), HLS{Target: MaxDuration})
 	f(list("#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-DISCONTINUITY-SEQUENCE: 3|#EXT-X-ENDLIST"),
@@ -43,36 +43,36 @@ func TestReadMediaPlaylist(t *testing.T) {
 	f(list("#EXT-X-PLAYLIST-TYPE:VOD"), HLS{Target: 4 * time.Second, Stored: true, VOD: true})
 
 	// what opens segments, and what they begin with
-	plain, sold := Lock{"AES-128", "identity", "k", "0x7"}, Lock{"SAMPLE-AES", "com.example", "x:1", ""}
+	plain, sold := EncryptionKey{"AES-128", "identity", "k", "0x7"}, EncryptionKey{"SAMPLE-AES", "com.example", "x:1", ""}
 	shut, open := seg("1.ts", 4), seg("2.ts", 4)
-	shut.Locks, shut.Init, open.Init = []Lock{plain, sold}, 0, 0
+	shut.Locks, shut.Init, open.Init = []EncryptionKey{plain, sold}, 0, 0
 	f(list(`#EXT-X-MAP:URI="i"|#EXT-X-KEY:METHOD=AES-128,URI="old"|#EXT-X-KEY:METHOD=AES-128,URI="k",IV=0x7|#EXT-X-KEY:METHOD=SAMPLE-AES,URI="x:1",KEYFORMAT="com.example"|`+
-		`#EXTINF:4,|1.ts|#EXT-X-KEY:METHOD=NONE|#EXTINF:4,|2.ts`), HLS{Target: 4 * time.Second, Segments: []SegmentOf{shut, open}, Inits: []Range{{URI: "i"}}})
+		`#EXTINF:4,|1.ts|#EXT-X-KEY:METHOD=NONE|#EXTINF:4,|2.ts`), HLS{Target: 4 * time.Second, Segments: []MediaSegment{shut, open}, Inits: []Range{{URI: "i"}}})
 	shut = seg("1.ts", 4)
-	shut.Locks, shut.Init, shut.InitLocks = []Lock{plain}, 0, []Lock{plain}
+	shut.Locks, shut.Init, shut.InitLocks = []EncryptionKey{plain}, 0, []EncryptionKey{plain}
 	f(list(`#EXT-X-KEY:METHOD=AES-128,URI="k",IV=0x7|#EXT-X-MAP:URI="i"|#EXTINF:4,|1.ts|#EXT-X-DATERANGE:ID="x"`),
-		HLS{Target: 4 * time.Second, Segments: []SegmentOf{shut}, Inits: []Range{{URI: "i"}}})
+		HLS{Target: 4 * time.Second, Segments: []MediaSegment{shut}, Inits: []Range{{URI: "i"}}})
 
 	// what tells of an encoder that has begun anew
 	at := time.Date(2026, 1, 2, 3, 4, 5, 600e6, time.UTC)
 	begun, going := seg("2.ts", 4), seg("3.ts", 4)
 	begun.Time, begun.Break = at, true
 	f(list("#EXTINF:4,|1.ts|#EXT-X-DISCONTINUITY|#EXT-X-PROGRAM-DATE-TIME:2026-01-02T03:04:05.6Z|#EXTINF:4,|2.ts|#EXTINF:4,|3.ts|#EXT-X-DISCONTINUITY"),
-		HLS{Target: 4 * time.Second, Segments: []SegmentOf{seg("1.ts", 4), begun, going}, Break: true})
+		HLS{Target: 4 * time.Second, Segments: []MediaSegment{seg("1.ts", 4), begun, going}, Break: true})
 	f(list(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="j"`), HLS{Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "j"}}})
 	f(list(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="i"`), HLS{Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "i"}}, Break: true})
 
 	// ranges: without a place one is behind the last
 	f(list("#EXT-X-MAP:URI=\"f\",BYTERANGE=\"10@0\"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXTINF:4,|#EXT-X-BYTERANGE:30|f|#EXT-X-GAP|#EXTINF:4,|g"), HLS{
 		Target: 4 * time.Second, Inits: []Range{{"f", 0, 10}},
-		Segments: []SegmentOf{{Range: Range{"f", 10, 20}, Length: 4 * time.Second}, {Range: Range{"f", 30, 30}, Length: 4 * time.Second}, {Range: Range{"g", 0, 0}, Length: 4 * time.Second, Gap: true}},
+		Segments: []MediaSegment{{Range: Range{"f", 10, 20}, Length: 4 * time.Second}, {Range: Range{"f", 30, 30}, Length: 4 * time.Second}, {Range: Range{"g", 0, 0}, Length: 4 * time.Second, Gap: true}},
 	})
 
 	// low latency, and what only players know the value of
 	f(list(`#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1|#EXT-X-PART-INF:PART-TARGET=0.2|#EXT-X-SKIP:SKIPPED-SEGMENTS=10|#EXT-X-DEFINE:NAME="d",VALUE="hd"|#EXT-X-DEFINE:QUERYPARAM="q"|`+
 		`#EXT-X-PART:DURATION=1,URI="{$d}/1.0"|#EXTINF:4,|{$q}/1|#EXT-X-PART:DURATION=1,URI="2.0",GAP=YES|#EXT-X-PRELOAD-HINT:TYPE=PART,URI="2,1"|#EXT-X-PRELOAD-HINT:TYPE=MAP,URI="i"`), HLS{
-		Target: 4 * time.Second, PartTarget: 200 * time.Millisecond, Blocks: true, Skipped: 10, Segments: []SegmentOf{seg("{$q}/1", 4)},
-		Parts: []PartOf{{"hd/1.0", false, time.Second}, {"2.0", true, time.Second}}, Open: 1, Hint: "2,1", Hints: []string{"2,1", "i"},
+		Target: 4 * time.Second, PartTarget: 200 * time.Millisecond, Blocks: true, Skipped: 10, Segments: []MediaSegment{seg("{$q}/1", 4)},
+		Parts: []PartialSegment{{"hd/1.0", false, time.Second}, {"2.0", true, time.Second}}, Open: 1, Hint: "2,1", Hints: []string{"2,1", "i"},
 	})
 	h, err := ReadHLS(list("#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-SKIP:SKIPPED-SEGMENTS=10|#EXTINF:4,|a"))
 	if err != nil || h.First() != 17 || h.Next() != 18 {

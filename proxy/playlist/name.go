@@ -23,14 +23,14 @@ const (
 )
 
 // Lists reports whether a file tells players what to load.
-func (k Kind) Lists() bool { return k == Playlist || k == MPD }
+func (k Kind) IsManifest() bool { return k == Playlist || k == MPD }
 
 // Listed reports whether a file is a piece of a stream, which a playlist or an MPD lists.
-func (k Kind) Listed() bool { return k >= Segment && k <= Caption }
+func (k Kind) IsStreamResource() bool { return k >= Segment && k <= Caption }
 
 // MayList reports whether a file may be a playlist or an MPD as far as its name tells: scripts and
 // names without an extension may be either.
-func MayList(path string) bool {
+func MayBeManifest(path string) bool {
 	switch Of(path) {
 	case Unknown, Playlist, MPD, Page, Asset:
 		return true
@@ -40,7 +40,7 @@ func MayList(path string) bool {
 
 // Piece reports whether a name says that a file is a piece of a stream, and nothing else: seg7.ts and
 // 7.m4s are, but tv.ts may be a channel.
-func Piece(path string) bool {
+func IsSegmentName(path string) bool {
 	stem, ext, ok := split(path)
 	if !ok || ext == "" {
 		return false
@@ -50,7 +50,7 @@ func Piece(path string) bool {
 		k := ofBoth(stem)
 		return k == Segment || k == Init || hasWord(stem, "part", true)
 	}
-	return Of(path).Listed()
+	return Of(path).IsStreamResource()
 }
 
 // maxExtension is the longest extension that is known.
@@ -119,7 +119,7 @@ func both(ext string) bool {
 }
 
 // Film reports whether a path ends as films and songs do, whatever its name says besides.
-func Film(path string) bool {
+func IsMediaFile(path string) bool {
 	_, ext, ok := split(path)
 	return ok && ofExtension(strings.ToLower(ext)) == Download
 }
@@ -193,7 +193,7 @@ func digit(b byte) bool  { return '0' <= b && b <= '9' }
 
 // Endless reports whether a path may be sound, or sound and pictures, without an end: radio.mp3,
 // but not song7.mp3.
-func Endless(path string) bool {
+func MayBeContinuous(path string) bool {
 	stem, ext, ok := split(path)
 	if !ok {
 		return false

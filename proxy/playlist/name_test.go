@@ -41,7 +41,7 @@ func TestEndless(t *testing.T) {
 	f := func(want bool, names ...string) {
 		t.Helper()
 		for _, name := range names {
-			if got := Endless(name); got != want {
+			if got := MayBeContinuous(name); got != want {
 				t.Errorf("Endless(%q) = %v", name, got)
 			}
 		}
@@ -72,10 +72,10 @@ func FuzzOf(f *testing.F) {
 	f.Add("/a/seg7.mp4")
 	f.Add("/a/.ts")
 	f.Fuzz(func(t *testing.T, path string) {
-		if k := Of(path); k > Asset || k.Lists() && k.Listed() {
+		if k := Of(path); k > Asset || k.IsManifest() && k.IsStreamResource() {
 			t.Errorf("Of(%q) = %d", path, k)
 		}
-		if Endless(path) && Of(path) == Page {
+		if MayBeContinuous(path) && Of(path) == Page {
 			t.Errorf("%q is endless, and a page", path)
 		}
 	})
@@ -85,7 +85,7 @@ func FuzzOf(f *testing.F) {
 func TestMayListAndPiece(t *testing.T) {
 	f := func(path string, mayList, piece bool) {
 		t.Helper()
-		if a, b := MayList(path), Piece(path); a != mayList || b != piece {
+		if a, b := MayBeManifest(path), IsSegmentName(path); a != mayList || b != piece {
 			t.Errorf("%s: may list %v, a piece %v; want %v, %v", path, a, b, mayList, piece)
 		}
 	}

@@ -83,7 +83,7 @@ func (l *list) vary(ctx context.Context) (sound *list, err error) {
 			best = v
 		}
 	}
-	if heard := l.now.Sound(&best); heard != "" {
+	if heard := l.now.AudioURI(&best); heard != "" {
 		sound = newList(l.web)
 		if err = sound.name(l.at, heard); err != nil {
 			return nil, err
@@ -229,7 +229,7 @@ func (l *list) segment(ctx context.Context) (*segment, error) {
 }
 
 // head is what stands before a segment. It is asked for once, and again when the encoder has begun anew.
-func (l *list) head(ctx context.Context, s *playlist.SegmentOf) (b []byte, err error) {
+func (l *list) head(ctx context.Context, s *playlist.MediaSegment) (b []byte, err error) {
 	if s.Init < 0 {
 		return nil, nil
 	}
@@ -244,7 +244,7 @@ func (l *list) head(ctx context.Context, s *playlist.SegmentOf) (b []byte, err e
 }
 
 // get asks for a file that the playlist names, or a part of one, and decrypts it. It may use some memory for that.
-func (l *list) get(ctx context.Context, r playlist.Range, keys []playlist.Lock, memory []byte) ([]byte, error) {
+func (l *list) get(ctx context.Context, r playlist.Range, keys []playlist.EncryptionKey, memory []byte) ([]byte, error) {
 	key, err := keyOf(keys)
 	if err != nil {
 		return nil, err

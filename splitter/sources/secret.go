@@ -29,11 +29,11 @@ var systems = map[string]string{
 }
 
 // keyOf is the key that anybody may have; nil: nothing is encrypted.
-func keyOf(keys []playlist.Lock) (*playlist.Lock, error) {
+func keyOf(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	open := func(k playlist.Lock) bool { return k.Method == "AES-128" && k.Format == "identity" }
+	open := func(k playlist.EncryptionKey) bool { return k.Method == "AES-128" && k.Format == "identity" }
 	if i := slices.IndexFunc(keys, open); i >= 0 {
 		return &keys[i], nil
 	}
@@ -51,7 +51,7 @@ func keyOf(keys []playlist.Lock) (*playlist.Lock, error) {
 }
 
 // open decrypts what belongs to the next segment (RFC 8216 §5.2).
-func (l *list) open(ctx context.Context, b []byte, by *playlist.Lock) ([]byte, error) {
+func (l *list) open(ctx context.Context, b []byte, by *playlist.EncryptionKey) ([]byte, error) {
 	if l.secret.uri != by.URI || l.secret.key == nil {
 		key, err := l.fetch(ctx, playlist.Range{URI: by.URI}, maxKey, nil)
 		if err != nil {

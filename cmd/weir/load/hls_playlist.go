@@ -92,7 +92,7 @@ func bestVariant(base *url.URL, h *playlist.HLS) (*variant, error) {
 		return nil, err
 	}
 	v := &variant{pictures: pictures}
-	if sound := h.Sound(best); sound != "" && sound != best.URI {
+	if sound := h.AudioURI(best); sound != "" && sound != best.URI {
 		v.sound, err = base.Parse(sound)
 	}
 	return v, err

@@ -57,7 +57,7 @@ func (f *Asset) listed(s *scanner, n int) error {
 		return err
 	}
 	one.Independent = one.Independent || h.Independent
-	return l.open(v.URI, one, h.Sound(&v))
+	return l.open(v.URI, one, h.AudioURI(&v))
 }
 
 // text is the whole file.

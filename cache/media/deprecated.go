@@ -1,0 +1,93 @@
+package media
+
+import (
+	"net/http"
+	"time"
+
+	"weir/cache/keys"
+	"weir/cache/rules"
+)
+
+// Deprecated: Use [VODPlaylist].
+const StoredPlaylist = VODPlaylist
+
+// Deprecated: Use [StaticMPD].
+const StoredMPD = StaticMPD
+
+// Deprecated: Use [EncryptionKey].
+const Secret = EncryptionKey
+
+// Deprecated: Use [ClassOfPath].
+func Guess(name string) Class { return ClassOfPath(name) }
+
+// Deprecated: Use [ParseBlockingReload].
+func Blocking(query string) (msn int64, part int, skip string, ok bool) {
+	return ParseBlockingReload(query)
+}
+
+// Deprecated: Use [Class.IsManifest].
+func (cl Class) Lists() bool { return cl.IsManifest() }
+
+// Deprecated: Use [Class.IsLive].
+func (cl Class) GoesOn() bool { return cl.IsLive() }
+
+// Deprecated: Use [IsContinuous].
+func Endless(h http.Header) bool { return IsContinuous(h) }
+
+// Deprecated: Use [AllowCORS].
+func Expose(h http.Header) { AllowCORS(h) }
+
+// Deprecated: Use [StripCORS].
+func Unsite(h http.Header) { StripCORS(h) }
+
+// Deprecated: Use [ReflectsOrigin].
+func Reflects(h http.Header) bool { return ReflectsOrigin(h) }
+
+// Deprecated: Use [AdjustVerdict].
+func Verdict(c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration) rules.Verdict {
+	return AdjustVerdict(c, m, status, v, blocked, live, target)
+}
+
+// Deprecated: Use [MinLiveTTL].
+const PlainFloor = MinLiveTTL
+
+// Deprecated: Use [MaxLiveTTL].
+const PlainCap = MaxLiveTTL
+
+// Deprecated: Use [TrimQuery].
+func Bare(name string) string { return TrimQuery(name) }
+
+// Deprecated: Use [StreamTracker].
+type Streams = StreamTracker
+
+// Deprecated: Use [NewStreamTracker].
+func NewStreams(max int, limit int64) *StreamTracker { return NewStreamTracker(max, limit) }
+
+// Deprecated: Use [StreamTracker.Update].
+func (s *StreamTracker) Saw(name string, m *Playlist, now time.Time) change {
+	return s.Update(name, m, now)
+}
+
+// Deprecated: Use [StreamTracker.Touch].
+func (s *StreamTracker) Asked(name string, now time.Time) { s.Touch(name, now) }
+
+// Deprecated: Use [StreamTracker.Lookup].
+func (s *StreamTracker) Of(name string) *Playlist { return s.Lookup(name) }
+
+// Deprecated: Use [StreamTracker.NextSegments].
+func (s *StreamTracker) After(name string, n int) []keys.Target { return s.NextSegments(name, n) }
+
+// Deprecated: Use [StreamTracker.WasLive].
+func (s *StreamTracker) Lived(name string) bool { return s.WasLive(name) }
+
+// Deprecated: Use [StreamTracker.IsFrozen].
+func (s *StreamTracker) Frozen(name string, now time.Time) bool { return s.IsFrozen(name, now) }
+
+// Deprecated: Use [Playlist.Contains].
+func (m *Playlist) Holds(msn int64, part int) bool { return m.Contains(msn, part) }
+
+// Deprecated: Use [Playlist.SetLastModified].
+func (m *Playlist) Dated(h http.Header, answered time.Time) { m.SetLastModified(h, answered) }
+
+// Deprecated: Use [Playlist.ValidSince].
+func (m *Playlist) Since(now time.Time) time.Time { return m.ValidSince(now) }

@@ -1,0 +1,24 @@
+package purge
+
+import (
+	"net/http"
+
+	"weir/proxy"
+)
+
+// Deprecated: Use [LogEntry].
+type Numbered = LogEntry
+
+// Deprecated: Use [Broadcaster].
+type Spreader = Broadcaster
+
+// Deprecated: Use [NewBroadcaster].
+func NewSpreader(peers proxy.Peers, apply func(Order)) *Broadcaster {
+	return NewBroadcaster(peers, apply)
+}
+
+// Deprecated: Use [Broadcaster.Send].
+func (s *Broadcaster) Tell(p Order) { s.Send(p) }
+
+// Deprecated: Use [NewHandler].
+func NewDoor(s Store, spread func(Order)) http.Handler { return NewHandler(s, spread) }
