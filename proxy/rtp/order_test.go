@@ -47,3 +47,41 @@ func BenchmarkOrder(b *testing.B) {
 		o.Take(pkt, time.Time{}, func([]byte) {})
 	}
 }
+
+// FuzzOrder checks that each delivered packet is intact and was received, and that the buffer stays within its bound.
+// Each three bytes of input are a step of the sequence number and a delay.
+func FuzzOrder(f *testing.F) {
+	f.Add([]byte{0, 1, 0, 0, 2, 10, 0xff, 0xff, 10, 0, 0, 200, 0x80, 0, 0})
+	f.Add(append([]byte{0, 0, 0, 0, 2, 0}, slices.Repeat([]byte{0, 1, 0}, 2*orderRoom)...))
+	f.Fuzz(func(t *testing.T, steps []byte) {
+		var o Order
+		var seq uint16
+		var now time.Time
+		undelivered := map[uint16]int{}
+		pkt := make([]byte, HeaderLen+2)
+		for ; len(steps) >= 3; steps = steps[3:] {
+			seq += binary.BigEndian.Uint16(steps)
+			now = now.Add(time.Duration(steps[2]) * time.Millisecond)
+			binary.BigEndian.PutUint16(pkt[2:], seq)
+			binary.BigEndian.PutUint16(pkt[HeaderLen:], ^seq)
+			undelivered[seq]++
+			lost := o.Take(pkt, now, func(p []byte) {
+				if undelivered[Seq(p)]--; undelivered[Seq(p)] < 0 || binary.BigEndian.Uint16(p[HeaderLen:]) != ^Seq(p) {
+					t.Fatalf("delivered % x, which was not received", p)
+				}
+			})
+			held := 0
+			for i, has := range o.has {
+				if has {
+					held++
+					if ahead := Seq(o.held[i]) - o.next; ahead == 0 || ahead >= orderRoom {
+						t.Fatalf("packet %d is held while %d is due", Seq(o.held[i]), o.next)
+					}
+				}
+			}
+			if held != o.count || lost < 0 || lost > newNumbering+orderRoom {
+				t.Fatalf("%d packets held, count %d, %d lost", held, o.count, lost)
+			}
+		}
+	})
+}
