@@ -91,7 +91,9 @@ func (c *viewerConn) serve(ctx context.Context) {
 	c.guard(func() {
 		if err := c.readLoop(ctx); err != io.EOF {
 			c.log.Debug("viewer's connection ends", zap.Error(err))
+			return
 		}
+		c.awaitResponses()
 	})
 	c.lastActive.Store(time.Now())
 	c.closed.Store(true)
@@ -101,6 +103,26 @@ func (c *viewerConn) serve(ctx context.Context) {
 	c.wg.Wait()
 	if c.crashed.Err() != nil {
 		c.releaseAfterPanic()
+	}
+}
+
+// lastResponseTimeout is how long a connection stays open for outstanding responses after the last request.
+const lastResponseTimeout = 2 * time.Second
+
+// awaitResponses waits until all requests have been answered. A client may half-close right after its TEARDOWN and
+// still expect the response.
+func (c *viewerConn) awaitResponses() {
+	isDone := func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return len(c.queue) == 0 && !c.flushing
+	}
+	for end := time.Now().Add(lastResponseTimeout); !isDone() && time.Now().Before(end); {
+		select {
+		case <-c.aborted:
+			return
+		case <-time.After(5 * time.Millisecond):
+		}
 	}
 }
 
