@@ -5,15 +5,23 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+
+	"go.uber.org/zap"
 )
 
 // Fetch asks a rung in process, without front and gate: a part reads through the
 // cache as a viewer would. The body streams; closing it early ends the
 // handler's request context. When the asker's context is done, nothing more comes,
 // and the handler writes to nobody. One goroutine runs it per request and ends with it.
-func Fetch(h Handler) http.RoundTripper { return fetcher{h} }
+func Fetch(h Handler) http.RoundTripper { return FetchWithLog(h, nil) }
 
-type fetcher struct{ h Handler }
+// FetchWithLog is like Fetch, and logs panics of h to log.
+func FetchWithLog(h Handler, log *zap.Logger) http.RoundTripper { return fetcher{h, log} }
+
+type fetcher struct {
+	h   Handler
+	log *zap.Logger
+}
 
 func (f fetcher) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(req.Context())
@@ -37,6 +45,9 @@ func (f fetcher) RoundTrip(req *http.Request) (*http.Response, error) {
 func (f fetcher) serve(w *pipeWriter, req *http.Request) {
 	defer func() {
 		if p := recover(); p != nil { // net/http's rule: the answer is cut, visibly
+			if p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
+				ReportPanic(f.log, ScopeHTTP, p) //nolint:errcheck // the client sees a truncated body
+			}
 			w.WriteHeader(http.StatusInternalServerError)
 			w.body.CloseWithError(io.ErrUnexpectedEOF)
 			return

@@ -5,8 +5,12 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -190,5 +194,22 @@ func TestFetchRequestBody(t *testing.T) {
 	<-b.closed
 	if got := proxytest.ReadAll(t, get(t, echo).Body); got != "" {
 		t.Errorf("echo of nothing = %q", got)
+	}
+}
+
+func TestFetchLogsPanicButNotAbort(t *testing.T) {
+	roundTrip := func(log *zap.Logger, h http.HandlerFunc) {
+		res, err := proxy.FetchWithLog(handler{h}, log).RoundTrip(httptest.NewRequest("GET", "/x", nil))
+		proxytest.Must(t, err)
+		res.Body.Close()
+	}
+	panics := proxytest.WatchPanics(t, proxy.ScopeHTTP)
+	roundTrip(panics.Log, func(http.ResponseWriter, *http.Request) { panic("oops") })
+	panics.Expect("TestFetchLogsPanicButNotAbort")
+
+	core, logged := observer.New(zap.DebugLevel)
+	roundTrip(zap.New(core), func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	if logged.Len() > 0 {
+		t.Errorf("http.ErrAbortHandler was logged: %v", logged.All())
 	}
 }

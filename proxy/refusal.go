@@ -201,12 +201,16 @@ var Refuse Handler = refuse{}
 
 type refuse struct{}
 
+// refuseTimeout bounds the write of the RTSP response.
+const refuseTimeout = 10 * time.Second
+
 func (refuse) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	(&Refusal{Reason: NotFound}).WriteHTTP(w)
 }
 
 func (refuse) ServeRTSP(_ context.Context, c *RTSPConn) {
 	defer c.Close()
+	c.SetWriteDeadline(time.Now().Add(refuseTimeout)) //nolint:errcheck // Write reports it
 	// The viewer may have gone already; there is nobody else to tell.
 	_, _ = c.Write((&Refusal{Reason: NotFound}).Response(c.First).Append(nil))
 }

@@ -62,6 +62,7 @@ func (c *Conn) Serve(ctx context.Context) {
 		return
 	}
 	defer c.server.leave(c)
+	defer proxy.Recover(c.server.Log, proxy.ScopeRTSP, c.abort)
 	err := c.serveFirst(ctx)
 	for err == nil {
 		if err = c.in.Wait(); err == nil {
@@ -69,6 +70,12 @@ func (c *Conn) Serve(ctx context.Context) {
 		}
 	}
 	c.ended(err)
+}
+
+// abort ends the connection and its sessions after a panic.
+func (c *Conn) abort(err error) {
+	c.End(err.Error())
+	c.leave(err.Error())
 }
 
 // serveFirst answers the request that the front has read.
@@ -89,11 +96,9 @@ func (c *Conn) ended(err error) {
 	if errors.Is(err, ErrElsewhere) || errors.Is(err, errGuesses) {
 		c.debug("connection closed", zap.Error(err))
 	}
-	if errors.Is(err, wire.ErrMalformed) || errors.Is(err, errGuesses) {
-		c.Out.Finish() // they have just been told so
-	}
-	c.Out.Close() //nolint:errcheck // whatever of it has been sent
-	c.leave(unquoted(err))
+	c.leave(unquoted(err)) // first, so that no more media is queued
+	c.Out.Finish()         // a client that has half-closed still waits for the last response
+	c.Out.Close()          //nolint:errcheck // nothing more can be sent
 	c.outlive()
 }
 

@@ -1,6 +1,7 @@
 package rtsp
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
+	"weir/proxy/proxytest"
 	"weir/proxy/wire"
 )
 
@@ -313,4 +315,30 @@ type reads struct {
 func (r *reads) Read(b []byte) (int, error) {
 	r.n++
 	return r.Reader.Read(b)
+}
+
+// bufferedWriter holds responses back until Finish, as an asynchronous writer under TLS may.
+type bufferedWriter struct {
+	outlet
+	pending bytes.Buffer
+}
+
+func (w *bufferedWriter) Write(b []byte) (int, error) { return w.pending.Write(b) }
+func (w *bufferedWriter) Finish()                     { w.pending.WriteTo(w.Conn) } //nolint:errcheck // the client's read reports it
+
+func TestLastResponseIsSentBeforeClose(t *testing.T) {
+	for name, last := range map[string]string{
+		"half-close":        "",
+		"truncated request": "GET_PARA",
+		"another mode":      numbered(2, "DESCRIBE", "rtsp://edge/film"),
+	} {
+		d := usual(t)
+		client, rc := proxytest.RTSPConn(t, numbered(1, "DESCRIBE", cam))
+		io.WriteString(client, last) //nolint:errcheck // the read reports it
+		proxytest.Must(t, client.(*net.TCPConn).CloseWrite())
+		d.server.NewConn(rc, &bufferedWriter{outlet: outlet{Conn: rc}}).Serve(t.Context())
+		if got := proxytest.ReadAll(t, client); !strings.HasPrefix(got, "RTSP/1.0 200") {
+			t.Errorf("%s: received %q, want the response to DESCRIBE", name, got)
+		}
+	}
 }

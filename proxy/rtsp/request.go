@@ -256,13 +256,7 @@ func (c *Conn) track(number int, t *Transport, url string) Track {
 
 // add has the user take a track, and makes a session known with its first one.
 func (s *Session) add(ctx context.Context, t Track) error {
-	s.asking.Lock()
-	err := s.server.User.SetUp(ctx, s, t)
-	if err == nil {
-		s.tracks = append(s.tracks, t)
-	}
-	first := len(s.tracks) == 1
-	s.asking.Unlock()
+	first, err := s.setUp(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -274,6 +268,17 @@ func (s *Session) add(ctx context.Context, t Track) error {
 		s.server.claim(s, addrPort(t.RTP), addrPort(t.RTCP))
 	}
 	return nil
+}
+
+// setUp passes a track to the backend, and reports whether it is the session's first.
+func (s *Session) setUp(ctx context.Context, t Track) (first bool, err error) {
+	s.asking.Lock()
+	defer s.asking.Unlock()
+	if err := s.server.User.SetUp(ctx, s, t); err != nil {
+		return false, err
+	}
+	s.tracks = append(s.tracks, t)
+	return len(s.tracks) == 1, nil
 }
 
 func addrPort(a *net.UDPAddr) netip.AddrPort {

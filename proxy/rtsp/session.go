@@ -81,6 +81,7 @@ func (s *Session) word(now time.Time) {
 
 // Hear takes what the viewer has sent to a group, as Server does what comes over UDP.
 func (s *Session) Hear(pkt []byte) {
+	defer proxy.Recover(s.server.Log, proxy.ScopeRTSP, nil)
 	s.word(time.Now())
 	if !s.Player.Heard(pkt) {
 		s.server.Garbled()
@@ -126,11 +127,17 @@ func (s *Session) end(reason string) []*Conn {
 	s.asking.Lock()
 	defer s.asking.Unlock()
 	s.playing.Store(false)
+	s.endPlayer(reason)
+	s.conn.lost(s)
+	return over
+}
+
+// endPlayer contains a panic in Player.End, because the caller may be serving another session.
+func (s *Session) endPlayer(reason string) {
+	defer proxy.Recover(s.server.Log, proxy.ScopeRTSP, nil)
 	if s.Player != nil {
 		s.Player.End(reason)
 	}
-	s.conn.lost(s)
-	return over
 }
 
 // hasEnded reports whether the Player has been told of the end, or is about to be once it is asked nothing else.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 )
@@ -191,9 +192,10 @@ func (t *Tunnel) Close() error {
 	}
 	t.all.mu.Unlock()
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.closed = true
-	for _, post := range t.posts {
+	posts := slices.Clone(t.posts)
+	t.mu.Unlock() // closing a TLS connection may block
+	for _, post := range posts {
 		post.Close() //nolint:errcheck // it only brings requests
 	}
 	return t.Conn.Close()

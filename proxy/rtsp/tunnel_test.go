@@ -12,6 +12,8 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 	"time"
+
+	"weir/proxy/proxytest"
 )
 
 // A viewer's POSTs are read in turn, each to its end, however soon the next one comes. One that a network has left open
@@ -82,4 +84,18 @@ func FuzzUpload(f *testing.F) {
 			t.Fatalf("%q: %v", a, err)
 		}
 	})
+}
+
+func TestTunnelBoundsPosts(t *testing.T) {
+	var all Tunnels
+	get, _ := net.Pipe()
+	tunnel, err := all.Open(netip.Addr{}, "abc", get)
+	proxytest.Must(t, err)
+	defer tunnel.Close()
+	for n := range maxPosts + 1 {
+		post, _ := net.Pipe()
+		if err := all.Join(netip.Addr{}, "abc", post, post); (err == nil) != (n < maxPosts) {
+			t.Errorf("POST %d: %v", n+1, err)
+		}
+	}
 }

@@ -24,13 +24,12 @@ func (s *Server) hear(port *net.UDPConn, reports bool) {
 		case err != nil: // what the last datagram met with
 			continue
 		}
-		ss := s.speaker(netip.AddrPortFrom(from.Addr().Unmap(), from.Port()))
-		if ss == nil {
-			continue
-		}
-		ss.word(time.Now())
-		if reports && !ss.Player.Heard(b[:n]) {
-			s.Garbled()
+		switch ss := s.speaker(netip.AddrPortFrom(from.Addr().Unmap(), from.Port())); {
+		case ss == nil:
+		case reports:
+			ss.Hear(b[:n])
+		default:
+			ss.word(time.Now())
 		}
 	}
 }

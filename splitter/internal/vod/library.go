@@ -80,7 +80,7 @@ func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Library, error) {
 }
 
 // ReadThrough has films read by way of the first rung, for the cache to keep them.
-func (t *Library) ReadThrough(first proxy.Handler) { t.cached = proxy.Fetch(first) }
+func (t *Library) ReadThrough(first proxy.Handler) { t.cached = proxy.FetchWithLog(first, t.log) }
 
 // Unwrap implements proxy.Wrapper.
 func (t *Library) Unwrap() proxy.Upstream { return t.Upstream }
