@@ -96,9 +96,7 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	res, err := e.viewer.Do(put)
 	proxytest.Must(t, err)
 	res.Body.Close()
-	// A purge rule is stored only for objects that have not been loaded since a restart. A soft one stays for an hour.
-	e.Kill()
-	e = start(older)
+	// The rule of a soft purge stays on disk for an hour; that of a hard one only until the objects are deleted.
 	for _, rule := range []string{"-prefix=/prefix/", "-tag=tagged"} {
 		proxytest.Must(t, exec.Command(older, "purge", "-admin", admin, "-soft", rule).Run())
 	}
