@@ -81,7 +81,7 @@ soak: deps ## what takes long by its nature: viewers of all kinds for SOAK=10m, 
 	$(STRICT) -run 'Drain|Scrapes' ./cmd/weir/e2e/node -args -strict -scrapes 1000
 	$(STRICT) -run 'OneSender|MulticastSource|Browsers|Survive|RelayPlayers' $(addprefix ./cmd/weir/e2e/,multicast browser media) -args -strict
 	$(TESTS) -timeout 10m -run FailoverMany ./passthrough/relay -args -sessions 1000
-	$(GO) test -vet=off -timeout 15m -run PlaysOn ./cmd/weir/e2e/browser -args -play 1m
+	$(GO) test -vet=off -timeout 15m -run LongPlayback ./cmd/weir/e2e/browser -args -play 1m
 
 # Without a cache, GOGC saves the linter a third of its CPU, and the compiler a twentieth.
 lint packager: export GOGC := 400

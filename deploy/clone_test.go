@@ -30,10 +30,10 @@ func TestCloneInstalls(t *testing.T) {
 	}
 	checkout, clone := run("git", "rev-parse", "--show-toplevel"), filepath.Join(dir, "clone")
 	run("git", "clone", "--quiet", "file://"+checkout, clone)
-	run("go", "-C", clone, "install", fmt.Sprintf("-race=%v", raced), "-ldflags=-w", "./cmd/weir")
+	run("go", "-C", clone, "install", fmt.Sprintf("-race=%v", isRace), "-ldflags=-w", "./cmd/weir")
 	commit := run("git", "-C", clone, "rev-parse", "HEAD")
-	said := strings.Fields(run(filepath.Join(dir, "weir"), "-version"))
-	if len(said) < 3 || !strings.Contains(said[1], commit[:12]) && !strings.HasPrefix(said[1], "v") || said[2] != commit {
-		t.Errorf("the program says %q of itself, want its version and %s", said, commit)
+	output := strings.Fields(run(filepath.Join(dir, "weir"), "-version"))
+	if len(output) < 3 || !strings.Contains(output[1], commit[:12]) && !strings.HasPrefix(output[1], "v") || output[2] != commit {
+		t.Errorf("the program says %q of itself, want its version and %s", output, commit)
 	}
 }

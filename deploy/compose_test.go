@@ -15,7 +15,7 @@ import (
 func services(t *testing.T) (names []string, all map[string][]string) {
 	t.Helper()
 	all = map[string][]string{}
-	read(t, "compose.yaml", all)
+	flattenYAML(t, "compose.yaml", all)
 	for key := range all {
 		if name, ok := strings.CutPrefix(key, "services."); ok {
 			name, _, _ = strings.Cut(name, ".")
@@ -27,7 +27,7 @@ func services(t *testing.T) (names []string, all map[string][]string) {
 }
 
 // The program accepts each command line in compose.yaml, with the environment set there.
-func TestComposeCommandsAreTaken(t *testing.T) {
+func TestComposeCommandsParse(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t) // it links the program
 	proxytest.Must(t, build())
@@ -45,7 +45,7 @@ func TestComposeCommandsAreTaken(t *testing.T) {
 				line = line[2:] // CMD, and the program
 			}
 			taken++
-			cmd := exec.Command(binary, reads(t, line)...)
+			cmd := exec.Command(binary, parseOnly(t, line)...)
 			for variable, value := range all {
 				if v, ok := strings.CutPrefix(variable, "services."+name+".environment."); ok {
 					cmd.Env = append(cmd.Env, v+"="+value[0])
@@ -62,7 +62,7 @@ func TestComposeCommandsAreTaken(t *testing.T) {
 }
 
 // reads changes a command line so that the program ends after reading it.
-func reads(t *testing.T, line []string) []string {
+func parseOnly(t *testing.T, line []string) []string {
 	switch line[0] {
 	case "agent":
 		return append(slices.Clone(line), "-drain", "-admin", proxytest.ClosedAddr(t)) // there is none
@@ -96,14 +96,14 @@ func TestComposeFilesExist(t *testing.T) {
 }
 
 // Prometheus scrapes both edges with their token.
-func TestPrometheusAsksTheEdges(t *testing.T) {
+func TestPrometheusScrapesBothEdges(t *testing.T) {
 	_, all := services(t)
 	text, err := os.ReadFile("monitoring/prometheus.yml")
 	proxytest.Must(t, err)
 	for _, edge := range []string{"edge1", "edge2"} {
-		door := edge + all["services."+edge+".environment.WEIR_ADMIN"][0]
+		admin := edge + all["services."+edge+".environment.WEIR_ADMIN"][0]
 		token := all["services."+edge+".environment.WEIR_ADMIN_TOKEN"][0]
-		for _, want := range []string{`"` + door + `"`, `credentials: "` + token + `"`} {
+		for _, want := range []string{`"` + admin + `"`, `credentials: "` + token + `"`} {
 			if !strings.Contains(string(text), want) {
 				t.Errorf("prometheus.yml has no %s", want)
 			}

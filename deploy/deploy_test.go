@@ -16,7 +16,7 @@ import (
 )
 
 // A stage is two edges behind a balancer.
-type stage struct {
+type balancedEdges struct {
 	edges    [2]*edge
 	balancer *proxytest.Process
 	rtsp     string // the balancer's addresses
@@ -26,11 +26,11 @@ type stage struct {
 
 // setUp starts two edges, the first one with that notice, and writes the balancer's file as it is
 // shipped, but for addresses and what else is given.
-func setUp(t *testing.T, file, notice string, more ...string) *stage {
+func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdges {
 	t.Helper()
 	proxytest.Must(t, build())
 	origin := edgetest.Origin(t, origintest.Options{HTTP: "127.0.0.1:0"})
-	s := &stage{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t), config: filepath.Join(t.TempDir(), filepath.Base(file))}
+	s := &balancedEdges{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t), config: filepath.Join(t.TempDir(), filepath.Base(file))}
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -50,22 +50,22 @@ func setUp(t *testing.T, file, notice string, more ...string) *stage {
 }
 
 // opens waits for the balancer.
-func (s *stage) opens(t *testing.T) {
+func (s *balancedEdges) waitForBalancer(t *testing.T) {
 	t.Helper()
 	for _, addr := range []string{s.rtsp, s.http} {
-		proxytest.WaitFor(t, "balancer listens", func() bool { return !refuses(addr) })
+		proxytest.WaitFor(t, "balancer listens", func() bool { return !isRefusing(addr) })
 	}
 }
 
 // fill lets four viewers in, and sees them divided.
-func (s *stage) fill(t *testing.T) *audience {
+func (s *balancedEdges) connectViewers(t *testing.T) *viewerGroup {
 	t.Helper()
-	a := &audience{url: "rtsp://" + s.rtsp + "/live/clock"}
+	a := &viewerGroup{url: "rtsp://" + s.rtsp + "/live/clock"}
 	for range 4 {
 		a.join(t)
 	}
 	for i, e := range s.edges {
-		if got, want := e.crowd(t), (crowd{viewers: 2, clients: 2}); got != want {
+		if got, want := e.counts(t), (viewerCounts{viewers: 2, clients: 2}); got != want {
 			t.Errorf("edge %d has %+v, want %+v", i+1, got, want)
 		}
 	}
@@ -73,12 +73,12 @@ func (s *stage) fill(t *testing.T) *audience {
 }
 
 // knowsViewers: the edges count four viewers over HTTP, not one balancer.
-func (s *stage) knowsViewers(t *testing.T) {
+func (s *balancedEdges) checkClientAddresses(t *testing.T) {
 	t.Helper()
-	clients := func() int { return s.edges[0].crowd(t).clients + s.edges[1].crowd(t).clients }
+	clients := func() int { return s.edges[0].counts(t).clients + s.edges[1].counts(t).clients }
 	before := clients()
 	for range 4 {
-		web := &http.Client{Transport: &http.Transport{DialContext: stranger()}}
+		web := &http.Client{Transport: &http.Transport{DialContext: dialFromNewAddress()}}
 		res, err := web.Get("http://" + s.http + "/clip.m3u8")
 		if err != nil {
 			t.Fatal(err)
@@ -96,19 +96,19 @@ func (s *stage) knowsViewers(t *testing.T) {
 
 // drains lets three more in while the first edge drains: they go to the other
 // one, and those who were there go on.
-func (s *stage) drains(t *testing.T, a *audience) {
+func (s *balancedEdges) checkDrain(t *testing.T, a *viewerGroup) {
 	t.Helper()
 	for range 3 {
 		a.join(t)
 	}
-	if had, has := s.edges[0].crowd(t).viewers, s.edges[1].crowd(t).viewers; had != 2 || has != 5 {
+	if had, has := s.edges[0].counts(t).viewers, s.edges[1].counts(t).viewers; had != 2 || has != 5 {
 		t.Errorf("%d and %d viewers, want 2 and 5", had, has)
 	}
-	a.goOn(t)
+	a.waitForPackets(t)
 }
 
 // answers: HTTP comes from an edge, of which nothing is asked that there is.
-func (s *stage) answers(t *testing.T) {
+func (s *balancedEdges) checkHTTP(t *testing.T) {
 	t.Helper()
 	res, err := http.Get("http://" + s.http + "/nothing")
 	if err != nil {
@@ -125,14 +125,14 @@ func TestHAProxy(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "haproxy", "haproxy")
 	// A busy machine may take longer than a second to answer. An answer that is not 200 costs all of that time twice.
-	s := setUp(t, "haproxy/haproxy.cfg", "1h", "timeout check 1s", "timeout check 5s", "timeout connect 1s", "timeout connect 1m")
+	s := startEdges(t, "haproxy/haproxy.cfg", "1h", "timeout check 1s", "timeout check 5s", "timeout connect 1s", "timeout connect 1m")
 	replace(t, s.config, "bind :8554", "bind "+s.rtsp, "bind :8080", "bind "+s.http)
 	s.balancer = proxytest.Start(t, exec.Command("haproxy", "-db", "-f", s.config))
 	t.Cleanup(s.balancer.Kill) // it ignores an interrupt where a shell runs the tests in the background
-	s.opens(t)
-	s.answers(t)
-	a := s.fill(t)
-	s.knowsViewers(t)
+	s.waitForBalancer(t)
+	s.checkHTTP(t)
+	a := s.connectViewers(t)
+	s.checkClientAddresses(t)
 	s.edges[0].Signal(syscall.SIGTERM)
 	// Two failures, a second apart, and what a check takes.
 	for _, listener := range []string{"rtsp", "http"} {
@@ -140,11 +140,11 @@ func TestHAProxy(t *testing.T) {
 			return strings.Contains(s.balancer.Output(), "Server "+listener+"/edge1 is DOWN")
 		})
 	}
-	if refuses(s.edges[0].rtsp) {
+	if isRefusing(s.edges[0].rtsp) {
 		t.Error("the edge has stopped accepting before its notice was over")
 	}
-	s.drains(t, a)
-	s.answers(t)
+	s.checkDrain(t, a)
+	s.checkHTTP(t)
 }
 
 // An edge that drains refuses connections, and nginx goes to the other one: no
@@ -153,7 +153,7 @@ func TestNginx(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "nginx", "nginx libnginx-mod-stream")
 	dir := t.TempDir()
-	s := setUp(t, "nginx/nginx.conf", "0s", "access_log off;", "access_log off; "+tempPaths(dir),
+	s := startEdges(t, "nginx/nginx.conf", "0s", "access_log off;", "access_log off; "+tempPaths(dir),
 		"proxy_connect_timeout 1s", "proxy_connect_timeout 1m") // a busy machine may take longer
 	replace(t, s.config, "listen 8554", "listen "+s.rtsp, "listen 8080", "listen "+s.http)
 	args := []string{"-c", s.config, "-e", "stderr", "-g", "daemon off; pid " + dir + "/pid;"}
@@ -164,15 +164,15 @@ func TestNginx(t *testing.T) {
 		t.Fatalf("nginx -t: %v\n%s", err, out)
 	}
 	s.balancer = proxytest.Start(t, exec.Command("nginx", args...))
-	s.opens(t)
-	s.answers(t)
-	a := s.fill(t)
-	s.knowsViewers(t)
+	s.waitForBalancer(t)
+	s.checkHTTP(t)
+	a := s.connectViewers(t)
+	s.checkClientAddresses(t)
 	s.edges[0].Signal(syscall.SIGTERM)
-	proxytest.WaitFor(t, "edge stops accepting", func() bool { return refuses(s.edges[0].rtsp) })
-	s.drains(t, a)
+	proxytest.WaitFor(t, "edge stops accepting", func() bool { return isRefusing(s.edges[0].rtsp) })
+	s.checkDrain(t, a)
 	for range 5 {
-		s.answers(t)
+		s.checkHTTP(t)
 	}
 }
 

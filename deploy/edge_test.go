@@ -38,7 +38,7 @@ var build = sync.OnceValue(func() error {
 		return err
 	}
 	binary = filepath.Join(dir, "weir")
-	if out, err := exec.Command("go", "build", fmt.Sprintf("-race=%v", raced), "-ldflags=-s -w", "-o", binary, "../cmd/weir").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", fmt.Sprintf("-race=%v", isRace), "-ldflags=-s -w", "-o", binary, "../cmd/weir").CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w: %s", err, out)
 	}
 	return nil
@@ -86,12 +86,12 @@ func namedFlags(t *testing.T, file string) (flags []string) {
 }
 
 // A crowd is the number of an edge's viewers.
-type crowd struct {
+type viewerCounts struct {
 	viewers int // over RTSP, of live streams
 	clients int // distinct addresses, over RTSP and HTTP
 }
 
-func (e *edge) crowd(t *testing.T) crowd {
+func (e *edge) counts(t *testing.T) viewerCounts {
 	t.Helper()
 	res, err := http.Get("http://" + e.admin + "/status.json")
 	if err != nil {
@@ -107,34 +107,34 @@ func (e *edge) crowd(t *testing.T) crowd {
 	if err := json.NewDecoder(res.Body).Decode(&status); err != nil {
 		t.Fatal(err)
 	}
-	return crowd{status.Parts.Splitter.Viewers, status.Parts.Admission.Clients}
+	return viewerCounts{status.Parts.Splitter.Viewers, status.Parts.Admission.Clients}
 }
 
 // An audience watches until the test ends.
-type audience struct {
+type viewerGroup struct {
 	url     string
 	members []*edgetest.Watcher
 }
 
 // join lets one more in, from an address of its own, and waits until media has come.
-func (a *audience) join(t *testing.T) {
+func (a *viewerGroup) join(t *testing.T) {
 	t.Helper()
-	w, err := edgetest.Open(viewer.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: stranger()})
+	w, err := edgetest.Open(viewer.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: dialFromNewAddress()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.Leave)
 	a.members = append(a.members, w)
-	a.goOn(t)
+	a.waitForPackets(t)
 }
 
 // stranger dials from an address of its own.
-func stranger() func(ctx context.Context, network, addr string) (net.Conn, error) {
+func dialFromNewAddress() func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(proxytest.Host())}}).DialContext
 }
 
 // goOn waits until everybody has got more, and nobody has missed anything.
-func (a *audience) goOn(t *testing.T) {
+func (a *viewerGroup) waitForPackets(t *testing.T) {
 	t.Helper()
 	edgetest.WaitForPackets(t, a.members, 0, 10)
 	for i, v := range a.members {
@@ -144,7 +144,7 @@ func (a *audience) goOn(t *testing.T) {
 	}
 }
 
-func refuses(addr string) bool {
+func isRefusing(addr string) bool {
 	c, err := net.Dial("tcp", addr)
 	if err == nil {
 		c.Close()

@@ -44,7 +44,7 @@ func TestFlagsExist(t *testing.T) {
 // and stopping waits for the drain.
 func TestCompose(t *testing.T) {
 	got := map[string][]string{}
-	read(t, "compose.yaml", got)
+	flattenYAML(t, "compose.yaml", got)
 	f := func(key, want string) {
 		t.Helper()
 		if s := strings.Join(got["services."+key], " "); s != want {
@@ -76,14 +76,14 @@ func TestCompose(t *testing.T) {
 	}
 	mount, _, _ := strings.Cut(got["services.origin1.volumes"][0], ":")
 	origin := map[string][]string{}
-	read(t, mount, origin)
+	flattenYAML(t, mount, origin)
 	if run := origin["paths.live/clock.runOnInit"]; len(run) != 1 || !strings.Contains(run[0], "$RTSP_PORT/$MTX_PATH") {
 		t.Errorf("%s: %v", mount, origin)
 	}
 }
 
 // read flattens a file in YAML.
-func read(t *testing.T, file string, into map[string][]string) {
+func flattenYAML(t *testing.T, file string, into map[string][]string) {
 	t.Helper()
 	f, err := os.Open(file)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // Every metric in the dashboard and in the alerts is one of the program's, as the manual lists them. The manual's page
 // is compared with the program by a test of its own.
-func TestMonitoringNamesWhatThereIs(t *testing.T) {
+func TestMonitoringUsesExistingMetrics(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile("../docs/metrics.md")
 	proxytest.Must(t, err)

@@ -24,7 +24,7 @@ const shippedConfig = "/etc/weir/weir.yaml"
 // removal. Purging deletes everything.
 func TestPackageOnDebian(t *testing.T) {
 	t.Parallel()
-	d := newDebian(t)
+	d := newDebianOverlay(t)
 	origin := edgetest.Origin(t, origintest.Options{}).URL()
 	d.install(t, "v1.0-rc1", "rpm")
 	if out := d.run(t, "systemd-analyze", "verify", "weir.service"); out != "" {
@@ -45,13 +45,13 @@ func TestPackageOnDebian(t *testing.T) {
 		}
 	}
 	d.run(t, "sed", "-i", "s|^#origin: .*|origin: "+origin+"|", shippedConfig)
-	d.plays(t)
+	d.checkServicePlays(t)
 
 	d.install(t, "v1.0-3-g5c3c565")
 	if got := d.run(t, "dpkg-query", "--show", "--showformat=${Version}", "weir"); got != "1.0+3.g5c3c565" {
 		t.Errorf("version %s is installed, want 1.0+3.g5c3c565", got)
 	}
-	d.plays(t)
+	d.checkServicePlays(t)
 
 	d.run(t, "dpkg", "--remove", "--no-triggers", "weir")
 	if d.has("/usr/bin/weir") || !strings.Contains(d.run(t, "cat", shippedConfig), "\norigin: "+origin) {
@@ -64,7 +64,7 @@ func TestPackageOnDebian(t *testing.T) {
 }
 
 // install makes a package of the binary under test and gives it to the system. It makes those of other families as well.
-func (d *debian) install(t *testing.T, version string, more ...string) {
+func (d *debianOverlay) install(t *testing.T, version string, more ...string) {
 	t.Helper()
 	proxytest.Must(t, build())
 	dir := t.TempDir()
@@ -93,14 +93,14 @@ func (d *debian) install(t *testing.T, version string, more ...string) {
 
 // plays runs the command of the unit as its user, and watches a stream. Only the addresses are other
 // ones: tests share this machine's ports.
-func (d *debian) plays(t *testing.T) {
+func (d *debianOverlay) checkServicePlays(t *testing.T) {
 	t.Helper()
 	_, line, _ := strings.Cut(d.run(t, "cat", "/usr/lib/systemd/system/weir.service"), "\nExecStart=")
 	line, _, _ = strings.Cut(line, "\n")
 	rtsp := proxytest.ClosedAddr(t)
 	cmd := d.command("weir:weir", append(strings.Fields(line),
 		"-rtsp", rtsp, "-http", proxytest.ClosedAddr(t), "-admin", proxytest.ClosedAddr(t), "-splitter.udp", "")...)
-	name, ready := systemd(t)
+	name, ready := fakeSystemd(t)
 	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+name)
 	p := proxytest.Start(t, cmd)
 	ready()
@@ -114,7 +114,7 @@ func (d *debian) plays(t *testing.T) {
 }
 
 // systemd listens in its place. ready waits until the service reports that it is ready.
-func systemd(t *testing.T) (name string, ready func()) {
+func fakeSystemd(t *testing.T) (name string, ready func()) {
 	t.Helper()
 	name = "@" + t.TempDir() // abstract, since the service sees other files
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: name})

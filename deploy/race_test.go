@@ -3,4 +3,4 @@
 package deploy
 
 // raced is whether these tests run with the race detector.
-const raced = true
+const isRace = true

@@ -15,14 +15,14 @@ import (
 )
 
 // madeElsewhere are commands of the manual that other tests run, or that only build.
-var madeElsewhere = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|xdg-open)\b`)
+var skippedCommands = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|xdg-open)\b`)
 
 // TestCommandsOfManual runs every command of the README and the manual as it stands, page by page. The
 // addresses are those of hosts in namespaces: 10.0.0.1 to 10.0.0.4 are origins, and the reader is at 10.0.0.5.
 func TestCommandsOfManual(t *testing.T) {
 	t.Parallel()
-	harness.Need(t, "ffplay")
-	site := filmSite(t)
+	harness.NeedPlayer(t, "ffplay")
+	site := originFiles(t)
 	manual, err := filepath.Glob(filepath.Join("..", "..", "docs", "*.md"))
 	proxytest.Must(t, err)
 	for _, file := range append(manual, filepath.Join("..", "..", "README.md")) {
@@ -34,10 +34,10 @@ func TestCommandsOfManual(t *testing.T) {
 		}
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
-			r := newReader(t, site, string(page))
+			r := newManualRunner(t, site, string(page))
 			for _, block := range blocks {
 				for command := range strings.SplitSeq(strings.ReplaceAll(block[1], "\\\n", " "), "\n") {
-					r.does(strings.TrimSpace(command))
+					r.run(strings.TrimSpace(command))
 				}
 			}
 		})
@@ -45,7 +45,7 @@ func TestCommandsOfManual(t *testing.T) {
 }
 
 // filmSite is a folder with the playlists and the film that the manual asks for.
-func filmSite(t *testing.T) string {
+func originFiles(t *testing.T) string {
 	t.Helper()
 	site := t.TempDir()
 	clip, err := os.ReadFile(filepath.Join("..", "..", "proxy", "origintest", "clip.ts"))
@@ -58,86 +58,86 @@ func filmSite(t *testing.T) string {
 		proxytest.Must(t, os.WriteFile(filepath.Join(site, name), []byte(playlist), 0o600))
 	}
 	proxytest.Must(t, os.Mkdir(filepath.Join(site, "films"), 0o755))
-	harness.FfmpegMakes(t, filepath.Join(site, "films"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "alien.mp4")
+	harness.RunFFmpeg(t, filepath.Join(site, "films"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "alien.mp4")
 	return site
 }
 
 // A reader types the commands of a page, in one folder and a network of its own.
-type reader struct {
-	t      *testing.T
-	lan    *harness.Lan
-	folder string
-	site   string                        // what the origins have over HTTP
-	runs   map[string]*proxytest.Process // what runs on, by host and door
+type manualRunner struct {
+	t         *testing.T
+	lan       *harness.LAN
+	dir       string
+	originDir string                        // what the origins have over HTTP
+	servers   map[string]*proxytest.Process // what runs on, by host and door
 }
 
-func newReader(t *testing.T, site, page string) *reader {
+func newManualRunner(t *testing.T, site, page string) *manualRunner {
 	names := []string{"one", "two", "three", "four", "reader"}
 	l := harness.NewLAN(t, names...)
 	for i, name := range names {
 		h := l.Hosts[name]
 		addr := fmt.Sprintf("10.0.0.%d", i+1)
-		l.Batch(h.Space, "addr flush dev gossip\naddr flush dev media\naddr add "+addr+"/24 dev media\n"+ // like most machines it has one address
+		l.Batch(h.Namespace, "addr flush dev gossip\naddr flush dev media\naddr add "+addr+"/24 dev media\n"+ // like most machines it has one address
 			"route add 224.0.0.0/4 dev media\n") // and a way to groups
-		asked := name == "one" || strings.Contains(page, addr)
-		stands := name == "three" && strings.Contains(page, "weir agent") // beside it
-		if name != "reader" && (asked || stands) {
+		isUsed := name == "one" || strings.Contains(page, addr)
+		hasAgent := name == "three" && strings.Contains(page, "weir agent") // beside it
+		if name != "reader" && (isUsed || hasAgent) {
 			h.Start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1", "-http", "0.0.0.0:80", "-files", site, "-radio", "0.0.0.0:8000")
-			h.Awaits(addr+":554", addr+":80", addr+":8000")
+			h.WaitForListeners(addr+":554", addr+":80", addr+":8000")
 		}
 	}
-	r := &reader{t: t, lan: l, folder: t.TempDir(), site: site, runs: map[string]*proxytest.Process{}}
+	r := &manualRunner{t: t, lan: l, dir: t.TempDir(), originDir: site, servers: map[string]*proxytest.Process{}}
 	t.Cleanup(func() {
-		for at := range r.runs {
-			r.end(at)
+		for at := range r.servers {
+			r.stopServer(at)
 		}
 	})
 	weir, err := exec.LookPath("weir")
 	proxytest.Must(t, err)
-	proxytest.Must(t, os.Symlink(weir, filepath.Join(r.folder, "weir")))
+	proxytest.Must(t, os.Symlink(weir, filepath.Join(r.dir, "weir")))
 	return r
 }
 
 // command makes a command for a host's shell. The host has a name and a /var/cache of its own.
-func (r *reader) command(host, line string) *exec.Cmd {
+func (r *manualRunner) command(host, line string) *exec.Cmd {
 	line = strings.Replace(line, "go run ./cmd/weir", "./weir", 1)
-	cmd := exec.Command("ip", "netns", "exec", r.lan.Hosts[host].Space, "unshare", "--uts", "sh", "-c",
+	cmd := exec.Command("ip", "netns", "exec", r.lan.Hosts[host].Namespace, "unshare", "--uts", "sh", "-c",
 		`hostname "$0" && mount -t tmpfs weir /var/cache && exec sh -c "$1"`, host, line)
-	cmd.Dir = r.folder
+	cmd.Dir = r.dir
 	cmd.Stdin = strings.NewReader("PASSWORD\n")
 	cmd.Env = append(os.Environ(), "SDL_VIDEODRIVER=dummy", "SDL_AUDIODRIVER=dummy")
 	return cmd
 }
 
 var (
-	serves     = regexp.MustCompile(`^(\./|go run \./cmd/)?weir (-origin|-mode|-cluster|-splitter|demo|agent -rtsp|agent -http)`)
-	doorForm   = regexp.MustCompile(`-admin (127\.0\.0\.1:\d+)`)
-	groupForm  = regexp.MustCompile(`(?:=udp://@|-i udp://|localhost:\d+/udp/)(239\.[\d.]+:\d+)`)
-	listForm   = regexp.MustCompile(`-splitter\.source \S+=http://10\.0\.0\.1(/\S+\.m3u8)`)
-	gossipForm = regexp.MustCompile(`-cluster\.listen 10\.0\.0\.(\d)`)
+	serverPattern    = regexp.MustCompile(`^(\./|go run \./cmd/)?weir (-origin|-mode|-cluster|-splitter|demo|agent -rtsp|agent -http)`)
+	adminPattern     = regexp.MustCompile(`-admin (127\.0\.0\.1:\d+)`)
+	multicastPattern = regexp.MustCompile(`(?:=udp://@|-i udp://|localhost:\d+/udp/)(239\.[\d.]+:\d+)`)
+	playlistPattern  = regexp.MustCompile(`-splitter\.source \S+=http://10\.0\.0\.1(/\S+\.m3u8)`)
+	gossipPattern    = regexp.MustCompile(`-cluster\.listen 10\.0\.0\.(\d)`)
 )
 
 // does what a line says.
-func (r *reader) does(line string) {
+func (r *manualRunner) run(line string) {
 	r.t.Helper()
-	if line == "" || line[0] == '#' || madeElsewhere.MatchString(line) {
+	if line == "" || line[0] == '#' || skippedCommands.MatchString(line) {
 		return
 	}
-	if m := groupForm.FindStringSubmatch(line); m != nil {
-		r.sends(m[1])
+	if m := multicastPattern.FindStringSubmatch(line); m != nil {
+		r.startMulticastSender(m[1])
 	}
-	if m := listForm.FindStringSubmatch(line); m != nil {
-		r.lists(m[1])
+	if m := playlistPattern.FindStringSubmatch(line); m != nil {
+		r.startHLSPackager(m[1])
 	}
 	host := "reader"
-	if m := gossipForm.FindStringSubmatch(line); m != nil {
+	if m := gossipPattern.FindStringSubmatch(line); m != nil {
 		host = []string{"", "one", "two"}[m[1][0]-'0']
 	} else if strings.HasPrefix(line, "weir agent") && !strings.Contains(line, "-cluster.listen") {
 		host = "three"
 	}
 	switch {
-	case serves.MatchString(line):
-		r.serves(host, line)
+	case serverPattern.MatchString(line):
+		r.startServer(host, line)
 	case strings.HasPrefix(line, "ffplay"), strings.HasPrefix(line, "ffmpeg -i udp:"): // neither would end
 		player := proxytest.Start(r.t, r.command(host, "exec "+line))
 		proxytest.WaitFor(r.t, line+" plays", func() bool { return strings.Contains(player.Output(), "Stream #0:0") || player.HasExited() })
@@ -146,34 +146,34 @@ func (r *reader) does(line string) {
 		}
 		player.Kill()
 	case strings.Contains(line, "weir load"): // which fails if a busy machine has lost a viewer
-		r.meets(host)
+		r.ensureEdge(host)
 		if out, _ := r.command(host, line).CombinedOutput(); !regexp.MustCompile(`, [1-9]\d* alive`).Match(out) {
 			r.t.Errorf("%s\n%.2000s", line, out)
 		}
 	default:
-		r.meets(host)
+		r.ensureEdge(host)
 		out, err := r.command(host, line).CombinedOutput()
 		if err != nil {
 			r.t.Errorf("%s\n%v\n%.2000s", line, err, out)
 		}
-		heir := 0
-		if _, err := fmt.Sscanf(string(out), "process %d serves", &heir); err == nil { // in the place of the reader's
-			r.t.Cleanup(func() { syscall.Kill(heir, syscall.SIGINT) }) //nolint:errcheck // it may have ended; if it died, there would be another one
+		newPID := 0
+		if _, err := fmt.Sscanf(string(out), "process %d serves", &newPID); err == nil { // in the place of the reader's
+			r.t.Cleanup(func() { syscall.Kill(newPID, syscall.SIGINT) }) //nolint:errcheck // it may have ended; if it died, there would be another one
 		}
 	}
 }
 
 // sends has an origin's machine send television to a group that the reader takes for a source.
-func (r *reader) sends(group string) {
-	r.lan.Hosts["one"].Sends("mpegts", "udp://"+group+"?pkt_size=1316")
+func (r *manualRunner) startMulticastSender(group string) {
+	r.lan.Hosts["one"].StartEncoder("mpegts", "udp://"+group+"?pkt_size=1316")
 }
 
 // lists has an origin's machine make television with a live playlist, at a path of its site.
-func (r *reader) lists(path string) {
+func (r *manualRunner) startHLSPackager(path string) {
 	r.t.Helper()
-	file := filepath.Join(r.site, filepath.FromSlash(path))
+	file := filepath.Join(r.originDir, filepath.FromSlash(path))
 	proxytest.Must(r.t, os.MkdirAll(filepath.Dir(file), 0o755))
-	r.lan.Hosts["one"].Sends("hls", file)
+	r.lan.Hosts["one"].StartEncoder("hls", file)
 	proxytest.WaitFor(r.t, "there is a playlist", func() bool {
 		_, err := os.Stat(file)
 		return err == nil
@@ -181,24 +181,24 @@ func (r *reader) lists(path string) {
 }
 
 // serves runs a server on a host, instead of the one before it, until it is alive.
-func (r *reader) serves(host, line string) {
+func (r *manualRunner) startServer(host, line string) {
 	r.t.Helper()
-	door := "127.0.0.1:9090"
-	if m := doorForm.FindStringSubmatch(line); m != nil {
-		door = m[1]
+	adminAddr := "127.0.0.1:9090"
+	if m := adminPattern.FindStringSubmatch(line); m != nil {
+		adminAddr = m[1]
 	} else if strings.Contains(line, "agent") {
-		door = "127.0.0.1:9091"
+		adminAddr = "127.0.0.1:9091"
 	}
-	r.end(host + door)
+	r.stopServer(host + adminAddr)
 	p := proxytest.Start(r.t, r.command(host, "exec "+line))
-	r.runs[host+door] = p
+	r.servers[host+adminAddr] = p
 	proxytest.WaitFor(r.t, line+" is alive", func() bool {
 		if p.HasExited() {
 			return true
 		}
-		answer, err := r.lan.Hosts[host].Web.Get("http://" + door + "/livez")
+		res, err := r.lan.Hosts[host].HTTP.Get("http://" + adminAddr + "/livez")
 		if err == nil {
-			answer.Body.Close()
+			res.Body.Close()
 		}
 		return err == nil
 	})
@@ -208,15 +208,15 @@ func (r *reader) serves(host, line string) {
 }
 
 // meets has a node run on the reader's machine, for pages that do not start one.
-func (r *reader) meets(host string) {
-	if host == "reader" && len(r.runs) == 0 {
-		r.serves(host, "./weir -origin rtsp://10.0.0.1 -origin http://10.0.0.1")
+func (r *manualRunner) ensureEdge(host string) {
+	if host == "reader" && len(r.servers) == 0 {
+		r.startServer(host, "./weir -origin rtsp://10.0.0.1 -origin http://10.0.0.1")
 	}
 }
 
 // end ends what runs at a door.
-func (r *reader) end(at string) {
-	if p := r.runs[at]; p != nil {
+func (r *manualRunner) stopServer(at string) {
+	if p := r.servers[at]; p != nil {
 		p.Kill()
 		p.Wait() //nolint:errcheck // it was killed
 	}

@@ -11,37 +11,37 @@ import (
 
 // completionCommand prints the completion script of a shell.
 func completionCommand(_ context.Context, in cli.Invocation) error {
-	words, err := cli.ParsePrinter(in, "weir completion bash|zsh|fish", "Prints the completion script of a shell, for example:\n\n"+
+	words, err := cli.ParseOperands(in, "weir completion bash|zsh|fish", "Prints the completion script of a shell, for example:\n\n"+
 		"  source <(weir completion bash)\n  weir completion fish > ~/.config/fish/completions/weir.fish")
 	if err != nil {
 		return err
 	}
-	write := map[string]func(io.Writer, []cli.Manual){"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion}[words[0]]
+	write := map[string]func(io.Writer, []cli.Help){"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion}[words[0]]
 	if write == nil {
 		return fmt.Errorf("there is no completion for %s (%w)", words[0], cli.ErrUsage)
 	}
-	write(in.Stdout, manuals())
+	write(in.Stdout, allHelp())
 	return nil
 }
 
 // bashCompletion falls back to file names.
-func bashCompletion(w io.Writer, all []cli.Manual) {
+func bashCompletion(w io.Writer, all []cli.Help) {
 	fmt.Fprintf(w, `# bash completion for weir
 _weir() {
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD-1]} command= choices=
 	if [[ $COMP_CWORD -gt 1 && %s == *" ${COMP_WORDS[1]} "* ]]; then command=${COMP_WORDS[1]}; fi
 	case "$command $before" in
-`, quoted(" "+commandNames(" ")+" "))
+`, shellQuote(" "+commandNames(" ")+" "))
 	for _, m := range all {
 		for _, o := range m.Options {
 			if o.Value != "" {
-				fmt.Fprintf(w, "\t%s) choices=%s ;;\n", quoted(m.Command+" -"+o.Name), quoted(strings.Join(o.Choices(), " ")))
+				fmt.Fprintf(w, "\t%s) choices=%s ;;\n", shellQuote(m.Command+" -"+o.Name), shellQuote(strings.Join(o.Choices(), " ")))
 			}
 		}
 	}
 	fmt.Fprint(w, "\t*) case $command in\n")
 	for _, m := range all {
-		fmt.Fprintf(w, "\t\t%s) choices=%s ;;\n", quoted(m.Command), quoted(strings.Join(m.Words(), " ")))
+		fmt.Fprintf(w, "\t\t%s) choices=%s ;;\n", shellQuote(m.Command), shellQuote(strings.Join(m.Completions(), " ")))
 	}
 	fmt.Fprintf(w, `	esac ;;
 	esac
@@ -49,14 +49,14 @@ _weir() {
 	COMPREPLY=($(compgen -W "$choices" -- "$word"))
 }
 complete -o default -F _weir weir
-`, quoted(" "+commandNames(" ")))
+`, shellQuote(" "+commandNames(" ")))
 }
 
 // zshCompletion works from a folder of $fpath as well as when it is sourced.
-func zshCompletion(w io.Writer, all []cli.Manual) {
+func zshCompletion(w io.Writer, all []cli.Help) {
 	fmt.Fprint(w, "#compdef weir\n_weir() {\n\tlocal -a commands flags\n\tcommands=(\n")
 	for _, m := range all[1:] {
-		fmt.Fprintf(w, "\t\t%s\n", quoted(m.Command+":"+cli.Brief(m.Text[0])))
+		fmt.Fprintf(w, "\t\t%s\n", shellQuote(m.Command+":"+cli.Summary(m.Text[0])))
 	}
 	fmt.Fprint(w, "\t)\n\tif (( CURRENT == 2 )) && [[ $words[2] != -* ]]; then\n\t\t_describe command commands\n\t\treturn\n\tfi\n\tcase $words[2] in\n")
 	for _, m := range append(all[1:len(all):len(all)], all[0]) { // the edge comes last: its pattern matches everything
@@ -66,7 +66,7 @@ func zshCompletion(w io.Writer, all []cli.Manual) {
 		}
 		fmt.Fprintf(w, "\t%s) %sflags=(\n", pattern, shift)
 		for _, spec := range zshSpecs(m) {
-			fmt.Fprintf(w, "\t\t%s\n", quoted(spec))
+			fmt.Fprintf(w, "\t\t%s\n", shellQuote(spec))
 		}
 		fmt.Fprint(w, "\t) ;;\n")
 	}
@@ -74,13 +74,13 @@ func zshCompletion(w io.Writer, all []cli.Manual) {
 }
 
 // zshSpecs are a command's arguments for zsh's _arguments.
-func zshSpecs(m cli.Manual) (specs []string) {
-	if words := m.Words(); len(m.Options) == 0 && words != nil {
+func zshSpecs(m cli.Help) (specs []string) {
+	if words := m.Completions(); len(m.Options) == 0 && words != nil {
 		return []string{":word:(" + strings.Join(words, " ") + ")"}
 	}
 	escape := strings.NewReplacer(`\`, `\\`, "[", `\[`, "]", `\]`, ":", `\:`).Replace
 	for _, o := range m.Options {
-		spec := "*-" + o.Name + "[" + escape(cli.Brief(o.Text)) + "]"
+		spec := "*-" + o.Name + "[" + escape(cli.Summary(o.Text)) + "]"
 		switch {
 		case o.Choices() != nil:
 			spec += ":word:(" + strings.Join(o.Choices(), " ") + ")"
@@ -92,7 +92,7 @@ func zshSpecs(m cli.Manual) (specs []string) {
 	return append(specs, "*:file:_files")
 }
 
-func fishCompletion(w io.Writer, all []cli.Manual) {
+func fishCompletion(w io.Writer, all []cli.Help) {
 	fmt.Fprintf(w, `# fish completion for weir
 function __weir_is
 	set -l words (commandline -opc)
@@ -104,27 +104,27 @@ function __weir_is
 end
 `, commandNames(" "))
 	for _, m := range all[1:] {
-		fmt.Fprintf(w, "complete -c weir -n __fish_is_first_token -f -a %s -d %s\n", m.Command, quoted(cli.Brief(m.Text[0])))
+		fmt.Fprintf(w, "complete -c weir -n __fish_is_first_token -f -a %s -d %s\n", m.Command, shellQuote(cli.Summary(m.Text[0])))
 	}
 	for _, m := range all {
-		is := quoted("__weir_is edge")
+		is := shellQuote("__weir_is edge")
 		if m.Command != "" {
-			is = quoted("__weir_is " + m.Command)
+			is = shellQuote("__weir_is " + m.Command)
 		}
 		if len(m.Options) == 0 {
-			fmt.Fprintf(w, "complete -c weir -n %s -f -a %s\n", is, quoted(strings.Join(m.Words(), " "))) // no files either
+			fmt.Fprintf(w, "complete -c weir -n %s -f -a %s\n", is, shellQuote(strings.Join(m.Completions(), " "))) // no files either
 		}
 		for _, o := range m.Options {
-			fmt.Fprintf(w, "complete -c weir -n %s -o %s -d %s%s\n", is, o.Name, quoted(cli.Brief(o.Text)), fishValue(o))
+			fmt.Fprintf(w, "complete -c weir -n %s -o %s -d %s%s\n", is, o.Name, shellQuote(cli.Summary(o.Text)), fishValue(o))
 		}
 	}
 }
 
 // fishValue describes the value of a flag.
-func fishValue(o cli.Option) string {
+func fishValue(o cli.FlagHelp) string {
 	switch {
 	case o.Choices() != nil:
-		return " -x -a " + quoted(strings.Join(o.Choices(), " "))
+		return " -x -a " + shellQuote(strings.Join(o.Choices(), " "))
 	case o.Value != "":
 		return " -r"
 	}
@@ -132,6 +132,6 @@ func fishValue(o cli.Option) string {
 }
 
 // quoted quotes a word for all three shells.
-func quoted(s string) string {
+func shellQuote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'"'"'`) + "'"
 }

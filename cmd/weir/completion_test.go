@@ -16,12 +16,12 @@ import (
 
 // completes loads a shell's completions. The function that it returns checks what the shell offers
 // behind some words, which have slashes between them. script prints these offers.
-func completes(t *testing.T, shell, script string, write func(io.Writer, []cli.Manual)) func(words string, want ...string) {
+func completionChecker(t *testing.T, shell, script string, write func(io.Writer, []cli.Help)) func(words string, want ...string) {
 	t.Helper()
 	t.Parallel()
 	proxytest.Need(t, shell, shell)
 	var text strings.Builder
-	write(&text, manuals())
+	write(&text, allHelp())
 	file := filepath.Join(t.TempDir(), "weir."+shell)
 	proxytest.Must(t, os.WriteFile(file, []byte(text.String()+script), 0o600))
 	return func(words string, want ...string) {
@@ -42,14 +42,14 @@ func completes(t *testing.T, shell, script string, write func(io.Writer, []cli.M
 }
 
 func edgeFlags() (flags []string) {
-	for _, name := range flagNames(edge.NewConfig("weir").Fs) {
+	for _, name := range flagNames(edge.NewConfig("weir").Flags) {
 		flags = append(flags, "-"+name)
 	}
 	return flags
 }
 
 func TestBashCompletes(t *testing.T) {
-	f := completes(t, "bash", `
+	f := completionChecker(t, "bash", `
 IFS=/ read -ra COMP_WORDS <<<"$1/"
 COMP_WORDS+=('')
 COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
@@ -64,12 +64,12 @@ printf '%s\n' "${COMPREPLY[@]}"
 
 // The functions of zsh need a terminal. The script replaces them and prints their arguments.
 func TestZshCompletes(t *testing.T) {
-	f := completes(t, "zsh", `
+	f := completionChecker(t, "zsh", `
 _arguments() { print -l -- ${${${@#\*}%%\[*}#:word:} }
 _describe() { print -l -- ${commands%%:*} }
 words=(${(s:/:)1} '') CURRENT=$(( ${#words} ))
 _weir
-`, func(w io.Writer, all []cli.Manual) {
+`, func(w io.Writer, all []cli.Help) {
 		io.WriteString(w, "compdef() { }\n") //nolint:errcheck // a strings.Builder
 		zshCompletion(w, all)
 	})
@@ -80,7 +80,7 @@ _weir
 }
 
 func TestFishCompletes(t *testing.T) {
-	f := completes(t, "fish", `
+	f := completionChecker(t, "fish", `
 complete -C (string replace --all / ' ' $argv[1]) | string replace --regex '\t.*|$' ''
 `, fishCompletion)
 	f("weir/", "agent", "sign")

@@ -38,11 +38,11 @@ func TestGeneratedPages(t *testing.T) {
 }
 
 // cell makes text stand in a table as it is.
-func cell(text string) string {
+func markdownCell(text string) string {
 	return strings.NewReplacer("|", `\|`, "*", `\*`, "_", `\_`, "<", `\<`).Replace(text)
 }
 
-func code(text string) string {
+func markdownCode(text string) string {
 	if text == "" {
 		return ""
 	}
@@ -53,8 +53,8 @@ func flagsPage() string {
 	var b strings.Builder
 	fmt.Fprint(&b, "# Flags\n\n```sh\nweir -h            # the most important ones\nweir help origin   # all about one\n```\n\n"+
 		"Each flag can also stand in the environment, or in a [configuration file](operations.md#configuration).\n")
-	flags := edge.NewConfig("weir").Fs
-	for _, g := range groups {
+	flags := edge.NewConfig("weir").Flags
+	for _, g := range flagGroups {
 		var of []*flag.Flag
 		flags.VisitAll(func(f *flag.Flag) {
 			if g.has(f.Name) {
@@ -64,7 +64,7 @@ func flagsPage() string {
 		flagTable(&b, g.title, of)
 	}
 	var own []*flag.Flag
-	agent.NewAgentConfig().Fs.VisitAll(func(f *flag.Flag) {
+	agent.NewConfig().Flags.VisitAll(func(f *flag.Flag) {
 		if same := flags.Lookup(f.Name); same == nil || same.Usage != f.Usage {
 			own = append(own, f)
 		}
@@ -77,39 +77,39 @@ func flagsPage() string {
 func flagTable(b *strings.Builder, title string, all []*flag.Flag) {
 	fmt.Fprintf(b, "\n## %s\n\n| flag | default | meaning |\n|---|---|---|\n", title)
 	for _, f := range all {
-		fmt.Fprintf(b, "| `-%s` | %s | %s |\n", f.Name, code(strings.ReplaceAll(f.DefValue, ",", ", ")), cell(f.Usage))
+		fmt.Fprintf(b, "| `-%s` | %s | %s |\n", f.Name, markdownCode(strings.ReplaceAll(f.DefValue, ",", ", ")), markdownCell(f.Usage))
 	}
 }
 
-var descForm = regexp.MustCompile(`fqName: "([^"]+)", help: "((?:[^"\\]|\\.)*)",(?: unit: "[^"]*",)? constLabels: \{([^}]*)\}, variableLabels: \{([^}]*)\}`)
+var descPattern = regexp.MustCompile(`fqName: "([^"]+)", help: "((?:[^"\\]|\\.)*)",(?: unit: "[^"]*",)? constLabels: \{([^}]*)\}, variableLabels: \{([^}]*)\}`)
 
 // constForm is a label whose value belongs to the description.
-var constForm = regexp.MustCompile(`(\w+)="[^"]*"`)
+var constLabelPattern = regexp.MustCompile(`(\w+)="[^"]*"`)
 
 // metricsPage has the metrics of a node with all that has some, and those of an agent.
 func metricsPage(t *testing.T) string {
 	dir := t.TempDir()
-	proxytest.Must(t, harness.WritePair(dir, "edge"))
+	proxytest.Must(t, harness.WriteKeyPair(dir, "edge"))
 	n := harness.StartNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen", "127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB",
 		"-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5")
-	c := agent.NewAgentConfig()
+	c := agent.NewConfig()
 	proxytest.Must(t, c.Parse([]string{"-rtsp", "127.0.0.1:1"}))
-	_, err := passthrough.NewAgent(*c.Origin, proxy.Alone, n.Reg, zap.NewNop())
+	_, err := passthrough.NewAgent(*c.Origin, proxy.Alone, n.Metrics, zap.NewNop())
 	proxytest.Must(t, err)
 	all := make(chan *prometheus.Desc, 1000)
-	n.Reg.Describe(all)
+	n.Metrics.Describe(all)
 	close(all)
 	var rows []string
 	for d := range all {
-		m := descForm.FindStringSubmatch(d.String())
+		m := descPattern.FindStringSubmatch(d.String())
 		if m == nil {
 			t.Fatalf("a description reads %s", d)
 		}
 		if m[3] != "" {
-			m[4] = strings.TrimSuffix(constForm.ReplaceAllString(m[3], "$1")+","+m[4], ",")
+			m[4] = strings.TrimSuffix(constLabelPattern.ReplaceAllString(m[3], "$1")+","+m[4], ",")
 		}
 		if strings.HasPrefix(m[1], "weir_") {
-			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[4], ",", ", "), cell(strings.ReplaceAll(m[2], `\"`, `"`))))
+			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[4], ",", ", "), markdownCell(strings.ReplaceAll(m[2], `\"`, `"`))))
 		}
 	}
 	slices.Sort(rows)
@@ -127,7 +127,7 @@ func codesPage() string {
 		refusal := &proxy.Refusal{Reason: r}
 		rtsp, phrase := refusal.RTSP()
 		http, _ := refusal.HTTP()
-		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase, cell(r.Means()))
+		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase, markdownCell(r.Means()))
 	}
 	return b.String()
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // firstHelp has the flags that most users need, on one screen.
-const firstHelp = `Usage: weir [flags]            such as: weir -origin rtsp://10.0.0.1:554
+const overviewHelp = `Usage: weir [flags]            such as: weir -origin rtsp://10.0.0.1:554
 
 Origins   -origin URL          a server or camera; repeat it for more of them
           -splitter.source /door=URL      one camera under a path of its own
@@ -41,12 +41,12 @@ Commands: demo (see it all on this machine), agent, check, completion, config,
 `
 
 // A group is flags that belong together. Their names begin with one of the prefixes.
-type group struct {
+type flagGroup struct {
 	name, title string
 	prefixes    []string
 }
 
-var groups = []group{
+var flagGroups = []flagGroup{
 	{"origin", "Origins", []string{"origin"}},
 	{"front", "Where viewers come in", []string{"rtsp", "rtsps", "http", "https", "tls", "front"}},
 	{"splitter", "Live streams", []string{"splitter"}},
@@ -58,31 +58,31 @@ var groups = []group{
 }
 
 // has reports whether a flag is of the group.
-func (g group) has(flag string) bool {
+func (g flagGroup) has(flag string) bool {
 	first, _, _ := strings.Cut(flag, ".")
 	return slices.Contains(g.prefixes, first)
 }
 
 // helpCommand is weir help: of nothing, a command, a group of flags, or a flag.
 func helpCommand(ctx context.Context, in cli.Invocation) error {
-	topic := cli.TopicOf(in.Args)
+	topic := cli.HelpTopic(in.Args)
 	if topic == "h" || topic == "help" {
-		return cli.HelpWanted{Manual: cli.NewManual(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a flag, a group of flags, or a command.")}
+		return cli.HelpRequest{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a flag, a group of flags, or a command.")}
 	}
 	if cmd := commands()[topic]; cmd != nil {
 		in.Args = []string{"-h"}
 		return cmd(ctx, in)
 	}
-	return cli.HelpWanted{Manual: edge.EdgeManual(edge.NewConfig("weir").Fs), Topic: topic}
+	return cli.HelpRequest{Help: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
 }
 
 // print writes the manual. That of the edge is long: it is printed by topics.
-func printHelp(w io.Writer, h cli.HelpWanted) error {
+func printHelp(w io.Writer, h cli.HelpRequest) error {
 	if h.Synopsis == "weir [flags]" {
 		return printTopic(w, h)
 	}
 	fmt.Fprintf(w, "Usage: %s\n\n%s\n\n", h.Synopsis, strings.Join(h.Text, "\n\n"))
-	describe(w, h.Options)
+	printOptions(w, h.Options)
 	if len(h.Options) > 0 {
 		fmt.Fprintln(w, "Every flag can stand in the environment, such as WEIR_ADMIN_TOKEN for -admin.token, or in -config.")
 	}
@@ -90,20 +90,20 @@ func printHelp(w io.Writer, h cli.HelpWanted) error {
 }
 
 // printTopic explains the most important flags, all, a group, or one.
-func printTopic(w io.Writer, h cli.HelpWanted) error {
+func printTopic(w io.Writer, h cli.HelpRequest) error {
 	if h.Topic == "" {
-		_, err := io.WriteString(w, firstHelp)
+		_, err := io.WriteString(w, overviewHelp)
 		return err
 	}
-	if i := slices.IndexFunc(h.Options, func(o cli.Option) bool { return o.Name == h.Topic }); i >= 0 && h.Topic != "origin" {
-		describe(w, h.Options[i:i+1])
+	if i := slices.IndexFunc(h.Options, func(o cli.FlagHelp) bool { return o.Name == h.Topic }); i >= 0 && h.Topic != "origin" {
+		printOptions(w, h.Options[i:i+1])
 		return nil
 	}
 	found := false
-	for _, g := range groups {
+	for _, g := range flagGroups {
 		if h.Topic == "all" || h.Topic == g.name || slices.Contains(g.prefixes, h.Topic) {
 			fmt.Fprintf(w, "%s\n\n", g.title)
-			describe(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.Option) bool { return !g.has(o.Name) }))
+			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool { return !g.has(o.Name) }))
 			found = true
 		}
 	}
@@ -111,17 +111,17 @@ func printTopic(w io.Writer, h cli.HelpWanted) error {
 		return nil
 	}
 	known := slices.Collect(maps.Keys(commands()))
-	for _, g := range groups {
+	for _, g := range flagGroups {
 		known = append(known, g.name)
 	}
 	for _, o := range h.Options {
 		known = append(known, o.Name)
 	}
-	return fmt.Errorf("there is no help for %q%s (%w)", h.Topic, cli.DidYouMean(cli.Nearest(h.Topic, known)), cli.ErrUsage)
+	return fmt.Errorf("there is no help for %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)), cli.ErrUsage)
 }
 
 // describe explains options on lines of 80 columns.
-func describe(w io.Writer, options []cli.Option) {
+func printOptions(w io.Writer, options []cli.FlagHelp) {
 	for _, o := range options {
 		fmt.Fprintln(w, strings.TrimRight("  -"+o.Name+" "+o.Value, " "))
 		column := 0
@@ -142,16 +142,16 @@ func describe(w io.Writer, options []cli.Option) {
 }
 
 // manuals returns the manual of the edge, then those of the other commands by name.
-func manuals() []cli.Manual {
-	all := []cli.Manual{readManual("", edge.Serve)}
+func allHelp() []cli.Help {
+	all := []cli.Help{commandHelp("", edge.Serve)}
 	for _, name := range slices.Sorted(maps.Keys(commands())) {
-		all = append(all, readManual(name, commands()[name]))
+		all = append(all, commandHelp(name, commands()[name]))
 	}
 	return all
 }
 
-func readManual(name string, c command) cli.Manual {
-	help, _ := errors.AsType[cli.HelpWanted](c(context.Background(), cli.Invocation{Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard}))
+func commandHelp(name string, c command) cli.Help {
+	help, _ := errors.AsType[cli.HelpRequest](c(context.Background(), cli.Invocation{Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard}))
 	help.Command = name
-	return help.Manual
+	return help.Help
 }

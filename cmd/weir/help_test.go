@@ -12,8 +12,8 @@ import (
 )
 
 // The first help fits a terminal of 80 columns and 24 lines, and names flags that there are.
-func TestFirstHelp(t *testing.T) {
-	lines := strings.Split(strings.TrimSpace(firstHelp), "\n")
+func TestOverviewFitsOneScreen(t *testing.T) {
+	lines := strings.Split(strings.TrimSpace(overviewHelp), "\n")
 	if len(lines) > 23 {
 		t.Errorf("%d lines: the prompt needs the last of 24", len(lines))
 	}
@@ -22,8 +22,8 @@ func TestFirstHelp(t *testing.T) {
 			t.Errorf("%d columns: %s", len(l), l)
 		}
 	}
-	fs := edge.NewConfig("weir").Fs
-	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z.-]*)`).FindAllStringSubmatch(firstHelp, -1) {
+	fs := edge.NewConfig("weir").Flags
+	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z.-]*)`).FindAllStringSubmatch(overviewHelp, -1) {
 		if m[1] != "h" && fs.Lookup(m[1]) == nil {
 			t.Errorf("there is no flag -%s", m[1])
 		}
@@ -31,10 +31,10 @@ func TestFirstHelp(t *testing.T) {
 }
 
 // Each flag is in one group.
-func TestGroups(t *testing.T) {
-	edge.NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
+func TestEachFlagIsInOneGroup(t *testing.T) {
+	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		in := 0
-		for _, g := range groups {
+		for _, g := range flagGroups {
 			if g.has(f.Name) {
 				in++
 			}
@@ -45,11 +45,11 @@ func TestGroups(t *testing.T) {
 	})
 }
 
-func TestDescribe(t *testing.T) {
+func TestOptionsWrapAt80Columns(t *testing.T) {
 	fs := flag.NewFlagSet("x", flag.ContinueOnError)
 	fs.String("cache.dir", "/x", "`folder` of words "+strings.Repeat("and words ", 12)+"at the end")
 	var out bytes.Buffer
-	describe(&out, cli.NewManual(fs, "", "").Options)
+	printOptions(&out, cli.NewHelp(fs, "", "").Options)
 	lines := strings.Split(out.String(), "\n")
 	if words := strings.Join(strings.Fields(out.String()), " "); lines[0] != "  -cache.dir folder" || !strings.HasSuffix(words, "at the end. Default: /x") {
 		t.Errorf("%s", &out)

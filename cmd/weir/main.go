@@ -27,10 +27,10 @@ import (
 
 // Exit codes.
 const (
-	exitOK     = 0
-	exitFailed = 1
-	exitUsage  = 2
-	exitTwice  = 130 // a second signal
+	exitOK      = 0
+	exitFailed  = 1
+	exitUsage   = 2
+	exitAborted = 130 // a second signal
 )
 
 func main() { os.Exit(run()) }
@@ -43,19 +43,19 @@ func run() int {
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		name := args[0]
 		if args, cmd = args[1:], commands()[name]; cmd == nil {
-			fmt.Fprintln(os.Stderr, "weir: "+noCommand(name))
+			fmt.Fprintln(os.Stderr, "weir: "+unknownCommand(name))
 			return exitUsage
 		}
 	}
-	err := cmd(context.Background(), cli.Invocation{Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: release()})
-	if help, ok := errors.AsType[cli.HelpWanted](err); ok {
+	err := cmd(context.Background(), cli.Invocation{Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: programVersion()})
+	if help, ok := errors.AsType[cli.HelpRequest](err); ok {
 		err = printHelp(os.Stdout, help)
 	}
 	switch {
 	case err == nil:
 		return exitOK
-	case errors.Is(err, cli.ErrTwice):
-		return exitTwice
+	case errors.Is(err, cli.ErrAborted):
+		return exitAborted
 	}
 	fmt.Fprintf(os.Stderr, "weir: %v\n", err)
 	if errors.Is(err, cli.ErrUsage) {
@@ -68,23 +68,23 @@ func run() int {
 type command func(context.Context, cli.Invocation) error
 
 func commands() map[string]command {
-	return map[string]command{"agent": agent.AgentCommand, "demo": demo.Demo, "check": tools.Check, "load": tools.LoadCommand, "purge": ctl.PurgeCommand, "warm": tools.WarmCommand, "sign": tools.SignCommand, "group": tools.GroupCommand,
+	return map[string]command{"agent": agent.Command, "demo": demo.Command, "check": tools.CheckCommand, "load": tools.LoadCommand, "purge": ctl.PurgeCommand, "warm": tools.WarmCommand, "sign": tools.SignCommand, "group": tools.GroupCommand,
 		"viewers": ctl.ViewersCommand, "streams": ctl.StreamsCommand, "origins": ctl.OriginsCommand, "drain": ctl.DrainCommand, "passwd": tools.PasswdCommand,
 		"man": manCommand, "config": edge.ConfigCommand, "upgrade": ctl.UpgradeCommand, "completion": completionCommand, "help": helpCommand}
 }
 
 // commandNames lists the commands.
-func commandNames(between string) string {
-	return strings.Join(slices.Sorted(maps.Keys(commands())), between)
+func commandNames(separator string) string {
+	return strings.Join(slices.Sorted(maps.Keys(commands())), separator)
 }
 
 // noCommand says what a word that is no command may have been meant as. It does not repeat a URL,
 // which may have a password.
-func noCommand(name string) string {
+func unknownCommand(name string) string {
 	if strings.Contains(name, "://") {
 		return "a URL needs a flag before it: weir -origin URL"
 	}
-	if near := cli.Nearest(name, slices.Sorted(maps.Keys(commands()))); len(near) > 0 {
+	if near := cli.Suggest(name, slices.Sorted(maps.Keys(commands()))); len(near) > 0 {
 		return fmt.Sprintf("no command %q%s", name, cli.DidYouMean(near))
 	}
 	return fmt.Sprintf("no command %q; there are %s, and weir alone is the edge", name, commandNames(", "))

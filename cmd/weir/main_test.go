@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){
 		"weir":   main,
 		"origin": harness.OriginMain,
-		"crowd":  crowdMain,
+		"crowd":  viewersMain,
 	})
 }
 
@@ -35,17 +35,17 @@ func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:   "testdata",
-		Setup: setUp,
+		Setup: setUpScript,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"await": await, "signal": sendSignal, "rtsp": rtsp, "get": get, "jsonnum": jsonnum, "lines": lines,
-			"certify": certify, "h2": h2, "ask": askFor,
+			"await": await, "signal": sendSignal, "rtsp": rtsp, "get": get, "jsonnum": jsonnum, "lines": countLines,
+			"certify": writeCertificate, "h2": h2, "ask": httpRequest,
 		},
 	})
 }
 
 // setUp has a few scripts run at once: many would get too little of the machine.
-func setUp(env *testscript.Env) error {
-	env.Defer(harness.TakeSeat())
+func setUpScript(env *testscript.Env) error {
+	env.Defer(harness.AcquirePlayerSlot())
 	env.Setenv("GORACE", os.Getenv("GORACE"))
 	return freePorts(env)
 }
@@ -83,7 +83,7 @@ func freePorts(env *testscript.Env) error {
 
 // TestPinned holds the one version of gortsplib that has code: later ones of v4
 // are empty.
-func TestPinned(t *testing.T) {
+func TestGortsplibIsPinned(t *testing.T) {
 	b, err := os.ReadFile("../../go.mod")
 	if err != nil {
 		t.Fatal(err)
@@ -94,8 +94,8 @@ func TestPinned(t *testing.T) {
 }
 
 // TestFlagTexts: every flag says something, in the style of the others.
-func TestFlagTexts(t *testing.T) {
-	edge.NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
+func TestEdgeFlagHelpStyle(t *testing.T) {
+	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		if len(f.Usage) < 20 || strings.HasSuffix(f.Usage, ".") {
 			t.Errorf("-%s: %q", f.Name, f.Usage)
 		}
@@ -103,27 +103,27 @@ func TestFlagTexts(t *testing.T) {
 }
 
 // Each flag that collects values says so: that is how the file knows. Those that have them between commas are listed.
-func TestCollects(t *testing.T) {
+func TestRepeatableFlagsAreMarked(t *testing.T) {
 	see := func(f *flag.Flag) {
-		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !cli.Collects(f) && !slices.Contains(cli.CommaLists, f.Name) {
+		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
 			t.Errorf("-%s does not say that it may be repeated", f.Name)
 		}
-		if between := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); between && !cli.Collects(f) && !slices.Contains(cli.CommaLists, f.Name) {
+		if separator := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); separator && !cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
 			t.Errorf("-%s has several values between commas, and is none of commaLists", f.Name)
 		}
 	}
-	edge.NewConfig("weir").Fs.VisitAll(see)
-	agent.NewAgentConfig().Fs.VisitAll(see)
-	for _, name := range cli.CommaLists {
-		if edge.NewConfig("weir").Fs.Lookup(name) == nil {
+	edge.NewConfig("weir").Flags.VisitAll(see)
+	agent.NewConfig().Flags.VisitAll(see)
+	for _, name := range cli.CommaListFlags {
+		if edge.NewConfig("weir").Flags.Lookup(name) == nil {
 			t.Errorf("there is no flag -%s", name)
 		}
 	}
 }
 
 // TestAgentFlagTexts: every flag says something, in the style of the others.
-func TestAgentFlagTexts(t *testing.T) {
-	agent.NewAgentConfig().Fs.VisitAll(func(f *flag.Flag) {
+func TestAgentFlagHelpStyle(t *testing.T) {
+	agent.NewConfig().Flags.VisitAll(func(f *flag.Flag) {
 		if len(f.Usage) < 20 && f.Name != "log.level" || strings.HasSuffix(f.Usage, ".") {
 			t.Errorf("-%s: %q", f.Name, f.Usage)
 		}

@@ -12,22 +12,22 @@ import (
 
 // manCommand prints the man page, weir(1).
 func manCommand(_ context.Context, in cli.Invocation) error {
-	_, err := cli.ParsePrinter(in, "weir man", "Prints the manual page, for man(1):\n\n  weir man | man -l -")
+	_, err := cli.ParseOperands(in, "weir man", "Prints the manual page, for man(1):\n\n  weir man | man -l -")
 	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(in.Stdout, manPage(manuals()))
+	_, err = io.WriteString(in.Stdout, manPage(allHelp()))
 	return err
 }
 
 // manPage writes the macros of man(7).
-func manPage(all []cli.Manual) string {
+func manPage(all []cli.Help) string {
 	edge := all[0]
 	var b strings.Builder
-	fmt.Fprintf(&b, ".TH WEIR 1 \"\" \"weir %s\" \"User Commands\"\n.ad l\n.nh\n", roff(release()))
+	fmt.Fprintf(&b, ".TH WEIR 1 \"\" \"weir %s\" \"User Commands\"\n.ad l\n.nh\n", escapeRoff(programVersion()))
 	b.WriteString(".SH NAME\nweir \\- streaming edge between viewers and origins\n.SH SYNOPSIS\n")
 	for _, m := range all {
-		fmt.Fprintf(&b, ".B %s\n.br\n", roff(m.Synopsis))
+		fmt.Fprintf(&b, ".B %s\n.br\n", escapeRoff(m.Synopsis))
 	}
 	b.WriteString(".SH DESCRIPTION\n")
 	writeText(&b, edge.Text)
@@ -35,19 +35,19 @@ func manPage(all []cli.Manual) string {
 	writeOptions(&b, edge.Options)
 	b.WriteString(".SH COMMANDS\n")
 	for _, m := range all[1:] {
-		fmt.Fprintf(&b, ".SS %s\n", roff(m.Synopsis))
+		fmt.Fprintf(&b, ".SS %s\n", escapeRoff(m.Synopsis))
 		writeText(&b, m.Text)
-		own, shared := apart(m.Options, edge.Options)
+		own, shared := ownOptions(m.Options, edge.Options)
 		writeOptions(&b, own)
 		if shared {
 			b.WriteString(".PP\nIts other flags are those of the edge.\n")
 		}
 	}
-	b.WriteString(manEnd)
+	b.WriteString(manFooter)
 	return b.String()
 }
 
-const manEnd = `.SH FILES
+const manFooter = `.SH FILES
 .TP
 .I /etc/weir/weir.yaml
 The configuration of the service that packages install.
@@ -56,7 +56,7 @@ The configuration of the service that packages install.
 `
 
 // apart returns the options that differ from the edge's. shared reports whether there are others.
-func apart(options, edge []cli.Option) (own []cli.Option, shared bool) {
+func ownOptions(options, edge []cli.FlagHelp) (own []cli.FlagHelp, shared bool) {
 	for _, o := range options {
 		if slices.Contains(edge, o) {
 			shared = true
@@ -70,25 +70,25 @@ func apart(options, edge []cli.Option) (own []cli.Option, shared bool) {
 func writeText(b *strings.Builder, paragraphs []string) {
 	for _, p := range paragraphs {
 		if strings.HasPrefix(p, "  ") {
-			fmt.Fprintf(b, ".PP\n.nf\n%s\n.fi\n", roff(p))
+			fmt.Fprintf(b, ".PP\n.nf\n%s\n.fi\n", escapeRoff(p))
 			continue
 		}
-		fmt.Fprintf(b, ".PP\n%s\n", roff(p))
+		fmt.Fprintf(b, ".PP\n%s\n", escapeRoff(p))
 	}
 }
 
-func writeOptions(b *strings.Builder, options []cli.Option) {
+func writeOptions(b *strings.Builder, options []cli.FlagHelp) {
 	for _, o := range options {
-		fmt.Fprintf(b, ".TP\n\\fB\\-%s\\fR", roff(o.Name))
+		fmt.Fprintf(b, ".TP\n\\fB\\-%s\\fR", escapeRoff(o.Name))
 		if o.Value != "" {
-			fmt.Fprintf(b, " \\fI%s\\fR", roff(o.Value))
+			fmt.Fprintf(b, " \\fI%s\\fR", escapeRoff(o.Value))
 		}
-		fmt.Fprintf(b, "\n%s\n", roff(o.Text))
+		fmt.Fprintf(b, "\n%s\n", escapeRoff(o.Text))
 	}
 }
 
 // roff escapes a text for troff.
-func roff(text string) string {
+func escapeRoff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, ",", `,\:`, "|", `|\:`, "\n.", "\n\\&.", "\n'", "\n\\&'").Replace(text) // long lists may break at \:
 	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
 		return `\&` + text

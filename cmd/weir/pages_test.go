@@ -15,7 +15,7 @@ import (
 )
 
 // pages are the manual, the README, and what people who change Weir read.
-func pages(t *testing.T) (files []string) {
+func markdownFiles(t *testing.T) (files []string) {
 	t.Helper()
 	proxytest.Must(t, filepath.WalkDir(filepath.Join("..", "..", "docs"), func(path string, _ fs.DirEntry, err error) error {
 		if strings.HasSuffix(path, ".md") {
@@ -30,32 +30,32 @@ func pages(t *testing.T) (files []string) {
 }
 
 var (
-	linkForm    = regexp.MustCompile(`\]\(([^):]*)\)`)
-	sourceForm  = regexp.MustCompile("`([a-z_]+\\.go)`")
-	headingForm = regexp.MustCompile(`(?m)^#+ (.*)$`)
-	notInAnchor = regexp.MustCompile(`[^a-z0-9 _-]`)
+	linkPattern    = regexp.MustCompile(`\]\(([^):]*)\)`)
+	goFilePattern  = regexp.MustCompile("`([a-z_]+\\.go)`")
+	headingPattern = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchor    = regexp.MustCompile(`[^a-z0-9 _-]`)
 )
 
 // anchors are those that a page has for its headings.
 func anchors(page []byte) (all []string) {
-	for _, h := range headingForm.FindAllSubmatch(page, -1) {
+	for _, h := range headingPattern.FindAllSubmatch(page, -1) {
 		all = append(all, strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(string(h[1])), ""), " ", "-"))
 	}
 	return all
 }
 
 // TestPagesLinks follows every link from page to page, and looks for every source file that one names.
-func TestPagesLinks(t *testing.T) {
+func TestPagesHaveNoBrokenLinks(t *testing.T) {
 	t.Parallel()
 	sources := map[string]bool{}
 	proxytest.Must(t, filepath.WalkDir(filepath.Join("..", ".."), func(path string, _ fs.DirEntry, err error) error {
 		sources[filepath.Base(path)] = true
 		return err
 	}))
-	for _, file := range pages(t) {
+	for _, file := range markdownFiles(t) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
-		for _, m := range linkForm.FindAllSubmatch(page, -1) {
+		for _, m := range linkPattern.FindAllSubmatch(page, -1) {
 			to, anchor, _ := strings.Cut(string(m[1]), "#")
 			target := file
 			if to != "" {
@@ -66,7 +66,7 @@ func TestPagesLinks(t *testing.T) {
 				t.Errorf("%s leads to %s, which is not there", file, m[1])
 			}
 		}
-		for _, m := range sourceForm.FindAllSubmatch(page, -1) {
+		for _, m := range goFilePattern.FindAllSubmatch(page, -1) {
 			if !sources[string(m[1])] {
 				t.Errorf("%s names %s, which is not there", file, m[1])
 			}
@@ -75,15 +75,15 @@ func TestPagesLinks(t *testing.T) {
 }
 
 // TestPagesFlags: the flags that a page names are those of the edge or the agent.
-func TestPagesFlags(t *testing.T) {
+func TestPagesNameOnlyExistingFlags(t *testing.T) {
 	t.Parallel()
 	var prefixes []string
-	for _, g := range groups {
+	for _, g := range flagGroups {
 		prefixes = append(prefixes, g.prefixes...)
 	}
 	form := regexp.MustCompile("[`( ]-((?:" + strings.Join(prefixes, "|") + `)\.[a-z-]+)`)
-	known := append(flagNames(edge.NewConfig("weir").Fs), flagNames(agent.NewAgentConfig().Fs)...)
-	for _, file := range pages(t) {
+	known := append(flagNames(edge.NewConfig("weir").Flags), flagNames(agent.NewConfig().Flags)...)
+	for _, file := range markdownFiles(t) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, m := range form.FindAllSubmatch(page, -1) {
@@ -95,9 +95,9 @@ func TestPagesFlags(t *testing.T) {
 }
 
 // TestPagesConfiguration reads every configuration that a page shows.
-func TestPagesConfiguration(t *testing.T) {
+func TestPagesShowValidConfigurations(t *testing.T) {
 	t.Parallel()
-	for _, file := range pages(t) {
+	for _, file := range markdownFiles(t) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {

@@ -15,7 +15,7 @@ import (
 )
 
 // terminalOf returns both ends of a new terminal: where a person types, and where programs read.
-func terminalOf(t testing.TB) (keys, tty *os.File) {
+func openPTY(t testing.TB) (keys, tty *os.File) {
 	t.Helper()
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	proxytest.Must(t, err)
@@ -30,10 +30,10 @@ func terminalOf(t testing.TB) (keys, tty *os.File) {
 }
 
 // Ctrl-C ends weir passwd, and the terminal shows again what is typed.
-func TestPasswdInterrupted(t *testing.T) {
+func TestPasswdRestoresEchoOnInterrupt(t *testing.T) {
 	t.Parallel()
-	keys, tty := terminalOf(t)
-	shows := func() bool {
+	keys, tty := openPTY(t)
+	echoes := func() bool {
 		state, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
 		proxytest.Must(t, err)
 		return state.Lflag&unix.ECHO != 0
@@ -42,13 +42,13 @@ func TestPasswdInterrupted(t *testing.T) {
 	cmd.Stdin = tty
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	p := proxytest.Start(t, cmd)
-	proxytest.WaitFor(t, "it asks", func() bool { return strings.Contains(p.Output(), "Password: ") && !shows() })
+	proxytest.WaitFor(t, "it asks", func() bool { return strings.Contains(p.Output(), "Password: ") && !echoes() })
 	_, err := keys.WriteString("\x03")
 	proxytest.Must(t, err)
 	if exit, ok := errors.AsType[*exec.ExitError](p.Wait()); !ok || exit.ExitCode() != 130 {
 		t.Errorf("it ended by %v, want exit code 130", exit)
 	}
-	if !shows() {
+	if !echoes() {
 		t.Error("the terminal does not show any more what is typed")
 	}
 }

@@ -31,23 +31,23 @@ import (
 // crowdMain is many viewers of one stream, as a process, until it is interrupted. It tells how many
 // played to the end (alive) or were closed by the server, what they lost, and how many got more
 // packets when they were told to go.
-func crowdMain() {
+func viewersMain() {
 	fs := flag.NewFlagSet("crowd", flag.ExitOnError)
 	url := fs.String("url", "", "")
 	n := fs.Int("n", 1, "")
 	fs.Parse(os.Args[1:]) //nolint:errcheck // exits
-	told, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	members := make([]member, *n)
+	members := make([]scriptViewer, *n)
 	var wg sync.WaitGroup
 	for i := range members {
-		wg.Go(func() { members[i].watch(told, *url) })
+		wg.Go(func() { members[i].watch(interrupted, *url) })
 	}
 	wg.Wait()
 	report := map[string]float64{"alive": 0, "closed": 0, "lost": 0, "at_the_end": 0}
 	for _, m := range members {
 		report["lost"] += float64(m.stats.Lost)
-		if m.more {
+		if m.wasReceiving {
 			report["at_the_end"]++
 		}
 		if m.err == nil {
@@ -61,16 +61,16 @@ func crowdMain() {
 }
 
 // A member of the crowd.
-type member struct {
-	stats viewer.Stats
-	more  bool // packets came after it was told to go
-	err   error
+type scriptViewer struct {
+	stats        viewer.Stats
+	wasReceiving bool // packets came after it was told to go
+	err          error
 }
 
-func (m *member) watch(told context.Context, url string) {
+func (m *scriptViewer) watch(interrupted context.Context, url string) {
 	defer func() {
 		if errors.Is(m.err, viewer.ErrBye) && strings.Contains(url, "/vod/") {
-			m.more, m.err = true, nil // it has seen all that is stored
+			m.wasReceiving, m.err = true, nil // it has seen all that is stored
 		}
 	}()
 	packet := make(chan struct{}, 1)
@@ -92,17 +92,17 @@ func (m *member) watch(told context.Context, url string) {
 	case m.err = <-done:
 		m.stats = v.Stats()
 		return
-	case <-told.Done():
+	case <-interrupted.Done():
 	}
 	m.stats = v.Stats()
 	for range 2 { // the first one may have come before
 		select {
 		case <-packet:
-			m.more = true
+			m.wasReceiving = true
 		case m.err = <-done:
 			return
 		case <-time.After(proxytest.Timeout):
-			m.more = false
+			m.wasReceiving = false
 		}
 	}
 	leave()
@@ -131,22 +131,22 @@ func sendSignal(ts *testscript.TestScript, neg bool, args []string) {
 //	await certificate ADDR NAME  the certificate of NAME is shown there
 //	await metric ADMIN NAME N   it is N or more
 func await(ts *testscript.TestScript, neg bool, args []string) {
-	var so func() (bool, string)
+	var check func() (bool, string)
 	switch {
 	case neg:
 		ts.Fatalf("await cannot be negated")
 	case len(args) == 2 && args[0] == "tcp":
-		so = func() (bool, string) { err := harness.Dial(args[1]); return err == nil, fmt.Sprint(err) }
+		check = func() (bool, string) { err := harness.Connect(args[1]); return err == nil, fmt.Sprint(err) }
 	case len(args) == 2 && args[0] == "refused":
-		so = func() (bool, string) { err := harness.Dial(args[1]); return err != nil, fmt.Sprint(err) }
+		check = func() (bool, string) { err := harness.Connect(args[1]); return err != nil, fmt.Sprint(err) }
 	case len(args) == 3 && args[0] == "certificate":
-		so = func() (bool, string) { return shows(args[1], args[2]) }
+		check = func() (bool, string) { return servesCertificate(args[1], args[2]) }
 	case len(args) == 4 && args[0] == "http":
-		so = func() (bool, string) { return harness.Holds(args[1], args[2], args[3]) }
+		check = func() (bool, string) { return harness.ResponseContains(args[1], args[2], args[3]) }
 	case len(args) == 4 && args[0] == "metric":
 		least, err := strconv.ParseFloat(args[3], 64)
 		ts.Check(err)
-		so = func() (bool, string) {
+		check = func() (bool, string) {
 			n, err := harness.Metric(args[1], args[2])
 			return err == nil && n >= least, fmt.Sprint(n, err)
 		}
@@ -157,7 +157,7 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	defer tick.Stop()
 	last := ""
 	for deadline := time.Now().Add(proxytest.Timeout); time.Now().Before(deadline); <-tick.C {
-		ok, is := so()
+		ok, is := check()
 		if ok {
 			return
 		}
@@ -208,16 +208,16 @@ func rtsp(ts *testscript.TestScript, neg bool, args []string) {
 
 // certify writes a certificate of that name to cert.pem, and its key to key.pem:
 // certify NAME.
-func certify(ts *testscript.TestScript, neg bool, args []string) {
+func writeCertificate(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: certify name")
 	}
-	ts.Check(harness.WritePair(ts.MkAbs("."), args[0]))
+	ts.Check(harness.WriteKeyPair(ts.MkAbs("."), args[0]))
 }
 
 // shows says whether a new connection is shown the certificate of that name.
-func shows(addr, name string) (bool, string) {
-	c, err := tls.Dial("tcp", addr, harness.Strangers())
+func servesCertificate(addr, name string) (bool, string) {
+	c, err := tls.Dial("tcp", addr, harness.InsecureTLS())
 	if err != nil {
 		return false, err.Error()
 	}
@@ -231,7 +231,7 @@ func h2(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: h2 url status")
 	}
-	tr := &http.Transport{TLSClientConfig: harness.Strangers(), ForceAttemptHTTP2: true}
+	tr := &http.Transport{TLSClientConfig: harness.InsecureTLS(), ForceAttemptHTTP2: true}
 	defer tr.CloseIdleConnections()
 	res, err := (&http.Client{Transport: tr}).Get(args[0])
 	ts.Check(err)
@@ -243,7 +243,7 @@ func h2(ts *testscript.TestScript, neg bool, args []string) {
 
 // askFor sends a request, checks the status, and prints the answer: ask METHOD URL STATUS [BODY
 // ['NAME: VALUE' ...]].
-func askFor(ts *testscript.TestScript, neg bool, args []string) {
+func httpRequest(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 3 {
 		ts.Fatalf("usage: ask method url status [body ['name: value' ...]]")
 	}
@@ -288,7 +288,7 @@ func jsonnum(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // lines counts the lines of a file: lines FILE N.
-func lines(ts *testscript.TestScript, neg bool, args []string) {
+func countLines(ts *testscript.TestScript, neg bool, args []string) {
 	n := strings.Count(ts.ReadFile(args[0]), "\n")
 	if (fmt.Sprint(n) == args[1]) == neg {
 		ts.Fatalf("%s has %d lines, want %s", args[0], n, args[1])

@@ -10,7 +10,7 @@ var version string
 
 // release is the version of this binary. A binary that go install made has no version from the
 // linker. Go has then recorded the tag of the checkout, or the time and the hash of its commit.
-func release() string {
+func programVersion() string {
 	recorded := ""
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "(devel)" {
 		recorded = info.Main.Version

@@ -11,36 +11,36 @@ import (
 
 // lowBehind is how far a player with low latency stays behind what has come, in target durations of parts
 // (rfc8216bis §4.4.3.8).
-const lowBehind = 3
+const partHoldBack = 3
 
 // playParts plays each part of a stream as it comes: a playlist that waits for it, and then the part. It begins with the
 // segment to come, since that has a key frame. It returns a list that has no parts any more.
-func (p *hlsPlayer) playParts(ctx context.Context, list *hlsList) (*hlsList, error) {
-	fresh := list.parts[len(list.parts)-list.open:]
+func (p *hlsPlayer) playParts(ctx context.Context, list *mediaPlaylist) (*mediaPlaylist, error) {
+	fresh := list.parts[len(list.parts)-list.openParts:]
 	for list.part > 0 {
 		if err := p.fetchParts(ctx, fresh); err != nil {
 			return nil, err
 		}
-		p.note(func(*record) {
+		p.update(func(*clientStats) {
 			if p.due.IsZero() {
-				p.due = time.Now().Add(lowBehind * list.part)
+				p.due = time.Now().Add(partHoldBack * list.part)
 			}
 		})
-		next, err := p.reload(ctx, wanted{url: list.toCome(p.list), waits: true})
+		next, err := p.reload(ctx, resource{url: list.blockingReloadURL(p.list), isBlocking: true})
 		if err != nil {
 			return nil, err
 		}
 		var missed uint64
-		if fresh, missed = next.behind(list); len(fresh) == 0 && !proxy.Sleep(ctx, list.part) { // a server that does not wait would be asked without end
+		if fresh, missed = next.partsSince(list); len(fresh) == 0 && !proxy.Sleep(ctx, list.part) { // a server that does not wait would be asked without end
 			return nil, ctx.Err()
 		}
-		p.note(func(saw *record) {
-			saw.missed += missed
-			saw.segments += max(next.end(), list.end()) - list.end()
+		p.update(func(stats *clientStats) {
+			stats.missed += missed
+			stats.segments += max(next.end(), list.end()) - list.end()
 		})
 		list = next
 	}
-	p.begun, p.next = true, list.end()
+	p.started, p.next = true, list.end()
 	return list, nil
 }
 
@@ -53,9 +53,9 @@ func (p *hlsPlayer) fetchParts(ctx context.Context, parts []hlsSegment) error {
 		if err := p.segment(ctx, &parts[i]); err != nil {
 			return err
 		}
-		p.note(func(saw *record) {
-			if saw.parts++; !p.due.IsZero() {
-				p.plays(saw, parts[i].length)
+		p.update(func(stats *clientStats) {
+			if stats.parts++; !p.due.IsZero() {
+				p.schedule(stats, parts[i].duration)
 			}
 		})
 	}
@@ -63,26 +63,26 @@ func (p *hlsPlayer) fetchParts(ctx context.Context, parts []hlsSegment) error {
 }
 
 // end is the number of the segment to come.
-func (l *hlsList) end() uint64 { return l.first + uint64(len(l.segments)) }
+func (l *mediaPlaylist) end() uint64 { return l.first + uint64(len(l.segments)) }
 
 // toCome is where the list is that has the next part, as soon as there is one.
-func (l *hlsList) toCome(at *url.URL) *url.URL {
+func (l *mediaPlaylist) blockingReloadURL(at *url.URL) *url.URL {
 	u := *at
 	if u.RawQuery != "" {
 		u.RawQuery += "&"
 	}
-	u.RawQuery += fmt.Sprintf("_HLS_msn=%d&_HLS_part=%d", l.end(), l.open)
+	u.RawQuery += fmt.Sprintf("_HLS_msn=%d&_HLS_part=%d", l.end(), l.openParts)
 	return &u
 }
 
 // behind returns the parts that an older list does not have. If that is too old it is those of the segment to come, and
 // segments are missed.
-func (l *hlsList) behind(old *hlsList) (fresh []hlsSegment, missed uint64) {
+func (l *mediaPlaylist) partsSince(old *mediaPlaylist) (fresh []hlsSegment, missed uint64) {
 	last := &old.parts[len(old.parts)-1]
 	for i := len(l.parts) - 1; i >= 0; i-- {
-		if l.parts[i].same(&last.wanted) {
+		if l.parts[i].equal(&last.resource) {
 			return l.parts[i+1:], 0
 		}
 	}
-	return l.parts[len(l.parts)-l.open:], max(l.end(), old.end()) - old.end()
+	return l.parts[len(l.parts)-l.openParts:], max(l.end(), old.end()) - old.end()
 }

@@ -10,14 +10,14 @@ import (
 
 // hear plays the sound of a playlist beside the pictures, until it is told to stop. Without sound the pictures go on: what has
 // failed is counted.
-func (p *hlsPlayer) hear(ctx context.Context, list *url.URL) (stop func()) {
-	sound := &httpSeat{url: p.url, client: p.client, buf: make([]byte, answer.Piece), keep: p.keep, began: p.began}
-	p.sound.Store(sound)
+func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) {
+	audio := &httpClient{url: p.url, http: p.http, buf: make([]byte, answer.Piece), maxLatencies: p.maxLatencies, start: p.start}
+	p.audio.Store(audio)
 	ctx, cancel := context.WithCancel(ctx)
 	var playing sync.WaitGroup
 	playing.Go(func() {
-		player := &hlsPlayer{httpSeat: sound, list: list}
-		if first, err := player.reload(ctx, wanted{url: list}); err == nil {
+		player := &hlsPlayer{httpClient: audio, list: list}
+		if first, err := player.reload(ctx, resource{url: list}); err == nil {
 			player.follow(ctx, first) //nolint:errcheck // it is counted
 		}
 	})
@@ -29,13 +29,13 @@ func (p *hlsPlayer) hear(ctx context.Context, list *url.URL) (stop func()) {
 
 // hear adds what the sound of the same viewer took. Segments and parts are those of the pictures, and who waits for both waits
 // for the later one.
-func (r *record) hear(sound record) {
-	r.requests += sound.requests
-	r.took = append(r.took, sound.took...)
-	for why, n := range sound.errors {
-		r.errors = r.errors.with(why, n)
+func (r *clientStats) addAudio(audio clientStats) {
+	r.requests += audio.requests
+	r.latencies = append(r.latencies, audio.latencies...)
+	for reason, n := range audio.errors {
+		r.errors = r.errors.with(reason, n)
 	}
-	if sound.waited > r.waited {
-		r.late, r.waited = sound.late, sound.waited
+	if audio.stallTime > r.stallTime {
+		r.stalls, r.stallTime = audio.stalls, audio.stallTime
 	}
 }

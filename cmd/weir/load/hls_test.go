@@ -20,24 +20,24 @@ import (
 
 // A fakeSite answers in no time, by a clock that does not go on while it works.
 type fakeSite struct {
-	began time.Time
-	mu    sync.Mutex
-	asked []string // second, path and range of each request
+	began    time.Time
+	mu       sync.Mutex
+	requests []string // second, path and range of each request
 	// answer returns a body, or "404 Not Found" and the like; it may take time.
-	answer func(ctx context.Context, at time.Duration, path string) string
+	respond func(ctx context.Context, at time.Duration, path string) string
 }
 
 // RoundTrip implements http.RoundTripper.
 func (s *fakeSite) RoundTrip(r *http.Request) (*http.Response, error) {
 	at := time.Since(s.began)
 	s.mu.Lock()
-	s.asked = append(s.asked, strings.TrimSpace(fmt.Sprintf("%v%s %s", at, r.URL.RequestURI(), strings.TrimPrefix(r.Header.Get("Range"), "bytes="))))
-	first := len(s.asked) == 1
+	s.requests = append(s.requests, strings.TrimSpace(fmt.Sprintf("%v%s %s", at, r.URL.RequestURI(), strings.TrimPrefix(r.Header.Get("Range"), "bytes="))))
+	first := len(s.requests) == 1
 	s.mu.Unlock()
 	if c, err := r.Cookie("viewer"); !first && (err != nil || c.Value != "1") {
 		return nil, errors.New("the cookie has not come back")
 	}
-	body := s.answer(r.Context(), at, r.URL.Path)
+	body := s.respond(r.Context(), at, r.URL.Path)
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
@@ -56,24 +56,24 @@ func (s *fakeSite) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // views lets one viewer view for a time, in a bubble, and returns what he saw.
-func (s *fakeSite) views(t *testing.T, path string, length time.Duration) (saw record, err error) {
+func (s *fakeSite) play(t *testing.T, path string, length time.Duration) (stats clientStats, err error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s.began, s.asked = time.Now(), nil
-		seat := loadOf(t, "http://site.example"+path).seat(0).(*httpSeat)
-		seat.client.Transport = s
+		s.began, s.requests = time.Now(), nil
+		c := parseOptions(t, "http://site.example"+path).newClient(0).(*httpClient)
+		c.http.Transport = s
 		ctx, cancel := context.WithTimeout(t.Context(), length)
 		defer cancel()
-		err = seat.watch(ctx)
-		saw = seat.seen()
+		err = c.watch(ctx)
+		stats = c.stats()
 	})
-	return saw, err
+	return stats, err
 }
 
 func (s *fakeSite) check(t testing.TB, want ...string) {
 	t.Helper()
-	if !slices.Equal(s.asked, want) {
-		t.Errorf("asked for\n%s\nwant\n%s", strings.Join(s.asked, "\n"), strings.Join(want, "\n"))
+	if !slices.Equal(s.requests, want) {
+		t.Errorf("asked for\n%s\nwant\n%s", strings.Join(s.requests, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -92,7 +92,7 @@ func sliding(at time.Duration) string {
 // TestLoadPlaysLive begins three target durations before the end, reloads after one,
 // or half of one where nothing is new, and plays on after what came too late.
 func TestLoadPlaysLive(t *testing.T) {
-	site := &fakeSite{answer: func(ctx context.Context, at time.Duration, path string) string {
+	site := &fakeSite{respond: func(ctx context.Context, at time.Duration, path string) string {
 		switch path {
 		case "/live.m3u8":
 			return sliding(at)
@@ -101,14 +101,14 @@ func TestLoadPlaysLive(t *testing.T) {
 		}
 		return "media"
 	}}
-	saw, err := site.views(t, "/live.m3u8?token=x", 33*time.Second)
+	stats, err := site.play(t, "/live.m3u8?token=x", 33*time.Second)
 	site.check(t, "0s/live.m3u8?token=x", "0s/7.ts", "0s/8.ts", "0s/9.ts",
 		"4s/live.m3u8?token=x",
 		"6s/live.m3u8?token=x", "6s/10.ts",
 		"10s/live.m3u8?token=x", "10s/11.ts",
 		"30s/live.m3u8?token=x", "30s/14.ts", "30s/15.ts", "30s/16.ts")
-	if err != nil || saw.segments != 8 || saw.missed != 2 || saw.late != 1 || saw.waited != 14*time.Second || saw.errors.total() != 0 || saw.requests != 13 {
-		t.Errorf("%+v %v, want 8 segments, 2 missed, and one 14 s late", saw, err)
+	if err != nil || stats.segments != 8 || stats.missed != 2 || stats.stalls != 1 || stats.stallTime != 14*time.Second || stats.errors.total() != 0 || stats.requests != 13 {
+		t.Errorf("%+v %v, want 8 segments, 2 missed, and one 14 s late", stats, err)
 	}
 }
 
@@ -127,31 +127,31 @@ func TestLoadPlaysParts(t *testing.T) {
 		return b.String()
 	}
 	site := &fakeSite{}
-	site.answer = func(ctx context.Context, at time.Duration, path string) string {
+	site.respond = func(ctx context.Context, at time.Duration, path string) string {
 		if path != "/live.m3u8" {
 			return "media"
 		}
 		parts := 5 + int(at/length)
-		if strings.Contains(site.asked[len(site.asked)-1], "_HLS_msn") {
+		if strings.Contains(site.requests[len(site.requests)-1], "_HLS_msn") {
 			proxy.Sleep(ctx, length-at%length)
 			parts++
 		}
 		return list(parts)
 	}
-	saw, err := site.views(t, "/live.m3u8?token=x", 1800*time.Millisecond)
+	stats, err := site.play(t, "/live.m3u8?token=x", 1800*time.Millisecond)
 	site.check(t, "0s/live.m3u8?token=x", "0s/i", "0s/p4",
 		"0s/live.m3u8?token=x&_HLS_msn=1&_HLS_part=1", "500ms/p5",
 		"500ms/live.m3u8?token=x&_HLS_msn=1&_HLS_part=2", "1s/p6",
 		"1s/live.m3u8?token=x&_HLS_msn=1&_HLS_part=3", "1.5s/p7",
 		"1.5s/live.m3u8?token=x&_HLS_msn=2&_HLS_part=0")
-	if err != nil || saw.parts != 4 || saw.segments != 1 || saw.late != 0 || saw.missed != 0 || slices.Max(saw.took) != 0 {
-		t.Errorf("%+v %v, want 4 parts and a segment in time, and no request that took any", saw, err)
+	if err != nil || stats.parts != 4 || stats.segments != 1 || stats.stalls != 0 || stats.missed != 0 || slices.Max(stats.latencies) != 0 {
+		t.Errorf("%+v %v, want 4 parts and a segment in time, and no request that took any", stats, err)
 	}
 }
 
 // TestLoadHears: sound that has a playlist of its own is played beside the pictures, and what it costs is counted.
-func TestLoadHears(t *testing.T) {
-	site := &fakeSite{answer: func(_ context.Context, _ time.Duration, path string) string {
+func TestLoadPlaysAudioRendition(t *testing.T) {
+	site := &fakeSite{respond: func(_ context.Context, _ time.Duration, path string) string {
 		switch path {
 		case "/film.m3u8":
 			return "#EXTM3U\n" +
@@ -167,31 +167,31 @@ func TestLoadHears(t *testing.T) {
 		}
 		return "media"
 	}}
-	saw, err := site.views(t, "/film.m3u8", 800*time.Millisecond)
-	slices.Sort(site.asked) // both ask at the same time
+	stats, err := site.play(t, "/film.m3u8", 800*time.Millisecond)
+	slices.Sort(site.requests) // both ask at the same time
 	site.check(t, "0s/film.m3u8", "0s/p", "0s/pictures.m3u8", "0s/s0", "0s/s1", "0s/sound.m3u8")
-	if err != nil || saw.requests != 6 || saw.segments != 1 || len(saw.errors) != 1 {
-		t.Errorf("%+v %v, want 6 requests, a segment of pictures, and that the end of the sound is missing", saw, err)
+	if err != nil || stats.requests != 6 || stats.segments != 1 || len(stats.errors) != 1 {
+		t.Errorf("%+v %v, want 6 requests, a segment of pictures, and that the end of the sound is missing", stats, err)
 	}
 }
 
 // TestLoadStarves: a playlist that does not go on is a stall while it lasts.
-func TestLoadStarves(t *testing.T) {
-	site := &fakeSite{answer: func(_ context.Context, _ time.Duration, path string) string {
+func TestLoadCountsFrozenPlaylistAsStall(t *testing.T) {
+	site := &fakeSite{respond: func(_ context.Context, _ time.Duration, path string) string {
 		if path == "/live.m3u8" {
 			return sliding(0)
 		}
 		return "media"
 	}}
-	saw, err := site.views(t, "/live.m3u8", 20*time.Second)
-	if err != nil || saw.segments != 3 || saw.late != 1 || saw.waited != 8*time.Second {
-		t.Errorf("%+v %v, want 3 segments of 4 s, and 8 s of waiting", saw, err)
+	stats, err := site.play(t, "/live.m3u8", 20*time.Second)
+	if err != nil || stats.segments != 3 || stats.stalls != 1 || stats.stallTime != 8*time.Second {
+		t.Errorf("%+v %v, want 3 segments of 4 s, and 8 s of waiting", stats, err)
 	}
 }
 
 // TestLoadPlaysStored plays the variant of most bits a second from begin to end, by
 // ranges, initialised once, 30 s ahead, and then once more.
-func TestLoadPlaysStored(t *testing.T) {
+func TestLoadPlaysVOD(t *testing.T) {
 	has := map[string]string{
 		"/main.m3u8": "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=9\nhigh/list.m3u8\n" +
 			"#EXT-X-I-FRAME-STREAM-INF:BANDWIDTH=10,URI=\"iframes.m3u8\"\n",
@@ -199,26 +199,26 @@ func TestLoadPlaysStored(t *testing.T) {
 			"#EXTINF:20,\n#EXT-X-BYTERANGE:10@100\n/all.mp4\n#EXTINF:20,\n#EXT-X-BYTERANGE:20\n/all.mp4\n" +
 			"#EXT-X-GAP\n#EXTINF:20,\ngap.mp4\n#EXT-X-MAP:URI=\"j.mp4\"\n#EXTINF:20,\nlast.mp4\n#EXT-X-ENDLIST\n",
 	}
-	site := &fakeSite{answer: func(_ context.Context, _ time.Duration, path string) string { return has[path] }}
-	saw, err := site.views(t, "/main.m3u8", time.Minute+time.Second)
+	site := &fakeSite{respond: func(_ context.Context, _ time.Duration, path string) string { return has[path] }}
+	stats, err := site.play(t, "/main.m3u8", time.Minute+time.Second)
 	site.check(t, "0s/main.m3u8", "0s/high/list.m3u8", "0s/high/i.mp4 3-9", "0s/all.mp4 100-109", "0s/all.mp4 110-129",
 		"10s/high/j.mp4", "10s/high/last.mp4",
 		"1m0s/high/list.m3u8", "1m0s/high/i.mp4 3-9", "1m0s/all.mp4 100-109", "1m0s/all.mp4 110-129")
-	if err != nil || saw.segments != 5 || saw.late != 0 {
-		t.Errorf("%+v %v, want 5 segments in time", saw, err)
+	if err != nil || stats.segments != 5 || stats.stalls != 0 {
+		t.Errorf("%+v %v, want 5 segments in time", stats, err)
 	}
 }
 
 // TestLoadFails: what fails is tried again, but not for ever.
-func TestLoadFails(t *testing.T) {
-	f := func(path, want string, failed int, seconds time.Duration, answer func(at time.Duration, path string) string) {
+func TestLoadRetriesThenGivesUp(t *testing.T) {
+	f := func(path, want string, failed int, seconds time.Duration, respond func(at time.Duration, path string) string) {
 		t.Helper()
-		site := &fakeSite{answer: func(_ context.Context, at time.Duration, path string) string { return answer(at, path) }}
-		saw, err := site.views(t, path, time.Minute)
-		if fmt.Sprint(err) != want || saw.errors.total() != failed {
-			t.Errorf("%s: %v, %d failed: %v, want %s, %d failed", path, err, saw.errors.total(), saw.errors, want, failed)
+		site := &fakeSite{respond: func(_ context.Context, at time.Duration, path string) string { return respond(at, path) }}
+		stats, err := site.play(t, path, time.Minute)
+		if fmt.Sprint(err) != want || stats.errors.total() != failed {
+			t.Errorf("%s: %v, %d failed: %v, want %s, %d failed", path, err, stats.errors.total(), stats.errors, want, failed)
 		}
-		if last := site.asked[len(site.asked)-1]; !strings.HasPrefix(last, fmt.Sprint(seconds*time.Second)+"/") {
+		if last := site.requests[len(site.requests)-1]; !strings.HasPrefix(last, fmt.Sprint(seconds*time.Second)+"/") {
 			t.Errorf("%s: ended with %s, want after %d s", path, last, seconds)
 		}
 	}
@@ -262,15 +262,15 @@ func TestLoadFails(t *testing.T) {
 }
 
 // TestLoadFileAgain: what is no playlist is fetched again and again.
-func TestLoadFileAgain(t *testing.T) {
-	site := &fakeSite{answer: func(ctx context.Context, _ time.Duration, _ string) string {
+func TestLoadRefetchesFile(t *testing.T) {
+	site := &fakeSite{respond: func(ctx context.Context, _ time.Duration, _ string) string {
 		proxy.Sleep(ctx, time.Second)
 		return "media"
 	}}
-	saw, err := site.views(t, "/a.ts", 3500*time.Millisecond)
+	stats, err := site.play(t, "/a.ts", 3500*time.Millisecond)
 	site.check(t, "0s/a.ts", "1s/a.ts", "2s/a.ts", "3s/a.ts")
-	if err != nil || saw.requests != 3 || *quantilesOf(saw.took) != (quantiles{1000, 1000, 1000}) || saw.after != [moments]time.Duration{0, time.Second, time.Second} {
-		t.Errorf("%+v %v, want 3 requests of 1 s", saw, err)
+	if err != nil || stats.requests != 3 || *quantilesOf(stats.latencies) != (quantiles{1000, 1000, 1000}) || stats.milestones != [numMilestones]time.Duration{0, time.Second, time.Second} {
+		t.Errorf("%+v %v, want 3 requests of 1 s", stats, err)
 	}
 }
 
@@ -281,21 +281,21 @@ func FuzzLoadHLS(f *testing.F) {
 	f.Add("#EXTM3U\n#EXT-X-MAP:URI=\"i\",BYTERANGE=\"7\"\n#EXT-X-TARGETDURATION:99999999999\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:1e99,\n#EXT-X-BYTERANGE:1\na\n#EXT-X-MAP:URI=\"j\"\n#EXTINF:nan,\nb\n")
 	f.Add("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n")
 	f.Fuzz(func(t *testing.T, body string) {
-		base := loadOf(t, "http://h/x").url
-		list, variant, err := readHLS(got{url: base, playlist: []byte(body)})
+		base := parseOptions(t, "http://h/x").url
+		list, variant, err := readHLS(response{url: base, playlist: []byte(body)})
 		switch {
 		case err != nil:
 		case (list == nil) == (variant == nil):
 			t.Errorf("list %v, variant %v", list, variant)
 		case list != nil:
-			if d := list.reload(false); d < time.Second/2 || d > playlist.MaxDuration {
+			if d := list.reloadInterval(false); d < time.Second/2 || d > playlist.MaxDuration {
 				t.Errorf("reload after %v", d)
 			}
 			if n := list.start() - list.first; n > uint64(len(list.segments)) {
 				t.Errorf("start %d of %d", n, len(list.segments))
 			}
 			for _, s := range list.segments {
-				if s.length < 0 || s.length > playlist.MaxDuration || s.url == nil {
+				if s.duration < 0 || s.duration > playlist.MaxDuration || s.url == nil {
 					t.Errorf("segment %+v", s)
 				}
 			}

@@ -22,106 +22,106 @@ import (
 
 const (
 	// patience bounds a dial, and how long a server may think about a request.
-	patience = 10 * time.Second
+	requestTimeout = 10 * time.Second
 	// mostTries is how often a request may fail one time after another, until its
 	// viewer gives up.
-	mostTries = 4
+	maxAttempts = 4
 	// retryAfter is the time between them.
-	retryAfter = time.Second
+	retryDelay = time.Second
 	// mostTook is how many requests are remembered with their time, of all viewers.
-	mostTook = 1 << 20
+	maxLatencySamples = 1 << 20
 )
 
 // An httpSeat is a viewer over HTTP, with connections and cookies of its own. A
 // playlist is played, any other file is fetched again and again.
-type httpSeat struct {
-	url    *url.URL
-	client *http.Client
-	buf    []byte
-	keep   int // requests to remember with their time
-	began  time.Time
-	media  bool // some has come
+type httpClient struct {
+	url          *url.URL
+	http         *http.Client
+	buf          []byte
+	maxLatencies int // requests to remember with their time
+	start        time.Time
+	hasMedia     bool // some has come
 
-	bytes atomic.Uint64
-	mu    sync.Mutex
-	saw   record
-	due   time.Time // when the next segment is to be played; zero if none is awaited
+	bytes   atomic.Uint64
+	mu      sync.Mutex
+	current clientStats
+	due     time.Time // when the next segment is to be played; zero if none is awaited
 
-	sound atomic.Pointer[httpSeat] // for what is played beside the pictures
+	audio atomic.Pointer[httpClient] // for what is played beside the pictures
 }
 
-func newHTTPSeat(u *url.URL, secure *tls.Config, keep int) *httpSeat {
+func newHTTPClient(u *url.URL, tlsConfig *tls.Config, keep int) *httpClient {
 	jar, _ := cookiejar.New(nil) // it knows of no error
-	return &httpSeat{url: u, keep: keep, client: &http.Client{Jar: jar, Transport: &http.Transport{
-		DialContext:     (&net.Dialer{Timeout: patience}).DialContext,
-		TLSClientConfig: secure, ForceAttemptHTTP2: true, DisableCompression: true, MaxIdleConnsPerHost: 2,
-		TLSHandshakeTimeout: patience, ResponseHeaderTimeout: patience,
+	return &httpClient{url: u, maxLatencies: keep, http: &http.Client{Jar: jar, Transport: &http.Transport{
+		DialContext:     (&net.Dialer{Timeout: requestTimeout}).DialContext,
+		TLSClientConfig: tlsConfig, ForceAttemptHTTP2: true, DisableCompression: true, MaxIdleConnsPerHost: 2,
+		TLSHandshakeTimeout: requestTimeout, ResponseHeaderTimeout: requestTimeout,
 	}}}
 }
 
 // progress implements seat.
-func (s *httpSeat) progress() (opened bool, bytes uint64) {
+func (s *httpClient) progress() (opened bool, bytes uint64) {
 	n := s.bytes.Load()
-	if sound := s.sound.Load(); sound != nil {
-		n += sound.bytes.Load()
+	if audio := s.audio.Load(); audio != nil {
+		n += audio.bytes.Load()
 	}
 	return n > 0, n
 }
 
 // seen implements seat.
-func (s *httpSeat) seen() record {
-	saw := s.sawAlone()
-	if sound := s.sound.Load(); sound != nil {
-		saw.hear(sound.sawAlone())
+func (s *httpClient) stats() clientStats {
+	stats := s.ownStats()
+	if audio := s.audio.Load(); audio != nil {
+		stats.addAudio(audio.ownStats())
 	}
-	return saw
+	return stats
 }
 
 // sawAlone is what was seen without the sound of another playlist.
-func (s *httpSeat) sawAlone() record {
+func (s *httpClient) ownStats() clientStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	saw := s.saw
-	saw.took = append([]time.Duration(nil), saw.took...)
-	saw.errors = reasons(nil)
-	for why, n := range s.saw.errors {
-		saw.errors = saw.errors.with(why, n)
+	stats := s.current
+	stats.latencies = append([]time.Duration(nil), stats.latencies...)
+	stats.errors = errorCounts(nil)
+	for reason, n := range s.current.errors {
+		stats.errors = stats.errors.with(reason, n)
 	}
 	if now := time.Now(); !s.due.IsZero() && now.After(s.due) { // it waits
-		saw.late++
-		saw.waited += now.Sub(s.due)
+		stats.stalls++
+		stats.stallTime += now.Sub(s.due)
 	}
-	return saw
+	return stats
 }
 
 // note changes what was seen.
-func (s *httpSeat) note(change func(saw *record)) {
+func (s *httpClient) update(change func(stats *clientStats)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change(&s.saw)
+	change(&s.current)
 }
 
 // moment notes when something was seen first.
-func (s *httpSeat) moment(which int) {
-	s.note(func(saw *record) {
-		if saw.after[which] == 0 {
-			saw.after[which] = time.Since(s.began)
+func (s *httpClient) markMilestone(which int) {
+	s.update(func(stats *clientStats) {
+		if stats.milestones[which] == 0 {
+			stats.milestones[which] = time.Since(s.start)
 		}
 	})
 }
 
 // watch implements seat.
-func (s *httpSeat) watch(ctx context.Context) error {
-	defer s.client.CloseIdleConnections()
-	s.began, s.buf = time.Now(), make([]byte, answer.Piece)
-	first, err := s.get(ctx, wanted{url: s.url, playlist: true})
+func (s *httpClient) watch(ctx context.Context) error {
+	defer s.http.CloseIdleConnections()
+	s.start, s.buf = time.Now(), make([]byte, answer.Piece)
+	first, err := s.get(ctx, resource{url: s.url, playlist: true})
 	switch {
 	case err != nil:
 	case first.playlist == nil:
-		s.moment(momentWhole)
-		err = s.again(ctx)
+		s.markMilestone(milestonePlayable)
+		err = s.refetch(ctx)
 	default:
-		err = (&hlsPlayer{httpSeat: s}).play(ctx, first)
+		err = (&hlsPlayer{httpClient: s}).play(ctx, first)
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -130,10 +130,10 @@ func (s *httpSeat) watch(ctx context.Context) error {
 }
 
 // again fetches a file for as long as ctx lasts.
-func (s *httpSeat) again(ctx context.Context) error {
-	var t tries
+func (s *httpClient) refetch(ctx context.Context) error {
+	var t retryCounter
 	for ctx.Err() == nil {
-		_, err := s.get(ctx, wanted{url: s.url})
+		_, err := s.get(ctx, resource{url: s.url})
 		if err := t.after(ctx, err); err != nil {
 			return err
 		}
@@ -142,69 +142,69 @@ func (s *httpSeat) again(ctx context.Context) error {
 }
 
 // tries counts failures that follow one another.
-type tries int
+type retryCounter int
 
 // after returns an error when it is time to give up; after a failure it waits. It
 // returns nil when ctx is done.
-func (t *tries) after(ctx context.Context, err error) error {
+func (t *retryCounter) after(ctx context.Context, err error) error {
 	if err == nil {
 		*t = 0
 		return nil
 	}
-	if *t++; *t >= mostTries {
+	if *t++; *t >= maxAttempts {
 		return err
 	}
-	proxy.Sleep(ctx, retryAfter)
+	proxy.Sleep(ctx, retryDelay)
 	return nil
 }
 
 // wanted is what to ask for.
-type wanted struct {
+type resource struct {
 	url           *url.URL
 	offset, limit int64 // bytes of it, where limit is not 0
 	playlist      bool  // it may be one, which is kept
-	waits         bool  // the answer takes as long as something takes to come: that says nothing of the server
-	what          string
+	isBlocking    bool  // the answer takes as long as something takes to come: that says nothing of the server
+	kind          string
 }
 
 // A got answer.
-type got struct {
+type response struct {
 	url      *url.URL // after redirects
 	playlist []byte   // nil if it is none
 }
 
 // get asks for something and takes all of it.
-func (s *httpSeat) get(ctx context.Context, w wanted) (g got, err error) {
+func (s *httpClient) get(ctx context.Context, w resource) (g response, err error) {
 	began := time.Now()
 	g, err = s.fetch(ctx, w)
 	if ctx.Err() != nil {
 		return g, ctx.Err()
 	}
-	if err != nil && w.what != "" {
-		err = fmt.Errorf("%s: %w", w.what, err)
+	if err != nil && w.kind != "" {
+		err = fmt.Errorf("%s: %w", w.kind, err)
 	}
 	took := time.Since(began)
-	s.note(func(saw *record) {
-		saw.requests++
+	s.update(func(stats *clientStats) {
+		stats.requests++
 		switch {
 		case err != nil:
-			saw.errors = saw.errors.with(reasonOf(err, s.url), 1)
-		case w.waits:
-		case len(saw.took) < s.keep:
-			saw.took = append(saw.took, took)
+			stats.errors = stats.errors.with(errorReason(err, s.url), 1)
+		case w.isBlocking:
+		case len(stats.latencies) < s.maxLatencies:
+			stats.latencies = append(stats.latencies, took)
 		default:
-			saw.took[saw.requests%uint64(s.keep)] = took
+			stats.latencies[stats.requests%uint64(s.maxLatencies)] = took
 		}
 	})
 	return g, err
 }
 
-func (s *httpSeat) fetch(ctx context.Context, w wanted) (g got, err error) {
+func (s *httpClient) fetch(ctx context.Context, w resource) (g response, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	alive := time.AfterFunc(answer.Patience, func() { cancel(answer.ErrSilent) })
 	defer alive.Stop()
-	res, err := s.client.Do(w.request(ctx))
+	res, err := s.http.Do(w.request(ctx))
 	if err != nil {
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err // without the URL, which may have a token
@@ -218,13 +218,13 @@ func (s *httpSeat) fetch(ctx context.Context, w wanted) (g got, err error) {
 	}
 	g.url = res.Request.URL
 	if w.playlist && answer.IsPlaylist(res.Header.Get("Content-Type"), g.url.Path) {
-		g.playlist, err = s.whole(body)
+		g.playlist, err = s.readPlaylist(body)
 		return g, err
 	}
 	return g, s.discard(body)
 }
 
-func (w *wanted) request(ctx context.Context) *http.Request {
+func (w *resource) request(ctx context.Context) *http.Request {
 	r := (&http.Request{Method: http.MethodGet, URL: w.url, Header: http.Header{"User-Agent": {userAgent}}}).WithContext(ctx)
 	if w.limit > 0 {
 		r.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", w.offset, w.offset+w.limit-1))
@@ -232,7 +232,7 @@ func (w *wanted) request(ctx context.Context) *http.Request {
 	return r
 }
 
-func (w *wanted) check(res *http.Response) error {
+func (w *resource) check(res *http.Response) error {
 	want := http.StatusOK
 	if w.limit > 0 {
 		want = http.StatusPartialContent
@@ -247,7 +247,7 @@ func (w *wanted) check(res *http.Response) error {
 }
 
 // whole reads a playlist.
-func (s *httpSeat) whole(body io.Reader) ([]byte, error) {
+func (s *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
 	var b bytes.Buffer
 	n, err := b.ReadFrom(io.LimitReader(body, playlist.MaxSize+1))
 	s.bytes.Add(uint64(n))
@@ -258,13 +258,13 @@ func (s *httpSeat) whole(body io.Reader) ([]byte, error) {
 }
 
 // discard reads media.
-func (s *httpSeat) discard(body io.Reader) error {
+func (s *httpClient) discard(body io.Reader) error {
 	for {
 		n, err := body.Read(s.buf)
 		s.bytes.Add(uint64(n))
-		if n > 0 && !s.media {
-			s.media = true
-			s.moment(momentFirst)
+		if n > 0 && !s.hasMedia {
+			s.hasMedia = true
+			s.markMilestone(milestoneFirstData)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil

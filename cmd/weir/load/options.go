@@ -20,14 +20,14 @@ const maxViewers = 50_000
 
 // Options are what a load is asked for. Flags makes them, and Validate completes them.
 type Options struct {
-	address   string   // as it was given
-	url       *url.URL // the same, once Validate has read it
-	transport string
-	viewers   int
-	stall     int // so many of the viewers stop reading
-	Length    time.Duration
-	every     time.Duration
-	insecure  bool
+	address         string   // as it was given
+	url             *url.URL // the same, once Validate has read it
+	transport       string
+	viewers         int
+	stall           int // so many of the viewers stop reading
+	Length          time.Duration
+	arrivalInterval time.Duration
+	insecure        bool
 }
 
 // Flags declares what a load can be told.
@@ -37,7 +37,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.IntVar(&l.viewers, "viewers", 1, "how many `viewers` at once, each with connections of its own")
 	fs.StringVar(&l.transport, "transport", "tcp", "how media comes over RTSP: `tcp|udp`; over udp a machine that is too busy loses packets by itself")
 	fs.DurationVar(&l.Length, "for", 30*time.Second, "how long, from the first viewer on; rates over RTSP are those of the second half, when the starts are over")
-	fs.DurationVar(&l.every, "every", 5*time.Millisecond, "time between two arrivals; 0 is all at once, which no audience does")
+	fs.DurationVar(&l.arrivalInterval, "every", 5*time.Millisecond, "time between two arrivals; 0 is all at once, which no audience does")
 	fs.IntVar(&l.stall, "stall", 0, "how many of the `viewers` take nothing more from their first packet on, to see what that does to the others (RTSP over tcp)")
 	fs.BoolVar(&l.insecure, "insecure", false, "take any certificate of the server for good")
 	return l
@@ -77,28 +77,28 @@ func (l *Options) check() error {
 	f(l.viewers >= 1 && l.viewers <= maxViewers, "-viewers %d: must be 1 to %d", l.viewers, maxViewers)
 	f(l.transport == "tcp" || l.transport == "udp", "-transport %q: must be tcp or udp", l.transport)
 	f(l.Length > 0, "-for %v: must be more than 0", l.Length)
-	f(l.every >= 0, "-every %v: must not be negative", l.every)
+	f(l.arrivalInterval >= 0, "-every %v: must not be negative", l.arrivalInterval)
 	// Or the second half would tell of starts.
-	f(l.every <= l.Length/2/time.Duration(max(l.viewers-1, 1)), "-for %v: must be twice as long as %d viewers take to come, %v apart", l.Length, l.viewers, l.every)
+	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)), "-for %v: must be twice as long as %d viewers take to come, %v apart", l.Length, l.viewers, l.arrivalInterval)
 	f(l.stall >= 0 && l.stall <= l.viewers, "-stall %d: must be 0 to -viewers", l.stall)
 	if l.url != nil {
 		f(l.url.Scheme == "rtsp" || l.transport != "udp", "-transport udp: only rtsp:// has it")
-		f(l.rtsp() && l.transport != "udp" || l.stall == 0, "-stall %d: only RTSP over tcp has it", l.stall)
+		f(l.isRTSP() && l.transport != "udp" || l.stall == 0, "-stall %d: only RTSP over tcp has it", l.stall)
 	}
 	return errors.Join(errs...)
 }
 
-func (l *Options) rtsp() bool { return strings.HasPrefix(l.url.Scheme, "rtsp") }
+func (l *Options) isRTSP() bool { return strings.HasPrefix(l.url.Scheme, "rtsp") }
 
 // seat makes the n-th viewer.
-func (l *Options) seat(n int) seat {
-	secure := &tls.Config{InsecureSkipVerify: l.insecure}
-	if l.rtsp() {
-		s := &rtspSeat{stall: n < l.stall, o: viewer.Options{URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: secure}}
+func (l *Options) newClient(n int) client {
+	tlsConfig := &tls.Config{InsecureSkipVerify: l.insecure}
+	if l.isRTSP() {
+		s := &rtspClient{stall: n < l.stall, o: viewer.Options{URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: tlsConfig}}
 		if s.stall {
-			s.o.Timeout = patience + l.Length // it reads no answers either, and shall not leave for that
+			s.o.Timeout = requestTimeout + l.Length // it reads no answers either, and shall not leave for that
 		}
 		return s
 	}
-	return newHTTPSeat(l.url, secure, mostTook/l.viewers)
+	return newHTTPClient(l.url, tlsConfig, maxLatencySamples/l.viewers)
 }

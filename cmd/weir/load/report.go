@@ -17,19 +17,19 @@ import (
 
 // A Report is what came of a load. Times are milliseconds since a viewer came.
 type Report struct {
-	Seconds float64 `json:"seconds"`
-	Viewers int     `json:"viewers"` // asked for
-	Opened  int     `json:"opened"`  // media could come
-	Alive   int     `json:"alive"`   // at the end
-	Failed  int     `json:"failed"`  // the others, but for those that stalled
-	Stalled int     `json:"stalled,omitempty"`
-	Reasons reasons `json:"reasons,omitempty"` // of those that failed
+	Seconds float64     `json:"seconds"`
+	Viewers int         `json:"viewers"` // asked for
+	Opened  int         `json:"opened"`  // media could come
+	Alive   int         `json:"alive"`   // at the end
+	Failed  int         `json:"failed"`  // the others, but for those that stalled
+	Stalled int         `json:"stalled,omitempty"`
+	Reasons errorCounts `json:"reasons,omitempty"` // of those that failed
 
-	Bytes      uint64  `json:"bytes"`
-	MbitPerS   float64 `json:"mbit_per_s"`     // all viewers; over RTSP in the second half
-	MbitMin    float64 `json:"mbit_per_s_min"` // of one that is alive
-	MbitMedian float64 `json:"mbit_per_s_median"`
-	second     bool    // rates are of the second half
+	Bytes        uint64  `json:"bytes"`
+	MbitPerS     float64 `json:"mbit_per_s"`     // all viewers; over RTSP in the second half
+	MbitMin      float64 `json:"mbit_per_s_min"` // of one that is alive
+	MbitMedian   float64 `json:"mbit_per_s_median"`
+	isSecondHalf bool    // rates are of the second half
 
 	*rtspReport
 	*httpReport
@@ -45,18 +45,18 @@ type rtspReport struct {
 }
 
 type httpReport struct {
-	Requests     uint64     `json:"requests"`
-	Errors       int        `json:"errors"`
-	ErrorReasons reasons    `json:"error_reasons,omitempty"`
-	Segments     uint64     `json:"segments"`
-	Parts        uint64     `json:"parts,omitempty"` // with low latency: what segments were fetched as
-	Missed       uint64     `json:"missed"`          // segments that left the playlist before they could be fetched
-	Stalls       int        `json:"stalls"`          // segments or parts that were there later than their time to be played
-	StalledS     float64    `json:"stalled_seconds"`
-	RequestMs    *quantiles `json:"request_ms"` // from the request to the last byte
-	PlaylistMs   *quantiles `json:"first_playlist_ms"`
-	ByteMs       *quantiles `json:"first_byte_ms"`
-	SegmentMs    *quantiles `json:"first_segment_ms"`
+	Requests     uint64      `json:"requests"`
+	Errors       int         `json:"errors"`
+	ErrorReasons errorCounts `json:"error_reasons,omitempty"`
+	Segments     uint64      `json:"segments"`
+	Parts        uint64      `json:"parts,omitempty"` // with low latency: what segments were fetched as
+	Missed       uint64      `json:"missed"`          // segments that left the playlist before they could be fetched
+	Stalls       int         `json:"stalls"`          // segments or parts that were there later than their time to be played
+	StalledS     float64     `json:"stalled_seconds"`
+	RequestMs    *quantiles  `json:"request_ms"` // from the request to the last byte
+	PlaylistMs   *quantiles  `json:"first_playlist_ms"`
+	ByteMs       *quantiles  `json:"first_byte_ms"`
+	SegmentMs    *quantiles  `json:"first_segment_ms"`
 }
 
 // quantiles are in milliseconds, and exact.
@@ -72,26 +72,26 @@ func quantilesOf(d []time.Duration) *quantiles {
 		return nil
 	}
 	slices.Sort(d)
-	return &quantiles{milliseconds(atRank(d, 0.5)), milliseconds(atRank(d, 0.99)), milliseconds(d[len(d)-1])}
+	return &quantiles{milliseconds(percentile(d, 0.5)), milliseconds(percentile(d, 0.99)), milliseconds(d[len(d)-1])}
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
 // atRank returns the least value that a share p of all do not exceed, by nearest
 // rank; values are sorted.
-func atRank[T cmp.Ordered](values []T, p float64) T {
+func percentile[T cmp.Ordered](values []T, p float64) T {
 	return values[max(int(math.Ceil(p*float64(len(values))))-1, 0)]
 }
 
 // report is made of what was seen until now.
 func (r *Load) report() *Report {
 	now := time.Now()
-	rep := &Report{Seconds: rounded(now.Sub(r.began).Seconds()), Viewers: r.viewers, Reasons: reasons{}, second: !r.marked.IsZero()}
-	var s sums
+	rep := &Report{Seconds: rounded(now.Sub(r.start).Seconds()), Viewers: r.viewers, Reasons: errorCounts{}, isSecondHalf: !r.halfTime.IsZero()}
+	var s totals
 	var alive []float64 // Mbit/s
-	for i, seat := range r.seats {
-		seen := seat.seen()
-		opened, bytes := seat.progress()
+	for i, c := range r.clients {
+		seen := c.stats()
+		opened, bytes := c.progress()
 		if opened {
 			rep.Opened++
 		}
@@ -99,72 +99,72 @@ func (r *Load) report() *Report {
 		rate := r.rate(i, bytes, now)
 		rep.MbitPerS += rate
 		s.add(&seen)
-		switch why := r.fate(i, opened, bytes, now); {
+		switch reason := r.failureReason(i, opened, bytes, now); {
 		case seen.stalled:
 			rep.Stalled++
-		case why != "":
+		case reason != "":
 			rep.Failed++
-			rep.Reasons.add(why)
+			rep.Reasons.add(reason)
 		default:
 			rep.Alive++
 			alive = append(alive, rate)
 		}
 	}
 	if slices.Sort(alive); len(alive) > 0 {
-		rep.MbitMin, rep.MbitMedian = rounded(alive[0]), rounded(atRank(alive, 0.5))
+		rep.MbitMin, rep.MbitMedian = rounded(alive[0]), rounded(percentile(alive, 0.5))
 	}
 	rep.MbitPerS = rounded(rep.MbitPerS)
-	rep.rtspReport, rep.httpReport = s.reports(r.rtsp())
+	rep.rtspReport, rep.httpReport = s.reports(r.isRTSP())
 	return rep
 }
 
 // rate is what a viewer got, in Mbit/s: in the second half, or since it came.
 func (r *Load) rate(i int, bytes uint64, now time.Time) float64 {
-	if !r.marked.IsZero() {
-		return megabits(bytes-r.half[i], now.Sub(r.marked))
+	if !r.halfTime.IsZero() {
+		return megabits(bytes-r.bytesAtHalf[i], now.Sub(r.halfTime))
 	}
-	return megabits(bytes, now.Sub(r.began.Add(time.Duration(i)*r.every)))
+	return megabits(bytes, now.Sub(r.start.Add(time.Duration(i)*r.arrivalInterval)))
 }
 
 func rounded(x float64) float64 { return math.Round(x*1000) / 1000 }
 
 // fate is why a viewer counts as failed, "" if it is alive.
-func (r *Load) fate(i int, opened bool, bytes uint64, now time.Time) string {
+func (r *Load) failureReason(i int, opened bool, bytes uint64, now time.Time) string {
 	r.mu.Lock()
 	err, ended := r.ended[i]
 	r.mu.Unlock()
 	switch {
 	case ended:
-		return reasonOf(err, r.url)
+		return errorReason(err, r.url)
 	case !opened:
 		return "the time was over before it was open"
-	case !r.marked.IsZero() && bytes == r.half[i] && now.Sub(r.marked) >= silence:
+	case !r.halfTime.IsZero() && bytes == r.bytesAtHalf[i] && now.Sub(r.halfTime) >= idleTimeout:
 		return "nothing came in the second half"
 	}
 	return ""
 }
 
 // sums is what all viewers have seen together.
-type sums struct {
-	record
-	afters [moments][]time.Duration
+type totals struct {
+	clientStats
+	milestoneSamples [numMilestones][]time.Duration
 }
 
-func (s *sums) add(v *record) {
-	for i, d := range v.after {
+func (s *totals) add(v *clientStats) {
+	for i, d := range v.milestones {
 		if d > 0 {
-			s.afters[i] = append(s.afters[i], d)
+			s.milestoneSamples[i] = append(s.milestoneSamples[i], d)
 		}
 	}
-	s.took = append(s.took, v.took...)
+	s.latencies = append(s.latencies, v.latencies...)
 	s.requests += v.requests
 	s.segments += v.segments
 	s.parts += v.parts
 	s.missed += v.missed
-	s.late += v.late
-	s.waited += v.waited
-	for why, n := range v.errors {
-		s.errors = s.errors.with(why, n)
+	s.stalls += v.stalls
+	s.stallTime += v.stallTime
+	for reason, n := range v.errors {
+		s.errors = s.errors.with(reason, n)
 	}
 	if v.stalled { // it lost what it did not take
 		return
@@ -175,14 +175,14 @@ func (s *sums) add(v *record) {
 }
 
 // reports returns one and nil for the other.
-func (s *sums) reports(rtsp bool) (*rtspReport, *httpReport) {
-	answered, first, whole := quantilesOf(s.afters[momentAnswered]), quantilesOf(s.afters[momentFirst]), quantilesOf(s.afters[momentWhole])
+func (s *totals) reports(rtsp bool) (*rtspReport, *httpReport) {
+	responded, first, whole := quantilesOf(s.milestoneSamples[milestoneResponse]), quantilesOf(s.milestoneSamples[milestoneFirstData]), quantilesOf(s.milestoneSamples[milestonePlayable])
 	if rtsp {
-		return &rtspReport{s.packets, s.lost, s.reordered, answered, first, whole}, nil
+		return &rtspReport{s.packets, s.lost, s.reordered, responded, first, whole}, nil
 	}
 	return nil, &httpReport{Requests: s.requests, Errors: s.errors.total(), ErrorReasons: s.errors, Segments: s.segments, Parts: s.parts,
-		Missed: s.missed, Stalls: s.late, StalledS: rounded(s.waited.Seconds()),
-		RequestMs: quantilesOf(s.took), PlaylistMs: answered, ByteMs: first, SegmentMs: whole}
+		Missed: s.missed, Stalls: s.stalls, StalledS: rounded(s.stallTime.Seconds()),
+		RequestMs: quantilesOf(s.latencies), PlaylistMs: responded, ByteMs: first, SegmentMs: whole}
 }
 
 // Verdict is an error if not all viewers saw the end.
@@ -205,23 +205,23 @@ const (
 )
 
 // reasons counts why something failed.
-type reasons map[string]int
+type errorCounts map[string]int
 
-func (r reasons) add(why string) { r.with(why, 1) }
+func (r errorCounts) add(reason string) { r.with(reason, 1) }
 
 // with adds a count; r may be nil.
-func (r reasons) with(why string, n int) reasons {
+func (r errorCounts) with(reason string, n int) errorCounts {
 	if r == nil {
-		r = reasons{}
+		r = errorCounts{}
 	}
-	if _, ok := r[why]; !ok && len(r) >= maxReasons {
-		why = otherReasons
+	if _, ok := r[reason]; !ok && len(r) >= maxReasons {
+		reason = otherReasons
 	}
-	r[why] += n
+	r[reason] += n
 	return r
 }
 
-func (r reasons) total() (n int) {
+func (r errorCounts) total() (n int) {
 	for _, count := range r {
 		n += count
 	}
@@ -230,7 +230,7 @@ func (r reasons) total() (n int) {
 
 // reasonOf tells an error in words that are the same for all viewers: without their
 // ports and what was viewed.
-func reasonOf(err error, of *url.URL) string {
+func errorReason(err error, of *url.URL) string {
 	s := err.Error()
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		what := op.Op + ": "

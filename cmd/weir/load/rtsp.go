@@ -8,14 +8,14 @@ import (
 )
 
 // An rtspSeat is a viewer over RTSP.
-type rtspSeat struct {
+type rtspClient struct {
 	o       viewer.Options
 	stall   bool
 	playing atomic.Pointer[viewer.Viewer]
 }
 
 // watch implements seat.
-func (s *rtspSeat) watch(ctx context.Context) error {
+func (s *rtspClient) watch(ctx context.Context) error {
 	if s.stall {
 		s.o.OnPacket = func(int, []byte) {
 			if s.playing.Load() != nil { // before that it would hold up the answer to PLAY
@@ -32,7 +32,7 @@ func (s *rtspSeat) watch(ctx context.Context) error {
 }
 
 // progress implements seat.
-func (s *rtspSeat) progress() (opened bool, bytes uint64) {
+func (s *rtspClient) progress() (opened bool, bytes uint64) {
 	v := s.playing.Load()
 	if v == nil {
 		return false, 0
@@ -41,18 +41,18 @@ func (s *rtspSeat) progress() (opened bool, bytes uint64) {
 }
 
 // seen implements seat.
-func (s *rtspSeat) seen() record {
+func (s *rtspClient) stats() clientStats {
 	v := s.playing.Load()
 	if v == nil {
-		return record{}
+		return clientStats{}
 	}
 	st := v.Stats()
-	seen := record{stalled: s.stall, packets: st.Packets, lost: st.Lost, reordered: st.Reordered}
-	seen.after[momentAnswered], seen.after[momentFirst] = st.PlayAfter, st.FirstPacketAfter
+	seen := clientStats{stalled: s.stall, packets: st.Packets, lost: st.Lost, reordered: st.Reordered}
+	seen.milestones[milestoneResponse], seen.milestones[milestoneFirstData] = st.PlayAfter, st.FirstPacketAfter
 	if v.Keyed() {
-		seen.after[momentWhole] = st.FirstKeyAfter
+		seen.milestones[milestonePlayable] = st.FirstKeyAfter
 	}
 	return seen
 }
 
-var _ seat = (*rtspSeat)(nil)
+var _ client = (*rtspClient)(nil)

@@ -15,54 +15,54 @@ import (
 const (
 	userAgent = "weir load"
 	// showEvery is how often progress is shown.
-	showEvery = 200 * time.Millisecond
+	progressInterval = 200 * time.Millisecond
 	// silence is for how long nothing may come over RTSP until a viewer counts
 	// as gone, though their session stands.
-	silence = 2 * time.Second
+	idleTimeout = 2 * time.Second
 )
 
 // A seat is one viewer of a load. What it has seen any goroutine may ask.
-type seat interface {
+type client interface {
 	// watch views until ctx is done, and then returns nil; else, why it ended.
 	watch(ctx context.Context) error
 	// progress is what can be asked often: whether media can come, and how many
 	// bytes did.
 	progress() (opened bool, bytes uint64)
-	seen() record
+	stats() clientStats
 }
 
 // Moments of a viewer, as record has them: over RTSP the answer to PLAY, the
 // first packet and the first key frame; over HTTP the first playlist, and the
 // first byte of the first segment (or file) and its last.
 const (
-	momentAnswered = iota
-	momentFirst
-	momentWhole
-	moments
+	milestoneResponse = iota
+	milestoneFirstData
+	milestonePlayable
+	numMilestones
 )
 
 // A record is what a viewer has seen so far.
-type record struct {
-	stalled bool                   // on purpose
-	after   [moments]time.Duration // since it came; 0 for not yet, and for what it has not
+type clientStats struct {
+	stalled    bool                         // on purpose
+	milestones [numMilestones]time.Duration // since it came; 0 for not yet, and for what it has not
 
 	packets, lost, reordered uint64 // RTSP
 
 	requests, segments, missed uint64 // HTTP
 	parts                      uint64 // of segments, with low latency
-	late                       int    // segments or parts
-	waited                     time.Duration
-	took                       []time.Duration // the latest requests, in no order
-	errors                     reasons         // of requests
+	stalls                     int    // segments or parts
+	stallTime                  time.Duration
+	latencies                  []time.Duration // the latest requests, in no order
+	errors                     errorCounts     // of requests
 }
 
 // A Load is one run.
 type Load struct {
 	*Options
-	seats  []seat
-	began  time.Time
-	marked time.Time // when half is from; zero before
-	half   []uint64  // bytes of each seat then
+	clients     []client
+	start       time.Time
+	halfTime    time.Time // when half is from; zero before
+	bytesAtHalf []uint64  // bytes of each seat then
 
 	mu    sync.Mutex
 	ended map[int]error // why seats ended before the end
@@ -70,9 +70,9 @@ type Load struct {
 
 // New makes the viewers; none views yet. Validate has passed the options.
 func New(l *Options) *Load {
-	r := &Load{Options: l, half: make([]uint64, l.viewers), ended: map[int]error{}}
+	r := &Load{Options: l, bytesAtHalf: make([]uint64, l.viewers), ended: map[int]error{}}
 	for i := range l.viewers {
-		r.seats = append(r.seats, l.seat(i))
+		r.clients = append(r.clients, l.newClient(i))
 	}
 	return r
 }
@@ -80,13 +80,13 @@ func New(l *Options) *Load {
 // Run returns what was seen until the time was over, ctx was done, or no viewer was
 // left; the viewers have then gone.
 func (r *Load) Run(ctx context.Context, bar *progressbar.ProgressBar) *Report {
-	r.began = time.Now()
+	r.start = time.Now()
 	over := make(chan struct{})
 	// They do not end with ctx: what they have seen by then is to be told before.
 	views, leave := context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(over)
-		r.arrive(views)
+		r.runClients(views)
 	}()
 	defer func() { leave(); <-over }()
 	r.wait(ctx, over, bar)
@@ -95,11 +95,11 @@ func (r *Load) Run(ctx context.Context, bar *progressbar.ProgressBar) *Report {
 }
 
 // arrive lets viewers in, one after another, and returns when all have gone.
-func (r *Load) arrive(ctx context.Context) {
+func (r *Load) runClients(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for i := range r.seats {
-		if !proxy.Sleep(ctx, time.Until(r.began.Add(time.Duration(i)*r.every))) {
+	for i := range r.clients {
+		if !proxy.Sleep(ctx, time.Until(r.start.Add(time.Duration(i)*r.arrivalInterval))) {
 			return
 		}
 		wg.Go(func() { r.watch(ctx, i) })
@@ -107,7 +107,7 @@ func (r *Load) arrive(ctx context.Context) {
 }
 
 func (r *Load) watch(ctx context.Context, i int) {
-	err := r.seats[i].watch(ctx)
+	err := r.clients[i].watch(ctx)
 	if ctx.Err() != nil {
 		return // it saw the end
 	}
@@ -117,7 +117,7 @@ func (r *Load) watch(ctx context.Context, i int) {
 }
 
 func (r *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.ProgressBar) {
-	tick := time.NewTicker(showEvery)
+	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	half, end := time.NewTimer(r.Length/2), time.NewTimer(r.Length)
 	defer half.Stop()
@@ -131,7 +131,7 @@ func (r *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.
 		case <-end.C:
 			return
 		case <-half.C:
-			r.mark()
+			r.markHalfTime()
 		case <-tick.C:
 			r.show(bar)
 		}
@@ -140,14 +140,14 @@ func (r *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.
 
 // mark notes where the second half begins. Over HTTP halves say nothing: players
 // fetch by the segment, and ahead.
-func (r *Load) mark() {
-	if !r.rtsp() {
+func (r *Load) markHalfTime() {
+	if !r.isRTSP() {
 		return
 	}
-	for i, s := range r.seats {
-		_, r.half[i] = s.progress()
+	for i, s := range r.clients {
+		_, r.bytesAtHalf[i] = s.progress()
 	}
-	r.marked = time.Now()
+	r.halfTime = time.Now()
 }
 
 // show moves the bar, which is never full before the end: it would not move any
@@ -155,7 +155,7 @@ func (r *Load) mark() {
 func (r *Load) show(bar *progressbar.ProgressBar) {
 	var opened int
 	var bytes uint64
-	for _, s := range r.seats {
+	for _, s := range r.clients {
 		ok, n := s.progress()
 		bytes += n
 		if ok {
@@ -165,7 +165,7 @@ func (r *Load) show(bar *progressbar.ProgressBar) {
 	r.mu.Lock()
 	ended := len(r.ended)
 	r.mu.Unlock()
-	took := time.Since(r.began)
+	took := time.Since(r.start)
 	bar.Describe(fmt.Sprintf("%d of %d viewers opened, %d ended, %.1f Mbit/s", opened, r.viewers, ended, megabits(bytes, took)))
 	bar.Set64(min(took.Milliseconds(), r.Length.Milliseconds()-1)) //nolint:errcheck // it is for show
 }
@@ -173,7 +173,7 @@ func (r *Load) show(bar *progressbar.ProgressBar) {
 // NewBar shows how far a load is; nothing where stderr is nil.
 func NewBar(stderr io.Writer, length time.Duration) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(max(length.Milliseconds(), 1), progressbar.OptionSetWriter(stderr),
-		progressbar.OptionSetVisibility(stderr != nil), progressbar.OptionThrottle(showEvery/2), progressbar.OptionSetWidth(30))
+		progressbar.OptionSetVisibility(stderr != nil), progressbar.OptionThrottle(progressInterval/2), progressbar.OptionSetWidth(30))
 }
 
 func megabits(bytes uint64, in time.Duration) float64 {

@@ -44,7 +44,7 @@ func TestLoadQuantiles(t *testing.T) {
 }
 
 func TestLoadReasons(t *testing.T) {
-	r := reasons(nil)
+	r := errorCounts(nil)
 	for i := range 3 * maxReasons {
 		r = r.with(fmt.Sprint(i), 2)
 	}
@@ -57,8 +57,8 @@ func TestLoadReasons(t *testing.T) {
 func TestLoadReasonOf(t *testing.T) {
 	f := func(err error, want string) {
 		t.Helper()
-		u := loadOf(t, "rtsp://joe:secret@h:8554/live?token=secret").url
-		if got := reasonOf(err, u); got != want {
+		u := parseOptions(t, "rtsp://joe:secret@h:8554/live?token=secret").url
+		if got := errorReason(err, u); got != want {
 			t.Errorf("reasonOf(%v) = %q, want %q", err, got, want)
 		}
 	}
@@ -77,7 +77,7 @@ func TestLoadReasonOf(t *testing.T) {
 }
 
 // loadOf is what a command line asks for.
-func loadOf(t testing.TB, url string, args ...string) *Options {
+func parseOptions(t testing.TB, url string, args ...string) *Options {
 	t.Helper()
 	fs := flag.NewFlagSet("load", flag.ContinueOnError)
 	l := Flags(fs)
@@ -87,8 +87,8 @@ func loadOf(t testing.TB, url string, args ...string) *Options {
 }
 
 // A fakeSeat gets a packet of 1000 bytes each millisecond, between two times.
-type fakeSeat struct {
-	record
+type fakeClient struct {
+	clientStats
 	from, to time.Duration
 	dies     time.Duration // 0 for never
 
@@ -96,7 +96,7 @@ type fakeSeat struct {
 	came time.Time
 }
 
-func (s *fakeSeat) watch(ctx context.Context) error {
+func (s *fakeClient) watch(ctx context.Context) error {
 	s.mu.Lock()
 	s.came = time.Now()
 	s.mu.Unlock()
@@ -110,7 +110,7 @@ func (s *fakeSeat) watch(ctx context.Context) error {
 	return nil
 }
 
-func (s *fakeSeat) progress() (opened bool, bytes uint64) {
+func (s *fakeClient) progress() (opened bool, bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.came.IsZero() {
@@ -120,15 +120,15 @@ func (s *fakeSeat) progress() (opened bool, bytes uint64) {
 	return true, 1000 * uint64(max(got-s.from, 0)/time.Millisecond)
 }
 
-func (s *fakeSeat) seen() record { return s.record }
+func (s *fakeClient) stats() clientStats { return s.clientStats }
 
 // runFakes runs a load in a bubble of its own until it ends, or is stopped.
-func runFakes(t *testing.T, stop time.Duration, length string, seats ...*fakeSeat) (rep *Report) {
+func runFakes(t *testing.T, stop time.Duration, length string, seats ...*fakeClient) (rep *Report) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := New(loadOf(t, "rtsp://h/x", "-viewers", fmt.Sprint(len(seats)), "-for", length, "-every", "100ms"))
+		r := New(parseOptions(t, "rtsp://h/x", "-viewers", fmt.Sprint(len(seats)), "-for", length, "-every", "100ms"))
 		for i := range seats {
-			r.seats[i] = seats[i]
+			r.clients[i] = seats[i]
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), stop)
 		defer cancel()
@@ -141,18 +141,18 @@ func runFakes(t *testing.T, stop time.Duration, length string, seats ...*fakeSea
 // or got nothing is not.
 func TestLoadRun(t *testing.T) {
 	const ever = time.Hour
-	after := [moments]time.Duration{time.Millisecond, 2 * time.Millisecond, 0}
+	after := [numMilestones]time.Duration{time.Millisecond, 2 * time.Millisecond, 0}
 	rep := runFakes(t, ever, "10s",
-		&fakeSeat{to: ever, record: record{after: after, packets: 10, lost: 1, reordered: 2}},
-		&fakeSeat{to: ever, record: record{after: after, packets: 10}},
-		&fakeSeat{to: 7 * time.Second},
-		&fakeSeat{to: 4 * time.Second}, // nothing came in the second half
-		&fakeSeat{to: ever, dies: 8 * time.Second},
-		&fakeSeat{to: ever, dies: time.Second},
-		&fakeSeat{record: record{stalled: true, lost: 1000}},
+		&fakeClient{to: ever, clientStats: clientStats{milestones: after, packets: 10, lost: 1, reordered: 2}},
+		&fakeClient{to: ever, clientStats: clientStats{milestones: after, packets: 10}},
+		&fakeClient{to: 7 * time.Second},
+		&fakeClient{to: 4 * time.Second}, // nothing came in the second half
+		&fakeClient{to: ever, dies: 8 * time.Second},
+		&fakeClient{to: ever, dies: time.Second},
+		&fakeClient{clientStats: clientStats{stalled: true, lost: 1000}},
 	)
 	want := &Report{Seconds: 10, Viewers: 7, Opened: 7, Alive: 3, Failed: 3, Stalled: 1,
-		Reasons: reasons{"nothing came in the second half": 1, "cut": 2}, second: true, MbitMedian: 8, Bytes: rep.Bytes, MbitPerS: rep.MbitPerS,
+		Reasons: errorCounts{"nothing came in the second half": 1, "cut": 2}, isSecondHalf: true, MbitMedian: 8, Bytes: rep.Bytes, MbitPerS: rep.MbitPerS,
 		MbitMin:    3.52, // 2.2 of 5 s, since it came 200 ms after the first
 		rtspReport: &rtspReport{Packets: 20, Lost: 1, Reordered: 2, PlayMs: &quantiles{1, 1, 1}, PacketMs: &quantiles{2, 2, 2}}}
 	wantSame(t, rep, want)
@@ -166,7 +166,7 @@ func wantSame(t testing.TB, got, want *Report) {
 	var g, w bytes.Buffer
 	proxytest.Must(t, got.Print(&g, true))
 	proxytest.Must(t, want.Print(&w, true))
-	if g.String() != w.String() || got.second != want.second {
+	if g.String() != w.String() || got.isSecondHalf != want.isSecondHalf {
 		t.Errorf("got %swant %s", g.String(), w.String())
 	}
 }
@@ -174,21 +174,21 @@ func wantSame(t testing.TB, got, want *Report) {
 // TestLoadEndsEarly: when nobody is left, and when it is told to; who has not come
 // by then has failed.
 func TestLoadEndsEarly(t *testing.T) {
-	f := func(stop time.Duration, seconds float64, alive, failed int, second bool, seats ...*fakeSeat) {
+	f := func(stop time.Duration, seconds float64, alive, failed int, second bool, seats ...*fakeClient) {
 		t.Helper()
 		rep := runFakes(t, stop, "1h", seats...)
-		if rep.Seconds != seconds || rep.Alive != alive || rep.Failed != failed || rep.second != second {
+		if rep.Seconds != seconds || rep.Alive != alive || rep.Failed != failed || rep.isSecondHalf != second {
 			t.Errorf("%+v, want %d alive, %d failed after %v s", rep, alive, failed, seconds)
 		}
 		if rep.Verdict() == nil != (failed == 0) {
 			t.Errorf("verdict: %v with %d failed", rep.Verdict(), failed)
 		}
 	}
-	well := &fakeSeat{to: time.Hour}
-	f(2*time.Hour, 2.1, 0, 2, false, &fakeSeat{dies: 2 * time.Second}, &fakeSeat{dies: 2 * time.Second})
+	well := &fakeClient{to: time.Hour}
+	f(2*time.Hour, 2.1, 0, 2, false, &fakeClient{dies: 2 * time.Second}, &fakeClient{dies: 2 * time.Second})
 	f(3*time.Second, 3, 1, 0, false, well)
 	f(31*time.Minute, 31*60, 1, 0, true, well)
-	f(50*time.Millisecond, 0.05, 1, 1, false, well, &fakeSeat{})
+	f(50*time.Millisecond, 0.05, 1, 1, false, well, &fakeClient{})
 }
 
 // TestLoadTable is what people see.
@@ -201,8 +201,8 @@ func TestLoadTable(t *testing.T) {
 			t.Errorf("got\n%swant\n%s", b.String(), want)
 		}
 	}
-	f(&Report{Seconds: 30, Viewers: 200, Opened: 199, Alive: 190, Failed: 9, Stalled: 1, second: true, Bytes: 15e9, MbitPerS: 4000, MbitMin: 3.5, MbitMedian: 4,
-		Reasons:    reasons{"PLAY: 453 No\x1b[2J": 1, "SETUP: 503 Busy": 8},
+	f(&Report{Seconds: 30, Viewers: 200, Opened: 199, Alive: 190, Failed: 9, Stalled: 1, isSecondHalf: true, Bytes: 15e9, MbitPerS: 4000, MbitMin: 3.5, MbitMedian: 4,
+		Reasons:    errorCounts{"PLAY: 453 No\x1b[2J": 1, "SETUP: 503 Busy": 8},
 		rtspReport: &rtspReport{Packets: 1e6, Lost: 3, Reordered: 2, PlayMs: &quantiles{1.25, 20, 30}, PacketMs: &quantiles{2, 21, 1031.5}}},
 		`viewers           200 asked for, 199 opened, 190 alive after 30.0 s, 9 failed, 1 stalled on purpose
                   8 × SETUP: 503 Busy
@@ -215,7 +215,7 @@ first packet      2.0 ms   21.0 ms   1031.5 ms
 first key frame   -        -         -
 `)
 	f(&Report{Seconds: 1.04, Viewers: 1, Opened: 1, Alive: 1,
-		httpReport: &httpReport{Requests: 7, Errors: 2, ErrorReasons: reasons{"segment: 404 Not Found": 2}, Segments: 4, Missed: 1, Stalls: 2, StalledS: 3.25,
+		httpReport: &httpReport{Requests: 7, Errors: 2, ErrorReasons: errorCounts{"segment: 404 Not Found": 2}, Segments: 4, Missed: 1, Stalls: 2, StalledS: 3.25,
 			RequestMs: &quantiles{1, 2, 3}, PlaylistMs: &quantiles{4, 5, 6}, ByteMs: &quantiles{7, 8, 9}}},
 		`viewers          1 asked for, 1 opened, 1 alive after 1.0 s, 0 failed
 received         0.0 MB; 0.0 Mbit/s, a viewer 0.00 (median), 0.00 (least)
@@ -231,10 +231,10 @@ first segment    -        -        -
 }
 
 // TestLoadIsCut: viewers whose origin dies are told as such, and end the load.
-func TestLoadIsCut(t *testing.T) {
+func TestLoadReportsDisconnects(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	r := New(loadOf(t, origin.URL()+"/live/clock", "-viewers", "3", "-for", "10m"))
+	r := New(parseOptions(t, origin.URL()+"/live/clock", "-viewers", "3", "-for", "10m"))
 	done := make(chan *Report, 1)
 	go func() { done <- r.Run(t.Context(), NewBar(nil, r.Length)) }()
 	awaitMedia(t, r)
@@ -243,9 +243,9 @@ func TestLoadIsCut(t *testing.T) {
 	if rep.Opened != 3 || rep.Alive != 0 || rep.Failed != 3 || len(rep.Reasons) == 0 || rep.Packets == 0 || rep.KeyFrameMs == nil {
 		t.Errorf("%+v", rep)
 	}
-	for why := range rep.Reasons {
-		if !strings.HasPrefix(why, "connection ended") || strings.Contains(why, "127.") {
-			t.Errorf("reason %q, want that the connection ended, and nobody's port", why)
+	for reason := range rep.Reasons {
+		if !strings.HasPrefix(reason, "connection ended") || strings.Contains(reason, "127.") {
+			t.Errorf("reason %q, want that the connection ended, and nobody's port", reason)
 		}
 	}
 }
@@ -254,7 +254,7 @@ func TestLoadIsCut(t *testing.T) {
 func awaitMedia(t testing.TB, r *Load) {
 	t.Helper()
 	proxytest.WaitFor(t, "a key frame for all", func() bool {
-		return !slices.ContainsFunc(r.seats, func(s seat) bool { return s.seen().after[momentWhole] == 0 })
+		return !slices.ContainsFunc(r.clients, func(s client) bool { return s.stats().milestones[milestonePlayable] == 0 })
 	})
 }
 
@@ -264,7 +264,7 @@ func TestLoadStops(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	r := New(loadOf(t, origin.URL()+"/live/clock", "-viewers", "2", "-for", "10m"))
+	r := New(parseOptions(t, origin.URL()+"/live/clock", "-viewers", "2", "-for", "10m"))
 	done := make(chan *Report, 1)
 	go func() { done <- r.Run(ctx, NewBar(nil, r.Length)) }()
 	awaitMedia(t, r)

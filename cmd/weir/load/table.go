@@ -25,7 +25,7 @@ func (r *Report) Print(w io.Writer, asJSON bool) error {
 	t.row("viewers", "%d asked for, %d opened, %d alive after %.1f s, %d failed%s", r.Viewers, r.Opened, r.Alive, r.Seconds, r.Failed, stalled)
 	t.reasons(r.Reasons)
 	half := ""
-	if r.second {
+	if r.isSecondHalf {
 		half = ", in the second half"
 	}
 	t.row("received", "%.1f MB; %.1f Mbit/s, a viewer %.2f (median), %.2f (least)%s",
@@ -47,7 +47,7 @@ func (t *table) row(name, format string, args ...any) {
 
 func (t *table) rtsp(r *rtspReport) {
 	t.row("packets", "%d, %d lost, %d reordered", r.Packets, r.Lost, r.Reordered)
-	t.heads()
+	t.quantileHeader()
 	t.times("answer to PLAY", r.PlayMs)
 	t.times("first packet", r.PacketMs)
 	t.times("first key frame", r.KeyFrameMs)
@@ -63,7 +63,7 @@ func (t *table) http(r *httpReport) {
 		}
 		t.row("segments", "%d%s, %d missed, %d too late to be played in time (%.1f s in all)", r.Segments, parts, r.Missed, r.Stalls, r.StalledS)
 	}
-	t.heads()
+	t.quantileHeader()
 	t.times("a request", r.RequestMs)
 	t.times("first playlist", r.PlaylistMs)
 	t.times("first byte", r.ByteMs)
@@ -71,16 +71,16 @@ func (t *table) http(r *httpReport) {
 }
 
 // reasons are told, the most frequent one first.
-func (t *table) reasons(r reasons) {
-	told := slices.SortedFunc(maps.Keys(r), func(a, b string) int {
+func (t *table) reasons(r errorCounts) {
+	sorted := slices.SortedFunc(maps.Keys(r), func(a, b string) int {
 		return cmp.Or(cmp.Compare(r[b], r[a]), cmp.Compare(a, b))
 	})
-	for _, why := range told {
-		t.row("", "%d × %s", r[why], answer.Printable(why))
+	for _, reason := range sorted {
+		t.row("", "%d × %s", r[reason], answer.Printable(reason))
 	}
 }
 
-func (t *table) heads() { fmt.Fprint(t, "\tp50\tp99\tmax\n") }
+func (t *table) quantileHeader() { fmt.Fprint(t, "\tp50\tp99\tmax\n") }
 
 func (t *table) times(name string, q *quantiles) {
 	if q == nil {

@@ -37,14 +37,14 @@ type cacheServer struct {
 // that writes the same answer from memory, below which nothing made with net/http
 // can come. The medians count.
 func BenchmarkCacheHit(b *testing.B) {
-	harness.CacheProgram(b, "wrk", "wrk")
-	binary := harness.BuildWeir(b)
+	harness.FindProgram(b, "wrk", "wrk")
+	binary := harness.ReleaseBinary(b)
 	f := func(name string, size int) {
 		b.Run("size="+name, func(b *testing.B) {
 			origin := harness.NewCacheOrigin(b, cachedObject(make([]byte, size)))
 			servers := []*cacheServer{
 				serveCache(b, "weir", harness.WeirCache(binary, origin.URL, "-cache.memory", "512MiB")),
-				serveCache(b, "bare", bareServer(b, size)),
+				serveCache(b, "bare", baselineServer(b, size)),
 				serveNginx(b, "nginx", origin.URL, "on"),
 				serveNginx(b, "nginx-push", origin.URL, "off"),
 				serveCache(b, "varnish", func(addr string) *exec.Cmd { return harness.VarnishCache(b, addr, origin.URL) }),
@@ -52,7 +52,7 @@ func BenchmarkCacheHit(b *testing.B) {
 			for _, s := range servers {
 				warmObject(b, s.url+"/object.ts")
 			}
-			asked := len(origin.Asked("/object.ts"))
+			requested := len(origin.Requests("/object.ts"))
 			for b.Loop() {
 				for range cacheRounds {
 					for _, s := range servers {
@@ -61,8 +61,8 @@ func BenchmarkCacheHit(b *testing.B) {
 					}
 				}
 			}
-			if n := len(origin.Asked("/object.ts")); n != asked {
-				b.Errorf("%d requests at the origin, want none: these are no hits", n-asked)
+			if n := len(origin.Requests("/object.ts")); n != requested {
+				b.Errorf("%d requests at the origin, want none: these are no hits", n-requested)
 			}
 			report(b, "µs/req", servers)
 		})
@@ -77,10 +77,10 @@ func BenchmarkCacheHit(b *testing.B) {
 // figure is MB per CPU second; more is better.
 func BenchmarkCacheDiskHit(b *testing.B) {
 	const objects = 200
-	harness.CacheProgram(b, "wrk", "wrk")
+	harness.FindProgram(b, "wrk", "wrk")
 	origin := harness.NewCacheOrigin(b, cachedObject(make([]byte, 1<<20)))
 	servers := []*cacheServer{
-		serveCache(b, "weir", harness.WeirCache(harness.BuildWeir(b), origin.URL, "-cache.memory", "16MiB", "-cache.dir", b.TempDir(), "-cache.disk", "1GiB")),
+		serveCache(b, "weir", harness.WeirCache(harness.ReleaseBinary(b), origin.URL, "-cache.memory", "16MiB", "-cache.dir", b.TempDir(), "-cache.disk", "1GiB")),
 		serveNginx(b, "nginx", origin.URL, "on"),
 		serveNginx(b, "nginx-push", origin.URL, "off"),
 	}
@@ -96,7 +96,7 @@ func BenchmarkCacheDiskHit(b *testing.B) {
 			}
 		}
 	}
-	asked := len(origin.Asked("/1.ts"))
+	requested := len(origin.Requests("/1.ts"))
 	for b.Loop() {
 		for range cacheRounds {
 			for _, s := range servers {
@@ -105,8 +105,8 @@ func BenchmarkCacheDiskHit(b *testing.B) {
 			}
 		}
 	}
-	if n := len(origin.Asked("/1.ts")); n != asked {
-		b.Errorf("%d requests at the origin for one object, want none: these are no hits", n-asked)
+	if n := len(origin.Requests("/1.ts")); n != requested {
+		b.Errorf("%d requests at the origin for one object, want none: these are no hits", n-requested)
 	}
 	report(b, "MB/CPU-s", servers)
 }
@@ -152,7 +152,7 @@ func serveCache(b *testing.B, name string, command func(addr string) *exec.Cmd) 
 	addr := proxytest.ClosedAddr(b)
 	cmd := command(addr)
 	cmd.Stdout = nil
-	r := startRelay(b, name, addr, cmd)
+	r := startMeasured(b, name, addr, cmd)
 	return &cacheServer{name: name, url: "http://" + r.addr, pids: append(children(r.pid), r.pid)}
 }
 
@@ -179,10 +179,10 @@ func children(pid int) (pids []int) {
 // load has wrk ask for a while, and returns the number of answers, their MB, and the
 // CPU time that they cost.
 func (s *cacheServer) load(b *testing.B, url string, args ...string) (n, mb float64, spent time.Duration) {
-	before := s.spent(b)
+	before := s.cpuTime(b)
 	args = append([]string{"-t1", "-c" + cacheConns, "-d" + cacheLoad, "--latency", "--timeout", "10s"}, append(args, url)...)
 	out, err := exec.Command("wrk", args...).CombinedOutput()
-	spent = s.spent(b) - before
+	spent = s.cpuTime(b) - before
 	if err != nil || bytes.Contains(out, []byte("Socket errors")) || bytes.Contains(out, []byte("Non-2xx")) {
 		b.Fatalf("wrk on %s: %v\n%s", s.name, err, out)
 	}
@@ -215,7 +215,7 @@ func readWrk(b *testing.B, out string) (n, mb float64, p99 string) {
 	return n, mb, p99
 }
 
-func (s *cacheServer) spent(b *testing.B) (sum time.Duration) {
+func (s *cacheServer) cpuTime(b *testing.B) (sum time.Duration) {
 	for _, pid := range s.pids {
 		sum += cpuTime(b, pid)
 	}
@@ -224,26 +224,26 @@ func (s *cacheServer) spent(b *testing.B) (sum time.Duration) {
 
 func (s *cacheServer) rss(b testing.TB) (sum int64) {
 	for _, pid := range s.pids {
-		sum += harness.RssOf(b, pid)
+		sum += harness.RSS(b, pid)
 	}
 	return sum
 }
 
 // bareServer is this test as a process that serves one object from memory.
-func bareServer(b *testing.B, size int) func(addr string) *exec.Cmd {
+func baselineServer(b *testing.B, size int) func(addr string) *exec.Cmd {
 	self, err := os.Executable()
 	if err != nil {
 		b.Fatal(err)
 	}
 	return func(addr string) *exec.Cmd {
-		cmd := exec.Command(self, "-test.run=^TestCacheBareServer$")
+		cmd := exec.Command(self, "-test.run=^TestBaselineServerProcess$")
 		cmd.Env = append(os.Environ(), fmt.Sprintf("CACHE_BARE=%s %d", addr, size))
 		return cmd
 	}
 }
 
 // TestCacheBareServer is no test but the bare server of BenchmarkCacheHit.
-func TestCacheBareServer(t *testing.T) {
+func TestBaselineServerProcess(t *testing.T) {
 	addr, size, ok := strings.Cut(os.Getenv("CACHE_BARE"), " ")
 	if !ok {
 		t.Skip("only BenchmarkCacheHit has a use for it")

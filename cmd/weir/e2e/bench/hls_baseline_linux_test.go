@@ -19,37 +19,37 @@ import (
 // A bareHLS is live HLS with low latency by the least work: one thread that reads each request by one call, and
 // answers it by another with bytes that are ready. Playlists and parts are those that Weir has of the source's stream. It
 // knows nothing of HTTP but where a request says what it wants, and its viewers must not be slow.
-type bareHLS struct {
+type baselineHLS struct {
 	muxer  *hls.Muxer
-	camera bareCamera
+	camera fragmentSource
 	list   []byte            // the playlist, with its header
 	number int               // of the playlist
 	ready  map[string][]byte // all else, by what is asked for
 
-	poll, door int         // file descriptors
-	seen       map[int]int // by connection, the number of the playlist that it was given last
-	waiting    []int       // connections
+	poll, listener int         // file descriptors
+	seen           map[int]int // by connection, the number of the playlist that it was given last
+	waiting        []int       // connections
 }
 
 // bareHLSMain is such a server as a process: it prints its address, and ends with its standard input.
-func bareHLSMain(stdin io.Reader, stdout io.Writer) error {
+func baselineHLSMain(stdin io.Reader, stdout io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
-	door, err := l.(*net.TCPListener).File()
+	admin, err := l.(*net.TCPListener).File()
 	if err != nil {
 		return err
 	}
-	defer door.Close()
-	s := &bareHLS{ready: map[string][]byte{}, seen: map[int]int{}, door: int(door.Fd())}
+	defer admin.Close()
+	s := &baselineHLS{ready: map[string][]byte{}, seen: map[int]int{}, listener: int(admin.Fd())}
 	if s.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return os.NewSyscallError("epoll_create1", err)
 	}
 	s.muxer = hls.New(hls.Options{Date: func(f *mp4.Fragment) time.Time { return s.camera.began.Add(f.Begins) }})
-	s.muxer.Add(s.camera.past()...)
-	s.renew()
-	if err := s.watch(s.door); err != nil {
+	s.muxer.Add(s.camera.backlog()...)
+	s.updatePlaylist()
+	if err := s.watch(s.listener); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
@@ -62,11 +62,11 @@ func bareHLSMain(stdin io.Reader, stdout io.Writer) error {
 	return <-ended
 }
 
-func (s *bareHLS) watch(fd int) error {
+func (s *baselineHLS) watch(fd int) error {
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(s.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}))
 }
 
-func (s *bareHLS) serve() error {
+func (s *baselineHLS) serve() error {
 	events, buf := make([]unix.EpollEvent, 256), make([]byte, 4096)
 	for {
 		n, err := unix.EpollWait(s.poll, events, int(time.Until(s.camera.due())/time.Millisecond)+1)
@@ -74,20 +74,20 @@ func (s *bareHLS) serve() error {
 			return os.NewSyscallError("epoll_wait", err)
 		}
 		for _, e := range events[:max(n, 0)] {
-			if err := s.turn(int(e.Fd), buf); err != nil {
+			if err := s.handle(int(e.Fd), buf); err != nil {
 				return err
 			}
 		}
 		for !time.Now().Before(s.camera.due()) {
 			s.muxer.Add(s.camera.next())
-			s.renew()
+			s.updatePlaylist()
 		}
 	}
 }
 
 // turn is a connection's, or that of the door.
-func (s *bareHLS) turn(fd int, buf []byte) error {
-	if fd == s.door {
+func (s *baselineHLS) handle(fd int, buf []byte) error {
+	if fd == s.listener {
 		viewer, _, err := unix.Accept4(fd, unix.SOCK_CLOEXEC)
 		if err != nil {
 			return os.NewSyscallError("accept4", err)
@@ -104,23 +104,23 @@ func (s *bareHLS) turn(fd int, buf []byte) error {
 	wanted := strings.TrimPrefix(string(line), "GET /")
 	switch {
 	case !strings.HasPrefix(wanted, hls.LowLatencyPlaylist):
-		give(fd, s.file(wanted))
+		writeAll(fd, s.file(wanted))
 	case s.seen[fd] == s.number:
 		s.waiting = append(s.waiting, fd)
 	default:
-		s.tell(fd)
+		s.sendPlaylist(fd)
 	}
 	return nil
 }
 
 // tell gives a viewer the newest playlist.
-func (s *bareHLS) tell(fd int) {
+func (s *baselineHLS) sendPlaylist(fd int) {
 	s.seen[fd] = s.number
-	give(fd, s.list)
+	writeAll(fd, s.list)
 }
 
 // give writes all, which one call nearly always does.
-func give(fd int, b []byte) {
+func writeAll(fd int, b []byte) {
 	for len(b) > 0 {
 		n, err := unix.Write(fd, b)
 		if err != nil && err != unix.EINTR { //nolint:errorlint // it is a number
@@ -131,7 +131,7 @@ func give(fd int, b []byte) {
 }
 
 // renew tells those who wait when there is another playlist.
-func (s *bareHLS) renew() {
+func (s *baselineHLS) updatePlaylist() {
 	list := s.get(hls.LowLatencyPlaylist)
 	if bytes.Equal(list, s.list) {
 		return
@@ -140,12 +140,12 @@ func (s *bareHLS) renew() {
 	s.number++
 	clear(s.ready) // what is asked for now is new, too
 	for _, fd := range s.waiting {
-		s.tell(fd)
+		s.sendPlaylist(fd)
 	}
 	s.waiting = s.waiting[:0]
 }
 
-func (s *bareHLS) file(name string) []byte {
+func (s *baselineHLS) file(name string) []byte {
 	b := s.ready[name]
 	if b == nil {
 		b = s.get(name)
@@ -155,7 +155,7 @@ func (s *bareHLS) file(name string) []byte {
 }
 
 // get makes a whole answer.
-func (s *bareHLS) get(name string) []byte {
+func (s *baselineHLS) get(name string) []byte {
 	a, err := s.muxer.Get(context.Background(), name, nil)
 	if err != nil {
 		return []byte("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
@@ -165,34 +165,34 @@ func (s *bareHLS) get(name string) []byte {
 }
 
 // A bareCamera makes fragments of the size that those of the source's stream have.
-type bareCamera struct {
+type fragmentSource struct {
 	began time.Time
-	head  *mp4.InitSegment
+	init  *mp4.InitSegment
 	n     int
 }
 
-const barePicture = sourcePeriod / sourceGroup // its length
+const frameDuration = sourcePeriod / sourceGOP // its length
 
 // past is what there is before the first viewer comes: two whole groups, and the beginning of another.
-func (c *bareCamera) past() (fs []*mp4.Fragment) {
-	c.head = &mp4.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
-	c.began = time.Now().Add(-2*sourcePeriod - barePicture)
-	for range 2*sourceGroup + 1 {
+func (c *fragmentSource) backlog() (fs []*mp4.Fragment) {
+	c.init = &mp4.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
+	c.began = time.Now().Add(-2*sourcePeriod - frameDuration)
+	for range 2*sourceGOP + 1 {
 		fs = append(fs, c.next())
 	}
 	return fs
 }
 
-func (c *bareCamera) next() *mp4.Fragment {
-	size, key := sourcePicture, c.n%sourceGroup == 0
+func (c *fragmentSource) next() *mp4.Fragment {
+	size, key := sourceFrameSize, c.n%sourceGOP == 0
 	if key {
 		size *= 5
 	}
-	const around = 2*sourceSound + 200 // sound, and boxes
-	f := &mp4.Fragment{Head: c.head, Key: key, Bytes: make([]byte, size+around), Begins: time.Duration(c.n) * barePicture, Lasts: barePicture}
+	const around = 2*sourceAudioSize + 200 // sound, and boxes
+	f := &mp4.Fragment{Head: c.init, Key: key, Bytes: make([]byte, size+around), Begins: time.Duration(c.n) * frameDuration, Lasts: frameDuration}
 	c.n++
 	return f
 }
 
 // due is when the next fragment is whole.
-func (c *bareCamera) due() time.Time { return c.began.Add(time.Duration(c.n+1) * barePicture) }
+func (c *fragmentSource) due() time.Time { return c.began.Add(time.Duration(c.n+1) * frameDuration) }

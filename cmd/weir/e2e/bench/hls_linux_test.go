@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	hlsViewers = 200
-	hlsRounds  = 3
-	hlsWarmUp  = 5 * time.Second
-	hlsFor     = 6 * time.Second // of a round, measured
+	hlsViewers  = 200
+	hlsRounds   = 3
+	hlsWarmUp   = 5 * time.Second
+	hlsDuration = 6 * time.Second // of a round, measured
 )
 
 // BenchmarkHLS measures what 200 players of low-latency HLS cost for a stream of 4 Mbit/s with parts of 0.3 s: the CPU time of
@@ -31,41 +31,41 @@ const (
 // run with media of the same size, with parts as long, and as short as MediaMTX makes them; and so has a bare server (see bareHLS).
 // The medians are reported.
 func BenchmarkHLS(b *testing.B) {
-	binary := harness.BuildWeir(b)
+	binary := harness.ReleaseBinary(b)
 	source := startHelper(b, "source")
 	weir, _ := liveEdge(b, binary, source.line(b))
-	bare := startHelper(b, "hls")
-	compare(b, binary, hlsViewers, &liveServer{relay: weir, url: "http://" + weir.addr + "/live/index.m3u8"},
+	baseline := startHelper(b, "hls")
+	compare(b, binary, hlsViewers, &liveServer{measuredProcess: weir, url: "http://" + weir.addr + "/live/index.m3u8"},
 		hlsPeer(b, "gohlslib-0.3s", 300*time.Millisecond), hlsPeer(b, "gohlslib-0.2s", 200*time.Millisecond),
-		&liveServer{relay: &relay{name: "bare", pid: bare.pid}, url: "http://" + bare.line(b) + "/" + hls.LowLatencyPlaylist})
+		&liveServer{measuredProcess: &measuredProcess{name: "bare", pid: baseline.pid}, url: "http://" + baseline.line(b) + "/" + hls.LowLatencyPlaylist})
 }
 
 // BenchmarkFilm measures what 150 viewers of live.mp4 cost for the same stream, beside as many over RTSP by TCP.
-func BenchmarkFilm(b *testing.B) {
-	binary := harness.BuildWeir(b)
+func BenchmarkProgressiveMP4(b *testing.B) {
+	binary := harness.ReleaseBinary(b)
 	source := startHelper(b, "source")
 	weir, rtsp := liveEdge(b, binary, source.line(b))
-	compare(b, binary, splitViewers, &liveServer{relay: &relay{name: "film", pid: weir.pid}, url: "http://" + weir.addr + "/live/live.mp4"},
-		&liveServer{relay: &relay{name: "rtsp", pid: weir.pid}, url: "rtsp://" + rtsp + "/live"})
+	compare(b, binary, splitViewers, &liveServer{measuredProcess: &measuredProcess{name: "film", pid: weir.pid}, url: "http://" + weir.addr + "/live/live.mp4"},
+		&liveServer{measuredProcess: &measuredProcess{name: "rtsp", pid: weir.pid}, url: "rtsp://" + rtsp + "/live"})
 }
 
 // BenchmarkSegmentHit measures what a request for a part and for a segment costs, beside hits of the cache of the same size.
 func BenchmarkSegmentHit(b *testing.B) {
-	harness.CacheProgram(b, "wrk", "wrk")
-	binary := harness.BuildWeir(b)
+	harness.FindProgram(b, "wrk", "wrk")
+	binary := harness.ReleaseBinary(b)
 	source := startHelper(b, "source")
 	weir, _ := liveEdge(b, binary, source.line(b))
 	base := "http://" + weir.addr + "/live/"
 	for _, kind := range []string{"part", "seg"} {
 		b.Run(kind, func(b *testing.B) {
-			size := len(bodyOf(b, newestOf(b, base, kind)))
+			size := len(bodyOf(b, newestURL(b, base, kind)))
 			origin := harness.NewCacheOrigin(b, cachedObject(make([]byte, size)))
 			live := &cacheServer{name: "live", pids: []int{weir.pid}}
 			cache := serveCache(b, "cache", harness.WeirCache(binary, origin.URL))
 			warmObject(b, cache.url+"/object.ts")
 			for b.Loop() {
 				for range hlsRounds {
-					for s, url := range map[*cacheServer]string{live: newestOf(b, base, kind), cache: cache.url + "/object.ts"} {
+					for s, url := range map[*cacheServer]string{live: newestURL(b, base, kind), cache: cache.url + "/object.ts"} {
 						n, _, spent := s.load(b, url)
 						s.costs = append(s.costs, float64(spent.Microseconds())/n)
 					}
@@ -77,7 +77,7 @@ func BenchmarkSegmentHit(b *testing.B) {
 }
 
 // newestOf is the address of the newest part or segment.
-func newestOf(b *testing.B, base, kind string) string {
+func newestURL(b *testing.B, base, kind string) string {
 	names := regexp.MustCompile(`weir_[0-9a-f]+_`+kind+`[0-9]+\.m4s"?,?I?`).FindAllString(string(bodyOf(b, base+"weir_low.m3u8")), -1)
 	names = slices.DeleteFunc(names, func(n string) bool { return kind == "part" && !strings.HasSuffix(n, `"`) }) // with a key frame they are larger
 	if len(names) < 2 {
@@ -119,14 +119,14 @@ func compare(b *testing.B, binary string, viewers int, servers ...*liveServer) {
 
 // A liveServer is measured.
 type liveServer struct {
-	*relay
+	*measuredProcess
 	url string
 }
 
 // liveEdge runs an edge, whose relay has the address for HTTP, and returns that for RTSP, too.
-func liveEdge(b *testing.B, binary, source string) (weir *relay, rtsp string) {
+func liveEdge(b *testing.B, binary, source string) (weir *measuredProcess, rtsp string) {
 	web, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
-	return startRelay(b, "weir", web, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", web,
+	return startMeasured(b, "weir", web, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", web,
 		"-admin", "127.0.0.1:0", "-splitter.udp", "", "-splitter.linger", "1m", "-log.level", "warn")), rtsp
 }
 
@@ -139,17 +139,17 @@ func hlsPeer(b *testing.B, name string, part time.Duration) *liveServer {
 		b.Fatalf("go build: %v\n%s", err, out)
 	}
 	addr := proxytest.ClosedAddr(b)
-	r := startRelay(b, name, addr, exec.Command(binary, "-listen", addr, "-part", part.String(), "-sets", sourceSets, "-group", strconv.Itoa(sourceGroup), "-picture", strconv.Itoa(sourcePicture)))
+	r := startMeasured(b, name, addr, exec.Command(binary, "-listen", addr, "-part", part.String(), "-sets", sourceParameterSets, "-group", strconv.Itoa(sourceGOP), "-picture", strconv.Itoa(sourceFrameSize)))
 	return &liveServer{r, "http://" + addr + "/index.m3u8"}
 }
 
 // round measures while viewers play.
 func (s *liveServer) round(b *testing.B, binary string, viewers int) {
-	length := hlsWarmUp + hlsFor + time.Second
+	length := hlsWarmUp + hlsDuration + time.Second
 	spent := make(chan time.Duration, 1)
 	time.AfterFunc(hlsWarmUp, func() {
 		before := cpuTime(b, s.pid)
-		time.AfterFunc(hlsFor, func() { spent <- cpuTime(b, s.pid) - before })
+		time.AfterFunc(hlsDuration, func() { spent <- cpuTime(b, s.pid) - before })
 	})
 	cmd := exec.Command(binary, "load", "-url", s.url, "-viewers", strconv.Itoa(viewers), "-for", length.String(), "-json")
 	cmd.Stderr = os.Stderr
@@ -162,7 +162,7 @@ func (s *liveServer) round(b *testing.B, binary string, viewers int) {
 	if json.Unmarshal(out, &saw) != nil || err != nil || saw.Alive != viewers || strings.HasSuffix(s.url, ".m3u8") && saw.Parts == 0 {
 		b.Fatalf("weir load of %s: %v\n%s", s.name, err, out)
 	}
-	cost := float64((<-spent).Microseconds()) / hlsFor.Seconds() / float64(viewers)
+	cost := float64((<-spent).Microseconds()) / hlsDuration.Seconds() / float64(viewers)
 	b.Logf("%s: %.0f µs a second for a viewer, who got %.1f Mbit/s; %d parts, %d segments missed, %d errors", s.name, cost, saw.Median, saw.Parts, saw.Missed, saw.Errors)
 	s.costs = append(s.costs, cost)
 }

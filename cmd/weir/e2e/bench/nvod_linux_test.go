@@ -26,21 +26,21 @@ import (
 )
 
 // A cinema is an edge, in a process of its own, that has a film on demand at /film and near on demand at /near.
-type cinema struct {
+type vodEdge struct {
 	*proxytest.Process
-	addr, door string // for RTSP, and for operators
+	addr, admin string // for RTSP, and for operators
 
 	mu   sync.Mutex
 	sent map[string][]int // how often the origin has sent each byte of a file
 }
 
 // filmOrigin is an origin that notes what it sends.
-func (c *cinema) filmOrigin(film []byte) http.HandlerFunc {
-	c.sent = map[string][]int{"/film.mp4": make([]int, len(film)), "/near.mp4": make([]int, len(film))}
+func (c *vodEdge) countingOrigin(asset []byte) http.HandlerFunc {
+	c.sent = map[string][]int{"/film.mp4": make([]int, len(asset)), "/near.mp4": make([]int, len(asset))}
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"film"`)
-		rec := &harness.Recorder{ResponseWriter: w, Status: http.StatusOK}
-		http.ServeContent(rec, r, "", time.Time{}, bytes.NewReader(film))
+		rec := &harness.ResponseRecorder{ResponseWriter: w, Status: http.StatusOK}
+		http.ServeContent(rec, r, "", time.Time{}, bytes.NewReader(asset))
 		from := 0
 		fmt.Sscanf(w.Header().Get("Content-Range"), "bytes %d-", &from) //nolint:errcheck // else it is all
 		c.mu.Lock()
@@ -51,13 +51,13 @@ func (c *cinema) filmOrigin(film []byte) http.HandlerFunc {
 	}
 }
 
-func startCinema(t *testing.T, film []byte, every time.Duration) *cinema {
+func startVODEdge(t *testing.T, asset []byte, every time.Duration) *vodEdge {
 	t.Helper()
-	c := &cinema{addr: proxytest.ClosedAddr(t), door: proxytest.ClosedAddr(t)}
-	origin := httptest.NewServer(c.filmOrigin(film))
+	c := &vodEdge{addr: proxytest.ClosedAddr(t), admin: proxytest.ClosedAddr(t)}
+	origin := httptest.NewServer(c.countingOrigin(asset))
 	t.Cleanup(origin.Close)
 	host, _, _ := net.SplitHostPort(c.addr) // viewers take no datagrams of another one
-	c.Process = proxytest.Start(t, exec.Command(harness.BuildWeir(t), "-rtsp", c.addr, "-http", host+":0", "-admin", c.door, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s", "-log.level", "warn",
+	c.Process = proxytest.Start(t, exec.Command(harness.ReleaseBinary(t), "-rtsp", c.addr, "-http", host+":0", "-admin", c.admin, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s", "-log.level", "warn",
 		"-splitter.title", "/film="+origin.URL+"/film.mp4", "-splitter.title", "/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
 	proxytest.WaitFor(t, "the edge listens", func() bool {
 		conn, err := net.Dial("tcp", c.addr)
@@ -70,7 +70,7 @@ func startCinema(t *testing.T, film []byte, every time.Duration) *cinema {
 }
 
 // sentOnce asserts that the origin has sent each byte of a film once, however many have watched it.
-func (c *cinema) sentOnce(t *testing.T) {
+func (c *vodEdge) wantEachByteOnce(t *testing.T) {
 	t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +88,7 @@ func (c *cinema) sentOnce(t *testing.T) {
 }
 
 // memory is what the edge takes, and has taken at most (proc(5)).
-func (c *cinema) memory(t *testing.T) string {
+func (c *vodEdge) memory(t *testing.T) string {
 	t.Helper()
 	status, err := exec.Command("grep", "-E", "VmHWM|VmRSS", fmt.Sprintf("/proc/%d/status", c.Cmd.Process.Pid)).Output()
 	proxytest.Must(t, err)
@@ -98,9 +98,9 @@ func (c *cinema) memory(t *testing.T) string {
 var watchedChannel = regexp.MustCompile(`(?m)^weir_splitter_stream_viewers\{stream="/near/near/\d+"\} [1-9]`)
 
 // channels is how many channels of the film run.
-func (c *cinema) channels(t *testing.T) int {
+func (c *vodEdge) channels(t *testing.T) int {
 	t.Helper()
-	res, err := http.Get("http://" + c.door + "/metrics")
+	res, err := http.Get("http://" + c.admin + "/metrics")
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	all, err := io.ReadAll(res.Body)
@@ -108,17 +108,17 @@ func (c *cinema) channels(t *testing.T) int {
 	return len(watchedChannel.FindAll(all, -1))
 }
 
-var arriveFor = flag.Duration("arrivals", 0, "TestArrivalsNearOnDemand: for `how long` viewers arrive, three minutes before it is measured included; 0 skips it")
+var arrivalDuration = flag.Duration("arrivals", 0, "TestArrivalsNearOnDemand: for `how long` viewers arrive, three minutes before it is measured included; 0 skips it")
 
 // TestArrivalsNearOnDemand: viewers come at random, a hundred in each length of the film, and stay to its end. It tells how many channels
 // run on average, beside what weir group says. The origin sends each byte once.
-func TestArrivalsNearOnDemand(t *testing.T) {
-	if *arriveFor <= 0 {
+func TestNVODChannelsInUse(t *testing.T) {
+	if *arrivalDuration <= 0 {
 		t.Skip("only with -arrivals")
 	}
 	const arrivals, length, every = 100, 3 * time.Minute, 10 * time.Second
-	c := startCinema(t, filmtest.File(int(length.Seconds())), every)
-	ctx, cancel := context.WithTimeout(t.Context(), *arriveFor)
+	c := startVODEdge(t, filmtest.File(int(length.Seconds())), every)
+	ctx, cancel := context.WithTimeout(t.Context(), *arrivalDuration)
 	defer cancel()
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -145,7 +145,7 @@ func TestArrivalsNearOnDemand(t *testing.T) {
 		}
 	}
 	watching.Wait()
-	c.sentOnce(t)
+	c.wantEachByteOnce(t)
 	says, err := exec.Command(c.Cmd.Path, "group", "-arrivals", fmt.Sprint(arrivals), "-length", length.String(), "-every", every.String()).Output()
 	proxytest.Must(t, err)
 	t.Logf("%.2f channels ran on average, %.2f are expected\n%s", float64(running)/float64(max(looks, 1)), tools.ChannelStreams(arrivals, float64(length/every)), says)

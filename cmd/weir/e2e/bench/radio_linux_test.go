@@ -21,15 +21,15 @@ import (
 
 const (
 	radioListeners = 500
-	radioFor       = 24 * time.Second // of a round: many pieces
+	radioDuration  = 24 * time.Second // of a round: many pieces
 )
 
 // BenchmarkRadio measures what 500 listeners of 128 kbit/s cost: the CPU time of the edge's process in a second. An icecast2, from which
 // the edge has the station, has as many at the same time.
 func BenchmarkRadio(b *testing.B) {
 	proxytest.Need(b, "icecast2", "icecast2")
-	addr, web, door := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
-	icecast := startRelay(b, "icecast2", addr, exec.Command("icecast2", "-c", icecastConfig(b, addr)))
+	addr, web, admin := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
+	icecast := startMeasured(b, "icecast2", addr, exec.Command("icecast2", "-c", icecastConfig(b, addr)))
 	go broadcast(b, addr)
 	station := "http://" + addr + "/one"
 	proxytest.WaitFor(b, "the station is on the air", func() bool {
@@ -39,24 +39,24 @@ func BenchmarkRadio(b *testing.B) {
 		}
 		return err == nil && res.StatusCode == http.StatusOK
 	})
-	weir := startRelay(b, "weir", web, exec.Command(harness.BuildWeir(b), "-splitter.source", "/radio="+station, "-rtsp", "", "-http", web,
-		"-admin", door, "-splitter.udp", "", "-passthrough.udp", "", "-log.level", "warn"))
+	weir := startMeasured(b, "weir", web, exec.Command(harness.ReleaseBinary(b), "-splitter.source", "/radio="+station, "-rtsp", "", "-http", web,
+		"-admin", admin, "-splitter.udp", "", "-passthrough.udp", "", "-log.level", "warn"))
 	for _, url := range []string{station, "http://" + web + "/radio.mp3"} {
 		startHelper(b, "watchers", "WATCHED="+url, fmt.Sprint("WATCHERS=", radioListeners)).line(b)
 	}
 	<-time.After(10 * time.Second) // what they get to begin with is over
 	var first []float64
 	for range 20 {
-		first = append(first, firstSound(b, "http://"+web+"/radio.mp3").Seconds()*1000)
+		first = append(first, timeToFirstAudio(b, "http://"+web+"/radio.mp3").Seconds()*1000)
 	}
 	var ours, theirs []float64
 	for b.Loop() {
 		for range splitRounds {
 			w, i := cpuTime(b, weir.pid), cpuTime(b, icecast.pid)
-			<-time.After(radioFor)
+			<-time.After(radioDuration)
 			w, i = cpuTime(b, weir.pid)-w, cpuTime(b, icecast.pid)-i
-			b.Logf("weir: %v, icecast2: %v of %v", w, i, radioFor)
-			ours, theirs = append(ours, w.Seconds()*1000/radioFor.Seconds()), append(theirs, i.Seconds()*1000/radioFor.Seconds())
+			b.Logf("weir: %v, icecast2: %v of %v", w, i, radioDuration)
+			ours, theirs = append(ours, w.Seconds()*1000/radioDuration.Seconds()), append(theirs, i.Seconds()*1000/radioDuration.Seconds())
 		}
 	}
 	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
@@ -67,7 +67,7 @@ func BenchmarkRadio(b *testing.B) {
 }
 
 // firstSound is how long a new listener waits for a second of sound, with which players begin.
-func firstSound(b *testing.B, url string) time.Duration {
+func timeToFirstAudio(b *testing.B, url string) time.Duration {
 	began := time.Now()
 	res, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url)
 	proxytest.Must(b, err)
@@ -107,8 +107,8 @@ func broadcast(b *testing.B, addr string) {
 	b.Cleanup(func() { conn.Close() })
 	fmt.Fprintf(conn, "PUT /one HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nContent-Type: audio/mpeg\r\n\r\n", addr,
 		base64.StdEncoding.EncodeToString([]byte("source:"+icecastPassword)))
-	if answer, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(answer, "200") {
-		b.Errorf("icecast2 answers the station with %q, %v", answer, err)
+	if res, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(res, "200") {
+		b.Errorf("icecast2 answers the station with %q, %v", res, err)
 		return
 	}
 	frame := make([]byte, 417) // 1152 samples at 44100 Hz

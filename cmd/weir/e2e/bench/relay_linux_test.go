@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	relayViewers = 100
-	relayRounds  = 3
-	relayWarmUp  = 2 * time.Second
-	relayFor     = 6 * time.Second
+	relayViewers  = 100
+	relayRounds   = 3
+	relayWarmUp   = 2 * time.Second
+	relayDuration = 6 * time.Second
 )
 
 // BenchmarkRelayTCP measures what it costs to pass on RTSP over TCP: the CPU time
@@ -38,11 +38,11 @@ const (
 func BenchmarkRelayTCP(b *testing.B) {
 	source := startHelper(b, "source")
 	addr := source.line(b)
-	var relays []*relay
+	var relays []*measuredProcess
 	if *harness.Direct {
-		relays = []*relay{{name: "source", addr: addr, pid: source.pid}}
+		relays = []*measuredProcess{{name: "source", addr: addr, pid: source.pid}}
 	} else {
-		relays = []*relay{startHAProxy(b, addr), startWeir(b, addr)}
+		relays = []*measuredProcess{startHAProxy(b, addr), startWeir(b, addr)}
 	}
 	for b.Loop() {
 		for range relayRounds {
@@ -62,7 +62,7 @@ func BenchmarkRelayTCP(b *testing.B) {
 }
 
 // A relay is a process that is measured.
-type relay struct {
+type measuredProcess struct {
 	name   string
 	addr   string
 	pid    int
@@ -71,7 +71,7 @@ type relay struct {
 }
 
 // round lets the viewers play and notes what that cost.
-func (r *relay) round(b *testing.B) {
+func (r *measuredProcess) round(b *testing.B) {
 	viewers := startHelper(b, "viewers", "RELAY_URL=rtsp://"+r.addr+"/live")
 	defer viewers.end(b)
 	if s := viewers.line(b); s != "playing" {
@@ -79,7 +79,7 @@ func (r *relay) round(b *testing.B) {
 	}
 	<-time.After(relayWarmUp)
 	before, cpu, began := viewers.load(b), cpuTime(b, r.pid), time.Now()
-	<-time.After(relayFor)
+	<-time.After(relayDuration)
 	got, spent, took := viewers.load(b), cpuTime(b, r.pid)-cpu, time.Since(began)
 	packets := got.Packets - before.Packets
 	// If the machine cannot keep up, it is the machine that is measured.
@@ -115,7 +115,7 @@ func cpuTime(b *testing.B, pid int) time.Duration {
 
 // startHAProxy runs HAProxy until the benchmark ends, as it is by default but for
 // what it must be told.
-func startHAProxy(b *testing.B, origin string) *relay {
+func startHAProxy(b *testing.B, origin string) *measuredProcess {
 	if _, err := exec.LookPath("haproxy"); err != nil {
 		b.Skip("haproxy is not installed (Debian: apt-get install haproxy)")
 	}
@@ -135,19 +135,19 @@ listen rtsp
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		b.Fatal(err)
 	}
-	return startRelay(b, "haproxy", addr, exec.Command("haproxy", "-db", "-f", file))
+	return startMeasured(b, "haproxy", addr, exec.Command("haproxy", "-db", "-f", file))
 }
 
 // startWeir builds Weir and runs it until the benchmark ends.
-func startWeir(b *testing.B, origin string) *relay {
-	binary := harness.BuildWeir(b)
+func startWeir(b *testing.B, origin string) *measuredProcess {
+	binary := harness.ReleaseBinary(b)
 	addr := proxytest.ClosedAddr(b)
-	return startRelay(b, "weir", addr, exec.Command(binary, "-mode", "passthrough", "-origin", "rtsp://"+origin,
+	return startMeasured(b, "weir", addr, exec.Command(binary, "-mode", "passthrough", "-origin", "rtsp://"+origin,
 		"-rtsp", addr, "-http", "", "-admin", "127.0.0.1:0", "-log.level", "warn"))
 }
 
 // startRelay runs a relay that listens on addr.
-func startRelay(b *testing.B, name, addr string, cmd *exec.Cmd) *relay {
+func startMeasured(b *testing.B, name, addr string, cmd *exec.Cmd) *measuredProcess {
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
@@ -163,12 +163,12 @@ func startRelay(b *testing.B, name, addr string, cmd *exec.Cmd) *relay {
 		}
 		return err == nil
 	})
-	return &relay{name: name, addr: addr, pid: cmd.Process.Pid}
+	return &measuredProcess{name: name, addr: addr, pid: cmd.Process.Pid}
 }
 
 // TestRelayHelper is no test but the source or the viewers of BenchmarkRelayTCP, or what other benchmarks need:
 // each is a process of its own, so that the relay's CPU time is the relay's.
-func TestRelayHelper(t *testing.T) {
+func TestHelperProcess(t *testing.T) {
 	var err error
 	switch os.Getenv("RELAY_HELPER") {
 	case "source":
@@ -179,15 +179,15 @@ func TestRelayHelper(t *testing.T) {
 		err = sinksMain(splitViewers, os.Stdin, os.Stdout)
 	case "watchers":
 		viewers, _ := strconv.Atoi(os.Getenv("WATCHERS")) // 0 where nobody says
-		err = watchersMain(os.Getenv("WATCHED"), cmp.Or(viewers, splitViewers), os.Stdin, os.Stdout)
+		err = httpViewersMain(os.Getenv("WATCHED"), cmp.Or(viewers, splitViewers), os.Stdin, os.Stdout)
 	case "bare":
-		err = bareMain(os.Getenv("BARE_TRANSPORT"), os.Getenv("BARE_TO"), splitViewers, os.Stdin, os.Stdout)
+		err = baselineMain(os.Getenv("BARE_TRANSPORT"), os.Getenv("BARE_TO"), splitViewers, os.Stdin, os.Stdout)
 	case "hls":
-		err = bareHLSMain(os.Stdin, os.Stdout)
+		err = baselineHLSMain(os.Stdin, os.Stdout)
 	case "visitors":
-		err = visitorsMain(os.Getenv("VISITED"), os.Stdin, os.Stdout)
+		err = churnClientsMain(os.Getenv("VISITED"), os.Stdin, os.Stdout)
 	case "visited":
-		err = visitedMain(os.Stdin, os.Stdout)
+		err = baselineRTSPMain(os.Stdin, os.Stdout)
 	default:
 		t.Skip("only benchmarks have a use for it")
 	}
@@ -197,7 +197,7 @@ func TestRelayHelper(t *testing.T) {
 }
 
 // A helper is a running TestRelayHelper.
-type helper struct {
+type helperProcess struct {
 	cmd   *exec.Cmd
 	pid   int
 	stdin io.WriteCloser
@@ -205,12 +205,12 @@ type helper struct {
 }
 
 // startHelper runs one until the benchmark ends.
-func startHelper(b *testing.B, name string, env ...string) *helper {
+func startHelper(b *testing.B, name string, env ...string) *helperProcess {
 	self, err := os.Executable()
 	if err != nil {
 		b.Fatal(err)
 	}
-	cmd := exec.Command(self, "-test.run=^TestRelayHelper$")
+	cmd := exec.Command(self, "-test.run=^TestHelperProcess$")
 	cmd.Env = append(append(os.Environ(), "RELAY_HELPER="+name), env...)
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
@@ -224,13 +224,13 @@ func startHelper(b *testing.B, name string, env ...string) *helper {
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
 	}
-	h := &helper{cmd, cmd.Process.Pid, stdin, bufio.NewScanner(stdout)}
+	h := &helperProcess{cmd, cmd.Process.Pid, stdin, bufio.NewScanner(stdout)}
 	b.Cleanup(func() { h.end(b) })
 	return h
 }
 
 // line returns the next line that the helper says.
-func (h *helper) line(b *testing.B) string {
+func (h *helperProcess) line(b *testing.B) string {
 	if !h.lines.Scan() {
 		b.Fatalf("%v says no more", h.cmd.Args)
 	}
@@ -238,7 +238,7 @@ func (h *helper) line(b *testing.B) string {
 }
 
 // load asks viewers what they got.
-func (h *helper) load(b *testing.B) (l relayLoad) {
+func (h *helperProcess) load(b *testing.B) (l receiveStats) {
 	if _, err := fmt.Fprintln(h.stdin); err != nil {
 		b.Fatal(err)
 	}
@@ -249,7 +249,7 @@ func (h *helper) load(b *testing.B) (l relayLoad) {
 }
 
 // end ends the helper; it may be called again.
-func (h *helper) end(b *testing.B) {
+func (h *helperProcess) end(b *testing.B) {
 	if h.cmd.ProcessState != nil {
 		return
 	}

@@ -19,34 +19,34 @@ import (
 // groups of 2 s whose key frame is five times the size of another picture, and
 // sound.
 const (
-	sourceRate    = 4_000_000 / 8 // bytes a second
-	sourceGroup   = 50            // pictures, 25 a second
-	sourcePicture = 2 * sourceRate / (sourceGroup - 1 + 5)
-	sourcePacket  = 1400 // bytes of a packet of video, at most
-	sourceSound   = 170  // bytes of a packet of sound, of 1024 samples at 48 kHz
-	sourcePeriod  = 2 * time.Second
+	sourceRate      = 4_000_000 / 8 // bytes a second
+	sourceGOP       = 50            // pictures, 25 a second
+	sourceFrameSize = 2 * sourceRate / (sourceGOP - 1 + 5)
+	sourcePacket    = 1400 // bytes of a packet of video, at most
+	sourceAudioSize = 170  // bytes of a packet of sound, of 1024 samples at 48 kHz
+	sourcePeriod    = 2 * time.Second
 )
 
 // Where things stand in a frame of the source's: RTP is behind the header of four
 // bytes, and when the frame was sent behind the RTP header and that of FU-A.
 const (
-	sourceStart = 4
-	sourceClock = sourceStart + 12 + 2
+	rtpOffset      = 4
+	sendTimeOffset = rtpOffset + 12 + 2
 )
 
 // sourceSets are the parameter sets of pictures of 1920x1080 without B-frames.
-const sourceSets = "Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA="
+const sourceParameterSets = "Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA="
 
 const sourceSDP = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=source\r\nt=0 0\r\n" +
-	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=" + sourceSets + "\r\na=control:trackID=0\r\n" +
+	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=" + sourceParameterSets + "\r\na=control:trackID=0\r\n" +
 	"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/2\r\n" +
 	"a=fmtp:97 mode=AAC-hbr;config=1190;sizelength=13;indexlength=3;indexdeltalength=3\r\na=control:trackID=1\r\n"
 
 // A source sends the same made-up media to every session, each at its own phase,
 // so that pictures do not come all at once. One goroutine sends all: the machine
 // is shared with what is measured, so it has to be cheap.
-type source struct {
-	media []sourceUnit // of one period, by time
+type rtspSource struct {
+	media []accessUnit // of one period, by time
 
 	mu       sync.Mutex
 	sessions map[*sourceSession]struct{}
@@ -54,46 +54,46 @@ type source struct {
 }
 
 // A sourceUnit is a picture or a piece of sound, as it goes on the wire.
-type sourceUnit struct {
-	at     time.Duration // in the period
-	track  int
-	stamp  uint32   // on the track's clock, in the period
-	frames [][]byte // one interleaved frame each
+type accessUnit struct {
+	at        time.Duration // in the period
+	track     int
+	timestamp uint32   // on the track's clock, in the period
+	frames    [][]byte // one interleaved frame each
 }
 
 // A sourceSession is one that has been told to play.
 type sourceSession struct {
-	conn  net.Conn
-	begin time.Time // of the period in which it is
-	next  int       // unit to send
-	seq   [2]uint16
-	stamp [2]uint32 // at begin
+	conn      net.Conn
+	begin     time.Time // of the period in which it is
+	next      int       // unit to send
+	seq       [2]uint16
+	timestamp [2]uint32 // at begin
 }
 
-func newSource() *source {
-	s := &source{sessions: map[*sourceSession]struct{}{}}
-	sounds := int(sourcePeriod * 48000 / 1024 / time.Second)
-	var sound int
-	for n := range sourceGroup {
-		at := time.Duration(n) * sourcePeriod / sourceGroup
-		for ; sound < sounds && time.Duration(sound)*sourcePeriod/time.Duration(sounds) <= at; sound++ {
-			s.media = append(s.media, sourceUnit{time.Duration(sound) * sourcePeriod / time.Duration(sounds), 1, uint32(sound) * 1024,
-				[][]byte{sourceFrame(1, 97, true, make([]byte, sourceSound))}})
+func newSource() *rtspSource {
+	s := &rtspSource{sessions: map[*sourceSession]struct{}{}}
+	audioFrames := int(sourcePeriod * 48000 / 1024 / time.Second)
+	var audio int
+	for n := range sourceGOP {
+		at := time.Duration(n) * sourcePeriod / sourceGOP
+		for ; audio < audioFrames && time.Duration(audio)*sourcePeriod/time.Duration(audioFrames) <= at; audio++ {
+			s.media = append(s.media, accessUnit{time.Duration(audio) * sourcePeriod / time.Duration(audioFrames), 1, uint32(audio) * 1024,
+				[][]byte{interleavedPacket(1, 97, true, make([]byte, sourceAudioSize))}})
 		}
-		s.media = append(s.media, sourceUnit{at, 0, uint32(n) * 3600, sourcePictures(n == 0)})
+		s.media = append(s.media, accessUnit{at, 0, uint32(n) * 3600, packetizeFrame(n == 0)})
 	}
 	return s
 }
 
 // times is by how much more a helper is to send than it does by itself.
-func times(name string) int {
+func envFactor(name string) int {
 	n, _ := strconv.Atoi(os.Getenv(name))
 	return max(n, 1)
 }
 
 // sourcePictures makes the frames of a picture: H.264 in FU-A (RFC 6184 §5.8).
-func sourcePictures(key bool) (frames [][]byte) {
-	size, kind := sourcePicture*times("SOURCE_TIMES"), byte(1)
+func packetizeFrame(key bool) (frames [][]byte) {
+	size, kind := sourceFrameSize*envFactor("SOURCE_TIMES"), byte(1)
 	if key {
 		size, kind = 5*size, 5
 	}
@@ -109,15 +109,15 @@ func sourcePictures(key bool) (frames [][]byte) {
 		if size == 0 {
 			payload[1] |= 0x40
 		}
-		frames = append(frames, sourceFrame(0, 96, size == 0, payload))
+		frames = append(frames, interleavedPacket(0, 96, size == 0, payload))
 	}
 	return frames
 }
 
 // sourceFrame makes an interleaved frame; number and time stamp are filled in
 // when it is sent.
-func sourceFrame(track int, payloadType byte, marker bool, payload []byte) []byte {
-	b := make([]byte, sourceStart+12, sourceStart+12+len(payload))
+func interleavedPacket(track int, payloadType byte, marker bool, payload []byte) []byte {
+	b := make([]byte, rtpOffset+12, rtpOffset+12+len(payload))
 	b[0], b[1] = '$', byte(2*track)
 	binary.BigEndian.PutUint16(b[2:], uint16(12+len(payload)))
 	b[4], b[5] = 0x80, payloadType
@@ -129,7 +129,7 @@ func sourceFrame(track int, payloadType byte, marker bool, payload []byte) []byt
 }
 
 // send paces all sessions until stop is closed.
-func (s *source) send(stop <-chan struct{}) {
+func (s *rtspSource) send(stop <-chan struct{}) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -147,7 +147,7 @@ func (s *source) send(stop <-chan struct{}) {
 }
 
 // sendDue sends what is due to one session.
-func (s *source) sendDue(session *sourceSession, now time.Time) {
+func (s *rtspSource) sendDue(session *sourceSession, now time.Time) {
 	for {
 		u := &s.media[session.next]
 		if session.begin.Add(u.at).After(now) {
@@ -160,20 +160,20 @@ func (s *source) sendDue(session *sourceSession, now time.Time) {
 		if session.next++; session.next == len(s.media) {
 			session.next = 0
 			session.begin = session.begin.Add(sourcePeriod)
-			session.stamp[0] += sourceGroup * 3600
-			session.stamp[1] += uint32(sourcePeriod / time.Second * 48000)
+			session.timestamp[0] += sourceGOP * 3600
+			session.timestamp[1] += uint32(sourcePeriod / time.Second * 48000)
 		}
 	}
 }
 
 // write writes one packet by one call, as most servers do (gortsplib, live555,
 // GStreamer's): what comes in one piece makes a relay's work easier than it is.
-func (session *sourceSession) write(u *sourceUnit) error {
+func (session *sourceSession) write(u *accessUnit) error {
 	now := uint64(time.Now().UnixNano())
 	for _, frame := range u.frames {
 		binary.BigEndian.PutUint16(frame[6:], session.seq[u.track])
-		binary.BigEndian.PutUint32(frame[8:], session.stamp[u.track]+u.stamp)
-		binary.BigEndian.PutUint64(frame[sourceClock:], now)
+		binary.BigEndian.PutUint32(frame[8:], session.timestamp[u.track]+u.timestamp)
+		binary.BigEndian.PutUint64(frame[sendTimeOffset:], now)
 		session.seq[u.track]++
 		if _, err := session.conn.Write(frame); err != nil {
 			return err
@@ -183,7 +183,7 @@ func (session *sourceSession) write(u *sourceUnit) error {
 }
 
 // play begins to send.
-func (s *source) play(c net.Conn) *sourceSession {
+func (s *rtspSource) play(c net.Conn) *sourceSession {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// 37 ms and the 2 s have no common measure: phases are spread over the period.
@@ -197,25 +197,25 @@ func (s *source) play(c net.Conn) *sourceSession {
 	return session
 }
 
-func (s *source) stop(session *sourceSession) {
+func (s *rtspSource) stop(session *sourceSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.sessions, session)
 }
 
 // serve accepts connections until the listener is closed.
-func (s *source) serve(l net.Listener) {
+func (s *rtspSource) serve(l net.Listener) {
 	for {
 		c, err := l.Accept()
 		if err != nil {
 			return
 		}
-		go s.answer(c)
+		go s.serveConn(c)
 	}
 }
 
 // answer answers the requests of a connection, which has one session at most.
-func (s *source) answer(c net.Conn) {
+func (s *rtspSource) serveConn(c net.Conn) {
 	defer c.Close()
 	r := wire.NewReader(bufio.NewReader(c))
 	var session *sourceSession
@@ -234,7 +234,7 @@ func (s *source) answer(c net.Conn) {
 		if req.Method == "TEARDOWN" && session != nil {
 			s.stop(session)
 		}
-		if _, err := c.Write(sourceAnswer(req, c.RemoteAddr()).Append(nil)); err != nil {
+		if _, err := c.Write(sourceResponse(req, c.RemoteAddr()).Append(nil)); err != nil {
 			continue // Next says so too
 		}
 		if req.Method == "PLAY" && session == nil {
@@ -244,7 +244,7 @@ func (s *source) answer(c net.Conn) {
 }
 
 // sourceAnswer answers yes. The session is the connection's.
-func sourceAnswer(req *wire.Request, viewer net.Addr) *wire.Response {
+func sourceResponse(req *wire.Request, viewer net.Addr) *wire.Response {
 	res := &wire.Response{Code: 200, Phrase: "OK"}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	switch req.Method {

@@ -14,9 +14,9 @@ import (
 
 // What the bare writer sends: bursts of one picture at 4 Mbit/s and 25 a second.
 const (
-	barePacket = 1316 // bytes
-	bareBurst  = 16   // packets
-	bareEvery  = 40 * time.Millisecond
+	baselinePacket   = 1316 // bytes
+	baselineBurst    = 16   // packets
+	baselineInterval = 40 * time.Millisecond
 )
 
 // sinksMain takes in what the bare writer sends. It prints an address for TCP, and
@@ -65,11 +65,11 @@ type onlyWriter struct{ io.Writer }
 // bareMain writes the same bytes to all: to each address of a list by UDP, which the
 // kernel cuts into packets, or by TCP to one address as often as sinks says. It ends
 // with its standard input.
-func bareMain(transport, to string, sinks int, stdin io.Reader, stdout io.Writer) error {
-	burst := make([]byte, barePacket*bareBurst*times("BARE_TIMES"))
-	send, err := bareTCP(to, sinks, burst)
+func baselineMain(transport, to string, sinks int, stdin io.Reader, stdout io.Writer) error {
+	burst := make([]byte, baselinePacket*baselineBurst*envFactor("BARE_TIMES"))
+	send, err := baselineTCP(to, sinks, burst)
 	if transport == "udp" {
-		send, err = bareUDP(strings.Split(to, ","), burst)
+		send, err = baselineUDP(strings.Split(to, ","), burst)
 	}
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func bareMain(transport, to string, sinks int, stdin io.Reader, stdout io.Writer
 	var wg sync.WaitGroup
 	ended := make(chan struct{})
 	wg.Go(func() {
-		tick := time.NewTicker(bareEvery)
+		tick := time.NewTicker(baselineInterval)
 		defer tick.Stop()
 		for {
 			select {
@@ -95,7 +95,7 @@ func bareMain(transport, to string, sinks int, stdin io.Reader, stdout io.Writer
 	return err
 }
 
-func bareTCP(to string, sinks int, burst []byte) (send func(), err error) {
+func baselineTCP(to string, sinks int, burst []byte) (send func(), err error) {
 	if strings.Contains(to, ",") {
 		return nil, nil
 	}
@@ -112,13 +112,13 @@ func bareTCP(to string, sinks int, burst []byte) (send func(), err error) {
 	}, nil
 }
 
-func bareUDP(to []string, burst []byte) (send func(), err error) {
+func baselineUDP(to []string, burst []byte) (send func(), err error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
 	unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, 8<<20) //nolint:errcheck // less will do
-	if err := unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT, barePacket); err != nil {
+	if err := unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT, baselinePacket); err != nil {
 		return nil, os.NewSyscallError("setsockopt UDP_SEGMENT", err)
 	}
 	var addrs []*unix.SockaddrInet4

@@ -21,7 +21,7 @@ const (
 	splitViewers  = 150
 	splitArrivals = 300 // viewers who come 5 ms after one another
 	splitRounds   = 3
-	splitFor      = 6 * time.Second // of a round, measured
+	splitDuration = 6 * time.Second // of a round, measured
 )
 
 // BenchmarkSplit measures what it costs to split a stream of 4 Mbit/s (see source):
@@ -33,55 +33,55 @@ const (
 func BenchmarkSplit(b *testing.B) {
 	source := startHelper(b, "source")
 	addr := source.line(b)
-	binary := harness.BuildWeir(b)
+	binary := harness.ReleaseBinary(b)
 	for _, transport := range []string{"tcp", "udp"} {
 		b.Run("transport="+transport, func(b *testing.B) { splitBy(b, binary, addr, transport) })
 	}
 }
 
 func splitBy(b *testing.B, binary, source, transport string) {
-	e := &splitEdge{binary: binary, transport: transport, door: proxytest.ClosedAddr(b)}
+	e := &splitEdge{binary: binary, transport: transport, admin: proxytest.ClosedAddr(b)}
 	rtsp := proxytest.ClosedAddr(b)
 	host, _, _ := net.SplitHostPort(rtsp) // viewers take no datagrams of another one
-	e.relay = startRelay(b, "weir", rtsp, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", "",
-		"-admin", e.door, "-splitter.udp", host+":0", "-log.level", "warn"))
+	e.process = startMeasured(b, "weir", rtsp, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", "",
+		"-admin", e.admin, "-splitter.udp", host+":0", "-log.level", "warn"))
 	sinks := startHelper(b, "sinks")
 	to := map[string]string{"tcp": sinks.line(b), "udp": sinks.line(b)}[transport]
 	e.load(b, 5, 12*time.Second, func() {}) // a first viewer is not like the others, and a stream keeps more of its past at first
 	before := e.resident(b)
 	var after int
 	arrived := e.load(b, splitArrivals, 8*time.Second, func() { after = e.resident(b) })
-	var bare []float64
+	var baseline []float64
 	for b.Loop() {
 		for range splitRounds {
 			e.round(b)
-			bare = append(bare, bareRound(b, transport, to))
+			baseline = append(baseline, baselineRound(b, transport, to))
 		}
 	}
 	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
-	b.ReportMetric(harness.Median(e.relay.costs), "µs/packet")
-	b.ReportMetric(harness.Median(bare), "bare-µs/packet")
-	b.ReportMetric(harness.Median(e.relay.costs)/harness.Median(bare), "weir/bare")
+	b.ReportMetric(harness.Median(e.process.costs), "µs/packet")
+	b.ReportMetric(harness.Median(baseline), "bare-µs/packet")
+	b.ReportMetric(harness.Median(e.process.costs)/harness.Median(baseline), "weir/bare")
 	b.ReportMetric(float64(after-before)/splitArrivals, "KB/viewer")
 	b.ReportMetric(arrived.FirstKeyFrame.P99, "ms-key-frame-p99")
 }
 
 // A splitEdge is the edge that is measured.
 type splitEdge struct {
-	relay                   *relay
-	binary, transport, door string
+	process                  *measuredProcess
+	binary, transport, admin string
 }
 
 // splitSeen is what `weir load` says.
-type splitSeen struct {
+type loadReport struct {
 	Viewers, Alive       int
 	Packets, Bytes, Lost int64
 	FirstKeyFrame        struct{ P99 float64 } `json:"first_key_frame_ms"`
 }
 
 // load has viewers play for a while, and calls halfway when most of that is over.
-func (e *splitEdge) load(b *testing.B, viewers int, length time.Duration, halfway func()) (seen splitSeen) {
-	cmd := exec.Command(e.binary, "load", "-url", "rtsp://"+e.relay.addr+"/live", "-viewers", strconv.Itoa(viewers),
+func (e *splitEdge) load(b *testing.B, viewers int, length time.Duration, halfway func()) (seen loadReport) {
+	cmd := exec.Command(e.binary, "load", "-url", "rtsp://"+e.process.addr+"/live", "-viewers", strconv.Itoa(viewers),
 		"-every", "5ms", "-transport", e.transport, "-for", length.String(), "-json")
 	cmd.Stderr = os.Stderr
 	late := time.AfterFunc(length*3/4, halfway)
@@ -108,21 +108,21 @@ func (e *splitEdge) round(b *testing.B) {
 	go func() {
 		defer close(begun)
 		<-time.After(warmUp)
-		before, bytes := cpuTime(b, e.relay.pid), e.sent(b)
-		<-time.After(splitFor)
-		cpu, sent = cpuTime(b, e.relay.pid)-before, e.sent(b)-bytes
+		before, bytes := cpuTime(b, e.process.pid), e.sent(b)
+		<-time.After(splitDuration)
+		cpu, sent = cpuTime(b, e.process.pid)-before, e.sent(b)-bytes
 	}()
-	seen := e.load(b, splitViewers, warmUp+splitFor+2*time.Second, func() {})
+	seen := e.load(b, splitViewers, warmUp+splitDuration+2*time.Second, func() {})
 	<-begun
 	packets := sent / (float64(seen.Bytes) / float64(seen.Packets))
 	cost := float64(cpu.Microseconds()) / packets
-	b.Logf("weir: %.2f µs per packet, %.0f packets/s, %d lost, %.1f %% of a core", cost, packets/splitFor.Seconds(), seen.Lost, 100*cpu.Seconds()/splitFor.Seconds())
-	e.relay.costs = append(e.relay.costs, cost)
+	b.Logf("weir: %.2f µs per packet, %.0f packets/s, %d lost, %.1f %% of a core", cost, packets/splitDuration.Seconds(), seen.Lost, 100*cpu.Seconds()/splitDuration.Seconds())
+	e.process.costs = append(e.process.costs, cost)
 }
 
 // sent is how many bytes of media the edge has sent so far.
 func (e *splitEdge) sent(b *testing.B) float64 {
-	res, err := http.Get("http://" + e.door + "/metrics")
+	res, err := http.Get("http://" + e.admin + "/metrics")
 	if err != nil {
 		b.Error(err)
 		return 0
@@ -140,7 +140,7 @@ func (e *splitEdge) sent(b *testing.B) float64 {
 
 // resident is the edge's resident memory, in KB (proc(5): VmRSS).
 func (e *splitEdge) resident(b *testing.B) int {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", e.relay.pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", e.process.pid))
 	if err != nil {
 		b.Error(err)
 		return 0
@@ -151,14 +151,14 @@ func (e *splitEdge) resident(b *testing.B) int {
 }
 
 // bareRound measures the bare writer.
-func bareRound(b *testing.B, transport, to string) float64 {
+func baselineRound(b *testing.B, transport, to string) float64 {
 	h := startHelper(b, "bare", "BARE_TRANSPORT="+transport, "BARE_TO="+to)
 	defer h.end(b)
 	h.line(b)
 	<-time.After(time.Second)
 	before := cpuTime(b, h.pid)
-	<-time.After(splitFor)
-	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / (splitFor.Seconds() / bareEvery.Seconds() * bareBurst * splitViewers)
+	<-time.After(splitDuration)
+	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / (splitDuration.Seconds() / baselineInterval.Seconds() * baselineBurst * splitViewers)
 	b.Logf("bare writer: %.2f µs per packet", cost)
 	return cost
 }

@@ -14,54 +14,54 @@ import (
 
 // BenchmarkTransport measures what 150 viewers of a transport stream over HTTP cost, 8 Mbit/s each: the CPU time of the
 // edge's process for each MB. A bare writer sends bursts of as many bytes to as many sockets in the same run, round by round.
-func BenchmarkTransport(b *testing.B) {
+func BenchmarkProgressiveTS(b *testing.B) {
 	source := startHelper(b, "source", "SOURCE_TIMES=2")
-	e := &splitEdge{binary: harness.BuildWeir(b), door: proxytest.ClosedAddr(b)}
+	e := &splitEdge{binary: harness.ReleaseBinary(b), admin: proxytest.ClosedAddr(b)}
 	web := proxytest.ClosedAddr(b)
-	e.relay = startRelay(b, "weir", web, exec.Command(e.binary, "-mode", "splitter", "-origin", "rtsp://"+source.line(b), "-rtsp", "", "-http", web,
-		"-admin", e.door, "-splitter.udp", "", "-log.level", "warn"))
+	e.process = startMeasured(b, "weir", web, exec.Command(e.binary, "-mode", "splitter", "-origin", "rtsp://"+source.line(b), "-rtsp", "", "-http", web,
+		"-admin", e.admin, "-splitter.udp", "", "-log.level", "warn"))
 	startHelper(b, "watchers", "WATCHED=http://"+web+"/live.ts").line(b)
 	sinks := startHelper(b, "sinks")
 	to := sinks.line(b)
-	var edge, bare []float64
+	var edge, baseline []float64
 	for b.Loop() {
 		for range splitRounds {
 			edge = append(edge, e.transportRound(b))
-			bare = append(bare, bareTransport(b, to))
+			baseline = append(baseline, baselineTSRound(b, to))
 		}
 	}
 	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
 	b.ReportMetric(harness.Median(edge), "µs/MB")
-	b.ReportMetric(harness.Median(bare), "bare-µs/MB")
-	b.ReportMetric(harness.Median(edge)/harness.Median(bare), "weir/bare")
+	b.ReportMetric(harness.Median(baseline), "bare-µs/MB")
+	b.ReportMetric(harness.Median(edge)/harness.Median(baseline), "weir/bare")
 }
 
 func (e *splitEdge) transportRound(b *testing.B) float64 {
-	before, sent := cpuTime(b, e.relay.pid), e.sent(b)
-	<-time.After(splitFor)
-	cpu, mb := cpuTime(b, e.relay.pid)-before, (e.sent(b)-sent)/1e6
-	rate := mb * 8 / splitFor.Seconds() / splitViewers
-	b.Logf("weir: %.0f µs per MB, %.1f Mbit/s for each viewer, %.1f %% of a core", float64(cpu.Microseconds())/mb, rate, 100*cpu.Seconds()/splitFor.Seconds())
+	before, sent := cpuTime(b, e.process.pid), e.sent(b)
+	<-time.After(splitDuration)
+	cpu, mb := cpuTime(b, e.process.pid)-before, (e.sent(b)-sent)/1e6
+	rate := mb * 8 / splitDuration.Seconds() / splitViewers
+	b.Logf("weir: %.0f µs per MB, %.1f Mbit/s for each viewer, %.1f %% of a core", float64(cpu.Microseconds())/mb, rate, 100*cpu.Seconds()/splitDuration.Seconds())
 	if rate < 7.5 {
 		b.Fatalf("%.1f Mbit/s for each viewer, want 8: too much for this machine", rate)
 	}
 	return float64(cpu.Microseconds()) / mb
 }
 
-func bareTransport(b *testing.B, to string) float64 {
+func baselineTSRound(b *testing.B, to string) float64 {
 	h := startHelper(b, "bare", "BARE_TRANSPORT=tcp", "BARE_TO="+to, "BARE_TIMES=2")
 	defer h.end(b)
 	h.line(b)
 	<-time.After(time.Second)
 	before := cpuTime(b, h.pid)
-	<-time.After(splitFor)
-	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / (splitFor.Seconds() / bareEvery.Seconds() * 2 * bareBurst * barePacket * splitViewers / 1e6)
+	<-time.After(splitDuration)
+	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / (splitDuration.Seconds() / baselineInterval.Seconds() * 2 * baselineBurst * baselinePacket * splitViewers / 1e6)
 	b.Logf("bare writer: %.0f µs per MB", cost)
 	return cost
 }
 
 // watchersMain has so many viewers take what an address gives, and ends with its standard input.
-func watchersMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error {
+func httpViewersMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error {
 	for range viewers {
 		res, err := http.Get(url) //nolint:noctx // it ends with the process
 		if err != nil {

@@ -20,39 +20,39 @@ import (
 // loadEvery is how often the viewers of BenchmarkRelayTCP read. They do not wait
 // for data: on one machine the relay that sends would be charged for waking them,
 // as it is not where there is a network between.
-const loadEvery = 10 * time.Millisecond
+const readInterval = 10 * time.Millisecond
 
 // loadBuffer holds what comes in that time, with a key frame in it.
 const loadBuffer = 256 << 10
 
 // A relayLoad is what all viewers together got so far.
-type relayLoad struct {
+type receiveStats struct {
 	Packets, Bytes, Lost int
 	Delay                time.Duration // of all packets, added up: from the source's write until they were read
 }
 
 // A loadViewer reads one session and looks at nothing but the frames' headers and
 // the packets' numbers.
-type loadViewer struct {
+type pollingViewer struct {
 	conn *net.TCPConn
 	buf  []byte
 	have int // bytes in buf
 	seq  [2]int32
-	got  *relayLoad
+	got  *receiveStats
 }
 
 // openLoad goes as far as PLAY.
-func openLoad(url string, got *relayLoad) (*loadViewer, error) {
+func openLoad(url string, got *receiveStats) (*pollingViewer, error) {
 	host, _, _ := strings.Cut(strings.TrimPrefix(url, "rtsp://"), "/")
 	c, err := net.DialTimeout("tcp", host, 5*time.Second)
 	if err != nil {
 		return nil, err
 	}
-	v := &loadViewer{conn: c.(*net.TCPConn), buf: make([]byte, loadBuffer), seq: [2]int32{-1, -1}, got: got}
+	v := &pollingViewer{conn: c.(*net.TCPConn), buf: make([]byte, loadBuffer), seq: [2]int32{-1, -1}, got: got}
 	return v, v.open(url)
 }
 
-func (v *loadViewer) open(url string) error {
+func (v *pollingViewer) open(url string) error {
 	br := bufio.NewReader(v.conn)
 	r := wire.NewReader(br)
 	session := ""
@@ -93,7 +93,7 @@ func (v *loadViewer) open(url string) error {
 }
 
 // read reads what there is, and no more.
-func (v *loadViewer) read() error {
+func (v *pollingViewer) read() error {
 	raw, err := v.conn.SyscallConn()
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (v *loadViewer) read() error {
 }
 
 // scan counts the whole frames in the buffer.
-func (v *loadViewer) scan() error {
+func (v *pollingViewer) scan() error {
 	b := v.buf[:v.have]
 	now := time.Now().UnixNano()
 	for len(b) >= 4 {
@@ -136,7 +136,7 @@ func (v *loadViewer) scan() error {
 	return nil
 }
 
-func (v *loadViewer) count(track byte, frame []byte, now int64) {
+func (v *pollingViewer) count(track byte, frame []byte, now int64) {
 	seq := binary.BigEndian.Uint16(frame[6:])
 	if last := v.seq[track]; last >= 0 {
 		v.got.Lost += int(seq - uint16(last) - 1)
@@ -144,7 +144,7 @@ func (v *loadViewer) count(track byte, frame []byte, now int64) {
 	v.seq[track] = int32(seq)
 	v.got.Packets++
 	v.got.Bytes += len(frame)
-	v.got.Delay += time.Duration(now - int64(binary.BigEndian.Uint64(frame[sourceClock:])))
+	v.got.Delay += time.Duration(now - int64(binary.BigEndian.Uint64(frame[sendTimeOffset:])))
 }
 
 // loadMain is many viewers of one URL as a process. It prints "playing" when all
@@ -152,8 +152,8 @@ func (v *loadViewer) count(track byte, frame []byte, now int64) {
 // with it.
 func loadMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error {
 	var mu sync.Mutex // over got, and who reads
-	var got relayLoad
-	var all []*loadViewer
+	var got receiveStats
+	var all []*pollingViewer
 	for range viewers {
 		v, err := openLoad(url, &got)
 		if err != nil {
@@ -163,7 +163,7 @@ func loadMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error 
 		all = append(all, v)
 	}
 	go func() {
-		for range time.Tick(loadEvery) {
+		for range time.Tick(readInterval) {
 			mu.Lock()
 			for _, v := range all {
 				if err := v.read(); err != nil {

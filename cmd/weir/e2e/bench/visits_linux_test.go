@@ -23,27 +23,27 @@ import (
 )
 
 const (
-	visitors    = 200
-	visitEvery  = 500 * time.Millisecond // each of them comes
-	visitRounds = 3
+	churnClients  = 200
+	churnInterval = 500 * time.Millisecond // each of them comes
+	churnRounds   = 3
 )
 
 // BenchmarkVisits measures what it costs that viewers come and go: the CPU time of the server's process for each visit. 200 viewers
 // come twice a second each, play until they are live, and leave. The program of an older commit has its turn in the same run, round by
 // round, and so has a bare server: that answers with as many bytes, and knows nothing of RTSP. The medians are reported.
-func BenchmarkVisits(b *testing.B) {
-	source, bare := startHelper(b, "source"), startHelper(b, "visited")
+func BenchmarkViewerChurn(b *testing.B) {
+	source, baseline := startHelper(b, "source"), startHelper(b, "visited")
 	origin := "rtsp://" + source.line(b)
-	edge := func(name, binary string) *relay {
+	edge := func(name, binary string) *measuredProcess {
 		addr := proxytest.ClosedAddr(b)
-		return startRelay(b, name, addr, exec.Command(binary, "-mode", "splitter", "-origin", origin, "-rtsp", addr, "-http", "",
+		return startMeasured(b, name, addr, exec.Command(binary, "-mode", "splitter", "-origin", origin, "-rtsp", addr, "-http", "",
 			"-admin", "127.0.0.1:0", "-splitter.udp", "", "-log.level", "warn"))
 	}
-	all := []*relay{edge("older", harness.OlderWeir(b, harness.Releases[0])), edge("weir", harness.BuildWeir(b)), {name: "bare", addr: bare.line(b), pid: bare.pid}}
+	all := []*measuredProcess{edge("older", harness.OlderBinary(b, harness.Releases[0])), edge("weir", harness.ReleaseBinary(b)), {name: "bare", addr: baseline.line(b), pid: baseline.pid}}
 	for b.Loop() {
-		for range visitRounds {
+		for range churnRounds {
 			for _, r := range all {
-				r.visits(b)
+				r.churnRound(b)
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func BenchmarkVisits(b *testing.B) {
 }
 
 // visits measures a round.
-func (r *relay) visits(b *testing.B) {
+func (r *measuredProcess) churnRound(b *testing.B) {
 	h := startHelper(b, "visitors", "VISITED="+r.addr)
 	defer h.end(b)
 	count := func() int {
@@ -66,11 +66,11 @@ func (r *relay) visits(b *testing.B) {
 	}
 	<-time.After(relayWarmUp)
 	before, cpu := count(), cpuTime(b, r.pid)
-	<-time.After(relayFor)
+	<-time.After(relayDuration)
 	n, spent := count()-before, cpuTime(b, r.pid)-cpu
 	cost := float64(spent.Microseconds()) / float64(n)
-	b.Logf("%s: %.0f µs per visit, %.0f visits a second, %.1f %% of a core", r.name, cost, float64(n)/relayFor.Seconds(), 100*spent.Seconds()/relayFor.Seconds())
-	if want := float64(visitors) * relayFor.Seconds() / visitEvery.Seconds(); float64(n) < 0.95*want {
+	b.Logf("%s: %.0f µs per visit, %.0f visits a second, %.1f %% of a core", r.name, cost, float64(n)/relayDuration.Seconds(), 100*spent.Seconds()/relayDuration.Seconds())
+	if want := float64(churnClients) * relayDuration.Seconds() / churnInterval.Seconds(); float64(n) < 0.95*want {
 		b.Fatalf("%d visits, want %.0f: too much for this machine", n, want)
 	}
 	r.costs = append(r.costs, cost)
@@ -78,18 +78,18 @@ func (r *relay) visits(b *testing.B) {
 
 // visitorsMain has viewers come and go. It answers each line of its standard input with the number of visits so far, and ends
 // with it.
-func visitorsMain(addr string, stdin io.Reader, stdout io.Writer) error {
+func churnClientsMain(addr string, stdin io.Reader, stdout io.Writer) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	var visits atomic.Int64
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	failed := make(chan error, visitors)
-	for i := range visitors {
+	failed := make(chan error, churnClients)
+	for i := range churnClients {
 		wg.Go(func() {
-			<-time.After(visitEvery * time.Duration(i) / visitors)
-			v := visitor{addr: addr, br: bufio.NewReaderSize(nil, bufferOfVisitor)}
-			for tick := time.Tick(visitEvery); ctx.Err() == nil; <-tick {
+			<-time.After(churnInterval * time.Duration(i) / churnClients)
+			v := churnClient{addr: addr, br: bufio.NewReaderSize(nil, churnBufferSize)}
+			for tick := time.Tick(churnInterval); ctx.Err() == nil; <-tick {
 				if err := v.visit(); err != nil {
 					failed <- err
 					return
@@ -109,10 +109,10 @@ func visitorsMain(addr string, stdin io.Reader, stdout io.Writer) error {
 	return nil
 }
 
-const bufferOfVisitor = 64 << 10
+const churnBufferSize = 64 << 10
 
 // A visitor is a viewer who comes again and again.
-type visitor struct {
+type churnClient struct {
 	addr string
 	conn net.Conn
 	br   *bufio.Reader
@@ -120,7 +120,7 @@ type visitor struct {
 }
 
 // visit lasts until the visitor has been shown what was taken after they asked for it.
-func (v *visitor) visit() (err error) {
+func (v *churnClient) visit() (err error) {
 	if v.conn, err = net.Dial("tcp", v.addr); err != nil {
 		return err
 	}
@@ -129,29 +129,29 @@ func (v *visitor) visit() (err error) {
 	v.br.Reset(v.conn)
 	v.in = wire.NewReader(v.br)
 	session := ""
-	ask := func(method, track, transport string) {
+	request := func(method, track, transport string) {
 		if err == nil {
-			session, err = v.ask(method, track, transport, session)
+			session, err = v.request(method, track, transport, session)
 		}
 	}
-	ask("OPTIONS", "", "")
-	ask("DESCRIBE", "", "")
-	ask("SETUP", "/trackID=0", "RTP/AVP/TCP;unicast;interleaved=0-1")
-	ask("SETUP", "/trackID=1", "RTP/AVP/TCP;unicast;interleaved=2-3")
-	asked := uint64(time.Now().UnixNano())
-	ask("PLAY", "", "")
+	request("OPTIONS", "", "")
+	request("DESCRIBE", "", "")
+	request("SETUP", "/trackID=0", "RTP/AVP/TCP;unicast;interleaved=0-1")
+	request("SETUP", "/trackID=1", "RTP/AVP/TCP;unicast;interleaved=2-3")
+	requested := uint64(time.Now().UnixNano())
+	request("PLAY", "", "")
 	for live := false; err == nil && !live; {
 		var m any
 		m, err = v.in.Next()
 		f, ok := m.(*wire.Frame)
-		live = ok && f.Channel == 0 && len(f.Payload) >= sourceClock+8 && binary.BigEndian.Uint64(f.Payload[sourceClock-sourceStart:]) > asked
+		live = ok && f.Channel == 0 && len(f.Payload) >= sendTimeOffset+8 && binary.BigEndian.Uint64(f.Payload[sendTimeOffset-rtpOffset:]) > requested
 	}
-	ask("TEARDOWN", "", "")
+	request("TEARDOWN", "", "")
 	return err
 }
 
 // ask reads media until the answer comes, and returns the session that it names.
-func (v *visitor) ask(method, track, transport, session string) (string, error) {
+func (v *churnClient) request(method, track, transport, session string) (string, error) {
 	req := wire.Request{Method: method, URL: "rtsp://" + v.addr + "/live" + track, Header: wire.Header{{Name: "CSeq", Value: "1"}, {Name: "User-Agent", Value: "visitor"}}}
 	if session != "" {
 		req.Header.Add("Session", session)
@@ -178,24 +178,24 @@ func (v *visitor) ask(method, track, transport, session string) (string, error) 
 }
 
 // visitedMain is the bare server. It prints its address, and ends with its standard input.
-func visitedMain(stdin io.Reader, stdout io.Writer) error {
+func baselineRTSPMain(stdin io.Reader, stdout io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
 	defer l.Close()
-	answers := map[string][]byte{}
+	responses := map[string][]byte{}
 	for _, method := range []string{"OPTIONS", "DESCRIBE", "SETUP", "PLAY", "TEARDOWN"} {
-		answers[method] = sourceAnswer(&wire.Request{Method: method, Header: wire.Header{{Name: "CSeq", Value: "1"}}}, l.Addr()).Append(nil)
+		responses[method] = sourceResponse(&wire.Request{Method: method, Header: wire.Header{{Name: "CSeq", Value: "1"}}}, l.Addr()).Append(nil)
 	}
-	answers["PLAY"] = append(answers["PLAY"], usualBurst()...)
+	responses["PLAY"] = append(responses["PLAY"], averageGOPBurst()...)
 	go func() {
 		for {
 			c, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go beVisited(c, answers)
+			go serveCanned(c, responses)
 		}
 	}()
 	fmt.Fprintln(stdout, l.Addr())
@@ -204,7 +204,7 @@ func visitedMain(stdin io.Reader, stdout io.Writer) error {
 }
 
 // beVisited answers requests, which come whole and one at a time.
-func beVisited(c net.Conn, answers map[string][]byte) {
+func serveCanned(c net.Conn, responses map[string][]byte) {
 	defer c.Close()
 	for buf := make([]byte, 512); ; {
 		n, err := c.Read(buf)
@@ -212,20 +212,20 @@ func beVisited(c net.Conn, answers map[string][]byte) {
 			return
 		}
 		method, _, _ := bytes.Cut(buf[:n], []byte(" "))
-		c.Write(answers[string(method)]) //nolint:errcheck // the read says it
+		c.Write(responses[string(method)]) //nolint:errcheck // the read says it
 	}
 }
 
 // usualBurst is half a group of pictures with its sound: as much as a new viewer gets on average. It ends with what was taken
 // after whoever gets it has asked.
-func usualBurst() (b []byte) {
+func averageGOPBurst() (b []byte) {
 	media := newSource().media
 	for _, u := range media[:len(media)/2] {
 		for _, f := range u.frames {
 			b = append(b, f...)
 		}
 	}
-	last := sourcePictures(false)[0]
-	binary.BigEndian.PutUint64(last[sourceClock:], math.MaxInt64)
+	last := packetizeFrame(false)[0]
+	binary.BigEndian.PutUint64(last[sendTimeOffset:], math.MaxInt64)
 	return append(b, last...)
 }

@@ -17,19 +17,19 @@ import (
 // BenchmarkFilmgoers measures what 150 viewers of a film over RTSP cost, beside as many of a live stream with the same media of 4 Mbit/s:
 // the CPU time of the edge's process for each packet. Near on demand there are those who have just come, and those who have gone elsewhere
 // since: their numbers are their own. All have their turn in the same run, round by round, and the medians are reported.
-func BenchmarkFilmgoers(b *testing.B) {
-	binary, film := harness.BuildWeir(b), filmOfFourMegabits(b)
-	edge := func(name string, flags ...string) *relay {
+func BenchmarkVODOverRTSP(b *testing.B) {
+	binary, asset := harness.ReleaseBinary(b), startNoiseOrigin(b)
+	edge := func(name string, flags ...string) *measuredProcess {
 		addr := proxytest.ClosedAddr(b)
 		host, _, _ := net.SplitHostPort(addr) // viewers take no datagrams of another one
-		return startRelay(b, name, addr, exec.Command(binary, append([]string{"-rtsp", addr, "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
+		return startMeasured(b, name, addr, exec.Command(binary, append([]string{"-rtsp", addr, "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
 			"-splitter.udp", host + ":0", "-splitter.linger", "0s", "-log.level", "warn"}, flags...)...))
 	}
-	source := edge("source", "-splitter.title", "/live="+film)
-	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/film="+film, "-splitter.title", "/near="+film+"#mode=near,every=30s")
+	source := edge("source", "-splitter.title", "/live="+asset)
+	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/film="+asset, "-splitter.title", "/near="+asset+"#mode=near,every=30s")
 	for _, transport := range []string{"tcp", "udp"} {
 		b.Run("transport="+transport, func(b *testing.B) {
-			all := []*filmgoers{{name: "live", path: "/live/near/0"}, {name: "near", path: "/near"}, {name: "near-moved", path: "/near", moves: true}, {name: "alone", path: "/film"}}
+			all := []*vodScenario{{name: "live", path: "/live/near/0"}, {name: "near", path: "/near"}, {name: "near-moved", path: "/near", seeks: true}, {name: "alone", path: "/film"}}
 			for b.Loop() {
 				for range splitRounds {
 					for _, f := range all {
@@ -49,25 +49,25 @@ func BenchmarkFilmgoers(b *testing.B) {
 }
 
 // filmOfFourMegabits is two minutes of noise at an origin, with a key frame every 2 s.
-func filmOfFourMegabits(b *testing.B) (url string) {
+func startNoiseOrigin(b *testing.B) (url string) {
 	dir := b.TempDir()
-	harness.FfmpegMakes(b, dir, "-f", "lavfi", "-i", "testsrc2=s=640x360:r=25:d=20,noise=alls=40:allf=t", "-f", "lavfi", "-i", "sine=r=48000:d=20",
+	harness.RunFFmpeg(b, dir, "-f", "lavfi", "-i", "testsrc2=s=640x360:r=25:d=20,noise=alls=40:allf=t", "-f", "lavfi", "-i", "sine=r=48000:d=20",
 		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M", "-maxrate", "4M", "-bufsize", "2M", "-c:a", "aac", "-shortest", "part.mp4")
-	harness.FfmpegMakes(b, dir, "-stream_loop", "5", "-i", "part.mp4", "-c", "copy", "film.mp4")
+	harness.RunFFmpeg(b, dir, "-stream_loop", "5", "-i", "part.mp4", "-c", "copy", "film.mp4")
 	origin := httptest.NewServer(&harness.FileOrigin{Dir: dir})
 	b.Cleanup(origin.Close)
 	return origin.URL + "/film.mp4"
 }
 
 // filmgoers are 150 viewers who are measured.
-type filmgoers struct {
+type vodScenario struct {
 	name, path string
-	moves      bool      // they go elsewhere before that
+	seeks      bool      // they go elsewhere before that
 	costs      []float64 // µs per packet, by round
 }
 
 // round measures while viewers play.
-func (f *filmgoers) round(b *testing.B, edge *relay, transport string) {
+func (f *vodScenario) round(b *testing.B, edge *measuredProcess, transport string) {
 	ctx, leave := context.WithCancel(b.Context())
 	var playing sync.WaitGroup
 	defer playing.Wait()
@@ -87,7 +87,7 @@ func (f *filmgoers) round(b *testing.B, edge *relay, transport string) {
 		<-time.After(5 * time.Millisecond)
 	}
 	for _, v := range viewers {
-		if f.moves {
+		if f.seeks {
 			proxytest.Must(b, v.Play(ctx, "npt=0-"))
 			<-time.After(5 * time.Millisecond)
 		}
@@ -101,10 +101,10 @@ func (f *filmgoers) round(b *testing.B, edge *relay, transport string) {
 		return n
 	}
 	before, cpu := packets(), cpuTime(b, edge.pid)
-	<-time.After(splitFor)
+	<-time.After(splitDuration)
 	n, spent := float64(packets()-before), cpuTime(b, edge.pid)-cpu
-	rate := n / splitFor.Seconds() / splitViewers
-	b.Logf("%s: %.2f µs per packet, %.0f packets a second for each viewer, %.1f %% of a core", f.name, float64(spent.Microseconds())/n, rate, 100*spent.Seconds()/splitFor.Seconds())
+	rate := n / splitDuration.Seconds() / splitViewers
+	b.Logf("%s: %.2f µs per packet, %.0f packets a second for each viewer, %.1f %% of a core", f.name, float64(spent.Microseconds())/n, rate, 100*spent.Seconds()/splitDuration.Seconds())
 	if rate < 350 {
 		b.Fatal("that is not the whole film: too much for this machine")
 	}

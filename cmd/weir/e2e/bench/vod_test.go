@@ -16,10 +16,10 @@ import (
 
 // BenchmarkFilmFirstSegment is how long a player waits for the first segment of a film of two hours that nobody has asked for yet: it
 // asks for both playlists, the header and the segment.
-func BenchmarkFilmFirstSegment(b *testing.B) {
+func BenchmarkVODFirstSegment(b *testing.B) {
 	dir := b.TempDir()
-	harness.FfmpegMakes(b, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	harness.FfmpegMakes(b, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "7200", "-c", "copy", "film.mp4")
+	harness.RunFFmpeg(b, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	harness.RunFFmpeg(b, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "7200", "-c", "copy", "film.mp4")
 	var ranges atomic.Int64
 	files := &harness.FileOrigin{Dir: dir}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -37,15 +37,15 @@ func BenchmarkFilmFirstSegment(b *testing.B) {
 		proxytest.Must(b, err)
 		return string(body)
 	}
-	films := 0
+	assets := 0
 	for b.Loop() {
-		films++
-		at := fmt.Sprintf("http://%s/cinema/%d/", n.Front.HTTPAddr(), films)
+		assets++
+		at := fmt.Sprintf("http://%s/cinema/%d/", n.Front.HTTPAddr(), assets)
 		get(at + "index.m3u8")
 		names := regexp.MustCompile(`film_0_\w+\.m(p4|4s)`).FindAllString(get(at+"film_0.m3u8"), 2)
 		if len(names) != 2 || len(get(at+names[0])) < 500 || len(get(at+names[1])) < 10000 {
 			b.Fatalf("%s: no segment: %q", path.Base(at), names)
 		}
 	}
-	b.ReportMetric(float64(ranges.Load())/float64(films), "ranges/op")
+	b.ReportMetric(float64(ranges.Load())/float64(assets), "ranges/op")
 }

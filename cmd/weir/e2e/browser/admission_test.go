@@ -18,29 +18,29 @@ import (
 // TestGateBrowser plays HLS in Chromium from a signed prefix. In one the page is
 // below it, its address has the token, and a cookie carries that on; in the other
 // the page is of another origin, and playlists carry it.
-func TestGateBrowser(t *testing.T) {
+func TestSignedHLSPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir()
-		storedStreams(t, dir)
+		makeVODStreams(t, dir)
 		for _, name := range []string{"player.html", "player.js"} {
 			text, err := os.ReadFile(filepath.Join("testdata", name))
 			proxytest.Must(t, err)
 			proxytest.Must(t, os.WriteFile(filepath.Join(dir, "stored", name), text, 0o600))
 		}
-		here := &wall{reports: make(chan namedReport, 1000), newest: map[string]*browserReport{}}
+		here := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
 		mux := http.NewServeMux()
 		mux.HandleFunc("POST /stored/report", here.receive)
 		for _, name := range []string{"hls.min.js", "dash.all.min.js"} {
 			mux.HandleFunc("GET /stored/"+name, func(w http.ResponseWriter, r *http.Request) {
-				http.ServeFile(w, r, filepath.Join(players, name))
+				http.ServeFile(w, r, filepath.Join(playerDir, name))
 			})
 		}
-		var asked harness.SeenRequests // with a token
+		var request harness.RequestLog // with a token
 		mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 			if strings.Contains(fmt.Sprint(r.URL, r.Header), "token") {
-				asked.ServeHTTP(httptest.NewRecorder(), r)
+				request.ServeHTTP(httptest.NewRecorder(), r)
 			}
 			http.FileServer(http.Dir(dir)).ServeHTTP(w, r)
 		})
@@ -51,21 +51,21 @@ func TestGateBrowser(t *testing.T) {
 		proxytest.Must(t, os.WriteFile(keys, secret, 0o600))
 		token, err := admission.Sign(secret, "", admission.Claim{Path: "/stored", Until: time.Now().Add(time.Hour)})
 		proxytest.Must(t, err)
-		cookie := harness.EdgeOf(t, origin.URL, "-admission.keys", keys)
-		query := harness.EdgeOf(t, origin.URL, "-admission.keys", keys, "-admission.carry", "query")
+		cookie := harness.StartCacheEdge(t, origin.URL, "-admission.keys", keys)
+		query := harness.StartCacheEdge(t, origin.URL, "-admission.keys", keys, "-admission.carry", "query")
 		here.add("hls.js cookie", "hls", cookie+"/stored/index.m3u8", 0.7)
-		below := cookie + "/stored/player.html?token=" + token + "&" + here.plays[0].query
-		other := &wall{reports: here.reports, newest: here.newest}
+		below := cookie + "/stored/player.html?token=" + token + "&" + here.tasks[0].query
+		other := &playerGrid{reports: here.reports, latest: here.latest}
 		other.add("hls.js query", "hls", query+"/stored/index.m3u8?token="+token, 0.7)
 		elsewhere := other.serve(t)
-		here.plays = append(here.plays, other.plays...)
-		browse(t, below)
-		browse(t, elsewhere)
+		here.tasks = append(here.tasks, other.tasks...)
+		startChromium(t, below)
+		startChromium(t, elsewhere)
 		if err := here.await(t); err != nil {
 			return err
 		}
-		if asked.N.Load() > 0 {
-			t.Errorf("the origin was asked %s", &asked)
+		if request.Count.Load() > 0 {
+			t.Errorf("the origin was asked %s", &request)
 		}
 		return nil
 	})

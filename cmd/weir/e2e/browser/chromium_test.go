@@ -24,14 +24,14 @@ func needBrowser(t testing.TB, more ...string) {
 	t.Helper()
 	proxytest.Need(t, chromium, chromium)
 	for _, name := range append(more, "hls.min.js", "dash.all.min.js") {
-		if _, err := os.Stat(filepath.Join(players, name)); err != nil {
+		if _, err := os.Stat(filepath.Join(playerDir, name)); err != nil {
 			t.Skip(name + " is not in build/players (make deps fetches it with npm)")
 		}
 	}
 }
 
 // browse shows a page in Chromium until the test ends, and returns where that keeps its files.
-func browse(t testing.TB, url string, flags ...string) (profile string) {
+func startChromium(t testing.TB, url string, flags ...string) (profile string) {
 	t.Helper()
 	profile, err := os.MkdirTemp("", "weir-chromium-") // t.TempDir would not wait for it
 	if err != nil {

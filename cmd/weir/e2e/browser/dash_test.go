@@ -36,14 +36,14 @@ func TestLiveDASHPlays(t *testing.T) {
 				"-admission.keys", file, "-admission.carry", "query")
 		}
 		n := startEdge()
-		var answers atomic.Pointer[edge.Node]
-		answers.Store(n)
+		var active atomic.Pointer[edge.Node]
+		active.Store(n)
 		balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(&url.URL{Scheme: "http", Host: answers.Load().Front.HTTPAddr().String()})
+			r.SetURL(&url.URL{Scheme: "http", Host: active.Load().Front.HTTPAddr().String()})
 		}})
 		t.Cleanup(balancer.Close)
 		manifest := balancer.URL + harness.LivePath + "/manifest.mpd?token=" + token
-		page := liveTab(t, "dash "+manifest, "shaka "+manifest)
+		page := openLivePlayers(t, "dash "+manifest, "shaka "+manifest)
 		var now []liveReport
 		// Times in a manifest are those of the clock: what is shown then was taken after a moment.
 		shows := func(what string, after time.Time) error {
@@ -66,20 +66,20 @@ func TestLiveDASHPlays(t *testing.T) {
 		if err := shows("both play", time.Now()); err != nil {
 			return err
 		}
-		page.photograph("dash")
-		if f := harness.FeedOf(n); f.Watching != 1 {
+		page.screenshot("dash")
+		if f := harness.OnlyFeed(n); f.Watching != 1 {
 			t.Errorf("%d viewers, want the browser", f.Watching)
 		}
 		for _, o := range origins {
-			if strings.HasSuffix(o.URL(), "//"+harness.FeedOf(n).Origin) {
+			if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
 				o.Die()
 			}
 		}
-		proxytest.WaitFor(t, "another pull", func() bool { f := harness.FeedOf(n); return f.Pulls == 2 && f.State == "up" })
+		proxytest.WaitFor(t, "another pull", func() bool { f := harness.OnlyFeed(n); return f.Pulls == 2 && f.State == "up" })
 		if err := shows("another source", time.Now().Add(time.Second)); err != nil {
 			return err
 		}
-		answers.Store(startEdge())
+		active.Store(startEdge())
 		return shows("another edge", time.Now().Add(2*time.Second))
 	})
 }

@@ -17,10 +17,10 @@ import (
 )
 
 // pictureClip makes a clip for origintest in a folder: pictures of a size, a rate in bits per second, and a key frame each so many.
-func pictureClip(t testing.TB, dir, size, rate string, keys int) []byte {
+func encodeClip(t testing.TB, dir, size, rate string, keys int) []byte {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	harness.FfmpegMakes(t, dir, "-f", "lavfi", "-i", "testsrc2=size="+size+":rate=25", "-i", harness.ClipPath(), "-map", "0:v", "-map", "1:a", "-frames:v", "200",
+	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=size="+size+":rate=25", "-i", harness.ClipPath(), "-map", "0:v", "-map", "1:a", "-frames:v", "200",
 		"-c:v", "libx264", "-profile:v", "main", "-pix_fmt", "yuv420p", "-preset", "ultrafast", "-bf", "0", "-b:v", rate, "-maxrate", rate, "-bufsize", rate,
 		"-x264-params", fmt.Sprintf("keyint=%d:min-keyint=%[1]d:scenecut=0:repeat-headers=1:nal-hrd=cbr", keys), "-c:a", "copy", "pictures.ts")
 	b, err := os.ReadFile(filepath.Join(dir, "pictures.ts"))
@@ -29,7 +29,7 @@ func pictureClip(t testing.TB, dir, size, rate string, keys int) []byte {
 }
 
 // noteFirst has each page note when its video shows the first picture, in ms since the page was opened.
-const noteFirst = `(() => {
+const firstFrameScript = `(() => {
 	const look = setInterval(() => {
 		const v = document.querySelector('video');
 		if (!v) return;
@@ -39,7 +39,7 @@ const noteFirst = `(() => {
 })()`
 
 // firstPages are what the edge's page is measured beside: a file that is ready, and hls.js from when it is made.
-var firstPages = map[string]string{
+var baselinePages = map[string]string{
 	"/ready": `<!DOCTYPE html><video muted autoplay src=pictures.mp4></video>`,
 	"/hls": `<!DOCTYPE html><video muted></video><script src=hls.min.js></script><script>
 		window.began = performance.now();
@@ -52,36 +52,36 @@ var firstPages = map[string]string{
 
 // BenchmarkFirstPicture measures how soon Chromium shows a picture of a feed of 4 Mbit/s that is up: on the edge's page, and with
 // hls.js. A video element with a file that is ready has its turn in the same run. The medians of ten are reported.
-func BenchmarkFirstPicture(b *testing.B) {
+func BenchmarkFirstFrame(b *testing.B) {
 	needBrowser(b)
 	for _, seconds := range []int{2, 8} {
 		b.Run(fmt.Sprintf("keys=%ds", seconds), func(b *testing.B) {
 			dir := b.TempDir()
-			origin := edgetest.Origin(b, origintest.Options{Clip: pictureClip(b, dir, "1280x720", "4M", 25*seconds)})
-			harness.FfmpegMakes(b, dir, "-i", "pictures.ts", "-c", "copy", "-bsf:a", "aac_adtstoasc", "-movflags", "+faststart", "pictures.mp4")
-			beside := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			origin := edgetest.Origin(b, origintest.Options{Clip: encodeClip(b, dir, "1280x720", "4M", 25*seconds)})
+			harness.RunFFmpeg(b, dir, "-i", "pictures.ts", "-c", "copy", "-bsf:a", "aac_adtstoasc", "-movflags", "+faststart", "pictures.mp4")
+			baseline := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				switch r.URL.Path {
 				case "/pictures.mp4":
 					http.ServeFile(w, r, filepath.Join(dir, "pictures.mp4"))
 				case "/hls.min.js":
-					http.ServeFile(w, r, filepath.Join(players, "hls.min.js"))
+					http.ServeFile(w, r, filepath.Join(playerDir, "hls.min.js"))
 				default:
-					fmt.Fprint(w, firstPages[r.URL.Path])
+					fmt.Fprint(w, baselinePages[r.URL.Path])
 				}
 			}))
-			b.Cleanup(beside.Close)
+			b.Cleanup(baseline.Close)
 			n := harness.StartNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL())
 			edge := "http://" + n.Front.HTTPAddr().String() + harness.LivePath
 			edgetest.Watch(b, "rtsp://"+n.Front.RTSPAddr().String()+harness.LivePath, "tcp")
 			<-time.After(2 * time.Duration(seconds) * time.Second) // there is a past
-			tab := openTab(b, beside.URL+"/none")
+			tab := openTab(b, baseline.URL+"/none")
 			tab.call("Page.enable", nil, &struct{}{})
-			tab.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": noteFirst}, &struct{}{})
+			tab.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": firstFrameScript}, &struct{}{})
 			for b.Loop() {
 				took := map[string][]float64{}
 				for range 10 {
-					for name, url := range map[string]string{"page": edge + "/", "ready": beside.URL + "/ready", "hls": beside.URL + "/hls?src=" + edge + "/index.m3u8"} {
-						took[name] = append(took[name], tab.first(url))
+					for name, url := range map[string]string{"page": edge + "/", "ready": baseline.URL + "/ready", "hls": baseline.URL + "/hls?src=" + edge + "/index.m3u8"} {
+						took[name] = append(took[name], tab.timeToFirstFrame(url))
 					}
 				}
 				for name, all := range took {
@@ -94,7 +94,7 @@ func BenchmarkFirstPicture(b *testing.B) {
 }
 
 // first opens a page, and returns when it shows its first picture.
-func (b *tab) first(url string) (ms float64) {
+func (b *tab) timeToFirstFrame(url string) (ms float64) {
 	b.t.Helper()
 	b.call("Page.navigate", map[string]any{"url": url}, &struct{}{})
 	proxytest.WaitFor(b.t, "a picture of "+url, func() bool {

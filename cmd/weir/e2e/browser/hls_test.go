@@ -24,7 +24,7 @@ func TestLiveHLSPlays(t *testing.T) {
 		origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
 		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL())
 		path := "hls http://" + n.Front.HTTPAddr().String() + harness.LivePath
-		page := liveTab(t, path+"/index.m3u8", path+"/plain.m3u8")
+		page := openLivePlayers(t, path+"/index.m3u8", path+"/plain.m3u8")
 		var now []liveReport
 		plays := func(seconds float64) error {
 			t.Helper()
@@ -48,17 +48,17 @@ func TestLiveHLSPlays(t *testing.T) {
 		if *harness.Strict && now[0].Behind > 1.5 {
 			t.Errorf("%.1f s behind live, want 1.5", now[0].Behind)
 		}
-		page.photograph("hls")
+		page.screenshot("hls")
 		for _, o := range origins {
-			if strings.HasSuffix(o.URL(), "//"+harness.FeedOf(n).Origin) {
+			if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
 				o.Die()
 			}
 		}
-		proxytest.WaitFor(t, "another pull", func() bool { f := harness.FeedOf(n); return f.Pulls == 2 && f.State == "up" })
+		proxytest.WaitFor(t, "another pull", func() bool { f := harness.OnlyFeed(n); return f.Pulls == 2 && f.State == "up" })
 		if err := plays(10); err != nil {
 			return err
 		}
-		if f := harness.FeedOf(n); f.Watching != 1 {
+		if f := harness.OnlyFeed(n); f.Watching != 1 {
 			t.Errorf("%d viewers, want the browser", f.Watching)
 		}
 		return nil
@@ -66,7 +66,7 @@ func TestLiveHLSPlays(t *testing.T) {
 }
 
 // TestHLSOutlivesEdge: hls.js plays at one edge what another one packages. That one is killed, and the player goes on by itself.
-func TestHLSOutlivesEdge(t *testing.T) {
+func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
@@ -76,7 +76,7 @@ func TestHLSOutlivesEdge(t *testing.T) {
 		hosts := []string{proxytest.Host(), proxytest.Host()}
 		var edges []*proxytest.Process
 		for i, host := range hosts {
-			edges = append(edges, proxytest.Start(t, exec.Command(harness.Weir(t), "-origin", origin.URL(), "-rtsp", host+harness.RtspPort, "-http", host+harness.HttpPort, "-admin", host+harness.AdminPort,
+			edges = append(edges, proxytest.Start(t, exec.Command(harness.Binary(t), "-origin", origin.URL(), "-rtsp", host+harness.RTSPPort, "-http", host+harness.HTTPPort, "-admin", host+harness.AdminPort,
 				"-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", fmt.Sprint("edge", i), "-cluster.key-file", key,
 				"-cluster.listen", host+harness.GossipPort, "-cluster.join", hosts[1-i]+harness.GossipPort, "-splitter.lag", "1m", "-drain.notice", "0s")))
 		}
@@ -85,11 +85,11 @@ func TestHLSOutlivesEdge(t *testing.T) {
 		}
 		// The one that pulls from the origin packages, whoever is asked.
 		proxytest.WaitFor(t, "a playlist", func() bool { return strings.Contains(said(hosts[0], ""), "#EXTINF") })
-		packs, plays := 0, 1
+		packager, plays := 0, 1
 		if strings.Contains(said(hosts[0], "/status.json"), `"origin":"edge edge1"`) {
-			packs, plays = 1, 0
+			packager, plays = 1, 0
 		}
-		page := liveTab(t, "hls http://"+hosts[plays]+harness.HttpPort+harness.LivePath+"/index.m3u8")
+		page := openLivePlayers(t, "hls http://"+hosts[plays]+harness.HTTPPort+harness.LivePath+"/index.m3u8")
 		var now []liveReport
 		more := func(what string, frames int) error {
 			t.Helper()
@@ -104,7 +104,7 @@ func TestHLSOutlivesEdge(t *testing.T) {
 		if err := more("plays", 150); err != nil {
 			return err
 		}
-		edges[packs].Kill()
+		edges[packager].Kill()
 		return more("goes on", 250) // more than it has in its buffer
 	})
 }
@@ -113,7 +113,7 @@ func TestHLSOutlivesEdge(t *testing.T) {
 func said(host, page string) string {
 	url := "http://" + host + harness.AdminPort + page
 	if page == "" {
-		url = "http://" + host + harness.HttpPort + harness.LivePath + "/weir_low.m3u8"
+		url = "http://" + host + harness.HTTPPort + harness.LivePath + "/weir_low.m3u8"
 	}
 	res, err := http.Get(url)
 	if err != nil {

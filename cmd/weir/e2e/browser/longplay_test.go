@@ -19,10 +19,10 @@ import (
 )
 
 // playFor is a minute where the bar is measured.
-var playFor = flag.Duration("play", 0, "TestPlaysOn: for `how long` the players of browsers play; 0: not at all")
+var playDuration = flag.Duration("play", 0, "TestPlaysOn: for `how long` the players of browsers play; 0: not at all")
 
 // watchPage has a page of the edge count as live.html does.
-const watchPage = `(() => {
+const playbackStatsScript = `(() => {
 	const v = document.querySelector('video');
 	if (!v) return false; // it is being loaded
 	const p = { first: performance.now(), last: 0, gap: 0, stalls: 0 };
@@ -39,7 +39,7 @@ const watchPage = `(() => {
 })()`
 
 // loadOf is how many programs want to run, on average of the last minutes, where the system tells.
-func loadOf() string {
+func loadAverage() string {
 	b, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
 		return "unknown"
@@ -48,8 +48,8 @@ func loadOf() string {
 }
 
 // TestPlaysOn: the page, hls.js, Shaka, dash.js and ffmpeg play a live stream for a while, one after another, and never stand still.
-func TestPlaysOn(t *testing.T) {
-	if *playFor == 0 {
+func TestLongPlayback(t *testing.T) {
+	if *playDuration == 0 {
 		t.Skip("it takes -play 1m, and a machine that does nothing else")
 	}
 	needBrowser(t, "shaka-player.compiled.js")
@@ -64,21 +64,21 @@ func TestPlaysOn(t *testing.T) {
 				return len(now) == 1 && now[0].Frames > 10
 			})
 			from := now[0].Frames
-			<-time.After(*playFor)
+			<-time.After(*playDuration)
 			page.eval("look()", &now)
-			page.photograph("long-" + name)
+			page.screenshot("long-" + name)
 			r := now[0]
-			t.Logf("%+v; load %s", r, loadOf())
-			if want := int(playFor.Seconds() * 25 * 0.97); r.Frames-from < want || r.Gap > 500 || r.Behind > behind || r.Width != 640 {
+			t.Logf("%+v; load %s", r, loadAverage())
+			if want := int(playDuration.Seconds() * 25 * 0.97); r.Frames-from < want || r.Gap > 500 || r.Behind > behind || r.Width != 640 {
 				t.Errorf("%d pictures, want %d; none for %.0f ms, want 500 at most; %.1f s behind live, want %.1f at most. The limits are for a machine with nothing else to do. Its load is %s",
-					r.Frames-from, want, r.Gap, r.Behind, behind, loadOf())
+					r.Frames-from, want, r.Gap, r.Behind, behind, loadAverage())
 			}
 		})
 	}
 	f("page", 0.5, func(t *testing.T) *tab {
 		page := openTab(t, base+"/?latency")
 		proxytest.WaitFor(t, "the page", func() (ready bool) {
-			page.eval(watchPage, &ready)
+			page.eval(playbackStatsScript, &ready)
 			return ready
 		})
 		return page
@@ -87,10 +87,10 @@ func TestPlaysOn(t *testing.T) {
 		name, src string
 		behind    float64 // s, at most
 	}{{"hls", "/index.m3u8", 1.5}, {"shaka", "/plain.m3u8", 12}, {"dash", "/manifest.mpd", 8}} {
-		f(p.name, p.behind, func(t *testing.T) *tab { return liveTab(t, p.name+" "+base+p.src) })
+		f(p.name, p.behind, func(t *testing.T) *tab { return openLivePlayers(t, p.name+" "+base+p.src) })
 	}
 	t.Run("ffmpeg", func(t *testing.T) {
-		seconds := strconv.Itoa(int(playFor.Seconds()))
+		seconds := strconv.Itoa(int(playDuration.Seconds()))
 		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", base+"/index.m3u8", "-t", seconds, "-f", "null", "-").CombinedOutput()
 		if err != nil || len(out) > 0 {
 			t.Errorf("%v\n%s", err, out)
@@ -99,13 +99,13 @@ func TestPlaysOn(t *testing.T) {
 }
 
 // TestWallPlaysOn: twenty players in one browser go on by themselves when their only origin was away.
-func TestWallPlaysOn(t *testing.T) {
-	if *playFor == 0 {
+func TestLongPlaybackWallSurvivesOutage(t *testing.T) {
+	if *playDuration == 0 {
 		t.Skip("twenty players need a machine that does nothing else, and -play")
 	}
 	proxytest.Need(t, chromium, chromium)
 	const frames = 20
-	origin := edgetest.Origin(t, origintest.Options{Clip: pictureClip(t, t.TempDir(), "160x90", "60k", 50)})
+	origin := edgetest.Origin(t, origintest.Options{Clip: encodeClip(t, t.TempDir(), "160x90", "60k", 50)})
 	page, _ := openWall(t, origin, frames)
 	var shown []int
 	look := func() {
@@ -132,5 +132,5 @@ func TestWallPlaysOn(t *testing.T) {
 	from := slices.Clone(shown)
 	proxytest.Must(t, origin.Revive())
 	allPlay("all go on", from)
-	page.photograph("wall20")
+	page.screenshot("wall20")
 }

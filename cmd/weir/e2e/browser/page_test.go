@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-var photos = flag.String("photos", "", "`folder` for pictures of the edge's own pages")
+var screenshotDir = flag.String("photos", "", "`folder` for pictures of the edge's own pages")
 
 // A pageReport is what the page's player tells of itself.
 type pageReport struct {
@@ -28,7 +28,7 @@ type pageReport struct {
 	Message       string
 }
 
-const howItPlays = `(() => {
+const pageReportScript = `(() => {
 	const v = document.querySelector('video'), has = v && v.buffered;
 	return !v || document.readyState !== 'complete' ? null : { Time: v.currentTime, Behind: has.length ? has.end(has.length - 1) - v.currentTime : 99,
 		Frames: v.getVideoPlaybackQuality().totalVideoFrames, Width: v.videoWidth, Message: document.getElementById('message').textContent };
@@ -53,28 +53,28 @@ func TestPagePlays(t *testing.T) {
 		t.Helper()
 		until := now.Frames + more
 		proxytest.WaitFor(t, "pictures, live", func() bool {
-			page.eval(howItPlays, &now)
+			page.eval(pageReportScript, &now)
 			return now.Frames > until && now.Width == 640 && now.Behind < 0.5 && now.Message == ""
 		})
 	}
 	plays(25)
 	t.Logf("%.2f s behind the newest picture", now.Behind)
-	page.photograph("player")
+	page.screenshot("player")
 	for _, o := range origins {
-		if strings.HasSuffix(o.URL(), "//"+harness.FeedOf(n).Origin) {
+		if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
 			o.Die()
 		}
 	}
-	proxytest.WaitFor(t, "another pull", func() bool { f := harness.FeedOf(n); return f.Pulls == 2 && f.State == "up" })
+	proxytest.WaitFor(t, "another pull", func() bool { f := harness.OnlyFeed(n); return f.Pulls == 2 && f.State == "up" })
 	plays(25)
-	if f := harness.FeedOf(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
+	if f := harness.OnlyFeed(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
 		t.Errorf("%d viewers after the source was replaced, want the one", f.Watching)
 	}
 	page.call("Page.enable", nil, &struct{}{})
 	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
 	page.call("Page.reload", nil, &struct{}{})
 	proxytest.WaitFor(t, "a browser that cannot play it says so", func() bool {
-		page.eval(howItPlays, &now)
+		page.eval(pageReportScript, &now)
 		return strings.Contains(now.Message, "cannot play")
 	})
 }
@@ -110,7 +110,7 @@ func TestPageWall(t *testing.T) {
 			.filter(v => v && v.getVideoPlaybackQuality().totalVideoFrames > 10).length`, &playing)
 		return playing == frames
 	})
-	page.photograph("wall")
+	page.screenshot("wall")
 	res, err := http.Get(edge + harness.LivePath + "/live.mp4") // somebody watches on
 	proxytest.Must(t, err)
 	defer res.Body.Close()
@@ -120,12 +120,12 @@ func TestPageWall(t *testing.T) {
 		page.eval(`(document.querySelector('li video') || {}).videoWidth || 0`, &width)
 		return width == 640
 	})
-	page.photograph("list")
+	page.screenshot("list")
 }
 
 // breaks has a page keep its sockets where a test finds them, and believe that nobody looks at it while away is true. What it does after 45 s
 // of silence is done by late.
-const breaks = `
+const faultScript = `
 	window.away = true;
 	Object.defineProperty(document, 'hidden', { get: () => window.away });
 	window.sockets = [];
@@ -135,13 +135,13 @@ const breaks = `
 
 // TestPageComesBack: a page that nobody has looked at yet asks for nothing. One that is heard in the background goes on after a break, and
 // behind a connection that is dead.
-func TestPageComesBack(t *testing.T) {
+func TestPageReconnects(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", edgetest.Origin(t, origintest.Options{}).URL())
 	page := openTab(t, "about:blank")
 	page.call("Page.enable", nil, &struct{}{})
-	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": breaks}, &struct{}{})
+	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": faultScript}, &struct{}{})
 	page.call("Page.navigate", map[string]any{"url": "http://" + n.Front.HTTPAddr().String() + harness.LivePath + "/"}, &struct{}{})
 	var sockets int
 	proxytest.WaitFor(t, "the page is there", func() bool {
@@ -155,7 +155,7 @@ func TestPageComesBack(t *testing.T) {
 		t.Helper()
 		proxytest.WaitFor(t, what, func() bool {
 			var now pageReport
-			page.eval(howItPlays, &now)
+			page.eval(pageReportScript, &now)
 			page.eval("sockets.length", &sockets)
 			return sockets >= want && now.Frames > 0 && now.Message == ""
 		})
@@ -169,7 +169,7 @@ func TestPageComesBack(t *testing.T) {
 }
 
 // TestPageSaysWhySilent: a broadcast whose sound no browser plays beside pictures shows its pictures, and the page names the sound.
-func TestPageSaysWhySilent(t *testing.T) {
+func TestPageNamesUnsupportedAudioCodec(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
@@ -185,7 +185,7 @@ func TestPageSaysWhySilent(t *testing.T) {
 	proxytest.WaitFor(t, "pictures, and why there is no sound", func() bool {
 		var now pageReport
 		var button string
-		page.eval(howItPlays, &now)
+		page.eval(pageReportScript, &now)
 		page.eval("document.getElementById('sound')?.textContent || ''", &button)
 		return now.Frames > 25 && now.Message == "" && button == "No sound: AC-3"
 	})

@@ -20,10 +20,10 @@ import (
 )
 
 // players is where make deps puts the players that pages use.
-var players = harness.RepoPath("build/players")
+var playerDir = harness.RepoPath("build/players")
 
 // browserPatience is how long a browser may take to start, and to play.
-const browserPatience = 2 * proxytest.Timeout
+const browserTimeout = 2 * proxytest.Timeout
 
 // TestBrowsers plays live and stored streams through a whole edge with hls.js and
 // dash.js in Chromium, all at once. The page is of another origin than the edge,
@@ -34,34 +34,36 @@ func TestBrowsers(t *testing.T) {
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir()
-		storedStreams(t, dir)
-		liveStreams(t, dir)
-		origin := harness.Tallied(t, &harness.FileOrigin{Dir: dir})
-		low := harness.Tallied(t, harness.LowLatencyOrigin(t))
-		edge := harness.EdgeOf(t, origin.Url)
-		wall := &wall{reports: make(chan namedReport, 1000), newest: map[string]*browserReport{}}
+		makeVODStreams(t, dir)
+		startLiveStreams(t, dir)
+		origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
+		low := harness.StartCountingOrigin(t, harness.LowLatencyOrigin(t))
+		edge := harness.StartCacheEdge(t, origin.URL)
+		wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
 		f := func(name, kind, url string, seek float64) { wall.add(name, kind, url+"?token=page", seek) }
 		f("hls.js stored", "hls", edge+"/stored/index.m3u8", 0.7)
 		f("hls.js ranges", "hls", edge+"/ranges/index.m3u8", 0.7)
 		f("hls.js live", "hls", edge+"/live/index.m3u8", 0)
-		f("hls.js low latency", "hls", harness.EdgeOf(t, low.Url)+"/cam/index.m3u8", 0)
+		f("hls.js low latency", "hls", harness.StartCacheEdge(t, low.URL)+"/cam/index.m3u8", 0)
 		f("dash.js stored", "dash", edge+"/stored/stream.mpd", 0.7)
 		f("dash.js ranges", "dash", edge+"/ranges/stream.mpd", 0.7)
 		f("dash.js live", "dash", edge+"/live/stream.mpd", 0)
-		browse(t, wall.serve(t))
+		startChromium(t, wall.serve(t))
 		if err := wall.await(t); err != nil {
 			return err
 		}
-		for _, o := range []*harness.TalliedOrigin{origin, low} {
-			o.NoneOdd(t)
-			o.OnlyOnce(t, "segment or range", func(asked string) bool { return strings.Contains(asked, ".m4s") || strings.Contains(asked, ".mp4") })
+		for _, o := range []*harness.CountingOrigin{origin, low} {
+			o.WantNoViewerData(t)
+			o.WantEachOnce(t, "segment or range", func(request string) bool {
+				return strings.Contains(request, ".m4s") || strings.Contains(request, ".mp4")
+			})
 		}
 		return nil
 	})
 }
 
 // A browserReport is what testdata/browser/player.js tells.
-type browserReport struct {
+type playerReport struct {
 	Done             bool
 	Errors, Warnings []string // of the player; those it did not get over, and others
 	Stalls           int      // that were none of seeking
@@ -75,33 +77,33 @@ type browserReport struct {
 }
 
 // A wall is a page with several players on it.
-type wall struct {
-	plays []play // all, before it is served
+type playerGrid struct {
+	tasks []playerTask // all, before it is served
 
 	reports chan namedReport
-	newest  map[string]*browserReport // by name
+	latest  map[string]*playerReport // by name
 }
 
 // A play is one player's task.
-type play struct {
+type playerTask struct {
 	name, query string
 	seek        bool
 }
 
 type namedReport struct {
 	name string
-	browserReport
+	playerReport
 }
 
 // serve serves the page until the test ends.
-func (w *wall) serve(t testing.TB) (url string) {
+func (w *playerGrid) serve(t testing.TB) (url string) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", w.page)
 	mux.HandleFunc("POST /report", w.receive)
 	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
 	for _, name := range []string{"hls.min.js", "dash.all.min.js"} {
 		mux.HandleFunc("GET /"+name, func(rw http.ResponseWriter, r *http.Request) {
-			http.ServeFile(rw, r, filepath.Join(players, name))
+			http.ServeFile(rw, r, filepath.Join(playerDir, name))
 		})
 	}
 	server := httptest.NewServer(mux)
@@ -111,24 +113,24 @@ func (w *wall) serve(t testing.TB) (url string) {
 
 // add hangs up one more player. seek is the part of the whole to seek to, 0 for
 // none.
-func (w *wall) add(name, kind, src string, seek float64) {
+func (w *playerGrid) add(name, kind, src string, seek float64) {
 	q := url.Values{"name": {name}, "kind": {kind}, "src": {src}}
 	if seek > 0 {
 		q.Set("seek", fmt.Sprint(seek))
 	}
-	w.plays = append(w.plays, play{name, q.Encode(), seek > 0})
+	w.tasks = append(w.tasks, playerTask{name, q.Encode(), seek > 0})
 }
 
-func (w *wall) page(rw http.ResponseWriter, _ *http.Request) {
+func (w *playerGrid) page(rw http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(rw, `<!DOCTYPE html><meta charset="utf-8"><title>wall</title>`)
-	for _, p := range w.plays {
+	for _, p := range w.tasks {
 		fmt.Fprintf(rw, "<iframe width=480 height=300 allow=autoplay src=\"player.html?%s\"></iframe>\n", strings.ReplaceAll(p.query, "&", "&amp;"))
 	}
 }
 
-func (w *wall) receive(rw http.ResponseWriter, r *http.Request) {
+func (w *playerGrid) receive(rw http.ResponseWriter, r *http.Request) {
 	report := namedReport{name: r.URL.Query().Get("name")}
-	if err := json.NewDecoder(r.Body).Decode(&report.browserReport); err != nil {
+	if err := json.NewDecoder(r.Body).Decode(&report.playerReport); err != nil {
 		http.Error(rw, err.Error(), http.StatusBadRequest)
 		return
 	}
@@ -139,15 +141,15 @@ func (w *wall) receive(rw http.ResponseWriter, r *http.Request) {
 }
 
 // await waits until every player has finished or failed, and returns the players' failures.
-func (w *wall) await(t testing.TB) error {
+func (w *playerGrid) await(t testing.TB) error {
 	t.Helper()
 	ended := map[string]bool{}
-	ctx, cancel := context.WithTimeout(t.Context(), browserPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), browserTimeout)
 	defer cancel()
-	for len(ended) < len(w.plays) && ctx.Err() == nil {
+	for len(ended) < len(w.tasks) && ctx.Err() == nil {
 		select {
 		case r := <-w.reports:
-			w.newest[r.name] = &r.browserReport
+			w.latest[r.name] = &r.playerReport
 			if r.Done || len(r.Errors) > 0 {
 				ended[r.name] = true
 			}
@@ -155,9 +157,9 @@ func (w *wall) await(t testing.TB) error {
 		}
 	}
 	var errs []error
-	for _, p := range w.plays {
-		t.Logf("%s: %+v", p.name, w.newest[p.name])
-		if err := p.check(w.newest[p.name]); err != nil {
+	for _, p := range w.tasks {
+		t.Logf("%s: %+v", p.name, w.latest[p.name])
+		if err := p.check(w.latest[p.name]); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", p.name, err))
 		}
 	}
@@ -165,7 +167,7 @@ func (w *wall) await(t testing.TB) error {
 }
 
 // check returns an error unless the player played to the end, and continued at the target of its seek.
-func (p *play) check(r *browserReport) error {
+func (p *playerTask) check(r *playerReport) error {
 	late := 3.0 // seconds; a busy machine delivers the seeked event late
 	if *harness.Strict {
 		late = 0.5
@@ -190,12 +192,12 @@ func (p *play) check(r *browserReport) error {
 
 // storedStreams makes a minute of HLS and DASH, with a file for each segment, and
 // with segments that are ranges of one file.
-func storedStreams(t testing.TB, dir string) {
+func makeVODStreams(t testing.TB, dir string) {
 	t.Helper()
-	harness.FfmpegMakes(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4") // a form that both can be made of
+	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4") // a form that both can be made of
 	f := func(name string, hls, dash []string) {
 		mkdir(t, dir, name)
-		harness.FfmpegMakes(t, filepath.Join(dir, name), slices.Concat([]string{"-stream_loop", "-1", "-i", "../clip.mp4",
+		harness.RunFFmpeg(t, filepath.Join(dir, name), slices.Concat([]string{"-stream_loop", "-1", "-i", "../clip.mp4",
 			"-t", "60", "-c", "copy", "-f", "hls", "-hls_time", "2", "-hls_playlist_type", "vod", "-hls_segment_type", "fmp4"}, hls, []string{"index.m3u8",
 			"-t", "60", "-c", "copy", "-f", "dash", "-seg_duration", "2"}, dash, []string{"stream.mpd"})...)
 	}
@@ -207,10 +209,10 @@ func storedStreams(t testing.TB, dir string) {
 
 // liveStreams makes HLS and DASH in real time until the test ends, and returns
 // when there is something to play.
-func liveStreams(t testing.TB, dir string) {
+func startLiveStreams(t testing.TB, dir string) {
 	t.Helper()
 	mkdir(t, dir, "live")
-	length := fmt.Sprint((browserPatience + 30*time.Second).Seconds())
+	length := fmt.Sprint((browserTimeout + 30*time.Second).Seconds())
 	live := filepath.Join(dir, "live")
 	spawnProgram(t, live, "ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1", "-i", "../clip.mp4",
 		"-t", length, "-c", "copy", "-f", "hls", "-hls_time", "1", "-hls_list_size", "6", "-hls_flags", "temp_file",

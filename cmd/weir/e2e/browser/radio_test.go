@@ -12,39 +12,39 @@ import (
 )
 
 // TestStationPlays: a radio station in MP3 plays with hls.js, and on the edge's page, which shows what is on the air.
-func TestStationPlays(t *testing.T) {
+func TestRadioPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
-		station := httptest.NewServer(http.HandlerFunc(harness.PlaySilence))
+		station := httptest.NewServer(http.HandlerFunc(harness.ServeSilentRadio))
 		t.Cleanup(station.Close)
 		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/radio/one="+station.URL+"/stream.mp3")
 		url := "http://" + n.Front.HTTPAddr().String() + "/radio/one"
-		page := liveTab(t, "hls "+url+"/index.m3u8")
-		page.hears(t, "hls.js", 4)
+		page := openLivePlayers(t, "hls "+url+"/index.m3u8")
+		page.waitForAudio(t, "hls.js", 4)
 		var now []liveReport
 		if page.eval("look()", &now); strings.Contains(strings.Join(now[0].Errors, " "), "fatal") {
 			return fmt.Errorf("hls.js: %v", now[0].Errors)
 		}
 		page.call("Page.navigate", map[string]any{"url": url + "/"}, &struct{}{})
-		page.hears(t, "the page", 1)
-		titles := map[string]bool{}
+		page.waitForAudio(t, "the page", 1)
+		assets := map[string]bool{}
 		proxytest.WaitFor(t, "the page shows one title after another, and nothing else", func() bool {
 			var title, message string
 			page.eval("document.getElementById('title').textContent", &title)
 			page.eval("document.getElementById('message').textContent", &message)
 			if strings.HasPrefix(title, "Silence ") {
-				titles[title] = true
+				assets[title] = true
 			}
-			return len(titles) > 1 && message == ""
+			return len(assets) > 1 && message == ""
 		})
-		page.photograph("station")
+		page.screenshot("station")
 		return nil
 	})
 }
 
 // hears waits until the first player of a page has played for so many seconds, and tells how often it stalled.
-func (b *tab) hears(t testing.TB, who string, seconds float64) {
+func (b *tab) waitForAudio(t testing.TB, player string, seconds float64) {
 	t.Helper()
 	const listen = `(() => {
 		const v = document.querySelector('video');
@@ -59,12 +59,12 @@ func (b *tab) hears(t testing.TB, who string, seconds float64) {
 		Played, Took float64 // s
 		Stalls       int
 	}
-	proxytest.WaitFor(t, who+" plays", func() bool {
+	proxytest.WaitFor(t, player+" plays", func() bool {
 		b.eval(listen, &now)
 		return now.Played > seconds
 	})
-	t.Logf("%s: %+v", who, now)
+	t.Logf("%s: %+v", player, now)
 	if *harness.Strict && now.Stalls > 0 {
-		t.Errorf("%s stalled %d times", who, now.Stalls)
+		t.Errorf("%s stalled %d times", player, now.Stalls)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // TestStatusPageActs: an operator sees a stream, throws out its viewer, drains an origin and the
 // node, and sets the log's level, all on the page.
-func TestStatusPageActs(t *testing.T) {
+func TestStatusPageControls(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -45,7 +45,7 @@ func TestStatusPageActs(t *testing.T) {
 		page.eval(`(document.querySelector('video') || {}).videoWidth === 640`, &done)
 		return done
 	})
-	page.photograph("status")
+	page.screenshot("status")
 	press("throw out", "true")
 	proxytest.WaitFor(t, "the viewer is out", func() bool { return viewer.Err() != nil })
 	press("drain", shown("bring back"))

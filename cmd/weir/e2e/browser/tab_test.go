@@ -21,15 +21,15 @@ import (
 
 // A tab is a page in Chromium that a test looks into, by the DevTools protocol.
 type tab struct {
-	t    testing.TB
-	conn *websocket.Conn
-	last int
+	t      testing.TB
+	conn   *websocket.Conn
+	lastID int
 }
 
 // openTab shows a page until the test ends.
 func openTab(t testing.TB, url string) *tab {
 	t.Helper()
-	profile := browse(t, url, "--remote-debugging-port=0")
+	profile := startChromium(t, url, "--remote-debugging-port=0")
 	var target string
 	proxytest.WaitFor(t, "Chromium has the page", func() bool {
 		port, err := os.ReadFile(filepath.Join(profile, "DevToolsActivePort"))
@@ -71,21 +71,21 @@ func (b *tab) call(method string, params, result any) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), proxytest.Timeout)
 	defer cancel()
-	b.last++
-	proxytest.Must(b.t, wsjson.Write(ctx, b.conn, map[string]any{"id": b.last, "method": method, "params": params}))
+	b.lastID++
+	proxytest.Must(b.t, wsjson.Write(ctx, b.conn, map[string]any{"id": b.lastID, "method": method, "params": params}))
 	for {
-		var answer struct {
+		var res struct {
 			ID            int
 			Result, Error json.RawMessage
 		}
-		proxytest.Must(b.t, wsjson.Read(ctx, b.conn, &answer))
-		if answer.ID != b.last {
+		proxytest.Must(b.t, wsjson.Read(ctx, b.conn, &res))
+		if res.ID != b.lastID {
 			continue // an event
 		}
-		if answer.Error != nil {
-			b.t.Fatalf("%s: %s", method, answer.Error)
+		if res.Error != nil {
+			b.t.Fatalf("%s: %s", method, res.Error)
 		}
-		proxytest.Must(b.t, json.Unmarshal(answer.Result, result))
+		proxytest.Must(b.t, json.Unmarshal(res.Result, result))
 		return
 	}
 }
@@ -93,26 +93,26 @@ func (b *tab) call(method string, params, result any) {
 // eval runs a script in the page; what it returns goes into result.
 func (b *tab) eval(script string, result any) {
 	b.t.Helper()
-	var answer struct {
+	var res struct {
 		Result           struct{ Value json.RawMessage }
 		ExceptionDetails json.RawMessage
 	}
-	b.call("Runtime.evaluate", map[string]any{"expression": script, "returnByValue": true, "awaitPromise": true}, &answer)
-	if answer.ExceptionDetails != nil {
-		b.t.Fatalf("%s: %s", script, answer.ExceptionDetails)
+	b.call("Runtime.evaluate", map[string]any{"expression": script, "returnByValue": true, "awaitPromise": true}, &res)
+	if res.ExceptionDetails != nil {
+		b.t.Fatalf("%s: %s", script, res.ExceptionDetails)
 	}
-	proxytest.Must(b.t, json.Unmarshal(answer.Result.Value, result))
+	proxytest.Must(b.t, json.Unmarshal(res.Result.Value, result))
 }
 
 // photograph saves what the page looks like, if -photos names a folder.
-func (b *tab) photograph(name string) {
+func (b *tab) screenshot(name string) {
 	b.t.Helper()
-	if *photos == "" {
+	if *screenshotDir == "" {
 		return
 	}
-	var answer struct{ Data []byte }
-	b.call("Page.captureScreenshot", map[string]any{"format": "png"}, &answer)
-	proxytest.Must(b.t, os.WriteFile(filepath.Join(*photos, name+".png"), answer.Data, 0o644))
+	var res struct{ Data []byte }
+	b.call("Page.captureScreenshot", map[string]any{"format": "png"}, &res)
+	proxytest.Must(b.t, os.WriteFile(filepath.Join(*screenshotDir, name+".png"), res.Data, 0o644))
 }
 
 // A liveReport is what a viewer has seen.
@@ -124,13 +124,13 @@ type liveReport struct {
 }
 
 // liveTab opens a page that plays live streams. Each is the name of a player and an address.
-func liveTab(t testing.TB, plays ...string) *tab {
+func openLivePlayers(t testing.TB, plays ...string) *tab {
 	query := url.Values{"src": plays}
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
 	for _, name := range []string{"hls.min.js", "dash.all.min.js", "shaka-player.compiled.js"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
-			http.ServeFile(w, r, filepath.Join(players, name))
+			http.ServeFile(w, r, filepath.Join(playerDir, name))
 		})
 	}
 	server := httptest.NewServer(mux)

@@ -9,14 +9,14 @@ import (
 )
 
 // TestFilmPageSeeks: who goes elsewhere in a film and back at once sees it go on there.
-func TestFilmPageSeeks(t *testing.T) {
+func TestVODPageSeeksBack(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	dir := t.TempDir()
-	harness.FfmpegMakes(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	harness.FfmpegMakes(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "300", "-c", "copy", "-hls_playlist_type", "vod", "film.m3u8")
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/film="+harness.Tallied(t, &harness.FileOrigin{Dir: dir}).Url+"/film.m3u8")
+	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "300", "-c", "copy", "-hls_playlist_type", "vod", "film.m3u8")
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/film="+harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL+"/film.m3u8")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/film/")
 	loaded := func(want float64) {
 		t.Helper()
@@ -37,40 +37,40 @@ func TestFilmPageSeeks(t *testing.T) {
 }
 
 // filmOf is an edge that has it. at ends with a slash.
-func filmOf(t testing.TB) (origin *harness.TalliedOrigin, at string) {
+func startVODEdge(t testing.TB) (origin *harness.CountingOrigin, at string) {
 	t.Helper()
-	origin, title := harness.FilmOrigin(t)
+	origin, title := harness.MP4Origin(t)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", title)
 	return origin, "http://" + n.Front.HTTPAddr().String() + "/cinema/film/"
 }
 
 // TestFilmPlays: a stored MP4 plays in browsers as HLS and as DASH, from the beginning and from elsewhere. Its origin is
 // asked for each slice once.
-func TestFilmPlays(t *testing.T) {
+func TestVODPlaysAsHLSAndDASH(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
-		origin, edge := filmOf(t)
-		wall := &wall{reports: make(chan namedReport, 1000), newest: map[string]*browserReport{}}
+		origin, edge := startVODEdge(t)
+		wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
 		wall.add("hls.js", "hls", edge+"index.m3u8?token=page", 0.7)
 		wall.add("dash.js", "dash", edge+"manifest.mpd?token=page", 0.7)
-		browse(t, wall.serve(t))
+		startChromium(t, wall.serve(t))
 		if err := wall.await(t); err != nil {
 			return err
 		}
-		origin.NoneOdd(t)
-		origin.OnlyOnce(t, "slice", func(string) bool { return true })
+		origin.WantNoViewerData(t)
+		origin.WantEachOnce(t, "slice", func(string) bool { return true })
 		return nil
 	})
 }
 
 // TestFilmPage: the page of a film plays it, and goes to where the viewer wants.
-func TestFilmPage(t *testing.T) {
+func TestVODPagePlaysAndSeeks(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
-	_, edge := filmOf(t)
+	_, edge := startVODEdge(t)
 	page := openTab(t, edge)
 	plays := func(from float64) {
 		t.Helper()
@@ -89,57 +89,57 @@ func TestFilmPage(t *testing.T) {
 	plays(0)
 	page.eval("document.querySelector('video').currentTime = 40, true", &ready)
 	plays(40)
-	page.photograph("film")
+	page.screenshot("film")
 }
 
 // TestFilmsOfPlaylists: what a packager or a recorder has stored plays in browsers as an MP4 does, on the film's page as well, and its
 // origin is asked for each file and each slice once.
-func TestFilmsOfPlaylists(t *testing.T) {
+func TestVODFromHLSAndTS(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
-		origin, titles := harness.OtherFilms(t)
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", titles)
+		origin, assets := harness.PackagedVODOrigin(t)
+		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", assets)
 		edge := "http://" + n.Front.HTTPAddr().String()
-		wall := &wall{reports: make(chan namedReport, 1000), newest: map[string]*browserReport{}}
+		wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
 		wall.add("/recorded/ hls.js", "hls", edge+"/recorded/index.m3u8?token=page", 0.7)
 		wall.add("/packaged/ dash.js", "dash", edge+"/packaged/manifest.mpd?token=page", 0.7)
-		browse(t, wall.serve(t))
+		startChromium(t, wall.serve(t))
 		if err := wall.await(t); err != nil {
 			return err
 		}
-		for _, film := range []string{"/packaged/", "/recorded/"} {
-			page := openTab(t, edge+film)
-			for _, place := range []float64{0, 40} {
+		for _, asset := range []string{"/packaged/", "/recorded/"} {
+			page := openTab(t, edge+asset)
+			for _, position := range []float64{0, 40} {
 				var ok bool
-				if place > 0 { // the browser has no room for more, and the edge is away for a moment
+				if position > 0 { // the browser has no room for more, and the edge is away for a moment
 					page.eval("(add => { SourceBuffer.prototype.appendBuffer = function (data) { const b = this.buffered; if (b.length && b.end(b.length - 1) - b.start(0) > 12) throw new DOMException('full', 'QuotaExceededError'); return add.call(this, data) }; return true })(SourceBuffer.prototype.appendBuffer)", &ok)
 					page.eval("(get => { const until = Date.now() + 500; window.fetch = name => Date.now() < until ? Promise.reject() : get(name); return true })(window.fetch)", &ok)
 				}
-				proxytest.WaitFor(t, fmt.Sprintf("%s plays from %v s", film, place), func() bool {
-					page.eval(fmt.Sprintf("(v => { if (!v || v.duration < 59) return false; if (v.currentTime < %v) v.currentTime = %v; v.muted = true; v.play(); return v.currentTime > %v + 1 && v.videoWidth == 640 })(document.querySelector('video'))", place, place, place), &ok)
+				proxytest.WaitFor(t, fmt.Sprintf("%s plays from %v s", asset, position), func() bool {
+					page.eval(fmt.Sprintf("(v => { if (!v || v.duration < 59) return false; if (v.currentTime < %v) v.currentTime = %v; v.muted = true; v.play(); return v.currentTime > %v + 1 && v.videoWidth == 640 })(document.querySelector('video'))", position, position, position), &ok)
 					return ok
 				})
 			}
 		}
-		origin.NoneOdd(t)
-		origin.OnlyOnce(t, "file or slice", func(string) bool { return true })
+		origin.WantNoViewerData(t)
+		origin.WantEachOnce(t, "file or slice", func(string) bool { return true })
 		return nil
 	})
 }
 
 // TestNearOnDemand: a film runs on a channel as a live stream, which hls.js plays on when the film begins anew.
-func TestNearOnDemand(t *testing.T) {
+func TestNVODLoops(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir() // its sound ends after one loop, at 8 s
-		harness.FfmpegMakes(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a", "aac_adtstoasc", "film.mp4")
-		origin := harness.Tallied(t, &harness.FileOrigin{Dir: dir})
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/film="+origin.Url+"/film.mp4")
-		page := liveTab(t, "hls http://"+n.Front.HTTPAddr().String()+"/film/near.m3u8?t=5")
+		harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a", "aac_adtstoasc", "film.mp4")
+		origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
+		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/film="+origin.URL+"/film.mp4")
+		page := openLivePlayers(t, "hls http://"+n.Front.HTTPAddr().String()+"/film/near.m3u8?t=5")
 		var now []liveReport
 		var from float64
 		err := page.awaitPlayers("the film is shown twice", &now, func() bool {
@@ -154,7 +154,7 @@ func TestNearOnDemand(t *testing.T) {
 		if r := now[0]; r.Width != 640 || *harness.Strict && (r.Stalls > 0 || r.Gap > 200) {
 			t.Errorf("%d pixels wide, %d stalls, %.0f ms without a picture, errors: %v", r.Width, r.Stalls, r.Gap, r.Errors)
 		}
-		origin.OnlyOnce(t, "slice", func(string) bool { return true })
+		origin.WantEachOnce(t, "slice", func(string) bool { return true })
 		return nil
 	})
 }

@@ -24,12 +24,12 @@ var (
 
 // bigBase is what an edge takes without a cache, and its garbage between two
 // collections; 1 GiB and a quarter of it and this are 1.3 GiB.
-const bigBase = 48 << 20
+const baseMemory = 48 << 20
 
 // TestCacheBigFile: a file that is far larger than the cache goes through whole, to two
 // viewers of whom one is slow, and memory stays in its bounds. The edge is the one that
 // is shipped, whatever the test was built with.
-func TestCacheBigFile(t *testing.T) {
+func TestLargeFileStaysWithinMemory(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
 	var file, memory proxy.Bytes
@@ -44,44 +44,44 @@ func TestCacheBigFile(t *testing.T) {
 	})
 	addr := proxytest.ClosedAddr(t)
 	var cmd *exec.Cmd
-	if *cacheSubject == "weir" {
-		cmd = harness.WeirCache(harness.BuildWeir(t), origin.URL, "-cache.memory", *bigMemory)(addr)
+	if *serverUnderTest == "weir" {
+		cmd = harness.WeirCache(harness.ReleaseBinary(t), origin.URL, "-cache.memory", *bigMemory)(addr)
 	} else {
-		cmd = harness.CacheRival(t, *cacheSubject, addr, origin.URL, nil)
+		cmd = harness.OtherCache(t, *serverUnderTest, addr, origin.URL, nil)
 	}
 	e := runCache(t, addr, cmd, "http://"+addr+"/ready")
-	idle := harness.RssOf(t, e.Cmd.Process.Pid)
+	idle := harness.RSS(t, e.Cmd.Process.Pid)
 
 	ctx, stop := context.WithCancel(t.Context())
 	peak := make(chan int64)
-	go func() { peak <- highest(ctx, t, e.Cmd) }()
-	began := time.Now()
+	go func() { peak <- peakRSS(ctx, t, e.Cmd) }()
+	start := time.Now()
 	slow := make(chan error, 1)
 	go func() { slow <- e.checkBig(ctx, size, 50*time.Millisecond) }()
 	err := e.checkBig(ctx, size, 0)
-	took := time.Since(began)
+	took := time.Since(start)
 	stop()
 	most := <-peak
 	if slowErr := <-slow; slowErr != nil {
 		t.Errorf("the slow viewer: %v", slowErr)
 	}
 	proxytest.Must(t, err)
-	limit := bigBase + int64(memory) + int64(memory)/4
+	limit := baseMemory + int64(memory) + int64(memory)/4
 	t.Logf("%s through %s: %d MB/s, RSS %d MiB at first, %d at most (bar: %d), %d requests at the origin",
-		*bigFile, *bigMemory, int64(float64(size)/took.Seconds())/1e6, idle>>20, most>>20, limit>>20, len(origin.Asked("/big.mp4")))
+		*bigFile, *bigMemory, int64(float64(size)/took.Seconds())/1e6, idle>>20, most>>20, limit>>20, len(origin.Requests("/big.mp4")))
 	if most > limit {
 		t.Errorf("RSS of %d MiB, want %d at most", most>>20, limit>>20)
 	}
 	a := e.get(t.Context(), "/big.mp4", "Range", fmt.Sprintf("bytes=%d-%d", size/2, size/2+99_999))
-	a.is(t, "a range in the middle, later", http.StatusPartialContent, harness.PatternOf("big", size/2, size/2+100_000))
+	a.want(t, "a range in the middle, later", http.StatusPartialContent, harness.PatternBytes("big", size/2, size/2+100_000))
 }
 
 // highest is the most memory that a process has until ctx ends.
-func highest(ctx context.Context, t testing.TB, cmd *exec.Cmd) (most int64) {
+func peakRSS(ctx context.Context, t testing.TB, cmd *exec.Cmd) (most int64) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		most = max(most, harness.RssOf(t, cmd.Process.Pid))
+		most = max(most, harness.RSS(t, cmd.Process.Pid))
 		select {
 		case <-ctx.Done():
 			return most
@@ -96,7 +96,7 @@ func (e *cacheEdge) checkBig(ctx context.Context, size int64, pause time.Duratio
 	if err != nil {
 		return err
 	}
-	res, err := e.viewer.Do(req)
+	res, err := e.client.Do(req)
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (e *cacheEdge) checkBig(ctx context.Context, size int64, pause time.Duratio
 			return err
 		}
 		if !bytes.Equal(got[:n], want[:n]) {
-			return fmt.Errorf("wrong from byte %d on", at+int64(harness.Common(got[:n], want[:n])))
+			return fmt.Errorf("wrong from byte %d on", at+int64(harness.CommonPrefixLen(got[:n], want[:n])))
 		}
 		at += int64(n)
 		select {

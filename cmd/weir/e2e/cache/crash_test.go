@@ -21,92 +21,92 @@ var kills = flag.Int("kills", 2, "TestCacheKill: how `often` the edge is killed"
 
 // strictKills reports whether the bar is measured: what was finished a second before the kill has outlived it. Else the
 // edge says that it has written all, however long the machine takes for that.
-func strictKills() bool { return *kills >= 20 }
+func isFullRun() bool { return *kills >= 20 }
 
 // TestCacheKill: an edge with a folder on the disk is killed under load at any moment and
 // started again, over and over. Whatever it serves then is whole, of one version, that
 // of its ETag, and not older than it may be; and what was finished a second before it was killed
 // is still there. Every fourth life ends while it has hardly begun.
-func TestCacheKill(t *testing.T) {
+func TestDiskCacheSurvivesCrashes(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	origin := newShifting(t)
+	origin := newChangingOrigin(t)
 	dir := t.TempDir()
 	start := func() *cacheEdge {
 		return startCache(t, origin.URL, "-cache.dir", dir, "-cache.disk", "20GiB", "-cache.memory", "64MiB", "-cache.slice", "256KiB", "-cache.timeout", "5m")
 	}
-	crowd := &killCrowd{t: t, origin: origin, finished: map[*shiftingItem]finishedItem{}}
-	var expected, answers int
+	clients := &crashClients{t: t, origin: origin, finished: map[*changingItem]completedItem{}}
+	var expected, responses int
 	for round := range *kills {
 		e := start()
-		life := time.Duration(1500+rand.IntN(2500)) * time.Millisecond
+		duration := time.Duration(1500+rand.IntN(2500)) * time.Millisecond
 		if early := round%4 == 3; early {
-			life = time.Duration(rand.IntN(300)) * time.Millisecond
+			duration = time.Duration(rand.IntN(300)) * time.Millisecond
 		} else {
-			expected += crowd.remembered(e)
+			expected += clients.checkPersisted(e)
 		}
-		answers += crowd.visit(e, life)
+		responses += clients.loadUntilKill(e, duration)
 		if t.Failed() {
 			return
 		}
 	}
 	e := start()
-	expected += crowd.remembered(e)
-	t.Logf("%d kills: %d answers were right, %d objects had to be there again and were", *kills, answers, expected)
-	if expected == 0 || answers == 0 {
+	expected += clients.checkPersisted(e)
+	t.Logf("%d kills: %d answers were right, %d objects had to be there again and were", *kills, responses, expected)
+	if expected == 0 || responses == 0 {
 		t.Error("nothing was tried")
 	}
 }
 
 // A killCrowd are the viewers, over all lives of the edge.
-type killCrowd struct {
+type crashClients struct {
 	t       testing.TB
-	origin  *shifting
+	origin  *changingOrigin
 	killed  time.Time // last
 	written time.Time // what was finished before must outlive that kill
 
 	mu       sync.Mutex
-	finished map[*shiftingItem]finishedItem
+	finished map[*changingItem]completedItem
 }
 
 // A finishedItem is what a viewer has got whole.
-type finishedItem struct {
+type completedItem struct {
 	version   int
 	at, fresh time.Time // when, and until when it is a hit without the origin
 }
 
 // visit has the edge under load until it is killed, and returns how many answers
 // were right.
-func (c *killCrowd) visit(e *cacheEdge, life time.Duration) (right int) {
+func (c *crashClients) loadUntilKill(e *cacheEdge, duration time.Duration) (right int) {
 	viewers := 32
-	if !strictKills() {
+	if !isFullRun() {
 		viewers = 8
-		right = c.load(e, viewers, life, func() {})
+		right = c.load(e, viewers, duration, func() {})
 		proxytest.WaitFor(c.t, "an edge that has written all", func() bool {
 			left, err := harness.Metric(e.admin, "weir_cache_disk_unwritten")
 			return err == nil && left == 0
 		})
 		c.written = time.Now()
 	}
-	right += c.load(e, viewers, life, func() {
-		if c.killed = time.Now(); strictKills() {
+	right += c.load(e, viewers, duration, func() {
+		if c.killed = time.Now(); isFullRun() {
 			c.written = c.killed.Add(-time.Second)
 		}
 		e.Kill()
 	})
-	maps.DeleteFunc(c.finished, func(_ *shiftingItem, was finishedItem) bool { return !was.at.Before(c.written) }) // some may have died with it
+	maps.DeleteFunc(c.finished, func(_ *changingItem, was completedItem) bool { return !was.at.Before(c.written) }) // some may have died with it
 	return right
 }
 
 // load has viewers ask for a while, and then does what ends it.
-func (c *killCrowd) load(e *cacheEdge, viewers int, lasts time.Duration, end func()) int {
+func (c *crashClients) load(e *cacheEdge, viewers int, lasts time.Duration, end func()) int {
 	var dying atomic.Bool
 	var right atomic.Int64
 	var all sync.WaitGroup
 	for range viewers {
 		all.Go(func() {
 			for !dying.Load() && !c.t.Failed() {
-				if c.watch(e, &dying) {
+				if c.request(e, &dying) {
 					right.Add(1)
 				}
 				<-time.After(time.Duration(rand.IntN(10)) * time.Millisecond)
@@ -123,22 +123,22 @@ func (c *killCrowd) load(e *cacheEdge, viewers int, lasts time.Duration, end fun
 // watch asks for something and looks at what comes. Answers that break off are to be
 // expected of an edge that is dying, and of an object of which the rest cannot be had
 // any more, as the origin has another one by now.
-func (c *killCrowd) watch(e *cacheEdge, dying *atomic.Bool) bool {
+func (c *crashClients) request(e *cacheEdge, dying *atomic.Bool) bool {
 	it := &c.origin.items[rand.IntN(len(c.origin.items))]
-	var fields []string
+	var headers []string
 	if from := rand.Int64N(4 * it.size); from < it.size { // a quarter are ranges
-		fields = []string{"Range", fmt.Sprintf("bytes=%d-%d", from, from+rand.Int64N(1<<20))}
+		headers = []string{"Range", fmt.Sprintf("bytes=%d-%d", from, from+rand.Int64N(1<<20))}
 	}
-	a := e.get(c.t.Context(), it.path, fields...)
+	a := e.get(c.t.Context(), it.path, headers...)
 	if a.err != nil {
-		if !dying.Load() && !c.origin.outdated(it, a) {
-			c.t.Errorf("%s %v: %d, %d bytes, %v", it.path, fields, a.status, len(a.body), a.err)
+		if !dying.Load() && !c.origin.isOutdated(it, a) {
+			c.t.Errorf("%s %v: %d, %d bytes, %v", it.path, headers, a.status, len(a.body), a.err)
 		}
 		return false
 	}
-	version, why := c.origin.wrong(it, a)
-	if why != "" {
-		c.t.Errorf("%s %v: %s (%q)", it.path, fields, why, a.header)
+	version, problem := c.origin.verify(it, a)
+	if problem != "" {
+		c.t.Errorf("%s %v: %s (%q)", it.path, headers, problem, a.header)
 		return false
 	}
 	if a.status == http.StatusOK {
@@ -149,28 +149,28 @@ func (c *killCrowd) watch(e *cacheEdge, dying *atomic.Bool) bool {
 
 // finish notes that there is all of a version. What is noted already counts for as
 // long as it is fresh: it was there before.
-func (c *killCrowd) finish(it *shiftingItem, version int, a cacheAnswer) {
+func (c *crashClients) finish(it *changingItem, version int, a response) {
 	age, err := strconv.Atoi(a.header.Get("Age"))
-	if err != nil && *cacheSubject == "weir" {
+	if err != nil && *serverUnderTest == "weir" {
 		c.t.Errorf("%s: Age %q", it.path, a.header.Get("Age"))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if was, ok := c.finished[it]; !ok || time.Now().After(was.fresh) {
-		c.finished[it] = finishedItem{version, time.Now(), a.asked.Add(it.life - time.Duration(age+1)*time.Second)}
+		c.finished[it] = completedItem{version, time.Now(), a.start.Add(it.maxAge - time.Duration(age+1)*time.Second)}
 	}
 }
 
 // remembered asks for what must be there, and only if it is there: the origin shall not
 // help. It returns how many those are.
-func (c *killCrowd) remembered(e *cacheEdge) (n int) {
+func (c *crashClients) checkPersisted(e *cacheEdge) (n int) {
 	c.t.Helper()
 	deadline := time.Now().Add(proxytest.Timeout)
 	for it, was := range c.finished {
 		for time.Until(was.fresh) > time.Second { // what is stale need not be there
 			a := e.get(c.t.Context(), it.path, "Cache-Control", "only-if-cached")
-			version, why := c.origin.wrong(it, a)
-			if a.err == nil && why == "" && a.hit() {
+			version, problem := c.origin.verify(it, a)
+			if a.err == nil && problem == "" && a.isHit() {
 				if version < was.version {
 					c.t.Errorf("%s: version %d is back, and %d was there", it.path, version, was.version)
 				}
@@ -178,7 +178,7 @@ func (c *killCrowd) remembered(e *cacheEdge) (n int) {
 				break
 			}
 			if a.status != http.StatusGatewayTimeout || time.Now().After(deadline) {
-				c.t.Errorf("%s, finished %v before the kill, is no hit: %d %s %v %q", it.path, c.killed.Sub(was.at), a.status, why, a.err, a.header)
+				c.t.Errorf("%s, finished %v before the kill, is no hit: %d %s %v %q", it.path, c.killed.Sub(was.at), a.status, problem, a.err, a.header)
 				break
 			}
 			<-time.After(20 * time.Millisecond)

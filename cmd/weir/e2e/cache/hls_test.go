@@ -33,7 +33,7 @@ var sites = []string{"https://one.example", "https://two.example", "https://thre
 func TestHLSViewersCostOnePlaylist(t *testing.T) {
 	f := func(name, control string, viewers int) {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { watchSliding(t, control, viewers) })
+			synctest.Test(t, func(t *testing.T) { runHLSViewers(t, control, viewers) })
 		})
 	}
 	f("200 viewers", "", 200)
@@ -42,37 +42,37 @@ func TestHLSViewersCostOnePlaylist(t *testing.T) {
 
 // TestHLSViewersAtOnce: viewers of a whole edge who ask for a segment while the origin still has
 // them wait cost it one request, too, and all get it.
-func TestHLSViewersAtOnce(t *testing.T) {
+func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 	const viewers = 50
-	var asking sync.WaitGroup
-	asking.Add(viewers)
+	var requesting sync.WaitGroup
+	requesting.Add(viewers)
 	segment := bytes.Repeat([]byte("media"), 40000)
-	origin := harness.Tallied(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		asking.Wait()
+	origin := harness.StartCountingOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requesting.Wait()
 		w.Header().Set("Content-Type", "video/mp2t")
 		w.Write(segment) //nolint:errcheck // the viewers see it
 	}))
-	edge := harness.EdgeOf(t, origin.Url)
+	edge := harness.StartCacheEdge(t, origin.URL)
 	got := make([]error, viewers)
 	var wg sync.WaitGroup
 	for i := range got {
 		wg.Go(func() {
-			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { asking.Done() }})
-			got[i] = takes(ctx, fmt.Sprintf("%s/live/1.ts?token=viewer-%d", edge, i), segment)
+			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { requesting.Done() }})
+			got[i] = getExactly(ctx, fmt.Sprintf("%s/live/1.ts?token=viewer-%d", edge, i), segment)
 		})
 	}
 	wg.Wait()
 	if err := errors.Join(got...); err != nil {
 		t.Error(err)
 	}
-	origin.NoneOdd(t)
-	if n := origin.OnlyOnce(t, "segment", func(string) bool { return true }); n != 1 {
+	origin.WantNoViewerData(t)
+	if n := origin.WantEachOnce(t, "segment", func(string) bool { return true }); n != 1 {
 		t.Errorf("the origin is asked for %d things, want the segment alone", n)
 	}
 }
 
 // takes returns an error unless the answer to url is want.
-func takes(ctx context.Context, url string, want []byte) error {
+func getExactly(ctx context.Context, url string, want []byte) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -88,26 +88,26 @@ func takes(ctx context.Context, url string, want []byte) error {
 	return nil
 }
 
-func watchSliding(t testing.TB, control string, viewers int) {
+func runHLSViewers(t testing.TB, control string, viewers int) {
 	const target, length = 2 * time.Second, 12 * time.Second
-	s := harness.NewSlidingStream(target, length+5*time.Second)
-	s.Control = control
-	origin := harness.Tally(s)
-	client := cached(t, origin)
-	began := time.Now()
-	end := began.Add(length)
+	s := harness.NewLiveHLSOrigin(target, length+5*time.Second)
+	s.CacheControl = control
+	origin := harness.NewCountingOrigin(s)
+	client := cachingClient(t, origin)
+	start := time.Now()
+	end := start.Add(length)
 	all := make([]*hlsViewer, viewers)
 	var wg sync.WaitGroup
 	for i := range all {
-		all[i] = &hlsViewer{surfer: newSurfer(client, i), stream: s, last: -1}
-		join := began.Add(time.Millisecond + time.Duration(i)*target/time.Duration(viewers)) // not as a segment appears
+		all[i] = &hlsViewer{browserClient: newBrowserClient(client, i), stream: s, last: -1}
+		join := start.Add(time.Millisecond + time.Duration(i)*target/time.Duration(viewers)) // not as a segment appears
 		wg.Go(func() { all[i].watch(t.Context(), join, end) })
 	}
 	wg.Wait()
-	took := time.Since(began)
+	took := time.Since(start)
 	stalest := checkViewers(t, s, all, end)
-	origin.NoneOdd(t)
-	segments := origin.OnlyOnce(t, "segment", func(asked string) bool { return strings.Contains(asked, ".ts") })
+	origin.WantNoViewerData(t)
+	segments := origin.WantEachOnce(t, "segment", func(requests string) bool { return strings.Contains(requests, ".ts") })
 	playlists := origin.Total("/live/index.m3u8")
 	if atMost := int(took/(target/2)) + 2; playlists > atMost && !*harness.Direct {
 		t.Errorf("%d requests for the playlist at the origin in %v, want at most %d: one for each half target duration", playlists, took, atMost)
@@ -117,17 +117,17 @@ func watchSliding(t testing.TB, control string, viewers int) {
 
 // check asserts that every viewer got all, and in time, and returns how stale the
 // stalest playlist was.
-func checkViewers(t testing.TB, s *harness.SlidingStream, viewers []*hlsViewer, end time.Time) (stalest time.Duration) {
+func checkViewers(t testing.TB, s *harness.LiveHLSOrigin, viewers []*hlsViewer, end time.Time) (stalest time.Duration) {
 	t.Helper()
 	want := s.Newest(end.Add(-s.Target - s.Target/4)) // seen at the last reload, at the latest
-	var complaints []string
+	var problems []string
 	for i, v := range viewers {
 		if v.err != nil || v.next <= want {
-			complaints = append(complaints, fmt.Sprintf("viewer %d: %v; got segments %d to %d, want %d at the least", i, v.err, v.from, v.next-1, want))
+			problems = append(problems, fmt.Sprintf("viewer %d: %v; got segments %d to %d, want %d at the least", i, v.err, v.from, v.next-1, want))
 		}
 		stalest = max(stalest, v.stale)
 	}
-	harness.Few(t, complaints)
+	harness.ReportErrors(t, problems)
 	if stalest > s.Target {
 		t.Errorf("a playlist was stale by %v, want at most a target duration, %v", stalest, s.Target)
 	}
@@ -135,19 +135,19 @@ func checkViewers(t testing.TB, s *harness.SlidingStream, viewers []*hlsViewer, 
 }
 
 // A surfer asks an edge for things as the page of a site does.
-type surfer struct {
+type browserClient struct {
 	client *http.Client
 	token  string
 	site   string
 }
 
-func newSurfer(client *http.Client, i int) surfer {
-	return surfer{client: client, token: fmt.Sprintf("viewer-%d", i), site: sites[i%len(sites)]}
+func newBrowserClient(client *http.Client, i int) browserClient {
+	return browserClient{client: client, token: fmt.Sprintf("viewer-%d", i), site: sites[i%len(sites)]}
 }
 
 // get returns the body of what is there. ref is relative to path; the token is
 // the viewer's own, whatever ref has.
-func (s *surfer) get(ctx context.Context, path, ref string) (body []byte, sum harness.Hash, at *url.URL, err error) {
+func (s *browserClient) get(ctx context.Context, path, ref string) (body []byte, sum harness.Hash, at *url.URL, err error) {
 	u, err := url.Parse("http://edge.example" + path)
 	if err == nil {
 		u, err = u.Parse(ref)
@@ -181,7 +181,7 @@ func (s *surfer) get(ctx context.Context, path, ref string) (body []byte, sum ha
 }
 
 // media returns a media playlist. No other viewer's token may be in it.
-func (s *surfer) media(ctx context.Context, path, ref string) (*playlist.Media, error) {
+func (s *browserClient) media(ctx context.Context, path, ref string) (*playlist.Media, error) {
 	body, _, u, err := s.get(ctx, path, ref)
 	if err != nil {
 		return nil, err
@@ -203,8 +203,8 @@ func (s *surfer) media(ctx context.Context, path, ref string) (*playlist.Media, 
 // An hlsViewer loads a sliding stream as RFC 8216 §6.3 asks of players, and
 // checks what comes.
 type hlsViewer struct {
-	surfer
-	stream *harness.SlidingStream
+	browserClient
+	stream *harness.LiveHLSOrigin
 
 	last       int // newest segment of the playlist before, -1 at first
 	from, next int // segments: the first fetched, and the one to fetch next
@@ -215,17 +215,17 @@ type hlsViewer struct {
 // watch begins at join and begins nothing after end.
 func (v *hlsViewer) watch(ctx context.Context, join, end time.Time) {
 	for at := join; at.Before(end) && v.err == nil; {
-		if !harness.WaitUntil(ctx, at) {
+		if !harness.SleepUntil(ctx, at) {
 			v.err = ctx.Err()
 			return
 		}
-		began := time.Now()
+		start := time.Now()
 		changed, err := v.reload(ctx)
 		v.err = err
 		// §6.3.4: the target duration after a change, half of it after none.
-		at = began.Add(v.stream.Target)
+		at = start.Add(v.stream.Target)
 		if !changed {
-			at = began.Add(v.stream.Target / 2)
+			at = start.Add(v.stream.Target / 2)
 		}
 	}
 }
@@ -269,11 +269,11 @@ func (v *hlsViewer) fetch(ctx context.Context, ref string) error {
 
 // A handled is a http.RoundTripper to a handler without a socket, so that time can be made up
 // (testing/synctest).
-type handled struct{ http.Handler }
+type handlerTransport struct{ http.Handler }
 
 // RoundTrip implements http.RoundTripper. The answer is there when all of it is, with its length and
 // its time, as a server has it.
-func (h handled) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	in := r.Clone(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: r.URL.Path, Query: r.URL.RawQuery}))
 	in.RequestURI = r.URL.RequestURI()
 	rec := httptest.NewRecorder()
@@ -290,14 +290,14 @@ func (h handled) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // cached returns a client of an edge's cache that stands before an origin, all without sockets:
 // with -direct, of the origin itself.
-func cached(t testing.TB, origin http.Handler) *http.Client {
+func cachingClient(t testing.TB, origin http.Handler) *http.Client {
 	t.Helper()
 	if *harness.Direct {
-		return &http.Client{Transport: handled{origin}}
+		return &http.Client{Transport: handlerTransport{origin}}
 	}
 	env := proxytest.Env(t)
-	env.Upstream = &proxytest.Upstream{RoundTripFunc: handled{origin}.RoundTrip}
-	return &http.Client{Transport: handled{harness.CacheMode(t, env)}}
+	env.Upstream = &proxytest.Upstream{RoundTripFunc: handlerTransport{origin}.RoundTrip}
+	return &http.Client{Transport: handlerTransport{harness.StartCacheMode(t, env)}}
 }
 
 // readAll reads a body and tells its hash.

@@ -20,58 +20,58 @@ import (
 // each next part of a live stream cost it one request for each part and one for
 // each playlist that has it, however many they are.
 func TestLowLatencyHLSViewersCostOneRequest(t *testing.T) {
-	synctest.Test(t, watchLowLatency)
+	synctest.Test(t, runLLHLSViewers)
 }
 
-func watchLowLatency(t *testing.T) {
+func runLLHLSViewers(t *testing.T) {
 	const viewers, length = 100, 12 * time.Second
-	origin := harness.Tally(harness.LowLatencyOrigin(t))
-	client := cached(t, origin)
-	began := time.Now()
-	end := began.Add(length)
-	all := make([]*lowViewer, viewers)
+	origin := harness.NewCountingOrigin(harness.LowLatencyOrigin(t))
+	client := cachingClient(t, origin)
+	start := time.Now()
+	end := start.Add(length)
+	all := make([]*llhlsViewer, viewers)
 	var wg sync.WaitGroup
 	for i := range all {
-		all[i] = &lowViewer{surfer: newSurfer(client, i), bodies: map[string]harness.Hash{}}
-		join := began.Add(time.Millisecond + time.Duration(i)*2*time.Second/time.Duration(viewers)) // not as a part appears
+		all[i] = &llhlsViewer{browserClient: newBrowserClient(client, i), bodies: map[string]harness.Hash{}}
+		join := start.Add(time.Millisecond + time.Duration(i)*2*time.Second/time.Duration(viewers)) // not as a part appears
 		wg.Go(func() { all[i].watch(t.Context(), join, end) })
 	}
 	wg.Wait()
-	took := time.Since(began)
-	checkLow(t, origin, all, length-2*time.Second) // the last one came that late
+	took := time.Since(start)
+	checkLLHLSViewers(t, origin, all, length-2*time.Second) // the last one came that late
 
-	origin.NoneOdd(t)
-	media := origin.OnlyOnce(t, "media", func(asked string) bool { return strings.Contains(asked, ".mp4") })
-	waited := origin.OnlyOnce(t, "playlist", func(asked string) bool { return strings.Contains(asked, "_HLS_msn=") })
-	plain := origin.Asks(func(asked string) bool { return asked == all[0].list })[all[0].list]
-	if atMost := int(took/(harness.LowSegment/2)) + 2; plain > atMost && !*harness.Direct {
+	origin.WantNoViewerData(t)
+	media := origin.WantEachOnce(t, "media", func(requests string) bool { return strings.Contains(requests, ".mp4") })
+	waited := origin.WantEachOnce(t, "playlist", func(requests string) bool { return strings.Contains(requests, "_HLS_msn=") })
+	plain := origin.Requests(func(requests string) bool { return requests == all[0].list })[all[0].list]
+	if atMost := int(took/(harness.LLHLSSegment/2)) + 2; plain > atMost && !*harness.Direct {
 		t.Errorf("%d requests for the playlist as it is at the origin in %v, want at most %d: one for each half target duration", plain, took, atMost)
 	}
 	t.Logf("%d viewers in %v: %d parts and segments, %d playlists that had to be waited for, and %d others asked of the origin", viewers, took, media, waited, plain)
 }
 
 // checkLow asserts that every viewer got what the origin sent, and for how long.
-func checkLow(t testing.TB, origin *harness.TalliedOrigin, viewers []*lowViewer, length time.Duration) {
+func checkLLHLSViewers(t testing.TB, origin *harness.CountingOrigin, viewers []*llhlsViewer, length time.Duration) {
 	t.Helper()
-	want := int(length / harness.LowPart * 9 / 10)
-	var complaints []string
+	want := int(length / harness.LLHLSPart * 9 / 10)
+	var problems []string
 	for i, v := range viewers {
 		if v.err != nil || len(v.bodies) < want {
-			complaints = append(complaints, fmt.Sprintf("viewer %d: %v; got %d parts and segments, want %d or more", i, v.err, len(v.bodies), want))
+			problems = append(problems, fmt.Sprintf("viewer %d: %v; got %d parts and segments, want %d or more", i, v.err, len(v.bodies), want))
 		}
 		for path, body := range v.bodies {
-			if !origin.Sent(path, body) {
-				complaints = append(complaints, fmt.Sprintf("viewer %d: %s is not what the origin has", i, path))
+			if !origin.HasSent(path, body) {
+				problems = append(problems, fmt.Sprintf("viewer %d: %s is not what the origin has", i, path))
 			}
 		}
 	}
-	harness.Few(t, complaints)
+	harness.ReportErrors(t, problems)
 }
 
 // A lowViewer follows parts and preload hints (draft-pantos-hls-rfc8216bis §6.3
 // and §6.2.6), and keeps what it got.
-type lowViewer struct {
-	surfer
+type llhlsViewer struct {
+	browserClient
 	list string // path of the media playlist
 
 	mu     sync.Mutex
@@ -81,8 +81,8 @@ type lowViewer struct {
 }
 
 // watch begins at join and begins nothing after end.
-func (v *lowViewer) watch(ctx context.Context, join, end time.Time) {
-	if !harness.WaitUntil(ctx, join) {
+func (v *llhlsViewer) watch(ctx context.Context, join, end time.Time) {
+	if !harness.SleepUntil(ctx, join) {
 		v.err = ctx.Err()
 		return
 	}
@@ -94,7 +94,7 @@ func (v *lowViewer) watch(ctx context.Context, join, end time.Time) {
 }
 
 // begin finds the media playlist, and fetches what it has near the end.
-func (v *lowViewer) begin(ctx context.Context) (*playlist.Media, error) {
+func (v *llhlsViewer) begin(ctx context.Context) (*playlist.Media, error) {
 	body, _, _, err := v.get(ctx, "/cam/index.m3u8", "")
 	if err != nil {
 		return nil, err
@@ -126,28 +126,28 @@ func (v *lowViewer) begin(ctx context.Context) (*playlist.Media, error) {
 
 // next waits for the part that comes next and for the playlist that has it, both
 // at once.
-func (v *lowViewer) next(ctx context.Context, m *playlist.Media) (*playlist.Media, error) {
+func (v *llhlsViewer) next(ctx context.Context, m *playlist.Media) (*playlist.Media, error) {
 	hinted := make(chan error, 1)
 	go func() { hinted <- v.fetch(ctx, m.PreloadHint.URI) }()
-	msn, part := lacks(m)
+	msn, part := nextPart(m)
 	q := url.Values{"_HLS_msn": {fmt.Sprint(msn)}, "_HLS_part": {fmt.Sprint(part)}}
 	newer, err := v.media(ctx, v.list, "?"+q.Encode())
 	if err := errors.Join(err, <-hinted); err != nil {
 		return nil, err
 	}
-	if m, p := lacks(newer); m < msn || m == msn && p <= part {
+	if m, p := nextPart(newer); m < msn || m == msn && p <= part {
 		return nil, fmt.Errorf("asked for part %d of segment %d, and got a playlist up to part %d of segment %d", part, msn, p-1, m)
 	}
 	return newer, v.takeParts(ctx, newer)
 }
 
 // lacks is what a playlist does not yet have: the segment and the part of it.
-func lacks(m *playlist.Media) (msn, part int) {
+func nextPart(m *playlist.Media) (msn, part int) {
 	return m.MediaSequence + len(m.Segments), len(m.Parts)
 }
 
 // takeParts fetches the parts that are new. None may be left out.
-func (v *lowViewer) takeParts(ctx context.Context, m *playlist.Media) error {
+func (v *llhlsViewer) takeParts(ctx context.Context, m *playlist.Media) error {
 	var parts []*playlist.MediaPart
 	for _, s := range m.Segments {
 		parts = append(parts, s.Parts...)
@@ -173,7 +173,7 @@ func (v *lowViewer) takeParts(ctx context.Context, m *playlist.Media) error {
 }
 
 // fetch gets a part, a segment or the init segment, once.
-func (v *lowViewer) fetch(ctx context.Context, ref string) error {
+func (v *llhlsViewer) fetch(ctx context.Context, ref string) error {
 	path, _, _ := strings.Cut("/cam/"+ref, "?")
 	v.mu.Lock()
 	_, have := v.bodies[path]

@@ -19,10 +19,10 @@ import (
 
 // TestOlderDisk: what an older commit has stored on the disk is there for this one, whole, and the
 // origin is not asked for it.
-func TestOlderDisk(t *testing.T) { harness.ForEachRelease(t, readsOlderDiskCache) }
+func TestReadsOlderDiskCache(t *testing.T) { harness.ForEachRelease(t, readsOlderDiskCache) }
 
 func readsOlderDiskCache(t *testing.T, older string) {
-	files := map[string][]byte{"/note.txt": harness.PatternOf("note", 0, 100), "/seg(7).ts": harness.PatternOf("segment", 0, 300<<10), "/film.mp4": harness.PatternOf("film", 0, 5<<20)}
+	files := map[string][]byte{"/note.txt": harness.PatternBytes("note", 0, 100), "/seg(7).ts": harness.PatternBytes("segment", 0, 300<<10), "/film.mp4": harness.PatternBytes("film", 0, 5<<20)}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
 		w.Header().Set("Vary", "Accept-Language")
@@ -37,24 +37,24 @@ func readsOlderDiskCache(t *testing.T, older string) {
 	}
 	e := start(older)
 	for path, want := range files {
-		e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en").is(t, path, http.StatusOK, want)
+		e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en").want(t, path, http.StatusOK, want)
 	}
-	proxytest.WaitFor(t, "the older one has written all", func() bool { return storedIn(t, dir) == 100+300<<10+5<<20 })
+	proxytest.WaitFor(t, "the older one has written all", func() bool { return storedBytes(t, dir) == 100+300<<10+5<<20 })
 	e.Signal(os.Interrupt)
 	proxytest.Must(t, e.Wait())
-	e = start(harness.Weir(t))
+	e = start(harness.Binary(t))
 	for path, want := range files {
-		var a cacheAnswer
+		var a response
 		proxytest.WaitFor(t, path+" is there", func() bool {
 			a = e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en", "Cache-Control", "only-if-cached")
-			return a.hit()
+			return a.isHit()
 		})
-		a.is(t, path, http.StatusOK, want)
+		a.want(t, path, http.StatusOK, want)
 	}
 }
 
 // storedIn is how many bytes of bodies a folder of the cache has: a file is 4096 bytes longer. Others are beside the folders.
-func storedIn(t *testing.T, dir string) (n int64) {
+func storedBytes(t *testing.T, dir string) (n int64) {
 	files, err := filepath.Glob(filepath.Join(dir, "??", "*"))
 	proxytest.Must(t, err)
 	for _, name := range files {
@@ -69,7 +69,7 @@ func storedIn(t *testing.T, dir string) (n int64) {
 // The current binary must have the source, and must not serve what was purged.
 func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	t.Parallel()
-	older := harness.OlderWeir(t, harness.Releases[len(harness.Releases)-1])
+	older := harness.OlderBinary(t, harness.Releases[len(harness.Releases)-1])
 	camera := edgetest.Origin(t, origintest.Options{User: "me", Password: "secret"})
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
@@ -79,7 +79,7 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	host, dir := proxytest.Host(), t.TempDir()
 	admin, cacheDir := "http://"+host+harness.AdminPort, filepath.Join(dir, "cache")
 	start := func(program string) *cacheEdge {
-		return runCache(t, host+harness.HttpPort, exec.Command(program, "-http", host+harness.HttpPort, "-rtsp", host+harness.RtspPort,
+		return runCache(t, host+harness.HTTPPort, exec.Command(program, "-http", host+harness.HTTPPort, "-rtsp", host+harness.RTSPPort,
 			"-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "", "-origin", origin.URL,
 			"-cache.dir", cacheDir, "-cache.disk", "64MiB", "-splitter.source-file", filepath.Join(dir, "sources")),
 			admin+"/readyz")
@@ -87,13 +87,13 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	e := start(older)
 	paths := []string{"/kept", "/prefix/file", "/tagged"}
 	for _, path := range paths {
-		e.get(t.Context(), path).is(t, path, http.StatusOK, make([]byte, 100))
+		e.get(t.Context(), path).want(t, path, http.StatusOK, make([]byte, 100))
 	}
-	proxytest.WaitFor(t, "all objects on disk", func() bool { return storedIn(t, cacheDir) == 300 })
+	proxytest.WaitFor(t, "all objects on disk", func() bool { return storedBytes(t, cacheDir) == 300 })
 	source := strings.Replace(camera.URL(), "//", "//me:secret@", 1) + "/live/clock#max=3"
 	put, err := http.NewRequest(http.MethodPut, admin+"/sources/cam/a=b", strings.NewReader(source))
 	proxytest.Must(t, err)
-	res, err := e.viewer.Do(put)
+	res, err := e.client.Do(put)
 	proxytest.Must(t, err)
 	res.Body.Close()
 	// The rule of a soft purge stays on disk for an hour; that of a hard one only until the objects are deleted.
@@ -104,9 +104,9 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	_, err = os.Stat(filepath.Join(cacheDir, "purges"))
 	proxytest.Must(t, err)
 
-	e = start(harness.Weir(t))
-	proxytest.Dial(t, "rtsp://"+host+harness.RtspPort+"/cam/a=b").Request(200, "DESCRIBE", "")
-	isHit := func(path string) bool { return e.get(t.Context(), path, "Cache-Control", "only-if-cached").hit() }
+	e = start(harness.Binary(t))
+	proxytest.Dial(t, "rtsp://"+host+harness.RTSPPort+"/cam/a=b").Request(200, "DESCRIBE", "")
+	isHit := func(path string) bool { return e.get(t.Context(), path, "Cache-Control", "only-if-cached").isHit() }
 	proxytest.WaitFor(t, "a hit for /kept", func() bool { return isHit("/kept") })
 	for _, path := range paths[1:] {
 		if isHit(path) {

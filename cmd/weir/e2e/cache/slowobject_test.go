@@ -18,36 +18,38 @@ import (
 // The object of which the bars of a fill speak: a segment as an encoder makes it,
 // 640 KB in 20 pieces, one every 100 ms.
 const (
-	slowPiece = 32 << 10
-	slowSize  = 20 * slowPiece
-	slowPace  = 100 * time.Millisecond
-	slowSlice = 64 << 10 // what the edge is told
+	slowChunk    = 32 << 10
+	slowSize     = 20 * slowChunk
+	slowInterval = 100 * time.Millisecond
+	slowSlice    = 64 << 10 // what the edge is told
 )
 
 // A slowObject is sent at the pace at which it is made, from wherever the range that
 // was asked for begins.
 type slowObject struct {
-	body    []byte
-	etag    string
-	chunked bool
-	breaks  int   // pieces after which the connection is reset; 0 is never
-	half    *half // nil: it is made without a stop
+	body       []byte
+	etag       string
+	chunked    bool
+	resetAfter int         // pieces after which the connection is reset; 0 is never
+	pause      *pausePoint // nil: it is made without a stop
 }
 
 // halfPieces are there of an object that is half made.
-const halfPieces = 5
+const chunksBeforePause = 5
 
 // A half keeps an object half made. Whoever is served meanwhile does not wait for the rest.
-type half struct {
-	made chan struct{} // closed when there is half of it
-	rest chan struct{} // to be closed when it may go on
-	once sync.Once     // closes made
+type pausePoint struct {
+	reached chan struct{} // closed when there is half of it
+	resume  chan struct{} // to be closed when it may go on
+	once    sync.Once     // closes made
 }
 
-func newHalf() *half { return &half{made: make(chan struct{}), rest: make(chan struct{})} }
+func newPausePoint() *pausePoint {
+	return &pausePoint{reached: make(chan struct{}), resume: make(chan struct{})}
+}
 
 func newSlowObject(etag string) slowObject {
-	return slowObject{body: harness.PatternOf(etag, 0, slowSize), etag: etag}
+	return slowObject{body: harness.PatternBytes(etag, 0, slowSize), etag: etag}
 }
 
 func (o slowObject) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -62,7 +64,7 @@ type slowWriter struct {
 	http.ResponseWriter
 	slowObject
 	viewer context.Context
-	pieces int
+	chunks int
 }
 
 func (w *slowWriter) WriteHeader(code int) {
@@ -73,22 +75,22 @@ func (w *slowWriter) WriteHeader(code int) {
 }
 
 func (w *slowWriter) Write(b []byte) (int, error) {
-	if w.pieces == halfPieces && w.half != nil {
-		w.half.once.Do(func() { close(w.half.made) })
+	if w.chunks == chunksBeforePause && w.pause != nil {
+		w.pause.once.Do(func() { close(w.pause.reached) })
 		select {
-		case <-w.half.rest:
+		case <-w.pause.resume:
 		case <-w.viewer.Done():
 			return 0, w.viewer.Err()
 		}
 	}
-	if w.pieces > 0 {
+	if w.chunks > 0 {
 		select {
-		case <-time.After(slowPace):
+		case <-time.After(slowInterval):
 		case <-w.viewer.Done():
 			return 0, w.viewer.Err()
 		}
 	}
-	if w.pieces++; w.pieces == w.breaks {
+	if w.chunks++; w.chunks == w.resetAfter {
 		return 0, w.reset()
 	}
 	n, err := w.ResponseWriter.Write(b)
@@ -108,57 +110,57 @@ func (w *slowWriter) reset() error {
 }
 
 // several asks for the same at once.
-func several(n int, ask func() cacheAnswer) []cacheAnswer {
-	answers := make([]cacheAnswer, n)
+func concurrently(n int, request func() response) []response {
+	responses := make([]response, n)
 	var all sync.WaitGroup
-	for i := range answers {
-		all.Go(func() { answers[i] = ask() })
+	for i := range responses {
+		all.Go(func() { responses[i] = request() })
 	}
 	all.Wait()
-	return answers
+	return responses
 }
 
 // slowest tells all times of answers and returns the longest.
-func slowest(t testing.TB, what, bar string, answers []cacheAnswer, took func(cacheAnswer) time.Duration) (longest time.Duration) {
+func logLatencies(t testing.TB, what, target string, responses []response, took func(response) time.Duration) (longest time.Duration) {
 	t.Helper()
 	var times []string
-	for _, a := range answers {
+	for _, a := range responses {
 		times = append(times, fmt.Sprintf("%.1f", float64(took(a).Microseconds())/1000))
 		longest = max(longest, took(a))
 	}
-	t.Logf("%s: %s ms (bar: %s)", what, strings.Join(times, " "), bar)
+	t.Logf("%s: %s ms (bar: %s)", what, strings.Join(times, " "), target)
 	return longest
 }
 
-func firstByte(a cacheAnswer) time.Duration { return a.first }
-func lastByte(a cacheAnswer) time.Duration  { return a.last }
+func firstByte(a response) time.Duration { return a.first }
+func lastByte(a response) time.Duration  { return a.last }
 
 // began asks for a path in the background and returns when half of it is made. wait waits for
 // the answer.
-func began(t testing.TB, e *cacheEdge, path string, h *half) (wait func() cacheAnswer) {
+func startFill(t testing.TB, e *cacheEdge, path string, h *pausePoint) (wait func() response) {
 	t.Helper()
-	answer := make(chan cacheAnswer, 1)
-	go func() { answer <- e.get(t.Context(), path) }()
+	res := make(chan response, 1)
+	go func() { res <- e.get(t.Context(), path) }()
 	select {
-	case <-h.made:
+	case <-h.reached:
 	case <-time.After(proxytest.Timeout):
 		t.Fatalf("%s: the origin was not asked", path)
 	}
-	return func() cacheAnswer { return <-answer }
+	return func() response { return <-res }
 }
 
 // joined asks for a path n times at once, and returns when all have the first byte.
-func joined(t testing.TB, e *cacheEdge, n int, path string, fields ...string) (wait func() []cacheAnswer) {
-	rests := make([]func() cacheAnswer, n)
+func joinFill(t testing.TB, e *cacheEdge, n int, path string, headers ...string) (wait func() []response) {
+	rests := make([]func() response, n)
 	var all sync.WaitGroup
 	for i := range rests {
-		all.Go(func() { rests[i] = e.begin(t.Context(), http.MethodGet, path, fields...) })
+		all.Go(func() { rests[i] = e.begin(t.Context(), http.MethodGet, path, headers...) })
 	}
 	all.Wait()
-	return func() (answers []cacheAnswer) {
+	return func() (responses []response) {
 		for _, rest := range rests {
-			answers = append(answers, rest())
+			responses = append(responses, rest())
 		}
-		return answers
+		return responses
 	}
 }

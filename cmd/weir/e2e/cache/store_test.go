@@ -18,10 +18,10 @@ import (
 // TestCacheBarsNoStore: what cannot be stored is nobody's to wait for. The first
 // five that come at once may wait for one header, to see that it is so; after that
 // all are at the origin together.
-func TestCacheBarsNoStore(t *testing.T) {
+func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 	t.Parallel()
 	var number atomic.Int64
-	others, again := meeting(4), meeting(5)
+	others, again := newBarrier(4), newBarrier(5)
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		n, met := number.Add(1), true
 		switch {
@@ -40,11 +40,11 @@ func TestCacheBarsNoStore(t *testing.T) {
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB", "-cache.timeout", "5m")
 	theirs := map[string]bool{}
-	f := func(what string, bar string) {
+	f := func(what string, target string) {
 		t.Helper()
-		answers := several(5, func() cacheAnswer { return e.get(t.Context(), "/n.bin") })
-		slowest(t, what, bar, answers, lastByte)
-		for _, a := range answers {
+		responses := concurrently(5, func() response { return e.get(t.Context(), "/n.bin") })
+		logLatencies(t, what, target, responses, lastByte)
+		for _, a := range responses {
 			if a.err != nil || a.status != http.StatusOK || theirs[string(a.body)] {
 				t.Errorf("%s: %d, %q, %v, want an answer of its own", what, a.status, a.body, a.err)
 			}
@@ -53,11 +53,11 @@ func TestCacheBarsNoStore(t *testing.T) {
 	}
 	f("five on no-store", "600 ms")
 	f("and again", "not queued")
-	origin.WasAsked(t, "/n.bin", 10)
+	origin.WantRequests(t, "/n.bin", 10)
 }
 
 // meeting returns what n goroutines call to wait for each other. It is false if some do not come.
-func meeting(n int64) (wait func() bool) {
+func newBarrier(n int64) (wait func() bool) {
 	var present atomic.Int64
 	all := make(chan struct{})
 	return func() bool {
@@ -75,9 +75,9 @@ func meeting(n int64) (wait func() bool) {
 
 // TestCacheBarsExpired: those who come at once when an object has expired wait for
 // one validation, and what is still good is not sent again.
-func TestCacheBarsExpired(t *testing.T) {
+func TestExpiredObjectIsRevalidatedOnce(t *testing.T) {
 	t.Parallel()
-	body := harness.PatternOf("expired", 0, 100_000)
+	body := harness.PatternBytes("expired", 0, 100_000)
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"e"`)
 		w.Header().Set("Cache-Control", "max-age=1")
@@ -90,21 +90,21 @@ func TestCacheBarsExpired(t *testing.T) {
 		w.Write(body) //nolint:errcheck // the viewer says it
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
-	e.get(t.Context(), "/e.bin").is(t, "the first", http.StatusOK, body)
+	e.get(t.Context(), "/e.bin").want(t, "the first", http.StatusOK, body)
 	<-time.After(2100 * time.Millisecond)
-	answers := several(5, func() cacheAnswer { return e.get(t.Context(), "/e.bin") })
-	slowest(t, "five on an expired object", "one validation, 200 ms", answers, lastByte)
-	for _, a := range answers {
-		a.is(t, "one of five", http.StatusOK, body)
+	responses := concurrently(5, func() response { return e.get(t.Context(), "/e.bin") })
+	logLatencies(t, "five on an expired object", "one validation, 200 ms", responses, lastByte)
+	for _, a := range responses {
+		a.want(t, "one of five", http.StatusOK, body)
 	}
-	origin.WasAsked(t, "/e.bin", 2)
-	if asked := origin.Asked("/e.bin"); len(asked) == 2 && asked[1].Header.Get("If-None-Match") != `"e"` {
-		t.Errorf("the second request has %q, want the ETag", asked[1].Header)
+	origin.WantRequests(t, "/e.bin", 2)
+	if requests := origin.Requests("/e.bin"); len(requests) == 2 && requests[1].Header.Get("If-None-Match") != `"e"` {
+		t.Errorf("the second request has %q, want the ETag", requests[1].Header)
 	}
 }
 
 // fixed is an origin of one small object, which is good for a minute.
-func fixed(t testing.TB, body []byte) *harness.CacheOrigin {
+func staticOrigin(t testing.TB, body []byte) *harness.CacheOrigin {
 	return harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"f"`)
 		w.Header().Set("Cache-Control", "max-age=60")
@@ -119,38 +119,38 @@ func fixed(t testing.TB, body []byte) *harness.CacheOrigin {
 
 // TestCacheBarsHead: a stored object answers HEAD. A HEAD that comes first may ask
 // the origin in whatever way, but what comes then is right.
-func TestCacheBarsHead(t *testing.T) {
+func TestHEADIsServedFromCache(t *testing.T) {
 	t.Parallel()
-	body := harness.PatternOf("head", 0, 70_000)
-	origin := fixed(t, body)
+	body := harness.PatternBytes("head", 0, 70_000)
+	origin := staticOrigin(t, body)
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	head := func(path string) {
 		t.Helper()
-		a := e.ask(t.Context(), http.MethodHead, path)
+		a := e.do(t.Context(), http.MethodHead, path)
 		if a.err != nil || a.status != http.StatusOK || len(a.body) > 0 || a.header.Get("Content-Length") != "70000" {
 			t.Errorf("HEAD %s: %d, %v, %d bytes, %q", path, a.status, a.err, len(a.body), a.header)
 		}
 	}
-	e.get(t.Context(), "/warm.bin").is(t, "GET", http.StatusOK, body)
+	e.get(t.Context(), "/warm.bin").want(t, "GET", http.StatusOK, body)
 	head("/warm.bin")
-	origin.WasAsked(t, "/warm.bin", 1)
+	origin.WantRequests(t, "/warm.bin", 1)
 
 	head("/cold.bin")
-	e.get(t.Context(), "/cold.bin").is(t, "GET after HEAD", http.StatusOK, body)
-	if n := len(origin.Asked("/cold.bin")); n > 2 {
+	e.get(t.Context(), "/cold.bin").want(t, "GET after HEAD", http.StatusOK, body)
+	if n := len(origin.Requests("/cold.bin")); n > 2 {
 		t.Errorf("HEAD, then GET: %d requests at the origin, want 1 or 2", n)
 	} else {
 		t.Logf("HEAD, then GET: %d requests at the origin", n)
 	}
-	before := len(origin.Asked("/cold.bin"))
+	before := len(origin.Requests("/cold.bin"))
 	head("/cold.bin")
-	e.get(t.Context(), "/cold.bin").is(t, "GET again", http.StatusOK, body)
-	origin.WasAsked(t, "/cold.bin", before)
+	e.get(t.Context(), "/cold.bin").want(t, "GET again", http.StatusOK, body)
+	origin.WantRequests(t, "/cold.bin", before)
 }
 
 // TestCacheBarsNotFound: that there is nothing is an answer, too, for as long as the
 // origin says.
-func TestCacheBarsNotFound(t *testing.T) {
+func TestNotFoundIsCached(t *testing.T) {
 	t.Parallel()
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", map[string]string{"/long.bin": "max-age=3600", "/short.bin": "max-age=1"}[r.URL.Path])
@@ -159,28 +159,28 @@ func TestCacheBarsNotFound(t *testing.T) {
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	f := func(path string) {
 		t.Helper()
-		e.get(t.Context(), path).is(t, path, http.StatusNotFound, []byte("there is none\n"))
+		e.get(t.Context(), path).want(t, path, http.StatusNotFound, []byte("there is none\n"))
 	}
 	f("/long.bin")
 	f("/short.bin")
-	proxytest.WaitFor(t, "the origin is asked again", func() bool { f("/short.bin"); return len(origin.Asked("/short.bin")) > 1 })
+	proxytest.WaitFor(t, "the origin is asked again", func() bool { f("/short.bin"); return len(origin.Requests("/short.bin")) > 1 })
 	f("/long.bin")
-	origin.WasAsked(t, "/long.bin", 1)
+	origin.WantRequests(t, "/long.bin", 1)
 }
 
 // TestCacheBarsQuery: the order of parameters says nothing, and those that only
 // track viewers are not asked for either.
-func TestCacheBarsQuery(t *testing.T) {
+func TestTrackingParametersAreIgnored(t *testing.T) {
 	t.Parallel()
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=60")
 		io.WriteString(w, r.URL.RawQuery) //nolint:errcheck // the viewer says it
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
-	f := func(query, want string, asked int) {
+	f := func(query, want string, requests int) {
 		t.Helper()
-		e.get(t.Context(), "/q.bin?"+query).is(t, query, http.StatusOK, []byte(want))
-		origin.WasAsked(t, "/q.bin", asked)
+		e.get(t.Context(), "/q.bin?"+query).want(t, query, http.StatusOK, []byte(want))
+		origin.WantRequests(t, "/q.bin", requests)
 	}
 	f("b=2&a=1", "b=2&a=1", 1)
 	f("b=2&a=1", "b=2&a=1", 1)
@@ -190,16 +190,16 @@ func TestCacheBarsQuery(t *testing.T) {
 }
 
 // TestCacheBarsRanges: of what is stored, any range is answered without the origin.
-func TestCacheBarsRanges(t *testing.T) {
+func TestRangesAreServedFromCache(t *testing.T) {
 	t.Parallel()
-	body := harness.PatternOf("stored", 0, slowSize)
-	origin := fixed(t, body)
+	body := harness.PatternBytes("stored", 0, slowSize)
+	origin := staticOrigin(t, body)
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB", "-cache.slice", "64KiB")
-	e.get(t.Context(), "/s.bin").is(t, "all of it", http.StatusOK, body)
+	e.get(t.Context(), "/s.bin").want(t, "all of it", http.StatusOK, body)
 	f := func(ranges string, from, to int) {
 		t.Helper()
 		a := e.get(t.Context(), "/s.bin", "Range", ranges)
-		a.is(t, ranges, http.StatusPartialContent, body[from:to])
+		a.want(t, ranges, http.StatusPartialContent, body[from:to])
 		if got, want := a.header.Get("Content-Range"), fmt.Sprintf("bytes %d-%d/%d", from, to-1, len(body)); got != want {
 			t.Errorf("%s: Content-Range %q, want %q", ranges, got, want)
 		}
@@ -212,7 +212,7 @@ func TestCacheBarsRanges(t *testing.T) {
 	f("bytes=65000-9007199254740991", 65000, slowSize) // RFC 8673, and LL-HLS players
 
 	wantRanges(t, e.get(t.Context(), "/s.bin", "Range", "bytes=0-99,600000-600099"), body, [][2]int{{0, 100}, {600000, 600100}})
-	origin.WasAsked(t, "/s.bin", 1)
+	origin.WantRequests(t, "/s.bin", 1)
 
 	past := e.get(t.Context(), "/s.bin", "Range", "bytes=655360-") // the origin may have more by now
 	if past.status != http.StatusRequestedRangeNotSatisfiable || past.header.Get("Content-Range") != "bytes */655360" {
@@ -221,7 +221,7 @@ func TestCacheBarsRanges(t *testing.T) {
 }
 
 // wantRanges reads an answer of several ranges (RFC 9110 §14.6).
-func wantRanges(t testing.TB, a cacheAnswer, body []byte, spans [][2]int) {
+func wantRanges(t testing.TB, a response, body []byte, spans [][2]int) {
 	t.Helper()
 	kind, params, err := mime.ParseMediaType(a.header.Get("Content-Type"))
 	if a.err != nil || err != nil || a.status != http.StatusPartialContent || kind != "multipart/byteranges" {
@@ -251,25 +251,25 @@ func wantRanges(t testing.TB, a cacheAnswer, body []byte, spans [][2]int) {
 
 // TestCacheBarsGrowingRange: an open range of what is still being made, of a size that
 // nobody knows yet, gets what there is and what comes (RFC 8673).
-func TestCacheBarsGrowingRange(t *testing.T) {
+func TestFillServesOpenRange(t *testing.T) {
 	t.Parallel()
 	object := newSlowObject("growing")
-	object.chunked, object.half = true, newHalf()
+	object.chunked, object.pause = true, newPausePoint()
 	origin := harness.NewCacheOrigin(t, object.ServeHTTP)
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
-	whole := began(t, e, "/g.bin", object.half)
+	whole := startFill(t, e, "/g.bin", object.pause)
 	rest := e.begin(t.Context(), http.MethodGet, "/g.bin", "Range", "bytes=65000-9007199254740991") // does not wait for the fill
-	close(object.half.rest)
+	close(object.pause.resume)
 	a := rest()
 	t.Logf("an open range of a growing object: %d, %q, first byte after %v (bar: 5 ms)", a.status, a.header["Content-Range"], a.first)
 	if a.status == http.StatusOK { // a range may always be ignored (RFC 9110 §14.2)
-		a.is(t, "all of it", http.StatusOK, object.body)
+		a.want(t, "all of it", http.StatusOK, object.body)
 	} else {
-		a.is(t, "the rest of it", http.StatusPartialContent, object.body[65000:])
+		a.want(t, "the rest of it", http.StatusPartialContent, object.body[65000:])
 		if got := a.header.Get("Content-Range"); !strings.HasPrefix(got, "bytes 65000-") {
 			t.Errorf("Content-Range: %q", got)
 		}
 	}
-	whole().is(t, "the whole of it", http.StatusOK, object.body)
-	origin.WasAsked(t, "/g.bin", 1)
+	whole().want(t, "the whole of it", http.StatusOK, object.body)
+	origin.WantRequests(t, "/g.bin", 1)
 }

@@ -19,14 +19,14 @@ import (
 )
 
 // A clusterGate is the gate of one edge of several.
-type clusterGate struct {
+type clusterAdmission struct {
 	*admission.Gate
-	t  testing.TB
-	in []proxy.Ticket
+	t       testing.TB
+	tickets []proxy.Ticket
 }
 
 // clusterGates run until the test ends.
-func clusterGates(t testing.TB, peers []*gossiper, flags ...string) (all []*clusterGate) {
+func startAdmissions(t testing.TB, peers []*gossipPeer, flags ...string) (all []*clusterAdmission) {
 	t.Helper()
 	for _, p := range peers {
 		fs := flag.NewFlagSet("gate", flag.ContinueOnError)
@@ -35,13 +35,13 @@ func clusterGates(t testing.TB, peers []*gossiper, flags ...string) (all []*clus
 		g, err := admission.New(admission.Config{Options: *o, Peers: p, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
 		proxytest.Must(t, err)
 		proxytest.Background(t, g.Run)
-		all = append(all, &clusterGate{Gate: g, t: t})
+		all = append(all, &clusterAdmission{Gate: g, t: t})
 	}
 	return all
 }
 
 // comes reports whether a viewer is let in.
-func (g *clusterGate) comes(n int) bool {
+func (g *clusterAdmission) admit(n int) bool {
 	v := &proxy.Viewer{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(n >> 8), byte(n)}), 5000), Protocol: "rtsp", Path: "/cam", Method: "SETUP"}
 	ticket, err := g.Admit(g.t.Context(), v)
 	if err != nil {
@@ -50,21 +50,21 @@ func (g *clusterGate) comes(n int) bool {
 		}
 		return false
 	}
-	g.in = append(g.in, ticket)
+	g.tickets = append(g.tickets, ticket)
 	return true
 }
 
 // leave lets the first n viewers go.
-func (g *clusterGate) leave(n int) {
-	for _, ticket := range g.in[:n] {
+func (g *clusterAdmission) leave(n int) {
+	for _, ticket := range g.tickets[:n] {
 		ticket.Close()
 	}
-	g.in = g.in[n:]
+	g.tickets = g.tickets[n:]
 }
 
 // counts are how many viewers an edge has, and knows of on others, and how many of
 // those there are.
-func (g *clusterGate) counts() (own, others, edges int) {
+func (g *clusterAdmission) counts() (own, others, edges int) {
 	b, err := json.Marshal(g.Status())
 	proxytest.Must(g.t, err)
 	var s struct {
@@ -76,15 +76,15 @@ func (g *clusterGate) counts() (own, others, edges int) {
 }
 
 // agree waits until all edges know of exactly as many viewers as there are.
-func agree(t testing.TB, gates []*clusterGate) (in int) {
+func waitForCounts(t testing.TB, gates []*clusterAdmission) (in int) {
 	t.Helper()
 	for _, g := range gates {
-		in += len(g.in)
+		in += len(g.tickets)
 	}
 	for i, g := range gates {
 		proxytest.WaitFor(t, fmt.Sprintf("edge %d knows of %d viewers", i+1, in), func() bool {
 			own, others, edges := g.counts()
-			return own == len(g.in) && own+others == in && edges == len(gates)-1
+			return own == len(g.tickets) && own+others == in && edges == len(gates)-1
 		})
 	}
 	return in
@@ -93,24 +93,24 @@ func agree(t testing.TB, gates []*clusterGate) (in int) {
 // TestClusterCapOverGossip has three edges with 90 places together, to each of which 20 viewers
 // come between one piece of news and the next. By no more than came on the two others meanwhile
 // it may be exceeded, and is not any more once it has settled.
-func TestClusterCapOverGossip(t *testing.T) {
+func TestViewerLimitOverGossip(t *testing.T) {
 	t.Parallel()
 	const limit, meanwhile, rate = 90, 20, 30
-	gates := clusterGates(t, gossipers(t, 3), fmt.Sprintf("-admission.viewers=%d", limit))
+	gates := startAdmissions(t, startPeers(t, 3), fmt.Sprintf("-admission.viewers=%d", limit))
 	come := func(n int, pause time.Duration) (in int) {
 		var all sync.WaitGroup
 		for _, g := range gates {
 			all.Go(func() {
 				for i := range n {
-					g.comes(i)
+					g.admit(i)
 					<-time.After(pause)
 				}
 			})
 		}
 		all.Wait()
-		return agree(t, gates)
+		return waitForCounts(t, gates)
 	}
-	in, more := agree(t, gates), 2*meanwhile
+	in, more := waitForCounts(t, gates), 2*meanwhile
 	if *harness.Strict { // news takes two seconds at most
 		in, more = come(4*rate, time.Second/rate), 2*2*rate
 	}
@@ -121,31 +121,31 @@ func TestClusterCapOverGossip(t *testing.T) {
 	if in > limit+more {
 		t.Errorf("%d are in, want %d to %d", in, limit, limit+more)
 	}
-	refuse(t, gates, "it has settled")
+	wantAllRejected(t, gates, "it has settled")
 
-	gates[0].leave(len(gates[0].in)) // and what is free then is what is below the limit
-	gates[1].leave(len(gates[1].in))
-	agree(t, gates)
-	free := limit - len(gates[2].in)
+	gates[0].leave(len(gates[0].tickets)) // and what is free then is what is below the limit
+	gates[1].leave(len(gates[1].tickets))
+	waitForCounts(t, gates)
+	free := limit - len(gates[2].tickets)
 	for n := range free {
-		if !gates[2].comes(n) {
+		if !gates[2].admit(n) {
 			t.Fatalf("number %d of %d is refused, after others have left", n+1, free)
 		}
 	}
-	if in := agree(t, gates); in != limit {
+	if in := waitForCounts(t, gates); in != limit {
 		t.Errorf("%d are in, want %d", in, limit)
 	}
-	refuse(t, gates, "all places are taken again")
-	gates[2].leave(len(gates[2].in))
-	agree(t, gates)
+	wantAllRejected(t, gates, "all places are taken again")
+	gates[2].leave(len(gates[2].tickets))
+	waitForCounts(t, gates)
 }
 
 // refuse fails unless nobody comes in anywhere.
-func refuse(t testing.TB, gates []*clusterGate, when string) {
+func wantAllRejected(t testing.TB, gates []*clusterAdmission, when string) {
 	t.Helper()
 	for i, g := range gates {
 		for n := range 100 {
-			if g.comes(n) {
+			if g.admit(n) {
 				t.Errorf("when %s edge %d lets in one more", when, i+1)
 			}
 		}
@@ -155,14 +155,14 @@ func refuse(t testing.TB, gates []*clusterGate, when string) {
 // TestBansOverGossip: what one edge has banned the others ban after half as much.
 func TestBansOverGossip(t *testing.T) {
 	t.Parallel()
-	gates := clusterGates(t, gossipers(t, 3), "-admission.ban=10")
+	gates := startAdmissions(t, startPeers(t, 3), "-admission.ban=10")
 	bad := netip.MustParseAddr("192.0.2.1")
-	offend := func(g *clusterGate, n int) {
+	offend := func(g *clusterAdmission, n int) {
 		for range n {
 			g.Offend(bad, proxy.BadRequest)
 		}
 	}
-	banned := func(g *clusterGate) bool {
+	banned := func(g *clusterAdmission) bool {
 		leave, err := g.Accept(bad)
 		if err == nil {
 			leave()
@@ -170,7 +170,7 @@ func TestBansOverGossip(t *testing.T) {
 		return err != nil
 	}
 	offend(gates[0], 10)
-	heard := func(g *clusterGate) int {
+	remoteBans := func(g *clusterAdmission) int {
 		b, err := json.Marshal(g.Status())
 		proxytest.Must(t, err)
 		var s struct {
@@ -180,7 +180,7 @@ func TestBansOverGossip(t *testing.T) {
 		return s.Tables["banned elsewhere"].Entries
 	}
 	for i, g := range gates[1:] {
-		proxytest.WaitFor(t, fmt.Sprintf("edge %d hears of the ban", i+2), func() bool { return heard(g) == 1 })
+		proxytest.WaitFor(t, fmt.Sprintf("edge %d hears of the ban", i+2), func() bool { return remoteBans(g) == 1 })
 		if offend(g, 4); banned(g) {
 			t.Errorf("edge %d bans after 4 of 10", i+2)
 		}

@@ -20,7 +20,7 @@ import (
 
 // A gossiper is an edge's way to the others: a real node of a cluster, on loopback. It
 // may be away for a while, while the edge goes on, as when its network is broken.
-type gossiper struct {
+type gossipPeer struct {
 	t    testing.TB
 	name string
 	node atomic.Pointer[cluster.Cluster]
@@ -28,23 +28,23 @@ type gossiper struct {
 	done chan struct{}
 }
 
-var _ proxy.Peers = (*gossiper)(nil)
+var _ proxy.Peers = (*gossipPeer)(nil)
 
 // gossipers are edges that know each other.
-func gossipers(t testing.TB, n int) (all []*gossiper) {
+func startPeers(t testing.TB, n int) (all []*gossipPeer) {
 	t.Helper()
 	for i := range n {
-		g := &gossiper{t: t, name: fmt.Sprint("edge", i+1)}
+		g := &gossipPeer{t: t, name: fmt.Sprint("edge", i+1)}
 		g.join(all[:min(i, 1)]...)
 		t.Cleanup(func() { g.leave() })
 		all = append(all, g)
 	}
-	meet(t, all...)
+	waitForPeers(t, all...)
 	return all
 }
 
 // join starts a node that looks for others.
-func (g *gossiper) join(others ...*gossiper) {
+func (g *gossipPeer) join(others ...*gossipPeer) {
 	g.t.Helper()
 	o := cluster.Options{Listen: "127.0.0.1:0", Name: g.name, Label: "test"}
 	for _, other := range others {
@@ -66,12 +66,12 @@ func (g *gossiper) join(others ...*gossiper) {
 }
 
 // leave ends the node; the edge hears nothing any more of what is told from now on.
-func (g *gossiper) leave() {
+func (g *gossipPeer) leave() {
 	g.stop()
 	<-g.done
 }
 
-func (g *gossiper) self() (self cluster.Node) {
+func (g *gossipPeer) self() (self cluster.Node) {
 	for _, n := range g.node.Load().Nodes() {
 		if n.Self {
 			self = n
@@ -81,7 +81,7 @@ func (g *gossiper) self() (self cluster.Node) {
 }
 
 // meet waits until all see that exactly they are alive.
-func meet(t testing.TB, all ...*gossiper) {
+func waitForPeers(t testing.TB, all ...*gossipPeer) {
 	t.Helper()
 	var want []string
 	for _, g := range all {
@@ -102,12 +102,12 @@ func meet(t testing.TB, all ...*gossiper) {
 }
 
 // Owner implements proxy.Peers.
-func (g *gossiper) Owner(key string) (string, bool) { return g.node.Load().Owner(key) }
+func (g *gossipPeer) Owner(key string) (string, bool) { return g.node.Load().Owner(key) }
 
 // Tell implements proxy.Peers.
-func (g *gossiper) Tell(topic string, b []byte, ttl time.Duration) {
+func (g *gossipPeer) Tell(topic string, b []byte, ttl time.Duration) {
 	g.node.Load().Tell(topic, b, ttl)
 }
 
 // Told implements proxy.Peers.
-func (g *gossiper) Told(topic string) iter.Seq2[string, []byte] { return g.node.Load().Told(topic) }
+func (g *gossipPeer) Told(topic string) iter.Seq2[string, []byte] { return g.node.Load().Told(topic) }

@@ -18,69 +18,69 @@ import (
 var partition = flag.Duration("partition", 4*time.Second, "Partition: for `how long` gossip does not pass")
 
 // An edgeGroup is an origin and edges of it that see each other.
-type edgeGroup struct {
-	*harness.Lan
-	t       testing.TB
-	edges   []*harness.Host
-	running []*proxytest.Process
-	origin  *origintest.Origin
-	web     *harness.Files
-	stood   bool // the machine stood still for a moment: see standstill
+type testCluster struct {
+	*harness.LAN
+	t         testing.TB
+	edges     []*harness.Host
+	running   []*proxytest.Process
+	origin    *origintest.Origin
+	web       *harness.SlowFileOrigin
+	wasPaused bool // the machine stood still for a moment: see standstill
 }
 
-func newEdges(t testing.TB, n int) *edgeGroup {
+func newTestCluster(t testing.TB, n int) *testCluster {
 	t.Helper()
 	names := []string{"origin", "viewers"}
 	for i := range n {
 		names = append(names, fmt.Sprintf("edge%d", i+1))
 	}
-	g := &edgeGroup{t: t, Lan: harness.NewLAN(t, names...)}
+	g := &testCluster{t: t, LAN: harness.NewLAN(t, names...)}
 	from := g.Hosts["origin"]
-	g.origin, g.web = from.Origin(), from.Files()
+	g.origin, g.web = from.StartOrigin(), from.StartFileOrigin()
 	for _, name := range names[2:] {
 		h := g.Hosts[name]
 		g.edges = append(g.edges, h)
 		// The origin never dies here: a slow machine shall not make it look so.
-		g.running = append(g.running, h.Edge(g.edges[0], "-origin", "rtsp://"+from.Addr, "-origin", "http://"+from.Addr,
+		g.running = append(g.running, h.StartEdge(g.edges[0], "-origin", "rtsp://"+from.Addr, "-origin", "http://"+from.Addr,
 			"-origin.timeout", "1m", "-splitter.timeout", "1m"))
 	}
-	g.seeEachOther()
+	g.waitForMembership()
 	return g
 }
 
 // seeEachOther waits until all edges see that all are alive.
-func (g *edgeGroup) seeEachOther() {
+func (g *testCluster) waitForMembership() {
 	g.t.Helper()
 	var want []string
 	for _, e := range g.edges {
 		want = append(want, e.Name+":alive")
 	}
 	for _, e := range g.edges {
-		e.Sees(strings.Join(want, " "))
+		e.WaitForNodes(strings.Join(want, " "))
 	}
 }
 
 // TestOneForAllPartitionOwnerDies: what four edges of a cluster do for each other, one after the
 // other.
-func TestOneForAllPartitionOwnerDies(t *testing.T) {
+func TestSharedPullSurvivesPartitionAndOwnerCrash(t *testing.T) {
 	t.Parallel() // it mostly waits
-	g := newEdges(t, 4)
-	all := g.oneForAll()
-	before := g.onePackager(g.edges, false)
-	g.parted(all)
-	dead := g.ownerDies(all)
-	after := g.onePackager(slices.DeleteFunc(slices.Clone(g.edges), func(e *harness.Host) bool { return e == dead }), g.stood)
+	g := newTestCluster(t, 4)
+	all := g.checkOnePullAndFill()
+	before := g.checkOnePackager(g.edges, false)
+	g.checkPartition(all)
+	dead := g.checkOwnerCrash(all)
+	after := g.checkOnePackager(slices.DeleteFunc(slices.Clone(g.edges), func(e *harness.Host) bool { return e == dead }), g.wasPaused)
 	if len(after) < len(before) || len(after) == len(before) && after <= before {
 		t.Errorf("segments had the number %s, and %s after an edge died", before, after)
 	}
 }
 
 // onePackager: players of HLS see the same names at all edges, unless there may be several pulls. It returns the number of a segment.
-func (g *edgeGroup) onePackager(edges []*harness.Host, several bool) (number string) {
+func (g *testCluster) checkOnePackager(edges []*harness.Host, several bool) (number string) {
 	g.t.Helper()
 	packagers := map[string]bool{}
 	for _, e := range edges {
-		code, list, err := g.Hosts["viewers"].Ask("http://" + e.Addr + ":8080/live/clock/weir_low.m3u8")
+		code, list, err := g.Hosts["viewers"].Get("http://" + e.Addr + ":8080/live/clock/weir_low.m3u8")
 		_, name, found := strings.Cut(string(list), "\nweir_")
 		packager, rest, _ := strings.Cut(name, "_seg")
 		if number, _, _ = strings.Cut(rest, "."); err != nil || code != 200 || !found {
@@ -95,11 +95,11 @@ func (g *edgeGroup) onePackager(edges []*harness.Host, several bool) (number str
 }
 
 // oneForAll: many viewers of four edges are one pull and one fill for the origin.
-func (g *edgeGroup) oneForAll() (all []*harness.Watcher) {
+func (g *testCluster) checkOnePullAndFill() (all []*harness.Viewer) {
 	t, viewers := g.t, g.Hosts["viewers"]
 	t.Helper()
 	var mu sync.Mutex
-	var opening, asking sync.WaitGroup
+	var opening, requesting sync.WaitGroup
 	for _, e := range g.edges {
 		opening.Go(func() {
 			some := viewers.Watch("rtsp://"+e.Addr+":8554/live/clock", 10)
@@ -114,67 +114,67 @@ func (g *edgeGroup) oneForAll() (all []*harness.Watcher) {
 	}
 	for i := range 40 {
 		e := g.edges[i%len(g.edges)]
-		asking.Go(func() {
+		requesting.Go(func() {
 			for range 10 {
-				code, body, err := viewers.Ask("http://" + e.Addr + ":8080/film.ts")
+				code, body, err := viewers.Get("http://" + e.Addr + ":8080/film.ts")
 				if err != nil || code != 200 || string(body) != g.web.Body {
 					t.Errorf("%d, %d bytes, %v", code, len(body), err)
 				}
 			}
 		})
 	}
-	asking.Wait()
-	if n := g.web.Asked.Load(); n != 1 {
+	requesting.Wait()
+	if n := g.web.Requests.Load(); n != 1 {
 		t.Errorf("400 requests are %d fills", n)
 	}
-	harness.Content(t, all)
+	harness.LongestGap(t, all)
 	return all
 }
 
 // parted: gossip between two edges and two others does not pass for a while, and media does.
-func (g *edgeGroup) parted(all []*harness.Watcher) {
+func (g *testCluster) checkPartition(all []*harness.Viewer) {
 	t := g.t
 	t.Helper()
 	for _, w := range all {
-		w.Forget()
+		w.ResetGaps()
 	}
 	for _, e := range g.edges[2:] {
-		e.Hears("apart")
+		e.MoveGossipTo("apart")
 	}
-	began := time.Now()
+	start := time.Now()
 	if *partition >= 30*time.Second {
-		g.edges[0].Sees("edge1:alive edge2:alive edge3:left edge4:left")
-		g.edges[3].Sees("edge1:left edge2:left edge3:alive edge4:alive")
-		t.Logf("apart after %v", time.Since(began).Round(time.Second))
+		g.edges[0].WaitForNodes("edge1:alive edge2:alive edge3:left edge4:left")
+		g.edges[3].WaitForNodes("edge1:left edge2:left edge3:alive edge4:alive")
+		t.Logf("apart after %v", time.Since(start).Round(time.Second))
 	}
-	<-time.After(time.Until(began.Add(*partition)))
-	harness.GoOn(t, "while gossip is parted", all)
+	<-time.After(time.Until(start.Add(*partition)))
+	harness.WaitForVideo(t, "while gossip is parted", all)
 	for _, e := range g.edges[2:] {
-		e.Hears("gossip")
+		e.MoveGossipTo("gossip")
 	}
-	began = time.Now()
-	g.seeEachOther()
-	took := time.Since(began)
+	start = time.Now()
+	g.waitForMembership()
+	took := time.Since(start)
 	t.Logf("together again after %v", took.Round(100*time.Millisecond))
 	if *harness.Strict && took > 30*time.Second {
 		t.Errorf("all saw all only after %v", took)
 	}
-	gap := harness.Content(t, all)
-	if *harness.Strict && gap > harness.Lull {
+	gap := harness.LongestGap(t, all)
+	if *harness.Strict && gap > harness.MaxFrameGap {
 		t.Errorf("viewers saw a gap of %v", gap)
 	}
-	g.stood = gap > standstill
+	g.wasPaused = gap > failoverGap
 }
 
 // standstill is a gap after which edges rightly look for other sources: then one pull for all may
 // become several.
-const standstill = 900 * time.Millisecond
+const failoverGap = 900 * time.Millisecond
 
 // owner is the edge that has the pull, or one of them if there may be several, and the others.
-func owner(t testing.TB, edges []*harness.Host, several bool) (has *harness.Host, others []*harness.Host) {
+func findOwner(t testing.TB, edges []*harness.Host, several bool) (has *harness.Host, others []*harness.Host) {
 	t.Helper()
 	for _, e := range edges {
-		for _, f := range e.View().Splitter.Feeds {
+		for _, f := range e.Status().Splitter.Feeds {
 			if f.State == "up" && !strings.HasPrefix(f.Origin, "edge ") {
 				if has != nil && !several {
 					t.Errorf("both %s and %s pull from the origin", has.Name, e.Name)
@@ -191,27 +191,27 @@ func owner(t testing.TB, edges []*harness.Host, several bool) (has *harness.Host
 
 // ownerDies: the edge that pulls for all is killed; the viewers of the others go on,
 // and one of these pulls for all then.
-func (g *edgeGroup) ownerDies(all []*harness.Watcher) (dying *harness.Host) {
+func (g *testCluster) checkOwnerCrash(all []*harness.Viewer) (dying *harness.Host) {
 	t := g.t
 	t.Helper()
 	before := g.origin.Counts().Pulls
-	dying, others := owner(t, g.edges, g.stood)
-	left := slices.DeleteFunc(all, func(w *harness.Watcher) bool { return strings.Contains(w.Url, dying.Addr+":") })
+	dying, others := findOwner(t, g.edges, g.wasPaused)
+	left := slices.DeleteFunc(all, func(w *harness.Viewer) bool { return strings.Contains(w.URL, dying.Addr+":") })
 	for _, w := range left {
-		w.Forget()
+		w.ResetGaps()
 	}
 	g.running[slices.Index(g.edges, dying)].Kill()
-	harness.GoOn(t, "without "+dying.Name, left)
+	harness.WaitForVideo(t, "without "+dying.Name, left)
 	proxytest.WaitFor(t, "all others are up again", func() bool {
 		return !slices.ContainsFunc(others, func(e *harness.Host) bool {
-			feeds := e.View().Splitter.Feeds
+			feeds := e.Status().Splitter.Feeds
 			return len(feeds) != 1 || feeds[0].State != "up" || feeds[0].Origin == "edge "+dying.Name
 		})
 	})
 	const bar = 500*time.Millisecond + time.Second // and one group of pictures, of 1 s
-	gap := harness.Content(t, left)
-	several := g.stood || gap > bar+standstill
-	owner(t, others, several)
+	gap := harness.LongestGap(t, left)
+	several := g.wasPaused || gap > bar+failoverGap
+	findOwner(t, others, several)
 	if n := g.origin.Counts().Pulls - before; n != 1 && !several {
 		t.Errorf("the origin was pulled from %d times after that, want once", n)
 	}
@@ -219,29 +219,29 @@ func (g *edgeGroup) ownerDies(all []*harness.Watcher) (dying *harness.Host) {
 	if *harness.Strict && gap > bar {
 		t.Errorf("a gap of %v, want at most %v", gap, bar)
 	}
-	g.stood = several
+	g.wasPaused = several
 	return dying
 }
 
 // TestOwnerHangs: the edge that pulls for all stops without a word, as a machine does that is out of
 // memory. The viewers of the others go on, with -strict after a second and a group of pictures.
-func TestOwnerHangs(t *testing.T) {
+func TestSharedPullSurvivesFrozenOwner(t *testing.T) {
 	t.Parallel() // it mostly waits
-	g := newEdges(t, 3)
-	var all []*harness.Watcher
+	g := newTestCluster(t, 3)
+	var all []*harness.Viewer
 	for _, e := range g.edges {
 		all = append(all, g.Hosts["viewers"].Watch("rtsp://"+e.Addr+":8554/live/clock", 3)...)
 	}
-	hung, _ := owner(t, g.edges, false)
-	left := slices.DeleteFunc(all, func(w *harness.Watcher) bool { return strings.Contains(w.Url, hung.Addr+":") })
+	hung, _ := findOwner(t, g.edges, false)
+	left := slices.DeleteFunc(all, func(w *harness.Viewer) bool { return strings.Contains(w.URL, hung.Addr+":") })
 	for _, w := range left {
-		w.Forget()
+		w.ResetGaps()
 	}
 	g.running[slices.Index(g.edges, hung)].Freeze()
-	harness.GoOn(t, "while "+hung.Name+" hangs", left)
-	gap := harness.Content(t, left)
+	harness.WaitForVideo(t, "while "+hung.Name+" hangs", left)
+	gap := harness.LongestGap(t, left)
 	t.Logf("longest gap of %d viewers: %v", len(left), gap)
-	if *harness.Strict && gap > time.Second+harness.GopTime {
+	if *harness.Strict && gap > time.Second+harness.GOPDuration {
 		t.Errorf("a gap of %v", gap)
 	}
 }

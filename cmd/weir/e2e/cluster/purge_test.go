@@ -19,27 +19,27 @@ import (
 // A clusterCache is the cache of one edge of several.
 type clusterCache struct {
 	proxy.Mode
-	t     testing.TB
-	trips atomic.Int64 // to the origin
+	t              testing.TB
+	originRequests atomic.Int64 // to the origin
 }
 
 // clusterCaches run until the test ends. All that the origin has may be kept for an
 // hour, and has its path as a tag.
-func clusterCaches(t testing.TB, peers []*gossiper) (all []*clusterCache) {
+func startCaches(t testing.TB, peers []*gossipPeer) (all []*clusterCache) {
 	t.Helper()
 	for _, p := range peers {
 		c := &clusterCache{t: t}
 		env := proxytest.Env(t)
 		env.Peers = p
 		env.Upstream = &proxytest.Upstream{RoundTripFunc: c.origin}
-		c.Mode = harness.CacheMode(t, env, "-cache.memory=16MiB")
+		c.Mode = harness.StartCacheMode(t, env, "-cache.memory=16MiB")
 		all = append(all, c)
 	}
 	return all
 }
 
 func (c *clusterCache) origin(req *http.Request) (*http.Response, error) {
-	c.trips.Add(1)
+	c.originRequests.Add(1)
 	body := "this is " + req.URL.Path
 	return &http.Response{
 		StatusCode: http.StatusOK, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, ContentLength: int64(len(body)), Request: req,
@@ -52,22 +52,22 @@ func (c *clusterCache) origin(req *http.Request) (*http.Response, error) {
 }
 
 // gets reports whether the origin was asked for a path.
-func (c *clusterCache) gets(path string) bool {
+func (c *clusterCache) isMiss(path string) bool {
 	c.t.Helper()
-	before := c.trips.Load()
+	before := c.originRequests.Load()
 	r, w := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 	v := &proxy.Viewer{Protocol: "http", Path: path}
 	c.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
 	if w.Code != http.StatusOK || w.Body.String() != "this is "+path {
 		c.t.Errorf("GET %s: %d %q", path, w.Code, w.Body)
 	}
-	return c.trips.Load() != before
+	return c.originRequests.Load() != before
 }
 
 // stores fetches a path until it is stored.
-func (c *clusterCache) stores(path string) {
+func (c *clusterCache) warm(path string) {
 	c.t.Helper()
-	proxytest.WaitFor(c.t, path+" is stored", func() bool { return !c.gets(path) })
+	proxytest.WaitFor(c.t, path+" is stored", func() bool { return !c.isMiss(path) })
 }
 
 // purge is an operator's call.
@@ -82,34 +82,34 @@ func (c *clusterCache) purge(what, value string) {
 
 // purges are one of each kind, of what is in a folder: at the first of some edges, so
 // that all of them, and no others, ask the origin for it again.
-func purges(t testing.TB, folder string, all, among []*clusterCache) {
+func checkPurges(t testing.TB, folder string, all, among []*clusterCache) {
 	t.Helper()
 	for _, c := range all {
-		for _, path := range purged(folder) {
-			c.stores(path)
-			c.stores("/kept" + path)
+		for _, path := range purgedPaths(folder) {
+			c.warm(path)
+			c.warm("/kept" + path)
 		}
 	}
-	began := time.Now()
+	start := time.Now()
 	among[0].purge("url", folder+"/url")
 	among[0].purge("prefix", folder+"/pre/")
 	among[0].purge("tag", "tag"+strings.ReplaceAll(folder, "/", "-")+"-tag")
-	areGone(t, folder, among)
-	t.Logf("purges are with all after %v", time.Since(began).Round(time.Millisecond))
+	waitForPurge(t, folder, among)
+	t.Logf("purges are with all after %v", time.Since(start).Round(time.Millisecond))
 }
 
 // purged are the paths that are purged of a folder. Below /kept they are not.
-func purged(folder string) []string {
+func purgedPaths(folder string) []string {
 	return []string{folder + "/url", folder + "/pre/fix", folder + "/tag"}
 }
 
 // areGone waits until what is purged of a folder is nowhere stored any more.
-func areGone(t testing.TB, folder string, caches []*clusterCache) {
+func waitForPurge(t testing.TB, folder string, caches []*clusterCache) {
 	t.Helper()
 	for i, c := range caches {
-		for _, path := range purged(folder) {
-			proxytest.WaitFor(t, fmt.Sprintf("%s is purged at number %d", path, i), func() bool { return c.gets(path) })
-			if kept := "/kept" + path; c.gets(kept) {
+		for _, path := range purgedPaths(folder) {
+			proxytest.WaitFor(t, fmt.Sprintf("%s is purged at number %d", path, i), func() bool { return c.isMiss(path) })
+			if kept := "/kept" + path; c.isMiss(kept) {
 				t.Errorf("%s is purged, too, at number %d", kept, i)
 			}
 		}
@@ -120,19 +120,19 @@ func areGone(t testing.TB, folder string, caches []*clusterCache) {
 // all, also at one that was away, and nothing else is.
 func TestPurgesOverGossip(t *testing.T) {
 	t.Parallel()
-	peers := gossipers(t, 3)
-	caches := clusterCaches(t, peers)
-	purges(t, "/all", caches, caches)
+	peers := startPeers(t, 3)
+	caches := startCaches(t, peers)
+	checkPurges(t, "/all", caches, caches)
 
 	peers[2].leave()
-	purges(t, "/some", caches, caches[:2])
-	for _, path := range purged("/some") {
-		if caches[2].gets(path) {
+	checkPurges(t, "/some", caches, caches[:2])
+	for _, path := range purgedPaths("/some") {
+		if caches[2].isMiss(path) {
 			t.Errorf("%s is purged at an edge that hears nothing", path)
 		}
 	}
-	began := time.Now()
+	start := time.Now()
 	peers[2].join(peers[1])
-	areGone(t, "/some", caches[2:])
-	t.Logf("who was away has heard after %v", time.Since(began).Round(time.Millisecond))
+	waitForPurge(t, "/some", caches[2:])
+	t.Logf("who was away has heard after %v", time.Since(start).Round(time.Millisecond))
 }

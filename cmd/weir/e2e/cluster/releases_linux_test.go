@@ -25,7 +25,7 @@ import (
 const mixedPaths = 6
 
 // mixedBan is how many offences shut an address out. If another edge has banned it, half are enough.
-const mixedBan = 4
+const banThreshold = 4
 
 // A mixedEdge is one of two of a cluster, and has origins of its own with the same streams and
 // files as the other's. So each origin tells what its edge has fetched.
@@ -34,22 +34,22 @@ type mixedEdge struct {
 	name   string
 	host   string
 	camera *origintest.Origin
-	files  *countedFiles
+	files  *countingOrigin
 }
 
 // countedFiles are all files that can be asked for.
-type countedFiles struct {
+type countingOrigin struct {
 	requests atomic.Int64
-	asked    *askedFiles
+	shared   *requestCounts
 }
 
 // askedFiles is how often both edges together have asked for each file.
-type askedFiles struct {
+type requestCounts struct {
 	mu    sync.Mutex
 	times map[string]int // by path
 }
 
-func (a *askedFiles) again(path string) int {
+func (a *requestCounts) increment(path string) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.times[path]++
@@ -57,11 +57,11 @@ func (a *askedFiles) again(path string) int {
 }
 
 // ServeHTTP answers with a text that tells how often the file was asked for.
-func (f *countedFiles) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *countingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.requests.Add(1)
 	w.Header().Set("Cache-Control", "max-age=3600")
 	w.Header().Set("Surrogate-Key", "tag"+strings.ReplaceAll(r.URL.Path, "/", "-"))
-	fmt.Fprintf(w, "%s for the %d. time", r.URL.Path, f.asked.again(r.URL.Path)) //nolint:errcheck // the edge finds out
+	fmt.Fprintf(w, "%s for the %d. time", r.URL.Path, f.shared.increment(r.URL.Path)) //nolint:errcheck // the edge finds out
 }
 
 // TestMixedCluster: an edge of an older commit and one of today do for each other what edges of one
@@ -69,11 +69,11 @@ func (f *countedFiles) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestMixedCluster(t *testing.T) { harness.ForEachRelease(t, runMixedCluster) }
 
 func runMixedCluster(t *testing.T, older string) {
-	edges := newMixedCluster(t, older, harness.Weir(t))
-	onePull(t, edges)
-	oneFill(t, edges)
-	purgesAreTold(t, edges)
-	bansAreTold(t, edges)
+	edges := newMixedCluster(t, older, harness.Binary(t))
+	checkOnePull(t, edges)
+	checkOneFill(t, edges)
+	checkPurgesPropagate(t, edges)
+	checkBansPropagate(t, edges)
 }
 
 // newMixedCluster starts two edges of two programs, which see each other.
@@ -85,18 +85,18 @@ func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 	for i := range mixedPaths {
 		live = append(live, fmt.Sprint("/live/", i))
 	}
-	asked := &askedFiles{times: map[string]int{}}
+	counts := &requestCounts{times: map[string]int{}}
 	for _, name := range []string{"older", "today"} {
 		edges = append(edges, &mixedEdge{t: t, name: name, host: proxytest.Host(),
-			camera: edgetest.Origin(t, origintest.Options{Live: live}), files: &countedFiles{asked: asked}})
+			camera: edgetest.Origin(t, origintest.Options{Live: live}), files: &countingOrigin{shared: counts}})
 	}
 	for i, e := range edges {
 		server := httptest.NewServer(e.files)
 		t.Cleanup(server.Close)
 		proxytest.Start(t, exec.Command(programs[i], "-origin", e.camera.URL(), "-origin", server.URL,
-			"-rtsp", e.host+harness.RtspPort, "-http", e.host+harness.HttpPort, "-admin", e.host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "",
+			"-rtsp", e.host+harness.RTSPPort, "-http", e.host+harness.HTTPPort, "-admin", e.host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "",
 			"-cluster.name", e.name, "-cluster.key-file", key, "-cluster.listen", e.host+harness.GossipPort, "-cluster.join", edges[1-i].host+harness.GossipPort,
-			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(mixedBan), "-splitter.lag", "1m", "-drain.notice", "0s"))
+			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(banThreshold), "-splitter.lag", "1m", "-drain.notice", "0s"))
 	}
 	for _, e := range edges {
 		proxytest.WaitFor(t, e.name+" sees both", func() bool {
@@ -136,7 +136,7 @@ func (e *mixedEdge) status() (s mixedStatus) {
 // get returns what a viewer of an edge gets.
 func (e *mixedEdge) get(path string) string {
 	e.t.Helper()
-	res, err := http.Get("http://" + e.host + harness.HttpPort + path)
+	res, err := http.Get("http://" + e.host + harness.HTTPPort + path)
 	proxytest.Must(e.t, err)
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
@@ -146,13 +146,13 @@ func (e *mixedEdge) get(path string) string {
 }
 
 // onePull: viewers of a live path at both edges are one pull, whichever edge it is that pulls.
-func onePull(t testing.TB, edges []*mixedEdge) {
+func checkOnePull(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	var all sync.WaitGroup
 	for i := range mixedPaths {
 		for _, e := range edges {
 			all.Go(func() {
-				w, err := edgetest.Open(viewer.Options{URL: fmt.Sprintf("rtsp://%s/live/%d", e.host+harness.RtspPort, i)})
+				w, err := edgetest.Open(viewer.Options{URL: fmt.Sprintf("rtsp://%s/live/%d", e.host+harness.RTSPPort, i)})
 				if err != nil {
 					t.Error(err)
 					return
@@ -176,7 +176,7 @@ func onePull(t testing.TB, edges []*mixedEdge) {
 }
 
 // oneFill: what both edges are asked for is fetched once, whichever edge it is that fetches.
-func oneFill(t testing.TB, edges []*mixedEdge) {
+func checkOneFill(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	for i := range mixedPaths {
 		path := fmt.Sprint("/film/", i)
@@ -194,21 +194,21 @@ func oneFill(t testing.TB, edges []*mixedEdge) {
 }
 
 // A mixedFile is one of an edge, with what it gives for it.
-type mixedFile struct {
+type cachedFile struct {
 	edge       *mixedEdge
 	path, text string
 }
 
 // purgesAreTold: what is purged at one edge is purged at the other, by URL, prefix and tag, and nothing else is.
-func purgesAreTold(t testing.TB, edges []*mixedEdge) {
+func checkPurgesPropagate(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
-	var purged, kept []mixedFile
+	var purged, kept []cachedFile
 	for _, by := range edges {
 		for _, file := range []string{"/url", "/prefix/file", "/tag"} {
 			path := "/by-" + by.name + file
 			for _, e := range edges {
-				purged = append(purged, mixedFile{e, path, e.get(path)})
-				kept = append(kept, mixedFile{e, "/kept" + path, e.get("/kept" + path)})
+				purged = append(purged, cachedFile{e, path, e.get(path)})
+				kept = append(kept, cachedFile{e, "/kept" + path, e.get("/kept" + path)})
 			}
 		}
 	}
@@ -228,29 +228,29 @@ func purgesAreTold(t testing.TB, edges []*mixedEdge) {
 }
 
 // purge is an operator's call.
-func (e *mixedEdge) purge(order string) {
+func (e *mixedEdge) purge(runAgent string) {
 	e.t.Helper()
-	res, err := http.Post("http://"+e.host+harness.AdminPort+"/cache/purge", "application/json", strings.NewReader(order))
+	res, err := http.Post("http://"+e.host+harness.AdminPort+"/cache/purge", "application/json", strings.NewReader(runAgent))
 	proxytest.Must(e.t, err)
 	defer res.Body.Close()
 	if text := proxytest.ReadAll(e.t, res.Body); res.StatusCode != http.StatusOK {
-		e.t.Errorf("purge %s at %s: %s %s", order, e.name, res.Status, text)
+		e.t.Errorf("purge %s at %s: %s %s", runAgent, e.name, res.Status, text)
 	}
 }
 
 // bansAreTold: an address that one edge has banned is banned by the other after half as many offences.
-func bansAreTold(t testing.TB, edges []*mixedEdge) {
+func checkBansPropagate(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	offenders := []string{proxytest.Host(), proxytest.Host()}
 	for i, e := range edges {
-		e.offended(offenders[i], mixedBan)
+		e.sendMalformed(offenders[i], banThreshold)
 		if n := e.status().Admission.Banned; n != 1 {
 			t.Errorf("%s has banned %d addresses, want 1", e.name, n)
 		}
 	}
 	for i, e := range edges {
 		proxytest.WaitFor(t, e.name+" hears of the other's ban", func() bool { return e.status().Admission.Tables["banned elsewhere"].Entries == 1 })
-		e.offended(offenders[1-i], mixedBan/2)
+		e.sendMalformed(offenders[1-i], banThreshold/2)
 		if n := e.status().Admission.Banned; n != 2 {
 			t.Errorf("%s has banned %d addresses, want the other's, too", e.name, n)
 		}
@@ -258,9 +258,9 @@ func bansAreTold(t testing.TB, edges []*mixedEdge) {
 }
 
 // offended sends malformed requests from an address.
-func (e *mixedEdge) offended(from string, times int) {
+func (e *mixedEdge) sendMalformed(from string, times int) {
 	e.t.Helper()
 	for range times {
-		proxytest.Dial(e.t, "rtsp://"+e.host+harness.RtspPort+"/a/../b", from).Request(400, "DESCRIBE", "")
+		proxytest.Dial(e.t, "rtsp://"+e.host+harness.RTSPPort+"/a/../b", from).Request(400, "DESCRIBE", "")
 	}
 }

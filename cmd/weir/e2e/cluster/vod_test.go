@@ -15,14 +15,14 @@ import (
 )
 
 // TestFilmInCluster: each edge gives the same bytes, and the film is fetched once for both.
-func TestFilmInCluster(t *testing.T) {
+func TestVODIsIdenticalOnAllEdges(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
-	origin, film := harness.FilmOrigin(t)
-	others, titles := harness.OtherFilms(t)
+	origin, asset := harness.MP4Origin(t)
+	others, assets := harness.PackagedVODOrigin(t)
 	key := filepath.Join(t.TempDir(), "keys")
 	proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
-	flags := []string{"-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", film + " " + titles, "-cluster.listen", "127.0.0.1:0", "-cluster.key-file", key}
+	flags := []string{"-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", asset + " " + assets, "-cluster.listen", "127.0.0.1:0", "-cluster.key-file", key}
 	one := harness.StartNode(t, append(flags, "-cluster.name", "one")...)
 	other := harness.StartNode(t, append(flags, "-cluster.name", "other", "-cluster.join", one.Peers.Nodes()[0].Gossip.String())...)
 	proxytest.WaitFor(t, "both see both", func() bool { return len(one.Peers.Nodes()) == 2 && len(other.Peers.Nodes()) == 2 })
@@ -54,6 +54,6 @@ func TestFilmInCluster(t *testing.T) {
 			}
 		}
 	}
-	origin.OnlyOnce(t, "slice", func(string) bool { return true })
-	others.OnlyOnce(t, "file or slice", func(string) bool { return true })
+	origin.WantEachOnce(t, "slice", func(string) bool { return true })
+	others.WantEachOnce(t, "file or slice", func(string) bool { return true })
 }

@@ -23,9 +23,9 @@ type download struct {
 	path   string
 	size   int64
 
-	mu  sync.Mutex
-	any harness.Pause // of pieces
-	err error
+	mu   sync.Mutex
+	gaps harness.GapMeter // of pieces
+	err  error
 }
 
 // run downloads.
@@ -69,12 +69,12 @@ func (d *download) fetch(ctx context.Context) error {
 func (d *download) note() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.any.Note(time.Now())
+	d.gaps.Record(time.Now())
 }
 
 // An hlsWatcher plays a live stream as players do: three target durations behind the
 // newest segment, with what it has fetched as its buffer.
-type hlsWatcher struct {
+type hlsViewer struct {
 	client *http.Client
 	url    string // of the playlist
 
@@ -91,32 +91,32 @@ type hlsWatcher struct {
 }
 
 // run plays until ctx is done.
-func (p *hlsWatcher) run(ctx context.Context) {
+func (p *hlsViewer) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		asked := time.Now()
+		requested := time.Now()
 		changed, err := p.load(ctx)
 		if err != nil && ctx.Err() == nil {
 			p.mu.Lock()
 			p.errs = append(p.errs, err)
 			p.mu.Unlock()
 		}
-		again := asked.Add(harness.ReplicaTarget)
+		again := requested.Add(harness.ReplicaTarget)
 		if !changed {
-			again = asked.Add(harness.ReplicaTarget / 2)
+			again = requested.Add(harness.ReplicaTarget / 2)
 		}
-		harness.WaitUntil(ctx, again)
+		harness.SleepUntil(ctx, again)
 	}
 }
 
 // fetched is the number of the segment that comes next.
-func (p *hlsWatcher) fetched() int {
+func (p *hlsViewer) fetched() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.next
 }
 
 // load loads the playlist, and then the segments that are new.
-func (p *hlsWatcher) load(ctx context.Context) (changed bool, err error) {
+func (p *hlsViewer) load(ctx context.Context) (changed bool, err error) {
 	text, err := p.get(ctx, "")
 	if err != nil {
 		return false, err
@@ -126,7 +126,7 @@ func (p *hlsWatcher) load(ctx context.Context) (changed bool, err error) {
 	if err != nil || !ok {
 		return false, fmt.Errorf("no media playlist: %w in %q", err, text)
 	}
-	changed, err = p.follows(m.MediaSequence, m.MediaSequence+len(m.Segments))
+	changed, err = p.checkSequence(m.MediaSequence, m.MediaSequence+len(m.Segments))
 	for err == nil && p.next < p.end {
 		if err = p.segment(ctx, m.Segments[p.next-m.MediaSequence].URI); err == nil {
 			p.mu.Lock()
@@ -138,7 +138,7 @@ func (p *hlsWatcher) load(ctx context.Context) (changed bool, err error) {
 }
 
 // follows takes note of a playlist of the segments from first to before end.
-func (p *hlsWatcher) follows(first, end int) (changed bool, err error) {
+func (p *hlsViewer) checkSequence(first, end int) (changed bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -156,12 +156,12 @@ func (p *hlsWatcher) follows(first, end int) (changed bool, err error) {
 }
 
 // segment fetches one and plays it.
-func (p *hlsWatcher) segment(ctx context.Context, ref string) error {
+func (p *hlsViewer) segment(ctx context.Context, ref string) error {
 	body, err := p.get(ctx, ref)
 	if err != nil {
 		return err
 	}
-	if string(body) != string(harness.PatternOf(fmt.Sprintf("/live/%d.ts", p.next), 0, harness.ReplicaSegment)) {
+	if string(body) != string(harness.PatternBytes(fmt.Sprintf("/live/%d.ts", p.next), 0, harness.ReplicaSegment)) {
 		return fmt.Errorf("segment %d is another", p.next)
 	}
 	now := time.Now()
@@ -179,7 +179,7 @@ func (p *hlsWatcher) segment(ctx context.Context, ref string) error {
 }
 
 // get returns what is there, relative to the playlist.
-func (p *hlsWatcher) get(ctx context.Context, ref string) ([]byte, error) {
+func (p *hlsViewer) get(ctx context.Context, ref string) ([]byte, error) {
 	u, err := url.Parse(p.url)
 	if err == nil {
 		u, err = u.Parse(ref)

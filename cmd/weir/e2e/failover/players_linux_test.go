@@ -22,28 +22,28 @@ func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("only with -strict")
 	}
-	harness.Need(t, "ffmpeg")
-	harness.Need(t, "gst-launch-1.0")
+	harness.NeedPlayer(t, "ffmpeg")
+	harness.NeedPlayer(t, "gst-launch-1.0")
 	t.Parallel() // it mostly waits
-	r := newRig(t, crowding{})
+	r := newTestbed(t, viewerMix{})
 	recordings := []*recording{r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"), r.record(r.relay, "udp", "mkv")}
-	shows := []*showing{r.show(r.split), r.show(r.relay)}
+	players := []*gstPlayer{r.startGStreamer(r.split), r.startGStreamer(r.relay)}
 	for _, rec := range recordings {
 		proxytest.WaitFor(t, "ffmpeg records", func() bool { return rec.size() > 100<<10 || rec.HasExited() })
 	}
-	for _, s := range shows {
-		s.more(50)
+	for _, s := range players {
+		s.waitForFrames(50)
 	}
-	for n, f := range []fault{killed, killed, parted, stopped} {
-		r.suffer(f, n%2)
-		for _, s := range shows {
-			s.more(25)
+	for n, f := range []fault{crash, crash, linkDown, freeze} {
+		r.injectFault(f, n%2)
+		for _, s := range players {
+			s.waitForFrames(25)
 		}
 		for _, rec := range recordings {
-			rec.more()
+			rec.waitForGrowth()
 		}
 	}
-	for _, s := range shows {
+	for _, s := range players {
 		s.check()
 	}
 	for _, rec := range recordings {
@@ -59,7 +59,7 @@ type recording struct {
 	from time.Time
 }
 
-func (r *rig) record(h *harness.Host, transport, container string) *recording {
+func (r *testbed) record(h *harness.Host, transport, container string) *recording {
 	rec := &recording{t: r.T, name: filepath.Join(r.T.TempDir(), "recording."+container), from: time.Now()}
 	rec.Process = r.viewers.Start("ffmpeg", "-nostdin", "-v", "warning", "-rtsp_transport", transport, "-i", "rtsp://"+h.Addr+":8554/live/clock",
 		"-c", "copy", "-flush_packets", "1", rec.name)
@@ -75,14 +75,14 @@ func (rec *recording) size() int64 {
 }
 
 // more waits until it has recorded some more.
-func (rec *recording) more() {
+func (rec *recording) waitForGrowth() {
 	rec.t.Helper()
 	before := rec.size()
 	proxytest.WaitFor(rec.t, "ffmpeg records on", func() bool { return rec.size() > before+50<<10 || rec.HasExited() })
 }
 
 // wentBack is what ffmpeg says of time stamps that do not go on.
-var wentBack = regexp.MustCompile(`previous: (\d+), current: (\d+)`)
+var nonMonotonicPattern = regexp.MustCompile(`previous: (\d+), current: (\d+)`)
 
 func (rec *recording) check() {
 	t := rec.t
@@ -95,7 +95,7 @@ func (rec *recording) check() {
 	rec.Signal(os.Interrupt)
 	rec.Wait() //nolint:errcheck // it is told to end
 	// Of a burst at the start it says that time stamps are unset, or the same, with no edge failing.
-	for _, m := range wentBack.FindAllStringSubmatch(rec.Output(), -1) {
+	for _, m := range nonMonotonicPattern.FindAllStringSubmatch(rec.Output(), -1) {
 		before, _ := strconv.Atoi(m[1])
 		if now, _ := strconv.Atoi(m[2]); now < before {
 			t.Errorf("ffmpeg records %s: %s", rec.name, m[0])
@@ -122,51 +122,51 @@ func (rec *recording) check() {
 }
 
 // A showing is GStreamer at a live stream, over UDP.
-type showing struct {
+type gstPlayer struct {
 	*proxytest.Process
 	t testing.TB
 }
 
-func (r *rig) show(h *harness.Host) *showing {
-	return &showing{r.viewers.Start("gst-launch-1.0", "-v", "playbin", "uri=rtspu://"+h.Addr+":8554/live/clock",
+func (r *testbed) startGStreamer(h *harness.Host) *gstPlayer {
+	return &gstPlayer{r.viewers.Start("gst-launch-1.0", "-v", "playbin", "uri=rtspu://"+h.Addr+":8554/live/clock",
 		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false"), r.T}
 }
 
 // presented is the time stamp of a picture or a piece of sound that was shown.
-var presented = regexp.MustCompile(`GstFakeSink:(video|audio): last-message = chain.*? pts: (\d+):(\d+):([\d.]+)`)
+var renderedPattern = regexp.MustCompile(`GstFakeSink:(video|audio): last-message = chain.*? pts: (\d+):(\d+):([\d.]+)`)
 
 // at returns the time stamps of what was shown last, in seconds, ten times a second at most.
-func (s *showing) at() (picture, sound float64) {
+func (s *gstPlayer) positions() (video, audio float64) {
 	<-time.After(100 * time.Millisecond)
-	for _, m := range presented.FindAllStringSubmatch(harness.Tail(s.Output()), -1) {
+	for _, m := range renderedPattern.FindAllStringSubmatch(harness.Tail(s.Output()), -1) {
 		var hours, minutes, seconds float64
 		fmt.Sscan(m[2]+" "+m[3]+" "+m[4], &hours, &minutes, &seconds) //nolint:errcheck // they are numbers
 		if at := hours*3600 + minutes*60 + seconds; m[1] == "video" {
-			picture = at
+			video = at
 		} else {
-			sound = at
+			audio = at
 		}
 	}
-	return picture, sound
+	return video, audio
 }
 
 // more waits until it has shown so many pictures more, and the sound of that time.
-func (s *showing) more(n int) {
+func (s *gstPlayer) waitForFrames(n int) {
 	s.t.Helper()
-	v, a := s.at()
+	v, a := s.positions()
 	length := float64(n) / 25
 	proxytest.WaitFor(s.t, "GStreamer shows pictures and plays sound", func() bool {
-		picture, sound := s.at()
-		return picture >= v+length && sound >= a+length || s.HasExited()
+		video, audio := s.positions()
+		return video >= v+length && audio >= a+length || s.HasExited()
 	})
 }
 
-func (s *showing) check() {
+func (s *gstPlayer) check() {
 	s.t.Helper()
 	text := s.Output()
 	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" || s.HasExited() {
 		s.t.Errorf("gst-launch-1.0 ended: %v, %s\n%s", s.HasExited(), m, harness.Tail(text))
 	}
-	v, a := s.at()
+	v, a := s.positions()
 	s.t.Logf("GStreamer showed pictures up to %.1f s and sound up to %.1f s", v, a)
 }

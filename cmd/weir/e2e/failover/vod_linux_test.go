@@ -29,11 +29,11 @@ type clipIndex struct {
 }
 
 // learnClip watches in the background; it takes as long as the clip.
-func learnClip(t testing.TB) *clipIndex {
+func indexClip(t testing.TB) *clipIndex {
 	t.Helper()
 	o := edgetest.Origin(t, origintest.Options{})
 	x := &clipIndex{seed: maphash.MakeSeed(), ready: make(chan struct{}), at: map[uint64]float64{}}
-	s := &storedViewer{index: x}
+	s := &vodViewer{index: x}
 	proxytest.Background(t, func(ctx context.Context) error {
 		defer close(x.ready)
 		v, err := viewer.Open(ctx, viewer.Options{URL: o.URL() + "/vod/clip", OnPacket: s.packet})
@@ -43,72 +43,72 @@ func learnClip(t testing.TB) *clipIndex {
 		if err := v.Run(ctx); !errors.Is(err, viewer.ErrBye) {
 			return err // nil if the test has ended before
 		}
-		x.learn(s.came, *v.Tracks()[0].RTPTime)
+		x.learn(s.received, *v.Tracks()[0].RTPTime)
 		return nil
 	})
 	return x
 }
 
-func (x *clipIndex) learn(came []storedPacket, base uint32) {
+func (x *clipIndex) learn(came []vodPacket, base uint32) {
 	for _, p := range came {
-		at := float64(int32(p.stamp-base)) / 90000
+		at := float64(int32(p.timestamp-base)) / 90000
 		if old, twice := x.at[p.hash]; twice && old != at {
 			at = math.NaN()
 		}
 		x.at[p.hash] = at
-		x.end = float64(int32(p.stamp-base)) / 90000
+		x.end = float64(int32(p.timestamp-base)) / 90000
 	}
 }
 
 // A storedViewer watches the clip from a position on to its end.
-type storedViewer struct {
+type vodViewer struct {
 	index *clipIndex
 	from  float64
 
 	pauses <-chan struct{} // when it pauses and plays on; nil for never
 	fault  time.Time       // when the origin fails
 
-	mu    sync.Mutex
-	came  []storedPacket // of the pictures
-	any   harness.Pause
-	plays []storedPlay
-	err   error // why it ended
+	mu       sync.Mutex
+	received []vodPacket // of the pictures
+	gaps     harness.GapMeter
+	plays    []playResponse
+	err      error // why it ended
 }
 
 // A storedPlay is an answer to PLAY.
-type storedPlay struct {
-	at   time.Time
-	told float64 // the position,
-	base uint32  // and the time stamp there
+type playResponse struct {
+	at       time.Time
+	position float64 // the position,
+	base     uint32  // and the time stamp there
 }
 
 // A storedPacket is what is remembered of a packet.
-type storedPacket struct {
-	hash  uint64
-	stamp uint32
-	came  time.Time
+type vodPacket struct {
+	hash      uint64
+	timestamp uint32
+	received  time.Time
 }
 
-func (s *storedViewer) packet(track int, pkt []byte) {
+func (s *vodViewer) packet(track int, pkt []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	s.any.Note(now)
+	s.gaps.Record(now)
 	if track == 0 {
-		s.came = append(s.came, storedPacket{maphash.Bytes(s.index.seed, rtp.Payload(pkt)), rtp.Timestamp(pkt), now})
+		s.received = append(s.received, vodPacket{maphash.Bytes(s.index.seed, rtp.Payload(pkt)), rtp.Timestamp(pkt), now})
 	}
 }
 
 // watch plays from the position on, until the clip is over.
-func (s *storedViewer) watch(ctx context.Context, h *harness.Host, transport, url string) {
+func (s *vodViewer) watch(ctx context.Context, h *harness.Host, transport, url string) {
 	err := s.play(ctx, h, transport, url)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.err = err
 }
 
-func (s *storedViewer) play(ctx context.Context, h *harness.Host, transport, url string) error {
-	v, err := h.Open(ctx, viewer.Options{URL: url, Transport: transport, OnPacket: s.packet})
+func (s *vodViewer) play(ctx context.Context, h *harness.Host, transport, url string) error {
+	v, err := h.OpenViewer(ctx, viewer.Options{URL: url, Transport: transport, OnPacket: s.packet})
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
@@ -132,15 +132,15 @@ func (s *storedViewer) play(ctx context.Context, h *harness.Host, transport, url
 
 // seek pauses before it plays, as players do: else a PLAY might have to wait for its
 // turn (RFC 2326 §10.5).
-func (s *storedViewer) seek(ctx context.Context, v *viewer.Viewer, to string) error {
+func (s *vodViewer) seek(ctx context.Context, v *viewer.Viewer, to string) error {
 	if err := v.Pause(ctx); err != nil {
 		return fmt.Errorf("pause: %w", err)
 	}
 	if err := v.Play(ctx, to); err != nil {
 		return fmt.Errorf("play %s: %w", to, err)
 	}
-	p := storedPlay{at: time.Now()}
-	n, _ := fmt.Sscanf(v.PlayResponse().Header.Get("Range"), "npt=%f-", &p.told)
+	p := playResponse{at: time.Now()}
+	n, _ := fmt.Sscanf(v.PlayResponse().Header.Get("Range"), "npt=%f-", &p.position)
 	base := v.Tracks()[0].RTPTime
 	if n != 1 || base == nil {
 		return fmt.Errorf("play %s answered with %v", to, v.PlayResponse().Header)
@@ -153,19 +153,19 @@ func (s *storedViewer) seek(ctx context.Context, v *viewer.Viewer, to string) er
 }
 
 // steady reports whether it has played for a while since it sought.
-func (s *storedViewer) steady() bool {
+func (s *vodViewer) isSteady() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.err != nil || len(s.plays) > 0 && time.Since(s.plays[0].at) > 700*time.Millisecond && time.Since(s.any.Last) < harness.Lull
+	return s.err != nil || len(s.plays) > 0 && time.Since(s.plays[0].at) > 700*time.Millisecond && time.Since(s.gaps.Last) < harness.MaxFrameGap
 }
 
 // nearlyOver reports whether less than a second was left to play when the origin failed, as on a
 // machine that is slow to begin.
-func (s *storedViewer) nearlyOver() bool {
+func (s *vodViewer) wasNearlyOver() bool {
 	<-s.index.ready
 	at := 0.0
-	for _, p := range s.came {
-		if known, ok := s.index.at[p.hash]; ok && !math.IsNaN(known) && p.came.Before(s.fault) {
+	for _, p := range s.received {
+		if known, ok := s.index.at[p.hash]; ok && !math.IsNaN(known) && p.received.Before(s.fault) {
 			at = known
 		}
 	}
@@ -173,7 +173,7 @@ func (s *storedViewer) nearlyOver() bool {
 }
 
 // A storedResult is what was wrong with the time of a viewer, in seconds.
-type storedResult struct {
+type vodResult struct {
 	off      float64 // the most that a picture was away from where its time stamp says
 	offAgain float64 // and after another PLAY
 	repeated float64 // the longest step back
@@ -184,13 +184,13 @@ type storedResult struct {
 }
 
 // result is to be asked when watch has returned.
-func (s *storedViewer) result() (r storedResult) {
+func (s *vodViewer) result() (r vodResult) {
 	<-s.index.ready
-	last, r := math.NaN(), storedResult{silence: s.any.Gap, err: s.err}
+	last, r := math.NaN(), vodResult{silence: s.gaps.Gap, err: s.err}
 	if errors.Is(r.err, viewer.ErrBye) {
 		r.err = nil
 	}
-	for _, p := range s.came {
+	for _, p := range s.received {
 		at, known := s.index.at[p.hash]
 		n := s.playOf(p)
 		if n < 0 || math.IsNaN(at) {
@@ -200,8 +200,8 @@ func (s *storedViewer) result() (r storedResult) {
 			r.err = errors.Join(r.err, errors.New("a packet that is not the clip's"))
 			return r
 		}
-		off := math.Abs(at - s.plays[n].told - float64(int32(p.stamp-s.plays[n].base))/90000)
-		if p.came.Before(s.plays[n].at.Add(settles)) {
+		off := math.Abs(at - s.plays[n].position - float64(int32(p.timestamp-s.plays[n].base))/90000)
+		if p.received.Before(s.plays[n].at.Add(settleDelay)) {
 			off = 0 // it may be of before the answer
 		}
 		if n == 0 {
@@ -224,13 +224,13 @@ func (s *storedViewer) result() (r storedResult) {
 }
 
 // settles is how long after an answer packets of before it may come.
-const settles = 300 * time.Millisecond
+const settleDelay = 300 * time.Millisecond
 
 // playOf is which PLAY a packet is of; -1 for what came before the first has settled.
-func (s *storedViewer) playOf(p storedPacket) int {
+func (s *vodViewer) playOf(p vodPacket) int {
 	n := -1
 	for i, play := range s.plays {
-		if p.came.After(play.at) && (i > 0 || p.came.After(play.at.Add(settles))) {
+		if p.received.After(play.at) && (i > 0 || p.received.After(play.at.Add(settleDelay))) {
 			n = i
 		}
 	}

@@ -16,24 +16,24 @@ import (
 
 // TestStartIsLive: a player that shows every picture at its time gets the last key
 // frame at once, and is at the live edge when it has shown what followed.
-func TestStartIsLive(t *testing.T) {
-	harness.Need(t, "gst-launch-1.0")
+func TestFastStartReachesLiveEdge(t *testing.T) {
+	harness.NeedPlayer(t, "gst-launch-1.0")
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		n, _ := harness.StartEdge(t)
 		url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
 		for i := range 10 { // it may hit upon the next key frame; 7 pictures more, and the next one comes at another time
-			pictures := 40 + 7*i
-			shown := shownAt(t, url, pictures)
+			frames := 40 + 7*i
+			times := presentationTimes(t, url, frames)
 			burst := 0
-			for burst < len(shown) && shown[burst] < 30*time.Millisecond {
+			for burst < len(times) && times[burst] < 30*time.Millisecond {
 				burst++
 			}
-			if burst < 5 || len(shown) < pictures {
+			if burst < 5 || len(times) < frames {
 				continue
 			}
-			last := len(shown) - 1
-			late := shown[last] - time.Duration(last-burst+1)*40*time.Millisecond
+			last := len(times) - 1
+			late := times[last] - time.Duration(last-burst+1)*40*time.Millisecond
 			t.Logf("%d pictures at once, then %v behind", burst, late)
 			if late > 100*time.Millisecond {
 				t.Errorf("late by %v; %d pictures came at once", late, burst)
@@ -46,14 +46,14 @@ func TestStartIsLive(t *testing.T) {
 
 // shownAt plays a while, and returns when each picture is to be shown, from the first one on. It
 // goes by the stream's clock alone: how busy this machine is does not matter.
-func shownAt(t testing.TB, url string, pictures int) (at []time.Duration) {
+func presentationTimes(t testing.TB, url string, frames int) (at []time.Duration) {
 	t.Helper()
-	defer harness.TakeSeat()()
-	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayersHave)
+	defer harness.AcquirePlayerSlot()()
+	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayerTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "gst-launch-1.0", "-v", "rtspsrc", "location="+url, "latency=0", "buffer-mode=none", "protocols=tcp", "name=s",
 		"s.", "!", "application/x-rtp,media=video", "!", "rtph264depay", "!", "h264parse", "!", "avdec_h264", "max-threads=1", "!",
-		"fakesink", "sync=false", "silent=false", fmt.Sprintf("num-buffers=%d", pictures)).Output()
+		"fakesink", "sync=false", "silent=false", fmt.Sprintf("num-buffers=%d", frames)).Output()
 	proxytest.Must(t, err)
 	for _, m := range regexp.MustCompile(`chain.*pts: 0:00:(\d+\.\d+)`).FindAllSubmatch(out, -1) {
 		s, _ := strconv.ParseFloat(string(m[1]), 64)

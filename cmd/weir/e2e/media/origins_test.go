@@ -21,37 +21,37 @@ import (
 
 // A playedOrigin is an origin of some make, for players: what it has, and what it
 // sees of them.
-type playedOrigin struct {
+type testOrigin struct {
 	name      string
 	url       string // rtsp://host:port
 	live, vod string // paths
 	seek      int    // s: where a key frame and a piece of sound begin at once, so that servers agree on it
-	seen      func() seen
+	stats     func() originStats
 	players   atomic.Int32 // that have played
 }
 
 // seen is what an origin saw of its viewers.
-type seen struct {
+type originStats struct {
 	Sessions    int            `json:"sessions"`    // now
 	Connections int            `json:"connections"` // now
 	Requests    map[string]int `json:"requests"`    // by method, ever
 }
 
 // ownOrigin runs an origin of ours until the test ends.
-func ownOrigin(t *testing.T) *playedOrigin {
+func startOrigintest(t *testing.T) *testOrigin {
 	t.Helper()
 	o := edgetest.Origin(t, origintest.Options{UDP: true})
-	return &playedOrigin{name: "origintest", url: o.URL(), live: harness.LivePath, vod: "/vod/clip", seek: 3, seen: func() seen {
+	return &testOrigin{name: "origintest", url: o.URL(), live: harness.LivePath, vod: "/vod/clip", seek: 3, stats: func() originStats {
 		c := o.Counts()
-		return seen{Sessions: c.Playing, Connections: c.Open, Requests: c.Requests}
+		return originStats{Sessions: c.Playing, Connections: c.Open, Requests: c.Requests}
 	}}
 }
 
 // gstOrigin runs testdata/gstorigin.py until the test ends.
-func gstOrigin(t *testing.T) *playedOrigin {
+func startGstOrigin(t *testing.T) *testOrigin {
 	t.Helper()
-	harness.NeedGst(t)
-	harness.Need(t, "ffmpeg")
+	harness.NeedGStreamer(t)
+	harness.NeedPlayer(t, "ffmpeg")
 	cmd := exec.Command(harness.Python, harness.Script("gstorigin.py"), longClip(t))
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
@@ -59,12 +59,12 @@ func gstOrigin(t *testing.T) *playedOrigin {
 	stdout, err := cmd.StdoutPipe()
 	proxytest.Must(t, err)
 	proxytest.Must(t, cmd.Start())
-	t.Cleanup(func() { endGst(t, cmd, stdin) })
-	p := &gstProcess{ask: stdin, answers: bufio.NewScanner(stdout)}
+	t.Cleanup(func() { stopGst(t, cmd, stdin) })
+	p := &gstProcess{stdin: stdin, stdout: bufio.NewScanner(stdout)}
 	addr, err := p.line()
 	proxytest.Must(t, err)
-	return &playedOrigin{name: "gst-rtsp-server", url: "rtsp://" + addr, live: "/live", vod: "/vod", seek: 16, seen: func() seen {
-		s, err := p.seen()
+	return &testOrigin{name: "gst-rtsp-server", url: "rtsp://" + addr, live: "/live", vod: "/vod", seek: 16, stats: func() originStats {
+		s, err := p.stats()
 		if err != nil {
 			t.Error(err)
 		}
@@ -73,7 +73,7 @@ func gstOrigin(t *testing.T) *playedOrigin {
 }
 
 // endGst ends the process as the end of its test would.
-func endGst(t testing.TB, cmd *exec.Cmd, stdin io.Closer) {
+func stopGst(t testing.TB, cmd *exec.Cmd, stdin io.Closer) {
 	stdin.Close()
 	late := time.AfterFunc(proxytest.Timeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
 	defer late.Stop()
@@ -97,15 +97,15 @@ func longClip(t testing.TB) string {
 
 // A gstProcess is a running gstorigin.py.
 type gstProcess struct {
-	mu      sync.Mutex // over a question and its answer
-	ask     io.Writer
-	answers *bufio.Scanner
+	mu     sync.Mutex // over a question and its answer
+	stdin  io.Writer
+	stdout *bufio.Scanner
 }
 
-func (p *gstProcess) seen() (s seen, err error) {
+func (p *gstProcess) stats() (s originStats, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, err := fmt.Fprintln(p.ask); err != nil {
+	if _, err := fmt.Fprintln(p.stdin); err != nil {
 		return s, fmt.Errorf("ask gstorigin.py: %w", err)
 	}
 	line, err := p.line()
@@ -116,8 +116,8 @@ func (p *gstProcess) seen() (s seen, err error) {
 }
 
 func (p *gstProcess) line() (string, error) {
-	if !p.answers.Scan() {
+	if !p.stdout.Scan() {
 		return "", fmt.Errorf("gstorigin.py says no more: %w", io.ErrUnexpectedEOF)
 	}
-	return p.answers.Text(), nil
+	return p.stdout.Text(), nil
 }

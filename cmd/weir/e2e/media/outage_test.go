@@ -24,8 +24,8 @@ import (
 
 // TestEndlessSurvivesOutage: a camera and a radio station are away for 3 s, and ffmpeg plays on what it gets of them as endless
 // MPEG-TS and MP3.
-func TestEndlessSurvivesOutage(t *testing.T) {
-	harness.Need(t, "ffmpeg")
+func TestProgressiveSurvivesOutage(t *testing.T) {
+	harness.NeedPlayer(t, "ffmpeg")
 	t.Parallel()
 	camera := edgetest.Origin(t, origintest.Options{})
 	var away atomic.Bool
@@ -33,7 +33,7 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 		if away.Load() {
 			panic(http.ErrAbortHandler)
 		}
-		harness.PlaySilence(w, r)
+		harness.ServeSilentRadio(w, r)
 	}))
 	t.Cleanup(station.Close)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", camera.URL(), "-splitter.source", "/radio/one="+station.URL)
@@ -58,26 +58,26 @@ func TestEndlessSurvivesOutage(t *testing.T) {
 	proxytest.Must(t, camera.Revive())
 	more("ffmpeg plays on")
 	for _, p := range players {
-		if said := regexp.MustCompile(`(?m)^\[.*`).FindString(p.Output()); p.HasExited() || said != "" {
-			t.Errorf("%v: ended: %v, %s", p.Cmd.Args, p.HasExited(), said)
+		if output := regexp.MustCompile(`(?m)^\[.*`).FindString(p.Output()); p.HasExited() || output != "" {
+			t.Errorf("%v: ended: %v, %s", p.Cmd.Args, p.HasExited(), output)
 		}
 	}
 }
 
 // TestRecordingThroughOutage: ffmpeg records while the source is away for three
 // seconds. It is not disconnected, the recording plays, and its time never goes back.
-func TestRecordingThroughOutage(t *testing.T) {
-	harness.Need(t, "ffmpeg")
+func TestRecordingSurvivesOutage(t *testing.T) {
+	harness.NeedPlayer(t, "ffmpeg")
 	t.Parallel()
 	n, origin := harness.StartEdge(t)
 	name := filepath.Join(t.TempDir(), "recording.mkv")
-	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayersHave)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayerTimeout)
 	defer cancel()
 	r := record(t, ctx, "rtsp://"+n.Front.RTSPAddr().String()+harness.LivePath, name)
-	before := r.reaches(t, 2*time.Second)
-	outage(t, n, origin, 3*time.Second)
-	after := r.reaches(t, before+2500*time.Millisecond)
-	r.reaches(t, after+2*time.Second)
+	before := r.waitForDuration(t, 2*time.Second)
+	interruptOrigin(t, n, origin, 3*time.Second)
+	after := r.waitForDuration(t, before+2500*time.Millisecond)
+	r.waitForDuration(t, after+2*time.Second)
 	r.end(t)
 	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", name, "-f", "null", "-").CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("the recording does not play: %v\n%s", err, out)
@@ -98,9 +98,9 @@ func TestRecordingThroughOutage(t *testing.T) {
 // An ffmpegRecording is ffmpeg that writes to a file.
 type ffmpegRecording struct {
 	cmd      *exec.Cmd
-	keys     io.Writer
+	stdin    io.Writer
 	progress *bufio.Scanner
-	said     bytes.Buffer
+	stderr   bytes.Buffer
 }
 
 func record(t testing.TB, ctx context.Context, url, name string) *ffmpegRecording {
@@ -110,13 +110,13 @@ func record(t testing.TB, ctx context.Context, url, name string) *ffmpegRecordin
 	proxytest.Must(t, err)
 	progress, err := r.cmd.StdoutPipe()
 	proxytest.Must(t, err)
-	r.keys, r.progress, r.cmd.Stderr = keys, bufio.NewScanner(progress), &r.said
+	r.stdin, r.progress, r.cmd.Stderr = keys, bufio.NewScanner(progress), &r.stderr
 	proxytest.Must(t, r.cmd.Start())
 	return r
 }
 
 // reaches waits until so much is recorded, and returns how much it is.
-func (r *ffmpegRecording) reaches(t testing.TB, want time.Duration) time.Duration {
+func (r *ffmpegRecording) waitForDuration(t testing.TB, want time.Duration) time.Duration {
 	t.Helper()
 	for r.progress.Scan() {
 		var µs int64
@@ -124,18 +124,18 @@ func (r *ffmpegRecording) reaches(t testing.TB, want time.Duration) time.Duratio
 			return time.Duration(µs) * time.Microsecond
 		}
 	}
-	t.Fatalf("ffmpeg ends before it has recorded %v: %v\n%s", want, r.cmd.Wait(), r.said.String())
+	t.Fatalf("ffmpeg ends before it has recorded %v: %v\n%s", want, r.cmd.Wait(), r.stderr.String())
 	return 0
 }
 
 // end ends the recording as a person would.
 func (r *ffmpegRecording) end(t testing.TB) {
 	t.Helper()
-	_, err := io.WriteString(r.keys, "q")
+	_, err := io.WriteString(r.stdin, "q")
 	proxytest.Must(t, err)
 	for r.progress.Scan() { // until it has closed it
 	}
-	if err := r.cmd.Wait(); err != nil || r.said.Len() > 0 {
-		t.Errorf("ffmpeg records: %v\n%s", err, r.said.String())
+	if err := r.cmd.Wait(); err != nil || r.stderr.Len() > 0 {
+		t.Errorf("ffmpeg records: %v\n%s", err, r.stderr.String())
 	}
 }

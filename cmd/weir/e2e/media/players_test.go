@@ -19,11 +19,11 @@ func TestPlayers(t *testing.T) {
 	for _, transport := range []string{"tcp", "udp", "http"} {
 		t.Run("ffmpeg/"+transport, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return harness.FfmpegPlays(t, url, transport) })
+			proxytest.Retry(t, func(t testing.TB) error { return harness.PlayFFmpeg(t, url, transport) })
 		})
 		t.Run("gstreamer/"+transport, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return harness.Gstreamer(t, url, transport, 75, 140, nil) })
+			proxytest.Retry(t, func(t testing.TB) error { return harness.PlayGStreamer(t, url, transport, 75, 140, nil) })
 		})
 	}
 }
@@ -36,15 +36,15 @@ func TestPlayerSurvivesOutage(t *testing.T) {
 		n, origin := harness.StartEdge(t)
 		url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
 		// It holds back 2 s: 50 of the pictures are from before.
-		return harness.Gstreamer(t, url, "udp", 125, 230, func(shows func() int) {
-			proxytest.WaitFor(t, "a second was shown", func() bool { return shows() >= 25 })
-			outage(t, n, origin, 1500*time.Millisecond)
+		return harness.PlayGStreamer(t, url, "udp", 125, 230, func(rendered func() int) {
+			proxytest.WaitFor(t, "a second was shown", func() bool { return rendered() >= 25 })
+			interruptOrigin(t, n, origin, 1500*time.Millisecond)
 		})
 	})
 }
 
 // outage kills the origin of a feed for a time, and waits until the feed goes on.
-func outage(t testing.TB, n *edge.Node, origin *origintest.Origin, length time.Duration) {
+func interruptOrigin(t testing.TB, n *edge.Node, origin *origintest.Origin, length time.Duration) {
 	t.Helper()
 	feed := func() splitter.FeedStatus {
 		for _, p := range n.Parts {

@@ -9,24 +9,24 @@ import (
 
 // TestRecordingsOfGStreamer: viewers share what GStreamer's server plays. The second one has the beginning from memory, and no gap where the
 // next session goes on.
-func TestRecordingsOfGStreamer(t *testing.T) {
+func TestRTSPVODIsSharedWithoutGaps(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	origin := gstOrigin(t)
+	origin := startGstOrigin(t)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.lag", "1m", "-splitter.title", "/film="+origin.url+origin.vod)
 	url := "rtsp://" + n.Front.RTSPAddr().String() + "/film"
-	for plays, lasts := range []string{"1", "8"} {
-		f := framecrc(t, "-rtsp_transport", "tcp", "-i", url, "-copyts", "-t", lasts)
-		for stream, at := range f.at {
+	for plays, duration := range []string{"1", "8"} {
+		f := framecrc(t, "-rtsp_transport", "tcp", "-i", url, "-copyts", "-t", duration)
+		for stream, at := range f.pts {
 			for i := 1; i < len(at); i++ {
-				if gap := at[i] - at[i-1]; gap > 2*oneFrame {
+				if gap := at[i] - at[i-1]; gap > 2*frameDuration {
 					t.Errorf("viewer %d: stream %d has nothing from %.3f s on for %.3f s", plays+1, stream, at[i-1], gap)
 				}
 			}
 		}
-		if seen := origin.seen(); seen.Requests["PLAY"] != plays+1 {
+		if seen := origin.stats(); seen.Requests["PLAY"] != plays+1 {
 			t.Errorf("after %d viewers, the origin has played %d times", plays+1, seen.Requests["PLAY"])
 		}
-		proxytest.WaitFor(t, "the session has ended", func() bool { return origin.seen().Connections == 0 })
+		proxytest.WaitFor(t, "the session has ended", func() bool { return origin.stats().Connections == 0 })
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // gop is the longest time between two key frames that the origins have.
-const gop = 1.0 // s
+const gopSeconds = 1.0 // s
 
 // TestRelayPlayers plays live and on demand through a whole edge that relays,
 // from our origin and from one of another make, with the players that people use.
@@ -26,7 +26,7 @@ const gop = 1.0 // s
 func TestRelayPlayers(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	f := func(name string, make func(*testing.T) *playedOrigin) {
+	f := func(name string, make func(*testing.T) *testOrigin) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			o := make(t)
@@ -35,15 +35,15 @@ func TestRelayPlayers(t *testing.T) {
 				url = "rtsp://" + harness.StartNode(t, "-mode", "passthrough", "-passthrough.lag", "1m", "-passthrough.timeout", "1m", "-origin.timeout", "1m", "-origin", o.url).Front.RTSPAddr().String()
 			}
 			t.Run("players", func(t *testing.T) { playAll(t, o, url) })
-			noneLeft(t, o)
+			wantNoSessions(t, o)
 		})
 	}
-	f("origintest", ownOrigin)
-	f("gst-rtsp-server", gstOrigin)
+	f("origintest", startOrigintest)
+	f("gst-rtsp-server", startGstOrigin)
 }
 
 // playAll runs every player over every transport.
-func playAll(t *testing.T, o *playedOrigin, url string) {
+func playAll(t *testing.T, o *testOrigin, url string) {
 	f := func(name string, play func(t *testing.T, transport string)) {
 		for _, transport := range []string{"tcp", "udp"} {
 			t.Run(name+"/"+transport, func(t *testing.T) {
@@ -64,34 +64,34 @@ func playAll(t *testing.T, o *playedOrigin, url string) {
 
 // noneLeft asserts that every player was seen to leave, whether or not it said
 // so to the edge.
-func noneLeft(t testing.TB, o *playedOrigin) {
+func wantNoSessions(t testing.TB, o *testOrigin) {
 	t.Helper()
 	if t.Failed() {
 		return // who failed may have left any way
 	}
 	// A session over UDP outlives its player for a minute, if he was cut off while he did not play.
-	left := func() bool { s := o.seen(); return s.Sessions > 0 || s.Connections > 0 }
+	left := func() bool { s := o.stats(); return s.Sessions > 0 || s.Connections > 0 }
 	for began := time.Now(); left() && time.Since(began) < proxytest.Timeout; {
 		<-time.After(20 * time.Millisecond)
 	}
 	proxytest.WaitFor(t, o.name+" has no session and no connection left", func() bool { return !left() })
-	if s, n := o.seen(), int(o.players.Load()); s.Requests["PLAY"] < n || s.Requests["TEARDOWN"] < n {
+	if s, n := o.stats(), int(o.players.Load()); s.Requests["PLAY"] < n || s.Requests["TEARDOWN"] < n {
 		t.Errorf("%s saw %v of %d players", o.name, s.Requests, n)
 	}
 }
 
 // ffmpegLive decodes 3 s. Pictures begin with a key frame.
 func ffmpegLive(t testing.TB, url, transport string) {
-	proxytest.Retry(t, func(t testing.TB) error { return ffmpegDecodes(t, url, transport) })
+	proxytest.Retry(t, func(t testing.TB) error { return tryFFmpegLive(t, url, transport) })
 }
 
-func ffmpegDecodes(t testing.TB, url, transport string) error {
+func tryFFmpegLive(t testing.TB, url, transport string) error {
 	t.Helper()
 	f := framecrc(t, "-rtsp_transport", transport, "-i", url, "-t", "3")
-	if f.complaints != "" {
-		return fmt.Errorf("ffmpeg: %s", f.complaints)
+	if f.warnings != "" {
+		return fmt.Errorf("ffmpeg: %s", f.warnings)
 	}
-	if v, a := len(f.at[0]), len(f.at[1]); v < 75-25*gop-4 || a < 133 {
+	if v, a := len(f.pts[0]), len(f.pts[1]); v < 75-25*gopSeconds-4 || a < 133 {
 		return fmt.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want 75 less up to a group, and 140", v, a)
 	}
 	return nil
@@ -102,10 +102,10 @@ func ffmpegDecodes(t testing.TB, url, transport string) error {
 func ffmpegSeeks(t testing.TB, url, transport string, to int) {
 	// What has come over UDP before it seeks, ffmpeg takes for what it sought. On a busy machine
 	// that may be all that it looks at. Over TCP it was seen to miss pictures after a pause.
-	proxytest.Retry(t, func(t testing.TB) error { return ffmpegSought(t, url, transport, to) })
+	proxytest.Retry(t, func(t testing.TB) error { return tryFFmpegSeek(t, url, transport, to) })
 }
 
-func ffmpegSought(t testing.TB, url, transport string, to int) error {
+func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	t.Helper()
 	from, end := float64(to), float64(to)+1.5
 	// Without -noaccurate_seek it would throw away what comes too early, and a
@@ -113,30 +113,30 @@ func ffmpegSought(t testing.TB, url, transport string, to int) error {
 	f := framecrc(t, "-noaccurate_seek", "-ss", strconv.Itoa(to), "-rtsp_transport", transport, "-i", url, "-copyts", "-to", fmt.Sprint(end))
 	// Over UDP, ffmpeg sorts packets from before and after into one queue, and
 	// complains of what is not there. So it does with no edge between.
-	if f.complaints != "" && transport == "tcp" {
-		return fmt.Errorf("ffmpeg: %s", f.complaints)
+	if f.warnings != "" && transport == "tcp" {
+		return fmt.Errorf("ffmpeg: %s", f.warnings)
 	}
-	inside := slices.DeleteFunc(slices.Clone(f.at[0]), func(at float64) bool { return at < from-0.001 || at > end })
+	inside := slices.DeleteFunc(slices.Clone(f.pts[0]), func(at float64) bool { return at < from-0.001 || at > end })
 	// The first picture after the seek has no time of its own.
-	if len(inside) < 33 || len(f.at[0])-len(inside) > 2 || len(f.at[1]) < 63 {
+	if len(inside) < 33 || len(f.pts[0])-len(inside) > 2 || len(f.pts[1]) < 63 {
 		return fmt.Errorf("ffmpeg decoded %d pictures of %v s to %v s, %d others, and %d pieces of sound; want 37, at most 2, and 70",
-			len(inside), from, end, len(f.at[0])-len(inside), len(f.at[1]))
+			len(inside), from, end, len(f.pts[0])-len(inside), len(f.pts[1]))
 	}
 	return nil
 }
 
 // frames is what ffmpeg decoded.
-type frames struct {
-	at         map[int][]float64 // s, by stream
-	complaints string
+type decodedFrames struct {
+	pts      map[int][]float64 // s, by stream
+	warnings string
 }
 
 // framecrc decodes.
-func framecrc(t testing.TB, args ...string) frames {
+func framecrc(t testing.TB, args ...string) decodedFrames {
 	t.Helper()
-	harness.Need(t, "ffmpeg")
-	defer harness.TakeSeat()()
-	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayersHave)
+	harness.NeedPlayer(t, "ffmpeg")
+	defer harness.AcquirePlayerSlot()()
+	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "ffmpeg", slices.Concat([]string{"-nostdin", "-v", "warning"}, args, []string{"-f", "framecrc", "-"})...)
 	var stderr bytes.Buffer
@@ -145,15 +145,15 @@ func framecrc(t testing.TB, args ...string) frames {
 	if err != nil {
 		t.Fatalf("ffmpeg: %v\n%s", err, harness.Tail(stderr.String()))
 	}
-	f := frames{at: map[int][]float64{}, complaints: harness.Tail(stderr.String())}
+	f := decodedFrames{pts: map[int][]float64{}, warnings: harness.Tail(stderr.String())}
 	tick := map[int]float64{} // s, by stream
 	for line := range strings.Lines(string(out)) {
-		var stream, stamp, num, den int
+		var stream, timestamp, num, den int
 		if n, _ := fmt.Sscanf(line, "#tb %d: %d/%d", &stream, &num, &den); n == 3 {
 			tick[stream] = float64(num) / float64(den)
 		}
-		if n, _ := fmt.Sscanf(line, "%d, %d,", &stream, &stamp); n == 2 {
-			f.at[stream] = append(f.at[stream], float64(stamp)*tick[stream])
+		if n, _ := fmt.Sscanf(line, "%d, %d,", &stream, &timestamp); n == 2 {
+			f.pts[stream] = append(f.pts[stream], float64(timestamp)*tick[stream])
 		}
 	}
 	return f
@@ -170,9 +170,9 @@ type gstPlay struct {
 // gstSteps has playbin do some steps.
 func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, error) {
 	t.Helper()
-	harness.NeedGst(t)
-	defer harness.TakeSeat()()
-	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayersHave)
+	harness.NeedGStreamer(t)
+	defer harness.AcquirePlayerSlot()()
+	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
 	uri := strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1)
 	cmd := exec.CommandContext(ctx, harness.Python, append([]string{harness.Script("gstplayer.py"), uri}, steps...)...)
@@ -205,10 +205,10 @@ func gstLive(t testing.TB, url, transport string) {
 // with no edge between (1.22). It reckons positions by when packets come, and does not come to
 // rest when it has none in stock: both happen on a busy machine.
 func gstSeeks(t testing.TB, url, transport string, to int) {
-	proxytest.Retry(t, func(t testing.TB) error { return gstSought(t, url, transport, to) })
+	proxytest.Retry(t, func(t testing.TB) error { return tryGstSeek(t, url, transport, to) })
 }
 
-func gstSought(t testing.TB, url, transport string, to int) error {
+func tryGstSeek(t testing.TB, url, transport string, to int) error {
 	p, err := gstSteps(t, url, transport, "play=0.5", "pause=1", "play=0.5", "seek="+strconv.Itoa(to), "play=0.5")
 	if err != nil {
 		return err
@@ -219,5 +219,5 @@ func gstSought(t testing.TB, url, transport string, to int) error {
 		}
 		return nil
 	}
-	return errors.Join(f("from the begin", p[0], 0, 0.1), f("after a pause", p[1], p[0].Last, 0.1), f("after a seek", p[2], float64(to), gop))
+	return errors.Join(f("from the begin", p[0], 0, 0.1), f("after a pause", p[1], p[0].Last, 0.1), f("after a seek", p[2], float64(to), gopSeconds))
 }

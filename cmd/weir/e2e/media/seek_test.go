@@ -16,29 +16,29 @@ import (
 )
 
 // A seeker is a viewer of a stored stream that knows where it is.
-type seeker struct {
+type seekingViewer struct {
 	*viewer.Viewer
-	mu       sync.Mutex
-	pictures []picture
+	mu      sync.Mutex
+	packets []videoPacket
 }
 
 // A picture is an RTP packet of the first track.
-type picture struct {
-	seq   uint16
-	stamp uint32
+type videoPacket struct {
+	seq       uint16
+	timestamp uint32
 }
 
-func (s *seeker) note(track int, pkt []byte) {
+func (s *seekingViewer) onPacket(track int, pkt []byte) {
 	if track == 0 {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.pictures = append(s.pictures, picture{rtp.Seq(pkt), rtp.Timestamp(pkt)})
+		s.packets = append(s.packets, videoPacket{rtp.Seq(pkt), rtp.Timestamp(pkt)})
 	}
 }
 
 // since returns the packets that belong to the latest PLAY, by RTP-Info: over UDP, older ones may
 // come after its answer.
-func (s *seeker) since(t testing.TB) (new []picture) {
+func (s *seekingViewer) sinceLastPlay(t testing.TB) (new []videoPacket) {
 	t.Helper()
 	first := s.Tracks()[0].Seq
 	if first == nil {
@@ -46,7 +46,7 @@ func (s *seeker) since(t testing.TB) (new []picture) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, p := range s.pictures {
+	for _, p := range s.packets {
 		if int16(p.seq-*first) >= 0 {
 			new = append(new, p)
 		}
@@ -55,53 +55,53 @@ func (s *seeker) since(t testing.TB) (new []picture) {
 }
 
 // at returns the position of a picture in seconds, by Range and RTP-Info.
-func (s *seeker) at(t testing.TB, p picture) (at float64) {
+func (s *seekingViewer) position(t testing.TB, p videoPacket) (at float64) {
 	t.Helper()
 	r, base := s.PlayResponse().Header.Get("Range"), s.Tracks()[0].RTPTime
 	if n, _ := fmt.Sscanf(r, "npt=%f-", &at); n != 1 || base == nil {
 		t.Fatalf("Range %q, RTP-Info %q", r, s.PlayResponse().Header.Get("RTP-Info"))
 	}
-	return at + float64(int32(p.stamp-*base))/90000
+	return at + float64(int32(p.timestamp-*base))/90000
 }
 
 // plays waits until that many seconds have been played since the position, and returns where it is.
-func (s *seeker) plays(t testing.TB, from, seconds float64) (now float64) {
+func (s *seekingViewer) waitForPlayback(t testing.TB, from, seconds float64) (now float64) {
 	t.Helper()
 	proxytest.WaitFor(t, fmt.Sprintf("%v s played", seconds), func() bool {
-		if new := s.since(t); len(new) > 0 {
-			now = s.at(t, new[len(new)-1])
+		if new := s.sinceLastPlay(t); len(new) > 0 {
+			now = s.position(t, new[len(new)-1])
 		}
 		return now >= from+seconds
 	})
-	if first := s.at(t, s.since(t)[0]); math.Abs(first-from) > gop {
+	if first := s.position(t, s.sinceLastPlay(t)[0]); math.Abs(first-from) > gopSeconds {
 		t.Errorf("it plays from %.3f s on, want within a group of pictures of %.3f s", first, from)
 	}
 	return now
 }
 
 // rests waits until nothing comes any more, and returns where it is.
-func (s *seeker) rests(t testing.TB) float64 {
+func (s *seekingViewer) waitForSilence(t testing.TB) float64 {
 	t.Helper()
-	last, since := picture{}, time.Now()
+	last, since := videoPacket{}, time.Now()
 	proxytest.WaitFor(t, "half a second of silence", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if p := s.pictures[len(s.pictures)-1]; p != last {
+		if p := s.packets[len(s.packets)-1]; p != last {
 			last, since = p, time.Now()
 		}
 		return time.Since(since) > 500*time.Millisecond
 	})
-	return s.at(t, last)
+	return s.position(t, last)
 }
 
 // viewerSeeks plays, pauses, plays on, and seeks with and without a pause before,
 // and knows at any time where it is by what it was told. Nothing is lost, but for
 // what a server leaves out when it is not paused before it is sought.
 func viewerSeeks(t testing.TB, url, transport string, to int) {
-	s := &seeker{}
-	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayersHave)
+	s := &seekingViewer{}
+	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
-	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.note})
+	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.onPacket})
 	proxytest.Must(t, err)
 	s.Viewer = v
 	run, leave := context.WithCancel(ctx)
@@ -109,19 +109,19 @@ func viewerSeeks(t testing.TB, url, transport string, to int) {
 	done := make(chan error, 1)
 	go func() { done <- v.Run(run) }()
 
-	s.plays(t, 0, 1)
+	s.waitForPlayback(t, 0, 1)
 	proxytest.Must(t, s.Pause(ctx))
-	paused := s.rests(t)
+	paused := s.waitForSilence(t)
 	proxytest.Must(t, s.Play(ctx, ""))
-	s.plays(t, paused, 0.5)
+	s.waitForPlayback(t, paused, 0.5)
 	lost := s.Stats().Lost
 	proxytest.Must(t, s.Play(ctx, "npt="+strconv.Itoa(to)+"-"))
-	s.plays(t, float64(to), 1)
+	s.waitForPlayback(t, float64(to), 1)
 	leftOut := s.Stats().Lost - lost
 	proxytest.Must(t, s.Pause(ctx))
-	s.rests(t)
+	s.waitForSilence(t)
 	proxytest.Must(t, s.Play(ctx, "npt=0-"))
-	s.plays(t, 0, 0.5)
+	s.waitForPlayback(t, 0, 0.5)
 
 	leave()
 	proxytest.Must(t, <-done)

@@ -11,25 +11,25 @@ import (
 )
 
 // TestPlayersUnderTLS: a real player, and what the edge says is rtsps all along.
-func TestPlayersUnderTLS(t *testing.T) {
+func TestRTSPS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	proxytest.Must(t, harness.WritePair(dir, "edge"))
+	proxytest.Must(t, harness.WriteKeyPair(dir, "edge"))
 	n, _ := harness.StartEdge(t, "-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"))
 	addr := n.Front.RTSPSAddr().String()
 	t.Run("ffmpeg", func(t *testing.T) {
 		t.Parallel()
-		proxytest.Retry(t, func(t testing.TB) error { return harness.FfmpegPlays(t, "rtsps://"+addr+harness.LivePath, "tcp") })
+		proxytest.Retry(t, func(t testing.TB) error { return harness.PlayFFmpeg(t, "rtsps://"+addr+harness.LivePath, "tcp") })
 	})
 	t.Run("signalling", func(t *testing.T) {
 		t.Parallel()
-		signalsUnderTLS(t, addr)
+		checkRTSPSSignaling(t, addr)
 	})
 }
 
 // signalsUnderTLS plays by hand.
-func signalsUnderTLS(t testing.TB, addr string) {
-	c, err := tls.Dial("tcp", addr, harness.Strangers())
+func checkRTSPSSignaling(t testing.TB, addr string) {
+	c, err := tls.Dial("tcp", addr, harness.InsecureTLS())
 	proxytest.Must(t, err)
 	url := "rtsps://" + addr + harness.LivePath
 	p := proxytest.NewPlayer(t, c, url)

@@ -15,23 +15,23 @@ import (
 func TestVLC(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
-	harness.Need(t, "ffmpeg")
+	harness.NeedPlayer(t, "ffmpeg")
 	n, _ := harness.StartEdge(t, "-http", "127.0.0.1:0")
 	for _, below := range []string{"/index.m3u8", "/plain.m3u8", "/manifest.mpd", ".ts"} {
 		t.Run(below[1:], func(t *testing.T) {
 			t.Parallel()
 			proxytest.Retry(t, func(t testing.TB) error {
-				return vlcPlays(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+below)
+				return playVLC(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+below)
 			})
 		})
 	}
 }
 
 // vlcPlays has ffmpeg decode two seconds of what VLC gives on, as it would to its decoders.
-func vlcPlays(t testing.TB, url string) error {
+func playVLC(t testing.TB, url string) error {
 	t.Helper()
-	defer harness.TakeSeat()()
-	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayersHave)
+	defer harness.AcquirePlayerSlot()()
+	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayerTimeout)
 	defer cancel()
 	args := []string{"cvlc", "--quiet", url, "--sout", "#std{access=file,mux=ts,dst=-}", "vlc://quit"}
 	if os.Getuid() == 0 { // with whom VLC does not play
@@ -46,7 +46,7 @@ func vlcPlays(t testing.TB, url string) error {
 	text, err := ffmpeg.Output()
 	cancel()
 	vlc.Wait() //nolint:errcheck // it was killed
-	if frames := harness.Decoded(text); err != nil || frames["0"] < 40 || frames["1"] < 80 {
+	if frames := harness.CountFrames(text); err != nil || frames["0"] < 40 || frames["1"] < 80 {
 		return fmt.Errorf("VLC gives on %d and %d frames of 2 s: %v", frames["0"], frames["1"], err)
 	}
 	return nil

@@ -16,22 +16,22 @@ import (
 
 // TestFlashAndTone: a flash and a tone that begin at the same moment are within 20 ms of each other in each output, whether they come from a
 // group, a playlist, an endless answer or another edge.
-func TestFlashAndTone(t *testing.T) {
+func TestAVSync(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("only with -strict")
 	}
 	l := harness.NewLAN(t, "one", "two")
-	l.Multicasts()
+	l.EnableMulticast()
 	dir := t.TempDir()
-	harness.FfmpegMakes(t, dir, "-f", "lavfi", "-i", "color=black:size=160x120:rate=25,geq=lum='if(lt(mod(T,1),0.2),235,16)':cb=128:cr=128",
+	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "color=black:size=160x120:rate=25,geq=lum='if(lt(mod(T,1),0.2),235,16)':cb=128:cr=128",
 		"-f", "lavfi", "-i", "aevalsrc='if(lt(mod(t,1),0.2),sin(2*PI*1000*t),0)':s=48000", "-t", "90",
 		"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "aac", "flash.ts")
 	one, two, file := l.Hosts["one"], l.Hosts["two"], filepath.Join(dir, "flash.ts")
 	one.Start("ffmpeg", "-v", "error", "-re", "-i", file, "-c", "copy", "-f", "mpegts", "udp://239.30.1.1:5004?pkt_size=1316")
 	one.Start("ffmpeg", "-v", "error", "-re", "-i", file, "-c", "copy", "-f", "hls", filepath.Join(dir, "live.m3u8"))
 	one.Start(harness.Python, "-m", "http.server", "-d", dir, "-b", one.Addr, "9999")
-	one.Edge(nil, "-splitter.source", "/group=udp://@239.30.1.1:5004#always,/list=http://"+one.Addr+":9999/live.m3u8#always", "-splitter.push", "/group=udp://239.20.1.1:5004")
-	two.Edge(nil, "-splitter.source", "/web=http://"+one.Addr+":8080/group.ts", "-origin", "rtsp://"+one.Addr+":8554")
+	one.StartEdge(nil, "-splitter.source", "/group=udp://@239.30.1.1:5004#always,/list=http://"+one.Addr+":9999/live.m3u8#always", "-splitter.push", "/group=udp://239.20.1.1:5004")
+	two.StartEdge(nil, "-splitter.source", "/web=http://"+one.Addr+":8080/group.ts", "-origin", "rtsp://"+one.Addr+":8554")
 	<-time.After(10 * time.Second)
 	outputs := func(h *harness.Host, path string) []string {
 		web := "http://" + h.Addr + ":8080" + path
@@ -41,7 +41,7 @@ func TestFlashAndTone(t *testing.T) {
 	for _, urls := range [][]string{{"udp://239.20.1.1:5004"}, outputs(one, "/group"), outputs(one, "/list"), outputs(two, "/web"), outputs(two, "/list")} {
 		playing.Go(func() {
 			for _, url := range urls {
-				seesAndHears(two, url)
+				checkAVSync(two, url)
 			}
 		})
 	}
@@ -49,21 +49,21 @@ func TestFlashAndTone(t *testing.T) {
 }
 
 var (
-	flashing = regexp.MustCompile(`pts_time:([0-9.]+)\s+lavfi.signalstats.YAVG=([0-9]+)`)
-	sounding = regexp.MustCompile(`silence_end: ([0-9.]+)`)
+	lumaPattern       = regexp.MustCompile(`pts_time:([0-9.]+)\s+lavfi.signalstats.YAVG=([0-9]+)`)
+	silenceEndPattern = regexp.MustCompile(`silence_end: ([0-9.]+)`)
 )
 
 // seesAndHears fails if a flash and its tone do not begin together.
-func seesAndHears(h *harness.Host, url string) {
-	out, err := exec.Command("ip", "netns", "exec", h.Space, "ffmpeg", "-nostdin", "-i", url, "-t", "6", "-filter_complex",
+func checkAVSync(h *harness.Host, url string) {
+	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-i", url, "-t", "6", "-filter_complex",
 		"[0:v]signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-[v];[0:a]silencedetect=n=-30dB:d=0.2[a]", "-map", "[v]", "-map", "[a]", "-f", "null", "-").CombinedOutput()
 	var tones []float64
-	for _, m := range sounding.FindAllStringSubmatch(string(out), -1) {
+	for _, m := range silenceEndPattern.FindAllStringSubmatch(string(out), -1) {
 		at, _ := strconv.ParseFloat(m[1], 64)
 		tones = append(tones, at)
 	}
 	dark, flashes, worst := false, 0, 0.0
-	for _, m := range flashing.FindAllStringSubmatch(string(out), -1) {
+	for _, m := range lumaPattern.FindAllStringSubmatch(string(out), -1) {
 		at, _ := strconv.ParseFloat(m[1], 64)
 		bright := len(m[2]) == 3
 		if bright && dark && at < 5 { // the last tone may be cut off
@@ -76,8 +76,8 @@ func seesAndHears(h *harness.Host, url string) {
 		}
 		dark = !bright
 	}
-	h.Lan.T.Logf("%s: %.1f ms", strings.TrimPrefix(url, "http://"), 1000*worst)
+	h.LAN.T.Logf("%s: %.1f ms", strings.TrimPrefix(url, "http://"), 1000*worst)
 	if err != nil || flashes < 4 || worst > 0.02 {
-		h.Lan.T.Errorf("%s: %v, %d flashes, a tone is off by %.3f s", url, err, flashes, worst)
+		h.LAN.T.Errorf("%s: %v, %d flashes, a tone is off by %.3f s", url, err, flashes, worst)
 	}
 }

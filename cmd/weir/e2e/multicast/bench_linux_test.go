@@ -17,23 +17,23 @@ import (
 
 // BenchmarkGroupFirstPicture measures when GStreamer has the first picture of a group that others watch already, from PLAY on. Key frames
 // are four seconds apart.
-func BenchmarkGroupFirstPicture(b *testing.B) {
-	harness.NeedGst(b)
+func BenchmarkMulticastFirstFrame(b *testing.B) {
+	harness.NeedGStreamer(b)
 	l := harness.NewLAN(b, "sender", "edge", "first", "late")
-	l.Multicasts()
-	edge, about := l.Hosts["edge"], filepath.Join(b.TempDir(), "one.sdp")
+	l.EnableMulticast()
+	edge, sdp := l.Hosts["edge"], filepath.Join(b.TempDir(), "one.sdp")
 	l.Hosts["sender"].Start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-c:v", "libx264", "-preset", "ultrafast",
-		"-tune", "zerolatency", "-g", "100", "-sc_threshold", "0", "-f", "rtp", "-sdp_file", about, "rtp://239.30.2.1:5004?pkt_size=1316")
-	proxytest.WaitFor(b, "the stream is described", func() bool { _, err := os.Stat(about); return err == nil })
-	edge.Edge(nil, "-splitter.source", "/tv/one="+about, "-splitter.multicast", "239.20.0.0/16")
-	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.States() != "" })
-	if v, _ := joins(l.Hosts["first"], edge, "/tv/one"); !v.hears() {
+		"-tune", "zerolatency", "-g", "100", "-sc_threshold", "0", "-f", "rtp", "-sdp_file", sdp, "rtp://239.30.2.1:5004?pkt_size=1316")
+	proxytest.WaitFor(b, "the stream is described", func() bool { _, err := os.Stat(sdp); return err == nil })
+	edge.StartEdge(nil, "-splitter.source", "/tv/one="+sdp, "-splitter.multicast", "239.20.0.0/16")
+	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.NodeStates() != "" })
+	if v, _ := joinMulticast(l.Hosts["first"], edge, "/tv/one"); !v.receive() {
 		b.Fatal("nothing comes")
 	}
 	var all []float64
 	for b.Loop() {
 		for range 20 {
-			out, err := exec.Command("ip", "netns", "exec", l.Hosts["late"].Space, harness.Python, harness.Script("gstfirst.py"), "rtsp://"+edge.Addr+":8554/tv/one").Output()
+			out, err := exec.Command("ip", "netns", "exec", l.Hosts["late"].Namespace, harness.Python, harness.Script("gstfirst.py"), "rtsp://"+edge.Addr+":8554/tv/one").Output()
 			ms := 0.0
 			if _, serr := fmt.Sscan(string(out), &ms); err != nil || serr != nil {
 				b.Fatalf("GStreamer: %v, %s", err, out)
@@ -50,28 +50,28 @@ func BenchmarkGroupFirstPicture(b *testing.B) {
 
 // BenchmarkGroupViewers counts what an edge sends in ten seconds to a group that one viewer has joined, and then a hundred: system calls, and
 // bytes on its line for media.
-func BenchmarkGroupViewers(b *testing.B) {
+func BenchmarkMulticastViewers(b *testing.B) {
 	proxytest.Need(b, "strace", "strace")
 	l := harness.NewLAN(b, "origin", "edge", "first", "second")
-	l.Multicasts()
+	l.EnableMulticast()
 	edge := l.Hosts["edge"]
-	l.Hosts["origin"].Origin()
-	weir := edge.Edge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.20.0.0/16")
-	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.States() != "" })
+	l.Hosts["origin"].StartOrigin()
+	weir := edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.20.0.0/16")
+	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.NodeStates() != "" })
 	viewers := 0
 	measure := func(many int) {
 		for ; viewers < many; viewers++ {
 			at := l.Hosts[[]string{"first", "second"}[viewers%2]]
-			if v, _ := joins(at, edge, "/live/clock"); !v.hears() {
+			if v, _ := joinMulticast(at, edge, "/live/clock"); !v.receive() {
 				b.Fatal("nothing comes")
 			}
 		}
-		before := edge.Sent()
-		said, err := exec.Command("timeout", "-s", "INT", "10", "strace", "-f", "-c", "-U", "calls,name", "-e", "trace=sendto,sendmsg,sendmmsg", "-p", strconv.Itoa(weir.Cmd.Process.Pid)).CombinedOutput()
-		sent := edge.Sent() - before
-		total := regexp.MustCompile(`(\d+) total`).FindSubmatch(said)
+		before := edge.SentBytes()
+		output, err := exec.Command("timeout", "-s", "INT", "10", "strace", "-f", "-c", "-U", "calls,name", "-e", "trace=sendto,sendmsg,sendmmsg", "-p", strconv.Itoa(weir.Cmd.Process.Pid)).CombinedOutput()
+		sent := edge.SentBytes() - before
+		total := regexp.MustCompile(`(\d+) total`).FindSubmatch(output)
 		if total == nil {
-			b.Fatalf("strace: %v, %s", err, said)
+			b.Fatalf("strace: %v, %s", err, output)
 		}
 		calls, _ := strconv.Atoi(string(total[1]))
 		b.ReportMetric(float64(calls), fmt.Sprint("calls-for-", many))

@@ -10,54 +10,54 @@ import (
 
 // TestOneSender: of two edges whose viewers want the same group one sends it, and a push as well. When it dies the other one
 // takes over, and those who listen go on.
-func TestOneSender(t *testing.T) {
+func TestOneSenderPerGroup(t *testing.T) {
 	t.Parallel() // it mostly waits
-	harness.Need(t, "ffmpeg")
-	proxytest.Retry(t, oneSender)
+	harness.NeedPlayer(t, "ffmpeg")
+	proxytest.Retry(t, runOneSender)
 }
 
-func oneSender(t testing.TB) (ffmpegErr error) {
+func runOneSender(t testing.TB) (ffmpegErr error) {
 	l := harness.NewLAN(t, "origin", "edge1", "edge2", "first", "second", "tv")
-	l.Multicasts()
-	l.Hosts["origin"].Origin()
+	l.EnableMulticast()
+	l.Hosts["origin"].StartOrigin()
 	edges := []*harness.Host{l.Hosts["edge1"], l.Hosts["edge2"]}
 	processes := map[*harness.Host]*proxytest.Process{}
 	for _, e := range edges {
-		processes[e] = e.Edge(edges[0], "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.20.0.0/16", "-splitter.push", "/live/clock=udp://239.30.1.1:5004")
+		processes[e] = e.StartEdge(edges[0], "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.20.0.0/16", "-splitter.push", "/live/clock=udp://239.30.1.1:5004")
 	}
 	for _, e := range edges {
-		e.Sees("edge1:alive edge2:alive")
+		e.WaitForNodes("edge1:alive edge2:alive")
 	}
-	a, group := joins(l.Hosts["first"], edges[0], "/live/clock")
-	if !a.hears() {
+	a, group := joinMulticast(l.Hosts["first"], edges[0], "/live/clock")
+	if !a.receive() {
 		t.Fatal("nothing comes")
 	}
-	b, again := joins(l.Hosts["second"], edges[1], "/live/clock")
+	b, again := joinMulticast(l.Hosts["second"], edges[1], "/live/clock")
 	if group != again {
 		t.Errorf("two edges have groups %s and %s for a stream", group, again)
 	}
 	// An edge whose word comes late is taken for gone, and then both send for a moment.
-	proxytest.WaitFor(t, "one edge alone sending the group", func() bool { return b.senders(t) == 1 })
+	proxytest.WaitFor(t, "one edge alone sending the group", func() bool { return b.countSenders(t) == 1 })
 	tv := make(chan struct{}, 1)
 	done := make(chan error, 1)
-	go func() { done <- hearsGroup(l.Hosts["tv"], "udp://239.30.1.1:5004", tv) }()
+	go func() { done <- decodeWithFFmpeg(l.Hosts["tv"], "udp://239.30.1.1:5004", tv) }()
 	defer func() { ffmpegErr = <-done }()
 	<-tv
 	sender, left := edges[0], b
 	if b.from == edges[1].Addr {
 		sender, left = edges[1], a
 	}
-	left.senders(t) // reads what has waited in its socket
+	left.countSenders(t) // reads what has waited in its socket
 	died := time.Now()
 	processes[sender].Kill()
 	last := *left
 	for last.from == sender.Addr && left.from == last.from {
 		last = *left
-		if !left.hears() {
+		if !left.receive() {
 			t.Fatal("no other edge sends")
 		}
 	}
-	lost, gap := int16(left.seq-last.seq), time.Duration(int32(left.at-last.at))*time.Second/90000
+	lost, gap := int16(left.seq-last.seq), time.Duration(int32(left.timestamp-last.timestamp))*time.Second/90000
 	t.Logf("the other edge goes on after %v, %d packets and %v of media later", time.Since(died).Round(time.Millisecond), lost, gap)
 	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Timeout {
 		t.Errorf("%08x goes on as %08x", last.ssrc, left.ssrc)
@@ -66,11 +66,11 @@ func oneSender(t testing.TB) (ffmpegErr error) {
 }
 
 // senders is how many addresses a group comes from within a second and a half.
-func (v *groupViewer) senders(t testing.TB) int {
+func (v *multicastViewer) countSenders(t testing.TB) int {
 	t.Helper()
 	from := map[string]bool{}
 	for began := time.Now(); time.Since(began) < 1500*time.Millisecond; {
-		if !v.hears() {
+		if !v.receive() {
 			t.Fatal("nothing comes")
 		}
 		if time.Since(began) > 500*time.Millisecond { // else it may have waited in the socket

@@ -17,27 +17,27 @@ import (
 )
 
 // A groupViewer is a viewer over RTSP who takes pictures by multicast.
-type groupViewer struct {
+type multicastViewer struct {
 	*proxytest.Player
 	media *net.UDPConn
 
-	from string // where the last packet came from
-	ssrc uint32 // that it had
-	seq  uint16
-	at   uint32 // its time stamp
+	from      string // where the last packet came from
+	ssrc      uint32 // that it had
+	seq       uint16
+	timestamp uint32 // its time stamp
 }
 
-var groupOf = regexp.MustCompile(`^RTP/AVP;multicast;destination=([0-9.]+);source=([0-9.]+);port=(\d+)-(\d+);ttl=1;ssrc=`)
+var transportPattern = regexp.MustCompile(`^RTP/AVP;multicast;destination=([0-9.]+);source=([0-9.]+);port=(\d+)-(\d+);ttl=1;ssrc=`)
 
 // joins has a viewer on a host ask for the pictures of a stream, join their group, and play.
-func joins(h *harness.Host, edge *harness.Host, path string) (v *groupViewer, group string) {
-	t := h.Lan.T
+func joinMulticast(h *harness.Host, edge *harness.Host, path string) (v *multicastViewer, group string) {
+	t := h.LAN.T
 	t.Helper()
 	conn, err := h.Dial(t.Context(), "tcp", edge.Addr+":8554")
 	proxytest.Must(t, err)
-	v = &groupViewer{Player: proxytest.NewPlayer(t, conn, "rtsp://"+edge.Addr+":8554"+path)}
-	res := v.SaveSession(v.ask("SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1"))
-	m := groupOf.FindStringSubmatch(res.Header.Get("Transport"))
+	v = &multicastViewer{Player: proxytest.NewPlayer(t, conn, "rtsp://"+edge.Addr+":8554"+path)}
+	res := v.SaveSession(v.request("SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1"))
+	m := transportPattern.FindStringSubmatch(res.Header.Get("Transport"))
 	if res.Code != 200 || m == nil || !strings.HasPrefix(m[2], "10.77.0.") {
 		t.Fatalf("SETUP: %d, %q", res.Code, res.Header.Get("Transport"))
 	}
@@ -45,19 +45,19 @@ func joins(h *harness.Host, edge *harness.Host, path string) (v *groupViewer, gr
 	if next, _ := strconv.Atoi(m[4]); port%2 != 0 || next != port+1 || !strings.HasPrefix(m[1], "239.20.") {
 		t.Errorf("group %s", m[0])
 	}
-	h.In(func() {
+	h.Run(func() {
 		v.media, err = net.ListenMulticastUDP("udp4", nil, &net.UDPAddr{IP: net.ParseIP(m[1]), Port: port})
 	})
 	proxytest.Must(t, err)
 	t.Cleanup(func() { v.media.Close() })
-	if res := v.ask("PLAY", ""); res.Code != 200 || !strings.Contains(res.Header.Get("RTP-Info"), "url=") {
+	if res := v.request("PLAY", ""); res.Code != 200 || !strings.Contains(res.Header.Get("RTP-Info"), "url=") {
 		t.Fatalf("PLAY: %d, %q", res.Code, res.Header.Get("RTP-Info"))
 	}
 	return v, m[1]
 }
 
 // ask asks as ffmpeg does, which hears only the group.
-func (v *groupViewer) ask(method, track string, header ...string) *wire.Response {
+func (v *multicastViewer) request(method, track string, header ...string) *wire.Response {
 	v.T.Helper()
 	v.Send(method, track, append(header, "User-Agent", "Lavf")...)
 	res := v.ReadResponse()
@@ -68,14 +68,14 @@ func (v *groupViewer) ask(method, track string, header ...string) *wire.Response
 }
 
 // hears reports whether packets of RTP come.
-func (v *groupViewer) hears() bool {
+func (v *multicastViewer) receive() bool {
 	b := make([]byte, 2000)
 	v.media.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	n, from, err := v.media.ReadFromUDPAddrPort(b)
 	if err != nil || !rtp.Valid(b[:n]) {
 		return false
 	}
-	v.from, v.ssrc, v.seq, v.at = from.Addr().Unmap().String(), rtp.SSRC(b), rtp.Seq(b), rtp.Timestamp(b)
+	v.from, v.ssrc, v.seq, v.timestamp = from.Addr().Unmap().String(), rtp.SSRC(b), rtp.Seq(b), rtp.Timestamp(b)
 	return true
 }
 
@@ -83,41 +83,41 @@ func (v *groupViewer) hears() bool {
 // is there, and to nobody else's line. Players play it.
 func TestMulticast(t *testing.T) {
 	t.Parallel() // it mostly waits
-	proxytest.Retry(t, multicast)
+	proxytest.Retry(t, runMulticast)
 }
 
-func multicast(t testing.TB) error {
+func runMulticast(t testing.TB) error {
 	l := harness.NewLAN(t, "origin", "edge", "first", "second", "other")
-	l.Multicasts()
+	l.EnableMulticast()
 	edge, first, second := l.Hosts["edge"], l.Hosts["first"], l.Hosts["second"]
-	origin := l.Hosts["origin"].Origin()
-	edge.Edge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.20.0.0/16")
-	proxytest.WaitFor(t, "the edge is up", func() bool { return edge.States() != "" })
+	origin := l.Hosts["origin"].StartOrigin()
+	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.20.0.0/16")
+	proxytest.WaitFor(t, "the edge is up", func() bool { return edge.NodeStates() != "" })
 
-	v, group := joins(first, edge, "/live/clock")
-	all := []*groupViewer{v}
+	v, group := joinMulticast(first, edge, "/live/clock")
+	all := []*multicastViewer{v}
 	copies := func() float64 { // that leave, of what comes
-		came := 0
+		inBytes := 0
 		received := func(more int) bool {
-			feeds := edge.View().Splitter.Feeds
-			if len(feeds) != 1 || feeds[0].InBytes <= came+more {
+			feeds := edge.Status().Splitter.Feeds
+			if len(feeds) != 1 || feeds[0].InBytes <= inBytes+more {
 				return false
 			}
-			came = feeds[0].InBytes
+			inBytes = feeds[0].InBytes
 			return true
 		}
 		proxytest.WaitFor(t, "something comes", func() bool { return received(0) })
-		before, left := came, edge.Sent()
+		before, left := inBytes, edge.SentBytes()
 		proxytest.WaitFor(t, "more comes", func() bool { return received(200_000) })
-		return float64(edge.Sent()-left) / float64(came-before)
+		return float64(edge.SentBytes()-left) / float64(inBytes-before)
 	}
-	if !v.hears() {
+	if !v.receive() {
 		t.Error("nothing comes")
 	}
 	one := copies()
 	for range 25 {
 		for _, h := range []*harness.Host{first, second} {
-			v, again := joins(h, edge, "/live/clock")
+			v, again := joinMulticast(h, edge, "/live/clock")
 			if again != group {
 				t.Errorf("the stream has groups %s and %s", group, again)
 			}
@@ -127,22 +127,22 @@ func multicast(t testing.TB) error {
 	if many := copies(); one < 0.3 || one > 3 || many < 0.3 || many > 3 {
 		t.Errorf("%.2f copies leave the edge for one viewer, and %.2f for %d", one, many, len(all))
 	}
-	proxytest.WaitFor(t, "the group goes to its members", func() bool { return l.Members(group) == "edge first second" })
-	if res := v.ask("PAUSE", ""); res.Code != 405 || strings.Contains(res.Header.Get("Allow"), "PAUSE") {
+	proxytest.WaitFor(t, "the group goes to its members", func() bool { return l.GroupMembers(group) == "edge first second" })
+	if res := v.request("PAUSE", ""); res.Code != 405 || strings.Contains(res.Header.Get("Allow"), "PAUSE") {
 		t.Errorf("PAUSE: %d, Allow %q", res.Code, res.Header.Get("Allow"))
 	}
 	for _, v := range all {
-		if !v.hears() {
+		if !v.receive() {
 			t.Error("a viewer hears nothing")
 		}
-		if res := v.ask("TEARDOWN", ""); res.Code != 200 {
+		if res := v.request("TEARDOWN", ""); res.Code != 200 {
 			t.Errorf("TEARDOWN: %d", res.Code)
 		}
 	}
 	proxytest.WaitFor(t, "nothing is sent", func() bool {
-		before := edge.Sent()
+		before := edge.SentBytes()
 		<-time.After(time.Second)
-		return edge.Sent()-before < 10_000 // a sixth of the stream
+		return edge.SentBytes()-before < 10_000 // a sixth of the stream
 	})
 	return playMulticast(t, l.Hosts["origin"], first, second, origin, "rtsp://"+edge.Addr+":8554/live/clock")
 }
@@ -150,15 +150,15 @@ func multicast(t testing.TB) error {
 // playMulticast has ffmpeg and GStreamer play at once, on two hosts. They go on when the origin was away for 3 s.
 func playMulticast(t testing.TB, origin, first, second *harness.Host, source *origintest.Origin, url string) error {
 	t.Helper()
-	harness.Need(t, "ffmpeg")
-	harness.NeedGst(t)
+	harness.NeedPlayer(t, "ffmpeg")
+	harness.NeedGStreamer(t)
 	gst := second.Start(harness.Python, harness.Script("gstplayer.py"), strings.Replace(url, "rtsp:", "rtspu:", 1), "play=6")
-	begun, done := make(chan struct{}, 1), make(chan error, 1)
-	go func() { done <- hearsGroup(first, url, begun, "-rtsp_transport", "udp_multicast") }()
-	<-begun
+	started, done := make(chan struct{}, 1), make(chan error, 1)
+	go func() { done <- decodeWithFFmpeg(first, url, started, "-rtsp_transport", "udp_multicast") }()
+	<-started
 	source.Die()
 	<-time.After(3 * time.Second)
-	origin.In(func() { proxytest.Must(t, source.Revive()) })
+	origin.Run(func() { proxytest.Must(t, source.Revive()) })
 	if err := <-done; err != nil {
 		return err
 	}

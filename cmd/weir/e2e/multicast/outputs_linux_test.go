@@ -14,22 +14,22 @@ import (
 
 // TestFormsPlayOn: VLC and GStreamer play a stream for 20 s in each form that they know, and go on when its origin was away for 3 s. That
 // ffmpeg does is shown by tests that take less of the machine.
-func TestFormsPlayOn(t *testing.T) {
+func TestAllOutputsSurviveOutage(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("only with -strict")
 	}
 	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
-	harness.NeedGst(t)
+	harness.NeedGStreamer(t)
 	const live = "10.77.0.2:8080/live/clock"
 	vlc := map[string]string{"vlc1": "udp://@239.20.1.1:5004", "vlc2": "rtp://@239.20.1.2:5006", "vlc3": "udp://@:5010", "vlc4": "http://" + live + ".ts", "vlc5": "http://" + live + ".aac"}
 	gst := map[string]string{"gst1": "udp://239.20.1.1:5004", "gst2": "rtspt://10.77.0.2:8554/live/clock", "gst3": "rtspu://10.77.0.2:8554/live/clock", "gst4": "http://" + live + ".ts"}
 	l := harness.NewLAN(t, "origin", "edge", "vlc1", "vlc2", "vlc3", "vlc4", "vlc5", "gst1", "gst2", "gst3", "gst4")
-	l.Multicasts()
-	edge, origin := l.Hosts["edge"], l.Hosts["origin"].Origin()
-	edge.Edge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.21.0.0/16", "-splitter.push",
+	l.EnableMulticast()
+	edge, origin := l.Hosts["edge"], l.Hosts["origin"].StartOrigin()
+	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.21.0.0/16", "-splitter.push",
 		"/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5006#rate=2M,/live/clock=udp://10.77.0.255:5010#broadcast")
 	proxytest.WaitFor(t, "the feed is up", func() bool {
-		feeds := edge.View().Splitter.Feeds
+		feeds := edge.Status().Splitter.Feeds
 		return len(feeds) == 1 && feeds[0].State == "up"
 	})
 
@@ -48,7 +48,7 @@ func TestFormsPlayOn(t *testing.T) {
 	<-time.After(10 * time.Second)
 	origin.Die()
 	<-time.After(3 * time.Second)
-	l.Hosts["origin"].In(func() { proxytest.Must(t, origin.Revive()) })
+	l.Hosts["origin"].Run(func() { proxytest.Must(t, origin.Revive()) })
 	for name, url := range gst {
 		if err := players[name].Wait(); err != nil || !strings.Contains(players[name].Output(), `"lost": 0`) {
 			t.Errorf("GStreamer, %s: %v, %s", url, err, players[name].Output())

@@ -18,57 +18,57 @@ import (
 // TestPush: a stream goes where -splitter.push says, in each form, and players that hear it go on when its source was away.
 func TestPush(t *testing.T) {
 	t.Parallel() // it mostly waits
-	harness.Need(t, "ffmpeg")
+	harness.NeedPlayer(t, "ffmpeg")
 	l := harness.NewLAN(t, "origin", "edge", "one", "two", "three", "four")
-	l.Multicasts()
+	l.EnableMulticast()
 	edge := l.Hosts["edge"]
-	origin := l.Hosts["origin"].Origin()
-	edge.Edge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.push", "/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5004#rate=2M,"+
+	origin := l.Hosts["origin"].StartOrigin()
+	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.push", "/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5004#rate=2M,"+
 		"/live/clock=rtp://239.20.1.3:5004#plain,/live/clock=udp://10.77.0.255:5010#broadcast,/live/clock=udp://10.77.0.255:5012")
 	up := func() bool {
-		feeds := edge.View().Splitter.Feeds
+		feeds := edge.Status().Splitter.Feeds
 		return len(feeds) == 1 && feeds[0].State == "up"
 	}
 	proxytest.WaitFor(t, "the feed is up", up)
-	about := "http://" + edge.Addr + ":8080/sdp/live/clock.sdp"
-	proxytest.WaitFor(t, "the edge knows that it is the one who sends", func() bool { code, _, err := l.Hosts["three"].Ask(about); return err == nil && code == 200 })
+	sdp := "http://" + edge.Addr + ":8080/sdp/live/clock.sdp"
+	proxytest.WaitFor(t, "the edge knows that it is the one who sends", func() bool { code, _, err := l.Hosts["three"].Get(sdp); return err == nil && code == 200 })
 	var announced *net.UDPConn
-	l.Hosts["two"].In(func() {
+	l.Hosts["two"].Run(func() {
 		var err error
 		announced, err = net.ListenMulticastUDP("udp4", nil, &net.UDPAddr{IP: net.IPv4(239, 255, 255, 255), Port: 9875})
 		proxytest.Must(t, err)
 	})
 	defer announced.Close()
 	var playing sync.WaitGroup
-	begun := make(chan struct{}, 4)
+	started := make(chan struct{}, 4)
 	play := func(h, url string) {
 		playing.Go(func() {
-			if err := hearsGroup(l.Hosts[h], url, begun); err != nil {
+			if err := decodeWithFFmpeg(l.Hosts[h], url, started); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	play("one", "udp://239.20.1.1:5004")
 	play("two", "rtp://239.20.1.2:5004")
-	play("three", about)
+	play("three", sdp)
 	play("four", "udp://@:5010")
 	for range 4 {
-		<-begun
+		<-started
 	}
 	origin.Die()
 	<-time.After(3 * time.Second)
-	l.Hosts["origin"].In(func() { proxytest.Must(t, origin.Revive()) })
+	l.Hosts["origin"].Run(func() { proxytest.Must(t, origin.Revive()) })
 	playing.Wait()
-	announces(t, announced, "c=IN IP4 239.20.1.1/1", "c=IN IP4 239.20.1.2/1", "c=IN IP4 239.20.1.3/1")
-	for _, p := range edge.View().Splitter.Pushes {
-		if nobodyAsked := p.To == "udp://10.77.0.255:5012"; nobodyAsked == (p.Sent > 0) {
+	wantSAP(t, announced, "c=IN IP4 239.20.1.1/1", "c=IN IP4 239.20.1.2/1", "c=IN IP4 239.20.1.3/1")
+	for _, p := range edge.Status().Splitter.Pushes {
+		if isUnauthorizedBroadcast := p.To == "udp://10.77.0.255:5012"; isUnauthorizedBroadcast == (p.Sent > 0) {
 			t.Errorf("%d bytes went to %s", p.Sent, p.To)
 		}
 	}
 }
 
 // announces fails if groups are not announced to players, each with a line of its description.
-func announces(t *testing.T, to *net.UDPConn, lines ...string) {
+func wantSAP(t *testing.T, to *net.UDPConn, lines ...string) {
 	t.Helper()
 	to.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	for b := make([]byte, 2000); len(lines) > 0; {
@@ -81,40 +81,40 @@ func announces(t *testing.T, to *net.UDPConn, lines ...string) {
 }
 
 // hearsGroup has ffmpeg decode 8 s of what is sent to a host, with options for what it reads, and says when it has begun.
-func hearsGroup(h *harness.Host, url string, begun chan<- struct{}, options ...string) error {
-	args := slices.Concat([]string{"netns", "exec", h.Space, "ffmpeg", "-nostdin", "-v", "error", "-protocol_whitelist", "http,tcp,rtp,udp"}, options,
+func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, options ...string) error {
+	args := slices.Concat([]string{"netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-v", "error", "-protocol_whitelist", "http,tcp,rtp,udp"}, options,
 		[]string{"-i", url, "-t", "8", "-f", "framecrc", "-"})
 	cmd := exec.Command("ip", args...)
-	out, said := &crcs{begun: begun}, &bytes.Buffer{}
-	cmd.Stdout, cmd.Stderr = out, said
-	late := time.AfterFunc(harness.PlayersHave, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
+	out, output := &frameCRCWriter{started: started}, &bytes.Buffer{}
+	cmd.Stdout, cmd.Stderr = out, output
+	late := time.AfterFunc(harness.PlayerTimeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
 	defer late.Stop()
 	err := cmd.Start()
 	if err == nil {
 		err = cmd.Wait()
 	}
-	if !out.told {
-		begun <- struct{}{}
+	if !out.hasSignaled {
+		started <- struct{}{}
 	}
 	text := out.text.String()
 	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 || *harness.Strict && (v < 100 || a < 200) { // a machine that is too busy loses packets
-		return fmt.Errorf("%s: %v, %d pictures and %d pieces of sound\n%.2000s", url, err, v, a, said)
+		return fmt.Errorf("%s: %v, %d pictures and %d pieces of sound\n%.2000s", url, err, v, a, output)
 	}
 	return nil
 }
 
 // crcs is what ffmpeg has decoded.
-type crcs struct {
-	text  bytes.Buffer
-	begun chan<- struct{}
-	told  bool
+type frameCRCWriter struct {
+	text        bytes.Buffer
+	started     chan<- struct{}
+	hasSignaled bool
 }
 
-func (c *crcs) Write(b []byte) (int, error) {
+func (c *frameCRCWriter) Write(b []byte) (int, error) {
 	c.text.Write(b)
-	if !c.told && bytes.Count(c.text.Bytes(), []byte("\n0,")) > 5 {
-		c.told = true
-		c.begun <- struct{}{}
+	if !c.hasSignaled && bytes.Count(c.text.Bytes(), []byte("\n0,")) > 5 {
+		c.hasSignaled = true
+		c.started <- struct{}{}
 	}
 	return len(b), nil
 }

@@ -24,32 +24,32 @@ func TestACME(t *testing.T) {
 	proxytest.Slow(t)
 	proxytest.Need(t, "go", "golang")
 	host, dir := proxytest.Host(), t.TempDir()
-	authority(t, host, dir, 15*time.Second)
-	startACMEEdge(t, harness.Weir(t), host, dir, host+":14000")
+	startPebble(t, host, dir, 15*time.Second)
+	startACMEEdge(t, harness.Binary(t), host, dir, host+":14000")
 
 	var first *x509.Certificate
 	proxytest.WaitFor(t, "a certificate", func() bool {
-		first = shownFor("edge.example.org", host+":5001")
+		first = servedCertificate("edge.example.org", host+":5001")
 		return first != nil
 	})
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(rootOf(t, host)) {
+	if !roots.AppendCertsFromPEM(issuerCertificate(t, host)) {
 		t.Fatal("the authority has no root")
 	}
 	if _, err := first.Verify(x509.VerifyOptions{DNSName: "edge.example.org", Roots: roots, CurrentTime: first.NotBefore}); err != nil {
 		t.Error(err)
 	}
-	if other := shownFor("", host+":5001"); other == nil {
+	if other := servedCertificate("", host+":5001"); other == nil {
 		t.Error("viewers who name no host are shown nothing")
 	}
 	proxytest.WaitFor(t, "another certificate", func() bool {
-		now := shownFor("edge.example.org", host+":5001")
+		now := servedCertificate("edge.example.org", host+":5001")
 		return now != nil && now.SerialNumber.Cmp(first.SerialNumber) != 0
 	})
 }
 
 // authority runs Pebble, and the DNS in which all names are host's.
-func authority(t *testing.T, host, dir string, validity time.Duration) {
+func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	t.Helper()
 	build := exec.Command("go", "build", "-modfile=deploy/pebble.mod", "-o", dir+"/",
 		"github.com/letsencrypt/pebble/v2/cmd/pebble", "github.com/letsencrypt/pebble/v2/cmd/pebble-challtestsrv")
@@ -74,11 +74,11 @@ func authority(t *testing.T, host, dir string, validity time.Duration) {
 	pebble := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "pebble.json"), "-dnsserver", host+":8053")
 	pebble.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
 	proxytest.Start(t, pebble)
-	proxytest.WaitFor(t, "the authority answers", func() bool { return harness.Dial(host+":14000") == nil && harness.Dial(host+":8055") == nil })
+	proxytest.WaitFor(t, "the authority answers", func() bool { return harness.Connect(host+":14000") == nil && harness.Connect(host+":8055") == nil })
 }
 
 // shownFor is the certificate that a viewer is shown who asks for a name; nil for none.
-func shownFor(name, addr string) *x509.Certificate {
+func servedCertificate(name, addr string) *x509.Certificate {
 	c, err := tls.Dial("tcp", addr, &tls.Config{ServerName: name, InsecureSkipVerify: true})
 	if err != nil {
 		return nil
@@ -88,9 +88,9 @@ func shownFor(name, addr string) *x509.Certificate {
 }
 
 // rootOf is the certificate of the authority itself.
-func rootOf(t *testing.T, host string) []byte {
+func issuerCertificate(t *testing.T, host string) []byte {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: harness.Strangers(), DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: harness.InsecureTLS(), DisableKeepAlives: true}}
 	res, err := client.Get("https://" + host + ":15000/intermediates/0")
 	proxytest.Must(t, err)
 	defer res.Body.Close()
@@ -103,14 +103,14 @@ func rootOf(t *testing.T, host string) []byte {
 // certificate can only be the stored one. Temporary copies of keys are removed.
 func TestReadsOlderACMEDirectory(t *testing.T) {
 	t.Parallel()
-	older := harness.OlderWeir(t, harness.Releases[len(harness.Releases)-1])
+	older := harness.OlderBinary(t, harness.Releases[len(harness.Releases)-1])
 	host, dir := proxytest.Host(), t.TempDir()
-	authority(t, host, dir, 24*time.Hour)
+	startPebble(t, host, dir, 24*time.Hour)
 	start := func(program, ca string) (*proxytest.Process, *x509.Certificate) {
 		p := startACMEEdge(t, program, host, dir, ca)
 		var cert *x509.Certificate
 		proxytest.WaitFor(t, "a certificate", func() bool {
-			cert = shownFor("edge.example.org", host+":5001")
+			cert = servedCertificate("edge.example.org", host+":5001")
 			return cert != nil
 		})
 		return p, cert
@@ -120,7 +120,7 @@ func TestReadsOlderACMEDirectory(t *testing.T) {
 	for _, name := range []string{"edge.example.org2596996162", "acme_account+key4039455774"} {
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "kept", name), []byte("key"), 0o600))
 	}
-	if _, served := start(harness.Weir(t), proxytest.ClosedAddr(t)); !served.Equal(issued) {
+	if _, served := start(harness.Binary(t), proxytest.ClosedAddr(t)); !served.Equal(issued) {
 		t.Error("the edge serves a certificate other than the stored one")
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "kept", "*[0-9]")); len(left) > 0 {

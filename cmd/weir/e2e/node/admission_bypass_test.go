@@ -15,9 +15,9 @@ import (
 
 // TestGateBypass is what people try who have a token for /a and want /b, or have
 // none. Each is refused with its code, and the origin hears of none of them.
-func TestGateBypass(t *testing.T) {
+func TestAdmissionCannotBeBypassed(t *testing.T) {
 	t.Parallel()
-	g := guard(t, "", "-admission.keys", "DIR/keys", "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
+	g := startSecuredEdge(t, "", "-admission.keys", "DIR/keys", "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
 	token := g.sign(t, admission.Claim{Path: "/a"})
 	now := time.Now()
 	in := func(d time.Duration) int64 { return now.Add(d).Unix() }
@@ -25,10 +25,10 @@ func TestGateBypass(t *testing.T) {
 	t.Run("paths", func(t *testing.T) {
 		f := func(path string, http, rtsp int) {
 			t.Helper()
-			if code, _ := g.askHTTP(t, "GET "+path+"?token="+token+" HTTP/1.1\nHost: edge\n"); code != http {
+			if code, _ := g.sendHTTP(t, "GET "+path+"?token="+token+" HTTP/1.1\nHost: edge\n"); code != http {
 				t.Errorf("GET %q: %d, want %d", path, code, http)
 			}
-			if code, _ := g.askRTSP(t, "DESCRIBE", "rtsp://edge"+path+"?token="+token); code != rtsp {
+			if code, _ := g.sendRTSP(t, "DESCRIBE", "rtsp://edge"+path+"?token="+token); code != rtsp {
 				t.Errorf("DESCRIBE %q: %d, want %d", path, code, rtsp)
 			}
 		}
@@ -58,22 +58,22 @@ func TestGateBypass(t *testing.T) {
 		f("/a/%252e%252e/b/cam", 200, 404) // "%2e%2e", a name like others, below /a
 		f("/a/"+strings.Repeat("x", 1100), 400, 400)
 	})
-	if s := g.upstream.String(); !strings.HasPrefix(s, "GET /a/%252e%252e/b/cam ") || g.upstream.N.Swap(0) != 1 {
+	if s := g.upstream.String(); !strings.HasPrefix(s, "GET /a/%252e%252e/b/cam ") || g.upstream.Count.Swap(0) != 1 {
 		t.Errorf("the origin was asked %s", s)
 	}
 
 	t.Run("another host", func(t *testing.T) {
 		for _, target := range []string{"http://other/b/cam", "http://a/b/cam", "http://edge@other/b/cam"} {
-			if code, _ := g.askHTTP(t, "GET "+target+"?token="+token+" HTTP/1.1\nHost: edge\n"); code != 403 && code != 400 {
+			if code, _ := g.sendHTTP(t, "GET "+target+"?token="+token+" HTTP/1.1\nHost: edge\n"); code != 403 && code != 400 {
 				t.Errorf("GET %s: %d, want 403 or 400", target, code)
 			}
 		}
 		for _, target := range []string{"rtsp://other/b/cam", "rtsp://u:p@other/b/cam"} {
-			if code, _ := g.askRTSP(t, "DESCRIBE", target+"?token="+token); code != 403 {
+			if code, _ := g.sendRTSP(t, "DESCRIBE", target+"?token="+token); code != 403 {
 				t.Errorf("DESCRIBE %s: %d, want 403", target, code)
 			}
 		}
-		if code, _ := g.askRTSP(t, "DESCRIBE", "rtsp:a/cam?token="+token); code != 400 {
+		if code, _ := g.sendRTSP(t, "DESCRIBE", "rtsp:a/cam?token="+token); code != 400 {
 			t.Errorf("DESCRIBE rtsp:a/cam: %d, want 400", code)
 		}
 	})
@@ -87,12 +87,12 @@ func TestGateBypass(t *testing.T) {
 		proxytest.Must(t, err)
 		forged, err := admission.Sign([]byte("k1 "+strings.Repeat("0000000000000000", 3)), "", admission.Claim{Path: "/a", Until: now.Add(time.Hour)})
 		proxytest.Must(t, err)
-		f := func(what, query string, code int, fields ...string) {
+		f := func(what, query string, code int, headers ...string) {
 			t.Helper()
-			if got, head := g.askHTTP(t, "GET /a/x?"+query+" HTTP/1.1\nHost: edge\n"+strings.Join(append(fields, ""), "\n")); got != code {
+			if got, head := g.sendHTTP(t, "GET /a/x?"+query+" HTTP/1.1\nHost: edge\n"+strings.Join(append(headers, ""), "\n")); got != code {
 				t.Errorf("GET, %s: %d, want %d: %s", what, got, code, head)
 			}
-			if got, head := g.askRTSP(t, "DESCRIBE", "rtsp://edge/a/x?"+query, fields...); got != code {
+			if got, head := g.sendRTSP(t, "DESCRIBE", "rtsp://edge/a/x?"+query, headers...); got != code {
 				t.Errorf("DESCRIBE, %s: %d, want %d: %s", what, got, code, head)
 			}
 		}
@@ -116,34 +116,34 @@ func TestGateBypass(t *testing.T) {
 		f("for another path", "token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": in(time.Hour), "path": "/b"}), 403)
 		f("a path that only begins alike", "token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": in(time.Hour), "path": "/a/xy"}), 403)
 	})
-	if n := g.upstream.N.Load(); n != 0 {
+	if n := g.upstream.Count.Load(); n != 0 {
 		t.Errorf("the origin was asked %d times:\n%s", n, &g.upstream)
 	}
 
 	t.Run("and with a token it works", func(t *testing.T) {
-		if code, _ := g.askHTTP(t, "GET /a/x?token="+token+"&q=1 HTTP/1.1\nHost: edge\n"); code != 200 {
+		if code, _ := g.sendHTTP(t, "GET /a/x?token="+token+"&q=1 HTTP/1.1\nHost: edge\n"); code != 200 {
 			t.Errorf("GET: %d", code)
 		}
-		if code, _ := g.askRTSP(t, "DESCRIBE", "rtsp://edge/a/cam?token="+token); code != 200 {
+		if code, _ := g.sendRTSP(t, "DESCRIBE", "rtsp://edge/a/cam?token="+token); code != 200 {
 			t.Errorf("DESCRIBE: %d", code)
 		}
 		if s := g.upstream.String(); !strings.Contains(s, "GET /a/x?q=1 ") || strings.Contains(s, token) {
 			t.Errorf("the origin was asked %s", s)
 		}
 	})
-	if said := g.said.String(); strings.Contains(said, token) || strings.Contains(said, token[:len(token)/2]) {
-		t.Errorf("the token is in the log:\n%s", said)
+	if output := g.log.String(); strings.Contains(output, token) || strings.Contains(output, token[:len(token)/2]) {
+		t.Errorf("the token is in the log:\n%s", output)
 	}
 }
 
 // TestGateBindsConnections: what a connection was let in for is not good for
 // another path, and a session is its own connection's.
-func TestGateBindsConnections(t *testing.T) {
+func TestGrantIsBoundToPathAndConnection(t *testing.T) {
 	t.Parallel()
-	g := guard(t, "", "-admission.keys", "DIR/keys")
+	g := startSecuredEdge(t, "", "-admission.keys", "DIR/keys")
 	url := "rtsp://" + g.rtsp
 	token := "?token=" + g.sign(t, admission.Claim{Path: "/a"})
-	c := g.talk(t)
+	c := g.dialRTSP(t)
 	res := c.Try("DESCRIBE", url+"/a/cam"+token)
 	if res == nil || res.Code != 200 {
 		t.Fatalf("DESCRIBE: %+v", res)
@@ -160,11 +160,11 @@ func TestGateBindsConnections(t *testing.T) {
 		t.Fatalf("SETUP of what it was let in for: %+v", res)
 	}
 	session, _, _ := strings.Cut(res.Header.Get("Session"), ";")
-	other := g.talk(t)
+	other := g.dialRTSP(t)
 	if res := other.Try("PLAY", url+"/a/cam", "Session", session); res == nil || res.Code != 401 {
 		t.Errorf("another connection without a token names the session: %+v, want 401", res)
 	}
-	other = g.talk(t)
+	other = g.dialRTSP(t)
 	if res := other.Try("DESCRIBE", url+"/a/cam"+token); res == nil || res.Code != 200 {
 		t.Fatalf("DESCRIBE: %+v", res)
 	}
@@ -179,22 +179,22 @@ func TestGateBindsConnections(t *testing.T) {
 }
 
 // TestGateAddresses: who claims another address is believed only if he may say so.
-func TestGateAddresses(t *testing.T) {
+func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 	t.Parallel()
 	const get = "GET /x HTTP/1.1\nHost: edge\n"
-	f := func(g *guarded, http, rtsp int, before string, fields ...string) {
+	f := func(g *securedEdge, http, rtsp int, before string, headers ...string) {
 		t.Helper()
-		text := strings.TrimSuffix(before, "\r\n") + strings.Repeat("\n", strings.Count(before, "\n")) + get + strings.Join(append(fields, ""), "\n")
-		if code, _ := g.askHTTP(t, text); code != http {
+		text := strings.TrimSuffix(before, "\r\n") + strings.Repeat("\n", strings.Count(before, "\n")) + get + strings.Join(append(headers, ""), "\n")
+		if code, _ := g.sendHTTP(t, text); code != http {
 			t.Errorf("%q: %d, want %d", text, code, http)
 		}
-		if code, _ := ask(t, g.rtsp, before+"DESCRIBE rtsp://edge/a/cam RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(fields, ""), "\r\n")+"\r\n"); code != rtsp {
+		if code, _ := sendRaw(t, g.rtsp, before+"DESCRIBE rtsp://edge/a/cam RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(headers, ""), "\r\n")+"\r\n"); code != rtsp {
 			t.Errorf("RTSP behind %q: %d, want %d", before, code, rtsp)
 		}
 	}
-	only10 := guard(t, "", "-admission.allow", "10.0.0.0/8")
-	byHeader := guard(t, "", "-admission.allow", "10.0.0.0/8", "-front.forwarded", "127.0.0.1/32")
-	byPROXY := guard(t, "", "-admission.allow", "10.0.0.0/8", "-front.proxy-protocol", "127.0.0.1/32")
+	only10 := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8")
+	byHeader := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-front.forwarded", "127.0.0.1/32")
+	byPROXY := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-front.proxy-protocol", "127.0.0.1/32")
 	const proxied = "PROXY TCP4 10.1.2.3 10.0.0.1 4000 80\r\n"
 	f(only10, 403, 403, "")
 	f(only10, 403, 403, "", "X-Forwarded-For: 10.1.2.3")
@@ -212,27 +212,27 @@ func TestGateAddresses(t *testing.T) {
 	f(byHeader, 403, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=11.1.2.3")
 	f(byHeader, 403, 403, "", "X-Forwarded-For: 11.1.2.3", "Forwarded: for=10.1.2.3")
 	f(byHeader, 200, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=10.4.5.6")
-	byName := guard(t, "", "-admission.allow", "10.0.0.0/8", "-front.forwarded", "127.0.0.1/32#forwarded")
+	byName := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-front.forwarded", "127.0.0.1/32#forwarded")
 	f(byName, 403, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=11.1.2.3")
 	f(byName, 200, 403, "", "X-Forwarded-For: 11.1.2.3", "Forwarded: for=10.1.2.3")
 	f(byName, 403, 403, "", "X-Forwarded-For: 10.1.2.3")
 }
 
 // TestGateSaysWhy is what curl and players show for each reason.
-func TestGateSaysWhy(t *testing.T) {
+func TestRejectionNamesReason(t *testing.T) {
 	t.Parallel()
-	g := guard(t, "", "-admission.viewers=1")
-	c := g.talk(t)
+	g := startSecuredEdge(t, "", "-admission.viewers=1")
+	c := g.dialRTSP(t)
 	url := "rtsp://" + g.rtsp + "/a/cam"
 	if res := c.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP); res == nil || res.Code != 200 {
 		t.Fatalf("SETUP: %+v", res)
 	}
-	other := g.talk(t)
+	other := g.dialRTSP(t)
 	res := other.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 	if res == nil || res.Code != 453 || res.Phrase != "No Place Left" || res.Header.Get("Retry-After") == "" {
 		t.Errorf("SETUP without a place: %+v", res)
 	}
-	code, head := g.askHTTP(t, "GET /x HTTP/1.1\nHost: edge\n")
+	code, head := g.sendHTTP(t, "GET /x HTTP/1.1\nHost: edge\n")
 	if code != 503 || !strings.Contains(head, "Retry-After: ") {
 		t.Errorf("GET without a place: %s", head)
 	}

@@ -15,19 +15,19 @@ import (
 )
 
 // token is good for an hour.
-func (g *guarded) token(t testing.TB, name string, claim any) string {
+func (g *securedEdge) token(t testing.TB, name string, claim any) string {
 	t.Helper()
 	return g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), name: claim})
 }
 
 // opens reports whether a token lets its viewer have a URL, by its answer.
-func (g *guarded) opens(t testing.TB, token, url string) bool {
+func (g *securedEdge) isAllowed(t testing.TB, token, url string) bool {
 	t.Helper()
 	var code int
 	if path, ok := strings.CutPrefix(url, "http:"); ok {
-		code, _ = g.askHTTP(t, "GET "+path+" HTTP/1.1\nHost: edge\nAuthorization: Bearer "+token+"\n")
+		code, _ = g.sendHTTP(t, "GET "+path+" HTTP/1.1\nHost: edge\nAuthorization: Bearer "+token+"\n")
 	} else {
-		code, _ = g.askRTSP(t, "DESCRIBE", "rtsp://"+g.rtsp+strings.TrimPrefix(url, "rtsp:")+"?token="+token)
+		code, _ = g.sendRTSP(t, "DESCRIBE", "rtsp://"+g.rtsp+strings.TrimPrefix(url, "rtsp:")+"?token="+token)
 	}
 	if code != 200 && code != 403 {
 		t.Errorf("%s is answered %d", url, code)
@@ -37,19 +37,19 @@ func (g *guarded) opens(t testing.TB, token, url string) bool {
 
 // A viewer with the permission to play back gets recordings, and nothing live, whichever
 // mode would serve it.
-func TestPlaybackIsNotLive(t *testing.T) {
+func TestPlaybackPermissionExcludesLive(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"splitter,cache,passthrough", "passthrough"} {
-		g := guard(t, "", "-mode", mode, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
+		g := startSecuredEdge(t, "", "-mode", mode, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
 		allowed := func(action string) string {
 			return g.token(t, "mediamtx_permissions", []map[string]string{{"action": action, "path": ""}})
 		}
 		f := func(url string, read, playback bool) {
 			t.Helper()
-			if got := g.opens(t, allowed("read"), url); got != read {
+			if got := g.isAllowed(t, allowed("read"), url); got != read {
 				t.Errorf("-mode %s: read opens %s: %v", mode, url, got)
 			}
-			if got := g.opens(t, allowed("playback"), url); got != playback {
+			if got := g.isAllowed(t, allowed("playback"), url); got != playback {
 				t.Errorf("-mode %s: playback opens %s: %v", mode, url, got)
 			}
 		}
@@ -59,7 +59,7 @@ func TestPlaybackIsNotLive(t *testing.T) {
 		f("http:/a/seg7.ts", true, false)
 		f("http:/a/film.mp4", true, true)
 		f("http:/get?path=a/cam&start=2026-01-02T03:04:05Z&duration=9", false, true)
-		code, _ := g.askRTSP(t, "SETUP", "rtsp://"+g.rtsp+"/a/cam/trackID=0?token="+allowed("playback"), "Transport: RTP/AVP/TCP;unicast;interleaved=0-1")
+		code, _ := g.sendRTSP(t, "SETUP", "rtsp://"+g.rtsp+"/a/cam/trackID=0?token="+allowed("playback"), "Transport: RTP/AVP/TCP;unicast;interleaved=0-1")
 		if code != 403 {
 			t.Errorf("-mode %s: SETUP of a live stream without DESCRIBE is answered %d", mode, code)
 		}
@@ -67,7 +67,7 @@ func TestPlaybackIsNotLive(t *testing.T) {
 }
 
 // A viewer who is refused what may be live is told so, whichever mode has the answer.
-func TestPlaybackSaysNo(t *testing.T) {
+func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, strings.Repeat("film", 10_000)) //nolint:errcheck // the viewer counts
@@ -76,7 +76,7 @@ func TestPlaybackSaysNo(t *testing.T) {
 	}))
 	t.Cleanup(origin.Close)
 	for _, mode := range []string{"cache", "passthrough"} {
-		g := guard(t, "", "-mode", mode, "-origin", origin.URL+"#path=/growing", "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
+		g := startSecuredEdge(t, "", "-mode", mode, "-origin", origin.URL+"#path=/growing", "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
 		req, err := http.NewRequest("GET", "http://"+g.http+"/growing/film.mp4", nil)
 		proxytest.Must(t, err)
 		req.Close = true
@@ -95,28 +95,28 @@ func TestPlaybackSaysNo(t *testing.T) {
 }
 
 // The log says what tokens open without naming it, and flags close that.
-func TestTokensThatNameNothing(t *testing.T) {
+func TestJWTWithoutPathClaim(t *testing.T) {
 	t.Parallel()
-	f := func(opens bool, said []string, flags ...string) {
+	f := func(opens bool, output []string, flags ...string) {
 		t.Helper()
-		g := guard(t, "", append(flags, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")...)
-		if got := g.opens(t, g.token(t, "aud", "here"), "http:/a/film.mp4"); got != opens {
+		g := startSecuredEdge(t, "", append(flags, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")...)
+		if got := g.isAllowed(t, g.token(t, "aud", "here"), "http:/a/film.mp4"); got != opens {
 			t.Errorf("%q: a token without a path opens one: %v", flags, got)
 		}
-		if !g.opens(t, g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), "aud": "here", "path": "/a"}), "http:/a/film.mp4") {
+		if !g.isAllowed(t, g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), "aud": "here", "path": "/a"}), "http:/a/film.mp4") {
 			t.Errorf("%q: a token with its path does not open it", flags)
 		}
 		var line string
-		for l := range strings.Lines(g.said.String()) {
+		for l := range strings.Lines(g.log.String()) {
 			if strings.Contains(l, "JSON Web Tokens open more") {
 				line += l
 			}
 		}
-		if strings.Count(line, "\n") != min(len(said), 1) || len(said) > 0 && !strings.Contains(line, `"level":"warn"`) {
+		if strings.Count(line, "\n") != min(len(output), 1) || len(output) > 0 && !strings.Contains(line, `"level":"warn"`) {
 			t.Errorf("%q: the log says %q", flags, line)
 		}
 		for _, flag := range []string{"-admission.jwt-paths", "-admission.jwt-audience"} {
-			if want := strings.Contains(strings.Join(said, " "), flag); strings.Contains(line, flag) != want {
+			if want := strings.Contains(strings.Join(output, " "), flag); strings.Contains(line, flag) != want {
 				t.Errorf("%q: the log says %q, and %s: %v", flags, line, flag, want)
 			}
 		}

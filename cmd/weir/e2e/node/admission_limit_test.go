@@ -12,18 +12,18 @@ import (
 
 // TestGateExactly has a thousand viewers come to a whole edge at once that has a
 // hundred places, and then 200. Those who got in leave by TEARDOWN and by closing.
-func TestGateExactly(t *testing.T) {
+func TestViewerLimitIsExact(t *testing.T) {
 	t.Parallel()
-	const places = 100
-	g := guard(t, "", "-admission.viewers", fmt.Sprint(places), "-front.idle", "1h", "-front.first-byte", "1h") // however slow the machine is
-	url := g.feeds(t)
+	const slots = 100
+	g := startSecuredEdge(t, "", "-admission.viewers", fmt.Sprint(slots), "-front.idle", "1h", "-front.first-byte", "1h") // however slow the machine is
+	url := g.waitForStream(t)
 	for _, viewers := range []int64{1000, 200} {
 		var in, out atomic.Int64
-		var came, left sync.WaitGroup
+		var arrived, left sync.WaitGroup
 		leave := make(chan struct{})
 		for n := range viewers {
-			c := g.talk(t)
-			came.Add(1)
+			c := g.dialRTSP(t)
+			arrived.Add(1)
 			left.Go(func() {
 				res := c.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 				switch {
@@ -34,7 +34,7 @@ func TestGateExactly(t *testing.T) {
 				default:
 					t.Errorf("SETUP: %+v", res)
 				}
-				came.Done()
+				arrived.Done()
 				<-leave
 				if res != nil && res.Code == 200 && n%2 == 0 {
 					c.Try("TEARDOWN", url, "Session", res.Header.Get("Session"))
@@ -42,44 +42,44 @@ func TestGateExactly(t *testing.T) {
 				c.Conn.Close()
 			})
 		}
-		came.Wait()
-		if in.Load() != places || out.Load() != viewers-places {
-			t.Errorf("%d in, %d refused, want %d and %d", in.Load(), out.Load(), places, viewers-places)
+		arrived.Wait()
+		if in.Load() != slots || out.Load() != viewers-slots {
+			t.Errorf("%d in, %d refused, want %d and %d", in.Load(), out.Load(), slots, viewers-slots)
 		}
-		if n := g.taken(t); n != places {
-			t.Errorf("%d places taken by %d viewers, want %d", n, viewers, places)
+		if n := g.slotsInUse(t); n != slots {
+			t.Errorf("%d places taken by %d viewers, want %d", n, viewers, slots)
 		}
 		close(leave)
 		left.Wait()
-		proxytest.WaitFor(t, "all places are free", func() bool { return g.taken(t) == 0 })
+		proxytest.WaitFor(t, "all places are free", func() bool { return g.slotsInUse(t) == 0 })
 	}
 }
 
 // TestGateSilent: the place of a viewer who says nothing more is free again.
-func TestGateSilent(t *testing.T) {
+func TestIdleViewerFreesSlot(t *testing.T) {
 	t.Parallel()
-	g := guard(t, "", "-admission.viewers=1", "-front.idle", "1s")
-	url := g.feeds(t)
+	g := startSecuredEdge(t, "", "-admission.viewers=1", "-front.idle", "1s")
+	url := g.waitForStream(t)
 	proxytest.WaitFor(t, "a place", func() bool { // a slow machine may be silent, too
-		res := g.talk(t).Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
+		res := g.dialRTSP(t).Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res != nil && res.Code == 200
 	})
-	proxytest.WaitFor(t, "the place is free", func() bool { return g.taken(t) == 0 })
+	proxytest.WaitFor(t, "the place is free", func() bool { return g.slotsInUse(t) == 0 })
 }
 
 // feeds returns the URL of a live stream when there is one.
-func (g *guarded) feeds(t testing.TB) (url string) {
+func (g *securedEdge) waitForStream(t testing.TB) (url string) {
 	t.Helper()
 	url = "rtsp://" + g.rtsp + "/a/cam"
 	proxytest.WaitFor(t, "a live stream", func() bool {
-		res := g.talk(t).Try("DESCRIBE", url)
+		res := g.dialRTSP(t).Try("DESCRIBE", url)
 		return res != nil && res.Code == 200
 	})
 	return url
 }
 
 // taken is how many places are.
-func (g *guarded) taken(t testing.TB) int {
+func (g *securedEdge) slotsInUse(t testing.TB) int {
 	t.Helper()
 	for _, p := range g.n.Parts {
 		if p.Name == "admission" {

@@ -30,11 +30,11 @@ import (
 )
 
 // A guarded is an edge with a gate in front of origins for RTSP and HTTP.
-type guarded struct {
+type securedEdge struct {
 	n          *edge.Node
 	rtsp, http string // host:port
-	said       *logged
-	upstream   harness.SeenRequests // what the HTTP origin was asked
+	log        *logBuffer
+	upstream   harness.RequestLog // what the HTTP origin was asked
 
 	keys []byte          // for signed URLs
 	rsa  *rsa.PrivateKey // for JSON Web Tokens
@@ -42,25 +42,25 @@ type guarded struct {
 }
 
 // A logged is all that a node says, from its start: tests look for secrets in it.
-type logged struct {
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *logged) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(b)
 }
 
-func (l *logged) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
 }
 
 // gateKey is dear to make.
-var gateKey = sync.OnceValue(func() *rsa.PrivateKey {
+var rsaKey = sync.OnceValue(func() *rsa.PrivateKey {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		panic(err)
@@ -70,11 +70,11 @@ var gateKey = sync.OnceValue(func() *rsa.PrivateKey {
 
 // guard runs such an edge until the test ends. Flags may name files in the folder
 // that it makes: keys, jwt.pem, users.
-func guard(t testing.TB, users string, flags ...string) *guarded {
+func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge {
 	t.Helper()
-	g := &guarded{said: &logged{}, keys: []byte("k1 " + strings.Repeat("0123456789abcdef", 3) + "\nk2 " + strings.Repeat("fedcba9876543210", 3) + "\n")}
+	g := &securedEdge{log: &logBuffer{}, keys: []byte("k1 " + strings.Repeat("0123456789abcdef", 3) + "\nk2 " + strings.Repeat("fedcba9876543210", 3) + "\n")}
 	dir := t.TempDir()
-	g.rsa = gateKey()
+	g.rsa = rsaKey()
 	der, err := x509.MarshalPKIXPublicKey(&g.rsa.PublicKey)
 	proxytest.Must(t, err)
 	g.pem = pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
@@ -90,19 +90,19 @@ func guard(t testing.TB, users string, flags ...string) *guarded {
 	for _, f := range flags {
 		args = append(args, strings.ReplaceAll(f, "DIR", dir))
 	}
-	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(g.said), zap.DebugLevel)
+	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(g.log), zap.DebugLevel)
 	g.n = harness.RunNode(t, zap.New(core), args...)
 	g.rtsp, g.http = g.n.Front.RTSPAddr().String(), g.n.Front.HTTPAddr().String()
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the edge said: %s", harness.Tail(g.said.String()))
+			t.Logf("the edge said: %s", harness.Tail(g.log.String()))
 		}
 	})
 	return g
 }
 
 // sign mints a token of the first key.
-func (g *guarded) sign(t testing.TB, c admission.Claim) string {
+func (g *securedEdge) sign(t testing.TB, c admission.Claim) string {
 	t.Helper()
 	if c.Until.IsZero() {
 		c.Until = time.Now().Add(time.Hour)
@@ -113,7 +113,7 @@ func (g *guarded) sign(t testing.TB, c admission.Claim) string {
 }
 
 // jwt mints a JSON Web Token.
-func (g *guarded) jwt(t testing.TB, method jwt.SigningMethod, key any, claims jwt.MapClaims) string {
+func (g *securedEdge) jwt(t testing.TB, method jwt.SigningMethod, key any, claims jwt.MapClaims) string {
 	t.Helper()
 	token, err := jwt.NewWithClaims(method, claims).SignedString(key)
 	proxytest.Must(t, err)
@@ -122,18 +122,18 @@ func (g *guarded) jwt(t testing.TB, method jwt.SigningMethod, key any, claims jw
 
 // askHTTP sends a request as it stands, on a connection of its own, and returns
 // the answer's code and header block.
-func (g *guarded) askHTTP(t testing.TB, request string) (code int, header string) {
+func (g *securedEdge) sendHTTP(t testing.TB, request string) (code int, header string) {
 	t.Helper()
-	return ask(t, g.http, strings.ReplaceAll(request, "\n", "\r\n")+"Connection: close\r\n\r\n")
+	return sendRaw(t, g.http, strings.ReplaceAll(request, "\n", "\r\n")+"Connection: close\r\n\r\n")
 }
 
 // askRTSP sends one request likewise.
-func (g *guarded) askRTSP(t testing.TB, method, url string, fields ...string) (code int, header string) {
+func (g *securedEdge) sendRTSP(t testing.TB, method, url string, headers ...string) (code int, header string) {
 	t.Helper()
-	return ask(t, g.rtsp, method+" "+url+" RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(fields, ""), "\r\n")+"\r\n")
+	return sendRaw(t, g.rtsp, method+" "+url+" RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(headers, ""), "\r\n")+"\r\n")
 }
 
-func ask(t testing.TB, addr, text string) (code int, header string) {
+func sendRaw(t testing.TB, addr, text string) (code int, header string) {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	proxytest.Must(t, err)
@@ -162,7 +162,7 @@ func exchangeText(t testing.TB, c net.Conn, text string) (code int, header strin
 }
 
 // talk is a player on a connection of its own.
-func (g *guarded) talk(t testing.TB) *proxytest.Player {
+func (g *securedEdge) dialRTSP(t testing.TB) *proxytest.Player {
 	t.Helper()
 	return proxytest.Dial(t, "rtsp://"+g.rtsp+"/a/cam")
 }

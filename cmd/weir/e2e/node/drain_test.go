@@ -16,13 +16,13 @@ import (
 )
 
 // Viewers who stay until the drain's time-out are closed one after another, so that they do not all come back at once.
-func TestDrainSpreadsTheEnds(t *testing.T) {
+func TestDrainStaggersDisconnects(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	addr := proxytest.ClosedAddr(t)
-	edge := proxytest.Start(t, exec.Command(harness.Weir(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
+	edge := proxytest.Start(t, exec.Command(harness.Binary(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
 		"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "15s"))
-	proxytest.WaitFor(t, "the edge listens", func() bool { return harness.Dial(addr) == nil })
+	proxytest.WaitFor(t, "the edge listens", func() bool { return harness.Connect(addr) == nil })
 	var all []*edgetest.Watcher
 	for range 5 {
 		all = append(all, edgetest.Watch(t, "rtsp://"+addr+harness.LivePath, "tcp"))

@@ -32,8 +32,8 @@ func TestSurvivesScrapes(t *testing.T) {
 	for i := range sources {
 		fmt.Fprintf(&config, "splitter.source: /cam/%d=%s/live/clock#probe=off\n", i, camera.URL())
 	}
-	proxytest.Start(t, exec.Command(harness.Weir(t), "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
-		"-rtsp", host+harness.RtspPort, "-http", "", "-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "",
+	proxytest.Start(t, exec.Command(harness.Binary(t), "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
+		"-rtsp", host+harness.RTSPPort, "-http", "", "-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "",
 		"-splitter.linger", "100ms", "-splitter.timeout", "1m", "-splitter.lag", "1m", "-origin.timeout", "1m"))
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: proxytest.Timeout}
 	defer client.CloseIdleConnections()
@@ -49,7 +49,7 @@ func TestSurvivesScrapes(t *testing.T) {
 		return err
 	}
 	play := func(source int64) error {
-		url := fmt.Sprintf("rtsp://%s/cam/%d", host+harness.RtspPort, source)
+		url := fmt.Sprintf("rtsp://%s/cam/%d", host+harness.RTSPPort, source)
 		w, err := edgetest.Open(viewer.Options{URL: url, Timeout: proxytest.Timeout})
 		if err == nil {
 			edgetest.WaitForPackets(t, []*edgetest.Watcher{w}, 0, 25)

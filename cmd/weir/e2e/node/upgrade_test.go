@@ -30,30 +30,30 @@ import (
 )
 
 // An upgradeRig is a node that is replaced while viewers of all kinds are there.
-type upgradeRig struct {
-	t       *testing.T
-	host    string
-	program string // a link to the program
-	log     string
-	camera  *origintest.Origin
-	edge    *proxytest.Process
-	systemd *net.UnixConn
-	over    chan struct{} // closed: the slow download comes to its end
-	finish  func()
+type upgradeTestbed struct {
+	t        *testing.T
+	host     string
+	program  string // a link to the program
+	log      string
+	camera   *origintest.Origin
+	edge     *proxytest.Process
+	systemd  *net.UnixConn
+	finished chan struct{} // closed: the slow download comes to its end
+	finish   func()
 }
 
-func newUpgradeRig(t *testing.T) *upgradeRig {
-	r := &upgradeRig{t: t, host: proxytest.Host(), over: make(chan struct{})}
-	r.finish = sync.OnceFunc(func() { close(r.over) })
+func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
+	r := &upgradeTestbed{t: t, host: proxytest.Host(), finished: make(chan struct{})}
+	r.finish = sync.OnceFunc(func() { close(r.finished) })
 	dir := t.TempDir()
 	r.program, r.log = filepath.Join(dir, "weir"), filepath.Join(dir, "log")
-	r.install(harness.Weir(t))
+	r.install(harness.Binary(t))
 	r.camera = edgetest.Origin(t, origintest.Options{})
 	files := http.NewServeMux()
-	stream := harness.NewSlidingStream(time.Second, 20*time.Minute)
+	stream := harness.NewLiveHLSOrigin(time.Second, 20*time.Minute)
 	stream.Window = 60 // what a player misses, it did not miss by being slow
 	files.Handle("/live/", stream)
-	files.HandleFunc("/slow", r.slow)
+	files.HandleFunc("/slow", r.serveSlowFile)
 	server := httptest.NewServer(files)
 	t.Cleanup(server.Close)
 	t.Cleanup(r.finish)
@@ -67,26 +67,26 @@ func newUpgradeRig(t *testing.T) *upgradeRig {
 	proxytest.Must(t, err)
 	proxytest.Must(t, udp.Close())
 	cmd := exec.Command("sh", "-c", `exec "$0" "$@" >log 2>&1`, r.program, "-config", "weir.yaml",
-		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+harness.RtspPort, "-http", r.host+harness.HttpPort, "-admin", r.host+harness.AdminPort,
+		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+harness.RTSPPort, "-http", r.host+harness.HTTPPort, "-admin", r.host+harness.AdminPort,
 		"-splitter.udp", udp.LocalAddr().String(), "-cache.dir", filepath.Join(dir, "cache"), "-cache.disk", "64MiB",
 		"-cluster.listen", r.host+harness.GossipPort, "-cluster.name", "edge1")
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "NOTIFY_SOCKET="+socket.Name, "PATH="+dir+":"+os.Getenv("PATH"))
 	r.edge = proxytest.Start(t, cmd)
-	t.Cleanup(r.read)
-	if got := r.told(); got != "READY=1" {
+	t.Cleanup(r.checkLog)
+	if got := r.nextNotification(); got != "READY=1" {
 		t.Fatalf("systemd hears %q", got)
 	}
 	return r
 }
 
 // install has the program be another one, as a package manager does.
-func (r *upgradeRig) install(target string) {
+func (r *upgradeTestbed) install(target string) {
 	proxytest.Must(r.t, os.Symlink(target, r.program+".new"))
 	proxytest.Must(r.t, os.Rename(r.program+".new", r.program))
 }
 
 // read shows what the processes have said if the test has failed, and fails it if one had a fault.
-func (r *upgradeRig) read() {
+func (r *upgradeTestbed) checkLog() {
 	b, err := os.ReadFile(r.log)
 	proxytest.Must(r.t, err)
 	if regexp.MustCompile(`DATA RACE|(?m)^panic|^fatal error`).Match(b) {
@@ -98,7 +98,7 @@ func (r *upgradeRig) read() {
 }
 
 // told is what systemd hears next.
-func (r *upgradeRig) told() string {
+func (r *upgradeTestbed) nextNotification() string {
 	r.t.Helper()
 	r.systemd.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	b := make([]byte, 200)
@@ -108,16 +108,16 @@ func (r *upgradeRig) told() string {
 }
 
 // slow sends half of a file, and the rest when the test says so.
-func (r *upgradeRig) slow(w http.ResponseWriter, _ *http.Request) {
+func (r *upgradeTestbed) serveSlowFile(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Length", "2000")
 	w.Write(bytes.Repeat([]byte("a"), 1000)) //nolint:errcheck // who asked finds out
 	w.(http.Flusher).Flush()
-	<-r.over
+	<-r.finished
 	w.Write(bytes.Repeat([]byte("b"), 1000)) //nolint:errcheck // likewise
 }
 
 // ends ends a process that is not the test's child, after the test.
-func (r *upgradeRig) ends(pid int) {
+func (r *upgradeTestbed) stopAtCleanup(pid int) {
 	r.t.Cleanup(func() {
 		syscall.Kill(pid, syscall.SIGINT) //nolint:errcheck // it may have ended
 		proxytest.WaitFor(r.t, "the end of the last process", func() bool { return syscall.Kill(pid, 0) != nil })
@@ -125,21 +125,21 @@ func (r *upgradeRig) ends(pid int) {
 }
 
 // watch is a viewer who plays until they are told to leave.
-func (r *upgradeRig) watch(transport string) *edgetest.Watcher {
+func (r *upgradeTestbed) watch(transport string) *edgetest.Watcher {
 	r.t.Helper()
-	w := edgetest.Watch(r.t, "rtsp://"+r.host+harness.RtspPort+"/live/clock", transport)
-	r.goOn(w)
+	w := edgetest.Watch(r.t, "rtsp://"+r.host+harness.RTSPPort+"/live/clock", transport)
+	r.waitForPackets(w)
 	return w
 }
 
 // goOn waits for more packets than could have been on their way.
-func (r *upgradeRig) goOn(all ...*edgetest.Watcher) {
+func (r *upgradeTestbed) waitForPackets(all ...*edgetest.Watcher) {
 	r.t.Helper()
 	edgetest.WaitForPackets(r.t, all, 0, 100)
 }
 
 // leave ends viewers, who have had no fault and have lost nothing.
-func (r *upgradeRig) leave(all ...*edgetest.Watcher) {
+func (r *upgradeTestbed) leave(all ...*edgetest.Watcher) {
 	r.t.Helper()
 	for i, w := range all {
 		w.Leave()
@@ -150,19 +150,19 @@ func (r *upgradeRig) leave(all ...*edgetest.Watcher) {
 }
 
 // A callers' loop asks again and again until the test has seen enough.
-type callers struct {
+type requestLoop struct {
 	n    atomic.Int64
 	stop func()
 }
 
 // again calls ask until stop, which ends its context; an error fails the test.
-func again(t *testing.T, what string, ask func(context.Context) error) *callers {
-	c := &callers{}
+func startLoop(t *testing.T, what string, request func(context.Context) error) *requestLoop {
+	c := &requestLoop{}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for ctx.Err() == nil {
-			if err := ask(ctx); err != nil {
+			if err := request(ctx); err != nil {
 				t.Errorf("%s: %v", what, err)
 				return
 			}
@@ -174,22 +174,22 @@ func again(t *testing.T, what string, ask func(context.Context) error) *callers 
 	return c
 }
 
-func (c *callers) more(t *testing.T, what string, n int64) {
+func (c *requestLoop) waitFor(t *testing.T, what string, n int64) {
 	t.Helper()
 	until := c.n.Load() + n
 	proxytest.WaitFor(t, what, func() bool { return t.Failed() || c.n.Load() >= until })
 }
 
 // upgrade is the command.
-func (r *upgradeRig) upgrade() (said string, err error) {
-	out, err := exec.Command(harness.Weir(r.t), "upgrade", "-admin", r.host+harness.AdminPort).CombinedOutput()
+func (r *upgradeTestbed) upgrade() (output string, err error) {
+	out, err := exec.Command(harness.Binary(r.t), "upgrade", "-admin", r.host+harness.AdminPort).CombinedOutput()
 	return string(out), err
 }
 
 // comes is one new viewer over HTTP and one over RTSP.
-func (r *upgradeRig) comes() error {
+func (r *upgradeTestbed) connectOnce() error {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: proxytest.Timeout}
-	res, err := client.Get("http://" + r.host + harness.HttpPort + "/live/index.m3u8")
+	res, err := client.Get("http://" + r.host + harness.HTTPPort + "/live/index.m3u8")
 	if err != nil {
 		return err
 	}
@@ -197,13 +197,13 @@ func (r *upgradeRig) comes() error {
 	if res.StatusCode != http.StatusOK {
 		return fmt.Errorf("HTTP answers %s", res.Status)
 	}
-	c, err := net.Dial("tcp", r.host+harness.RtspPort)
+	c, err := net.Dial("tcp", r.host+harness.RTSPPort)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
-	fmt.Fprintf(c, "DESCRIBE rtsp://%s/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host+harness.RtspPort)
+	fmt.Fprintf(c, "DESCRIBE rtsp://%s/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host+harness.RTSPPort)
 	b := make([]byte, 12)
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != "RTSP/1.0 200" {
 		return fmt.Errorf("RTSP answers %q, %w", b, err)
@@ -212,10 +212,10 @@ func (r *upgradeRig) comes() error {
 }
 
 // playsHLS returns a player's next step: the segments that are new in the playlist, none of which it may have missed.
-func (r *upgradeRig) playsHLS() func(context.Context) error {
+func (r *upgradeTestbed) hlsPlayer() func(context.Context) error {
 	next := 0
 	get := func(name string) (string, error) {
-		res, err := http.Get("http://" + r.host + harness.HttpPort + "/live/" + name)
+		res, err := http.Get("http://" + r.host + harness.HTTPPort + "/live/" + name)
 		if err != nil {
 			return "", err
 		}
@@ -254,16 +254,16 @@ func (r *upgradeRig) playsHLS() func(context.Context) error {
 // download go on, and new viewers are served at each moment. One that fails changes nothing, and says why.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	defer harness.TakeSeat()()
-	r := newUpgradeRig(t)
+	defer harness.AcquirePlayerSlot()()
+	r := newUpgradeTestbed(t)
 	tcp, udp := r.watch("tcp"), r.watch("udp")
-	res, err := http.Get("http://" + r.host + harness.HttpPort + "/slow")
+	res, err := http.Get("http://" + r.host + harness.HTTPPort + "/slow")
 	proxytest.Must(t, err)
 	defer res.Body.Close()
-	hls := again(t, "HLS", r.playsHLS())
-	hls.more(t, "HLS", 2)
-	newcomers := again(t, "a new viewer", func(context.Context) error { return r.comes() })
-	newcomers.more(t, "new viewers", 2)
+	hls := startLoop(t, "HLS", r.hlsPlayer())
+	hls.waitFor(t, "HLS", 2)
+	newcomers := startLoop(t, "a new viewer", func(context.Context) error { return r.connectOnce() })
+	newcomers.waitFor(t, "new viewers", 2)
 
 	broken := filepath.Join(t.TempDir(), "broken")
 	proxytest.Must(t, os.WriteFile(broken, []byte("#!/bin/sh\nexit 7\n"), 0o700))
@@ -271,29 +271,29 @@ func TestUpgrade(t *testing.T) {
 	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "exit status 7") {
 		t.Errorf("a program that ends: %v, %s", err, out)
 	}
-	r.install(harness.Weir(t))
+	r.install(harness.Binary(t))
 	config := filepath.Join(filepath.Dir(r.program), "weir.yaml")
 	proxytest.Must(t, os.WriteFile(config, []byte("splitter.linger: often\n"), 0o600))
 	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "splitter.linger") {
 		t.Errorf("a mistake in the configuration: %v, %s", err, out)
 	}
-	newcomers.more(t, "new viewers after that", 2)
+	newcomers.waitFor(t, "new viewers after that", 2)
 
 	// Under systemd a reload has a new process bring what it cannot.
 	proxytest.Must(t, os.WriteFile(config, []byte("splitter.linger: 11s\n"), 0o600))
 	r.edge.Signal(syscall.SIGHUP)
 	pid := 0
-	if _, err := fmt.Sscanf(r.told(), "MAINPID=%d", &pid); err != nil {
+	if _, err := fmt.Sscanf(r.nextNotification(), "MAINPID=%d", &pid); err != nil {
 		t.Fatalf("systemd hears of no new process: %v", err)
 	}
-	r.ends(pid)
+	r.stopAtCleanup(pid)
 	proxytest.WaitFor(t, "the new configuration", func() bool {
-		is, _ := harness.Holds("http://"+r.host+harness.AdminPort+"/config", "200", "splitter.linger: 11s")
+		is, _ := harness.ResponseContains("http://"+r.host+harness.AdminPort+"/config", "200", "splitter.linger: 11s")
 		return is
 	})
-	newcomers.more(t, "new viewers at the new process", 5)
-	hls.more(t, "HLS from the new process", 3)
-	r.goOn(tcp, udp)
+	newcomers.waitFor(t, "new viewers at the new process", 5)
+	hls.waitFor(t, "HLS from the new process", 3)
+	r.waitForPackets(tcp, udp)
 	late := r.watch("tcp")
 	if n := r.camera.Counts().Pulls; n != 1 {
 		t.Errorf("the camera is asked for its stream %d times while there are two processes", n)
@@ -309,8 +309,8 @@ func TestUpgrade(t *testing.T) {
 	if err := r.edge.Wait(); err != nil {
 		t.Errorf("the old process: %v", err)
 	}
-	newcomers.more(t, "new viewers after the old process", 2)
-	r.goOn(late)
+	newcomers.waitFor(t, "new viewers after the old process", 2)
+	r.waitForPackets(late)
 	if n := r.camera.Counts().Pulls; n != 2 {
 		t.Errorf("the camera is asked for its stream %d times, want 2: by each process", n)
 	}
@@ -321,36 +321,36 @@ func TestUpgrade(t *testing.T) {
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
 		t.Fatalf("the next process: %v, %s", err, out)
 	}
-	r.ends(pid)
-	newcomers.more(t, "new viewers at the next process", 2)
-	hls.more(t, "HLS from the next process", 2)
+	r.stopAtCleanup(pid)
+	newcomers.waitFor(t, "new viewers at the next process", 2)
+	hls.waitFor(t, "HLS from the next process", 2)
 	newcomers.stop()
 	hls.stop()
 }
 
 // If the new process dies while the old one has viewers, another one starts. Signals for a node that serves do not end
 // the old one.
-func TestNewProcessDies(t *testing.T) {
+func TestUpgradeRestartsCrashedSuccessor(t *testing.T) {
 	t.Parallel()
-	defer harness.TakeSeat()()
-	r := newUpgradeRig(t)
+	defer harness.AcquirePlayerSlot()()
+	r := newUpgradeTestbed(t)
 	here := r.watch("tcp")
 	var died, pid int
 	out, err := r.upgrade()
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &died); err != nil || scanErr != nil {
 		t.Fatalf("%v, %s", err, out)
 	}
-	proxytest.WaitFor(t, "systemd hears of the new process", func() bool { return strings.HasPrefix(r.told(), "MAINPID=") })
+	proxytest.WaitFor(t, "systemd hears of the new process", func() bool { return strings.HasPrefix(r.nextNotification(), "MAINPID=") })
 	r.edge.Signal(syscall.SIGHUP)
 	r.edge.Signal(syscall.SIGUSR2)
 	proxytest.Must(t, syscall.Kill(died, syscall.SIGKILL))
 	proxytest.WaitFor(t, "systemd hears of another process", func() bool {
-		_, err := fmt.Sscanf(r.told(), "MAINPID=%d", &pid)
+		_, err := fmt.Sscanf(r.nextNotification(), "MAINPID=%d", &pid)
 		return err == nil
 	})
-	r.ends(pid)
-	proxytest.Must(t, r.comes())
-	r.goOn(here)
+	r.stopAtCleanup(pid)
+	proxytest.Must(t, r.connectOnce())
+	r.waitForPackets(here)
 	r.leave(here)
 	if err := r.edge.Wait(); err != nil {
 		t.Errorf("the old process: %v", err)

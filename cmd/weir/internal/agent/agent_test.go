@@ -29,12 +29,12 @@ import (
 func runAgentCommand(t testing.TB, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
-	err := AgentCommand(t.Context(), cli.Invocation{Args: args, Stdout: &out, Stderr: io.Discard})
+	err := Command(t.Context(), cli.Invocation{Args: args, Stdout: &out, Stderr: io.Discard})
 	return out.String(), err
 }
 
 // TestAgentCommandMistakes: all are told together, each with its flag.
-func TestAgentCommandMistakes(t *testing.T) {
+func TestAgentReportsAllFlagErrors(t *testing.T) {
 	f := func(line string, want ...string) {
 		t.Helper()
 		_, err := runAgentCommand(t, strings.Fields(line)...)
@@ -56,10 +56,10 @@ func TestAgentCommandMistakes(t *testing.T) {
 }
 
 func TestAgentIdentity(t *testing.T) {
-	c := NewAgentConfig()
+	c := NewConfig()
 	err := c.Parse(strings.Fields("-rtsp 127.0.0.1:554 -http 127.0.0.1:8888 -advertise http=10.0.0.7:80 -weight 2 -capacity 500 -path /vod/ -path /live -cluster.listen 127.0.0.1:0"))
 	if err == nil {
-		err = c.complete()
+		err = c.validate()
 	}
 	id := c.identity()
 	got := fmt.Sprint(id.Role, id.Services, id.Weight, id.Capacity, id.Paths)
@@ -72,19 +72,19 @@ func TestAgentIdentity(t *testing.T) {
 }
 
 // TestAgentOrders: the agent that runs is asked through its door, with its token.
-func TestAgentOrders(t *testing.T) {
-	f := func(status int, answer, args, path, out, failure string) {
+func TestAgentDrainAndReady(t *testing.T) {
+	f := func(status int, response, args, path, out, failure string) {
 		t.Helper()
-		asked, token := "", ""
+		request, token := "", ""
 		d := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			asked, token = r.Method+" "+r.URL.Path, r.Header.Get("Authorization")
+			request, token = r.Method+" "+r.URL.Path, r.Header.Get("Authorization")
 			w.WriteHeader(status)
-			io.WriteString(w, answer) //nolint:errcheck // the command says it
+			io.WriteString(w, response) //nolint:errcheck // the command says it
 		}))
 		defer d.Close()
 		got, err := runAgentCommand(t, append(strings.Fields(args), "-admin", d.Listener.Addr().String())...)
-		if asked != path || got != out || (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
-			t.Errorf("%s: asked %s, %q, %v", args, asked, got, err)
+		if request != path || got != out || (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
+			t.Errorf("%s: asked %s, %q, %v", args, request, got, err)
 		}
 		if want := map[bool]string{true: "Bearer secret"}[strings.Contains(args, "secret")]; token != want {
 			t.Errorf("%s: token %q", args, token)
@@ -108,17 +108,17 @@ func TestAgentOrders(t *testing.T) {
 }
 
 // TestAgentLeavesWithASignal: it says so until the notice is over.
-func TestAgentLeavesWithASignal(t *testing.T) {
+func TestAgentDrainsOnSIGTERM(t *testing.T) {
 	t.Parallel()
-	c := NewAgentConfig()
+	c := NewConfig()
 	err := c.Parse(strings.Fields("-http 127.0.0.1:1 -agent-check 127.0.0.1:0 -admin 127.0.0.1:0 -drain.notice 300ms"))
 	if err == nil {
-		err = c.complete()
+		err = c.validate()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := newAgentNode(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	n, err := newNode(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func TestAgentLeavesWithASignal(t *testing.T) {
 }
 
 // newListener is another node of the agent's cluster.
-func newListener(t testing.TB) *cluster.Cluster {
+func newEdgePeer(t testing.TB) *cluster.Cluster {
 	t.Helper()
 	edge, err := cluster.New(cluster.Config{
 		Options:  cluster.Options{Listen: "127.0.0.1:0", Name: "edge1", Label: "weir"},
@@ -148,18 +148,18 @@ func newListener(t testing.TB) *cluster.Cluster {
 }
 
 // newHeardAgent is an agent that joins edge.
-func newHeardAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *agentNode {
+func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *node {
 	t.Helper()
-	c := NewAgentConfig()
+	c := NewConfig()
 	err := c.Parse([]string{"-http", origin.Addr().String(), "-path", "/vod/", "-admin", "127.0.0.1:0", "-drain.notice", "0s",
 		"-cluster.listen", "127.0.0.1:0", "-cluster.name", "origin1", "-cluster.join", edge.Nodes()[0].Gossip.String()})
 	if err == nil {
-		err = c.complete()
+		err = c.validate()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := newAgentNode(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	n, err := newNode(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,15 +168,15 @@ func newHeardAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *ag
 
 // TestAgentIsHeard: by real gossip another node learns of the origin, of what is
 // reported of it, and that it is out of rotation and back.
-func TestAgentIsHeard(t *testing.T) {
+func TestEdgeReceivesAgentReports(t *testing.T) {
 	t.Parallel()
 	origin, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer origin.Close()
-	edge := newListener(t)
-	n := newHeardAgent(t, origin, edge)
+	edge := newEdgePeer(t)
+	n := newJoinedAgent(t, origin, edge)
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { edge.Run(ctx) })   //nolint:errcheck // what it does is looked at
@@ -184,7 +184,7 @@ func TestAgentIsHeard(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 
-	heard := func(what string, is func(passthrough.Report) bool) {
+	waitForReport := func(what string, is func(passthrough.Report) bool) {
 		t.Helper()
 		began := time.Now()
 		proxytest.WaitFor(t, what, func() bool {
@@ -197,22 +197,22 @@ func TestAgentIsHeard(t *testing.T) {
 		})
 		t.Logf("%s after %v", what, time.Since(began))
 	}
-	heard("the origin is well", func(r passthrough.Report) bool { return r.Well == 1 && !r.Draining })
+	waitForReport("the origin is well", func(r passthrough.Report) bool { return r.Well == 1 && !r.Draining })
 	for _, node := range edge.Nodes() {
 		if addr, ok := node.Addr("http"); node.Name == "origin1" && (node.Role != cluster.Origin || !ok || addr != origin.Addr().String()) {
 			t.Errorf("the edge sees %+v", node)
 		}
 	}
-	order := func(verb string) {
+	runCommand := func(verb string) {
 		t.Helper()
 		if _, err := runAgentCommand(t, verb, "-admin", n.admin.Addr().String()); err != nil {
 			t.Error(err)
 		}
 	}
-	order("-drain")
-	heard("the origin drains", func(r passthrough.Report) bool { return r.Draining })
-	order("-ready")
-	heard("the origin is back", func(r passthrough.Report) bool { return !r.Draining && r.Well == 1 })
+	runCommand("-drain")
+	waitForReport("the origin drains", func(r passthrough.Report) bool { return r.Draining })
+	runCommand("-ready")
+	waitForReport("the origin is back", func(r passthrough.Report) bool { return !r.Draining && r.Well == 1 })
 	origin.Close()
-	heard("the origin is unwell", func(r passthrough.Report) bool { return r.Well == 0 })
+	waitForReport("the origin is unwell", func(r passthrough.Report) bool { return r.Well == 0 })
 }

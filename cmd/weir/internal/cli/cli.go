@@ -21,7 +21,7 @@ type Invocation struct {
 var ErrUsage = errors.New("-h tells the flags")
 
 // errTwice says that a second signal came: everything ends at once.
-var ErrTwice = errors.New("second signal")
+var ErrAborted = errors.New("second signal")
 
 // versionLine returns the output of weir version: the release, the commit and the Go version.
 func VersionLine(release string) string {

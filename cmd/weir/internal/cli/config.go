@@ -13,28 +13,28 @@ import (
 )
 
 // A commonConfig holds the flags of an edge or an agent, and records where their values came from.
-type CommonConfig struct {
-	Fs                  *flag.FlagSet
+type Config struct {
+	Flags               *flag.FlagSet
 	LogLevel, logFormat string
-	Release             string        // version of the program
-	Manual              func() Manual // returns the command's help
+	Version             string      // version of the program
+	Help                func() Help // returns the command's help
 
-	given []string // flags set on the command line
-	fileReading
+	onCommandLine []string // flags set on the command line
+	parsedFile
 }
 
 // newCommonConfig declares -config and the log flags in a new flag set.
-func NewCommonConfig(name string) *CommonConfig {
-	c := &CommonConfig{Fs: flag.NewFlagSet(name, flag.ContinueOnError)}
-	c.Fs.SetOutput(io.Discard) // main prints the errors
-	c.Fs.StringVar(&c.LogLevel, "log.level", "info", "`debug|info|warn|error`: the least important messages to log. debug has a line for each viewer that leaves")
-	c.Fs.StringVar(&c.logFormat, "log.format", "", "`console|json`: how messages are written. Empty: console on a terminal, otherwise json")
-	c.Fs.String("config", "", "`file` in YAML with the flags' names as keys. The command line and the environment win over it")
+func NewConfig(name string) *Config {
+	c := &Config{Flags: flag.NewFlagSet(name, flag.ContinueOnError)}
+	c.Flags.SetOutput(io.Discard) // main prints the errors
+	c.Flags.StringVar(&c.LogLevel, "log.level", "info", "`debug|info|warn|error`: the least important messages to log. debug has a line for each viewer that leaves")
+	c.Flags.StringVar(&c.logFormat, "log.format", "", "`console|json`: how messages are written. Empty: console on a terminal, otherwise json")
+	c.Flags.String("config", "", "`file` in YAML with the flags' names as keys. The command line and the environment win over it")
 	return c
 }
 
 // validateLog checks the log flags.
-func (c *CommonConfig) ValidateLog() error {
+func (c *Config) ValidateLog() error {
 	var errs []error
 	if _, err := zap.ParseAtomicLevel(c.LogLevel); err != nil {
 		errs = append(errs, fmt.Errorf("-log.level: %w", err))
@@ -46,29 +46,29 @@ func (c *CommonConfig) ValidateLog() error {
 }
 
 // set changes a flag's default.
-func (c *CommonConfig) Set(name, value string) {
-	if err := c.Fs.Set(name, value); err != nil {
+func (c *Config) SetDefault(name, value string) {
+	if err := c.Flags.Set(name, value); err != nil {
 		panic(fmt.Sprintf("BUG: default of -%s: %v", name, err))
 	}
-	c.Fs.Lookup(name).DefValue = value
+	c.Flags.Lookup(name).DefValue = value
 }
 
 // parse reads the command line, then the environment (WEIR_SPLITTER_LINGER for
 // -splitter.linger), then the file; what comes first wins.
-func (c *CommonConfig) Parse(args []string) error {
-	rest, err := ReadFlags(c.Fs, args)
-	if help, ok := errors.AsType[ErrHelp](err); ok {
-		return HelpWanted{Manual: c.Manual(), Topic: help.topic}
+func (c *Config) Parse(args []string) error {
+	rest, err := ParseArgs(c.Flags, args)
+	if help, ok := errors.AsType[HelpFlagError](err); ok {
+		return HelpRequest{Help: c.Help(), Topic: help.topic}
 	}
-	c.given = setFlags(c.Fs)
+	c.onCommandLine = setFlags(c.Flags)
 	if len(rest) > 0 {
 		err = errors.Join(err, fmt.Errorf("%q is not a flag", rest[0]))
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)
 	}
-	if err = readEnv(c.Fs); err == nil {
-		err = c.readFile(c.Fs, false)
+	if err = readEnv(c.Flags); err == nil {
+		err = c.readFile(c.Flags, false)
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)
@@ -82,17 +82,17 @@ func envName(flag string) string {
 }
 
 // warn tells of what stands in -config in vain.
-func (c *CommonConfig) Warn(log *zap.Logger) {
-	if len(c.PassedOver) > 0 {
-		log.Warn("not all of the configuration file counts", zap.Strings("passed_over", c.PassedOver))
+func (c *Config) WarnIgnored(log *zap.Logger) {
+	if len(c.Ignored) > 0 {
+		log.Warn("not all of the configuration file counts", zap.Strings("passed_over", c.Ignored))
 	}
 }
 
 // strays are the variables of an environment that look like flags and are none. Those
 // that Kubernetes sets for a service named weir are not meant as such.
-func (c *CommonConfig) Strays(environ []string) (names []string) {
+func (c *Config) UnknownEnvVars(environ []string) (names []string) {
 	known := map[string]bool{}
-	c.Fs.VisitAll(func(f *flag.Flag) { known[envName(f.Name)] = true })
+	c.Flags.VisitAll(func(f *flag.Flag) { known[envName(f.Name)] = true })
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
 		if strings.HasPrefix(name, "WEIR_") && !known[name] && !strings.HasPrefix(name, "WEIR_SERVICE_") && !strings.HasPrefix(name, "WEIR_PORT") {
@@ -103,18 +103,18 @@ func (c *CommonConfig) Strays(environ []string) (names []string) {
 }
 
 // only returns some of the flags, for the manual of a command that shares the edge's.
-func (c *CommonConfig) Only(names ...string) *flag.FlagSet {
+func (c *Config) Subset(names ...string) *flag.FlagSet {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	for _, name := range names {
-		f := c.Fs.Lookup(name)
+		f := c.Flags.Lookup(name)
 		fs.Var(f.Value, name, f.Usage)
 	}
 	return fs
 }
 
 // source is where the value of a flag comes from; "" for its default.
-func (c *CommonConfig) Source(name string) string {
-	if slices.Contains(c.given, name) {
+func (c *Config) Source(name string) string {
+	if slices.Contains(c.onCommandLine, name) {
 		return "command line"
 	}
 	if os.Getenv(envName(name)) != "" {
@@ -122,7 +122,7 @@ func (c *CommonConfig) Source(name string) string {
 	}
 	for _, s := range c.Settings {
 		if s.Name == name {
-			return fmt.Sprintf("%s, line %d", c.Fs.Lookup("config").Value, s.Values[0].Line)
+			return fmt.Sprintf("%s, line %d", c.Flags.Lookup("config").Value, s.Values[0].Line)
 		}
 	}
 	return ""

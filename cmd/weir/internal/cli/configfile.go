@@ -15,26 +15,26 @@ import (
 
 // commaLists are the flags whose one value is a list between commas. Flags that may be
 // repeated are not among them: each value adds to those before.
-var CommaLists = []string{"admission.class", "admission.jwt-algorithms", "cache.ignore-query", "mode", "origin.failover", "splitter.groups", "splitter.window", "tls.acme"}
+var CommaListFlags = []string{"admission.class", "admission.jwt-algorithms", "cache.ignore-query", "mode", "origin.failover", "splitter.groups", "splitter.window", "tls.acme"}
 
 // keyForm is what flags and variables are called like.
-var keyForm = regexp.MustCompile(`^[\w.-]+$`)
+var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
 // A fileReading is what is known of -config besides the flags' values.
-type fileReading struct {
-	Settings   []*Setting
-	PassedOver []string // what it says and nobody heeds
-	Wrong      []Mistake
+type parsedFile struct {
+	Settings []*Setting
+	Ignored  []string // what it says and nobody heeds
+	Errors   []LineError
 }
 
 // A mistake is one in a line of the file.
-type Mistake struct {
+type LineError struct {
 	Line int    // 0 for none
 	Flag string // whose value cannot be read; "" for another mistake
 	Err  error
 }
 
-func (m Mistake) Error() string {
+func (m LineError) Error() string {
 	if m.Line == 0 {
 		return m.Err.Error()
 	}
@@ -47,7 +47,7 @@ type FileError struct{ error }
 // readFile sets the flags that are not set yet from the file that -config names, and returns all its errors together.
 // A repeated key or a list sets a repeatable flag once per value; other flags take the last value. If isShared, the
 // file is also another command's, and unknown keys are ignored.
-func (r *fileReading) readFile(fs *flag.FlagSet, isShared bool) error {
+func (r *parsedFile) readFile(fs *flag.FlagSet, isShared bool) error {
 	name := fs.Lookup("config").Value.String()
 	if name == "" {
 		return nil
@@ -58,7 +58,7 @@ func (r *fileReading) readFile(fs *flag.FlagSet, isShared bool) error {
 	}
 	err = r.read(fs, textfile.Clean(text), isShared)
 	var errs []error
-	for _, m := range r.Wrong {
+	for _, m := range r.Errors {
 		errs = append(errs, fmt.Errorf("%s: %w", name, m))
 	}
 	if err != nil {
@@ -78,12 +78,12 @@ func SalvageFile(fs *flag.FlagSet) {
 	text, _ := textfile.ReadFile(fs.Lookup("config").Value.String(), textfile.SmallLimit) // readFile has reported the error
 	text = textfile.Clean(text)
 	for _, key := range slices.Backward(topLevelKey.FindAllIndex(text, -1)) { // backwards, because the last value wins
-		new(fileReading).read(fs, text[key[0]:], true) //nolint:errcheck // invalid keys are skipped
+		new(parsedFile).read(fs, text[key[0]:], true) //nolint:errcheck // invalid keys are skipped
 		text = text[:key[0]]
 	}
 }
 
-func (r *fileReading) read(fs *flag.FlagSet, text []byte, isShared bool) error {
+func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	if n := textfile.FirstInvalidLine(text); n > 0 {
 		return fmt.Errorf("line %d is not in UTF-8: save the file in that encoding", n)
 	}
@@ -95,26 +95,26 @@ func (r *fileReading) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	}
 	r.Settings = settings
 	if more {
-		r.PassedOver = append(r.PassedOver, "only the first document is read")
+		r.Ignored = append(r.Ignored, "only the first document is read")
 	}
 	given := setFlags(fs)
 	for _, s := range settings {
 		f := fs.Lookup(s.Name)
 		if f == nil {
 			if !isShared {
-				r.Wrong = append(r.Wrong, Mistake{Line: s.Values[0].Line, Err: noSuchKey(fs, s.Name)})
+				r.Errors = append(r.Errors, LineError{Line: s.Values[0].Line, Err: unknownKey(fs, s.Name)})
 			}
 			continue
 		}
-		if s.choose(f) {
-			r.PassedOver = append(r.PassedOver, fmt.Sprintf("%s takes one value: the one in line %d counts, none before it", s.Name, s.Values[0].Line))
+		if s.selectValues(f) {
+			r.Ignored = append(r.Ignored, fmt.Sprintf("%s takes one value: the one in line %d counts, none before it", s.Name, s.Values[0].Line))
 		}
 		if slices.Contains(given, s.Name) {
 			continue
 		}
 		for _, v := range s.Values {
-			if err := v.give(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
-				r.Wrong = append(r.Wrong, Mistake{v.Line, s.Name, badValue(f, v.Text, err)})
+			if err := v.apply(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
+				r.Errors = append(r.Errors, LineError{v.Line, s.Name, invalidValue(f, v.Text, err)})
 			}
 		}
 	}
@@ -122,38 +122,38 @@ func (r *fileReading) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 }
 
 // choose leaves the values that a flag takes, and reports whether others are passed over.
-func (s *Setting) choose(f *flag.Flag) (passes bool) {
+func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
 	switch {
-	case slices.Contains(CommaLists, f.Name):
+	case slices.Contains(CommaListFlags, f.Name):
 		s.join()
-	case !Collects(f):
+	case !IsRepeatable(f):
 		last := s.Values[len(s.Values)-1]
-		passes = !last.lent && slices.ContainsFunc(s.Values, func(v scalar) bool { return v.Text != last.Text })
-		s.Values = []scalar{last}
+		hasIgnored = !last.isMerged && slices.ContainsFunc(s.Values, func(v yamlValue) bool { return v.Text != last.Text })
+		s.Values = []yamlValue{last}
 	}
-	return passes
+	return hasIgnored
 }
 
 // noSuchKey says what a key that is no flag's may have been meant as.
-func noSuchKey(fs *flag.FlagSet, key string) error {
-	if !tellable(fs, key) {
+func unknownKey(fs *flag.FlagSet, key string) error {
+	if !isSafeToPrint(fs, key) {
 		return errors.New("no flag is named like what stands before the colon")
 	}
-	return fmt.Errorf("%q not defined%s", key, DidYouMean(Nearest(key, namesOf(fs))))
+	return fmt.Errorf("%q not defined%s", key, DidYouMean(Suggest(key, flagNames(fs))))
 }
 
 // tellable reports whether a key that is no flag's can be told. One that looks like no
 // name, or stands below a flag, may be a value in the wrong place, with a secret in it.
-func tellable(fs *flag.FlagSet, key string) bool {
+func isSafeToPrint(fs *flag.FlagSet, key string) bool {
 	below := false
 	fs.VisitAll(func(f *flag.Flag) {
 		below = below || strings.Contains(f.Name, ".") && strings.HasPrefix(key, f.Name+".") // -admin is one, and a section, too
 	})
-	return !below && keyForm.MatchString(key)
+	return !below && keyPattern.MatchString(key)
 }
 
 // collects reports whether a flag may be repeated, as its help says.
-func Collects(f *flag.Flag) bool {
+func IsRepeatable(f *flag.Flag) bool {
 	return strings.Contains(f.Usage, "repeatable") || strings.Contains(f.Usage, "more than once")
 }
 
@@ -164,28 +164,28 @@ func (s *Setting) join() {
 	}
 	var words []string
 	for _, v := range s.Values {
-		if !v.null {
+		if !v.isNull {
 			words = append(words, v.Text)
 		}
 	}
-	s.Values = []scalar{{Text: strings.Join(words, ","), Line: s.Values[0].Line}}
+	s.Values = []yamlValue{{Text: strings.Join(words, ","), Line: s.Values[0].Line}}
 }
 
 // give tries a value as it is written. What a switch or a number does not understand may
 // be understood as YAML reads it, such as yes, or 8_000.
-func (v scalar) give(set func(string) error) error {
+func (v yamlValue) apply(set func(string) error) error {
 	err := set(v.Text)
-	if err == nil || !v.plain {
+	if err == nil || !v.isPlain {
 		return err
 	}
-	if typed := asYAML(v.Text); typed != v.Text && set(typed) == nil {
+	if typed := parseYAMLScalar(v.Text); typed != v.Text && set(typed) == nil {
 		return nil
 	}
 	return err
 }
 
 // asYAML is a plain word as YAML 1.1 reads it.
-func asYAML(word string) (value string) {
+func parseYAMLScalar(word string) (value string) {
 	err := ffyaml.Parser(strings.NewReader("word: "+word), func(_, v string) error {
 		value = v
 		return nil

@@ -12,13 +12,13 @@ import (
 )
 
 // errHelp is returned by readFlags when the command line asks for help.
-type ErrHelp struct{ topic string }
+type HelpFlagError struct{ topic string }
 
-func (ErrHelp) Error() string { return "help was asked for" }
+func (HelpFlagError) Error() string { return "help was asked for" }
 
 // readFlags sets fs by a command line, as package flag does, and returns what stands behind the
 // flags. It goes on after a mistake, and reports all of them together.
-func ReadFlags(fs *flag.FlagSet, args []string) (rest []string, err error) {
+func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 	var errs []error
 	for len(args) > 0 && len(args[0]) > 1 && args[0][0] == '-' {
 		arg := args[0]
@@ -29,9 +29,9 @@ func ReadFlags(fs *flag.FlagSet, args []string) (rest []string, err error) {
 		name, value, given := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
 		f := fs.Lookup(name)
 		if f == nil && (name == "h" || name == "help") {
-			return nil, ErrHelp{TopicOf(args)}
+			return nil, HelpFlagError{HelpTopic(args)}
 		}
-		if !given && f != nil && Switches(f) {
+		if !given && f != nil && IsBoolFlag(f) {
 			value, given = "true", true
 		}
 		if !given && len(args) > 0 && (f != nil || args[0] == "" || args[0][0] != '-') {
@@ -44,7 +44,7 @@ func ReadFlags(fs *flag.FlagSet, args []string) (rest []string, err error) {
 			errs = append(errs, fmt.Errorf("-%s: a value must follow", name))
 		default:
 			if err := fs.Set(name, value); err != nil {
-				errs = append(errs, badValue(f, value, err))
+				errs = append(errs, invalidValue(f, value, err))
 			}
 		}
 	}
@@ -52,7 +52,7 @@ func ReadFlags(fs *flag.FlagSet, args []string) (rest []string, err error) {
 }
 
 // topicOf is what stands behind -h.
-func TopicOf(args []string) string {
+func HelpTopic(args []string) string {
 	if len(args) == 0 {
 		return ""
 	}
@@ -60,13 +60,13 @@ func TopicOf(args []string) string {
 }
 
 // switches reports whether a flag needs no value.
-func Switches(f *flag.Flag) bool {
+func IsBoolFlag(f *flag.Flag) bool {
 	b, ok := f.Value.(interface{ IsBoolFlag() bool })
 	return ok && b.IsBoolFlag()
 }
 
 // badValue says what a flag's value should look like. It repeats numbers only: others may be secret.
-func badValue(f *flag.Flag, value string, err error) error {
+func invalidValue(f *flag.Flag, value string, err error) error {
 	_, notNumber := strconv.ParseFloat(value, 64)
 	if v, ok := f.Value.(flag.Getter); ok {
 		switch v.Get().(type) {
@@ -87,14 +87,14 @@ func badValue(f *flag.Flag, value string, err error) error {
 }
 
 func unknownFlag(fs *flag.FlagSet, name string) error {
-	near := Nearest(name, namesOf(fs))
-	for i, n := range near {
-		near[i] = "-" + n
+	suggestions := Suggest(name, flagNames(fs))
+	for i, n := range suggestions {
+		suggestions[i] = "-" + n
 	}
-	return fmt.Errorf("there is no flag -%s%s", name, DidYouMean(near))
+	return fmt.Errorf("there is no flag -%s%s", name, DidYouMean(suggestions))
 }
 
-func namesOf(fs *flag.FlagSet) (all []string) {
+func flagNames(fs *flag.FlagSet) (all []string) {
 	fs.VisitAll(func(f *flag.Flag) { all = append(all, f.Name) })
 	return all
 }
@@ -108,31 +108,31 @@ func DidYouMean(words []string) string {
 
 // nearest returns the known words that a mistyped one may stand for, at most three. Of a word with
 // dots the last part is enough.
-func Nearest(word string, known []string) (near []string) {
+func Suggest(word string, known []string) (suggestions []string) {
 	plain := func(s string) string {
 		return strings.ToLower(strings.NewReplacer(".", "", "-", "", "_", "").Replace(s))
 	}
-	least := max(1, len(plain(word))/3)
+	best := max(1, len(plain(word))/3)
 	for _, k := range known {
-		d := distance(plain(word), plain(k))
+		d := editDistance(plain(word), plain(k))
 		if i := strings.LastIndexByte(k, '.'); i >= 0 {
-			d = min(d, distance(plain(word), plain(k[i+1:])))
+			d = min(d, editDistance(plain(word), plain(k[i+1:])))
 		}
-		if d < least {
-			near, least = nil, d
+		if d < best {
+			suggestions, best = nil, d
 		}
-		if d == least {
-			near = append(near, k)
+		if d == best {
+			suggestions = append(suggestions, k)
 		}
 	}
-	if len(near) > 3 {
+	if len(suggestions) > 3 {
 		return nil // a word that fits everywhere says nothing
 	}
-	return near
+	return suggestions
 }
 
 // distance is how many letters must be added, taken out or replaced to make b of a.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
@@ -161,7 +161,7 @@ func readEnv(fs *flag.FlagSet) error {
 			return
 		}
 		if err := fs.Set(f.Name, value); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", envName(f.Name), badValue(f, value, err)))
+			errs = append(errs, fmt.Errorf("%s: %w", envName(f.Name), invalidValue(f, value, err)))
 		}
 	})
 	return errors.Join(errs...)

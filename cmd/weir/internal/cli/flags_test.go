@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-func TestNearest(t *testing.T) {
+func TestSuggest(t *testing.T) {
 	known := []string{"origin", "origin.check", "cache.dir", "cache.disk", "cache.timeout", "origin.timeout", "splitter.timeout", "front.timeout"}
 	f := func(word string, want ...string) {
 		t.Helper()
-		if got := Nearest(word, known); !slices.Equal(got, want) {
+		if got := Suggest(word, known); !slices.Equal(got, want) {
 			t.Errorf("nearest(%q) = %q, want %q", word, got, want)
 		}
 	}

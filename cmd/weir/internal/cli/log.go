@@ -12,7 +12,7 @@ import (
 
 // logger makes the node's log on w, and the level that can be changed while it
 // runs. What Go's standard log is told goes there, too.
-func (c *CommonConfig) Logger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
+func (c *Config) NewLogger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
 	level, err := zap.ParseAtomicLevel(c.LogLevel)
 	if err != nil {
 		level = zap.NewAtomicLevel() // validate reports it
@@ -21,7 +21,7 @@ func (c *CommonConfig) Logger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
 	enc.EncodeTime = zapcore.ISO8601TimeEncoder
 	enc.EncodeDuration = zapcore.StringDurationEncoder
 	var encoder zapcore.Encoder
-	if f := c.logFormat; f == "console" || f == "" && Terminal(w) {
+	if f := c.logFormat; f == "console" || f == "" && IsTerminal(w) {
 		enc.EncodeLevel = zapcore.CapitalLevelEncoder
 		encoder = zapcore.NewConsoleEncoder(enc)
 	} else {
@@ -29,11 +29,11 @@ func (c *CommonConfig) Logger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
 	}
 	l := zap.New(zapcore.NewCore(encoder, zapcore.Lock(zapcore.AddSync(w)), level))
 	log.SetFlags(0)
-	log.SetOutput(newStandardLog(l))
+	log.SetOutput(newStdLogWriter(l))
 	return l, level
 }
 
-func Terminal(w io.Writer) bool {
+func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }

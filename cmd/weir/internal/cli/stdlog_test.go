@@ -11,9 +11,9 @@ import (
 
 // What net/http says of an origin is one short line of the node's log, and has nothing in it that
 // the origin has sent.
-func TestLibrariesLogThroughTheLogger(t *testing.T) {
+func TestStandardLogIsRedirected(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
-	std := log.New(newStandardLog(zap.New(core)), "", 0)
+	std := log.New(newStdLogWriter(zap.New(core)), "", 0)
 	f := func(text, want string) {
 		t.Helper()
 		std.Print(text)
@@ -25,7 +25,7 @@ func TestLibrariesLogThroughTheLogger(t *testing.T) {
 	f("Unsolicited response received on idle HTTP channel starting with \"HTTP/1.1 200 OK\\r\\nSet-Cookie: secret\"; err=<nil>",
 		"Unsolicited response received on idle HTTP channel starting with")
 	f("two\nlines", "two lines")
-	f(strings.Repeat("x", 1000), strings.Repeat("x", longestLine))
+	f(strings.Repeat("x", 1000), strings.Repeat("x", maxMessageLength))
 	for range 1000 {
 		std.Print("again")
 	}

@@ -13,25 +13,25 @@ import (
 )
 
 // A listing is what a command prints for people.
-type Listing struct {
-	Head  []string
-	Rows  [][]string
-	Wide  int    // the column that is cut if the terminal is too narrow
-	Below string // a line for what is not in the rows; may be empty
+type Table struct {
+	Header         []string
+	Rows           [][]string
+	TruncateColumn int    // the column that is cut if the terminal is too narrow
+	Footer         string // a line for what is not in the rows; may be empty
 }
 
 // columnGap stands between two columns.
 const columnGap = "  "
 
 // print writes a table that is at most width characters wide, if that can be; 0 is any width.
-func (t *Listing) Print(w io.Writer, width int) {
-	all := append([][]string{t.Head}, t.Rows...)
+func (t *Table) Print(w io.Writer, width int) {
+	all := append([][]string{t.Header}, t.Rows...)
 	for _, row := range all {
 		for i := range row {
-			row[i] = strings.Map(VisibleRune, row[i])
+			row[i] = strings.Map(SanitizeRune, row[i])
 		}
 	}
-	widths := make([]int, len(t.Head))
+	widths := make([]int, len(t.Header))
 	total := -len(columnGap)
 	for i := range widths {
 		for _, row := range all {
@@ -40,22 +40,22 @@ func (t *Listing) Print(w io.Writer, width int) {
 		total += widths[i] + len(columnGap)
 	}
 	if width > 0 && total > width {
-		widths[t.Wide] = max(widths[t.Wide]-(total-width), len(t.Head[t.Wide]), 8)
+		widths[t.TruncateColumn] = max(widths[t.TruncateColumn]-(total-width), len(t.Header[t.TruncateColumn]), 8)
 	}
 	for _, row := range all {
 		var line strings.Builder
 		for i, cell := range row {
-			fmt.Fprintf(&line, "%-*s%s", widths[i], cut(cell, widths[i]), columnGap)
+			fmt.Fprintf(&line, "%-*s%s", widths[i], truncateMiddle(cell, widths[i]), columnGap)
 		}
 		fmt.Fprintln(w, strings.TrimRight(line.String(), " "))
 	}
-	if t.Below != "" {
-		fmt.Fprintln(w, t.Below)
+	if t.Footer != "" {
+		fmt.Fprintln(w, t.Footer)
 	}
 }
 
 // VisibleRune keeps what viewers and origins say from writing on the terminal as it likes.
-func VisibleRune(r rune) rune {
+func SanitizeRune(r rune) rune {
 	if unicode.IsPrint(r) {
 		return r
 	}
@@ -63,7 +63,7 @@ func VisibleRune(r rune) rune {
 }
 
 // cut shortens a text in its middle: of a path both ends say most.
-func cut(s string, width int) string {
+func truncateMiddle(s string, width int) string {
 	runes := []rune(s)
 	if len(runes) <= width {
 		return s
@@ -73,7 +73,7 @@ func cut(s string, width int) string {
 }
 
 // widthOf is how many characters fit into a line; 0 for what is no terminal.
-func WidthOf(w io.Writer) int {
+func TerminalWidth(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok {
 		return 0
@@ -86,7 +86,7 @@ func WidthOf(w io.Writer) int {
 }
 
 // ago is a time for people: 4s, 12m, 3h, 5d.
-func Ago(d time.Duration) string {
+func FormatAge(d time.Duration) string {
 	switch {
 	case d < time.Minute:
 		return fmt.Sprintf("%ds", int(d.Seconds()))
@@ -99,7 +99,7 @@ func Ago(d time.Duration) string {
 }
 
 // short is a length of time for people: 5m, 2h, 1h30m, where a Duration has 5m0s.
-func Short(d time.Duration) string {
+func FormatDuration(d time.Duration) string {
 	s := d.String()
 	for _, none := range []string{"m0s", "h0m"} {
 		if strings.HasSuffix(s, none) {
@@ -110,7 +110,7 @@ func Short(d time.Duration) string {
 }
 
 // size is a number of bytes for people, with three digits: 1.25 GB.
-func Size(n float64) string {
+func FormatBytes(n float64) string {
 	units := []string{"B", "kB", "MB", "GB", "TB", "PB"}
 	i := 0
 	for ; n >= 999.5 && i < len(units)-1; i++ {

@@ -9,9 +9,9 @@ import (
 
 // TestListingFits: a table is no wider than the terminal, both ends of a long path can be read, and what a
 // viewer has sent does not reach the terminal as it is.
-func TestListingFits(t *testing.T) {
-	l := &Listing{Head: []string{"ID", "PATH", "SENT"}, Wide: 1, Below: "2 viewers",
-		Rows: [][]string{{"a1", "/vod/" + strings.Repeat("é", 100) + "/last.mp4", Size(1.25e9)}, {"a2", "/x\x1b[2J", Size(999)}}}
+func TestTableFitsWidthAndIsSanitized(t *testing.T) {
+	l := &Table{Header: []string{"ID", "PATH", "SENT"}, TruncateColumn: 1, Footer: "2 viewers",
+		Rows: [][]string{{"a1", "/vod/" + strings.Repeat("é", 100) + "/last.mp4", FormatBytes(1.25e9)}, {"a2", "/x\x1b[2J", FormatBytes(999)}}}
 	var out strings.Builder
 	l.Print(&out, 40)
 	lines := strings.Split(out.String(), "\n")
@@ -25,22 +25,22 @@ func TestListingFits(t *testing.T) {
 	}
 }
 
-func TestAgoAndSize(t *testing.T) {
+func TestFormatAgeDurationAndBytes(t *testing.T) {
 	f := func(got, want string) {
 		t.Helper()
 		if got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	f(Ago(59*time.Second), "59s")
-	f(Ago(47*time.Hour), "47h")
-	f(Ago(72*time.Hour), "3d")
-	f(Short(30*time.Second), "30s")
-	f(Short(10*time.Minute), "10m")
-	f(Short(2*time.Hour), "2h")
-	f(Short(90*time.Minute), "1h30m")
-	f(Short(time.Hour+time.Second), "1h0m1s")
-	f(Size(0), "0 B")
-	f(Size(999.6e3), "1 MB")
-	f(Size(12_345), "12.3 kB")
+	f(FormatAge(59*time.Second), "59s")
+	f(FormatAge(47*time.Hour), "47h")
+	f(FormatAge(72*time.Hour), "3d")
+	f(FormatDuration(30*time.Second), "30s")
+	f(FormatDuration(10*time.Minute), "10m")
+	f(FormatDuration(2*time.Hour), "2h")
+	f(FormatDuration(90*time.Minute), "1h30m")
+	f(FormatDuration(time.Hour+time.Second), "1h0m1s")
+	f(FormatBytes(0), "0 B")
+	f(FormatBytes(999.6e3), "1 MB")
+	f(FormatBytes(12_345), "12.3 kB")
 }

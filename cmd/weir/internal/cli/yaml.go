@@ -15,37 +15,37 @@ import (
 // maxScalars is how many values a file may have, maxKey how long a key may be, in bytes:
 // aliases can multiply both.
 const (
-	maxScalars = 100_000
-	maxKey     = 1000
+	maxValues    = 100_000
+	maxKeyLength = 1000
 )
 
 // tags are those of YAML's own that a value may have. Any other is a value that lacks quotes.
-var tags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!timestamp", "!!binary"}
+var standardTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!timestamp", "!!binary"}
 
-var errNoSetting = errors.New("must be KEY: VALUE, with a blank behind the colon, as in origin: rtsp://10.0.0.1")
+var errNotKeyValue = errors.New("must be KEY: VALUE, with a blank behind the colon, as in origin: rtsp://10.0.0.1")
 
 // A setting is a key of the configuration and all values that it has there.
 type Setting struct {
 	Name   string
-	Values []scalar
+	Values []yamlValue
 }
 
 // A scalar is a value as it is written.
-type scalar struct {
-	Text  string
-	Line  int
-	plain bool // without quotes: YAML may take it for a number or the like
-	null  bool // nothing, ~ or null: text is empty then
-	lent  bool // merged from elsewhere (<<): what is written itself comes first
+type yamlValue struct {
+	Text     string
+	Line     int
+	isPlain  bool // without quotes: YAML may take it for a number or the like
+	isNull   bool // nothing, ~ or null: text is empty then
+	isMerged bool // merged from elsewhere (<<): what is written itself comes first
 }
 
 // A settingsReader flattens YAML. Sections are parts of their keys' names, between dots.
-type settingsReader struct {
-	names  map[string]string // of keys that have another one
-	all    []*Setting
-	found  map[string]*Setting // all by name
-	left   int                 // scalars that there is room for
-	merges int                 // how deep in merged sections it is
+type yamlFlattener struct {
+	aliases    map[string]string // of keys that have another one
+	all        []*Setting
+	byName     map[string]*Setting // all by name
+	remaining  int                 // scalars that there is room for
+	mergeDepth int                 // how deep in merged sections it is
 }
 
 // readSettings reads a file of YAML, in the order of its keys. Names say what keys are
@@ -57,9 +57,9 @@ func readSettings(text []byte, names map[string]string) (all []*Setting, more bo
 	if err := dec.Decode(&root); errors.Is(err, io.EOF) {
 		return nil, false, nil
 	} else if err != nil {
-		return nil, false, explained(err, text)
+		return nil, false, redactYAMLError(err, text)
 	}
-	r := &settingsReader{names: names, found: map[string]*Setting{}, left: maxScalars}
+	r := &yamlFlattener{aliases: names, byName: map[string]*Setting{}, remaining: maxValues}
 	if err := r.read("", &root); err != nil {
 		return nil, false, err
 	}
@@ -70,27 +70,27 @@ func readSettings(text []byte, names map[string]string) (all []*Setting, more bo
 
 // explained is an error of YAML's without the words that it quotes, for there are secrets
 // among them. Those that begin with * or ! mean something else in YAML.
-func explained(err error, text []byte) error {
+func redactYAMLError(err error, text []byte) error {
 	word := "!"
 	if _, name, ok := strings.Cut(err.Error(), "unknown anchor '"); ok {
 		word = "*" + strings.TrimSuffix(name, "' referenced")
-		err = lacksQuotes(word)
+		err = missingQuotes(word)
 	}
 	at := regexp.MustCompile(`(?m)^[^#"'\n]*(?:[:-] +|[\[,] *)` + regexp.QuoteMeta(word)).FindIndex(text)
 	if at == nil {
 		return err
 	}
-	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:at[1]], []byte("\n")), lacksQuotes(word))
+	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:at[1]], []byte("\n")), missingQuotes(word))
 }
 
 // lacksQuotes says what is wrong with a word, of which it tells the first character.
-func lacksQuotes(word string) error {
+func missingQuotes(word string) error {
 	return fmt.Errorf("a value that begins with %c must stand in quotes", word[0])
 }
 
-func (r *settingsReader) read(name string, n *yaml.Node) error {
-	if r.left--; r.left < 0 || len(name) > maxKey {
-		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, with what aliases repeat", n.Line, maxScalars, maxKey)
+func (r *yamlFlattener) read(name string, n *yaml.Node) error {
+	if r.remaining--; r.remaining < 0 || len(name) > maxKeyLength {
+		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, with what aliases repeat", n.Line, maxValues, maxKeyLength)
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -108,7 +108,7 @@ func (r *settingsReader) read(name string, n *yaml.Node) error {
 	return nil
 }
 
-func (r *settingsReader) section(name string, n *yaml.Node) error {
+func (r *yamlFlattener) section(name string, n *yaml.Node) error {
 	for pair := range slices.Chunk(n.Content, 2) {
 		key, value := pair[0], pair[1]
 		if key.Tag == "!!merge" {
@@ -130,9 +130,9 @@ func (r *settingsReader) section(name string, n *yaml.Node) error {
 
 // merge reads one section or several that are merged into another. What the first of them
 // says counts, so it is read last.
-func (r *settingsReader) merge(name string, n *yaml.Node) error {
-	r.merges++
-	defer func() { r.merges-- }()
+func (r *yamlFlattener) merge(name string, n *yaml.Node) error {
+	r.mergeDepth++
+	defer func() { r.mergeDepth-- }()
 	if n.Kind != yaml.SequenceNode {
 		return r.read(name, n)
 	}
@@ -144,32 +144,32 @@ func (r *settingsReader) merge(name string, n *yaml.Node) error {
 	return nil
 }
 
-func (r *settingsReader) scalar(name string, n *yaml.Node) error {
+func (r *yamlFlattener) scalar(name string, n *yaml.Node) error {
 	switch {
-	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains(tags, n.Tag):
-		return fmt.Errorf("line %d: %w", n.Line, lacksQuotes("!"))
+	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains(standardTags, n.Tag):
+		return fmt.Errorf("line %d: %w", n.Line, missingQuotes("!"))
 	case n.Anchor != "" && n.Value == "" && n.Style == 0:
-		return fmt.Errorf("line %d: %w", n.Line, lacksQuotes("&"))
+		return fmt.Errorf("line %d: %w", n.Line, missingQuotes("&"))
 	}
-	v := scalar{Text: n.Value, Line: n.Line, plain: n.Style == 0, null: n.Tag == "!!null", lent: r.merges > 0}
-	if v.null {
+	v := yamlValue{Text: n.Value, Line: n.Line, isPlain: n.Style == 0, isNull: n.Tag == "!!null", isMerged: r.mergeDepth > 0}
+	if v.isNull {
 		v.Text = ""
 	}
-	if other, ok := r.names[name]; ok {
+	if other, ok := r.aliases[name]; ok {
 		name = other
 	}
-	s := r.found[name]
+	s := r.byName[name]
 	switch {
-	case name == "" && v.null: // a file of comments, or of nothing
+	case name == "" && v.isNull: // a file of comments, or of nothing
 	case name == "":
-		return fmt.Errorf("line %d: %w", n.Line, errNoSetting)
+		return fmt.Errorf("line %d: %w", n.Line, errNotKeyValue)
 	case s == nil:
-		s = &Setting{Name: name, Values: []scalar{v}}
-		r.all, r.found[name] = append(r.all, s), s
-	case v.lent == s.Values[0].lent:
+		s = &Setting{Name: name, Values: []yamlValue{v}}
+		r.all, r.byName[name] = append(r.all, s), s
+	case v.isMerged == s.Values[0].isMerged:
 		s.Values = append(s.Values, v)
-	case !v.lent:
-		s.Values = []scalar{v}
+	case !v.isMerged:
+		s.Values = []yamlValue{v}
 	}
 	return nil
 }

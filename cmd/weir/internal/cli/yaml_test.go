@@ -18,7 +18,7 @@ func FuzzReadSettings(f *testing.F) {
 		if err != nil {
 			return
 		}
-		flat, err := yaml.Marshal(written(all))
+		flat, err := yaml.Marshal(marshalSettings(all))
 		if err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
@@ -30,7 +30,7 @@ func FuzzReadSettings(f *testing.F) {
 }
 
 // written is a file that says the same with a list for each key, and with quotes.
-func written(all []*Setting) *yaml.Node {
+func marshalSettings(all []*Setting) *yaml.Node {
 	quoted := func(s string) *yaml.Node {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s, Style: yaml.DoubleQuotedStyle}
 	}
@@ -46,5 +46,5 @@ func written(all []*Setting) *yaml.Node {
 }
 
 func sameSetting(a, b *Setting) bool {
-	return a.Name == b.Name && len(a.Values) > 0 && slices.EqualFunc(a.Values, b.Values, func(a, b scalar) bool { return a.Text == b.Text })
+	return a.Name == b.Name && len(a.Values) > 0 && slices.EqualFunc(a.Values, b.Values, func(a, b yamlValue) bool { return a.Text == b.Text })
 }

@@ -53,7 +53,7 @@ var errUnexpectedResponse = errors.New("unexpected response: is -admin the addre
 
 // do sends r and decodes the JSON response into result.
 func (c *adminClient) do(ctx context.Context, r adminRequest, result any) error {
-	base, err := cli.ServerURL("-admin", c.options.Addr)
+	base, err := cli.ParseServerURL("-admin", c.options.Addr)
 	if err != nil {
 		return err
 	}
@@ -91,14 +91,14 @@ func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, 
 	}
 	res, err := client.Do(req)
 	if err != nil {
-		return cli.Hinted(ctx, err, "is weir running, and is -admin right?")
+		return cli.WithDialHint(ctx, err, "is weir running, and is -admin right?")
 	}
 	defer res.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
 	if err != nil {
 		return err
 	}
-	message := strings.Map(cli.VisibleRune, strings.TrimSpace(string(text[:min(len(text), 300)])))
+	message := strings.Map(cli.SanitizeRune, strings.TrimSpace(string(text[:min(len(text), 300)])))
 	switch code := res.StatusCode; {
 	case code == http.StatusUnauthorized && c.options.Token == "":
 		return errors.New("a token is required: set WEIR_ADMIN_TOKEN or -admin.token")

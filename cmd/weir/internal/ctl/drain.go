@@ -17,7 +17,7 @@ func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, d
 	if drain {
 		r.path, done = "agent/drain", "the origin is out of rotation; connected viewers stay"
 	}
-	ctx, stop := cli.UntilSignal(ctx, in.Signals)
+	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
 	var state struct{ Draining *bool }
 	if err := (&adminClient{agent, requestTimeout}).do(ctx, r, &state); err != nil {
@@ -33,7 +33,7 @@ func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, d
 // drainCommand has load balancers send nobody to a running node.
 func DrainCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
-	b := &board{adminClient: newAdminClient(fs), in: in}
+	b := &listCommand{adminClient: newAdminClient(fs), in: in}
 	end := fs.Bool("end", false, "have them send viewers again")
 	if err := b.parse(fs, "Has load balancers send nobody new to a running node, whose /readyz then says 503. Nobody is refused, and nobody has to leave."); err != nil {
 		return err

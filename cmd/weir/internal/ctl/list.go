@@ -12,28 +12,28 @@ import (
 )
 
 // watchEvery is how often -watch looks.
-const watchEvery = 2 * time.Second
+const watchInterval = 2 * time.Second
 
 // clearScreen is for terminals: ECMA-48 CUP and ED.
 const clearScreen = "\x1b[H\x1b[2J"
 
 // A board is a command that shows what a running node has, once or again and again.
-type board struct {
+type listCommand struct {
 	*adminClient
 	in          cli.Invocation
 	json, watch bool
 }
 
-func newBoard(fs *flag.FlagSet, in cli.Invocation) *board {
-	b := &board{adminClient: newAdminClient(fs), in: in}
+func newListCommand(fs *flag.FlagSet, in cli.Invocation) *listCommand {
+	b := &listCommand{adminClient: newAdminClient(fs), in: in}
 	fs.BoolVar(&b.json, "json", false, "print JSON, as the node answers")
 	fs.BoolVar(&b.watch, "watch", false, "print it anew every two seconds, until Ctrl-C")
 	return b
 }
 
 // parse reads the command line. Nothing may stand behind the flags.
-func (b *board) parse(fs *flag.FlagSet, text string) error {
-	if err := cli.ParseTool(fs, b.in, "[flags]", text); err != nil {
+func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
+	if err := cli.ParseCommand(fs, b.in, "[flags]", text); err != nil {
 		return err
 	}
 	if fs.NArg() > 0 {
@@ -43,16 +43,16 @@ func (b *board) parse(fs *flag.FlagSet, text string) error {
 }
 
 // show prints what look returns: an answer for programs, and a table for people.
-func (b *board) show(ctx context.Context, look func(context.Context) (answer any, t *cli.Listing, err error)) error {
+func (b *listCommand) show(ctx context.Context, fetch func(context.Context) (response any, t *cli.Table, err error)) error {
 	if !b.watch {
-		return b.once(ctx, look)
+		return b.printOnce(ctx, fetch)
 	}
-	ctx, stop := cli.UntilSignal(ctx, b.in.Signals)
+	ctx, stop := cli.CancelOnSignal(ctx, b.in.Signals)
 	defer stop()
-	tick := time.NewTicker(watchEvery)
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for {
-		if err := b.once(ctx, look); err != nil && ctx.Err() == nil {
+		if err := b.printOnce(ctx, fetch); err != nil && ctx.Err() == nil {
 			return err
 		}
 		select {
@@ -63,17 +63,17 @@ func (b *board) show(ctx context.Context, look func(context.Context) (answer any
 	}
 }
 
-func (b *board) once(ctx context.Context, look func(context.Context) (any, *cli.Listing, error)) error {
-	answer, t, err := look(ctx)
+func (b *listCommand) printOnce(ctx context.Context, fetch func(context.Context) (any, *cli.Table, error)) error {
+	response, t, err := fetch(ctx)
 	if err != nil {
 		return err
 	}
 	if b.json {
-		return json.NewEncoder(b.in.Stdout).Encode(answer)
+		return json.NewEncoder(b.in.Stdout).Encode(response)
 	}
-	if b.watch && cli.Terminal(b.in.Stdout) {
+	if b.watch && cli.IsTerminal(b.in.Stdout) {
 		io.WriteString(b.in.Stdout, clearScreen) //nolint:errcheck // the next write says it
 	}
-	t.Print(b.in.Stdout, cli.WidthOf(b.in.Stdout))
+	t.Print(b.in.Stdout, cli.TerminalWidth(b.in.Stdout))
 	return nil
 }

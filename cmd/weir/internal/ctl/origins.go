@@ -16,7 +16,7 @@ import (
 // originsCommand lists the origins of a running node, and takes them out of rotation.
 func OriginsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir origins", flag.ContinueOnError)
-	b := newBoard(fs, in)
+	b := newListCommand(fs, in)
 	drain := fs.String("drain", "", "send nobody new to the origin of this `name`. Live streams move elsewhere in their turn, where they can")
 	resume := fs.String("resume", "", "bring back the origin of this `name`")
 	if err := b.parse(fs, "Lists the origins of a running node and how they are. Before work on one, for example:\n\n  weir origins -drain 10.0.0.1:554"); err != nil {
@@ -27,7 +27,7 @@ func OriginsCommand(ctx context.Context, in cli.Invocation) error {
 		method, name, done = http.MethodDelete, *resume, "is back"
 	}
 	if name == "" {
-		return b.show(ctx, b.origins)
+		return b.show(ctx, b.fetchOrigins)
 	}
 	if err := b.do(ctx, adminRequest{method: method, path: "origins/drain/" + name}, new(any)); err != nil {
 		return err
@@ -36,12 +36,12 @@ func OriginsCommand(ctx context.Context, in cli.Invocation) error {
 	return nil
 }
 
-func (b *board) origins(ctx context.Context) (any, *cli.Listing, error) {
+func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.Table, error) {
 	var s origin.Status
 	if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "origins/list"}, &s); err != nil {
 		return nil, nil, err
 	}
-	t := &cli.Listing{Head: []string{"ORIGIN", "FOR", "STATE", "SESSIONS", "DIALS", "FAILED", "WHY"}, Wide: 6}
+	t := &cli.Table{Header: []string{"ORIGIN", "FOR", "STATE", "SESSIONS", "DIALS", "FAILED", "WHY"}, TruncateColumn: 6}
 	up := 0
 	for _, o := range s.Origins {
 		state, since := o.State, o.Since
@@ -56,17 +56,17 @@ func (b *board) origins(ctx context.Context) (any, *cli.Listing, error) {
 		}
 		why := cmp.Or(o.Reason, o.Trouble)
 		if why != "" && !since.IsZero() {
-			why += ", for " + cli.Ago(time.Since(since))
+			why += ", for " + cli.FormatAge(time.Since(since))
 		}
-		t.Rows = append(t.Rows, []string{o.Name, o.Scheme + " " + cmp.Or(o.Path, first(o.Pools)), state, strconv.Itoa(o.Sessions),
+		t.Rows = append(t.Rows, []string{o.Name, o.Scheme + " " + cmp.Or(o.Path, firstOf(o.Pools)), state, strconv.Itoa(o.Sessions),
 			strconv.FormatUint(o.Dials, 10), strconv.FormatUint(o.Failures, 10), cmp.Or(why, "-")})
 	}
-	t.Below = fmt.Sprintf("%s, %d up", cli.Counted(len(s.Origins), "origin"), up)
+	t.Footer = fmt.Sprintf("%s, %d up", cli.Plural(len(s.Origins), "origin"), up)
 	return s, t, nil
 }
 
 // first is the first of some, with a sign that there are others.
-func first(all []string) string {
+func firstOf(all []string) string {
 	switch len(all) {
 	case 0:
 		return "/"

@@ -13,20 +13,20 @@ import (
 
 const (
 	// purgePatience bounds a call: a node looks through all it has stored.
-	purgePatience = time.Minute
+	purgeTimeout = time.Minute
 	// The door takes 1000 URLs and 64 KiB at a time; JSON may double a URL.
-	purgeURLs, purgeBytes = 1000, 24 << 10
+	maxBatchURLs, maxBatchBytes = 1000, 24 << 10
 )
 
 // A purging is what weir purge is asked for, and of whom.
-type purging struct {
-	order  purgeOrder
-	urls   []string
-	client *adminClient
+type purgeCommand struct {
+	request purgeRequest
+	urls    []string
+	client  *adminClient
 }
 
 // A purgeOrder is a call of POST /cache/purge.
-type purgeOrder struct {
+type purgeRequest struct {
 	URLs   []string `json:"urls,omitempty"`
 	Prefix string   `json:"prefix,omitempty"`
 	Tag    string   `json:"tag,omitempty"`
@@ -36,41 +36,41 @@ type purgeOrder struct {
 // purgeCommand has a running node, and with it its cluster, forget what it has
 // stored.
 func PurgeCommand(ctx context.Context, in cli.Invocation) error {
-	p := &purging{}
+	p := &purgeCommand{}
 	if err := p.parse(in); err != nil {
 		return err
 	}
-	ctx, stop := cli.UntilSignal(ctx, in.Signals)
+	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
-	n, err := p.all(ctx)
+	n, err := p.purgeAll(ctx)
 	if err != nil {
 		return err
 	}
 	what := "purged"
-	if p.order.Soft {
+	if p.request.Soft {
 		what = "to be validated before use"
 	}
-	fmt.Fprintf(in.Stdout, "%s %s\n", cli.Counted(n, "object"), what)
+	fmt.Fprintf(in.Stdout, "%s %s\n", cli.Plural(n, "object"), what)
 	if n == 0 && len(p.urls) > 0 {
 		fmt.Fprintln(in.Stderr, "weir: nothing is stored under that name; -prefix /live/ means all that is below a path")
 	}
 	return nil
 }
 
-func (p *purging) parse(in cli.Invocation) (err error) {
+func (p *purgeCommand) parse(in cli.Invocation) (err error) {
 	fs := flag.NewFlagSet("weir purge", flag.ContinueOnError)
-	p.client = &adminClient{admin.Flags(fs), purgePatience}
-	fs.BoolVar(&p.order.Soft, "soft", false, "keep what is stored, but validate it with the origin before it is used again")
-	fs.StringVar(&p.order.Prefix, "prefix", "", "purge all whose path begins with this `path`: /live/ is a folder, / is everything")
-	fs.StringVar(&p.order.Tag, "tag", "", "purge all that the origin gave this `tag`, in Surrogate-Key or Cache-Tag")
-	err = cli.ParseTool(fs, in, "[flags] -prefix PATH | -tag TAG | URL...",
+	p.client = &adminClient{admin.Flags(fs), purgeTimeout}
+	fs.BoolVar(&p.request.Soft, "soft", false, "keep what is stored, but validate it with the origin before it is used again")
+	fs.StringVar(&p.request.Prefix, "prefix", "", "purge all whose path begins with this `path`: /live/ is a folder, / is everything")
+	fs.StringVar(&p.request.Tag, "tag", "", "purge all that the origin gave this `tag`, in Surrogate-Key or Cache-Tag")
+	err = cli.ParseCommand(fs, in, "[flags] -prefix PATH | -tag TAG | URL...",
 		"Has a running node forget what its cache has stored, and the other nodes of its cluster, once it is in one.\n"+
 			"A URL is a path like /vod/a.mp4, or all of it; host and scheme do not count.")
 	if err != nil {
 		return err
 	}
 	kinds := 0
-	for _, given := range []bool{p.order.Prefix != "", p.order.Tag != "", fs.NArg() > 0} {
+	for _, given := range []bool{p.request.Prefix != "", p.request.Tag != "", fs.NArg() > 0} {
 		if given {
 			kinds++
 		}
@@ -83,9 +83,9 @@ func (p *purging) parse(in cli.Invocation) (err error) {
 }
 
 // all makes as many calls as are needed, and returns how many objects were purged.
-func (p *purging) all(ctx context.Context) (n int, err error) {
+func (p *purgeCommand) purgeAll(ctx context.Context) (n int, err error) {
 	for first := true; first || len(p.urls) > 0; first = false {
-		p.order.URLs, p.urls = batch(p.urls)
+		p.request.URLs, p.urls = nextBatch(p.urls)
 		purged, err := p.call(ctx)
 		if err != nil {
 			return n, err
@@ -96,19 +96,19 @@ func (p *purging) all(ctx context.Context) (n int, err error) {
 }
 
 // batch splits off what one call can hold, at least one.
-func batch(urls []string) (now, later []string) {
+func nextBatch(urls []string) (now, later []string) {
 	size := 0
 	for i, u := range urls {
-		if size += len(u); i > 0 && (i == purgeURLs || size > purgeBytes) {
+		if size += len(u); i > 0 && (i == maxBatchURLs || size > maxBatchBytes) {
 			return urls[:i], urls[i:]
 		}
 	}
 	return urls, nil
 }
 
-func (p *purging) call(ctx context.Context) (purged int, err error) {
+func (p *purgeCommand) call(ctx context.Context) (purged int, err error) {
 	var result struct{ Purged *int }
-	err = p.client.do(ctx, adminRequest{method: http.MethodPost, path: "cache/purge", body: p.order,
+	err = p.client.do(ctx, adminRequest{method: http.MethodPost, path: "cache/purge", body: p.request,
 		notFound: "this node has no cache: is cache in its -mode, and is -admin right?"}, &result)
 	if err != nil {
 		return 0, err

@@ -20,14 +20,14 @@ import (
 )
 
 // A fakeDoor is a node's, with a cache that has three of everything.
-type fakeDoor struct {
+type fakeAdminAPI struct {
 	*httptest.Server
-	orders []purgeOrder
-	token  string
+	requests []purgeRequest
+	token    string
 }
 
-func newFakeDoor(t testing.TB, token string) *fakeDoor {
-	d := &fakeDoor{token: token}
+func newFakeAdminAPI(t testing.TB, token string) *fakeAdminAPI {
+	d := &fakeAdminAPI{token: token}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /cache/purge", d.purge)
 	d.Server = httptest.NewServer(mux)
@@ -35,17 +35,17 @@ func newFakeDoor(t testing.TB, token string) *fakeDoor {
 	return d
 }
 
-func (d *fakeDoor) purge(w http.ResponseWriter, r *http.Request) {
+func (d *fakeAdminAPI) purge(w http.ResponseWriter, r *http.Request) {
 	if d.token != "" && r.Header.Get("Authorization") != "Bearer "+d.token {
 		http.Error(w, "The token is needed.", http.StatusUnauthorized)
 		return
 	}
-	var o purgeOrder
+	var o purgeRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&o); err != nil || len(o.URLs) > 1000 {
 		http.Error(w, fmt.Sprint("too much, or ", err), http.StatusBadRequest)
 		return
 	}
-	d.orders = append(d.orders, o)
+	d.requests = append(d.requests, o)
 	fmt.Fprintf(w, `{"purged":%d}`, 3*max(1, len(o.URLs)))
 }
 
@@ -58,13 +58,13 @@ func runPurge(t testing.TB, args ...string) (string, error) {
 }
 
 func TestPurgeCommand(t *testing.T) {
-	f := func(args, order, want string) {
+	f := func(args, request, want string) {
 		t.Helper()
-		d := newFakeDoor(t, "")
+		d := newFakeAdminAPI(t, "")
 		got, err := runPurge(t, append([]string{"-admin", d.URL}, strings.Fields(args)...)...)
-		orders, _ := json.Marshal(d.orders)
-		if err != nil || string(orders) != order || got != want {
-			t.Errorf("%s: %q %v, ordered %s, want %q %s", args, got, err, orders, want, order)
+		requests, _ := json.Marshal(d.requests)
+		if err != nil || string(requests) != request || got != want {
+			t.Errorf("%s: %q %v, ordered %s, want %q %s", args, got, err, requests, want, request)
 		}
 	}
 	f("/live/a.ts http://cdn/b?c=1", `[{"urls":["/live/a.ts","http://cdn/b?c=1"]}]`, "6 objects purged\n")
@@ -76,14 +76,14 @@ func TestPurgeCommand(t *testing.T) {
 func TestPurgeCommandBatches(t *testing.T) {
 	f := func(n int, url string, calls int) {
 		t.Helper()
-		d := newFakeDoor(t, "")
+		d := newFakeAdminAPI(t, "")
 		args := []string{"-admin", d.Listener.Addr().String()}
 		for i := range n {
 			args = append(args, fmt.Sprintf("%s%d", url, i))
 		}
 		got, err := runPurge(t, args...)
-		if err != nil || len(d.orders) != calls || got != fmt.Sprintf("%d objects purged\n", 3*n) {
-			t.Errorf("%d URLs: %d calls, %q %v, want %d", n, len(d.orders), got, err, calls)
+		if err != nil || len(d.requests) != calls || got != fmt.Sprintf("%d objects purged\n", 3*n) {
+			t.Errorf("%d URLs: %d calls, %q %v, want %d", n, len(d.requests), got, err, calls)
 		}
 	}
 	f(1, "/a", 1)
@@ -93,7 +93,7 @@ func TestPurgeCommandBatches(t *testing.T) {
 }
 
 func TestPurgeCommandEnvironment(t *testing.T) {
-	d := newFakeDoor(t, "secret")
+	d := newFakeAdminAPI(t, "secret")
 	t.Setenv("WEIR_ADMIN", d.URL)
 	t.Setenv("WEIR_ADMIN_TOKEN", "secret")
 	if got, err := runPurge(t, "/a"); err != nil || got != "3 objects purged\n" {
@@ -104,7 +104,7 @@ func TestPurgeCommandEnvironment(t *testing.T) {
 // TestPurgeCommandFile: the file may be the node's, with flags that the command
 // does not have.
 func TestPurgeCommandFile(t *testing.T) {
-	d := newFakeDoor(t, "secret")
+	d := newFakeAdminAPI(t, "secret")
 	file := filepath.Join(t.TempDir(), "weir.yaml")
 	proxytest.Must(t, os.WriteFile(file, []byte("admin: "+d.URL+"\nadmin.token: secret\nsplitter.linger: 3s\n"), 0o600))
 	if got, err := runPurge(t, "-config", file, "/a"); err != nil || got != "3 objects purged\n" {
@@ -120,7 +120,7 @@ func TestPurgeCommandErrors(t *testing.T) {
 			t.Errorf("%q: %q %v, want %s (a mistake in the command line: %v)", args, got, err, want, usage)
 		}
 	}
-	guarded, none := newFakeDoor(t, "secret"), httptest.NewServer(http.NotFoundHandler())
+	guarded, none := newFakeAdminAPI(t, "secret"), httptest.NewServer(http.NotFoundHandler())
 	defer none.Close()
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "<html>") }))
 	defer other.Close()
@@ -142,13 +142,13 @@ func TestPurgeCommandErrors(t *testing.T) {
 	f("-soft must stand before", true, "/a", "-soft")
 	f("neither host:port nor", true, "-admin", "ftp://x", "/a")
 	f("not-a-flag", true, "-not-a-flag")
-	if len(guarded.orders) > 0 {
-		t.Errorf("without its token, the node was ordered %v", guarded.orders)
+	if len(guarded.requests) > 0 {
+		t.Errorf("without its token, the node was ordered %v", guarded.requests)
 	}
 }
 
 // TestPurgeCommandStops at a signal, though the node does not answer.
-func TestPurgeCommandStops(t *testing.T) {
+func TestPurgeCommandStopsOnSignal(t *testing.T) {
 	signals := make(chan os.Signal, 1)
 	silent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body) //nolint:errcheck // or the server would not see it go

@@ -26,22 +26,22 @@ type streamList struct {
 // streamsCommand lists what is watched on a running node.
 func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
-	b := newBoard(fs, in)
+	b := newListCommand(fs, in)
 	limit := fs.Int("limit", 100, "how many to list, up to 10000")
 	if err := b.parse(fs, "Lists what is watched on a running node, over RTSP and HTTP, with the most viewers first."); err != nil {
 		return err
 	}
-	return b.show(ctx, func(ctx context.Context) (any, *cli.Listing, error) {
+	return b.show(ctx, func(ctx context.Context) (any, *cli.Table, error) {
 		var l streamList
 		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "admission/streams", query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
 			return nil, nil, err
 		}
-		return l, l.listing(), nil
+		return l, l.table(), nil
 	})
 }
 
-func (l *streamList) listing() *cli.Listing {
-	t := &cli.Listing{Head: []string{"PATH", "VIEWERS", "EACH"}}
+func (l *streamList) table() *cli.Table {
+	t := &cli.Table{Header: []string{"PATH", "VIEWERS", "EACH"}}
 	for _, s := range l.Streams {
 		rate := ""
 		if s.Rate > 0 {
@@ -49,9 +49,9 @@ func (l *streamList) listing() *cli.Listing {
 		}
 		t.Rows = append(t.Rows, []string{s.Path, strconv.Itoa(s.Viewers), cmp.Or(rate, "-")})
 	}
-	t.Below = cli.Counted(l.Total, "stream") + " watched"
+	t.Footer = cli.Plural(l.Total, "stream") + " watched"
 	if l.More {
-		t.Below += fmt.Sprintf(", of which %d are listed", len(l.Streams))
+		t.Footer += fmt.Sprintf(", of which %d are listed", len(l.Streams))
 	}
 	return t
 }

@@ -12,13 +12,13 @@ import (
 )
 
 // upgradePatience is longer than a node waits for its new process.
-const upgradePatience = 2 * time.Minute
+const upgradeTimeout = 2 * time.Minute
 
 // upgradeCommand has a new process take the place of a running one.
 func UpgradeCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
-	client := &adminClient{admin.Flags(fs), upgradePatience}
-	if err := cli.ParseTool(fs, in, "[flags]", `Starts the program of a running node anew, with its command line, and has the new process take its place. Nobody is cut: the old process ends with its last viewer.
+	client := &adminClient{admin.Flags(fs), upgradeTimeout}
+	if err := cli.ParseCommand(fs, in, "[flags]", `Starts the program of a running node anew, with its command line, and has the new process take its place. Nobody is cut: the old process ends with its last viewer.
 
 It is for a new version, and for changes that a reload does not take over. If the new process does not serve, the old one goes on, and the reason is told. SIGUSR2 to the node does the same.`); err != nil {
 		return err
@@ -26,7 +26,7 @@ It is for a new version, and for changes that a reload does not take over. If th
 	if fs.NArg() > 0 {
 		return fmt.Errorf("%q is no flag (%w)", fs.Arg(0), cli.ErrUsage)
 	}
-	ctx, stop := cli.UntilSignal(ctx, in.Signals)
+	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
 	var s struct{ PID int }
 	if err := client.do(ctx, adminRequest{method: http.MethodPost, path: "upgrade"}, &s); err != nil {

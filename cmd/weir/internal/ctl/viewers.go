@@ -29,22 +29,22 @@ type viewerList struct {
 }
 
 // A viewing is what weir viewers is asked for.
-type viewing struct {
-	*board
+type viewersCommand struct {
+	*listCommand
 	kick, ban, unban    string
 	path, user, address string
 	limit               int
-	span                time.Duration
+	duration            time.Duration
 }
 
 // viewersCommand lists the viewers of a running node, and throws them out.
 func ViewersCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir viewers", flag.ContinueOnError)
-	v := &viewing{board: newBoard(fs, in)}
+	v := &viewersCommand{listCommand: newListCommand(fs, in)}
 	fs.StringVar(&v.kick, "kick", "", "throw out the viewer with this `ID`. They may not come back to that stream for a minute, or for -for")
 	fs.StringVar(&v.ban, "ban", "", "throw out all viewers of this `address` or prefix, and keep them out for a day, or for -for")
 	fs.StringVar(&v.unban, "unban", "", "let an `address` or prefix in again")
-	fs.DurationVar(&v.span, "for", 0, "how long -kick and -ban hold, such as 90s or 24h")
+	fs.DurationVar(&v.duration, "for", 0, "how long -kick and -ban hold, such as 90s or 24h")
 	fs.StringVar(&v.path, "path", "", "list viewers of this `path` and of all below it")
 	fs.StringVar(&v.user, "user", "", "list viewers with this `name` in their credentials")
 	fs.StringVar(&v.address, "address", "", "list viewers of this `address` or prefix")
@@ -55,20 +55,20 @@ func ViewersCommand(ctx context.Context, in cli.Invocation) error {
 	}
 	switch {
 	case v.kick != "":
-		return v.act(ctx, http.MethodDelete, "admission/viewers/"+v.kick, "viewer "+v.kick+" thrown out")
+		return v.modify(ctx, http.MethodDelete, "admission/viewers/"+v.kick, "viewer "+v.kick+" thrown out")
 	case v.ban != "":
-		return v.act(ctx, http.MethodPut, "admission/bans/"+v.ban, v.ban+" banned")
+		return v.modify(ctx, http.MethodPut, "admission/bans/"+v.ban, v.ban+" banned")
 	case v.unban != "":
-		return v.act(ctx, http.MethodDelete, "admission/bans/"+v.unban, v.unban+" let in again")
+		return v.modify(ctx, http.MethodDelete, "admission/bans/"+v.unban, v.unban+" let in again")
 	}
-	return v.show(ctx, v.look)
+	return v.show(ctx, v.fetch)
 }
 
 // act has the node do something, and says that it is done.
-func (v *viewing) act(ctx context.Context, method, path, done string) error {
+func (v *viewersCommand) modify(ctx context.Context, method, path, done string) error {
 	query := url.Values{}
-	if v.span != 0 {
-		query.Set("for", v.span.String())
+	if v.duration != 0 {
+		query.Set("for", v.duration.String())
 	}
 	if err := v.do(ctx, adminRequest{method: method, path: path, query: query}, new(any)); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (v *viewing) act(ctx context.Context, method, path, done string) error {
 	return nil
 }
 
-func (v *viewing) look(ctx context.Context) (any, *cli.Listing, error) {
+func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.Table, error) {
 	query := url.Values{"limit": {strconv.Itoa(v.limit)}}
 	for name, value := range map[string]string{"path": v.path, "user": v.user, "address": v.address} {
 		if value != "" {
@@ -88,13 +88,13 @@ func (v *viewing) look(ctx context.Context) (any, *cli.Listing, error) {
 	if err := v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l); err != nil {
 		return nil, nil, err
 	}
-	t := &cli.Listing{Head: []string{"ID", "ADDRESS", "USER", "PATH", "VIA", "SINCE", "SENT"}, Wide: 3}
+	t := &cli.Table{Header: []string{"ID", "ADDRESS", "USER", "PATH", "VIA", "SINCE", "SENT"}, TruncateColumn: 3}
 	for _, w := range l.Viewers {
-		t.Rows = append(t.Rows, []string{w.ID, w.Address, cmp.Or(w.User, "-"), w.Path, w.Protocol, cli.Ago(time.Since(w.Since)), cli.Size(float64(w.Bytes))})
+		t.Rows = append(t.Rows, []string{w.ID, w.Address, cmp.Or(w.User, "-"), w.Path, w.Protocol, cli.FormatAge(time.Since(w.Since)), cli.FormatBytes(float64(w.Bytes))})
 	}
-	t.Below = cli.Counted(l.Total, "viewer")
+	t.Footer = cli.Plural(l.Total, "viewer")
 	if l.More {
-		t.Below += fmt.Sprintf(", of whom the newest %d are listed", len(l.Viewers))
+		t.Footer += fmt.Sprintf(", of whom the newest %d are listed", len(l.Viewers))
 	}
 	return l, t, nil
 }

@@ -22,38 +22,38 @@ import (
 )
 
 const (
-	demoPath  = "/live/clock"
-	demoEvery = 500 * time.Millisecond // between two of the demo's own viewers
-	minKill   = time.Second            // within which one origin can be back before the other goes
+	streamPath      = "/live/clock"
+	viewerInterval  = 500 * time.Millisecond // between two of the demo's own viewers
+	minKillInterval = time.Second            // within which one origin can be back before the other goes
 )
 
-const demoText = `Runs the whole product on this machine: two origins with real media, an edge, and a few viewers.
+const description = `Runs the whole product on this machine: two origins with real media, an edge, and a few viewers.
 It also takes all flags of the edge: see weir -h all.`
 
 // demo runs the whole product on this machine: two embedded origins, an edge in
 // front of them, and a few viewers so that there is something to see.
-func Demo(ctx context.Context, in cli.Invocation) error {
+func Command(ctx context.Context, in cli.Invocation) error {
 	c := edge.NewConfig("weir demo")
-	c.Release = in.Version
+	c.Version = in.Version
 	for name, value := range map[string]string{"rtsp": "127.0.0.1:8554", "http": "127.0.0.1:8080",
 		"splitter.udp": "127.0.0.1:8000", "log.level": "warn", "drain.notice": "0s"} {
-		c.Set(name, value)
+		c.SetDefault(name, value)
 	}
-	d := &demonstration{stdout: in.Stdout}
-	c.Fs.DurationVar(&d.length, "for", 0, "how long to run; 0 means until Ctrl-C")
-	c.Fs.BoolVar(&d.json, "json", false, "print what happened as one JSON object, and nothing else, on standard output")
-	c.Fs.DurationVar(&d.kill, "kill", 0, "how often to kill the origin in use, of which no viewer shall notice; 0 means never")
-	c.Fs.IntVar(&d.viewers, "viewers", 5, "how many viewers of its own the demo starts, half a second apart")
-	c.Manual = func() cli.Manual {
-		return cli.NewManual(c.Only("for", "kill", "json", "viewers"), "weir demo [flags]", demoText)
+	d := &demo{stdout: in.Stdout}
+	c.Flags.DurationVar(&d.duration, "for", 0, "how long to run; 0 means until Ctrl-C")
+	c.Flags.BoolVar(&d.json, "json", false, "print what happened as one JSON object, and nothing else, on standard output")
+	c.Flags.DurationVar(&d.killInterval, "kill", 0, "how often to kill the origin in use, of which no viewer shall notice; 0 means never")
+	c.Flags.IntVar(&d.viewers, "viewers", 5, "how many viewers of its own the demo starts, half a second apart")
+	c.Help = func() cli.Help {
+		return cli.NewHelp(c.Subset("for", "kill", "json", "viewers"), "weir demo [flags]", description)
 	}
 	if err := c.Parse(in.Args); err != nil {
 		return err
 	}
-	if c.Front.RTSP == "" || d.viewers < 0 || d.kill < 0 || d.kill > 0 && d.kill < minKill {
-		return fmt.Errorf("the demo needs -rtsp, 0 or more -viewers, and %v at least between two -kill", minKill)
+	if c.Front.RTSP == "" || d.viewers < 0 || d.killInterval < 0 || d.killInterval > 0 && d.killInterval < minKillInterval {
+		return fmt.Errorf("the demo needs -rtsp, 0 or more -viewers, and %v at least between two -kill", minKillInterval)
 	}
-	if d.viewers > 0 && asksCredentials(c) {
+	if d.viewers > 0 && requiresCredentials(c) {
 		return errors.New("the demo's own viewers have no credentials: with -admission.keys, .jwt, .users or -tls.client-ca it needs -viewers 0")
 	}
 	return d.run(ctx, c, in)
@@ -61,55 +61,55 @@ func Demo(ctx context.Context, in cli.Invocation) error {
 
 // asksCredentials reports whether everybody needs some to come in. A hook may let in
 // those who have none.
-func asksCredentials(c *edge.Config) bool {
-	return c.Gate.Hook == "" && c.Gate.Keys+c.Gate.JWT+c.Gate.Users+c.Front.ClientCA != ""
+func requiresCredentials(c *edge.Config) bool {
+	return c.Admission.Hook == "" && c.Admission.Keys+c.Admission.JWT+c.Admission.Users+c.Front.ClientCA != ""
 }
 
 // A demonstration is one run of the demo.
-type demonstration struct {
-	length  time.Duration
-	kill    time.Duration // between two
-	viewers int
-	json    bool
-	stdout  io.Writer
+type demo struct {
+	duration     time.Duration
+	killInterval time.Duration // between two
+	viewers      int
+	json         bool
+	stdout       io.Writer
 
 	origins []*origintest.Origin
 	node    *edge.Node
-	began   time.Time
+	start   time.Time
 
-	pauses pauses // since the last kill
+	gaps   gapTracker // since the last kill
 	killed atomic.Int64
 
-	mu    sync.Mutex
-	seen  []*viewer.Viewer // the demo's own, that played
-	worst time.Duration    // the longest pause after a kill
+	mu         sync.Mutex
+	clients    []*viewer.Viewer // the demo's own, that played
+	longestGap time.Duration    // the longest pause after a kill
 }
 
-func (d *demonstration) run(ctx context.Context, c *edge.Config, in cli.Invocation) error {
-	log, level := c.Logger(in.Stderr)
+func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error {
+	log, level := c.NewLogger(in.Stderr)
 	if err := d.build(c, log, level); err != nil {
 		return err
 	}
-	if d.length > 0 {
+	if d.duration > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d.length)
+		ctx, cancel = context.WithTimeout(ctx, d.duration)
 		defer cancel()
 	}
-	d.began = time.Now()
-	d.say("%s", d.welcome())
+	d.start = time.Now()
+	d.printf("%s", d.welcome())
 	// The origins outlive the node, and the viewers end before it.
-	lasting := context.WithoutCancel(ctx)
-	stopOrigins := cli.Spawn(lasting, func(ctx context.Context) { d.serve(ctx, log) })
+	base := context.WithoutCancel(ctx)
+	stopOrigins := cli.Spawn(base, func(ctx context.Context) { d.runOrigins(ctx, log) })
 	defer stopOrigins()
-	stopViewers := cli.Spawn(lasting, func(ctx context.Context) { d.watch(ctx, log) })
+	stopViewers := cli.Spawn(base, func(ctx context.Context) { d.runViewers(ctx, log) })
 	defer stopViewers()
-	if d.kill > 0 {
+	if d.killInterval > 0 {
 		defer cli.Spawn(ctx, func(ctx context.Context) { d.killOrigins(ctx, log) })()
 	}
 	var nodeErr error
 	signals := make(chan os.Signal, 2) // the node's: it is to know of the second one
 	nodeDone := make(chan struct{})
-	stopNode := cli.Spawn(lasting, func(ctx context.Context) {
+	stopNode := cli.Spawn(base, func(ctx context.Context) {
 		defer close(nodeDone)
 		nodeErr = d.node.Run(ctx, signals)
 	})
@@ -121,28 +121,28 @@ func (d *demonstration) run(ctx context.Context, c *edge.Config, in cli.Invocati
 	}
 	report := d.report()
 	stopViewers()
-	go forward(in.Signals, signals, nodeDone)
+	go forwardSignals(in.Signals, signals, nodeDone)
 	stopNode()
-	return errors.Join(nodeErr, d.tell(report))
+	return errors.Join(nodeErr, d.printReport(report))
 }
 
 // build makes the origins, and the node that has them.
-func (d *demonstration) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (err error) {
+func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (err error) {
 	for range 2 {
 		o, err := origintest.New(origintest.Options{Addr: "127.0.0.1:0", HTTP: "127.0.0.1:0", Log: log})
 		if err != nil {
 			return fmt.Errorf("embedded origin: %w", err)
 		}
 		d.origins = append(d.origins, o)
-		c.Set("origin", o.URL())
-		c.Set("origin", o.HTTPURL())
+		c.SetDefault("origin", o.URL())
+		c.SetDefault("origin", o.HTTPURL())
 	}
-	d.node, err = edge.NewNode(c, log, level)
+	d.node, err = edge.New(c, log, level)
 	return err
 }
 
 // forward hands on signals until done.
-func forward(from <-chan os.Signal, to chan<- os.Signal, done <-chan struct{}) {
+func forwardSignals(from <-chan os.Signal, to chan<- os.Signal, done <-chan struct{}) {
 	for {
 		select {
 		case sig := <-from:
@@ -154,7 +154,7 @@ func forward(from <-chan os.Signal, to chan<- os.Signal, done <-chan struct{}) {
 }
 
 // serve runs the origins.
-func (d *demonstration) serve(ctx context.Context, log *zap.Logger) {
+func (d *demo) runOrigins(ctx context.Context, log *zap.Logger) {
 	var wg sync.WaitGroup
 	for _, o := range d.origins {
 		wg.Go(func() {
@@ -167,15 +167,15 @@ func (d *demonstration) serve(ctx context.Context, log *zap.Logger) {
 }
 
 // welcome says what to open.
-func (d *demonstration) welcome() string {
+func (d *demo) welcome() string {
 	rtsp := "rtsp://" + d.node.Front.RTSPAddr().String()
 	until := "until Ctrl-C"
-	if d.length > 0 {
-		until = "for " + d.length.String()
+	if d.duration > 0 {
+		until = "for " + d.duration.String()
 	}
 	page, file := "", ""
 	if a := d.node.Front.HTTPAddr(); a != nil {
-		page = "\n  open     http://" + a.String() + demoPath + "/   in a browser: moving pictures\n"
+		page = "\n  open     http://" + a.String() + streamPath + "/   in a browser: moving pictures\n"
 		file = "\n  or HLS   ffplay http://" + a.String() + "/clip.m3u8   (cached: the origin is asked once)"
 	}
 	return fmt.Sprintf(`Weir runs here %[1]s: two origins, one edge, and %[2]d viewers of its own.
@@ -185,17 +185,17 @@ func (d *demonstration) welcome() string {
   seek in  ffplay %[3]s/vod/clip%[6]s
   look at  http://%[5]s/
 
-`, until, d.viewers, rtsp, demoPath, d.node.Admin.Addr(), file, page)
+`, until, d.viewers, rtsp, streamPath, d.node.Admin.Addr(), file, page)
 }
 
 // watch runs the demo's viewers, who come one after another.
-func (d *demonstration) watch(ctx context.Context, log *zap.Logger) {
-	url := "rtsp://" + d.node.Front.RTSPAddr().String() + demoPath
+func (d *demo) runViewers(ctx context.Context, log *zap.Logger) {
+	url := "rtsp://" + d.node.Front.RTSPAddr().String() + streamPath
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	files := &http.Client{Transport: &http.Transport{}}
 	defer files.CloseIdleConnections()
-	tick := time.NewTicker(demoEvery)
+	tick := time.NewTicker(viewerInterval)
 	defer tick.Stop()
 	for i := range d.viewers {
 		wg.Go(func() {
@@ -216,21 +216,21 @@ func (d *demonstration) watch(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-func (d *demonstration) view(ctx context.Context, url string, i int) error {
+func (d *demo) view(ctx context.Context, url string, i int) error {
 	v, err := viewer.Open(ctx, viewer.Options{URL: url, UserAgent: "weir demo, viewer " + strconv.Itoa(i+1),
-		OnPacket: func(int, []byte) { d.pauses.saw(i) }})
+		OnPacket: func(int, []byte) { d.gaps.record(i) }})
 	if err != nil {
 		return err
 	}
-	defer d.pauses.left(i)
+	defer d.gaps.remove(i)
 	d.mu.Lock()
-	d.seen = append(d.seen, v)
+	d.clients = append(d.clients, v)
 	d.mu.Unlock()
 	return v.Run(ctx)
 }
 
 // fetch reads the clip over HTTP, as it is stored.
-func (d *demonstration) fetch(ctx context.Context, c *http.Client) error {
+func (d *demo) fetch(ctx context.Context, c *http.Client) error {
 	a := d.node.Front.HTTPAddr()
 	if a == nil {
 		return nil
@@ -249,7 +249,7 @@ func (d *demonstration) fetch(ctx context.Context, c *http.Client) error {
 }
 
 // say prints for people.
-func (d *demonstration) say(format string, args ...any) {
+func (d *demo) printf(format string, args ...any) {
 	if !d.json {
 		fmt.Fprintf(d.stdout, format, args...)
 	}

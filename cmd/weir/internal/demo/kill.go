@@ -10,14 +10,14 @@ import (
 
 // A pauses keeps the longest time that any viewer had no packet, each from his first one
 // on. The zero value is ready.
-type pauses struct {
+type gapTracker struct {
 	mu      sync.Mutex
 	last    map[int]time.Time // when each viewer who is there had a packet last
 	longest time.Duration
 }
 
 // saw tells of a packet of a viewer.
-func (p *pauses) saw(viewer int) {
+func (p *gapTracker) record(viewer int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -30,7 +30,7 @@ func (p *pauses) saw(viewer int) {
 }
 
 // left tells that a viewer has gone.
-func (p *pauses) left(viewer int) {
+func (p *gapTracker) remove(viewer int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.last, viewer)
@@ -38,7 +38,7 @@ func (p *pauses) left(viewer int) {
 
 // take returns the longest pause since it was called last, those that go on among them,
 // and how many viewers there are.
-func (p *pauses) take() (longest time.Duration, viewers int) {
+func (p *gapTracker) take() (longest time.Duration, viewers int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	longest = p.longest
@@ -51,8 +51,8 @@ func (p *pauses) take() (longest time.Duration, viewers int) {
 
 // killOrigins kills the origin in use every d.kill, as kill -9 does, has it come back
 // half of that later, and says what the viewers saw.
-func (d *demonstration) killOrigins(ctx context.Context, log *zap.Logger) {
-	tick := time.NewTicker(d.kill)
+func (d *demo) killOrigins(ctx context.Context, log *zap.Logger) {
+	tick := time.NewTicker(d.killInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -60,22 +60,22 @@ func (d *demonstration) killOrigins(ctx context.Context, log *zap.Logger) {
 			return
 		case <-tick.C:
 		}
-		i := d.inUse()
+		i := d.activeOrigin()
 		if i < 0 {
 			continue
 		}
-		d.pauses.take()
+		d.gaps.take()
 		d.origins[i].Die()
 		d.killed.Add(1)
 		select {
 		case <-ctx.Done():
-		case <-time.After(d.kill / 2):
+		case <-time.After(d.killInterval / 2):
 		}
-		pause, left := d.pauses.take()
+		gap, left := d.gaps.take()
 		d.mu.Lock()
-		d.worst = max(d.worst, pause)
+		d.longestGap = max(d.longestGap, gap)
 		d.mu.Unlock()
-		d.say("Origin %d was killed: %d of %d viewers go on, the longest pause between two packets was %.0f ms.\n", i+1, left, d.viewers, milliseconds(pause))
+		d.printf("Origin %d was killed: %d of %d viewers go on, the longest pause between two packets was %.0f ms.\n", i+1, left, d.viewers, milliseconds(gap))
 		if err := d.origins[i].Revive(); err != nil && ctx.Err() == nil {
 			log.Error("embedded origin does not come back", zap.Error(err))
 		}
@@ -83,7 +83,7 @@ func (d *demonstration) killOrigins(ctx context.Context, log *zap.Logger) {
 }
 
 // inUse is the origin from which a stream is pulled, -1 if there is none.
-func (d *demonstration) inUse() int {
+func (d *demo) activeOrigin() int {
 	for i, o := range d.origins {
 		if o.Counts().Playing > 0 {
 			return i

@@ -11,7 +11,7 @@ import (
 )
 
 // A demoReport is what happened. Milliseconds are from a viewer's dial.
-type demoReport struct {
+type summary struct {
 	Seconds         float64 `json:"seconds"`
 	Viewers         int     `json:"viewers"` // of the demo's own that played
 	LivePulls       int     `json:"live_pulls"`
@@ -19,7 +19,7 @@ type demoReport struct {
 	BytesFromOrigin uint64  `json:"bytes_from_origin"`
 	BytesToViewers  uint64  `json:"bytes_to_viewers"` // strangers' included
 	PacketsLost     uint64  `json:"packets_lost"`
-	HTTPAnswers     uint64  `json:"http_answers"` // by the cache
+	HTTPResponses   uint64  `json:"http_answers"` // by the cache
 	HTTPFills       uint64  `json:"http_origin_requests"`
 	Killed          int64   `json:"origins_killed"`
 	Watching        int     `json:"viewers_at_the_end"`
@@ -28,9 +28,9 @@ type demoReport struct {
 	FirstKeyMax     float64 `json:"first_key_frame_ms_max"`
 }
 
-func (d *demonstration) report() *demoReport {
-	r := &demoReport{Seconds: time.Since(d.began).Seconds(), Killed: d.killed.Load()}
-	_, r.Watching = d.pauses.take()
+func (d *demo) report() *summary {
+	r := &summary{Seconds: time.Since(d.start).Seconds(), Killed: d.killed.Load()}
+	_, r.Watching = d.gaps.take()
 	for _, o := range d.origins {
 		c := o.Counts()
 		r.OriginConns += c.Connections
@@ -44,15 +44,15 @@ func (d *demonstration) report() *demoReport {
 				r.LivePulls += f.Pulls
 			}
 		case cache.Status:
-			r.HTTPAnswers += st.Hits + st.Stale + st.Misses + st.Passed
+			r.HTTPResponses += st.Hits + st.Stale + st.Misses + st.Passed
 			r.HTTPFills += st.OriginAsked
 		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r.LongestPause = milliseconds(d.worst)
+	r.LongestPause = milliseconds(d.longestGap)
 	var keys []time.Duration
-	for _, v := range d.seen {
+	for _, v := range d.clients {
 		st := v.Stats()
 		r.PacketsLost += st.Lost
 		if st.Packets > 0 {
@@ -72,7 +72,7 @@ func (d *demonstration) report() *demoReport {
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
 // survived says what the viewers saw of the kills.
-func (r *demoReport) survived() string {
+func (r *summary) failoverLine() string {
 	if r.Killed == 0 {
 		return ""
 	}
@@ -81,13 +81,13 @@ func (r *demoReport) survived() string {
 }
 
 // tell prints the report.
-func (d *demonstration) tell(r *demoReport) error {
+func (d *demo) printReport(r *summary) error {
 	if d.json {
 		return json.NewEncoder(d.stdout).Encode(r)
 	}
-	d.say("\nIn %.1f s, %d viewers got %.1f MB, for which the origins sent %.1f MB in %d pull(s).\n"+
+	d.printf("\nIn %.1f s, %d viewers got %.1f MB, for which the origins sent %.1f MB in %d pull(s).\n"+
 		"First key frame %.1f ms after the dial (median; the slowest, who waited for the source, %.1f ms). Packets lost: %d.\n"+
 		"Over HTTP, %d answers cost the origin %d request(s).\n%s",
-		r.Seconds, r.Viewers, float64(r.BytesToViewers)/1e6, float64(r.BytesFromOrigin)/1e6, r.LivePulls, r.FirstKeyP50, r.FirstKeyMax, r.PacketsLost, r.HTTPAnswers, r.HTTPFills, r.survived())
+		r.Seconds, r.Viewers, float64(r.BytesToViewers)/1e6, float64(r.BytesFromOrigin)/1e6, r.LivePulls, r.FirstKeyP50, r.FirstKeyMax, r.PacketsLost, r.HTTPResponses, r.HTTPFills, r.failoverLine())
 	return nil
 }

@@ -16,8 +16,8 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 	if c.cluster.Off() {
 		return nil
 	}
-	id := cluster.Identity{Role: cluster.Edge, Modes: c.ladder()}
-	n.Peers, err = cluster.New(cluster.Config{Options: *c.cluster, Identity: id, Metrics: env.Metrics, Estate: c.estate, Log: env.Log})
+	id := cluster.Identity{Role: cluster.Edge, Modes: c.modeChain()}
+	n.Peers, err = cluster.New(cluster.Config{Options: *c.cluster, Identity: id, Metrics: env.Metrics, Estate: c.inherited, Log: env.Log})
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 
 // peer tells the front which requests come from edges of the cluster; nil if there is
 // none.
-func (n *Node) peer() func(mark, path string) bool {
+func (n *Node) peerVerifier() func(mark, path string) bool {
 	if n.Peers == nil {
 		return nil
 	}
@@ -36,12 +36,12 @@ func (n *Node) peer() func(mark, path string) bool {
 }
 
 // edge tells the gate which addresses are nodes' of the cluster; nil if there are none.
-func (n *Node) edge() func(netip.Addr) bool {
+func (n *Node) peerAddrMatcher() func(netip.Addr) bool {
 	if n.Peers == nil {
 		return nil
 	}
 	var known atomic.Pointer[map[netip.Addr]bool]
-	look := func() {
+	refresh := func() {
 		all := map[netip.Addr]bool{}
 		for _, p := range n.Peers.Nodes() {
 			if p.Role != cluster.Edge || p.State == cluster.Left {
@@ -56,13 +56,13 @@ func (n *Node) edge() func(netip.Addr) bool {
 		}
 		known.Store(&all)
 	}
-	look()
-	n.Peers.OnChange(look)
+	refresh()
+	n.Peers.OnChange(refresh)
 	return func(a netip.Addr) bool { return (*known.Load())[a] }
 }
 
 // serve tells the cluster where this node serves viewers, and so its peers.
-func (n *Node) serve() error {
+func (n *Node) advertiseListeners() error {
 	if n.Peers == nil {
 		return nil
 	}

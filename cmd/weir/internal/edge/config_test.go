@@ -10,7 +10,7 @@ import (
 )
 
 // configured is what flags are with a file.
-func configured(t testing.TB, text string, args ...string) (*Config, error) {
+func parseConfigText(t testing.TB, text string, args ...string) (*Config, error) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "weir.yaml")
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
@@ -21,13 +21,13 @@ func configured(t testing.TB, text string, args ...string) (*Config, error) {
 }
 
 // A value arrives as it is written, whatever YAML would take it for.
-func TestConfigValue(t *testing.T) {
+func TestConfigKeepsValuesVerbatim(t *testing.T) {
 	f := func(text, flag, want string) {
 		t.Helper()
-		c, err := configured(t, text)
+		c, err := parseConfigText(t, text)
 		if err != nil {
 			t.Errorf("%q: %v", text, err)
-		} else if got := c.Fs.Lookup(flag).Value.String(); got != want {
+		} else if got := c.Flags.Lookup(flag).Value.String(); got != want {
 			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
 		}
 	}
@@ -62,13 +62,13 @@ func TestConfigValue(t *testing.T) {
 }
 
 // All values of a key count, whether it stands there twice or has a list.
-func TestConfigSeveral(t *testing.T) {
+func TestConfigCollectsRepeatedKeys(t *testing.T) {
 	f := func(text, flag, want string) {
 		t.Helper()
-		c, err := configured(t, text)
+		c, err := parseConfigText(t, text)
 		if err != nil {
 			t.Errorf("%q: %v", text, err)
-		} else if got := c.Fs.Lookup(flag).Value.String(); got != want {
+		} else if got := c.Flags.Lookup(flag).Value.String(); got != want {
 			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
 		}
 	}
@@ -99,18 +99,18 @@ func TestConfigSeveral(t *testing.T) {
 
 // Of a flag that takes one value the last one counts, and of documents the first. The
 // start's log says so, without telling values.
-func TestConfigPassedOver(t *testing.T) {
+func TestConfigWarnsOfIgnoredValues(t *testing.T) {
 	f := func(text, flag, want, warning string) {
 		t.Helper()
-		c, err := configured(t, text)
+		c, err := parseConfigText(t, text)
 		if err != nil {
 			t.Errorf("%q: %v", text, err)
 			return
 		}
-		if got := c.Fs.Lookup(flag).Value.String(); got != want {
+		if got := c.Flags.Lookup(flag).Value.String(); got != want {
 			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
 		}
-		if got := strings.Join(c.PassedOver, "; "); !strings.Contains(got, warning) || (got == "") != (warning == "") || strings.Contains(got, "hush") {
+		if got := strings.Join(c.Ignored, "; "); !strings.Contains(got, warning) || (got == "") != (warning == "") || strings.Contains(got, "hush") {
 			t.Errorf("%q: warned of %q, want %q", text, got, warning)
 		}
 	}
@@ -125,10 +125,10 @@ func TestConfigPassedOver(t *testing.T) {
 	f("http: :1\n---\n# no more\n", "http", ":1", "")
 }
 
-func TestConfigMistakes(t *testing.T) {
+func TestConfigErrorsHideSecrets(t *testing.T) {
 	f := func(text string, want ...string) {
 		t.Helper()
-		_, err := configured(t, text)
+		_, err := parseConfigText(t, text)
 		if err == nil {
 			t.Errorf("%q is accepted", text)
 			return
@@ -163,17 +163,17 @@ func TestConfigMistakes(t *testing.T) {
 // However an editor saves the file, it says the same.
 func TestConfigEncodings(t *testing.T) {
 	for as, text := range proxytest.TextEncodings("http: :1\nadmission.realm: Café\n") {
-		c, err := configured(t, string(text))
-		if err != nil || c.Front.HTTP != ":1" || c.Gate.Realm != "Café" {
-			t.Errorf("%s: %v, http %q, realm %q", as, err, c.Front.HTTP, c.Gate.Realm)
+		c, err := parseConfigText(t, string(text))
+		if err != nil || c.Front.HTTP != ":1" || c.Admission.Realm != "Café" {
+			t.Errorf("%s: %v, http %q, realm %q", as, err, c.Front.HTTP, c.Admission.Realm)
 		}
 	}
 }
 
 // The command line counts before the file, of a flag that may be repeated as well.
-func TestConfigBelowCommandLine(t *testing.T) {
-	c, err := configured(t, "origin: [http://a, http://b]\nhttp: :1", "-origin", "http://c")
-	if got := c.Fs.Lookup("origin").Value.String(); err != nil || got != "http://c" || c.Front.HTTP != ":1" {
+func TestCommandLineOverridesFile(t *testing.T) {
+	c, err := parseConfigText(t, "origin: [http://a, http://b]\nhttp: :1", "-origin", "http://c")
+	if got := c.Flags.Lookup("origin").Value.String(); err != nil || got != "http://c" || c.Front.HTTP != ":1" {
 		t.Errorf("origin %q, http %q, %v", got, c.Front.HTTP, err)
 	}
 }

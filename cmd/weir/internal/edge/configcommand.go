@@ -16,7 +16,7 @@ import (
 
 // The configuration begins with the one line that an edge needs.
 const (
-	configHead = `# The configuration of weir. After a change: systemctl reload weir
+	configHeader = `# The configuration of weir. After a change: systemctl reload weir
 
 # Where streams come from. An edge needs no more than this line, without its "#".
 #
@@ -32,16 +32,16 @@ const (
 const configColumns = 96
 
 // notListed are flags that make no sense in a file, and -origin, with which the file begins.
-var notListed = []string{"config", "version", "origin"}
+var unlistedFlags = []string{"config", "version", "origin"}
 
 // configCommand prints a configuration in which everything is a comment, or tests one.
 func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir config", flag.ContinueOnError)
 	file := fs.String("test", "", "`file` to be tested: each mistake is told with its line. Nothing is bound, and a running node notices nothing")
-	rest, err := cli.ReadFlags(fs, in.Args)
+	rest, err := cli.ParseArgs(fs, in.Args)
 	switch {
-	case errors.As(err, new(cli.ErrHelp)):
-		return cli.HelpWanted{Manual: cli.NewManual(fs, "weir config [-test FILE]", configText)}
+	case errors.As(err, new(cli.HelpFlagError)):
+		return cli.HelpRequest{Help: cli.NewHelp(fs, "weir config [-test FILE]", configText)}
 	case err != nil:
 		return fmt.Errorf("%w (%w)", err, cli.ErrUsage)
 	case len(rest) > 0:
@@ -49,7 +49,7 @@ func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	case *file != "":
 		return testConfig(*file, in.Stderr)
 	}
-	_, err = io.WriteString(in.Stdout, CommentedConfig(NewConfig("weir").Fs))
+	_, err = io.WriteString(in.Stdout, CommentedConfig(NewConfig("weir").Flags))
 	return err
 }
 
@@ -61,19 +61,19 @@ const configText = `Prints a configuration with every flag of the edge and its d
 func CommentedConfig(fs *flag.FlagSet) string {
 	var b strings.Builder
 	_, origins := flag.UnquoteUsage(fs.Lookup("origin"))
-	b.WriteString(configHead + commented(origins) + configExample)
+	b.WriteString(configHeader + wrapComment(origins) + configExample)
 	fs.VisitAll(func(f *flag.Flag) {
-		if slices.Contains(notListed, f.Name) {
+		if slices.Contains(unlistedFlags, f.Name) {
 			return
 		}
 		_, text := flag.UnquoteUsage(f)
-		fmt.Fprintf(&b, "\n%s#%s: %s\n", commented(text), f.Name, defaultInYAML(f))
+		fmt.Fprintf(&b, "\n%s#%s: %s\n", wrapComment(text), f.Name, yamlDefault(f))
 	})
 	return b.String()
 }
 
 // commented wraps a text into lines of comments.
-func commented(text string) string {
+func wrapComment(text string) string {
 	var b strings.Builder
 	column := 0
 	for word := range strings.FieldsSeq(text) {
@@ -93,11 +93,11 @@ func commented(text string) string {
 // plainYAML matches values that need no quotes.
 var plainYAML = regexp.MustCompile(`^[A-Za-z0-9/]([\w./,:%+-]*[\w/%])?$`)
 
-func defaultInYAML(f *flag.Flag) string { return inYAML(f, f.DefValue) }
+func yamlDefault(f *flag.Flag) string { return yamlValue(f, f.DefValue) }
 
-func inYAML(f *flag.Flag, value string) string {
+func yamlValue(f *flag.Flag, value string) string {
 	switch {
-	case value == "" && (cli.Collects(f) || slices.Contains(cli.CommaLists, f.Name)):
+	case value == "" && (cli.IsRepeatable(f) || slices.Contains(cli.CommaListFlags, f.Name)):
 		return "[]"
 	case plainYAML.MatchString(value):
 		return value

@@ -20,12 +20,12 @@ import (
 // testConfig tells all that a start with this file would complain of. It binds nothing.
 func testConfig(file string, w io.Writer) error {
 	c := NewConfig("weir")
-	wrong := c.complaints(c.Parse([]string{"-config", file}))
-	for _, text := range c.PassedOver {
+	errs := c.allErrors(c.Parse([]string{"-config", file}))
+	for _, text := range c.Ignored {
 		fmt.Fprintf(w, "%s: warning: %s\n", file, text)
 	}
-	if len(wrong) > 0 {
-		return fmt.Errorf("%s has %s:\n%s", file, cli.Counted(len(wrong), "mistake"), strings.Join(wrong, "\n"))
+	if len(errs) > 0 {
+		return fmt.Errorf("%s has %s:\n%s", file, cli.Plural(len(errs), "mistake"), strings.Join(errs, "\n"))
 	}
 	fmt.Fprintf(w, "%s is good\n", file)
 	return nil
@@ -33,25 +33,25 @@ func testConfig(file string, w io.Writer) error {
 
 // complaints are all mistakes, in the order of the file's lines; those that the file does not
 // make come first. It is given what parse has said, and reads the files that flags name.
-func (c *Config) complaints(parsed error) (texts []string) {
-	if parsed != nil && len(c.Wrong) == 0 {
+func (c *Config) allErrors(parsed error) (texts []string) {
+	if parsed != nil && len(c.Errors) == 0 {
 		return []string{parsed.Error()}
 	}
-	all := slices.Clone(c.Wrong)
-	c.isolated = map[*cli.Setting][]alone{}
-	for _, err := range []error{c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateGate()} {
+	all := slices.Clone(c.Errors)
+	c.isolated = map[*cli.Setting][]isolatedValue{}
+	for _, err := range []error{c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission()} {
 		if err == nil {
 			continue
 		}
 		for text := range strings.SplitSeq(err.Error(), "\n") {
 			named := c.flagsIn(text)
-			known := func(m cli.Mistake) bool { return m.Err.Error() == text || slices.Contains(named, m.Flag) }
+			known := func(m cli.LineError) bool { return m.Err.Error() == text || slices.Contains(named, m.Flag) }
 			if !slices.ContainsFunc(all, known) {
-				all = append(all, cli.Mistake{Line: c.lineOf(text, named), Err: errors.New(text)})
+				all = append(all, cli.LineError{Line: c.lineOf(text, named), Err: errors.New(text)})
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b cli.Mistake) int { return cmp.Compare(a.Line, b.Line) })
+	slices.SortStableFunc(all, func(a, b cli.LineError) int { return cmp.Compare(a.Line, b.Line) })
 	for _, m := range all {
 		texts = append(texts, m.Error())
 	}
@@ -61,8 +61,8 @@ func (c *Config) complaints(parsed error) (texts []string) {
 // validateModes reports what is wrong with the flags of the modes.
 func (c *Config) validateModes() error {
 	var errs []error
-	for _, m := range c.ladder() {
-		if build := c.builds[m]; build != nil {
+	for _, m := range c.modeChain() {
+		if build := c.modeBuilders[m]; build != nil {
 			_, err := build(proxy.Env{Dry: true})
 			errs = append(errs, err)
 		}
@@ -71,18 +71,18 @@ func (c *Config) validateModes() error {
 }
 
 // validateGate reads the files of the gate.
-func (c *Config) validateGate() error {
-	_, err := admission.New(admission.Config{Options: *c.Gate, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "",
+func (c *Config) validateAdmission() error {
+	_, err := admission.New(admission.Config{Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "",
 		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
 	return err
 }
 
-var flagForm = regexp.MustCompile(`(?:^|\s)-([a-z][\w.-]*\w)`)
+var flagPattern = regexp.MustCompile(`(?:^|\s)-([a-z][\w.-]*\w)`)
 
 // flagsIn returns the flags that a message names.
 func (c *Config) flagsIn(text string) (names []string) {
-	for _, m := range flagForm.FindAllStringSubmatch(text, -1) {
-		if c.Fs.Lookup(m[1]) != nil {
+	for _, m := range flagPattern.FindAllStringSubmatch(text, -1) {
+		if c.Flags.Lookup(m[1]) != nil {
 			names = append(names, m[1])
 		}
 	}
@@ -110,14 +110,14 @@ func (c *Config) lineOfValue(s *cli.Setting, text string) int {
 	}
 	if c.isolated[s] == nil {
 		for _, v := range s.Values {
-			c.isolated[s] = append(c.isolated[s], newAlone(s.Name, v.Text))
+			c.isolated[s] = append(c.isolated[s], validateIsolated(s.Name, v.Text))
 		}
 	}
 	for i, a := range c.isolated[s] {
-		if strings.Contains(a.wrong, text) {
+		if strings.Contains(a.err, text) {
 			return s.Values[i].Line
 		}
-		if slices.ContainsFunc(a.shown, func(shown string) bool { return strings.Contains(text, " "+shown+":") }) {
+		if slices.ContainsFunc(a.redacted, func(shown string) bool { return strings.Contains(text, " "+shown+":") }) {
 			line = s.Values[i].Line
 		}
 	}
@@ -125,19 +125,19 @@ func (c *Config) lineOfValue(s *cli.Setting, text string) int {
 }
 
 // An alone is one value of several, as if it were the only one.
-type alone struct {
-	wrong string
-	shown []string // how messages show it, without secrets
+type isolatedValue struct {
+	err      string
+	redacted []string // how messages show it, without secrets
 }
 
-func newAlone(flag, value string) alone {
+func validateIsolated(flag, value string) isolatedValue {
 	c := NewConfig("weir")
-	if err := c.Fs.Set(flag, value); err != nil {
-		return alone{}
+	if err := c.Flags.Set(flag, value); err != nil {
+		return isolatedValue{}
 	}
-	a := alone{shown: strings.Fields(c.Fs.Lookup(flag).Value.String())}
-	if err := errors.Join(c.validate(), c.validateGate()); err != nil {
-		a.wrong = err.Error()
+	a := isolatedValue{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
+	if err := errors.Join(c.validate(), c.validateAdmission()); err != nil {
+		a.err = err.Error()
 	}
 	return a
 }

@@ -13,48 +13,48 @@ import (
 
 // discovery tells the balancer which origins the cluster knows of: a goroutine of its
 // own, since gossip may not wait.
-type discovery struct {
-	cluster *cluster.Cluster
-	to      *passthrough.Balancer
-	news    chan struct{} // of one
+type originDiscovery struct {
+	cluster  *cluster.Cluster
+	balancer *passthrough.Balancer
+	changed  chan struct{} // of one
 
-	before []passthrough.DiscoveredOrigin // what the process before this one had found
-	hoping time.Time                      // until then gossip may not have told of those
+	inherited      []passthrough.DiscoveredOrigin // what the process before this one had found
+	inheritedUntil time.Time                      // until then gossip may not have told of those
 
-	mu   sync.Mutex
-	last []passthrough.DiscoveredOrigin
+	mu      sync.Mutex
+	origins []passthrough.DiscoveredOrigin
 }
 
 // hopeFor is how long gossip may take to tell a process of what the one before knew.
-const hopeFor = 30 * time.Second
+const inheritedOriginTTL = 30 * time.Second
 
 // inherit takes over what the process before this one has found. It is called before Run.
-func (d *discovery) inherit(estate *inherit.State) error {
-	var l legacy
-	if err := estate.DecodeNote(&l); err != nil || len(l.Found) == 0 {
+func (d *originDiscovery) inherit(inherited *inherit.State) error {
+	var l upgradeState
+	if err := inherited.DecodeNote(&l); err != nil || len(l.Found) == 0 {
 		return err
 	}
-	d.before, d.hoping = l.Found, time.Now().Add(hopeFor)
-	d.look()
+	d.inherited, d.inheritedUntil = l.Found, time.Now().Add(inheritedOriginTTL)
+	d.refresh()
 	return nil
 }
 
 // known is what was found last.
-func (d *discovery) known() []passthrough.DiscoveredOrigin {
+func (d *originDiscovery) snapshot() []passthrough.DiscoveredOrigin {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.last
+	return d.origins
 }
 
 // discoverEvery is how often reports are looked at. Nodes that come, go or drain are
 // told at once.
-const discoverEvery = time.Second
+const discoveryInterval = time.Second
 
-func newDiscovery(c *cluster.Cluster, to *passthrough.Balancer) *discovery {
-	d := &discovery{cluster: c, to: to, news: make(chan struct{}, 1)}
+func newOriginDiscovery(c *cluster.Cluster, to *passthrough.Balancer) *originDiscovery {
+	d := &originDiscovery{cluster: c, balancer: to, changed: make(chan struct{}, 1)}
 	c.OnChange(func() {
 		select {
-		case d.news <- struct{}{}:
+		case d.changed <- struct{}{}:
 		default:
 		}
 	})
@@ -62,22 +62,22 @@ func newDiscovery(c *cluster.Cluster, to *passthrough.Balancer) *discovery {
 }
 
 // Run implements proxy.Part.
-func (d *discovery) Run(ctx context.Context) error {
-	tick := time.NewTicker(discoverEvery)
+func (d *originDiscovery) Run(ctx context.Context) error {
+	tick := time.NewTicker(discoveryInterval)
 	defer tick.Stop()
 	for {
-		d.look()
+		d.refresh()
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-d.news:
+		case <-d.changed:
 		case <-tick.C:
 		}
 	}
 }
 
 // look asks gossip, and tells the balancer.
-func (d *discovery) look() {
+func (d *originDiscovery) refresh() {
 	reports := map[string]*passthrough.Report{}
 	for node, b := range d.cluster.Told(passthrough.ReportTopic) {
 		if r, err := passthrough.ParseReport(b); err == nil {
@@ -85,23 +85,23 @@ func (d *discovery) look() {
 		}
 	}
 	nodes := d.cluster.Nodes()
-	found := findings(nodes, reports)
-	if time.Now().Before(d.hoping) {
-		for _, f := range d.before {
+	found := discoveredOrigins(nodes, reports)
+	if time.Now().Before(d.inheritedUntil) {
+		for _, f := range d.inherited {
 			if !slices.ContainsFunc(nodes, func(n cluster.Node) bool { return n.Name == f.Node }) {
 				found = append(found, f)
 			}
 		}
 	}
-	d.to.Discover(found)
+	d.balancer.Discover(found)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.last = found
+	d.origins = found
 }
 
 // findings are the services of origins that have an agent. One that is gone without a
 // word need not mean anything, but what an operator has said of the origin counts on.
-func findings(nodes []cluster.Node, reports map[string]*passthrough.Report) (all []passthrough.DiscoveredOrigin) {
+func discoveredOrigins(nodes []cluster.Node, reports map[string]*passthrough.Report) (all []passthrough.DiscoveredOrigin) {
 	for _, n := range nodes {
 		if n.Role != cluster.Origin {
 			continue
@@ -121,13 +121,13 @@ func findings(nodes []cluster.Node, reports map[string]*passthrough.Report) (all
 }
 
 // Status implements proxy.Part: what was found is in the status of the origins.
-func (d *discovery) Status() any {
+func (d *originDiscovery) Status() any {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return struct {
 		Found int `json:"found"`
-	}{len(d.last)}
+	}{len(d.origins)}
 }
 
 // Ready implements proxy.Part.
-func (d *discovery) Ready() error { return nil }
+func (d *originDiscovery) Ready() error { return nil }

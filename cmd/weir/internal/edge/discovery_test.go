@@ -8,7 +8,7 @@ import (
 	"weir/proxy/cluster"
 )
 
-func TestFindings(t *testing.T) {
+func TestDiscoveredOrigins(t *testing.T) {
 	node := func(state cluster.State, bye bool) cluster.Node {
 		return cluster.Node{
 			Identity: cluster.Identity{Name: "o", Role: cluster.Origin, Weight: 2, Capacity: 50, Paths: []string{"/vod"},
@@ -19,7 +19,7 @@ func TestFindings(t *testing.T) {
 	f := func(n cluster.Node, r *passthrough.Report, draining, gone, silent, rtspUnwell, httpUnwell bool) {
 		t.Helper()
 		edge := cluster.Node{Identity: cluster.Identity{Name: "e", Role: cluster.Edge, Services: []cluster.Service{{Proto: "rtsp", Port: 8554}}}}
-		got := findings([]cluster.Node{edge, n}, map[string]*passthrough.Report{"o": r})
+		got := discoveredOrigins([]cluster.Node{edge, n}, map[string]*passthrough.Report{"o": r})
 		if len(got) != 2 || got[0].URL != "rtsp://10.0.0.1:554" || got[1].URL != "http://10.0.0.9:80" || got[0].Weight != 2 || got[0].Capacity != 50 || got[0].Paths[0] != "/vod" {
 			t.Fatalf("found %+v", got)
 		}

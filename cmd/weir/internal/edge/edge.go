@@ -18,39 +18,39 @@ import (
 // serve is the edge node.
 func Serve(ctx context.Context, in cli.Invocation) (err error) {
 	c := NewConfig("weir")
-	c.Release = in.Version
-	if c.estate, err = inherit.Claim(); err != nil {
+	c.Version = in.Version
+	if c.inherited, err = inherit.Claim(); err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			c.estate.ReportReady(err)
+			c.inherited.ReportReady(err)
 		}
 	}()
 	if err := c.Parse(in.Args); errors.Is(err, cli.ErrUsage) {
-		c.mistakes = err // newNode reports it with all others
+		c.parseErr = err // newNode reports it with all others
 	} else if err != nil {
 		return err
 	}
-	if c.version {
+	if c.printVersion {
 		fmt.Fprintln(in.Stdout, cli.VersionLine(in.Version))
 		return nil
 	}
-	idle := c.untouched()
-	if idle && cli.Terminal(in.Stderr) {
-		fmt.Fprint(in.Stderr, firstSteps)
+	idle := c.isEmpty()
+	if idle && cli.IsTerminal(in.Stderr) {
+		fmt.Fprint(in.Stderr, gettingStarted)
 		return nil
 	}
-	c.again = func() (*Config, error) { next := NewConfig("weir"); return next, next.Parse(in.Args) }
-	log, level := c.Logger(in.Stderr)
+	c.reread = func() (*Config, error) { next := NewConfig("weir"); return next, next.Parse(in.Args) }
+	log, level := c.NewLogger(in.Stderr)
 	if idle {
 		log.Warn("nothing is configured: begin with weir -origin rtsp://HOST, with weir demo, or with weir -h")
 	}
-	if strays := c.Strays(os.Environ()); len(strays) > 0 {
-		log.Warn("no flag is named as these variables are", zap.Strings("environment", strays))
+	if unknown := c.UnknownEnvVars(os.Environ()); len(unknown) > 0 {
+		log.Warn("no flag is named as these variables are", zap.Strings("environment", unknown))
 	}
-	c.Warn(log)
-	n, err := NewNode(c, log, level)
+	c.WarnIgnored(log)
+	n, err := New(c, log, level)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func Serve(ctx context.Context, in cli.Invocation) (err error) {
 }
 
 // firstSteps is for a person who types weir and nothing else.
-const firstSteps = `weir stands between viewers and origin servers. Begin with one of these:
+const gettingStarted = `weir stands between viewers and origin servers. Begin with one of these:
 
   weir demo                              see it all on this machine
   weir -origin rtsp://10.0.0.1:554       your camera or media server
@@ -67,8 +67,8 @@ const firstSteps = `weir stands between viewers and origin servers. Begin with o
 `
 
 // edgeManual is the manual of the edge.
-func EdgeManual(fs *flag.FlagSet) cli.Manual {
-	return cli.NewManual(fs, "weir [flags]", `Stands between viewers and origins, for example:
+func Help(fs *flag.FlagSet) cli.Help {
+	return cli.NewHelp(fs, "weir [flags]", `Stands between viewers and origins, for example:
 
   weir -origin rtsp://10.0.0.1:554
 

@@ -26,50 +26,50 @@ import (
 // stream: if not, it asks for it elsewhere at once.
 
 // A loan says where the old process lends its streams.
-type loan struct{ Addr, Secret string }
+type handoffEndpoint struct{ Addr, Secret string }
 
 const (
-	lends   = '+'
-	hasNone = '-'
+	replyAvailable   = '+'
+	replyUnavailable = '-'
 	// loanPatience is for how long the new process waits for the old one's first word, as for another edge's. If
 	// that hangs, there is time left to ask an origin.
-	loanPatience = 3 * time.Second
+	handoffDialTimeout = 3 * time.Second
 	// lendPatience is for how long the old one waits for a request. It holds up nobody.
-	lendPatience = 10 * time.Second
-	maxLoanLine  = 8 << 10 // bytes
+	handoffRequestTimeout = 10 * time.Second
+	maxHandoffLine        = 8 << 10 // bytes
 )
 
 // A feeder is a mode that has live streams.
-type feeder interface {
+type liveMode interface {
 	proxy.Handler
 	// Feeds reports whether a stream of that path is pulled from an origin now.
 	Feeds(path string) bool
 }
 
 // A lender is the old process' side.
-type lender struct {
-	loan
+type handoffServer struct {
+	handoffEndpoint
 	net.Listener
-	from feeder
+	mode liveMode
 	log  *zap.Logger
 }
 
 // newLender returns nil where nothing can be lent.
-func (n *Node) newLender() *lender {
+func (n *Node) newHandoffServer() *handoffServer {
 	for _, p := range n.Parts {
-		f, ok := p.Part.(feeder)
+		f, ok := p.Part.(liveMode)
 		if !ok {
 			continue
 		}
 		if l, err := net.Listen("tcp", "127.0.0.1:0"); err == nil {
-			return &lender{loan{l.Addr().String(), rand.Text()}, l, f, n.log}
+			return &handoffServer{handoffEndpoint{l.Addr().String(), rand.Text()}, l, f, n.log}
 		}
 	}
 	return nil
 }
 
 // serve ends when the listener is closed.
-func (l *lender) serve(ctx context.Context) {
+func (l *handoffServer) serve(ctx context.Context) {
 	for {
 		c, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -79,26 +79,26 @@ func (l *lender) serve(ctx context.Context) {
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}
-		go l.lend(ctx, c.(*net.TCPConn))
+		go l.serveConn(ctx, c.(*net.TCPConn))
 	}
 }
 
 // lend serves one connection, which it closes.
-func (l *lender) lend(ctx context.Context, c *net.TCPConn) {
+func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	defer proxy.Recover(l.log, proxy.ScopeRTSP, nil)
-	defer c.Close()                             //nolint:errcheck // nothing is left to be said
-	c.SetDeadline(time.Now().Add(lendPatience)) //nolint:errcheck // the read says it
-	in := bufio.NewReaderSize(c, maxLoanLine)
+	defer c.Close()                                      //nolint:errcheck // nothing is left to be said
+	c.SetDeadline(time.Now().Add(handoffRequestTimeout)) //nolint:errcheck // the read says it
+	in := bufio.NewReaderSize(c, maxHandoffLine)
 	line, err := in.ReadSlice('\n')
 	secret, path, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), " ")
 	if err != nil || subtle.ConstantTimeCompare([]byte(secret), []byte(l.Secret)) == 0 {
 		return
 	}
-	if !l.from.Feeds(path) {
-		c.Write([]byte{hasNone}) //nolint:errcheck // who asked finds out
+	if !l.mode.Feeds(path) {
+		c.Write([]byte{replyUnavailable}) //nolint:errcheck // who asked finds out
 		return
 	}
-	if _, err := c.Write([]byte{lends}); err != nil {
+	if _, err := c.Write([]byte{replyAvailable}); err != nil {
 		return
 	}
 	m, err := wire.NewReader(in).Next()
@@ -111,65 +111,65 @@ func (l *lender) lend(ctx context.Context, c *net.TCPConn) {
 	if err != nil {
 		return
 	}
-	again := lentConn{c, io.MultiReader(strings.NewReader(string(first.Raw)), in)}
-	l.from.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
+	again := replayConn{c, io.MultiReader(strings.NewReader(string(first.Raw)), in)}
+	l.mode.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
 }
 
 // A lentConn reads what was read before, and then the rest.
-type lentConn struct {
+type replayConn struct {
 	*net.TCPConn
 	in io.Reader
 }
 
-func (c lentConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+func (c replayConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
 // A borrower is the new process' way to live streams: from the old one, and else as usual.
-type borrower struct {
+type handoffUpstream struct {
 	proxy.Upstream
-	loan
-	over atomic.Bool // the old process has ended
+	handoffEndpoint
+	isGone atomic.Bool // the old process has ended
 }
 
-var _ proxy.Wrapper = (*borrower)(nil)
+var _ proxy.Wrapper = (*handoffUpstream)(nil)
 
 // borrows returns an Upstream that asks the process before this one first, if there is one that lends.
-func (n *Node) borrows(u proxy.Upstream) (proxy.Upstream, error) {
-	var l legacy
-	if err := n.estate.DecodeNote(&l); err != nil || l.Streams == nil {
+func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
+	var l upgradeState
+	if err := n.inherited.DecodeNote(&l); err != nil || l.Streams == nil {
 		return u, err
 	}
-	return &borrower{Upstream: u, loan: *l.Streams}, nil
+	return &handoffUpstream{Upstream: u, handoffEndpoint: *l.Streams}, nil
 }
 
 // Unwrap implements proxy.Wrapper.
-func (b *borrower) Unwrap() proxy.Upstream { return b.Upstream }
+func (b *handoffUpstream) Unwrap() proxy.Upstream { return b.Upstream }
 
 // oldProcess is what links to it are called.
-const oldProcess = "the process before"
+const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
-func (b *borrower) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
-	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcess) && !b.over.Load() {
-		if c := b.borrow(ctx, w.Path); c != nil {
-			return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: b.Addr, Path: w.Path}, Origin: oldProcess, Mark: "borrowed", Own: true, Fail: func(error) {}}, nil
+func (b *handoffUpstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !b.isGone.Load() {
+		if c := b.dialOldProcess(ctx, w.Path); c != nil {
+			return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: b.Addr, Path: w.Path}, Origin: oldProcessOrigin, Mark: "borrowed", Own: true, Fail: func(error) {}}, nil
 		}
 	}
 	return b.Upstream.DialRTSP(ctx, w)
 }
 
 // borrow returns a connection over which the old process serves a path, nil if it does not.
-func (b *borrower) borrow(ctx context.Context, path string) net.Conn {
-	c, err := (&net.Dialer{Timeout: loanPatience}).DialContext(ctx, "tcp", b.Addr)
+func (b *handoffUpstream) dialOldProcess(ctx context.Context, path string) net.Conn {
+	c, err := (&net.Dialer{Timeout: handoffDialTimeout}).DialContext(ctx, "tcp", b.Addr)
 	if err != nil {
-		b.over.Store(b.over.Load() || errors.Is(err, syscall.ECONNREFUSED))
+		b.isGone.Store(b.isGone.Load() || errors.Is(err, syscall.ECONNREFUSED))
 		return nil
 	}
-	c.SetDeadline(time.Now().Add(loanPatience)) //nolint:errcheck // the read says it
-	answer := []byte{hasNone}
+	c.SetDeadline(time.Now().Add(handoffDialTimeout)) //nolint:errcheck // the read says it
+	answer := []byte{replyUnavailable}
 	if _, err = io.WriteString(c, b.Secret+" "+path+"\n"); err == nil {
 		_, err = io.ReadFull(c, answer)
 	}
-	if err != nil || answer[0] != lends || c.SetDeadline(time.Time{}) != nil {
+	if err != nil || answer[0] != replyAvailable || c.SetDeadline(time.Time{}) != nil {
 		c.Close() //nolint:errcheck // nothing was sent
 		return nil
 	}

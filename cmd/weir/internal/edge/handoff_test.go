@@ -26,15 +26,15 @@ func TestHandoffPanicEndsOneConnection(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
-	server := &lender{loan{l.Addr().String(), "secret"}, l, panickingMode{}, panics.Log}
+	server := &handoffServer{handoffEndpoint{l.Addr().String(), "secret"}, l, panickingMode{}, panics.Log}
 	go server.serve(t.Context())
-	client := &borrower{loan: server.loan}
-	if client.borrow(t.Context(), "/panic") != nil {
+	client := &handoffUpstream{handoffEndpoint: server.handoffEndpoint}
+	if client.dialOldProcess(t.Context(), "/panic") != nil {
 		t.Error("got a connection despite the panic")
 	}
 	panics.Expect("panickingMode.Feeds")
 	var c net.Conn
-	proxytest.WaitFor(t, "a connection", func() bool { c = client.borrow(t.Context(), "/cam"); return c != nil })
+	proxytest.WaitFor(t, "a connection", func() bool { c = client.dialOldProcess(t.Context(), "/cam"); return c != nil })
 	player := proxytest.NewPlayer(t, c, "rtsp://old/cam")
 	player.Send("DESCRIBE", "")
 	player.WantEnd()

@@ -26,69 +26,69 @@ import (
 
 // quickDrain is how long viewers may stay when a person at a terminal ends the
 // node.
-const quickDrain = 3 * time.Second
+const interruptDrainTimeout = 3 * time.Second
 
 // A node is one edge: its parts in the order in which they start. They end in
 // the opposite order.
 type Node struct {
-	log             *zap.Logger
-	Admin           *admin.Admin
-	Front           *front.Front
-	gate            *admission.Gate
-	Peers           *cluster.Cluster  // nil: this node is alone
-	shared          proxy.Upstream    // through the peers; nil likewise
-	Parts           []admin.NamedPart // front last; without the admin door
-	change          *reloader
-	found           *discovery    // nil: this node is alone
-	notice, timeout time.Duration // of a drain
-	Reg             *prometheus.Registry
-	*succession
+	log                       *zap.Logger
+	Admin                     *admin.Admin
+	Front                     *front.Front
+	admission                 *admission.Gate
+	Peers                     *cluster.Cluster  // nil: this node is alone
+	peerUpstream              proxy.Upstream    // through the peers; nil likewise
+	Parts                     []admin.NamedPart // front last; without the admin door
+	reloader                  *reloader
+	discovery                 *originDiscovery // nil: this node is alone
+	drainNotice, drainTimeout time.Duration    // of a drain
+	Metrics                   *prometheus.Registry
+	*upgrader
 }
 
 // newNode builds all parts and binds their sockets. Nothing runs yet. It reports
 // all mistakes in the configuration together.
-func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
+func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	reg := service.NewRegistry()
 	reg.MustRegister(proxy.PanicMetrics())
-	n := &Node{log: log, notice: c.Front.DrainNotice, timeout: c.Front.DrainTimeout, Reg: reg, succession: newSuccession(c.estate)}
-	env := proxy.Env{Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.estate}
-	if err := c.validate(); err != nil || c.mistakes != nil {
+	n := &Node{log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg, upgrader: newUpgrader(c.inherited)}
+	env := proxy.Env{Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited}
+	if err := c.validate(); err != nil || c.parseErr != nil {
 		_, modeErr := n.addModes(c, env) // what is built here never runs
-		return nil, errors.Join(err, modeErr, c.mistakes)
+		return nil, errors.Join(err, modeErr, c.parseErr)
 	}
 	if err := n.addCluster(c, &env); err != nil {
 		return nil, err
 	}
-	gate, err := admission.New(admission.Config{Options: *c.Gate, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers, Edge: n.edge(), Metrics: reg, Log: log})
+	gate, err := admission.New(admission.Config{Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers, Edge: n.peerAddrMatcher(), Metrics: reg, Log: log})
 	if err != nil {
 		return nil, err
 	}
-	keeper, wrap, err := n.addAccessLog(c, gate)
+	admitter, wrap, err := n.addAccessLog(c, gate)
 	if err != nil {
 		return nil, err
 	}
-	env.Gate, n.gate = keeper, gate
-	var l legacy
-	if err := c.estate.DecodeNote(&l); err != nil {
+	env.Gate, n.admission = admitter, gate
+	var l upgradeState
+	if err := c.inherited.DecodeNote(&l); err != nil {
 		return nil, err
 	}
 	gate.Obey(l.Orders)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: gate})
-	origins := c.savedSources.beside(*c.Origins)
-	origins.Optional = slices.ContainsFunc(c.titles.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
+	origins := c.storedSources.mergeInto(*c.Origins)
+	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
 	balancer := passthrough.NewBalancer(origins, reg, log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
-	titles, err := splitter.NewVOD(*c.titles, balancer, log)
+	library, err := splitter.NewVOD(*c.vod, balancer, log)
 	if err != nil {
 		return nil, err
 	}
-	env.Upstream = titles
+	env.Upstream = library
 	if n.Peers != nil {
 		balancer.ExpectDiscovery()
-		n.shared = n.Peers.Upstream(titles)
-		n.found = newDiscovery(n.Peers, balancer)
-		n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.found})
-		if err := n.found.inherit(c.estate); err != nil {
+		n.peerUpstream = n.Peers.Upstream(library)
+		n.discovery = newOriginDiscovery(n.Peers, balancer)
+		n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
+		if err := n.discovery.inherit(c.inherited); err != nil {
 			return nil, err
 		}
 	}
@@ -96,26 +96,26 @@ func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Equal(c.ladder(), []string{"cache"}) {
+	if !slices.Equal(c.modeChain(), []string{"cache"}) {
 		udp.WarnIfBuffersCapped(log)
 	}
-	titles.ReadThrough(handler)
-	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: keeper, Peer: n.peer(), Estate: c.estate, Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.Drains() }, Metrics: reg, Log: log})
+	library.ReadThrough(handler)
+	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: admitter, Peer: n.peerVerifier(), Estate: c.inherited, Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.Drains() }, Metrics: reg, Log: log})
 	if err != nil {
 		return nil, err
 	}
-	if err := n.serve(); err != nil {
+	if err := n.advertiseListeners(); err != nil {
 		return nil, err
 	}
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "front", Part: n.Front})
-	n.Admin, err = admin.New(*c.admin, admin.Config{Parts: n.Parts, Level: level, Metrics: reg, Version: c.Release, Estate: c.estate, Log: log, Routes: n.changes(c, gate, balancer, level)})
+	n.Admin, err = admin.New(*c.admin, admin.Config{Parts: n.Parts, Level: level, Metrics: reg, Version: c.Version, Estate: c.inherited, Log: log, Routes: n.initReloader(c, gate, balancer, level)})
 	if err != nil {
 		return nil, err
 	}
 	reg.MustRegister(n.Admin)
-	c.estate.CloseUnused()
-	if !c.estate.IsSuccessor() { // after an upgrade, the old process may still be writing
-		n.change.removeTempFiles()
+	c.inherited.CloseUnused()
+	if !c.inherited.IsSuccessor() { // after an upgrade, the old process may still be writing
+		n.reloader.removeTempFiles()
 	}
 	return n, nil
 }
@@ -123,18 +123,18 @@ func NewNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 // addModes builds the ladder from the right and returns its first rung.
 func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 	var errs []error
-	for _, name := range slices.Backward(c.ladder()) {
-		build := c.builds[name]
+	for _, name := range slices.Backward(c.modeChain()) {
+		build := c.modeBuilders[name]
 		if build == nil {
 			continue // validate says so
 		}
 		given := env
-		if name != "passthrough" && n.shared != nil { // what it relays never goes through a peer
-			given.Upstream = n.shared
+		if name != "passthrough" && n.peerUpstream != nil { // what it relays never goes through a peer
+			given.Upstream = n.peerUpstream
 		}
 		if name == "splitter" {
 			var err error
-			if given.Upstream, err = n.borrows(given.Upstream); err != nil {
+			if given.Upstream, err = n.withHandoff(given.Upstream); err != nil {
 				return nil, err
 			}
 		}
@@ -156,15 +156,15 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	base := context.WithoutCancel(ctx)
 	serving, stopServing := context.WithCancel(base)
 	defer stopServing()
-	go service.HeedHangups(serving, n.reloads, n.log)
-	go service.Heed(serving, n.replaces, replaceSignals...)
-	parts := service.StartParts(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
-	n.estate.ReportReady(nil)
-	if n.estate.IsSuccessor() {
-		go n.catchUp(serving)
+	go service.OnHangup(serving, n.handleHangup, n.log)
+	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
+	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
+	n.inherited.ReportReady(nil)
+	if n.inherited.IsSuccessor() {
+		go n.reloadWhenReleased(serving)
 		go service.FeedWatchdog(serving, n.Admin.Live, n.log)
 	} else {
-		go service.TellSystemd(serving, n.Admin.Live, n.log)
+		go service.NotifySystemd(serving, n.Admin.Live, n.log)
 	}
 	var err error
 	isGraceful := false
@@ -173,28 +173,28 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 		isGraceful = sig != os.Interrupt
 		n.log.Info("draining", zap.Stringer("signal", sig))
 	case <-ctx.Done():
-	case heir := <-n.heirs:
+	case successor := <-n.successors:
 		// Without a handler, these signals would now kill the process.
-		go service.Heed(base, func() {}, append([]os.Signal{syscall.SIGHUP}, replaceSignals...)...)
+		go service.OnSignal(base, func() {}, append([]os.Signal{syscall.SIGHUP}, upgradeSignals...)...)
 		stopServing()
-		return n.resign(heir, parts, signals)
+		return n.handOver(successor, parts, signals)
 	case err = <-parts.Failed():
 		n.log.Error("part failed", zap.Error(err))
 	}
-	if n.estate != nil {
-		go n.refuseHeir(serving)
+	if n.inherited != nil {
+		go n.stopLateSuccessor(serving)
 	}
-	notice := n.notice
+	notice := n.drainNotice
 	if !isGraceful {
 		notice = 0
-		n.Front.SetDrainTimeout(quickDrain)
+		n.Front.SetDrainTimeout(interruptDrainTimeout)
 	}
 	return errors.Join(err, parts.Shutdown(notice, signals))
 }
 
 // addAccessLog stands a log around the gate and around the ladder, if there is to be one. It starts before
 // the parts that have viewers, and so ends after them: the last viewers have their lines, too.
-func (n *Node) addAccessLog(c *Config, gate *admission.Gate) (keeper proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
+func (n *Node) addAccessLog(c *Config, gate *admission.Gate) (admitter proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
 	if c.access.File == "" {
 		return gate, gate.Wrap, nil
 	}

@@ -19,12 +19,12 @@ import (
 // routes are the reloader's at the operators' door.
 func (r *reloader) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
-		"GET /config":               r.show,
+		"GET /config":               r.serveConfig,
 		"POST /config/reload":       r.serveReload,
 		"GET /sources":              r.listSources,
-		"GET /sources/{path...}":    forPath(r.showSource),
-		"PUT /sources/{path...}":    forPath(r.putSource),
-		"DELETE /sources/{path...}": forPath(r.deleteSource),
+		"GET /sources/{path...}":    withSourcePath(r.showSource),
+		"PUT /sources/{path...}":    withSourcePath(r.putSource),
+		"DELETE /sources/{path...}": withSourcePath(r.deleteSource),
 	}
 }
 
@@ -33,7 +33,7 @@ func (r *reloader) serveReload(w http.ResponseWriter, _ *http.Request) {
 	done, err := r.reload()
 	w.Header().Set("Content-Type", "application/json")
 	switch {
-	case errors.Is(err, errMistakes):
+	case errors.Is(err, errInvalidConfig):
 		w.WriteHeader(http.StatusUnprocessableEntity)
 	case err != nil:
 		done.Mistakes = []string{err.Error()}
@@ -50,7 +50,7 @@ func writeJSON(w io.Writer, v any) {
 }
 
 // show prints what is in force, in YAML: first what was set, then the defaults.
-func (r *reloader) show(w http.ResponseWriter, _ *http.Request) {
+func (r *reloader) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	io.WriteString(w, r.effectiveConfig()) //nolint:errcheck // the client has gone
 }
@@ -60,30 +60,30 @@ func (r *reloader) effectiveConfig() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var set, defaults strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(r.inForce)) {
-		v := r.inForce[name]
-		if v.stale {
-			v.from += "; changed since, which counts after weir upgrade"
+	for _, name := range slices.Sorted(maps.Keys(r.effective)) {
+		v := r.effective[name]
+		if v.needsRestart {
+			v.source += "; changed since, which counts after weir upgrade"
 		}
-		if v.from == "" {
-			fmt.Fprintf(&defaults, "%s: %s\n", name, visible(v.flag))
+		if v.source == "" {
+			fmt.Fprintf(&defaults, "%s: %s\n", name, redactedValue(v.flag))
 			continue
 		}
-		fmt.Fprintf(&set, "%s: %s   # %s\n", name, visible(v.flag), strings.TrimPrefix(v.from, "; "))
+		fmt.Fprintf(&set, "%s: %s   # %s\n", name, redactedValue(v.flag), strings.TrimPrefix(v.source, "; "))
 	}
 	return set.String() + "\n# Defaults:\n" + defaults.String()
 }
 
 // visible is a flag's value in YAML, without secrets.
-func visible(f *flag.Flag) string {
+func redactedValue(f *flag.Flag) string {
 	value := f.Value.String()
 	if placeholder, _ := flag.UnquoteUsage(f); placeholder == "secret" && value != "" {
 		return `"***"`
 	}
-	if u, err := url.Parse(value); err == nil && u.Host != "" && !cli.Collects(f) {
+	if u, err := url.Parse(value); err == nil && u.Host != "" && !cli.IsRepeatable(f) {
 		value = proxy.Redact(u)
-	} else if err != nil && strings.Contains(value, "://") && !cli.Collects(f) {
+	} else if err != nil && strings.Contains(value, "://") && !cli.IsRepeatable(f) {
 		return `"***"`
 	}
-	return inYAML(f, value)
+	return yamlValue(f, value)
 }

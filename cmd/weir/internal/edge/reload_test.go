@@ -15,7 +15,7 @@ import (
 )
 
 // reloadable is a node that does not run, and has a file for its configuration.
-func reloadable(t testing.TB, text string) (r *reloader, write func(string)) {
+func newTestReloader(t testing.TB, text string) (r *reloader, write func(string)) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "weir.yaml")
 	write = func(text string) { proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600)) }
@@ -26,16 +26,16 @@ func reloadable(t testing.TB, text string) (r *reloader, write func(string)) {
 	}
 	c, err := read()
 	proxytest.Must(t, err)
-	c.again = read
-	n, err := NewNode(c, zap.NewNop(), zap.NewAtomicLevel())
+	c.reread = read
+	n, err := New(c, zap.NewNop(), zap.NewAtomicLevel())
 	proxytest.Must(t, err)
-	return n.change, write
+	return n.reloader, write
 }
 
 // Another password in a URL is a change, though no list of flags shows it, and the log's level
 // stays as an operator has set it until the file has another.
-func TestReload(t *testing.T) {
-	r, write := reloadable(t, "origin: rtsp://me:a@10.0.0.1")
+func TestReloadAppliesOnlyChanges(t *testing.T) {
+	r, write := newTestReloader(t, "origin: rtsp://me:a@10.0.0.1")
 	f := func(text string, want ...string) {
 		t.Helper()
 		write(text)
@@ -58,14 +58,14 @@ func TestReload(t *testing.T) {
 }
 
 // A reload sees a change of each flag, also of what the flag's text hides, such as passwords.
-func TestReloadComparesAll(t *testing.T) {
-	NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
+func TestReloadDetectsHiddenChanges(t *testing.T) {
+	NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		before, next := NewConfig("weir"), NewConfig("weir")
-		if before.Fs.Set(f.Name, "/a=http://me:one@10.0.0.1/a") != nil || next.Fs.Set(f.Name, "/a=http://me:two@10.0.0.1/a") != nil {
+		if before.Flags.Set(f.Name, "/a=http://me:one@10.0.0.1/a") != nil || next.Flags.Set(f.Name, "/a=http://me:two@10.0.0.1/a") != nil {
 			return // it takes no URL
 		}
-		r := &reloader{inForce: map[string]inForce{}}
-		r.keep(before, reloaded{})
+		r := &reloader{effective: map[string]effectiveFlag{}}
+		r.recordEffective(before, reloadResult{})
 		changed, restart := r.compare(next)
 		if got := slices.Concat(changed, restart); !slices.Equal(got, []string{f.Name}) {
 			t.Errorf("-%s has another value, and a reload sees changes of %q", f.Name, got)
@@ -79,7 +79,7 @@ func BenchmarkReload(b *testing.B) {
 	for i := range 1000 {
 		fmt.Fprintf(&cameras, "- /cam/%d=rtsp://me:secret@10.0.%d.%d/stream\n", i, i/250, i%250+1)
 	}
-	r, write := reloadable(b, "")
+	r, write := newTestReloader(b, "")
 	b.Run("sources=1000", func(b *testing.B) {
 		for n := 0; b.Loop(); n++ {
 			write([]string{cameras.String(), ""}[n%2])

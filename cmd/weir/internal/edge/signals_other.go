@@ -5,4 +5,4 @@ package main
 import "os"
 
 // replaceSignals have a node start a new process in its place: there are none.
-var replaceSignals []os.Signal
+var upgradeSignals []os.Signal

@@ -8,4 +8,4 @@ import (
 )
 
 // replaceSignals have a node start a new process in its place.
-var replaceSignals = []os.Signal{syscall.SIGUSR2}
+var upgradeSignals = []os.Signal{syscall.SIGUSR2}

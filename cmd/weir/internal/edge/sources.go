@@ -22,7 +22,7 @@ import (
 
 // savedSources are those that come by request at the operators' door. Their file has a line
 // PATH=URL#options for each, as -splitter.source does.
-type savedSources struct {
+type sourceStore struct {
 	file   string            // "" if none is kept
 	byPath map[string]string // URL and options, by the canonical path
 }
@@ -34,8 +34,8 @@ const sourceFileHeader = "# Sources that came by request. Weir writes this file.
 var errSourceFileFull = errors.New("-splitter.source-file would exceed its limit of 4 MiB; delete other sources first")
 
 // readSources reads the file, which need not be there yet.
-func readSources(file string) (savedSources, error) {
-	k := savedSources{file, map[string]string{}}
+func readSources(file string) (sourceStore, error) {
+	k := sourceStore{file, map[string]string{}}
 	if file == "" {
 		return k, nil
 	}
@@ -66,7 +66,7 @@ func readSources(file string) (savedSources, error) {
 }
 
 // write replaces the file as a whole. It has passwords.
-func (k savedSources) write() error {
+func (k sourceStore) write() error {
 	var b strings.Builder
 	b.WriteString(sourceFileHeader)
 	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
@@ -88,7 +88,7 @@ func (k savedSources) write() error {
 }
 
 // with returns a copy in which a path has a target, or none for "".
-func (k savedSources) with(path, target string) savedSources {
+func (k sourceStore) with(path, target string) sourceStore {
 	k.byPath = maps.Clone(k.byPath)
 	if k.byPath[path] = target; target == "" {
 		delete(k.byPath, path)
@@ -97,7 +97,7 @@ func (k savedSources) with(path, target string) savedSources {
 }
 
 // beside returns the options with these sources, but for those whose path is configured.
-func (k savedSources) beside(o passthrough.OriginOptions) passthrough.OriginOptions {
+func (k sourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
 	configured := configuredSources(o)
 	o.Sources = slices.Clone(o.Sources)
 	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {

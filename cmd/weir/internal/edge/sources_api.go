@@ -14,7 +14,7 @@ import (
 )
 
 // maxSource is the longest URL of a source with its options, in bytes.
-const maxSource = 8 << 10
+const maxSourceLength = 8 << 10
 
 // A sourceStatus is what operators are told of a source: no password, and not the path of its URL,
 // which may be one.
@@ -43,7 +43,7 @@ func (r *reloader) sources(path string) []sourceStatus {
 }
 
 // forPath gives a handler the path that stands behind /sources.
-func forPath(h func(w http.ResponseWriter, req *http.Request, path string)) http.HandlerFunc {
+func withSourcePath(h func(w http.ResponseWriter, req *http.Request, path string)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		path, err := proxy.CleanPath(strings.TrimPrefix(req.URL.EscapedPath(), "/sources"))
 		if err != nil || path == "/" {
@@ -55,10 +55,10 @@ func forPath(h func(w http.ResponseWriter, req *http.Request, path string)) http
 }
 
 func (r *reloader) showSource(w http.ResponseWriter, _ *http.Request, path string) {
-	r.tellSource(w, http.StatusOK, path)
+	r.writeSource(w, http.StatusOK, path)
 }
 
-func (r *reloader) tellSource(w http.ResponseWriter, code int, path string) {
+func (r *reloader) writeSource(w http.ResponseWriter, code int, path string) {
 	all := r.sources(path)
 	if len(all) == 0 {
 		http.Error(w, "There is no source for this path.", http.StatusNotFound)
@@ -72,7 +72,7 @@ func (r *reloader) tellSource(w http.ResponseWriter, code int, path string) {
 // putSource sets the source of a path. The body is its URL with options, as behind PATH= in
 // -splitter.source.
 func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path string) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSource))
+	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSourceLength))
 	target := strings.TrimSpace(string(body))
 	if err != nil || target == "" || strings.ContainsAny(target, "\r\n") {
 		http.Error(w, "The body is to be the URL of the source in one line, as in rtsp://10.0.0.9/stream1.", http.StatusBadRequest)
@@ -82,39 +82,39 @@ func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path stri
 	if len(r.sources(path)) == 0 {
 		code = http.StatusCreated
 	}
-	if !refuseSource(w, r.setSource(path, target)) {
-		r.tellSource(w, code, path)
+	if !writeSourceError(w, r.setSource(path, target)) {
+		r.writeSource(w, code, path)
 	}
 }
 
 func (r *reloader) deleteSource(w http.ResponseWriter, _ *http.Request, path string) {
 	if len(r.sources(path)) == 0 {
-		r.tellSource(w, http.StatusNotFound, path)
+		r.writeSource(w, http.StatusNotFound, path)
 		return
 	}
-	if !refuseSource(w, r.setSource(path, "")) {
+	if !writeSourceError(w, r.setSource(path, "")) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
 
 // errConfigured and errNotKept are answered by 409: the request is good, but not here.
 var (
-	errConfigured = errors.New("this path has its source from the configuration, and is changed there")
-	errNotKept    = errors.New("no file is named to keep sources in: set -splitter.source-file")
+	errSourceInConfig = errors.New("this path has its source from the configuration, and is changed there")
+	errNoSourceFile   = errors.New("no file is named to keep sources in: set -splitter.source-file")
 )
 
 // errMistaken is wrapped by what is wrong with a URL.
-var errMistaken = errors.New("not a source")
+var errInvalidSource = errors.New("not a source")
 
 // refuseSource answers for an error, if there is one.
-func refuseSource(w http.ResponseWriter, err error) bool {
+func writeSourceError(w http.ResponseWriter, err error) bool {
 	code := http.StatusInternalServerError
 	switch {
 	case err == nil:
 		return false
-	case errors.Is(err, errConfigured), errors.Is(err, errNotKept), errors.Is(err, errSourceFileFull):
+	case errors.Is(err, errSourceInConfig), errors.Is(err, errNoSourceFile), errors.Is(err, errSourceFileFull):
 		code = http.StatusConflict
-	case errors.Is(err, errMistaken):
+	case errors.Is(err, errInvalidSource):
 		code = http.StatusBadRequest
 	}
 	http.Error(w, err.Error(), code)
@@ -127,23 +127,23 @@ func (r *reloader) setSource(path, target string) error {
 	defer r.mu.Unlock()
 	switch {
 	case configuredSources(r.configured)[path]:
-		return errConfigured
-	case r.savedSources.file == "":
-		return errNotKept
+		return errSourceInConfig
+	case r.storedSources.file == "":
+		return errNoSourceFile
 	}
 	if target != "" {
 		if err := passthrough.ValidateSource(sourceFlag(path, target)); err != nil {
-			return fmt.Errorf("%w: %w", errMistaken, err)
+			return fmt.Errorf("%w: %w", errInvalidSource, err)
 		}
 	}
-	next := r.savedSources.with(path, target)
+	next := r.storedSources.with(path, target)
 	if err := next.write(); err != nil {
 		return fmt.Errorf("keep the source: %w", err)
 	}
-	if err := r.origins.Configure(next.beside(r.configured)); err != nil {
+	if err := r.origins.Configure(next.mergeInto(r.configured)); err != nil {
 		return err
 	}
-	r.savedSources = next
+	r.storedSources = next
 	r.log.Info("source changed by request", zap.String("path", path), zap.Bool("removed", target == ""))
 	return nil
 }
@@ -152,5 +152,5 @@ func (r *reloader) setSource(path, target string) error {
 func (r *reloader) removeTempFiles() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	removeTempFiles(r.savedSources.file, r.log)
+	removeTempFiles(r.storedSources.file, r.log)
 }

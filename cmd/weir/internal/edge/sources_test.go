@@ -29,7 +29,7 @@ func TestStartRemovesTempSourceFiles(t *testing.T) {
 			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		}
 	}
-	reloadable(t, "splitter.source-file: "+filepath.Join(dir, "sources"))
+	newTestReloader(t, "splitter.source-file: "+filepath.Join(dir, "sources"))
 	left, err := fs.Glob(os.DirFS(dir), "*")
 	if want := slices.Sorted(maps.Keys(kept)); err != nil || !slices.Equal(left, want) {
 		t.Errorf("files after the start: %q, %v; want %q", left, err, want)
@@ -44,7 +44,7 @@ func TestSourceFileStaysWithinItsReadLimit(t *testing.T) {
 		fmt.Fprintf(&text, "/%d=%s\n", i, target)
 	}
 	proxytest.Must(t, os.WriteFile(file, []byte(text.String()), 0o600))
-	r, _ := reloadable(t, "splitter.source-file: "+file)
+	r, _ := newTestReloader(t, "splitter.source-file: "+file)
 	if err := r.setSource("/more", target+strings.Repeat("a", 100)); !errors.Is(err, errSourceFileFull) {
 		t.Errorf("adding a source to a full file: %v, want %v", err, errSourceFileFull)
 	}

@@ -52,11 +52,11 @@ var (
 )
 
 // weir returns the path of the weir binary. It has the race detector if the test has.
-func Weir(t testing.TB) string {
+func Binary(t testing.TB) string {
 	t.Helper()
 	info, ok := debug.ReadBuildInfo()
 	if !ok || !slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return BuildWeir(t)
+		return ReleaseBinary(t)
 	}
 	path, err := raceBinary()
 	proxytest.Must(t, err)
@@ -64,7 +64,7 @@ func Weir(t testing.TB) string {
 }
 
 // buildWeir returns the path of the weir binary as it is shipped, without cgo and the race detector.
-func BuildWeir(t testing.TB) string {
+func ReleaseBinary(t testing.TB) string {
 	t.Helper()
 	path, err := plainBinary()
 	proxytest.Must(t, err)

@@ -37,7 +37,7 @@ func RunNode(t testing.TB, log *zap.Logger, flags ...string) *edge.Node {
 	t.Helper()
 	c := edge.NewConfig("weir")
 	proxytest.Must(t, c.Parse(flags))
-	n, err := edge.NewNode(c, log, zap.NewAtomicLevelAt(log.Level()))
+	n, err := edge.New(c, log, zap.NewAtomicLevelAt(log.Level()))
 	proxytest.Must(t, err)
 	proxytest.Background(t, func(ctx context.Context) error { return n.Run(ctx, nil) })
 	return n
@@ -45,7 +45,7 @@ func RunNode(t testing.TB, log *zap.Logger, flags ...string) *edge.Node {
 
 // edgeOf runs an edge that caches what an HTTP origin has until the test ends,
 // and returns its URL: with -direct, the origin's own.
-func EdgeOf(t testing.TB, origin string, more ...string) (url string) {
+func StartCacheEdge(t testing.TB, origin string, more ...string) (url string) {
 	t.Helper()
 	if *Direct {
 		return origin
@@ -57,7 +57,7 @@ func EdgeOf(t testing.TB, origin string, more ...string) (url string) {
 }
 
 // cacheMode runs the cache until the test ends, with no sockets of its own.
-func CacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
+func StartCacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
 	t.Helper()
 	fs := flag.NewFlagSet("cache", flag.ContinueOnError)
 	build := cache.Flags(fs)
@@ -69,7 +69,7 @@ func CacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
 }
 
 // feedOf is what a node's status says of the demo's stream.
-func FeedOf(n *edge.Node) (f splitter.FeedStatus) {
+func OnlyFeed(n *edge.Node) (f splitter.FeedStatus) {
 	for _, p := range n.Parts {
 		if st, ok := p.Part.Status().(splitter.Status); ok && len(st.Feeds) == 1 {
 			f = st.Feeds[0]

@@ -28,15 +28,15 @@ import (
 func Tail(s string) string { return s[max(0, len(s)-2000):] }
 
 // few fails the test if there are complaints, and tells the first ones.
-func Few(t testing.TB, complaints []string) {
+func ReportErrors(t testing.TB, problems []string) {
 	t.Helper()
-	if n := len(complaints); n > 0 {
-		t.Errorf("%d complaints:\n%s", n, strings.Join(complaints[:min(n, 3)], "\n"))
+	if n := len(problems); n > 0 {
+		t.Errorf("%d complaints:\n%s", n, strings.Join(problems[:min(n, 3)], "\n"))
 	}
 }
 
 // waitUntil returns false if ctx ended first.
-func WaitUntil(ctx context.Context, at time.Time) bool {
+func SleepUntil(ctx context.Context, at time.Time) bool {
 	timer := time.NewTimer(time.Until(at))
 	defer timer.Stop()
 	select {
@@ -47,7 +47,7 @@ func WaitUntil(ctx context.Context, at time.Time) bool {
 	}
 }
 
-func Dial(addr string) error {
+func Connect(addr string) error {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err == nil {
 		c.Close()
@@ -70,7 +70,7 @@ func Metric(admin, name string) (float64, error) {
 	return 0, fmt.Errorf("no %s", name)
 }
 
-func Holds(url, status, text string) (bool, string) {
+func ResponseContains(url, status, text string) (bool, string) {
 	res, err := http.Get(url)
 	if err != nil {
 		return false, err.Error()
@@ -97,9 +97,9 @@ func EvenUDP(host string) (net.PacketConn, error) {
 
 // strangers is how clients of tests come in under TLS: what the certificate says
 // is looked at by those who care.
-func Strangers() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
+func InsecureTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
-func WritePair(dir, name string) error {
+func WriteKeyPair(dir, name string) error {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func WritePair(dir, name string) error {
 }
 
 // common is the length of what two begin with alike.
-func Common(a, b []byte) int {
+func CommonPrefixLen(a, b []byte) int {
 	n := min(len(a), len(b))
 	for i := range n {
 		if a[i] != b[i] {
@@ -126,7 +126,7 @@ func Common(a, b []byte) int {
 }
 
 // rssOf is the memory of a process that is in RAM, in bytes.
-func RssOf(t testing.TB, pid int) int64 {
+func RSS(t testing.TB, pid int) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	if err != nil {
 		t.Fatal(err)

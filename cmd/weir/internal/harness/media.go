@@ -10,7 +10,7 @@ import (
 )
 
 // ffmpegMakes runs ffmpeg in a folder until it is done.
-func FfmpegMakes(t testing.TB, dir string, args ...string) {
+func RunFFmpeg(t testing.TB, dir string, args ...string) {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
@@ -26,23 +26,23 @@ func FfmpegMakes(t testing.TB, dir string, args ...string) {
 func ClipPath() string { return RepoPath("proxy/origintest/clip.ts") }
 
 // filmOrigin has a minute of film. title is that as the edge's flag has it.
-func FilmOrigin(t testing.TB) (origin *TalliedOrigin, title string) {
+func MP4Origin(t testing.TB) (origin *CountingOrigin, asset string) {
 	t.Helper()
 	dir := t.TempDir()
-	FfmpegMakes(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	FfmpegMakes(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "film.mp4")
-	origin = Tallied(t, &FileOrigin{Dir: dir})
-	return origin, "/cinema/*=" + origin.Url + "/*.mp4"
+	RunFFmpeg(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "film.mp4")
+	origin = StartCountingOrigin(t, &FileOrigin{Dir: dir})
+	return origin, "/cinema/*=" + origin.URL + "/*.mp4"
 }
 
 // otherFilms is an origin with that minute as a packager has it, with its sound apart, and as a recorder has it.
-func OtherFilms(t testing.TB) (origin *TalliedOrigin, titles string) {
+func PackagedVODOrigin(t testing.TB) (origin *CountingOrigin, assets string) {
 	t.Helper()
 	dir := t.TempDir()
-	FfmpegMakes(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	FfmpegMakes(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "recorded.ts")
-	FfmpegMakes(t, dir, "-i", "recorded.ts", "-c", "copy", "-map", "0:v", "-map", "0:a", "-f", "hls", "-hls_time", "4", "-hls_playlist_type", "vod",
+	RunFFmpeg(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "recorded.ts")
+	RunFFmpeg(t, dir, "-i", "recorded.ts", "-c", "copy", "-map", "0:v", "-map", "0:a", "-f", "hls", "-hls_time", "4", "-hls_playlist_type", "vod",
 		"-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "packaged.m3u8", "part%v.m3u8")
-	origin = Tallied(t, &FileOrigin{Dir: dir})
-	return origin, "/packaged=" + origin.Url + "/packaged.m3u8 /recorded=" + origin.Url + "/recorded.ts"
+	origin = StartCountingOrigin(t, &FileOrigin{Dir: dir})
+	return origin, "/packaged=" + origin.URL + "/packaged.m3u8 /recorded=" + origin.URL + "/recorded.ts"
 }

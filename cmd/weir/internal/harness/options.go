@@ -13,8 +13,8 @@ const LivePath = "/live/clock"
 // Ports for edges on an address from proxytest.Host. The usual ones would not do: the demo, an edge or
 // Prometheus may have those on all addresses of this machine.
 const (
-	RtspPort   = ":18554"
-	HttpPort   = ":18080"
+	RTSPPort   = ":18554"
+	HTTPPort   = ":18080"
 	AdminPort  = ":19090"
 	GossipPort = ":17946"
 )
@@ -27,14 +27,14 @@ var Strict = flag.Bool("strict", false, "tests of clusters and of origins that d
 var Direct = flag.Bool("direct", false, "TestRelayPlayers: ask the origins themselves, with no edge between")
 
 // playersHave is how long real players may take for seconds of pictures and sound.
-const PlayersHave = 2 * proxytest.Timeout
+const PlayerTimeout = 2 * proxytest.Timeout
 
 // playing are those who decode now. Real players lose what they come to too late, and each has to
 // have its part of the machine.
-var playing = make(chan struct{}, 3*runtime.NumCPU())
+var playerSlots = make(chan struct{}, 3*runtime.NumCPU())
 
 // takeSeat waits until another real player may play.
-func TakeSeat() (leave func()) {
-	playing <- struct{}{}
-	return func() { <-playing }
+func AcquirePlayerSlot() (leave func()) {
+	playerSlots <- struct{}{}
+	return func() { <-playerSlots }
 }

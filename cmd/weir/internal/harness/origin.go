@@ -35,10 +35,10 @@ func OriginMain() {
 	window := fs.Int64("window", ReplicaWindow, "")
 	fs.Parse(os.Args[1:]) //nolint:errcheck // exits
 	if *web != "" {
-		go (&replica{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // who asks it finds out
+		go (&replicaOrigin{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // who asks it finds out
 	}
 	if *radio != "" {
-		go http.ListenAndServe(*radio, http.HandlerFunc(PlaySilence)) //nolint:errcheck,gosec // likewise
+		go http.ListenAndServe(*radio, http.HandlerFunc(ServeSilentRadio)) //nolint:errcheck,gosec // likewise
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
@@ -61,24 +61,24 @@ func OriginMain() {
 
 // playSilence is a radio station with nothing to say, in MP3 of 128 kbit/s. Whoever wants to know hears each second how long
 // it has been silent.
-func PlaySilence(w http.ResponseWriter, r *http.Request) {
+func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 	frame := append([]byte{0xff, 0xfb, 0x90, 0xc4}, make([]byte, 413)...)
 	w.Header().Set("Content-Type", "audio/mpeg")
 	w.Header().Set("Icy-Name", "Silence")
 	const second = 38 // frames
-	titles := r.Header.Get("Icy-Metadata") == "1"
-	if titles {
+	assets := r.Header.Get("Icy-Metadata") == "1"
+	if assets {
 		w.Header().Set("Icy-Metaint", strconv.Itoa(second*len(frame)))
 	}
 	tick := time.NewTicker(26 * time.Millisecond)
 	defer tick.Stop()
 	for n := 1; r.Context().Err() == nil; n++ {
 		w.Write(frame) //nolint:errcheck // the listener may have gone
-		if titles && n%second == 0 {
-			title := make([]byte, 1+32)
-			title[0] = 2
-			copy(title[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
-			w.Write(title) //nolint:errcheck // likewise
+		if assets && n%second == 0 {
+			asset := make([]byte, 1+32)
+			asset[0] = 2
+			copy(asset[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
+			w.Write(asset) //nolint:errcheck // likewise
 		}
 		if n > 100 { // these come at once
 			w.(http.Flusher).Flush() //nolint:errcheck // likewise
@@ -108,14 +108,14 @@ func (o *FileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // seenRequests are requests as they reached an origin, in full.
-type SeenRequests struct {
-	N   atomic.Int64
-	mu  sync.Mutex
-	all strings.Builder
+type RequestLog struct {
+	Count atomic.Int64
+	mu    sync.Mutex
+	all   strings.Builder
 }
 
-func (s *SeenRequests) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	s.N.Add(1)
+func (s *RequestLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.Count.Add(1)
 	s.mu.Lock()
 	fmt.Fprintf(&s.all, "%s %s %v\n", r.Method, r.RequestURI, r.Header)
 	s.mu.Unlock()
@@ -123,7 +123,7 @@ func (s *SeenRequests) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "this is %s", r.URL.Path)
 }
 
-func (s *SeenRequests) String() string {
+func (s *RequestLog) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.all.String()

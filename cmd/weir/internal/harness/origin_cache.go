@@ -17,8 +17,8 @@ import (
 // A cacheOrigin remembers what it was asked.
 type CacheOrigin struct {
 	*httptest.Server
-	mu  sync.Mutex
-	got []*http.Request
+	mu       sync.Mutex
+	requests []*http.Request
 }
 
 // newCacheOrigin serves until the test ends.
@@ -30,7 +30,7 @@ func NewCacheOrigin(t testing.TB, h http.HandlerFunc) *CacheOrigin {
 			return
 		}
 		o.mu.Lock()
-		o.got = append(o.got, r.Clone(context.WithoutCancel(r.Context())))
+		o.requests = append(o.requests, r.Clone(context.WithoutCancel(r.Context())))
 		o.mu.Unlock()
 		h(w, r)
 	}))
@@ -39,10 +39,10 @@ func NewCacheOrigin(t testing.TB, h http.HandlerFunc) *CacheOrigin {
 }
 
 // asked returns the requests for a path so far.
-func (o *CacheOrigin) Asked(path string) (got []*http.Request) {
+func (o *CacheOrigin) Requests(path string) (got []*http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, r := range o.got {
+	for _, r := range o.requests {
 		if r.URL.Path == path {
 			got = append(got, r)
 		}
@@ -51,9 +51,9 @@ func (o *CacheOrigin) Asked(path string) (got []*http.Request) {
 }
 
 // wasAsked fails the test unless that path was asked for so often.
-func (o *CacheOrigin) WasAsked(t testing.TB, path string, want int) {
+func (o *CacheOrigin) WantRequests(t testing.TB, path string, want int) {
 	t.Helper()
-	got := o.Asked(path)
+	got := o.Requests(path)
 	if len(got) == want {
 		return
 	}
@@ -67,24 +67,24 @@ func (o *CacheOrigin) WasAsked(t testing.TB, path string, want int) {
 // A pattern is content of which no two pieces are alike, and none is like any of
 // another seed: what is cut, mixed or misplaced shows. It costs nearly nothing, and
 // nothing is stored.
-type pattern struct {
+type patternReader struct {
 	size   int64
 	at     int64
 	key    cipher.Block
 	stream cipher.Stream // nil: after a Seek
 }
 
-func NewPattern(seed string, size int64) *pattern {
+func NewPattern(seed string, size int64) *patternReader {
 	sum := sha256.Sum256([]byte(seed))
 	key, err := aes.NewCipher(sum[:16])
 	if err != nil {
 		panic(fmt.Sprintf("BUG: %v", err))
 	}
-	return &pattern{size: size, key: key}
+	return &patternReader{size: size, key: key}
 }
 
 // patternOf is a pattern from one byte up to another.
-func PatternOf(seed string, from, to int64) []byte {
+func PatternBytes(seed string, from, to int64) []byte {
 	p, b := NewPattern(seed, to), make([]byte, to-from)
 	p.at = from
 	p.Read(b) //nolint:errcheck // there is so much
@@ -92,7 +92,7 @@ func PatternOf(seed string, from, to int64) []byte {
 }
 
 // Read implements io.Reader.
-func (p *pattern) Read(b []byte) (int, error) {
+func (p *patternReader) Read(b []byte) (int, error) {
 	if p.at >= p.size {
 		return 0, io.EOF
 	}
@@ -111,7 +111,7 @@ func (p *pattern) Read(b []byte) (int, error) {
 }
 
 // Seek implements io.Seeker.
-func (p *pattern) Seek(offset int64, whence int) (int64, error) {
+func (p *patternReader) Seek(offset int64, whence int) (int64, error) {
 	p.at = offset + map[int]int64{io.SeekCurrent: p.at, io.SeekEnd: p.size}[whence]
 	p.stream = nil
 	return p.at, nil

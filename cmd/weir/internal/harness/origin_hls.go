@@ -9,42 +9,42 @@ import (
 
 // A slidingStream is a live HLS stream: of the segments that there are, one more
 // is published each target duration, and the playlist has the newest few.
-type SlidingStream struct {
-	Segments [][]byte
-	Target   time.Duration
-	Window   int       // segments in the playlist; so many are there at the begin
-	began    time.Time // when the handler was made
-	Control  string    // Cache-Control of the playlist, "" for none
+type LiveHLSOrigin struct {
+	Segments     [][]byte
+	Target       time.Duration
+	Window       int       // segments in the playlist; so many are there at the begin
+	start        time.Time // when the handler was made
+	CacheControl string    // Cache-Control of the playlist, "" for none
 }
 
 // newSlidingStream begins a stream that lasts for a time. To the edge segments are bytes.
-func NewSlidingStream(target, length time.Duration) *SlidingStream {
-	s := &SlidingStream{Target: target, Window: 5, began: time.Now()}
+func NewLiveHLSOrigin(target, length time.Duration) *LiveHLSOrigin {
+	s := &LiveHLSOrigin{Target: target, Window: 5, start: time.Now()}
 	for i := range s.Window + int(length/target) + 1 {
-		s.Segments = append(s.Segments, PatternOf(fmt.Sprint("segment ", i), 0, 8<<10))
+		s.Segments = append(s.Segments, PatternBytes(fmt.Sprint("segment ", i), 0, 8<<10))
 	}
 	return s
 }
 
 // published is when the playlist got a segment.
-func (s *SlidingStream) Published(segment int) time.Time {
-	return s.began.Add(time.Duration(segment-s.Window+1) * s.Target)
+func (s *LiveHLSOrigin) Published(segment int) time.Time {
+	return s.start.Add(time.Duration(segment-s.Window+1) * s.Target)
 }
 
 // newest is the last segment in the playlist.
-func (s *SlidingStream) Newest(now time.Time) int {
-	return min(s.Window-1+int(now.Sub(s.began)/s.Target), len(s.Segments)-1)
+func (s *LiveHLSOrigin) Newest(now time.Time) int {
+	return min(s.Window-1+int(now.Sub(s.start)/s.Target), len(s.Segments)-1)
 }
 
 // ServeHTTP answers /live/index.m3u8 and /live/N.ts as nginx does with files.
-func (s *SlidingStream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *LiveHLSOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if *Direct {
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 	}
 	last := s.Newest(time.Now())
 	if r.URL.Path == "/live/index.m3u8" {
-		if s.Control != "" {
-			w.Header().Set("Cache-Control", s.Control)
+		if s.CacheControl != "" {
+			w.Header().Set("Cache-Control", s.CacheControl)
 		}
 		s.file(w, r, "application/vnd.apple.mpegurl", last, s.playlist(last))
 		return
@@ -57,14 +57,14 @@ func (s *SlidingStream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.file(w, r, "video/mp2t", i, s.Segments[i])
 }
 
-func (s *SlidingStream) file(w http.ResponseWriter, r *http.Request, kind string, made int, b []byte) {
+func (s *LiveHLSOrigin) file(w http.ResponseWriter, r *http.Request, kind string, made int, b []byte) {
 	at := s.Published(made)
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("Etag", fmt.Sprintf(`"%x-%x"`, at.UnixMilli(), len(b)))
 	http.ServeContent(w, r, "", at, bytes.NewReader(b))
 }
 
-func (s *SlidingStream) playlist(last int) []byte {
+func (s *LiveHLSOrigin) playlist(last int) []byte {
 	first := last - s.Window + 1
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n", s.Target.Seconds(), first)

@@ -20,18 +20,18 @@ import (
 )
 
 const (
-	LowSegment = 2 * time.Second        // of the low-latency origin
-	LowPart    = 500 * time.Millisecond // of a segment
+	LLHLSSegment = 2 * time.Second        // of the low-latency origin
+	LLHLSPart    = 500 * time.Millisecond // of a segment
 )
 
 // lowLatencyOrigin is a live stream, video only, of the maker of MediaMTX, until
 // the test ends. It has its first segment when it is returned.
 func LowLatencyOrigin(t testing.TB) http.Handler {
 	t.Helper()
-	pictures, sps, pps := clipPictures(t)
+	frames, sps, pps := clipAccessUnits(t)
 	track := &gohlslib.Track{Codec: &codecs.H264{SPS: sps, PPS: pps}, ClockRate: 90000}
 	m := &gohlslib.Muxer{Tracks: []*gohlslib.Track{track}, Variant: gohlslib.MuxerVariantLowLatency,
-		SegmentMinDuration: LowSegment, PartMinDuration: LowPart, OnEncodeError: func(err error) { t.Log(err) }}
+		SegmentMinDuration: LLHLSSegment, PartMinDuration: LLHLSPart, OnEncodeError: func(err error) { t.Log(err) }}
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func LowLatencyOrigin(t testing.TB) http.Handler {
 	// a part.
 	proxytest.Background(t, func(ctx context.Context) error {
 		defer m.Close()
-		return feedPictures(ctx, m, track, pictures)
+		return writeFrames(ctx, m, track, frames)
 	})
 	m.Handle(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/index.m3u8", nil)) // waits
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -51,12 +51,12 @@ func LowLatencyOrigin(t testing.TB) http.Handler {
 }
 
 // feedPictures writes the clip's pictures in real time, again and again.
-func feedPictures(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track, pictures [][][]byte) error {
+func writeFrames(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track, frames [][][]byte) error {
 	const step = 40 * time.Millisecond
-	began := time.Now()
-	for n := 0; WaitUntil(ctx, began.Add(time.Duration(n)*step)); n++ {
+	start := time.Now()
+	for n := 0; SleepUntil(ctx, start.Add(time.Duration(n)*step)); n++ {
 		at := time.Duration(n) * step
-		if err := m.WriteH264(track, began.Add(at), int64(at/time.Microsecond)*90/1000, pictures[n%len(pictures)]); err != nil {
+		if err := m.WriteH264(track, start.Add(at), int64(at/time.Microsecond)*90/1000, frames[n%len(frames)]); err != nil {
 			return fmt.Errorf("picture %d: %w", n, err)
 		}
 	}
@@ -64,7 +64,7 @@ func feedPictures(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track,
 }
 
 // clipPictures are the clip's access units, and its last parameter sets.
-func clipPictures(t testing.TB) (pictures [][][]byte, sps, pps []byte) {
+func clipAccessUnits(t testing.TB) (frames [][][]byte, sps, pps []byte) {
 	t.Helper()
 	f, err := os.Open(ClipPath())
 	if err != nil {
@@ -80,7 +80,7 @@ func clipPictures(t testing.TB) (pictures [][][]byte, sps, pps []byte) {
 			continue
 		}
 		r.OnDataH264(track, func(_, _ int64, units [][]byte) error {
-			pictures = append(pictures, units)
+			frames = append(frames, units)
 			for _, u := range units {
 				switch h264.NALUType(u[0] & 0x1f) {
 				case h264.NALUTypeSPS:
@@ -95,8 +95,8 @@ func clipPictures(t testing.TB) (pictures [][][]byte, sps, pps []byte) {
 	for err == nil {
 		err = r.Read()
 	}
-	if !errors.Is(err, io.EOF) || len(pictures) != 200 {
-		t.Fatalf("%v: %d pictures, want 200", err, len(pictures))
+	if !errors.Is(err, io.EOF) || len(frames) != 200 {
+		t.Fatalf("%v: %d pictures, want 200", err, len(frames))
 	}
-	return pictures, sps, pps
+	return frames, sps, pps
 }

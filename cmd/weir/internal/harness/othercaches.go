@@ -13,11 +13,11 @@ import (
 
 // cacheRival prepares another cache to stand in front of an origin's URL. A server
 // that is not installed skips the test.
-func CacheRival(t testing.TB, name, addr, origin string, flags []string) *exec.Cmd {
+func OtherCache(t testing.TB, name, addr, origin string, flags []string) *exec.Cmd {
 	t.Helper()
 	switch name {
 	case "nginx":
-		return NginxCache(t, addr, NginxOptions{Origin: origin, Dir: cacheFlag(flags, "-cache.dir", t.TempDir()), NoPush: "on"})
+		return NginxCache(t, addr, NginxOptions{Origin: origin, Dir: flagValue(flags, "-cache.dir", t.TempDir()), NoPush: "on"})
 	case "varnish":
 		return VarnishCache(t, addr, origin)
 	}
@@ -39,7 +39,7 @@ type NginxOptions struct {
 // request than one of several workers (11 and 12 µs at 2 KB), and can be killed.
 func NginxCache(t testing.TB, addr string, o NginxOptions) *exec.Cmd {
 	t.Helper()
-	program := CacheProgram(t, "nginx", "nginx")
+	program := FindProgram(t, "nginx", "nginx")
 	run := t.TempDir()
 	config := filepath.Join(run, "nginx.conf")
 	text := fmt.Sprintf(`daemon off;
@@ -85,14 +85,14 @@ http {
 // serves when it ends itself.
 func VarnishCache(t testing.TB, addr, origin string) *exec.Cmd {
 	t.Helper()
-	program := CacheProgram(t, "varnishd", "varnish")
-	CacheProgram(t, "gcc", "gcc") // it compiles its rules
+	program := FindProgram(t, "varnishd", "varnish")
+	FindProgram(t, "gcc", "gcc") // it compiles its rules
 	return exec.Command(program, "-F", "-n", t.TempDir(), "-j", "none", "-a", addr, "-b", strings.TrimPrefix(origin, "http://"),
 		"-s", "malloc,512m", "-T", "none")
 }
 
 // cacheProgram finds a program, or skips the test.
-func CacheProgram(t testing.TB, name, debian string) string {
+func FindProgram(t testing.TB, name, debian string) string {
 	t.Helper()
 	for _, path := range []string{name, "/usr/sbin/" + name} {
 		if found, err := exec.LookPath(path); err == nil {
@@ -105,7 +105,7 @@ func CacheProgram(t testing.TB, name, debian string) string {
 
 // cacheFlag returns the value of one of Weir's flags, for servers that know it by
 // another name.
-func cacheFlag(flags []string, name, otherwise string) string {
+func flagValue(flags []string, name, otherwise string) string {
 	if i := slices.Index(flags, name); i >= 0 {
 		return cmp.Or(flags[i+1], otherwise)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // playersFrom are Debian's packages of real players.
-const playersFrom = "ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-good gstreamer1.0-plugins-bad gstreamer1.0-libav"
+const playerPackages = "ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-good gstreamer1.0-plugins-bad gstreamer1.0-libav"
 
 // gstElements looks for what gst-launch-1.0 plays with.
 var gstElements = sync.OnceValue(func() (err error) {
@@ -29,20 +29,20 @@ var gstElements = sync.OnceValue(func() (err error) {
 })
 
 // need is proxytest.Need for real players, with all that they play with.
-func Need(t testing.TB, program string) {
+func NeedPlayer(t testing.TB, program string) {
 	t.Helper()
-	proxytest.Need(t, program, playersFrom)
+	proxytest.Need(t, program, playerPackages)
 	if program == "gst-launch-1.0" && gstElements() != nil {
-		proxytest.Missing(t, "a part of GStreamer", playersFrom)
+		proxytest.Missing(t, "a part of GStreamer", playerPackages)
 	}
 }
 
 // ffmpegPlays decodes 3 s, and counts what it was.
-func FfmpegPlays(t testing.TB, url, transport string) error {
+func PlayFFmpeg(t testing.TB, url, transport string) error {
 	t.Helper()
-	Need(t, "ffmpeg")
-	defer TakeSeat()()
-	ctx, cancel := context.WithTimeout(context.Background(), PlayersHave)
+	NeedPlayer(t, "ffmpeg")
+	defer AcquirePlayerSlot()()
+	ctx, cancel := context.WithTimeout(context.Background(), PlayerTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "warning", "-rtsp_transport", transport, "-i", url,
 		"-t", "3", "-f", "framecrc", "-")
@@ -52,7 +52,7 @@ func FfmpegPlays(t testing.TB, url, transport string) error {
 	if err != nil || stderr.Len() > 0 {
 		return fmt.Errorf("ffmpeg: %v\n%s", err, stderr.String())
 	}
-	frames := Decoded(out)
+	frames := CountFrames(out)
 	if frames["0"] < 65 || frames["1"] < 125 {
 		return fmt.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want about 75 and 140", frames["0"], frames["1"])
 	}
@@ -60,7 +60,7 @@ func FfmpegPlays(t testing.TB, url, transport string) error {
 }
 
 // decoded counts frames by the number of their track, in what ffmpeg says of each.
-func Decoded(framecrc []byte) map[string]int {
+func CountFrames(framecrc []byte) map[string]int {
 	frames := map[string]int{}
 	for line := range strings.Lines(string(framecrc)) {
 		track, _, _ := strings.Cut(line, ",")
@@ -71,11 +71,11 @@ func Decoded(framecrc []byte) map[string]int {
 
 // gstreamer decodes and presents in time until it has shown that many pictures and
 // pieces of sound; meanwhile runs beside it, and can ask how many pictures it has shown.
-func Gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwhile func(shows func() int)) error {
+func PlayGStreamer(t testing.TB, url, transport string, frames, audioFrames int, meanwhile func(rendered func() int)) error {
 	t.Helper()
-	Need(t, "gst-launch-1.0")
-	defer TakeSeat()()
-	ctx, cancel := context.WithTimeout(context.Background(), PlayersHave)
+	NeedPlayer(t, "gst-launch-1.0")
+	defer AcquirePlayerSlot()()
+	ctx, cancel := context.WithTimeout(context.Background(), PlayerTimeout)
 	defer cancel()
 	// playbin links what rtspsrc brings as it comes; gst-launch's own linking of two
 	// branches loses a race now and then. rtspt, rtspu and rtsph name the transport.
@@ -84,7 +84,7 @@ func Gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwh
 		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false")
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = proxytest.Timeout
-	out := &shown{wantPictures: pictures, wantSounds: sounds, enough: cancel}
+	out := &renderCounter{wantVideo: frames, wantAudio: audioFrames, stop: cancel}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -99,57 +99,57 @@ func Gstreamer(t testing.TB, url, transport string, pictures, sounds int, meanwh
 	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" {
 		return fmt.Errorf("gst-launch-1.0: %s\n%s", m, Tail(text))
 	}
-	if out.pictures < pictures || out.sounds < sounds {
-		return fmt.Errorf("%d pictures and %d pieces of sound, want %d and %d:\n%s", out.pictures, out.sounds, pictures, sounds, Tail(shownLine.ReplaceAllString(text, "")))
+	if out.video < frames || out.audio < audioFrames {
+		return fmt.Errorf("%d pictures and %d pieces of sound, want %d and %d:\n%s", out.video, out.audio, frames, audioFrames, Tail(renderedLine.ReplaceAllString(text, "")))
 	}
 	return nil
 }
 
 // What GStreamer says of each.
 const (
-	shownPicture = "GstFakeSink:video: last-message = chain"
-	shownSound   = "GstFakeSink:audio: last-message = chain"
+	renderedVideo = "GstFakeSink:video: last-message = chain"
+	renderedAudio = "GstFakeSink:audio: last-message = chain"
 )
 
-var shownLine = regexp.MustCompile(`.*last-message = chain.*\n`)
+var renderedLine = regexp.MustCompile(`.*last-message = chain.*\n`)
 
 // shown is what a player says, until it has shown enough.
-type shown struct {
-	wantPictures, wantSounds int
-	enough                   func()
+type renderCounter struct {
+	wantVideo, wantAudio int
+	stop                 func()
 
-	mu               sync.Mutex
-	text             bytes.Buffer
-	counted          int // bytes of text, in whole lines
-	pictures, sounds int
+	mu           sync.Mutex
+	text         bytes.Buffer
+	counted      int // bytes of text, in whole lines
+	video, audio int
 }
 
 // count returns the pictures so far.
-func (s *shown) count() int {
+func (s *renderCounter) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.pictures
+	return s.video
 }
 
-func (s *shown) Write(b []byte) (int, error) {
+func (s *renderCounter) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.text.Write(b)
 	lines := s.text.Bytes()[s.counted:]
 	lines = lines[:bytes.LastIndexByte(lines, '\n')+1]
 	s.counted += len(lines)
-	s.pictures += bytes.Count(lines, []byte(shownPicture))
-	s.sounds += bytes.Count(lines, []byte(shownSound))
-	if s.pictures >= s.wantPictures && s.sounds >= s.wantSounds || s.lacksTrack() {
-		s.enough()
+	s.video += bytes.Count(lines, []byte(renderedVideo))
+	s.audio += bytes.Count(lines, []byte(renderedAudio))
+	if s.video >= s.wantVideo && s.audio >= s.wantAudio || s.lacksTrack() {
+		s.stop()
 	}
 	return len(b), nil
 }
 
 // lacksTrack reports whether one track has played for long without the other. On a busy machine playbin
 // may begin with one, and take the other some seconds later or never.
-func (s *shown) lacksTrack() bool {
-	return s.pictures == 0 && s.sounds > 5*s.wantSounds || s.sounds == 0 && s.pictures > 5*s.wantPictures
+func (s *renderCounter) lacksTrack() bool {
+	return s.video == 0 && s.audio > 5*s.wantAudio || s.audio == 0 && s.video > 5*s.wantVideo
 }
 
 // python is Debian's: another one has no bindings of GStreamer.
@@ -168,12 +168,12 @@ assert all(map(Gst.ElementFactory.find, "openh264enc avenc_aac qtdemux rtph264pa
 })
 
 // needGst is need for them.
-func NeedGst(t testing.TB) {
+func NeedGStreamer(t testing.TB) {
 	t.Helper()
 	proxytest.Slow(t)
 	if out, err := gstForPython(); err != nil {
 		t.Logf("%v\n%s", err, out)
-		proxytest.Missing(t, "GStreamer for Python, with all that is used,", playersFrom+" python3-gi gir1.2-gst-rtsp-server-1.0")
+		proxytest.Missing(t, "GStreamer for Python, with all that is used,", playerPackages+" python3-gi gir1.2-gst-rtsp-server-1.0")
 	}
 }
 

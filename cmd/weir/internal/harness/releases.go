@@ -21,13 +21,13 @@ func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
 	for _, commit := range Releases {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			test(t, OlderWeir(t, commit))
+			test(t, OlderBinary(t, commit))
 		})
 	}
 }
 
 // olderWeir returns the program of that commit. It is built once, and stays in build/.
-func OlderWeir(t testing.TB, commit string) string {
+func OlderBinary(t testing.TB, commit string) string {
 	t.Helper()
 	proxytest.Slow(t)
 	root := moduleRoot()

@@ -20,7 +20,7 @@ import (
 )
 
 // A partGroup is the running parts of a process.
-type PartGroup struct {
+type Group struct {
 	log    *zap.Logger
 	parts  []*runningPart // in start order
 	failed chan error     // holds the first failure
@@ -39,8 +39,8 @@ type runningPart struct {
 
 // startParts starts the admin API and then the parts. The admin API stops last, so that it reports the drain to the
 // end. Canceling ctx does not stop the parts, because they must stop in order.
-func StartParts(ctx context.Context, api *admin.Admin, parts []admin.NamedPart, log *zap.Logger) *PartGroup {
-	g := &PartGroup{log: log, failed: make(chan error, 1)}
+func Start(ctx context.Context, api *admin.Admin, parts []admin.NamedPart, log *zap.Logger) *Group {
+	g := &Group{log: log, failed: make(chan error, 1)}
 	g.start(ctx, "admin", api)
 	for _, p := range parts {
 		g.start(ctx, p.Name, p.Part)
@@ -48,7 +48,7 @@ func StartParts(ctx context.Context, api *admin.Admin, parts []admin.NamedPart, 
 	return g
 }
 
-func (g *PartGroup) start(ctx context.Context, name string, r runner) {
+func (g *Group) start(ctx context.Context, name string, r runner) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	p := &runningPart{name, r, cancel, make(chan error, 1)}
 	g.parts = append(g.parts, p)
@@ -70,10 +70,10 @@ func (g *PartGroup) start(ctx context.Context, name string, r runner) {
 }
 
 // Failed receives the error of the first part that stops by itself.
-func (g *PartGroup) Failed() <-chan error { return g.failed }
+func (g *Group) Failed() <-chan error { return g.failed }
 
 // Drain calls Drain on every part that implements [proxy.Drainer].
-func (g *PartGroup) Drain() {
+func (g *Group) Drain() {
 	for _, p := range g.parts {
 		if d, ok := p.runner.(proxy.Drainer); ok {
 			d.Drain()
@@ -82,7 +82,7 @@ func (g *PartGroup) Drain() {
 }
 
 // StopPart stops the named part, if there is one, and waits for it.
-func (g *PartGroup) StopPart(name string) {
+func (g *Group) StopPart(name string) {
 	for _, p := range g.parts {
 		if p.name == name {
 			p.cancel()
@@ -92,7 +92,7 @@ func (g *PartGroup) StopPart(name string) {
 }
 
 // Stop stops the parts in reverse start order, each after the one before has returned.
-func (g *PartGroup) Stop() error {
+func (g *Group) Stop() error {
 	var errs []error
 	for _, p := range slices.Backward(g.parts) {
 		p.cancel()
@@ -104,7 +104,7 @@ func (g *PartGroup) Stop() error {
 
 // Shutdown drains the parts, gives load balancers the time notice to see that, and stops the parts. A signal makes it
 // return [cli.ErrAborted] at once, with parts still running.
-func (g *PartGroup) Shutdown(notice time.Duration, signals <-chan os.Signal) error {
+func (g *Group) Shutdown(notice time.Duration, signals <-chan os.Signal) error {
 	stopped := make(chan error, 1)
 	go func() {
 		g.Drain()
@@ -115,7 +115,7 @@ func (g *PartGroup) Shutdown(notice time.Duration, signals <-chan os.Signal) err
 	case err := <-stopped:
 		return err
 	case <-signals:
-		return cli.ErrTwice
+		return cli.ErrAborted
 	}
 }
 

@@ -12,18 +12,18 @@ import (
 )
 
 // heed calls f at each of some signals, until ctx is done. There may be none.
-func Heed(ctx context.Context, f func(), signals ...os.Signal) {
+func OnSignal(ctx context.Context, f func(), signals ...os.Signal) {
 	if len(signals) == 0 { // Notify would take all
 		return
 	}
-	heard := make(chan os.Signal, 1)
-	signal.Notify(heard, signals...)
-	defer signal.Stop(heard)
+	received := make(chan os.Signal, 1)
+	signal.Notify(received, signals...)
+	defer signal.Stop(received)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-heard:
+		case <-received:
 			f()
 		}
 	}
@@ -31,8 +31,8 @@ func Heed(ctx context.Context, f func(), signals ...os.Signal) {
 
 // heedHangups reloads at SIGHUP, until ctx is done. What is in files of their own (certificates,
 // users, keys, lists) is read again when it changes, without a signal.
-func HeedHangups(ctx context.Context, reload func() error, log *zap.Logger) {
-	Heed(ctx, func() {
+func OnHangup(ctx context.Context, reload func() error, log *zap.Logger) {
+	OnSignal(ctx, func() {
 		if err := reload(); err != nil {
 			log.Warn("not all is read again, what was read last goes on", zap.Error(err))
 		}
@@ -40,7 +40,7 @@ func HeedHangups(ctx context.Context, reload func() error, log *zap.Logger) {
 }
 
 // reloadKeys has the keys of the cluster read again. c is nil for a node that is alone.
-func ReloadKeys(c *cluster.Cluster) error {
+func ReloadClusterKeys(c *cluster.Cluster) error {
 	if c == nil {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 // tellSystemd reports that the service is ready, then keeps its watchdog fed until ctx is done.
 // Without systemd it does nothing. The watchdog is not fed while live returns an error, which it does only for a
 // deadlock, because a restart disconnects all viewers. /readyz reports lesser trouble.
-func TellSystemd(ctx context.Context, live func() error, log *zap.Logger) {
+func NotifySystemd(ctx context.Context, live func() error, log *zap.Logger) {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		log.Warn("systemd not told", zap.Error(err))
 	}
@@ -20,14 +20,14 @@ func TellSystemd(ctx context.Context, live func() error, log *zap.Logger) {
 
 // feedWatchdog is all that a process does that has taken the place of another: the service was ready before.
 func FeedWatchdog(ctx context.Context, live func() error, log *zap.Logger) {
-	patience, err := daemon.SdWatchdogEnabled(false)
+	timeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		log.Warn("watchdog not understood", zap.Error(err))
 	}
-	if patience == 0 {
+	if timeout == 0 {
 		return
 	}
-	tick := time.NewTicker(patience / 3)
+	tick := time.NewTicker(timeout / 3)
 	defer tick.Stop()
 	for {
 		select {

@@ -28,7 +28,7 @@ func TestWatchdogIsFedOnlyWhileLive(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	checks := 0
-	TellSystemd(ctx, func() error {
+	NotifySystemd(ctx, func() error {
 		if checks++; checks <= 2 {
 			return nil
 		}

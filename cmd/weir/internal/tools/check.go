@@ -14,7 +14,7 @@ import (
 
 // check runs weir check, the health check for containers and keepalived. Every failure exits with 1, because Docker
 // reserves 2.
-func Check(ctx context.Context, in cli.Invocation) error {
+func CheckCommand(ctx context.Context, in cli.Invocation) error {
 	err := checkReadiness(ctx, in)
 	if errors.Is(err, cli.ErrUsage) {
 		return errors.New(err.Error())
@@ -27,13 +27,13 @@ func Check(ctx context.Context, in cli.Invocation) error {
 // edge out of rotation.
 func checkReadiness(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir check", flag.ContinueOnError)
-	door := admin.Flags(fs)
-	edge.NewConfig("weir").Fs.VisitAll(func(f *flag.Flag) {
+	api := admin.Flags(fs)
+	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		if fs.Lookup(f.Name) == nil && f.Name != "config" {
-			fs.Var(unheeded(cli.Switches(f)), f.Name, "")
+			fs.Var(ignoredFlag(cli.IsBoolFlag(f)), f.Name, "")
 		}
 	})
-	err := cli.ParseTool(fs, in, "[flags]", "Asks a running node whether it is ready. The exit code is 0 or 1.")
+	err := cli.ParseCommand(fs, in, "[flags]", "Asks a running node whether it is ready. The exit code is 0 or 1.")
 	if fileErr, ok := errors.AsType[cli.FileError](err); ok {
 		fmt.Fprintf(in.Stderr, "weir: warning: %v\n", fileErr)
 		cli.SalvageFile(fs)
@@ -43,7 +43,7 @@ func checkReadiness(ctx context.Context, in cli.Invocation) error {
 	if fs.NArg() > 0 {
 		return fmt.Errorf("%q is not a flag (%w)", fs.Arg(0), cli.ErrUsage)
 	}
-	if err := admin.Check(ctx, door.Addr, door.Token); err != nil {
+	if err := admin.Check(ctx, api.Addr, api.Token); err != nil {
 		return err
 	}
 	fmt.Fprintln(in.Stdout, "ready")
@@ -51,13 +51,13 @@ func checkReadiness(ctx context.Context, in cli.Invocation) error {
 }
 
 // An unheeded flag takes any value. It is true for one that needs none.
-type unheeded bool
+type ignoredFlag bool
 
 // Set implements flag.Value.
-func (unheeded) Set(string) error { return nil }
+func (ignoredFlag) Set(string) error { return nil }
 
 // String implements flag.Value.
-func (unheeded) String() string { return "" }
+func (ignoredFlag) String() string { return "" }
 
 // IsBoolFlag is what package flag asks.
-func (u unheeded) IsBoolFlag() bool { return bool(u) }
+func (u ignoredFlag) IsBoolFlag() bool { return bool(u) }

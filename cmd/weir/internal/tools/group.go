@@ -13,33 +13,33 @@ import (
 )
 
 // An audience is what weir group is asked about: viewers of one film, each of whom wants to see it from the beginning.
-type audience struct {
-	arrivals int           // who begin within the film's length: about as many watch at a time
-	length   time.Duration // of the film
-	window   time.Duration // how far behind another viewer one may follow
-	every    time.Duration // between two channels
-	rate     proxy.BitRate // of the film
+type vodWorkload struct {
+	arrivals        int           // who begin within the film's length: about as many watch at a time
+	length          time.Duration // of the film
+	window          time.Duration // how far behind another viewer one may follow
+	channelInterval time.Duration // between two channels
+	rate            proxy.BitRate // of the film
 }
 
 // groupCommand tells what the ways to bring a film to many viewers cost. It asks nobody.
 func GroupCommand(_ context.Context, in cli.Invocation) error {
-	a, err := parseAudience(in)
+	a, err := parseWorkload(in)
 	if err != nil {
 		return err
 	}
-	a.compare().Print(in.Stdout, cli.WidthOf(in.Stdout))
+	a.compare().Print(in.Stdout, cli.TerminalWidth(in.Stdout))
 	return nil
 }
 
-func parseAudience(in cli.Invocation) (*audience, error) {
-	a := &audience{rate: 5e6}
+func parseWorkload(in cli.Invocation) (*vodWorkload, error) {
+	a := &vodWorkload{rate: 5e6}
 	fs := flag.NewFlagSet("weir group", flag.ContinueOnError)
 	fs.IntVar(&a.arrivals, "arrivals", 0, "how many `viewers` begin the film within its length; about as many watch at a time")
 	fs.DurationVar(&a.length, "length", 2*time.Hour, "how long the film is")
 	fs.DurationVar(&a.window, "window", 30*time.Second, "how far behind another viewer one may be and still share the stream")
-	fs.DurationVar(&a.every, "every", 5*time.Minute, "how far apart the channels of near on demand are, as in -splitter.title")
+	fs.DurationVar(&a.channelInterval, "every", 5*time.Minute, "how far apart the channels of near on demand are, as in -splitter.title")
 	fs.Var(&a.rate, "rate", "`bits` a second of the film, which say how much the edge keeps")
-	err := cli.ParseTool(fs, in, "[flags] -arrivals N",
+	err := cli.ParseCommand(fs, in, "[flags] -arrivals N",
 		"Compares ways to bring a film to many viewers: how many streams the origin sends at a time,\n"+
 			"how much the edge keeps, and what viewers miss. For example:\n\n"+
 			"  weir group -arrivals 100 -length 2h -window 30s")
@@ -55,7 +55,7 @@ func parseAudience(in cli.Invocation) (*audience, error) {
 	return a, nil
 }
 
-func (a *audience) validate() error {
+func (a *vodWorkload) validate() error {
 	switch {
 	case a.arrivals == 0:
 		return errors.New("say -arrivals: how many viewers begin the film within its length")
@@ -65,8 +65,8 @@ func (a *audience) validate() error {
 		return fmt.Errorf("-length %v: must be at least 1s", a.length)
 	case a.window < 0 || a.window > a.length:
 		return fmt.Errorf("-window %v: must be 0s to %v, the -length of the film", a.window, a.length)
-	case a.every < 10*time.Second:
-		return fmt.Errorf("-every %v: must be 10s or more, as in -splitter.title", a.every)
+	case a.channelInterval < 10*time.Second:
+		return fmt.Errorf("-every %v: must be 10s or more, as in -splitter.title", a.channelInterval)
 	case a.rate == 0:
 		return errors.New("-rate 0: must be more than 0")
 	}
@@ -74,23 +74,23 @@ func (a *audience) validate() error {
 }
 
 // compare has a row for each way.
-func (a *audience) compare() *cli.Listing {
-	t := &cli.Listing{Head: []string{"WAY", "STREAMS", "EDGE KEEPS", "VIEWERS MISS"},
-		Below: "Films at HTTP origins are stored, whichever way viewers watch them. Recordings\nat RTSP origins are grouped and patched if they are titles (-splitter.title),\nor else relayed with one stream each."}
+func (a *vodWorkload) compare() *cli.Table {
+	t := &cli.Table{Header: []string{"WAY", "STREAMS", "EDGE KEEPS", "VIEWERS MISS"},
+		Footer: "Films at HTTP origins are stored, whichever way viewers watch them. Recordings\nat RTSP origins are grouped and patched if they are titles (-splitter.title),\nor else relayed with one stream each."}
 	add := func(way, streams string, kept float64, miss string) {
 		bytes := kept * a.length.Seconds() * float64(a.rate) / 8
-		t.Rows = append(t.Rows, []string{way, fmt.Sprintf("%7s", streams), cli.Size(bytes), miss})
+		t.Rows = append(t.Rows, []string{way, fmt.Sprintf("%7s", streams), cli.FormatBytes(bytes), miss})
 	}
 	mean := func(streams float64) string { return fmt.Sprintf("%.1f", streams) }
 
 	viewers := float64(a.arrivals)
 	add("one stream each", mean(viewers), 0, "nothing")
-	channels := float64(splitter.VODChannelCount(a.length, a.every))
-	add("near on demand, "+cli.Counted(int(channels), "channel"), mean(ChannelStreams(viewers, channels)), 0, "up to "+cli.Short((a.length/time.Duration(channels)).Round(time.Second)))
+	channels := float64(splitter.VODChannelCount(a.length, a.channelInterval))
+	add("near on demand, "+cli.Plural(int(channels), "channel"), mean(ChannelStreams(viewers, channels)), 0, "up to "+cli.FormatDuration((a.length/time.Duration(channels)).Round(time.Second)))
 	streams, kept := windowStreams(viewers, float64(a.window)/float64(a.length))
-	add("grouped, window of "+cli.Short(a.window), mean(streams), kept, "nothing")
+	add("grouped, window of "+cli.FormatDuration(a.window), mean(streams), kept, "nothing")
 	streams, kept, window := patchStreams(viewers)
-	add("patching, window of "+cli.Short(time.Duration(window*float64(a.length)).Round(time.Second)), mean(streams), kept, "nothing")
+	add("patching, window of "+cli.FormatDuration(time.Duration(window*float64(a.length)).Round(time.Second)), mean(streams), kept, "nothing")
 	add("stored film", "once", 1, "nothing")
 	return t
 }

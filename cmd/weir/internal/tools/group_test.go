@@ -27,7 +27,7 @@ func TestGroupInManual(t *testing.T) {
 
 // TestGroupStreams compares the formulas with 20,000 viewers who come at random. With 100 viewers in each length of the film that is
 // an average over 200 lengths. With one viewer in each it is one over 20,000: 200 would be off by 7 % by chance.
-func TestGroupStreams(t *testing.T) {
+func TestGroupFormulasMatchSimulation(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, viewers := range []float64{1, 10, 100} {
 		at := make([]float64, 20_000) // when each comes, in lengths of the film
@@ -40,13 +40,13 @@ func TestGroupStreams(t *testing.T) {
 				t.Errorf("%v viewers, %s: %.3f, want %.3f", viewers, what, got, want)
 			}
 		}
-		f("channels", runChannels(at, 24), ChannelStreams(viewers, 24))
-		streams, kept := runWindow(at, 1/viewers)
+		f("channels", simulateChannels(at, 24), ChannelStreams(viewers, 24))
+		streams, kept := simulateWindow(at, 1/viewers)
 		wantStreams, wantKept := windowStreams(viewers, 1/viewers)
 		f("window", streams, wantStreams)
 		f("kept in the window", kept, wantKept)
 		wantStreams, wantKept, window := patchStreams(viewers)
-		streams, kept = runPatching(at, window)
+		streams, kept = simulatePatching(at, window)
 		f("patching", streams, wantStreams)
 		f("kept for patching", kept, wantKept)
 	}
@@ -54,7 +54,7 @@ func TestGroupStreams(t *testing.T) {
 
 // runChannels returns for how long channels run in all. A viewer joins the channel that has begun the film last. It runs until the
 // film ends there.
-func runChannels(at []float64, channels float64) (streams float64) {
+func simulateChannels(at []float64, channels float64) (streams float64) {
 	last := -1.0
 	for _, now := range at {
 		if begun := math.Floor(now * channels); begun != last {
@@ -66,7 +66,7 @@ func runChannels(at []float64, channels float64) (streams float64) {
 }
 
 // runWindow returns for how long streams run in all, and the same for films that are kept.
-func runWindow(at []float64, window float64) (streams, kept float64) {
+func simulateWindow(at []float64, window float64) (streams, kept float64) {
 	before := math.Inf(-1)
 	for _, now := range at {
 		if gap := now - before; gap <= window {
@@ -80,7 +80,7 @@ func runWindow(at []float64, window float64) (streams, kept float64) {
 }
 
 // runPatching is runWindow for patching. The edge keeps each place of the film until the last viewer is there who waits for it.
-func runPatching(at []float64, window float64) (streams, kept float64) {
+func simulatePatching(at []float64, window float64) (streams, kept float64) {
 	whole, behind := at[0], 0.0 // when the whole stream began, and how far behind it the last viewer is
 	streams = 1
 	for _, now := range at[1:] {

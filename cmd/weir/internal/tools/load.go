@@ -17,9 +17,9 @@ func LoadCommand(ctx context.Context, in cli.Invocation) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := cli.UntilSignal(ctx, in.Signals)
+	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
-	r := load.New(l).Run(ctx, load.NewBar(progressOn(in.Stderr), l.Length))
+	r := load.New(l).Run(ctx, load.NewBar(progressWriter(in.Stderr), l.Length))
 	if err := r.Print(in.Stdout, asJSON); err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func parseLoad(in cli.Invocation) (l *load.Options, asJSON bool, err error) {
 	fs := flag.NewFlagSet("weir load", flag.ContinueOnError)
 	l = load.Flags(fs)
 	fs.BoolVar(&asJSON, "json", false, "print the result as one JSON object, and nothing else, on standard output")
-	err = cli.ParseTool(fs, in, "[flags] -url URL",
+	err = cli.ParseCommand(fs, in, "[flags] -url URL",
 		"Views a stream many times over, and tells how many viewers saw it to the end, what they got and missed, and how soon.\n"+
 			"A playlist of HLS is played as a player would, that of the most bits a second, from three target durations before\n"+
 			"the live edge on, without sound that is separate. With low latency, if the server has it, that is three parts. Any other\n"+
@@ -49,8 +49,8 @@ func parseLoad(in cli.Invocation) (l *load.Options, asJSON bool, err error) {
 }
 
 // progressOn is w where somebody looks at it, else nil.
-func progressOn(w io.Writer) io.Writer {
-	if cli.Terminal(w) {
+func progressWriter(w io.Writer) io.Writer {
+	if cli.IsTerminal(w) {
 		return w
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // TestLoadMistakes: all of a command line are told together.
-func TestLoadMistakes(t *testing.T) {
+func TestLoadReportsAllFlagErrors(t *testing.T) {
 	f := func(args string, want ...string) {
 		t.Helper()
 		var out bytes.Buffer

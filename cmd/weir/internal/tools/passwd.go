@@ -20,7 +20,7 @@ import (
 // lines show in process lists.
 func PasswdCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir passwd", flag.ContinueOnError)
-	err := cli.ParseTool(fs, in, "NAME", "Asks for a password, and prints a line for the file of -admission.users:\n\n  weir passwd anna >> users.txt")
+	err := cli.ParseCommand(fs, in, "NAME", "Asks for a password, and prints a line for the file of -admission.users:\n\n  weir passwd anna >> users.txt")
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func readPassword(in cli.Invocation) ([]byte, error) {
 		}
 		return password, err
 	case <-in.Signals:
-		return nil, cli.ErrTwice // there is nothing to take down: the first signal is enough
+		return nil, cli.ErrAborted // there is nothing to take down: the first signal is enough
 	}
 }
 

@@ -20,21 +20,21 @@ import (
 
 // signedFor is how long a token is good for if nothing is said: longer than a
 // film with its pauses, for segments are asked for until its end.
-const signedFor = 6 * time.Hour
+const defaultValidity = 6 * time.Hour
 
 // A signing is what weir sign is asked for.
-type signing struct {
+type signOptions struct {
 	keys, kid string
-	length    time.Duration
+	validity  time.Duration
 	claim     admission.Claim
-	from      string
+	addr      string
 	url       string
 }
 
 // signCommand makes tokens for signed URLs. It asks nobody: the nodes have the
 // same file of keys.
 func SignCommand(_ context.Context, in cli.Invocation) error {
-	s, err := parseSigning(in)
+	s, err := parseSignOptions(in)
 	if err != nil {
 		return err
 	}
@@ -58,20 +58,20 @@ func SignCommand(_ context.Context, in cli.Invocation) error {
 	return err
 }
 
-func parseSigning(in cli.Invocation) (*signing, error) {
-	s := &signing{}
+func parseSignOptions(in cli.Invocation) (*signOptions, error) {
+	s := &signOptions{}
 	fs := flag.NewFlagSet("weir sign", flag.ContinueOnError)
 	fs.StringVar(&s.keys, "keys", "", "`file` of keys, that of the nodes' -admission.keys")
 	fs.StringVar(&s.keys, "admission.keys", "", "the same `file`, as the nodes' environment and -config name it")
 	fs.StringVar(&s.kid, "key", "", "`name` of the key to sign with; the first in the file if none is given")
 	fs.StringVar(&s.claim.Path, "path", "", "what may be watched: this `path` and all below it; of HLS and DASH the folder, as playlist and segments lie in it; not percent-encoded")
-	fs.DurationVar(&s.length, "for", signedFor, "how long; players ask for segments until the end, so less than what is watched takes cuts it off")
-	fs.StringVar(&s.from, "addr", "", "address or `prefix` that viewers must come from, as 10.0.0.0/8; phones change theirs on the way")
+	fs.DurationVar(&s.validity, "for", defaultValidity, "how long; players ask for segments until the end, so less than what is watched takes cuts it off")
+	fs.StringVar(&s.addr, "addr", "", "address or `prefix` that viewers must come from, as 10.0.0.0/8; phones change theirs on the way")
 	fs.StringVar(&s.claim.Class, "class", "", "`class` of the viewers, one of -admission.class")
 	fs.IntVar(&s.claim.Max, "max", 0, "how many viewers may use it at once; 0 for no limit")
 	fs.StringVar(&s.claim.Subject, "subject", "", "`name` of the viewers, of whom -max and -admission.per-subject count all tokens together")
 	fs.StringVar(&s.url, "url", "", "`URL` to which the token is to be added; without it the token is printed alone")
-	err := cli.ParseTool(fs, in, "[flags] -keys FILE -path PATH",
+	err := cli.ParseCommand(fs, in, "[flags] -keys FILE -path PATH",
 		"Makes a token with which viewers may watch, by nodes that have the same keys. It stands in a URL as ?token=.")
 	if err != nil {
 		return nil, err
@@ -79,25 +79,25 @@ func parseSigning(in cli.Invocation) (*signing, error) {
 	if fs.NArg() > 0 {
 		return nil, fmt.Errorf("%q is one too many: URLs are given with -url (%w)", fs.Arg(0), cli.ErrUsage)
 	}
-	if err := s.complete(); err != nil {
+	if err := s.validate(); err != nil {
 		return nil, fmt.Errorf("%w (%w)", err, cli.ErrUsage)
 	}
 	return s, nil
 }
 
 // complete checks what was given, and works out the rest of the claim.
-func (s *signing) complete() (err error) {
+func (s *signOptions) validate() (err error) {
 	switch {
 	case s.keys == "":
 		return errors.New("say -keys: the file of keys that the nodes have")
 	case s.claim.Path == "":
-		return fmt.Errorf("say -path: what may be watched, with all below it%s", s.folder())
-	case s.length < time.Second:
-		return fmt.Errorf("-for %v: must be at least 1s", s.length)
+		return fmt.Errorf("say -path: what may be watched, with all below it%s", s.pathHint())
+	case s.validity < time.Second:
+		return fmt.Errorf("-for %v: must be at least 1s", s.validity)
 	}
-	s.claim.Until = time.Now().Add(s.length)
-	if s.from != "" {
-		if s.claim.Addr, err = parseFrom(s.from); err != nil {
+	s.claim.Until = time.Now().Add(s.validity)
+	if s.addr != "" {
+		if s.claim.Addr, err = parseAddrOrPrefix(s.addr); err != nil {
 			return err
 		}
 	}
@@ -105,7 +105,7 @@ func (s *signing) complete() (err error) {
 }
 
 // folder is a hint: what -path might be for the URL.
-func (s *signing) folder() string {
+func (s *signOptions) pathHint() string {
 	if u, err := url.Parse(s.url); err == nil && strings.HasPrefix(u.Path, "/") {
 		return fmt.Sprintf(", such as %s", path.Dir(u.Path))
 	}
@@ -113,7 +113,7 @@ func (s *signing) folder() string {
 }
 
 // parseFrom reads a prefix, or an address as the prefix that has only it.
-func parseFrom(s string) (netip.Prefix, error) {
+func parseAddrOrPrefix(s string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return netip.PrefixFrom(a, a.BitLen()), nil
 	}
@@ -125,7 +125,7 @@ func parseFrom(s string) (netip.Prefix, error) {
 }
 
 // signedURL adds the token to the URL, which must be one that it is good for.
-func (s *signing) signedURL(token string) (string, error) {
+func (s *signOptions) signedURL(token string) (string, error) {
 	u, err := url.Parse(s.url)
 	if err != nil || u.Opaque != "" || !strings.HasPrefix(u.Path, "/") {
 		return "", fmt.Errorf("-url %q has no path: give all of it, as http://edge:8080/vod/film/master.m3u8 (%w)", s.url, cli.ErrUsage)

@@ -29,7 +29,7 @@ func runSign(t testing.TB, args ...string) (string, error) {
 }
 
 // claimed are the lines of a token's payload.
-func claimed(t testing.TB, token string) []string {
+func tokenClaims(t testing.TB, token string) []string {
 	t.Helper()
 	payload, _, _ := strings.Cut(token, ".")
 	text, err := base64.RawURLEncoding.DecodeString(payload)
@@ -40,18 +40,18 @@ func claimed(t testing.TB, token string) []string {
 func TestSignCommand(t *testing.T) {
 	f := func(args, key, path, from, class, max, subject string, length time.Duration) {
 		t.Helper()
-		began := time.Now()
+		start := time.Now()
 		token, err := runSign(t, strings.Split(args, " ")...)
 		if err != nil {
 			t.Fatalf("%s: %v", args, err)
 		}
-		c := claimed(t, token)
+		c := tokenClaims(t, token)
 		got, want := strings.Join([]string{c[1], c[3], c[4], c[5], c[6], c[7]}, "|"), strings.Join([]string{key, path, from, class, max, subject}, "|")
 		if got != want {
 			t.Errorf("%s: claims %s, want %s", args, got, want)
 		}
 		until, err := strconv.ParseInt(c[2], 10, 64)
-		if at := began.Add(length).Unix(); err != nil || until < at || until > time.Now().Add(length).Unix() {
+		if at := start.Add(length).Unix(); err != nil || until < at || until > time.Now().Add(length).Unix() {
 			t.Errorf("%s: until %d, want %d: %v", args, until, at, err)
 		}
 	}
@@ -70,7 +70,7 @@ func TestSignCommandURL(t *testing.T) {
 			t.Fatalf("%s: %v %v", in, err, parseErr)
 		}
 		token := u.Query().Get("token")
-		if got != strings.Replace(want, "TOKEN", token, 1) || claimed(t, token)[3] != path {
+		if got != strings.Replace(want, "TOKEN", token, 1) || tokenClaims(t, token)[3] != path {
 			t.Errorf("%s: %s, want %s", in, got, want)
 		}
 	}

@@ -25,11 +25,11 @@ import (
 const (
 	// warmAhead is how many URLs of the lists are read ahead, so that it can be said
 	// how far it is.
-	warmAhead = 10_000
+	maxQueuedURLs = 10_000
 	// warmTold is how many failures are told one by one.
-	warmTold = 5
+	maxListedFailures = 5
 	// warmParallel is the most requests at once.
-	warmParallel = 256
+	maxParallel = 256
 )
 
 // A warmer asks an edge for URLs, as a viewer would, so that they are stored.
@@ -37,21 +37,21 @@ type warmer struct {
 	edge     *url.URL
 	parallel int
 	follow   bool
-	pace     answer.Pace
+	limiter  answer.Pace
 	client   *http.Client
 
 	listed atomic.Int64 // URLs read from the lists
 	bar    *progressbar.ProgressBar
-	tally  warmTally // the dispatcher's
+	stats  warmStats // the dispatcher's
 }
 
 // A warmTally is what has come of it.
-type warmTally struct {
+type warmStats struct {
 	found    int // URLs in playlists
 	done     int
 	failed   int
 	failures []string // the first ones
-	stock    [4]int   // the others, by stock
+	byStatus [4]int   // the others, by stock
 	bytes    int64
 }
 
@@ -65,94 +65,94 @@ func warm(ctx context.Context, in cli.Invocation, stdin io.Reader) error {
 	w := &warmer{}
 	edge := fs.String("edge", "http://127.0.0.1:8080", "`URL` of the edge that is to store; every URL is asked of it, with its own host name")
 	fs.IntVar(&w.parallel, "parallel", 4, "how many `requests` at once; many take the origin from viewers")
-	fs.Var(&w.pace.Rate, "rate", "how fast to read on average, all requests together, like 200Mbit/s; 0 is as fast as it goes.\n"+
+	fs.Var(&w.limiter.Rate, "rate", "how fast to read on average, all requests together, like 200Mbit/s; 0 is as fast as it goes.\n"+
 		"An edge may fetch a large object faster than it is read")
 	fs.BoolVar(&w.follow, "follow", false, "follow HLS playlists, too: their renditions, and all segments these list")
-	if err := cli.ParseTool(fs, in, "[flags] URL|@FILE|-...",
+	if err := cli.ParseCommand(fs, in, "[flags] URL|@FILE|-...",
 		"Asks an edge for URLs so that its cache has them: given here, in files with one a line, or (-) on standard input.\n"+
 			"Lines that are empty or begin with # are skipped. A path is one of the edge."); err != nil {
 		return err
 	}
-	if err := w.check(*edge, fs.NArg()); err != nil {
+	if err := w.validate(*edge, fs.NArg()); err != nil {
 		return err
 	}
 	w.client = newWarmClient(w.parallel)
 	defer w.client.CloseIdleConnections()
 	w.bar = newWarmBar(in.Stderr)
-	ctx, stop := cli.UntilSignal(ctx, in.Signals)
+	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
-	began := time.Now()
-	list := make(chan errand, warmAhead)
+	start := time.Now()
+	list := make(chan warmJob, maxQueuedURLs)
 	// It ends with ctx, but for a read of standard input that nothing ends: it is not waited for.
 	go w.read(ctx, fs.Args(), stdin, list)
 	w.dispatch(ctx, list)
 	w.bar.Clear() //nolint:errcheck // it is for show
-	return w.report(ctx, in, time.Since(began))
+	return w.report(ctx, in, time.Since(start))
 }
 
-func (w *warmer) check(edge string, args int) (err error) {
-	if w.parallel < 1 || w.parallel > warmParallel {
-		err = fmt.Errorf("-parallel %d: must be 1 to %d (%w)", w.parallel, warmParallel, cli.ErrUsage)
+func (w *warmer) validate(edge string, args int) (err error) {
+	if w.parallel < 1 || w.parallel > maxParallel {
+		err = fmt.Errorf("-parallel %d: must be 1 to %d (%w)", w.parallel, maxParallel, cli.ErrUsage)
 	}
 	if args == 0 {
 		err = errors.Join(err, fmt.Errorf("say what to ask for: URLs, @FILE, or - for standard input (%w)", cli.ErrUsage))
 	}
 	var edgeErr error
-	w.edge, edgeErr = cli.ServerURL("-edge", edge)
+	w.edge, edgeErr = cli.ParseServerURL("-edge", edge)
 	return errors.Join(err, edgeErr)
 }
 
 // newWarmBar shows on terminals only; nothing is written elsewhere.
 func newWarmBar(stderr io.Writer) *progressbar.ProgressBar {
-	return progressbar.NewOptions64(1, progressbar.OptionSetWriter(stderr), progressbar.OptionSetVisibility(cli.Terminal(stderr)),
+	return progressbar.NewOptions64(1, progressbar.OptionSetWriter(stderr), progressbar.OptionSetVisibility(cli.IsTerminal(stderr)),
 		progressbar.OptionShowCount(), progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionSetWidth(30))
 }
 
 // read reads what is to be asked for, from arguments and the lists they name, and
 // closes list.
-func (w *warmer) read(ctx context.Context, args []string, stdin io.Reader, list chan<- errand) {
+func (w *warmer) read(ctx context.Context, args []string, stdin io.Reader, list chan<- warmJob) {
 	defer close(list)
 	for _, arg := range args {
 		file, isFile := strings.CutPrefix(arg, "@")
 		var err error
 		switch {
 		case arg == "-":
-			err = w.lines(ctx, stdin, list)
+			err = w.readLines(ctx, stdin, list)
 		case isFile:
-			err = w.file(ctx, file, list)
+			err = w.readFile(ctx, file, list)
 		default:
-			err = w.send(ctx, w.errand(arg), list)
+			err = w.send(ctx, w.newJob(arg), list)
 		}
-		if err != nil && w.send(ctx, errand{name: arg, err: err}, list) != nil {
+		if err != nil && w.send(ctx, warmJob{name: arg, err: err}, list) != nil {
 			return
 		}
 	}
 }
 
-func (w *warmer) file(ctx context.Context, name string, list chan<- errand) error {
+func (w *warmer) readFile(ctx context.Context, name string, list chan<- warmJob) error {
 	f, err := os.Open(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return w.lines(ctx, f, list)
+	return w.readLines(ctx, f, list)
 }
 
-func (w *warmer) lines(ctx context.Context, r io.Reader, list chan<- errand) error {
+func (w *warmer) readLines(ctx context.Context, r io.Reader, list chan<- warmJob) error {
 	sc := bufio.NewScanner(textfile.NewReader(r))
 	for sc.Scan() {
 		line := strings.TrimSpace(sc.Text())
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		if err := w.send(ctx, w.errand(line), list); err != nil {
+		if err := w.send(ctx, w.newJob(line), list); err != nil {
 			return err
 		}
 	}
 	return sc.Err()
 }
 
-func (w *warmer) send(ctx context.Context, e errand, list chan<- errand) error {
+func (w *warmer) send(ctx context.Context, e warmJob, list chan<- warmJob) error {
 	select {
 	case list <- e:
 		w.listed.Add(1)
@@ -163,23 +163,23 @@ func (w *warmer) send(ctx context.Context, e errand, list chan<- errand) error {
 }
 
 // errand reads a URL of a list.
-func (w *warmer) errand(s string) errand {
+func (w *warmer) newJob(s string) warmJob {
 	u, err := w.edge.Parse(s)
 	if err == nil && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 		err = errors.New("neither a path nor a URL of http or https")
 	}
 	if err != nil {
-		return errand{name: s, err: err}
+		return warmJob{name: s, err: err}
 	}
-	return errand{name: proxy.Redact(u), url: u}
+	return warmJob{name: proxy.Redact(u), url: u}
 }
 
 // report tells how it went; the error is for what failed.
 func (w *warmer) report(ctx context.Context, in cli.Invocation, took time.Duration) error {
-	t := &w.tally
-	fmt.Fprintf(in.Stdout, "%s: %d stored now, %d before, %d not, %d failed; %.1f MB in %.1f s\n", cli.Counted(t.done, "URL"),
-		t.stock[stockNow], t.stock[stockBefore], t.stock[stockNot]+t.stock[stockUnsaid], t.failed, float64(t.bytes)/1e6, took.Seconds())
-	if n := t.stock[stockUnsaid]; n > 0 && n == t.done-t.failed {
+	t := &w.stats
+	fmt.Fprintf(in.Stdout, "%s: %d stored now, %d before, %d not, %d failed; %.1f MB in %.1f s\n", cli.Plural(t.done, "URL"),
+		t.byStatus[statusStored], t.byStatus[statusHit], t.byStatus[statusNotStored]+t.byStatus[statusUnknown], t.failed, float64(t.bytes)/1e6, took.Seconds())
+	if n := t.byStatus[statusUnknown]; n > 0 && n == t.done-t.failed {
 		fmt.Fprintln(in.Stderr, "No answer came through a cache (Cache-Status): is there one in this edge's -mode, and is -edge right?")
 	}
 	var err error
@@ -188,7 +188,7 @@ func (w *warmer) report(ctx context.Context, in cli.Invocation, took time.Durati
 		if t.failed > len(t.failures) {
 			more = "\n  and others"
 		}
-		err = fmt.Errorf("%d of %s failed:\n  %s%s", t.failed, cli.Counted(t.done, "URL"), strings.Join(t.failures, "\n  "), more)
+		err = fmt.Errorf("%d of %s failed:\n  %s%s", t.failed, cli.Plural(t.done, "URL"), strings.Join(t.failures, "\n  "), more)
 	}
 	if ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)

@@ -20,7 +20,7 @@ import (
 )
 
 // An errand is one URL to be asked for.
-type errand struct {
+type warmJob struct {
 	name  string   // as it is told
 	url   *url.URL // as a viewer of the edge would have it
 	depth int      // 0 from a list, 1 from a multivariant playlist, 2 from a media playlist
@@ -28,38 +28,38 @@ type errand struct {
 }
 
 // A fetched errand.
-type fetched struct {
-	errand
-	bytes int64
-	stock stock
-	found []errand
+type warmResult struct {
+	warmJob
+	bytes  int64
+	status cacheStatus
+	found  []warmJob
 }
 
 // A stock is what the cache next to the viewer says it did.
-type stock uint8
+type cacheStatus uint8
 
 const (
-	stockUnsaid stock = iota // there is no cache
-	stockBefore              // it had it
-	stockNow                 // it stores it
-	stockNot                 // it does not
+	statusUnknown   cacheStatus = iota // there is no cache
+	statusHit                          // it had it
+	statusStored                       // it stores it
+	statusNotStored                    // it does not
 )
 
 // dispatch has all errands done, and those they lead to, which come first: so few
 // wait at a time, those of one playlist for each request under way. It returns when
 // all are done, or soon after ctx is.
-func (w *warmer) dispatch(ctx context.Context, list <-chan errand) {
-	jobs, done := make(chan errand), make(chan fetched)
+func (w *warmer) dispatch(ctx context.Context, list <-chan warmJob) {
+	jobs, done := make(chan warmJob), make(chan warmResult)
 	var wg sync.WaitGroup
 	for range w.parallel {
 		wg.Go(func() { w.work(ctx, jobs, done) })
 	}
 	defer wg.Wait()
 	defer close(jobs)
-	var waiting []errand // the next one last
+	var waiting []warmJob // the next one last
 	busy := 0
 	for list != nil || len(waiting) > 0 || busy > 0 {
-		in, out, next := list, (chan<- errand)(nil), errand{}
+		in, out, next := list, (chan<- warmJob)(nil), warmJob{}
 		if n := len(waiting); n > 0 {
 			in, out, next = nil, jobs, waiting[n-1]
 		}
@@ -85,7 +85,7 @@ func (w *warmer) dispatch(ctx context.Context, list <-chan errand) {
 	}
 }
 
-func (w *warmer) work(ctx context.Context, jobs <-chan errand, done chan<- fetched) {
+func (w *warmer) work(ctx context.Context, jobs <-chan warmJob, done chan<- warmResult) {
 	for e := range jobs {
 		select {
 		case done <- w.fetch(ctx, e):
@@ -97,16 +97,16 @@ func (w *warmer) work(ctx context.Context, jobs <-chan errand, done chan<- fetch
 
 // record counts an errand and moves the bar, which is never full before the end:
 // it would not move any more.
-func (w *warmer) record(f fetched, listed bool) {
-	t := &w.tally
+func (w *warmer) record(f warmResult, listed bool) {
+	t := &w.stats
 	t.done++
 	t.found += len(f.found)
 	t.bytes += f.bytes
 	if f.err == nil {
-		t.stock[f.stock]++
+		t.byStatus[f.status]++
 	} else {
 		t.failed++
-		if len(t.failures) < warmTold {
+		if len(t.failures) < maxListedFailures {
 			t.failures = append(t.failures, fmt.Sprintf("%s: %v", f.name, f.err))
 		}
 	}
@@ -119,23 +119,23 @@ func (w *warmer) record(f fetched, listed bool) {
 }
 
 // fetch asks for one URL.
-func (w *warmer) fetch(ctx context.Context, e errand) (f fetched) {
-	f.errand = e
+func (w *warmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
+	f.warmJob = e
 	if e.err != nil {
 		return f
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	alive := time.AfterFunc(answer.Patience, func() { cancel(answer.ErrSilent) })
-	defer alive.Stop()
+	idle := time.AfterFunc(answer.Patience, func() { cancel(answer.ErrSilent) })
+	defer idle.Stop()
 	res, err := w.client.Do(w.request(ctx, e.url))
 	if err == nil {
 		defer res.Body.Close()
-		f.stock = stockOf(res.Header)
-		err = w.take(&f, res, answer.NewBody(ctx, res.Body, alive, &w.pace))
+		f.status = parseCacheStatus(res.Header)
+		err = w.consume(&f, res, answer.NewBody(ctx, res.Body, idle, &w.limiter))
 	}
 	if err != nil {
-		f.err = cli.Hinted(ctx, err, "is the edge running, and is -edge right?")
+		f.err = cli.WithDialHint(ctx, err, "is the edge running, and is -edge right?")
 	}
 	return f
 }
@@ -149,7 +149,7 @@ func (w *warmer) request(ctx context.Context, u *url.URL) *http.Request {
 }
 
 // take reads an answer, and what is to be followed.
-func (w *warmer) take(f *fetched, res *http.Response, body io.Reader) (err error) {
+func (w *warmer) consume(f *warmResult, res *http.Response, body io.Reader) (err error) {
 	if res.StatusCode != http.StatusOK {
 		return errors.New(res.Status)
 	}
@@ -165,32 +165,32 @@ func (w *warmer) take(f *fetched, res *http.Response, body io.Reader) (err error
 		return fmt.Errorf("too large a playlist to be followed: %d bytes", f.bytes)
 	}
 	if err == nil && list.Len() > 0 {
-		f.found, err = links(list.Bytes(), f.errand)
+		f.found, err = playlistLinks(list.Bytes(), f.warmJob)
 	}
 	return err
 }
 
 // stockOf reads what the cache next to the viewer says (RFC 9211 §2).
-func stockOf(h http.Header) stock {
+func parseCacheStatus(h http.Header) cacheStatus {
 	list, err := httpsfv.UnmarshalList(h["Cache-Status"])
 	if err != nil || len(list) == 0 {
-		return stockUnsaid
+		return statusUnknown
 	}
 	cache, ok := list[len(list)-1].(httpsfv.Item)
 	if !ok {
-		return stockUnsaid
+		return statusUnknown
 	}
-	says := func(param string, v any) bool {
+	hasParam := func(param string, v any) bool {
 		got, _ := cache.Params.Get(param)
 		return got == v
 	}
 	switch {
-	case says("hit", true), says("fwd-status", int64(http.StatusNotModified)):
-		return stockBefore
-	case says("stored", true):
-		return stockNow
+	case hasParam("hit", true), hasParam("fwd-status", int64(http.StatusNotModified)):
+		return statusHit
+	case hasParam("stored", true):
+		return statusStored
 	}
-	return stockNot
+	return statusNotStored
 }
 
 // newWarmClient takes answers as they are: a redirect may lead to another server,

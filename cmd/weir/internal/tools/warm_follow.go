@@ -13,14 +13,14 @@ import (
 // multivariant one the media playlists, but those of I-frames, whose segments are the
 // others'; of a media playlist the segments, and what they are initialised with. What
 // lies on another host is not the edge's and left out; parts and keys are, too.
-func links(body []byte, of errand) ([]errand, error) {
+func playlistLinks(body []byte, parent warmJob) ([]warmJob, error) {
 	h, err := playlist.ReadHLS(body)
 	if err != nil {
 		return nil, err
 	}
-	l := &linked{of: of, seen: map[string]bool{}}
+	l := &linkCollector{parent: parent, seen: map[string]bool{}}
 	if h.Multivariant {
-		if of.depth > 0 {
+		if parent.depth > 0 {
 			return nil, errors.New("a multivariant playlist lists another")
 		}
 		for _, v := range h.Variants {
@@ -30,7 +30,7 @@ func links(body []byte, of errand) ([]errand, error) {
 		}
 		return l.found, nil
 	}
-	l.of.depth = 1
+	l.parent.depth = 1
 	for _, s := range h.Segments {
 		if s.Init >= 0 {
 			l.add(h.Inits[s.Init].URI)
@@ -41,23 +41,23 @@ func links(body []byte, of errand) ([]errand, error) {
 }
 
 // linked collects what a playlist leads to.
-type linked struct {
-	of    errand
-	seen  map[string]bool
-	found []errand
+type linkCollector struct {
+	parent warmJob
+	seen   map[string]bool
+	found  []warmJob
 }
 
-func (l *linked) add(uri string) {
+func (l *linkCollector) add(uri string) {
 	if uri == "" || l.seen[uri] {
 		return
 	}
 	l.seen[uri] = true
 	ref, err := url.Parse(uri)
 	if err != nil {
-		l.found = append(l.found, errand{name: uri, err: err})
+		l.found = append(l.found, warmJob{name: uri, err: err})
 		return
 	}
-	if u := l.of.url.ResolveReference(ref); strings.EqualFold(u.Host, l.of.url.Host) {
-		l.found = append(l.found, errand{name: proxy.Redact(u), url: u, depth: l.of.depth + 1})
+	if u := l.parent.url.ResolveReference(ref); strings.EqualFold(u.Host, l.parent.url.Host) {
+		l.found = append(l.found, warmJob{name: proxy.Redact(u), url: u, depth: l.parent.depth + 1})
 	}
 }

@@ -24,16 +24,16 @@ import (
 // A fakeEdge answers what it has, and stores what it has answered.
 type fakeEdge struct {
 	*httptest.Server
-	has    map[string]string // by path?query
-	silent bool              // of its cache
+	bodies           map[string]string // by path?query
+	omitsCacheStatus bool              // of its cache
 
-	mu     sync.Mutex
-	stored map[string]bool
-	asked  []string // host and path?query, in order
+	mu       sync.Mutex
+	stored   map[string]bool
+	requests []string // host and path?query, in order
 }
 
 func newFakeEdge(t testing.TB, has map[string]string) *fakeEdge {
-	e := &fakeEdge{has: has, stored: map[string]bool{}}
+	e := &fakeEdge{bodies: has, stored: map[string]bool{}}
 	e.Server = httptest.NewServer(e)
 	t.Cleanup(e.Close)
 	return e
@@ -43,8 +43,8 @@ func (e *fakeEdge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	at := r.URL.RequestURI()
-	e.asked = append(e.asked, r.Host+at)
-	body, ok := e.has[at]
+	e.requests = append(e.requests, r.Host+at)
+	body, ok := e.bodies[at]
 	if !ok {
 		http.NotFound(w, r)
 		return
@@ -56,7 +56,7 @@ func (e *fakeEdge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		state = "hit; ttl=60"
 	}
 	e.stored[at] = true
-	if !e.silent {
+	if !e.omitsCacheStatus {
 		w.Header().Set("Cache-Status", "origin-shield; hit, weir-x; "+state)
 	}
 	io.WriteString(w, body) //nolint:errcheck // the test sees it
@@ -76,7 +76,7 @@ func runWarm(t testing.TB, stdin string, args ...string) (stdout, stderr string,
 func (e *fakeEdge) check(t testing.TB, want ...string) {
 	t.Helper()
 	got := []string{}
-	for _, a := range e.asked {
+	for _, a := range e.requests {
 		got = append(got, strings.TrimPrefix(a, e.Listener.Addr().String()))
 	}
 	slices.Sort(got)
@@ -99,7 +99,7 @@ func TestWarm(t *testing.T) {
 }
 
 // Lists of URLs are read however they were saved.
-func TestWarmListAsSaved(t *testing.T) {
+func TestWarmReadsListEncodings(t *testing.T) {
 	for as, text := range proxytest.TextEncodings("/vod/café.mp4\n# later\n/vod/b.mp4\n") {
 		e := newFakeEdge(t, map[string]string{"/vod/caf%C3%A9.mp4": "a", "/vod/b.mp4": "b"})
 		list := filepath.Join(t.TempDir(), "list")
@@ -207,27 +207,27 @@ func TestWarmUsage(t *testing.T) {
 // TestWarmWithoutCache: it is said when no cache answers.
 func TestWarmWithoutCache(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a": "1"})
-	e.silent = true
-	out, told, err := runWarm(t, "", "-edge", e.URL, "/a")
-	if err != nil || !strings.Contains(told, "No answer came through a cache") || !strings.HasPrefix(out, "1 URL: 0 stored now, 0 before, 1 not") {
-		t.Errorf("%q %q %v", out, told, err)
+	e.omitsCacheStatus = true
+	out, stderr, err := runWarm(t, "", "-edge", e.URL, "/a")
+	if err != nil || !strings.Contains(stderr, "No answer came through a cache") || !strings.HasPrefix(out, "1 URL: 0 stored now, 0 before, 1 not") {
+		t.Errorf("%q %q %v", out, stderr, err)
 	}
 }
 
 // TestWarmStops at a signal, in the middle of an answer and of its standard input.
-func TestWarmStops(t *testing.T) {
+func TestWarmStopsOnSignal(t *testing.T) {
 	signals := make(chan os.Signal, 1)
-	endless := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	continuous := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		signals <- syscall.SIGINT
 		for r.Context().Err() == nil {
 			w.Write(make([]byte, 1<<10)) //nolint:errcheck // the loop ends by itself
 		}
 	}))
-	defer endless.Close()
+	defer continuous.Close()
 	stdin, typist := io.Pipe()
 	defer typist.Close()
 	var out, errs bytes.Buffer
-	err := warm(context.Background(), cli.Invocation{Args: []string{"-edge", endless.URL, "/a", "-"}, Signals: signals, Stdout: &out, Stderr: &errs}, stdin)
+	err := warm(context.Background(), cli.Invocation{Args: []string{"-edge", continuous.URL, "/a", "-"}, Signals: signals, Stdout: &out, Stderr: &errs}, stdin)
 	if !errors.Is(err, cli.ErrInterrupted) || !strings.HasPrefix(out.String(), "0 URLs") {
 		t.Errorf("%v, %q", err, out.String())
 	}
@@ -239,12 +239,12 @@ func FuzzLinks(f *testing.F) {
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))
 	f.Add([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:4,\nhttp://x/a.ts\n#EXTINF:4,\n//y/b\n#EXT-X-KEY:METHOD=NONE\nx\n"))
 	w := &warmer{}
-	w.edge, _ = cli.ServerURL("-edge", "http://x")
+	w.edge, _ = cli.ParseServerURL("-edge", "http://x")
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for depth := range 2 {
-			of := w.errand("/a/b.m3u8")
-			of.depth = depth
-			found, err := links(body, of)
+			parent := w.newJob("/a/b.m3u8")
+			parent.depth = depth
+			found, err := playlistLinks(body, parent)
 			if err != nil {
 				continue
 			}

@@ -15,12 +15,12 @@ import (
 
 // parseTool parses the command line of a command that speaks to a node: then the
 // environment and -config, as the node itself does, of which the file may be.
-func ParseTool(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
+func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
 	fs.SetOutput(io.Discard) // mistakes are reported once, by main
 	fs.String("config", "", "`file` in YAML with the flags' names as keys, the node's for instance; command line and environment override it")
-	rest, err := ReadFlags(fs, in.Args)
-	if errors.As(err, new(ErrHelp)) {
-		return HelpWanted{Manual: NewManual(fs, fs.Name()+" "+synopsis, text)}
+	rest, err := ParseArgs(fs, in.Args)
+	if errors.As(err, new(HelpFlagError)) {
+		return HelpRequest{Help: NewHelp(fs, fs.Name()+" "+synopsis, text)}
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)
@@ -29,7 +29,7 @@ func ParseTool(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
 		err = readEnv(fs)
 	}
 	if err == nil {
-		err = new(fileReading).readFile(fs, true) // the file may be an edge's, which reports what it ignores
+		err = new(parsedFile).readFile(fs, true) // the file may be an edge's, which reports what it ignores
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)
@@ -43,7 +43,7 @@ func ParseTool(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
 }
 
 // serverURL reads host:port as well as a URL without a path.
-func ServerURL(flag, s string) (*url.URL, error) {
+func ParseServerURL(flag, s string) (*url.URL, error) {
 	full := s
 	if !strings.Contains(s, "://") {
 		full = "http://" + s
@@ -57,7 +57,7 @@ func ServerURL(flag, s string) (*url.URL, error) {
 }
 
 // hinted returns why ctx ended, if it has; else it adds a hint to an error if the server was not even reached.
-func Hinted(ctx context.Context, err error, hint string) error {
+func WithDialHint(ctx context.Context, err error, hint string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -75,7 +75,7 @@ var ErrInterrupted = errors.New("stopped before the end")
 
 // untilSignal returns a context that ends with the first signal. stop frees what
 // it holds.
-func UntilSignal(ctx context.Context, signals <-chan os.Signal) (_ context.Context, stop func()) {
+func CancelOnSignal(ctx context.Context, signals <-chan os.Signal) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unwatch := Spawn(ctx, func(ctx context.Context) {
 		select {
@@ -88,7 +88,7 @@ func UntilSignal(ctx context.Context, signals <-chan os.Signal) (_ context.Conte
 }
 
 // counted is a number with its noun.
-func Counted(n int, noun string) string {
+func Plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

@@ -21,11 +21,11 @@ func flagNames(fs *flag.FlagSet) (names []string) {
 }
 
 // The man page has every flag with its text, and every command.
-func TestManPageIsWhole(t *testing.T) {
+func TestManPageListsAllFlagsAndCommands(t *testing.T) {
 	t.Parallel()
-	page := manPage(manuals())
-	for _, name := range append(flagNames(edge.NewConfig("weir").Fs), flagNames(agent.NewAgentConfig().Fs)...) {
-		if !regexp.MustCompile(`\\fB\\-` + regexp.QuoteMeta(roff(name)) + `\\fR.*\n[^.]`).MatchString(page) {
+	page := manPage(allHelp())
+	for _, name := range append(flagNames(edge.NewConfig("weir").Flags), flagNames(agent.NewConfig().Flags)...) {
+		if !regexp.MustCompile(`\\fB\\-` + regexp.QuoteMeta(escapeRoff(name)) + `\\fR.*\n[^.]`).MatchString(page) {
 			t.Errorf("the man page does not tell of -%s", name)
 		}
 	}
@@ -37,17 +37,17 @@ func TestManPageIsWhole(t *testing.T) {
 }
 
 // man shows the page without a warning.
-func TestManReadsThePage(t *testing.T) {
+func TestManPageRendersWithoutWarnings(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "man", "man-db")
 	file := filepath.Join(t.TempDir(), "weir.1")
-	proxytest.Must(t, os.WriteFile(file, []byte(manPage(manuals())), 0o600))
+	proxytest.Must(t, os.WriteFile(file, []byte(manPage(allHelp())), 0o600))
 	cmd := exec.Command("man", "--warnings", "--local-file", file)
-	var complaints strings.Builder
-	cmd.Stderr = &complaints
+	var warnings strings.Builder
+	cmd.Stderr = &warnings
 	text, err := cmd.Output()
-	if err != nil || complaints.Len() > 0 {
-		t.Fatalf("man: %v\n%s", err, &complaints)
+	if err != nil || warnings.Len() > 0 {
+		t.Fatalf("man: %v\n%s", err, &warnings)
 	}
 	if !strings.Contains(string(text), "-splitter.linger") {
 		t.Errorf("man shows\n%.2000s", text)
@@ -58,7 +58,7 @@ func TestManReadsThePage(t *testing.T) {
 // the origin.
 func TestConfigHasTheDefaults(t *testing.T) {
 	t.Parallel()
-	text := edge.CommentedConfig(edge.NewConfig("weir").Fs)
+	text := edge.CommentedConfig(edge.NewConfig("weir").Flags)
 	file := filepath.Join(t.TempDir(), "weir.yaml")
 	read := func(text string) *edge.Config {
 		t.Helper()
@@ -73,7 +73,7 @@ func TestConfigHasTheDefaults(t *testing.T) {
 		t.Errorf("as it comes it names %d origins, want none", n)
 	}
 	c := read(regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(text, "$1"))
-	c.Fs.VisitAll(func(f *flag.Flag) {
+	c.Flags.VisitAll(func(f *flag.Flag) {
 		if !strings.Contains(text, "\n#"+f.Name+": ") && f.Name != "config" && f.Name != "version" {
 			t.Errorf("the configuration does not tell of %s", f.Name)
 		}
