@@ -1,16 +1,16 @@
 package sources
 
 const (
-	tsLen  = 188
-	tsSync = 0x47
+	PacketSize = 188
+	SyncByte   = 0x47
 )
 
 // strides are from one packet's beginning to the next: alone, behind a time stamp of four bytes (as recorders and
 // players at home have it), and before 16 bytes of error correction.
-var strides = []int{tsLen, 192, 204}
+var strides = []int{PacketSize, 192, 204}
 
 // An aligner finds the packets of a transport stream, however it has been cut. The zero value is ready.
-type aligner struct {
+type Aligner struct {
 	stride int // 0: not found yet
 	skip   int // bytes before the next packet
 	rest   []byte
@@ -18,10 +18,10 @@ type aligner struct {
 }
 
 // maxUnaligned is how many bytes may have no packets in them before it is said that there are none.
-const maxUnaligned = 64 << 10
+const MaxUnaligned = 64 << 10
 
 // take gives runs of whole packets out of b, and what was left of the bytes before it. They are valid during the call.
-func (a *aligner) take(b []byte, give func(ts []byte)) {
+func (a *Aligner) Align(b []byte, give func(ts []byte)) {
 	if len(a.rest) > 0 {
 		a.rest = append(a.rest, b...)
 		b = a.rest
@@ -29,12 +29,12 @@ func (a *aligner) take(b []byte, give func(ts []byte)) {
 	for {
 		n := min(a.skip, len(b))
 		b, a.skip = b[n:], a.skip-n
-		if a.stride == 0 && !a.find(&b) {
+		if a.stride == 0 && !a.Sync(&b) {
 			break
 		}
 		n = a.whole(b)
 		if n == 0 {
-			if len(b) > 0 && b[0] != tsSync {
+			if len(b) > 0 && b[0] != SyncByte {
 				a.stride = 0
 				continue
 			}
@@ -49,10 +49,10 @@ func (a *aligner) take(b []byte, give func(ts []byte)) {
 }
 
 // find looks for a beginning from where on there is a packet at each stride. It leaves in b what may yet have one.
-func (a *aligner) find(b *[]byte) bool {
+func (a *Aligner) Sync(b *[]byte) bool {
 	const sure = 3 // packets in a row
 	for i, c := range *b {
-		if c != tsSync {
+		if c != SyncByte {
 			continue
 		}
 		for _, stride := range strides {
@@ -69,7 +69,7 @@ func (a *aligner) find(b *[]byte) bool {
 // repeats reports whether there is a packet at each stride, as far as some can be seen.
 func repeats(b []byte, stride int) bool {
 	for i := 0; i < min(len(b), 8*stride); i += stride {
-		if b[i] != tsSync {
+		if b[i] != SyncByte {
 			return false
 		}
 	}
@@ -77,21 +77,21 @@ func repeats(b []byte, stride int) bool {
 }
 
 // whole counts the packets that b begins with.
-func (a *aligner) whole(b []byte) (n int) {
-	for at := 0; at+tsLen <= len(b) && b[at] == tsSync; at += a.stride {
+func (a *Aligner) whole(b []byte) (n int) {
+	for at := 0; at+PacketSize <= len(b) && b[at] == SyncByte; at += a.stride {
 		n++
 	}
 	return n
 }
 
 // bare returns the first n packets of b without what stands between them.
-func (a *aligner) bare(b []byte, n int) []byte {
-	if a.stride == tsLen {
-		return b[:n*tsLen]
+func (a *Aligner) bare(b []byte, n int) []byte {
+	if a.stride == PacketSize {
+		return b[:n*PacketSize]
 	}
 	a.runs = a.runs[:0]
 	for i := range n {
-		a.runs = append(a.runs, b[i*a.stride:][:tsLen]...)
+		a.runs = append(a.runs, b[i*a.stride:][:PacketSize]...)
 	}
 	return a.runs
 }

@@ -94,8 +94,8 @@ func transports(t *testing.T, c *cliptest.Clip, track int, lasts time.Duration) 
 
 // earlier has sound heard so many ticks earlier.
 func earlier(ts []byte, ticks int64) {
-	for ; len(ts) > 0; ts = ts[tsLen:] {
-		i := bytes.Index(ts[:tsLen], []byte{0, 0, 1, 0xc0})
+	for ; len(ts) > 0; ts = ts[PacketSize:] {
+		i := bytes.Index(ts[:PacketSize], []byte{0, 0, 1, 0xc0})
 		if i < 0 || ts[1]&0x40 == 0 {
 			continue
 		}

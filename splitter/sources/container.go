@@ -26,15 +26,15 @@ var errEnough = errors.New("enough has been read")
 // contain finds out how the segments of a playlist are to be read. Their tracks have numbers from first on in the description. Of
 // a transport stream one track of a kind is read, and near is the time at which others are.
 func contain(s *segment, kind string, first int, near time.Duration) (container, error) {
-	if align, rest := (aligner{}), s.data; align.find(&rest) || isSounds(s) {
+	if align, rest := (Aligner{}), s.data; align.Sync(&rest) || isSounds(s) {
 		return newDemuxed(s, kind, first, near)
 	}
 	if s.head == nil {
-		return nil, nonsense("the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
+		return nil, BadSourcef("the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
 	}
 	about, err := bmff.ReadInit(s.head)
 	if err != nil {
-		return nil, nonsense("%w", err)
+		return nil, BadSourcef("%w", err)
 	}
 	b := &boxes{head: s.head, about: about}
 	for i, t := range about.Tracks {

@@ -16,7 +16,7 @@ import (
 
 // datagrams are a transport stream over UDP, which somebody sends without being asked.
 type datagrams struct {
-	*packer
+	*Packetizer
 	conn  *net.UDPConn
 	from  netip.Addr // the only sender that counts; zero: any
 	buf   []byte
@@ -26,7 +26,7 @@ type datagrams struct {
 	kind  uint8 // RTP's payload type of the stream
 	order rtp.Order
 	last  []byte // the datagram before, where they have no numbers
-	align aligner
+	align Aligner
 }
 
 var _ Source = (*datagrams)(nil)
@@ -58,8 +58,8 @@ func openIntake(ctx context.Context, in udp.Intake) (Source, error) {
 // recognize reads until it knows what comes.
 func (d *datagrams) recognize(ctx context.Context) error {
 	defer d.until(ctx)()
-	probe, size, before := aligner{}, 0, []byte(nil)
-	for size < maxUnaligned {
+	probe, size, before := Aligner{}, 0, []byte(nil)
+	for size < MaxUnaligned {
 		b, err := d.read()
 		if ctx.Err() != nil {
 			return fmt.Errorf("no transport stream comes: %w", ctx.Err())
@@ -71,24 +71,24 @@ func (d *datagrams) recognize(ctx context.Context) error {
 			d.inRTP, d.kind = true, b[1]&0x7f
 		}
 		if !d.inRTP && before != nil && follows(b, before) {
-			return nonsense("RTP comes with the payload type %d, and no MPEG-TS in it: an SDP file has to say what it is", b[1]&0x7f)
+			return BadSourcef("RTP comes with the payload type %d, and no MPEG-TS in it: an SDP file has to say what it is", b[1]&0x7f)
 		}
 		before, size = bytes.Clone(b), size+len(b)
 		d.early = append(d.early, before)
-		if probe.take(b, func([]byte) {}); d.inRTP || probe.stride != 0 {
-			d.packer = newPacker(nil)
+		if probe.Align(b, func([]byte) {}); d.inRTP || probe.stride != 0 {
+			d.Packetizer = NewPacketizer(nil)
 			if !d.inRTP {
 				d.count = new(counters)
 			}
 			return nil
 		}
 	}
-	return nonsense("what comes is no MPEG-TS: it begins with % x", d.early[0][:min(len(d.early[0]), 8)])
+	return BadSourcef("what comes is no MPEG-TS: it begins with % x", d.early[0][:min(len(d.early[0]), 8)])
 }
 
 // hasPacket reports whether a datagram begins with a packet of a transport stream.
 func hasPacket(b []byte) bool {
-	return len(b) >= tsLen && (b[0] == tsSync || b[4] == tsSync && len(b)%192 == 0)
+	return len(b) >= PacketSize && (b[0] == SyncByte || b[4] == SyncByte && len(b)%192 == 0)
 }
 
 // follows reports whether b can be the packet of RTP after another one.
@@ -113,7 +113,7 @@ func (d *datagrams) read() ([]byte, error) {
 }
 
 // Description implements Source.
-func (d *datagrams) Description() *sdp.Session { return mp2t() }
+func (d *datagrams) Description() *sdp.Session { return Description() }
 
 // Run implements Source.
 func (d *datagrams) Run(ctx context.Context, to Sink) error {
@@ -123,7 +123,7 @@ func (d *datagrams) Run(ctx context.Context, to Sink) error {
 		d.take(b, now, to)
 	}
 	d.early = nil
-	for d.wrong == nil {
+	for d.Err == nil {
 		b, err := d.read()
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -133,24 +133,24 @@ func (d *datagrams) Run(ctx context.Context, to Sink) error {
 		}
 		d.take(b, time.Now(), to)
 	}
-	return d.wrong
+	return d.Err
 }
 
 // Close implements Source. The group is left.
 func (d *datagrams) Close() { d.conn.Close() } //nolint:errcheck // only read from
 
 func (d *datagrams) take(b []byte, now time.Time, to Sink) {
-	pack := func(ts []byte) { d.put(ts, now, to) }
+	pack := func(ts []byte) { d.Packetize(ts, now, to) }
 	if !d.inRTP {
 		if !d.repeated(b) {
-			d.align.take(b, pack)
+			d.align.Align(b, pack)
 		}
 		return
 	}
 	if rtp.Payload(b) == nil || b[1]&0x7f != d.kind { // error correction may come to the same port
 		return
 	}
-	if lost := d.order.Take(b, now, func(b []byte) { d.align.take(rtp.Payload(b), pack) }); lost > 0 {
+	if lost := d.order.Take(b, now, func(b []byte) { d.align.Align(rtp.Payload(b), pack) }); lost > 0 {
 		to.Lost(lost)
 	}
 }
@@ -158,7 +158,7 @@ func (d *datagrams) take(b []byte, now time.Time, to Sink) {
 // repeated reports whether a datagram is the one before once more, as some networks deliver all of them. Only stuffing
 // may be alike.
 func (d *datagrams) repeated(b []byte) bool {
-	if bytes.Equal(b, d.last) && !(len(b) >= tsLen && b[0] == tsSync && channelOf(b[len(b)-len(b)%tsLen-tsLen:]) == noChannel) {
+	if bytes.Equal(b, d.last) && !(len(b) >= PacketSize && b[0] == SyncByte && PID(b[len(b)-len(b)%PacketSize-PacketSize:]) == NullPID) {
 		return true
 	}
 	d.last = append(d.last[:0], b...)

@@ -15,24 +15,24 @@ import (
 )
 
 // packets are a transport stream of n packets on one channel, numbered through, each 90 ticks after the other.
-func packets(first, n int) (ts []byte) {
+func TSPackets(first, n int) (ts []byte) {
 	for i := first; i < first+n; i++ {
-		p := make([]byte, tsLen)
-		copy(p, []byte{tsSync, 1, 0, 0x30 | byte(i&0x0f), 7, 0x10, 0, 0, byte(i * 90 >> 9), byte(i * 90 >> 1), byte(i*90&1) << 7, 0, byte(i >> 8), byte(i)})
+		p := make([]byte, PacketSize)
+		copy(p, []byte{SyncByte, 1, 0, 0x30 | byte(i&0x0f), 7, 0x10, 0, 0, byte(i * 90 >> 9), byte(i * 90 >> 1), byte(i*90&1) << 7, 0, byte(i >> 8), byte(i)})
 		ts = append(ts, p...)
 	}
 	return ts
 }
 
 // numbers are those of packets.
-func numbers(ts []byte) (all []int) {
-	for ; len(ts) >= tsLen; ts = ts[tsLen:] {
+func TSNumbers(ts []byte) (all []int) {
+	for ; len(ts) >= PacketSize; ts = ts[PacketSize:] {
 		all = append(all, int(ts[12])<<8|int(ts[13]))
 	}
 	return all
 }
 
-func count(first, n int) (all []int) {
+func Sequence(first, n int) (all []int) {
 	for i := range n {
 		all = append(all, first+i)
 	}
@@ -40,14 +40,14 @@ func count(first, n int) (all []int) {
 }
 
 // inRTP puts each piece into a packet of RTP.
-func inRTP(kind byte, seq int, ts []byte) []byte {
+func RTPPacket(kind byte, seq int, ts []byte) []byte {
 	return append([]byte{0x80, kind, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, ts...)
 }
 
 // wide puts n bytes before each packet and m behind it.
 func wide(ts []byte, n, m int) (b []byte) {
-	for ; len(ts) > 0; ts = ts[tsLen:] {
-		b = append(append(append(b, make([]byte, n)...), ts[:tsLen]...), make([]byte, m)...)
+	for ; len(ts) > 0; ts = ts[PacketSize:] {
+		b = append(append(append(b, make([]byte, n)...), ts[:PacketSize]...), make([]byte, m)...)
 	}
 	return b
 }
@@ -108,7 +108,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 	done := make(chan error, 1)
 	go func() { done <- o.s.Run(ctx, sink) }()
 	for len(got) < want {
-		got = append(got, numbers(<-sink.ts)...)
+		got = append(got, TSNumbers(<-sink.ts)...)
 	}
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) {
@@ -136,24 +136,24 @@ func TestDatagrams(t *testing.T) {
 	f := func(what, scheme string, datagrams ...[]byte) {
 		t.Helper()
 		got, lost, err := receive(t, scheme, 21, datagrams...)
-		if err != nil || !slices.Equal(got, count(0, 21)) || lost != 0 {
+		if err != nil || !slices.Equal(got, Sequence(0, 21)) || lost != 0 {
 			t.Errorf("%s: %v, %d lost, %v", what, got, lost, err)
 		}
 	}
-	a, b, c := packets(0, 7), packets(7, 7), packets(14, 7)
+	a, b, c := TSPackets(0, 7), TSPackets(7, 7), TSPackets(14, 7)
 	f("raw", "udp", a, b, c)
 	f("raw, called RTP", "rtp", a, b, c)
-	f("RTP", "rtp", inRTP(33, 65535, a), inRTP(33, 0, b), inRTP(33, 1, c))
-	f("RTP, called raw", "udp", inRTP(33, 1, a), inRTP(33, 2, b), inRTP(33, 3, c))
-	f("RTP of another type", "rtp", inRTP(96, 1, a), inRTP(96, 2, b), inRTP(96, 3, c))
-	f("out of order", "rtp", inRTP(33, 1, a), inRTP(33, 3, c), inRTP(33, 2, b))
-	f("each twice", "rtp", inRTP(33, 1, a), inRTP(33, 1, a), inRTP(33, 2, b), inRTP(33, 2, b), inRTP(33, 3, c))
+	f("RTP", "rtp", RTPPacket(33, 65535, a), RTPPacket(33, 0, b), RTPPacket(33, 1, c))
+	f("RTP, called raw", "udp", RTPPacket(33, 1, a), RTPPacket(33, 2, b), RTPPacket(33, 3, c))
+	f("RTP of another type", "rtp", RTPPacket(96, 1, a), RTPPacket(96, 2, b), RTPPacket(96, 3, c))
+	f("out of order", "rtp", RTPPacket(33, 1, a), RTPPacket(33, 3, c), RTPPacket(33, 2, b))
+	f("each twice", "rtp", RTPPacket(33, 1, a), RTPPacket(33, 1, a), RTPPacket(33, 2, b), RTPPacket(33, 2, b), RTPPacket(33, 3, c))
 	f("each twice, raw", "udp", a, a, b, b, c)
-	f("with error correction", "rtp", inRTP(33, 1, a), inRTP(96, 9, b), inRTP(33, 2, b), inRTP(33, 3, c))
+	f("with error correction", "rtp", RTPPacket(33, 1, a), RTPPacket(96, 9, b), RTPPacket(33, 2, b), RTPPacket(33, 3, c))
 	f("192 bytes", "udp", wide(a, 4, 0), wide(b, 4, 0), wide(c, 4, 0))
 	f("204 bytes", "udp", wide(a, 0, 16), wide(b, 0, 16), wide(c, 0, 16))
-	f("192 bytes in RTP", "rtp", inRTP(33, 1, wide(a, 4, 0)), inRTP(33, 2, wide(b, 4, 0)), inRTP(33, 3, wide(c, 4, 0)))
-	whole := packets(0, 21)
+	f("192 bytes in RTP", "rtp", RTPPacket(33, 1, wide(a, 4, 0)), RTPPacket(33, 2, wide(b, 4, 0)), RTPPacket(33, 3, wide(c, 4, 0)))
+	whole := TSPackets(0, 21)
 	f("cut anywhere", "udp", whole[:1472], whole[1472:2944], whole[2944:])
 }
 
@@ -162,12 +162,12 @@ func TestLost(t *testing.T) {
 	f := func(what string, want int, datagrams ...[]byte) {
 		t.Helper()
 		got, lost, err := receive(t, "udp", 14, datagrams...)
-		if err != nil || !slices.Equal(got, append(count(0, 7), count(14, 7)...)) || lost != want {
+		if err != nil || !slices.Equal(got, append(Sequence(0, 7), Sequence(14, 7)...)) || lost != want {
 			t.Errorf("%s: %v, %d lost, want %d, %v", what, got, lost, want, err)
 		}
 	}
-	f("raw", 7, packets(0, 7), packets(14, 7))
-	f("RTP", 100, inRTP(33, 1, packets(0, 7)), inRTP(33, 102, packets(14, 7)))
+	f("raw", 7, TSPackets(0, 7), TSPackets(14, 7))
+	f("RTP", 100, RTPPacket(33, 1, TSPackets(0, 7)), RTPPacket(33, 102, TSPackets(14, 7)))
 }
 
 // What is no transport stream is refused, with what it is.
@@ -180,7 +180,7 @@ func TestNoTransportStream(t *testing.T) {
 		}
 	}
 	picture := make([]byte, 1000)
-	f("H.264", "payload type 96", inRTP(96, 1, picture), inRTP(96, 2, picture))
+	f("H.264", "payload type 96", RTPPacket(96, 1, picture), RTPPacket(96, 2, picture))
 	text := slices.Repeat([][]byte{slices.Repeat([]byte("no stream "), 140)}, 50)
 	f("text", "no MPEG-TS: it begins with 6e 6f", text...)
 }

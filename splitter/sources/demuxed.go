@@ -41,7 +41,7 @@ var _ mpegts.Sink = (*demuxed)(nil)
 func newDemuxed(s *segment, kind string, number int, near time.Duration) (*demuxed, error) {
 	d := &demuxed{kind: kind, last: near}
 	if err := d.read(s, func(*bmff.Sample) error { return errEnough }); d.track == nil {
-		return nil, nonsense("no %s that is known comes with the playlist's segments: %w", kind, cmp.Or(err, errEmpty))
+		return nil, BadSourcef("no %s that is known comes with the playlist's segments: %w", kind, cmp.Or(err, errEmpty))
 	}
 	d.out = d.track.NewPacketizer(number)
 	return d, nil
@@ -66,10 +66,10 @@ func (d *demuxed) take(s *segment) (err error) {
 	if isSounds(s) {
 		return cmp.Or(d.stream.DemuxPackedAudio(s.data, int64((d.last+d.step)/time.Microsecond*9/100)), d.stream.Flush())
 	}
-	align := aligner{}
+	align := Aligner{}
 	for _, part := range [][]byte{s.head, s.data} { // tables may stand before all segments
 		for b := range slices.Chunk(part, piece) {
-			align.take(b, func(ts []byte) { err = cmp.Or(err, d.stream.Demux(ts)) })
+			align.Align(b, func(ts []byte) { err = cmp.Or(err, d.stream.Demux(ts)) })
 			if cmp.Or(d.err, err) != nil {
 				return err
 			}
@@ -111,7 +111,7 @@ func trackOf(m *sdp.Media) *bmff.Track {
 const maxPayload = 1400
 
 // turn is how long the clock of a transport stream takes to go round: 2^33 ticks.
-const turn = (1 << 33) * time.Second / tickRate
+const turn = (1 << 33) * time.Second / ClockRate
 
 // Packet implements mpegts.Sink.
 func (d *demuxed) Packet(track int, pkt []byte) {

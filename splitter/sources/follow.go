@@ -54,7 +54,7 @@ func (l *list) played(s *segment) {
 // follow gives segments as they are listed, and then says why there are no more.
 func (l *list) follow(ctx context.Context, segments chan<- *segment, ended chan<- error) {
 	defer close(segments)
-	defer proxy.Recover(l.web.log, proxy.ScopeSource, func(cause error) { ended <- cause })
+	defer proxy.Recover(l.web.Log, proxy.ScopeSource, func(cause error) { ended <- cause })
 	ended <- l.getAll(ctx, segments)
 }
 

@@ -38,9 +38,9 @@ func (discard) Title(string)               {}
 // damage applies up to 50 edits of four bytes each to a copy of b: an offset, a position, and a mask or a length.
 func damage(b, edits []byte) []byte {
 	b = bytes.Clone(b)
-	for edits = edits[:min(len(edits), 200)]; len(edits) >= 4 && len(b) > 4*tsLen; edits = edits[4:] {
-		at := int(binary.BigEndian.Uint16(edits)) % (len(b)/tsLen - 2) * tsLen
-		if edits[2] >= tsLen {
+	for edits = edits[:min(len(edits), 200)]; len(edits) >= 4 && len(b) > 4*PacketSize; edits = edits[4:] {
+		at := int(binary.BigEndian.Uint16(edits)) % (len(b)/PacketSize - 2) * PacketSize
+		if edits[2] >= PacketSize {
 			b = slices.Delete(b, at, at+int(edits[3]))
 		} else {
 			b[at+int(edits[2])] ^= edits[3]
@@ -52,7 +52,7 @@ func damage(b, edits []byte) []byte {
 func clipStart(t testing.TB) []byte {
 	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
-	return clip[:150*tsLen]
+	return clip[:150*PacketSize]
 }
 
 // FuzzDatagrams sends a damaged transport stream in datagrams of any size, raw or in RTP.
@@ -61,11 +61,11 @@ func FuzzDatagrams(f *testing.F) {
 	f.Add(uint16(1296), byte(0), false, []byte{0, 3, 21, 1})
 	f.Add(uint16(100), byte(1), true, []byte{0, 1, 255, 9})
 	f.Fuzz(func(t *testing.T, size uint16, program byte, overRTP bool, edits []byte) {
-		d, seq := &datagrams{packer: newPacker(new(counters)), inRTP: overRTP, kind: 33}, 0
-		d.choose(int(program % 3))
+		d, seq := &datagrams{Packetizer: NewPacketizer(new(counters)), inRTP: overRTP, kind: 33}, 0
+		d.SelectProgram(int(program % 3))
 		for b := range slices.Chunk(damage(clip, edits), 20+int(size)%2000) {
 			if seq++; overRTP {
-				b = inRTP(33, seq^int(program>>6), b)
+				b = RTPPacket(33, seq^int(program>>6), b)
 			}
 			d.take(b, time.Now(), discard{t})
 		}
@@ -93,9 +93,9 @@ func FuzzPlaylist(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, other string, edits []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			lists := map[string]string{"/list": first, "/other": other}
-			w := newWeb(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}})
-			w.log = failOnLog(t)
-			w.client.Transport = handled{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w := NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}})
+			w.Log = failOnLog(t)
+			w.HTTP.Transport = handled{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Write(append(damage(files[r.URL.Path], edits), lists[r.URL.Path]...)) //nolint:errcheck // in memory
 				if r.URL.Path == "/list" {
 					lists["/list"] = other // on reload
@@ -103,7 +103,7 @@ func FuzzPlaylist(f *testing.F) {
 			})}
 			ctx, end := context.WithTimeout(t.Context(), 8*time.Second)
 			defer end()
-			res, err := w.get(ctx, w.link.URL, nil)
+			res, err := w.Get(ctx, w.Link.URL, nil)
 			proxytest.Must(t, err)
 			if s, err := roll(ctx, newList(w), end, res, res.Body); err == nil && s.Run(ctx, discard{t}) == nil {
 				t.Error("Run returned nil")
@@ -122,7 +122,7 @@ func FuzzSession(f *testing.F) {
 	report := rtp.SenderReport{SSRC: 0x01020304, Time: time.Unix(1, 0)}.Append(nil, "studio")
 	f.Add("v=0\ns=-\nc=IN IP4 127.0.0.1\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"+
 		"m=audio 5006 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\na=fmtp:97 sizelength=13;indexlength=3;config=1190\n",
-		bytes.Join([][]byte{inRTP(96, 1, []byte{0x65, 1}), report, inRTP(97, 9, []byte{1})}, []byte("||")))
+		bytes.Join([][]byte{RTPPacket(96, 1, []byte{0x65, 1}), report, RTPPacket(97, 9, []byte{1})}, []byte("||")))
 	f.Fuzz(func(t *testing.T, text string, datagrams []byte) {
 		what, err := sdp.ParseSaved([]byte(text))
 		if err != nil {
@@ -168,7 +168,7 @@ func TestPanicEndsPlaylistSource(t *testing.T) {
 			ctx, end := context.WithCancel(t.Context())
 			defer end()
 			source, panics, sink := s.open(t, ctx, end), proxytest.WatchPanics(t, proxy.ScopeSource), Sink(discard{t})
-			source.(*renditions).all[0].web.log = panics.Log
+			source.(*renditions).all[0].web.Log = panics.Log
 			if function == "buggySink" {
 				sink = buggySink{}
 			}
@@ -190,7 +190,7 @@ func TestPanicEndsSDPSource(t *testing.T) {
 	s.log, s.conns = panics.Log, []*net.UDPConn{conn}
 	s.to.Store(new(Sink(buggySink{})))
 	s.ears.Go(func() { (&ear{s: s}).hear(conn, true) })
-	_, err = conn.WriteTo(inRTP(8, 1, []byte("audio")), conn.LocalAddr())
+	_, err = conn.WriteTo(RTPPacket(8, 1, []byte("audio")), conn.LocalAddr())
 	proxytest.Must(t, err)
 	if err := s.Run(t.Context(), buggySink{}); !strings.Contains(err.Error(), "injected") {
 		t.Errorf("Run = %v, want the panic", err)

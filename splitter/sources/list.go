@@ -30,7 +30,7 @@ const (
 
 // A list is a live playlist of HLS whose segments are got one after the other.
 type list struct {
-	web   *web
+	web   *Client
 	named *url.URL // what was asked for
 	at    *url.URL // where that led to
 	now   *playlist.HLS
@@ -44,7 +44,7 @@ type list struct {
 	secret secret
 }
 
-func newList(w *web) *list {
+func newList(w *Client) *list {
 	return &list{web: w, held: semaphore.NewWeighted(maxHeld), old: make(chan []byte, 1)}
 }
 
@@ -113,7 +113,7 @@ func (l *list) begin(ctx context.Context, from uint64) (s *segment, err error) {
 	case l.now.Multivariant || len(l.now.Segments) == 0:
 		return nil, errNoSegments
 	case l.now.Stored:
-		return nil, nonsense("the playlist has an end: only live ones are sources")
+		return nil, BadSourcef("the playlist has an end: only live ones are sources")
 	}
 	l.next = max(l.now.First(), from)
 	for l.listed() {
@@ -160,7 +160,7 @@ func (l *list) listed() bool {
 // load asks for the playlist as it is now, at the server that had it before. Where that was good for a while only, the next request
 // is led elsewhere.
 func (l *list) load(ctx context.Context) error {
-	res, err := l.web.get(ctx, l.at, nil)
+	res, err := l.web.Get(ctx, l.at, nil)
 	if err == nil {
 		err = l.read(res, res.Body)
 	}
@@ -170,7 +170,7 @@ func (l *list) load(ctx context.Context) error {
 	return err
 }
 
-var errNoSegments = nonsense("the playlist has no segments")
+var errNoSegments = BadSourcef("the playlist has no segments")
 
 // read takes a playlist. What is none, or lists nothing, leaves the one before: some are empty while they are written.
 func (l *list) read(res *http.Response, body io.Reader) error {
@@ -181,7 +181,7 @@ func (l *list) read(res *http.Response, body io.Reader) error {
 	}
 	now, err := playlist.ReadHLS(text)
 	if err != nil {
-		return nonsense("%w", err)
+		return BadSourcef("%w", err)
 	}
 	if l.now != nil && len(now.Segments) == 0 {
 		return errNoSegments
@@ -265,7 +265,7 @@ func (l *list) fetch(ctx context.Context, r playlist.Range, most int64, memory [
 	if r.Size > 0 {
 		fields.Set("Range", fmt.Sprintf("bytes=%d-%d", r.Offset, r.Offset+r.Size-1))
 	}
-	res, err := l.web.get(ctx, u, fields)
+	res, err := l.web.Get(ctx, u, fields)
 	if err != nil {
 		return nil, err
 	}

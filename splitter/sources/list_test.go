@@ -47,7 +47,7 @@ func (c *counter) Packet(_ int, pkt []byte, now time.Time) {
 		c.quiet = max(c.quiet, now.Sub(c.last))
 	}
 	c.last = now
-	if c.got = append(c.got, numbers(pkt[rtpHeader:])...); len(c.got) >= c.enough {
+	if c.got = append(c.got, TSNumbers(pkt[rtpHeader:])...); len(c.got) >= c.enough {
 		c.end()
 	}
 }
@@ -72,8 +72,8 @@ func (s *site) list(w http.ResponseWriter, newest int, before string) {
 // scene is a segment, with a packet and its clock every 100 ms.
 func scene(n int) (ts []byte) {
 	for i := 2000 * n; i < 2000*n+2000; i += 100 {
-		ts = append(ts, packets(i, 1)...)
-		ts[len(ts)-tsLen+7] = byte(i * 90 >> 17)
+		ts = append(ts, TSPackets(i, 1)...)
+		ts[len(ts)-PacketSize+7] = byte(i * 90 >> 17)
 	}
 	return ts
 }
@@ -90,9 +90,9 @@ func (s *site) segment(w http.ResponseWriter, r *http.Request) {
 // open opens the site's playlist. Its requests end with a context.
 func (s *site) open(t *testing.T, live context.Context, end context.CancelFunc) Source {
 	t.Helper()
-	w := newWeb(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}})
-	w.client.Transport = handled{s}
-	res, err := w.get(live, w.link.URL, nil)
+	w := NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}})
+	w.HTTP.Transport = handled{s}
+	res, err := w.Get(live, w.Link.URL, nil)
 	proxytest.Must(t, err)
 	source, err := roll(live, newList(w), end, res, res.Body)
 	proxytest.Must(t, err)
@@ -104,7 +104,7 @@ func TestOddLists(t *testing.T) {
 	f := func(name string, segments []int, prepare func(s *site)) {
 		var want []int
 		for _, n := range segments {
-			want = append(want, numbers(scene(n))...)
+			want = append(want, TSNumbers(scene(n))...)
 		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestOddLists(t *testing.T) {
 			})
 		})
 	}
-	from1 := count(1, 10)
+	from1 := Sequence(1, 10)
 	f("a cache has an older one at times", from1, func(s *site) {
 		turn := 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
@@ -252,7 +252,7 @@ func TestDeadEncoder(t *testing.T) {
 			source.Run(ctx, sink) //nolint:errcheck // it ends with its time
 			var all []int
 			for _, n := range want {
-				all = append(all, numbers(scene(n))...)
+				all = append(all, TSNumbers(scene(n))...)
 			}
 			if !slices.Equal(sink.got, all) {
 				t.Errorf("%v, want segments %v", sink.got, want)

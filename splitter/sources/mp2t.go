@@ -11,7 +11,7 @@ import (
 )
 
 // mp2t describes a stream whose one track is a transport stream.
-func mp2t() *sdp.Session {
+func Description() *sdp.Session {
 	s, err := sdp.Parse([]byte("v=0\ns= \nm=video 0 RTP/AVP 33\na=rtpmap:33 MP2T/90000\n"))
 	if err != nil {
 		panic("BUG: " + err.Error())
@@ -20,59 +20,59 @@ func mp2t() *sdp.Session {
 }
 
 const (
-	rtpHeader = 12
-	perPacket = 7 // packets of a transport stream in one of RTP: what fits an Ethernet
+	rtpHeader     = 12
+	PacketsPerRTP = 7 // packets of a transport stream in one of RTP: what fits an Ethernet
 )
 
 // A packer puts a transport stream into packets of RTP (RFC 2250 §2).
-type packer struct {
+type Packetizer struct {
 	clock clock
 	count *counters // nil: what is missing is known already
 	door  mpegts.StartFilter
 	rest  []byte // of a single programme: too little for a packet
-	wrong error  // there is no such programme
+	Err   error  // there is no such programme
 	seq   uint16
-	pkt   [rtpHeader + perPacket*tsLen]byte
+	pkt   [rtpHeader + PacketsPerRTP*PacketSize]byte
 }
 
-func newPacker(count *counters) *packer {
-	p := &packer{clock: clock{channel: unknownChannel}, count: count}
+func NewPacketizer(count *counters) *Packetizer {
+	p := &Packetizer{clock: clock{channel: UnknownPID}, count: count}
 	p.pkt[0], p.pkt[1] = 2<<6, 33
 	rand.Read(p.pkt[8:rtpHeader]) //nolint:errcheck // never fails
 	return p
 }
 
 // choose has one programme pass alone, by its number. It comes before put.
-func (p *packer) choose(program int) { p.door.Program = program }
+func (p *Packetizer) SelectProgram(program int) { p.door.Program = program }
 
 // put gives whole packets of a transport stream to a sink.
-func (p *packer) put(ts []byte, now time.Time, to Sink) {
+func (p *Packetizer) Packetize(ts []byte, now time.Time, to Sink) {
 	lost := 0
-	for b := ts; len(b) > 0; b = b[tsLen:] {
-		lost += p.count.see(b[:tsLen])
+	for b := ts; len(b) > 0; b = b[PacketSize:] {
+		lost += p.count.see(b[:PacketSize])
 	}
 	if lost > 0 {
 		to.Lost(lost)
 	}
 	passes, err := p.door.Filter(ts, now)
-	if p.wrong = cmp.Or(p.wrong, err); p.door.Program == 0 {
+	if p.Err = cmp.Or(p.Err, err); p.door.Program == 0 {
 		p.give(passes, now, to)
 		return
 	}
-	const full = perPacket * tsLen
+	const full = PacketsPerRTP * PacketSize
 	p.rest = append(p.rest, passes...)
 	n := len(p.rest) / full * full
 	p.give(p.rest[:n], now, to)
 	p.rest = append(p.rest[:0], p.rest[n:]...)
 }
 
-func (p *packer) give(ts []byte, now time.Time, to Sink) {
+func (p *Packetizer) give(ts []byte, now time.Time, to Sink) {
 	for len(ts) > 0 {
-		n := min(len(ts), perPacket*tsLen)
+		n := min(len(ts), PacketsPerRTP*PacketSize)
 		pkt := append(p.pkt[:rtpHeader], ts[:n]...)
-		for b := pkt[rtpHeader:]; len(b) > 0; b = b[tsLen:] {
-			p.clock.see(b[:tsLen], now)
-			p.door.MarkRandomAccess(b[:tsLen])
+		for b := pkt[rtpHeader:]; len(b) > 0; b = b[PacketSize:] {
+			p.clock.see(b[:PacketSize], now)
+			p.door.MarkRandomAccess(b[:PacketSize])
 		}
 		p.seq++
 		binary.BigEndian.PutUint16(pkt[2:], p.seq)
@@ -83,15 +83,15 @@ func (p *packer) give(ts []byte, now time.Time, to Sink) {
 }
 
 // channelOf is the number that tells the parts of a transport stream apart (PID).
-func channelOf(ts []byte) int { return int(ts[1]&0x1f)<<8 | int(ts[2]) }
+func PID(ts []byte) int { return int(ts[1]&0x1f)<<8 | int(ts[2]) }
 
 const (
-	unknownChannel = -1
-	noChannel      = 0x1fff // stuffing
+	UnknownPID = -1
+	NullPID    = 0x1fff // stuffing
 )
 
 // counters follow the number that each packet has within its channel (ISO 13818-1 §2.4.3.3).
-type counters [noChannel]struct {
+type counters [NullPID]struct {
 	begun bool
 	last  uint8
 }
@@ -101,8 +101,8 @@ func (c *counters) see(ts []byte) (missing int) {
 	if c == nil {
 		return 0
 	}
-	channel, has := channelOf(ts), ts[3]&0x10 != 0
-	if channel == noChannel || !has {
+	channel, has := PID(ts), ts[3]&0x10 != 0
+	if channel == NullPID || !has {
 		return 0
 	}
 	k, now := &c[channel], ts[3]&0x0f
@@ -123,14 +123,14 @@ type clock struct {
 }
 
 const (
-	tickRate = 90000
+	ClockRate = 90000
 	// clockEvery is the longest pause between two times that a stream tells its clock.
 	clockEvery = 100 * time.Millisecond
 	// clockJump is by how much a clock is off that begins anew.
-	clockJump = tickRate
+	clockJump = ClockRate
 )
 
-func ticksOf(d time.Duration) uint32 { return uint32(d / time.Microsecond * 9 / 100) }
+func Ticks(d time.Duration) uint32 { return uint32(d / time.Microsecond * 9 / 100) }
 
 // clockIn is what a packet says that the clock is, if it does.
 func clockIn(ts []byte) (ticks uint32, ok bool) {
@@ -146,11 +146,11 @@ func (c *clock) see(ts []byte, now time.Time) {
 	if !ok {
 		return
 	}
-	channel := channelOf(ts)
-	if c.channel != channel && c.channel != unknownChannel && now.Sub(c.at) < time.Second {
+	channel := PID(ts)
+	if c.channel != channel && c.channel != UnknownPID && now.Sub(c.at) < time.Second {
 		return // of another programme
 	}
-	passed, since := ticksOf(now.Sub(c.at)), ticks-c.ticks
+	passed, since := Ticks(now.Sub(c.at)), ticks-c.ticks
 	goesOn := since < clockJump || since-passed+clockJump < 2*clockJump
 	if c.channel != channel || !goesOn {
 		c.shift = c.stamp(now) + 1 - ticks
@@ -164,10 +164,10 @@ func (c *clock) stamp(now time.Time) uint32 {
 		c.at = now
 	}
 	since := now.Sub(c.at)
-	if c.channel != unknownChannel {
+	if c.channel != UnknownPID {
 		since = min(since, clockEvery)
 	}
-	if ts := c.ticks + c.shift + ticksOf(since); int32(ts-c.last) > 0 {
+	if ts := c.ticks + c.shift + Ticks(since); int32(ts-c.last) > 0 {
 		c.last = ts
 	}
 	return c.last

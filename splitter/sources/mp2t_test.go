@@ -44,7 +44,7 @@ func TestFirstViewer(t *testing.T) {
 	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Write(clip[300*tsLen:]) //nolint:errcheck // the source may have gone
+		w.Write(clip[300*PacketSize:]) //nolint:errcheck // the source may have gone
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	}))

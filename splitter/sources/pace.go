@@ -9,9 +9,9 @@ import (
 )
 
 // A pace waits until media is due, by the clock in it.
-type pace struct {
-	channel int           // of a transport stream, whose clock it is: each segment says it anew, for advertisements come from elsewhere
-	most    time.Duration // that is waited for: beyond that the clock has begun anew
+type Pacer struct {
+	PID     int           // of a transport stream, whose clock it is: each segment says it anew, for advertisements come from elsewhere
+	MaxWait time.Duration // that is waited for: beyond that the clock has begun anew
 
 	mu    sync.Mutex
 	at    time.Time // when the clock was at ticks; zero before
@@ -20,29 +20,29 @@ type pace struct {
 
 const (
 	// late is by how much a packet may be late before all that follow have that much more time.
-	late = 100 * time.Millisecond
+	MaxLateness = 100 * time.Millisecond
 	// hole is how long nothing may be given if all comes by one playlist. Segments that are missing would take longer, and a source
 	// that is silent is opened again.
-	hole = 2 * time.Second
+	MaxGap = 2 * time.Second
 )
 
 // wait waits until packets of a transport stream are due.
-func (p *pace) wait(ctx context.Context, ts []byte) {
-	for ; len(ts) > 0; ts = ts[tsLen:] {
-		if ticks, ok := clockIn(ts); ok && (p.channel == unknownChannel || p.channel == channelOf(ts)) {
-			p.channel = channelOf(ts)
-			p.until(ctx, ticks)
+func (p *Pacer) Wait(ctx context.Context, ts []byte) {
+	for ; len(ts) > 0; ts = ts[PacketSize:] {
+		if ticks, ok := clockIn(ts); ok && (p.PID == UnknownPID || p.PID == PID(ts)) {
+			p.PID = PID(ts)
+			p.WaitUntil(ctx, ticks)
 		}
 	}
 }
 
 // until waits until a time of the clock, or the end of ctx. Any goroutine may call it.
-func (p *pace) until(ctx context.Context, ticks uint32) {
+func (p *Pacer) WaitUntil(ctx context.Context, ticks uint32) {
 	proxy.Sleep(ctx, p.left(ticks, time.Now()))
 }
 
 // late is by how much a time of the clock is over; 0 if it is not, or nothing has been due yet.
-func (p *pace) late(ticks uint32, now time.Time) time.Duration {
+func (p *Pacer) Lateness(ticks uint32, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.at.IsZero() {
@@ -52,11 +52,11 @@ func (p *pace) late(ticks uint32, now time.Time) time.Duration {
 }
 
 // left is how long it is until then.
-func (p *pace) left(ticks uint32, now time.Time) time.Duration {
+func (p *Pacer) left(ticks uint32, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := p.to(ticks, now)
-	if p.at.IsZero() || d < -late || d > p.most {
+	if p.at.IsZero() || d < -MaxLateness || d > p.MaxWait {
 		p.at, p.ticks = now, ticks
 		return 0
 	}
@@ -64,6 +64,6 @@ func (p *pace) left(ticks uint32, now time.Time) time.Duration {
 }
 
 // to is how long it is until a time of the clock, below 0 if it is over; mu is held.
-func (p *pace) to(ticks uint32, now time.Time) time.Duration {
-	return p.at.Add(time.Duration(int32(ticks-p.ticks)) * time.Second / tickRate).Sub(now)
+func (p *Pacer) to(ticks uint32, now time.Time) time.Duration {
+	return p.at.Add(time.Duration(int32(ticks-p.ticks)) * time.Second / ClockRate).Sub(now)
 }

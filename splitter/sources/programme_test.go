@@ -53,8 +53,8 @@ func TestNoProgramme(t *testing.T) {
 		defer close(opened)
 		f(Open(ctx, &proxy.Link{URL: group}))
 	}()
-	for at := 300 * tsLen; ; at = (at + perPacket*tsLen) % (len(clip) - perPacket*tsLen) { // somewhere behind the first tables
-		sender.Write(clip[at:][:perPacket*tsLen]) //nolint:errcheck // nobody may listen yet
+	for at := 300 * PacketSize; ; at = (at + PacketsPerRTP*PacketSize) % (len(clip) - PacketsPerRTP*PacketSize) { // somewhere behind the first tables
+		sender.Write(clip[at:][:PacketsPerRTP*PacketSize]) //nolint:errcheck // nobody may listen yet
 		select {
 		case <-opened:
 			return

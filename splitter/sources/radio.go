@@ -49,14 +49,14 @@ func listed(res *http.Response, body *bufio.Reader) *url.URL {
 func beginning(res *http.Response, body *bufio.Reader) ([]byte, error) {
 	head, err := body.Peek(4)
 	text := !slices.ContainsFunc(head, func(c byte) bool { return c < '\t' || c >= 0x80 }) || bytes.HasPrefix(head, []byte("\ufeff"))
-	if err == nil && saysSound(res) && !text && head[0] != tsSync {
+	if err == nil && IsLabeledAudio(res) && !text && head[0] != SyncByte {
 		return head, nil
 	}
 	return body.Peek(recognized)
 }
 
 // saysSound reports whether a server calls an answer sound.
-func saysSound(res *http.Response) bool {
+func IsLabeledAudio(res *http.Response) bool {
 	return strings.HasPrefix(res.Header.Get("Content-Type"), "audio/") || res.Header.Get("Icy-Name") != ""
 }
 
@@ -70,13 +70,13 @@ type radio struct {
 // isSound reports whether an answer may be a station.
 func isSound(res *http.Response) bool {
 	media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type"))
-	return saysSound(res) || media == "application/ogg" || media == "" || media == "application/octet-stream"
+	return IsLabeledAudio(res) || media == "application/ogg" || media == "" || media == "application/octet-stream"
 }
 
 // openRadio reads until it is known what the station sends. end ends the answer.
 func openRadio(res *http.Response, body io.Reader, end func()) (Source, error) {
-	if isFile(res) && res.Header.Get("Icy-Name") == "" {
-		return nil, nonsense("it is a file of %d bytes, not a station", res.ContentLength)
+	if IsFile(res) && res.Header.Get("Icy-Name") == "" {
+		return nil, BadSourcef("it is a file of %d bytes, not a station", res.ContentLength)
 	}
 	s, err := icy.Open(res.Header, body)
 	if errors.Is(err, icy.ErrFormat) {

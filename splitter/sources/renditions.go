@@ -22,7 +22,7 @@ type renditions struct {
 	all    []*rendition
 	begins time.Duration // when the first picture is shown, or the first sound is heard if there is only that, by the encoder's clock
 	lacks  string        // what is not given, and why
-	due    pace
+	due    Pacer
 	end    context.CancelFunc
 
 	mu    sync.Mutex
@@ -65,7 +65,7 @@ func openRenditions(ctx context.Context, l *list, first *segment, sound *list, e
 		return errEnough
 	})
 	if !errors.Is(err, errEnough) {
-		return nil, nonsense("the first segment cannot be read: %w", cmp.Or(err, errEmpty))
+		return nil, BadSourcef("the first segment cannot be read: %w", cmp.Or(err, errEmpty))
 	}
 	if all := main.in.tracks(); sound != nil && all[len(all)-1].Type != "audio" {
 		if err := r.hear(ctx, sound, l.left(l.next-1)+l.now.Target); err != nil {
@@ -148,7 +148,7 @@ func (r *renditions) Follow(before Follower) {
 func (r *renditions) Run(ctx context.Context, to Sink) error {
 	getting, stop := context.WithCancel(ctx)
 	defer stop()
-	r.due.most = r.most()
+	r.due.MaxWait = r.most()
 	date := rtp.NTP(time.Now())
 	for i, t := range r.tracks() {
 		to.Report(i, date, t.Timestamp(r.begins))
@@ -156,7 +156,7 @@ func (r *renditions) Run(ctx context.Context, to Sink) error {
 	ended := make(chan error, len(r.all))
 	for _, s := range r.all {
 		go func() {
-			defer proxy.Recover(s.web.log, proxy.ScopeSource, func(cause error) { ended <- cause })
+			defer proxy.Recover(s.web.Log, proxy.ScopeSource, func(cause error) { ended <- cause })
 			ended <- s.run(getting, r, to)
 		}()
 	}
@@ -231,7 +231,7 @@ func (s *rendition) give(ctx context.Context, r *renditions, x *bmff.Sample, to 
 		return
 	}
 	if by == 0 {
-		r.due.until(ctx, ticksOf(x.Decoded))
+		r.due.WaitUntil(ctx, Ticks(x.Decoded))
 	}
 	if ctx.Err() == nil {
 		now := time.Now()
@@ -252,7 +252,7 @@ func (s *rendition) overdue(r *renditions, at time.Duration) time.Duration {
 	r.mu.Lock()
 	by := r.given - at
 	r.mu.Unlock()
-	if by = min(by, r.due.late(ticksOf(at), now)); by <= late {
+	if by = min(by, r.due.Lateness(Ticks(at), now)); by <= MaxLateness {
 		s.tardy = time.Time{}
 		return 0
 	}
@@ -280,7 +280,7 @@ func sameTracks(before, now []*bmff.Track) error {
 // pictures must not come earlier for that.
 func (r *renditions) most() time.Duration {
 	if len(r.all) == 1 {
-		return hole
+		return MaxGap
 	}
 	return time.Minute
 }

@@ -209,10 +209,10 @@ func TestLocked(t *testing.T) {
 	mux.Handle("/key", file(key))
 	mux.Handle("/page", file([]byte("<html>")))
 	mux.Handle("/long", file(make([]byte, maxKey+1)))
-	mux.Handle("/seven", file(lock(packets(0, 30), key, number7)))
+	mux.Handle("/seven", file(lock(TSPackets(0, 30), key, number7)))
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	if got, err := get(t, server, "/open", 30); err != nil || !slices.Equal(got, count(0, 30)) {
+	if got, err := get(t, server, "/open", 30); err != nil || !slices.Equal(got, Sequence(0, 30)) {
 		t.Errorf("%v, %v", got, err)
 	}
 	f := func(path, want string) {
@@ -268,7 +268,7 @@ func TestDamagedSegments(t *testing.T) {
 	r, err := f.add(&list{}, &segment{head: s.head.Bytes, data: whole})
 	proxytest.Must(t, err)
 	ctx, l := t.Context(), listener{make(chan func([]heard), 10_000)}
-	f.due.most = time.Nanosecond // nothing is waited for
+	f.due.MaxWait = time.Nanosecond // nothing is waited for
 	for i, data := range [][]byte{whole[:len(whole)-9], whole, whole[:7], whole[:7], whole[:7]} {
 		err := r.play(ctx, f, &segment{head: s.head.Bytes, data: data}, l)
 		if ends := i == 4; (err != nil) != ends {

@@ -15,7 +15,7 @@ import (
 // A rolling source is a live playlist of HLS whose segments are MPEG-TS. They come at once, and are given as they are due.
 type rolling struct {
 	*list
-	*packer
+	*Packetizer
 	first *segment
 	end   context.CancelFunc
 	lacks string // what is not given, and why
@@ -28,11 +28,11 @@ var (
 )
 
 // openRolling goes on with an answer that is a playlist, and asks for more within the context live. The source calls end when it is closed.
-func openRolling(ctx, live context.Context, end context.CancelFunc, w *web, res *http.Response, body io.Reader) (Source, error) {
+func openRolling(ctx, live context.Context, end context.CancelFunc, w *Client, res *http.Response, body io.Reader) (Source, error) {
 	s, err := roll(live, newList(w), end, res, body)
 	if err != nil {
 		end()
-		return nil, inTime(ctx, err)
+		return nil, PreferTimeout(ctx, err)
 	}
 	return s, nil
 }
@@ -42,7 +42,7 @@ func roll(ctx context.Context, l *list, end context.CancelFunc, res *http.Respon
 	if err := l.read(res, body); err != nil {
 		return nil, err
 	}
-	l.named = asked(res.Request)
+	l.named = OriginalURL(res.Request)
 	var sound *list
 	if l.now.Multivariant {
 		var err error
@@ -54,8 +54,8 @@ func roll(ctx context.Context, l *list, end context.CancelFunc, res *http.Respon
 	if err != nil {
 		return nil, err
 	}
-	align, rest := aligner{}, first.data
-	isTS := align.find(&rest)
+	align, rest := Aligner{}, first.data
+	isTS := align.Sync(&rest)
 	if !isTS && isSounds(first) {
 		return openSounds(l, first, end)
 	}
@@ -81,11 +81,11 @@ func roll(ctx context.Context, l *list, end context.CancelFunc, res *http.Respon
 }
 
 func newRolling(l *list, first *segment, end context.CancelFunc) *rolling {
-	return &rolling{list: l, packer: newPacker(new(counters)), first: first, end: end}
+	return &rolling{list: l, Packetizer: NewPacketizer(new(counters)), first: first, end: end}
 }
 
 // Description implements Source.
-func (r *rolling) Description() *sdp.Session { return mp2t() }
+func (r *rolling) Description() *sdp.Session { return Description() }
 
 // Missing implements Partial.
 func (r *rolling) Missing() string { return r.lacks }
@@ -98,27 +98,27 @@ func (r *rolling) Follow(before Follower) {
 }
 
 // piece is how much of a segment is looked at in one go, in bytes: the aligner may keep a copy.
-const piece = 100 * perPacket * tsLen
+const piece = 100 * PacketsPerRTP * PacketSize
 
 // Run implements Source.
 func (r *rolling) Run(ctx context.Context, to Sink) error {
-	align, due := aligner{}, pace{channel: unknownChannel, most: hole}
+	align, due := Aligner{}, Pacer{PID: UnknownPID, MaxWait: MaxGap}
 	give := func(ts []byte) {
-		for len(ts) > 0 && ctx.Err() == nil && r.wrong == nil {
-			n := min(len(ts), perPacket*tsLen)
-			due.wait(ctx, ts[:n])
-			r.put(ts[:n], time.Now(), to)
+		for len(ts) > 0 && ctx.Err() == nil && r.Err == nil {
+			n := min(len(ts), PacketsPerRTP*PacketSize)
+			due.Wait(ctx, ts[:n])
+			r.Packetize(ts[:n], time.Now(), to)
 			ts = ts[n:]
 		}
 	}
 	first := r.first
 	r.first = nil
 	err := r.each(ctx, first, func(s *segment) error {
-		due.channel = unknownChannel
+		due.PID = UnknownPID
 		for b := range slices.Chunk(s.data, piece) {
-			align.take(b, give)
+			align.Align(b, give)
 		}
-		return cmp.Or(ctx.Err(), r.wrong)
+		return cmp.Or(ctx.Err(), r.Err)
 	})
 	return cmp.Or(ctx.Err(), err)
 }

@@ -47,7 +47,7 @@ func keyOf(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
 		}
 		names = append(names, name)
 	}
-	return nil, nonsense("the playlist is encrypted with %.200s: only AES-128 without DRM can be played", strings.Join(names, ", "))
+	return nil, BadSourcef("the playlist is encrypted with %.200s: only AES-128 without DRM can be played", strings.Join(names, ", "))
 }
 
 // open decrypts what belongs to the next segment (RFC 8216 §5.2).
@@ -62,7 +62,7 @@ func (l *list) open(ctx context.Context, b []byte, by *playlist.EncryptionKey) (
 	if len(l.secret.key) != 16 {
 		size := len(l.secret.key)
 		l.secret = secret{}
-		return nil, nonsense("the key of the playlist has %d bytes, not 16: it may be for those only who have logged in", size)
+		return nil, BadSourcef("the key of the playlist has %d bytes, not 16: it may be for those only who have logged in", size)
 	}
 	block, err := aes.NewCipher(l.secret.key)
 	if err != nil {
@@ -70,14 +70,14 @@ func (l *list) open(ctx context.Context, b []byte, by *playlist.EncryptionKey) (
 	}
 	const size = aes.BlockSize
 	if len(b) == 0 || len(b)%size != 0 {
-		return nil, nonsense("an encrypted segment has %d bytes, which are no whole blocks", len(b))
+		return nil, BadSourcef("an encrypted segment has %d bytes, which are no whole blocks", len(b))
 	}
 	cipher.NewCBCDecrypter(block, vector(by.IV, l.next)).CryptBlocks(b, b)
 	// All of the padding is looked at, as browsers do: with a wrong key, one segment of 16 would seem to end well.
 	padding := int(b[len(b)-1])
 	if padding == 0 || padding > size || bytes.Count(b[len(b)-padding:], b[len(b)-1:]) != padding {
 		l.secret = secret{} // there may be another one by now
-		return nil, nonsense("a segment cannot be decrypted with its key")
+		return nil, BadSourcef("a segment cannot be decrypted with its key")
 	}
 	return b[:len(b)-padding], nil
 }

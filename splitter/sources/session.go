@@ -52,7 +52,7 @@ func openFile(ctx context.Context, u *url.URL, log *zap.Logger) (Source, error) 
 func openDescribed(ctx context.Context, text []byte, on string, log *zap.Logger) (Source, error) {
 	what, err := sdp.ParseSaved(textfile.Clean(text))
 	if err != nil {
-		return nil, nonsense("%w", err)
+		return nil, BadSourcef("%w", err)
 	}
 	if at, _ := what.Where(0); len(what.Media) == 1 && rtp.CodecOf(what.Media[0].Encoding) == rtp.MP2T {
 		return openIntake(ctx, udp.Intake{At: at.At, From: at.From, Interface: on})

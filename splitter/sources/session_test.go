@@ -69,9 +69,9 @@ func TestDescribed(t *testing.T) {
 		opened <- s
 	}()
 	var s Source
-	picture := inRTP(96, 1, []byte("picture"))
+	picture := RTPPacket(96, 1, []byte("picture"))
 	proxytest.WaitFor(t, "what comes is known", func() bool {
-		for medium, b := range [][]byte{picture, inRTP(8, 1, []byte("sound"))} {
+		for medium, b := range [][]byte{picture, RTPPacket(8, 1, []byte("sound"))} {
 			send(medium, 0, b)
 			send(medium, 1, report)
 		}
@@ -110,11 +110,11 @@ func TestDescribed(t *testing.T) {
 			return false
 		}
 	})
-	send(1, 0, inRTP(8, 2, []byte("more sound")))
+	send(1, 0, RTPPacket(8, 2, []byte("more sound")))
 	await("medium 1: more sound")
 	report[19] = 8
 	proxytest.WaitFor(t, "another report comes", func() bool {
-		send(0, 1, inRTP(96, 2, []byte("of another stream")))
+		send(0, 1, RTPPacket(96, 2, []byte("of another stream")))
 		send(0, 1, report)
 		select {
 		case got := <-to:

@@ -36,7 +36,7 @@ func isSounds(s *segment) bool {
 func openSounds(l *list, first *segment, end context.CancelFunc) (Source, error) {
 	s, err := icy.Open(http.Header{}, bytes.NewReader(first.data))
 	if err != nil {
-		return nil, nonsense("the playlist's segments are sound that cannot be read: %w", err)
+		return nil, BadSourcef("the playlist's segments are sound that cannot be read: %w", err)
 	}
 	return &sounds{l, s.About, first, end}, nil
 }
@@ -77,7 +77,7 @@ func (s *sounds) play(ctx context.Context, from io.Reader, to Sink) error {
 		return errTracks
 	}
 	rate := uint64(s.what.Media[0].ClockRate)
-	return in.Run(ctx, &icy.ResumeState{}, &punctual{Sink: to, ctx: ctx, rate: rate, due: pace{most: hole}})
+	return in.Run(ctx, &icy.ResumeState{}, &punctual{Sink: to, ctx: ctx, rate: rate, due: Pacer{MaxWait: MaxGap}})
 }
 
 // Close implements Source.
@@ -110,12 +110,12 @@ type punctual struct {
 	Sink
 	ctx  context.Context // of Run, which is not over before the last packet
 	rate uint64          // of the time stamps, in ticks a second
-	due  pace
+	due  Pacer
 }
 
 // Packet implements station.Listener.
 func (p *punctual) Packet(medium int, pkt []byte, _ time.Time) {
-	p.due.until(p.ctx, uint32(uint64(rtp.Timestamp(pkt))*tickRate/p.rate))
+	p.due.WaitUntil(p.ctx, uint32(uint64(rtp.Timestamp(pkt))*ClockRate/p.rate))
 	if p.ctx.Err() == nil {
 		p.Sink.Packet(medium, pkt, time.Now())
 	}

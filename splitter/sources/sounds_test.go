@@ -69,7 +69,7 @@ func TestSounds(t *testing.T) {
 			if took := time.Since(began); !errors.Is(err, context.Canceled) || took.Round(time.Second) != time.Duration(segments)*2*time.Second {
 				t.Errorf("%d segments of 2 s take %v: %v", segments, took, err)
 			}
-			if !slices.Equal(sink.got, count(next, sink.enough)) || sink.quiet > time.Second {
+			if !slices.Equal(sink.got, Sequence(next, sink.enough)) || sink.quiet > time.Second {
 				t.Errorf("%d frames from %d on, %v without any, want %d from %d on", len(sink.got), sink.got[0], sink.quiet, sink.enough, next)
 			}
 			next += segments * perSegment // one frame of the next segment was given, which is not whole

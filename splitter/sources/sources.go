@@ -100,6 +100,6 @@ func open(ctx context.Context, l *proxy.Link, log *zap.Logger) (Source, error) {
 }
 
 // nonsense is an error for what is there, and cannot be used.
-func nonsense(format string, args ...any) error {
+func BadSourcef(format string, args ...any) error {
 	return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf(format, args...)}
 }

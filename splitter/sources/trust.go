@@ -16,18 +16,18 @@ var public = []string{"User-Agent", "Referer"}
 
 // trusts reports whether the link's secrets may go where a URL leads: to its host, on any port, but not in the clear if they were
 // not.
-func (w *web) trusts(u *url.URL) bool {
-	return strings.EqualFold(u.Hostname(), w.link.URL.Hostname()) && (u.Scheme == "https" || w.link.URL.Scheme == "http")
+func (w *Client) trusts(u *url.URL) bool {
+	return strings.EqualFold(u.Hostname(), w.Link.URL.Hostname()) && (u.Scheme == "https" || w.Link.URL.Scheme == "http")
 }
 
 // introduce adds what the link's server is to be told. Other servers, to which lists and redirects lead, get what is public.
-func (w *web) introduce(req *http.Request) {
+func (w *Client) introduce(req *http.Request) {
 	trusted := w.trusts(req.URL)
-	if user := w.link.URL.User; trusted && user != nil { // lists may name the server anew, without the user
+	if user := w.Link.URL.User; trusted && user != nil { // lists may name the server anew, without the user
 		password, _ := user.Password()
 		req.SetBasicAuth(user.Username(), password)
 	}
-	for name, values := range w.link.Header {
+	for name, values := range w.Link.Header {
 		if !trusted && !slices.Contains(public, name) {
 			continue
 		}
@@ -38,7 +38,7 @@ func (w *web) introduce(req *http.Request) {
 }
 
 // redirected is told of each redirect. Most fields of the request before have been copied.
-func (w *web) redirected(req *http.Request, before []*http.Request) error {
+func (w *Client) redirected(req *http.Request, before []*http.Request) error {
 	if len(before) > maxRedirects {
 		return errors.New("redirects lead to redirects")
 	}
@@ -46,10 +46,10 @@ func (w *web) redirected(req *http.Request, before []*http.Request) error {
 		return nil
 	}
 	req.Header.Del("Authorization")
-	if w.link.Header.Get("Referer") == "" {
+	if w.Link.Header.Get("Referer") == "" {
 		req.Header.Del("Referer") // it is the URL before, which may hold a password
 	}
-	for name := range w.link.Header {
+	for name := range w.Link.Header {
 		if !slices.Contains(public, name) {
 			req.Header.Del(name)
 		}
@@ -58,12 +58,12 @@ func (w *web) redirected(req *http.Request, before []*http.Request) error {
 }
 
 // control is that of a net.Dialer: it sees the address that a name has become.
-func (w *web) control(_, address string, _ syscall.RawConn) error {
+func (w *Client) control(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err
 	}
-	return mayLead(addrOf(w.link.RemoteAddr()), addrOf(w.link.LocalAddr()), to.Addr())
+	return mayLead(addrOf(w.Link.RemoteAddr()), addrOf(w.Link.LocalAddr()), to.Addr())
 }
 
 // addrOf is zero for what has no address.
@@ -82,9 +82,9 @@ func mayLead(origin, here, to netip.Addr) error {
 	case origin.IsLoopback() || origin.IsValid() && origin == here:
 		return nil
 	case to.IsLoopback() || to.IsUnspecified():
-		return nonsense("it leads to %s on this machine, which only an origin on this machine may", to)
+		return BadSourcef("it leads to %s on this machine, which only an origin on this machine may", to)
 	case to.IsLinkLocalUnicast() && !origin.IsLinkLocalUnicast():
-		return nonsense("it leads to the link-local address %s, which only an origin with such an address may", to)
+		return BadSourcef("it leads to the link-local address %s, which only an origin with such an address may", to)
 	}
 	return nil
 }

@@ -40,10 +40,10 @@ func get(t *testing.T, server *httptest.Server, path string, want int) (got []in
 	for len(got) < want {
 		select {
 		case ts := <-sink.ts:
-			got = append(got, numbers(ts)...)
+			got = append(got, TSNumbers(ts)...)
 		case err := <-done:
 			for len(sink.ts) > 0 {
-				got = append(got, numbers(<-sink.ts)...)
+				got = append(got, TSNumbers(<-sink.ts)...)
 			}
 			return got, err
 		}
@@ -64,9 +64,9 @@ func TestWeb(t *testing.T) {
 			return
 		}
 		w.Header().Set("Content-Type", "text/html")
-		w.Write(packets(0, 21)[:2000])            //nolint:errcheck // the source may have gone
-		w.(http.Flusher).Flush()                  // cut within a packet
-		w.Write(append(packets(0, 21)[2000:], 0)) //nolint:errcheck // likewise
+		w.Write(TSPackets(0, 21)[:2000])            //nolint:errcheck // the source may have gone
+		w.(http.Flusher).Flush()                    // cut within a packet
+		w.Write(append(TSPackets(0, 21)[2000:], 0)) //nolint:errcheck // likewise
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	})
@@ -91,12 +91,12 @@ func TestWeb(t *testing.T) {
 	mux.HandleFunc("/live/{segment}", func(w http.ResponseWriter, r *http.Request) {
 		n := 0
 		fmt.Sscan(r.PathValue("segment"), &n) //nolint:errcheck // 0 will do
-		w.Write(packets(10*n, 10))            //nolint:errcheck // likewise
+		w.Write(TSPackets(10*n, 10))          //nolint:errcheck // likewise
 		if r.Header.Get("Range") == "" {
 			return
 		}
 		for err := error(nil); err == nil; n++ { // it is passed over: all of a file comes that has everything
-			_, err = w.Write(packets(10*n+10, 10))
+			_, err = w.Write(TSPackets(10*n+10, 10))
 		}
 	})
 	mux.HandleFunc("/ended.m3u8", func(w http.ResponseWriter, _ *http.Request) {
@@ -110,7 +110,7 @@ func TestWeb(t *testing.T) {
 	})
 	mux.HandleFunc("/file.ts", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "3948")
-		w.Write(packets(0, 21)) //nolint:errcheck // likewise
+		w.Write(TSPackets(0, 21)) //nolint:errcheck // likewise
 	})
 	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") }) //nolint:errcheck // likewise
 	server := httptest.NewServer(mux)
@@ -118,7 +118,7 @@ func TestWeb(t *testing.T) {
 
 	f := func(path string, first, n int) {
 		t.Helper()
-		if got, err := get(t, server, path, n); err != nil || !slices.Equal(got, count(first, n)) {
+		if got, err := get(t, server, path, n); err != nil || !slices.Equal(got, Sequence(first, n)) {
 			t.Errorf("%s: %v, %v", path, got, err)
 		}
 	}
@@ -136,7 +136,7 @@ func TestWeb(t *testing.T) {
 	bad("/page", `no MPEG-TS: it begins with "<html>"`, proxy.OriginBad)
 	bad("/ended.m3u8", "has an end", proxy.OriginBad)
 	bad("/file.ts", "a file of 3948 bytes", proxy.OriginBad)
-	if got, err := get(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, count(10, 30)) {
+	if got, err := get(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, Sequence(10, 30)) {
 		t.Errorf("a playlist that ends: %v, %v, want all of it", got, err)
 	}
 }
@@ -146,7 +146,7 @@ func TestSecrets(t *testing.T) {
 	told := make(chan *http.Request, 10)
 	stream := func(w http.ResponseWriter, r *http.Request) {
 		told <- r
-		w.Write(packets(0, 21)) //nolint:errcheck // the source may have gone
+		w.Write(TSPackets(0, 21)) //nolint:errcheck // the source may have gone
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	}
@@ -211,14 +211,14 @@ func TestNoTLS(t *testing.T) {
 // Packets leave by their clock, also when another segment has its clock elsewhere.
 func TestPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began, p := time.Now(), pace{most: hole}
+		began, p := time.Now(), Pacer{MaxWait: MaxGap}
 		for segment := range 3 {
-			p.channel = unknownChannel
+			p.PID = UnknownPID
 			for i := range 10 {
 				n := 100 * (10*segment + i) // 100 ms after the one before
-				ts := packets(n, 1)
+				ts := TSPackets(n, 1)
 				ts[2], ts[7] = byte(segment), byte(n*90>>17)
-				p.wait(t.Context(), ts)
+				p.Wait(t.Context(), ts)
 			}
 		}
 		if got := time.Since(began).Round(time.Millisecond); got != 2900*time.Millisecond {
