@@ -205,7 +205,7 @@ func TestWaitsForTheEnd(t *testing.T) {
 }
 
 // live runs a feed of an origin until stop is called.
-func live(t *testing.T, o *fakeOrigin, opt Options) (f *feed, stop func()) {
+func startFeed(t *testing.T, o *fakeOrigin, opt Options) (f *feed, stop func()) {
 	t.Helper()
 	s := newTestSplitter(t, opt)
 	s.env.Upstream = o.upstream()
@@ -228,7 +228,7 @@ func TestSlowOriginIsKeptForItsViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.delay = 900 * time.Millisecond
-		f, stop := live(t, o, Options{Timeout: 2 * time.Second})
+		f, stop := startFeed(t, o, Options{Timeout: 2 * time.Second})
 		defer stop()
 		<-f.opened
 		<-time.After(grace / 2)
@@ -249,7 +249,7 @@ func TestSourceComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = head + h264
-		f, stop := live(t, o, Options{})
+		f, stop := startFeed(t, o, Options{})
 		defer stop()
 		<-f.opened
 		f.join(&session{})
@@ -288,7 +288,7 @@ func TestStalledOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = head + h264
-		f, stop := live(t, o, Options{})
+		f, stop := startFeed(t, o, Options{})
 		defer stop()
 		<-f.opened
 		f.join(&session{})
@@ -322,7 +322,7 @@ func TestSourceNeverStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = head + h264
-		f, stop := live(t, o, Options{Wait: 20 * time.Second})
+		f, stop := startFeed(t, o, Options{Wait: 20 * time.Second})
 		defer stop()
 		<-f.opened
 		s := &session{}
@@ -373,7 +373,7 @@ func TestOpen(t *testing.T) {
 			o := newFakeOrigin()
 			set(o)
 			start := time.Now()
-			f, stop := live(t, o, Options{})
+			f, stop := startFeed(t, o, Options{})
 			<-f.opened
 			if d := time.Since(start); d > 4*f.s.opt.Timeout {
 				t.Errorf("%s: known after %v", what, d)

@@ -90,7 +90,7 @@ func TestLoneFeedIsBackAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = head + h264
-		f, stop := live(t, o, Options{})
+		f, stop := startFeed(t, o, Options{})
 		defer stop()
 		<-f.opened
 		f.join(&session{})
@@ -116,7 +116,7 @@ func TestOriginSaysGoodbye(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = head + h264
-		f, stop := live(t, o, Options{})
+		f, stop := startFeed(t, o, Options{})
 		defer stop()
 		<-f.opened
 		f.join(&session{})

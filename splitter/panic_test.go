@@ -22,7 +22,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/sdp"
 	"weir/splitter"
-	"weir/splitter/sources"
+	"weir/splitter/internal/live"
 )
 
 // A buggySource panics in one of its methods. It is its own link.
@@ -38,7 +38,7 @@ func (s buggySource) fail(method string) {
 	}
 }
 
-func (s buggySource) Open(context.Context) (sources.Source, error) {
+func (s buggySource) Open(context.Context) (live.Source, error) {
 	s.fail("Open")
 	return buggyStream{s}, nil
 }
@@ -48,7 +48,7 @@ type buggyStream struct{ of buggySource }
 func (s buggyStream) Description() *sdp.Session { s.of.fail("Description"); return s.of.about }
 func (s buggyStream) Close()                    { s.of.fail("Close") }
 
-func (s buggyStream) Run(context.Context, sources.Sink) error {
+func (s buggyStream) Run(context.Context, live.Sink) error {
 	s.of.fail("Run")
 	return io.EOF
 }

@@ -5,23 +5,24 @@ import (
 	"time"
 
 	"weir/proxy/sdp"
-	"weir/splitter/sources"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/protocol"
 )
 
 // A sourceReader reads a source that is no RTSP server.
 type sourceReader struct {
 	pl     *pull
-	source sources.Source
+	source live.Source
 }
 
-var _ sources.Sink = (*sourceReader)(nil)
+var _ live.Sink = (*sourceReader)(nil)
 
 // describe implements reader.
 func (r *sourceReader) describe(ctx context.Context) (s *sdp.Session, err error) {
-	if r.source, err = sources.OpenLogged(ctx, r.pl.link, r.pl.of.log); err != nil {
+	if r.source, err = protocol.Open(ctx, r.pl.link, live.OpenOptions{Log: r.pl.of.log}); err != nil {
 		return nil, err
 	}
-	if p, ok := r.source.(sources.Partial); ok {
+	if p, ok := r.source.(live.Partial); ok {
 		r.pl.lacks = p.Missing()
 	}
 	r.pl.link.Fail(nil)
@@ -39,7 +40,7 @@ func (r *sourceReader) play(context.Context) error {
 
 // run implements reader.
 func (r *sourceReader) run(ctx context.Context) error {
-	if f, ok := r.source.(sources.Follower); ok {
+	if f, ok := r.source.(live.Follower); ok {
 		f.Follow(r.pl.of.before)
 		r.pl.of.before = f
 	}

@@ -413,7 +413,7 @@ func TestRefusedTrack(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = head + h264 + opus
 		o.refuse = strings.TrimSpace(opus[strings.Index(opus, "a=control:")+len("a=control:"):])
-		f, stop := live(t, o, Options{})
+		f, stop := startFeed(t, o, Options{})
 		defer stop()
 		<-f.opened
 		if f.err != nil || strings.Contains(string(f.body), "audio") || !strings.Contains(string(f.body), "video") {
@@ -428,7 +428,7 @@ func TestRefusedPicture(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = head + h264 + opus
 		o.refuse = strings.TrimSpace(h264[strings.Index(h264, "a=control:")+len("a=control:"):])
-		f, stop := live(t, o, Options{})
+		f, stop := startFeed(t, o, Options{})
 		defer stop()
 		<-f.opened
 		if r := f.flow.NewReader(); f.err != nil || strings.Contains(string(f.body), "video") || !r.Ready() {

@@ -14,7 +14,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/viewer"
-	"weir/splitter/sources"
+	"weir/splitter/internal/live"
 )
 
 // A puller makes pulls of one stream.
@@ -25,18 +25,18 @@ type puller struct {
 	log       *zap.Logger
 	current   *pull // the pull that is open, to be closed after a panic; nil for none
 	logins    *loginBackoff
-	transport string           // "tcp", "udp" or "auto"
-	timeout   time.Duration    // for each answer, and for the silence of a source
-	edgeTime  time.Duration    // for another edge to describe what it owns
-	direct    atomic.Bool      // other edges pull from this one: it asks origins only
-	again     bool             // viewers watch already, who are not to see the past once more
-	avoid     string           // the origin that fell silent or could not serve: others are asked first
-	pulse     rtp.Pulse        // of all pulls
-	outage    outage           // of what viewers have had
-	before    sources.Follower // the last one, for what it remembers
-	others    []string         // who has another stream than viewers watch: nobody asks them now
-	known     time.Time        // when that was found out last
-	lost      atomic.Uint64    // packets that were missing, of all pulls
+	transport string        // "tcp", "udp" or "auto"
+	timeout   time.Duration // for each answer, and for the silence of a source
+	edgeTime  time.Duration // for another edge to describe what it owns
+	direct    atomic.Bool   // other edges pull from this one: it asks origins only
+	again     bool          // viewers watch already, who are not to see the past once more
+	avoid     string        // the origin that fell silent or could not serve: others are asked first
+	pulse     rtp.Pulse     // of all pulls
+	outage    outage        // of what viewers have had
+	before    live.Follower // the last one, for what it remembers
+	others    []string      // who has another stream than viewers watch: nobody asks them now
+	known     time.Time     // when that was found out last
+	lost      atomic.Uint64 // packets that were missing, of all pulls
 }
 
 // edgePatience is how long another edge may take to describe what it owns, but in tests.

@@ -20,7 +20,7 @@ const (
 	// base is what every service and mode may import.
 	base = system + formats + contract + endpoints
 	// testSupport may import anything, package testing included. Only tests may import it.
-	testSupport = " proxy/proxytest/... cmd/weir/internal/harness cmd/weir/e2e/* "
+	testSupport = " splitter/internal/live/livetest proxy/proxytest/... cmd/weir/internal/harness cmd/weir/e2e/* "
 )
 
 // A layer is a set of packages and the packages of this module that they may import.

@@ -21,7 +21,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/proxy/textfile"
-	"weir/splitter/sources"
+	"weir/splitter/internal/live"
 )
 
 // nearFolder has the live streams of a film: /cinema/film/near/3.
@@ -199,13 +199,13 @@ type channelConn struct {
 	way *channelWay
 }
 
-var _ sources.Opener = channelConn{}
+var _ live.Opener = channelConn{}
 
 // Close implements net.Conn.
 func (channelConn) Close() error { return nil }
 
 // Open implements sources.Opener.
-func (c channelConn) Open(ctx context.Context) (sources.Source, error) {
+func (c channelConn) Open(ctx context.Context) (live.Source, error) {
 	p, err := c.way.open(ctx)
 	if err != nil {
 		return nil, err

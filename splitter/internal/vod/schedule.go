@@ -9,8 +9,8 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/live"
 	"weir/splitter/internal/vod/playout"
-	"weir/splitter/sources"
 )
 
 // A programme shows films one after another, over and over, by the clock. It is a source of a flow.
@@ -19,7 +19,7 @@ type programme struct {
 	ahead atomic.Int64           // ns, of a programme that has begun in 1970
 	later func(by time.Duration) // is told when it goes back; may be nil
 
-	to     sources.Sink
+	to     live.Sink
 	now    *Presentation
 	behind *Presentation // what comes then
 	ends   time.Time     // what is shown now
@@ -56,7 +56,7 @@ func (p *programme) Description() *sdp.Session { return p.shows[0].Session }
 func (*programme) Close() {}
 
 // Run implements sources.Source. It begins with the last key frame, whose time has passed.
-func (p *programme) Run(ctx context.Context, to sources.Sink) error {
+func (p *programme) Run(ctx context.Context, to live.Sink) error {
 	now := time.Now()
 	film, place := p.at(now)
 	spot, begins, err := p.enter(ctx, film, now.Add(-place))

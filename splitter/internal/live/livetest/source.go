@@ -1,0 +1,159 @@
+package livetest
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/splitter/flow"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+)
+
+// packets are a transport stream of n packets on one channel, numbered through, each 90 ticks after the other.
+func TSPackets(first, n int) (ts []byte) {
+	for i := first; i < first+n; i++ {
+		p := make([]byte, tsrtp.PacketSize)
+		copy(p, []byte{tsrtp.SyncByte, 1, 0, 0x30 | byte(i&0x0f), 7, 0x10, 0, 0, byte(i * 90 >> 9), byte(i * 90 >> 1), byte(i*90&1) << 7, 0, byte(i >> 8), byte(i)})
+		ts = append(ts, p...)
+	}
+	return ts
+}
+
+// numbers are those of packets.
+func TSNumbers(ts []byte) (all []int) {
+	for ; len(ts) >= tsrtp.PacketSize; ts = ts[tsrtp.PacketSize:] {
+		all = append(all, int(ts[12])<<8|int(ts[13]))
+	}
+	return all
+}
+
+func Sequence(first, n int) (all []int) {
+	for i := range n {
+		all = append(all, first+i)
+	}
+	return all
+}
+
+// inRTP puts each piece into a packet of RTP.
+func RTPPacket(kind byte, seq int, ts []byte) []byte {
+	return append([]byte{0x80, kind, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, ts...)
+}
+
+// A taker is a Sink.
+type TSSink struct {
+	Payloads chan []byte
+	Losses   chan int
+}
+
+func (t *TSSink) Packet(_ int, pkt []byte, _ time.Time) {
+	t.Payloads <- slices.Clone(pkt[rtp.HeaderLen:])
+}
+
+func (t *TSSink) Report(int, uint64, uint32) {}
+
+func (t *TSSink) Lost(n int) { t.Losses <- n }
+
+func (*TSSink) Title(string) {}
+
+// A basin is a Sink: a flow that takes what comes.
+type FlowSink struct{ Flow *flow.Flow }
+
+func (b FlowSink) Packet(medium int, pkt []byte, now time.Time) { b.Flow.Packet(medium, pkt, now) }
+
+func (b FlowSink) Report(medium int, ntp uint64, ts uint32) { b.Flow.SenderReport(medium, ntp, ts) }
+
+func (FlowSink) Lost(int) {}
+
+func (FlowSink) Title(string) {}
+
+// A discard is a Sink that checks that it gets RTP.
+type CheckingSink struct{ T *testing.T }
+
+func (d CheckingSink) Packet(_ int, pkt []byte, _ time.Time) {
+	if !rtp.Valid(pkt) {
+		d.T.Errorf("a source delivered an invalid RTP packet: % .16x", pkt)
+	}
+}
+
+func (CheckingSink) Report(int, uint64, uint32) {}
+
+func (CheckingSink) Lost(int) {}
+
+func (CheckingSink) Title(string) {}
+
+// damage applies up to 50 edits of four bytes each to a copy of b: an offset, a position, and a mask or a length.
+func Damage(b, edits []byte) []byte {
+	b = bytes.Clone(b)
+	for edits = edits[:min(len(edits), 200)]; len(edits) >= 4 && len(b) > 4*tsrtp.PacketSize; edits = edits[4:] {
+		at := int(binary.BigEndian.Uint16(edits)) % (len(b)/tsrtp.PacketSize - 2) * tsrtp.PacketSize
+		if edits[2] >= tsrtp.PacketSize {
+			b = slices.Delete(b, at, at+int(edits[3]))
+		} else {
+			b[at+int(edits[2])] ^= edits[3]
+		}
+	}
+	return b
+}
+
+type PanickingSink struct{ CheckingSink }
+
+func (PanickingSink) Packet(int, []byte, time.Time) { panic("injected") }
+
+// Clip returns the 8-second MPEG-TS test clip of package origintest, with H.264 video and AAC audio.
+func Clip(t testing.TB) []byte {
+	t.Helper()
+	for dir := ".."; len(dir) < 30; dir += "/.." {
+		if clip, err := os.ReadFile(dir + "/proxy/origintest/clip.ts"); err == nil {
+			return clip
+		}
+	}
+	t.Fatal("proxy/origintest/clip.ts not found")
+	return nil
+}
+
+// Dial returns a link to an HTTP URL. Its connection is closed when ctx is done.
+func Dial(t testing.TB, ctx context.Context, rawURL string) *proxy.Link {
+	t.Helper()
+	u, err := url.Parse(rawURL)
+	proxytest.Must(t, err)
+	conn, err := net.Dial("tcp", u.Host)
+	proxytest.Must(t, err)
+	context.AfterFunc(ctx, func() { conn.Close() })
+	return &proxy.Link{Conn: conn, URL: u}
+}
+
+// ReadTS runs a source until it has delivered want TS packets or ends, closes it, and returns the packets' numbers.
+func ReadTS(ctx context.Context, s live.Source, want int) (got []int, err error) {
+	defer s.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	sink, done := NewTSSink(), make(chan error, 1)
+	go func() { done <- s.Run(ctx, sink) }()
+	for len(got) < want {
+		select {
+		case ts := <-sink.Payloads:
+			got = append(got, TSNumbers(ts)...)
+		case err := <-done:
+			for len(sink.Payloads) > 0 {
+				got = append(got, TSNumbers(<-sink.Payloads)...)
+			}
+			return got, err
+		}
+	}
+	cancel()
+	<-done
+	return got, nil
+}
+
+// NewTSSink returns a sink with room for 1000 RTP packets.
+func NewTSSink() *TSSink { return &TSSink{make(chan []byte, 1000), make(chan int, 1000)} }

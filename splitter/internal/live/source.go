@@ -1,0 +1,67 @@
+package live
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/sdp"
+)
+
+// A Source is the input interface: one connection that delivers a stream as RTP. Its owner calls Run at most once, and
+// Close after Run has returned. A Source does not reconnect.
+type Source interface {
+	// Description returns the SDP of the stream.
+	Description() *sdp.Session
+	// Run delivers the stream to a sink, including what was read while the source was opened. It returns when ctx is
+	// done or the stream ends, always with an error that says why.
+	Run(ctx context.Context, to Sink) error
+	Close()
+}
+
+// A Sink receives a stream until Source.Run returns. Its methods must not block, and may be called concurrently for
+// different tracks. A track is an index into the media of the SDP.
+type Sink interface {
+	// Packet receives an RTP packet, which is valid only during the call.
+	Packet(track int, pkt []byte, now time.Time)
+	// Report receives the NTP time and RTP timestamp of an RTCP sender report (RFC 3550 §6.4.1).
+	Report(track int, ntp uint64, ts uint32)
+	// Lost counts packets that were lost before they reached the source.
+	Lost(n int)
+	// Title sets the now-playing title from the next packet on.
+	Title(title string)
+}
+
+// A Follower is a Source that can resume where the previous connection stopped, so that no media is repeated.
+type Follower interface {
+	// Follow is called before Run. previous may be nil.
+	Follow(previous Follower)
+}
+
+// A Partial is a Source that may omit tracks of the stream.
+type Partial interface {
+	// Missing describes the omitted tracks and the reason, or returns "" if there are none.
+	Missing() string
+}
+
+// An Opener is the Conn of a link to a stream that is produced in this process, such as a linear channel.
+type Opener interface {
+	Open(context.Context) (Source, error)
+}
+
+// An OpenFunc opens the source at a link, and returns once its tracks are known. ctx bounds only the opening. The caller
+// still owns the link, and closes it after the source.
+type OpenFunc func(ctx context.Context, l *proxy.Link, o OpenOptions) (Source, error)
+
+// OpenOptions are the parameters of an OpenFunc.
+type OpenOptions struct {
+	Log *zap.Logger // for panics on the source's goroutines; may be nil
+}
+
+// BadSourcef returns the error for a source that responds, but with something that cannot be played.
+func BadSourcef(format string, args ...any) error {
+	return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf(format, args...)}
+}

@@ -1,0 +1,97 @@
+package hls
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/rtp"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// perSegment is how many frames of MP3, of 26 ms each, a segment of two seconds has.
+const perSegment = 77
+
+// song is a segment of a radio station: a tag with its time, and frames that are numbered through.
+func song(n int) []byte {
+	b := append([]byte("ID3\x04\x00\x00\x00\x00\x00\x3f"), make([]byte, 63)...)
+	for i := range perSegment {
+		f := make([]byte, 417)
+		copy(f, "\xff\xfb\x90\xc4")
+		binary.BigEndian.PutUint32(f[100:], uint32(n*perSegment+i))
+		b = append(b, f...)
+	}
+	return b
+}
+
+// An audience is a Sink that notes the numbers of frames until it has had enough.
+type audience struct{ counter }
+
+func (a *audience) Packet(_ int, pkt []byte, now time.Time) {
+	if !a.last.IsZero() {
+		a.quiet = max(a.quiet, now.Sub(a.last))
+	}
+	a.last = now
+	if a.got = append(a.got, int(binary.BigEndian.Uint32(rtp.Payload(pkt)[4+100:]))); len(a.got) == a.enough {
+		a.end()
+	}
+}
+
+// Segments of sound alone are played one after the other, in time. When the source is opened again, it goes on behind what was given.
+func TestSounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &site{began: time.Now()}
+		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.list(w, s.newest(), "") })
+		s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
+			n := 0
+			fmt.Sscan(r.PathValue("n"), &n) //nolint:errcheck // 0 will do
+			w.Write(song(n))                //nolint:errcheck // it is kept in memory
+		})
+		var before live.Source
+		next := perSegment // three segments before the end of the first list
+		for _, segments := range []int{5, 3} {
+			ctx, end := context.WithTimeout(t.Context(), time.Minute)
+			defer end()
+			source := s.open(t, ctx, end)
+			if before != nil {
+				source.(live.Follower).Follow(before.(live.Follower))
+			}
+			before = source
+			sink, began := &audience{counter{enough: segments*perSegment + 1, end: end}}, time.Now()
+			err := source.Run(ctx, sink)
+			if took := time.Since(began); !errors.Is(err, context.Canceled) || took.Round(time.Second) != time.Duration(segments)*2*time.Second {
+				t.Errorf("%d segments of 2 s take %v: %v", segments, took, err)
+			}
+			if !slices.Equal(sink.got, livetest.Sequence(next, sink.enough)) || sink.quiet > time.Second {
+				t.Errorf("%d frames from %d on, %v without any, want %d from %d on", len(sink.got), sink.got[0], sink.quiet, sink.enough, next)
+			}
+			next += segments * perSegment // one frame of the next segment was given, which is not whole
+		}
+	})
+}
+
+// Where the sound is apart from MPEG-TS it is said to be missing, if the pictures have none.
+func TestSoundApart(t *testing.T) {
+	clip := livetest.Clip(t)
+	for _, segment := range [][]byte{clip, scene(1)} {
+		s := &site{began: time.Now()}
+		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"sound\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\npictures\n")
+		})
+		s.HandleFunc("/pictures", func(w http.ResponseWriter, _ *http.Request) { s.list(w, 3, "") })
+		s.HandleFunc("/{n}", func(w http.ResponseWriter, _ *http.Request) { w.Write(segment) }) //nolint:errcheck // it is kept in memory
+		ctx, end := context.WithCancel(t.Context())
+		defer end()
+		source := s.open(t, ctx, end).(live.Partial)
+		if missing := source.Missing(); (missing == "") != (len(segment) == len(clip)) {
+			t.Errorf("%d bytes: %q is missing", len(segment), missing)
+		}
+	}
+}

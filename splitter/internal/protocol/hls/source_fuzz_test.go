@@ -1,0 +1,94 @@
+package hls
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// FuzzPlaylist plays any playlist over damaged segments of every supported container.
+func FuzzPlaylist(f *testing.F) {
+	clip, fragments := livetest.Clip(f)[:150*tsrtp.PacketSize], newShow(f)
+	files := map[string][]byte{
+		"/ts": clip, "/mp3": song(0)[:3000], "/init": fragments.head.Bytes, "/key": key,
+		"/mp4": bytes.Join(fragments.segments[0][:6], nil), "/aes": lock(clip, key, number7),
+	}
+	const head = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n"
+	for _, tags := range []string{
+		"#EXTINF:2,\nts\n#EXT-X-DISCONTINUITY\n#EXTINF:2,\n#EXT-X-BYTERANGE:1880@188\nts\n",
+		"#EXTINF:2,\nmp3\n#EXT-X-GAP\n#EXTINF:2,\nmp3\n",
+		"#EXT-X-MAP:URI=\"init\"\n#EXTINF:2,\nmp4\n#EXTINF:2,\nmp4\n",
+		"#EXT-X-KEY:METHOD=AES-128,URI=\"key\",IV=0x7\n#EXTINF:2,\naes\n",
+	} {
+		f.Add(head+tags, head+"#EXTINF:2,\nts\n", []byte{0, 1, 21, 1})
+		f.Add("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"other\"\n"+
+			"#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\nother\n", head+tags, []byte{})
+	}
+	f.Fuzz(func(t *testing.T, first, other string, edits []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			lists := map[string]string{"/list": first, "/other": other}
+			w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, failOnLog(t))
+			w.HTTP.Transport = handled{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Write(append(livetest.Damage(files[r.URL.Path], edits), lists[r.URL.Path]...)) //nolint:errcheck // in memory
+				if r.URL.Path == "/list" {
+					lists["/list"] = other // on reload
+				}
+			})}
+			ctx, end := context.WithTimeout(t.Context(), 8*time.Second)
+			defer end()
+			res, err := w.Get(ctx, w.Link.URL, nil)
+			proxytest.Must(t, err)
+			if s, err := roll(ctx, newList(w), end, res, res.Body); err == nil && s.Run(ctx, livetest.CheckingSink{T: t}) == nil {
+				t.Error("Run returned nil")
+			}
+		})
+	})
+}
+
+// failOnLog returns a logger that fails the test. Sources log nothing but recovered panics.
+func failOnLog(t *testing.T) *zap.Logger {
+	return proxytest.Logger(t).WithOptions(zap.Hooks(func(e zapcore.Entry) error { t.Error(e.Message); return nil }))
+}
+
+func TestPanicEndsPlaylistSource(t *testing.T) {
+	fragments := newShow(t)
+	for _, function := range []string{"PanickingSink", "getAll"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &site{began: time.Now()}
+			s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.list(w, 3, "#EXT-X-MAP:URI=\"init\"\n") })
+			s.HandleFunc("/init", func(w http.ResponseWriter, _ *http.Request) { w.Write(fragments.head.Bytes) }) //nolint:errcheck // in memory
+			s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
+				if function == "getAll" && r.URL.Path == "/2" {
+					panic("injected")
+				}
+				w.Write(bytes.Join(fragments.segments[0], nil)) //nolint:errcheck // in memory
+			})
+			ctx, end := context.WithCancel(t.Context())
+			defer end()
+			source, panics, sink := s.open(t, ctx, end), proxytest.WatchPanics(t, proxy.ScopeSource), live.Sink(livetest.CheckingSink{T: t})
+			source.(*renditions).all[0].web.Log = panics.Log
+			if function == "PanickingSink" {
+				sink = livetest.PanickingSink{}
+			}
+			if err := source.Run(ctx, sink); !strings.Contains(err.Error(), "injected") {
+				t.Errorf("Run = %v, want the panic", err)
+			}
+			panics.Expect(function)
+		})
+	}
+}

@@ -1,0 +1,281 @@
+package hls
+
+import (
+	"bytes"
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/cliptest"
+	"weir/proxy/rtp"
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/mp4"
+	"weir/splitter/mpegts"
+)
+
+// A show is the clip as fragmented MP4, in segments that begin with key frames.
+type show struct {
+	head     *mp4.InitSegment
+	segments [][][]byte // the fragments of each
+}
+
+func newShow(t testing.TB) (s show) {
+	t.Helper()
+	file := livetest.Clip(t)
+	r := &cliptest.Recorder{}
+	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
+	p, err := mp4.New(&r.Clip, r.Media)
+	proxytest.Must(t, err)
+	begin := p.Newest()
+	for p.Work(1000) {
+	}
+	p.Close()
+	for f := begin.Next(t.Context()); f != nil; f = f.Next(t.Context()) {
+		if s.head = f.Head; f.Key {
+			s.segments = append(s.segments, nil)
+		}
+		last := &s.segments[len(s.segments)-1]
+		*last = append(*last, f.Bytes)
+	}
+	return s
+}
+
+var key, number7 = []byte("sixteen letters!"), append(make([]byte, 15), 7)
+
+// lock encrypts as live playlists have it.
+func lock(b, key, iv []byte) []byte {
+	n := aes.BlockSize - len(b)%aes.BlockSize
+	b = slices.Concat(b, bytes.Repeat([]byte{byte(n)}, n))
+	block, err := aes.NewCipher(key)
+	if err != nil {
+		panic(err)
+	}
+	cipher.NewCBCEncrypter(block, iv).CryptBlocks(b, b)
+	return b
+}
+
+// heard is what has come of a medium.
+type heard struct {
+	report, first uint32
+	packets       int
+}
+
+// A listener is a Sink that notes how media are related.
+type listener struct{ events chan func(media []heard) }
+
+func (l listener) Packet(medium int, pkt []byte, _ time.Time) {
+	ts := rtp.Timestamp(pkt)
+	l.events <- func(media []heard) {
+		if m := &media[medium]; m.packets == 0 {
+			m.first = ts
+		}
+		media[medium].packets++
+	}
+}
+func (l listener) Report(medium int, _ uint64, ts uint32) {
+	l.events <- func(media []heard) { media[medium].report = ts }
+}
+func (listener) Lost(int)     {}
+func (listener) Title(string) {}
+
+// Live playlists of fragmented MP4 play, also encrypted, and with sound in a playlist of its own. Sound and pictures stay together.
+func TestFragments(t *testing.T) {
+	s := newShow(t)
+	files := map[string][]byte{"init": s.head.Bytes, "init.locked": lock(s.head.Bytes, key, number7), "key": key}
+	n := len(s.segments)
+	for i, fragments := range s.segments {
+		whole := bytes.Join(fragments, nil)
+		files[fmt.Sprint(i)], files[fmt.Sprint(i, ".locked")] = whole, lock(whole, key, number7)
+		for k, track := range s.head.SplitTracks(fragments...) {
+			files[fmt.Sprint("track", k, "-", i)] = bytes.Join(track.Fragment(int64(i)+1, 0), nil)
+		}
+	}
+	for k, track := range s.head.Tracks() {
+		files[fmt.Sprint("track", k)] = track.Head
+	}
+	list := func(before, name string) []byte {
+		text := "#EXTM3U\n#EXT-X-TARGETDURATION:2\n" + before
+		for i := range n {
+			text += "#EXTINF:2,\n" + strings.Replace(name, "N", fmt.Sprint(i), 1) + "\n"
+		}
+		return []byte(text)
+	}
+	files["muxed.m3u8"] = list("#EXT-X-MAP:URI=\"init\"\n", "N")
+	files["locked.m3u8"] = list("#EXT-X-KEY:METHOD=AES-128,URI=\"key\",IV=0x7\n#EXT-X-MAP:URI=\"init.locked\"\n", "N.locked")
+	files["pictures.m3u8"], files["sound.m3u8"] = list("#EXT-X-MAP:URI=\"track0\"\n", "track0-N"), list("#EXT-X-MAP:URI=\"track1\"\n", "track1-N")
+	files["apart.m3u8"] = []byte("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"other\",URI=\"none\"\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"none\"\n" +
+		"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"sound.m3u8\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\npictures.m3u8\n" +
+		"#EXT-X-STREAM-INF:BANDWIDTH=4,CODECS=\"avc1.640028,ec-3\",AUDIO=\"other\"\npictures.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=3,CODECS=\"av01.0.05M.08, mp4a.40.2\",AUDIO=\"a\"\nnone\n")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		b, ok := files[strings.TrimPrefix(r.URL.Path, "/")]
+		if !ok {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		w.Write(b) //nolint:errcheck // the source may have gone
+	}))
+	defer server.Close()
+
+	about, err := bmff.ReadInit(s.head.Bytes)
+	proxytest.Must(t, err)
+	samples := func(segment int) []bmff.Sample {
+		all, err := about.Samples(files[fmt.Sprint(segment)])
+		proxytest.Must(t, err)
+		return all
+	}
+	played := samples(n - behind)
+	begins := played[slices.IndexFunc(played, func(x bmff.Sample) bool { return x.Track == 0 })].Shown
+	f := func(name string, sounds []bmff.Sample) {
+		t.Helper()
+		media := listen(t, server.URL+"/"+name+".m3u8")
+		want := sounds[slices.IndexFunc(sounds, func(x bmff.Sample) bool { return x.Track == 1 && x.Shown >= begins })].Shown - begins
+		after := func(i int) time.Duration {
+			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(about.Tracks[i].Rate)
+		}
+		if got := after(1) - after(0); (got-want).Abs() > time.Millisecond || after(0).Abs() > time.Millisecond {
+			t.Errorf("%s: pictures begin after %v, and sound %v later, want %v", name, after(0), got, want)
+		}
+	}
+	f("muxed", played)
+	f("locked", played)
+	f("apart", append(samples(n-behind-1), played...)) // sound may stand in the segment before
+}
+
+// openURL opens the playlist at a URL. The connection is closed when ctx is done.
+func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error) {
+	t.Helper()
+	return fetch.Open(ctx, fetch.NewClient(livetest.Dial(t, ctx, from), nil), []fetch.Format{Format})
+}
+
+// listen plays a source until there is some of two media.
+func listen(t *testing.T, from string) []heard {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
+	defer cancel()
+	s, err := openURL(t, ctx, from)
+	if err != nil {
+		t.Fatalf("%s: %v", from, err)
+	}
+	defer s.Close()
+	l, done, media := listener{make(chan func([]heard), 10_000)}, make(chan error, 1), make([]heard, 2)
+	go func() { done <- s.Run(ctx, l) }()
+	for media[0].packets < 5 || media[1].packets < 5 {
+		select {
+		case note := <-l.events:
+			note(media)
+		case err := <-done:
+			t.Fatalf("%s: %v", from, err)
+		}
+	}
+	cancel()
+	<-done
+	return media
+}
+
+// A transport stream in encrypted segments is read with the key that the playlist names. What somebody sells the keys of is refused
+// by its name.
+func TestLocked(t *testing.T) {
+	mux := http.NewServeMux()
+	list := func(key string) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:7\n#EXT-X-KEY:%s\n#EXTINF:2,\nseven\n", key)
+		}
+	}
+	file := func(b []byte) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { w.Write(b) } //nolint:errcheck // the source may have gone
+	}
+	mux.Handle("/open", list(`METHOD=AES-128,URI="key"`))
+	mux.Handle("/login", list(`METHOD=AES-128,URI="page"`))
+	mux.Handle("/film", list(`METHOD=AES-128,URI="long"`))
+	mux.Handle("/sold", list("METHOD=SAMPLE-AES,URI=\"skd://1\",KEYFORMAT=\"com.apple.streamingkeydelivery\"\n#EXT-X-KEY:METHOD=SAMPLE-AES-CTR,KEYFORMAT=\"urn:uuid:EDEF8BA9-79D6-4ACE-A3C8-27DCD51D21ED\""))
+	mux.Handle("/key", file(key))
+	mux.Handle("/page", file([]byte("<html>")))
+	mux.Handle("/long", file(make([]byte, maxKey+1)))
+	mux.Handle("/seven", file(lock(livetest.TSPackets(0, 30), key, number7)))
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	if got, err := play(t, server.URL+"/open", 30); err != nil || !slices.Equal(got, livetest.Sequence(0, 30)) {
+		t.Errorf("%v, %v", got, err)
+	}
+	f := func(path, want string) {
+		t.Helper()
+		_, err := openURL(t, t.Context(), server.URL+path)
+		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != proxy.OriginBad || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", path, err, want)
+		}
+	}
+	f("/login", "has 6 bytes")
+	if _, err := openURL(t, t.Context(), server.URL+"/film"); err == nil || !strings.Contains(err.Error(), "key: too large") {
+		t.Errorf("a key without an end: %v", err)
+	}
+	f("/sold", "SAMPLE-AES for FairPlay, SAMPLE-AES-CTR for Widevine")
+}
+
+// Where an encoder begins anew, as for an advertisement, time goes on, and sound stays with its pictures.
+func TestAnotherClock(t *testing.T) {
+	f, pictures, sound := &renditions{}, &rendition{}, &rendition{}
+	play := func(r *rendition, begins, lasts time.Duration, want time.Duration) {
+		t.Helper()
+		r.place(f, begins)
+		if got := begins + r.shift; got != want {
+			t.Errorf("what begins at %v is played at %v, want %v", begins, got, want)
+		}
+		r.played = begins + r.shift + lasts
+	}
+	const s, ms = time.Second, time.Millisecond
+	play(pictures, 100*s, 6*s, 100*s)
+	play(sound, 100*s+10*ms, 6*s, 100*s+10*ms)
+	play(pictures, 106*s, 6*s, 106*s)
+	play(pictures, 3*s, 6*s, 112*s) // another clock
+	play(sound, 106*s+10*ms, 6*s, 106*s+10*ms)
+	play(sound, 3*s-20*ms, 6*s, 112*s-20*ms)
+	play(sound, 118*s, 6*s, 118*s-20*ms) // and back, where the sound has come to
+	play(pictures, 118*s, 6*s, 118*s-20*ms)
+	play(pictures, 130*s, 6*s, 130*s-20*ms) // a segment is missing: sound goes on
+	play(pictures, 154*s, 6*s, 154*s-20*ms) // three are
+	play(sound, 124*s, 6*s, 124*s-20*ms)
+	f.given = 400 * s
+	play(sound, 404*s, 6*s, 404*s-20*ms) // it was away for minutes, and pictures went on
+
+	f, pictures = &renditions{all: []*rendition{pictures}}, &rendition{}
+	play(pictures, 100*s, 6*s, 100*s)
+	play(pictures, 112*s, 6*s, 106*s) // and nothing goes on
+	play(pictures, 118*s, 6*s, 112*s)
+}
+
+// A segment that is cut off ends nothing. Several in a row do.
+func TestDamagedSegments(t *testing.T) {
+	s, f := newShow(t), &renditions{}
+	whole := bytes.Join(s.segments[0], nil)
+	r, err := f.add(&list{}, &segment{head: s.head.Bytes, data: whole})
+	proxytest.Must(t, err)
+	ctx, l := t.Context(), listener{make(chan func([]heard), 10_000)}
+	f.due.MaxWait = time.Nanosecond // nothing is waited for
+	for i, data := range [][]byte{whole[:len(whole)-9], whole, whole[:7], whole[:7], whole[:7]} {
+		err := r.play(ctx, f, &segment{head: s.head.Bytes, data: data}, l)
+		if ends := i == 4; (err != nil) != ends {
+			t.Errorf("segment %d: %v, want the end: %t", i, err, ends)
+		}
+		if i == 0 && len(l.events) == 0 {
+			t.Error("what has come of a segment is not played")
+		}
+	}
+}
+
+func play(t *testing.T, from string, packets int) ([]int, error) {
+	s, err := openURL(t, t.Context(), from)
+	proxytest.Must(t, err)
+	return livetest.ReadTS(t.Context(), s, packets)
+}

@@ -1,0 +1,196 @@
+package protocol
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// openURL opens a source over HTTP. The connection is closed when ctx is done.
+func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error) {
+	t.Helper()
+	return Open(ctx, livetest.Dial(t, ctx, from), live.OpenOptions{})
+}
+
+// get reads the given number of TS packets from a source with credentials, and returns their numbers.
+func get(t *testing.T, server *httptest.Server, path string, want int) (got []int, err error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	defer cancel()
+	link := livetest.Dial(t, ctx, server.URL+path)
+	link.URL.User, link.Header = url.UserPassword("tv", "secret"), http.Header{"X-Key": {"open"}}
+	s, err := Open(ctx, link, live.OpenOptions{})
+	if err != nil {
+		return nil, err
+	}
+	return livetest.ReadTS(ctx, s, want)
+}
+
+// What comes over HTTP is taken for what it is, whatever its name and type say. Requests go where they are sent to.
+func TestWeb(t *testing.T) {
+	var lists atomic.Int64
+	var ending atomic.Bool
+	mux := http.NewServeMux()
+	mux.HandleFunc("/endless", func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Key") != "open" {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		w.Header().Set("Content-Type", "text/html")
+		w.Write(livetest.TSPackets(0, 21)[:2000])            //nolint:errcheck // the source may have gone
+		w.(http.Flusher).Flush()                             // cut within a packet
+		w.Write(append(livetest.TSPackets(0, 21)[2000:], 0)) //nolint:errcheck // likewise
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	})
+	mux.Handle("/sent", http.RedirectHandler("/endless", http.StatusFound))
+	mux.HandleFunc("/master.m3u8", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nlive/list.m3u8\n") //nolint:errcheck // likewise
+	})
+	mux.HandleFunc("/live/list.m3u8", func(w http.ResponseWriter, _ *http.Request) {
+		first := lists.Add(1) - 1
+		switch first {
+		case 1:
+			return // nothing: it is being written
+		case 2:
+			w.WriteHeader(http.StatusBadGateway) // once
+			return
+		}
+		fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
+		for i := range 4 {
+			fmt.Fprintf(w, "#EXTINF:0.4,\n%d.ts\n", int(first)+i)
+		}
+	})
+	mux.HandleFunc("/live/{segment}", func(w http.ResponseWriter, r *http.Request) {
+		n := 0
+		fmt.Sscan(r.PathValue("segment"), &n) //nolint:errcheck // 0 will do
+		w.Write(livetest.TSPackets(10*n, 10)) //nolint:errcheck // likewise
+		if r.Header.Get("Range") == "" {
+			return
+		}
+		for err := error(nil); err == nil; n++ { // it is passed over: all of a file comes that has everything
+			_, err = w.Write(livetest.TSPackets(10*n+10, 10))
+		}
+	})
+	mux.HandleFunc("/ended.m3u8", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nlive/1.ts\n#EXT-X-ENDLIST\n") //nolint:errcheck // likewise
+	})
+	mux.HandleFunc("/ending.m3u8", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:0.4\n#EXT-X-GAP\n#EXTINF:4,\nnone\n#EXTINF:4,\nlive/1.ts\n") //nolint:errcheck // likewise
+		if ending.Swap(true) {
+			io.WriteString(w, "#EXTINF:4,\n#EXT-X-BYTERANGE:1880@1880\nlive/1.ts\n#EXT-X-GAP\n#EXTINF:4,\nnone\n#EXTINF:4,\nlive/3.ts\n#EXT-X-ENDLIST\n") //nolint:errcheck // likewise
+		}
+	})
+	mux.HandleFunc("/file.ts", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "3948")
+		w.Write(livetest.TSPackets(0, 21)) //nolint:errcheck // likewise
+	})
+	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") }) //nolint:errcheck // likewise
+	server := httptest.NewServer(mux)
+	defer server.Close()
+
+	f := func(path string, first, n int) {
+		t.Helper()
+		if got, err := get(t, server, path, n); err != nil || !slices.Equal(got, livetest.Sequence(first, n)) {
+			t.Errorf("%s: %v, %v", path, got, err)
+		}
+	}
+	f("/endless", 0, 21)
+	f("/sent", 0, 21)
+	f("/master.m3u8", 10, 60) // three segments before the end of the first list, and two after it
+	bad := func(path, want string, reason proxy.Reason) {
+		t.Helper()
+		_, err := get(t, server, path, 1)
+		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != reason || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s with %q", path, err, reason, want)
+		}
+	}
+	bad("/none", "404", proxy.NotFound)
+	bad("/page", `no MPEG-TS: it begins with "<html>"`, proxy.OriginBad)
+	bad("/ended.m3u8", "has an end", proxy.OriginBad)
+	bad("/file.ts", "a file of 3948 bytes", proxy.OriginBad)
+	if got, err := get(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, livetest.Sequence(10, 30)) {
+		t.Errorf("a playlist that ends: %v, %v, want all of it", got, err)
+	}
+}
+
+// What a source's server is told in confidence goes to no other, wherever that leads to.
+func TestSecrets(t *testing.T) {
+	told := make(chan *http.Request, 10)
+	stream := func(w http.ResponseWriter, r *http.Request) {
+		told <- r
+		w.Write(livetest.TSPackets(0, 21)) //nolint:errcheck // the source may have gone
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	}
+	other := httptest.NewServer(http.HandlerFunc(stream))
+	defer other.Close()
+	elsewhere := strings.Replace(other.URL, "127.0.0.1", "localhost", 1) + "/one"
+	mux := http.NewServeMux()
+	mux.HandleFunc("/one", stream)
+	mux.Handle("/sent", http.RedirectHandler(elsewhere, http.StatusFound))
+	mux.HandleFunc("/list.m3u", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, elsewhere+"\n") }) //nolint:errcheck // likewise
+	mux.HandleFunc("/damaged", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", "http://tv:s3cret@tv.example:port/one")
+		w.WriteHeader(http.StatusFound)
+	})
+	mux.HandleFunc("/back", func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, "http://"+r.Host+"/one", http.StatusFound)
+	})
+	server := httptest.NewServer(mux)
+	defer server.Close()
+
+	f := func(path string, trusted bool) {
+		t.Helper()
+		if _, err := get(t, server, path, 21); err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
+		r := <-told
+		if _, password, _ := r.BasicAuth(); (password == "secret") != trusted || (r.Header.Get("X-Key") == "open") != trusted {
+			t.Errorf("%s: %s is told %v", path, r.Host, r.Header)
+		}
+		if !trusted && strings.Contains(r.Referer(), "secret") {
+			t.Errorf("%s: %s is told whence the request was sent on, %s", path, r.Host, r.Referer())
+		}
+	}
+	if _, err := get(t, server, "/damaged", 1); err == nil || strings.Contains(err.Error(), "s3cret") {
+		t.Errorf("a redirect to what is no URL: %v", err)
+	}
+	f("/one", true)
+	f("/back", true)
+	f("/sent?user=tv&password=secret", false)
+	f("/list.m3u", false)
+}
+
+// A server without TLS says nothing to a handshake: it waits for the end of a request. The error names TLS then.
+func TestNoTLS(t *testing.T) {
+	addr, conns := proxytest.Listen(t, "127.0.0.1")
+	conn, err := net.Dial("tcp", addr)
+	proxytest.Must(t, err)
+	defer conn.Close()
+	server := <-conns
+	defer server.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		defer cancel()
+		server.Read(make([]byte, 1)) //nolint:errcheck // the handshake has begun, or will never
+	}()
+	_, err = Open(ctx, &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "https", Host: addr, Path: "/one"}}, live.OpenOptions{})
+	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "TLS") {
+		t.Errorf("%v, want a word of TLS", err)
+	}
+}

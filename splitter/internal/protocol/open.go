@@ -1,0 +1,70 @@
+package protocol
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/proxy"
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+	"weir/splitter/mpegts"
+)
+
+// Open implements live.OpenFunc for every URL scheme. A URL that ends in #program=N selects one program of an MPEG-TS
+// source.
+func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+	s, err := open(ctx, l, o)
+	program, _ := strings.CutPrefix(l.URL.Fragment, "program=")
+	if err != nil || program == "" || l.RTSP() {
+		return s, err
+	}
+	if err := selectProgram(ctx, s, program); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+	if local, ok := l.Conn.(live.Opener); ok {
+		return local.Open(ctx)
+	}
+	var formats []fetch.Format
+	for _, p := range protocols {
+		if open := p.schemes[l.URL.Scheme]; open != nil {
+			return open(ctx, l, o)
+		}
+		formats = append(formats, p.formats...)
+	}
+	if l.URL.Scheme == "http" || l.URL.Scheme == "https" {
+		return fetch.Open(ctx, fetch.NewClient(l, o.Log), formats)
+	}
+	return nil, fmt.Errorf("unsupported URL scheme %s://", l.URL.Scheme)
+}
+
+// choose has one programme of a source pass alone. If there is none with that number, the error says which there are.
+func selectProgram(ctx context.Context, s live.Source, program string) error {
+	n, err := strconv.ParseUint(program, 10, 16)
+	m, ok := s.(tsrtp.Multiplex)
+	if !ok || err != nil {
+		return live.BadSourcef("there is no programme %.20q to choose: only transport streams have several", program)
+	}
+	if m.SelectProgram(int(n)); n == 0 {
+		return nil // all pass
+	}
+	door, now, wrong := mpegts.StartFilter{Program: int(n)}, time.Now(), error(nil)
+	err = m.Peek(ctx, func(ts []byte) bool {
+		if wrong == nil {
+			_, wrong = door.Filter(ts, now)
+		}
+		return wrong != nil || door.HasProgram()
+	})
+	if wrong != nil {
+		return live.BadSourcef("%w", wrong)
+	}
+	return err
+}

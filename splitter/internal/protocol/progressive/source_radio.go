@@ -1,0 +1,75 @@
+package progressive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"mime"
+
+	"weir/proxy"
+	"weir/proxy/playlist"
+	"weir/proxy/sdp"
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/icy"
+	"weir/splitter/internal/live"
+)
+
+// A radio is a station that plays.
+type radio struct {
+	*icy.Reader
+	seam *icy.ResumeState
+	end  func()
+}
+
+// RadioFormat reads Icecast and SHOUTcast streams.
+var RadioFormat = fetch.Format{Matches: mayBeRadio, Open: openRadio}
+
+// mayBeRadio also accepts unlabeled responses, since icy.Open checks the content.
+func mayBeRadio(res *fetch.Response) bool {
+	if playlist.IsHLS(res.Head) || res.IsSDP() {
+		return false
+	}
+	media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type"))
+	return fetch.IsLabeledAudio(res.Response) || media == "application/ogg" || media == "" || media == "application/octet-stream"
+}
+
+// openRadio reads until it is known what the station sends. end ends the answer.
+func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
+	if res.IsFile() && res.Header.Get("Icy-Name") == "" {
+		return nil, live.BadSourcef("it is a file of %d bytes, not a station", res.ContentLength)
+	}
+	s, err := icy.Open(res.Header, res.Reader)
+	if errors.Is(err, icy.ErrFormat) {
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
+	}
+	if err != nil {
+		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("the station sends nothing to hear: %w", err))
+	}
+	return &radio{s, &icy.ResumeState{}, res.Cancel}, nil
+}
+
+// Description implements Source.
+func (r *radio) Description() *sdp.Session { return r.About }
+
+// Follow implements Follower.
+func (r *radio) Follow(before live.Follower) {
+	if b, ok := before.(*radio); ok {
+		r.seam = b.seam
+	}
+}
+
+// Run implements Source.
+func (r *radio) Run(ctx context.Context, to live.Sink) error {
+	defer context.AfterFunc(ctx, r.end)()
+	err := r.Reader.Run(ctx, r.seam, to)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return fmt.Errorf("the station has ended: %w", err)
+}
+
+// Close implements Source. What the next life needs stays.
+func (r *radio) Close() {
+	r.end()
+	r.Reader, r.end = nil, func() {}
+}

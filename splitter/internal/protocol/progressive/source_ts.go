@@ -1,0 +1,75 @@
+package progressive
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"weir/proxy/sdp"
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+)
+
+// TSFormat reads a continuous MPEG-TS response.
+var TSFormat = fetch.Format{
+	Matches: func(res *fetch.Response) bool { _, ok := tsrtp.Find(res.Head); return ok },
+	Open: func(_ context.Context, res *fetch.Response) (live.Source, error) {
+		if res.IsFile() {
+			return nil, live.BadSourcef("it is a file of %d bytes, not a live stream", res.ContentLength)
+		}
+		return &endless{tsrtp.NewPacketizer(true), res.Reader, res.Body, res.Cancel}, nil
+	},
+}
+
+// An endless answer is a transport stream.
+type endless struct {
+	*tsrtp.Packetizer
+	io.Reader
+	body io.Closer
+	end  context.CancelFunc
+}
+
+// Description implements Source.
+func (e *endless) Description() *sdp.Session { return tsrtp.Description() }
+
+// Run implements Source.
+func (e *endless) Run(ctx context.Context, to live.Sink) error {
+	defer context.AfterFunc(ctx, e.end)()
+	align, buf := tsrtp.Aligner{}, make([]byte, 64<<10)
+	for e.Err == nil {
+		n, err := e.Read(buf)
+		now := time.Now()
+		align.Align(buf[:n], func(ts []byte) { e.Packetize(ts, now, to) })
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			return fmt.Errorf("the answer has ended: %w", err)
+		}
+	}
+	return e.Err
+}
+
+// Close implements Source.
+func (e *endless) Close() {
+	e.end()
+	e.body.Close() //nolint:errcheck // nothing more is wanted
+}
+
+func (e *endless) Peek(ctx context.Context, show func([]byte) bool) error {
+	defer context.AfterFunc(ctx, e.end)()
+	var early bytes.Buffer
+	in, align, buf := io.TeeReader(e.Reader, &early), tsrtp.Aligner{}, make([]byte, 64<<10)
+	for enough := false; !enough && early.Len() < tsrtp.MaxPeek; {
+		n, err := in.Read(buf)
+		align.Align(buf[:n], func(ts []byte) { enough = show(ts) || enough })
+		if err != nil && !enough {
+			return fetch.PreferTimeout(ctx, fmt.Errorf("the answer has ended: %w", err))
+		}
+	}
+	e.Reader = io.MultiReader(&early, e.Reader)
+	return nil
+}

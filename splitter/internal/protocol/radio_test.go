@@ -1,0 +1,130 @@
+package protocol
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/live"
+)
+
+// Stations are found by the lists that people have of them, and wherever their servers send listeners. SHOUTcast answers as none
+// of HTTP does.
+func TestRadio(t *testing.T) {
+	frame := "\xff\xfb\x90\xc4" + strings.Repeat("\x00", 413)
+	answer := func(media, text string) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", media)
+			io.WriteString(w, strings.ReplaceAll(text, "HOST", r.Host)) //nolint:errcheck // the source may have gone
+			if strings.HasPrefix(text, "Ogg") {
+				w.(http.Flusher).Flush()
+			}
+		}
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/one.m3u", answer("audio/x-mpegurl", "\ufeff#EXTM3U\r\n#EXTINF:-1,Radio One\r\nhttp://HOST/sent\r\nhttp://HOST/second\r\n"))
+	mux.Handle("/one.pls", answer("text/plain", "[playlist]\nTitle1=Radio One\nFile1=http://HOST/one\nLength1=-1\n"))
+	mux.Handle("/bare.m3u", answer("audio/mpegurl", "http://HOST/one"))
+	mux.Handle("/sent", http.RedirectHandler("/one", http.StatusFound))
+	mux.HandleFunc("/one", func(w http.ResponseWriter, _ *http.Request) {
+		c, _, err := w.(http.Hijacker).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer c.Close()
+		io.WriteString(c, "ICY 200 OK\r\nicy-name:Radio One\r\nicy-br:128\r\n\r\n"+strings.Repeat(frame, 5)) //nolint:errcheck // likewise
+	})
+	mux.Handle("/circle.m3u", answer("audio/x-mpegurl", "http://HOST/circle.m3u"))
+	mux.Handle("/song.mp3", answer("audio/mpeg", frame+frame))
+	mux.Handle("/vorbis", answer("application/ogg", "OggS\x00\x02"+strings.Repeat("\x00", 20)+"\x01\x1e\x01vorbis"+strings.Repeat("\x00", 23)))
+	server := httptest.NewServer(mux)
+	defer server.Close()
+
+	open := func(path string) (string, error) {
+		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
+		defer cancel()
+		u, _ := url.Parse(server.URL + path)
+		conn, err := net.Dial("tcp", u.Host)
+		proxytest.Must(t, err)
+		defer conn.Close()
+		s, err := Open(ctx, &proxy.Link{Conn: conn, URL: u}, live.OpenOptions{})
+		if err != nil {
+			return "", err
+		}
+		defer s.Close()
+		return s.Description().Name(), nil
+	}
+	for _, path := range []string{"/one.m3u", "/one.pls", "/bare.m3u", "/sent", "/one"} {
+		if name, err := open(path); err != nil || name != "Radio One" {
+			t.Errorf("%s: %q, %v", path, name, err)
+		}
+	}
+	bad := func(path, want string) {
+		t.Helper()
+		if _, err := open(path); err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", path, err, want)
+		}
+	}
+	bad("/circle.m3u", "lists lead to lists")
+	bad("/song.mp3", "a file of 834 bytes")
+	bad("/vorbis", "vorbis")
+}
+
+// A first is a Sink that tells when something has come.
+type first chan time.Time
+
+func (f first) Packet(_ int, _ []byte, now time.Time) {
+	select {
+	case f <- now:
+	default:
+	}
+}
+func (first) Report(int, uint64, uint32) {}
+func (first) Lost(int)                   {}
+func (first) Title(string)               {}
+
+// Who listens first hears a station with its second frame, however little it sends: nothing else is waited for.
+func TestFirstSound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lasts = 26 * time.Millisecond
+		frame := "\xff\xfb\x10\xc4" + strings.Repeat("\x00", 100) // 32 kbit/s
+		near, far := net.Pipe()
+		over := make(chan struct{})
+		go func() {
+			defer close(over)
+			if _, err := http.ReadRequest(bufio.NewReader(far)); err != nil {
+				t.Error(err)
+			}
+			_, err := io.WriteString(far, "HTTP/1.0 200 OK\r\nContent-Type: audio/mpeg\r\n\r\n")
+			for err == nil {
+				time.Sleep(lasts)
+				_, err = io.WriteString(far, frame)
+			}
+		}()
+		began := time.Now()
+		s, err := Open(t.Context(), &proxy.Link{Conn: near, URL: &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}}, live.OpenOptions{})
+		proxytest.Must(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		heard, done := make(first, 1), make(chan error, 1)
+		go func() { done <- s.Run(ctx, heard) }()
+		if after := (<-heard).Sub(began); after > 3*lasts {
+			t.Errorf("the first sound comes after %v", after)
+		}
+		cancel()
+		<-done
+		s.Close()
+		near.Close()
+		<-over
+	})
+}

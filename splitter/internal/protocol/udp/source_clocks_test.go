@@ -1,0 +1,96 @@
+package udp
+
+import (
+	"context"
+	"encoding/binary"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live/livetest"
+)
+
+// A studio sends pictures and sound of the same moments. Three frames of sound leave together, when the one behind them is over.
+type studio struct{ seq uint16 }
+
+const (
+	pictures = 0
+	sound    = 1
+)
+
+// stamps are the time stamps of a moment.
+func stamps(at time.Duration) [2]uint32 {
+	return [2]uint32{uint32(7 + at*90000/time.Second), uint32(1<<32 - 1000 + at*48000/time.Second)}
+}
+
+func (s *studio) packet(medium int, ts uint32, payload string) []byte {
+	s.seq++
+	b := binary.BigEndian.AppendUint16([]byte{0x80, 0x80 | 96}, s.seq)
+	b = binary.BigEndian.AppendUint32(b, ts)
+	return append(binary.BigEndian.AppendUint32(b, uint32(medium)+1), payload...)
+}
+
+// Sound and pictures stay together, whether their sender tells of its clocks in time, late or never.
+func TestTogether(t *testing.T) {
+	const description = "v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n" +
+		"m=audio 5006 RTP/AVP 96\na=rtpmap:96 MPEG4-GENERIC/48000/2\na=fmtp:96 sizelength=13;indexlength=3;indexdeltalength=3;config=1190\n"
+	// Reports come from a time on, each by a clock of its own: those of pictures are late by something.
+	f := func(name string, named bool, off, reports, lasts, most time.Duration) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				what, err := sdp.Parse([]byte(description))
+				proxytest.Must(t, err)
+				s, in, from := newSession(what), flow.NewPool(1, 0).New(what), &studio{}
+				for i := range what.Media {
+					s.media = append(s.media, &ear{s: s, medium: i})
+				}
+				in.Begin(what, time.Now())
+				ctx, stop := context.WithCancel(t.Context())
+				ended := make(chan error, 1)
+				go func() {
+					if err := s.await(ctx); err != nil {
+						t.Error(err)
+					}
+					ended <- s.Run(ctx, livetest.FlowSink{Flow: in})
+				}()
+				const late = 10 * time.Millisecond // pictures take time to be encoded
+				for at := time.Duration(0); at < lasts; at += time.Millisecond {
+					time.Sleep(time.Millisecond)
+					synctest.Wait()
+					if at%(40*time.Millisecond) == late {
+						s.media[pictures].take(from.packet(pictures, stamps(at - late)[pictures], "\x65picture"), time.Now())
+					}
+					if over := at - 85*time.Millisecond; over >= 0 && over%(64*time.Millisecond) == 0 {
+						s.media[sound].take(from.packet(sound, stamps(over)[sound], "\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
+					}
+					if reports > 0 && at >= reports && (at-reports)%(5*time.Second) == 0 {
+						tell := func(medium int, ts uint32) { // the sender's clock is an hour late
+							s.media[medium].learn(told{uint32(medium) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, named})
+						}
+						tell(sound, stamps(at)[sound])
+						tell(pictures, stamps(at - off)[pictures])
+					}
+				}
+				r, now := in.NewReader(), stamps(lasts)
+				apart := time.Duration(int32(r.Align(now[pictures], pictures, sound)-now[sound])) * time.Second / 48000
+				if apart.Abs() > most {
+					t.Errorf("sound and pictures are %v apart, want %v at most", apart, most)
+				}
+				stop()
+				<-ended
+				in.End(time.Now())
+			})
+		})
+	}
+	f("in time", true, 0, time.Second, 10*time.Second, time.Millisecond)
+	f("never", true, 0, 0, time.Minute, 12*time.Millisecond)
+	f("late, at first", true, 0, 20*time.Second, 21*time.Second, 12*time.Millisecond)
+	f("late, after a while", true, 0, 20*time.Second, 90*time.Second, time.Millisecond)
+	const apart = 60 * time.Millisecond
+	f("of two clocks, in time", false, apart, time.Second, time.Minute, 12*time.Millisecond)
+	f("of two clocks, late", false, -apart, 20*time.Second, time.Minute, 12*time.Millisecond)
+}

@@ -1,0 +1,84 @@
+package udp
+
+import (
+	"bytes"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// FuzzDatagrams sends a damaged transport stream in datagrams of any size, raw or in RTP.
+func FuzzDatagrams(f *testing.F) {
+	clip := livetest.Clip(f)[:150*tsrtp.PacketSize]
+	f.Add(uint16(1296), byte(0), false, []byte{0, 3, 21, 1})
+	f.Add(uint16(100), byte(1), true, []byte{0, 1, 255, 9})
+	f.Fuzz(func(t *testing.T, size uint16, program byte, overRTP bool, edits []byte) {
+		d, seq := &datagrams{Packetizer: tsrtp.NewPacketizer(true), inRTP: overRTP, kind: 33}, 0
+		d.SelectProgram(int(program % 3))
+		for b := range slices.Chunk(livetest.Damage(clip, edits), 20+int(size)%2000) {
+			if seq++; overRTP {
+				b = livetest.RTPPacket(33, seq^int(program>>6), b)
+			}
+			d.take(b, time.Now(), livetest.CheckingSink{T: t})
+		}
+	})
+}
+
+// FuzzSession sends any datagrams to the tracks of any SDP file.
+func FuzzSession(f *testing.F) {
+	report := rtp.SenderReport{SSRC: 0x01020304, Time: time.Unix(1, 0)}.Append(nil, "studio")
+	f.Add("v=0\ns=-\nc=IN IP4 127.0.0.1\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"+
+		"m=audio 5006 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\na=fmtp:97 sizelength=13;indexlength=3;config=1190\n",
+		bytes.Join([][]byte{livetest.RTPPacket(96, 1, []byte{0x65, 1}), report, livetest.RTPPacket(97, 9, []byte{1})}, []byte("||")))
+	f.Fuzz(func(t *testing.T, text string, datagrams []byte) {
+		what, err := sdp.ParseSaved([]byte(text))
+		if err != nil {
+			return
+		}
+		s, now, to := newSession(what), time.Now(), live.Sink(livetest.CheckingSink{T: t})
+		for i := range what.Media {
+			s.media = append(s.media, &ear{s: s, medium: i})
+		}
+		for n, b := range bytes.Split(datagrams, []byte("||")) {
+			if now = now.Add(time.Second); n == 2 {
+				s.clocks.begin(now)
+				s.to.Store(&to)
+			}
+			for _, e := range s.media {
+				if ssrc, ntp, ts, ok := rtp.Report(b); ok {
+					e.learn(told{ssrc, ntp, ts, rtp.Name(b) != ""})
+				} else {
+					e.take(b, now)
+				}
+			}
+		}
+	})
+}
+
+func TestPanicEndsSDPSource(t *testing.T) {
+	panics, host := proxytest.WatchPanics(t, proxy.ScopeSource), proxytest.Host()
+	what, err := sdp.ParseSaved([]byte("v=0\ns=-\nc=IN IP4 " + host + "\nm=audio 5004 RTP/AVP 8\n"))
+	proxytest.Must(t, err)
+	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(host)})
+	proxytest.Must(t, err)
+	s := newSession(what)
+	s.log, s.conns = panics.Log, []*net.UDPConn{conn}
+	s.to.Store(new(live.Sink(livetest.PanickingSink{})))
+	s.ears.Go(func() { (&ear{s: s}).hear(conn, true) })
+	_, err = conn.WriteTo(livetest.RTPPacket(8, 1, []byte("audio")), conn.LocalAddr())
+	proxytest.Must(t, err)
+	if err := s.Run(t.Context(), livetest.PanickingSink{}); !strings.Contains(err.Error(), "injected") {
+		t.Errorf("Run = %v, want the panic", err)
+	}
+	panics.Expect("PanickingSink")
+}

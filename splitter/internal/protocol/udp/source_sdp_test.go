@@ -1,0 +1,149 @@
+package udp
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/proxy/udp"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// A noted is a Sink that tells in words what it gets.
+type noted chan string
+
+func (n noted) Packet(medium int, pkt []byte, _ time.Time) {
+	n <- fmt.Sprintf("medium %d: %s", medium, pkt[rtp.HeaderLen:])
+}
+func (n noted) Report(medium int, ntp uint64, ts uint32) {
+	n <- fmt.Sprintf("medium %d: %d is %d", medium, ts, ntp>>32)
+}
+func (n noted) Lost(int) {}
+
+func (noted) Title(string) {}
+
+// What a file describes is listened for, each medium on its ports, however an editor has saved the file, and though it may
+// say that the stream has an end.
+func TestDescribed(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
+	defer cancel()
+	var ports [2]int
+	for i := range ports {
+		p, err := udp.Listen(net.UDPAddr{}) // on all addresses, as the source will
+		proxytest.Must(t, err)
+		ports[i] = p.Port()
+		defer p.Close()
+		p.Close() // it is free now
+	}
+	text := fmt.Sprintf("v=0\no=- 0 0 IN IP4 127.0.0.1\ns=TV\nc=IN IP4 127.0.0.1\na=range:npt=0-60\n"+
+		"m=video %d RTP/AVP 96\na=rtpmap:96 H264/90000\nm=audio %d RTP/AVP 8\n", ports[0], ports[1])
+	file := filepath.Join(t.TempDir(), "tv one.sdp")
+	proxytest.Must(t, os.WriteFile(file, []byte("\uFEFF"+strings.ReplaceAll(text, "\n", " \r\n")), 0o600))
+	send := func(medium, offset int, b []byte) {
+		c, err := net.Dial("udp4", fmt.Sprint("127.0.0.1:", ports[medium]+offset))
+		proxytest.Must(t, err)
+		defer c.Close()
+		c.Write(b) //nolint:errcheck // nobody may listen yet
+	}
+	report := rtp.SenderReport{SSRC: 0x01020304}.Append(nil, "studio")
+	binary.BigEndian.PutUint64(report[8:], 5<<32)
+	binary.BigEndian.PutUint32(report[16:], 7)
+	opened := make(chan live.Source, 1)
+	go func() {
+		s, err := OpenSDPFile(ctx, &proxy.Link{URL: &url.URL{Scheme: "file", Path: file}}, live.OpenOptions{})
+		if err != nil {
+			t.Error(err)
+		}
+		opened <- s
+	}()
+	var s live.Source
+	picture := livetest.RTPPacket(96, 1, []byte("picture"))
+	proxytest.WaitFor(t, "what comes is known", func() bool {
+		for medium, b := range [][]byte{picture, livetest.RTPPacket(8, 1, []byte("sound"))} {
+			send(medium, 0, b)
+			send(medium, 1, report)
+		}
+		select {
+		case s = <-opened:
+			return true
+		case <-time.After(5 * time.Millisecond):
+			return false
+		}
+	})
+	if s == nil {
+		return
+	}
+	if s.Description().Stored() || len(s.Description().Media) != 2 {
+		t.Errorf("description: %+v", s.Description())
+	}
+	to, done := make(noted, 1000), make(chan error, 1)
+	go func() { done <- s.Run(ctx, to) }()
+	await := func(want ...string) { // in any order
+		for len(want) > 0 {
+			select {
+			case got := <-to:
+				want = slices.DeleteFunc(want, func(w string) bool { return w == got })
+			case <-ctx.Done():
+				t.Fatalf("%q do not come", want)
+			}
+		}
+	}
+	await("medium 0: 7 is 5", "medium 1: 7 is 5") // before anything else comes
+	proxytest.WaitFor(t, "a picture comes", func() bool {
+		send(0, 0, picture)
+		select {
+		case got := <-to:
+			return got == "medium 0: picture"
+		case <-time.After(5 * time.Millisecond):
+			return false
+		}
+	})
+	send(1, 0, livetest.RTPPacket(8, 2, []byte("more sound")))
+	await("medium 1: more sound")
+	report[19] = 8
+	proxytest.WaitFor(t, "another report comes", func() bool {
+		send(0, 1, livetest.RTPPacket(96, 2, []byte("of another stream")))
+		send(0, 1, report)
+		select {
+		case got := <-to:
+			if strings.Contains(got, "of another stream") {
+				t.Error("what comes to the port for reports is taken for media")
+				return true
+			}
+			return got == "medium 0: 8 is 5"
+		case <-time.After(5 * time.Millisecond):
+			return false
+		}
+	})
+	cancel()
+	<-done
+	s.Close()
+}
+
+// A sender may have any number, also 0.
+func TestNumberZero(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		what, err := sdp.Parse([]byte("v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"))
+		proxytest.Must(t, err)
+		s := newSession(what)
+		s.media = append(s.media, &ear{s: s})
+		s.media[0].take((&studio{}).packet(-1, 0, "picture"), time.Now())
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		proxytest.Must(t, s.await(ctx))
+	})
+}

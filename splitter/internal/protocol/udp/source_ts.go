@@ -1,0 +1,192 @@
+package udp
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/proxy/udp"
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+)
+
+// datagrams are a transport stream over UDP, which somebody sends without being asked.
+type datagrams struct {
+	*tsrtp.Packetizer
+	conn  *net.UDPConn
+	from  netip.Addr // the only sender that counts; zero: any
+	buf   []byte
+	early [][]byte // what open has read
+
+	inRTP bool
+	kind  uint8 // RTP's payload type of the stream
+	order rtp.Order
+	last  []byte // the datagram before, where they have no numbers
+	align tsrtp.Aligner
+}
+
+var _ live.Source = (*datagrams)(nil)
+
+// maxDatagram is the longest one there is.
+const maxDatagram = 64 << 10
+
+// OpenTS implements live.OpenFunc for udp:// and rtp:// URLs. It accepts MPEG-TS with or without RTP at either.
+func OpenTS(ctx context.Context, l *proxy.Link, _ live.OpenOptions) (live.Source, error) {
+	u := *l.URL
+	u.Fragment = ""
+	in, err := udp.ParseIntake(u.String())
+	if err != nil {
+		return nil, err
+	}
+	return openIntake(ctx, in)
+}
+
+func openIntake(ctx context.Context, in udp.Intake) (live.Source, error) {
+	conn, err := in.Listen()
+	if err != nil {
+		return nil, err
+	}
+	d := &datagrams{conn: conn, from: in.From, buf: make([]byte, maxDatagram)}
+	if err := d.recognize(ctx); err != nil {
+		conn.Close() //nolint:errcheck // only read from
+		return nil, err
+	}
+	return d, nil
+}
+
+// recognize reads until it knows what comes.
+func (d *datagrams) recognize(ctx context.Context) error {
+	defer d.until(ctx)()
+	probe, size, before := tsrtp.Aligner{}, 0, []byte(nil)
+	for size < tsrtp.MaxUnaligned {
+		b, err := d.read()
+		if ctx.Err() != nil {
+			return fmt.Errorf("no transport stream comes: %w", ctx.Err())
+		}
+		if err != nil {
+			return err
+		}
+		if rtp.Payload(b) != nil && hasPacket(rtp.Payload(b)) {
+			d.inRTP, d.kind = true, b[1]&0x7f
+		}
+		if !d.inRTP && before != nil && follows(b, before) {
+			return live.BadSourcef("RTP comes with the payload type %d, and no MPEG-TS in it: an SDP file has to say what it is", b[1]&0x7f)
+		}
+		before, size = bytes.Clone(b), size+len(b)
+		d.early = append(d.early, before)
+		if probe.Align(b, func([]byte) {}); d.inRTP || probe.IsSynced() {
+			d.Packetizer = tsrtp.NewPacketizer(!d.inRTP) // RTP sequence numbers show loss already
+			return nil
+		}
+	}
+	return live.BadSourcef("what comes is no MPEG-TS: it begins with % x", d.early[0][:min(len(d.early[0]), 8)])
+}
+
+// hasPacket reports whether a datagram begins with a packet of a transport stream.
+func hasPacket(b []byte) bool {
+	return len(b) >= tsrtp.PacketSize && (b[0] == tsrtp.SyncByte || b[4] == tsrtp.SyncByte && len(b)%192 == 0)
+}
+
+// follows reports whether b can be the packet of RTP after another one.
+func follows(b, before []byte) bool {
+	return rtp.Payload(b) != nil && rtp.Payload(before) != nil && rtp.SSRC(b) == rtp.SSRC(before) && rtp.Seq(b) == rtp.Seq(before)+1
+}
+
+// until ends reads when the context does, or release is called.
+func (d *datagrams) until(ctx context.Context) (release func()) {
+	stop := context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) }) //nolint:errcheck // the read says it
+	return func() { stop() }
+}
+
+// read returns the next datagram, which is valid until the one after it is read.
+func (d *datagrams) read() ([]byte, error) {
+	for {
+		n, from, err := d.conn.ReadFromUDPAddrPort(d.buf)
+		if err != nil || n > 0 && (!d.from.IsValid() || from.Addr().Unmap() == d.from) {
+			return d.buf[:n], err
+		}
+	}
+}
+
+// Description implements Source.
+func (d *datagrams) Description() *sdp.Session { return tsrtp.Description() }
+
+// Run implements Source.
+func (d *datagrams) Run(ctx context.Context, to live.Sink) error {
+	defer d.until(ctx)()
+	now := time.Now()
+	for _, b := range d.early {
+		d.take(b, now, to)
+	}
+	d.early = nil
+	for d.Err == nil {
+		b, err := d.read()
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+		d.take(b, time.Now(), to)
+	}
+	return d.Err
+}
+
+// Close implements Source. The group is left.
+func (d *datagrams) Close() { d.conn.Close() } //nolint:errcheck // only read from
+
+func (d *datagrams) take(b []byte, now time.Time, to live.Sink) {
+	pack := func(ts []byte) { d.Packetize(ts, now, to) }
+	if !d.inRTP {
+		if !d.repeated(b) {
+			d.align.Align(b, pack)
+		}
+		return
+	}
+	if rtp.Payload(b) == nil || b[1]&0x7f != d.kind { // error correction may come to the same port
+		return
+	}
+	if lost := d.order.Take(b, now, func(b []byte) { d.align.Align(rtp.Payload(b), pack) }); lost > 0 {
+		to.Lost(lost)
+	}
+}
+
+// repeated reports whether a datagram is the one before once more, as some networks deliver all of them. Only stuffing
+// may be alike.
+func (d *datagrams) repeated(b []byte) bool {
+	if bytes.Equal(b, d.last) && !(len(b) >= tsrtp.PacketSize && b[0] == tsrtp.SyncByte && tsrtp.PID(b[len(b)-len(b)%tsrtp.PacketSize-tsrtp.PacketSize:]) == tsrtp.NullPID) {
+		return true
+	}
+	d.last = append(d.last[:0], b...)
+	return false
+}
+
+func (d *datagrams) Peek(ctx context.Context, show func([]byte) bool) error {
+	defer d.until(ctx)()
+	align, enough, size := tsrtp.Aligner{}, false, 0
+	look := func(b []byte) {
+		if size += len(b); d.inRTP {
+			b = rtp.Payload(b)
+		}
+		align.Align(b, func(ts []byte) { enough = show(ts) || enough })
+	}
+	for _, b := range d.early {
+		look(b)
+	}
+	for !enough && size < tsrtp.MaxPeek {
+		b, err := d.read()
+		if err != nil {
+			return fetch.PreferTimeout(ctx, err)
+		}
+		d.early = append(d.early, bytes.Clone(b))
+		look(b)
+	}
+	return nil
+}

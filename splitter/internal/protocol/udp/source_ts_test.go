@@ -1,0 +1,147 @@
+package udp
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// wide puts n bytes before each packet and m behind it.
+func wide(ts []byte, n, m int) (b []byte) {
+	for ; len(ts) > 0; ts = ts[tsrtp.PacketSize:] {
+		b = append(append(append(b, make([]byte, n)...), ts[:tsrtp.PacketSize]...), make([]byte, m)...)
+	}
+	return b
+}
+
+// receive opens a source for a port of this machine, sends it datagrams, and returns what comes of them until there are
+// as many packets as wanted.
+func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []int, lost int, err error) {
+	t.Helper()
+	probe, err := net.ListenPacket("udp4", proxytest.Host()+":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	to := probe.LocalAddr()
+	probe.Close() //nolint:errcheck // the port is free now
+	u, _ := url.Parse(scheme + "://@" + to.String())
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
+	defer cancel()
+	sender, err := net.Dial("udp4", to.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sender.Close()
+	type opened struct {
+		s   live.Source
+		err error
+	}
+	open := make(chan opened, 1)
+	go func() {
+		s, err := OpenTS(ctx, &proxy.Link{URL: u}, live.OpenOptions{})
+		open <- opened{s, err}
+	}()
+	proxytest.WaitFor(t, "the source listens", func() bool {
+		_, err := sender.Write([]byte{})
+		return err == nil && refusesNothing(sender)
+	})
+	for _, d := range datagrams {
+		if _, err := sender.Write(d); err != nil {
+			break // it has seen enough, and said so
+		}
+	}
+	o := <-open
+	if o.err != nil {
+		return nil, 0, o.err
+	}
+	sink := livetest.NewTSSink()
+	done := make(chan error, 1)
+	go func() { done <- o.s.Run(ctx, sink) }()
+	for len(got) < want {
+		got = append(got, livetest.TSNumbers(<-sink.Payloads)...)
+	}
+	cancel()
+	if err := <-done; !errors.Is(err, context.Canceled) {
+		t.Errorf("Run = %v", err)
+	}
+	o.s.Close()
+	close(sink.Losses)
+	for n := range sink.Losses {
+		lost += n
+	}
+	return got, lost, nil
+}
+
+// refusesNothing reports whether somebody listens where a connection leads: else an answer says that nobody does.
+func refusesNothing(c net.Conn) bool {
+	c.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) //nolint:errcheck // the read says it
+	_, err := c.Read(make([]byte, 1))
+	ne := net.Error(nil)
+	return errors.As(err, &ne) && ne.Timeout()
+}
+
+// Whatever the URL says, a transport stream is taken as it comes: raw or in RTP, in packets of any usual size, and cut
+// where it may be.
+func TestDatagrams(t *testing.T) {
+	f := func(what, scheme string, datagrams ...[]byte) {
+		t.Helper()
+		got, lost, err := receive(t, scheme, 21, datagrams...)
+		if err != nil || !slices.Equal(got, livetest.Sequence(0, 21)) || lost != 0 {
+			t.Errorf("%s: %v, %d lost, %v", what, got, lost, err)
+		}
+	}
+	a, b, c := livetest.TSPackets(0, 7), livetest.TSPackets(7, 7), livetest.TSPackets(14, 7)
+	f("raw", "udp", a, b, c)
+	f("raw, called RTP", "rtp", a, b, c)
+	f("RTP", "rtp", livetest.RTPPacket(33, 65535, a), livetest.RTPPacket(33, 0, b), livetest.RTPPacket(33, 1, c))
+	f("RTP, called raw", "udp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("RTP of another type", "rtp", livetest.RTPPacket(96, 1, a), livetest.RTPPacket(96, 2, b), livetest.RTPPacket(96, 3, c))
+	f("out of order", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 3, c), livetest.RTPPacket(33, 2, b))
+	f("each twice", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("each twice, raw", "udp", a, a, b, b, c)
+	f("with error correction", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(96, 9, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("192 bytes", "udp", wide(a, 4, 0), wide(b, 4, 0), wide(c, 4, 0))
+	f("204 bytes", "udp", wide(a, 0, 16), wide(b, 0, 16), wide(c, 0, 16))
+	f("192 bytes in RTP", "rtp", livetest.RTPPacket(33, 1, wide(a, 4, 0)), livetest.RTPPacket(33, 2, wide(b, 4, 0)), livetest.RTPPacket(33, 3, wide(c, 4, 0)))
+	whole := livetest.TSPackets(0, 21)
+	f("cut anywhere", "udp", whole[:1472], whole[1472:2944], whole[2944:])
+}
+
+// What is missing is counted.
+func TestLost(t *testing.T) {
+	f := func(what string, want int, datagrams ...[]byte) {
+		t.Helper()
+		got, lost, err := receive(t, "udp", 14, datagrams...)
+		if err != nil || !slices.Equal(got, append(livetest.Sequence(0, 7), livetest.Sequence(14, 7)...)) || lost != want {
+			t.Errorf("%s: %v, %d lost, want %d, %v", what, got, lost, want, err)
+		}
+	}
+	f("raw", 7, livetest.TSPackets(0, 7), livetest.TSPackets(14, 7))
+	f("RTP", 100, livetest.RTPPacket(33, 1, livetest.TSPackets(0, 7)), livetest.RTPPacket(33, 102, livetest.TSPackets(14, 7)))
+}
+
+// What is no transport stream is refused, with what it is.
+func TestNoTransportStream(t *testing.T) {
+	f := func(what, want string, datagrams ...[]byte) {
+		t.Helper()
+		_, _, err := receive(t, "udp", 0, datagrams...)
+		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != proxy.OriginBad || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", what, err, want)
+		}
+	}
+	picture := make([]byte, 1000)
+	f("H.264", "payload type 96", livetest.RTPPacket(96, 1, picture), livetest.RTPPacket(96, 2, picture))
+	text := slices.Repeat([][]byte{slices.Repeat([]byte("no stream "), 140)}, 50)
+	f("text", "no MPEG-TS: it begins with 6e 6f", text...)
+}

@@ -1,0 +1,34 @@
+// Package sources opens live streams other than RTSP ones, and delivers them as RTP.
+//
+// Deprecated: The splitter opens its sources itself. This package remains for programs written against earlier releases.
+package sources
+
+import (
+	"context"
+	"fmt"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/protocol"
+)
+
+type (
+	// A Source is one connection that delivers a stream as RTP.
+	Source = live.Source
+	// A Sink receives the packets of a Source.
+	Sink = live.Sink
+	// A Follower is a Source that can resume where the previous one stopped.
+	Follower = live.Follower
+	// A Partial is a Source that may omit tracks.
+	Partial = live.Partial
+	// An Opener is the Conn of a link to a stream that is produced in this process.
+	Opener = live.Opener
+)
+
+// Open opens the source at a link.
+func Open(ctx context.Context, l *proxy.Link) (Source, error) {
+	if _, isLocal := l.Conn.(Opener); l.RTSP() && !isLocal {
+		return nil, fmt.Errorf("unsupported URL scheme %s://", l.URL.Scheme)
+	}
+	return protocol.Open(ctx, l, live.OpenOptions{})
+}
