@@ -17,7 +17,7 @@ import (
 	"weir/proxy/front"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter"
 )
 
@@ -107,7 +107,7 @@ func crowd(t testing.TB, n int, url, transport string) []*edgetest.Watcher {
 	errs := make([]error, n)
 	var wg sync.WaitGroup
 	for i := range ws {
-		wg.Go(func() { ws[i], errs[i] = edgetest.Open(viewer.Options{URL: url, Transport: transport}) })
+		wg.Go(func() { ws[i], errs[i] = edgetest.Open(rtspclient.Options{URL: url, Transport: transport}) })
 	}
 	wg.Wait()
 	for _, w := range ws {

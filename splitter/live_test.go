@@ -18,7 +18,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter"
 )
 
@@ -225,7 +225,7 @@ func firstSenderReports(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
 	var pictures, before atomic.Int64
-	w, err := edgetest.Open(viewer.Options{URL: e.url + clock, OnPacket: func(track int, p []byte) {
+	w, err := edgetest.Open(rtspclient.Options{URL: e.url + clock, OnPacket: func(track int, p []byte) {
 		if track == 0 && rtp.Marker(p) {
 			pictures.Add(1)
 		}
@@ -624,7 +624,7 @@ func TestStatusNamesViewers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	w, err := viewer.Open(context.Background(), viewer.Options{URL: e.url + clock, UserAgent: "a very special player"})
+	w, err := rtspclient.Open(context.Background(), rtspclient.Options{URL: e.url + clock, UserAgent: "a very special player"})
 	if err != nil {
 		t.Fatal(err)
 	}

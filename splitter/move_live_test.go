@@ -10,7 +10,7 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // The origin of a feed dies and there is another: nobody is disconnected, and every track
@@ -110,7 +110,7 @@ func TestOriginThatHangsUp(t *testing.T) {
 		if try > 100 {
 			t.Fatal("the bad origin is never asked")
 		}
-		w, err := edgetest.Open(viewer.Options{URL: e.url + clock})
+		w, err := edgetest.Open(rtspclient.Options{URL: e.url + clock})
 		if err != nil {
 			t.Fatalf("the viewer is told of it: %v", err)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
 )
 
@@ -38,13 +38,13 @@ func refusal(err error) *proxy.Refusal {
 }
 
 func refusalOf(err error) *proxy.Refusal {
-	var answer *viewer.StatusError
+	var answer *rtspclient.StatusError
 	var ne net.Error
 	retry := 5 * time.Second
 	switch {
 	case errors.As(err, &answer):
 		return &proxy.Refusal{Reason: reason(answer.Code), RetryAfter: retryFor(answer.Code), Err: err}
-	case errors.Is(err, viewer.ErrAnswer), errors.Is(err, wire.ErrMalformed):
+	case errors.Is(err, rtspclient.ErrAnswer), errors.Is(err, wire.ErrMalformed):
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	case errors.As(err, &ne) && ne.Timeout(), errors.Is(err, context.DeadlineExceeded):
 		return &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retry, Err: err}

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter"
 )
 
@@ -119,7 +119,7 @@ func TestPeerThatWaitsIsNotWaitedFor(t *testing.T) {
 	b := newPeer(t, edgeOptions(), &via{Upstream: balancer(t, or.URL()), to: mute.Addr().String()}, elsewhere{proxy.Alone})
 	waiting := make(chan error, 1)
 	go func() {
-		w, err := edgetest.Open(viewer.Options{URL: b.url + clock})
+		w, err := edgetest.Open(rtspclient.Options{URL: b.url + clock})
 		if err == nil {
 			w.Leave()
 		}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
 	"weir/splitter/flow"
 )
@@ -22,9 +22,9 @@ const queryField = "Weir-Query"
 var errOldEdge = errors.New("the edge does not tell streams apart by their query")
 
 // options say how the origin is viewed.
-func (r *rtspReader) options(conn net.Conn) viewer.Options {
+func (r *rtspReader) options(conn net.Conn) rtspclient.Options {
 	again := r.pl.of.again // it is another's later
-	return viewer.Options{
+	return rtspclient.Options{
 		URL: r.pl.link.URL.String(), Conn: conn, UserAgent: "Weir", Timeout: r.pl.of.timeout, Partial: true,
 		Header:   func(method string) wire.Header { return r.pl.marks(method, again) },
 		OnPacket: r.packet, OnRTCP: r.report,

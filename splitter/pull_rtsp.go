@@ -8,15 +8,15 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/rtp"
+	"weir/proxy/rtspclient"
 	"weir/proxy/sdp"
-	"weir/proxy/viewer"
 	"weir/splitter/flow"
 )
 
 // An rtspReader is a viewer of its source.
 type rtspReader struct {
 	pl        *pull
-	view      *viewer.Viewer
+	view      *rtspclient.Viewer
 	given     *url.URL // of the link, as the upstream has given it; nil if another is asked for
 	media     []int    // by the viewer's track: which one of the description's media it is
 	transport string   // "tcp", "udp" or "auto"
@@ -27,7 +27,7 @@ type rtspReader struct {
 func (r *rtspReader) describe(ctx context.Context) (*sdp.Session, error) {
 	conn, err := r.pl.link.Secure(ctx)
 	if err == nil {
-		r.view, err = viewer.Describe(ctx, r.options(conn))
+		r.view, err = rtspclient.Describe(ctx, r.options(conn))
 	}
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (r *rtspReader) setUp(ctx context.Context) error {
 		err = r.view.SetUp(ctx, "udp")
 	}
 	switch {
-	case r.transport == "auto" && errors.Is(err, viewer.ErrAnswer): // it has set up another transport than it was asked for
+	case r.transport == "auto" && errors.Is(err, rtspclient.ErrAnswer): // it has set up another transport than it was asked for
 		return r.again(ctx)
 	case r.transport == "tcp", r.transport == "auto" && answered(err):
 		r.transport, r.order = "tcp", nil

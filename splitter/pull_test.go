@@ -20,7 +20,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/moment"
 	"weir/proxy/proxytest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
 	"weir/splitter/flow"
 )
@@ -294,9 +294,9 @@ func TestRefusalOf(t *testing.T) {
 		}
 	}
 	const later = 5 * time.Second
-	f(&viewer.StatusError{Code: 404}, proxy.NotFound, 0)
-	f(&viewer.StatusError{Code: 453}, proxy.OriginDown, later)
-	f(viewer.ErrAnswer, proxy.OriginBad, 0)
+	f(&rtspclient.StatusError{Code: 404}, proxy.NotFound, 0)
+	f(&rtspclient.StatusError{Code: 453}, proxy.OriginDown, later)
+	f(rtspclient.ErrAnswer, proxy.OriginBad, 0)
 	f(os.ErrDeadlineExceeded, proxy.OriginSlow, later)
 	f(context.DeadlineExceeded, proxy.OriginSlow, later)
 	f(&net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}, proxy.OriginSlow, later)
@@ -317,7 +317,7 @@ func TestRefusedSignOfLife(t *testing.T) {
 		t.Helper()
 		pl := newPull(t)
 		pl.another = func() bool { return another }
-		if err := pl.refused(&viewer.StatusError{Code: code}); (err != nil) != lost {
+		if err := pl.refused(&rtspclient.StatusError{Code: code}); (err != nil) != lost {
 			t.Errorf("answer %d, another source %v: lost by %v", code, another, err)
 		}
 	}

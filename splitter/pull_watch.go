@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // watch returns when the source is lost, with the reason, or when ctx is done.
@@ -25,7 +25,7 @@ func (pl *pull) watch(ctx context.Context) error {
 				return streamLost{err}
 			default:
 			}
-			if answered(pl.err) || errors.Is(pl.err, viewer.ErrBye) || errors.Is(pl.err, errLeaves) {
+			if answered(pl.err) || errors.Is(pl.err, rtspclient.ErrBye) || errors.Is(pl.err, errLeaves) {
 				return streamLost{pl.err}
 			}
 			return pl.err
@@ -81,7 +81,7 @@ func (pl *pull) silent(start, now time.Time) error {
 }
 
 // refused says whether the answer to a sign of life is a reason to leave.
-func (pl *pull) refused(s *viewer.StatusError) error {
+func (pl *pull) refused(s *rtspclient.StatusError) error {
 	switch s.Code {
 	case 503:
 		if pl.another() {

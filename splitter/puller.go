@@ -13,7 +13,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter/internal/live"
 )
 
@@ -90,7 +90,7 @@ func (p *puller) reach(ctx context.Context, direct bool) (*pull, error) {
 
 // redirect is where an answer points, nil for nowhere.
 func redirect(err error) *url.URL {
-	s := (*viewer.StatusError)(nil)
+	s := (*rtspclient.StatusError)(nil)
 	if !errors.As(err, &s) || s.Location == "" {
 		return nil
 	}
@@ -170,5 +170,5 @@ func (p *puller) hurries() bool { return p.outage.tries > 0 && p.outage.tries <=
 
 // answered reports whether an error is what the far end said.
 func answered(err error) bool {
-	return errors.As(err, new(*viewer.StatusError)) || errors.Is(err, errOldEdge)
+	return errors.As(err, new(*rtspclient.StatusError)) || errors.Is(err, errOldEdge)
 }

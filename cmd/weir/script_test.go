@@ -24,7 +24,7 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
 )
 
@@ -62,19 +62,19 @@ func viewersMain() {
 
 // A member of the crowd.
 type scriptViewer struct {
-	stats        viewer.Stats
+	stats        rtspclient.Stats
 	wasReceiving bool // packets came after it was told to go
 	err          error
 }
 
 func (m *scriptViewer) watch(interrupted context.Context, url string) {
 	defer func() {
-		if errors.Is(m.err, viewer.ErrBye) && strings.Contains(url, "/vod/") {
+		if errors.Is(m.err, rtspclient.ErrBye) && strings.Contains(url, "/vod/") {
 			m.wasReceiving, m.err = true, nil // it has seen all that is stored
 		}
 	}()
 	packet := make(chan struct{}, 1)
-	v, err := viewer.Open(context.Background(), viewer.Options{URL: url, Timeout: proxytest.Timeout, OnPacket: func(int, []byte) {
+	v, err := rtspclient.Open(context.Background(), rtspclient.Options{URL: url, Timeout: proxytest.Timeout, OnPacket: func(int, []byte) {
 		select {
 		case packet <- struct{}{}:
 		default:

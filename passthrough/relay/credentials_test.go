@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	rtspviewer "weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // TestRelayEdgeCredentials: those in the origin's URL are the edge's own.
@@ -65,7 +65,7 @@ func TestRelayViewerCredentials(t *testing.T) {
 		t.Errorf("401 says\n%s", headerText(res.Header))
 	}
 	open := func(user string) error {
-		v, err := rtspviewer.Open(t.Context(), rtspviewer.Options{URL: "rtsp://" + user + "@" + e.addr + "/live/clock", Timeout: proxytest.Timeout})
+		v, err := rtspclient.Open(t.Context(), rtspclient.Options{URL: "rtsp://" + user + "@" + e.addr + "/live/clock", Timeout: proxytest.Timeout})
 		if err == nil {
 			v.Close()
 		}

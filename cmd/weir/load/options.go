@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // maxViewers is the most viewers of one load: a process has no more ports.
@@ -94,7 +94,7 @@ func (l *Options) isRTSP() bool { return strings.HasPrefix(l.url.Scheme, "rtsp")
 func (l *Options) newClient(n int) client {
 	tlsConfig := &tls.Config{InsecureSkipVerify: l.insecure}
 	if l.isRTSP() {
-		s := &rtspClient{stall: n < l.stall, o: viewer.Options{URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: tlsConfig}}
+		s := &rtspClient{stall: n < l.stall, o: rtspclient.Options{URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: tlsConfig}}
 		if s.stall {
 			s.o.Timeout = requestTimeout + l.Length // it reads no answers either, and shall not leave for that
 		}

@@ -4,14 +4,14 @@ import (
 	"context"
 	"sync/atomic"
 
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // An rtspSeat is a viewer over RTSP.
 type rtspClient struct {
-	o       viewer.Options
+	o       rtspclient.Options
 	stall   bool
-	playing atomic.Pointer[viewer.Viewer]
+	playing atomic.Pointer[rtspclient.Viewer]
 }
 
 // watch implements seat.
@@ -23,7 +23,7 @@ func (s *rtspClient) watch(ctx context.Context) error {
 			}
 		}
 	}
-	v, err := viewer.Open(ctx, s.o)
+	v, err := rtspclient.Open(ctx, s.o)
 	if err != nil {
 		return err
 	}

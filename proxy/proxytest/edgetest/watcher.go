@@ -10,12 +10,12 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // A Watcher is a viewer that runs, with what it was sent. Any goroutine may use it.
 type Watcher struct {
-	*viewer.Viewer
+	*Viewer
 	stop context.CancelFunc
 	done chan error // Run's result
 
@@ -23,6 +23,9 @@ type Watcher struct {
 	packets [][]Packet // by track
 	reports [][]byte
 }
+
+// Viewer is the RTSP client of a Watcher. The alias gives the embedded field its name.
+type Viewer = rtspclient.Viewer
 
 // A Packet is what is kept of an RTP packet.
 type Packet struct {
@@ -37,7 +40,7 @@ type Packet struct {
 // Watch opens a viewer that runs until the test ends or Leave.
 func Watch(t testing.TB, url, transport string) *Watcher {
 	t.Helper()
-	w, err := Open(viewer.Options{URL: url, Transport: transport})
+	w, err := Open(rtspclient.Options{URL: url, Transport: transport})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +49,7 @@ func Watch(t testing.TB, url, transport string) *Watcher {
 }
 
 // Open opens a viewer that runs until Leave. What the options call is called, too.
-func Open(opt viewer.Options) (*Watcher, error) {
+func Open(opt rtspclient.Options) (*Watcher, error) {
 	w := &Watcher{done: make(chan error, 1)}
 	ctx, stop := context.WithCancel(context.Background())
 	w.stop = stop
@@ -69,7 +72,7 @@ func Open(opt viewer.Options) (*Watcher, error) {
 		opt.Timeout = proxytest.Timeout
 	}
 	var err error
-	if w.Viewer, err = viewer.Open(ctx, opt); err != nil {
+	if w.Viewer, err = rtspclient.Open(ctx, opt); err != nil {
 		stop()
 		return nil, err
 	}

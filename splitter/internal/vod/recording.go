@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/internal/vod/rtspcache"
 )
@@ -101,7 +101,7 @@ func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
 		r, err := t.tapes.get(ctx, w.path, func(ctx context.Context) (*recording, int64, error) {
 			var r *rtspcache.Recording
 			err := t.limiter.do(ctx, w.origin, func(*reservation) (err error) {
-				r, err = t.room.Open(ctx, func(ctx context.Context) (viewer.Options, error) { return t.dial(ctx, w.films[0]) })
+				r, err = t.room.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) { return t.dial(ctx, w.films[0]) })
 				return err
 			})
 			if err != nil {
@@ -136,25 +136,25 @@ func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
 }
 
 // dial reaches the origin of a recording: the one that is named, or those of -origin.
-func (t *Library) dial(ctx context.Context, at string) (viewer.Options, error) {
+func (t *Library) dial(ctx context.Context, at string) (rtspclient.Options, error) {
 	if u, err := url.Parse(at); err == nil && u.Host != "" {
-		return viewer.Options{URL: at, Log: t.log}, nil
+		return rtspclient.Options{URL: at, Log: t.log}, nil
 	}
 	_, rest, _ := strings.Cut(at, "://")
 	clean, err := proxy.CleanPath(rest)
 	if err != nil {
-		return viewer.Options{}, err
+		return rtspclient.Options{}, err
 	}
 	link, err := t.Upstream.DialRTSP(ctx, proxy.Want{Path: clean, Direct: true})
 	if err != nil {
-		return viewer.Options{}, err
+		return rtspclient.Options{}, err
 	}
 	conn, err := link.Secure(ctx)
 	if err != nil {
 		link.Close() //nolint:errcheck // it is of no use
-		return viewer.Options{}, err
+		return rtspclient.Options{}, err
 	}
-	return viewer.Options{URL: link.URL.String(), Conn: conn, Log: t.log}, nil
+	return rtspclient.Options{URL: link.URL.String(), Conn: conn, Log: t.log}, nil
 }
 
 // onChannel is the same film for a channel: that goes on by the clock, and several may have other places in a recording.

@@ -21,7 +21,7 @@ import (
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/internal/tools"
 	"weir/proxy/proxytest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter/film/filmtest"
 )
 
@@ -124,11 +124,11 @@ func TestNVODChannelsInUse(t *testing.T) {
 	watching.Go(func() {
 		for ctx.Err() == nil {
 			watching.Go(func() {
-				v, err := viewer.Open(ctx, viewer.Options{URL: "rtsp://" + c.addr + "/near", Timeout: proxytest.Timeout})
+				v, err := rtspclient.Open(ctx, rtspclient.Options{URL: "rtsp://" + c.addr + "/near", Timeout: proxytest.Timeout})
 				if err == nil {
 					err = v.Run(ctx)
 				}
-				if err != nil && !errors.Is(err, viewer.ErrBye) && ctx.Err() == nil {
+				if err != nil && !errors.Is(err, rtspclient.ErrBye) && ctx.Err() == nil {
 					t.Errorf("a viewer has not seen the end: %v", err)
 				}
 			})

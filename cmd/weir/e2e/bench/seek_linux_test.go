@@ -14,7 +14,7 @@ import (
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter/film/filmtest"
 )
 
@@ -89,7 +89,7 @@ type packetInfo struct {
 }
 
 func (s *seekingViewer) watch(ctx context.Context, url string) error {
-	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: s.transport, Timeout: proxytest.Timeout, OnPacket: s.packet})
+	v, err := rtspclient.Open(ctx, rtspclient.Options{URL: url, Transport: s.transport, Timeout: proxytest.Timeout, OnPacket: s.packet})
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (s *seekingViewer) watch(ctx context.Context, url string) error {
 }
 
 // seek goes somewhere, but for the end of the film. Some players pause before that.
-func (s *seekingViewer) seek(ctx context.Context, v *viewer.Viewer) error {
+func (s *seekingViewer) seek(ctx context.Context, v *rtspclient.Viewer) error {
 	to := float64(rand.IntN(int((assetDuration - 30*time.Second).Milliseconds()))) / 1000
 	if rand.IntN(2) == 0 {
 		if err := v.Pause(ctx); err != nil {
@@ -134,7 +134,7 @@ func (s *seekingViewer) seek(ctx context.Context, v *viewer.Viewer) error {
 }
 
 // began takes the answer to PLAY, and looks at what came before it was read.
-func (s *seekingViewer) onPlayResponse(v *viewer.Viewer, to float64) error {
+func (s *seekingViewer) onPlayResponse(v *rtspclient.Viewer, to float64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var now playResponse

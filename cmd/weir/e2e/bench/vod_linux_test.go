@@ -11,7 +11,7 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // BenchmarkFilmgoers measures what 150 viewers of a film over RTSP cost, beside as many of a live stream with the same media of 4 Mbit/s:
@@ -72,9 +72,9 @@ func (f *vodScenario) round(b *testing.B, edge *measuredProcess, transport strin
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	defer leave()
-	var viewers []*viewer.Viewer
+	var viewers []*rtspclient.Viewer
 	for range splitViewers {
-		v, err := viewer.Open(ctx, viewer.Options{URL: "rtsp://" + edge.addr + f.path, Transport: transport})
+		v, err := rtspclient.Open(ctx, rtspclient.Options{URL: "rtsp://" + edge.addr + f.path, Transport: transport})
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -17,7 +17,7 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // mixedPaths is how many streams and files the edges share: of so many each owns some. Who owns what goes by
@@ -152,7 +152,7 @@ func checkOnePull(t testing.TB, edges []*mixedEdge) {
 	for i := range mixedPaths {
 		for _, e := range edges {
 			all.Go(func() {
-				w, err := edgetest.Open(viewer.Options{URL: fmt.Sprintf("rtsp://%s/live/%d", e.host+harness.RTSPPort, i)})
+				w, err := edgetest.Open(rtspclient.Options{URL: fmt.Sprintf("rtsp://%s/live/%d", e.host+harness.RTSPPort, i)})
 				if err != nil {
 					t.Error(err)
 					return

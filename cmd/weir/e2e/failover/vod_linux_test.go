@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // A clipIndex tells a picture's position in the origins' clip by what is in its
@@ -36,11 +36,11 @@ func indexClip(t testing.TB) *clipIndex {
 	s := &vodViewer{index: x}
 	proxytest.Background(t, func(ctx context.Context) error {
 		defer close(x.ready)
-		v, err := viewer.Open(ctx, viewer.Options{URL: o.URL() + "/vod/clip", OnPacket: s.packet})
+		v, err := rtspclient.Open(ctx, rtspclient.Options{URL: o.URL() + "/vod/clip", OnPacket: s.packet})
 		if err != nil {
 			return err
 		}
-		if err := v.Run(ctx); !errors.Is(err, viewer.ErrBye) {
+		if err := v.Run(ctx); !errors.Is(err, rtspclient.ErrBye) {
 			return err // nil if the test has ended before
 		}
 		x.learn(s.received, *v.Tracks()[0].RTPTime)
@@ -108,7 +108,7 @@ func (s *vodViewer) watch(ctx context.Context, h *harness.Host, transport, url s
 }
 
 func (s *vodViewer) play(ctx context.Context, h *harness.Host, transport, url string) error {
-	v, err := h.OpenViewer(ctx, viewer.Options{URL: url, Transport: transport, OnPacket: s.packet})
+	v, err := h.OpenViewer(ctx, rtspclient.Options{URL: url, Transport: transport, OnPacket: s.packet})
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
@@ -132,7 +132,7 @@ func (s *vodViewer) play(ctx context.Context, h *harness.Host, transport, url st
 
 // seek pauses before it plays, as players do: else a PLAY might have to wait for its
 // turn (RFC 2326 §10.5).
-func (s *vodViewer) seek(ctx context.Context, v *viewer.Viewer, to string) error {
+func (s *vodViewer) seek(ctx context.Context, v *rtspclient.Viewer, to string) error {
 	if err := v.Pause(ctx); err != nil {
 		return fmt.Errorf("pause: %w", err)
 	}
@@ -187,7 +187,7 @@ type vodResult struct {
 func (s *vodViewer) result() (r vodResult) {
 	<-s.index.ready
 	last, r := math.NaN(), vodResult{silence: s.gaps.Gap, err: s.err}
-	if errors.Is(r.err, viewer.ErrBye) {
+	if errors.Is(r.err, rtspclient.ErrBye) {
 		r.err = nil
 	}
 	for _, p := range s.received {

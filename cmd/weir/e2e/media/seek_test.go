@@ -12,12 +12,12 @@ import (
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // A seeker is a viewer of a stored stream that knows where it is.
 type seekingViewer struct {
-	*viewer.Viewer
+	*rtspclient.Viewer
 	mu      sync.Mutex
 	packets []videoPacket
 }
@@ -101,7 +101,7 @@ func viewerSeeks(t testing.TB, url, transport string, to int) {
 	s := &seekingViewer{}
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
-	v, err := viewer.Open(ctx, viewer.Options{URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.onPacket})
+	v, err := rtspclient.Open(ctx, rtspclient.Options{URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.onPacket})
 	proxytest.Must(t, err)
 	s.Viewer = v
 	run, leave := context.WithCancel(ctx)

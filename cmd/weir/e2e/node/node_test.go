@@ -11,7 +11,7 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // An edge whose viewers have something without an origin is ready without one.
@@ -34,7 +34,7 @@ func TestAccessLog(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.log")
 	origin := edgetest.Origin(t, origintest.Options{})
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-origin", origin.URL(), "-log.access", file)
-	w, err := edgetest.Open(viewer.Options{URL: "rtsp://" + n.Front.RTSPAddr().String() + "/live/clock?token=s3cr", Transport: "tcp"})
+	w, err := edgetest.Open(rtspclient.Options{URL: "rtsp://" + n.Front.RTSPAddr().String() + "/live/clock?token=s3cr", Transport: "tcp"})
 	proxytest.Must(t, err)
 	edgetest.WaitForPackets(t, []*edgetest.Watcher{w}, 0, 10)
 	w.Leave()

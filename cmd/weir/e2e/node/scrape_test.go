@@ -16,7 +16,7 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 var scrapes = flag.Int("scrapes", 10, "TestSurvivesScrapes: `number` of scrapes of /metrics; make soak does 1000")
@@ -50,7 +50,7 @@ func TestSurvivesScrapes(t *testing.T) {
 	}
 	play := func(source int64) error {
 		url := fmt.Sprintf("rtsp://%s/cam/%d", host+harness.RTSPPort, source)
-		w, err := edgetest.Open(viewer.Options{URL: url, Timeout: proxytest.Timeout})
+		w, err := edgetest.Open(rtspclient.Options{URL: url, Timeout: proxytest.Timeout})
 		if err == nil {
 			edgetest.WaitForPackets(t, []*edgetest.Watcher{w}, 0, 25)
 			w.Leave()

@@ -18,7 +18,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 	"weir/proxy/origintest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 const (
@@ -81,8 +81,8 @@ type demo struct {
 	killed atomic.Int64
 
 	mu         sync.Mutex
-	clients    []*viewer.Viewer // the demo's own, that played
-	longestGap time.Duration    // the longest pause after a kill
+	clients    []*rtspclient.Viewer // the demo's own, that played
+	longestGap time.Duration        // the longest pause after a kill
 }
 
 func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error {
@@ -217,7 +217,7 @@ func (d *demo) runViewers(ctx context.Context, log *zap.Logger) {
 }
 
 func (d *demo) view(ctx context.Context, url string, i int) error {
-	v, err := viewer.Open(ctx, viewer.Options{URL: url, UserAgent: "weir demo, viewer " + strconv.Itoa(i+1),
+	v, err := rtspclient.Open(ctx, rtspclient.Options{URL: url, UserAgent: "weir demo, viewer " + strconv.Itoa(i+1),
 		OnPacket: func(int, []byte) { d.gaps.record(i) }})
 	if err != nil {
 		return err

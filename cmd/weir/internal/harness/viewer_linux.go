@@ -16,7 +16,7 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 // A watcher is a viewer of one stream who notes what a person would notice.
@@ -83,7 +83,7 @@ func (h *Host) WatchOver(transport, url string, n int) (all []*Viewer) {
 }
 
 func (w *Viewer) run(ctx context.Context) {
-	v, err := w.h.OpenViewer(ctx, viewer.Options{URL: w.URL, Transport: w.transport, OnPacket: w.packet, OnRTCP: w.report})
+	v, err := w.h.OpenViewer(ctx, rtspclient.Options{URL: w.URL, Transport: w.transport, OnPacket: w.packet, OnRTCP: w.report})
 	if err == nil {
 		err = v.Run(ctx)
 	}
@@ -95,10 +95,10 @@ func (w *Viewer) run(ctx context.Context) {
 	}
 }
 
-// open is viewer.Open on a host.
-func (h *Host) OpenViewer(ctx context.Context, opt viewer.Options) (v *viewer.Viewer, err error) {
+// open is rtspclient.Open on a host.
+func (h *Host) OpenViewer(ctx context.Context, opt rtspclient.Options) (v *rtspclient.Viewer, err error) {
 	opt.Dial, opt.Timeout = (&net.Dialer{}).DialContext, proxytest.Timeout
-	h.Run(func() { v, err = viewer.Open(ctx, opt) }) // its sockets are made while it opens
+	h.Run(func() { v, err = rtspclient.Open(ctx, opt) }) // its sockets are made while it opens
 	return v, err
 }
 

@@ -11,13 +11,13 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/rtsp"
+	"weir/proxy/rtspclient"
 	"weir/proxy/sdp"
-	"weir/proxy/viewer"
 	"weir/splitter/internal/vod/playout"
 )
 
 // Dial says how the origin of a recording is reached. What it returns has a connection, or is dialled.
-type DialFunc func(ctx context.Context) (viewer.Options, error)
+type DialFunc func(ctx context.Context) (rtspclient.Options, error)
 
 // Why there is no recording, or no more of it.
 var (
@@ -124,7 +124,7 @@ func (t *Recording) outdated(within time.Duration) bool {
 const rounding = time.Second
 
 // describe connects to the origin, and makes sure that it still has the same recording.
-func (t *Recording) describe(ctx context.Context, packet func(track int, pkt []byte)) (*viewer.Viewer, error) {
+func (t *Recording) describe(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Viewer, error) {
 	view, err := t.view(ctx, packet)
 	if err != nil {
 		return nil, err
@@ -141,13 +141,13 @@ func (t *Recording) describe(ctx context.Context, packet func(track int, pkt []b
 	return view, nil
 }
 
-func (t *Recording) view(ctx context.Context, packet func(track int, pkt []byte)) (*viewer.Viewer, error) {
+func (t *Recording) view(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Viewer, error) {
 	o, err := t.dial(ctx)
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}
 	o.UserAgent, o.Timeout, o.Partial, o.OnPacket = "Weir", answerTime, true, packet
-	view, err := viewer.Describe(ctx, o)
+	view, err := rtspclient.Describe(ctx, o)
 	if err != nil {
 		return nil, refusal(fmt.Errorf("describe: %w", err))
 	}
@@ -156,7 +156,7 @@ func (t *Recording) view(ctx context.Context, packet func(track int, pkt []byte)
 
 // refusal is what an origin's no means to a viewer.
 func refusal(err error) error {
-	var answer *viewer.StatusError
+	var answer *rtspclient.StatusError
 	var slow net.Error
 	r := &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: err}
 	switch {
@@ -173,7 +173,7 @@ func refusal(err error) error {
 		default:
 			r.Reason = proxy.OriginBad
 		}
-	case errors.Is(err, viewer.ErrAnswer):
+	case errors.Is(err, rtspclient.ErrAnswer):
 		r.Reason = proxy.OriginBad
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &slow) && slow.Timeout():
 		r.Reason = proxy.OriginSlow

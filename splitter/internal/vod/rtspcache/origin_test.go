@@ -17,7 +17,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/rtsp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
 	"weir/splitter/internal/vod/playout"
 )
@@ -77,11 +77,11 @@ func (o *origin) die() {
 	})
 }
 
-func (o *origin) dial(context.Context) (viewer.Options, error) {
+func (o *origin) dial(context.Context) (rtspclient.Options, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.away {
-		return viewer.Options{}, &proxy.Refusal{Reason: proxy.OriginDown}
+		return rtspclient.Options{}, &proxy.Refusal{Reason: proxy.OriginDown}
 	}
 	near, far := net.Pipe()
 	if o.conns == nil {
@@ -89,7 +89,7 @@ func (o *origin) dial(context.Context) (viewer.Options, error) {
 	}
 	o.conns[far] = struct{}{}
 	go o.serve(far)
-	return viewer.Options{URL: "rtsp://origin/film", Conn: near}, nil
+	return rtspclient.Options{URL: "rtsp://origin/film", Conn: near}, nil
 }
 
 func (o *origin) serve(c net.Conn) {

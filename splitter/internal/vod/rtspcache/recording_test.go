@@ -14,7 +14,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 
@@ -119,7 +119,7 @@ func TestPanicEndsOneSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := proxytest.WatchPanics(t, proxy.ScopeVOD)
 		c := open(t, 10, 1<<30, time.Minute)
-		c.log, c.Recording.dial = w.Log, func(context.Context) (viewer.Options, error) { panic("injected") }
+		c.log, c.Recording.dial = w.Log, func(context.Context) (rtspclient.Options, error) { panic("injected") }
 		if err := c.enter(t).watch(0, 0); err == nil {
 			t.Error("the recording played")
 		}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/proxy/rtspclient"
 	"weir/proxy/sdp"
-	"weir/proxy/viewer"
 	"weir/splitter/internal/vod/playout"
 )
 
@@ -56,10 +56,10 @@ type cutTrack struct {
 
 // begin is told what the answer to PLAY says: time stamps of a place in the recording. Where the origin has nothing to begin
 // with before, the first piece lacks nothing.
-func (c *cutter) begin(p *pull, from time.Duration, tracks []viewer.Track) {
+func (c *cutter) begin(p *pull, from time.Duration, tracks []rtspclient.Track) {
 	c.p, c.next = p, p.first
 	c.whole = from <= time.Duration(p.first)*playout.RecordingSegmentDuration+blur || p.first > p.goal
-	key := max(0, slices.IndexFunc(tracks, func(t viewer.Track) bool { return t.Media.Type == "video" && !t.Refused }))
+	key := max(0, slices.IndexFunc(tracks, func(t rtspclient.Track) bool { return t.Media.Type == "video" && !t.Refused }))
 	for i, t := range tracks {
 		x := &cutTrack{rate: t.Media.ClockRate, codec: rtp.CodecOf(t.Media.Encoding), keys: i == key, absent: t.Refused || t.Media.Type == "application", at: rtp.Ticks(from, t.Media.ClockRate), due: from}
 		if i < len(p.t.Session.Media) {

@@ -10,7 +10,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 
@@ -30,7 +30,7 @@ func (p *pull) begins() { p.beginsAt(0) }
 
 func (p *pull) beginsAt(from time.Duration) {
 	m := p.t.Session.Media
-	p.cut.begin(p, from, []viewer.Track{{Media: m[0]}, {Media: m[1]}})
+	p.cut.begin(p, from, []rtspclient.Track{{Media: m[0]}, {Media: m[1]}})
 }
 
 // sends has packets of both tracks come for a while, whose time stamps begin anywhere.

@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/rtsp"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 
@@ -80,7 +80,7 @@ func (p *pull) play(ctx context.Context) (err error) {
 		return err
 	}
 	err = view.Run(ctx)
-	if errors.Is(err, viewer.ErrBye) || p.closes() {
+	if errors.Is(err, rtspclient.ErrBye) || p.closes() {
 		p.cut.finish()
 		return errBye
 	}
@@ -98,7 +98,7 @@ func (p *pull) closes() bool {
 }
 
 // begin reads where the origin has begun.
-func (p *pull) begin(view *viewer.Viewer) error {
+func (p *pull) begin(view *rtspclient.Viewer) error {
 	from := p.place
 	if said := view.PlayResponse().Header.Get("Range"); said != "" {
 		if span, err := rtsp.ParseSpan(said); err == nil {

@@ -1,4 +1,4 @@
-// Package viewer is an RTSP client that takes a stream and decodes nothing: the splitter pulls
+// Package rtspclient is an RTSP client that takes a stream and decodes nothing: the splitter pulls
 // from cameras and origins with it, and the demo, load and tests view whatever serves RTSP. It reads
 // answers as players do, sets up every track, counts what arrives and tells how soon, how much and
 // what was missing. It allocates nothing per packet.
@@ -10,7 +10,7 @@
 // A viewer over TCP costs two goroutines besides that of Run and a buffer of 64 KiB; over UDP
 // two more goroutines per track, with a buffer each (64 and 4 KiB). OPTIONS is not asked before
 // DESCRIBE: it would cost a round trip and tell nothing that is needed.
-package viewer
+package rtspclient
 
 import (
 	"context"
