@@ -22,7 +22,7 @@ const (
 	manyBans = 10_000 // listed at most
 )
 
-var _ proxy.Adminer = (*Gate)(nil)
+var _ proxy.AdminProvider = (*Gate)(nil)
 
 // Admin implements proxy.Adminer: the operators' way to the bans of this node. It is
 // mounted behind the guard of proxy/admin, which asks for the token and turns away

@@ -89,7 +89,7 @@ func TestBansReasons(t *testing.T) {
 	f(proxy.BadRequest, proxy.Banned)
 	for _, r := range []proxy.Reason{
 		proxy.Forbidden, proxy.NotFound, proxy.TooMany, proxy.TooFast, proxy.Full, proxy.NoBandwidth, proxy.Draining,
-		proxy.NoVerdict, proxy.Banned, proxy.Overloaded, proxy.OriginDown, proxy.NoSession, proxy.BadTransport,
+		proxy.AuthUnavailable, proxy.Banned, proxy.Overloaded, proxy.OriginDown, proxy.NoSession, proxy.BadTransport,
 	} {
 		f(r, "")
 	}

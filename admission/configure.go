@@ -148,7 +148,9 @@ func (c *changing) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) {
 // A changingHitter is one around a proxy.Hitter.
 type changingHitter struct{ *changing }
 
-var _ proxy.Hitter = changingHitter{}
+var _ proxy.FastHandler = changingHitter{}
 
 // Hit implements proxy.Hitter.
-func (c changingHitter) Hit(p *proxy.Plain) *proxy.Hit { return (*c.now.Load()).(proxy.Hitter).Hit(p) }
+func (c changingHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+	return (*c.now.Load()).(proxy.FastHandler).Hit(p)
+}

@@ -73,7 +73,7 @@ func (l *ledger) list(w wish, limit int) (list []viewerStatus, total int) {
 
 // expel takes a viewer's place, and keeps them out of the stream until a time: players come back at once. It
 // returns what is to be ended.
-func (l *ledger) expel(id string, until time.Time) (who viewerStatus, ends []proxy.Served, ok bool) {
+func (l *ledger) expel(id string, until time.Time) (who viewerStatus, ends []proxy.Stopper, ok bool) {
 	n, err := strconv.ParseUint(id, 36, 64)
 	l.mu.Lock()
 	defer l.mu.Unlock()

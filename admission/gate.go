@@ -61,9 +61,9 @@ type Gate struct {
 }
 
 var (
-	_ proxy.Admitter = (*Gate)(nil)
-	_ proxy.Chooser  = (*Gate)(nil)
-	_ proxy.Part     = (*Gate)(nil)
+	_ proxy.Admitter       = (*Gate)(nil)
+	_ proxy.PathAuthorizer = (*Gate)(nil)
+	_ proxy.Part           = (*Gate)(nil)
 )
 
 // New reads the files that the options name, and starts nothing. Its errors are
@@ -97,7 +97,7 @@ func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 	g.next, g.wrapped = next, &changing{}
 	g.resolver, _ = next.(proxy.Resolver)
 	g.wrapped.Store(newWrap(next, &g.o, g.streams, g.plays))
-	if _, ok := next.(proxy.Hitter); ok {
+	if _, ok := next.(proxy.FastHandler); ok {
 		return changingHitter{g.wrapped}
 	}
 	return g.wrapped
@@ -137,7 +137,7 @@ func (g *Gate) Ready() error {
 		return errDraining
 	}
 	r := g.rules()
-	return proxy.Worst(g.pressure.ready(), r.lists.ready(), r.credentials.Ready())
+	return proxy.JoinReadiness(g.pressure.ready(), r.lists.ready(), r.credentials.Ready())
 }
 
 // banned is nil for an address that neither the gate nor an operator has banned.
@@ -239,7 +239,7 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	}
 	p, err := g.ledger.admit(&id, who, now)
 	switch {
-	case err != nil && proxy.IsUntold(ctx):
+	case err != nil && proxy.IsTrialAdmit(ctx):
 		return nil, err
 	case err != nil:
 		return nil, g.refused(v, err)

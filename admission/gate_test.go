@@ -206,7 +206,7 @@ func TestRefusalsAreCounted(t *testing.T) {
 	}
 	// A plain request asks a second time, where it can be told why.
 	v := proxytest.NewViewer("http", "/a/index.m3u8", 3)
-	if _, err := proxy.AdmitPlain(g, &proxy.Plain{Viewer: v}, false); err == nil {
+	if _, err := proxy.AdmitFast(g, &proxy.FastRequest{Viewer: v}, false); err == nil {
 		t.Fatal("there was room")
 	}
 	g.Admit(t.Context(), v) //nolint:errcheck // counted

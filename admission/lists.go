@@ -85,7 +85,7 @@ func (l *lists) ready() error {
 			errs = append(errs, f.Ready())
 		}
 	}
-	return proxy.Worst(errs...)
+	return proxy.JoinReadiness(errs...)
 }
 
 // len is how many prefixes allow and deny have now.

@@ -27,7 +27,7 @@ func TestReadyTellsOfTheHook(t *testing.T) {
 	if err := g.Ready(); err != nil {
 		t.Errorf("before any question: %v", err)
 	}
-	if err := g.Check(t.Context(), proxytest.NewViewer("rtsp", "/a", 1)); proxytest.ReasonOf(err) != proxy.NoVerdict {
+	if err := g.Check(t.Context(), proxytest.NewViewer("rtsp", "/a", 1)); proxytest.ReasonOf(err) != proxy.AuthUnavailable {
 		t.Errorf("a hook that is down: %v", err)
 	}
 	proxytest.WantDegraded(t, "after one question", g.Ready(), "-admission.hook http://"+addr+"/auth", "since")

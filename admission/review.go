@@ -22,15 +22,15 @@ const (
 
 // A guest is who asked, and what they are served.
 type guest struct {
-	addr      netip.Addr   // as it is, where identity.client may be a network
-	otherwise *netip.Addr  // proxy.Viewer.Otherwise
-	listed    bool         // grant.listed
-	served    proxy.Served // nil for what is over at once, and for a place over HTTP
+	addr      netip.Addr    // as it is, where identity.client may be a network
+	otherwise *netip.Addr   // proxy.Viewer.Otherwise
+	listed    bool          // grant.listed
+	served    proxy.Stopper // nil for what is over at once, and for a place over HTTP
 }
 
 func guestOf(ctx context.Context, v *proxy.Viewer) guest {
 	c, ok := v.Grant.(*credentials.Grant)
-	return guest{addr: v.Addr.Addr(), otherwise: v.Otherwise, listed: ok && c.Listed, served: proxy.ServedFrom(ctx)}
+	return guest{addr: v.Addr.Addr(), otherwise: v.Otherwise, listed: ok && c.Listed, served: proxy.StopperFrom(ctx)}
 }
 
 // stays reports whether a guest may go on: an address that is denied may not, nor one that an operator has
@@ -68,7 +68,7 @@ func (l *ledger) len() int {
 
 // leaving looks at the last of the first n places. Those without an open request it takes out, for the others it returns
 // what is to be ended. Places that go are filled from the end, which was looked at before.
-func (l *ledger) leaving(n int, stays func(w *guest, subject string) bool) (ends []proxy.Served) {
+func (l *ledger) leaving(n int, stays func(w *guest, subject string) bool) (ends []proxy.Stopper) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n = min(n, len(l.places))

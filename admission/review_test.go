@@ -37,7 +37,7 @@ func served(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeServed, proxy.Ticket) 
 		t.Fatal(err)
 	}
 	s := &fakeServed{}
-	ticket, err := g.Admit(proxy.WithServed(t.Context(), s), v)
+	ticket, err := g.Admit(proxy.WithStopper(t.Context(), s), v)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func newWrap(next proxy.Handler, o *Options, s *streams, watches func(*proxy.Vie
 	case "query":
 		w.carry = w.names[0]
 	}
-	if h, ok := next.(proxy.Hitter); ok {
+	if h, ok := next.(proxy.FastHandler); ok {
 		return &hitWrapper{w, h}
 	}
 	return w
@@ -93,14 +93,14 @@ func (w *wrapper) paces(v *proxy.Viewer, k playlist.Kind) bool {
 // A hitWrapper is a wrapper around a proxy.Hitter.
 type hitWrapper struct {
 	*wrapper
-	hitter proxy.Hitter
+	hitter proxy.FastHandler
 }
 
-var _ proxy.Hitter = (*hitWrapper)(nil)
+var _ proxy.FastHandler = (*hitWrapper)(nil)
 
 // Hit implements proxy.Hitter. It leaves to ServeHTTP what may have to be paced,
 // what a cookie is due with, and what has to be a recording. A playlist at hand has gone by before.
-func (w *hitWrapper) Hit(p *proxy.Plain) *proxy.Hit {
+func (w *hitWrapper) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	k := playlist.Of(p.Path)
 	if p.Viewer.Recorded || !p.Head && w.paces(p.Viewer, k) || cookieFor(w.cookie, p.Viewer, k) != nil || w.carries(p.Viewer, p.Path) != "" {
 		return nil

@@ -134,30 +134,30 @@ func TestWrapCookie(t *testing.T) {
 func TestWrapHit(t *testing.T) {
 	hits := &hitter{}
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
-	f := func(what string, o Options, p proxy.Plain, want bool) {
+	f := func(what string, o Options, p proxy.FastRequest, want bool) {
 		t.Helper()
 		hits.n = 0
 		if p.Viewer == nil {
 			p.Viewer = &proxy.Viewer{Grant: g}
 		}
-		h := newWrap(hits, &o, newStreams(), watchesNothing).(proxy.Hitter).Hit(&p)
+		h := newWrap(hits, &o, newStreams(), watchesNothing).(proxy.FastHandler).Hit(&p)
 		if (h != nil) != want || (hits.n == 1) != want {
 			t.Errorf("%s: hit %v, asked %d times", what, h != nil, hits.n)
 		}
 	}
 	with, pace := Options{Carry: "cookie", Cookie: "tok"}, Options{Pace: 1}
-	f("playlist without a cookie", with, proxy.Plain{Path: "/a/x.m3u8"}, false)
-	f("page without a cookie", with, proxy.Plain{Path: "/a/", Head: true}, false)
-	f("playlist with a cookie", with, proxy.Plain{Path: "/a/x.m3u8", Viewer: &proxy.Viewer{Grant: g, Cookie: "tok=a.b"}}, true)
-	f("segment", with, proxy.Plain{Path: "/a/x.ts"}, true)
-	f("no cookies here", Options{}, proxy.Plain{Path: "/a/x.m3u8"}, true)
-	f("download", pace, proxy.Plain{Path: "/a/x.mp4"}, false)
-	f("what may be one", pace, proxy.Plain{Path: "/a/x"}, false)
-	f("its header", pace, proxy.Plain{Path: "/a/x.mp4", Head: true}, true)
-	f("a peer's", pace, proxy.Plain{Path: "/a/x.mp4", Viewer: &proxy.Viewer{Peer: true}}, true)
-	f("segment, paced", pace, proxy.Plain{Path: "/a/x.m4s"}, true)
-	f("playlist, paced", pace, proxy.Plain{Path: "/a/x.m3u8"}, true)
-	if _, ok := newWrap(handlerFunc{}, &Options{}, newStreams(), watchesNothing).(proxy.Hitter); ok {
+	f("playlist without a cookie", with, proxy.FastRequest{Path: "/a/x.m3u8"}, false)
+	f("page without a cookie", with, proxy.FastRequest{Path: "/a/", Head: true}, false)
+	f("playlist with a cookie", with, proxy.FastRequest{Path: "/a/x.m3u8", Viewer: &proxy.Viewer{Grant: g, Cookie: "tok=a.b"}}, true)
+	f("segment", with, proxy.FastRequest{Path: "/a/x.ts"}, true)
+	f("no cookies here", Options{}, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
+	f("download", pace, proxy.FastRequest{Path: "/a/x.mp4"}, false)
+	f("what may be one", pace, proxy.FastRequest{Path: "/a/x"}, false)
+	f("its header", pace, proxy.FastRequest{Path: "/a/x.mp4", Head: true}, true)
+	f("a peer's", pace, proxy.FastRequest{Path: "/a/x.mp4", Viewer: &proxy.Viewer{Peer: true}}, true)
+	f("segment, paced", pace, proxy.FastRequest{Path: "/a/x.m4s"}, true)
+	f("playlist, paced", pace, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
+	if _, ok := newWrap(handlerFunc{}, &Options{}, newStreams(), watchesNothing).(proxy.FastHandler); ok {
 		t.Error("a Hitter around none")
 	}
 }
@@ -165,10 +165,10 @@ func TestWrapHit(t *testing.T) {
 type hitter struct {
 	handlerFunc
 	n   int
-	hit proxy.Hit
+	hit proxy.FastResponse
 }
 
-func (h *hitter) Hit(*proxy.Plain) *proxy.Hit {
+func (h *hitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	h.n++
 	return &h.hit
 }
@@ -360,8 +360,8 @@ func BenchmarkWrapPassing(b *testing.B) {
 	}
 	f("bare", next)
 	f("wrapped", w)
-	hit := func(name, path string, h proxy.Hitter) {
-		p := &proxy.Plain{Path: path, Viewer: v}
+	hit := func(name, path string, h proxy.FastHandler) {
+		p := &proxy.FastRequest{Path: path, Viewer: v}
 		b.Run("hit="+name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -370,8 +370,8 @@ func BenchmarkWrapPassing(b *testing.B) {
 		})
 	}
 	hit("bare", "/live/cam/segment-000123.ts", next)
-	hit("segment", "/live/cam/segment-000123.ts", w.(proxy.Hitter))
-	hit("playlist", "/live/cam/index.m3u8", w.(proxy.Hitter))
+	hit("segment", "/live/cam/segment-000123.ts", w.(proxy.FastHandler))
+	hit("playlist", "/live/cam/index.m3u8", w.(proxy.FastHandler))
 }
 
 // watchesNothing is a viewer of whom no stream is known.

@@ -90,9 +90,9 @@ type Cache struct {
 }
 
 var (
-	_ proxy.Mode    = (*Cache)(nil)
-	_ proxy.Yielder = (*Cache)(nil)
-	_ proxy.Pinger  = (*Cache)(nil)
+	_ proxy.Mode            = (*Cache)(nil)
+	_ proxy.UpgradeReleaser = (*Cache)(nil)
+	_ proxy.Pinger          = (*Cache)(nil)
 )
 
 // New returns a cache that nobody runs yet. It locks the disk tier's folder.

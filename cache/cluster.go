@@ -38,7 +38,7 @@ func (c *Cache) throughOwner(ctx context.Context, a *fillRequest) context.Contex
 	if a.fromPeer || !a.anonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 || a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.at.Load())) < purgeRest {
 		return ctx
 	}
-	return proxy.Shared(ctx, ownedBy(a.path))
+	return proxy.WithSharedKey(ctx, ownedBy(a.path))
 }
 
 // secondHand refuses a peer who asks for what is not this edge's.
@@ -49,6 +49,6 @@ func (v *viewerRequest) secondHand() bool {
 	if _, self := v.c.env.Peers.Owner(ownedBy(v.req.URL.Path)); self {
 		return false
 	}
-	v.fail(&proxy.Refusal{Reason: proxy.SecondHand})
+	v.fail(&proxy.Refusal{Reason: proxy.PeerChain})
 	return true
 }

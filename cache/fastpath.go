@@ -15,7 +15,7 @@ import (
 	"weir/proxy"
 )
 
-var _ proxy.Hitter = (*Cache)(nil)
+var _ proxy.FastHandler = (*Cache)(nil)
 
 // maxHitChunks bounds what an answer at hand is made of; longer ones take the
 // usual way, where only what is being written is held.
@@ -34,7 +34,7 @@ type commonHeader struct {
 
 // A readyHit is a Hit and all it needs, to be used again and again.
 type readyHit struct {
-	proxy.Hit
+	proxy.FastResponse
 	cache  *Cache
 	ticket proxy.Ticket
 	buf    []byte
@@ -60,7 +60,7 @@ func newReadyHits(c *Cache) readyHits {
 
 // Hit implements proxy.Hitter: it answers with what is fresh, complete and in RAM,
 // and the same for everybody. It says what get would say.
-func (c *Cache) Hit(p *proxy.Plain) *proxy.Hit {
+func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	q, ok := c.questionOf(p)
 	if !ok {
 		return nil
@@ -93,11 +93,11 @@ func (c *Cache) Hit(p *proxy.Plain) *proxy.Hit {
 	r := cacheStatus{hit: true}
 	h.buf = append(r.text(b, c.id, m.Verdict.Fresh-age), "\r\n\r\n"...)
 	h.Header = h.buf
-	return &h.Hit
+	return &h.FastResponse
 }
 
 // questionOf is what a plain request asks. It is false for one that only net/http can make sense of.
-func (c *Cache) questionOf(p *proxy.Plain) (q question, ok bool) {
+func (c *Cache) questionOf(p *proxy.FastRequest) (q question, ok bool) {
 	if p.Query == "" && strings.HasSuffix(p.Viewer.Target, "?") {
 		return q, false // this is another key
 	}
@@ -170,9 +170,9 @@ func (h *readyHit) reserve(n int64) bool {
 
 // admitted takes the viewer's ticket. What is refused takes the usual way, where
 // they are told.
-func (h *readyHit) admitted(p *proxy.Plain) bool {
+func (h *readyHit) admitted(p *proxy.FastRequest) bool {
 	var err error
-	h.ticket, err = proxy.AdmitPlain(h.cache.env.Gate, p, h.size > lasting)
+	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, h.size > lasting)
 	return err == nil
 }
 

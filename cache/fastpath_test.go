@@ -18,7 +18,7 @@ import (
 // hit asks for an answer at hand; nil if there is none.
 func (r *rig) hit(path string, head bool) (*http.Response, string) {
 	r.t.Helper()
-	a := r.Hit(&proxy.Plain{Head: head, Host: "edge", Path: path, Viewer: &proxy.Viewer{Path: path}})
+	a := r.Hit(&proxy.FastRequest{Head: head, Host: "edge", Path: path, Viewer: &proxy.Viewer{Path: path}})
 	if a == nil {
 		return nil, ""
 	}
@@ -128,7 +128,7 @@ func TestNothingAtHand(t *testing.T) {
 func BenchmarkHitAtHand(b *testing.B) {
 	r := newRig(b, page(noise(2000), "Cache-Control", "max-age=600", "Etag", `"a"`, "Content-Type", "video/mp2t"))
 	r.get("/a.ts")
-	p := &proxy.Plain{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
+	p := &proxy.FastRequest{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
 	b.ReportAllocs()
 	for b.Loop() {
 		a := r.Hit(p)
@@ -141,7 +141,7 @@ func TestHitAllocations(t *testing.T) {
 	r.env.Gate = proxy.Open
 	r.get("/a.ts")
 	proxytest.WaitFor(t, "the fill has ended", func() bool { res, _ := r.hit("/a.ts", false); return res != nil })
-	p := &proxy.Plain{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
+	p := &proxy.FastRequest{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
 	if n := minAllocs(func() { r.Hit(p).Done(2000) }); n > 0 {
 		t.Errorf("%v allocations per hit on the fast path, want 0", n)
 	}

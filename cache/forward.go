@@ -47,7 +47,7 @@ func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		c.met.trips.inc()
 		if res, err = c.env.Upstream.RoundTrip(req); err != nil {
 			if v.fromPeer() {
-				err = &proxy.Refusal{Reason: proxy.SecondHand, Err: err}
+				err = &proxy.Refusal{Reason: proxy.PeerChain, Err: err}
 			}
 			return nil, err
 		}

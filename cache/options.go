@@ -59,7 +59,7 @@ type Options struct {
 }
 
 // Flags declares the cache's flags; it is the mode's proxy.Register.
-func Flags(fs *flag.FlagSet) proxy.Build {
+func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{Memory: 512 << 20, Slice: 1 << 20}
 	fs.Var(&o.Memory, "cache.memory", "`size` of the RAM tier. Too little makes hits rare, too much takes RAM from everything else. It is cut to what the machine or the container has room for. 0: nothing is stored")
 	fs.StringVar(&o.Dir, "cache.dir", "", "`folder` of the disk tier, for this process only. Empty: no disk tier")
@@ -106,8 +106,8 @@ func (o *Options) Validate() error {
 func (o *Options) slice() int64 { return int64(o.Slice) }
 
 // ignored are the parameters that are dropped from queries.
-func (o *Options) ignored() proxy.Parameters {
-	return proxy.ParseParameters(o.Ignore, strings.Join(keys.DefaultIgnore, ","))
+func (o *Options) ignored() proxy.QueryFilter {
+	return proxy.ParseQueryFilter(o.Ignore, strings.Join(keys.DefaultIgnore, ","))
 }
 
 // leastMemory is the smallest RAM tier, in bytes.

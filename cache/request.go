@@ -291,7 +291,7 @@ func (v *viewerRequest) fail(err error) {
 		panic(http.ErrAbortHandler) // the viewer has gone
 	}
 	if v.fromPeer() { // what this edge says of its own accord is no origin's word
-		err = &proxy.Refusal{Reason: proxy.SecondHand, Err: err}
+		err = &proxy.Refusal{Reason: proxy.PeerChain, Err: err}
 	}
 	v.arm()
 	v.ticket.Failed()

@@ -221,7 +221,7 @@ func TestFullGate(t *testing.T) {
 		r := newRig(t, page("hello", "Cache-Control", "max-age=60"))
 		r.get("/a.txt")
 		r.env.Gate.(*proxytest.Gate).RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
-		if a := r.Hit(&proxy.Plain{Path: "/a.txt", Viewer: &proxy.Viewer{}}); a != nil {
+		if a := r.Hit(&proxy.FastRequest{Path: "/a.txt", Viewer: &proxy.Viewer{}}); a != nil {
 			t.Error("a viewer who is not admitted is answered")
 		}
 		if got := r.get("/a.txt"); got.StatusCode != 503 {

@@ -183,13 +183,13 @@ func TestHandsLeaveRoom(t *testing.T) {
 			http.ServeContent(w, req, "f.mp4", time.Time{}, strings.NewReader(strings.Repeat("x", 900<<10)))
 		}, func(o *Options) { o.Memory = 16 << 20 })
 		var held int64
-		var hits []*proxy.Hit
+		var hits []*proxy.FastResponse
 		for i := range 30 {
 			p := fmt.Sprintf("/f%d.mp4", i)
 			if got := r.get(p); got.StatusCode != 200 || got.err != nil {
 				t.Fatalf("with %d quick answers held: %d %v", len(hits), got.StatusCode, got.err)
 			}
-			if h := r.Hit(&proxy.Plain{Path: p, Viewer: &proxy.Viewer{Protocol: "http", Path: p}}); h != nil {
+			if h := r.Hit(&proxy.FastRequest{Path: p, Viewer: &proxy.Viewer{Protocol: "http", Path: p}}); h != nil {
 				hits = append(hits, h)
 				held += 900 << 10
 			}
@@ -200,7 +200,7 @@ func TestHandsLeaveRoom(t *testing.T) {
 		for _, h := range hits {
 			h.Done(0)
 		}
-		if h := r.Hit(&proxy.Plain{Path: "/f29.mp4", Viewer: &proxy.Viewer{Protocol: "http", Path: "/f29.mp4"}}); h == nil {
+		if h := r.Hit(&proxy.FastRequest{Path: "/f29.mp4", Viewer: &proxy.Viewer{Protocol: "http", Path: "/f29.mp4"}}); h == nil {
 			t.Error("no quick answer although nothing is held any more")
 		} else {
 			h.Done(0)
@@ -299,7 +299,7 @@ func TestGateHearsOfErrors(t *testing.T) {
 		hit := func(path string) func() {
 			return func() {
 				proxytest.WaitFor(t, path+" is at hand", func() bool { // its fill may still be ending
-					h := r.Hit(&proxy.Plain{Path: path, Viewer: &proxy.Viewer{Protocol: "http", Path: path}})
+					h := r.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{Protocol: "http", Path: path}})
 					if h != nil {
 						h.Done(0)
 					}

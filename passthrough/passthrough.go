@@ -75,7 +75,7 @@ type (
 )
 
 // Flags declares the mode's flags and returns how it is built.
-func Flags(fs *flag.FlagSet) proxy.Build { return relay.Flags(fs) }
+func Flags(fs *flag.FlagSet) proxy.ModeBuilder { return relay.Flags(fs) }
 
 // New returns a Relay.
 func New(o Options, env proxy.Env) (*Relay, error) { return relay.New(o, env) }

@@ -28,7 +28,7 @@ type Admitter interface {
 
 // A Chooser is an Admitter that tells what a viewer who has passed Check for one path may see besides, for
 // lists. It asks nobody, and says no where it would have to.
-type Chooser interface {
+type PathAuthorizer interface {
 	May(v *Viewer, path string) bool
 }
 
@@ -60,10 +60,10 @@ type Viewer struct {
 	Cookie        string // the same
 	UserAgent     string
 
-	Subject string // who the credentials say it is; "" for nobody in particular
-	Class   string // the share of the limits it may fill; "" for the lowest
-	Taken   *Taken // credentials that end here; nil for none
-	Grant   any    // what else the gate has found, for its own use; nil for nothing
+	Subject string               // who the credentials say it is; "" for nobody in particular
+	Class   string               // the share of the limits it may fill; "" for the lowest
+	Taken   *ConsumedCredentials // credentials that end here; nil for none
+	Grant   any                  // what else the gate has found, for its own use; nil for nothing
 
 	Recorded bool // may have recordings only: over RTSP modes refuse what is live, over HTTP the gate does
 
@@ -78,7 +78,7 @@ type Viewer struct {
 
 // Asking is v with another request of RTSP: the same viewer, who is to be
 // checked anew. Its errors are *Refusal.
-func (v Viewer) Asking(req *wire.Request) (*Viewer, error) {
+func (v Viewer) ForRequest(req *wire.Request) (*Viewer, error) {
 	path, query, err := RequestTarget(req)
 	if err != nil {
 		return nil, &Refusal{Reason: BadRequest, Err: err}
@@ -100,14 +100,14 @@ func (v *Viewer) Same(w *Viewer) bool {
 // Taken are the credentials that are the gate's own: what is sent upstream, goes
 // into a cache's key, or is echoed to the viewer has none of them. A nil *Taken
 // takes nothing.
-type Taken struct {
+type ConsumedCredentials struct {
 	Authorization bool     // the header of that name
 	Cookie        string   // a name; "" for none
 	Parameters    []string // names in the query
 }
 
 // Strip returns a raw query without what is taken.
-func (t *Taken) Strip(query string) string {
+func (t *ConsumedCredentials) Strip(query string) string {
 	if t == nil {
 		return query
 	}
@@ -115,7 +115,7 @@ func (t *Taken) Strip(query string) string {
 }
 
 // StripCookie returns a Cookie header without what is taken.
-func (t *Taken) StripCookie(cookie string) string {
+func (t *ConsumedCredentials) StripCookie(cookie string) string {
 	if t == nil || t.Cookie == "" {
 		return cookie
 	}
@@ -151,7 +151,7 @@ func named(pair string, names []string) bool {
 
 // StripRequest takes them out of a request of RTSP. The control of a track that
 // some players write behind the query of SETUP, "?token=x/trackID=0", stays.
-func (t *Taken) StripRequest(req *wire.Request) {
+func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 	if t == nil {
 		return
 	}
@@ -179,7 +179,7 @@ func (t *Taken) StripRequest(req *wire.Request) {
 
 // takes also takes a token that comes in a later request than the one that was
 // looked at.
-func (t *Taken) takes(f wire.Field) bool {
+func (t *ConsumedCredentials) takes(f wire.Field) bool {
 	if !strings.EqualFold(f.Name, "Authorization") {
 		return false
 	}

@@ -19,10 +19,10 @@ func AdmitHTTP(g Admitter, w http.ResponseWriter, r *http.Request) (t Ticket, re
 
 // AdmitPlain is AdmitHTTP for a Hit; lasts says that its answer may take so long that the gate must be able to end it.
 // A viewer without a place is not told: their request goes the usual way, where AdmitHTTP says why.
-func AdmitPlain(g Admitter, p *Plain, lasts bool) (Ticket, error) {
+func AdmitFast(g Admitter, p *FastRequest, lasts bool) (Ticket, error) {
 	ctx := untold
 	if lasts && p.Served != nil {
-		ctx = WithServed(ctx, p.Served)
+		ctx = WithStopper(ctx, p.Served)
 	}
 	return g.Admit(ctx, p.Viewer)
 }
@@ -33,4 +33,4 @@ var untold = context.WithValue(context.Background(), untoldKey{}, true)
 
 // IsUntold reports whether a refusal of Admit reaches nobody, by its context: the same request is going to ask again,
 // and counts then.
-func IsUntold(ctx context.Context) bool { return ctx.Value(untoldKey{}) != nil }
+func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(untoldKey{}) != nil }

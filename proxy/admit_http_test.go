@@ -27,13 +27,13 @@ func TestAdmitHTTP(t *testing.T) {
 
 // A gate can end an answer that may take long, and need not know of one that cannot.
 func TestAdmitPlain(t *testing.T) {
-	p := &proxy.Plain{Viewer: &proxy.Viewer{}, Served: endless{}}
+	p := &proxy.FastRequest{Viewer: &proxy.Viewer{}, Served: endless{}}
 	for _, lasts := range []bool{false, true} {
 		g := &contextGate{Admitter: proxy.Open}
-		if _, err := proxy.AdmitPlain(g, p, lasts); err != nil {
+		if _, err := proxy.AdmitFast(g, p, lasts); err != nil {
 			t.Fatal(err)
 		}
-		if got := proxy.ServedFrom(g.ctx) != nil; got != lasts {
+		if got := proxy.StopperFrom(g.ctx) != nil; got != lasts {
 			t.Errorf("an answer that lasts: %v; the gate can end it: %v", lasts, got)
 		}
 	}

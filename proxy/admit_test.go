@@ -12,7 +12,7 @@ func TestPeerAsksForOnePath(t *testing.T) {
 	v := proxy.Viewer{Path: "/cam", Peer: true}
 	f := func(method, url string, want bool) {
 		t.Helper()
-		got, err := v.Asking(&wire.Request{Method: method, URL: url})
+		got, err := v.ForRequest(&wire.Request{Method: method, URL: url})
 		if err != nil || got.Peer != want {
 			t.Errorf("%s %s: a peer's %v, want %v (%v)", method, url, got != nil && got.Peer, want, err)
 		}

@@ -6,29 +6,29 @@ import (
 )
 
 // MaxNames is how many streams or origins that nobody configured get a label of their own.
-const MaxNames = 500
+const MaxLabelValues = 500
 
 // OtherNames is the label that the rest share. No path and no host reads like it.
-const OtherNames = "(other)"
+const OverflowLabel = "(other)"
 
 // Names bounds the values of a label. What is configured always has its name. Others get theirs in the
 // order in which they come, up to MaxNames, and keep it, or a graph would end while its stream goes on.
 // The zero value is ready, and any goroutine may use it.
-type Names struct {
+type LabelValues struct {
 	mu    sync.Mutex
 	given map[string]bool
 }
 
 // Of returns the label of a name that nobody configured, a path or an origin.
-func (n *Names) Of(name string) string {
+func (n *LabelValues) Label(name string) string {
 	name = RedactPath(name)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
 	case n.given[name]:
 		return name
-	case len(n.given) >= MaxNames:
-		return OtherNames
+	case len(n.given) >= MaxLabelValues:
+		return OverflowLabel
 	case n.given == nil:
 		n.given = map[string]bool{}
 	}

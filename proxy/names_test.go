@@ -6,16 +6,16 @@ import (
 )
 
 func TestNamesAreBounded(t *testing.T) {
-	var n Names
-	for i := range MaxNames {
-		if got, want := n.Of(fmt.Sprintf("/live/%d", i)), fmt.Sprintf("/live/%d", i); got != want {
+	var n LabelValues
+	for i := range MaxLabelValues {
+		if got, want := n.Label(fmt.Sprintf("/live/%d", i)), fmt.Sprintf("/live/%d", i); got != want {
 			t.Fatalf("Of(%q) = %q", want, got)
 		}
 	}
-	if got := n.Of("/late"); got != OtherNames {
-		t.Errorf("one too many is called %q, want %q", got, OtherNames)
+	if got := n.Label("/late"); got != OverflowLabel {
+		t.Errorf("one too many is called %q, want %q", got, OverflowLabel)
 	}
-	if got := n.Of("/live/7"); got != "/live/7" {
+	if got := n.Label("/live/7"); got != "/live/7" {
 		t.Errorf("/live/7 is called %q later, want its name", got)
 	}
 }

@@ -8,11 +8,11 @@ import (
 
 // Parameters are names of query parameters, in lower case; one that ends in "*" stands for all
 // that begin like it.
-type Parameters []string
+type QueryFilter []string
 
 // ParseParameters reads names with commas between them. If each has a "+" in front they are added to the
 // usual ones.
-func ParseParameters(list, usual string) (p Parameters) {
+func ParseQueryFilter(list, usual string) (p QueryFilter) {
 	adds := list != ""
 	for name := range strings.SplitSeq(list, ",") {
 		name, more := strings.CutPrefix(strings.ToLower(strings.TrimSpace(name)), "+")
@@ -21,14 +21,14 @@ func ParseParameters(list, usual string) (p Parameters) {
 		}
 	}
 	if adds {
-		p = append(p, ParseParameters(usual, "")...)
+		p = append(p, ParseQueryFilter(usual, "")...)
 	}
 	return p
 }
 
 // Strip returns a query without them. What is left stays byte for byte as it came, and in its order:
 // both may be signed.
-func (p Parameters) Strip(query string) string {
+func (p QueryFilter) Strip(query string) string {
 	if query == "" || len(p) == 0 {
 		return query
 	}
@@ -41,7 +41,7 @@ func (p Parameters) Strip(query string) string {
 }
 
 // Has reports whether a piece of a query, "name" or "name=value", is one of them.
-func (p Parameters) Has(piece string) bool {
+func (p QueryFilter) Has(piece string) bool {
 	name, _, _ := strings.Cut(piece, "=")
 	if strings.ContainsAny(name, "%+") {
 		if plain, err := url.QueryUnescape(name); err == nil {

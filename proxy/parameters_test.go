@@ -5,7 +5,7 @@ import "testing"
 func TestParameters(t *testing.T) {
 	f := func(list, query, want string) {
 		t.Helper()
-		if got := ParseParameters(list, "token,utm_*").Strip(query); got != want {
+		if got := ParseQueryFilter(list, "token,utm_*").Strip(query); got != want {
 			t.Errorf("%q without %q: %q, want %q", query, list, got, want)
 		}
 	}

@@ -56,7 +56,7 @@ type Mode interface {
 
 // An Adminer is a Part with pages of its own. They are mounted under /<name>/
 // of the admin door, with that prefix removed.
-type Adminer interface{ Admin() http.Handler }
+type AdminProvider interface{ Admin() http.Handler }
 
 // A Pinger is a Part that can deadlock. /livez and the systemd watchdog fail while a call of Ping does not return.
 type Pinger interface {
@@ -68,7 +68,7 @@ type Pinger interface {
 type Drainer interface{ Drain() }
 
 // A Yielder is a Part that has something that no other process can use meanwhile, such as a folder.
-type Yielder interface {
+type UpgradeReleaser interface {
 	// Yield returns when the next process of this node can have it. The Part goes on without it, for the viewers
 	// that are left to it.
 	Yield()
@@ -89,11 +89,11 @@ type Env struct {
 // Build makes a mode from its flags. It validates, binds the sockets the mode
 // needs, and starts nothing; without a call of Run, those sockets are freed only
 // by the end of the process.
-type Build func(Env) (Mode, error)
+type ModeBuilder func(Env) (Mode, error)
 
 // Register declares a mode's flags on fs; the Build it returns is called after
 // fs has been parsed.
-type Register func(fs *flag.FlagSet) Build
+type ModeRegistrar func(fs *flag.FlagSet) ModeBuilder
 
 // Degraded is an error of Part.Ready that does not make the node unready: the
 // part works, but not as its operator would like.

@@ -8,7 +8,7 @@ import (
 // Worst joins those of some errors of Ready, or nils, that say most: as long as one
 // makes the node unready, those that do not are left out, since a Degraded among
 // joined errors would make all of them one.
-func Worst(errs ...error) error {
+func JoinReadiness(errs ...error) error {
 	var failed []error
 	var degraded []string
 	for _, err := range errs {

@@ -13,7 +13,7 @@ func TestWorst(t *testing.T) {
 	down, slow := errors.New("down"), proxy.Degraded("slow")
 	f := func(want string, degraded bool, errs ...error) {
 		t.Helper()
-		got := proxy.Worst(errs...)
+		got := proxy.JoinReadiness(errs...)
 		text := ""
 		if got != nil {
 			text = got.Error()
@@ -27,5 +27,5 @@ func TestWorst(t *testing.T) {
 	f("down", false, slow, down, nil)
 	f("slow", true, nil, slow)
 	f("slow; slow", true, slow, slow)
-	f("down\ndown", false, down, proxy.Worst(slow, down), slow)
+	f("down\ndown", false, down, proxy.JoinReadiness(slow, down), slow)
 }

@@ -22,12 +22,12 @@ type RTSPConn struct {
 
 	tcp   *net.TCPConn
 	count func(n int)
-	found *atomic.Pointer[Found] // a pointer, because Close has a value receiver; nil without NewRTSPConn
+	found *atomic.Pointer[DescribeResult] // a pointer, because Close has a value receiver; nil without NewRTSPConn
 }
 
 // A Found is what a rung has found out about a stream that it leaves to the next one: an origin that has it, and
 // the connection on which that was asked. Whoever takes it goes on there.
-type Found struct {
+type DescribeResult struct {
 	Link   *Link
 	Conn   net.Conn       // the link, or TLS over it
 	Query  string         // of viewers, that the origin was asked with
@@ -36,7 +36,7 @@ type Found struct {
 }
 
 // Close closes the connection; a nil Found has none.
-func (f *Found) Close() {
+func (f *DescribeResult) Close() {
 	if f != nil {
 		f.Conn.Close()
 		f.Link.Close()
@@ -44,15 +44,15 @@ func (f *Found) Close() {
 }
 
 // Leave notes what was found, for the next rung. It is closed with the viewer's connection if nobody takes it.
-func (c *RTSPConn) Leave(f *Found) {
+func (c *RTSPConn) SetDescribeResult(f *DescribeResult) {
 	if c.found == nil {
-		c.found = new(atomic.Pointer[Found])
+		c.found = new(atomic.Pointer[DescribeResult])
 	}
 	c.found.Swap(f).Close()
 }
 
 // Found returns what an earlier rung has left, once; nil for nothing.
-func (c *RTSPConn) Found() *Found {
+func (c *RTSPConn) TakeDescribeResult() *DescribeResult {
 	if c.found == nil {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (c *RTSPConn) Found() *Found {
 
 // Close implements net.Conn.
 func (c RTSPConn) Close() error {
-	c.Found().Close()
+	c.TakeDescribeResult().Close()
 	return c.Conn.Close()
 }
 
@@ -72,7 +72,7 @@ func NewRTSPConn(c net.Conn, first *wire.Request, v *Viewer, tcp *net.TCPConn, c
 	if count == nil {
 		count = func(int) {}
 	}
-	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, count: count, found: new(atomic.Pointer[Found])}
+	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, count: count, found: new(atomic.Pointer[DescribeResult])}
 }
 
 // TCP returns the socket below the connection, for raw writes; nil under TLS.

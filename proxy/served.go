@@ -4,7 +4,7 @@ import "context"
 
 // Served is what a viewer is being served: over RTSP a connection with its sessions, over HTTP one
 // answer. The gate finds it in the context of Admit, and ends it when the viewer may not stay.
-type Served interface {
+type Stopper interface {
 	// End breaks it off, and does not wait until it has ended. Any goroutine may call it, at any
 	// time and again.
 	End()
@@ -13,12 +13,12 @@ type Served interface {
 type servedKey struct{}
 
 // WithServed returns a context that carries s.
-func WithServed(ctx context.Context, s Served) context.Context {
+func WithStopper(ctx context.Context, s Stopper) context.Context {
 	return context.WithValue(ctx, servedKey{}, s)
 }
 
 // ServedFrom returns what ctx carries; nil if that is over before anybody could end it.
-func ServedFrom(ctx context.Context) Served {
-	s, _ := ctx.Value(servedKey{}).(Served)
+func StopperFrom(ctx context.Context) Stopper {
+	s, _ := ctx.Value(servedKey{}).(Stopper)
 	return s
 }

@@ -22,11 +22,11 @@ type Upstream interface {
 	http.RoundTripper
 
 	// DialRTSP connects to a server that has w.Path. The caller closes the Link.
-	DialRTSP(ctx context.Context, w Want) (*Link, error)
+	DialRTSP(ctx context.Context, w DialRequest) (*Link, error)
 }
 
 // Want says what an RTSP link is for.
-type Want struct {
+type DialRequest struct {
 	Path   string   // canonical
 	Direct bool     // ask no peer: a peer asks, or one has failed
 	Origin string   // stick to the origin of this name, or of this host:port; "" means any
@@ -50,7 +50,7 @@ type Link struct {
 }
 
 // Edges is an Upstream that can ask another edge over HTTP for what comes from there.
-type Edges interface {
+type PeerRequester interface {
 	// AskEdge sends a GET without a body to the edge of a Link (Link.Origin). An error is that of the way there.
 	AskEdge(edge string, req *http.Request) (*http.Response, error)
 }
@@ -90,14 +90,14 @@ func (NoOrigins) Gone(string) bool              { return false }
 func (NoOrigins) Others(string, ...string) bool { return false }
 
 // A Wrapper is an Upstream that stands in front of another.
-type Wrapper interface {
+type UpstreamWrapper interface {
 	Upstream
 	Unwrap() Upstream
 }
 
 // OriginsOf returns what an Upstream, or the one behind it, knows of its origins. It is never nil.
 func OriginsOf(u Upstream) Origins {
-	if o, ok := Face[Origins](u); ok {
+	if o, ok := As[Origins](u); ok {
 		return o
 	}
 	return NoOrigins{}
@@ -105,12 +105,12 @@ func OriginsOf(u Upstream) Origins {
 
 // Face returns an Upstream, or the first one behind it, as T. A T whose methods nobody has is never
 // found and no compiler says so: use OriginsOf.
-func Face[T any](u Upstream) (face T, ok bool) {
+func As[T any](u Upstream) (face T, ok bool) {
 	for u != nil {
 		if face, ok = u.(T); ok {
 			return face, true
 		}
-		w, wraps := u.(Wrapper)
+		w, wraps := u.(UpstreamWrapper)
 		if !wraps {
 			break
 		}
@@ -123,7 +123,7 @@ type sharedKey struct{}
 
 // Shared returns a context for a request of HTTP whose answer is for everybody: the
 // edge that owns the key (Peers.Owner) may be asked for it.
-func Shared(ctx context.Context, key string) context.Context {
+func WithSharedKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, sharedKey{}, key)
 }
 

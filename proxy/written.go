@@ -8,12 +8,12 @@ import (
 
 // WrittenField is the header in which an edge tells another for which path an answer is, as
 // WrittenPath has it.
-const WrittenField = "Weir-Path"
+const PathHeader = "Weir-Path"
 
 // WrittenPath returns the path of a request over HTTP as it goes upstream: byte for byte as
 // its viewer wrote it. URL.RawPath has that where the path is not escaped as url.URL would do
 // it, whether or not it is a spelling of URL.Path: that one is canonical.
-func WrittenPath(u *url.URL) string {
+func OriginalPath(u *url.URL) string {
 	if u.RawPath != "" {
 		return u.RawPath
 	}

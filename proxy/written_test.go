@@ -23,7 +23,7 @@ func passed(t *testing.T, target string) string {
 		t.Fatalf("%s: %v", target, err)
 	}
 	out := &http.Request{URL: &url.URL{Scheme: "http", Host: "origin"}}
-	proxy.SetPath(out.URL, proxy.WrittenPath(&url.URL{Path: clean, RawPath: proxy.RawPath(came.URL, clean)}))
+	proxy.SetPath(out.URL, proxy.OriginalPath(&url.URL{Path: clean, RawPath: proxy.RawPath(came.URL, clean)}))
 	var wire bytes.Buffer
 	if err := out.Write(&wire); err != nil {
 		t.Fatalf("%s: %v", target, err)
@@ -83,7 +83,7 @@ func FuzzRawPath(f *testing.F) {
 		if err != nil {
 			return
 		}
-		written := proxy.WrittenPath(&url.URL{Path: clean, RawPath: proxy.RawPath(came, clean)})
+		written := proxy.OriginalPath(&url.URL{Path: clean, RawPath: proxy.RawPath(came, clean)})
 		if again, err := proxy.CleanHTTPPath(written); err != nil || again != clean {
 			t.Errorf("%q was checked as %q, and goes upstream as %q, which is %q, %v", target, clean, written, again, err)
 		}

@@ -7,7 +7,7 @@ import (
 	"weir/proxy"
 )
 
-var _ proxy.Adminer = (*Splitter)(nil)
+var _ proxy.AdminProvider = (*Splitter)(nil)
 
 // Admin implements proxy.Adminer:
 //

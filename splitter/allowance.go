@@ -152,7 +152,7 @@ func (s *Splitter) reserveFeed(ctx context.Context, v *proxy.Viewer, n name) (re
 	if !s.isSource(n.path) {
 		return s.allowances.pulls.acquire(ctx, v.Addr.Addr(), n)
 	}
-	if _, _, isGroup := udp.GroupPath(n.path); isGroup {
+	if _, _, isGroup := udp.ParseUDPXYPath(n.path); isGroup {
 		return s.allowances.groups.acquire(ctx, v.Addr.Addr(), n)
 	}
 	return nil, nil

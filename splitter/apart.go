@@ -34,7 +34,7 @@ var _ mpegts.Sink = (*apart)(nil)
 
 // transported is the track that has a transport stream, -1 for none.
 func (f *feed) transported() int {
-	return slices.IndexFunc(f.sdp.Media, func(m sdp.Media) bool { return m.Watchable() && rtp.CodecOf(m.Encoding) == rtp.MP2T })
+	return slices.IndexFunc(f.sdp.Media, func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T })
 }
 
 // elementary is the flow that has pictures and sound as tracks, and what is said of them. It is for who is about to join.

@@ -70,7 +70,7 @@ func TestChannelHasChanged(t *testing.T) {
 	default:
 		t.Fatal("it is not known what there is")
 	}
-	if _, media := f.elementary(); len(media) != 2 || !media[1].Watchable() || media[1].Encoding != "MPEG4-GENERIC" {
+	if _, media := f.elementary(); len(media) != 2 || !media[1].IsPlayable() || media[1].Encoding != "MPEG4-GENERIC" {
 		t.Errorf("there is %+v", media)
 	}
 }

@@ -48,13 +48,13 @@ var errNoGroup = errors.New("all groups of -splitter.multicast are taken")
 func (f *feed) Casts() bool { return f.s.casting.on }
 
 // Cast implements rtsp.Caster.
-func (f *feed) Cast(context.Context) (rtsp.Cast, error) { return f, nil }
+func (f *feed) Cast(context.Context) (rtsp.MulticastStream, error) { return f, nil }
 
 // Casts implements rtsp.Caster. Viewers are on one of the film's channels from SETUP on, wherever they want to go.
 func (f *film) Casts() bool { return f.Near && f.s.casting.on }
 
 // Cast implements rtsp.Caster. It is the channel that is closest to the beginning.
-func (f *film) Cast(ctx context.Context) (rtsp.Cast, error) {
+func (f *film) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
 	on, err := f.s.find(ctx, name{path: f.Join(0, time.Now()).Path()}, false)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (f *film) Cast(ctx context.Context) (rtsp.Cast, error) {
 }
 
 // Group implements rtsp.Cast.
-func (f *feed) Group(track int) (*rtsp.Group, error) {
+func (f *feed) Group(track int) (*rtsp.MulticastGroup, error) {
 	g, warning, err := f.cast.group(track)
 	if warning != nil {
 		f.log.Warn("receivers of multicast are not heard", zap.Error(warning))
@@ -76,14 +76,14 @@ func (f *feed) Group(track int) (*rtsp.Group, error) {
 }
 
 // group opens the group if necessary. warning is a pending listenErr.
-func (c *cast) group(track int) (g *rtsp.Group, warning, err error) {
+func (c *cast) group(track int) (g *rtsp.MulticastGroup, warning, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.open(); err != nil {
 		return nil, nil, err
 	}
 	warning, c.listenErr = c.listenErr, nil
-	return &rtsp.Group{Addr: c.addr, Port: c.sends.to[track].rtp.Port, Source: c.source(), TTL: c.feed.s.casting.way.TTL}, warning, nil
+	return &rtsp.MulticastGroup{Addr: c.addr, Port: c.sends.to[track].rtp.Port, Source: c.source(), TTL: c.feed.s.casting.way.TTL}, warning, nil
 }
 
 // open makes what a group needs; mu is held. Nothing is sent yet.
@@ -253,7 +253,7 @@ func (c *cast) batch() *batch {
 }
 
 // casts reports whether the viewer is in the feed's group.
-func (s *session) casts() bool { return s.of != nil && s.of.Casts() }
+func (s *session) casts() bool { return s.of != nil && s.of.IsMulticast() }
 
 // spawn runs f on a goroutine that end waits for. A panic ends the sessions of the group.
 func (c *cast) spawn(f func()) {

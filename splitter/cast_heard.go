@@ -28,7 +28,7 @@ func (c *cast) hear(from netip.AddrPort, pkt []byte) {
 		c.mu.Unlock()
 		return
 	}
-	if _, is := c.heard[from]; rtp.IsReport(pkt) && (is || len(c.heard) < maxHeard) {
+	if _, is := c.heard[from]; rtp.IsRTCP(pkt) && (is || len(c.heard) < maxHeard) {
 		c.heard[from] = time.Now()
 	}
 	var speak []*session
@@ -41,7 +41,7 @@ func (c *cast) hear(from netip.AddrPort, pkt []byte) {
 	connected := slices.ContainsFunc(speak, func(s *session) bool { return s.of.Connected() })
 	for _, s := range speak {
 		if s.of.Connected() || !connected {
-			s.of.Hear(pkt)
+			s.of.ReceiveRTCP(pkt)
 		}
 	}
 }

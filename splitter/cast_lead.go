@@ -66,7 +66,7 @@ func (s *session) hearsLead() bool { return !strings.HasPrefix(s.conn.Viewer.Use
 type heralds map[*net.UDPAddr]bool
 
 // before is told of each packet that is about to be added to a lane.
-func (h heralds) before(pkt []byte, to *net.UDPAddr, in *udp.Lane) {
+func (h heralds) before(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
 	if h[to] {
 		return
 	}

@@ -3,7 +3,7 @@ package splitter
 import "time"
 
 // SetOrphanGrace is for tests that cannot wait. It holds for who gives a word from here on.
-func (s *Splitter) SetOrphanGrace(d time.Duration) { s.rtsp.SetGrace(d) }
+func (s *Splitter) SetOrphanGrace(d time.Duration) { s.rtsp.SetOrphanTimeout(d) }
 
 // SetOriginPatience is for tests on machines that are slower than an origin may be. It comes before the first request.
 func (s *Splitter) SetOriginPatience(d time.Duration) { s.nextFiles.patience = d }

@@ -163,7 +163,7 @@ func (f *feed) openOnce(ctx context.Context) (*pull, error) {
 	if err != nil {
 		return nil, err
 	}
-	if pl.sdp.Stored() {
+	if pl.sdp.IsVOD() {
 		verdict := &stored{}
 		verdict.found.Store(pl.handOver())
 		return nil, verdict
@@ -177,7 +177,7 @@ func (f *feed) openOnce(ctx context.Context) (*pull, error) {
 
 // become takes the first source for what the feed is.
 func (f *feed) become(s *sdp.Session) {
-	f.sdp, f.body = s, s.Edge()
+	f.sdp, f.body = s, s.ForViewers()
 	f.flow = f.s.pool.New(s)
 	switch {
 	case f.channel != "":
@@ -232,7 +232,7 @@ func (f *feed) lacks(s *sdp.Session) bool {
 		return false
 	}
 	for i := range f.sdp.Media {
-		if f.sdp.Media[i].Watchable() && !s.Media[i].Watchable() {
+		if f.sdp.Media[i].IsPlayable() && !s.Media[i].IsPlayable() {
 			return true
 		}
 	}

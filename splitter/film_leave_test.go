@@ -34,7 +34,7 @@ func TestNothingIsLeftOfRecordings(t *testing.T) {
 			c, origin := openRecording(t, mode)
 			var away atomic.Bool
 			dial := c.streams.DialFunc
-			c.streams.DialFunc = func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+			c.streams.DialFunc = func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 				if away.Load() {
 					return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 				}

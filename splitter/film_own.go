@@ -104,7 +104,7 @@ const afterLast = 40 * time.Millisecond
 func (x *ownPlay) clock(now time.Time) time.Time { return x.stamped.Add(now.Sub(x.began)) }
 
 // number has all tracks go on with the numbers that come next. It returns those of now, which is what the clock says.
-func (x *ownPlay) number(clock time.Time) []rtsp.Start {
+func (x *ownPlay) number(clock time.Time) []rtsp.TrackStart {
 	v, media := x.v, x.v.film.Media()
 	x.tracks = make([]ownTrack, len(media))
 	for i, m := range media {
@@ -117,11 +117,11 @@ func (x *ownPlay) number(clock time.Time) []rtsp.Start {
 	for _, t := range v.tracks {
 		x.tracks[t.Number].on = true
 	}
-	starts := make([]rtsp.Start, len(x.tracks))
+	starts := make([]rtsp.TrackStart, len(x.tracks))
 	for i := range x.tracks {
 		t := &x.tracks[i]
 		t.offset, t.last = playout.TimestampAt(x.stamped, t.rate), playout.TimestampAt(clock, t.rate)
-		starts[i] = rtsp.Start{Known: true, Seq: t.next, Timestamp: t.last}
+		starts[i] = rtsp.TrackStart{Known: true, Seq: t.next, Timestamp: t.last}
 	}
 	return starts
 }

@@ -34,8 +34,8 @@ func openRecording(t *testing.T, mode string) (edge, origin *cinema) {
 }
 
 // plays is the way to what a cinema plays over RTSP.
-func (c *cinema) plays(t *testing.T) func(context.Context, proxy.Want) (*proxy.Link, error) {
-	return func(_ context.Context, w proxy.Want) (*proxy.Link, error) {
+func (c *cinema) plays(t *testing.T) func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
+	return func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		near, far := net.Pipe()
 		first := &wire.Request{Method: "OPTIONS", URL: "rtsp://origin" + w.Path}
 		proxytest.Go(t, func(ctx context.Context) {
@@ -173,7 +173,7 @@ func TestShortRecordingBeginsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := openRecording(t, "")
 		dial := c.streams.DialFunc
-		c.streams.DialFunc = func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+		c.streams.DialFunc = func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 			link, err := dial(ctx, w)
 			link.Conn = boaster{link.Conn}
 			return link, err

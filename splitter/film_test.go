@@ -471,7 +471,7 @@ func TestChannelEndsBehindViewer(t *testing.T) {
 func TestFilmWaitsForNoStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openCinema(t, "")
-		c.streams.DialFunc = func(ctx context.Context, _ proxy.Want) (*proxy.Link, error) {
+		c.streams.DialFunc = func(ctx context.Context, _ proxy.DialRequest) (*proxy.Link, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}

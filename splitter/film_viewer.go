@@ -76,8 +76,8 @@ func (f *film) setUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error 
 }
 
 // Play implements rtsp.Player.
-func (v *filmViewer) Play(ctx context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.Span, []rtsp.Start) []byte) error {
-	from, err := rtsp.From(req, v.film.Lasts)
+func (v *filmViewer) Play(ctx context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte) error {
+	from, err := rtsp.PlayPosition(req, v.film.Lasts)
 	if err != nil {
 		return err
 	}
@@ -86,13 +86,13 @@ func (v *filmViewer) Play(ctx context.Context, c *rtsp.Conn, req *wire.Request, 
 	v.acting.Lock()
 	defer v.acting.Unlock()
 	v.stop("ready", false)
-	resumes := from == rtsp.Resumed && v.rest.at > 0
-	if from == rtsp.Resumed {
+	resumes := from == rtsp.ResumePosition && v.rest.at > 0
+	if from == rtsp.ResumePosition {
 		from = v.rest.at
 	}
-	begin := func(x play, place time.Duration, at []rtsp.Start) []byte {
+	begin := func(x play, place time.Duration, at []rtsp.TrackStart) []byte {
 		v.set(x, "playing")
-		return ok(rtsp.Span{From: place, To: v.film.Lasts}, at)
+		return ok(rtsp.NPTRange{From: place, To: v.film.Lasts}, at)
 	}
 	if v.film.Near && !(resumes && v.keepsTime()) {
 		err = v.playChannel(ctx, c, from, begin)
@@ -100,13 +100,13 @@ func (v *filmViewer) Play(ctx context.Context, c *rtsp.Conn, req *wire.Request, 
 		err = v.playOwn(ctx, c, from, resumes, begin)
 	}
 	if err != nil {
-		v.of.Rest()
+		v.of.MarkStopped()
 	}
 	return err
 }
 
 // A beginning notes what plays, and returns the answer to PLAY.
-type beginning func(x play, place time.Duration, at []rtsp.Start) []byte
+type beginning func(x play, place time.Duration, at []rtsp.TrackStart) []byte
 
 // keepsTime reports whether the player takes it for granted that a film goes on where it was paused, whatever the answer says.
 func (v *filmViewer) keepsTime() bool { return strings.HasPrefix(v.conn.Viewer.UserAgent, "GStreamer") }
@@ -133,7 +133,7 @@ func (v *filmViewer) Heard(pkt []byte) bool {
 	if on, ok := x.(*channelPlay); ok {
 		return on.s.Heard(pkt)
 	}
-	return rtp.IsReport(pkt)
+	return rtp.IsRTCP(pkt)
 }
 
 func (v *filmViewer) halt(state string, bye bool) {
@@ -171,7 +171,7 @@ func (v *filmViewer) over(x play) {
 	if !plays {
 		return
 	}
-	v.of.Rest() // a player who hears the goodbye may begin anew
+	v.of.MarkStopped() // a player who hears the goodbye may begin anew
 	v.stop("ready", true)
 	v.rest = resumePoint{numbers: v.rest.numbers, clock: v.rest.clock}
 }

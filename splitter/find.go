@@ -90,7 +90,7 @@ func (s *Splitter) lookup(ctx context.Context, v *proxy.Viewer, n name) (*feed, 
 		s.logins.demand(n.path)
 	}
 	if err == nil && v.Peer && !f.forEdge(ctx) {
-		err = &proxy.Refusal{Reason: proxy.SecondHand}
+		err = &proxy.Refusal{Reason: proxy.PeerChain}
 	}
 	if err == nil && f.orphaned() {
 		err = &proxy.Refusal{Reason: proxy.NoOrigin}
@@ -176,7 +176,7 @@ func (s *Splitter) take(n name, direct bool, release func()) (f *feed, fresh boo
 	if f := s.feeds[n]; f != nil {
 		switch running := f.touch(); {
 		case running && direct && f.waitsForEdge(s.env.Peers):
-			return nil, false, &proxy.Refusal{Reason: proxy.SecondHand}
+			return nil, false, &proxy.Refusal{Reason: proxy.PeerChain}
 		case running:
 			return f, false, nil
 		}

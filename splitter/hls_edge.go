@@ -25,7 +25,7 @@ import (
 // and has the same names at all edges. What many players ask for is asked for once there.
 type edgeHLS struct {
 	edge   string // as in proxy.Link.Origin
-	edges  proxy.Edges
+	edges  proxy.PeerRequester
 	feed   name
 	log    *zap.Logger
 	ctx    context.Context // of what is asked for: whoever was the first to ask may leave
@@ -74,7 +74,7 @@ const (
 
 // elsewhere is who packages at the edge that the feed comes from; nil if this edge is to do it. r.mu is held.
 func (r *hlsOutput) elsewhere(terms hls.Continuity) maker {
-	edges, ok := proxy.Face[proxy.Edges](r.feed.pull.upstream)
+	edges, ok := proxy.As[proxy.PeerRequester](r.feed.pull.upstream)
 	edge := r.feed.fromEdge()
 	if !ok || edge == "" || edge == r.alone {
 		return nil

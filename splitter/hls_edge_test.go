@@ -26,7 +26,7 @@ type near struct {
 
 func (n *near) Unwrap() proxy.Upstream { return n.via.Upstream }
 
-func (n *near) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (n *near) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if n.dead.Load() {
 		return n.Upstream.DialRTSP(ctx, w)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // hlsHit answers what a player of HLS or DASH asks for again and again, without net/http. It waits for what is about to come.
-func (s *Splitter) hlsHit(p *proxy.Plain, route proxy.Route) (h *proxy.Hit) {
+func (s *Splitter) hlsHit(p *proxy.FastRequest, route proxy.Route) (h *proxy.FastResponse) {
 	if route.Kind != proxy.RouteSegmented || p.Viewer.Peer || p.Viewer.Recorded || p.Viewer.StreamCheck != nil {
 		return nil
 	}
@@ -33,13 +33,13 @@ func (s *Splitter) hlsHit(p *proxy.Plain, route proxy.Route) (h *proxy.Hit) {
 	if x == nil {
 		return nil
 	}
-	ticket, err := proxy.AdmitPlain(s.env.Gate, p, true)
+	ticket, err := proxy.AdmitFast(s.env.Gate, p, true)
 	if err != nil {
 		f.hlsOutput.players.done(x)
 		return nil // they are told the usual way
 	}
 	head, query, suffix := p.Head, p.Query, route.Suffix
-	h = &proxy.Hit{}
+	h = &proxy.FastResponse{}
 	h.Wait = func(ctx context.Context) {
 		a, err := f.hlsOutput.ask(ctx, suffix, directives(query))
 		if err != nil {

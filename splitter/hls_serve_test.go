@@ -76,7 +76,7 @@ func playlists(t testing.TB) {
 		t.Errorf("one player of HLS and DASH counts as %d viewers", n)
 	}
 	seg := lines(list)[0]
-	quick := e.Hit(&proxy.Plain{Path: clock + "/" + seg, Viewer: &proxy.Viewer{Path: clock + "/" + seg, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1"}})
+	quick := e.Hit(&proxy.FastRequest{Path: clock + "/" + seg, Viewer: &proxy.Viewer{Path: clock + "/" + seg, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1"}})
 	if quick != nil {
 		quick.Wait(t.Context())
 	}
@@ -130,7 +130,7 @@ func TestHLSHitAllocations(t *testing.T) {
 	e, url, origin := newWeb(t, edgeOptions(), &files{}, proxy.Open)
 	segment := clock + "/" + lines(text(t, get(t, url+clock+"/weir_plain.m3u8")))[0]
 	origin.Stall(true) // the segment stays listed, and the pull allocates nothing
-	req := &proxy.Plain{Path: segment, Viewer: &proxy.Viewer{
+	req := &proxy.FastRequest{Path: segment, Viewer: &proxy.Viewer{
 		Path: segment, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1",
 	}}
 	n := testing.AllocsPerRun(1000, func() {

@@ -158,7 +158,7 @@ func TestSharedTLSConfig(t *testing.T) {
 	u, _ := url.Parse(origin.URL())
 	shared := client.Clone()
 	shared.ServerName = "127.0.0.1"
-	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		var d net.Dialer
 		c, err := d.DialContext(ctx, "tcp", u.Host)
 		if err != nil {

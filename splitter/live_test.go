@@ -174,7 +174,7 @@ func nextKeyFrame(t testing.TB, w *edgetest.Watcher) {
 }
 
 // begins reports whether a payload is a key frame's, or of what stands before it.
-func begins(payload []byte) bool { return rtp.H264.IsKey(payload) || rtp.H264.Precedes(payload) }
+func begins(payload []byte) bool { return rtp.H264.IsKey(payload) || rtp.H264.IsFramePrefix(payload) }
 
 // startsAsTold checks the first packets of a viewer against what he was told of them.
 func startsAsTold(t testing.TB, w *edgetest.Watcher, transport string) {
@@ -542,7 +542,7 @@ func TestSecureSource(t *testing.T) {
 	cfg, pool := selfSigned(t)
 	origin := edgetest.Origin(t, origintest.Options{Addr: "127.0.0.1:0", TLS: cfg, User: "cam", Password: "secret"})
 	u, _ := url.Parse(origin.URL())
-	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		var d net.Dialer
 		c, err := d.DialContext(ctx, "tcp", u.Host)
 		if err != nil {

@@ -23,7 +23,7 @@ func lockedCamera(t *testing.T, scheme string, password *atomic.Value) (s *Split
 	t.Cleanup(o.close)
 	var refusedOverHTTP atomic.Int64
 	s = newTestSplitter(t, Options{})
-	s.env.Upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	s.env.Upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		link, err := o.dial(ctx, w)
 		link.URL.Scheme, link.URL.User = scheme, url.UserPassword("cam", password.Load().(string))
 		if scheme == "http" {

@@ -27,7 +27,7 @@ var errQueries = errors.New("viewers watch as many queries of the path as it may
 
 // nameOf is what a viewer asks for, whose credentials are taken. Credentials, and the parameters of -cache.ignore-query, are no part
 // of a name; a source that is configured with a URL of its own is asked for just that.
-func (s *Splitter) nameOf(v *proxy.Viewer, taken *proxy.Taken) name {
+func (s *Splitter) nameOf(v *proxy.Viewer, taken *proxy.ConsumedCredentials) name {
 	n := name{path: v.Path}
 	if v.Query != "" && !proxy.OriginsOf(s.env.Upstream).Source(v.Path) {
 		n.query = s.ignore.Strip(taken.Strip(v.Query))

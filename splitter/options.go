@@ -75,7 +75,7 @@ type Options struct {
 }
 
 // Flags declares the splitter's flags; it is the mode's proxy.Register.
-func Flags(fs *flag.FlagSet) proxy.Build {
+func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
 	fs.StringVar(&o.UDP, "splitter.udp", ":8000", "`address` of the UDP port pair for viewers: an even port, and the next. Empty: no UDP")
 	fs.StringVar(&o.Multicast, "splitter.multicast", "", "`range` of addresses such as 239.20.0.0/16: viewers over RTSP who ask for multicast get the group of their stream, which is sent once for all. Empty: no multicast")
@@ -104,7 +104,7 @@ func Flags(fs *flag.FlagSet) proxy.Build {
 			o.Strict = f.Value.String() == "true"
 		}
 		if f := fs.Lookup("cache.ignore-query"); f != nil {
-			o.Ignore = strings.Join(proxy.ParseParameters(cmp.Or(f.Value.String(), f.DefValue), f.DefValue), ",")
+			o.Ignore = strings.Join(proxy.ParseQueryFilter(cmp.Or(f.Value.String(), f.DefValue), f.DefValue), ",")
 		}
 		return New(*o, env)
 	}

@@ -44,7 +44,7 @@ func refusalOf(err error) *proxy.Refusal {
 	switch {
 	case errors.As(err, &answer):
 		return &proxy.Refusal{Reason: reason(answer.Code), RetryAfter: retryFor(answer.Code), Err: err}
-	case errors.Is(err, rtspclient.ErrAnswer), errors.Is(err, wire.ErrMalformed):
+	case errors.Is(err, rtspclient.ErrBadResponse), errors.Is(err, wire.ErrMalformed):
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	case errors.As(err, &ne) && ne.Timeout(), errors.Is(err, context.DeadlineExceeded):
 		return &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retry, Err: err}

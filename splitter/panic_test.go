@@ -72,7 +72,7 @@ func TestPanicInSourceEndsOneFeed(t *testing.T) {
 	for _, method := range []string{"Open", "Description", "Run", "Close"} {
 		panics := proxytest.WatchPanics(t, proxy.ScopeSource)
 		link, peer := net.Pipe()
-		up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+		up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 			if w.Path == clock {
 				return origins.DialRTSP(ctx, w)
 			}

@@ -25,7 +25,7 @@ type via struct {
 	failed atomic.Int64
 }
 
-func (v *via) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (v *via) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if w.Direct || w.Origin != "" || v.failed.Load() > 0 {
 		return v.Upstream.DialRTSP(ctx, w)
 	}

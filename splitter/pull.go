@@ -18,7 +18,9 @@ import (
 var errStored = errors.New("stored stream")
 
 // A stored is errStored with what was found, for the first viewer who is left to the next rung.
-type stored struct{ found atomic.Pointer[proxy.Found] }
+type stored struct {
+	found atomic.Pointer[proxy.DescribeResult]
+}
 
 func (*stored) Error() string        { return errStored.Error() }
 func (*stored) Is(target error) bool { return target == errStored }
@@ -34,7 +36,7 @@ type pull struct {
 	silence   time.Duration
 	lost      chan error    // the first reason for giving up; capacity 1
 	delivered []moment.Time // by medium: when a packet last came
-	pulse     *rtp.Pulse
+	pulse     *rtp.StallDetector
 	urgent    bool        // viewers watch already
 	another   func() bool // is there another source?
 	upstream  proxy.Upstream
@@ -71,7 +73,7 @@ func (pl *pull) describe(ctx context.Context) error {
 		return refusal(fmt.Errorf("describe at %s: %w", pl.link.Origin, err))
 	}
 	pl.sdp = s
-	pl.pulse.Begin()
+	pl.pulse.Reset()
 	pl.delivered = make([]moment.Time, len(s.Media))
 	return nil
 }
@@ -110,7 +112,7 @@ func (pl *pull) arrived(medium int, now time.Time) *flow.Flow {
 	in := pl.flow.Load()
 	if in != nil {
 		pl.delivered[medium].Store(now)
-		pl.pulse.Beat(now)
+		pl.pulse.Observe(now)
 	}
 	return in
 }

@@ -53,7 +53,7 @@ func (r *rtspReader) packet(track int, pkt []byte) {
 	case r.order == nil:
 		in.Packet(i, pkt, now)
 	default:
-		if lost := r.order[track].Take(pkt, now, func(pkt []byte) { in.Packet(i, pkt, now) }); lost > 0 {
+		if lost := r.order[track].Push(pkt, now, func(pkt []byte) { in.Packet(i, pkt, now) }); lost > 0 {
 			r.pl.of.lost.Add(uint64(lost))
 		}
 	}
@@ -65,10 +65,10 @@ func (r *rtspReader) report(track int, pkt []byte) {
 	if in == nil {
 		return
 	}
-	if _, ntp, ts, ok := rtp.Report(pkt); ok {
+	if _, ntp, ts, ok := rtp.ParseSenderReport(pkt); ok {
 		in.SenderReport(r.media[track], ntp, ts)
 	}
-	if title, ok := rtp.Note(pkt); ok && r.pl.fromEdge() {
+	if title, ok := rtp.SDESNote(pkt); ok && r.pl.fromEdge() {
 		in.SetTitle(title)
 	}
 }

@@ -16,11 +16,11 @@ import (
 // An rtspReader is a viewer of its source.
 type rtspReader struct {
 	pl        *pull
-	view      *rtspclient.Viewer
+	view      *rtspclient.Client
 	given     *url.URL // of the link, as the upstream has given it; nil if another is asked for
 	media     []int    // by the viewer's track: which one of the description's media it is
 	transport string   // "tcp", "udp" or "auto"
-	order     []rtp.Order
+	order     []rtp.ReorderBuffer
 }
 
 // describe implements reader.
@@ -33,7 +33,7 @@ func (r *rtspReader) describe(ctx context.Context) (*sdp.Session, error) {
 		return nil, err
 	}
 	if h, query := r.view.Header(), r.pl.of.query; r.pl.fromEdge() && query != "" && h.Get(queryField) != query {
-		return nil, &proxy.Refusal{Reason: proxy.SecondHand, Err: errOldEdge}
+		return nil, &proxy.Refusal{Reason: proxy.PeerChain, Err: errOldEdge}
 	}
 	s := r.view.SDP()
 	for i, m := range s.Media {
@@ -46,13 +46,13 @@ func (r *rtspReader) describe(ctx context.Context) (*sdp.Session, error) {
 
 // handOver ends a pull that has only described the stream, and returns what was found for the next rung: nothing if
 // it is not from an origin, or from one that another has sent us to.
-func (pl *pull) handOver() *proxy.Found {
+func (pl *pull) handOver() *proxy.DescribeResult {
 	r, ok := pl.reader.(*rtspReader)
 	if !ok || pl.fromEdge() || r.given == nil {
 		pl.close()
 		return nil
 	}
-	conn, answer, cseq := r.view.Release()
+	conn, answer, cseq := r.view.Hijack()
 	if conn == nil {
 		pl.close()
 		return nil
@@ -60,7 +60,7 @@ func (pl *pull) handOver() *proxy.Found {
 	pl.of.current = nil
 	link := *pl.link
 	link.URL = r.given
-	return &proxy.Found{Link: &link, Conn: conn, Query: pl.of.query, Answer: answer, CSeq: cseq}
+	return &proxy.DescribeResult{Link: &link, Conn: conn, Query: pl.of.query, Answer: answer, CSeq: cseq}
 }
 
 // setUp implements reader. It takes the tracks towards viewers, as far as they are to be had.
@@ -71,11 +71,11 @@ func (r *rtspReader) setUp(ctx context.Context) error {
 	r.order = nil
 	err := error(nil)
 	if r.transport != "tcp" {
-		r.order = make([]rtp.Order, len(r.media))
+		r.order = make([]rtp.ReorderBuffer, len(r.media))
 		err = r.view.SetUp(ctx, "udp")
 	}
 	switch {
-	case r.transport == "auto" && errors.Is(err, rtspclient.ErrAnswer): // it has set up another transport than it was asked for
+	case r.transport == "auto" && errors.Is(err, rtspclient.ErrBadResponse): // it has set up another transport than it was asked for
 		return r.again(ctx)
 	case r.transport == "tcp", r.transport == "auto" && answered(err):
 		r.transport, r.order = "tcp", nil
@@ -115,7 +115,7 @@ func (r *rtspReader) arrives(ctx context.Context) bool {
 	for {
 		select {
 		case <-time.After(10 * time.Millisecond):
-			if _, plays := r.pl.pulse.Plays(); plays {
+			if _, plays := r.pl.pulse.ActiveFor(); plays {
 				return true
 			}
 		case <-r.pl.ended:
@@ -141,7 +141,7 @@ func (r *rtspReader) again(ctx context.Context) error {
 	pl := r.pl
 	pl.end()
 	r.view = nil
-	link, err := pl.upstream.DialRTSP(ctx, proxy.Want{Path: pl.of.path, Direct: true, Origin: pl.link.Origin})
+	link, err := pl.upstream.DialRTSP(ctx, proxy.DialRequest{Path: pl.of.path, Direct: true, Origin: pl.link.Origin})
 	if err != nil {
 		return proxy.Refused(err)
 	}
@@ -152,7 +152,7 @@ func (r *rtspReader) again(ctx context.Context) error {
 	if err := pl.describe(ctx); err != nil {
 		return err
 	}
-	if !sdp.Same(was, pl.sdp, false) {
+	if !sdp.Compatible(was, pl.sdp, false) {
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errOther}
 	}
 	return r.setUp(ctx)
@@ -161,6 +161,6 @@ func (r *rtspReader) again(ctx context.Context) error {
 // leave implements reader.
 func (r *rtspReader) leave() {
 	if r.view != nil {
-		r.view.Leave()
+		r.view.Teardown()
 	}
 }

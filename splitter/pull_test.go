@@ -56,7 +56,7 @@ func newFakeOrigin() *fakeOrigin {
 const hangsUp = -2
 
 // dial is a proxy.Upstream's DialRTSP.
-func (o *fakeOrigin) dial(_ context.Context, w proxy.Want) (*proxy.Link, error) {
+func (o *fakeOrigin) dial(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.dials = append(o.dials, time.Now())
@@ -222,7 +222,7 @@ func TestEdgeHasItsTime(t *testing.T) {
 			o.codes["DESCRIBE"] = -1
 			p := o.puller()
 			p.timeout = time.Minute
-			p.upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+			p.upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 				link, err := o.dial(ctx, w)
 				link.Mark = "of an edge"
 				return link, err
@@ -296,7 +296,7 @@ func TestRefusalOf(t *testing.T) {
 	const later = 5 * time.Second
 	f(&rtspclient.StatusError{Code: 404}, proxy.NotFound, 0)
 	f(&rtspclient.StatusError{Code: 453}, proxy.OriginDown, later)
-	f(rtspclient.ErrAnswer, proxy.OriginBad, 0)
+	f(rtspclient.ErrBadResponse, proxy.OriginBad, 0)
 	f(os.ErrDeadlineExceeded, proxy.OriginSlow, later)
 	f(context.DeadlineExceeded, proxy.OriginSlow, later)
 	f(&net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}, proxy.OriginSlow, later)
@@ -444,7 +444,7 @@ func TestRedirected(t *testing.T) {
 		o.moved = "/real/1?token=abc"
 		var asked []string
 		p := o.puller()
-		p.upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+		p.upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 			asked = append(asked, w.Origin)
 			return o.dial(ctx, w)
 		}}
@@ -475,7 +475,7 @@ func describesWith(t *testing.T, user *url.Userinfo, want bool) {
 	o := newFakeOrigin()
 	defer o.close()
 	o.basic = "Basic Y2FtOnMzY3JldA==" // cam:s3cret
-	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		link, err := o.dial(ctx, w)
 		if err == nil {
 			link.URL.User = user

@@ -37,7 +37,7 @@ var errSilent = errors.New("it sends nothing")
 // quiet says why a source that has played since start is to be left for another one, nil
 // if it is not.
 func (pl *pull) quiet(start, now time.Time) error {
-	if _, plays := pl.pulse.Plays(); !plays {
+	if _, plays := pl.pulse.ActiveFor(); !plays {
 		if d := now.Sub(start); pl.urgent && d > quickly && pl.another() {
 			return fmt.Errorf("silent for %v since PLAY: %w", d.Round(time.Millisecond), errQuiet)
 		}
@@ -50,7 +50,7 @@ func (pl *pull) quiet(start, now time.Time) error {
 	if d <= limit && (d <= gone || !proxy.OriginsOf(pl.upstream).Gone(pl.link.Origin)) || !pl.another() {
 		return nil
 	}
-	pl.pulse.Forgive(d)
+	pl.pulse.TolerateGap(d)
 	return fmt.Errorf("silent for %v: %w", d.Round(time.Millisecond), errQuiet)
 }
 

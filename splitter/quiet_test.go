@@ -16,12 +16,12 @@ import (
 
 // A silent source is left for another one, and sooner if it is believed to be dead.
 func TestQuiet(t *testing.T) {
-	var pulse rtp.Pulse
+	var pulse rtp.StallDetector
 	start := time.Unix(1000, 0)
 	last := start
 	for range 100 {
 		last = last.Add(40 * time.Millisecond)
-		pulse.Beat(last)
+		pulse.Observe(last)
 	}
 	for gone, want := range map[bool]time.Duration{false: time.Second, true: 200 * time.Millisecond} {
 		pl := &pull{link: &proxy.Link{Origin: "a"}, upstream: &elsewhere{gone: gone}, pulse: &pulse, another: func() bool { return true }}
@@ -40,7 +40,7 @@ func TestLeavesWhoIsAboutToGo(t *testing.T) {
 			o.sdp = head + h264
 			p := o.puller()
 			leave := make(chan struct{})
-			p.upstream = &elsewhere{Upstream: &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+			p.upstream = &elsewhere{Upstream: &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 				l, err := o.dial(ctx, w)
 				l.Leave = leave
 				return l, err

@@ -40,7 +40,7 @@ func (s *session) listens(now time.Time) {
 // Heard implements rtsp.Player.
 func (s *session) Heard(pkt []byte) bool {
 	s.hearAll(pkt)
-	return rtp.IsReport(pkt)
+	return rtp.IsRTCP(pkt)
 }
 
 // Frame implements rtsp.Out.
@@ -63,13 +63,13 @@ func (c *conn) heard(pkt []byte) {
 
 func (s *session) hearAll(pkt []byte) {
 	now := time.Now()
-	for r := range rtp.Receptions(pkt) {
+	for r := range rtp.ReportBlocks(pkt) {
 		s.hear(r, now)
 	}
 }
 
 // hear takes a report block.
-func (s *session) hear(r rtp.Reception, now time.Time) {
+func (s *session) hear(r rtp.ReportBlock, now time.Time) {
 	i, rate := s.feed.flow.TrackBySSRC(r.SSRC)
 	if i < 0 {
 		return
@@ -83,7 +83,7 @@ func (s *session) hear(r rtp.Reception, now time.Time) {
 }
 
 // notes keeps a hearing and completes it; false if it comes too soon after another.
-func (s *session) notes(i int, h *hearing, r rtp.Reception) bool {
+func (s *session) notes(i int, h *hearing, r rtp.ReportBlock) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.heard == nil {

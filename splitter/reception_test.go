@@ -31,8 +31,8 @@ func says(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
 // reportRead is the newest sender report of a track, as a receiver names it.
 func reportRead(r *flow.Reader, track int) (name uint32) {
 	for _, p := range readAll(r, uint8(2*track+1)) {
-		_, ntp, _, _ := rtp.Report(p.bytes)
-		name = rtp.Short(ntp)
+		_, ntp, _, _ := rtp.ParseSenderReport(p.bytes)
+		name = rtp.CompactNTP(ntp)
 	}
 	return name
 }
@@ -56,7 +56,7 @@ func TestHear(t *testing.T) {
 	r.view.listening = start
 	ssrc := [2]uint32{r.feed.flow.SSRC(0), r.feed.flow.SSRC(1)}
 	hear := func(at time.Time, blocks ...rtcp.ReceptionReport) *ReceptionStatus {
-		for b := range rtp.Receptions(says(t, blocks...)) {
+		for b := range rtp.ReportBlocks(says(t, blocks...)) {
 			r.view.hear(b, at)
 		}
 		return r.view.reception(at)
@@ -197,7 +197,7 @@ func BenchmarkHeard(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		now = now.Add(hearEvery)
-		for r := range rtp.Receptions(pkt) {
+		for r := range rtp.ReportBlocks(pkt) {
 			v.hear(r, now)
 		}
 	}

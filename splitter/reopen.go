@@ -83,7 +83,7 @@ func (f *feed) redial(ctx context.Context) (*pull, error) {
 		p.others = nil
 	}
 	pl, err := p.describe(ctx)
-	for err == nil && (pl.sdp.Stored() || !sdp.Same(f.sdp, pl.sdp, f.s.opt.Strict)) {
+	for err == nil && (pl.sdp.IsVOD() || !sdp.Compatible(f.sdp, pl.sdp, f.s.opt.Strict)) {
 		pl.close()
 		err = fmt.Errorf("%s: %w", pl.link.Origin, errOther)
 		if slices.Contains(p.others, pl.link.Origin) {

@@ -30,7 +30,7 @@ func newSeveral(n int) *several {
 	return s
 }
 
-func (s *several) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (s *several) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	s.avoided = append(s.avoided, w.Avoid)
 	for i, o := range s.origins {
 		if name := strconv.Itoa(i); !o.isDown() && !slices.Contains(w.Avoid, name) {

@@ -20,7 +20,7 @@ func (s *Splitter) Resolve(method, path string) proxy.Route {
 	if stream := s.pushOfSDP(path); stream != "" {
 		return proxy.Route{Kind: proxy.RouteSDP, Stream: stream, Exists: true}
 	}
-	if group, _, ok := udp.GroupPath(path); ok && s.isSource(group) {
+	if group, _, ok := udp.ParseUDPXYPath(path); ok && s.isSource(group) {
 		return proxy.Route{Kind: proxy.RouteContinuous, Stream: group, Exists: true}
 	}
 	if s.isFilm(path) {

@@ -67,14 +67,14 @@ type accessRecorder struct {
 	streams []string
 }
 
-func (a *accessRecorder) DialRTSP(_ context.Context, w proxy.Want) (*proxy.Link, error) {
+func (a *accessRecorder) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.streams = append(a.streams, w.Path)
 	return nil, &proxy.Refusal{Reason: proxy.NotFound}
 }
 
-func (a *accessRecorder) Hit(p *proxy.Plain) *proxy.Hit {
+func (a *accessRecorder) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	a.files.mu.Lock()
 	defer a.files.mu.Unlock()
 	a.asked = append(a.asked, p.Path)
@@ -193,7 +193,7 @@ func TestChannelChangeWithOneSlot(t *testing.T) {
 func TestPullsWithoutSlotAreLimited(t *testing.T) {
 	t.Parallel()
 	const allowed, requests = 48, 60
-	silent := &proxytest.Upstream{DialFunc: func(context.Context, proxy.Want) (*proxy.Link, error) {
+	silent := &proxytest.Upstream{DialFunc: func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
 		<-t.Context().Done()
 		return nil, &proxy.Refusal{Reason: proxy.OriginSlow}
 	}}

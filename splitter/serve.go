@@ -56,7 +56,7 @@ func (s *Splitter) leaves(ctx context.Context, rc *proxy.RTSPConn) bool {
 	}
 	_, err := s.lookup(ctx, rc.Viewer, s.nameOf(rc.Viewer, rc.Viewer.Taken))
 	if verdict := (*stored)(nil); errors.As(err, &verdict) {
-		rc.Leave(verdict.found.Swap(nil))
+		rc.SetDescribeResult(verdict.found.Swap(nil))
 	}
 	return errors.Is(err, errStored)
 }

@@ -55,7 +55,7 @@ func (s *session) setUp(track, channel int) {
 	s.channels[track] = channel
 	s.unmapped = true
 	for i := range s.feed.sdp.Media {
-		if s.channels[i] != 2*i && s.feed.sdp.Media[i].Watchable() {
+		if s.channels[i] != 2*i && s.feed.sdp.Media[i].IsPlayable() {
 			s.unmapped = false
 		}
 	}

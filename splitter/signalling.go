@@ -16,12 +16,12 @@ import (
 type signalling struct{ s *Splitter }
 
 var (
-	_ rtsp.User   = signalling{}
-	_ rtsp.Caster = (*feed)(nil)
-	_ rtsp.Cast   = (*feed)(nil)
-	_ rtsp.Caster = (*film)(nil)
-	_ rtsp.Player = (*session)(nil)
-	_ rtsp.Out    = (*conn)(nil)
+	_ rtsp.Backend         = signalling{}
+	_ rtsp.MulticastSource = (*feed)(nil)
+	_ rtsp.MulticastStream = (*feed)(nil)
+	_ rtsp.MulticastSource = (*film)(nil)
+	_ rtsp.Player          = (*session)(nil)
+	_ rtsp.ResponseWriter  = (*conn)(nil)
 )
 
 // newServer makes the server that reads what viewers ask.
@@ -44,7 +44,7 @@ func (h signalling) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer)
 	case film != nil:
 		return film, nil
 	case c.Viewer().Recorded:
-		return nil, rtsp.ErrElsewhere
+		return nil, rtsp.ErrOtherMode
 	}
 	n := h.s.nameOf(v, c.Viewer().Taken)
 	if v.Method == "SETUP" && n.query == "" && own.described.path == n.path { // Content-Base says no query again: it may hold a token
@@ -53,7 +53,7 @@ func (h signalling) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer)
 	f, err := h.s.lookup(ctx, v, n)
 	switch {
 	case errors.Is(err, errStored):
-		return nil, rtsp.ErrElsewhere
+		return nil, rtsp.ErrOtherMode
 	case err != nil && noFilm != nil: // a path may be that of a film and of a stream: only if there is neither, that counts
 		return nil, noFilm
 	case err != nil:
@@ -135,7 +135,7 @@ func (f *feed) SSRC(track int) uint32 { return f.flow.SSRC(track) }
 func (f *feed) Datagrams() bool { return !f.flow.HasLargePackets() }
 
 // Play implements rtsp.Player. Live is where everybody is: it begins with the last key frame.
-func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.Span, []rtsp.Start) []byte) error {
+func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte) error {
 	s.listens(time.Now())
 	start := s.conn.s.opt.Start
 	if c.Viewer().Peer { // who passes it on needs the times as they are
@@ -145,14 +145,14 @@ func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok fu
 		}
 	}
 	o := s.feed.flow.FindStart(start, time.Now())
-	c.Out.(*conn).begin(ok(rtsp.Span{}, startsOf(o)), s, o)
+	c.Out.(*conn).begin(ok(rtsp.NPTRange{}, startsOf(o)), s, o)
 	return nil
 }
 
-func startsOf(o *flow.StartPoint) []rtsp.Start {
-	at := make([]rtsp.Start, len(o.Tracks))
+func startsOf(o *flow.StartPoint) []rtsp.TrackStart {
+	at := make([]rtsp.TrackStart, len(o.Tracks))
 	for i, t := range o.Tracks {
-		at[i] = rtsp.Start{Known: t.Known, Seq: t.Seq, Timestamp: t.Timestamp}
+		at[i] = rtsp.TrackStart{Known: t.Known, Seq: t.Seq, Timestamp: t.Timestamp}
 	}
 	return at
 }

@@ -42,7 +42,7 @@ import (
 // A Splitter is a proxy.Mode.
 type Splitter struct {
 	opt     Options
-	ignore  proxy.Parameters // in queries
+	ignore  proxy.QueryFilter // in queries
 	env     proxy.Env
 	log     *zap.Logger
 	met     *metrics
@@ -84,11 +84,11 @@ func New(o Options, env proxy.Env) (*Splitter, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Splitter{opt: o, ignore: proxy.ParseParameters(o.Ignore, ""), env: env, log: env.Log.Named("splitter"), closed: make(chan struct{}), start: make(chan *feed),
+	s := &Splitter{opt: o, ignore: proxy.ParseQueryFilter(o.Ignore, ""), env: env, log: env.Log.Named("splitter"), closed: make(chan struct{}), start: make(chan *feed),
 		herd: newHerd(), logins: newLoginBackoff(), memory: newMemory(), nextFiles: newNextFiles(), edgeTime: edgePatience, joinTime: grace,
 		pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past)), feeds: map[name]*feed{}}
 	s.pool.SetLogger(s.log)
-	s.titles, _ = proxy.Face[titled](env.Upstream)
+	s.titles, _ = proxy.As[titled](env.Upstream)
 	s.allowances = newAllowances()
 	s.decoder = still.New(o.Decoder)
 	s.batches.New = func() any { return newBatch(s.udp) }

@@ -15,7 +15,7 @@ import (
 // instead of in one sum for all, and everything else is read when somebody asks.
 type streams struct {
 	s     *Splitter
-	names proxy.Names // of paths without a -splitter.source, which always have theirs
+	names proxy.LabelValues // of paths without a -splitter.source, which always have theirs
 
 	mu  sync.Mutex
 	all map[string]*stream // by label; none is ever dropped, since a counter must not fall
@@ -42,10 +42,10 @@ var (
 
 // label is what metrics call a path.
 func (m *streams) label(path string) string {
-	if _, _, named := udp.GroupPath(path); !named && proxy.OriginsOf(m.s.env.Upstream).Source(path) { // viewers name groups by themselves
+	if _, _, named := udp.ParseUDPXYPath(path); !named && proxy.OriginsOf(m.s.env.Upstream).Source(path) { // viewers name groups by themselves
 		return strings.ToValidUTF8(path, "\uFFFD")
 	}
-	return m.names.Of(path)
+	return m.names.Label(path)
 }
 
 // begin gives a feed that has a source its place. Paths that viewers invent never get here.

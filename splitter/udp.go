@@ -47,7 +47,7 @@ func listenUDP(estate *inherit.State, addr string) (*udpSockets, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w (choose another pair with -splitter.udp)", err)
 	}
-	p.Quiet()
+	p.OpenSendSockets()
 	return &udpSockets{p, &losses{}}, nil
 }
 
@@ -62,7 +62,7 @@ func (u *udpSockets) close() {
 // to.
 type batch struct {
 	u         *udpSockets
-	rtp, rtcp *udp.Lane
+	rtp, rtcp *udp.Batch
 	own       []byte  // packets that are not as they stand in the ring; empty after each send
 	heralds   heralds // nil: there are none
 }
@@ -71,7 +71,7 @@ func newBatch(u *udpSockets) *batch {
 	if u == nil {
 		return &batch{}
 	}
-	rtp, rtcp := u.Lanes()
+	rtp, rtcp := u.Batches()
 	return &batch{u: u, rtp: rtp, rtcp: rtcp}
 }
 

@@ -261,7 +261,7 @@ func TestReportsGoToTheirPort(t *testing.T) {
 	r.play()
 	for i, c := range r.rtcp {
 		for range 2 {
-			if ssrc, _, _, _ := rtp.Report(get(c)); ssrc != r.feed.flow.SSRC(i) {
+			if ssrc, _, _, _ := rtp.ParseSenderReport(get(c)); ssrc != r.feed.flow.SSRC(i) {
 				t.Errorf("track %d: report of %08x", i, ssrc)
 			}
 		}

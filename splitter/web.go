@@ -165,7 +165,7 @@ func readsPages(accept string) bool {
 }
 
 // own are the parameters that players of feeds over HTTP take for themselves.
-var own = append(proxy.Parameters{"_hls_*"}, page.PlayerParams...)
+var own = append(proxy.QueryFilter{"_hls_*"}, page.PlayerParams...)
 
 // openFeed returns the feed of a streamViewer, and starts it if necessary.
 func (s *Splitter) openFeed(ctx context.Context, v *proxy.Viewer) (*feed, error) {
@@ -248,7 +248,7 @@ func (s *Splitter) index(w http.ResponseWriter, r *http.Request) bool {
 		}
 	}
 	may := func(string) bool { return true }
-	if g, ok := s.env.Gate.(proxy.Chooser); ok {
+	if g, ok := s.env.Gate.(proxy.PathAuthorizer); ok {
 		may = func(path string) bool { return g.May(proxy.ViewerFrom(r.Context()), path) }
 	}
 	var all []page.Stream
@@ -263,12 +263,12 @@ func (s *Splitter) index(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // Hit implements proxy.Hitter for parts and segments of feeds, and for the rung to the right. Where that has nothing, a feed may.
-func (s *Splitter) Hit(p *proxy.Plain) *proxy.Hit {
+func (s *Splitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	route := s.routeOf(p.Viewer, http.MethodGet, p.Path)
 	if isOwnHLSName(route.Suffix) {
 		return s.hlsHit(p, route)
 	}
-	next, ok := s.env.Next.(proxy.Hitter)
+	next, ok := s.env.Next.(proxy.FastHandler)
 	if !ok || p.Viewer.StreamOnly || !mayBeFile(route) {
 		return nil
 	}

@@ -301,8 +301,8 @@ type hits struct {
 	done   bool
 }
 
-func (h *hits) Hit(*proxy.Plain) *proxy.Hit {
-	return &proxy.Hit{Header: []byte(h.header), Done: func(int64) { h.done = true }}
+func (h *hits) Hit(*proxy.FastRequest) *proxy.FastResponse {
+	return &proxy.FastResponse{Header: []byte(h.header), Done: func(int64) { h.done = true }}
 }
 
 // Quick hits of the next rung pass, but for a 404 of what may be a feed's.
@@ -312,7 +312,7 @@ func TestHitsPass(t *testing.T) {
 		t.Helper()
 		next := &hits{header: header}
 		e, _, _ := newWeb(t, edgeOptions(), next, proxy.Open)
-		if hit := e.Hit(&proxy.Plain{Path: path, Viewer: &proxy.Viewer{}}); (hit != nil) != passes || next.done == passes {
+		if hit := e.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{}}); (hit != nil) != passes || next.done == passes {
 			t.Errorf("%.12s for %s: passes: %v, given back: %v", header, path, hit != nil, next.done)
 		}
 	}

@@ -18,7 +18,7 @@ func TestUnknownClass(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	at := time.Unix(1e9, 0)
 	c := &Sources{
-		names: []string{"token"}, leave: &proxy.Taken{}, known: newVerified(),
+		names: []string{"token"}, leave: &proxy.ConsumedCredentials{}, known: newVerified(),
 		class: &unknownClasses{classes: []string{"gold", "bronze"}, log: zap.New(core)},
 	}
 	f := func(class string, after time.Duration, want int) {

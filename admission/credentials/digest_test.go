@@ -19,7 +19,7 @@ func digestOf(challenges []string, user, password, method, uri string) string {
 	for _, ch := range challenges {
 		h.Add("WWW-Authenticate", ch)
 	}
-	c.Learn(h)
+	c.HandleChallenge(h)
 	return c.Authorization(method, uri)
 }
 

@@ -234,7 +234,7 @@ func (h *hook) without(q *question, down bool, why string) *hookAnswer {
 }
 
 func hookRefusal(why string) *proxy.Refusal {
-	r := refuse(proxy.NoVerdict, why)
+	r := refuse(proxy.AuthUnavailable, why)
 	r.RetryAfter = hookRetryAfter
 	return r
 }

@@ -165,9 +165,9 @@ func TestHookAnswers(t *testing.T) {
 	f(401, somebody, proxy.Unauthorized)
 	f(403, somebody, proxy.Forbidden)
 	f(404, question{Token: "t"}, proxy.Forbidden)
-	f(302, somebody, proxy.NoVerdict)
-	f(500, somebody, proxy.NoVerdict)
-	f(503, nobody, proxy.NoVerdict)
+	f(302, somebody, proxy.AuthUnavailable)
+	f(500, somebody, proxy.AuthUnavailable)
+	f(503, nobody, proxy.AuthUnavailable)
 }
 
 func TestHookHeaders(t *testing.T) {
@@ -259,7 +259,7 @@ func TestHookEqualQuestions(t *testing.T) {
 		}()
 	}
 	leave()
-	wantVerdict(t, "the viewer who left", <-left, proxy.NoVerdict)
+	wantVerdict(t, "the viewer who left", <-left, proxy.AuthUnavailable)
 	close(release)
 	for range cap(errs) {
 		if err := <-errs; err != nil {
@@ -290,7 +290,7 @@ func TestHookHangs(t *testing.T) {
 		for i := range 100 {
 			wg.Go(func() {
 				_, err := h.ask(t.Context(), question{Path: fmt.Sprint(i)})
-				wantVerdict(t, "a hook that hangs", err, proxy.NoVerdict)
+				wantVerdict(t, "a hook that hangs", err, proxy.AuthUnavailable)
 			})
 		}
 		wg.Wait()
@@ -334,7 +334,7 @@ func TestHookUnreachable(t *testing.T) {
 	for i := range 2 * hookFailures {
 		q := question{Path: fmt.Sprint(i)}
 		_, err := closed.ask(t.Context(), q)
-		wantVerdict(t, "closed", err, proxy.NoVerdict)
+		wantVerdict(t, "closed", err, proxy.AuthUnavailable)
 		g, err := open.ask(t.Context(), q)
 		wantVerdict(t, "open", err, "")
 		if g != nil && (!g.scope.Allows("/"+q.Path) || g.scope.Allows("/other")) {
@@ -354,7 +354,7 @@ func TestHookBreaksOff(t *testing.T) {
 	h := theHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
 	for i := range 2 * hookFailures {
 		_, err := h.ask(t.Context(), question{Path: fmt.Sprint(i)})
-		wantVerdict(t, "a question that breaks the hook", err, proxy.NoVerdict)
+		wantVerdict(t, "a question that breaks the hook", err, proxy.AuthUnavailable)
 	}
 	if n := s.asked.Load(); n != 2*hookFailures {
 		t.Errorf("hook was asked %d times, want %d", n, 2*hookFailures)

@@ -140,7 +140,7 @@ func TestHookStumbles(t *testing.T) {
 		t.Helper()
 		inHookBubble(t, Options{HookOpen: open}, nil, func(t *testing.T, h *timedHook) {
 			h.code.Store(500)
-			want := proxy.NoVerdict
+			want := proxy.AuthUnavailable
 			for n := range 20 {
 				if down && open && n == hookFailures-1 {
 					want = "" // from now on it is down
@@ -162,7 +162,7 @@ func TestHookStumbles(t *testing.T) {
 			case open:
 				wantVerdict(t, "somebody else", err, "")
 			default:
-				wantVerdict(t, "somebody else", err, proxy.NoVerdict)
+				wantVerdict(t, "somebody else", err, proxy.AuthUnavailable)
 			}
 		})
 	}
@@ -178,7 +178,7 @@ func TestHookStumbles(t *testing.T) {
 func TestHookStumblesOften(t *testing.T) {
 	inHookBubble(t, Options{HookOpen: true}, nil, func(t *testing.T, h *timedHook) {
 		for n := range 20 {
-			want := proxy.NoVerdict
+			want := proxy.AuthUnavailable
 			if h.code.Store(500); n%3 == 2 {
 				h.code.Store(200)
 				want = ""
@@ -196,7 +196,7 @@ func TestHookPlaces(t *testing.T) {
 		for range hookPlaces {
 			h.places <- struct{}{}
 		}
-		h.wantAsked(t, question{Path: "a"}, 0, proxy.NoVerdict)
+		h.wantAsked(t, question{Path: "a"}, 0, proxy.AuthUnavailable)
 		go func() { time.Sleep(h.timeout - 1); <-h.places }()
 		h.wantAsked(t, question{Path: "b"}, 1, "")
 		for range hookFailures {
@@ -227,18 +227,18 @@ func TestHookFails(t *testing.T) {
 			}
 		}
 		h.code.Store(500)
-		ask(4, 4, proxy.NoVerdict)
+		ask(4, 4, proxy.AuthUnavailable)
 		if err := h.ready(); unready(err) {
 			t.Errorf("after 4 failures: ready() = %v", err)
 		}
-		ask(100, 5, proxy.NoVerdict)
+		ask(100, 5, proxy.AuthUnavailable)
 		if !unready(h.ready()) {
 			t.Error("ready after 5 failures")
 		}
 		time.Sleep(hookPause - time.Nanosecond)
-		ask(100, 5, proxy.NoVerdict)
+		ask(100, 5, proxy.AuthUnavailable)
 		time.Sleep(time.Nanosecond)
-		ask(100, 6, proxy.NoVerdict)
+		ask(100, 6, proxy.AuthUnavailable)
 		time.Sleep(hookPause)
 		h.code.Store(200)
 		ask(100, 106, "")

@@ -196,7 +196,7 @@ var jwtRefusals = []struct {
 	reason proxy.Reason
 	why    string
 }{
-	{errJWTNoKeys, proxy.NoVerdict, "keys for JSON Web Tokens not fetched yet"},
+	{errJWTNoKeys, proxy.AuthUnavailable, "keys for JSON Web Tokens not fetched yet"},
 	{errJWTKeyUnknown, proxy.Unauthorized, "JSON Web Token signed with a key that is not known"},
 	{errJWTKeyWrong, proxy.Unauthorized, "JSON Web Token with an algorithm that its key is not for"},
 	{errJWTHeader, proxy.Unauthorized, "JSON Web Token with a header that is not understood"},
@@ -215,7 +215,7 @@ func jwtRefusal(err error) *proxy.Refusal {
 			continue
 		}
 		refusal := refuse(r.reason, r.why)
-		if r.reason == proxy.NoVerdict {
+		if r.reason == proxy.AuthUnavailable {
 			refusal.RetryAfter = jwksRetryAfter
 		}
 		return refusal

@@ -135,7 +135,7 @@ func wantVerdict(t testing.TB, what string, err error, want proxy.Reason) {
 	if r.Reason != want {
 		t.Errorf("%s = %v, want %q", what, r, want)
 	}
-	if r.Reason == proxy.NoVerdict && r.RetryAfter <= 0 {
+	if r.Reason == proxy.AuthUnavailable && r.RetryAfter <= 0 {
 		t.Errorf("%s: no verdict, and no word about when to come back", what)
 	}
 }

@@ -33,7 +33,7 @@ func TestJWTFromURL(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = j.verify(signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil)), jwtNow)
-	wantVerdict(t, "before the first fetch", err, proxy.NoVerdict)
+	wantVerdict(t, "before the first fetch", err, proxy.AuthUnavailable)
 	if j.ready() == nil {
 		t.Error("ready before the first fetch")
 	}
@@ -101,7 +101,7 @@ func TestJWKSDownAtStart(t *testing.T) {
 	token := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil))
 	logs := inJWKSBubble(t, &s, func(t *testing.T, j *jwtSource) {
 		_, err := j.verify(token, jwtNow)
-		wantVerdict(t, "down", err, proxy.NoVerdict)
+		wantVerdict(t, "down", err, proxy.AuthUnavailable)
 		if err := j.ready(); err == nil || !strings.Contains(err.Error(), "answers 500") || strings.Contains(err.Error(), "hush") {
 			t.Errorf("ready() = %v, want why not", err)
 		}

@@ -124,7 +124,7 @@ func FuzzLook(f *testing.F) {
 	f.Add("a=1&token=x.y&b", proxytest.BasicAuth("bob", "secret"), "weir-token=x", true)
 	f.Add("token=x/trackID=0", "Bearer x", "", true)
 	f.Add(" token=%20&& =&jwt", "Basic Og==", ";;=; weir-token", false)
-	taken := &proxy.Taken{Parameters: testNames, Cookie: "weir-token"}
+	taken := &proxy.ConsumedCredentials{Parameters: testNames, Cookie: "weir-token"}
 	f.Fuzz(func(t *testing.T, query, authorization, cookie string, rtsp bool) {
 		v := &proxy.Viewer{Protocol: "http", Authorization: authorization, Cookie: cookie}
 		if rtsp {

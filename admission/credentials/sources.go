@@ -41,7 +41,7 @@ type Sources struct {
 	known *verified // tokens and certificates
 	class *unknownClasses
 
-	leave, take *proxy.Taken // of each viewer: the Authorization header is left, or taken
+	leave, take *proxy.ConsumedCredentials // of each viewer: the Authorization header is left, or taken
 }
 
 // A source knows credentials.
@@ -78,8 +78,8 @@ func New(o *Options, log *zap.Logger) (*Sources, error) {
 		return nil, nil
 	}
 	c := &Sources{names: o.Parameters(), cookie: o.Cookie, realm: o.Realm, known: newVerified(), class: &unknownClasses{classes: o.Classes, log: log}}
-	c.leave = &proxy.Taken{Parameters: c.names, Cookie: o.Cookie}
-	c.take = &proxy.Taken{Parameters: c.names, Cookie: o.Cookie, Authorization: true}
+	c.leave = &proxy.ConsumedCredentials{Parameters: c.names, Cookie: o.Cookie}
+	c.take = &proxy.ConsumedCredentials{Parameters: c.names, Cookie: o.Cookie, Authorization: true}
 	if err := errors.Join(c.readKeys(o, log), c.readSources(o, log)); err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (c *Sources) Ready() error {
 	if c.hook != nil {
 		errs[3] = c.hook.ready()
 	}
-	return proxy.Worst(errs[:]...)
+	return proxy.JoinReadiness(errs[:]...)
 }
 
 // Has reports whether a user is still in the file; true if there is none.

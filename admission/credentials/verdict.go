@@ -64,7 +64,7 @@ func (c *Sources) askHook(ctx context.Context, v *proxy.Viewer, s *shown, query 
 		q.Path, other = other, q.Path
 	}
 	g, err := c.hook.ask(ctx, q)
-	if err == nil || proxy.Refused(err).Reason == proxy.NoVerdict {
+	if err == nil || proxy.Refused(err).Reason == proxy.AuthUnavailable {
 		return g, err
 	}
 	q.Path = other

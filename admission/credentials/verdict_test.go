@@ -16,7 +16,7 @@ func TestCredentialsSources(t *testing.T) {
 	signed := signedToken(t, Claim{Path: "/a", Subject: "signed"})
 	expired := signedToken(t, Claim{Path: "/a", Until: signedAt.Add(-time.Second)})
 	jwt := &fakeTokens{token: "x.y.z", grant: &Grant{Subject: "jwt", scope: Under{"/a"}}}
-	slow := refuse(proxy.NoVerdict, "no answer")
+	slow := refuse(proxy.AuthUnavailable, "no answer")
 	f := func(h *fakeHook, change func(*proxy.Viewer), subject string, want proxy.Reason) {
 		t.Helper()
 		c := withKeys(t)
@@ -61,7 +61,7 @@ func TestCredentialsSources(t *testing.T) {
 	f(no(), query("token="+signed), "signed", "")
 	f(no(), query("token=opaque"), "", proxy.Unauthorized)
 	f(no(), query("token="+expired), "", proxy.Forbidden)
-	f(&fakeHook{no: slow}, query("token=opaque"), "", proxy.NoVerdict)
+	f(&fakeHook{no: slow}, query("token=opaque"), "", proxy.AuthUnavailable)
 	f(&fakeHook{no: slow}, query("token="+expired), "", proxy.Forbidden)
 	f(&fakeHook{no: slow}, query("token="+signed), "signed", "")
 }

@@ -19,15 +19,15 @@ type Key struct {
 
 // Rules are how keys are made.
 type Rules struct {
-	Host   bool             // the viewer's Host is part of the key, and goes upstream
-	Ignore proxy.Parameters // dropped from queries
+	Host   bool              // the viewer's Host is part of the key, and goes upstream
+	Ignore proxy.QueryFilter // dropped from queries
 }
 
 // DefaultIgnore are the query parameters that say who watches, by what right or
 // where from, but not what: all viewers share an object in spite of them. Names
 // that some origin chooses content by stay (v, t, st, start, id, key, hash), and
 // so do signatures that only the origin itself can check (X-Amz-*, md5).
-var DefaultIgnore = proxy.Parameters{
+var DefaultIgnore = proxy.QueryFilter{
 	// Credentials: of any kind, Akamai, CloudFront, Wowza and Nimble Streamer.
 	"token", "access_token", "auth_token", "jwt", "sig", "signature", "exp", "expires",
 	"hdnea", "hdnts", "hdntl", "__gda__",

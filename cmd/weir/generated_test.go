@@ -127,7 +127,7 @@ func codesPage() string {
 		refusal := &proxy.Refusal{Reason: r}
 		rtsp, phrase := refusal.RTSP()
 		http, _ := refusal.HTTP()
-		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase, markdownCell(r.Means()))
+		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase, markdownCell(r.Description()))
 	}
 	return b.String()
 }

@@ -51,9 +51,9 @@ type Agent struct {
 }
 
 var (
-	_ proxy.Part    = (*Agent)(nil)
-	_ proxy.Drainer = (*Agent)(nil)
-	_ proxy.Adminer = (*Agent)(nil)
+	_ proxy.Part          = (*Agent)(nil)
+	_ proxy.Drainer       = (*Agent)(nil)
+	_ proxy.AdminProvider = (*Agent)(nil)
 )
 
 // New checks the options and binds the door for agent checks. It starts nothing.

@@ -60,7 +60,7 @@ func (p *Probe) describe(c *rtspClient, t Target) error {
 	}
 	uri := p.URL(t).String()
 	res, err := describeAs(c, uri, creds)
-	if err == nil && res.Code == 401 && creds.Learn(res.Header) {
+	if err == nil && res.Code == 401 && creds.HandleChallenge(res.Header) {
 		res, err = describeAs(c, uri, creds)
 	}
 	if err != nil {

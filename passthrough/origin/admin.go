@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 )
 
-var _ proxy.Adminer = (*Balancer)(nil)
+var _ proxy.AdminProvider = (*Balancer)(nil)
 
 // Admin implements proxy.Adminer. It is mounted behind the guard of proxy/admin, which asks for the
 // token and turns away what another site's page sends. What it answers:

@@ -25,13 +25,13 @@ func TestOperatorDrains(t *testing.T) {
 	}
 	visits := func() (n int) {
 		for range 6 {
-			if dial(t, b, proxy.Want{Path: "/cam"}).Origin == a {
+			if dial(t, b, proxy.DialRequest{Path: "/cam"}).Origin == a {
 				n++
 			}
 		}
 		return n
 	}
-	before := dial(t, b, proxy.Want{Path: "/cam"})
+	before := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	ask("PUT", "nobody:554", 404)
 	ask("PUT", a, 200)
 	if n := visits(); n != 0 {

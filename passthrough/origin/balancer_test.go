@@ -41,7 +41,7 @@ func balancerWithLog(t testing.TB, log *zap.Logger, args ...string) *Balancer {
 // inTurn makes the first pick the first origin, and the next the next.
 const roundRobinFlag = "-origin.balance=roundrobin"
 
-func dial(t testing.TB, b *Balancer, w proxy.Want) *proxy.Link {
+func dial(t testing.TB, b *Balancer, w proxy.DialRequest) *proxy.Link {
 	t.Helper()
 	l, err := b.DialRTSP(t.Context(), w)
 	if err != nil {
@@ -68,7 +68,7 @@ func status(b *Balancer) []OriginStatus { return b.Status().(Status).Origins }
 func TestLink(t *testing.T) {
 	addr, conns := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin", "rtsp://u:p@"+addr+"/base")
-	l := dial(t, b, proxy.Want{Path: "/cam"})
+	l := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	if l.Origin != addr+"/base" || l.URL.String() != "rtsp://u:p@"+addr+"/base/cam" || l.TLS != nil || l.Mark != "" {
 		t.Errorf("link = %s %s, TLS %v, mark %q", l.Origin, l.URL, l.TLS, l.Mark)
 	}
@@ -89,7 +89,7 @@ func TestRefusedDialMovesOn(t *testing.T) {
 	down := proxytest.ClosedAddr(t)
 	up, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, roundRobinFlag, "-origin", "http://"+up, "-origin", "rtsp://"+down, "-origin", "rtsp://"+up)
-	if got := dial(t, b, proxy.Want{Path: "/cam"}).Origin; got != up {
+	if got := dial(t, b, proxy.DialRequest{Path: "/cam"}).Origin; got != up {
 		t.Errorf("origin = %s, want %s", got, up)
 	}
 	s := status(b)
@@ -112,15 +112,15 @@ func TestRecoveredOriginIsLastResort(t *testing.T) {
 		return (&net.Dialer{}).DialContext(ctx, network, cmp.Or(at[addr], addr))
 	}
 	at[second], _ = proxytest.Listen(t, "127.0.0.1")
-	if got := dial(t, b, proxy.Want{Path: "/cam"}).Origin; got != second {
+	if got := dial(t, b, proxy.DialRequest{Path: "/cam"}).Origin; got != second {
 		t.Fatalf("origin = %s, want %s", got, second)
 	}
 	at[first], at[second] = at[second], ""
-	if got := dial(t, b, proxy.Want{Path: "/cam"}).Origin; got != first {
+	if got := dial(t, b, proxy.DialRequest{Path: "/cam"}).Origin; got != first {
 		t.Errorf("origin = %s, want %s, which is back", got, first)
 	}
 	at[first] = ""
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam", Avoid: []string{second}})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam", Avoid: []string{second}})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 	if n := status(b)[1].Dials; n != 2 {
 		t.Errorf("%d dials of the one that is to be avoided, want 2 as before", n)
@@ -132,19 +132,19 @@ func TestWantOriginNarrows(t *testing.T) {
 	second, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin", "rtsp://"+first, "-origin", "rtsp://"+second)
 	for range 10 {
-		if got := dial(t, b, proxy.Want{Path: "/cam", Origin: second}).Origin; got != second {
+		if got := dial(t, b, proxy.DialRequest{Path: "/cam", Origin: second}).Origin; got != second {
 			t.Errorf("origin = %s, want %s", got, second)
 		}
-		if got := dial(t, b, proxy.Want{Path: "/cam", Avoid: []string{first}}).Origin; got != second {
+		if got := dial(t, b, proxy.DialRequest{Path: "/cam", Avoid: []string{first}}).Origin; got != second {
 			t.Errorf("while the first is avoided: origin = %s, want %s", got, second)
 		}
-		if got := dial(t, b, proxy.Want{Path: "/cam", Origin: second, Avoid: []string{second}}).Origin; got != second {
+		if got := dial(t, b, proxy.DialRequest{Path: "/cam", Origin: second, Avoid: []string{second}}).Origin; got != second {
 			t.Errorf("named and avoided: origin = %s, want %s", got, second)
 		}
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam", Origin: "elsewhere:554"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam", Origin: "elsewhere:554"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
-	_, err = b.DialRTSP(t.Context(), proxy.Want{Path: "/cam", Avoid: []string{first, second}})
+	_, err = b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam", Avoid: []string{first, second}})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 }
 
@@ -155,17 +155,17 @@ func TestSourceBeatsOrigins(t *testing.T) {
 	target := "rtsp://u:p%2Fq@" + cam + "/Streaming%2FChannels/101?transportmode=unicast"
 	b := balancer(t, "-origin", "rtsp://"+other, "-splitter.source", "/cam/door/="+target, "-splitter.source", "/gone=rtsp://"+down)
 	bare := balancer(t, "-splitter.source", "/cam=rtsp://"+cam)
-	if got := dial(t, bare, proxy.Want{Path: "/cam"}).URL.String(); got != "rtsp://"+cam {
+	if got := dial(t, bare, proxy.DialRequest{Path: "/cam"}).URL.String(); got != "rtsp://"+cam {
 		t.Errorf("a source without a path is asked for %s", got)
 	}
-	l := dial(t, b, proxy.Want{Path: "/cam/door", Origin: other})
+	l := dial(t, b, proxy.DialRequest{Path: "/cam/door", Origin: other})
 	if l.Origin != cam || l.URL.String() != target {
 		t.Errorf("link = %s %s, want %s %s", l.Origin, l.URL, cam, target)
 	}
-	if got := dial(t, b, proxy.Want{Path: "/cam/door/2"}).Origin; got != other {
+	if got := dial(t, b, proxy.DialRequest{Path: "/cam/door/2"}).Origin; got != other {
 		t.Errorf("a path below the source's goes to %s, want %s", got, other)
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/gone"}) // the origins are not asked
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/gone"}) // the origins are not asked
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 }
 
@@ -210,17 +210,17 @@ func TestIPv6(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "::1")
 	b := balancer(t, "-origin", "rtsp://"+addr)
 	proxytest.Background(t, b.Run)
-	if got := dial(t, b, proxy.Want{Path: "/"}).Origin; got != addr {
+	if got := dial(t, b, proxy.DialRequest{Path: "/"}).Origin; got != addr {
 		t.Errorf("origin = %s, want %s", got, addr)
 	}
-	if got := dial(t, b, proxy.Want{Path: "/", Origin: addr}).Origin; got != addr {
+	if got := dial(t, b, proxy.DialRequest{Path: "/", Origin: addr}).Origin; got != addr {
 		t.Errorf("origin by host and port = %s, want %s", got, addr)
 	}
 }
 
 func TestNoOrigin(t *testing.T) {
 	b := balancer(t, "-origin", "http://127.0.0.1", "-splitter.source", "/cam=rtsp://127.0.0.1")
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/other"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/other"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 }
 
@@ -228,7 +228,7 @@ func TestAllOriginsDown(t *testing.T) {
 	a, c := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
 	b := balancer(t, "-origin", "rtsp://u:s3cr@"+a, "-origin", "rtsps://u:s3cr@"+c)
 	for range 2 { // the second time they are the last resort
-		_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+		_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 		r := wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 		if s := r.Error(); !strings.Contains(s, a) || !strings.Contains(s, c) || strings.Contains(s, "s3cr") {
 			t.Errorf("error = %q, want both origins and no secret", s)
@@ -247,7 +247,7 @@ func TestDialTimeouts(t *testing.T) {
 		b := balancer(t, "-origin", "rtsp://a", "-origin", "rtsp://b")
 		b.Dial = hangingDial
 		start := time.Now()
-		_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+		_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 		wantRefusal(t, err, proxy.OriginSlow, 5*time.Second)
 		if got := time.Since(start); got != 3*time.Second+fallbackDelay {
 			t.Errorf("two silent origins took %v, want the timeout of one beside the other's", got)
@@ -274,7 +274,7 @@ func TestFallbackDial(t *testing.T) {
 				return net.Dial("tcp", addr)
 			}
 			start := time.Now()
-			link, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+			link, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 			if err != nil || link.Origin != "b:554" || time.Since(start) != fallbackDelay {
 				t.Fatalf("%s: %v, %v after %v", what, link, err, time.Since(start))
 			}
@@ -296,7 +296,7 @@ func TestDeadlineEndsTheSearch(t *testing.T) {
 		b.Dial = hangingDial
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := b.DialRTSP(ctx, proxy.Want{Path: "/cam"})
+		_, err := b.DialRTSP(ctx, proxy.DialRequest{Path: "/cam"})
 		wantRefusal(t, err, proxy.OriginSlow, 5*time.Second)
 		if s := status(b); s[0].Failures != 1 || s[0].State != "idle" || s[1].Dials != 0 {
 			t.Errorf("after the deadline: %+v", s)
@@ -312,7 +312,7 @@ func TestSlowAndDeadIsDown(t *testing.T) {
 		}
 		return nil, errors.New("no route")
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 }
 
@@ -325,7 +325,7 @@ func TestViewerLeaves(t *testing.T) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	if _, err := b.DialRTSP(ctx, proxy.Want{Path: "/cam"}); !errors.Is(err, context.Canceled) {
+	if _, err := b.DialRTSP(ctx, proxy.DialRequest{Path: "/cam"}); !errors.Is(err, context.Canceled) {
 		t.Errorf("error = %v, want context.Canceled", err)
 	}
 	for _, s := range status(b) {
@@ -341,7 +341,7 @@ func TestOutOfFiles(t *testing.T) {
 	b.Dial = func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Err: os.NewSyscallError("socket", syscall.EMFILE)}
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 	if s := status(b)[0]; s.State != "idle" || s.Failures != 1 {
 		t.Errorf("status = %+v, want a failure that changes nothing", s)

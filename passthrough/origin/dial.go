@@ -19,7 +19,7 @@ import (
 // DialRTSP implements proxy.Upstream. The next candidate is tried when a dial
 // fails; a place is counted from before the dial until the link is closed. When all that
 // looked alive are dead, those that looked dead are tried, for one may have come back.
-func (b *Balancer) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if in, ok := b.groups.lookup(w.Path); ok && !b.hasSource(w.Path) {
 		return in.link(w)
 	}
@@ -31,7 +31,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, err
 	}
 	switch first := all[0]; {
 	case !first.isRTSP() && !w.AnySource:
-		return nil, &proxy.Refusal{Reason: proxy.OnlySplit, Err: errNotRelayed}
+		return nil, &proxy.Refusal{Reason: proxy.NeedsSplitter, Err: errNotRelayed}
 	case !first.isDialed():
 		return b.passiveLink(first, w.Path), nil
 	}

@@ -30,7 +30,7 @@ func TestTrust(t *testing.T) {
 	handshake := func(option string) error {
 		t.Helper()
 		b := balancer(t, "-origin", o.URL()+"#"+option)
-		l := dial(t, b, proxy.Want{Path: "/live/clock"})
+		l := dial(t, b, proxy.DialRequest{Path: "/live/clock"})
 		c := tls.Client(l.Conn, l.TLS)
 		probe := b.all()[0].checker.Do(t.Context(), health.Target{URL: b.all()[0].probeURL(), Addr: b.all()[0].addr, TLS: b.all()[0].tlsConfig()})
 		err := c.HandshakeContext(t.Context())

@@ -35,7 +35,7 @@ func dialCounts(t testing.TB, b *Balancer, n int) map[string]int {
 	t.Helper()
 	got := map[string]int{}
 	for range n {
-		got[dial(t, b, proxy.Want{Path: "/cam"}).Origin]++
+		got[dial(t, b, proxy.DialRequest{Path: "/cam"}).Origin]++
 	}
 	return got
 }
@@ -76,7 +76,7 @@ func TestDiscoveredAlone(t *testing.T) {
 	}
 	f := func(path, want string) {
 		t.Helper()
-		if got := dial(t, b, proxy.Want{Path: path}).Origin; got != want {
+		if got := dial(t, b, proxy.DialRequest{Path: path}).Origin; got != want {
 			t.Errorf("%s went to %s, want %s", path, got, want)
 		}
 	}
@@ -85,7 +85,7 @@ func TestDiscoveredAlone(t *testing.T) {
 	b.Discover([]report.DiscoveredOrigin{rtspAt(live)})
 	f("/vod/a", live)
 	b.Discover(nil)
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 }
 
@@ -116,7 +116,7 @@ func TestDrainIsHonored(t *testing.T) {
 		}
 		b.Discover([]report.DiscoveredOrigin{draining})
 		if len(status(b)) == 1 { // the other one has no agent, and is not configured
-			_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+			_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 			wantRefusal(t, err, proxy.OriginDown, retryAfter)
 			if err := b.Usable(); err == nil || !strings.Contains(err.Error(), "draining") {
 				t.Errorf("Usable = %v", err)
@@ -203,7 +203,7 @@ func TestCapacity(t *testing.T) {
 	if got := dialCounts(t, b, 2); got[a] != 2 {
 		t.Errorf("chosen: %v", got)
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.Full, retryAfter)
 }
 
@@ -246,7 +246,7 @@ func TestDiscoveredGoesAway(t *testing.T) {
 	go func() { done <- b.Run(ctx) }()
 	b.Discover([]report.DiscoveredOrigin{rtspAt(a)})
 	proxytest.WaitFor(t, "probes", func() bool { all := status(b); return len(all) == 1 && all[0].Probes > 2 })
-	l := dial(t, b, proxy.Want{Path: "/cam"})
+	l := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	b.Discover(nil)
 	if len(status(b)) != 0 {
 		t.Error("it is still there")
@@ -302,7 +302,7 @@ func TestDiscoverWhileAsking(t *testing.T) {
 	for range 4 {
 		all.Go(func() {
 			for ctx.Err() == nil {
-				if l, err := b.DialRTSP(ctx, proxy.Want{Path: "/cam"}); err == nil {
+				if l, err := b.DialRTSP(ctx, proxy.DialRequest{Path: "/cam"}); err == nil {
 					l.Close()
 				}
 				req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "/x", nil)
@@ -363,7 +363,7 @@ func TestAgentLeaves(t *testing.T) {
 	gone.Gone = true
 	b := balancer(t)
 	b.Discover([]report.DiscoveredOrigin{gone})
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.OriginDown, retryAfter)
 	b = balancer(t, "-origin=rtsp://"+a)
 	b.Discover([]report.DiscoveredOrigin{gone})
@@ -443,7 +443,7 @@ func TestHandover(t *testing.T) {
 	b.Discover([]report.DiscoveredOrigin{rtspAt(a)})
 	var links []*proxy.Link
 	for range 40 {
-		links = append(links, dial(t, b, proxy.Want{Path: "/cam"}))
+		links = append(links, dial(t, b, proxy.DialRequest{Path: "/cam"}))
 	}
 	links[0].Close()
 	told := func() (n int) {
@@ -485,7 +485,7 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		b := balancer(t)
 		refuses := func(path string, want proxy.Reason, retry time.Duration) {
 			t.Helper()
-			_, err := b.DialRTSP(t.Context(), proxy.Want{Path: path})
+			_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: path})
 			wantRefusal(t, err, want, retry)
 		}
 		refuses("/cam", proxy.NoOrigin, 0)

@@ -211,7 +211,7 @@ func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 func (s *originConfig) httpURL(u *url.URL) *url.URL {
 	out := *s.url
 	if s.source == "" {
-		proxy.SetPath(&out, strings.TrimSuffix(out.EscapedPath(), "/")+proxy.WrittenPath(u))
+		proxy.SetPath(&out, strings.TrimSuffix(out.EscapedPath(), "/")+proxy.OriginalPath(u))
 	}
 	return &out
 }

@@ -25,7 +25,7 @@ type downloadKey struct {
 // readingOf returns the reading that a request goes on with; ok is false if it begins one.
 func downloadOf(req *http.Request) (r downloadKey, ok bool) {
 	h := req.Header
-	r.path = proxy.WrittenPath(req.URL)
+	r.path = proxy.OriginalPath(req.URL)
 	for _, name := range []string{"If-Range", "If-None-Match", "If-Modified-Since"} {
 		if r.tag = h.Get(name); r.tag != "" {
 			return r, true
@@ -71,7 +71,7 @@ func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o 
 	if res.StatusCode == http.StatusOK && playlist.Of(req.URL.Path).IsStreamResource() {
 		return // nobody reads a segment in pieces, and there are so many that they would push out all else
 	}
-	path := proxy.WrittenPath(req.URL)
+	path := proxy.OriginalPath(req.URL)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, is := range []string{res.Header.Get("Etag"), res.Header.Get("Last-Modified")} {

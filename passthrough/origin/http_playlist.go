@@ -167,11 +167,11 @@ func scanPlaylist(text []byte) (s playlistInfo, ok bool) {
 const blockingPrefix = "_HLS_"
 
 var (
-	deliveryDirectives = proxy.Parameters{"_hls_*"}
-	skipDirective      = proxy.Parameters{"_hls_skip"}
+	deliveryDirectives = proxy.QueryFilter{"_hls_*"}
+	skipDirective      = proxy.QueryFilter{"_hls_skip"}
 	// ofRequests are parameters that say who asks and when, and not for what: the same playlist
 	// has other ones for each viewer. What is not among them keeps playlists apart,
 	// which only forgets more than it must.
-	perViewerParams = proxy.Parameters{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
+	perViewerParams = proxy.QueryFilter{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
 		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id"}
 )

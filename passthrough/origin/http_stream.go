@@ -56,7 +56,7 @@ func (b *Balancer) newStreamRequest(p *pool, q originQuery, req *http.Request) *
 	}
 	s := &streamRequest{pool: p, path: q.path, streamID: b.streams.id(resourceKey{pool: p, path: q.stickyKey})}
 	if b.streams.isPlaylist(q.path) {
-		name := resourceKey{pool: p, path: proxy.WrittenPath(req.URL), query: perViewerParams.Strip(req.URL.RawQuery)}
+		name := resourceKey{pool: p, path: proxy.OriginalPath(req.URL), query: perViewerParams.Strip(req.URL.RawQuery)}
 		if b.opts.Host == "preserve" {
 			name.host = req.Host
 		}

@@ -68,7 +68,7 @@ func (b *Balancer) sessions() (n int) {
 // dead; those that were discovered get one as proxy.Names gives them. All addresses of a name are one.
 type originCollector struct {
 	b               *Balancer
-	discoveredNames proxy.Names
+	discoveredNames proxy.LabelValues
 }
 
 func originDesc(name, help string) *prometheus.Desc {
@@ -118,7 +118,7 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 	for _, site := range c.b.table.sites {
 		l := originLabels{site.name, site.source}
 		if site.discovered {
-			l.origin = c.discoveredNames.Of(site.name)
+			l.origin = c.discoveredNames.Label(site.name)
 		}
 		s := sums[l]
 		if s == nil {

@@ -47,14 +47,14 @@ func (o Options) groups() (g multicastAllowlist, err error) {
 }
 
 // A group is one that a path names.
-type multicastGroup struct{ udp.Intake }
+type multicastGroup struct{ udp.ListenConfig }
 
 // at returns the group of a path, if viewers may name it. The path has to be the one that GroupPath returns.
 func (g *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
 	if len(g.networks) == 0 {
 		return multicastGroup{}, false
 	}
-	one, in, ok := udp.GroupPath(path)
+	one, in, ok := udp.ParseUDPXYPath(path)
 	if !ok || one != path {
 		return multicastGroup{}, false
 	}
@@ -68,16 +68,16 @@ func (g *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
 }
 
 // link is that of a source which nobody has configured: there is nothing to be known of it.
-func (g multicastGroup) link(w proxy.Want) (*proxy.Link, error) {
+func (g multicastGroup) link(w proxy.DialRequest) (*proxy.Link, error) {
 	if !w.AnySource {
-		return nil, &proxy.Refusal{Reason: proxy.OnlySplit, Err: errNotRelayed}
+		return nil, &proxy.Refusal{Reason: proxy.NeedsSplitter, Err: errNotRelayed}
 	}
 	return &proxy.Link{Conn: nopConn{}, URL: g.URL("udp"), Origin: g.At.String(), Fail: func(error) {}}, nil
 }
 
 // hintAtGroups tells operators, once a minute, which flag is why a path has no origin if it names a group.
 func (b *Balancer) hintAtGroups(path string, why error) {
-	one, _, named := udp.GroupPath(path)
+	one, _, named := udp.ParseUDPXYPath(path)
 	if _, may := b.groups.lookup(one); named && !may && proxy.Refused(why).Reason == proxy.NoOrigin {
 		b.groupHint.Do(func() { b.log.Info("a viewer names a group that is not in -splitter.groups", zap.String("path", path)) })
 	}

@@ -18,7 +18,7 @@ func TestGroups(t *testing.T) {
 	b := balancer(t, "-splitter.groups", "239.1.0.0/16, 232.1.1.1#interface=eth1")
 	f := func(path, want string) {
 		t.Helper()
-		l, err := b.DialRTSP(t.Context(), proxy.Want{Path: path, AnySource: true})
+		l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: path, AnySource: true})
 		if want == "" {
 			if err == nil || b.Source(path) {
 				t.Errorf("%s leads to %v", path, l)
@@ -37,7 +37,7 @@ func TestGroups(t *testing.T) {
 	f("/udp/232.1.1.2:5004", "")
 	f("/udp/10.0.0.5:5004", "")
 	f("/rtp/239.1.2.3:5004", "") // the splitter asks for the path above
-	if _, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/udp/239.1.2.3:5004"}); proxy.Refused(err).Reason != proxy.OnlySplit {
+	if _, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/udp/239.1.2.3:5004"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
 		t.Errorf("a relay gets %v", err)
 	}
 	b = balancer(t, "-splitter.groups", "239.1.0.0/16", "-origin", "rtsp://127.0.0.1:1,rtsp://127.0.0.1:2,rtsp://127.0.0.1:3")
@@ -56,7 +56,7 @@ func TestHintAtGroups(t *testing.T) {
 		b := balancerWithLog(t, zap.New(core), "-splitter.groups", "239.1.0.0/16")
 		f := func(path string, want int) {
 			t.Helper()
-			_, err := b.DialRTSP(t.Context(), proxy.Want{Path: path, AnySource: true})
+			_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: path, AnySource: true})
 			wantRefusal(t, err, proxy.NoOrigin, 0)
 			<-time.After(time.Minute)
 			for range 2 {

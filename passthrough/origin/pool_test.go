@@ -65,10 +65,10 @@ func TestPoolsNeverCross(t *testing.T) {
 		return nil, errors.New("no route")
 	}
 	for range 5 {
-		_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/vod/x"})
+		_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/vod/x"})
 		wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/vod/x", Origin: "all"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/vod/x", Origin: "all"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 	if dialed["all:554"] != 0 || dialed["vod1:554"] != 5 || dialed["vod2:554"] != 5 {
 		t.Errorf("dialed %v, want each of the pool five times and no other", dialed)
@@ -140,12 +140,12 @@ func TestCap(t *testing.T) {
 	b := balancer(t, roundRobinFlag, "-origin", "rtsp://"+addr+"#max=2", "-origin", "rtsp://"+other+"#max=1")
 	var links []*proxy.Link
 	for range 3 {
-		links = append(links, dial(t, b, proxy.Want{Path: "/"}))
+		links = append(links, dial(t, b, proxy.DialRequest{Path: "/"}))
 	}
 	if s := status(b); s[0].Sessions != 2 || s[1].Sessions != 1 {
 		t.Errorf("%d and %d sessions, want 2 and 1", s[0].Sessions, s[1].Sessions)
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/"})
 	wantRefusal(t, err, proxy.Full, 5*time.Second)
 	for _, l := range links {
 		if l.Origin == addr {
@@ -153,7 +153,7 @@ func TestCap(t *testing.T) {
 			break
 		}
 	}
-	if got := dial(t, b, proxy.Want{Path: "/"}).Origin; got != addr {
+	if got := dial(t, b, proxy.DialRequest{Path: "/"}).Origin; got != addr {
 		t.Errorf("after one left %s, the next goes to %s", addr, got)
 	}
 }
@@ -185,7 +185,7 @@ func TestCapHoldsWhenAnotherDies(t *testing.T) {
 	got := 0
 	for range 50 {
 		wg.Go(func() {
-			l, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/"})
+			l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/"})
 			if err != nil {
 				return
 			}

@@ -173,7 +173,7 @@ func TestProbesAreBounded(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		n.kill("a:554", true)
 		for range 1000 {
-			_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+			_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 			wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 			time.Sleep(time.Millisecond)
 		}
@@ -273,7 +273,7 @@ func TestProbeOff(t *testing.T) {
 			t.Errorf("after a minute: %+v", s)
 		}
 		n.kill("a:554", true)
-		_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+		_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 		wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 		if s := status(b)[0]; s.State != "ejected" {
 			t.Errorf("after a dial that failed: %+v, want that time brings it back", s)
@@ -296,7 +296,7 @@ func TestOriginDiesAndComesBack(t *testing.T) {
 	first.Die()
 	state(0, "down")
 	for range 20 {
-		if got := dial(t, b, proxy.Want{Path: "/live/clock"}).Origin; got != b.all()[1].name {
+		if got := dial(t, b, proxy.DialRequest{Path: "/live/clock"}).Origin; got != b.all()[1].name {
 			t.Fatalf("a viewer went to %s", got)
 		}
 	}

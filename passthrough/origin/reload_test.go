@@ -33,7 +33,7 @@ func TestConfigureOrigins(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin=rtsp://"+a)
-	first := dial(t, b, proxy.Want{Path: "/cam"})
+	first := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+a+"#weight=2", "-origin=rtsp://"+z)))
 	if all := status(b); len(all) != 2 || all[0].Sessions != 1 {
 		t.Errorf("with another weight and another origin: %+v", all)
@@ -57,9 +57,9 @@ func TestConfigureOrigins(t *testing.T) {
 func TestConfigureLastOrigin(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin=rtsp://"+a)
-	l := dial(t, b, proxy.Want{Path: "/cam"})
+	l := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	proxytest.Must(t, b.Configure(parse(t)))
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 	advanceHandover(b, time.Minute)
 	l.Fail(errors.New("silent")) // it may still be told of
@@ -72,13 +72,13 @@ func TestConfigureSources(t *testing.T) {
 	door, _ := proxytest.Listen(t, "127.0.0.1")
 	gate, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin=rtsp://"+gate, "-splitter.source=/door=rtsp://"+door)
-	l := dial(t, b, proxy.Want{Path: "/door"})
+	l := dial(t, b, proxy.DialRequest{Path: "/door"})
 	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+gate)))
 	if advanceHandover(b, time.Minute); b.Source("/door") || isLeaving(l) {
 		t.Error("a removed source is there, or its session is to go to an origin that may have another stream")
 	}
 	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+gate, "-splitter.source=/door=rtsp://"+gate+"#always")))
-	if got := dial(t, b, proxy.Want{Path: "/door"}).Origin; got != gate || len(b.Always()) != 1 {
+	if got := dial(t, b, proxy.DialRequest{Path: "/door"}).Origin; got != gate || len(b.Always()) != 1 {
 		t.Errorf("the source is %s, always: %v", got, b.Always())
 	}
 	if advanceHandover(b, time.Minute); !isLeaving(l) {

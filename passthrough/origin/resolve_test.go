@@ -158,7 +158,7 @@ func TestTwoRecords(t *testing.T) {
 	seen := map[string]int{}
 	var link *proxy.Link
 	for range 6 {
-		l := dial(t, b, proxy.Want{Path: "/x"})
+		l := dial(t, b, proxy.DialRequest{Path: "/x"})
 		seen[l.Origin]++
 		if strings.HasSuffix(l.Origin, "@"+two) {
 			link = l
@@ -174,7 +174,7 @@ func TestTwoRecords(t *testing.T) {
 	dns.set("pair.example", one)
 	wait("one is gone", 1)
 	for range 4 {
-		if got := dial(t, b, proxy.Want{Path: "/x"}).Origin; got != name {
+		if got := dial(t, b, proxy.DialRequest{Path: "/x"}).Origin; got != name {
 			t.Errorf("origin = %s, want %s", got, name)
 		}
 	}
@@ -207,7 +207,7 @@ func TestSystemResolver(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://localhost:"+port, "-origin.check", "0")
 	proxytest.Background(t, b.Run)
 	proxytest.WaitFor(t, "localhost is found", func() bool { return b.all()[0].addr != "localhost:"+port })
-	if got := dial(t, b, proxy.Want{Path: "/"}).RemoteAddr().String(); got != addr {
+	if got := dial(t, b, proxy.DialRequest{Path: "/"}).RemoteAddr().String(); got != addr {
 		t.Errorf("dialed %s, want %s", got, addr)
 	}
 }

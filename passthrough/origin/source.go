@@ -59,7 +59,7 @@ func parseSource(raw string) (*originConfig, []error) {
 // newIntake is newSite for where datagrams come that nobody is asked for.
 func parseUDPSource(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
-	in, err := udp.ParseIntake(raw)
+	in, err := udp.ParseListenURL(raw)
 	if err != nil {
 		return nil, []error{err}
 	}
@@ -79,7 +79,7 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	problems := s.readOptions(options)
 	text, err := textfile.ReadFile(u.Path, textfile.SmallLimit)
 	if err == nil {
-		_, err = sdp.ParseSaved(textfile.Clean(text))
+		_, err = sdp.ParseFile(textfile.Clean(text))
 	}
 	if err != nil {
 		problems = append(problems, err)

@@ -13,10 +13,10 @@ func TestPassiveSource(t *testing.T) {
 	f := func(source, name, url string) {
 		t.Helper()
 		b := balancer(t, "-splitter.source", "/tv="+source)
-		if _, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/tv"}); proxy.Refused(err).Reason != proxy.OnlySplit {
-			t.Errorf("%s: %v for who can read RTSP only, want %s", source, err, proxy.OnlySplit)
+		if _, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/tv"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
+			t.Errorf("%s: %v for who can read RTSP only, want %s", source, err, proxy.NeedsSplitter)
 		}
-		l, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/tv", AnySource: true})
+		l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/tv", AnySource: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -23,7 +23,7 @@ func TestFailIsRemembered(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	core, logs := observer.New(zap.DebugLevel)
 	b := balancerWithLog(t, zap.New(core), "-splitter.source", "/cam=rtsp://admin:s3%2Fcr@"+addr+"/user=a_password=s3cr?key=s3cr")
-	l := dial(t, b, proxy.Want{Path: "/cam"})
+	l := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	for range 2 * health.MaxFailures {
 		l.Fail(fmt.Errorf("describe %s as admin:s3/cr: 401", l.URL))
 	}
@@ -139,7 +139,7 @@ func TestReady(t *testing.T) {
 	}
 	f("before the first dial", "<nil>", "<nil>")
 	all := b.all()
-	_, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/cam"})
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 	cam := "no origin for source /cam: c:554 ejected (origin c:554: no route as s3cr to c:554)"
 	f("a dead camera", cam, "<nil>")
@@ -149,7 +149,7 @@ func TestReady(t *testing.T) {
 	}
 	web := "no origin for http /vod: w:80 down (http probe: answer 503)"
 	f("a pool that is gone", web+"; "+cam, "<nil>")
-	_, err = b.DialRTSP(t.Context(), proxy.Want{Path: "/x"})
+	_, err = b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/x"})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 	rtsp := "no origin for rtsp /: a:554 ejected (origin a:554: no route as *** to a:554), b:554 down (rtsp probe: EOF)"
 	f("all gone", rtsp+"; "+web+"; "+cam, rtsp+"; "+web)

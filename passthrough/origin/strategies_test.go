@@ -69,7 +69,7 @@ func TestManyAtOnce(t *testing.T) {
 			var wg sync.WaitGroup
 			for range 300 {
 				wg.Go(func() {
-					l, err := b.DialRTSP(t.Context(), proxy.Want{Path: "/live"})
+					l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/live"})
 					if err != nil {
 						t.Error(err)
 						return

@@ -30,7 +30,7 @@ func (uc *upstreamConn) viewerTracks() *viewerTracks {
 
 // medium finds the medium that a viewer's SETUP is for, by its control, as he knows it;
 // -1 if that is not known. types are his payload types where the origin has others.
-func (uc *upstreamConn) findMedia(url string) (index int, m sdp.Media, types *sdp.Types) {
+func (uc *upstreamConn) findMedia(url string) (index int, m sdp.Media, types *sdp.PayloadTypeMap) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	t := uc.viewerTracks()
@@ -39,7 +39,7 @@ func (uc *upstreamConn) findMedia(url string) (index int, m sdp.Media, types *sd
 	}
 	for i, m := range t.sdp.Media {
 		if len(t.sdp.Media) == 1 || isSameTrack(url, t.controls[i]) {
-			return i, m, sdp.Translate(&m, &uc.sdp.Media[i])
+			return i, m, sdp.MapPayloadTypes(&m, &uc.sdp.Media[i])
 		}
 	}
 	return -1, sdp.Media{}, nil

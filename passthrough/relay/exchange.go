@@ -48,7 +48,7 @@ type exchangeResult struct {
 // next, and a redirect is followed here: many viewers cannot, and none is to
 // know where origins are.
 func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error {
-	want := proxy.Want{Path: c.rc.Viewer.Path}
+	want := proxy.DialRequest{Path: c.rc.Viewer.Path}
 	var target *url.URL        // that a redirect names
 	var silent []*upstreamConn // that ended before they said anything
 	for tries, redirects := 0, 0; ; {
@@ -104,7 +104,7 @@ func isRedirect(res *wire.Response) bool {
 
 // reach makes sure that there is a leg. That it was there does not say that it
 // still is: origins close what has been idle, or was not let in.
-func (c *viewerConn) ensureUpstream(ctx context.Context, ex *exchange, want proxy.Want, target *url.URL) error {
+func (c *viewerConn) ensureUpstream(ctx context.Context, ex *exchange, want proxy.DialRequest, target *url.URL) error {
 	if uc := c.upstream.Load(); uc != nil && !uc.isClosed() {
 		ex.upstream = uc
 		return nil
@@ -253,7 +253,7 @@ func (uc *upstreamConn) handleDescribe(res *wire.Response) {
 // body is an answer's body for the viewer.
 func (uc *upstreamConn) rewriteBody(res *wire.Response) []byte {
 	if isSDP(res) {
-		return sdp.Facing(viewerSDP(res.Body, uc.urls), uc.viewer.rc.Viewer.Addr.Addr())
+		return sdp.WithAddressFamily(viewerSDP(res.Body, uc.urls), uc.viewer.rc.Viewer.Addr.Addr())
 	}
 	return res.Body
 }

@@ -41,7 +41,7 @@ func TestFailoverRewritesRTCP(t *testing.T) {
 	l2.write(interleavedFrame(1, senderReport(0xbbbb, at.Add(20*time.Millisecond), 900)))
 	pkt := p.WantPacket(0xaaaa, 101)
 	ch, sr := p.Frame()
-	ssrc, ntp, ts, ok := rtp.Report(sr)
+	ssrc, ntp, ts, ok := rtp.ParseSenderReport(sr)
 	due := at.Add(time.Duration(int32(ts-9100)) * time.Second / 90000) // on the line of the one before
 	if ch != 1 || !ok || ssrc != 0xaaaa || rtp.FromNTP(ntp).Sub(due).Abs() > time.Microsecond || ts != rtp.Timestamp(pkt) {
 		t.Errorf("report on channel %d: %x of %08x, time %v, stamp %d; want %v and stamp %d", ch, sr, ssrc, rtp.FromNTP(ntp), ts, due, rtp.Timestamp(pkt))

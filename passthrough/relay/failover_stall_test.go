@@ -296,7 +296,7 @@ func TestStallThreshold(t *testing.T) {
 		l.stall.Expect(now)
 		for range beats {
 			now = now.Add(40 * time.Millisecond)
-			l.stall.Beat(now)
+			l.stall.Observe(now)
 		}
 		if l.isStalled(now.Add(limit-time.Millisecond)) || !l.isStalled(now.Add(limit+time.Millisecond)) {
 			t.Errorf("%s: is not taken for silent after %v", what, limit)

@@ -105,7 +105,7 @@ func (uc *upstreamConn) postponeHandover(until time.Time) {
 func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 	w, m := &uc.handover, uc.newMigration()
 	m.cause = w.cause
-	if _, plays := uc.stall.Plays(); m.cause == nil && plays {
+	if _, plays := uc.stall.ActiveFor(); m.cause == nil && plays {
 		m.cause = errStalled
 	} else if m.cause == nil {
 		m.cause = errNoMedia
@@ -122,7 +122,7 @@ func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 // fixed is why the sessions cannot leave, "" if they can.
 func (uc *upstreamConn) migrationBlocker() string {
 	why, stored := "", false
-	uc.locked(func() { why, stored = uc.sdpMigrationBlocker(), uc.sdp != nil && uc.sdp.Stored() })
+	uc.locked(func() { why, stored = uc.sdpMigrationBlocker(), uc.sdp != nil && uc.sdp.IsVOD() })
 	for _, s := range uc.listSessions() {
 		if why == "" {
 			why = s.positionBlocker(stored)
@@ -271,7 +271,7 @@ func (uc *upstreamConn) isStalled(now time.Time) bool {
 // respite is how long the next origin is left alone though it be silent, where the
 // present one is left for that.
 func (uc *upstreamConn) stallGrace() time.Duration {
-	if d, _ := uc.stall.Plays(); d >= minStablePlay {
+	if d, _ := uc.stall.ActiveFor(); d >= minStablePlay {
 		return 0
 	}
 	return min(max(minStallGrace, 2*uc.handover.backoff), maxSearchDelay)

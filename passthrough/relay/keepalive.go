@@ -55,7 +55,7 @@ func (s *session) checkKeepalive(now time.Time) {
 	}
 	limit := k.timeout + timeoutGrace
 	if k.isOrphaned() && s.playing.Load() {
-		limit = min(limit, rtsp.Grace)
+		limit = min(limit, rtsp.OrphanTimeout)
 	}
 	switch {
 	case k.viewerIdle(now) > limit:

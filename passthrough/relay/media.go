@@ -19,12 +19,12 @@ type routingTable struct {
 
 // A route is where one channel goes.
 type channelRoute struct {
-	track   *track     // nil: nowhere
-	channel byte       // the viewer's, over TCP
-	kind    byte       // 0 RTP, 1 RTCP
-	fast    bool       // nothing but the channel changes
-	splicer *splicer   // nil: packets are numbered as the origin does
-	types   *sdp.Types // nil: payload types are the origin's
+	track   *track              // nil: nowhere
+	channel byte                // the viewer's, over TCP
+	kind    byte                // 0 RTP, 1 RTCP
+	fast    bool                // nothing but the channel changes
+	splicer *splicer            // nil: packets are numbered as the origin does
+	types   *sdp.PayloadTypeMap // nil: payload types are the origin's
 }
 
 func newRoutingTable() *routingTable {
@@ -176,7 +176,7 @@ func (to *channelRoute) mapPayloadType(pkt []byte) bool {
 	if to.types == nil || len(pkt) < rtp.HeaderLen {
 		return true
 	}
-	kind, ok := to.types.Of(pkt[1] & 0x7f)
+	kind, ok := to.types.Lookup(pkt[1] & 0x7f)
 	pkt[1] = pkt[1]&0x80 | kind&0x7f
 	return ok
 }
@@ -187,11 +187,11 @@ func (to *channelRoute) rewriteRTCP(uc *upstreamConn, pkt []byte) (n int) {
 		if !to.splicer.rewriteRTCP(pkt) {
 			return 0
 		}
-	} else if _, ntp, ts, ok := rtp.Report(pkt); ok {
+	} else if _, ntp, ts, ok := rtp.ParseSenderReport(pkt); ok {
 		to.track.lastReport = syncPoint{true, rtp.FromNTP(ntp), ts}
 	}
 	if rtp.HasBye(pkt) && uc.holdBye(to, pkt) {
-		return rtp.CutBye(pkt)
+		return rtp.RemoveBye(pkt)
 	}
 	return len(pkt)
 }
@@ -230,7 +230,7 @@ func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
 		}
 	}
 	if heard {
-		uc.stall.Beat(now)
+		uc.stall.Observe(now)
 	}
 }
 

@@ -95,7 +95,7 @@ func newMemUpstream(gap time.Duration, names ...string) *memUpstream {
 
 // DialRTSP implements proxy.Upstream: the first that is not to be avoided, and the
 // next where that one cannot be reached.
-func (st *memUpstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (st *memUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	for n := range st.origins {
 		a := st.origins[(n+int(st.first.Load()))%len(st.origins)]
 		if slices.Contains(w.Avoid, a.name) {

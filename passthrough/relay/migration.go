@@ -222,7 +222,7 @@ func (m *migration) tryOrigin(ctx, connCtx context.Context) error {
 		return err
 	}
 	defer cancel()
-	link, nc, err := c.connect(ctx, proxy.Want{Path: c.rc.Viewer.Path, Avoid: m.tried.avoid})
+	link, nc, err := c.connect(ctx, proxy.DialRequest{Path: c.rc.Viewer.Path, Avoid: m.tried.avoid})
 	if err != nil {
 		return &migrationError{reasonNoOrigin, err}
 	}
@@ -333,9 +333,9 @@ func (m *migration) describe(ctx context.Context) error {
 	m.next.mu.Unlock()
 	has, had := m.sdp, told.sdp
 	switch {
-	case has == nil || !sdp.Same(had, has, m.old.relay.opts.Strict):
+	case has == nil || !sdp.Compatible(had, has, m.old.relay.opts.Strict):
 		return &migrationError{reasonSDPMismatch, errors.New("another stream")}
-	case had.Stored() != has.Stored() || had.Stored() && had.Range() != has.Range():
+	case had.IsVOD() != has.IsVOD() || had.IsVOD() && had.Range() != has.Range():
 		return &migrationError{reasonSDPMismatch, errors.New("of another length")}
 	case !m.mapControls(told, res):
 		return &migrationError{reasonSDPMismatch, errors.New("its tracks cannot be told by their names")}
@@ -399,7 +399,7 @@ func (m *migration) switchOver(ctx context.Context) error {
 	}
 	for _, ms := range m.sessions {
 		if !ms.session.playing.Load() {
-			ms.session.saveResumeRange(m.sdp.Stored())
+			ms.session.saveResumeRange(m.sdp.IsVOD())
 			continue
 		}
 		if err := m.play(ctx, ms); err != nil {
@@ -417,7 +417,7 @@ func (m *migration) play(ctx context.Context, ms *migratingSession) error {
 	saved := ms.session.play.request
 	ms.session.mu.Unlock()
 	req := cloneRequest(saved)
-	if ms.session.playhead.known && ms.session.needsPosition(m.sdp.Stored()) {
+	if ms.session.playhead.known && ms.session.needsPosition(m.sdp.IsVOD()) {
 		setHeader(&req.Header, "Range", ms.session.position().String())
 	}
 	m.next.reader.isPlaying.Store(!ms.session.isUDP())
@@ -440,7 +440,7 @@ func (m *migration) install(ms *migratingSession) {
 		if t.splicer != nil {
 			t.splicer.gate.updateParamSets(t.media.Fmtp, has.Fmtp)
 		}
-		t.source.Store(&trackSource{m.next, ms.channels[i], t.splicer, sdp.Translate(&t.media, has)})
+		t.source.Store(&trackSource{m.next, ms.channels[i], t.splicer, sdp.MapPayloadTypes(&t.media, has)})
 		m.next.channels[byte(ms.channels[i][0])], m.next.channels[byte(ms.channels[i][1])] = true, true
 		rt = rt.with(t)
 	}

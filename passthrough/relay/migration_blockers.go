@@ -45,7 +45,7 @@ const (
 // reasonToStay is why the leg's sessions cannot move, "" if they can; mu is held.
 func (uc *upstreamConn) sdpMigrationBlocker() string {
 	kind := "live"
-	if uc.sdp != nil && uc.sdp.Stored() {
+	if uc.sdp != nil && uc.sdp.IsVOD() {
 		kind = "vod"
 	}
 	switch {

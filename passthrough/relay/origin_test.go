@@ -102,7 +102,7 @@ func TestRelayTLS(t *testing.T) {
 	cert := proxytest.Certificate(t)
 	o := edgetest.Origin(t, origintest.Options{TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
 	addr := strings.TrimPrefix(o.URL(), "rtsps://")
-	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		if err != nil {
 			return nil, err
@@ -123,7 +123,7 @@ func TestRelayTLS(t *testing.T) {
 // TestRelayTLSFails: an origin with which there is no TLS makes room for the next.
 func TestRelayTLSFails(t *testing.T) {
 	bad, good := newScriptedOrigin(t), newScriptedOrigin(t)
-	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		f, cfg := bad, &tls.Config{InsecureSkipVerify: true}
 		if slices.Contains(w.Avoid, "bad") {
 			f, cfg = good, nil

@@ -37,7 +37,7 @@ func (u *panicUpstream) Gone(origin string) bool {
 	return false
 }
 
-func (u *panicUpstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (u *panicUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	u.trip("dial")
 	link, err := u.Upstream.DialRTSP(ctx, w)
 	if err == nil {

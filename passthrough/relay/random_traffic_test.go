@@ -23,7 +23,7 @@ import (
 // nobody hears a word that was for another.
 func TestRandomTraffic(t *testing.T) {
 	f := newScriptedOrigin(t)
-	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", f.addr)
 		if err != nil {
 			return nil, err

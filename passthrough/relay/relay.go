@@ -65,7 +65,7 @@ type Options struct {
 }
 
 // Flags declares the relay's flags; it is the mode's proxy.Register.
-func Flags(fs *flag.FlagSet) proxy.Build {
+func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
 	fs.StringVar(&o.UDP, "passthrough.udp", "20000-20999", "`range` of UDP ports for viewers, two for each track of each session. If there are too few, viewers are refused and try TCP. Empty: no UDP")
 	fs.DurationVar(&o.Timeout, "passthrough.timeout", 10*time.Second, "how long an origin may take for each answer. Uploads, and playlist reloads that wait, may take three times as long. Too little refuses slow origins, too much keeps viewers of a dead one waiting")

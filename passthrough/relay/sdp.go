@@ -155,10 +155,10 @@ func sdpControl(line string, u *urlMapper) (mapped string, is bool) {
 // far are the names and addresses by which a description, or the link, calls the origin.
 func (u *urlMapper) originAddrs(lines []string) []string {
 	far := sdp.Addresses(lines)
-	if o, err := url.Parse(u.origin); err == nil && sdp.Telling(o.Hostname()) {
+	if o, err := url.Parse(u.origin); err == nil && sdp.IsRevealingHost(o.Hostname()) {
 		far = append(far, strings.ToLower(o.Hostname()))
 	}
 	return far
 }
 
-func revealsOrigin(line string, far []string) bool { return sdp.HasURL(line) || sdp.Tells(line, far) }
+func revealsOrigin(line string, far []string) bool { return sdp.HasURL(line) || sdp.Reveals(line, far) }

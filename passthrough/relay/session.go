@@ -241,7 +241,7 @@ func (s *session) rewriteRTPInfo(value string) string {
 			f.hasSeq, f.hasTS = false, false
 			continue
 		}
-		by := t.splicer.num.Shift(t.splicer.inSSRC)
+		by := t.splicer.num.RTCPRewriter(t.splicer.inSSRC)
 		f.seq, f.ts = f.seq+by.Seq, f.ts+by.TS
 	}
 	return formatRTPInfo(infos)

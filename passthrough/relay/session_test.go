@@ -117,11 +117,11 @@ func TestSessionOutlivesConnection(t *testing.T) {
 	}
 	sendReport(t, pair.RTCP, e, s)
 	heard := s.keepalive.lastSeen.Load()
-	s.checkKeepalive(heard.Add(rtsp.Grace))
+	s.checkKeepalive(heard.Add(rtsp.OrphanTimeout))
 	if e.slotsInUse() != 1 {
 		t.Fatal("ended too early")
 	}
-	s.checkKeepalive(heard.Add(rtsp.Grace + 1))
+	s.checkKeepalive(heard.Add(rtsp.OrphanTimeout + 1))
 	<-s.done
 	proxytest.WaitFor(t, "the origin is told", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
 }
@@ -181,15 +181,15 @@ func TestSessionAdoptedAndLeft(t *testing.T) {
 	again.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
 	again.WantStatus(200)
-	s.keepalive.lastSeen.Store(s.keepalive.lastSeen.Load().Add(-rtsp.Grace))
+	s.keepalive.lastSeen.Store(s.keepalive.lastSeen.Load().Add(-rtsp.OrphanTimeout))
 	again.Conn.Close()
 	proxytest.WaitFor(t, "the second one is, too", s.keepalive.isOrphaned)
 	left := s.keepalive.controlConn.Load().lastActive.Load()
-	s.checkKeepalive(left.Add(rtsp.Grace))
+	s.checkKeepalive(left.Add(rtsp.OrphanTimeout))
 	if e.slotsInUse() != 1 {
 		t.Fatal("ended too early")
 	}
-	s.checkKeepalive(left.Add(rtsp.Grace + 1))
+	s.checkKeepalive(left.Add(rtsp.OrphanTimeout + 1))
 	<-s.done
 }
 

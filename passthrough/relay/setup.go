@@ -133,7 +133,7 @@ func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, e
 		su.ticket.Close()
 	}
 	su.track.setupRequest, su.track.transport = saveRequest(ex.req), su.transport
-	var types *sdp.Types
+	var types *sdp.PayloadTypeMap
 	su.track.index, su.track.media, types = uc.findMedia(ex.req.URL)
 	su.track.ssrc = agreed.ssrc()
 	if !uc.addTrack(ex.session, su.track, agreed.Channels, types) {
@@ -185,8 +185,8 @@ func (uc *upstreamConn) findOrCreateSession(ex *exchange, su *pendingSetup, orig
 }
 
 func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket proxy.Ticket) *session {
-	if timeout <= 0 || timeout > rtsp.Timeout {
-		timeout = rtsp.Timeout
+	if timeout <= 0 || timeout > rtsp.SessionTimeout {
+		timeout = rtsp.SessionTimeout
 	}
 	now := time.Now()
 	s := &session{id: rand.Text(), conn: uc.viewer, log: uc.log, done: make(chan struct{}),
@@ -200,7 +200,7 @@ func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket 
 
 // agree notes the channels that an origin has chosen for a track, and its payload types;
 // l.mu is held.
-func (uc *upstreamConn) applyChannels(t *track, agreed [2]int, types *sdp.Types) {
+func (uc *upstreamConn) applyChannels(t *track, agreed [2]int, types *sdp.PayloadTypeMap) {
 	if w := t.source.Load(); agreed != w.channels || types != nil {
 		releasePair(&uc.channels, w.channels)
 		t.source.Store(&trackSource{conn: uc, channels: agreed, types: types})
@@ -210,7 +210,7 @@ func (uc *upstreamConn) applyChannels(t *track, agreed [2]int, types *sdp.Types)
 
 // install lets a track's media pass. It reports false, and keeps nothing, if the
 // session has ended meanwhile.
-func (uc *upstreamConn) addTrack(s *session, t *track, agreed [2]int, types *sdp.Types) bool {
+func (uc *upstreamConn) addTrack(s *session, t *track, agreed [2]int, types *sdp.PayloadTypeMap) bool {
 	t.session = s
 	uc.locked(func() {
 		uc.applyChannels(t, agreed, types)
@@ -238,7 +238,7 @@ func (uc *upstreamConn) checkVODOnly() error {
 	}
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
-	if uc.sdp != nil && uc.sdp.Stored() {
+	if uc.sdp != nil && uc.sdp.IsVOD() {
 		return nil
 	}
 	return &proxy.Refusal{Reason: proxy.Forbidden, Err: errNotVOD}

@@ -24,13 +24,13 @@ const (
 // one before: one SSRC, numbers that go on, time stamps that go on by as much as
 // time has passed. It belongs to the goroutine of the leg, but for back.
 type splicer struct {
-	rtp.Scale   // of the viewer's time stamps, by the clock of all tracks
-	group       *splicerGroup
-	payloadType int // its payload type
-	gate        keyframeGate
-	num         rtp.Numbering
-	pace        *rtp.Pace // of what the viewer has
-	inSSRC      uint32    // the origin's SSRC
+	rtp.ClockMapping // of the viewer's time stamps, by the clock of all tracks
+	group            *splicerGroup
+	payloadType      int // its payload type
+	gate             keyframeGate
+	num              rtp.Rewriter
+	pace             *rtp.TimestampTracker // of what the viewer has
+	inSSRC           uint32                // the origin's SSRC
 
 	started     bool // in the life of the present origin
 	hasSSRC     bool // in is its SSRC
@@ -41,7 +41,7 @@ type splicer struct {
 	report         syncPoint // by its last sender report, likewise
 	lastSentReport syncPoint // by the last report that the viewer has, as he numbers
 
-	shift atomic.Pointer[rtp.Shift] // for back; nil before the first packet
+	shift atomic.Pointer[rtp.RTCPRewriter] // for back; nil before the first packet
 }
 
 // reset has the track wait for the first packet of another source.
@@ -107,10 +107,10 @@ func (sp *splicer) start(seq uint16, inTS uint32, now time.Time) {
 		push = new(time.Duration)
 	}
 	at := now.Add(*push)
-	if said, ok := sp.syncedTime(inTS); ok && said.Sub(now).Abs() < rtp.Plausible {
+	if said, ok := sp.syncedTime(inTS); ok && said.Sub(now).Abs() < rtp.MaxTrackSkew {
 		at = said
 	}
-	*push = min(*push+sp.num.Follow(&sp.Scale, sp.pace, seq, inTS, at), maxGapExtension)
+	*push = min(*push+sp.num.Splice(&sp.ClockMapping, sp.pace, seq, inTS, at), maxGapExtension)
 	sp.started = true
 }
 
@@ -124,8 +124,8 @@ func (sp *splicer) syncedTime(ts uint32) (time.Time, bool) {
 		}
 		for _, pair := range [][2]syncPoint{{sp.report, o.report}, {sp.info, o.info}} {
 			if mine, theirs := pair[0], pair[1]; mine.known && theirs.known {
-				at := o.Time(o.num.Out(theirs.ts))
-				return at.Add(mine.at.Sub(theirs.at)).Add(sp.Ticks(ts - mine.ts)), true
+				at := o.Time(o.num.MapTimestamp(theirs.ts))
+				return at.Add(mine.at.Sub(theirs.at)).Add(sp.Duration(ts - mine.ts)), true
 			}
 		}
 	}
@@ -134,7 +134,7 @@ func (sp *splicer) syncedTime(ts uint32) (time.Time, bool) {
 
 // tell makes known to back how the origin numbers.
 func (sp *splicer) publishShift() {
-	s := sp.num.Shift(sp.inSSRC)
+	s := sp.num.RTCPRewriter(sp.inSSRC)
 	s.Wall = sp.group.ntpOffset
 	sp.shift.Store(&s)
 }
@@ -165,7 +165,7 @@ func (sp *splicer) insertParamSets(pkt []byte) (ahead [][]byte) {
 // reports takes a compound RTCP packet of the origin's and changes it in place; ok
 // is false if it is not to go: before the first packet nobody knows what it means.
 func (sp *splicer) rewriteRTCP(pkt []byte) (ok bool) {
-	ssrc, ntp, ts, is := rtp.Report(pkt)
+	ssrc, ntp, ts, is := rtp.ParseSenderReport(pkt)
 	if is && (!sp.hasSSRC || ssrc == sp.inSSRC) {
 		sp.report = syncPoint{true, rtp.FromNTP(ntp), ts}
 	}
@@ -173,9 +173,9 @@ func (sp *splicer) rewriteRTCP(pkt []byte) (ok bool) {
 		return false
 	}
 	if is && ssrc == sp.inSSRC {
-		sp.alignReport(rtp.FromNTP(ntp), sp.num.Out(ts))
+		sp.alignReport(rtp.FromNTP(ntp), sp.num.MapTimestamp(ts))
 	}
-	sp.shift.Load().Forth(pkt)
+	sp.shift.Load().ToReceiver(pkt)
 	return true
 }
 
@@ -186,7 +186,7 @@ func (sp *splicer) rewriteFeedback(kind byte, pkt []byte) {
 		return
 	}
 	if s := sp.shift.Load(); s != nil {
-		s.Back(pkt)
+		s.ToSender(pkt)
 	}
 }
 
@@ -232,7 +232,7 @@ func (s *session) beginSplice(now time.Time) {
 // add makes the seam of a track that has not moved yet.
 func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 	last := t.last
-	if high, ok := t.pace.High(); ok && int32(high-last.ts) > 0 {
+	if high, ok := t.pace.Highest(); ok && int32(high-last.ts) > 0 {
 		last.ts = high
 	}
 	if last.at.IsZero() { // nothing has come of what the viewer was told
@@ -241,7 +241,7 @@ func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 			last.at = now
 		}
 	}
-	sp := &splicer{group: g, Scale: rtp.Scale{Rate: t.media.ClockRate}, payloadType: t.media.PayloadType, num: rtp.Numbering{SSRC: last.ssrc}, pace: &t.pace, inSSRC: last.ssrc, lastArrival: last.at, report: t.lastReport, lastSentReport: t.lastReport}
+	sp := &splicer{group: g, ClockMapping: rtp.ClockMapping{Rate: t.media.ClockRate}, payloadType: t.media.PayloadType, num: rtp.Rewriter{SSRC: last.ssrc}, pace: &t.pace, inSSRC: last.ssrc, lastArrival: last.at, report: t.lastReport, lastSentReport: t.lastReport}
 	if sp.Rate <= 0 {
 		sp.Rate = 90000 // only differences are off where the description does not say
 	}
@@ -270,11 +270,13 @@ func (g *splicerGroup) alignAnchors() {
 	if lead == nil {
 		return
 	}
-	at := func(sp *splicer) time.Time { return sp.report.at.Add(sp.Ticks(sp.TS - sp.num.Out(sp.report.ts))) }
+	at := func(sp *splicer) time.Time {
+		return sp.report.at.Add(sp.Duration(sp.TS - sp.num.MapTimestamp(sp.report.ts)))
+	}
 	moved := make([]time.Time, len(g.list))
 	for i, sp := range g.list {
 		moved[i] = lead.At.Add(at(sp).Sub(at(lead)))
-		if moved[i].Sub(sp.At).Abs() > rtp.Plausible {
+		if moved[i].Sub(sp.At).Abs() > rtp.MaxTrackSkew {
 			return
 		}
 	}
@@ -292,7 +294,7 @@ func (sp *splicer) alignReport(at time.Time, out uint32) {
 	g := sp.group
 	switch {
 	case !g.hasOffset && sp.lastSentReport.known:
-		g.hasOffset, g.ntpOffset = true, sp.lastSentReport.at.Add(sp.Ticks(out-sp.lastSentReport.ts)).Sub(at)
+		g.hasOffset, g.ntpOffset = true, sp.lastSentReport.at.Add(sp.Duration(out-sp.lastSentReport.ts)).Sub(at)
 	case sp == g.list[0] && g.ntpOffset.Abs() < maxClockSkew:
 		g.ntpOffset -= min(max(g.ntpOffset, -slewStep), slewStep)
 	}

@@ -151,7 +151,7 @@ func TestSplicerSlewsNTP(t *testing.T) {
 		report := func(tr *track, after time.Duration) time.Duration {
 			r := senderReport(50, ntp.Add(off+2*time.Second+after), uint32(after*time.Duration(tr.media.ClockRate)/time.Second))
 			tr.splicer.rewriteRTCP(r)
-			_, got, _, _ := rtp.Report(r)
+			_, got, _, _ := rtp.ParseSenderReport(r)
 			return rtp.FromNTP(got).Sub(ntp.Add(2*time.Second + after))
 		}
 		for _, tr := range []*track{video, audio} {

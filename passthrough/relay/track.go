@@ -24,7 +24,7 @@ type track struct {
 	trackState                 // of the leg's goroutine
 
 	pair        *udp.Pair     // nil over TCP
-	lanes       [2]*udp.Lane  // of the leg's goroutine
+	lanes       [2]*udp.Batch // of the leg's goroutine
 	latches     [2]*addrLatch // where RTP and RTCP go
 	backChannel bool          // the viewer sends media, too (ONVIF streaming §5.3)
 	freed       sync.Once
@@ -33,9 +33,9 @@ type track struct {
 // A way is where a track comes from. It moves.
 type trackSource struct {
 	conn     *upstreamConn
-	channels [2]int     // RTP and RTCP
-	splicer  *splicer   // nil: as the origin numbers
-	types    *sdp.Types // nil: as the origin has them
+	channels [2]int              // RTP and RTCP
+	splicer  *splicer            // nil: as the origin numbers
+	types    *sdp.PayloadTypeMap // nil: as the origin has them
 }
 
 // newTrack takes channels at the origin's side, and channels or ports at the
@@ -95,14 +95,14 @@ type trackState struct {
 	media        sdp.Media // that it is of, as the viewer knows it
 	lastOffset   int       // in the buffer in hand: where its last packet begins; 0 for none
 	last         packetSample
-	pace         rtp.Pace        // of the time stamps that the viewer has
-	ssrc         uint32          // that he was told; 0: none
-	announced    announcedPacket // what he was told of packets that have not come
-	base         syncPoint       // which of the origin's time stamps the position is counted from
-	awaitingPlay bool            // nothing has come of what the last PLAY asked for
-	firstSeq     expectedSeq     // what comes of it first
-	lastReport   syncPoint       // the origin's last sender report, before there is a seam
-	splicer      *splicer        // nil: never moved
+	pace         rtp.TimestampTracker // of the time stamps that the viewer has
+	ssrc         uint32               // that he was told; 0: none
+	announced    announcedPacket      // what he was told of packets that have not come
+	base         syncPoint            // which of the origin's time stamps the position is counted from
+	awaitingPlay bool                 // nothing has come of what the last PLAY asked for
+	firstSeq     expectedSeq          // what comes of it first
+	lastReport   syncPoint            // the origin's last sender report, before there is a seam
+	splicer      *splicer             // nil: never moved
 }
 
 // A promise is what a viewer was told of a track's first packet by the answer to PLAY.
@@ -126,7 +126,7 @@ func (t *track) reachedSeek() bool {
 	if t.firstSeq.known {
 		seq := t.last.seq
 		if t.splicer != nil {
-			seq -= t.splicer.num.Shift(0).Seq
+			seq -= t.splicer.num.RTCPRewriter(0).Seq
 		}
 		return int16(seq-t.firstSeq.seq) >= 0
 	}
@@ -137,7 +137,7 @@ func (t *track) reachedSeek() bool {
 // note takes a packet on its way to the viewer, as he will have it.
 func (t *track) observe(pkt []byte) {
 	if len(pkt) >= rtp.HeaderLen && t.isPrimary(pkt) {
-		t.pace.Note(rtp.Timestamp(pkt))
+		t.pace.Observe(rtp.Timestamp(pkt))
 	}
 }
 
@@ -187,7 +187,7 @@ func (t *track) isPrimary(pkt []byte) bool {
 // belong to the position. What it says wrong counts as nothing.
 func (t *track) ticksSincePlay(ts uint32) int64 {
 	if t.splicer != nil {
-		ts -= t.splicer.num.Shift(0).TS
+		ts -= t.splicer.num.RTCPRewriter(0).TS
 	}
 	n := int64(int32(ts - t.base.ts))
 	if !t.base.known || n < 0 || n > 60*int64(t.media.ClockRate) {

@@ -13,7 +13,7 @@ import (
 // A transport is one offer or answer of a Transport field, as it passes here.
 type transport struct{ rtsp.Transport }
 
-var noChannels = rtsp.None
+var noChannels = rtsp.NoPair
 
 // parseTransports returns those that make sense, in order of preference.
 func parseTransports(value string) (all []transport) {

@@ -23,7 +23,7 @@ func (t *track) bindUDP(uc *upstreamConn, client [2]int) error {
 		return err
 	}
 	t.pair = pair
-	t.lanes[0], t.lanes[1] = pair.Lanes()
+	t.lanes[0], t.lanes[1] = pair.Batches()
 	for kind := range t.latches {
 		t.latches[kind] = newAddrLatch(t.conn.rc.RemoteAddr(), client[kind])
 	}

@@ -48,14 +48,14 @@ type upstreamConn struct {
 	hasCredentials  bool               // credentials are the edge's, not the viewer's
 	cancelMigration context.CancelFunc // ends a move
 	reader          *batchReader
-	in              *readBuffer  // nil while there is nothing to read
-	gotMedia        bool         // media, since settle has last looked
-	gotMessage      bool         // a message has come
-	described       *proxy.Found // what an earlier rung has asked here, until the viewer has
+	in              *readBuffer           // nil while there is nothing to read
+	gotMedia        bool                  // media, since settle has last looked
+	gotMessage      bool                  // a message has come
+	described       *proxy.DescribeResult // what an earlier rung has asked here, until the viewer has
 	routes          atomic.Pointer[routingTable]
-	done            chan struct{} // closed when read has returned
-	stall           rtp.Pulse     // of media, from PLAY on
-	nextStallCheck  moment.Time   // until when it is not found silent
+	done            chan struct{}     // closed when read has returned
+	stall           rtp.StallDetector // of media, from PLAY on
+	nextStallCheck  moment.Time       // until when it is not found silent
 	handover        handoverState
 
 	mu                   sync.Mutex // taken before Relay.mu and session.mu, and before that of the leg to which sessions move
@@ -76,15 +76,15 @@ type upstreamConn struct {
 
 // dial connects to an origin. target, if there is one, is the URL to ask for
 // there in place of the upstream's.
-func (c *viewerConn) dial(ctx context.Context, request string, want proxy.Want, target *url.URL) (*upstreamConn, error) {
-	found := c.rc.Found()
+func (c *viewerConn) dial(ctx context.Context, request string, want proxy.DialRequest, target *url.URL) (*upstreamConn, error) {
+	found := c.rc.TakeDescribeResult()
 	if found == nil || want.Origin != "" {
 		found.Close()
 		link, nc, err := c.connect(ctx, want)
 		if err != nil {
 			return nil, proxy.Refused(err)
 		}
-		found = &proxy.Found{Link: link, Conn: nc}
+		found = &proxy.DescribeResult{Link: link, Conn: nc}
 	}
 	link, nc := found.Link, found.Conn
 	u := *link.URL
@@ -102,7 +102,7 @@ func (c *viewerConn) dial(ctx context.Context, request string, want proxy.Want, 
 
 // newLeg makes a leg of a connection to an origin that is asked for u.
 func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, u *url.URL) *upstreamConn {
-	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.Pulse{Paced: true}, urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
+	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.StallDetector{Paced: true}, urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
 		log: c.log.With(zap.String("origin", link.Origin)), reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch), done: make(chan struct{}),
 		sessions: map[string]*session{}, migrationState: migrationState{wake: make(chan struct{}, 1)}}
 	if user := link.URL.User; user != nil {
@@ -121,7 +121,7 @@ func (c *viewerConn) startUpstream(connCtx context.Context, uc *upstreamConn) {
 	uc.cancelMigration = abort
 	uc.responseTimer = time.AfterFunc(time.Hour, func() { c.guard(uc.onResponseTimeout) })
 	uc.responseTimer.Stop()
-	uc.idleTimer = time.AfterFunc(rtsp.Timeout, func() { c.guard(uc.closeIfIdle) })
+	uc.idleTimer = time.AfterFunc(rtsp.SessionTimeout, func() { c.guard(uc.closeIfIdle) })
 	c.spawn(func() {
 		defer context.AfterFunc(c.crashed, func() { c.guard(func() { uc.fail(errClosed) }) })()
 		uc.run(ctx, connCtx)
@@ -141,7 +141,7 @@ func (uc *upstreamConn) inherit(old *upstreamConn) {
 
 // connect goes as far as TLS, where there is any; who fails there makes room for
 // the next.
-func (c *viewerConn) connect(ctx context.Context, want proxy.Want) (link *proxy.Link, nc net.Conn, err error) {
+func (c *viewerConn) connect(ctx context.Context, want proxy.DialRequest) (link *proxy.Link, nc net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.relay.opts.Timeout)
 	defer cancel()
 	var failed error
@@ -415,7 +415,7 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 	switch {
 	case ex == nil:
 		uc.log.Debug("answer to no question", zap.Int("code", res.Code))
-	case res.Code == 401 && !ex.authRetried && uc.creds.Learn(res.Header):
+	case res.Code == 401 && !ex.authRetried && uc.creds.HandleChallenge(res.Header):
 		ex.authRetried = true
 		if err := uc.send(ex); err != nil {
 			uc.complete(ex, exchangeResult{err: err})
@@ -583,7 +583,7 @@ func (uc *upstreamConn) closeIfIdle() {
 	idle := len(uc.sessions) == 0 && len(uc.pending) == 0 && uc.responses == uc.responsesAtIdleCheck
 	uc.responsesAtIdleCheck = uc.responses
 	if !idle && uc.err == nil {
-		uc.idleTimer.Reset(rtsp.Timeout)
+		uc.idleTimer.Reset(rtsp.SessionTimeout)
 	}
 	uc.mu.Unlock()
 	if idle {

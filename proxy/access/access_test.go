@@ -56,8 +56,8 @@ func (ladder) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	io.WriteString(w, "media") //nolint:errcheck // a recorder takes all
 }
 
-func (ladder) Hit(*proxy.Plain) *proxy.Hit {
-	return &proxy.Hit{Header: []byte("HTTP/1.1 200 OK\r\nAge: 1\r\nCache-Status: weir; hit; ttl=7\r\n\r\n"), Body: net.Buffers{[]byte("hit")}, Done: func(int64) {}}
+func (ladder) Hit(*proxy.FastRequest) *proxy.FastResponse {
+	return &proxy.FastResponse{Header: []byte("HTTP/1.1 200 OK\r\nAge: 1\r\nCache-Status: weir; hit; ttl=7\r\n\r\n"), Body: net.Buffers{[]byte("hit")}, Done: func(int64) {}}
 }
 
 // keeper lets everybody in but those who ask for /no.
@@ -77,10 +77,10 @@ func all(t *testing.T, l *Log) {
 	h := l.Wrap(ladder{proxy.Refuse})
 	r := httptest.NewRequest("GET", "/vod/key=s3cr/x?token=s3cr", nil)
 	h.ServeHTTP(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), ann("http"))))
-	hit := h.(proxy.Hitter).Hit(&proxy.Plain{Viewer: ann("http")})
+	hit := h.(proxy.FastHandler).Hit(&proxy.FastRequest{Viewer: ann("http")})
 	hit.Done(3)
 	g := l.Gate(keeper{proxy.Open})
-	if _, ok := g.(proxy.Chooser); !ok {
+	if _, ok := g.(proxy.PathAuthorizer); !ok {
 		t.Error("the gate does not choose any more")
 	}
 	ticket, err := g.Admit(t.Context(), ann("rtsp"))
@@ -251,12 +251,12 @@ func BenchmarkHit(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(b, err)
 	b.Run("log=off", func(b *testing.B) { hits(b, l, ladder{}) })
-	b.Run("log=on", func(b *testing.B) { hits(b, l, l.Wrap(ladder{}).(proxy.Hitter)) })
+	b.Run("log=on", func(b *testing.B) { hits(b, l, l.Wrap(ladder{}).(proxy.FastHandler)) })
 }
 
-func hits(b *testing.B, l *Log, h proxy.Hitter) {
+func hits(b *testing.B, l *Log, h proxy.FastHandler) {
 	v := &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: "http", Method: "GET", Path: "/live/clock/segment-1234.ts"}
-	p := &proxy.Plain{Viewer: v}
+	p := &proxy.FastRequest{Viewer: v}
 	b.ReportAllocs()
 	for b.Loop() {
 		h.Hit(p).Done(200_000)

@@ -11,7 +11,7 @@ import (
 // A Keeper is a gate as modes want it.
 type Admitter interface {
 	proxy.Admitter
-	proxy.Chooser
+	proxy.PathAuthorizer
 }
 
 // A gate writes a line for each RTSP session, whichever mode serves it, and for each refusal.

@@ -22,7 +22,7 @@ type handler struct {
 // Wrap returns next with a log around it, a proxy.Hitter if next is one.
 func (l *Log) Wrap(next proxy.Handler) proxy.Handler {
 	h := handler{next, l}
-	if hitter, ok := next.(proxy.Hitter); ok {
+	if hitter, ok := next.(proxy.FastHandler); ok {
 		return &hitHandler{handler: h, hitter: hitter}
 	}
 	return &h
@@ -131,20 +131,20 @@ func result(status string) string {
 // A hitHandler is a handler around a proxy.Hitter.
 type hitHandler struct {
 	handler
-	hitter proxy.Hitter
+	hitter proxy.FastHandler
 	hits   sync.Pool // of *hit
 }
 
 // A hit is an answer from the cache that was not an http.Request. It is used again and again.
 type hit struct {
-	proxy.Hit
+	proxy.FastResponse
 	entry
-	of *proxy.Hit
+	of *proxy.FastResponse
 	h  *hitHandler
 }
 
 // Hit implements proxy.Hitter.
-func (h *hitHandler) Hit(p *proxy.Plain) *proxy.Hit {
+func (h *hitHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	of := h.hitter.Hit(p)
 	if of == nil {
 		return nil
@@ -158,7 +158,7 @@ func (h *hitHandler) Hit(p *proxy.Plain) *proxy.Hit {
 	if x.Wait = nil; of.Wait != nil {
 		x.Wait = x.wait
 	}
-	return &x.Hit
+	return &x.FastResponse
 }
 
 // wait is the Hit's Wait.
@@ -189,6 +189,6 @@ func (x *hit) done(n int64) {
 }
 
 var _ interface {
-	proxy.Hitter
+	proxy.FastHandler
 	ServeRTSP(context.Context, *proxy.RTSPConn)
 } = (*hitHandler)(nil)

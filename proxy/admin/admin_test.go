@@ -388,4 +388,4 @@ func TestFlags(t *testing.T) {
 	}
 }
 
-var _ proxy.Adminer = pagedPart{}
+var _ proxy.AdminProvider = pagedPart{}

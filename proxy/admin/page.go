@@ -162,7 +162,7 @@ func (a *Admin) view(search string) *view {
 		v.Wrong = v.Wrong[:maxWrong]
 	}
 	for _, p := range a.conf.Parts {
-		if _, ok := p.Part.(proxy.Adminer); ok {
+		if _, ok := p.Part.(proxy.AdminProvider); ok {
 			v.Own = append(v.Own, p.Name)
 		}
 	}

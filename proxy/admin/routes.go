@@ -39,7 +39,7 @@ func (a *Admin) routes() http.Handler {
 		guarded(pattern, h)
 	}
 	for _, p := range a.conf.Parts {
-		if own, ok := p.Part.(proxy.Adminer); ok {
+		if own, ok := p.Part.(proxy.AdminProvider); ok {
 			guarded("/"+p.Name+"/", http.StripPrefix("/"+p.Name, own.Admin()).ServeHTTP)
 		}
 	}

@@ -98,7 +98,7 @@ func (a *Admin) drains() bool {
 // ask has a part's own pages answer, as they do for the command line.
 func (a *Admin) ask(part, page string, into any) {
 	for _, p := range a.conf.Parts {
-		own, ok := p.Part.(proxy.Adminer)
+		own, ok := p.Part.(proxy.AdminProvider)
 		if p.Name != part || !ok {
 			continue
 		}

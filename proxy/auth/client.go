@@ -25,7 +25,7 @@ type Client struct {
 
 // Learn takes the challenges of a 401, and reports whether it is worth while to ask again. A server may
 // have a new nonce for each request, or give up one in the middle of a session: then it says 401 again.
-func (c *Client) Learn(h wire.Header) bool {
+func (c *Client) HandleChallenge(h wire.Header) bool {
 	if c.User == "" && c.Password == "" {
 		return false
 	}

@@ -37,7 +37,7 @@ func TestLearn(t *testing.T) {
 			h.Add("WWW-Authenticate", v)
 		}
 		c := Client{User: "jo\"e", Password: "p"}
-		ok := c.Learn(h)
+		ok := c.HandleChallenge(h)
 		if got := c.Authorization("DESCRIBE", "rtsp://h/"); ok != (want != "") || !strings.HasPrefix(got, want) {
 			t.Errorf("%q: %q, want %q", headers, got, want)
 		}
@@ -82,7 +82,7 @@ func FuzzLearn(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		c := Client{User: "u", Password: "p"}
 		h := wire.Header{{Name: "WWW-Authenticate", Value: s}}
-		if c.Learn(h) == (c.Authorization("DESCRIBE", "rtsp://h/") == "") {
+		if c.HandleChallenge(h) == (c.Authorization("DESCRIBE", "rtsp://h/") == "") {
 			t.Errorf("%q: learnt, and nothing to say of it, or the other way round", s)
 		}
 	})

@@ -53,8 +53,8 @@ type Upstream struct {
 }
 
 var _ interface {
-	proxy.Wrapper
-	proxy.Edges
+	proxy.UpstreamWrapper
+	proxy.PeerRequester
 } = (*Upstream)(nil)
 
 // Upstream returns a way to the origins through the edge that owns what is wanted, to
@@ -77,7 +77,7 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 func (u *Upstream) Unwrap() proxy.Upstream { return u.next }
 
 // DialRTSP implements proxy.Upstream.
-func (u *Upstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if w.Direct || w.Origin != "" {
 		return u.next.DialRTSP(ctx, w)
 	}

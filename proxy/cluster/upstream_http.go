@@ -98,8 +98,8 @@ func trusted(code int) bool {
 // understood reports whether a peer has asked for a path as it is written. Edges of the first
 // version ask for it as url.URL would write it, which may be another file.
 func understood(req *http.Request, res *http.Response) bool {
-	asked := res.Header.Get(proxy.WrittenField)
-	delete(res.Header, proxy.WrittenField)
+	asked := res.Header.Get(proxy.PathHeader)
+	delete(res.Header, proxy.PathHeader)
 	return asked == req.URL.RawPath
 }
 
@@ -109,7 +109,7 @@ func (u *Upstream) ask(n *Node, req *http.Request, patience time.Duration) (*htt
 	if !ok {
 		return nil, errNoDoor
 	}
-	written := proxy.WrittenPath(req.URL)
+	written := proxy.OriginalPath(req.URL)
 	asked, err := proxy.CleanHTTPPath(written)
 	if err != nil {
 		return nil, err

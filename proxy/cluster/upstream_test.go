@@ -51,7 +51,7 @@ func (r *shareRig) pull() *proxy.Link {
 	var err error
 	for range 20 {
 		var link *proxy.Link
-		if link, err = r.DialRTSP(r.t.Context(), proxy.Want{Path: "/cam"}); err == nil {
+		if link, err = r.DialRTSP(r.t.Context(), proxy.DialRequest{Path: "/cam"}); err == nil {
 			return link
 		}
 		r.mu.Lock()
@@ -109,7 +109,7 @@ func (r *shareRig) get(path string, key string) (body string, err error) {
 	r.t.Helper()
 	ctx := r.t.Context()
 	if key != "" {
-		ctx = proxy.Shared(ctx, key)
+		ctx = proxy.WithSharedKey(ctx, key)
 	}
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)
 	res, err := r.RoundTrip(req)
@@ -141,7 +141,7 @@ func TestPeerIsAskedAsWritten(t *testing.T) {
 			io.WriteString(w, "peer "+req.RequestURI) //nolint:errcheck // the edge sees it
 		})
 		r.origin.RoundTripFunc = func(req *http.Request) (*http.Response, error) {
-			return answer(200, "origin "+proxy.WrittenPath(req.URL)), nil
+			return answer(200, "origin "+proxy.OriginalPath(req.URL)), nil
 		}
 		if body, err := r.get(path, "cache:/"); body != want || err != nil {
 			t.Errorf("%s: %q, %v, want %q", path, body, err, want)
@@ -174,7 +174,7 @@ func TestOwnerIsAsked(t *testing.T) {
 	f("", "origin")
 	f("passthrough:/a", "origin") // no edge carries that
 	for _, method := range []string{http.MethodHead, http.MethodPost} {
-		req, _ := http.NewRequestWithContext(proxy.Shared(t.Context(), "cache:/a"), method, "/a", nil)
+		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), method, "/a", nil)
 		if res, err := r.RoundTrip(req); err != nil || res.ContentLength != 6 {
 			t.Errorf("%s did not go to the origin: %v", method, err)
 		}
@@ -344,7 +344,7 @@ func TestBodyGoesOnWithOrigin(t *testing.T) {
 	f = func(rangeOf, tag string, want []byte, whole bool) {
 		t.Helper()
 		r.out, etag, ranged = map[ID]time.Time{}, tag, ""
-		req, _ := http.NewRequestWithContext(proxy.Shared(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
+		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
 		if rangeOf != "" {
 			req.Header.Set("Range", rangeOf)
 		}
@@ -373,26 +373,26 @@ func TestDialOfOwner(t *testing.T) {
 	t.Parallel()
 	r := newShareRig(t, func(http.ResponseWriter, *http.Request) {})
 	errOrigin := errors.New("the origin")
-	r.origin.DialFunc = func(context.Context, proxy.Want) (*proxy.Link, error) { return nil, errOrigin }
+	r.origin.DialFunc = func(context.Context, proxy.DialRequest) (*proxy.Link, error) { return nil, errOrigin }
 	link := r.pull()
 	link.Close()
 	falls := r.sharing().Falls
 	if !r.c.VerifyPeerToken(link.Mark, "/cam") || link.URL.Path != "/cam" || link.Origin != "edge far" || link.TLS != nil {
 		t.Errorf("link = %+v", link)
 	}
-	direct := func(w proxy.Want) {
+	direct := func(w proxy.DialRequest) {
 		t.Helper()
 		if _, err := r.DialRTSP(t.Context(), w); !errors.Is(err, errOrigin) {
 			t.Errorf("%+v: %v", w, err)
 		}
 	}
-	direct(proxy.Want{Path: "/cam", Direct: true})
-	direct(proxy.Want{Path: "/cam", Origin: "10.0.0.1:554"})
+	direct(proxy.DialRequest{Path: "/cam", Direct: true})
+	direct(proxy.DialRequest{Path: "/cam", Origin: "10.0.0.1:554"})
 	link.Fail(errors.New("went silent"))
-	direct(proxy.Want{Path: "/cam"})
+	direct(proxy.DialRequest{Path: "/cam"})
 	r.out = map[ID]time.Time{}
 	r.far.Close()
-	direct(proxy.Want{Path: "/cam"})
+	direct(proxy.DialRequest{Path: "/cam"})
 	if r.sharing().Falls != falls+1 {
 		t.Errorf("sharing = %+v", r.sharing())
 	}

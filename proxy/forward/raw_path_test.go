@@ -24,7 +24,7 @@ func TestTargetPassesAsWritten(t *testing.T) {
 	req := httptest.NewRequest(http.MethodGet, "/", nil)
 	req.URL = &url.URL{Path: "/a/b+c", RawPath: "/a//b%2Bc", RawQuery: "b=%zz&&a"}
 	forward.New(forward.Options{Upstream: up, ID: "edge", Log: zap.NewNop()}).ServeHTTP(httptest.NewRecorder(), req)
-	if proxy.WrittenPath(&asked) != "/a//b%2Bc" || asked.Path != "/a/b+c" || asked.RawQuery != "b=%zz&&a" {
+	if proxy.OriginalPath(&asked) != "/a//b%2Bc" || asked.Path != "/a/b+c" || asked.RawQuery != "b=%zz&&a" {
 		t.Errorf("the upstream was asked for %#v", asked)
 	}
 }

@@ -111,8 +111,8 @@ func (fixed) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 
 type fixedHitter struct{ fixed }
 
-func (fixedHitter) Hit(*proxy.Plain) *proxy.Hit {
-	return &proxy.Hit{Header: []byte(fixedHeader), Body: net.Buffers{fixedBody}, Done: func(int64) {}}
+func (fixedHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
+	return &proxy.FastResponse{Header: []byte(fixedHeader), Body: net.Buffers{fixedBody}, Done: func(int64) {}}
 }
 
 // A canned connection has received what r has, and sends nowhere.

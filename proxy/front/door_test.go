@@ -42,7 +42,7 @@ func (l ladder) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 
 // Hit implements proxy.Hitter, so that whatever is tested is tested on
 // connections that might have been answered quickly.
-func (l ladder) Hit(*proxy.Plain) *proxy.Hit { return nil }
+func (l ladder) Hit(*proxy.FastRequest) *proxy.FastResponse { return nil }
 
 func (l ladder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if l.http == nil {

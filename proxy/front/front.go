@@ -72,7 +72,7 @@ type Front struct {
 	hurry        chan struct{} // of one: SetDrainTimeout was called
 
 	mu      sync.Mutex
-	tunnels rtsp.Tunnels
+	tunnels rtsp.TunnelRegistry
 	viewers map[any]context.CancelFunc // RTSP connections (*conn) and HTTP requests (*http.Request) being served
 	empty   chan struct{}              // closed when viewers becomes empty; nil while nobody waits for it
 }

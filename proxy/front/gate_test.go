@@ -117,7 +117,7 @@ func TestCheckRefused(t *testing.T) {
 	f(&proxy.Refusal{Reason: proxy.Full, RetryAfter: 7 * time.Second}, 453, 503, "7", true)
 	f(&proxy.Refusal{Reason: proxy.TooFast, RetryAfter: time.Second}, 503, 429, "1", true)
 	f(&proxy.Refusal{Reason: proxy.Unauthorized}, 401, 401, "", true)
-	f(&proxy.Refusal{Reason: proxy.NoVerdict, RetryAfter: time.Second}, 503, 503, "1", true)
+	f(&proxy.Refusal{Reason: proxy.AuthUnavailable, RetryAfter: time.Second}, 503, 503, "1", true)
 	f(&proxy.Refusal{Reason: proxy.Forbidden}, 403, 403, "", false)
 	f(&proxy.Refusal{Reason: proxy.Banned}, 403, 403, "", false)
 	f(context.DeadlineExceeded, 504, 504, "5", false)
@@ -180,7 +180,7 @@ func TestTakenGoesNoFurther(t *testing.T) {
 		d := openPipes(t, ladder{}, func(c *Config) { c.Gate = taking{proxy.Open} }, func(c *Config) {
 			c.Handler = hitting{ladder{t: t, http: func(_ http.ResponseWriter, r *http.Request) {
 				got <- fmt.Sprint(r.RequestURI, r.Header["Authorization"], r.Header["Cookie"])
-			}}, func(p *proxy.Plain) *proxy.Hit { got <- "hit? " + p.Query; return nil }}
+			}}, func(p *proxy.FastRequest) *proxy.FastResponse { got <- "hit? " + p.Query; return nil }}
 		})
 		f := func(target, fields, hit, want string) {
 			t.Helper()
@@ -209,15 +209,15 @@ func TestTakenGoesNoFurther(t *testing.T) {
 // hitting is a ladder that is asked for what it has at hand.
 type hitting struct {
 	proxy.Handler
-	hit func(*proxy.Plain) *proxy.Hit
+	hit func(*proxy.FastRequest) *proxy.FastResponse
 }
 
-func (h hitting) Hit(p *proxy.Plain) *proxy.Hit { return h.hit(p) }
+func (h hitting) Hit(p *proxy.FastRequest) *proxy.FastResponse { return h.hit(p) }
 
 type taking struct{ proxy.Admitter }
 
 func (taking) Check(_ context.Context, v *proxy.Viewer) error {
-	v.Taken = &proxy.Taken{Authorization: true, Cookie: "weir-token", Parameters: []string{"token"}}
+	v.Taken = &proxy.ConsumedCredentials{Authorization: true, Cookie: "weir-token", Parameters: []string{"token"}}
 	v.Query = v.Taken.Strip(v.Query)
 	return nil
 }

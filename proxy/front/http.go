@@ -139,7 +139,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	raw := guarded(proxy.RawPath(r.URL, path), path, v)
 	*r.URL = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: r.URL.ForceQuery}
 	if v.Peer && raw != "" { // older edges ask for the canonical path instead
-		w.Header()[proxy.WrittenField] = []string{raw}
+		w.Header()[proxy.PathHeader] = []string{raw}
 	}
 	strip(r, v.Taken)
 	ctx, cancel := context.WithCancel(proxy.WithViewer(r.Context(), v))
@@ -149,7 +149,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	s := &served{cancel: cancel, socket: socketOf(r), w: w}
 	defer s.over()
 	defer s.closeOnPanic()
-	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithServed(ctx, s)))
+	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithStopper(ctx, s)))
 	if s.over() { // what breaks off must not look whole, nor its connection be used again
 		panic(http.ErrAbortHandler)
 	}
@@ -228,7 +228,7 @@ func fieldsOf(r *http.Request) func(name string) string {
 
 // strip takes the gate's credentials out of what a mode sees; the query is
 // without them already.
-func strip(r *http.Request, t *proxy.Taken) {
+func strip(r *http.Request, t *proxy.ConsumedCredentials) {
 	if t == nil {
 		return
 	}

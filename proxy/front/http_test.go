@@ -72,7 +72,7 @@ func TestTargetAsWritten(t *testing.T) {
 		t.Helper()
 		got := make(chan string, 1)
 		d := open(t, ladder{http: func(_ http.ResponseWriter, r *http.Request) {
-			target := proxy.WrittenPath(r.URL)
+			target := proxy.OriginalPath(r.URL)
 			if r.URL.RawQuery != "" || r.URL.ForceQuery {
 				target += "?" + r.URL.RawQuery
 			}
@@ -86,7 +86,7 @@ func TestTargetAsWritten(t *testing.T) {
 	for _, target := range []string{"/C%2B%2B%20now.mp4", "/a+b", "/caf%E9.mp3", "/a//b/./c//", "//a/b", "/a%2Fb%2f", "/f(1)!.mp4", "/a?c=%7e&&b=2&b=1", "/a?"} {
 		f(proxy.Open, target, target)
 	}
-	takes := stripping{proxy.Open, &proxy.Taken{Parameters: []string{"token"}}}
+	takes := stripping{proxy.Open, &proxy.ConsumedCredentials{Parameters: []string{"token"}}}
 	f(takes, "/a%2Bb?v=2&token=x&a=%7e", "/a%2Bb?v=2&a=%7e")
 	f(takes, "//a/secret", "/a/secret") // some servers take "a" for a host here
 	f(takes, "///a//b", "/a//b")
@@ -97,7 +97,7 @@ func TestTargetAsWritten(t *testing.T) {
 // A stripping gate has credentials, and takes them out.
 type stripping struct {
 	proxy.Admitter
-	taken *proxy.Taken
+	taken *proxy.ConsumedCredentials
 }
 
 func (g stripping) Check(_ context.Context, v *proxy.Viewer) error {

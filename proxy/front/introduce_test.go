@@ -226,7 +226,7 @@ func TestQuickForwarded(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			got := make(chan string, 10)
 			l := ladder{t: t, http: func(http.ResponseWriter, *http.Request) {}}
-			hit := func(p *proxy.Plain) *proxy.Hit { got <- p.Viewer.Addr.Addr().String(); return nil }
+			hit := func(p *proxy.FastRequest) *proxy.FastResponse { got <- p.Viewer.Addr.Addr().String(); return nil }
 			d := openPipes(t, l, func(c *Config) { c.Forwarded, c.Handler = prefixes(t, trusted), hitting{l, hit} })
 			c := d.viaHTTP(t, get)
 			c.response()

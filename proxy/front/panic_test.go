@@ -35,11 +35,11 @@ func (*panickingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	injectPanic()
 }
 
-func (h *panickingHandler) Hit(p *proxy.Plain) *proxy.Hit {
+func (h *panickingHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if p.Path != "/wait" {
 		injectPanic()
 	}
-	return &proxy.Hit{Wait: func(context.Context) { injectPanic() }, Done: func(int64) { h.released.Store(true) }}
+	return &proxy.FastResponse{Wait: func(context.Context) { injectPanic() }, Done: func(int64) { h.released.Store(true) }}
 }
 
 // A panickingGate panics in its first Accept.

@@ -178,7 +178,7 @@ func (r *plainRequest) get(name string) string {
 // A question is all that is allocated for a quick answer, besides the copy of
 // the header block.
 type question struct {
-	plain  proxy.Plain
+	plain  proxy.FastRequest
 	viewer proxy.Viewer
 }
 
@@ -188,7 +188,7 @@ func (r *plainRequest) question(from netip.AddrPort) *question {
 		method = "HEAD"
 	}
 	q := &question{viewer: httpViewer(from, method, r.target, r.viewerPath, r.query, r.get)}
-	q.plain = proxy.Plain{Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer}
+	q.plain = proxy.FastRequest{Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer}
 	return q
 }
 

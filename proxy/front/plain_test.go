@@ -42,7 +42,7 @@ func FuzzReadPlain(f *testing.F) {
 		q := r.question(front.viewerOf(from, r.get))
 		h.RemoteAddr = "[::ffff:192.0.2.7]:50000"
 		viewer := httpViewer(front.sender(h), h.Method, h.RequestURI, viewerPath, h.URL.RawQuery, h.Header.Get)
-		want := proxy.Plain{Head: h.Method == http.MethodHead, Host: h.Host, Path: path, Raw: proxy.RawPath(h.URL, path) != "", Query: h.URL.RawQuery, Viewer: q.plain.Viewer}
+		want := proxy.FastRequest{Head: h.Method == http.MethodHead, Host: h.Host, Path: path, Raw: proxy.RawPath(h.URL, path) != "", Query: h.URL.RawQuery, Viewer: q.plain.Viewer}
 		if q.plain != want || *q.plain.Viewer != viewer {
 			t.Errorf("%q: %+v of %+v, net/http says %+v of %+v", in[:n], q.plain, *q.plain.Viewer, want, viewer)
 		}

@@ -18,7 +18,7 @@ import (
 // themselves where the handler has the answer at hand. ctx is that of net/http's
 // requests.
 func (f *Front) quick(ctx context.Context, l *listener) net.Listener {
-	h, ok := f.cfg.Handler.(proxy.Hitter)
+	h, ok := f.cfg.Handler.(proxy.FastHandler)
 	if !ok {
 		return l
 	}
@@ -28,7 +28,7 @@ func (f *Front) quick(ctx context.Context, l *listener) net.Listener {
 type quickListener struct {
 	*listener
 	f      *Front
-	hitter proxy.Hitter
+	hitter proxy.FastHandler
 	check  func(*proxy.Viewer) error // the gate's; ends with the front, not when the viewer leaves
 }
 
@@ -205,7 +205,7 @@ func (c *quickConn) breakOff() {
 }
 
 // await returns when an answer is there that was about to come. A viewer who leaves meanwhile is noticed after that.
-func (c *quickConn) await(h *proxy.Hit) {
+func (c *quickConn) await(h *proxy.FastResponse) {
 	ctx, cancel := context.WithCancel(context.Background()) // what net/http gives its requests ends too late
 	defer cancel()
 	c.setHurry(cancel)

@@ -49,7 +49,7 @@ func (c *quickConn) answer(b []byte) (n int, err error) {
 	}
 	q.plain.Served = c
 	q.plain.Query = q.viewer.Query // without what the gate has taken
-	var h *proxy.Hit
+	var h *proxy.FastResponse
 	if !guards(&q.viewer, r.target) { // else it is another path that goes upstream
 		h = c.l.hitter.Hit(&q.plain)
 	}
@@ -62,7 +62,7 @@ func (c *quickConn) answer(b []byte) (n int, err error) {
 
 // write sends an answer. It fails when the viewer takes next to nothing for too
 // long; not when it is slow.
-func (c *quickConn) write(h *proxy.Hit) (err error) {
+func (c *quickConn) write(h *proxy.FastResponse) (err error) {
 	var sent int64
 	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
 	if h.Wait != nil {

@@ -262,9 +262,9 @@ func TestQuickStallSocket(t *testing.T) {
 		const size, piece = 16 << 20, 64 << 10
 		var hits, sent atomic.Int64
 		film := make([]byte, size)
-		hit := func(p *proxy.Plain) *proxy.Hit {
+		hit := func(p *proxy.FastRequest) *proxy.FastResponse {
 			hits.Add(1)
-			h := &proxy.Hit{Header: fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", size), Done: func(n int64) { sent.Add(n) }}
+			h := &proxy.FastResponse{Header: fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", size), Done: func(n int64) { sent.Add(n) }}
 			if !p.Head {
 				h.Body = net.Buffers{film}
 			}

@@ -28,14 +28,14 @@ type echo struct {
 }
 
 // Hit implements proxy.Hitter.
-func (e *echo) Hit(p *proxy.Plain) *proxy.Hit {
+func (e *echo) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	switch {
 	case strings.Contains(p.Path, "miss"), p.Path == "/hijack", p.Path == "/unread", p.Path == "/later":
 		return nil
 	}
 	e.hits.Add(1)
 	body := e.body(p.Head, p.Host, p.Path, p.Query, p.Viewer)
-	h := &proxy.Hit{Done: func(n int64) { e.done.Add(n) }}
+	h := &proxy.FastResponse{Done: func(n int64) { e.done.Add(n) }}
 	h.Header = fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\nContent-Type: text/plain\r\n\r\n", len(body))
 	if !p.Head {
 		h.Body = net.Buffers{[]byte(body[:1]), nil, []byte(body[1:])}

@@ -18,7 +18,7 @@ type comer struct {
 	ended time.Duration // how long the last wait was
 }
 
-func (e *comer) Hit(p *proxy.Plain) *proxy.Hit {
+func (e *comer) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	h := e.echo.Hit(p)
 	header, body := h.Header, h.Body
 	h.Header, h.Body = nil, nil

@@ -37,7 +37,7 @@ func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *con
 	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
 	defer f.end(c, cancel)
 	if rc := f.meet(ctx, c, tunnel); rc != nil {
-		f.cfg.Handler.ServeRTSP(proxy.WithServed(ctx, &served{cancel: cancel}), rc)
+		f.cfg.Handler.ServeRTSP(proxy.WithStopper(ctx, &served{cancel: cancel}), rc)
 	}
 }
 
@@ -99,7 +99,7 @@ func (f *Front) meet(ctx context.Context, c *conn, tunnel func() net.Conn) *prox
 // connection later: with credentials, or when there is room.
 func worthAsking(r proxy.Reason) bool {
 	switch r {
-	case proxy.Unauthorized, proxy.Full, proxy.TooMany, proxy.TooFast, proxy.NoBandwidth, proxy.Overloaded, proxy.NoVerdict:
+	case proxy.Unauthorized, proxy.Full, proxy.TooMany, proxy.TooFast, proxy.NoBandwidth, proxy.Overloaded, proxy.AuthUnavailable:
 		return true
 	}
 	return false
@@ -133,7 +133,7 @@ func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*pro
 	from := address(c.RemoteAddr())
 	who := proxy.Viewer{Addr: from, Protocol: "rtsp", Secure: c.l.tls != nil}
 	who.Certificate = c.shown
-	v, err := who.Asking(req)
+	v, err := who.ForRequest(req)
 	if err != nil {
 		if u, parseErr := req.Target(); parseErr != nil || !misread(u.Path) {
 			f.cfg.Gate.Offend(from.Addr(), proxy.BadRequest)
@@ -163,7 +163,7 @@ func (f *Front) isPeer(mark, path string) (bool, error) {
 	if last := f.marked.Load(); now-last >= 60 && f.marked.CompareAndSwap(last, now) {
 		f.log.Warn("a request claims to be from an edge, and its mark is not good: other keys, or clocks that are apart?")
 	}
-	return false, &proxy.Refusal{Reason: proxy.SecondHand}
+	return false, &proxy.Refusal{Reason: proxy.PeerChain}
 }
 
 // buffers are lent for first requests.

@@ -19,7 +19,7 @@ type served struct {
 	ended bool
 }
 
-var _ proxy.Served = (*served)(nil)
+var _ proxy.Stopper = (*served)(nil)
 
 // End implements proxy.Served. A write that waits for a slow viewer heeds no context, so that its time
 // is over as well.

@@ -23,7 +23,7 @@ func TestServedEnds(t *testing.T) {
 		d := open(t, ladder{http: func(w http.ResponseWriter, r *http.Request) {
 			over, leave := context.WithCancel(context.Background())
 			defer leave()
-			go endSoon(over, proxy.ServedFrom(r.Context()))
+			go endSoon(over, proxy.StopperFrom(r.Context()))
 			ended <- pour(w, time.Hour)
 		}}, change)
 		ask(d)
@@ -43,7 +43,7 @@ func TestServedEnds(t *testing.T) {
 }
 
 // endSoon ends an answer again and again, as the gate does, until its handler is over: that may have set another deadline.
-func endSoon(ctx context.Context, s proxy.Served) {
+func endSoon(ctx context.Context, s proxy.Stopper) {
 	for ctx.Err() == nil {
 		pass(10 * time.Millisecond)
 		s.End()
@@ -53,7 +53,7 @@ func endSoon(ctx context.Context, s proxy.Served) {
 // TestServedBreaksOff: what was ended breaks off, though its handler returned as if it were done.
 func TestServedBreaksOff(t *testing.T) {
 	d := open(t, ladder{http: func(_ http.ResponseWriter, r *http.Request) {
-		proxy.ServedFrom(r.Context()).End()
+		proxy.StopperFrom(r.Context()).End()
 		<-r.Context().Done()
 	}})
 	if got := d.viaHTTP(t, get).closed(); got != "" {
@@ -64,7 +64,7 @@ func TestServedBreaksOff(t *testing.T) {
 // TestServedRTSPEnds: over RTSP it is the connection that ends.
 func TestServedRTSPEnds(t *testing.T) {
 	d := open(t, ladder{rtsp: func(ctx context.Context, _ *proxy.RTSPConn) {
-		proxy.ServedFrom(ctx).End()
+		proxy.StopperFrom(ctx).End()
 		<-ctx.Done()
 	}})
 	d.viaRTSP(t, describe).closed()
@@ -73,10 +73,10 @@ func TestServedRTSPEnds(t *testing.T) {
 // TestQuickAnswerEnds: so does an answer that the front gives by itself, to a viewer who takes none of it.
 func TestQuickAnswerEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		asked := make(chan proxy.Served, 1)
-		hit := func(p *proxy.Plain) *proxy.Hit {
+		asked := make(chan proxy.Stopper, 1)
+		hit := func(p *proxy.FastRequest) *proxy.FastResponse {
 			asked <- p.Served
-			return &proxy.Hit{Header: []byte("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), Body: net.Buffers{[]byte("media")}, Done: func(int64) {}}
+			return &proxy.FastResponse{Header: []byte("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), Body: net.Buffers{[]byte("media")}, Done: func(int64) {}}
 		}
 		d := openPipes(t, ladder{}, handler(hitting{ladder{t: t, http: ok}, hit}))
 		c := d.viaHTTP(t, get)

@@ -34,7 +34,7 @@ func halfOf(r *http.Request) *half {
 	if h.post {
 		kind = r.Header.Get("Content-Type")
 	}
-	if h.cookie == "" || !h.post && r.Method != http.MethodGet || !strings.Contains(strings.ToLower(kind), rtsp.TunnelType) {
+	if h.cookie == "" || !h.post && r.Method != http.MethodGet || !strings.Contains(strings.ToLower(kind), rtsp.TunnelContentType) {
 		return nil
 	}
 	return h
@@ -81,7 +81,7 @@ func (f *Front) tunnel(c *conn, stream net.Conn, h *half) net.Conn {
 		return nil
 	}
 	c.tunnel = t
-	if _, err := io.WriteString(t, rtsp.TunnelHead); err != nil {
+	if _, err := io.WriteString(t, rtsp.TunnelResponse); err != nil {
 		return nil
 	}
 	t.SetWriteDeadline(time.Time{}) //nolint:errcheck // the next write says it

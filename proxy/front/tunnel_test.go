@@ -33,8 +33,8 @@ func numbers(_ context.Context, c *proxy.RTSPConn) {
 }
 
 const (
-	halfGet  = "GET /cam HTTP/1.1\r\nHost: edge\r\nx-sessioncookie: abc\r\nAccept: " + rtsp.TunnelType + "\r\n\r\n"
-	halfPost = "POST /cam HTTP/1.1\r\nHost: edge\r\nX-SessionCookie: abc\r\nContent-Type: " + rtsp.TunnelType + "\r\nContent-Length: 32767\r\n\r\n"
+	halfGet  = "GET /cam HTTP/1.1\r\nHost: edge\r\nx-sessioncookie: abc\r\nAccept: " + rtsp.TunnelContentType + "\r\n\r\n"
+	halfPost = "POST /cam HTTP/1.1\r\nHost: edge\r\nX-SessionCookie: abc\r\nContent-Type: " + rtsp.TunnelContentType + "\r\nContent-Length: 32767\r\n\r\n"
 )
 
 func in64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }

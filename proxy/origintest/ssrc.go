@@ -65,8 +65,8 @@ func (s *ssrcs) patch(b []byte) {
 		s.patchAt(p[8:], wrtp.Timestamp(p))
 		return
 	}
-	_, _, stamp, _ := wrtp.Report(p) // those of live streams begin with a sender report
-	for len(p) >= 8 {                // each packet of a compound begins with whom it is from, or about
+	_, _, stamp, _ := wrtp.ParseSenderReport(p) // those of live streams begin with a sender report
+	for len(p) >= 8 {                           // each packet of a compound begins with whom it is from, or about
 		s.patchAt(p[4:], stamp)
 		p = p[min(len(p), 4+4*int(binary.BigEndian.Uint16(p[2:]))):]
 	}

@@ -26,8 +26,8 @@ func TestStoredDescription(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s.Stored() != want || len(s.Media) != 2 || !strings.Contains(s.Media[0].Fmtp, "sprop-parameter-sets=") {
-			t.Errorf("%s: stored = %v in\n%s", path, s.Stored(), body)
+		if s.IsVOD() != want || len(s.Media) != 2 || !strings.Contains(s.Media[0].Fmtp, "sprop-parameter-sets=") {
+			t.Errorf("%s: stored = %v in\n%s", path, s.IsVOD(), body)
 		}
 	}
 	f("/vod/clip", true)

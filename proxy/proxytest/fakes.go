@@ -32,7 +32,7 @@ func Env(t testing.TB) proxy.Env {
 // there is none. Its fields are set before it is used.
 type Upstream struct {
 	RoundTripFunc func(*http.Request) (*http.Response, error)
-	DialFunc      func(context.Context, proxy.Want) (*proxy.Link, error)
+	DialFunc      func(context.Context, proxy.DialRequest) (*proxy.Link, error)
 
 	trips, dials atomic.Int64
 }
@@ -58,7 +58,7 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // DialRTSP implements proxy.Upstream.
-func (u *Upstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	u.dials.Add(1)
 	if u.DialFunc != nil {
 		return u.DialFunc(ctx, w)

@@ -35,7 +35,7 @@ func connEndsWithContext(t testing.TB, build build) {
 
 func connEndsWhileHanging(t testing.TB, build build) {
 	asked := make(chan struct{}, 16)
-	r := start(t, build, &Upstream{DialFunc: func(ctx context.Context, _ proxy.Want) (*proxy.Link, error) {
+	r := start(t, build, &Upstream{DialFunc: func(ctx context.Context, _ proxy.DialRequest) (*proxy.Link, error) {
 		select {
 		case asked <- struct{}{}:
 		default:

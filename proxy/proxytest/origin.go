@@ -54,7 +54,7 @@ func (o *origin) close() {
 	o.wg.Wait()
 }
 
-func (o *origin) dial(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (o *origin) dial(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", o.l.Addr().String())
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: err}

@@ -56,14 +56,16 @@ func TestUpstream(t *testing.T) {
 	}
 	_, err = u.RoundTrip(req)
 	wantDown(err)
-	_, err = u.DialRTSP(t.Context(), proxy.Want{})
+	_, err = u.DialRTSP(t.Context(), proxy.DialRequest{})
 	wantDown(err)
 	u.RoundTripFunc = hello
 	if res, err := u.RoundTrip(req); err != nil || res.StatusCode != 200 {
 		t.Errorf("RoundTrip = %v, %v", res, err)
 	}
-	u.DialFunc = func(_ context.Context, w proxy.Want) (*proxy.Link, error) { return &proxy.Link{Origin: w.Path}, nil }
-	if l, err := u.DialRTSP(t.Context(), proxy.Want{Path: "/cam"}); err != nil || l.Origin != "/cam" {
+	u.DialFunc = func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+		return &proxy.Link{Origin: w.Path}, nil
+	}
+	if l, err := u.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"}); err != nil || l.Origin != "/cam" {
 		t.Errorf("DialRTSP = %v, %v", l, err)
 	}
 	if u.Trips() != 2 || u.Dials() != 2 {

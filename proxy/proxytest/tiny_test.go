@@ -96,7 +96,7 @@ func (m *tiny) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 	if !m.faults.keepConn {
 		defer c.Close()
 	}
-	link, err := m.env.Upstream.DialRTSP(ctx, proxy.Want{Path: c.Viewer.Path})
+	link, err := m.env.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: c.Viewer.Path})
 	if err != nil {
 		m.reject(c, err)
 		return

@@ -7,12 +7,12 @@ import (
 
 func TestScale(t *testing.T) {
 	at := time.Unix(1000, 0)
-	s := Scale{Rate: 90000, At: at, TS: 1<<32 - 90000}
+	s := ClockMapping{Rate: 90000, At: at, TS: 1<<32 - 90000}
 	for ts, want := range map[uint32]time.Duration{1<<32 - 90000: 0, 0: time.Second, 45000: 1500 * ms, 1<<32 - 180000: -time.Second} {
 		if got := s.Time(ts).Sub(at); got != want {
 			t.Errorf("time stamp %d is after %v, want %v", ts, got, want)
 		}
-		if got := s.Stamp(at.Add(want)); got != ts {
+		if got := s.Timestamp(at.Add(want)); got != ts {
 			t.Errorf("%v later the time stamp is %d, want %d", want, got, ts)
 		}
 	}
@@ -22,16 +22,16 @@ func TestScale(t *testing.T) {
 func TestFollow(t *testing.T) {
 	f := func(after, later time.Duration, ts uint32) {
 		t.Helper()
-		var pace Pace
-		var n Numbering
+		var pace TimestampTracker
+		var n Rewriter
 		n.Begin(7, 0, 0)
 		for _, ts := range []uint32{0, 3600, 7200} {
-			pace.Note(ts)
+			pace.Observe(ts)
 			n.lastTS = ts
 		}
-		s := &Scale{Rate: 90000, At: time.Unix(1000, 0), TS: 7200}
-		if got := n.Follow(s, &pace, 500, 77, s.At.Add(after)); got != later || n.Out(77) != ts {
-			t.Errorf("after %v it stands at %d, %v later, want %d, %v", after, n.Out(77), got, ts, later)
+		s := &ClockMapping{Rate: 90000, At: time.Unix(1000, 0), TS: 7200}
+		if got := n.Splice(s, &pace, 500, 77, s.At.Add(after)); got != later || n.MapTimestamp(77) != ts {
+			t.Errorf("after %v it stands at %d, %v later, want %d, %v", after, n.MapTimestamp(77), got, ts, later)
 		}
 	}
 	f(time.Second, 0, 97200)

@@ -77,7 +77,7 @@ func (c Codec) IsKey(payload []byte) bool {
 // Recovers reports whether a payload says that from here on a decoder gets whole pictures in time,
 // without one that stands alone: encoders do that who refresh the picture bit by bit (H.264 §D.2.8,
 // H.265 §D.3.8).
-func (c Codec) Recovers(payload []byte) bool {
+func (c Codec) IsRecoveryPoint(payload []byte) bool {
 	switch c {
 	case H264:
 		return h264Any(payload, func(t byte, unit []byte) bool { return t == 6 && recovers(unit) })
@@ -89,7 +89,9 @@ func (c Codec) Recovers(payload []byte) bool {
 
 // Starts reports whether a decoder that has had nothing yet does well to begin with a payload: with a key
 // frame, or where there may be none for long, with a recovery point.
-func (c Codec) Starts(payload []byte) bool { return c.IsKey(payload) || c.Recovers(payload) }
+func (c Codec) IsRandomAccess(payload []byte) bool {
+	return c.IsKey(payload) || c.IsRecoveryPoint(payload)
+}
 
 // recovers looks for a recovery point among the messages of supplemental information (H.264
 // §7.3.2.3.1): type and length are sums of bytes, all but the last 255.
@@ -116,7 +118,7 @@ func recovers(sei []byte) bool {
 
 // Precedes reports whether a payload has only what stands before a picture in its access unit, and no
 // part of that one: parameter sets, supplemental information, delimiters.
-func (c Codec) Precedes(payload []byte) bool {
+func (c Codec) IsFramePrefix(payload []byte) bool {
 	switch c {
 	case H264:
 		return h264Any(payload, func(t byte, _ []byte) bool { return t >= 6 && t <= 9 }) &&
@@ -130,7 +132,7 @@ func (c Codec) Precedes(payload []byte) bool {
 
 // HasSets reports whether a payload holds a sequence parameter set, or that of
 // H.265's video, which comes before one; codecs other than H.264 and H.265 have none.
-func (c Codec) HasSets(p []byte) bool {
+func (c Codec) HasParameterSets(p []byte) bool {
 	switch c {
 	case H264:
 		return h264Any(p, func(t byte, _ []byte) bool { return t == 7 })

@@ -31,7 +31,7 @@ func TestCodecOf(t *testing.T) {
 func TestHasSets(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
-		if got := c.HasSets(payload); got != want {
+		if got := c.HasParameterSets(payload); got != want {
 			t.Errorf("codec %d, % x: %v, want %v", c, payload, got, want)
 		}
 	}
@@ -53,7 +53,7 @@ func TestHasSets(t *testing.T) {
 func TestPrecedes(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
-		if got := c.Precedes(payload); got != want {
+		if got := c.IsFramePrefix(payload); got != want {
 			t.Errorf("codec %d, % x: %v, want %v", c, payload, got, want)
 		}
 	}
@@ -76,7 +76,7 @@ func TestPrecedes(t *testing.T) {
 func TestRecovers(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
-		if got := c.Recovers(payload); got != want {
+		if got := c.IsRecoveryPoint(payload); got != want {
 			t.Errorf("codec %d, % x: %v, want %v", c, payload, got, want)
 		}
 	}
@@ -175,12 +175,12 @@ func FuzzIsKey(f *testing.F) {
 		before := string(payload)
 		for c := Other; c <= MP2T+1; c++ {
 			c.IsKey(payload)
-			c.IsPrelude(payload)
-			if c.Precedes(payload) && c.IsKey(payload) {
+			c.HasPAT(payload)
+			if c.IsFramePrefix(payload) && c.IsKey(payload) {
 				t.Errorf("codec %d: before a picture, and one", c)
 			}
-			c.Recovers(payload)
-			c.Learn(c.Learn(nil, payload), payload)
+			c.IsRecoveryPoint(payload)
+			c.UpdateParameterSets(c.UpdateParameterSets(nil, payload), payload)
 		}
 		if string(payload) != before {
 			t.Error("the payload was changed")

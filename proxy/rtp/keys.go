@@ -152,7 +152,7 @@ func tsKey(p []byte) bool {
 
 // IsPrelude reports whether a payload holds what a decoder needs before the key
 // frame that follows in packets of other time stamps: the tables of MPEG-TS.
-func (c Codec) IsPrelude(p []byte) bool {
+func (c Codec) HasPAT(p []byte) bool {
 	if c != MP2T {
 		return false
 	}

@@ -199,11 +199,11 @@ func TestIsKeyMP2T(t *testing.T) {
 	odd[4] = 255 // an extension longer than the packet
 	f("too long an extension", false, odd...)
 	for name, want := range map[string]bool{"tables": true, "key": false, "sound": false, "middle": false} {
-		if got := MP2T.IsPrelude(transport("middle", name)); got != want {
+		if got := MP2T.HasPAT(transport("middle", name)); got != want {
 			t.Errorf("%s: prelude %v, want %v", name, got, want)
 		}
 	}
-	if H264.IsPrelude(transport("tables")) {
+	if H264.HasPAT(transport("tables")) {
 		t.Error("H.264 has tables")
 	}
 }

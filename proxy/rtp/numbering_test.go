@@ -15,19 +15,19 @@ func bare(seq uint16, ts uint32) []byte {
 }
 
 // apply checks what goes out for one packet that comes in.
-func apply(t *testing.T, n *Numbering, seq uint16, ts uint32, wantSeq uint16, wantTS uint32) {
+func apply(t *testing.T, n *Rewriter, seq uint16, ts uint32, wantSeq uint16, wantTS uint32) {
 	t.Helper()
 	pkt := bare(seq, ts)
 	n.Apply(pkt)
 	if Seq(pkt) != wantSeq || Timestamp(pkt) != wantTS || SSRC(pkt) != n.SSRC {
 		t.Errorf("%d, %d goes out as %d, %d of %x, want %d, %d of %x", seq, ts, Seq(pkt), Timestamp(pkt), SSRC(pkt), wantSeq, wantTS, n.SSRC)
 	}
-	if n.Out(ts) != wantTS {
-		t.Errorf("Out(%d) = %d, want %d", ts, n.Out(ts), wantTS)
+	if n.MapTimestamp(ts) != wantTS {
+		t.Errorf("Out(%d) = %d, want %d", ts, n.MapTimestamp(ts), wantTS)
 	}
 }
 
-func wantLast(t *testing.T, n *Numbering, seq uint16, ts uint32) {
+func wantLast(t *testing.T, n *Rewriter, seq uint16, ts uint32) {
 	t.Helper()
 	if s, x := n.Last(); s != seq || x != ts {
 		t.Errorf("last = %d, %d, want %d, %d", s, x, seq, ts)
@@ -35,7 +35,7 @@ func wantLast(t *testing.T, n *Numbering, seq uint16, ts uint32) {
 }
 
 func TestNumberingOfOneSource(t *testing.T) {
-	n := Numbering{SSRC: 0xcafe}
+	n := Rewriter{SSRC: 0xcafe}
 	if n.Started() {
 		t.Error("started before Begin")
 	}
@@ -52,7 +52,7 @@ func TestNumberingOfOneSource(t *testing.T) {
 }
 
 func TestNumberingGoesOnWithAnotherSource(t *testing.T) {
-	n := Numbering{SSRC: 0xcafe}
+	n := Rewriter{SSRC: 0xcafe}
 	n.Begin(100, 9000, 5000)
 	apply(t, &n, 100, 9000, 100, 5000)
 	apply(t, &n, 103, 9300, 103, 5300)
@@ -69,7 +69,7 @@ func TestNumberingGoesOnWithAnotherSource(t *testing.T) {
 }
 
 func TestNumberingWraps(t *testing.T) {
-	n := Numbering{SSRC: 1}
+	n := Rewriter{SSRC: 1}
 	n.Begin(0, 0, 0xffffff00) // in: 16 bit at its begin; out: 32 bit near its end
 	apply(t, &n, 0, 0, 0, 0xffffff00)
 	apply(t, &n, 1, 0x200, 1, 0x100)
@@ -82,7 +82,7 @@ func TestNumberingWraps(t *testing.T) {
 	apply(t, &n, 0, 0x10, 3, 0x220) // both wrap on the way in
 	wantLast(t, &n, 3, 0x220)
 
-	m := Numbering{SSRC: 1}
+	m := Rewriter{SSRC: 1}
 	m.Begin(65534, 7, 7)
 	apply(t, &m, 65534, 7, 65534, 7)
 	apply(t, &m, 65535, 8, 65535, 8)
@@ -95,7 +95,7 @@ func TestNumberingWraps(t *testing.T) {
 
 // A source that begins at 0 is no special case.
 func TestNumberingBeginsAtZero(t *testing.T) {
-	n := Numbering{}
+	n := Rewriter{}
 	n.Begin(0, 0, 0)
 	wantLast(t, &n, 65535, 0)
 	apply(t, &n, 0, 0, 0, 0)
@@ -105,7 +105,7 @@ func TestNumberingBeginsAtZero(t *testing.T) {
 // Viewers see one stream over any number of sources: numbers without a gap and
 // time that does not go back.
 func TestNumberingOverManySources(t *testing.T) {
-	n := Numbering{SSRC: 1}
+	n := Rewriter{SSRC: 1}
 	var seq uint16
 	var ts uint32
 	for source := range 40 {
@@ -123,7 +123,7 @@ func TestNumberingOverManySources(t *testing.T) {
 }
 
 func TestApplyAllocatesNothing(t *testing.T) {
-	n := Numbering{SSRC: 1}
+	n := Rewriter{SSRC: 1}
 	n.Begin(1, 1, 1)
 	pkt := bare(1, 1)
 	if got := testing.AllocsPerRun(100, func() { n.Apply(pkt) }); got != 0 {

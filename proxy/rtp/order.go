@@ -13,7 +13,7 @@ const (
 // An Order brings packets that came as datagrams back into the order of their numbers. One that is
 // missing is waited for, while others of its track come. The zero value is ready. It is for one
 // goroutine, and allocates nothing once its room is used.
-type Order struct {
+type ReorderBuffer struct {
 	begun bool
 	next  uint16 // the number that is due
 	held  [orderRoom][]byte
@@ -25,7 +25,7 @@ type Order struct {
 
 // Take gives pkt, and what has waited for it, to give, in order. What comes twice, or too late, is dropped. It returns how
 // many packets are waited for no more.
-func (o *Order) Take(pkt []byte, now time.Time, give func(pkt []byte)) (lost int) {
+func (o *ReorderBuffer) Push(pkt []byte, now time.Time, give func(pkt []byte)) (lost int) {
 	o.lost = 0
 	o.take(pkt, now, give)
 	return o.lost
@@ -34,7 +34,7 @@ func (o *Order) Take(pkt []byte, now time.Time, give func(pkt []byte)) (lost int
 // newNumbering is how many packets may be missing at once. Beyond that a source numbers anew.
 const newNumbering = 1 << 12
 
-func (o *Order) take(pkt []byte, now time.Time, give func(pkt []byte)) {
+func (o *ReorderBuffer) take(pkt []byte, now time.Time, give func(pkt []byte)) {
 	seq := Seq(pkt)
 	ahead := int16(seq - o.next)
 	switch {
@@ -60,7 +60,7 @@ func (o *Order) take(pkt []byte, now time.Time, give func(pkt []byte)) {
 	o.since = now
 }
 
-func (o *Order) hold(seq uint16, pkt []byte, now time.Time) {
+func (o *ReorderBuffer) hold(seq uint16, pkt []byte, now time.Time) {
 	i := seq % orderRoom
 	if o.has[i] {
 		return // it came twice
@@ -72,7 +72,7 @@ func (o *Order) hold(seq uint16, pkt []byte, now time.Time) {
 }
 
 // run gives what is due and there.
-func (o *Order) run(give func(pkt []byte)) {
+func (o *ReorderBuffer) run(give func(pkt []byte)) {
 	for i := o.next % orderRoom; o.has[i]; i = o.next % orderRoom {
 		give(o.held[i])
 		o.has[i] = false
@@ -82,7 +82,7 @@ func (o *Order) run(give func(pkt []byte)) {
 }
 
 // skip gives up what is missing before the next packet that is there.
-func (o *Order) skip(give func(pkt []byte)) {
+func (o *ReorderBuffer) skip(give func(pkt []byte)) {
 	for o.count > 0 && !o.has[o.next%orderRoom] {
 		o.next++
 		o.lost++
@@ -90,7 +90,7 @@ func (o *Order) skip(give func(pkt []byte)) {
 	o.run(give)
 }
 
-func (o *Order) flush(give func(pkt []byte)) {
+func (o *ReorderBuffer) flush(give func(pkt []byte)) {
 	for o.count > 0 {
 		o.skip(give)
 	}

@@ -13,13 +13,13 @@ func TestOrder(t *testing.T) {
 	lost := 0
 	f := func(what string, come []uint16, want ...uint16) {
 		t.Helper()
-		var o Order
+		var o ReorderBuffer
 		var got []uint16
 		pkt := make([]byte, HeaderLen)
 		pkt[0] = 0x80
 		for i, seq := range come {
 			binary.BigEndian.PutUint16(pkt[2:], seq)
-			lost += o.Take(pkt, time.Unix(0, int64(i)*int64(10*time.Millisecond)), func(p []byte) { got = append(got, Seq(p)) })
+			lost += o.Push(pkt, time.Unix(0, int64(i)*int64(10*time.Millisecond)), func(p []byte) { got = append(got, Seq(p)) })
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: %s", what, fmt.Sprint(got))
@@ -39,12 +39,12 @@ func TestOrder(t *testing.T) {
 }
 
 func BenchmarkOrder(b *testing.B) {
-	var o Order
+	var o ReorderBuffer
 	pkt := make([]byte, 1400)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		binary.BigEndian.PutUint16(pkt[2:], uint16(i^1)) // every two change places
-		o.Take(pkt, time.Time{}, func([]byte) {})
+		o.Push(pkt, time.Time{}, func([]byte) {})
 	}
 }
 
@@ -54,7 +54,7 @@ func FuzzOrder(f *testing.F) {
 	f.Add([]byte{0, 1, 0, 0, 2, 10, 0xff, 0xff, 10, 0, 0, 200, 0x80, 0, 0})
 	f.Add(append([]byte{0, 0, 0, 0, 2, 0}, slices.Repeat([]byte{0, 1, 0}, 2*orderRoom)...))
 	f.Fuzz(func(t *testing.T, steps []byte) {
-		var o Order
+		var o ReorderBuffer
 		var seq uint16
 		var now time.Time
 		undelivered := map[uint16]int{}
@@ -65,7 +65,7 @@ func FuzzOrder(f *testing.F) {
 			binary.BigEndian.PutUint16(pkt[2:], seq)
 			binary.BigEndian.PutUint16(pkt[HeaderLen:], ^seq)
 			undelivered[seq]++
-			lost := o.Take(pkt, now, func(p []byte) {
+			lost := o.Push(pkt, now, func(p []byte) {
 				if undelivered[Seq(p)]--; undelivered[Seq(p)] < 0 || binary.BigEndian.Uint16(p[HeaderLen:]) != ^Seq(p) {
 					t.Fatalf("delivered % x, which was not received", p)
 				}

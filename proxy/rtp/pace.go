@@ -9,7 +9,7 @@ const maxStep = 1 << 20
 // stamp need not be the furthest (RFC 6184 §5.1), and one packet of sound may hold more
 // than one frame (RFC 3640 §3.2.1), so what follows stands a whole packet later.
 // The zero value is ready. It is for one goroutine.
-type Pace struct {
+type TimestampTracker struct {
 	last, high uint32
 	steps      [4]uint32 // the latest distances between two that came one after another
 	n          uint8     // of steps
@@ -17,13 +17,13 @@ type Pace struct {
 }
 
 // Note takes the time stamp of a packet.
-func (p *Pace) Note(ts uint32) {
+func (p *TimestampTracker) Observe(ts uint32) {
 	if ts != p.last || !p.known {
 		p.note(ts)
 	}
 }
 
-func (p *Pace) note(ts uint32) {
+func (p *TimestampTracker) note(ts uint32) {
 	step := int32(ts - p.last)
 	if step < 0 {
 		step = -step
@@ -41,11 +41,11 @@ func (p *Pace) note(ts uint32) {
 }
 
 // High returns the furthest time stamp; ok is false before the first.
-func (p *Pace) High() (ts uint32, ok bool) { return p.high, p.known }
+func (p *TimestampTracker) Highest() (ts uint32, ok bool) { return p.high, p.known }
 
 // Step returns the shortest of the latest distances between two time stamps, at least one
 // tick: that of neighbours in the order of playing.
-func (p *Pace) Step() uint32 {
+func (p *TimestampTracker) Step() uint32 {
 	least := uint32(0)
 	for _, s := range p.steps {
 		if s > 0 && (least == 0 || s < least) {

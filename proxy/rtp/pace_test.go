@@ -5,15 +5,15 @@ import "testing"
 func TestPace(t *testing.T) {
 	f := func(what string, high, step uint32, stamps ...uint32) {
 		t.Helper()
-		var p Pace
-		if _, ok := p.High(); ok || p.Step() != 1 {
+		var p TimestampTracker
+		if _, ok := p.Highest(); ok || p.Step() != 1 {
 			t.Errorf("%s: known before the first packet", what)
 		}
 		for _, ts := range stamps {
-			p.Note(ts)
-			p.Note(ts) // a picture has several packets
+			p.Observe(ts)
+			p.Observe(ts) // a picture has several packets
 		}
-		if got, ok := p.High(); !ok || got != high || p.Step() != step {
+		if got, ok := p.Highest(); !ok || got != high || p.Step() != step {
 			t.Errorf("%s: %d, by %d; want %d, by %d", what, got, p.Step(), high, step)
 		}
 	}
@@ -29,8 +29,8 @@ func TestPace(t *testing.T) {
 }
 
 func BenchmarkPace(b *testing.B) {
-	var p Pace
+	var p TimestampTracker
 	for i := range b.N {
-		p.Note(uint32(i/8) * 3600)
+		p.Observe(uint32(i/8) * 3600)
 	}
 }

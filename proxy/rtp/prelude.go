@@ -7,12 +7,12 @@ const maxPrelude = 16
 
 // A Prelude keeps the packets that stand before a picture until that one comes, and says whether
 // a decoder can begin there. The zero value is ready. It is for one goroutine.
-type Prelude struct{ held [][]byte }
+type FramePrefixBuffer struct{ held [][]byte }
 
 // Hold takes a packet that is not to pass yet. One that is part of a picture ends what came before it.
-func (p *Prelude) Hold(c Codec, pkt []byte) {
+func (p *FramePrefixBuffer) Hold(c Codec, pkt []byte) {
 	switch {
-	case !c.Precedes(Payload(pkt)):
+	case !c.IsFramePrefix(Payload(pkt)):
 		p.held = nil
 	case len(p.held) < maxPrelude:
 		p.held = append(p.held, bytes.Clone(pkt))
@@ -20,7 +20,7 @@ func (p *Prelude) Hold(c Codec, pkt []byte) {
 }
 
 // Release returns what has been kept, oldest first, and forgets it.
-func (p *Prelude) Release() [][]byte {
+func (p *FramePrefixBuffer) Release() [][]byte {
 	held := p.held
 	p.held = nil
 	return held
@@ -28,7 +28,7 @@ func (p *Prelude) Release() [][]byte {
 
 // A Unit follows the access units of a track of pictures: runs of packets that are one picture, and
 // what stands before it. The zero value is ready. It is for one goroutine.
-type Unit struct {
+type AccessUnitTracker struct {
 	Begins bool // the packet followed last is the first of one
 	Sets   bool // the unit has parameter sets, or has been given some
 
@@ -38,13 +38,13 @@ type Unit struct {
 }
 
 // Follow takes the next packet. Some sources give what stands before a picture a time of its own.
-func (u *Unit) Follow(c Codec, pkt []byte) {
+func (u *AccessUnitTracker) Observe(c Codec, pkt []byte) {
 	ts, payload := Timestamp(pkt), Payload(pkt)
 	u.Begins = !u.known || ts != u.ts && !u.bare
 	if u.Begins {
 		u.known, u.bare, u.Sets = true, true, false
 	}
 	u.ts = ts
-	u.bare = u.bare && c.Precedes(payload)
-	u.Sets = u.Sets || c.HasSets(payload)
+	u.bare = u.bare && c.IsFramePrefix(payload)
+	u.Sets = u.Sets || c.HasParameterSets(payload)
 }

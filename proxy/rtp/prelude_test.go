@@ -3,7 +3,7 @@ package rtp
 import "testing"
 
 func TestPreludeIsBounded(t *testing.T) {
-	var p Prelude
+	var p FramePrefixBuffer
 	for seq := range uint16(2 * maxPrelude) {
 		p.Hold(H264, append(bare(seq, 0), 0x06, 0x05, 0x00)) // SEI
 	}

@@ -29,7 +29,7 @@ const (
 
 // A Pulse is how regularly packets come from a source, on any track. It tells a source that has gone
 // silent from one that only pauses. One goroutine at a time calls Begin, Expect and Beat; any may call the others.
-type Pulse struct {
+type StallDetector struct {
 	Paced bool // packets come when they are due, not many at once; set before use
 
 	first, last moment.Time  // of the present source; zero: nothing came yet
@@ -38,20 +38,20 @@ type Pulse struct {
 }
 
 // Begin tells that another source begins.
-func (p *Pulse) Begin() {
+func (p *StallDetector) Reset() {
 	p.first.Store(time.Time{})
 	p.last.Store(time.Time{})
 }
 
 // Expect is Begin for a source that must send from now on.
-func (p *Pulse) Expect(now time.Time) {
+func (p *StallDetector) Expect(now time.Time) {
 	p.first.Store(time.Time{})
 	p.last.Store(now)
 }
 
 // Beat is told of each packet, or of each burst. Tracks that come over UDP may tell at once: what is lost
 // then is a pause of no length.
-func (p *Pulse) Beat(now time.Time) {
+func (p *StallDetector) Observe(now time.Time) {
 	last := p.last.Swap(now)
 	first := p.first.Load()
 	if first.IsZero() {
@@ -72,7 +72,7 @@ func (p *Pulse) Beat(now time.Time) {
 }
 
 // Plays reports whether the present source has sent anything, and for how long.
-func (p *Pulse) Plays() (d time.Duration, ok bool) {
+func (p *StallDetector) ActiveFor() (d time.Duration, ok bool) {
 	first := p.first.Load()
 	if first.IsZero() {
 		return 0, false
@@ -82,7 +82,7 @@ func (p *Pulse) Plays() (d time.Duration, ok bool) {
 
 // Silence returns for how long nothing has come, and from when on that is too long: limit, or gone for a
 // source that is believed to be dead. Where nothing is expected, it lasts 0.
-func (p *Pulse) Silence(now time.Time) (lasts, limit, gone time.Duration) {
+func (p *StallDetector) Silence(now time.Time) (lasts, limit, gone time.Duration) {
 	last, usual := p.last.Load(), time.Duration(p.usual.Load())
 	if !last.IsZero() {
 		lasts = now.Sub(last)
@@ -95,7 +95,7 @@ func (p *Pulse) Silence(now time.Time) (lasts, limit, gone time.Duration) {
 
 // Forgive is told that a source was left for a pause. If the usual one is not known yet, the next must be
 // twice as long: all sources of a stream may pause like that.
-func (p *Pulse) Forgive(pause time.Duration) {
+func (p *StallDetector) TolerateGap(pause time.Duration) {
 	if !p.known.Load() {
 		p.usual.Store(int64(pause))
 	}

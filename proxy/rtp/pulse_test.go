@@ -10,12 +10,12 @@ const ms = time.Millisecond
 func TestPulse(t *testing.T) {
 	f := func(what string, every []time.Duration, times int, limit, gone time.Duration) {
 		t.Helper()
-		var p Pulse
+		var p StallDetector
 		now := time.Unix(1000, 0)
 		for range times {
 			for _, d := range every {
 				now = now.Add(d)
-				p.Beat(now)
+				p.Observe(now)
 			}
 		}
 		if d, l, g := p.Silence(now.Add(time.Minute)); d != time.Minute || l != limit || g != gone {
@@ -33,11 +33,11 @@ func TestPulse(t *testing.T) {
 func TestPulseOfPaced(t *testing.T) {
 	f := func(what string, every time.Duration, times int, limit time.Duration) {
 		t.Helper()
-		p := Pulse{Paced: true}
+		p := StallDetector{Paced: true}
 		now := time.Unix(1000, 0)
 		p.Expect(now)
 		for range times {
-			p.Beat(now)
+			p.Observe(now)
 			now = now.Add(every)
 		}
 		if _, l, _ := p.Silence(now); l != limit {
@@ -51,27 +51,27 @@ func TestPulseOfPaced(t *testing.T) {
 }
 
 func TestPulseBegins(t *testing.T) {
-	var p Pulse
+	var p StallDetector
 	now := time.Unix(1000, 0)
 	for range 100 {
 		now = now.Add(40 * ms)
-		p.Beat(now)
+		p.Observe(now)
 	}
-	if d, ok := p.Plays(); !ok || d != 99*40*ms {
+	if d, ok := p.ActiveFor(); !ok || d != 99*40*ms {
 		t.Errorf("it plays for %v, %v", d, ok)
 	}
-	p.Begin()
+	p.Reset()
 	if d, _, _ := p.Silence(now.Add(time.Hour)); d != 0 {
 		t.Errorf("silent for %v before anything has come", d)
 	}
 	p.Expect(now)
-	if d, ok := p.Plays(); ok || d != 0 {
+	if d, ok := p.ActiveFor(); ok || d != 0 {
 		t.Errorf("it plays for %v, %v, and has sent nothing", d, ok)
 	}
 	if d, limit, _ := p.Silence(now.Add(time.Second)); d != time.Second || limit != 5*time.Second {
 		t.Errorf("silent for %v, and the first packet may take %v, want 1s and 5s", d, limit)
 	}
-	p.Beat(now.Add(4 * time.Second))
+	p.Observe(now.Add(4 * time.Second))
 	if _, limit, _ := p.Silence(now); limit != time.Second {
 		t.Errorf("the time until the first packet counts as a pause: limit %v, want 1s", limit)
 	}
@@ -79,11 +79,11 @@ func TestPulseBegins(t *testing.T) {
 
 // A long pause is forgotten, by half in half a minute.
 func TestPulseForgets(t *testing.T) {
-	var p Pulse
+	var p StallDetector
 	now := time.Unix(1000, 0)
 	beat := func(after time.Duration) {
 		now = now.Add(after)
-		p.Beat(now)
+		p.Observe(now)
 	}
 	beat(0)
 	beat(4 * time.Second)
@@ -96,10 +96,10 @@ func TestPulseForgets(t *testing.T) {
 }
 
 func TestPulseForgives(t *testing.T) {
-	var p Pulse
+	var p StallDetector
 	now := time.Unix(1000, 0)
-	p.Beat(now)
-	p.Forgive(6 * time.Second)
+	p.Observe(now)
+	p.TolerateGap(6 * time.Second)
 	if _, limit, _ := p.Silence(now); limit != 12*time.Second {
 		t.Errorf("the next pause may take %v, want twice the one before", limit)
 	}

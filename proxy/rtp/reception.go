@@ -8,7 +8,7 @@ import (
 
 // A Reception is what a receiver says of one source that it hears: a report
 // block of RFC 3550 §6.4.1.
-type Reception struct {
+type ReportBlock struct {
 	SSRC   uint32  // of the source
 	Loss   float64 // share of packets lost since the report before, 0 to 1
 	Lost   int32   // packets lost since it began; negative if more came twice
@@ -27,7 +27,7 @@ const (
 )
 
 // IsReport reports whether pkt is a compound packet of RTCP, whatever it says.
-func IsReport(pkt []byte) bool {
+func IsRTCP(pkt []byte) bool {
 	for ok := false; ; ok = true {
 		if len(pkt) == 0 {
 			return ok
@@ -48,8 +48,8 @@ const blockLen = 24
 
 // Receptions yields the report blocks of a compound packet, sender reports'
 // included, until something in it is malformed. It allocates nothing.
-func Receptions(pkt []byte) iter.Seq[Reception] {
-	return func(yield func(Reception) bool) {
+func ReportBlocks(pkt []byte) iter.Seq[ReportBlock] {
+	return func(yield func(ReportBlock) bool) {
 		for len(pkt) >= 4 && pkt[0]>>6 == 2 {
 			n := 4 + 4*int(binary.BigEndian.Uint16(pkt[2:]))
 			if n > len(pkt) {
@@ -82,28 +82,30 @@ func blocks(p []byte) []byte {
 	return p[from : from+n]
 }
 
-func readBlock(b []byte) Reception {
+func readBlock(b []byte) ReportBlock {
 	be := binary.BigEndian
-	return Reception{
+	return ReportBlock{
 		SSRC:   be.Uint32(b),
 		Loss:   float64(b[4]) / 256,
 		Lost:   int32(be.Uint32(b[4:])<<8) >> 8, // 24 bits with a sign
 		Jitter: be.Uint32(b[12:]),
 		Last:   be.Uint32(b[16:]),
-		Delay:  FromShort(be.Uint32(b[20:])),
+		Delay:  FromCompactNTP(be.Uint32(b[20:])),
 	}
 }
 
 // Short returns the middle 32 bits of an NTP time stamp, by which receivers name
 // reports: seconds modulo 65536 and 65536ths (RFC 3550 §4).
-func Short(ntp uint64) uint32 { return uint32(ntp >> 16) }
+func CompactNTP(ntp uint64) uint32 { return uint32(ntp >> 16) }
 
 // FromShort is the length of a time given in 65536ths of a second, as receivers
 // give their delay.
-func FromShort(n uint32) time.Duration { return time.Duration(int64(n) * int64(time.Second) >> 16) }
+func FromCompactNTP(n uint32) time.Duration {
+	return time.Duration(int64(n) * int64(time.Second) >> 16)
+}
 
 // Since is the time from a report that a receiver names by last to a moment, for
 // less than nine hours either way.
-func Since(last uint32, at time.Time) time.Duration {
-	return time.Duration(int64(int32(Short(NTP(at))-last)) * int64(time.Second) >> 16)
+func SinceCompactNTP(last uint32, at time.Time) time.Duration {
+	return time.Duration(int64(int32(CompactNTP(NTP(at))-last)) * int64(time.Second) >> 16)
 }

@@ -19,16 +19,16 @@ func receiverReport(t testing.TB, pkts ...rtcp.Packet) []byte {
 }
 
 func TestReceptions(t *testing.T) {
-	f := func(what string, pkt []byte, want ...Reception) {
+	f := func(what string, pkt []byte, want ...ReportBlock) {
 		t.Helper()
-		if got := slices.Collect(Receptions(pkt)); !slices.Equal(got, want) {
+		if got := slices.Collect(ReportBlocks(pkt)); !slices.Equal(got, want) {
 			t.Errorf("%s: %+v, want %+v", what, got, want)
 		}
 	}
 	one := rtcp.ReceptionReport{SSRC: 7, FractionLost: 64, TotalLost: 1000, LastSequenceNumber: 99, Jitter: 900, LastSenderReport: 0xdeadbeef, Delay: 3 << 15}
-	is := Reception{SSRC: 7, Loss: 0.25, Lost: 1000, Jitter: 900, Last: 0xdeadbeef, Delay: 1500 * time.Millisecond}
+	is := ReportBlock{SSRC: 7, Loss: 0.25, Lost: 1000, Jitter: 900, Last: 0xdeadbeef, Delay: 1500 * time.Millisecond}
 	two := rtcp.ReceptionReport{SSRC: 8, TotalLost: 0xffffff}
-	is2 := Reception{SSRC: 8, Lost: -1}
+	is2 := ReportBlock{SSRC: 8, Lost: -1}
 	name := rtcp.NewCNAMESourceDescription(1, "player")
 
 	f("one block", receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{one}}, name), is)
@@ -55,7 +55,7 @@ func TestReceptions(t *testing.T) {
 func TestSince(t *testing.T) {
 	now := time.Now()
 	for _, d := range []time.Duration{0, time.Millisecond, 5 * time.Second, -time.Second, 8 * time.Hour} {
-		if got := Since(Short(NTP(now)), now.Add(d)); (got - d).Abs() > 20*time.Microsecond {
+		if got := SinceCompactNTP(CompactNTP(NTP(now)), now.Add(d)); (got - d).Abs() > 20*time.Microsecond {
 			t.Errorf("%v after: %v", d, got)
 		}
 	}
@@ -67,7 +67,7 @@ func FuzzReceptions(f *testing.F) {
 	f.Add(AppendBye(SenderReport{SSRC: 1, Time: time.Now()}.Append(nil, "weir"), 1))
 	f.Fuzz(func(t *testing.T, pkt []byte) {
 		n := 0
-		for r := range Receptions(pkt) {
+		for r := range ReportBlocks(pkt) {
 			if r.Loss < 0 || r.Loss >= 1 || r.Lost < -1<<23 || r.Lost >= 1<<23 || r.Delay < 0 || r.Delay > 65536*time.Second {
 				t.Fatalf("%+v", r)
 			}
@@ -95,7 +95,7 @@ func FuzzReceptions(f *testing.F) {
 			}
 		}
 		var got []uint32
-		for r := range Receptions(pkt) {
+		for r := range ReportBlocks(pkt) {
 			got = append(got, r.SSRC)
 		}
 		if !slices.Equal(got, want) {
@@ -108,7 +108,7 @@ func TestReceptionsAllocateNothing(t *testing.T) {
 	b := receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{{SSRC: 7}, {SSRC: 8}}})
 	var sum uint32
 	if n := testing.AllocsPerRun(100, func() {
-		for r := range Receptions(b) {
+		for r := range ReportBlocks(b) {
 			sum += r.SSRC
 		}
 	}); n != 0 {

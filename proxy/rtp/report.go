@@ -63,10 +63,10 @@ func appendDescription(b []byte, ssrc uint32, cname string, note *string) []byte
 }
 
 // Note is that of a report. ok is false if there is none.
-func Note(pkt []byte) (note string, ok bool) { return described(pkt, itemNote) }
+func SDESNote(pkt []byte) (note string, ok bool) { return described(pkt, itemNote) }
 
 // Name is the canonical name of who has sent a report; "" if it has none. What has the same name has one clock.
-func Name(pkt []byte) string {
+func CNAME(pkt []byte) string {
 	name, _ := described(pkt, itemCNAME)
 	return name
 }

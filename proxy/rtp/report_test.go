@@ -46,10 +46,10 @@ func TestSenderReport(t *testing.T) {
 // A report says of whose clock it is, if it has a description.
 func TestName(t *testing.T) {
 	r := SenderReport{SSRC: 1, Time: time.Unix(1, 0)}
-	if got := Name(r.Append(nil, "studio")); got != "studio" {
+	if got := CNAME(r.Append(nil, "studio")); got != "studio" {
 		t.Errorf("the name is %q", got)
 	}
-	if got := Name(r.Append(nil, "studio")[:28]); got != "" { // ffmpeg sends no more than the report
+	if got := CNAME(r.Append(nil, "studio")[:28]); got != "" { // ffmpeg sends no more than the report
 		t.Errorf("without a description the name is %q", got)
 	}
 }
@@ -66,7 +66,7 @@ func TestNote(t *testing.T) {
 		if items := packets[1].(*rtcp.SourceDescription).Chunks[0].Items; len(items) != 2 || items[0].Text != "name" || items[1].Type != rtcp.SDESNote {
 			t.Errorf("%.20q: %+v", note, items)
 		}
-		if got, ok := Note(b); !ok || got != want {
+		if got, ok := SDESNote(b); !ok || got != want {
 			t.Errorf("%.20q: %.20q, %t", note, got, ok)
 		}
 	}
@@ -76,7 +76,7 @@ func TestNote(t *testing.T) {
 	f(strings.Repeat("ö", 200), strings.Repeat("ö", 127))
 	b := SenderReport{SSRC: 1}.Append(nil, "name")
 	for n := range len(b) + 1 {
-		if note, ok := Note(b[:n]); ok {
+		if note, ok := SDESNote(b[:n]); ok {
 			t.Errorf("%d bytes without a note: %q", n, note)
 		}
 	}

@@ -18,7 +18,7 @@ const (
 // Sets are the parameter sets that the fmtp of a track has (RFC 6184 §8.1, RFC
 // 7798 §7.1), in the order in which a decoder wants them. What is out of bounds is
 // left out.
-func Sets(fmtp string) (sets [][]byte) {
+func ParseParameterSets(fmtp string) (sets [][]byte) {
 	for _, name := range []string{"sprop-parameter-sets", "sprop-vps", "sprop-sps", "sprop-pps"} {
 		for p := range strings.SplitSeq(fmtp, ";") {
 			k, v, _ := strings.Cut(strings.TrimSpace(p), "=")
@@ -39,7 +39,7 @@ func Sets(fmtp string) (sets [][]byte) {
 // Learn returns the parameter sets that a decoder has that had others and then reads a payload, in
 // the order in which it wants them. sets is not changed. What is out of bounds is left out, and
 // so is what comes in fragments.
-func (c Codec) Learn(sets [][]byte, payload []byte) [][]byte {
+func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 	learn := func(unit []byte) bool {
 		if t, _ := c.set(unit); t != 0 && len(unit) <= maxSet {
 			sets = c.with(sets, unit)

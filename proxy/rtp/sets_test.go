@@ -13,7 +13,7 @@ func TestLearn(t *testing.T) {
 		for _, p := range payloads {
 			before := fmt.Sprintf("%x", sets)
 			old := sets
-			sets = c.Learn(sets, p)
+			sets = c.UpdateParameterSets(sets, p)
 			if after := fmt.Sprintf("%x", old); after != before {
 				t.Errorf("%s became %s", before, after)
 			}

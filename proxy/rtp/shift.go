@@ -15,7 +15,7 @@ const (
 
 // A Shift is by how much what receivers get of a source differs from what it
 // sends. The zero Shift differs in nothing.
-type Shift struct {
+type RTCPRewriter struct {
 	In, Out uint32        // SSRC, as sent and as received
 	Seq     uint16        // added to sequence numbers
 	TS      uint32        // added to time stamps
@@ -23,14 +23,14 @@ type Shift struct {
 }
 
 // Shift returns what Apply does to packets of an SSRC now.
-func (n *Numbering) Shift(in uint32) Shift {
-	return Shift{In: in, Out: n.SSRC, Seq: n.seqOff, TS: n.tsOff}
+func (n *Rewriter) RTCPRewriter(in uint32) RTCPRewriter {
+	return RTCPRewriter{In: in, Out: n.SSRC, Seq: n.seqOff, TS: n.tsOff}
 }
 
 // Forth changes a compound RTCP packet of the source in place, as its receivers
 // are to have it: the time stamps of sender reports and the SSRC move along; what
 // is malformed stays.
-func (s Shift) Forth(pkt []byte) {
+func (s RTCPRewriter) ToReceiver(pkt []byte) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		s.forth(pkt[:n])
 		pkt = pkt[n:]
@@ -50,7 +50,7 @@ func HasBye(pkt []byte) bool {
 
 // CutBye takes that out in place, and returns the length that is left. What is
 // malformed stays.
-func CutBye(pkt []byte) (n int) {
+func RemoveBye(pkt []byte) (n int) {
 	for at := 0; at < len(pkt); {
 		size := packetLen(pkt[at:])
 		if size == 0 {
@@ -79,7 +79,7 @@ func packetLen(b []byte) int {
 }
 
 // forth changes one packet.
-func (s Shift) forth(p []byte) {
+func (s RTCPRewriter) forth(p []byte) {
 	switch p[1] {
 	case typeSR:
 		if len(p) >= 28 && binary.BigEndian.Uint32(p[4:]) == s.In {
@@ -99,14 +99,14 @@ func (s Shift) forth(p []byte) {
 }
 
 // forthWall moves a 64-bit NTP time, if its sender knows one.
-func (s Shift) forthWall(b []byte) {
+func (s RTCPRewriter) forthWall(b []byte) {
 	if n := binary.BigEndian.Uint64(b); n != 0 && s.Wall != 0 {
 		binary.BigEndian.PutUint64(b, NTP(FromNTP(n).Add(s.Wall)))
 	}
 }
 
 // backWall moves the middle of one back, by which a receiver names a report.
-func (s Shift) backWall(b []byte) {
+func (s RTCPRewriter) backWall(b []byte) {
 	if n := binary.BigEndian.Uint32(b); n != 0 && s.Wall != 0 {
 		whole, rest := s.Wall/time.Second, s.Wall%time.Second
 		binary.BigEndian.PutUint32(b, n-uint32(whole<<16)-uint32(rest<<16/time.Second))
@@ -114,7 +114,7 @@ func (s Shift) backWall(b []byte) {
 }
 
 // chunks renames in a source description (RFC 3550 §6.5).
-func (s Shift) chunks(p []byte) {
+func (s RTCPRewriter) chunks(p []byte) {
 	b := p[4:]
 	for range p[0] & 31 {
 		if len(b) < 4 {
@@ -136,7 +136,7 @@ func (s Shift) chunks(p []byte) {
 	}
 }
 
-func (s Shift) rename(b []byte) {
+func (s RTCPRewriter) rename(b []byte) {
 	if binary.BigEndian.Uint32(b) == s.In {
 		binary.BigEndian.PutUint32(b, s.Out)
 	}
@@ -145,7 +145,7 @@ func (s Shift) rename(b []byte) {
 // Back changes a compound RTCP packet of a receiver in place, as the source is to
 // have it: its SSRC, sequence numbers and times in report blocks and feedback. What a
 // receiver says of others stays, as does what is malformed.
-func (s Shift) Back(pkt []byte) {
+func (s RTCPRewriter) ToSender(pkt []byte) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		p := pkt[:n]
 		switch pkt = pkt[n:]; p[1] {
@@ -164,7 +164,7 @@ func (s Shift) Back(pkt []byte) {
 
 // feedback changes what a receiver asks of the source (RFC 4585 §6.1, RFC 5104
 // §4.3.1).
-func (s Shift) feedback(p []byte) {
+func (s RTCPRewriter) feedback(p []byte) {
 	if len(p) < 12 {
 		return
 	}
@@ -182,7 +182,7 @@ func (s Shift) feedback(p []byte) {
 	}
 }
 
-func (s Shift) backName(b []byte) bool {
+func (s RTCPRewriter) backName(b []byte) bool {
 	if binary.BigEndian.Uint32(b) != s.Out {
 		return false
 	}
@@ -190,14 +190,14 @@ func (s Shift) backName(b []byte) bool {
 	return true
 }
 
-func (s Shift) backSeq(b []byte) {
+func (s RTCPRewriter) backSeq(b []byte) {
 	binary.BigEndian.PutUint16(b, binary.BigEndian.Uint16(b)-s.Seq)
 }
 
 // Report is the sender report that a compound packet begins with: the wall clock
 // and the time stamp that belongs to it. ok is false if there is none, or its
 // sender has no wall clock.
-func Report(pkt []byte) (ssrc uint32, ntp uint64, ts uint32, ok bool) {
+func ParseSenderReport(pkt []byte) (ssrc uint32, ntp uint64, ts uint32, ok bool) {
 	if packetLen(pkt) < 28 || pkt[1] != typeSR {
 		return 0, 0, 0, false
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-var shift = Shift{In: 0x11111111, Out: 0x22222222, Seq: 1000, TS: 90000}
+var shift = RTCPRewriter{In: 0x11111111, Out: 0x22222222, Seq: 1000, TS: 90000}
 
 // TestShiftForth: the receivers' SSRC and time stamps, the source's wall clock.
 func TestShiftForth(t *testing.T) {
@@ -20,7 +20,7 @@ func TestShiftForth(t *testing.T) {
 	want := SenderReport{SSRC: shift.Out, Time: at, RTP: 90005, Packets: 7, Octets: 9}.Append(nil, "name")
 	want = AppendBye(want, shift.Out)
 	got := bytes.Clone(in)
-	shift.Forth(got)
+	shift.ToReceiver(got)
 	if !bytes.Equal(got, want) {
 		t.Errorf("% x\nwant % x", got, want)
 	}
@@ -28,18 +28,18 @@ func TestShiftForth(t *testing.T) {
 	early.Wall = -90 * time.Second
 	want = SenderReport{SSRC: shift.Out, Time: at.Add(early.Wall), RTP: 90005, Packets: 7, Octets: 9}.Append(nil, "name")
 	got = bytes.Clone(in[:len(want)])
-	if early.Forth(got); !bytes.Equal(got, want) {
+	if early.ToReceiver(got); !bytes.Equal(got, want) {
 		t.Errorf("% x\nwant % x", got, want)
 	}
 	block := binary.BigEndian.AppendUint32([]byte{0x81, typeRR, 0, 7, 0, 0, 0, 1}, shift.Out)
-	block = binary.BigEndian.AppendUint32(append(block, make([]byte, 12)...), Short(NTP(at.Add(early.Wall))))
+	block = binary.BigEndian.AppendUint32(append(block, make([]byte, 12)...), CompactNTP(NTP(at.Add(early.Wall))))
 	block = append(block, 0, 0, 0, 0)
-	if early.Back(block); binary.BigEndian.Uint32(block[24:]) != Short(NTP(at)) {
-		t.Errorf("the last report was at %x, want %x", block[24:28], Short(NTP(at)))
+	if early.ToSender(block); binary.BigEndian.Uint32(block[24:]) != CompactNTP(NTP(at)) {
+		t.Errorf("the last report was at %x, want %x", block[24:28], CompactNTP(NTP(at)))
 	}
 	other := SenderReport{SSRC: 7, Time: at, RTP: 5}.Append(nil, "name")
 	got = bytes.Clone(other)
-	if shift.Forth(got); !bytes.Equal(got, other) {
+	if shift.ToReceiver(got); !bytes.Equal(got, other) {
 		t.Errorf("another's report has become % x", got)
 	}
 }
@@ -56,7 +56,7 @@ func TestCutBye(t *testing.T) {
 			t.Errorf("HasBye(% x) = %v", in, has)
 		}
 		got := bytes.Clone(in)
-		if got = got[:CutBye(got)]; !bytes.Equal(got, want) {
+		if got = got[:RemoveBye(got)]; !bytes.Equal(got, want) {
 			t.Errorf("of % x is left % x, want % x", in, got, want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestShiftBack(t *testing.T) {
 	fir := be.AppendUint32([]byte{0x84, typePicture, 0, 4, 0, 0, 0, 1, 0, 0, 0, 0}, shift.Out)
 	fir = append(fir, 1, 0, 0, 0)
 	got := slices.Concat(rr, nack, pli, fir)
-	shift.Back(got)
+	shift.ToSender(got)
 	in := be.AppendUint32(nil, shift.In)
 	want := slices.Concat(rr[:8], in, rr[12:18], []byte{0, 1}, rr[20:],
 		nack[:8], in, []byte{0, 1, 0, 1}, pli[:8], in, fir[:12], in, fir[16:])
@@ -94,12 +94,12 @@ func TestShiftBack(t *testing.T) {
 
 func TestReport(t *testing.T) {
 	at := time.Unix(1_700_000_000, 5e8)
-	ssrc, ntp, ts, ok := Report(SenderReport{SSRC: 3, Time: at, RTP: 4}.Append(nil, ""))
+	ssrc, ntp, ts, ok := ParseSenderReport(SenderReport{SSRC: 3, Time: at, RTP: 4}.Append(nil, ""))
 	if !ok || ssrc != 3 || ntp != NTP(at) || ts != 4 {
 		t.Errorf("%d, %d, %d, %v", ssrc, ntp, ts, ok)
 	}
 	for _, b := range [][]byte{nil, AppendBye(nil, 1), make([]byte, 40), {0x80, typeSR, 0, 6, 0, 0, 0, 1}} {
-		if _, _, _, ok := Report(b); ok {
+		if _, _, _, ok := ParseSenderReport(b); ok {
 			t.Errorf("% x is a report", b)
 		}
 	}
@@ -109,7 +109,7 @@ func TestReport(t *testing.T) {
 func TestShiftBackWall(t *testing.T) {
 	sent := time.Date(1970, 1, 2, 3, 4, 5, 678e6, time.UTC)
 	for _, wall := range []time.Duration{time.Millisecond, -time.Millisecond, time.Hour, -time.Hour, 50 * 365 * 24 * time.Hour, -50 * 365 * 24 * time.Hour} {
-		s := Shift{In: 1, Out: 2, Wall: wall}
+		s := RTCPRewriter{In: 1, Out: 2, Wall: wall}
 		var b [4]byte
 		binary.BigEndian.PutUint32(b[:], uint32(NTP(sent.Add(wall))>>16))
 		s.backWall(b[:])
@@ -120,10 +120,10 @@ func TestShiftBackWall(t *testing.T) {
 }
 
 func TestNumberingShift(t *testing.T) {
-	n := Numbering{SSRC: 9}
+	n := Rewriter{SSRC: 9}
 	n.Begin(100, 1000, 5000)
 	n.Begin(50, 10, 6000)
-	if got, want := n.Shift(7), (Shift{In: 7, Out: 9, Seq: 50, TS: 5990}); got != want {
+	if got, want := n.RTCPRewriter(7), (RTCPRewriter{In: 7, Out: 9, Seq: 50, TS: 5990}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }
@@ -131,7 +131,7 @@ func TestNumberingShift(t *testing.T) {
 func TestSets(t *testing.T) {
 	f := func(fmtp string, want ...string) {
 		t.Helper()
-		got := Sets(fmtp)
+		got := ParseParameterSets(fmtp)
 		if !slices.EqualFunc(got, want, func(a []byte, b string) bool { return string(a) == b }) {
 			t.Errorf("Sets(%q) = %q, want %q", fmtp, got, want)
 		}
@@ -151,15 +151,15 @@ func FuzzShift(f *testing.F) {
 	f.Add([]byte{0x84, typePicture, 0, 2, 0, 0, 0, 1, 0x22, 0x22, 0x22, 0x22})
 	f.Fuzz(func(t *testing.T, in []byte) {
 		pkt := bytes.Clone(in)
-		shift.Forth(pkt)
+		shift.ToReceiver(pkt)
 		if HasBye(pkt) != HasBye(in) {
 			t.Fatal("a BYE has come, or gone")
 		}
-		n := CutBye(pkt)
+		n := RemoveBye(pkt)
 		if n > len(in) || HasBye(pkt[:n]) {
 			t.Fatalf("% x is left", pkt[:n])
 		}
-		shift.Back(pkt)
-		Report(pkt)
+		shift.ToSender(pkt)
+		ParseSenderReport(pkt)
 	})
 }

@@ -3,7 +3,7 @@ package rtp
 import "time"
 
 // Span is how long ticks last, of which a clock has so many a second. It is right for days of them.
-func Span[R int | int64](ticks int64, rate R) time.Duration {
+func Duration[R int | int64](ticks int64, rate R) time.Duration {
 	r := int64(rate)
 	return time.Duration(ticks/r)*time.Second + time.Duration(ticks%r)*time.Second/time.Duration(r)
 }

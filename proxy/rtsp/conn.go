@@ -17,7 +17,7 @@ import (
 
 // ErrElsewhere is a User's error for what another rung serves: a connection has one rung, and players dial
 // again when it is closed.
-var ErrElsewhere = errors.New("path belongs to another rung")
+var ErrOtherMode = errors.New("path belongs to another rung")
 
 // errGuesses ends the connection of a viewer who goes on guessing.
 var errGuesses = errors.New("too many requests were refused")
@@ -30,7 +30,7 @@ const maxGuesses = 8
 // A Conn is a viewer's connection.
 type Conn struct {
 	*proxy.RTSPConn // as the front has handed it on
-	Out             Out
+	Out             ResponseWriter
 
 	server  *Server
 	in      Reader
@@ -47,7 +47,7 @@ type Conn struct {
 }
 
 // NewConn returns a Conn whose answers go to out. It is served by Serve.
-func (s *Server) NewConn(rc *proxy.RTSPConn, out Out) *Conn {
+func (s *Server) NewConn(rc *proxy.RTSPConn, out ResponseWriter) *Conn {
 	return &Conn{RTSPConn: rc, Out: out, server: s, in: Reader{from: rc}, viewer: rc.Viewer}
 }
 
@@ -93,7 +93,7 @@ func (c *Conn) serveFirst(ctx context.Context) error {
 
 // ended closes a connection that is read no more, and returns when its sessions have ended.
 func (c *Conn) ended(err error) {
-	if errors.Is(err, ErrElsewhere) || errors.Is(err, errGuesses) {
+	if errors.Is(err, ErrOtherMode) || errors.Is(err, errGuesses) {
 		c.debug("connection closed", zap.Error(err))
 	}
 	c.leave(unquoted(err)) // first, so that no more media is queued
@@ -146,7 +146,7 @@ func unquoted(err error) string {
 func (c *Conn) request(ctx context.Context, req *wire.Request) error {
 	res, err := c.respond(ctx, req)
 	switch {
-	case errors.Is(err, ErrElsewhere):
+	case errors.Is(err, ErrOtherMode):
 		return err
 	case err != nil:
 		return c.refuse(req, proxy.Refused(err))

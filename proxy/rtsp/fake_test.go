@@ -58,7 +58,7 @@ func (u *cinema) Describe(_ context.Context, _ *Conn, v *proxy.Viewer) (Stream, 
 	u.described.Add(1)
 	f := u.films[v.Path]
 	if f == nil {
-		return nil, ErrElsewhere
+		return nil, ErrOtherMode
 	}
 	return f, nil
 }
@@ -77,8 +77,8 @@ type projector struct {
 	over string
 }
 
-func (p *projector) Play(_ context.Context, c *Conn, _ *wire.Request, ok func(Span, []Start) []byte) error {
-	c.Out.Write(ok(Span{}, []Start{{Known: true, Seq: 7, Timestamp: 9}, {}})) //nolint:errcheck // the viewer finds out
+func (p *projector) Play(_ context.Context, c *Conn, _ *wire.Request, ok func(NPTRange, []TrackStart) []byte) error {
+	c.Out.Write(ok(NPTRange{}, []TrackStart{{Known: true, Seq: 7, Timestamp: 9}, {}})) //nolint:errcheck // the viewer finds out
 	return nil
 }
 func (*projector) Pause()            {}

@@ -6,23 +6,23 @@ import (
 )
 
 // A Caster is a Stream that viewers may have by multicast.
-type Caster interface {
+type MulticastSource interface {
 	Stream
 	// Casts reports whether it is to be had so now.
 	Casts() bool
 	// Cast is what is sent for all: the stream itself, or a live one that is made of it. Errors are *proxy.Refusal.
-	Cast(ctx context.Context) (Cast, error)
+	Cast(ctx context.Context) (MulticastStream, error)
 }
 
 // A Cast is a Stream that goes to groups.
-type Cast interface {
+type MulticastStream interface {
 	Stream
 	// Group is where a track goes. Errors are *proxy.Refusal.
-	Group(track int) (*Group, error)
+	Group(track int) (*MulticastGroup, error)
 }
 
 // A Group is where a track is sent for all who ask for multicast.
-type Group struct {
+type MulticastGroup struct {
 	Addr   netip.Addr
 	Port   int        // for RTP, an even one; the next one is for RTCP
 	Source netip.Addr // that it is sent from
@@ -30,9 +30,9 @@ type Group struct {
 }
 
 // join completes a transport by the group of a track, and returns what that is a track of. All tracks of a session are of one.
-func join(ctx context.Context, s *Session, st Caster, track int, t *Transport) (cast Cast, err error) {
+func join(ctx context.Context, s *Session, st MulticastSource, track int, t *Transport) (cast MulticastStream, err error) {
 	if s != nil {
-		cast = s.Stream.(Cast)
+		cast = s.Stream.(MulticastStream)
 	} else if cast, err = st.Cast(ctx); err != nil {
 		return nil, err
 	}

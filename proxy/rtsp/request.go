@@ -112,7 +112,7 @@ func ok(req *wire.Request, s *Session) *wire.Response {
 	res := &wire.Response{Code: 200, Phrase: "OK", Header: make(wire.Header, 0, 8)}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	if s != nil {
-		res.Header.Add("Session", s.id+";timeout="+strconv.Itoa(int(Timeout.Seconds())))
+		res.Header.Add("Session", s.id+";timeout="+strconv.Itoa(int(SessionTimeout.Seconds())))
 	}
 	return res
 }
@@ -123,7 +123,7 @@ func (c *Conn) find(ctx context.Context, req *wire.Request) (Stream, error) {
 	if !absolute(req) {
 		return nil, c.unreadable(errURL)
 	}
-	v, err := c.RTSPConn.Viewer.Asking(req)
+	v, err := c.RTSPConn.Viewer.ForRequest(req)
 	if err != nil {
 		c.offend()
 		return nil, err
@@ -152,7 +152,7 @@ func (c *Conn) describe(ctx context.Context, req *wire.Request) (*wire.Response,
 	res.Header.Add("Content-Base", contentBase(req.URL))
 	res.Header.Add("Content-Type", "application/sdp")
 	text, besides := st.Describe(c.viewer)
-	res.Header, res.Body = append(res.Header, besides...), sdp.Facing(text, c.viewer.Addr.Addr())
+	res.Header, res.Body = append(res.Header, besides...), sdp.WithAddressFamily(text, c.viewer.Addr.Addr())
 	return res, nil
 }
 
@@ -188,7 +188,7 @@ func (c *Conn) setUp(ctx context.Context, req *wire.Request, s *Session) (*wire.
 // choose takes the first transport of a SETUP that a viewer can have for a track; s is nil for a new session.
 func (c *Conn) choose(st Stream, number int, s *Session, req *wire.Request) (*Transport, error) {
 	clear := !c.viewer.Secure && st.Datagrams() // under TLS no media leaves in the clear
-	caster, casts := st.(Caster)
+	caster, casts := st.(MulticastSource)
 	can := choice{tcp: true, udp: clear && c.server.UDP != nil, cast: clear && casts && caster.Casts()}
 	if s != nil {
 		if err := s.takes(c, st, number, &can); err != nil {
@@ -200,9 +200,9 @@ func (c *Conn) choose(st Stream, number int, s *Session, req *wire.Request) (*Tr
 
 // sessionFor is the session that a track is for: s, or a new one if that is nil.
 func (c *Conn) sessionFor(ctx context.Context, s *Session, st Stream, number int, t *Transport) (_ *Session, err error) {
-	var cast Cast
+	var cast MulticastStream
 	if t.Multicast {
-		if cast, err = join(ctx, s, st.(Caster), number, t); err != nil {
+		if cast, err = join(ctx, s, st.(MulticastSource), number, t); err != nil {
 			return nil, err
 		}
 	}
@@ -294,7 +294,7 @@ func (c *Conn) play(ctx context.Context, req *wire.Request, s *Session) error {
 	}
 	s.asking.Lock()
 	defer s.asking.Unlock()
-	seeks := s.span != (Span{}) && req.Header.Count("Range") > 0
+	seeks := s.span != (NPTRange{}) && req.Header.Count("Range") > 0
 	switch {
 	case s.hasEnded(): // since it was named
 		return &proxy.Refusal{Reason: proxy.NoSession}
@@ -302,7 +302,7 @@ func (c *Conn) play(ctx context.Context, req *wire.Request, s *Session) error {
 		c.write(s.plays(req))
 		return nil
 	}
-	return s.Player.Play(ctx, c, req, func(span Span, at []Start) []byte {
+	return s.Player.Play(ctx, c, req, func(span NPTRange, at []TrackStart) []byte {
 		s.playing.Store(true)
 		s.span, s.info = span, s.rtpInfo(at)
 		return encode(make([]byte, 0, 512), s.plays(req)) // few are longer
@@ -325,7 +325,7 @@ func (s *Session) plays(req *wire.Request) *wire.Response {
 // rtpInfo tells the first sequence number of each track and the time stamps that
 // belong together (RFC 2326 §12.33). A track that has had no packet yet gets
 // none: players drop what is older than they were told.
-func (s *Session) rtpInfo(at []Start) string {
+func (s *Session) rtpInfo(at []TrackStart) string {
 	var info []string
 	for i, start := range at {
 		t, ok := s.track(i)
@@ -349,7 +349,7 @@ func (c *Conn) pause(req *wire.Request, s *Session) (*wire.Response, error) {
 	s.asking.Lock()
 	defer s.asking.Unlock()
 	if s.cast {
-		return nil, &proxy.Refusal{Reason: proxy.ForAll}
+		return nil, &proxy.Refusal{Reason: proxy.MulticastPause}
 	}
 	s.playing.Store(false)
 	s.Player.Pause()

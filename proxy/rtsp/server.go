@@ -38,7 +38,7 @@ import (
 )
 
 // A User knows what there is to be played. Errors are *proxy.Refusal, or ErrElsewhere.
-type User interface {
+type Backend interface {
 	// Describe finds what a DESCRIBE or SETUP is about. v is the viewer as that request has him, whom the gate
 	// has let in; what it has found is in c.Viewer: some may have nothing that is live. It may wait.
 	Describe(ctx context.Context, c *Conn, v *proxy.Viewer) (Stream, error)
@@ -60,7 +60,7 @@ type Player interface {
 	// Play begins: what is live now, and what is stored where the viewer wants (From), or near there. What ok returns is the
 	// answer, which the Player writes to c, and the media behind it. It may wait. Without a call of ok it returns why, a
 	// *proxy.Refusal.
-	Play(ctx context.Context, c *Conn, req *wire.Request, ok func(Span, []Start) []byte) error
+	Play(ctx context.Context, c *Conn, req *wire.Request, ok func(NPTRange, []TrackStart) []byte) error
 	// Pause stops the media.
 	Pause()
 	// End gives back all that the session holds. It is called once, and does not wait for the viewer.
@@ -71,7 +71,7 @@ type Player interface {
 }
 
 // An Out is where a connection's answers go, and the frames that come on it.
-type Out interface {
+type ResponseWriter interface {
 	io.WriteCloser // takes whole answers; neither waits for the viewer
 	// Finish returns when what was written has left, or the viewer has had a second to take it.
 	Finish()
@@ -79,7 +79,7 @@ type Out interface {
 }
 
 // A Start is where a track begins, for RTP-Info (RFC 2326 §12.33).
-type Start struct {
+type TrackStart struct {
 	Known     bool // else nothing has come yet
 	Seq       uint16
 	Timestamp uint32
@@ -87,9 +87,9 @@ type Start struct {
 
 const (
 	// Timeout is how long a viewer over UDP may give no word while his connection is open.
-	Timeout = 60 * time.Second
+	SessionTimeout = 60 * time.Second
 	// Grace is how long once it has gone: receivers report every five seconds or so.
-	Grace = 15 * time.Second
+	OrphanTimeout = 15 * time.Second
 )
 
 // look is how often sessions are looked at whose viewers may have gone.
@@ -97,7 +97,7 @@ const look = time.Second
 
 // A Server serves viewers' connections. Its fields are set before the first one.
 type Server struct {
-	User    User
+	User    Backend
 	Gate    proxy.Admitter
 	Log     *zap.Logger
 	Refused func(proxy.Reason) // is told of each request that is refused
@@ -117,12 +117,12 @@ type Server struct {
 // New returns a Server without its fields.
 func New() *Server {
 	s := &Server{conns: map[*Conn]struct{}{}, sessions: map[string]*Session{}, ports: map[netip.AddrPort]*Session{}}
-	s.SetGrace(Grace)
+	s.SetOrphanTimeout(OrphanTimeout)
 	return s
 }
 
 // SetGrace changes the Grace for those who give a word from here on.
-func (s *Server) SetGrace(d time.Duration) { s.grace.Store(int64(d)) }
+func (s *Server) SetOrphanTimeout(d time.Duration) { s.grace.Store(int64(d)) }
 
 // Orphans is how many sessions have lost the connection that made them.
 func (s *Server) Orphans() (n int) {
@@ -180,7 +180,7 @@ func (s *Server) endSilent(now time.Time) {
 	s.mu.Lock()
 	var silent []*Session
 	for _, ss := range s.sessions {
-		if ss.udp && len(ss.over) > 0 && ss.playing.Load() && now.Sub(ss.heard.Load()) >= Timeout {
+		if ss.udp && len(ss.over) > 0 && ss.playing.Load() && now.Sub(ss.heard.Load()) >= SessionTimeout {
 			silent = append(silent, ss)
 		}
 	}

@@ -32,8 +32,8 @@ type Session struct {
 
 	asking sync.Mutex // held while the user is asked; guards what follows
 	tracks []Track
-	span   Span   // what the last PLAY plays
-	info   string // its RTP-Info
+	span   NPTRange // what the last PLAY plays
+	info   string   // its RTP-Info
 
 	// Guarded by Server.mu.
 	over  []*Conn          // open ones on which its viewer speaks of it
@@ -43,10 +43,10 @@ type Session struct {
 
 // A Track is a track that a viewer has set up.
 type Track struct {
-	Number    int          // in the order of the description
-	Channel   int          // interleaved, for RTP; the next one is for RTCP
-	RTP, RTCP *net.UDPAddr // the viewer's; nil over TCP
-	Group     *Group       // that the viewer joins; nil without multicast
+	Number    int             // in the order of the description
+	Channel   int             // interleaved, for RTP; the next one is for RTCP
+	RTP, RTCP *net.UDPAddr    // the viewer's; nil over TCP
+	Group     *MulticastGroup // that the viewer joins; nil without multicast
 
 	url string // as SETUP wrote it, for RTP-Info
 }
@@ -64,7 +64,7 @@ func (s *Session) Conn() *Conn { return s.conn }
 func (s *Session) Viewer() *proxy.Viewer { return s.viewer }
 
 // Casts reports whether the viewer is in a group.
-func (s *Session) Casts() bool { return s.cast }
+func (s *Session) IsMulticast() bool { return s.cast }
 
 // Connected reports whether there is a connection on which its viewer speaks of it.
 func (s *Session) Connected() bool {
@@ -80,7 +80,7 @@ func (s *Session) word(now time.Time) {
 }
 
 // Hear takes what the viewer has sent to a group, as Server does what comes over UDP.
-func (s *Session) Hear(pkt []byte) {
+func (s *Session) ReceiveRTCP(pkt []byte) {
 	defer proxy.Recover(s.server.Log, proxy.ScopeRTSP, nil)
 	s.word(time.Now())
 	if !s.Player.Heard(pkt) {
@@ -89,7 +89,7 @@ func (s *Session) Hear(pkt []byte) {
 }
 
 // Rest tells that what was played has come to its end: the next PLAY begins anew.
-func (s *Session) Rest() { s.playing.Store(false) }
+func (s *Session) MarkStopped() { s.playing.Store(false) }
 
 // Close ends a session from the edge's side, and the connections on which its viewer speaks of it.
 func (s *Session) Close(reason string) { s.closeBut(nil, reason) }

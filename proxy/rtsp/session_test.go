@@ -105,7 +105,7 @@ func TestOrphansWhoReport(t *testing.T) {
 			over := make(chan struct{})
 			go func() { defer close(over); c.outlive() }()
 			lives(s)
-			time.Sleep(Grace - time.Millisecond)
+			time.Sleep(OrphanTimeout - time.Millisecond)
 			synctest.Wait()
 			if why := p.ended(); why != "" {
 				t.Errorf("%s: ended too soon: %s", what, why)
@@ -121,14 +121,14 @@ func TestOrphansWhoReport(t *testing.T) {
 	f("silent", func(*Session) {})
 	f("reports", func(s *Session) {
 		for range 100 {
-			time.Sleep(Grace - time.Millisecond)
+			time.Sleep(OrphanTimeout - time.Millisecond)
 			s.word(time.Now())
 		}
 	})
 	f("another connection", func(s *Session) {
 		other := connOf(s.server, "/cam", "", "10.0.0.1:2")
 		s.server.named(other, s.id) //nolint:errcheck // it would end too soon
-		time.Sleep(100 * Grace)
+		time.Sleep(100 * OrphanTimeout)
 		other.leave("gone, too")
 	})
 }
@@ -140,14 +140,14 @@ func TestSilentViewer(t *testing.T) {
 	s, p := playingOn(c)
 	s.heard.Store(time.Time{})
 	server.named(c, "") //nolint:errcheck // a request that names no session is a word, too
-	server.endSilent(time.Now().Add(Timeout - time.Second))
+	server.endSilent(time.Now().Add(SessionTimeout - time.Second))
 	s.playing.Store(false)
-	server.endSilent(time.Now().Add(2 * Timeout))
+	server.endSilent(time.Now().Add(2 * SessionTimeout))
 	if why := p.ended(); why != "" {
 		t.Errorf("ended: %s", why)
 	}
 	s.playing.Store(true)
-	server.endSilent(time.Now().Add(Timeout))
+	server.endSilent(time.Now().Add(SessionTimeout))
 	if p.ended() == "" {
 		t.Error("goes on")
 	}

@@ -12,10 +12,10 @@ import (
 )
 
 // A Span is a part of something stored, in time since its beginning. The zero Span stands for live.
-type Span struct{ From, To time.Duration }
+type NPTRange struct{ From, To time.Duration }
 
 // Resumed is where a viewer goes on who names no place: where they have paused, or else the beginning.
-const Resumed time.Duration = -1
+const ResumePosition time.Duration = -1
 
 // rounded is how exactly descriptions tell the length: players go to the end as they know it.
 const rounded = time.Millisecond
@@ -23,8 +23,8 @@ const rounded = time.Millisecond
 var errRange = errors.New("the range makes no sense, or is outside")
 
 // String is the span in normal play time (RFC 2326 §3.6).
-func (s Span) String() string {
-	if s == (Span{}) {
+func (s NPTRange) String() string {
+	if s == (NPTRange{}) {
 		return "npt=now-"
 	}
 	return fmt.Sprintf("npt=%s-%s", seconds(s.From), seconds(s.To))
@@ -35,7 +35,7 @@ func seconds(d time.Duration) string {
 }
 
 // ParseSpan reads what an origin says of something stored: "npt=2.5-60". To is 0 where it names no end.
-func ParseSpan(field string) (s Span, err error) {
+func ParseNPTRange(field string) (s NPTRange, err error) {
 	field, _, _ = strings.Cut(field, ";")
 	unit, span, _ := strings.Cut(strings.ReplaceAll(field, " ", ""), "=")
 	from, to, is := strings.Cut(span, "-")
@@ -50,12 +50,12 @@ func ParseSpan(field string) (s Span, err error) {
 
 // From is where a PLAY wants something to begin that lasts for a while, or Resumed. Where it is to end does not count: a player who
 // has enough says so. Errors are *proxy.Refusal.
-func From(req *wire.Request, lasts time.Duration) (time.Duration, error) {
+func PlayPosition(req *wire.Request, lasts time.Duration) (time.Duration, error) {
 	field, _, _ := strings.Cut(req.Header.Get("Range"), ";") // behind it stands when to begin
 	unit, span, _ := strings.Cut(strings.ReplaceAll(field, " ", ""), "=")
 	from, to, _ := strings.Cut(span, "-")
 	if field == "" || unit == "npt" && from == "now" {
-		return Resumed, nil
+		return ResumePosition, nil
 	}
 	last := from == "" // so many seconds
 	if last {

@@ -16,12 +16,12 @@ func TestFrom(t *testing.T) {
 		if field != "" {
 			req.Header.Add("Range", field)
 		}
-		if got, err := From(req, time.Hour); err != nil || got != want {
+		if got, err := PlayPosition(req, time.Hour); err != nil || got != want {
 			t.Errorf("%s: %v, %v, want %v", field, got, err, want)
 		}
 	}
-	f("", Resumed)
-	f("npt=now-", Resumed)
+	f("", ResumePosition)
+	f("npt=now-", ResumePosition)
 	f("npt=0.000-", 0)
 	f("npt=0-3600", 0)
 	f("npt=12.5-20;time=19970123T153600Z", 12500*time.Millisecond)
@@ -32,7 +32,7 @@ func TestFrom(t *testing.T) {
 	for _, field := range []string{"npt=3601-", "npt=", "npt=-", "npt=x-", "npt=1e99-", "npt=NaN-", "clock=19961108T143720.25Z-", "smpte=10:07:33-", "nonsense"} {
 		req := &wire.Request{Method: "PLAY"}
 		req.Header.Add("Range", field)
-		if got, err := From(req, time.Hour); err == nil || proxy.Refused(err).Reason != proxy.BadRange {
+		if got, err := PlayPosition(req, time.Hour); err == nil || proxy.Refused(err).Reason != proxy.BadRange {
 			t.Errorf("%s: %v, %v, want a refusal", field, got, err)
 		}
 	}
@@ -40,7 +40,7 @@ func TestFrom(t *testing.T) {
 
 // A Span reads as RFC 2326 has it.
 func TestSpan(t *testing.T) {
-	for span, want := range map[Span]string{{}: "npt=now-", {0, time.Minute}: "npt=0-60", {1500 * time.Millisecond, time.Hour}: "npt=1.5-3600"} {
+	for span, want := range map[NPTRange]string{{}: "npt=now-", {0, time.Minute}: "npt=0-60", {1500 * time.Millisecond, time.Hour}: "npt=1.5-3600"} {
 		if got := span.String(); got != want {
 			t.Errorf("%#v reads %s, want %s", span, got, want)
 		}
@@ -48,17 +48,17 @@ func TestSpan(t *testing.T) {
 }
 
 func TestParseSpan(t *testing.T) {
-	f := func(field string, want Span, ok bool) {
+	f := func(field string, want NPTRange, ok bool) {
 		t.Helper()
-		if got, err := ParseSpan(field); got != want && ok || (err == nil) != ok {
+		if got, err := ParseNPTRange(field); got != want && ok || (err == nil) != ok {
 			t.Errorf("%q is %+v (%v), want %+v", field, got, err, want)
 		}
 	}
-	f("npt=0-60.5", Span{0, 60500 * time.Millisecond}, true)
-	f("npt= 1:02 - 1:03;time=19970123T143720Z", Span{62 * time.Second, 63 * time.Second}, true)
-	f("npt=2.5-", Span{2500 * time.Millisecond, 0}, true)
-	f("npt=now-", Span{}, false)
-	f("npt=12", Span{}, false)
-	f("clock=19961108T142300Z-19961108T143520Z", Span{}, false)
-	f("", Span{}, false)
+	f("npt=0-60.5", NPTRange{0, 60500 * time.Millisecond}, true)
+	f("npt= 1:02 - 1:03;time=19970123T143720Z", NPTRange{62 * time.Second, 63 * time.Second}, true)
+	f("npt=2.5-", NPTRange{2500 * time.Millisecond, 0}, true)
+	f("npt=now-", NPTRange{}, false)
+	f("npt=12", NPTRange{}, false)
+	f("clock=19961108T142300Z-19961108T143520Z", NPTRange{}, false)
+	f("", NPTRange{}, false)
 }

@@ -18,7 +18,7 @@ const maxOffers = 16
 var errOffer = errors.New("transport not understood")
 
 // None stands for ports or channels that nobody has named.
-var None = [2]int{-1, -1}
+var NoPair = [2]int{-1, -1}
 
 // A Transport is one offer or answer of a Transport field (RFC 2326 §12.39).
 type Transport struct {
@@ -26,13 +26,13 @@ type Transport struct {
 	Lower       string // "/UDP", "/TCP" as written, or ""
 	TCP         bool
 	Multicast   bool
-	Publishes   bool     // its mode is not PLAY
-	Garbled     bool     // ports or channels make no sense
-	Ports       [2]int   // the viewer's, for RTP and RTCP
-	Channels    [2]int   // interleaved ones, likewise
-	Destination string   // "" if none is named
-	Group       *Group   // of a multicast that has been taken
-	Kept        []string // parameters that a relay passes on as they came: mode, ssrc, unknown ones
+	Publishes   bool            // its mode is not PLAY
+	Garbled     bool            // ports or channels make no sense
+	Ports       [2]int          // the viewer's, for RTP and RTCP
+	Channels    [2]int          // interleaved ones, likewise
+	Destination string          // "" if none is named
+	Group       *MulticastGroup // of a multicast that has been taken
+	Kept        []string        // parameters that a relay passes on as they came: mode, ssrc, unknown ones
 }
 
 // between are parameters that are true between two neighbours only. The last
@@ -44,7 +44,7 @@ var between = []string{"unicast", "multicast", "destination", "source", "interle
 // out.
 func ParseTransports(field string) (all []Transport) {
 	for text := range SplitQuoted(field, ',') {
-		all = append(all, Transport{Ports: None, Channels: None})
+		all = append(all, Transport{Ports: NoPair, Channels: NoPair})
 		if last := len(all) - 1; !all[last].parse(text) {
 			all = all[:last]
 		}
@@ -112,7 +112,7 @@ func pair(s string, least, most int) ([2]int, bool) {
 		b, err = strconv.ParseUint(strings.TrimSpace(second), 10, 16)
 	}
 	if err != nil || int(min(a, b)) < least || int(max(a, b)) > most {
-		return None, false
+		return NoPair, false
 	}
 	return [2]int{int(a), int(b)}, true
 }
@@ -203,7 +203,7 @@ func (c choice) settle(t *Transport) bool {
 		return false
 	case !t.TCP:
 		return min(t.Ports[0], t.Ports[1]) >= 1024 && t.Ports[0] != t.Ports[1]
-	case t.Channels == None:
+	case t.Channels == NoPair:
 		first := 0
 		for c.taken(first) {
 			first += 2

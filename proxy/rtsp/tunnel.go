@@ -13,11 +13,11 @@ import (
 )
 
 // TunnelType is what both halves of a tunnel say that they carry.
-const TunnelType = "application/x-rtsp-tunnelled"
+const TunnelContentType = "application/x-rtsp-tunnelled"
 
 // TunnelHead is the answer to the GET of a tunnel. The other half is never answered.
-const TunnelHead = "HTTP/1.0 200 OK\r\nServer: Weir\r\nConnection: close\r\nCache-Control: no-store\r\nPragma: no-cache\r\n" +
-	"Content-Type: " + TunnelType + "\r\n\r\n"
+const TunnelResponse = "HTTP/1.0 200 OK\r\nServer: Weir\r\nConnection: close\r\nCache-Control: no-store\r\nPragma: no-cache\r\n" +
+	"Content-Type: " + TunnelContentType + "\r\n\r\n"
 
 // errNoTunnel is a POST without its GET, or a GET whose name another one has.
 var errNoTunnel = errors.New("no such half of a tunnel")
@@ -25,7 +25,7 @@ var errNoTunnel = errors.New("no such half of a tunnel")
 // Tunnels are the viewers who speak RTSP over HTTP, as QuickTime began it and players behind firewalls do: what
 // goes to them is the endless answer to a GET, and what they say comes in the body of a POST on another
 // connection, in base64. Both name the same cookie.
-type Tunnels struct {
+type TunnelRegistry struct {
 	mu   sync.Mutex
 	open map[tunnelName]*Tunnel
 }
@@ -38,7 +38,7 @@ type tunnelName struct {
 
 // Open makes a tunnel of the connection of a GET. TunnelHead is to be written to it first, and not before: players
 // send their POST as soon as they have that.
-func (ts *Tunnels) Open(from netip.Addr, cookie string, get net.Conn) (*Tunnel, error) {
+func (ts *TunnelRegistry) Open(from netip.Addr, cookie string, get net.Conn) (*Tunnel, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	n := tunnelName{from, cookie}
@@ -55,7 +55,7 @@ func (ts *Tunnels) Open(from netip.Addr, cookie string, get net.Conn) (*Tunnel, 
 
 // Join gives a tunnel the connection of a POST, which is the tunnel's from there on; body is what comes behind
 // its header. Players may end one POST and begin another, which is read when the one before has said all.
-func (ts *Tunnels) Join(from netip.Addr, cookie string, post net.Conn, body io.Reader) error {
+func (ts *TunnelRegistry) Join(from netip.Addr, cookie string, post net.Conn, body io.Reader) error {
 	ts.mu.Lock()
 	t := ts.open[tunnelName{from, cookie}]
 	ts.mu.Unlock()
@@ -68,7 +68,7 @@ func (ts *Tunnels) Join(from netip.Addr, cookie string, post net.Conn, body io.R
 // A Tunnel is a connection over HTTP. It is written to by its GET, and read from by its POSTs.
 type Tunnel struct {
 	net.Conn // the GET's
-	all      *Tunnels
+	all      *TunnelRegistry
 	name     tunnelName
 
 	mu     sync.Mutex

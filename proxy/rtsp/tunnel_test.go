@@ -20,7 +20,7 @@ import (
 // holds nobody up for long, and the deadline is that of the tunnel whatever is read from.
 func TestPostsInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var all Tunnels
+		var all TunnelRegistry
 		get, _ := net.Pipe()
 		tunnel, err := all.Open(netip.Addr{}, "abc", get)
 		if err != nil {
@@ -87,7 +87,7 @@ func FuzzUpload(f *testing.F) {
 }
 
 func TestTunnelBoundsPosts(t *testing.T) {
-	var all Tunnels
+	var all TunnelRegistry
 	get, _ := net.Pipe()
 	tunnel, err := all.Open(netip.Addr{}, "abc", get)
 	proxytest.Must(t, err)

@@ -27,7 +27,7 @@ func (s *Server) hear(port *net.UDPConn, reports bool) {
 		switch ss := s.speaker(netip.AddrPortFrom(from.Addr().Unmap(), from.Port())); {
 		case ss == nil:
 		case reports:
-			ss.Hear(b[:n])
+			ss.ReceiveRTCP(b[:n])
 		default:
 			ss.word(time.Now())
 		}

@@ -46,7 +46,7 @@ func trackIn(st Stream, req *wire.Request) (track int, err error) {
 	}
 	only, n := 0, 0
 	for i, m := range st.Media() {
-		if m.Watchable() {
+		if m.IsPlayable() {
 			only = i
 			n++
 			if named && i == track {

@@ -175,7 +175,7 @@ func frame(channel byte, pkt []byte) []byte {
 }
 
 // open1 gives the server all the time that a test takes, unless there is a timeout.
-func open1(t *testing.T, o Options) *Viewer {
+func open1(t *testing.T, o Options) *Client {
 	t.Helper()
 	o.Timeout = cmp.Or(o.Timeout, proxytest.Timeout)
 	v, err := Open(t.Context(), o)
@@ -187,7 +187,7 @@ func open1(t *testing.T, o Options) *Viewer {
 }
 
 // running runs v until the test, or stop, stops it; stop returns what Run did.
-func running(t *testing.T, v *Viewer) (stop func() error) {
+func running(t *testing.T, v *Client) (stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

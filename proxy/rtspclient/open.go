@@ -30,7 +30,7 @@ const (
 // (or from now, for a live stream). A server that says no makes a *StatusError;
 // one that does not answer in time context.DeadlineExceeded. Media waits in
 // buffers from here on, so call Run soon.
-func Open(ctx context.Context, o Options) (*Viewer, error) {
+func Open(ctx context.Context, o Options) (*Client, error) {
 	o.fill()
 	u, err := parseURL(o.URL)
 	if err != nil {
@@ -113,7 +113,7 @@ func (o *Options) redirect(from *url.URL, err error) (*url.URL, error) {
 }
 
 // open is Open at one server.
-func open(ctx context.Context, o Options, u *url.URL, start time.Time) (*Viewer, error) {
+func open(ctx context.Context, o Options, u *url.URL, start time.Time) (*Client, error) {
 	v, err := describe(ctx, o, u, start)
 	if err == nil {
 		err = v.SetUp(ctx, o.Transport)
@@ -133,7 +133,7 @@ func open(ctx context.Context, o Options, u *url.URL, start time.Time) (*Viewer,
 // Describe is the first part of Open, for who wants to know what there is before it plays; SetUp and
 // Play are the others. It follows no redirect: StatusError.Location says where one points. Who gets a
 // Viewer closes it.
-func Describe(ctx context.Context, o Options) (*Viewer, error) {
+func Describe(ctx context.Context, o Options) (*Client, error) {
 	o.fill()
 	u, err := parseURL(o.URL)
 	if err != nil {
@@ -142,7 +142,7 @@ func Describe(ctx context.Context, o Options) (*Viewer, error) {
 	return describe(ctx, o, u, time.Now())
 }
 
-func describe(ctx context.Context, o Options, u *url.URL, start time.Time) (*Viewer, error) {
+func describe(ctx context.Context, o Options, u *url.URL, start time.Time) (*Client, error) {
 	conn, err := o.dial(ctx, u)
 	if err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func describe(ctx context.Context, o Options, u *url.URL, start time.Time) (*Vie
 
 // Release ends a viewer that has done no more than Describe, and hands over its connection: to who goes on there
 // with requests behind number cseq. It is nil if that has ended, or something has come on it that nobody would read.
-func (v *Viewer) Release() (conn net.Conn, answer *wire.Response, cseq int) {
+func (v *Client) Hijack() (conn net.Conn, answer *wire.Response, cseq int) {
 	return v.conn.release(), v.answer, int(v.pending.cseq.Load())
 }
 
@@ -179,12 +179,12 @@ func (o *Options) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 	return secure.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "322")))
 }
 
-func newViewer(o Options, conn net.Conn, u *url.URL, start time.Time) *Viewer {
+func newViewer(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
 	size := bufferSize
 	if o.Transport == "udp" {
 		size = smallBuffer
 	}
-	v := &Viewer{
+	v := &Client{
 		o: o, start: start, ssrc: rand.Uint32(), reportEvery: reportEvery, allBye: make(chan struct{}, 1),
 		conn: connection{
 			Conn: conn, secure: u.Scheme == "rtsps", br: bufio.NewReaderSize(conn, size),
@@ -204,7 +204,7 @@ func newViewer(o Options, conn net.Conn, u *url.URL, start time.Time) *Viewer {
 
 // SetUp sets up all tracks over a transport, "tcp" or "udp". Where that is refused, the other one may be
 // tried.
-func (v *Viewer) SetUp(ctx context.Context, transport string) error {
+func (v *Client) SetUp(ctx context.Context, transport string) error {
 	v.o.Transport = transport
 	if err := v.setUpAll(ctx); err != nil {
 		return err
@@ -216,7 +216,7 @@ func (v *Viewer) SetUp(ctx context.Context, transport string) error {
 }
 
 // setUpAll returns the first refusal, if that is to end it.
-func (v *Viewer) setUpAll(ctx context.Context) (refused error) {
+func (v *Client) setUpAll(ctx context.Context) (refused error) {
 	left := len(v.tracks)
 	for _, t := range v.tracks {
 		err := v.setup(ctx, t)
@@ -237,13 +237,13 @@ func (v *Viewer) setUpAll(ctx context.Context) (refused error) {
 }
 
 // describe fills in the URL of the session and its tracks.
-func (v *Viewer) describe(ctx context.Context) error {
+func (v *Client) describe(ctx context.Context) error {
 	res, err := v.must(ctx, "DESCRIBE", v.session.url, wire.Header{{Name: "Accept", Value: "application/sdp"}})
 	if err != nil {
 		return err
 	}
 	if v.sdp, err = sdp.Parse(res.Body); err != nil {
-		return fmt.Errorf("DESCRIBE: %w: %w", ErrAnswer, err)
+		return fmt.Errorf("DESCRIBE: %w: %w", ErrBadResponse, err)
 	}
 	v.answer = res
 	session, base := bases(v.session.url, res)
@@ -253,22 +253,22 @@ func (v *Viewer) describe(ctx context.Context) error {
 		}
 		t := &track{url: resolve(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks)}
 		if !sendable(t.url) {
-			return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrAnswer)
+			return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrBadResponse)
 		}
 		v.tracks = append(v.tracks, t)
 		v.keyed = v.keyed || t.codec != rtp.Other
 	}
 	if len(v.tracks) == 0 {
-		return fmt.Errorf("DESCRIBE: %w: no track towards viewers", ErrAnswer)
+		return fmt.Errorf("DESCRIBE: %w: no track towards viewers", ErrBadResponse)
 	}
 	if !sendable(session) {
-		return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrAnswer)
+		return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrBadResponse)
 	}
 	v.session.url = session
 	return nil
 }
 
-func (v *Viewer) setup(ctx context.Context, t *track) error {
+func (v *Client) setup(ctx context.Context, t *track) error {
 	profile := "RTP/AVP"
 	var more wire.Header
 	if v.conn.secure && t.media.Encrypted() {
@@ -296,17 +296,17 @@ func (v *Viewer) setup(ctx context.Context, t *track) error {
 	}
 	if t.cipher != nil {
 		if err := t.cipher.accept(res.Header.Get("KeyMgmt"), t.media.Attribute("key-mgmt"), v.sdp.Attribute("key-mgmt")); err != nil {
-			return fmt.Errorf("SETUP: %w: %w", ErrAnswer, err)
+			return fmt.Errorf("SETUP: %w: %w", ErrBadResponse, err)
 		}
 	}
 	return v.agree(t, res.Header.Get("Transport"))
 }
 
 // agree notes the transport that the server has chosen.
-func (v *Viewer) agree(t *track, chosen string) error {
+func (v *Client) agree(t *track, chosen string) error {
 	tr := parseTransport(chosen)
 	if tr.tcp != (v.o.Transport == "tcp") {
-		return fmt.Errorf("SETUP: %w: asked for %s, was given another transport", ErrAnswer, v.o.Transport)
+		return fmt.Errorf("SETUP: %w: asked for %s, was given another transport", ErrBadResponse, v.o.Transport)
 	}
 	t.announced = tr.ssrc
 	if v.o.Transport == "tcp" {
@@ -318,7 +318,7 @@ func (v *Viewer) agree(t *track, chosen string) error {
 }
 
 // routes notes the channels that the server chose; without a word, it took ours.
-func (v *Viewer) routes(t *track, tr transport) {
+func (v *Client) routes(t *track, tr transport) {
 	if !tr.channelled {
 		tr.rtp, tr.rtcp = 2*t.index, 2*t.index+1
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // read reads the connection until it ends.
-func (v *Viewer) read() {
+func (v *Client) read() {
 	select {
 	case v.conn.reading <- struct{}{}: // never given back: Run is the last to read
 	case <-v.conn.dead:
@@ -27,7 +27,7 @@ func (v *Viewer) read() {
 }
 
 // next reads one frame or message and deals with it.
-func (v *Viewer) next() error {
+func (v *Client) next() error {
 	b, err := v.conn.br.Peek(1)
 	if err != nil {
 		return fmt.Errorf("connection ended: %w", err)
@@ -59,7 +59,7 @@ func (v *Viewer) next() error {
 // frame deals with a frame where it stands in the buffer, which spares
 // wire.Reader's copy and allocation. It is not done if the frame is larger than
 // the buffer.
-func (v *Viewer) frame() (done bool, err error) {
+func (v *Client) frame() (done bool, err error) {
 	head, err := v.conn.br.Peek(4)
 	if err != nil {
 		return false, err
@@ -78,7 +78,7 @@ func (v *Viewer) frame() (done bool, err error) {
 }
 
 // interleaved drops what comes on channels that were not agreed.
-func (v *Viewer) interleaved(channel byte, pkt []byte) {
+func (v *Client) interleaved(channel byte, pkt []byte) {
 	r := v.route[channel]
 	if r == 0 {
 		return
@@ -92,7 +92,7 @@ func (v *Viewer) interleaved(channel byte, pkt []byte) {
 }
 
 // packet takes an RTP packet; for the goroutine that reads the track.
-func (v *Viewer) packet(t *track, pkt []byte) {
+func (v *Client) packet(t *track, pkt []byte) {
 	if t.cipher != nil {
 		pkt = t.cipher.open(pkt)
 	}
@@ -103,7 +103,7 @@ func (v *Viewer) packet(t *track, pkt []byte) {
 	if v.playing.firstKey.Load() == 0 {
 		now := int64(time.Since(v.start))
 		v.playing.firstPacket.CompareAndSwap(0, now)
-		if !v.keyed || t.codec.Starts(rtp.Payload(pkt)) {
+		if !v.keyed || t.codec.IsRandomAccess(rtp.Payload(pkt)) {
 			v.playing.firstKey.CompareAndSwap(0, now)
 		}
 	}
@@ -113,7 +113,7 @@ func (v *Viewer) packet(t *track, pkt []byte) {
 }
 
 // control takes a compound RTCP packet.
-func (v *Viewer) control(t *track, pkt []byte) {
+func (v *Client) control(t *track, pkt []byte) {
 	if t.cipher != nil {
 		pkt = t.cipher.openReport(pkt)
 	}
@@ -125,7 +125,7 @@ func (v *Viewer) control(t *track, pkt []byte) {
 	}
 }
 
-func (v *Viewer) checkBye() {
+func (v *Client) checkBye() {
 	if v.saidBye() {
 		select {
 		case v.allBye <- struct{}{}:
@@ -135,7 +135,7 @@ func (v *Viewer) checkBye() {
 }
 
 // saidBye reports whether all sources that have sent anything have said goodbye.
-func (v *Viewer) saidBye() (all bool) {
+func (v *Client) saidBye() (all bool) {
 	for _, t := range v.tracks {
 		if t.came.packets.Load() > 0 {
 			if all = t.came.bye.Load(); !all {
@@ -147,7 +147,7 @@ func (v *Viewer) saidBye() (all bool) {
 }
 
 // readUDP reads one socket until it is closed.
-func (v *Viewer) readUDP(t *track, sock *net.UDPConn, size int, take func(*track, []byte)) {
+func (v *Client) readUDP(t *track, sock *net.UDPConn, size int, take func(*track, []byte)) {
 	buf := make([]byte, size)
 	for {
 		if err := t.datagram(sock, buf, take); err != nil {

@@ -21,7 +21,7 @@ type StatusError struct {
 }
 
 // ErrAnswer is wrapped where a server answers what makes no sense.
-var ErrAnswer = errors.New("unusable answer")
+var ErrBadResponse = errors.New("unusable answer")
 
 // Error implements error.
 func (e *StatusError) Error() string {
@@ -29,14 +29,14 @@ func (e *StatusError) Error() string {
 }
 
 // Pause sends PAUSE. An answer other than 2xx is a *StatusError.
-func (v *Viewer) Pause(ctx context.Context) error {
+func (v *Client) Pause(ctx context.Context) error {
 	_, err := v.must(ctx, "PAUSE", v.session.url, nil)
 	return err
 }
 
 // Play sends PLAY with a Range, "" for none: go on where it was paused. The
 // gap in numbering that the answer brings about is not counted as loss.
-func (v *Viewer) Play(ctx context.Context, rang string) error {
+func (v *Client) Play(ctx context.Context, rang string) error {
 	var h wire.Header
 	if rang != "" {
 		h.Add("Range", rang)
@@ -46,7 +46,7 @@ func (v *Viewer) Play(ctx context.Context, rang string) error {
 }
 
 // must is Request for answers other than 2xx being errors.
-func (v *Viewer) must(ctx context.Context, method, uri string, h wire.Header) (*wire.Response, error) {
+func (v *Client) must(ctx context.Context, method, uri string, h wire.Header) (*wire.Response, error) {
 	res, err := v.Request(ctx, method, uri, h, nil)
 	if err != nil {
 		return nil, err
@@ -70,13 +70,13 @@ func (v *Viewer) must(ctx context.Context, method, uri string, h wire.Header) (*
 //
 // While Run runs, a request that is not answered within Options.Timeout leaves
 // the viewer as it is. Before that it ends the viewer.
-func (v *Viewer) Request(ctx context.Context, method, uri string, h wire.Header, body []byte) (*wire.Response, error) {
+func (v *Client) Request(ctx context.Context, method, uri string, h wire.Header, body []byte) (*wire.Response, error) {
 	if uri == "" {
 		uri = v.session.url
 	}
 	req := &wire.Request{Method: method, URL: uri, Header: h, Body: body}
 	res, err := v.exchange(ctx, req)
-	if err == nil && res.Code == 401 && v.creds.Learn(res.Header) {
+	if err == nil && res.Code == 401 && v.creds.HandleChallenge(res.Header) {
 		res, err = v.exchange(ctx, req)
 	}
 	if err != nil {
@@ -86,7 +86,7 @@ func (v *Viewer) Request(ctx context.Context, method, uri string, h wire.Header,
 }
 
 // exchange sends one request and waits for its answer.
-func (v *Viewer) exchange(ctx context.Context, req *wire.Request) (*wire.Response, error) {
+func (v *Client) exchange(ctx context.Context, req *wire.Request) (*wire.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, v.o.Timeout)
 	defer cancel()
 	cseq, answer := v.pending.add(req.Method)
@@ -103,7 +103,7 @@ func (v *Viewer) exchange(ctx context.Context, req *wire.Request) (*wire.Respons
 }
 
 // dress returns req as it goes out.
-func (v *Viewer) dress(req *wire.Request, cseq int) *wire.Request {
+func (v *Client) dress(req *wire.Request, cseq int) *wire.Request {
 	h := wire.Header{{Name: "CSeq", Value: strconv.Itoa(cseq)}, {Name: "User-Agent", Value: v.o.UserAgent}}
 	if v.session.id != "" && req.Header.Count("Session") == 0 {
 		h.Add("Session", v.session.id)
@@ -119,7 +119,7 @@ func (v *Viewer) dress(req *wire.Request, cseq int) *wire.Request {
 
 // await waits for the answer. If nobody reads the connection, which is so
 // before Run, it reads.
-func (v *Viewer) await(ctx context.Context, answer <-chan *wire.Response) (*wire.Response, error) {
+func (v *Client) await(ctx context.Context, answer <-chan *wire.Response) (*wire.Response, error) {
 	select {
 	case res := <-answer:
 		return res, nil
@@ -140,7 +140,7 @@ func (v *Viewer) await(ctx context.Context, answer <-chan *wire.Response) (*wire
 
 // readUntil returns when there is an answer, or the connection has ended. Time
 // running out ends it: half a message read is of no use to the next reader.
-func (v *Viewer) readUntil(ctx context.Context, answer <-chan *wire.Response) {
+func (v *Client) readUntil(ctx context.Context, answer <-chan *wire.Response) {
 	stop := context.AfterFunc(ctx, func() { v.conn.fail(fmt.Errorf("no answer: %w", context.Cause(ctx))) })
 	defer stop()
 	for len(answer) == 0 {
@@ -153,7 +153,7 @@ func (v *Viewer) readUntil(ctx context.Context, answer <-chan *wire.Response) {
 
 // deliver hands an answer to who waits for it. Answers that came too late, or
 // that nobody asked for, are dropped.
-func (v *Viewer) deliver(res *wire.Response) {
+func (v *Client) deliver(res *wire.Response) {
 	if res.Code < 200 {
 		return // 100 Continue: the answer is yet to come
 	}
@@ -169,7 +169,7 @@ func (v *Viewer) deliver(res *wire.Response) {
 
 // serve answers a server's request: it may ask what we can do or whether we are still there, or
 // tell what has changed.
-func (v *Viewer) serve(req *wire.Request) error {
+func (v *Client) serve(req *wire.Request) error {
 	if v.o.Asked != nil {
 		v.o.Asked(req.Method)
 	}

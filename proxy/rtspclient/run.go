@@ -24,7 +24,7 @@ var ErrBye = errors.New("stream ended: the source said goodbye")
 // stream ends. Asked to stop, it sends TEARDOWN, waits for the answer at most
 // 2 s and returns nil; else the error says how the stream ended. It closes the
 // viewer and is called once.
-func (v *Viewer) Run(ctx context.Context) error {
+func (v *Client) Run(ctx context.Context) error {
 	var owned sync.WaitGroup
 	spawn := func(f func()) {
 		owned.Go(func() {
@@ -49,7 +49,7 @@ func (v *Viewer) Run(ctx context.Context) error {
 	return err
 }
 
-func (v *Viewer) watch(ctx context.Context) (err error) {
+func (v *Client) watch(ctx context.Context) (err error) {
 	defer proxy.Recover(v.o.Log, proxy.ScopeSource, func(cause error) { err = cause })
 	alive := time.NewTicker(min(v.session.idle/2, maxKeepAlive))
 	defer alive.Stop()
@@ -75,7 +75,7 @@ func (v *Viewer) watch(ctx context.Context) (err error) {
 // keepAlive tells the server that we are still there: by GET_PARAMETER if it says that it knows
 // that, since to some OPTIONS is no sign of life. A server that does not answer is taken for dead only if
 // no media comes either.
-func (v *Viewer) keepAlive(ctx context.Context) error {
+func (v *Client) keepAlive(ctx context.Context) error {
 	before := v.Stats().Packets
 	res, err := v.must(ctx, v.session.alive, v.session.url, nil)
 	var s *StatusError
@@ -91,7 +91,7 @@ func (v *Viewer) keepAlive(ctx context.Context) error {
 }
 
 // refused says whether a sign of life that was not to the server's liking ends the stream.
-func (v *Viewer) refused(s *StatusError) error {
+func (v *Client) refused(s *StatusError) error {
 	v.session.unlearn(s.Code)
 	switch {
 	case v.o.Refused != nil:
@@ -102,7 +102,7 @@ func (v *Viewer) refused(s *StatusError) error {
 	return nil
 }
 
-func (v *Viewer) teardown(ctx context.Context) {
+func (v *Client) teardown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), teardownTime)
 	defer cancel()
 	// The viewer leaves whatever the server says.
@@ -110,7 +110,7 @@ func (v *Viewer) teardown(ctx context.Context) {
 }
 
 // late waits for packets that BYE has overtaken.
-func (v *Viewer) late(ctx context.Context) {
+func (v *Client) late(ctx context.Context) {
 	t := time.NewTimer(byeGrace)
 	defer t.Stop()
 	select {
@@ -121,7 +121,7 @@ func (v *Viewer) late(ctx context.Context) {
 }
 
 // Leave ends the viewer as Close does, and tells the server, for whose answer it does not wait.
-func (v *Viewer) Leave() {
+func (v *Client) Teardown() {
 	if v.session.id != "" {
 		req := v.dress(&wire.Request{Method: "TEARDOWN", URL: v.session.url}, int(v.pending.cseq.Add(1)))
 		v.conn.write(req.Append(nil), time.Now().Add(teardownTime)) //nolint:errcheck // it is over anyway
@@ -130,7 +130,7 @@ func (v *Viewer) Leave() {
 }
 
 // report sends receiver reports: some servers take nothing else for a sign of life.
-func (v *Viewer) report() {
+func (v *Client) report() {
 	tick := time.NewTicker(v.reportEvery)
 	defer tick.Stop()
 	for {
@@ -147,7 +147,7 @@ func (v *Viewer) report() {
 	}
 }
 
-func (v *Viewer) reportOn(t *track) {
+func (v *Client) reportOn(t *track) {
 	const room = 4 // for the head of a frame
 	b := t.report(make([]byte, room, 128), v.ssrc, time.Since(v.start))
 	if t.cipher != nil {

@@ -95,7 +95,7 @@ func FuzzRTCP(f *testing.F) {
 }
 
 // stream is bytes without end: a key frame, nine other pictures, and so on.
-func stream() *Viewer {
+func stream() *Client {
 	var once []byte
 	for i := range uint16(10) {
 		p := packet(i)
@@ -104,7 +104,7 @@ func stream() *Viewer {
 		}
 		once = append(once, frame(0, append(p, make([]byte, 1200)...))...)
 	}
-	v := &Viewer{start: time.Now(), keyed: true, tracks: []*track{{codec: rtp.H264, media: sdp.Media{Format: sdp.Format{Encoding: "H264"}}}}}
+	v := &Client{start: time.Now(), keyed: true, tracks: []*track{{codec: rtp.H264, media: sdp.Media{Format: sdp.Format{Encoding: "H264"}}}}}
 	v.conn.br = bufio.NewReaderSize(&endless{once: once}, bufferSize)
 	v.conn.msgs = wire.NewReader(v.conn.br)
 	v.route[0] = 1

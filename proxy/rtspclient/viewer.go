@@ -91,7 +91,7 @@ type Track struct {
 
 // A Viewer is one session. Open makes it, Run works and closes it; who does not
 // call Run calls Close. All methods may be called by any number of goroutines.
-type Viewer struct {
+type Client struct {
 	o       Options
 	start   time.Time
 	conn    connection
@@ -127,7 +127,7 @@ func (p *playing) granted(res *wire.Response, now time.Duration) {
 }
 
 // Stats returns a snapshot.
-func (v *Viewer) Stats() Stats {
+func (v *Client) Stats() Stats {
 	s := Stats{
 		PlayAfter:        time.Duration(v.playing.after.Load()),
 		FirstPacketAfter: time.Duration(v.playing.firstPacket.Load()),
@@ -144,25 +144,25 @@ func (v *Viewer) Stats() Stats {
 
 // Keyed reports whether key frames of some track are known: for others,
 // Stats.FirstKeyAfter is the first packet.
-func (v *Viewer) Keyed() bool { return v.keyed }
+func (v *Client) DetectsKeyframes() bool { return v.keyed }
 
 // SDP returns the description as the server gave it.
-func (v *Viewer) SDP() *sdp.Session { return v.sdp }
+func (v *Client) SDP() *sdp.Session { return v.sdp }
 
 // Header returns that of the answer to DESCRIBE.
-func (v *Viewer) Header() wire.Header { return v.answer.Header }
+func (v *Client) Header() wire.Header { return v.answer.Header }
 
 // PlayResponse returns the answer to the latest PLAY that was granted.
-func (v *Viewer) PlayResponse() *wire.Response { return v.playing.answer.Load() }
+func (v *Client) PlayResponse() *wire.Response { return v.playing.answer.Load() }
 
 // Session returns the session's id.
-func (v *Viewer) Session() string { return v.session.id }
+func (v *Client) Session() string { return v.session.id }
 
 // URL returns the URL of the session as a whole, without credentials.
-func (v *Viewer) URL() string { return v.session.url }
+func (v *Client) URL() string { return v.session.url }
 
 // Tracks returns what was set up, in the order of the description.
-func (v *Viewer) Tracks() []Track {
+func (v *Client) Tracks() []Track {
 	var infos []rtpInfo
 	if played := v.playing.answer.Load(); played != nil {
 		infos = rtpInfos(played.Header)
@@ -180,7 +180,7 @@ func (v *Viewer) Tracks() []Track {
 // Close ends the viewer at once, without TEARDOWN. If Run runs, it returns an
 // error that wraps net.ErrClosed when its goroutines have ended; Close does not
 // wait for that, so it may be called from OnPacket. It returns nil.
-func (v *Viewer) Close() error {
+func (v *Client) Close() error {
 	v.conn.fail(net.ErrClosed)
 	for _, t := range v.tracks {
 		t.udp.close()

@@ -61,7 +61,7 @@ func TestViews(t *testing.T) {
 	})
 }
 
-func checkTracks(t *testing.T, l *live, v *Viewer) {
+func checkTracks(t *testing.T, l *live, v *Client) {
 	t.Helper()
 	tracks := v.Tracks()
 	if len(tracks) != 2 || v.Session() == "" || len(v.SDP().Media) != 2 || v.PlayResponse().Code != 200 {
@@ -69,7 +69,7 @@ func checkTracks(t *testing.T, l *live, v *Viewer) {
 	}
 	want := l.stream.Stats().Medias[l.video].Formats[l.video.Formats[0]].LocalSSRC
 	video := tracks[0]
-	if !v.Keyed() {
+	if !v.DetectsKeyframes() {
 		t.Error("H.264 without known key frames")
 	}
 	if video.Media.Encoding != "H264" || video.Control != l.url("/cam")+"/trackID=0" {
@@ -173,7 +173,7 @@ func TestPauseAndPlay(t *testing.T) {
 func TestClose(t *testing.T) {
 	t.Parallel()
 	l := serve(t, nil)
-	var v *Viewer
+	var v *Client
 	v = open1(t, Options{URL: l.url("/cam"), OnPacket: func(int, []byte) { v.Close() }})
 	if err := v.Run(t.Context()); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Run = %v, want that it was closed", err)

@@ -17,12 +17,12 @@ var dropped = []string{"control", "range", "source-filter", "rtcp", "ssrc", "ssr
 // the origin's lines, without its addresses, with controls trackID=0, trackID=1
 // … in the order of the tracks (the same numbers as the origin's sections), no
 // end, and no back channels.
-func (s *Session) Edge() []byte {
+func (s *Session) ForViewers() []byte {
 	var b strings.Builder
 	far := s.addresses()
 	put := func(line string) { b.WriteString(line); b.WriteString("\r\n") }
 	pass := func(line string) { // what is the origin's
-		if !Tells(line, far) {
+		if !Reveals(line, far) {
 			put(line)
 		}
 	}
@@ -37,7 +37,7 @@ func (s *Session) Edge() []byte {
 	put("a=control:*")
 	put("a=range:npt=now-")
 	for i, m := range s.Media {
-		if !m.Watchable() {
+		if !m.IsPlayable() {
 			continue
 		}
 		put(mediaLine(m.lines[0], 0))
@@ -48,7 +48,7 @@ func (s *Session) Edge() []byte {
 }
 
 // Facing returns a description by which players open sockets of the family that a viewer has, as GStreamer does. It names no address.
-func Facing(text []byte, viewer netip.Addr) []byte {
+func WithAddressFamily(text []byte, viewer netip.Addr) []byte {
 	four, six := []byte("c=IN IP4 0.0.0.0"), []byte("c=IN IP6 ::")
 	if viewer.Unmap().Is6() {
 		return bytes.ReplaceAll(text, four, six)
@@ -65,14 +65,14 @@ func (m *Media) about(pass func(string)) {
 
 // Sections are the media that viewers are told of, in lines, where nobody sets them up: each next one has the next two
 // ports.
-func (s *Session) Sections(port int) string {
+func (s *Session) MediaSections(port int) string {
 	var b strings.Builder
 	far := s.addresses()
 	for i, m := range s.Media {
-		if m.Watchable() {
+		if m.IsPlayable() {
 			b.WriteString(mediaLine(m.lines[0], port+2*i) + "\r\n")
 			m.about(func(line string) {
-				if !Tells(line, far) {
+				if !Reveals(line, far) {
 					b.WriteString(line + "\r\n")
 				}
 			})
@@ -96,7 +96,7 @@ func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == 
 // name is the session's name; RFC 8866 §5.3 wants a blank where there is none.
 func name(lines, far []string) string {
 	for _, l := range lines {
-		if v, ok := strings.CutPrefix(l, "s="); ok && v != "" && !strings.Contains(v, "://") && !Tells(v, far) {
+		if v, ok := strings.CutPrefix(l, "s="); ok && v != "" && !strings.Contains(v, "://") && !Reveals(v, far) {
 			return v
 		}
 	}
@@ -121,7 +121,7 @@ func Addresses(lines []string) (far []string) {
 			continue
 		}
 		a, _, _ := strings.Cut(f[len(f)-1], "/") // of a group: /ttl/number
-		if Telling(a) {
+		if IsRevealingHost(a) {
 			far = append(far, strings.ToLower(a))
 		}
 	}
@@ -129,13 +129,13 @@ func Addresses(lines []string) (far []string) {
 }
 
 // Telling reports whether an address or a name says where a machine is.
-func Telling(host string) bool {
+func IsRevealingHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return err == nil && !ip.IsUnspecified() && !ip.IsLoopback() || err != nil && strings.Contains(host, ".") && len(host) > 3
 }
 
 // Tells reports whether a line names one of the addresses, or can be read as two.
-func Tells(line string, far []string) bool {
+func Reveals(line string, far []string) bool {
 	low := strings.ToLower(line)
 	return strings.ContainsAny(line, "\r\x00") || slices.ContainsFunc(far, func(a string) bool { return strings.Contains(low, a) })
 }

@@ -10,7 +10,7 @@ import (
 	gosdp "github.com/bluenviron/gortsplib/v4/pkg/sdp"
 )
 
-func edge(t testing.TB, body string) string { t.Helper(); return string(parse(t, body).Edge()) }
+func edge(t testing.TB, body string) string { t.Helper(); return string(parse(t, body).ForViewers()) }
 
 func TestEdge(t *testing.T) {
 	f := func(name, want string) {
@@ -85,7 +85,7 @@ func TestFacing(t *testing.T) {
 	f := func(viewer, family string) {
 		t.Helper()
 		for _, text := range []string{"s=x\r\nc=IN IP4 0.0.0.0\r\nt=0 0\r\n", "s=x\r\nc=IN IP6 ::\r\nt=0 0\r\n"} {
-			if got := string(Facing([]byte(text), netip.MustParseAddr(viewer))); got != "s=x\r\nc=IN "+family+"\r\nt=0 0\r\n" {
+			if got := string(WithAddressFamily([]byte(text), netip.MustParseAddr(viewer))); got != "s=x\r\nc=IN "+family+"\r\nt=0 0\r\n" {
 				t.Errorf("%s is told %q", viewer, got)
 			}
 		}
@@ -174,13 +174,13 @@ func TestEdgeIsReadByGortsplib(t *testing.T) {
 	for name, body := range samples {
 		s := parse(t, body)
 		var d gosdp.SessionDescription
-		if err := d.Unmarshal(s.Edge()); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, s.Edge())
+		if err := d.Unmarshal(s.ForViewers()); err != nil {
+			t.Errorf("%s: %v\n%s", name, err, s.ForViewers())
 			continue
 		}
 		var desc description.Session
 		if err := desc.Unmarshal(&d); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, s.Edge())
+			t.Errorf("%s: %v\n%s", name, err, s.ForViewers())
 			continue
 		}
 		want := 0
@@ -206,7 +206,7 @@ func TestEdgeOfEdge(t *testing.T) {
 		if thrice := edge(t, twice); thrice != twice {
 			t.Errorf("%s: twice\n%sthrice\n%s", name, twice, thrice)
 		}
-		if parse(t, once).Stored() {
+		if parse(t, once).IsVOD() {
 			t.Errorf("%s: has an end:\n%s", name, once)
 		}
 	}
@@ -251,31 +251,31 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		s.Stored()
+		s.IsVOD()
 		if s.BitRate() < 0 {
 			t.Errorf("bit rate %d", s.BitRate())
 		}
-		if !Same(s, s, false) {
+		if !Compatible(s, s, false) {
 			t.Error("it is not the same as itself")
 		}
-		once := s.Edge()
+		once := s.ForViewers()
 		first, err := Parse(once)
 		if err != nil {
-			if !slices.ContainsFunc(s.Media, func(m Media) bool { return m.Watchable() }) {
+			if !slices.ContainsFunc(s.Media, func(m Media) bool { return m.IsPlayable() }) {
 				return // nothing is left for viewers
 			}
 			t.Fatalf("Edge %q: %v", once, err)
 		}
-		if first.Stored() {
+		if first.IsVOD() {
 			t.Errorf("Edge %q has an end", once)
 		}
-		second, err := Parse(first.Edge())
+		second, err := Parse(first.ForViewers())
 		if err != nil {
-			t.Fatalf("Edge of Edge %q: %v", first.Edge(), err)
+			t.Fatalf("Edge of Edge %q: %v", first.ForViewers(), err)
 		}
 		// The numbers close up where something that viewers are not told of stood before another track.
-		if len(first.Media) == len(s.Media) && string(first.Edge()) != string(once) || string(second.Edge()) != string(first.Edge()) {
-			t.Errorf("Edge is not stable:\n%q\n%q\n%q", once, first.Edge(), second.Edge())
+		if len(first.Media) == len(s.Media) && string(first.ForViewers()) != string(once) || string(second.ForViewers()) != string(first.ForViewers()) {
+			t.Errorf("Edge is not stable:\n%q\n%q\n%q", once, first.ForViewers(), second.ForViewers())
 		}
 	})
 }

@@ -58,7 +58,7 @@ func TestBackChannel(t *testing.T) {
 func TestCarries(t *testing.T) {
 	m := parse(t, "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=rtpmap:98 H264/90000\n").Media[0]
 	for pt, want := range map[uint8]bool{96: true, 97: false, 98: true, 99: false} {
-		if got := m.Carries(pt); got != want {
+		if got := m.CarriesMedia(pt); got != want {
 			t.Errorf("payload type %d: %v", pt, got)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // tracks in the same order, with the same codecs, clocks and layouts. Payload types may
 // have other numbers (Translate). Parameter sets, and what else says how pictures are
 // made, may differ, for they can be repeated in band; not if strict.
-func Same(a, b *Session, strict bool) bool {
+func Compatible(a, b *Session, strict bool) bool {
 	return slices.EqualFunc(a.Media, b.Media, func(x, y Media) bool {
 		return x.Type == y.Type && x.BackChannel == y.BackChannel && x.Encrypted() == y.Encrypted() && x.alike(&y.Format) &&
 			maps.Equal(parameters(x.Fmtp, layout), parameters(y.Fmtp, layout)) &&
@@ -49,22 +49,22 @@ func parameters(fmtp string, only []string) map[string]string {
 }
 
 // Types are the payload types of a track as another description numbers them.
-type Types [128]uint8
+type PayloadTypeMap [128]uint8
 
 // untold stands for a payload type that the other description does not have.
 const untold = 0xff
 
 // Of returns the number of a payload type (0 to 127) in the other description; false if
 // it has none, and its readers know nothing of such packets.
-func (t *Types) Of(payloadType uint8) (uint8, bool) {
+func (t *PayloadTypeMap) Lookup(payloadType uint8) (uint8, bool) {
 	n := t[payloadType&0x7f]
 	return n, n != untold
 }
 
 // Translate returns how readers who were told of a track are to have the payload types
 // of what has; nil: as they are. The two are the same by Same.
-func Translate(told, has *Media) *Types {
-	t, alike := &Types{}, true
+func MapPayloadTypes(told, has *Media) *PayloadTypeMap {
+	t, alike := &PayloadTypeMap{}, true
 	for i := range t {
 		t[i] = uint8(i) // what no description names is nothing that it could speak of
 	}
@@ -90,7 +90,7 @@ func (m *Media) formats() []Format { return append([]Format{m.Format}, m.others.
 var repairs = []string{"rtx", "ulpfec", "flexfec", "flexfec-03", "parityfec", "1d-interleaved-parityfec"}
 
 // Carries reports whether a payload type is one that the medium names, and brings media by itself.
-func (m *Media) Carries(payloadType uint8) bool {
+func (m *Media) CarriesMedia(payloadType uint8) bool {
 	return slices.ContainsFunc(m.formats(), func(f Format) bool {
 		return f.PayloadType == int(payloadType) && !slices.Contains(repairs, strings.ToLower(f.Encoding))
 	})

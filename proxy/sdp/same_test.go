@@ -15,8 +15,8 @@ func TestSame(t *testing.T) {
 			t.Fatalf("%q is not in the description", old)
 		}
 		a, b := parse(t, base), parse(t, strings.Replace(base, old, new, 1))
-		if Same(a, b, strict) != want || Same(b, a, strict) != want {
-			t.Errorf("%q for %q: same %v and %v, want %v", new, old, Same(a, b, strict), Same(b, a, strict), want)
+		if Compatible(a, b, strict) != want || Compatible(b, a, strict) != want {
+			t.Errorf("%q for %q: same %v and %v, want %v", new, old, Compatible(a, b, strict), Compatible(b, a, strict), want)
 		}
 	}
 	f := func(old, new string, want bool) { t.Helper(); check(old, new, false, want) }
@@ -57,7 +57,7 @@ func TestTranslate(t *testing.T) {
 	const told = "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=fmtp:97 apt=96\na=rtpmap:98 ulpfec/90000\n"
 	f := func(has string, want map[uint8]int) { // -1: none
 		t.Helper()
-		types := Translate(&parse(t, told).Media[0], &parse(t, has).Media[0])
+		types := MapPayloadTypes(&parse(t, told).Media[0], &parse(t, has).Media[0])
 		if types == nil || want == nil {
 			if types != nil || want != nil {
 				t.Errorf("%q: %v, want %v", has, types, want)
@@ -65,7 +65,7 @@ func TestTranslate(t *testing.T) {
 			return
 		}
 		for from, to := range want {
-			if got, ok := types.Of(from); ok != (to >= 0) || ok && int(got) != to {
+			if got, ok := types.Lookup(from); ok != (to >= 0) || ok && int(got) != to {
 				t.Errorf("%q: %d is %d, %v, want %d", has, from, got, ok, to)
 			}
 		}

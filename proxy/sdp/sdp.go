@@ -49,7 +49,7 @@ type Format struct {
 }
 
 // Watchable reports whether viewers are told of the medium.
-func (m *Media) Watchable() bool { return !m.BackChannel && !m.Missing }
+func (m *Media) IsPlayable() bool { return !m.BackChannel && !m.Missing }
 
 // Encrypted reports whether the media is of a secure profile (RFC 3711 §12, RFC 5124).
 func (m *Media) Encrypted() bool {
@@ -261,7 +261,7 @@ func (s *Session) BitRate() int {
 
 // Stored reports whether the description is of a stream with an end: a=range
 // with one, for the session or for a track (RFC 2326 §C.1.5).
-func (s *Session) Stored() bool {
+func (s *Session) IsVOD() bool {
 	if finite(s.lines) {
 		return true
 	}

@@ -105,10 +105,10 @@ func TestStored(t *testing.T) {
 	f := func(ranges string, want bool) {
 		t.Helper()
 		const media = "m=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"
-		if got := parse(t, "v=0\n"+ranges+"\n"+media).Stored(); got != want {
+		if got := parse(t, "v=0\n"+ranges+"\n"+media).IsVOD(); got != want {
 			t.Errorf("session with %q: stored %v, want %v", ranges, got, want)
 		}
-		if got := parse(t, "v=0\n"+media+"m=audio 0 RTP/AVP 0\n"+ranges+"\n").Stored(); got != want {
+		if got := parse(t, "v=0\n"+media+"m=audio 0 RTP/AVP 0\n"+ranges+"\n").IsVOD(); got != want {
 			t.Errorf("track with %q: stored %v, want %v", ranges, got, want)
 		}
 	}
@@ -140,7 +140,7 @@ func TestStored(t *testing.T) {
 
 func TestStoredSamples(t *testing.T) {
 	for name, body := range samples {
-		if got, want := parse(t, body).Stored(), name == "live555"; got != want {
+		if got, want := parse(t, body).IsVOD(), name == "live555"; got != want {
 			t.Errorf("%s: stored %v, want %v", name, got, want)
 		}
 	}

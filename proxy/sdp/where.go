@@ -9,14 +9,14 @@ import (
 )
 
 // A Place is where the packets of a medium come that nobody was asked for, as a description in a file has it.
-type Place struct {
+type Destination struct {
 	At   netip.AddrPort // a group, or the port alone: then the address is unspecified
 	RTCP uint16         // the port for reports; that of At if they come there, too
 	From netip.Addr     // the only sender (RFC 4570); zero: any
 }
 
 // Where reads the place of a medium out of its lines (RFC 8866 §5.7, §5.14).
-func (s *Session) Where(i int) (p Place, err error) {
+func (s *Session) Destination(i int) (p Destination, err error) {
 	m := &s.Media[i]
 	field := strings.Fields(m.lines[0])[1]
 	field, _, _ = strings.Cut(field, "/") // so many ports
@@ -35,7 +35,7 @@ func (s *Session) Where(i int) (p Place, err error) {
 			}
 		}
 	}
-	p = Place{At: netip.AddrPortFrom(group, uint16(port)), RTCP: uint16(port) + 1}
+	p = Destination{At: netip.AddrPortFrom(group, uint16(port)), RTCP: uint16(port) + 1}
 	if _, ok := attribute(m.lines, "rtcp-mux"); ok {
 		p.RTCP = uint16(port)
 	} else if v, ok := attribute(m.lines, "rtcp"); ok {
@@ -65,7 +65,7 @@ func (s *Session) sender(m *Media) netip.Addr {
 
 // ParseSaved is Parse for a description that stands in a file, or that somebody publishes, and says where packets come
 // without being asked for. That makes it a live stream, whatever the server that it was saved from has said.
-func ParseSaved(text []byte) (*Session, error) {
+func ParseFile(text []byte) (*Session, error) {
 	s, err := Parse(text)
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func ParseSaved(text []byte) (*Session, error) {
 	for i := range s.Media {
 		m := &s.Media[i]
 		m.lines, m.BackChannel = slices.DeleteFunc(m.lines, isRange), false
-		if _, err := s.Where(i); err != nil {
+		if _, err := s.Destination(i); err != nil {
 			return nil, err
 		}
 	}

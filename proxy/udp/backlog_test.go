@@ -51,13 +51,13 @@ func (s *fakeSocket) wait() {
 }
 
 // newFakeLane returns a Lane with two spare sockets on a network where the given hosts are stalled.
-func newFakeLane(limit int, stalled ...net.IP) (*Lane, *fakeNetwork) {
+func newFakeLane(limit int, stalled ...net.IP) (*Batch, *fakeNetwork) {
 	n := &fakeNetwork{stalled: stalled, resumed: make(chan struct{}), received: map[string][]uint32{}}
 	b := &backlog{limit: limit, pool: make(chan *pooledSocket, 2)}
 	for range cap(b.pool) {
 		b.pool <- &pooledSocket{writer: writer{out: &fakeSocket{net: n}}}
 	}
-	return &Lane{writer: writer{out: &fakeSocket{net: n}}, backlog: b}, n
+	return &Batch{writer: writer{out: &fakeSocket{net: n}}, backlog: b}, n
 }
 
 // resume ends the stall and waits until the backlog is empty.
@@ -67,7 +67,7 @@ func (n *fakeNetwork) resume() {
 }
 
 // sendNumbered sends count datagrams of 1000 bytes to each address, reusing one buffer, and returns the losses.
-func sendNumbered(l *Lane, count int, to ...*net.UDPAddr) (lost int) {
+func sendNumbered(l *Batch, count int, to ...*net.UDPAddr) (lost int) {
 	pkt := make([]byte, 1000)
 	for i := range uint32(count) {
 		binary.BigEndian.PutUint32(pkt, i)

@@ -8,7 +8,7 @@ import (
 // GroupPath reads the paths by which players ask a proxy of theirs for a group: /udp/239.1.1.1:5004 or /rtp/239.1.1.1:5004,
 // with @ or a sender and @ before the group, and another sign than the colon before the port. All that mean the same have
 // one path, which is returned. Ports below 1024 and what is no group are none of them.
-func GroupPath(path string) (one string, in Intake, ok bool) {
+func ParseUDPXYPath(path string) (one string, in ListenConfig, ok bool) {
 	where, ok := strings.CutPrefix(path, "/udp/")
 	if !ok {
 		if where, ok = strings.CutPrefix(path, "/rtp/"); !ok {

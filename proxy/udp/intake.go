@@ -14,7 +14,7 @@ import (
 
 // An Intake is where datagrams are taken in that nobody was asked for: a group, a broadcast address, or one of this
 // machine's.
-type Intake struct {
+type ListenConfig struct {
 	At        netip.AddrPort // with the unspecified address: whatever comes to the port, but for groups
 	From      netip.Addr     // the only sender that counts (RFC 4607 for groups); zero: any
 	Interface string         // by its name or one of its addresses; "": as the system's routes say
@@ -23,7 +23,7 @@ type Intake struct {
 // ParseIntake reads the forms that players and other servers have for this, as udp://@239.1.1.1:5004,
 // udp://10.0.0.5@232.1.1.1:5004 with the sender, udp://eth1@239.1.1.1:5004 with the interface, and
 // udp://239.1.1.1:5004?localaddr=10.0.0.2&sources=10.0.0.5. Other parameters behind "?" are passed over.
-func ParseIntake(rawURL string) (in Intake, err error) {
+func ParseListenURL(rawURL string) (in ListenConfig, err error) {
 	_, rest, _ := strings.Cut(rawURL, "://")
 	rest, query, _ := strings.Cut(rest, "?")
 	where := strings.TrimSuffix(rest, "/")
@@ -63,7 +63,7 @@ func parseAt(where string) (netip.AddrPort, error) {
 }
 
 // name sets what a parameter stands for; false if its value makes no sense.
-func (in *Intake) name(parameter, value string) bool {
+func (in *ListenConfig) name(parameter, value string) bool {
 	switch parameter {
 	case "from", "source", "sources":
 		from, err := netip.ParseAddr(value)
@@ -76,7 +76,7 @@ func (in *Intake) name(parameter, value string) bool {
 }
 
 // URL returns what ParseIntake reads the same from, without a user.
-func (in Intake) URL(scheme string) *url.URL {
+func (in ListenConfig) URL(scheme string) *url.URL {
 	query := url.Values{}
 	if in.From.IsValid() {
 		query.Set("from", in.From.String())
@@ -91,7 +91,7 @@ func (in Intake) URL(scheme string) *url.URL {
 const receiveBuffer = 2 << 20
 
 // Listen joins the group, if it is one, until the connection is closed. Others on this machine may listen to the same.
-func (in Intake) Listen() (*net.UDPConn, error) {
+func (in ListenConfig) Listen() (*net.UDPConn, error) {
 	c, err := in.bind()
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", in.At, err)
@@ -107,7 +107,7 @@ func (in Intake) Listen() (*net.UDPConn, error) {
 	return c, nil
 }
 
-func (in Intake) join(c *net.UDPConn) error {
+func (in ListenConfig) join(c *net.UDPConn) error {
 	on, err := findInterface(in.Interface)
 	if err != nil {
 		return err

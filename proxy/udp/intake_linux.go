@@ -10,7 +10,7 @@ import (
 
 // bind binds to the very address: package net would take any for a group, and with it what others on this machine have
 // joined, and what is sent to the port alone.
-func (in Intake) bind() (*net.UDPConn, error) {
+func (in ListenConfig) bind() (*net.UDPConn, error) {
 	on, err := findInterface(in.Interface)
 	if err != nil {
 		return nil, err

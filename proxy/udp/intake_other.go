@@ -5,7 +5,7 @@ package udp
 import "net"
 
 // bind lets package net choose: of a group's port it takes all addresses, but no group that only others have joined.
-func (in Intake) bind() (*net.UDPConn, error) {
+func (in ListenConfig) bind() (*net.UDPConn, error) {
 	at := net.UDPAddrFromAddrPort(in.At)
 	if on, err := findInterface(in.Interface); err != nil {
 		return nil, err

@@ -5,7 +5,7 @@ import "testing"
 func TestGroupPath(t *testing.T) {
 	f := func(path, want string) {
 		t.Helper()
-		if got, _, ok := GroupPath(path); got != want || ok != (want != "") {
+		if got, _, ok := ParseUDPXYPath(path); got != want || ok != (want != "") {
 			t.Errorf("GroupPath(%q) = %q, %v, want %q", path, got, ok, want)
 		}
 	}

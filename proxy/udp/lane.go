@@ -25,7 +25,7 @@ const (
 // With UDP GSO (UDP_SEGMENT on Linux), datagrams of equal length for one destination pass through the kernel as one
 // message, at a third of the cost. The last datagram of a message may be shorter, as the last packet of a frame is.
 // The order per destination is preserved.
-type Lane struct {
+type Batch struct {
 	writer
 	backlog  *backlog
 	wildcard bool // the socket is bound to the unspecified address, so each datagram can choose its source
@@ -53,23 +53,23 @@ type sender interface {
 }
 
 // NewLane returns a Lane for c. The caller still owns c; closing it discards the backlog.
-func NewLane(c *net.UDPConn) *Lane { return newLane(c, c, newBacklog(smallBacklog, isIPv6(c), c)) }
+func NewBatch(c *net.UDPConn) *Batch { return newLane(c, c, newBacklog(smallBacklog, isIPv6(c), c)) }
 
 // newLane returns a Lane that sends through out, which is bound to the same address as c.
-func newLane(c *net.UDPConn, out syscall.Conn, b *backlog) *Lane {
+func newLane(c *net.UDPConn, out syscall.Conn, b *backlog) *Batch {
 	ip := c.LocalAddr().(*net.UDPAddr).IP
-	return &Lane{writer: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
+	return &Batch{writer: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
 }
 
 func isIPv6(c *net.UDPConn) bool { return c.LocalAddr().(*net.UDPAddr).IP.To4() == nil }
 
 // Add queues a datagram. The caller must not change pkt before the next Send, and must never change *to. Datagrams
 // can share a GSO message only if to is the same pointer.
-func (l *Lane) Add(pkt []byte, to *net.UDPAddr) { l.AddFrom(pkt, to, netip.Addr{}) }
+func (l *Batch) Add(pkt []byte, to *net.UDPAddr) { l.AddFrom(pkt, to, netip.Addr{}) }
 
 // AddFrom is like Add, but sets the source address, which must be the same for all datagrams with the same to. It
 // ignores from if that is zero or if the socket is bound to a specific address.
-func (l *Lane) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
+func (l *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	if !l.whole && l.join(pkt, to) {
 		return
 	}
@@ -85,7 +85,7 @@ func (l *Lane) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 
 // join appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the first,
 // and none may follow a shorter one.
-func (l *Lane) join(pkt []byte, to *net.UDPAddr) bool {
+func (l *Batch) join(pkt []byte, to *net.UDPAddr) bool {
 	for i := l.n - 1; i >= max(0, l.n-recent); i-- {
 		p := &l.parts[i]
 		if p.to != to {
@@ -103,13 +103,13 @@ func (l *Lane) join(pkt []byte, to *net.UDPAddr) bool {
 
 // Send sends the queued datagrams without blocking. It returns the number of datagrams lost since the last call,
 // including those dropped from the socket's backlog. A datagram that cannot be sent does not stop the others.
-func (l *Lane) Send() (lost int) {
+func (l *Batch) Send() (lost int) {
 	l.flush()
 	lost, l.lost = l.lost+l.backlog.takeLost(), 0
 	return lost
 }
 
-func (l *Lane) flush() {
+func (l *Batch) flush() {
 	if rest := l.write(l.backlog.divert(l.parts[:l.n])); len(rest) > 0 {
 		l.backlog.add(rest)
 	}

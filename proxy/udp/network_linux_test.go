@@ -58,11 +58,11 @@ func TestBurstExceedsSendBuffer(t *testing.T) {
 		const defaultMax, count = 212992, 1000
 		p.RTP.SetWriteBuffer(defaultMax) //nolint:errcheck // shrinking cannot fail
 		if isShared {
-			p.Quiet()
+			p.OpenSendSockets()
 			unix.SetsockoptInt(int(p.quiet.Fd()), unix.SOL_SOCKET, unix.SO_SNDBUF, defaultMax) //nolint:errcheck // likewise
 		}
 		c, to := listenReceiver(t, "127.0.0.1")
-		l, _ := p.Lanes()
+		l, _ := p.Batches()
 		for i := range uint16(count) {
 			l.Add(binary.BigEndian.AppendUint16(make([]byte, 1398), i), to)
 		}
@@ -90,10 +90,10 @@ func TestSourceAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer p.Close()
-		p.Quiet()
+		p.OpenSendSockets()
 		receiver, to := listenReceiver(t, c.to)
-		rtp, rtcp := p.Lanes()
-		for _, l := range []*Lane{rtp, rtcp} {
+		rtp, rtcp := p.Batches()
+		for _, l := range []*Batch{rtp, rtcp} {
 			sizes := []int{10, 100, 100, 50} // a single datagram, then a GSO message
 			for _, size := range sizes {
 				l.AddFrom(make([]byte, size), to, netip.MustParseAddr(c.from))

@@ -20,7 +20,7 @@ func TestQuiet(t *testing.T) {
 			t.Skip(err) // no IPv6
 		}
 		defer p.Close()
-		p.Quiet()
+		p.OpenSendSockets()
 		if p.quiet == nil {
 			t.Fatalf("%v: no quiet socket", at)
 		}
@@ -28,7 +28,7 @@ func TestQuiet(t *testing.T) {
 			other.Close()
 			t.Errorf("%v: the pair is free for others", at)
 		}
-		lane, _ := p.Lanes()
+		lane, _ := p.Batches()
 		b := make([]byte, 100)
 		for i := range byte(50) {
 			c, err := net.ListenUDP("udp", &net.UDPAddr{IP: from})

@@ -78,7 +78,7 @@ func listenOne(estate *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
 
 // Quiet prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one that costs
 // less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it before Lanes.
-func (p *Pair) Quiet() {
+func (p *Pair) OpenSendSockets() {
 	p.quiet, _ = quiet(p.RTP, BufferSize, false) // without it, RTP sends
 	for p.quiet != nil && len(p.spares) < spareSockets {
 		f, err := quiet(p.RTP, spareBuffer, true)
@@ -106,7 +106,7 @@ func (p *Pair) makeBacklogs(limit int) {
 }
 
 // Lanes returns a new Lane for each port. All lanes of a port share its backlog.
-func (p *Pair) Lanes() (rtp, rtcp *Lane) {
+func (p *Pair) Batches() (rtp, rtcp *Batch) {
 	p.once.Do(func() { p.makeBacklogs(smallBacklog) })
 	var out syscall.Conn = p.RTP
 	if p.quiet != nil {

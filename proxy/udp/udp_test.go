@@ -54,7 +54,7 @@ func TestOneBadAddress(t *testing.T) {
 		defer c.Close()
 		good, bad := c.LocalAddr().(*net.UDPAddr), &net.UDPAddr{IP: to} // nobody can send to port 0
 		const n = batchSize*2 + 5
-		l := NewLane(p.RTP)
+		l := NewBatch(p.RTP)
 		for i := range byte(n) {
 			l.Add([]byte{i}, good)
 			if i%3 == 0 {
@@ -80,14 +80,14 @@ func TestOneBadAddress(t *testing.T) {
 // TestCutMessages sends pictures and sound of several lengths to two viewers, and
 // checks that each datagram arrives as it was added, in order.
 func TestCutMessages(t *testing.T) {
-	f := func(name string, change func(*Lane)) {
+	f := func(name string, change func(*Batch)) {
 		t.Helper()
 		p, err := Listen(net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer p.Close()
-		l := NewLane(p.RTP)
+		l := NewBatch(p.RTP)
 		change(l)
 		var to []*net.UDPAddr
 		var sinks []*net.UDPConn
@@ -136,9 +136,9 @@ func TestCutMessages(t *testing.T) {
 			}
 		}
 	}
-	f("as the kernel can", func(*Lane) {})
-	f("whole", func(l *Lane) { l.whole = true })
-	f("where the card cannot", func(l *Lane) { l.out = &noChecksums{sender: l.out} })
+	f("as the kernel can", func(*Batch) {})
+	f("whole", func(l *Batch) { l.whole = true })
+	f("where the card cannot", func(l *Batch) { l.out = &noChecksums{sender: l.out} })
 }
 
 // noChecksums is a network card that does not cut.

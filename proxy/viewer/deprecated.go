@@ -22,10 +22,10 @@ type StatusError = rtspclient.StatusError
 type Track = rtspclient.Track
 
 // Deprecated: Use [rtspclient.Client].
-type Viewer = rtspclient.Viewer
+type Viewer = rtspclient.Client
 
 // Deprecated: Use [rtspclient.ErrBadResponse].
-var ErrAnswer = rtspclient.ErrAnswer
+var ErrAnswer = rtspclient.ErrBadResponse
 
 // Deprecated: Use [rtspclient.ErrBye].
 var ErrBye = rtspclient.ErrBye

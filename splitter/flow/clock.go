@@ -52,7 +52,7 @@ func (c *mediaClock) begin(t *track, pkt []byte, now time.Time) {
 	if (c.leads() || t == c.leader()) && now.Sub(c.arrival) > aged {
 		at = c.now(now)
 	}
-	if said, ok := c.said(t, rtp.Timestamp(pkt)); ok && said.Sub(at).Abs() < rtp.Plausible {
+	if said, ok := c.said(t, rtp.Timestamp(pkt)); ok && said.Sub(at).Abs() < rtp.MaxTrackSkew {
 		at = said
 	}
 	seq, ts := rtp.Seq(pkt), rtp.Timestamp(pkt)
@@ -61,9 +61,9 @@ func (c *mediaClock) begin(t *track, pkt []byte, now time.Time) {
 		t.At, t.TS = at, ts
 		t.num.Begin(seq, ts, ts)
 	case t.data && now.Sub(t.arrived) > long:
-		t.num.Begin(seq, ts, t.Stamp(at))
+		t.num.Begin(seq, ts, t.Timestamp(at))
 	default:
-		c.media = c.media.Add(min(t.num.Follow(&t.Scale, &t.pace, seq, ts, at), maxPush))
+		c.media = c.media.Add(min(t.num.Splice(&t.ClockMapping, &t.pace, seq, ts, at), maxPush))
 	}
 	t.begun = true
 }
@@ -76,8 +76,8 @@ func (c *mediaClock) said(t *track, inTS uint32) (time.Time, bool) {
 		if o == t || !o.begun || o.origin.at.IsZero() || t.origin.at.IsZero() {
 			continue
 		}
-		ntp := t.origin.at.Add(t.Ticks(inTS - t.origin.ts))
-		return o.Time(o.num.Out(o.origin.ts)).Add(ntp.Sub(o.origin.at)), true
+		ntp := t.origin.at.Add(t.Duration(inTS - t.origin.ts))
+		return o.Time(o.num.MapTimestamp(o.origin.ts)).Add(ntp.Sub(o.origin.at)), true
 	}
 	return time.Time{}, false
 }
@@ -150,11 +150,11 @@ func (c *mediaClock) reported(late bool) bool {
 		if t.origin.at.IsZero() || !t.begun {
 			return false
 		}
-		off := t.origin.at.Sub(t.Time(t.num.Out(t.origin.ts)))
+		off := t.origin.at.Sub(t.Time(t.num.MapTimestamp(t.origin.ts)))
 		if related++; related == 1 {
 			first = off
 		}
-		if d := off - first; d > rtp.Plausible || d < -rtp.Plausible {
+		if d := off - first; d > rtp.MaxTrackSkew || d < -rtp.MaxTrackSkew {
 			return false
 		}
 	}
@@ -167,7 +167,7 @@ func (c *mediaClock) adopt() {
 		if !t.begun {
 			continue
 		}
-		ref := t.num.Out(t.origin.ts)
+		ref := t.num.MapTimestamp(t.origin.ts)
 		shift := t.origin.at.Sub(t.Time(ref))
 		t.At, t.TS = t.origin.at, ref
 		if !c.settled {
@@ -205,7 +205,7 @@ func (c *mediaClock) sent(last uint32, now time.Time) (time.Time, bool) {
 		if t.since.IsZero() {
 			break
 		}
-		at := now.Add(-rtp.Since(last, now.Add(t.off)))
+		at := now.Add(-rtp.SinceCompactNTP(last, now.Add(t.off)))
 		if !at.Before(t.since.Add(-time.Millisecond)) && !at.After(until.Add(time.Millisecond)) {
 			return at, true
 		}
@@ -218,5 +218,5 @@ func (c *mediaClock) sent(last uint32, now time.Time) (time.Time, bool) {
 func (c *mediaClock) report(t *track, now time.Time) rtp.SenderReport {
 	t.anchor()
 	at := c.reportAt(now)
-	return rtp.SenderReport{SSRC: t.num.SSRC, Time: at, RTP: t.Stamp(at), Packets: t.packets, Octets: t.octets}
+	return rtp.SenderReport{SSRC: t.num.SSRC, Time: at, RTP: t.Timestamp(at), Packets: t.packets, Octets: t.octets}
 }

@@ -37,7 +37,7 @@ func TestDataTellsNoTime(t *testing.T) {
 		c.SendAudio(now)
 		c.SendFrame(true, 1, now)
 		_, has := c.tracks[0].num.Last()
-		if d := c.tracks[0].Ticks(has - had); (d - gap).Abs() > 100*time.Millisecond {
+		if d := c.tracks[0].Duration(has - had); (d - gap).Abs() > 100*time.Millisecond {
 			t.Errorf("%s: pictures go on after %v, want %v", what, d, gap)
 		}
 	}
@@ -81,7 +81,7 @@ func TestLateSound(t *testing.T) {
 		}
 		apart := func() time.Duration {
 			v, a := c.tracks[0], c.tracks[1]
-			return v.Time(v.num.Out(c.TS[0])).Sub(a.Time(a.num.Out(c.TS[1])))
+			return v.Time(v.num.MapTimestamp(c.TS[0])).Sub(a.Time(a.num.MapTimestamp(c.TS[1])))
 		}
 		for range 600 {
 			at += 100 * time.Millisecond
@@ -134,7 +134,7 @@ func TestSoundPauses(t *testing.T) {
 		c.TS[1] += uint32(rtp.Ticks(counts, 48000))
 		c.SendAudio(now.Add(50 * time.Minute))
 		if _, has := c.tracks[1].num.Last(); has-had != uint32(rtp.Ticks(counts, 48000))+960 {
-			t.Errorf("time stamps that go on by %v do so by %v", counts, c.tracks[1].Ticks(has-had))
+			t.Errorf("time stamps that go on by %v do so by %v", counts, c.tracks[1].Duration(has-had))
 		}
 	}
 }

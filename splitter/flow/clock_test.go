@@ -40,7 +40,7 @@ func (l *lifeOf) packet(now time.Time) uint32 {
 		l.c.begin(l.t, b, now)
 	}
 	l.t.num.Apply(b)
-	l.t.pace.Note(rtp.Timestamp(b))
+	l.t.pace.Observe(rtp.Timestamp(b))
 	l.t.arrived = now
 	l.t.packets++
 	return rtp.Timestamp(b)
@@ -101,7 +101,7 @@ func TestNoTrackBeginsTooSoon(t *testing.T) {
 			if !near(first-ts[i], max(even[i], now.Sub(last[i])), tr.Rate, 2) && i == 0 {
 				t.Errorf("track %d goes on after %d ticks, want %v at %d", i, int32(first-ts[i]), even[i], tr.Rate)
 			}
-			moved[i] = tr.Ticks(first-ts[i]) - now.Sub(last[i])
+			moved[i] = tr.Duration(first-ts[i]) - now.Sub(last[i])
 		}
 		if d := moved[0] - moved[1]; d.Abs() > time.Millisecond {
 			t.Errorf("the tracks have moved apart by %v", d)
@@ -206,7 +206,7 @@ func TestStampIsTheInverseOfMedia(t *testing.T) {
 		tr.At, tr.TS = time.Now(), rand.Uint32()
 		for range 500 {
 			ts := tr.TS + rand.Uint32()
-			if got := tr.Stamp(tr.Time(ts)); got != ts && got != ts-1 && got != ts+1 {
+			if got := tr.Timestamp(tr.Time(ts)); got != ts && got != ts-1 && got != ts+1 {
 				t.Fatalf("rate %d: stamp(media(%d)) = %d, anchor %d", rate, ts, got, tr.TS)
 			}
 		}
@@ -218,7 +218,7 @@ func TestStampIsTheInverseOfMedia(t *testing.T) {
 func reports(c *mediaClock, origin time.Time, off time.Duration) {
 	for i, t := range c.tracks {
 		_, last := t.num.Last()
-		t.origin.ts = last - t.num.Out(0)
+		t.origin.ts = last - t.num.MapTimestamp(0)
 		t.origin.at = origin.Add(time.Duration(i) * off)
 	}
 }

@@ -58,7 +58,7 @@ func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 		t := newTrack(m.ClockRate)
 		t.data = data(m)
 		f.tracks = append(f.tracks, t)
-		if m.Type == "video" && m.Watchable() {
+		if m.Type == "video" && m.IsPlayable() {
 			if f.lead.track < 0 {
 				f.lead.track, f.lead.codec = i, rtp.CodecOf(m.Encoding)
 			} else {
@@ -68,7 +68,7 @@ func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 	}
 	f.clock.tracks = leadersFirst(s.Media, f.tracks)
 	if f.lead.track >= 0 {
-		told := rtp.Sets(s.Media[f.lead.track].Fmtp)
+		told := rtp.ParseParameterSets(s.Media[f.lead.track].Fmtp)
 		f.lead.sets = parameterSets{told: told, present: told}
 	}
 	f.ring.keyed.Store(f.lead.codec != rtp.Other)
@@ -83,7 +83,7 @@ func data(m sdp.Media) bool { return m.Type != "video" && m.Type != "audio" }
 func leadersFirst(media []sdp.Media, tracks []*track) (sorted []*track) {
 	for _, kind := range []string{"video", "audio", ""} {
 		for i, m := range media {
-			if m.Watchable() && (m.Type == kind || kind == "" && data(m)) {
+			if m.IsPlayable() && (m.Type == kind || kind == "" && data(m)) {
 				sorted = append(sorted, tracks[i])
 			}
 		}

@@ -15,7 +15,7 @@ func (f *Flow) Packet(i int, pkt []byte, now time.Time) {
 		f.lost++
 		return
 	}
-	if !f.media[i].Watchable() {
+	if !f.media[i].IsPlayable() {
 		return // viewers were not told of it
 	}
 	t := f.tracks[i]
@@ -54,7 +54,7 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 	copy(b, pkt)
 	t := f.tracks[i]
 	if t.types != nil {
-		kind, _ := t.types.Of(b[1] & 0x7f)
+		kind, _ := t.types.Lookup(b[1] & 0x7f)
 		b[1] = b[1]&0x80 | kind
 	}
 	switch since := now.Sub(t.arrived); {
@@ -66,7 +66,7 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 		t.goOn(b, since)
 	}
 	t.num.Apply(b)
-	t.pace.Note(rtp.Timestamp(b))
+	t.pace.Observe(rtp.Timestamp(b))
 	t.late.note(now.Sub(t.Time(rtp.Timestamp(b))), now)
 	t.arrived = now
 	t.packets++
@@ -82,7 +82,7 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 // already.
 func (f *Flow) passes(t *track, payload []byte, now time.Time) bool {
 	if t.codec != rtp.Other && !t.open {
-		t.open = t.codec.IsKey(payload) || t.codec.HasSets(payload) || f.lead.gate.overdue(now)
+		t.open = t.codec.IsKey(payload) || t.codec.HasParameterSets(payload) || f.lead.gate.overdue(now)
 		if !t.open {
 			return false
 		}

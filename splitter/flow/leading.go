@@ -22,14 +22,14 @@ const gateLimit = 10 * time.Second
 // A gate keeps pictures back that nobody can decode. It is shut in each life of the source until a key frame comes.
 type gate struct {
 	open     bool
-	since    time.Time   // when it was shut
-	prelude  rtp.Prelude // what came before a picture that is not known yet
-	recovers int         // recovery points since the last key frame
+	since    time.Time             // when it was shut
+	prelude  rtp.FramePrefixBuffer // what came before a picture that is not known yet
+	recovers int                   // recovery points since the last key frame
 }
 
 // A picture is the access unit that is being received.
 type picture struct {
-	unit   rtp.Unit
+	unit   rtp.AccessUnitTracker
 	at     cursor // where it begins; nowhere before the first one of a life
 	keyed  bool   // it has been marked as a key frame
 	newest uint32 // time stamp of the picture that is shown last
@@ -43,7 +43,7 @@ func (g *gate) isKey(codec rtp.Codec, payload []byte) bool {
 		g.recovers = 0
 		return true
 	}
-	if !codec.Recovers(payload) {
+	if !codec.IsRecoveryPoint(payload) {
 		return false
 	}
 	g.recovers++
@@ -61,7 +61,7 @@ func (f *Flow) takeLeading(pkt []byte, now time.Time) {
 	l.sets.learn(l.codec, payload) // also of what does not pass: some sources say it once, as they begin
 	key := l.gate.isKey(l.codec, payload)
 	if !l.gate.open {
-		if !key && !l.codec.IsPrelude(payload) {
+		if !key && !l.codec.HasPAT(payload) {
 			l.gate.prelude.Hold(l.codec, pkt)
 			return
 		}
@@ -81,7 +81,7 @@ func (f *Flow) unlock(key bool, now time.Time) {
 
 // pass stores a packet that has passed the gate, behind the parameter sets that it needs.
 func (f *Flow) pass(pkt []byte, key bool, now time.Time) {
-	f.lead.picture.unit.Follow(f.lead.codec, pkt)
+	f.lead.picture.unit.Observe(f.lead.codec, pkt)
 	if key {
 		f.prepend(pkt, now)
 	}
@@ -92,7 +92,7 @@ func (f *Flow) pass(pkt []byte, key bool, now time.Time) {
 func (f *Flow) follow(pkt []byte, at cursor, key bool, now time.Time) {
 	p, codec := &f.lead.picture, f.lead.codec
 	ts, payload := rtp.Timestamp(pkt), rtp.Payload(pkt)
-	begins, tables := p.unit.Begins, codec.IsPrelude(payload)
+	begins, tables := p.unit.Begins, codec.HasPAT(payload)
 	p.unit.Begins = false
 	if codec == rtp.MP2T { // time stamps say when a packet was sent: it begins at the tables
 		begins = tables || key && p.keyed

@@ -66,7 +66,7 @@ func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 	later := time.Duration(0)
 	for i, t := range o.Tracks {
 		if t.Known {
-			later = max(later, o.flow.tracks[i].Ticks(next[i].Timestamp-t.Timestamp))
+			later = max(later, o.flow.tracks[i].Duration(next[i].Timestamp-t.Timestamp))
 		}
 	}
 	o.moved = &move{make([]RTPPosition, len(next))}
@@ -95,7 +95,7 @@ func (m *move) patch(channel uint8, pkt []byte) {
 
 // report changes the time stamp of a sender report.
 func (n *RTPPosition) report(pkt []byte) {
-	if _, _, ts, ok := rtp.Report(pkt); ok {
+	if _, _, ts, ok := rtp.ParseSenderReport(pkt); ok {
 		binary.BigEndian.PutUint32(pkt[16:], ts+n.Timestamp)
 	}
 }

@@ -56,7 +56,7 @@ func TestNumbersGoOnInAnotherFlow(t *testing.T) {
 	}
 	report := rtp.SenderReport{SSRC: 1, Time: now, RTP: 1000}.Append(nil, "x")
 	o.moved.patch(1, report)
-	if _, _, stamp, _ := rtp.Report(report); stamp != 1000+o.moved.by[0].Timestamp {
+	if _, _, stamp, _ := rtp.ParseSenderReport(report); stamp != 1000+o.moved.by[0].Timestamp {
 		t.Errorf("a report names %d, want %d more than 1000", stamp, o.moved.by[0].Timestamp)
 	}
 }

@@ -116,6 +116,6 @@ func (to *TrackStart) fill(t *track, first time.Time, leads bool) {
 		to.Known, to.Seq = true, seq+1
 	}
 	if !leads {
-		to.Timestamp = t.Stamp(first)
+		to.Timestamp = t.Timestamp(first)
 	}
 }

@@ -162,7 +162,7 @@ func (r *Reader) Packet() (pkt []byte, track int) {
 func (r *Reader) Align(ts uint32, from, to int) uint32 {
 	r.flow.mu.Lock()
 	defer r.flow.mu.Unlock()
-	return r.flow.tracks[to].Stamp(r.flow.tracks[from].Time(ts))
+	return r.flow.tracks[to].Timestamp(r.flow.tracks[from].Time(ts))
 }
 
 // Date returns when what has a time stamp of a track was taken, by the clock of the flow.

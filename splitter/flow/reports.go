@@ -134,7 +134,7 @@ func (f *Flow) byes(now time.Time) [][]byte {
 // RoundTrip is how long a report of ours and the answer to it travelled (RFC 3550
 // §6.4.1); 0 if that cannot be said. Reports made before the viewer began to play
 // reach it with the start burst and say nothing of its line.
-func (f *Flow) RoundTrip(r rtp.Reception, since, now time.Time) time.Duration {
+func (f *Flow) RoundTrip(r rtp.ReportBlock, since, now time.Time) time.Duration {
 	if r.Last == 0 {
 		return 0
 	}

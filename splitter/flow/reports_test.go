@@ -12,7 +12,7 @@ import (
 // it.
 func lastReport(at cursor, track int) (name uint32) {
 	for _, p := range seen(&at, uint8(2*track+1)) {
-		name = rtp.Short(uint64(be32(p.bytes[8:]))<<32 | uint64(be32(p.bytes[12:])))
+		name = rtp.CompactNTP(uint64(be32(p.bytes[8:]))<<32 | uint64(be32(p.bytes[12:])))
 	}
 	return name
 }
@@ -47,7 +47,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 	f := func(what string, name uint32, delay time.Duration, since, now time.Time, want time.Duration) {
 		t.Helper()
-		got := c.RoundTrip(rtp.Reception{Last: name, Delay: delay}, since, now)
+		got := c.RoundTrip(rtp.ReportBlock{Last: name, Delay: delay}, since, now)
 		if (got - want).Abs() > 100*time.Microsecond {
 			t.Errorf("%s: %v, want %v", what, got, want)
 		}

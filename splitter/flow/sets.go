@@ -25,22 +25,22 @@ func (f *Flow) described(s *sdp.Session) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, t := range f.tracks[:min(len(f.tracks), len(s.Media))] {
-		t.types = sdp.Translate(&f.media[i], &s.Media[i])
+		t.types = sdp.MapPayloadTypes(&f.media[i], &s.Media[i])
 		t.takes = takes(&s.Media[i], t.types)
 	}
 	if f.lead.track < 0 || f.lead.track >= len(s.Media) {
 		return
 	}
-	f.lead.sets.are(rtp.Sets(s.Media[f.lead.track].Fmtp))
+	f.lead.sets.are(rtp.ParseParameterSets(s.Media[f.lead.track].Fmtp))
 }
 
 // takes are the payload types of a source that viewers can make something of.
-func takes(m *sdp.Media, types *sdp.Types) *[128]bool {
+func takes(m *sdp.Media, types *sdp.PayloadTypeMap) *[128]bool {
 	var all [128]bool
 	for n := range all {
-		all[n] = m.Carries(uint8(n))
+		all[n] = m.CarriesMedia(uint8(n))
 		if types != nil && all[n] {
-			_, all[n] = types.Of(uint8(n))
+			_, all[n] = types.Lookup(uint8(n))
 		}
 	}
 	return &all
@@ -49,7 +49,7 @@ func takes(m *sdp.Media, types *sdp.Types) *[128]bool {
 // learn looks for parameter sets among the media: some sources say there what they do not say in the
 // description, and some say it once.
 func (s *parameterSets) learn(codec rtp.Codec, payload []byte) {
-	sets := codec.Learn(s.present, payload)
+	sets := codec.UpdateParameterSets(s.present, payload)
 	if len(sets) != len(s.present) || len(sets) > 0 && &sets[0] != &s.present[0] {
 		s.are(sets)
 	}

@@ -104,7 +104,7 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 	}
 	var sets []string
 	for _, p := range seen(&at, 0) {
-		if rtp.H264.HasSets(p.bytes[12:]) {
+		if rtp.H264.HasParameterSets(p.bytes[12:]) {
 			sets = append(sets, string(p.bytes[12:]))
 		}
 	}

@@ -70,10 +70,10 @@ func (c *mediaClock) reportedOff(t *track) time.Duration {
 		return 0
 	}
 	t.origin.fresh = false
-	said, is := t.origin.at.Add(c.shift), t.Time(t.num.Out(t.origin.ts))
+	said, is := t.origin.at.Add(c.shift), t.Time(t.num.MapTimestamp(t.origin.ts))
 	off := said.Sub(is)
 	switch {
-	case c.shifted == c.lives && off.Abs() < rtp.Plausible:
+	case c.shifted == c.lives && off.Abs() < rtp.MaxTrackSkew:
 		return off
 	case c.shifted == c.lives && t != c.leader(): // it is this track that is strange
 		return 0

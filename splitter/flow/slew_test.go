@@ -41,7 +41,7 @@ func (s *drifting) run(from, d time.Duration) (apart time.Duration) {
 		s.Send(1, arrives, true, 1, 2)
 	}
 	v, a := s.tracks[0], s.tracks[1]
-	return v.Time(v.num.Out(s.TS[0])).Sub(a.Time(a.num.Out(s.TS[1])))
+	return v.Time(v.num.MapTimestamp(s.TS[0])).Sub(a.Time(a.num.MapTimestamp(s.TS[1])))
 }
 
 // The clocks of sound and picture drift apart by some ten parts in a million, a
@@ -72,7 +72,7 @@ func TestReportsFollowDrift(t *testing.T) {
 		for i, to := range o.Tracks {
 			_, _, ts := srOf(t, to.Report)
 			_, last := s.tracks[i].num.Last()
-			if d := s.tracks[i].Ticks(ts - last); d.Abs() > 500*time.Millisecond {
+			if d := s.tracks[i].Duration(ts - last); d.Abs() > 500*time.Millisecond {
 				t.Errorf("%s: track %d: the report is %v from the last packet", what, i, d)
 			}
 		}
@@ -92,12 +92,12 @@ func TestReportsIgnoreLeaps(t *testing.T) {
 	s := &drifting{camera: newCamera(t, avSDP), start: time.Now(), sr: true, zero: time.Unix(1e9, 0)}
 	s.source(s.start)
 	s.run(0, 10*time.Second)
-	before := s.tracks[0].Time(s.tracks[0].num.Out(0))
+	before := s.tracks[0].Time(s.tracks[0].num.MapTimestamp(0))
 	s.zero = time.Unix(15e8, 0)
 	if apart := s.run(10*time.Second, time.Minute); apart.Abs() > time.Millisecond {
 		t.Errorf("the tracks are %v apart", apart)
 	}
-	if d := s.tracks[0].Time(s.tracks[0].num.Out(0)).Sub(before); math.Abs(d.Seconds()) > 0.1 {
+	if d := s.tracks[0].Time(s.tracks[0].num.MapTimestamp(0)).Sub(before); math.Abs(d.Seconds()) > 0.1 {
 		t.Errorf("media time leapt by %v with the origin's clock", d)
 	}
 }

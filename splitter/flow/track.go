@@ -13,14 +13,14 @@ import (
 
 // A track is one track's numbering, and its relation to the media clock of its flow, whose lock guards it.
 type track struct {
-	rtp.Scale // of outgoing time stamps, in media time
-	num       rtp.Numbering
-	pace      rtp.Pace
-	data      bool       // neither pictures nor sound
-	codec     rtp.Codec  // of pictures beside the leading ones
-	open      bool       // one that can be decoded has come of these, in the present life
-	types     *sdp.Types // of the present source, for viewers; nil: as they are
-	takes     *[128]bool // the payload types that pass; nil: all
+	rtp.ClockMapping // of outgoing time stamps, in media time
+	num              rtp.Rewriter
+	pace             rtp.TimestampTracker
+	data             bool                // neither pictures nor sound
+	codec            rtp.Codec           // of pictures beside the leading ones
+	open             bool                // one that can be decoded has come of these, in the present life
+	types            *sdp.PayloadTypeMap // of the present source, for viewers; nil: as they are
+	takes            *[128]bool          // the payload types that pass; nil: all
 
 	begun           bool      // in the present life of the source
 	came            arrival   // the last packet
@@ -51,7 +51,7 @@ func newTrack(rate int) *track {
 	}
 	var b [4]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
-	return &track{Scale: rtp.Scale{Rate: rate}, num: rtp.Numbering{SSRC: binary.BigEndian.Uint32(b[:])}}
+	return &track{ClockMapping: rtp.ClockMapping{Rate: rate}, num: rtp.Rewriter{SSRC: binary.BigEndian.Uint32(b[:])}}
 }
 
 // Identify has the packets of a flow say that they are of a name: of all flows of that name alike, so that another edge can
@@ -76,7 +76,7 @@ func SSRC(name string, track int) uint32 {
 func (t *track) replaced(pkt []byte) bool {
 	ssrc, seq, ts := rtp.SSRC(pkt), rtp.Seq(pkt), rtp.Timestamp(pkt)
 	ahead := int16(seq - t.came.seq)
-	another := t.came.known && ssrc != t.came.ssrc && (ahead < -100 || ahead > 1000 || t.Ticks(ts-t.came.ts).Abs() > 10*time.Second)
+	another := t.came.known && ssrc != t.came.ssrc && (ahead < -100 || ahead > 1000 || t.Duration(ts-t.came.ts).Abs() > 10*time.Second)
 	t.came = arrival{true, ssrc, seq, ts}
 	return another
 }
@@ -88,7 +88,7 @@ const set = time.Minute
 // else in each track, for they go round after 13 hours at 90 kHz and after 149 at 8 kHz. Where a track pauses they may go on or stand still.
 func (t *track) jumps(inTS uint32, since time.Duration) bool {
 	_, last := t.num.Last()
-	step := t.Ticks(t.num.Out(inTS) - last)
+	step := t.Duration(t.num.MapTimestamp(inTS) - last)
 	return !t.data && (step < -set || step > since+set)
 }
 
@@ -111,6 +111,6 @@ const long = time.Hour
 
 // breaks tells that a packet comes after a long silence: its time is the clock's.
 func (t *track) breaks(inTS uint32, at time.Time) {
-	t.At, t.TS = at, t.num.Out(inTS)
-	t.num.Late(t.TS)
+	t.At, t.TS = at, t.num.MapTimestamp(inTS)
+	t.num.SetLastTimestamp(t.TS)
 }

@@ -45,7 +45,7 @@ type VideoDepacketizer struct {
 	look   *VideoParams // nil: nothing can be decoded yet
 	sets   [][]byte     // that a decoder has by now
 	order  order
-	unit   rtp.Unit
+	unit   rtp.AccessUnitTracker
 	number uint16 // of the last packet
 	now    *frame
 	before *frame
@@ -69,15 +69,15 @@ func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 	if rate <= 0 {
 		rate = 90000
 	}
-	return &VideoDepacketizer{Rate: rate, codec: codec, sets: rtp.Sets(m.Fmtp), now: newFrame(codec), before: newFrame(codec)}
+	return &VideoDepacketizer{Rate: rate, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), now: newFrame(codec), before: newFrame(codec)}
 }
 
 // Take takes a packet. It returns the picture before if that is complete: only when the next one begins it is known how
 // long it lasts. What it returns is good until the next call.
 func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	payload := rtp.Payload(pkt)
-	v.sets = v.codec.Learn(v.sets, payload)
-	if v.unit.Follow(v.codec, pkt); v.unit.Begins {
+	v.sets = v.codec.UpdateParameterSets(v.sets, payload)
+	if v.unit.Observe(v.codec, pkt); v.unit.Begins {
 		v.now.end()
 		v.before, v.now, v.timed = v.now, v.before, false
 		v.now.begin()

@@ -80,7 +80,7 @@ func (u *units) whole(kind byte) bool {
 
 func (u *units) unit(b []byte) {
 	u.note(NALType(u.codec, b[0]))
-	u.soon = u.soon || u.codec.Recovers(b)
+	u.soon = u.soon || u.codec.IsRecoveryPoint(b)
 	u.data = append(binary.BigEndian.AppendUint32(u.data, uint32(len(b))), b...)
 }
 

@@ -57,7 +57,7 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 	p.newest.Store(p.tail)
 	for i := range media {
 		m := &media[i]
-		if !m.Watchable() {
+		if !m.IsPlayable() {
 			continue
 		}
 		if v := frames.NewVideoDepacketizer(m); v != nil && p.video == nil {

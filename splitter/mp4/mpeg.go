@@ -13,7 +13,7 @@ import (
 // pictures that have it beside them in MP4.
 func stationOf(media []sdp.Media) *sounds {
 	for i := range media {
-		if s := frames.NewAudioDepacketizer(&media[i]); s != nil && s.Voice == frames.MPEG && media[i].Watchable() {
+		if s := frames.NewAudioDepacketizer(&media[i]); s != nil && s.Voice == frames.MPEG && media[i].IsPlayable() {
 			return &sounds{voice: voice{AudioDepacketizer: s, pack: bytes.Clone}, track: i}
 		}
 	}
@@ -24,7 +24,7 @@ func stationOf(media []sdp.Media) *sounds {
 func unheardOf(media []sdp.Media) string {
 	for i := range media {
 		m := &media[i]
-		if m.Type != "audio" || !m.Watchable() {
+		if m.Type != "audio" || !m.IsPlayable() {
 			continue
 		}
 		switch name := strings.ToUpper(m.Encoding); frames.AudioCodec(name) {

@@ -278,7 +278,7 @@ func (d *Demuxer) give(t *track, pkt []byte) {
 
 // pass gives the sink what viewers are told of.
 func (d *Demuxer) pass(track int, pkt []byte, at FrameTime) {
-	if d.session.Media[track].Watchable() {
+	if d.session.Media[track].IsPlayable() {
 		d.now = at
 		d.to.Packet(track, pkt)
 	}

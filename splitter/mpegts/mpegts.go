@@ -68,7 +68,7 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
 	p.newest.Store(p.tail)
 	for i := range media {
-		if m := &media[i]; m.Watchable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
+		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
 			p.stream = &verbatim{p: p, track: i}
 			return p, nil
 		}

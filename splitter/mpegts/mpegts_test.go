@@ -107,7 +107,7 @@ func TestStream(t *testing.T) {
 func TestRefreshedBitByBit(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP, "-vf", "setpts=20*PTS", "-r", "2.5", "-c:v", "libx264", "-bf", "0", "-x264-params", "intra-refresh=1:keyint=10", "-an")
-	c.Next = slices.IndexFunc(c.Packets, func(p cliptest.Packet) bool { return rtp.H264.Recovers(rtp.Payload(p.Raw)) })
+	c.Next = slices.IndexFunc(c.Packets, func(p cliptest.Packet) bool { return rtp.H264.IsRecoveryPoint(rtp.Payload(p.Raw)) })
 	pictures := run(t, "ffmpeg", "-v", "warning", "-i", write(t, bursts(t, c)), "-map", "0", "-fps_mode", "passthrough", "-f", "framemd5", "-")
 	if n := strings.Count(pictures, "\n0,"); n < 40 {
 		t.Errorf("%d of 100 pictures can be decoded", n)

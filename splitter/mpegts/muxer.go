@@ -62,7 +62,7 @@ func newMuxer(p *Packager, media []sdp.Media) *muxer {
 	m := &muxer{p: p, programs: channel{pid: programsPID}, program: channel{pid: programPID}}
 	pid := uint16(firstPID)
 	for i := range media {
-		if !media[i].Watchable() {
+		if !media[i].IsPlayable() {
 			continue
 		}
 		if v := cmp.Or(frames.NewVideoDepacketizer(&media[i]), frames.NewMPEG2Depacketizer(&media[i])); v != nil && m.video == nil {
@@ -136,7 +136,7 @@ func (m *muxer) heardAt(a *audio, ts uint32) int64 {
 // ticks is a time of another clock in 90 kHz.
 func ticks(at int64, rate int) int64 { return at/int64(rate)*90000 + at%int64(rate)*90000/int64(rate) }
 
-func duration(ticks int64) time.Duration { return rtp.Span(ticks, 90000) }
+func duration(ticks int64) time.Duration { return rtp.Duration(ticks, 90000) }
 
 // picture makes a burst of a picture and the sound that has come.
 func (m *muxer) picture(f *frames.AccessUnit) {

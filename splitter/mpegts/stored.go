@@ -153,7 +153,7 @@ func (f *Frame) add(codec rtp.Codec, data []byte, holed bool) (begins bool) {
 			begins = true
 		case filler:
 		default:
-			f.Key = f.Key || codec.Starts(unit)
+			f.Key = f.Key || codec.IsRandomAccess(unit)
 			f.Data = append(binary.BigEndian.AppendUint32(f.Data, uint32(len(unit))), unit...)
 		}
 	}

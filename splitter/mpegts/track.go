@@ -57,7 +57,7 @@ type voice struct {
 
 // moment is that of the frame that is being given.
 func (t *track) moment() FrameTime {
-	shown := rtp.Span(t.now, t.rate)
+	shown := rtp.Duration(t.now, t.rate)
 	return FrameTime{shown - duration(t.early), shown}
 }
 

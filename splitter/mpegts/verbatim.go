@@ -39,9 +39,9 @@ func (v *verbatim) take(pkt []byte, track int) {
 	}
 	p := rtp.Payload(pkt)
 	p = p[:len(p)/size*size]
-	for len(p) >= size && rtp.MP2T.IsPrelude(p) {
+	for len(p) >= size && rtp.MP2T.HasPAT(p) {
 		n := 0
-		for !rtp.MP2T.IsPrelude(p[n:][:size]) {
+		for !rtp.MP2T.HasPAT(p[n:][:size]) {
 			n += size
 		}
 		v.add(p[:n], at)

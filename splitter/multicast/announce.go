@@ -35,7 +35,7 @@ func (p *Push) Describe(source netip.Addr, about *sdp.Session) string {
 	}
 	switch {
 	case p.Plain:
-		b.WriteString(about.Sections(int(p.To.Port())))
+		b.WriteString(about.MediaSections(int(p.To.Port())))
 	case p.RTP:
 		line("m=video %d RTP/AVP 33", p.To.Port())
 		line("a=rtpmap:33 MP2T/90000")

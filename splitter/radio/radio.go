@@ -75,7 +75,7 @@ type Packager struct {
 func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 	for i := range media {
 		s := frames.NewAudioDepacketizer(&media[i])
-		if s == nil || s.Voice != f.voice || !media[i].Watchable() {
+		if s == nil || s.Voice != f.voice || !media[i].IsPlayable() {
 			continue
 		}
 		p := &Packager{src: src, sounds: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}

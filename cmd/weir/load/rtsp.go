@@ -11,7 +11,7 @@ import (
 type rtspClient struct {
 	o       rtspclient.Options
 	stall   bool
-	playing atomic.Pointer[rtspclient.Viewer]
+	playing atomic.Pointer[rtspclient.Client]
 }
 
 // watch implements seat.
@@ -49,7 +49,7 @@ func (s *rtspClient) stats() clientStats {
 	st := v.Stats()
 	seen := clientStats{stalled: s.stall, packets: st.Packets, lost: st.Lost, reordered: st.Reordered}
 	seen.milestones[milestoneResponse], seen.milestones[milestoneFirstData] = st.PlayAfter, st.FirstPacketAfter
-	if v.Keyed() {
+	if v.DetectsKeyframes() {
 		seen.milestones[milestonePlayable] = st.FirstKeyAfter
 	}
 	return seen

@@ -25,7 +25,7 @@ type Watcher struct {
 }
 
 // Viewer is the RTSP client of a Watcher. The alias gives the embedded field its name.
-type Viewer = rtspclient.Viewer
+type Viewer = rtspclient.Client
 
 // A Packet is what is kept of an RTP packet.
 type Packet struct {

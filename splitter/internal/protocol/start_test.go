@@ -71,7 +71,7 @@ func TestFirstViewer(t *testing.T) {
 		return first, err
 	}
 	for _, path := range []string{"/", "/#program=1"} {
-		if first, err := run(path); err != nil || !rtp.MP2T.IsPrelude(first) || !rtp.MP2T.IsKey(first) {
+		if first, err := run(path); err != nil || !rtp.MP2T.HasPAT(first) || !rtp.MP2T.IsKey(first) {
 			t.Errorf("%s: %d bytes without tables or a key frame, %v", path, len(first), err)
 		}
 	}

@@ -117,7 +117,7 @@ func alike(a, b *sdp.Session) bool {
 		}
 		return &sdp.Session{Media: all}
 	}
-	return sdp.Same(plain(a), plain(b), false)
+	return sdp.Compatible(plain(a), plain(b), false)
 }
 
 func tracksOf(s *Presentation) string {
@@ -189,7 +189,7 @@ func (*channelWay) RoundTrip(*http.Request) (*http.Response, error) {
 }
 
 // DialRTSP implements proxy.Upstream.
-func (w *channelWay) DialRTSP(context.Context, proxy.Want) (*proxy.Link, error) {
+func (w *channelWay) DialRTSP(context.Context, proxy.DialRequest) (*proxy.Link, error) {
 	return &proxy.Link{Conn: channelConn{way: w}, URL: &url.URL{Scheme: "film", Path: w.path}, Origin: ChannelOrigin, Fail: func(error) {}}, nil
 }
 

@@ -55,7 +55,7 @@ type Library struct {
 	limiter *openLimiter
 }
 
-var _ proxy.Wrapper = (*Library)(nil)
+var _ proxy.UpstreamWrapper = (*Library)(nil)
 
 // New returns titles of options that Validate has passed, before an Upstream. ReadThrough is to be called before anybody asks.
 func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Library, error) {

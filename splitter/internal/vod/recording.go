@@ -145,7 +145,7 @@ func (t *Library) dial(ctx context.Context, at string) (rtspclient.Options, erro
 	if err != nil {
 		return rtspclient.Options{}, err
 	}
-	link, err := t.Upstream.DialRTSP(ctx, proxy.Want{Path: clean, Direct: true})
+	link, err := t.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: clean, Direct: true})
 	if err != nil {
 		return rtspclient.Options{}, err
 	}

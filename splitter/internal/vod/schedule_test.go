@@ -199,7 +199,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 			if of != "/a" || way == nil {
 				t.Fatalf("%s is a channel of %q", at, of)
 			}
-			link, err := way.DialRTSP(t.Context(), proxy.Want{Path: at})
+			link, err := way.DialRTSP(t.Context(), proxy.DialRequest{Path: at})
 			proxytest.Must(t, err)
 			source, err := link.Conn.(channelConn).Open(t.Context())
 			proxytest.Must(t, err)

@@ -117,7 +117,7 @@ func (s *seekingViewer) watch(ctx context.Context, url string) error {
 }
 
 // seek goes somewhere, but for the end of the film. Some players pause before that.
-func (s *seekingViewer) seek(ctx context.Context, v *rtspclient.Viewer) error {
+func (s *seekingViewer) seek(ctx context.Context, v *rtspclient.Client) error {
 	to := float64(rand.IntN(int((assetDuration - 30*time.Second).Milliseconds()))) / 1000
 	if rand.IntN(2) == 0 {
 		if err := v.Pause(ctx); err != nil {
@@ -134,7 +134,7 @@ func (s *seekingViewer) seek(ctx context.Context, v *rtspclient.Viewer) error {
 }
 
 // began takes the answer to PLAY, and looks at what came before it was read.
-func (s *seekingViewer) onPlayResponse(v *rtspclient.Viewer, to float64) error {
+func (s *seekingViewer) onPlayResponse(v *rtspclient.Client, to float64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var now playResponse

@@ -72,7 +72,7 @@ func (f *vodScenario) round(b *testing.B, edge *measuredProcess, transport strin
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	defer leave()
-	var viewers []*rtspclient.Viewer
+	var viewers []*rtspclient.Client
 	for range splitViewers {
 		v, err := rtspclient.Open(ctx, rtspclient.Options{URL: "rtsp://" + edge.addr + f.path, Transport: transport})
 		if err != nil {

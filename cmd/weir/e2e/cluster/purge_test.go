@@ -74,7 +74,7 @@ func (c *clusterCache) warm(path string) {
 func (c *clusterCache) purge(what, value string) {
 	c.t.Helper()
 	w := httptest.NewRecorder()
-	c.Mode.(proxy.Adminer).Admin().ServeHTTP(w, httptest.NewRequest("POST", "/purge?"+url.Values{what: {value}}.Encode(), nil))
+	c.Mode.(proxy.AdminProvider).Admin().ServeHTTP(w, httptest.NewRequest("POST", "/purge?"+url.Values{what: {value}}.Encode(), nil))
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"purged":1`) {
 		c.t.Errorf("purge %s %s: %d %s", what, value, w.Code, w.Body)
 	}

@@ -132,7 +132,7 @@ func (s *vodViewer) play(ctx context.Context, h *harness.Host, transport, url st
 
 // seek pauses before it plays, as players do: else a PLAY might have to wait for its
 // turn (RFC 2326 §10.5).
-func (s *vodViewer) seek(ctx context.Context, v *rtspclient.Viewer, to string) error {
+func (s *vodViewer) seek(ctx context.Context, v *rtspclient.Client, to string) error {
 	if err := v.Pause(ctx); err != nil {
 		return fmt.Errorf("pause: %w", err)
 	}

@@ -17,7 +17,7 @@ import (
 
 // A seeker is a viewer of a stored stream that knows where it is.
 type seekingViewer struct {
-	*rtspclient.Viewer
+	*rtspclient.Client
 	mu      sync.Mutex
 	packets []videoPacket
 }
@@ -103,7 +103,7 @@ func viewerSeeks(t testing.TB, url, transport string, to int) {
 	defer cancel()
 	v, err := rtspclient.Open(ctx, rtspclient.Options{URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.onPacket})
 	proxytest.Must(t, err)
-	s.Viewer = v
+	s.Client = v
 	run, leave := context.WithCancel(ctx)
 	defer leave()
 	done := make(chan error, 1)

@@ -81,7 +81,7 @@ type demo struct {
 	killed atomic.Int64
 
 	mu         sync.Mutex
-	clients    []*rtspclient.Viewer // the demo's own, that played
+	clients    []*rtspclient.Client // the demo's own, that played
 	longestGap time.Duration        // the longest pause after a kill
 }
 

@@ -22,8 +22,8 @@ import (
 )
 
 // modes are the rungs there are. To add one: a folder, and a line here.
-func modes() map[string]proxy.Register {
-	return map[string]proxy.Register{
+func modes() map[string]proxy.ModeRegistrar {
+	return map[string]proxy.ModeRegistrar{
 		"splitter":    splitter.Flags,
 		"cache":       cache.Flags,
 		"passthrough": passthrough.Flags,
@@ -43,7 +43,7 @@ type Config struct {
 	cluster      *cluster.Options
 	vod          *splitter.VODOptions
 	access       *access.Options
-	modeBuilders map[string]proxy.Build
+	modeBuilders map[string]proxy.ModeBuilder
 
 	mode          string
 	printVersion  bool
@@ -59,7 +59,7 @@ type Config struct {
 func NewConfig(name string) *Config {
 	common := cli.NewConfig(name)
 	fs := common.Flags
-	c := &Config{Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs), Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs), access: access.Flags(fs), modeBuilders: map[string]proxy.Build{}}
+	c := &Config{Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs), Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs), access: access.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{}}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.modeBuilders[m] = modes()[m](fs)
 	}

@@ -107,7 +107,7 @@ func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 		return
 	}
 	c.SetDeadline(time.Time{}) //nolint:errcheck // the read says it
-	v, err := (&proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true, Path: path}).Asking(first)
+	v, err := (&proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true, Path: path}).ForRequest(first)
 	if err != nil {
 		return
 	}
@@ -130,7 +130,7 @@ type handoffUpstream struct {
 	isGone atomic.Bool // the old process has ended
 }
 
-var _ proxy.Wrapper = (*handoffUpstream)(nil)
+var _ proxy.UpstreamWrapper = (*handoffUpstream)(nil)
 
 // borrows returns an Upstream that asks the process before this one first, if there is one that lends.
 func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
@@ -148,7 +148,7 @@ func (b *handoffUpstream) Unwrap() proxy.Upstream { return b.Upstream }
 const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
-func (b *handoffUpstream) DialRTSP(ctx context.Context, w proxy.Want) (*proxy.Link, error) {
+func (b *handoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !b.isGone.Load() {
 		if c := b.dialOldProcess(ctx, w.Path); c != nil {
 			return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: b.Addr, Path: w.Path}, Origin: oldProcessOrigin, Mark: "borrowed", Own: true, Fail: func(error) {}}, nil

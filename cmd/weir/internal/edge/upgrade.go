@@ -207,7 +207,7 @@ func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Gro
 	wg.Go(func() { parts.StopPart("admin") })
 	wg.Go(func() { parts.StopPart("cluster") })
 	for _, p := range n.Parts {
-		if y, ok := p.Part.(proxy.Yielder); ok {
+		if y, ok := p.Part.(proxy.UpgradeReleaser); ok {
 			wg.Go(y.Yield)
 		}
 	}

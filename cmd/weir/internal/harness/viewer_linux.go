@@ -96,7 +96,7 @@ func (w *Viewer) run(ctx context.Context) {
 }
 
 // open is rtspclient.Open on a host.
-func (h *Host) OpenViewer(ctx context.Context, opt rtspclient.Options) (v *rtspclient.Viewer, err error) {
+func (h *Host) OpenViewer(ctx context.Context, opt rtspclient.Options) (v *rtspclient.Client, err error) {
 	opt.Dial, opt.Timeout = (&net.Dialer{}).DialContext, proxytest.Timeout
 	h.Run(func() { v, err = rtspclient.Open(ctx, opt) }) // its sockets are made while it opens
 	return v, err
@@ -108,7 +108,7 @@ func (w *Viewer) packet(track int, pkt []byte) {
 	defer w.mu.Unlock()
 	w.packets.Record(now)
 	if track == 0 {
-		isKeyframe := rtp.H264.IsKey(rtp.Payload(pkt)) || rtp.H264.Precedes(rtp.Payload(pkt))
+		isKeyframe := rtp.H264.IsKey(rtp.Payload(pkt)) || rtp.H264.IsFramePrefix(rtp.Payload(pkt))
 		if !w.video.Last.IsZero() && now.Sub(w.video.Last) > MaxFrameGap && !isKeyframe {
 			w.brokenGOPs++
 		}

@@ -60,7 +60,7 @@ func (h *Init) add(all []Sample, f *Fragment, segment []byte) ([]Sample, error) 
 				return all, cmp.Or(err, errMalformed)
 			}
 			pts := dts + int64(s.CompositionTimeOffset)
-			all = append(all, Sample{i, rtp.Span(dts, t.scale), rtp.Span(pts, t.scale), rtp.Span(int64(s.Dur), t.scale), data})
+			all = append(all, Sample{i, rtp.Duration(dts, t.scale), rtp.Duration(pts, t.scale), rtp.Duration(int64(s.Dur), t.scale), data})
 			dts += int64(s.Dur)
 		}
 	}

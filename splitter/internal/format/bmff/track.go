@@ -171,7 +171,7 @@ func (t *Track) units(data []byte) (all [][]byte) {
 		}
 		u := data[:n]
 		data = data[n:]
-		key, sets = key || t.codec.Starts(u), sets || t.codec.HasSets(u)
+		key, sets = key || t.codec.IsRandomAccess(u), sets || t.codec.HasParameterSets(u)
 		all = append(all, u)
 	}
 	if key && !sets {

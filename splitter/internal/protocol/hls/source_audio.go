@@ -75,7 +75,7 @@ func (s *sounds) play(ctx context.Context, from io.Reader, to live.Sink) error {
 	if err != nil {
 		return err
 	}
-	if !sdp.Same(in.About, s.what, true) { // it has changed since the last life
+	if !sdp.Compatible(in.About, s.what, true) { // it has changed since the last life
 		return errTracks
 	}
 	rate := uint64(s.what.Media[0].ClockRate)

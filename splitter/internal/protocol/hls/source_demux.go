@@ -82,7 +82,7 @@ func (d *demuxed) take(s *segment) (err error) {
 
 // Begin implements mpegts.Sink.
 func (d *demuxed) Begin(s *sdp.Session, _ []uint32) {
-	i := slices.IndexFunc(s.Media, func(m sdp.Media) bool { return m.Type == d.kind && m.Watchable() })
+	i := slices.IndexFunc(s.Media, func(m sdp.Media) bool { return m.Type == d.kind && m.IsPlayable() })
 	if i < 0 {
 		d.err = errTracks
 		return

@@ -65,12 +65,12 @@ func OpenSDPFile(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.S
 
 // openDescribed joins what a description names, on an interface if one is named, and waits for the first packet.
 func openDescribed(ctx context.Context, text []byte, on string, log *zap.Logger) (live.Source, error) {
-	what, err := sdp.ParseSaved(textfile.Clean(text))
+	what, err := sdp.ParseFile(textfile.Clean(text))
 	if err != nil {
 		return nil, live.BadSourcef("%w", err)
 	}
-	if at, _ := what.Where(0); len(what.Media) == 1 && rtp.CodecOf(what.Media[0].Encoding) == rtp.MP2T {
-		return openIntake(ctx, udp.Intake{At: at.At, From: at.From, Interface: on})
+	if at, _ := what.Destination(0); len(what.Media) == 1 && rtp.CodecOf(what.Media[0].Encoding) == rtp.MP2T {
+		return openIntake(ctx, udp.ListenConfig{At: at.At, From: at.From, Interface: on})
 	}
 	s := newSession(what)
 	s.log = log
@@ -121,18 +121,18 @@ type ear struct {
 	medium int
 	from   netip.Addr
 	sender atomic.Uint64 // of the packets, as senderOf has it
-	order  rtp.Order
+	order  rtp.ReorderBuffer
 }
 
 func (s *session) listen(medium int, on string) error {
-	at, err := s.what.Where(medium)
+	at, err := s.what.Destination(medium)
 	if err != nil {
 		return err
 	}
 	e := &ear{s: s, medium: medium, from: at.From}
 	s.media = append(s.media, e)
 	for _, port := range slices.Compact([]uint16{at.At.Port(), at.RTCP}) {
-		conn, err := udp.Intake{At: netip.AddrPortFrom(at.At.Addr(), port), From: at.From, Interface: on}.Listen()
+		conn, err := udp.ListenConfig{At: netip.AddrPortFrom(at.At.Addr(), port), From: at.From, Interface: on}.Listen()
 		if err != nil {
 			return err
 		}
@@ -155,8 +155,8 @@ func (e *ear) hear(conn *net.UDPConn, media bool) {
 			return
 		}
 		if b := buf[:n]; !e.from.IsValid() || from.Addr().Unmap() == e.from {
-			if ssrc, ntp, ts, ok := rtp.Report(b); ok {
-				e.learn(told{ssrc, ntp, ts, rtp.Name(b) != ""})
+			if ssrc, ntp, ts, ok := rtp.ParseSenderReport(b); ok {
+				e.learn(told{ssrc, ntp, ts, rtp.CNAME(b) != ""})
 			} else if media {
 				e.take(b, time.Now())
 			}
@@ -175,7 +175,7 @@ func (e *ear) learn(t told) {
 }
 
 func (e *ear) take(b []byte, now time.Time) {
-	if rtp.Payload(b) == nil || !e.s.what.Media[e.medium].Carries(b[1]&0x7f) { // ports may be shared
+	if rtp.Payload(b) == nil || !e.s.what.Media[e.medium].CarriesMedia(b[1]&0x7f) { // ports may be shared
 		return
 	}
 	to, sender := e.s.to.Load(), senderOf(rtp.SSRC(b))
@@ -191,7 +191,7 @@ func (e *ear) take(b []byte, now time.Time) {
 	if to == nil {
 		return
 	}
-	if lost := e.order.Take(b, now, func(b []byte) { (*to).Packet(e.medium, b, now) }); lost > 0 {
+	if lost := e.order.Push(b, now, func(b []byte) { (*to).Packet(e.medium, b, now) }); lost > 0 {
 		(*to).Lost(lost)
 	}
 }

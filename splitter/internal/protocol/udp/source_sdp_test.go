@@ -87,7 +87,7 @@ func TestDescribed(t *testing.T) {
 	if s == nil {
 		return
 	}
-	if s.Description().Stored() || len(s.Description().Media) != 2 {
+	if s.Description().IsVOD() || len(s.Description().Media) != 2 {
 		t.Errorf("description: %+v", s.Description())
 	}
 	to, done := make(noted, 1000), make(chan error, 1)

@@ -27,7 +27,7 @@ type datagrams struct {
 
 	inRTP bool
 	kind  uint8 // RTP's payload type of the stream
-	order rtp.Order
+	order rtp.ReorderBuffer
 	last  []byte // the datagram before, where they have no numbers
 	align tsrtp.Aligner
 }
@@ -41,14 +41,14 @@ const maxDatagram = 64 << 10
 func OpenTS(ctx context.Context, l *proxy.Link, _ live.OpenOptions) (live.Source, error) {
 	u := *l.URL
 	u.Fragment = ""
-	in, err := udp.ParseIntake(u.String())
+	in, err := udp.ParseListenURL(u.String())
 	if err != nil {
 		return nil, err
 	}
 	return openIntake(ctx, in)
 }
 
-func openIntake(ctx context.Context, in udp.Intake) (live.Source, error) {
+func openIntake(ctx context.Context, in udp.ListenConfig) (live.Source, error) {
 	conn, err := in.Listen()
 	if err != nil {
 		return nil, err
@@ -153,7 +153,7 @@ func (d *datagrams) take(b []byte, now time.Time, to live.Sink) {
 	if rtp.Payload(b) == nil || b[1]&0x7f != d.kind { // error correction may come to the same port
 		return
 	}
-	if lost := d.order.Take(b, now, func(b []byte) { d.align.Align(rtp.Payload(b), pack) }); lost > 0 {
+	if lost := d.order.Push(b, now, func(b []byte) { d.align.Align(rtp.Payload(b), pack) }); lost > 0 {
 		to.Lost(lost)
 	}
 }

@@ -41,14 +41,14 @@ func (f *Asset) fragmented(s *scanner, header place, moov *box.MoovBox, chosen [
 		if err := m.readHeader(chosen, s.size()); err != nil {
 			return err
 		}
-		points = append([]point{{0, rtp.Span(m.header[0].shown(0), f.tracks[0].Rate)}}, points...)
+		points = append([]point{{0, rtp.Duration(m.header[0].shown(0), f.tracks[0].Rate)}}, points...)
 	}
 	for i, p := range points {
 		if i == 0 || i == len(points)-1 || p.time-m.points[len(m.points)-1].time >= shortest {
 			m.points = append(m.points, p)
 		}
 	}
-	later := rtp.Span(f.tracks[0].later, f.tracks[0].Rate)
+	later := rtp.Duration(f.tracks[0].later, f.tracks[0].Rate)
 	for i, p := range m.points[1:] {
 		from := m.points[i]
 		f.Segments = append(f.Segments, Segment{from.time + later, p.time - from.time, p.at - from.at})
@@ -103,7 +103,7 @@ func (m *fragments) first(s *scanner) (first time.Duration, err error) {
 	first = math.MaxInt64
 	for _, t := range m.tracks {
 		if samples, at := x.Samples(t.id); len(samples) > 0 {
-			first = min(first, rtp.Span(at, t.Rate))
+			first = min(first, rtp.Duration(at, t.Rate))
 		}
 	}
 	return first, nil
@@ -129,7 +129,7 @@ func (m *fragments) loop(s *scanner, least time.Duration) (time.Duration, error)
 			for _, s := range samples {
 				at += int64(s.Dur)
 			}
-			least = max(least, rtp.Span(at, t.Rate)-m.begins+time.Millisecond) // for what is rounded
+			least = max(least, rtp.Duration(at, t.Rate)-m.begins+time.Millisecond) // for what is rounded
 		}
 	}
 	return least, nil
@@ -167,7 +167,7 @@ func (m *fragments) lasts(s *scanner, p place) (from, to time.Duration, key bool
 		end += int64(s.Dur)
 	}
 	shift := int64(samples[0].CompositionTimeOffset)
-	return rtp.Span(at+shift, t.Rate), rtp.Span(end+shift, t.Rate), keyed(samples[0].Flags), nil
+	return rtp.Duration(at+shift, t.Rate), rtp.Duration(end+shift, t.Rate), keyed(samples[0].Flags), nil
 }
 
 // rate is that of the pictures in the first fragment.

@@ -88,7 +88,7 @@ func (m *fragments) bySegments(s *scanner, p place) ([]point, error) {
 		if r.ReferenceType != 0 {
 			return nil, nil // of other lists
 		}
-		points = append(points, point{at, rtp.Span(time, int(x.Timescale))})
+		points = append(points, point{at, rtp.Duration(time, int(x.Timescale))})
 		at, time = at+int64(r.ReferencedSize), time+int64(r.SubSegmentDuration)
 	}
 	switch size := s.size(); {
@@ -97,7 +97,7 @@ func (m *fragments) bySegments(s *scanner, p place) ([]point, error) {
 	case len(points) == 0 || size-at > size/10: // each fragment has one of its own
 		return nil, nil
 	}
-	return append(points, point{at, rtp.Span(time, int(x.Timescale))}), nil
+	return append(points, point{at, rtp.Duration(time, int(x.Timescale))}), nil
 }
 
 // byFrames reads the list of key frames at the end of a file, if there is one.
@@ -125,7 +125,7 @@ func (m *fragments) byFrames(s *scanner) ([]point, error) {
 		}
 		for _, e := range t.Entries {
 			if at := int64(e.MoofOffset); len(points) == 0 || points[len(points)-1].at < at {
-				points = append(points, point{at, rtp.Span(int64(e.Time), m.tracks[0].Rate)})
+				points = append(points, point{at, rtp.Duration(int64(e.Time), m.tracks[0].Rate)})
 			}
 		}
 	}

@@ -121,7 +121,7 @@ func (t *track) fill(s *strand, from, to, more time.Duration) {
 func (s *strip) begins(strands []strand) time.Duration {
 	for i, x := range strands {
 		if len(x.samples) > 0 {
-			return rtp.Span(x.at+int64(x.samples[0].shift), s.tracks[i].Rate)
+			return rtp.Duration(x.at+int64(x.samples[0].shift), s.tracks[i].Rate)
 		}
 	}
 	return 0
@@ -132,7 +132,7 @@ func (s *strip) decodes(strands []strand) time.Duration {
 	at := time.Duration(math.MaxInt64)
 	for i, x := range strands {
 		if len(x.samples) > 0 {
-			at = min(at, rtp.Span(x.at, s.tracks[i].Rate))
+			at = min(at, rtp.Duration(x.at, s.tracks[i].Rate))
 		}
 	}
 	return at

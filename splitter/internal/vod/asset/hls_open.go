@@ -196,8 +196,8 @@ func (t track) heard() bool { return t.Width == 0 }
 // come too late.
 func (l *listing) lags(first []strand, heard int) bool {
 	tracks := l.list.pictures.tracks
-	ends := rtp.Span(first[heard].end(), tracks[heard].Rate)
-	return len(l.list.pictures.shots) > 1 && rtp.Span(first[0].end(), tracks[0].Rate)-ends > late/2
+	ends := rtp.Duration(first[heard].end(), tracks[heard].Rate)
+	return len(l.list.pictures.shots) > 1 && rtp.Duration(first[0].end(), tracks[0].Rate)-ends > late/2
 }
 
 // hear opens the playlist of the sound.
@@ -251,8 +251,8 @@ func (l *listing) end(s *strip, last []strand) error {
 	}
 	for i, x := range last {
 		if rate := s.tracks[i].Rate; len(x.samples) > 0 {
-			l.decoded = max(l.decoded, rtp.Span(x.end(), rate)-base)
-			l.shown = max(l.shown, rtp.Span(x.shown(), rate)-base)
+			l.decoded = max(l.decoded, rtp.Duration(x.end(), rate)-base)
+			l.shown = max(l.shown, rtp.Duration(x.shown(), rate)-base)
 		}
 	}
 	return nil

@@ -35,11 +35,11 @@ func (f *Asset) progressive(size int64, moov *box.MoovBox, chosen []entry) error
 	f.Loop = f.Duration()
 	for i, t := range m.tracks {
 		at, ticks := t.decoded(t.to + t.quiet.frames - 1)
-		f.Loop = max(f.Loop, rtp.Span(at+int64(ticks)-first[i], f.tracks[i].Rate)+time.Millisecond) // for what is rounded
+		f.Loop = max(f.Loop, rtp.Duration(at+int64(ticks)-first[i], f.tracks[i].Rate)+time.Millisecond) // for what is rounded
 	}
 	if pictures && lead.to-lead.from > 1 {
 		last, _ := lead.decoded(lead.to - 1)
-		f.Rate = rounded(float64(lead.to-lead.from-1) / rtp.Span(max(last-first[0], 1), f.tracks[0].Rate).Seconds())
+		f.Rate = rounded(float64(lead.to-lead.from-1) / rtp.Duration(max(last-first[0], 1), f.tracks[0].Rate).Seconds())
 	}
 	index := make(packedIndex, len(m.tracks))
 	f.media, f.Weight = index, int64(24*cap(f.Segments))
@@ -64,7 +64,7 @@ func (m *tables) trim(chosen []entry, tracks []track) (first []int64, err error)
 			return nil, err
 		}
 		if i == 0 {
-			from = rtp.Span(t.shown(t.from)-e.MediaTime+e.Delay, tracks[i].Rate)
+			from = rtp.Duration(t.shown(t.from)-e.MediaTime+e.Delay, tracks[i].Rate)
 		}
 		at, _ := t.decoded(t.from)
 		first = append(first, at)
@@ -80,7 +80,7 @@ func (m *tables) cut(tracks []track) (keyed bool) {
 	for i := 1; i < len(m.tracks); i++ {
 		t := m.tracks[i]
 		when := func(n int) int64 { // a sample of the first track is shown, by the clock of this one
-			return rtp.Ticks(rtp.Span(lead.shownAt(n)+m.later[0], rate), tracks[i].Rate) - m.later[i]
+			return rtp.Ticks(rtp.Duration(lead.shownAt(n)+m.later[0], rate), tracks[i].Rate) - m.later[i]
 		}
 		t.hush(when(lead.to))
 		last := t.from
@@ -97,10 +97,10 @@ func (m *tables) cut(tracks []track) (keyed bool) {
 func (m *tables) segments(tracks []track) (all []Segment) {
 	var end time.Duration
 	for i, t := range m.tracks {
-		end = max(end, rtp.Span(t.shownAt(t.to)+m.later[i], tracks[i].Rate))
+		end = max(end, rtp.Duration(t.shownAt(t.to)+m.later[i], tracks[i].Rate))
 	}
 	begins := func(n int) time.Duration {
-		return rtp.Span(m.tracks[0].shownAt(m.starts[0][n])+m.later[0], tracks[0].Rate)
+		return rtp.Duration(m.tracks[0].shownAt(m.starts[0][n])+m.later[0], tracks[0].Rate)
 	}
 	for n := range len(m.starts[0]) - 1 {
 		s := Segment{Begins: begins(n)}
@@ -121,14 +121,14 @@ func (m *tables) segments(tracks []track) (all []Segment) {
 func (f *Asset) align(chosen []entry, first []int64) (later []int64) {
 	var early time.Duration
 	for i, e := range chosen {
-		early = max(early, rtp.Span(e.MediaTime-e.Delay-first[i], f.tracks[i].Rate))
+		early = max(early, rtp.Duration(e.MediaTime-e.Delay-first[i], f.tracks[i].Rate))
 	}
 	rate := int64(f.tracks[0].Rate)
 	whole := rtp.Ticks(early, int(rate)) // by whole ticks of the pictures: those of sound are finer
-	if rtp.Span(whole, int(rate)) < early {
+	if rtp.Duration(whole, int(rate)) < early {
 		whole++
 	}
-	early = rtp.Span(whole, int(rate))
+	early = rtp.Duration(whole, int(rate))
 	for i, e := range chosen {
 		f.tracks[i].later = rtp.Ticks(early, f.tracks[i].Rate) - e.MediaTime + e.Delay
 		later = append(later, f.tracks[i].later)

@@ -98,7 +98,7 @@ func lookOf(s *mpegts.ElementaryStream) (*frames.VideoParams, error) {
 	var sets [][]byte
 	for _, f := range s.Frames {
 		for unit := range f.NALUnits() {
-			sets = s.Codec.Learn(sets, unit)
+			sets = s.Codec.UpdateParameterSets(sets, unit)
 		}
 		if !f.Key {
 			continue

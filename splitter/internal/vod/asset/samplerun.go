@@ -53,7 +53,7 @@ func (s *strand) shown() (end int64) {
 
 // rate is how many samples there are per second.
 func (s *strand) rate(ticks int) float64 {
-	return rounded(float64(len(s.samples)) / rtp.Span(max(s.end()-s.at, 1), ticks).Seconds())
+	return rounded(float64(len(s.samples)) / rtp.Duration(max(s.end()-s.at, 1), ticks).Seconds())
 }
 
 // weigh is how many bytes some have.

@@ -67,7 +67,7 @@ type Track struct {
 }
 
 // Time is that of ticks.
-func (t *Track) Time(ticks int64) time.Duration { return rtp.Span(ticks, t.Rate) }
+func (t *Track) Time(ticks int64) time.Duration { return rtp.Duration(ticks, t.Rate) }
 
 // Tracks are those that Samples gives, pictures first.
 func (f *Asset) Tracks() (all []Track) {

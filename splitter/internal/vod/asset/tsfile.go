@@ -110,7 +110,7 @@ func (r *recording) border(s *mpegts.ElementaryStream, at time.Duration) (begins
 		return at, true
 	}
 	if x := lastKey(s, rtp.Ticks(at, s.Rate)); x != nil && x.Decoded > rtp.Ticks(at-longest, s.Rate) {
-		return rtp.Span(x.Decoded, s.Rate), true
+		return rtp.Duration(x.Decoded, s.Rate), true
 	}
 	return at, false
 }
@@ -130,7 +130,7 @@ func (r *recording) around(ctx context.Context, f File, from, to time.Duration) 
 		}
 		begins, keyed := r.border(&all[0], from)
 		_, ends := r.border(&all[0], to)
-		whole := len(all[0].Frames) > 0 && begins-rtp.Span(all[0].Frames[0].Decoded, all[0].Rate) >= ahead
+		whole := len(all[0].Frames) > 0 && begins-rtp.Duration(all[0].Frames[0].Decoded, all[0].Rate) >= ahead
 		switch {
 		case first > 0 && early < longest && !(keyed && ends && whole):
 			early = min(2*early, longest)
@@ -188,7 +188,7 @@ func (r *recording) look(ctx context.Context, f File, at int64) error {
 	}
 	expected := rtp.Ticks(r.route.time(at), 90000)
 	_, off := r.life(clock, expected, at)
-	r.route.add(at, rtp.Span(expected+off, 90000))
+	r.route.add(at, rtp.Duration(expected+off, 90000))
 	return nil
 }
 
@@ -216,8 +216,8 @@ func (r *recording) read(ctx context.Context, f File, from, to int64) ([]mpegts.
 	}
 	r.date(all, from, to)
 	if s := &all[0]; len(s.Frames) > 0 {
-		r.route.add(from, rtp.Span(s.Frames[0].Decoded, s.Rate))
-		r.route.add(to, rtp.Span(s.Frames[len(s.Frames)-1].Decoded, s.Rate))
+		r.route.add(from, rtp.Duration(s.Frames[0].Decoded, s.Rate))
+		r.route.add(to, rtp.Duration(s.Frames[len(s.Frames)-1].Decoded, s.Rate))
 	}
 	return all, nil
 }

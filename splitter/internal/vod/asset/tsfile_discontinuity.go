@@ -42,7 +42,7 @@ func (r *recording) survey(ctx context.Context, f File, last time.Duration, usua
 			return 0, err
 		}
 		later := r.jumps[len(r.jumps)-1].later
-		r.route.add(x.at, rtp.Span(after(r.begun, x.clock+later), 90000))
+		r.route.add(x.at, rtp.Duration(after(r.begun, x.clock+later), 90000))
 	}
 	if len(r.route.marks) < 2 {
 		return 0, broken("the timestamps do not advance")

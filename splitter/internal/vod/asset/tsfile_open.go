@@ -86,7 +86,7 @@ func (r *recording) open(s *scanner) (*strand, error) {
 	}
 	*frames = (*frames)[key:]
 	first, rate := (*frames)[0], int64(all[0].Rate)
-	r.begun, r.lag = first.Decoded*90000/rate, rtp.Span(first.Shown-first.Decoded, all[0].Rate)
+	r.begun, r.lag = first.Decoded*90000/rate, rtp.Duration(first.Shown-first.Decoded, all[0].Rate)
 	begins := strandOf(&all[0], hole*time.Second)
 	return &begins, nil
 }
@@ -123,7 +123,7 @@ const mostEmpty = 64 << 20
 func (r *recording) ends(all []mpegts.ElementaryStream) (end time.Duration) {
 	for i := range all {
 		s := strandOf(&all[i], hole*time.Second)
-		end = max(end, rtp.Span(s.end(), r.tracks[i].Rate))
+		end = max(end, rtp.Duration(s.end(), r.tracks[i].Rate))
 	}
 	return end
 }

@@ -111,7 +111,7 @@ func printed(r rune) rune {
 
 // Description is for viewers who may go to any place.
 func (r *Program) Description() []byte {
-	return []byte(strings.Replace(string(r.Session.Edge()), "a=range:npt=now-", fmt.Sprintf("a=range:npt=0-%.3f", r.Lasts.Seconds()), 1))
+	return []byte(strings.Replace(string(r.Session.ForViewers()), "a=range:npt=now-", fmt.Sprintf("a=range:npt=0-%.3f", r.Lasts.Seconds()), 1))
 }
 
 // first is when the first picture is shown, in the time of the film.

@@ -223,7 +223,7 @@ func TestDescription(t *testing.T) {
 			t.Errorf("%q is not in\n%s", want, text)
 		}
 	}
-	if r.Session.Stored() {
+	if r.Session.IsVOD() {
 		t.Error("channels of the film would be taken for stored")
 	}
 }

@@ -49,13 +49,13 @@ func (r *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer view.Leave()
+	defer view.Teardown()
 	t.told = view.SDP()
 	t.Lasts = lasts(t.told)
 	if t.Lasts == 0 || t.Lasts > longest {
 		return nil, ErrNotFound
 	}
-	if t.Session, err = sdp.Parse(t.told.Edge()); err != nil {
+	if t.Session, err = sdp.Parse(t.told.ForViewers()); err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	}
 	if slices.ContainsFunc(t.Session.Media, func(m sdp.Media) bool { return m.ClockRate == 0 }) {
@@ -68,8 +68,8 @@ func (r *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 
 // lasts is the length of a recording; 0 if it has no end, or not one in normal play time. GStreamer's server says npt=now-60.
 func lasts(s *sdp.Session) time.Duration {
-	span, err := rtsp.ParseSpan(strings.Replace(s.Range(), "=now-", "=0-", 1))
-	if err != nil || !s.Stored() {
+	span, err := rtsp.ParseNPTRange(strings.Replace(s.Range(), "=now-", "=0-", 1))
+	if err != nil || !s.IsVOD() {
 		return 0
 	}
 	return span.To
@@ -82,7 +82,7 @@ func (t *Recording) Check(ctx context.Context, within time.Duration) error {
 	if !fresh {
 		view, err := t.describe(ctx, nil)
 		if err == nil {
-			view.Leave()
+			view.Teardown()
 			t.trust()
 		}
 		if err != nil && (!some || errors.Is(err, ErrChanged) || errors.Is(err, ErrNotFound)) {
@@ -124,24 +124,24 @@ func (t *Recording) outdated(within time.Duration) bool {
 const rounding = time.Second
 
 // describe connects to the origin, and makes sure that it still has the same recording.
-func (t *Recording) describe(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Viewer, error) {
+func (t *Recording) describe(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Client, error) {
 	view, err := t.view(ctx, packet)
 	if err != nil {
 		return nil, err
 	}
 	now := lasts(view.SDP())
-	stale := !sdp.Same(t.told, view.SDP(), false) || now < t.Lasts-rounding
+	stale := !sdp.Compatible(t.told, view.SDP(), false) || now < t.Lasts-rounding
 	t.room.mu.Lock()
 	t.stale, t.grown = t.stale || stale, now > t.Lasts+rounding
 	t.room.mu.Unlock()
 	if stale {
-		view.Leave()
+		view.Teardown()
 		return nil, ErrChanged
 	}
 	return view, nil
 }
 
-func (t *Recording) view(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Viewer, error) {
+func (t *Recording) view(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Client, error) {
 	o, err := t.dial(ctx)
 	if err != nil {
 		return nil, proxy.Refused(err)
@@ -173,7 +173,7 @@ func refusal(err error) error {
 		default:
 			r.Reason = proxy.OriginBad
 		}
-	case errors.Is(err, rtspclient.ErrAnswer):
+	case errors.Is(err, rtspclient.ErrBadResponse):
 		r.Reason = proxy.OriginBad
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &slow) && slow.Timeout():
 		r.Reason = proxy.OriginSlow

@@ -140,7 +140,7 @@ func (o *origin) answer(req *wire.Request) (res *wire.Response, from int) {
 		res.Header.Add("Transport", "RTP/AVP/TCP;unicast;interleaved=0-1")
 		res.Header.Add("Session", "1")
 	case "PLAY":
-		span, err := rtsp.ParseSpan(req.Header.Get("Range"))
+		span, err := rtsp.ParseNPTRange(req.Header.Get("Range"))
 		proxytest.Must(o.t, err)
 		if from = int(span.From/time.Second) / keyEvery * keyEvery; o.refuses != 0 && from > 0 {
 			res.Code = o.refuses

@@ -41,14 +41,14 @@ const (
 type cutTrack struct {
 	rate   int
 	codec  rtp.Codec
-	types  *sdp.Types    // payload types that viewers were told; nil: as they are
-	keys   bool          // players begin with its key frames
-	absent bool          // nothing comes of it
-	told   bool          // last is from the answer to PLAY, and of the place where it begins
-	last   uint32        // time stamp of the origin
-	at     int64         // the same in ticks of the recording
-	due    time.Duration // the latest time
-	unit   struct {      // the first packet of the picture that is on its way
+	types  *sdp.PayloadTypeMap // payload types that viewers were told; nil: as they are
+	keys   bool                // players begin with its key frames
+	absent bool                // nothing comes of it
+	told   bool                // last is from the answer to PLAY, and of the place where it begins
+	last   uint32              // time stamp of the origin
+	at     int64               // the same in ticks of the recording
+	due    time.Duration       // the latest time
+	unit   struct {            // the first packet of the picture that is on its way
 		piece, packet int
 		known, keyed  bool
 	}
@@ -63,7 +63,7 @@ func (c *cutter) begin(p *pull, from time.Duration, tracks []rtspclient.Track) {
 	for i, t := range tracks {
 		x := &cutTrack{rate: t.Media.ClockRate, codec: rtp.CodecOf(t.Media.Encoding), keys: i == key, absent: t.Refused || t.Media.Type == "application", at: rtp.Ticks(from, t.Media.ClockRate), due: from}
 		if i < len(p.t.Session.Media) {
-			x.types = sdp.Translate(&p.t.Session.Media[i], &t.Media)
+			x.types = sdp.MapPayloadTypes(&p.t.Session.Media[i], &t.Media)
 		}
 		if t.RTPTime != nil {
 			x.last, x.told = *t.RTPTime, true
@@ -95,7 +95,7 @@ func (c *cutter) take(track int, pkt []byte) {
 	}
 	t := c.tracks[track]
 	fresh := c.date(t, rtp.Timestamp(pkt))
-	c.add(t, playout.TimedPacket{Track: track, Data: t.stored(pkt), Due: t.due, Shown: max(0, rtp.Span(t.at, t.rate))}, fresh)
+	c.add(t, playout.TimedPacket{Track: track, Data: t.stored(pkt), Due: t.due, Shown: max(0, rtp.Duration(t.at, t.rate))}, fresh)
 	for len(c.open) > 0 && c.past(time.Duration(c.next+1)*playout.RecordingSegmentDuration) {
 		c.seal()
 	}
@@ -110,7 +110,7 @@ func (c *cutter) date(t *cutTrack, ts uint32) (fresh bool) {
 	t.at += int64(int32(ts - t.last))
 	t.last = ts
 	c.follow(t)
-	t.due = max(t.due, rtp.Span(t.at, t.rate))
+	t.due = max(t.due, rtp.Duration(t.at, t.rate))
 	return fresh
 }
 
@@ -119,7 +119,7 @@ func (t *cutTrack) stored(pkt []byte) []byte {
 	own := slices.Clone(pkt)
 	playout.SetTimestamp(own, uint32(t.at))
 	if t.types != nil {
-		typ, _ := t.types.Of(own[1])
+		typ, _ := t.types.Lookup(own[1])
 		own[1] = own[1]&0x80 | typ
 	}
 	return own
@@ -136,7 +136,7 @@ func (c *cutter) add(t *cutTrack, x playout.TimedPacket, fresh bool) {
 		t.unit.piece, t.unit.packet, t.unit.known, t.unit.keyed = piece, len(*into), true, false
 	}
 	*into = append(*into, x)
-	if t.keys && !t.unit.keyed && t.unit.piece >= c.next && (t.codec == rtp.Other && fresh || t.codec.Starts(rtp.Payload(x.Data))) {
+	if t.keys && !t.unit.keyed && t.unit.piece >= c.next && (t.codec == rtp.Other && fresh || t.codec.IsRandomAccess(rtp.Payload(x.Data))) {
 		t.unit.keyed = true
 		c.open[t.unit.piece-c.next][t.unit.packet].Key = true
 	}

@@ -69,7 +69,7 @@ func (p *pull) play(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer view.Leave()
+	defer view.Teardown()
 	if err := view.SetUp(ctx, "tcp"); err != nil {
 		return refusal(fmt.Errorf("set up: %w", err))
 	}
@@ -98,10 +98,10 @@ func (p *pull) closes() bool {
 }
 
 // begin reads where the origin has begun.
-func (p *pull) begin(view *rtspclient.Viewer) error {
+func (p *pull) begin(view *rtspclient.Client) error {
 	from := p.place
 	if said := view.PlayResponse().Header.Get("Range"); said != "" {
-		if span, err := rtsp.ParseSpan(said); err == nil {
+		if span, err := rtsp.ParseNPTRange(said); err == nil {
 			from = span.From
 		}
 	}
