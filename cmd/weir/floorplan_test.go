@@ -35,7 +35,7 @@ var floorPlan = []layer{
 	{endpoints, system + formats + contract},
 	{services, base},
 
-	{"splitter/flow", system + formats + "splitter/*"}, // media in memory knows nothing of viewers
+	{"splitter/flow", system + formats + contract + "splitter/*"}, // media in memory knows nothing of viewers
 	{"splitter/...", base + "splitter/*"},
 	{"cache/...", base + "cache/*"},
 	{"passthrough/...", base + "passthrough/*"},
