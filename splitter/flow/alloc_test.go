@@ -1,0 +1,88 @@
+package flow
+
+import (
+	"encoding/binary"
+	"testing"
+	"time"
+
+	"weir/proxy/rtp"
+)
+
+// frameSender returns a function that ingests one video frame of n small packets. It does not allocate.
+func frameSender(f *Flow, n int) func() {
+	pkt, now := append([]byte{0x80}, make([]byte, rtp.HeaderLen+20)...), time.Now()
+	pkt[rtp.HeaderLen] = 0x65
+	return func() {
+		now = now.Add(40 * time.Millisecond)
+		binary.BigEndian.PutUint32(pkt[4:], rtp.Timestamp(pkt)+3600)
+		for i := range n {
+			if pkt[1] = 96; i == n-1 {
+				pkt[1] |= 0x80
+			}
+			binary.BigEndian.PutUint16(pkt[2:], rtp.Seq(pkt)+1)
+			f.Packet(0, pkt, now)
+		}
+		pkt[rtp.HeaderLen] = 0x41
+	}
+}
+
+// Ingest allocates a few cursors per frame, and nothing per packet.
+func TestIngestAllocations(t *testing.T) {
+	s := parseSDP(t, avSDP)
+	f := NewPool(1, 0).New(s)
+	f.Begin(s, time.Now())
+	defer f.End(time.Now())
+	if n := testing.AllocsPerRun(100, frameSender(f, 100)); n > 2 {
+		t.Errorf("a frame of 100 packets takes %v allocations, want at most 2", n)
+	}
+}
+
+// drainingReceiver reads everything that is published, as a TCP viewer does.
+type drainingReceiver struct {
+	Reader
+}
+
+func (r *drainingReceiver) Flush(Batch) bool {
+	for r.Ready() && r.More() {
+		r.CatchUp()
+		n := len(r.Peek(64 << 10))
+		r.Advance(n)
+	}
+	return false
+}
+
+// Fan-out allocates nothing per viewer.
+func TestFanoutAllocations(t *testing.T) {
+	s, p, sent := parseSDP(t, avSDP), NewPool(1, 0), make(chan struct{}, 1)
+	startPool(t, p, func() {
+		select {
+		case sent <- struct{}{}:
+		default:
+		}
+	})
+	f := p.New(s)
+	f.Begin(s, time.Now())
+	defer f.End(time.Now())
+	for range 500 {
+		defer f.Join(&drainingReceiver{Reader: f.NewReader()})()
+	}
+	send := frameSender(f, 10)
+	if n := testing.AllocsPerRun(100, func() { send(); <-sent }); n > 3 {
+		t.Errorf("a frame for 500 viewers takes %v allocations, want at most 3", n)
+	}
+}
+
+// A reader that falls behind a stream without keyframes gives up its position, so that the ring can be collected.
+func TestSlowReaderIsBoundedWithoutKeyframes(t *testing.T) {
+	c, now := newCamera(t, avSDP), time.Now()
+	c.source(now)
+	c.Picture(true, 1, now)
+	r := c.NewReader()
+	r.Ready()
+	for range 2 * maxGroup / 50_000 {
+		c.Picture(false, 50, now)
+		if r.CatchUp(); r.Ready() && c.ring.head.Load().offset()-r.at.offset() > maxGroup {
+			t.Fatalf("the reader is over %d bytes behind", maxGroup)
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package hls
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"weir/splitter/mp4"
+)
+
+// heldBytes returns how much media a muxer holds.
+func heldBytes(m *Muxer) (n int64) {
+	for _, f := range append(m.early[:len(m.early):len(m.early)], m.gathered...) {
+		n += int64(len(f.Bytes))
+	}
+	for _, g := range m.segments {
+		for _, p := range g.parts {
+			n += int64(len(p.bytes))
+		}
+	}
+	return n
+}
+
+// The media in memory stays within MaxBytes, whatever the timestamps and keyframes, and playlists stay usable.
+func TestWindowIsBoundedInBytes(t *testing.T) {
+	f := func(name string, maxBytes, want int64, frameSize int, frameDuration time.Duration, gop int) {
+		t.Helper()
+		m, camera := muxerOf(Options{MaxBytes: maxBytes, Window: 14 * time.Second}), newFlow(frameDuration, gop)
+		data, sequence := make([]byte, frameSize), 0.0
+		for range 2 * want / int64(frameSize) {
+			fragment := camera.next(1)[0]
+			fragment.Bytes = data
+			if m.Add(fragment); heldBytes(m) > want {
+				t.Fatalf("%s: the muxer holds %d bytes, want at most %d", name, heldBytes(m), want)
+			}
+			if m.segments != nil {
+				next := number(t, tag(get(t, m, StandardPlaylist), "MEDIA-SEQUENCE"))
+				if next < sequence {
+					t.Fatalf("%s: the media sequence went from %v to %v", name, sequence, next)
+				}
+				sequence = next
+			}
+		}
+		if playlist := get(t, m, StandardPlaylist); strings.Count(playlist, "#EXTINF") < minWindowSegments {
+			t.Errorf("%s: the playlist is too short:\n%s", name, playlist)
+		}
+	}
+	const limit, frame = 16 << 20, 40 * time.Millisecond
+	f("high bit rate", limit, limit, 64<<10, frame, 50)
+	f("no keyframes", limit, limit, 64<<10, frame, 1<<30)
+	f("stopped clock", limit, limit, 64<<10, 0, 25)
+	f("slow clock, default limit", 0, 70<<20, 200_000, frame/90, 25)
+}
+
+// At 100 Mbit/s the default limit leaves the segments as they are, so that each starts with a keyframe.
+func TestDefaultLimitFitsHighBitRate(t *testing.T) {
+	m := muxerOf(Options{})
+	const segmentSize = 2 * 100e6 / 8
+	if m.segmentLimit(2*time.Second) < 2*segmentSize || m.windowLimit(18*time.Second) < 8*segmentSize {
+		t.Errorf("the limits are %d and %d bytes", m.segmentLimit(2*time.Second), m.windowLimit(18*time.Second))
+	}
+}
+
+// A stream in which every frame starts a segment has a bounded playlist, and so a bounded DASH timeline.
+func TestSegmentCountIsBounded(t *testing.T) {
+	m, camera := muxerOf(Options{Window: 14 * time.Second}), newFlow(40*time.Millisecond, 1)
+	m.Add(camera.next(100)...)
+	camera.picture = time.Millisecond
+	for range 500 {
+		camera.head = &mp4.InitSegment{}
+		m.Add(camera.next(1)...)
+	}
+	if all, listed, err := m.Segments(t.Context()); err != nil || listed != 28 || len(all) != listed+kept {
+		t.Errorf("%d segments, %d listed, want 28 listed: %v", len(all), listed, err)
+	}
+}
