@@ -126,3 +126,21 @@ func TestClockStandsStill(t *testing.T) {
 		t.Errorf("the picture has %d MiB", n>>20)
 	}
 }
+
+// Fragments of an audio frame that never completes are not kept beyond the size that the frame declares.
+func TestAudioReassemblyIsBounded(t *testing.T) {
+	aac := NewAudioDepacketizer(described(t, "audio", "MPEG4-GENERIC/48000/2", "sizelength=16;config=1190"))
+	mp3 := NewAudioDepacketizer(described(t, "audio", "MPA/90000", ""))
+	send := func(d *AudioDepacketizer, header string) {
+		pkt := append(append([]byte{0x80}, make([]byte, rtp.HeaderLen-1)...), header...)
+		d.Depacketize(append(pkt, make([]byte, 100)...), func([]byte, uint32, int) {})
+	}
+	send(mp3, "\x00\x00\x00\x00\xff\xfb\x90\x64")
+	for range 5000 {
+		send(aac, "\x00\x10\xff\xff")
+		send(mp3, "\x00\x00\x00\x01")
+		if len(aac.units.part) > 0xffff || len(mp3.part) > 417 {
+			t.Fatalf("%d bytes of AAC and %d of MP3 are buffered", len(aac.units.part), len(mp3.part))
+		}
+	}
+}

@@ -59,6 +59,9 @@ type VideoDepacketizer struct {
 	lacks bool   // no key frame has come for long
 }
 
+// maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
+const maxVideoRate = 100_000_000
+
 // PicturesOf is nil for a track without pictures, or with such as the package does not know.
 func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 	codec := rtp.CodecOf(m.Encoding)
@@ -66,7 +69,7 @@ func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 		return nil
 	}
 	rate := m.ClockRate
-	if rate <= 0 {
+	if rate <= 0 || rate > maxVideoRate {
 		rate = 90000
 	}
 	return &VideoDepacketizer{Rate: rate, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), now: newFrame(codec), before: newFrame(codec)}

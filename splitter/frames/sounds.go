@@ -53,11 +53,18 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 	default:
 		return nil
 	}
-	if s.Rate <= 0 {
+	if !isAudioRate(s.Rate) {
 		return nil
 	}
 	return s
 }
+
+// isAudioRate reports whether rate is a plausible sample rate or RTP clock rate for audio. Muxers size silence by it,
+// and rely on every frame lasting at least one tick.
+func isAudioRate(rate int) bool { return rate >= 1000 && rate <= 384000 }
+
+// maxAACFrame is the largest AAC frame that an ADTS header can describe. Valid frames have at most 768 bytes per channel.
+const maxAACFrame = 1<<13 - 1 - 7
 
 // configure reads what is said of AAC. Without a configuration it is the plain profile.
 func (s *AudioDepacketizer) configure(fmtp string) (ok bool) {
@@ -69,7 +76,7 @@ func (s *AudioDepacketizer) configure(fmtp string) (ok bool) {
 			return false
 		}
 	}
-	return s.AAC.SampleRate > 0
+	return isAudioRate(s.AAC.SampleRate) && s.units.size >= 0 && s.units.index >= 0
 }
 
 // Take takes a packet, and puts each frame that is complete with its time stamp and how many ticks it lasts. A frame is
@@ -77,7 +84,7 @@ func (s *AudioDepacketizer) configure(fmtp string) (ok bool) {
 func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
 	ts := rtp.Timestamp(pkt)
 	give := func(frame []byte, ticks int) {
-		if ticks > 0 && len(frame) > 0 {
+		if ticks > 0 && len(frame) > 0 && (s.Voice != AAC || len(frame) <= maxAACFrame) {
 			put(frame, ts, ticks)
 		}
 		ts += uint32(ticks)

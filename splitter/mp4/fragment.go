@@ -19,6 +19,7 @@ type Fragment struct {
 	Begins, Lasts time.Duration // in the time of the file: when it is decoded, and for how long
 
 	number int64
+	offset int64 // bytes of the stream before it
 	at     int64 // when it is decoded, in ticks of the leading track
 }
 

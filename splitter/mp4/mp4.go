@@ -46,7 +46,6 @@ type Packager struct {
 	unheard string // the codec of sound that is left out; "" for none
 
 	tail   *Fragment
-	group  int // bytes since key
 	newest atomic.Pointer[Fragment]
 	key    atomic.Pointer[Fragment] // the newest one to begin with; nil: none is at hand
 }
@@ -140,13 +139,21 @@ func (p *Packager) Start(ctx context.Context) *Fragment {
 // pictures last: who has just begun at an old key frame is not slow.
 const maxBehind = 5
 
+// maxBacklog is how many bytes a viewer may be behind, whatever the timestamps say. Beyond it, the viewer skips to
+// a newer keyframe, or to the live edge if there is none.
+const maxBacklog = 2 * maxGroup
+
 // Skip returns where somebody goes on whose turn is f: there, or at the newest key frame if that is far behind.
 func (p *Packager) Skip(f *Fragment) *Fragment {
-	k := p.key.Load()
-	if k == nil || k.number <= f.number || p.newest.Load().at-f.at < maxBehind*int64(p.rate()) {
-		return f
+	k, newest := p.key.Load(), p.newest.Load()
+	overflows := newest.offset-f.offset > maxBacklog
+	switch {
+	case k != nil && k.number > f.number && (overflows || newest.at-f.at >= maxBehind*int64(p.rate())):
+		return k
+	case overflows:
+		return newest
 	}
-	return k
+	return f
 }
 
 // rate is that of the leading track's clock.
@@ -168,13 +175,10 @@ func (p *Packager) append(runs []run, key, away bool) {
 	f := &Fragment{Link: chain.New[Fragment](), Head: p.head, Key: key, Away: away, number: p.tail.number + 1, at: runs[0].at}
 	f.Begins, f.Lasts = p.time(f.at), p.time(runs[0].lasts())
 	f.Bytes = fragment(f.number, runs)
-	if key {
-		p.group = 0
-	}
-	p.group += len(f.Bytes)
+	f.offset = p.tail.offset + int64(len(p.tail.Bytes))
 	if key {
 		p.key.Store(f)
-	} else if k := p.key.Load(); k != nil && (p.group > maxGroup || f.at-k.at > maxGroupAge*int64(p.rate())) {
+	} else if k := p.key.Load(); k != nil && (f.offset+int64(len(f.Bytes))-k.offset > maxGroup || f.at-k.at > maxGroupAge*int64(p.rate())) {
 		p.key.Store(nil)
 	}
 	p.newest.Store(f)

@@ -15,6 +15,7 @@ type sounds struct {
 	away            bool  // none came for a while before the samples
 	samples         []sample
 	starts          []int64 // of samples
+	size            int     // bytes that samples take, overhead included
 }
 
 // begin lets sound go from a time of the pictures on.
@@ -36,10 +37,23 @@ func (p *Packager) sound(pkt []byte) {
 		}
 		a.place(p.heardAt(ts), frame, ticks)
 	})
-	if p.video == nil && len(a.starts) > 0 && a.end-a.starts[0] >= int64(a.Rate/10) {
+	switch full := a.size > maxPendingAudio; {
+	case p.video == nil && (full || len(a.starts) > 0 && a.end-a.starts[0] >= int64(a.Rate/10)):
 		p.appendSound()
+	case full:
+		a.reset()
 	}
 }
+
+const (
+	// maxPendingAudio bounds the audio that waits for the next video frame, in bytes. Beyond it, the audio is dropped.
+	maxPendingAudio = 2 << 20
+	// sampleOverhead is the memory that a pending sample takes besides its data, in bytes.
+	sampleOverhead = 64
+)
+
+// reset empties the list of pending samples.
+func (a *sounds) reset() { a.samples, a.starts, a.size = nil, a.starts[:0], 0 }
 
 // appendSound makes a fragment of the sound that waits, where there are no pictures.
 func (p *Packager) appendSound() {
@@ -70,7 +84,8 @@ func (a *sounds) place(at int64, frame []byte, ticks int) {
 	case off <= -int64(ticks):
 		return // it has been filled in
 	case off > int64(a.Rate): // the source was away
-		a.samples, a.starts, a.away = nil, a.starts[:0], true
+		a.reset()
+		a.away = true
 	case off >= int64(ticks):
 		a.quiet(at - int64(ticks))
 	case off <= int64(a.Rate/100) && off >= -int64(a.Rate/100):
@@ -83,6 +98,7 @@ func (a *sounds) put(at int64, frame []byte, ticks int) {
 	a.samples = append(a.samples, sample{data: frame, ticks: ticks, key: true})
 	a.starts = append(a.starts, at)
 	a.end = at + int64(ticks)
+	a.size += len(frame) + sampleOverhead
 }
 
 // quiet fills with silence until a time, which is over less than a frame later.
@@ -111,6 +127,6 @@ func (a *sounds) take(runs []run, track int) []run {
 		a.samples[i].ticks = int(next - a.starts[i])
 	}
 	runs = append(runs, run{track, a.starts[0], a.samples})
-	a.samples, a.starts = nil, a.starts[:0]
+	a.reset()
 	return runs
 }

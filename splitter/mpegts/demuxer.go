@@ -126,8 +126,12 @@ func (d *Demuxer) choose() error {
 		return nil
 	}
 	tracks, by := []*track(nil), map[uint16]*track{}
+	hasVideo := false
 	for _, e := range chosen {
-		if t := d.newTrack(&e, len(tracks)); t != nil {
+		if t := d.newTrack(&e, len(tracks)); t != nil && len(tracks) < maxTracks {
+			if t.maxUnit = maxOtherUnit; e.hasPictures() && !hasVideo {
+				t.maxUnit, hasVideo = maxUnit, true
+			}
 			tracks, by[e.pid] = append(tracks, t), t
 		}
 	}
@@ -190,8 +194,9 @@ func (d *Demuxer) add(t *track, count byte, begins bool, data []byte) {
 	if begins {
 		d.finish(t)
 		t.unit, t.open, t.holed = append(t.unit[:0], data...), true, false
-	} else if t.open && !t.holed && len(t.unit) < maxUnit {
+	} else if t.open && !t.holed {
 		t.unit = append(t.unit, data...)
+		t.holed = len(t.unit) >= t.maxUnit
 	}
 	if n := t.length(); n > 0 && len(t.unit) >= n {
 		t.unit = t.unit[:n]
@@ -199,8 +204,12 @@ func (d *Demuxer) add(t *track, count byte, begins bool, data []byte) {
 	}
 }
 
-// maxUnit is how long a unit may be. Key frames of 8K have less.
-const maxUnit = 16 << 20
+// Bounds of PES reassembly. A longer PES packet is truncated, as if its end were lost.
+const (
+	maxTracks    = 32       // further streams of a PMT are ignored
+	maxUnit      = 16 << 20 // bytes, for the first video track; 8K keyframes are smaller
+	maxOtherUnit = 2 << 20  // bytes, for every other track
+)
 
 // finish takes frames out of a unit that has come to its end.
 func (d *Demuxer) finish(t *track) {

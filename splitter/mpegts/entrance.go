@@ -15,18 +15,22 @@ import (
 type StartFilter struct {
 	Program int // its number; 0: all pass
 
-	tables tables
-	since  time.Time         // when the first packet came; zero before
-	open   bool              // a decoder has what it needs
-	held   map[uint16][]byte // the newest tables, by where they are
-	passes map[uint16]bool   // what the programme has
-	list   channel           // the table of programmes with that one alone
-	out    []byte
-	told   bool // the picture before has had parameter sets
+	tables   tables
+	since    time.Time         // when the first packet came; zero before
+	open     bool              // a decoder has what it needs
+	held     map[uint16][]byte // the newest tables, by where they are
+	heldSize int               // bytes ever added to held
+	passes   map[uint16]bool   // what the programme has
+	list     channel           // the table of programmes with that one alone
+	out      []byte
+	told     bool // the picture before has had parameter sets
 }
 
 // maxShut is how long a key frame is waited for. Some streams do not tell where they have one.
 const maxShut = 5 * time.Second
+
+// maxHeld is how many bytes of PSI are withheld before the filter opens without a keyframe.
+const maxHeld = 1 << 20
 
 // Take returns what of some packets passes, which is good until the next call. The error says that there is no such programme.
 func (e *StartFilter) Filter(ts []byte, now time.Time) ([]byte, error) {
@@ -133,7 +137,7 @@ func (e *StartFilter) table(pid uint16, begins bool, p []byte) {
 		e.held[pid] = e.held[pid][:0]
 	}
 	e.held[pid] = append(e.held[pid], p...)
-	if e.silent() {
+	if e.heldSize += len(p); e.heldSize > maxHeld || e.silent() {
 		e.enter()
 	}
 }

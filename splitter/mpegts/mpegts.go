@@ -113,13 +113,24 @@ func (p *Packager) Start(ctx context.Context) *Burst {
 // last: who has just begun at an old key frame is not slow.
 const maxBehind = 5 * time.Second
 
+// maxBacklog is how many bytes a viewer may be behind, whatever the timestamps say. Beyond it, the viewer skips to
+// a newer keyframe, or to the live edge if there is none.
+const maxBacklog = 2 * maxGroup
+
 // Skip returns where somebody goes on whose turn is b: there, or at the newest key frame if that is far behind.
 func (p *Packager) Skip(b *Burst) *Burst {
-	k := p.key.Load()
-	if b == nil || k == nil || k.offset <= b.offset || p.newest.Load().At-b.At < maxBehind {
-		return b
+	if b == nil {
+		return nil
 	}
-	return k
+	k, newest := p.key.Load(), p.newest.Load()
+	overflows := newest.offset-b.offset > maxBacklog
+	switch {
+	case k != nil && k.offset > b.offset && (overflows || newest.At-b.At >= maxBehind):
+		return k
+	case overflows:
+		return newest
+	}
+	return b
 }
 
 // What new readers are given at once is bounded: else they wait for the next key frame.

@@ -29,6 +29,15 @@ const (
 	tablesEvery = 400 * time.Millisecond
 	// alone is how long sound waits for a picture that it can leave with.
 	alone = time.Second
+	// maxGathered bounds, in bytes, both a burst that is still gathering frames and each track's pending audio. At the
+	// bound they are published, whatever the timestamps say.
+	maxGathered = 1 << 20
+	// maxAudioBurst bounds the duration of an audio-only burst in 90 kHz ticks, and so the number of PCR packets in it.
+	maxAudioBurst = 60 * 90000
+	// maxPMTEntry is the size of the longest stream entry that the muxer writes, that of Opus.
+	maxPMTEntry = 15
+	// maxPMTEntries is the room for stream entries in a PMT that fits one packet, in bytes.
+	maxPMTEntries = payload - 17
 )
 
 // A muxer makes a transport stream of tracks.
@@ -64,6 +73,9 @@ func newMuxer(p *Packager, media []sdp.Media) *muxer {
 	for i := range media {
 		if !media[i].IsPlayable() {
 			continue
+		}
+		if len(m.about)+maxPMTEntry > maxPMTEntries {
+			break
 		}
 		if v := cmp.Or(frames.NewVideoDepacketizer(&media[i]), frames.NewMPEG2Depacketizer(&media[i])); v != nil && m.video == nil {
 			m.video = &video{v, channel{pid: pid}, i}
@@ -158,7 +170,7 @@ func (m *muxer) maybeAlone(a *audio) {
 	} else if a != m.audio[0] {
 		wait = alone
 	}
-	if duration(to-from) < wait {
+	if duration(to-from) < wait && a.pending < maxGathered {
 		return
 	}
 	at := max(duration(from)-lead, m.end)
@@ -166,7 +178,7 @@ func (m *muxer) maybeAlone(a *audio) {
 	if m.video != nil || len(m.audio[0].chunks) == 0 { // nothing else has the clock
 		m.b = m.clock.tick(m.b)
 	}
-	m.finish(at, duration(to-from), m.video == nil)
+	m.finish(at, duration(min(max(to-from, 1), maxAudioBurst)), m.video == nil)
 }
 
 // begin begins a picture, or sound alone, with tables if it is time. A key frame begins a burst.
@@ -197,7 +209,7 @@ func (m *muxer) finish(at, lasts time.Duration, key bool) {
 	for i := range n {
 		Restamp(packets[i*size:][:size], at+lasts*time.Duration(i)/time.Duration(n))
 	}
-	if m.end = at + lasts; m.end-m.at >= m.p.Gather {
+	if m.end = at + lasts; m.end-m.at >= m.p.Gather || len(m.b) >= maxGathered {
 		m.show()
 	}
 }

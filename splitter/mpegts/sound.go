@@ -16,9 +16,10 @@ type audio struct {
 	wrap  func(b, frame []byte, ticks int) []byte // appends a frame as transport streams have it
 	begin func(data []byte) []byte                // what stands before the frames of a unit; nil: nothing
 
-	chunks []chunk
-	frame  []byte // the last one, as transport streams have it
-	end    int64  // of the sound so far, in ticks of 90 kHz
+	chunks  []chunk
+	pending int    // bytes that chunks hold, plus one packet for each
+	frame   []byte // the last one, as transport streams have it
+	end     int64  // of the sound so far, in ticks of 90 kHz
 }
 
 // A chunk is sound without a hole.
@@ -29,6 +30,9 @@ type chunk struct {
 
 // maxChunk is how long a unit of several frames may be: its length is said in 16 bits.
 const maxChunk = 60000
+
+// maxPESAudio is the largest frame that fits a PES packet with a PTS and an SMPTE 302M header. Larger ones are dropped.
+const maxPESAudio = 0xffff - 12
 
 // audioOf is nil for what players of transport streams do not know.
 func audioOf(m *sdp.Media) *audio {
@@ -64,11 +68,16 @@ func (a *audio) add(at int64, frame []byte, ticks int) {
 		return // its time has been filled
 	}
 	a.frame = a.wrap(a.frame[:0], frame, ticks)
+	if len(a.frame) > maxPESAudio {
+		return
+	}
 	if n := len(a.chunks); n == 0 || at != a.end || len(a.chunks[n-1].data)+len(a.frame) > maxChunk {
 		a.chunks = append(a.chunks[:n], chunk{at: at})
+		a.pending += size
 	}
 	c := &a.chunks[len(a.chunks)-1]
 	c.data = append(c.data, a.frame...)
+	a.pending += len(a.frame)
 	a.end = at + int64(ticks)*90000/int64(a.Rate)
 }
 
@@ -91,7 +100,8 @@ func (a *audio) take(b []byte, clock bool) []byte {
 		b = a.cut(b, head, c.data, start{clock: clock, key: clock})
 		clock = false
 	}
-	a.chunks = a.chunks[:0]
+	clear(a.chunks)
+	a.chunks, a.pending = a.chunks[:0], 0
 	return b
 }
 

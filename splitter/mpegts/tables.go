@@ -61,10 +61,13 @@ func (t *tables) take(pid uint16, begins bool, data []byte) (news bool) {
 	return false
 }
 
+// maxPrograms is how many programs of a PAT are tracked. A valid section lists at most 253.
+const maxPrograms = 256
+
 // list reads where the programmes are.
 func (t *tables) list(b []byte) (news bool) {
 	var order, numbers []uint16
-	for ; len(b) >= 4; b = b[4:] {
+	for ; len(b) >= 4 && len(order) < maxPrograms; b = b[4:] {
 		if b[0]|b[1] != 0 { // else it is the network
 			order, numbers = append(order, binary.BigEndian.Uint16(b[2:])&0x1fff), append(numbers, binary.BigEndian.Uint16(b))
 		}
@@ -72,6 +75,13 @@ func (t *tables) list(b []byte) (news bool) {
 	news = !slices.Equal(order, t.order) || !slices.Equal(numbers, t.numbers)
 	if t.order, t.numbers = order, numbers; news {
 		t.come, t.there = map[uint16]int{}, slices.Clone(order)
+		for pid := range t.parts {
+			if pid != programsPID && !slices.Contains(order, pid) {
+				delete(t.parts, pid)
+				delete(t.programs, pid)
+				delete(t.clocks, pid)
+			}
+		}
 	}
 	return news
 }

@@ -23,13 +23,14 @@ type track struct {
 	fmtp   string
 	rate   int64 // of its time stamps
 
-	counts bool // count is known
-	count  byte // of the last packet
-	open   bool // unit has begun
-	holed  bool // a packet of it is missing
-	unit   []byte
-	rest   []byte                      // of sound: a frame that goes on in the next unit
-	mux    *mpeg4audio.StreamMuxConfig // of LATM, which says it now and then
+	counts  bool // count is known
+	count   byte // of the last packet
+	open    bool // unit has begun
+	holed   bool // a packet of it is missing
+	unit    []byte
+	maxUnit int                         // bound of unit, in bytes
+	rest    []byte                      // of sound: a frame that goes on in the next unit
+	mux     *mpeg4audio.StreamMuxConfig // of LATM, which says it now and then
 
 	came  bool  // there has been a frame
 	now   int64 // when the next frame is played, in ticks of rate

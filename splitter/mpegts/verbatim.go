@@ -77,6 +77,8 @@ func (v *verbatim) flush() {
 	b := v.p.burst(append([]byte(nil), v.b...), duration(v.from), max(duration(v.to-v.from), time.Millisecond))
 	if v.begins {
 		v.tables = b
+	} else if v.tables != nil && b.offset-v.tables.offset > maxGroup {
+		v.tables = nil // it keeps all later bursts alive
 	}
 	begins := (*Burst)(nil)
 	if v.key || v.begins && v.to-v.keyed > keyless {

@@ -17,6 +17,7 @@ const (
 	patience   = 5                      // how many bursts may come late before the clock is set anew: the last one before a pause does
 	astray     = time.Second            // a burst that comes further from its time has the clock set anew
 	backlog    = 300 * time.Millisecond // how late a picture may leave that waits for large ones at a constant rate: it is decoded 400 ms after its time
+	maxSpread  = 5 * time.Second        // longest time over which a burst is spread; later bursts stay in memory meanwhile
 	nudge      = 4 * time.Microsecond   // by how much the clock follows that of the source with each burst
 )
 
@@ -83,7 +84,7 @@ func (p *Pacer) turn(b *mpegts.Burst) {
 
 // due is when the next packet leaves, by the clock of the stream.
 func (p *Pacer) due() time.Duration {
-	return p.burst.At + p.burst.Lasts*time.Duration(p.i)/time.Duration(max(1, len(p.burst.Bytes)/packetSize))
+	return p.burst.At + min(p.burst.Lasts, maxSpread)*time.Duration(p.i)/time.Duration(max(1, len(p.burst.Bytes)/packetSize))
 }
 
 // packet returns the next packet, and whether there is one at hand.

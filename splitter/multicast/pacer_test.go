@@ -1,6 +1,7 @@
 package multicast
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/chain"
 	"weir/splitter/mpegts"
 )
 
@@ -188,6 +190,19 @@ func TestPacerWithoutRoom(t *testing.T) {
 		}
 		if behind > 25*6 {
 			t.Errorf("after a minute it is %d pictures behind", behind)
+		}
+	})
+}
+
+// A burst whose timestamps span an hour does not hold up the pacer, and with it all later bursts, for that long.
+func TestPacerBoundsBurstDuration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &mpegts.Burst{Link: chain.New[mpegts.Burst](), Bytes: bytes.Repeat(mpegts.Null[:], 100), Lasts: time.Hour}
+		b.End()
+		start := time.Now()
+		(&Pacer{Write: func([]byte) {}}).Run(t.Context(), b)
+		if d := time.Since(start); d > maxSpread+slack {
+			t.Errorf("the burst took %v", d)
 		}
 	})
 }

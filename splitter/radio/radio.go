@@ -55,6 +55,13 @@ const (
 	maxBehind = 3 * burst
 )
 
+// The same bounds in bytes. They apply above 1 Mbit/s, which no valid stereo stream reaches.
+const (
+	maxChunkSize = 512 << 10
+	maxBurstSize = 2 * maxChunkSize
+	maxBacklog   = 3 * maxBurstSize
+)
+
 // A Packager makes the pieces of one flow. New, Work and Close are for one goroutine at a time, Start and Skip for any.
 type Packager struct {
 	src    Source
@@ -122,7 +129,7 @@ func (p *Packager) frame(frame []byte, _ uint32, ticks int) {
 	p.data = append(p.data, frame...)
 	p.lasts += time.Duration(ticks) * time.Second / time.Duration(p.sounds.Rate)
 	// The first pieces are short: where there is no past to begin with, sound comes at once all the same.
-	if p.lasts >= min(pieceLasts, p.end/4) {
+	if p.lasts >= min(pieceLasts, p.end/4) || len(p.data) >= maxChunkSize {
 		p.cut()
 	}
 }
@@ -133,13 +140,15 @@ func (p *Packager) cut() {
 		return
 	}
 	next := &Chunk{Link: chain.New[Chunk](), Bytes: append([]byte(nil), p.data...), Title: p.title, at: p.end}
+	next.offset = p.tail.offset + int64(len(p.tail.Bytes))
 	p.end += p.lasts
 	p.data, p.lasts = p.data[:0], 0
 	p.newest.Store(next)
 	p.tail.Add(next)
 	p.tail = next
 	first := p.start.Load()
-	for first != next && (len(first.Bytes) == 0 || p.end-first.After().at >= burst) {
+	for first != next && (len(first.Bytes) == 0 || p.end-first.After().at >= burst ||
+		next.offset-first.offset > maxBurstSize) {
 		first = first.After()
 	}
 	p.start.Store(first)
@@ -160,7 +169,7 @@ func (p *Packager) Start(ctx context.Context) *Chunk {
 
 // Skip returns where somebody goes on whose turn is x: there, or where a new viewer begins if that is far behind.
 func (p *Packager) Skip(x *Chunk) *Chunk {
-	if p.newest.Load().at-x.at < maxBehind {
+	if newest := p.newest.Load(); newest.at-x.at < maxBehind && newest.offset-x.offset <= maxBacklog {
 		return x
 	}
 	return p.start.Load()
@@ -173,5 +182,6 @@ type Chunk struct {
 	Bytes []byte
 	Title *Title
 
-	at time.Duration // since the file began
+	at     time.Duration // since the file began
+	offset int64         // bytes of the stream before it
 }
