@@ -16,7 +16,7 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/viewer"
+	"weir/proxy/rtspclient"
 )
 
 func TestMain(m *testing.M) {
@@ -119,7 +119,7 @@ type viewerGroup struct {
 // join lets one more in, from an address of its own, and waits until media has come.
 func (a *viewerGroup) join(t *testing.T) {
 	t.Helper()
-	w, err := edgetest.Open(viewer.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: dialFromNewAddress()})
+	w, err := edgetest.Open(rtspclient.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: dialFromNewAddress()})
 	if err != nil {
 		t.Fatal(err)
 	}
