@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -133,12 +134,27 @@ func stopLater(ctx context.Context, stop func()) {
 }
 
 // A changing handler is what Wrap returns: the wrapper of the options that hold now.
-type changing struct{ now atomic.Pointer[proxy.Handler] }
+type changing struct {
+	now atomic.Pointer[proxy.Handler]
+	// disconnected is called when a client has closed a response that has no length.
+	disconnected func(*proxy.Viewer)
+}
 
 func (c *changing) Store(h proxy.Handler) { c.now.Store(&h) }
 
 // ServeHTTP implements proxy.Handler.
-func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) { (*c.now.Load()).ServeHTTP(w, r) }
+func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	defer func() {
+		if r.Context().Err() == nil {
+			return
+		}
+		h := w.Header()
+		if t := h.Get("Content-Type"); h.Get("Content-Length") == "" && (isMedia(t) || strings.HasPrefix(t, "multipart/x-mixed")) {
+			c.disconnected(proxy.ViewerFrom(r.Context()))
+		}
+	}()
+	(*c.now.Load()).ServeHTTP(w, r)
+}
 
 // ServeRTSP implements proxy.Handler.
 func (c *changing) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) {

@@ -64,6 +64,7 @@ var (
 	_ proxy.Admitter       = (*Gate)(nil)
 	_ proxy.PathAuthorizer = (*Gate)(nil)
 	_ proxy.Part           = (*Gate)(nil)
+	_ proxy.Pinger         = (*Gate)(nil)
 )
 
 // New reads the files that the options name, and starts nothing. Its errors are
@@ -94,7 +95,7 @@ func New(cfg Config) (*Gate, error) {
 // belongs together, and a refusal of what may be live to viewers who may have
 // recordings only.
 func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
-	g.next, g.wrapped = next, &changing{}
+	g.next, g.wrapped = next, &changing{disconnected: g.releaseContinuous}
 	g.resolver, _ = next.(proxy.Resolver)
 	g.wrapped.Store(newWrap(next, &g.o, g.streams, g.plays))
 	if _, ok := next.(proxy.FastHandler); ok {
@@ -110,8 +111,8 @@ func (g *Gate) Run(ctx context.Context) error {
 	wg.Go(func() { g.pressure.run(ctx) })
 	if g.o.Cluster == "sum" && g.peers != proxy.Alone {
 		boot := rand.Uint64()
-		wg.Go(func() { g.ledger.share(ctx, g.peers, boot) })
-		wg.Go(func() { g.bans.share(ctx, g.peers, boot) })
+		wg.Go(func() { g.restartOnPanic(ctx, func() { g.ledger.share(ctx, g.peers, boot) }) })
+		wg.Go(func() { g.restartOnPanic(ctx, func() { g.bans.share(ctx, g.peers, boot) }) })
 	}
 	tick, look := time.NewTicker(sampleEvery), time.NewTicker(reviewEvery)
 	defer tick.Stop()
@@ -128,6 +129,28 @@ func (g *Gate) Run(ctx context.Context) error {
 			g.review()
 		}
 	}
+}
+
+// restartOnPanic calls run, which handles gossip, until it returns without a panic or ctx is done.
+func (g *Gate) restartOnPanic(ctx context.Context, run func()) {
+	for panicked := true; panicked && ctx.Err() == nil; {
+		panicked = false
+		func() {
+			defer proxy.Recover(g.log, proxy.ScopeCluster, func(error) { panicked = true; proxy.Sleep(ctx, time.Second) })
+			run()
+		}()
+	}
+}
+
+// Ping implements proxy.Pinger.
+func (g *Gate) Ping() {
+	r := g.rules()
+	g.ledger.len()
+	g.connections.len()
+	g.streams.size()
+	g.bans.check(netip.Addr{}, time.Now()) //nolint:errcheck // only its lock matters
+	r.rates.len()
+	r.credentials.Remembered()
 }
 
 // Ready implements proxy.Part. A hook that failed the last time, and files that
@@ -255,6 +278,18 @@ func (g *Gate) begins(a netip.Addr) error {
 	return g.rules().rates.take(a, time.Now())
 }
 
+// releaseContinuous frees the slot of a viewer that has disconnected from a response without a length, such as an
+// origin's radio stream. The slot stays if the viewer also follows a playlist: segments may be chunked too.
+func (g *Gate) releaseContinuous(v *proxy.Viewer) {
+	id := g.identify(v)
+	l := g.ledger
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p := l.web[id.key]; p != nil && p.open == 0 && !p.playlist {
+		l.remove(p)
+	}
+}
+
 // May implements proxy.Chooser. Of other paths a hook has said nothing.
 func (g *Gate) May(v *proxy.Viewer, path string) bool {
 	return g.rules().credentials.May(v, path, time.Now())
@@ -277,9 +312,12 @@ func (g *Gate) identify(v *proxy.Viewer) identity {
 	}
 	id.key.subject, id.key.addr = v.Subject, id.client
 	k := playlist.Of(v.Path)
-	id.download = !k.IsManifest() && !k.IsStreamResource()
+	id.download, id.playlist = !k.IsManifest() && !k.IsStreamResource(), k.IsManifest()
 	if r := &v.Route; r.Exists && r.Kind != proxy.RouteVOD { // a VOD pattern may also match an origin's folders
-		id.key.stream, id.key.query, id.stream = r.Stream, r.Query, r.Stream
+		id.key.stream, id.stream = r.Stream, r.Stream
+		if r.Query != "" {
+			id.key.query = hash(r.Query)
+		}
 		return id
 	}
 	stream, single := g.streams.of(v.Path)

@@ -1,7 +1,11 @@
 package admission
 
 import (
+	"context"
 	"fmt"
+	"iter"
+	"net/http"
+	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -383,5 +387,69 @@ func TestAmong(t *testing.T) {
 	}
 	if len(top) != 5 {
 		t.Errorf("%d are kept, want 5", len(top))
+	}
+}
+
+// Disconnecting from an origin's continuous stream frees the slot. Aborting a download or a chunked segment does not.
+func TestDisconnectFreesContinuousSlot(t *testing.T) {
+	f := func(length string, want int, paths ...string) {
+		t.Helper()
+		g := gateOf(t)
+		h := g.Wrap(handlerFunc{func(w http.ResponseWriter, r *http.Request) {
+			ticket, _ := proxy.AdmitHTTP(g, w, r)
+			defer ticket.Close()
+			w.Header().Set("Content-Type", "video/mp2t")
+			w.Header().Set("Content-Length", length)
+		}})
+		for i, path := range paths {
+			ctx, disconnect := context.WithCancel(proxy.WithViewer(t.Context(), proxytest.Asks("http", path, 1)))
+			if i == len(paths)-1 {
+				disconnect()
+			}
+			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", path, nil))
+			disconnect()
+		}
+		if got := g.ledger.len(); got != want {
+			t.Errorf("%v with length %q: %d slots are held, want %d", paths, length, got, want)
+		}
+	}
+	f("", 0, "/tv/one.ts")
+	f("", 0, "/radio.mp3")
+	f("1000", 1, "/movie.mp4")
+	f("", 1, "/cam/1.ts", "/cam/index.m3u8", "/cam/2.ts")
+}
+
+func TestPingWaitsForSlotLock(t *testing.T) {
+	g := gateOf(t, "-admission.ban=1", "-admission.rate=1")
+	var unlocked atomic.Bool
+	g.ledger.mu.Lock()
+	go func() { unlocked.Store(true); g.ledger.mu.Unlock() }()
+	if g.Ping(); !unlocked.Load() {
+		t.Error("Ping returned while the lock was held")
+	}
+}
+
+type panickingPeers struct{ peer }
+
+func (panickingPeers) Told(string) iter.Seq2[string, []byte] { panic("injected") }
+
+func TestGossipPanicIsRecovered(t *testing.T) {
+	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)
+	g := gateOf(t, "-admission.ban=1")
+	g.log, g.peers = panics.Log, panickingPeers{peer{newGossip(0), "a"}}
+	proxytest.Background(t, g.Run)
+	panics.Expect("(*ledger).listen")
+	panics.Expect("(*banSharer).listen")
+}
+
+func TestKickListIsBounded(t *testing.T) {
+	g := gateOf(t)
+	for n := range maxExpelled + 1 {
+		ticket, err := g.Admit(t.Context(), proxytest.Asks("rtsp", "/cam", n))
+		proxytest.Must(t, err)
+		g.ledger.expel(idText(ticket.(*place).id), time.Now().Add(time.Hour))
+	}
+	if n := g.ledger.expelled.Len(); n != maxExpelled {
+		t.Errorf("%d entries, want %d", n, maxExpelled)
 	}
 }

@@ -65,6 +65,7 @@ func (l *ledger) known(id *identity) (p *place, vague bool) {
 		return nil, false
 	}
 	l.wake(p)
+	p.playlist = p.playlist || id.playlist
 	return p, p.vague
 }
 
@@ -95,6 +96,7 @@ func (l *ledger) admit(id *identity, who guest, now time.Time) (*place, error) {
 				return nil, err
 			}
 			l.wake(p)
+			p.playlist = p.playlist || id.playlist
 			return p, nil
 		}
 	}
@@ -222,7 +224,7 @@ func (l *ledger) enter(id identity, who guest, now time.Time) *place {
 	}
 	if p.key != (webKey{}) {
 		p.served = nil // each request has its visit
-		p.key.stream, p.key.query = p.stream, strings.Clone(p.key.query)
+		p.key.stream = p.stream
 		if p.key.subject != "" {
 			p.key.subject = p.subject
 		}

@@ -38,6 +38,7 @@ type identity struct {
 	// download says that over HTTP no playlist and no segment was asked for yet, only
 	// files; in a place, the ledger's mutex guards it and rate.
 	download bool
+	playlist bool       // a playlist or manifest has been requested; guarded like download
 	key      webKey     // over HTTP; zero over RTSP
 	client   netip.Addr // as client makes it
 	stream   string
@@ -52,7 +53,7 @@ type identity struct {
 type webKey struct {
 	addr            netip.Addr
 	subject, stream string
-	query           string // proxy.Route.Query
+	query           uint64 // hash of proxy.Route.Query; 0 for none
 }
 
 var _ proxy.Ticket = (*place)(nil)

@@ -173,7 +173,10 @@ func (h *hook) ask(ctx context.Context, q question) (*Grant, error) {
 }
 
 func (h *hook) askWithOthers(ctx context.Context, sum [sha256.Size]byte, q question) (*Grant, error) {
-	answers := h.flight.DoChan(string(sum[:]), func() (any, error) { return h.settle(sum, &q), nil })
+	answers := h.flight.DoChan(string(sum[:]), func() (a any, _ error) {
+		defer proxy.Recover(h.log, proxy.ScopeAuth, func(err error) { a = h.without(&q, false, err.Error()) })
+		return h.settle(sum, &q), nil
+	})
 	select {
 	case r := <-answers:
 		return r.Val.(*hookAnswer).result()

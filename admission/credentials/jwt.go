@@ -18,6 +18,9 @@ import (
 // maxJWT is the longest JSON Web Token, in bytes.
 const maxJWT = 4 << 10
 
+// jwtLeeway is how far the issuer's clock may be ahead, as seen in nbf (RFC 7519 §4.1.5). exp gets no leeway.
+const jwtLeeway = 30 * time.Second
+
 // A jwtSource verifies JSON Web Tokens (RFC 7519). The keys come from a URL or
 // from a file, one of the two; when they cannot be read again the last ones go
 // on, so that a key is withdrawn only by those who can be reached.
@@ -84,6 +87,7 @@ func jwtOptions(o *Options, algorithms []string) []jwt.ParserOption {
 	options := []jwt.ParserOption{
 		jwt.WithValidMethods(algorithms),
 		jwt.WithExpirationRequired(),
+		jwt.WithLeeway(jwtLeeway),
 		jwt.WithStrictDecoding(), // or one token could be written in several ways
 	}
 	if o.JWTIssuer != "" {
@@ -178,6 +182,9 @@ func (j *jwtSource) parse(token string, now time.Time) (*jwtClaims, error) {
 	var c jwtClaims
 	p := jwt.NewParser(append(j.options, jwt.WithTimeFunc(func() time.Time { return now }))...)
 	_, err := p.ParseWithClaims(token, &c, keys.find)
+	if err == nil && !now.Before(c.ExpiresAt.Time) {
+		err = jwt.ErrTokenExpired
+	}
 	return &c, err
 }
 

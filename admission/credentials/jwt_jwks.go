@@ -183,13 +183,17 @@ func (s *jwks) ask() <-chan struct{} {
 			return nil
 		}
 		s.done = make(chan struct{})
-		s.asked <- struct{}{} // has room: begin emptied it before done was nil again
+		select {
+		case s.asked <- struct{}{}:
+		default:
+		}
 	}
 	return s.done
 }
 
 // fetch asks for the keys. What it returns has no credentials in it.
-func (s *jwks) fetch(ctx context.Context) error {
+func (s *jwks) fetch(ctx context.Context) (err error) {
+	defer proxy.Recover(s.log, proxy.ScopeAuth, func(e error) { err = e })
 	ctx, cancel := context.WithTimeout(ctx, jwksTimeout)
 	defer cancel()
 	text, err := s.download(ctx)

@@ -11,6 +11,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"unicode"
@@ -153,6 +154,17 @@ func parseJWKS(text []byte) (jwtKeys, error) {
 }
 
 func parseJWK(raw json.RawMessage) (jwtKey, error) {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(raw, &fields); err != nil {
+		return jwtKey{}, err
+	}
+	// The X.509 parameters (RFC 7517 §4.6 to §4.9) play no part in verification, but jwkset rejects a key if they are
+	// inconsistent. Some Auth0 keys have x5t in hexadecimal.
+	maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { return strings.HasPrefix(name, "x5") })
+	raw, err := json.Marshal(fields)
+	if err != nil {
+		return jwtKey{}, err
+	}
 	jwk, err := jwkset.NewJWKFromRawJSON(raw, jwkset.JWKMarshalOptions{}, jwkset.JWKValidateOptions{})
 	if err != nil {
 		return jwtKey{}, err

@@ -123,6 +123,15 @@ func TestJWKSPassesOver(t *testing.T) {
 	}
 }
 
+func TestJWKSIgnoresX509Parameters(t *testing.T) {
+	for _, param := range []string{`"x5t":"QUJDREVG"`, `"x5t#S256":"not base64"`, `"x5t":7`, `"x5c":["AQ=="]`, `"x5u":"x"`} {
+		key := "{" + param + "," + string(jwkOf(t, rsaKeys()[0], "r", "RS256", "sig")[1:])
+		token := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[0], "r", goodClaims(nil))
+		_, err := fileJWT(t, jwksOf(t, json.RawMessage(key)), Options{}).verify(token, jwtNow)
+		wantVerdict(t, param, err, "")
+	}
+}
+
 func FuzzJWTKeys(f *testing.F) {
 	f.Add(threeKeys(f))
 	f.Add(publicPEM(f, edKey))

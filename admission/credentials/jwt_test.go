@@ -125,7 +125,8 @@ func TestJWTTime(t *testing.T) {
 	f("exp of null", jwt.MapClaims{"exp": nil}, proxy.Unauthorized)
 	f("exp that is no number", jwt.MapClaims{"exp": "tomorrow"}, proxy.Unauthorized)
 	f("valid from now", jwt.MapClaims{"exp": at(9), "nbf": at(0)}, "")
-	f("valid in a second", jwt.MapClaims{"exp": at(9), "nbf": at(1)}, proxy.Forbidden)
+	f("nbf within the leeway", jwt.MapClaims{"exp": at(99), "nbf": at(30)}, "")
+	f("nbf beyond the leeway", jwt.MapClaims{"exp": at(99), "nbf": at(31)}, proxy.Forbidden)
 }
 
 func TestJWTIssuerAndAudience(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gaissmai/bart"
+	"go.uber.org/zap"
 
 	"weir/admission/addresses"
 	"weir/proxy"
@@ -28,7 +29,8 @@ const (
 // which they came.
 type hashing struct {
 	slots  chan struct{}
-	shared *bart.Lite // addresses that many viewers have in common: they wait as many as there is room for
+	log    *zap.Logger // for panics; may be nil
+	shared *bart.Lite  // addresses that many viewers have in common: they wait as many as there is room for
 
 	mu      sync.Mutex
 	waiting int

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/admission/addresses"
+	"weir/proxy"
 )
 
 // passwords verifies them against one reading of a file, and remembers what it
@@ -68,7 +69,8 @@ var errLeft = errors.New("left")
 // once computes what several ask for together one time. What has begun goes on
 // when they leave, for as long as one hash takes.
 func (p *passwords) once(ctx context.Context, id [sha256.Size]byte, l login, hash passwordHash) (bool, error) {
-	done := p.same.DoChan(string(id[:]), func() (any, error) {
+	done := p.same.DoChan(string(id[:]), func() (result any, err error) {
+		defer proxy.Recover(p.turns.log, proxy.ScopeAuth, func(e error) { result, err = false, hookRefusal(e.Error()) })
 		if right, ok := p.known.get(id, time.Now()); ok {
 			return right, nil // somebody was faster between the look and here
 		}

@@ -29,6 +29,7 @@ func newUsers(o *Options, changed func(), log *zap.Logger) (*users, error) {
 		return nil, nil
 	}
 	turns := newHashing(o.Trusted) // one for all readings: they share the CPUs
+	turns.log = log
 	parse := func(text []byte) (*userList, error) { return parseUsers(text, o.Realm, o.Classes, turns) }
 	f, err := reload.Open("admission.users", o.Users, parse, log)
 	if err != nil {
