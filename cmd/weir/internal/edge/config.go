@@ -10,6 +10,7 @@ import (
 
 	"weir/admission"
 	"weir/cache"
+	"weir/cache/store"
 	"weir/cmd/weir/internal/cli"
 	"weir/passthrough"
 	"weir/proxy"
@@ -107,4 +108,13 @@ func (c *Config) modeChain() []string {
 		}
 	}
 	return l
+}
+
+// memoryBudget returns -cache.memory, but at most half of the machine's or the container's memory.
+func (c *Config) memoryBudget() proxy.Bytes {
+	budget := *c.Flags.Lookup("cache.memory").Value.(*proxy.Bytes)
+	if machine := store.MachineMemory(); machine > 0 {
+		return min(budget, proxy.Bytes(machine/2))
+	}
+	return budget
 }

@@ -78,6 +78,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
 	balancer := passthrough.NewBalancer(origins, reg, log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
+	c.vod.MemoryBudget = c.memoryBudget()
 	library, err := splitter.NewVOD(*c.vod, balancer, log)
 	if err != nil {
 		return nil, err
