@@ -104,15 +104,21 @@ func TestEveryBitFlipInAnIndex(t *testing.T) {
 	}
 }
 
-// fuzzAssets fuzzes the files of some assets. Each case is an asset's name and the name of one of its files.
+// fuzzAssets corrupts the files of some assets. Each case is an asset's name and the name of one of its files. The
+// fuzzer's input is a list of patches, each a 16-bit offset and a byte to XOR there. That keeps inputs short, and
+// most of the file valid.
 func fuzzAssets(f *testing.F, cases ...[2]string) {
 	media := testMedia(f)
-	for i, c := range cases {
-		f.Add(uint8(i), media[c[1]])
+	for i := range cases {
+		f.Add(uint8(i), []byte{0, 40, 0, 1, 200, 0, 4, 0, 0})
 	}
-	f.Fuzz(func(t *testing.T, i uint8, data []byte) {
+	f.Fuzz(func(t *testing.T, i uint8, patches []byte) {
 		c, origin := cases[int(i)%len(cases)], maps.Clone(media)
-		origin[c[1]] = data[:min(len(data), 32<<10)]
+		file := bytes.Clone(media[c[1]])
+		for p := patches[:min(len(patches), 16*3)]; len(p) >= 3; p = p[3:] {
+			file[int(binary.BigEndian.Uint16(p))%len(file)] ^= p[2]
+		}
+		origin[c[1]] = file
 		if err := exercise(t, origin, c[0]); err != nil {
 			t.Fatal(err)
 		}
