@@ -25,17 +25,16 @@ const clockLayout = "20060102T150405Z"
 // the position is not said: "npt=now-", "npt=-5", other units.
 func parsePlayRange(value string) (s playRange, ok bool) {
 	value, _, _ = strings.Cut(value, ";") // ;time=…
-	unit, rest, found := strings.Cut(strings.TrimSpace(value), "=")
-	from, end, dash := strings.Cut(rest, "-")
-	if !found || !dash || len(value) > 200 {
+	unit, from, end, isRange := wire.SplitRange(value)
+	if !isRange || len(value) > 200 {
 		return playRange{}, false
 	}
-	s.end = strings.TrimSpace(end)
-	switch strings.ToLower(strings.TrimSpace(unit)) {
+	s.end = end
+	switch strings.ToLower(unit) {
 	case "npt":
-		s.start, ok = parseNPT(strings.TrimSpace(from))
+		s.start, ok = parseNPT(from)
 	case "clock":
-		t, err := time.Parse(clockLayout, strings.TrimSpace(from))
+		t, err := time.Parse(clockLayout, from)
 		s.clock, s.start, ok = true, time.Duration(t.UnixNano()), err == nil && t.Year() > 1900 && t.Year() < 2200
 	}
 	if !ok || strings.ContainsFunc(s.end, func(r rune) bool { return r <= ' ' || r > '~' || r == ',' }) {

@@ -197,19 +197,19 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 	for i, t := range tracks {
 		t.awaitingPlay, t.base, t.firstSeq = true, syncPoint{}, expectedSeq{}
 		f := findRTPInfo(infos, i, len(tracks), func(url string) bool { return t.hasURL(uc.urls.toViewer(url)) })
-		if f == nil || !f.hasTS {
+		if f == nil || !f.HasTimestamp {
 			continue
 		}
-		t.firstSeq = expectedSeq{f.hasSeq, f.seq}
-		t.base = syncPoint{known: true, ts: f.ts}
+		t.firstSeq = expectedSeq{f.HasSeq, f.Seq}
+		t.base = syncPoint{known: true, ts: f.Timestamp}
 		if t.splicer == nil {
-			if t.announced = (announcedPacket{}); told && f.hasSeq {
-				t.announced = announcedPacket{time.Now(), f.seq, f.ts}
+			if t.announced = (announcedPacket{}); told && f.HasSeq {
+				t.announced = announcedPacket{time.Now(), f.Seq, f.Timestamp}
 			}
 			continue
 		}
-		if t.splicer.info = t.base; told && !t.splicer.started && f.hasSeq { // the viewer is told of these numbers: they count
-			t.splicer.start(f.seq, f.ts, time.Now())
+		if t.splicer.info = t.base; told && !t.splicer.started && f.HasSeq { // the viewer is told of these numbers: they count
+			t.splicer.start(f.Seq, f.Timestamp, time.Now())
 		}
 	}
 	uc.stall.Expect(time.Now())
@@ -217,8 +217,8 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 
 // infoOf finds what is said of a track: by its name, or by its place if all are
 // spoken of.
-func findRTPInfo(infos []rtpInfo, i, tracks int, is func(url string) bool) *rtpInfo {
-	if at := slices.IndexFunc(infos, func(f rtpInfo) bool { return is(f.url) }); at >= 0 {
+func findRTPInfo(infos []wire.RTPInfo, i, tracks int, is func(url string) bool) *wire.RTPInfo {
+	if at := slices.IndexFunc(infos, func(f wire.RTPInfo) bool { return is(f.URL) }); at >= 0 {
 		return &infos[at]
 	}
 	if len(infos) == tracks {
@@ -238,11 +238,11 @@ func (s *session) rewriteRTPInfo(value string) string {
 			continue
 		}
 		if !t.splicer.started {
-			f.hasSeq, f.hasTS = false, false
+			f.HasSeq, f.HasTimestamp = false, false
 			continue
 		}
 		by := t.splicer.num.RTCPRewriter(t.splicer.inSSRC)
-		f.seq, f.ts = f.seq+by.Seq, f.ts+by.TS
+		f.Seq, f.Timestamp = f.Seq+by.Seq, f.Timestamp+by.TS
 	}
 	return formatRTPInfo(infos)
 }

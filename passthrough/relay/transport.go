@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/rtsp"
+	"weir/proxy/wire"
 )
 
 // A transport is one offer or answer of a Transport field, as it passes here.
@@ -87,16 +88,8 @@ func formatPair(p [2]int) string { return strconv.Itoa(p[0]) + "-" + strconv.Ito
 // parseSession reads "id;timeout=60" (RFC 2326 §12.37). A timeout of 0 means
 // that none was said.
 func parseSession(value string) (id string, timeout time.Duration, ok bool) {
-	id, rest, _ := strings.Cut(value, ";")
-	id = strings.Trim(id, " \t")
+	id, timeout = wire.ParseSession(value)
 	ok = id != "" && !strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == ',' || r == '"' })
-	for p := range strings.SplitSeq(rest, ";") {
-		k, v, _ := strings.Cut(p, "=")
-		n, err := strconv.ParseUint(strings.Trim(v, " \t\""), 10, 31)
-		if strings.EqualFold(strings.TrimSpace(k), "timeout") && err == nil {
-			timeout = time.Duration(n) * time.Second
-		}
-	}
 	return id, timeout, ok
 }
 

@@ -28,18 +28,26 @@ const (
 
 // IsReport reports whether pkt is a compound packet of RTCP, whatever it says.
 func IsRTCP(pkt []byte) bool {
-	for ok := false; ; ok = true {
-		if len(pkt) == 0 {
-			return ok
-		}
-		if len(pkt) < 4 || pkt[0]>>6 != 2 || pkt[1] < 192 || pkt[1] > 223 {
+	n := 0
+	for p := range RTCPPackets(pkt) {
+		if p[1] < 192 || p[1] > 223 {
 			return false
 		}
-		n := 4 + 4*int(binary.BigEndian.Uint16(pkt[2:]))
-		if n > len(pkt) {
-			return false
+		n += len(p)
+	}
+	return n > 0 && n == len(pkt)
+}
+
+// RTCPPackets yields the packets of a compound RTCP packet, up to the first one that is truncated or not of version 2.
+func RTCPPackets(b []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for len(b) >= 4 && b[0]>>6 == 2 {
+			n := 4 + 4*int(binary.BigEndian.Uint16(b[2:]))
+			if n > len(b) || !yield(b[:n]) {
+				return
+			}
+			b = b[n:]
 		}
-		pkt = pkt[n:]
 	}
 }
 
@@ -50,17 +58,12 @@ const blockLen = 24
 // included, until something in it is malformed. It allocates nothing.
 func ReportBlocks(pkt []byte) iter.Seq[ReportBlock] {
 	return func(yield func(ReportBlock) bool) {
-		for len(pkt) >= 4 && pkt[0]>>6 == 2 {
-			n := 4 + 4*int(binary.BigEndian.Uint16(pkt[2:]))
-			if n > len(pkt) {
-				return
-			}
-			for b := blocks(pkt[:n]); len(b) >= blockLen; b = b[blockLen:] {
+		for p := range RTCPPackets(pkt) {
+			for b := blocks(p); len(b) >= blockLen; b = b[blockLen:] {
 				if !yield(readBlock(b)) {
 					return
 				}
 			}
-			pkt = pkt[n:]
 		}
 	}
 }

@@ -36,9 +36,7 @@ func seconds(d time.Duration) string {
 
 // ParseSpan reads what an origin says of something stored: "npt=2.5-60". To is 0 where it names no end.
 func ParseNPTRange(field string) (s NPTRange, err error) {
-	field, _, _ = strings.Cut(field, ";")
-	unit, span, _ := strings.Cut(strings.ReplaceAll(field, " ", ""), "=")
-	from, to, is := strings.Cut(span, "-")
+	unit, from, to, is := wire.SplitRange(strings.ReplaceAll(field, " ", ""))
 	if unit != "npt" || !is {
 		return s, errRange
 	}
@@ -52,8 +50,7 @@ func ParseNPTRange(field string) (s NPTRange, err error) {
 // has enough says so. Errors are *proxy.Refusal.
 func PlayPosition(req *wire.Request, lasts time.Duration) (time.Duration, error) {
 	field, _, _ := strings.Cut(req.Header.Get("Range"), ";") // behind it stands when to begin
-	unit, span, _ := strings.Cut(strings.ReplaceAll(field, " ", ""), "=")
-	from, to, _ := strings.Cut(span, "-")
+	unit, from, to, _ := wire.SplitRange(strings.ReplaceAll(field, " ", ""))
 	if field == "" || unit == "npt" && from == "now" {
 		return ResumePosition, nil
 	}

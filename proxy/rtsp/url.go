@@ -86,6 +86,6 @@ func trackURL(url string, track int) string {
 
 // sessionID is what a request's Session field names (RFC 2326 §12.37), "" for nothing.
 func sessionID(req *wire.Request) string {
-	id, _, _ := strings.Cut(req.Header.Get("Session"), ";")
-	return strings.TrimSpace(id)
+	id, _ := wire.ParseSession(req.Header.Get("Session"))
+	return id
 }

@@ -1,8 +1,9 @@
 package rtspclient
 
 import (
-	"iter"
+	"cmp"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -10,29 +11,11 @@ import (
 	"weir/proxy/wire"
 )
 
-// params yields the parameters of "a=b;c;d=e", trimmed, names in lower case.
-func params(s string) iter.Seq2[string, string] {
-	return func(yield func(string, string) bool) {
-		for p := range strings.SplitSeq(s, ";") {
-			k, v, _ := strings.Cut(p, "=")
-			if !yield(strings.ToLower(strings.TrimSpace(k)), strings.Trim(v, " \t\"")) {
-				return
-			}
-		}
-	}
-}
-
 // parseSession reads "id;timeout=60". 60 s is what counts if nothing is said (RFC
 // 2326 §12.37).
 func parseSession(s string) (id string, timeout time.Duration) {
-	id, rest, _ := strings.Cut(s, ";")
-	timeout = time.Minute
-	for k, v := range params(rest) {
-		if n, err := strconv.ParseUint(v, 10, 31); k == "timeout" && err == nil && n > 0 {
-			timeout = time.Duration(n) * time.Second
-		}
-	}
-	return strings.TrimSpace(id), timeout
+	id, timeout = wire.ParseSession(s)
+	return id, cmp.Or(timeout, time.Minute)
 }
 
 // A transport is what matters to us in a Transport header of an answer.
@@ -46,7 +29,7 @@ type transport struct {
 
 func parseTransport(s string) (t transport) {
 	s, _, _ = strings.Cut(s, ",")
-	for k, v := range params(s) {
+	for k, v := range wire.Params(s) {
 		switch k {
 		case "rtp/avp/tcp", "rtp/savp/tcp":
 			t.tcp = true
@@ -89,44 +72,21 @@ func number(s string, base int) *uint32 {
 	return &u
 }
 
-// An rtpInfo is one stream of RTP-Info (RFC 2326 §12.33).
-type rtpInfo struct {
-	url     string
-	seq     *uint16
-	rtptime *uint32
-}
-
-// rtpInfos cuts where ",url=" stands, since URLs may hold commas.
-func rtpInfos(h wire.Header) []rtpInfo {
-	var infos []rtpInfo
-	for part := range strings.SplitSeq(strings.ReplaceAll(h.Get("RTP-Info"), ", ", ","), ",url=") {
-		var i rtpInfo
-		for k, v := range params("url=" + strings.TrimPrefix(part, "url=")) {
-			switch k {
-			case "url":
-				i.url = v
-			case "seq":
-				if n, err := strconv.ParseUint(v, 10, 16); err == nil {
-					seq := uint16(n)
-					i.seq = &seq
-				}
-			case "rtptime":
-				i.rtptime = number(v, 10)
-			}
-		}
-		if i.url != "" {
-			infos = append(infos, i)
-		}
+// rtpInfos parses the RTP-Info header. It tolerates a missing "url=" at the start, and unknown parameters after a URL.
+func rtpInfos(h wire.Header) []wire.RTPInfo {
+	infos := wire.ParseRTPInfo("url=" + strings.TrimPrefix(h.Get("RTP-Info"), "url="))
+	for i := range infos {
+		infos[i].URL, _, _ = strings.Cut(infos[i].URL, ";")
 	}
-	return infos
+	return slices.DeleteFunc(infos, func(i wire.RTPInfo) bool { return i.URL == "" })
 }
 
 // infoOf finds the n-th of all tracks: by its URL, by the end of it, or, since
 // servers differ there, by its place if every track has one.
-func infoOf(infos []rtpInfo, t *track, n, all int) *rtpInfo {
+func infoOf(infos []wire.RTPInfo, t *track, n, all int) *wire.RTPInfo {
 	control := strings.TrimLeft(t.media.Control, "/")
 	for i := range infos {
-		u := infos[i].url
+		u := infos[i].URL
 		if u == t.url || control != "" && (u == control || strings.HasSuffix(u, "/"+control)) {
 			return &infos[i]
 		}

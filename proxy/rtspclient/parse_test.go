@@ -85,9 +85,9 @@ func TestRTPInfo(t *testing.T) {
 		for i, control := range []string{"trackID=0", "trackID=1"} {
 			line := "-"
 			if i := infoOf(infos, &track{url: "rtsp://h/cam/" + control, media: sdp.Media{Control: control}}, i, 2); i != nil {
-				line = i.url
-				if i.seq != nil && i.rtptime != nil {
-					line = fmt.Sprint(*i.seq, "/", *i.rtptime)
+				line = i.URL
+				if i.HasSeq && i.HasTimestamp {
+					line = fmt.Sprint(i.Seq, "/", i.Timestamp)
 				}
 			}
 			got = append(got, line)

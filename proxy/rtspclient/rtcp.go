@@ -2,7 +2,6 @@ package rtspclient
 
 import (
 	"encoding/binary"
-	"iter"
 	"time"
 )
 
@@ -15,20 +14,6 @@ const (
 )
 
 func be32(b []byte) uint32 { return binary.BigEndian.Uint32(b) }
-
-// rtcpPackets yields the packets of a compound, up to the first that is not
-// whole.
-func rtcpPackets(b []byte) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for len(b) >= 4 && b[0]>>6 == 2 {
-			n := 4 + 4*int(binary.BigEndian.Uint16(b[2:]))
-			if n > len(b) || !yield(b[:n]) {
-				return
-			}
-			b = b[n:]
-		}
-	}
-}
 
 // names reports whether a BYE is for this source (RFC 3550 §6.6).
 func names(bye []byte, ssrc uint32) bool {

@@ -14,6 +14,7 @@ import (
 	"github.com/pion/srtp/v3"
 
 	"weir/proxy/rtp"
+	"weir/proxy/wire"
 )
 
 // Lengths of a master key and its salt with AES in counter mode (RFC 3711 §8.2).
@@ -83,7 +84,7 @@ func (c *cipher) offer(url string) string {
 // the session.
 func (c *cipher) accept(field string, descriptions ...string) error {
 	data := ""
-	for k, v := range params(field) {
+	for k, v := range wire.Params(field) {
 		if k == "data" {
 			data = v
 		}

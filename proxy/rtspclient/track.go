@@ -24,7 +24,7 @@ type track struct {
 // note reads what matters to us out of a compound RTCP packet: sender reports,
 // and whether the track's source has just said goodbye.
 func (t *track) note(pkt []byte, at time.Duration) (bye bool) {
-	for p := range rtcpPackets(pkt) {
+	for p := range rtp.RTCPPackets(pkt) {
 		switch p[1] {
 		case typeSR:
 			t.reports.hear(p, at)

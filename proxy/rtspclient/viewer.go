@@ -163,15 +163,19 @@ func (v *Client) URL() string { return v.session.url }
 
 // Tracks returns what was set up, in the order of the description.
 func (v *Client) Tracks() []Track {
-	var infos []rtpInfo
+	var infos []wire.RTPInfo
 	if played := v.playing.answer.Load(); played != nil {
 		infos = rtpInfos(played.Header)
 	}
 	tracks := make([]Track, len(v.tracks))
 	for i, t := range v.tracks {
 		tracks[i] = Track{Control: t.url, Media: t.media, SSRC: t.announced, Refused: t.refused}
-		if info := infoOf(infos, t, i, len(v.tracks)); info != nil {
-			tracks[i].Seq, tracks[i].RTPTime = info.seq, info.rtptime
+		info := infoOf(infos, t, i, len(v.tracks))
+		if info != nil && info.HasSeq {
+			tracks[i].Seq = &info.Seq
+		}
+		if info != nil && info.HasTimestamp {
+			tracks[i].RTPTime = &info.Timestamp
 		}
 	}
 	return tracks
