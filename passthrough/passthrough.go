@@ -1,13 +1,16 @@
-// Package passthrough is the rung for what the origin itself must serve, and the
-// way to the origins for every rung.
+// Package passthrough provides the mode that proxies requests to origins, and the origin load balancer that all modes
+// use.
 //
 //	viewer ──► relay.Relay ──► origin.Balancer ──► one of several origins
 //
-// Its packages do the work, and it has names for what others use of them: origin turns "this path, please" into a
-// connection to a server that has it; relay is the mode, which hands on what only an origin can serve;
-// agent stands beside an origin and tells edges of it. What the first two have in common, when an
-// origin that dies is replaced under its viewers, is in failover. What the first and the last have in
-// common is in health (how a server is) and report (what an agent tells).
+// This package only re-exports names from its subpackages:
+//
+//   - origin selects and dials origins.
+//   - relay is the mode; it proxies RTSP sessions and HTTP requests.
+//   - agent is the sidecar that reports an origin's health and load to edges.
+//   - failover has the failover flags that origin and relay share.
+//   - health has the health checks that origin and agent share.
+//   - report defines the message that agents send to edges.
 package passthrough
 
 import (
@@ -25,7 +28,7 @@ import (
 	"weir/proxy"
 )
 
-// The way to the origins: see package origin.
+// Types of the load balancer. See packages origin, report and health.
 type (
 	Balancer         = origin.Balancer
 	OriginOptions    = origin.Options
@@ -37,36 +40,36 @@ type (
 	Target           = health.Target
 )
 
-// What agents say is told under this topic, for so long.
+// The gossip topic and the lifetime of agent reports.
 const (
 	ReportTopic = report.Topic
 	ReportTTL   = report.TTL
 )
 
-// OriginFlags declares the flags of the way to the origins.
+// OriginFlags registers the balancer's flags in fs.
 func OriginFlags(fs *flag.FlagSet) *OriginOptions { return origin.Flags(fs) }
 
-// ValidateSource reports what is wrong with PATH=URL#options, as -splitter.source has it.
+// ValidateSource checks a -splitter.source value of the form PATH=URL#options.
 func ValidateSource(s string) error { return origin.ValidateSource(s) }
 
-// NewBalancer returns a Balancer of options that Validate has passed; it panics where that is not so.
+// NewBalancer returns a Balancer for o. It panics if o is not valid.
 func NewBalancer(o OriginOptions, reg prometheus.Registerer, log *zap.Logger) *Balancer {
 	return origin.NewBalancer(o, reg, log)
 }
 
-// ParseReport reads what an agent says.
+// ParseReport decodes an agent's report.
 func ParseReport(b []byte) (Report, error) { return report.Parse(b) }
 
-// ParseProbe reads a probe as -origin.probe has it.
+// ParseProbe parses the value of an origin's probe= option.
 func ParseProbe(s string) (Probe, error) { return health.ParseProbe(s) }
 
-// Failover says for what an origin that dies is replaced.
+// Failover lists the kinds of session that fail over to another origin.
 type Failover = failover.Kinds
 
-// FailoverFlag declares -origin.failover and -origin.strict.
+// FailoverFlag registers -origin.failover and -origin.strict in fs.
 func FailoverFlag(fs *flag.FlagSet, f *Failover) { failover.Flag(fs, f) }
 
-// The mode: see package relay.
+// Types of the passthrough mode. See package relay.
 type (
 	Relay         = relay.Relay
 	Options       = relay.Options
@@ -74,13 +77,13 @@ type (
 	SessionStatus = relay.SessionStatus
 )
 
-// Flags declares the mode's flags and returns how it is built.
+// Flags registers the mode's flags in fs and returns its constructor.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder { return relay.Flags(fs) }
 
-// New returns a Relay.
+// New validates the options and returns a Relay.
 func New(o Options, env proxy.Env) (*Relay, error) { return relay.New(o, env) }
 
-// What stands beside an origin: see package agent.
+// Types of the origin sidecar. See package agent.
 type (
 	Agent         = agent.Agent
 	AgentOptions  = agent.Options
@@ -89,10 +92,10 @@ type (
 	ServiceStatus = agent.ServiceStatus
 )
 
-// AgentFlags declares an agent's flags.
+// AgentFlags registers the agent's flags in fs.
 func AgentFlags(fs *flag.FlagSet) *AgentOptions { return agent.Flags(fs) }
 
-// NewAgent returns an Agent.
+// NewAgent validates the options and returns an Agent.
 func NewAgent(o AgentOptions, peers proxy.Peers, reg prometheus.Registerer, log *zap.Logger) (*Agent, error) {
 	return agent.New(o, peers, reg, log)
 }

@@ -1,5 +1,5 @@
-// Package agent stands beside an origin: it looks at the origin's servers and its machine, and tells the
-// edges of the cluster how they are. The origin needs not know.
+// Package agent implements a sidecar that runs on an origin's host. It health-checks the origin's services, measures
+// the host's load, and publishes both to the edges of the cluster. The origin needs no changes.
 package agent
 
 import (
@@ -19,33 +19,30 @@ import (
 	"weir/proxy"
 )
 
-// An Agent is the part of a process that stands beside an origin which knows nothing
-// of it. It asks the origin's services how they are, measures what the machine has to
-// do, and tells edges (Report) and balancers of other kinds (agent_check.go). An
-// operator can take the origin out of rotation with it; nothing it does touches the
-// origin or anybody who is connected to it.
+// An Agent monitors one origin. It probes the origin's services, measures the host, and reports the results to edges by
+// gossip and to HAProxy by agent checks. An operator can use it to take the origin out of rotation. It never affects
+// the origin or its clients.
 //
-// What is measured is the whole machine's and, of connections, everybody's: it is the
-// same whatever edges know of one another. Measuring is for Linux; elsewhere
-// connections and load are not known.
+// Measurements cover the whole host and all of its connections, so they do not depend on what edges know about each
+// other. Connections and load are measured only on Linux.
 //
-// All methods may be called by any goroutine, Run once.
+// Its methods are safe for concurrent use. Run may be called once.
 type Agent struct {
 	opts          Options
 	peers         proxy.Peers
 	log           *zap.Logger
 	services      []*monitoredService
 	probeConns    probeConnSet
-	checkListener net.Listener  // nil: no agent checks
-	changed       chan struct{} // of one: there is something to tell at once
-	allProbed     chan struct{} // closed when all services have been probed
+	checkListener net.Listener  // nil if agent checks are disabled
+	changed       chan struct{} // requests an immediate report; capacity 1
+	allProbed     chan struct{} // closed once every service has been probed
 
 	mu         sync.Mutex
 	draining   bool
-	unprobed   int // services that have not been probed yet
+	unprobed   int // number of services not yet probed
 	meter      rateMeter
 	machine    hostStats
-	measureErr string // with measuring
+	measureErr string // error of the last measurement, or empty
 	lastReport report.Report
 	reportedAt time.Time
 }
@@ -56,12 +53,12 @@ var (
 	_ proxy.AdminProvider = (*Agent)(nil)
 )
 
-// New checks the options and binds the door for agent checks. It starts nothing.
+// New validates the options and binds the listener for agent checks. It starts no goroutines.
 func New(o Options, peers proxy.Peers, reg prometheus.Registerer, log *zap.Logger) (*Agent, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	probes, _ := o.probes() // Validate has looked
+	probes, _ := o.probes() // already checked by Validate
 	a := &Agent{opts: o, peers: peers, log: log.Named("agent"), changed: make(chan struct{}, 1), allProbed: make(chan struct{})}
 	for i, s := range o.Services() {
 		a.services = append(a.services, newMonitoredService(s, i, probes[s.Proto], o.Rise))
@@ -78,7 +75,7 @@ func New(o Options, peers proxy.Peers, reg prometheus.Registerer, log *zap.Logge
 	return a, nil
 }
 
-// CheckAddr is where agent checks are answered; nil if they are not.
+// CheckAddr returns the address of the agent-check listener, or nil if agent checks are disabled.
 func (a *Agent) CheckAddr() net.Addr {
 	if a.checkListener == nil {
 		return nil
@@ -86,7 +83,7 @@ func (a *Agent) CheckAddr() net.Addr {
 	return a.checkListener.Addr()
 }
 
-// Run probes, measures and tells until ctx is done.
+// Run probes the services, measures the host and publishes reports until ctx is done.
 func (a *Agent) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for _, s := range a.services {
@@ -100,15 +97,15 @@ func (a *Agent) Run(ctx context.Context) error {
 	return nil
 }
 
-// measureEvery is how often the machine is measured, tellEvery how often edges are
-// told when nothing has happened: reports count for report.TTL, and some get lost.
+// The host is measured every measureInterval. A report is published at least every reportInterval, because reports
+// expire after report.TTL and gossip may lose some.
 const (
 	measureInterval = time.Second
 	reportInterval  = 2 * time.Second
 )
 
-// work measures and tells. The first report is told when there is something to say of
-// the services, or a second later.
+// reportLoop measures the host and publishes reports. The first report goes out after the first probe, or after one
+// second.
 func (a *Agent) reportLoop(ctx context.Context) {
 	tick := time.NewTicker(measureInterval)
 	defer tick.Stop()
@@ -128,10 +125,10 @@ func (a *Agent) reportLoop(ctx context.Context) {
 	}
 }
 
-// Drain implements proxy.Drainer: edges are told to bring nobody new.
+// Drain implements [proxy.Drainer]. Edges stop sending new sessions to the origin.
 func (a *Agent) Drain() { a.setDraining(true) }
 
-// Resume takes Drain back.
+// Resume undoes Drain and puts the origin back in rotation.
 func (a *Agent) Resume() { a.setDraining(false) }
 
 func (a *Agent) setDraining(on bool) {
@@ -149,11 +146,11 @@ func (a *Agent) setDraining(on bool) {
 func (a *Agent) notify() {
 	select {
 	case a.changed <- struct{}{}:
-	default: // it will be told with what is waiting
+	default: // a report is already pending
 	}
 }
 
-// Admin implements proxy.Adminer: POST /drain and POST /ready.
+// Admin implements [proxy.Adminer]. It serves POST /drain and POST /ready.
 func (a *Agent) Admin() http.Handler {
 	mux := http.NewServeMux()
 	set := func(on bool) http.HandlerFunc {
@@ -170,8 +167,8 @@ func (a *Agent) Admin() http.Handler {
 
 var errDraining = errors.New("draining")
 
-// Ready implements proxy.Part. An agent whose origin is unwell does what it is there
-// for.
+// Ready implements [proxy.Part]. An unhealthy origin only makes the agent degraded, because the agent itself still
+// works.
 func (a *Agent) Ready() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

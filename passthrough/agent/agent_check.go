@@ -14,21 +14,19 @@ import (
 )
 
 const (
-	// maxChecks is how many agent checks may be under way. Balancers have one each, for
-	// a moment.
+	// maxChecks limits concurrent agent checks. Each load balancer needs only one, briefly.
 	maxChecks = 16
-	// checkPatience bounds one.
+	// checkTimeout limits the duration of one agent check.
 	checkTimeout = time.Second
-	// maxCheckAsk bounds what is read of a question, in bytes, and maxCheckWhy what is
-	// told of a reason.
+	// maxCheckRequestBytes limits what is read from an agent-check client, and maxReasonLen limits the reason in the
+	// response.
 	maxCheckRequestBytes, maxReasonLen = 1 << 10, 100
 )
 
-// answerChecks is the far end of HAProxy's agent-check: whoever connects gets a line
-// and is closed. It begins when all services have been probed, since one that is told
-// to be down is taken out.
+// serveChecks implements HAProxy's agent-check protocol: each client receives one line and is disconnected. It waits
+// until all services have been probed, because HAProxy removes a server that is reported as down.
 func (a *Agent) serveChecks(ctx context.Context) {
-	stop := context.AfterFunc(ctx, func() { a.checkListener.Close() }) //nolint:errcheck // ends Accept
+	stop := context.AfterFunc(ctx, func() { a.checkListener.Close() }) //nolint:errcheck // unblocks Accept
 	defer stop()
 	select {
 	case <-a.allProbed:
@@ -41,7 +39,7 @@ func (a *Agent) serveChecks(ctx context.Context) {
 	for ctx.Err() == nil {
 		c, err := a.checkListener.Accept()
 		if err != nil {
-			health.Sleep(ctx, checkTimeout/10) // no descriptors, or the end
+			health.Sleep(ctx, checkTimeout/10) // out of file descriptors, or shutting down
 			continue
 		}
 		select {
@@ -53,22 +51,22 @@ func (a *Agent) serveChecks(ctx context.Context) {
 	}
 }
 
-// answerCheck tells one balancer. What it may have sent (agent-send) is read, or the
-// system would reset the connection, the answer with it.
+// serveCheck responds to one agent check. It drains anything that the client sent (agent-send), because closing with
+// unread data would reset the connection and discard the response.
 func (a *Agent) serveCheck(c net.Conn) {
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(checkTimeout)) //nolint:errcheck // the write says it
+	c.SetDeadline(time.Now().Add(checkTimeout)) //nolint:errcheck // the write reports the error
 	if _, err := io.WriteString(c, a.checkLine()); err != nil {
 		return
 	}
 	if tcp, ok := c.(*net.TCPConn); ok {
-		tcp.CloseWrite() //nolint:errcheck // it is closed at any rate
+		tcp.CloseWrite() //nolint:errcheck // the connection is closed anyway
 	}
-	io.CopyN(io.Discard, c, maxCheckRequestBytes) //nolint:errcheck // who asked may have gone
+	io.CopyN(io.Discard, c, maxCheckRequestBytes) //nolint:errcheck // the client may have disconnected
 }
 
-// checkLine is what a balancer is told. It keeps apart what the operator wants (ready,
-// drain) and how the server is (up, down), and each must be taken back by its opposite.
+// checkLine returns the response to an agent check. HAProxy tracks the administrative state (ready, drain) separately
+// from the operational state (up, down), so a healthy response must reset both.
 func (a *Agent) checkLine() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -85,14 +83,14 @@ func (a *Agent) checkLine() string {
 	return "down #" + sanitizeReason(reason) + "\n"
 }
 
-// checkWeight is in percent of the weight that the balancer gave the server. With 0 it
-// would get nobody, which is not for the agent to say.
+// checkWeight converts load to a percentage of the server's configured weight. It is at least 1, because a weight of 0
+// would drain the server.
 func checkWeight(load float64) int {
 	return int(max(1, math.Round(100*(1-load))))
 }
 
-// checkWhy makes a reason one line of visible ASCII. What a line is split at, and what
-// begins a reason, are left out.
+// sanitizeReason reduces s to one short line of printable ASCII. It removes commas and '#', which are delimiters in the
+// agent-check protocol.
 func sanitizeReason(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' || r == ',' || r == '#' {

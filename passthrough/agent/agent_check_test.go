@@ -35,8 +35,7 @@ func TestCheckLine(t *testing.T) {
 	f(dead, errors.New(strings.Repeat("x", 1000)), false, 0, "down #http is unwell: "+strings.Repeat("x", 100-len("http is unwell: "))+"\n")
 }
 
-// TestAgentCheck: each who connects gets one line, also one who says something first,
-// and many who say nothing keep nobody out for longer than a second.
+// Each agent-check client gets one line, even if it sends data first. Idle clients block others for at most a second.
 func TestAgentCheck(t *testing.T) {
 	t.Parallel()
 	server, o := newSilentServer(t), fastOptions()
@@ -48,8 +47,8 @@ func TestAgentCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
-		io.WriteString(c, say)                           //nolint:errcheck // likewise
+		c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports the error
+		io.WriteString(c, say)                           //nolint:errcheck // the read reports the error
 		b, err := io.ReadAll(c)
 		return string(b), err
 	}
@@ -58,7 +57,7 @@ func TestAgentCheck(t *testing.T) {
 			t.Errorf("after %q: %q, %v", say, got, err)
 		}
 	}
-	for range 3 * maxChecks { // who stay
+	for range 3 * maxChecks { // clients that keep their connections open
 		c, err := net.Dial("tcp", a.CheckAddr().String())
 		if err != nil {
 			t.Fatal(err)

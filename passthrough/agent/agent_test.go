@@ -15,8 +15,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestAgentTellsWellAndUnwell: an origin that dies and returns is told, each of its
-// services by its own bit.
+// Reports follow an origin's death and recovery, with one bit per service.
 func TestAgentReportsHealth(t *testing.T) {
 	server, ear := httpOrigin(t), newFakePeers()
 	o := fastOptions()
@@ -39,7 +38,7 @@ func TestAgentReportsHealth(t *testing.T) {
 	ear.await(t, "both services well again", func(r report.Report) bool { return r.Well == 0b11 })
 }
 
-// TestAgentProbesTLS: with certificates that nobody vouches for.
+// The agent's probes accept untrusted certificates.
 func TestAgentProbesTLS(t *testing.T) {
 	web := httptest.NewTLSServer(http.NotFoundHandler())
 	defer web.Close()
@@ -60,12 +59,11 @@ func TestAgentProbesTLS(t *testing.T) {
 	f(plain.Addr().String(), "https=tcp", false)
 }
 
-// TestAgentIsUnwellUntilAProbeWorks: an origin that was never there is not told to be
-// well, not even until the third failure.
+// A service that has never responded is reported unhealthy from the start, not only after -fall failures.
 func TestUnhealthyUntilFirstSuccess(t *testing.T) {
 	ear, o := newFakePeers(), fastOptions()
 	o.RTSP = proxytest.ClosedAddr(t)
-	o.Check = time.Hour // one probe, and no second one while the test runs
+	o.Check = time.Hour // only one probe runs during the test
 	a := newTestAgent(t, o, ear)
 	a.probe(t.Context(), a.services[0])
 	f := func(probes string, want uint32) {
@@ -85,10 +83,10 @@ func TestUnhealthyUntilFirstSuccess(t *testing.T) {
 	f("+-+", 0)
 	f("+", 1)
 	a = newTestAgent(t, o, ear)
-	f("+", 1) // the first of all
+	f("+", 1) // a successful first probe suffices
 }
 
-// TestAgentDrains: by the door, and back again.
+// The admin API takes the origin out of rotation and puts it back.
 func TestAgentDrains(t *testing.T) {
 	server, ear := httpOrigin(t), newFakePeers()
 	o := fastOptions()
@@ -122,7 +120,7 @@ func TestAgentDrains(t *testing.T) {
 	}
 }
 
-// TestAgentTellsInTime: much at once, little within two seconds.
+// Large changes are reported immediately, and small ones within two seconds.
 func TestReportTiming(t *testing.T) {
 	o := fastOptions()
 	o.HTTP, o.Capacity = "127.0.0.1:1", 100
@@ -175,15 +173,15 @@ func TestMeter(t *testing.T) {
 			t.Errorf("busy %d of %d, sent %d: %+v, want %v and %v", busy, total, sent, got, cpu, rate)
 		}
 	}
-	f(100, 1000, 5000, true, 0, 0) // since the start of the machine, which says nothing
+	f(100, 1000, 5000, true, 0, 0) // the first reading is cumulative since boot and yields no rate
 	f(150, 1100, 6000, true, 0.5, 8000)
 	f(150, 1200, 6000, true, 0.5-0.5/3, 5333)
-	f(150, 0, 0, false, 0.5-0.5/3, 5333) // not known
+	f(150, 0, 0, false, 0.5-0.5/3, 5333) // counters are unavailable
 	f(400, 1400, 1e12, true, 0.5-0.5/3, 5333)
-	f(100, 1500, 10, true, 0.5-0.5/3, 5333) // counted anew
+	f(100, 1500, 10, true, 0.5-0.5/3, 5333) // the counters were reset
 }
 
-// TestAgentStatus is for the page: what is not known is not zero.
+// The status shows unknown values as null rather than zero.
 func TestAgentStatus(t *testing.T) {
 	o := fastOptions()
 	o.HTTP = "127.0.0.1:1"

@@ -29,8 +29,8 @@ listen pool
     server one %[3]s weight 200 check addr 127.0.0.1 port %[6]d agent-check agent-addr %[4]s agent-port %[5]s agent-inter 100ms
 `
 
-// TestAgentCheckOfHAProxy: HAProxy itself does what the lines mean. Its own check, which
-// it needs to have a state at all, asks another server, which is well.
+// A real HAProxy interprets the agent's responses as intended. HAProxy needs a regular health check to have a state at
+// all, so that check targets another, healthy server.
 func TestAgentCheckOfHAProxy(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "haproxy", "haproxy")
@@ -54,7 +54,7 @@ func TestAgentCheckOfHAProxy(t *testing.T) {
 			return strings.HasPrefix(got, status)
 		})
 	}
-	for range 2 { // of 4 that it may have: half of its load, if nothing else is more
+	for range 2 { // 2 of 4 allowed connections give a load of at least 50%
 		c, err := net.Dial("tcp", o.RTSP)
 		if err != nil {
 			t.Fatal(err)
@@ -78,14 +78,15 @@ func TestAgentCheckOfHAProxy(t *testing.T) {
 	await("UP")
 }
 
-// haproxyServer is what HAProxy says of its server; nothing before it has started.
+// haproxyServer returns the server's status and weight from HAProxy's stats socket, or empty strings before HAProxy has
+// started.
 func haproxyServer(stats string) (status, weight string) {
 	c, err := net.Dial("unix", stats)
 	if err != nil {
 		return "", ""
 	}
 	defer c.Close()
-	io.WriteString(c, "show stat\n") //nolint:errcheck // there is no answer then
+	io.WriteString(c, "show stat\n") //nolint:errcheck // a failure shows as an empty response
 	b, _ := io.ReadAll(c)
 	for line := range strings.Lines(string(b)) {
 		if f := strings.Split(line, ","); len(f) > 18 && f[0] == "pool" && f[1] == "one" {

@@ -18,7 +18,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// earPeers is a cluster that remembers what was told last, and how often.
+// fakePeers is a cluster that records the last published report and counts the reports.
 type fakePeers struct {
 	proxy.Peers
 	mu   sync.Mutex
@@ -50,7 +50,7 @@ func (e *fakePeers) await(t testing.TB, what string, is func(report.Report) bool
 	proxytest.WaitFor(t, what, func() bool { r, _, n := e.lastReport(); return n > 0 && is(r) })
 }
 
-// quickAgent are options that find out soon.
+// fastOptions returns options with short probe intervals.
 func fastOptions() Options {
 	return Options{Check: 20 * time.Millisecond, Rise: 2, Fall: 3, Timeout: proxytest.Timeout, Weight: 1}
 }
@@ -64,7 +64,7 @@ func newTestAgent(t testing.TB, o Options, peers proxy.Peers) *Agent {
 	return a
 }
 
-// runAgent runs an agent until the test has ended.
+// runAgent runs an agent until the test ends.
 func runAgent(t testing.TB, o Options, peers proxy.Peers) *Agent {
 	t.Helper()
 	a := newTestAgent(t, o, peers)
@@ -72,7 +72,7 @@ func runAgent(t testing.TB, o Options, peers proxy.Peers) *Agent {
 	return a
 }
 
-// webOrigin is an origin that serves files, too.
+// httpOrigin starts a test origin that serves HTTP as well as RTSP.
 func httpOrigin(t testing.TB) *origintest.Origin {
 	t.Helper()
 	return edgetest.Origin(t, origintest.Options{HTTP: proxytest.Host() + ":0"})
@@ -80,8 +80,8 @@ func httpOrigin(t testing.TB) *origintest.Origin {
 
 func hostOf(url string) string { return url[strings.Index(url, "://")+3:] }
 
-// newMum runs a server that accepts and says nothing. Its port is none that servers get who want any: agents count by port, and other
-// tests have servers at other addresses.
+// newSilentServer starts a server that accepts connections and never responds. Its port lies outside the ephemeral
+// range, because agents count by port and other tests listen on other addresses.
 func newSilentServer(t testing.TB) net.Listener {
 	t.Helper()
 	var l net.Listener

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// readMachine reads what the kernel counts. What it cannot read is left out, and said.
+// readMachine reads the kernel's counters. It omits those that it cannot read and reports them in the error.
 func readMachine(iface string) (c hostCounters, err error) {
 	var errs [3]error
 	c.cpu, errs[0] = parseFile("/proc/stat", parseCPU)
@@ -17,7 +17,7 @@ func readMachine(iface string) (c hostCounters, err error) {
 	c.hasSent = errs[1] == nil
 	c.pressure, errs[2] = parseFile("/proc/pressure/cpu", parsePressure)
 	if errors.Is(errs[2], fs.ErrNotExist) || errors.Is(errs[2], errors.ErrUnsupported) {
-		errs[2] = nil // a kernel made or started without it
+		errs[2] = nil // the kernel has no pressure stall information
 	}
 	return c, errors.Join(errs[:]...)
 }
@@ -35,9 +35,8 @@ func parseFile[T any](file string, parse func(string) (T, error)) (v T, err erro
 
 var errKernel = errors.New("is not as expected")
 
-// parseCPU reads the first line of /proc/stat: the word cpu, and ticks for user, nice,
-// system, idle, waiting for a disk, two kinds of interrupts and what other machines on
-// the same host took; guests, who come then, are in user and nice already.
+// parseCPU parses the first line of /proc/stat: "cpu", then the ticks for user, nice, system, idle, iowait, irq,
+// softirq and steal. The guest fields that follow are already included in user and nice.
 func parseCPU(text string) (t cpuTime, err error) {
 	line, _, _ := strings.Cut(text, "\n")
 	f := strings.Fields(line)
@@ -57,9 +56,9 @@ func parseCPU(text string) (t cpuTime, err error) {
 	return t, nil
 }
 
-// parseSent reads /proc/net/dev: two lines of headings and one for each interface, a
-// name, a colon, eight numbers of what was received and eight of what was sent, bytes
-// first. Without a name it adds up all but loopback.
+// parseSent returns the bytes sent by iface according to /proc/net/dev, or by all interfaces except loopback if iface
+// is empty. After two header lines, each line has a name, a colon, eight receive counters and eight transmit counters,
+// bytes first.
 func parseSent(text, iface string) (sum uint64, err error) {
 	found := false
 	for line := range strings.Lines(text) {
@@ -84,8 +83,8 @@ func parseSent(text, iface string) (sum uint64, err error) {
 	return sum, nil
 }
 
-// parsePressure reads /proc/pressure/cpu: the share of the last ten seconds, in
-// percent, in which some process waited for the CPU.
+// parsePressure parses /proc/pressure/cpu. It returns the fraction of the last ten seconds in which some process waited
+// for the CPU.
 func parsePressure(text string) (share float64, err error) {
 	_, rest, ok := strings.Cut(text, "some avg10=")
 	word, _, _ := strings.Cut(rest, " ")

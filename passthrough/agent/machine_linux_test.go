@@ -12,14 +12,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestAgentCounts: connections to the origin's ports are counted, those of both
-// families, and the agent's own are not.
+// The agent counts IPv4 and IPv6 connections to the origin's ports, except for its own probes.
 func TestAgentCounts(t *testing.T) {
 	t.Parallel()
 	rtsp, web := newSilentServer(t), newSilentServer(t)
 	o := fastOptions()
 	o.RTSP, o.HTTP, o.Fall = rtsp.Addr().String(), web.Addr().String(), 1000
-	o.Probes = listFlag{"rtsp=rtsp", "http=http:/"} // which nobody answers: they stay
+	o.Probes = listFlag{"rtsp=rtsp", "http=http:/"} // these get no response, so their connections stay open
 	ear := newFakePeers()
 	a := runAgent(t, o, ear)
 	proxytest.WaitFor(t, "two probes under way", func() bool {
@@ -53,7 +52,7 @@ func TestAgentCounts(t *testing.T) {
 	ear.await(t, "3 viewers told", func(r report.Report) bool { return r.Sessions == 3 })
 }
 
-// TestEstablished sees connections by IPv6 and by IPv4 to a listener for both.
+// established sees both IPv6 and IPv4 connections to a dual-stack listener.
 func TestEstablished(t *testing.T) {
 	l, err := net.Listen("tcp", ":0")
 	if err != nil {
@@ -84,8 +83,7 @@ func TestEstablished(t *testing.T) {
 	}
 }
 
-// TestOwnConnsAreRemembered: a probe that ends while the kernel is asked is not
-// counted, and is forgotten by the next time.
+// A probe connection that closes during a measurement is still excluded, and is forgotten by the next one.
 func TestProbeConnsAreRemembered(t *testing.T) {
 	l := newSilentServer(t)
 	var own probeConnSet
@@ -157,7 +155,7 @@ func TestParsePressure(t *testing.T) {
 	f("", 0, false)
 }
 
-// TestReadMachine reads the real one.
+// readMachine works with the real /proc.
 func TestReadMachine(t *testing.T) {
 	c, err := readMachine("lo")
 	if err != nil || c.cpu.total == 0 || !c.hasSent {
@@ -165,7 +163,7 @@ func TestReadMachine(t *testing.T) {
 	}
 }
 
-// FuzzKernel: whatever the kernel says, nothing breaks.
+// FuzzKernel checks that the parsers for netlink and /proc never panic.
 func FuzzKernel(f *testing.F) {
 	socket := make([]byte, diagHeader+diagResponse)
 	socket[0], socket[4], socket[diagHeader] = byte(len(socket)), unix.SOCK_DIAG_BY_FAMILY, unix.AF_INET6
@@ -176,21 +174,21 @@ func FuzzKernel(f *testing.F) {
 	f.Add([]byte("cpu  10 1 5 100 4 2 3 7\neth0: 7 1 0 0 0 0 0 0 20 1\nsome avg10=25.00 avg60=5"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sockets := 0
-		diagRead(b, func(uint16, netip.AddrPort) { sockets++ }) //nolint:errcheck // most make no sense
+		diagRead(b, func(uint16, netip.AddrPort) { sockets++ }) //nolint:errcheck // most inputs are invalid
 		if sockets > len(b)/(diagHeader+diagResponse) {
 			t.Errorf("%d sockets in %d bytes", sockets, len(b))
 		}
 		if c, _ := parseCPU(string(b)); c.busy > c.total && c.total > 0 {
 			t.Logf("numbers ran over in %q", b)
 		}
-		parseSent(string(b), "") //nolint:errcheck // likewise
+		parseSent(string(b), "") //nolint:errcheck // most inputs are invalid
 		if p, _ := parsePressure(string(b)); p < 0 || p > 1 {
 			t.Errorf("pressure %v", p)
 		}
 	})
 }
 
-// BenchmarkEstablished is what counting costs each second.
+// BenchmarkEstablished measures the connection count that the agent takes every second.
 func BenchmarkEstablished(b *testing.B) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

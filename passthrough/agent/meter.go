@@ -14,7 +14,7 @@ import (
 	"weir/proxy"
 )
 
-// measure looks at the machine.
+// measure samples the host's connections, CPU and traffic.
 func (a *Agent) measure(now time.Time) {
 	ports, countErr := a.countConns(now)
 	read, readErr := readMachine(a.opts.Interface)
@@ -40,8 +40,7 @@ func (a *Agent) measure(now time.Time) {
 	}
 }
 
-// count returns how many connections there are to each port of the services, but for
-// the agent's own.
+// countConns returns the number of connections to each service port, excluding the agent's probes.
 func (a *Agent) countConns(now time.Time) (map[uint16]int, error) {
 	ports := map[uint16]int{}
 	for _, s := range a.services {
@@ -56,19 +55,19 @@ func (a *Agent) countConns(now time.Time) (map[uint16]int, error) {
 	return ports, err
 }
 
-// counters are what a machine counts since its start, and the pressure on its CPU.
+// hostCounters is one reading of the kernel's cumulative counters and of the CPU pressure.
 type hostCounters struct {
 	at       time.Time
 	cpu      cpuTime
-	sent     uint64 // bytes
-	hasSent  bool   // sent is known
+	sent     uint64 // in bytes
+	hasSent  bool   // whether sent is valid
 	pressure float64
 }
 
-// A cpuTime is in ticks of all processors; total is 0 if it is not known.
+// A cpuTime is CPU time in ticks, summed over all processors. total is 0 if unknown.
 type cpuTime struct{ busy, total uint64 }
 
-// A meter makes rates of counters.
+// A rateMeter derives smoothed CPU and traffic rates from successive counter readings.
 type rateMeter struct {
 	last      hostCounters
 	cpu, sent movingAverage
@@ -87,8 +86,7 @@ func (m *rateMeter) add(c hostCounters) hostStats {
 	return hostStats{rate: proxy.BitRate(m.sent.value), cpu: min(m.cpu.value, 1), pressure: c.pressure}
 }
 
-// An average follows what is measured with a third of each step, since one second of
-// segments is not like the next.
+// A movingAverage is an exponential moving average with a weight of 1/3. It smooths out the bursts of segment traffic.
 type movingAverage struct {
 	value float64
 	known bool
@@ -102,16 +100,15 @@ func (a *movingAverage) add(v float64) {
 	a.value += (v - a.value) / 3
 }
 
-// ownConns are the connections of the agent's probes, which are not to be counted
-// as viewers. One that was closed is remembered for the measurement under way. The
-// zero value is ready.
+// A probeConnSet tracks the connections of the agent's own probes, so that they are not counted as viewers. A closed
+// connection stays in the set until the current measurement ends. The zero value is ready to use.
 type probeConnSet struct {
 	mu     sync.Mutex
-	closed map[probeConnKey]time.Time // zero while open
+	closed map[probeConnKey]time.Time // time of closing; zero while open
 }
 
-// An ownProbe is where such a connection comes from, and the port that it leads to: a viewer of another
-// service may come from the same place.
+// A probeConnKey identifies a probe connection by source address and destination port. The port is needed because a
+// client of another service may use the same source address.
 type probeConnKey struct {
 	from netip.AddrPort
 	to   uint16
@@ -144,21 +141,21 @@ func (o *probeConnSet) has(p probeConnKey) bool {
 	return ok
 }
 
-// forget drops what was closed before a time.
+// prune removes the connections that were closed before t.
 func (o *probeConnSet) prune(t time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.closed, func(_ probeConnKey, closed time.Time) bool { return !closed.IsZero() && closed.Before(t) })
 }
 
-// An ownConn is the connection of a probe.
+// A probeConn is a probe's connection. It records its closing in a probeConnSet.
 type probeConn struct {
 	net.Conn
 	set *probeConnSet
 	key probeConnKey
 }
 
-// Close implements net.Conn.
+// Close implements [net.Conn].
 func (c *probeConn) Close() error {
 	err := c.Conn.Close()
 	c.set.set(c.key, time.Now())

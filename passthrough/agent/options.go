@@ -9,40 +9,38 @@ import (
 	"weir/proxy"
 )
 
-// Options are the flags of an agent that concern the origin beside it.
+// Options configures an Agent.
 type Options struct {
-	// RTSP, RTSPS, HTTP and HTTPS are host:port of the origin's services, as this
-	// machine reaches them. At least one is needed.
+	// RTSP, RTSPS, HTTP and HTTPS are the host:port addresses of the origin's services, as seen from this host. At
+	// least one is required.
 	RTSP, RTSPS, HTTP, HTTPS string
-	// Advertise is where edges reach the services: HOST for all, PROTO=HOST:PORT for
-	// one. By default it is the address of gossip, with the service's port, or the
-	// service's own address if that is not one of loopback.
+	// Advertise sets the addresses that edges dial: HOST for all services, or PROTO=HOST:PORT for one. The default is
+	// the service's own address, or, if that is a loopback address, the gossip address with the service's port.
 	Advertise listFlag
-	// Paths are prefixes that the origin serves; none for all. Weight is its share
-	// against others.
+	// Paths lists the path prefixes that the origin serves; empty means all. Weight is the origin's load-balancing
+	// weight.
 	Paths  listFlag
 	Weight int // default 1, at most 1000
-	// Probes are PROTO=PROBE: how a service is asked whether it is well.
+	// Probes selects the health check of each service, as PROTO=PROBE.
 	Probes listFlag // default rtsp=rtsp rtsps=rtsp http=tcp https=tcp
-	// Check is the time between two probes of a service, a fifth of it, but at least
-	// 200 ms, while one fails.
+	// Check is the interval between probes of a service. While probes fail it drops to a fifth, but not below 200 ms.
 	Check time.Duration // default 1s
-	// Rise and Fall are how many probes in a row must work or fail before a service
-	// counts as well or unwell. If the first of all works it is well.
+	// Rise and Fall are the numbers of consecutive successes and failures that mark a service healthy or unhealthy. A
+	// successful first probe marks it healthy at once.
 	Rise, Fall int // default 2, 3
-	// Timeout is how long one probe may take.
+	// Timeout limits the duration of one probe.
 	Timeout time.Duration // default 2s
-	// Capacity is how many connections the origin takes at once, for its load.
-	Capacity int // default 0, not known
-	// Bandwidth is what the machine's line can carry, for its load.
-	Bandwidth proxy.BitRate // default 0, not known
-	// Interface names the network interface that is measured, on Linux.
-	Interface string // default all but loopback
-	// AgentCheck is host:port for the agent checks of HAProxy.
+	// Capacity is the origin's connection limit. Connections count toward the load relative to it.
+	Capacity int // default 0, meaning unknown
+	// Bandwidth is the capacity of the host's network link. Traffic counts toward the load relative to it.
+	Bandwidth proxy.BitRate // default 0, meaning unknown
+	// Interface is the network interface to measure, on Linux.
+	Interface string // default all except loopback
+	// AgentCheck is the host:port on which to serve HAProxy agent checks.
 	AgentCheck string // default none
 }
 
-// Flags declares the flags of an agent.
+// Flags registers the agent's flags in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	for _, s := range []struct {
@@ -66,18 +64,18 @@ func Flags(fs *flag.FlagSet) *Options {
 	return o
 }
 
-// words is a flag that collects words: repeated, or with blanks or commas between them.
+// A listFlag is a repeatable flag whose values may also be separated by spaces or commas.
 type listFlag []string
 
-// What divides several values in one, by what they are. Other commas are part of a value:
-// paths and their queries may have some.
+// These patterns match the commas that separate addresses, paths and probes. Any other comma is part of a value, since
+// paths and queries may contain commas.
 var (
 	nextAddress = regexp.MustCompile(`,()`)
 	nextPath    = regexp.MustCompile(`,\s*(/)`)
 	nextProbe   = regexp.MustCompile(`,\s*((?:rtsps?|https?)=(?:tcp|rtsp|describe|http:|hls:))`)
 )
 
-// Set implements flag.Value.
+// Set implements [flag.Value].
 func (w *listFlag) Set(s string) error {
 	next := nextAddress
 	switch {
@@ -90,5 +88,5 @@ func (w *listFlag) Set(s string) error {
 	return nil
 }
 
-// String implements flag.Value.
+// String implements [flag.Value].
 func (w *listFlag) String() string { return strings.Join(*w, " ") }

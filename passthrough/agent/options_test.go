@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// agentOptions reads a command line.
+// agentOptions returns the options for a command line.
 func agentOptions(t testing.TB, line string) *Options {
 	t.Helper()
 	fs := flag.NewFlagSet("agent", flag.ContinueOnError)
@@ -61,7 +61,7 @@ func TestAgentProbes(t *testing.T) {
 	f("-http b:2 -probe http=http:/health=200-299", "http", "http", "/health")
 }
 
-// TestAgentMistakes: each is told with its flag.
+// Each invalid option is reported with its flag name.
 func TestInvalidOptions(t *testing.T) {
 	f := func(line string, want ...string) {
 		t.Helper()
@@ -92,7 +92,7 @@ func TestInvalidOptions(t *testing.T) {
 	f("-rtsp h:554 -advertise rtsp://h", "-advertise rtsp://h: must be")
 }
 
-// Several values may stand in one, between blanks or commas; other commas stay.
+// One flag value may hold several items separated by spaces or commas. Commas within an item are preserved.
 func TestListFlag(t *testing.T) {
 	f := func(value string, want ...string) {
 		t.Helper()

@@ -14,16 +14,16 @@ import (
 	"weir/proxy"
 )
 
-// A watched is a service and what is known of it; that belongs to the Agent's lock.
+// A monitoredService is a service with its probe and health state. Agent.mu guards the state.
 type monitoredService struct {
 	Service
-	bit    uint32 // of Report.Well
+	bit    uint32 // the service's bit in Report.Well
 	kind   string
-	probe  health.Probe // used by the one that watches
+	probe  health.Probe // used only by the probe goroutine
 	target health.Target
 
 	health           health.Health
-	since            time.Time // it is well or unwell
+	since            time.Time // time of the last change of health
 	lastErr          string
 	lastErrAt        time.Time
 	probes, failures uint64
@@ -31,14 +31,14 @@ type monitoredService struct {
 	connections      int
 }
 
-// newWatched returns a service that is unwell until the first probe works, or as many in
-// a row as it takes later.
+// newMonitoredService returns a service that starts as unhealthy. A successful first probe marks it healthy; after a
+// failure, it takes rise successes.
 func newMonitoredService(s Service, index int, p health.Probe, rise int) *monitoredService {
 	w := &monitoredService{Service: s, bit: 1 << index, kind: p.Kind, probe: p}
 	w.target = health.Target{URL: &url.URL{Scheme: s.Proto, Host: s.Addr}, Addr: s.Addr}
 	if proxy.Schemes[s.Proto].TLS {
-		// The certificate is for the name that viewers know, which is hardly the one by
-		// which it is reached here. Nothing secret is sent, and edges check it.
+		// The certificate is issued for the public name, which is rarely the name that the agent dials. The probe sends
+		// no secrets, and edges verify the certificate themselves.
 		w.target.TLS = &tls.Config{ServerName: w.target.URL.Hostname(), InsecureSkipVerify: true}
 	}
 	w.health = health.Health{Down: true, Good: rise - 1}
@@ -47,7 +47,7 @@ func newMonitoredService(s Service, index int, p health.Probe, rise int) *monito
 
 func (w *monitoredService) isHealthy() bool { return !w.health.Down }
 
-// trouble is why a service is not well; empty if it is.
+// problem describes why the service is unhealthy. It is empty for a healthy service.
 func (w *monitoredService) problem() string {
 	switch {
 	case w.isHealthy():
@@ -58,7 +58,7 @@ func (w *monitoredService) problem() string {
 	return "is unwell: " + w.lastErr
 }
 
-// watch probes a service until ctx is done.
+// probeLoop probes a service until ctx is done.
 func (a *Agent) probeLoop(ctx context.Context, w *monitoredService) {
 	w.target.Dial = a.probeConns.dial
 	for {
@@ -72,14 +72,14 @@ func (a *Agent) probeLoop(ctx context.Context, w *monitoredService) {
 	}
 }
 
-// probe asks a service once.
+// probe runs one health check of a service and records the result.
 func (a *Agent) probe(ctx context.Context, w *monitoredService) {
 	pctx, cancel := context.WithTimeout(ctx, a.opts.Timeout)
 	defer cancel()
 	began := time.Now()
 	err := a.runProbe(pctx, w)
 	if ctx.Err() != nil || health.IsLocalError(err) {
-		return // which says nothing of the origin
+		return // not the origin's fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no answer to the %s probe within %v", w.kind, a.opts.Timeout)
@@ -93,7 +93,7 @@ func (a *Agent) runProbe(ctx context.Context, w *monitoredService) (err error) {
 	return w.probe.Do(ctx, w.target)
 }
 
-// probed takes note of a probe.
+// handleProbe records a probe result. If the service's health changed, it logs that and triggers a report.
 func (a *Agent) handleProbe(w *monitoredService, err error, took time.Duration) {
 	flipped := a.recordProbe(w, err, took, time.Now())
 	switch {
@@ -107,8 +107,7 @@ func (a *Agent) handleProbe(w *monitoredService, err error, took time.Duration) 
 	a.notify()
 }
 
-// note reports whether the service is well now and was not, or the other way round, or
-// whether it was found unwell to begin with.
+// recordProbe updates the service's state. It reports whether the health changed or this was the first probe.
 func (a *Agent) recordProbe(w *monitoredService, err error, took time.Duration, now time.Time) (flipped bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

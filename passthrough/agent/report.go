@@ -8,14 +8,14 @@ import (
 	"weir/proxy"
 )
 
-// drainTTL is how long it counts that the origin is draining: longer than a report,
-// lest an agent that is ended without ado brings its origin back into rotation.
+// drainTTL is the lifetime of a report from a draining origin. It is longer than report.TTL, so that killing the agent
+// does not put the origin back in rotation.
 const drainTTL = 10 * time.Minute
 
-// notable is how much load, or connections, must change to be told at once.
+// significantChange is the change in load, or relative change in connections, that triggers an immediate report.
 const significantChange = 0.1
 
-// report is what is to be told now. The caller locks.
+// report builds the current report. a.mu must be held.
 func (a *Agent) report() report.Report {
 	r := report.Report{
 		Sessions: a.machine.sessions, Rate: a.machine.rate, Load: a.load(),
@@ -29,9 +29,9 @@ func (a *Agent) report() report.Report {
 	return r
 }
 
-// load is the share of what is nearest to its limit, 0 to 1. The caller locks.
+// load returns the utilization of the busiest resource, from 0 to 1. a.mu must be held.
 func (a *Agent) load() float64 {
-	load := max(a.machine.cpu, a.machine.pressure/2) // something waits soon, where there are few CPUs
+	load := max(a.machine.cpu, a.machine.pressure/2) // halved, because pressure rises early on hosts with few CPUs
 	if a.opts.Capacity > 0 {
 		load = max(load, float64(a.machine.sessions)/float64(a.opts.Capacity))
 	}
@@ -41,8 +41,7 @@ func (a *Agent) load() float64 {
 	return min(load, 1)
 }
 
-// due reports whether there is something to tell after a measurement: much has
-// changed, or it was long ago.
+// isReportDue reports whether the last report is too old or the measurements have changed significantly.
 func (a *Agent) isReportDue(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -54,7 +53,7 @@ func (a *Agent) isReportDue(now time.Time) bool {
 	return math.Abs(r.Load-a.lastReport.Load) >= significantChange || sessions >= significantChange*float64(max(a.lastReport.Sessions, 1))
 }
 
-// tell tells the edges.
+// publish sends the current report to the edges.
 func (a *Agent) publish(now time.Time) {
 	a.mu.Lock()
 	r := a.report()
@@ -67,11 +66,11 @@ func (a *Agent) publish(now time.Time) {
 	a.peers.Tell(report.Topic, r.Append(nil), ttl)
 }
 
-// A measures is what was measured of the machine last.
+// hostStats is the latest measurement of the host.
 type hostStats struct {
 	sessions int // connections to the services
 	counted  bool
 	rate     proxy.BitRate
-	cpu      float64 // share that is busy
-	pressure float64 // share of time in which something waited for the CPU
+	cpu      float64 // busy fraction of CPU time
+	pressure float64 // fraction of time in which a task waited for the CPU
 }

@@ -14,20 +14,20 @@ import (
 	"weir/proxy"
 )
 
-// agentProtos are the protocols of services, in the order of Services.
+// agentProtos lists the service protocols in the order used by Options.Services.
 var agentProtos = []string{"rtsp", "rtsps", "http", "https"}
 
 func isHTTP(proto string) bool { return proxy.Schemes[proto].HTTP }
 
-// A Service is one of the origin's doors.
+// A Service is one of the origin's listeners.
 type Service struct {
 	Proto string // rtsp, rtsps, http or https
-	Addr  string // host:port as this machine reaches it
-	Host  string // as edges reach it; empty: the address of gossip
-	Port  uint16 // as edges reach it
+	Addr  string // host:port as seen from the agent's host
+	Host  string // host that edges dial; empty means the gossip address
+	Port  uint16 // port that edges dial
 }
 
-// Services are the origin's doors, in the order of the bits of Report.Well.
+// Services returns the configured services, in the order of the bits of Report.Well.
 func (o *Options) Services() (all []Service) {
 	for i, addr := range []string{o.RTSP, o.RTSPS, o.HTTP, o.HTTPS} {
 		if addr != "" {
@@ -55,20 +55,20 @@ func (o *Options) service(proto, addr string) Service {
 	return s
 }
 
-// local reports whether a host is this machine to itself only.
+// isLoopback reports whether host is a loopback or unspecified address, which other machines cannot dial.
 func isLoopback(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && (a.Unmap().IsLoopback() || a.IsUnspecified())
 }
 
-// portIn is 0 where there is none.
+// portOf returns the port in hostport, or 0 if there is none.
 func portOf(hostport string) uint16 {
 	_, port, _ := net.SplitHostPort(hostport)
 	n, _ := strconv.ParseUint(port, 10, 16)
 	return uint16(n)
 }
 
-// Validate reports all mistakes at once, each with its flag.
+// Validate returns an error that lists every invalid option with its flag name.
 func (o *Options) Validate() error {
 	var errs []error
 	must := func(ok bool, flag string, value any, want string) {
@@ -114,7 +114,7 @@ func (o *Options) validateNumbers(must func(ok bool, flag string, value any, wan
 	must(o.Capacity >= 0 && o.Capacity <= 1<<31-1, "capacity", o.Capacity, "0 or more")
 }
 
-// complete reports whether s is a host and a port that is not 0.
+// isHostPort reports whether s has both a host and a nonzero port.
 func isHostPort(s string) bool {
 	host, _, err := net.SplitHostPort(s)
 	return err == nil && host != "" && portOf(s) != 0
@@ -132,7 +132,7 @@ func (o *Options) canAdvertise(s string) bool {
 	return host != "" && !strings.ContainsAny(host, "/@%") && (err == nil || !strings.Contains(host, ":"))
 }
 
-// probes are those of the services by protocol.
+// probes returns the health check of each service, keyed by protocol.
 func (o *Options) probes() (map[string]health.Probe, error) {
 	all := map[string]health.Probe{}
 	for _, s := range o.Services() {

@@ -9,25 +9,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The kernel's messages about sockets (sock_diag(7)): a header of 16 bytes, then a
-// request of 56 or an answer of at least 72, with attributes behind. Numbers are the
-// machine's own, ports and addresses big endian.
+// A sock_diag(7) message is a 16-byte header followed by a 56-byte request, or by a response of at least 72 bytes plus
+// attributes. Integers are in host byte order; ports and addresses are big-endian.
 const (
 	diagHeader, diagRequest, diagResponse = 16, 56, 72
 
-	diagState   = 1 << 1 // a set of states: established
-	diagTimeout = 1      // s; the kernel answers at once
+	diagState   = 1 << 1 // state mask that selects TCP_ESTABLISHED
+	diagTimeout = 1      // in seconds; the kernel responds immediately
 )
 
-// established calls visit for each TCP connection of this network namespace, with its
-// local port and where it leads to. It asks the kernel by netlink, which leaves out
-// what is not established; to read /proc/net/tcp takes about twice as long.
+// established calls visit with the local port and remote address of each established TCP connection in this network
+// namespace. It uses netlink, which filters by state in the kernel; reading /proc/net/tcp takes about twice as long.
 func established(visit func(port uint16, remote netip.AddrPort)) error {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return fmt.Errorf("count connections: netlink: %w", err)
 	}
-	defer unix.Close(fd) //nolint:errcheck // nothing is left to be done about it
+	defer unix.Close(fd) //nolint:errcheck // a failed close cannot be handled
 	err = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: diagTimeout})
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		if err == nil {
@@ -40,12 +38,12 @@ func established(visit func(port uint16, remote netip.AddrPort)) error {
 	return nil
 }
 
-// dump asks for the connections of one family.
+// dump visits the established connections of one address family.
 func dump(fd int, family byte, visit func(uint16, netip.AddrPort)) error {
 	if err := unix.Sendto(fd, newDiagRequest(family), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
-	buf := make([]byte, 64<<10) // the kernel fills 32 KiB at most
+	buf := make([]byte, 64<<10) // the kernel sends at most 32 KiB per datagram
 	for {
 		n, _, err := unix.Recvfrom(fd, buf, 0)
 		switch {
@@ -60,7 +58,7 @@ func dump(fd int, family byte, visit func(uint16, netip.AddrPort)) error {
 	}
 }
 
-// diagAsk is the request for all established TCP connections of a family.
+// newDiagRequest returns the netlink request for all established TCP connections of an address family.
 func newDiagRequest(family byte) []byte {
 	b := make([]byte, diagHeader+diagRequest)
 	binary.NativeEndian.PutUint32(b, uint32(len(b)))
@@ -73,7 +71,7 @@ func newDiagRequest(family byte) []byte {
 
 var errDiag = errors.New("an answer that makes no sense")
 
-// diagRead reads the messages of one datagram; done is true after the last one.
+// diagRead parses the netlink messages in one datagram. done is true after the final message of the dump.
 func diagRead(b []byte, visit func(uint16, netip.AddrPort)) (done bool, err error) {
 	for len(b) >= diagHeader {
 		n := int(binary.NativeEndian.Uint32(b))
@@ -103,7 +101,7 @@ func diagRead(b []byte, visit func(uint16, netip.AddrPort)) (done bool, err erro
 	return false, nil
 }
 
-// diagSocket reads the local port and the far end of an answer.
+// diagSocket extracts the local port and the remote address from an inet_diag_msg.
 func diagSocket(b []byte) (port uint16, remote netip.AddrPort) {
 	far := b[24:40]
 	addr, _ := netip.AddrFromSlice(far[:4])

@@ -10,25 +10,25 @@ import (
 	"weir/proxy"
 )
 
-// Status is what the status page shows of an agent.
+// Status is the agent's section of the status page.
 type Status struct {
 	Draining bool            `json:"draining"`
 	Services []ServiceStatus `json:"services"`
 
-	Sessions *int          `json:"sessions"` // connections to the services; null if they cannot be counted
+	Sessions *int          `json:"sessions"` // connections to the services; nil if they cannot be counted
 	Capacity int           `json:"capacity,omitempty"`
 	Rate     proxy.BitRate `json:"sent_bits_per_second"`
-	CPU      float64       `json:"cpu"`      // share that is busy
-	Pressure float64       `json:"pressure"` // share of time in which something waited for the CPU
-	Load     float64       `json:"load"`     // the highest share of anything
+	CPU      float64       `json:"cpu"`      // busy fraction of CPU time
+	Pressure float64       `json:"pressure"` // fraction of time in which a task waited for the CPU
+	Load     float64       `json:"load"`     // utilization of the busiest resource
 	Trouble  string        `json:"measuring_error,omitempty"`
 
-	Told   *report.Report `json:"told"` // last; null before
+	Told   *report.Report `json:"told"` // last published report; nil before the first
 	ToldAt time.Time      `json:"told_at,omitzero"`
-	Check  string         `json:"agent_check,omitempty"` // what other balancers are told
+	Check  string         `json:"agent_check,omitempty"` // current response to HAProxy agent checks
 }
 
-// ServiceStatus is what the status page shows of a service.
+// ServiceStatus is the state of one service on the status page.
 type ServiceStatus struct {
 	Proto       string    `json:"proto"`
 	Addr        string    `json:"addr"`
@@ -37,13 +37,13 @@ type ServiceStatus struct {
 	Sessions    int       `json:"sessions"`
 	LastError   string    `json:"last_error,omitempty"`
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
-	Probe       string    `json:"probe"` // its kind
+	Probe       string    `json:"probe"` // kind of probe
 	Probes      uint64    `json:"probes"`
 	Failures    uint64    `json:"probe_failures"`
 	Took        float64   `json:"last_probe_s"`
 }
 
-// Status implements proxy.Part.
+// Status implements [proxy.Part].
 func (a *Agent) Status() any {
 	s := Status{Services: []ServiceStatus{}, Capacity: a.opts.Capacity}
 	if a.checkListener != nil {
@@ -67,7 +67,7 @@ func (a *Agent) Status() any {
 	return s
 }
 
-// status is called with the Agent's lock held.
+// status returns the service's entry for the status page. Agent.mu must be held.
 func (w *monitoredService) status() ServiceStatus {
 	s := ServiceStatus{
 		Proto: w.Proto, Addr: w.Addr, State: health.Idle, Since: w.since, Sessions: w.connections,
@@ -79,7 +79,7 @@ func (w *monitoredService) status() ServiceStatus {
 	return s
 }
 
-// register declares the agent's metrics.
+// register registers the agent's metrics.
 func (a *Agent) register(reg prometheus.Registerer) {
 	gauge := func(name, help string, labels prometheus.Labels, value func() float64) {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_agent_" + name, Help: help, ConstLabels: labels}, func() float64 {

@@ -1,5 +1,5 @@
-// Package failover has the flags that say for what an origin that dies is replaced under its viewers.
-// The way to the origins, the relay and the splitter heed them.
+// Package failover defines the flags that select which sessions fail over to another origin. The balancer, the relay
+// and the splitter share them.
 package failover
 
 import (
@@ -9,22 +9,22 @@ import (
 	"strings"
 )
 
-// For says for what an origin that dies is replaced by another without the
-// viewer being told: "live", "vod" and "http", separated by commas, or "off".
+// Kinds lists the kinds of session that fail over transparently when their origin dies. It is a comma-separated subset
+// of "live", "vod" and "http", or "off".
 type Kinds string // default live,vod,http
 
 var _ flag.Value = (*Kinds)(nil)
 
-// defaultFailover stands for "".
+// defaultFailover is the meaning of an empty Kinds.
 const defaultFailover = Kinds("live,vod,http")
 
-// Names of flags.
+// Flag names.
 const (
 	failoverName = "origin.failover"
 	strictName   = "origin.strict"
 )
 
-// Of is what a set of flags says of failover, if it has its flags.
+// FromFlags returns the failover settings in fs, or the defaults if [Flag] has not registered them.
 func FromFlags(fs *flag.FlagSet) (kind Kinds, strict bool) {
 	kind = defaultFailover
 	if f := fs.Lookup(failoverName); f != nil {
@@ -36,15 +36,15 @@ func FromFlags(fs *flag.FlagSet) (kind Kinds, strict bool) {
 	return kind, strict
 }
 
-// Flag declares -origin.failover, which sets f, and -origin.strict. They are
-// declared once, for all parts that heed them.
+// Flag registers -origin.failover, which sets f, and -origin.strict. Call it once per flag set; other packages read the
+// values with [FromFlags].
 func Flag(fs *flag.FlagSet, f *Kinds) {
 	*f = defaultFailover
 	fs.Bool(strictName, false, "let another origin go on with an RTSP stream only if its description has the same parameter sets (SPS, PPS, VPS). That is for recorders that read them there only. Otherwise sets that differ are sent before each key frame")
 	fs.Var(f, failoverName, "`kinds` of viewers who go on with another origin when theirs dies: live, vod and http, between commas, or off. The others are disconnected, and dial again")
 }
 
-// Set implements flag.Value.
+// Set implements [flag.Value].
 func (f *Kinds) Set(s string) error {
 	if s == "off" {
 		*f = Kinds(s)
@@ -59,7 +59,7 @@ func (f *Kinds) Set(s string) error {
 	return nil
 }
 
-// String implements flag.Value.
+// String implements [flag.Value].
 func (f *Kinds) String() string {
 	if f == nil || *f == "" {
 		return string(defaultFailover)
@@ -67,7 +67,7 @@ func (f *Kinds) String() string {
 	return string(*f)
 }
 
-// Has reports whether what ("live", "vod", "http") goes on.
+// Has reports whether failover is enabled for kind, which is "live", "vod" or "http".
 func (f *Kinds) Has(kind string) bool {
 	for one := range strings.SplitSeq(f.String(), ",") {
 		if one == kind {

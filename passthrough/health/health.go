@@ -1,9 +1,8 @@
-// Package health finds out how a server is, and keeps what is known of it. A Probe asks a server; a Health puts
-// together what probes, dials and viewers tell, as one of four states. Edges use both for their origins, and agents
-// for the services of theirs.
+// Package health implements active and passive health checks. A [Probe] checks a server once. A [Health] combines the
+// results of probes, dials and sessions into one of four states. Edges use both for origins, and agents use them for
+// local services.
 //
-// Nothing here has goroutines or locks of its own: who owns a Probe or a Health says when it is asked, and tells the
-// time.
+// The package has no goroutines or locks. Callers schedule the probes, serialize access and pass in the time.
 package health
 
 import (
@@ -11,48 +10,46 @@ import (
 	"time"
 )
 
-// What is believed of an origin.
+// The health states of an origin.
 const (
-	Idle    = "idle"    // nothing is known yet: as good as up
-	Up      = "up"      //
-	Down    = "down"    // a dial or enough probes failed
-	Ejected = "ejected" // it answers, but badly: no viewers for a while
+	Idle    = "idle" // not tried yet; treated as up
+	Up      = "up"
+	Down    = "down"    // a dial failed, or several probes did
+	Ejected = "ejected" // reachable, but temporarily excluded after failed sessions
 )
 
 const (
-	// StrikesOut is how many failures in a row eject an origin. One is not
-	// enough, silence included: a single stream that went silent is its
-	// publisher's fault more often than its server's. A failure asks for a probe
-	// instead, which sees in no time whether the server is gone.
+	// MaxFailures is the number of consecutive failures that eject an origin. One failure is not enough, even a stall:
+	// a single stalled stream is more often the publisher's fault than the server's. Each failure triggers a probe
+	// instead, which quickly detects a dead server.
 	MaxFailures = 3
-	// StrikeAge is how long a failure counts.
+	// FailureWindow is how long a failure counts toward MaxFailures.
 	FailureWindow = 30 * time.Second
-	// strikeShare is how many sessions that go on outweigh a failure: else one
-	// bad stream among hundreds of good ones that last for hours would eject
-	// their origin again and again.
+	// sessionsPerFailure is the number of working sessions that outweigh one failure. Without it, one bad stream among
+	// hundreds of long-lived good ones would eject the origin repeatedly.
 	sessionsPerFailure = 10
 
-	baseEjectionTime      = 5 * time.Second // doubled each time
+	baseEjectionTime      = 5 * time.Second // doubles with each ejection
 	maxEjectionTime       = 5 * time.Minute
-	ejectionDecayInterval = time.Minute // of good time for each ejection
+	ejectionDecayInterval = time.Minute // time without failures that cancels one past ejection
 )
 
-// A Health is what is known of one origin, a state machine that its callers tell
-// the time. The zero value knows nothing.
+// Health is the health state machine of one origin. Callers pass in the current time. The zero value is in the state
+// Idle.
 type Health struct {
-	Known              bool // it has been tried
+	Known              bool // the origin has been probed or dialed
 	Down               bool
-	Good, failedProbes int       // probes in a row
-	Strikes            int       // failures in a row
-	lastFailure        time.Time // the last of them
-	ejectedUntil       time.Time // ejected until then; zero if not
-	Undialed           bool      // down or ejected, and no dial has worked since
-	ejections          int       // not forgiven yet
-	healthySince       time.Time // when good time began
-	Recovered          time.Time // when it last came back; zero if never
+	Good, failedProbes int       // consecutive successful and failed probes
+	Strikes            int       // consecutive failed sessions or requests
+	lastFailure        time.Time // time of the last failed session or request
+	ejectedUntil       time.Time // zero if not ejected
+	Undialed           bool      // down or ejected because it cannot be dialed
+	ejections          int       // recent ejections; sets the length of the next one
+	healthySince       time.Time // start of the current period without failures
+	Recovered          time.Time // time of the last recovery; zero if none
 }
 
-// State is one word for it: idle, up, down or ejected.
+// State returns Idle, Up, Down or Ejected.
 func (h *Health) State() string {
 	switch {
 	case h.Down:
@@ -65,18 +62,18 @@ func (h *Health) State() string {
 	return Idle
 }
 
-// Usable reports whether viewers may be sent there.
+// Usable reports whether the origin may receive new sessions.
 func (h *Health) Usable() bool { return !h.Down && h.ejectedUntil.IsZero() }
 
-// EndEjection ends an ejection whose time is over.
+// EndEjection ends the current ejection if it has expired.
 func (h *Health) EndEjection(now time.Time) {
 	if !h.ejectedUntil.IsZero() && !now.Before(h.ejectedUntil) {
 		h.Recovered, h.ejectedUntil, h.Undialed = h.ejectedUntil, time.Time{}, false
 	}
 }
 
-// DialFailed takes the origin down until probes bring it up again; without probes
-// only time can.
+// DialFailed records a failed dial. A probed origin stays down until its probes succeed. An origin without probes is
+// ejected instead, so that it returns after a while.
 func (h *Health) DialFailed(now time.Time, probed bool) {
 	h.Known, h.Good = true, 0
 	switch {
@@ -88,9 +85,8 @@ func (h *Health) DialFailed(now time.Time, probed bool) {
 	}
 }
 
-// DialWorked is told of connections made for viewers. What could not be dialed
-// and now is, as a last resort, has come back; what accepts connections but fails
-// probes or viewers has not.
+// DialWorked records a successful dial for a viewer. An origin that was unreachable recovers at once. One that accepts
+// connections but fails probes or sessions does not.
 func (h *Health) DialWorked(now time.Time) {
 	h.Known = true
 	switch {
@@ -102,8 +98,8 @@ func (h *Health) DialWorked(now time.Time) {
 	}
 }
 
-// rise begins another life. What died took its sessions along, and these its good name:
-// that is no more than one failure.
+// markUp records a recovery. It cancels the current ejection, because all the sessions that a crash ended amount to a
+// single failure.
 func (h *Health) markUp(now time.Time) {
 	h.Down, h.Undialed, h.Good, h.failedProbes, h.Strikes, h.Recovered = false, false, 0, 0, 0, now
 	if !h.ejectedUntil.IsZero() {
@@ -111,7 +107,7 @@ func (h *Health) markUp(now time.Time) {
 	}
 }
 
-// Probed is told of a probe, and whether that could dial.
+// Probed records the result of a probe. dialed reports whether the probe was able to connect.
 func (h *Health) Probed(ok, dialed bool, now time.Time, rise, fall int) {
 	h.Known = true
 	if !ok {
@@ -129,8 +125,8 @@ func (h *Health) Probed(ok, dialed bool, now time.Time, rise, fall int) {
 	}
 }
 
-// Pause is the time to the next probe: a fifth of the usual one while probes fail, within 10 % so that edges and
-// origins do not fall into step.
+// NextInterval returns the delay until the next probe: interval, or a fifth of it while probes fail. It adds 10% jitter
+// so that the probes of different edges and origins do not synchronize.
 func (h *Health) NextInterval(interval time.Duration) time.Duration {
 	d := interval
 	if h.Down || h.failedProbes > 0 {
@@ -139,9 +135,8 @@ func (h *Health) NextInterval(interval time.Duration) time.Duration {
 	return time.Duration(float64(d) * (0.9 + 0.2*rand.Float64()))
 }
 
-// Failed counts a failure of a viewer's session or request, and reports whether
-// it is one too many beside those that go on; mayEject says whether the pool can
-// do without the origin.
+// Failed records a failed session or request and reports whether that ejected the origin. sessions is the number of
+// sessions that still work, and mayEject reports whether the pool can spare the origin.
 func (h *Health) Failed(now time.Time, sessions int, mayEject bool) (ejected bool) {
 	h.Known = true
 	if now.Sub(h.lastFailure) > FailureWindow {
@@ -157,13 +152,13 @@ func (h *Health) Failed(now time.Time, sessions int, mayEject bool) (ejected boo
 	return true
 }
 
-// Worked ends a row of failures.
+// Succeeded records a successful request, which resets the count of consecutive failures.
 func (h *Health) Succeeded() { h.Known, h.Strikes = true, 0 }
 
 func (h *Health) eject(now time.Time) {
 	h.decayEjections(now)
 	d := maxEjectionTime
-	if h.ejections < 6 { // 5 s doubled six times is more than 5 min
+	if h.ejections < 6 { // 5 s << 6 exceeds the maximum of 5 min
 		d = baseEjectionTime << h.ejections
 	}
 	h.ejections++
@@ -172,7 +167,7 @@ func (h *Health) eject(now time.Time) {
 	h.healthySince = h.ejectedUntil
 }
 
-// forgive takes one ejection off for each minute without a failure.
+// decayEjections cancels one past ejection for each minute without a failure.
 func (h *Health) decayEjections(now time.Time) {
 	good := now.Sub(h.healthySince)
 	if good < 0 {
@@ -182,8 +177,8 @@ func (h *Health) decayEjections(now time.Time) {
 	h.healthySince = now
 }
 
-// Share is the part of its weight that an origin gets: from a tenth to all of it
-// after it has come back, all of it from the start.
+// WeightFactor returns the fraction of its configured weight that the origin receives. It ramps from 0.1 to 1 during
+// slowStart after a recovery, and is 1 at startup.
 func (h *Health) WeightFactor(now time.Time, slowStart time.Duration) float64 {
 	since := now.Sub(h.Recovered)
 	if h.Recovered.IsZero() || since >= slowStart {

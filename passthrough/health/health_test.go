@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// epoch is when the tests of health begin.
+// epoch is the start time of the health tests.
 var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func at(d time.Duration) time.Time { return epoch.Add(d) }
@@ -70,9 +70,8 @@ func TestHealthOfProbes(t *testing.T) {
 	}
 }
 
-// Without probes only time brings back what could not be dialed, or a viewer.
-// TestAnotherLife: an origin that died under its sessions, and was restarted, is not held
-// for bad, nor worse each time.
+// An origin that crashed with active sessions and restarted is not left ejected, and repeated restarts do not lengthen
+// its ejections.
 func TestRestartClearsEjection(t *testing.T) {
 	var h Health
 	now := epoch
@@ -96,7 +95,7 @@ func TestHealthWithoutProbes(t *testing.T) {
 	var h Health
 	h.DialFailed(epoch, false)
 	wantState(t, "after the dial", &h, at(4*time.Second), Ejected)
-	h.DialFailed(at(4*time.Second), false) // a last resort does not prolong it
+	h.DialFailed(at(4*time.Second), false) // a failed last-resort dial does not extend the ejection
 	wantState(t, "after 5 s", &h, at(5*time.Second), Up)
 	h.DialFailed(at(5*time.Second), false)
 	wantState(t, "again", &h, at(14*time.Second), Ejected)
@@ -104,7 +103,7 @@ func TestHealthWithoutProbes(t *testing.T) {
 	wantState(t, "after a dial that worked", &h, at(14*time.Second), Up)
 }
 
-// strikes lets an origin fail until it is out, and returns for how long it is.
+// failUntilEjected records failures until the origin is ejected, and returns the length of the ejection.
 func failUntilEjected(t testing.TB, h *Health, now time.Time) time.Duration {
 	t.Helper()
 	h.EndEjection(now)
@@ -134,7 +133,7 @@ func TestEjectionGrowsAndIsForgiven(t *testing.T) {
 	f(160 * time.Second)
 	f(5 * time.Minute)
 	f(5 * time.Minute)
-	now = now.Add(4 * time.Minute) // four of eight are forgiven
+	now = now.Add(4 * time.Minute) // four of the eight ejections decay
 	f(80 * time.Second)
 	now = now.Add(time.Hour)
 	f(5 * time.Second)
@@ -180,7 +179,7 @@ func TestSlowStart(t *testing.T) {
 		}
 	}
 	h.Probed(true, true, epoch, 1, 1)
-	f(0, 1) // not at the start
+	f(0, 1) // no slow start at startup
 	h.DialFailed(epoch, true)
 	h.Probed(true, true, epoch, 1, 1)
 	f(0, 0.1)

@@ -18,10 +18,10 @@ const (
 	// maxHeaderBytes limits the response headers that a probe reads, including those of 1xx responses.
 	maxHeaderBytes = 256 << 10
 
-	staleAfter = 30 * time.Second // at least: encoders hiccup
+	staleAfter = 30 * time.Second // minimum age of a stale playlist; tolerates encoder hiccups
 )
 
-// request asks for the probe's path. The connection is for this one question.
+// request sends a GET for the probe's path and returns the final response. The connection is not reused.
 func (p *Probe) request(c net.Conn, t Target) (*http.Response, error) {
 	req := &http.Request{Method: http.MethodGet, URL: p.URL(t), Host: t.URL.Host, Header: http.Header{"User-Agent": {"Weir"}}, Close: true}
 	if user := t.URL.User; user != nil {
@@ -82,9 +82,9 @@ func (p *Probe) playlist(c net.Conn, t Target, now time.Time) error {
 	return p.seen.advance(pl, now)
 }
 
-// A mediaPlaylist is what a probe wants to know of one (RFC 8216).
+// A mediaPlaylist holds the fields of an HLS media playlist (RFC 8216) that show whether it advances.
 type mediaPlaylist struct {
-	sequence uint64 // of the first segment
+	sequence uint64 // media sequence number of the first segment
 	last     string // URI of the last segment or part
 	target   time.Duration
 	ended    bool
@@ -107,7 +107,7 @@ func parsePlaylist(text []byte) (pl mediaPlaylist, err error) {
 	return pl, nil
 }
 
-// A playlistMark is where a playlist was, and since when.
+// playlistProgress is the last observed position of a live playlist, and the time at which it was first seen.
 type playlistProgress struct {
 	sequence uint64
 	last     string

@@ -9,11 +9,10 @@ import (
 	"weir/proxy"
 )
 
-// Quickest is the least time between two probes of an origin that fails, unless
-// -origin.check is less.
+// MinProbeInterval is the shortest interval between probes of a failing origin, unless -origin.check is shorter.
 const MinProbeInterval = 200 * time.Millisecond
 
-// Sleep waits for d, for ever if that is 0; it reports whether ctx still goes on.
+// Sleep waits for d, or until ctx is done if d is not positive. It returns false if ctx ended.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		<-ctx.Done()
@@ -22,13 +21,12 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	return proxy.Sleep(ctx, d)
 }
 
-// SleepUntil is proxy.Sleep with the time at which it ends.
+// SleepUntil waits until t. It returns false if ctx ended first.
 func SleepUntil(ctx context.Context, t time.Time) bool {
 	return proxy.Sleep(ctx, time.Until(t))
 }
 
-// OwnFault reports whether a dial failed because this machine has run out of files or
-// ports.
+// IsLocalError reports whether a dial failed because this host ran out of file descriptors or ports.
 func IsLocalError(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.EADDRNOTAVAIL)
 }

@@ -13,40 +13,39 @@ import (
 	"time"
 )
 
-// A Probe asks a server whether it is well. A Probe is for one server and one
-// goroutine: that of a live playlist remembers what it saw. The zero Probe is of no
-// kind and fails.
+// A Probe is an active health check of one server. It is not safe for concurrent use, because an HLS probe keeps state
+// between calls. The zero Probe always fails.
 type Probe struct {
-	// Kind is what is asked:
-	//   tcp       the server accepts a connection (and ends a TLS handshake)
-	//   rtsp      it answers OPTIONS, whatever the answer
-	//   describe  it describes Path: 200 and an SDP
-	//   http      it answers a GET of Path with a status from Low to High
-	//   hls       Path is a playlist that has ended, or advances: within three
-	//             target durations, but at least 30 s, between calls of Do
+	// Kind selects the check:
+	//
+	//	tcp       the server accepts a connection and completes any TLS handshake
+	//	rtsp      it responds to OPTIONS with any status
+	//	describe  it responds to DESCRIBE of Path with 200 and an SDP
+	//	http      it responds to GET of Path with a status from Low to High
+	//	hls       the playlist at Path has ended, or advances within three target
+	//	          durations (at least 30 s) across calls of Do
 	Kind      string
-	Path      string // decoded, below the target's; "" for what the target's URL names
-	Query     string // raw
+	Path      string // decoded and relative to the target URL; empty means that URL itself
+	Query     string // not decoded
 	Low, High int
 
-	SignIn       bool // rtsp also asks for the stream, to see whether the password is right
-	SignInStatus int  // the status that answered this; 0 for none
+	SignIn       bool // an rtsp probe also sends DESCRIBE, to verify the credentials
+	SignInStatus int  // status code of the response to DESCRIBE; 0 if none
 
 	seen playlistProgress
 }
 
-// A Target is the server that a Probe asks.
+// A Target is the server that a Probe checks.
 type Target struct {
-	URL    *url.URL    // with credentials; Probe.Path is below its path
-	Addr   string      // to dial, host:port
-	TLS    *tls.Config // nil in the clear; the caller's own
-	Header http.Header // added to HTTP requests; a Host among them replaces the URL's
-	// Dial makes the connection; nil for the system's way.
+	URL    *url.URL    // base URL for Probe.Path, including credentials
+	Addr   string      // host:port to dial
+	TLS    *tls.Config // nil for plaintext; owned by the caller
+	Header http.Header // added to HTTP requests; a Host header overrides the URL's host
+	// Dial opens the connection. If it is nil, a zero [net.Dialer] is used.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// ParseProbe reads what stands behind probe= in the options of an origin, such as
-// tcp, describe:/live/clock or http:/health=200-299.
+// ParseProbe parses the value of an origin's probe= option, such as tcp, describe:/live/clock or http:/health=200-299.
 func ParseProbe(s string) (Probe, error) {
 	kind, rest, hasPath := strings.Cut(s, ":")
 	p := Probe{Kind: kind, Low: 200, High: 399}
@@ -79,11 +78,11 @@ func ParseProbe(s string) (Probe, error) {
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
-// cutStatus reads =200 or =200-399 off the end.
+// cutStatus removes a trailing =200 or =200-399 from s and stores the status range in p.
 func (p *Probe) cutStatus(s string) (rest string, err error) {
 	i := strings.LastIndexByte(s, '=')
 	if i < 0 || strings.Trim(s[i+1:], "0123456789-") != "" {
-		return s, nil // none, or it is part of the path
+		return s, nil // no status suffix; any "=" belongs to the path
 	}
 	low, high, isRange := strings.Cut(s[i+1:], "-")
 	if !isRange {
@@ -98,18 +97,17 @@ func (p *Probe) cutStatus(s string) (rest string, err error) {
 	return s[:i], nil
 }
 
-// Web reports whether a probe asks over HTTP.
+// IsHTTP reports whether the probe uses HTTP.
 func (p *Probe) IsHTTP() bool { return p.Kind == "http" || p.Kind == "hls" }
 
-// Do asks once. Its errors hold neither credentials nor queries; the time-out is
-// that of ctx.
+// Do runs the check once, within the deadline of ctx. Its errors contain no credentials or query strings.
 func (p *Probe) Do(ctx context.Context, t Target) error {
 	c, err := t.open(ctx)
 	if err != nil {
 		return fmt.Errorf("%s probe: %w", p.Kind, err)
 	}
 	defer c.Close()
-	stop := context.AfterFunc(ctx, func() { c.Close() }) //nolint:errcheck // to end what waits for it
+	stop := context.AfterFunc(ctx, func() { c.Close() }) //nolint:errcheck // unblocks pending I/O
 	defer stop()
 	err = p.check(c, t)
 	if err != nil && ctx.Err() != nil {
@@ -121,7 +119,7 @@ func (p *Probe) Do(ctx context.Context, t Target) error {
 	return nil
 }
 
-// ask talks on a connection that ends with the time.
+// check runs the probe's protocol exchange on c, which Do closes on timeout.
 func (p *Probe) check(c net.Conn, t Target) error {
 	switch p.Kind {
 	case "tcp":
@@ -138,7 +136,7 @@ func (p *Probe) check(c net.Conn, t Target) error {
 	return errors.New("there is no such probe")
 }
 
-// open connects, and shakes hands where there is TLS.
+// open dials the target and performs the TLS handshake, if any.
 func (t *Target) open(ctx context.Context) (net.Conn, error) {
 	dial := t.Dial
 	if dial == nil {
@@ -150,13 +148,13 @@ func (t *Target) open(ctx context.Context) (net.Conn, error) {
 	}
 	secure := tls.Client(c, t.TLS)
 	if err := secure.HandshakeContext(ctx); err != nil {
-		c.Close() //nolint:errcheck // of no use
+		c.Close() //nolint:errcheck // the handshake error takes precedence
 		return nil, err
 	}
 	return secure, nil
 }
 
-// URL is what to ask for, without credentials.
+// URL returns the URL that the probe requests from t, without credentials.
 func (p *Probe) URL(t Target) *url.URL {
 	u := *t.URL
 	u.User = nil

@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// target is the server at a URL.
+// target returns the Target for a URL.
 func target(t testing.TB, raw string) Target {
 	t.Helper()
 	u, err := url.Parse(raw)
@@ -29,7 +29,7 @@ func target(t testing.TB, raw string) Target {
 	return Target{URL: u, Addr: u.Host}
 }
 
-// ask does one probe.
+// runProbe parses and runs one probe.
 func runProbe(t testing.TB, probe string, target Target) error {
 	t.Helper()
 	p, err := ParseProbe(probe)
@@ -41,7 +41,7 @@ func runProbe(t testing.TB, probe string, target Target) error {
 	return p.Do(ctx, target)
 }
 
-// wantProbe fails the test unless the error of a probe has want in it; "" is none.
+// wantProbe checks that err contains want, or is nil if want is empty, and that it leaks no password.
 func wantProbe(t testing.TB, what string, err error, want string) {
 	t.Helper()
 	if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
@@ -92,14 +92,14 @@ func TestProbeRTSP(t *testing.T) {
 	wantProbe(t, "the zero Probe", new(Probe).Do(t.Context(), target(t, o.URL())), "no such probe")
 }
 
-// answering is a server that sends a text to everybody who has asked something.
+// fixedServer starts a server that sends text after the first line of each request, and returns its address.
 func fixedServer(t testing.TB, text string) string {
 	t.Helper()
 	addr, conns := proxytest.Listen(t, "127.0.0.1")
 	go func() {
 		for c := range conns {
 			if _, err := bufio.NewReader(c).ReadString('\n'); err == nil {
-				io.WriteString(c, text) //nolint:errcheck // the probe says what came
+				io.WriteString(c, text) //nolint:errcheck // the probe reports what it received
 			}
 			c.Close()
 		}
@@ -123,8 +123,7 @@ func TestProbeUnusualResponses(t *testing.T) {
 	f("http:/", "http", "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n", "")
 }
 
-// A server that accepts and says nothing fails a probe in time, and so does one
-// that nobody waits for any more.
+// A probe of a server that accepts the connection but never responds ends at the context's deadline.
 func TestProbeTimeout(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	for _, probe := range []string{"rtsp", "describe:/x", "http:/x", "hls:/x"} {
@@ -185,7 +184,7 @@ func TestPlaylistMustAdvance(t *testing.T) {
 	f(30*time.Second, live(7, "4", "a.ts"), "")
 	f(31*time.Second, live(7, "4", "a.ts"), "has not advanced for 31s")
 	f(32*time.Second, live(8, "4", "a.ts"), "")
-	f(62*time.Second, live(8, "4", "b.ts"), "") // a growing event playlist
+	f(62*time.Second, live(8, "4", "b.ts"), "") // a growing EVENT playlist
 	f(93*time.Second, live(8, "20", "b.ts"), "")
 	f(123*time.Second, live(8, "20", "b.ts"), "has not advanced for 1m1s")
 	f(200*time.Second, live(1, "4", "a.ts"), "") // the packager was restarted

@@ -11,7 +11,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// An rtspClient asks an RTSP server one question after another.
+// An rtspClient sends RTSP requests sequentially on one connection.
 type rtspClient struct {
 	net.Conn
 	r    *wire.Reader
@@ -40,14 +40,14 @@ func (c *rtspClient) do(req *wire.Request) (*wire.Response, error) {
 	}
 }
 
-// options is content with any answer: many cameras want to know who asks.
+// options sends OPTIONS and accepts any status, because many cameras respond with 401.
 func (p *Probe) options(c net.Conn, t Target) error {
 	u := *t.URL
 	u.User, u.Path, u.RawPath, u.RawQuery = nil, "/", "", ""
 	client := newRTSPClient(c)
 	_, err := client.do(&wire.Request{Method: "OPTIONS", URL: u.String()})
 	if err == nil && p.SignIn {
-		p.describe(client, t) //nolint:errcheck // a server that does not have it is well all the same
+		p.describe(client, t) //nolint:errcheck // a missing stream does not make the server unhealthy
 	}
 	return err
 }

@@ -13,15 +13,15 @@ import (
 
 var _ proxy.AdminProvider = (*Balancer)(nil)
 
-// Admin implements proxy.Adminer. It is mounted behind the guard of proxy/admin, which asks for the
-// token and turns away what another site's page sends. What it answers:
+// Admin implements [proxy.Adminer]. The handler is mounted behind proxy/admin, which checks the token and rejects
+// cross-site requests. It serves:
 //
-//	GET /list            the origins, as in Status
-//	PUT /drain/NAME      sends nobody new there, and live feeds elsewhere in their turn: {"origins": N}
-//	DELETE /drain/NAME   brings it back, slowly as after a failure
+//	GET /list           lists the origins, as in Status
+//	PUT /drain/NAME     stops new sessions and hands over live ones; returns {"origins": N}
+//	DELETE /drain/NAME  puts the origin back in rotation, with slow start
 //
-// NAME is as in the list. The name of a host with several addresses means all of them. This node alone
-// heeds it, until it restarts.
+// NAME is a name from the list. A hostname selects all of its addresses. A drain applies only to this node and lasts
+// until it restarts.
 func (b *Balancer) Admin() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", adminHelp)
@@ -33,7 +33,7 @@ func (b *Balancer) Admin() http.Handler {
 
 func adminHelp(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET list           the origins\n"+ //nolint:errcheck // the operator has left
+	io.WriteString(w, "GET list           the origins\n"+ //nolint:errcheck // the client has disconnected
 		"PUT drain/NAME     sends nobody new to an origin\n"+
 		"DELETE drain/NAME  brings it back\n")
 }
@@ -49,7 +49,7 @@ func (b *Balancer) serveDrain(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, map[string]int{"origins": n})
 }
 
-// drain returns how many origins have the name.
+// drain starts or ends the drain of all origins with the given name, and returns their number.
 func (b *Balancer) drain(name string, on bool, now time.Time) (n int) {
 	all := b.all()
 	b.mu.Lock()
@@ -69,5 +69,5 @@ func (b *Balancer) drain(name string, on bool, now time.Time) (n int) {
 
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(v) //nolint:errcheck // the operator has left
+	json.NewEncoder(w).Encode(v) //nolint:errcheck // the client has disconnected
 }

@@ -9,8 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestOperatorDrains: an origin that an operator drains gets nobody new, and its live feeds go elsewhere.
-// Then it is brought back.
+// An origin that an operator drains gets no new sessions, and its live sessions move away until the drain is lifted.
 func TestOperatorDrains(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")

@@ -6,34 +6,35 @@ import (
 	"weir/passthrough/report"
 )
 
-// A word is what an origin's agent says of it, and an operator. The zero word says nothing. The
-// balancer's lock guards it.
+// agentState is the state of an origin as reported by its agent or set by an operator. The zero value means that there
+// is neither. Balancer.mu guards it.
 type agentState struct {
-	node                             string // the agent's name; "" for none
+	node                             string // name of the agent; empty if there is none
 	draining, unreachable, unhealthy bool
-	adminDrain                       bool // an operator drains it: see Admin
-	capacity                         int  // 0 for not known
+	adminDrain                       bool // drained through the admin API
+	capacity                         int  // session limit; 0 if unknown
 	report                           report.Report
-	hasCount                         bool // the report counts
+	hasCount                         bool // report.Sessions is valid
 	reportedAt                       time.Time
-	opened                           int // sessions of this edge that the report may not have yet
+	opened                           int // sessions that this edge has opened since the report
 }
 
-// What agents say is told at least so often; a report is as good as new for so long.
+// maxReportInterval is the longest interval between an agent's reports. An identical report after that long must be a
+// new one.
 const maxReportInterval = 3 * time.Second
 
-// fullLoad is the load of a machine from which on it gets new sessions last.
+// fullLoad is the host load at which an origin becomes the last choice for new sessions.
 const fullLoad = 0.95
 
-// update takes what is found of an origin.
+// update applies the latest discovery data.
 func (a *agentState) update(f report.DiscoveredOrigin, now time.Time) {
 	a.node, a.draining, a.unreachable, a.unhealthy, a.capacity = f.Node, f.Draining || f.Gone, f.Silent, f.Unwell, f.Capacity
 	switch {
 	case f.Report == nil || f.Report.Uncounted:
 		a.hasCount = false
 	case !a.hasCount || *f.Report != a.report || now.Sub(a.reportedAt) >= maxReportInterval:
-		// One that says the same as before may be the same: sessions that were opened
-		// since are counted on until it must be a new one.
+		// An unchanged report may be a repeat of the previous one, so opened is reset only when the report is certain
+		// to be new.
 		a.report, a.hasCount, a.reportedAt, a.opened = *f.Report, true, now, 0
 	}
 	if a.report.Load = 0; f.Report != nil {
@@ -41,22 +42,21 @@ func (a *agentState) update(f report.DiscoveredOrigin, now time.Time) {
 	}
 }
 
-// load is how many sessions the origin has, all edges' together; ok is false if that
-// is not known.
+// load returns the origin's session count across all edges. ok is false if the count is unknown.
 func (a *agentState) load() (n int, ok bool) { return a.report.Sessions + a.opened, a.hasCount }
 
-// refuses reports whether its own word is that nobody new is to go there.
+// rejectsSessions reports whether the origin is draining or its agent considers it unhealthy.
 func (a *agentState) rejectsSessions() bool { return a.isDraining() || a.unhealthy }
 
-// leaves reports whether it drains.
+// isDraining reports whether the agent or an operator has taken the origin out of rotation.
 func (a *agentState) isDraining() bool { return a.draining || a.adminDrain }
 
-// comesLast reports whether new sessions go there only if they cannot go elsewhere.
+// isDeprioritized reports whether the origin should get new sessions only when no other origin can take them.
 func (a *agentState) isDeprioritized() bool {
 	return a.unreachable || a.node != "" && a.report.Load >= fullLoad
 }
 
-// says is the word for people, "" if there is none.
+// label returns the state as shown in the status and the log, or "" if there is nothing to show.
 func (a *agentState) label() string {
 	switch {
 	case a.adminDrain:
@@ -73,7 +73,7 @@ func (a *agentState) label() string {
 	return "ready"
 }
 
-// status fills in what a word has for the status page.
+// fillStatus copies the agent's data into s.
 func (a *agentState) fillStatus(s *OriginStatus, now time.Time) {
 	s.Agent, s.Word = a.node, a.label()
 	if a.node == "" {

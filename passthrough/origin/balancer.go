@@ -1,17 +1,18 @@
-// Package origin is the way to the origins. Its Balancer turns "this path, please" into a connection to
-// a server that has it (dial.go), or into an answer over HTTP (http.go).
+// Package origin implements the load balancer for origin servers. Given a path, a [Balancer] returns an RTSP connection
+// (dial.go) or an HTTP response (http.go) from an origin that serves it.
 //
-// Origins form pools by kind (RTSP or HTTP) and path prefix. pool.go says where a new session goes,
-// by -origin.balance (strategies.go). A pool never lends from another. An origin is usable while it is
-// not down (a dial or -origin.fall probes failed) and not ejected (three viewers in a row were let down by it: package health).
-// What looks dead is still tried when there is nothing better. One dial is bounded by -origin.timeout,
-// an answer only by the caller's context.
+// Origins are grouped into pools by protocol (RTSP or HTTP) and path prefix. pool.go selects an origin with the
+// strategy set by -origin.balance (strategies.go), and never falls back to another pool. An origin is usable unless it
+// is down (a dial or -origin.fall probes failed) or ejected (three consecutive sessions failed; see package health).
+// Unusable origins are still tried as a last resort. -origin.timeout limits each dial; the caller's context limits the
+// response.
 //
-// An agent beside an origin says how it is: that is a word (agent_word.go) about an origin, discovered or
-// configured (discover.go).
+// An agent on the origin's host can report its state and load (agent_state.go), for both configured and discovered
+// origins (discover.go).
 //
-// Locks: the Balancer's guards pools and the state of all origins. It is held for a choice, never over
-// I/O, logging or metrics. Discover holds another over all it does. streamMemory's is held alone.
+// Locking: Balancer.mu guards the pools and the state of all origins. It is never held during I/O, logging or sending
+// metrics. Discover and Configure are serialized by configMu, which is acquired first. streamTracker.mu is never held
+// together with another lock.
 package origin
 
 import (
@@ -36,33 +37,33 @@ import (
 )
 
 const (
-	keepAlive  = 15 * time.Second // between probes of a silent connection
-	retryAfter = 5 * time.Second  // what viewers are told when no origin answers
+	keepAlive  = 15 * time.Second // TCP keep-alive interval
+	retryAfter = 5 * time.Second  // Retry-After for viewers when no origin responds
 )
 
-// A Balancer is a proxy.Upstream and a proxy.Part.
+// A Balancer distributes RTSP sessions and HTTP requests over origins. It implements [proxy.Upstream] and [proxy.Part].
 type Balancer struct {
 	opts      Options
 	groups    multicastAllowlist
-	groupHint rate.Sometimes // at -splitter.groups
+	groupHint rate.Sometimes // rate-limits the log hint about -splitter.groups
 	log       *zap.Logger
 	metrics   *metrics
 
-	// Replaced by tests of faults.
+	// Tests replace Dial and lookup to inject faults.
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
-	resumed atomic.Uint64 // bodies that went on with another origin
+	resumed atomic.Uint64 // response bodies resumed with a range request
 	streams *streamTracker
 
 	discoveryState
-	changed chan struct{} // of one: sites have come or gone
+	changed chan struct{} // signals that origins were added or removed; capacity 1
 
 	mu                sync.Mutex
 	table             originTable
-	retired           []*origin // not configured any more, with live sessions
-	discoveryDeadline time.Time // until then more origins are expected to be discovered; see Expect
-	probing           bool      // Run will bring up again what is down
+	retired           []*origin // removed from the configuration, but still serving sessions
+	discoveryDeadline time.Time // end of the startup grace period; see ExpectDiscovery
+	probing           bool      // probes are running, so a down origin can recover
 }
 
 var (
@@ -72,8 +73,7 @@ var (
 	_ proxy.Pinger   = (*Balancer)(nil)
 )
 
-// NewBalancer returns a Balancer of options that Validate has passed; it panics
-// where that is not so.
+// NewBalancer returns a Balancer for o. It panics if o is not valid; see [Options.Validate].
 func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balancer {
 	origins, err1 := o.origins()
 	sources, err2 := o.sources()
@@ -94,8 +94,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	return b
 }
 
-// Always returns the paths of the sources that are to be pulled also while nobody
-// watches, sorted.
+// Always returns the sorted paths of the sources that are pulled even without viewers.
 func (b *Balancer) Always() (paths []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,7 +113,7 @@ func (b *Balancer) Sources() []string {
 	return slices.Sorted(maps.Keys(b.table.sources))
 }
 
-// Source reports whether a path has a -splitter.source, or names a group that viewers may name.
+// Source reports whether path has a -splitter.source or names an allowed multicast group.
 func (b *Balancer) Source(path string) bool {
 	if _, ok := b.groups.lookup(path); ok {
 		return true
@@ -124,13 +123,12 @@ func (b *Balancer) Source(path string) bool {
 	return b.table.sources[path] != nil
 }
 
-// refusal is the error for a viewer when none of the candidates could be
-// reached; errs are those of the dials.
+// dialRefusal returns the error for a viewer when no candidate could be reached. errs holds the dial errors.
 func dialRefusal(ctx context.Context, errs []error) error {
 	err := errors.Join(errs...)
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
-		return ctx.Err() // nobody is left to be told
+		return ctx.Err() // the viewer has disconnected
 	case len(errs) == 0:
 		return &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
 	case ctx.Err() != nil || !slices.ContainsFunc(errs, isHardFailure):
@@ -140,14 +138,13 @@ func dialRefusal(ctx context.Context, errs []error) error {
 	}
 }
 
-// inTime reports whether a dial failed before anybody's patience had ended.
+// isHardFailure reports whether a dial failed for a reason other than a timeout.
 func isHardFailure(err error) bool {
 	return !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// Run implements proxy.Part: it probes the origins and looks their names up, and
-// closes the idle connections to HTTP origins at the end. Links belong to their
-// callers.
+// Run implements [proxy.Part]. It probes the origins and resolves their hostnames until ctx is done, then closes idle
+// HTTP connections. It does not close links, which belong to their callers.
 func (b *Balancer) Run(ctx context.Context) error {
 	if len(b.all()) == 0 && !b.opts.Optional {
 		answer := http.StatusNotFound
@@ -176,7 +173,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		case <-b.changed:
 			b.syncMonitors(start, running)
 		case now := <-tick.C:
-			b.handOver(now) // without a cluster nobody else does
+			b.handOver(now) // without a cluster, Discover is never called to do this
 			b.mu.Lock()
 			b.handOverRetired(now)
 			b.mu.Unlock()
@@ -212,8 +209,7 @@ func (o *origin) closeIdle() {
 	}
 }
 
-// all returns the origins there are now, in the order they were given, sources
-// last.
+// all returns the current origins in configuration order, with sources last.
 func (b *Balancer) all() []*origin {
 	b.mu.Lock()
 	defer b.mu.Unlock()

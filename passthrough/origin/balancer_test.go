@@ -32,13 +32,14 @@ func balancerWithLog(t testing.TB, log *zap.Logger, args ...string) *Balancer {
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	if o.Timeout == 3*time.Second && time.Now().Year() > 2000 { // when bubbles begin: these are real sockets
+	// outside synctest, whose clock starts in 2000, sockets are real
+	if o.Timeout == 3*time.Second && time.Now().Year() > 2000 {
 		o.Timeout = proxytest.Timeout
 	}
 	return NewBalancer(o, prometheus.NewPedanticRegistry(), log)
 }
 
-// inTurn makes the first pick the first origin, and the next the next.
+// roundRobinFlag makes the balancer use origins in configuration order.
 const roundRobinFlag = "-origin.balance=roundrobin"
 
 func dial(t testing.TB, b *Balancer, w proxy.DialRequest) *proxy.Link {
@@ -101,13 +102,12 @@ func TestRefusedDialMovesOn(t *testing.T) {
 	}
 }
 
-// What looked dead and is back is found when what looked alive is dead: nobody waits for
-// a probe to tell.
+// If all healthy origins fail, a down origin is tried without waiting for a probe.
 func TestRecoveredOriginIsLastResort(t *testing.T) {
 	first, second := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
 	b := balancer(t, roundRobinFlag, "-origin", "rtsp://"+first, "-origin", "rtsp://"+second)
 	b.setProbing(true)
-	at := map[string]string{} // where they are now
+	at := map[string]string{} // redirects each configured address to a live listener
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, network, cmp.Or(at[addr], addr))
 	}
@@ -165,7 +165,7 @@ func TestSourceBeatsOrigins(t *testing.T) {
 	if got := dial(t, b, proxy.DialRequest{Path: "/cam/door/2"}).Origin; got != other {
 		t.Errorf("a path below the source's goes to %s, want %s", got, other)
 	}
-	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/gone"}) // the origins are not asked
+	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/gone"}) // a source never falls back to the -origin pool
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 }
 
@@ -227,7 +227,7 @@ func TestNoOrigin(t *testing.T) {
 func TestAllOriginsDown(t *testing.T) {
 	a, c := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
 	b := balancer(t, "-origin", "rtsp://u:s3cr@"+a, "-origin", "rtsps://u:s3cr@"+c)
-	for range 2 { // the second time they are the last resort
+	for range 2 { // the second time, they are tried as a last resort
 		_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 		r := wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 		if s := r.Error(); !strings.Contains(s, a) || !strings.Contains(s, c) || strings.Contains(s, "s3cr") {
@@ -236,7 +236,7 @@ func TestAllOriginsDown(t *testing.T) {
 	}
 }
 
-// silent is a dial that nobody answers.
+// hangingDial is a dial function that blocks until ctx ends.
 func hangingDial(ctx context.Context, _, _ string) (net.Conn, error) {
 	<-ctx.Done()
 	return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
@@ -255,8 +255,7 @@ func TestDialTimeouts(t *testing.T) {
 	})
 }
 
-// An origin that does not answer is not waited for if another does. It is found out all the
-// same, and has nobody in the end.
+// A slow dial is overtaken by a dial to the next origin. Its result is still recorded, and its session is released.
 func TestFallbackDial(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	f := func(what string, answers time.Duration, state string) {
@@ -289,7 +288,7 @@ func TestFallbackDial(t *testing.T) {
 	f("late", 2*time.Second, health.Up)
 }
 
-// A viewer with little patience ends the search, but says little of the origin.
+// A short deadline from the viewer ends the search without marking the origin down.
 func TestDeadlineEndsTheSearch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b")
@@ -316,7 +315,7 @@ func TestSlowAndDeadIsDown(t *testing.T) {
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 }
 
-// A viewer who leaves during the dial says nothing about the origin.
+// A dial that the viewer cancels does not count against the origin.
 func TestViewerLeaves(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://a", "-origin", "rtsp://b")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -335,7 +334,7 @@ func TestViewerLeaves(t *testing.T) {
 	}
 }
 
-// When this machine has no files left, its origins are not to blame.
+// Running out of file descriptors does not count against the origins.
 func TestOutOfFiles(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://a")
 	b.Dial = func(context.Context, string, string) (net.Conn, error) {

@@ -26,14 +26,14 @@ import (
 
 const (
 	benchBody = 10_000_000
-	benchRole = "WEIR_BENCH_ROLE" // "origin", or "edge" and the origin's URL
-	ticks     = 100               // per CPU second, in /proc
+	benchRole = "WEIR_BENCH_ROLE" // "origin", or "edge" followed by the origin's URL
+	ticks     = 100               // clock ticks per CPU second in /proc
 	rounds    = 5
-	downloads = 120 // of each server in a round
+	downloads = 120 // per server and round
 )
 
-// TestBenchProcess is no test: the benchmark runs it in processes of their own,
-// so that CPU can be told apart. It serves until it is killed.
+// TestBenchProcess is the entry point of the benchmark's child processes, which allow CPU time to be measured
+// separately. It serves until it is killed.
 func TestBenchProcess(t *testing.T) {
 	role, origin, _ := strings.Cut(os.Getenv(benchRole), " ")
 	var h http.Handler
@@ -62,7 +62,7 @@ func TestBenchProcess(t *testing.T) {
 	t.Error(http.Serve(l, h))
 }
 
-// process starts this test binary in a role and returns its address.
+// startRole runs this test binary in the given role and returns the process and its address.
 func startRole(b *testing.B, role string) (c *exec.Cmd, addr string) {
 	b.Helper()
 	c = exec.Command(os.Args[0], "-test.run=^TestBenchProcess$")
@@ -89,7 +89,7 @@ func start(b *testing.B, c *exec.Cmd) {
 	})
 }
 
-// haproxy starts HAProxy in front of an origin; splice adds option splice-auto.
+// haproxy starts HAProxy in front of an origin. extra is added to its configuration, for example option splice-auto.
 func haproxy(b *testing.B, origin, extra string) (c *exec.Cmd, addr string) {
 	b.Helper()
 	path, err := exec.LookPath("haproxy")
@@ -103,7 +103,7 @@ func haproxy(b *testing.B, origin, extra string) (c *exec.Cmd, addr string) {
 		b.Fatal(err)
 	}
 	defer l.Close()
-	f, err := l.(*net.TCPListener).File() // handed down, so that no port is guessed
+	f, err := l.(*net.TCPListener).File() // pass the listener to the child, so that no port has to be guessed
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func haproxy(b *testing.B, origin, extra string) (c *exec.Cmd, addr string) {
 	return c, l.Addr().String()
 }
 
-// cpu is the time a process has used.
+// cpu returns the CPU time that a process has used, in seconds.
 func cpu(b *testing.B, c *exec.Cmd) float64 {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Process.Pid))
@@ -139,8 +139,7 @@ func cpu(b *testing.B, c *exec.Cmd) float64 {
 	return float64(sum) / ticks
 }
 
-// download gets the body n times over on two connections and returns bytes per
-// CPU second of the server.
+// download fetches the body n times over two connections, and returns the bytes served per CPU second of the server.
 func download(b *testing.B, server *exec.Cmd, addr string, n int) float64 {
 	b.Helper()
 	before := cpu(b, server)
@@ -176,8 +175,8 @@ func view(b *testing.B, addr string, n int) {
 	}
 }
 
-// BenchmarkForward: bodies of 10 MB for no more CPU than HAProxy takes. Each is a
-// process of its own; rounds alternate, the medians count.
+// BenchmarkForward compares the CPU cost of proxying 10 MB bodies with that of HAProxy. Each runs in its own process,
+// in alternating rounds, and the medians are compared.
 func BenchmarkForward(b *testing.B) {
 	_, origin := startRole(b, "origin")
 	edge, edgeAddr := startRole(b, "edge http://"+origin)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// BenchmarkMiss is what it costs to find the origin of a file, and of a segment of a stream, beside
-// the network: as much among a thousand as among ten.
+// BenchmarkMiss measures origin selection for a file and for a segment, without the network. The cost should be the
+// same for a thousand origins as for ten.
 func BenchmarkMiss(b *testing.B) {
 	for what, path := range map[string]string{"file": "/films/one.mp4", "segment": "/live/cam/seg7.ts"} {
 		for _, n := range []int{10, 1000} {
@@ -39,7 +39,7 @@ func missAmong(b *testing.B, n int, path string) {
 	}
 }
 
-// known is an origin whose answer is there.
+// An instantTransport is an HTTP transport that responds without any I/O.
 type instantTransport struct{}
 
 func (instantTransport) RoundTrip(*http.Request) (*http.Response, error) {

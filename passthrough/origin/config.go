@@ -17,30 +17,29 @@ import (
 	"weir/proxy"
 )
 
-// A site is one -origin or -splitter.source as it was configured. Its host may
-// stand for several addresses, each an origin of its own. It does not change.
+// An originConfig is one parsed -origin or -splitter.source entry, or a discovered origin. Its host may resolve to
+// several addresses, each of which is an origin. It is immutable.
 type originConfig struct {
-	raw    string   // as it was written, with credentials
-	name   string   // for people and Want.Origin: host:port, and the base if there is one
-	port   string   //
-	url    *url.URL // with credentials; the path is the base, or a source's own
-	source string   // the one path that a source is for; "" for an origin of many
+	raw    string // the entry as configured, including credentials
+	name   string // host:port plus any base path; used in logs and to request this origin
+	port   string
+	url    *url.URL // includes credentials; the path is the base path, or a source's stream
+	source string   // the path that a source serves; empty for an -origin
 
-	paths      []string // of the pools it is in, canonical
+	paths      []string // canonical path prefixes of its pools
 	weight     int
-	max        int         // sessions at once; 0 is no limit
-	header     http.Header // for HTTP; a Host among them is asked for instead of the URL's
+	max        int         // session limit; 0 means unlimited
+	header     http.Header // added to HTTP requests; a Host header overrides the URL's host
 	probe      health.Probe
 	trust      tlsTrust
 	always     bool
-	discovered bool // it was discovered, not configured
+	discovered bool // reported by an agent rather than configured
 
-	given []string // names of the options that were given
+	given []string // names of the options that were set
 }
 
-// newSite reads a URL and the options behind it. The mistakes do not quote it:
-// what cannot be parsed may have a password anywhere. The site is nil where there
-// is no URL to go on with.
+// parseConfig parses URL#options. The errors never quote the input, because a malformed URL may have a password
+// anywhere. The result is nil if the URL itself is invalid.
 func parseConfig(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	if strings.Contains(options, "@") {
@@ -97,7 +96,7 @@ func schemeError(schemes []string) error {
 
 var errNoScheme = errors.New("rtsp:// or http:// is missing before the host")
 
-// missingScheme says what belongs before a host, as its port tells.
+// missingScheme returns the error for a URL without a scheme, and suggests one based on the address and port.
 func missingScheme(raw string) error {
 	host, _, _ := strings.Cut(raw, "/")
 	if at, err := netip.ParseAddrPort(strings.TrimPrefix(host, "@")); err == nil && at.Addr().IsMulticast() {
@@ -117,7 +116,7 @@ func (s *originConfig) isHTTP() bool     { return proxy.Schemes[s.url.Scheme].HT
 func (s *originConfig) isProbed() bool   { return s.probe.Kind != "off" }
 func (s *originConfig) isTLS() bool      { return proxy.Schemes[s.url.Scheme].TLS }
 
-// asOrigin checks what only an -origin must keep to, and completes it.
+// finishOrigin applies the checks and defaults that are specific to -origin.
 func (s *originConfig) finishOrigin(raw string) (problems []error) {
 	if ext := path.Ext(s.url.Path); ext == ".m3u8" || ext == ".mpd" {
 		problems = append(problems, errors.New("an origin is a server, not a playlist: viewers ask for its paths"))
@@ -141,7 +140,7 @@ func (s *originConfig) finishOrigin(raw string) (problems []error) {
 	return problems
 }
 
-// repeatableOptions are those that may be given more than once.
+// repeatableOptions lists the options that may appear more than once.
 var repeatableOptions = []string{"path", "header"}
 
 func (s *originConfig) readOptions(options string) (problems []error) {
@@ -171,7 +170,7 @@ func (s *originConfig) readOptions(options string) (problems []error) {
 	return problems
 }
 
-// set reads one option. Its errors quote no values: a header may be a secret.
+// setOption applies one option. Its errors do not quote the value, which may be a secret header.
 func (s *originConfig) setOption(name, value string, hasValue bool) (err error) {
 	switch name {
 	case "always":
@@ -203,7 +202,8 @@ func (s *originConfig) setOption(name, value string, hasValue bool) (err error) 
 	return err
 }
 
-// optionName is a name that may be printed: what looks like none may be anything.
+// optionName returns name if it is safe to print. Text that does not look like an option name might be part of a
+// password.
 func optionName(name string) string {
 	if name == "" || len(name) > 20 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz-") != "" {
 		return "an option"
@@ -231,7 +231,7 @@ func (s *originConfig) addPath(value string) error {
 	return nil
 }
 
-// framing are the headers that are not for an operator to set.
+// hopByHopHeaders lists the connection-level headers that the header= option must not set.
 var hopByHopHeaders = []string{"Connection", "Content-Length", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade"}
 
 func (s *originConfig) addHeader(value string) error {
@@ -254,7 +254,7 @@ func (s *originConfig) addHeader(value string) error {
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
-// isToken is RFC 9110 §5.6.2.
+// isToken reports whether s is a token as defined in RFC 9110 §5.6.2.
 func isToken(s string) bool {
 	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
 		return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)

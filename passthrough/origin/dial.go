@@ -16,9 +16,9 @@ import (
 	"weir/proxy/tcp"
 )
 
-// DialRTSP implements proxy.Upstream. The next candidate is tried when a dial
-// fails; a place is counted from before the dial until the link is closed. When all that
-// looked alive are dead, those that looked dead are tried, for one may have come back.
+// DialRTSP implements [proxy.Upstream]. It tries the candidates in order. The session counts toward the origin's load
+// from before the dial until the link is closed. If all healthy origins fail, it also tries those marked down, since
+// one may have recovered.
 func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if in, ok := b.groups.lookup(w.Path); ok && !b.hasSource(w.Path) {
 		return in.link(w)
@@ -65,21 +65,21 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return link, nil
 }
 
-// beside is how long a dial may take before the next origin is dialed beside it: a packet
-// that was lost has been sent again by then (RFC 6298 §2.1).
+// fallbackDelay is how long a dial may take before the next origin is dialed in parallel. It leaves time for one
+// retransmission of a lost SYN (RFC 6298 §2.1).
 const fallbackDelay = 1500 * time.Millisecond
 
-// A race is dials of one origin after the other, until one answers: the next when the one
-// before fails, or while it takes too long.
+// A dialRace dials origins in order until one connects. It starts the next dial when the previous one fails or exceeds
+// fallbackDelay.
 type dialRace struct {
 	b         *Balancer
 	ctx       context.Context
-	remaining []*origin // nobody has dialed them yet
-	pending   int       // dials under way
+	remaining []*origin // not dialed yet
+	pending   int       // dials in progress
 	done      chan dialResult
 }
 
-// A finish is how a dial has ended.
+// A dialResult is the outcome of one dial in a dialRace.
 type dialResult struct {
 	o       *origin
 	release func()
@@ -87,8 +87,8 @@ type dialResult struct {
 	err     error
 }
 
-// dialAny returns a link to the first origin that answers, nil if none does. Dials that are
-// too late for that go on for as long as they may, for what they tell of their origins.
+// dialAny returns a link to the first origin that connects, or nil if none does. Dials that lose the race continue in
+// the background, so that their results update the origins' health.
 func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (link *proxy.Link, errs []error) {
 	dials, cancel := withDeadlineOnly(ctx)
 	r := &dialRace{b: b, ctx: dials, remaining: all, done: make(chan dialResult, len(all))}
@@ -100,7 +100,7 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 		go r.cleanUp(cancel)
 	}()
 	gone := context.AfterFunc(ctx, func() {
-		if errors.Is(ctx.Err(), context.Canceled) { // else their own deadline has come
+		if errors.Is(ctx.Err(), context.Canceled) { // on a deadline, the dials time out by themselves
 			cancel()
 		}
 	})
@@ -118,7 +118,7 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 			f.release()
 			errs = append(errs, f.err)
 			if dials.Err() != nil {
-				<-ctx.Done() // their deadline is this one's, but two timers do not fire at once
+				<-ctx.Done() // same deadline, but the two timers do not fire simultaneously
 			}
 			if ctx.Err() != nil {
 				continue
@@ -132,8 +132,8 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 	return nil, errs
 }
 
-// start dials the next origin; false if there is none. first is for the best of them, who
-// is counted on already.
+// start dials the next origin and returns false if none is left. first marks the top candidate, which already has a
+// reservation.
 func (r *dialRace) start(first bool) bool {
 	for len(r.remaining) > 0 {
 		o := r.remaining[0]
@@ -141,7 +141,7 @@ func (r *dialRace) start(first bool) bool {
 		release, ok := o.tryAcquire(first)
 		first = false
 		if !ok {
-			continue // others have filled it meanwhile
+			continue // it has reached its session limit in the meantime
 		}
 		r.pending++
 		go func() {
@@ -153,7 +153,7 @@ func (r *dialRace) start(first bool) bool {
 	return false
 }
 
-// end waits for the dials that have lost.
+// cleanUp waits for the dials that lost the race and closes their connections.
 func (r *dialRace) cleanUp(cancel context.CancelFunc) {
 	defer cancel()
 	for range r.pending {
@@ -164,7 +164,7 @@ func (r *dialRace) cleanUp(cancel context.CancelFunc) {
 	}
 }
 
-// outlive is a context with the deadline of another, whose end does not end it.
+// withDeadlineOnly returns a context that has the deadline of ctx but ignores its cancellation.
 func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -175,19 +175,19 @@ func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc)
 	return ctx, func() { stop(); cancel() }
 }
 
-// A linkConn leaves its origin when it is closed.
+// A linkConn is a connection to an origin. Closing it releases its session from the origin's count.
 type linkConn struct {
-	*net.TCPConn // nil for what is not dialed
+	*net.TCPConn // nil for sources that are not dialed
 	reader       io.Reader
 	b            *Balancer
 	o            *origin
 	release      func()
 }
 
-// Read implements net.Conn.
+// Read implements [net.Conn].
 func (c *linkConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
-// Close implements net.Conn.
+// Close implements [net.Conn].
 func (c *linkConn) Close() error {
 	c.release()
 	c.b.linkClosed(c.o, c)
@@ -213,8 +213,7 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 	}
 }
 
-// A dialError is a connection that did not come about: the origin has seen
-// nothing of the request.
+// A dialError is a failure to connect, which means that the origin has not received the request.
 type dialError struct {
 	origin string
 	err    error
@@ -223,8 +222,8 @@ type dialError struct {
 func (e *dialError) Error() string { return fmt.Sprintf("origin %s: %v", e.origin, e.err) }
 func (e *dialError) Unwrap() error { return e.err }
 
-// connect dials an origin for a viewer, and takes note of how that went. Its
-// errors are *dialError and hold no credentials.
+// connect dials an origin for a viewer and records the result. Its errors are of type *dialError and contain no
+// credentials.
 func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	dctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
@@ -232,13 +231,13 @@ func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	if err != nil {
 		err = &dialError{o.name, err}
 	}
-	if !errors.Is(ctx.Err(), context.Canceled) { // else the viewer has gone, which says nothing of the origin
+	if !errors.Is(ctx.Err(), context.Canceled) { // a dial canceled by the viewer is not the origin's fault
 		b.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
 	}
 	return c, err
 }
 
-// dialWeb connects to an origin in the clear, for its transport.
+// dialHTTP opens a plaintext connection for the origin's http.Transport.
 func (b *Balancer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
 	c, err := b.connect(ctx, o)
 	if err != nil {
@@ -247,7 +246,7 @@ func (b *Balancer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
 	return &forward.ICYConn{Conn: c}, nil
 }
 
-// dialWebTLS is dialWeb for an origin under TLS.
+// dialHTTPS opens a TLS connection for the origin's http.Transport.
 func (b *Balancer) dialHTTPS(ctx context.Context, o *origin) (net.Conn, error) {
 	c, err := b.connect(ctx, o)
 	if err != nil {

@@ -15,12 +15,11 @@ import (
 	"weir/proxy/textfile"
 )
 
-// trust is whom an origin's certificate is checked against: the system's
-// authorities, those of a file, or nobody but the one certificate with a
-// fingerprint, as cameras have that sign their own.
+// tlsTrust selects how an origin's certificate is verified: against the system roots, a CA file, or a pinned
+// fingerprint. Pinning suits cameras with self-signed certificates.
 type tlsTrust struct {
 	roots       *x509.CertPool
-	fingerprint []byte // SHA-256 of the leaf
+	fingerprint []byte // SHA-256 of the leaf certificate
 }
 
 func (t *tlsTrust) readCA(file string) error {
@@ -29,7 +28,7 @@ func (t *tlsTrust) readCA(file string) error {
 		return err
 	}
 	if !info.Mode().IsRegular() {
-		return errors.New("not a file") // a device may never end
+		return errors.New("not a file") // reading a device might never finish
 	}
 	pem, err := textfile.ReadFile(file, textfile.SmallLimit)
 	if err != nil {
@@ -43,7 +42,7 @@ func (t *tlsTrust) readCA(file string) error {
 }
 
 func (t *tlsTrust) readFingerprint(s string) error {
-	sum, err := hex.DecodeString(strings.ReplaceAll(s, ":", "")) // openssl writes colons
+	sum, err := hex.DecodeString(strings.ReplaceAll(s, ":", "")) // openssl prints fingerprints with colons
 	if err != nil || len(sum) != sha256.Size {
 		return errors.New("must be 64 hexadecimal digits, the SHA-256 of the certificate")
 	}
@@ -63,7 +62,7 @@ func (t *tlsTrust) check(secure bool) error {
 
 var errFingerprint = errors.New("the certificate has another fingerprint")
 
-// verify compares the leaf's fingerprint.
+// verify checks the leaf certificate against the pinned fingerprint.
 func (t *tlsTrust) verify(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return errFingerprint
@@ -75,25 +74,25 @@ func (t *tlsTrust) verify(cs tls.ConnectionState) error {
 	return nil
 }
 
-// tlsConfig is nil where the site speaks in the clear; else the caller's own.
+// tlsConfig returns a new TLS configuration for the origin, or nil if it uses plaintext.
 func (s *originConfig) tlsConfig() *tls.Config {
 	if !s.isTLS() {
 		return nil
 	}
-	host, _, _ := strings.Cut(s.url.Hostname(), "%") // a zone is in no certificate
+	host, _, _ := strings.Cut(s.url.Hostname(), "%") // certificates do not contain IPv6 zones
 	cfg := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, RootCAs: s.trust.roots}
 	if s.trust.fingerprint != nil {
-		cfg.InsecureSkipVerify = true // VerifyConnection does instead
+		cfg.InsecureSkipVerify = true // VerifyConnection checks the fingerprint instead
 		cfg.VerifyConnection = s.trust.verify
 	}
 	return cfg
 }
 
-// underTLS shakes hands on a connection, and closes it if that fails.
+// handshake performs a TLS client handshake on c, and closes c if it fails.
 func handshake(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, error) {
 	secure := tls.Client(c, cfg)
 	if err := secure.HandshakeContext(ctx); err != nil {
-		c.Close() //nolint:errcheck // of no use
+		c.Close() //nolint:errcheck // the handshake error takes precedence
 		return nil, err
 	}
 	return secure, nil

@@ -15,19 +15,18 @@ import (
 	"weir/proxy"
 )
 
-// discoveries are the sites that Discover was told of.
+// discoveryState holds the origins that were passed to Discover.
 type discoveryState struct {
-	configMu   sync.Mutex               // held by Discover, before the balancer's
-	discovered map[string]*originConfig // by URL
-	invalid    map[string]bool          // URLs that were complained of
+	configMu   sync.Mutex               // serializes Discover and Configure; acquired before Balancer.mu
+	discovered map[string]*originConfig // keyed by URL
+	invalid    map[string]bool          // invalid URLs that have already been logged
 }
 
-// Discover says which origins there are besides those of -origin, and how they say
-// they are. It replaces what was said before, and is to be called again at least every
-// few seconds. One that has the address of an -origin is that one: its weight and
-// paths stay those of the flag. Sessions of an origin that is not found any more go on.
+// Discover replaces the set of origins reported by agents, along with their state. Call it at least every few seconds.
+// A reported origin with the address of an -origin is merged with it and keeps the configured weight and paths.
+// Sessions on an origin that disappears continue.
 //
-// What cannot be an origin is logged, once, and left out.
+// Invalid entries are logged once and ignored.
 func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 	now := time.Now()
 	b.configMu.Lock()
@@ -38,7 +37,7 @@ func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 	found = slices.Clone(found)
 	slices.SortStableFunc(found, func(a, b report.DiscoveredOrigin) int { return agentRank(a) - agentRank(b) })
 	for _, f := range found {
-		if seen[f.URL] { // of two agents beside one origin the first has the word that is there
+		if seen[f.URL] { // if two agents report one origin, the one with the best agentRank wins
 			continue
 		}
 		seen[f.URL] = true
@@ -63,11 +62,11 @@ func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 	b.handOver(now)
 	select {
 	case b.changed <- struct{}{}:
-	default: // it has been told
+	default: // already signaled
 	}
 }
 
-// rank is 0 for what an agent says that is there.
+// agentRank orders reports of the same origin: live agents first, then unreachable ones, then those that have left.
 func agentRank(f report.DiscoveredOrigin) int {
 	switch {
 	case f.Gone:
@@ -78,7 +77,7 @@ func agentRank(f report.DiscoveredOrigin) int {
 	return 0
 }
 
-// hear takes an agent's word. An origin that comes back into rotation starts slowly.
+// updateAgentState applies an agent's report to o. An origin that returns to rotation begins a slow start.
 func (b *Balancer) updateAgentState(o *origin, f report.DiscoveredOrigin, now time.Time) {
 	b.mu.Lock()
 	was := o.agent.rejectsSessions()
@@ -94,7 +93,7 @@ func (b *Balancer) updateAgentState(o *origin, f report.DiscoveredOrigin, now ti
 	}
 }
 
-// configured returns the origin of the flags that is found, nil if it is none.
+// findConfigured returns the configured origin that has the address of f, or nil.
 func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 	u, err := url.Parse(f.URL)
 	if err != nil {
@@ -115,8 +114,8 @@ func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 	return nil
 }
 
-// discovered returns the site of what is found: the one there is, if it is as it was,
-// else a new one, whose origin keeps what is known of it.
+// upsertDiscovered returns the configuration entry for f, or nil if f is invalid. It creates a new entry if there is
+// none or the weight or paths have changed; the origin keeps its state.
 func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 	s, err := discoveredConfig(f)
 	if err != nil {
@@ -141,7 +140,7 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 	addr, _ := s.literalAddr()
 	o := b.newOrigin(s, st, addr, false)
 	b.mu.Lock()
-	defer b.mu.Unlock() // all at once: who is to probe a site looks only once which origin it has
+	defer b.mu.Unlock() // add the entry and its origin atomically: monitor reads the origins only once
 	b.table.sites = append(b.table.sites, s)
 	b.table.origins[s] = nil
 	b.table.add(s)
@@ -149,14 +148,14 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 	return s
 }
 
-// maxUnfit is how many are complained of.
+// maxInvalidURLs limits the number of invalid discovered URLs that are logged and remembered.
 const maxInvalidURLs = 1000
 
-// maxFoundWeight is the most that -origin takes.
+// maxWeight is the largest weight that -origin accepts.
 const maxWeight = 1000
 
-// foundSite makes a site of what is found. Its host is an address: names are looked up
-// where they are configured.
+// discoveredConfig builds the configuration entry for a discovered origin. The host must be an IP address; only
+// configured hostnames are resolved.
 func discoveredConfig(f report.DiscoveredOrigin) (*originConfig, error) {
 	s, problems := parseConfig(f.URL)
 	if len(problems) > 0 {
@@ -179,8 +178,8 @@ func discoveredConfig(f report.DiscoveredOrigin) (*originConfig, error) {
 	return s, nil
 }
 
-// forget takes out sites that were discovered and are not kept, and the words of
-// origins whose agent did not speak.
+// pruneDiscovered removes the discovered entries that are not in kept, and clears the agent state of origins that are
+// not in reported.
 func (b *Balancer) pruneDiscovered(kept map[*originConfig]bool, reported map[*originState]bool) {
 	for where, s := range b.discovered {
 		if !kept[s] {
@@ -198,7 +197,7 @@ func (b *Balancer) pruneDiscovered(kept map[*originConfig]bool, reported map[*or
 	}
 }
 
-// remove takes a site out of its pools.
+// remove deletes an entry from its pools and closes its idle connections.
 func (b *Balancer) remove(s *originConfig) {
 	gone := b.originsOf(s)
 	b.mu.Lock()
@@ -209,10 +208,10 @@ func (b *Balancer) remove(s *originConfig) {
 	}
 }
 
-// tenders are the goroutines that tend sites, while Run runs.
+// A monitorSet holds the monitor goroutine of each configuration entry while Run is active.
 type monitorSet map[*originConfig]*worker
 
-// follow starts and ends them as sites come and go.
+// syncMonitors starts monitors for new entries and stops those of removed ones.
 func (b *Balancer) syncMonitors(start func(*originConfig) *worker, running monitorSet) {
 	b.mu.Lock()
 	configs := slices.Clone(b.table.sites)
@@ -235,19 +234,19 @@ func (b *Balancer) syncMonitors(start func(*originConfig) *worker, running monit
 	}
 }
 
-// hopeFor is how long after a start other origins may still be discovered where some are known.
+// discoveryGrace is how long after startup further origins are expected to be discovered.
 const discoveryGrace = 15 * time.Second
 
-// Expect says that origins are discovered (Discover), and is to be called before Run. While there
-// is none, and for paths without one in the first 15 seconds, viewers are told to try again: an
-// edge that has just started knows less than those beside it.
+// ExpectDiscovery declares that origins will be supplied through Discover. Call it before Run. Viewers then get a
+// retryable error instead of a 404 while no origin is known, and for unmatched paths during the first 15 seconds,
+// because an edge that has just started has not received all gossip.
 func (b *Balancer) ExpectDiscovery() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.discoveryDeadline = time.Now().Add(discoveryGrace)
 }
 
-// Waits reports whether origins are expected, and viewers have nothing until one is known.
+// IsAwaitingDiscovery reports whether the edge cannot serve viewers until the first origin is discovered.
 func (b *Balancer) IsAwaitingDiscovery() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -256,7 +255,7 @@ func (b *Balancer) IsAwaitingDiscovery() bool {
 
 var errNoRoute = errors.New("no -origin or -splitter.source is for this path and protocol")
 
-// none is the error for a path that has no origin; b.mu is held.
+// noOriginError returns the error for a path that matches no pool. b.mu must be held.
 func (b *Balancer) noOriginError(now time.Time) error {
 	if now.Before(b.discoveryDeadline) || !b.discoveryDeadline.IsZero() && len(b.table.sites) == 0 {
 		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}

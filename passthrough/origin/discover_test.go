@@ -20,7 +20,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// rtspAt is what is found of an RTSP origin.
+// rtspAt returns a discovered RTSP origin at addr.
 func rtspAt(addr string) report.DiscoveredOrigin {
 	return report.DiscoveredOrigin{Node: "agent " + addr, URL: "rtsp://" + addr, Weight: 1}
 }
@@ -30,7 +30,7 @@ func reporting(f report.DiscoveredOrigin, sessions int, load float64) report.Dis
 	return f
 }
 
-// chosen dials n times, keeps the links, and counts them by origin.
+// dialCounts dials n times, keeps the links open, and counts them by origin.
 func dialCounts(t testing.TB, b *Balancer, n int) map[string]int {
 	t.Helper()
 	got := map[string]int{}
@@ -60,7 +60,7 @@ func TestDiscoveredJoinStatic(t *testing.T) {
 	}
 }
 
-// Without any -origin what is discovered is all there is, path by path.
+// Without any -origin, discovered origins serve the paths that they announce.
 func TestDiscoveredAlone(t *testing.T) {
 	live, _ := proxytest.Listen(t, "127.0.0.1")
 	vod, _ := proxytest.Listen(t, "127.0.0.1")
@@ -89,7 +89,7 @@ func TestDiscoveredAlone(t *testing.T) {
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 }
 
-// An HTTP origin that drains serves on while there is no other: its viewers' requests look like new ones.
+// The only HTTP origin keeps serving while it drains, because requests of existing viewers look like new ones.
 func TestDrainOfOnlyHTTPOrigin(t *testing.T) {
 	f := func(others []report.DiscoveredOrigin, want string) {
 		t.Helper()
@@ -115,7 +115,7 @@ func TestDrainIsHonored(t *testing.T) {
 			t.Errorf("chosen: %v", got)
 		}
 		b.Discover([]report.DiscoveredOrigin{draining})
-		if len(status(b)) == 1 { // the other one has no agent, and is not configured
+		if len(status(b)) == 1 { // the other origin is neither configured nor reported by an agent
 			_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 			wantRefusal(t, err, proxy.OriginDown, retryAfter)
 			if err := b.Usable(); err == nil || !strings.Contains(err.Error(), "draining") {
@@ -145,8 +145,7 @@ func TestUnhealthyIsLastResort(t *testing.T) {
 	}
 }
 
-// Whom gossip does not reach is well as far as we know, but others come first; so do
-// they before one whose machine has enough to do.
+// Origins with an unreachable agent or a fully loaded host stay usable, but are chosen last.
 func TestSilentAndBusyComeLast(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
@@ -165,7 +164,7 @@ func TestSilentAndBusyComeLast(t *testing.T) {
 	}
 }
 
-// What an agent counts is the load, with what this edge has opened since.
+// An origin's load is the agent's count plus the sessions that this edge has opened since.
 func TestReportedLoad(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
@@ -180,7 +179,7 @@ func TestReportedLoad(t *testing.T) {
 	}
 }
 
-// An origin of which nothing is heard any more is not idle.
+// An origin whose report has expired is not treated as idle.
 func TestStaleReportIsUnknown(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
@@ -207,8 +206,7 @@ func TestCapacity(t *testing.T) {
 	wantRefusal(t, err, proxy.Full, retryAfter)
 }
 
-// A report that says the same as the one before may be the same one: what was opened
-// since counts until it must be another.
+// An unchanged report does not reset the count of recently opened sessions until it is certain to be a new report.
 func TestOpenedSinceTheReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w agentState
@@ -236,11 +234,12 @@ func TestOpenedSinceTheReport(t *testing.T) {
 	})
 }
 
-// A session goes on when its origin is not found any more, and probes of it end.
+// When a discovered origin disappears, its probes stop but its sessions continue.
 func TestDiscoveredGoesAway(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin.check=10ms", "-origin.timeout=50ms", "-origin.fall=1000")
-	b.Dial = func(_ context.Context, network, addr string) (net.Conn, error) { return net.Dial(network, addr) } // in whatever time it takes
+	// ignore the dial timeout
+	b.Dial = func(_ context.Context, network, addr string) (net.Conn, error) { return net.Dial(network, addr) }
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()
@@ -261,7 +260,7 @@ func TestDiscoveredGoesAway(t *testing.T) {
 	}
 }
 
-// Each origin is probed, however soon after another one it is discovered.
+// Every discovered origin is probed, even if several appear in quick succession.
 func TestDiscoveredAreProbed(t *testing.T) {
 	b := balancer(t, "-origin.timeout=1s")
 	b.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("nobody is there") }
@@ -276,7 +275,7 @@ func TestDiscoveredAreProbed(t *testing.T) {
 	})
 }
 
-// Weights and paths that change keep what is known of the origin.
+// A discovered origin keeps its state when its weight or paths change.
 func TestDiscoveredChanges(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t)
@@ -290,7 +289,7 @@ func TestDiscoveredChanges(t *testing.T) {
 	}
 }
 
-// Discover may be called while everybody asks; run with -race.
+// Discover is safe to call concurrently with dials and status requests. Run with -race.
 func TestDiscoverWhileAsking(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	web := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -298,7 +297,7 @@ func TestDiscoverWhileAsking(t *testing.T) {
 	b := balancer(t, "-origin.check=20ms")
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
-	all.Go(func() { b.Run(ctx) }) //nolint:errcheck // returns nil
+	all.Go(func() { b.Run(ctx) }) //nolint:errcheck // always returns nil
 	for range 4 {
 		all.Go(func() {
 			for ctx.Err() == nil {
@@ -310,8 +309,8 @@ func TestDiscoverWhileAsking(t *testing.T) {
 					res.Body.Close()
 				}
 				b.Status()
-				b.Ready()  //nolint:errcheck // to be called
-				b.Usable() //nolint:errcheck // to be called
+				b.Ready()  //nolint:errcheck // called only for the race detector
+				b.Usable() //nolint:errcheck // called only for the race detector
 				b.Others("/cam", "x")
 			}
 		})
@@ -329,8 +328,7 @@ func TestDiscoverWhileAsking(t *testing.T) {
 	all.Wait()
 }
 
-// BenchmarkCandidates is what a choice costs beside 20 origins, configured or
-// discovered.
+// BenchmarkCandidates measures one selection among 20 configured or discovered origins.
 func BenchmarkCandidates(b *testing.B) {
 	f := func(name string, bal *Balancer) {
 		b.Run(name, func(b *testing.B) {
@@ -355,8 +353,7 @@ func BenchmarkCandidates(b *testing.B) {
 	f("discovered", bal)
 }
 
-// Whose agent has said goodbye is out of rotation if that is all that is known of it,
-// and as before if it is configured.
+// When its agent shuts down, a discovered origin leaves the rotation, but a configured one stays.
 func TestAgentLeaves(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	gone := rtspAt(a)
@@ -370,7 +367,7 @@ func TestAgentLeaves(t *testing.T) {
 	dialCounts(t, b, 1)
 }
 
-// Of two agents beside one origin the one that is there has the word.
+// If two agents report the same origin, the live one takes precedence.
 func TestLiveAgentWins(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t)
@@ -384,7 +381,7 @@ func TestLiveAgentWins(t *testing.T) {
 	}
 }
 
-// Who has a stream from the only origin there is has nowhere else to go.
+// Others is false for a stream that comes from the only origin, directly or through an edge.
 func TestOthers(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
@@ -405,14 +402,14 @@ func TestOthers(t *testing.T) {
 	if s := status(two)[1].State; s != health.Ejected {
 		t.Errorf("the other one is %s", s)
 	}
-	f(two, a, true) // it has answered badly, and a does not answer
+	f(two, a, true) // an ejected origin is better than a stalled one
 	two.setProbing(true)
 	two.recordDial(two.all()[1], errors.New("no route"), true)
 	f(two, a, false)
 	f(balancer(t, "-origin.failover=vod", "-origin=rtsp://"+a, "-origin=rtsp://"+z), a, false)
 }
 
-// An origin is gone when something else than its viewers says so.
+// Gone depends on dials, probes and agents, not on failed sessions.
 func TestGone(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin=rtsp://"+a)
@@ -434,8 +431,7 @@ func TestGone(t *testing.T) {
 	f("its agent is not heard of", true)
 }
 
-// The sessions of an origin that drains are told to leave one after the other, once
-// there is somewhere to go.
+// The sessions of a draining origin are signaled to move one by one, once another origin is available.
 func TestHandover(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
@@ -478,8 +474,8 @@ func TestHandover(t *testing.T) {
 	}
 }
 
-// An edge that has just started tells viewers to try again, not that there is nothing: agents
-// may be about to tell of the origin.
+// An edge that has just started returns a retryable error rather than a 404, because agents may be about to announce
+// the origin.
 func TestUnknownOriginsAreExpected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t)
@@ -490,7 +486,7 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		}
 		refuses("/cam", proxy.NoOrigin, 0)
 		b.ExpectDiscovery()
-		<-time.After(time.Hour) // as long as there is none at all
+		<-time.After(time.Hour) // the error stays retryable while no origin is known
 		refuses("/cam", proxy.OriginDown, time.Second)
 		if !b.IsAwaitingDiscovery() {
 			t.Error("load balancers are told to send viewers here")

@@ -6,16 +6,15 @@ import (
 	"time"
 )
 
-// A departure is what a link is told when its origin drains: to go elsewhere, when its
-// turn comes. The balancer's lock guards it.
+// handoverState schedules the move of one link away from a draining origin. Balancer.mu guards it.
 type handoverState struct {
 	path   string
 	opened time.Time
-	due    time.Time     // zero: the origin does not drain
-	leave  chan struct{} // closed when it is time
+	due    time.Time     // time of the handover; zero unless the origin is draining
+	leave  chan struct{} // closed to start the handover
 }
 
-// linkOpened notes a link, and returns what tells it to leave.
+// linkOpened registers a link and returns the channel that signals its handover.
 func (b *Balancer) linkOpened(o *origin, c *linkConn, path string) <-chan struct{} {
 	l := &handoverState{path: path, opened: time.Now(), leave: make(chan struct{})}
 	b.mu.Lock()
@@ -27,16 +26,15 @@ func (b *Balancer) linkOpened(o *origin, c *linkConn, path string) <-chan struct
 	return l.leave
 }
 
-// linkClosed is the opposite of linkOpened.
+// linkClosed unregisters a link.
 func (b *Balancer) linkClosed(o *origin, c *linkConn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(o.links, c)
 }
 
-// handOver tells links of origins that drain to leave, each in its turn within
-// -origin.handover, and as long as there is somewhere to go. It is called about once a
-// second.
+// handOver signals the links of draining origins to move, each at a random time within -origin.handover and only if
+// another origin is available. It runs about once a second.
 func (b *Balancer) handOver(now time.Time) {
 	if b.opts.Handover <= 0 || !b.opts.Failover.Has("live") {
 		return
@@ -59,29 +57,28 @@ func (b *Balancer) handOver(now time.Time) {
 	}
 }
 
-// turn is when somebody's turn to leave has come.
+// randomHandoverTime returns a random time within -origin.handover after now.
 func (b *Balancer) randomHandoverTime(now time.Time) time.Time {
 	return now.Add(rand.N(b.opts.Handover))
 }
 
-// Others reports whether a live path has an origin that is up besides some, by their names,
-// or besides the one that an edge of such a name may have it from. One that is ejected is up:
-// it has answered badly, but who is silent does not answer at all.
-// With -origin.failover without live nobody is to leave one for another.
+// Others reports whether a live path has a reachable origin other than the named ones. A name that is not an origin is
+// taken to be an edge, which may be pulling from one of them. Ejected origins count as reachable, since a faulty origin
+// is better than a stalled one. Others returns false if -origin.failover excludes live.
 func (b *Balancer) Others(path string, excluded ...string) bool {
 	if !b.opts.Failover.Has("live") {
 		return false
 	}
 	if _, ok := b.groups.lookup(path); ok && !b.hasSource(path) {
-		return false // what comes to a group comes from nowhere else
+		return false // a multicast group has no alternative source
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.hasAlternative(path, excluded, (*origin).isReachable)
 }
 
-// Gone reports whether an origin, by its name, is believed to be dead, by dials, probes or
-// its agent's word: if it is silent besides, that is no pause.
+// Gone reports whether dials, probes or its agent indicate that the named origin is dead. A stall on such an origin is
+// unlikely to be a mere pause.
 func (b *Balancer) Gone(origin string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -89,8 +86,8 @@ func (b *Balancer) Gone(origin string) bool {
 	return o != nil && (o.health.Down || o.agent.unhealthy || o.agent.unreachable)
 }
 
-// elsewhere reports whether a live path has an origin besides some that will do. The lock
-// is held.
+// hasAlternative reports whether a live path has an origin that is not excluded, is not full and satisfies the
+// predicate. b.mu must be held.
 func (b *Balancer) hasAlternative(path string, excluded []string, does func(*origin) bool) bool {
 	p := b.table.pool(false, path)
 	if p == nil {
@@ -104,10 +101,10 @@ func (b *Balancer) hasAlternative(path string, excluded []string, does func(*ori
 			n++
 		}
 	}
-	return n > 1 || n == 1 && len(unknown) == 0 // whoever is none of ours may have it from the only one
+	return n > 1 || n == 1 && len(unknown) == 0 // an unknown name is an edge, which may be pulling from the only origin
 }
 
-// reachable reports whether viewers may go there, if only for want of something better.
+// isReachable reports whether the origin can take sessions, if only as a last resort.
 func (o *origin) isReachable() bool {
 	return !o.health.Down && !o.health.Undialed && !o.agent.rejectsSessions()
 }

@@ -11,8 +11,8 @@ import (
 	"weir/passthrough/health"
 )
 
-// dialed takes note of a viewer's dial. decisive is false where a failure may not
-// be the origin's: it is then looked at, but not taken down.
+// recordDial records the result of a dial for a viewer. If decisive is false, a failure may not be the origin's fault,
+// and it only triggers a probe.
 func (b *Balancer) recordDial(o *origin, err error, decisive bool) {
 	b.metrics.dials.Inc()
 	b.updateState(o, err, func(now time.Time) {
@@ -34,9 +34,8 @@ func (b *Balancer) recordDial(o *origin, err error, decisive bool) {
 	}
 }
 
-// failed takes note that an origin that could be dialed let a viewer down: it
-// reset, went silent, answered 5xx. Dials that failed are noted by connect, and a
-// viewer who left is no failure.
+// recordFailure records that a session or request failed after connecting, for example by a reset, a stall or a 5xx
+// response. It ignores dial errors, which connect records, and cancellations by the viewer.
 func (b *Balancer) recordFailure(o *origin, err error) {
 	var dial *dialError
 	if err == nil || errors.As(err, &dial) || errors.Is(err, context.Canceled) || b.handleRejection(o, err) {
@@ -56,12 +55,12 @@ func (b *Balancer) recordFailure(o *origin, err error) {
 	o.requestProbe()
 }
 
-// worked takes note that an origin did what was asked of it.
+// recordSuccess records that the origin served a request.
 func (b *Balancer) recordSuccess(o *origin) {
 	b.updateState(o, nil, func(time.Time) { o.health.Succeeded() })
 }
 
-// probed takes note of a probe, and of whether it could dial.
+// recordProbe records the result of a probe. dialed reports whether the probe was able to connect.
 func (b *Balancer) recordProbe(o *origin, err error, dialed bool, took time.Duration) {
 	b.metrics.probes.Inc()
 	if err != nil {
@@ -75,7 +74,7 @@ func (b *Balancer) recordProbe(o *origin, err error, dialed bool, took time.Dura
 		}
 		o.health.Probed(err == nil, dialed, now, b.opts.Rise, b.opts.Fall)
 		if err != nil && o.health.Down {
-			o.login.checkedAt = time.Time{} // what comes back may have another password
+			o.login.checkedAt = time.Time{} // recheck the credentials after an outage
 		}
 	})
 }
@@ -83,8 +82,8 @@ func (b *Balancer) recordProbe(o *origin, err error, dialed bool, took time.Dura
 // maxErrorLen limits the error text kept per origin, in characters. Errors may quote the origin's response.
 const maxErrorLen = 1000
 
-// observe lets change change what is known of o, with the lock held, and tells
-// the log if o's state is another then. It returns err's text without secrets.
+// updateState calls change with b.mu held, and logs any resulting change of o's health state. It returns the text of
+// err with credentials removed.
 func (b *Balancer) updateState(o *origin, err error, change func(now time.Time)) (text string) {
 	if err != nil {
 		text = fmt.Sprintf("%.*s", maxErrorLen, o.redact(err.Error()))
@@ -107,7 +106,8 @@ func (b *Balancer) updateState(o *origin, err error, change func(now time.Time))
 	case after != before:
 		o.downReason = text
 	}
-	changed := o.logged != after && (err == nil || after != health.Up) // a failure that is not believed yet is no news
+	// do not log "up" for a failure that is below the threshold
+	changed := o.logged != after && (err == nil || after != health.Up)
 	if changed {
 		o.logged = after
 	}
@@ -122,7 +122,7 @@ func (b *Balancer) updateState(o *origin, err error, change func(now time.Time))
 	return text
 }
 
-// source tells cameras apart, whose origins may be one recorder.
+// sourceField returns a log field with a source's path. It distinguishes cameras that share one recorder's address.
 func sourceField(o *origin) zap.Field {
 	if o.source == "" {
 		return zap.Skip()
@@ -137,14 +137,14 @@ func reasonField(text string) zap.Field {
 	return zap.String("reason", text)
 }
 
-// mayEject asks all pools of o; the lock is held.
+// canEject reports whether every pool that contains o can spare it. b.mu must be held.
 func (b *Balancer) canEject(o *origin, now time.Time) bool {
 	for _, p := range b.table.pools {
 		if p.has(o) && !p.canEject(now) {
 			return false
 		}
 	}
-	p := b.table.sources[o.source] // nil also for a source that is gone
+	p := b.table.sources[o.source] // nil for an -origin, and for a removed source
 	return p == nil || p.canEject(now)
 }
 

@@ -14,9 +14,8 @@ import (
 	"weir/proxy"
 )
 
-// newTransport makes the transport of one origin: idle connections of two never
-// mix. It has no deadline of its own: low-latency playlists block, and endless audio
-// never ends.
+// newTransport returns the HTTP transport for one origin, so that origins never share idle connections. It sets no
+// response timeout, because LL-HLS playlist requests block and radio streams never end.
 func (b *Balancer) newTransport(o *origin) *http.Transport {
 	http1 := new(http.Protocols)
 	http1.SetHTTP1(true)
@@ -28,31 +27,29 @@ func (b *Balancer) newTransport(o *origin) *http.Transport {
 			return b.dialHTTPS(ctx, o)
 		},
 		Protocols:          http1,
-		DisableCompression: true, // bodies pass as they are
-		// An origin that knows nothing of 100-continue gets the body after this.
+		DisableCompression: true, // pass bodies through unchanged
+		// Send the body anyway if the origin ignores Expect: 100-continue.
 		ExpectContinueTimeout:  time.Second,
 		MaxResponseHeaderBytes: 256 << 10,
-		// All viewers share a few origins, so net/http's 2 per host would close
-		// and dial under load.
+		// All viewers share a few origins, so the default of 2 idle connections per host would cause constant redialing
+		// under load.
 		MaxIdleConnsPerHost: 256,
 		IdleConnTimeout:     time.Minute,
 	}
 }
 
-// RoundTrip implements proxy.Upstream. Candidates are asked in order until one
-// answers. After a failed dial the next is asked whatever the method, if the
-// body can still be sent; after anything else only what may be repeated (RFC
-// 9110 §9.2.2). A GET or HEAD also goes on after 500, 502, 503 and 504; the last
-// such answer is given if nobody knows better. What one origin has and another
-// has not is looked for (http_missing.go), and a live playlist does not go back
-// when the origin changes (http_newest.go). All pieces of a file come from one
-// origin (http_mirror.go). The body of a stored file goes on with another origin if
-// one dies halfway (see http_resume.go).
+// RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.
 //
-// A header has to come as soon as the request says (forward.Patience, http_limit.go); then a GET or
-// HEAD goes on to the next origin, and all else is OriginSlow. There is no other deadline than the
-// context's. Where an origin is late with what can be had from others, they are asked, too
-// (http_hedge.go).
+// After a failed dial, any request is retried if its body can still be sent. After other errors, only idempotent
+// requests are (RFC 9110 §9.2.2). GET and HEAD are also retried after 500, 502, 503 and 504; the last such response is
+// returned if no origin does better.
+//
+// With several origins, RoundTrip also retries missing segments (http_missing.go), keeps live playlists from moving
+// backward (http_playlist_order.go), fetches all ranges of a file from one origin (http_mirror.go), resumes interrupted
+// bodies (http_resume.go), and hedges slow requests (http_hedge.go).
+//
+// The response headers must arrive within the timeout that package forward stores in the request's context. After that,
+// GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
 func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	body := newRetryableBody(req.Body)
 	res, err := b.tryOrigins(req, body)
@@ -63,7 +60,7 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Response, error) {
 	q := originQuery{http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path), origin: req.URL.Host}
 	rr := &retryRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
-	if body.isEmpty() { // else nothing can be asked twice for sure
+	if body.isEmpty() { // a request with a body cannot safely be duplicated
 		rr.pool = b.failoverPool(q, req)
 		rr.stream = b.newStreamRequest(rr.pool, q, req)
 	}
@@ -100,7 +97,7 @@ func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Res
 	return rr.giveUp()
 }
 
-// others are the origins that might go on with a body of o.
+// otherOrigins returns the candidates for q other than o, without reserving any.
 func (b *Balancer) otherOrigins(q originQuery, o *origin) []*origin {
 	q.avoid, q.dryRun = []string{o.name}, true
 	others, err := b.candidates(q)
@@ -110,29 +107,29 @@ func (b *Balancer) otherOrigins(q originQuery, o *origin) []*origin {
 	return slices.DeleteFunc(slices.Clone(others), func(other *origin) bool { return other == o })
 }
 
-// A wait is how long an origin may take until its answer's header.
+// A headerTimeout limits the wait for an origin's response headers.
 type headerTimeout struct {
-	soft      time.Duration             // 0 for as long as the request's context has
-	onExpiry  func() (end, blamed bool) // asked when it is over; nil: it ends, and is the origin's fault
-	blameless bool                      // it is nobody's fault
+	soft      time.Duration             // time until onExpiry runs; 0 disables it
+	onExpiry  func() (end, blamed bool) // decides whether to abort and blame the origin; nil aborts
+	blameless bool                      // a timeout does not count against the origin
 
-	hard time.Duration // it ends then in any case; 0 for never
+	hard time.Duration // time until the request is aborted regardless; 0 disables it
 }
 
-// ask sends one request to one origin. The answer's body holds a place at the
-// origin until it has been read, broken off or closed.
+// send sends one request to one origin. The request counts toward the origin's load until the response body is fully
+// read, fails or is closed.
 func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
 	if o.hasCredentials() {
 		if _, err := b.beginLogin(out.URL.Path, o); err != nil {
 			if out.Body != nil {
-				out.Body.Close() //nolint:errcheck // http.RoundTripper's duty
+				out.Body.Close() //nolint:errcheck // required by http.RoundTripper
 			}
 			return nil, err
 		}
 	}
 	viewer := out.Context()
 	e := &inflightRequest{release: o.acquire()}
-	if w.soft > 0 || w.hard > 0 { // else nobody breaks it off before there is a body
+	if w.soft > 0 || w.hard > 0 { // without a timeout, the request needs no cancelable context
 		ctx, cancel := context.WithCancel(viewer)
 		e.cancel, out = cancel, out.WithContext(ctx)
 	}
@@ -169,8 +166,8 @@ func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Re
 	return res, nil
 }
 
-// blame counts an error against an origin if it is the origin's. A failed dial
-// has been counted by connect.
+// reportError records err as a failure of o if the origin is at fault, and returns err. Dial errors have already been
+// recorded by connect.
 func (b *Balancer) reportError(viewer context.Context, o *origin, err error) error {
 	var dial *dialError
 	var refused *proxy.Refusal
@@ -180,12 +177,12 @@ func (b *Balancer) reportError(viewer context.Context, o *origin, err error) err
 	return err
 }
 
-// outgoing is req as it goes to an origin, without a body. It shares the
-// trailers, which are filled in when the body has been read.
+// originRequest returns a shallow copy of req, addressed to o. The copy shares the trailers, which are filled in after
+// the body has been read.
 func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 	out := new(http.Request)
 	*out = *req
-	if req.Header == nil || len(o.header) > 0 || o.url.User != nil { // else there is nothing to add
+	if req.Header == nil || len(o.header) > 0 || o.url.User != nil { // otherwise the header map can be shared
 		out.Header = http.Header{}
 		maps.Copy(out.Header, req.Header)
 		maps.Copy(out.Header, o.header)
@@ -198,7 +195,7 @@ func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 	if host := o.header.Get("Host"); host != "" {
 		out.Host = host
 	}
-	if user := out.URL.User; user != nil { // http.Client would do this, a Transport does not
+	if user := out.URL.User; user != nil { // unlike http.Client, a Transport ignores URL.User
 		password, _ := user.Password()
 		out.SetBasicAuth(user.Username(), password)
 		out.URL.User = nil
@@ -206,8 +203,8 @@ func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 	return out
 }
 
-// asked is the URL to ask this origin for over HTTP: the path stands in it as it is written,
-// and a source has one of its own.
+// httpURL returns the URL to request from this origin for u. It appends the path with its original escaping. A source
+// always uses its own URL.
 func (s *originConfig) httpURL(u *url.URL) *url.URL {
 	out := *s.url
 	if s.source == "" {

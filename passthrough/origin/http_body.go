@@ -8,20 +8,19 @@ import (
 	"sync/atomic"
 )
 
-// A heldBody is a request's body that may have to go to more than one origin. A
-// transport closes what it was given even where it could not dial; what has not
-// been read by then is still good.
+// A retryableBody wraps a request body so that it can be offered to several origins. A transport closes the body even
+// when the dial fails; the wrapper defers that close, because an unread body can still be sent elsewhere.
 type retryableBody struct {
 	body io.ReadCloser
-	used atomic.Bool // read from
+	used atomic.Bool // Read has been called
 
 	mu       sync.Mutex
-	closable bool // the transport that has it now may close it
-	closed   bool // as far as the transport is concerned
-	copied   bool // GetBody's bodies go instead
+	closable bool // Close now closes the underlying body
+	closed   bool // the transport has called Close
+	copied   bool // a copy from GetBody was sent instead
 }
 
-// hold takes over a request's body; nil and http.NoBody are the same.
+// newRetryableBody takes ownership of body. A nil body is treated as http.NoBody.
 func newRetryableBody(body io.ReadCloser) *retryableBody {
 	if body == nil {
 		body = http.NoBody
@@ -32,14 +31,14 @@ func newRetryableBody(body io.ReadCloser) *retryableBody {
 func (b *retryableBody) isEmpty() bool  { return b.body == http.NoBody }
 func (b *retryableBody) isUnread() bool { return b.isEmpty() || !b.used.Load() }
 
-// next returns the body for the next origin.
+// next returns the body to send to the next origin.
 func (b *retryableBody) next(again func() (io.ReadCloser, error)) (io.ReadCloser, error) {
 	switch {
 	case b.isEmpty():
-		return nil, nil // tells the transport that it may repeat by itself
+		return nil, nil // a nil body lets the transport retry on its own
 	case b.isUnread():
 		b.mu.Lock()
-		b.closed = false // by a transport that has not begun to send it
+		b.closed = false // the previous transport closed it without reading
 		b.mu.Unlock()
 		return b, nil
 	case again == nil:
@@ -53,13 +52,13 @@ func (b *retryableBody) next(again func() (io.ReadCloser, error)) (io.ReadCloser
 
 var errBodyConsumed = errors.New("the request's body has been sent already")
 
-// Read implements io.Reader.
+// Read implements [io.Reader].
 func (b *retryableBody) Read(p []byte) (int, error) {
 	b.used.Store(true)
 	return b.body.Read(p)
 }
 
-// Close implements io.Closer, for transports.
+// Close implements [io.Closer]. Before release, it only records the call.
 func (b *retryableBody) Close() error {
 	b.mu.Lock()
 	closable := b.closable
@@ -71,14 +70,14 @@ func (b *retryableBody) Close() error {
 	return b.body.Close()
 }
 
-// release ends the search for an origin. If one has answered, its transport may
-// still be reading.
+// release is called after the last attempt. It closes the body, unless the transport of the responding origin may still
+// be reading it.
 func (b *retryableBody) release(answered bool) {
 	b.mu.Lock()
 	unused := !answered || b.closed || b.copied || b.isEmpty()
 	b.closable = !unused
 	b.mu.Unlock()
 	if unused {
-		b.body.Close() //nolint:errcheck // http.RoundTripper's duty
+		b.body.Close() //nolint:errcheck // required by http.RoundTripper
 	}
 }

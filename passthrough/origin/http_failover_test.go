@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// spoken has each request that comes to an origin answered by hand.
+// serveRaw makes f write the raw response to each request that reaches an origin.
 func serveRaw(b *Balancer, f func(addr string, r *http.Request, c net.Conn)) {
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
@@ -34,7 +34,7 @@ func serveRaw(b *Balancer, f func(addr string, r *http.Request, c net.Conn)) {
 	}
 }
 
-// TestPauseBreaksNothing: a file whose origin only pauses goes on, whatever others have.
+// A download completes if its origin merely pauses, whatever the other origins have.
 func TestPausedBodyCompletes(t *testing.T) {
 	const file = "0123456789"
 	f := func(origins int, down bool) {
@@ -77,7 +77,7 @@ func TestPausedBodyCompletes(t *testing.T) {
 				t.Errorf("%d origins, others down %v: a pause counts %d times", origins, down, n)
 			}
 			closeIdle(b)
-			time.Sleep(time.Minute) // until the origin is done
+			time.Sleep(time.Minute) // let the origin finish
 		})
 	}
 	f(1, false)
@@ -86,7 +86,7 @@ func TestPausedBodyCompletes(t *testing.T) {
 	f(2, true)
 }
 
-// TestGetWithABody: what has been sent is not sent again in part.
+// A partly sent request body is never sent to a second origin.
 func TestGetWithABody(t *testing.T) {
 	var second atomic.Int64
 	origin := func(code int) string {
@@ -115,8 +115,7 @@ func TestGetWithABody(t *testing.T) {
 	}
 }
 
-// TestUploadAfterADeadOrigin: a body that one origin could not be sent goes on to the next,
-// though that answers before it has all.
+// After a failed dial, the whole body reaches the next origin, even if that origin responds early.
 func TestUploadAfterADeadOrigin(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
@@ -141,7 +140,7 @@ func TestUploadAfterADeadOrigin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	first.Wait() // the answer may be there before the body has begun
+	first.Wait() // the response may arrive before the body is read
 	if _, err := write.Write(make([]byte, 100)); err != nil {
 		t.Errorf("the rest: %v", err)
 	}
@@ -151,7 +150,7 @@ func TestUploadAfterADeadOrigin(t *testing.T) {
 	}
 }
 
-// TestLastIsOnesOwn: what one viewer was told is not told another.
+// A cached playlist that was served to one viewer is never served to another.
 func TestCachedPlaylistIsPerViewer(t *testing.T) {
 	f := func(what, control, alice, bob string, header ...string) {
 		t.Helper()
@@ -179,8 +178,7 @@ func TestCachedPlaylistIsPerViewer(t *testing.T) {
 	f("credentials", "max-age=1", "", "", "Authorization", "alice")
 }
 
-// TestSlowIsNoFault: origins that take their time for what takes its time everywhere are
-// not blamed for it.
+// An origin is not blamed for a request that is equally slow on all origins.
 func TestUniformLatencyIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
@@ -200,7 +198,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
 		dir, one := dirPreferring(t, b, 0), b.all()[0]
-		var next time.Time // when there is another segment
+		var next time.Time // when the next segment becomes available
 		serveRaw(b, func(addr string, r *http.Request, c net.Conn) {
 			if d := time.Until(next); strings.Contains(r.URL.RawQuery, "msn") && d > 0 {
 				time.Sleep(d)
@@ -212,7 +210,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 			fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(p), p)
 		})
 		fetchText(t, b, "GET", dir+"/index.m3u8")
-		next = time.Now().Add(7 * time.Second) // the encoder has a hiccup
+		next = time.Now().Add(7 * time.Second) // simulate an encoder hiccup
 		var all sync.WaitGroup
 		for range 4 {
 			all.Go(func() { latency(t, b, "GET", dir+"/index.m3u8?_HLS_msn=10") })
@@ -226,8 +224,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 	})
 }
 
-// TestHangingIsNoSign: requests that hang are no sign that an origin is well; those that
-// are being answered are.
+// Requests that wait for headers do not protect an origin from ejection, but those that receive data do.
 func TestHangingRequestsDoNotPreventEjection(t *testing.T) {
 	for hanging, want := range map[int64]string{0: health.Up, 300: health.Ejected} {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
@@ -244,7 +241,7 @@ func TestHangingRequestsDoNotPreventEjection(t *testing.T) {
 	}
 }
 
-// TestBrokenPlaylist: a playlist that does not come whole is asked of another, and soon.
+// A truncated or stalled playlist is promptly retried on another origin.
 func TestBrokenPlaylist(t *testing.T) {
 	f := func(part string, hangs bool, limit time.Duration) {
 		t.Helper()
@@ -282,8 +279,7 @@ func TestBrokenPlaylist(t *testing.T) {
 	}
 }
 
-// TestLookingTakesNoTurn: who might go on with a file is not passed over for that when it is
-// his turn.
+// Looking for origins that could resume a body does not advance the round robin.
 func TestDryRunKeepsRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
@@ -307,7 +303,7 @@ func TestDryRunKeepsRoundRobin(t *testing.T) {
 	})
 }
 
-// TestLists: a playlist has a file if it names it, and not one that is called similarly.
+// A playlist references a file only by its exact name, not by a similar one.
 func TestPlaylistReferences(t *testing.T) {
 	l := &cachedPlaylist{text: []byte("#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:2,\nseg17.ts\n#EXTINF:2,\r\nhttp://cdn/x/seg18.ts?t=1\r\n")}
 	for name, want := range map[string]bool{"seg17.ts": true, "seg18.ts": true, "init.mp4": true, "7.ts": false, ".ts": false, "seg1": false, "seg19.ts": false} {

@@ -12,19 +12,16 @@ import (
 )
 
 const (
-	// leastLate is how long an origin may be silent at least before it counts as
-	// late, and lateTimes how much longer than it usually is. Too little asks two
-	// origins where one has a hiccup; too much lets viewers wait for one that has
-	// stopped.
+	// A request is hedged after hedgeFactor times the origin's typical latency, but no sooner than minHedgeDelay. Lower
+	// values duplicate requests on every hiccup; higher ones keep viewers waiting for a stalled origin.
 	minHedgeDelay = time.Second
 	hedgeFactor   = 5
-	// payAgain is how often a request that the budget had no room for looks again.
+	// budgetPollInterval is how often a hedged request rechecks an exhausted retry budget.
 	budgetPollInterval = 250 * time.Millisecond
 )
 
-// A usual is how long something has taken lately: what takes longer counts at
-// once, and is forgotten in the course of some dozens that took less. It is
-// approximate where many note at the same time.
+// A latencyEstimate is a decaying maximum of recent latencies. A larger sample takes effect at once and decays over a
+// few dozen smaller ones. Concurrent updates may be lost.
 type latencyEstimate struct{ ns atomic.Int64 }
 
 func (e *latencyEstimate) observe(d time.Duration) {
@@ -32,39 +29,38 @@ func (e *latencyEstimate) observe(d time.Duration) {
 	e.ns.Store(max(int64(d), old-old/32))
 }
 
-// late is how long it may take, from leastLate to most.
+// threshold returns the latency above which a request counts as slow, between minHedgeDelay and limit.
 func (e *latencyEstimate) threshold(limit time.Duration) time.Duration {
 	return min(max(minHedgeDelay, hedgeFactor*time.Duration(e.ns.Load())), limit)
 }
 
-// A hedge asks other origins for what one is late with, while that is still
-// waited for: the first answer is taken, and the other broken off. Only what is
-// safe is asked twice (RFC 9110 §9.2.1), and only as far as the pool's budget goes,
-// for origins that are late because they are busy would become busier. One that
-// has been found out to be gone meanwhile costs nothing.
+// A hedgedRequest sends a slow request to other origins while the first attempt continues. The first good response
+// wins, and the other attempt is canceled. Only safe methods are hedged (RFC 9110 §9.2.1), and only within the pool's
+// retry budget, because hedging adds load to origins that may already be overloaded. Hedging is free once the primary
+// is known to be down.
 type hedgedRequest struct {
 	parent         *retryRequest
 	primary        *origin
 	others         []*origin
-	attemptTimeout time.Duration // how long another may be silent while there is one more
-	blameAfter     time.Duration // for how long the late one may be silent at least without blame
+	attemptTimeout time.Duration // header timeout for each hedge except the last
+	blameAfter     time.Duration // the primary is not blamed for a delay shorter than this
 	start          time.Time
 
 	mu         sync.Mutex
 	settled    bool
-	done       chan struct{} // closed when run is done; nil while it has not begun
-	hedgeCtx   cancelScope   // of what is asked of others; if they win it ends with the request's
-	primaryCtx cancelScope   // until the late one has failed
+	done       chan struct{} // closed when run returns; nil until it starts
+	hedgeCtx   cancelScope   // context of the hedges; if one wins, it ends with the request
+	primaryCtx cancelScope   // canceled when the primary attempt finishes
 
-	won atomic.Bool // by the first origin to have an answer
+	won atomic.Bool // set by the first attempt with a good response
 
-	// For result, once run is done.
+	// Written by run, and read by result after done is closed.
 	log      attemptLog
-	best     originResponse // the one that has won
-	fallback originResponse // of one that has nothing, and says so
+	best     originResponse // the winning response
+	fallback originResponse // best error response, such as a 404
 }
 
-// A term is a time that can be ended.
+// A cancelScope is a context together with its cancel function.
 type cancelScope struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -75,7 +71,7 @@ func newCancelScope(within context.Context) cancelScope {
 	return cancelScope{ctx, end}
 }
 
-// A reply is an answer and whose it is; the zero reply is none.
+// An originResponse is a response and the origin that sent it. The zero value means no response.
 type originResponse struct {
 	o   *origin
 	res *http.Response
@@ -83,12 +79,12 @@ type originResponse struct {
 
 func (r originResponse) close() {
 	if r.res != nil {
-		r.res.Body.Close() //nolint:errcheck // nobody reads it
+		r.res.Body.Close() //nolint:errcheck // the response is discarded
 	}
 }
 
-// hedged asks an origin, and others while it is late. Where there is a file already, though not the
-// one that is read, each has as long as a dial.
+// sendHedged sends the request to o, and hedges it to others if o is slow. If the fallback already holds another
+// version of the file, it does not hedge and limits o to the dial timeout.
 func (rr *retryRequest) sendHedged(o *origin, others []*origin) (*origin, *http.Response, error) {
 	if rr.fallback != nil && responseRank(rr.fallback) == rankSuccess {
 		rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
@@ -105,7 +101,8 @@ func (rr *retryRequest) sendHedged(o *origin, others []*origin) (*origin, *http.
 	return h.result(res, err)
 }
 
-// hedge sets the wait for o; nil if nobody else may be asked meanwhile.
+// newHedge sets the header timeout for o and returns the hedge that it triggers, or nil if the request must not be
+// hedged.
 func (rr *retryRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
 	if rr.pool == nil || len(others) == 0 || !rr.body.isEmpty() || rr.req.Header.Get("Upgrade") != "" {
 		return nil
@@ -113,11 +110,11 @@ func (rr *retryRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
 	s, limit := rr.stream, rr.b.opts.Timeout
 	late := o.headerLatency.threshold(limit)
 	switch {
-	case s == nil: // it may be any kind of service, and be meant to take its time
+	case s == nil: // not a streaming request, so it may be slow by design
 		late = o.headerLatency.threshold(time.Hour)
 	case s.blocking && s.progress.target == 0:
 		return nil
-	case s.blocking: // held back until there is something new, for about a target duration
+	case s.blocking: // a blocking reload is held for about one target duration
 		late, limit = max(late, s.progress.target*3/2), max(limit, 3*s.progress.target)
 	}
 	h := &hedgedRequest{parent: rr, primary: o, others: others, attemptTimeout: limit, blameAfter: late, start: time.Now()}
@@ -128,7 +125,7 @@ func (rr *retryRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
 	return h
 }
 
-// begin reports whether there is still somebody who waits.
+// begin starts hedging. It returns false if the primary attempt has already finished.
 func (h *hedgedRequest) begin() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -141,9 +138,9 @@ func (h *hedgedRequest) begin() bool {
 	return true
 }
 
-// run is called when the origin is late, on a goroutine of its own. It reports
-// whether another has answered, so that the late one is broken off, and whether that is its
-// own fault: not if the other has taken its time, too.
+// run sends the hedges. It is called on a timer goroutine when the primary is slow. end reports whether another origin
+// won, so that the primary must be canceled. blamed reports whether that counts against the primary, which it does not
+// if the winner was also slow.
 func (h *hedgedRequest) run() (end, blamed bool) {
 	if !h.begin() {
 		return false, false
@@ -151,12 +148,12 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 	defer close(h.done)
 	defer proxy.Recover(h.parent.b.log, proxy.ScopeHTTP, nil) // the request keeps waiting for the first origin
 	others := h.parent.b.filterUsable(h.others)
-	if len(others) == 0 { // nobody is known to be well: the best of the rest
+	if len(others) == 0 { // none is healthy, so try the best of the rest
 		others = h.others[:1]
 	}
 	for i, o := range others {
 		w := headerTimeout{blameless: true}
-		if i < len(others)-1 { // else there is nobody else
+		if i < len(others)-1 { // the last origin gets no timeout
 			w.soft = max(h.attemptTimeout, o.headerLatency.threshold(time.Hour))
 		}
 		if i > 0 && h.parent.isExpired() || !h.awaitBudget() {
@@ -170,11 +167,12 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 	if h.fallback.res == nil {
 		return false, false
 	}
-	health.SleepUntil(h.primaryCtx.ctx, time.Now().Add(h.attemptTimeout)) // what the late one says may be better
+	// the primary may still send a better response
+	health.SleepUntil(h.primaryCtx.ctx, time.Now().Add(h.attemptTimeout))
 	return h.commit(h.fallback), false
 }
 
-// wins gives the request an answer, unless the late one was first.
+// commit makes r the result, unless the primary has already won.
 func (h *hedgedRequest) commit(r originResponse) bool {
 	if h.won.Swap(true) {
 		r.close()
@@ -184,7 +182,7 @@ func (h *hedgedRequest) commit(r originResponse) bool {
 	return true
 }
 
-// pay waits until another origin may be asked; false if the late one has answered.
+// awaitBudget waits until the retry budget allows a hedge. It returns false if the primary responds first.
 func (h *hedgedRequest) awaitBudget() bool {
 	for h.hedgeCtx.ctx.Err() == nil {
 		gone := h.primaryCtx.ctx.Err() != nil || len(h.parent.b.filterUsable([]*origin{h.primary})) == 0
@@ -196,7 +194,8 @@ func (h *hedgedRequest) awaitBudget() bool {
 	return false
 }
 
-// ask returns o's answer, nil if it is not good: an error is kept for want of a better one.
+// send sends one hedge to o and returns the response if it is good. Otherwise it returns nil and keeps the best error
+// response as the fallback.
 func (h *hedgedRequest) send(o *origin, w headerTimeout) *http.Response {
 	out := h.parent.b.originRequest(h.parent.req, o).WithContext(h.hedgeCtx.ctx)
 	out.Body = nil
@@ -208,11 +207,11 @@ func (h *hedgedRequest) send(o *origin, w headerTimeout) *http.Response {
 		h.log.errs = append(h.log.errs, err)
 	case shouldRetry(out, res):
 		h.log.failed = append(h.log.failed, o)
-		res.Body.Close() //nolint:errcheck // nobody reads it
+		res.Body.Close() //nolint:errcheck // the response is discarded
 	case res.StatusCode < http.StatusBadRequest && !isOtherVersion(out, res):
 		return res
 	case h.fallback.res != nil && responseRank(h.fallback.res) >= responseRank(res):
-		res.Body.Close() //nolint:errcheck // nobody reads it
+		res.Body.Close() //nolint:errcheck // the response is discarded
 	default:
 		h.fallback.close()
 		h.fallback = originResponse{o, res}
@@ -220,8 +219,8 @@ func (h *hedgedRequest) send(o *origin, w headerTimeout) *http.Response {
 	return nil
 }
 
-// result returns the origin that has answered, now that the late one has, or has failed, or
-// has been broken off.
+// result is called when the primary attempt has finished, failed or been canceled. It waits for the hedges and returns
+// the winner.
 func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Response, error) {
 	h.mu.Lock()
 	h.settled = true
@@ -245,8 +244,8 @@ func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Re
 		h.hedgeCtx.cancel()
 		return h.primary, res, err
 	}
-	if err == nil { // too late: its body is broken off
-		res.Body.Close() //nolint:errcheck // nobody reads it
+	if err == nil { // the primary responded too late and was canceled
+		res.Body.Close() //nolint:errcheck // the response is discarded
 	}
 	t.b.streams.hedged.Add(1)
 	return h.best.o, h.best.res, nil

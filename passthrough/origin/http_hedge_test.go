@@ -13,8 +13,8 @@ import (
 	"weir/passthrough/health"
 )
 
-// ways is a balancer of two origins, the second of which answers at once, and a
-// folder whose files are asked of the first one.
+// hedgingBalancer returns a balancer with two origins, of which the second responds immediately, and a directory that
+// is routed to the first.
 func hedgingBalancer(t testing.TB, first responder) (b *Balancer, dir string) {
 	t.Helper()
 	b = balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
@@ -28,7 +28,7 @@ func hedgingBalancer(t testing.TB, first responder) (b *Balancer, dir string) {
 	return b, dir
 }
 
-// took is how long an answer takes to come.
+// latency returns the time until the response to a request arrives.
 func latency(t testing.TB, b *Balancer, method, url string) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -38,8 +38,7 @@ func latency(t testing.TB, b *Balancer, method, url string) time.Duration {
 	return time.Since(began)
 }
 
-// An origin that takes requests and says nothing costs viewers a second, and only
-// until it is ejected.
+// An origin that accepts requests but never responds delays viewers by one second, until it is ejected.
 func TestHungOriginIsHedged(t *testing.T) {
 	f := func(name string, silent, want time.Duration) {
 		t.Helper()
@@ -62,11 +61,11 @@ func TestHungOriginIsHedged(t *testing.T) {
 	f("/seg7.ts", 20*time.Minute, time.Second)
 	f("/index.m3u8", 20*time.Minute, time.Second)
 	f("/seg7.ts", 999*time.Millisecond, 999*time.Millisecond)
-	f("/index.m3u8?_HLS_msn=10", 59*time.Second, 59*time.Second) // the target duration is a minute
+	f("/index.m3u8?_HLS_msn=10", 59*time.Second, 59*time.Second) // the target duration is one minute
 	f("/index.m3u8?_HLS_msn=10", 20*time.Minute, 90*time.Second)
 }
 
-// It is the same for what is of no stream and goes to whoever is less busy.
+// Hedging also applies to plain files, which are balanced by load.
 func TestHungFileOriginIsHedged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
@@ -93,8 +92,8 @@ func closeIdle(b *Balancer) {
 	}
 }
 
-// Who is late may still be the first to answer; that he is late always makes him
-// no later, and nothing is held against the other, who was asked in vain.
+// A slow origin may still respond first. Consistent slowness does not delay it further, and the losing hedge does not
+// count against the other origin.
 func TestSlowOriginIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := 1500 * time.Millisecond
@@ -125,7 +124,7 @@ func TestSlowOriginIsWaitedFor(t *testing.T) {
 	})
 }
 
-// What is not safe is not asked twice, nor what has a body.
+// Unsafe methods and requests with a body are not hedged.
 func TestNotHedged(t *testing.T) {
 	f := func(method string, flags ...string) {
 		t.Helper()
@@ -145,7 +144,7 @@ func TestNotHedged(t *testing.T) {
 	f("GET", "-origin.failover", "live,vod")
 }
 
-// A service that takes its time is known for it after the first request.
+// The hedging delay adapts to a slow service after its first response.
 func TestHedgeLearns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b")
@@ -153,31 +152,30 @@ func TestHedgeLearns(t *testing.T) {
 		var asked uint64
 		for range 20 {
 			latency(t, b, "GET", "/poll")
-			synctest.Wait() // the connection is free again
+			synctest.Wait() // let the connection return to the pool
 		}
 		for _, o := range b.all() {
 			if asked += o.dials; o.ejects > 0 || o.failures > 0 {
 				t.Errorf("%s: %d failures, %d ejections", o.name, o.failures, o.ejects)
 			}
 		}
-		if asked > 4 { // connections are kept: one each, and those that were broken off
+		if asked > 4 { // counts connections: one per origin, plus the canceled ones
 			t.Errorf("%d connections", asked)
 		}
 		closeIdle(b)
 	})
 }
 
-// Many that wait for one origin ask others for no more than the budget allows, until
-// it has been found out.
+// Many requests to one hung origin are hedged only within the retry budget, until that origin is ejected.
 func TestHedgesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
 		b.streams.credit(b.table.pools[0], -retryBurst, time.Now())
 		b.streams.credit(b.table.pools[0], -1, time.Now())
 		if d := latency(t, b, "GET", dir+"/seg7.ts"); d < minHedgeDelay || d > minHedgeDelay+2*budgetPollInterval {
-			t.Errorf("took %v", d) // the budget has grown meanwhile
+			t.Errorf("took %v", d) // the budget has refilled in the meantime
 		}
-		b.streams.credit(b.table.pools[0], -5*retryRate, time.Now()) // five seconds of it
+		b.streams.credit(b.table.pools[0], -5*retryRate, time.Now()) // five seconds' worth of tokens
 		d := latency(t, b, "GET", dir+"/seg7.ts")
 		if d < 4*time.Second || d > 6*time.Second {
 			t.Errorf("took %v, want that it waits for the budget", d)
@@ -187,7 +185,7 @@ func TestHedgesAreBounded(t *testing.T) {
 		for i := range cap(went) {
 			go func() { went <- latency(t, b, "GET", fmt.Sprintf("%s/seg%d.ts", dir, i)) }()
 		}
-		b.recordFailure(b.all()[0], errStalled) // the third in a row
+		b.recordFailure(b.all()[0], errStalled) // third consecutive failure
 		for range cap(went) {
 			if d := <-went; d > minHedgeDelay+2*budgetPollInterval {
 				t.Errorf("took %v though the origin has been found out", d)
@@ -197,7 +195,7 @@ func TestHedgesAreBounded(t *testing.T) {
 	})
 }
 
-// Whatever becomes of the two.
+// A hedged request returns the right response for each combination of outcomes at the two origins.
 func TestHedge(t *testing.T) {
 	const s = time.Second
 	f := func(name, first string, after time.Duration, second string, later time.Duration, want int, took time.Duration) {
@@ -220,20 +218,20 @@ func TestHedge(t *testing.T) {
 			closeIdle(b)
 		})
 	}
-	f("/7.ts", "one", 3*s/2, "404 Not Found", 0, 200, 3*s/2) // who is late may have it
+	f("/7.ts", "one", 3*s/2, "404 Not Found", 0, 200, 3*s/2) // the slow origin may have the file
 	f("/7.ts", "one", 3*s, "404 Not Found", 0, 200, 3*s)
-	f("/7.ts", "one", 9*s, "404 Not Found", 0, 404, 4*s)                     // but that is not waited for so long
-	f("/7.ts", hangUp, 3*s/2, "404 Not Found", 0, 404, 3*s/2)                // nor for who is gone
-	f("/7.ts", hangUp, 2*s, "two", 3*s, 200, 4*s)                            // the other has been asked already
-	f("/7.ts", "500 Bad", 2*s, "two", 3*s, 200, 4*s)                         //
-	f("/7.ts", "one", 9*s, "500 Bad", 0, 200, 9*s)                           // no reason not to wait
-	f("/7.ts", "one", 9*s, hangUp, s, 200, 9*s)                              //
-	f("/7.ts", "500 Bad", 2*s, "503 Bad", 0, 500, 2*s)                       // both have spoken
-	f("/x.m3u8", livePlaylist(7, 3), 9*s, livePlaylist(6, 3), 0, 200, s)     // playlists are read
-	f("/x.m3u8", livePlaylist(7, 3), 2*s, livePlaylist(6, 3), 3*s, 200, 2*s) //
+	f("/7.ts", "one", 9*s, "404 Not Found", 0, 404, 4*s)      // the wait for the slow origin is limited
+	f("/7.ts", hangUp, 3*s/2, "404 Not Found", 0, 404, 3*s/2) // a disconnect ends the wait
+	f("/7.ts", hangUp, 2*s, "two", 3*s, 200, 4*s)             // the hedge is already in flight
+	f("/7.ts", "500 Bad", 2*s, "two", 3*s, 200, 4*s)
+	f("/7.ts", "one", 9*s, "500 Bad", 0, 200, 9*s) // a server error does not end the wait
+	f("/7.ts", "one", 9*s, hangUp, s, 200, 9*s)
+	f("/7.ts", "500 Bad", 2*s, "503 Bad", 0, 500, 2*s)                   // both origins have failed
+	f("/x.m3u8", livePlaylist(7, 3), 9*s, livePlaylist(6, 3), 0, 200, s) // playlists are parsed and compared
+	f("/x.m3u8", livePlaylist(7, 3), 2*s, livePlaylist(6, 3), 3*s, 200, 2*s)
 }
 
-// One to whom nobody would be sent is asked if there is no better one.
+// A request is hedged to an ejected origin if there is no better one.
 func TestHedgeWithTheEjected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
@@ -247,7 +245,7 @@ func TestHedgeWithTheEjected(t *testing.T) {
 	})
 }
 
-// A dial that hangs is a silence, too.
+// A hanging dial also triggers a hedge.
 func TestHedgeWhileDialing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, dir := hedgingBalancer(t, nil)

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// station answers each request with these pieces, and hangs up.
+// icyServer responds to each request with the given chunks and closes the connection.
 func icyServer(t *testing.T, secure *tls.Config, pieces ...string) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -34,7 +34,7 @@ func icyServer(t *testing.T, secure *tls.Config, pieces ...string) (addr string)
 			}
 			if _, err := http.ReadRequest(bufio.NewReader(c)); err == nil {
 				for _, piece := range pieces {
-					io.WriteString(c, piece) //nolint:errcheck // the edge sees it
+					io.WriteString(c, piece) //nolint:errcheck // the client reports any error
 				}
 			}
 			c.Close()
@@ -44,7 +44,7 @@ func icyServer(t *testing.T, secure *tls.Config, pieces ...string) (addr string)
 	return l.Addr().String()
 }
 
-// A station that says ICY where others say HTTP/1.0 is heard.
+// A SHOUTcast server's "ICY 200 OK" status line is accepted like HTTP/1.0.
 func TestICYResponse(t *testing.T) {
 	t.Parallel()
 	f := func(what, want string, pieces ...string) {
@@ -67,7 +67,7 @@ func TestICYResponse(t *testing.T) {
 	f("as others", "ICY 200 OK\r\n", "HTTP/1.0 200 OK\r\n"+fields, "ICY 200 OK\r\n")
 }
 
-// The same under TLS, where connections in the clear are not what net/http reads.
+// An ICY status line is also accepted over TLS, where it must be rewritten after decryption.
 func TestICYResponseOverTLS(t *testing.T) {
 	t.Parallel()
 	cert := proxytest.Certificate(t)
@@ -84,7 +84,7 @@ func TestICYResponseOverTLS(t *testing.T) {
 	}
 }
 
-// A probe takes such a station for one that is up.
+// An HTTP probe treats a server that responds with ICY as healthy.
 func TestProbeAcceptsICY(t *testing.T) {
 	t.Parallel()
 	o := balancer(t, "-origin", "http://"+icyServer(t, nil, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")+"#probe=http:/").all()[0]

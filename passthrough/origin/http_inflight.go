@@ -13,23 +13,24 @@ import (
 	"weir/proxy/forward"
 )
 
-// Why a call was broken off by us: it counts against the origin, or another was only faster.
+// Errors for requests that the balancer aborted. errStalled counts against the origin; errHedged only means that
+// another origin was faster.
 var (
 	errStalled = errors.New("silent for too long")
 	errHedged  = errors.New("later than another")
 )
 
-// A call is one request at one origin, until its answer's body has ended.
+// An inflightRequest tracks one request to one origin until its response body ends.
 type inflightRequest struct {
-	cancel    context.CancelFunc // nil: it is broken off by closing the answer
-	respBody  io.Closer          // nil while there is none
+	cancel    context.CancelFunc // nil if the request is aborted by closing respBody
+	respBody  io.Closer          // nil until the response arrives
 	release   func()
 	once      sync.Once
 	timedOut  atomic.Bool
-	blameless atomic.Bool // that is not held against the origin
+	blameless atomic.Bool // the timeout does not count against the origin
 }
 
-// end gives the place at the origin back.
+// end releases the request from the origin's load. It may be called repeatedly.
 func (r *inflightRequest) end() {
 	r.once.Do(func() {
 		if r.cancel != nil {
@@ -39,17 +40,17 @@ func (r *inflightRequest) end() {
 	})
 }
 
-// silence breaks the call off because the origin says nothing.
+// timeOut aborts the request because the origin has stalled.
 func (r *inflightRequest) timeOut() {
 	r.timedOut.Store(true)
 	if r.cancel != nil {
 		r.cancel()
 		return
 	}
-	r.respBody.Close() //nolint:errcheck // it is given up
+	r.respBody.Close() //nolint:errcheck // the response is abandoned
 }
 
-// reason is why a read or a wait has ended.
+// wrapErr replaces err with errStalled or errHedged if timeOut aborted the request.
 func (r *inflightRequest) wrapErr(err error) error {
 	switch {
 	case r.timedOut.Load() && r.blameless.Load():
@@ -60,7 +61,7 @@ func (r *inflightRequest) wrapErr(err error) error {
 	return err
 }
 
-// body ends the call with the answer's body.
+// wrapBody returns a response body that ends the request when it is finished or closed.
 func (r *inflightRequest) wrapBody(body io.ReadCloser) io.ReadCloser {
 	r.respBody = body
 	if rw, ok := body.(io.ReadWriteCloser); ok {
@@ -88,7 +89,7 @@ func (b *responseBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// switched is the body of a 101: a connection whose halves end one by one.
+// An upgradedBody is the body of a 101 response: a bidirectional stream that supports half-close.
 type upgradedBody struct {
 	io.ReadWriteCloser
 	*inflightRequest
@@ -99,7 +100,7 @@ func (s *upgradedBody) Close() error {
 	return s.ReadWriteCloser.Close()
 }
 
-// CloseWrite is what a proxy looks for to pass on the end of one half.
+// CloseWrite lets a proxy forward a half-close.
 func (s *upgradedBody) CloseWrite() error {
 	if c, ok := s.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
@@ -107,13 +108,13 @@ func (s *upgradedBody) CloseWrite() error {
 	return http.ErrNotSupported
 }
 
-// longer is how many times the usual limit a header may take that is late on purpose, and in how
-// many limits the search for an origin ends. Playlists that wait for news do so for up to three
-// target durations; an upload has to be worked on when it has come.
+// slowRequestFactor multiplies the header timeout for requests that are slow by design: a blocking playlist reload
+// waits up to three target durations, and an upload needs processing time. It also limits the total time of all
+// attempts.
 const slowRequestFactor = 3
 
-// limitOf is how long an origin may take until its answer's header, 0 for as long as the
-// request's context lasts.
+// headerTimeoutOf returns the time allowed for the response headers of req. Zero means that only the request's context
+// applies.
 func headerTimeoutOf(req *http.Request, body *retryableBody) time.Duration {
 	limit := forward.HeaderTimeout(req.Context())
 	if !body.isEmpty() || strings.Contains(req.URL.RawQuery, blockingPrefix+"msn=") {
@@ -122,24 +123,24 @@ func headerTimeoutOf(req *http.Request, body *retryableBody) time.Duration {
 	return limit
 }
 
-// over reports whether the viewer has waited long enough for nobody else to be asked.
+// isExpired reports whether the request has taken too long to try another origin.
 func (rr *retryRequest) isExpired() bool {
 	return rr.hardTimeout > 0 && time.Since(rr.start) >= slowRequestFactor*rr.hardTimeout
 }
 
-// saidNothing reports whether an origin was left because it said nothing.
+// isTimeout reports whether the balancer aborted an attempt because the origin did not respond in time.
 func isTimeout(err error) bool { return errors.Is(err, errStalled) || errors.Is(err, errHedged) }
 
-// A clock breaks a call off that has no header in time. It stands still while the viewer is
-// waited for, and begins anew with each part of their upload that is taken.
+// A pausableTimer aborts a request whose response headers are overdue. It pauses while an upload waits for the client,
+// and restarts after each chunk of the upload.
 type pausableTimer struct {
 	timeout time.Duration
 
 	mu    sync.Mutex
-	timer *time.Timer // nil: the wait is over
+	timer *time.Timer // nil once stopped for good
 }
 
-// clock returns one that runs.
+// startTimer returns a running timer that aborts the request after limit.
 func (r *inflightRequest) startTimer(limit time.Duration) *pausableTimer {
 	return &pausableTimer{timeout: limit, timer: time.AfterFunc(limit, r.timeOut)}
 }
@@ -163,7 +164,7 @@ func (c *pausableTimer) restart() {
 	}
 }
 
-// A clockedBody is an upload on its way to an origin.
+// An uploadBody is a request body that pauses the header timer while it waits for the client.
 type uploadBody struct {
 	io.ReadCloser
 	timer *pausableTimer

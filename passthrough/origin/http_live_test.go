@@ -14,16 +14,15 @@ import (
 	"time"
 )
 
-// A liveOrigin serves playlists of six segments and the segments in them, for
-// every stream there could be. Their target duration is long, so that a slow
-// machine does not let them grow old.
+// A liveOrigin serves a six-segment live playlist and its segments in any directory. The target duration is long, so
+// that playlists do not expire on a slow machine.
 type liveOrigin struct {
 	*httptest.Server
-	first atomic.Uint64 // media sequence number
+	first atomic.Uint64 // media sequence number of the first segment
 	down  atomic.Bool
 	asked atomic.Int64
 	last  atomic.Pointer[http.Request]
-	hook  func(w http.ResponseWriter, r *http.Request) bool // answers instead, if it returns true
+	hook  func(w http.ResponseWriter, r *http.Request) bool // optional; returns true if it has handled the request
 }
 
 func newLiveOrigin(t testing.TB, first uint64) *liveOrigin {
@@ -67,20 +66,20 @@ func livePlaylist(first uint64, segments int) string {
 
 func (o *liveOrigin) addr() string { return strings.TrimPrefix(o.URL, "http://") }
 
-// kill breaks all connections off, and lets nobody in until revive.
+// kill closes all connections and refuses new ones until revive is called.
 func (o *liveOrigin) kill() {
 	o.down.Store(true)
 	o.CloseClientConnections()
 }
 
-// revive begins anew with a sequence number.
+// revive restarts the origin at the given media sequence number.
 func (o *liveOrigin) revive(b *Balancer, first uint64) {
 	o.first.Store(first)
 	o.down.Store(false)
 	resetHealth(b)
 }
 
-// liveBalancer has origins that can be killed.
+// liveBalancer makes b's dials fail for origins that have been killed.
 func liveBalancer(t testing.TB, b *Balancer, origins ...*liveOrigin) *Balancer {
 	t.Helper()
 	down := map[string]*atomic.Bool{}
@@ -98,7 +97,7 @@ func liveBalancer(t testing.TB, b *Balancer, origins ...*liveOrigin) *Balancer {
 	return withLongTimeouts(b)
 }
 
-// unhurried has no origin be late, or be silent for too long, because the machine is slow.
+// withLongTimeouts raises b's latency estimates, so that a slow machine triggers no hedges or stall timeouts.
 func withLongTimeouts(b *Balancer) *Balancer {
 	for _, o := range b.all() {
 		o.headerLatency.observe(time.Hour)
@@ -107,7 +106,7 @@ func withLongTimeouts(b *Balancer) *Balancer {
 	return b
 }
 
-// lives returns a Balancer of origins.
+// newLiveBalancer returns a Balancer for the given origins.
 func newLiveBalancer(t testing.TB, origins ...*liveOrigin) *Balancer {
 	t.Helper()
 	var args []string
@@ -117,7 +116,7 @@ func newLiveBalancer(t testing.TB, origins ...*liveOrigin) *Balancer {
 	return liveBalancer(t, balancer(t, append(args, "-origin.check=0")...), origins...)
 }
 
-// ahead returns the path of a folder whose requests go to the i-th origin first.
+// dirPreferring returns a directory whose requests are routed to the i-th origin first.
 func dirPreferring(t testing.TB, b *Balancer, i int) string {
 	t.Helper()
 	for n := range 1000 {
@@ -130,7 +129,7 @@ func dirPreferring(t testing.TB, b *Balancer, i int) string {
 	return ""
 }
 
-// fetched asks b, and returns the code and the body.
+// fetchText sends a request through b and returns the status code and body.
 func fetchText(t testing.TB, b *Balancer, method, url string, header ...string) (code int, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), method, url, nil)
@@ -153,7 +152,7 @@ func fetchText(t testing.TB, b *Balancer, method, url string, header ...string) 
 	return res.StatusCode, string(text)
 }
 
-// sequence asks for a playlist, and returns its media sequence number.
+// sequence fetches a playlist and returns its media sequence number.
 func sequence(t testing.TB, b *Balancer, url string) uint64 {
 	t.Helper()
 	code, body := fetchText(t, b, "GET", url)
@@ -164,7 +163,7 @@ func sequence(t testing.TB, b *Balancer, url string) uint64 {
 	return s.first
 }
 
-// age lets all that b remembers of playlists be older.
+// ageProgress makes all of b's playlist positions older by d.
 func ageProgress(b *Balancer, d time.Duration) {
 	m := b.streams
 	m.mu.Lock()

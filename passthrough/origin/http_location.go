@@ -8,9 +8,9 @@ import (
 	"weir/proxy"
 )
 
-// relocate makes an answer's references to its origin relative to the edge: the
-// path only, without the base. References to elsewhere stay. host is what the
-// origin was told it is called, "" for its address.
+// rewriteLocation turns Location and Content-Location headers that point to the origin into paths on the edge, without
+// the origin's base path. Other URLs are unchanged. host is the Host header that was sent to the origin, or empty for
+// its address.
 func (o *origin) rewriteLocation(h http.Header, host string) {
 	for _, name := range []string{"Location", "Content-Location"} {
 		if v := h.Get(name); v != "" {
@@ -22,7 +22,7 @@ func (o *origin) rewriteLocation(h http.Header, host string) {
 func localURL(raw string, base *url.URL, host string) string {
 	u, err := url.Parse(raw)
 	if err != nil || u.Opaque != "" || u.Host == "" && !strings.HasPrefix(u.Path, "/") {
-		return raw // not for us, or relative to what was asked for
+		return raw // not an HTTP URL, or relative to the request
 	}
 	if u.Host != "" && !isSameServer(u, base) && !strings.EqualFold(u.Host, host) {
 		return raw
@@ -30,9 +30,9 @@ func localURL(raw string, base *url.URL, host string) string {
 	prefix := strings.TrimSuffix(base.EscapedPath(), "/")
 	rest, ok := strings.CutPrefix(u.EscapedPath(), prefix)
 	if !ok || rest != "" && rest[0] != '/' {
-		return raw // outside the base: not to be had through the edge
+		return raw // outside the base path, so not reachable through the edge
 	}
-	// One slash: two would name a host.
+	// Use exactly one leading slash, because two would start a host name.
 	local := &url.URL{RawQuery: u.RawQuery, ForceQuery: u.ForceQuery, Fragment: u.Fragment, RawFragment: u.RawFragment}
 	return "/" + strings.TrimLeft(rest, "/") + local.String()
 }

@@ -8,21 +8,20 @@ import (
 	"weir/proxy/playlist"
 )
 
-// Origins may have the same file each with a validator of its own: an ETag that is made of
-// the inode, or another CDN's. Viewers who read it in pieces take them for those of two files then.
-// So readers stay with the origin that they began with, and go on elsewhere only where
-// the file is the same.
+// Mirrors may serve the same file with different validators, for example ETags derived from the inode. A client that
+// combined ranges from two of them would see two different files. A download therefore stays on its first origin, and
+// moves only to origins with the same validator.
 
-// maxMirrors bounds how many are remembered, about 100 bytes each.
+// maxMirrors limits the number of tracked downloads, at about 100 bytes each.
 const maxMirrors = 16384
 
-// A reading is a stored file as its reader knows it.
+// A downloadKey identifies a file that is being downloaded in ranges.
 type downloadKey struct {
-	path string // as it is written
-	tag  string // its validator, or its reader
+	path string // with its original escaping
+	tag  string // the file's validator, or else the clientKey
 }
 
-// readingOf returns the reading that a request goes on with; ok is false if it begins one.
+// downloadOf returns the key of the download that req continues. ok is false if req starts a new download.
 func downloadOf(req *http.Request) (r downloadKey, ok bool) {
 	h := req.Header
 	r.path = proxy.OriginalPath(req.URL)
@@ -38,7 +37,7 @@ func downloadOf(req *http.Request) (r downloadKey, ok bool) {
 	return r, r.tag != ""
 }
 
-// reader is what a viewer who tells no validator is known by; "" for the edge itself.
+// clientKey identifies a client that sends no validator. It is empty for the edge's own requests.
 func clientKey(req *http.Request) string {
 	if a := proxy.ViewerFrom(req.Context()).Addr.Addr(); a.IsValid() {
 		return a.String() + " " + req.UserAgent()
@@ -46,8 +45,8 @@ func clientKey(req *http.Request) string {
 	return ""
 }
 
-// mirror returns the name of the origin that a request's reading began with; "" if that is not
-// known, or several have the very same file.
+// mirrorOf returns the name of the origin on which the download in req began. It returns "" if that is unknown or
+// several origins have the same version.
 func (m *streamTracker) mirrorOf(req *http.Request) string {
 	r, ok := downloadOf(req)
 	if !ok {
@@ -63,13 +62,13 @@ func (m *streamTracker) downloadID(r downloadKey) uint64 {
 	return m.id(resourceKey{path: r.path, query: r.tag})
 }
 
-// reads takes note of whose file a reader is given.
+// recordDownload records which origin served the file in res.
 func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
 	if req.Method != http.MethodGet || res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
 		return
 	}
 	if res.StatusCode == http.StatusOK && playlist.Of(req.URL.Path).IsStreamResource() {
-		return // nobody reads a segment in pieces, and there are so many that they would push out all else
+		return // segments are not fetched in ranges, and would evict all other entries
 	}
 	path := proxy.OriginalPath(req.URL)
 	m.mu.Lock()
@@ -77,7 +76,7 @@ func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o 
 	for _, is := range []string{res.Header.Get("Etag"), res.Header.Get("Last-Modified")} {
 		id, name := m.downloadID(downloadKey{path, is}), o.name
 		if old, ok := m.mirrors.Get(id); ok && old != name {
-			name = "" // they have the same: any of them may go on
+			name = "" // both origins have this version, so either may continue
 		}
 		if is != "" {
 			m.mirrors.Add(id, name)
@@ -88,8 +87,7 @@ func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o 
 	}
 }
 
-// another reports whether an origin has another file than the one of which a piece is asked
-// for, or none.
+// isOtherVersion reports whether res shows that the origin lacks the file version named by the If-Range header of req.
 func isOtherVersion(req *http.Request, res *http.Response) bool {
 	is := req.Header.Get("If-Range")
 	if is == "" || req.Header.Get("Range") == "" {

@@ -17,7 +17,7 @@ import (
 	"weir/proxy"
 )
 
-// mirrors are two origins with the same file, asked in turn, each with an ETag of its own.
+// mirrors returns a round-robin balancer with two origins that serve the same file with different ETags.
 func mirrors(t *testing.T, file []byte) *Balancer {
 	t.Helper()
 	return roundRobin(fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)}))
@@ -31,7 +31,7 @@ func roundRobin(b *Balancer) *Balancer {
 	return b
 }
 
-// piece asks for some bytes, and returns the ETag of the file that they are of.
+// fetchRange requests a range of the file and returns the ETag of the response.
 func fetchRange(t *testing.T, b *Balancer, from int, file []byte, fields ...string) (etag string) {
 	t.Helper()
 	req := newRequest(t, http.MethodGet, "/film.mp4", nil)
@@ -52,8 +52,7 @@ func fetchRange(t *testing.T, b *Balancer, from int, file []byte, fields ...stri
 	return res.Header.Get("Etag")
 }
 
-// A download stays with the mirror that began it, whether its reader says of which file they have
-// the beginning or not.
+// A download stays on the mirror where it began, with or without If-Range.
 func TestDownloadStaysWithItsMirror(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
@@ -76,7 +75,7 @@ func TestDownloadStaysWithItsMirror(t *testing.T) {
 	}
 }
 
-// Mirrors that have the very same file share the work of those who go on with it.
+// Mirrors with the same ETag share the range requests of a download.
 func TestIdenticalMirrorsShareLoad(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
@@ -93,7 +92,7 @@ func TestIdenticalMirrorsShareLoad(t *testing.T) {
 	}
 }
 
-// A piece comes from who has that file, though nobody remembers who that was.
+// A range request reaches the mirror with the matching ETag, even if the download was not tracked.
 func TestRangeFindsItsMirror(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
@@ -111,12 +110,13 @@ func TestRangeFindsItsMirror(t *testing.T) {
 	}
 }
 
-// When a mirror has died, and nobody has its file, all of another one's comes.
+// If the only mirror with the requested version has died, the client receives another version in full.
 func TestMirrorThatDied(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)}, &fileOrigin{file: file, header: etag(`"3c"`)})
-	if c, err := dialOnce(b, b.all()[0].addr).Dial(t.Context(), "tcp", b.all()[0].addr); err == nil { // the only time
+	// use up the one allowed dial
+	if c, err := dialOnce(b, b.all()[0].addr).Dial(t.Context(), "tcp", b.all()[0].addr); err == nil {
 		c.Close()
 	}
 	if n, err := fetch(t, b, file, "Range", "bytes=5000-", "If-Range", `"1a"`); err != nil || n != len(file) {
@@ -124,12 +124,11 @@ func TestMirrorThatDied(t *testing.T) {
 	}
 }
 
-// Who wants the rest of a file that nobody has any more gets all of another one, whatever other
-// mirrors say.
+// If no mirror has the requested version, a full response is preferred to any error from the other mirrors.
 func TestWholeFileWhenRangeIsGone(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
-	f := func(codes ...int) { // of those that are asked after the first; 0 cannot be reached
+	f := func(codes ...int) { // status codes of the origins after the first; 0 means unreachable
 		t.Helper()
 		all := []*fileOrigin{{file: file, header: etag(`"2b"`)}}
 		for _, code := range codes {
@@ -155,11 +154,11 @@ func TestWholeFileWhenRangeIsGone(t *testing.T) {
 	f(416, 503)
 }
 
-// Nor does it wait for a mirror that says nothing.
+// The full response is not delayed indefinitely by a mirror that hangs.
 func TestWholeFileBesideASilentMirror(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
-		for range 10 { // either of them may be the first
+		for range 10 { // either mirror may be tried first
 			resetHealth(b)
 			began := time.Now()
 			code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=5000-", "If-Range", `"1a"`)
@@ -171,7 +170,7 @@ func TestWholeFileBesideASilentMirror(t *testing.T) {
 	})
 }
 
-// A validator that somebody makes up does not have all origins asked each time.
+// The retry budget keeps a bogus If-Range from querying all origins every time.
 func TestUnknownValidatorIsBudgeted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c", "-origin", "http://d")
@@ -193,7 +192,7 @@ func TestUnknownValidatorIsBudgeted(t *testing.T) {
 	})
 }
 
-// Whoever reads a film is not forgotten for all the segments that go by.
+// Segment requests do not evict tracked downloads.
 func TestSegmentsAreNotTracked(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)

@@ -7,31 +7,28 @@ import (
 )
 
 const (
-	// missRate and missShare bound how many requests are asked of a second origin
-	// because the first has not what does not exist, or says nothing: so many in a
-	// second, and that part of all requests for streams. What is found costs
-	// nothing. Too little lets viewers see a 404 while one origin lags behind. Too
-	// much lets invented names cost two requests each, and origins that are slow
-	// because they are busy become busier.
+	// The retry budget limits second requests for missing files and hedges. It refills by retryRate per second plus
+	// retryRatio per request, up to retryBurst, and a retry that finds the file is refunded. With a smaller budget,
+	// viewers see 404s while one origin lags. With a larger one, requests for nonexistent files cost double, and
+	// overloaded origins get more load.
 	retryRate  = 10.0
 	retryRatio = 0.1
 	retryBurst = 20.0
 )
 
-// A budget is what a pool may spend on asking twice. The streamMemory's lock
-// guards it.
+// A retryBudget is a token bucket that limits a pool's duplicate requests. streamTracker.mu guards it.
 type retryBudget struct {
 	tokens float64
 	at     time.Time
 }
 
-// refill adds what time has brought.
+// refill adds the tokens that have accrued since the last call.
 func (u *retryBudget) refill(now time.Time) {
 	u.tokens = min(retryBurst, u.tokens+retryRate*max(0, now.Sub(u.at).Seconds()))
 	u.at = now
 }
 
-// of returns a pool's budget, which is full at first; mu is held.
+// budgetOf returns the pool's refilled budget, which starts out full. streamTracker.mu must be held.
 func (*streamTracker) budgetOf(p *pool, now time.Time) *retryBudget {
 	u := &p.budget
 	if u.at.IsZero() {
@@ -41,10 +38,10 @@ func (*streamTracker) budgetOf(p *pool, now time.Time) *retryBudget {
 	return u
 }
 
-// earn adds a request's share.
+// earn credits the pool's budget for one regular request.
 func (m *streamTracker) earn(p *pool, now time.Time) { m.credit(p, retryRatio, now) }
 
-// give adds to a pool's budget.
+// credit adds n tokens to the pool's budget.
 func (m *streamTracker) credit(p *pool, n float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -52,7 +49,7 @@ func (m *streamTracker) credit(p *pool, n float64, now time.Time) {
 	u.tokens = min(retryBurst, u.tokens+n)
 }
 
-// spend takes one from a pool's budget.
+// spend takes one token from the pool's budget, and reports whether there was one.
 func (m *streamTracker) spend(p *pool, now time.Time) (ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,16 +60,14 @@ func (m *streamTracker) spend(p *pool, now time.Time) (ok bool) {
 	return ok
 }
 
-// missed reports whether an origin says that it does not have what it was asked
-// for.
+// isNotFound reports whether res has status 404 or 410.
 func (b *Balancer) isNotFound(res *http.Response) bool {
 	return res.StatusCode == http.StatusNotFound || res.StatusCode == http.StatusGone
 }
 
-// lookElsewhere asks one other origin for what o does not have, if there may be
-// such a thing: origins lag behind each other, and one that has just started has
-// nothing of the past. If the other does not have it either, what o said counts.
-// That an origin lacks something is not held against it.
+// retryMissing requests a file that o lacks from one other origin, provided that its directory is known. Origins lag
+// behind each other, and a restarted one has no old segments. If the retry fails too, o's response is returned. A
+// missing file does not count against an origin.
 func (rr *retryRequest) retryMissing(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s, m, now := rr.stream, rr.b.streams, time.Now()
 	others := rr.untried(rr.b.filterUsable(origins), 1)
@@ -85,23 +80,23 @@ func (rr *retryRequest) retryMissing(o *origin, res *http.Response, origins []*o
 		return o, res
 	}
 	if found.StatusCode >= http.StatusBadRequest {
-		found.Body.Close() //nolint:errcheck // nobody reads it
+		found.Body.Close() //nolint:errcheck // the response is discarded
 		return o, res
 	}
 	m.found.Add(1)
 	m.credit(s.pool, 1, time.Now())
-	res.Body.Close() //nolint:errcheck // nobody reads it
+	res.Body.Close() //nolint:errcheck // the response is discarded
 	return others[0], found
 }
 
-// unasked returns the first most of origins that have not been asked yet.
+// untried returns up to limit origins that this request has not tried yet.
 func (rr *retryRequest) untried(origins []*origin, limit int) []*origin {
 	fresh := slices.DeleteFunc(slices.Clone(origins), func(o *origin) bool { return slices.Contains(rr.log.tried, o) })
 	return fresh[:min(limit, len(fresh))]
 }
 
-// aside asks an origin while there is an answer already: nobody waits for it
-// longer than for a dial, unless the answer may be held back on purpose.
+// sendExtra tries o although a usable response already exists. It therefore waits only for the dial timeout, or longer
+// for a blocking playlist reload.
 func (rr *retryRequest) sendExtra(o *origin) (*http.Response, error) {
 	rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
 	if rr.stream.blocking {

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// coded answers what is below /live/ with a code; 0 is none at all.
+// statusOrigin returns an origin that responds to paths under /live/ with code, or not at all if code is 0.
 func statusOrigin(t testing.TB, code int) *liveOrigin {
 	t.Helper()
 	o := newLiveOrigin(t, 1)
@@ -70,7 +70,7 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 	f("GET", "seg1.ts", 404, []int64{1}, 404)
 }
 
-// One other origin at most, and one that fails is no reason for an error.
+// A missing file is retried on at most one other origin, and a failure there does not replace the 404.
 func TestMissingAtManyOrigins(t *testing.T) {
 	one, two, three := statusOrigin(t, 404), statusOrigin(t, 404), statusOrigin(t, 404)
 	b := newLiveBalancer(t, one, two, three)
@@ -90,7 +90,7 @@ func TestMissingAtManyOrigins(t *testing.T) {
 	}
 }
 
-// Names that somebody invents do not become two requests each.
+// The retry budget keeps requests for nonexistent files from doubling the load.
 func TestMissingRetriesAreBudgeted(t *testing.T) {
 	const storm = 300
 	f := func(dir string, atLeast, atMost int64) {
@@ -118,7 +118,7 @@ func TestMissingRetriesAreBudgeted(t *testing.T) {
 		if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 {
 			t.Errorf("%v failed", failed)
 		}
-		// What exists is found whatever has been asked for before, as time goes by.
+		// Once the budget has refilled, an existing file is found again.
 		b.streams.credit(b.table.pools[0], 1, time.Now())
 		two.first.Store(700)
 		if code, _ := fetchText(t, b, "GET", "/live/seg701.ts"); code != 200 {
@@ -129,8 +129,7 @@ func TestMissingRetriesAreBudgeted(t *testing.T) {
 	f("/no/N/such", 0, 0)
 }
 
-// What is found costs nothing: an origin that has lost everything costs two
-// requests, and no viewer sees it.
+// Successful retries are refunded, so viewers see no 404 even if one origin has lost all of its files.
 func TestMissingIsFoundHoweverOften(t *testing.T) {
 	one, two := newLiveOrigin(t, 1), newLiveOrigin(t, 1000)
 	b := newLiveBalancer(t, one, two)
@@ -158,7 +157,7 @@ func TestKnownDirs(t *testing.T) {
 		}
 	}
 	f(p, "/live/a/12/other.ts", 0, true)
-	f(p, "/live/a/13/seg.ts", 0, true) // the next hour
+	f(p, "/live/a/13/seg.ts", 0, true) // the directory for the next hour
 	f(p, "/live/a/index.m3u8", 0, true)
 	f(p, "/live/b/seg.ts", 0, false)
 	f(p, "/seg.ts", 0, false)

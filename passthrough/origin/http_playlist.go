@@ -14,22 +14,21 @@ import (
 	"weir/proxy/playlist"
 )
 
-// mostScanned is how long a playlist may be, in bytes, to be read whole and
-// compared; a day of segments of 6 s is 1 MB. Longer ones pass as they are.
+// maxScannedBytes limits the size of playlists that are buffered and compared; longer ones are streamed unchanged. One
+// day of 6 s segments takes about 1 MB.
 const maxScannedBytes = 1 << 20
 
-// A scannedBody is a playlist that has been read whole.
+// A playlistBody is a response body that holds a fully read and parsed media playlist.
 type playlistBody struct {
 	*bytes.Reader
 	info playlistInfo
 	text []byte
 }
 
-// Close implements io.Closer.
+// Close implements [io.Closer].
 func (playlistBody) Close() error { return nil }
 
-// scanOf returns what is known of an answer's playlist, if it is a live one that
-// can be compared.
+// playlistInfoOf returns the parsed playlist in res, if scanResponse found one.
 func playlistInfoOf(res *http.Response) (s playlistInfo, ok bool) {
 	body, ok := res.Body.(*playlistBody)
 	if ok {
@@ -38,31 +37,31 @@ func playlistInfoOf(res *http.Response) (s playlistInfo, ok bool) {
 	return s, ok
 }
 
-// read reads an answer whole if it is a playlist that is to be compared. An error
-// is the origin's, and another may be asked.
+// scanResponse buffers and parses res if it is a playlist that should be compared. An error counts against the origin,
+// and the request may be retried elsewhere.
 func (rr *retryRequest) scanResponse(o *origin, out *http.Request, res *http.Response, watched bool) error {
 	if rr.stream == nil || !rr.stream.compare || !canCompare(res) {
 		return nil
 	}
 	quiet := time.Duration(0)
 	switch {
-	case watched && rr.stream.blocking: // it may have said hello already, and be held back
+	case watched && rr.stream.blocking: // the origin may send the headers early and hold back the body
 		quiet = maxStallTimeout
 	case watched:
 		quiet = min(max(minStallTimeout, stallFactor*time.Duration(o.bodyLatency.ns.Load())), maxStallTimeout)
-	default: // the viewer has no header yet
+	default: // the viewer is still waiting for the response headers
 		quiet = rr.hardTimeout
 	}
 	err := readPlaylist(res, quiet)
 	if err != nil {
-		res.Body.Close() //nolint:errcheck // it is broken
+		res.Body.Close() //nolint:errcheck // the body has already failed
 		return rr.b.reportError(out.Context(), o, err)
 	}
 	return nil
 }
 
-// canCompare goes by what is said of an answer. Encoded ones are not decoded, and
-// one that is made for one viewer says nothing of those of others.
+// canCompare reports whether the headers of res allow its playlist to be compared with others. Compressed bodies are
+// not decoded, and private responses differ between viewers.
 func canCompare(res *http.Response) bool {
 	h := res.Header
 	return res.StatusCode == http.StatusOK && res.ContentLength <= maxScannedBytes && h.Get("Set-Cookie") == "" &&
@@ -70,9 +69,8 @@ func canCompare(res *http.Response) bool {
 		!strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
 }
 
-// readPlaylist makes the body of an answer one that has been read, if it is a
-// media playlist of no more than mostScanned bytes; else it leaves it as it was.
-// Silence for as long as quiet is an error, if that is not 0.
+// readPlaylist replaces the body of res with a playlistBody if it is a media playlist of at most maxScannedBytes.
+// Otherwise the body's content is unchanged. If timeout is not zero, a read that blocks for that long fails.
 func readPlaylist(res *http.Response, quiet time.Duration) error {
 	src, ok := res.Body.(*responseBody)
 	if !ok {
@@ -104,21 +102,21 @@ func readPlaylist(res *http.Response, quiet time.Duration) error {
 		src.ReadCloser = prefixedBody{io.MultiReader(bytes.NewReader(text), r), inner}
 		return nil
 	}
-	src.Close() //nolint:errcheck // it was read to its end
+	src.Close() //nolint:errcheck // already read to the end
 	res.Body = &playlistBody{bytes.NewReader(text), s, text}
 	return nil
 }
 
-// A partRead is a body of which something has been read ahead.
+// A prefixedBody is a response body that first replays bytes that were read ahead.
 type prefixedBody struct {
 	io.Reader
 	io.Closer
 }
 
-// A watchedReader breaks its call off when a read takes too long.
+// A timeoutReader aborts its request when a single read takes too long.
 type timeoutReader struct {
 	io.Reader
-	request *inflightRequest // nil: nobody watches
+	request *inflightRequest // nil disables the timeout
 	timeout time.Duration
 }
 
@@ -129,49 +127,48 @@ func (w *timeoutReader) Read(p []byte) (int, error) {
 	return w.Reader.Read(p)
 }
 
-// mostTarget bounds what a playlist may say of its target duration: nobody is to
-// hold on to an old one for hours.
+// maxTargetDuration caps a playlist's target duration, so that a bogus value cannot keep a stale playlist in use for
+// hours.
 const maxTargetDuration = time.Minute
 
-// A position is how far a live playlist has come (RFC 8216 §4.3.3.2, §4.3.3.3).
+// A playlistPosition is the range of media sequence numbers in a live playlist, and its discontinuity sequence number
+// (RFC 8216 §4.3.3.2, §4.3.3.3).
 type playlistPosition struct {
 	first         uint64 // media sequence number of the first segment
-	next          uint64 // of the one to come
+	next          uint64 // media sequence number after the last segment
 	discontinuity uint64
 }
 
-// before reports whether a player that knows q would be taken back by p.
+// isBefore reports whether a player that has seen q would move backward on receiving p.
 func (p playlistPosition) isBefore(q playlistPosition) bool {
 	return cmp.Or(cmp.Compare(p.first, q.first), cmp.Compare(p.next, q.next), cmp.Compare(p.discontinuity, q.discontinuity)) < 0
 }
 
-// A scan is what is to be known of a media playlist.
+// playlistInfo holds the fields of a media playlist that the balancer compares.
 type playlistInfo struct {
 	playlistPosition
-	target time.Duration // mostTarget at most
+	target time.Duration // capped at maxTargetDuration
 	ended  bool
 }
 
-// scanPlaylist tells how far a playlist has come. ok is false for what is no media playlist, and
-// for one with numbers that are none.
+// scanPlaylist parses a media playlist. ok is false for any other content, and for invalid sequence numbers.
 func scanPlaylist(text []byte) (s playlistInfo, ok bool) {
 	h, err := playlist.ReadHLS(text)
-	if err != nil || h.Multivariant || h.Misnumbered { // a list of variants does not advance
+	if err != nil || h.Multivariant || h.Misnumbered { // a multivariant playlist has no position
 		return playlistInfo{}, false
 	}
 	return playlistInfo{playlistPosition{h.Sequence, h.Next(), h.Discontinuity}, min(h.Target, maxTargetDuration), h.Ended}, true
 }
 
-// blockingPrefix begins the names of the parameters that ask for a version of a
-// playlist that is still to come, or for a part of one (RFC 8216bis §6.2.5).
+// blockingPrefix starts the names of the LL-HLS delivery directives, which request a future playlist or a delta update
+// (RFC 8216bis §6.2.5).
 const blockingPrefix = "_HLS_"
 
 var (
 	deliveryDirectives = proxy.QueryFilter{"_hls_*"}
 	skipDirective      = proxy.QueryFilter{"_hls_skip"}
-	// ofRequests are parameters that say who asks and when, and not for what: the same playlist
-	// has other ones for each viewer. What is not among them keeps playlists apart,
-	// which only forgets more than it must.
+	// perViewerParams are query parameters that vary by viewer or time without selecting a different playlist. Any
+	// other parameter makes a playlist distinct, which at worst prevents a comparison.
 	perViewerParams = proxy.QueryFilter{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
 		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id"}
 )

@@ -13,43 +13,42 @@ import (
 )
 
 const (
-	// maxLastPlaylists and maxLastText bound what is kept of playlists: 256 of up to 64 KiB
-	// each, 16 MiB in all. A viewer who finds no room may see the playlist go back once.
+	// maxCachedPlaylists and maxCachedPlaylistBytes limit the playlist cache to 16 MiB. A playlist that is not cached
+	// may move backward once after a failover.
 	maxCachedPlaylists     = 256
 	maxCachedPlaylistBytes = 64 << 10
-	// fewBehind is by how many segments an origin may be behind another that is
-	// gone, so that its playlist is held back until it has caught up. One that is
-	// further behind numbers them otherwise.
+	// maxSegmentsBehind is how far an origin may lag for its playlist to be withheld until it catches up. An origin
+	// that lags further is assumed to number its segments differently.
 	maxSegmentsBehind = 3
-	// laterShare is the part of a target duration after which a segment is asked
-	// for once more that an origin has not yet, and laterTimes how often.
+	// A segment that a lagging origin does not have yet is retried up to segmentRetries times, at intervals of the
+	// target duration divided by segmentRetryDivisor.
 	segmentRetryDivisor, segmentRetries = 4, 6
 )
 
-// A lastPlaylist is the playlist that was last passed on of some stream.
+// A cachedPlaylist is the most recently served version of a live playlist.
 type cachedPlaylist struct {
 	streamID uint64
-	origin   string // that gave it
+	origin   string // name of the origin that served it
 	info     playlistInfo
 	text     []byte
-	at       time.Time // when
+	at       time.Time // when it was served
 }
 
-// keep remembers a playlist that is passed on, for when its origin is gone and the
-// others are not as far. What was made for one request is of no use.
+// cachePlaylist stores a served playlist, for use if its origin dies and the others lag behind. It skips responses that
+// are specific to one request.
 func (m *streamTracker) cachePlaylist(s *streamRequest, l cachedPlaylist) {
 	if s.hasDirectives || s.cacheID == 0 || l.info.ended || len(l.text) > maxCachedPlaylistBytes {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if at, _ := m.progress.Peek(s.playlistID); at.playlistPosition == l.info.playlistPosition { // it was not overtaken
+	// no newer playlist has been served in the meantime
+	if at, _ := m.progress.Peek(s.playlistID); at.playlistPosition == l.info.playlistPosition {
 		m.lastPlaylists.Add(s.cacheID, l)
 	}
 }
 
-// lastFor returns the playlist that viewers have seen instead of one that is a little
-// behind it.
+// cachedInsteadOf returns the cached playlist to serve in place of one that lags slightly behind it.
 func (m *streamTracker) cachedInsteadOf(s *streamRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
 	if s.hasDirectives || s.cacheID == 0 {
 		return cachedPlaylist{}, false
@@ -60,8 +59,8 @@ func (m *streamTracker) cachedInsteadOf(s *streamRequest, behind playlistInfo) (
 	return l, ok && !l.info.isBefore(s.progress.playlistPosition) && behind.next+maxSegmentsBehind >= l.info.next
 }
 
-// listed returns the target duration of a stream of which viewers have a playlist
-// that lists a file, and have it from another origin than o.
+// findListing looks for a recent cached playlist of the stream that references name and came from an origin other than
+// o. It returns that playlist's target duration.
 func (m *streamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -74,7 +73,7 @@ func (m *streamTracker) findListing(key uint64, name string, o *origin) (target 
 	return 0, false
 }
 
-// lists reports whether it has a segment or part of that name, in whatever folder.
+// references reports whether the playlist has a segment or part with this file name, in any directory.
 func (l *cachedPlaylist) references(name string) bool {
 	for rest := l.text; ; {
 		i := bytes.Index(rest, []byte(name))
@@ -89,14 +88,14 @@ func (l *cachedPlaylist) references(name string) bool {
 	}
 }
 
-// again answers with the playlist that viewers have seen already, instead of one
-// that is a little behind: to them the stream has paused, and not gone back.
+// serveCached replaces a slightly outdated playlist in res with the cached one, so that players see a pause rather than
+// a jump backward. It reports whether it did.
 func (rr *retryRequest) serveCached(res *http.Response, best playlistInfo) bool {
 	l, ok := rr.b.streams.cachedInsteadOf(rr.stream, best)
 	if !ok {
 		return false
 	}
-	res.Body.Close() //nolint:errcheck // it has been read
+	res.Body.Close() //nolint:errcheck // already read to the end
 	res.Body, res.ContentLength = &playlistBody{bytes.NewReader(l.text), l.info, l.text}, int64(len(l.text))
 	for _, name := range []string{"Content-Length", "Etag", "Last-Modified", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest"} {
 		res.Header.Del(name)
@@ -104,20 +103,19 @@ func (rr *retryRequest) serveCached(res *http.Response, best playlistInfo) bool 
 	return true
 }
 
-// detach reads an answer's body to its end, so that it holds no place at its origin, unless
-// it is long.
+// bufferBody reads a short response body into memory, so that it no longer counts toward the origin's load.
 func bufferBody(res *http.Response) {
 	text, err := io.ReadAll(io.LimitReader(res.Body, maxCachedPlaylistBytes))
 	if err != nil || len(text) == maxCachedPlaylistBytes {
 		res.Body = prefixedBody{io.MultiReader(bytes.NewReader(text), res.Body), res.Body}
 		return
 	}
-	res.Body.Close() //nolint:errcheck // it has been read
+	res.Body.Close() //nolint:errcheck // already read to the end
 	res.Body = io.NopCloser(bytes.NewReader(text))
 }
 
-// later asks o again for a segment that viewers know of by a playlist of an origin
-// that was ahead of it, and is gone: it will have it soon.
+// retrySegment polls o for a missing segment that viewers know from the playlist of an origin that was ahead and has
+// failed. o should have the segment soon.
 func (rr *retryRequest) retrySegment(o *origin, res *http.Response) *http.Response {
 	s, m := rr.stream, rr.b.streams
 	name := path.Base(s.path)
@@ -130,7 +128,8 @@ func (rr *retryRequest) retrySegment(o *origin, res *http.Response) *http.Respon
 		if !health.SleepUntil(rr.req.Context(), time.Now().Add(target/segmentRetryDivisor)) {
 			break
 		}
-		if !m.spend(s.pool, time.Now()) && i < segmentRetries-1 { // the last time is free: there is such a segment
+		// the last attempt ignores the budget, since the segment is known to exist
+		if !m.spend(s.pool, time.Now()) && i < segmentRetries-1 {
 			continue
 		}
 		found, err := rr.sendExtra(o)
@@ -138,11 +137,11 @@ func (rr *retryRequest) retrySegment(o *origin, res *http.Response) *http.Respon
 			break
 		}
 		if found.StatusCode < http.StatusBadRequest {
-			res.Body.Close() //nolint:errcheck // nobody reads it
+			res.Body.Close() //nolint:errcheck // the response is discarded
 			m.found.Add(1)
 			return found
 		}
-		found.Body.Close() //nolint:errcheck // nobody reads it
+		found.Body.Close() //nolint:errcheck // the response is discarded
 	}
 	return res
 }

@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// Where the origin that was ahead is gone and another is a little behind, viewers see
-// a stream that pauses, and not one that goes back.
+// If the leading origin dies and the other lags slightly, viewers see the playlist pause rather than move backward.
 func TestPlaylistPauses(t *testing.T) {
 	one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 997)
 	b := newLiveBalancer(t, one, two)
@@ -28,14 +27,14 @@ func TestPlaylistPauses(t *testing.T) {
 	f("", 1000, 0)
 	two.first.Store(999)
 	f("", 1000, 0)
-	f("?_HLS_skip=YES", 999, 1) // that would be another one
+	f("?_HLS_skip=YES", 999, 1) // a delta update is never served from the cache
 	two.first.Store(1001)
 	f("", 1001, 1)
-	two.first.Store(1000) // by itself
+	two.first.Store(1000) // the origin catches up
 	f("", 1001, 1)
-	two.first.Store(997) // too far
+	two.first.Store(997) // too far behind to be withheld
 	f("", 997, 2)
-	ageProgress(b, 4*time.Minute) // longer than three target durations
+	ageProgress(b, 4*time.Minute) // more than three target durations
 	f("", 997, 2)
 	two.first.Store(996)
 	f("", 997, 2)
@@ -47,7 +46,7 @@ func TestPlaylistPauses(t *testing.T) {
 	wantSessionsReleased(t, b)
 }
 
-// What is answered is that of before, but for what says that it is something else.
+// A cached playlist is served without the headers that describe the replaced body.
 func TestCachedPlaylistHeaders(t *testing.T) {
 	one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 999)
 	two.hook = func(w http.ResponseWriter, _ *http.Request) bool {
@@ -73,8 +72,7 @@ func TestCachedPlaylistHeaders(t *testing.T) {
 	}
 }
 
-// A segment that viewers know of by an origin that is gone comes a little later from
-// one that is behind; what nobody was told of does not.
+// A segment listed by a dead origin is retried until a lagging origin has it. Unlisted segments are not retried.
 func TestSegmentComesLater(t *testing.T) {
 	f := func(name string, behind, want time.Duration, code int) {
 		t.Helper()
@@ -102,7 +100,7 @@ func TestSegmentComesLater(t *testing.T) {
 			closeIdle(b)
 		})
 	}
-	const share = time.Minute / segmentRetryDivisor // the target duration is a minute
+	const share = time.Minute / segmentRetryDivisor // the target duration is one minute
 	f("/seg1005.ts", 0, 0, 200)
 	f("/seg1005.ts", 20*time.Second, 2*share, 200)
 	f("/seg1005.ts", time.Hour, segmentRetries*share, 404)

@@ -8,12 +8,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// mostOthers is how many other origins are asked for a newer playlist; one if they
-// may hold the answer back.
+// maxPlaylistOrigins limits the other origins that are searched for a newer playlist. A blocking reload tries only one.
 const maxPlaylistOrigins = 3
 
-// better returns the answer of o, or that of another origin that is better: of
-// one that has what o has not, or has come further.
+// improve returns res, or a response from another origin that has the missing file or a newer playlist.
 func (rr *retryRequest) improve(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	if rr.stream == nil {
 		return o, res
@@ -32,11 +30,10 @@ func (rr *retryRequest) improve(o *origin, res *http.Response, origins []*origin
 	return o, res
 }
 
-// newest lets a playlist pass unless its viewer has seen a newer one. The origin
-// of that one is asked again, then the others, and their requests go there from now on.
-// If nobody has it and the best is only a little behind, the viewer gets what they have
-// seen already, until somebody has caught up; else the best passes: a player bears a
-// step back better than an error, and the stream has begun anew.
+// newestPlaylist keeps a live playlist from moving backward. If res is older than a playlist that was already served,
+// it tries that playlist's origin and then the others, and pins the stream to the best one. If all of them lag
+// slightly, it serves the cached playlist until one catches up. If they lag further, the stream has probably restarted,
+// and it serves the best available, because players handle a jump better than an error.
 func (rr *retryRequest) newestPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s, m, now := rr.stream, rr.b.streams, time.Now()
 	best, _ := playlistInfoOf(res)
@@ -63,7 +60,7 @@ func (rr *retryRequest) newestPlaylist(o *origin, res *http.Response, origins []
 	return o, res
 }
 
-// pass takes note of a playlist that is passed on.
+// recordPlaylist records the position of a playlist that is being served, and caches it if allowed.
 func (rr *retryRequest) recordPlaylist(o *origin, res *http.Response, p playlistInfo, now time.Time) {
 	s, m := rr.stream, rr.b.streams
 	m.recordPlaylist(s.playlistID, p, o.name, now)
@@ -72,13 +69,12 @@ func (rr *retryRequest) recordPlaylist(o *origin, res *http.Response, p playlist
 	}
 }
 
-// behind reports whether the viewer may have seen a newer playlist.
+// isStale reports whether the viewer may already have seen a newer playlist than p.
 func (s *streamRequest) isStale(p playlistInfo, now time.Time) bool {
 	return s.progress.isCurrent(now) && p.isBefore(s.progress.playlistPosition)
 }
 
-// search asks others for a playlist that is not behind, and returns the newest
-// there is.
+// searchPlaylist tries other origins until one has a playlist that is not stale, and returns the newest response.
 func (rr *retryRequest) searchPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s := rr.stream
 	best, _ := playlistInfoOf(res)
@@ -89,11 +85,11 @@ func (rr *retryRequest) searchPlaylist(o *origin, res *http.Response, origins []
 	for _, other := range rr.untried(moveToFront(usable, usable, s.progress.origin), limit) {
 		found, err := rr.sendExtra(other)
 		if err != nil {
-			continue // it has been counted against the origin
+			continue // already recorded as a failure of that origin
 		}
 		p, ok := playlistInfoOf(found)
 		if !ok || !best.isBefore(p.playlistPosition) {
-			found.Body.Close() //nolint:errcheck // nobody reads it
+			found.Body.Close() //nolint:errcheck // the response is discarded
 			continue
 		}
 		if o, res, best = other, found, p; !s.isStale(best, time.Now()) {
@@ -103,7 +99,7 @@ func (rr *retryRequest) searchPlaylist(o *origin, res *http.Response, origins []
 	return o, res
 }
 
-// wentBack takes note of a playlist that is passed on for want of a newer one.
+// recordRegression counts and logs a stale playlist that is served because no origin has a newer one.
 func (rr *retryRequest) recordRegression(o *origin, p playlistInfo, looked bool, now time.Time) {
 	s, m := rr.stream, rr.b.streams
 	m.regressed.Add(1)

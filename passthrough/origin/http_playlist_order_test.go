@@ -17,8 +17,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// follow is a player: it reloads a playlist until it is told to stop, and fails
-// the test when that goes back.
+// pollPlaylist reloads a playlist like a player until stop is closed, and fails the test if it moves backward.
 func pollPlaylist(t testing.TB, b *Balancer, url string, stop <-chan struct{}, loads *atomic.Int64) {
 	var seen uint64
 	for {
@@ -37,8 +36,7 @@ func pollPlaylist(t testing.TB, b *Balancer, url string, stop <-chan struct{}, l
 	}
 }
 
-// Twenty times an origin dies that all were at, and comes back with numbers lower
-// than the other's.
+// The playlist never moves backward while its origin is killed twenty times and restarts with lower sequence numbers.
 func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 	origins := []*liveOrigin{newLiveOrigin(t, 1000), newLiveOrigin(t, 990)}
 	b := newLiveBalancer(t, origins...)
@@ -53,13 +51,13 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		wg.Wait()
 	})
 	t.Cleanup(finish)
-	some := func() { // requests of before are over then: none meets two deaths
+	some := func() { // let earlier requests finish, so that none sees two kills
 		var until [6]int64
 		for i := range loads {
 			until[i] = loads[i].Load() + 2
 		}
 		proxytest.WaitFor(t, "players go on", func() bool {
-			withLongTimeouts(b) // some hundred answers later it would be forgotten
+			withLongTimeouts(b) // repeat, because the estimates decay over a few hundred responses
 			for i := range loads {
 				if loads[i].Load() < until[i] && !t.Failed() {
 					return false
@@ -74,9 +72,10 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 			victim, other = other, victim
 		}
 		some()
-		victim.first.Store(max(victim.first.Load(), other.first.Load()+rand.Uint64N(3))) // ahead, or not
+		// equal to the other origin, or slightly ahead
+		victim.first.Store(max(victim.first.Load(), other.first.Load()+rand.Uint64N(3)))
 		some()
-		other.first.Store(max(other.first.Load(), victim.first.Load())) // an encoder goes on
+		other.first.Store(max(other.first.Load(), victim.first.Load())) // the other encoder keeps running
 		victim.kill()
 		some()
 		other.first.Add(rand.Uint64N(5))
@@ -91,7 +90,7 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 	wantSessionsReleased(t, b)
 }
 
-// The origin that is behind is left alone for a while, also by segments.
+// A stream stays pinned to the leading origin for a while, including its segment requests.
 func TestStreamGoesWhereItIsAhead(t *testing.T) {
 	one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 500)
 	b := newLiveBalancer(t, one, two)
@@ -100,8 +99,8 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 	if n := sequence(t, b, dir+"/index.m3u8"); n != 500 {
 		t.Fatalf("sequence = %d, want 500", n)
 	}
-	one.first.Store(600) // unknown to viewers
-	two.revive(b, 3)     // has begun anew
+	one.first.Store(600) // viewers have not seen this position
+	two.revive(b, 3)     // restarts with low sequence numbers
 	if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || b.streams.withheld.Load() != 1 {
 		t.Fatalf("sequence = %d, %d withheld, want 600, 1", n, b.streams.withheld.Load())
 	}
@@ -122,7 +121,7 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 	}
 }
 
-// Where no origin has come as far, the best passes, and is believed in the end.
+// If no origin reaches the served position, the best playlist is served and eventually becomes the new position.
 func TestPlaylistRestart(t *testing.T) {
 	core, logged := observer.New(zap.WarnLevel)
 	one, two, three := newLiveOrigin(t, 1000), newLiveOrigin(t, 500), newLiveOrigin(t, 502)
@@ -140,10 +139,10 @@ func TestPlaylistRestart(t *testing.T) {
 	f(1000, 0)
 	one.kill()
 	f(502, 1)
-	ageProgress(b, -time.Hour) // nothing grows old meanwhile
+	ageProgress(b, -time.Hour) // keep entries from expiring
 	tried := b.streams.progress.Values()[0].searchFailed
 	asked := two.asked.Load() + three.asked.Load()
-	f(502, 2) // from where it was best, without asking around again
+	f(502, 2) // served by the pinned origin, without another search
 	f(502, 3)
 	if n := two.asked.Load() + three.asked.Load() - asked; n != 2 {
 		t.Errorf("%d requests for 2", n)
@@ -155,12 +154,12 @@ func TestPlaylistRestart(t *testing.T) {
 		t.Errorf("%d lines in the log, want 1", n)
 	}
 	one.revive(b, 1001)
-	ageProgress(b, time.Hour+2*time.Second) // somebody looks again
+	ageProgress(b, time.Hour+2*time.Second) // the search cooldown expires
 	f(1001, 3)
 	one.kill()
 	three.kill()
-	ageProgress(b, 4*time.Minute) // longer than three target durations
-	f(500, 3)                     // this is a stream of its own now
+	ageProgress(b, 4*time.Minute) // more than three target durations
+	f(500, 3)                     // the restart is now accepted
 	two.first.Store(490)
 	f(490, 4)
 }
@@ -182,7 +181,7 @@ func TestPlaylistBreaksOff(t *testing.T) {
 	wantSessionsReleased(t, b)
 }
 
-// What is compared is what says that it goes back, to all who ask for the same.
+// Only media playlists that are the same for all viewers are compared.
 func TestPlaylistsThatAreNotCompared(t *testing.T) {
 	f := func(what, ask string, answer string, header ...string) {
 		t.Helper()
@@ -227,7 +226,7 @@ func TestPlaylistsThatAreNotCompared(t *testing.T) {
 	f("ended", "/index.m3u8", live+"#EXT-X-ENDLIST\n")
 }
 
-// A body that is no playlist is passed on while it comes.
+// A body that is not a playlist is streamed without buffering.
 func TestNoPlaylistIsWaitedFor(t *testing.T) {
 	f := func(path, begin string, origins int) {
 		t.Helper()
@@ -263,7 +262,7 @@ func TestNoPlaylistIsWaitedFor(t *testing.T) {
 	f("/live/index.m3u8", livePlaylist(1, 1), 1)
 }
 
-// An update leaves out what its viewer has from the same origin.
+// A delta update is requested only from the origin that served the viewer's previous playlist.
 func TestDeltaOfAnotherOrigin(t *testing.T) {
 	one, two := newLiveOrigin(t, 10), newLiveOrigin(t, 10)
 	b := newLiveBalancer(t, one, two)
@@ -282,7 +281,7 @@ func TestDeltaOfAnotherOrigin(t *testing.T) {
 	f(two, "a=b&_HLS_msn=16&_HLS_skip=YES")
 }
 
-// Origins that may hold their answers back are not waited for one after the other.
+// A stale blocking reload tries only one other origin, because each may hold the request.
 func TestBlockingPlaylistThatIsBehind(t *testing.T) {
 	one, two, three := newLiveOrigin(t, 10), newLiveOrigin(t, 5), newLiveOrigin(t, 5)
 	b := newLiveBalancer(t, one, two, three)

@@ -80,8 +80,7 @@ func FuzzScanPlaylist(f *testing.F) {
 	})
 }
 
-// BenchmarkScanPlaylist scans a live playlist, and one that is as long as any
-// that is scanned.
+// BenchmarkScanPlaylist parses a typical live playlist and one of the maximum size.
 func BenchmarkScanPlaylist(b *testing.B) {
 	f := func(name string, segments int) {
 		text := []byte(livePlaylist(1_000_000, segments))

@@ -19,37 +19,34 @@ import (
 )
 
 const (
-	// resumeTries is how many origins are asked to go on before the viewer is
-	// told. A MiB further on they are forgotten: only an origin that breaks off
-	// all the time is to be given up.
+	// maxResumeAttempts limits the attempts to resume a body before the viewer gets an error. The count resets after
+	// resumeProgress bytes, so that only a download that keeps failing is abandoned.
 	maxResumeAttempts = 3
 	resumeProgress    = 1 << 20
 
-	// An origin may keep silent in the middle of a stored file for quietTimes the
-	// longest it was before, in this file or others, from leastQuiet to patience, until another is asked
-	// to go on; each time that was for silence the least is doubled, lest a body
-	// wander about where it is the way to all of them that is at fault. Nothing
-	// but trouble makes one pause there; bodies that wait for new media have no
-	// length and are left alone.
+	// A body counts as stalled after stallFactor times the longest pause seen in this or other files from the origin,
+	// clamped to minStallTimeout and maxStallTimeout. The minimum doubles after each stall, so that a shared network
+	// problem does not bounce the download between origins. A static file has no reason to pause. Bodies that wait for
+	// live media have no Content-Length and are never resumed.
 	minStallTimeout = time.Second
 	stallFactor     = 5
 	maxStallTimeout = 10 * time.Second
 
-	// clockSkew is how much older than its answer a file must be for its date to
-	// be a strong validator (RFC 9110 §8.8.2.2).
+	// clockSkew is how much older than Date the Last-Modified time must be to serve as a strong validator (RFC 9110
+	// §8.8.2.2).
 	clockSkew = time.Minute
 )
 
-// A pin is what a body must still be when another origin goes on with it.
+// A resumeValidator holds the properties that a range response must match to continue an interrupted body.
 type resumeValidator struct {
 	forward.ContentRange
-	etag     string // strong
-	modified string // where there is no etag
+	etag     string // strong ETag
+	modified string // Last-Modified; used only if there is no ETag
 	encoding string
 }
 
-// pinned returns the pin of an answer, if a part of it is known to fit another
-// answer's part: stored, of known length, and with a strong validator.
+// newResumeValidator returns the validator for res. It reports false unless res can be resumed safely, which requires a
+// GET, a known length and a strong validator.
 func newResumeValidator(req *http.Request, res *http.Response) (resumeValidator, bool) {
 	e, ok := forward.BodyRange(res)
 	if !ok || e.Size < 0 || req.Method != http.MethodGet || res.ContentLength != e.Len() || len(res.Trailer) > 0 {
@@ -63,7 +60,7 @@ func newResumeValidator(req *http.Request, res *http.Response) (resumeValidator,
 	return p, p.modified != ""
 }
 
-// strongDate is Last-Modified if it is strong, else "".
+// strongDate returns the Last-Modified header if it is a strong validator, and otherwise "".
 func strongDate(h http.Header) string {
 	modified, err1 := http.ParseTime(h.Get("Last-Modified"))
 	date, err2 := http.ParseTime(h.Get("Date"))
@@ -73,8 +70,7 @@ func strongDate(h http.Header) string {
 	return h.Get("Last-Modified")
 }
 
-// goesOn reports whether an answer is exactly the rest of the pinned one from
-// offset next on.
+// isContinuation reports whether res holds exactly the rest of the original body, starting at offset next.
 func (v resumeValidator) isContinuation(res *http.Response, next int64) bool {
 	e, ok := forward.BodyRange(res)
 	return ok && res.StatusCode == http.StatusPartialContent &&
@@ -84,32 +80,34 @@ func (v resumeValidator) isContinuation(res *http.Response, next int64) bool {
 		res.Header.Get("Content-Encoding") == v.encoding
 }
 
-// request asks for the rest; the viewer's own conditions have been met.
+// request returns a range request for the rest of the body. It drops the viewer's preconditions, which have already
+// been evaluated.
 func (v resumeValidator) request(req *http.Request, next int64) *http.Request {
 	return forward.ResumeRequest(req, next, v.Last, cmp.Or(v.etag, v.modified))
 }
 
-// resumable lets the body of an answer go on elsewhere if it can.
+// makeResumable wraps the body of res so that it continues on another origin after a failure, if that is enabled and
+// safe.
 func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response, q originQuery) {
 	if !b.opts.Failover.Has("http") {
 		return
 	}
 	p, ok := newResumeValidator(req, res)
 	src, open := res.Body.(*responseBody)
-	if !ok || !open { // a playlist has been read already
+	if !ok || !open { // a buffered playlist needs no resuming
 		return
 	}
 	r := &resumableBody{fetcher: rangeFetcher{b, req, o, q, p}, next: p.First, retryOffset: p.First}
-	_ = r.attach(bodySource{o, src}) // it cannot be closed yet
+	_ = r.attach(bodySource{o, src}) // fails only after Close
 	res.Body = r
 }
 
-// A resumedBody is read as one body and may come from several origins. Close may
-// be called while Read waits.
+// A resumableBody is a response body that switches to another origin with a range request when its origin fails or
+// stalls. Close may be called concurrently with Read.
 type resumableBody struct {
 	fetcher     rangeFetcher
-	next        int64 // offset of the byte to come
-	retryOffset int64 // where the tries began
+	next        int64 // file offset of the next byte
+	retryOffset int64 // file offset at which tries was last reset
 	tries       int
 	err         error
 	pauses      stallEstimate
@@ -117,33 +115,33 @@ type resumableBody struct {
 	mu         sync.Mutex
 	src        bodySource
 	closed     bool
-	stallTimer *time.Timer      // calls look
-	reads      int              // so far
-	reading    bool             // the last one; next, and what read knows of pauses, stay as they are meanwhile
-	searching  bool             // look is at work
-	mismatched map[*origin]bool // have another file
-	standby    bodySource       // the rest, where the source is silent
+	stallTimer *time.Timer      // calls onStall
+	reads      int              // number of reads started
+	reading    bool             // a read is blocked; next and pauses.longest do not change meanwhile
+	searching  bool             // a check is in progress
+	mismatched map[*origin]bool // origins that have a different version of the file
+	standby    bodySource       // replacement opened while src is stalled
 }
 
-// A part is what one origin gives of a body; the zero part is none.
+// A bodySource is the response body from one origin. The zero value means none.
 type bodySource struct {
 	from *origin
 	body *responseBody
 }
 
-// pauses are the silences in the middle of a body.
+// A stallEstimate derives the stall timeout of a body from the pauses seen so far.
 type stallEstimate struct {
-	longest  time.Duration // the longest that was none too long
-	typical  time.Duration // and in other files of this origin
-	searches int           // for how many others were asked; guarded by the body's lock
+	longest  time.Duration // longest pause in this body that ended normally
+	typical  time.Duration // longest recent pause in other bodies from this origin
+	searches int           // stalls so far; guarded by resumableBody.mu
 }
 
-// quiet is how long the origin may be silent.
+// timeout returns how long a read may block before the origin counts as stalled.
 func (p *stallEstimate) timeout() time.Duration {
 	return min(max(minStallTimeout<<min(p.searches, 4), stallFactor*max(p.longest, p.typical)), maxStallTimeout)
 }
 
-// attach goes on with the body of an origin.
+// attach makes src the current source. It fails if the body has been closed.
 func (r *resumableBody) attach(src bodySource) error {
 	r.mu.Lock()
 	if r.closed {
@@ -156,7 +154,7 @@ func (r *resumableBody) attach(src bodySource) error {
 	return nil
 }
 
-// Read implements io.Reader. It never ends well before the last byte.
+// Read implements [io.Reader]. It returns io.EOF only after the last byte of the range.
 func (r *resumableBody) Read(p []byte) (int, error) {
 	for r.err == nil {
 		n, err := r.read(p)
@@ -167,7 +165,7 @@ func (r *resumableBody) Read(p []byte) (int, error) {
 			r.src.from.bodyLatency.observe(r.pauses.longest)
 			return n, r.err
 		case n > 0 || len(p) == 0:
-			return n, nil // an error comes again
+			return n, nil // the next read repeats any error
 		case err != nil:
 			r.err = r.resume(err)
 		}
@@ -205,12 +203,12 @@ func (r *resumableBody) read(p []byte) (int, error) {
 // close closes the part's body, if there is one.
 func (p bodySource) close() {
 	if p.body != nil {
-		p.body.Close() //nolint:errcheck // nobody reads it
+		p.body.Close() //nolint:errcheck // the response is discarded
 	}
 }
 
-// look is called when the origin has been silent for too long. It is left only if
-// somebody has the rest: many pause, and nobody else may have the same file.
+// onStall runs when a read has blocked for too long. It aborts the read only after another origin has delivered the
+// rest, because pauses are common and no other origin may have the same file.
 func (r *resumableBody) onStall() {
 	r.mu.Lock()
 	if !r.reading || r.searching || r.closed {
@@ -238,7 +236,7 @@ func (r *resumableBody) onStall() {
 	found.close()
 }
 
-// seek asks others for the rest from an offset on; each time with more patience.
+// findStandby requests the rest of the body from the other origins. The timeout grows with each search.
 func (r *resumableBody) findStandby(at int64, looks int) bodySource {
 	defer proxy.Recover(r.fetcher.b.log, proxy.ScopeHTTP, nil) // the body stays with its current origin
 	for _, o := range r.fetcher.others() {
@@ -262,7 +260,7 @@ func (r *resumableBody) findStandby(at int64, looks int) bodySource {
 	return bodySource{}
 }
 
-// resume finds somebody to go on after the body broke off.
+// resume switches to another source after the current one has failed.
 func (r *resumableBody) resume(cause error) error {
 	ctx := r.fetcher.req.Context()
 	if ctx.Err() != nil {
@@ -271,11 +269,11 @@ func (r *resumableBody) resume(cause error) error {
 	if r.isClosed() {
 		return http.ErrBodyReadAfterClose
 	}
-	if cause == io.EOF { // an end without having come to the end
+	if cause == io.EOF { // the body ended before its declared length
 		cause = io.ErrUnexpectedEOF
 	}
 	r.fetcher.b.recordFailure(r.src.from, cause)
-	r.src.body.Close() //nolint:errcheck // it is broken
+	r.src.body.Close() //nolint:errcheck // the body has already failed
 	r.mu.Lock()
 	found := r.standby
 	r.standby = bodySource{}
@@ -287,7 +285,7 @@ func (r *resumableBody) resume(cause error) error {
 	return r.retry(cause)
 }
 
-// askAgain goes on with the first origin that has the rest; the error is of all who were asked.
+// retry continues with the first origin that has the rest of the body. The error covers all attempts.
 func (r *resumableBody) retry(cause error) error {
 	ctx := r.fetcher.req.Context()
 	if r.next-r.retryOffset >= resumeProgress {
@@ -308,7 +306,7 @@ func (r *resumableBody) retry(cause error) error {
 		errs = append(errs, fmt.Errorf("origin %s: %w", o.name, err))
 		return false
 	}
-	for _, o := range append(r.fetcher.others(), r.src.from) { // which may be back already
+	for _, o := range append(r.fetcher.others(), r.src.from) { // the failed origin may have recovered
 		if r.tries++; r.tries > maxResumeAttempts || ctx.Err() != nil || r.isClosed() {
 			break
 		}
@@ -316,7 +314,7 @@ func (r *resumableBody) retry(cause error) error {
 			return nil
 		}
 	}
-	for _, o := range slices.Clone(slow) { // who was only slow is better than nobody
+	for _, o := range slices.Clone(slow) { // try the slow origins again with the maximum timeout
 		if ctx.Err() == nil && !r.isClosed() && try(o, maxStallTimeout) {
 			return nil
 		}
@@ -338,19 +336,19 @@ func truncatedError(ctx context.Context, r *resumableBody, errs []error) error {
 
 var errVersionMismatch = errors.New("does not have the rest of the same file")
 
-// A remainder is how a body that breaks off is asked for elsewhere.
+// A rangeFetcher requests the rest of an interrupted body from other origins.
 type rangeFetcher struct {
 	b         *Balancer
 	req       *http.Request
-	first     *origin // that it began with
+	first     *origin // origin of the initial response
 	query     originQuery
 	validator resumeValidator
 }
 
-// others are the origins that might go on with it.
+// others returns the origins that might have the same file.
 func (r *rangeFetcher) others() []*origin { return r.b.otherOrigins(r.query, r.first) }
 
-// of asks an origin for it from an offset on.
+// fetch requests the body from o, starting at the given offset.
 func (r *rangeFetcher) fetch(o *origin, at int64, w headerTimeout) (bodySource, error) {
 	res, err := r.b.send(o, r.b.originRequest(r.validator.request(r.req, at), o), w)
 	if err != nil {
@@ -359,19 +357,18 @@ func (r *rangeFetcher) fetch(o *origin, at int64, w headerTimeout) (bodySource, 
 	if body, ok := res.Body.(*responseBody); ok && r.validator.isContinuation(res, at) {
 		return bodySource{o, body}, nil
 	}
-	res.Body.Close() //nolint:errcheck // nobody reads it
+	res.Body.Close() //nolint:errcheck // the response is discarded
 	return bodySource{}, errVersionMismatch
 }
 
-// over reports whether the body was closed: that it breaks off then is nobody's
-// fault.
+// isClosed reports whether Close was called. A read error after that is not the origin's fault.
 func (r *resumableBody) isClosed() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.closed
 }
 
-// Close implements io.Closer.
+// Close implements [io.Closer].
 func (r *resumableBody) Close() error {
 	r.mu.Lock()
 	src, found := r.src, r.standby

@@ -14,10 +14,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// filesDate is when the file was changed.
+// filesDate is the modification time of the test file.
 var filesDate = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// content is n bytes that are nowhere the same.
+// content returns n bytes without a repeating pattern.
 func content(n int) []byte {
 	b := make([]byte, n)
 	x := uint64(1)
@@ -30,17 +30,17 @@ func content(n int) []byte {
 	return b
 }
 
-// A store serves one file, and dies where it is told to.
+// A fileOrigin serves one file and can reset the connection at a given offset.
 type fileOrigin struct {
 	file   []byte
-	header http.Header                              // of every answer
-	date   time.Time                                // filesDate if zero
-	dieAt  int64                                    // offset at which connections are reset, once; 0 never
-	hook   func(http.ResponseWriter, *http.Request) // answers instead, if set
+	header http.Header                              // added to every response
+	date   time.Time                                // defaults to filesDate
+	dieAt  int64                                    // offset at which the connection is reset once; 0 disables it
+	hook   func(http.ResponseWriter, *http.Request) // optional; replaces the default handler
 
 	died  atomic.Bool
 	asked atomic.Int32
-	last  atomic.Pointer[http.Header] // of the last request
+	last  atomic.Pointer[http.Header] // headers of the last request
 }
 
 func (s *fileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -64,8 +64,7 @@ func (s *fileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// dying resets its connection after some bytes, as a kernel does for a process
-// that was killed.
+// A resettingWriter resets the connection after a number of bytes, as the kernel does for a killed process.
 type resettingWriter struct {
 	http.ResponseWriter
 	left int64
@@ -89,7 +88,7 @@ func (d *resettingWriter) Write(b []byte) (int, error) {
 
 func etag(s string) http.Header { return http.Header{"Etag": {s}, "Content-Type": {"video/mp4"}} }
 
-// stores starts origins and a Balancer that asks them in this order.
+// fileBalancer starts the origins and returns a Balancer that prefers them in the given order.
 func fileBalancer(t testing.TB, all ...*fileOrigin) *Balancer {
 	t.Helper()
 	var args []string
@@ -103,7 +102,7 @@ func fileBalancer(t testing.TB, all ...*fileOrigin) *Balancer {
 	return b
 }
 
-// fetch gets the file, and fails unless it begins like it.
+// fetch downloads the file, and checks that the received bytes are a prefix of want.
 func fetch(t testing.TB, b *Balancer, want []byte, header ...string) (got int, err error) {
 	t.Helper()
 	resetHealth(b)

@@ -63,7 +63,7 @@ func TestResume(t *testing.T) {
 	f("date only", http.Header{"Content-Type": {"x/y"}}, "-1048575", file)
 }
 
-// Where the rest is not certain to be of the same file, the viewer sees an error.
+// If the rest of a body might come from a different file, the viewer gets an error instead.
 func TestUnsafeResumeFails(t *testing.T) {
 	file := content(1 << 20)
 	f := func(what string, first http.Header, second *fileOrigin, ask ...string) {
@@ -108,8 +108,8 @@ func TestUnsafeResumeFails(t *testing.T) {
 	}
 }
 
-// rest answers with what was asked for, but says something else of it: the first
-// and last byte moved, another total.
+// rangeHandler returns a handler for range requests that falsifies Content-Range: it shifts the first and last offsets
+// and reports the given total.
 func rangeHandler(file []byte, code int, first, last int64, total string, header ...string) func(http.ResponseWriter, *http.Request) {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var from, to int64
@@ -128,7 +128,7 @@ func rangeHandler(file []byte, code int, first, last int64, total string, header
 	}
 }
 
-// What rest says is taken where nothing of it was changed.
+// An unmodified response from rangeHandler is accepted. This is the control for TestUnsafeResumeFails.
 func TestResumeByHand(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 300_000},
@@ -138,7 +138,7 @@ func TestResumeByHand(t *testing.T) {
 	}
 }
 
-// once lets an origin be dialed once only.
+// dialOnce makes all dials to the origin fail after the first.
 func dialOnce(b *Balancer, origin string) *Balancer {
 	var dials atomic.Int32
 	dial := b.Dial
@@ -151,7 +151,7 @@ func dialOnce(b *Balancer, origin string) *Balancer {
 	return b
 }
 
-// An origin that is the only one may come back at once.
+// A body can be resumed on the only origin if that restarts immediately.
 func TestResumeAtTheSameOrigin(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 300_000})
@@ -160,7 +160,7 @@ func TestResumeAtTheSameOrigin(t *testing.T) {
 	}
 }
 
-// Nobody is asked for ever.
+// The number of resume attempts is limited.
 func TestResumeGivesUp(t *testing.T) {
 	file := content(1 << 20)
 	s := &fileOrigin{file: file, header: etag(`"v1"`)}
@@ -176,7 +176,7 @@ func TestResumeGivesUp(t *testing.T) {
 	}
 }
 
-// A file that ends too early without an error is one that breaks off.
+// A body that ends cleanly before its declared length is resumed.
 func TestResumeAfterEarlyEnd(t *testing.T) {
 	file := content(1 << 20)
 	short := &fileOrigin{file: file, hook: func(w http.ResponseWriter, r *http.Request) {
@@ -219,8 +219,8 @@ func TestViewerLeavingHurtsNoOrigin(t *testing.T) {
 	wantSessionsReleased(t, b)
 }
 
-// silentStore answers requests on pipes: the first half of the file from a, and
-// then nothing; the rest from b, and after a while from slow; nothing from others.
+// stallingOrigin serves one piped connection. Origin a sends the first half of the file and stalls. Origin b sends the
+// rest, and origin slow sends it after a delay. Other origins never respond.
 func stallingOrigin(t testing.TB, addr string, c net.Conn) {
 	defer c.Close()
 	buf := make([]byte, 4096)
@@ -238,7 +238,7 @@ func stallingOrigin(t testing.TB, addr string, c net.Conn) {
 	default:
 		t.Errorf("%s was asked %q", addr, req)
 	}
-	_, _ = c.Read(buf) // silent until the other side closes
+	_, _ = c.Read(buf) // stall until the peer closes
 }
 
 func TestSilentOriginIsReplaced(t *testing.T) {
@@ -272,7 +272,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 	f("0123456789", minStallTimeout+minHedgeDelay, "-origin", "http://a", "-origin", "http://mute", "-origin", "http://b")
 	f("0123456789", minStallTimeout+2*minHedgeDelay, "-origin", "http://a", "-origin", "http://mute1", "-origin", "http://mute2", "-origin", "http://b")
 	f("0123456789", minStallTimeout+5*minHedgeDelay, "-origin", "http://a", "-origin", "http://slow")
-	f("01234", time.Minute, "-origin", "http://a") // nobody else: it may come back
+	f("01234", time.Minute, "-origin", "http://a") // with no other origin, the read keeps waiting
 }
 
 func TestStallTimeout(t *testing.T) {
@@ -291,8 +291,7 @@ func TestStallTimeout(t *testing.T) {
 	f(0, 1000, maxStallTimeout)
 }
 
-// Whoever closes a body while another reads it does not hurt its origin, and
-// nobody else is asked.
+// Closing a body during a read neither counts against the origin nor triggers a resume.
 func TestClosedWhileRead(t *testing.T) {
 	file := content(1 << 20)
 	begun := make(chan struct{})
@@ -329,7 +328,7 @@ func TestClosedWhileRead(t *testing.T) {
 	wantSessionsReleased(t, b)
 }
 
-// A request that no limit could have broken off is broken off all the same once its body is given up.
+// Abandoning a body aborts its request, even if the request had no timeout and thus no cancelable context.
 func TestBodyIsGivenUp(t *testing.T) {
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "2")

@@ -10,8 +10,8 @@ import (
 	"weir/proxy"
 )
 
-// worthAnother reports whether another origin may know better than an answer
-// says. 501 and others are about the request.
+// shouldRetry reports whether res is a server failure that another origin might not have. Statuses such as 501 concern
+// the request itself and are not retried.
 func shouldRetry(req *http.Request, res *http.Response) bool {
 	return (req.Method == http.MethodGet || req.Method == http.MethodHead) && isServerFailure(res.StatusCode)
 }
@@ -24,30 +24,30 @@ func isServerFailure(code int) bool {
 	return false
 }
 
-// A trip is one request on its way to one origin after the other.
+// A retryRequest is the state of one HTTP request across its attempts at different origins.
 type retryRequest struct {
 	b    *Balancer
 	req  *http.Request
 	body *retryableBody
 
-	pool    *pool          // of those who may be asked for the same; nil if nobody else may
-	stream  *streamRequest // nil if its origins are not compared
-	timeout headerTimeout  // for the next answer
+	pool    *pool          // origins that can serve the request; nil disables failover
+	stream  *streamRequest // nil unless responses of different origins are compared
+	timeout headerTimeout  // for the next attempt
 
-	hardTimeout time.Duration // until an origin's header; 0 for none
+	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
 	start       time.Time
 
-	mirrored bool // there are others who may have the same file
+	mirrored bool // other origins may have the same file
 
 	log      attemptLog
-	fallback *http.Response // the best of those that were passed over
-	spent    int            // for how many origins that were asked for a file which others have not
+	fallback *http.Response // best response rejected so far
+	spent    int            // budget tokens spent looking for the requested file version
 }
 
-// A record is which origins were asked, and what went wrong.
+// An attemptLog records which origins a request has tried, and their failures.
 type attemptLog struct {
 	tried  []*origin
-	failed []*origin // that gave bad answers
+	failed []*origin // responded with a server error
 	errs   []error
 }
 
@@ -73,7 +73,7 @@ func (rr *retryRequest) attempt(o *origin) (*http.Response, error) {
 	return res, err
 }
 
-// send asks an origin; two may be asked at once.
+// send performs one attempt. A hedged request calls it concurrently.
 func (rr *retryRequest) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
 	began := time.Now()
 	w.hard = rr.hardTimeout
@@ -90,8 +90,8 @@ func (rr *retryRequest) send(o *origin, out *http.Request, w headerTimeout) (*ht
 	return res, nil
 }
 
-// seeks reports whether another origin is asked for the file of which a piece is wanted, since
-// this one has another, or none. What is not found is paid for.
+// seeksOtherVersion reports whether to try another origin because res lacks the file version that the range request
+// names. It spends one token of the retry budget, which finish refunds on success.
 func (rr *retryRequest) seeksOtherVersion(res *http.Response) bool {
 	if rr.pool == nil || !isOtherVersion(rr.req, res) || !rr.b.streams.spend(rr.pool, time.Now()) {
 		return false
@@ -100,10 +100,10 @@ func (rr *retryRequest) seeksOtherVersion(res *http.Response) bool {
 	return true
 }
 
-// What an answer is worth, the least first.
+// Ranks of responses, from worst to best.
 const (
-	rankServerError = iota // of the origin's own
-	rankClientError        // about what is asked for: that there is none
+	rankServerError = iota // 500, 502, 503 or 504
+	rankClientError        // any other error status, such as 404
 	rankSuccess
 )
 
@@ -117,8 +117,8 @@ func responseRank(res *http.Response) int {
 	return rankServerError
 }
 
-// setAside keeps an answer for want of a better one, unless there is a better one already. Where
-// nobody has the file that is read, its reader gets another one from the beginning.
+// keepFallback stores res as the fallback unless the current one is better. If no origin has the requested file
+// version, the client thus receives another version in full.
 func (rr *retryRequest) keepFallback(res *http.Response) {
 	if rr.discardIfWorse(res) {
 		return
@@ -127,27 +127,26 @@ func (rr *retryRequest) keepFallback(res *http.Response) {
 	rr.fallback = res
 }
 
-// outdone reports whether an answer is worse than what was set aside: then nobody reads it.
+// discardIfWorse closes res and returns true if the fallback ranks higher.
 func (rr *retryRequest) discardIfWorse(res *http.Response) bool {
 	if rr.fallback == nil || responseRank(rr.fallback) <= responseRank(res) {
 		return false
 	}
-	res.Body.Close() //nolint:errcheck // nobody reads it
+	res.Body.Close() //nolint:errcheck // the response is discarded
 	return true
 }
 
 func (rr *retryRequest) closeFallback() {
 	if rr.fallback != nil {
-		rr.fallback.Body.Close() //nolint:errcheck // nobody reads it
+		rr.fallback.Body.Close() //nolint:errcheck // the response is discarded
 	}
 }
 
-// answered ends the trip with the answer of o. Bad answers count against their
-// origins only now that another has done better: else a viewer with a path that no
-// origin can serve could have all of them ejected.
+// finish completes the request with the response from o. Server errors count against the other origins only now that
+// one has succeeded. Otherwise a path that fails everywhere could get all origins ejected.
 func (rr *retryRequest) finish(o *origin, res *http.Response, q originQuery) *http.Response {
 	rr.closeFallback()
-	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // what is found costs nothing
+	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // refund a successful search
 		rr.b.streams.credit(rr.pool, float64(rr.spent), time.Now())
 	}
 	if !isServerFailure(res.StatusCode) {
@@ -168,16 +167,16 @@ func (rr *retryRequest) finish(o *origin, res *http.Response, q originQuery) *ht
 
 var errServerFailure = errors.New("answers with an error where others do not")
 
-// repeatable reports whether another origin may be asked after err.
+// canRetry reports whether the request may be sent to another origin after err.
 func (rr *retryRequest) canRetry(err error) bool {
 	var dial *dialError
 	var refused *proxy.Refusal
 	switch {
 	case errors.As(err, &dial):
 		return rr.body.isUnread() || rr.req.GetBody != nil
-	case errors.As(err, &refused): // the viewer's fault
+	case errors.As(err, &refused): // caused by the viewer, or by the login backoff
 		return false
-	case isTimeout(err): // it may still be at work on what it was asked to do
+	case isTimeout(err): // the origin may still be processing the request
 		return rr.req.Method == http.MethodGet || rr.req.Method == http.MethodHead
 	case rr.body.isEmpty() || rr.req.GetBody != nil:
 		return idempotent[rr.req.Method]
@@ -185,13 +184,13 @@ func (rr *retryRequest) canRetry(err error) bool {
 	return false
 }
 
-// idempotent are the methods of RFC 9110 §9.2.2 and those of WebDAV that read.
+// idempotent holds the idempotent methods of RFC 9110 §9.2.2 and the read-only WebDAV methods.
 var idempotent = map[string]bool{
 	http.MethodGet: true, http.MethodHead: true, http.MethodOptions: true, http.MethodTrace: true,
 	http.MethodPut: true, http.MethodDelete: true, "PROPFIND": true, "REPORT": true, "SEARCH": true,
 }
 
-// failed ends a trip without a good answer.
+// giveUp returns the fallback response or, without one, the error for the viewer.
 func (rr *retryRequest) giveUp() (*http.Response, error) {
 	if rr.fallback != nil {
 		return rr.fallback, nil
@@ -200,7 +199,7 @@ func (rr *retryRequest) giveUp() (*http.Response, error) {
 	var refused *proxy.Refusal
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
-		return nil, ctx.Err() // nobody is left to be told
+		return nil, ctx.Err() // the viewer has disconnected
 	case errors.As(err, &refused):
 		return nil, refused
 	case ctx.Err() != nil || slices.ContainsFunc(rr.log.errs, isTimeout):
@@ -211,7 +210,7 @@ func (rr *retryRequest) giveUp() (*http.Response, error) {
 	return nil, dialRefusal(ctx, rr.log.errs)
 }
 
-// dialed reports whether an error came after the dial.
+// isAfterDial reports whether err occurred after the connection was established.
 func isAfterDial(err error) bool {
 	var dial *dialError
 	return !errors.As(err, &dial)

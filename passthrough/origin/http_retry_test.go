@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// hangsUp reads requests and hangs up, and counts them.
+// closingOrigin starts a server that counts requests and closes the connection without responding.
 func closingOrigin(t testing.TB) (url string, asked *atomic.Int32) {
 	t.Helper()
 	asked = new(atomic.Int32)
@@ -28,8 +28,7 @@ func closingOrigin(t testing.TB) (url string, asked *atomic.Int32) {
 	return s.URL, asked
 }
 
-// An origin that hangs up may have acted: another is asked only for what may be
-// repeated.
+// If an origin disconnects after receiving a request, only idempotent requests are retried.
 func TestHTTPResponseLost(t *testing.T) {
 	bad, _ := closingOrigin(t)
 	b := httpBalancer(t, "-origin", bad, "-origin", httpOrigin(t).URL)
@@ -74,7 +73,7 @@ func TestHTTPBodyCannotBeRewound(t *testing.T) {
 	}
 }
 
-// answers returns an origin that gives one status to everything.
+// fixedStatusOrigin starts a server that responds to every request with the same status, and returns its URL.
 func fixedStatusOrigin(t testing.TB, code int, header ...string) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -88,7 +87,7 @@ func fixedStatusOrigin(t testing.TB, code int, header ...string) string {
 	return s.URL
 }
 
-// charges are the failures that the origins are charged with, in order.
+// failureCounts returns the consecutive failures of each origin, in order.
 func failureCounts(b *Balancer) (failed []int) {
 	for _, o := range b.all() {
 		b.mu.Lock()
@@ -124,13 +123,13 @@ func TestHTTPServerErrors(t *testing.T) {
 	f("GET", 404, []int{1, 0}, 500, 404)
 	f("GET", 404, []int{0, 0}, 404, 200)
 	f("GET", 501, []int{0, 0}, 501, 200)
-	f("GET", 502, []int{0, 0}, 503, 502) // nobody did better
+	f("GET", 502, []int{0, 0}, 503, 502) // no origin is blamed if all of them fail
 	f("GET", 503, []int{0}, 503)
 	f("POST", 503, []int{0, 0}, 503, 200)
 	f("PUT", 503, []int{0, 0}, 503, 200)
 }
 
-// A bad answer is better than none.
+// A server error from one origin is preferred to no response from another.
 func TestHTTPServerErrorBeatsNoResponse(t *testing.T) {
 	b := httpBalancer(t, "-origin", fixedStatusOrigin(t, 503, "Retry-After", "7"), "-origin", "http://"+proxytest.ClosedAddr(t))
 	proxytest.Background(t, b.Run)

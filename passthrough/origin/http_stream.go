@@ -9,21 +9,21 @@ import (
 	"weir/proxy"
 )
 
-// A stream is what a request is about where more than one origin has it.
+// A streamRequest describes a request for a playlist, segment or progressive stream that several origins can serve.
 type streamRequest struct {
 	pool          *pool
 	path          string
-	streamID      uint64           // what its folder is known by
-	playlistID    uint64           // what it is itself known by; not if it is no playlist
-	cacheID       uint64           // what its text is known by, which may be this viewer's only; 0: it is not kept
-	progress      playlistProgress // when the request came: more its viewer cannot have seen
-	blocking      bool             // the answer may be held back until there is something new
-	hasDirectives bool             // it asks for more than the playlist as it is
-	compare       bool             // its answers are playlists to be compared
+	streamID      uint64           // hash of the stream's sticky key
+	playlistID    uint64           // key of the playlist's progress; 0 for other files
+	cacheID       uint64           // key in the playlist cache, which may be per viewer; 0 disables caching
+	progress      playlistProgress // at the time of the request; the viewer cannot have seen more
+	blocking      bool             // blocking playlist reload
+	hasDirectives bool             // the query has LL-HLS delivery directives
+	compare       bool             // responses are parsed and compared
 }
 
-// alternatives returns the pool of those who may be asked for the same; nil where
-// that is one only, for requests that mean a certain one, and for what is not safe.
+// failoverPool returns the pool of origins that can serve req interchangeably. It returns nil if there is only one, if
+// req names an origin, or if the method is not GET or HEAD.
 func (b *Balancer) failoverPool(q originQuery, req *http.Request) *pool {
 	if !b.opts.Failover.Has("http") || q.origin != "" || req.Method != http.MethodGet && req.Method != http.MethodHead {
 		return nil
@@ -38,7 +38,7 @@ func (b *Balancer) failoverPool(q originQuery, req *http.Request) *pool {
 	return p
 }
 
-// mirrored reports whether a file may be had from more than one origin.
+// isMirrored reports whether more than one origin can serve the GET request req.
 func (b *Balancer) isMirrored(q originQuery, req *http.Request) bool {
 	if q.origin != "" || req.Method != http.MethodGet {
 		return false
@@ -49,7 +49,7 @@ func (b *Balancer) isMirrored(q originQuery, req *http.Request) bool {
 	return p != nil && len(p.origins) > 1
 }
 
-// streamOf returns nil for what is no part of a stream, or has no alternatives.
+// newStreamRequest returns nil if p is nil or req is not part of a stream.
 func (b *Balancer) newStreamRequest(p *pool, q originQuery, req *http.Request) *streamRequest {
 	if p == nil || q.stickyKey == "" {
 		return nil
@@ -73,14 +73,14 @@ func (b *Balancer) newStreamRequest(p *pool, q originQuery, req *http.Request) *
 	return s
 }
 
-// size is how many origins a pool has.
+// poolSize returns the number of origins in p.
 func (b *Balancer) poolSize(p *pool) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(p.origins)
 }
 
-// usable returns the origins that are neither down nor ejected.
+// filterUsable returns the origins that are neither down nor ejected.
 func (b *Balancer) filterUsable(origins []*origin) (usable []*origin) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -93,8 +93,7 @@ func (b *Balancer) filterUsable(origins []*origin) (usable []*origin) {
 	return usable
 }
 
-// firstOf returns origins with the one of that name first, if it is one of the
-// usable.
+// moveToFront returns origins with the named origin first, provided that it is in usable.
 func moveToFront(origins, usable []*origin, name string) []*origin {
 	named := func(o *origin) bool { return o.name == name }
 	i := slices.IndexFunc(usable, named)
@@ -104,8 +103,8 @@ func moveToFront(origins, usable []*origin, name string) []*origin {
 	return append([]*origin{usable[i]}, slices.DeleteFunc(slices.Clone(origins), named)...)
 }
 
-// withoutDelta asks for a whole playlist where the viewer has the rest of it from
-// another origin: what an update leaves out need not be the same there.
+// dropSkipDirective requests a full playlist instead of a delta update if the viewer's copy came from another origin,
+// where the skipped segments may differ.
 func (rr *retryRequest) dropSkipDirective(o *origin, out *http.Request) {
 	if s := rr.stream; s == nil || s.progress.origin == "" || s.progress.origin == o.name || !strings.Contains(out.URL.RawQuery, blockingPrefix) {
 		return

@@ -40,7 +40,7 @@ func TestStreamKey(t *testing.T) {
 	f("", "")
 }
 
-// A playlist never goes back, whatever it is called: its first line tells what it is.
+// A playlist without a playlist extension is recognized by its first line, and does not move backward either.
 func TestPlaylistsByAnyName(t *testing.T) {
 	f := func(name string) {
 		t.Helper()
@@ -53,7 +53,7 @@ func TestPlaylistsByAnyName(t *testing.T) {
 		}
 		b := newLiveBalancer(t, one, two)
 		url := dirPreferring(t, b, 0) + name
-		sequence(t, b, url) // from either
+		sequence(t, b, url) // served by either origin
 		asked := one.asked.Load()
 		sequence(t, b, url)
 		if one.asked.Load() != asked+1 {

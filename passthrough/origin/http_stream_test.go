@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// An answerer is asked by an origin's address for what to say to a request, and
-// when: a body, or "404 Not Found" and the like, or hangUp.
+// A responder returns the response of the origin at addr and its delay. The text is a body, a status line such as "404
+// Not Found", or hangUp.
 type responder func(addr string, r *http.Request) (text string, after time.Duration)
 
 const hangUp = "hang up"
 
-// piped gives b origins at the other end of pipes.
+// servePipes connects b to in-memory origins that are driven by a responder.
 func servePipes(b *Balancer, a responder) {
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
@@ -25,7 +25,7 @@ func servePipes(b *Balancer, a responder) {
 	}
 }
 
-// answerOn answers one request after the other until the other side closes.
+// serveConn serves requests on c until the peer closes it.
 func serveConn(c net.Conn, addr string, a responder) {
 	defer c.Close()
 	in := bufio.NewReader(c)
@@ -36,7 +36,7 @@ func serveConn(c net.Conn, addr string, a responder) {
 		}
 		gone := make(chan struct{})
 		go func() {
-			_, _ = in.Peek(1) // the next request, or the end
+			_, _ = in.Peek(1) // wait for the next request or EOF
 			close(gone)
 		}()
 		text, after := a(addr, r)

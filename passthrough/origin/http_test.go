@@ -18,11 +18,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// aRank is how many places of others each origin of webBalancer has less than the
-// next.
+// loadStep is the difference in fake load between consecutive origins of a rankedBalancer.
 const loadStep = 1000
 
-// webBalancer is a rankedBalancer for real sockets: it asks no other origin because the machine is busy.
+// httpBalancer returns a rankedBalancer for real sockets, which does not hedge just because the machine is slow.
 func httpBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := rankedBalancer(t, args...)
@@ -32,8 +31,8 @@ func httpBalancer(t testing.TB, args ...string) *Balancer {
 	return b
 }
 
-// rankedBalancer asks its origins in their order, since each is so much busier than
-// the one before, and learns of them by requests only.
+// rankedBalancer returns a balancer without probes that prefers its origins in configuration order, by giving each a
+// higher fake load than the one before.
 func rankedBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := balancer(t, append([]string{"-origin.balance=leastconn", "-origin.check=0"}, args...)...)
@@ -43,7 +42,7 @@ func rankedBalancer(t testing.TB, args ...string) *Balancer {
 	return b
 }
 
-// forget makes origins that have failed as good as new.
+// resetHealth clears the health state of all origins.
 func resetHealth(b *Balancer) {
 	for _, o := range b.all() {
 		b.mu.Lock()
@@ -52,7 +51,7 @@ func resetHealth(b *Balancer) {
 	}
 }
 
-// httpOrigin returns a server that answers with what it was asked for.
+// httpOrigin starts a server that echoes each request in its Asked header.
 func httpOrigin(t testing.TB) *httptest.Server {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -68,7 +67,7 @@ func httpOrigin(t testing.TB) *httptest.Server {
 	return s
 }
 
-// get asks b and returns what the origin says it was asked for.
+// get sends a GET through b and returns the request as the origin saw it.
 func get(t testing.TB, b *Balancer, url string) string {
 	t.Helper()
 	res, err := b.RoundTrip(newRequest(t, http.MethodGet, url, nil))
@@ -153,7 +152,7 @@ func TestHTTPRequestIsNotChanged(t *testing.T) {
 	}
 }
 
-// noRewind hides what http.NewRequest could rewind.
+// noRewind hides the reader's type, so that http.NewRequest does not set GetBody.
 type noRewind struct{ io.Reader }
 
 func TestHTTPFallback(t *testing.T) {
@@ -176,7 +175,7 @@ func TestHTTPFallback(t *testing.T) {
 	f(http.MethodGet, http.NoBody, "")
 	f(http.MethodPost, strings.NewReader("once more"), "once more")
 
-	// What no origin has read is still good.
+	// A body without GetBody can be retried as long as it has not been read.
 	body := &closeCounter{Reader: strings.NewReader("once")}
 	f(http.MethodPost, body, "once")
 	proxytest.WaitFor(t, "the body is closed", func() bool { return body.n.Load() == 1 })
@@ -189,7 +188,7 @@ type closeCounter struct {
 
 func (c *closeCounter) Close() error { c.n.Add(1); return nil }
 
-// placesAreBack fails the test unless every origin was left as often as entered.
+// wantSessionsReleased checks that each request was released from its origin's load exactly once.
 func wantSessionsReleased(t testing.TB, b *Balancer) {
 	t.Helper()
 	for _, o := range b.all() {
@@ -258,7 +257,7 @@ func TestHTTPHeadersForTheOrigin(t *testing.T) {
 	f(true, http.Header{"X-Key": {"ours"}, "Host": {"configured.example"}}, "configured.example")
 }
 
-// Two origins never share a connection, and each keeps its own.
+// Each origin has its own connection pool and reuses its connection.
 func TestHTTPPools(t *testing.T) {
 	one, two := httpOrigin(t), httpOrigin(t)
 	b := httpBalancer(t, "-origin", one.URL, "-origin", two.URL)
@@ -335,7 +334,7 @@ func TestHTTPViewerLeaves(t *testing.T) {
 	}
 }
 
-// An origin is asked for a path as it is written, below its base.
+// The origin receives the path with its original escaping, below the base path.
 func TestPathsAsWritten(t *testing.T) {
 	t.Parallel()
 	s := httpOrigin(t)

@@ -17,8 +17,8 @@ import (
 	"weir/proxy/forward"
 )
 
-// asked sends a request that waits three seconds for a header, and returns what the viewer is
-// told, and after what time.
+// timedRequest sends a request with a header timeout of three seconds, and returns the viewer's status code and the
+// elapsed time.
 func timedRequest(t *testing.T, b *Balancer, method, url string, body io.Reader) (code int, after time.Duration) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(forward.WithHeaderTimeout(t.Context(), 3*time.Second), method, url, body)
@@ -39,7 +39,7 @@ func timedRequest(t *testing.T, b *Balancer, method, url string, body io.Reader)
 	return res.StatusCode, time.Since(began)
 }
 
-// takes has origins read each request whole, and say 200 when so much time has passed.
+// serveSlowly makes the origins read each request completely and respond with 200 after a delay.
 func serveSlowly(b *Balancer, late func(addr string) time.Duration) {
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
@@ -59,7 +59,7 @@ func respondLate(c net.Conn, after time.Duration) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		gone := make(chan struct{})
 		go func() {
-			_, _ = in.Peek(1) // the next request, or the end
+			_, _ = in.Peek(1) // wait for the next request or EOF
 			close(gone)
 		}()
 		select {
@@ -71,7 +71,7 @@ func respondLate(c net.Conn, after time.Duration) {
 	}
 }
 
-// Nobody waits for ever for an origin that takes requests and says nothing.
+// A request to an origin that never responds times out.
 func TestHungOriginTimesOut(t *testing.T) {
 	f := func(method, url, body string, late time.Duration, code int, after time.Duration) {
 		t.Helper()
@@ -93,14 +93,14 @@ func TestHungOriginTimesOut(t *testing.T) {
 	f("HEAD", "/a.txt", "", never, 504, 3*time.Second)
 	f("POST", "/a.txt", "", never, 504, 3*time.Second)
 	f("GET", "/a.txt", "", 2*time.Second, 200, 2*time.Second)
-	// What is late on purpose has longer.
+	// A blocking playlist reload has a longer timeout.
 	f("GET", "/live/index.m3u8?_HLS_msn=7", "", 8*time.Second, 200, 8*time.Second)
 	f("GET", "/live/index.m3u8?_HLS_msn=7", "", never, 504, 9*time.Second)
 	f("POST", "/a.txt", "much", 8*time.Second, 200, 8*time.Second)
 	f("POST", "/a.txt", "much", never, 504, 9*time.Second)
 }
 
-// A viewer who uploads for longer than the limit is not cut while something comes.
+// An upload that takes longer than the header timeout continues as long as data keeps coming.
 func TestSlowUploadIsNoHungOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a")
@@ -109,7 +109,7 @@ func TestSlowUploadIsNoHungOrigin(t *testing.T) {
 		go func() {
 			for range 10 {
 				<-time.After(8 * time.Second)
-				io.WriteString(w, "part") //nolint:errcheck // the answer tells
+				io.WriteString(w, "part") //nolint:errcheck // the response shows any failure
 			}
 			w.Close()
 		}()
@@ -120,7 +120,7 @@ func TestSlowUploadIsNoHungOrigin(t *testing.T) {
 	})
 }
 
-// What can be asked again goes on to the next origin; what may have been done already does not.
+// After a timeout, only GET and HEAD move to the next origin, because other requests may already have taken effect.
 func TestNextOriginAfterAHungOne(t *testing.T) {
 	f := func(method string, code int) {
 		t.Helper()
@@ -146,7 +146,7 @@ func TestNextOriginAfterAHungOne(t *testing.T) {
 	f("DELETE", 504)
 }
 
-// However many origins hang, the viewer is told in the end.
+// The total wait is bounded, however many origins hang.
 func TestManyHungOrigins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		args := []string{"-origin.check=0"}

@@ -16,60 +16,56 @@ import (
 )
 
 const (
-	// maxMarks bounds each table of a streamMemory: about 200 bytes an entry,
-	// whatever viewers ask for, since names are kept as hashes. One that is
-	// forgotten is as never seen, and may go back once.
+	// maxStreamEntries limits each table of a streamTracker. Keys are hashes, so an entry takes about 200 bytes for any
+	// URL. After eviction, a playlist may move backward once.
 	maxStreamEntries = 4096
 
-	// leastGrace is how long a playlist that stands still, or is not to be had,
-	// counts at least: encoders hiccup.
+	// minPlaylistTTL is the shortest time for which the position of a stalled or unavailable playlist is enforced. It
+	// tolerates encoder hiccups.
 	minPlaylistTTL = 6 * time.Second
-	// holdFor is how long requests of a stream go to the origin that was ahead of
-	// the others before they are tried again. Too little asks two origins all the
-	// time, too much keeps streams together that load should spread.
+	// pinTTL is how long a stream stays pinned to the origin that was ahead of the others. A shorter time causes
+	// constant double requests; a longer one defeats load balancing.
 	pinTTL = 30 * time.Second
-	// folderAge is how long a folder is known to have had something in it.
+	// dirTTL is how long a directory is assumed to exist after a successful request in it.
 	dirTTL = 10 * time.Minute
-	// barrenFor is how long nobody looks again for a newer playlist that no
-	// origin had.
+	// searchCooldown is the delay before a failed search for a newer playlist is repeated.
 	searchCooldown = time.Second
 )
 
-// A mark is how far a playlist had come when it was last passed on. The zero mark
-// is that of a playlist never seen.
+// playlistProgress is the furthest position of a live playlist that has been served. The zero value means that the
+// playlist has not been seen.
 type playlistProgress struct {
 	playlistPosition
 	target       time.Duration
-	origin       string    // the name of the one that gave it
-	advanced     time.Time // when it was first seen this far
-	searchFailed time.Time // when nobody had one as new
+	origin       string    // name of the origin that served it
+	advanced     time.Time // when this position was first seen
+	searchFailed time.Time // when a search last found no origin this far ahead
 }
 
-// holds reports whether a playlist must not be older: not if it has stood still
-// for three of its target durations. The stream is over then, or has begun anew.
+// isCurrent reports whether older playlists should still be withheld. After three target durations without progress,
+// the stream is assumed to have ended or restarted.
 func (m *playlistProgress) isCurrent(now time.Time) bool {
 	return !m.advanced.IsZero() && now.Sub(m.advanced) <= max(3*m.target, minPlaylistTTL)
 }
 
-// A streamMemory is what a Balancer remembers of the streams it passed on by
-// HTTP: how far their playlists had come, which origin was ahead, which folders there are.
-// Everything in it is bounded, and forgotten first what was used longest ago.
+// A streamTracker holds the balancer's state about HTTP streams: playlist positions, pinned origins and known
+// directories. All of its tables are bounded LRU caches.
 type streamTracker struct {
 	seed maphash.Seed
 
-	withheld, regressed, sought, found, hedged atomic.Uint64 // see newStreamMemory
+	withheld, regressed, sought, found, hedged atomic.Uint64 // counters; see their help texts in newStreamTracker
 
 	mu            sync.Mutex
 	progress      *simplelru.LRU[uint64, playlistProgress]
-	lastPlaylists *simplelru.LRU[uint64, cachedPlaylist] // fewer
+	lastPlaylists *simplelru.LRU[uint64, cachedPlaylist] // limited by maxCachedPlaylists
 	pins          *simplelru.LRU[uint64, originPin]
-	dirs          *simplelru.LRU[uint64, time.Time] // when something in it was last had
-	mirrors       *simplelru.LRU[uint64, string]    // whose version of a file is read
-	playlists     *simplelru.LRU[uint64, struct{}]  // playlists whose names do not say so
-	warned        time.Time                         // when the log was last told of a playlist that went back
+	dirs          *simplelru.LRU[uint64, time.Time] // time of the last successful request
+	mirrors       *simplelru.LRU[uint64, string]    // name of the origin that serves a download
+	playlists     *simplelru.LRU[uint64, struct{}]  // paths recognized as playlists by their content
+	warned        time.Time                         // time of the last warning about a playlist that moved backward
 }
 
-// A holder is the name of the origin that a stream's requests go to for a while.
+// An originPin routes a stream's requests to one origin until it expires.
 type originPin struct {
 	origin string
 	until  time.Time
@@ -86,7 +82,8 @@ func newStreamTracker(reg prometheus.Registerer) *streamTracker {
 	counter(&m.sought, "missing_sought", "Files of streams that one origin did not have and another was asked for.")
 	counter(&m.found, "missing_found", "Files of streams that one origin did not have and another had.")
 	counter(&m.hedged, "hedged", "HTTP requests that one origin was late with and another has answered.")
-	m.progress, _ = simplelru.NewLRU[uint64, playlistProgress](maxStreamEntries, nil) // fails only for a size of 0
+	// fails only if the size is not positive
+	m.progress, _ = simplelru.NewLRU[uint64, playlistProgress](maxStreamEntries, nil)
 	m.lastPlaylists, _ = simplelru.NewLRU[uint64, cachedPlaylist](maxCachedPlaylists, nil)
 	m.pins, _ = simplelru.NewLRU[uint64, originPin](maxStreamEntries, nil)
 	m.dirs, _ = simplelru.NewLRU[uint64, time.Time](maxStreamEntries, nil)
@@ -95,17 +92,16 @@ func newStreamTracker(reg prometheus.Registerer) *streamTracker {
 	return m
 }
 
-// A nameIn is a name that means something in one pool only.
+// A resourceKey identifies a resource within one pool.
 type resourceKey struct {
 	pool              *pool
 	host, path, query string
 }
 
-// id is what tables know a name by. Viewers cannot make two names meet: they do
-// not know the seed.
+// id hashes a key for use in the tables. The seed is random, so clients cannot construct collisions.
 func (m *streamTracker) id(n resourceKey) uint64 { return maphash.Comparable(m.seed, n) }
 
-// mark returns how far a playlist has come.
+// progressOf returns the furthest served position of a playlist.
 func (m *streamTracker) progressOf(id uint64) playlistProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,8 +109,8 @@ func (m *streamTracker) progressOf(id uint64) playlistProgress {
 	return at
 }
 
-// passed takes note of a playlist that is passed on. Answers may overtake each
-// other, and one that went back does not count until the newer one does no more.
+// recordPlaylist records the position of a served playlist. Responses may complete out of order, so an older position
+// is ignored while the newer one is current.
 func (m *streamTracker) recordPlaylist(id uint64, s playlistInfo, origin string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -131,8 +127,8 @@ func (m *streamTracker) recordPlaylist(id uint64, s playlistInfo, origin string,
 	}
 }
 
-// barren takes note that no origin has a playlist as new as one before, and
-// reports whether the log is to be told: once a minute for all.
+// recordFailedSearch records that no origin has caught up with the playlist's served position. It reports whether to
+// log a warning, which happens at most once a minute across all streams.
 func (m *streamTracker) recordFailedSearch(id uint64, now time.Time) (tell bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -146,14 +142,14 @@ func (m *streamTracker) recordFailedSearch(id uint64, now time.Time) (tell bool)
 	return tell
 }
 
-// hold lets the requests of a stream go to one origin for a while.
+// pin routes a stream's requests to the named origin for pinTTL.
 func (m *streamTracker) pin(key uint64, origin string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.pins.Add(key, originPin{origin, now.Add(pinTTL)})
 }
 
-// holder returns the origin that the requests of a stream are to go to, or "".
+// pinnedOrigin returns the name of the origin to which a stream is pinned, or "".
 func (m *streamTracker) pinnedOrigin(key uint64, now time.Time) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -163,7 +159,7 @@ func (m *streamTracker) pinnedOrigin(key uint64, now time.Time) string {
 	return ""
 }
 
-// had takes note that there is something in the folder of p, and above it.
+// recordDir records that the directory of p and its parent exist.
 func (m *streamTracker) recordDir(in *pool, p string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,8 +168,8 @@ func (m *streamTracker) recordDir(in *pool, p string, now time.Time) {
 	}
 }
 
-// knows reports whether there was something in the folder of p lately, or beside
-// it: streams begin new folders every hour.
+// hasDir reports whether a request recently succeeded in the directory of p or a sibling directory. Siblings count
+// because packagers often start a new directory every hour.
 func (m *streamTracker) hasDir(in *pool, p string, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -185,7 +181,7 @@ func (m *streamTracker) hasDir(in *pool, p string, now time.Time) bool {
 	return false
 }
 
-// foldersOf are the folder of p and the one above; the root is above nothing.
+// dirsOf returns the directory of p and its parent, unless the parent is the root.
 func dirsOf(p string) []string {
 	folder := path.Dir(p)
 	if above := path.Dir(folder); above != "/" {
@@ -194,15 +190,14 @@ func dirsOf(p string) []string {
 	return []string{folder}
 }
 
-// streamKey names what must come from one origin while it lives: origins cut
-// live streams on their own, and a viewer who alternates between them sees
-// MEDIA-SEQUENCE go back. Playlists and segments have the key of their folder,
-// endless HTTP that of its path, all else none, so that load decides.
+// streamKey returns the sticky-routing key for path p. Origins segment live streams independently, so a viewer that
+// alternated between them would see EXT-X-MEDIA-SEQUENCE move backward. Playlists and segments use their directory as
+// the key, and progressive streams use their path. Other files have no key and are balanced by load.
 //
-// A playlist by any other name is known by what was read of it (isPlaylist).
+// Playlists with unusual names are recognized by their content; see isPlaylist.
 //
-// Where numbered media is no segment, a folder of films has one origin, bounded by that
-// origin's load.
+// Numbered files are assumed to be segments, so a directory of numbered VOD files sticks to one origin, up to that
+// origin's load bound.
 func (m *streamTracker) streamKey(p string) string {
 	switch k := playlist.Of(p); {
 	case playlist.MayBeContinuous(p):
@@ -213,8 +208,7 @@ func (m *streamTracker) streamKey(p string) string {
 	return ""
 }
 
-// isPlaylist reports whether a path is a playlist of HLS: by its name, or because it was one when
-// it was last read.
+// isPlaylist reports whether p is an HLS playlist, judging by its extension or by its content when it was last fetched.
 func (m *streamTracker) isPlaylist(p string) bool {
 	if k := playlist.Of(p); k == playlist.Playlist || !playlist.MayBeManifest(p) {
 		return k == playlist.Playlist
@@ -225,14 +219,14 @@ func (m *streamTracker) isPlaylist(p string) bool {
 	return ok
 }
 
-// sniff looks at the beginning of an answer that may be a playlist though its name does not say so.
+// sniff arranges to inspect the first bytes of res if p might be a playlist without a playlist extension.
 func (m *streamTracker) sniff(p string, res *http.Response) {
 	if res.StatusCode == http.StatusOK && playlist.MayBeManifest(p) && !playlist.Of(p).IsManifest() {
 		res.Body = &sniffedBody{ReadCloser: res.Body, m: m, path: p}
 	}
 }
 
-// A sniffedBody is a body whose first line may make its path a playlist.
+// A sniffedBody is a response body that marks its path as a playlist if it starts with #EXTM3U.
 type sniffedBody struct {
 	io.ReadCloser
 	m    *streamTracker

@@ -11,27 +11,27 @@ import (
 	"weir/proxy"
 )
 
-// How often a source is asked whether it has the stream and takes the edge's password. Cameras lock out those who
-// try a wrong one too often, so one that refuses is asked seldom, unless a viewer seems to get the stream.
+// Intervals at which a probe sends DESCRIBE to verify a source's URL and credentials. Cameras lock out clients after
+// repeated failed logins, so a rejected login is rarely retried, unless a session appears to be receiving the stream.
 const (
 	loginCheckInterval    = time.Hour
 	rejectedLoginInterval = 5 * time.Minute
-	missingStreamInterval = 30 * time.Second // it has no such stream, or not yet
+	missingStreamInterval = 30 * time.Second // the source responded with 404 or 410
 	inUseLoginInterval    = 10 * time.Second
 )
 
 // minSessionAge tells a session that plays from one whose login is about to be rejected.
 const minSessionAge = 3 * time.Second
 
-// A login is whether a source has the stream and takes the edge's password. Cameras answer OPTIONS to everybody, so
-// the usual probe cannot tell. The balancer's lock guards it.
+// loginState is the result of the last DESCRIBE check of a source. The regular probe cannot detect wrong credentials,
+// because cameras accept OPTIONS without them. Balancer.mu guards it.
 type loginState struct {
-	status    int       // what it has answered, if that is why there is no stream; 0: all is well
-	since     time.Time // since when; zero if all is well
-	checkedAt time.Time // zero: it is to be asked with the next probe
+	status    int       // 401, 403, 404 or 410; 0 if the check succeeded
+	since     time.Time // when status was first seen; zero if the check succeeded
+	checkedAt time.Time // zero schedules a check with the next probe
 }
 
-// fails reports whether there is no stream, and refused whether that is for the password.
+// isFailing reports whether the source refuses the stream, and isRejected whether that is due to the credentials.
 func (l *loginState) isFailing() bool  { return l.status != 0 }
 func (l *loginState) isRejected() bool { return l.status == 401 || l.status == 403 }
 
@@ -62,8 +62,8 @@ func (b *Balancer) isLoginCheckDue(o *origin) bool {
 	return o.login.isDue(time.Now(), inUse)
 }
 
-// loggedIn takes note of the status with which a source has answered DESCRIBE, 0 for silence, and tells the log if
-// that is news.
+// recordLoginCheck records the status with which a source responded to DESCRIBE, or 0 for no response, and logs any
+// change.
 func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	now := loginState{checkedAt: time.Now()}
 	if status == 401 || status == 403 || status == 404 || status == 410 {
@@ -71,7 +71,7 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	}
 	b.mu.Lock()
 	was := o.login
-	if status == 0 || now.status == was.status { // silence says nothing of it
+	if status == 0 || now.status == was.status { // a missing response does not change the result
 		now.status, now.since = was.status, was.since
 	}
 	o.login = now
@@ -85,35 +85,35 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	}
 }
 
-// trouble says why a source gives no stream.
+// loginProblem describes why the source refuses the stream.
 func (s *originConfig) loginProblem(l loginState) string {
 	switch {
 	case !l.isRejected():
-		return "has no such stream" // some cameras have their password in the path
+		return "has no such stream" // omit the path: some cameras put the password in it
 	case s.url.User == nil:
 		return "wants a password, and its URL has none"
 	}
 	return "refuses the password"
 }
 
-// loginAnew has the next probe ask, since the URL has changed.
+// resetLogin clears the login state and backoff after the credentials have changed.
 func (b *Balancer) resetLogin(s *originState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s.login, s.backoff = loginState{}, loginBackoff{}
 }
 
-// doubtLogin has the next probe ask, since a source has refused a pull. It reports whether err says so: that is no
-// failure of the origin's.
+// handleRejection reports whether err means that the origin refused a stream, which is not a health failure. For an
+// RTSP source, it also schedules a DESCRIBE check.
 func (b *Balancer) handleRejection(o *origin, err error) bool {
 	refusal := (*proxy.Refusal)(nil)
 	if !errors.As(err, &refusal) || refusal.Reason != proxy.OriginRefused && refusal.Reason != proxy.NotFound {
 		return false
 	}
-	if o.source == "" { // a viewer has asked for what is not for them
+	if o.source == "" { // a viewer requested a missing or forbidden path
 		return true
 	}
-	if !o.isRTSP() { // no probe finds out more
+	if !o.isRTSP() { // only RTSP sources have a login check
 		return false
 	}
 	b.mu.Lock()
@@ -128,7 +128,7 @@ func (b *Balancer) handleRejection(o *origin, err error) bool {
 	return true
 }
 
-// streamless names the sources that give no stream, "" if there are none; the balancer's lock is held.
+// failingSources describes the sources that refuse their stream, or returns "". b.mu must be held.
 func (b *Balancer) failingSources() string {
 	var all []string
 	for _, s := range b.table.sites {

@@ -24,7 +24,7 @@ func basicAuthServer(t *testing.T, b *Balancer, reject *atomic.Bool) *atomic.Int
 			w.WriteHeader(http.StatusUnauthorized)
 		}
 	})}
-	go s.Serve(l) //nolint:errcheck // ends with Close
+	go s.Serve(l) //nolint:errcheck // runs until Close
 	t.Cleanup(func() { s.Close() })
 	b.Dial = l.DialContext
 	proxytest.Background(t, b.Run)

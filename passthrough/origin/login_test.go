@@ -20,10 +20,10 @@ import (
 	"weir/proxy/wire"
 )
 
-// A camera answers OPTIONS to everybody, and DESCRIBE to those who know its password.
+// A fakeCamera accepts OPTIONS without credentials, and DESCRIBE only with the right password.
 type fakeCamera struct {
-	password atomic.Value // a string
-	asked    atomic.Int64 // DESCRIBEs
+	password atomic.Value // holds a string
+	asked    atomic.Int64 // number of DESCRIBE requests
 	off      atomic.Bool
 }
 
@@ -62,7 +62,7 @@ func (c *fakeCamera) serve(conn net.Conn) {
 	}
 }
 
-// gathered are the values of a metric by the source they are of.
+// gaugesBySource returns the values of a gauge, keyed by its source label.
 func gaugesBySource(t *testing.T, reg prometheus.Gatherer, name string) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
@@ -78,8 +78,8 @@ func gaugesBySource(t *testing.T, reg prometheus.Gatherer, name string) map[stri
 	return values
 }
 
-// A camera that refuses the edge's password is unwell, though it answers probes and nobody watches. The log says so
-// once, and the camera is not asked so often that it locks the edge out.
+// A camera that rejects the edge's password is reported even without viewers. The problem is logged once, and logins
+// are rare enough to avoid a lockout.
 func TestSourceRefusesPassword(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
@@ -108,7 +108,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 		f("refuses the password", 0, 1)
 		time.Sleep(time.Hour)
 		f("refuses the password", 0, 1)
-		if n := cam.asked.Load(); n > 26 { // two questions each time: one without the password
+		if n := cam.asked.Load(); n > 26 { // two requests per login, the first without credentials
 			t.Errorf("it was asked %d times in an hour", n)
 		}
 		if got := logs.FilterMessage("source refuses the password").FilterLevelExact(zap.WarnLevel).Len(); got != 1 {
@@ -131,7 +131,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 	})
 }
 
-// A mistyped path shows as a wrong password does, and a source whose URL was put right is asked with the next probe.
+// A wrong path is reported like a wrong password, and a corrected URL is checked by the next probe.
 func TestCorrectedSourceRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := func(url string) Options { return parse(t, "-splitter.source", "/cam/7="+url) }
@@ -155,7 +155,7 @@ func TestCorrectedSourceRecovers(t *testing.T) {
 	})
 }
 
-// An origin that is down is a warning, and one that is up again is none. Metrics name it all the time.
+// An origin going down is logged as a warning, and its recovery as info. Its metrics exist throughout.
 func TestOriginDownIsAWarning(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	reg := prometheus.NewPedanticRegistry()
@@ -172,7 +172,7 @@ func TestOriginDownIsAWarning(t *testing.T) {
 	}
 	f(context.DeadlineExceeded, 0)
 	f(nil, 1)
-	b.drain("a:554", true, time.Now()) // work on an origin is no alarm
+	b.drain("a:554", true, time.Now()) // a planned drain must not trigger an alert
 	f(nil, 1)
 	var got []string
 	for _, e := range logs.All() {

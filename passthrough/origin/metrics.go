@@ -9,7 +9,7 @@ import (
 	"weir/proxy"
 )
 
-// metrics are of the way to the origins, all together; see named for each.
+// metrics holds the counters summed over all origins. originCollector exports the per-origin metrics.
 type metrics struct {
 	dials, dialFailures, probes, probeFailures, ejections prometheus.Counter
 }
@@ -39,7 +39,7 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 	return m
 }
 
-// count returns how many origins are in a state.
+// countInState returns the number of origins in the given health state.
 func (b *Balancer) countInState(state string) (n int) {
 	all := b.all()
 	b.mu.Lock()
@@ -64,8 +64,8 @@ func (b *Balancer) sessions() (n int) {
 	return n
 }
 
-// named are the metrics that name origins. Configured ones always have their name, also while they are
-// dead; those that were discovered get one as proxy.Names gives them. All addresses of a name are one.
+// An originCollector exports per-origin metrics. Configured origins always have their own label, even while down.
+// Discovered origins get one within the limit of proxy.Names. All addresses of a hostname share one label.
 type originCollector struct {
 	b               *Balancer
 	discoveredNames proxy.LabelValues
@@ -81,23 +81,23 @@ var (
 	originRejected = originDesc("password_refused", "1 while a -splitter.source refuses the edge's password.")
 )
 
-// A label is what tells origins apart in metrics.
+// originLabels holds the label values of the per-origin metrics.
 type originLabels struct{ origin, source string }
 
-// A sum is what all origins of a label are together.
+// originTotals aggregates the origins that share the same labels.
 type originTotals struct {
 	up, rejected float64
 	inUse        int
 }
 
-// Describe implements prometheus.Collector.
+// Describe implements [prometheus.Collector].
 func (c *originCollector) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{originUp, originInUse, originRejected} {
 		to <- d
 	}
 }
 
-// Collect implements prometheus.Collector.
+// Collect implements [prometheus.Collector]. It holds no lock while sending.
 func (c *originCollector) Collect(to chan<- prometheus.Metric) {
 	for l, s := range c.sums() {
 		gauge := func(d *prometheus.Desc, value float64) {
@@ -132,7 +132,7 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 	return sums
 }
 
-// add is called with the balancer's lock held.
+// add adds o to the totals. Balancer.mu must be held.
 func (s *originTotals) add(o *origin) {
 	o.health.EndEjection(time.Now())
 	s.inUse += o.sessions
@@ -140,7 +140,7 @@ func (s *originTotals) add(o *origin) {
 	case o.login.isRejected():
 		s.rejected = 1
 	case o.login.isFailing():
-	case o.isUsable(), o.health.Usable() && o.agent.isDraining(): // work on an origin is no alarm
+	case o.isUsable(), o.health.Usable() && o.agent.isDraining(): // a planned drain must not trigger an alert
 		s.up = 1
 	}
 }

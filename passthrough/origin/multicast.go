@@ -12,13 +12,13 @@ import (
 	"weir/proxy/udp"
 )
 
-// groups are those that viewers may name by themselves (udp.GroupPath).
+// A multicastAllowlist lists the multicast groups that viewers may request by address (see udp.GroupPath).
 type multicastAllowlist struct {
 	networks []netip.Prefix
-	iface    string // the interface where they are joined; "": as the system has its routes
+	iface    string // interface on which to join; empty means the default route
 }
 
-// groups reads -splitter.groups.
+// groups parses -splitter.groups.
 func (o Options) groups() (g multicastAllowlist, err error) {
 	networks, options, _ := strings.Cut(o.Groups, "#")
 	for text := range strings.SplitSeq(networks, ",") {
@@ -46,10 +46,11 @@ func (o Options) groups() (g multicastAllowlist, err error) {
 	return g, nil
 }
 
-// A group is one that a path names.
+// A multicastGroup is a multicast group named by a request path.
 type multicastGroup struct{ udp.ListenConfig }
 
-// at returns the group of a path, if viewers may name it. The path has to be the one that GroupPath returns.
+// lookup returns the group that path names, if it is allowed. path must be in the canonical form returned by
+// udp.GroupPath.
 func (g *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
 	if len(g.networks) == 0 {
 		return multicastGroup{}, false
@@ -67,7 +68,7 @@ func (g *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
 	return multicastGroup{}, false
 }
 
-// link is that of a source which nobody has configured: there is nothing to be known of it.
+// link returns a link to the group. The group is not a configured origin, so it has no health state.
 func (g multicastGroup) link(w proxy.DialRequest) (*proxy.Link, error) {
 	if !w.AnySource {
 		return nil, &proxy.Refusal{Reason: proxy.NeedsSplitter, Err: errNotRelayed}
@@ -75,7 +76,8 @@ func (g multicastGroup) link(w proxy.DialRequest) (*proxy.Link, error) {
 	return &proxy.Link{Conn: nopConn{}, URL: g.URL("udp"), Origin: g.At.String(), Fail: func(error) {}}, nil
 }
 
-// hintAtGroups tells operators, once a minute, which flag is why a path has no origin if it names a group.
+// hintAtGroups logs, at most once a minute, that a request failed because its multicast group is not in
+// -splitter.groups.
 func (b *Balancer) hintAtGroups(path string, why error) {
 	one, _, named := udp.ParseUDPXYPath(path)
 	if _, may := b.groups.lookup(one); named && !may && proxy.Refused(why).Reason == proxy.NoOrigin {
@@ -83,10 +85,10 @@ func (b *Balancer) hintAtGroups(path string, why error) {
 	}
 }
 
-// nowhere is the connection of a link that has none.
+// nopConn is the placeholder Conn of a link that has no connection. Only Close may be called.
 type nopConn struct{ net.Conn }
 
-// Close implements net.Conn.
+// Close implements [net.Conn].
 func (nopConn) Close() error { return nil }
 
 // hasSource reports whether a path has a -splitter.source.

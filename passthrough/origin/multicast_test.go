@@ -13,7 +13,7 @@ import (
 	"weir/proxy"
 )
 
-// Viewers name groups where an operator has allowed that, and no others.
+// Viewers can request only the multicast groups in -splitter.groups.
 func TestGroups(t *testing.T) {
 	b := balancer(t, "-splitter.groups", "239.1.0.0/16, 232.1.1.1#interface=eth1")
 	f := func(path, want string) {
@@ -36,7 +36,7 @@ func TestGroups(t *testing.T) {
 	f("/udp/239.2.2.3:5004", "")
 	f("/udp/232.1.1.2:5004", "")
 	f("/udp/10.0.0.5:5004", "")
-	f("/rtp/239.1.2.3:5004", "") // the splitter asks for the path above
+	f("/rtp/239.1.2.3:5004", "") // not canonical; the splitter normalizes the path first
 	if _, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/udp/239.1.2.3:5004"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
 		t.Errorf("a relay gets %v", err)
 	}
@@ -49,7 +49,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// Operators are told which flag keeps a viewer from a group, once a minute, whatever the protocol.
+// A request for a group outside -splitter.groups is logged at most once a minute, for both RTSP and HTTP.
 func TestHintAtGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
@@ -69,7 +69,7 @@ func TestHintAtGroups(t *testing.T) {
 			}
 		}
 		f("/udp/239.2.2.3:5004", 2)
-		f("/rtp/239.1.2.3:5004", 0) // the flag has it
+		f("/rtp/239.1.2.3:5004", 0) // this group is allowed
 		f("/udp/10.0.0.5:5004", 0)
 		f("/cam", 0)
 	})

@@ -12,56 +12,49 @@ import (
 	"weir/passthrough/failover"
 )
 
-// Options are the flags of the way to the origins. Origins and sources are
-// kept as they were written: a flag.Value that refuses a URL would have it
-// printed, credentials included, by package flag.
+// Options configures a Balancer. Origins and sources are stored unparsed, because package flag would print a rejected
+// value, including its credentials.
 type Options struct {
-	// Origins are URL#option,option.
+	// Origins holds entries of the form URL#option,option.
 	Origins []string
-	// Sources are PATH=URL#option,option: an RTSP server, or another source of a live stream, for exactly one path.
+	// Sources holds entries of the form PATH=URL#option,option. Each is a camera or another live source for exactly one
+	// path.
 	Sources []string
-	// Groups are those that viewers may name by themselves, as networks between commas, with the interface behind #.
+	// Groups lists the multicast networks that viewers may request by address, separated by commas and optionally
+	// followed by #interface=NAME.
 	Groups string
-	// Optional says that viewers have something without any origin, so that nobody is warned of there being none.
+	// Optional indicates that the edge can serve viewers without any origin, which suppresses the warning about having
+	// none.
 	Optional bool
-	// Balance is how a pool shares its load: p2c, leastconn, roundrobin or hash.
+	// Balance is the load-balancing strategy: p2c, leastconn, roundrobin or hash.
 	Balance string // default p2c
-	// Check is the time between two probes of an origin. 0 probes none: what is
-	// known comes from viewers. Too little bothers origins, too much finds out
-	// late that one is back.
+	// Check is the interval between health checks of an origin. Zero disables them, leaving only passive checks.
 	Check time.Duration // default 5s
-	// Rise and Fall are how many probes in a row must work or fail before an
-	// origin counts as up or down. Too few flap, too many are slow.
+	// Rise and Fall are the numbers of consecutive successful and failed health checks that mark an origin up or down.
 	Rise, Fall int // default 2, 3
-	// Timeout is how long one dial, one probe or one look-up may take. Too
-	// little passes over origins on long lines, too much lets viewers wait for
-	// one that is dead.
+	// Timeout limits each dial, health check and DNS lookup.
 	Timeout time.Duration // default 3s
-	// SlowStart is how long an origin that has come back takes to get its full
-	// share. Too little drowns one that is still warming up.
+	// SlowStart is the time over which a recovered origin ramps up to its full weight.
 	SlowStart time.Duration // default 30s
-	// Resolve is the time between two look-ups of the origins' names. 0 looks
-	// them up at the start only.
+	// Resolve is the interval between DNS lookups of origin hostnames. Zero resolves them only at startup.
 	Resolve time.Duration // default 30s
-	// Handover is the time within which the live sessions of an origin that drains are
-	// handed over to others. 0 leaves them where they are.
+	// Handover is the period over which live sessions move off a draining origin. Zero leaves them in place.
 	Handover time.Duration // default 10s
-	// Failover says for what an origin that dies is replaced under its viewers.
+	// Failover selects the kinds of session that fail over to another origin.
 	Failover failover.Kinds // default live,vod,http
-	// Host is which Host HTTP origins are asked for: origin, or preserve for
-	// what the viewer asked for.
+	// Host selects the Host header sent to HTTP origins: "origin" for the origin's own, or "preserve" for the viewer's.
 	Host string // default origin
 }
 
-// Shortest is the least time between two probes or look-ups that is no mistake.
+// MinInterval is the shortest valid interval between health checks or DNS lookups.
 const MinInterval = 10 * time.Millisecond
 
-// Flags declares the flags of the way to the origins.
+// Flags registers the balancer's flags in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.Var((*urlListFlag)(&o.Origins), "origin", "`URL` of an origin: rtsp://, rtsps://, http:// or https://, then host:port[/base]; repeatable, or several between commas. Default ports are 554, 322, 80 and 443. A name with several addresses is several origins. Options stand behind #, between commas (a comma in one is %2C, a blank %20). weight=2: its share, 1 to 1000. path=/vod/: the pool it is in; a request goes to the pool with the longest matching path. max=500: sessions at once. ca=FILE or fingerprint=SHA256: whom to trust instead of the system's authorities. header=Name: value: sent with HTTP requests. probe=tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path or off: how it is probed, by default rtsp for RTSP and tcp for HTTP. Use off for a camera that takes one connection only")
-	// By its name a flag of the splitter, for that is who asks for cameras; but
-	// it names an origin, and nobody else may know where origins are.
+	// The name has the splitter's prefix because the splitter pulls sources. It is registered here because only this
+	// package knows the addresses of origins.
 	fs.Var((*urlListFlag)(&o.Sources), "splitter.source", "`PATH=URL`: where the live stream of exactly one path comes from, such as /cam/door=rtsp://10.0.0.9/stream1; repeatable, or several between commas. Besides rtsp:// and rtsps:// there are udp://@239.1.1.1:5004 and rtp://@239.1.1.1:5004 for MPEG-TS, http:// and https:// for MPEG-TS, live HLS and radio stations, and the path or URL of an SDP file. Only the mode splitter can serve those. Options stand behind #, between commas (a comma in one is %2C, a blank %20). always: pulled even while nobody watches. interface=eth1: where a group is joined. program=5: one programme alone of a transport stream that has several. max, ca, fingerprint, header and probe: as for -origin")
 	fs.StringVar(&o.Groups, "splitter.groups", "", "`networks` of the groups that viewers may name by themselves, as udpxy and msd_lite have it: with 239.1.0.0/16 an edge serves http://edge/udp/239.1.2.3:5004. Several stand between commas. #interface=eth1 at the end says where groups are joined. Empty: viewers name none")
 	fs.StringVar(&o.Balance, "origin.balance", "p2c", "`p2c|leastconn|roundrobin|hash`: how a pool shares its viewers. p2c: the less busy of two, drawn by weight. leastconn: the least busy of all. roundrobin: each in turn. hash: the same path goes to the same origin while that has at most 1.25 times its share")
@@ -77,8 +70,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	return o
 }
 
-// Validate reports all mistakes at once, each with its flag and without
-// credentials. It reads the files that options name.
+// Validate returns an error that lists every invalid option with its flag name and without credentials. It reads the
+// files that the options refer to.
 func (o Options) Validate() error {
 	_, err1 := o.origins()
 	_, err2 := o.sources()
@@ -105,10 +98,10 @@ func (o Options) validateScalars() error {
 	return errors.Join(errs...)
 }
 
-// origins returns the sites of -origin in order.
+// origins parses the -origin entries, in order.
 func (o Options) origins() (configs []*originConfig, err error) {
 	var errs []error
-	seen := map[string]bool{} // name and kind: Want.Origin must be clear
+	seen := map[string]bool{} // protocol and name must be unique, since a dial can request an origin by name
 	for _, raw := range o.Origins {
 		s, problems := parseConfig(raw)
 		if s != nil {
@@ -128,7 +121,7 @@ func (o Options) origins() (configs []*originConfig, err error) {
 	return configs, errors.Join(errs...)
 }
 
-// sources returns the sites of -splitter.source in order.
+// sources parses the -splitter.source entries, in order.
 func (o Options) sources() (configs []*originConfig, err error) {
 	var errs []error
 	seen := map[string]bool{}
@@ -149,13 +142,13 @@ func (o Options) sources() (configs []*originConfig, err error) {
 	return configs, errors.Join(errs...)
 }
 
-// ValidateSource reports what is wrong with one of Sources, without credentials.
+// ValidateSource checks one entry of Options.Sources. The error contains no credentials.
 func ValidateSource(s string) error {
 	_, err := Options{Sources: []string{s}}.sources()
 	return err
 }
 
-// redactSource leaves the viewers' path as well.
+// redactSource is like redactText for PATH=URL, and keeps the PATH.
 func redactSource(raw string) string {
 	if path, target, ok := strings.Cut(raw, "="); ok && strings.HasPrefix(path, "/") {
 		return path + "=" + redactText(target)
@@ -163,9 +156,8 @@ func redactSource(raw string) string {
 	return redactText(raw)
 }
 
-// redactText is proxy.Redact for what may not be a URL: it leaves the scheme and
-// the host. A path would say more, but some cameras have their password in it.
-// Where a password may not have ended before the host, it leaves the scheme.
+// redactText is like proxy.Redact for text that may not be a valid URL. It keeps only the scheme and host, because some
+// cameras put the password in the path. If an unescaped password may extend past the host, it keeps only the scheme.
 func redactText(raw string) string {
 	scheme, rest, ok := strings.Cut(raw, "://")
 	if ok {
@@ -183,18 +175,18 @@ func redactText(raw string) string {
 	return scheme + authority[strings.LastIndexByte(authority, '@')+1:]
 }
 
-// A list is a flag that may be given more than once, or hold several URLs between
-// blanks or commas, as in an environment variable. An option behind a URL may hold a blank.
+// A urlListFlag is a repeatable flag. One value may also hold several URLs separated by spaces or commas, as in an
+// environment variable. The options after a URL may contain spaces.
 type urlListFlag []string
 
-// next is where another URL begins behind a comma or a line, in a list of origins and in
-// one of sources. Other commas are part of a URL or of its options.
+// These patterns match a comma or newline that is followed by the next origin or source. Any other comma is part of a
+// URL or its options.
 var (
 	nextOrigin = regexp.MustCompile(`\s*[,\n]\s*([A-Za-z][A-Za-z0-9+.-]*://)`)
 	nextSource = regexp.MustCompile(`\s*[,\n]\s*(/[^\s,=]*=[A-Za-z][A-Za-z0-9+.-]*://)`)
 )
 
-// Set implements flag.Value.
+// Set implements [flag.Value].
 func (l *urlListFlag) Set(s string) error {
 	next := nextOrigin
 	if before, _, _ := strings.Cut(s, "://"); strings.Contains(before, "=") {
@@ -214,7 +206,7 @@ func (l *urlListFlag) Set(s string) error {
 	return nil
 }
 
-// String implements flag.Value, without credentials.
+// String implements [flag.Value]. It omits credentials.
 func (l *urlListFlag) String() string {
 	if l == nil {
 		return ""

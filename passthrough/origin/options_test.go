@@ -18,7 +18,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// parse reads a command line.
+// parse returns the options for a command line.
 func parse(t testing.TB, args ...string) Options {
 	t.Helper()
 	fs := flag.NewFlagSet("weir", flag.ContinueOnError)
@@ -30,7 +30,7 @@ func parse(t testing.TB, args ...string) Options {
 	return *o
 }
 
-// siteOf reads one -origin.
+// configOf parses one -origin value.
 func configOf(t testing.TB, raw string) *originConfig {
 	t.Helper()
 	o := Options{Origins: []string{raw}}
@@ -302,7 +302,7 @@ func TestNewBalancerWantsValidOptions(t *testing.T) {
 	NewBalancer(Options{Origins: []string{"ftp://a"}, Timeout: time.Second}, prometheus.NewRegistry(), zap.NewNop())
 }
 
-// Several URLs may stand in one value, between blanks or commas; a URL's own commas stay.
+// One flag value may hold several URLs separated by spaces or commas. Commas within a URL are preserved.
 func TestSeveralURLsInOneFlag(t *testing.T) {
 	f := func(value string, want ...string) {
 		t.Helper()
@@ -327,8 +327,8 @@ func TestSeveralURLsInOneFlag(t *testing.T) {
 	f("/x=rtsp://a/p?u=1,2,rtsp://cam,/y=rtsp://b", "/x=rtsp://a/p?u=1,2,rtsp://cam", "/y=rtsp://b")
 }
 
-// FuzzOptions: whatever is configured, nothing panics, no message has the
-// password in it, and what is accepted can be used.
+// FuzzOptions checks that no configuration causes a panic or leaks its password in an error, and that accepted
+// configurations are usable.
 func FuzzOptions(f *testing.F) {
 	f.Add("s3cret", "weight=2,path=/vod/,max=500")
 	f.Add("a#b", "header=X-Key: v,probe=http:/x=200-399")

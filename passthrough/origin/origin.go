@@ -12,63 +12,63 @@ import (
 	"weir/passthrough/health"
 )
 
-// An origin is one address of a site: a server with media. It does not change,
-// but for its state.
+// An origin is one server, that is, one resolved address of an originConfig. Everything but its originState is
+// immutable.
 type origin struct {
 	*originConfig
 	*originState
-	name string          // the site's, and @ADDR if that has several addresses
-	addr string          // to dial: the address, or host:port while that is not known
-	http *http.Transport // its own connections; nil for RTSP
+	name string          // name of the entry, plus @ADDR if it has several addresses
+	addr string          // IP:port to dial, or host:port before the first lookup
+	http *http.Transport // connection pool of this origin; nil for RTSP
 }
 
-// A state is what is known of an origin. It outlives the origin when the site's
-// name gets or loses another address, which only changes the origin's name.
+// originState is the mutable state of an origin: health, load and statistics. It is carried over when a change of DNS
+// records or options replaces the origin value.
 type originState struct {
-	mu   *sync.Mutex   // the balancer's: a choice looks at all origins of a pool at once
-	wake chan struct{} // asks for a probe at once; capacity 1
+	mu   *sync.Mutex   // Balancer.mu, because selection reads a whole pool at once
+	wake chan struct{} // requests an immediate probe; capacity 1
 
 	health     health.Health
-	agent      agentState // its agent's
+	agent      agentState
 	login      loginState
 	backoff    loginBackoff
 	links      map[*linkConn]*handoverState
-	logged     string // the state that the log was told last
+	logged     string // health state that was last logged
 	sessions   int
-	reserved   int       // sessions that have chosen this origin and have not entered
-	reservedAt time.Time // when it was last chosen
+	reserved   int       // sessions that selected this origin but have not started
+	reservedAt time.Time // time of the last reservation
 
-	headerLatency, bodyLatency latencyEstimate // over HTTP: until an answer's header, and in a body
-	awaitingHeader             atomic.Int64    // requests over HTTP without an answer yet: none of them goes on
+	headerLatency, bodyLatency latencyEstimate // HTTP time to headers, and pauses within bodies
+	// HTTP requests without a response; they do not count as working sessions
+	awaitingHeader atomic.Int64
 
-	checker health.Probe // used by the one that watches
+	checker health.Probe // used only by the probe goroutine
 	originStats
 }
 
-// A history is what the status page and metrics tell of an origin; nothing is decided by it. The balancer's lock
-// guards it.
+// originStats holds statistics for the status page and metrics. They do not affect routing. Balancer.mu guards them.
 type originStats struct {
 	dials, failures            uint64
 	lastDial                   time.Time
 	lastErr                    string
 	lastErrAt                  time.Time
-	downReason                 string    // it is down or ejected
-	since                      time.Time // it is in its state
+	downReason                 string    // why the origin is down or ejected
+	since                      time.Time // time of the last change of health state
 	probes, probeFails, ejects uint64
 	probedAt                   time.Time
 	probeDuration              time.Duration
 }
 
-// promiseAge is how long one who has chosen an origin may take to enter it. It
-// only has to outlast a busy scheduler.
+// reservationTTL is how long a selected origin stays reserved before the session starts. It only has to cover
+// scheduling delays.
 const reservationTTL = time.Second
 
 func (b *Balancer) newState(s *originConfig) *originState {
 	return &originState{mu: &b.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.probe}
 }
 
-// newOrigin returns an origin of s. addr is where it is, its zero value for where
-// the system finds the name; one of several has it in its name.
+// newOrigin returns the origin of s at addr, or at the unresolved hostname if addr is zero. If several is true, the
+// origin's name includes the address.
 func (b *Balancer) newOrigin(s *originConfig, st *originState, addr netip.Addr, several bool) *origin {
 	o := &origin{originConfig: s, originState: st, name: s.name, addr: s.hostport()}
 	if addr.IsValid() {
@@ -83,29 +83,27 @@ func (b *Balancer) newOrigin(s *originConfig, st *originState, addr netip.Addr, 
 	return o
 }
 
-// target is the URL to ask this origin for; escaped is a path as it stands in a
-// URL. A source has a URL of its own, whatever it is asked for.
+// target returns the URL to request from this origin for an escaped path. A source always uses its own URL.
 func (s *originConfig) target(escaped string) *url.URL {
 	u := *s.url
 	if s.source != "" {
 		return &u
 	}
 	if u.Path == "" {
-		u.Path = "/" // else JoinPath would make the path relative
+		u.Path = "/" // otherwise JoinPath returns a relative path
 	}
 	return u.JoinPath(escaped)
 }
 
-// enter counts a session or a request in progress until leave, which may be
-// called more than once.
+// acquire counts a session or request toward the origin's load until release is called. release is idempotent.
 func (o *origin) acquire() (release func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.acquireLocked()
 }
 
-// claim is enter for sessions that heed the origin's cap. first is the one that
-// candidates put first, which has promised the place to the caller.
+// tryAcquire is like acquire, but fails if the origin is at its session limit. first marks the top result of
+// candidates, which already has a reservation.
 func (o *origin) tryAcquire(first bool) (release func(), ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -113,12 +111,12 @@ func (o *origin) tryAcquire(first bool) (release func(), ok bool) {
 		if o.isFull(time.Now()) {
 			return nil, false
 		}
-		o.reserved++ // count takes one back, which must not be somebody else's
+		o.reserved++ // acquireLocked consumes a reservation, which must not be another caller's
 	}
 	return o.acquireLocked(), true
 }
 
-// count is called with mu held.
+// acquireLocked turns a reservation into a session. o.mu must be held.
 func (o *origin) acquireLocked() (release func()) {
 	o.sessions++
 	o.agent.opened++
@@ -134,15 +132,14 @@ func (o *origin) release() {
 	o.agent.opened = max(0, o.agent.opened-1)
 }
 
-// promise counts a session that is about to enter, so that many who choose at
-// once do not all see the same load; mu is held.
+// reserve counts a session that is about to start, so that concurrent selections see each other's load. o.mu must be
+// held.
 func (o *origin) reserve(now time.Time) {
-	o.reserved = o.load(now) - o.sessions + 1 // load forgets the old ones
+	o.reserved = o.load(now) - o.sessions + 1 // load drops expired reservations
 	o.reservedAt = now
 }
 
-// load is the sessions there are, and those that are about to come; mu is held.
-// Promises that were not kept are forgotten.
+// load returns the number of active and reserved sessions, after dropping expired reservations. o.mu must be held.
 func (o *origin) load(now time.Time) int {
 	if now.Sub(o.reservedAt) > reservationTTL {
 		o.reserved = 0
@@ -150,7 +147,8 @@ func (o *origin) load(now time.Time) int {
 	return o.sessions + o.reserved
 }
 
-// full is called with mu held. What an agent counts are all edges' sessions.
+// isFull reports whether the origin has reached this edge's session limit, or the capacity across all edges that its
+// agent reports. o.mu must be held.
 func (o *origin) isFull(now time.Time) bool {
 	own := o.load(now)
 	if o.max > 0 && own >= o.max {
@@ -163,22 +161,22 @@ func (o *origin) isFull(now time.Time) bool {
 	return o.agent.capacity > 0 && all >= o.agent.capacity
 }
 
-// usable reports whether viewers may be sent there; mu is held.
+// isUsable reports whether the origin may receive new sessions. s.mu must be held.
 func (s *originState) isUsable() bool { return s.health.Usable() && !s.agent.rejectsSessions() }
 
-// remember is called with mu held.
+// setLastError stores the error for the status page. o.mu must be held.
 func (o *origin) setLastError(text string, now time.Time) { o.lastErr, o.lastErrAt = text, now }
 
-// askForProbe never blocks.
+// requestProbe triggers an immediate health check without blocking.
 func (s *originState) requestProbe() {
 	select {
 	case s.wake <- struct{}{}:
-	default: // it has been asked for
+	default: // already requested
 	}
 }
 
-// redact takes the origin's secrets out of a text written elsewhere. A short
-// password may take more with it than itself; that is the lesser evil.
+// redact removes the origin's credentials from arbitrary text. A short password may also mask unrelated text, which is
+// better than leaking it.
 func (s *originConfig) redact(text string) string {
 	var secrets []string
 	for _, q := range []string{s.url.RawQuery, s.probe.Query} {
@@ -192,7 +190,7 @@ func (s *originConfig) redact(text string) string {
 			secrets = append(secrets, password, "***", url.QueryEscape(password), "***", url.PathEscape(password), "***")
 		}
 	}
-	if s.source != "" && s.isDialed() && len(s.url.Path) > 1 { // see newSource
+	if s.source != "" && s.isDialed() && len(s.url.Path) > 1 { // some cameras put the password in the path
 		secrets = append(secrets, s.url.EscapedPath(), "/***", s.url.Path, "/***")
 	}
 	return strings.NewReplacer(secrets...).Replace(text)

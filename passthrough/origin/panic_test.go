@@ -64,7 +64,7 @@ func TestPanicInBackgroundRequest(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				fmt.Fprint(w, "b")
 			})}
-			go s.Serve(l) //nolint:errcheck // ends with Close
+			go s.Serve(l) //nolint:errcheck // runs until Close
 			defer s.Close()
 			b := balancerWithLog(t, panics.Log, roundRobinFlag, "-origin", "http://192.0.2.7", "-origin", "http://192.0.2.8")
 			b.Dial = l.DialContext

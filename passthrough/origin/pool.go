@@ -10,38 +10,37 @@ import (
 	"weir/proxy"
 )
 
-// A pool is the origins of one kind that have the paths below one prefix, or the
-// one source for a path. Nothing crosses over from one pool to another. The
-// balancer's lock guards origins and turns.
+// A pool is the set of origins for one protocol and path prefix, or the source for one path. Requests never fall back
+// to another pool. Balancer.mu guards origins and rr.
 type pool struct {
 	http    bool
-	path    string // the prefix, or the source's one path
+	path    string // path prefix, or the exact path of a source
 	source  bool
 	sites   []*originConfig
 	origins []*origin
 	rr      roundRobinState
 	index   sampleIndex
-	budget  retryBudget // the streamMemory's lock guards it
+	budget  retryBudget // guarded by streamTracker.mu
 }
 
-// A query says what an origin is wanted for.
+// An originQuery holds the criteria for selecting an origin.
 type originQuery struct {
-	http      bool     // HTTP, not RTSP
-	path      string   // canonical
-	stickyKey string   // requests with the same one go to the same origin; "" for any
-	origin    string   // only this one, by name or host:port; "" for any
-	avoid     []string // names that are not to be tried, unless origin is one
-	prefer    string   // who goes first if he is usable, by name
-	dryRun    bool     // nobody is about to go there
+	http      bool     // false selects RTSP
+	path      string   // in canonical form
+	stickyKey string   // requests with equal keys go to the same origin; empty for none
+	origin    string   // name or host:port of the required origin; empty for any
+	avoid     []string // names to exclude; ignored if origin is set
+	prefer    string   // name of an origin to put first if it is usable
+	dryRun    bool     // make no reservation, and do not advance the round robin
 }
 
-// lastResort is how many origins that look dead are tried.
+// maxLastResort limits the down or ejected origins that one request tries.
 const maxLastResort = 2
 
-// candidates says where a new session goes: the origins to try in order, of a large pool the first ones
-// (pick_few.go). It counts on the first to be entered. Its error is a *proxy.Refusal: NoOrigin if none is configured for the
-// path, Full if all that are usable are. Origins that look dead are no error but a
-// last resort, for one may have come back.
+// candidates returns the origins to try for q, in order, and reserves a session on the first. For a large pool it
+// returns only the best few (sample.go). Down and ejected origins are included as a last resort, since they may have
+// recovered. The error is a *proxy.Refusal: NoOrigin if no pool matches the path, or Full if all usable origins are at
+// their limit.
 func (b *Balancer) candidates(q originQuery) ([]*origin, error) {
 	now := time.Now()
 	b.mu.Lock()
@@ -77,7 +76,7 @@ func (b *Balancer) candidates(q originQuery) ([]*origin, error) {
 	return all, nil
 }
 
-// sort puts the best choice first; b.mu is held.
+// sort orders the usable candidates by the balancing strategy, best first. b.mu must be held.
 func (b *Balancer) sort(p *pool, q originQuery, set *candidateSet) {
 	cs := set.usable
 	switch {
@@ -85,7 +84,7 @@ func (b *Balancer) sort(p *pool, q originQuery, set *candidateSet) {
 		rendezvous(cs, q.stickyKey)
 	case b.opts.Balance == "hash":
 		rendezvous(cs, q.path)
-	case b.opts.Balance == "roundrobin" && !q.dryRun: // looking costs nobody a turn
+	case b.opts.Balance == "roundrobin" && !q.dryRun: // a dry run must not advance the rotation
 		p.rr.sort(cs)
 	case b.opts.Balance == "leastconn":
 		leastBusy(cs)
@@ -96,7 +95,7 @@ func (b *Balancer) sort(p *pool, q originQuery, set *candidateSet) {
 	}
 }
 
-// first puts the usable origin of that name before the others.
+// promote moves the usable origin with the given name to the front.
 func (set *candidateSet) promote(name string) {
 	if i := slices.IndexFunc(set.usable, func(c candidate) bool { return c.name == name }); i > 0 {
 		c := set.usable[i]
@@ -104,17 +103,17 @@ func (set *candidateSet) promote(name string) {
 	}
 }
 
-// A find is what a pool has for a query.
+// A candidateSet holds the origins of a pool that match a query, grouped by state.
 type candidateSet struct {
-	matched       int  // origins that the query means
-	full, anyFull bool // a usable one is full, any one is
+	matched       int  // number of origins that match the query
+	full, anyFull bool // a usable origin, or any origin, is at its limit
 	usable        []candidate
-	sampled       bool // it is of some only, and in random order unless that is by a key
+	sampled       bool // built from a sample, which is in random order unless selected by key
 	ejected, down []*origin
-	draining      []*origin // of HTTP, that drain
+	draining      []*origin // HTTP origins only
 }
 
-// sift judges some of the pool's origins, or all. It is called with the balancer's lock held.
+// classify groups the given origins of p by state. Balancer.mu must be held.
 func (p *pool) classify(some []*origin, q originQuery, now time.Time, slowStart time.Duration) *candidateSet {
 	set := &candidateSet{usable: make([]candidate, 0, len(some))}
 	for _, o := range some {
@@ -127,7 +126,8 @@ func (p *pool) classify(some []*origin, q originQuery, now time.Time, slowStart 
 		}
 		o.health.EndEjection(now)
 		switch load := o.load(now); {
-		case o.agent.isDraining() && q.origin == "": // viewers who are there already may come back
+		// a request for a specific origin may still reach it while it drains
+		case o.agent.isDraining() && q.origin == "":
 			if p.http {
 				set.draining = append(set.draining, o)
 			}
@@ -145,8 +145,8 @@ func (p *pool) classify(some []*origin, q originQuery, now time.Time, slowStart 
 	return set
 }
 
-// add takes a choice. If the origin's agent counts, its count is the load: the other
-// edges' sessions are in it.
+// add appends a usable origin. If its agent reports a session count, that is used as the load, because it includes the
+// sessions of other edges.
 func (set *candidateSet) add(o *origin, weight float64, own int) {
 	c := candidate{origin: o, weight: weight, load: own}
 	if n, ok := o.agent.load(); ok {
@@ -155,8 +155,8 @@ func (set *candidateSet) add(o *origin, weight float64, own int) {
 	set.usable = append(set.usable, c)
 }
 
-// guess gives origins whose load nobody tells what the others have, for their weight,
-// where some tell: not to be heard of is not to be idle.
+// estimateLoads assigns origins without a reported load the weighted average of those that have one. Otherwise they
+// would appear idle.
 func (set *candidateSet) estimateLoads() {
 	load, weight := 0, 0.0
 	for _, c := range set.usable {
@@ -174,9 +174,8 @@ func (set *candidateSet) estimateLoads() {
 	}
 }
 
-// lastLast puts behind the others who gets sessions last: also those that were
-// discovered and not reached yet, since that gossip passes does not mean that media does.
-// b.mu is held.
+// compareTier sorts deprioritized origins last. This includes discovered origins that no probe has reached yet, because
+// working gossip does not prove that media can get through. b.mu must be held.
 func (b *Balancer) compareTier(x, y candidate) int {
 	last := func(c *candidate) bool {
 		return c.agent.isDeprioritized() || b.probing && c.discovered && !c.health.Known
@@ -190,19 +189,18 @@ func (b *Balancer) compareTier(x, y candidate) int {
 	return -1
 }
 
-// left is why nothing is left to be tried.
+// refusalReason returns the reason to report when there is no origin to try.
 func (set *candidateSet) refusalReason() proxy.Reason {
 	if set.anyFull {
 		return proxy.Full
 	}
-	return proxy.OriginDown // what there is has just failed, and is to be avoided
+	return proxy.OriginDown // every origin was excluded after failing
 }
 
-// addLastResort appends what is ejected, and without anything better what is
-// down, the one that was not tried for longest first. The ejected come last even
-// behind what is usable, since they do accept connections; the down would only
-// keep a viewer waiting. Origins that drain go on with HTTP if there is no better one: over HTTP
-// nobody knows which request is a new viewer's.
+// addLastResort appends ejected origins to all and, if all is empty, down origins too, least recently dialed first.
+// Ejected origins still accept connections, whereas down ones would probably just delay the viewer. Draining HTTP
+// origins are used if nothing else is left, because HTTP requests of existing viewers cannot be distinguished from new
+// ones.
 func (set *candidateSet) addLastResort(all []*origin) []*origin {
 	if len(all) == 0 {
 		all = append(all, set.draining...)
@@ -217,8 +215,7 @@ func (set *candidateSet) addLastResort(all []*origin) []*origin {
 	return append(all, rest[:min(len(rest), maxLastResort)]...)
 }
 
-// is reports whether o is the origin of that name, or one at that host:port; the
-// port may be left out where it is the scheme's own.
+// matches reports whether where is the name or the host:port of o. The scheme's default port may be omitted.
 func (o *origin) matches(where string) bool {
 	if where == o.name || where == o.originConfig.name || where == o.addr {
 		return true
@@ -230,14 +227,13 @@ func (o *origin) matches(where string) bool {
 	return port == o.port && strings.EqualFold(host, o.url.Hostname())
 }
 
-// within reports whether path is prefix or below it.
+// isUnder reports whether path equals prefix or lies below it.
 func isUnder(path, prefix string) bool {
 	rest, ok := strings.CutPrefix(path, strings.TrimSuffix(prefix, "/"))
 	return ok && (rest == "" || rest[0] == '/')
 }
 
-// refill takes over the origins that its sites have now; the balancer's lock is
-// held.
+// refill rebuilds the pool from the current origins of its entries. Balancer.mu must be held.
 func (p *pool) refill(origins map[*originConfig][]*origin) {
 	p.origins = nil
 	kept := roundRobinState{}
@@ -250,9 +246,8 @@ func (p *pool) refill(origins map[*originConfig][]*origin) {
 	p.rr, p.index = kept, newSampleIndex(p.origins)
 }
 
-// mayEject reports whether the pool can do without one more: at most half of it
-// is ejected at once. Those that no dial reaches do not count, for that is no
-// matter of opinion. The balancer's lock is held.
+// canEject reports whether one more ejection keeps at most half of the pool ejected. Origins that were ejected because
+// they cannot be dialed do not count. Balancer.mu must be held.
 func (p *pool) canEject(now time.Time) bool {
 	n := 0
 	for _, o := range p.origins {

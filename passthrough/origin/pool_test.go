@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// who returns the names of the candidates, in alphabetical order.
+// candidateNames returns the sorted names of the candidates for q.
 func candidateNames(t testing.TB, b *Balancer, q originQuery) (all []string) {
 	t.Helper()
 	origins, err := b.candidates(q)
@@ -53,7 +53,7 @@ func TestPools(t *testing.T) {
 	f(true, "/live")
 }
 
-// When all of a pool is dead, nothing of another is tried.
+// A dead pool never falls back to another pool.
 func TestPoolsNeverCross(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://all", "-origin", "rtsp://vod1#path=/vod", "-origin", "rtsp://vod2#path=/vod")
 	var mu sync.Mutex
@@ -94,8 +94,7 @@ func TestNamedOrigin(t *testing.T) {
 	f("nobody")
 }
 
-// Down origins get nothing while another is usable, and are the last resort, two
-// of them at most, those first that were not tried for longest.
+// Down origins are tried only if none is usable: at most two, least recently dialed first.
 func TestLastResort(t *testing.T) {
 	b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c", "-origin", "rtsp://d")
 	b.setProbing(true)
@@ -120,7 +119,7 @@ func TestLastResort(t *testing.T) {
 	}
 }
 
-// What is ejected stands behind what is usable: it does accept connections.
+// Ejected origins are listed after the usable ones, because they still accept connections.
 func TestEjectedComesLast(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
 	for range health.MaxFailures {
@@ -158,7 +157,7 @@ func TestCap(t *testing.T) {
 	}
 }
 
-// Who comes because another origin has failed does not take the place that somebody else was promised.
+// A fallback dial does not consume another caller's reservation.
 func TestFallbackKeepsReservation(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://127.0.0.1:1#max=2")
 	all, err := b.candidates(originQuery{path: "/"})
@@ -175,7 +174,7 @@ func TestFallbackKeepsReservation(t *testing.T) {
 	}
 }
 
-// A cap holds also for those who come because another origin has died.
+// The session limit also applies to fallback dials after another origin has died.
 func TestCapHoldsWhenAnotherDies(t *testing.T) {
 	dead := proxytest.ClosedAddr(t)
 	addr, _ := proxytest.Listen(t, "127.0.0.1")

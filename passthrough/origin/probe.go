@@ -15,7 +15,7 @@ import (
 	"weir/proxy"
 )
 
-// watchers are the goroutines that probe the origins of one site, one each.
+// A proberSet runs one probe goroutine for each origin of a configuration entry.
 type proberSet struct {
 	b       *Balancer
 	running map[*origin]*worker
@@ -26,9 +26,8 @@ type worker struct {
 	done chan struct{}
 }
 
-// set starts and stops watchers so that exactly these origins have one. It waits
-// for those that end: an origin that has only changed its name is not to be
-// probed twice at once.
+// set starts and stops goroutines so that exactly the given origins are probed. It waits for the stopped ones, so that
+// a renamed origin is never probed twice concurrently.
 func (w *proberSet) set(ctx context.Context, origins []*origin) {
 	if w.b.opts.Check <= 0 {
 		return
@@ -49,7 +48,7 @@ func (w *proberSet) set(ctx context.Context, origins []*origin) {
 	}
 }
 
-// watch probes an origin until ctx is done.
+// probeLoop probes an origin until ctx is done.
 func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{}) {
 	defer close(done)
 	for {
@@ -61,8 +60,7 @@ func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{
 	}
 }
 
-// await waits for d or until a probe is asked for; it reports whether ctx still
-// goes on.
+// waitForProbe waits for d or until a probe is requested. It returns false if ctx ended.
 func (o *origin) waitForProbe(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -75,14 +73,14 @@ func (o *origin) waitForProbe(ctx context.Context, d time.Duration) bool {
 	return true
 }
 
-// pause is the time to the next probe.
+// probeInterval returns the delay until the next probe of o.
 func (b *Balancer) probeInterval(o *origin) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return o.health.NextInterval(b.opts.Check)
 }
 
-// probe asks the origin once how it is.
+// probe runs one health check of o and records the result.
 func (b *Balancer) probe(ctx context.Context, o *origin) {
 	dctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
@@ -95,7 +93,7 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 	o.checker.SignIn, o.checker.SignInStatus = b.isLoginCheckDue(o), 0
 	err := b.runProbe(dctx, o, health.Target{URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial})
 	if ctx.Err() != nil || health.IsLocalError(err) {
-		return // which says nothing of the origin
+		return // not the origin's fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no answer to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
@@ -117,8 +115,8 @@ func (b *Balancer) runProbe(ctx context.Context, o *origin, t health.Target) (er
 	return err
 }
 
-// probeURL is the base of the probe's path. A source's own URL is replaced by the
-// path, if there is one.
+// probeURL returns the base URL for the origin's probe. For a source, a probe path replaces the source's own path and
+// query.
 func (o *origin) probeURL() *url.URL {
 	u := *o.url
 	if o.source != "" && o.originConfig.probe.Path != "" {

@@ -18,11 +18,10 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// A network is what tests dial instead of the real one. TCP probes are content
-// with it.
+// A fakeNetwork is a dialer that records dials and can refuse them. It is sufficient for TCP probes.
 type fakeNetwork struct {
 	mu    sync.Mutex
-	dead  map[string]bool // by address; they refuse
+	dead  map[string]bool // addresses that refuse connections
 	dials map[string][]time.Time
 }
 
@@ -48,7 +47,7 @@ func (n *fakeNetwork) kill(addr string, dead bool) {
 	n.dead[addr] = dead
 }
 
-// gaps returns the times between the dials of an address since the last call.
+// gaps returns the intervals between the dials of addr since the last call.
 func (n *fakeNetwork) gaps(addr string) (gaps []time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -68,7 +67,7 @@ func (n *fakeNetwork) dialed(addr string) bool {
 	return len(n.dials[addr]) > 0
 }
 
-// inBubble runs a test with a fake clock and a running balancer on a fake network.
+// withFakeClock runs f under synctest with a running balancer on a fakeNetwork.
 func withFakeClock(t *testing.T, f func(t *testing.T, b *Balancer, n *fakeNetwork), args ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -101,7 +100,7 @@ func TestProbesComeInTime(t *testing.T) {
 		wantGaps(t, "up", n.gaps("a:80"), 5*time.Second)
 		n.kill("a:80", true)
 		time.Sleep(5500 * time.Millisecond)
-		n.gaps("a:80") // now it is known to fail
+		n.gaps("a:80") // discard the intervals from before the first failure
 		time.Sleep(5 * time.Second)
 		wantGaps(t, "down", n.gaps("a:80"), time.Second)
 		if s := status(b)[0]; s.State != "down" || s.Reason != "tcp probe: connection refused" {
@@ -136,9 +135,8 @@ func TestQuickCheckIsNeverSlower(t *testing.T) {
 	}, "-origin", "http://a", "-origin.check", "500ms")
 }
 
-// A dial that fails takes the origin down at once: there is no other dial of a
-// viewer until it is back, a probe comes at once, and rise good ones bring it
-// back.
+// A failed dial marks the origin down and triggers a probe at once. Viewers avoid the origin until -origin.rise probes
+// have succeeded.
 func TestKillAndReturn(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		a := b.all()[0]
@@ -168,7 +166,7 @@ func TestKillAndReturn(t *testing.T) {
 	}, "-origin", "http://a", "-origin", "http://b")
 }
 
-// Viewers who try a dead camera all the time do not have it probed all the time.
+// Constant dial failures do not cause constant probes.
 func TestProbesAreBounded(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		n.kill("a:554", true)
@@ -195,7 +193,7 @@ func TestEjectionEnds(t *testing.T) {
 				t.Errorf("status = %+v, want %s", s, want)
 			}
 		}
-		f("ejected") // and good probes do not change that
+		f("ejected") // successful probes do not end an ejection
 		time.Sleep(4900 * time.Millisecond)
 		f("ejected")
 		time.Sleep(200 * time.Millisecond)
@@ -206,8 +204,7 @@ func TestEjectionEnds(t *testing.T) {
 	}, "-origin", "http://a", "-origin", "http://b")
 }
 
-// After its return an origin gets a tenth of its share, and all of it later; at
-// the start of the program it gets all at once.
+// A recovered origin ramps up from a tenth of its weight. At startup it gets its full weight at once.
 func TestSlowStartOfReturned(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		share := func() float64 {
@@ -265,7 +262,7 @@ func TestCheckOff(t *testing.T) {
 	}, "-origin", "http://a", "-origin", "http://b", "-origin.check", "0")
 }
 
-// A camera that takes one connection only has none taken by probes.
+// With probe=off, a camera that accepts only one connection is never dialed by probes.
 func TestProbeOff(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		time.Sleep(time.Minute)
@@ -281,7 +278,7 @@ func TestProbeOff(t *testing.T) {
 	}, "-splitter.source", "/cam=rtsp://a#probe=off,max=1")
 }
 
-// Real servers: one is killed under a running balancer and comes back.
+// A real origin that is killed is avoided, and is marked up again after it restarts.
 func TestOriginDiesAndComesBack(t *testing.T) {
 	first := edgetest.Origin(t, origintest.Options{})
 	second := edgetest.Origin(t, origintest.Options{})
@@ -314,7 +311,7 @@ func TestProbeTimeout(t *testing.T) {
 		b := balancer(t, "-origin", "rtsp://10.0.0.1")
 		b.Dial = func(context.Context, string, string) (net.Conn, error) {
 			near, far := net.Pipe()
-			go io.Copy(io.Discard, far) //nolint:errcheck // until the other side has enough
+			go io.Copy(io.Discard, far) //nolint:errcheck // runs until the peer closes
 			return near, nil
 		}
 		proxytest.Background(t, b.Run)
@@ -325,7 +322,7 @@ func TestProbeTimeout(t *testing.T) {
 	})
 }
 
-// A source is probed at its own URL, or at the probe's path instead.
+// A source is probed at its own URL, unless the probe has a path.
 func TestProbeURL(t *testing.T) {
 	f := func(flag, value, want string) {
 		t.Helper()

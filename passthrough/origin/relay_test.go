@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// webEdge is a Relay over b behind a real socket.
+// httpEdge starts an HTTP server that relays requests through b.
 func httpEdge(t testing.TB, b *Balancer, gate *proxytest.Gate) *httptest.Server {
 	t.Helper()
 	env := proxytest.Env(t)
@@ -28,7 +28,7 @@ func httpEdge(t testing.TB, b *Balancer, gate *proxytest.Gate) *httptest.Server 
 	return s
 }
 
-// request sends a request to the edge and returns the answer with its body read.
+// request sends a request to the edge and returns the response and its body.
 func request(t testing.TB, edge *httptest.Server, method, path string, body io.Reader) (res *http.Response, text string, err error) {
 	t.Helper()
 	req := newRequest(t, method, edge.URL+path, body)
@@ -55,8 +55,7 @@ func TestRelayedTickets(t *testing.T) {
 	}
 }
 
-// What dies halfway and cannot go on is an error to the viewer, and its place is
-// given back.
+// A body that fails midway and cannot be resumed is an error for the viewer, and the slot is released.
 func TestRelayedBrokenBody(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`W/"v1"`), dieAt: 300_000})
@@ -67,7 +66,7 @@ func TestRelayedBrokenBody(t *testing.T) {
 	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
 }
 
-// The whole way: a viewer's download outlives its origin.
+// A download through the relay survives the death of its origin.
 func TestRelayedDownloadResumes(t *testing.T) {
 	file := content(4 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 1 << 20}, &fileOrigin{file: file, header: etag(`"v1"`)})
@@ -84,7 +83,7 @@ func TestRelayedPostIsSentOnce(t *testing.T) {
 	if n := asked.Load() + otherAsked.Load(); res.StatusCode != 502 || n != 1 {
 		t.Errorf("%s, sent %d times, want 502 and once", res.Status, n)
 	}
-	// Nobody has seen a request that could not be sent.
+	// After a failed dial, even a POST is retried.
 	ok := httpOrigin(t)
 	edge = httpEdge(t, balancerRun(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", ok.URL), &proxytest.Gate{})
 	if res, _, _ := request(t, edge, "POST", "/x", io.MultiReader(strings.NewReader("body"))); !strings.HasSuffix(res.Header.Get("Asked"), " body") {
@@ -99,8 +98,7 @@ func balancerRun(t testing.TB, args ...string) *Balancer {
 	return b
 }
 
-// A low-latency playlist blocks until there is something new; nothing times out
-// meanwhile, and nobody else is asked.
+// A blocking LL-HLS playlist reload neither times out nor is retried on another origin.
 func TestRelayedBlockingPlaylist(t *testing.T) {
 	asked, ready := make(chan string, 2), make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -129,7 +127,7 @@ func TestRelayedBlockingPlaylist(t *testing.T) {
 	}
 }
 
-// A websocket goes all the way, and its place lasts as long.
+// A WebSocket upgrade is relayed in both directions, and holds its slot until it closes.
 func TestRelayedUpgrade(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, buf, err := http.NewResponseController(w).Hijack()

@@ -11,10 +11,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// Configure takes over the Origins and Sources of o while viewers play; its other options are
-// not looked at. New ones are used at once. What is known of the others stays, also if their
-// options have changed. Those that are gone get nobody new, and their live sessions are handed
-// over within -origin.handover where there is somewhere to go. An error changes nothing.
+// Configure replaces the origins and sources with those of o, without interrupting viewers. It ignores the other fields
+// of o. New origins are used at once, and existing ones keep their health state even if their options change. Removed
+// origins get no new sessions, and their live sessions move within -origin.handover if there is an alternative. On
+// error, nothing changes.
 func (b *Balancer) Configure(o Options) error {
 	origins, err1 := o.origins()
 	sources, err2 := o.sources()
@@ -33,12 +33,12 @@ func (b *Balancer) Configure(o Options) error {
 	}
 	select {
 	case b.changed <- struct{}{}:
-	default: // it has been told
+	default: // already signaled
 	}
 	return nil
 }
 
-// identity is what a site is known by while its options change.
+// A configKey identifies a configured origin across changes of its options.
 type configKey struct {
 	http   bool
 	source string
@@ -47,9 +47,8 @@ type configKey struct {
 
 func (s *originConfig) key() configKey { return configKey{s.isHTTP(), s.source, s.name} }
 
-// compare replaces each site that there is already by itself, and makes the origins of the
-// others, of which some are added and some have only changed. Where that is in their options the
-// state stays.
+// diffConfig compares given with the current configuration. Unchanged entries are reused. For new and changed entries
+// it creates the origins, which keep their state if only options have changed. added counts the new entries.
 func (b *Balancer) diffConfig(given []*originConfig) (configs []*originConfig, successors map[*originConfig][]*origin, added int) {
 	before := map[configKey]*originConfig{}
 	b.mu.Lock()
@@ -80,7 +79,7 @@ func (b *Balancer) diffConfig(given []*originConfig) (configs []*originConfig, s
 	return configs, successors, added
 }
 
-// succeeds reports whether s asks the same server for the same, and is probed alike.
+// isSameTarget reports whether s and old have the same URL, apart from credentials, and the same probe.
 func (s *originConfig) isSameTarget(old *originConfig) bool {
 	a, b := *s.url, *old.url
 	a.User, b.User = nil, nil
@@ -92,14 +91,14 @@ func (b *Balancer) inherit(s *originConfig, from []*origin) (all []*origin) {
 		if !reflect.DeepEqual(s.url.User, o.url.User) || !reflect.DeepEqual(s.header, o.header) {
 			b.resetLogin(o.originState)
 		}
-		at, _ := netip.ParseAddrPort(o.addr) // the zero address is for a name that was not looked up yet
+		at, _ := netip.ParseAddrPort(o.addr) // zero if the hostname has not been resolved yet
 		all = append(all, b.newOrigin(s, o.originState, at.Addr(), o.name != o.originConfig.name))
 	}
 	return all
 }
 
-// adopt makes these the configured sites. It returns the origins of all that were replaced or
-// removed, and how many sites were removed.
+// applyConfig installs the given entries. It returns the origins of all replaced or removed entries, and the number of
+// removed entries.
 func (b *Balancer) applyConfig(configs []*originConfig, successors map[*originConfig][]*origin) (left []*origin, removed int) {
 	kept, known, inherited := map[*originConfig]bool{}, map[configKey]bool{}, map[*originState]bool{}
 	for _, s := range configs {
@@ -134,9 +133,8 @@ func (b *Balancer) applyConfig(configs []*originConfig, successors map[*originCo
 	return left, removed
 }
 
-// handOverRetired does for the live sessions of origins that are not configured any more what
-// handOver does for those that drain. A source is left only for another one of its path: what
-// else is there may have another stream. The lock is held.
+// handOverRetired is like handOver, but for origins that were removed from the configuration. Sessions of a source move
+// only to a new source for the same path, because an -origin might serve a different stream there. b.mu must be held.
 func (b *Balancer) handOverRetired(now time.Time) {
 	if b.opts.Handover <= 0 || !b.opts.Failover.Has("live") {
 		b.retired = nil
@@ -156,7 +154,8 @@ func (b *Balancer) handOverRetired(now time.Time) {
 	}
 }
 
-// proven reports whether viewers can be sent to an origin who are well where they are.
+// isVerified reports whether o is safe to move working sessions to: it is usable and, if it is probed, has a probe
+// result.
 func (b *Balancer) isVerified(o *origin) bool {
 	return o.isUsable() && (o.health.Known || !b.probing || !o.isProbed())
 }

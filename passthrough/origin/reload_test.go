@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// told reports whether a link has been told to go elsewhere.
+// isLeaving reports whether a link has been signaled to move to another origin.
 func isLeaving(l *proxy.Link) bool {
 	select {
 	case <-l.Leave:
@@ -20,7 +20,7 @@ func isLeaving(l *proxy.Link) bool {
 	}
 }
 
-// passes lets so much time go by for those whose origin is gone.
+// advanceHandover runs the handover of removed origins as if d had passed.
 func advanceHandover(b *Balancer, d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -28,7 +28,7 @@ func advanceHandover(b *Balancer, d time.Duration) {
 	b.handOverRetired(time.Now().Add(d))
 }
 
-// Added origins are used at once, removed ones get nobody new, and what stays keeps its sessions.
+// Added origins are used at once, removed ones get no new sessions, and the others keep theirs.
 func TestConfigureOrigins(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
@@ -53,7 +53,7 @@ func TestConfigureOrigins(t *testing.T) {
 	}
 }
 
-// Without another origin sessions stay where they are.
+// Sessions stay on a removed origin if there is no other.
 func TestConfigureLastOrigin(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin=rtsp://"+a)
@@ -62,7 +62,7 @@ func TestConfigureLastOrigin(t *testing.T) {
 	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 	advanceHandover(b, time.Minute)
-	l.Fail(errors.New("silent")) // it may still be told of
+	l.Fail(errors.New("silent")) // reporting a failure of a removed origin is still safe
 	if isLeaving(l) {
 		t.Error("told to leave for nowhere")
 	}

@@ -18,21 +18,21 @@ func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 
 func hostport(addr netip.Addr, port string) string { return net.JoinHostPort(addr.String(), port) }
 
-// literal returns the address that a site has instead of a name.
+// literalAddr returns the entry's host as an IP address, if it is one.
 func (s *originConfig) literalAddr() (netip.Addr, bool) {
 	addr, err := netip.ParseAddr(s.url.Hostname())
 	return addr, err == nil
 }
 
-// unresolved is a site whose name has not been looked up yet: one origin, dialed
-// by its name.
+// unresolved returns the initial origins of an entry: a single one that is dialed by hostname until the first DNS
+// lookup.
 func (b *Balancer) unresolved(s *originConfig) []*origin {
 	addr, _ := s.literalAddr()
 	return []*origin{b.newOrigin(s, b.newState(s), addr, false)}
 }
 
-// tend looks a site's name up again and again, and has its origins probed. A
-// look-up that fails leaves what there is.
+// monitor periodically resolves the entry's hostname and keeps its origins probed. A failed lookup keeps the previous
+// addresses.
 func (b *Balancer) monitor(ctx context.Context, s *originConfig) {
 	w := &proberSet{b: b, running: map[*origin]*worker{}}
 	defer w.set(ctx, nil)
@@ -59,7 +59,7 @@ func (b *Balancer) monitor(ctx context.Context, s *originConfig) {
 	}
 }
 
-// resolve returns the addresses of a site's name, sorted; at least one.
+// resolve returns the sorted addresses of the entry's hostname. An empty result is an error.
 func (b *Balancer) resolve(ctx context.Context, s *originConfig) ([]netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
@@ -77,8 +77,7 @@ func (b *Balancer) resolve(ctx context.Context, s *originConfig) ([]netip.Addr, 
 	return addrs, nil
 }
 
-// unresolvable takes note of a look-up that failed; it is logged at the first in
-// a row.
+// recordLookupFailure records a failed DNS lookup. Only the first of consecutive failures is logged.
 func (b *Balancer) recordLookupFailure(s *originConfig, err error, tell bool) {
 	if tell {
 		b.log.Warn("origin not resolved", zap.String("origin", s.name), zap.Error(err))
@@ -88,8 +87,8 @@ func (b *Balancer) recordLookupFailure(s *originConfig, err error, tell bool) {
 	}
 }
 
-// useAddresses makes these addresses the origins of s. An address that was there before
-// keeps its state; so does the one that a name stood for before it was looked up.
+// useAddresses replaces the origins of s with one per address. Known addresses keep their state, and a single address
+// inherits the state of the unresolved hostname.
 func (b *Balancer) useAddresses(s *originConfig, addrs []netip.Addr) {
 	before := b.originsOf(s)
 	several := len(addrs) > 1
@@ -109,8 +108,7 @@ func (b *Balancer) useAddresses(s *originConfig, addrs []netip.Addr) {
 	b.log.Info("origin resolved", zap.String("origin", s.name), zap.Int("addresses", len(addrs)))
 }
 
-// successor returns the origin for an address: the one that is there, or that
-// under another name, or a new one.
+// successor returns the origin for addr: the existing one, a renamed copy of it, or a new one.
 func (b *Balancer) successor(s *originConfig, before []*origin, addr netip.Addr, several bool) *origin {
 	st := b.newState(s)
 	for _, o := range before {
@@ -124,21 +122,21 @@ func (b *Balancer) successor(s *originConfig, before []*origin, addr netip.Addr,
 			}
 			return &n
 		}
-		if o.addr == s.hostport() && !several { // the name itself, so far
+		if o.addr == s.hostport() && !several { // the unresolved placeholder
 			st = o.originState
 		}
 	}
 	return b.newOrigin(s, st, addr, several)
 }
 
-// of returns the origins of a site.
+// originsOf returns the current origins of an entry.
 func (b *Balancer) originsOf(s *originConfig) []*origin {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.table.origins[s])
 }
 
-// replace sets the origins of a site, and what its pools have of it.
+// replace sets the origins of a configuration entry and updates its pools.
 func (b *Balancer) replace(s *originConfig, origins []*origin) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

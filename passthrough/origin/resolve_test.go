@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A nameServer is what tests ask instead of the system's resolver.
+// A fakeResolver replaces the system's DNS resolver.
 type fakeResolver struct {
 	mu      sync.Mutex
 	records map[string][]string
@@ -109,7 +109,7 @@ func TestNamesAreFollowed(t *testing.T) {
 	})
 }
 
-// Before the first look-up, and when it fails, a name is dialed as it is.
+// An origin is dialed by hostname before the first lookup and while lookups fail.
 func TestUnresolvedIsDialedByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, n := balancer(t, "-origin", "http://cdn"), newFakeNetwork()
@@ -134,8 +134,8 @@ func TestUnresolvedIsDialedByName(t *testing.T) {
 	})
 }
 
-// Two records of one name: sessions are shared, and an address that is removed
-// gets no more, while the link to it lives on.
+// Sessions are spread over both addresses of a hostname. A removed address gets no new sessions, but its links stay
+// open.
 func TestTwoRecords(t *testing.T) {
 	one, two := proxytest.Host(), proxytest.Host()
 	v4, conns := proxytest.Listen(t, one)
@@ -194,7 +194,7 @@ func TestTwoRecords(t *testing.T) {
 	proxytest.WaitFor(t, "seven connections at the one that stays", func() bool { return len(conns) == 7 })
 }
 
-// The system's resolver is asked, and what it says can be dialed.
+// Addresses from the system resolver can be dialed.
 func TestSystemResolver(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	_, port, err := net.SplitHostPort(addr)

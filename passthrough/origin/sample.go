@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	// few is how many origins of a larger pool a choice looks at: looking at a thousand costs
-	// more than the request. Too few would often find nobody well, and then look at all.
+	// sampleSize is the number of origins that one selection examines in a large pool. Scanning a thousand would cost
+	// more than the request. A smaller sample would often lack healthy origins and force a full scan.
 	sampleSize      = 12
-	minUsableSample = sampleSize / 3 // of them must be usable
-	// maxNearest bounds for how many keys it is remembered who is nearest, about 150 bytes each.
+	minUsableSample = sampleSize / 3 // with fewer usable origins, the whole pool is scanned
+	// maxRendezvousKeys limits the cache of rendezvous hashing results, at about 150 bytes per key.
 	maxRendezvousKeys = 1024
 )
 
-// A roll is a pool's origins as they are found without looking at all. The zero roll is of a small
-// pool, and finds none.
+// A sampleIndex selects origins from a large pool without scanning it. Small pools use the zero value, which disables
+// sampling.
 type sampleIndex struct {
-	cumWeights []float64 // the weights of the origins up to this one, together
+	cumWeights []float64 // cumulative weights, parallel to pool.origins
 	names      map[string]*origin
-	nearest    *simplelru.LRU[string, []*origin] // by key
+	nearest    *simplelru.LRU[string, []*origin] // top origins by rendezvous key
 }
 
 func newSampleIndex(all []*origin) (r sampleIndex) {
@@ -39,12 +39,12 @@ func newSampleIndex(all []*origin) (r sampleIndex) {
 		r.cumWeights = append(r.cumWeights, sum)
 		r.names[o.name] = o
 	}
-	r.nearest, _ = simplelru.NewLRU[string, []*origin](maxRendezvousKeys, nil) // fails only for a size of 0
+	r.nearest, _ = simplelru.NewLRU[string, []*origin](maxRendezvousKeys, nil) // fails only if the size is not positive
 	return r
 }
 
-// find returns what a pool has for a query. Of a large pool it looks at those only whom a look at
-// all would most likely put first. b.mu is held.
+// collect returns the candidates in p for q. In a large pool it examines only a sample of the likeliest choices. b.mu
+// must be held.
 func (b *Balancer) collect(p *pool, q originQuery, now time.Time) *candidateSet {
 	if some := b.sample(p, q, now); some != nil {
 		if set := p.classify(some, q, now, b.opts.SlowStart); len(set.usable) >= minUsableSample {
@@ -55,7 +55,7 @@ func (b *Balancer) collect(p *pool, q originQuery, now time.Time) *candidateSet 
 	return p.classify(p.origins, q, now, b.opts.SlowStart)
 }
 
-// some returns few origins of a pool, nil if all are to be looked at.
+// sample returns a few origins of p, or nil if the whole pool must be scanned.
 func (b *Balancer) sample(p *pool, q originQuery, now time.Time) (some []*origin) {
 	switch {
 	case p.index.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample:
@@ -75,11 +75,11 @@ func (b *Balancer) sample(p *pool, q originQuery, now time.Time) (some []*origin
 	return some
 }
 
-// draw returns origins in the order of shuffle: each is drawn by weight from those that are left.
+// sampleByWeight draws origins by weight without replacement, in the same distribution as shuffle.
 func (p *pool) sampleByWeight(now time.Time, slowStart time.Duration) []*origin {
 	drawn := make([]*origin, 0, sampleSize+1)
 	sum := p.index.cumWeights[len(p.index.cumWeights)-1]
-	for range 4 * sampleSize { // where a few have most of the weight, all are looked at soon
+	for range 4 * sampleSize { // give up early if a few origins hold most of the weight
 		o := p.origins[sort.SearchFloat64s(p.index.cumWeights, rand.Float64()*sum)]
 		if !slices.Contains(drawn, o) && rand.Float64() < o.health.WeightFactor(now, slowStart) {
 			drawn = append(drawn, o)
@@ -91,8 +91,8 @@ func (p *pool) sampleByWeight(now time.Time, slowStart time.Duration) []*origin 
 	return drawn
 }
 
-// near returns the first ones for a key by rendezvous. Who starts slowly is farther away than here,
-// and nobody is nearer.
+// sampleByKey returns the top origins for key by rendezvous hashing. It ignores slow start, which can only lower an
+// origin's rank.
 func (p *pool) sampleByKey(key string) []*origin {
 	if known, ok := p.index.nearest.Get(key); ok {
 		return known

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// crowd is a balancer of a hundred origins; the last one has the weight of a hundred others.
+// largeBalancer returns a balancer with a hundred origins, of which the last has a weight of 100.
 func largeBalancer(t *testing.T, flags ...string) *Balancer {
 	t.Helper()
 	for i := range 100 {
@@ -31,7 +31,7 @@ func candidatesOf(t *testing.T, b *Balancer, q originQuery) []*origin {
 	return all
 }
 
-// Requests go to many origins by weight, as they go to few.
+// Sampling a large pool preserves the distribution by weight.
 func TestManyOriginsShareByWeight(t *testing.T) {
 	b := largeBalancer(t)
 	got := map[string]int{}
@@ -43,8 +43,7 @@ func TestManyOriginsShareByWeight(t *testing.T) {
 	}
 }
 
-// A stream has the same origins, in the same order, whether there are many or all are looked at:
-// other edges have to agree.
+// Sampling gives a stream the same origins in the same order as a full scan, so that all edges agree.
 func TestStreamsAmongManyOrigins(t *testing.T) {
 	b := largeBalancer(t)
 	for i := range 50 {
@@ -54,7 +53,7 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 			all = append(all, candidate{origin: o, weight: float64(o.weight)})
 		}
 		rendezvous(all, key)
-		for range 2 { // the second time it is remembered
+		for range 2 { // the second round uses the cache
 			for j, o := range candidatesOf(t, b, originQuery{path: key, stickyKey: key})[:minUsableSample] {
 				if o != all[j].origin {
 					t.Errorf("%s: choice %d is %s, want %s", key, j, o.name, all[j].name)
@@ -64,7 +63,7 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 	}
 }
 
-// Where nearly all of many are dead, the others are found.
+// The few healthy origins in a large, mostly dead pool are found.
 func TestFewOfManyOriginsLive(t *testing.T) {
 	b := largeBalancer(t)
 	for _, o := range b.all()[2:] {
@@ -78,7 +77,7 @@ func TestFewOfManyOriginsLive(t *testing.T) {
 	}
 }
 
-// Whoever reads a file from one of many goes on there.
+// The preferred origin goes first even if it is not in the sample.
 func TestPreferredOfMany(t *testing.T) {
 	b := largeBalancer(t)
 	for _, o := range b.all() {
@@ -88,7 +87,7 @@ func TestPreferredOfMany(t *testing.T) {
 	}
 }
 
-// One of many that has come back gets little at first.
+// Slow start also applies when a large pool is sampled.
 func TestSlowStartAmongMany(t *testing.T) {
 	b := largeBalancer(t)
 	heavy := b.all()[99]
@@ -99,12 +98,12 @@ func TestSlowStartAmongMany(t *testing.T) {
 			n++
 		}
 	}
-	if n > 250 { // of 500
+	if n > 250 { // out of 500
 		t.Errorf("%d of 1000 requests go to the one that has just come back", n)
 	}
 }
 
-// The first few of many are those that a sort of all would put first.
+// The partial sort yields the same leading candidates as a full sort.
 func TestBestFirst(t *testing.T) {
 	for range 100 {
 		cs := make([]candidate, 200)

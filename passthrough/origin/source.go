@@ -16,8 +16,8 @@ import (
 	"weir/proxy/udp"
 )
 
-// newSource reads PATH=URL. The source's name is its address alone: some cameras
-// have their password in the path.
+// parseSource parses PATH=URL#options. The source's name is only its address, because some cameras put the password in
+// the path.
 func parseSource(raw string) (*originConfig, []error) {
 	path, target, ok := strings.Cut(raw, "=")
 	if !ok || path == "" {
@@ -32,7 +32,7 @@ func parseSource(raw string) (*originConfig, []error) {
 	}
 	if !strings.Contains(target, "://") {
 		err := missingScheme(target)
-		if errors.Is(err, errNoScheme) { // most sources are cameras
+		if errors.Is(err, errNoScheme) { // most sources are RTSP cameras
 			err = errors.New("rtsp:// is missing before the host, or http:// for a radio station")
 		}
 		return nil, []error{err}
@@ -56,7 +56,7 @@ func parseSource(raw string) (*originConfig, []error) {
 	return s, append(problems, s.finishSource()...)
 }
 
-// newIntake is newSite for where datagrams come that nobody is asked for.
+// parseUDPSource parses the URL and options of a udp:// or rtp:// source.
 func parseUDPSource(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	in, err := udp.ParseListenURL(raw)
@@ -68,7 +68,7 @@ func parseUDPSource(raw string) (*originConfig, []error) {
 	return s, s.readOptions(options)
 }
 
-// newFile is newSource for a description of what comes without being asked for.
+// parseFileSource parses the URL and options of an SDP file source, and validates the file.
 func parseFileSource(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	u, err := url.Parse(raw)
@@ -87,7 +87,7 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	return s, problems
 }
 
-// asSource checks what only a -splitter.source must keep to, and completes it.
+// finishSource applies the checks and defaults that are specific to -splitter.source.
 func (s *originConfig) finishSource() (problems []error) {
 	if s.name = s.hostport(); s.url.Scheme == "file" {
 		s.name = s.url.Path
@@ -102,10 +102,10 @@ func (s *originConfig) finishSource() (problems []error) {
 
 func (s *originConfig) isRTSP() bool { return proxy.Schemes[s.url.Scheme].Relayable }
 
-// dialed reports whether there is a server. Else somebody sends without being asked.
+// isDialed reports whether the balancer connects to a server. If not, the source pushes datagrams to the edge.
 func (s *originConfig) isDialed() bool { return proxy.Schemes[s.url.Scheme].Dialed }
 
-// setInterface names where a group is joined.
+// setInterface sets the network interface on which a multicast group is joined.
 func (s *originConfig) setInterface(value string) error {
 	switch {
 	case s.isDialed():
@@ -119,8 +119,8 @@ func (s *originConfig) setInterface(value string) error {
 	return nil
 }
 
-// setProgram names one programme of a transport stream that has several. What reads the source finds it behind the URL, where no
-// server sees it.
+// setProgram selects one program of a multi-program transport stream. The number is stored in the URL fragment, which
+// the demuxer reads and the server never sees.
 func (s *originConfig) setProgram(value string) error {
 	if s.isRTSP() {
 		return errors.New("not for rtsp://")
@@ -132,7 +132,7 @@ func (s *originConfig) setProgram(value string) error {
 	return err
 }
 
-// usualProbe is how a site is asked how it is if nothing else is said.
+// defaultProbe returns the health check to use if there is no probe= option.
 func (s *originConfig) defaultProbe() health.Probe {
 	switch {
 	case s.isRTSP():
@@ -143,10 +143,10 @@ func (s *originConfig) defaultProbe() health.Probe {
 	return health.Probe{Kind: "off"}
 }
 
-// errNotRelayed is why a viewer gets nothing where only a relay is.
+// errNotRelayed is returned when the relay dials a source that is not an RTSP server.
 var errNotRelayed = errors.New("the source is no RTSP server: -mode needs splitter")
 
-// listen returns the way to a source that is not dialed. What its reader tells of it counts as dials do.
+// passiveLink returns a link to a source that is not dialed. Results passed to its Fail function count as dial results.
 func (b *Balancer) passiveLink(o *origin, path string) *proxy.Link {
 	release, _ := o.tryAcquire(true)
 	link := b.newLink(nil, release, o, path)
@@ -154,9 +154,9 @@ func (b *Balancer) passiveLink(o *origin, path string) *proxy.Link {
 	return link
 }
 
-// OnlySplit returns the paths of sources that no relay can serve.
+// NonRelayableSources returns the paths of the sources that are not RTSP servers, and therefore need the splitter.
 func (o Options) NonRelayableSources() (paths []string) {
-	configs, _ := o.sources() // mistakes are for Validate
+	configs, _ := o.sources() // Validate reports the errors
 	for _, s := range configs {
 		if s != nil && !s.isRTSP() {
 			paths = append(paths, s.source)

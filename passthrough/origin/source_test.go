@@ -8,7 +8,8 @@ import (
 	"weir/proxy"
 )
 
-// A source that nobody dials is handed out with a URL that says all, counts as a session, and is what its reader says.
+// The link to a UDP source carries its options in the URL and counts as a session. Its reader determines the source's
+// health.
 func TestPassiveSource(t *testing.T) {
 	f := func(source, name, url string) {
 		t.Helper()

@@ -10,47 +10,47 @@ import (
 	"weir/proxy"
 )
 
-// Status is what the status page shows of the way to the origins.
+// Status is the balancer's section of the status page.
 type Status struct {
-	Origins []OriginStatus `json:"origins"` // in the order they were given, sources last
+	Origins []OriginStatus `json:"origins"` // in configuration order, with sources last
 }
 
-// OriginStatus is what the status page shows of an origin.
+// OriginStatus is the state of one origin on the status page.
 type OriginStatus struct {
 	Name     string   `json:"name"`
 	Scheme   string   `json:"scheme"`
-	Path     string   `json:"path,omitempty"`  // of a source: the one path it is for
+	Path     string   `json:"path,omitempty"`  // the path that a source serves
 	Pools    []string `json:"pools,omitempty"` // path prefixes
 	Weight   int      `json:"weight"`
-	Sessions int      `json:"sessions"`         // and requests in progress
+	Sessions int      `json:"sessions"`         // active RTSP sessions and HTTP requests
 	State    string   `json:"state"`            // idle (not tried yet), up, down or ejected
-	Reason   string   `json:"reason,omitempty"` // it is down or ejected
+	Reason   string   `json:"reason,omitempty"` // why the origin is down or ejected
 
-	Since   time.Time `json:"since,omitzero"`    // it is in its state; none while that is idle
-	Trouble string    `json:"trouble,omitempty"` // of a source that is up: it refuses the edge's password
+	Since   time.Time `json:"since,omitzero"`    // time of the last change of State; zero while idle
+	Trouble string    `json:"trouble,omitempty"` // why a reachable source refuses its stream; Worse is since when
 	Worse   time.Time `json:"trouble_since,omitzero"`
 
-	Discovered bool     `json:"discovered,omitempty"` // by its agent; not configured
+	Discovered bool     `json:"discovered,omitempty"` // reported by an agent rather than configured
 	Agent      string   `json:"agent,omitempty"`
-	Word       string   `json:"word,omitempty"`    // its agent's: ready, draining, unwell or silent
-	Counted    *int     `json:"counted,omitempty"` // sessions, all edges', as its agent counts; nil: not known
-	Load       *float64 `json:"load,omitempty"`    // of its machine, 1 is full
+	Word       string   `json:"word,omitempty"`    // state according to the agent: ready, draining, unwell or silent
+	Counted    *int     `json:"counted,omitempty"` // sessions of all edges according to the agent; nil if unknown
+	Load       *float64 `json:"load,omitempty"`    // utilization of the host, from 0 to 1
 	Reported   float64  `json:"reported_s_ago,omitempty"`
 
-	Dials       uint64    `json:"dials"`    // for viewers
-	Failures    uint64    `json:"failures"` // of these
+	Dials       uint64    `json:"dials"`    // dials for viewers
+	Failures    uint64    `json:"failures"` // failed dials for viewers
 	Ejections   uint64    `json:"ejections"`
-	LastError   string    `json:"last_error,omitempty"` // of anything
+	LastError   string    `json:"last_error,omitempty"` // from any dial, probe or session
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
 
-	Probe         string    `json:"probe"` // its kind, "off" if there is none
+	Probe         string    `json:"probe"` // kind of probe, or "off"
 	Probes        uint64    `json:"probes"`
 	ProbeFailures uint64    `json:"probe_failures"`
 	LastProbeAt   time.Time `json:"last_probe_at,omitzero"`
-	LastProbe     float64   `json:"last_probe_s"` // how long it took
+	LastProbe     float64   `json:"last_probe_s"` // duration in seconds
 }
 
-// Status implements proxy.Part.
+// Status implements [proxy.Part].
 func (b *Balancer) Status() any {
 	s := Status{Origins: []OriginStatus{}}
 	for _, o := range b.all() {
@@ -85,11 +85,11 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	return s
 }
 
-// errNone is what is wrong where there is nothing to go to.
+// errNoOrigins reports that there is no origin or source at all.
 var errNoOrigins = errors.New("no origin is configured")
 
-// Ready implements proxy.Part. A node without a usable origin for something is
-// degraded only: what it has already, it can still give.
+// Ready implements [proxy.Part]. A pool without a usable origin only makes the node degraded, because it can still
+// serve cached content and other pools.
 func (b *Balancer) Ready() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -111,11 +111,9 @@ func (b *Balancer) Ready() error {
 	return nil
 }
 
-// Usable returns an error if no pool of -origin has a usable origin, with each and
-// why; so it does where no origin is configured at all, unless viewers have something
-// without one. While one has, the node can do something: every other edge has the same
-// origins, and if one dead pool made all of them unready, balancers would turn off what
-// works. Sources do not count likewise.
+// Usable returns an error that lists the outages if no -origin pool has a usable origin. It also fails if nothing is
+// configured, unless Options.Optional is set. One working pool is enough: all edges share the same origins, so one dead
+// pool must not make load balancers remove every edge. For the same reason, sources are ignored.
 func (b *Balancer) Usable() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -128,15 +126,14 @@ func (b *Balancer) Usable() error {
 	return errors.New(outages(b.table.pools))
 }
 
-// KeepsHost reports whether HTTP origins are asked for the viewer's Host
-// (-origin.host preserve): for whoever stores answers it is part of the key.
+// KeepsHost reports whether the viewer's Host header is forwarded to HTTP origins (-origin.host preserve). If so,
+// caches must include it in their keys.
 func (b *Balancer) KeepsHost() bool { return b.opts.Host == "preserve" }
 
-// mostGone is how many pools are named.
+// maxListed limits the pools or sources that one readiness message names.
 const maxListed = 5
 
-// gone names the pools without a usable origin, "" if there are none; the balancer's
-// lock is held.
+// outages describes the pools that have no usable origin, or returns "". Balancer.mu must be held.
 func outages(pools []*pool) string {
 	var all []string
 	for _, p := range pools {
@@ -154,8 +151,7 @@ func shorten(all []string) []string {
 	return all
 }
 
-// gone says why the pool has no usable origin, "" if it has one; the balancer's
-// lock is held.
+// outage describes why the pool has no usable origin, or returns "" if it has one. Balancer.mu must be held.
 func (p *pool) outage(now time.Time) string {
 	var why []string
 	for _, o := range p.origins {

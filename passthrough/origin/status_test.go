@@ -27,7 +27,7 @@ func TestFailIsRemembered(t *testing.T) {
 	for range 2 * health.MaxFailures {
 		l.Fail(fmt.Errorf("describe %s as admin:s3/cr: 401", l.URL))
 	}
-	l.Fail(context.Canceled) // a viewer who left
+	l.Fail(context.Canceled) // canceled by the viewer
 	s := status(b)[0]
 	if s.LastError == "" || strings.Contains(s.LastError, "s3") || s.LastErrorAt.IsZero() || s.Failures != 0 || s.State != "up" {
 		t.Errorf("status = %+v, want a last error without secrets, and that the only origin is not ejected", s)
@@ -66,7 +66,7 @@ func TestOnlyStateChangesAreLogged(t *testing.T) {
 	}
 }
 
-// At most half of a pool is ejected, in each of the pools that an origin is in.
+// At most half of each pool is ejected, even if an origin is in several pools.
 func TestHalfOfAPoolStays(t *testing.T) {
 	f := func(want int, origins ...string) {
 		t.Helper()
@@ -96,8 +96,8 @@ func TestHalfOfAPoolStays(t *testing.T) {
 	f(0, "http://a#path=/x,path=/y", "http://b#path=/x,path=/z")
 }
 
-// Failures count when they come in a row; what a viewer does is none, and a dial
-// that failed has been counted before.
+// Only consecutive failures eject an origin. Errors caused by viewers do not count, and dial errors are not counted
+// twice.
 func TestSuccessResetsFailures(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
 	a := b.all()[0]

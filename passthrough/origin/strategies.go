@@ -7,29 +7,28 @@ import (
 	"slices"
 )
 
-// strategies are the values of -origin.balance.
+// strategies lists the valid values of -origin.balance.
 var strategies = []string{"p2c", "leastconn", "roundrobin", "hash"}
 
 const (
-	// loadBound is by how much an origin may exceed its share before hashing
-	// passes it over, and loadFloor the load below which it never does: a few
-	// sessions are no load, and moving them costs a fill or a pull.
+	// Consistent hashing skips an origin whose load exceeds its fair share by the factor loadBound. It never does so
+	// below loadFloor sessions, because moving a stream costs a cache fill or a new pull.
 	loadBound = 1.25
 	loadFloor = 8
 )
 
-// A choice is an origin as the strategies see it. They sort choices, the best
-// first: the rest is for when dials fail.
+// A candidate is an origin with the inputs of the balancing strategies. Strategies sort candidates best first; the rest
+// are fallbacks for failed dials.
 type candidate struct {
 	*origin
-	weight   float64 // above 0; less than configured after a recovery
-	load     int     // own sessions, or those that the origin's agent counts
-	reported bool    // the latter
-	score    float64 // the strategy's own: less is better
+	weight   float64 // positive; reduced during slow start
+	load     int     // sessions of this edge, or the count reported by the agent
+	reported bool    // load comes from the agent
+	score    float64 // set by the strategy; lower is better
 }
 
-// busy is the load for its weight. Nobody is less busy than the idle, whatever
-// its weight: else the heaviest would get all requests that come one by one.
+// relativeLoad returns the load per unit of weight. Idle origins all score 0, because otherwise the heaviest origin
+// would get every request of a sequential client.
 func (c *candidate) relativeLoad() float64 {
 	if c.load == 0 {
 		return 0
@@ -39,7 +38,7 @@ func (c *candidate) relativeLoad() float64 {
 
 func byScore(a, b candidate) int { return cmp.Compare(a.score, b.score) }
 
-// bestFirst sorts choices by their score; of many, only the first few are in order.
+// bestFirst sorts candidates by score. In a long list, only the first sampleSize are put in order.
 func bestFirst(cs []candidate) {
 	if len(cs) <= sampleSize {
 		slices.SortStableFunc(cs, byScore)
@@ -58,8 +57,7 @@ func bestFirst(cs []candidate) {
 	}
 }
 
-// shuffle brings choices into random order, the heavy ones rather first: as if
-// each were drawn by weight from those that are left (Efraimidis, Spirakis
+// shuffle puts candidates in weighted random order, as if drawn by weight without replacement (Efraimidis and Spirakis,
 // 2006).
 func shuffle(cs []candidate) {
 	for i := range cs {
@@ -68,25 +66,24 @@ func shuffle(cs []candidate) {
 	slices.SortFunc(cs, byScore)
 }
 
-// powerOfTwo draws two by weight and prefers the less busy. Unlike the least busy
-// of all, it does not send everybody to one that takes sessions and loses them
-// at once.
+// powerOfTwo draws two candidates by weight and prefers the less loaded. Unlike least connections, it does not send all
+// traffic to a faulty origin that drops its sessions immediately.
 func powerOfTwo(cs []candidate) {
 	shuffle(cs)
 	lessBusyFirst(cs)
 }
 
-// lessBusyFirst decides between the first two.
+// lessBusyFirst swaps the first two candidates if the second has the lower relative load.
 func lessBusyFirst(cs []candidate) {
 	if len(cs) > 1 && cs[1].relativeLoad() < cs[0].relativeLoad() {
 		cs[0], cs[1] = cs[1], cs[0]
 	}
 }
 
-// byLot is less than any difference of two loads for their weights.
+// tieBreaker scales a random term so that it is smaller than any real difference in relative load.
 const tieBreaker = 1e-10
 
-// leastBusy prefers the least busy of all, and draws among equals, the heavy ones rather.
+// leastBusy sorts candidates by relative load, and breaks ties randomly by weight.
 func leastBusy(cs []candidate) {
 	for i := range cs {
 		cs[i].score = cs[i].relativeLoad() + tieBreaker*rand.ExpFloat64()/cs[i].weight
@@ -94,9 +91,8 @@ func leastBusy(cs []candidate) {
 	bestFirst(cs)
 }
 
-// turns is smooth weighted round robin: every origin gains its weight at each
-// turn, and the richest serves and pays what all have gained. It holds what each
-// has.
+// roundRobinState holds each origin's current weight for smooth weighted round robin. On each selection, every origin
+// gains its configured weight; the highest is chosen and loses the sum of all weights.
 type roundRobinState map[*originState]float64
 
 func (t roundRobinState) sort(cs []candidate) {
@@ -112,10 +108,8 @@ func (t roundRobinState) sort(cs []candidate) {
 	}
 }
 
-// rendezvous prefers the same origins for the same key, in proportion to their
-// weights; one that comes or goes moves no other's keys. An origin that has its
-// share and a quarter comes after those that have not, so that one famous stream
-// does not drown its origin.
+// rendezvous sorts candidates by weighted rendezvous hashing of key, so adding or removing an origin does not move the
+// keys of the others. Origins above loadBound go last, so that one popular stream cannot overload its origin.
 func rendezvous(cs []candidate, key string) {
 	total, weights := 1, 0.0
 	for i := range cs {
@@ -134,15 +128,15 @@ func rendezvous(cs []candidate, key string) {
 	slices.SortStableFunc(cs, byScore)
 }
 
-// hash is a number above 0 and below 1, the same on every edge: FNV-1a, and the
-// end of SplitMix64 because FNV hardly mixes its last bytes. A viewer could find
-// paths that all go to one origin; the bound is what stops that.
+// hash maps name and key to a number in (0, 1) that is the same on every edge. It uses FNV-1a followed by the
+// SplitMix64 finalizer, because FNV mixes its last bytes poorly. A client could craft paths that all map to one origin;
+// loadBound limits the effect.
 func hash(name, key string) float64 {
 	h := uint64(14695981039346656037)
 	for i := range len(name) {
 		h = (h ^ uint64(name[i])) * 1099511628211
 	}
-	h = (h ^ 0xff) * 1099511628211 // in no UTF-8: "a"+"bc" is not "ab"+"c"
+	h = (h ^ 0xff) * 1099511628211 // separator that never occurs in UTF-8
 	for i := range len(key) {
 		h = (h ^ uint64(key[i])) * 1099511628211
 	}

@@ -16,8 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// spread opens n sessions for different paths and returns how many each origin
-// has of them, in the order of the flags.
+// spread opens n sessions for distinct paths and returns the count per origin, in configuration order.
 func spread(t testing.TB, b *Balancer, n int) (counts []int) {
 	t.Helper()
 	for i := range n {
@@ -35,7 +34,7 @@ func spread(t testing.TB, b *Balancer, n int) (counts []int) {
 
 func near(got int, want float64) bool { return math.Abs(float64(got)-want) <= want/10 }
 
-// 300 sessions over weights of 2 and 1 are 200 and 100, within a tenth.
+// With weights 2 and 1, 300 sessions split into 200 and 100, within 10%.
 func TestWeightsAreHeld(t *testing.T) {
 	for _, strategy := range []string{"p2c", "leastconn", "roundrobin", "hash"} {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://10.0.0.1#weight=2", "-origin", "rtsp://10.0.0.2")
@@ -45,8 +44,7 @@ func TestWeightsAreHeld(t *testing.T) {
 	}
 }
 
-// Hashing draws lots, so that two given origins may be further apart; on average
-// over many pairs they are not.
+// Hashing may deviate from the weights for one pair of origins, but matches them on average over many pairs.
 func TestHashHoldsWeightsOnAverage(t *testing.T) {
 	heavy := 0
 	for i := range 100 {
@@ -58,12 +56,12 @@ func TestHashHoldsWeightsOnAverage(t *testing.T) {
 	}
 }
 
-// Many who choose at once must not all see the same load.
+// Concurrent dials are spread evenly, because each sees the load of the others.
 func TestManyAtOnce(t *testing.T) {
 	for _, strategy := range []string{"p2c", "leastconn", "roundrobin"} {
 		first, _ := proxytest.Listen(t, "127.0.0.1")
 		second, _ := proxytest.Listen(t, "127.0.0.1")
-		synctest.Test(t, func(t *testing.T) { // no dial takes so long that another is tried beside it
+		synctest.Test(t, func(t *testing.T) { // the fake clock prevents fallback dials
 			b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://"+first+"#weight=2", "-origin", "rtsp://"+second)
 			b.Dial = func(_ context.Context, network, addr string) (net.Conn, error) { return net.Dial(network, addr) }
 			var wg sync.WaitGroup
@@ -85,7 +83,7 @@ func TestManyAtOnce(t *testing.T) {
 	}
 }
 
-// Not even when all have chosen before the first enters.
+// Reservations spread the load even if all selections happen before the first session starts.
 func TestReservationsCount(t *testing.T) {
 	for _, strategy := range []string{"p2c", "leastconn"} {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://a#weight=2", "-origin", "rtsp://b")
@@ -106,7 +104,7 @@ func TestReservationsCount(t *testing.T) {
 	}
 }
 
-// Requests that come one by one find everybody idle, and are shared all the same.
+// Sequential requests are spread over the origins although all of them are idle.
 func TestOneByOne(t *testing.T) {
 	for _, strategy := range []string{"p2c", "leastconn", "roundrobin"} {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "http://a#weight=2", "-origin", "http://b")
@@ -163,8 +161,8 @@ func TestLeastBusyOfAll(t *testing.T) {
 	}
 }
 
-// The busiest of three is never chosen, the least busy most often but not always:
-// that is what keeps edges from all running to the same origin.
+// Of three origins, p2c never picks the busiest, and picks the least busy most often but not always. That keeps edges
+// from all converging on one origin.
 func TestPowerOfTwo(t *testing.T) {
 	picks := map[string]int{}
 	for range 9000 {
@@ -204,7 +202,7 @@ func TestHashIsStable(t *testing.T) {
 	}
 }
 
-// One famous stream fills its origin up to the bound, and then the next one.
+// A popular stream fills its origin up to the load bound, and then spills over to the next.
 func TestHashBound(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
 	q := originQuery{http: true, path: "/", stickyKey: "/famous"}
@@ -231,8 +229,7 @@ func TestHashBound(t *testing.T) {
 	}
 }
 
-// A stick key hashes whatever the flag says, and without one the flag's hash goes
-// by the path.
+// A sticky key is hashed under every strategy. Without one, the hash strategy uses the path.
 func TestStickyKey(t *testing.T) {
 	first := func(b *Balancer, q originQuery) string {
 		all, err := b.candidates(q)
@@ -270,7 +267,7 @@ func TestReservationsExpire(t *testing.T) {
 	}
 }
 
-// A pick is made for each request, under a lock.
+// BenchmarkPick measures one selection, which runs under the balancer's lock for every request.
 func BenchmarkPick(b *testing.B) {
 	for _, strategy := range strategies {
 		for _, n := range []int{2, 20, 1000} {

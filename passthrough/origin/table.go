@@ -2,17 +2,17 @@ package origin
 
 import "slices"
 
-// A directory says which origins there are for a path. Each site stands in the pools of its paths,
-// and has the origins that its name stands for. The balancer's lock guards it.
+// An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
+// has one origin per resolved address. Balancer.mu guards it.
 type originTable struct {
-	sites   []*originConfig // in the order they were given, sources last, and then those that were discovered
+	sites   []*originConfig // -origin entries in order, then sources, then discovered origins
 	pools   []*pool
-	sources map[string]*pool            // by path
+	sources map[string]*pool            // keyed by path
 	origins map[*originConfig][]*origin // has an entry for every element of sites
 	byName  map[string]*origin          // built on demand by named; nil after any change
 }
 
-// newDirectory returns one whose sites have no origins yet.
+// newOriginTable returns a table whose entries have no origins yet.
 func newOriginTable(origins, sources []*originConfig) originTable {
 	t := originTable{sites: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*originConfig][]*origin{}}
 	for _, s := range t.sites {
@@ -31,7 +31,7 @@ func newSourcePool(s *originConfig) *pool {
 	return &pool{path: s.source, source: true, sites: []*originConfig{s}, rr: roundRobinState{}}
 }
 
-// all returns the origins of all sites, in their order.
+// all returns the origins of all entries, in order.
 func (t *originTable) all() (all []*origin) {
 	for _, s := range t.sites {
 		all = append(all, t.origins[s]...)
@@ -50,8 +50,8 @@ func (t *originTable) lookup(name string) *origin {
 	return t.byName[name]
 }
 
-// pool returns the pool of a path: that of a source, or the one with the longest
-// prefix that ends where a segment does.
+// pool returns the pool for path: that of a source with exactly this path, or else the one with the longest prefix that
+// ends at a segment boundary.
 func (t *originTable) pool(web bool, path string) *pool {
 	if p := t.sources[path]; p != nil && !web {
 		return p
@@ -65,7 +65,7 @@ func (t *originTable) pool(web bool, path string) *pool {
 	return best
 }
 
-// add puts a site in the pools of its paths.
+// add adds an entry to the pools of its path prefixes.
 func (t *originTable) add(s *originConfig) {
 	for _, path := range s.paths {
 		i := slices.IndexFunc(t.pools, func(p *pool) bool { return p.http == s.isHTTP() && p.path == path })
@@ -77,10 +77,10 @@ func (t *originTable) add(s *originConfig) {
 	}
 }
 
-// replace sets the origins of a site, and what its pools have of it.
+// replace sets the origins of a configuration entry and updates its pools.
 func (t *originTable) replace(s *originConfig, origins []*origin) {
 	if _, ok := t.origins[s]; !ok {
-		return // it has gone while its name was looked up
+		return // removed while its hostname was being resolved
 	}
 	t.origins[s], t.byName = origins, nil
 	for _, p := range t.pools {
@@ -93,7 +93,7 @@ func (t *originTable) replace(s *originConfig, origins []*origin) {
 	}
 }
 
-// remove takes out a site, and pools that have no other.
+// remove deletes an entry, and any pools that become empty.
 func (t *originTable) remove(s *originConfig) {
 	t.sites = slices.DeleteFunc(t.sites, func(x *originConfig) bool { return x == s })
 	delete(t.origins, s)
@@ -111,7 +111,7 @@ func (t *originTable) prune() {
 	t.pools = slices.DeleteFunc(t.pools, func(p *pool) bool { return len(p.sites) == 0 })
 }
 
-// regroup puts sites that are new into their pools, and takes out those that are gone.
+// regroup updates the pools after a reload: it adds new entries and drops removed ones.
 func (t *originTable) regroup(configs []*originConfig, kept map[*originConfig]bool, successors map[*originConfig][]*origin) {
 	for _, p := range t.pools {
 		p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(s *originConfig) bool { return !s.discovered && !kept[s] })

@@ -8,34 +8,33 @@ import (
 )
 
 const (
-	// idleBeats is for how many beats nothing may come before a leg waits for its
-	// socket as others do: it is paused, or at its end.
+	// maxIdleTicks is the number of ticks without data after which a batchReader blocks on the socket instead of
+	// polling. The stream is then paused or has ended.
 	maxIdleTicks = 10
-	// lowWater is how much an origin may send before the socket wakes anybody up
-	// between two beats, in bytes.
+	// lowWater is the SO_RCVLOWAT value, in bytes, that suppresses socket wake-ups between ticks.
 	lowWater = 64 << 10
 )
 
-// A beatReader reads from an origin. While media comes, it leaves what arrives in
-// the socket until the next beat, and then reads all there is. It is for one
-// goroutine; media may be set by any.
+// A batchReader reads from an origin's socket in batches. While media is playing, it leaves data in the socket until
+// the next tick and then reads all of it, which saves wake-ups. Only isPlaying and interrupt may be used concurrently
+// with Read.
 type batchReader struct {
 	conn      net.Conn
-	raw       syscall.RawConn // nil: no beat, TLS, or a system that cannot
+	raw       syscall.RawConn // nil if batching is disabled, or unsupported (TLS, non-Unix)
 	isPlaying atomic.Bool
 	interval  time.Duration
-	epoch     time.Time // beats are counted from then, the same for all
-	lowWater  int       // how many bytes wake up who waits for the socket
+	epoch     time.Time // origin of the tick schedule, shared by all readers
+	lowWater  int       // current SO_RCVLOWAT
 
-	peekFunc func(fd uintptr) bool // g.peek, bound once
-	pollFunc func(fd uintptr)      // the same, once only
-	readable bool                  // something can be read, were it the end
-	isReady  bool                  // ready has said so
-	full     bool                  // the last read found so much that there may well be more
+	peekFunc func(fd uintptr) bool // peek as a method value, allocated once
+	pollFunc func(fd uintptr)      // peek without waiting, allocated once
+	readable bool                  // the last peek found data or EOF
+	isReady  bool                  // waitReadable has succeeded since the last read
+	full     bool                  // the last read was large, so more data is probably waiting
 
-	interrupted atomic.Bool // whoever reads is to come back at once
-	deferBudget int         // how many nudges are not heeded: what is read must not be lost
-	deferred    bool        // one was not
+	interrupted atomic.Bool // the current read should return immediately
+	deferBudget int         // number of interrupts to postpone, to avoid losing a partial message
+	deferred    bool        // an interrupt has been postponed
 }
 
 func newBatchReader(c net.Conn, beat time.Duration, began time.Time) *batchReader {
@@ -48,7 +47,7 @@ func newBatchReader(c net.Conn, beat time.Duration, began time.Time) *batchReade
 	return r
 }
 
-// Read implements io.Reader.
+// Read implements [io.Reader].
 func (r *batchReader) Read(b []byte) (n int, err error) {
 	for {
 		if err = r.waitReadable(); err == nil {
@@ -63,8 +62,8 @@ func (r *batchReader) Read(b []byte) (n int, err error) {
 	}
 }
 
-// undisturbed does what reads something that must be read in one go. One nudge waits for
-// that; who takes longer than until the next may be gone in the middle.
+// deferInterrupt calls read, which must consume a whole message, and postpones one interrupt until it returns. A second
+// interrupt takes effect, since the origin may have died mid-message.
 func (r *batchReader) deferInterrupt(read func()) {
 	r.deferBudget = 1
 	read()
@@ -74,8 +73,7 @@ func (r *batchReader) deferInterrupt(read func()) {
 	}
 }
 
-// ready waits until the next Read has something, so that nobody has to hold a
-// buffer while nothing comes.
+// waitReadable blocks until Read has data, so that the caller holds no buffer while the connection is idle.
 func (r *batchReader) waitReadable() error {
 	if r.raw == nil || r.isReady {
 		return nil
@@ -101,29 +99,27 @@ func (r *batchReader) waitReadable() error {
 	return nil
 }
 
-// nudge has who reads come back, with an error that says that time is over; calm
-// lets him read again.
+// interrupt makes pending and future reads fail with os.ErrDeadlineExceeded until clearInterrupt is called.
 func (r *batchReader) interrupt() {
 	r.interrupted.Store(true)
-	r.conn.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // closed: the next read says it
+	r.conn.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // if the connection is closed, the next read reports it
 }
 
 func (r *batchReader) clearInterrupt() {
 	r.interrupted.Store(false)
-	r.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // likewise
+	r.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // if the connection is closed, the next read reports it
 }
 
-// peek finds out whether there is something to be read; it is called again when
-// the socket has more.
+// peek checks whether the socket is readable. RawConn.Read calls it again after each wake-up until it returns true.
 func (r *batchReader) peek(fd uintptr) bool {
 	r.readable = isReadable(fd)
 	return r.readable
 }
 
-// wakeAt says how many bytes are to wake up who waits for the socket.
+// setLowWater sets the number of buffered bytes that wake a goroutine blocked on the socket.
 func (r *batchReader) setLowWater(low int) {
 	if low != r.lowWater {
 		r.lowWater = low
-		r.raw.Control(func(fd uintptr) { setLowWater(fd, low) }) //nolint:errcheck // closed: the next read says it
+		r.raw.Control(func(fd uintptr) { setLowWater(fd, low) }) //nolint:errcheck // if the connection is closed, the next read reports it
 	}
 }

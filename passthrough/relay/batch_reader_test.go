@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// tcpPair are the two ends of a connection.
+// tcpPair returns both ends of a loopback TCP connection.
 func tcpPair(t testing.TB) (near, far net.Conn) {
 	t.Helper()
 	addr, conns := proxytest.Listen(t, "127.0.0.1")
@@ -31,8 +31,8 @@ func writeString(t testing.TB, c net.Conn, s string) {
 	}
 }
 
-// gathering reads from a socket in made-up time, in which beats are exact: all that it reads has come
-// before.
+// withBatchReader runs do with a batchReader on a real socket and a fake clock, which makes ticks exact. Data must be
+// written before it is read.
 func withBatchReader(t *testing.T, beat time.Duration, do func(t *testing.T, g *batchReader, far net.Conn)) {
 	t.Helper()
 	near, far := tcpPair(t)
@@ -43,7 +43,7 @@ func withBatchReader(t *testing.T, beat time.Duration, do func(t *testing.T, g *
 	})
 }
 
-// wantRead fails the test unless this is read, at that time after the first beat.
+// wantRead checks that the next read returns want at the given time after the reader's epoch.
 func wantRead(t testing.TB, g *batchReader, want string, at time.Duration) {
 	t.Helper()
 	b := make([]byte, 4)
@@ -53,8 +53,8 @@ func wantRead(t testing.TB, g *batchReader, want string, at time.Duration) {
 	}
 }
 
-// TestBeatReaderLumps: while media comes, what arrives between two beats is one read, and the end
-// is noticed with the next.
+// During playback, everything that arrives between two ticks is returned by one read, and EOF is detected on the next
+// tick.
 func TestBatchReaderBatches(t *testing.T) {
 	const beat = 40 * time.Millisecond
 	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
@@ -68,7 +68,7 @@ func TestBatchReaderBatches(t *testing.T) {
 	})
 }
 
-// TestBeatReaderFull: what did not fit is read without waiting for the next beat.
+// Data that did not fit in the buffer is read without waiting for the next tick.
 func TestBatchReaderFullBuffer(t *testing.T) {
 	const beat = 40 * time.Millisecond
 	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
@@ -78,20 +78,18 @@ func TestBatchReaderFullBuffer(t *testing.T) {
 	})
 }
 
-// TestBeatReaderBeats: all legs wake up at the same time, so that the processor may
-// sleep between.
+// Ticks are aligned to the shared epoch, so that all readers wake together and the CPU can sleep in between.
 func TestBatchReaderSharedTick(t *testing.T) {
 	const beat = 40 * time.Millisecond
 	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
 		g.epoch = g.epoch.Add(-time.Hour)
-		time.Sleep(beat / 3) // it begins between two
+		time.Sleep(beat / 3) // start between two ticks
 		writeString(t, far, "x")
 		wantRead(t, g, "x", time.Hour+beat)
 	})
 }
 
-// TestBeatReaderWaits: where nothing comes for long, it is noticed at once when
-// something does, and the end as well.
+// An idle reader detects new data and EOF immediately.
 func TestBatchReaderIdle(t *testing.T) {
 	near, far := tcpPair(t)
 	g := newBatchReader(near, time.Millisecond, time.Now())
@@ -110,7 +108,7 @@ func TestBatchReaderIdle(t *testing.T) {
 	}()
 	idle := time.NewTimer(3 * maxIdleTicks * time.Millisecond)
 	<-idle.C
-	writeString(t, far, "x") // one byte wakes it up: it is not left at the mark of busy times
+	writeString(t, far, "x") // a single byte must wake it, so SO_RCVLOWAT must have been reset
 	if got := <-read; got != "x" {
 		t.Errorf("read %q", got)
 	}
@@ -120,7 +118,7 @@ func TestBatchReaderIdle(t *testing.T) {
 	}
 }
 
-// TestBeatReaderClosed: a leg that is closed does not wait any more.
+// Closing the connection unblocks the reader.
 func TestBatchReaderClosed(t *testing.T) {
 	near, _ := tcpPair(t)
 	g := newBatchReader(near, time.Millisecond, time.Now())
@@ -137,14 +135,14 @@ func TestBatchReaderClosed(t *testing.T) {
 	}
 }
 
-// TestBeatReaderPlain: what is no socket is read as it comes.
+// A connection without a socket is read without batching.
 func TestBatchReaderWithoutSocket(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	g := newBatchReader(near, time.Hour, time.Now())
 	g.isPlaying.Store(true)
 	go func() {
-		io.WriteString(far, "x") //nolint:errcheck // the read says it
+		io.WriteString(far, "x") //nolint:errcheck // the read reports the error
 		far.Close()
 	}()
 	b := make([]byte, 9)

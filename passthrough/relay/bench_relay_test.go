@@ -14,9 +14,8 @@ import (
 	"weir/proxy/udp"
 )
 
-// BenchmarkRelayMedia: packets that are handed on in a second of CPU. The viewers
-// are in this process and cost some of it: "direct" is they alone. Making the
-// packets is not counted. Nothing is allocated for a packet.
+// BenchmarkRelayMedia measures forwarded packets per CPU second, and checks that forwarding does not allocate. The
+// viewers run in this process; "direct" measures their cost alone. The cost of sending the packets is excluded.
 func BenchmarkRelayMedia(b *testing.B) {
 	b.Run("direct", func(b *testing.B) {
 		benchMedia(b, func() (net.Conn, io.Reader) {
@@ -36,8 +35,8 @@ func BenchmarkRelayMedia(b *testing.B) {
 				if media == nil {
 					media = p.Conn
 				}
-				p.Conn.SetDeadline(time.Time{}) //nolint:errcheck // the read says it
-				l.c.SetDeadline(time.Time{})    //nolint:errcheck // the write says it
+				p.Conn.SetDeadline(time.Time{}) //nolint:errcheck // the read reports the error
+				l.c.SetDeadline(time.Time{})    //nolint:errcheck // the write reports the error
 				return l.c, media
 			})
 		}
@@ -54,30 +53,29 @@ func BenchmarkRelayMedia(b *testing.B) {
 }
 
 func datagrams(pair *udp.Pair) io.Reader {
-	pair.RTP.SetDeadline(time.Time{}) //nolint:errcheck // the read says it
+	pair.RTP.SetDeadline(time.Time{}) //nolint:errcheck // the read reports the error
 	return pair.RTP
 }
 
 const (
 	benchSessions = 40
-	benchPackets  = 8 // of a picture
+	benchPackets  = 8 // packets per video frame
 )
 
-// benchMedia sends one picture on each connection every 40 ms, packet by packet,
-// as real origins do.
+// benchMedia sends one video frame on each connection every 40 ms, with one write per packet as real origins do.
 func benchMedia(b *testing.B, open func() (origin net.Conn, viewer io.Reader)) {
 	var origins []net.Conn
 	var viewers sync.WaitGroup
-	b.Cleanup(viewers.Wait) // the last of all: by then they are closed
+	b.Cleanup(viewers.Wait) // runs last, after the connections are closed
 	for range benchSessions {
 		origin, viewer := open()
 		origins = append(origins, origin)
-		viewers.Go(func() { io.CopyBuffer(io.Discard, struct{ io.Reader }{viewer}, make([]byte, 128<<10)) }) //nolint:errcheck // until it is closed
+		viewers.Go(func() { io.CopyBuffer(io.Discard, struct{ io.Reader }{viewer}, make([]byte, 128<<10)) }) //nolint:errcheck // runs until the connection is closed
 	}
 	packet := interleavedFrame(0, make([]byte, 1200))
 	picture := time.NewTicker(40 * time.Millisecond)
 	defer picture.Stop()
-	runtime.LockOSThread() // its CPU is that of the origins
+	runtime.LockOSThread() // this thread plays the origins, and selfCPU excludes it
 	defer runtime.UnlockOSThread()
 	began, allocated := selfCPU(), mallocs()
 	b.ReportAllocs()
@@ -104,12 +102,12 @@ func benchMedia(b *testing.B, open func() (origin net.Conn, viewer io.Reader)) {
 	}
 }
 
-// cpu is what this process has used so far, but for the calling thread.
+// selfCPU returns the CPU time of this process, excluding the calling thread.
 func selfCPU() time.Duration {
-	const thread = 1 // RUSAGE_THREAD, which package syscall does not have
+	const thread = 1 // RUSAGE_THREAD, which package syscall does not define
 	var all, own syscall.Rusage
-	syscall.Getrusage(syscall.RUSAGE_SELF, &all) //nolint:errcheck // it cannot fail for oneself
-	syscall.Getrusage(thread, &own)              //nolint:errcheck // likewise
+	syscall.Getrusage(syscall.RUSAGE_SELF, &all) //nolint:errcheck // cannot fail with these arguments
+	syscall.Getrusage(thread, &own)              //nolint:errcheck // cannot fail with these arguments
 	return time.Duration(all.Utime.Nano() + all.Stime.Nano() - own.Utime.Nano() - own.Stime.Nano())
 }
 

@@ -8,15 +8,14 @@ import (
 	"weir/proxy/wire"
 )
 
-// A viewerTracks is what a viewer knows of a stream from an origin that has described it to him:
-// another one, to which his sessions have moved, may name the tracks and number their
-// payload types in a way of its own. It is never changed.
+// viewerTracks is the SDP and the control URLs that the viewer received from its first origin. After a failover, the
+// new origin may use different control URLs and payload types. It is immutable.
 type viewerTracks struct {
 	sdp      *sdp.Session
-	controls []string // the controls, by medium, as the viewer knows them
+	controls []string // control URL of each media section, in the viewer's form
 }
 
-// viewerTracks is what the leg's viewer knows of the stream, nil if nothing; mu is held.
+// viewerTracks returns the viewer's view of the stream, or nil if there is no SDP. uc.mu must be held.
 func (uc *upstreamConn) viewerTracks() *viewerTracks {
 	if uc.originalTracks != nil || uc.sdp == nil {
 		return uc.originalTracks
@@ -28,8 +27,8 @@ func (uc *upstreamConn) viewerTracks() *viewerTracks {
 	return t
 }
 
-// medium finds the medium that a viewer's SETUP is for, by its control, as he knows it;
-// -1 if that is not known. types are his payload types where the origin has others.
+// findMedia returns the media section of the viewer's SDP that a SETUP URL refers to, or index -1. types maps the
+// origin's payload types to the viewer's if they differ.
 func (uc *upstreamConn) findMedia(url string) (index int, m sdp.Media, types *sdp.PayloadTypeMap) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -45,8 +44,8 @@ func (uc *upstreamConn) findMedia(url string) (index int, m sdp.Media, types *sd
 	return -1, sdp.Media{}, nil
 }
 
-// renames has the viewer's names for tracks lead to those of the next origin, which has
-// answered DESCRIBE with res. It reports false where that cannot be.
+// mapControls aliases the viewer's control URLs to those in the new origin's DESCRIBE response res. It returns false if
+// a track cannot be mapped.
 func (m *migration) mapControls(t *viewerTracks, res *wire.Response) bool {
 	base := cmp.Or(res.Header.Get("Content-Base"), res.Header.Get("Content-Location"))
 	if _, _, _, absolute := splitURL(base); !absolute {
@@ -70,21 +69,21 @@ func (m *migration) mapControls(t *viewerTracks, res *wire.Response) bool {
 	return true
 }
 
-// An alias is a track that an origin calls other than its viewer.
+// A controlAlias maps the control URL that the viewer knows for a track to that of the current origin.
 type controlAlias struct {
-	name   string // by the viewer, absolute or relative
-	viewer string // the same, and once he has asked for it, how he did
-	origin string // absolute
+	name   string // from the viewer's SDP; absolute or relative
+	viewer string // initially name; later the URL that the viewer requested
+	origin string // absolute URL on the current origin
 }
 
-// rename has names of tracks mean others; nil: none does any more.
+// setAliases replaces the control URL aliases.
 func (u *urlMapper) setAliases(all []controlAlias) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.aliases = all
 }
 
-// renamed is what the origin calls a track, if it calls it otherwise than the viewer.
+// aliasToOrigin returns the origin's URL for a track that the viewer knows by an alias.
 func (u *urlMapper) aliasToOrigin(asked string) (origin string, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -97,7 +96,7 @@ func (u *urlMapper) aliasToOrigin(asked string) (origin string, ok bool) {
 	return "", false
 }
 
-// known is what the viewer calls a track, if he calls it otherwise than the origin.
+// aliasToViewer returns the viewer's alias for a track URL of the origin.
 func (u *urlMapper) aliasToViewer(origin string) (viewer string, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -109,5 +108,5 @@ func (u *urlMapper) aliasToViewer(origin string) (viewer string, ok bool) {
 	return "", false
 }
 
-// stream is what the origin calls the stream.
+// originURL returns the stream's URL on the origin.
 func (u *urlMapper) originURL() string { return u.origin + u.originPath + u.originQuery }

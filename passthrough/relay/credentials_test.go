@@ -8,7 +8,7 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// TestRelayEdgeCredentials: those in the origin's URL are the edge's own.
+// The edge uses the credentials in the origin's URL, and hides them and the challenge from the viewer.
 func TestRelayEdgeCredentials(t *testing.T) {
 	o := testOrigin(t, "u", "s3cret")
 	e := newEdge(t, testOptions, strings.Replace(o.URL(), "//", "//u:s3cret@", 1))
@@ -24,7 +24,7 @@ func TestRelayEdgeCredentials(t *testing.T) {
 	}
 }
 
-// TestRelayBasic: an origin that asks for it in the middle of a session.
+// The edge responds to Basic challenges, and to a new challenge in the middle of a session.
 func TestRelayBasicAuth(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, strings.Replace(f.url(), "//", "//u:s3cret@", 1))
@@ -56,8 +56,7 @@ func TestRelayBasicAuth(t *testing.T) {
 	}
 }
 
-// TestRelayViewerCredentials: without any of the edge's, the origin and the viewer
-// have that out between them.
+// If the edge has no credentials, the viewer authenticates to the origin end to end.
 func TestRelayViewerCredentials(t *testing.T) {
 	o := testOrigin(t, "u", "s3cret")
 	e := newEdge(t, testOptions, o.URL())

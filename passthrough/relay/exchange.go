@@ -14,43 +14,42 @@ import (
 	"weir/proxy/wire"
 )
 
-// Bounds of what is tried for one request before there is a session.
+// Limits on the retries and redirects of one request outside a session.
 const (
 	maxRetries   = 3
 	maxRedirects = 3
 )
 
-// An exchange is a request on its way to an origin and back.
+// An exchange is one RTSP request to an origin, together with the state needed to deliver its response.
 type exchange struct {
-	conn            *viewerConn          // who is to be answered; nil: nobody, it is our own
-	req             *wire.Request        // as the viewer sent it
-	session         *session             // that it names; nil for none
-	upstream        *upstreamConn        // that it goes by
-	setup           *pendingSetup        // of a SETUP
-	transport       string               // its Transport
-	cseq            string               // ours, by which the origin's answer is known
-	authRetried     bool                 // sent once more, with credentials
-	paused          bool                 // by a PAUSE that the origin may yet refuse
-	originSessionID string               // the session's id at the origin, where session is not there yet
-	onResponse      func(*wire.Response) // is told of the answer by the leg's goroutine; nil: nobody
-	done            chan exchangeResult  // who waits for the answer; nil: nobody does
-	response        []byte               // for the viewer, once there is one; conn.mu
+	conn            *viewerConn          // receives the response; nil for the relay's own requests
+	req             *wire.Request        // as sent by the viewer
+	session         *session             // named by the Session header; nil if none
+	upstream        *upstreamConn        // connection on which it is sent
+	setup           *pendingSetup        // resources reserved for a SETUP
+	transport       string               // Transport header for the origin
+	cseq            string               // CSeq on the upstream connection, to match the response
+	authRetried     bool                 // already resent with credentials
+	paused          bool                 // this PAUSE cleared session.playing; undone if the origin refuses
+	originSessionID string               // overrides the session's upstream ID, during a migration
+	onResponse      func(*wire.Response) // optional; called on the upstream goroutine
+	done            chan exchangeResult  // receives the result of a synchronous request; otherwise nil
+	response        []byte               // encoded response for the viewer; guarded by conn.mu
 }
 
-// An outcome is what became of an exchange.
+// An exchangeResult is the response to an exchange, or its error.
 type exchangeResult struct {
 	res *wire.Response
 	err error
 }
 
-// open brings a request to an origin before there is a session, and its answer
-// back. An origin that fails before it has said anything makes room for the
-// next, and a redirect is followed here: many viewers cannot, and none is to
-// know where origins are.
+// forwardSessionless forwards a request on a connection that has no session yet, and waits for the response. If the
+// origin fails before responding, it tries the next one. It follows redirects itself, because many players cannot and
+// origin addresses must stay hidden.
 func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error {
 	want := proxy.DialRequest{Path: c.rc.Viewer.Path}
-	var target *url.URL        // that a redirect names
-	var silent []*upstreamConn // that ended before they said anything
+	var target *url.URL        // set by a redirect
+	var silent []*upstreamConn // connections that closed without any response
 	for tries, redirects := 0, 0; ; {
 		if err := c.ensureUpstream(ctx, ex, want, target); err != nil {
 			return err
@@ -62,7 +61,7 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error
 		}
 		switch {
 		case err == nil && !isRedirect(res):
-			for _, s := range silent { // where another answers, it was not the request
+			for _, s := range silent { // another origin responded, so the request did not cause these failures
 				s.link.Fail(s.cause())
 			}
 			return uc.finishExchange(ex, res)
@@ -89,7 +88,7 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error
 	}
 }
 
-// location is where a redirect points.
+// redirectTarget returns the absolute URL in the Location header of a redirect.
 func redirectTarget(res *wire.Response) (*url.URL, error) {
 	u, err := url.Parse(res.Header.Get("Location"))
 	if err != nil || u.Host == "" {
@@ -102,8 +101,8 @@ func isRedirect(res *wire.Response) bool {
 	return res.Code >= 300 && res.Code < 400 && res.Code != 304 && res.Header.Get("Location") != ""
 }
 
-// reach makes sure that there is a leg. That it was there does not say that it
-// still is: origins close what has been idle, or was not let in.
+// ensureUpstream assigns ex an open upstream connection, dialing one if necessary. The previous one may be gone, since
+// origins close idle and unauthenticated connections.
 func (c *viewerConn) ensureUpstream(ctx context.Context, ex *exchange, want proxy.DialRequest, target *url.URL) error {
 	if uc := c.upstream.Load(); uc != nil && !uc.isClosed() {
 		ex.upstream = uc
@@ -111,9 +110,9 @@ func (c *viewerConn) ensureUpstream(ctx context.Context, ex *exchange, want prox
 	}
 	uc, err := c.dial(ctx, ex.req.URL, want, target)
 	switch {
-	case err != nil && len(want.Avoid) > 0 && proxy.Refused(err).Err == nil: // nobody was left to be dialled
-		return c.upstream.Load().cause() // the last one that was there says why
-	case err != nil && target != nil: // and to nobody who is not known
+	case err != nil && len(want.Avoid) > 0 && proxy.Refused(err).Err == nil: // no origin was left to dial
+		return c.upstream.Load().cause() // report the failure of the last origin instead
+	case err != nil && target != nil: // redirects are followed only to known origins
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s: %w", target.Host, err)}
 	case err != nil:
 		return err
@@ -123,8 +122,8 @@ func (c *viewerConn) ensureUpstream(ctx context.Context, ex *exchange, want prox
 	return nil
 }
 
-// known is the answer to a request that the origin need not be asked: an earlier rung has, in the same words. It
-// is given once.
+// cachedDescribe returns the DESCRIBE response that an earlier mode obtained on this connection, if it matches req. The
+// response is used at most once.
 func (uc *upstreamConn) cachedDescribe(req *wire.Request) *wire.Response {
 	found := uc.described
 	uc.described = nil
@@ -137,7 +136,7 @@ func (uc *upstreamConn) cachedDescribe(req *wire.Request) *wire.Response {
 	return found.Answer
 }
 
-// ask sends a request and waits for its answer.
+// roundTrip sends a request and waits for its response.
 func (uc *upstreamConn) roundTrip(ctx context.Context, ex *exchange) (*wire.Response, error) {
 	ex.done, ex.authRetried = make(chan exchangeResult, 1), false
 	if err := uc.forward(ctx, ex); err != nil {
@@ -146,7 +145,7 @@ func (uc *upstreamConn) roundTrip(ctx context.Context, ex *exchange) (*wire.Resp
 	return ex.wait(ctx)
 }
 
-// wait waits for the answer to a request that has been sent with done.
+// wait blocks until the result arrives on ex.done or ctx ends.
 func (ex *exchange) wait(ctx context.Context) (*wire.Response, error) {
 	select {
 	case o := <-ex.done:
@@ -156,9 +155,8 @@ func (ex *exchange) wait(ctx context.Context) (*wire.Response, error) {
 	}
 }
 
-// forward sends a viewer's request. The answer comes by answered, from the leg's
-// goroutine, unless somebody waits for it. While the leg's sessions move to
-// another origin it waits, too.
+// forward sends a viewer's request to the origin. Unless ex.done is set, the upstream goroutine delivers the response
+// through finishExchange. During a migration the request is parked until the new origin is ready.
 func (uc *upstreamConn) forward(ctx context.Context, ex *exchange) error {
 	for {
 		next, parked := uc.park(ex)
@@ -177,17 +175,16 @@ func (uc *upstreamConn) forward(ctx context.Context, ex *exchange) error {
 		if err == nil || !uc.isMigrating() || ex.done != nil {
 			return err
 		}
-		ex.dropSetup() // the origin has gone meanwhile
+		ex.dropSetup() // the connection failed in the meantime, and a migration has begun
 		ex.transport = ""
 	}
 }
 
-// answered passes an origin's answer on to the viewer, changed as he must see it,
-// and does what it means.
+// finishExchange applies an origin's response to the session state, rewrites it and sends it to the viewer.
 func (uc *upstreamConn) finishExchange(ex *exchange, res *wire.Response) error {
 	out := responseRewrite{session: uc.sessionHeader(ex.session)}
-	switch { // what has ended has done so before the viewer hears of it: he may ask on at once
-	case isRedirect(res): // in the middle of a session: nobody can follow
+	switch { // update the state first, because the viewer may send its next request immediately
+	case isRedirect(res): // a redirect cannot be followed within a session
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s", res.Header.Get("Location"))}
 	case res.Code == 454 && ex.session != nil:
 		ex.dropSetup()
@@ -201,7 +198,7 @@ func (uc *upstreamConn) finishExchange(ex *exchange, res *wire.Response) error {
 	case ex.req.Method == "TEARDOWN" && ex.session != nil && res.Code == 200:
 		ex.session.end("TEARDOWN")
 	case res.Code != 200 && ex.paused:
-		ex.session.playing.Store(true) // still
+		ex.session.playing.Store(true) // the origin refused the PAUSE
 	case res.Code != 200:
 	case ex.req.Method == "DESCRIBE":
 		uc.handleDescribe(res)
@@ -220,19 +217,19 @@ func (uc *upstreamConn) finishExchange(ex *exchange, res *wire.Response) error {
 	return nil
 }
 
-// forViewer is an origin's answer as the viewer may see it.
+// rewriteResponse returns the viewer's version of an origin's response.
 func (uc *upstreamConn) rewriteResponse(ex *exchange, res *wire.Response, f responseRewrite) *wire.Response {
 	f.cseq, f.urls, f.credentials = ex.req.Header.Get("CSeq"), uc.urls, uc.hasCredentials
 	h := headerForViewer(res.Header, f)
-	if ex.session != nil && h.Get("RTP-Info") != "" && ex.session.splicers != nil { // what answers PLAY is of the leg's goroutine
+	// responses to PLAY are handled on the upstream goroutine, which owns splicers
+	if ex.session != nil && h.Get("RTP-Info") != "" && ex.session.splicers != nil {
 		editHeader(h, "RTP-Info", ex.session.rewriteRTPInfo)
 	}
 	return &wire.Response{Code: res.Code, Phrase: res.Phrase, Header: h, Body: uc.rewriteBody(res)}
 }
 
-// headerForViewer is an origin's header as the viewer may see it. A session that
-// is not ours to name is not named: some origins do before there is one, and
-// players would bring that name back.
+// headerForViewer rewrites an origin's headers for the viewer. It drops a Session header that has no session on the
+// edge: some origins send one before SETUP, and players would echo it.
 func headerForViewer(h wire.Header, f responseRewrite) wire.Header {
 	if f.session == "" {
 		h = withoutHeaders(h, "Session")
@@ -240,7 +237,7 @@ func headerForViewer(h wire.Header, f responseRewrite) wire.Header {
 	return responseHeader(h, f)
 }
 
-// described learns what a stream is, and makes its description the edge's.
+// handleDescribe records the base URL and the SDP from a DESCRIBE response.
 func (uc *upstreamConn) handleDescribe(res *wire.Response) {
 	if base := res.Header.Get("Content-Location"); base != "" {
 		uc.urls.learn(base)
@@ -250,7 +247,7 @@ func (uc *upstreamConn) handleDescribe(res *wire.Response) {
 	}
 }
 
-// body is an answer's body for the viewer.
+// rewriteBody returns the response body for the viewer. Only an SDP is rewritten.
 func (uc *upstreamConn) rewriteBody(res *wire.Response) []byte {
 	if isSDP(res) {
 		return sdp.WithAddressFamily(viewerSDP(res.Body, uc.urls), uc.viewer.rc.Viewer.Addr.Addr())

@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// TestFailoverTLSMute: an origin that takes the connection and says nothing of its
-// certificate is passed over, as one is that says nothing later.
+// Failover skips an origin that accepts the connection but stalls in the TLS handshake.
 func TestFailoverTLSHandshakeStalls(t *testing.T) {
 	got := failoverGap(t, func(st *memUpstream) {
 		st.origins[1].tls = &tls.Config{}
@@ -22,8 +21,7 @@ func TestFailoverTLSHandshakeStalls(t *testing.T) {
 	}
 }
 
-// TestFailoverHole: so is one whose dials do not come about, though that takes all the
-// time that one dial may take.
+// Failover skips an origin whose dials hang, after one dial timeout.
 func TestFailoverBlackhole(t *testing.T) {
 	f := func(what string, limit time.Duration, harm func(st *memUpstream)) {
 		t.Helper()
@@ -47,7 +45,7 @@ func TestFailoverBlackhole(t *testing.T) {
 	})
 }
 
-// TestFailoverHoleDial: the same with the balancer's own dials, which give up sooner.
+// Failover skips a blackholed origin when the real balancer dials.
 func TestFailoverBlackholeWithBalancer(t *testing.T) {
 	one, two, three := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
 	b := balancer(t, roundRobin, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(), "-origin", three.url())

@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// TestFailoverStays: where it is not safe to go on elsewhere the viewer's connection
-// ends in the same moment, and one line of the log says why. No other origin is asked
-// unless it may turn out to have something else.
+// If a failover is unsafe, the viewer is disconnected immediately and one log entry gives the reason. Another origin is
+// dialed only if its SDP is needed to decide.
 func TestFailoverBlockers(t *testing.T) {
 	f := func(what, why string, dials int, change func(st *memUpstream)) {
 		t.Helper()
@@ -58,8 +57,7 @@ func TestFailoverBlockers(t *testing.T) {
 	f("a stored stream", reasonSDPMismatch, 1, other(vodSDP(1, "10")))
 }
 
-// TestFailoverStaysSecret: media that its description calls encrypted is not
-// renumbered, whatever the viewer has called it.
+// A stream whose SDP declares SRTP does not fail over, whatever profile the viewer requested.
 func TestNoFailoverForSRTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one", "two")

@@ -15,7 +15,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// follows takes packets until the connection ends.
+// readAll checks the packets on channel 0 until the connection closes.
 func (f *continuityChecker) readAll(p *player) {
 	for {
 		m, err := p.In.Next()
@@ -28,9 +28,8 @@ func (f *continuityChecker) readAll(p *player) {
 	}
 }
 
-// TestFailoverHerd: origins die at once under many sessions. All go on, and the one that is
-// left is asked by a few at a time from each that died; so it is behind TLS, where shaking
-// hands is what costs it most.
+// When origins with many sessions die at once, all sessions survive, and the remaining origin sees a limited number of
+// concurrent setups. The limit also covers TLS handshakes, which are the most expensive step.
 func TestFailoverLimitsConcurrency(t *testing.T) {
 	const each, gap = 2 * maxMigrations, 200 * time.Millisecond
 	f := func(what string, die int, cfg *tls.Config) {
@@ -90,8 +89,8 @@ func TestFailoverLimitsConcurrency(t *testing.T) {
 	f("two of three behind TLS", 2, &tls.Config{Certificates: []tls.Certificate{proxytest.Certificate(t)}})
 }
 
-// A crowd is an origin that answers whoever asks, sends one packet to who plays,
-// and counts who does not play yet.
+// A countingOrigin is an RTSP server that accepts every request, sends one packet after PLAY, and counts concurrent
+// setups.
 type countingOrigin struct {
 	addr string
 	work sync.WaitGroup
@@ -132,7 +131,7 @@ func (c *countingOrigin) die() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, nc := range c.conns {
-		nc.(*net.TCPConn).SetLinger(0) //nolint:errcheck // it has gone already, then
+		nc.(*net.TCPConn).SetLinger(0) //nolint:errcheck // fails only if already closed
 		nc.Close()
 	}
 }
@@ -165,7 +164,7 @@ func (c *countingOrigin) serve(nc net.Conn) {
 		if req.Method == "PLAY" {
 			out = append(out, interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR))...)
 		}
-		nc.Write(out) //nolint:errcheck // the read says it
+		nc.Write(out) //nolint:errcheck // the read reports the error
 	}
 }
 
@@ -175,7 +174,7 @@ func (c *countingOrigin) enter(coming, asking int) {
 	c.load.add(coming, asking)
 }
 
-// at is how many sessions are at an origin.
+// sessionsAt returns the number of sessions on the named origin.
 func (e *edge) sessionsAt(origin string) (n int) {
 	for _, s := range e.relay.Status().(Status).Sessions {
 		if s.Origin == origin {
@@ -185,15 +184,16 @@ func (e *edge) sessionsAt(origin string) (n int) {
 	return n
 }
 
-// sessions is how many move at once in TestFailoverMany. A thousand need some 8000 files.
+// sessions is the number of viewers in TestFailoverMany. A thousand need about 8,000 file descriptors.
 var sessions = flag.Int("sessions", 40, "how many sessions move at once")
 
-// TestFailoverMany: many sessions move at once, and the origin that is left is
-// asked by a few at a time. It says how long that takes with real sockets.
+// Many sessions fail over at once on real sockets, with a limited number of concurrent setups. The test logs how long
+// that takes.
 func TestFailoverMany(t *testing.T) {
 	viewers := *sessions
 	one, two := newCountingOrigin(t), newCountingOrigin(t)
-	e := newEdge(t, testOptions, "rtsp://"+one.addr+"#weight=1000", "rtsp://"+two.addr) // one has all but a few at first
+	// nearly all sessions start on the first origin
+	e := newEdge(t, testOptions, "rtsp://"+one.addr+"#weight=1000", "rtsp://"+two.addr)
 	var all []*player
 	for n := range viewers {
 		all = append(all, e.dial(fmt.Sprintf("/cam%d", n)).Watch())
@@ -201,7 +201,7 @@ func TestFailoverMany(t *testing.T) {
 	two.mu.Lock()
 	two.load = setupLoad{}
 	two.mu.Unlock()
-	stays := map[string]bool{} // those that are at the other one from the start
+	stays := map[string]bool{} // paths of the sessions that start on the second origin
 	for _, s := range e.relay.Status().(Status).Sessions {
 		stays[s.Path] = s.Origin == two.addr
 	}

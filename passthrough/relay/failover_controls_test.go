@@ -5,12 +5,11 @@ import (
 	"testing"
 )
 
-// renamed has an origin name its tracks and number its payload types in a way of its own.
+// otherNames changes the control URLs and payload types in an SDP.
 var otherNames = strings.NewReplacer("trackID=", "streamid=", "AVP 96", "AVP 100 101", ":96", ":100")
 
-// TestFailoverNames: an origin that calls tracks and payload types otherwise goes on with a
-// session, and its viewer uses the names he knows; also for what he asks for later, and
-// with the origin after that.
+// A session fails over to an origin with different control URLs and payload types. The viewer keeps using the original
+// ones, also for later SETUP requests and after a second failover.
 func TestFailoverMapsControlURLs(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -46,7 +45,7 @@ func TestFailoverMapsControlURLs(t *testing.T) {
 		b[1] = b[1]&0x80 | pt
 		return interleavedFrame(0, b)
 	}
-	l2.write(append(from(101, 1), from(100, 2)...)) // of 101 the viewer knows nothing
+	l2.write(append(from(101, 1), from(100, 2)...)) // payload type 101 is not in the viewer's SDP
 	if pkt := p.WantPacket(7, 101); pkt[1] != 0x80|96 {
 		t.Errorf("payload type %d, and marker: %x", pkt[1]&0x7f, pkt[1])
 	}

@@ -14,9 +14,8 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A follower checks, packet by packet, that a track goes on: one SSRC, numbers
-// that follow one another, time stamps that do not go back by more than pictures
-// out of order may.
+// A continuityChecker verifies that a track has a constant SSRC, increasing sequence numbers and timestamps that never
+// decrease.
 type continuityChecker struct {
 	t       testing.TB
 	what    string
@@ -26,9 +25,9 @@ type continuityChecker struct {
 	ts      uint32
 	lost    int
 	packets int
-	at      time.Time     // the last packet
-	gap     time.Duration // the longest
-	jump    uint32        // the largest step of time stamps
+	at      time.Time     // arrival of the last packet
+	gap     time.Duration // longest time between packets
+	jump    uint32        // largest timestamp increment
 }
 
 func (f *continuityChecker) packet(pkt []byte) {
@@ -54,12 +53,12 @@ func (f *continuityChecker) packet(pkt []byte) {
 	f.packets++
 }
 
-// following is followers of both tracks of the clip, on channels 0 and 2.
+// newCheckers returns checkers for the test clip's video on channel 0 and audio on channel 2.
 func newCheckers(t testing.TB) map[byte]*continuityChecker {
 	return map[byte]*continuityChecker{0: {t: t, what: "video"}, 2: {t: t, what: "audio"}}
 }
 
-// take takes frames until done says so.
+// receiveUntil reads and checks frames until done returns true.
 func receiveUntil(p *player, fs map[byte]*continuityChecker, done func() bool) {
 	p.T.Helper()
 	end := time.Now().Add(proxytest.Timeout)
@@ -74,13 +73,12 @@ func receiveUntil(p *player, fs map[byte]*continuityChecker, done func() bool) {
 	}
 }
 
-// pairOf is two origins with the same clip, one of which has the edge's next
-// session.
+// twoOrigins starts two origins that serve the same clip.
 func twoOrigins(t testing.TB) (one, two *origintest.Origin) {
 	return testOrigin(t, "", ""), testOrigin(t, "", "")
 }
 
-// playing finds the one of two origins that somebody watches.
+// findPlaying waits until exactly one of the two origins has a playing session, and returns that one first.
 func findPlaying(t testing.TB, one, two *origintest.Origin) (at, other *origintest.Origin) {
 	t.Helper()
 	proxytest.WaitFor(t, "one of two plays", func() bool {
@@ -93,7 +91,7 @@ func findPlaying(t testing.TB, one, two *origintest.Origin) (at, other *originte
 	return at, other
 }
 
-// TestFailoverLive: origins die one after another, and the viewer sees a gap.
+// A live viewer survives the repeated death of its origin without losing sequence numbers.
 func TestFailoverLive(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -127,7 +125,7 @@ func TestFailoverLive(t *testing.T) {
 	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 }
 
-// TestFailoverTLS: from one origin behind TLS to another.
+// A session fails over between two RTSPS origins.
 func TestFailoverTLS(t *testing.T) {
 	t.Parallel()
 	cert := proxytest.Certificate(t)
@@ -152,8 +150,8 @@ func TestFailoverTLS(t *testing.T) {
 	}
 }
 
-// TestFailoverBeforeTheFirst: an origin dies when it has said what it will send, and has
-// sent nothing: the viewer gets what he was told of.
+// If an origin dies after PLAY but before its first packet, the viewer receives the SSRC and sequence number that were
+// announced.
 func TestFailoverBeforeFirstPacket(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -163,7 +161,7 @@ func TestFailoverBeforeFirstPacket(t *testing.T) {
 	l.describe(1)
 	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
-	l.setup("77") // of SSRC 1
+	l.setup("77") // announces SSRC 1
 	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.playAs("npt=now-", 300, 5000)
@@ -177,8 +175,7 @@ func TestFailoverBeforeFirstPacket(t *testing.T) {
 	}
 }
 
-// TestFailoverSilent: an origin that plays and has gone silent is left for another,
-// once.
+// A session moves to another origin when its origin stalls.
 func TestFailoverOnStall(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -203,8 +200,7 @@ func TestFailoverOnStall(t *testing.T) {
 	}
 }
 
-// TestFailoverSilentAlone: a viewer of an origin that is silent, and the only one,
-// stays.
+// A viewer stays connected through a stall of the only origin.
 func TestStallWithoutOtherOrigin(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -228,7 +224,7 @@ func TestStallWithoutOtherOrigin(t *testing.T) {
 	}
 }
 
-// leg is that of the edge's only connection.
+// upstream returns the upstream connection of the edge's only viewer.
 func (e *edge) upstream() *upstreamConn {
 	e.t.Helper()
 	return onlyUpstream(e.t, e.relay)
@@ -245,8 +241,7 @@ func onlyUpstream(t testing.TB, r *Relay) *upstreamConn {
 	return nil
 }
 
-// TestFailoverUDP: the same for a viewer over UDP, whose connection lives, and
-// for one whose connection has gone.
+// UDP sessions fail over, both with and without an open control connection.
 func TestFailoverUDP(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -292,7 +287,7 @@ func TestFailoverUDP(t *testing.T) {
 	}
 }
 
-// TestFailoverMute: an origin that answers nothing is passed over, and blamed.
+// Failover skips an origin that never responds, and reports it to the balancer.
 func TestFailoverSkipsUnresponsiveOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one", "two", "three")
@@ -308,7 +303,7 @@ func TestFailoverSkipsUnresponsiveOrigin(t *testing.T) {
 	})
 }
 
-// TestFailoverStops: the relay ends while a session moves.
+// The relay shuts down cleanly during a failover.
 func TestShutdownDuringFailover(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())

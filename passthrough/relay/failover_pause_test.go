@@ -11,10 +11,10 @@ import (
 	"weir/proxy/wire"
 )
 
-// TestFailoverPaused: who is paused when his origin dies goes on whenever he wants to.
+// A session that was paused when its origin died can resume at any later time.
 func TestFailoverPaused(t *testing.T) {
 	for _, pause := range []time.Duration{time.Second, queueTimeout - time.Second, queueTimeout + time.Second, 10 * time.Minute} {
-		for range 5 { // there may be luck in it
+		for range 5 { // repeat, because the outcome may depend on scheduling
 			synctest.Test(t, func(t *testing.T) {
 				st := newMemUpstream(packetInterval, "one", "two")
 				withMemViewer(t, st, func(s *memViewer) {
@@ -31,8 +31,7 @@ func TestFailoverPaused(t *testing.T) {
 	}
 }
 
-// TestFailoverPausedMeanwhile: who pauses while another origin is looked for holds no place
-// in the queue of those who move.
+// A viewer that pauses during a handover search holds no migration slot.
 func TestPauseDuringFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one", "two")
@@ -48,7 +47,7 @@ func TestPauseDuringFailover(t *testing.T) {
 		}
 		withMemViewer(t, st, func(s *memViewer) {
 			s.receiveFor(5 * time.Second)
-			s.Send("GET_PARAMETER", "") // has somebody look
+			s.Send("GET_PARAMETER", "") // the 503 response starts a search
 			s.receiveFor(200 * time.Millisecond)
 			s.Send("PAUSE", "")
 			s.ReadResponse()
@@ -66,8 +65,7 @@ func TestPauseDuringFailover(t *testing.T) {
 	})
 }
 
-// TestMoveEndsInTime: a move that had a turn and finds the queue full waits for no more
-// than its time, and does not ask for a turn over and over.
+// A migration that finds the queue full on a later attempt waits only until its deadline, and does not keep retrying.
 func TestMigrationDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Relay{migrations: migrationLimiter{byOrigin: map[string]*originSemaphore{}}}
@@ -85,7 +83,7 @@ func TestMigrationDeadline(t *testing.T) {
 	})
 }
 
-// TestRelayTooLong: a SETUP that says more than is kept is passed on as any other.
+// A SETUP that is too large to save is relayed normally, but its session cannot fail over.
 func TestOversizedSetupPreventsFailover(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())

@@ -14,17 +14,16 @@ import (
 	"weir/proxy/wire"
 )
 
-// A restless viewer asks all the time, one thing after the other. What is not said
-// otherwise belongs to the goroutine that asks.
+// A randomViewer sends random requests, one at a time. Unless noted, its fields belong to the goroutine that sends.
 type randomViewer struct {
 	*player
 	rand      *rand.Rand
-	responses chan *wire.Response // closed when the connection has ended
-	ssrc      uint32              // of who listens
-	codes     map[int]int         // answers, 0 for the end of the connection
+	responses chan *wire.Response // closed when the connection ends
+	ssrc      uint32              // owned by readLoop
+	codes     map[int]int         // responses by status code; 0 counts disconnects
 }
 
-// listens takes what comes until the connection ends; media has to be of one source.
+// readLoop reads until the connection ends, and checks that the SSRC never changes.
 func (r *randomViewer) readLoop() {
 	defer close(r.responses)
 	for {
@@ -52,8 +51,8 @@ func (r *randomViewer) media(m *wire.Frame) {
 	}
 }
 
-// says sends a request, and reports whether it was answered; else the connection has ended,
-// which it may at any time.
+// request sends a request and waits for the response. It returns false if the connection ended, which is allowed at any
+// time.
 func (r *randomViewer) request(method string, header ...string) bool {
 	r.CSeq++
 	req := wire.Request{Method: method, URL: r.URL}
@@ -83,7 +82,7 @@ func (r *randomViewer) request(method string, header ...string) bool {
 	}
 }
 
-// stirs asks until it is to stop, and leaves in one of the ways there are.
+// run sends random requests until stop is closed, and leaves with or without TEARDOWN.
 func (r *randomViewer) run(stop <-chan struct{}) {
 	defer r.Conn.Close()
 	for {
@@ -101,7 +100,7 @@ func (r *randomViewer) run(stop <-chan struct{}) {
 			r.request("TEARDOWN")
 			return
 		case 1:
-			return // without a word
+			return // disconnect without TEARDOWN
 		case 2, 3, 4, 5, 6, 7, 8, 9:
 			answered = r.request("PAUSE")
 		case 10, 11, 12, 13, 14, 15, 16, 17:
@@ -117,9 +116,8 @@ func (r *randomViewer) run(stop <-chan struct{}) {
 	}
 }
 
-// TestFailoverRestless: origins are killed in turns under viewers who pause, seek,
-// and leave meanwhile. Each request is answered, in order, or the connection ends; no
-// place is left, and none given back twice.
+// Origins are killed in turn while viewers pause, seek and leave. Every request gets its response in order, unless the
+// connection closes, and each admission slot is released exactly once.
 func TestFailoverUnderRandomRequests(t *testing.T) {
 	const viewers = 30
 	cfg := &tls.Config{Certificates: []tls.Certificate{proxytest.Certificate(t)}}

@@ -10,8 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestFailoverAsks: what a viewer asks while his session moves is answered by the
-// next origin, in order; what was on its way is asked again.
+// Requests that were pending or that arrive during a failover are sent to the new origin in order.
 func TestFailoverReplaysRequests(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -44,10 +43,9 @@ func TestFailoverReplaysRequests(t *testing.T) {
 	}
 }
 
-// TestFailoverAsksTwice: what the next origin had no time to answer is answered by the one
-// after that, in order.
+// If the new origin also dies, its pending requests are replayed in order on a third origin.
 func TestFailoverReplaysRequestsTwice(t *testing.T) {
-	for range 10 { // it may die at any of them
+	for range 10 { // repeat, because the origin may die during any of the requests
 		one, two, three := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
 		e := newEdge(t, testOptions, one.url(), two.url(), three.url())
 		p, l := playCamera(e, one, overTCP)
@@ -85,15 +83,14 @@ func TestFailoverReplaysRequestsTwice(t *testing.T) {
 	}
 }
 
-// TestNudgeInAnAnswer: who looks whether an origin is silent does not disturb an answer that
-// comes in two pieces.
+// A stall-check interrupt does not corrupt a response that arrives in two TCP segments.
 func TestInterruptDuringResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one")
 		st.origins[0].splitDelay = 200 * time.Millisecond
 		withMemViewer(t, st, func(s *memViewer) {
 			s.receiveFor(time.Second)
-			st.origins[0].setVideo(0, true) // else a picture would come between them
+			st.origins[0].setVideo(0, true) // otherwise a frame would land between the two halves
 			s.Send("GET_PARAMETER", "")
 			time.Sleep(100 * time.Millisecond)
 			onlyUpstream(t, s.relay).reader.interrupt()
@@ -104,8 +101,7 @@ func TestInterruptDuringResponse(t *testing.T) {
 	})
 }
 
-// TestFailoverTeardown: who leaves while his session moves has left; the next
-// origin is told of what it has.
+// A TEARDOWN during a failover succeeds immediately, and the session on the new origin is torn down too.
 func TestFailoverTeardown(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -122,12 +118,12 @@ func TestFailoverTeardown(t *testing.T) {
 	l2.wantEnd()
 	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 	p.Session = ""
-	p.Send("DESCRIBE", "") // the connection is good for more
+	p.Send("DESCRIBE", "") // the connection is still usable
 	two.accept().describe(1)
 	p.WantStatus(200)
 }
 
-// TestFailoverLeaves: so has he whose connection ends.
+// If the viewer disconnects during a failover, the new connection is closed and the slot is freed.
 func TestFailoverViewerDisconnects(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -140,8 +136,7 @@ func TestFailoverViewerDisconnects(t *testing.T) {
 	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 }
 
-// TestFailoverSetUp: a session that has not been played yet moves when it is asked
-// for more, and nothing is played for it.
+// A session that is not playing yet fails over on its next request, without a PLAY from the relay.
 func TestFailoverBeforePlay(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -170,8 +165,7 @@ func TestFailoverBeforePlay(t *testing.T) {
 	p.WantFrame(2, rtpPacket(1, 2, 3, nalIDR))
 }
 
-// TestFailoverRedirect: an origin that wants to be left alone is left, when another
-// has the sessions.
+// After a REDIRECT, the relay leaves the origin only once another one has set up the session.
 func TestFailoverRedirect(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -180,7 +174,7 @@ func TestFailoverRedirect(t *testing.T) {
 	l.response()
 	l2 := two.accept()
 	req := l2.request("DESCRIBE")
-	l.write(interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR))) // it plays on meanwhile
+	l.write(interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR))) // the old origin keeps playing in the meantime
 	p.WantPacket(1, 2)
 	l2.reply(req, 200, liveSDP(1), "Content-Type", "application/sdp")
 	l2.setup("88")
@@ -191,8 +185,7 @@ func TestFailoverRedirect(t *testing.T) {
 	p.WantPacket(1, 3)
 }
 
-// TestFailoverBusy: so is one that answers a keep-alive with 503; the answer is the
-// next one's.
+// A 503 response to a keep-alive triggers a handover, and the viewer receives the new origin's response instead.
 func TestFailoverOn503(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -204,7 +197,7 @@ func TestFailoverOn503(t *testing.T) {
 	p.WantStatus(200)
 }
 
-// TestFailoverBusyAlone: where there is no other, the answer is what it is.
+// Without another origin, the viewer receives the 503 and keeps playing.
 func Test503WithoutOtherOrigin(t *testing.T) {
 	one := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url())
@@ -216,7 +209,7 @@ func Test503WithoutOtherOrigin(t *testing.T) {
 	p.WantPacket(1, 2)
 }
 
-// TestFailoverNot: where it is not safe, the viewer is let go, so that he knows.
+// If a failover is disabled or unsafe, the viewer is disconnected.
 func TestUnsafeFailoverDisconnects(t *testing.T) {
 	f := func(what string, dials bool, o Options, describe, offer string, headers ...string) {
 		t.Helper()
@@ -252,8 +245,7 @@ func TestUnsafeFailoverDisconnects(t *testing.T) {
 	f("a scale that nobody can read", false, testOptions, cam, overTCP, "Scale", "fast")
 }
 
-// TestFailoverNotSame: as are those of stored streams of other lengths, or other
-// names.
+// The viewer is disconnected if the other origin's SDP differs in duration or tracks.
 func TestFailoverSDPMismatch(t *testing.T) {
 	f := func(had, has string) {
 		t.Helper()
@@ -275,13 +267,12 @@ func TestFailoverSDPMismatch(t *testing.T) {
 		p.WantEnd()
 	}
 	f(vodSDP(1, "10"), vodSDP(1, "11"))
-	f(liveSDP(1), strings.Replace(liveSDP(1), "a=control:trackID=0\r\n", "", 1)) // nobody could call it
+	f(liveSDP(1), strings.Replace(liveSDP(1), "a=control:trackID=0\r\n", "", 1)) // a track without a control URL
 	f(liveSDP(1), liveSDP(2))
 	f(liveSDP(1), "none")
 }
 
-// TestFailoverCredentials: the edge's own hold everywhere, and so do a viewer's of
-// the simple kind.
+// Failover works with the edge's credentials, and with a viewer's Basic credentials.
 func TestFailoverCredentials(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()

@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// often is between two packets.
+// packetInterval is the time between packets from a test origin.
 const packetInterval = 40 * time.Millisecond
 
-// onward has the first of four origins die under a player, the next ones being as
-// bad is told, and returns for how long there was nothing, or when the connection
-// ended.
+// failoverGap applies harm to four origins, kills the first one during playback, and returns the longest gap between
+// packets.
 func failoverGap(t *testing.T, harm func(st *memUpstream)) (gap time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -35,8 +34,7 @@ func failoverGap(t *testing.T, harm func(st *memUpstream)) (gap time.Duration) {
 	return gap
 }
 
-// TestFailoverNext: an origin dies, and the next is no better: one behind that takes
-// over.
+// Failover continues past origins that are dead, frozen, slow or that crash during setup.
 func TestFailoverSkipsBadOrigins(t *testing.T) {
 	f := func(what string, limit time.Duration, harm func(st *memUpstream)) {
 		t.Helper()
@@ -72,7 +70,7 @@ func TestFailoverSkipsBadOrigins(t *testing.T) {
 	})
 }
 
-// TestFailoverBack: the only other origin dies while it is asked, and the first one is back.
+// If the only other origin dies during the failover, the session returns to the restarted first origin.
 func TestFailoverReturnsToFirstOrigin(t *testing.T) {
 	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -91,8 +89,7 @@ func TestFailoverReturnsToFirstOrigin(t *testing.T) {
 	}
 }
 
-// TestFailoverAllGone: where no origin is left the viewer's connection ends, at once
-// where that can be known at once, and one line of the log tells of it.
+// If no origin is left, the viewer is disconnected as soon as that is certain, with one log entry.
 func TestFailoverAllGone(t *testing.T) {
 	f := func(what, why string, least, limit time.Duration, harm func(st *memUpstream)) {
 		t.Helper()
@@ -125,8 +122,7 @@ func TestFailoverAllGone(t *testing.T) {
 	f("dials do not come about", reasonTimeout, 0, migrationTimeout+teardownTimeout, rest(func(a *memOrigin) { a.setState(blackholed) }))
 }
 
-// TestFailoverFlaps: one of two origins is always dead, in turns, and the viewer has
-// them all the time.
+// A viewer keeps playing while two origins take turns being dead.
 func TestFailoverFlaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one", "two")
@@ -149,8 +145,7 @@ func TestFailoverFlaps(t *testing.T) {
 	})
 }
 
-// TestFailoverFrozenAll: a viewer all of whose origins are frozen stays with the one
-// he has until it is well, or another is.
+// If all origins are frozen, the viewer stays connected until one of them recovers.
 func TestFailoverFrozenAll(t *testing.T) {
 	f := func(which int, d time.Duration) {
 		t.Helper()

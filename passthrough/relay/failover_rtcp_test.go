@@ -9,7 +9,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// reception is what a viewer says of a source.
+// receptionReport returns an RTCP receiver report with one report block.
 func receptionReport(of uint32, seq uint32, last uint32) []byte {
 	b := []byte{0x81, 201, 0, 7, 0, 0, 0, 9}
 	b = binary.BigEndian.AppendUint32(b, of)
@@ -20,8 +20,7 @@ func receptionReport(of uint32, seq uint32, last uint32) []byte {
 	return append(b, 0, 0, 0, 0)
 }
 
-// TestFailoverReports: RTCP is of the numbers that each side knows, in both
-// directions, and over both transports of the viewer.
+// After a failover, RTCP in both directions uses the SSRC, sequence numbers and clock that its receiver knows.
 func TestFailoverRewritesRTCP(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -33,16 +32,16 @@ func TestFailoverRewritesRTCP(t *testing.T) {
 	l.write(interleavedFrame(1, first))
 	p.WantFrame(1, first)
 	l.write(interleavedFrame(1, rtp.AppendBye(senderReport(0xaaaa, at, 9100), 0xaaaa)))
-	p.WantFrame(1, senderReport(0xaaaa, at, 9100)) // the end is not for the viewer
+	p.WantFrame(1, senderReport(0xaaaa, at, 9100)) // the BYE is withheld from the viewer
 	l2, _ := two.acceptFailover(true)
-	l2.write(interleavedFrame(1, senderReport(0xbbbb, at, 500))) // of what nobody has seen
+	l2.write(interleavedFrame(1, senderReport(0xbbbb, at, 500))) // dropped, because no RTP has arrived yet
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 7, 500, nalSlice)))
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 8, 900, nalIDR)))
 	l2.write(interleavedFrame(1, senderReport(0xbbbb, at.Add(20*time.Millisecond), 900)))
 	pkt := p.WantPacket(0xaaaa, 101)
 	ch, sr := p.Frame()
 	ssrc, ntp, ts, ok := rtp.ParseSenderReport(sr)
-	due := at.Add(time.Duration(int32(ts-9100)) * time.Second / 90000) // on the line of the one before
+	due := at.Add(time.Duration(int32(ts-9100)) * time.Second / 90000) // continues the timeline of the previous report
 	if ch != 1 || !ok || ssrc != 0xaaaa || rtp.FromNTP(ntp).Sub(due).Abs() > time.Microsecond || ts != rtp.Timestamp(pkt) {
 		t.Errorf("report on channel %d: %x of %08x, time %v, stamp %d; want %v and stamp %d", ch, sr, ssrc, rtp.FromNTP(ntp), ts, due, rtp.Timestamp(pkt))
 	}
@@ -54,14 +53,14 @@ func TestFailoverRewritesRTCP(t *testing.T) {
 	f := l2.frame()
 	moved := due.Sub(at.Add(20*time.Millisecond)).Seconds() * (1 << 16)
 	want := receptionReport(0xbbbb, 0x10008, 4711-uint32(int32(moved)))
-	heard := binary.BigEndian.Uint32(f[len(f)-8:]) - binary.BigEndian.Uint32(want[len(want)-8:]) // when the report went out, by its clock
+	// difference in the LSR field, which must be on the origin's clock
+	heard := binary.BigEndian.Uint32(f[len(f)-8:]) - binary.BigEndian.Uint32(want[len(want)-8:])
 	if f[0] != 1 || !slices.Equal(f[1:len(f)-8], want[:len(want)-8]) || heard+2 > 4 {
 		t.Errorf("the origin hears %x, want %x", f[1:], want)
 	}
 }
 
-// TestFailoverEndAlone: where there is no other origin, the viewer learns that the
-// stream has ended.
+// Without another origin, the viewer receives the RTCP BYE.
 func TestByeWithoutOtherOrigin(t *testing.T) {
 	one := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url())
@@ -73,7 +72,7 @@ func TestByeWithoutOtherOrigin(t *testing.T) {
 	p.WantFrame(1, bye)
 }
 
-// TestFailoverSets: pictures of another kind come with what a decoder needs.
+// If the new origin has different parameter sets, they are inserted before its keyframe.
 func TestFailoverInsertsParameterSets(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())

@@ -20,7 +20,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// A house is a relay in front of a stage, for players in memory.
+// A memEdge is a relay with in-memory connections to its players and to a memUpstream.
 type memEdge struct {
 	logged *observer.ObservedLogs
 	gate   *proxytest.Gate
@@ -28,11 +28,11 @@ type memEdge struct {
 
 	t     testing.TB
 	work  sync.WaitGroup
-	conns []net.Conn // of players
+	conns []net.Conn // the players' ends
 }
 
-// opens has a house until the test has done what it is given. Then all has ended, and each
-// place was given back once.
+// withMemEdge runs do with a memEdge. It then shuts everything down and checks that each admission slot was released
+// exactly once.
 func withMemEdge(t testing.TB, st *memUpstream, do func(h *memEdge)) {
 	t.Helper()
 	core, logged := observer.New(zap.InfoLevel)
@@ -66,7 +66,7 @@ func withMemEdge(t testing.TB, st *memUpstream, do func(h *memEdge)) {
 	do(h)
 }
 
-// dial is a player on a connection of its own.
+// dial returns a player on a new connection.
 func (h *memEdge) dial(path string) *player {
 	near, far := net.Pipe()
 	h.conns = append(h.conns, near)
@@ -76,14 +76,14 @@ func (h *memEdge) dial(path string) *player {
 	return &player{T: h.t, Conn: near, In: wire.NewReader(bufio.NewReader(near)), URL: "rtsp://edge" + path}
 }
 
-// A seat is the only player of a house, and what he sees.
+// A memViewer is a playing viewer of a memEdge, with a continuity check on its packets.
 type memViewer struct {
 	*memEdge
 	*player
 	*continuityChecker
 }
 
-// seated has a player play in a house of his own.
+// withMemViewer runs do with one playing viewer on a new memEdge.
 func withMemViewer(t testing.TB, st *memUpstream, do func(s *memViewer)) {
 	t.Helper()
 	withMemEdge(t, st, func(h *memEdge) {
@@ -93,7 +93,7 @@ func withMemViewer(t testing.TB, st *memUpstream, do func(s *memViewer)) {
 	})
 }
 
-// takes takes packets for a time.
+// receiveFor reads packets for d and checks that none is missing.
 func (s *memViewer) receiveFor(d time.Duration) {
 	s.player.T.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
@@ -105,8 +105,8 @@ func (s *memViewer) receiveFor(d time.Duration) {
 	}
 }
 
-// ends waits for the end of the connection, and returns how long that took. One line
-// of the log has to say why, in words that begin so.
+// wantDisconnect waits for the connection to close and returns how long that took. Exactly one log entry must give a
+// reason that starts with why.
 func (s *memViewer) wantDisconnect(why string) time.Duration {
 	s.player.T.Helper()
 	began := time.Now()
@@ -121,9 +121,8 @@ func (s *memViewer) wantDisconnect(why string) time.Duration {
 	return d
 }
 
-// TestFailoverFrozen: an origin that was stopped in the middle is left for another
-// when it has been silent for a second, or for five of the gaps that are usual; sooner
-// if it is believed to be dead besides.
+// A frozen origin is abandoned after one second or five typical packet intervals, whichever is longer. It is abandoned
+// sooner if the balancer considers it dead.
 func TestFailoverFrozen(t *testing.T) {
 	f := func(what string, gap time.Duration, gone bool, least, limit time.Duration) {
 		t.Helper()
@@ -153,14 +152,14 @@ func TestFailoverFrozen(t *testing.T) {
 	f("25 a second, and believed to be dead", 40*time.Millisecond, true, 200*time.Millisecond, 500*time.Millisecond)
 }
 
-// TestFailoverGated: an origin whose pictures cannot be decoded yet is not silent.
+// Waiting for a keyframe from a new origin does not count as a stall.
 func TestKeyframeWaitIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one", "two")
 		withMemViewer(t, st, func(s *memViewer) {
 			s.receiveFor(5 * time.Second)
 			for _, a := range st.origins {
-				a.setVideo(200, false) // one in 8 s, the first after as long
+				a.setVideo(200, false) // one keyframe every 8 s, the first after 8 s
 			}
 			st.origins[0].setState(dead)
 			time.Sleep(time.Second)
@@ -177,8 +176,7 @@ func TestKeyframeWaitIsNoStall(t *testing.T) {
 	})
 }
 
-// TestFailoverMuteAll: where nobody plays anything a session does not go round, and nobody
-// is blamed for it.
+// If a stream has stalled on all origins, the session rarely switches between them, and they are not blamed.
 func TestFailoverAllOriginsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one", "two")
@@ -201,7 +199,7 @@ func TestFailoverAllOriginsStalled(t *testing.T) {
 	})
 }
 
-// toldRange has an origin answer PLAY with a Range.
+// withPlayRange returns a hook that adds a Range header to PLAY responses.
 func withPlayRange(value string) func(req *wire.Request, res *wire.Response) {
 	return func(req *wire.Request, res *wire.Response) {
 		if req.Method == "PLAY" {
@@ -210,8 +208,8 @@ func withPlayRange(value string) func(req *wire.Request, res *wire.Response) {
 	}
 }
 
-// TestFailoverStoredEnd: a stream that has come to its end has not died, wherever it was
-// said where that is; and the viewer may wind back, and is looked after from then on.
+// The end of a VOD stream is not a stall, whether the end comes from the SDP or from the PLAY response. After the
+// viewer seeks back, stall detection applies again.
 func TestEndOfVODIsNoStall(t *testing.T) {
 	for _, said := range []string{"npt=0.000-", "npt=0.000-10.000"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -244,8 +242,7 @@ func TestEndOfVODIsNoStall(t *testing.T) {
 	}
 }
 
-// TestFailoverSoughtMeanwhile: who winds while another origin is looked for stays where he is: it
-// is alive.
+// A viewer that seeks during a handover search stays on its origin, which has proved to be alive.
 func TestSeekDuringFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one", "two")
@@ -264,7 +261,7 @@ func TestSeekDuringFailover(t *testing.T) {
 		}
 		withMemViewer(t, st, func(s *memViewer) {
 			s.receiveFor(5 * time.Second)
-			s.Send("GET_PARAMETER", "") // has somebody look
+			s.Send("GET_PARAMETER", "") // the 503 response starts a search
 			s.receiveFor(200 * time.Millisecond)
 			st.origins[0].setVideo(0, true)
 			s.Send("PLAY", "", "Range", "npt=100-")
@@ -278,7 +275,7 @@ func TestSeekDuringFailover(t *testing.T) {
 	})
 }
 
-// believed is an upstream whose origin may be believed to be dead.
+// A goneUpstream is an upstream whose Gone method returns a fixed result.
 type goneUpstream struct {
 	proxy.Upstream
 	proxy.NoOrigins
@@ -287,7 +284,7 @@ type goneUpstream struct {
 
 func (b goneUpstream) Gone(string) bool { return b.dead }
 
-// A silent origin is left sooner if it is believed to be dead.
+// The stall threshold is lower for an origin that the balancer considers dead.
 func TestStallThreshold(t *testing.T) {
 	f := func(what string, dead bool, beats int, limit time.Duration) {
 		t.Helper()

@@ -11,7 +11,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// tlsOrigin is an origin that speaks TLS, and its URL with the authority to trust.
+// tlsOrigin starts an RTSPS origin and returns its URL with a ca= option that trusts it.
 func tlsOrigin(t testing.TB) (o *origintest.Origin, origin string) {
 	t.Helper()
 	host := proxytest.Host()
@@ -22,8 +22,7 @@ func tlsOrigin(t testing.TB) (o *origintest.Origin, origin string) {
 	return o, o.URL() + "#ca=" + ca
 }
 
-// TestFailoverTLSTrust: origins that are asked over TLS die one after another; who comes
-// back has to prove again who he is, and one that cannot is passed over.
+// Each failover between RTSPS origins verifies the certificate again, and skips an untrusted origin.
 func TestFailoverTLSTrust(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -61,7 +60,7 @@ func TestFailoverTLSTrust(t *testing.T) {
 	}
 }
 
-// pairOnOne is two sessions on one connection, a track each, on channels 0 and 2.
+// playTwoSessions starts two sessions on one connection, with one track each on channels 0 and 2.
 func playTwoSessions(e *edge, f *scriptedOrigin) (p *player, sessions [2]string, l *scriptedConn) {
 	e.t.Helper()
 	p = e.dial("/cam")
@@ -86,8 +85,7 @@ func playTwoSessions(e *edge, f *scriptedOrigin) (p *player, sessions [2]string,
 	return p, sessions, l
 }
 
-// TestFailoverTwoSessions: both sessions of a connection move, each with its track,
-// its channel and its numbers.
+// Both sessions of a connection fail over, each keeping its track, channel and numbering.
 func TestFailoverTwoSessions(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -98,7 +96,7 @@ func TestFailoverTwoSessions(t *testing.T) {
 	l.reset()
 	l2 := two.accept()
 	l2.describe(2)
-	ids, at := map[string]string{}, map[string]byte{} // of tracks
+	ids, at := map[string]string{}, map[string]byte{} // session ID and channel of each track
 	for n := range 2 {
 		req := l2.setup("8" + string(rune('0'+n)))
 		if req.Header.Get("Session") != "" {
@@ -137,8 +135,7 @@ func TestFailoverTwoSessions(t *testing.T) {
 	proxytest.WaitFor(t, "the places are free", func() bool { return e.slotsInUse() == 0 })
 }
 
-// TestFailoverTwoSessionsNot: where one of them cannot move, neither does, and what
-// the next origin has of them is ended there.
+// If one of two sessions cannot fail over, neither does, and the partial setup is torn down.
 func TestFailoverTwoSessionsIsAtomic(t *testing.T) {
 	f := func(what string, next func(*scriptedConn)) {
 		t.Helper()

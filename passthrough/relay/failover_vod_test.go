@@ -10,8 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestFailoverStored: a viewer of a stored stream goes on from where he is, though
-// the next origin may begin a little earlier.
+// A VOD session resumes at its current position, although the new origin may start slightly earlier.
 func TestFailoverVOD(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -28,7 +27,7 @@ func TestFailoverVOD(t *testing.T) {
 	p.WantStatus(200)
 	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 100, 1_000_000, nalIDR)))
 	p.WantPacket(0xaaaa, 100)
-	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 101, 1_000_000+90_000*10, nalSlice))) // 10 s
+	l.write(interleavedFrame(0, rtpPacket(0xaaaa, 101, 1_000_000+90_000*10, nalSlice))) // 10 s later
 	last := p.WantPacket(0xaaaa, 101)
 	l.reset()
 	l2 := two.accept()
@@ -42,11 +41,11 @@ func TestFailoverVOD(t *testing.T) {
 	if step := timestamp(next) - timestamp(last); step <= 0 || step > 90*(time.Since(start)+time.Second).Milliseconds() {
 		t.Errorf("the time stamp goes on by %d", step)
 	}
-	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 10, 7_000_000+90_000*4, nalSlice))) // at 70 s
+	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 10, 7_000_000+90_000*4, nalSlice))) // position 70 s
 	p.WantPacket(0xaaaa, 103)
 	e.wantAt(two)
 
-	// And on again, to the first, while it is paused there.
+	// Fail over again, back to the first origin, while paused.
 	p.Send("PAUSE", "")
 	l2.reply(l2.request("PAUSE"), 200, "")
 	p.WantStatus(200)
@@ -72,7 +71,7 @@ func TestFailoverVOD(t *testing.T) {
 	}
 }
 
-// TestFailoverScale: a viewer who winds on goes on winding where he is.
+// A fast-forwarding session resumes at the right position and with the same Scale.
 func TestFailoverScale(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -104,8 +103,7 @@ func TestFailoverScale(t *testing.T) {
 	p.WantPacket(0xaaaa, 102)
 }
 
-// TestFailoverSought: a viewer who has sought while he was watching is where he wanted to
-// be, as soon as the origin is.
+// After a seek during playback, failover resumes at the new position once the origin has started sending it.
 func TestFailoverAfterSeek(t *testing.T) {
 	f := func(reaches bool) {
 		t.Helper()
@@ -127,11 +125,11 @@ func TestFailoverAfterSeek(t *testing.T) {
 		p.Send("PLAY", "", "Range", "npt=3000-")
 		l.playAs("npt=3000.000-7200.000", 102, 5_000_000)
 		p.WantStatus(200)
-		l.write(interleavedFrame(0, rtpPacket(0xaaaa, 101, 1_003_000, nalSlice))) // is on its way yet
+		l.write(interleavedFrame(0, rtpPacket(0xaaaa, 101, 1_003_000, nalSlice))) // still from before the seek
 		p.WantPacket(0xaaaa, 101)
 		if !reaches {
 			l.reset()
-			p.WantEnd() // nobody knows how far he would have come
+			p.WantEnd() // the position is unknown, so failover is refused
 			return
 		}
 		l.write(interleavedFrame(0, rtpPacket(0xaaaa, 102, 5_000_000, nalIDR)))
@@ -156,7 +154,7 @@ func timestamp(pkt []byte) int64 {
 	return int64(pkt[4])<<24 | int64(pkt[5])<<16 | int64(pkt[6])<<8 | int64(pkt[7])
 }
 
-// TestFailoverStoredClip: the same with origins that really play.
+// A VOD session fails over between real origins and plays to the end.
 func TestFailoverVODClip(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -179,7 +177,7 @@ func TestFailoverVODClip(t *testing.T) {
 		n := fs[0].packets
 		receiveUntil(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+20 })
 		t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
-		for range 4000 { // to its end, which is the viewer's
+		for range 4000 { // the final BYE must reach the viewer
 			m, err := p.In.Next()
 			if err != nil {
 				t.Fatal(err)

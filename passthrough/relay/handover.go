@@ -13,60 +13,58 @@ import (
 )
 
 const (
-	// quietEvery is how often legs are looked at for origins that have gone silent.
+	// stallCheckInterval is how often upstream connections are checked for stalls.
 	stallCheckInterval = 200 * time.Millisecond
-	// listenAgain is how long a leg that was woken for a silence is not woken again.
+	// stallRecheckDelay is the minimum time between two stall interrupts of one connection.
 	stallRecheckDelay = time.Second
-	// steady is how long an origin must have played for its silence to be believed at
-	// once: where all are silent, sessions would go round. After a shorter time the next one
-	// is left alone for restLeast at least.
+	// If an origin stalls after playing for less than minStablePlay, the next origin gets at least minStallGrace before
+	// it can be declared stalled. Otherwise sessions would cycle when a stream has stalled on all origins.
 	minStablePlay = 2 * time.Second
 	minStallGrace = 5 * time.Second
-	// seekAgain is how long a leg for which no other origin was found stays where it
-	// is before another look; each time twice as long, up to seekRarely.
+	// After a failed search for another origin, the next one is delayed by minSearchDelay, doubling up to
+	// maxSearchDelay.
 	minSearchDelay = time.Second
 	maxSearchDelay = time.Minute
 )
 
-// Why sessions are to leave an origin that is still there.
+// Reasons for handing sessions over while their origin is still connected.
 var (
 	errStalled     = errors.New("the origin has gone silent")
-	errNoMedia     = fmt.Errorf("%w: it never played", errStalled) // as it does where a stream has no publisher
+	errNoMedia     = fmt.Errorf("%w: it never played", errStalled) // typical of a stream without a publisher
 	errRedirect    = errors.New("the origin asks its viewers to leave")
 	errEnded       = errors.New("the origin says that the stream has ended")
 	errUnavailable = errors.New("the origin is not available any more")
 	errDraining    = errors.New("the origin drains")
 )
 
-// A wish is to leave an origin that is still there: another one is found first.
-// It belongs to the goroutine of the leg.
+// handoverState tracks a make-before-break move away from an origin that is still connected. Only the upstream
+// goroutine may use it.
 type handoverState struct {
 	cause     error
-	result    chan *migration // of who looks; nil: nobody does
-	retryAt   time.Time       // no other look before
+	result    chan *migration // receives the result of the running search; nil if none
+	retryAt   time.Time       // earliest time for the next search
 	backoff   time.Duration
-	byes      []heldBye      // what was kept from viewers
-	responses []heldResponse // likewise
+	byes      []heldBye      // withheld from the viewer during the search
+	responses []heldResponse // withheld from the viewer during the search
 }
 
-// A heldBye is an RTCP packet that says that a track has ended: viewers believe
-// it.
+// A heldBye is an RTCP BYE that is withheld during a handover, because the player would stop on receiving it.
 type heldBye struct {
 	to  *channelRoute
 	pkt []byte
 }
 
-// A heldReply is an answer that another origin may give better.
+// A heldResponse is a 503 response that is withheld during a handover, so that the next origin can serve the request.
 type heldResponse struct {
 	ex  *exchange
 	res *wire.Response
 }
 
-// woken reports whether a read has ended only because somebody wants to be heard.
+// isInterrupt reports whether a read failed only because of batchReader.interrupt.
 func isInterrupt(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
-// turn is called when the leg's goroutine was woken up, or wants to leave. It
-// returns the move that is to be made, nil to go on reading.
+// pollHandover runs on the upstream goroutine after an interrupt. It starts a search for another origin if needed, or
+// collects the result of one. It returns the migration to complete, or nil to continue reading.
 func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *migration {
 	uc.reader.clearInterrupt()
 	w, now := &uc.handover, time.Now()
@@ -95,13 +93,13 @@ func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *migration {
 	return nil
 }
 
-// stay has the leg be where it is until then at least.
+// postponeHandover cancels the pending handover and suppresses stall checks until the given time.
 func (uc *upstreamConn) postponeHandover(until time.Time) {
 	uc.nextStallCheck.Store(until)
 	uc.cancelHandover(nil)
 }
 
-// sendScout has somebody look for another origin.
+// startSearch starts a goroutine that prepares the sessions on another origin.
 func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 	w, m := &uc.handover, uc.newMigration()
 	m.cause = w.cause
@@ -119,7 +117,7 @@ func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 	uc.viewer.spawn(func() { uc.search(ctx, connCtx, m, found) })
 }
 
-// fixed is why the sessions cannot leave, "" if they can.
+// migrationBlocker returns the reason why the sessions cannot fail over, or "" if they can.
 func (uc *upstreamConn) migrationBlocker() string {
 	why, stored := "", false
 	uc.locked(func() { why, stored = uc.sdpMigrationBlocker(), uc.sdp != nil && uc.sdp.IsVOD() })
@@ -131,7 +129,8 @@ func (uc *upstreamConn) migrationBlocker() string {
 	return why
 }
 
-// scout looks for another origin while the present one is read on.
+// search prepares the sessions on another origin while the current one is still being read. It then interrupts the
+// upstream goroutine.
 func (uc *upstreamConn) search(ctx, connCtx context.Context, m *migration, found chan<- *migration) {
 	defer func() {
 		found <- m
@@ -141,8 +140,8 @@ func (uc *upstreamConn) search(ctx, connCtx context.Context, m *migration, found
 	m.err = m.find(ctx, connCtx)
 }
 
-// resign goes on with the origin that there is: what was kept from viewers they
-// get.
+// cancelHandover stays with the current origin and delivers the withheld packets and responses to the viewer. If m is
+// not nil, it abandons m and backs off.
 func (uc *upstreamConn) cancelHandover(m *migration) {
 	w := &uc.handover
 	if m != nil {
@@ -167,7 +166,7 @@ func (uc *upstreamConn) cancelHandover(m *migration) {
 	w.byes, w.responses, w.cause = nil, nil, nil
 }
 
-// quit takes leave of an origin that is still there.
+// teardownForHandover closes the connection to the old origin, after sending TEARDOWN unless it has stalled.
 func (uc *upstreamConn) teardownForHandover(m *migration) {
 	if !errors.Is(m.cause, errStalled) {
 		for _, s := range uc.listSessions() {
@@ -177,8 +176,8 @@ func (uc *upstreamConn) teardownForHandover(m *migration) {
 	uc.fail(m.cause)
 }
 
-// release gives back the requests whose answers were kept, when the leg is over:
-// they move, too, or fail.
+// releaseHeld disposes of the requests with withheld responses once the connection has closed. They are replayed on the
+// next origin, or fail.
 func (uc *upstreamConn) releaseHeld() {
 	for _, h := range uc.handover.responses {
 		if _, parked := uc.park(h.ex); !parked {
@@ -188,19 +187,18 @@ func (uc *upstreamConn) releaseHeld() {
 	uc.handover.responses, uc.handover.byes = nil, nil
 }
 
-// wants has the leg look for another origin.
+// requestHandover makes the upstream goroutine search for another origin.
 func (uc *upstreamConn) requestHandover(why error) {
 	uc.handover.cause = why
 	uc.reader.interrupt()
 }
 
-// tries reports whether another origin may be looked for.
+// canHandOver reports whether there are sessions that can fail over and no search backoff is in effect.
 func (uc *upstreamConn) canHandOver() bool {
 	return !time.Now().Before(uc.handover.retryAt) && uc.hasSessions() && uc.migrationBlocker() == ""
 }
 
-// holds reports whether the sessions that a move has set up are still those that
-// there are.
+// isCurrent reports whether the sessions and tracks that m has prepared still match those of the old connection.
 func (m *migration) isCurrent() bool {
 	all := m.old.listSessions()
 	if len(all) != len(m.sessions) {
@@ -214,8 +212,7 @@ func (m *migration) isCurrent() bool {
 	return true
 }
 
-// keeps takes an answer from which an origin seems about to go: the next may
-// answer better.
+// holdResponse withholds a 503 response to a keep-alive and starts a handover. It reports whether it did.
 func (uc *upstreamConn) holdResponse(ex *exchange, res *wire.Response) bool {
 	alive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" || ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
 	if res.Code != 503 || ex.session == nil || !alive || !uc.canHandOver() {
@@ -228,7 +225,8 @@ func (uc *upstreamConn) holdResponse(ex *exchange, res *wire.Response) bool {
 	return true
 }
 
-// ends takes what says that a track has ended, if another origin may go on with it.
+// holdBye withholds an RTCP BYE and starts a handover, since another origin may still have the stream. It reports
+// whether it did.
 func (uc *upstreamConn) holdBye(to *channelRoute, pkt []byte) bool {
 	if len(uc.handover.byes) > maxTracks || !uc.canHandOver() {
 		return false
@@ -238,8 +236,7 @@ func (uc *upstreamConn) holdBye(to *channelRoute, pkt []byte) bool {
 	return true
 }
 
-// listen looks, now and then, whether an origin that plays has gone silent, or wants
-// its sessions to go elsewhere; if so it wakes up the leg's goroutine.
+// checkHandover interrupts the upstream goroutine if a playing origin has stalled or is draining.
 func (uc *upstreamConn) checkHandover(now time.Time) {
 	if now.Before(uc.nextStallCheck.Load()) || !uc.isStalled(now) && !uc.isDraining() {
 		return
@@ -251,7 +248,7 @@ func (uc *upstreamConn) checkHandover(now time.Time) {
 	uc.reader.interrupt()
 }
 
-// sentAway reports whether the origin drains, and it is this leg's turn.
+// isDraining reports whether the balancer has signaled this connection to move off a draining origin.
 func (uc *upstreamConn) isDraining() bool {
 	select {
 	case <-uc.link.Leave:
@@ -261,15 +258,14 @@ func (uc *upstreamConn) isDraining() bool {
 	}
 }
 
-// silent reports whether media that should come has not for long, or for some time from
-// an origin that is believed to be dead.
+// isStalled reports whether expected media is overdue. The threshold is lower if the balancer considers the origin
+// dead.
 func (uc *upstreamConn) isStalled(now time.Time) bool {
 	d, limit, gone := uc.stall.Silence(now)
 	return d > limit || d > gone && proxy.OriginsOf(uc.relay.Env.Upstream).Gone(uc.link.Origin)
 }
 
-// respite is how long the next origin is left alone though it be silent, where the
-// present one is left for that.
+// stallGrace returns how long to ignore stalls on the next origin after leaving this one because of a stall.
 func (uc *upstreamConn) stallGrace() time.Duration {
 	if d, _ := uc.stall.ActiveFor(); d >= minStablePlay {
 		return 0

@@ -20,21 +20,21 @@ import (
 	"weir/proxy/udp"
 )
 
-// quick are options with which nobody is given up because a machine is slow.
+// testOptions has timeouts that a slow machine cannot exceed.
 var testOptions = Options{UDP: "22000-22999", Timeout: proxytest.Timeout, Beat: 5 * time.Millisecond, Lag: proxytest.Timeout}
 
-// An edge is a relay behind a real front. When its test ends it is drained; then
-// nothing that it gave out may be left, and each place was given back once.
+// An edge is a relay behind a real listener. At the end of the test it is drained and checked for leaked sessions,
+// ports and admission slots.
 type edge struct {
 	t     testing.TB
 	relay *Relay
 	gate  *proxytest.Gate
-	addr  string // of the front
-	drain func() // ends the front as SIGTERM does; waits
-	stop  func() // ends the relay; waits
+	addr  string // RTSP listen address
+	drain func() // drains the listener as SIGTERM does, and waits
+	stop  func() // stops the relay, and waits
 }
 
-// newEdge is an edge in front of origins, tried in that order.
+// newEdge starts an edge that uses the given origins in round-robin order.
 func newEdge(t testing.TB, o Options, origins ...string) *edge {
 	t.Helper()
 	args := []string{roundRobin}
@@ -44,7 +44,7 @@ func newEdge(t testing.TB, o Options, origins ...string) *edge {
 	return edgeWithUpstream(t, o, "", balancer(t, args...))
 }
 
-// tellingEdge is one that waits until its origin has heard each last TEARDOWN, on a busy machine too.
+// edgeAwaitingTeardown starts an edge that waits for the response to each final TEARDOWN, even on a slow machine.
 func edgeAwaitingTeardown(t testing.TB, o *origintest.Origin) *edge {
 	t.Helper()
 	e := newEdge(t, testOptions, o.URL())
@@ -52,8 +52,8 @@ func edgeAwaitingTeardown(t testing.TB, o *origintest.Origin) *edge {
 	return e
 }
 
-// edgeOver is one over another upstream. It listens on an address of its own unless it is told
-// one: nobody else's datagrams come there.
+// edgeWithUpstream starts an edge with the given upstream. If listen is empty, it uses a loopback address of its own,
+// which receives no datagrams from other tests.
 func edgeWithUpstream(t testing.TB, o Options, listen string, up proxy.Upstream) *edge {
 	t.Helper()
 	e := &edge{t: t, gate: &proxytest.Gate{}}
@@ -93,7 +93,7 @@ func (e *edge) wantNoLeaks() {
 	}
 }
 
-// places is how many places are taken.
+// slotsInUse returns the number of admission tickets that have not been closed.
 func (e *edge) slotsInUse() (n int) {
 	for _, ticket := range e.gate.Tickets() {
 		if ticket.Closes() == 0 {
@@ -103,10 +103,10 @@ func (e *edge) slotsInUse() (n int) {
 	return n
 }
 
-// A player is a viewer who speaks RTSP by hand.
+// A player is a scripted RTSP client.
 type player = proxytest.Player
 
-// dial is a player on a connection of its own. from is its address, "" for any.
+// dial returns a player on a new connection. from optionally sets its source address.
 func (e *edge) dial(path string, from ...string) *player {
 	e.t.Helper()
 	return proxytest.Dial(e.t, "rtsp://"+e.addr+path, from...)
@@ -114,12 +114,12 @@ func (e *edge) dial(path string, from ...string) *player {
 
 const overTCP = proxytest.OverTCP
 
-// frameOf is an interleaved frame.
+// interleavedFrame wraps payload in an RTSP interleaved frame.
 func interleavedFrame(channel byte, payload []byte) []byte {
 	return append([]byte{'$', channel, byte(len(payload) >> 8), byte(len(payload))}, payload...)
 }
 
-// udpPair is a player's pair of ports, and the Transport that offers it.
+// udpPair binds a player's RTP and RTCP ports, and returns them with the matching Transport offer.
 func udpPair(t testing.TB, ip string) (*udp.Pair, string) {
 	t.Helper()
 	pair, err := udp.Listen(net.UDPAddr{IP: net.ParseIP(ip)})
@@ -129,15 +129,15 @@ func udpPair(t testing.TB, ip string) (*udp.Pair, string) {
 	t.Cleanup(pair.Close)
 	for _, c := range []*net.UDPConn{pair.RTP, pair.RTCP} {
 		c.SetDeadline(time.Now().Add(proxytest.Timeout))
-		c.SetReadBuffer(4 << 20) //nolint:errcheck // a busy machine sends much at once
+		c.SetReadBuffer(4 << 20) //nolint:errcheck // best effort; a busy machine sends in bursts
 	}
 	return pair, fmt.Sprintf("RTP/AVP;unicast;client_port=%d-%d", pair.Port(), pair.Port()+1)
 }
 
-// inTurn has origins asked in the order in which they are given.
+// roundRobin makes the balancer use origins in configuration order.
 const roundRobin = "-origin.balance=roundrobin"
 
-// balancer is the real way to origins, by its flags.
+// balancer returns a real balancer configured by command-line arguments.
 func balancer(t testing.TB, args ...string) *origin.Balancer {
 	t.Helper()
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
@@ -145,7 +145,7 @@ func balancer(t testing.TB, args ...string) *origin.Balancer {
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	if o.Timeout == 3*time.Second { // the default
+	if o.Timeout == 3*time.Second { // extend the default
 		o.Timeout = proxytest.Timeout
 	}
 	return origin.NewBalancer(*o, prometheus.NewPedanticRegistry(), zap.NewNop())

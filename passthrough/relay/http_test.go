@@ -13,7 +13,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestRelayWeb: a viewer over HTTP has a place until the last byte, or is told why there is none.
+// An HTTP viewer holds an admission slot until the response ends, or receives the refusal.
 func TestRelayHTTP(t *testing.T) {
 	f := func(gate *proxytest.Gate, code int, retry, body string) {
 		t.Helper()

@@ -8,50 +8,49 @@ import (
 	"weir/proxy/rtsp"
 )
 
-// slack is what a viewer over UDP has beyond the time-out that he was told (RFC 2326 §12.37), for lines that
-// lose a keep-alive.
+// timeoutGrace is added to the session timeout announced to a UDP viewer (RFC 2326 §12.37), to tolerate a lost
+// keep-alive.
 const timeoutGrace = 10 * time.Second
 
-// A lifeline is what keeps a session: signs of life from the viewer, and requests to the origin.
+// keepalive tracks a session's liveness in both directions: activity from the viewer, and requests to the origin.
 type keepalive struct {
-	timeout     time.Duration              // said to the viewer; no more than the origin's
-	lastSeen    moment.Time                // sign of life from the viewer
-	controlConn atomic.Pointer[viewerConn] // on which the viewer has named the session last
-	lastRequest moment.Time                // request to the origin
-	interval    atomic.Int64               // how often the origin is to hear of it from us, ns; 0: the viewer sees to that
-	checking    atomic.Bool                // look is at work
+	timeout     time.Duration              // announced to the viewer; at most the origin's timeout
+	lastSeen    moment.Time                // last request or datagram from the viewer
+	controlConn atomic.Pointer[viewerConn] // connection of the viewer's last request in this session
+	lastRequest moment.Time                // last request sent to the origin
+	interval    atomic.Int64               // period of the relay's own keep-alives in ns; 0 if the viewer's suffice
+	checking    atomic.Bool                // a check is in progress
 }
 
-// seen notes a sign of life from the viewer.
+// touch records activity from the viewer.
 func (k *keepalive) touch() { k.lastSeen.Store(time.Now()) }
 
-// heard notes a request: the viewer lives, and has a connection to say so.
+// touchFrom records a request from the viewer, and the connection on which it arrived.
 func (uc *keepalive) touchFrom(c *viewerConn) {
 	uc.touch()
 	uc.controlConn.Store(c)
 }
 
-// orphan reports whether the connection has gone on which the viewer speaks of the session.
+// isOrphaned reports whether the session's control connection has closed.
 func (k *keepalive) isOrphaned() bool { return k.controlConn.Load().closed.Load() }
 
-// silence is for how long the viewer has given no sign of life.
+// viewerIdle returns the time since the viewer's last activity in the session or on its control connection.
 func (k *keepalive) viewerIdle(now time.Time) time.Duration {
 	return min(now.Sub(k.lastSeen.Load()), now.Sub(k.controlConn.Load().lastActive.Load()))
 }
 
-// untold is for how long the origin has not heard of the session.
+// originIdle returns the time since the last request to the origin in this session.
 func (k *keepalive) originIdle(now time.Time) time.Duration { return now.Sub(k.lastRequest.Load()) }
 
-// look is called now and then. A session over UDP whose viewer gives no sign of
-// life is ended, and the origin told; for one who lives, but speaks by receiver
-// reports only, the origin is kept alive by us.
+// checkKeepalive runs periodically. It tears down a UDP session whose viewer has timed out. For a viewer that sends
+// only RTCP, it sends keep-alives to the origin.
 func (s *session) checkKeepalive(now time.Time) {
 	k := &s.keepalive
 	if every := time.Duration(k.interval.Load()); every > 0 && k.originIdle(now) > every {
 		s.upstream().sendInternal("OPTIONS", s)
 	}
 	if !s.isUDP() {
-		return // it ends with its connection, on which the front has an eye
+		return // a TCP session ends with its connection, which proxy/front monitors
 	}
 	limit := k.timeout + timeoutGrace
 	if k.isOrphaned() && s.playing.Load() {

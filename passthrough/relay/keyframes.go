@@ -7,30 +7,29 @@ import (
 	"weir/proxy/rtp"
 )
 
-// gateLimit is how long another origin's pictures wait for one that can be
-// decoded. After that anything goes.
+// keyframeTimeout limits the wait for a keyframe from a new origin. After it, all packets pass.
 const keyframeTimeout = 10 * time.Second
 
-// pictures are what a seam knows of a track of them: they go on where a decoder can begin, with
-// their parameter sets. Of other tracks the zero value lets everything pass once it is reset.
+// A keyframeGate drops video after a failover until the first keyframe, and supplies missing parameter sets. For other
+// tracks, the zero value passes everything after reset.
 type keyframeGate struct {
 	codec     rtp.Codec
-	enabled   bool                  // they wait for one that can be decoded
-	open      bool                  // the gate
-	closedAt  time.Time             // when it was closed
-	paramSets [][]byte              // what the origin's description says, once one has said what the viewer does not know
-	unit      rtp.AccessUnitTracker // being received
-	prelude   rtp.FramePrefixBuffer // what came before a picture that is not known yet
+	enabled   bool                  // true for the session's primary video track
+	open      bool                  // packets are passing
+	closedAt  time.Time             // start of the wait for a keyframe
+	paramSets [][]byte              // from the current SDP; nil while they have always matched the viewer's
+	unit      rtp.AccessUnitTracker // the access unit being received
+	prelude   rtp.FramePrefixBuffer // packets held back because they may precede a keyframe
 }
 
-// reset waits for the first picture of another source.
+// reset closes the gate until the next keyframe.
 func (g *keyframeGate) reset(now time.Time) {
 	g.open, g.closedAt, g.unit = !g.enabled, now, rtp.AccessUnitTracker{}
 	g.prelude.Release()
 }
 
-// described tells what the next origin says of the pictures. Once one has said
-// another thing than the viewer was told, he is told in band for good.
+// updateParamSets takes the fmtp attributes of the viewer's SDP and of the new origin's. Once their parameter sets have
+// differed, the current sets are always sent in-band.
 func (g *keyframeGate) updateParamSets(told, fmtp string) {
 	sets := rtp.ParseParameterSets(fmtp)
 	if g.paramSets != nil || !slices.EqualFunc(sets, rtp.ParseParameterSets(told), slices.Equal[[]byte]) {
@@ -38,8 +37,8 @@ func (g *keyframeGate) updateParamSets(told, fmtp string) {
 	}
 }
 
-// pass reports whether a packet may go, and whether a decoder can begin with it. What was held
-// back goes before.
+// filter reports whether pkt may pass and whether it starts a keyframe. It also returns any held packets, which must be
+// sent first.
 func (g *keyframeGate) filter(pkt []byte, now time.Time) (before [][]byte, key, ok bool) {
 	key = g.enabled && g.codec.IsRandomAccess(rtp.Payload(pkt))
 	if !g.open && !key && now.Sub(g.closedAt) < keyframeTimeout {
@@ -50,10 +49,11 @@ func (g *keyframeGate) filter(pkt []byte, now time.Time) (before [][]byte, key, 
 	return g.prelude.Release(), key, true
 }
 
-// follow takes each packet that goes to the viewer.
+// observe must be called for each packet that is sent to the viewer.
 func (g *keyframeGate) observe(pkt []byte) { g.unit.Observe(g.codec, pkt) }
 
-// lacking returns the parameter sets that the picture in hand comes without, once.
+// missingParamSets returns the parameter sets to insert if the current access unit has none, at most once per access
+// unit.
 func (g *keyframeGate) missingParamSets() [][]byte {
 	if g.unit.Sets || len(g.paramSets) == 0 {
 		return nil

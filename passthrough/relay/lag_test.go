@@ -13,8 +13,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestRelayLag: who takes nothing is closed when the lag is over, and his place at the origin
-// free; until then the origin is held back, so that what waits is bounded by what sockets hold.
+// A viewer that stops reading is disconnected after Options.Lag, and its slot is freed. Until then the origin gets
+// backpressure, so only the socket buffers fill up.
 func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	o := testOptions
@@ -23,11 +23,11 @@ func TestStalledViewerIsClosed(t *testing.T) {
 	e := newEdge(t, o, f.url())
 	_, l := playOneTrack(e, f, "/cam", overTCP)
 	frame, longest := interleavedFrame(0, make([]byte, 60000)), time.Duration(0)
-	sent, held := 0, 0 // bytes: by the origin, and before it first had to wait
+	sent, held := 0, 0 // bytes written by the origin in total, and before it first blocked
 	last := time.Now()
 	for err := error(nil); err == nil; sent += len(frame) {
 		_, err = l.c.Write(frame)
-		if longest < o.Lag/5 { // a later wait is a pause of the machine, while the edge says goodbye
+		if longest < o.Lag/5 { // any later blocking is a pause of the machine during the teardown
 			held = sent
 		}
 		now := time.Now()
@@ -36,7 +36,7 @@ func TestStalledViewerIsClosed(t *testing.T) {
 			t.Error("the origin's connection is not closed")
 		}
 	}
-	if longest < o.Lag/5 { // it fills the sockets first, for which a busy machine takes long
+	if longest < o.Lag/5 { // a low threshold, because filling the sockets takes long on a busy machine
 		t.Errorf("the origin is held back for %v only", longest)
 	}
 	if held > 64<<20 {
@@ -45,8 +45,7 @@ func TestStalledViewerIsClosed(t *testing.T) {
 	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
 }
 
-// TestRelaySlowViewer: one who takes nothing for a while is no fault of the
-// origin's, though its answers are not read meanwhile; he misses nothing.
+// A viewer that stops reading for a while loses no packets, and the delayed responses do not count against the origin.
 func TestRelaySlowViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one")
@@ -54,7 +53,7 @@ func TestRelaySlowViewer(t *testing.T) {
 		withMemViewer(t, st, func(s *memViewer) {
 			s.receiveFor(5 * time.Second)
 			time.Sleep(packetInterval * 3 / 2)
-			st.origins[0].setVideo(0, true) // one picture is on its way, and stays there
+			st.origins[0].setVideo(0, true) // one frame stays blocked in the write
 			s.Send("GET_PARAMETER", "")
 			time.Sleep(4 * s.relay.opts.Timeout)
 			s.WantStatus(200)
@@ -70,8 +69,7 @@ func TestRelaySlowViewer(t *testing.T) {
 	})
 }
 
-// TestRelayDrain: all sessions end when the node's time is over, and origins are
-// told.
+// When the drain timeout expires, all sessions end and the origin receives a TEARDOWN for each.
 func TestRelayDrain(t *testing.T) {
 	o := testOrigin(t, "", "")
 	e := edgeAwaitingTeardown(t, o)
@@ -103,7 +101,7 @@ func TestRelayDrain(t *testing.T) {
 	}
 }
 
-// TestRelayStops: whoever waits for an origin does not keep the relay.
+// A request that is waiting for an origin does not block shutdown.
 func TestRelayStops(t *testing.T) {
 	o := testOptions
 	o.Timeout = time.Minute
@@ -124,15 +122,15 @@ func TestRelayStops(t *testing.T) {
 	f.accept().request("DESCRIBE")
 	stop()
 	<-served
-	client.SetReadDeadline(time.Now().Add(proxytest.Timeout))                 //nolint:errcheck // the read says it
-	if _, err := io.ReadAll(client); errors.Is(err, os.ErrDeadlineExceeded) { // he may be told why, and then it is over
+	client.SetReadDeadline(time.Now().Add(proxytest.Timeout))                 //nolint:errcheck // the read reports the error
+	if _, err := io.ReadAll(client); errors.Is(err, os.ErrDeadlineExceeded) { // an error response may precede the close
 		t.Error("the viewer's connection goes on")
 	}
 	_, late := proxytest.RTSPConn(t, "DESCRIBE rtsp://edge/cam RTSP/1.0\r\nCSeq: 1\r\n\r\n")
-	r.ServeRTSP(context.Background(), late) // returns
+	r.ServeRTSP(context.Background(), late) // must return immediately
 }
 
-// TestRelayManyUnanswered: who asks faster than he is answered is not read.
+// The relay stops reading from a viewer that has too many pipelined requests.
 func TestPipelinedRequestsAreBounded(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -142,7 +140,7 @@ func TestPipelinedRequestsAreBounded(t *testing.T) {
 	for range maxPendingRequests {
 		l.request("GET_PARAMETER")
 	}
-	l.c.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) //nolint:errcheck // the read says it
+	l.c.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) //nolint:errcheck // the read reports the error
 	if m, err := l.in.Next(); err == nil {
 		t.Errorf("one more: %+v", m)
 	}

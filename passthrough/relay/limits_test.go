@@ -11,8 +11,7 @@ import (
 	"weir/proxy"
 )
 
-// TestRelayStreamBelow: the gate was asked of one stream; what merely stands
-// below it is another, and wants a connection of its own.
+// A subpath is a different stream that admission control has not authorized, so requesting it closes the connection.
 func TestSubpathNeedsNewConnection(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -23,10 +22,10 @@ func TestSubpathNeedsNewConnection(t *testing.T) {
 	p.WantStatus(404)
 	p.Send("DESCRIBE", "/private")
 	p.WantEnd()
-	l.wantEnd() // without a word of it
+	l.wantEnd() // the request never reaches the origin
 }
 
-// TestRelaySessionTwice: whose reading of two would count?
+// A request with two Session headers is rejected, because the edge and the origin might pick different ones.
 func TestDuplicateSessionHeader(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -35,7 +34,7 @@ func TestDuplicateSessionHeader(t *testing.T) {
 	l.request("TEARDOWN")
 }
 
-// TestRelayForeignFields: a session is the edge's to name, and so is a transport.
+// Session and Transport headers that the relay has not set do not reach the origin.
 func TestStrayHeadersAreDropped(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -50,7 +49,7 @@ func TestStrayHeadersAreDropped(t *testing.T) {
 	p.WantStatus(404)
 }
 
-// TestRelayTooManyTracks: one place does not take all ports.
+// One session cannot take more than maxTracks tracks.
 func TestTracksPerSessionAreBounded(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -63,7 +62,7 @@ func TestTracksPerSessionAreBounded(t *testing.T) {
 	p.Request(453, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast")
 }
 
-// TestRelayNoChannels: some cameras agree, and leave out what was offered.
+// Some cameras accept an interleaved SETUP without repeating the channels.
 func TestRelayNoChannels(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -76,7 +75,7 @@ func TestRelayNoChannels(t *testing.T) {
 	}
 }
 
-// TestRelayRefusedTeardown: what the origin does not end has not ended.
+// A session continues if the origin rejects its TEARDOWN.
 func TestRelayRefusedTeardown(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -95,8 +94,7 @@ func TestRelayRefusedTeardown(t *testing.T) {
 	}
 }
 
-// TestLegRests: a leg without a session is closed when nothing has been said for
-// one look, and the viewer who comes back has another.
+// An upstream connection without sessions is closed after one idle period. The viewer's next request dials a new one.
 func TestIdleUpstreamIsClosed(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -113,7 +111,7 @@ func TestIdleUpstreamIsClosed(t *testing.T) {
 		}
 		return all
 	}
-	legs()[0].closeIfIdle() // an answer has come since the last look
+	legs()[0].closeIfIdle() // not idle: a response arrived since the last check
 	p.Send("DESCRIBE", "")
 	l.describe(1)
 	p.WantStatus(200)
@@ -126,8 +124,7 @@ func TestIdleUpstreamIsClosed(t *testing.T) {
 	p.WantStatus(200)
 }
 
-// TestLegBlame: an origin is blamed for what it does by itself, and for being
-// slow, not for how it takes what a viewer asks.
+// Spontaneous failures and timeouts count against an origin. A disconnect during a viewer's request does not.
 func TestUpstreamFailureReporting(t *testing.T) {
 	f := func(want bool, err error, waiting ...*exchange) {
 		t.Helper()
@@ -139,13 +136,13 @@ func TestUpstreamFailureReporting(t *testing.T) {
 		}
 	}
 	f(true, net.ErrClosed)
-	f(true, net.ErrClosed, &exchange{}) // our own
+	f(true, net.ErrClosed, &exchange{}) // a request of the relay's own
 	f(false, net.ErrClosed, &exchange{conn: &viewerConn{}})
 	f(true, &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("no answer")}, &exchange{conn: &viewerConn{}})
 }
 
-// TestRelayPoison: what every origin hangs up on is not held against them; one
-// that hangs up where another answers is.
+// A request on which every origin disconnects counts against none of them. A disconnect does count if another origin
+// accepts the request.
 func TestPoisonRequestDoesNotEject(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
@@ -171,7 +168,7 @@ func TestPoisonRequestDoesNotEject(t *testing.T) {
 		t.Errorf("%d failures counted", n)
 	}
 	p.Send("DESCRIBE", "")
-	hangUp(two) // whose turn it is
+	hangUp(two) // next in round-robin order
 	one.accept().describe(1)
 	p.WantStatus(200)
 	if n := struck(); n != 1 {

@@ -9,22 +9,22 @@ import (
 	"weir/proxy/udp"
 )
 
-// routes say where interleaved data of a leg goes. They are never changed: a leg
-// stores new ones, so that nothing is locked for a packet.
+// A routingTable maps interleaved channels between the origin and the viewer. It is immutable and replaced atomically,
+// so forwarding a packet takes no lock.
 type routingTable struct {
-	down   [256]channelRoute // by the origin's channel
-	up     [256]int16        // by the viewer's channel: the origin's, or -1
-	tracks []*track          // that are routed
+	down   [256]channelRoute // indexed by the origin's channel
+	up     [256]int16        // the origin's channel for each viewer channel, or -1
+	tracks []*track          // all tracks that have routes
 }
 
-// A route is where one channel goes.
+// A channelRoute describes how to forward one of the origin's interleaved channels.
 type channelRoute struct {
-	track   *track              // nil: nowhere
-	channel byte                // the viewer's, over TCP
-	kind    byte                // 0 RTP, 1 RTCP
-	fast    bool                // nothing but the channel changes
-	splicer *splicer            // nil: packets are numbered as the origin does
-	types   *sdp.PayloadTypeMap // nil: payload types are the origin's
+	track   *track              // nil drops the packets
+	channel byte                // the viewer's interleaved channel
+	kind    byte                // 0 for RTP, 1 for RTCP
+	fast    bool                // only the channel number needs rewriting
+	splicer *splicer            // nil if packets keep the origin's numbering
+	types   *sdp.PayloadTypeMap // nil if packets keep the origin's payload types
 }
 
 func newRoutingTable() *routingTable {
@@ -60,15 +60,15 @@ func (r *routingTable) without(s *session) *routingTable {
 	return next
 }
 
-// media hands on the interleaved frames that have been read, in place: those for
-// the viewer's connection that stand behind one another are one write.
+// forwardFrames forwards the buffered interleaved frames, rewriting them in place. Consecutive frames for a TCP viewer
+// are sent in one write.
 func (uc *upstreamConn) forwardFrames() error {
 	buf, err := uc.in.Peek(uc.in.Buffered())
 	if err != nil {
 		return err
 	}
 	rt := uc.routes.Load()
-	start, at := 0, 0 // of the run in hand; of the frame
+	start, at := 0, 0 // offsets of the unwritten run and of the current frame
 	for at+4 <= len(buf) && buf[at] == '$' {
 		end := at + 4 + int(buf[at+2])<<8 + int(buf[at+3])
 		if end > len(buf) {
@@ -94,7 +94,7 @@ func (uc *upstreamConn) forwardFrames() error {
 	return err
 }
 
-// wholeFrame waits until the frame that has begun is there.
+// awaitFrame blocks until the partially received frame is complete in the buffer.
 func (uc *upstreamConn) awaitFrame() error {
 	h, err := uc.in.Peek(4)
 	if err != nil {
@@ -104,7 +104,7 @@ func (uc *upstreamConn) awaitFrame() error {
 	return err
 }
 
-// handOn hands on one frame that does not stand in the read buffer.
+// forwardFrame forwards a single frame that is not in the read buffer.
 func (uc *upstreamConn) forwardFrame(channel byte, payload []byte) {
 	rt := uc.routes.Load()
 	b := append([]byte{'$', channel, byte(len(payload) >> 8), byte(len(payload))}, payload...)
@@ -112,14 +112,13 @@ func (uc *upstreamConn) forwardFrame(channel byte, payload []byte) {
 	uc.flush(rt, b)
 }
 
-// deliver takes the frame at buf[at:end], where more than its channel is to be
-// changed, or which does not go to the viewer's connection. What stands from start
-// to at has not been written; it returns where what is to be written begins then.
+// rewriteFrame is the slow path for the frame at buf[at:end], used when it needs more than a new channel number or goes
+// over UDP. buf[start:at] has not been written yet. It returns the new start of the unwritten run.
 func (uc *upstreamConn) rewriteFrame(to *channelRoute, buf []byte, start, at, end int) int {
 	pkt := buf[at+4 : end]
 	ahead, n := to.rewrite(uc, pkt)
 	if to.kind == 0 && to.track != nil {
-		uc.gotMedia = true // also what the viewer does not get yet
+		uc.gotMedia = true // dropped packets also show that the origin is alive
 		if n > 0 {
 			to.track.lastOffset = at + 4
 		}
@@ -138,7 +137,7 @@ func (uc *upstreamConn) rewriteFrame(to *channelRoute, buf []byte, start, at, en
 	return end
 }
 
-// single sends one packet.
+// sendPacket sends one RTP or RTCP packet to the viewer, over UDP or interleaved.
 func (uc *upstreamConn) sendPacket(to *channelRoute, pkt []byte) {
 	if to.track.pair != nil {
 		to.queueDatagram(pkt)
@@ -148,8 +147,7 @@ func (uc *upstreamConn) sendPacket(to *channelRoute, pkt []byte) {
 	to.track.session.usage.pendingBytes += 4 + len(pkt)
 }
 
-// pass changes a packet as the viewer is to have it: the first n bytes of it, and
-// others ahead of it.
+// rewrite modifies pkt in place for the viewer. The caller sends the packets in ahead, followed by pkt[:n].
 func (to *channelRoute) rewrite(uc *upstreamConn, pkt []byte) (ahead [][]byte, n int) {
 	switch {
 	case to.track == nil:
@@ -170,8 +168,7 @@ func (to *channelRoute) rewrite(uc *upstreamConn, pkt []byte) (ahead [][]byte, n
 	return ahead, len(pkt)
 }
 
-// translates has a packet be of the payload type that the viewer was told of; false if he
-// knows of none.
+// mapPayloadType rewrites the payload type to the one in the viewer's SDP. It returns false if there is no equivalent.
 func (to *channelRoute) mapPayloadType(pkt []byte) bool {
 	if to.types == nil || len(pkt) < rtp.HeaderLen {
 		return true
@@ -181,7 +178,7 @@ func (to *channelRoute) mapPayloadType(pkt []byte) bool {
 	return ok
 }
 
-// reports changes an RTCP packet as the viewer is to have it: the first n bytes.
+// rewriteRTCP modifies a compound RTCP packet in place for the viewer, and returns the number of bytes to send.
 func (to *channelRoute) rewriteRTCP(uc *upstreamConn, pkt []byte) (n int) {
 	if to.splicer != nil {
 		if !to.splicer.rewriteRTCP(pkt) {
@@ -196,10 +193,10 @@ func (to *channelRoute) rewriteRTCP(uc *upstreamConn, pkt []byte) (n int) {
 	return len(pkt)
 }
 
-// back changes what the viewer says of a route's track as its origin is to hear it.
+// rewriteFeedback converts the viewer's RTCP to the numbering of the current origin.
 func (to *channelRoute) rewriteFeedback(pkt []byte) { to.splicer.rewriteFeedback(to.kind, pkt) }
 
-// settle sends the datagrams that have been gathered, and counts what has left.
+// flush sends the queued datagrams and updates the byte counters and the stall detector.
 func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
 	var now time.Time
 	heard := uc.gotMedia
@@ -234,14 +231,14 @@ func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
 	}
 }
 
-// send gathers a datagram for a viewer over UDP.
+// queueDatagram adds a packet to the batch for a UDP viewer.
 func (to *channelRoute) queueDatagram(pkt []byte) {
 	addr := to.track.latches[to.kind].addr.Load()
-	if addr == nil { // nowhere to send to yet
+	if addr == nil { // no destination is known yet
 		return
 	}
 	if len(pkt) > udp.MaxPayload {
-		to.track.conn.relay.metrics.tooLong.Add(1) // sent in pieces, for what that is worth
+		to.track.conn.relay.metrics.tooLong.Add(1) // IP will fragment it
 	}
 	to.track.lanes[to.kind].Add(pkt, addr)
 	to.track.session.usage.pendingBytes += len(pkt)

@@ -11,8 +11,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// TestMediaUnchanged: all frames arrive, in order, byte by byte, with messages
-// between them, however they are cut on the way.
+// All frames arrive unchanged and in order, however TCP segments them and whatever messages lie between them.
 func TestMediaUnchanged(t *testing.T) {
 	for _, beat := range []time.Duration{0, 5 * time.Millisecond, 40 * time.Millisecond} {
 		t.Run(beat.String(), func(t *testing.T) {
@@ -44,8 +43,7 @@ func TestMediaUnchanged(t *testing.T) {
 	}
 }
 
-// randomPayload is of a packet's size mostly; now and then one is as large or as
-// small as can be.
+// randomPayload returns a payload of typical packet size, or occasionally an empty or very large one.
 func randomPayload(r *rand.Rand, n int) []byte {
 	size := r.IntN(1500)
 	switch n % 50 {
@@ -63,7 +61,7 @@ func randomPayload(r *rand.Rand, n int) []byte {
 	return b
 }
 
-// scatter writes in pieces of any size, and closes.
+// writeChunks writes b in chunks of random size, and closes c.
 func writeChunks(c net.Conn, b []byte, r *rand.Rand) {
 	defer c.Close()
 	for len(b) > 0 {
@@ -75,8 +73,7 @@ func writeChunks(c net.Conn, b []byte, r *rand.Rand) {
 	}
 }
 
-// TestMediaChannels: the viewer's numbers hold, whatever the origin chooses, for
-// one track, and for two that have changed places.
+// The viewer keeps its channel numbers whichever the origin chooses, even if the origin swaps those of two tracks.
 func TestMediaChannels(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -112,7 +109,7 @@ func TestMediaChannels(t *testing.T) {
 	}
 }
 
-// TestMediaSameChannels: a viewer who wants the same numbers twice gets others.
+// A viewer that requests the same channels twice gets a free pair for the second track.
 func TestMediaSameChannels(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -124,8 +121,7 @@ func TestMediaSameChannels(t *testing.T) {
 	}
 }
 
-// TestMediaUpward: what the viewer sends reaches the origin while it plays, and
-// only then.
+// Interleaved data from the viewer reaches the origin only while the session is playing.
 func TestMediaFromViewer(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -155,8 +151,7 @@ func TestMediaFromViewer(t *testing.T) {
 	}
 }
 
-// TestMediaAfterTeardown: the connection can be used for another session; what
-// still comes of the old one is nobody's.
+// After TEARDOWN the connection can carry a new session, and late frames of the old one are dropped.
 func TestMediaAfterTeardown(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -179,7 +174,7 @@ func TestMediaAfterTeardown(t *testing.T) {
 	p.WantFrame(4, []byte("new"))
 }
 
-// TestMediaEnd: the end comes behind the last frame.
+// When the origin disconnects, its last frame is delivered before the viewer is closed.
 func TestMediaEnd(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -191,7 +186,7 @@ func TestMediaEnd(t *testing.T) {
 	p.WantEnd()
 }
 
-// TestRoutes: routes that are handed out do not change.
+// Deriving a routing table does not modify the original.
 func TestRoutes(t *testing.T) {
 	s, other := &session{}, &session{}
 	a := &track{session: s, viewerChannels: [2]int{4, 5}}
@@ -214,7 +209,7 @@ func TestRoutes(t *testing.T) {
 	f(left, -1, 2, nil, b)
 }
 
-// TestMediaLargeMessage: a description as large as can be, in the middle of media.
+// A response body of the maximum size passes between media frames.
 func TestMediaLargeMessage(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())

@@ -19,62 +19,61 @@ import (
 	"weir/proxy/wire"
 )
 
-// A stage is an upstream whose origins are in memory, so that time can be made up. It
-// dials as the balancer does.
+// A memUpstream is an upstream with in-memory origins, for tests with a fake clock. It imitates the balancer's dialing.
 type memUpstream struct {
 	proxy.NoOrigins
 	origins []*memOrigin
-	first   atomic.Int32  // of the origins, for who is not there yet
-	gone    bool          // those that are frozen are believed to be dead
-	offer   string        // the viewer's Transport; "" for overTCP
-	header  []string      // of his requests: names and values by turns
-	lag     time.Duration // for viewers who take nothing; 0: 10 s
+	first   atomic.Int32  // index of the origin to try first
+	gone    bool          // Gone reports unhealthy origins as dead
+	offer   string        // the viewer's Transport header; empty means overTCP
+	header  []string      // extra request headers, as alternating names and values
+	lag     time.Duration // Options.Lag; 0 means 10 s
 	work    sync.WaitGroup
 	wrap    func(proxy.Upstream) proxy.Upstream // optional decorator
 	log     *zap.Logger                         // optional; replaces the observed log
 }
 
-// dialLimit is how long a stage waits for one dial: the default of -origin.timeout.
+// dialTimeout is the dial timeout of a memUpstream. It equals the default of -origin.timeout.
 const dialTimeout = 3 * time.Second
 
-// slowness is how long one that is slow takes.
+// describeDelay is how long a slow origin takes to respond to DESCRIBE.
 const describeDelay = 2 * time.Second
 
-// An actor is an origin of a stage, which plays a packet each gap.
+// A memOrigin is an in-memory RTSP server that sends one packet per gap.
 type memOrigin struct {
 	name string
 	gap  time.Duration
 	ssrc uint32
 	sdp  string
-	edit func(req *wire.Request, res *wire.Response) // of what it answers; nil: nothing
-	tls  *tls.Config                                 // nil: none
-	// halves is the time between the two pieces in which it answers; 0: at once.
+	edit func(req *wire.Request, res *wire.Response) // optional; modifies each response
+	tls  *tls.Config                                 // nil for plaintext
+	// splitDelay, if not zero, splits each response into two writes this far apart.
 	splitDelay time.Duration
 
 	mu     sync.Mutex
 	load   setupLoad
 	health originHealth
-	dieAt  string // the method that it dies of
-	mute   bool   // it plays nothing
-	gop    int    // pictures from one that can be decoded to the next; 0: each can
+	dieAt  string // method on which it crashes
+	mute   bool   // sends no media
+	gop    int    // frames per GOP; 0 sends only keyframes
 	links  []net.Conn
 	dials  int
-	failed int // how often it has been blamed
+	failed int // calls of Link.Fail
 }
 
-// A condition is what an origin suffers from.
+// An originHealth is the simulated fault of a memOrigin.
 type originHealth int
 
 const (
 	healthy    originHealth = iota
-	slow                    // it takes its time to describe
-	frozen                  // it takes what it is sent and answers nothing, as after SIGSTOP
-	blackholed              // its dials do not come about, and what it has is frozen
-	dead                    // it has closed all, and refuses
+	slow                    // delays DESCRIBE by describeDelay
+	frozen                  // accepts data but sends nothing, as after SIGSTOP
+	blackholed              // dials hang, and open connections are frozen
+	dead                    // has closed all connections, and refuses new ones
 )
 
-// A crush is who is at an origin and does not play yet: from the dial on, and from DESCRIBE
-// on. Of both it knows the most that there were at once.
+// setupLoad counts an origin's clients that are not playing yet, from the dial on and from DESCRIBE on, along with the
+// peaks of both.
 type setupLoad struct{ connecting, describing, maxConnecting, maxDescribing int }
 
 func (c *setupLoad) add(coming, asking int) {
@@ -84,7 +83,7 @@ func (c *setupLoad) add(coming, asking int) {
 
 var _ proxy.Upstream = (*memUpstream)(nil)
 
-// newStage is a stage of origins that play as often as this.
+// newMemUpstream returns an upstream with the named origins, each of which sends one packet per gap.
 func newMemUpstream(gap time.Duration, names ...string) *memUpstream {
 	st := &memUpstream{}
 	for n, name := range names {
@@ -93,8 +92,7 @@ func newMemUpstream(gap time.Duration, names ...string) *memUpstream {
 	return st
 }
 
-// DialRTSP implements proxy.Upstream: the first that is not to be avoided, and the
-// next where that one cannot be reached.
+// DialRTSP implements [proxy.Upstream]. It returns the first reachable origin that is not in w.Avoid.
 func (st *memUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	for n := range st.origins {
 		a := st.origins[(n+int(st.first.Load()))%len(st.origins)]
@@ -133,17 +131,17 @@ func (st *memUpstream) link(a *memOrigin) *proxy.Link {
 	return link
 }
 
-// RoundTrip implements proxy.Upstream.
+// RoundTrip implements [proxy.Upstream].
 func (st *memUpstream) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 }
 
-// Others is as the balancer's, which does not know who is frozen.
+// Others implements [proxy.Origins]. Like the balancer, it cannot detect frozen origins.
 func (st *memUpstream) Others(_ string, than ...string) bool {
 	return slices.ContainsFunc(st.origins, func(a *memOrigin) bool { return !slices.Contains(than, a.name) && a.state() != dead })
 }
 
-// Gone is as the balancer's.
+// Gone implements [proxy.Origins].
 func (st *memUpstream) Gone(origin string) bool {
 	return st.gone && slices.ContainsFunc(st.origins, func(a *memOrigin) bool { return a.name == origin && a.state() != healthy })
 }
@@ -160,7 +158,7 @@ func (a *memOrigin) state() originHealth {
 	return a.health
 }
 
-// falls puts an origin into a condition.
+// setState changes the origin's simulated fault. The state dead closes its connections.
 func (a *memOrigin) setState(into originHealth) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -174,15 +172,14 @@ func (a *memOrigin) setState(into originHealth) {
 	a.links = nil
 }
 
-// shows has it play so many pictures for each that can be decoded, 0 for only such; or
-// nothing.
+// setVideo sets the GOP length, where 0 means only keyframes, and whether media is muted.
 func (a *memOrigin) setVideo(group int, mute bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.gop, a.mute = group, mute
 }
 
-// unit is the picture that it plays after n others, 0 for none.
+// nalType returns the NAL unit type of the frame that follows n others, or 0 to send nothing.
 func (a *memOrigin) nalType(n uint16) byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -195,7 +192,7 @@ func (a *memOrigin) nalType(n uint16) byte {
 	return nalIDR
 }
 
-// diesOf has it die of the next request with a method.
+// crashOn makes the origin die on the next request with the given method.
 func (a *memOrigin) crashOn(method string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -208,14 +205,14 @@ func (a *memOrigin) crashesOn(method string) bool {
 	return a.dieAt == method
 }
 
-// counts is how often it was dialled, and blamed.
+// counts returns the numbers of dials and of reported failures.
 func (a *memOrigin) counts() (dials, failed int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.dials, a.failed
 }
 
-// settles notes that somebody plays, or has gone before that.
+// endSetup records that a client has started playing, or has disconnected before that.
 func (a *memOrigin) endSetup(asked bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -233,7 +230,7 @@ func (a *memOrigin) beginDescribe() {
 func (a *memOrigin) serve(work *sync.WaitGroup, c net.Conn) {
 	defer c.Close()
 	if a.tls != nil && a.state() > slow {
-		io.Copy(io.Discard, c) //nolint:errcheck // until the other side has enough
+		io.Copy(io.Discard, c) //nolint:errcheck // runs until the peer closes
 		a.endSetup(false)
 		return
 	} else if a.tls != nil {
@@ -269,16 +266,16 @@ func (a *memOrigin) serve(work *sync.WaitGroup, c net.Conn) {
 		}
 		paused.Store(req.Method == "PAUSE" || req.Method != "PLAY" && paused.Load())
 		out, first := a.response(req), req.Method == "PLAY" && !plays
-		if first { // who has the answer makes room for the next
+		if first { // count first, because the response lets the next migration start
 			plays = true
 			a.endSetup(asked)
 		}
 		if a.splitDelay > 0 {
-			c.Write(out[:len(out)/2]) //nolint:errcheck // the read says it
+			c.Write(out[:len(out)/2]) //nolint:errcheck // the read reports the error
 			time.Sleep(a.splitDelay)
 			out = out[len(out)/2:]
 		}
-		c.Write(out) //nolint:errcheck // the read says it
+		c.Write(out) //nolint:errcheck // the read reports the error
 		if first {
 			work.Go(func() { a.play(c, &paused, done) })
 		}
@@ -302,14 +299,14 @@ func (a *memOrigin) response(req *wire.Request) []byte {
 	return res.Append(nil)
 }
 
-// play plays until its connection has ended.
+// play sends packets until the connection ends.
 func (a *memOrigin) play(c net.Conn, paused *atomic.Bool, done <-chan struct{}) {
 	tick := time.NewTicker(a.gap)
 	defer tick.Stop()
 	for n := uint16(1); ; {
 		if unit := a.nalType(n); unit != 0 && !paused.Load() {
 			n++
-			c.Write(interleavedFrame(0, rtpPacket(a.ssrc, n, uint32(n)*3600, unit))) //nolint:errcheck // done says it
+			c.Write(interleavedFrame(0, rtpPacket(a.ssrc, n, uint32(n)*3600, unit))) //nolint:errcheck // done signals the end of the connection
 		}
 		select {
 		case <-tick.C:

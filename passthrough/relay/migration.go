@@ -16,59 +16,59 @@ import (
 )
 
 const (
-	// moveLimit is how long a move may take once it has its turn, and turnLimit how long it
-	// waits for that: players who get nothing for longer give up by themselves, and who is
-	// cut comes back at once, with all the others who were.
+	// migrationTimeout limits a migration once it has a slot, and queueTimeout limits the wait for that slot. Players
+	// give up after longer gaps anyway. Shorter limits would disconnect many viewers, which would then all reconnect at
+	// once.
 	migrationTimeout = 10 * time.Second
 	queueTimeout     = 30 * time.Second
-	// stepLimit is how long one origin may take for all that a move asks of it, and
-	// hastyLimit for its first answer, as long as there is yet another.
+	// stepTimeout limits the time that one origin may take to set up or play the sessions. firstResponseTimeout limits
+	// its first response while other origins remain to be tried.
 	stepTimeout          = 3 * time.Second
 	firstResponseTimeout = time.Second
 )
 
-// userAgent is who asks for tracks of sessions that move: for GStreamer, some
-// origins hold back the answer by a second for each.
+// userAgent replaces the viewer's User-Agent in the SETUP requests of a migration. Some origins delay each SETUP
+// response by a second for GStreamer clients.
 const userAgent = "Weir"
 
-// A move brings the sessions of a leg to another origin. It is of the leg's
-// goroutine, as is all that is known of their media.
+// A migration moves the sessions of an upstream connection to another origin. It runs on the goroutine of the old
+// connection, which owns the sessions' media state.
 type migration struct {
 	old        *upstreamConn
 	start      time.Time
 	tried      attemptHistory
 	next       *upstreamConn
-	sdp        *sdp.Session // the stream there
+	sdp        *sdp.Session // SDP of the new origin
 	sessions   []*migratingSession
-	releases   []func()      // of moveTurns
-	cause      error         // why an origin is left that is still there
-	stallGrace time.Duration // for how long the next one's silence is none
-	deadline   time.Time     // for so long origins are tried; zero: it had no turn yet
-	lastErr    error         // why an origin would not do
-	err        error         // why none would
+	releases   []func()      // release the slots held in the migrationLimiter
+	cause      error         // reason for a handover; nil if the old connection failed
+	stallGrace time.Duration // how long to ignore stalls on the new origin
+	deadline   time.Time     // for trying origins; zero until the first slot is acquired
+	lastErr    error         // why the last origin was unsuitable
+	err        error         // result of a background search
 }
 
-// tried are the origins that a move has tried.
+// attemptHistory records the origins that a migration has tried.
 type attemptHistory struct {
-	avoid       []string // all that are not to be tried again
-	slow        []string // those of them who were given up in haste
-	fullTimeout bool     // nobody is any more
-	died        bool     // one has died meanwhile
-	retried     bool     // they are tried again
+	avoid       []string // origins to exclude from the next dial
+	slow        []string // those that exceeded firstResponseTimeout
+	fullTimeout bool     // firstResponseTimeout no longer applies
+	died        bool     // an origin failed during its attempt
+	retried     bool     // the second round has begun
 }
 
 func (uc *upstreamConn) newMigration() *migration {
 	return &migration{old: uc, start: time.Now(), tried: attemptHistory{avoid: []string{uc.link.Origin}}}
 }
 
-// move is called when the leg is over: it brings its sessions elsewhere, or lets
-// them go. m has found another origin already, or is nil.
+// migrate runs after the connection has closed. It moves the sessions to another origin, or ends them. m is a migration
+// that a handover has already prepared, or nil.
 func (uc *upstreamConn) migrate(ctx, connCtx context.Context, m *migration) {
 	migrating := uc.isMigrating()
 	if !migrating {
 		uc.cancelMigration()
 	}
-	if m == nil && uc.handover.result != nil { // somebody looks
+	if m == nil && uc.handover.result != nil { // a search is still running
 		m = <-uc.handover.result
 	}
 	if m != nil && (m.err != nil || !migrating || !m.isCurrent() || !uc.isPlaying()) {
@@ -91,13 +91,12 @@ func (uc *upstreamConn) migrate(ctx, connCtx context.Context, m *migration) {
 	}
 }
 
-// plays reports whether a session does.
+// isPlaying reports whether any session is playing.
 func (uc *upstreamConn) isPlaying() bool {
 	return slices.ContainsFunc(uc.listSessions(), func(s *session) bool { return s.playing.Load() })
 }
 
-// await waits until there is something to move for: a session that plays, or a
-// request.
+// awaitActivity delays the migration of paused sessions until the viewer sends a request.
 func (uc *upstreamConn) awaitActivity(ctx context.Context) error {
 	if uc.isPlaying() {
 		return nil
@@ -110,13 +109,13 @@ func (uc *upstreamConn) awaitActivity(ctx context.Context) error {
 	}
 }
 
-// run has the sessions go on with an origin, or the next, as long as there is one.
+// run tries origins until the sessions are playing on one of them, or none is left.
 func (m *migration) run(ctx, connCtx context.Context) error {
 	if why := m.old.migrationBlocker(); why != "" {
 		m.abandon()
 		return &migrationError{why, nil}
 	}
-	m.start, m.deadline = time.Now(), time.Time{} // whoever has looked so far had time of his own
+	m.start, m.deadline = time.Now(), time.Time{} // time spent on a background search does not count
 	for {
 		if m.next == nil {
 			if err := m.find(ctx, connCtx); err != nil {
@@ -134,7 +133,7 @@ func (m *migration) run(ctx, connCtx context.Context) error {
 	}
 }
 
-// find tries origins until one has set up the sessions, or there is none.
+// find tries origins until one has set up all sessions, or none is left.
 func (m *migration) find(ctx, connCtx context.Context) error {
 	for {
 		err := m.tryOrigin(ctx, connCtx)
@@ -146,26 +145,26 @@ func (m *migration) find(ctx, connCtx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return &migrationError{reasonViewerGone, nil}
-		case !time.Now().Before(m.deadline): // or it has waited for its turn for too long
+		case !time.Now().Before(m.deadline): // also true if the wait for a slot timed out
 			return cmp.Or(m.lastErr, error(&migrationError{reasonTimeout, err}))
 		case errors.As(err, &s) && s.reason == reasonNoOrigin:
 			if m.tried.reset(m.cause == nil) {
 				continue
 			}
-			return cmp.Or(m.lastErr, err) // who was there says more than that nobody is left
+			return cmp.Or(m.lastErr, err) // an actual failure is more informative than "no origin left"
 		}
 		m.old.log.Debug("another origin does not take the sessions", zap.Error(err))
 		m.lastErr = err
 	}
 }
 
-// again has them be tried again, where that is worth it. gone is whether the one before is: it may
-// be back.
+// reset makes origins that were already tried eligible again, and reports whether another round is worthwhile. gone is
+// true if the old origin failed, in which case it may have restarted.
 func (t *attemptHistory) reset(gone bool) bool {
 	switch {
 	case t.died && !t.retried && gone:
 		t.retried, t.avoid, t.slow = true, nil, nil
-	case len(t.slow) > 0: // better late than never
+	case len(t.slow) > 0: // a slow origin is better than none
 		t.avoid = slices.DeleteFunc(t.avoid, func(name string) bool { return slices.Contains(t.slow, name) })
 		t.slow, t.fullTimeout = nil, true
 	default:
@@ -174,7 +173,7 @@ func (t *attemptHistory) reset(gone bool) bool {
 	return true
 }
 
-// drop gives up what an attempt has come to.
+// abandon tears down the current attempt and releases its slots.
 func (m *migration) abandon() {
 	if m.next != nil {
 		for _, ms := range m.sessions {
@@ -182,39 +181,39 @@ func (m *migration) abandon() {
 				m.next.teardownOrphan(ms.id)
 			}
 		}
-		m.next.close() // its goroutine has had the media
+		m.next.close() // waits for its goroutine, which may have owned the media state
 	}
 	m.next, m.sessions = nil, nil
 	m.releaseSlots()
 }
 
-// told says that the sessions have moved.
+// logSuccess counts and logs a completed migration.
 func (m *migration) logSuccess() {
 	m.old.relay.metrics.moves.Add(1)
 	m.old.log.Info("sessions moved to another origin", zap.String("to", m.next.link.Origin), zap.NamedError("cause", m.old.cause()),
 		zap.Duration("after", time.Since(m.start).Round(time.Millisecond)), zap.Int("sessions", len(m.sessions)))
 }
 
-// disown ends a session that an origin has, and nobody knows.
+// teardownOrphan sends TEARDOWN for an upstream session that has no counterpart on the edge.
 func (uc *upstreamConn) teardownOrphan(origin string) {
 	req := &wire.Request{Method: "TEARDOWN", URL: uc.requestURL}
 	req.Header.Add("User-Agent", userAgent)
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&exchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // if it is over, so is the session
+	uc.send(&exchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // if the connection has closed, the session ends with it
 }
 
-// A standing is a session as it stands at the next origin.
+// A migratingSession is a session that has been set up on the new origin but is not yet bound to it.
 type migratingSession struct {
 	session  *session
-	id       string // its id there
+	id       string // session ID on the new origin
 	timeout  time.Duration
 	tracks   []*track
 	channels [][2]int
 }
 
-// seek finds an origin with the same stream, and has it set up the sessions. It
-// plays nothing yet.
+// tryOrigin dials the next origin, verifies that it has the same stream, and sets up the sessions. It does not send
+// PLAY.
 func (m *migration) tryOrigin(ctx, connCtx context.Context) error {
 	c := m.old.viewer
 	ctx, cancel, err := m.begin(ctx)
@@ -240,8 +239,7 @@ func (m *migration) tryOrigin(ctx, connCtx context.Context) error {
 	return m.prepare(ctx)
 }
 
-// turn waits until it is this move's turn to leave, and returns a context for all that
-// follows.
+// begin waits for a slot to migrate away from the old origin, and returns a context with the migration's deadline.
 func (m *migration) begin(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	end := m.deadline
 	if end.IsZero() {
@@ -259,7 +257,7 @@ func (m *migration) begin(ctx context.Context) (context.Context, context.CancelF
 	return ctx, cancel, nil
 }
 
-// prepare has the next origin describe the stream and set up the sessions.
+// prepare sends DESCRIBE and all SETUP requests to the new origin.
 func (m *migration) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.step)
 	defer cancel()
@@ -274,7 +272,7 @@ func (m *migration) prepare(ctx context.Context) error {
 	return nil
 }
 
-// ask sends a request to the next origin.
+// roundTrip sends a request to the new origin and waits for a 200 response.
 func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response, error) {
 	ex.upstream, ex.done = m.next, make(chan exchangeResult, 1)
 	if err := m.next.send(ex); err != nil {
@@ -283,7 +281,7 @@ func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response
 	res, err := ex.wait(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		if ctx.Err() == context.DeadlineExceeded { // those who come behind are not to wait, too
+		if ctx.Err() == context.DeadlineExceeded { // report the timeout, so that queued migrations avoid this origin
 			m.next.link.Fail(fmt.Errorf("no answer to %s: %w", ex.req.Method, err))
 		}
 		return nil, &migrationError{reasonTimeout, err}
@@ -298,8 +296,8 @@ func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response
 	return res, nil
 }
 
-// hurry sends the first request to the next origin, who is not waited for as long as
-// there is another.
+// firstRoundTrip is roundTrip for the first request to an origin. It uses a short timeout while other origins remain to
+// be tried.
 func (m *migration) firstRoundTrip(ctx context.Context, ex *exchange) (*wire.Response, error) {
 	if m.tried.fullTimeout || !proxy.OriginsOf(m.old.relay.Env.Upstream).Others(m.old.viewer.rc.Viewer.Path, m.tried.avoid...) {
 		return m.roundTrip(ctx, ex)
@@ -313,7 +311,7 @@ func (m *migration) firstRoundTrip(ctx context.Context, ex *exchange) (*wire.Res
 	return res, err
 }
 
-// describe asks what the next origin has, and compares.
+// describe fetches the new origin's SDP and checks that it is compatible with the viewer's.
 func (m *migration) describe(ctx context.Context) error {
 	var asks *wire.Request
 	var told *viewerTracks
@@ -326,7 +324,8 @@ func (m *migration) describe(ctx context.Context) error {
 		return &migrationError{reasonSDPMismatch, errors.New("none")}
 	}
 	m.next.handleDescribe(res)
-	m.next.rewriteResponse(&exchange{req: asks}, res, responseRewrite{}) // learns names
+	// teaches the URL mapper the base and control URLs
+	m.next.rewriteResponse(&exchange{req: asks}, res, responseRewrite{})
 	m.next.mu.Lock()
 	m.next.describeRequest, m.next.originalTracks = asks, told
 	m.sdp = m.next.sdp
@@ -343,7 +342,7 @@ func (m *migration) describe(ctx context.Context) error {
 	return nil
 }
 
-// setUp makes a session at the next origin.
+// setUp creates one session with all of its tracks on the new origin.
 func (m *migration) setUp(ctx context.Context, s *session) error {
 	ms := &migratingSession{session: s, tracks: s.listTracks()}
 	m.sessions = append(m.sessions, ms)
@@ -362,7 +361,7 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 		agreed := parseInterleaved(res.Header.Get("Transport"), channels)
 		if ok && ms.id == "" {
 			ms.id, ms.timeout = id, timeout
-		} else if res.Header.Get("Session") == "" && ms.id != "" { // some name it once
+		} else if res.Header.Get("Session") == "" && ms.id != "" { // some origins send Session only in the first response
 			id, ok = ms.id, true
 		}
 		if !ok || agreed == nil || id != ms.id || m.hasDuplicateID(ms) {
@@ -373,13 +372,13 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 	return nil
 }
 
-// taken reports whether another session has the same id at the next origin.
+// hasDuplicateID reports whether the new origin has given the same ID to another session.
 func (m *migration) hasDuplicateID(ms *migratingSession) bool {
 	return slices.ContainsFunc(m.sessions, func(o *migratingSession) bool { return o != ms && o.id == ms.id })
 }
 
-// alive is how often the next origin is to hear of a session, 0 if the viewer does
-// that: he was told another time-out.
+// keepaliveInterval returns how often the relay must send keep-alives because the new origin's timeout is shorter than
+// the one announced to the viewer. It returns 0 if the viewer's keep-alives suffice.
 func (ms *migratingSession) keepaliveInterval() time.Duration {
 	if ms.timeout == 0 || ms.timeout >= ms.session.keepalive.timeout {
 		return 0
@@ -387,8 +386,8 @@ func (ms *migratingSession) keepaliveInterval() time.Duration {
 	return max(ms.timeout/2, time.Second)
 }
 
-// enter has the next origin play, gives it what the viewers have asked meanwhile,
-// and makes it the sessions' place. Media comes from the first PLAY on.
+// switchOver sends PLAY to the new origin, replays the parked requests and binds the sessions to the new connection.
+// Media flows from the first PLAY on.
 func (m *migration) switchOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.migration)
 	defer cancel()
@@ -409,7 +408,7 @@ func (m *migration) switchOver(ctx context.Context) error {
 	return m.replayParked(ctx)
 }
 
-// play has a session go on.
+// play resumes one session on the new origin, at its current position if the stream is seekable.
 func (m *migration) play(ctx context.Context, ms *migratingSession) error {
 	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.step)
 	defer cancel()
@@ -430,7 +429,7 @@ func (m *migration) play(ctx context.Context, ms *migratingSession) error {
 	return err
 }
 
-// install lets the next origin's media pass to the viewer.
+// install routes the new origin's media for one session to the viewer.
 func (m *migration) install(ms *migratingSession) {
 	m.next.mu.Lock()
 	defer m.next.mu.Unlock()
@@ -447,7 +446,7 @@ func (m *migration) install(ms *migratingSession) {
 	m.next.routes.Store(rt)
 }
 
-// settle ends the move: what has waited goes to the next origin first, in order.
+// replayParked sends the parked requests to the new origin in order, and then commits the migration.
 func (m *migration) replayParked(ctx context.Context) error {
 	for {
 		ex, err := m.commit()
@@ -472,8 +471,8 @@ func (m *migration) replayParked(ctx context.Context) error {
 	}
 }
 
-// publish makes the next leg the sessions' place, unless something waits still,
-// which it returns. What has ended meanwhile ends there, too.
+// commit binds the sessions to the new connection, unless a request is still parked, in which case it returns that
+// request. It tears down sessions that ended during the migration.
 func (m *migration) commit() (*exchange, error) {
 	ex, ended, err := m.swap()
 	for _, origin := range ended {
@@ -500,7 +499,8 @@ func (m *migration) swap() (parked *exchange, ended []string, err error) {
 			ms.session.keepalive.interval.Store(int64(ms.keepaliveInterval()))
 		} else {
 			ended = append(ended, ms.id)
-			m.next.routes.Store(m.next.routes.Load().without(ms.session)) // its channels are others' now
+			// the viewer's channels may already have been reused
+			m.next.routes.Store(m.next.routes.Load().without(ms.session))
 		}
 	}
 	m.next.predecessor = nil

@@ -9,13 +9,13 @@ import (
 	"weir/proxy"
 )
 
-// A cannotMove is why sessions do not move. Reasons are a small fixed set.
+// A migrationError explains why sessions cannot fail over. reason is one of a few constants and is used as a metric
+// label.
 type migrationError struct {
 	reason string
-	err    error // what happened; may be nil
+	err    error // underlying error; may be nil
 }
 
-// Error implements error.
 func (e *migrationError) Error() string {
 	if e.err == nil {
 		return e.reason
@@ -23,26 +23,26 @@ func (e *migrationError) Error() string {
 	return fmt.Sprintf("%s: %v", e.reason, e.err)
 }
 
-// Unwrap returns what happened.
 func (e *migrationError) Unwrap() error { return e.err }
 
-// Reasons for which sessions do not move.
+// Reasons why sessions cannot fail over.
 const (
-	reasonDisabled    = "off"         // not wished for such streams
-	reasonUnknown     = "unknown"     // what was asked for has not been seen, or is too long to be kept
-	reasonCredentials = "credentials" // the viewer's own, which hold for one origin
-	reasonEncrypted   = "encrypted"   // nobody here can renumber the packets
+	reasonDisabled    = "off"         // -origin.failover excludes this kind of stream
+	reasonUnknown     = "unknown"     // a request to replay was not seen, or was too large to save
+	reasonCredentials = "credentials" // the viewer's credentials are valid for one origin only
+	reasonEncrypted   = "encrypted"   // SRTP packets cannot be renumbered
 	reasonBackChannel = "back-channel"
-	reasonPosition    = "position"    // unknown, or not at normal speed
-	reasonEnded       = "ended"       // the stream
-	reasonNoOrigin    = "no-origin"   // no other one can be reached
-	reasonSDPMismatch = "description" // it has another stream
-	reasonRefused     = "refused"     // it does not want to
+	reasonPosition    = "position"    // the playback position or speed is unknown
+	reasonEnded       = "ended"       // the stream has reached its end
+	reasonNoOrigin    = "no-origin"   // no other origin is reachable
+	reasonSDPMismatch = "description" // the other origin has a different stream
+	reasonRefused     = "refused"     // the other origin rejected a request
 	reasonTimeout     = "slow"
-	reasonViewerGone  = "gone" // the viewer, meanwhile
+	reasonViewerGone  = "gone" // the viewer disconnected in the meantime
 )
 
-// reasonToStay is why the leg's sessions cannot move, "" if they can; mu is held.
+// sdpMigrationBlocker returns the reason why the SDP or the saved requests prevent a failover, or "". uc.mu must be
+// held.
 func (uc *upstreamConn) sdpMigrationBlocker() string {
 	kind := "live"
 	if uc.sdp != nil && uc.sdp.IsVOD() {
@@ -66,7 +66,7 @@ func (uc *upstreamConn) sdpMigrationBlocker() string {
 	return ""
 }
 
-// length is what the description says of where the stream begins and ends.
+// sdpRange returns the SDP's range attribute, which gives the start and end of the stream.
 func (uc *upstreamConn) sdpRange() string {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -76,7 +76,7 @@ func (uc *upstreamConn) sdpRange() string {
 	return uc.sdp.Range()
 }
 
-// strand lets the viewer go, whose sessions are nowhere, so that he knows.
+// failSessions ends the sessions after a failed migration, and disconnects the viewer so that the player notices.
 func (uc *upstreamConn) failSessions(err error) {
 	uc.mu.Lock()
 	waiting, sessions, cause := uc.parked, len(uc.sessions), uc.err
@@ -84,7 +84,7 @@ func (uc *upstreamConn) failSessions(err error) {
 	uc.mu.Unlock()
 	for _, ex := range waiting {
 		if ex.session != nil && sessions == 0 {
-			cause = &proxy.Refusal{Reason: proxy.NoSession} // it has been ended
+			cause = &proxy.Refusal{Reason: proxy.NoSession} // the session has already ended
 		}
 		uc.complete(ex, exchangeResult{err: cause})
 	}

@@ -8,28 +8,28 @@ import (
 )
 
 const (
-	// maxMoves is how many sessions' moves are at work at once from one origin, and
-	// to one: that which is left is not to die of those that come.
+	// maxMigrations limits the concurrent migrations from one origin and to one origin, so that the survivor is not
+	// overloaded.
 	maxMigrations = 8
-	// maxJitter is by how much a move waits at most before it waits for its turn, when
-	// many begin at once: else they would come in the order in which they were lost,
-	// which is that in which their origin dropped them.
+	// maxJitter is the longest random delay before a migration joins a full queue. Without it, sessions would migrate
+	// in the order in which their origin dropped them.
 	maxJitter = 500 * time.Millisecond
 )
 
-// A moveTurns has those who move wait for their turn, by the name of an origin.
+// A migrationLimiter limits concurrent migrations with one semaphore per origin and direction.
 type migrationLimiter struct {
 	mu       sync.Mutex
 	byOrigin map[string]*originSemaphore
 }
 
-// An originTurns is the moves from, or to, one origin.
+// An originSemaphore holds the slots for migrations from, or to, one origin.
 type originSemaphore struct {
 	tokens chan struct{}
-	users  int // who hold a token, or wait for one; moveTurns.mu
+	users  int // holders and waiters; guarded by migrationLimiter.mu
 }
 
-// enter waits for a turn, which leave ends. It errs when ctx ends first.
+// acquire waits for a slot in the named semaphore and returns the function that releases it. It fails if ctx ends
+// first.
 func (l *migrationLimiter) acquire(ctx context.Context, name string) (leave func(), err error) {
 	sem, ahead := l.ref(name)
 	if ahead >= maxMigrations {
@@ -68,7 +68,7 @@ func (l *migrationLimiter) unref(name string, sem *originSemaphore) {
 	}
 }
 
-// awaitTurn waits for a turn; release gives back all that were had.
+// acquireSlot waits for a slot in the named semaphore. releaseSlots releases all acquired slots.
 func (m *migration) acquireSlot(ctx context.Context, name string) error {
 	leave, err := m.old.relay.migrations.acquire(ctx, name)
 	if err != nil {

@@ -7,26 +7,26 @@ import (
 	"weir/proxy/wire"
 )
 
-// maxKept is what is kept of a request to be said again to another origin, in
-// bytes. Who says more stays where he is.
+// maxSavedRequestBytes limits the size of a request that is saved for replay on another origin. A session with a larger
+// request cannot fail over.
 const maxSavedRequestBytes = 8 << 10
 
-// A moveState is what a leg keeps for the case that its sessions move; leg.mu guards it.
+// migrationState is the part of an upstreamConn that supports failover. upstreamConn.mu guards it.
 type migrationState struct {
-	describeRequest *wire.Request // the viewer's DESCRIBE; nil: none, or too long
-	originalTracks  *viewerTracks // what he knows by an origin before; nil: he knows what this one says
-	viewerDigest    bool          // the viewer has answered a challenge of the origin's
+	describeRequest *wire.Request // the viewer's DESCRIBE; nil if not seen or too large
+	originalTracks  *viewerTracks // tracks as an earlier origin described them; nil before a failover
+	viewerDigest    bool          // the viewer has used Digest authentication with the origin
 
-	migrating bool          // the origin is gone, and the sessions are on their way
-	parked    []*exchange   // what waits for that
-	successor *upstreamConn // where they have gone
-	wake      chan struct{} // something has been parked; capacity 1
+	migrating bool          // the connection has closed, and the sessions are moving
+	parked    []*exchange   // requests that wait for the migration
+	successor *upstreamConn // connection that took over the sessions
+	wake      chan struct{} // signals a parked request; capacity 1
 }
 
-// notAgain are the fields of a request that mean nothing another time.
+// unsavedHeaders lists the headers that are meaningless when a request is replayed.
 var unsavedHeaders = []string{"CSeq", "Session", "Transport", "Content-Length", "If-Modified-Since", "If-None-Match", "If-Match", "Timestamp", "Date", "Via"}
 
-// keepRequest is a request as it may be said again; nil if it is too long.
+// saveRequest returns a copy of req for later replay, or nil if it is too large or has a body.
 func saveRequest(req *wire.Request) *wire.Request {
 	k := &wire.Request{Method: req.Method, URL: strings.Clone(req.URL)}
 	size := len(req.URL) + len(req.Body)
@@ -43,13 +43,13 @@ func saveRequest(req *wire.Request) *wire.Request {
 	return k
 }
 
-// again is a request that was kept, to be sent.
+// cloneRequest returns a modifiable copy of a saved request.
 func cloneRequest(k *wire.Request) *wire.Request {
 	return &wire.Request{Method: k.Method, URL: k.URL, Header: slices.Clone(k.Header)}
 }
 
-// meets notes what a request says that cannot be said to another origin: the
-// nonce of a Digest is this one's. mu is held.
+// noteDigest records whether req uses Digest authentication. That prevents failover, because the nonce is valid for one
+// origin only. upstreamConn.mu must be held.
 func (m *migrationState) noteDigest(req *wire.Request) {
 	for _, f := range req.Header {
 		if strings.EqualFold(f.Name, "Authorization") && len(f.Value) > 6 && strings.EqualFold(f.Value[:6], "Digest") {
@@ -58,8 +58,8 @@ func (m *migrationState) noteDigest(req *wire.Request) {
 	}
 }
 
-// park takes a request that comes while the leg's sessions move; or it returns
-// the leg to which they have moved.
+// park queues a request that arrives during a migration and returns true. A TEARDOWN is completed immediately instead.
+// If the migration has finished, park returns the successor.
 func (uc *upstreamConn) park(ex *exchange) (next *upstreamConn, parked bool) {
 	uc.mu.Lock()
 	if !uc.migrating || ex.conn == nil || ex.done != nil {
@@ -71,7 +71,7 @@ func (uc *upstreamConn) park(ex *exchange) (next *upstreamConn, parked bool) {
 		uc.parked = append(uc.parked, ex)
 		select {
 		case uc.wake <- struct{}{}:
-		default: // it has been told
+		default: // already signaled
 		}
 	}
 	uc.mu.Unlock()
@@ -81,8 +81,8 @@ func (uc *upstreamConn) park(ex *exchange) (next *upstreamConn, parked bool) {
 	return nil, true
 }
 
-// parkAgain takes back what was on its way to a leg that the sessions did not reach: it
-// was asked before all that waits.
+// requeue takes back the requests that were sent to a failed migration target. They go before the parked requests,
+// which are newer.
 func (uc *upstreamConn) requeue(back []*exchange) {
 	uc.mu.Lock()
 	if uc.migrating {
@@ -95,20 +95,18 @@ func (uc *upstreamConn) requeue(back []*exchange) {
 	}
 }
 
-// departs reports whether the leg's sessions move, or have.
+// isMigrating reports whether the sessions are migrating or have migrated.
 func (uc *upstreamConn) isMigrating() bool {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	return uc.migrating || uc.successor != nil
 }
 
-// repeatable are the methods that may be said twice: the first time may have been
-// heard.
+// idempotentMethods lists the methods that are safe to replay although the old origin may have processed them.
 var idempotentMethods = []string{"OPTIONS", "DESCRIBE", "GET_PARAMETER", "SETUP", "PLAY"}
 
-// keep sorts what was on its way to an origin that is gone: what is said again to
-// the next one (parked), what is so already (settled: there is nothing that plays),
-// and what fails. mu is held.
+// partitionPending sorts the pending requests of a failed connection. It parks those that can be replayed, and returns
+// those that must fail and those that the closing has fulfilled (TEARDOWN and PAUSE). uc.mu must be held.
 func (uc *upstreamConn) partitionPending(waiting []*exchange) (fail, settled []*exchange) {
 	for _, ex := range waiting {
 		switch method := ex.req.Method; {

@@ -9,7 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestRelayOptions: every mistake is named by its flag.
+// Each invalid option is reported with its flag name.
 func TestRelayOptions(t *testing.T) {
 	f := func(args string, want ...string) {
 		t.Helper()
@@ -38,7 +38,7 @@ func TestRelayOptions(t *testing.T) {
 	f("-passthrough.beat=-1ms -passthrough.lag=1ms -passthrough.timeout=0", "-passthrough.beat", "-passthrough.lag", "-passthrough.timeout")
 }
 
-// TestRelayReady: a relay is as ready as its way to the origins.
+// The relay's readiness is that of its upstream.
 func TestRelayReady(t *testing.T) {
 	f := newScriptedOrigin(t)
 	if err := newEdge(t, testOptions, f.url()).relay.Ready(); err != nil {

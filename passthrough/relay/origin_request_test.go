@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// TestRelayOriginAsks: an origin's own requests reach the viewer, and his answer
-// the origin.
+// Server-to-client requests reach the viewer, and the viewer's responses reach the origin.
 func TestOriginRequestsReachViewer(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -28,7 +27,7 @@ func TestOriginRequestsReachViewer(t *testing.T) {
 			t.Errorf("the origin is answered %d\n%s", res.Code, headerText(res.Header))
 		}
 	}
-	p.Write("RTSP/1.0 200 OK\r\nCSeq: 12345\r\n\r\n") // to no question
+	p.Write("RTSP/1.0 200 OK\r\nCSeq: 12345\r\n\r\n") // matches no request
 	l.write([]byte(fmt.Sprintf("REDIRECT rtsp://%s/cam RTSP/1.0\r\nCSeq: 5\r\nLocation: rtsp://198.51.100.7/\r\n\r\n", f.addr)))
 	if res := l.response(); res.Code != 200 || res.Header.Get("CSeq") != "5" {
 		t.Errorf("REDIRECT is answered %d\n%s", res.Code, headerText(res.Header))
@@ -38,7 +37,7 @@ func TestOriginRequestsReachViewer(t *testing.T) {
 	}
 }
 
-// TestRelayViewerDoesNotAnswer: the edge does it for him once he owes too much.
+// Once the viewer has too many server-to-client requests outstanding, the relay responds on its behalf.
 func TestUnansweredOriginRequestsAreBounded(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())

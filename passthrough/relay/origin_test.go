@@ -17,14 +17,13 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// reset closes a connection as a process that dies does.
+// reset closes the connection with a TCP reset, as a crashed process does.
 func (l *scriptedConn) reset() {
-	l.c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // it has gone already, then
+	l.c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // fails only if already closed
 	l.c.Close()
 }
 
-// TestRelayNextOrigin: the viewer does not notice origins that fail before they
-// have said anything.
+// Origins that fail before their first response are skipped transparently.
 func TestRelayNextOrigin(t *testing.T) {
 	closes, resets, good := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, "rtsp://"+proxytest.ClosedAddr(t), closes.url(), resets.url(), good.url())
@@ -41,7 +40,7 @@ func TestRelayNextOrigin(t *testing.T) {
 	}
 }
 
-// TestRelayNextOriginAuth: the next origin asks for credentials, too.
+// The edge authenticates again after retrying on another origin.
 func TestRelayNextOriginAuth(t *testing.T) {
 	bad := newScriptedOrigin(t)
 	good := testOrigin(t, "u", "s3cret")
@@ -57,8 +56,7 @@ func TestRelayNextOriginAuth(t *testing.T) {
 	p.WantStatus(200)
 }
 
-// TestRelayIdleOrigin: an origin that closes between DESCRIBE and SETUP is dialled
-// again.
+// If the origin closes the connection between DESCRIBE and SETUP, the relay dials again.
 func TestRelayIdleOrigin(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -73,8 +71,7 @@ func TestRelayIdleOrigin(t *testing.T) {
 	p.WantStatus(200)
 }
 
-// TestRelayIdleOriginKeepsNames: what the origin has named on the connection that it
-// closed is known on the next.
+// Control URLs learned on a connection that the origin closed remain valid on the next one.
 func TestRelayIdleOriginKeepsNames(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -97,7 +94,7 @@ func TestRelayIdleOriginKeepsNames(t *testing.T) {
 	}
 }
 
-// TestRelayTLS: an origin behind TLS, at whose socket nobody can look.
+// Media is relayed from an RTSPS origin, whose socket cannot be polled for batching.
 func TestRelayTLS(t *testing.T) {
 	cert := proxytest.Certificate(t)
 	o := edgetest.Origin(t, origintest.Options{TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
@@ -120,7 +117,7 @@ func TestRelayTLS(t *testing.T) {
 	}
 }
 
-// TestRelayTLSFails: an origin with which there is no TLS makes room for the next.
+// After a failed TLS handshake, the relay tries the next origin.
 func TestRelayTLSFails(t *testing.T) {
 	bad, good := newScriptedOrigin(t), newScriptedOrigin(t)
 	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
@@ -142,7 +139,7 @@ func TestRelayTLSFails(t *testing.T) {
 	p.WantStatus(200)
 }
 
-// TestRelayOriginsFail: what a viewer is told if none is left.
+// The status code for the viewer depends on how the last origin failed.
 func TestRelayOriginsFail(t *testing.T) {
 	fake := newScriptedOrigin(t)
 	f := func(what string, want int, origin string, does func(*scriptedConn)) *player {
@@ -169,13 +166,12 @@ func TestRelayOriginsFail(t *testing.T) {
 		l.write([]byte("RTSP/1.0 200 OK\r\nCSeq: 1\r\n"))
 		l.c.Close()
 	})
-	p.Send("DESCRIBE", "") // it may come again on the same connection
+	p.Send("DESCRIBE", "") // the viewer can retry on the same connection
 	fake.accept().describe(1)
 	p.WantStatus(200)
 }
 
-// TestRelayOriginDies: in the middle of a session the viewer's connection ends at
-// once, so that he knows.
+// If the only origin dies during a session, the viewer is disconnected immediately.
 func TestRelayOriginDies(t *testing.T) {
 	o := testOptions
 	o.Beat = 40 * time.Millisecond
@@ -197,8 +193,7 @@ func TestRelayOriginDies(t *testing.T) {
 	e.dial("/live/clock").Watch().Frame()
 }
 
-// TestRelayOriginStalls: no media is no fault of the connection's; without
-// answers there is one.
+// A lack of media does not close the connection to the only origin, but a response timeout does.
 func TestRelayOriginStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one")
@@ -216,7 +211,7 @@ func TestRelayOriginStalls(t *testing.T) {
 	})
 }
 
-// TestRelaySilentOrigin: one that never says anything is waited for as long as an answer may take.
+// An origin that never responds causes a 504 after Options.Timeout.
 func TestRelaySilentOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one")

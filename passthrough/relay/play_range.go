@@ -11,20 +11,20 @@ import (
 	"weir/proxy/wire"
 )
 
-// A playRange is a Range of RTSP (RFC 2326 §12.29) from a position on.
+// A playRange is an RTSP Range value (RFC 2326 §12.29) with an explicit start.
 type playRange struct {
-	clock bool          // in the time of day, else in normal play time
-	start time.Duration // since the begin, or since 1970
-	end   string        // as it was written; "" if it is open
+	clock bool          // absolute time rather than normal play time (NPT)
+	start time.Duration // NPT offset, or time since the Unix epoch
+	end   string        // verbatim; empty for an open range
 }
 
-// clockForm is the time of day (RFC 2326 §3.7); fractions may be there or not.
+// clockLayout is the format of absolute time (RFC 2326 §3.7). Parsing also accepts fractional seconds.
 const clockLayout = "20060102T150405Z"
 
-// parsePlayRange reads "npt=2.5-7" or "clock=20261108T143720.25Z-". ok is false where
-// the position is not said: "npt=now-", "npt=-5", other units.
+// parsePlayRange parses values such as "npt=2.5-7" and "clock=20261108T143720.25Z-". ok is false for other units and
+// for ranges without a numeric start, such as "npt=now-" and "npt=-5".
 func parsePlayRange(value string) (s playRange, ok bool) {
-	value, _, _ = strings.Cut(value, ";") // ;time=…
+	value, _, _ = strings.Cut(value, ";") // drop the time= parameter
 	unit, from, end, isRange := wire.SplitRange(value)
 	if !isRange || len(value) > 200 {
 		return playRange{}, false
@@ -43,7 +43,7 @@ func parsePlayRange(value string) (s playRange, ok bool) {
 	return s, true
 }
 
-// parseNPT reads "12.5" and "1:02:03.5" (RFC 2326 §3.6).
+// parseNPT parses normal play time in the forms "12.5" and "1:02:03.5" (RFC 2326 §3.6).
 func parseNPT(s string) (time.Duration, bool) {
 	total := 0.0
 	parts := strings.Split(s, ":")
@@ -57,13 +57,13 @@ func parseNPT(s string) (time.Duration, bool) {
 		}
 		total = total*60 + n
 	}
-	if total > 1e8 { // three years
+	if total > 1e8 { // about three years
 		return 0, false
 	}
 	return time.Duration(math.Round(total * float64(time.Second))), true
 }
 
-// String writes it as the value of a Range.
+// String formats the range as the value of a Range header.
 func (r playRange) String() string {
 	if r.clock {
 		return "clock=" + time.Unix(0, int64(r.start)).UTC().Format("20060102T150405.000Z") + "-" + r.end
@@ -71,14 +71,14 @@ func (r playRange) String() string {
 	return fmt.Sprintf("npt=%.3f-%s", r.start.Seconds(), r.end)
 }
 
-// over reports whether at is at the end, or nearly.
+// isNearEnd reports whether at is within endMargin of the end of the range.
 func (r playRange) isNearEnd(at time.Duration) bool {
 	end, ok := parsePlayRange(r.unit() + "=" + r.end + "-")
 	return ok && at >= end.start-endMargin
 }
 
-// nearEnd is how far before its end a stream counts as ended: the last pictures
-// are not worth another origin, and positions are known to within some.
+// endMargin is how close to its end a stream counts as finished. Positions are accurate only to a few frames, and the
+// last frames are not worth a failover.
 const endMargin = time.Second
 
 func (r playRange) unit() string {
@@ -88,8 +88,8 @@ func (r playRange) unit() string {
 	return "npt"
 }
 
-// fromNow reports whether a Range is a live viewer's: from now on, or from a
-// beginning that there is not.
+// isLiveRange reports whether a Range value is what players send for live streams: empty, or open-ended from "now" or
+// 0.
 func isLiveRange(value string) bool {
 	if value == "" {
 		return true
@@ -104,26 +104,25 @@ func isLiveRange(value string) bool {
 	return from == "now" || from == "" || num && at == 0
 }
 
-// A play is what a viewer has last asked for by PLAY. The session's lock guards it.
+// playState records the viewer's last PLAY request. session.mu guards it.
 type playState struct {
-	target      string        // the URL, as the viewer wrote it
-	request     *wire.Request // nil: none, or too long to be kept
-	perTrack    bool          // PLAYs, each for a track
-	resumeRange string        // Range of the next one that has none: the session was paused at another origin
+	target      string        // request URL, verbatim
+	request     *wire.Request // nil if there was none or it was too large to save
+	perTrack    bool          // the viewer sends a separate PLAY for each track
+	resumeRange string        // Range for the next PLAY without one, after a failover while paused
 }
 
-// A playhead is where a session's viewer is in a stream that has positions. It belongs
-// to the goroutine of the leg.
+// A playhead tracks a session's playback position in a seekable stream. Only the upstream goroutine may use it.
 type playhead struct {
 	known    bool
-	from     playRange // what the tracks' ticks are counted from
-	queued   bool      // a PLAY may wait behind another
-	badScale bool      // at a speed that nobody can read
-	scale    float64   // of the stream's time to the clock's (RFC 2326 §12.34); 0: 1
+	from     playRange // position from which the tracks' RTP ticks are counted
+	queued   bool      // the last PLAY may be queued behind an earlier one
+	badScale bool      // the Scale header is invalid
+	scale    float64   // playback speed (RFC 2326 §12.34); 0 means 1
 }
 
-// played notes an answer to PLAY. Of what it does not say the request counts, and
-// then where the viewer was.
+// update applies a PLAY response. If the response has no Range, it uses that of the request, and otherwise the current
+// position at.
 func (p *playhead) update(req *wire.Request, res *wire.Response, at playRange, playing bool) {
 	asked, asks := parsePlayRange(req.Header.Get("Range"))
 	said, says := parsePlayRange(res.Header.Get("Range"))
@@ -143,15 +142,14 @@ func (p *playhead) update(req *wire.Request, res *wire.Response, at playRange, p
 	p.known = true
 }
 
-// ends notes where the stream does, by its description, if no answer has said so.
+// setDefaultEnd takes the end of the stream from the SDP's range if no PLAY response has provided one.
 func (p *playhead) setDefaultEnd(length string) {
 	if all, ok := parsePlayRange(length); ok && p.from.end == "" && p.from.clock == all.clock {
 		p.from.end = all.end
 	}
 }
 
-// parseScale reads a Scale, which is 1 if it is not said. A negative one plays
-// backwards.
+// parseScale parses a Scale header, which defaults to 1. A negative scale means reverse playback.
 func parseScale(v string) (scale float64, odd bool) {
 	if v = strings.TrimSpace(v); v == "" {
 		return 1, false
@@ -160,15 +158,14 @@ func parseScale(v string) (scale float64, odd bool) {
 	return scale, err != nil || scale == 0 || !(math.Abs(scale) <= 256)
 }
 
-// on is where the viewer is when so much has been played since from.
+// positionAfter returns the position after playing for the given time from p.from.
 func (p *playhead) positionAfter(played time.Duration) playRange {
 	at, scale := p.from, cmp.Or(p.scale, 1)
 	at.start = max(0, at.start+time.Duration(float64(played)*scale))
 	return at
 }
 
-// over reports whether the viewer is at the end, or nearly; backwards it is the
-// beginning.
+// isNearEnd reports whether at is close to the end of the stream, or to its start in reverse playback.
 func (p *playhead) isNearEnd(at time.Duration) bool {
 	if p.scale < 0 {
 		return !p.from.clock && at <= endMargin

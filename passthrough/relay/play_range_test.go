@@ -47,7 +47,7 @@ func TestIsLiveRange(t *testing.T) {
 	f("smpte=0:10:00-", false)
 }
 
-// TestPlayhead: from where the position counts after an answer to PLAY.
+// The position after PLAY comes from the response, else from the request, else from the previous position.
 func TestPlayhead(t *testing.T) {
 	var p playhead
 	f := func(asked, said, at, want string) {
@@ -85,8 +85,7 @@ func TestPlayRangeNearEnd(t *testing.T) {
 	f("clock=20261108T143720Z-20261108T143730Z", 0, false)
 }
 
-// TestPosition: the track that has come least far says where the viewer is, unless
-// it is one on which nothing comes.
+// The position is that of the track furthest behind, ignoring tracks that have been idle.
 func TestPosition(t *testing.T) {
 	now := time.Now()
 	f := func(want time.Duration, ticks ...int64) {
@@ -112,7 +111,7 @@ func TestPosition(t *testing.T) {
 	f(time.Minute+40*time.Hour, 40*3600*1000)
 }
 
-// TestScale: stream time runs faster than the clock, slower, or backwards.
+// The position advances according to Scale: faster, slower or backward.
 func TestScale(t *testing.T) {
 	f := func(scale string, played, want time.Duration, over, odd bool) {
 		t.Helper()
@@ -143,7 +142,7 @@ func TestScale(t *testing.T) {
 	var p playhead
 	req, res := &wire.Request{}, &wire.Response{}
 	req.Header.Add("Scale", "8")
-	res.Header.Add("Scale", "4") // as fast as it can
+	res.Header.Add("Scale", "4") // the origin grants a lower speed
 	if p.update(req, res, playRange{}, false); p.scale != 4 {
 		t.Errorf("scale %v", p.scale)
 	}

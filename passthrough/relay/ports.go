@@ -10,19 +10,18 @@ import (
 	"weir/proxy/udp"
 )
 
-// resting is how long a pair of ports is left alone after a session: what is still
-// on its way to it is not for the next one.
+// portReuseDelay is how long a port pair stays unused after a session, so that late packets do not reach the next one.
 const portReuseDelay = 10 * time.Second
 
 var errNoPorts = errors.New("no UDP ports left (-passthrough.udp)")
 
-// ports gives out pairs of a range.
+// A portPool allocates RTP and RTCP port pairs from a range.
 type portPool struct {
-	first int // even
-	count int // of pairs
+	first int // lowest port; always even
+	count int // number of pairs
 
 	mu         sync.Mutex
-	reusableAt map[int]time.Time // by the even port: given out (zero) or resting until then
+	reusableAt map[int]time.Time // keyed by RTP port; the zero time means in use
 }
 
 func newPortPool(lo, hi int) *portPool {
@@ -30,9 +29,8 @@ func newPortPool(lo, hi int) *portPool {
 	return &portPool{first: lo, count: (hi - lo + 1) / 2, reusableAt: map[int]time.Time{}}
 }
 
-// listen binds a pair on the address that the viewer has asked, so that media
-// leaves from there. It begins anywhere in the range: ports that can be guessed
-// can be hit.
+// listen binds a free port pair on the local address that the viewer dialed, so that media is sent from that address.
+// The search starts at a random port, which makes spoofing harder.
 func (p *portPool) listen(at *net.TCPAddr) (*udp.Pair, error) {
 	if p.count == 0 {
 		return nil, errNoPorts
@@ -47,7 +45,7 @@ func (p *portPool) listen(at *net.TCPAddr) (*udp.Pair, error) {
 		if err == nil {
 			return pair, nil
 		}
-		p.releaseAt(port, time.Now()) // another program has it
+		p.releaseAt(port, time.Now()) // another process is using the port
 	}
 	return nil, errNoPorts
 }
@@ -69,21 +67,21 @@ func (p *portPool) releaseAt(port int, until time.Time) {
 	p.reusableAt[port] = until
 }
 
-// giveBack closes a pair that has carried nothing: another may have it at once.
+// freeUnused closes a pair that never carried media, and makes it available immediately.
 func (p *portPool) freeUnused(pair *udp.Pair) {
 	port := pair.Port()
 	pair.Close()
 	p.releaseAt(port, time.Now())
 }
 
-// free closes a pair.
+// free closes a pair and makes it available after portReuseDelay.
 func (p *portPool) free(pair *udp.Pair) {
 	port := pair.Port()
 	pair.Close()
 	p.releaseAt(port, time.Now().Add(portReuseDelay))
 }
 
-// inUse is how many pairs are given out.
+// inUse returns the number of allocated pairs. p may be nil.
 func (p *portPool) inUse() (n int) {
 	if p == nil {
 		return 0

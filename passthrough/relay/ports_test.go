@@ -9,8 +9,7 @@ import (
 	"weir/proxy/udp"
 )
 
-// TestPortsRest: a port that was used is left alone for a while; what is still on
-// its way to it is not for the next one.
+// A released port pair is not reused within portReuseDelay.
 func TestPortReuseDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPortPool(20001, 20004)
@@ -40,8 +39,7 @@ func TestPortReuseDelay(t *testing.T) {
 	})
 }
 
-// TestPortsTaken: what another program has is passed over, and asked for again
-// later.
+// A port pair that another process holds is skipped, and tried again later.
 func TestPortsTaken(t *testing.T) {
 	other, err := udp.Listen(net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {

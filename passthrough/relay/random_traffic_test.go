@@ -18,9 +18,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// TestRelayBabble: eight viewers and an origin who say all kinds of things, right
-// and wrong, in any order. The relay stays upright, nothing is left in the end, and
-// nobody hears a word that was for another.
+// Eight viewers and an origin send random valid and invalid messages. The relay must not crash, leak resources or
+// deliver one viewer's data to another.
 func TestRandomTraffic(t *testing.T) {
 	f := newScriptedOrigin(t)
 	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
@@ -59,7 +58,7 @@ func TestRandomTraffic(t *testing.T) {
 	}
 }
 
-// gossip is the sessions over TCP that viewers have heard of.
+// sessionIDs collects the IDs of the interleaved sessions that viewers have received.
 type sessionIDs struct {
 	mu  sync.Mutex
 	all []string
@@ -80,26 +79,26 @@ func (g *sessionIDs) any(r *rand.Rand) string {
 	return g.all[r.IntN(len(g.all))]
 }
 
-// A babbler is one end of a connection.
+// A chaosPeer is a viewer or an origin that sends random RTSP traffic on one connection.
 type chaosPeer struct {
 	t    testing.TB
 	c    net.Conn
 	r    *rand.Rand
-	mark string // who it is for: in all that is said
+	mark string // identifies the viewer; included in every message
 
 	ids *sessionIDs
 	url string
 
 	mu      sync.Mutex
 	session string
-	own     []string // sessions, this one and those before
-	foreign []string // CSeqs of requests in a session that is not ours
+	own     []string // all session IDs issued to this viewer
+	foreign []string // CSeqs of requests that used another viewer's session
 }
 
 func (b *chaosPeer) pick(of ...string) string { return of[b.r.IntN(len(of))] }
 
 func (b *chaosPeer) send(text string) bool {
-	b.c.SetWriteDeadline(time.Now().Add(time.Second)) //nolint:errcheck // the write says it
+	b.c.SetWriteDeadline(time.Now().Add(time.Second)) //nolint:errcheck // the write reports the error
 	for len(text) > 0 {
 		n := 1 + b.r.IntN(len(text))
 		if _, err := b.c.Write([]byte(text[:n])); err != nil {
@@ -114,10 +113,10 @@ func (b *chaosPeer) frame() string {
 	return string(interleavedFrame(byte(b.r.IntN(4)), []byte(b.mark+strings.Repeat("x", b.r.IntN(3000)))))
 }
 
-// view is a viewer's life.
+// runViewer sends DESCRIBE and a dozen random messages, and then disconnects.
 func (b *chaosPeer) runViewer() {
 	heard := make(chan struct{})
-	b.c.SetReadDeadline(time.Now().Add(2 * time.Second)) //nolint:errcheck // the read says it
+	b.c.SetReadDeadline(time.Now().Add(2 * time.Second)) //nolint:errcheck // the read reports the error
 	go b.readLoop(heard)
 	defer func() {
 		b.c.Close()
@@ -128,11 +127,11 @@ func (b *chaosPeer) runViewer() {
 		if !b.send(b.request(n + 1)) {
 			return
 		}
-		<-time.After(time.Duration(b.r.IntN(4)) * time.Millisecond) // some pipelined, some not
+		<-time.After(time.Duration(b.r.IntN(4)) * time.Millisecond) // pipeline some of the requests
 	}
 }
 
-// request is what a viewer says next.
+// request returns the viewer's next random message.
 func (b *chaosPeer) request(n int) string {
 	b.mu.Lock()
 	id := b.session
@@ -168,7 +167,7 @@ func (b *chaosPeer) request(n int) string {
 	return out
 }
 
-// steal names a session that may be another viewer's.
+// foreignRequest returns a request for a session that may belong to another viewer.
 func (b *chaosPeer) foreignRequest(cseq string) string {
 	id := b.ids.any(b.r)
 	b.mu.Lock()
@@ -179,7 +178,7 @@ func (b *chaosPeer) foreignRequest(cseq string) string {
 	return b.pick("PLAY", "TEARDOWN", "PAUSE") + " " + b.url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nX-Mark: " + b.mark + "\r\nSession: " + id + "\r\n\r\n"
 }
 
-// listen hears what the edge says, and checks whom it is for.
+// readLoop reads from the edge and checks that every message is meant for this viewer.
 func (b *chaosPeer) readLoop(heard chan<- struct{}) {
 	defer close(heard)
 	in := wire.NewReader(bufio.NewReader(b.c))
@@ -224,10 +223,10 @@ func (b *chaosPeer) note(res *wire.Response) {
 	b.session, b.own = id, append(b.own, id)
 }
 
-// originate is an origin's life on one connection.
+// runOrigin serves one connection as an unreliable origin.
 func (b *chaosPeer) runOrigin() {
 	defer b.c.Close()
-	b.c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	b.c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports the error
 	in := wire.NewReader(bufio.NewReader(b.c))
 	for {
 		m, err := in.Next()
@@ -253,21 +252,21 @@ func (b *chaosPeer) runOrigin() {
 	}
 }
 
-// reply answers a request, most of the time.
+// reply responds to a request, occasionally with a fault. It returns false to close the connection.
 func (b *chaosPeer) reply(req *wire.Request) bool {
 	head := "\r\nX-Mark: " + b.mark + "\r\nCSeq: " + req.Header.Get("CSeq") + "\r\n"
 	switch b.r.IntN(40) {
 	case 0:
 		return false
 	case 1:
-		b.c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // it only makes the end ruder
+		b.c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // only turns the close into a reset
 		return false
 	case 2:
 		return b.send("RTSP/1.0 100 Continue\r\n\r\nRTSP/1.0 200 OK\r\nCSeq: 777\r\n\r\nRTSP/1.0 200 OK\r\n\r\n")
 	case 3:
 		return b.send(b.pick("nonsense\r\n", "HTTP/1.0 200 OK\r\n\r\n"))
 	case 4:
-		return true // silence
+		return true // send no response
 	case 5:
 		return b.send("RTSP/1.0 " + b.pick("404 No", "454 Gone", "401 Who", "302 There\r\nLocation: rtsp://127.0.0.1:1/x", "500") + head + "\r\n")
 	case 6:

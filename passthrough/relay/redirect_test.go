@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestRelayRedirect: redirects are followed here, to origins that are known.
+// The relay follows redirects to known origins and hides them from the viewer.
 func TestRelayRedirect(t *testing.T) {
 	entry, behind := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, entry.url(), behind.url())
@@ -26,8 +26,7 @@ func TestRelayRedirect(t *testing.T) {
 	}
 }
 
-// TestRelayBadRedirect: to nobody who is not known, to nowhere, and round and
-// round.
+// Redirects to unknown hosts, invalid URLs and redirect loops fail with 502.
 func TestRelayBadRedirect(t *testing.T) {
 	fake := newScriptedOrigin(t)
 	stranger := newScriptedOrigin(t)

@@ -11,8 +11,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// TestRelayMalformed: where two readers could disagree about where a message
-// ends, the connection does; nothing of it reaches the origin.
+// A message with ambiguous framing closes the connection and never reaches the origin.
 func TestRelayMalformed(t *testing.T) {
 	fake := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, fake.url())
@@ -44,7 +43,7 @@ func TestRelayMalformed(t *testing.T) {
 	f("no header line", "hello\r\n", 400)
 }
 
-// TestRelayNoSequence: a request without CSeq cannot be answered.
+// A request without CSeq gets a 400 and closes the connection.
 func TestMissingCSeq(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -59,7 +58,7 @@ func TestMissingCSeq(t *testing.T) {
 	}
 }
 
-// TestRelayLoop: an edge in front of itself notices it before it dials again.
+// An edge that is its own origin detects the loop before dialing a second time.
 func TestRelayLoop(t *testing.T) {
 	addr := proxytest.ClosedAddr(t)
 	b := balancer(t, "-origin", "rtsp://"+addr)
@@ -70,7 +69,7 @@ func TestRelayLoop(t *testing.T) {
 	}
 }
 
-// TestRelayRefusals: what never goes to an origin.
+// The relay responds to unsupported and invalid requests itself.
 func TestRelayRefusals(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -86,12 +85,12 @@ func TestRelayRefusals(t *testing.T) {
 	if res := p.Request(200, "OPTIONS", "*"); res.Header.Get("Public") != proxy.RTSPMethods {
 		t.Errorf("OPTIONS * is answered\n%s", headerText(res.Header))
 	}
-	p.Send("GET_PARAMETER", "") // what the origin is asked next is this
+	p.Send("GET_PARAMETER", "") // the first request to reach the origin
 	l.reply(l.request("GET_PARAMETER"), 200, "")
 	p.WantStatus(200)
 }
 
-// TestRelayRefusedSetup: the origin is not asked for what the edge cannot give.
+// A SETUP that the edge refuses does not reach the origin.
 func TestRelayRefusedSetup(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -107,8 +106,7 @@ func TestRelayRefusedSetup(t *testing.T) {
 	p.WantStatus(200)
 }
 
-// TestRelayBandwidth: what the description says that a stream needs is
-// declared, and who cannot have it gets no place.
+// The bit rate in the SDP is declared to admission control, which can refuse the SETUP.
 func TestRelayBandwidth(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -123,7 +121,7 @@ func TestRelayBandwidth(t *testing.T) {
 	}
 }
 
-// TestRelayAnotherStream: a connection is for one stream; the viewer dials again.
+// Requesting a second stream on the same connection closes it.
 func TestRelayAnotherStream(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -136,7 +134,7 @@ func TestRelayAnotherStream(t *testing.T) {
 	p.WantEnd()
 }
 
-// TestRelayTellsNoAddress: nothing that a viewer reads says where the origin is.
+// No response reveals the origin's address, base path, credentials or session ID.
 func TestOriginAddressIsHidden(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, "rtsp://u:s3cret@"+f.addr+"/inner")
@@ -170,8 +168,7 @@ func TestOriginAddressIsHidden(t *testing.T) {
 	}
 }
 
-// A session takes tracks of its own stream only: the gate was not asked about
-// what lies below it.
+// A session cannot add tracks from a subpath, which admission control has not authorized.
 func TestSetupOfOtherStreamIsRefused(t *testing.T) {
 	p, l := setUpFirstTrack(t)
 	for _, other := range []string{"/below/trackID=0", "/below"} {

@@ -1,21 +1,20 @@
-// Package relay is the mode for what only an origin can serve. HTTP goes through proxy/forward; RTSP is
-// relayed message by message.
+// Package relay implements the passthrough mode, which proxies requests that only an origin can serve. It relays RTSP
+// message by message, and HTTP through proxy/forward.
 //
-// A conn is a viewer's connection, a leg the one to an origin on its behalf: one for one, because
-// credentials, order and interleaved data belong to a connection. An exchange is a request on its way
-// there and back (exchange.go), rewritten by pure functions (urls.go, transport.go, rewrite.go). A
-// session has the edge's own id, a ticket and tracks; one whose media goes over UDP may outlive its
-// connection. Media is handed on in place (media.go), at a common beat (beat_reader.go).
+// Each viewerConn has its own upstreamConn, because authentication, message order and interleaved data are specific to
+// a connection. An exchange is one request and its response (exchange.go); both are rewritten on the way (urls.go,
+// transport.go, rewrite.go). A session has an ID issued by the edge, an admission ticket and tracks. A UDP session may
+// outlive its connection. Media is forwarded in place (media.go) and in timed batches (batch_reader.go).
 //
-// When a leg ends under sessions the conn moves to another origin's (move*.go). A track that has moved
-// has a seam (seam*.go).
+// When an upstream connection fails, its sessions migrate to another origin (migration.go, handover.go). A splicer then
+// keeps each track's RTP numbering continuous (splicer.go).
 //
-// It does not store, split or publish: ANNOUNCE and RECORD are refused. Limits: 16 unanswered requests a
-// connection, 3 redirects, 16 tracks a session; messages as package wire has them. A viewer costs about
-// 70 KiB while media moves.
+// The relay does not cache, fan out or accept publishers: it refuses ANNOUNCE and RECORD. It allows 16 pipelined
+// requests per connection, 3 redirects and 16 tracks per session; package wire limits message sizes. A playing viewer
+// costs about 70 KiB.
 //
-// Locks: an old leg's mu comes before the next leg's, and leg.mu before Relay.mu and session.mu
-// (leg.join). All others are held alone, and over nothing but their fields.
+// Lock order: the mu of an old upstreamConn, then that of its successor, then Relay.mu or session.mu (see
+// findOrCreateSession). All other locks are leaves and guard only their own fields.
 package relay
 
 import (
@@ -41,30 +40,26 @@ import (
 	"weir/proxy/forward"
 )
 
-// Options are the flags of the relay.
+// Options configures a Relay.
 type Options struct {
-	// UDP is the range of ports, "lo-hi", from which viewers over UDP are served:
-	// two for each track of each session. Empty turns UDP off.
+	// UDP is the port range for UDP viewers, as "lo-hi". Each track of each session takes two ports. Empty disables
+	// UDP.
 	UDP string // default 20000-20999
-	// Timeout is how long an origin may take for each answer. Too little refuses
-	// slow origins, too much keeps viewers of a dead one waiting.
+	// Timeout limits the wait for each response from an origin.
 	Timeout time.Duration // default 10s
-	// Beat is how often what an origin has sent is handed on to viewers over TCP
-	// while it plays; all sessions have the same. What costs is waking up, not bytes: with 0 each
-	// packet is handed on as it comes, at several times the price, and media that
-	// waits for the beat comes later by half of it on average.
-	Beat time.Duration // default 40ms: a picture
-	// Lag is how long a viewer may take nothing of what is there for him before
-	// he is closed. Too little cuts viewers on bad lines, too much keeps those
-	// who have gone silently, and their places at the origin.
+	// Beat is the interval at which media is forwarded to TCP viewers, on a schedule shared by all sessions. Batching
+	// saves wake-ups, which dominate the CPU cost, and adds half the interval in average latency. Zero forwards each
+	// packet immediately, at several times the cost.
+	Beat time.Duration // default 40ms, one frame at 25 fps
+	// Lag is the write timeout: a viewer that accepts no data for this long is disconnected.
 	Lag time.Duration // default 30s
-	// Failover says which sessions go on with another origin when theirs dies.
+	// Failover selects the kinds of session that fail over to another origin.
 	Failover failover.Kinds // default live,vod,http
-	// Strict has them go on only where the description says the same of the pictures, too.
+	// Strict allows failover only to origins whose SDP has the same parameter sets.
 	Strict bool
 }
 
-// Flags declares the relay's flags; it is the mode's proxy.Register.
+// Flags registers the relay's flags in fs and returns its constructor. It is the mode's proxy.Register.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
 	fs.StringVar(&o.UDP, "passthrough.udp", "20000-20999", "`range` of UDP ports for viewers, two for each track of each session. If there are too few, viewers are refused and try TCP. Empty: no UDP")
@@ -75,12 +70,12 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if env.Dry {
 			return nil, o.Validate()
 		}
-		o.Failover, o.Strict = failover.FromFlags(fs) // an origin's flags, which others heed, too
+		o.Failover, o.Strict = failover.FromFlags(fs) // registered by package origin
 		return New(*o, env)
 	}
 }
 
-// Validate reports all mistakes at once, each with its flag.
+// Validate returns an error that lists every invalid option with its flag name.
 func (o *Options) Validate() error {
 	var errs []error
 	if _, _, err := o.ports(); err != nil {
@@ -97,7 +92,7 @@ func (o *Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-// ports returns the range, 0 and 0 for none.
+// ports parses the UDP port range. It returns zeros if UDP is disabled.
 func (o *Options) ports() (lo, hi int, err error) {
 	if o.UDP == "" {
 		return 0, 0, nil
@@ -111,26 +106,25 @@ func (o *Options) ports() (lo, hi int, err error) {
 	return lo, hi, nil
 }
 
-// A Relay is the mode for sessions that the origin itself must serve, live or
-// on demand: it is a proxy.Mode.
+// A Relay proxies RTSP sessions, live or on demand, and HTTP requests to origins. It implements [proxy.Mode].
 type Relay struct {
 	opts        Options
 	Env         proxy.Env
 	log         *zap.Logger
 	metrics     *relayMetrics
-	ports       *portPool        // nil: no UDP
-	Forward     *forward.Handler // HTTP
-	id          string           // in Via
+	ports       *portPool        // nil if UDP is disabled
+	Forward     *forward.Handler // handles HTTP requests
+	id          string           // identifies this edge in Via headers
 	epoch       time.Time
-	readBuffers sync.Pool        // of *inbox
-	migrations  migrationLimiter // of moves
+	readBuffers sync.Pool // of *readBuffer
+	migrations  migrationLimiter
 	timeouts    timeouts
 
 	mu       sync.Mutex
-	sessions map[string]*session // by the id that the viewer knows
+	sessions map[string]*session // keyed by the session ID issued to the viewer
 	conns    map[*viewerConn]struct{}
 	stopped  bool
-	idle     chan struct{} // closed when the last conn has gone, once stopped
+	idle     chan struct{} // closed when the last connection ends after stop
 }
 
 // timing holds the time limits that have no flag. Tests on real sockets extend them, so that a busy machine does not
@@ -150,7 +144,7 @@ var (
 	_ proxy.Pinger = (*Relay)(nil)
 )
 
-// New makes a relay. It binds nothing: ports are a session's.
+// New validates the options and returns a Relay. UDP ports are bound later, per session.
 func New(o Options, env proxy.Env) (*Relay, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -167,11 +161,11 @@ func New(o Options, env proxy.Env) (*Relay, error) {
 	return r, nil
 }
 
-// lookEvery is how often sessions are looked at for viewers who have gone.
+// keepaliveCheckInterval is how often sessions are checked for timeouts.
 const keepaliveCheckInterval = time.Second
 
-// Run implements proxy.Part: it ends sessions whose viewers have gone without a
-// word.
+// Run implements [proxy.Part]. It runs the session timeout and stall checks until ctx is done, and then closes all
+// connections.
 func (r *Relay) Run(ctx context.Context) error {
 	tick := time.NewTicker(keepaliveCheckInterval)
 	defer tick.Stop()
@@ -183,7 +177,8 @@ func (r *Relay) Run(ctx context.Context) error {
 		select {
 		case now := <-tick.C:
 			for _, s := range r.listSessions() {
-				if s.keepalive.checking.CompareAndSwap(false, true) { // an origin that does not read holds up its own only
+				// use a goroutine, so that a blocked origin delays only its own sessions
+				if s.keepalive.checking.CompareAndSwap(false, true) {
 					looks.Go(func() {
 						defer s.keepalive.checking.Store(false)
 						s.conn.guard(func() { s.checkKeepalive(now) })
@@ -199,7 +194,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	}
 }
 
-// listen looks for origins that have gone silent.
+// checkHandovers checks all upstream connections for stalled or draining origins.
 func (r *Relay) checkHandovers(now time.Time) {
 	r.mu.Lock()
 	conns := slices.Collect(maps.Keys(r.conns))
@@ -211,7 +206,7 @@ func (r *Relay) checkHandovers(now time.Time) {
 	}
 }
 
-// stop closes what is left and waits for it.
+// stop aborts all connections and waits for them to end.
 func (r *Relay) stop() {
 	r.mu.Lock()
 	r.stopped = true
@@ -225,7 +220,7 @@ func (r *Relay) stop() {
 	}
 }
 
-// ServeRTSP implements proxy.Handler.
+// ServeRTSP implements [proxy.Handler].
 func (r *Relay) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -250,9 +245,8 @@ func (r *Relay) removeConn(c *viewerConn) {
 	}
 }
 
-// session returns the session that a viewer names. Another connection than the
-// one it was made on may name it (RFC 2326 §1.1: sessions are not bound to
-// connections) if that one has gone, and it is the same viewer.
+// lookupSession returns the session with the given ID if c may use it, and otherwise nil. Sessions are not bound to
+// connections (RFC 2326 §1.1), so the same viewer may take over a UDP session once its original connection has closed.
 func (r *Relay) lookupSession(id string, c *viewerConn) *session {
 	r.mu.Lock()
 	s := r.sessions[id]
@@ -281,7 +275,7 @@ func (r *Relay) listSessions() []*session {
 	return slices.Collect(maps.Values(r.sessions))
 }
 
-// Ready implements proxy.Part: a relay without an origin can give nothing.
+// Ready implements [proxy.Part]. It fails if there is no usable origin.
 func (r *Relay) Ready() error { return proxy.OriginsOf(r.Env.Upstream).Usable() }
 
 // Ping implements [proxy.Pinger].
@@ -298,9 +292,8 @@ func addrOf(a net.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// ServeHTTP implements http.Handler: every request goes to an origin. The
-// viewer's place is his until the last byte, or the end of what an upgrade made
-// of the connection.
+// ServeHTTP implements [http.Handler] by proxying the request to an origin. The viewer holds its admission slot until
+// the response, or the upgraded connection, ends.
 func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	ticket, refused := proxy.AdmitHTTP(r.Env.Gate, w, req)
 	if refused != nil {

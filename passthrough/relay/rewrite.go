@@ -8,19 +8,18 @@ import (
 	"weir/proxy/wire"
 )
 
-// A requestChange is what changes in a request's header on its way to the
-// origin. A field that is set is written, also where the viewer sent none; one
-// that is "" stays as it came.
+// A requestRewrite lists the header changes for a request to an origin. A nonempty value replaces or adds its header;
+// an empty one leaves the header unchanged.
 type requestRewrite struct {
 	cseq, session, transport string
-	authorization            string // the edge's answer to a challenge
-	credentials              bool   // the edge has its own for this origin: the viewer's stay here
-	via                      string // this edge's id
+	authorization            string // the edge's Authorization header
+	credentials              bool   // the edge has its own credentials, so the viewer's are removed
+	via                      string // ID of this edge, appended to Via
 	urls                     *urlMapper
 }
 
-// requestHeader is a viewer's header as the origin gets it. Order, case and
-// unknown fields are kept. Content-Length is left to wire, which knows the body.
+// requestHeader returns the viewer's headers h, rewritten for the origin. It preserves order, case and unknown headers.
+// It drops Content-Length, which package wire derives from the body.
 func requestHeader(h wire.Header, c requestRewrite) wire.Header {
 	h = withoutHeaders(h, "Content-Length", "Proxy-Require", "Weir-Peer")
 	if c.credentials || c.authorization != "" {
@@ -39,17 +38,15 @@ func requestHeader(h wire.Header, c requestRewrite) wire.Header {
 	return h
 }
 
-// A responseChange is what changes in a response's header on its way to the
-// viewer; see requestChange.
+// A responseRewrite lists the header changes for a response to a viewer, like requestRewrite.
 type responseRewrite struct {
 	cseq, session, transport string
-	credentials              bool // the edge has its own for this origin: challenges stay here
+	credentials              bool // the edge has its own credentials, so challenges are removed
 	urls                     *urlMapper
 }
 
-// responseHeader is an origin's header as the viewer gets it. Order, case and
-// unknown fields are kept; Content-Length is left to wire. What Content-Base
-// names is learnt.
+// responseHeader returns the origin's headers h, rewritten for the viewer. It preserves order, case and unknown
+// headers, and drops Content-Length. It also records Content-Base in the URL mapper.
 func responseHeader(h wire.Header, c responseRewrite) wire.Header {
 	h = withoutHeaders(h, "Content-Length", "Via", "Weir-Peer")
 	if c.credentials {
@@ -77,7 +74,7 @@ func responseHeader(h wire.Header, c responseRewrite) wire.Header {
 	return h
 }
 
-// without returns a copy of h that has none of these fields.
+// withoutHeaders returns a copy of h without the named headers.
 func withoutHeaders(h wire.Header, names ...string) wire.Header {
 	out := make(wire.Header, 0, len(h)+4)
 	for _, f := range h {
@@ -88,8 +85,8 @@ func withoutHeaders(h wire.Header, names ...string) wire.Header {
 	return out
 }
 
-// set leaves one field of that name, where the first one was; where there was
-// none it comes last, but CSeq first. Nothing is done for "".
+// setHeader sets the first header with the given name and removes any duplicates. A new header is appended, except for
+// CSeq, which goes first. An empty value does nothing.
 func setHeader(h *wire.Header, name, value string) {
 	if value == "" {
 		return
@@ -116,8 +113,7 @@ func editHeader(h wire.Header, name string, f func(string) string) {
 	}
 }
 
-// oneLine takes out what would end a header line: the next field is nobody's to
-// write but ours.
+// oneLine removes CR, LF and NUL from a header value, to prevent header injection.
 func oneLine(value string) string {
 	if !strings.ContainsAny(value, "\r\n\x00") {
 		return value
@@ -125,16 +121,16 @@ func oneLine(value string) string {
 	return strings.NewReplacer("\r", "", "\n", "", "\x00", "").Replace(value)
 }
 
-// foreign reports whether a URL has a scheme that is not RTSP's: it would lead
-// the viewer past the edge.
+// isForeignURL reports whether s is an absolute URL with a non-RTSP scheme, which would lead the viewer around the
+// edge.
 func isForeignURL(s string) bool {
 	_, _, _, ok := splitURL(s)
 	scheme, _, absolute := strings.Cut(s, ":")
 	return !ok && absolute && !strings.ContainsAny(scheme, "/?#")
 }
 
-// looped reports whether a request has come through the edge of this id before
-// (RFC 2068 §14.44: the second word is who received it).
+// isLoop reports whether the request has already passed through the edge with this ID. The second word of each Via
+// entry names the proxy (RFC 2068 §14.44).
 func isLoop(h wire.Header, id string) bool {
 	for _, v := range h.Values("Via") {
 		for hop := range strings.SplitSeq(v, ",") {
@@ -146,8 +142,8 @@ func isLoop(h wire.Header, id string) bool {
 	return false
 }
 
-// unsupported is what a proxy is required to know (RFC 2326 §12.27). No option
-// has ever been registered that this one would.
+// unsupportedOptions returns the option tags in Proxy-Require (RFC 2326 §12.27). The relay supports none, as none has
+// been registered.
 func unsupportedOptions(h wire.Header) (options []string) {
 	for _, v := range h.Values("Proxy-Require") {
 		for option := range strings.SplitSeq(v, ",") {
@@ -159,7 +155,7 @@ func unsupportedOptions(h wire.Header) (options []string) {
 	return options
 }
 
-// publicMethods takes the methods of those who publish out of a list.
+// publicMethods removes ANNOUNCE and RECORD from a Public or Allow header value.
 func publicMethods(value string) string {
 	all := strings.Split(value, ",")
 	left := slices.DeleteFunc(slices.Clone(all), func(m string) bool {
@@ -172,8 +168,8 @@ func publicMethods(value string) string {
 	return strings.TrimSpace(strings.Join(left, ","))
 }
 
-// mapKeyMgmt maps the uri of a KeyMgmt header (RFC 4567 §4). What cannot be
-// mapped stays.
+// mapKeyMgmt rewrites the uri parameters of a KeyMgmt header (RFC 4567 §4). A URI that cannot be mapped is left
+// unchanged.
 func mapKeyMgmt(value string, to func(string) (string, error)) string {
 	for p := range rtsp.SplitQuoted(value, ';') {
 		if len(p) > 4 && strings.EqualFold(p[:4], "uri=") {

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// FuzzURLs: what an origin names comes back to it as it was named, and neither
-// where it is nor its password reaches the viewer.
+// FuzzURLs checks that an origin's URLs survive a round trip through the viewer, and never reveal the origin's address
+// or password.
 func FuzzURLs(f *testing.F) {
 	for _, link := range []string{"/cam", "/", "", "/Streaming/Channels/101", "/cam/realmonitor?channel=1&subtype=0", "/a%20b?x y"} {
 		for _, tail := range []string{"", "/", "/trackID=1", "//stream=0", "/a/%2e/b", "/x;y,z"} {
@@ -51,7 +51,7 @@ func FuzzURLs(f *testing.F) {
 		back, err := u.toOrigin(named)
 		_, _, got, _ := splitURL(back)
 		if p, e := proxy.CleanPath(pathOf(strings.TrimPrefix(named, "rtsp://edge:8554"))); e != nil || !u.contains(p) {
-			return // over the length of a path
+			return // exceeds the maximum path length
 		}
 		if err != nil || got != rest && !(tail == "" && strings.HasPrefix(got, u.originPath)) {
 			t.Errorf("%q of %q (viewer's %q) was %q to the viewer and came back as %q, %v", rest, link, path, named, back, err)
@@ -59,9 +59,8 @@ func FuzzURLs(f *testing.F) {
 	})
 }
 
-// FuzzForeignURLs: whatever either side names, no blank gets into a request
-// line, no credentials go to the origin, and no server but the edge is named to
-// the viewer.
+// FuzzForeignURLs checks that no input puts whitespace or credentials into a URL for the origin, or a host other than
+// the edge into a URL for the viewer.
 func FuzzForeignURLs(f *testing.F) {
 	for _, s := range []string{"rtsp://joe:secret@edge/cam/trackID=1", "/cam", "//x/cam", "*", "RTSP://h", "rtsp://10.9.8.7/other?q/", "rtsp:///cam?x", "rtsp://a@b@c/cam?d@e", "rtsp://h/\\cam"} {
 		f.Add(s, "rtsp://h/cam/")
@@ -87,7 +86,7 @@ func FuzzForeignURLs(f *testing.F) {
 
 var parameter = regexp.MustCompile(`(?i)(^|[,;])[ \t]*(url=|seq=\d*|rtptime=\d*|ssrc=)`)
 
-// FuzzRTPInfo: as many entries as before, with the same numbers.
+// FuzzRTPInfo checks that rewriting RTP-Info preserves its entries and numbers.
 func FuzzRTPInfo(f *testing.F) {
 	for _, s := range []string{"url=rtsp://h/cam/1;seq=1;rtptime=2,url=rtsp://h/cam/2;seq=3;rtptime=4", "url=rtsp://h/x?channel=1/trackID=0;seq=1", "url=,url=\"rtsp://h/x\" ;ssrc=1:seq=2", ";;,url=url=rtsp://h/x;", "url=rtsp://h/x,y;z=1;seq=5", "0,seq=url=rtsp://h/x"} {
 		f.Add(s)
@@ -110,8 +109,8 @@ func FuzzRTPInfo(f *testing.F) {
 
 var lineEnd = regexp.MustCompile(`\r\n|\n|\r`)
 
-// FuzzSDP: as many lines as before, only those of addresses and controls
-// touched, and no address left in them.
+// FuzzSDP checks that rewriting an SDP preserves its lines, changes only addresses and control URLs, and leaves no
+// origin address.
 func FuzzSDP(f *testing.F) {
 	f.Add(hikvision)
 	f.Add("o=- 1 1 IN IP6 2001:db8::7\nc=IN IP4 239.1.2.3/127\n\nm=video 5004 RTP/AVP 96\ra=control:RTSP://h\n\r")
@@ -146,7 +145,7 @@ func FuzzSDP(f *testing.F) {
 	})
 }
 
-// withoutPlaces leaves out the lines that say where packets come from.
+// withoutAddressAttributes removes the source-filter and rtcp attributes from an SDP.
 func withoutAddressAttributes(body string) string {
 	return strings.Join(slices.DeleteFunc(sdpLines(body), func(l string) bool {
 		l = strings.TrimRight(l, "\r\n")
@@ -154,7 +153,7 @@ func withoutAddressAttributes(body string) string {
 	}), "")
 }
 
-// touched are the fields that are not the same on both sides.
+// rewrittenHeaders lists the headers that the relay may change.
 var rewrittenHeaders = []string{"cseq", "session", "transport", "content-length", "via", "proxy-require", "weir-peer", "keymgmt", "authorization",
 	"proxy-authorization", "www-authenticate", "proxy-authenticate", "authentication-info", "content-base", "content-location", "location", "rtp-info", "public", "allow"}
 
@@ -162,8 +161,8 @@ func untouched(h wire.Header) wire.Header {
 	return slices.DeleteFunc(slices.Clone(h), func(f wire.Field) bool { return slices.Contains(rewrittenHeaders, strings.ToLower(f.Name)) })
 }
 
-// FuzzHeaders: one message that comes in is one message that goes out, with the
-// same body, and with the fields that it was given.
+// FuzzHeaders checks that a rewritten message still parses as exactly one message, with the same body and the intended
+// headers.
 func FuzzHeaders(f *testing.F) {
 	for _, s := range []string{
 		"SETUP rtsp://edge/cam RTSP/1.0\r\nCSeq: 4\r\nTransport: RTP/AVP/TCP\r\nVia: a\r\nKeyMgmt: prot=mikey; uri=\"rtsp://edge/cam\"\r\nSession: a\r\nSession: b\r\n\r\n",
@@ -192,7 +191,7 @@ func FuzzHeaders(f *testing.F) {
 			}
 		case *wire.Response:
 			if strings.ContainsAny(request, "\r\n\x00") {
-				return // no reader hands out such a URL
+				return // the parser never returns such a URL
 			}
 			h := responseHeader(m.Header, responseRewrite{cseq: given, session: given, transport: given, urls: u})
 			again := onlyMessage(t, (&wire.Response{Code: m.Code, Phrase: m.Phrase, Header: h, Body: m.Body}).Append(nil))
@@ -203,7 +202,7 @@ func FuzzHeaders(f *testing.F) {
 	})
 }
 
-// onlyMessage reads what was written; nil if it has outgrown a line.
+// onlyMessage parses b, which must hold exactly one message. It returns nil if a line has grown too long to parse.
 func onlyMessage(t testing.TB, b []byte) any {
 	t.Helper()
 	r := wire.NewReader(bufio.NewReader(strings.NewReader(string(b))))

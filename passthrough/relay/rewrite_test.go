@@ -130,7 +130,7 @@ func TestMapRTPInfo(t *testing.T) {
 	}
 	f("url=rtsp://10.0.0.9/cam/track1;seq=17;rtptime=5,url=rtsp://10.0.0.9/cam/track2;seq=1;rtptime=6", "url=rtsp://edge/door/track1;seq=17;rtptime=5,url=rtsp://edge/door/track2;seq=1;rtptime=6")
 	f("url=rtsp://10.0.0.9/cam;seq=17 ,  URL=rtsp://10.0.0.9/cam ; seq=1", "url=rtsp://edge/door;seq=17 ,  URL=rtsp://edge/door ; seq=1")
-	f("url=rtsp://10.0.0.9/cam?channel=1/trackID=0;seq=1", "url=rtsp://edge/door/trackID=0;seq=1") // Dahua
+	f("url=rtsp://10.0.0.9/cam?channel=1/trackID=0;seq=1", "url=rtsp://edge/door/trackID=0;seq=1") // Dahua cameras
 	f("url=rtsp://10.0.0.9/cam/a,b;c=d/track1;rtptime=1;seq=1", "url=rtsp://edge/door/a,b;c=d/track1;rtptime=1;seq=1")
 	f("seq=1;url=rtsp://10.0.0.9/cam/1", "seq=1;url=rtsp://edge/door/1")
 	f(`url="rtsp://10.0.0.9/cam/1" ssrc=0A:seq=1`, `url="rtsp://edge/door/1" ssrc=0A:seq=1`)
@@ -155,7 +155,7 @@ func TestViewerSDP(t *testing.T) {
 	}
 }
 
-// TestSDPLines: one line at a time, in a description of one track.
+// Each kind of SDP line is rewritten correctly on its own.
 func TestSDPLines(t *testing.T) {
 	u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/cam")
 	f := func(in, want string) {
@@ -187,7 +187,7 @@ func TestSDPLines(t *testing.T) {
 	}
 }
 
-// BenchmarkResponseHeader: the answer to a viewer's PLAY, on its way.
+// BenchmarkResponseHeader measures rewriting the headers of a PLAY response.
 func BenchmarkResponseHeader(b *testing.B) {
 	u := newTestMapper(b, "rtsp://edge:8554/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
 	h := message(b, "RTSP/1.0 200 OK\nCSeq: 71\nServer: GStreamer RTSP server\nSession: 0123456789;timeout=60\nRange: npt=0-596.458\n"+
@@ -199,7 +199,7 @@ func BenchmarkResponseHeader(b *testing.B) {
 	}
 }
 
-// BenchmarkViewerSDP: the body of the answer to DESCRIBE.
+// BenchmarkViewerSDP measures rewriting a camera's SDP.
 func BenchmarkViewerSDP(b *testing.B) {
 	u := newTestMapper(b, "rtsp://edge:8554/door", "/door", "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101")
 	body := []byte(hikvision)

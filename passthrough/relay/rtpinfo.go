@@ -7,9 +7,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// mapRTPInfo maps the URLs of RTP-Info (RFC 2326 §12.33) and leaves the rest as
-// it is. URLs may hold commas and semicolons: one ends where the next parameter
-// begins.
+// mapRTPInfo rewrites the URLs in an RTP-Info header (RFC 2326 §12.33) and preserves everything else. URLs may contain
+// commas and semicolons, so each extends to the next known parameter.
 func mapRTPInfo(value string, u *urlMapper) string {
 	var b strings.Builder
 	for value != "" {
@@ -27,7 +26,7 @@ func mapRTPInfo(value string, u *urlMapper) string {
 	return b.String()
 }
 
-// mapQuoted maps a URL that may stand in quotes, as RFC 7826 has it.
+// mapQuoted rewrites a URL for the viewer. The URL may be quoted, as in RFC 7826.
 func mapQuoted(s string, u *urlMapper) string {
 	if len(s) > 1 && s[0] == '"' {
 		if i := strings.IndexByte(s[1:], '"'); i >= 0 {
@@ -43,8 +42,8 @@ func parseRTPInfo(value string) []wire.RTPInfo {
 	return all[:min(len(all), maxTracks+1)]
 }
 
-// sameTrack reports whether a URL as it was asked for is what a control or an
-// RTP-Info names, which may be relative.
+// isSameTrack reports whether the SETUP URL url refers to name, an absolute or relative URL from an SDP control
+// attribute or RTP-Info.
 func isSameTrack(url, name string) bool {
 	_, _, rest, absolute := splitURL(name)
 	if !absolute {
@@ -58,7 +57,7 @@ func isSameTrack(url, name string) bool {
 	return strings.TrimSuffix(asked, "/") == strings.TrimSuffix(rest, "/")
 }
 
-// formatRTPInfo is the reverse.
+// formatRTPInfo formats entries as an RTP-Info header value.
 func formatRTPInfo(all []wire.RTPInfo) string {
 	var b strings.Builder
 	for i, f := range all {

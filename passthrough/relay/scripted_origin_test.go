@@ -16,7 +16,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// A fake is an origin whose every word a test says.
+// A scriptedOrigin is an RTSP server whose every response is written by the test.
 type scriptedOrigin struct {
 	t     testing.TB
 	addr  string
@@ -31,15 +31,15 @@ func newScriptedOrigin(t testing.TB) *scriptedOrigin {
 
 func (f *scriptedOrigin) url() string { return "rtsp://" + f.addr }
 
-// A fakeLink is one connection to a fake.
+// A scriptedConn is one connection to a scriptedOrigin.
 type scriptedConn struct {
 	t      testing.TB
 	c      net.Conn
 	in     *wire.Reader
-	frames [][]byte // that came before requests: channel and payload
+	frames [][]byte // received while waiting for a request; channel byte, then payload
 }
 
-// accept waits for the edge's next connection.
+// accept waits for the next connection from the edge.
 func (f *scriptedOrigin) accept() *scriptedConn {
 	f.t.Helper()
 	select {
@@ -53,7 +53,7 @@ func (f *scriptedOrigin) accept() *scriptedConn {
 	}
 }
 
-// request returns the next request, of that method unless that is "".
+// request returns the next request, which must have the given method unless that is empty.
 func (l *scriptedConn) request(method string) *wire.Request {
 	l.t.Helper()
 	for {
@@ -75,7 +75,7 @@ func (l *scriptedConn) request(method string) *wire.Request {
 	}
 }
 
-// frame returns the next frame: channel and payload.
+// frame returns the next interleaved frame as its channel byte followed by the payload.
 func (l *scriptedConn) frame() []byte {
 	l.t.Helper()
 	if len(l.frames) == 0 {
@@ -91,7 +91,7 @@ func (l *scriptedConn) frame() []byte {
 	return f
 }
 
-// response returns the answer to a request of the origin's own.
+// response returns the response to a server-to-client request.
 func (l *scriptedConn) response() *wire.Response {
 	l.t.Helper()
 	m, err := l.in.Next()
@@ -109,7 +109,7 @@ func (l *scriptedConn) write(b []byte) {
 	}
 }
 
-// reply answers a request; header is names and values by turns.
+// reply responds to req. header holds alternating names and values.
 func (l *scriptedConn) reply(req *wire.Request, code int, body string, header ...string) {
 	l.t.Helper()
 	res := wire.Response{Code: code, Phrase: "Said", Body: []byte(body)}
@@ -120,8 +120,7 @@ func (l *scriptedConn) reply(req *wire.Request, code int, body string, header ..
 	l.write(res.Append(nil))
 }
 
-// wantEnd waits until the edge has closed the connection; what comes before is
-// dropped.
+// wantEnd discards all input until the edge closes the connection.
 func (l *scriptedConn) wantEnd() {
 	l.t.Helper()
 	for {
@@ -134,7 +133,7 @@ func (l *scriptedConn) wantEnd() {
 	}
 }
 
-// describe answers DESCRIBE with a description of some tracks.
+// describe responds to the next DESCRIBE with a live SDP that has the given number of tracks.
 func (l *scriptedConn) describe(tracks int) {
 	l.t.Helper()
 	l.reply(l.request("DESCRIBE"), 200, liveSDP(tracks), "Content-Type", "application/sdp")
@@ -149,7 +148,7 @@ func liveSDP(tracks int) string {
 	return b.String()
 }
 
-// setup answers SETUP with a session, and the channels that are asked for.
+// setup responds to the next SETUP with the given session and the requested channels.
 func (l *scriptedConn) setup(session string) *wire.Request {
 	l.t.Helper()
 	req := l.request("SETUP")
@@ -157,7 +156,7 @@ func (l *scriptedConn) setup(session string) *wire.Request {
 	return req
 }
 
-// play answers PLAY.
+// play responds to the next PLAY with 200.
 func (l *scriptedConn) play() *wire.Request {
 	l.t.Helper()
 	req := l.request("PLAY")
@@ -165,8 +164,7 @@ func (l *scriptedConn) play() *wire.Request {
 	return req
 }
 
-// staged is a player and the origin's end of what he watches: one track, on
-// channels 0 and 1 or the ports in offer.
+// playOneTrack plays one track with the given Transport offer, and returns the player and the origin's connection.
 func playOneTrack(e *edge, f *scriptedOrigin, path, offer string) (*player, *scriptedConn) {
 	e.t.Helper()
 	p := e.dial(path)
@@ -183,7 +181,7 @@ func playOneTrack(e *edge, f *scriptedOrigin, path, offer string) (*player, *scr
 	return p, l
 }
 
-// firstOfTwo is a player who has set up the first of two tracks, and the origin's end.
+// setUpFirstTrack sets up the first of two tracks, and returns the player and the origin's connection.
 func setUpFirstTrack(t testing.TB) (*player, *scriptedConn) {
 	t.Helper()
 	f := newScriptedOrigin(t)
@@ -198,8 +196,7 @@ func setUpFirstTrack(t testing.TB) (*player, *scriptedConn) {
 	return p, l
 }
 
-// rtpOf is an RTP packet of H.264: a picture that can be decoded (with its
-// parameters or not), or one that needs those before it.
+// rtpPacket returns an H.264 RTP packet with one NAL unit of the given type.
 func rtpPacket(ssrc uint32, seq uint16, ts uint32, unit byte) []byte {
 	b := []byte{0x80, 0x80 | 96}
 	b = binary.BigEndian.AppendUint16(b, seq)
@@ -208,26 +205,25 @@ func rtpPacket(ssrc uint32, seq uint16, ts uint32, unit byte) []byte {
 	return append(b, 0x60|unit, 1, 2, 3)
 }
 
-// Types of H.264's units.
+// H.264 NAL unit types.
 const (
 	nalSlice = 1
 	nalIDR   = 5
 )
 
-// reportOf is a sender report.
+// senderReport returns an RTCP sender report followed by an SDES packet.
 func senderReport(ssrc uint32, at time.Time, ts uint32) []byte {
 	return rtp.SenderReport{SSRC: ssrc, Time: at, RTP: ts, Packets: 7, Octets: 70}.Append(nil, "cam")
 }
 
-// watching is a player who plays the one track of a fake that may be left for
-// another.
+// playCamera is playOneTrack for the path /cam.
 func playCamera(e *edge, f *scriptedOrigin, offer string) (*player, *scriptedConn) {
 	e.t.Helper()
 	return playOneTrack(e, f, "/cam", offer)
 }
 
-// takesOver has a fake take over the one track of a session, and returns the
-// request to play, unless nothing is to.
+// acceptFailover serves the DESCRIBE and SETUP of a failover with one track. If plays is true, it also serves the PLAY
+// and returns that request's text.
 func (f *scriptedOrigin) acceptFailover(plays bool) (*scriptedConn, string) {
 	f.t.Helper()
 	l := f.accept()
@@ -239,18 +235,18 @@ func (f *scriptedOrigin) acceptFailover(plays bool) (*scriptedConn, string) {
 	return l, string(l.play().Raw)
 }
 
-// stored is a description of a stream with an end.
+// vodSDP returns the SDP of a VOD stream with the given duration in seconds.
 func vodSDP(tracks int, length string) string {
 	return strings.Replace(liveSDP(tracks), "t=0 0\r\n", fmt.Sprintf("t=0 0\r\na=range:npt=0-%s\r\n", length), 1)
 }
 
-// describeAs answers DESCRIBE with a description.
+// describeAs responds to the next DESCRIBE with the given SDP.
 func (l *scriptedConn) describeAs(body string) {
 	l.t.Helper()
 	l.reply(l.request("DESCRIBE"), 200, body, "Content-Type", "application/sdp")
 }
 
-// playAs answers PLAY with a Range and the numbers that belong to it.
+// playAs responds to the next PLAY with the given Range and RTP-Info values, and returns the requested Range.
 func (l *scriptedConn) playAs(from string, seq, ts int) string {
 	l.t.Helper()
 	req := l.request("PLAY")
@@ -258,7 +254,7 @@ func (l *scriptedConn) playAs(from string, seq, ts int) string {
 	return req.Header.Get("Range")
 }
 
-// nobody fails the test if somebody dials.
+// wantNoDial fails the test if the origin has a connection waiting to be accepted.
 func (f *scriptedOrigin) wantNoDial() {
 	f.t.Helper()
 	select {
@@ -269,7 +265,7 @@ func (f *scriptedOrigin) wantNoDial() {
 	}
 }
 
-// wantAt waits until the edge's only connection has its sessions at an origin.
+// wantAt waits until the sessions of the edge's only connection have moved to f.
 func (e *edge) wantAt(f *scriptedOrigin) {
 	e.t.Helper()
 	proxytest.WaitFor(e.t, "the sessions have moved", func() bool {
@@ -278,8 +274,7 @@ func (e *edge) wantAt(f *scriptedOrigin) {
 	})
 }
 
-// isEnd reports whether a message is an RTCP packet that says that a track has
-// ended.
+// isBye reports whether m is an interleaved RTCP packet that contains a BYE.
 func isBye(m any) bool {
 	f, ok := m.(*wire.Frame)
 	return ok && f.Channel%2 == 1 && rtp.HasBye(f.Payload)

@@ -8,10 +8,9 @@ import (
 	"weir/proxy/sdp"
 )
 
-// viewerSDP is an origin's description as the viewer gets it: absolute controls
-// mapped, and learnt with the relative ones, addresses neutralised or left out, and what else
-// says where the origin is. All else is kept byte by byte, line ends included: what is not
-// understood is not ours to change.
+// viewerSDP rewrites an origin's SDP for the viewer. It translates absolute control URLs, records all control URLs in
+// u, and neutralizes or removes anything that reveals the origin's address. Everything else is preserved byte for byte,
+// including line endings.
 func viewerSDP(body []byte, u *urlMapper) []byte {
 	lines := sdpLines(string(body))
 	groups := multicastMedia(lines)
@@ -49,8 +48,7 @@ func viewerSDP(body []byte, u *urlMapper) []byte {
 	return out
 }
 
-// sdpLines returns the lines with their ends: CRLF, a bare LF, or a bare CR, for
-// some players take that too.
+// sdpLines splits s into lines and keeps their terminators. It accepts CRLF, LF and bare CR, as some players do.
 func sdpLines(s string) (lines []string) {
 	for s != "" {
 		n := strings.IndexAny(s, "\r\n") + 1
@@ -65,15 +63,15 @@ func sdpLines(s string) (lines []string) {
 	return lines
 }
 
-// sdpOrigin keeps the session's id and version, which say whether a description
-// has changed, and nothing of where it is from.
+// sdpOrigin rewrites an o= line. It hides the address, and keeps the session ID and version, which show whether the SDP
+// has changed.
 func sdpOrigin(line string) string {
 	f := strings.Fields(line[2:])
 	for len(f) < 3 {
 		f = append(f, "")
 	}
 	user := f[0]
-	if user == "" || strings.ContainsAny(user, ".:@") { // may be an address
+	if user == "" || strings.ContainsAny(user, ".:@") { // the user name might be an address
 		user = "-"
 	}
 	return "o=" + user + " " + digits(f[1]) + " " + digits(f[2]) + " IN IP4 127.0.0.1"
@@ -86,7 +84,7 @@ func digits(s string) string {
 	return s
 }
 
-// sdpConnection says "where SETUP says" (RFC 2326 §C.1.7).
+// sdpConnection replaces a c= line with the null address, which defers to SETUP (RFC 2326 §C.1.7).
 func sdpConnection(line string) string {
 	if f := strings.Fields(line[2:]); len(f) > 1 && strings.EqualFold(f[1], "IP6") {
 		return "c=IN IP6 ::"
@@ -94,8 +92,8 @@ func sdpConnection(line string) string {
 	return "c=IN IP4 0.0.0.0"
 }
 
-// multicastMedia finds the media lines of what is sent to a group, by a c= of
-// their own or the session's. Their ports would have viewers join, not ask.
+// multicastMedia returns the indexes of the m= lines that have a multicast address at media or session level. Their
+// ports would make players join the group instead of sending SETUP.
 func multicastMedia(lines []string) map[int]bool {
 	groups := map[int]bool{}
 	session, at := false, -1
@@ -123,7 +121,7 @@ func isMulticastLine(line string) bool {
 	return err == nil && a.IsMulticast()
 }
 
-// portless is a media line as RTSP servers write it: the port is agreed in SETUP.
+// zeroPort sets the port of an m= line to 0, since SETUP negotiates it.
 func zeroPort(line string) string {
 	media, rest, ok := strings.Cut(line, " ")
 	_, rest, ok2 := strings.Cut(rest, " ")
@@ -133,15 +131,15 @@ func zeroPort(line string) string {
 	return media + " 0 " + rest
 }
 
-// place reports whether an attribute is of addresses between the origin and the
-// edge (RFC 4570, RFC 3605): players would not take media from elsewhere.
+// isAddressAttribute reports whether line is a source-filter (RFC 4570) or rtcp (RFC 3605) attribute. These describe
+// the path from origin to edge, and would make players reject media from the edge.
 func isAddressAttribute(line string) bool {
 	name, _, _ := strings.Cut(line[2:], ":")
 	name = strings.TrimSpace(name)
 	return strings.EqualFold(name, "source-filter") || strings.EqualFold(name, "rtcp")
 }
 
-// sdpControl maps a=control, and learns it; is tells whether the line is one.
+// sdpControl translates and records an a=control line. It returns other lines unchanged, with a false result.
 func sdpControl(line string, u *urlMapper) (mapped string, is bool) {
 	name, value, ok := strings.Cut(line[2:], ":")
 	if !ok || !strings.EqualFold(strings.TrimSpace(name), "control") {
@@ -152,7 +150,7 @@ func sdpControl(line string, u *urlMapper) (mapped string, is bool) {
 	return strings.Replace(line, control, u.toViewer(control), 1), true
 }
 
-// far are the names and addresses by which a description, or the link, calls the origin.
+// originAddrs returns the hostnames and addresses of the origin that appear in the SDP or in the link.
 func (u *urlMapper) originAddrs(lines []string) []string {
 	far := sdp.Addresses(lines)
 	if o, err := url.Parse(u.origin); err == nil && sdp.IsRevealingHost(o.Hostname()) {

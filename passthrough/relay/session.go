@@ -14,12 +14,11 @@ import (
 	"weir/proxy/wire"
 )
 
-// A session is an RTSP session: the edge's towards the viewer, the origin's
-// towards the origin.
+// A session is a relayed RTSP session. The viewer knows it by an ID issued by the edge, and the origin by its own.
 type session struct {
-	id        string // the viewer's
+	id        string // issued to the viewer
 	binding   atomic.Pointer[originSession]
-	conn      *viewerConn // on which it was made
+	conn      *viewerConn // connection on which it was created
 	log       *zap.Logger
 	usage     sessionUsage
 	keepalive keepalive
@@ -28,31 +27,31 @@ type session struct {
 	mu       sync.Mutex
 	play     playState
 	tracks   []*track
-	ended    bool          // and takes no more tracks
-	done     chan struct{} // closed when it has ended
-	splicers *splicerGroup // of the leg's goroutine; nil: never moved
-	playhead playhead      // likewise
+	ended    bool          // no more tracks may be added
+	done     chan struct{} // closed when the session has ended
+	splicers *splicerGroup // owned by the upstream goroutine; nil before a failover
+	playhead playhead      // owned by the upstream goroutine
 	once     sync.Once
 }
 
-// A visit is the viewer's place, and what media they have had there.
+// sessionUsage holds a session's admission ticket and traffic counters.
 type sessionUsage struct {
 	ticket       proxy.Ticket
 	start        time.Time
 	bytes        atomic.Uint64
-	pendingBytes int // bytes of the media in hand; of the leg's goroutine
+	pendingBytes int // sent but not yet counted; owned by the upstream goroutine
 }
 
-// A berth is where a session is at an origin. It moves.
+// An originSession identifies the upstream side of a session. It is replaced on failover.
 type originSession struct {
 	conn *upstreamConn
-	id   string // the session's id there
+	id   string // session ID issued by the origin
 }
 
 func (s *session) upstream() *upstreamConn { return s.binding.Load().conn }
 
-// moves gives a session another berth, unless it has ended. What ends it sees the
-// one or the other.
+// rebind attaches the session to a new origin, and returns false if it has already ended. It is atomic with respect to
+// end.
 func (s *session) rebind(to *originSession) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +61,7 @@ func (s *session) rebind(to *originSession) bool {
 	return !s.ended
 }
 
-// end ends a session; only the first reason counts. It does not tell the origin.
+// end ends the session and frees its resources; only the first call has an effect. It does not send TEARDOWN.
 func (s *session) end(reason string) {
 	s.once.Do(func() {
 		s.conn.relay.removeSession(s)
@@ -80,7 +79,7 @@ func (s *session) end(reason string) {
 	})
 }
 
-// add takes a track, unless the session has ended.
+// addTrack adds a track, and returns false if the session has ended.
 func (s *session) addTrack(t *track) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,7 +95,7 @@ func (s *session) listTracks() []*track {
 	return slices.Clone(s.tracks)
 }
 
-// reasonToStay is why the session cannot move, "" if it can.
+// migrationBlocker returns the reason why the session's requests or tracks prevent a failover, or "".
 func (s *session) migrationBlocker() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,14 +119,14 @@ func (s *session) numTracks() int {
 	return len(s.tracks)
 }
 
-// udp reports whether the session's media goes past the viewer's connection.
+// isUDP reports whether the session's media is delivered over UDP.
 func (s *session) isUDP() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.tracks) > 0 && s.tracks[0].pair != nil
 }
 
-// url is what the session as a whole is called, as the viewer says it.
+// url returns the session's aggregate control URL, in the viewer's form.
 func (s *session) url() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +136,7 @@ func (s *session) url() string {
 	return s.upstream().requestURL
 }
 
-// did follows what a request has made of the session.
+// onResponse updates the session after a successful request.
 func (s *session) onResponse(uc *upstreamConn, req *wire.Request, res *wire.Response) {
 	if req.Method == "PLAY" {
 		saved := saveRequest(req)
@@ -147,22 +146,23 @@ func (s *session) onResponse(uc *upstreamConn, req *wire.Request, res *wire.Resp
 		s.mu.Unlock()
 		s.onPlay(uc, req, res, true)
 		s.playing.Store(true)
-		uc.reader.isPlaying.Store(!s.isUDP()) // datagrams in lumps are lost, and some players mind their time
+		// do not batch UDP: bursts cause loss, and some players depend on arrival times
+		uc.reader.isPlaying.Store(!s.isUDP())
 	}
 }
 
-// does follows a request on its way: data that an origin gets after a PAUSE makes
-// some close the connection. It reports whether there will be none from now on.
+// onRequest updates the session before a request is sent, and reports whether the request paused it. Forwarding from
+// the viewer stops at once, because some origins close the connection on data after PAUSE.
 func (s *session) onRequest(method string) (paused bool) {
 	s.keepalive.lastRequest.Store(time.Now())
 	return method == "PAUSE" && s.playing.Swap(false)
 }
 
-// stale is for how long a track that brings nothing still says where the viewer is,
-// while another does: text may come once a minute.
+// staleTrackAge is how far a track's last packet may lag behind the other tracks and still determine the position. A
+// subtitle track may send only once a minute.
 const staleTrackAge = 2 * time.Second
 
-// position is where the viewer is: where the track is that has come least far.
+// position returns the playback position, taken from the active track that is furthest behind.
 func (s *session) position() playRange {
 	tracks := s.listTracks()
 	var newest time.Time
@@ -184,12 +184,12 @@ func (s *session) position() playRange {
 	return s.playhead.positionAfter(max(least, 0))
 }
 
-// played takes an origin's answer to PLAY: the position from which time stamps
-// count, and how they relate the tracks. told is whether the viewer gets it.
+// onPlay applies a PLAY response: the start position, and the RTP-Info that synchronizes the tracks. forwarded reports
+// whether the viewer receives this response.
 func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response, told bool) {
 	s.playhead.update(req, res, s.position(), told && s.playing.Load())
 	s.playhead.setDefaultEnd(uc.sdpRange())
-	if told { // it is another matter now whether it may be left
+	if told { // a new PLAY may have removed a migration blocker
 		uc.nextStallCheck.Store(time.Time{})
 	}
 	infos := parseRTPInfo(res.Header.Get("RTP-Info"))
@@ -208,15 +208,15 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 			}
 			continue
 		}
-		if t.splicer.info = t.base; told && !t.splicer.started && f.HasSeq { // the viewer is told of these numbers: they count
+		// the viewer receives these numbers, so the offsets must be fixed now
+		if t.splicer.info = t.base; told && !t.splicer.started && f.HasSeq {
 			t.splicer.start(f.Seq, f.Timestamp, time.Now())
 		}
 	}
 	uc.stall.Expect(time.Now())
 }
 
-// infoOf finds what is said of a track: by its name, or by its place if all are
-// spoken of.
+// findRTPInfo returns the RTP-Info entry for track i. It matches by URL, or by index if there is one entry per track.
 func findRTPInfo(infos []wire.RTPInfo, i, tracks int, is func(url string) bool) *wire.RTPInfo {
 	if at := slices.IndexFunc(infos, func(f wire.RTPInfo) bool { return is(f.URL) }); at >= 0 {
 		return &infos[at]
@@ -227,8 +227,7 @@ func findRTPInfo(infos []wire.RTPInfo, i, tracks int, is func(url string) bool) 
 	return nil
 }
 
-// renumbered is an RTP-Info as the viewer of a session that has moved may see it:
-// with his numbers, which are not the origin's.
+// rewriteRTPInfo converts the sequence numbers and timestamps in RTP-Info to the viewer's numbering after a failover.
 func (s *session) rewriteRTPInfo(value string) string {
 	infos := parseRTPInfo(value)
 	tracks := s.listTracks()
@@ -247,15 +246,16 @@ func (s *session) rewriteRTPInfo(value string) string {
 	return formatRTPInfo(infos)
 }
 
-// positioned reports whether it matters where in the stream the viewer is.
+// needsPosition reports whether a failover must restore the position: the stream is VOD, or the viewer requested a
+// specific range.
 func (s *session) needsPosition(stored bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return stored || s.play.request != nil && !isLiveRange(s.play.request.Header.Get("Range"))
 }
 
-// fixed is why the session cannot go on from where it is, "" if it can. It is for
-// the leg's goroutine.
+// positionBlocker returns the reason why playback cannot resume at the current position, or "". Only the upstream
+// goroutine may call it.
 func (s *session) positionBlocker(stored bool) string {
 	switch p := &s.playhead; {
 	case p.badScale:
@@ -270,7 +270,7 @@ func (s *session) positionBlocker(stored bool) string {
 	return ""
 }
 
-// owe has the next PLAY go on from where the viewer has paused.
+// saveResumeRange stores the position of a paused session, for the first PLAY on the new origin.
 func (s *session) saveResumeRange(stored bool) {
 	if !s.playhead.known || !s.needsPosition(stored) {
 		return
@@ -281,8 +281,7 @@ func (s *session) saveResumeRange(stored bool) {
 	s.play.resumeRange = at.String()
 }
 
-// goesOn is a request as the origin is to have it: a PLAY of a session that was
-// paused at another one says from where.
+// withResumeRange adds the saved position to a PLAY request that has no Range, if the session failed over while paused.
 func (s *session) withResumeRange(req *wire.Request) *wire.Request {
 	if req.Method != "PLAY" || req.Header.Get("Range") != "" {
 		return req

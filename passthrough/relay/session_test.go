@@ -9,7 +9,7 @@ import (
 	"weir/proxy/rtsp"
 )
 
-// only returns the one session there is.
+// onlySession returns the edge's only session.
 func (e *edge) onlySession() *session {
 	e.t.Helper()
 	all := e.relay.listSessions()
@@ -19,7 +19,7 @@ func (e *edge) onlySession() *session {
 	return all[0]
 }
 
-// TestSessionNames: ids are the edge's; two origins' equal ones do not collide.
+// The edge issues its own session IDs, so equal IDs from two origins do not collide.
 func TestSessionIDs(t *testing.T) {
 	first, second := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, first.url(), second.url())
@@ -43,7 +43,7 @@ func TestSessionIDs(t *testing.T) {
 	p1.Request(454, "PLAY", "")
 }
 
-// TestSessionTimeout: the viewer is given no more than the origin gives.
+// The session timeout announced to the viewer never exceeds the origin's.
 func TestSessionTimeout(t *testing.T) {
 	fake := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, fake.url())
@@ -62,8 +62,8 @@ func TestSessionTimeout(t *testing.T) {
 	f(";timeout=0", "timeout=60")
 }
 
-// TestSessionSecondConnection: an RTSP session is its connection's, and when that
-// has gone the same viewer's on another, but nobody else's to use.
+// A second connection can use a session only if it is from the same viewer, the session uses UDP, and the first
+// connection has closed.
 func TestSessionSecondConnection(t *testing.T) {
 	o := testOrigin(t, "", "")
 	e := newEdge(t, testOptions, o.URL())
@@ -96,8 +96,7 @@ func TestSessionSecondConnection(t *testing.T) {
 	overTCP.Request(200, "GET_PARAMETER", "")
 }
 
-// TestSessionOutlivesConnection: media over UDP goes on when the connection it
-// was asked for on has gone, until the viewer gives no sign of life.
+// A UDP session continues after its connection closes, until the viewer stops sending RTCP.
 func TestSessionOutlivesConnection(t *testing.T) {
 	t.Parallel()
 	o := testOrigin(t, "", "")
@@ -126,8 +125,7 @@ func TestSessionOutlivesConnection(t *testing.T) {
 	proxytest.WaitFor(t, "the origin is told", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
 }
 
-// TestSessionOutlivedByAnother: of two on one connection, the one over TCP ends
-// with it.
+// When a connection with a UDP and a TCP session closes, only the TCP session ends.
 func TestSessionOutlivedByAnother(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -144,8 +142,7 @@ func TestSessionOutlivedByAnother(t *testing.T) {
 	proxytest.WaitFor(t, "one place is free", func() bool { return e.slotsInUse() == 1 })
 }
 
-// TestSessionAdopted: a viewer who goes on with another connection speaks as
-// seldom as he was told that he may.
+// A session that is taken over by a new connection has the full announced timeout again.
 func TestSessionAdopted(t *testing.T) {
 	o := testOrigin(t, "", "")
 	e := newEdge(t, testOptions, o.URL())
@@ -165,8 +162,7 @@ func TestSessionAdopted(t *testing.T) {
 	again.Request(454, "GET_PARAMETER", "")
 }
 
-// TestSessionAdoptedAndLeft: when the second connection has gone, too, he has as long to come back as after the
-// first one, however long he had been silent on it.
+// When the second connection closes too, the grace period starts over, however long that connection was idle.
 func TestSessionAdoptedAndLeft(t *testing.T) {
 	t.Parallel()
 	f := newScriptedOrigin(t)
@@ -193,8 +189,7 @@ func TestSessionAdoptedAndLeft(t *testing.T) {
 	<-s.done
 }
 
-// TestSessionPausedAndLeft: who has paused may be without a connection for as long as he was told, since he would
-// lose his position.
+// A paused session without a connection lasts for the full timeout, so that the viewer keeps its position.
 func TestSessionPausedAndLeft(t *testing.T) {
 	t.Parallel()
 	f := newScriptedOrigin(t)
@@ -216,8 +211,7 @@ func TestSessionPausedAndLeft(t *testing.T) {
 	<-s.done
 }
 
-// TestSessionKeptAlive: a viewer who speaks by reports only does not lose his
-// session at the origin.
+// The relay sends keep-alives to the origin for a viewer that sends only RTCP.
 func TestSessionKeptAlive(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -235,10 +229,10 @@ func TestSessionKeptAlive(t *testing.T) {
 	l.reply(req, 200, "")
 	p.Send("GET_PARAMETER", "")
 	l.reply(l.request("GET_PARAMETER"), 200, "")
-	p.WantStatus(200) // and not the answer to OPTIONS
+	p.WantStatus(200) // the response to the relay's OPTIONS is not forwarded
 }
 
-// TestSessionNotNamed: a viewer over UDP without reports lives as long as anything is asked on the connection.
+// Any request on the control connection keeps a UDP session alive, even without a Session header.
 func TestKeepaliveWithoutSessionHeader(t *testing.T) {
 	t.Parallel()
 	f := newScriptedOrigin(t)
@@ -256,8 +250,7 @@ func TestKeepaliveWithoutSessionHeader(t *testing.T) {
 	}
 }
 
-// TestSessionSilent: also with its connection open, a viewer over UDP who says
-// nothing for longer than agreed has gone.
+// An idle UDP session times out even if its connection is still open.
 func TestSessionTimesOut(t *testing.T) {
 	t.Parallel()
 	f := newScriptedOrigin(t)
@@ -273,8 +266,7 @@ func TestSessionTimesOut(t *testing.T) {
 	p.Request(454, "GET_PARAMETER", "")
 }
 
-// TestSessionWithoutGoodbye: over TCP the end of the connection is the end, and
-// the origin is told.
+// When a TCP viewer disconnects without TEARDOWN, the relay sends one to the origin.
 func TestDisconnectWithoutTeardown(t *testing.T) {
 	o := testOrigin(t, "", "")
 	e := edgeAwaitingTeardown(t, o)
@@ -287,7 +279,7 @@ func TestDisconnectWithoutTeardown(t *testing.T) {
 	}
 }
 
-// TestSessionForgotten: what the origin does not know any more, nobody does.
+// A 454 response from the origin ends the session on the edge.
 func TestSessionUnknownToOrigin(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -299,7 +291,7 @@ func TestSessionUnknownToOrigin(t *testing.T) {
 	p.Request(454, "PLAY", "")
 }
 
-// TestSessionForgottenInSetup: nor are the ports kept that were to be its.
+// A 454 response to SETUP frees the ports reserved for that track.
 func TestSessionUnknownInSetup(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -313,8 +305,7 @@ func TestSessionUnknownInSetup(t *testing.T) {
 	}
 }
 
-// TestSessionNamedInDescription: some origins name a session before there is one,
-// and players would bring that name back.
+// A Session header in a DESCRIBE response is removed, because players would echo it.
 func TestSessionNamedInDescription(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -327,8 +318,8 @@ func TestSessionNamedInDescription(t *testing.T) {
 	}
 }
 
-// TestSessionGivenTwice: some origins have one session for a connection, whether
-// a SETUP names it or not. It is one here, too, with one place.
+// If the origin returns the same session for two SETUP requests without a Session header, they share one session and
+// one slot.
 func TestSessionGivenTwice(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -347,8 +338,7 @@ func TestSessionGivenTwice(t *testing.T) {
 	}
 }
 
-// TestSessionEndsDuringSetup: a track that comes when its session has ended is
-// not kept.
+// A track whose SETUP completes after its session has ended is freed.
 func TestSessionEndsDuringSetup(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -366,7 +356,7 @@ func TestSessionEndsDuringSetup(t *testing.T) {
 	e.drain()
 }
 
-// TestSessionRefusedPause: the origin goes on, and so do the viewer's reports.
+// A session keeps playing if the origin refuses PAUSE.
 func TestSessionRefusedPause(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -379,7 +369,7 @@ func TestSessionRefusedPause(t *testing.T) {
 	}
 }
 
-// An origin may name its session in the answer to the first SETUP only.
+// An origin may send the Session header only in its first SETUP response.
 func TestSessionNamedOnce(t *testing.T) {
 	p, l := setUpFirstTrack(t)
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;interleaved=2-3")

@@ -15,24 +15,24 @@ import (
 	"weir/proxy/wire"
 )
 
-// maxTracks bounds what one place can take of ports and channels.
+// maxTracks limits the tracks per session, and thus the ports and channels that one admission slot can take.
 const maxTracks = 16
 
-// A setup is a SETUP on its way.
+// A pendingSetup holds the resources reserved for a SETUP until the origin responds.
 type pendingSetup struct {
 	upstream  *upstreamConn
-	transport transport // of the viewer's offers
+	transport transport // selected from the viewer's offers
 	track     *track
-	ticket    proxy.Ticket // for a session to be made; nil if there is one
+	ticket    proxy.Ticket // for a new session; nil if the session exists
 }
 
-// offer is the one transport that the origin is offered: interleaved always. It
-// needs no ports there, passes every NAT, and its end is seen at once.
+// offer returns the Transport header for the origin. It always requests interleaved TCP, which needs no ports, crosses
+// any NAT and reveals a dead origin immediately.
 func (su *pendingSetup) offer() string {
 	return su.transport.forOrigin(su.track.source.Load().channels)
 }
 
-// drop gives back what a SETUP that came to nothing had taken.
+// release frees the resources of a failed SETUP.
 func (su *pendingSetup) release() {
 	if su.track != nil {
 		su.track.free()
@@ -42,8 +42,7 @@ func (su *pendingSetup) release() {
 	}
 }
 
-// prepare takes what a SETUP needs before the origin is asked: a way to the
-// viewer, and his place.
+// prepareSetup reserves the admission slot and the channels or ports for a SETUP before it is sent to the origin.
 func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *exchange) error {
 	c := ex.conn
 	t, err := chooseTransport(ex.req.Header.Get("Transport"), c.viewerIP(), uc.relay.ports != nil && !c.isSecure())
@@ -71,7 +70,7 @@ func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *exchange) error {
 	return nil
 }
 
-// admit reserves a viewer's place.
+// admit obtains an admission ticket for a new session.
 func (uc *upstreamConn) admit(ctx context.Context, ex *exchange) error {
 	if err := uc.checkVODOnly(); err != nil {
 		return err
@@ -84,7 +83,7 @@ func (uc *upstreamConn) admit(ctx context.Context, ex *exchange) error {
 	return ticket.Declare(uc.bitRate())
 }
 
-// bitRate is what the stream says it needs, 0 if it does not.
+// bitRate returns the bit rate declared in the SDP, or 0 if it is unknown.
 func (uc *upstreamConn) bitRate() proxy.BitRate {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -94,7 +93,7 @@ func (uc *upstreamConn) bitRate() proxy.BitRate {
 	return proxy.BitRate(uc.sdp.BitRate())
 }
 
-// learn remembers a description.
+// storeSDP parses and stores the stream's SDP.
 func (uc *upstreamConn) storeSDP(body []byte) {
 	s, err := sdp.Parse(body)
 	if err != nil {
@@ -106,8 +105,8 @@ func (uc *upstreamConn) storeSDP(body []byte) {
 	uc.sdp = s
 }
 
-// setUp takes an origin's answer to a SETUP: the track and, with the first one,
-// the session are there from now on. It returns the viewer's Transport.
+// finishSetup applies the origin's response to a SETUP. It adds the track, creating the session if this is the first
+// one, and returns the Transport header for the viewer.
 func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, error) {
 	su := ex.setup
 	ex.setup = nil
@@ -117,9 +116,9 @@ func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, e
 	}
 	id, timeout, ok := parseSession(res.Header.Get("Session"))
 	agreed := parseInterleaved(res.Header.Get("Transport"), su.track.source.Load().channels)
-	if !ok && ex.session == nil || agreed == nil { // some name a session once
+	if !ok && ex.session == nil || agreed == nil { // some origins send Session only in the first response
 		su.release()
-		if ok && ex.session == nil { // the origin has a session of which nobody else knows
+		if ok && ex.session == nil { // the origin has created a session that the edge will not use
 			uc.teardownOrphan(id)
 		}
 		return "", &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("SETUP answered with Session %.40q, Transport %.80q",
@@ -129,7 +128,7 @@ func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, e
 		su.release()
 		return "", err
 	}
-	if su.ticket != nil { // it was for a session that has one
+	if su.ticket != nil { // the track joined an existing session, which has its own ticket
 		su.ticket.Close()
 	}
 	su.track.setupRequest, su.track.transport = saveRequest(ex.req), su.transport
@@ -145,8 +144,8 @@ func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, e
 	return su.transport.responseUDP(*agreed, [2]int{su.track.pair.Port(), su.track.pair.Port() + 1}), nil
 }
 
-// interleaved is the transport that an origin has agreed to; nil if it is not
-// what it was offered. Some leave out the channels, and mean those.
+// parseInterleaved returns the interleaved transport in a SETUP response, or nil if there is none. Some origins omit
+// the channels, which means that they accept the offered ones.
 func parseInterleaved(header string, offered [2]int) *transport {
 	for _, t := range parseTransports(header) {
 		if !t.TCP {
@@ -160,8 +159,8 @@ func parseInterleaved(header string, offered [2]int) *transport {
 	return nil
 }
 
-// join finds the session that a SETUP was for, or makes it. Some origins have one
-// for a connection, whether a SETUP names it or not.
+// findOrCreateSession sets ex.session for a SETUP without a Session header. Some origins use one session per
+// connection, so the response may name an existing session.
 func (uc *upstreamConn) findOrCreateSession(ex *exchange, su *pendingSetup, origin string, timeout time.Duration) error {
 	if ex.session != nil {
 		return nil
@@ -170,11 +169,11 @@ func (uc *upstreamConn) findOrCreateSession(ex *exchange, su *pendingSetup, orig
 	defer uc.mu.Unlock()
 	s := uc.sessions[origin]
 	switch {
-	case uc.err != nil: // nobody would end it
+	case uc.err != nil: // a session added after closing would never be ended
 		return uc.err
 	case s == nil:
 		s = uc.newSession(origin, timeout, su.ticket)
-		su.ticket = nil // the session's from now on
+		su.ticket = nil // now owned by the session
 		uc.sessions[origin] = s
 		uc.relay.addSession(s)
 	case s.isUDP() == su.transport.TCP:
@@ -198,8 +197,8 @@ func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket 
 	return s
 }
 
-// agree notes the channels that an origin has chosen for a track, and its payload types;
-// l.mu is held.
+// applyChannels records the channels that the origin chose for a track, and its payload type mapping. uc.mu must be
+// held.
 func (uc *upstreamConn) applyChannels(t *track, agreed [2]int, types *sdp.PayloadTypeMap) {
 	if w := t.source.Load(); agreed != w.channels || types != nil {
 		releasePair(&uc.channels, w.channels)
@@ -208,8 +207,8 @@ func (uc *upstreamConn) applyChannels(t *track, agreed [2]int, types *sdp.Payloa
 	}
 }
 
-// install lets a track's media pass. It reports false, and keeps nothing, if the
-// session has ended meanwhile.
+// addTrack starts forwarding a track's media. If the session has ended in the meantime, it frees the track and returns
+// false.
 func (uc *upstreamConn) addTrack(s *session, t *track, agreed [2]int, types *sdp.PayloadTypeMap) bool {
 	t.session = s
 	uc.locked(func() {
@@ -230,8 +229,8 @@ func (uc *upstreamConn) addTrack(s *session, t *track, agreed [2]int, types *sdp
 
 var errNotVOD = errors.New("it is not known to be a recording, and the viewer may have only those")
 
-// forbid refuses viewers who may have recordings only, unless the description says that
-// the stream has an end.
+// checkVODOnly refuses a viewer that is authorized only for VOD, unless the SDP shows that the stream has a fixed
+// duration.
 func (uc *upstreamConn) checkVODOnly() error {
 	if !uc.viewer.rc.Viewer.Recorded {
 		return nil

@@ -16,8 +16,7 @@ func testOrigin(t testing.TB, user, password string) *origintest.Origin {
 	return edgetest.Origin(t, origintest.Options{User: user, Password: password})
 }
 
-// TestRelayLive: a live stream of an origin that speaks TCP only, over both
-// transports.
+// A live stream from a TCP-only origin plays over both TCP and UDP.
 func TestRelayLive(t *testing.T) {
 	t.Parallel()
 	o := testOrigin(t, "", "")
@@ -53,7 +52,7 @@ func TestRelayLive(t *testing.T) {
 	}
 }
 
-// TestRelayStored: pause, go on, seek, and the end of the stream.
+// A VOD stream can be paused, resumed and seeked over both TCP and UDP.
 func TestRelayVOD(t *testing.T) {
 	o := testOrigin(t, "", "")
 	e := newEdge(t, testOptions, o.URL())
@@ -84,8 +83,7 @@ func TestRelayVOD(t *testing.T) {
 	}
 }
 
-// TestRelayHeaders: order, case and unknown fields pass in both directions;
-// what is between neighbours does not.
+// Header order, case and unknown headers are preserved in both directions, while per-hop values are rewritten.
 func TestRelayHeaders(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -119,9 +117,8 @@ func TestRelayHeaders(t *testing.T) {
 	}
 }
 
-// TestRelayPipelined: answers come in the order of the requests, also where one
-// is given here while those before it are on their way, and where the origin
-// answers in another order or without CSeq.
+// Responses arrive in request order, even if the edge generates some itself and the origin responds out of order or
+// without CSeq.
 func TestRelayPipelined(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -158,7 +155,8 @@ func TestRelayPipelined(t *testing.T) {
 	wantCSeqs("200 a", "201 b")
 }
 
-// TestRelayPatience: what real players and cameras write, though it is odd.
+// The relay accepts the irregular syntax of real players and cameras: bare LF, folded headers and missing reason
+// phrases.
 func TestLenientParsing(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())

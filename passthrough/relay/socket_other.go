@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// rawConn is nil here: every read takes what comes first.
+// rawConn returns nil on this platform, which disables batching.
 func rawConn(net.Conn) syscall.RawConn { return nil }
 
 func isReadable(uintptr) bool { return true }

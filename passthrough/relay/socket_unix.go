@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// rawConn is how to look at a connection's socket; nil if there is none.
+// rawConn returns access to the socket of c, or nil if c does not expose one.
 func rawConn(c net.Conn) syscall.RawConn {
 	s, ok := c.(syscall.Conn)
 	if !ok {
@@ -16,21 +16,19 @@ func rawConn(c net.Conn) syscall.RawConn {
 	}
 	raw, err := s.SyscallConn()
 	if err != nil {
-		return nil // closed already: the ordinary way will say so
+		return nil // already closed; the next read reports it
 	}
 	return raw
 }
 
-// readable reports whether a read would not have to wait: for bytes, the end, or
-// an error.
+// isReadable reports whether a read would return data, EOF or an error without blocking.
 func isReadable(fd uintptr) bool {
 	var b [1]byte
 	_, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 	return !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EINTR)
 }
 
-// setLowWater sets how many bytes make a socket readable for those who wait for
-// it. Where it cannot be set they are woken up more often than they need.
+// setLowWater sets SO_RCVLOWAT. A failure only causes extra wake-ups.
 func setLowWater(fd uintptr, bytes int) {
-	syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, bytes) //nolint:errcheck // as above
+	syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, bytes) //nolint:errcheck // best effort
 }

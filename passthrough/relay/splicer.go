@@ -10,62 +10,60 @@ import (
 )
 
 const (
-	// clockError is how far apart two origins' clocks may be and count as the same.
+	// maxClockSkew is the largest difference at which the NTP clocks of two origins count as synchronized.
 	maxClockSkew = 500 * time.Millisecond
-	// slewStep is by how much one sender report may go back or forth against the one
-	// before.
+	// slewStep is the largest NTP time correction applied from one sender report to the next.
 	slewStep = 2500 * time.Microsecond
-	// maxPush is by how much the gap may grow for the sake of one track that had come
-	// further than the others.
+	// maxGapExtension limits how much the failover gap is stretched to accommodate a track that was ahead of the
+	// others.
 	maxGapExtension = time.Second
 )
 
-// A seam joins what an origin sends of a track to what the viewer has had of the
-// one before: one SSRC, numbers that go on, time stamps that go on by as much as
-// time has passed. It belongs to the goroutine of the leg, but for back.
+// A splicer keeps one track continuous across an origin failover: the SSRC stays the same, sequence numbers continue,
+// and timestamps advance by the elapsed time. Only the upstream goroutine may use it, except for rewriteFeedback.
 type splicer struct {
-	rtp.ClockMapping // of the viewer's time stamps, by the clock of all tracks
+	rtp.ClockMapping // maps the viewer's RTP timestamps to the session's common clock
 	group            *splicerGroup
-	payloadType      int // its payload type
+	payloadType      int
 	gate             keyframeGate
 	num              rtp.Rewriter
-	pace             *rtp.TimestampTracker // of what the viewer has
-	inSSRC           uint32                // the origin's SSRC
+	pace             *rtp.TimestampTracker // timestamp spacing of the packets sent to the viewer
+	inSSRC           uint32                // SSRC of the current origin
 
-	started     bool // in the life of the present origin
-	hasSSRC     bool // in is its SSRC
-	independent bool // it begins while the others go on
+	started     bool // the offsets for the current origin are fixed
+	hasSSRC     bool // inSSRC is that of the current origin
+	independent bool // only this track restarted; the others continue
 
-	lastArrival    time.Time // the last packet
-	info           syncPoint // by the answer to PLAY, the origin's time stamps
-	report         syncPoint // by its last sender report, likewise
-	lastSentReport syncPoint // by the last report that the viewer has, as he numbers
+	lastArrival    time.Time // arrival of the last packet
+	info           syncPoint // from RTP-Info, in the origin's timestamps
+	report         syncPoint // from the last sender report, in the origin's timestamps
+	lastSentReport syncPoint // last sender report forwarded, in the viewer's timestamps
 
-	shift atomic.Pointer[rtp.RTCPRewriter] // for back; nil before the first packet
+	shift atomic.Pointer[rtp.RTCPRewriter] // for rewriteFeedback; nil before the first packet
 }
 
-// reset has the track wait for the first packet of another source.
+// reset makes the splicer wait for the first packet from a new source.
 func (sp *splicer) reset(now time.Time) {
 	sp.started, sp.hasSSRC, sp.independent = false, false, false
 	sp.gate.reset(now)
 }
 
-// settle anchors the track's clock where its origin has left it.
+// anchor ties the last timestamp sent to the viewer to its arrival time.
 func (sp *splicer) anchor() {
 	_, last := sp.num.Last()
-	if sp.started || sp.At.IsZero() { // else nothing has come since
+	if sp.started || sp.At.IsZero() { // otherwise no packet has arrived since the last anchor
 		sp.At, sp.TS = sp.lastArrival, last
 	}
 }
 
-// pass takes a packet of the origin's, and numbers it in place. What is to go
-// ahead of it is returned; ok is false if it is not to go.
+// rewrite renumbers an RTP packet in place. It returns any packets that must be sent before it. ok is false if the
+// packet must be dropped.
 func (sp *splicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) {
 	if !rtp.Valid(pkt) {
 		return nil, false
 	}
-	if sp.started && sp.hasSSRC && rtp.SSRC(pkt) != sp.inSSRC { // its encoder was replaced
-		if int(pkt[1]&0x7f) != sp.payloadType { // it only repairs what may be missing
+	if sp.started && sp.hasSSRC && rtp.SSRC(pkt) != sp.inSSRC { // the origin's encoder has changed
+		if int(pkt[1]&0x7f) != sp.payloadType { // a retransmission or FEC stream, not a new encoder
 			return nil, false
 		}
 		sp.anchor()
@@ -82,7 +80,7 @@ func (sp *splicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) 
 	}
 	if !sp.hasSSRC {
 		sp.hasSSRC, sp.inSSRC = true, rtp.SSRC(pkt)
-		if sp.num.SSRC == 0 { // the viewer knows of none yet
+		if sp.num.SSRC == 0 { // no SSRC has been announced to the viewer yet
 			sp.num.SSRC = sp.inSSRC
 		}
 		sp.publishShift()
@@ -99,8 +97,8 @@ func (sp *splicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) 
 	return append(before, ahead...), true
 }
 
-// begin numbers the first packet of an origin so that all tracks go on after the
-// same gap: as long as it was, but no track begins before its last packet is over.
+// start fixes the offsets from the first packet of a new origin. All tracks resume after the same gap: the real elapsed
+// time, extended so that no track overlaps its previous packet.
 func (sp *splicer) start(seq uint16, inTS uint32, now time.Time) {
 	push := &sp.group.extraGap
 	if sp.independent {
@@ -114,9 +112,9 @@ func (sp *splicer) start(seq uint16, inTS uint32, now time.Time) {
 	sp.started = true
 }
 
-// said is when a time stamp of the origin's is, by what that has said of this
-// track and of one that has begun: one that starts with the past of a track and
-// the present of another relates them by that only.
+// syncedTime converts an origin timestamp to the session's clock, using sender reports or RTP-Info to relate it to a
+// track that has already started. Arrival times cannot do that, because an origin may start with buffered video and
+// live audio.
 func (sp *splicer) syncedTime(ts uint32) (time.Time, bool) {
 	for _, o := range sp.group.list {
 		if o == sp || !o.started {
@@ -132,16 +130,15 @@ func (sp *splicer) syncedTime(ts uint32) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// tell makes known to back how the origin numbers.
+// publishShift makes the current offsets available to rewriteFeedback.
 func (sp *splicer) publishShift() {
 	s := sp.num.RTCPRewriter(sp.inSSRC)
 	s.Wall = sp.group.ntpOffset
 	sp.shift.Store(&s)
 }
 
-// prepend returns the parameter sets that go ahead of a picture that can be
-// decoded but comes without. They take numbers of their own, so what follows moves
-// on by as many (RFC 6184 §8.4, RFC 7798 §7.1).
+// insertParamSets returns parameter set packets to send before a keyframe that lacks them (RFC 6184 §8.4, RFC 7798
+// §7.1). They consume sequence numbers, so later packets are shifted accordingly.
 func (sp *splicer) insertParamSets(pkt []byte) (ahead [][]byte) {
 	sets := sp.gate.missingParamSets()
 	if len(sets) == 0 {
@@ -162,8 +159,8 @@ func (sp *splicer) insertParamSets(pkt []byte) (ahead [][]byte) {
 	return ahead
 }
 
-// reports takes a compound RTCP packet of the origin's and changes it in place; ok
-// is false if it is not to go: before the first packet nobody knows what it means.
+// rewriteRTCP rewrites a compound RTCP packet from the origin in place. It returns false to drop the packet if no RTP
+// has arrived yet, because the offsets are still unknown.
 func (sp *splicer) rewriteRTCP(pkt []byte) (ok bool) {
 	ssrc, ntp, ts, is := rtp.ParseSenderReport(pkt)
 	if is && (!sp.hasSSRC || ssrc == sp.inSSRC) {
@@ -179,8 +176,8 @@ func (sp *splicer) rewriteRTCP(pkt []byte) (ok bool) {
 	return true
 }
 
-// back changes what the viewer says of a track as its origin is to hear it. Any
-// goroutine may call it.
+// rewriteFeedback converts the viewer's RTCP in place to the numbering of the current origin. It is safe for concurrent
+// use, and the receiver may be nil.
 func (sp *splicer) rewriteFeedback(kind byte, pkt []byte) {
 	if sp == nil || kind != 1 {
 		return
@@ -190,24 +187,23 @@ func (sp *splicer) rewriteFeedback(kind byte, pkt []byte) {
 	}
 }
 
-// A ref says at what time of a clock that an origin's tracks share one of a
-// track's time stamps is.
+// A syncPoint pairs an RTP timestamp with a time on a clock that all tracks of an origin share.
 type syncPoint struct {
 	known bool
 	at    time.Time
 	ts    uint32
 }
 
-// seams are those of one session.
+// A splicerGroup holds the splicers of one session and keeps their tracks synchronized.
 type splicerGroup struct {
 	list      []*splicer
-	ntpOffset time.Duration // added to the present origin's wall clock
-	hasOffset bool          // wall is known
-	extraGap  time.Duration // by how much the present gap is longer than it was by the clock
+	ntpOffset time.Duration // added to the NTP times of the current origin
+	hasOffset bool          // ntpOffset is set for the current origin
+	extraGap  time.Duration // added to the elapsed time of the current failover
 }
 
-// depart prepares the tracks of a session for another origin's media. Tracks of
-// which nothing has come yet go on as that one numbers them.
+// beginSplice prepares the session's tracks for media from a new origin. A track for which the viewer has seen neither
+// packets nor numbers keeps the new origin's numbering.
 func (s *session) beginSplice(now time.Time) {
 	tracks := s.listTracks()
 	if s.splicers == nil {
@@ -229,21 +225,21 @@ func (s *session) beginSplice(now time.Time) {
 	}
 }
 
-// add makes the seam of a track that has not moved yet.
+// add creates the splicer for a track on its first failover.
 func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 	last := t.last
 	if high, ok := t.pace.Highest(); ok && int32(high-last.ts) > 0 {
 		last.ts = high
 	}
-	if last.at.IsZero() { // nothing has come of what the viewer was told
+	if last.at.IsZero() { // no packet has arrived, so continue from the values in RTP-Info
 		last = packetSample{at: t.announced.at, ssrc: t.ssrc, seq: t.announced.seq - 1, ts: t.announced.ts}
-		if last.at.IsZero() { // of its SSRC only
+		if last.at.IsZero() { // only the SSRC was announced
 			last.at = now
 		}
 	}
 	sp := &splicer{group: g, ClockMapping: rtp.ClockMapping{Rate: t.media.ClockRate}, payloadType: t.media.PayloadType, num: rtp.Rewriter{SSRC: last.ssrc}, pace: &t.pace, inSSRC: last.ssrc, lastArrival: last.at, report: t.lastReport, lastSentReport: t.lastReport}
 	if sp.Rate <= 0 {
-		sp.Rate = 90000 // only differences are off where the description does not say
+		sp.Rate = 90000 // the SDP has no clock rate; a wrong guess only distorts the gap
 	}
 	if t.media.Type == "video" && !slices.ContainsFunc(g.list, func(o *splicer) bool { return o.gate.enabled }) {
 		sp.gate.codec = rtp.CodecOf(t.media.Encoding)
@@ -255,8 +251,8 @@ func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 	return sp
 }
 
-// agree has the anchors of all tracks where the origin's reports put them, if it
-// has related them all: they may have come one after another.
+// alignAnchors adjusts the anchors of all tracks to match the old origin's sender reports, if every track has one. This
+// removes the skew caused by the order in which packets arrived.
 func (g *splicerGroup) alignAnchors() {
 	var lead *splicer
 	for _, sp := range g.list {
@@ -285,11 +281,9 @@ func (g *splicerGroup) alignAnchors() {
 	}
 }
 
-// tie takes a sender report. Players go by the newest one, and would be brought back or
-// forth by the clock of another origin, and by as much as the time stamps go on too late or
-// too soon after a move: so the first report is moved to where the last origin's would be
-// now, and those that follow go back to what the clocks say, if these agree, so slowly that
-// nobody sees it.
+// alignReport computes the NTP offset for a sender report. Players synchronize to the latest report, so a new origin's
+// clock, or any error in the gap, would make them jump. The first report is therefore shifted to continue the old
+// origin's timeline. If the two clocks agree, later reports slew back to real time by slewStep each.
 func (sp *splicer) alignReport(at time.Time, out uint32) {
 	g := sp.group
 	switch {

@@ -8,7 +8,7 @@ import (
 	"weir/proxy/sdp"
 )
 
-// aTrack is a track that has brought its last packet at a time.
+// newTestTrack returns a track whose most recent packet is last.
 func newTestTrack(kind, encoding string, rate int, last packetSample) *track {
 	t := &track{}
 	t.media = sdp.Media{Type: kind, Format: sdp.Format{Encoding: encoding, ClockRate: rate, PayloadType: 96}}
@@ -16,15 +16,14 @@ func newTestTrack(kind, encoding string, rate int, last packetSample) *track {
 	return t
 }
 
-// two is a session with pictures at 90 kHz and sound at 48 kHz, that ended together.
+// twoTracks returns a session with 90 kHz video and 48 kHz audio whose last packets both arrived at now.
 func twoTracks(now time.Time) (s *session, video, audio *track) {
 	video = newTestTrack("video", "H264", 90000, packetSample{at: now, ssrc: 1, seq: 10, ts: 1000})
 	audio = newTestTrack("audio", "OPUS", 48000, packetSample{at: now, ssrc: 2, seq: 65535, ts: 0xfffffff0})
 	return &session{tracks: []*track{video, audio}}, video, audio
 }
 
-// TestSeamGap: all tracks go on after the same time; pictures wait for one that can
-// be decoded, and sound does not.
+// All tracks resume after the same gap. Video waits for a keyframe, and audio does not.
 func TestSplicerGap(t *testing.T) {
 	now := time.Now()
 	s, video, audio := twoTracks(now)
@@ -43,16 +42,15 @@ func TestSplicerGap(t *testing.T) {
 	f(video, 1*time.Second, 500, 777, nalSlice, 0, 0)
 	f(audio, 1*time.Second, 7, 70, 0, 0, 48000-16)
 	f(video, 2*time.Second, 501, 3777, nalIDR, 11, 181000)
-	f(audio, 2*time.Second, 9, 48070, 0, 2, 96000-16) // 8 was lost, and is seen to be
+	f(audio, 2*time.Second, 9, 48070, 0, 2, 96000-16) // the loss of packet 8 remains visible
 	f(video, 2*time.Second, 503, 6777, nalSlice, 13, 184000)
-	f(video, 2*time.Second, 502, 3777, nalSlice, 12, 181000) // comes late
-	s.beginSplice(now.Add(3 * time.Second))                  // and again
+	f(video, 2*time.Second, 502, 3777, nalSlice, 12, 181000) // arrives out of order
+	s.beginSplice(now.Add(3 * time.Second))                  // second failover
 	f(audio, 4*time.Second, 1000, 5, 0, 3, 4*48000-16)
 	f(video, 4*time.Second, 0, 5, nalIDR, 14, 4*90000+1000+3000)
 }
 
-// TestSeamBack: time stamps go on though the next origin is at once there, and
-// though the track had come further than time has.
+// Timestamps increase even if the new origin's first packet arrives without any delay.
 func TestSplicerTimestampsAdvance(t *testing.T) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)
@@ -63,9 +61,8 @@ func TestSplicerTimestampsAdvance(t *testing.T) {
 	}
 }
 
-// TestSeamOver: what the viewer has is over before what follows begins, also where
-// pictures came in the order of decoding or a packet has several frames of sound, and no
-// track goes on apart from the others for that.
+// New media starts after the end of the old, even with B-frames or multi-frame audio packets, and all tracks shift by
+// the same amount.
 func TestSplicerAvoidsOverlap(t *testing.T) {
 	now := time.Now()
 	s, video, audio := twoTracks(now)
@@ -73,7 +70,7 @@ func TestSplicerAvoidsOverlap(t *testing.T) {
 		video.observe(rtpPacket(1, 0, ts, nalSlice))
 	}
 	for i := range uint32(5) {
-		audio.observe(rtpPacket(2, 0, (i-4)*4096-16, 0)) // 85 ms each
+		audio.observe(rtpPacket(2, 0, (i-4)*4096-16, 0)) // 85 ms per packet
 	}
 	s.beginSplice(now)
 	sound, picture := rtpPacket(99, 1, 5, 0), rtpPacket(98, 1, 70, nalIDR)
@@ -83,13 +80,13 @@ func TestSplicerAvoidsOverlap(t *testing.T) {
 	if got, want := rtp.Timestamp(sound), uint32(4096-16); got != want {
 		t.Errorf("sound at %d, want %d, where the last packet ends", got, want)
 	}
-	// 10 ms on, and the 75.3 ms by which sound was moved on.
+	// 10 ms of elapsed time, plus the 75.3 ms by which audio was shifted.
 	if got, want := rtp.Timestamp(picture), uint32(1000+3*3600+900+6779); got != want {
 		t.Errorf("picture at %d, want %d, moved on as the sound was", got, want)
 	}
 }
 
-// TestSeamPromise: who has been told what packets will come gets these, from whomever.
+// The first packets match the announced RTP-Info, even though a different origin sends them.
 func TestSplicerKeepsRTPInfo(t *testing.T) {
 	now := time.Now()
 	video, audio := newTestTrack("video", "H264", 90000, packetSample{}), newTestTrack("audio", "OPUS", 48000, packetSample{})
@@ -109,8 +106,7 @@ func TestSplicerKeepsRTPInfo(t *testing.T) {
 	f(audio, 3, 4712, 0, 99, 0, 48001-16)
 }
 
-// TestSeamSaid: an origin that begins with pictures of the past and sound of the
-// present says so by its reports, or by its answer to PLAY.
+// If the new origin starts with buffered video and live audio, sender reports or RTP-Info keep the tracks in sync.
 func TestSplicerSyncsTracks(t *testing.T) {
 	f := func(tell func(video, audio *splicer)) {
 		t.Helper()
@@ -119,7 +115,7 @@ func TestSplicerSyncsTracks(t *testing.T) {
 		s.beginSplice(now)
 		tell(video.splicer, audio.splicer)
 		at := now.Add(2 * time.Second)
-		sound, picture := rtpPacket(99, 1, 48000, 0), rtpPacket(98, 1, 0, nalIDR) // at 1 s, and at 0 s
+		sound, picture := rtpPacket(99, 1, 48000, 0), rtpPacket(98, 1, 0, nalIDR) // audio at 1 s, video at 0 s
 		audio.splicer.rewrite(sound, at)
 		video.splicer.rewrite(picture, at)
 		if got := rtp.Timestamp(sound); got != 2*48000-16 {
@@ -137,9 +133,8 @@ func TestSplicerSyncsTracks(t *testing.T) {
 	f(func(video, audio *splicer) { video.info, audio.info = syncPoint{known: true}, syncPoint{known: true} })
 }
 
-// TestSeamWall: origins that do not agree on the time of day do not bring players
-// who go by it back or forth; what is told of the tracks' relation holds. Where they
-// agree, reports come back to the time of day bit by bit.
+// A difference between the origins' NTP clocks causes no jump in sender reports and keeps the tracks in sync. A small
+// difference is slewed away gradually.
 func TestSplicerSlewsNTP(t *testing.T) {
 	f := func(off, want time.Duration) {
 		t.Helper()
@@ -147,7 +142,7 @@ func TestSplicerSlewsNTP(t *testing.T) {
 		s, video, audio := twoTracks(now)
 		video.lastReport = syncPoint{true, ntp, 1000}
 		s.beginSplice(now)
-		// report is how far a track's report is off the line of those before the move.
+		// report returns the offset of a track's sender report from the timeline before the failover.
 		report := func(tr *track, after time.Duration) time.Duration {
 			r := senderReport(50, ntp.Add(off+2*time.Second+after), uint32(after*time.Duration(tr.media.ClockRate)/time.Second))
 			tr.splicer.rewriteRTCP(r)
@@ -180,8 +175,7 @@ func TestSplicerSlewsNTP(t *testing.T) {
 	f(time.Minute, 0)
 }
 
-// TestSeamSource: an encoder that is replaced behind the origin is joined, too;
-// what only repairs packets is not taken for one.
+// An SSRC change at the origin is spliced like a failover, but a retransmission stream is not mistaken for one.
 func TestSplicerSSRCChange(t *testing.T) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)
@@ -201,8 +195,7 @@ func TestSplicerSSRCChange(t *testing.T) {
 	f(52, 10, 96, nalIDR, 13)
 }
 
-// TestSeamGate: pictures of an origin that says nothing of where decoding may begin
-// pass in the end.
+// Video without a recognizable keyframe passes after keyframeTimeout.
 func TestSplicerKeyframeTimeout(t *testing.T) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)
@@ -241,7 +234,7 @@ func FuzzSplicer(f *testing.F) {
 	})
 }
 
-// BenchmarkSeam: what a packet of a session that has moved costs more than another.
+// BenchmarkSplicer measures the extra cost per packet after a failover.
 func BenchmarkSplicer(b *testing.B) {
 	now := time.Now()
 	s, video, _ := twoTracks(now)

@@ -11,9 +11,9 @@ import (
 
 type relayMetrics struct {
 	refused         *prometheus.CounterVec
-	sent            atomic.Uint64 // bytes of media
-	lost, tooLong   atomic.Uint64 // datagrams
-	moves, stranded atomic.Uint64 // of legs' sessions, when their origin was gone
+	sent            atomic.Uint64 // media bytes sent to viewers
+	lost, tooLong   atomic.Uint64 // UDP datagrams
+	moves, stranded atomic.Uint64 // successful and failed migrations
 	movesFailed     *prometheus.CounterVec
 }
 
@@ -38,34 +38,34 @@ func newRelayMetrics(reg prometheus.Registerer, r *Relay) *relayMetrics {
 	return m
 }
 
-// moveFailed counts sessions that ended with their origin.
+// moveFailed counts a migration that failed for the given reason.
 func (m *relayMetrics) moveFailed(reason string) {
 	m.stranded.Add(1)
 	m.movesFailed.WithLabelValues(reason).Inc()
 }
 
-// Status is what the relay tells about itself.
+// Status is the relay's section of the status page.
 type Status struct {
 	Viewers   int             `json:"viewers"`
 	SentBytes uint64          `json:"sent_bytes"`
-	Moves     uint64          `json:"moves"`    // to another origin
-	Stranded  uint64          `json:"stranded"` // ended with their origin
+	Moves     uint64          `json:"moves"`    // successful failovers
+	Stranded  uint64          `json:"stranded"` // failed failovers, which ended their sessions
 	Sessions  []SessionStatus `json:"sessions"`
 }
 
-// SessionStatus is an RTSP session in Status.
+// SessionStatus describes one relayed RTSP session.
 type SessionStatus struct {
 	Path      string  `json:"path"`
 	Origin    string  `json:"origin"`
 	Address   string  `json:"address"`
-	Transport string  `json:"transport"` // tcp, udp
-	State     string  `json:"state"`     // playing, paused (also before PLAY)
+	Transport string  `json:"transport"` // "tcp" or "udp"
+	State     string  `json:"state"`     // "playing" or "paused"; a session before PLAY is paused
 	SinceS    float64 `json:"since_s"`
 	SentBytes uint64  `json:"sent_bytes"`
 	UserAgent string  `json:"user_agent,omitempty"`
 }
 
-// Status implements proxy.Part; it returns a Status.
+// Status implements [proxy.Part]. It returns a [Status].
 func (r *Relay) Status() any {
 	st := Status{SentBytes: r.metrics.sent.Load(), Moves: r.metrics.moves.Load(), Stranded: r.metrics.stranded.Load(), Sessions: []SessionStatus{}}
 	for _, s := range r.listSessions() {

@@ -12,34 +12,33 @@ import (
 	"weir/proxy/wire"
 )
 
-// A track is one medium of a session.
+// A track is one media stream of a session, as created by one SETUP.
 type track struct {
 	session        *session
 	conn           *viewerConn
 	source         atomic.Pointer[trackSource]
-	viewerChannels [2]int // the viewer's channels, over TCP
+	viewerChannels [2]int // interleaved channels of a TCP viewer
 
-	setupRequest *wire.Request // his SETUP; nil: more than is kept
-	transport    transport     // what he has agreed to
-	trackState                 // of the leg's goroutine
+	setupRequest *wire.Request // saved for failover; nil if too large
+	transport    transport     // negotiated with the viewer
+	trackState                 // owned by the upstream goroutine
 
-	pair        *udp.Pair     // nil over TCP
-	lanes       [2]*udp.Batch // of the leg's goroutine
-	latches     [2]*addrLatch // where RTP and RTCP go
-	backChannel bool          // the viewer sends media, too (ONVIF streaming §5.3)
+	pair        *udp.Pair     // nil for a TCP viewer
+	lanes       [2]*udp.Batch // owned by the upstream goroutine
+	latches     [2]*addrLatch // destinations of RTP and RTCP
+	backChannel bool          // the viewer also sends media (ONVIF Streaming Specification §5.3)
 	freed       sync.Once
 }
 
-// A way is where a track comes from. It moves.
+// A trackSource identifies the upstream side of a track. It is replaced on failover.
 type trackSource struct {
 	conn     *upstreamConn
-	channels [2]int              // RTP and RTCP
-	splicer  *splicer            // nil: as the origin numbers
-	types    *sdp.PayloadTypeMap // nil: as the origin has them
+	channels [2]int              // the origin's RTP and RTCP channels
+	splicer  *splicer            // nil if packets keep the origin's numbering
+	types    *sdp.PayloadTypeMap // nil if packets keep the origin's payload types
 }
 
-// newTrack takes channels at the origin's side, and channels or ports at the
-// viewer's.
+// newTrack reserves interleaved channels toward the origin, and channels or UDP ports toward the viewer.
 func (uc *upstreamConn) newTrack(c *viewerConn, tr transport) (*track, error) {
 	t := &track{conn: c, viewerChannels: [2]int{-1, -1}}
 	pair, ok := uc.claimChannels(tr.Channels)
@@ -67,12 +66,12 @@ func (uc *upstreamConn) claimChannels(want [2]int) (pair [2]int, ok bool) {
 	return pair, ok
 }
 
-// called reports whether a URL that its viewer knows is the track's.
+// hasURL reports whether url, in the viewer's form, refers to this track.
 func (t *track) hasURL(url string) bool {
 	return t.setupRequest != nil && isSameTrack(t.setupRequest.URL, url)
 }
 
-// free gives back what newTrack took; more than once does nothing.
+// free releases the track's channels and ports. It is idempotent.
 func (t *track) free() {
 	t.freed.Do(func() {
 		w := t.source.Load()
@@ -88,40 +87,39 @@ func (t *track) free() {
 	})
 }
 
-// A trackState is what is known of a track's media, for the case that another origin
-// goes on with it. It belongs to the goroutine of the leg.
+// trackState is the media state that a track needs to continue on another origin. Only the upstream goroutine may use
+// it.
 type trackState struct {
-	index        int       // in the description; -1: not known
-	media        sdp.Media // that it is of, as the viewer knows it
-	lastOffset   int       // in the buffer in hand: where its last packet begins; 0 for none
+	index        int       // of the media section in the SDP; -1 if unknown
+	media        sdp.Media // media section in the viewer's SDP
+	lastOffset   int       // offset of the track's last packet in the read buffer; 0 if none
 	last         packetSample
-	pace         rtp.TimestampTracker // of the time stamps that the viewer has
-	ssrc         uint32               // that he was told; 0: none
-	announced    announcedPacket      // what he was told of packets that have not come
-	base         syncPoint            // which of the origin's time stamps the position is counted from
-	awaitingPlay bool                 // nothing has come of what the last PLAY asked for
-	firstSeq     expectedSeq          // what comes of it first
-	lastReport   syncPoint            // the origin's last sender report, before there is a seam
-	splicer      *splicer             // nil: never moved
+	pace         rtp.TimestampTracker // timestamp spacing of the packets sent to the viewer
+	ssrc         uint32               // announced in the SETUP response; 0 if none
+	announced    announcedPacket      // first packet according to RTP-Info
+	base         syncPoint            // origin timestamp that corresponds to the playhead's start
+	awaitingPlay bool                 // no packet for the last PLAY has arrived yet
+	firstSeq     expectedSeq          // first sequence number for the last PLAY
+	lastReport   syncPoint            // last sender report before the first failover
+	splicer      *splicer             // nil before the first failover
 }
 
-// A promise is what a viewer was told of a track's first packet by the answer to PLAY.
+// An announcedPacket is the sequence number and timestamp that RTP-Info announced to the viewer for a track's first
+// packet.
 type announcedPacket struct {
-	at  time.Time // when; zero: nothing
+	at  time.Time // time of the announcement; zero if none
 	seq uint16
 	ts  uint32
 }
 
-// A due is the number of the first packet of what a PLAY has asked for, as the origin
-// numbers.
+// An expectedSeq is the origin's sequence number of the first packet after a PLAY.
 type expectedSeq struct {
 	known bool
 	seq   uint16
 }
 
-// reached reports whether the last packet is of what the last PLAY has asked for. An
-// origin that plays already may seek at once, or play to the end first (RFC 2326 §10.5):
-// what it says of the first packet tells.
+// reachedSeek reports whether the last packet belongs to the most recent PLAY. An origin that is already playing may
+// seek at once or finish the current range first (RFC 2326 §10.5); RTP-Info identifies the first new packet.
 func (t *track) reachedSeek() bool {
 	if t.firstSeq.known {
 		seq := t.last.seq
@@ -134,24 +132,24 @@ func (t *track) reachedSeek() bool {
 	return n > 0 && n < int64(t.media.ClockRate)
 }
 
-// note takes a packet on its way to the viewer, as he will have it.
+// observe records the timestamp of a packet as it is sent to the viewer.
 func (t *track) observe(pkt []byte) {
 	if len(pkt) >= rtp.HeaderLen && t.isPrimary(pkt) {
 		t.pace.Observe(rtp.Timestamp(pkt))
 	}
 }
 
-// A sample is a look at a track's media as the viewer has it: once for each buffer
-// that is read, so that a packet costs nothing.
+// A packetSample holds the RTP header fields of a packet sent to the viewer. Only the last packet of each read is
+// sampled, which keeps the per-packet cost low.
 type packetSample struct {
-	at    time.Time // zero: none yet
+	at    time.Time // zero before the first sample
 	ssrc  uint32
 	seq   uint16
 	ts    uint32
-	ticks int64 // since the position that is known; ts goes round
+	ticks int64 // RTP ticks since the playhead's start; unlike ts, it does not wrap
 }
 
-// look takes a sample of the last packet in a buffer.
+// takeSample updates t.last from the track's last packet in buf.
 func (t *track) takeSample(buf []byte, now time.Time) {
 	pkt := buf[t.lastOffset:]
 	size := int(buf[t.lastOffset-2])<<8 | int(buf[t.lastOffset-1])
@@ -170,21 +168,21 @@ func (t *track) takeSample(buf []byte, now time.Time) {
 		t.awaitingPlay, t.last.ticks = false, t.ticksSincePlay(t.last.ts)
 		t.session.playhead.queued = false
 	case had.at.IsZero() || had.ssrc != t.last.ssrc:
-	case step < 0 && step > -1<<20: // pictures come in the order of decoding
+	case step < 0 && step > -1<<20: // B-frames arrive in decoding order, so timestamps can step back
 		t.last.ts = had.ts
 	default:
 		t.last.ticks += int64(step)
 	}
 }
 
-// main reports whether a packet is of the track's own kind, and not what repairs
-// it (RFC 4588), which may be sent beside it.
+// isPrimary reports whether pkt has the track's own payload type, rather than that of a retransmission stream (RFC
+// 4588).
 func (t *track) isPrimary(pkt []byte) bool {
 	return t.index < 0 || int(pkt[1]&0x7f) == t.media.PayloadType
 }
 
-// since is how far a time stamp is behind the one that the origin has said to
-// belong to the position. What it says wrong counts as nothing.
+// ticksSincePlay returns the RTP ticks between the rtptime in RTP-Info and ts. It returns 0 if the rtptime is missing
+// or implausible.
 func (t *track) ticksSincePlay(ts uint32) int64 {
 	if t.splicer != nil {
 		ts -= t.splicer.num.RTCPRewriter(0).TS

@@ -11,12 +11,12 @@ import (
 	"weir/proxy/wire"
 )
 
-// A transport is one offer or answer of a Transport field, as it passes here.
+// A transport is one entry of a Transport header.
 type transport struct{ rtsp.Transport }
 
 var noChannels = rtsp.NoPair
 
-// parseTransports returns those that make sense, in order of preference.
+// parseTransports returns the well-formed entries of a Transport header, in order of preference.
 func parseTransports(value string) (all []transport) {
 	for _, t := range rtsp.ParseTransports(value) {
 		if !t.Garbled {
@@ -26,9 +26,8 @@ func parseTransports(value string) (all []transport) {
 	return all
 }
 
-// chooseTransport picks the first offer of a viewer that an edge can serve: RTP,
-// for him alone, over TCP, or over UDP if there is any. The error is a
-// *proxy.Refusal.
+// chooseTransport returns the viewer's first offer that the relay supports: unicast RTP over TCP, or over UDP if udp is
+// true. The error is a *proxy.Refusal.
 func chooseTransport(value string, viewer netip.Addr, udp bool) (transport, error) {
 	for _, t := range parseTransports(value) {
 		if t.isUnicastTo(viewer) && (t.TCP || udp && t.Ports != noChannels) {
@@ -38,8 +37,8 @@ func chooseTransport(value string, viewer netip.Addr, udp bool) (transport, erro
 	return transport{}, &proxy.Refusal{Reason: proxy.BadTransport}
 }
 
-// serves reports whether an offer is of RTP to the viewer who makes it. To send
-// where somebody else says is how a server is made a weapon (RFC 2326 §12.39).
+// isUnicastTo reports whether t requests unicast RTP to the viewer's own address. Honoring other destinations would let
+// clients use the server for denial-of-service attacks (RFC 2326 §12.39).
 func (t transport) isUnicastTo(viewer netip.Addr) bool {
 	if t.Multicast || len(t.Profile) < 4 || !strings.EqualFold(t.Profile[:4], "RTP/") {
 		return false
@@ -51,22 +50,23 @@ func (t transport) isUnicastTo(viewer netip.Addr) bool {
 	return err == nil && a.Unmap().WithZone("") == viewer.Unmap().WithZone("")
 }
 
-// forOrigin is a viewer's offer as the origin gets it: one, and interleaved.
+// forOrigin returns the Transport header for the origin: the viewer's offer, converted to interleaved TCP.
 func (t transport) forOrigin(channels [2]int) string {
 	return joinParams(t.Profile+"/TCP;unicast;interleaved="+formatPair(channels), t.Kept)
 }
 
-// answerTCP answers the viewer's offer t with what the origin said of its own.
+// responseTCP returns the Transport header that accepts the viewer's interleaved offer t. It carries over parameters
+// such as ssrc from the origin's response.
 func (t transport) responseTCP(origin transport, channels [2]int) string {
 	return joinParams(t.Profile+t.Lower+";unicast;interleaved="+formatPair(channels), origin.Kept)
 }
 
-// answerUDP is answerTCP for an offer of ports.
+// responseUDP is like responseTCP for a UDP offer.
 func (t transport) responseUDP(origin transport, server [2]int) string {
 	return joinParams(t.Profile+t.Lower+";unicast;client_port="+formatPair(t.Ports)+";server_port="+formatPair(server), origin.Kept)
 }
 
-// ssrc is that of the sender (RFC 2326 §12.39), 0 if it is not said.
+// ssrc returns the ssrc parameter (RFC 2326 §12.39), or 0 if it is absent.
 func (t *transport) ssrc() uint32 {
 	for _, p := range t.Kept {
 		if name, v, _ := strings.Cut(p, "="); strings.EqualFold(strings.TrimSpace(name), "ssrc") {
@@ -85,16 +85,15 @@ func joinParams(s string, params []string) string {
 
 func formatPair(p [2]int) string { return strconv.Itoa(p[0]) + "-" + strconv.Itoa(p[1]) }
 
-// parseSession reads "id;timeout=60" (RFC 2326 §12.37). A timeout of 0 means
-// that none was said.
+// parseSession parses a Session header such as "id;timeout=60" (RFC 2326 §12.37). timeout is 0 if it is absent.
 func parseSession(value string) (id string, timeout time.Duration, ok bool) {
 	id, timeout = wire.ParseSession(value)
 	ok = id != "" && !strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == ',' || r == '"' })
 	return id, timeout, ok
 }
 
-// formatSession is the reverse. Parts of a second are cut off, so that nobody
-// comes too late.
+// formatSession formats a Session header. It rounds the timeout down to whole seconds, so that keep-alives arrive in
+// time.
 func formatSession(id string, timeout time.Duration) string {
 	if timeout <= 0 {
 		return id

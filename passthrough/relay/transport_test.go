@@ -14,8 +14,7 @@ import (
 
 var viewer = netip.MustParseAddr("203.0.113.5")
 
-// TestChooseTransport: what players offer, what the origin is asked for, and
-// what the player is told.
+// For the offers of real players, the relay sends the right Transport header to the origin and back to the player.
 func TestChooseTransport(t *testing.T) {
 	origin := parseTransports(`RTP/AVP/TCP;unicast;destination=10.0.0.1;source=10.0.0.9;interleaved=2-3;client_port=0-0;server_port=6970-6971;ssrc=4D1B0A77;mode="play";x-dynamic="ab";x="a,b;c"`)[0]
 	f := func(offer string, udp bool, request, answer string) {
@@ -42,15 +41,17 @@ func TestChooseTransport(t *testing.T) {
 	f("RTP/AVP/TCP", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
 	f("RTP/AVP/UDP;unicast;client_port=5000-5001", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP/UDP"+udp) // ffmpeg
 	f("RTP/AVP;unicast;client_port=5000", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
-	f("RTP/AVPF;unicast;client_port=5000-5001,RTP/AVP;unicast;client_port=6000-6001", true, "RTP/AVPF/TCP;unicast;interleaved=2-3", "RTP/AVPF"+udp) // gst
+	// GStreamer
+	f("RTP/AVPF;unicast;client_port=5000-5001,RTP/AVP;unicast;client_port=6000-6001", true, "RTP/AVPF/TCP;unicast;interleaved=2-3", "RTP/AVPF"+udp)
 	f("RTP/SAVP;unicast;client_port=5000-5001;MIKEY=x", true, "RTP/SAVP/TCP;unicast;interleaved=2-3;MIKEY=x", "RTP/SAVP"+udp)
 	f("rtp/avp ; unicast;\tclient_port = 5000 - 5001", true, "rtp/avp/TCP;unicast;interleaved=2-3", "rtp/avp"+udp)
 	f("RTP/AVP;multicast;port=5000-5001, RTP/AVP;unicast;client_port=5000-5001, RTP/AVP/TCP;interleaved=0-1", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
-	f("RTP/AVP;unicast;client_port=5000-5001,RTP/AVP/TCP;interleaved=0-1", false, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp) // no UDP here
+	// UDP is disabled
+	f("RTP/AVP;unicast;client_port=5000-5001,RTP/AVP/TCP;interleaved=0-1", false, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
 	f("x-real-rdt/udp;client_port=5000,RAW/RAW/UDP;unicast;client_port=1-2,MP2T/H2221/UDP;unicast;client_port=1-2,RTP/AVP/TCP", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
 	f("RTP/AVP;unicast;client_port=5000-5001;destination=203.0.113.5", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
 	f("RTP/AVP;unicast;client_port=5000-5001;destination=::ffff:203.0.113.5", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
-	// What another reader would see other parameters in stays here.
+	// Parameters that another parser might split differently are dropped.
 	f(`RTP/AVP/TCP;x="RTP/AVP,a;b\",";interleaved=0-1;y="ok"`, true, `RTP/AVP/TCP;unicast;interleaved=2-3;y="ok"`, tcp)
 	f(`RTP/AVP/TCP;interleaved=0-1;x=";destination=192.0.2.1;client_port=53-54`, true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
 	f("RTP/AVP;client_port=5000-99999,RTP/AVP/TCP;interleaved=0-256,RTP/AVP/TCP;interleaved=1-1,RTP/AVP/TCP;client_port=0-0", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
@@ -116,7 +117,7 @@ func TestSession(t *testing.T) {
 	g(time.Millisecond, "a;timeout=1")
 }
 
-// FuzzTransport: what is written is read as it was meant, by us and as one offer.
+// FuzzTransport checks that each generated Transport header parses back as one entry with the intended values.
 func FuzzTransport(f *testing.F) {
 	for _, s := range []string{
 		"RTP/AVP/TCP;unicast;interleaved=0-1", "RTP/AVP;unicast;client_port=5000-5001,RTP/AVP/TCP;unicast",

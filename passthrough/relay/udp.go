@@ -8,11 +8,10 @@ import (
 	"time"
 )
 
-// moveEvery is how often a viewer's address may change: his router has given him
-// another port.
+// relatchInterval is the minimum time between changes of a viewer's UDP port, which happen when its NAT rebinds.
 const relatchInterval = 5 * time.Second
 
-// bind opens the ports of a track whose viewer wants UDP.
+// bindUDP opens the RTP and RTCP ports of a track that is delivered over UDP.
 func (t *track) bindUDP(uc *upstreamConn, client [2]int) error {
 	local, _ := t.conn.rc.LocalAddr().(*net.TCPAddr)
 	if local == nil {
@@ -33,17 +32,17 @@ func (t *track) bindUDP(uc *upstreamConn, client [2]int) error {
 	return nil
 }
 
-// hear reads what the viewer sends to a track's port: reports, media of a back
-// channel, and packets that are only to open the way through his router.
+// readUDP reads the viewer's datagrams on one of the track's ports: RTCP reports, back-channel media and NAT
+// hole-punching packets.
 func (t *track) readUDP(c *net.UDPConn, kind byte) {
-	size := 2 << 10 // reports are short
+	size := 2 << 10 // enough for RTCP reports
 	if t.backChannel {
 		size = 64 << 10
 	}
-	b := make([]byte, 4+size) // room for the header of a frame
+	b := make([]byte, 4+size) // with room for the interleaved frame header
 	for {
 		n, from, err := c.ReadFromUDPAddrPort(b[4:])
-		if err != nil { // closed: its track has ended
+		if err != nil { // the socket is closed when the track ends
 			return
 		}
 		pkt := b[4 : 4+n]
@@ -51,8 +50,7 @@ func (t *track) readUDP(c *net.UDPConn, kind byte) {
 			continue
 		}
 		t.session.keepalive.touch()
-		// Before PLAY a player's packets only open the way, and some origins close a
-		// connection on which there is data too early.
+		// Packets before PLAY only punch holes in NATs, and some origins close a connection that sends data too early.
 		if !t.session.playing.Load() || kind == 1 && !isRTCP(pkt) || kind == 0 && (!t.backChannel || n < 12) {
 			continue
 		}
@@ -65,16 +63,16 @@ func (t *track) readUDP(c *net.UDPConn, kind byte) {
 
 func isRTCP(b []byte) bool { return len(b) >= 8 && b[0]>>6 == 2 && b[1] >= 192 && b[1] <= 223 }
 
-// A latch is where the packets of one port go: first where the viewer said, then
-// where his first packet came from (a router may have changed the port), which
-// must be the address that his requests come from. After that only a report of
-// the same sender moves it, now and then. hear's goroutine writes it.
+// An addrLatch holds the UDP destination of one port (symmetric RTP). It starts as the port from SETUP and latches onto
+// the source of the first packet, because a NAT may have changed the port. The IP address must match that of the RTSP
+// connection. After that, only RTCP from the same SSRC changes the port, at most once per relatchInterval. Only the
+// readUDP goroutine modifies it.
 type addrLatch struct {
 	ip        netip.Addr
 	addr      atomic.Pointer[net.UDPAddr]
-	latched   bool      // a packet has come
-	ssrc      uint32    // of its sender
-	changedAt time.Time // when it moved
+	latched   bool      // a packet has been received
+	ssrc      uint32    // SSRC of the first packet
+	changedAt time.Time // time of the last change of address
 	remote    netip.AddrPort
 }
 
@@ -88,7 +86,7 @@ func newAddrLatch(viewer net.Addr, port int) *addrLatch {
 	return l
 }
 
-// from takes a packet, and reports whether it is the viewer's.
+// accept reports whether a packet comes from the viewer, and updates the latched address.
 func (l *addrLatch) accept(a netip.AddrPort, pkt []byte, now time.Time) bool {
 	a = netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 	if a.Addr().WithZone("") != l.ip.WithZone("") {
@@ -108,7 +106,7 @@ func (l *addrLatch) accept(a netip.AddrPort, pkt []byte, now time.Time) bool {
 	return true
 }
 
-// sender is who says it sends a packet, 0 if it says nothing.
+// senderSSRC returns the sender's SSRC from an RTP or RTCP packet, or 0 if the packet is too short.
 func senderSSRC(pkt []byte) uint32 {
 	switch {
 	case isRTCP(pkt):

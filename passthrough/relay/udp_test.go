@@ -14,13 +14,13 @@ import (
 	"weir/proxy/udp"
 )
 
-// receiverReport is an empty one (RFC 3550 §6.4.2).
+// receiverReport returns an RTCP receiver report without report blocks (RFC 3550 §6.4.2).
 func receiverReport(ssrc uint32) []byte {
 	return binary.BigEndian.AppendUint32([]byte{0x80, 201, 0, 1}, ssrc)
 }
 
-// report sends a receiver report to a session's first track, and waits until it
-// was taken for a sign of life.
+// sendReport sends a receiver report to the session's first track, and waits until the relay has counted it as
+// activity.
 func sendReport(t testing.TB, from *net.UDPConn, e *edge, s *session) {
 	t.Helper()
 	before := s.keepalive.lastSeen.Load()
@@ -28,7 +28,7 @@ func sendReport(t testing.TB, from *net.UDPConn, e *edge, s *session) {
 	proxytest.WaitFor(t, "the report is heard", func() bool { return s.keepalive.lastSeen.Load().After(before) })
 }
 
-// host is the address on which the edge listens.
+// host returns the IP address on which the edge listens.
 func (e *edge) host() string {
 	host, _, _ := net.SplitHostPort(e.addr)
 	return host
@@ -41,7 +41,7 @@ func send(t testing.TB, from *net.UDPConn, pkt []byte, host string, port int) {
 	}
 }
 
-// wantDatagram fails the test unless the next datagram is that, from there.
+// wantDatagram checks the payload and the source address of the next datagram.
 func wantDatagram(t testing.TB, c *net.UDPConn, want []byte, ip string, port int) {
 	t.Helper()
 	b := make([]byte, 64<<10)
@@ -54,7 +54,7 @@ func wantDatagram(t testing.TB, c *net.UDPConn, want []byte, ip string, port int
 	}
 }
 
-// serverPort is the first of the ports that an answer to SETUP names.
+// serverPort returns the RTP port in the server_port parameter of a Transport header.
 func serverPort(t testing.TB, transport string) int {
 	t.Helper()
 	_, rest, _ := strings.Cut(transport, "server_port=")
@@ -67,8 +67,8 @@ func serverPort(t testing.TB, transport string) int {
 	return a
 }
 
-// TestUDPBothWays: packets are datagrams from the ports that were named, reports
-// are interleaved at the origin, and nothing is before PLAY or while paused.
+// Media reaches the viewer from the announced UDP ports. The viewer's RTCP reaches the origin interleaved, but only
+// while the session is playing.
 func TestUDPBothWays(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -87,7 +87,7 @@ func TestUDPBothWays(t *testing.T) {
 		t.Errorf("Transport %s", got)
 	}
 	s := e.onlySession()
-	sendReport(t, pair.RTCP, e, s) // before PLAY it only opens the way
+	sendReport(t, pair.RTCP, e, s) // before PLAY it only punches the NAT
 	p.Send("PLAY", "")
 	l.play()
 	p.WantStatus(200)
@@ -120,8 +120,7 @@ func TestUDPBothWays(t *testing.T) {
 	}
 }
 
-// TestUDPSource: datagrams come from the address that the viewer has asked, also
-// where the front listens on all.
+// Datagrams come from the address that the viewer dialed, even if the edge listens on all addresses.
 func TestUDPSource(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := edgeWithUpstream(t, testOptions, "0.0.0.0:0", balancer(t, "-origin", f.url()))
@@ -139,8 +138,7 @@ func TestUDPSource(t *testing.T) {
 	wantDatagram(t, pair.RTP, []byte("one"), "127.0.0.2", from)
 }
 
-// TestUDPLatch: where a router has given the viewer another port, media goes
-// there, but never to another address.
+// Media follows the viewer to a port assigned by a NAT, but never to another IP address.
 func TestUDPLatch(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -165,8 +163,7 @@ func TestUDPLatch(t *testing.T) {
 	wantDatagram(t, routed.RTP, []byte("where it is"), e.host(), port)
 }
 
-// TestLatch: after the first packet only a report of the same sender moves it,
-// now and then.
+// After the first packet, only RTCP from the same SSRC changes the latched port, at most once per relatchInterval.
 func TestLatch(t *testing.T) {
 	now := time.Unix(1000, 0)
 	l := newAddrLatch(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 40000}, 5000)
@@ -193,8 +190,7 @@ func TestLatch(t *testing.T) {
 	f("10.0.0.1:7000", nil, 0, true, "10.0.0.1:7000")
 }
 
-// TestUDPBackChannel: where the stream has one, what the viewer sends reaches
-// the origin.
+// If the SDP has a back channel, the viewer's RTP reaches the origin.
 func TestUDPBackChannel(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
@@ -217,7 +213,7 @@ func TestUDPBackChannel(t *testing.T) {
 	}
 }
 
-// freePair is a range of one pair that nobody has at an address.
+// freePair returns a port range that consists of one unused pair on host.
 func freePair(t testing.TB, host string) string {
 	t.Helper()
 	pair, err := udp.Listen(net.UDPAddr{IP: net.ParseIP(host)})
@@ -228,8 +224,8 @@ func freePair(t testing.TB, host string) string {
 	return strconv.Itoa(pair.Port()) + "-" + strconv.Itoa(pair.Port()+1)
 }
 
-// TestUDPExhausted: without a pair of ports the viewer is told to try TCP, and
-// one that was used rests.
+// Without a free port pair, SETUP fails with 461 so that the player tries TCP. A released pair is not reused
+// immediately.
 func TestUDPExhausted(t *testing.T) {
 	o, host := testOptions, proxytest.Host()
 	o.UDP = freePair(t, host)
@@ -250,7 +246,7 @@ func TestUDPExhausted(t *testing.T) {
 	q.WantStatus(200)
 }
 
-// TestUDPOff: TCP is left, also where it is not the first choice.
+// With UDP disabled, the relay selects TCP even if it is not the viewer's first offer.
 func TestUDPOff(t *testing.T) {
 	o := testOptions
 	o.UDP = ""
@@ -265,7 +261,7 @@ func TestUDPOff(t *testing.T) {
 	}
 }
 
-// TestUDPMixed: one session has one kind of transport.
+// A session cannot mix TCP and UDP tracks.
 func TestUDPMixed(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())

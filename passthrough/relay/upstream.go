@@ -26,56 +26,56 @@ import (
 	"weir/proxy/wire"
 )
 
-// readBuffer is what is read from an origin at once, in bytes: more than one
-// interleaved frame can have (RFC 2326 §10.12).
+// readBufferSize is the size of the buffer for reading from an origin. It exceeds the largest interleaved frame (RFC
+// 2326 §10.12).
 const readBufferSize = 72 << 10
 
-// farewell is how long an origin may take to answer a last TEARDOWN, but in tests.
+// teardownTimeout limits the wait for the response to a final TEARDOWN.
 const teardownTimeout = 500 * time.Millisecond
 
-// A leg is the connection to an origin on behalf of one viewer's connection. Its
-// read goroutine hands media on and answers out.
+// An upstreamConn is the RTSP connection to an origin on behalf of one viewer connection. Its goroutine (run) forwards
+// media and responses to the viewer.
 type upstreamConn struct {
 	relay  *Relay
-	viewer *viewerConn // that dialled it, and is told when it fails
+	viewer *viewerConn // the connection that dialed it; aborted if failover fails
 	link   *proxy.Link
-	nc     net.Conn // link, or TLS over it
+	nc     net.Conn // link, or the TLS connection on top of it
 	urls   *urlMapper
 	log    *zap.Logger
 
-	requestURL      string // the URL it was made for, as the viewer wrote it
+	requestURL      string // URL of the viewer's first request, verbatim
 	creds           auth.Client
-	hasCredentials  bool               // credentials are the edge's, not the viewer's
-	cancelMigration context.CancelFunc // ends a move
+	hasCredentials  bool // the edge authenticates to the origin, rather than the viewer
+	cancelMigration context.CancelFunc
 	reader          *batchReader
-	in              *readBuffer           // nil while there is nothing to read
-	gotMedia        bool                  // media, since settle has last looked
-	gotMessage      bool                  // a message has come
-	described       *proxy.DescribeResult // what an earlier rung has asked here, until the viewer has
+	in              *readBuffer           // nil while there is no unread data
+	gotMedia        bool                  // RTP has arrived since the last flush
+	gotMessage      bool                  // an RTSP message has arrived
+	described       *proxy.DescribeResult // DESCRIBE result from an earlier mode; nil once used
 	routes          atomic.Pointer[routingTable]
-	done            chan struct{}     // closed when read has returned
-	stall           rtp.StallDetector // of media, from PLAY on
-	nextStallCheck  moment.Time       // until when it is not found silent
+	done            chan struct{}     // closed when run returns
+	stall           rtp.StallDetector // tracks the gaps in media after PLAY
+	nextStallCheck  moment.Time       // stalls are ignored until then
 	handover        handoverState
 
-	mu                   sync.Mutex // taken before Relay.mu and session.mu, and before that of the leg to which sessions move
+	mu                   sync.Mutex // acquired before Relay.mu, session.mu and the successor's mu
 	cseq                 int
-	pending              []*exchange // sent and not answered, in order
-	responseTimer        *time.Timer // runs while there are any
+	pending              []*exchange // sent requests that await a response, in order
+	responseTimer        *time.Timer // runs while pending is not empty
 	responses            int
-	responsesAtIdleCheck int                 // answers when rest last looked
-	idleTimer            *time.Timer         // calls rest
-	sessions             map[string]*session // by the origin's id
+	responsesAtIdleCheck int                 // value of responses at the last closeIfIdle
+	idleTimer            *time.Timer         // calls closeIfIdle
+	sessions             map[string]*session // keyed by the origin's session ID
 	channels             [256]bool           // interleaved channels in use
-	sdp                  *sdp.Session        // nil: not known
-	drained              chan struct{}       // not nil: by us it is over; closed when nothing is pending
-	err                  error               // why it is over
-	predecessor          *upstreamConn       // whose sessions are on their way here; nil: none are
-	migrationState                           // for a move
+	sdp                  *sdp.Session        // nil if unknown
+	drained              chan struct{}       // set while closing; closed when pending becomes empty
+	err                  error               // why the connection closed; nil while open
+	predecessor          *upstreamConn       // connection whose sessions are migrating here, or nil
+	migrationState
 }
 
-// dial connects to an origin. target, if there is one, is the URL to ask for
-// there in place of the upstream's.
+// dial opens an upstream connection, or adopts the one left by an earlier mode. If target is not nil, its path and
+// query replace those of the link's URL.
 func (c *viewerConn) dial(ctx context.Context, request string, want proxy.DialRequest, target *url.URL) (*upstreamConn, error) {
 	found := c.rc.TakeDescribeResult()
 	if found == nil || want.Origin != "" {
@@ -100,7 +100,7 @@ func (c *viewerConn) dial(ctx context.Context, request string, want proxy.DialRe
 	return uc, nil
 }
 
-// newLeg makes a leg of a connection to an origin that is asked for u.
+// newUpstream wraps a connection to an origin on which the stream has the URL u.
 func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, u *url.URL) *upstreamConn {
 	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.StallDetector{Paced: true}, urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
 		log: c.log.With(zap.String("origin", link.Origin)), reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch), done: make(chan struct{}),
@@ -114,8 +114,8 @@ func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, 
 	return uc
 }
 
-// begin has a leg read; life is the connection's, and that of legs to which its
-// sessions move.
+// startUpstream starts the timers and the goroutine of uc. connCtx is the context of the viewer connection, which also
+// applies to any successors of uc.
 func (c *viewerConn) startUpstream(connCtx context.Context, uc *upstreamConn) {
 	ctx, abort := context.WithCancel(connCtx)
 	uc.cancelMigration = abort
@@ -128,8 +128,8 @@ func (c *viewerConn) startUpstream(connCtx context.Context, uc *upstreamConn) {
 	})
 }
 
-// inherit takes over what was learnt of the stream by the leg before, if that was
-// to the same place: origins close what is idle between DESCRIBE and SETUP.
+// inherit copies the SDP and the URL mapping from the previous connection if it went to the same stream on the same
+// origin. Origins may close an idle connection between DESCRIBE and SETUP.
 func (uc *upstreamConn) inherit(old *upstreamConn) {
 	if uc.urls.origin != old.urls.origin || uc.urls.originPath != old.urls.originPath || uc.urls.originQuery != old.urls.originQuery {
 		return
@@ -139,15 +139,14 @@ func (uc *upstreamConn) inherit(old *upstreamConn) {
 	uc.urls, uc.requestURL, uc.sdp, uc.describeRequest, uc.originalTracks = old.urls, old.requestURL, old.sdp, old.describeRequest, old.originalTracks
 }
 
-// connect goes as far as TLS, where there is any; who fails there makes room for
-// the next.
+// connect dials an origin and completes the TLS handshake, if any. After a failed handshake it tries the next origin.
 func (c *viewerConn) connect(ctx context.Context, want proxy.DialRequest) (link *proxy.Link, nc net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.relay.opts.Timeout)
 	defer cancel()
 	var failed error
 	for range maxRetries {
 		if link, err = c.relay.Env.Upstream.DialRTSP(ctx, want); err != nil {
-			return nil, nil, cmp.Or(failed, err) // who was there says more than that nobody is left
+			return nil, nil, cmp.Or(failed, err) // an actual failure is more informative than "no origin left"
 		}
 		if nc, err = handshake(ctx, link, min(c.relay.timeouts.step, c.relay.opts.Timeout/2)); err == nil {
 			return link, nc, nil
@@ -160,14 +159,14 @@ func (c *viewerConn) connect(ctx context.Context, want proxy.DialRequest) (link 
 	return nil, nil, failed
 }
 
-// handshake takes no longer than most, so that there is time for another origin.
+// handshake performs the link's TLS handshake within limit, which leaves time to try another origin.
 func handshake(ctx context.Context, link *proxy.Link, limit time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return link.Secure(ctx)
 }
 
-// send sends an exchange's request as the origin is to see it.
+// send rewrites the request in ex for the origin and writes it.
 func (uc *upstreamConn) send(ex *exchange) error {
 	target, err := uc.urls.toOrigin(ex.req.URL)
 	if err != nil {
@@ -190,7 +189,8 @@ func (uc *upstreamConn) enqueue(ex *exchange) error {
 		return uc.err
 	}
 	if ex.session != nil {
-		ex.paused = ex.session.onRequest(ex.req.Method) || ex.paused // it may be asked twice, with credentials
+		// the request may be sent a second time, with credentials
+		ex.paused = ex.session.onRequest(ex.req.Method) || ex.paused
 		ex.req = ex.session.withResumeRange(ex.req)
 	}
 	uc.noteDigest(ex.req)
@@ -202,8 +202,7 @@ func (uc *upstreamConn) enqueue(ex *exchange) error {
 	return nil
 }
 
-// foreign are the fields that are nothing to the origin unless the relay says
-// what they mean there.
+// droppedHeaders returns the headers to remove from a request because the relay has no upstream value for them.
 func (uc *upstreamConn) droppedHeaders(ex *exchange) (names []string) {
 	if ex.session == nil && ex.originSessionID == "" {
 		names = append(names, "Session")
@@ -214,7 +213,7 @@ func (uc *upstreamConn) droppedHeaders(ex *exchange) (names []string) {
 	return names
 }
 
-// change is what a request's header becomes.
+// headerRewrite returns the header changes for sending ex to the origin.
 func (uc *upstreamConn) headerRewrite(ex *exchange, target string) requestRewrite {
 	c := requestRewrite{cseq: ex.cseq, via: uc.relay.id, credentials: uc.hasCredentials, urls: uc.urls,
 		authorization: uc.creds.Authorization(ex.req.Method, target)}
@@ -225,28 +224,27 @@ func (uc *upstreamConn) headerRewrite(ex *exchange, target string) requestRewrit
 	return c
 }
 
-// write writes to the origin; whole calls come one after another. An origin that
-// takes nothing is as good as dead.
+// write sends b to the origin. Concurrent calls do not interleave. A write error or timeout fails the connection.
 func (uc *upstreamConn) write(b []byte) {
-	uc.nc.SetWriteDeadline(time.Now().Add(uc.relay.opts.Timeout)) //nolint:errcheck // the write says it
+	uc.nc.SetWriteDeadline(time.Now().Add(uc.relay.opts.Timeout)) //nolint:errcheck // the write reports the error
 	if _, err := uc.nc.Write(b); err != nil {
 		uc.fail(err)
 	}
 }
 
-// tell sends a request that no viewer has made.
+// sendInternal sends a request of the relay's own for session s, and ignores the response.
 func (uc *upstreamConn) sendInternal(method string, s *session) {
 	req := &wire.Request{Method: method, URL: s.url()}
 	req.Header.Add("User-Agent", "Weir")
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&exchange{req: req, session: s, upstream: uc}) //nolint:errcheck // if it is over, so is the session
+	uc.send(&exchange{req: req, session: s, upstream: uc}) //nolint:errcheck // if the connection has closed, the session ends with it
 }
 
-// asked takes a request of the origin.
+// handleRequest processes a server-to-client request from the origin.
 func (uc *upstreamConn) handleRequest(req *wire.Request) {
 	switch {
-	case req.Method == "REDIRECT": // it wants to drain; viewers would not understand
+	case req.Method == "REDIRECT": // the origin is draining; most players do not support REDIRECT
 		uc.log.Debug("origin asks its viewers to leave")
 		if uc.canHandOver() {
 			uc.requestHandover(errRedirect)
@@ -258,7 +256,7 @@ func (uc *upstreamConn) handleRequest(req *wire.Request) {
 	uc.reply(res, req.Header.Get("CSeq"))
 }
 
-// reply answers a request of the origin's.
+// reply sends the response to a server-to-client request to the origin.
 func (uc *upstreamConn) reply(res *wire.Response, cseq string) {
 	f := requestRewrite{cseq: cseq, via: uc.relay.id, urls: uc.urls}
 	if s := uc.sessionByViewerID(res.Header.Get("Session")); s != nil {
@@ -268,7 +266,7 @@ func (uc *upstreamConn) reply(res *wire.Response, cseq string) {
 	uc.write(out.Append(nil))
 }
 
-// only returns the session of a viewer's id on this leg.
+// sessionByViewerID returns the session on this connection that a viewer's Session header names, or nil.
 func (uc *upstreamConn) sessionByViewerID(header string) *session {
 	id, _, _ := parseSession(header)
 	uc.mu.Lock()
@@ -281,7 +279,7 @@ func (uc *upstreamConn) sessionByViewerID(header string) *session {
 	return nil
 }
 
-// toViewer is the header of an origin's request as the viewer may see it.
+// rewriteOriginRequest returns the headers of a server-to-client request, rewritten for the viewer.
 func (uc *upstreamConn) rewriteOriginRequest(h wire.Header, cseq string) wire.Header {
 	f := responseRewrite{cseq: cseq, urls: uc.urls}
 	id, _, _ := parseSession(h.Get("Session"))
@@ -306,8 +304,8 @@ func (uc *upstreamConn) locked(f func()) {
 	f()
 }
 
-// read serves the origin's side until it ends, and then brings the sessions that
-// are left to another origin: what knows of their media is this goroutine's.
+// run reads from the origin until the connection ends, and then migrates the remaining sessions. Both happen on one
+// goroutine because it owns the sessions' media state.
 func (uc *upstreamConn) run(ctx, connCtx context.Context) {
 	defer close(uc.done)
 	defer uc.cancelMigration()
@@ -322,8 +320,8 @@ func (uc *upstreamConn) run(ctx, connCtx context.Context) {
 	uc.migrate(ctx, connCtx, m)
 }
 
-// serve reads until the connection ends, or the sessions are to leave it: then
-// there is a move that has found another.
+// readLoop reads until the connection fails, or until a handover is ready, in which case it returns the prepared
+// migration.
 func (uc *upstreamConn) readLoop(ctx, connCtx context.Context) (*migration, error) {
 	for {
 		err := uc.readNext()
@@ -337,7 +335,7 @@ func (uc *upstreamConn) readLoop(ctx, connCtx context.Context) (*migration, erro
 	}
 }
 
-// next takes what comes next: media in place, or a message.
+// readNext processes the next RTSP message or the next batch of interleaved frames.
 func (uc *upstreamConn) readNext() error {
 	if err := uc.acquireBuffer(); err != nil {
 		return err
@@ -351,7 +349,7 @@ func (uc *upstreamConn) readNext() error {
 	}
 	var m any
 	uc.reader.deferInterrupt(func() { m, err = uc.in.msgs.Next() })
-	if isInterrupt(err) { // what has been read of it is lost
+	if isInterrupt(err) { // the partially read message is lost
 		return io.ErrUnexpectedEOF
 	} else if err != nil {
 		return err
@@ -362,15 +360,14 @@ func (uc *upstreamConn) readNext() error {
 		uc.handleResponse(m)
 	case *wire.Request:
 		uc.handleRequest(m)
-	case *wire.Frame: // behind a blank line
+	case *wire.Frame: // a frame that follows a blank line
 		uc.forwardFrame(m.Channel, m.Payload)
 	}
 	return nil
 }
 
-// An inbox is a buffer to read into. Legs share a pool of them: one is held from
-// when there is something to read until all that has been read is dealt with. It
-// is then still in the processor's cache for the next leg.
+// A readBuffer is a pooled buffer for reading from an origin. A connection holds one only while it has unprocessed
+// data, so the buffer is still in the CPU cache for the next connection.
 type readBuffer struct {
 	*bufio.Reader
 	msgs *wire.Reader
@@ -381,7 +378,7 @@ func newReadBuffer() any {
 	return &readBuffer{br, wire.NewLenientReader(br)}
 }
 
-// open waits for something to read, and then has a buffer for it.
+// acquireBuffer waits until there is data to read, and then takes a buffer from the pool.
 func (uc *upstreamConn) acquireBuffer() error {
 	if uc.in != nil && uc.in.Buffered() > 0 {
 		return nil
@@ -396,7 +393,7 @@ func (uc *upstreamConn) acquireBuffer() error {
 	return nil
 }
 
-// shut gives the buffer back.
+// releaseBuffer returns the read buffer to the pool.
 func (uc *upstreamConn) releaseBuffer() {
 	if uc.in != nil {
 		uc.in.Reset(nil)
@@ -405,10 +402,10 @@ func (uc *upstreamConn) releaseBuffer() {
 	}
 }
 
-// response finds the request that an answer is for, by its number, or by its
-// place where an origin gives none.
+// handleResponse matches a response to its request by CSeq, or by order if the origin omits CSeq, and completes the
+// request. It retries a 401 once with the edge's credentials.
 func (uc *upstreamConn) handleResponse(res *wire.Response) {
-	if res.Code < 200 { // 100 Continue says nothing
+	if res.Code < 200 { // ignore 100 Continue
 		return
 	}
 	ex := uc.dequeue(res.Header.Get("CSeq"))
@@ -420,7 +417,7 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 		if err := uc.send(ex); err != nil {
 			uc.complete(ex, exchangeResult{err: err})
 		}
-	case res.Code == 401 && uc.hasCredentials: // it is the edge that was not let in
+	case res.Code == 401 && uc.hasCredentials: // the origin rejected the edge's credentials
 		err := &proxy.Refusal{Reason: proxy.OriginRefused}
 		if !uc.hasSessions() { // close the connection, so that the next attempt passes the upstream's login backoff
 			uc.link.Fail(err)
@@ -458,7 +455,7 @@ func (uc *upstreamConn) dequeue(cseq string) *exchange {
 	return ex
 }
 
-// give brings an outcome to whoever waits for it.
+// complete delivers the result of ex to the waiting goroutine or to the viewer.
 func (uc *upstreamConn) complete(ex *exchange, o exchangeResult) {
 	if ex.onResponse != nil && o.err == nil {
 		ex.onResponse(o.res)
@@ -477,15 +474,15 @@ func (uc *upstreamConn) complete(ex *exchange, o exchangeResult) {
 	}
 }
 
-// againAfter is what viewers are told whose origin has let them down.
+// retryAfter is the Retry-After value for viewers whose origin has failed.
 const retryAfter = 5 * time.Second
 
-// errClosed is the cause of a leg that we have closed.
+// errClosed is the cause when the relay closes an upstream connection deliberately.
 var errClosed = errors.New("closed")
 
-// late is called when the oldest request has waited for too long. Whatever comes
-// after that cannot be told from the answer that did not. While the viewer takes
-// nothing, nothing of the origin's is read, and it is not to blame.
+// onResponseTimeout fails the connection when the oldest request has timed out, since later responses could no longer
+// be matched reliably. While the viewer applies backpressure, the origin is not being read, so the timer restarts
+// instead.
 func (uc *upstreamConn) onResponseTimeout() {
 	if uc.viewer.isBackpressured() {
 		uc.mu.Lock()
@@ -498,20 +495,19 @@ func (uc *upstreamConn) onResponseTimeout() {
 	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("no answer")})
 }
 
-// An ending is what a leg that is over leaves behind.
+// closeState is the snapshot that markClosed takes under the lock, for fail to act on afterward.
 type closeState struct {
 	sessions, responses int
-	blocker             string        // why the sessions do not move
-	pending             []*exchange   // what was on its way, of that
-	failed              []*exchange   // what fails with it
-	succeeded           []*exchange   // what is so already
-	predecessor         *upstreamConn // whose sessions were coming, nil if none were
-	requeue             []*exchange   // what that one is to ask again
+	blocker             string        // why the sessions cannot fail over, or empty
+	pending             []*exchange   // all requests that awaited a response
+	failed              []*exchange   // pending requests that fail
+	succeeded           []*exchange   // pending TEARDOWN and PAUSE requests, which the closing fulfills
+	predecessor         *upstreamConn // connection whose sessions were migrating here, or nil
+	requeue             []*exchange   // requests to return to the predecessor
 }
 
-// fail ends the leg; only the first cause counts. Its sessions move to another
-// origin; if they cannot, whoever waits is told, and the viewer is let go, so that
-// he knows.
+// fail closes the connection; only the first call has an effect. The sessions migrate to another origin if they can.
+// Otherwise the pending requests fail and the viewer is disconnected.
 func (uc *upstreamConn) fail(err error) {
 	e, first := uc.markClosed(err)
 	if !first {
@@ -521,7 +517,7 @@ func (uc *upstreamConn) fail(err error) {
 	if e.predecessor != nil {
 		e.predecessor.requeue(e.requeue)
 	}
-	if err != errClosed && len(e.pending)+e.sessions > 0 { // else it has only closed what was idle
+	if err != errClosed && len(e.pending)+e.sessions > 0 { // an origin that closes an idle connection has not failed
 		uc.log.Debug("origin's connection ends", zap.Int("answers", e.responses), zap.Error(err))
 		uc.reportFailure(err, e.pending)
 	}
@@ -538,7 +534,8 @@ func (uc *upstreamConn) fail(err error) {
 	}
 }
 
-// finish notes that the leg is over, unless it was.
+// markClosed records err as the cause and sorts the pending requests. first is false if the connection was already
+// closed.
 func (uc *upstreamConn) markClosed(err error) (e closeState, first bool) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -563,12 +560,12 @@ func (uc *upstreamConn) markClosed(err error) (e closeState, first bool) {
 	return e, true
 }
 
-// blame tells the upstream of a leg that has failed. Where a viewer's request was
-// on its way, that may have been what the origin could not bear, and he shall not
-// take it from others by asking so thrice; see open for what is made of it.
+// reportFailure reports a failed connection to the balancer's passive health check. If a viewer's request was pending,
+// that request may have caused the failure, and the viewer must not be able to eject an origin by repeating it.
+// forwardSessionless reports such failures once another origin has accepted the request.
 func (uc *upstreamConn) reportFailure(err error, waiting []*exchange) {
 	if errors.Is(err, errRedirect) || errors.Is(err, errEnded) || errors.Is(err, errUnavailable) || errors.Is(err, errNoMedia) {
-		return // it has said so itself, or had nothing to say
+		return // the origin announced this itself, or the stream has no publisher
 	}
 	slow := proxy.Refused(toRefusal(err)).Reason == proxy.OriginSlow || errors.Is(err, errStalled)
 	if slow || !slices.ContainsFunc(waiting, func(ex *exchange) bool { return ex.conn != nil }) {
@@ -576,8 +573,8 @@ func (uc *upstreamConn) reportFailure(err error, waiting []*exchange) {
 	}
 }
 
-// rest is called now and then: a leg without sessions, on which nothing has been
-// said since, is closed. It would keep a place at the origin that no ticket is for.
+// closeIfIdle runs periodically, and closes the connection if it has no sessions and has been idle since the last run.
+// Such a connection would occupy the origin without holding an admission slot.
 func (uc *upstreamConn) closeIfIdle() {
 	uc.mu.Lock()
 	idle := len(uc.sessions) == 0 && len(uc.pending) == 0 && uc.responses == uc.responsesAtIdleCheck
@@ -591,7 +588,7 @@ func (uc *upstreamConn) closeIfIdle() {
 	}
 }
 
-// cause turns an error of the connection into what a viewer is told.
+// toRefusal converts a connection error into the refusal that the viewer receives.
 func toRefusal(err error) error {
 	var r *proxy.Refusal
 	switch {
@@ -605,7 +602,7 @@ func toRefusal(err error) error {
 	return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: retryAfter, Err: err}
 }
 
-// cause is why the leg is over.
+// cause returns the reason why the connection closed, or nil while it is open.
 func (uc *upstreamConn) cause() error {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -614,21 +611,20 @@ func (uc *upstreamConn) cause() error {
 
 func (uc *upstreamConn) isClosed() bool { return uc.cause() != nil }
 
-// cut reports whether the connection ended before an answer, for a reason that
-// another origin may not share. One that is slow has taken its time already.
+// isRetryable reports whether the connection closed for a reason that justifies trying another origin. A timeout does
+// not, because the time is already spent.
 func (uc *upstreamConn) isRetryable() bool {
 	err := uc.cause()
 	return err != nil && proxy.Refused(err).Reason != proxy.OriginSlow
 }
 
-// spoke reports whether the origin has ever answered here.
+// hasResponded reports whether the origin has sent any response on this connection.
 func (uc *upstreamConn) hasResponded() bool {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	return uc.responses > 0
 }
 
-// busy reports whether there are sessions.
 func (uc *upstreamConn) hasSessions() bool { return len(uc.listSessions()) > 0 }
 
 func (uc *upstreamConn) listSessions() []*session {
@@ -643,8 +639,7 @@ func (uc *upstreamConn) endSessions(reason string) {
 	}
 }
 
-// forget takes out a session that has ended. A leg that has only been moving its
-// sessions is over without any.
+// removeSession removes an ended session and its routes. Removing the last session cancels a migration in progress.
 func (uc *upstreamConn) removeSession(s *session, origin string) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -657,8 +652,8 @@ func (uc *upstreamConn) removeSession(s *session, origin string) {
 	}
 }
 
-// leave ends, when the viewer's connection has ended, what is left at origins. A
-// leg whose sessions have moved meanwhile makes room for the next.
+// closeUpstreams closes the upstream connection after the viewer has disconnected. If the sessions migrate in the
+// meantime, it closes the successor too.
 func (c *viewerConn) closeUpstreams() {
 	for uc := c.upstream.Load(); uc != nil; {
 		uc.waitUDPSessions()
@@ -671,8 +666,8 @@ func (c *viewerConn) closeUpstreams() {
 	}
 }
 
-// outlive waits, after the viewer's connection has ended, for the sessions whose
-// media goes another way (RFC 2326 §1.1). The others end with it.
+// waitUDPSessions tears down the interleaved sessions after the viewer has disconnected, and waits for the UDP
+// sessions, which outlive the connection (RFC 2326 §1.1).
 func (uc *upstreamConn) waitUDPSessions() {
 	all := uc.listSessions()
 	for _, s := range all {
@@ -689,15 +684,14 @@ func (uc *upstreamConn) waitUDPSessions() {
 	}
 }
 
-// dismiss ends a session and tells the origin.
+// teardown sends TEARDOWN to the origin and ends the session.
 func (uc *upstreamConn) teardown(s *session) {
 	uc.sendInternal("TEARDOWN", s)
 	s.end(uc.viewer.closeReason())
 }
 
-// close takes leave of the origin, which is told what sessions have ended. A
-// connection closed with media in it is reset, and what was said last may be
-// lost with it: therefore the wait.
+// close tears down all sessions and closes the connection. It first waits briefly for the responses, because closing a
+// socket with unread media sends a reset that may discard the TEARDOWN.
 func (uc *upstreamConn) close() {
 	for _, s := range uc.listSessions() {
 		uc.teardown(s)
@@ -713,8 +707,7 @@ func (uc *upstreamConn) close() {
 	<-uc.done
 }
 
-// hush returns a channel that is closed once no TEARDOWN of ours waits for its
-// answer.
+// teardownsDone returns a channel that is closed once none of the relay's own TEARDOWN requests awaits a response.
 func (uc *upstreamConn) teardownsDone() <-chan struct{} {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()

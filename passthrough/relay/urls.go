@@ -11,43 +11,40 @@ import (
 	"weir/proxy/sdp"
 )
 
-// maxLearnt bounds the names that an origin may add to one stream: its tracks,
-// and bases.
+// maxLearnedURLs limits each list of base and control URLs that an origin can add to a stream.
 const maxLearnedURLs = 64
 
 var errURL = errors.New("URL does not belong to the stream")
 
-// urls maps what one stream is called between its viewer and its origin.
+// A urlMapper translates the URLs of one stream between the viewer and the origin.
 //
-// Where both call it the same, the viewer's URLs go to the origin as he wrote
-// them, since the uri of a Digest must equal the one of the request line. Else
-// they are mapped: the link's path, and its query, stand for the viewer's path.
+// If both use the same path, the viewer's URLs pass through verbatim, because Digest authentication covers the request
+// URL. Otherwise the viewer's path is replaced with the path and query of the link.
 //
-// It works on bytes, for what is behind the stream's name (a slash, an odd
-// escape) must come back as it was named. It may be used by any number of
-// goroutines at once.
+// It works on raw strings, because suffixes such as a trailing slash or an unusual escape must reach the origin exactly
+// as it wrote them. It is safe for concurrent use.
 type urlMapper struct {
-	scheme, authority string // the viewer's, as written; no authority: he asks with paths
-	path              string // canonical
-	rawPath           string // the same as the viewer writes it
-	query             string // of the viewer's first request
+	scheme, authority string // from the viewer's URL; empty if the viewer sends bare paths
+	path              string // in canonical form
+	rawPath           string // path with the viewer's escaping
+	query             string // query of the viewer's first request
 
 	originScheme string
-	origin       string // scheme and authority
-	originPath   string // as it stands in the link
-	originClean  string // the same, canonical
-	originQuery  string // with its question mark, "" if the link has none
+	origin       string // scheme and authority of the origin
+	originPath   string // escaped as in the link
+	originClean  string // originPath in canonical form
+	originQuery  string // includes the "?"; empty if the link has no query
 	mapped       bool
 
 	mu       sync.Mutex
 	style    controlURLStyle
-	prefixes []string       // canonical paths that belong to the stream with all below them
-	bases    []string       // canonical paths above the stream: of those below, only controls belong to it
-	controls []string       // relative controls, rooted
-	aliases  []controlAlias // of tracks that a viewer knows by another origin's names
+	prefixes []string       // canonical paths that belong to the stream, including all subpaths
+	bases    []string       // canonical parent paths; below them, only controls belong to the stream
+	controls []string       // relative control URLs, with a leading slash
+	aliases  []controlAlias // tracks that the viewer knows by an earlier origin's URLs
 }
 
-// A form is where an origin that is asked with a query puts the track.
+// A controlURLStyle is the way an origin combines a track's control URL with the stream's query.
 type controlURLStyle int
 
 const (
@@ -56,8 +53,8 @@ const (
 	noQuery                           // /cam/trackID=0
 )
 
-// newURLs maps between the URL of a viewer's request, whose canonical path is
-// path, and link, what to ask the origin for.
+// newURLMapper returns a mapper between the viewer's request URL, whose canonical path is path, and the origin's URL
+// link.
 func newURLMapper(request, path string, link *url.URL) *urlMapper {
 	u := &urlMapper{
 		path:         path,
@@ -85,8 +82,8 @@ func newURLMapper(request, path string, link *url.URL) *urlMapper {
 	return u
 }
 
-// toOrigin returns a URL of a viewer's request as the origin is to be asked. The
-// error is a *proxy.Refusal, for what is no RTSP URL or not within the stream.
+// toOrigin translates the URL of a viewer's request for the origin. It returns a *proxy.Refusal if s is not an RTSP URL
+// or lies outside the stream.
 func (u *urlMapper) toOrigin(s string) (string, error) {
 	if s == "*" {
 		return s, nil
@@ -115,12 +112,13 @@ func (u *urlMapper) toOrigin(s string) (string, error) {
 	return out, nil
 }
 
-// broken reports whether a URL would end the line that it is written in, or its field.
+// hasIllegalChars reports whether url contains spaces or control characters, which would break a request line or
+// header.
 func hasIllegalChars(url string) bool {
 	return strings.ContainsFunc(url, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }
 
-// restToOrigin maps what is behind the authority.
+// restToOrigin translates the path and query of a viewer's URL.
 func (u *urlMapper) restToOrigin(rest, path string) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -146,9 +144,8 @@ func (u *urlMapper) restToOrigin(rest, path string) string {
 	}
 }
 
-// toViewer returns an absolute URL of an origin's answer as the viewer knows it.
-// Whatever server it names, the viewer reads his own: origins behind NAT name
-// addresses that are nobody's business. Other text is returned as it is.
+// toViewer translates an absolute RTSP URL from the origin for the viewer, and returns any other text unchanged. It
+// replaces every authority with the edge's, because origins behind NAT advertise private addresses.
 func (u *urlMapper) toViewer(s string) string {
 	_, _, rest, ok := splitURL(s)
 	if !ok {
@@ -169,8 +166,8 @@ func (u *urlMapper) toViewer(s string) string {
 	return rest
 }
 
-// restToViewer maps what is behind the authority. The link's query stays here:
-// it may be a password.
+// restToViewer translates the path and query of an origin's URL. It removes the link's query, which may contain a
+// password.
 func (u *urlMapper) restToViewer(rest string) string {
 	_, tail, query, ok := cutAfterPath(rest, u.originClean)
 	switch {
@@ -198,17 +195,17 @@ func (u *urlMapper) restToViewer(rest string) string {
 	return joinPath(u.rawPath, tail+after)
 }
 
-// within reports whether the canonical path of a later request belongs to this
-// stream: its own path, what is below it, or what has been learnt.
+// contains reports whether a canonical path belongs to the stream: it is the stream's path, lies below it, or was
+// learned from the origin.
 func (u *urlMapper) contains(path string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return isUnder(path, u.path) || u.isLearned(path) || slices.Contains(u.bases, path)
 }
 
-// owns reports whether a request that names no session is about this stream: its
-// own path, or what the origin has named. Anything else is another stream, of
-// which the gate has not been asked.
+// owns reports whether a request without a session refers to this stream: p is the stream's path or was learned from
+// the origin. Unlike contains, it rejects other subpaths, which are separate streams that admission control has not
+// authorized.
 func (u *urlMapper) owns(p string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -218,8 +215,7 @@ func (u *urlMapper) owns(p string) bool {
 	return slices.ContainsFunc(u.controls, func(c string) bool { return isUnder(p, joinPath(u.path, c)) })
 }
 
-// named reports whether the origin itself gave out this path, other than below
-// the stream's; mu is held.
+// isLearned reports whether the origin has referred to this path, outside the stream's own. u.mu must be held.
 func (u *urlMapper) isLearned(path string) bool {
 	if slices.ContainsFunc(u.prefixes, func(p string) bool { return isUnder(path, p) }) {
 		return true
@@ -232,9 +228,8 @@ func (u *urlMapper) isLearned(path string) bool {
 	return false
 }
 
-// learn takes a URL that the origin named, a base or a control, for one of this
-// stream. Those above the stream's path (some servers' base is their root) do
-// not make all that is below them part of it.
+// learn adds a base or control URL from the origin to the stream. A parent of the stream's path does not bring in its
+// other subpaths, because some servers use their root as the base.
 func (u *urlMapper) learn(originURL string) {
 	_, _, rest, ok := splitURL(originURL)
 	if !ok {
@@ -251,12 +246,12 @@ func (u *urlMapper) learn(originURL string) {
 		return
 	}
 	u.prefixes = appendLearned(u.prefixes, path)
-	if stream, _, ok := sdp.SplitTrack(path); ok { // as proxy.RequestTarget will have it
+	if stream, _, ok := sdp.SplitTrack(path); ok { // proxy.RequestTarget strips the track in the same way
 		u.bases = appendLearned(u.bases, canonical(stream))
 	}
 }
 
-// learnControl takes a control of the description, absolute or relative.
+// learnControl records an absolute or relative control URL from the SDP.
 func (u *urlMapper) learnControl(control string) {
 	_, _, rest, absolute := splitURL(control)
 	if !absolute {
@@ -288,8 +283,7 @@ func appendLearned(list []string, s string) []string {
 	return append(list, s)
 }
 
-// splitURL takes an absolute RTSP URL apart. The authority has no credentials;
-// rest is all behind it, byte by byte.
+// splitURL splits an absolute RTSP URL. authority excludes any credentials, and rest is the verbatim remainder.
 func splitURL(s string) (scheme, authority, rest string, ok bool) {
 	scheme, after, found := strings.Cut(s, "://")
 	ok = found && slices.ContainsFunc([]string{"rtsp", "rtsps", "rtspu"}, func(k string) bool { return strings.EqualFold(k, scheme) })
@@ -303,7 +297,7 @@ func splitURL(s string) (scheme, authority, rest string, ok bool) {
 	return scheme, after[strings.LastIndexByte(after[:i], '@')+1 : i], after[i:], true
 }
 
-// behind cuts a path and query behind the part whose canonical form is path.
+// cutAfterPath splits rest, a path and query, after the prefix whose canonical form is path.
 func cutAfterPath(rest, path string) (head, tail, query string, ok bool) {
 	escaped := pathOf(rest)
 	n := headLen(escaped, path)
@@ -313,8 +307,8 @@ func cutAfterPath(rest, path string) (head, tail, query string, ok bool) {
 	return escaped[:n], escaped[n:], rest[len(escaped):], true
 }
 
-// headLen is how much of an escaped path holds as many segments as path does,
-// not counting those that CleanPath drops.
+// headLen returns the length of the prefix of escaped that has as many segments as path. Segments that CleanPath drops
+// are not counted.
 func headLen(escaped, path string) (n int) {
 	for want := countSegments(path); want > 0 && n < len(escaped); {
 		end := n + 1 + len(firstSegment(escaped[n+1:]))
@@ -338,7 +332,7 @@ func firstSegment(s string) string {
 	return s
 }
 
-// pathOf is what is before the query.
+// pathOf returns rest without its query and fragment.
 func pathOf(rest string) string {
 	if i := strings.IndexAny(rest, "?#"); i >= 0 {
 		return rest[:i]
@@ -346,8 +340,7 @@ func pathOf(rest string) string {
 	return rest
 }
 
-// canonical is CleanPath, but of what that refuses, the same text: links come
-// from configuration and may be odd.
+// canonical is like proxy.CleanPath, but returns an invalid path unchanged, because configured URLs may be unusual.
 func canonical(escaped string) string {
 	if p, err := proxy.CleanPath(escaped); err == nil {
 		return p
@@ -355,12 +348,12 @@ func canonical(escaped string) string {
 	return escaped
 }
 
-// below reports whether a canonical path is base, or is below it.
+// isUnder reports whether a canonical path equals base or lies below it.
 func isUnder(path, base string) bool {
 	return path == base || strings.HasPrefix(path, strings.TrimSuffix(base, "/")+"/")
 }
 
-// joined appends a tail, which may begin with a slash of its own.
+// joinPath appends tail to path without doubling the slash between them.
 func joinPath(path, tail string) string {
 	if strings.HasPrefix(tail, "/") {
 		path = strings.TrimSuffix(path, "/")
@@ -368,7 +361,7 @@ func joinPath(path, tail string) string {
 	return path + tail
 }
 
-// trackOf is the track behind a query that is not to be passed on, or the slash.
+// trackSuffix returns the track suffix or trailing slash that a player has appended to a query, or "".
 func trackSuffix(query string) string {
 	rest, _, _ := sdp.SplitTrack(query)
 	if rest == query && strings.HasSuffix(query, "/") {

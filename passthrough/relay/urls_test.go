@@ -20,8 +20,7 @@ func newTestMapper(t testing.TB, request, path, link string) *urlMapper {
 	return newURLMapper(request, path, l)
 }
 
-// TestSameName: where viewer and origin call the stream the same, requests go
-// byte by byte as the viewer's Digest has signed them.
+// If the viewer and the origin use the same path, URLs pass through verbatim, as Digest authentication requires.
 func TestUnmappedURLs(t *testing.T) {
 	u := newTestMapper(t, "rtsp://edge:8554/a%20b", "/a b", "rtsp://198.51.100.7:554/a%20b")
 	f := func(in, want string) {
@@ -56,13 +55,12 @@ func TestUnmappedURLs(t *testing.T) {
 	g("", "")
 	g("http://10.0.0.9/", "http://10.0.0.9/")
 
-	u = newTestMapper(t, "/a", "/a", "rtsp://198.51.100.7/a") // a viewer of paths reads paths
+	u = newTestMapper(t, "/a", "/a", "rtsp://198.51.100.7/a") // a viewer that sends bare paths gets bare paths back
 	g("rtsp://10.0.0.9/a/", "/a/")
 	g("rtsp://10.0.0.9?x", "/?x")
 }
 
-// TestMapped: round trips of what real servers name, below a source with a path
-// and credentials of its own.
+// URLs from real servers survive a round trip when the source has its own path and credentials.
 func TestMappedURLs(t *testing.T) {
 	f := func(request, path, link, origin, viewer string) {
 		t.Helper()
@@ -98,7 +96,7 @@ func TestMappedURLs(t *testing.T) {
 	f("rtsp://edge", "/", "rtsp://198.51.100.7/base/", "rtsp://10.0.0.9/base/track1", "rtsp://edge/track1")
 }
 
-// TestMappedRequests: what players make of a mapped stream's URL.
+// The track URLs that real players construct are mapped to the right origin URL.
 func TestMappedRequests(t *testing.T) {
 	const dahua = "rtsp://admin:s3cret@198.51.100.7/cam/realmonitor?channel=1&subtype=0"
 	u := newTestMapper(t, "rtsp://edge/a/%64oor?token=a/b", "/a/door", dahua)
@@ -127,7 +125,7 @@ func TestMappedRequests(t *testing.T) {
 	f("rtsp://edge/x/1", "rtsp://198.51.100.7/p%2Fw/../1")
 }
 
-// BenchmarkLongPath: a viewer cannot make the edge work hard with one line.
+// BenchmarkLongPath checks that a very long URL is cheap to reject.
 func BenchmarkLongPath(b *testing.B) {
 	u := newTestMapper(b, "rtsp://edge/x", "/x", "rtsp://u:p@198.51.100.7/y")
 	in := "rtsp://edge" + strings.Repeat("/.", 4000) + "/x/track1"
@@ -140,8 +138,7 @@ func BenchmarkLongPath(b *testing.B) {
 	}
 }
 
-// TestOutside: what does not belong to the stream, or is no URL of RTSP, never
-// reaches the origin.
+// URLs that are not RTSP or lie outside the stream never reach the origin.
 func TestForeignURLsAreRefused(t *testing.T) {
 	for _, link := range []string{"rtsp://198.51.100.7/cam", "rtsp://u:p@198.51.100.7/cam", "rtsp://198.51.100.7/x?q"} {
 		u := newTestMapper(t, "rtsp://edge/cam", "/cam", link)
@@ -176,13 +173,13 @@ func TestLearn(t *testing.T) {
 		f("/media", false)
 		u.learn("rtsp://10.0.0.9/other/trackID=2")
 		f("/other/trackID=2", true)
-		f("/other", true) // proxy.RequestTarget of the SETUP
+		f("/other", true) // what proxy.RequestTarget returns for that SETUP
 		f("/other/trackID=3", false)
 		u.learn("relative")
 		f("/relative", false)
 		u.learn("rtsp://10.0.0.9/%2f")
 
-		// A base above the stream makes nothing its own but the controls.
+		// Under a base URL above the stream, only the control URLs belong to it.
 		u.learn("rtsp://10.0.0.9/")
 		f("/", true)
 		f("/track1", false)
@@ -200,7 +197,7 @@ func TestLearn(t *testing.T) {
 	}
 }
 
-// TestLearnBounded: an origin that names ever new things does not fill memory.
+// An origin that keeps sending new URLs cannot exhaust memory.
 func TestLearnBounded(t *testing.T) {
 	u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/cam")
 	for i := range 10 * maxLearnedURLs {
@@ -213,7 +210,7 @@ func TestLearnBounded(t *testing.T) {
 	}
 }
 
-// TestBothDirections: requests and answers cross each other.
+// A urlMapper can be used in both directions concurrently. This test relies on the race detector.
 func TestURLMapperConcurrency(t *testing.T) {
 	u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://198.51.100.7/x?q")
 	var wg sync.WaitGroup
@@ -222,8 +219,8 @@ func TestURLMapperConcurrency(t *testing.T) {
 	wg.Wait()
 }
 
-// A request that names no session is about the stream that the gate was asked
-// of, not about what merely stands below it.
+// A request without a session belongs to the authorized stream only for its own path and its control URLs, not for any
+// other subpath.
 func TestOwns(t *testing.T) {
 	f := func(learn []string, path string, want bool) {
 		t.Helper()
@@ -237,7 +234,7 @@ func TestOwns(t *testing.T) {
 	}
 	f(nil, "/live", true)
 	f(nil, "/live/private", false)
-	f(nil, "/live/stream=0", false) // its tracks are not known: the gate is to be asked
+	f(nil, "/live/stream=0", false) // no control URLs are known, so this needs its own authorization
 	f(nil, "/live/private/cam", false)
 	f(nil, "/", false)
 	tracks := []string{"stream=0", "rtsp://origin/media/audio"}

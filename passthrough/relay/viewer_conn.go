@@ -21,58 +21,57 @@ import (
 )
 
 const (
-	// maxUnanswered is how many requests of one connection may be on their way:
-	// who asks faster is not read.
+	// maxPendingRequests limits the pipelined requests of one connection. At the limit, the connection is not read.
 	maxPendingRequests = 16
-	// maxAsked is how many requests of an origin a viewer may owe an answer to.
+	// maxOriginRequests limits the server-to-client requests that await a response from the viewer.
 	maxOriginRequests = 16
 )
 
-// errMoved closes a connection whose viewer asks for another stream: a connection
-// has one rung, chosen once, and players dial again.
+// errStreamChanged closes a connection on which the viewer requests a different stream. The mode is chosen once per
+// connection, and players reconnect.
 var errStreamChanged = errors.New("another stream")
 
-// A conn is a viewer's connection. Requests are read by serve's goroutine; what
-// goes to the viewer is written by it and by the goroutines of legs.
+// A viewerConn is a viewer's RTSP connection. The goroutine that runs serve reads from it. That goroutine and those of
+// the upstream connections write to it.
 type viewerConn struct {
 	relay         *Relay
 	rc            *proxy.RTSPConn
 	log           *zap.Logger
 	in            *rtsp.Reader
-	upstream      atomic.Pointer[upstreamConn] // to the origin; nil before the first request; of serve's goroutine, and of one that moves
-	slots         chan struct{}                // a token for each request not yet answered
+	upstream      atomic.Pointer[upstreamConn] // nil before the first request; set by serve and by migrations
+	slots         chan struct{}                // semaphore with one token per pending request
 	wg            sync.WaitGroup
-	closed        atomic.Bool  // the viewer's end is closed; sessions over UDP may live on
-	lastActive    moment.Time  // the viewer's last request, or that end
-	frameBuf      []byte       // scratch of serve's goroutine
-	writeDeadline moment.Time  // of writes
-	writing       atomic.Int32 // how many are writing
-	lastBlocked   moment.Time  // the last write that had to wait
+	closed        atomic.Bool // the socket is closed; UDP sessions may continue
+	lastActive    moment.Time // time of the last request, or of the disconnect
+	frameBuf      []byte      // scratch buffer of the serve goroutine
+	writeDeadline moment.Time
+	writing       atomic.Int32 // number of writes in progress
+	lastBlocked   moment.Time  // end of the last write that blocked
 
-	cancel context.CancelFunc // of serve's context
+	cancel context.CancelFunc // cancels the context of serve
 
 	// crashed ends after a panic on any goroutine of the connection. Resources that the failed goroutine may have
 	// held are released by functions registered on it.
 	crashed     context.Context
 	markCrashed context.CancelFunc
 
-	aborted     chan struct{} // closed by hangUp
+	aborted     chan struct{} // closed by abort
 	abortOnce   sync.Once
-	abortReason string // why; read it after hung
+	abortReason string // valid once aborted is closed
 
 	mu             sync.Mutex
-	queue          []*exchange // not yet answered, in the order in which they came
-	flushing       bool        // somebody writes answers
-	flushed        *sync.Cond  // when he has; on mu
-	cseq           int         // of our requests to the viewer
+	queue          []*exchange // requests without a written response, in order of arrival
+	flushing       bool        // a goroutine is writing responses
+	flushed        *sync.Cond  // signaled when flushing ends; uses mu
+	cseq           int         // last CSeq of a request sent to the viewer
 	originRequests map[string]originRequest
-	channels       [256]bool // the viewer's interleaved channels that are in use
+	channels       [256]bool // interleaved channels in use on this connection
 }
 
-// An asking is a request of an origin that the viewer has not answered yet.
+// An originRequest is a server-to-client request that awaits the viewer's response.
 type originRequest struct {
 	upstream *upstreamConn
-	cseq     string // the origin's
+	cseq     string // CSeq used by the origin
 }
 
 func newViewerConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *viewerConn {
@@ -84,8 +83,8 @@ func newViewerConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *vie
 	return c
 }
 
-// serve returns when the connection and the sessions made on it have ended. ctx
-// is the one that c can cancel.
+// serve handles the connection and returns when it and all of its sessions have ended. ctx must be the context that
+// c.cancel cancels.
 func (c *viewerConn) serve(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { c.abort("its time is over") })()
 	c.guard(func() {
@@ -155,7 +154,7 @@ func (c *viewerConn) releaseAfterPanic() {
 	}
 }
 
-// why is the reason for which the connection and its sessions end.
+// closeReason returns the reason why the connection and its sessions are ending.
 func (c *viewerConn) closeReason() string {
 	select {
 	case <-c.aborted:
@@ -165,7 +164,7 @@ func (c *viewerConn) closeReason() string {
 	}
 }
 
-// hangUp ends the connection and all its sessions; only the first reason counts.
+// abort closes the connection and ends all of its sessions. Only the first reason is kept.
 func (c *viewerConn) abort(reason string) {
 	c.abortOnce.Do(func() {
 		c.abortReason = reason
@@ -177,7 +176,7 @@ func (c *viewerConn) abort(reason string) {
 
 func (c *viewerConn) viewerIP() netip.Addr { return addrOf(c.rc.RemoteAddr()) }
 
-// secure reports whether nothing may leave in the clear.
+// isSecure reports whether the viewer uses TLS, in which case media must not be sent over UDP.
 func (c *viewerConn) isSecure() bool { return c.rc.Viewer.Secure }
 
 func (c *viewerConn) readLoop(ctx context.Context) error {
@@ -206,14 +205,14 @@ func (c *viewerConn) readLoop(ctx context.Context) error {
 	}
 }
 
-// request takes one request; an error ends the connection.
+// handleRequest processes one request from the viewer. An error closes the connection.
 func (c *viewerConn) handleRequest(ctx context.Context, req *wire.Request) error {
 	select {
 	case c.slots <- struct{}{}:
 	case <-c.aborted:
 		return io.EOF
 	}
-	c.lastActive.Store(time.Now()) // some players keep a session alive without naming it
+	c.lastActive.Store(time.Now()) // some players send keep-alives without a Session header
 	c.rc.Viewer.Taken.StripRequest(req)
 	ex := &exchange{conn: c, req: req}
 	c.mu.Lock()
@@ -232,14 +231,13 @@ func (c *viewerConn) handleRequest(ctx context.Context, req *wire.Request) error
 	return nil
 }
 
-// offend tells the gate of what nobody can make sense of. It has looked at
-// credentials before the first rung, and is not asked again here: a connection has
-// one stream.
+// reportAbuse reports a malformed request to admission control. Credentials are not rechecked here: they were verified
+// before the mode was chosen, and a connection serves only one stream.
 func (c *viewerConn) reportAbuse() {
 	c.relay.Env.Gate.Offend(c.rc.Viewer.Addr.Addr(), proxy.BadRequest)
 }
 
-// refuse answers a request that no origin answers.
+// refuse responds to a request with an error generated by the edge.
 func (c *viewerConn) refuse(ex *exchange, r *proxy.Refusal) {
 	ex.dropSetup()
 	c.relay.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
@@ -251,7 +249,7 @@ func (c *viewerConn) refuse(ex *exchange, r *proxy.Refusal) {
 	c.respond(ex, res)
 }
 
-// forward brings a request to the origin, or answers it here.
+// forward routes a request to the right upstream connection, or responds to it locally.
 func (c *viewerConn) forward(ctx context.Context, ex *exchange) error {
 	if err := c.validate(ex.req); err != nil {
 		return err
@@ -263,7 +261,7 @@ func (c *viewerConn) forward(ctx context.Context, ex *exchange) error {
 		}
 		ex.session.keepalive.touchFrom(c)
 		ex.upstream = ex.session.upstream()
-		if ex.req.Method == "SETUP" { // another stream's track in this session would be one the gate was not asked about
+		if ex.req.Method == "SETUP" { // reject tracks of other streams, which admission control has not authorized
 			if path, _, err := proxy.RequestTarget(ex.req); err != nil || !ex.upstream.urls.owns(path) {
 				return &proxy.Refusal{Reason: proxy.NotFound, Err: err}
 			}
@@ -287,10 +285,10 @@ func (c *viewerConn) forward(ctx context.Context, ex *exchange) error {
 	return c.forwardSessionless(ctx, ex)
 }
 
-// vet refuses what never goes to an origin.
+// validate rejects requests that must never reach an origin.
 func (c *viewerConn) validate(req *wire.Request) error {
 	switch {
-	case req.Header.Get("CSeq") == "", req.Header.Count("Session") > 1: // who reads the other one?
+	case req.Header.Get("CSeq") == "", req.Header.Count("Session") > 1: // the origin might use the other Session header
 		return &proxy.Refusal{Reason: proxy.BadRequest}
 	case req.Method == "ANNOUNCE" || req.Method == "RECORD":
 		return &proxy.Refusal{Reason: proxy.ReadOnly}
@@ -302,7 +300,7 @@ func (c *viewerConn) validate(req *wire.Request) error {
 	return nil
 }
 
-// local answers what names no stream: it is the edge that is asked.
+// respondLocally handles a request for "*", which addresses the edge rather than a stream.
 func (c *viewerConn) respondLocally(ex *exchange) error {
 	if ex.req.Method != "OPTIONS" {
 		return &proxy.Refusal{Reason: proxy.BadRequest}
@@ -314,14 +312,14 @@ func (c *viewerConn) respondLocally(ex *exchange) error {
 	return nil
 }
 
-// answer gives a request its answer. Answers leave in the order of the requests
-// (RFC 2326 §9.1), whichever origin or whoever here they come from.
+// respond queues the response to a request and writes all responses that are ready. Responses are written in request
+// order (RFC 2326 §9.1), whichever origin or goroutine produced them.
 func (c *viewerConn) respond(ex *exchange, res *wire.Response) {
 	encoded := res.Append(nil)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ex.response = encoded
-	for c.flushing { // by another, who takes this one along: media may not overtake it
+	for c.flushing { // wait for the current writer, so that the caller's media cannot overtake the response
 		c.flushed.Wait()
 	}
 	c.flushing = true
@@ -344,8 +342,8 @@ func (c *viewerConn) writeResponse(b []byte) {
 	c.write(b)
 }
 
-// write writes to the viewer; whole calls come one after another. A viewer who
-// takes nothing for the lag is let go.
+// write sends b to the viewer. Concurrent calls do not interleave. A viewer that accepts no data for Options.Lag is
+// disconnected.
 func (c *viewerConn) write(b []byte) {
 	if len(b) == 0 || c.closed.Load() {
 		return
@@ -363,14 +361,13 @@ func (c *viewerConn) write(b []byte) {
 	}
 }
 
-// holds reports whether the viewer keeps those waiting who have something for him,
-// or has lately.
+// isBackpressured reports whether a write to the viewer is in progress or has recently blocked.
 func (c *viewerConn) isBackpressured() bool {
 	return c.writing.Load() > 0 || time.Since(c.lastBlocked.Load()) < c.relay.opts.Timeout
 }
 
-// extend gives the next write most of the lag at least: to set a deadline for each
-// would cost as much as to hand a picture on.
+// extendDeadline makes sure that at least 3/4 of Options.Lag remains until the write deadline. Setting a deadline for
+// every write would cost as much as forwarding a frame.
 func (c *viewerConn) extendDeadline(now time.Time) {
 	lag := c.relay.opts.Lag
 	if c.writeDeadline.Load().Sub(now) > lag*3/4 {
@@ -378,11 +375,11 @@ func (c *viewerConn) extendDeadline(now time.Time) {
 	}
 	until := now.Add(lag)
 	c.writeDeadline.Store(until)
-	c.rc.SetWriteDeadline(until) //nolint:errcheck // the write says it
+	c.rc.SetWriteDeadline(until) //nolint:errcheck // the write reports the error
 }
 
-// ask passes a request of an origin on to the viewer, and reports whether it
-// could: he may have gone, or owe too many answers.
+// forwardOriginRequest sends a server-to-client request on to the viewer. It returns false if the viewer has
+// disconnected or has too many such requests outstanding.
 func (c *viewerConn) forwardOriginRequest(uc *upstreamConn, req *wire.Request) bool {
 	c.mu.Lock()
 	if len(c.originRequests) >= maxOriginRequests || c.closed.Load() {
@@ -399,7 +396,7 @@ func (c *viewerConn) forwardOriginRequest(uc *upstreamConn, req *wire.Request) b
 	return true
 }
 
-// reply passes the viewer's answer on to the origin that asked.
+// handleResponse forwards the viewer's response to the origin that sent the request.
 func (c *viewerConn) handleResponse(res *wire.Response) {
 	number := res.Header.Get("CSeq")
 	c.mu.Lock()
@@ -411,7 +408,7 @@ func (c *viewerConn) handleResponse(res *wire.Response) {
 	}
 }
 
-// frame passes interleaved data on: receiver reports, or a back channel.
+// handleFrame forwards an interleaved frame from the viewer to the origin: RTCP receiver reports or back-channel media.
 func (c *viewerConn) handleFrame(f *wire.Frame) {
 	uc := c.upstream.Load()
 	if uc == nil {
@@ -426,8 +423,8 @@ func (c *viewerConn) handleFrame(f *wire.Frame) {
 	}
 }
 
-// claim takes a pair of the viewer's channels: the ones he wants, or the next
-// that are free. It reports false if there are none.
+// claimChannels reserves a pair of interleaved channels on the viewer's connection, preferably want. It returns false
+// if none is free.
 func (c *viewerConn) claimChannels(want [2]int) ([2]int, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -440,8 +437,7 @@ func (c *viewerConn) releaseChannels(pair [2]int) {
 	releasePair(&c.channels, pair)
 }
 
-// claimPair marks two channels as used: those wanted if they are free, else the
-// next even one and the one behind it.
+// claimPair marks two channels as used: want if both are free, and otherwise the lowest free even-odd pair.
 func claimPair(used *[256]bool, want [2]int) ([2]int, bool) {
 	ok := func(p [2]int) bool {
 		return p[0] >= 0 && p[0] < 256 && p[1] >= 0 && p[1] < 256 && !used[p[0]] && !used[p[1]]

@@ -15,8 +15,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// TestConnAnswers: answers leave in the order of the requests, and who has given
-// one may go on only when it has left: media behind it is the next he writes.
+// Responses are written in request order. respond returns only once a ready response has been written, so that media
+// cannot overtake it.
 func TestResponsesKeepOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
@@ -35,9 +35,9 @@ func TestResponsesKeepOrder(t *testing.T) {
 			c.respond(all[n], &wire.Response{Code: 200 + n})
 			gone <- n
 		}
-		give(2) // too early: it waits, nobody else does
+		give(2) // out of order: queued without blocking
 		<-gone
-		go give(0) // stuck: nobody reads
+		go give(0) // blocks, because the viewer is not reading
 		synctest.Wait()
 		go give(1)
 		synctest.Wait()

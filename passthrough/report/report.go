@@ -1,4 +1,5 @@
-// Package report is what agents tell edges of their origins, in 20 bytes or so, and what edges make of it.
+// Package report defines the status message of about 20 bytes that agents send to edges, and the discovered origin that
+// edges derive from it.
 package report
 
 import (
@@ -10,37 +11,36 @@ import (
 	"weir/proxy"
 )
 
-// Topic is what agents tell their reports under (proxy.Peers).
+// Topic is the gossip topic of agent reports (see proxy.Peers).
 const Topic = "origin"
 
-// TTL is how long a report counts. What is older is not known any more, which
-// is not the same as idle.
+// TTL is the lifetime of a report. After it expires, the origin's load is unknown rather than zero.
 const TTL = 10 * time.Second
 
-// A Report is what an agent tells of its origin.
+// A Report is an origin's health and load as measured by its agent.
 type Report struct {
-	Sessions int           `json:"sessions"`             // connections to the origin's ports, whoever they are from
-	Rate     proxy.BitRate `json:"sent_bits_per_second"` // what the origin's machine sends, all of it
-	Load     float64       `json:"load"`                 // of the machine: the busiest of CPU, pressure and capacity; 1 is full
-	Well     uint32        `json:"well"`                 // a bit for each service of its Identity, by its place: the agent's probe of it works
+	Sessions int           `json:"sessions"`             // connections to the origin's ports from any client
+	Rate     proxy.BitRate `json:"sent_bits_per_second"` // total outgoing bit rate of the host
+	Load     float64       `json:"load"`                 // utilization of the host's busiest resource, from 0 to 1
+	Well     uint32        `json:"well"`                 // bit i is set if the agent's i-th service is healthy
 
-	Draining  bool `json:"draining"`            // an operator took it out of rotation: nobody new is to go there
-	Uncounted bool `json:"uncounted,omitempty"` // Sessions is not known on this machine, which is not the same as none
+	Draining  bool `json:"draining"`            // an operator has taken the origin out of rotation
+	Uncounted bool `json:"uncounted,omitempty"` // the host cannot count connections, so Sessions is unknown
 }
 
 const reportVersion = 1
 
-// The flags of a report; a later version may have more.
+// Flag bits of a report. Later versions may add more.
 const (
 	flagDraining = 1 << iota
 	flagUncounted
 )
 
-// errReport is all that is said of what is no report.
+// errReport is returned for any malformed report.
 var errReport = errors.New("not a report of an origin")
 
-// Append encodes a report behind b: a version, load in 255ths, flags, and three numbers
-// as varints. Later versions may append to it.
+// Append appends the encoded report to b: one byte each for the version, the load in 255ths and the flags, then three
+// varints. Later versions may add fields at the end.
 func (r Report) Append(b []byte) []byte {
 	load := byte(math.Round(min(max(r.Load, 0), 1) * math.MaxUint8))
 	b = append(b, reportVersion, load, r.flags())
@@ -59,7 +59,7 @@ func (r Report) flags() (b byte) {
 	return b
 }
 
-// Parse decodes a report.
+// Parse decodes a report written by [Report.Append].
 func Parse(b []byte) (r Report, err error) {
 	if len(b) < 3 || b[0] < reportVersion {
 		return Report{}, errReport
@@ -79,16 +79,16 @@ func Parse(b []byte) (r Report, err error) {
 	return r, nil
 }
 
-// A Found is an origin that was discovered: a service of an origin that has an agent.
+// A DiscoveredOrigin is one service of an origin, as announced by its agent.
 type DiscoveredOrigin struct {
-	Node     string   // the agent's name
-	URL      string   // rtsp://10.0.0.1:554
-	Paths    []string // prefixes that it serves; none for all
-	Weight   int      // 1 and more
-	Capacity int      // sessions at once; 0 for not known
-	Draining bool     // its own word: nobody new is to go there
-	Gone     bool     // its agent has said goodbye: as draining, but an -origin is as without an agent
-	Silent   bool     // gossip does not reach its agent, which need not mean anything
-	Unwell   bool     // its agent's probe fails; false if there is no report
-	Report   *Report  // nil: there is none, or it is too old
+	Node     string   // name of the agent
+	URL      string   // for example rtsp://10.0.0.1:554
+	Paths    []string // path prefixes that it serves; empty means all
+	Weight   int      // load-balancing weight, at least 1
+	Capacity int      // session limit; 0 if unknown
+	Draining bool     // out of rotation according to its agent
+	Gone     bool     // the agent has shut down; treated as draining, unless it is also an -origin
+	Silent   bool     // gossip cannot reach the agent; the origin may still work
+	Unwell   bool     // the agent's probe fails; false if there is no report
+	Report   *Report  // nil if there is none or it has expired
 }
