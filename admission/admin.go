@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	fewBans  = 100    // listed if nobody says how many
-	manyBans = 10_000 // listed at most
+	defaultListLimit = 100    // listed if nobody says how many
+	maxListLimit     = 10_000 // listed at most
 )
 
 var _ proxy.AdminProvider = (*Gate)(nil)
@@ -58,7 +58,7 @@ func adminHelp(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (g *Gate) listBans(w http.ResponseWriter, r *http.Request) {
-	limit, err := limitOf(r)
+	limit, err := parseLimit(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -71,57 +71,57 @@ func (g *Gate) listBans(w http.ResponseWriter, r *http.Request) {
 	}{}
 	now := time.Now()
 	list.Bans, list.More = g.bans.list(limit, now)
-	if own, more := g.ordered.list(limit, now); len(own) > 0 {
+	if own, more := g.manualBans.list(limit, now); len(own) > 0 {
 		list.Bans = append(own, list.Bans...)
 		list.More = list.More || more || len(list.Bans) > limit
 		list.Bans = list.Bans[:min(limit, len(list.Bans))]
 	}
-	list.Elsewhere = g.bans.hinted(now)
-	adminAnswer(w, list)
+	list.Elsewhere = g.bans.remoteLen(now)
+	writeJSON(w, list)
 }
 
 // limitOf is how many things a list is to have.
-func limitOf(r *http.Request) (int, error) {
+func parseLimit(r *http.Request) (int, error) {
 	l := r.URL.Query().Get("limit")
 	if l == "" {
-		return fewBans, nil
+		return defaultListLimit, nil
 	}
 	limit, err := strconv.Atoi(l)
-	if err != nil || limit < 1 || limit > manyBans {
-		return 0, fmt.Errorf("a limit is a number from 1 to %d", manyBans)
+	if err != nil || limit < 1 || limit > maxListLimit {
+		return 0, fmt.Errorf("a limit is a number from 1 to %d", maxListLimit)
 	}
 	return limit, nil
 }
 
 func (g *Gate) liftBan(w http.ResponseWriter, r *http.Request) {
-	if p, err := bannedPrefix(r.PathValue("addr")); err == nil && g.ordered.lift(p) {
-		if c, err := bannedClient(r.PathValue("addr")); err == nil {
+	if p, err := parseBanPrefix(r.PathValue("addr")); err == nil && g.manualBans.lift(p) {
+		if c, err := parseBanClient(r.PathValue("addr")); err == nil {
 			g.bans.lift(c, time.Now())
 		}
 		g.log.Info("ban lifted", zap.Stringer("address", p))
-		adminAnswer(w, map[string]string{"lifted": shownPrefix(p)})
+		writeJSON(w, map[string]string{"lifted": formatPrefix(p)})
 		return
 	}
-	c, err := bannedClient(r.PathValue("addr"))
+	c, err := parseBanClient(r.PathValue("addr"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	if !g.bans.lift(c, time.Now()) {
-		http.Error(w, shownClient(c)+" is not banned on this node", http.StatusNotFound)
+		http.Error(w, formatClient(c)+" is not banned on this node", http.StatusNotFound)
 		return
 	}
-	g.log.Info("ban lifted", zap.String("address", shownClient(c)))
-	adminAnswer(w, map[string]string{"lifted": shownClient(c)})
+	g.log.Info("ban lifted", zap.String("address", formatClient(c)))
+	writeJSON(w, map[string]string{"lifted": formatClient(c)})
 }
 
-func adminAnswer(w http.ResponseWriter, v any) {
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(v) //nolint:errcheck // the operator has left
 }
 
 // bannedClient reads an address, or what shownClient writes.
-func bannedClient(s string) (netip.Addr, error) {
+func parseBanClient(s string) (netip.Addr, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return addresses.Client(a), nil
 	}
@@ -133,7 +133,7 @@ func bannedClient(s string) (netip.Addr, error) {
 }
 
 // shownClient is a client as operators see it.
-func shownClient(c netip.Addr) string {
+func formatClient(c netip.Addr) string {
 	if c.Is4() {
 		return c.String()
 	}
@@ -152,7 +152,7 @@ type banStatus struct {
 
 // list has the latest bans first, at most limit of them; more says that there are
 // others. It is never nil.
-func (b *bans) list(limit int, now time.Time) (list []banStatus, more bool) {
+func (b *banTable) list(limit int, now time.Time) (list []banStatus, more bool) {
 	list = []banStatus{}
 	if b == nil {
 		return list, false
@@ -167,14 +167,14 @@ func (b *bans) list(limit int, now time.Time) (list []banStatus, more bool) {
 		case len(list) == limit:
 			return list, true
 		}
-		list = append(list, banStatus{Address: shownClient(c), Left: ban.until.Sub(now).Seconds(), Times: ban.times, Elsewhere: b.elsewhere(c, now)})
+		list = append(list, banStatus{Address: formatClient(c), Left: ban.until.Sub(now).Seconds(), Times: ban.times, Elsewhere: b.remoteBanCount(c, now)})
 	}
 	return list, false
 }
 
 // lift ends a client's ban, the next of which is a first one again, and reports
 // whether there was one.
-func (b *bans) lift(c netip.Addr, now time.Time) bool {
+func (b *banTable) lift(c netip.Addr, now time.Time) bool {
 	if b == nil {
 		return false
 	}
@@ -185,6 +185,6 @@ func (b *bans) lift(c netip.Addr, now time.Time) bool {
 		return false
 	}
 	b.changed = true
-	b.watched.Remove(c)
+	b.offenders.Remove(c)
 	return b.banned.Remove(c)
 }

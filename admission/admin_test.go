@@ -12,12 +12,12 @@ import (
 )
 
 // adminOf asks the door of g, and wants an answer of a status with something in it.
-func adminOf(t *testing.T, g *Gate) func(method, target string, code int, want string) {
-	door := g.Admin()
+func adminChecker(t *testing.T, g *Gate) func(method, target string, code int, want string) {
+	api := g.Admin()
 	return func(method, target string, code int, want string) {
 		t.Helper()
 		w := httptest.NewRecorder()
-		door.ServeHTTP(w, httptest.NewRequest(method, target, nil))
+		api.ServeHTTP(w, httptest.NewRequest(method, target, nil))
 		if got := w.Body.String(); w.Code != code || !strings.Contains(got, want) {
 			t.Errorf("%s %s: %d %q, want %d with %q", method, target, w.Code, got, code, want)
 		}
@@ -28,8 +28,8 @@ func adminOf(t *testing.T, g *Gate) func(method, target string, code int, want s
 // begins anew.
 func TestAdminBans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.ban=3")
-		f := adminOf(t, g)
+		g := newTestGate(t, "-admission.ban=3")
+		f := adminChecker(t, g)
 		ban := func(text string) {
 			for range 3 {
 				g.Offend(netip.MustParseAddr(text), proxy.BadRequest)
@@ -68,12 +68,12 @@ func TestAdminBans(t *testing.T) {
 
 // TestAdminListIsBounded, however many are banned.
 func TestAdminListIsBounded(t *testing.T) {
-	g := gateOf(t, "-admission.ban=1")
-	f := adminOf(t, g)
-	for n := range uint32(manyBans + 1) {
+	g := newTestGate(t, "-admission.ban=1")
+	f := adminChecker(t, g)
+	for n := range uint32(maxListLimit + 1) {
 		g.Offend(addr4(n+1), proxy.BadRequest)
 	}
-	for target, want := range map[string]int{"/bans": fewBans, "/bans?limit=7": 7, "/bans?limit=10000": manyBans} {
+	for target, want := range map[string]int{"/bans": defaultListLimit, "/bans?limit=7": 7, "/bans?limit=10000": maxListLimit} {
 		w := httptest.NewRecorder()
 		g.Admin().ServeHTTP(w, httptest.NewRequest("GET", target, nil))
 		if n := strings.Count(w.Body.String(), `"address"`); n != want {
@@ -83,8 +83,8 @@ func TestAdminListIsBounded(t *testing.T) {
 	}
 }
 
-func TestAdminMistakes(t *testing.T) {
-	f := adminOf(t, gateOf(t)) // nobody is ever banned
+func TestAdminBansInvalidRequests(t *testing.T) {
+	f := adminChecker(t, newTestGate(t)) // nobody is ever banned
 	f("GET", "/", 200, "bans")
 	f("GET", "/bans", 200, `{"bans":[],"more":false}`)
 	f("DELETE", "/bans/192.0.2.1", 404, "not banned")

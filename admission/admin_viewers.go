@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	banFor   = 24 * time.Hour // unless the operator says for how long
-	expelFor = time.Minute    // likewise
+	defaultBanDuration  = 24 * time.Hour // unless the operator says for how long
+	defaultKickDuration = time.Minute    // likewise
 )
 
 var (
-	errExpelled = errors.New("an operator has thrown out the viewer")
+	errKicked   = errors.New("an operator has thrown out the viewer")
 	errDraining = errors.New("draining, as an operator has ordered")
 )
 
@@ -35,20 +35,20 @@ var (
 //	PUT, DELETE /drain   tells load balancers to send nobody here, or that all is as before
 func (g *Gate) routeViewers(mux *http.ServeMux) {
 	mux.HandleFunc("GET /viewers", g.listViewers)
-	mux.HandleFunc("DELETE /viewers/{id}", g.expelViewer)
-	mux.HandleFunc("PUT /bans/{addr...}", g.orderBan)
+	mux.HandleFunc("DELETE /viewers/{id}", g.kickViewer)
+	mux.HandleFunc("PUT /bans/{addr...}", g.addBan)
 	mux.HandleFunc("GET /streams", g.listStreams)
-	mux.HandleFunc("GET /drain", g.answerDrain)
-	mux.HandleFunc("PUT /drain", g.drain)
-	mux.HandleFunc("DELETE /drain", g.drain)
+	mux.HandleFunc("GET /drain", g.getDrain)
+	mux.HandleFunc("PUT /drain", g.setDrain)
+	mux.HandleFunc("DELETE /drain", g.setDrain)
 }
 
 func (g *Gate) listViewers(w http.ResponseWriter, r *http.Request) {
-	limit, err := limitOf(r)
+	limit, err := parseLimit(r)
 	q := r.URL.Query()
-	want := wish{user: q.Get("user")}
+	want := viewerFilter{user: q.Get("user")}
 	if a := q.Get("address"); a != "" && err == nil {
-		if want.within, err = parsePrefix(a); err != nil {
+		if want.prefix, err = parsePrefix(a); err != nil {
 			err = fmt.Errorf("%.60q is no address or prefix", a)
 		}
 	}
@@ -59,54 +59,54 @@ func (g *Gate) listViewers(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	list, total := g.ledger.list(want, limit)
-	adminAnswer(w, struct {
+	list, total := g.slots.list(want, limit)
+	writeJSON(w, struct {
 		Viewers []viewerStatus `json:"viewers"`
 		Total   int            `json:"total"`
 		More    bool           `json:"more"`
 	}{list, total, total > len(list)})
 }
 
-func (g *Gate) expelViewer(w http.ResponseWriter, r *http.Request) {
-	d, err := spanOf(r, expelFor)
+func (g *Gate) kickViewer(w http.ResponseWriter, r *http.Request) {
+	d, err := parseForDuration(r, defaultKickDuration)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	who, ends, ok := g.ledger.expel(r.PathValue("id"), time.Now().Add(d))
+	client, served, ok := g.slots.kick(r.PathValue("id"), time.Now().Add(d))
 	if !ok {
 		http.Error(w, "no viewer has this ID any more", http.StatusNotFound)
 		return
 	}
-	for _, s := range ends {
+	for _, s := range served {
 		s.End()
 	}
-	g.log.Info("viewer thrown out", zap.String("address", who.Address), zap.String("user", who.User), zap.String("path", who.Path), zap.Duration("for", d))
-	adminAnswer(w, map[string]viewerStatus{"expelled": who})
+	g.log.Info("viewer thrown out", zap.String("address", client.Address), zap.String("user", client.User), zap.String("path", client.Path), zap.Duration("for", d))
+	writeJSON(w, map[string]viewerStatus{"expelled": client})
 }
 
-func (g *Gate) orderBan(w http.ResponseWriter, r *http.Request) {
-	p, err := bannedPrefix(r.PathValue("addr"))
-	d, errFor := spanOf(r, banFor)
+func (g *Gate) addBan(w http.ResponseWriter, r *http.Request) {
+	p, err := parseBanPrefix(r.PathValue("addr"))
+	d, errFor := parseForDuration(r, defaultBanDuration)
 	if err = cmp.Or(err, errFor); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if p.IsSingleIP() && g.ordered.spared.has(p.Addr()) {
-		http.Error(w, shownPrefix(p)+" is an edge or a load balancer, behind which are many viewers", http.StatusConflict)
+	if p.IsSingleIP() && g.manualBans.exempt.contains(p.Addr()) {
+		http.Error(w, formatPrefix(p)+" is an edge or a load balancer, behind which are many viewers", http.StatusConflict)
 		return
 	}
-	if err := g.ordered.add(p, d, time.Now()); err != nil {
+	if err := g.manualBans.add(p, d, time.Now()); err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
 	g.log.Info("address banned by an operator", zap.Stringer("address", p), zap.Duration("for", d))
-	g.review()
-	adminAnswer(w, map[string]string{"banned": shownPrefix(p)})
+	g.recheckViewers()
+	writeJSON(w, map[string]string{"banned": formatPrefix(p)})
 }
 
 // bannedPrefix reads a prefix, or an address, which in IPv6 stands for its /64.
-func bannedPrefix(s string) (netip.Prefix, error) {
+func parseBanPrefix(s string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		c := addresses.Client(a)
 		return netip.PrefixFrom(c, min(c.BitLen(), 64)), nil
@@ -119,14 +119,14 @@ func bannedPrefix(s string) (netip.Prefix, error) {
 }
 
 // spanOf reads how long something is to hold.
-func spanOf(r *http.Request, otherwise time.Duration) (time.Duration, error) {
+func parseForDuration(r *http.Request, otherwise time.Duration) (time.Duration, error) {
 	s := r.URL.Query().Get("for")
 	if s == "" {
 		return otherwise, nil
 	}
 	d, err := time.ParseDuration(s)
-	if err != nil || d < time.Second || d > longestOrdered {
-		return 0, fmt.Errorf("for=%.60q is not a duration from 1s to %v", s, longestOrdered)
+	if err != nil || d < time.Second || d > maxManualBanDuration {
+		return 0, fmt.Errorf("for=%.60q is not a duration from 1s to %v", s, maxManualBanDuration)
 	}
 	return d, nil
 }
@@ -139,21 +139,21 @@ type streamStatus struct {
 }
 
 func (g *Gate) listStreams(w http.ResponseWriter, r *http.Request) {
-	limit, err := limitOf(r)
+	limit, err := parseLimit(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	all := g.ledger.watched()
+	all := g.slots.streamStatuses()
 	slices.SortFunc(all, func(a, b streamStatus) int { return cmp.Or(b.Viewers-a.Viewers, cmp.Compare(a.Path, b.Path)) })
-	adminAnswer(w, struct {
+	writeJSON(w, struct {
 		Streams []streamStatus `json:"streams"`
 		Total   int            `json:"total"`
 		More    bool           `json:"more"`
 	}{all[:min(limit, len(all))], len(all), len(all) > limit})
 }
 
-func (l *ledger) watched() []streamStatus {
+func (l *slotTable) streamStatuses() []streamStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make([]streamStatus, 0, len(l.streams))
@@ -165,17 +165,17 @@ func (l *ledger) watched() []streamStatus {
 
 // drain changes what load balancers are told. Nobody is refused, and nobody has to leave: viewers who come all the
 // same would only see an error.
-func (g *Gate) drain(w http.ResponseWriter, r *http.Request) {
+func (g *Gate) setDrain(w http.ResponseWriter, r *http.Request) {
 	on := r.Method == http.MethodPut
-	if g.drains.Swap(on) != on {
+	if g.draining.Swap(on) != on {
 		g.log.Info("an operator changes whether this node drains", zap.Bool("draining", on))
 	}
-	g.answerDrain(w, r)
+	g.getDrain(w, r)
 }
 
-func (g *Gate) answerDrain(w http.ResponseWriter, _ *http.Request) {
-	adminAnswer(w, map[string]bool{"draining": g.drains.Load()})
+func (g *Gate) getDrain(w http.ResponseWriter, _ *http.Request) {
+	writeJSON(w, map[string]bool{"draining": g.draining.Load()})
 }
 
 // Drains reports whether an operator has ordered that nobody new is to be sent here.
-func (g *Gate) Drains() bool { return g.drains.Load() }
+func (g *Gate) Drains() bool { return g.draining.Load() }

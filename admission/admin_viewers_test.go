@@ -15,7 +15,7 @@ import (
 )
 
 // orders asks the operators' door of a gate for something, and reads the answer.
-func orders[T any](t *testing.T, g *Gate, method, target string, code int) (answer T) {
+func adminJSON[T any](t *testing.T, g *Gate, method, target string, code int) (answer T) {
 	t.Helper()
 	w := httptest.NewRecorder()
 	g.Admin().ServeHTTP(w, httptest.NewRequest(method, target, nil))
@@ -30,7 +30,7 @@ func orders[T any](t *testing.T, g *Gate, method, target string, code int) (answ
 	return answer
 }
 
-type listed struct {
+type viewerList struct {
 	Viewers []viewerStatus
 	Total   int
 	More    bool
@@ -38,24 +38,24 @@ type listed struct {
 
 // TestThrowOut: an operator finds a viewer in the list and throws them out. A player that comes back at
 // once stays outside for a minute; others, and other streams, are not concerned.
-func TestThrowOut(t *testing.T) {
+func TestKickViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t)
+		g := newTestGate(t)
 		for _, protocol := range []string{"rtsp", "http"} {
 			v := proxytest.NewViewer(protocol, "/cam/index.m3u8", 1)
 			v.Subject = "ann"
-			s, ticket := served(t, g, v)
+			s, ticket := admitServed(t, g, v)
 			ticket.Sent(700)
-			g.ledger.sample(time.Now())
+			g.slots.sample(time.Now())
 			ticket.Sent(50)
-			all := orders[listed](t, g, "GET", "/viewers?address=10.0.0.0/30&path=/cam", 200)
+			all := adminJSON[viewerList](t, g, "GET", "/viewers?address=10.0.0.0/30&path=/cam", 200)
 			if all.Total != 1 || all.Viewers[0].Bytes != 750 || all.Viewers[0].Address != "10.0.0.1" || all.Viewers[0].Protocol != protocol {
 				t.Fatalf("%s: the list is %+v", protocol, all)
 			}
-			orders[any](t, g, "DELETE", "/viewers/"+all.Viewers[0].ID, 200)
-			orders[any](t, g, "DELETE", "/viewers/"+all.Viewers[0].ID, 404)
-			if s.ends.Load() != 1 || g.ledger.len() != 0 {
-				t.Errorf("%s: ended %d times, %d are in", protocol, s.ends.Load(), g.ledger.len())
+			adminJSON[any](t, g, "DELETE", "/viewers/"+all.Viewers[0].ID, 200)
+			adminJSON[any](t, g, "DELETE", "/viewers/"+all.Viewers[0].ID, 404)
+			if s.ends.Load() != 1 || g.slots.len() != 0 {
+				t.Errorf("%s: ended %d times, %d are in", protocol, s.ends.Load(), g.slots.len())
 			}
 			ticket.Close()
 			f := func(path string, n int, want proxy.Reason) {
@@ -69,22 +69,22 @@ func TestThrowOut(t *testing.T) {
 			f("/cam/index.m3u8", 1, proxy.Banned)
 			f("/cam/index.m3u8", 2, "")
 			f("/other/index.m3u8", 1, "")
-			time.Sleep(expelFor)
+			time.Sleep(defaultKickDuration)
 			f("/cam/index.m3u8", 1, "")
 			time.Sleep(time.Minute)
-			g.ledger.sample(time.Now())
+			g.slots.sample(time.Now())
 		}
 	})
 }
 
 // TestOrderedBan: who is banned by an operator is out at once, and stays out until the ban is over or lifted.
-func TestOrderedBan(t *testing.T) {
+func TestManualBan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t) // without -admission.ban
-		defer running(g)()
-		s, ticket := served(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
-		other, _ := served(t, g, proxytest.NewViewer("rtsp", "/cam", 9))
-		orders[any](t, g, "PUT", "/bans/10.0.0.0/29?for=1h", 200)
+		g := newTestGate(t) // without -admission.ban
+		defer startGate(g)()
+		s, ticket := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
+		other, _ := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 9))
+		adminJSON[any](t, g, "PUT", "/bans/10.0.0.0/29?for=1h", 200)
 		if s.ends.Load() == 0 || other.ends.Load() != 0 {
 			t.Errorf("ended %d times, and %d times another", s.ends.Load(), other.ends.Load())
 		}
@@ -96,25 +96,25 @@ func TestOrderedBan(t *testing.T) {
 			wantReason(t, "check", g.Check(t.Context(), proxytest.NewViewer("http", "/cam", 2)), want)
 		}
 		f(proxy.Banned)
-		if b := orders[struct{ Bans []banStatus }](t, g, "GET", "/bans", 200).Bans; len(b) != 1 || b[0].Address != "10.0.0.0/29" || b[0].By != "operator" {
+		if b := adminJSON[struct{ Bans []banStatus }](t, g, "GET", "/bans", 200).Bans; len(b) != 1 || b[0].Address != "10.0.0.0/29" || b[0].By != "operator" {
 			t.Errorf("the list is %+v", b)
 		}
-		orders[any](t, g, "DELETE", "/bans/10.0.0.2", 404)
-		orders[any](t, g, "DELETE", "/bans/10.0.0.0/29", 200)
+		adminJSON[any](t, g, "DELETE", "/bans/10.0.0.2", 404)
+		adminJSON[any](t, g, "DELETE", "/bans/10.0.0.0/29", 200)
 		f("")
-		orders[any](t, g, "PUT", "/bans/10.0.0.2?for=1m", 200)
+		adminJSON[any](t, g, "PUT", "/bans/10.0.0.2?for=1m", 200)
 		f(proxy.Banned)
-		time.Sleep(time.Minute + reviewEvery)
+		time.Sleep(time.Minute + recheckInterval)
 		f("")
 	})
 }
 
 // TestOrdersWithMistakes change nothing.
-func TestOrdersWithMistakes(t *testing.T) {
-	g := edgeGate(t)
+func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
+	g := newClusterGate(t)
 	f := func(method, target string, code int) {
 		t.Helper()
-		orders[any](t, g, method, target, code)
+		adminJSON[any](t, g, method, target, code)
 	}
 	f("PUT", "/bans/0.0.0.0/0", 400)
 	f("PUT", "/bans/::ffff:0.0.0.0/96", 400)
@@ -127,22 +127,22 @@ func TestOrdersWithMistakes(t *testing.T) {
 	f("GET", "/viewers?limit=100000", 400)
 	f("GET", "/viewers?address=nowhere", 400)
 	f("POST", "/viewers", 405)
-	if list, _ := g.ordered.list(10, time.Now()); list != nil {
+	if list, _ := g.manualBans.list(10, time.Now()); list != nil {
 		t.Errorf("banned: %+v", list)
 	}
 }
 
 // TestDrainOrder: load balancers see that the node drains, and viewers who come all the same are let in.
-func TestDrainOrder(t *testing.T) {
-	g := gateOf(t)
-	orders[any](t, g, "PUT", "/drain", 200)
+func TestAdminDrain(t *testing.T) {
+	g := newTestGate(t)
+	adminJSON[any](t, g, "PUT", "/drain", 200)
 	if err := g.Ready(); err == nil || !g.Drains() {
 		t.Errorf("Ready() = %v while it drains", err)
 	}
 	if _, err := g.admit(proxytest.NewViewer("rtsp", "/cam", 1)); err != nil {
 		t.Error(err)
 	}
-	orders[any](t, g, "DELETE", "/drain", 200)
+	adminJSON[any](t, g, "DELETE", "/drain", 200)
 	if err := g.Ready(); err != nil || g.Drains() {
 		t.Errorf("Ready() = %v after that", err)
 	}
@@ -150,7 +150,7 @@ func TestDrainOrder(t *testing.T) {
 
 // TestManyViewersListed: of 100,000 viewers the list has the newest, and is short.
 func TestManyViewersListed(t *testing.T) {
-	g := gateOf(t, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
+	g := newTestGate(t, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
 	for n := range 100_000 {
 		if _, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", fmt.Sprint("/cam", n%50), n)); err != nil {
 			t.Fatal(err)
@@ -161,12 +161,12 @@ func TestManyViewersListed(t *testing.T) {
 	g.Admin().ServeHTTP(w, httptest.NewRequest("GET", "/viewers", nil))
 	took := time.Since(start)
 	start = time.Now()
-	g.review()
+	g.recheckViewers()
 	t.Logf("list: %v, %d bytes; review: %v", took, w.Body.Len(), time.Since(start))
 	if w.Body.Len() > 20_000 || !strings.Contains(w.Body.String(), proxytest.Addr(99_999).Addr().String()) || !strings.Contains(w.Body.String(), `"total":100000`) {
 		t.Errorf("%d bytes: %.300s", w.Body.Len(), w.Body)
 	}
-	if s := orders[struct{ Streams []streamStatus }](t, g, "GET", "/streams?limit=2", 200).Streams; len(s) != 2 || s[0].Viewers != 2000 {
+	if s := adminJSON[struct{ Streams []streamStatus }](t, g, "GET", "/streams?limit=2", 200).Streams; len(s) != 2 || s[0].Viewers != 2000 {
 		t.Errorf("streams: %+v", s)
 	}
 }

@@ -12,7 +12,7 @@ import (
 const mbit = proxy.BitRate(1e6)
 
 func TestDeclaredBandwidth(t *testing.T) {
-	g := gateOf(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=200kbit/s")
+	g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=200kbit/s")
 	take := func(rate proxy.BitRate, want proxy.Reason) proxy.Ticket {
 		t.Helper()
 		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", 1))
@@ -29,7 +29,7 @@ func TestDeclaredBandwidth(t *testing.T) {
 	first := take(4*mbit, "") // and a tenth
 	take(4*mbit, "")
 	take(4*mbit, proxy.NoBandwidth)
-	if s := g.ledger.status(); s.Needed != 8800000 || s.Viewers != 2 {
+	if s := g.slots.status(); s.Needed != 8800000 || s.Viewers != 2 {
 		t.Errorf("%+v", s)
 	}
 	take(mbit, "")
@@ -42,7 +42,7 @@ func TestDeclaredBandwidth(t *testing.T) {
 // TestAssumedBandwidth has viewers come at once of whom nothing is known.
 func TestAssumedBandwidth(t *testing.T) {
 	for _, protocol := range []string{"rtsp", "http"} {
-		g := gateOf(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=2Mbit/s")
+		g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=2Mbit/s")
 		in := 0
 		for n := range 20 {
 			ticket, err := g.Admit(t.Context(), proxytest.NewViewer(protocol, "/a/index.m3u8", n))
@@ -58,25 +58,25 @@ func TestAssumedBandwidth(t *testing.T) {
 
 // TestLearnedBandwidth: the first viewer asks for the playlist that says what the
 // stream needs, and counts with that from the next request on.
-func TestLearnedBandwidth(t *testing.T) {
-	g := gateOf(t)
+func TestPlaylistBandwidth(t *testing.T) {
+	g := newTestGate(t)
 	ask := func(path string, want proxy.BitRate) {
 		t.Helper()
 		if _, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, 1)); err != nil {
 			t.Fatal(err)
 		}
-		if s := g.ledger.status(); s.Needed != want {
+		if s := g.slots.status(); s.Needed != want {
 			t.Errorf("after %s: %d needed, want %d", path, s.Needed, want)
 		}
 	}
 	ask("/film/main.m3u8", g.o.Assume)
-	g.streams.learn("/film/main.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5000000\nhigh/index.m3u8\n"))
+	g.streams.addPlaylist("/film/main.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5000000\nhigh/index.m3u8\n"))
 	ask("/film/high/index.m3u8", 5500000)
 	ask("/film/high/1.ts", 5500000)
 }
 
 func TestBandwidthOfClasses(t *testing.T) {
-	g := gateOf(t, "-admission.bandwidth=10Mbit/s", "-admission.class=gold=100,bronze=50")
+	g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.class=gold=100,bronze=50")
 	v := proxytest.NewViewer("rtsp", "/a", 1)
 	ticket, _ := g.Admit(t.Context(), v)
 	if err := ticket.Declare(6 * mbit); proxytest.ReasonOf(err) != proxy.NoBandwidth {
@@ -94,7 +94,7 @@ func TestBandwidthOfClasses(t *testing.T) {
 // is taken to need.
 func TestMeasuredBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.bandwidth=20Mbit/s")
+		g := newTestGate(t, "-admission.bandwidth=20Mbit/s")
 		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", 1))
 		if err != nil || ticket.Declare(mbit) != nil {
 			t.Fatal(err)
@@ -102,38 +102,38 @@ func TestMeasuredBandwidth(t *testing.T) {
 		second := func(bytes int) {
 			time.Sleep(time.Second)
 			ticket.Sent(bytes)
-			g.ledger.sample(time.Now())
+			g.slots.sample(time.Now())
 		}
 		for range 9 {
 			second(1e6)
 		}
-		if s := g.ledger.status(); s.Needed != 1100000 {
+		if s := g.slots.status(); s.Needed != 1100000 {
 			t.Errorf("after 9 s: %v needed, want what was declared", s.Needed)
 		}
 		second(1e6)
-		if s := g.ledger.status(); s.Needed != 8*mbit {
+		if s := g.slots.status(); s.Needed != 8*mbit {
 			t.Errorf("after 10 s: %v needed, want 8 Mbit/s", s.Needed)
 		}
 		for range 60 {
 			second(0)
 		}
-		if s := g.ledger.status(); s.Needed != 8*mbit || s.Sent > 1000 {
+		if s := g.slots.status(); s.Needed != 8*mbit || s.Sent > 1000 {
 			t.Errorf("in a pause: %+v", s)
 		}
 		other, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", 2))
 		if err != nil || other.Declare(0) != nil {
 			t.Fatal(err)
 		}
-		if s := g.ledger.status(); s.Needed != 16*mbit {
+		if s := g.slots.status(); s.Needed != 16*mbit {
 			t.Errorf("with another one: %v needed, want 16 Mbit/s", s.Needed)
 		}
 		second(2e9) // more than an int64 has room for in nanobits
-		if s := g.ledger.status(); s.Sent < 5e9 {
+		if s := g.slots.status(); s.Sent < 5e9 {
 			t.Errorf("2 GB in a second: %v sent", s.Sent)
 		}
 		ticket.Close()
 		other.Close()
-		if s := g.ledger.status(); s.Needed != 0 {
+		if s := g.slots.status(); s.Needed != 0 {
 			t.Errorf("%v needed by nobody", s.Needed)
 		}
 	})
@@ -143,7 +143,7 @@ func TestMeasuredBandwidth(t *testing.T) {
 // one are not 24 Mbit/s.
 func TestSegmentsAreMeasuredOverTheirLength(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t)
+		g := newTestGate(t)
 		for i := range 120 {
 			if i%6 == 0 {
 				ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", "/a/x.ts", 1))
@@ -154,16 +154,16 @@ func TestSegmentsAreMeasuredOverTheirLength(t *testing.T) {
 				ticket.Close()
 			}
 			time.Sleep(time.Second)
-			g.ledger.sample(time.Now())
+			g.slots.sample(time.Now())
 		}
-		if s := g.ledger.status(); s.Needed < 4*mbit || s.Needed > 5*mbit {
+		if s := g.slots.status(); s.Needed < 4*mbit || s.Needed > 5*mbit {
 			t.Errorf("%v needed, want about 4 Mbit/s", s.Needed)
 		}
 	})
 }
 
 func TestMeterPercentile(t *testing.T) {
-	var m meter
+	var m bitrateMeter
 	for i := range 100 {
 		m.add(int64(i%30+1)*125000, false)
 	}

@@ -14,41 +14,41 @@ import (
 )
 
 // A banning is an edge with bans in a cluster.
-type banning struct {
+type banEdge struct {
 	*Gate
-	peer
+	fakePeer
 	stop context.CancelFunc
 }
 
 // bannings run f with edges that are one cluster.
-func bannings(t *testing.T, flags []string, f func(edge func(name string, trusted ...string) banning)) {
+func withBanCluster(t *testing.T, flags []string, f func(edge func(name string, trusted ...string) banEdge)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		all := newGossip(0)
-		f(func(name string, trusted ...string) banning {
-			g := gateOf(t, append(flags, "-admission.cluster=sum")...)
-			g.peers = peer{all, name}
+		all := newFakeGossip(0)
+		f(func(name string, trusted ...string) banEdge {
+			g := newTestGate(t, append(flags, "-admission.cluster=sum")...)
+			g.peers = fakePeer{all, name}
 			for _, p := range trusted {
-				g.bans.spared.trusted.Insert(netip.MustParsePrefix(p))
+				g.bans.exempt.trusted.Insert(netip.MustParsePrefix(p))
 			}
 			ctx, stop := context.WithCancel(ctx)
 			go g.Run(ctx) //nolint:errcheck // ends with ctx
 			synctest.Wait()
-			return banning{g, peer{all, name}, stop}
+			return banEdge{g, fakePeer{all, name}, stop}
 		})
 		stop()
 		synctest.Wait()
 	})
 }
 
-func (b banning) offends(address string, times int) {
+func (b banEdge) offend(address string, times int) {
 	for range times {
 		b.Offend(netip.MustParseAddr(address), proxy.BadRequest)
 	}
 }
 
-func (b banning) in(t *testing.T, what, address string, want proxy.Reason) {
+func (b banEdge) expectAccept(t *testing.T, what, address string, want proxy.Reason) {
 	t.Helper()
 	leave, err := b.Accept(netip.MustParseAddr(address))
 	if err == nil {
@@ -58,33 +58,33 @@ func (b banning) in(t *testing.T, what, address string, want proxy.Reason) {
 }
 
 // pass lets gossip go round.
-func pass(d time.Duration) {
+func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
 // TestBanElsewhere: what another edge has banned is let in here until it offends half
 // as much as others may; who is trusted here never is.
-func TestBanElsewhere(t *testing.T) {
+func TestRemoteBanHalvesThreshold(t *testing.T) {
 	f := func(limit, want int) {
 		t.Helper()
-		bannings(t, []string{fmt.Sprintf("-admission.ban=%d", limit)}, func(edge func(string, ...string) banning) {
+		withBanCluster(t, []string{fmt.Sprintf("-admission.ban=%d", limit)}, func(edge func(string, ...string) banEdge) {
 			a, b := edge("a"), edge("b", "192.0.2.99/32")
 			for _, bad := range []string{"192.0.2.1", "2001:db8::1", "192.0.2.99"} {
-				a.offends(bad, limit)
-				a.in(t, "banned there", bad, proxy.Banned)
+				a.offend(bad, limit)
+				a.expectAccept(t, "banned there", bad, proxy.Banned)
 			}
-			pass(bansSoon + 2*time.Second)
+			advance(bansMinInterval + 2*time.Second)
 			for _, bad := range []string{"192.0.2.1", "2001:db8::7"} { // of the same /64
-				b.offends(bad, want-1)
-				b.in(t, "not yet enough", bad, "")
-				b.offends(bad, 1)
-				b.in(t, "enough", bad, proxy.Banned)
+				b.offend(bad, want-1)
+				b.expectAccept(t, "not yet enough", bad, "")
+				b.offend(bad, 1)
+				b.expectAccept(t, "enough", bad, proxy.Banned)
 			}
-			b.offends("192.0.2.2", limit-1)
-			b.in(t, "of whom nothing was told", "192.0.2.2", "")
-			b.offends("192.0.2.99", 100)
-			b.in(t, "trusted", "192.0.2.99", "")
+			b.offend("192.0.2.2", limit-1)
+			b.expectAccept(t, "of whom nothing was told", "192.0.2.2", "")
+			b.offend("192.0.2.99", 100)
+			b.expectAccept(t, "trusted", "192.0.2.99", "")
 		})
 	}
 	f(10, 5)
@@ -94,121 +94,121 @@ func TestBanElsewhere(t *testing.T) {
 }
 
 // TestBanElsewhereIsForgotten when it is over, lifted, or its edge has died.
-func TestBanElsewhereIsForgotten(t *testing.T) {
-	f := func(what string, after time.Duration, do func(a banning)) {
+func TestRemoteBanExpires(t *testing.T) {
+	f := func(what string, after time.Duration, do func(a banEdge)) {
 		t.Helper()
-		bannings(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banning) {
+		withBanCluster(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banEdge) {
 			a, b := edge("a"), edge("b")
 			const bad = "192.0.2.1"
-			a.offends(bad, 4)
-			pass(2 * time.Second)
-			if n := b.bans.hinted(time.Now()); n != 1 {
+			a.offend(bad, 4)
+			advance(2 * time.Second)
+			if n := b.bans.remoteLen(time.Now()); n != 1 {
 				t.Fatalf("%s: %d are heard of, want 1", what, n)
 			}
 			do(a)
-			pass(after)
-			if n := b.bans.hinted(time.Now()); n != 0 {
+			advance(after)
+			if n := b.bans.remoteLen(time.Now()); n != 0 {
 				t.Errorf("%s: %d are heard of after %v", what, n, after)
 			}
-			b.offends(bad, 3)
-			b.in(t, what, bad, "")
+			b.offend(bad, 3)
+			b.expectAccept(t, what, bad, "")
 		})
 	}
-	f("it is over", firstBan, func(banning) {})
-	f("it was lifted", bansSoon+2*time.Second, func(a banning) {
+	f("it is over", firstBanDuration, func(banEdge) {})
+	f("it was lifted", bansMinInterval+2*time.Second, func(a banEdge) {
 		if !a.bans.lift(addr4(0xc0000201), time.Now()) {
 			t.Error("not lifted")
 		}
 	})
-	long := func(a banning) { // for an hour, so that it is not over before
-		a.bans.ban(0xc0000201, longest)
-		pass(bansSoon + 2*time.Second)
+	long := func(a banEdge) { // for an hour, so that it is not over before
+		a.bans.ban(0xc0000201, maxBanDuration)
+		advance(bansMinInterval + 2*time.Second)
 		a.stop()
 	}
 	f("its edge has died", bansTTL+2*time.Second, long)
 }
 
 // TestBanIsToldAgain for as long as it lasts, also to who comes later, and no longer.
-func TestBanIsToldAgain(t *testing.T) {
-	bannings(t, []string{"-admission.ban=2"}, func(edge func(string, ...string) banning) {
+func TestBanIsRepublished(t *testing.T) {
+	withBanCluster(t, []string{"-admission.ban=2"}, func(edge func(string, ...string) banEdge) {
 		a := edge("a")
-		a.offends("192.0.2.1", 2)
+		a.offend("192.0.2.1", 2)
 		for range 5 { // 31 minutes of bans
 			for a.bans.check(addr4(0xc0000201), time.Now()) != nil {
-				pass(10 * time.Second)
+				advance(10 * time.Second)
 			}
-			a.offends("192.0.2.1", 2)
+			a.offend("192.0.2.1", 2)
 		}
-		pass(10 * time.Minute)
+		advance(10 * time.Minute)
 		b := edge("b")
-		pass(2 * time.Second)
-		if n := b.bans.elsewhere(addr4(0xc0000201), time.Now()); n != 1 {
+		advance(2 * time.Second)
+		if n := b.bans.remoteBanCount(addr4(0xc0000201), time.Now()); n != 1 {
 			t.Errorf("%d edges have banned it, want 1", n)
 		}
-		pass(40 * time.Minute)
-		if told, any := b.hears("a"); any {
-			t.Errorf("still told: %v", told)
+		advance(40 * time.Minute)
+		if bans, any := b.receivedFrom("a"); any {
+			t.Errorf("still told: %v", bans)
 		}
 	})
 }
 
 // hears is what another node tells now of its bans, if anything.
-func (b banning) hears(node string) (told []toldBan, any bool) {
+func (b banEdge) receivedFrom(node string) (bans []gossipBan, any bool) {
 	for name, m := range b.Told(bansTopic) {
 		if name == node {
-			_, told, any = decodeBans(m)
+			_, bans, any = decodeBans(m)
 		}
 	}
-	return told, any
+	return bans, any
 }
 
 // TestHintedBansAreNotTold: what came about by another edge's word is not told on, or
 // two edges would keep each other's bans alive for ever.
-func TestHintedBansAreNotTold(t *testing.T) {
-	bannings(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banning) {
+func TestRemoteTriggeredBansAreNotPublished(t *testing.T) {
+	withBanCluster(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banEdge) {
 		a, b := edge("a"), edge("b")
-		a.offends("192.0.2.1", 4)
-		pass(7 * time.Second)
-		b.offends("192.0.2.1", 2)
-		b.in(t, "half is enough", "192.0.2.1", proxy.Banned)
-		b.offends("192.0.2.2", 4)
-		pass(7 * time.Second)
-		if told, _ := a.hears("b"); len(told) != 1 || told[0].client != addr4(0xc0000202) {
-			t.Errorf("b tells of %v", told)
+		a.offend("192.0.2.1", 4)
+		advance(7 * time.Second)
+		b.offend("192.0.2.1", 2)
+		b.expectAccept(t, "half is enough", "192.0.2.1", proxy.Banned)
+		b.offend("192.0.2.2", 4)
+		advance(7 * time.Second)
+		if bans, _ := a.receivedFrom("b"); len(bans) != 1 || bans[0].client != addr4(0xc0000202) {
+			t.Errorf("b tells of %v", bans)
 		}
 	})
 }
 
 // TestBansAreToldSeldom: however many are banned each second, one message goes out in
 // bansSoon, and of bans that do not change one in bansAgain.
-func TestBansAreToldSeldom(t *testing.T) {
-	bannings(t, []string{"-admission.ban=1"}, func(edge func(string, ...string) banning) {
+func TestBanGossipIsRateLimited(t *testing.T) {
+	withBanCluster(t, []string{"-admission.ban=1"}, func(edge func(string, ...string) banEdge) {
 		a := edge("a")
 		began := time.Now()
-		f := func(what string, least, most int) {
+		f := func(what string, low, high int) {
 			t.Helper()
-			if n := len(a.said(bansTopic, began)); n < least || n > most {
-				t.Errorf("%d messages %s, want %d to %d", n, what, least, most)
+			if n := len(a.sentSince(bansTopic, began)); n < low || n > high {
+				t.Errorf("%d messages %s, want %d to %d", n, what, low, high)
 			}
 			began = time.Now()
 		}
-		pass(5 * time.Minute)
+		advance(5 * time.Minute)
 		f("with nothing to tell", 0, 0)
 		for n := range 60 {
-			a.offends(addr4(uint32(n+1)).String(), 1)
-			pass(time.Second)
+			a.offend(addr4(uint32(n+1)).String(), 1)
+			advance(time.Second)
 		}
 		f("in a minute of bans each second", 11, 13)
-		a.bans.ban(99, longest)
-		pass(bansSoon + time.Second)
+		a.bans.ban(99, maxBanDuration)
+		advance(bansMinInterval + time.Second)
 		f("soon", 1, 2)
-		pass(10 * bansAgain)
+		advance(10 * bansRefreshInterval)
 		f("in five minutes without news", 9, 11)
 	})
 }
 
 // ban bans an address for a time.
-func (b *bans) ban(n uint32, d time.Duration) {
+func (b *banTable) ban(n uint32, d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.banned.Add(addr4(n), ban{until: time.Now().Add(d)})
@@ -217,60 +217,60 @@ func (b *bans) ban(n uint32, d time.Duration) {
 
 // TestRogueBans: whatever one node tells, nobody is banned by it alone, memory is
 // bounded, and what is garbled changes nothing.
-func TestRogueBans(t *testing.T) {
-	bannings(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banning) {
+func TestRogueBanGossipIsBounded(t *testing.T) {
+	withBanCluster(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banEdge) {
 		b := edge("b")
-		var all []toldBan
-		for n := range uint32(bansMost) {
-			all = append(all, toldBan{addr4(n), 3600})
+		var all []gossipBan
+		for n := range uint32(maxGossipBans) {
+			all = append(all, gossipBan{addr4(n), 3600})
 		}
 		for n := range 500 { // more than there is room for, were they all others
 			for i := range all {
 				all[i].client = addr4(uint32(n*len(all) + i))
 			}
-			peer{b.gossip, fmt.Sprint("rogue", n)}.Tell(bansTopic, encodeBans(uint64(n), all), bansTTL)
+			fakePeer{b.fakeGossip, fmt.Sprint("rogue", n)}.Tell(bansTopic, encodeBans(uint64(n), all), bansTTL)
 		}
-		pass(2 * time.Second)
-		if n := len(*b.bans.hints.Load()); n != maxHints {
-			t.Errorf("%d hints, want %d", n, maxHints)
+		advance(2 * time.Second)
+		if n := len(*b.bans.remote.Load()); n != maxRemoteBans {
+			t.Errorf("%d hints, want %d", n, maxRemoteBans)
 		}
 		for n := range uint32(100) {
-			b.in(t, "only told of", addr4(n).String(), "")
+			b.expectAccept(t, "only told of", addr4(n).String(), "")
 		}
 		for n := range 500 {
-			peer{b.gossip, fmt.Sprint("rogue", n)}.Tell(bansTopic, append(encodeBans(uint64(n), all[:2]), 0), bansTTL)
+			fakePeer{b.fakeGossip, fmt.Sprint("rogue", n)}.Tell(bansTopic, append(encodeBans(uint64(n), all[:2]), 0), bansTTL)
 		}
-		pass(2 * time.Second)
-		if n := b.bans.hinted(time.Now()); n != 0 {
+		advance(2 * time.Second)
+		if n := b.bans.remoteLen(time.Now()); n != 0 {
 			t.Errorf("%d hints of garbled messages", n)
 		}
 	})
 }
 
 // TestAdminBansElsewhere: operators see what other edges have banned.
-func TestAdminBansElsewhere(t *testing.T) {
-	bannings(t, []string{"-admission.ban=2"}, func(edge func(string, ...string) banning) {
+func TestAdminListsRemoteBans(t *testing.T) {
+	withBanCluster(t, []string{"-admission.ban=2"}, func(edge func(string, ...string) banEdge) {
 		a, b, c := edge("a"), edge("b"), edge("c")
-		for _, g := range []banning{a, b, c} {
-			g.offends("192.0.2.1", 2)
+		for _, g := range []banEdge{a, b, c} {
+			g.offend("192.0.2.1", 2)
 		}
-		a.offends("192.0.2.2", 2)
-		pass(bansSoon + 2*time.Second)
-		adminOf(t, c.Gate)("GET", "/bans", 200, `{"bans":[{"address":"192.0.2.1","left_s":53,"times":1,"elsewhere":2}],"more":false,"elsewhere":2}`)
-		pass(5 * time.Minute)
-		adminOf(t, c.Gate)("GET", "/bans", 200, `{"bans":[],"more":false}`)
+		a.offend("192.0.2.2", 2)
+		advance(bansMinInterval + 2*time.Second)
+		adminChecker(t, c.Gate)("GET", "/bans", 200, `{"bans":[{"address":"192.0.2.1","left_s":53,"times":1,"elsewhere":2}],"more":false,"elsewhere":2}`)
+		advance(5 * time.Minute)
+		adminChecker(t, c.Gate)("GET", "/bans", 200, `{"bans":[],"more":false}`)
 	})
 }
 
 // TestBansWithoutCluster tell nothing and hear nothing.
 func TestBansWithoutCluster(t *testing.T) {
-	var none *bans
-	none.share(t.Context(), proxy.Alone, 1) // returns
-	if n := none.hinted(noon); n != 0 {
+	var none *banTable
+	none.gossip(t.Context(), proxy.Alone, 1) // returns
+	if n := none.remoteLen(testTime); n != 0 {
 		t.Errorf("nil bans have %d hints", n)
 	}
 	b := newBans(2, nil, zap.NewNop())
-	if n := b.elsewhere(addr4(1), noon); n != 0 {
+	if n := b.remoteBanCount(addr4(1), testTime); n != 0 {
 		t.Errorf("%d edges have banned somebody, before any was heard", n)
 	}
 }

@@ -14,13 +14,13 @@ import (
 	"weir/proxy"
 )
 
-var noon = time.Date(2020, 2, 29, 12, 0, 0, 0, time.UTC)
+var testTime = time.Date(2020, 2, 29, 12, 0, 0, 0, time.UTC)
 
 func addr4(n uint32) netip.Addr {
 	return netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, n)))
 }
 
-func TestBansClient(t *testing.T) {
+func TestClientAddress(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
 		if got := addresses.Client(netip.MustParseAddr(in)).String(); got != want {
@@ -42,10 +42,10 @@ func TestBansLimit(t *testing.T) {
 	f := func(limit int, every time.Duration, want int) {
 		t.Helper()
 		b, a := newBans(limit, nil, zap.NewNop()), addr4(1)
-		got, now := 1, noon
-		for b.offend(a, proxy.Unauthorized, now); b.check(a, now) == nil && got < 1000; got++ {
+		got, now := 1, testTime
+		for b.recordOffense(a, proxy.Unauthorized, now); b.check(a, now) == nil && got < 1000; got++ {
 			now = now.Add(every)
-			b.offend(a, proxy.Unauthorized, now)
+			b.recordOffense(a, proxy.Unauthorized, now)
 		}
 		if got != want {
 			t.Errorf("limit %d, an offence each %v: banned after %d, want %d", limit, every, got, want)
@@ -64,10 +64,10 @@ func TestBansDecay(t *testing.T) {
 		t.Helper()
 		b, a := newBans(5, nil, zap.NewNop()), addr4(1)
 		for range 4 {
-			b.offend(a, proxy.BadRequest, noon)
+			b.recordOffense(a, proxy.BadRequest, testTime)
 		}
-		now := noon.Add(pause)
-		b.offend(a, proxy.BadRequest, now)
+		now := testTime.Add(pause)
+		b.recordOffense(a, proxy.BadRequest, now)
 		wantReason(t, pause.String(), b.check(a, now), want)
 	}
 	f(59*time.Second, proxy.Banned)
@@ -81,9 +81,9 @@ func TestBansReasons(t *testing.T) {
 		t.Helper()
 		b, a := newBans(3, nil, zap.NewNop()), addr4(1)
 		for range 100 {
-			b.offend(a, r, noon)
+			b.recordOffense(a, r, testTime)
 		}
-		wantReason(t, string(r), b.check(a, noon), want)
+		wantReason(t, string(r), b.check(a, testTime), want)
 	}
 	f(proxy.Unauthorized, proxy.Banned)
 	f(proxy.BadRequest, proxy.Banned)
@@ -97,19 +97,19 @@ func TestBansReasons(t *testing.T) {
 
 // Each ban is twice as long as the last, up to an hour; a quiet day forgets.
 func TestBansDouble(t *testing.T) {
-	b, a, now := newBans(2, nil, zap.NewNop()), addr4(1), noon
+	b, a, now := newBans(2, nil, zap.NewNop()), addr4(1), testTime
 	f := func(want time.Duration) {
 		t.Helper()
-		b.offend(a, proxy.Unauthorized, now)
+		b.recordOffense(a, proxy.Unauthorized, now)
 		wantReason(t, "first offence", b.check(a, now), "")
-		b.offend(a, proxy.Unauthorized, now)
+		b.recordOffense(a, proxy.Unauthorized, now)
 		r := wantReason(t, "second offence", b.check(a, now), proxy.Banned)
 		if r.RetryAfter != want {
 			t.Errorf("banned for %v, want %v", r.RetryAfter, want)
 		}
 		r = wantReason(t, "nearly over", b.check(a, now.Add(want-time.Second)), proxy.Banned)
-		if r.RetryAfter != banStep {
-			t.Errorf("a second before the end: retry after %v, want %v", r.RetryAfter, banStep)
+		if r.RetryAfter != retryAfterStep {
+			t.Errorf("a second before the end: retry after %v, want %v", r.RetryAfter, retryAfterStep)
 		}
 		now = now.Add(want)
 		wantReason(t, "over", b.check(a, now), "")
@@ -117,53 +117,53 @@ func TestBansDouble(t *testing.T) {
 	for _, minutes := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60, 60} {
 		f(minutes * time.Minute)
 	}
-	now = now.Add(forgetBan - time.Second)
+	now = now.Add(banHistoryTTL - time.Second)
 	f(time.Hour)
-	now = now.Add(forgetBan)
+	now = now.Add(banHistoryTTL)
 	f(time.Minute)
 	f(2 * time.Minute)
 }
 
-func TestBansOffencesWhileBanned(t *testing.T) {
+func TestOffensesWhileBannedAreIgnored(t *testing.T) {
 	b, a := newBans(2, nil, zap.NewNop()), addr4(1)
 	for range 50 {
-		b.offend(a, proxy.Unauthorized, noon)
+		b.recordOffense(a, proxy.Unauthorized, testTime)
 	}
-	r := wantReason(t, "50 offences", b.check(a, noon), proxy.Banned)
-	if r.RetryAfter != firstBan {
-		t.Errorf("banned for %v, want %v", r.RetryAfter, firstBan)
+	r := wantReason(t, "50 offences", b.check(a, testTime), proxy.Banned)
+	if r.RetryAfter != firstBanDuration {
+		t.Errorf("banned for %v, want %v", r.RetryAfter, firstBanDuration)
 	}
-	b.offend(a, proxy.Unauthorized, noon.Add(firstBan))
-	wantReason(t, "one offence after the ban", b.check(a, noon.Add(firstBan)), "")
+	b.recordOffense(a, proxy.Unauthorized, testTime.Add(firstBanDuration))
+	wantReason(t, "one offence after the ban", b.check(a, testTime.Add(firstBanDuration)), "")
 }
 
-func TestBansUnit(t *testing.T) {
+func TestBansApplyPerClient(t *testing.T) {
 	b := newBans(2, nil, zap.NewNop())
 	f := func(offender, other string, want proxy.Reason) {
 		t.Helper()
 		for range 2 {
-			b.offend(netip.MustParseAddr(offender), proxy.Unauthorized, noon)
+			b.recordOffense(netip.MustParseAddr(offender), proxy.Unauthorized, testTime)
 		}
-		wantReason(t, other, b.check(netip.MustParseAddr(other), noon), want)
+		wantReason(t, other, b.check(netip.MustParseAddr(other), testTime), want)
 	}
 	f("10.0.0.1", "10.0.0.2", "")
 	f("10.0.0.1", "::ffff:10.0.0.1", proxy.Banned)
 	f("2001:db8::1", "2001:db8::2", proxy.Banned)
 	f("2001:db8::1", "2001:db8:0:1::1", "")
 	f("fe80::1%eth0", "fe80::1%eth1", proxy.Banned)
-	b.offend(netip.Addr{}, proxy.Unauthorized, noon)
-	b.offend(netip.Addr{}, proxy.Unauthorized, noon)
-	wantReason(t, "no address", b.check(netip.Addr{}, noon), "")
+	b.recordOffense(netip.Addr{}, proxy.Unauthorized, testTime)
+	b.recordOffense(netip.Addr{}, proxy.Unauthorized, testTime)
+	wantReason(t, "no address", b.check(netip.Addr{}, testTime), "")
 }
 
 // A balancer is never banned, not even by a neighbour in its /64.
-func TestBansSpared(t *testing.T) {
-	spared := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::1/128")}
-	b := newBans(1, spare(spared, nil), zap.NewNop())
+func TestExemptAddrsAreNotBanned(t *testing.T) {
+	exempt := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::1/128")}
+	b := newBans(1, newExemptAddrs(exempt, nil), zap.NewNop())
 	f := func(offender, address string, want proxy.Reason) {
 		t.Helper()
-		b.offend(netip.MustParseAddr(offender), proxy.Unauthorized, noon)
-		wantReason(t, offender+" offends, "+address, b.check(netip.MustParseAddr(address), noon), want)
+		b.recordOffense(netip.MustParseAddr(offender), proxy.Unauthorized, testTime)
+		wantReason(t, offender+" offends, "+address, b.check(netip.MustParseAddr(address), testTime), want)
 	}
 	f("10.0.0.1", "10.0.0.1", "")
 	f("::ffff:10.0.0.1", "10.0.0.1", "")
@@ -177,21 +177,21 @@ func TestBansSpared(t *testing.T) {
 }
 
 // However many addresses come, the tables are bounded and who is banned stays so.
-func TestBansFlood(t *testing.T) {
+func TestBanTablesAreBounded(t *testing.T) {
 	b, now := newBans(2, nil, zap.NewNop()), time.Now()
 	bad := netip.MustParseAddr("192.0.2.1")
-	b.offend(bad, proxy.Unauthorized, now)
-	b.offend(bad, proxy.Unauthorized, now)
+	b.recordOffense(bad, proxy.Unauthorized, now)
+	b.recordOffense(bad, proxy.Unauthorized, now)
 	for i := range uint32(maxBans + 5000) {
-		b.offend(addr4(0x0a000000+i), proxy.Unauthorized, now)
+		b.recordOffense(addr4(0x0a000000+i), proxy.Unauthorized, now)
 	}
 	wantReason(t, "banned before the flood", b.check(bad, now), proxy.Banned)
 	if watched, banned := b.len(); watched != maxBans || banned != 1 {
 		t.Errorf("%d watched and %d banned, want %d and 1", watched, banned, maxBans)
 	}
 	for i := range uint32(maxBans + 5000) {
-		b.offend(addr4(0x0b000000+i), proxy.Unauthorized, now)
-		b.offend(addr4(0x0b000000+i), proxy.Unauthorized, now)
+		b.recordOffense(addr4(0x0b000000+i), proxy.Unauthorized, now)
+		b.recordOffense(addr4(0x0b000000+i), proxy.Unauthorized, now)
 	}
 	if _, banned := b.len(); banned != maxBans {
 		t.Errorf("%d banned, want %d", banned, maxBans)
@@ -206,8 +206,8 @@ func TestBansLog(t *testing.T) {
 	for range 8 {
 		all.Go(func() {
 			for range 100 {
-				b.offend(netip.MustParseAddr("2001:db8::7"), proxy.Unauthorized, noon)
-				b.check(netip.MustParseAddr("2001:db8::8"), noon)
+				b.recordOffense(netip.MustParseAddr("2001:db8::7"), proxy.Unauthorized, testTime)
+				b.check(netip.MustParseAddr("2001:db8::8"), testTime)
 			}
 		})
 	}
@@ -227,8 +227,8 @@ func TestBansNil(t *testing.T) {
 	if b != nil {
 		t.Fatal("newBans(0) is not nil")
 	}
-	b.offend(addr4(1), proxy.Unauthorized, noon)
-	wantReason(t, "nil bans", b.check(addr4(1), noon), "")
+	b.recordOffense(addr4(1), proxy.Unauthorized, testTime)
+	wantReason(t, "nil bans", b.check(addr4(1), testTime), "")
 	if watched, banned := b.len(); watched != 0 || banned != 0 {
 		t.Errorf("nil bans remember %d and %d", watched, banned)
 	}
@@ -237,9 +237,9 @@ func TestBansNil(t *testing.T) {
 func TestBansAllocateNothing(t *testing.T) {
 	b := newBans(1, nil, zap.NewNop())
 	bad, good := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db9::1%eth0")
-	b.offend(bad, proxy.Unauthorized, noon)
+	b.recordOffense(bad, proxy.Unauthorized, testTime)
 	for _, a := range []netip.Addr{bad, good} {
-		if n := testing.AllocsPerRun(100, func() { b.check(a, noon) }); n != 0 {
+		if n := testing.AllocsPerRun(100, func() { b.check(a, testTime) }); n != 0 {
 			t.Errorf("check(%v) allocates %v times", a, n)
 		}
 	}
@@ -249,9 +249,9 @@ func TestBansAllocateNothing(t *testing.T) {
 func BenchmarkBans(b *testing.B) {
 	bans, now := newBans(2, nil, zap.NewNop()), time.Now()
 	for i := range uint32(maxBans) {
-		bans.offend(addr4(0x0a000000+i), proxy.Unauthorized, now)
-		bans.offend(addr4(0x0b000000+i), proxy.Unauthorized, now)
-		bans.offend(addr4(0x0b000000+i), proxy.Unauthorized, now)
+		bans.recordOffense(addr4(0x0a000000+i), proxy.Unauthorized, now)
+		bans.recordOffense(addr4(0x0b000000+i), proxy.Unauthorized, now)
+		bans.recordOffense(addr4(0x0b000000+i), proxy.Unauthorized, now)
 	}
 	f := func(name string, a netip.Addr) {
 		b.Run(name, func(b *testing.B) {

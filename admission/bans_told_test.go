@@ -15,29 +15,29 @@ import (
 	"weir/admission/addresses"
 )
 
-func TestBansOnTheWire(t *testing.T) {
-	told := []toldBan{{netip.MustParseAddr("2001:db8:1:2::"), 3600}, {netip.MustParseAddr("192.0.2.1"), 61}, {netip.MustParseAddr("10.0.0.1"), 1}}
-	b := encodeBans(0x0102030405060708, told)
+func TestBanMessageEncoding(t *testing.T) {
+	bans := []gossipBan{{netip.MustParseAddr("2001:db8:1:2::"), 3600}, {netip.MustParseAddr("192.0.2.1"), 61}, {netip.MustParseAddr("10.0.0.1"), 1}}
+	b := encodeBans(0x0102030405060708, bans)
 	const want = "01" + "0102030405060708" + "02" + "c0000201" + "003d" + "0a000001" + "0001" + "20010db800010002" + "0e10"
 	if got := hex.EncodeToString(b); got != want {
 		t.Errorf("on the wire %s, want %s", got, want)
 	}
 	boot, back, ok := decodeBans(b)
-	if !ok || boot != 0x0102030405060708 || !reflect.DeepEqual(back, append(told[1:3:3], told[0])) {
+	if !ok || boot != 0x0102030405060708 || !reflect.DeepEqual(back, append(bans[1:3:3], bans[0])) {
 		t.Errorf("read as %x %v %v", boot, back, ok)
 	}
 }
 
 // What is not exactly a message is none at all.
-func TestGarbledBans(t *testing.T) {
+func TestMalformedBanMessages(t *testing.T) {
 	f := func(what, message string) {
 		t.Helper()
 		b, err := hex.DecodeString(strings.ReplaceAll(message, " ", ""))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, told, ok := decodeBans(b); ok || told != nil {
-			t.Errorf("%s: read as %v", what, told)
+		if _, bans, ok := decodeBans(b); ok || bans != nil {
+			t.Errorf("%s: read as %v", what, bans)
 		}
 	}
 	const head = "01 0000000000000001 "
@@ -59,22 +59,22 @@ func TestGarbledBans(t *testing.T) {
 }
 
 // A message has those with the longest to go, as many as fit, whatever they are.
-func TestBansToldFit(t *testing.T) {
+func TestBanMessageKeepsLongestBans(t *testing.T) {
 	f := func(address func(n uint32) netip.Addr, want int) {
 		t.Helper()
 		b := newBans(1, nil, zap.NewNop())
 		for n := range uint32(400) {
 			b.mu.Lock()
-			b.banned.Add(addresses.Client(address(n)), ban{until: noon.Add(time.Duration(n+1) * time.Second)})
+			b.banned.Add(addresses.Client(address(n)), ban{until: testTime.Add(time.Duration(n+1) * time.Second)})
 			b.mu.Unlock()
 		}
-		m := encodeBans(1, b.told(noon))
-		_, told, ok := decodeBans(m)
-		if !ok || len(m) > maxGauge || len(told) != want {
-			t.Fatalf("%d bytes with %d of %d, read %v", len(m), len(told), want, ok)
+		m := encodeBans(1, b.snapshot(testTime))
+		_, bans, ok := decodeBans(m)
+		if !ok || len(m) > maxGossipSize || len(bans) != want {
+			t.Fatalf("%d bytes with %d of %d, read %v", len(m), len(bans), want, ok)
 		}
-		for i, one := range told {
-			if one.client != addresses.Client(address(uint32(399-i))) || one.left != uint16(400-i) {
+		for i, one := range bans {
+			if one.client != addresses.Client(address(uint32(399-i))) || one.remaining != uint16(400-i) {
 				t.Fatalf("number %d is %v", i, one)
 			}
 		}
@@ -87,22 +87,22 @@ func TestBansToldFit(t *testing.T) {
 
 // FuzzBansTold gives an edge what others might tell it: it is read as it is meant, or
 // not at all.
-func FuzzBansTold(f *testing.F) {
-	f.Add(encodeBans(7, []toldBan{{addr4(1), 60}, {netip.MustParseAddr("2001:db8::"), 3600}}))
+func FuzzDecodeBans(f *testing.F) {
+	f.Add(encodeBans(7, []gossipBan{{addr4(1), 60}, {netip.MustParseAddr("2001:db8::"), 3600}}))
 	f.Add(encodeBans(7, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		boot, told, ok := decodeBans(b)
+		boot, bans, ok := decodeBans(b)
 		if !ok {
-			if told != nil {
-				t.Errorf("refused, and read as %v", told)
+			if bans != nil {
+				t.Errorf("refused, and read as %v", bans)
 			}
 			return
 		}
-		if again := encodeBans(boot, told); !bytes.Equal(again, b) {
-			t.Errorf("%x is read as %v, which is %x", b, told, again)
+		if again := encodeBans(boot, bans); !bytes.Equal(again, b) {
+			t.Errorf("%x is read as %v, which is %x", b, bans, again)
 		}
-		for _, one := range told {
-			if one.client != addresses.Client(one.client) || one.left == 0 || one.left > 3600 {
+		for _, one := range bans {
+			if one.client != addresses.Client(one.client) || one.remaining == 0 || one.remaining > 3600 {
 				t.Errorf("read %v", one)
 			}
 		}

@@ -9,8 +9,8 @@ import (
 )
 
 // BenchmarkKnown is what each request for a segment costs a viewer who is in.
-func BenchmarkKnown(b *testing.B) {
-	g := gateOf(b, "-admission.viewers=1000", "-admission.per-client=10", "-admission.bandwidth=10Gbit/s", "-admission.rate=100000")
+func BenchmarkExistingSlot(b *testing.B) {
+	g := newTestGate(b, "-admission.viewers=1000", "-admission.per-client=10", "-admission.bandwidth=10Gbit/s", "-admission.rate=100000")
 	v := proxytest.NewViewer("http", "/cam/1.ts", 1)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -26,7 +26,7 @@ func BenchmarkKnown(b *testing.B) {
 // BenchmarkAdmit is a viewer over RTSP who comes and goes, with all limits on and
 // 10 000 others there.
 func BenchmarkAdmit(b *testing.B) {
-	g := gateOf(b, "-admission.viewers=100000", "-admission.per-client=100", "-admission.per-stream=100000", "-admission.per-subject=100",
+	g := newTestGate(b, "-admission.viewers=100000", "-admission.per-client=100", "-admission.per-stream=100000", "-admission.per-subject=100",
 		"-admission.bandwidth=1Tbit/s", "-admission.rate=10000000", "-admission.client-rate=10000000", "-admission.class=gold=100,bronze=70")
 	var all []*proxy.Viewer
 	for n := range 20000 {

@@ -10,18 +10,18 @@ import (
 // has the token of who asked for the playlist, as the parameter of the given
 // name: players resolve URIs against the playlist's without its query. URIs that
 // name a host are left alone, whoever that is shall not have the token.
-func carry(playlist []byte, name, token string) []byte {
+func addTokenToHLS(playlist []byte, name, token string) []byte {
 	var b bytes.Buffer
 	b.Grow(len(playlist) + len(playlist)/2)
 	for line := range bytes.Lines(playlist) {
 		text := strings.TrimRight(string(line), "\r\n")
-		b.WriteString(carryLine(text, name, token))
+		b.WriteString(addTokenToLine(text, name, token))
 		b.Write(line[len(text):])
 	}
 	return b.Bytes()
 }
 
-func carryLine(line, name, token string) string {
+func addTokenToLine(line, name, token string) string {
 	switch {
 	case line == "":
 		return line
@@ -30,7 +30,7 @@ func carryLine(line, name, token string) string {
 	case !strings.HasPrefix(line, "#EXT"):
 		return line
 	}
-	begin := attribute(line, "URI")
+	begin := attributeIndex(line, "URI")
 	if begin < 0 {
 		return line
 	}
@@ -43,7 +43,7 @@ func carryLine(line, name, token string) string {
 
 // attribute is where the quoted value of an attribute begins; -1 if there is none
 // of that name (RFC 8216 §4.2).
-func attribute(line, name string) int {
+func attributeIndex(line, name string) int {
 	quoted := false
 	for i := range len(line) {
 		switch {
@@ -59,7 +59,7 @@ func attribute(line, name string) int {
 
 // withToken leaves alone what has a scheme or a host, or the parameter already.
 func withToken(uri, name, token string) string {
-	if uri == "" || strings.HasPrefix(uri, "//") || strings.Contains(uri, "{$") || strings.ContainsFunc(uri, odd) || hasScheme(uri) {
+	if uri == "" || strings.HasPrefix(uri, "//") || strings.Contains(uri, "{$") || strings.ContainsFunc(uri, isUnsafeInURI) || hasScheme(uri) {
 		return uri
 	}
 	base, fragment, _ := strings.Cut(uri, "#")
@@ -88,4 +88,4 @@ func hasScheme(uri string) bool {
 
 // odd are characters that some players take for a slash, or leave out, and then
 // find a host.
-func odd(r rune) bool { return r <= ' ' || r == '\\' }
+func isUnsafeInURI(r rune) bool { return r <= ' ' || r == '\\' }

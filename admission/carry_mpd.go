@@ -8,7 +8,7 @@ import (
 
 // carryMPD is carry for a manifest of DASH (ISO/IEC 23009-1 §5.3.9). One that may resolve its URIs against another host is left
 // alone as a whole.
-func carryMPD(manifest []byte, name, token string) []byte {
+func addTokenToMPD(manifest []byte, name, token string) []byte {
 	text := string(manifest)
 	for _, elsewhere := range []string{"BaseURL", "xml:base", "<!DOCTYPE"} {
 		if strings.Contains(text, elsewhere) {

@@ -14,10 +14,10 @@ import (
 	"weir/proxy"
 )
 
-func TestCarry(t *testing.T) {
+func TestAddTokenToHLS(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
-		if got := string(carry([]byte(in), "token", "x.y")); got != want {
+		if got := string(addTokenToHLS([]byte(in), "token", "x.y")); got != want {
 			t.Errorf("carry(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -45,16 +45,16 @@ func TestCarry(t *testing.T) {
 	f("#EXT-X-MEDIA:NAME=\"a,URI=b\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:NAME=\"a,URI=b\",URI=\"a.m3u8?token=x.y\"\n")
 	f("#EXT-X-MEDIA:X-URI=\"b\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:X-URI=\"b\",URI=\"a.m3u8?token=x.y\"\n")
 	f("#EXT-X-MAP:URI=\"open\n", "#EXT-X-MAP:URI=\"open\n")
-	if got := string(carry([]byte("a.ts\n"), "token", "a+b/c&d#e%=")); got != "a.ts?token=a%2Bb%2Fc%26d%23e%25%3D\n" {
+	if got := string(addTokenToHLS([]byte("a.ts\n"), "token", "a+b/c&d#e%=")); got != "a.ts?token=a%2Bb%2Fc%26d%23e%25%3D\n" {
 		t.Errorf("a token of a hook comes as %q", got)
 	}
 }
 
 // A manifest that has its files beside it names them with the token. One that may have them elsewhere stays as it is.
-func TestCarryMPD(t *testing.T) {
+func TestAddTokenToMPD(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
-		if got := string(carryMPD([]byte(in), "token", "x.y")); got != want {
+		if got := string(addTokenToMPD([]byte(in), "token", "x.y")); got != want {
 			t.Errorf("carryMPD(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -65,20 +65,20 @@ func TestCarryMPD(t *testing.T) {
 		`<S media="https://cdn.example/s1.m4s"/>`, `<S media="&#47;/cdn.example/s1.m4s"/>`, `<S xmedia="s1.m4s"/>`,
 		`<BaseURL>https://cdn.example/</BaseURL><S media="s1.m4s"/>`, `<!DOCTYPE MPD [<!ENTITY a "https://cdn.example">]><S media="&a;/s1.m4s"/>`,
 	} {
-		if got := string(carryMPD([]byte(same), "token", "x.y")); strings.Contains(got, "x.y") {
+		if got := string(addTokenToMPD([]byte(same), "token", "x.y")); strings.Contains(got, "x.y") {
 			t.Errorf("%q became %q", same, got)
 		}
 	}
 }
 
 // A manifest that is too long to hold passes as it is.
-func TestCarryLongMPD(t *testing.T) {
+func TestLongMPDIsNotRewritten(t *testing.T) {
 	long := strings.Repeat("<S media=\"a\"/>\n", 100_000)
-	w := newWrap(ladderOf(func(w http.ResponseWriter, _ *http.Request) {
+	w := newMiddleware(modeFunc(func(w http.ResponseWriter, _ *http.Request) {
 		for part := range strings.Lines(long) {
 			io.WriteString(w, part)
 		}
-	}), &Options{Carry: "query"}, newStreams(), watchesNothing)
+	}), &Options{Carry: "query"}, newStreamIndex(), neverPlaying)
 	v := &proxy.Viewer{Path: "/a.mpd", Target: "/a.mpd?token=x.y", Grant: &credentials.Grant{Token: "x.y"}}
 	rec := httptest.NewRecorder()
 	w.ServeHTTP(rec, httptest.NewRequest("GET", "/a.mpd", nil).WithContext(proxy.WithViewer(t.Context(), v)))
@@ -89,13 +89,13 @@ func TestCarryLongMPD(t *testing.T) {
 
 // FuzzCarry checks that nothing else of a playlist changes, and that no URI with
 // a host gets the token.
-func FuzzCarry(f *testing.F) {
+func FuzzAddTokenToHLS(f *testing.F) {
 	f.Add([]byte("#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\nhttp://a/b.ts\nc.ts#d\n"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if bytes.Contains(in, []byte("SECRET")) || bytes.Contains(in, []byte("token=")) {
 			return
 		}
-		out := carry(in, "token", "SECRET")
+		out := addTokenToHLS(in, "token", "SECRET")
 		back := strings.NewReplacer("?token=SECRET", "", "&token=SECRET", "").Replace(string(out))
 		if back != string(in) && !bytes.ContainsAny(in, "?#") {
 			t.Errorf("%q became %q", in, out)
@@ -110,9 +110,9 @@ func FuzzCarry(f *testing.F) {
 
 // TestCarriedPlaylist asks through a Wrap as players do: only the playlist that
 // was asked for with a token in its URL has it in what it names.
-func TestCarriedPlaylist(t *testing.T) {
+func TestPlaylistTokenRewriting(t *testing.T) {
 	const text = "#EXTM3U\n#EXTINF:4,\nseg0.ts\n"
-	ladder := ladderOf(func(w http.ResponseWriter, r *http.Request) {
+	chain := modeFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"1"`)
 		if r.Header.Get("Range") != "" || r.Header.Get("Accept-Encoding") != "" {
 			t.Errorf("%s asked for with %v", r.URL, r.Header)
@@ -125,7 +125,7 @@ func TestCarriedPlaylist(t *testing.T) {
 		io.WriteString(w, text)
 	})
 	g := &credentials.Grant{Token: "x.y"}
-	w := newWrap(ladder, &Options{Carry: "query"}, newStreams(), watchesNothing)
+	w := newMiddleware(chain, &Options{Carry: "query"}, newStreamIndex(), neverPlaying)
 	f := func(method, path, query string, code int, want string) {
 		t.Helper()
 		v := &proxy.Viewer{Path: path, Target: path + query, Grant: g}
@@ -154,7 +154,7 @@ func TestCarriedPlaylist(t *testing.T) {
 	f("GET", "/a/page.html", "?token=x.y", 200, text)
 }
 
-type ladderOf http.HandlerFunc
+type modeFunc http.HandlerFunc
 
-func (l ladderOf) ServeHTTP(w http.ResponseWriter, r *http.Request) { l(w, r) }
-func (ladderOf) ServeRTSP(context.Context, *proxy.RTSPConn)         {}
+func (l modeFunc) ServeHTTP(w http.ResponseWriter, r *http.Request) { l(w, r) }
+func (modeFunc) ServeRTSP(context.Context, *proxy.RTSPConn)         {}

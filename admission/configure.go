@@ -17,21 +17,21 @@ import (
 )
 
 // rules are what of the gate changes as a whole with its options.
-type rules struct {
+type policy struct {
 	o           *Options
-	lists       *lists
+	acl         *acl
 	credentials *credentials.Sources
-	rates       *rates
+	rates       *rateLimiter
 }
 
 // newRules keeps what the options leave as it was, and with it what is remembered.
-func newRules(o *Options, before *rules, log *zap.Logger) (*rules, error) {
-	r := &rules{o: o}
+func newPolicy(o *Options, before *policy, log *zap.Logger) (*policy, error) {
+	r := &policy{o: o}
 	var listErr, credErr error
-	if before != nil && reflect.DeepEqual(before.o.listing(), o.listing()) {
-		r.lists = before.lists
+	if before != nil && reflect.DeepEqual(before.o.aclOptions(), o.aclOptions()) {
+		r.acl = before.acl
 	} else {
-		r.lists, listErr = newLists(o, log)
+		r.acl, listErr = newACL(o, log)
 	}
 	if before != nil && reflect.DeepEqual(before.o.credentials(), o.credentials()) {
 		r.credentials = before.credentials
@@ -44,31 +44,31 @@ func newRules(o *Options, before *rules, log *zap.Logger) (*rules, error) {
 	if before != nil && before.o.Rate == o.Rate && before.o.ClientRate == o.ClientRate {
 		r.rates = before.rates
 	} else {
-		r.rates = newRates(o)
+		r.rates = newRateLimiter(o)
 	}
 	return r, nil
 }
 
 // listing are the options of lists.
-func (o *Options) listing() any { return [...]Words{o.Allow, o.Deny} }
+func (o *Options) aclOptions() any { return [...]Words{o.Allow, o.Deny} }
 
 // rules are those that hold now.
-func (g *Gate) rules() *rules { return g.current.Load() }
+func (g *Gate) policy() *policy { return g.current.Load() }
 
 // Configure takes over other options while viewers are in: those stay, whatever the new limits
 // are. Ban and Cluster stay as they were. It reads files, and an error changes nothing.
 func (g *Gate) Configure(o Options) error {
 	o.certificates, o.trusted, o.Ban, o.Cluster = g.o.certificates, g.o.trusted, g.o.Ban, g.o.Cluster
-	r, err := newRules(&o, g.rules(), g.log)
+	r, err := newPolicy(&o, g.policy(), g.log)
 	if err != nil {
 		return err
 	}
 	g.current.Store(r)
-	g.ledger.configure(&o)
+	g.slots.configure(&o)
 	g.connections.configure(o.Connections, o.ClientConnections)
-	g.pressure.limit.Store(&o)
-	if g.wrapped != nil {
-		g.wrapped.Store(newWrap(g.next, &o, g.streams, g.plays))
+	g.overload.newOptions.Store(&o)
+	if g.handler != nil {
+		g.handler.Store(newMiddleware(g.next, &o, g.streams, g.isPlaying))
 	}
 	select {
 	case g.changed <- struct{}{}:
@@ -77,24 +77,24 @@ func (g *Gate) Configure(o Options) error {
 	return nil
 }
 
-func (l *ledger) configure(o *Options) {
+func (l *slotTable) configure(o *Options) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.o = o
 }
 
 // outlive is how long old rules go on for viewers who are being looked at, longer than a hook takes.
-const outlive = 10 * time.Second
+const policyGracePeriod = 10 * time.Second
 
 // runRules has the files of the rules read again that hold now.
-func (g *Gate) runRules(ctx context.Context) {
+func (g *Gate) runPolicy(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	var lists, sources runningRule
+	var lists, sources policyRunner
 	for ctx.Err() == nil {
-		r := g.rules()
-		lists.become(ctx, &wg, r.lists, r.lists.run)
-		sources.become(ctx, &wg, r.credentials, r.credentials.Run)
+		r := g.policy()
+		lists.switchTo(ctx, &wg, r.acl, r.acl.run)
+		sources.switchTo(ctx, &wg, r.credentials, r.credentials.Run)
 		select {
 		case <-ctx.Done():
 		case <-g.changed:
@@ -104,27 +104,27 @@ func (g *Gate) runRules(ctx context.Context) {
 
 // A runningRule is one of the rules at work. It runs once for as long as options leave it as it is: a hook
 // that ends takes no more questions.
-type runningRule struct {
-	rule any
-	stop context.CancelFunc // nil before the first
+type policyRunner struct {
+	component any
+	stop      context.CancelFunc // nil before the first
 }
 
 // become has a rule run in the place of the one before, which goes on for a while, unless it is the same.
-func (p *runningRule) become(ctx context.Context, wg *sync.WaitGroup, rule any, run func(context.Context)) {
+func (p *policyRunner) switchTo(ctx context.Context, wg *sync.WaitGroup, rule any, run func(context.Context)) {
 	if p.stop != nil {
-		if p.rule == rule {
+		if p.component == rule {
 			return
 		}
 		before := p.stop
 		wg.Go(func() { stopLater(ctx, before) })
 	}
 	running, stop := context.WithCancel(ctx)
-	p.rule, p.stop = rule, stop
+	p.component, p.stop = rule, stop
 	wg.Go(func() { run(running) })
 }
 
 func stopLater(ctx context.Context, stop func()) {
-	t := time.NewTimer(outlive)
+	t := time.NewTimer(policyGracePeriod)
 	defer t.Stop()
 	select {
 	case <-ctx.Done():
@@ -134,16 +134,16 @@ func stopLater(ctx context.Context, stop func()) {
 }
 
 // A changing handler is what Wrap returns: the wrapper of the options that hold now.
-type changing struct {
-	now atomic.Pointer[proxy.Handler]
+type reloadableHandler struct {
+	current atomic.Pointer[proxy.Handler]
 	// disconnected is called when a client has closed a response that has no length.
 	disconnected func(*proxy.Viewer)
 }
 
-func (c *changing) Store(h proxy.Handler) { c.now.Store(&h) }
+func (c *reloadableHandler) Store(h proxy.Handler) { c.current.Store(&h) }
 
 // ServeHTTP implements proxy.Handler.
-func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *reloadableHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if r.Context().Err() == nil {
 			return
@@ -153,20 +153,20 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			c.disconnected(proxy.ViewerFrom(r.Context()))
 		}
 	}()
-	(*c.now.Load()).ServeHTTP(w, r)
+	(*c.current.Load()).ServeHTTP(w, r)
 }
 
 // ServeRTSP implements proxy.Handler.
-func (c *changing) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) {
-	(*c.now.Load()).ServeRTSP(ctx, conn)
+func (c *reloadableHandler) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) {
+	(*c.current.Load()).ServeRTSP(ctx, conn)
 }
 
 // A changingHitter is one around a proxy.Hitter.
-type changingHitter struct{ *changing }
+type reloadableHitter struct{ *reloadableHandler }
 
-var _ proxy.FastHandler = changingHitter{}
+var _ proxy.FastHandler = reloadableHitter{}
 
 // Hit implements proxy.Hitter.
-func (c changingHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	return (*c.now.Load()).(proxy.FastHandler).Hit(p)
+func (c reloadableHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+	return (*c.current.Load()).(proxy.FastHandler).Hit(p)
 }

@@ -18,14 +18,14 @@ import (
 )
 
 // configured is a gate whose options change to those of args.
-func configured(t testing.TB, g *Gate, args ...string) {
+func reconfigure(t testing.TB, g *Gate, args ...string) {
 	t.Helper()
-	proxytest.Must(t, g.Configure(gateOf(t, args...).o))
+	proxytest.Must(t, g.Configure(newTestGate(t, args...).o))
 }
 
 // Limits and lists change while viewers are in, who stay.
 func TestConfigure(t *testing.T) {
-	g := gateOf(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.viewers=1")
 	f := func(n int, want proxy.Reason) {
 		t.Helper()
 		v := proxytest.NewViewer("rtsp", "/a", n)
@@ -39,24 +39,24 @@ func TestConfigure(t *testing.T) {
 	}
 	f(1, "")
 	f(2, proxy.Full)
-	configured(t, g, "-admission.viewers=2")
+	reconfigure(t, g, "-admission.viewers=2")
 	f(2, "")
 	f(3, proxy.Full)
-	configured(t, g, "-admission.deny="+proxytest.NewViewer("rtsp", "/a", 3).Addr.Addr().String())
+	reconfigure(t, g, "-admission.deny="+proxytest.NewViewer("rtsp", "/a", 3).Addr.Addr().String())
 	f(3, proxy.Forbidden)
 	f(4, "")
-	configured(t, g, "-admission.keys="+proxytest.File(t, "keys", keysText))
+	reconfigure(t, g, "-admission.keys="+proxytest.File(t, "keys", keysText))
 	f(5, proxy.Unauthorized)
-	configured(t, g, "-admission.rate=0.001")
+	reconfigure(t, g, "-admission.rate=0.001")
 	f(6, "")
 	f(7, proxy.TooFast)
-	if n := g.Status().(status).Viewers; n != 4 {
+	if n := g.Status().(gateStatus).Viewers; n != 4 {
 		t.Errorf("%d viewers are in, want 4", n)
 	}
 	leave, err := g.Accept(netip.MustParseAddr("10.0.0.1"))
 	proxytest.Must(t, err)
 	defer leave()
-	configured(t, g, "-admission.client-connections=1", "-admission.connections=2")
+	reconfigure(t, g, "-admission.client-connections=1", "-admission.connections=2")
 	for _, want := range []proxy.Reason{"", proxy.Full} { // the one of before counts
 		if _, err := g.Accept(netip.MustParseAddr("10.0.0.1")); proxytest.ReasonOf(err) != want {
 			t.Errorf("a connection: %v, want %q", err, want)
@@ -65,38 +65,38 @@ func TestConfigure(t *testing.T) {
 }
 
 // What does not change keeps what it remembers, and a mistake changes nothing.
-func TestConfigureKeeps(t *testing.T) {
+func TestConfigureKeepsUnchangedState(t *testing.T) {
 	users := filepath.Join(t.TempDir(), "deny")
 	proxytest.Must(t, os.WriteFile(users, nil, 0o600))
 	args := []string{"-admission.keys=" + proxytest.File(t, "keys", keysText), "-admission.deny=" + users, "-admission.rate=5"}
-	g := gateOf(t, args...)
-	before := *g.rules()
-	configured(t, g, append(args, "-admission.viewers=7")...)
-	if now := g.rules(); now.lists != before.lists || now.credentials != before.credentials || now.rates != before.rates || now.o.Viewers != 7 {
+	g := newTestGate(t, args...)
+	before := *g.policy()
+	reconfigure(t, g, append(args, "-admission.viewers=7")...)
+	if now := g.policy(); now.acl != before.acl || now.credentials != before.credentials || now.rates != before.rates || now.o.Viewers != 7 {
 		t.Errorf("%+v has become %+v", before, now)
 	}
-	o := *g.rules().o
+	o := *g.policy().o
 	o.Viewers, o.Hook = 9, "nowhere"
-	if err := g.Configure(o); err == nil || g.rules().o.Viewers != 7 {
+	if err := g.Configure(o); err == nil || g.policy().o.Viewers != 7 {
 		t.Errorf("a mistake is taken over: %v", err)
 	}
 }
 
 // What a change of other options leaves as it was goes on, for ever.
-func TestConfigureGoesOn(t *testing.T) {
+func TestConfigureKeepsHookRunning(t *testing.T) {
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Connection", "close") // or the client's end would keep made-up time from passing
 	}))
 	defer hook.Close()
 	synctest.Test(t, func(t *testing.T) {
 		args := []string{"-admission.hook=" + hook.URL}
-		g := gateOf(t, args...)
+		g := newTestGate(t, args...)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { proxytest.Must(t, g.Run(ctx)) })
 		for n := range 3 {
-			configured(t, g, append(args, "-admission.viewers="+strconv.Itoa(10+n))...)
-			time.Sleep(outlive + time.Second)
+			reconfigure(t, g, append(args, "-admission.viewers="+strconv.Itoa(10+n))...)
+			time.Sleep(policyGracePeriod + time.Second)
 			if err := g.Check(ctx, proxytest.NewViewer("rtsp", "/a", n)); err != nil {
 				t.Fatalf("after change %d the hook lets nobody in: %v", n+1, err)
 			}
@@ -107,19 +107,19 @@ func TestConfigureGoesOn(t *testing.T) {
 }
 
 // TestConfigureWrap: what is around the ladder changes, too.
-func TestConfigureWrap(t *testing.T) {
-	g := gateOf(t)
+func TestConfigureUpdatesMiddleware(t *testing.T) {
+	g := newTestGate(t)
 	h := g.Wrap(&proxytest.NextHandler{})
 	f := func(paced bool) {
 		t.Helper()
-		w := (*h.(*changing).now.Load()).(*wrapper)
+		w := (*h.(*reloadableHandler).current.Load()).(*middleware)
 		r := httptest.NewRequest("GET", "/film.mp4", nil)
-		a := w.answer(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/film.mp4", 1))))
-		if got := a != nil && a.paces; got != paced {
+		a := w.newWriter(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/film.mp4", 1))))
+		if got := a != nil && a.canPace; got != paced {
 			t.Errorf("paced %v, want %v", got, paced)
 		}
 	}
 	f(false)
-	configured(t, g, "-admission.pace=1Mbit/s")
+	reconfigure(t, g, "-admission.pace=1Mbit/s")
 	f(true)
 }

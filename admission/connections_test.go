@@ -12,33 +12,33 @@ import (
 
 // 1000 at once at a limit of 100: exactly 100 are in, and when they have left
 // exactly 100 again.
-func TestConnectionsExact(t *testing.T) {
+func TestConnectionLimitsAreExact(t *testing.T) {
 	f := func(all, each, clients, want int) {
 		t.Helper()
-		c := newConnections(all, each, nil)
+		c := newConnLimiter(all, each, nil)
 		for range 3 {
-			var crowd sync.WaitGroup
+			var wg sync.WaitGroup
 			var in atomic.Int32
 			leaves := make(chan func(), 1000)
 			for i := range uint32(1000) {
-				crowd.Go(func() {
-					if leave, err := c.enter(addr4(i % uint32(clients))); err == nil {
+				wg.Go(func() {
+					if leave, err := c.acquire(addr4(i % uint32(clients))); err == nil {
 						in.Add(1)
 						leaves <- leave
 					}
 				})
 			}
-			crowd.Wait()
+			wg.Wait()
 			close(leaves)
 			if open, _ := c.len(); int(in.Load()) != want || open != want {
 				t.Errorf("all %d, each %d, %d clients: %d are in and %d counted, want %d", all, each, clients, in.Load(), open, want)
 			}
 			for leave := range leaves {
 				for range 3 { // more than once, at once
-					crowd.Go(leave)
+					wg.Go(leave)
 				}
 			}
-			crowd.Wait()
+			wg.Wait()
 			if open, clients := c.len(); open != 0 || clients != 0 {
 				t.Errorf("%d connections and %d clients are counted after all have left", open, clients)
 			}
@@ -51,10 +51,10 @@ func TestConnectionsExact(t *testing.T) {
 }
 
 func TestConnectionsReasons(t *testing.T) {
-	c := newConnections(3, 2, nil)
+	c := newConnLimiter(3, 2, nil)
 	f := func(address string, want proxy.Reason) func() {
 		t.Helper()
-		leave, err := c.enter(netip.MustParseAddr(address))
+		leave, err := c.acquire(netip.MustParseAddr(address))
 		r := wantReason(t, address, err, want)
 		if r != nil && (leave != nil || r.RetryAfter < 2*time.Second || r.RetryAfter > 10*time.Second) {
 			t.Errorf("%s: refused with retry after %v", address, r.RetryAfter)
@@ -74,11 +74,11 @@ func TestConnectionsReasons(t *testing.T) {
 }
 
 // A balancer may have more than one client may, but not more than all.
-func TestConnectionsSpared(t *testing.T) {
-	c := newConnections(5, 1, spare([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::ffff:11.0.0.0/104")}, nil))
+func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
+	c := newConnLimiter(5, 1, newExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::ffff:11.0.0.0/104")}, nil))
 	f := func(address string, want proxy.Reason) {
 		t.Helper()
-		_, err := c.enter(netip.MustParseAddr(address))
+		_, err := c.acquire(netip.MustParseAddr(address))
 		wantReason(t, address, err, want)
 	}
 	f("10.0.0.1", "")
@@ -94,16 +94,16 @@ func TestConnectionsSpared(t *testing.T) {
 
 // Promise: at most 300 ns to come and go.
 func BenchmarkConnections(b *testing.B) {
-	c := newConnections(100_000, 100, spare([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, nil))
+	c := newConnLimiter(100_000, 100, newExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, nil))
 	for i := range uint32(50_000) {
-		c.enter(addr4(i))
+		c.acquire(addr4(i))
 	}
 	f := func(address string) {
 		a := netip.MustParseAddr(address)
 		b.Run(address, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				leave, _ := c.enter(a)
+				leave, _ := c.acquire(a)
 				leave()
 			}
 		})

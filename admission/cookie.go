@@ -44,7 +44,7 @@ func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 func cookiePath(path string) string {
 	var b strings.Builder
 	for part := range strings.SplitSeq(strings.Trim(path, "/"), "/") {
-		part = percentEncoded(part)
+		part = percentEncode(part)
 		if part == "" || strings.Contains(part, ";") || b.Len()+1+len(part) > maxCookiePath {
 			break
 		}
@@ -58,7 +58,7 @@ func cookiePath(path string) string {
 
 // percentEncoded encodes the path percent-encode set of the URL Standard §1.3;
 // the percent sign, as what is canonical is decoded; and what is in no URL.
-func percentEncoded(s string) string {
+func percentEncode(s string) string {
 	const digits = "0123456789ABCDEF"
 	var b strings.Builder
 	for i := range len(s) {
@@ -76,21 +76,21 @@ func percentEncoded(s string) string {
 // copied.
 func setCookie(h http.Header, c *http.Cookie) {
 	h["Set-Cookie"] = append(slices.Clip(h["Set-Cookie"]), c.String())
-	keepPrivate(h)
+	markPrivate(h)
 }
 
 // keepPrivate keeps an answer that has somebody's token out of shared caches.
-func keepPrivate(h http.Header) {
+func markPrivate(h http.Header) {
 	h.Del("Cdn-Cache-Control") // which would win (RFC 9213 §2.1)
 	h.Del("Surrogate-Control")
-	if !keptPrivate(h["Cache-Control"]) {
+	if !isPrivate(h["Cache-Control"]) {
 		h["Cache-Control"] = append(slices.Clip(h["Cache-Control"]), "private")
 	}
 }
 
 // keptPrivate reports whether Cache-Control forbids shared caches to store (RFC
 // 9111 §5.2.2). Private with a list of fields covers only those.
-func keptPrivate(values []string) bool {
+func isPrivate(values []string) bool {
 	for _, v := range values {
 		for d := range strings.SplitSeq(v, ",") {
 			if d = strings.TrimSpace(d); strings.EqualFold(d, "private") || strings.EqualFold(d, "no-store") {

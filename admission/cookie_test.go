@@ -97,10 +97,10 @@ func TestSetCookieCopies(t *testing.T) {
 	}
 }
 
-func TestKeptPrivate(t *testing.T) {
+func TestIsPrivate(t *testing.T) {
 	f := func(want bool, values ...string) {
 		t.Helper()
-		if got := keptPrivate(values); got != want {
+		if got := isPrivate(values); got != want {
 			t.Errorf("keptPrivate(%q) = %v", values, got)
 		}
 	}

@@ -11,20 +11,20 @@ import (
 )
 
 // seconds lets time go by, with the gate's samples.
-func (g *Gate) seconds(n int) {
+func (g *Gate) advanceSeconds(n int) {
 	for range n {
 		time.Sleep(time.Second)
-		g.ledger.sample(time.Now())
+		g.slots.sample(time.Now())
 	}
 }
 
 // TestQuickDownloadsNeedNothingAfterwards: what was sent at once to those who
 // loaded a file is nothing that they need, or that others have to wait for.
-func TestQuickDownloadsNeedNothingAfterwards(t *testing.T) {
+func TestFinishedDownloadsReserveNoBandwidth(t *testing.T) {
 	f := func(path string, viewers int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			g := gateOf(t, "-admission.bandwidth=10Mbit/s")
+			g := newTestGate(t, "-admission.bandwidth=10Mbit/s")
 			for n := range viewers {
 				ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, n))
 				if err != nil {
@@ -34,10 +34,10 @@ func TestQuickDownloadsNeedNothingAfterwards(t *testing.T) {
 				ticket.Close()
 			}
 			for second := range 29 {
-				if s := g.ledger.status(); s.Needed != 0 || s.Sent != 0 || s.Viewers != viewers {
+				if s := g.slots.status(); s.Needed != 0 || s.Sent != 0 || s.Viewers != viewers {
 					t.Errorf("%d of %s after %d s: %d needed, %d sent, %d viewers", viewers, path, second, s.Needed, s.Sent, s.Viewers)
 				}
-				g.seconds(1)
+				g.advanceSeconds(1)
 			}
 			if _, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/cam", 99)); err != nil {
 				t.Errorf("%d of %s: the next one over RTSP: %v", viewers, path, err)
@@ -52,27 +52,27 @@ func TestQuickDownloadsNeedNothingAfterwards(t *testing.T) {
 
 // TestOpenDownloads: while it lasts, a download needs the pace, or what is assumed,
 // and no more than a quarter of the limit; less if it is slower than that.
-func TestOpenDownloads(t *testing.T) {
+func TestDownloadReservation(t *testing.T) {
 	f := func(path string, perSecond int, begins, settles proxy.BitRate, flags ...string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			g := gateOf(t, flags...)
+			g := newTestGate(t, flags...)
 			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, 1))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if s := g.ledger.status(); s.Needed != begins {
+			if s := g.slots.status(); s.Needed != begins {
 				t.Errorf("%s, %v begins: %d needed, want %d", path, flags, s.Needed, begins)
 			}
 			for range 12 {
 				ticket.Sent(perSecond)
-				g.seconds(1)
+				g.advanceSeconds(1)
 			}
-			if s := g.ledger.status(); s.Needed != settles || s.Sent != 0 {
+			if s := g.slots.status(); s.Needed != settles || s.Sent != 0 {
 				t.Errorf("%s, %v lasts: %d needed, want %d; %d sent", path, flags, s.Needed, settles, s.Sent)
 			}
 			ticket.Close()
-			if s := g.ledger.status(); s.Needed != 0 {
+			if s := g.slots.status(); s.Needed != 0 {
 				t.Errorf("%s, %v is over: %d needed", path, flags, s.Needed)
 			}
 		})
@@ -89,9 +89,9 @@ func TestOpenDownloads(t *testing.T) {
 
 // TestDownloadsAgain: the next file is taken to need as much as the first, though
 // that was slow, and it is let in though others have taken what there is.
-func TestDownloadsAgain(t *testing.T) {
+func TestNextDownloadResetsReservation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.bandwidth=10Mbit/s")
+		g := newTestGate(t, "-admission.bandwidth=10Mbit/s")
 		v := proxytest.NewViewer("http", "/big.bin", 1)
 		ticket, err := g.Admit(t.Context(), v)
 		if err != nil {
@@ -99,7 +99,7 @@ func TestDownloadsAgain(t *testing.T) {
 		}
 		for range 12 {
 			ticket.Sent(1e3)
-			g.seconds(1)
+			g.advanceSeconds(1)
 		}
 		ticket.Close()
 		for n := range 5 {
@@ -110,7 +110,7 @@ func TestDownloadsAgain(t *testing.T) {
 		if _, err := g.Admit(t.Context(), v); err != nil {
 			t.Error(err)
 		}
-		if s := g.ledger.status(); s.Needed != 12*mbit {
+		if s := g.slots.status(); s.Needed != 12*mbit {
 			t.Errorf("%d needed, want 12 Mbit/s", s.Needed)
 		}
 	})
@@ -119,9 +119,9 @@ func TestDownloadsAgain(t *testing.T) {
 // TestDownloadsThenStream: who asks for a playlist after a page is a viewer of a
 // stream from then on, if there is the bandwidth; the page's bytes are not the
 // stream's.
-func TestDownloadsThenStream(t *testing.T) {
+func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.bandwidth=5Mbit/s", "-admission.assume=1Mbit/s")
+		g := newTestGate(t, "-admission.bandwidth=5Mbit/s", "-admission.assume=1Mbit/s")
 		ask := func(path string, n, bytes int, want proxy.Reason) {
 			t.Helper()
 			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, n))
@@ -135,7 +135,7 @@ func TestDownloadsThenStream(t *testing.T) {
 		}
 		needed := func(want proxy.BitRate, viewers int) {
 			t.Helper()
-			if s := g.ledger.status(); s.Needed != want || s.Viewers != viewers {
+			if s := g.slots.status(); s.Needed != want || s.Viewers != viewers {
 				t.Errorf("%d needed by %d, want %d by %d", s.Needed, s.Viewers, want, viewers)
 			}
 		}
@@ -144,8 +144,8 @@ func TestDownloadsThenStream(t *testing.T) {
 		ask("/cam/index.m3u8", 1, 0, "")
 		needed(mbit, 1)
 		ask("/cam/1", 1, 2500e3, "") // no file any more, whatever its name
-		g.seconds(10)
-		if s := g.ledger.status(); s.Needed != 2*mbit {
+		g.advanceSeconds(10)
+		if s := g.slots.status(); s.Needed != 2*mbit {
 			t.Errorf("%d needed after ten seconds, want what the stream took, 2 Mbit/s", s.Needed)
 		}
 		ask("/other/", 2, 1000, "")
@@ -155,7 +155,7 @@ func TestDownloadsThenStream(t *testing.T) {
 		ask("/third/index.m3u8", 3, 0, "")
 		ask("/other/index.m3u8", 2, 0, proxy.NoBandwidth)
 		ask("/other/player.js", 2, 0, "") // what is there is no stream
-		g.seconds(31)
+		g.advanceSeconds(31)
 		needed(0, 0)
 		ask("/other/index.m3u8", 2, 0, "")
 	})

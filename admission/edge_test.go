@@ -15,7 +15,7 @@ import (
 
 // edgeGate is a Gate in a cluster whose other nodes are at addresses that begin with
 // 192.0.2 or 2001:db8:.
-func edgeGate(t *testing.T, flags ...string) *Gate {
+func newClusterGate(t *testing.T, flags ...string) *Gate {
 	t.Helper()
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 	o := Flags(fs)
@@ -41,7 +41,7 @@ func edgeGate(t *testing.T, flags ...string) *Gate {
 func TestEdgeConnections(t *testing.T) {
 	f := func(address string, want int, reason proxy.Reason) {
 		t.Helper()
-		g := edgeGate(t, "-admission.client-connections=2", "-admission.connections=300")
+		g := newClusterGate(t, "-admission.client-connections=2", "-admission.connections=300")
 		n := 0
 		for ; n < 1000; n++ {
 			if _, err := g.Accept(netip.MustParseAddr(address)); err != nil {
@@ -62,12 +62,12 @@ func TestEdgeConnections(t *testing.T) {
 
 // TestEdgeComesAndGoes: what was counted is uncounted, though the address has become an
 // edge's meanwhile, or is none any more.
-func TestEdgeComesAndGoes(t *testing.T) {
+func TestConnectionCountSurvivesMembershipChange(t *testing.T) {
 	is := false
-	c := newConnections(0, 1, spare(nil, func(netip.Addr) bool { return is }))
+	c := newConnLimiter(0, 1, newExemptAddrs(nil, func(netip.Addr) bool { return is }))
 	enter := func(want proxy.Reason) func() {
 		t.Helper()
-		leave, err := c.enter(addr4(1))
+		leave, err := c.acquire(addr4(1))
 		wantReason(t, "enter", err, want)
 		return leave
 	}
@@ -90,7 +90,7 @@ func TestEdgeComesAndGoes(t *testing.T) {
 func TestEdgeIsNeverBanned(t *testing.T) {
 	f := func(address string, want proxy.Reason) {
 		t.Helper()
-		g, a := edgeGate(t, "-admission.ban=1"), netip.MustParseAddr(address)
+		g, a := newClusterGate(t, "-admission.ban=1"), netip.MustParseAddr(address)
 		for range 3 {
 			g.Offend(a, proxy.BadRequest)
 			g.Offend(a, proxy.Unauthorized)
@@ -105,20 +105,20 @@ func TestEdgeIsNeverBanned(t *testing.T) {
 	f("2001:db8::1", "")
 
 	is := false
-	b := newBans(1, spare(nil, func(netip.Addr) bool { return is }), zap.NewNop())
-	b.offend(addr4(1), proxy.BadRequest, noon)
-	wantReason(t, "no edge yet", b.check(addr4(1), noon), proxy.Banned)
+	b := newBans(1, newExemptAddrs(nil, func(netip.Addr) bool { return is }), zap.NewNop())
+	b.recordOffense(addr4(1), proxy.BadRequest, testTime)
+	wantReason(t, "no edge yet", b.check(addr4(1), testTime), proxy.Banned)
 	is = true
-	wantReason(t, "an edge", b.check(addr4(1), noon), "")
+	wantReason(t, "an edge", b.check(addr4(1), testTime), "")
 }
 
 // TestPeersAreNoViewers: a request of another edge passes whatever is limited, and is
 // counted nowhere. The same of a viewer does not.
-func TestPeersAreNoViewers(t *testing.T) {
+func TestPeersBypassLimits(t *testing.T) {
 	f := func(want proxy.Reason, flags ...string) {
 		t.Helper()
 		for _, protocol := range []string{"rtsp", "http"} {
-			g := gateOf(t, flags...)
+			g := newTestGate(t, flags...)
 			for n := range 50 {
 				v := proxytest.NewViewer(protocol, "/a/"+string(rune('a'+n%26)), 1)
 				v.Peer = true
@@ -134,15 +134,15 @@ func TestPeersAreNoViewers(t *testing.T) {
 					ticket.Close()
 				}
 			}
-			if s := g.Status().(status); s.Viewers+s.Clients+s.Streams+int(s.Needed)+g.rules().rates.len() > 0 || len(s.Refused) > 0 {
+			if s := g.Status().(gateStatus); s.Viewers+s.Clients+s.Streams+int(s.Needed)+g.policy().rates.len() > 0 || len(s.Refused) > 0 {
 				t.Errorf("%v: %s: peers are counted: %+v", flags, protocol, s)
 			}
 			var err error
 			for range 2 { // the first may find room
-				if err = refusedOrDeclared(g.admit(proxytest.NewViewer(protocol, "/v/"+protocol+".mp4", 2))); err != nil {
+				if err = declareIfAdmitted(g.admit(proxytest.NewViewer(protocol, "/v/"+protocol+".mp4", 2))); err != nil {
 					break
 				}
-				err = refusedOrDeclared(g.admit(proxytest.NewViewer(protocol, "/w/"+protocol+".mp4", 2)))
+				err = declareIfAdmitted(g.admit(proxytest.NewViewer(protocol, "/w/"+protocol+".mp4", 2)))
 			}
 			wantReason(t, flags[0]+" "+protocol, err, want)
 		}
@@ -157,7 +157,7 @@ func TestPeersAreNoViewers(t *testing.T) {
 	f(proxy.Unauthorized, "-admission.keys="+proxytest.File(t, "keys", keysText))
 }
 
-func refusedOrDeclared(ticket proxy.Ticket, err error) error {
+func declareIfAdmitted(ticket proxy.Ticket, err error) error {
 	if err == nil {
 		err = ticket.Declare(10 * mbit)
 	}
@@ -168,13 +168,13 @@ func refusedOrDeclared(ticket proxy.Ticket, err error) error {
 func TestPeersAreNotPaced(t *testing.T) {
 	f := func(peer, paced bool) {
 		t.Helper()
-		g := gateOf(t, "-admission.pace=1Mbit/s", "-admission.burst=1KiB")
-		w := newWrap(&proxytest.NextHandler{}, &g.o, g.streams, watchesNothing).(*wrapper)
+		g := newTestGate(t, "-admission.pace=1Mbit/s", "-admission.burst=1KiB")
+		w := newMiddleware(&proxytest.NextHandler{}, &g.o, g.streams, neverPlaying).(*middleware)
 		v := proxytest.NewViewer("http", "/film.mp4", 1)
 		v.Peer = peer
 		r := httptest.NewRequest("GET", "/film.mp4", nil)
-		a := w.answer(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), v)))
-		if got := a != nil && a.paces; got != paced {
+		a := w.newWriter(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), v)))
+		if got := a != nil && a.canPace; got != paced {
 			t.Errorf("peer %v: paced %v, want %v", peer, got, paced)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // maxExpelled is how many viewers are kept out at once who were thrown out; the first ones are forgotten.
-const maxExpelled = 10_000
+const maxKicked = 10_000
 
 // A viewerStatus is what operators see of a viewer.
 type viewerStatus struct {
@@ -28,40 +28,40 @@ type viewerStatus struct {
 }
 
 // status needs the ledger's mutex.
-func (p *place) status() viewerStatus {
-	s := viewerStatus{ID: idText(p.id), Address: p.addr.String(), User: p.subject, Path: p.stream, Protocol: "rtsp",
+func (p *slot) status() viewerStatus {
+	s := viewerStatus{ID: formatID(p.id), Address: p.addr.String(), User: p.subject, Path: p.stream, Protocol: "rtsp",
 		Since: p.since, Bytes: p.total + p.sent.Load()}
-	if p.key != (webKey{}) {
+	if p.key != (httpSlotKey{}) {
 		s.Protocol = "http"
 	}
 	return s
 }
 
-func idText(id uint64) string { return strconv.FormatUint(id, 36) }
+func formatID(id uint64) string { return strconv.FormatUint(id, 36) }
 
 // firstID is where the viewers of a process begin to be numbered. An ID of the process before is nobody's,
 // unless a thousand viewers a second had come.
 func firstID(now time.Time) uint64 { return uint64(now.UnixMilli()) }
 
 // A wish says which viewers an operator wants to see. Its zero value is all.
-type wish struct {
-	within netip.Prefix // the zero Prefix for everywhere
+type viewerFilter struct {
+	prefix netip.Prefix // the zero Prefix for everywhere
 	user   string
 	path   string // this one, and all below it
 }
 
-func (w *wish) has(p *place) bool {
-	return (!w.within.IsValid() || w.within.Contains(p.addr.Unmap().WithZone(""))) && (w.user == "" || w.user == p.subject) &&
+func (w *viewerFilter) matches(p *slot) bool {
+	return (!w.prefix.IsValid() || w.prefix.Contains(p.addr.Unmap().WithZone(""))) && (w.user == "" || w.user == p.subject) &&
 		(w.path == "" || credentials.Under{w.path}.Allows(p.stream))
 }
 
 // list returns the newest viewers of a wish, at most limit of them, and how many there are.
-func (l *ledger) list(w wish, limit int) (list []viewerStatus, total int) {
+func (l *slotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int) {
 	l.mu.Lock()
-	all := slices.Clone(l.places)
+	all := slices.Clone(l.slots)
 	l.mu.Unlock()
-	all = slices.DeleteFunc(all, func(p *place) bool { return !w.has(p) }) // what it looks at does not change
-	slices.SortFunc(all, func(a, b *place) int { return cmp.Compare(b.id, a.id) })
+	all = slices.DeleteFunc(all, func(p *slot) bool { return !w.matches(p) }) // what it looks at does not change
+	slices.SortFunc(all, func(a, b *slot) int { return cmp.Compare(b.id, a.id) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list = []viewerStatus{}
@@ -73,42 +73,42 @@ func (l *ledger) list(w wish, limit int) (list []viewerStatus, total int) {
 
 // expel takes a viewer's place, and keeps them out of the stream until a time: players come back at once. It
 // returns what is to be ended.
-func (l *ledger) expel(id string, until time.Time) (who viewerStatus, ends []proxy.Stopper, ok bool) {
+func (l *slotTable) kick(id string, until time.Time) (client viewerStatus, served []proxy.Stopper, ok bool) {
 	n, err := strconv.ParseUint(id, 36, 64)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.IndexFunc(l.places, func(p *place) bool { return p.id == n })
+	i := slices.IndexFunc(l.slots, func(p *slot) bool { return p.id == n })
 	if err != nil || i < 0 {
-		return who, nil, false
+		return client, nil, false
 	}
-	p := l.places[i]
+	p := l.slots[i]
 	if p.served != nil {
-		ends = append(ends, p.served)
+		served = append(served, p.served)
 	}
-	for v := p.visits; v != nil; v = v.next {
-		ends = append(ends, v.served)
+	for v := p.requests; v != nil; v = v.next {
+		served = append(served, v.served)
 	}
-	if l.expelled == nil {
-		l.expelled, _ = simplelru.NewLRU[webKey, time.Time](maxExpelled, nil) // fails only for a size of 0
+	if l.kicked == nil {
+		l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for a size of 0
 	}
-	l.expelled.Add(p.seat(), until)
-	who = p.status()
+	l.kicked.Add(p.kickKey(), until)
+	client = p.status()
 	l.remove(p)
-	return who, ends, true
+	return client, served, true
 }
 
 // seat is what a viewer is known by who comes back, over RTSP, too.
-func (id *identity) seat() webKey {
-	return webKey{addr: id.client, subject: id.subject, stream: id.stream}
+func (id *viewerIdentity) kickKey() httpSlotKey {
+	return httpSlotKey{addr: id.client, subject: id.subject, stream: id.stream}
 }
 
 // keptOut needs mu. It says no to those who were thrown out a moment ago.
-func (l *ledger) keptOut(id *identity, now time.Time) error {
-	if l.expelled == nil {
+func (l *slotTable) checkKicked(id *viewerIdentity, now time.Time) error {
+	if l.kicked == nil {
 		return nil
 	}
-	if until, ok := l.expelled.Peek(id.seat()); ok && now.Before(until) {
-		return &proxy.Refusal{Reason: proxy.Banned, RetryAfter: until.Sub(now), Err: errExpelled}
+	if until, ok := l.kicked.Peek(id.kickKey()); ok && now.Before(until) {
+		return &proxy.Refusal{Reason: proxy.Banned, RetryAfter: until.Sub(now), Err: errKicked}
 	}
 	return nil
 }

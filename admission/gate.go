@@ -45,19 +45,19 @@ type Gate struct {
 	o           Options
 	log         *zap.Logger
 	peers       proxy.Peers
-	current     atomic.Pointer[rules] // see Configure
-	changed     chan struct{}         // of one: the rules have
-	bans        *bans
-	ordered     ordered
-	drains      atomic.Bool // an operator has ordered it
-	connections *connections
-	pressure    *pressure
-	next        proxy.Handler  // what Wrap was given
-	wrapped     *changing      // and what it has returned; nil before
-	resolver    proxy.Resolver // next, if it is one
-	streams     *streams
-	ledger      *ledger
-	refusals    refusals
+	current     atomic.Pointer[policy] // see Configure
+	changed     chan struct{}          // of one: the rules have
+	bans        *banTable
+	manualBans  manualBans
+	draining    atomic.Bool // an operator has ordered it
+	connections *connLimiter
+	overload    *loadShedder
+	next        proxy.Handler      // what Wrap was given
+	handler     *reloadableHandler // and what it has returned; nil before
+	resolver    proxy.Resolver     // next, if it is one
+	streams     *streamIndex
+	slots       *slotTable
+	refusals    refusalCounter
 }
 
 var (
@@ -70,20 +70,20 @@ var (
 // New reads the files that the options name, and starts nothing. Its errors are
 // all mistakes, each with its flag.
 func New(cfg Config) (*Gate, error) {
-	g := &Gate{o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreams(), changed: make(chan struct{}, 1)}
+	g := &Gate{o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreamIndex(), changed: make(chan struct{}, 1)}
 	g.o.certificates, g.o.trusted = cfg.Certificates, cfg.Trusted
-	r, err := newRules(&g.o, nil, g.log)
+	r, err := newPolicy(&g.o, nil, g.log)
 	if err != nil {
 		return nil, err
 	}
 	g.current.Store(r)
-	spared := spare(cfg.Trusted, cfg.Edge)
-	g.ordered.spared = spared
-	g.bans = newBans(g.o.Ban, spared, g.log)
-	g.connections = newConnections(g.o.Connections, g.o.ClientConnections, spared)
-	g.pressure = newPressure(&g.o, g.log)
-	g.ledger = newLedger(&g.o, g.begins)
-	g.register(cfg.Metrics)
+	exempt := newExemptAddrs(cfg.Trusted, cfg.Edge)
+	g.manualBans.exempt = exempt
+	g.bans = newBans(g.o.Ban, exempt, g.log)
+	g.connections = newConnLimiter(g.o.Connections, g.o.ClientConnections, exempt)
+	g.overload = newLoadShedder(&g.o, g.log)
+	g.slots = newSlotTable(&g.o, g.checkNewViewer)
+	g.registerMetrics(cfg.Metrics)
 	if open := g.o.credentials().Open(); len(open) > 0 {
 		g.log.Warn("JSON Web Tokens open more than they name", zap.Strings("open", open))
 	}
@@ -95,38 +95,38 @@ func New(cfg Config) (*Gate, error) {
 // belongs together, and a refusal of what may be live to viewers who may have
 // recordings only.
 func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
-	g.next, g.wrapped = next, &changing{disconnected: g.releaseContinuous}
+	g.next, g.handler = next, &reloadableHandler{disconnected: g.releaseContinuous}
 	g.resolver, _ = next.(proxy.Resolver)
-	g.wrapped.Store(newWrap(next, &g.o, g.streams, g.plays))
+	g.handler.Store(newMiddleware(next, &g.o, g.streams, g.isPlaying))
 	if _, ok := next.(proxy.FastHandler); ok {
-		return changingHitter{g.wrapped}
+		return reloadableHitter{g.handler}
 	}
-	return g.wrapped
+	return g.handler
 }
 
 // Run implements proxy.Part.
 func (g *Gate) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
-	wg.Go(func() { g.runRules(ctx) })
-	wg.Go(func() { g.pressure.run(ctx) })
+	wg.Go(func() { g.runPolicy(ctx) })
+	wg.Go(func() { g.overload.run(ctx) })
 	if g.o.Cluster == "sum" && g.peers != proxy.Alone {
 		boot := rand.Uint64()
-		wg.Go(func() { g.restartOnPanic(ctx, func() { g.ledger.share(ctx, g.peers, boot) }) })
-		wg.Go(func() { g.restartOnPanic(ctx, func() { g.bans.share(ctx, g.peers, boot) }) })
+		wg.Go(func() { g.restartOnPanic(ctx, func() { g.slots.gossip(ctx, g.peers, boot) }) })
+		wg.Go(func() { g.restartOnPanic(ctx, func() { g.bans.gossip(ctx, g.peers, boot) }) })
 	}
-	tick, look := time.NewTicker(sampleEvery), time.NewTicker(reviewEvery)
+	tick, recheck := time.NewTicker(sampleInterval), time.NewTicker(recheckInterval)
 	defer tick.Stop()
-	defer look.Stop()
+	defer recheck.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			wg.Wait()
 			return nil
 		case now := <-tick.C:
-			g.ledger.sample(now)
-		case <-look.C:
-			g.ordered.expire(time.Now())
-			g.review()
+			g.slots.sample(now)
+		case <-recheck.C:
+			g.manualBans.expire(time.Now())
+			g.recheckViewers()
 		}
 	}
 }
@@ -144,8 +144,8 @@ func (g *Gate) restartOnPanic(ctx context.Context, run func()) {
 
 // Ping implements proxy.Pinger.
 func (g *Gate) Ping() {
-	r := g.rules()
-	g.ledger.len()
+	r := g.policy()
+	g.slots.len()
 	g.connections.len()
 	g.streams.size()
 	g.bans.check(netip.Addr{}, time.Now()) //nolint:errcheck // only its lock matters
@@ -159,21 +159,21 @@ func (g *Gate) Ready() error {
 	if g.Drains() {
 		return errDraining
 	}
-	r := g.rules()
-	return proxy.JoinReadiness(g.pressure.ready(), r.lists.ready(), r.credentials.Ready())
+	r := g.policy()
+	return proxy.JoinReadiness(g.overload.ready(), r.acl.ready(), r.credentials.Ready())
 }
 
 // banned is nil for an address that neither the gate nor an operator has banned.
-func (g *Gate) banned(a netip.Addr, now time.Time) error {
-	return cmp.Or(g.ordered.check(a), g.bans.check(a, now))
+func (g *Gate) checkBans(a netip.Addr, now time.Time) error {
+	return cmp.Or(g.manualBans.check(a), g.bans.check(a, now))
 }
 
 // Accept implements proxy.Admitter.
 func (g *Gate) Accept(a netip.Addr) (leave func(), err error) {
-	if err = g.banned(a, time.Now()); err == nil {
-		leave, err = g.connections.enter(a)
+	if err = g.checkBans(a, time.Now()); err == nil {
+		leave, err = g.connections.acquire(a)
 	}
-	return leave, g.counted(err)
+	return leave, g.countRefusal(err)
 }
 
 // Check implements proxy.Admitter.
@@ -181,37 +181,37 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 	now := time.Now()
 	err := g.check(ctx, v, now)
 	if errors.Is(err, credentials.ErrBad) {
-		g.bans.offend(v.Addr.Addr(), proxy.Unauthorized, now)
+		g.bans.recordOffense(v.Addr.Addr(), proxy.Unauthorized, now)
 	}
-	return g.refused(v, err)
+	return g.logRefusal(v, err)
 }
 
 // refused is counted, with a line for the log; what is in err has nothing secret.
-func (g *Gate) refused(v *proxy.Viewer, err error) error {
+func (g *Gate) logRefusal(v *proxy.Viewer, err error) error {
 	if err != nil {
 		g.log.Debug("refused", zap.Stringer("viewer", v.Addr), zap.String("protocol", v.Protocol), zap.String("path", v.Path), zap.Error(err))
 	}
-	return g.counted(err)
+	return g.countRefusal(err)
 }
 
 func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error {
 	if v.Peer {
 		return nil
 	}
-	if err := g.banned(v.Addr.Addr(), now); err != nil { // by its own address, behind a load balancer
+	if err := g.checkBans(v.Addr.Addr(), now); err != nil { // by its own address, behind a load balancer
 		return err
 	}
-	r := g.rules()
-	if err := r.lists.check(v.Addr.Addr()); err != nil {
+	r := g.policy()
+	if err := r.acl.check(v.Addr.Addr()); err != nil {
 		return err
 	}
 	if a := v.Otherwise; a != nil { // one of the two may be forged
-		if err := cmp.Or(g.banned(*a, now), r.lists.check(*a)); err != nil {
+		if err := cmp.Or(g.checkBans(*a, now), r.acl.check(*a)); err != nil {
 			return err
 		}
 	}
-	if a := addresses.Client(v.Addr.Addr()); r.rates != nil && !g.ledger.knows(a) {
-		if err := r.rates.full(a, now); err != nil {
+	if a := addresses.Client(v.Addr.Addr()); r.rates != nil && !g.slots.hasClient(a) {
+		if err := r.rates.check(a, now); err != nil {
 			return err
 		}
 	}
@@ -232,7 +232,7 @@ func requestPath(v *proxy.Viewer) string {
 // Admit implements proxy.Admitter.
 func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	if v.Peer || v.Protocol == "http" && v.Method == http.MethodOptions || v.Route.Exists && v.Route.IsPage() {
-		return free{}, nil
+		return unlimitedTicket{}, nil
 	}
 	t, err := g.takeSlot(ctx, v)
 	if err == nil && v.Route.Exists && v.Route.Kind == proxy.RouteContinuous {
@@ -242,68 +242,68 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 }
 
 func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	now, who := time.Now(), guestOf(ctx, v)
+	now, client := time.Now(), newRequester(ctx, v)
 	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol == "rtsp" { // it may be long since they were looked at
 		if err := c.Admits(v, now); err != nil {
-			return nil, g.refused(v, err)
+			return nil, g.logRefusal(v, err)
 		}
 	}
 	id := g.identify(v)
-	p, vague := g.ledger.known(&id)
-	if p != nil && !vague {
-		return p.ticket(who), nil
+	p, estimated := g.slots.reuse(&id)
+	if p != nil && !estimated {
+		return p.ticket(client), nil
 	}
 	if v.Protocol == "http" {
 		id.rate = withOverhead(g.streams.rate(id.stream, v.Path))
 	}
 	if p != nil {
-		g.ledger.correct(p, id.rate)
-		return p.ticket(who), nil
+		g.slots.correctEstimate(p, id.rate)
+		return p.ticket(client), nil
 	}
-	p, err := g.ledger.admit(&id, who, now)
+	p, err := g.slots.admit(&id, client, now)
 	switch {
 	case err != nil && proxy.IsTrialAdmit(ctx):
 		return nil, err
 	case err != nil:
-		return nil, g.refused(v, err)
+		return nil, g.logRefusal(v, err)
 	}
-	return p.ticket(who), nil
+	return p.ticket(client), nil
 }
 
 // begins is asked of each viewer for whom there is room, once.
-func (g *Gate) begins(a netip.Addr) error {
-	if err := g.pressure.check(); err != nil {
+func (g *Gate) checkNewViewer(a netip.Addr) error {
+	if err := g.overload.check(); err != nil {
 		return err
 	}
-	return g.rules().rates.take(a, time.Now())
+	return g.policy().rates.take(a, time.Now())
 }
 
 // releaseContinuous frees the slot of a viewer that has disconnected from a response without a length, such as an
 // origin's radio stream. The slot stays if the viewer also follows a playlist: segments may be chunked too.
 func (g *Gate) releaseContinuous(v *proxy.Viewer) {
 	id := g.identify(v)
-	l := g.ledger
+	l := g.slots
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p := l.web[id.key]; p != nil && p.open == 0 && !p.playlist {
+	if p := l.http[id.key]; p != nil && p.open == 0 && !p.playlist {
 		l.remove(p)
 	}
 }
 
 // May implements proxy.Chooser. Of other paths a hook has said nothing.
 func (g *Gate) May(v *proxy.Viewer, path string) bool {
-	return g.rules().credentials.May(v, path, time.Now())
+	return g.policy().credentials.May(v, path, time.Now())
 }
 
 // Offend implements proxy.Admitter.
 func (g *Gate) Offend(a netip.Addr, r proxy.Reason) {
-	g.bans.offend(a, r, time.Now())
-	g.counted(refuse(r, "said elsewhere")) //nolint:errcheck // it was said
+	g.bans.recordOffense(a, r, time.Now())
+	g.countRefusal(refuse(r, "said elsewhere")) //nolint:errcheck // it was said
 }
 
 // identify says what a viewer is counted by.
-func (g *Gate) identify(v *proxy.Viewer) identity {
-	id := identity{client: addresses.Client(v.Addr.Addr()), stream: v.Path, subject: v.Subject, class: v.Class}
+func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
+	id := viewerIdentity{client: addresses.Client(v.Addr.Addr()), stream: v.Path, subject: v.Subject, class: v.Class}
 	if c, ok := v.Grant.(*credentials.Grant); ok {
 		id.max = c.Max
 	}
@@ -320,9 +320,9 @@ func (g *Gate) identify(v *proxy.Viewer) identity {
 		}
 		return id
 	}
-	stream, single := g.streams.of(v.Path)
-	if single && g.ledger.watches(g.around(v)) {
-		stream = g.streams.around(v.Path)
+	stream, single := g.streams.streamOf(v.Path)
+	if single && g.slots.hasSlot(g.folderKey(v)) {
+		stream = g.streams.folderStream(v.Path)
 	}
 	id.key.stream, id.stream = stream, stream
 	return id
@@ -330,9 +330,9 @@ func (g *Gate) identify(v *proxy.Viewer) identity {
 
 // around is a viewer over HTTP at the stream of the folder in which a file is. Whoever watches it takes
 // the file for a part of it, whatever it is called.
-func (g *Gate) around(v *proxy.Viewer) webKey {
-	return webKey{subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.around(v.Path)}
+func (g *Gate) folderKey(v *proxy.Viewer) httpSlotKey {
+	return httpSlotKey{subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.folderStream(v.Path)}
 }
 
 // plays reports whether a viewer has asked for more of that stream than a page or a picture.
-func (g *Gate) plays(v *proxy.Viewer) bool { return g.ledger.plays(g.around(v)) }
+func (g *Gate) isPlaying(v *proxy.Viewer) bool { return g.slots.isPlaying(g.folderKey(v)) }

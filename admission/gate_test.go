@@ -22,8 +22,8 @@ import (
 
 // TestExactly has a thousand viewers come at once where there are a hundred
 // places, again and again, and give them back in every way there is.
-func TestExactly(t *testing.T) {
-	g := gateOf(t, "-admission.viewers=100", "-admission.window=1s")
+func TestViewerLimitIsExact(t *testing.T) {
+	g := newTestGate(t, "-admission.viewers=100", "-admission.window=1s")
 	for round := range 5 {
 		synctest.Test(t, func(t *testing.T) {
 			var in, out atomic.Int64
@@ -58,8 +58,8 @@ func TestExactly(t *testing.T) {
 			}
 			wg.Wait()
 			time.Sleep(time.Second) // those over HTTP have gone when they have not been seen for the window
-			g.ledger.sample(time.Now())
-			if s := g.ledger.status(); s.Viewers != 0 || s.Clients != 0 || s.Streams != 0 || s.Needed != 0 {
+			g.slots.sample(time.Now())
+			if s := g.slots.status(); s.Viewers != 0 || s.Clients != 0 || s.Streams != 0 || s.Needed != 0 {
 				t.Fatalf("round %d: left behind: %+v", round, s)
 			}
 		})
@@ -69,7 +69,7 @@ func TestExactly(t *testing.T) {
 // TestManyRequestsAreOneViewer is a player of HLS with a thousand segments.
 func TestManyRequestsAreOneViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.viewers=2", "-admission.window=30s")
+		g := newTestGate(t, "-admission.viewers=2", "-admission.window=30s")
 		f := func(path string, n int, want proxy.Reason) {
 			t.Helper()
 			ticket, err := g.admit(proxytest.NewViewer("http", path, n))
@@ -97,9 +97,9 @@ func TestManyRequestsAreOneViewer(t *testing.T) {
 
 // TestOpenRequestKeepsItsViewer is a playlist that is held back for longer than
 // the window, or a player that has paused a download.
-func TestOpenRequestKeepsItsViewer(t *testing.T) {
+func TestOpenRequestKeepsItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.viewers=1")
+		g := newTestGate(t, "-admission.viewers=1")
 		ticket, err := g.admit(proxytest.NewViewer("http", "/cam/index.m3u8", 1))
 		if err != nil {
 			t.Fatal(err)
@@ -125,7 +125,7 @@ func TestLimits(t *testing.T) {
 	}
 	f := func(flags []string, asks ...ask) {
 		t.Helper()
-		g := gateOf(t, flags...)
+		g := newTestGate(t, flags...)
 		for i, a := range asks {
 			v := proxytest.NewViewer(a.protocol, a.path, a.client)
 			v.Subject, v.Class = a.subject, a.class
@@ -149,7 +149,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestGrantLimitsItsSubject(t *testing.T) {
-	g := gateOf(t)
+	g := newTestGate(t)
 	one := func(n int) *proxy.Viewer {
 		v := proxytest.NewViewer("rtsp", "/a", n)
 		v.Subject, v.Grant = "ann", &credentials.Grant{Subject: "ann", Max: 1}
@@ -169,7 +169,7 @@ func TestGrantLimitsItsSubject(t *testing.T) {
 }
 
 func TestPeersAreNotCounted(t *testing.T) {
-	g := gateOf(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.viewers=1")
 	for range 3 {
 		v := proxytest.NewViewer("rtsp", "/a", 1)
 		v.Peer = true
@@ -178,34 +178,34 @@ func TestPeersAreNotCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if s := g.ledger.status(); s.Viewers != 0 {
+	if s := g.slots.status(); s.Viewers != 0 {
 		t.Errorf("%d viewers", s.Viewers)
 	}
 }
 
 // TestTableOfViewersIsBounded fills it with viewers who come once.
-func TestTableOfViewersIsBounded(t *testing.T) {
+func TestHTTPSlotsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // where no time passes, and nobody leaves
-		g := gateOf(t)
-		for n := range maxWeb + 1000 {
+		g := newTestGate(t)
+		for n := range maxHTTPSlots + 1000 {
 			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", "/x/index.m3u8", n))
 			if err != nil {
 				t.Fatal(n, err)
 			}
 			ticket.Close()
 		}
-		if s := g.ledger.status(); s.Viewers != maxWeb || s.Clients != maxWeb {
-			t.Errorf("%d viewers, %d clients, want %d", s.Viewers, s.Clients, maxWeb)
+		if s := g.slots.status(); s.Viewers != maxHTTPSlots || s.Clients != maxHTTPSlots {
+			t.Errorf("%d viewers, %d clients, want %d", s.Viewers, s.Clients, maxHTTPSlots)
 		}
 	})
 }
 
 func TestRefusalsAreCounted(t *testing.T) {
-	g := gateOf(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.viewers=1")
 	for n := range 3 {
 		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", n)) //nolint:errcheck // counted
 	}
-	if n := g.Status().(status).Refused[proxy.Full]; n != 2 {
+	if n := g.Status().(gateStatus).Refused[proxy.Full]; n != 2 {
 		t.Errorf("%d refused, want 2", n)
 	}
 	// A plain request asks a second time, where it can be told why.
@@ -214,24 +214,24 @@ func TestRefusalsAreCounted(t *testing.T) {
 		t.Fatal("there was room")
 	}
 	g.Admit(t.Context(), v) //nolint:errcheck // counted
-	if n := g.Status().(status).Refused[proxy.Full]; n != 3 {
+	if n := g.Status().(gateStatus).Refused[proxy.Full]; n != 3 {
 		t.Errorf("%d refused after a plain request, want 3", n)
 	}
 }
 
 // TestFirstRequestsAreCountedApart: who shows nothing is asked for credentials, as
 // players expect, and has done nothing wrong.
-func TestFirstRequestsAreCountedApart(t *testing.T) {
+func TestChallengesAreCountedSeparately(t *testing.T) {
 	f := func(v *proxy.Viewer, challenged, unauthorized int, offends bool) {
 		t.Helper()
-		g := gateOf(t, "-admission.keys="+proxytest.File(t, "keys", keysText), "-admission.users="+proxytest.File(t, "keys", []byte(userLine("bob", "secret"))), "-admission.ban=2")
+		g := newTestGate(t, "-admission.keys="+proxytest.File(t, "keys", keysText), "-admission.users="+proxytest.File(t, "keys", []byte(userLine("bob", "secret"))), "-admission.ban=2")
 		for range 3 {
 			asks := *v // anew: a check takes out what is the gate's
 			if err := g.Check(t.Context(), &asks); proxytest.ReasonOf(err) != proxy.Unauthorized && proxytest.ReasonOf(err) != proxy.Banned {
 				t.Errorf("%+v: %v", v, err)
 			}
 		}
-		got := g.Status().(status).Refused
+		got := g.Status().(gateStatus).Refused
 		if got["challenged"] != uint64(challenged) || got[proxy.Unauthorized] != uint64(unauthorized) {
 			t.Errorf("%+v: %v, want %d challenged, %d unauthorized", v, got, challenged, unauthorized)
 		}
@@ -292,7 +292,7 @@ func TestCertificatesAreCredentials(t *testing.T) {
 
 // TestSubjectLimit: the limit of credentials holds for all who have shown them.
 func TestSubjectLimit(t *testing.T) {
-	g := gateOf(t)
+	g := newTestGate(t)
 	for n, want := range []proxy.Reason{"", proxy.TooMany} {
 		v := proxytest.NewViewer("rtsp", "/a", n)
 		v.Grant, v.Subject = &credentials.Grant{Max: 1}, "token-1"
@@ -304,9 +304,9 @@ func TestSubjectLimit(t *testing.T) {
 
 // TestExpiredMeanwhile: a connection of RTSP that was let in begins nothing when
 // its credentials are over.
-func TestExpiredMeanwhile(t *testing.T) {
+func TestExpiredGrantStartsNoRTSPSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t)
+		g := newTestGate(t)
 		v := proxytest.NewViewer("rtsp", "/a", 1)
 		v.Grant = &credentials.Grant{Until: time.Now().Add(time.Minute)}
 		if _, err := g.Admit(t.Context(), v); err != nil {
@@ -320,8 +320,8 @@ func TestExpiredMeanwhile(t *testing.T) {
 }
 
 // TestOptionsTakeNoPlace: they bring nothing that would need one.
-func TestOptionsTakeNoPlace(t *testing.T) {
-	g := gateOf(t, "-admission.viewers=1")
+func TestOptionsRequestsTakeNoSlot(t *testing.T) {
+	g := newTestGate(t, "-admission.viewers=1")
 	for n := range 3 {
 		v := proxytest.NewViewer("http", "/a/x.m3u8", n)
 		v.Method = "OPTIONS"
@@ -333,8 +333,8 @@ func TestOptionsTakeNoPlace(t *testing.T) {
 
 // TestErrorsTakeNoPlace: who asks for what is not there is a viewer while he asks,
 // and no longer.
-func TestErrorsTakeNoPlace(t *testing.T) {
-	g := gateOf(t, "-admission.viewers=1")
+func TestErrorResponsesKeepNoSlot(t *testing.T) {
+	g := newTestGate(t, "-admission.viewers=1")
 	admit := func(path string, n int) proxy.Ticket {
 		t.Helper()
 		ticket, err := g.admit(proxytest.NewViewer("http", path, n))
@@ -375,10 +375,10 @@ func TestErrorsTakeNoPlace(t *testing.T) {
 }
 
 // among keeps the largest, whatever comes in which order.
-func TestAmong(t *testing.T) {
-	top := make([]tellable, 0, 5)
+func TestInsertTop(t *testing.T) {
+	top := make([]viewerCount, 0, 5)
 	for i := range 100 {
-		top = among(top, tellable{viewers: i * 37 % 100}, larger)
+		top = insertTop(top, viewerCount{viewers: i * 37 % 100}, compareCounts)
 	}
 	for i, c := range top {
 		if c.viewers != 99-i {
@@ -394,7 +394,7 @@ func TestAmong(t *testing.T) {
 func TestDisconnectFreesContinuousSlot(t *testing.T) {
 	f := func(length string, want int, paths ...string) {
 		t.Helper()
-		g := gateOf(t)
+		g := newTestGate(t)
 		h := g.Wrap(handlerFunc{func(w http.ResponseWriter, r *http.Request) {
 			ticket, _ := proxy.AdmitHTTP(g, w, r)
 			defer ticket.Close()
@@ -409,7 +409,7 @@ func TestDisconnectFreesContinuousSlot(t *testing.T) {
 			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", path, nil))
 			disconnect()
 		}
-		if got := g.ledger.len(); got != want {
+		if got := g.slots.len(); got != want {
 			t.Errorf("%v with length %q: %d slots are held, want %d", paths, length, got, want)
 		}
 	}
@@ -420,36 +420,36 @@ func TestDisconnectFreesContinuousSlot(t *testing.T) {
 }
 
 func TestPingWaitsForSlotLock(t *testing.T) {
-	g := gateOf(t, "-admission.ban=1", "-admission.rate=1")
+	g := newTestGate(t, "-admission.ban=1", "-admission.rate=1")
 	var unlocked atomic.Bool
-	g.ledger.mu.Lock()
-	go func() { unlocked.Store(true); g.ledger.mu.Unlock() }()
+	g.slots.mu.Lock()
+	go func() { unlocked.Store(true); g.slots.mu.Unlock() }()
 	if g.Ping(); !unlocked.Load() {
 		t.Error("Ping returned while the lock was held")
 	}
 }
 
-type panickingPeers struct{ peer }
+type panickingPeers struct{ fakePeer }
 
 func (panickingPeers) Told(string) iter.Seq2[string, []byte] { panic("injected") }
 
 func TestGossipPanicIsRecovered(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)
-	g := gateOf(t, "-admission.ban=1")
-	g.log, g.peers = panics.Log, panickingPeers{peer{newGossip(0), "a"}}
+	g := newTestGate(t, "-admission.ban=1")
+	g.log, g.peers = panics.Log, panickingPeers{fakePeer{newFakeGossip(0), "a"}}
 	proxytest.Background(t, g.Run)
-	panics.Expect("(*ledger).listen")
-	panics.Expect("(*banSharer).listen")
+	panics.Expect("(*slotTable).receive")
+	panics.Expect("(*banGossiper).receive")
 }
 
 func TestKickListIsBounded(t *testing.T) {
-	g := gateOf(t)
-	for n := range maxExpelled + 1 {
+	g := newTestGate(t)
+	for n := range maxKicked + 1 {
 		ticket, err := g.Admit(t.Context(), proxytest.Asks("rtsp", "/cam", n))
 		proxytest.Must(t, err)
-		g.ledger.expel(idText(ticket.(*place).id), time.Now().Add(time.Hour))
+		g.slots.kick(formatID(ticket.(*slot).id), time.Now().Add(time.Hour))
 	}
-	if n := g.ledger.expelled.Len(); n != maxExpelled {
-		t.Errorf("%d entries, want %d", n, maxExpelled)
+	if n := g.slots.kicked.Len(); n != maxKicked {
+		t.Errorf("%d entries, want %d", n, maxKicked)
 	}
 }

@@ -13,45 +13,45 @@ import (
 // A gauge on the wire: version, boot, viewers, need, and counts, those with the most
 // viewers first; all big endian.
 const (
-	gaugeVersion = 1
-	gaugeHead    = 1 + 8 + 4 + 8
-	gaugeCount   = 1 + 8 + 4
-	gaugeCounts  = (maxGauge - gaugeHead) / gaugeCount
+	reportVersion   = 1
+	reportHeaderLen = 1 + 8 + 4 + 8
+	reportCountLen  = 1 + 8 + 4
+	maxReportCounts = (maxGossipSize - reportHeaderLen) / reportCountLen
 	// allGauges is how many bytes the gauges of all edges together may have, since each
 	// of them goes through each edge; leastCounts there are in any case.
-	allGauges   = 4000
-	leastCounts = 8
+	clusterReportBudget = 4000
+	minReportCounts     = 8
 )
 
 // countsAmong is how many counts each of so many edges tells: 75 of up to four, 13 of
 // twenty, and 8 of thirty or more.
-func countsAmong(edges int) int {
-	return min(gaugeCounts, max(leastCounts, (allGauges/edges-gaugeHead)/gaugeCount))
+func countsPerReport(edges int) int {
+	return min(maxReportCounts, max(minReportCounts, (clusterReportBudget/edges-reportHeaderLen)/reportCountLen))
 }
 
 // A gauge is what an edge tells of its viewers.
-type gauge struct {
+type usageReport struct {
 	viewers int
 	need    proxy.BitRate
-	counts  []tellable // the largest, in the order of larger; with the room there was
+	counts  []viewerCount // the largest, in the order of larger; with the room there was
 }
 
 // tellable is a count that may go into a gauge.
-type tellable struct {
-	of      byte
+type viewerCount struct {
+	kind    byte
 	name    string
 	viewers int
 }
 
 // larger compares so that those with more viewers come first. Among equals the same
 // ones do each time, or a gauge would change while nothing does.
-func larger(a, b tellable) int {
-	return cmp.Or(cmp.Compare(b.viewers, a.viewers), cmp.Compare(a.of, b.of), strings.Compare(a.name, b.name))
+func compareCounts(a, b viewerCount) int {
+	return cmp.Or(cmp.Compare(b.viewers, a.viewers), cmp.Compare(a.kind, b.kind), strings.Compare(a.name, b.name))
 }
 
 // among puts c among the first, which are sorted, if it is one of them. Most are not,
 // and cost a comparison: whoever calls it holds a lock.
-func among[T any](top []T, c T, order func(a, b T) int) []T {
+func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 	if n := len(top); n == cap(top) {
 		if order(c, top[n-1]) >= 0 {
 			return top
@@ -64,56 +64,56 @@ func among[T any](top []T, c T, order func(a, b T) int) []T {
 
 // gauge is how things are, with at most so many counts: only what some limit is on
 // is worth telling.
-func (l *ledger) gauge(counts int) *gauge {
+func (l *slotTable) report(counts int) *usageReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g := &gauge{len(l.places), max(l.need, l.egress), make([]tellable, 0, counts)}
-	if l.limit(ofStream) > 0 {
+	g := &usageReport{len(l.slots), max(l.reserved, l.egress), make([]viewerCount, 0, counts)}
+	if l.limit(countByStream) > 0 {
 		for name, s := range l.streams {
-			g.counts = among(g.counts, tellable{ofStream, name, s.viewers}, larger)
+			g.counts = insertTop(g.counts, viewerCount{countByStream, name, s.viewers}, compareCounts)
 		}
 	}
-	if l.limit(ofSubject) > 0 {
+	if l.limit(countBySubject) > 0 {
 		for name, n := range l.subjects {
-			g.counts = among(g.counts, tellable{ofSubject, name, n}, larger)
+			g.counts = insertTop(g.counts, viewerCount{countBySubject, name, n}, compareCounts)
 		}
 	}
 	return g
 }
 
 // limit is the least there is on counts of a kind, 0 for none. It needs mu.
-func (l *ledger) limit(of byte) int {
+func (l *slotTable) limit(of byte) int {
 	switch {
-	case of == ofStream:
+	case of == countByStream:
 		return l.o.PerStream
-	case l.leastMax == 0 || l.o.PerSubject > 0 && l.o.PerSubject < l.leastMax:
+	case l.minSubjectLimit == 0 || l.o.PerSubject > 0 && l.o.PerSubject < l.minSubjectLimit:
 		return l.o.PerSubject
 	}
-	return l.leastMax
+	return l.minSubjectLimit
 }
 
 // far reports whether what was told is too far from what is, so that others have to
 // know soon: by more than a twentieth, or one, and in any case by more than a
 // twentieth of the limit, of small ones by anything. Without a limit nothing is.
-func far[T int | proxy.BitRate](told, is, one, limit T) bool {
-	return max(told-is, is-told) > min(max(one, told/20), limit/20) && limit > 0
+func hasDrifted[T int | proxy.BitRate](bans, is, one, limit T) bool {
+	return max(bans-is, is-bans) > min(max(one, bans/20), limit/20) && limit > 0
 }
 
 // far reports whether anything in g, which was told, is too far from what is.
-func (l *ledger) far(g, is *gauge) bool {
+func (l *slotTable) hasDrifted(g, is *usageReport) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if far(g.viewers, is.viewers, 1, l.o.Viewers) || far(g.need, is.need, l.o.Assume, l.o.Bandwidth) {
+	if hasDrifted(g.viewers, is.viewers, 1, l.o.Viewers) || hasDrifted(g.need, is.need, l.o.Assume, l.o.Bandwidth) {
 		return true
 	}
-	return slices.ContainsFunc(g.counts, func(c tellable) bool { return far(c.viewers, l.counting(c), 1, l.limit(c.of)) }) ||
-		slices.ContainsFunc(is.counts, func(c tellable) bool { return far(g.count(c), c.viewers, 1, l.limit(c.of)) })
+	return slices.ContainsFunc(g.counts, func(c viewerCount) bool { return hasDrifted(c.viewers, l.currentCount(c), 1, l.limit(c.kind)) }) ||
+		slices.ContainsFunc(is.counts, func(c viewerCount) bool { return hasDrifted(g.count(c), c.viewers, 1, l.limit(c.kind)) })
 }
 
 // counting is how many viewers a stream or subject has now. It needs mu.
-func (l *ledger) counting(c tellable) int {
-	if c.of == ofStream {
-		return l.watching(c.name)
+func (l *slotTable) currentCount(c viewerCount) int {
+	if c.kind == countByStream {
+		return l.streamViewers(c.name)
 	}
 	return l.subjects[c.name]
 }
@@ -121,9 +121,9 @@ func (l *ledger) counting(c tellable) int {
 // count is what g tells of a stream or subject. Of one that had no room it is as if
 // it told the most that it may have had, or those that are no larger than the ones in
 // it would change g for ever.
-func (g *gauge) count(c tellable) int {
+func (g *usageReport) count(c viewerCount) int {
 	for _, t := range g.counts {
-		if t.of == c.of && t.name == c.name {
+		if t.kind == c.kind && t.name == c.name {
 			return t.viewers
 		}
 	}
@@ -134,13 +134,13 @@ func (g *gauge) count(c tellable) int {
 }
 
 // encode is what is told. boot tells this edge from others.
-func (g *gauge) encode(boot uint64) []byte {
-	b := append(make([]byte, 0, maxGauge), gaugeVersion)
+func (g *usageReport) encode(boot uint64) []byte {
+	b := append(make([]byte, 0, maxGossipSize), reportVersion)
 	b = binary.BigEndian.AppendUint64(b, boot)
 	b = binary.BigEndian.AppendUint32(b, uint32(g.viewers))
 	b = binary.BigEndian.AppendUint64(b, uint64(g.need))
 	for _, c := range g.counts {
-		b = append(b, c.of)
+		b = append(b, c.kind)
 		b = binary.BigEndian.AppendUint64(b, hash(c.name))
 		b = binary.BigEndian.AppendUint32(b, uint32(c.viewers))
 	}
@@ -148,35 +148,37 @@ func (g *gauge) encode(boot uint64) []byte {
 }
 
 // A teller tells what has changed, and anything now and then. It is one goroutine's.
-type teller struct {
-	ledger *ledger
-	peers  proxy.Peers
-	boot   uint64
-	news   bool      // somebody has come or gone since it looked
-	looked time.Time // when it did last
-	at     time.Time // when it told last
-	told   *gauge    // and what
+type usagePublisher struct {
+	slots       *slotTable
+	peers       proxy.Peers
+	boot        uint64
+	changed     bool         // somebody has come or gone since it looked
+	checkedAt   time.Time    // when it did last
+	publishedAt time.Time    // when it told last
+	last        *usageReport // and what
 }
 
 // turn tells if it is time to: after tellAgain in any case, and of what is too far
 // from what was told as soon as it is tellEvery ago.
-func (t *teller) turn(now time.Time) {
-	due := t.told == nil || now.Sub(t.at) >= tellAgain
-	if !due && (!t.news || now.Sub(t.looked) < tellEvery) {
+func (t *usagePublisher) publishIfDue(now time.Time) {
+	due := t.last == nil || now.Sub(t.publishedAt) >= refreshInterval
+	if !due && (!t.changed || now.Sub(t.checkedAt) < publishInterval) {
 		return
 	}
-	t.looked, t.news = now, false
-	if g := t.ledger.gauge(countsAmong(t.ledger.edges())); due || t.ledger.far(t.told, g) {
-		t.say(g)
-		t.at, t.told = now, g
+	t.checkedAt, t.changed = now, false
+	if g := t.slots.report(countsPerReport(t.slots.edges())); due || t.slots.hasDrifted(t.last, g) {
+		t.publish(g)
+		t.publishedAt, t.last = now, g
 	}
 }
 
-func (t *teller) say(g *gauge) { t.peers.Tell(topic, g.encode(t.boot), gaugeTTL) }
+func (t *usagePublisher) publish(g *usageReport) {
+	t.peers.Tell(usageTopic, g.encode(t.boot), reportTTL)
+}
 
 // edges is how many edges tell, this one included.
-func (l *ledger) edges() int {
+func (l *slotTable) edges() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.otherEdges.edges + 1
+	return l.remote.edges + 1
 }

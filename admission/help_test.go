@@ -16,7 +16,7 @@ import (
 )
 
 // gateOf is a Gate with the given flags, as "-admission.viewers=2".
-func gateOf(t testing.TB, flags ...string) *Gate {
+func newTestGate(t testing.TB, flags ...string) *Gate {
 	t.Helper()
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -28,7 +28,7 @@ func gateOf(t testing.TB, flags ...string) *Gate {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.pressure.measure = func(time.Time) load { return load{unknown, unknown, unknown} } // this machine is not what is tested
+	g.overload.measure = func(time.Time) resourceUsage { return resourceUsage{unknown, unknown, unknown} } // this machine is not what is tested
 	return g
 }
 

@@ -13,128 +13,128 @@ import (
 
 // maxWeb bounds the viewers over HTTP that are remembered, whatever the limits: 60
 // MB of them, and 240 MB if all their paths are as long as a path may be.
-const maxWeb = 1 << 17
+const maxHTTPSlots = 1 << 17
 
 // A ledger counts who is in. All of it is under one mutex: whether there is room
 // and to take it is one step, and no two viewers take the last place.
-type ledger struct {
-	o     *Options
-	begin func(netip.Addr) error // is asked last of those for whom there is room; may be nil
-	news  chan struct{}          // of one: somebody has come or gone. Nil if nobody wants to know
+type slotTable struct {
+	o        *Options
+	checkNew func(netip.Addr) error // is asked last of those for whom there is room; may be nil
+	changes  chan struct{}          // of one: somebody has come or gone. Nil if nobody wants to know
 
-	mu         sync.Mutex
-	places     []*place                          // in no order
-	last       uint64                            // place.id
-	expelled   *simplelru.LRU[webKey, time.Time] // by identity.seat, until when; nil before the first
-	clients    map[netip.Addr]int
-	streams    map[string]*streamCount
-	subjects   map[string]int
-	web        map[webKey]*place
-	idle       place         // the ends of the list of viewers over HTTP without an open request
-	need       proxy.BitRate // of all places
-	egress     proxy.BitRate // measured, of all places
-	leastMax   int           // of all identity.max so far; 0 for none
-	otherEdges *otherEdges   // on other edges
+	mu              sync.Mutex
+	slots           []*slot                                // in no order
+	lastID          uint64                                 // place.id
+	kicked          *simplelru.LRU[httpSlotKey, time.Time] // by identity.seat, until when; nil before the first
+	clients         map[netip.Addr]int
+	streams         map[string]*streamUsage
+	subjects        map[string]int
+	http            map[httpSlotKey]*slot
+	idle            slot          // the ends of the list of viewers over HTTP without an open request
+	reserved        proxy.BitRate // of all places
+	egress          proxy.BitRate // measured, of all places
+	minSubjectLimit int           // of all identity.max so far; 0 for none
+	remote          *clusterUsage // on other edges
 }
 
 // A streamCount is a stream somebody watches.
-type streamCount struct {
+type streamUsage struct {
 	viewers int
 	rate    proxy.BitRate // that viewers were measured to need; 0 before that
 }
 
-func newLedger(o *Options, begin func(netip.Addr) error) *ledger {
-	l := &ledger{o: o, begin: begin, last: firstID(time.Now()), clients: map[netip.Addr]int{}, streams: map[string]*streamCount{},
-		subjects: map[string]int{}, web: map[webKey]*place{}, otherEdges: &otherEdges{}}
+func newSlotTable(o *Options, begin func(netip.Addr) error) *slotTable {
+	l := &slotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{}, streams: map[string]*streamUsage{},
+		subjects: map[string]int{}, http: map[httpSlotKey]*slot{}, remote: &clusterUsage{}}
 	l.idle.prev, l.idle.next = &l.idle, &l.idle
 	if o.Cluster == "sum" {
-		l.news = make(chan struct{}, 1)
+		l.changes = make(chan struct{}, 1)
 	}
 	return l
 }
 
 // known is the place of a viewer over HTTP who is in, for what is asked now; nil for
 // none. It is vague if what it needs is only assumed.
-func (l *ledger) known(id *identity) (p *place, vague bool) {
-	if id.key == (webKey{}) {
+func (l *slotTable) reuse(id *viewerIdentity) (p *slot, estimated bool) {
+	if id.key == (httpSlotKey{}) {
 		return nil, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p = l.web[id.key]; p == nil || p.download && !id.download {
+	if p = l.http[id.key]; p == nil || p.download && !id.download {
 		return nil, false
 	}
-	l.wake(p)
+	l.beginRequest(p)
 	p.playlist = p.playlist || id.playlist
-	return p, p.vague
+	return p, p.estimated
 }
 
 // correct replaces what was assumed of a viewer who is in. That may be more than
 // there is: it keeps others out, not him.
-func (l *ledger) correct(p *place, rate proxy.BitRate) {
+func (l *slotTable) correctEstimate(p *slot, rate proxy.BitRate) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !p.gone && p.vague && rate > 0 {
-		l.set(p, rate)
+	if !p.released && p.estimated && rate > 0 {
+		l.reserve(p, rate)
 	}
 }
 
 // set changes what is set aside for a viewer, known by now. mu is held.
-func (l *ledger) set(p *place, rate proxy.BitRate) {
-	l.need += rate - p.need
-	p.need, p.vague = rate, false
+func (l *slotTable) reserve(p *slot, rate proxy.BitRate) {
+	l.reserved += rate - p.reserved
+	p.reserved, p.estimated = rate, false
 }
 
 // admit finds a viewer's place, or takes one.
-func (l *ledger) admit(id *identity, who guest, now time.Time) (*place, error) {
+func (l *slotTable) admit(id *viewerIdentity, client requester, now time.Time) (*slot, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	web := id.key != (webKey{})
-	if web {
-		if p := l.web[id.key]; p != nil {
-			if err := l.watch(p, id); err != nil {
+	isHTTP := id.key != (httpSlotKey{})
+	if isHTTP {
+		if p := l.http[id.key]; p != nil {
+			if err := l.promote(p, id); err != nil {
 				return nil, err
 			}
-			l.wake(p)
+			l.beginRequest(p)
 			p.playlist = p.playlist || id.playlist
 			return p, nil
 		}
 	}
-	l.forget(now)
-	if err := l.keptOut(id, now); err != nil {
+	l.expireIdle(now)
+	if err := l.checkKicked(id, now); err != nil {
 		return nil, err
 	}
-	if err := l.room(id); err != nil {
+	if err := l.checkLimits(id); err != nil {
 		return nil, err
 	}
-	if web && len(l.web) >= maxWeb && !l.forgetOldest() {
-		return nil, noRoom(proxy.Full, "too many viewers to remember")
+	if isHTTP && len(l.http) >= maxHTTPSlots && !l.evictOldest() {
+		return nil, refuseAtLimit(proxy.Full, "too many viewers to remember")
 	}
-	if l.begin != nil {
-		if err := l.begin(id.client); err != nil {
+	if l.checkNew != nil {
+		if err := l.checkNew(id.client); err != nil {
 			return nil, err
 		}
 	}
-	return l.enter(*id, who, now), nil
+	return l.add(*id, client, now), nil
 }
 
 // watches reports whether a viewer over HTTP is in. l.mu is not held.
-func (l *ledger) watches(k webKey) bool {
+func (l *slotTable) hasSlot(k httpSlotKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.web[k] != nil
+	return l.http[k] != nil
 }
 
 // plays reports the same of one who has asked for a playlist or a segment.
-func (l *ledger) plays(k webKey) bool {
+func (l *slotTable) isPlaying(k httpSlotKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p := l.web[k]
+	p := l.http[k]
 	return p != nil && !p.download
 }
 
 // knows reports whether any viewer of a client is in.
-func (l *ledger) knows(client netip.Addr) bool {
+func (l *slotTable) hasClient(client netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.clients[client] > 0
@@ -142,50 +142,50 @@ func (l *ledger) knows(client netip.Addr) bool {
 
 // room needs mu. It says why there is none, cheap to tell or not: the viewer's
 // own limits first, so that he hears what he can do something about.
-func (l *ledger) room(id *identity) error {
-	o, a := l.o, l.otherEdges
-	subject := l.subjects[id.subject] + a.count(ofSubject, id.subject)
+func (l *slotTable) checkLimits(id *viewerIdentity) error {
+	o, a := l.o, l.remote
+	subject := l.subjects[id.subject] + a.count(countBySubject, id.subject)
 	share := func(n int) int { return int(o.Classes.share(id.class, int64(n))) }
 	switch {
-	case id.subject != "" && over(subject, o.PerSubject), id.subject != "" && over(subject, id.max):
-		return noRoom(proxy.TooMany, "too many viewers with one name")
-	case over(l.clients[id.client], o.PerClient):
-		return noRoom(proxy.TooMany, "too many viewers from one address")
-	case over(l.watching(id.stream)+a.count(ofStream, id.stream), share(o.PerStream)):
-		return noRoom(proxy.Full, "too many viewers on one stream")
-	case over(len(l.places)+a.viewers, share(o.Viewers)):
-		return noRoom(proxy.Full, "too many viewers")
+	case id.subject != "" && isAtLimit(subject, o.PerSubject), id.subject != "" && isAtLimit(subject, id.max):
+		return refuseAtLimit(proxy.TooMany, "too many viewers with one name")
+	case isAtLimit(l.clients[id.client], o.PerClient):
+		return refuseAtLimit(proxy.TooMany, "too many viewers from one address")
+	case isAtLimit(l.streamViewers(id.stream)+a.count(countByStream, id.stream), share(o.PerStream)):
+		return refuseAtLimit(proxy.Full, "too many viewers on one stream")
+	case isAtLimit(len(l.slots)+a.viewers, share(o.Viewers)):
+		return refuseAtLimit(proxy.Full, "too many viewers")
 	}
-	if id.key == (webKey{}) {
-		return l.bandwidth(id.class, 0, 0) // it is going to be declared
+	if id.key == (httpSlotKey{}) {
+		return l.checkBandwidth(id.class, 0, 0) // it is going to be declared
 	}
-	return l.bandwidth(id.class, 0, l.aside(id))
+	return l.checkBandwidth(id.class, 0, l.requestRate(id))
 }
 
 // over reports whether one more than n is too many; a limit of zero is none.
-func over(n, limit int) bool { return limit > 0 && n >= limit }
+func isAtLimit(n, limit int) bool { return limit > 0 && n >= limit }
 
 // bandwidth needs mu. It says whether what a viewer needs may change. Nothing
 // fits any more where all is in use, though the viewer's need is not known.
-func (l *ledger) bandwidth(class string, was, will proxy.BitRate) error {
-	limit := l.limitOf(class)
+func (l *slotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
+	limit := l.bandwidthLimit(class)
 	if limit == 0 {
 		return nil
 	}
-	others := max(l.need, l.egress) - was + l.otherEdges.need
-	if others >= limit || others+will > limit {
-		return noRoom(proxy.NoBandwidth, "bandwidth is used up")
+	others := max(l.reserved, l.egress) - prev + l.remote.need
+	if others >= limit || others+next > limit {
+		return refuseAtLimit(proxy.NoBandwidth, "bandwidth is used up")
 	}
 	return nil
 }
 
 // limitOf is the bandwidth that a class may fill; 0 for no limit.
-func (l *ledger) limitOf(class string) proxy.BitRate {
+func (l *slotTable) bandwidthLimit(class string) proxy.BitRate {
 	return proxy.BitRate(l.o.Classes.share(class, int64(l.o.Bandwidth)))
 }
 
 // watching needs mu: how many watch a stream.
-func (l *ledger) watching(stream string) int {
+func (l *slotTable) streamViewers(stream string) int {
 	if s := l.streams[stream]; s != nil {
 		return s.viewers
 	}
@@ -194,7 +194,7 @@ func (l *ledger) watching(stream string) int {
 
 // guess is a rate, or if that is 0 what others on the stream were measured to need,
 // or what is assumed. mu is held.
-func (l *ledger) guess(stream string, rate proxy.BitRate) proxy.BitRate {
+func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
 	if rate > 0 {
 		return rate
 	}
@@ -205,64 +205,64 @@ func (l *ledger) guess(stream string, rate proxy.BitRate) proxy.BitRate {
 }
 
 // enter needs mu. What it keeps of a request is copied: it would keep all of it.
-func (l *ledger) enter(id identity, who guest, now time.Time) *place {
-	l.last++
+func (l *slotTable) add(id viewerIdentity, client requester, now time.Time) *slot {
+	l.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
-	p := &place{ledger: l, identity: id, guest: who, id: l.last, since: now, vague: id.rate == 0 && !id.download, index: len(l.places)}
-	if id.key != (webKey{}) {
-		p.need = l.aside(&id)
+	p := &slot{table: l, viewerIdentity: id, requester: client, id: l.lastID, since: now, estimated: id.rate == 0 && !id.download, index: len(l.slots)}
+	if id.key != (httpSlotKey{}) {
+		p.reserved = l.requestRate(&id)
 	}
-	l.places = append(l.places, p)
-	l.need += p.need
+	l.slots = append(l.slots, p)
+	l.reserved += p.reserved
 	l.clients[p.client]++
 	if l.streams[p.stream] == nil {
-		l.streams[p.stream] = &streamCount{}
+		l.streams[p.stream] = &streamUsage{}
 	}
 	l.streams[p.stream].viewers++
 	if p.subject != "" {
 		l.subjects[p.subject]++
 	}
-	if p.key != (webKey{}) {
+	if p.key != (httpSlotKey{}) {
 		p.served = nil // each request has its visit
 		p.key.stream = p.stream
 		if p.key.subject != "" {
 			p.key.subject = p.subject
 		}
-		l.web[p.key], p.open = p, 1
+		l.http[p.key], p.open = p, 1
 	}
-	if p.max > 0 && (l.leastMax == 0 || p.max < l.leastMax) {
-		l.leastMax = p.max
+	if p.max > 0 && (l.minSubjectLimit == 0 || p.max < l.minSubjectLimit) {
+		l.minSubjectLimit = p.max
 	}
-	l.changed()
+	l.notify()
 	return p
 }
 
 // changed is to be called when counts have. It never blocks.
-func (l *ledger) changed() {
+func (l *slotTable) notify() {
 	select {
-	case l.news <- struct{}{}:
+	case l.changes <- struct{}{}:
 	default:
 	}
 }
 
 // leave gives a place back, once.
-func (l *ledger) leave(p *place) {
+func (l *slotTable) release(p *slot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.remove(p)
 }
 
 // remove needs mu.
-func (l *ledger) remove(p *place) {
-	if p.gone {
+func (l *slotTable) remove(p *slot) {
+	if p.released {
 		return
 	}
-	p.gone = true
-	last := l.places[len(l.places)-1]
-	l.places[p.index], last.index = last, p.index
-	l.places[len(l.places)-1] = nil
-	l.places = l.places[:len(l.places)-1]
-	l.need -= p.need
+	p.released = true
+	last := l.slots[len(l.slots)-1]
+	l.slots[p.index], last.index = last, p.index
+	l.slots[len(l.slots)-1] = nil
+	l.slots = l.slots[:len(l.slots)-1]
+	l.reserved -= p.reserved
 	if l.clients[p.client]--; l.clients[p.client] == 0 {
 		delete(l.clients, p.client)
 	}
@@ -274,28 +274,28 @@ func (l *ledger) remove(p *place) {
 			delete(l.subjects, p.subject)
 		}
 	}
-	if p.key != (webKey{}) {
-		delete(l.web, p.key)
+	if p.key != (httpSlotKey{}) {
+		delete(l.http, p.key)
 		p.unlink()
 	}
-	l.changed()
+	l.notify()
 }
 
 // declare says what a viewer is going to need.
-func (l *ledger) declare(p *place, rate proxy.BitRate) error {
+func (l *slotTable) declare(p *slot, rate proxy.BitRate) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	said := withOverhead(rate)
-	rate = l.guess(p.stream, said)
-	if p.gone || p.meter.n > 0 { // what was measured is better
+	declared := withOverhead(rate)
+	rate = l.estimateRate(p.stream, declared)
+	if p.released || p.meter.n > 0 { // what was measured is better
 		return nil
 	}
-	if err := l.bandwidth(p.class, p.need, rate); err != nil {
+	if err := l.checkBandwidth(p.class, p.reserved, rate); err != nil {
 		return err
 	}
-	l.set(p, rate)
-	p.vague = said == 0
-	l.changed()
+	l.reserve(p, rate)
+	p.estimated = declared == 0
+	l.notify()
 	return nil
 }
 

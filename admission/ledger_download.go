@@ -11,12 +11,12 @@ const downloadShare = 4
 
 // aside is what is set aside for a viewer over HTTP with an open request. It needs
 // mu. Of downloads, what others were seen to need says nothing.
-func (l *ledger) aside(id *identity) proxy.BitRate {
+func (l *slotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 	if !id.download {
-		return l.guess(id.stream, id.rate)
+		return l.estimateRate(id.stream, id.rate)
 	}
 	rate := cmp.Or(l.o.Pace, id.rate, l.o.Assume)
-	if limit := l.limitOf(id.class); limit > 0 {
+	if limit := l.bandwidthLimit(id.class); limit > 0 {
 		rate = min(rate, limit/downloadShare)
 	}
 	return rate
@@ -24,26 +24,26 @@ func (l *ledger) aside(id *identity) proxy.BitRate {
 
 // sampleDownload measures what was sent for files, to find out who needs less than
 // was set aside. It needs mu.
-func (l *ledger) sampleDownload(p *place, bytes int64) {
+func (l *slotTable) sampleDownload(p *slot, bytes int64) {
 	if p.open > 0 && p.meter.add(bytes, true) {
-		l.set(p, min(p.meter.rate(), l.aside(&p.identity)))
+		l.reserve(p, min(p.meter.rate(), l.requestRate(&p.viewerIdentity)))
 	}
 }
 
 // watch makes a viewer who is in for files only one of a stream, if that is what he
 // asks for now and there is the bandwidth. It needs mu.
-func (l *ledger) watch(p *place, id *identity) error {
+func (l *slotTable) promote(p *slot, id *viewerIdentity) error {
 	if !p.download || id.download {
 		return nil
 	}
-	rate := l.aside(id)
-	if err := l.bandwidth(p.class, p.need, rate); err != nil {
+	rate := l.requestRate(id)
+	if err := l.checkBandwidth(p.class, p.reserved, rate); err != nil {
 		return err
 	}
-	p.download, p.rate, p.meter = false, id.rate, meter{}
+	p.download, p.rate, p.meter = false, id.rate, bitrateMeter{}
 	p.total += p.sent.Swap(0) // what was sent before were files
-	l.set(p, rate)
-	p.vague = id.rate == 0
-	l.changed()
+	l.reserve(p, rate)
+	p.estimated = id.rate == 0
+	l.notify()
 	return nil
 }

@@ -19,9 +19,9 @@ import (
 )
 
 // lists say from where viewers may come. Nil lists let all in.
-type lists struct {
-	allow, deny list
-	exclusive   bool // some Allow is configured, though its file may be empty
+type acl struct {
+	allow, deny  prefixSet
+	hasAllowList bool // some Allow is configured, though its file may be empty
 	// What check returns; shared, so never to be changed.
 	denied, unlisted *proxy.Refusal
 }
@@ -29,24 +29,24 @@ type lists struct {
 // newLists reads the words of Options.Allow and Options.Deny. Each is a prefix,
 // an address or, if it is neither, the name of a file of them. It returns nil if
 // there are none.
-func newLists(o *Options, log *zap.Logger) (*lists, error) {
+func newACL(o *Options, log *zap.Logger) (*acl, error) {
 	if len(o.Allow) == 0 && len(o.Deny) == 0 {
 		return nil, nil
 	}
-	allow, errAllow := newList("admission.allow", o.Allow, log)
-	deny, errDeny := newList("admission.deny", o.Deny, log)
+	allow, errAllow := newPrefixSet("admission.allow", o.Allow, log)
+	deny, errDeny := newPrefixSet("admission.deny", o.Deny, log)
 	if err := errors.Join(errAllow, errDeny); err != nil {
 		return nil, err
 	}
-	return &lists{
-		allow: allow, deny: deny, exclusive: len(o.Allow) > 0,
+	return &acl{
+		allow: allow, deny: deny, hasAllowList: len(o.Allow) > 0,
 		denied:   refuse(proxy.Forbidden, "address is denied"),
 		unlisted: refuse(proxy.Forbidden, "address is not among the allowed ones"),
 	}, nil
 }
 
 // check is nil for an address that may come in. It allocates nothing.
-func (l *lists) check(a netip.Addr) error {
+func (l *acl) check(a netip.Addr) error {
 	if l == nil {
 		return nil
 	}
@@ -54,20 +54,20 @@ func (l *lists) check(a netip.Addr) error {
 	switch {
 	case l.deny.contains(a):
 		return l.denied
-	case l.exclusive && !l.allow.contains(a):
+	case l.hasAllowList && !l.allow.contains(a):
 		return l.unlisted
 	}
 	return nil
 }
 
 // run reads files again when they change, until ctx is done.
-func (l *lists) run(ctx context.Context) {
+func (l *acl) run(ctx context.Context) {
 	if l == nil {
 		return
 	}
 	var watches sync.WaitGroup
 	defer watches.Wait()
-	for _, list := range []list{l.allow, l.deny} {
+	for _, list := range []prefixSet{l.allow, l.deny} {
 		for _, f := range list.files {
 			watches.Go(func() { f.Watch(ctx) })
 		}
@@ -75,12 +75,12 @@ func (l *lists) run(ctx context.Context) {
 }
 
 // ready tells of files that cannot be read any more.
-func (l *lists) ready() error {
+func (l *acl) ready() error {
 	if l == nil {
 		return nil
 	}
 	var errs []error
-	for _, list := range []list{l.allow, l.deny} {
+	for _, list := range []prefixSet{l.allow, l.deny} {
 		for _, f := range list.files {
 			errs = append(errs, f.Ready())
 		}
@@ -89,7 +89,7 @@ func (l *lists) ready() error {
 }
 
 // len is how many prefixes allow and deny have now.
-func (l *lists) len() (allow, deny int) {
+func (l *acl) len() (allow, deny int) {
 	if l == nil {
 		return 0, 0
 	}
@@ -98,20 +98,20 @@ func (l *lists) len() (allow, deny int) {
 
 // A list is a set of prefixes. Every file has a table of its own, so that one
 // that changes is swapped without the others; a lookup asks all of them.
-type list struct {
+type prefixSet struct {
 	fixed *bart.Lite
 	files []*reload.File[*bart.Lite]
 }
 
-func newList(flag string, words []string, log *zap.Logger) (list, error) {
-	l := list{fixed: &bart.Lite{}}
+func newPrefixSet(flag string, words []string, log *zap.Logger) (prefixSet, error) {
+	l := prefixSet{fixed: &bart.Lite{}}
 	var errs []error
 	for _, w := range words {
 		if p, err := parsePrefix(w); err == nil {
 			l.fixed.Insert(p)
 			continue
 		}
-		f, err := reload.Open(flag, w, parseList, log)
+		f, err := reload.Open(flag, w, parsePrefixFile, log)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w, and it is no address or prefix either", err)
 		}
@@ -122,7 +122,7 @@ func newList(flag string, words []string, log *zap.Logger) (list, error) {
 }
 
 // contains takes an address that is not 4-in-6; its zone does not matter.
-func (l list) contains(a netip.Addr) bool {
+func (l prefixSet) contains(a netip.Addr) bool {
 	if l.fixed.Contains(a) {
 		return true
 	}
@@ -134,7 +134,7 @@ func (l list) contains(a netip.Addr) bool {
 	return false
 }
 
-func (l list) len() int {
+func (l prefixSet) len() int {
 	n := l.fixed.Size()
 	for _, f := range l.files {
 		n += f.Get().Size()
@@ -144,7 +144,7 @@ func (l list) len() int {
 
 // parseList reads a prefix or an address a line. Empty lines and what follows #
 // are skipped. A file in which nothing is left is an empty list, not a mistake.
-func parseList(text []byte) (*bart.Lite, error) {
+func parsePrefixFile(text []byte) (*bart.Lite, error) {
 	t, n := &bart.Lite{}, 0
 	for line := range strings.Lines(string(textfile.Clean(text))) {
 		n++

@@ -32,18 +32,18 @@ func wantReason(t *testing.T, what string, err error, want proxy.Reason) *proxy.
 	return r
 }
 
-func writeList(t *testing.T, name, text string) {
+func writeFile(t *testing.T, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestLists(t *testing.T) {
+func TestACL(t *testing.T) {
 	f := func(allow, deny, address string, want proxy.Reason) {
 		t.Helper()
 		o := &Options{Allow: strings.Fields(allow), Deny: strings.Fields(deny)}
-		l, err := newLists(o, zap.NewNop())
+		l, err := newACL(o, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,18 +80,18 @@ func TestLists(t *testing.T) {
 	f("", "fe80::1%eth0", "fe80::1%eth1", proxy.Forbidden)
 }
 
-func TestListsInvalidAddress(t *testing.T) {
-	l, err := newLists(&Options{Allow: Words{"0.0.0.0/0", "::/0"}}, zap.NewNop())
+func TestACLInvalidAddress(t *testing.T) {
+	l, err := newACL(&Options{Allow: Words{"0.0.0.0/0", "::/0"}}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
 	wantReason(t, "no address", l.check(netip.Addr{}), proxy.Forbidden)
 }
 
-func TestListsFile(t *testing.T) {
+func TestACLFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "networks")
-	writeList(t, name, "# the office\n10.0.0.0/8\r\n\n  192.168.1.7   # the printer\n2001:db8::/32")
-	l, err := newLists(&Options{Allow: Words{"172.16.0.0/12", name}}, zap.NewNop())
+	writeFile(t, name, "# the office\n10.0.0.0/8\r\n\n  192.168.1.7   # the printer\n2001:db8::/32")
+	l, err := newACL(&Options{Allow: Words{"172.16.0.0/12", name}}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,12 +110,12 @@ func TestListsFile(t *testing.T) {
 }
 
 // A list of which nothing is left is still one: nobody is in it.
-func TestListsEmptyFile(t *testing.T) {
+func TestACLEmptyFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "nobody")
-	writeList(t, name, "# later\n")
+	writeFile(t, name, "# later\n")
 	f := func(o *Options, want proxy.Reason) {
 		t.Helper()
-		l, err := newLists(o, zap.NewNop())
+		l, err := newACL(o, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,13 +125,13 @@ func TestListsEmptyFile(t *testing.T) {
 	f(&Options{Deny: Words{name}}, "")
 }
 
-func TestListsMistakes(t *testing.T) {
+func TestACLErrors(t *testing.T) {
 	dir := t.TempDir()
 	bad := filepath.Join(dir, "bad")
-	writeList(t, bad, "10.0.0.0/8\n\n# fine\n10.0.0.0/33\n")
+	writeFile(t, bad, "10.0.0.0/8\n\n# fine\n10.0.0.0/33\n")
 	f := func(o *Options, want ...string) {
 		t.Helper()
-		_, err := newLists(o, zap.NewNop())
+		_, err := newACL(o, zap.NewNop())
 		if err == nil {
 			t.Fatalf("newLists(%v, %v) takes it", o.Allow, o.Deny)
 		}
@@ -145,26 +145,26 @@ func TestListsMistakes(t *testing.T) {
 	f(&Options{Allow: Words{"10.0.0.0/33"}}, "-admission.allow", "10.0.0.0/33", "no address or prefix")
 	f(&Options{Allow: Words{"10.0.0.256"}}, "-admission.allow", "10.0.0.256", "no address or prefix")
 	f(&Options{Allow: Words{"nowhere"}, Deny: Words{bad}}, "-admission.allow", "nowhere", "line 4") // all at once
-	writeList(t, bad, strings.Repeat("x", 1<<16))
-	if _, err := newLists(&Options{Deny: Words{bad}}, zap.NewNop()); err == nil || len(err.Error()) > 400 {
+	writeFile(t, bad, strings.Repeat("x", 1<<16))
+	if _, err := newACL(&Options{Deny: Words{bad}}, zap.NewNop()); err == nil || len(err.Error()) > 400 {
 		t.Errorf("a long line: %.500v, want a short error", err)
 	}
 }
 
 // A file is read again when it changes; one with a mistake leaves the last.
-func TestListsFollowFile(t *testing.T) {
+func TestACLReloadsFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "deny")
-	writeList(t, name, "10.0.0.1\n")
+	writeFile(t, name, "10.0.0.1\n")
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
-		l, err := newLists(&Options{Deny: Words{name, "1.1.1.1"}}, zap.New(core))
+		l, err := newACL(&Options{Deny: Words{name, "1.1.1.1"}}, zap.New(core))
 		if err != nil {
 			t.Fatal(err)
 		}
 		go l.run(t.Context())
 		f := func(text, denied, free, logged string) {
 			t.Helper()
-			writeList(t, name, text)
+			writeFile(t, name, text)
 			time.Sleep(2 * reload.Every)
 			synctest.Wait()
 			wantReason(t, denied, l.check(netip.MustParseAddr(denied)), proxy.Forbidden)
@@ -181,8 +181,8 @@ func TestListsFollowFile(t *testing.T) {
 	})
 }
 
-func TestListsNil(t *testing.T) {
-	l, err := newLists(&Options{}, zap.NewNop())
+func TestACLNil(t *testing.T) {
+	l, err := newACL(&Options{}, zap.NewNop())
 	if l != nil || err != nil {
 		t.Fatalf("newLists without any = %v, %v", l, err)
 	}
@@ -194,13 +194,13 @@ func TestListsNil(t *testing.T) {
 }
 
 // What is read is what the lines say, and nothing else.
-func FuzzListsParse(f *testing.F) {
+func FuzzParsePrefixFile(f *testing.F) {
 	f.Add("10.0.0.0/8\n# no\n\n::1 # yes\r\n::ffff:1.2.3.4\n", uint32(0x0a000001))
 	f.Add("0.0.0.0/0", uint32(0))
 	f.Add("fe80::1%eth0\n::ffff:0:0/95\n1.2.3.4/31", uint32(0x01020305))
 	f.Add("10.0.0.0/33", uint32(1))
 	f.Fuzz(func(t *testing.T, text string, v4 uint32) {
-		table, err := parseList([]byte(text))
+		table, err := parsePrefixFile([]byte(text))
 		if err != nil {
 			return
 		}
@@ -237,7 +237,7 @@ func mappedContains(p netip.Prefix, a netip.Addr) bool {
 }
 
 // Promise: at most 200 ns at 100 000 prefixes, nothing allocated.
-func BenchmarkLists(b *testing.B) {
+func BenchmarkACL(b *testing.B) {
 	var text strings.Builder
 	for i := range uint32(50_000) {
 		ip := binary.BigEndian.AppendUint32(nil, i*85_899)
@@ -248,7 +248,7 @@ func BenchmarkLists(b *testing.B) {
 	if err := os.WriteFile(name, []byte(text.String()), 0o600); err != nil {
 		b.Fatal(err)
 	}
-	l, err := newLists(&Options{Allow: Words{"0.0.0.0/0", "::/0"}, Deny: Words{name}}, zap.NewNop())
+	l, err := newACL(&Options{Allow: Words{"0.0.0.0/0", "::/0"}, Deny: Words{name}}, zap.NewNop())
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -269,8 +269,8 @@ func BenchmarkLists(b *testing.B) {
 	f("2001:123:4567::1")
 }
 
-func TestListsAllocateNothing(t *testing.T) {
-	l, err := newLists(&Options{Allow: Words{"10.0.0.0/8", "fe80::/10"}, Deny: Words{"10.1.0.0/16"}}, zap.NewNop())
+func TestACLAllocatesNothing(t *testing.T) {
+	l, err := newACL(&Options{Allow: Words{"10.0.0.0/8", "fe80::/10"}, Deny: Words{"10.1.0.0/16"}}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -283,9 +283,9 @@ func TestListsAllocateNothing(t *testing.T) {
 }
 
 // A list is read alike however it was saved.
-func TestListAsSaved(t *testing.T) {
+func TestACLFileEncodings(t *testing.T) {
 	for as, saved := range proxytest.TextEncodings("10.0.0.0/8\n192.0.2.7 # café\n") {
-		if l, err := parseList(saved); err != nil || l.Size() != 2 || !l.Contains(proxytest.Addr(1).Addr()) {
+		if l, err := parsePrefixFile(saved); err != nil || l.Size() != 2 || !l.Contains(proxytest.Addr(1).Addr()) {
 			t.Errorf("in %s: %v, %v", as, l, err)
 		}
 	}

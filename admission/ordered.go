@@ -14,69 +14,69 @@ import (
 
 const (
 	// maxOrdered is how many bans an operator may order: more belong in a file for Options.Deny.
-	maxOrdered = 10_000
+	maxManualBans = 10_000
 	// longestOrdered is for how long, at most.
-	longestOrdered = 365 * 24 * time.Hour
+	maxManualBanDuration = 365 * 24 * time.Hour
 )
 
 // ordered are the bans that an operator has ordered, of addresses and networks. They are
 // apart from bans, since they need no -admission.ban, and end those who are in.
-type ordered struct {
-	spared *spared
-	now    atomic.Pointer[bart.Table[*order]] // never changed; nil: there are none, which costs nothing
+type manualBans struct {
+	exempt *exemptAddrs
+	table  atomic.Pointer[bart.Table[*manualBan]] // never changed; nil: there are none, which costs nothing
 
 	mu sync.Mutex // held to replace it
 }
 
 // An order is never changed.
-type order struct {
+type manualBan struct {
 	until   time.Time
 	refusal *proxy.Refusal
 }
 
 // check is nil for an address that no operator has banned. It allocates nothing.
-func (b *ordered) check(a netip.Addr) error {
-	t := b.now.Load()
+func (b *manualBans) check(a netip.Addr) error {
+	t := b.table.Load()
 	if t == nil {
 		return nil
 	}
-	if o, ok := t.Lookup(a.Unmap()); ok && !b.spared.has(a) {
+	if o, ok := t.Lookup(a.Unmap()); ok && !b.exempt.contains(a) {
 		return o.refusal
 	}
 	return nil
 }
 
 // add bans a prefix, or changes for how long.
-func (b *ordered) add(p netip.Prefix, d time.Duration, now time.Time) error {
+func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t := &bart.Table[*order]{}
-	if old := b.now.Load(); old != nil {
+	t := &bart.Table[*manualBan]{}
+	if old := b.table.Load(); old != nil {
 		t = old.Clone()
 	}
-	if _, known := t.Get(p); !known && t.Size() >= maxOrdered {
+	if _, known := t.Get(p); !known && t.Size() >= maxManualBans {
 		return errors.New("there are too many bans: write addresses into a file for -admission.deny")
 	}
-	t.Insert(p, &order{now.Add(d), &proxy.Refusal{Reason: proxy.Banned, RetryAfter: min(d, longest), Err: errors.New("an operator has banned the address")}})
-	b.now.Store(t)
+	t.Insert(p, &manualBan{now.Add(d), &proxy.Refusal{Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration), Err: errors.New("an operator has banned the address")}})
+	b.table.Store(t)
 	return nil
 }
 
 // lift ends the ban of a prefix, and reports whether there was one.
-func (b *ordered) lift(p netip.Prefix) bool {
-	return b.drop(func(q netip.Prefix, _ *order) bool { return p == q }) > 0
+func (b *manualBans) lift(p netip.Prefix) bool {
+	return b.deleteFunc(func(q netip.Prefix, _ *manualBan) bool { return p == q }) > 0
 }
 
 // expire takes out the bans that are over.
-func (b *ordered) expire(now time.Time) {
-	b.drop(func(_ netip.Prefix, o *order) bool { return !now.Before(o.until) })
+func (b *manualBans) expire(now time.Time) {
+	b.deleteFunc(func(_ netip.Prefix, o *manualBan) bool { return !now.Before(o.until) })
 }
 
 // drop takes out the bans that does says yes to, and returns how many those were.
-func (b *ordered) drop(does func(netip.Prefix, *order) bool) int {
+func (b *manualBans) deleteFunc(does func(netip.Prefix, *manualBan) bool) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	old := b.now.Load()
+	old := b.table.Load()
 	if old == nil {
 		return 0
 	}
@@ -96,13 +96,13 @@ func (b *ordered) drop(does func(netip.Prefix, *order) bool) int {
 	if left.Size() == 0 {
 		left = nil
 	}
-	b.now.Store(left)
+	b.table.Store(left)
 	return len(over)
 }
 
 // list returns at most limit of them, by address.
-func (b *ordered) list(limit int, now time.Time) (list []banStatus, more bool) {
-	t := b.now.Load()
+func (b *manualBans) list(limit int, now time.Time) (list []banStatus, more bool) {
+	t := b.table.Load()
 	if t == nil {
 		return nil, false
 	}
@@ -110,13 +110,13 @@ func (b *ordered) list(limit int, now time.Time) (list []banStatus, more bool) {
 		if len(list) == limit {
 			return list, true
 		}
-		list = append(list, banStatus{Address: shownPrefix(p), Left: o.until.Sub(now).Seconds(), By: "operator"})
+		list = append(list, banStatus{Address: formatPrefix(p), Left: o.until.Sub(now).Seconds(), By: "operator"})
 	}
 	return list, false
 }
 
 // shownPrefix is a prefix as operators write it.
-func shownPrefix(p netip.Prefix) string {
+func formatPrefix(p netip.Prefix) string {
 	if p.IsSingleIP() {
 		return p.Addr().String()
 	}

@@ -12,18 +12,18 @@ import (
 )
 
 // With as many bans as there may be, those that stand can be made longer, and there is room once some are over.
-func TestOrderedFull(t *testing.T) {
+func TestManualBansAreBounded(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	address := func(n int) netip.Prefix {
 		return netip.PrefixFrom(netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, 10<<24+uint32(n)))), 32)
 	}
-	all := &bart.Table[*order]{}
-	for n := range maxOrdered {
-		all.Insert(address(n), &order{until: start.Add(time.Minute)})
+	all := &bart.Table[*manualBan]{}
+	for n := range maxManualBans {
+		all.Insert(address(n), &manualBan{until: start.Add(time.Minute)})
 	}
-	b := &ordered{}
-	b.now.Store(all)
-	if b.add(address(maxOrdered), time.Hour, start) == nil {
+	b := &manualBans{}
+	b.table.Store(all)
+	if b.add(address(maxManualBans), time.Hour, start) == nil {
 		t.Error("there is one too many")
 	}
 	proxytest.Must(t, b.add(address(7), time.Hour, start))
@@ -31,9 +31,9 @@ func TestOrderedFull(t *testing.T) {
 	if list, _ := b.list(10, start); len(list) != 1 || list[0].Address != "10.0.0.7" || list[0].Left != 3600 {
 		t.Errorf("after a minute there are %+v", list)
 	}
-	proxytest.Must(t, b.add(address(maxOrdered), time.Hour, start))
+	proxytest.Must(t, b.add(address(maxManualBans), time.Hour, start))
 	b.expire(start.Add(time.Hour))
-	if b.now.Load() != nil {
+	if b.table.Load() != nil {
 		t.Error("after an hour there is still a table to look into")
 	}
 }

@@ -13,8 +13,8 @@ type Orders struct {
 
 // Orders returns those that hold now.
 func (g *Gate) Orders() Orders {
-	o := Orders{map[netip.Prefix]time.Time{}, g.drains.Load()}
-	if t := g.ordered.now.Load(); t != nil {
+	o := Orders{map[netip.Prefix]time.Time{}, g.draining.Load()}
+	if t := g.manualBans.table.Load(); t != nil {
 		for p, b := range t.All() {
 			o.Bans[p] = b.until
 		}
@@ -27,8 +27,8 @@ func (g *Gate) Obey(o Orders) {
 	now := time.Now()
 	for p, until := range o.Bans {
 		if until.After(now) {
-			g.ordered.add(p, until.Sub(now), now) //nolint:errcheck // there are as many as the other gate had
+			g.manualBans.add(p, until.Sub(now), now) //nolint:errcheck // there are as many as the other gate had
 		}
 	}
-	g.drains.Store(o.Drains)
+	g.draining.Store(o.Drains)
 }

@@ -10,13 +10,13 @@ import (
 )
 
 // What operators have ordered holds in a new process, too.
-func TestOrdersGoOn(t *testing.T) {
-	old, next := gateOf(t), gateOf(t)
+func TestAdminStateSurvivesUpgrade(t *testing.T) {
+	old, next := newTestGate(t), newTestGate(t)
 	v := proxytest.NewViewer("http", "/x", 1)
-	p, err := bannedPrefix(v.Addr.Addr().String())
+	p, err := parseBanPrefix(v.Addr.Addr().String())
 	proxytest.Must(t, err)
-	proxytest.Must(t, old.ordered.add(p, time.Hour, time.Now()))
-	old.drains.Store(true)
+	proxytest.Must(t, old.manualBans.add(p, time.Hour, time.Now()))
+	old.draining.Store(true)
 	b, err := json.Marshal(old.Orders())
 	proxytest.Must(t, err)
 	var o Orders

@@ -16,65 +16,65 @@ import (
 )
 
 // A gossip is all that the edges of a cluster have told; each hears of it after delay.
-type gossip struct {
-	delay time.Duration
-	mu    sync.Mutex
-	told  map[[2]string][]said // by node and topic, the last one last
+type fakeGossip struct {
+	delay    time.Duration
+	mu       sync.Mutex
+	messages map[[2]string][]gossipMessage // by node and topic, the last one last
 }
 
-type said struct {
+type gossipMessage struct {
 	b               []byte
 	at, from, until time.Time
 }
 
-func newGossip(delay time.Duration) *gossip {
-	return &gossip{delay: delay, told: map[[2]string][]said{}}
+func newFakeGossip(delay time.Duration) *fakeGossip {
+	return &fakeGossip{delay: delay, messages: map[[2]string][]gossipMessage{}}
 }
 
 // A peer is how one of them sees it.
-type peer struct {
-	*gossip
+type fakePeer struct {
+	*fakeGossip
 	name string
 }
 
-func (peer) Owner(string) (string, bool) { return "", true }
+func (fakePeer) Owner(string) (string, bool) { return "", true }
 
-func (p peer) Tell(topic string, b []byte, ttl time.Duration) {
-	if len(b) > maxGauge {
+func (p fakePeer) Tell(topic string, b []byte, ttl time.Duration) {
+	if len(b) > maxGossipSize {
 		panic("BUG: told too much at once")
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	key, now := [2]string{p.name, topic}, time.Now()
-	p.told[key] = append(p.told[key], said{bytes.Clone(b), now, now.Add(p.delay), now.Add(p.delay + ttl)})
+	p.messages[key] = append(p.messages[key], gossipMessage{bytes.Clone(b), now, now.Add(p.delay), now.Add(p.delay + ttl)})
 }
 
-func (p peer) Told(topic string) iter.Seq2[string, []byte] {
+func (p fakePeer) Told(topic string) iter.Seq2[string, []byte] {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, heard := time.Now(), map[string][]byte{}
-	for key, all := range p.told {
+	now, received := time.Now(), map[string][]byte{}
+	for key, all := range p.messages {
 		if key[1] != topic {
 			continue
 		}
 		for _, s := range slices.Backward(all) {
 			if !now.Before(s.from) {
 				if now.Before(s.until) {
-					heard[key[0]] = s.b
+					received[key[0]] = s.b
 				}
 				break
 			}
 		}
 	}
-	return maps.All(heard)
+	return maps.All(received)
 }
 
 // said are the messages of this peer since a time.
-func (p peer) said(topic string, since time.Time) []said {
+func (p fakePeer) sentSince(topic string, since time.Time) []gossipMessage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	all := p.told[[2]string{p.name, topic}]
-	i := slices.IndexFunc(all, func(s said) bool { return !s.at.Before(since) })
+	all := p.messages[[2]string{p.name, topic}]
+	i := slices.IndexFunc(all, func(s gossipMessage) bool { return !s.at.Before(since) })
 	if i < 0 {
 		return nil
 	}
@@ -88,10 +88,10 @@ func TestClusterCounts(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
-			others := newGossip(0)
+			others := newFakeGossip(0)
 			edge := func(name string) (*Gate, context.CancelFunc) {
-				g := gateOf(t, flag, "-admission.cluster=sum")
-				g.peers = peer{others, name}
+				g := newTestGate(t, flag, "-admission.cluster=sum")
+				g.peers = fakePeer{others, name}
 				ctx, stop := context.WithCancel(ctx)
 				go g.Run(ctx) //nolint:errcheck // ends with ctx
 				return g, stop
@@ -113,11 +113,11 @@ func TestClusterCounts(t *testing.T) {
 			if _, err := b.Admit(ctx, one(9)); proxytest.ReasonOf(err) != want {
 				t.Errorf("%s: on the other edge: %v, want %s", flag, err, want)
 			}
-			if s := b.Status().(status).Others; s == nil || s.Edges != 1 || s.Viewers != 5 || s.Needed != 55*mbit {
+			if s := b.Status().(gateStatus).Others; s == nil || s.Edges != 1 || s.Viewers != 5 || s.Needed != 55*mbit {
 				t.Errorf("%s: the other edge knows %+v", flag, s)
 			}
 			stopA()
-			time.Sleep(gaugeTTL + 2*time.Second)
+			time.Sleep(reportTTL + 2*time.Second)
 			synctest.Wait()
 			if _, err := b.Admit(ctx, one(9)); err != nil {
 				t.Errorf("%s: after the first has died: %v", flag, err)
@@ -137,23 +137,23 @@ func TestClusterCounts(t *testing.T) {
 	}, proxy.TooMany)
 }
 
-func TestGaugeFits(t *testing.T) {
-	g := gateOf(t, "-admission.per-stream=9")
+func TestReportFitsMessage(t *testing.T) {
+	g := newTestGate(t, "-admission.per-stream=9")
 	for n := range 300 {
 		g.Admit(t.Context(), proxytest.NewViewer("rtsp", string(rune('a'+n%26))+string(rune('a'+n/26)), n)) //nolint:errcheck // no limit is reached
 	}
-	if n := len(g.ledger.gauge(countsAmong(4)).encode(1)); n > maxGauge || n < maxGauge-gaugeCount {
+	if n := len(g.slots.report(countsPerReport(4)).encode(1)); n > maxGossipSize || n < maxGossipSize-reportCountLen {
 		t.Errorf("%d bytes", n)
 	}
 }
 
 // FuzzGauge gives an edge what others might tell it.
-func FuzzGauge(f *testing.F) {
-	g := gateOf(f, "-admission.per-stream=9")
+func FuzzUsageReport(f *testing.F) {
+	g := newTestGate(f, "-admission.per-stream=9")
 	g.Admit(f.Context(), proxytest.NewViewer("rtsp", "/a", 1)) //nolint:errcheck // no limit is reached
-	f.Add(g.ledger.gauge(9).encode(1))
+	f.Add(g.slots.report(9).encode(1))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		a := &otherEdges{}
+		a := &clusterUsage{}
 		a.add(b, 2)
 		if a.viewers < 0 || a.need < 0 || a.viewers > 1<<24 {
 			t.Errorf("%+v", a)

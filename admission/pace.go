@@ -15,10 +15,10 @@ import (
 const (
 	// minPiece and maxPiece bound what a paced download is sent at once, in bytes.
 	// Between them it is what the rate brings in paceBeat.
-	minPiece, maxPiece = 4 << 10, 64 << 10
+	minChunk, maxChunk = 4 << 10, 64 << 10
 	// paceBeat is how much may be made up for when a timer was late or the viewer
 	// slow: more would be another burst, less would not reach the rate.
-	paceBeat = time.Second / 20
+	paceInterval = time.Second / 20
 )
 
 // pacerFor returns nil for what is not a download of more than burst bytes. What
@@ -28,7 +28,7 @@ func pacerFor(k playlist.Kind, code int, h http.Header, r proxy.BitRate, burst p
 	switch {
 	case code != http.StatusOK && code != http.StatusPartialContent:
 	case err != nil || length <= int64(burst):
-	case isSingle(k) || k == playlist.Unknown && isMedia(h.Get("Content-Type")):
+	case isStandalone(k) || k == playlist.Unknown && isMedia(h.Get("Content-Type")):
 		return newPacer(r, burst, length)
 	}
 	return nil
@@ -45,15 +45,15 @@ func isMedia(contentType string) bool {
 // goroutine at a time.
 type pacer struct {
 	burst, length int64 // what is left of them, in bytes
-	piece         int64
-	after         *rate.Limiter // in bytes
+	chunk         int64
+	limiter       *rate.Limiter // in bytes
 }
 
 func newPacer(r proxy.BitRate, burst proxy.Bytes, length int64) *pacer {
 	perSecond := float64(r) / 8
-	beat := int64(perSecond * paceBeat.Seconds())
-	piece := min(max(beat, minPiece), maxPiece)
-	return &pacer{int64(burst), length, piece, rate.NewLimiter(rate.Limit(perSecond), int(max(beat, piece)))}
+	perInterval := int64(perSecond * paceInterval.Seconds())
+	chunk := min(max(perInterval, minChunk), maxChunk)
+	return &pacer{int64(burst), length, chunk, rate.NewLimiter(rate.Limit(perSecond), int(max(perInterval, chunk)))}
 }
 
 // take returns how many of n bytes may be sent, and in how long. What is too
@@ -69,17 +69,17 @@ func (p *pacer) take(n int64) (int64, time.Duration) {
 		p.length -= n
 		return n, 0
 	}
-	n = min(n, p.piece)
+	n = min(n, p.chunk)
 	p.length -= n
-	return n, p.after.ReserveN(time.Now(), int(n)).Delay()
+	return n, p.limiter.ReserveN(time.Now(), int(n)).Delay()
 }
 
 // next waits until some of n bytes may be sent and returns how many; it fails
 // when the viewer has gone. The write deadline stands still meanwhile: it is the
 // viewer's time, and this is ours. (Over HTTP/2 it would end the stream even
 // while nothing is written.)
-func (a *answer) next(n int64) (int64, error) {
-	n, wait := a.pace.take(n)
+func (a *responseWriter) waitForChunk(n int64) (int64, error) {
+	n, wait := a.pacer.take(n)
 	if wait <= 0 {
 		return n, nil
 	}
@@ -94,7 +94,7 @@ func (a *answer) next(n int64) (int64, error) {
 	return n, ctx.Err()
 }
 
-func (a *answer) setDeadline(t time.Time) {
+func (a *responseWriter) setDeadline(t time.Time) {
 	if !a.deadline.IsZero() {
 		// Not supported in process, where no viewer is slow.
 		_ = a.rc.SetWriteDeadline(t)

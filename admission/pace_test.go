@@ -25,7 +25,7 @@ import (
 )
 
 // passTime lets time go by.
-func passTime(d time.Duration) { <-time.After(d) }
+func sleep(d time.Duration) { <-time.After(d) }
 
 func TestPacerFor(t *testing.T) {
 	f := func(path string, code int, length, contentType string, want bool) {
@@ -62,8 +62,8 @@ func TestPacerFor(t *testing.T) {
 func TestPaceNumbered(t *testing.T) {
 	f := func(path string, watches, want bool) {
 		t.Helper()
-		w := newWrap(handlerFunc{}, &Options{Pace: 1e6}, newStreams(), func(*proxy.Viewer) bool { return watches }).(*wrapper)
-		if got := w.paces(&proxy.Viewer{}, playlist.Of(path)); got != want {
+		w := newMiddleware(handlerFunc{}, &Options{Pace: 1e6}, newStreamIndex(), func(*proxy.Viewer) bool { return watches }).(*middleware)
+		if got := w.canPace(&proxy.Viewer{}, playlist.Of(path)); got != want {
 			t.Errorf("%s, watches %v: paced %v", path, watches, got)
 		}
 	}
@@ -83,11 +83,11 @@ func TestPacerRate(t *testing.T) {
 			start, sent := time.Now(), int64(0)
 			for sent < 1<<20+10*perSecond {
 				n, wait := p.take(write)
-				if sent >= 1<<20 && n > maxPiece {
+				if sent >= 1<<20 && n > maxChunk {
 					t.Fatalf("a piece of %d bytes", n)
 				}
 				if wait > 0 {
-					passTime(wait + 100*time.Microsecond) // timers are late
+					sleep(wait + 100*time.Microsecond) // timers are late
 				}
 				sent += n
 			}
@@ -106,7 +106,7 @@ func TestPacerRate(t *testing.T) {
 }
 
 // onPipes serves h in memory until the test ends.
-func onPipes(t *testing.T, h http.Handler, http2 bool) *http.Client {
+func pipeClient(t *testing.T, h http.Handler, http2 bool) *http.Client {
 	l := proxytest.NewPipeListener()
 	p := new(http.Protocols)
 	p.SetHTTP1(!http2)
@@ -124,8 +124,8 @@ func onPipes(t *testing.T, h http.Handler, http2 bool) *http.Client {
 }
 
 // wrapped is newWrap around a function.
-func wrapped(f http.HandlerFunc, o Options) proxy.Handler {
-	return newWrap(handlerFunc{f}, &o, newStreams(), watchesNothing)
+func wrapFunc(f http.HandlerFunc, o Options) proxy.Handler {
+	return newMiddleware(handlerFunc{f}, &o, newStreamIndex(), neverPlaying)
 }
 
 type handlerFunc struct{ http.HandlerFunc }
@@ -134,7 +134,7 @@ func (handlerFunc) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
 // film serves n bytes in writes of a size, each of which the viewer has lag to
 // take; how it ended goes to done.
-func film(n, write int, lag time.Duration, done chan<- error) http.HandlerFunc {
+func downloadHandler(n, write int, lag time.Duration, done chan<- error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "video/mp4")
 		w.Header().Set("Content-Length", strconv.Itoa(n))
@@ -166,7 +166,7 @@ func TestPaceDownload(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			done := make(chan error, 1)
 			o := Options{Pace: 8 * 200_000, Burst: proxy.Bytes(burst)}
-			c := onPipes(t, wrapped(film(burst+4_000_000, write, 10*time.Millisecond, done), o), http2)
+			c := pipeClient(t, wrapFunc(downloadHandler(burst+4_000_000, write, 10*time.Millisecond, done), o), http2)
 			start := time.Now()
 			n, err := io.Copy(io.Discard, getFrom(t, c, "/film.mp4").Body)
 			took := time.Since(start).Seconds()
@@ -201,7 +201,7 @@ func TestPaceThroughForward(t *testing.T) {
 		t.Run(fmt.Sprintf("http2=%v", http2), func(t *testing.T) {
 			t.Parallel()
 			fwd := forward.New(forward.Options{Upstream: up, ID: "edge", Lag: lag, Log: zap.NewNop()})
-			c := onPipes(t, wrapped(fwd.ServeHTTP, Options{Pace: 8 * perSecond}), http2)
+			c := pipeClient(t, wrapFunc(fwd.ServeHTTP, Options{Pace: 8 * perSecond}), http2)
 			start := time.Now()
 			n, err := io.Copy(io.Discard, getFrom(t, c, "/film").Body)
 			if took := time.Since(start).Seconds(); n != size || err != nil || took < 4.5 {
@@ -223,7 +223,7 @@ func TestPacePausedViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond = 1_000_000
 		done := make(chan error, 1)
-		c := onPipes(t, wrapped(film(100*perSecond, 256<<10, time.Minute, done), Options{Pace: 8 * perSecond, Burst: 1 << 20}), false)
+		c := pipeClient(t, wrapFunc(downloadHandler(100*perSecond, 256<<10, time.Minute, done), Options{Pace: 8 * perSecond, Burst: 1 << 20}), false)
 		body := getFrom(t, c, "/film.mp4").Body
 		read := func(n int64) time.Duration {
 			start := time.Now()
@@ -234,7 +234,7 @@ func TestPacePausedViewer(t *testing.T) {
 		}
 		read(1<<20 + perSecond)
 		for range 3 {
-			passTime(20 * time.Second)
+			sleep(20 * time.Second)
 			if took := read(2 * perSecond); took < 1900*time.Millisecond || took > 2100*time.Millisecond {
 				t.Errorf("after a pause: two seconds' worth in %v", took)
 			}
@@ -253,7 +253,7 @@ func TestPaceViewerLeaves(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			done := make(chan error, 1)
-			c := onPipes(t, wrapped(film(100_000, 64<<10, time.Minute, done), Options{Pace: 8 * 10}), http2)
+			c := pipeClient(t, wrapFunc(downloadHandler(100_000, 64<<10, time.Minute, done), Options{Pace: 8 * 10}), http2)
 			body := getFrom(t, c, "/film.mp4").Body
 			if _, err := io.CopyN(io.Discard, body, 1000); err != nil {
 				t.Fatal(err)
@@ -270,18 +270,18 @@ func TestPaceViewerLeaves(t *testing.T) {
 }
 
 // What is not a download of a viewer's has full speed.
-func TestPaceLeavesAlone(t *testing.T) {
+func TestOnlyDownloadsArePaced(t *testing.T) {
 	f := func(what, method, path string, length int, peer bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			h := wrapped(func(w http.ResponseWriter, _ *http.Request) {
+			h := wrapFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "video/mp4")
 				if length > 0 {
 					w.Header().Set("Content-Length", strconv.Itoa(length))
 				}
 				w.Write(make([]byte, 1_000_000)) //nolint:errcheck // the viewer counts
 			}, Options{Pace: 8000, Burst: 1000})
-			c := onPipes(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			c := pipeClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				h.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Peer: peer})))
 			}), false)
 			req, _ := http.NewRequest(method, "http://edge.example"+path, nil)
@@ -319,7 +319,7 @@ func TestPaceFile(t *testing.T) {
 	if err := os.WriteFile(name, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h := wrapped(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, name) }, Options{Pace: 8 * perSecond, Burst: burst})
+	h := wrapFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, name) }, Options{Pace: 8 * perSecond, Burst: burst})
 	url := serveTCP(t, h) + "/film.mp4"
 	f := func(ranges string, from, to int) {
 		t.Helper()
@@ -338,7 +338,7 @@ func TestPaceFile(t *testing.T) {
 		if sha256.Sum256(b) != sha256.Sum256(content[from:to]) || err != nil {
 			t.Errorf("Range %q: %d bytes, %v", ranges, len(b), err)
 		}
-		if want := float64(max(0, to-from-burst)) / perSecond; took < 0.95*want-paceBeat.Seconds() {
+		if want := float64(max(0, to-from-burst)) / perSecond; took < 0.95*want-paceInterval.Seconds() {
 			t.Errorf("Range %q: in %.2f s, want %.2f s", ranges, took, want)
 		}
 	}
@@ -373,8 +373,8 @@ func TestPaceKeepsSendfile(t *testing.T) {
 	if err := f.Truncate(1 << 20); err != nil {
 		t.Fatal(err)
 	}
-	out := &files{header: http.Header{}}
-	h := wrapped(func(w http.ResponseWriter, _ *http.Request) {
+	out := &sendfileRecorder{header: http.Header{}}
+	h := wrapFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", strconv.Itoa(1<<20))
 		if n, err := io.CopyN(w, f, 1<<20); n != 1<<20 || err != nil {
 			t.Errorf("%d bytes, %v", n, err)
@@ -388,19 +388,19 @@ func TestPaceKeepsSendfile(t *testing.T) {
 }
 
 // files is a ResponseWriter that notes what it is given to send.
-type files struct {
+type sendfileRecorder struct {
 	header         http.Header
 	pieces, writes int
 	bytes, largest int64
 }
 
-func (f *files) Header() http.Header { return f.header }
-func (f *files) WriteHeader(int)     {}
-func (f *files) Write(b []byte) (int, error) {
+func (f *sendfileRecorder) Header() http.Header { return f.header }
+func (f *sendfileRecorder) WriteHeader(int)     {}
+func (f *sendfileRecorder) Write(b []byte) (int, error) {
 	f.writes++
 	return len(b), nil
 }
-func (f *files) ReadFrom(r io.Reader) (int64, error) {
+func (f *sendfileRecorder) ReadFrom(r io.Reader) (int64, error) {
 	limit := r.(*io.LimitedReader)
 	n, err := io.CopyN(io.Discard, limit.R.(*os.File), limit.N)
 	f.pieces++

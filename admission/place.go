@@ -10,37 +10,37 @@ import (
 
 // A place is one viewer who is in: a session over RTSP, or over HTTP a client on
 // a stream, whose requests share it. It is their proxy.Ticket.
-type place struct {
-	ledger *ledger
-	identity
-	guest // over HTTP the one who came first
-	id    uint64
-	since time.Time
-	sent  atomic.Int64 // bytes since the last sample
+type slot struct {
+	table *slotTable
+	viewerIdentity
+	requester // over HTTP the one who came first
+	id        uint64
+	since     time.Time
+	sent      atomic.Int64 // bytes since the last sample
 
 	// The ledger's mutex guards the rest.
-	gone       bool
+	released   bool
 	total      int64         // bytes until the last sample
-	need       proxy.BitRate // what is set aside for it
-	vague      bool          // which is not known, but what others need, or assumed
-	meter      meter
-	visits     *visit    // of the requests over HTTP that last; the others are only counted
-	open       int       // requests over HTTP being answered
-	failed     int       // of them, with an error
-	kept       bool      // one was answered well
-	seen       time.Time // when the last of them ended
-	prev, next *place    // of the ledger's list of idle ones, the one seen last first; nil while requests are open
-	index      int       // in the ledger's places
+	reserved   proxy.BitRate // what is set aside for it
+	estimated  bool          // which is not known, but what others need, or assumed
+	meter      bitrateMeter
+	requests   *requestTicket // of the requests over HTTP that last; the others are only counted
+	open       int            // requests over HTTP being answered
+	failed     int            // of them, with an error
+	succeeded  bool           // one was answered well
+	seen       time.Time      // when the last of them ended
+	prev, next *slot          // of the ledger's list of idle ones, the one seen last first; nil while requests are open
+	index      int            // in the ledger's places
 }
 
 // An identity is what a viewer is counted by.
-type identity struct {
+type viewerIdentity struct {
 	// download says that over HTTP no playlist and no segment was asked for yet, only
 	// files; in a place, the ledger's mutex guards it and rate.
 	download bool
-	playlist bool       // a playlist or manifest has been requested; guarded like download
-	key      webKey     // over HTTP; zero over RTSP
-	client   netip.Addr // as client makes it
+	playlist bool        // a playlist or manifest has been requested; guarded like download
+	key      httpSlotKey // over HTTP; zero over RTSP
+	client   netip.Addr  // as client makes it
 	stream   string
 	subject,
 	class string
@@ -50,36 +50,36 @@ type identity struct {
 
 // A webKey tells viewers over HTTP apart: by their address, and their subject if
 // they have one, as many may share either.
-type webKey struct {
+type httpSlotKey struct {
 	addr            netip.Addr
 	subject, stream string
 	query           uint64 // hash of proxy.Route.Query; 0 for none
 }
 
-var _ proxy.Ticket = (*place)(nil)
+var _ proxy.Ticket = (*slot)(nil)
 
 // Declare implements proxy.Ticket. What is not known, 0, is taken to be what
 // others on the stream need.
-func (p *place) Declare(rate proxy.BitRate) error { return p.ledger.declare(p, rate) }
+func (p *slot) Declare(rate proxy.BitRate) error { return p.table.declare(p, rate) }
 
 // Sent implements proxy.Ticket.
-func (p *place) Sent(n int) { p.sent.Add(int64(n)) }
+func (p *slot) Sent(n int) { p.sent.Add(int64(n)) }
 
 // Failed implements proxy.Ticket.
-func (p *place) Failed() {
-	p.ledger.mu.Lock()
-	defer p.ledger.mu.Unlock()
+func (p *slot) Failed() {
+	p.table.mu.Lock()
+	defer p.table.mu.Unlock()
 	p.failed++
 }
 
 // Close implements proxy.Ticket. A session has gone then; a viewer over HTTP is
 // one for a while longer, if he ever got an answer that was no error.
-func (p *place) Close() {
-	if p.key != (webKey{}) {
-		p.ledger.rest(p)
+func (p *slot) Close() {
+	if p.key != (httpSlotKey{}) {
+		p.table.endRequest(p)
 		return
 	}
-	p.ledger.leave(p)
+	p.table.release(p)
 }
 
 // A continuousTicket is the ticket of a response that lasts as long as its connection. No further request follows, so
@@ -94,9 +94,9 @@ func (t continuousTicket) Close() {
 }
 
 // free is the ticket of those who are not counted.
-type free struct{}
+type unlimitedTicket struct{}
 
-func (free) Declare(proxy.BitRate) error { return nil }
-func (free) Sent(int)                    {}
-func (free) Failed()                     {}
-func (free) Close()                      {}
+func (unlimitedTicket) Declare(proxy.BitRate) error { return nil }
+func (unlimitedTicket) Sent(int)                    {}
+func (unlimitedTicket) Failed()                     {}
+func (unlimitedTicket) Close()                      {}

@@ -10,7 +10,7 @@ import (
 // A lesson is what one playlist says about the stream that it is part of. Only
 // what is below the playlist's folder counts: nobody is to draw the viewers of
 // other streams to his own, and other hosts are none of ours.
-type lesson struct {
+type playlistInfo struct {
 	folder   string                   // the playlist's
 	folders  map[string]proxy.BitRate // below it; at most maxParts, as are variants
 	variants map[string]proxy.BitRate // by the path of their playlist
@@ -19,10 +19,10 @@ type lesson struct {
 
 // hls learns from a playlist of HLS: variants, renditions, or the segments of one that is a media
 // playlist.
-func (l *lesson) hls(h *playlist.HLS) {
+func (l *playlistInfo) addHLS(h *playlist.HLS) {
 	for _, v := range h.Variants {
 		if v.Rendition {
-			l.add(v.URI, ofVariants)
+			l.add(v.URI, renditionRate)
 		} else {
 			l.add(v.URI, proxy.BitRate(v.Bandwidth))
 		}
@@ -33,7 +33,7 @@ func (l *lesson) hls(h *playlist.HLS) {
 }
 
 // mpd learns from an MPD.
-func (l *lesson) mpd(d *playlist.DASH) {
+func (l *playlistInfo) addMPD(d *playlist.DASH) {
 	l.highest = max(l.highest, proxy.BitRate(d.Bandwidth))
 	for _, folder := range d.Folders {
 		l.add(folder+"segment", 0)
@@ -41,7 +41,7 @@ func (l *lesson) mpd(d *playlist.DASH) {
 }
 
 // add takes in one URI, and the rate that is declared for it.
-func (l *lesson) add(uri string, rate proxy.BitRate) {
+func (l *playlistInfo) add(uri string, rate proxy.BitRate) {
 	l.highest = max(l.highest, rate)
 	if rate == 0 && !strings.Contains(uri, "/") {
 		return // a segment beside its playlist, as nearly all are
@@ -51,17 +51,17 @@ func (l *lesson) add(uri string, rate proxy.BitRate) {
 		return
 	}
 	if rate != 0 {
-		raise(l.variants, path, rate)
+		setMax(l.variants, path, rate)
 	}
 	if folder := folderOf(path); folder != l.folder {
-		raise(l.folders, folder, rate)
+		setMax(l.folders, folder, rate)
 	}
 }
 
 // raise leaves m alone if it has enough already.
-func raise(m map[string]proxy.BitRate, key string, rate proxy.BitRate) {
+func setMax(m map[string]proxy.BitRate, key string, rate proxy.BitRate) {
 	old, ok := m[key]
-	if !ok && len(m) < maxParts || ok && rate > old {
+	if !ok && len(m) < maxPlaylistEntries || ok && rate > old {
 		m[key] = rate
 	}
 }
@@ -69,7 +69,7 @@ func raise(m map[string]proxy.BitRate, key string, rate proxy.BitRate) {
 // resolve returns the canonical path that a URI means; false for other hosts and
 // for what is not below the playlist's folder. ".." is not followed: CleanPath
 // takes none.
-func (l *lesson) resolve(uri string) (path string, ok bool) {
+func (l *playlistInfo) resolve(uri string) (path string, ok bool) {
 	if i := strings.IndexAny(uri, "?#"); i >= 0 {
 		uri = uri[:i]
 	}

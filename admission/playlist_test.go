@@ -8,7 +8,7 @@ import (
 )
 
 // Whatever a playlist says, it stays with its own folder and within its bounds.
-func FuzzLearn(f *testing.F) {
+func FuzzAddPlaylist(f *testing.F) {
 	f.Add("/show/master.m3u8", []byte(showMaster))
 	f.Add("/dash/x.mpd", []byte(showMPD))
 	f.Add("/a/x.m3u8", []byte("\ufeff#EXTM3U\r\n#EXT-X-MEDIA:URI=\"../b/x\r\n#EXT-X-STREAM-INF:BANDWIDTH=-1\r\n%2e%2e/c\r\n"))
@@ -18,21 +18,21 @@ func FuzzLearn(f *testing.F) {
 		if !strings.HasPrefix(path, "/") {
 			return
 		}
-		s := newStreams()
-		s.learn(path, text)
+		s := newStreamIndex()
+		s.addPlaylist(path, text)
 		home := folderOf(path)
 		for _, folder := range s.folders.Keys() {
 			if folder != home && !strings.HasPrefix(folder, strings.TrimSuffix(home, "/")+"/") {
 				t.Errorf("%q speaks for %q", path, folder)
 			}
-			if got, _ := s.of(folder + "/1.ts"); folder != "/" && got != home {
+			if got, _ := s.streamOf(folder + "/1.ts"); folder != "/" && got != home {
 				t.Errorf("what is in %q is of %q, want %q", folder, got, home)
 			}
 			if r := s.rate(home, folder+"/1.ts"); r < 0 || r > playlist.MaxRate {
 				t.Errorf("rate %d", r)
 			}
 		}
-		if n, v := s.size(); n > maxParts+1 || v > maxParts {
+		if n, v := s.size(); n > maxPlaylistEntries+1 || v > maxPlaylistEntries {
 			t.Errorf("%d folders, %d variants", n, v)
 		}
 	})

@@ -14,33 +14,35 @@ import (
 // manyFiles is how many open ones are counted name by name only so often: 10 000
 // names take some 10 ms.
 const (
-	manyFiles      = 1000
-	manyFilesEvery = 5 * time.Second
+	manyFiles         = 1000
+	manyFilesInterval = 5 * time.Second
 )
 
 // A sampler measures this process. It is used by one goroutine.
-type sampler struct {
-	cpu     cpuWindow
-	machine float64 // bytes of memory; 0 if not known
-	open    int     // files, as counted last
-	counted time.Time
+type usageSampler struct {
+	cpu         cpuWindow
+	totalMemory float64 // bytes of memory; 0 if not known
+	open        int     // files, as counted last
+	counted     time.Time
 }
 
-func newSampler() func(time.Time) load {
-	m := &sampler{machine: 1024 * field(content("/proc/meminfo"), "MemTotal:")}
-	cpu, memory := group{cgroup.Of("cpu")}, group{cgroup.Of("memory")}
-	return func(now time.Time) load { return load{m.processors(cpu, now), m.memory(memory), m.files(now)} }
+func newSampler() func(time.Time) resourceUsage {
+	m := &usageSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
+	cpu, memory := cgroupStats{cgroup.Of("cpu")}, cgroupStats{cgroup.Of("memory")}
+	return func(now time.Time) resourceUsage {
+		return resourceUsage{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
+	}
 }
 
 // processors is of GOMAXPROCS, or of the control group's quota where that is
 // less: the runtime rounds it up, and to 2 at least.
-func (m *sampler) processors(g group, now time.Time) float64 {
+func (m *usageSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		return unknown
 	}
 	used := time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	return m.cpu.add(cpuTime{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.processors()))
+	return m.cpu.add(cpuTime{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
 }
 
 // A cpuWindow holds the samples of the last five seconds and one before them.
@@ -71,23 +73,23 @@ func (w *cpuWindow) add(t cpuTime, procs float64) float64 {
 
 // memory is the control group's, and without a limit there this process's share
 // of the machine's.
-func (m *sampler) memory(g group) float64 {
-	if percent := g.memory(m.machine); percent >= 0 {
+func (m *usageSampler) memory(g cgroupStats) float64 {
+	if percent := g.memory(m.totalMemory); percent >= 0 {
 		return percent
 	}
-	f := strings.Fields(content("/proc/self/statm")) // proc_pid_statm(5): the second is what is resident, in pages
-	if len(f) < 2 || m.machine == 0 {
+	f := strings.Fields(readFile("/proc/self/statm")) // proc_pid_statm(5): the second is what is resident, in pages
+	if len(f) < 2 || m.totalMemory == 0 {
 		return unknown
 	}
-	return 100 * number(f[1]) * float64(os.Getpagesize()) / m.machine
+	return 100 * parseNumber(f[1]) * float64(os.Getpagesize()) / m.totalMemory
 }
 
-func (m *sampler) files(now time.Time) float64 {
+func (m *usageSampler) files(now time.Time) float64 {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || limit.Cur == 0 {
 		return unknown
 	}
-	if m.open < manyFiles || now.Sub(m.counted) >= manyFilesEvery {
+	if m.open < manyFiles || now.Sub(m.counted) >= manyFilesInterval {
 		m.open, m.counted = openFiles(), now
 	}
 	if m.open == 0 {

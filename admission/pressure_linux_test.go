@@ -15,11 +15,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-func TestPressureWindow(t *testing.T) {
+func TestCPUWindow(t *testing.T) {
 	var w cpuWindow
 	f := func(at, used time.Duration, procs, want float64) {
 		t.Helper()
-		if got := w.add(cpuTime{noon.Add(at), used}, procs); math.Abs(got-want) > 0.01 {
+		if got := w.add(cpuTime{testTime.Add(at), used}, procs); math.Abs(got-want) > 0.01 {
 			t.Errorf("%v used after %v: %v %%, want %v", used, at, got, want)
 		}
 	}
@@ -46,15 +46,15 @@ func writeGroup(t *testing.T, name, text string) {
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	writeList(t, name, text)
+	writeFile(t, name, text)
 }
 
-func TestPressureGroupMemory(t *testing.T) {
+func TestCgroupMemory(t *testing.T) {
 	root := t.TempDir()
 	const machine = 1000
 	f := func(v1 bool, path string, want float64) {
 		t.Helper()
-		g := group{cgroup.Group{V1: v1, Root: filepath.Join(root, map[bool]string{true: "memory"}[v1]), Path: path}}
+		g := cgroupStats{cgroup.Group{V1: v1, Root: filepath.Join(root, map[bool]string{true: "memory"}[v1]), Path: path}}
 		if got := g.memory(machine); got != want {
 			t.Errorf("%+v uses %v %%, want %v", g, got, want)
 		}
@@ -84,12 +84,12 @@ func TestPressureGroupMemory(t *testing.T) {
 	f(true, "/x", 50)
 }
 
-func TestPressureGroupProcessors(t *testing.T) {
+func TestCgroupCPUQuota(t *testing.T) {
 	root := t.TempDir()
 	f := func(v1 bool, path string, want float64) {
 		t.Helper()
-		g := group{cgroup.Group{V1: v1, Root: filepath.Join(root, map[bool]string{true: "cpu"}[v1]), Path: path}}
-		if got := g.processors(); got != want {
+		g := cgroupStats{cgroup.Group{V1: v1, Root: filepath.Join(root, map[bool]string{true: "cpu"}[v1]), Path: path}}
+		if got := g.cpuQuota(); got != want {
 			t.Errorf("%+v may use %v processors, want %v", g, got, want)
 		}
 	}
@@ -109,18 +109,18 @@ func TestPressureGroupProcessors(t *testing.T) {
 }
 
 // What is measured here is this process.
-func TestPressureMeasures(t *testing.T) {
+func TestSamplerMeasuresProcess(t *testing.T) {
 	debug.FreeOSMemory() // or what is allocated below may be resident already
 	measure, now := newSampler(), time.Now()
 	own := func() float64 { // of a control group others may have freed some meanwhile
-		m := sampler{machine: 1024 * field(content("/proc/meminfo"), "MemTotal:")}
-		return m.memory(group{})
+		m := usageSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
+		return m.memory(cgroupStats{})
 	}
 	first, before := measure(now), own()
 	if first.cpu != unknown || first.memory <= 0 || first.memory > 100 || first.files <= 0 || first.files > 100 {
 		t.Fatalf("measured %+v", first)
 	}
-	burn(t, 200*time.Millisecond)
+	burnCPU(t, 200*time.Millisecond)
 	for range 100 {
 		f, err := os.Open(os.DevNull)
 		if err != nil {
@@ -133,9 +133,9 @@ func TestPressureMeasures(t *testing.T) {
 		held[i] = 1
 	}
 	second := measure(now.Add(cpuSpan))
-	least := 100 * 0.2 / 5 / float64(runtime.GOMAXPROCS(0))
-	if second.cpu < least || second.cpu > 200 {
-		t.Errorf("%v %% of cpu, want %v at least", second.cpu, least)
+	low := 100 * 0.2 / 5 / float64(runtime.GOMAXPROCS(0))
+	if second.cpu < low || second.cpu > 200 {
+		t.Errorf("%v %% of cpu, want %v at least", second.cpu, low)
 	}
 	if second.files <= first.files {
 		t.Errorf("%v %% of files after 100 more, %v before", second.files, first.files)
@@ -147,7 +147,7 @@ func TestPressureMeasures(t *testing.T) {
 }
 
 // burn uses a processor for d, as the kernel counts it.
-func burn(t *testing.T, d time.Duration) {
+func burnCPU(t *testing.T, d time.Duration) {
 	t.Helper()
 	used := func() time.Duration {
 		var u unix.Rusage
@@ -164,7 +164,7 @@ func burn(t *testing.T, d time.Duration) {
 var sink uint64
 
 // Both ways of counting files agree.
-func TestPressureFiles(t *testing.T) {
+func TestOpenFileCountsAgree(t *testing.T) {
 	for range 1500 {
 		f, err := os.Open(os.DevNull)
 		if err != nil {
@@ -179,20 +179,20 @@ func TestPressureFiles(t *testing.T) {
 }
 
 // Many files are not counted each second.
-func TestPressureManyFiles(t *testing.T) {
-	m := &sampler{open: manyFiles, counted: noon}
-	m.files(noon.Add(4 * time.Second))
+func TestManyFilesAreCountedLessOften(t *testing.T) {
+	m := &usageSampler{open: manyFiles, counted: testTime}
+	m.files(testTime.Add(4 * time.Second))
 	if m.open != manyFiles {
 		t.Error("many files are counted again after 4 s")
 	}
-	m.files(noon.Add(manyFilesEvery))
+	m.files(testTime.Add(manyFilesInterval))
 	if m.open == manyFiles {
 		t.Error("many files are not counted again after 5 s")
 	}
 }
 
-func BenchmarkPressureMeasure(b *testing.B) {
-	measure, now := newSampler(), noon
+func BenchmarkSampler(b *testing.B) {
+	measure, now := newSampler(), testTime
 	b.ReportAllocs()
 	for b.Loop() {
 		now = now.Add(time.Second)
@@ -200,7 +200,7 @@ func BenchmarkPressureMeasure(b *testing.B) {
 	}
 }
 
-func BenchmarkPressureFiles(b *testing.B) {
+func BenchmarkOpenFiles(b *testing.B) {
 	for range 5000 {
 		f, err := os.Open(os.DevNull)
 		if err != nil {

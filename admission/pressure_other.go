@@ -5,6 +5,6 @@ package admission
 import "time"
 
 // newSampler measures nothing: elsewhere nobody is shed.
-func newSampler() func(time.Time) load {
-	return func(time.Time) load { return load{unknown, unknown, unknown} }
+func newSampler() func(time.Time) resourceUsage {
+	return func(time.Time) resourceUsage { return resourceUsage{unknown, unknown, unknown} }
 }

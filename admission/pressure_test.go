@@ -15,19 +15,19 @@ import (
 )
 
 // newTestPressure measures what it is told.
-func newTestPressure(o *Options, log *zap.Logger) (p *pressure, now *load) {
-	now = &load{unknown, unknown, unknown}
-	p = newPressure(o, log)
-	p.measure = func(time.Time) load { return *now }
+func newTestShedder(o *Options, log *zap.Logger) (p *loadShedder, now *resourceUsage) {
+	now = &resourceUsage{unknown, unknown, unknown}
+	p = newLoadShedder(o, log)
+	p.measure = func(time.Time) resourceUsage { return *now }
 	return p, now
 }
 
-func TestPressureWatermarks(t *testing.T) {
-	p, now := newTestPressure(&Options{ShedCPU: 95, ShedMemory: 90, ShedFiles: 80}, zap.NewNop())
+func TestShedderWatermarks(t *testing.T) {
+	p, now := newTestShedder(&Options{ShedCPU: 95, ShedMemory: 90, ShedFiles: 80}, zap.NewNop())
 	f := func(cpu, memory, files float64, want string) {
 		t.Helper()
-		*now = load{cpu, memory, files}
-		p.look(noon)
+		*now = resourceUsage{cpu, memory, files}
+		p.update(testTime)
 		err := p.check()
 		if want == "" {
 			wantReason(t, "check", err, "")
@@ -55,17 +55,17 @@ func TestPressureWatermarks(t *testing.T) {
 	f(unknown, unknown, unknown, "") // what is not known any more sheds nobody
 }
 
-func TestPressureOff(t *testing.T) {
-	p, now := newTestPressure(&Options{}, zap.NewNop())
-	*now = load{100, 100, 100}
-	p.look(noon)
+func TestShedderSmallLimits(t *testing.T) {
+	p, now := newTestShedder(&Options{}, zap.NewNop())
+	*now = resourceUsage{100, 100, 100}
+	p.update(testTime)
 	wantReason(t, "limits of 0", p.check(), "")
 	// Shedding ends even where the limit is less than the step.
-	p, now = newTestPressure(&Options{ShedCPU: 2}, zap.NewNop())
+	p, now = newTestShedder(&Options{ShedCPU: 2}, zap.NewNop())
 	f := func(cpu float64, want proxy.Reason) {
 		t.Helper()
 		now.cpu = cpu
-		p.look(noon)
+		p.update(testTime)
 		wantReason(t, "limit of 2", p.check(), want)
 	}
 	f(2, proxy.Overloaded)
@@ -74,18 +74,18 @@ func TestPressureOff(t *testing.T) {
 }
 
 // Balancers are told of shedding that lasts, not of a peak.
-func TestPressureReady(t *testing.T) {
+func TestShedderReadiness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var now atomic.Pointer[load]
-		p := newPressure(&Options{ShedCPU: 95, ShedMemory: 90}, zap.NewNop())
-		p.measure = func(time.Time) load { return *now.Load() }
-		now.Store(&load{})
+		var now atomic.Pointer[resourceUsage]
+		p := newLoadShedder(&Options{ShedCPU: 95, ShedMemory: 90}, zap.NewNop())
+		p.measure = func(time.Time) resourceUsage { return *now.Load() }
+		now.Store(&resourceUsage{})
 		if p.check() != nil || p.ready() != nil {
 			t.Error("overloaded before anything was measured")
 		}
 		go p.run(t.Context())
 		synctest.Wait()
-		f := func(l load, after time.Duration, want bool) {
+		f := func(l resourceUsage, after time.Duration, want bool) {
 			t.Helper()
 			time.Sleep(100 * time.Millisecond) // between two ticks
 			now.Store(&l)
@@ -95,22 +95,22 @@ func TestPressureReady(t *testing.T) {
 				t.Errorf("load %v for %v: ready = %v", l, after, err)
 			}
 		}
-		f(load{99, 0, 0}, 2*time.Second, true)
-		f(load{99, 0, 0}, 8*time.Second, true)
-		f(load{0, 0, 0}, 2*time.Second, true)
-		f(load{99, 0, 0}, 9*time.Second, true)
-		f(load{0, 95, 0}, 4*time.Second, false) // another reason, and no pause
-		f(load{0, 0, 0}, 1500*time.Millisecond, true)
+		f(resourceUsage{99, 0, 0}, 2*time.Second, true)
+		f(resourceUsage{99, 0, 0}, 8*time.Second, true)
+		f(resourceUsage{0, 0, 0}, 2*time.Second, true)
+		f(resourceUsage{99, 0, 0}, 9*time.Second, true)
+		f(resourceUsage{0, 95, 0}, 4*time.Second, false) // another reason, and no pause
+		f(resourceUsage{0, 0, 0}, 1500*time.Millisecond, true)
 	})
 }
 
-func TestPressureLog(t *testing.T) {
+func TestShedderLog(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
-	p, now := newTestPressure(&Options{ShedCPU: 95, ShedFiles: 90}, zap.New(core))
-	f := func(l load, want ...string) {
+	p, now := newTestShedder(&Options{ShedCPU: 95, ShedFiles: 90}, zap.New(core))
+	f := func(l resourceUsage, want ...string) {
 		t.Helper()
 		*now = l
-		p.look(noon)
+		p.update(testTime)
 		p.check()
 		var got []string
 		for _, e := range logs.TakeAll() {
@@ -121,37 +121,37 @@ func TestPressureLog(t *testing.T) {
 			t.Errorf("load %v logged %q, want %q", l, got, want)
 		}
 	}
-	f(load{50, 0, 50})
-	f(load{96.4, 0, 50}, `overloaded, new viewers are refused {"limit":95,"of":"cpu","percent":96}`)
-	f(load{99, 0, 50})
-	f(load{92, 0, 91}, `overloaded, new viewers are refused {"limit":90,"of":"files","percent":91}`)
-	f(load{80, 0, 91}, `no longer overloaded {"limit":95,"of":"cpu","percent":80}`)
-	f(load{80, 0, 10}, `no longer overloaded {"limit":90,"of":"files","percent":10}`)
-	f(load{80, 0, 10})
+	f(resourceUsage{50, 0, 50})
+	f(resourceUsage{96.4, 0, 50}, `overloaded, new viewers are refused {"limit":95,"of":"cpu","percent":96}`)
+	f(resourceUsage{99, 0, 50})
+	f(resourceUsage{92, 0, 91}, `overloaded, new viewers are refused {"limit":90,"of":"files","percent":91}`)
+	f(resourceUsage{80, 0, 91}, `no longer overloaded {"limit":95,"of":"cpu","percent":80}`)
+	f(resourceUsage{80, 0, 10}, `no longer overloaded {"limit":90,"of":"files","percent":10}`)
+	f(resourceUsage{80, 0, 10})
 }
 
-func TestPressureStatus(t *testing.T) {
-	p, now := newTestPressure(&Options{ShedCPU: 95}, zap.NewNop())
+func TestShedderStatus(t *testing.T) {
+	p, now := newTestShedder(&Options{ShedCPU: 95}, zap.NewNop())
 	f := func(want string) {
 		t.Helper()
 		b, err := json.Marshal(p.status())
 		if err != nil || string(b) != want {
 			t.Errorf("status %s, %v; want %s", b, err, want)
 		}
-		p.look(noon)
+		p.update(testTime)
 	}
 	f(`{"shedding":false}`)
-	*now = load{12.345, unknown, 0}
+	*now = resourceUsage{12.345, unknown, 0}
 	f(`{"shedding":false}`)
-	*now = load{97, 3, 1}
+	*now = resourceUsage{97, 3, 1}
 	f(`{"cpu_percent":12.3,"files_percent":0,"shedding":false}`)
 	f(`{"cpu_percent":97,"memory_percent":3,"files_percent":1,"shedding":true,"why":"cpu at 97 % of at most 95"}`)
 }
 
 // Promise: one atomic load for each new viewer.
-func BenchmarkPressure(b *testing.B) {
-	p, _ := newTestPressure(&Options{ShedCPU: 95}, zap.NewNop())
-	p.look(noon)
+func BenchmarkShedderCheck(b *testing.B) {
+	p, _ := newTestShedder(&Options{ShedCPU: 95}, zap.NewNop())
+	p.update(testTime)
 	b.ReportAllocs()
 	for b.Loop() {
 		if p.check() != nil {

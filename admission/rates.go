@@ -16,55 +16,55 @@ import (
 
 // maxRates bounds how many clients have a bucket: 20 MB at most. Who is
 // forgotten has a full one again, which matters only to who has more addresses.
-const maxRates = 1 << 16
+const maxRateBuckets = 1 << 16
 
 // rates limit how many viewers begin in a second, in all and of each client.
 // Nil rates limit nothing.
-type rates struct {
-	each float64 // 0 for no limit
+type rateLimiter struct {
+	perClient float64 // 0 for no limit
 
 	mu      sync.Mutex    // both buckets are asked before either is taken from
-	all     *rate.Limiter // nil for no limit
+	total   *rate.Limiter // nil for no limit
 	clients *simplelru.LRU[netip.Addr, *rate.Limiter]
 }
 
 // newRates returns nil if neither Options.Rate nor Options.ClientRate is set.
-func newRates(o *Options) *rates {
+func newRateLimiter(o *Options) *rateLimiter {
 	if o.Rate <= 0 && o.ClientRate <= 0 {
 		return nil
 	}
-	r := &rates{each: o.ClientRate}
+	r := &rateLimiter{perClient: o.ClientRate}
 	if o.Rate > 0 {
-		r.all = bucket(o.Rate)
+		r.total = newBucket(o.Rate)
 	}
-	r.clients, _ = simplelru.NewLRU[netip.Addr, *rate.Limiter](maxRates, nil) // fails only for a size of 0
+	r.clients, _ = simplelru.NewLRU[netip.Addr, *rate.Limiter](maxRateBuckets, nil) // fails only for a size of 0
 	return r
 }
 
 // bucket has room for what comes in a second.
-func bucket(perSecond float64) *rate.Limiter {
+func newBucket(perSecond float64) *rate.Limiter {
 	perSecond = min(perSecond, 1e9) // "Inf" is a number to package flag
 	return rate.NewLimiter(rate.Limit(perSecond), max(1, int(perSecond)))
 }
 
 // take counts a new viewer. Who is refused has taken nothing, and gets no
 // bucket: a crowd outside does not drive out the memory of those inside.
-func (r *rates) take(a netip.Addr, now time.Time) error {
+func (r *rateLimiter) take(a netip.Addr, now time.Time) error {
 	if r == nil {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := addresses.Client(a)
-	mine := r.of(c)
-	if err := r.wait(mine, now); err != nil {
+	clientBucket := r.clientBucket(c)
+	if err := r.checkBuckets(clientBucket, now); err != nil {
 		return err
 	}
-	if mine == nil && r.each > 0 {
-		mine = bucket(r.each)
-		r.clients.Add(c, mine)
+	if clientBucket == nil && r.perClient > 0 {
+		clientBucket = newBucket(r.perClient)
+		r.clients.Add(c, clientBucket)
 	}
-	for _, l := range []*rate.Limiter{r.all, mine} {
+	for _, l := range []*rate.Limiter{r.total, clientBucket} {
 		if l != nil {
 			l.AllowN(now, 1)
 		}
@@ -73,37 +73,37 @@ func (r *rates) take(a netip.Addr, now time.Time) error {
 }
 
 // full is what take would return, and takes nothing.
-func (r *rates) full(a netip.Addr, now time.Time) error {
+func (r *rateLimiter) check(a netip.Addr, now time.Time) error {
 	if r == nil {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.wait(r.of(addresses.Client(a)), now)
+	return r.checkBuckets(r.clientBucket(addresses.Client(a)), now)
 }
 
 // of is a client's bucket, nil for a full one. The caller holds mu.
-func (r *rates) of(c netip.Addr) *rate.Limiter {
+func (r *rateLimiter) clientBucket(c netip.Addr) *rate.Limiter {
 	l, _ := r.clients.Get(c)
 	return l
 }
 
-func (r *rates) wait(mine *rate.Limiter, now time.Time) error {
-	all, each := until(r.all, now), until(mine, now)
-	wait, why := all, "too many viewers begin"
+func (r *rateLimiter) checkBuckets(clientBucket *rate.Limiter, now time.Time) error {
+	all, each := tokenDelay(r.total, now), tokenDelay(clientBucket, now)
+	wait, msg := all, "too many viewers begin"
 	if each > all {
-		wait, why = each, "too many viewers of this address begin"
+		wait, msg = each, "too many viewers of this address begin"
 	}
 	if wait <= 0 {
 		return nil
 	}
 	// They come back spread over half of the time again, or they would be one herd.
 	return &proxy.Refusal{Reason: proxy.TooFast, RetryAfter: wait + rand.N(wait/2+1),
-		Err: fmt.Errorf("%s, next one in %v", why, wait)}
+		Err: fmt.Errorf("%s, next one in %v", msg, wait)}
 }
 
 // until is how long there is no token in l.
-func until(l *rate.Limiter, now time.Time) time.Duration {
+func tokenDelay(l *rate.Limiter, now time.Time) time.Duration {
 	if l == nil {
 		return 0
 	}
@@ -112,7 +112,7 @@ func until(l *rate.Limiter, now time.Time) time.Duration {
 }
 
 // len is how many clients have a bucket.
-func (r *rates) len() int {
+func (r *rateLimiter) len() int {
 	if r == nil {
 		return 0
 	}

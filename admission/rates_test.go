@@ -12,7 +12,7 @@ import (
 )
 
 // taken is how many of n viewers may begin now.
-func taken(r *rates, a netip.Addr, n int, now time.Time) int {
+func countAllowed(r *rateLimiter, a netip.Addr, n int, now time.Time) int {
 	got := 0
 	for range n {
 		if r.take(a, now) == nil {
@@ -25,11 +25,11 @@ func taken(r *rates, a netip.Addr, n int, now time.Time) int {
 func TestRates(t *testing.T) {
 	f := func(all, each float64, atOnce, afterSecond, afterMinute int) {
 		t.Helper()
-		r := newRates(&Options{Rate: all, ClientRate: each})
-		now := noon
+		r := newRateLimiter(&Options{Rate: all, ClientRate: each})
+		now := testTime
 		for i, want := range []int{atOnce, afterSecond, afterMinute} {
 			now = now.Add([]time.Duration{0, time.Second, time.Minute}[i])
-			if got := taken(r, addr4(1), 1000, now); got != want {
+			if got := countAllowed(r, addr4(1), 1000, now); got != want {
 				t.Errorf("rates %v and %v: %d viewers in step %d, want %d", all, each, got, i, want)
 			}
 		}
@@ -46,10 +46,10 @@ func TestRates(t *testing.T) {
 }
 
 func TestRatesClients(t *testing.T) {
-	r := newRates(&Options{ClientRate: 2})
+	r := newRateLimiter(&Options{ClientRate: 2})
 	f := func(address string, want int) {
 		t.Helper()
-		if got := taken(r, netip.MustParseAddr(address), 10, noon); got != want {
+		if got := countAllowed(r, netip.MustParseAddr(address), 10, testTime); got != want {
 			t.Errorf("%d viewers of %s, want %d", got, address, want)
 		}
 	}
@@ -63,52 +63,52 @@ func TestRatesClients(t *testing.T) {
 
 // A refusal by one bucket leaves the other as it was.
 func TestRatesRefusalTakesNothing(t *testing.T) {
-	r := newRates(&Options{Rate: 10, ClientRate: 2})
-	if got := taken(r, addr4(1), 100, noon); got != 2 {
+	r := newRateLimiter(&Options{Rate: 10, ClientRate: 2})
+	if got := countAllowed(r, addr4(1), 100, testTime); got != 2 {
 		t.Fatalf("%d viewers of one client, want 2", got)
 	}
-	if got := taken(r, addr4(2), 1, noon) + taken(r, addr4(3), 2, noon) + taken(r, addr4(4), 2, noon) +
-		taken(r, addr4(5), 2, noon) + taken(r, addr4(6), 2, noon); got != 8 {
+	if got := countAllowed(r, addr4(2), 1, testTime) + countAllowed(r, addr4(3), 2, testTime) + countAllowed(r, addr4(4), 2, testTime) +
+		countAllowed(r, addr4(5), 2, testTime) + countAllowed(r, addr4(6), 2, testTime); got != 8 {
 		t.Fatalf("%d viewers of others, want the other 8 of 10", got)
 	}
-	if got := taken(r, addr4(2), 100, noon); got != 0 {
+	if got := countAllowed(r, addr4(2), 100, testTime); got != 0 {
 		t.Errorf("%d viewers over the rate of all", got)
 	}
-	now := noon.Add(100 * time.Millisecond) // one token for all; the client's bucket has one and a bit
-	if got := taken(r, addr4(2), 100, now); got != 1 {
+	now := testTime.Add(100 * time.Millisecond) // one token for all; the client's bucket has one and a bit
+	if got := countAllowed(r, addr4(2), 100, now); got != 1 {
 		t.Errorf("%d viewers after a tenth of a second, want 1", got)
 	}
 }
 
-func TestRatesFull(t *testing.T) {
-	r := newRates(&Options{Rate: 1, ClientRate: 1})
+func TestRateCheckTakesNoToken(t *testing.T) {
+	r := newRateLimiter(&Options{Rate: 1, ClientRate: 1})
 	for range 10 {
-		wantReason(t, "full before", r.full(addr4(1), noon), "")
+		wantReason(t, "full before", r.check(addr4(1), testTime), "")
 	}
 	if n := r.len(); n != 0 {
 		t.Errorf("%d buckets for those who only asked", n)
 	}
-	wantReason(t, "take", r.take(addr4(1), noon), "")
-	wantReason(t, "full after", r.full(addr4(1), noon), proxy.TooFast)
-	wantReason(t, "a second later", r.full(addr4(1), noon.Add(time.Second)), "")
+	wantReason(t, "take", r.take(addr4(1), testTime), "")
+	wantReason(t, "full after", r.check(addr4(1), testTime), proxy.TooFast)
+	wantReason(t, "a second later", r.check(addr4(1), testTime.Add(time.Second)), "")
 }
 
 // Retry-After is when there is a token again, and up to half as much later.
 func TestRatesRetryAfter(t *testing.T) {
 	f := func(all, each float64, want time.Duration) {
 		t.Helper()
-		r := newRates(&Options{Rate: all, ClientRate: each})
-		taken(r, addr4(1), 1, noon)
-		least, most := time.Duration(math.MaxInt64), time.Duration(0)
+		r := newRateLimiter(&Options{Rate: all, ClientRate: each})
+		countAllowed(r, addr4(1), 1, testTime)
+		low, high := time.Duration(math.MaxInt64), time.Duration(0)
 		for range 200 {
-			got := wantReason(t, "second viewer", r.take(addr4(1), noon), proxy.TooFast).RetryAfter
-			least, most = min(least, got), max(most, got)
+			got := wantReason(t, "second viewer", r.take(addr4(1), testTime), proxy.TooFast).RetryAfter
+			low, high = min(low, got), max(high, got)
 		}
-		if least < want || most > want*3/2+1 || most-least < want/4 {
-			t.Errorf("rates %v and %v: retry after %v to %v, want %v to %v", all, each, least, most, want, want*3/2)
+		if low < want || high > want*3/2+1 || high-low < want/4 {
+			t.Errorf("rates %v and %v: retry after %v to %v, want %v to %v", all, each, low, high, want, want*3/2)
 		}
-		wantReason(t, "just before", r.full(addr4(1), noon.Add(want-time.Microsecond)), proxy.TooFast)
-		wantReason(t, "on time", r.take(addr4(1), noon.Add(want)), "")
+		wantReason(t, "just before", r.check(addr4(1), testTime.Add(want-time.Microsecond)), proxy.TooFast)
+		wantReason(t, "on time", r.take(addr4(1), testTime.Add(want)), "")
 	}
 	f(1, 0, time.Second)
 	f(0, 1, time.Second)
@@ -118,11 +118,11 @@ func TestRatesRetryAfter(t *testing.T) {
 }
 
 func TestRatesRace(t *testing.T) {
-	r := newRates(&Options{Rate: 100, ClientRate: 10})
+	r := newRateLimiter(&Options{Rate: 100, ClientRate: 10})
 	var all sync.WaitGroup
 	var in atomic.Int32
 	for i := range uint32(50) {
-		all.Go(func() { in.Add(int32(taken(r, addr4(i%20), 20, noon))) })
+		all.Go(func() { in.Add(int32(countAllowed(r, addr4(i%20), 20, testTime))) })
 	}
 	all.Wait()
 	if in.Load() != 100 {
@@ -131,17 +131,17 @@ func TestRatesRace(t *testing.T) {
 }
 
 func TestRatesAreBounded(t *testing.T) {
-	r := newRates(&Options{ClientRate: 1})
-	for i := range uint32(maxRates + 1000) {
-		r.take(addr4(i), noon)
+	r := newRateLimiter(&Options{ClientRate: 1})
+	for i := range uint32(maxRateBuckets + 1000) {
+		r.take(addr4(i), testTime)
 	}
-	if n := r.len(); n != maxRates {
-		t.Errorf("%d buckets, want %d", n, maxRates)
+	if n := r.len(); n != maxRateBuckets {
+		t.Errorf("%d buckets, want %d", n, maxRateBuckets)
 	}
 	// Who is refused by the rate of all gets none.
-	r = newRates(&Options{Rate: 5, ClientRate: 1})
+	r = newRateLimiter(&Options{Rate: 5, ClientRate: 1})
 	for i := range uint32(1000) {
-		r.take(addr4(i), noon)
+		r.take(addr4(i), testTime)
 	}
 	if n := r.len(); n != 5 {
 		t.Errorf("%d buckets, want those of the 5 who came in", n)
@@ -149,12 +149,12 @@ func TestRatesAreBounded(t *testing.T) {
 }
 
 func TestRatesNil(t *testing.T) {
-	r := newRates(&Options{})
+	r := newRateLimiter(&Options{})
 	if r != nil {
 		t.Fatal("newRates without any is not nil")
 	}
-	wantReason(t, "nil rates", r.take(addr4(1), noon), "")
-	wantReason(t, "nil rates", r.full(addr4(1), noon), "")
+	wantReason(t, "nil rates", r.take(addr4(1), testTime), "")
+	wantReason(t, "nil rates", r.check(addr4(1), testTime), "")
 	if r.len() != 0 {
 		t.Error("nil rates have buckets")
 	}
@@ -162,11 +162,11 @@ func TestRatesNil(t *testing.T) {
 
 // Promise: nothing is allocated for a client that is known.
 func BenchmarkRates(b *testing.B) {
-	r := newRates(&Options{Rate: 1e9, ClientRate: 1e9})
-	for i := range uint32(maxRates) {
-		r.take(addr4(i), noon)
+	r := newRateLimiter(&Options{Rate: 1e9, ClientRate: 1e9})
+	for i := range uint32(maxRateBuckets) {
+		r.take(addr4(i), testTime)
 	}
-	now, a := noon, addr4(maxRates/2)
+	now, a := testTime, addr4(maxRateBuckets/2)
 	f := func(name string, do func()) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
@@ -176,15 +176,15 @@ func BenchmarkRates(b *testing.B) {
 		})
 	}
 	f("known", func() { now = now.Add(time.Microsecond); r.take(a, now) })
-	f("full", func() { r.full(a, now) })
+	f("full", func() { r.check(a, now) })
 	next := uint32(1 << 20)
 	f("new", func() { next++; r.take(addr4(next), now) })
 }
 
 func TestRatesAllocateNothing(t *testing.T) {
-	r := newRates(&Options{Rate: 1e6, ClientRate: 1e6})
+	r := newRateLimiter(&Options{Rate: 1e6, ClientRate: 1e6})
 	a := netip.MustParseAddr("2001:db8::1")
-	if n := testing.AllocsPerRun(100, func() { r.take(a, noon) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { r.take(a, testTime) }); n != 0 {
 		t.Errorf("take allocates %v times", n)
 	}
 }

@@ -21,9 +21,9 @@ import (
 
 // TestReadyTellsOfTheHook: from the first question without an answer to the next
 // with one, at once and however long it is ago.
-func TestReadyTellsOfTheHook(t *testing.T) {
+func TestReadyReportsHookFailure(t *testing.T) {
 	addr := proxytest.ClosedAddr(t)
-	g := gateOf(t, "-admission.hook=http://me:hush@"+addr+"/auth?key=hush")
+	g := newTestGate(t, "-admission.hook=http://me:hush@"+addr+"/auth?key=hush")
 	if err := g.Ready(); err != nil {
 		t.Errorf("before any question: %v", err)
 	}
@@ -38,7 +38,7 @@ func TestReadyTellsOfTheHook(t *testing.T) {
 
 // TestReadyTellsOfFiles: of any that cannot be read, or is missing, until it is
 // there again and good.
-func TestReadyTellsOfFiles(t *testing.T) {
+func TestReadyReportsBadFiles(t *testing.T) {
 	f := func(flag, good, bad string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestReadyTellsOfFiles(t *testing.T) {
 				}
 			}
 			write(good)
-			g := gateOf(t, "-"+flag+"="+name, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
+			g := newTestGate(t, "-"+flag+"="+name, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
 			proxytest.Go(t, func(ctx context.Context) { g.Run(ctx) }) //nolint:errcheck // it has none
 			looks := func() { time.Sleep(10*reload.Every + reload.Every/2); synctest.Wait() }
 			fine := func(when string) {

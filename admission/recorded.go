@@ -11,29 +11,29 @@ import (
 
 // fresh is how new a file may be that is still being written, or a segment of a live
 // stream.
-const fresh = time.Minute
+const liveFileAge = time.Minute
 
 var errLive = errors.New("it may be live, and the viewer may have recordings only")
 
 // A recorded answer is for viewers who may have recordings only. What may be live is
 // refused when its header comes: a body without a length, and a numbered file that is new
 // or of unknown age, as segments are.
-type recorded struct {
+type vodOnlyWriter struct {
 	http.ResponseWriter
-	req            *http.Request
-	begun, refused bool
+	req                  *http.Request
+	wroteHeader, refused bool
 }
 
 // Unwrap is for http.ResponseController.
-func (a *recorded) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *vodOnlyWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *recorded) WriteHeader(code int) {
-	if a.begun || code < http.StatusOK {
+func (a *vodOnlyWriter) WriteHeader(code int) {
+	if a.wroteHeader || code < http.StatusOK {
 		a.ResponseWriter.WriteHeader(code)
 		return
 	}
-	a.begun = true
+	a.wroteHeader = true
 	if a.refused = a.mayBeLive(code); !a.refused {
 		a.ResponseWriter.WriteHeader(code)
 		return
@@ -42,7 +42,7 @@ func (a *recorded) WriteHeader(code int) {
 	refuse(proxy.Forbidden, errLive.Error()).WriteHTTP(a.ResponseWriter)
 }
 
-func (a *recorded) mayBeLive(code int) bool {
+func (a *vodOnlyWriter) mayBeLive(code int) bool {
 	h := a.Header()
 	if code != http.StatusOK && code != http.StatusPartialContent {
 		return false
@@ -51,12 +51,12 @@ func (a *recorded) mayBeLive(code int) bool {
 		return true
 	}
 	written, err := http.ParseTime(h.Get("Last-Modified"))
-	return playlist.Of(a.req.URL.Path) == playlist.Numbered && (err != nil || time.Since(written) < fresh)
+	return playlist.Of(a.req.URL.Path) == playlist.Numbered && (err != nil || time.Since(written) < liveFileAge)
 }
 
 // end lets a refusal go out whole. Modes take the error that Write gives them for a viewer
 // who has left, and panic to break the answer off.
-func (a *recorded) end() {
+func (a *vodOnlyWriter) recoverAbort() {
 	if !a.refused {
 		return
 	}
@@ -66,8 +66,8 @@ func (a *recorded) end() {
 }
 
 // Write implements io.Writer.
-func (a *recorded) Write(b []byte) (int, error) {
-	if !a.begun {
+func (a *vodOnlyWriter) Write(b []byte) (int, error) {
+	if !a.wroteHeader {
 		a.WriteHeader(http.StatusOK)
 	}
 	if a.refused {
@@ -77,8 +77,8 @@ func (a *recorded) Write(b []byte) (int, error) {
 }
 
 // FlushError is for http.ResponseController.
-func (a *recorded) FlushError() error {
-	if !a.begun {
+func (a *vodOnlyWriter) FlushError() error {
+	if !a.wroteHeader {
 		a.WriteHeader(http.StatusOK)
 	}
 	if a.refused {

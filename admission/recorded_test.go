@@ -14,16 +14,16 @@ import (
 
 // Viewers who may have recordings only get files that have an end, and that nobody writes
 // any more.
-func TestRecordedOnly(t *testing.T) {
+func TestVODOnlyViewers(t *testing.T) {
 	f := func(path string, code, want int, fields ...string) {
 		t.Helper()
-		next := newWrap(handlerFunc{func(w http.ResponseWriter, _ *http.Request) {
+		next := newMiddleware(handlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 			for i := 0; i < len(fields); i += 2 {
 				w.Header().Set(fields[i], fields[i+1])
 			}
 			w.WriteHeader(code)
 			fmt.Fprint(w, "film") //nolint:errcheck // the viewer counts
-		}}, &Options{}, newStreams(), watchesNothing)
+		}}, &Options{}, newStreamIndex(), neverPlaying)
 		r := httptest.NewRequest("GET", path, nil)
 		w := httptest.NewRecorder()
 		next.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: path, Recorded: true})))

@@ -15,76 +15,76 @@ import (
 const (
 	// reviewEvery is how often those who are in are looked at. What an operator has changed is known
 	// a second later, and a viewer who was about to come in is found the next time: 7 s together.
-	reviewEvery = 3 * time.Second
+	recheckInterval = 3 * time.Second
 	// reviewed is how many are looked at without letting others to the ledger. It takes 0.2 ms.
-	reviewed = 1024
+	recheckBatchSize = 1024
 )
 
 // A guest is who asked, and what they are served.
-type guest struct {
-	addr      netip.Addr    // as it is, where identity.client may be a network
-	otherwise *netip.Addr   // proxy.Viewer.Otherwise
-	listed    bool          // grant.listed
-	served    proxy.Stopper // nil for what is over at once, and for a place over HTTP
+type requester struct {
+	addr        netip.Addr    // as it is, where identity.client may be a network
+	altAddr     *netip.Addr   // proxy.Viewer.Otherwise
+	inUsersFile bool          // grant.listed
+	served      proxy.Stopper // nil for what is over at once, and for a place over HTTP
 }
 
-func guestOf(ctx context.Context, v *proxy.Viewer) guest {
+func newRequester(ctx context.Context, v *proxy.Viewer) requester {
 	c, ok := v.Grant.(*credentials.Grant)
-	return guest{addr: v.Addr.Addr(), otherwise: v.Otherwise, listed: ok && c.Listed, served: proxy.StopperFrom(ctx)}
+	return requester{addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx)}
 }
 
 // stays reports whether a guest may go on: an address that is denied may not, nor one that an operator has
 // banned, nor a user who is not in the file any more. Limits, and credentials that are over, are asked about only when something begins.
-func (g *Gate) stays(w *guest, subject string) bool {
-	r := g.rules()
-	for _, a := range []*netip.Addr{&w.addr, w.otherwise} {
-		if a != nil && (r.lists.check(*a) != nil || g.ordered.check(*a) != nil) {
+func (g *Gate) isStillAllowed(w *requester, subject string) bool {
+	r := g.policy()
+	for _, a := range []*netip.Addr{&w.addr, w.altAddr} {
+		if a != nil && (r.acl.check(*a) != nil || g.manualBans.check(*a) != nil) {
 			return false
 		}
 	}
-	return !w.listed || r.credentials.Has(subject)
+	return !w.inUsersFile || r.credentials.Has(subject)
 }
 
 // review ends what is served to those who may not stay. What is still there the next time is ended again.
-func (g *Gate) review() {
+func (g *Gate) recheckViewers() {
 	n := 0
-	for left := g.ledger.len(); left > 0; left -= reviewed {
-		ends := g.ledger.leaving(left, g.stays)
-		for _, s := range ends {
+	for left := g.slots.len(); left > 0; left -= recheckBatchSize {
+		served := g.slots.recheckBatch(left, g.isStillAllowed)
+		for _, s := range served {
 			s.End()
 		}
-		n += len(ends)
+		n += len(served)
 	}
 	if n > 0 {
 		g.log.Info("viewers ended who may not stay", zap.Int("connections", n))
 	}
 }
 
-func (l *ledger) len() int {
+func (l *slotTable) len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.places)
+	return len(l.slots)
 }
 
 // leaving looks at the last of the first n places. Those without an open request it takes out, for the others it returns
 // what is to be ended. Places that go are filled from the end, which was looked at before.
-func (l *ledger) leaving(n int, stays func(w *guest, subject string) bool) (ends []proxy.Stopper) {
+func (l *slotTable) recheckBatch(n int, isAllowed func(w *requester, subject string) bool) (served []proxy.Stopper) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n = min(n, len(l.places))
-	for _, p := range slices.Backward(l.places[max(n-reviewed, 0):n]) {
-		for v := p.visits; v != nil; v = v.next {
-			if !stays(&v.guest, p.subject) {
-				ends = append(ends, v.served)
+	n = min(n, len(l.slots))
+	for _, p := range slices.Backward(l.slots[max(n-recheckBatchSize, 0):n]) {
+		for v := p.requests; v != nil; v = v.next {
+			if !isAllowed(&v.requester, p.subject) {
+				served = append(served, v.served)
 			}
 		}
 		switch {
-		case p.key != (webKey{}) && p.open > 0, stays(&p.guest, p.subject):
-		case p.key != (webKey{}):
+		case p.key != (httpSlotKey{}) && p.open > 0, isAllowed(&p.requester, p.subject):
+		case p.key != (httpSlotKey{}):
 			l.remove(p)
 		case p.served != nil:
-			ends = append(ends, p.served)
+			served = append(served, p.served)
 		}
 	}
-	return ends
+	return served
 }

@@ -20,7 +20,7 @@ type fakeServed struct{ ends atomic.Int64 }
 func (s *fakeServed) End() { s.ends.Add(1) }
 
 // rewrite changes a file. Files are told apart by length and time, which in made-up time may be the same.
-func rewrite(t *testing.T, name, text string) {
+func replaceFile(t *testing.T, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(name+".new", []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func rewrite(t *testing.T, name, text string) {
 }
 
 // served has a viewer admitted who is served something that lasts.
-func served(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeServed, proxy.Ticket) {
+func admitServed(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeServed, proxy.Ticket) {
 	t.Helper()
 	if err := g.Check(context.Background(), v); err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func served(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeServed, proxy.Ticket) 
 }
 
 // running runs a gate in made-up time until the test ends it.
-func running(g *Gate) (stop func()) {
+func startGate(g *Gate) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go g.Run(ctx) //nolint:errcheck // it has none
 	return func() { cancel(); synctest.Wait() }
@@ -53,57 +53,57 @@ func running(g *Gate) (stop func()) {
 
 // TestDeniedViewersEnd: ten seconds after an address was written into the file, nobody of it is served
 // anything. A file with a mistake changes nothing, nor does it for others.
-func TestDeniedViewersEnd(t *testing.T) {
+func TestDeniedViewersAreDisconnected(t *testing.T) {
 	deny := filepath.Join(t.TempDir(), "deny")
-	rewrite(t, deny, "# nobody\n")
+	replaceFile(t, deny, "# nobody\n")
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.deny="+deny, "-admission.window=5m")
-		defer running(g)()
-		rtsp, session := served(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
-		film, download := served(t, g, proxytest.NewViewer("http", "/film.mp4", 1))
-		other, _ := served(t, g, proxytest.NewViewer("rtsp", "/cam", 2))
-		_, idle := served(t, g, proxytest.NewViewer("http", "/cam/index.m3u8", 1))
+		g := newTestGate(t, "-admission.deny="+deny, "-admission.window=5m")
+		defer startGate(g)()
+		rtsp, session := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
+		film, download := admitServed(t, g, proxytest.NewViewer("http", "/film.mp4", 1))
+		other, _ := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 2))
+		_, idle := admitServed(t, g, proxytest.NewViewer("http", "/cam/index.m3u8", 1))
 		idle.Close()
 		f := func(when string, ended bool, viewers int) {
 			t.Helper()
 			if got := rtsp.ends.Load() > 0 && film.ends.Load() > 0; got != ended || other.ends.Load() > 0 {
 				t.Errorf("%s: ended %d, %d and another's %d times", when, rtsp.ends.Load(), film.ends.Load(), other.ends.Load())
 			}
-			if n := g.ledger.len(); n != viewers {
+			if n := g.slots.len(); n != viewers {
 				t.Errorf("%s: %d viewers are in, want %d", when, n, viewers)
 			}
 		}
 		time.Sleep(20 * time.Second)
 		f("before", false, 4)
-		rewrite(t, deny, "10.0.0.1\n10.0.0.300\n")
+		replaceFile(t, deny, "10.0.0.1\n10.0.0.300\n")
 		time.Sleep(20 * time.Second)
 		f("with a mistake in the file", false, 4)
-		rewrite(t, deny, "10.0.0.1\n")
-		time.Sleep(reload.Every + reviewEvery)
+		replaceFile(t, deny, "10.0.0.1\n")
+		time.Sleep(reload.Every + recheckInterval)
 		f("denied", true, 3)
 		session.Close()
 		download.Close()
-		time.Sleep(reviewEvery)
+		time.Sleep(recheckInterval)
 		f("gone", true, 1)
 	})
 }
 
 // TestDeletedUsersEnd: so are users who are not in the file any more. Another password ends nobody.
-func TestDeletedUsersEnd(t *testing.T) {
+func TestDeletedUsersAreDisconnected(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users")
-	rewrite(t, file, userLine("ann", "a")+userLine("bob", "b"))
+	replaceFile(t, file, userLine("ann", "a")+userLine("bob", "b"))
 	synctest.Test(t, func(t *testing.T) {
-		g := gateOf(t, "-admission.users="+file)
-		defer running(g)()
+		g := newTestGate(t, "-admission.users="+file)
+		defer startGate(g)()
 		in := func(name, password string, n int) *fakeServed {
 			v := proxytest.NewViewer("rtsp", "/cam", n)
 			v.Authorization = proxytest.BasicAuth(name, password)
-			s, _ := served(t, g, v)
+			s, _ := admitServed(t, g, v)
 			return s
 		}
 		ann, bob := in("ann", "a", 1), in("bob", "b", 2)
-		rewrite(t, file, userLine("ann", "another"))
-		time.Sleep(reload.Every + reviewEvery)
+		replaceFile(t, file, userLine("ann", "another"))
+		time.Sleep(reload.Every + recheckInterval)
 		if ann.ends.Load() != 0 || bob.ends.Load() == 0 {
 			t.Errorf("ann was ended %d times and bob %d, want only bob, who is deleted", ann.ends.Load(), bob.ends.Load())
 		}

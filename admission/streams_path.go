@@ -8,7 +8,7 @@ import (
 
 // isSingle reports whether a file is watched by itself, unless its viewer watches the stream of its
 // folder.
-func isSingle(k playlist.Kind) bool {
+func isStandalone(k playlist.Kind) bool {
 	return k == playlist.Numbered || k == playlist.Download || k == playlist.Archive
 }
 

@@ -38,10 +38,10 @@ const (
 )
 
 func TestStreamOf(t *testing.T) {
-	s := newStreams()
+	s := newStreamIndex()
 	f := func(path, want string, wantSingle bool) {
 		t.Helper()
-		if got, single := s.of(path); got != want || single != wantSingle {
+		if got, single := s.streamOf(path); got != want || single != wantSingle {
 			t.Errorf("of(%q) = %q, %v, want %q, %v", path, got, single, want, wantSingle)
 		}
 	}
@@ -62,8 +62,8 @@ func TestStreamOf(t *testing.T) {
 	f("/a/live.aac", "/a", false)
 	f("/show/720p/1.ts", "/show/720p", false)
 
-	s.learn("/show/master.m3u8", []byte(showMaster))
-	s.learn("/show/360p/index.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nsegs/1.ts\n"))
+	s.addPlaylist("/show/master.m3u8", []byte(showMaster))
+	s.addPlaylist("/show/360p/index.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nsegs/1.ts\n"))
 	f("/show/master.m3u8", "/show", false)
 	f("/show/720p/1.ts", "/show", false)
 	f("/show/720p/x.mp4", "/show/720p/x.mp4", true)
@@ -72,11 +72,11 @@ func TestStreamOf(t *testing.T) {
 	f("/show/audio/en/1.aac", "/show", false)
 	f("/show/trick/1.ts", "/show", false)
 	f("/show/other/1.ts", "/show/other", false)
-	if got := s.around("/show/720p/x.mp4"); got != "/show" {
+	if got := s.folderStream("/show/720p/x.mp4"); got != "/show" {
 		t.Errorf("around a file of a variant = %q", got)
 	}
 
-	s.learn("/dash/x.mpd", []byte(showMPD))
+	s.addPlaylist("/dash/x.mpd", []byte(showMPD))
 	for _, p := range []string{"x.mpd", "video/hd/s-00001.m4s", "video/sd/s-00001.m4s", "sound/de/1.m4s", "sound/en/1.m4s"} {
 		f("/dash/"+p, "/dash", false)
 	}
@@ -84,7 +84,7 @@ func TestStreamOf(t *testing.T) {
 }
 
 func TestStreamRate(t *testing.T) {
-	s := newStreams()
+	s := newStreamIndex()
 	f := func(stream, path string, want proxy.BitRate) {
 		t.Helper()
 		if got := s.rate(stream, path); got != want {
@@ -92,8 +92,8 @@ func TestStreamRate(t *testing.T) {
 		}
 	}
 	f("/show", "/show/720p/1.ts", 0)
-	s.learn("/show/master.m3u8", []byte(showMaster))
-	s.learn("/show/360p/index.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nsegs/1.ts\n"))
+	s.addPlaylist("/show/master.m3u8", []byte(showMaster))
+	s.addPlaylist("/show/360p/index.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nsegs/1.ts\n"))
 	f("/show", "/show/master.m3u8", 3e6)
 	f("/show", "/show/720p/index.m3u8", 3e6)
 	f("/show", "/show/720p/1.ts", 3e6)
@@ -104,11 +104,11 @@ func TestStreamRate(t *testing.T) {
 	f("/show", "/show/720p/x.mp4", 3e6)
 	f("/show", "/elsewhere/1.ts", 3e6)
 	f("/", "/1.ts", 0)
-	s.learn("/show/master.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=2000000\n720p/index.m3u8\n"))
+	s.addPlaylist("/show/master.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=2000000\n720p/index.m3u8\n"))
 	f("/show", "/show/master.m3u8", 2e6)
 	f("/show", "/show/720p/1.ts", 2e6)
 
-	s.learn("/dash/x.mpd", []byte(showMPD))
+	s.addPlaylist("/dash/x.mpd", []byte(showMPD))
 	f("/dash", "/dash/x.mpd", 5201000)
 	f("/dash", "/dash/video/sd/s-1.m4s", 5201000)
 }
@@ -116,9 +116,9 @@ func TestStreamRate(t *testing.T) {
 // Several variants in one folder: the playlist's own path tells them apart, the
 // segments' do not.
 func TestStreamRateOfFlatFolder(t *testing.T) {
-	s := newStreams()
-	s.learn("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\nlo.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=900\nhi.m3u8\n"))
-	s.learn("/a/other.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=500\nmid.m3u8\n"))
+	s := newStreamIndex()
+	s.addPlaylist("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\nlo.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=900\nhi.m3u8\n"))
+	s.addPlaylist("/a/other.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=500\nmid.m3u8\n"))
 	for path, want := range map[string]proxy.BitRate{"lo.m3u8": 100, "hi.m3u8": 900, "mid.m3u8": 500, "lo1.ts": 900, "m.m3u8": 900} {
 		if got := s.rate("/a", "/a/"+path); got != want {
 			t.Errorf("%s: %d, want %d", path, got, want)
@@ -127,13 +127,13 @@ func TestStreamRateOfFlatFolder(t *testing.T) {
 }
 
 // Nobody takes viewers of another stream into his own.
-func TestStreamsKeepToTheirFolder(t *testing.T) {
-	s := newStreams()
+func TestPlaylistCannotClaimOtherFolders(t *testing.T) {
+	s := newStreamIndex()
 	uris := []string{"../b/x.m3u8", "/b/x.m3u8", "//b/b/x.m3u8", "https://h/a/b/x.m3u8", "x/../../b/x.m3u8", "%2e%2e/b/x.m3u8",
 		"c%2fd/x.m3u8", "/ab/x.m3u8", "data:,/b/x", "", "?/b/x", "/", "/a", "/a/", "b\\x/y.m3u8", "%zz/x.m3u8", "\x00/x.m3u8"}
 	for _, u := range uris {
-		s.learn("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\n"+u+"\n"))
-		s.learn("/a/m.mpd", []byte("<MPD><Representation bandwidth='1'><BaseURL>"+u+"</BaseURL></Representation></MPD>"))
+		s.addPlaylist("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\n"+u+"\n"))
+		s.addPlaylist("/a/m.mpd", []byte("<MPD><Representation bandwidth='1'><BaseURL>"+u+"</BaseURL></Representation></MPD>"))
 	}
 	if n, _ := s.size(); n != 1 {
 		t.Errorf("%d folders known, want /a: %q", n, s.folders.Keys())
@@ -142,21 +142,21 @@ func TestStreamsKeepToTheirFolder(t *testing.T) {
 
 // Which of two playlists is seen last does not matter: viewers would be counted
 // twice.
-func TestStreamsOutermost(t *testing.T) {
-	outer := func(s *streams) {
-		s.learn("/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na/b/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\na/x.m3u8"))
+func TestOutermostPlaylistWins(t *testing.T) {
+	outer := func(s *streamIndex) {
+		s.addPlaylist("/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na/b/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\na/x.m3u8"))
 	}
-	inner := func(s *streams) {
-		s.learn("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5\nb/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=3\nc/x.m3u8"))
+	inner := func(s *streamIndex) {
+		s.addPlaylist("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5\nb/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=3\nc/x.m3u8"))
 	}
-	f := func(learn ...func(*streams)) {
+	f := func(learn ...func(*streamIndex)) {
 		t.Helper()
-		s := newStreams()
+		s := newStreamIndex()
 		for _, l := range learn {
 			l(s)
 		}
 		for _, p := range []string{"/a/b/1.ts", "/a/c/1.ts", "/a/1.ts"} {
-			if got, _ := s.of(p); got != "/" {
+			if got, _ := s.streamOf(p); got != "/" {
 				t.Errorf("of(%q) = %q", p, got)
 			}
 		}
@@ -167,35 +167,35 @@ func TestStreamsOutermost(t *testing.T) {
 }
 
 func TestStreamsAreBounded(t *testing.T) {
-	s := newStreams()
-	for i := range maxFolders/maxParts + 5 {
+	s := newStreamIndex()
+	for i := range maxFolders/maxPlaylistEntries + 5 {
 		var b strings.Builder
 		b.WriteString("#EXTM3U\n")
-		for j := range 3 * maxParts {
+		for j := range 3 * maxPlaylistEntries {
 			fmt.Fprintf(&b, "#EXT-X-STREAM-INF:BANDWIDTH=1\n%d/x.m3u8\n", j)
 		}
-		s.learn(fmt.Sprintf("/%d/m.m3u8", i), []byte(b.String()))
-		if n, v := s.size(); i == 0 && (n != maxParts+1 || v != maxParts) {
+		s.addPlaylist(fmt.Sprintf("/%d/m.m3u8", i), []byte(b.String()))
+		if n, v := s.size(); i == 0 && (n != maxPlaylistEntries+1 || v != maxPlaylistEntries) {
 			t.Errorf("one playlist brought %d folders, %d variants", n, v)
 		}
 	}
 	if n, v := s.size(); n != maxFolders || v != maxVariants {
 		t.Errorf("%d folders, %d variants, want %d and %d", n, v, maxFolders, maxVariants)
 	}
-	s.learn("/long/m.m3u8", []byte("#EXTM3U\nx/1.ts\n"+strings.Repeat("#", maxPlaylist)))
-	if got, _ := s.of("/long/x/1.ts"); got != "/long/x" {
+	s.addPlaylist("/long/m.m3u8", []byte("#EXTM3U\nx/1.ts\n"+strings.Repeat("#", maxPlaylist)))
+	if got, _ := s.streamOf("/long/x/1.ts"); got != "/long/x" {
 		t.Error("learned from a playlist that is too long")
 	}
 }
 
-func TestStreamsAtOnce(t *testing.T) {
-	s := newStreams()
+func TestStreamIndexConcurrency(t *testing.T) {
+	s := newStreamIndex()
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			for range 200 {
-				s.learn("/show/master.m3u8", []byte(showMaster))
-				if got, _ := s.of("/show/720p/1.ts"); got != "/show" {
+				s.addPlaylist("/show/master.m3u8", []byte(showMaster))
+				if got, _ := s.streamOf("/show/720p/1.ts"); got != "/show" {
 					t.Errorf("of = %q", got)
 				}
 				s.rate("/show", "/show/720p/1.ts")
@@ -207,14 +207,14 @@ func TestStreamsAtOnce(t *testing.T) {
 
 // A viewer's segment is counted for the right stream in 300 ns.
 func BenchmarkStreamOf(b *testing.B) {
-	s := newStreams()
-	s.learn("/show/master.m3u8", []byte(showMaster))
-	s.learn("/show/360p/index.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nsegs/1.ts\n"))
+	s := newStreamIndex()
+	s.addPlaylist("/show/master.m3u8", []byte(showMaster))
+	s.addPlaylist("/show/360p/index.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nsegs/1.ts\n"))
 	f := func(name, path string) {
 		b.Run("path="+name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				s.of(path)
+				s.streamOf(path)
 			}
 		})
 	}

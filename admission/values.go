@@ -71,7 +71,7 @@ func (c Classes) share(name string, n int64) int64 {
 }
 
 // of is the class that somebody with the given name is in; "" without classes.
-func (c Classes) of(name string) string {
+func (c Classes) nameOf(name string) string {
 	if len(c) == 0 {
 		return ""
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // TestClassMistakes: what is wrong is said.
-func TestClassMistakes(t *testing.T) {
+func TestClassErrors(t *testing.T) {
 	f := func(s, want string) {
 		t.Helper()
 		if err := new(Classes).Set(s); err != nil && err.Error() != want || err == nil && want != "" {
@@ -64,7 +64,7 @@ func TestShare(t *testing.T) {
 }
 
 // TestMistakesAreToldTogether gives every flag that can be wrong something wrong.
-func TestMistakesAreToldTogether(t *testing.T) {
+func TestValidateReportsAllErrors(t *testing.T) {
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	o := Flags(fs)
@@ -91,7 +91,7 @@ func TestMistakesAreToldTogether(t *testing.T) {
 	}
 }
 
-func TestUnder(t *testing.T) {
+func TestPathPrefixes(t *testing.T) {
 	f := func(prefix, path string, want bool) {
 		t.Helper()
 		if got := (credentials.Under{prefix}).Allows(path); got != want {

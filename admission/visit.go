@@ -4,33 +4,33 @@ import "weir/proxy"
 
 // A visit is the ticket of a request over HTTP that may last. The place knows it by that, and can end
 // it; others share the place itself, which costs less.
-type visit struct {
-	*place
-	guest
-	prev, next *visit // of the place's, guarded by the ledger's mutex
-	closed     bool   // likewise
+type requestTicket struct {
+	*slot
+	requester
+	prev, next *requestTicket // of the place's, guarded by the ledger's mutex
+	closed     bool           // likewise
 }
 
-var _ proxy.Ticket = (*visit)(nil)
+var _ proxy.Ticket = (*requestTicket)(nil)
 
 // ticket is what a viewer holds who has this place.
-func (p *place) ticket(who guest) proxy.Ticket {
-	if who.served == nil || p.key == (webKey{}) {
+func (p *slot) ticket(client requester) proxy.Ticket {
+	if client.served == nil || p.key == (httpSlotKey{}) {
 		return p
 	}
-	t := &visit{place: p, guest: who}
-	p.ledger.mu.Lock()
-	defer p.ledger.mu.Unlock()
-	if t.next = p.visits; t.next != nil {
+	t := &requestTicket{slot: p, requester: client}
+	p.table.mu.Lock()
+	defer p.table.mu.Unlock()
+	if t.next = p.requests; t.next != nil {
 		t.next.prev = t
 	}
-	p.visits = t
+	p.requests = t
 	return t
 }
 
 // Close implements proxy.Ticket.
-func (t *visit) Close() {
-	l := t.place.ledger
+func (t *requestTicket) Close() {
+	l := t.slot.table
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if t.closed {
@@ -43,7 +43,7 @@ func (t *visit) Close() {
 	if t.prev != nil {
 		t.prev.next = t.next
 	} else {
-		t.place.visits = t.next
+		t.slot.requests = t.next
 	}
-	l.answered(t.place)
+	l.endRequestLocked(t.slot)
 }

@@ -13,57 +13,57 @@ import (
 // An answer is what the ladder writes to where the gate has something to do with
 // it. Like all of its kind it is used by one goroutine at a time. What it does
 // not have itself, http.ResponseController finds below it.
-type answer struct {
+type responseWriter struct {
 	http.ResponseWriter
-	w    *wrapper
-	rc   *http.ResponseController // below
-	req  *http.Request            // its context ends with it
-	kind playlist.Kind
-	path string
+	middleware *middleware
+	rc         *http.ResponseController // below
+	req        *http.Request            // its context ends with it
+	kind       playlist.Kind
+	path       string
 
-	learns bool         // from this playlist, if the header allows it
-	paces  bool         // the same
-	cookie *http.Cookie // to be set; nil for none
+	parsePlaylist bool         // from this playlist, if the header allows it
+	canPace       bool         // the same
+	cookie        *http.Cookie // to be set; nil for none
 
-	begun  bool // the final header is there
-	length int64
-	copied []byte // of the playlist, while learns
+	wroteHeader bool // the final header is there
+	length      int64
+	playlistBuf []byte // of the playlist, while learns
 
-	pace     *pacer    // nil for full speed
+	pacer    *pacer    // nil for full speed
 	deadline time.Time // of writes, set by the ladder; zero for none
 }
 
 // Unwrap is for http.ResponseController.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *responseWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter. 1xx pass.
-func (a *answer) WriteHeader(code int) {
+func (a *responseWriter) WriteHeader(code int) {
 	if code >= http.StatusOK {
-		a.begin(code)
+		a.inspectHeader(code)
 	}
 	a.ResponseWriter.WriteHeader(code)
 }
 
 // begin looks at the header and completes it, once.
-func (a *answer) begin(code int) {
-	if a.begun {
+func (a *responseWriter) inspectHeader(code int) {
+	if a.wroteHeader {
 		return
 	}
-	a.begun = true
+	a.wroteHeader = true
 	h := a.Header()
 	if a.cookie != nil && (code == http.StatusOK || code == http.StatusPartialContent || code == http.StatusNotModified) {
 		setCookie(h, a.cookie)
 	}
-	a.learns = a.learns && a.readable(code, h)
-	if a.paces {
-		a.pace = pacerFor(a.kind, code, h, a.w.pace, a.w.burst)
+	a.parsePlaylist = a.parsePlaylist && a.isParsable(code, h)
+	if a.canPace {
+		a.pacer = pacerFor(a.kind, code, h, a.middleware.pace, a.middleware.burst)
 	}
 }
 
 // readable reports whether a body can be learned from, and notes how long it is
 // to be: -1 if that is not said. Some players ask for playlists, too, by a range
 // that is all of them.
-func (a *answer) readable(code int, h http.Header) bool {
+func (a *responseWriter) isParsable(code int, h http.Header) bool {
 	a.length = -1
 	if s := h.Get("Content-Length"); s != "" {
 		a.length, _ = strconv.ParseInt(s, 10, 64)
@@ -76,16 +76,16 @@ func (a *answer) readable(code int, h http.Header) bool {
 }
 
 // Write implements io.Writer.
-func (a *answer) Write(b []byte) (n int, err error) {
-	a.begin(http.StatusOK)
-	if a.pace == nil || len(b) == 0 {
+func (a *responseWriter) Write(b []byte) (n int, err error) {
+	a.inspectHeader(http.StatusOK)
+	if a.pacer == nil || len(b) == 0 {
 		n, err = a.ResponseWriter.Write(b)
-		a.copy(b[:n], err)
+		a.bufferPlaylist(b[:n], err)
 		return n, err
 	}
 	for len(b) > n && err == nil {
 		var k int64
-		if k, err = a.next(int64(len(b) - n)); err == nil {
+		if k, err = a.waitForChunk(int64(len(b) - n)); err == nil {
 			var m int
 			m, err = a.ResponseWriter.Write(b[n:][:k])
 			n += m
@@ -95,58 +95,58 @@ func (a *answer) Write(b []byte) (n int, err error) {
 }
 
 // copy keeps a playlist; one that is too long or breaks off is not learned from.
-func (a *answer) copy(b []byte, err error) {
-	if !a.learns {
+func (a *responseWriter) bufferPlaylist(b []byte, err error) {
+	if !a.parsePlaylist {
 		return
 	}
-	if err != nil || len(a.copied)+len(b) > maxPlaylist {
-		a.learns, a.copied = false, nil
+	if err != nil || len(a.playlistBuf)+len(b) > maxPlaylist {
+		a.parsePlaylist, a.playlistBuf = false, nil
 		return
 	}
-	a.copied = append(a.copied, b...)
+	a.playlistBuf = append(a.playlistBuf, b...)
 }
 
 // A copier is where a body that is read goes, too.
-type copier answer
+type playlistTee responseWriter
 
 // Write implements io.Writer.
-func (c *copier) Write(b []byte) (int, error) {
-	(*answer)(c).copy(b, nil)
+func (c *playlistTee) Write(b []byte) (int, error) {
+	(*responseWriter)(c).bufferPlaylist(b, nil)
 	return len(b), nil
 }
 
 // end is called when the answer is complete.
-func (a *answer) end() {
-	a.begin(http.StatusOK) // as net/http does for a handler that said nothing
-	if a.learns && (a.length < 0 || a.length == int64(len(a.copied))) {
-		a.w.streams.learn(a.path, a.copied)
+func (a *responseWriter) finish() {
+	a.inspectHeader(http.StatusOK) // as net/http does for a handler that said nothing
+	if a.parsePlaylist && (a.length < 0 || a.length == int64(len(a.playlistBuf))) {
+		a.middleware.streams.addPlaylist(a.path, a.playlistBuf)
 	}
 }
 
 // ReadFrom implements io.ReaderFrom, so that files still go from disk to socket
 // without a copy (net/http's own ReadFrom); paced ones in pieces.
-func (a *answer) ReadFrom(src io.Reader) (n int64, err error) {
-	a.begin(http.StatusOK)
+func (a *responseWriter) ReadFrom(src io.Reader) (n int64, err error) {
+	a.inspectHeader(http.StatusOK)
 	switch {
-	case a.learns:
-		n, err = io.Copy(a.ResponseWriter, io.TeeReader(src, (*copier)(a)))
-		a.copy(nil, err)
+	case a.parsePlaylist:
+		n, err = io.Copy(a.ResponseWriter, io.TeeReader(src, (*playlistTee)(a)))
+		a.bufferPlaylist(nil, err)
 		return n, err
-	case a.pace == nil:
+	case a.pacer == nil:
 		return io.Copy(a.ResponseWriter, src)
 	}
-	return a.readPieces(src)
+	return a.readPaced(src)
 }
 
 // readPieces takes a limit on src apart and puts its own in the place: net looks
 // for a file below one limit, not below two.
-func (a *answer) readPieces(src io.Reader) (n int64, err error) {
+func (a *responseWriter) readPaced(src io.Reader) (n int64, err error) {
 	limit, ok := src.(*io.LimitedReader)
 	if !ok {
 		limit = &io.LimitedReader{R: src, N: 1<<63 - 1}
 	}
 	for limit.N > 0 {
-		k, err := a.next(limit.N)
+		k, err := a.waitForChunk(limit.N)
 		if err != nil {
 			return n, err
 		}
@@ -161,17 +161,17 @@ func (a *answer) readPieces(src io.Reader) (n int64, err error) {
 }
 
 // Flush implements http.Flusher.
-func (a *answer) Flush() { _ = a.FlushError() } // what went wrong is said by the next write
+func (a *responseWriter) Flush() { _ = a.FlushError() } // what went wrong is said by the next write
 
 // FlushError is for http.ResponseController.
-func (a *answer) FlushError() error {
-	a.begin(http.StatusOK)
+func (a *responseWriter) FlushError() error {
+	a.inspectHeader(http.StatusOK)
 	return a.rc.Flush()
 }
 
 // SetWriteDeadline is for http.ResponseController: time that pacing takes is not
 // the viewer's.
-func (a *answer) SetWriteDeadline(t time.Time) error {
+func (a *responseWriter) SetWriteDeadline(t time.Time) error {
 	a.deadline = t
 	return a.rc.SetWriteDeadline(t)
 }

@@ -22,18 +22,18 @@ const wrapMaster = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=7\nv/x.m3u8\n"
 
 // What of a playlist's answers is learned from: all that are whole and can be
 // read.
-func TestWrapLearns(t *testing.T) {
+func TestWrapParsesPlaylists(t *testing.T) {
 	f := func(what string, want bool, method, path string, h http.HandlerFunc) {
 		t.Helper()
-		s := newStreams()
-		url := serveTCP(t, newWrap(handlerFunc{h}, &Options{}, s, watchesNothing))
+		s := newStreamIndex()
+		url := serveTCP(t, newMiddleware(handlerFunc{h}, &Options{}, s, neverPlaying))
 		req, _ := http.NewRequest(method, url+path, nil)
 		if res, err := http.DefaultClient.Do(req); err == nil {
 			io.Copy(io.Discard, res.Body) //nolint:errcheck // some break off
 			res.Body.Close()
 		}
 		http.DefaultClient.CloseIdleConnections()
-		learned := func() bool { got, _ := s.of("/a/v/1.ts"); return got == "/a" }
+		learned := func() bool { got, _ := s.streamOf("/a/v/1.ts"); return got == "/a" }
 		if want {
 			proxytest.WaitFor(t, what+": learned", learned)
 		} else if learned() {
@@ -87,7 +87,7 @@ func TestWrapCookie(t *testing.T) {
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
 	f := func(what, path string, v proxy.Viewer, wantCookie bool, wantControl string, h http.HandlerFunc) {
 		t.Helper()
-		next := newWrap(handlerFunc{h}, &Options{Carry: "cookie", Cookie: "tok"}, newStreams(), watchesNothing)
+		next := newMiddleware(handlerFunc{h}, &Options{Carry: "cookie", Cookie: "tok"}, newStreamIndex(), neverPlaying)
 		url := serveTCP(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			next.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &v)))
 		}))
@@ -132,7 +132,7 @@ func TestWrapCookie(t *testing.T) {
 
 // The fast path has neither cookies nor pace.
 func TestWrapHit(t *testing.T) {
-	hits := &hitter{}
+	hits := &fakeHitter{}
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
 	f := func(what string, o Options, p proxy.FastRequest, want bool) {
 		t.Helper()
@@ -140,7 +140,7 @@ func TestWrapHit(t *testing.T) {
 		if p.Viewer == nil {
 			p.Viewer = &proxy.Viewer{Grant: g}
 		}
-		h := newWrap(hits, &o, newStreams(), watchesNothing).(proxy.FastHandler).Hit(&p)
+		h := newMiddleware(hits, &o, newStreamIndex(), neverPlaying).(proxy.FastHandler).Hit(&p)
 		if (h != nil) != want || (hits.n == 1) != want {
 			t.Errorf("%s: hit %v, asked %d times", what, h != nil, hits.n)
 		}
@@ -157,18 +157,18 @@ func TestWrapHit(t *testing.T) {
 	f("a peer's", pace, proxy.FastRequest{Path: "/a/x.mp4", Viewer: &proxy.Viewer{Peer: true}}, true)
 	f("segment, paced", pace, proxy.FastRequest{Path: "/a/x.m4s"}, true)
 	f("playlist, paced", pace, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
-	if _, ok := newWrap(handlerFunc{}, &Options{}, newStreams(), watchesNothing).(proxy.FastHandler); ok {
+	if _, ok := newMiddleware(handlerFunc{}, &Options{}, newStreamIndex(), neverPlaying).(proxy.FastHandler); ok {
 		t.Error("a Hitter around none")
 	}
 }
 
-type hitter struct {
+type fakeHitter struct {
 	handlerFunc
 	n   int
 	hit proxy.FastResponse
 }
 
-func (h *hitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
+func (h *fakeHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	h.n++
 	return &h.hit
 }
@@ -176,7 +176,7 @@ func (h *hitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
 func TestWrapRTSP(t *testing.T) {
 	next := &proxytest.NextHandler{}
 	_, c := proxytest.RTSPConn(t, "OPTIONS rtsp://edge/a RTSP/1.0\r\nCSeq: 1\r\n\r\n")
-	newWrap(next, &Options{}, newStreams(), watchesNothing).ServeRTSP(context.Background(), c)
+	newMiddleware(next, &Options{}, newStreamIndex(), neverPlaying).ServeRTSP(context.Background(), c)
 	if got := next.RTSP(); len(got) != 1 {
 		t.Errorf("passed on %q", got)
 	}
@@ -188,11 +188,11 @@ func TestWrapWriters(t *testing.T) {
 	f := func(path string, wantWrapped bool, o Options) {
 		t.Helper()
 		rec := httptest.NewRecorder()
-		h := newWrap(handlerFunc{func(w http.ResponseWriter, _ *http.Request) {
-			if _, ok := w.(*answer); ok != wantWrapped {
+		h := newMiddleware(handlerFunc{func(w http.ResponseWriter, _ *http.Request) {
+			if _, ok := w.(*responseWriter); ok != wantWrapped {
 				t.Errorf("%s: wrapped %v", path, ok)
 			}
-		}}, &o, newStreams(), watchesNothing)
+		}}, &o, newStreamIndex(), neverPlaying)
 		h.ServeHTTP(rec, httptest.NewRequest("GET", path, nil))
 	}
 	f("/a/1.ts", false, Options{Pace: 1, Cookie: "tok"})
@@ -202,7 +202,7 @@ func TestWrapWriters(t *testing.T) {
 	f("/a/x.mp4", true, Options{Pace: 1})
 	f("/a/x.m3u8", true, Options{})
 
-	url := serveTCP(t, wrapped(func(w http.ResponseWriter, _ *http.Request) {
+	url := serveTCP(t, wrapFunc(func(w http.ResponseWriter, _ *http.Request) {
 		c, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			t.Error(err)
@@ -222,7 +222,7 @@ func TestWrapWriters(t *testing.T) {
 }
 
 // script is a handler that does what the bytes of the request's body say.
-func script(w http.ResponseWriter, r *http.Request) {
+func scriptedHandler(w http.ResponseWriter, r *http.Request) {
 	b, _ := io.ReadAll(r.Body)
 	next := func() int {
 		if len(b) == 0 {
@@ -272,9 +272,9 @@ func script(w http.ResponseWriter, r *http.Request) {
 }
 
 // With and without, viewers get the same.
-func FuzzWrapSame(f *testing.F) {
-	h := wrapped(script, Options{Pace: 1e13, Burst: 1000})
-	bare, wrap := serveQuietly(f, http.HandlerFunc(script)), serveQuietly(f, h)
+func FuzzWrapIsTransparent(f *testing.F) {
+	h := wrapFunc(scriptedHandler, Options{Pace: 1e13, Burst: 1000})
+	bare, wrap := serveQuietly(f, http.HandlerFunc(scriptedHandler)), serveQuietly(f, h)
 	tr := &http.Transport{DisableCompression: true}
 	f.Cleanup(tr.CloseIdleConnections)
 	ask := func(url string, body []byte) string {
@@ -319,7 +319,7 @@ func serveQuietly(t testing.TB, h http.Handler) (url string) {
 // A handler learns of a viewer's end as before.
 func TestWrapPassesErrors(t *testing.T) {
 	broken := errors.New("broken")
-	h := wrapped(func(w http.ResponseWriter, _ *http.Request) {
+	h := wrapFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "1000")
 		if n, err := w.Write(make([]byte, 1000)); n != 0 || err != broken {
 			t.Errorf("Write = %d, %v", n, err)
@@ -343,9 +343,9 @@ func (w *brokenWriter) WriteHeader(int)           {}
 func (w *brokenWriter) Write([]byte) (int, error) { return 0, w.err }
 
 // A segment costs no more with a gate around the ladder than without.
-func BenchmarkWrapPassing(b *testing.B) {
-	next := &hitter{handlerFunc: handlerFunc{func(http.ResponseWriter, *http.Request) {}}}
-	w := newWrap(next, &Options{Pace: 1e6, Cookie: "tok"}, newStreams(), watchesNothing)
+func BenchmarkWrapPassthrough(b *testing.B) {
+	next := &fakeHitter{handlerFunc: handlerFunc{func(http.ResponseWriter, *http.Request) {}}}
+	w := newMiddleware(next, &Options{Pace: 1e6, Cookie: "tok"}, newStreamIndex(), neverPlaying)
 	v := &proxy.Viewer{Grant: &credentials.Grant{Token: "a.b", Path: "/live"}, Cookie: "tok=a.b"}
 	req := httptest.NewRequest("GET", "/live/cam/segment-000123.ts", nil)
 	req = req.WithContext(proxy.WithViewer(req.Context(), v))
@@ -375,4 +375,4 @@ func BenchmarkWrapPassing(b *testing.B) {
 }
 
 // watchesNothing is a viewer of whom no stream is known.
-func watchesNothing(*proxy.Viewer) bool { return false }
+func neverPlaying(*proxy.Viewer) bool { return false }

@@ -5,10 +5,10 @@ import (
 )
 
 // TestCheckKnownAllocates nothing.
-func TestCheckKnownAllocates(t *testing.T) {
+func TestCachedTokenAllocatesNothing(t *testing.T) {
 	c := withKeys(t)
 	query := "token=" + signedToken(t, Claim{Path: "/vod/film", Class: "gold"})
-	v := askingFor("/vod/film/1.ts", query)
+	v := httpViewer("/vod/film/1.ts", query)
 	ctx := t.Context()
 	if got := testing.AllocsPerRun(100, func() {
 		v.Query = query
@@ -22,11 +22,11 @@ func TestCheckKnownAllocates(t *testing.T) {
 
 func BenchmarkCheckSigned(b *testing.B) {
 	c := withKeys(b)
-	queries := make([]string, 2*maxVerified) // each is forgotten before it comes again
+	queries := make([]string, 2*maxCachedGrants) // each is forgotten before it comes again
 	for i := range queries {
 		queries[i] = "token=" + signedToken(b, Claim{Path: "/vod/film", Class: "gold", Max: i})
 	}
-	v, ctx, i := askingFor("/vod/film/1.ts", ""), b.Context(), 0
+	v, ctx, i := httpViewer("/vod/film/1.ts", ""), b.Context(), 0
 	b.ReportAllocs()
 	for b.Loop() {
 		v.Query = queries[i%len(queries)]
@@ -37,10 +37,10 @@ func BenchmarkCheckSigned(b *testing.B) {
 	}
 }
 
-func BenchmarkCheckKnown(b *testing.B) {
+func BenchmarkCheckCached(b *testing.B) {
 	c := withKeys(b)
 	query := "token=" + signedToken(b, Claim{Path: "/vod/film", Class: "gold"})
-	v, ctx := askingFor("/vod/film/1.ts", query), b.Context()
+	v, ctx := httpViewer("/vod/film/1.ts", query), b.Context()
 	b.ReportAllocs()
 	for b.Loop() {
 		v.Query = query

@@ -18,13 +18,13 @@ func TestUnknownClass(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	at := time.Unix(1e9, 0)
 	c := &Sources{
-		names: []string{"token"}, leave: &proxy.ConsumedCredentials{}, known: newVerified(),
-		class: &unknownClasses{classes: []string{"gold", "bronze"}, log: zap.New(core)},
+		tokenParams: []string{"token"}, keepHeader: &proxy.ConsumedCredentials{}, cache: newGrantCache(),
+		class: &unknownClassLogger{classes: []string{"gold", "bronze"}, log: zap.New(core)},
 	}
 	f := func(class string, after time.Duration, want int) {
 		t.Helper()
 		c.jwt = &fakeTokens{token: "a.b.c", grant: &Grant{class: class}}
-		c.known.clear()
+		c.cache.clear()
 		v := proxytest.NewViewer("http", "/a", 1)
 		v.Query = "token=a.b.c"
 		if err := c.Check(t.Context(), v, at.Add(after)); err != nil || v.Class != class {
@@ -37,11 +37,11 @@ func TestUnknownClass(t *testing.T) {
 	f("", 0, 0)
 	f("gold", 0, 0)
 	f("Gold", 0, 1)
-	f("Gold", classTold-1, 1)
-	f("silver", classTold-1, 1)
-	f(strings.Repeat("s", 4000), classTold, 2)
+	f("Gold", classWarnInterval-1, 1)
+	f("silver", classWarnInterval-1, 1)
+	f(strings.Repeat("s", 4000), classWarnInterval, 2)
 	line := logs.All()[1].ContextMap()
-	if class, _ := line["class"].(string); len(class) != maxClassTold || line["lowest"] != "bronze" {
+	if class, _ := line["class"].(string); len(class) != maxLoggedClass || line["lowest"] != "bronze" {
 		t.Errorf("log has %v", line)
 	}
 	c.class.classes = nil // then names mean nothing

@@ -16,22 +16,22 @@ import (
 //
 // Within a nonce's life whoever hears it may send the same request again from the
 // same address: counting uses would need memory for each nonce.
-func (u *users) digest(v *proxy.Viewer, now time.Time) (*Grant, error) {
-	g, stale, why := u.proven(v, now)
-	if why == "" {
+func (u *userStore) digest(v *proxy.Viewer, now time.Time) (*Grant, error) {
+	g, stale, msg := u.verifyDigest(v, now)
+	if msg == "" {
 		return g, nil
 	}
 	more := ""
 	if stale {
 		more = ", stale=true"
 	}
-	r := refuse(proxy.Unauthorized, why)
-	r.Challenges = u.ask(v.Protocol, now, v.Addr.Addr(), more)
+	r := refuse(proxy.Unauthorized, msg)
+	r.Challenges = u.query(v.Protocol, now, v.Addr.Addr(), more)
 	return nil, r
 }
 
 // proven is whose digest it is, or why it is nobody's.
-func (u *users) proven(v *proxy.Viewer, now time.Time) (g *Grant, stale bool, why string) {
+func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stale bool, msg string) {
 	list := u.file.Get()
 	if !list.anyDigest {
 		return nil, false, "digest, which nobody can use"
@@ -40,34 +40,34 @@ func (u *users) proven(v *proxy.Viewer, now time.Time) (g *Grant, stale bool, wh
 	if err != nil {
 		return nil, false, err.Error()
 	}
-	genuine, fresh := u.nonces.look(d["nonce"], now, v.Addr.Addr())
+	valid, fresh := u.nonces.verify(d["nonce"], now, v.Addr.Addr())
 	switch {
 	case d["realm"] != u.realm:
 		return nil, false, "digest for another realm"
-	case !genuine:
+	case !valid:
 		return nil, false, "digest with a nonce that is not ours, or another viewer's"
-	case !digestNames(d["uri"], v):
+	case !digestURIMatches(d["uri"], v):
 		return nil, false, "digest for another path"
 	}
-	who := list.byName[d["username"]]
+	entry := list.byName[d["username"]]
 	ha1 := strings.Repeat("0", 32) // for names that are not there, so that they take as long
-	if who != nil && who.ha1 != "" {
-		ha1 = who.ha1
+	if entry != nil && entry.ha1 != "" {
+		ha1 = entry.ha1
 	}
-	right := subtle.ConstantTimeCompare([]byte(d.response(ha1, v.Method)), []byte(strings.ToLower(d["response"]))) == 1
+	correct := subtle.ConstantTimeCompare([]byte(d.response(ha1, v.Method)), []byte(strings.ToLower(d["response"]))) == 1
 	switch {
-	case !right || who == nil || who.ha1 == "":
+	case !correct || entry == nil || entry.ha1 == "":
 		return nil, false, "wrong digest"
 	case !fresh:
 		return nil, true, "nonce too old"
 	}
-	return who.grant, false, ""
+	return entry.grant, false, ""
 }
 
 // digestNames reports whether a digest's uri is for what v asks for. It may be a
 // path or a whole URL, of whatever host, and in SETUP that of the track or of what
 // it belongs to, as VLC has it: all of these have one canonical path.
-func digestNames(uri string, v *proxy.Viewer) bool {
+func digestURIMatches(uri string, v *proxy.Viewer) bool {
 	if uri == "" || uri == "*" {
 		return false
 	}

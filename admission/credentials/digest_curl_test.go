@@ -18,11 +18,11 @@ import (
 func TestDigestCurl(t *testing.T) {
 	proxytest.Need(t, "curl", "curl")
 	t.Parallel()
-	for what, u := range map[string]*users{
-		"digest": usersOf(t, htdigestLine("ann", "open sesame")),
-		"basic":  usersOf(t, bcryptLine(t, "ann", "open sesame")),
+	for what, u := range map[string]*userStore{
+		"digest": newTestUsers(t, htdigestLine("ann", "open sesame")),
+		"basic":  newTestUsers(t, bcryptLine(t, "ann", "open sesame")),
 	} {
-		s := httptest.NewServer(usersDoor(u))
+		s := httptest.NewServer(usersHandler(u))
 		defer s.Close()
 		f := func(want string, args ...string) {
 			t.Helper()
@@ -47,7 +47,7 @@ func TestDigestCurl(t *testing.T) {
 }
 
 // usersDoor lets users in.
-func usersDoor(u *users) http.Handler {
+func usersHandler(u *userStore) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path, err := proxy.CleanPath(r.URL.EscapedPath())
 		v := &proxy.Viewer{Addr: netip.MustParseAddrPort(r.RemoteAddr), Protocol: "http", Method: r.Method, Path: path, Authorization: r.Header.Get("Authorization")}
@@ -60,14 +60,14 @@ func usersDoor(u *users) http.Handler {
 	})
 }
 
-func usersCheck(r *http.Request, u *users, v *proxy.Viewer) error {
+func usersCheck(r *http.Request, u *userStore, v *proxy.Viewer) error {
 	var err error = &proxy.Refusal{Reason: proxy.Unauthorized}
 	name, password, basic := r.BasicAuth()
 	switch {
 	case strings.HasPrefix(v.Authorization, "Digest "):
 		_, err = u.digest(v, time.Now())
 	case basic:
-		_, err = u.basic(r.Context(), login{name: name, password: password})
+		_, err = u.basic(r.Context(), basicLogin{name: name, password: password})
 	}
 	if err != nil && proxy.Refused(err).Challenges == nil {
 		proxy.Refused(err).Challenges = u.challenges("http", time.Now(), v.Addr.Addr())

@@ -9,9 +9,9 @@ import (
 const maxDigest = 2 << 10
 
 var (
-	errDigestLong = errors.New("digest too long")
-	errDigestForm = errors.New("malformed digest")
-	errDigestKind = errors.New("digest of a kind that was not asked for")
+	errDigestLong        = errors.New("digest too long")
+	errDigestMalformed   = errors.New("malformed digest")
+	errDigestUnsupported = errors.New("digest of a kind that was not asked for")
 )
 
 // A digestHeader is the parameters of Authorization for Digest (RFC 2617 §3.2.2),
@@ -28,20 +28,20 @@ func (d digestHeader) response(ha1, method string) string {
 }
 
 // vet reports whether all is there that is needed to verify it.
-func (d digestHeader) vet() error {
+func (d digestHeader) validate() error {
 	if d["username"] == "" || d["nonce"] == "" || d["uri"] == "" || !isHA1(d["response"]) {
-		return errDigestForm
+		return errDigestMalformed
 	}
 	if a, ok := d["algorithm"]; ok && !strings.EqualFold(a, "MD5") {
-		return errDigestKind
+		return errDigestUnsupported
 	}
 	switch qop, ok := d["qop"]; {
 	case !ok:
 		return nil
 	case qop != "auth":
-		return errDigestKind
+		return errDigestUnsupported
 	case len(d["nc"]) != 8 || strings.Trim(d["nc"], "0123456789abcdefABCDEF") != "" || d["cnonce"] == "":
-		return errDigestForm
+		return errDigestMalformed
 	}
 	return nil
 }
@@ -54,27 +54,27 @@ func parseDigest(s string) (digestHeader, error) {
 	}
 	scheme, rest, _ := strings.Cut(s, " ")
 	if !strings.EqualFold(scheme, "Digest") {
-		return nil, errDigestForm
+		return nil, errDigestMalformed
 	}
 	d := digestHeader{}
 	for rest = strings.Trim(rest, ", \t"); rest != ""; {
-		name, value, after, ok := digestParameter(rest)
+		name, value, after, ok := parseDigestParam(rest)
 		if _, twice := d[name]; !ok || twice {
-			return nil, errDigestForm
+			return nil, errDigestMalformed
 		}
 		d[name] = value
 		after = strings.TrimLeft(after, " \t")
 		if after != "" && after[0] != ',' {
-			return nil, errDigestForm
+			return nil, errDigestMalformed
 		}
 		rest = strings.TrimLeft(after, ", \t")
 	}
-	return d, d.vet()
+	return d, d.validate()
 }
 
 // digestParameter reads one, with a token or a quoted string as value (RFC 9110
 // §5.6.2 and §5.6.4); blanks around the equals sign are old but allowed.
-func digestParameter(s string) (name, value, rest string, ok bool) {
+func parseDigestParam(s string) (name, value, rest string, ok bool) {
 	name, s, ok = strings.Cut(s, "=")
 	name = strings.ToLower(strings.TrimRight(name, " \t"))
 	if !ok || !isToken(name) {
@@ -82,7 +82,7 @@ func digestParameter(s string) (name, value, rest string, ok bool) {
 	}
 	s = strings.TrimLeft(s, " \t")
 	if strings.HasPrefix(s, `"`) {
-		value, rest, ok = digestQuoted(s[1:])
+		value, rest, ok = parseQuoted(s[1:])
 		return name, value, rest, ok
 	}
 	i := strings.IndexAny(s, ", \t")
@@ -93,7 +93,7 @@ func digestParameter(s string) (name, value, rest string, ok bool) {
 }
 
 // digestQuoted reads up to the closing quote, and takes the backslashes out.
-func digestQuoted(s string) (value, rest string, ok bool) {
+func parseQuoted(s string) (value, rest string, ok bool) {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
 		if s[i] == '"' {

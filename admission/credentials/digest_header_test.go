@@ -75,7 +75,7 @@ func FuzzDigest(f *testing.F) {
 	f.Add(`Digest username="a\"b", realm="Weir", nonce="n", uri="/a?b", response="0123456789abcdef0123456789abcdef"`)
 	f.Add(`Digest username=a, uri="/", qop="auth", nc=0000000A, cnonce="c",, response=0123456789abcdef0123456789abcdef , nonce = x`)
 	f.Add(`Digest x="\`)
-	u := usersOf(f, htdigestLine("ann", "sesame"))
+	u := newTestUsers(f, htdigestLine("ann", "sesame"))
 	f.Fuzz(func(t *testing.T, header string) {
 		v := digestViewer("rtsp", "DESCRIBE", "/a")
 		v.Authorization = header

@@ -13,7 +13,7 @@ import (
 )
 
 // digestOf is the header that a client would send when it was asked so.
-func digestOf(challenges []string, user, password, method, uri string) string {
+func digestAuthorization(challenges []string, user, password, method, uri string) string {
 	c := auth.Client{User: user, Password: password}
 	var h wire.Header
 	for _, ch := range challenges {
@@ -33,12 +33,12 @@ func digestViewer(protocol, method, path string) *proxy.Viewer {
 // TestDigestClients: our own client comes in as one of RTSP and of HTTP, which is
 // without and with qop; so does one whose name has to be quoted.
 func TestDigestClients(t *testing.T) {
-	u := usersOf(t, htdigestLine("ann", "sesame")+" class=gold", htdigestLine(`back\slash "q"`, "sesame"), htdigestLine("zoë", "пароль"))
+	u := newTestUsers(t, htdigestLine("ann", "sesame")+" class=gold", htdigestLine(`back\slash "q"`, "sesame"), htdigestLine("zoë", "пароль"))
 	f := func(protocol, user, password string, in bool) {
 		t.Helper()
 		challenges := u.challenges(protocol, digestNow, usersAddr)
 		v := digestViewer(protocol, "DESCRIBE", "/live/cam")
-		v.Authorization = digestOf(challenges, user, password, v.Method, "rtsp://edge:8554/live/cam")
+		v.Authorization = digestAuthorization(challenges, user, password, v.Method, "rtsp://edge:8554/live/cam")
 		g, err := u.digest(v, digestNow.Add(time.Minute))
 		switch {
 		case strings.Contains(v.Authorization, "qop=auth") != (protocol == "http"):
@@ -78,11 +78,11 @@ func refusedDigest(t *testing.T, err error) []string {
 
 // TestDigestURI: the uri has to be for what is asked for, in whatever form.
 func TestDigestURI(t *testing.T) {
-	u := usersOf(t, htdigestLine("ann", "sesame"))
+	u := newTestUsers(t, htdigestLine("ann", "sesame"))
 	f := func(protocol, method, path, uri string, in bool) {
 		t.Helper()
 		v := digestViewer(protocol, method, path)
-		v.Authorization = digestOf(u.challenges(protocol, digestNow, usersAddr), "ann", "sesame", method, uri)
+		v.Authorization = digestAuthorization(u.challenges(protocol, digestNow, usersAddr), "ann", "sesame", method, uri)
 		if _, err := u.digest(v, digestNow); (err == nil) != in {
 			t.Errorf("%s %s of %s with uri %s: %v", protocol, method, path, uri, err)
 		}
@@ -118,10 +118,10 @@ func TestDigestURI(t *testing.T) {
 
 // TestDigestBypass: what was good for one request is not for another.
 func TestDigestBypass(t *testing.T) {
-	u := usersOf(t, htdigestLine("ann", "sesame"), htdigestLine("bob", "secret"))
+	u := newTestUsers(t, htdigestLine("ann", "sesame"), htdigestLine("bob", "secret"))
 	for _, protocol := range []string{"rtsp", "http"} {
 		v := digestViewer(protocol, "GET", "/a")
-		good := digestOf(u.challenges(protocol, digestNow, usersAddr), "ann", "sesame", "GET", "/a")
+		good := digestAuthorization(u.challenges(protocol, digestNow, usersAddr), "ann", "sesame", "GET", "/a")
 		good = strings.Replace(good, ", algorithm=MD5", "", 1) // players need not repeat it: see below
 		f := func(what string, in bool, change func(*proxy.Viewer)) {
 			t.Helper()
@@ -182,24 +182,24 @@ func TestDigestBypass(t *testing.T) {
 
 // TestDigestNobody: those without a line of htdigest cannot use Digest, whatever
 // they show, and a file without such lines does not ask for it.
-func TestDigestNobody(t *testing.T) {
-	challenges := usersOf(t, htdigestLine("ann", "sesame")).challenges("rtsp", digestNow, usersAddr)
-	f := func(u *users, user, password string) {
+func TestDigestNeedsHtdigestEntry(t *testing.T) {
+	challenges := newTestUsers(t, htdigestLine("ann", "sesame")).challenges("rtsp", digestNow, usersAddr)
+	f := func(u *userStore, user, password string) {
 		t.Helper()
-		challenges[0] = `Digest realm="Weir", nonce="` + u.nonces.mint(digestNow, usersAddr) + `"`
+		challenges[0] = `Digest realm="Weir", nonce="` + u.nonces.issue(digestNow, usersAddr) + `"`
 		v := digestViewer("rtsp", "DESCRIBE", "/a")
-		v.Authorization = digestOf(challenges, user, password, v.Method, "/a")
+		v.Authorization = digestAuthorization(challenges, user, password, v.Method, "/a")
 		_, err := u.digest(v, digestNow)
 		if ch := refusedDigest(t, err); len(ch) != 1 || !strings.HasPrefix(ch[0], "Basic ") {
 			t.Errorf("%s was asked %q", user, ch)
 		}
 	}
-	f(usersOf(t, bcryptLine(t, "bea", "sesame")), "bea", "sesame")
-	mixed := usersOf(t, bcryptLine(t, "bea", "sesame"), htdigestLine("ann", "x"))
+	f(newTestUsers(t, bcryptLine(t, "bea", "sesame")), "bea", "sesame")
+	mixed := newTestUsers(t, bcryptLine(t, "bea", "sesame"), htdigestLine("ann", "x"))
 	f(mixed, "bea", "sesame")
 	f(mixed, "eve", "sesame")
 	// The HA1 that stands for nobody's opens nothing.
-	d := digestHeader{"nonce": mixed.nonces.mint(digestNow, usersAddr), "uri": "/a"}
+	d := digestHeader{"nonce": mixed.nonces.issue(digestNow, usersAddr), "uri": "/a"}
 	for _, name := range []string{"bea", "eve"} {
 		v := digestViewer("rtsp", "DESCRIBE", "/a")
 		v.Authorization = `Digest username="` + name + `", realm="Weir", nonce="` + d["nonce"] + `", uri="/a", response="` +
@@ -212,12 +212,12 @@ func TestDigestNobody(t *testing.T) {
 // TestDigestStale: who is right with an old nonce of ours is told so, and comes in
 // with the next; with a nonce that is not ours, or a wrong password, he is not.
 func TestDigestStale(t *testing.T) {
-	u := usersOf(t, htdigestLine("ann", "sesame"))
-	other := usersOf(t, htdigestLine("ann", "sesame"))
+	u := newTestUsers(t, htdigestLine("ann", "sesame"))
+	other := newTestUsers(t, htdigestLine("ann", "sesame"))
 	for _, protocol := range []string{"rtsp", "http"} {
 		ask := func(challenges []string, password string, after time.Duration) error {
 			v := digestViewer(protocol, "GET", "/a")
-			v.Authorization = digestOf(challenges, "ann", password, "GET", "/a")
+			v.Authorization = digestAuthorization(challenges, "ann", password, "GET", "/a")
 			_, err := u.digest(v, digestNow.Add(after))
 			return err
 		}
@@ -230,14 +230,14 @@ func TestDigestStale(t *testing.T) {
 			return again
 		}
 		first := u.challenges(protocol, digestNow, usersAddr)
-		if err := ask(first, "sesame", nonceAge-time.Second); err != nil {
+		if err := ask(first, "sesame", nonceTTL-time.Second); err != nil {
 			t.Error(err)
 		}
-		again := f(first, "sesame", nonceAge, true)
-		if err := ask(again, "sesame", nonceAge+time.Second); err != nil {
+		again := f(first, "sesame", nonceTTL, true)
+		if err := ask(again, "sesame", nonceTTL+time.Second); err != nil {
 			t.Errorf("%s: with the next nonce: %v", protocol, err)
 		}
-		f(first, "wrong", nonceAge, false)
+		f(first, "wrong", nonceTTL, false)
 		f(first, "wrong", 0, false)
 		again = f(other.challenges(protocol, digestNow, usersAddr), "sesame", 0, false)
 		if err := ask(again, "sesame", 0); err != nil {
@@ -247,10 +247,10 @@ func TestDigestStale(t *testing.T) {
 }
 
 func BenchmarkDigest(b *testing.B) {
-	u := usersOf(b, htdigestLine("ann", "sesame"))
+	u := newTestUsers(b, htdigestLine("ann", "sesame"))
 	v := digestViewer("http", "GET", "/live/cam/index.m3u8")
 	uri := (&url.URL{Path: v.Path}).String()
-	v.Authorization = digestOf(u.challenges("http", digestNow, usersAddr), "ann", "sesame", v.Method, uri)
+	v.Authorization = digestAuthorization(u.challenges("http", digestNow, usersAddr), "ann", "sesame", v.Method, uri)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := u.digest(v, digestNow); err != nil {

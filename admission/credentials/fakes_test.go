@@ -13,12 +13,12 @@ import (
 type fakeTokens struct {
 	token string
 	grant *Grant
-	asked int
+	calls int
 	down  error
 }
 
 func (f *fakeTokens) verify(token string, _ time.Time) (*Grant, error) {
-	f.asked++
+	f.calls++
 	if token != f.token {
 		return nil, refuse(proxy.Unauthorized, "bad token")
 	}
@@ -29,9 +29,9 @@ func (f *fakeTokens) ready() error            { return f.down }
 
 // A fakeUsers is a passwordSource that knows bob, whose Digest is good whatever
 // it says.
-type fakeUsers struct{ saw string }
+type fakeUsers struct{ header string }
 
-func (f *fakeUsers) basic(_ context.Context, l login) (*Grant, error) {
+func (f *fakeUsers) basic(_ context.Context, l basicLogin) (*Grant, error) {
 	if l.name != "bob" || l.password != "secret" {
 		return nil, refuse(proxy.Unauthorized, "bad password")
 	}
@@ -39,8 +39,8 @@ func (f *fakeUsers) basic(_ context.Context, l login) (*Grant, error) {
 }
 
 func (f *fakeUsers) digest(v *proxy.Viewer, _ time.Time) (*Grant, error) {
-	f.saw = v.Authorization
-	if strings.Contains(f.saw, "stale") {
+	f.header = v.Authorization
+	if strings.Contains(f.header, "stale") {
 		return nil, &proxy.Refusal{Reason: proxy.Unauthorized, Challenges: []string{"Digest stale=true"}}
 	}
 	return &Grant{Subject: "bob"}, nil
@@ -52,17 +52,17 @@ func (f *fakeUsers) ready() error                                      { return 
 
 // A fakeHook is a hookSource that lets bob in and is otherwise of one opinion.
 type fakeHook struct {
-	no   error
-	saw  []question
-	down error
+	refusal  error
+	requests []hookRequest
+	down     error
 }
 
-func (f *fakeHook) ask(_ context.Context, q question) (*Grant, error) {
-	f.saw = append(f.saw, q)
-	if q.User == "bob" && q.Password == "secret" || f.no == nil {
+func (f *fakeHook) query(_ context.Context, q hookRequest) (*Grant, error) {
+	f.requests = append(f.requests, q)
+	if q.User == "bob" && q.Password == "secret" || f.refusal == nil {
 		return &Grant{Subject: "hooked"}, nil
 	}
-	return nil, f.no
+	return nil, f.refusal
 }
 func (f *fakeHook) run(ctx context.Context) { <-ctx.Done() }
 func (f *fakeHook) ready() error            { return f.down }

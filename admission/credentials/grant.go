@@ -11,20 +11,20 @@ import (
 // A Grant is what somebody's credentials are good for. It is shared, and changed
 // by nobody.
 type Grant struct {
-	Subject     string       // "" for nobody in particular
-	class       string       // of Options.Classes; "" for the lowest
-	Listed      bool         // the subject is one of Options.Users, for as long as they are in the file
-	Max         int          // viewers at once with this subject; 0 for no limit of the credentials' own
-	scope       scope        // nil for every path
-	permissions *permissions // nil for all
-	from        netip.Prefix // the zero Prefix for everywhere
-	Until       time.Time    // the zero Time for ever; it is asked when something begins, not while it lasts
-	Token       string       // that it was read from, for a cookie; "" if it was none. Never to be logged
-	Path        string       // what the cookie is for: this path and all below it; "" for no cookie
+	Subject      string               // "" for nobody in particular
+	class        string               // of Options.Classes; "" for the lowest
+	Listed       bool                 // the subject is one of Options.Users, for as long as they are in the file
+	Max          int                  // viewers at once with this subject; 0 for no limit of the credentials' own
+	scope        pathScope            // nil for every path
+	permissions  *mediaMTXPermissions // nil for all
+	clientPrefix netip.Prefix         // the zero Prefix for everywhere
+	Until        time.Time            // the zero Time for ever; it is asked when something begins, not while it lasts
+	Token        string               // that it was read from, for a cookie; "" if it was none. Never to be logged
+	Path         string               // what the cookie is for: this path and all below it; "" for no cookie
 }
 
 // A scope is a set of paths in the form of proxy.CleanPath.
-type scope interface {
+type pathScope interface {
 	// Allows reports whether the scope covers the file at path.
 	Allows(path string) bool
 	// allowsStream reports whether the scope covers stream when it is requested at path.
@@ -49,7 +49,7 @@ func (u Under) Allows(path string) bool {
 func (u Under) allowsStream(stream, path string) bool { return u.Allows(stream) || u.Allows(path) }
 
 // An access is what a grant allows of one request. An HTTP request such as /cam.ts names both a file and a stream.
-type access struct {
+type requestAccess struct {
 	file, stream bool
 	recorded     bool // the file only if it is a recording
 }
@@ -61,15 +61,15 @@ func (g *Grant) Admits(v *proxy.Viewer, now time.Time) error {
 }
 
 // access returns what g allows of the request of v, or a refusal if that is nothing.
-func (g *Grant) access(v *proxy.Viewer, now time.Time) (access, error) {
+func (g *Grant) access(v *proxy.Viewer, now time.Time) (requestAccess, error) {
 	switch {
 	case !g.Until.IsZero() && !now.Before(g.Until):
-		return access{}, refuse(proxy.Forbidden, "credentials have expired")
-	case g.from.IsValid() && !g.from.Contains(v.Addr.Addr()):
-		return access{}, refuse(proxy.Forbidden, "credentials are for another address")
+		return requestAccess{}, refuse(proxy.Forbidden, "credentials have expired")
+	case g.clientPrefix.IsValid() && !g.clientPrefix.Contains(v.Addr.Addr()):
+		return requestAccess{}, refuse(proxy.Forbidden, "credentials are for another address")
 	}
 	stream := v.Route.Stream
-	a := access{
+	a := requestAccess{
 		file:   g.scope == nil || g.scope.Allows(v.Path),
 		stream: stream != "" && (g.scope == nil || g.scope.allowsStream(stream, v.Path)),
 	}

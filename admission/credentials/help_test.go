@@ -8,7 +8,7 @@ import (
 )
 
 // unready reports whether an error of ready keeps a node from being sent viewers.
-func unready(err error) bool {
+func isUnready(err error) bool {
 	_, degraded := errors.AsType[proxy.Degraded](err)
 	return err != nil && !degraded
 }

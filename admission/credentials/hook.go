@@ -20,15 +20,15 @@ import (
 
 const (
 	// hookPlaces is how many questions are asked at once; others wait.
-	hookPlaces = 64
+	maxHookConcurrency = 64
 	// maxQuestion is what a question may have, in bytes.
-	maxQuestion = 32 << 10
+	maxHookRequest = 32 << 10
 	// hookRetryAfter is told to viewers about whom the hook could not be asked.
 	hookRetryAfter = 5 * time.Second
 )
 
 // A question is what a hook is asked, in the fields of MediaMTX.
-type question struct {
+type hookRequest struct {
 	IP        string `json:"ip"`
 	User      string `json:"user"`
 	Password  string `json:"password"`
@@ -40,18 +40,18 @@ type question struct {
 	Query     string `json:"query"`
 	UserAgent string `json:"userAgent"`
 
-	from  netip.Addr // whose question it is; hooks are told all of IP
-	port  uint16     // theirs
-	opens string     // the path that a yes is for; "" for Path
+	clientAddr netip.Addr // whose question it is; hooks are told all of IP
+	port       uint16     // theirs
+	grantPath  string     // the path that a yes is for; "" for Path
 }
 
 // texts are what tells questions apart: what the hook decides by, and what its yes is for.
-func (q *question) texts() [10]string {
-	return [...]string{q.IP, q.User, q.Password, q.Token, q.Action, q.Path, q.Protocol, q.Query, q.UserAgent, q.opens}
+func (q *hookRequest) keyFields() [10]string {
+	return [...]string{q.IP, q.User, q.Password, q.Token, q.Action, q.Path, q.Protocol, q.Query, q.UserAgent, q.grantPath}
 }
 
-func (q *question) size() (n int) {
-	for _, s := range q.texts() {
+func (q *hookRequest) size() (n int) {
+	for _, s := range q.keyFields() {
 		n += len(s)
 	}
 	return n
@@ -59,10 +59,10 @@ func (q *question) size() (n int) {
 
 // sum tells questions apart. What players and campaigns add to a query makes no
 // other question, though the hook is told of it.
-func (q *question) sum() [sha256.Size]byte {
-	var room [1024]byte
-	b := room[:0]
-	texts := q.texts()
+func (q *hookRequest) cacheKey() [sha256.Size]byte {
+	var buf [1024]byte
+	b := buf[:0]
+	texts := q.keyFields()
 	texts[7] = withoutTracking(q.Query)
 	for _, s := range texts {
 		b = binary.AppendUvarint(b, uint64(len(s)))
@@ -72,11 +72,11 @@ func (q *question) sum() [sha256.Size]byte {
 }
 
 // shows reports whether the viewer showed any credentials.
-func (q *question) shows() bool { return q.User != "" || q.Password != "" || q.Token != "" }
+func (q *hookRequest) hasCredentials() bool { return q.User != "" || q.Password != "" || q.Token != "" }
 
 // grants is what a yes is good for: what was asked, and no other path.
-func (q *question) grants() *Grant {
-	path := cmp.Or(q.opens, "/"+q.Path)
+func (q *hookRequest) grant() *Grant {
+	path := cmp.Or(q.grantPath, "/"+q.Path)
 	g := &Grant{scope: hookScope(path), Token: q.Token}
 	if q.Token != "" {
 		g.Path = path
@@ -92,22 +92,22 @@ func (h hookScope) Allows(path string) bool { return Under{string(h)}.Allows(pat
 func (h hookScope) allowsStream(stream, _ string) bool { return stream == string(h) }
 
 // A hook is somebody over HTTP who knows who may come in.
-type hook struct {
-	url     *url.URL // with credentials, never to be logged
-	client  *http.Client
-	timeout time.Duration
-	open    bool
-	log     *zap.Logger
-	seed    uuid.UUID // of what questions say is a session
+type authHook struct {
+	url      *url.URL // with credentials, never to be logged
+	client   *http.Client
+	timeout  time.Duration
+	failOpen bool
+	log      *zap.Logger
+	seed     uuid.UUID // of what questions say is a session
 
-	flight singleflight.Group
-	places chan struct{} // one in it for each question that is being asked
-	known  *hookAnswers
-	health hookHealth
+	flight   singleflight.Group
+	inFlight chan struct{} // one in it for each question that is being asked
+	cache    *hookCache
+	health   hookBreaker
 }
 
 // newHook asks nothing yet. It is nil if no hook is configured.
-func newHook(o *Options, log *zap.Logger) (*hook, error) {
+func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 	if o.Hook == "" {
 		return nil, nil
 	}
@@ -117,7 +117,7 @@ func newHook(o *Options, log *zap.Logger) (*hook, error) {
 	}
 	client := &http.Client{
 		Transport: &http.Transport{ // no proxy: passwords are in what is asked
-			MaxIdleConnsPerHost:    hookPlaces,
+			MaxIdleConnsPerHost:    maxHookConcurrency,
 			IdleConnTimeout:        90 * time.Second,
 			DisableCompression:     true,
 			ForceAttemptHTTP2:      true,
@@ -125,102 +125,102 @@ func newHook(o *Options, log *zap.Logger) (*hook, error) {
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	return &hook{
-		url: u, client: client, timeout: o.HookTimeout, open: o.HookOpen, log: log, seed: uuid.New(),
-		places: make(chan struct{}, hookPlaces), known: newHookAnswers(),
-		health: hookHealth{log: log, url: proxy.Redact(u)},
+	return &authHook{
+		url: u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
+		inFlight: make(chan struct{}, maxHookConcurrency), cache: newHookCache(),
+		health: hookBreaker{log: log, url: proxy.Redact(u)},
 	}, nil
 }
 
 // run ends when ctx is done and, at most twice the hook's timeout later, no question
 // is being asked any more; nobody is to ask after that.
-func (h *hook) run(ctx context.Context) {
+func (h *authHook) run(ctx context.Context) {
 	if h == nil {
 		return
 	}
 	<-ctx.Done()
-	for range hookPlaces {
-		h.places <- struct{}{}
+	for range maxHookConcurrency {
+		h.inFlight <- struct{}{}
 	}
 	h.client.CloseIdleConnections()
 }
 
 // ready says since when the hook fails. That is Degraded, unless the hook is down
 // and viewers are refused for it.
-func (h *hook) ready() error {
+func (h *authHook) ready() error {
 	if h == nil {
 		return nil
 	}
 	now := time.Now()
-	if err := h.health.failing(now); err != nil && !h.open {
+	if err := h.health.outageErr(now); err != nil && !h.failOpen {
 		return err
 	}
-	return h.health.failed()
+	return h.health.degradedErr()
 }
 
 // ask is the hook's verdict, the remembered one if that is fresh. Equal questions
 // are asked once; the asking ends with the hook's timeout, once there is a place to
 // ask, and not with the viewer who happened to be the first. Its errors are *proxy.Refusal.
-func (h *hook) ask(ctx context.Context, q question) (*Grant, error) {
-	if q.size() > maxQuestion {
+func (h *authHook) query(ctx context.Context, q hookRequest) (*Grant, error) {
+	if q.size() > maxHookRequest {
 		return nil, refuse(proxy.BadRequest, "more than the hook may be asked")
 	}
-	sum := q.sum()
-	if a := h.known.get(sum, time.Now()); a != nil {
+	sum := q.cacheKey()
+	if a := h.cache.get(sum, time.Now()); a != nil {
 		return a.result()
 	}
-	return h.askWithOthers(ctx, sum, q)
+	return h.queryShared(ctx, sum, q)
 }
 
-func (h *hook) askWithOthers(ctx context.Context, sum [sha256.Size]byte, q question) (*Grant, error) {
-	answers := h.flight.DoChan(string(sum[:]), func() (a any, _ error) {
-		defer proxy.Recover(h.log, proxy.ScopeAuth, func(err error) { a = h.without(&q, false, err.Error()) })
-		return h.settle(sum, &q), nil
+func (h *authHook) queryShared(ctx context.Context, sum [sha256.Size]byte, q hookRequest) (*Grant, error) {
+	results := h.flight.DoChan(string(sum[:]), func() (a any, _ error) {
+		defer proxy.Recover(h.log, proxy.ScopeAuth, func(err error) { a = h.fallback(&q, false, err.Error()) })
+		return h.fetch(sum, &q), nil
 	})
 	select {
-	case r := <-answers:
-		return r.Val.(*hookAnswer).result()
+	case r := <-results:
+		return r.Val.(*hookResult).result()
 	case <-ctx.Done():
-		return nil, hookRefusal("viewer left while the hook was asked")
+		return nil, refuseUnavailable("viewer left while the hook was asked")
 	}
 }
 
 // settle asks, unless the answer has come since somebody looked. It is for all who
 // ask the same, so it ends with none of them.
-func (h *hook) settle(sum [sha256.Size]byte, q *question) *hookAnswer {
-	if a := h.known.get(sum, time.Now()); a != nil {
+func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
+	if a := h.cache.get(sum, time.Now()); a != nil {
 		return a
 	}
-	if !h.enter() {
-		return h.without(q, h.health.failing(time.Now()) != nil, "too much to ask the hook at once")
+	if !h.acquire() {
+		return h.fallback(q, h.health.outageErr(time.Now()) != nil, "too much to ask the hook at once")
 	}
-	defer func() { <-h.places }()
-	if !h.health.mayAsk(time.Now()) {
-		return h.without(q, true, "the hook fails, and is not asked for a while")
+	defer func() { <-h.inFlight }()
+	if !h.health.allowRequest(time.Now()) {
+		return h.fallback(q, true, "the hook fails, and is not asked for a while")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
 	defer cancel()
 	a, err := h.post(ctx, q)
-	down := h.health.was(err, q.from, time.Now())
+	down := h.health.record(err, q.clientAddr, time.Now())
 	if err != nil {
-		return h.without(q, down || isUnanswered(err), "the hook has no answer")
+		return h.fallback(q, down || isUnreachable(err), "the hook has no answer")
 	}
-	h.known.add(sum, a)
+	h.cache.add(sum, a)
 	return a
 }
 
 // enter takes a place, and waits for it as long as for an answer: that has its
 // whole time then, and who takes too long is the hook.
-func (h *hook) enter() bool {
+func (h *authHook) acquire() bool {
 	select {
-	case h.places <- struct{}{}:
+	case h.inFlight <- struct{}{}:
 		return true
 	default:
 	}
 	limit := time.NewTimer(h.timeout)
 	defer limit.Stop()
 	select {
-	case h.places <- struct{}{}:
+	case h.inFlight <- struct{}{}:
 		return true
 	case <-limit.C:
 		return false
@@ -229,15 +229,15 @@ func (h *hook) enter() bool {
 
 // without is the answer when there is none of the hook. Viewers come in for it only
 // while the hook is down: an error for one question may be of that viewer's making.
-func (h *hook) without(q *question, down bool, why string) *hookAnswer {
-	if h.open && down {
-		return &hookAnswer{grant: q.grants()}
+func (h *authHook) fallback(q *hookRequest, down bool, msg string) *hookResult {
+	if h.failOpen && down {
+		return &hookResult{grant: q.grant()}
 	}
-	return &hookAnswer{no: hookRefusal(why)}
+	return &hookResult{refusal: refuseUnavailable(msg)}
 }
 
-func hookRefusal(why string) *proxy.Refusal {
-	r := refuse(proxy.AuthUnavailable, why)
+func refuseUnavailable(msg string) *proxy.Refusal {
+	r := refuse(proxy.AuthUnavailable, msg)
 	r.RetryAfter = hookRetryAfter
 	return r
 }

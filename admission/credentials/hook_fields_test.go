@@ -15,8 +15,8 @@ import (
 )
 
 // askedOf returns what a hook is asked about a viewer.
-func askedOf(t *testing.T) func(proxy.Viewer) map[string]string {
-	s := newHookServer(t, hookSaying(http.StatusOK, "X-Admit-TTL", "0"))
+func newHookProbe(t *testing.T) func(proxy.Viewer) map[string]string {
+	s := newHookServer(t, respondWith(http.StatusOK, "X-Admit-TTL", "0"))
 	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout, Cookie: "weir-token"}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func askedOf(t *testing.T) func(proxy.Viewer) map[string]string {
 
 // One connection over RTSP has one ID, and so has one viewer of a stream over HTTP.
 func TestHookSession(t *testing.T) {
-	ask := askedOf(t)
+	ask := newHookProbe(t)
 	id := func(protocol, path, from, authorization string) string {
 		t.Helper()
 		got := ask(proxy.Viewer{Method: "GET", Protocol: protocol, Path: path, Addr: netip.MustParseAddrPort(from), Authorization: authorization})["id"]
@@ -59,12 +59,12 @@ func TestHookSession(t *testing.T) {
 	f("playlist and segment", id("http", "/a/i.m3u8", "10.0.0.1:1", ann), id("http", "/a/7.ts", "10.0.0.1:2", ann), true)
 	f("another stream", id("http", "/a/i.m3u8", "10.0.0.1:1", ann), id("http", "/b/i.m3u8", "10.0.0.1:1", ann), false)
 	f("another viewer", id("http", "/a/i.m3u8", "10.0.0.1:1", ann), id("http", "/a/i.m3u8", "10.0.0.1:1", bob), false)
-	f("another node", id("rtsp", "/a", "10.0.0.1:1", ann), askedOf(t)(proxy.Viewer{Protocol: "rtsp", Path: "/a", Addr: netip.MustParseAddrPort("10.0.0.1:1")})["id"], false)
+	f("another node", id("rtsp", "/a", "10.0.0.1:1", ann), newHookProbe(t)(proxy.Viewer{Protocol: "rtsp", Path: "/a", Addr: netip.MustParseAddrPort("10.0.0.1:1")})["id"], false)
 }
 
 // A password is the token where there is no other, and nobody's cookie.
 func TestHookToken(t *testing.T) {
-	ask := askedOf(t)
+	ask := newHookProbe(t)
 	f := func(authorization, query, user, password, token string) {
 		t.Helper()
 		got := ask(proxy.Viewer{Protocol: "rtsp", Path: "/a", Query: query, Addr: proxytest.Addr(1), Authorization: authorization})
@@ -77,15 +77,15 @@ func TestHookToken(t *testing.T) {
 	f(proxytest.BasicAuth("ann", "secret"), "token=x", "ann", "secret", "x")
 	f("Bearer x", "", "", "", "x")
 	f("", "", "", "", "")
-	q := question{Path: "a", Password: "secret"}
-	if g := q.grants(); g.Token != "" {
+	q := hookRequest{Path: "a", Password: "secret"}
+	if g := q.grant(); g.Token != "" {
 		t.Errorf("a password becomes the cookie %q", g.Token)
 	}
 }
 
 // A hook can tell names apart that are not in UTF-8.
 func TestHookPath(t *testing.T) {
-	ask := askedOf(t)
+	ask := newHookProbe(t)
 	f := func(path, want string) {
 		t.Helper()
 		if got := ask(proxy.Viewer{Protocol: "http", Method: "GET", Path: path, Addr: proxytest.Addr(1)})["path"]; got != want {

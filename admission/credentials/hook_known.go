@@ -11,19 +11,19 @@ import (
 )
 
 // maxHookAnswers is how many answers of each kind are remembered.
-const maxHookAnswers = 4096
+const maxHookResults = 4096
 
 // A hookAnswer is shared, and changed by nobody.
-type hookAnswer struct {
-	grant *Grant
-	no    *proxy.Refusal // nil for a yes
-	until time.Time      // as long as it is remembered
+type hookResult struct {
+	grant   *Grant
+	refusal *proxy.Refusal // nil for a yes
+	expires time.Time      // as long as it is remembered
 }
 
 // result copies a refusal, to which others may add challenges.
-func (a *hookAnswer) result() (*Grant, error) {
-	if a.no != nil {
-		no := *a.no
+func (a *hookResult) result() (*Grant, error) {
+	if a.refusal != nil {
+		no := *a.refusal
 		return nil, &no
 	}
 	return a.grant, nil
@@ -31,43 +31,43 @@ func (a *hookAnswer) result() (*Grant, error) {
 
 // hookAnswers are those that are remembered. Each kind has its table: who tries
 // out passwords does not make the hook forget whom it let in.
-type hookAnswers struct {
-	mu      sync.Mutex
-	yes, no *simplelru.LRU[[sha256.Size]byte, *hookAnswer]
+type hookCache struct {
+	mu              sync.Mutex
+	allowed, denied *simplelru.LRU[[sha256.Size]byte, *hookResult]
 }
 
-func newHookAnswers() *hookAnswers {
-	table := func() *simplelru.LRU[[sha256.Size]byte, *hookAnswer] {
-		t, err := simplelru.NewLRU[[sha256.Size]byte, *hookAnswer](maxHookAnswers, nil)
+func newHookCache() *hookCache {
+	table := func() *simplelru.LRU[[sha256.Size]byte, *hookResult] {
+		t, err := simplelru.NewLRU[[sha256.Size]byte, *hookResult](maxHookResults, nil)
 		if err != nil {
 			panic("BUG: " + err.Error())
 		}
 		return t
 	}
-	return &hookAnswers{yes: table(), no: table()}
+	return &hookCache{allowed: table(), denied: table()}
 }
 
 // get is nil if there is no answer that is fresh.
-func (h *hookAnswers) get(sum [sha256.Size]byte, now time.Time) *hookAnswer {
+func (h *hookCache) get(sum [sha256.Size]byte, now time.Time) *hookResult {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	a, ok := h.yes.Get(sum)
+	a, ok := h.allowed.Get(sum)
 	if !ok {
-		a, ok = h.no.Get(sum)
+		a, ok = h.denied.Get(sum)
 	}
-	if !ok || !now.Before(a.until) {
+	if !ok || !now.Before(a.expires) {
 		return nil
 	}
 	return a
 }
 
 // add replaces what was answered to the same question before.
-func (h *hookAnswers) add(sum [sha256.Size]byte, a *hookAnswer) {
+func (h *hookCache) add(sum [sha256.Size]byte, a *hookResult) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	to, other := h.yes, h.no
-	if a.no != nil {
-		to, other = h.no, h.yes
+	to, other := h.allowed, h.denied
+	if a.refusal != nil {
+		to, other = h.denied, h.allowed
 	}
 	other.Remove(sum)
 	to.Add(sum, a)

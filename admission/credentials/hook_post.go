@@ -25,26 +25,26 @@ import (
 const (
 	// hookYes and hookNo are how long answers are remembered, hookMaxYes the
 	// longest that a hook may ask for.
-	hookYes    = 30 * time.Second
-	hookNo     = 2 * time.Second
-	hookMaxYes = time.Hour
+	hookAllowTTL    = 30 * time.Second
+	hookDenyTTL     = 2 * time.Second
+	hookMaxAllowTTL = time.Hour
 	// maxHookWord is the longest class or subject, in bytes.
-	maxHookWord = 256
+	maxHookHeader = 256
 	// maxHookBody is what is read of an answer, hookSays what is logged of it.
-	maxHookBody = 16 << 10
-	hookSays    = 200
+	maxHookBody       = 16 << 10
+	maxLoggedHookBody = 200
 )
 
 // errUnanswered is wrapped by errors of questions that did not reach the hook, or
 // not in time. All others, a connection that it closes among them, are what it
 // says to this question.
-var errUnanswered = errors.New("unanswered")
+var errUnreachable = errors.New("unanswered")
 
-func isUnanswered(err error) bool { return errors.Is(err, errUnanswered) }
+func isUnreachable(err error) bool { return errors.Is(err, errUnreachable) }
 
 // post asks. Its errors mean that there is no answer, or none that can be
 // understood, and have neither credentials nor the URL in them.
-func (h *hook) post(ctx context.Context, q *question) (*hookAnswer, error) {
+func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error) {
 	body, err := h.body(*q)
 	if err != nil {
 		return nil, err
@@ -63,33 +63,33 @@ func (h *hook) post(ctx context.Context, q *question) (*hookAnswer, error) {
 	res, err := h.client.Do(req)
 	switch {
 	case err != nil && (!reached.Load() || ctx.Err() != nil):
-		return nil, fmt.Errorf("%w: %w", errUnanswered, withoutURL(err))
+		return nil, fmt.Errorf("%w: %w", errUnreachable, withoutURL(err))
 	case err != nil:
 		return nil, withoutURL(err)
 	}
 	defer res.Body.Close()
 	// The status is the answer; the body is for the log, and read so that the
 	// connection can be kept.
-	said, _ := io.ReadAll(io.LimitReader(res.Body, maxHookBody))
+	respBody, _ := io.ReadAll(io.LimitReader(res.Body, maxHookBody))
 	switch class := res.StatusCode / 100; class {
 	case 2:
-		return hookAllows(res.Header, q)
+		return parseHookAllow(res.Header, q)
 	case 4:
-		h.log.Debug("the hook says no", zap.String("path", q.Path), zap.Int("status", res.StatusCode), zap.String("body", q.redact(said)))
-		return hookRefuses(res.StatusCode, q), nil
+		h.log.Debug("the hook says no", zap.String("path", q.Path), zap.Int("status", res.StatusCode), zap.String("body", q.redact(respBody)))
+		return hookDenial(res.StatusCode, q), nil
 	}
 	return nil, fmt.Errorf("answers %d", res.StatusCode)
 }
 
 // hookAllows reads the headers of a yes. One that cannot be understood makes the
 // whole answer one: a limit that is not seen would be none.
-func hookAllows(header http.Header, q *question) (*hookAnswer, error) {
-	g := q.grants()
+func parseHookAllow(header http.Header, q *hookRequest) (*hookResult, error) {
+	g := q.grant()
 	g.class, g.Subject = header.Get("X-Admit-Class"), header.Get("X-Admit-Subject")
-	if len(g.class) > maxHookWord || len(g.Subject) > maxHookWord {
+	if len(g.class) > maxHookHeader || len(g.Subject) > maxHookHeader {
 		return nil, errors.New("answers with a class or subject that is too long")
 	}
-	seconds := int(hookYes / time.Second)
+	seconds := int(hookAllowTTL / time.Second)
 	for _, n := range []struct {
 		name string
 		to   *int
@@ -104,29 +104,29 @@ func hookAllows(header http.Header, q *question) (*hookAnswer, error) {
 		}
 		*n.to = int(v)
 	}
-	ttl := time.Duration(min(seconds, int(hookMaxYes/time.Second))) * time.Second
-	return &hookAnswer{grant: g, until: time.Now().Add(ttl)}, nil
+	ttl := time.Duration(min(seconds, int(hookMaxAllowTTL/time.Second))) * time.Second
+	return &hookResult{grant: g, expires: time.Now().Add(ttl)}, nil
 }
 
-func hookRefuses(status int, q *question) *hookAnswer {
+func hookDenial(status int, q *hookRequest) *hookResult {
 	reason := proxy.Forbidden
-	if status == http.StatusUnauthorized || !q.shows() {
+	if status == http.StatusUnauthorized || !q.hasCredentials() {
 		reason = proxy.Unauthorized
 	}
-	return &hookAnswer{no: refuse(reason, "the hook says no"), until: time.Now().Add(hookNo)}
+	return &hookResult{refusal: refuse(reason, "the hook says no"), expires: time.Now().Add(hookDenyTTL)}
 }
 
 // redact is what a hook said, for the log: a line of printable text, without the
 // credentials, which it may have repeated.
-func (q *question) redact(said []byte) string {
-	if len(said) == maxHookBody {
+func (q *hookRequest) redact(respBody []byte) string {
+	if len(respBody) == maxHookBody {
 		return "" // a secret could stand at the end, cut off and so not found
 	}
-	text := printable(string(said))
+	text := printable(string(respBody))
 	for _, s := range q.secrets() {
 		text = strings.ReplaceAll(text, s, "…")
 	}
-	return strings.ToValidUTF8(text[:min(len(text), hookSays)], "")
+	return strings.ToValidUTF8(text[:min(len(text), maxLoggedHookBody)], "")
 }
 
 func printable(s string) string {
@@ -141,7 +141,7 @@ func printable(s string) string {
 // secrets are what may not be logged, as it is and as it stands in JSON, the
 // longest first: one may be part of another. Values of the query are among them:
 // hooks may have tokens of their own there.
-func (q *question) secrets() []string {
+func (q *hookRequest) secrets() []string {
 	secrets := []string{q.Password, q.Token}
 	for pair := range strings.SplitSeq(q.Query, "&") {
 		_, value, _ := strings.Cut(pair, "=")

@@ -6,7 +6,7 @@ import "strings"
 // advertisement somebody followed: no hook decides by them, and some differ for each
 // segment. "utm_*" is a prefix. Names that tell viewers or streams apart never
 // belong here: a yes for one value would be a yes for all.
-var trackingNames = [...]string{
+var trackingParams = [...]string{
 	"CMCD",   // CTA-5004
 	"_HLS_*", // RFC 8216bis §6.2.5: low-latency HLS
 	"utm_*", "fbclid", "gclid", "gclsrc", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl",
@@ -15,7 +15,7 @@ var trackingNames = [...]string{
 // withoutTracking is a query without the pairs of those names, as they stand there:
 // what is written in another way stays.
 func withoutTracking(query string) string {
-	if !tracks(query) {
+	if !hasTracking(query) {
 		return query
 	}
 	kept := make([]byte, 0, len(query))
@@ -28,7 +28,7 @@ func withoutTracking(query string) string {
 }
 
 // tracks reports whether there is any: mostly not.
-func tracks(query string) bool {
+func hasTracking(query string) bool {
 	for pair := range strings.SplitSeq(query, "&") {
 		if isTracking(pair) {
 			return true
@@ -39,7 +39,7 @@ func tracks(query string) bool {
 
 func isTracking(pair string) bool {
 	name, _, _ := strings.Cut(pair, "=")
-	for _, t := range trackingNames {
+	for _, t := range trackingParams {
 		if prefix, is := strings.CutSuffix(t, "*"); is && strings.HasPrefix(name, prefix) || t == name {
 			return true
 		}

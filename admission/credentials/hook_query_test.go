@@ -60,7 +60,7 @@ func FuzzWithoutTracking(f *testing.F) {
 // reached are one question in the time for which its answer is remembered, and the
 // hook sees the query as it is.
 func TestHookTracking(t *testing.T) {
-	s := newHookServer(t, hookSaying(http.StatusOK))
+	s := newHookServer(t, respondWith(http.StatusOK))
 	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout, Cookie: "weir-token"}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestHookTracking(t *testing.T) {
 		if err := c.Check(t.Context(), v, time.Now()); err != nil {
 			t.Error(err)
 		}
-		if n := s.asked.Load(); n != want {
+		if n := s.requests.Load(); n != want {
 			t.Errorf("%s?%s: the hook was asked %d times by now, want %d", path, query, n, want)
 		}
 	}

@@ -23,22 +23,22 @@ import (
 // hookServer is a hook: it counts and keeps what it is asked.
 type hookServer struct {
 	*httptest.Server
-	asked  atomic.Int64
-	mu     sync.Mutex
-	last   *http.Request
-	body   string
-	answer http.HandlerFunc
+	requests atomic.Int64
+	mu       sync.Mutex
+	last     *http.Request
+	body     string
+	respond  http.HandlerFunc
 }
 
 func newHookServer(t testing.TB, answer http.HandlerFunc) *hookServer {
-	s := &hookServer{answer: answer}
+	s := &hookServer{respond: answer}
 	s.Server = httptest.NewServer(s)
 	t.Cleanup(s.Close)
 	return s
 }
 
 func (s *hookServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	s.asked.Add(1)
+	s.requests.Add(1)
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return
@@ -46,11 +46,11 @@ func (s *hookServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	s.last, s.body = r, string(body)
 	s.mu.Unlock()
-	s.answer(w, r)
+	s.respond(w, r)
 }
 
 // hookSaying answers with a status and pairs of headers.
-func hookSaying(code int, header ...string) http.HandlerFunc {
+func respondWith(code int, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for i := 0; i < len(header); i += 2 {
 			w.Header().Set(header[i], header[i+1])
@@ -60,13 +60,13 @@ func hookSaying(code int, header ...string) http.HandlerFunc {
 }
 
 // theHook asks url until the test ends.
-func theHook(t testing.TB, url string, o Options, log *zap.Logger) *hook {
+func startHook(t testing.TB, url string, o Options, log *zap.Logger) *authHook {
 	t.Helper()
 	o.Hook = url
 	if o.HookTimeout == 0 {
 		o.HookTimeout = proxytest.Timeout
 	}
-	h, err := newHook(&o, log)
+	h, err := newAuthHook(&o, log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,8 +74,8 @@ func theHook(t testing.TB, url string, o Options, log *zap.Logger) *hook {
 	return h
 }
 
-func TestHookNeedsNothing(t *testing.T) {
-	h, err := newHook(&Options{}, zap.NewNop())
+func TestHookNotConfigured(t *testing.T) {
+	h, err := newAuthHook(&Options{}, zap.NewNop())
 	if h != nil || err != nil {
 		t.Fatalf("newHook without a URL = %v, %v, want neither", h, err)
 	}
@@ -88,7 +88,7 @@ func TestHookNeedsNothing(t *testing.T) {
 func TestHookURL(t *testing.T) {
 	f := func(url string, want bool) {
 		t.Helper()
-		_, err := newHook(&Options{Hook: url, HookTimeout: time.Second}, zap.NewNop())
+		_, err := newAuthHook(&Options{Hook: url, HookTimeout: time.Second}, zap.NewNop())
 		if (err == nil) != want {
 			t.Errorf("newHook(%s) = %v, want good: %v", url, err, want)
 		}
@@ -106,13 +106,13 @@ func TestHookURL(t *testing.T) {
 
 // TestHookFields are exactly those of MediaMTX.
 func TestHookFields(t *testing.T) {
-	s := newHookServer(t, hookSaying(http.StatusOK))
-	h := theHook(t, strings.Replace(s.URL, "://", "://me:hush@", 1)+"/auth?x=1", Options{}, proxytest.Logger(t))
-	q := question{
+	s := newHookServer(t, respondWith(http.StatusOK))
+	h := startHook(t, strings.Replace(s.URL, "://", "://me:hush@", 1)+"/auth?x=1", Options{}, proxytest.Logger(t))
+	q := hookRequest{
 		IP: "192.0.2.1", User: "ann", Password: `p"w`, Token: "tok", Action: "read", Path: "live/a",
 		Protocol: "rtsp", Query: "a=1&b=2", UserAgent: "player/1",
 	}
-	g, err := h.ask(t.Context(), q)
+	g, err := h.query(t.Context(), q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func TestHookFields(t *testing.T) {
 	}
 	want := map[string]any{
 		"ip": "192.0.2.1", "user": "ann", "password": `p"w`, "token": "tok", "action": "read", "path": "live/a",
-		"protocol": "rtsp", "id": h.session(&q), "query": "a=1&b=2", "userAgent": "player/1",
+		"protocol": "rtsp", "id": h.sessionID(&q), "query": "a=1&b=2", "userAgent": "player/1",
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("hook was asked %v, want %v", got, want)
@@ -147,24 +147,24 @@ func TestHookFields(t *testing.T) {
 	}
 }
 
-func TestHookAnswers(t *testing.T) {
-	f := func(code int, q question, want proxy.Reason) {
+func TestHookStatusCodes(t *testing.T) {
+	f := func(code int, q hookRequest, want proxy.Reason) {
 		t.Helper()
-		s := newHookServer(t, hookSaying(code, "Location", "/elsewhere"))
-		_, err := theHook(t, s.URL, Options{}, zap.NewNop()).ask(t.Context(), q)
-		wantVerdict(t, fmt.Sprintf("%d to %+v", code, q), err, want)
-		if n := s.asked.Load(); n != 1 {
+		s := newHookServer(t, respondWith(code, "Location", "/elsewhere"))
+		_, err := startHook(t, s.URL, Options{}, zap.NewNop()).query(t.Context(), q)
+		wantReason(t, fmt.Sprintf("%d to %+v", code, q), err, want)
+		if n := s.requests.Load(); n != 1 {
 			t.Errorf("%d: asked %d times, want 1", code, n)
 		}
 	}
-	nobody, somebody := question{Path: "a"}, question{Path: "a", User: "ann", Password: "pw"}
+	nobody, somebody := hookRequest{Path: "a"}, hookRequest{Path: "a", User: "ann", Password: "pw"}
 	f(200, nobody, "")
 	f(204, somebody, "")
 	f(401, nobody, proxy.Unauthorized)
 	f(403, nobody, proxy.Unauthorized)
 	f(401, somebody, proxy.Unauthorized)
 	f(403, somebody, proxy.Forbidden)
-	f(404, question{Token: "t"}, proxy.Forbidden)
+	f(404, hookRequest{Token: "t"}, proxy.Forbidden)
 	f(302, somebody, proxy.AuthUnavailable)
 	f(500, somebody, proxy.AuthUnavailable)
 	f(503, nobody, proxy.AuthUnavailable)
@@ -173,9 +173,9 @@ func TestHookAnswers(t *testing.T) {
 func TestHookHeaders(t *testing.T) {
 	f := func(want string, header ...string) {
 		t.Helper()
-		s := newHookServer(t, hookSaying(http.StatusOK, header...))
-		h := theHook(t, s.URL, Options{}, zap.NewNop())
-		g, err := h.ask(t.Context(), question{Path: "a"})
+		s := newHookServer(t, respondWith(http.StatusOK, header...))
+		h := startHook(t, s.URL, Options{}, zap.NewNop())
+		g, err := h.query(t.Context(), hookRequest{Path: "a"})
 		got := string(proxy.Refused(err).Reason)
 		if err == nil {
 			got = fmt.Sprint(g.Subject, " ", g.class, " ", g.Max)
@@ -190,97 +190,97 @@ func TestHookHeaders(t *testing.T) {
 	f("no-verdict", "X-Admit-Max-Sessions", "three")
 	f("no-verdict", "X-Admit-Max-Sessions", "-1")
 	f("no-verdict", "X-Admit-TTL", "1s")
-	f("no-verdict", "X-Admit-Subject", strings.Repeat("x", maxHookWord+1))
+	f("no-verdict", "X-Admit-Subject", strings.Repeat("x", maxHookHeader+1))
 }
 
-func TestHookSum(t *testing.T) {
-	f := func(a, b question, want bool) {
+func TestHookCacheKey(t *testing.T) {
+	f := func(a, b hookRequest, want bool) {
 		t.Helper()
-		if got := a.sum() == b.sum(); got != want {
+		if got := a.cacheKey() == b.cacheKey(); got != want {
 			t.Errorf("%+v and %+v are the same: %v, want %v", a, b, got, want)
 		}
 	}
-	f(question{port: 1, User: "a"}, question{port: 2, User: "a"}, true)
-	f(question{Path: "a", opens: "/get"}, question{Path: "a", opens: "/list"}, false)
-	f(question{User: "ab"}, question{User: "a", Password: "b"}, false)
-	f(question{User: "a"}, question{Password: "a"}, false)
-	f(question{UserAgent: "a"}, question{UserAgent: "b"}, false)
-	f(question{IP: "192.0.2.1"}, question{IP: "192.0.2.2"}, false)
-	f(question{Query: "t=1&_HLS_msn=4&_HLS_part=2"}, question{Query: "t=1"}, true)
-	f(question{Query: "t=1&_HLS_msn=4"}, question{Query: "t=2&_HLS_msn=4"}, false)
-	f(question{Query: "x_HLS_msn=4"}, question{Query: "x_HLS_msn=5"}, false)
-	f(question{Query: "t=1&CMCD=bl%3D1000"}, question{Query: "CMCD=bl%3D3000&t=1"}, true)
-	f(question{Query: "t=1&CMCD=bl%3D1000"}, question{Query: "t=2&CMCD=bl%3D1000"}, false)
+	f(hookRequest{port: 1, User: "a"}, hookRequest{port: 2, User: "a"}, true)
+	f(hookRequest{Path: "a", grantPath: "/get"}, hookRequest{Path: "a", grantPath: "/list"}, false)
+	f(hookRequest{User: "ab"}, hookRequest{User: "a", Password: "b"}, false)
+	f(hookRequest{User: "a"}, hookRequest{Password: "a"}, false)
+	f(hookRequest{UserAgent: "a"}, hookRequest{UserAgent: "b"}, false)
+	f(hookRequest{IP: "192.0.2.1"}, hookRequest{IP: "192.0.2.2"}, false)
+	f(hookRequest{Query: "t=1&_HLS_msn=4&_HLS_part=2"}, hookRequest{Query: "t=1"}, true)
+	f(hookRequest{Query: "t=1&_HLS_msn=4"}, hookRequest{Query: "t=2&_HLS_msn=4"}, false)
+	f(hookRequest{Query: "x_HLS_msn=4"}, hookRequest{Query: "x_HLS_msn=5"}, false)
+	f(hookRequest{Query: "t=1&CMCD=bl%3D1000"}, hookRequest{Query: "CMCD=bl%3D3000&t=1"}, true)
+	f(hookRequest{Query: "t=1&CMCD=bl%3D1000"}, hookRequest{Query: "t=2&CMCD=bl%3D1000"}, false)
 }
 
 // TestHookKnown: an answer is remembered, and made for one question.
-func TestHookKnown(t *testing.T) {
-	s := newHookServer(t, hookSaying(http.StatusOK))
-	h := theHook(t, s.URL, Options{}, zap.NewNop())
-	f := func(q question, want int64) {
+func TestHookResultsAreCached(t *testing.T) {
+	s := newHookServer(t, respondWith(http.StatusOK))
+	h := startHook(t, s.URL, Options{}, zap.NewNop())
+	f := func(q hookRequest, want int64) {
 		t.Helper()
-		if _, err := h.ask(t.Context(), q); err != nil {
+		if _, err := h.query(t.Context(), q); err != nil {
 			t.Error(err)
 		}
-		if n := s.asked.Load(); n != want {
+		if n := s.requests.Load(); n != want {
 			t.Errorf("%+v: hook was asked %d times by now, want %d", q, n, want)
 		}
 	}
-	f(question{Path: "a", port: 1}, 1)
-	f(question{Path: "a", port: 2}, 1)
-	f(question{Path: "b", ID: "2"}, 2)
-	f(question{Path: "a", User: "x"}, 3)
-	f(question{Path: "a"}, 3)
-	_, err := h.ask(t.Context(), question{Query: strings.Repeat("x", maxQuestion+1)})
-	wantVerdict(t, "a long question", err, proxy.BadRequest)
+	f(hookRequest{Path: "a", port: 1}, 1)
+	f(hookRequest{Path: "a", port: 2}, 1)
+	f(hookRequest{Path: "b", ID: "2"}, 2)
+	f(hookRequest{Path: "a", User: "x"}, 3)
+	f(hookRequest{Path: "a"}, 3)
+	_, err := h.query(t.Context(), hookRequest{Query: strings.Repeat("x", maxHookRequest+1)})
+	wantReason(t, "a long question", err, proxy.BadRequest)
 }
 
 // TestHookEqualQuestions: a thousand viewers with the same question are one
 // question, also when the one who asked first has left.
-func TestHookEqualQuestions(t *testing.T) {
+func TestHookCoalescesRequests(t *testing.T) {
 	release, here := make(chan struct{}), make(chan struct{}, 1)
 	s := newHookServer(t, func(http.ResponseWriter, *http.Request) {
 		here <- struct{}{}
 		<-release
 	})
-	h := theHook(t, s.URL, Options{}, zap.NewNop())
+	h := startHook(t, s.URL, Options{}, zap.NewNop())
 	first, leave := context.WithCancel(t.Context())
 	left := make(chan error, 1)
 	go func() {
-		_, err := h.ask(first, question{Path: "a"})
+		_, err := h.query(first, hookRequest{Path: "a"})
 		left <- err
 	}()
 	<-here
 	errs := make(chan error, 1000)
 	for range cap(errs) {
 		go func() {
-			_, err := h.ask(t.Context(), question{Path: "a"})
+			_, err := h.query(t.Context(), hookRequest{Path: "a"})
 			errs <- err
 		}()
 	}
 	leave()
-	wantVerdict(t, "the viewer who left", <-left, proxy.AuthUnavailable)
+	wantReason(t, "the viewer who left", <-left, proxy.AuthUnavailable)
 	close(release)
 	for range cap(errs) {
 		if err := <-errs; err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := s.asked.Load(); n != 1 {
+	if n := s.requests.Load(); n != 1 {
 		t.Errorf("hook was asked %d times, want 1", n)
 	}
 }
 
 // TestHookHangs: a hundred questions to a hook that hangs end with its timeout,
 // and no more than hookPlaces reach it.
-func TestHookHangs(t *testing.T) {
+func TestHookConcurrencyIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var now, most atomic.Int64
+		var now, limit atomic.Int64
 		const timeout = 300 * time.Millisecond
-		h := theHook(t, "http://id.example/auth", Options{HookTimeout: timeout}, zap.NewNop())
+		h := startHook(t, "http://id.example/auth", Options{HookTimeout: timeout}, zap.NewNop())
 		h.client = &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
 			n := now.Add(1)
-			for m := most.Load(); n > m && !most.CompareAndSwap(m, n); m = most.Load() {
+			for m := limit.Load(); n > m && !limit.CompareAndSwap(m, n); m = limit.Load() {
 			}
 			defer now.Add(-1)
 			return hangingTransport{}.RoundTrip(r)
@@ -289,8 +289,8 @@ func TestHookHangs(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 100 {
 			wg.Go(func() {
-				_, err := h.ask(t.Context(), question{Path: fmt.Sprint(i)})
-				wantVerdict(t, "a hook that hangs", err, proxy.AuthUnavailable)
+				_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
+				wantReason(t, "a hook that hangs", err, proxy.AuthUnavailable)
 			})
 		}
 		wg.Wait()
@@ -298,10 +298,10 @@ func TestHookHangs(t *testing.T) {
 		if d := time.Since(began); d < timeout || d > 2*timeout {
 			t.Errorf("that took %v, with a timeout of %v", d, timeout)
 		}
-		if n := most.Load(); n != hookPlaces {
-			t.Errorf("%d questions at once, want %d", n, hookPlaces)
+		if n := limit.Load(); n != maxHookConcurrency {
+			t.Errorf("%d questions at once, want %d", n, maxHookConcurrency)
 		}
-		if !unready(h.ready()) {
+		if !isUnready(h.ready()) {
 			t.Error("ready while the hook hangs")
 		}
 	})
@@ -314,10 +314,10 @@ func TestHookOneConnection(t *testing.T) {
 		conns.Store(r.RemoteAddr, true)
 		http.Error(w, "no", http.StatusForbidden)
 	})
-	h := theHook(t, s.URL, Options{}, zap.NewNop())
+	h := startHook(t, s.URL, Options{}, zap.NewNop())
 	for i := range 20 {
-		_, err := h.ask(t.Context(), question{Path: fmt.Sprint(i), User: "x"})
-		wantVerdict(t, "no", err, proxy.Forbidden)
+		_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i), User: "x"})
+		wantReason(t, "no", err, proxy.Forbidden)
 	}
 	n := 0
 	conns.Range(func(any, any) bool { n++; return true })
@@ -329,19 +329,19 @@ func TestHookOneConnection(t *testing.T) {
 // TestHookUnreachable: fail-closed refuses for now, fail-open lets in.
 func TestHookUnreachable(t *testing.T) {
 	url := "http://" + proxytest.ClosedAddr(t)
-	closed := theHook(t, url, Options{}, zap.NewNop())
-	open := theHook(t, url, Options{HookOpen: true}, zap.NewNop())
+	closed := startHook(t, url, Options{}, zap.NewNop())
+	open := startHook(t, url, Options{HookOpen: true}, zap.NewNop())
 	for i := range 2 * hookFailures {
-		q := question{Path: fmt.Sprint(i)}
-		_, err := closed.ask(t.Context(), q)
-		wantVerdict(t, "closed", err, proxy.AuthUnavailable)
-		g, err := open.ask(t.Context(), q)
-		wantVerdict(t, "open", err, "")
+		q := hookRequest{Path: fmt.Sprint(i)}
+		_, err := closed.query(t.Context(), q)
+		wantReason(t, "closed", err, proxy.AuthUnavailable)
+		g, err := open.query(t.Context(), q)
+		wantReason(t, "open", err, "")
 		if g != nil && (!g.scope.Allows("/"+q.Path) || g.scope.Allows("/other")) {
 			t.Error("open: not for what was asked, or for more")
 		}
 	}
-	if err := closed.ready(); !unready(err) || !strings.Contains(err.Error(), "fails since") {
+	if err := closed.ready(); !isUnready(err) || !strings.Contains(err.Error(), "fails since") {
 		t.Errorf("closed: ready() = %v, want since when the hook fails", err)
 	}
 	proxytest.WantDegraded(t, "open", open.ready(), url, "fails since")
@@ -349,56 +349,56 @@ func TestHookUnreachable(t *testing.T) {
 
 // TestHookBreaksOff: a hook that closes the connection at one question, as one that
 // panics does, has not failed for others, and lets nobody in.
-func TestHookBreaksOff(t *testing.T) {
+func TestHookAbortDoesNotFailOpen(t *testing.T) {
 	s := newHookServer(t, func(_ http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) })
-	h := theHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
+	h := startHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
 	for i := range 2 * hookFailures {
-		_, err := h.ask(t.Context(), question{Path: fmt.Sprint(i)})
-		wantVerdict(t, "a question that breaks the hook", err, proxy.AuthUnavailable)
+		_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
+		wantReason(t, "a question that breaks the hook", err, proxy.AuthUnavailable)
 	}
-	if n := s.asked.Load(); n != 2*hookFailures {
+	if n := s.requests.Load(); n != 2*hookFailures {
 		t.Errorf("hook was asked %d times, want %d", n, 2*hookFailures)
 	}
 }
 
 // TestHookGoes: a hook that has gone, and left connections behind, is down at once.
-func TestHookGoes(t *testing.T) {
-	s := newHookServer(t, hookSaying(http.StatusForbidden))
-	h := theHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
-	_, err := h.ask(t.Context(), question{Path: "a", User: "x"})
-	wantVerdict(t, "a hook that is there", err, proxy.Forbidden)
+func TestStoppedHookFailsOpen(t *testing.T) {
+	s := newHookServer(t, respondWith(http.StatusForbidden))
+	h := startHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
+	_, err := h.query(t.Context(), hookRequest{Path: "a", User: "x"})
+	wantReason(t, "a hook that is there", err, proxy.Forbidden)
 	s.Close()
-	_, err = h.ask(t.Context(), question{Path: "b", User: "x"})
-	wantVerdict(t, "one that has gone", err, "")
+	_, err = h.query(t.Context(), hookRequest{Path: "b", User: "x"})
+	wantReason(t, "one that has gone", err, "")
 }
 
 // TestHookSlow: with -admission.hook-open who has waited for the whole time-out comes in.
 func TestHookSlow(t *testing.T) {
 	s := newHookServer(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	h := theHook(t, s.URL, Options{HookOpen: true, HookTimeout: 50 * time.Millisecond}, zap.NewNop())
-	_, err := h.ask(t.Context(), question{Path: "a"})
-	wantVerdict(t, "a hook that hangs", err, "")
+	h := startHook(t, s.URL, Options{HookOpen: true, HookTimeout: 50 * time.Millisecond}, zap.NewNop())
+	_, err := h.query(t.Context(), hookRequest{Path: "a"})
+	wantReason(t, "a hook that hangs", err, "")
 }
 
 // BenchmarkHookKnown: a known question takes 2 µs at most.
-func BenchmarkHookKnown(b *testing.B) {
-	s := newHookServer(b, hookSaying(http.StatusOK))
-	h := theHook(b, s.URL, Options{}, zap.NewNop())
-	q := question{
+func BenchmarkHookCached(b *testing.B) {
+	s := newHookServer(b, respondWith(http.StatusOK))
+	h := startHook(b, s.URL, Options{}, zap.NewNop())
+	q := hookRequest{
 		IP: "2001:db8::1234", User: "ann", Password: "a password", Token: strings.Repeat("t", 100), Action: "read",
 		Path: "live/channel-1", Protocol: "hls", ID: "1", Query: "a=1&b=2", UserAgent: "Mozilla/5.0 (X11; Linux x86_64)",
 	}
-	if _, err := h.ask(b.Context(), q); err != nil {
+	if _, err := h.query(b.Context(), q); err != nil {
 		b.Fatal(err)
 	}
 	ctx := b.Context()
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := h.ask(ctx, q); err != nil {
+		if _, err := h.query(ctx, q); err != nil {
 			b.Fatal(err)
 		}
 	}
-	if s.asked.Load() != 1 {
-		b.Errorf("hook was asked %d times", s.asked.Load())
+	if s.requests.Load() != 1 {
+		b.Errorf("hook was asked %d times", s.requests.Load())
 	}
 }

@@ -20,22 +20,22 @@ import (
 )
 
 // timedHook is a hook in process, which answers what code says.
-type timedHook struct {
-	*hook
-	code  atomic.Int64 // 0: the connection breaks
-	asked atomic.Int64
-	logs  *observer.ObservedLogs
+type fakeClockHook struct {
+	*authHook
+	code     atomic.Int64 // 0: the connection breaks
+	requests atomic.Int64
+	logs     *observer.ObservedLogs
 }
 
-func inHookBubble(t *testing.T, o Options, header []string, f func(t *testing.T, h *timedHook)) {
+func withFakeClockHook(t *testing.T, o Options, header []string, f func(t *testing.T, h *fakeClockHook)) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.DebugLevel)
-		h := &timedHook{logs: logs}
-		h.hook = theHook(t, "https://me:hush@id.example/auth?key=hush", o, zap.New(core))
-		h.client = clientOf(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			h.asked.Add(1)
+		h := &fakeClockHook{logs: logs}
+		h.authHook = startHook(t, "https://me:hush@id.example/auth?key=hush", o, zap.New(core))
+		h.client = inProcessClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			h.requests.Add(1)
 			code := int(h.code.Load())
-			hookSaying(max(code, 200), header...)(w, r)
+			respondWith(max(code, 200), header...)(w, r)
 			body, err := io.ReadAll(r.Body)
 			fmt.Fprintf(w, "\xff you\nsaid %s, %v; %s", body, err, strings.Repeat("x", 300))
 		}))
@@ -62,107 +62,107 @@ func (b breakingTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 }
 
 // wantAsked asks a question, and checks how often the hook has been asked then.
-func (h *timedHook) wantAsked(t *testing.T, q question, want int64, reason proxy.Reason) {
+func (h *fakeClockHook) expectRequests(t *testing.T, q hookRequest, want int64, reason proxy.Reason) {
 	t.Helper()
-	_, err := h.ask(t.Context(), q)
-	wantVerdict(t, fmt.Sprintf("%+v", q), err, reason)
-	if n := h.asked.Load(); n != want {
+	_, err := h.query(t.Context(), q)
+	wantReason(t, fmt.Sprintf("%+v", q), err, reason)
+	if n := h.requests.Load(); n != want {
 		t.Errorf("%+v: hook was asked %d times by now, want %d", q, n, want)
 	}
 }
 
 // TestHookForgets a yes in 30 s and a no in 2 s.
-func TestHookForgets(t *testing.T) {
-	inHookBubble(t, Options{}, nil, func(t *testing.T, h *timedHook) {
-		q := question{Path: "a", User: "ann"}
+func TestHookResultsExpire(t *testing.T) {
+	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
+		q := hookRequest{Path: "a", User: "ann"}
 		h.code.Store(200)
-		h.wantAsked(t, q, 1, "")
+		h.expectRequests(t, q, 1, "")
 		h.code.Store(403)
-		time.Sleep(hookYes - time.Nanosecond)
-		h.wantAsked(t, q, 1, "")
+		time.Sleep(hookAllowTTL - time.Nanosecond)
+		h.expectRequests(t, q, 1, "")
 		time.Sleep(time.Nanosecond)
-		h.wantAsked(t, q, 2, proxy.Forbidden)
+		h.expectRequests(t, q, 2, proxy.Forbidden)
 		h.code.Store(200)
-		time.Sleep(hookNo - time.Nanosecond)
-		h.wantAsked(t, q, 2, proxy.Forbidden)
+		time.Sleep(hookDenyTTL - time.Nanosecond)
+		h.expectRequests(t, q, 2, proxy.Forbidden)
 		time.Sleep(time.Nanosecond)
-		h.wantAsked(t, q, 3, "")
+		h.expectRequests(t, q, 3, "")
 	})
 }
 
 func TestHookTTL(t *testing.T) {
 	f := func(header string, want time.Duration) {
 		t.Helper()
-		inHookBubble(t, Options{}, []string{"X-Admit-TTL", header}, func(t *testing.T, h *timedHook) {
-			q := question{Path: "a"}
+		withFakeClockHook(t, Options{}, []string{"X-Admit-TTL", header}, func(t *testing.T, h *fakeClockHook) {
+			q := hookRequest{Path: "a"}
 			h.code.Store(200)
-			h.wantAsked(t, q, 1, "")
+			h.expectRequests(t, q, 1, "")
 			if want > 0 {
 				time.Sleep(want - time.Nanosecond)
-				h.wantAsked(t, q, 1, "")
+				h.expectRequests(t, q, 1, "")
 				time.Sleep(time.Nanosecond)
 			}
-			h.wantAsked(t, q, 2, "")
+			h.expectRequests(t, q, 2, "")
 		})
 	}
 	f("5", 5*time.Second)
 	f("0", 0)
-	f("999999", hookMaxYes)
+	f("999999", hookMaxAllowTTL)
 }
 
 // TestHookBoundsWhatItKnows, and refusals do not push out those who are in.
-func TestHookBoundsWhatItKnows(t *testing.T) {
-	known := newHookAnswers()
+func TestHookCacheIsBounded(t *testing.T) {
+	known := newHookCache()
 	now := time.Now()
-	sum := func(i int) [32]byte { return (&question{Path: fmt.Sprint(i)}).sum() }
-	known.add(sum(-1), &hookAnswer{grant: &Grant{}, until: now.Add(1)})
-	for i := range 2 * maxHookAnswers {
-		known.add(sum(i), &hookAnswer{no: hookRefuses(401, &question{}).no, until: now.Add(1)})
+	sum := func(i int) [32]byte { return (&hookRequest{Path: fmt.Sprint(i)}).cacheKey() }
+	known.add(sum(-1), &hookResult{grant: &Grant{}, expires: now.Add(1)})
+	for i := range 2 * maxHookResults {
+		known.add(sum(i), &hookResult{refusal: hookDenial(401, &hookRequest{}).refusal, expires: now.Add(1)})
 	}
-	if n := known.no.Len(); n != maxHookAnswers {
-		t.Errorf("%d refusals remembered, want %d", n, maxHookAnswers)
+	if n := known.denied.Len(); n != maxHookResults {
+		t.Errorf("%d refusals remembered, want %d", n, maxHookResults)
 	}
 	if known.get(sum(-1), now) == nil {
 		t.Error("who is in was forgotten")
 	}
-	for i := range 2 * maxHookAnswers {
-		known.add(sum(i), &hookAnswer{grant: &Grant{}, until: now.Add(1)})
+	for i := range 2 * maxHookResults {
+		known.add(sum(i), &hookResult{grant: &Grant{}, expires: now.Add(1)})
 	}
-	if n := known.yes.Len() + known.no.Len(); n != maxHookAnswers {
-		t.Errorf("%d answers remembered, want %d", n, maxHookAnswers)
+	if n := known.allowed.Len() + known.denied.Len(); n != maxHookResults {
+		t.Errorf("%d answers remembered, want %d", n, maxHookResults)
 	}
 }
 
 // TestHookStumbles: a viewer whose questions make the hook fail is refused, with
 // -admission.hook-open, too; all others are asked about. Two are no more than one.
-func TestHookStumbles(t *testing.T) {
+func TestHookErrorsNeedSeveralClients(t *testing.T) {
 	f := func(clients int, open bool, down bool) {
 		t.Helper()
-		inHookBubble(t, Options{HookOpen: open}, nil, func(t *testing.T, h *timedHook) {
+		withFakeClockHook(t, Options{HookOpen: open}, nil, func(t *testing.T, h *fakeClockHook) {
 			h.code.Store(500)
 			want := proxy.AuthUnavailable
 			for n := range 20 {
 				if down && open && n == hookFailures-1 {
 					want = "" // from now on it is down
 				}
-				_, err := h.ask(t.Context(), question{Path: fmt.Sprint(n), from: proxytest.Addr(n % clients).Addr()})
-				wantVerdict(t, fmt.Sprintf("%d clients, open %v: question %d", clients, open, n), err, want)
+				_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n % clients).Addr()})
+				wantReason(t, fmt.Sprintf("%d clients, open %v: question %d", clients, open, n), err, want)
 			}
-			if asked := h.asked.Load(); down != (asked == hookFailures) || !down && asked != 20 {
+			if asked := h.requests.Load(); down != (asked == hookFailures) || !down && asked != 20 {
 				t.Errorf("%d clients: hook was asked %d times", clients, asked)
 			}
-			if err := h.ready(); unready(err) != (down && !open) {
+			if err := h.ready(); isUnready(err) != (down && !open) {
 				t.Errorf("%d clients, open %v: ready() = %v", clients, open, err)
 			}
 			h.code.Store(403)
-			_, err := h.ask(t.Context(), question{Path: "a", User: "ann", from: proxytest.Addr(9).Addr()})
+			_, err := h.query(t.Context(), hookRequest{Path: "a", User: "ann", clientAddr: proxytest.Addr(9).Addr()})
 			switch {
 			case !down:
-				wantVerdict(t, "somebody else", err, proxy.Forbidden)
+				wantReason(t, "somebody else", err, proxy.Forbidden)
 			case open:
-				wantVerdict(t, "somebody else", err, "")
+				wantReason(t, "somebody else", err, "")
 			default:
-				wantVerdict(t, "somebody else", err, proxy.AuthUnavailable)
+				wantReason(t, "somebody else", err, proxy.AuthUnavailable)
 			}
 		})
 	}
@@ -175,71 +175,71 @@ func TestHookStumbles(t *testing.T) {
 }
 
 // TestHookStumblesOften: failures that others' answers interrupt are no row.
-func TestHookStumblesOften(t *testing.T) {
-	inHookBubble(t, Options{HookOpen: true}, nil, func(t *testing.T, h *timedHook) {
+func TestHookSuccessResetsFailures(t *testing.T) {
+	withFakeClockHook(t, Options{HookOpen: true}, nil, func(t *testing.T, h *fakeClockHook) {
 		for n := range 20 {
 			want := proxy.AuthUnavailable
 			if h.code.Store(500); n%3 == 2 {
 				h.code.Store(200)
 				want = ""
 			}
-			h.wantAsked(t, question{Path: fmt.Sprint(n), from: proxytest.Addr(n).Addr()}, int64(n+1), want)
+			h.expectRequests(t, hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n).Addr()}, int64(n+1), want)
 		}
 	})
 }
 
 // TestHookPlaces: who finds no place comes in only if the hook is down. Who waits
 // for one has the whole time for his answer after that.
-func TestHookPlaces(t *testing.T) {
-	inHookBubble(t, Options{HookOpen: true, HookTimeout: time.Second}, nil, func(t *testing.T, h *timedHook) {
+func TestHookQueueTimeout(t *testing.T) {
+	withFakeClockHook(t, Options{HookOpen: true, HookTimeout: time.Second}, nil, func(t *testing.T, h *fakeClockHook) {
 		h.code.Store(200)
-		for range hookPlaces {
-			h.places <- struct{}{}
+		for range maxHookConcurrency {
+			h.inFlight <- struct{}{}
 		}
-		h.wantAsked(t, question{Path: "a"}, 0, proxy.AuthUnavailable)
-		go func() { time.Sleep(h.timeout - 1); <-h.places }()
-		h.wantAsked(t, question{Path: "b"}, 1, "")
+		h.expectRequests(t, hookRequest{Path: "a"}, 0, proxy.AuthUnavailable)
+		go func() { time.Sleep(h.timeout - 1); <-h.inFlight }()
+		h.expectRequests(t, hookRequest{Path: "b"}, 1, "")
 		for range hookFailures {
-			h.health.was(errUnanswered, netip.Addr{}, time.Now().Add(h.timeout))
+			h.health.record(errUnreachable, netip.Addr{}, time.Now().Add(h.timeout))
 		}
-		h.places <- struct{}{}
-		h.wantAsked(t, question{Path: "c"}, 1, "")
-		for range hookPlaces {
-			<-h.places
+		h.inFlight <- struct{}{}
+		h.expectRequests(t, hookRequest{Path: "c"}, 1, "")
+		for range maxHookConcurrency {
+			<-h.inFlight
 		}
 	})
 }
 
 // TestHookFails: after five failures in a row nobody is asked for two seconds,
 // then one is; the log has one line when it begins and one when it is over.
-func TestHookFails(t *testing.T) {
-	inHookBubble(t, Options{}, nil, func(t *testing.T, h *timedHook) {
+func TestHookBreakerOpensAndRecovers(t *testing.T) {
+	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		n := 0
 		ask := func(times int, want int64, reason proxy.Reason) {
 			t.Helper()
 			for range times {
 				n++
-				_, err := h.ask(t.Context(), question{Path: fmt.Sprint(n), from: proxytest.Addr(n).Addr()})
-				wantVerdict(t, fmt.Sprint("question ", n), err, reason)
+				_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n).Addr()})
+				wantReason(t, fmt.Sprint("question ", n), err, reason)
 			}
-			if got := h.asked.Load(); got != want {
+			if got := h.requests.Load(); got != want {
 				t.Errorf("hook was asked %d times by now, want %d", got, want)
 			}
 		}
 		h.code.Store(500)
 		ask(4, 4, proxy.AuthUnavailable)
-		if err := h.ready(); unready(err) {
+		if err := h.ready(); isUnready(err) {
 			t.Errorf("after 4 failures: ready() = %v", err)
 		}
 		ask(100, 5, proxy.AuthUnavailable)
-		if !unready(h.ready()) {
+		if !isUnready(h.ready()) {
 			t.Error("ready after 5 failures")
 		}
-		time.Sleep(hookPause - time.Nanosecond)
+		time.Sleep(hookProbeInterval - time.Nanosecond)
 		ask(100, 5, proxy.AuthUnavailable)
 		time.Sleep(time.Nanosecond)
 		ask(100, 6, proxy.AuthUnavailable)
-		time.Sleep(hookPause)
+		time.Sleep(hookProbeInterval)
 		h.code.Store(200)
 		ask(100, 106, "")
 		if err := h.ready(); err != nil {
@@ -253,11 +253,11 @@ func TestHookFails(t *testing.T) {
 
 // TestHookFlaps: failures that come and go make at most a line a minute of each
 // kind, and one that lasts is always told.
-func TestHookFlaps(t *testing.T) {
-	inHookBubble(t, Options{}, nil, func(t *testing.T, h *timedHook) {
+func TestHookWarningsAreRateLimited(t *testing.T) {
+	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		for i := range 100 {
 			h.code.Store(int64(i % 2 * 200))
-			_, _ = h.ask(t.Context(), question{Path: fmt.Sprint(i)})
+			_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
 			time.Sleep(100 * time.Millisecond)
 		}
 		if got := h.logs.FilterMessage("the hook fails").Len(); got != 1 {
@@ -265,7 +265,7 @@ func TestHookFlaps(t *testing.T) {
 		}
 		h.code.Store(0)
 		for i := range 100 {
-			_, _ = h.ask(t.Context(), question{Path: fmt.Sprint("x", i)})
+			_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint("x", i)})
 			time.Sleep(time.Second)
 		}
 		if got := h.logs.FilterMessage("the hook fails").Len(); got != 2 {
@@ -277,16 +277,16 @@ func TestHookFlaps(t *testing.T) {
 // TestHookReadyAgain: without viewers nobody finds out that the hook is back, and
 // viewers may come only to those who are ready.
 func TestHookReadyAgain(t *testing.T) {
-	inHookBubble(t, Options{}, nil, func(t *testing.T, h *timedHook) {
+	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		for i := range hookFailures {
-			_, _ = h.ask(t.Context(), question{Path: fmt.Sprint(i)})
+			_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
 		}
-		time.Sleep(hookUnready - time.Nanosecond)
-		if !unready(h.ready()) {
+		time.Sleep(hookUnreadyTTL - time.Nanosecond)
+		if !isUnready(h.ready()) {
 			t.Error("ready while the hook fails")
 		}
 		time.Sleep(time.Nanosecond)
-		if err := h.ready(); unready(err) {
+		if err := h.ready(); isUnready(err) {
 			t.Errorf("ready() = %v", err)
 		}
 	})
@@ -294,15 +294,15 @@ func TestHookReadyAgain(t *testing.T) {
 
 // TestHookTriesOne: when the pause is over, one question is asked and not all
 // that are waiting.
-func TestHookTriesOne(t *testing.T) {
-	h := hookHealth{log: zap.NewNop()}
+func TestHookBreakerSendsOneProbe(t *testing.T) {
+	h := hookBreaker{log: zap.NewNop()}
 	now := time.Now()
 	for range hookFailures {
-		h.was(errUnanswered, netip.Addr{}, now)
+		h.record(errUnreachable, netip.Addr{}, now)
 	}
 	asked := 0
 	for range 100 {
-		if h.mayAsk(now.Add(hookPause)) {
+		if h.allowRequest(now.Add(hookProbeInterval)) {
 			asked++
 		}
 	}
@@ -313,43 +313,43 @@ func TestHookTriesOne(t *testing.T) {
 
 // TestHookSays: of what a hook says with a no, the log has a line, without what
 // the viewer showed.
-func TestHookSays(t *testing.T) {
-	inHookBubble(t, Options{}, nil, func(t *testing.T, h *timedHook) {
+func TestHookDenialIsLogged(t *testing.T) {
+	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		h.code.Store(403)
-		h.wantAsked(t, question{User: "ann", Password: "hush \"x\"", Query: "a=1&key=hu%20sh", Path: "a"}, 1, proxy.Forbidden)
-		said := h.logs.FilterMessage("the hook says no").All()
-		if len(said) != 1 || said[0].Level != zap.DebugLevel {
-			t.Fatalf("log = %v", said)
+		h.expectRequests(t, hookRequest{User: "ann", Password: "hush \"x\"", Query: "a=1&key=hu%20sh", Path: "a"}, 1, proxy.Forbidden)
+		respBody := h.logs.FilterMessage("the hook says no").All()
+		if len(respBody) != 1 || respBody[0].Level != zap.DebugLevel {
+			t.Fatalf("log = %v", respBody)
 		}
-		body, _ := said[0].ContextMap()["body"].(string)
-		if !strings.HasPrefix(body, ` yousaid {"ip":"","user":"ann","password":"…","token":"…"`) || len(body) > hookSays {
+		body, _ := respBody[0].ContextMap()["body"].(string)
+		if !strings.HasPrefix(body, ` yousaid {"ip":"","user":"ann","password":"…","token":"…"`) || len(body) > maxLoggedHookBody {
 			t.Errorf("log has %q", body)
 		}
 	})
 }
 
 func TestHookRedact(t *testing.T) {
-	f := func(q question, said, want string) {
+	f := func(q hookRequest, respBody, want string) {
 		t.Helper()
-		if got := q.redact([]byte(said)); got != want {
-			t.Errorf("redact(%q) for %+v = %q, want %q", said, q, got, want)
+		if got := q.redact([]byte(respBody)); got != want {
+			t.Errorf("redact(%q) for %+v = %q, want %q", respBody, q, got, want)
 		}
 	}
-	f(question{}, "no such user\n", "no such user")
-	f(question{Password: "hush"}, "hush hu\x00sh", "… …")
-	f(question{Password: "hu\x01sh"}, `hu\u0001sh`, "…")
-	f(question{Password: "hu", Token: "hush"}, "hush hu", "… …")
-	f(question{Token: "hush"}, strings.Repeat("x", hookSays-2)+"hush", strings.Repeat("x", hookSays-2))
-	f(question{Query: "a&k=hu%20sh"}, "hu%20sh hu sh", "… …")
-	f(question{Token: strings.Repeat("h", maxJWT)}, strings.Repeat("h", maxHookBody), "")
+	f(hookRequest{}, "no such user\n", "no such user")
+	f(hookRequest{Password: "hush"}, "hush hu\x00sh", "… …")
+	f(hookRequest{Password: "hu\x01sh"}, `hu\u0001sh`, "…")
+	f(hookRequest{Password: "hu", Token: "hush"}, "hush hu", "… …")
+	f(hookRequest{Token: "hush"}, strings.Repeat("x", maxLoggedHookBody-2)+"hush", strings.Repeat("x", maxLoggedHookBody-2))
+	f(hookRequest{Query: "a&k=hu%20sh"}, "hu%20sh hu sh", "… …")
+	f(hookRequest{Token: strings.Repeat("h", maxJWT)}, strings.Repeat("h", maxHookBody), "")
 }
 
 func FuzzHookRedact(f *testing.F) {
 	f.Add("hush", "hu%20sh", "you said hu\x00sh")
-	f.Fuzz(func(t *testing.T, password, query, said string) {
-		q := question{Password: password, Query: "k=" + query}
-		got := q.redact([]byte(said))
-		if len(got) > hookSays {
+	f.Fuzz(func(t *testing.T, password, query, respBody string) {
+		q := hookRequest{Password: password, Query: "k=" + query}
+		got := q.redact([]byte(respBody))
+		if len(got) > maxLoggedHookBody {
 			t.Fatalf("%d bytes", len(got))
 		}
 		if len(password) > 3 && strings.Contains(got, password) {
@@ -361,20 +361,20 @@ func FuzzHookRedact(f *testing.F) {
 func TestHookDegraded(t *testing.T) {
 	f := func(open bool) {
 		t.Helper()
-		inHookBubble(t, Options{HookOpen: open}, nil, func(t *testing.T, h *timedHook) {
+		withFakeClockHook(t, Options{HookOpen: open}, nil, func(t *testing.T, h *fakeClockHook) {
 			for n := range hookFailures {
-				_, _ = h.ask(t.Context(), question{Path: fmt.Sprint(n), from: proxytest.Addr(n).Addr()})
+				_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n).Addr()})
 				if n < hookFailures-1 || open {
 					proxytest.WantDegraded(t, fmt.Sprint(n+1, " failures"), h.ready(), "since")
 				}
 			}
-			if got := unready(h.ready()); got == open {
+			if got := isUnready(h.ready()); got == open {
 				t.Errorf("open %v: unready %v when it is down", open, got)
 			}
 			time.Sleep(time.Hour)
 			proxytest.WantDegraded(t, "an hour later", h.ready(), "since")
 			h.code.Store(http.StatusForbidden)
-			_, _ = h.ask(t.Context(), question{Path: "a"})
+			_, _ = h.query(t.Context(), hookRequest{Path: "a"})
 			if err := h.ready(); err != nil {
 				t.Errorf("it answers again: %v", err)
 			}

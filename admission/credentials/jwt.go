@@ -24,19 +24,19 @@ const jwtLeeway = 30 * time.Second
 // A jwtSource verifies JSON Web Tokens (RFC 7519). The keys come from a URL or
 // from a file, one of the two; when they cannot be read again the last ones go
 // on, so that a key is withdrawn only by those who can be reached.
-type jwtSource struct {
-	options []jwt.ParserOption // all but the time
-	paths   bool               // tokens must say what may be watched
+type jwtVerifier struct {
+	options      []jwt.ParserOption // all but the time
+	requirePaths bool               // tokens must say what may be watched
 
 	file   *reload.File[jwtKeys]
-	remote *jwks
+	remote *jwksFetcher
 
 	changed func() // called when there are other keys; to be set before run; nil for nobody
 }
 
 // newJWT reads a file of keys; those of a URL are fetched by run. It is nil if no
 // keys are configured.
-func newJWT(o *Options, log *zap.Logger) (*jwtSource, error) {
+func newJWTVerifier(o *Options, log *zap.Logger) (*jwtVerifier, error) {
 	if o.JWT == "" {
 		return nil, nil
 	}
@@ -44,9 +44,9 @@ func newJWT(o *Options, log *zap.Logger) (*jwtSource, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &jwtSource{options: jwtOptions(o, algorithms), paths: o.JWTPaths == "required"}
+	j := &jwtVerifier{options: jwtOptions(o, algorithms), requirePaths: o.JWTPaths == "required"}
 	if isURL(o.JWT) {
-		j.remote, err = newJWKS(o.JWT, algorithms, log)
+		j.remote, err = newJWKSFetcher(o.JWT, algorithms, log)
 	} else {
 		j.file, err = reload.Open("admission.jwt", o.JWT, jwtFileParser(algorithms), log)
 	}
@@ -54,9 +54,9 @@ func newJWT(o *Options, log *zap.Logger) (*jwtSource, error) {
 		return nil, err
 	}
 	if j.file != nil {
-		j.file.Changed = j.tell
+		j.file.Changed = j.notifyChanged
 	} else {
-		j.remote.changed = j.tell
+		j.remote.changed = j.notifyChanged
 	}
 	return j, nil
 }
@@ -113,14 +113,14 @@ func (o *Options) Open() (what []string) {
 	return what
 }
 
-func (j *jwtSource) tell() {
+func (j *jwtVerifier) notifyChanged() {
 	if j.changed != nil {
 		j.changed()
 	}
 }
 
 // run keeps the keys fresh until ctx is done.
-func (j *jwtSource) run(ctx context.Context) {
+func (j *jwtVerifier) run(ctx context.Context) {
 	if j == nil {
 		return
 	}
@@ -130,18 +130,18 @@ func (j *jwtSource) run(ctx context.Context) {
 
 // ready is nil if there are keys to verify with, and a file that they are from can
 // still be read.
-func (j *jwtSource) ready() error {
+func (j *jwtVerifier) ready() error {
 	switch {
 	case j == nil:
 		return nil
 	case j.keys() == nil:
-		return j.remote.why()
+		return j.remote.lastError()
 	}
 	return j.file.Ready()
 }
 
 // keys are nil as long as they have not been fetched.
-func (j *jwtSource) keys() jwtKeys {
+func (j *jwtVerifier) keys() jwtKeys {
 	if j.file != nil {
 		return j.file.Get()
 	}
@@ -153,18 +153,18 @@ func (j *jwtSource) keys() jwtKeys {
 // lately. Its errors are *proxy.Refusal, and hold nothing of the token:
 // Forbidden for one whose time is not now, NoVerdict as long as no keys could be
 // fetched, and else Unauthorized.
-func (j *jwtSource) verify(token string, now time.Time) (*Grant, error) {
+func (j *jwtVerifier) verify(token string, now time.Time) (*Grant, error) {
 	if len(token) > maxJWT {
 		return nil, refuse(proxy.Unauthorized, "JSON Web Token longer than 4096 bytes")
 	}
 	c, err := j.parse(token, now)
-	if errors.Is(err, errJWTKeyUnknown) && j.remote.renewed() {
+	if errors.Is(err, errJWTKeyUnknown) && j.remote.refresh() {
 		c, err = j.parse(token, now)
 	}
 	if err != nil {
 		return nil, jwtRefusal(err)
 	}
-	if j.paths && !c.names() {
+	if j.requirePaths && !c.hasPathClaim() {
 		return nil, refuse(proxy.Forbidden, "JSON Web Token without any of path, paths, mediamtx_permissions")
 	}
 	g, err := c.grant(token)
@@ -174,7 +174,7 @@ func (j *jwtSource) verify(token string, now time.Time) (*Grant, error) {
 	return g, nil
 }
 
-func (j *jwtSource) parse(token string, now time.Time) (*jwtClaims, error) {
+func (j *jwtVerifier) parse(token string, now time.Time) (*jwtClaims, error) {
 	keys := j.keys()
 	if keys == nil {
 		return nil, errJWTNoKeys

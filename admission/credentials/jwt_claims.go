@@ -31,7 +31,7 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 	if c.MaxSessions < 0 {
 		return nil, errors.New("max_sessions is negative")
 	}
-	from, err := c.from()
+	from, err := c.clientPrefix()
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 	}
 	g := &Grant{
 		Subject: c.Subject, class: c.Class, Max: c.MaxSessions,
-		from: from, Until: c.ExpiresAt.Time, Token: token, Path: "/",
+		clientPrefix: from, Until: c.ExpiresAt.Time, Token: token, Path: "/",
 	}
 	if prefixes != nil {
 		g.scope = prefixes
@@ -56,7 +56,9 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 }
 
 // names reports whether a token says what may be watched.
-func (c *jwtClaims) names() bool { return c.Path != nil || c.Paths != nil || c.Permissions != nil }
+func (c *jwtClaims) hasPathClaim() bool {
+	return c.Path != nil || c.Paths != nil || c.Permissions != nil
+}
 
 // prefixes are nil if there is no claim of that kind.
 func (c *jwtClaims) prefixes() (Under, error) {
@@ -86,7 +88,7 @@ func (c *jwtClaims) prefixes() (Under, error) {
 }
 
 // from is the address, or the prefix of addresses, that the token may come from.
-func (c *jwtClaims) from() (netip.Prefix, error) {
+func (c *jwtClaims) clientPrefix() (netip.Prefix, error) {
 	text := c.Confirm.IP
 	switch {
 	case text == "":

@@ -23,7 +23,7 @@ func claimsOf(t testing.TB, text string) *jwtClaims {
 }
 
 // opens reports whether a grant is good for a path with its query.
-func opens(g *Grant, protocol, target string) bool {
+func isAuthorized(g *Grant, protocol, target string) bool {
 	path, query, _ := strings.Cut(target, "?")
 	return g.Admits(&proxy.Viewer{Protocol: protocol, Path: path, Query: query}, time.Time{}) == nil
 }
@@ -36,7 +36,7 @@ func TestJWTPaths(t *testing.T) {
 			t.Errorf("%s: %v", claims, err)
 			return
 		}
-		if got := opens(g, "http", path); got != want {
+		if got := isAuthorized(g, "http", path); got != want {
 			t.Errorf("%s allows %s: %v, want %v", claims, path, got, want)
 		}
 	}
@@ -67,7 +67,7 @@ func TestJWTPermissions(t *testing.T) {
 			t.Errorf("%s: %v", claim, err)
 			return
 		}
-		if got := opens(g, "http", path); got != want {
+		if got := isAuthorized(g, "http", path); got != want {
 			t.Errorf("%s allows %s: %v, want %v", claim, path, got, want)
 		}
 	}
@@ -113,7 +113,7 @@ func TestJWTPlayback(t *testing.T) {
 		}
 		path, query, _ := strings.Cut(target, "?")
 		got := no
-		if opens(g, protocol, target) {
+		if isAuthorized(g, protocol, target) {
 			got = yes
 			if _, only := g.permissions.allow(&proxy.Viewer{Protocol: protocol, Path: path, Query: query}); only {
 				got = recorded
@@ -175,7 +175,7 @@ func TestJWTAddress(t *testing.T) {
 		g, err := claimsOf(t, claims).grant("")
 		if err != nil {
 			t.Errorf("%s: %v", claims, err)
-		} else if got := g.from.String(); got != want {
+		} else if got := g.clientPrefix.String(); got != want {
 			t.Errorf("%s is for %s, want %s", claims, got, want)
 		}
 	}

@@ -106,13 +106,13 @@ func signedJWT(t testing.TB, m jwt.SigningMethod, key any, id string, c jwt.Clai
 }
 
 // fileJWT verifies with the keys in a file.
-func fileJWT(t testing.TB, text []byte, o Options) *jwtSource {
+func fileJWT(t testing.TB, text []byte, o Options) *jwtVerifier {
 	t.Helper()
 	o.JWT = proxytest.File(t, "keys", text)
 	if o.JWTAlgorithms == "" {
 		o.JWTAlgorithms = "RS256,ES256,EdDSA"
 	}
-	j, err := newJWT(&o, zap.NewNop())
+	j, err := newJWTVerifier(&o, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func fileJWT(t testing.TB, text []byte, o Options) *jwtSource {
 }
 
 // wantVerdict checks the reason of an error; "" wants none.
-func wantVerdict(t testing.TB, what string, err error, want proxy.Reason) {
+func wantReason(t testing.TB, what string, err error, want proxy.Reason) {
 	t.Helper()
 	if err == nil {
 		if want != "" {
@@ -142,14 +142,14 @@ func wantVerdict(t testing.TB, what string, err error, want proxy.Reason) {
 
 // keyServer serves a JWKS that can be changed, and counts how often it is asked.
 type keyServer struct {
-	text  atomic.Pointer[[]byte] // nil: 500
-	asked atomic.Int64
+	text     atomic.Pointer[[]byte] // nil: 500
+	requests atomic.Int64
 }
 
 func (s *keyServer) set(text []byte) { s.text.Store(&text) }
 
 func (s *keyServer) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	s.asked.Add(1)
+	s.requests.Add(1)
 	if text := s.text.Load(); text != nil {
 		_, _ = w.Write(*text)
 		return

@@ -20,17 +20,17 @@ import (
 
 const (
 	// jwksEvery is how often keys are fetched, jwksTimeout how long that may take.
-	jwksEvery   = 5 * time.Minute
-	jwksTimeout = 10 * time.Second
+	jwksInterval = 5 * time.Minute
+	jwksTimeout  = 10 * time.Second
 	// jwksRetryMin and jwksRetryMax bound the pause after a fetch that failed; it
 	// doubles from one to the next.
 	jwksRetryMin = time.Second
 	jwksRetryMax = time.Minute
 	// jwksUnknownEvery is the least time between the beginnings of two fetches when
 	// tokens name keys that are not known: anybody can make up such a token.
-	jwksUnknownEvery = 10 * time.Second
+	jwksMinInterval = 10 * time.Second
 	// jwksPatience is how long such a token waits for the fetch.
-	jwksPatience = 2 * time.Second
+	jwksWaitTimeout = 2 * time.Second
 	// jwksRetryAfter is told to viewers who come before there are keys.
 	jwksRetryAfter = 5 * time.Second
 
@@ -39,14 +39,14 @@ const (
 
 // A jwks are keys that are fetched from a URL. The last good ones go on while
 // that fails.
-type jwks struct {
+type jwksFetcher struct {
 	url     *url.URL
 	client  *http.Client
 	log     *zap.Logger
 	changed func()
 
 	keys  atomic.Pointer[jwtKeys]
-	asked chan struct{} // a token with an unknown key wakes run up
+	wake  chan struct{} // a token with an unknown key wakes run up
 	ended chan struct{} // closed when run has
 
 	mu    sync.Mutex
@@ -57,7 +57,7 @@ type jwks struct {
 	text []byte // of the last good fetch; for the goroutine of run
 }
 
-func newJWKS(text string, algorithms []string, log *zap.Logger) (*jwks, error) {
+func newJWKSFetcher(text string, algorithms []string, log *zap.Logger) (*jwksFetcher, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" {
 		return nil, errors.New("-admission.jwt: not a URL with a host") // err would show credentials
@@ -71,11 +71,11 @@ func newJWKS(text string, algorithms []string, log *zap.Logger) (*jwks, error) {
 		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}, // it is used too rarely
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	return &jwks{url: u, client: client, log: log, asked: make(chan struct{}, 1), ended: make(chan struct{})}, nil
+	return &jwksFetcher{url: u, client: client, log: log, wake: make(chan struct{}, 1), ended: make(chan struct{})}, nil
 }
 
 // get is nil before the first keys.
-func (s *jwks) get() jwtKeys {
+func (s *jwksFetcher) get() jwtKeys {
 	if keys := s.keys.Load(); keys != nil {
 		return *keys
 	}
@@ -83,7 +83,7 @@ func (s *jwks) get() jwtKeys {
 }
 
 // why says why there are no keys.
-func (s *jwks) why() error {
+func (s *jwksFetcher) lastError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil {
@@ -93,7 +93,7 @@ func (s *jwks) why() error {
 }
 
 // run fetches keys until ctx is done. A nil jwks is one that is not configured.
-func (s *jwks) run(ctx context.Context) {
+func (s *jwksFetcher) run(ctx context.Context) {
 	if s == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func (s *jwks) run(ctx context.Context) {
 		s.begin()
 		err := s.fetch(ctx)
 		s.end(ctx, err)
-		pause := jwksEvery
+		pause := jwksInterval
 		if err != nil {
 			pause, retry = retry, min(2*retry, jwksRetryMax)
 		} else {
@@ -112,18 +112,18 @@ func (s *jwks) run(ctx context.Context) {
 	}
 }
 
-func (s *jwks) sleep(ctx context.Context, d time.Duration) {
+func (s *jwksFetcher) sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-ctx.Done():
-	case <-s.asked:
+	case <-s.wake:
 	case <-t.C:
 	}
 }
 
 // begin makes the fetch that is about to begin the one that everybody waits for.
-func (s *jwks) begin() {
+func (s *jwksFetcher) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.began = time.Now()
@@ -131,12 +131,12 @@ func (s *jwks) begin() {
 		s.done = make(chan struct{})
 	}
 	select {
-	case <-s.asked: // the timer was quicker
+	case <-s.wake: // the timer was quicker
 	default:
 	}
 }
 
-func (s *jwks) end(ctx context.Context, err error) {
+func (s *jwksFetcher) end(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return // those who wait see that run ends
 	}
@@ -156,35 +156,35 @@ func (s *jwks) end(ctx context.Context, err error) {
 
 // renewed waits for a fetch, and reports whether one has ended. None is begun if
 // the last began less than jwksUnknownEvery ago.
-func (s *jwks) renewed() bool {
+func (s *jwksFetcher) refresh() bool {
 	if s == nil {
 		return false
 	}
-	done := s.ask()
+	done := s.requestFetch()
 	if done == nil {
 		return false
 	}
-	patience := time.NewTimer(jwksPatience)
-	defer patience.Stop()
+	timer := time.NewTimer(jwksWaitTimeout)
+	defer timer.Stop()
 	select {
 	case <-done:
 		return true
 	case <-s.ended:
-	case <-patience.C:
+	case <-timer.C:
 	}
 	return false
 }
 
-func (s *jwks) ask() <-chan struct{} {
+func (s *jwksFetcher) requestFetch() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.done == nil {
-		if time.Since(s.began) < jwksUnknownEvery {
+		if time.Since(s.began) < jwksMinInterval {
 			return nil
 		}
 		s.done = make(chan struct{})
 		select {
-		case s.asked <- struct{}{}:
+		case s.wake <- struct{}{}:
 		default:
 		}
 	}
@@ -192,7 +192,7 @@ func (s *jwks) ask() <-chan struct{} {
 }
 
 // fetch asks for the keys. What it returns has no credentials in it.
-func (s *jwks) fetch(ctx context.Context) (err error) {
+func (s *jwksFetcher) fetch(ctx context.Context) (err error) {
 	defer proxy.Recover(s.log, proxy.ScopeAuth, func(e error) { err = e })
 	ctx, cancel := context.WithTimeout(ctx, jwksTimeout)
 	defer cancel()
@@ -216,7 +216,7 @@ func (s *jwks) fetch(ctx context.Context) (err error) {
 	return nil
 }
 
-func (s *jwks) download(ctx context.Context) ([]byte, error) {
+func (s *jwksFetcher) download(ctx context.Context) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url.String(), nil)
 	if err != nil {
 		return nil, err

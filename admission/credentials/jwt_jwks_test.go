@@ -28,12 +28,12 @@ func TestJWTFromURL(t *testing.T) {
 	s.set(threeKeys(t))
 	server := httptest.NewServer(&s)
 	defer server.Close()
-	j, err := newJWT(&Options{JWT: server.URL + "/keys", JWTAlgorithms: "RS256,ES256,EdDSA"}, proxytest.Logger(t))
+	j, err := newJWTVerifier(&Options{JWT: server.URL + "/keys", JWTAlgorithms: "RS256,ES256,EdDSA"}, proxytest.Logger(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = j.verify(signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil)), jwtNow)
-	wantVerdict(t, "before the first fetch", err, proxy.AuthUnavailable)
+	wantReason(t, "before the first fetch", err, proxy.AuthUnavailable)
 	if j.ready() == nil {
 		t.Error("ready before the first fetch")
 	}
@@ -42,7 +42,7 @@ func TestJWTFromURL(t *testing.T) {
 	f := func(what, token string, want proxy.Reason) {
 		t.Helper()
 		_, err := j.verify(token, jwtNow)
-		wantVerdict(t, what, err, want)
+		wantReason(t, what, err, want)
 	}
 	f("RS256", signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[0], "r", goodClaims(nil)), "")
 	f("ES256", signedJWT(t, jwt.SigningMethodES256, ecKey(), "e", goodClaims(nil)), "")
@@ -50,19 +50,19 @@ func TestJWTFromURL(t *testing.T) {
 	f("another key", signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[1], "r", goodClaims(nil)), proxy.Unauthorized)
 	f("none", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "r", goodClaims(nil)), proxy.Unauthorized)
 	f("a public key as a secret", signedJWT(t, jwt.SigningMethodHS256, publicPEM(t, rsaKeys()[0]), "r", goodClaims(nil)), proxy.Unauthorized)
-	if n := s.asked.Load(); n != 1 {
+	if n := s.requests.Load(); n != 1 {
 		t.Errorf("the server was asked %d times, want 1", n)
 	}
 }
 
 // clientOf is a client that asks a handler in process, for tests with timers.
-func clientOf(h http.Handler) *http.Client {
-	return &http.Client{Transport: handledBy{h}}
+func inProcessClient(h http.Handler) *http.Client {
+	return &http.Client{Transport: handlerTransport{h}}
 }
 
-type handledBy struct{ http.Handler }
+type handlerTransport struct{ http.Handler }
 
-func (h handledBy) RoundTrip(req *http.Request) (*http.Response, error) {
+func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := req.Context().Err(); err != nil {
 		return nil, err
 	}
@@ -72,16 +72,16 @@ func (h handledBy) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // inJWKSBubble runs f in a synctest bubble, with keys that are fetched from s.
-func inJWKSBubble(t *testing.T, s *keyServer, f func(t *testing.T, j *jwtSource)) *observer.ObservedLogs {
+func withFakeClockJWKS(t *testing.T, s *keyServer, f func(t *testing.T, j *jwtVerifier)) *observer.ObservedLogs {
 	rsaKeys() // not in a bubble: they are for all tests
 	ecKey()
 	core, logs := observer.New(zap.DebugLevel)
 	synctest.Test(t, func(t *testing.T) {
-		j, err := newJWT(&Options{JWT: "https://me:hush@id.example/keys?hush", JWTAlgorithms: "RS256,ES256,EdDSA"}, zap.New(core))
+		j, err := newJWTVerifier(&Options{JWT: "https://me:hush@id.example/keys?hush", JWTAlgorithms: "RS256,ES256,EdDSA"}, zap.New(core))
 		if err != nil {
 			t.Fatal(err)
 		}
-		j.remote.client = clientOf(s)
+		j.remote.client = inProcessClient(s)
 		proxytest.Go(t, j.run)
 		synctest.Wait()
 		f(t, j)
@@ -99,21 +99,21 @@ func inJWKSBubble(t *testing.T, s *keyServer, f func(t *testing.T, j *jwtSource)
 func TestJWKSDownAtStart(t *testing.T) {
 	var s keyServer
 	token := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil))
-	logs := inJWKSBubble(t, &s, func(t *testing.T, j *jwtSource) {
+	logs := withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		_, err := j.verify(token, jwtNow)
-		wantVerdict(t, "down", err, proxy.AuthUnavailable)
+		wantReason(t, "down", err, proxy.AuthUnavailable)
 		if err := j.ready(); err == nil || !strings.Contains(err.Error(), "answers 500") || strings.Contains(err.Error(), "hush") {
 			t.Errorf("ready() = %v, want why not", err)
 		}
 		time.Sleep(10 * time.Minute)
-		if n := s.asked.Load(); n < 10 || n > 20 {
+		if n := s.requests.Load(); n < 10 || n > 20 {
 			t.Errorf("asked %d times in ten minutes", n)
 		}
 		s.set(threeKeys(t))
 		time.Sleep(jwksRetryMax)
 		synctest.Wait()
 		_, err = j.verify(token, jwtNow)
-		wantVerdict(t, "up again", err, "")
+		wantReason(t, "up again", err, "")
 		if err := j.ready(); err != nil {
 			t.Errorf("ready() = %v", err)
 		}
@@ -127,22 +127,22 @@ func TestJWKSDownAtStart(t *testing.T) {
 }
 
 // TestJWKSLastGoodGoesOn when the server fails, or sends nonsense.
-func TestJWKSLastGoodGoesOn(t *testing.T) {
+func TestJWKSKeepsLastGoodKeys(t *testing.T) {
 	var s keyServer
 	s.set(threeKeys(t))
 	token := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil))
-	inJWKSBubble(t, &s, func(t *testing.T, j *jwtSource) {
+	withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		for _, bad := range [][]byte{nil, []byte("{}"), bytes.Repeat([]byte(" "), maxJWKS+1)} {
 			if s.set(bad); bad == nil {
 				s.text.Store(nil)
 			}
-			asked := s.asked.Load()
-			time.Sleep(2 * jwksEvery)
-			if s.asked.Load() == asked {
+			asked := s.requests.Load()
+			time.Sleep(2 * jwksInterval)
+			if s.requests.Load() == asked {
 				t.Error("not asked in ten minutes")
 			}
 			_, err := j.verify(token, jwtNow)
-			wantVerdict(t, "down", err, "")
+			wantReason(t, "down", err, "")
 		}
 		if err := j.ready(); err != nil {
 			t.Errorf("ready() = %v", err)
@@ -157,26 +157,26 @@ func TestJWKSRotation(t *testing.T) {
 	s.set(jwksOf(t, jwkOf(t, rsaKeys()[0], "old", "", "sig")))
 	before := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[0], "old", goodClaims(nil))
 	after := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[1], "new", goodClaims(nil))
-	inJWKSBubble(t, &s, func(t *testing.T, j *jwtSource) {
+	withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		changes := 0
 		j.changed = func() { changes++ }
 		_, err := j.verify(before, jwtNow)
-		wantVerdict(t, "the key there is", err, "")
+		wantReason(t, "the key there is", err, "")
 
-		time.Sleep(jwksUnknownEvery)
+		time.Sleep(jwksMinInterval)
 		s.set(jwksOf(t, jwkOf(t, rsaKeys()[1], "new", "", "sig")))
 		began := time.Now()
 		_, err = j.verify(after, jwtNow)
-		wantVerdict(t, "the new key", err, "")
+		wantReason(t, "the new key", err, "")
 		_, err = j.verify(before, jwtNow)
-		wantVerdict(t, "the withdrawn key", err, proxy.Unauthorized)
+		wantReason(t, "the withdrawn key", err, proxy.Unauthorized)
 		if d := time.Since(began); d != 0 {
 			t.Errorf("that took %v", d)
 		}
-		if n := s.asked.Load(); n != 2 {
+		if n := s.requests.Load(); n != 2 {
 			t.Errorf("asked %d times, want 2", n)
 		}
-		time.Sleep(3 * jwksEvery)
+		time.Sleep(3 * jwksInterval)
 		if changes != 1 {
 			t.Errorf("told of %d changes, want 1", changes)
 		}
@@ -188,7 +188,7 @@ func TestJWKSRotation(t *testing.T) {
 func TestJWKSUnknownKey(t *testing.T) {
 	var s keyServer
 	s.set(threeKeys(t))
-	inJWKSBubble(t, &s, func(t *testing.T, j *jwtSource) {
+	withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		var tokens []string
 		for i := range 100 {
 			tokens = append(tokens, signedJWT(t, jwt.SigningMethodEdDSA, edKey, fmt.Sprint("made up ", i), goodClaims(nil)))
@@ -198,22 +198,22 @@ func TestJWKSUnknownKey(t *testing.T) {
 			for _, token := range tokens {
 				wg.Go(func() {
 					_, err := j.verify(token, jwtNow)
-					wantVerdict(t, "an unknown key", err, proxy.Unauthorized)
+					wantReason(t, "an unknown key", err, proxy.Unauthorized)
 				})
 			}
 			wg.Wait()
 		}
 		f := func(want int64) {
 			t.Helper()
-			if all(); s.asked.Load() != want {
-				t.Errorf("asked %d times, want %d", s.asked.Load(), want)
+			if all(); s.requests.Load() != want {
+				t.Errorf("asked %d times, want %d", s.requests.Load(), want)
 			}
 		}
 		f(1) // that of the start was just now
-		time.Sleep(jwksUnknownEvery)
+		time.Sleep(jwksMinInterval)
 		f(2)
 		f(2)
-		time.Sleep(jwksUnknownEvery - time.Nanosecond)
+		time.Sleep(jwksMinInterval - time.Nanosecond)
 		f(2)
 		time.Sleep(time.Nanosecond)
 		f(3)
@@ -226,17 +226,17 @@ func TestJWKSHangs(t *testing.T) {
 	var s keyServer
 	s.set(threeKeys(t))
 	unknown := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "x", goodClaims(nil))
-	inJWKSBubble(t, &s, func(t *testing.T, j *jwtSource) {
+	withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		j.remote.client.Transport = hangingTransport{}
-		time.Sleep(jwksUnknownEvery)
+		time.Sleep(jwksMinInterval)
 		began := time.Now()
 		_, err := j.verify(unknown, jwtNow)
-		wantVerdict(t, "an unknown key", err, proxy.Unauthorized)
-		if d := time.Since(began); d != jwksPatience {
-			t.Errorf("waited %v, want %v", d, jwksPatience)
+		wantReason(t, "an unknown key", err, proxy.Unauthorized)
+		if d := time.Since(began); d != jwksWaitTimeout {
+			t.Errorf("waited %v, want %v", d, jwksWaitTimeout)
 		}
 		_, err = j.verify(signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil)), jwtNow)
-		wantVerdict(t, "a key that is known", err, "")
+		wantReason(t, "a key that is known", err, "")
 	})
 }
 
@@ -253,7 +253,7 @@ func TestJWKSRedirect(t *testing.T) {
 	defer elsewhere.Close()
 	server := httptest.NewServer(http.RedirectHandler(elsewhere.URL, http.StatusFound))
 	defer server.Close()
-	s, err := newJWKS(server.URL, nil, zap.NewNop())
+	s, err := newJWKSFetcher(server.URL, nil, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -279,7 +279,7 @@ func TestJWTFileChanges(t *testing.T) {
 			time.Sleep(2 * reload.Every)
 			synctest.Wait()
 			_, err := j.verify(token, jwtNow)
-			wantVerdict(t, "file of keys", err, want)
+			wantReason(t, "file of keys", err, want)
 		}
 		f(append(publicPEM(t, rsaKeys()[1]), '\n'), two, "")
 		f([]byte("rubbish"), two, "")
@@ -291,8 +291,8 @@ func TestJWTFileChanges(t *testing.T) {
 	})
 }
 
-func TestJWTEndsAtOnce(t *testing.T) {
-	j, err := newJWT(&Options{JWT: "https://id.example/", JWTAlgorithms: "EdDSA"}, zap.NewNop())
+func TestJWTRunStopsOnCancel(t *testing.T) {
+	j, err := newJWTVerifier(&Options{JWT: "https://id.example/", JWTAlgorithms: "EdDSA"}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,7 +57,7 @@ func (keys jwtKeys) find(t *jwt.Token) (any, error) {
 	for _, k := range keys {
 		switch {
 		case named && k.id != "" && k.id != id:
-		case !k.fits(t.Method.Alg()):
+		case !k.supports(t.Method.Alg()):
 			err = errJWTKeyWrong
 		default:
 			set.Keys = append(set.Keys, k.key)
@@ -70,7 +70,7 @@ func (keys jwtKeys) find(t *jwt.Token) (any, error) {
 }
 
 // fits reports whether a key is for an algorithm (RFC 7518 §3.1, RFC 8037 §3.1).
-func (k jwtKey) fits(algorithm string) bool {
+func (k jwtKey) supports(algorithm string) bool {
 	if k.algorithm != "" && k.algorithm != algorithm {
 		return false
 	}
@@ -104,11 +104,11 @@ func jwtFileParser(algorithms []string) func([]byte) (jwtKeys, error) {
 		if err != nil {
 			return nil, err
 		}
-		return keys, keys.suit(algorithms)
+		return keys, keys.checkAlgorithms(algorithms)
 	}
 }
 
-func (keys jwtKeys) suit(algorithms []string) error {
+func (keys jwtKeys) checkAlgorithms(algorithms []string) error {
 	_, secret := keys[0].key.([]byte)
 	for _, a := range algorithms {
 		switch hmac := strings.HasPrefix(a, "HS"); {
@@ -138,17 +138,17 @@ func parseJWKS(text []byte) (jwtKeys, error) {
 		return nil, fmt.Errorf("more than %d keys", maxJWTKeys)
 	}
 	var keys jwtKeys
-	why := errors.New("it is empty")
+	msg := errors.New("it is empty")
 	for _, raw := range set.Keys {
 		k, err := parseJWK(raw)
 		if err != nil {
-			why = err
+			msg = err
 			continue
 		}
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("no key in it to verify signatures with: %w", why)
+		return nil, fmt.Errorf("no key in it to verify signatures with: %w", msg)
 	}
 	return keys, nil
 }
@@ -176,11 +176,11 @@ func parseJWK(raw json.RawMessage) (jwtKey, error) {
 	if len(m.KEYOPS) > 0 && !slices.Contains(m.KEYOPS, jwkset.KeyOpsVerify) {
 		return jwtKey{}, errors.New("a key is for other operations")
 	}
-	return jwtKey{id: m.KID, algorithm: string(m.ALG), key: jwk.Key()}, verifies(jwk.Key())
+	return jwtKey{id: m.KID, algorithm: string(m.ALG), key: jwk.Key()}, checkPublicKey(jwk.Key())
 }
 
 // verifies is nil if a key is public, of a kind that is known, and not too weak.
-func verifies(key any) error {
+func checkPublicKey(key any) error {
 	switch k := key.(type) {
 	case *rsa.PublicKey:
 		if k.N.BitLen() < minRSA {
@@ -200,7 +200,7 @@ func parsePEMKeys(text []byte) (jwtKeys, error) {
 	for block, rest := pem.Decode(textfile.Clean(text)); block != nil; block, rest = pem.Decode(rest) {
 		key, err := parsePEMKey(block)
 		if err == nil {
-			err = verifies(key)
+			err = checkPublicKey(key)
 		}
 		if err != nil {
 			return nil, err
@@ -242,12 +242,12 @@ func parseJWTSecret(text []byte) (jwtKeys, error) {
 	if _, err := x509.ParseCertificate(raw); err == nil {
 		return nil, errors.New("holds a certificate in DER; PEM is read")
 	}
-	ways := [][]byte{raw}
-	if typed := bytes.Trim(textfile.Clean(text), "\n"); typable(typed) {
-		ways = [][]byte{bytes.TrimSpace(typed), typed, raw}
+	variants := [][]byte{raw}
+	if typed := bytes.Trim(textfile.Clean(text), "\n"); isText(typed) {
+		variants = [][]byte{bytes.TrimSpace(typed), typed, raw}
 	}
 	var keys jwtKeys
-	for _, secret := range ways {
+	for _, secret := range variants {
 		known := slices.ContainsFunc(keys, func(k jwtKey) bool { return bytes.Equal(k.key.([]byte), secret) })
 		if !known && len(secret) >= minJWTSecret {
 			keys = append(keys, jwtKey{key: bytes.Clone(secret)})
@@ -261,7 +261,7 @@ func parseJWTSecret(text []byte) (jwtKeys, error) {
 
 // typable reports whether somebody may have typed a text: random bytes have controls in
 // them, or are no UTF-8.
-func typable(text []byte) bool {
+func isText(text []byte) bool {
 	return !bytes.ContainsFunc(text, func(r rune) bool {
 		return r == unicode.ReplacementChar || !unicode.IsGraphic(r) && r != '\n' && r != '\t'
 	})

@@ -30,7 +30,7 @@ func TestJWTOptions(t *testing.T) {
 	secret := bytes.Repeat([]byte("s"), minJWTSecret)
 	f := func(algorithms string, keys []byte, want string) {
 		t.Helper()
-		_, err := newJWT(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: algorithms}, zap.NewNop())
+		_, err := newJWTVerifier(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: algorithms}, zap.NewNop())
 		if got := errorText(err); want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("algorithms %q, keys %.20q: %q, want %q", algorithms, keys, got, want)
 		}
@@ -65,7 +65,7 @@ func errorText(err error) string {
 func TestJWTOfURLOptions(t *testing.T) {
 	f := func(url, algorithms, want string) {
 		t.Helper()
-		_, err := newJWT(&Options{JWT: url, JWTAlgorithms: algorithms}, zap.NewNop())
+		_, err := newJWTVerifier(&Options{JWT: url, JWTAlgorithms: algorithms}, zap.NewNop())
 		if got := errorText(err); want == "" && got != "" || !strings.Contains(got, want) || strings.Contains(got, "hush") {
 			t.Errorf("%s with %s: %q, want %q", url, algorithms, got, want)
 		}
@@ -82,7 +82,7 @@ func TestJWTFiles(t *testing.T) {
 	f := func(what string, keys []byte, algorithms, token string, want proxy.Reason) {
 		t.Helper()
 		_, err := fileJWT(t, keys, Options{JWTAlgorithms: algorithms}).verify(token, jwtNow)
-		wantVerdict(t, what, err, want)
+		wantReason(t, what, err, want)
 	}
 	secret := bytes.Repeat([]byte("s"), minJWTSecret)
 	ed := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "", goodClaims(nil))
@@ -100,7 +100,7 @@ func TestJWTFiles(t *testing.T) {
 }
 
 // TestJWKSPassesOver keys that are not for signatures, or not understood.
-func TestJWKSPassesOver(t *testing.T) {
+func TestJWKSSkipsUnusableKeys(t *testing.T) {
 	secret := base64.RawURLEncoding.EncodeToString(bytes.Repeat([]byte("s"), minJWTSecret))
 	keys, err := parseJWKS(jwksOf(t,
 		json.RawMessage(`{"kty":"oct","kid":"s","k":"`+secret+`"}`),
@@ -128,7 +128,7 @@ func TestJWKSIgnoresX509Parameters(t *testing.T) {
 		key := "{" + param + "," + string(jwkOf(t, rsaKeys()[0], "r", "RS256", "sig")[1:])
 		token := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[0], "r", goodClaims(nil))
 		_, err := fileJWT(t, jwksOf(t, json.RawMessage(key)), Options{}).verify(token, jwtNow)
-		wantVerdict(t, param, err, "")
+		wantReason(t, param, err, "")
 	}
 }
 

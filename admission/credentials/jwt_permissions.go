@@ -17,12 +17,12 @@ const maxPermission = 256
 
 // permissions are what MediaMTX's claim allows. read opens live streams, and any file that
 // may belong to one; playback opens recordings only.
-type permissions struct{ read, playback scopes }
+type mediaMTXPermissions struct{ read, playback scopeUnion }
 
 // scopes allow what any one of them allows.
-type scopes []scope
+type scopeUnion []pathScope
 
-func (s scopes) Allows(path string) bool {
+func (s scopeUnion) Allows(path string) bool {
 	for _, one := range s {
 		if one.Allows(path) {
 			return true
@@ -31,17 +31,17 @@ func (s scopes) Allows(path string) bool {
 	return false
 }
 
-func (s scopes) allowsStream(stream, path string) bool {
-	return slices.ContainsFunc(s, func(one scope) bool { return one.allowsStream(stream, path) })
+func (s scopeUnion) allowsStream(stream, path string) bool {
+	return slices.ContainsFunc(s, func(one pathScope) bool { return one.allowsStream(stream, path) })
 }
 
 // allow reports whether a viewer may have what they ask for, and whether only if it turns
 // out to be a recording. Nil permissions allow all.
-func (p *permissions) allow(v *proxy.Viewer) (ok, recorded bool) {
+func (p *mediaMTXPermissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 	if p == nil {
 		return true, false
 	}
-	if path, is := archived(v); is {
+	if path, is := playbackPath(v); is {
 		return path != "" && p.playback.Allows(path), false
 	}
 	if v.Protocol == "rtsp" {
@@ -52,14 +52,14 @@ func (p *permissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 	if p.read.Allows(v.Path) {
 		return true, false
 	}
-	recorded = p.playback.Allows(v.Path) && whole(v.Path)
+	recorded = p.playback.Allows(v.Path) && isRecordingFile(v.Path)
 	return recorded, recorded
 }
 
 // archived is the path whose recordings a request wants from MediaMTX's playback server;
 // is reports whether it is such a request. The path is "" if it is one that proxy.CleanPath
 // refuses: nobody may have that.
-func archived(v *proxy.Viewer) (path string, is bool) {
+func playbackPath(v *proxy.Viewer) (path string, is bool) {
 	if v.Protocol != "http" || v.Path != "/get" && v.Path != "/list" {
 		return "", false
 	}
@@ -74,19 +74,19 @@ func archived(v *proxy.Viewer) (path string, is bool) {
 
 // whole reports whether a path may be a recording in one file: it is no playlist, and no
 // piece of a stream. Whether it has an end, the answer tells.
-func whole(path string) bool {
-	return playlist.IsMediaFile(path) && !playlist.IsSegmentName(path) && !isPiece(path)
+func isRecordingFile(path string) bool {
+	return playlist.IsMediaFile(path) && !playlist.IsSegmentName(path) && !isStreamFile(path)
 }
 
 // parsePermissions reads an array of {action, path}, or a string of JSON with
 // one. What cannot be read allows nothing: other actions than to watch, a path
 // or an expression that is not one.
-func parsePermissions(raw json.RawMessage) *permissions {
+func parsePermissions(raw json.RawMessage) *mediaMTXPermissions {
 	var text string
 	if json.Unmarshal(raw, &text) == nil {
 		raw = json.RawMessage(text)
 	}
-	allowed := &permissions{}
+	allowed := &mediaMTXPermissions{}
 	var list []struct{ Action, Path string }
 	if json.Unmarshal(raw, &list) != nil {
 		return allowed
@@ -106,7 +106,7 @@ func parsePermissions(raw json.RawMessage) *permissions {
 
 // parsePermission reads a path as MediaMTX writes it, without the slash at its
 // beginning: "" for all, "~" and a regular expression, or the name of a stream.
-func parsePermission(name string) scope {
+func parsePermission(name string) pathScope {
 	if name == "" {
 		return Under{"/"}
 	}
@@ -115,7 +115,7 @@ func parsePermission(name string) scope {
 			return nil
 		}
 		if re, err := regexp.Compile(expression); err == nil {
-			return matching{re}
+			return streamPattern{re}
 		}
 		return nil
 	}
@@ -123,30 +123,30 @@ func parsePermission(name string) scope {
 	if err != nil || clean == "/" { // MediaMTX says "all" in one way only
 		return nil
 	}
-	return named(clean)
+	return streamName(clean)
 }
 
 // A named stream is that path, and the files of its HLS.
-type named string
+type streamName string
 
-func (n named) Allows(p string) bool {
-	return p == string(n) || path.Dir(p) == string(n) && isPiece(p)
+func (n streamName) Allows(p string) bool {
+	return p == string(n) || path.Dir(p) == string(n) && isStreamFile(p)
 }
 
-func (n named) allowsStream(stream, _ string) bool { return stream == string(n) }
+func (n streamName) allowsStream(stream, _ string) bool { return stream == string(n) }
 
 // matching are the streams whose names without the first slash match, and the
 // files of their HLS.
-type matching struct{ *regexp.Regexp }
+type streamPattern struct{ *regexp.Regexp }
 
-func (m matching) Allows(p string) bool {
+func (m streamPattern) Allows(p string) bool {
 	if m.MatchString(strings.TrimPrefix(p, "/")) {
 		return true
 	}
 	dir := path.Dir(p)
-	return isPiece(p) && dir != "/" && m.MatchString(strings.TrimPrefix(dir, "/"))
+	return isStreamFile(p) && dir != "/" && m.MatchString(strings.TrimPrefix(dir, "/"))
 }
 
-func (m matching) allowsStream(stream, _ string) bool {
+func (m streamPattern) allowsStream(stream, _ string) bool {
 	return m.MatchString(strings.TrimPrefix(stream, "/"))
 }

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-func TestJWTNeedsNothing(t *testing.T) {
-	j, err := newJWT(&Options{}, zap.NewNop())
+func TestJWTNotConfigured(t *testing.T) {
+	j, err := newJWTVerifier(&Options{}, zap.NewNop())
 	if j != nil || err != nil {
 		t.Fatalf("newJWT without keys = %v, %v, want neither", j, err)
 	}
@@ -38,7 +38,7 @@ func TestJWTSignatures(t *testing.T) {
 	f := func(what, token string, want proxy.Reason) {
 		t.Helper()
 		_, err := j.verify(token, jwtNow)
-		wantVerdict(t, what, err, want)
+		wantReason(t, what, err, want)
 	}
 	rs, other := rsaKeys()[0], rsaKeys()[1]
 	f("RS256", signedJWT(t, jwt.SigningMethodRS256, rs, "r", goodClaims(nil)), "")
@@ -61,7 +61,7 @@ func TestJWTForged(t *testing.T) {
 	f := func(what, token string) {
 		t.Helper()
 		_, err := j.verify(token, jwtNow)
-		wantVerdict(t, what, err, proxy.Unauthorized)
+		wantReason(t, what, err, proxy.Unauthorized)
 		if err != nil && len(token) > 8 && strings.Contains(err.Error(), token[:8]) {
 			t.Errorf("%s: %q tells of the token", what, err)
 		}
@@ -103,8 +103,8 @@ func TestJWTConfusion(t *testing.T) {
 	token := signedJWT(t, jwt.SigningMethodHS256, public, "", goodClaims(nil))
 	for what, keys := range map[string][]byte{"PEM": public, "JWKS": threeKeys(t)} {
 		_, err := fileJWT(t, keys, Options{}).verify(token, jwtNow)
-		wantVerdict(t, what, err, proxy.Unauthorized)
-		if _, err := newJWT(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: "RS256,HS256"}, zap.NewNop()); err == nil {
+		wantReason(t, what, err, proxy.Unauthorized)
+		if _, err := newJWTVerifier(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: "RS256,HS256"}, zap.NewNop()); err == nil {
 			t.Errorf("HS256 accepted together with public keys (%s)", what)
 		}
 	}
@@ -115,7 +115,7 @@ func TestJWTTime(t *testing.T) {
 	f := func(what string, c jwt.MapClaims, want proxy.Reason) {
 		t.Helper()
 		_, err := j.verify(signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", c), jwtNow)
-		wantVerdict(t, what, err, want)
+		wantReason(t, what, err, want)
 	}
 	at := func(s int) int64 { return jwtNow.Add(time.Duration(s) * time.Second).Unix() }
 	f("one second left", jwt.MapClaims{"exp": at(1)}, "")
@@ -134,7 +134,7 @@ func TestJWTIssuerAndAudience(t *testing.T) {
 	f := func(what string, c jwt.MapClaims, want proxy.Reason) {
 		t.Helper()
 		_, err := j.verify(signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(c)), jwtNow)
-		wantVerdict(t, what, err, want)
+		wantReason(t, what, err, want)
 	}
 	f("both", jwt.MapClaims{"iss": "https://id.example", "aud": "tv"}, "")
 	f("one audience of two", jwt.MapClaims{"iss": "https://id.example", "aud": []string{"radio", "tv"}}, "")
@@ -160,8 +160,8 @@ func TestJWTGrant(t *testing.T) {
 	if want := jwtNow.Add(time.Hour); !g.Until.Equal(want) {
 		t.Errorf("until = %v, want %v", g.Until, want)
 	}
-	if want := netip.MustParsePrefix("192.0.2.0/24"); g.from != want {
-		t.Errorf("from = %v, want %v", g.from, want)
+	if want := netip.MustParsePrefix("192.0.2.0/24"); g.clientPrefix != want {
+		t.Errorf("from = %v, want %v", g.clientPrefix, want)
 	}
 }
 

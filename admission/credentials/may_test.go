@@ -8,7 +8,7 @@ import (
 )
 
 // What somebody may see besides is what their credentials say, and nothing that a hook would have to be asked for.
-func TestMay(t *testing.T) {
+func TestCanAccess(t *testing.T) {
 	f := func(name string, c *Sources, granted *Grant, path string, want bool) {
 		t.Helper()
 		v := &proxy.Viewer{Path: "/"}
@@ -25,5 +25,5 @@ func TestMay(t *testing.T) {
 	f("a token for all", asks, &Grant{scope: Under{"/"}}, "/cam", true)
 	f("a token for a folder", asks, &Grant{scope: Under{"/a"}}, "/a/cam", true)
 	f("a token for another folder", asks, &Grant{scope: Under{"/a"}}, "/b/cam", false)
-	f("a hook", &Sources{hook: &hook{}}, &Grant{}, "/cam", false)
+	f("a hook", &Sources{hook: &authHook{}}, &Grant{}, "/cam", false)
 }

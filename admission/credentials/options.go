@@ -41,6 +41,6 @@ func (o *Options) Parameters() []string {
 }
 
 // asks reports whether there is a source.
-func (o *Options) asks() bool {
+func (o *Options) hasSource() bool {
 	return o.Certificates || o.Keys != "" || o.JWT != "" || o.Users != "" || o.Hook != ""
 }

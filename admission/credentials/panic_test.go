@@ -20,23 +20,23 @@ func (panickingTransport) RoundTrip(*http.Request) (*http.Response, error) { pan
 func TestPanicFailsOnlyOneCheck(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeAuth)
 
-	p := newPasswords(newHashing(nil))
-	p.turns.log = panics.Log
-	_, err := p.verify(t.Context(), login{name: "ann"}, panickingHash{})
-	wantVerdict(t, "password", err, proxy.NoVerdict)
+	p := newPasswordVerifier(newHashQueue(nil))
+	p.queue.log = panics.Log
+	_, err := p.verify(t.Context(), basicLogin{name: "ann"}, panickingHash{})
+	wantReason(t, "password", err, proxy.NoVerdict)
 	panics.Expect("panickingHash")
 
-	h := theHook(t, "http://id.example/auth", Options{HookOpen: true}, panics.Log)
+	h := startHook(t, "http://id.example/auth", Options{HookOpen: true}, panics.Log)
 	h.client.Transport = panickingTransport{}
-	_, err = h.ask(t.Context(), question{Path: "a"})
-	wantVerdict(t, "hook", err, proxy.NoVerdict)
-	panics.Expect("(*hook).post")
+	_, err = h.query(t.Context(), hookRequest{Path: "a"})
+	wantReason(t, "hook", err, proxy.NoVerdict)
+	panics.Expect("(*authHook).post")
 
-	keys, err := newJWKS("https://id.example/keys", nil, panics.Log)
+	keys, err := newJWKSFetcher("https://id.example/keys", nil, panics.Log)
 	proxytest.Must(t, err)
 	keys.client.Transport = panickingTransport{}
 	if keys.fetch(t.Context()) == nil {
 		t.Error("the JWKS fetch succeeded")
 	}
-	panics.Expect("(*jwks).download")
+	panics.Expect("(*jwksFetcher).download")
 }

@@ -32,9 +32,9 @@ type passwordHash interface {
 }
 
 // nobodys compares as another, and is never right.
-type nobodys struct{ passwordHash }
+type decoyHash struct{ passwordHash }
 
-func (h nobodys) matches(password string) bool {
+func (h decoyHash) matches(password string) bool {
 	h.passwordHash.matches(password)
 	return false
 }
@@ -68,13 +68,13 @@ func (h *argonHash) matches(password string) bool {
 func (h *argonHash) cost() int { return 1 + int(h.memory*h.time) }
 
 // A digestHash is htdigest's: MD5 over what is before the password and that.
-type digestHash struct{ before, ha1 string }
+type htdigestHash struct{ prefix, ha1 string }
 
-func (h digestHash) matches(password string) bool {
-	return subtle.ConstantTimeCompare([]byte(md5Hex(h.before+password)), []byte(h.ha1)) == 1
+func (h htdigestHash) matches(password string) bool {
+	return subtle.ConstantTimeCompare([]byte(md5Hex(h.prefix+password)), []byte(h.ha1)) == 1
 }
 
-func (h digestHash) cost() int { return 0 }
+func (h htdigestHash) cost() int { return 0 }
 
 func md5Hex(s string) string {
 	sum := md5.Sum([]byte(s))
@@ -140,8 +140,8 @@ func parseArgon(s string) (passwordHash, error) {
 }
 
 // argonNumber is from 1 to most.
-func argonNumber(s, name string, most uint64) (uint64, bool) {
+func argonNumber(s, name string, limit uint64) (uint64, bool) {
 	s, named := strings.CutPrefix(s, name)
 	n, err := strconv.ParseUint(s, 10, 32)
-	return n, named && err == nil && n >= 1 && n <= most
+	return n, named && err == nil && n >= 1 && n <= limit
 }

@@ -63,18 +63,18 @@ func (h *slowHash) matches(password string) bool {
 func (h *slowHash) cost() int { return 1 }
 
 // asked is what verify says, later.
-type asked chan error
+type verifyResult chan error
 
 // ask is asked by the nth viewer, from the nth address.
-func ask(ctx context.Context, p *passwords, n int, password string, h passwordHash) asked {
-	return askAs(ctx, p, login{fmt.Sprint("name", n), password, proxytest.Addr(n).Addr()}, h)
+func verifyAsync(ctx context.Context, p *passwordVerifier, n int, password string, h passwordHash) verifyResult {
+	return verifyAsyncAs(ctx, p, basicLogin{fmt.Sprint("name", n), password, proxytest.Addr(n).Addr()}, h)
 }
 
-func askAs(ctx context.Context, p *passwords, l login, h passwordHash) asked {
-	a := make(asked, 1)
+func verifyAsyncAs(ctx context.Context, p *passwordVerifier, l basicLogin, h passwordHash) verifyResult {
+	a := make(verifyResult, 1)
 	go func() {
-		right, err := p.verify(ctx, l, h)
-		if err == nil && !right {
+		correct, err := p.verify(ctx, l, h)
+		if err == nil && !correct {
 			err = refuse(proxy.Unauthorized, "")
 		}
 		a <- err
@@ -83,14 +83,14 @@ func askAs(ctx context.Context, p *passwords, l login, h passwordHash) asked {
 }
 
 // queued is how many wait, in all; -1 if those of each client do not make that.
-func (h *hashing) queued() int {
+func (h *hashQueue) queued() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := 0
-	for _, each := range h.each {
+	for _, each := range h.byClient {
 		n += each
 	}
-	if n != h.waiting || len(h.each) > h.waiting {
+	if n != h.waiting || len(h.byClient) > h.waiting {
 		return -1
 	}
 	return n
@@ -98,21 +98,21 @@ func (h *hashing) queued() int {
 
 // TestPasswordTurns: hashes are computed a few at a time, 64 wait, and more are
 // told to come again.
-func TestPasswordTurns(t *testing.T) {
+func TestPasswordQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswords(newHashing(nil)), newSlowHash("sesame")
-		slots := cap(p.turns.slots)
-		var in []asked
+		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+		slots := cap(p.queue.slots)
+		var in []verifyResult
 		for n := range slots + maxWaiting {
-			in = append(in, ask(t.Context(), p, n, "sesame", h))
+			in = append(in, verifyAsync(t.Context(), p, n, "sesame", h))
 			synctest.Wait()
 		}
-		r := proxy.Refused(<-ask(t.Context(), p, -1, "sesame", h))
+		r := proxy.Refused(<-verifyAsync(t.Context(), p, -1, "sesame", h))
 		if r.Reason != proxy.TooFast || r.RetryAfter < time.Second || r.RetryAfter > 5*time.Second {
 			t.Errorf("one too many: %v after %v", r, r.RetryAfter)
 		}
-		if right, err := p.verify(t.Context(), login{name: "dee", password: "x"}, digestHash{"", md5Hex("x")}); !right || err != nil {
-			t.Errorf("htdigest while all wait: %v, %v", right, err)
+		if correct, err := p.verify(t.Context(), basicLogin{name: "dee", password: "x"}, htdigestHash{"", md5Hex("x")}); !correct || err != nil {
+			t.Errorf("htdigest while all wait: %v, %v", correct, err)
 		}
 		close(h.end)
 		for _, a := range in {
@@ -123,33 +123,33 @@ func TestPasswordTurns(t *testing.T) {
 		if got := int(h.max.Load()); got != slots {
 			t.Errorf("%d at once, want %d", got, slots)
 		}
-		if n := p.turns.queued(); n != 0 || len(p.turns.slots) != 0 {
-			t.Errorf("%d waiting and %d at work in the end", n, len(p.turns.slots))
+		if n := p.queue.queued(); n != 0 || len(p.queue.slots) != 0 {
+			t.Errorf("%d waiting and %d at work in the end", n, len(p.queue.slots))
 		}
 	})
 }
 
 // TestPasswordWaits: who has gone waits no more and leaves his turn to others, and
 // nobody waits for longer than maxWait.
-func TestPasswordWaits(t *testing.T) {
+func TestPasswordQueueTimeoutAndCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswords(newHashing(nil)), newSlowHash("sesame")
-		var first []asked
-		for n := range cap(p.turns.slots) {
-			first = append(first, ask(t.Context(), p, n, "sesame", h))
+		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+		var first []verifyResult
+		for n := range cap(p.queue.slots) {
+			first = append(first, verifyAsync(t.Context(), p, n, "sesame", h))
 		}
 		synctest.Wait()
 		ctx, cancel := context.WithCancel(t.Context())
-		gone := ask(ctx, p, 100, "sesame", h)
+		gone := verifyAsync(ctx, p, 100, "sesame", h)
 		synctest.Wait()
-		same := ask(t.Context(), p, 100, "sesame", h) // with the one who is about to go
+		same := verifyAsync(t.Context(), p, 100, "sesame", h) // with the one who is about to go
 		synctest.Wait()
 		cancel()
 		if r := proxy.Refused(<-gone); r.Reason != proxy.TooFast {
 			t.Errorf("who has gone: %v", r)
 		}
 		synctest.Wait()
-		if n := p.turns.queued(); n != 1 || len(same) != 0 {
+		if n := p.queue.queued(); n != 1 || len(same) != 0 {
 			t.Errorf("%d waiting, want the one who wanted the same", n)
 		}
 		begun := time.Now()
@@ -157,8 +157,8 @@ func TestPasswordWaits(t *testing.T) {
 			t.Errorf("after %v: %v, want %v", time.Since(begun), r, maxWait)
 		}
 		ctx, cancel = context.WithCancel(t.Context())
-		gone = ask(ctx, p, 101, "sesame", h)
-		same = ask(t.Context(), p, 101, "sesame", h)
+		gone = verifyAsync(ctx, p, 101, "sesame", h)
+		same = verifyAsync(t.Context(), p, 101, "sesame", h)
 		synctest.Wait()
 		cancel()
 		<-gone
@@ -176,20 +176,20 @@ func TestPasswordWaits(t *testing.T) {
 
 // TestPasswordCrowd: a hundred wrong passwords from one client keep nobody else's
 // right one from being verified: but a few of them are refused at once.
-func TestPasswordCrowd(t *testing.T) {
+func TestPasswordQueuePerClientLimit(t *testing.T) {
 	f := func(clients int, from func(n int) netip.Addr, waiting int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			p, h := newPasswords(newHashing([]netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")})), newSlowHash("sesame")
-			wrong := make([]asked, 100)
+			p, h := newPasswordVerifier(newHashQueue([]netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")})), newSlowHash("sesame")
+			wrong := make([]verifyResult, 100)
 			for n := range wrong {
-				wrong[n] = askAs(t.Context(), p, login{"ann", fmt.Sprint("guess", n), from(n)}, h)
+				wrong[n] = verifyAsyncAs(t.Context(), p, basicLogin{"ann", fmt.Sprint("guess", n), from(n)}, h)
 				synctest.Wait()
 			}
-			if n := p.turns.queued(); n != waiting {
+			if n := p.queue.queued(); n != waiting {
 				t.Errorf("%d clients: %d wait, want %d", clients, n, waiting)
 			}
-			ann := askAs(t.Context(), p, login{"ann", "sesame", netip.MustParseAddr("198.51.100.1")}, h)
+			ann := verifyAsyncAs(t.Context(), p, basicLogin{"ann", "sesame", netip.MustParseAddr("198.51.100.1")}, h)
 			synctest.Wait()
 			close(h.end)
 			if err := <-ann; (err == nil) != (waiting < maxWaiting) {
@@ -203,30 +203,30 @@ func TestPasswordCrowd(t *testing.T) {
 					t.Error(r)
 				}
 			}
-			if want := len(wrong) - cap(p.turns.slots) - waiting; busy != want {
+			if want := len(wrong) - cap(p.queue.slots) - waiting; busy != want {
 				t.Errorf("%d clients: %d were refused unseen, want %d", clients, busy, want)
 			}
-			if n := p.turns.queued(); n != 0 {
+			if n := p.queue.queued(); n != 0 {
 				t.Errorf("%d wait in the end", n)
 			}
 		})
 	}
-	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.1") }, maxWaitingEach)
-	f(2, func(n int) netip.Addr { return proxytest.Addr(n % 2).Addr() }, 2*maxWaitingEach)
-	f(1, func(n int) netip.Addr { return netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: byte(n)}) }, maxWaitingEach)
+	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.1") }, maxWaitingPerClient)
+	f(2, func(n int) netip.Addr { return proxytest.Addr(n % 2).Addr() }, 2*maxWaitingPerClient)
+	f(1, func(n int) netip.Addr { return netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: byte(n)}) }, maxWaitingPerClient)
 	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.7") }, maxWaiting) // a balancer: it is many
 }
 
 // TestPasswordOfAnotherCrowd: who asks for the same as a client of whom too many
 // wait already is not refused with him.
-func TestPasswordOfAnotherCrowd(t *testing.T) {
+func TestPasswordSharedWithThrottledClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswords(newHashing(nil)), newSlowHash("sesame")
-		id := p.id("ann", "sesame")
+		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+		id := p.cacheKey("ann", "sesame")
 		full := make(chan struct{})
-		crowd := p.same.DoChan(string(id[:]), func() (any, error) { <-full; return false, crowdedError{proxytest.Addr(1).Addr()} })
-		mate := askAs(t.Context(), p, login{"ann", "sesame", proxytest.Addr(1).Addr()}, h)
-		ann := askAs(t.Context(), p, login{"ann", "sesame", proxytest.Addr(2).Addr()}, h)
+		crowd := p.flight.DoChan(string(id[:]), func() (any, error) { <-full; return false, clientQueueFullError{proxytest.Addr(1).Addr()} })
+		mate := verifyAsyncAs(t.Context(), p, basicLogin{"ann", "sesame", proxytest.Addr(1).Addr()}, h)
+		ann := verifyAsyncAs(t.Context(), p, basicLogin{"ann", "sesame", proxytest.Addr(2).Addr()}, h)
 		synctest.Wait()
 		close(full)
 		<-crowd
@@ -242,19 +242,19 @@ func TestPasswordOfAnotherCrowd(t *testing.T) {
 
 // TestPasswordKeepsComing: who comes again in time is verified once an hour, whatever
 // others try meanwhile; who stays away is verified anew.
-func TestPasswordKeepsComing(t *testing.T) {
+func TestPasswordCacheSlidingTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPasswords(newHashing(nil))
+		p := newPasswordVerifier(newHashQueue(nil))
 		var hashes atomic.Int32
 		f := func(want int32) {
 			t.Helper()
-			right, err := p.verify(t.Context(), login{"ann", "sesame", proxytest.Addr(1).Addr()}, countedHash{&hashes, "sesame", 1})
-			if n := hashes.Load(); !right || err != nil || n != want {
-				t.Errorf("%v, %v after %d hashes, want %d", right, err, n, want)
+			correct, err := p.verify(t.Context(), basicLogin{"ann", "sesame", proxytest.Addr(1).Addr()}, countedHash{&hashes, "sesame", 1})
+			if n := hashes.Load(); !correct || err != nil || n != want {
+				t.Errorf("%v, %v after %d hashes, want %d", correct, err, n, want)
 			}
 		}
 		f(1)
-		for range knownLongest/time.Minute - 1 {
+		for range maxPasswordTTL/time.Minute - 1 {
 			time.Sleep(time.Minute)
 			f(1)
 		}
@@ -262,18 +262,18 @@ func TestPasswordKeepsComing(t *testing.T) {
 		f(1)
 		time.Sleep(time.Nanosecond)
 		f(2)
-		time.Sleep(knownRight)
+		time.Sleep(correctPasswordTTL)
 		f(3)
 	})
 }
 
 // TestPasswordLeft: who goes while his password is computed is not waited for, and
 // what comes out is remembered.
-func TestPasswordLeft(t *testing.T) {
+func TestPasswordResultIsCachedAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswords(newHashing(nil)), newSlowHash("sesame")
+		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
 		ctx, cancel := context.WithCancel(t.Context())
-		a := ask(ctx, p, 1, "sesame", h)
+		a := verifyAsync(ctx, p, 1, "sesame", h)
 		<-h.began
 		cancel()
 		if r := proxy.Refused(<-a); r.Reason != proxy.TooFast {
@@ -281,20 +281,20 @@ func TestPasswordLeft(t *testing.T) {
 		}
 		close(h.end)
 		synctest.Wait()
-		if err := <-ask(t.Context(), p, 1, "sesame", h); err != nil || h.all.Load() != 1 {
+		if err := <-verifyAsync(t.Context(), p, 1, "sesame", h); err != nil || h.all.Load() != 1 {
 			t.Errorf("%v after %d hashes, want 1", err, h.all.Load())
 		}
 	})
 }
 
 // TestPasswordOnce: equal ones at the same time are computed once, right or wrong.
-func TestPasswordOnce(t *testing.T) {
+func TestPasswordChecksAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, password := range []string{"sesame", "wrong"} {
-			p, h := newPasswords(newHashing(nil)), newSlowHash("sesame")
-			var all []asked
+			p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+			var all []verifyResult
 			for range 500 {
-				all = append(all, ask(t.Context(), p, 1, password, h))
+				all = append(all, verifyAsync(t.Context(), p, 1, password, h))
 			}
 			synctest.Wait()
 			close(h.end)
@@ -312,7 +312,7 @@ func TestPasswordOnce(t *testing.T) {
 
 // TestPasswordBusyRace mixes everything; the race detector looks on.
 func TestPasswordBusyRace(t *testing.T) {
-	p := newPasswords(newHashing(nil))
+	p := newPasswordVerifier(newHashQueue(nil))
 	var hashes atomic.Int32
 	var wg sync.WaitGroup
 	for n := range 8 {
@@ -322,8 +322,8 @@ func TestPasswordBusyRace(t *testing.T) {
 				if (n+i)%7 == 0 {
 					cancel()
 				}
-				right, err := p.verify(ctx, login{fmt.Sprint(i / 3), "sesame", proxytest.Addr(n).Addr()}, countedHash{&hashes, "sesame", 1})
-				if err == nil && !right {
+				correct, err := p.verify(ctx, basicLogin{fmt.Sprint(i / 3), "sesame", proxytest.Addr(n).Addr()}, countedHash{&hashes, "sesame", 1})
+				if err == nil && !correct {
 					t.Error("a right password is wrong")
 				}
 				cancel()
@@ -337,54 +337,54 @@ func TestPasswordBusyRace(t *testing.T) {
 }
 
 // TestPasswordKnown: the table is bounded, each kind for itself.
-func TestPasswordKnown(t *testing.T) {
-	k, now := newKnownPasswords(), time.Unix(1e9, 0)
+func TestPasswordCacheIsBounded(t *testing.T) {
+	k, now := newPasswordCache(), time.Unix(1e9, 0)
 	id := func(n int) (id [32]byte) {
 		binary.BigEndian.PutUint64(id[:], uint64(n))
 		return id
 	}
 	k.add(id(-1), true, now)
-	for n := range 3 * maxKnownPasswords {
+	for n := range 3 * maxCachedPasswords {
 		k.add(id(n), false, now)
 	}
-	if right, ok := k.get(id(-1), now.Add(knownRight-1)); !right || !ok {
+	if correct, ok := k.get(id(-1), now.Add(correctPasswordTTL-1)); !correct || !ok {
 		t.Error("wrong passwords have pushed a right one out")
 	}
-	if _, ok := k.get(id(-1), now.Add(2*knownRight-1)); ok {
+	if _, ok := k.get(id(-1), now.Add(2*correctPasswordTTL-1)); ok {
 		t.Error("known for too long")
 	}
-	if n := k.len(); n != maxKnownPasswords+1 {
+	if n := k.len(); n != maxCachedPasswords+1 {
 		t.Errorf("%d known", n)
 	}
-	last := id(3*maxKnownPasswords - 1)
-	if right, ok := k.get(last, now.Add(knownWrong-1)); right || !ok {
+	last := id(3*maxCachedPasswords - 1)
+	if correct, ok := k.get(last, now.Add(wrongPasswordTTL-1)); correct || !ok {
 		t.Error("a wrong password is not known")
 	}
-	if _, ok := k.get(last, now.Add(knownWrong)); ok {
+	if _, ok := k.get(last, now.Add(wrongPasswordTTL)); ok {
 		t.Error("a wrong password is known for too long")
 	}
-	for n := range 3 * maxKnownPasswords {
+	for n := range 3 * maxCachedPasswords {
 		k.add(id(n), true, now)
 	}
-	if n := k.len(); n != 2*maxKnownPasswords {
+	if n := k.len(); n != 2*maxCachedPasswords {
 		t.Errorf("%d known", n)
 	}
 }
 
 // TestPasswordID: no two pairs are one, and no two readings have the same.
-func TestPasswordID(t *testing.T) {
-	p := newPasswords(nil)
+func TestPasswordCacheKey(t *testing.T) {
+	p := newPasswordVerifier(nil)
 	seen := map[[32]byte]bool{}
 	for _, pair := range [][2]string{{"", ""}, {"a", "bc"}, {"ab", "c"}, {"abc", ""}, {"", "abc"}, {"a", "b"}, {"a", "b\x00"}} {
-		for _, of := range []*passwords{p, newPasswords(nil)} {
-			id := of.id(pair[0], pair[1])
+		for _, of := range []*passwordVerifier{p, newPasswordVerifier(nil)} {
+			id := of.cacheKey(pair[0], pair[1])
 			if seen[id] {
 				t.Errorf("%q has the id of another", pair)
 			}
 			seen[id] = true
 		}
 	}
-	if id := p.id("a", "b"); !seen[id] {
+	if id := p.cacheKey("a", "b"); !seen[id] {
 		t.Error("an id changes")
 	}
 }

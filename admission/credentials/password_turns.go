@@ -19,7 +19,7 @@ const (
 	// maxWaiting is how many hashes may wait to be computed, maxWaitingEach how many of
 	// them for one client: with wrong passwords he holds up himself, and the others
 	// for as long as that many take.
-	maxWaiting, maxWaitingEach = 64, 4
+	maxWaiting, maxWaitingPerClient = 64, 4
 	// maxWait is how long each waits, if its viewer does.
 	maxWait = 10 * time.Second
 )
@@ -27,26 +27,26 @@ const (
 // hashing computes hashes that are dear on purpose, a few at a time, so that
 // passwords leave CPUs for the media. Who waits gets his turn in the order in
 // which they came.
-type hashing struct {
+type hashQueue struct {
 	slots  chan struct{}
 	log    *zap.Logger // for panics; may be nil
 	shared *bart.Lite  // addresses that many viewers have in common: they wait as many as there is room for
 
-	mu      sync.Mutex
-	waiting int
-	each    map[netip.Addr]int // how many of them are of a client; nobody with none
+	mu       sync.Mutex
+	waiting  int
+	byClient map[netip.Addr]int // how many of them are of a client; nobody with none
 }
 
-func newHashing(shared []netip.Prefix) *hashing {
-	return &hashing{
+func newHashQueue(shared []netip.Prefix) *hashQueue {
+	return &hashQueue{
 		slots:  make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		shared: addresses.Table(shared), each: map[netip.Addr]int{},
+		shared: addresses.Table(shared), byClient: map[netip.Addr]int{},
 	}
 }
 
 // matches compares when it is its turn. Its errors are errLeft, crowdedError and
 // *proxy.Refusal.
-func (h *hashing) matches(ctx context.Context, hash passwordHash, l login) (bool, error) {
+func (h *hashQueue) matches(ctx context.Context, hash passwordHash, l basicLogin) (bool, error) {
 	select {
 	case h.slots <- struct{}{}:
 	default:
@@ -59,57 +59,57 @@ func (h *hashing) matches(ctx context.Context, hash passwordHash, l login) (bool
 }
 
 // wait takes a slot.
-func (h *hashing) wait(ctx context.Context, from netip.Addr) error {
-	if err := h.queue(from); err != nil {
+func (h *hashQueue) wait(ctx context.Context, from netip.Addr) error {
+	if err := h.enqueue(from); err != nil {
 		return err
 	}
-	defer h.leave(addresses.Client(from))
+	defer h.dequeue(addresses.Client(from))
 	limit := time.NewTimer(maxWait)
 	defer limit.Stop()
 	select {
 	case h.slots <- struct{}{}:
 		return nil
 	case <-limit.C:
-		return busyHashing("no time to verify a password")
+		return refuseBusy("no time to verify a password")
 	case <-ctx.Done():
-		return errLeft
+		return errCanceled
 	}
 }
 
 // queue counts one more who waits, until leave.
-func (h *hashing) queue(from netip.Addr) error {
+func (h *hashQueue) enqueue(from netip.Addr) error {
 	c, shared := addresses.Client(from), h.shared.Contains(from.Unmap())
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
 	case h.waiting >= maxWaiting:
-		return busyHashing("too many passwords to verify")
-	case h.each[c] >= maxWaitingEach && !shared:
-		return crowdedError{c}
+		return refuseBusy("too many passwords to verify")
+	case h.byClient[c] >= maxWaitingPerClient && !shared:
+		return clientQueueFullError{c}
 	}
 	h.waiting++
-	h.each[c]++
+	h.byClient[c]++
 	return nil
 }
 
-func (h *hashing) leave(c netip.Addr) {
+func (h *hashQueue) dequeue(c netip.Addr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.waiting--
-	if h.each[c]--; h.each[c] == 0 {
-		delete(h.each, c)
+	if h.byClient[c]--; h.byClient[c] == 0 {
+		delete(h.byClient, c)
 	}
 }
 
 // A crowdedError says that a client has enough of them waiting. It is no refusal
 // yet: others may have asked for the same.
-type crowdedError struct{ client netip.Addr }
+type clientQueueFullError struct{ client netip.Addr }
 
-func (crowdedError) Error() string { return "too many passwords of one client to verify" }
+func (clientQueueFullError) Error() string { return "too many passwords of one client to verify" }
 
 // busyHashing asks to come back, not all at the same time.
-func busyHashing(why string) error {
-	r := refuse(proxy.TooFast, why)
+func refuseBusy(msg string) error {
+	r := refuse(proxy.TooFast, msg)
 	r.RetryAfter = time.Second + mathrand.N(4*time.Second)
 	return r
 }

@@ -17,79 +17,79 @@ import (
 
 // passwords verifies them against one reading of a file, and remembers what it
 // found out, by a keyed hash: it has no secrets but the key.
-type passwords struct {
-	key   [32]byte
-	turns *hashing
-	same  singleflight.Group
-	known *knownPasswords
+type passwordVerifier struct {
+	key    [32]byte
+	queue  *hashQueue
+	flight singleflight.Group
+	cache  *passwordCache
 }
 
-func newPasswords(turns *hashing) *passwords {
-	p := &passwords{turns: turns, known: newKnownPasswords()}
+func newPasswordVerifier(queue *hashQueue) *passwordVerifier {
+	p := &passwordVerifier{queue: queue, cache: newPasswordCache()}
 	rand.Read(p.key[:]) //nolint:errcheck // never fails
 	return p
 }
 
 // A login is what somebody shows for Basic.
-type login struct {
+type basicLogin struct {
 	name, password string
 	from           netip.Addr
 }
 
 // verify reports whether a password is right for a name that has a hash. Its
 // errors are *proxy.Refusal.
-func (p *passwords) verify(ctx context.Context, l login, hash passwordHash) (bool, error) {
+func (p *passwordVerifier) verify(ctx context.Context, l basicLogin, hash passwordHash) (bool, error) {
 	if hash.cost() == 0 {
 		return hash.matches(l.password), nil
 	}
-	id := p.id(l.name, l.password)
-	if right, ok := p.known.get(id, time.Now()); ok {
-		return right, nil
+	id := p.cacheKey(l.name, l.password)
+	if correct, ok := p.cache.get(id, time.Now()); ok {
+		return correct, nil
 	}
 	for {
-		right, err := p.once(ctx, id, l, hash)
-		crowd, crowded := errors.AsType[crowdedError](err)
+		correct, err := p.verifyShared(ctx, id, l, hash)
+		crowd, isFull := errors.AsType[clientQueueFullError](err)
 		switch {
-		case errors.Is(err, errLeft) && ctx.Err() == nil, crowded && crowd.client != addresses.Client(l.from):
+		case errors.Is(err, errCanceled) && ctx.Err() == nil, isFull && crowd.client != addresses.Client(l.from):
 			// Another viewer had asked for the same first, and has gone while waiting, or is
 			// one of too many at his address.
-		case errors.Is(err, errLeft):
-			return false, busyHashing("gone before a password was verified")
-		case crowded:
-			return false, busyHashing(err.Error())
+		case errors.Is(err, errCanceled):
+			return false, refuseBusy("gone before a password was verified")
+		case isFull:
+			return false, refuseBusy(err.Error())
 		default:
-			return right, err
+			return correct, err
 		}
 	}
 }
 
 // errLeft is the error of those whose viewer has gone.
-var errLeft = errors.New("left")
+var errCanceled = errors.New("left")
 
 // once computes what several ask for together one time. What has begun goes on
 // when they leave, for as long as one hash takes.
-func (p *passwords) once(ctx context.Context, id [sha256.Size]byte, l login, hash passwordHash) (bool, error) {
-	done := p.same.DoChan(string(id[:]), func() (result any, err error) {
-		defer proxy.Recover(p.turns.log, proxy.ScopeAuth, func(e error) { result, err = false, hookRefusal(e.Error()) })
-		if right, ok := p.known.get(id, time.Now()); ok {
-			return right, nil // somebody was faster between the look and here
+func (p *passwordVerifier) verifyShared(ctx context.Context, id [sha256.Size]byte, l basicLogin, hash passwordHash) (bool, error) {
+	done := p.flight.DoChan(string(id[:]), func() (result any, err error) {
+		defer proxy.Recover(p.queue.log, proxy.ScopeAuth, func(e error) { result, err = false, refuseUnavailable(e.Error()) })
+		if correct, ok := p.cache.get(id, time.Now()); ok {
+			return correct, nil // somebody was faster between the look and here
 		}
-		right, err := p.turns.matches(ctx, hash, l)
+		correct, err := p.queue.matches(ctx, hash, l)
 		if err == nil {
-			p.known.add(id, right, time.Now())
+			p.cache.add(id, correct, time.Now())
 		}
-		return right, err
+		return correct, err
 	})
 	select {
 	case <-ctx.Done():
-		return false, errLeft
+		return false, errCanceled
 	case r := <-done:
 		return r.Val.(bool), r.Err
 	}
 }
 
 // id stands for a name and a password, which are bounded, without allocation.
-func (p *passwords) id(name, password string) [sha256.Size]byte {
+func (p *passwordVerifier) cacheKey(name, password string) [sha256.Size]byte {
 	var b [32 + 4 + maxUserName + maxPassword]byte
 	n := copy(b[:], p.key[:])
 	binary.BigEndian.PutUint32(b[n:], uint32(len(name)))

@@ -8,7 +8,7 @@ import (
 )
 
 // Every file is read alike however it was saved.
-func TestFilesAsSaved(t *testing.T) {
+func TestFileEncodings(t *testing.T) {
 	f := func(what, text string, read func([]byte) (string, error)) {
 		t.Helper()
 		want, err := read([]byte(text))
@@ -31,7 +31,7 @@ func TestFilesAsSaved(t *testing.T) {
 		}
 	}
 	f("users", " anna : Weir:5d41402abc4b2a76b9719d911017c592 \nzoë:Weir:5d41402abc4b2a76b9719d911017c592 path=/live\n", func(b []byte) (string, error) {
-		l, err := parseUsers(b, "Weir", nil, newHashing(nil))
+		l, err := parseUsers(b, "Weir", nil, newHashQueue(nil))
 		if err != nil || l.byName["anna"] == nil || l.byName["zoë"] == nil {
 			return "", err
 		}

@@ -18,9 +18,9 @@ const (
 )
 
 // shown are the credentials of one request.
-type shown struct {
+type requestCredentials struct {
 	token          string // "" for none
-	header         bool   // the token stood in Authorization
+	tokenInHeader  bool   // the token stood in Authorization
 	basic          bool   // user and password are those of Basic
 	user, password string
 	digest         bool // Authorization is for Digest
@@ -30,18 +30,18 @@ type shown struct {
 // the parameters that carry a token. The cookie of that name counts only where
 // there is no other token. Its errors are Unauthorized for what is too long and
 // BadRequest for two tokens: which one did the viewer mean (RFC 6750 §2)?
-func look(v *proxy.Viewer, query string, names []string, cookie string) (s shown, err error) {
-	inQuery, n := TokenOfQuery(query, names, v.Protocol == "rtsp")
-	s.authorization(v.Authorization)
+func parseCredentials(v *proxy.Viewer, query string, names []string, cookie string) (s requestCredentials, err error) {
+	queryToken, n := TokenOfQuery(query, names, v.Protocol == "rtsp")
+	s.parseAuthorization(v.Authorization)
 	switch {
 	case n > 1 || n > 0 && s.token != "":
 		return s, refuse(proxy.BadRequest, "tokens in two places")
 	case n > 0:
-		s.token = inQuery
+		s.token = queryToken
 	case s.token == "" && cookie != "":
 		s.token = TokenOfCookie(v.Cookie, cookie)
 	}
-	if !plainText(s.token) {
+	if !isValidToken(s.token) {
 		return s, refuse(proxy.Unauthorized, "token too long, or with blanks or controls in it")
 	}
 	return s, nil
@@ -49,7 +49,7 @@ func look(v *proxy.Viewer, query string, names []string, cookie string) (s shown
 
 // plainText reports whether a token is one that can stand in a header: it may
 // become a cookie.
-func plainText(token string) bool {
+func isValidToken(token string) bool {
 	return len(token) <= maxToken && !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
 
@@ -68,7 +68,7 @@ func TokenOfQuery(query string, names []string, rtsp bool) (token string, n int)
 			value, _, _ = strings.Cut(value, "/")
 		}
 		if value != "" {
-			token = unescaped(value)
+			token = unescape(value)
 			n++
 		}
 	}
@@ -77,7 +77,7 @@ func TokenOfQuery(query string, names []string, rtsp bool) (token string, n int)
 
 // unescaped allocates only for what is escaped, which Weir's own tokens and JSON
 // Web Tokens never are.
-func unescaped(value string) string {
+func unescape(value string) string {
 	if !strings.ContainsAny(value, "%+") {
 		return value
 	}
@@ -102,12 +102,12 @@ func TokenOfCookie(header, name string) string {
 
 // authorization reads the header of that name (RFC 9110 §11.6.2). What cannot be
 // read shows nothing.
-func (s *shown) authorization(header string) {
+func (s *requestCredentials) parseAuthorization(header string) {
 	scheme, text, _ := strings.Cut(header, " ")
 	text = strings.Trim(text, " ")
 	switch {
 	case strings.EqualFold(scheme, "Bearer"):
-		s.token, s.header = text, text != ""
+		s.token, s.tokenInHeader = text, text != ""
 	case len(header) > maxAuthorization:
 	case strings.EqualFold(scheme, "Digest"):
 		s.digest = true
@@ -118,7 +118,7 @@ func (s *shown) authorization(header string) {
 
 // readBasic reads user and password (RFC 7617 §2). Players that know no other
 // place for a token send it as one of these.
-func (s *shown) readBasic(text string) {
+func (s *requestCredentials) readBasic(text string) {
 	plain, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
 		return
@@ -129,23 +129,23 @@ func (s *shown) readBasic(text string) {
 	}
 	s.basic, s.user, s.password = true, user, password
 	switch {
-	case likeToken(password):
-		s.token, s.header = password, true
-	case likeToken(user):
-		s.token, s.header = user, true
+	case looksLikeToken(password):
+		s.token, s.tokenInHeader = password, true
+	case looksLikeToken(user):
+		s.token, s.tokenInHeader = user, true
 	}
 }
 
 // likeToken reports whether a word has the form of a token of Sign or of a JSON
 // Web Token, which no password has by chance.
-func likeToken(s string) bool {
+func looksLikeToken(s string) bool {
 	if strings.ContainsFunc(s, func(r rune) bool { return !isBase64URL(r) && r != '.' }) {
 		return false
 	}
 	first, rest, _ := strings.Cut(s, ".")
 	switch strings.Count(rest, ".") {
 	case 0:
-		return first != "" && len(rest) == macText
+		return first != "" && len(rest) == encodedMACLen
 	case 1:
 		return strings.HasPrefix(first, "ey") // {" in base64
 	}

@@ -10,12 +10,12 @@ import (
 
 var testNames = []string{"token", "jwt"}
 
-func TestShownToken(t *testing.T) {
+func TestParseToken(t *testing.T) {
 	f := func(v proxy.Viewer, token string, header bool) {
 		t.Helper()
-		s, err := look(&v, v.Query, testNames, "weir-token")
-		if err != nil || s.token != token || s.header != header {
-			t.Errorf("%+v: %q in the header %v, %v, want %q %v", v, s.token, s.header, err, token, header)
+		s, err := parseCredentials(&v, v.Query, testNames, "weir-token")
+		if err != nil || s.token != token || s.tokenInHeader != header {
+			t.Errorf("%+v: %q in the header %v, %v, want %q %v", v, s.token, s.tokenInHeader, err, token, header)
 		}
 	}
 	query := func(protocol, q, token string) {
@@ -73,10 +73,10 @@ func TestShownToken(t *testing.T) {
 	f(proxy.Viewer{Protocol: "http", Cookie: "weir-token=x", Authorization: proxytest.BasicAuth("bob", "secret")}, "x", false)
 }
 
-func TestShownBasic(t *testing.T) {
+func TestParseBasic(t *testing.T) {
 	f := func(header, user, password string, basic, digest bool) {
 		t.Helper()
-		s, err := look(&proxy.Viewer{Authorization: header}, "", testNames, "")
+		s, err := parseCredentials(&proxy.Viewer{Authorization: header}, "", testNames, "")
 		if err != nil || s.user != user || s.password != password || s.basic != basic || s.digest != digest {
 			t.Errorf("%.60s: %+v %v", header, s, err)
 		}
@@ -92,12 +92,12 @@ func TestShownBasic(t *testing.T) {
 	f("", "", "", false, false)
 }
 
-func TestShownRefusals(t *testing.T) {
+func TestParseCredentialsErrors(t *testing.T) {
 	signed := signedToken(t, Claim{Path: "/a"})
 	f := func(query, authorization string, want proxy.Reason) {
 		t.Helper()
-		_, err := look(&proxy.Viewer{Protocol: "http", Query: query, Authorization: authorization}, query, testNames, "c")
-		if refusedFor(err) != want {
+		_, err := parseCredentials(&proxy.Viewer{Protocol: "http", Query: query, Authorization: authorization}, query, testNames, "c")
+		if reasonOf(err) != want {
 			t.Errorf("%.60s %.60s: %v, want %q", query, authorization, err, want)
 		}
 	}
@@ -120,7 +120,7 @@ func TestShownRefusals(t *testing.T) {
 }
 
 // Once the query has been stripped, no token is left in it.
-func FuzzLook(f *testing.F) {
+func FuzzParseCredentials(f *testing.F) {
 	f.Add("a=1&token=x.y&b", proxytest.BasicAuth("bob", "secret"), "weir-token=x", true)
 	f.Add("token=x/trackID=0", "Bearer x", "", true)
 	f.Add(" token=%20&& =&jwt", "Basic Og==", ";;=; weir-token", false)
@@ -130,15 +130,15 @@ func FuzzLook(f *testing.F) {
 		if rtsp {
 			v.Protocol = "rtsp"
 		}
-		s, err := look(v, query, testNames, "weir-token")
-		if err != nil && refusedFor(err) == "" {
+		s, err := parseCredentials(v, query, testNames, "weir-token")
+		if err != nil && reasonOf(err) == "" {
 			t.Errorf("%v is no refusal", err)
 		}
 		if err == nil && (len(s.token) > maxToken || strings.ContainsAny(s.token, "\r\n ") || len(s.password) > maxToken || len(s.user) > maxToken) {
 			t.Errorf("%q %q %q: %+v", query, authorization, cookie, s)
 		}
 		v.Authorization, v.Cookie = "", taken.StripCookie(cookie)
-		if s, err := look(v, taken.Strip(query), testNames, "weir-token"); err != nil || s.token != "" {
+		if s, err := parseCredentials(v, taken.Strip(query), testNames, "weir-token"); err != nil || s.token != "" {
 			t.Errorf("%q %q: %q %v is left", query, cookie, s.token, err)
 		}
 	})

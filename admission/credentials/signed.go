@@ -25,7 +25,7 @@ const (
 	// seconds, path, addresses, class, viewers at once, subject.
 	signedLines = 8
 	// maxWord is the longest class or subject that is signed, in bytes.
-	maxWord = 256
+	maxClaimText = 256
 	// maxUntil is the last second of the year 9999.
 	maxUntil = 253402300799
 	// maxViewers bounds Claim.Max.
@@ -34,10 +34,10 @@ const (
 
 // signedText is how payload and MAC are written. Of several texts for the same
 // bytes it takes one only.
-var signedText = base64.RawURLEncoding.Strict()
+var tokenEncoding = base64.RawURLEncoding.Strict()
 
 // macText is the length of a MAC as text.
-var macText = signedText.EncodedLen(sha256.Size)
+var encodedMACLen = tokenEncoding.EncodedLen(sha256.Size)
 
 // A Claim is what a signed URL is good for.
 type Claim struct {
@@ -69,7 +69,7 @@ func Sign(keys []byte, kid string, c Claim) (token string, err error) {
 		return "", err
 	}
 	text := c.payload(k.id)
-	return signedText.EncodeToString(text) + "." + signedText.EncodeToString(k.mac(text)), nil
+	return tokenEncoding.EncodeToString(text) + "." + tokenEncoding.EncodeToString(k.mac(text)), nil
 }
 
 // check reports all that is wrong with a claim.
@@ -84,8 +84,8 @@ func (c Claim) check() error {
 	bad(at <= 0 || at > maxUntil, "the token must have an end, between 1970 and 9999")
 	bad(c.Addr.Addr().Is4In6(), "addresses %v: write them as IPv4", c.Addr)
 	bad(c.Addr.Addr().Zone() != "", "addresses %v: a zone means nothing to others", c.Addr)
-	bad(!isWord(c.Class), "class %q: up to %d bytes of text", c.Class, maxWord)
-	bad(!isWord(c.Subject), "subject %q: up to %d bytes of text", c.Subject, maxWord)
+	bad(!isClaimText(c.Class), "class %q: up to %d bytes of text", c.Class, maxClaimText)
+	bad(!isClaimText(c.Subject), "subject %q: up to %d bytes of text", c.Subject, maxClaimText)
 	bad(c.Max < 0 || c.Max > maxViewers, "%d viewers at once: must be from 0 (no limit) to %d", c.Max, maxViewers)
 	return errors.Join(errs...)
 }
@@ -104,8 +104,8 @@ func checkClaimPath(p string) error {
 	return nil
 }
 
-func isWord(s string) bool {
-	return len(s) <= maxWord && utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
+func isClaimText(s string) bool {
+	return len(s) <= maxClaimText && utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
 }
 
 // payload has a line for each of its parts: none of them has a line feed in it.
@@ -150,14 +150,14 @@ func (k keyring) verify(token string, now time.Time) (*Grant, error) {
 // splitSigned returns the payload and the MAC of a token, nil if it is none.
 func splitSigned(token string) (text, mac []byte) {
 	head, tail, _ := strings.Cut(token, ".")
-	if len(token) > maxToken || len(tail) != macText {
+	if len(token) > maxToken || len(tail) != encodedMACLen {
 		return nil, nil
 	}
-	text, err := signedText.DecodeString(head)
-	if err != nil || signedText.EncodedLen(len(text)) != len(head) {
+	text, err := tokenEncoding.DecodeString(head)
+	if err != nil || tokenEncoding.EncodedLen(len(text)) != len(head) {
 		return nil, nil // the decoder passes over line feeds: the length tells
 	}
-	mac, err = signedText.DecodeString(tail)
+	mac, err = tokenEncoding.DecodeString(tail)
 	if err != nil || len(mac) != sha256.Size {
 		return nil, nil
 	}
@@ -189,7 +189,7 @@ func parseClaim(text string) (c Claim, err error) {
 func (c Claim) grant(token string, mac []byte) *Grant {
 	g := &Grant{
 		Subject: c.Subject, class: c.Class, Max: c.Max,
-		scope: Under{c.Path}, from: c.Addr, Until: c.Until,
+		scope: Under{c.Path}, clientPrefix: c.Addr, Until: c.Until,
 		Token: token, Path: c.Path,
 	}
 	if g.Max > 0 && g.Subject == "" {

@@ -48,7 +48,7 @@ func signedBy(secret, payload string) string {
 }
 
 // refusedFor is why something was refused; "" if it was not.
-func refusedFor(err error) proxy.Reason {
+func reasonOf(err error) proxy.Reason {
 	var r *proxy.Refusal
 	if errors.As(err, &r) {
 		return r.Reason
@@ -75,7 +75,7 @@ func TestSignedRoundTrip(t *testing.T) {
 		} else if g.Subject != subject {
 			t.Errorf("%+v: subject %q, want %q", c, g.Subject, subject)
 		}
-		if g.class != c.Class || g.Max != c.Max || g.Path != c.Path || g.Token != token || !g.Until.Equal(c.Until) || g.from != c.Addr {
+		if g.class != c.Class || g.Max != c.Max || g.Path != c.Path || g.Token != token || !g.Until.Equal(c.Until) || g.clientPrefix != c.Addr {
 			t.Errorf("%+v gives %+v", c, g)
 		}
 		if !g.scope.Allows(c.Path) || !g.scope.Allows(strings.TrimSuffix(c.Path, "/")+"/x") {
@@ -103,7 +103,7 @@ func TestSignedKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := k.verify(token, signedAt); refusedFor(err) != want {
+		if _, err := k.verify(token, signedAt); reasonOf(err) != want {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
@@ -120,7 +120,7 @@ func TestSignedRefusals(t *testing.T) {
 	f := func(name, token string, want proxy.Reason) {
 		t.Helper()
 		g, err := testRing(t).verify(token, signedAt)
-		if refusedFor(err) != want || (g == nil) != (want != "") {
+		if reasonOf(err) != want || (g == nil) != (want != "") {
 			t.Errorf("%s: %v %v, want %q", name, g, err, want)
 		}
 		if err != nil && token != "" && strings.Contains(err.Error(), token) {
@@ -153,11 +153,11 @@ func TestSignedRefusals(t *testing.T) {
 	f("empty", "", proxy.Unauthorized)
 	f("dots", "..", proxy.Unauthorized)
 	f("overlong", signedBy(secretA, "weir1\nk1\n1800003600\n/a\n\n\n0\n"+strings.Repeat("x", 4096)), proxy.Unauthorized)
-	f("other bits at the end", payload+"."+looser(mac), proxy.Unauthorized)
+	f("other bits at the end", payload+"."+nonCanonicalBase64(mac), proxy.Unauthorized)
 }
 
 // looser is other text for the same bytes.
-func looser(mac string) string {
+func nonCanonicalBase64(mac string) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	last := strings.IndexByte(alphabet, mac[len(mac)-1])
 	return mac[:len(mac)-1] + alphabet[last|1:last|1+1]
@@ -165,10 +165,10 @@ func looser(mac string) string {
 
 // TestSignedNonsense: who has the key may still write what Sign would not, with
 // a program of his own.
-func TestSignedNonsense(t *testing.T) {
+func TestSignedMalformedPayload(t *testing.T) {
 	f := func(payload string, want proxy.Reason) {
 		t.Helper()
-		if _, err := testRing(t).verify(signedBy(secretA, payload), signedAt); refusedFor(err) != want {
+		if _, err := testRing(t).verify(signedBy(secretA, payload), signedAt); reasonOf(err) != want {
 			t.Errorf("%q: %v, want %q", payload, err, want)
 		}
 	}
@@ -189,7 +189,7 @@ func TestSignedNonsense(t *testing.T) {
 	f("", proxy.Unauthorized)
 }
 
-func TestSignMistakes(t *testing.T) {
+func TestSignErrors(t *testing.T) {
 	f := func(keys []byte, kid string, c Claim, want string) {
 		t.Helper()
 		if c.Until.IsZero() {
@@ -231,7 +231,7 @@ func FuzzVerifySigned(f *testing.F) {
 	f.Fuzz(func(t *testing.T, token, payload string) {
 		k := testRing(t)
 		_, err := k.verify(token, signedAt)
-		if err != nil && refusedFor(err) == "" {
+		if err != nil && reasonOf(err) == "" {
 			t.Errorf("%q: %v is no refusal", token, err)
 		}
 		g, err := k.verify(signedBy(secretA, payload), signedAt)

@@ -30,36 +30,36 @@ import (
 // what a viewer shows is good. One that says yes is enough. A nil *Sources has
 // no sources, and lets everybody in.
 type Sources struct {
-	names  []string // of parameters that carry a token
-	cookie string
-	realm  string
+	tokenParams []string // of parameters that carry a token
+	cookie      string
+	realm       string
 
 	keys  *reload.File[keyring] // nil for none, as all sources
 	jwt   tokenSource
 	users passwordSource
 	hook  hookSource
-	known *verified // tokens and certificates
-	class *unknownClasses
+	cache *grantCache // tokens and certificates
+	class *unknownClassLogger
 
-	leave, take *proxy.ConsumedCredentials // of each viewer: the Authorization header is left, or taken
+	keepHeader, consumeHeader *proxy.ConsumedCredentials // of each viewer: the Authorization header is left, or taken
 }
 
 // A source knows credentials.
-type source interface {
+type credentialSource interface {
 	run(ctx context.Context)
 	ready() error // Degraded for one that can answer, but not as it should
 }
 
 // A tokenSource knows tokens of two dots. Its errors here and below are *proxy.Refusal.
 type tokenSource interface {
-	source
+	credentialSource
 	verify(token string, now time.Time) (*Grant, error)
 }
 
 // A passwordSource knows names and passwords.
 type passwordSource interface {
-	source
-	basic(ctx context.Context, l login) (*Grant, error)
+	credentialSource
+	basic(ctx context.Context, l basicLogin) (*Grant, error)
 	digest(v *proxy.Viewer, now time.Time) (*Grant, error)
 	challenges(protocol string, now time.Time, addr netip.Addr) []string
 	has(name string) bool
@@ -67,19 +67,19 @@ type passwordSource interface {
 
 // A hookSource knows somebody who knows.
 type hookSource interface {
-	source
-	ask(ctx context.Context, q question) (*Grant, error)
+	credentialSource
+	query(ctx context.Context, q hookRequest) (*Grant, error)
 }
 
 // New reads all files and reports all that is wrong with them. It
 // starts nothing, and returns nil if no source is configured.
 func New(o *Options, log *zap.Logger) (*Sources, error) {
-	if !o.asks() {
+	if !o.hasSource() {
 		return nil, nil
 	}
-	c := &Sources{names: o.Parameters(), cookie: o.Cookie, realm: o.Realm, known: newVerified(), class: &unknownClasses{classes: o.Classes, log: log}}
-	c.leave = &proxy.ConsumedCredentials{Parameters: c.names, Cookie: o.Cookie}
-	c.take = &proxy.ConsumedCredentials{Parameters: c.names, Cookie: o.Cookie, Authorization: true}
+	c := &Sources{tokenParams: o.Parameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(), class: &unknownClassLogger{classes: o.Classes, log: log}}
+	c.keepHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie}
+	c.consumeHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie, Authorization: true}
 	if err := errors.Join(c.readKeys(o, log), c.readSources(o, log)); err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (c *Sources) readKeys(o *Options, log *zap.Logger) (err error) {
 		return nil
 	}
 	if c.keys, err = reload.Open("admission.keys", o.Keys, parseKeys, log); err == nil {
-		c.keys.Changed = c.known.clear
+		c.keys.Changed = c.cache.clear
 	}
 	return err
 }
@@ -102,20 +102,20 @@ func (c *Sources) readSources(o *Options, log *zap.Logger) error {
 		c.jwt, errs[0] = c.newTokens(o, log)
 	}
 	if o.Users != "" {
-		c.users, errs[1] = newUsers(o, c.known.clear, log)
+		c.users, errs[1] = newUserStore(o, c.cache.clear, log)
 	}
 	if o.Hook != "" {
-		c.hook, errs[2] = newHook(o, log)
+		c.hook, errs[2] = newAuthHook(o, log)
 	}
 	return errors.Join(errs[:]...)
 }
 
 func (c *Sources) newTokens(o *Options, log *zap.Logger) (tokenSource, error) {
-	j, err := newJWT(o, log)
+	j, err := newJWTVerifier(o, log)
 	if err != nil {
 		return nil, err
 	}
-	j.changed = c.known.clear
+	j.changed = c.cache.clear
 	return j, nil
 }
 
@@ -176,11 +176,11 @@ func (c *Sources) May(v *proxy.Viewer, path string, now time.Time) bool {
 }
 
 // Remembered is how many credentials are known to be good, and how many may be at most.
-func (c *Sources) Remembered() (n, most int) {
+func (c *Sources) Remembered() (n, limit int) {
 	if c == nil {
-		return 0, maxVerified
+		return 0, maxCachedGrants
 	}
-	return c.known.len(), maxVerified
+	return c.cache.len(), maxCachedGrants
 }
 
 // Check finds out who v is, and takes from it what is the gate's, also when it is
@@ -191,38 +191,38 @@ func (c *Sources) Check(ctx context.Context, v *proxy.Viewer, now time.Time) err
 		return nil
 	}
 	query := v.Query
-	v.Taken = c.leave
+	v.Taken = c.keepHeader
 	if c.users != nil || c.hook != nil {
-		v.Taken = c.take
+		v.Taken = c.consumeHeader
 	}
 	v.Query = v.Taken.Strip(query)
-	err := c.examine(ctx, v, query, now)
+	err := c.authenticate(ctx, v, query, now)
 	if v.Taken.Authorization {
 		v.Authorization = "" // not before: it has been read now
 	}
 	if err != nil {
-		return c.refusal(err, v, now)
+		return c.withChallenges(err, v, now)
 	}
 	return nil
 }
 
 // examine looks at what v shows, with the query as it came.
-func (c *Sources) examine(ctx context.Context, v *proxy.Viewer, query string, now time.Time) error {
+func (c *Sources) authenticate(ctx context.Context, v *proxy.Viewer, query string, now time.Time) error {
 	if v.Peer {
 		return nil
 	}
-	s, err := look(v, query, c.names, c.cookie)
-	if s.header {
-		v.Taken = c.take
+	s, err := parseCredentials(v, query, c.tokenParams, c.cookie)
+	if s.tokenInHeader {
+		v.Taken = c.consumeHeader
 	}
-	if err == nil && v.Protocol == "http" && writes(v.Method) {
+	if err == nil && v.Protocol == "http" && isWriteMethod(v.Method) {
 		err = refuse(proxy.ReadOnly, "credentials are for watching")
 	}
 	if err == nil {
-		err = c.verdict(ctx, v, &s, query, now)
+		err = c.authorize(ctx, v, &s, query, now)
 	}
 	if err != nil {
-		return marked(err, s.token != "" || s.basic || s.digest)
+		return classifyRefusal(err, s.token != "" || s.basic || s.digest)
 	}
 	return nil
 }
@@ -237,7 +237,7 @@ var (
 )
 
 // marked marks such refusals. A nonce that is only too old is nobody's fault.
-func marked(err error, shown bool) error {
+func classifyRefusal(err error, shown bool) error {
 	r := *proxy.Refused(err)
 	if r.Reason != proxy.Unauthorized {
 		return &r
@@ -255,7 +255,7 @@ func marked(err error, shown bool) error {
 
 // writes reports whether a method changes what is at the origin: no credentials
 // here are for that. What POST does, licences and reports, is not known.
-func writes(method string) bool {
+func isWriteMethod(method string) bool {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPost:
 		return false

@@ -33,7 +33,7 @@ func withKeys(t testing.TB) *Sources {
 }
 
 // askingFor is a viewer over HTTP.
-func askingFor(path, query string) proxy.Viewer {
+func httpViewer(path, query string) proxy.Viewer {
 	return proxy.Viewer{
 		Addr: netip.MustParseAddrPort("10.1.2.3:40000"), Protocol: "http", Method: "GET",
 		Path: path, Query: query,
@@ -43,9 +43,9 @@ func askingFor(path, query string) proxy.Viewer {
 func TestCredentialsSigned(t *testing.T) {
 	f := func(claim Claim, path string, want proxy.Reason) {
 		t.Helper()
-		v := askingFor(path, "token="+signedToken(t, claim))
+		v := httpViewer(path, "token="+signedToken(t, claim))
 		err := withKeys(t).Check(t.Context(), &v, signedAt)
-		if refusedFor(err) != want || v.Query != "" || (v.Grant == nil) != (want != "") {
+		if reasonOf(err) != want || v.Query != "" || (v.Grant == nil) != (want != "") {
 			t.Errorf("%+v at %s: %v, query %q, grant %v, want %q", claim, path, err, v.Query, v.Grant, want)
 		}
 		if want == "" && (v.Subject != claim.Subject || v.Class != claim.Class) {
@@ -67,14 +67,14 @@ func TestCredentialsSigned(t *testing.T) {
 
 // TestCredentialsKnown: that a token is known opens nothing more than it did
 // when it came first, and not for longer.
-func TestCredentialsKnown(t *testing.T) {
+func TestCachedTokenIsStillRestricted(t *testing.T) {
 	c := withKeys(t)
 	token := signedToken(t, Claim{Path: "/a", Until: signedAt.Add(time.Minute), Addr: netip.MustParsePrefix("10.0.0.0/8")})
 	f := func(path, addr string, now time.Time, want proxy.Reason) {
 		t.Helper()
-		v := askingFor(path, "token="+token)
+		v := httpViewer(path, "token="+token)
 		v.Addr = netip.AddrPortFrom(netip.MustParseAddr(addr), 1)
-		if err := c.Check(t.Context(), &v, now); refusedFor(err) != want {
+		if err := c.Check(t.Context(), &v, now); reasonOf(err) != want {
 			t.Errorf("%s from %s at %v: %v, want %q", path, addr, now, err, want)
 		}
 	}
@@ -83,20 +83,20 @@ func TestCredentialsKnown(t *testing.T) {
 	f("/ab", "10.1.1.1", signedAt, proxy.Forbidden)
 	f("/a", "11.1.1.1", signedAt, proxy.Forbidden)
 	f("/a", "10.1.1.1", signedAt.Add(time.Minute), proxy.Forbidden)
-	if n := c.known.len(); n != 0 {
+	if n := c.cache.len(); n != 0 {
 		t.Errorf("%d known after the end", n)
 	}
 }
 
 // TestCredentialsTaken: what is the gate's is taken, whatever becomes of the
 // viewer, and nothing else is.
-func TestCredentialsTaken(t *testing.T) {
+func TestCredentialsAreStripped(t *testing.T) {
 	token := signedToken(t, Claim{Path: "/a"})
 	f := func(v proxy.Viewer, query string, authorization bool, want proxy.Reason) {
 		t.Helper()
 		had := v.Authorization
 		err := withKeys(t).Check(t.Context(), &v, signedAt)
-		if refusedFor(err) != want || v.Query != query || v.Taken == nil || v.Taken.Authorization != authorization || v.Taken.Cookie != "weir-token" ||
+		if reasonOf(err) != want || v.Query != query || v.Taken == nil || v.Taken.Authorization != authorization || v.Taken.Cookie != "weir-token" ||
 			(v.Authorization == "") != (authorization || had == "") {
 			t.Errorf("%+v: %v, taken %+v, want %q %v", v, err, v.Taken, query, authorization)
 		}
@@ -108,48 +108,48 @@ func TestCredentialsTaken(t *testing.T) {
 		v.Authorization = authorization
 		return v
 	}
-	f(askingFor("/a", "z=1&token="+token+"&y=%2F&a"), "z=1&y=%2F&a", false, "")
-	f(askingFor("/a", "z=1&jwt=&a=2&token="+token), "z=1&a=2", false, "")
-	f(askingFor("/a", "z=1&token=bad&a=2"), "z=1&a=2", false, proxy.Unauthorized)
-	f(askingFor("/a", "token=x&z=1&jwt=y"), "z=1", false, proxy.BadRequest)
-	f(askingFor("/a", "z=1"), "z=1", false, proxy.Unauthorized)
-	f(askingFor("/b", "z=1&token="+token), "z=1", false, proxy.Forbidden)
-	f(with(askingFor("/a", "z=1"), "Bearer "+token), "z=1", true, "")
-	f(with(askingFor("/a", "z=1"), proxytest.BasicAuth("x", token)), "z=1", true, "")
-	f(with(askingFor("/a", "token="+token), proxytest.BasicAuth("the", "origin's")), "", false, "")
-	f(with(askingFor("/a", "token="+token), "Bearer x"), "", true, proxy.BadRequest)
+	f(httpViewer("/a", "z=1&token="+token+"&y=%2F&a"), "z=1&y=%2F&a", false, "")
+	f(httpViewer("/a", "z=1&jwt=&a=2&token="+token), "z=1&a=2", false, "")
+	f(httpViewer("/a", "z=1&token=bad&a=2"), "z=1&a=2", false, proxy.Unauthorized)
+	f(httpViewer("/a", "token=x&z=1&jwt=y"), "z=1", false, proxy.BadRequest)
+	f(httpViewer("/a", "z=1"), "z=1", false, proxy.Unauthorized)
+	f(httpViewer("/b", "z=1&token="+token), "z=1", false, proxy.Forbidden)
+	f(with(httpViewer("/a", "z=1"), "Bearer "+token), "z=1", true, "")
+	f(with(httpViewer("/a", "z=1"), proxytest.BasicAuth("x", token)), "z=1", true, "")
+	f(with(httpViewer("/a", "token="+token), proxytest.BasicAuth("the", "origin's")), "", false, "")
+	f(with(httpViewer("/a", "token="+token), "Bearer x"), "", true, proxy.BadRequest)
 
-	rtsp := askingFor("/a", "token="+token+"/trackID=0")
+	rtsp := httpViewer("/a", "token="+token+"/trackID=0")
 	rtsp.Protocol = "rtsp"
 	f(rtsp, "", false, "")
-	cookie := askingFor("/a", "z=1")
+	cookie := httpViewer("/a", "z=1")
 	cookie.Cookie = "weir-token=" + token
 	f(cookie, "z=1", false, "")
-	peer := askingFor("/a", "z=1&token=x")
+	peer := httpViewer("/a", "z=1&token=x")
 	peer.Peer = true
 	f(peer, "z=1", false, "")
-	options := askingFor("/a", "z=1")
+	options := httpViewer("/a", "z=1")
 	options.Method = "OPTIONS" // a tunnel may begin with it
-	if err := withKeys(t).Check(t.Context(), &options, signedAt); refusedFor(err) != proxy.Unauthorized {
+	if err := withKeys(t).Check(t.Context(), &options, signedAt); reasonOf(err) != proxy.Unauthorized {
 		t.Errorf("OPTIONS: %v", err)
 	}
 	options.Method = "DELETE"
-	if err := withKeys(t).Check(t.Context(), &options, signedAt); refusedFor(err) != proxy.ReadOnly {
+	if err := withKeys(t).Check(t.Context(), &options, signedAt); reasonOf(err) != proxy.ReadOnly {
 		t.Errorf("DELETE: %v", err)
 	}
 }
 
 // TestCredentialsOnce: a token is verified once, until the sources change.
-func TestCredentialsOnce(t *testing.T) {
+func TestTokenIsVerifiedOnce(t *testing.T) {
 	c := withKeys(t)
 	j := &fakeTokens{token: "x.y.z", grant: &Grant{}}
 	c.jwt = j
 	f := func(query string, now time.Time, asked int) {
 		t.Helper()
-		v := askingFor("/a", query)
+		v := httpViewer("/a", query)
 		c.Check(t.Context(), &v, now) //nolint:errcheck // the count tells
-		if j.asked != asked {
-			t.Errorf("%s: asked %d times, want %d", query, j.asked, asked)
+		if j.calls != asked {
+			t.Errorf("%s: asked %d times, want %d", query, j.calls, asked)
 		}
 	}
 	f("token=x.y.z", signedAt, 1)
@@ -157,9 +157,9 @@ func TestCredentialsOnce(t *testing.T) {
 	f("jwt=x.y.z&a=1", signedAt, 1)
 	f("token=x.y.q", signedAt, 2)
 	f("token=x.y.q", signedAt, 3) // only what is good is remembered
-	f("token=x.y.z", signedAt.Add(verifiedFor), 4)
-	c.known.clear()
-	f("token=x.y.z", signedAt.Add(verifiedFor), 5)
+	f("token=x.y.z", signedAt.Add(grantCacheTTL), 4)
+	c.cache.clear()
+	f("token=x.y.z", signedAt.Add(grantCacheTTL), 5)
 }
 
 func TestCredentialsNew(t *testing.T) {
@@ -190,13 +190,13 @@ func TestCredentialsRotation(t *testing.T) {
 	token := signedToken(t, Claim{Path: "/a"})
 	f := func(want proxy.Reason) {
 		t.Helper()
-		v := askingFor("/a", "token="+token)
-		if err := c.Check(t.Context(), &v, signedAt); refusedFor(err) != want {
+		v := httpViewer("/a", "token="+token)
+		if err := c.Check(t.Context(), &v, signedAt); reasonOf(err) != want {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c.jwt, c.users, c.hook = &fakeTokens{}, &fakeUsers{}, &fakeHook{no: refuse(proxy.Unauthorized, "no")}
+		c.jwt, c.users, c.hook = &fakeTokens{}, &fakeUsers{}, &fakeHook{refusal: refuse(proxy.Unauthorized, "no")}
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() { c.Run(ctx); close(done) }()

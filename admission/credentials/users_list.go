@@ -22,10 +22,10 @@ const maxUserName = 255
 // reading knows nothing of passwords that the last one took.
 type userList struct {
 	byName    map[string]*user
-	strangers []passwordHash // what passwords of names that are not there are compared with: a hash for each user, the cheap ones first
+	decoys    []passwordHash // what passwords of names that are not there are compared with: a hash for each user, the cheap ones first
 	anyDigest bool           // somebody can use Digest
 	allDigest bool           // everybody can
-	passwords *passwords
+	passwords *passwordVerifier
 }
 
 // A user is one line.
@@ -41,9 +41,9 @@ type user struct {
 //
 // That there is nobody is an error, so that a file which is just being written
 // shuts nobody out.
-func parseUsers(text []byte, realm string, classes []string, turns *hashing) (*userList, error) {
-	l := &userList{byName: map[string]*user{}, allDigest: true, passwords: newPasswords(turns)}
-	r := userReader{realm, classes}
+func parseUsers(text []byte, realm string, classes []string, queue *hashQueue) (*userList, error) {
+	l := &userList{byName: map[string]*user{}, allDigest: true, passwords: newPasswordVerifier(queue)}
+	r := userParser{realm, classes}
 	n := 0
 	for line := range strings.Lines(string(textfile.Clean(text))) {
 		n++
@@ -60,12 +60,12 @@ func parseUsers(text []byte, realm string, classes []string, turns *hashing) (*u
 		l.byName[name] = u
 		l.anyDigest = l.anyDigest || u.ha1 != ""
 		l.allDigest = l.allDigest && u.ha1 != ""
-		l.strangers = append(l.strangers, nobodys{u.hash})
+		l.decoys = append(l.decoys, decoyHash{u.hash})
 	}
-	if l.strangers == nil {
+	if l.decoys == nil {
 		return nil, errors.New("there is nobody in it")
 	}
-	slices.SortStableFunc(l.strangers, func(a, b passwordHash) int { return a.cost() - b.cost() })
+	slices.SortStableFunc(l.decoys, func(a, b passwordHash) int { return a.cost() - b.cost() })
 	return l, nil
 }
 
@@ -74,18 +74,18 @@ func parseUsers(text []byte, realm string, classes []string, turns *hashing) (*u
 // who have it. With one kind for all of them, the dearest say, names with others
 // would tell by their time that they exist. When the file is read anew few change
 // their kind, as users do.
-func (l *userList) stranger(n uint64) passwordHash {
-	i, _ := bits.Mul64(n, uint64(len(l.strangers)))
-	return l.strangers[i]
+func (l *userList) decoy(n uint64) passwordHash {
+	i, _ := bits.Mul64(n, uint64(len(l.decoys)))
+	return l.decoys[i]
 }
 
 // A userReader reads lines.
-type userReader struct {
+type userParser struct {
 	realm   string
 	classes []string
 }
 
-func (r userReader) user(line string) (name string, u *user, err error) {
+func (r userParser) user(line string) (name string, u *user, err error) {
 	name, rest, ok := strings.Cut(line, ":")
 	name, rest = strings.TrimSpace(name), strings.TrimSpace(rest)
 	if !ok || name == "" {
@@ -104,10 +104,10 @@ func (r userReader) user(line string) (name string, u *user, err error) {
 			return "", nil, errors.New("has no 32 hexadecimal digits behind the realm, as htdigest writes them")
 		}
 		u.ha1 = strings.ToLower(ha1)
-		u.hash = digestHash{name + ":" + r.realm + ":", u.ha1}
+		u.hash = htdigestHash{name + ":" + r.realm + ":", u.ha1}
 		return name, u, r.options(u.grant, options)
 	}
-	if otherRealm(rest) {
+	if isOtherRealm(rest) {
 		return "", nil, fmt.Errorf("is of htdigest for another realm than %q: see -admission.realm", r.realm)
 	}
 	rest, options = cutBlank(rest)
@@ -118,7 +118,7 @@ func (r userReader) user(line string) (name string, u *user, err error) {
 }
 
 // otherRealm reports whether a line goes on as "realm:HA1".
-func otherRealm(rest string) bool {
+func isOtherRealm(rest string) bool {
 	if strings.HasPrefix(rest, "$") {
 		return false
 	}
@@ -146,7 +146,7 @@ func cutBlank(s string) (before, after string) {
 
 // options reads "class=gold max=2 path=/live path=/vod" into g. In a path a blank
 // is %20.
-func (r userReader) options(g *Grant, s string) error {
+func (r userParser) options(g *Grant, s string) error {
 	var paths Under
 	for n, option := range strings.Fields(s) {
 		name, value, _ := strings.Cut(option, "=")
@@ -155,10 +155,10 @@ func (r userReader) options(g *Grant, s string) error {
 		case "class":
 			g.class, err = r.class(g.class, value)
 		case "max":
-			g.Max, err = atLeastOne(g.Max, value)
+			g.Max, err = parseMax(g.Max, value)
 		case "path":
 			var p string
-			p, err = rooted(value)
+			p, err = parsePathOption(value)
 			paths = append(paths, p)
 		default:
 			err = errors.New("is none of class=, max= and path=")
@@ -174,7 +174,7 @@ func (r userReader) options(g *Grant, s string) error {
 }
 
 // class takes one that is configured; any, if there are none.
-func (r userReader) class(was, value string) (string, error) {
+func (r userParser) class(was, value string) (string, error) {
 	if was != "" || value == "" {
 		return "", errors.New("is not the only class=, or has no name")
 	}
@@ -184,7 +184,7 @@ func (r userReader) class(was, value string) (string, error) {
 	return value, nil
 }
 
-func atLeastOne(was int, value string) (int, error) {
+func parseMax(was int, value string) (int, error) {
 	n, err := strconv.Atoi(value)
 	if was != 0 || err != nil || n < 1 {
 		return 0, errors.New("is not the only max=, or not a number from 1")
@@ -192,7 +192,7 @@ func atLeastOne(was int, value string) (int, error) {
 	return n, nil
 }
 
-func rooted(value string) (string, error) {
+func parsePathOption(value string) (string, error) {
 	p, err := proxy.CleanPath(value)
 	if err != nil || !strings.HasPrefix(value, "/") {
 		return "", errors.New("is not a path like /live")

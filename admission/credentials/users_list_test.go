@@ -11,7 +11,7 @@ func TestUsersGrants(t *testing.T) {
 	hash := strings.TrimPrefix(bcryptLine(t, "x", "x"), "x:")
 	f := func(options string, want Grant) {
 		t.Helper()
-		l, err := parseUsers([]byte("# of us\r\n\r\nann:"+hash+options+"\r\n"), "Weir", nil, newHashing(nil))
+		l, err := parseUsers([]byte("# of us\r\n\r\nann:"+hash+options+"\r\n"), "Weir", nil, newHashQueue(nil))
 		if err != nil {
 			t.Errorf("%q: %v", options, err)
 			return
@@ -30,12 +30,12 @@ func TestUsersGrants(t *testing.T) {
 
 // TestUsersMistakes: each is named with its line and what to do, and nothing of
 // the line is repeated.
-func TestUsersMistakes(t *testing.T) {
+func TestUsersFileErrors(t *testing.T) {
 	hash := strings.TrimPrefix(bcryptLine(t, "x", "x"), "x:")
 	ha1 := md5Hex("swordfish")
 	f := func(line, want string) {
 		t.Helper()
-		_, err := parseUsers([]byte("# one\n\n"+htdigestLine("eve", "x")+"\n"+line), "Weir", []string{"gold"}, newHashing(nil))
+		_, err := parseUsers([]byte("# one\n\n"+htdigestLine("eve", "x")+"\n"+line), "Weir", []string{"gold"}, newHashQueue(nil))
 		if err == nil || !strings.HasPrefix(err.Error(), "line 4: ") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want line 4 and %q", line, err, want)
 			return
@@ -97,7 +97,7 @@ func TestUsersMistakes(t *testing.T) {
 		argon("v=19$m=64,t=2,p=2$"+s, "in base64 without =")
 	}
 	for _, text := range []string{"", "# nobody\n", "\n\n"} {
-		if _, err := parseUsers([]byte(text), "Weir", nil, newHashing(nil)); err == nil || err.Error() != "there is nobody in it" {
+		if _, err := parseUsers([]byte(text), "Weir", nil, newHashQueue(nil)); err == nil || err.Error() != "there is nobody in it" {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -106,7 +106,7 @@ func TestUsersMistakes(t *testing.T) {
 // TestUsersRealm: realms may have blanks and colons, as long as they are ours.
 func TestUsersRealm(t *testing.T) {
 	for _, realm := range []string{"", "A B", "a:b", "$2y$"} {
-		l, err := parseUsers([]byte("ann:"+realm+":"+md5Hex("ann:"+realm+":x")+" max=1"), realm, nil, newHashing(nil))
+		l, err := parseUsers([]byte("ann:"+realm+":"+md5Hex("ann:"+realm+":x")+" max=1"), realm, nil, newHashQueue(nil))
 		if err != nil || l.byName["ann"].ha1 == "" || l.byName["ann"].grant.Max != 1 {
 			t.Errorf("%q: %v", realm, err)
 		}
@@ -114,22 +114,22 @@ func TestUsersRealm(t *testing.T) {
 }
 
 // TestUsersStrangersKinds: there is a hash for each user, the cheap ones first.
-func TestUsersStrangersKinds(t *testing.T) {
+func TestDecoyHashOrder(t *testing.T) {
 	f := func(want string, lines ...string) {
 		t.Helper()
 		var kinds []string
-		for _, h := range usersOf(t, lines...).file.Get().strangers {
-			kinds = append(kinds, strings.TrimPrefix(fmt.Sprintf("%T", h.(nobodys).passwordHash), "*"))
+		for _, h := range newTestUsers(t, lines...).file.Get().decoys {
+			kinds = append(kinds, strings.TrimPrefix(fmt.Sprintf("%T", h.(decoyHash).passwordHash), "*"))
 		}
 		if got := strings.Join(kinds, " "); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
 	digest, bcrypt := htdigestLine("dee", "x"), bcryptLine(t, "bea", "x")
-	f("credentials.digestHash", digest)
-	f("credentials.digestHash credentials.bcryptHash", bcrypt, digest)
-	f("credentials.digestHash credentials.argonHash credentials.bcryptHash", bcrypt, argonLine("ada", "x"), digest)
-	f("credentials.digestHash credentials.bcryptHash credentials.argonHash", "big:$argon2id$v=19$m=65536,t=3,p=4$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", digest, bcrypt)
+	f("credentials.htdigestHash", digest)
+	f("credentials.htdigestHash credentials.bcryptHash", bcrypt, digest)
+	f("credentials.htdigestHash credentials.argonHash credentials.bcryptHash", bcrypt, argonLine("ada", "x"), digest)
+	f("credentials.htdigestHash credentials.bcryptHash credentials.argonHash", "big:$argon2id$v=19$m=65536,t=3,p=4$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", digest, bcrypt)
 }
 
 func FuzzUsersFile(f *testing.F) {
@@ -137,9 +137,9 @@ func FuzzUsersFile(f *testing.F) {
 	f.Add("# x\n\nbob:$2y$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW\tpath=/a%20b")
 	f.Add(argonLine("ada", "x") + "\r\n")
 	f.Add("ann:Lake:0123456789abcdef0123456789abcdef")
-	turns := newHashing(nil)
+	queue := newHashQueue(nil)
 	f.Fuzz(func(t *testing.T, text string) {
-		l, err := parseUsers([]byte(text), "Weir", nil, turns)
+		l, err := parseUsers([]byte(text), "Weir", nil, queue)
 		if err != nil {
 			return
 		}

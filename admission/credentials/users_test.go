@@ -44,11 +44,11 @@ func htdigestLine(name, password string) string {
 }
 
 // usersOf has a file of these lines.
-func usersOf(t testing.TB, lines ...string) *users {
+func newTestUsers(t testing.TB, lines ...string) *userStore {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "users")
 	writeUsers(t, name, lines...)
-	u, err := newUsers(&Options{Users: name, Realm: "Weir"}, func() {}, zap.NewNop())
+	u, err := newUserStore(&Options{Users: name, Realm: "Weir"}, func() {}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,24 +63,24 @@ func writeUsers(t testing.TB, name string, lines ...string) {
 }
 
 func TestUsersNone(t *testing.T) {
-	u, err := newUsers(&Options{Realm: "Weir"}, nil, zap.NewNop())
+	u, err := newUserStore(&Options{Realm: "Weir"}, nil, zap.NewNop())
 	if u != nil || err != nil {
 		t.Fatal(u, err)
 	}
 	u.run(context.Background())
-	if _, err := newUsers(&Options{Users: "no/such/file"}, nil, zap.NewNop()); err == nil || !strings.HasPrefix(err.Error(), "-admission.users: ") {
+	if _, err := newUserStore(&Options{Users: "no/such/file"}, nil, zap.NewNop()); err == nil || !strings.HasPrefix(err.Error(), "-admission.users: ") {
 		t.Error(err)
 	}
 }
 
 func TestUsersBasic(t *testing.T) {
 	long := strings.Repeat("p", 72)
-	u := usersOf(t, bcryptLine(t, "bea", "sesame"), bcryptLine(t, "lea", long), argonLine("ada", "sesame"), argonLine("len", long+"q"),
+	u := newTestUsers(t, bcryptLine(t, "bea", "sesame"), bcryptLine(t, "lea", long), argonLine("ada", "sesame"), argonLine("len", long+"q"),
 		htdigestLine("dee", "sesame"), htdigestLine("max", strings.Repeat("m", 1024)), bcryptLine(t, "zoë", "пароль"))
 	f := func(name, password string, in bool) {
 		t.Helper()
 		for range 2 { // computed, and remembered
-			g, err := u.basic(t.Context(), login{name: name, password: password})
+			g, err := u.basic(t.Context(), basicLogin{name: name, password: password})
 			switch {
 			case in && (err != nil || g.Subject != name):
 				t.Errorf("%s %.20q: %v, %v", name, password, g, err)
@@ -126,21 +126,21 @@ func (h countedHash) cost() int                    { return h.weight }
 // password, the first time and when it is known.
 func TestUsersCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var cheap, dear atomic.Int32
-		u := usersOf(t, bcryptLine(t, "ann", "x"))
+		var cheap, costly atomic.Int32
+		u := newTestUsers(t, bcryptLine(t, "ann", "x"))
 		l := u.file.Get()
-		l.byName["ann"].hash = countedHash{&dear, "sesame", 100}
+		l.byName["ann"].hash = countedHash{&costly, "sesame", 100}
 		l.byName["bob"] = &user{grant: &Grant{Subject: "bob"}, hash: countedHash{&cheap, "sesame", 10}}
-		l.strangers = []passwordHash{nobodys{countedHash{&dear, "sesame", 100}}}
+		l.decoys = []passwordHash{decoyHash{countedHash{&costly, "sesame", 100}}}
 		f := func(name, password string, wantDear, wantCheap int32) {
 			t.Helper()
-			dear.Store(0)
+			costly.Store(0)
 			cheap.Store(0)
-			if g, err := u.basic(t.Context(), login{name: name, password: password}); (err == nil) != (password == "sesame" && name != "eve") {
+			if g, err := u.basic(t.Context(), basicLogin{name: name, password: password}); (err == nil) != (password == "sesame" && name != "eve") {
 				t.Errorf("%s %s: %v, %v", name, password, g, err)
 			}
-			if dear.Load() != wantDear || cheap.Load() != wantCheap {
-				t.Errorf("%s %s: %d dear and %d cheap hashes, want %d and %d", name, password, dear.Load(), cheap.Load(), wantDear, wantCheap)
+			if costly.Load() != wantDear || cheap.Load() != wantCheap {
+				t.Errorf("%s %s: %d dear and %d cheap hashes, want %d and %d", name, password, costly.Load(), cheap.Load(), wantDear, wantCheap)
 			}
 		}
 		both := func(password string, want int32) {
@@ -151,15 +151,15 @@ func TestUsersCost(t *testing.T) {
 		both("wrong", 1)
 		both("wrong", 0)
 		both("other", 1)
-		time.Sleep(knownWrong)
+		time.Sleep(wrongPasswordTTL)
 		both("wrong", 1)
 		f("eve", "sesame", 1, 0)
 		f("ann", "sesame", 1, 0)
 		f("ann", "sesame", 0, 0)
 		f("bob", "sesame", 0, 1)
-		time.Sleep(knownRight - 1)
+		time.Sleep(correctPasswordTTL - 1)
 		f("ann", "sesame", 0, 0)
-		time.Sleep(knownRight)
+		time.Sleep(correctPasswordTTL)
 		f("ann", "sesame", 1, 0)
 	})
 }
@@ -167,7 +167,7 @@ func TestUsersCost(t *testing.T) {
 // TestUsersStrangers: names that are not there are compared with the kinds of hashes
 // that there are, as often as these are there, and always with the same; also when
 // the file has been read anew.
-func TestUsersStrangers(t *testing.T) {
+func TestDecoyHashDistribution(t *testing.T) {
 	var lines []string
 	for n := range 60 {
 		lines = append(lines, htdigestLine(fmt.Sprint("dee", n), "x"))
@@ -175,8 +175,8 @@ func TestUsersStrangers(t *testing.T) {
 	for n := range 40 {
 		lines = append(lines, bcryptLine(t, fmt.Sprint("bea", n), "x"))
 	}
-	u := usersOf(t, lines...)
-	kind := func(name string) int { return u.file.Get().stranger(maphash.String(u.seed, name)).cost() }
+	u := newTestUsers(t, lines...)
+	kind := func(name string) int { return u.file.Get().decoy(maphash.String(u.seed, name)).cost() }
 	const names = 10000
 	digests, kinds := 0, make([]int, names)
 	for n := range names {
@@ -201,7 +201,7 @@ func TestUsersStrangers(t *testing.T) {
 		t.Errorf("%d of %d strangers have become others with one user", changed, names)
 	}
 	for n := range 100 {
-		if _, err := u.basic(t.Context(), login{name: fmt.Sprint("name", n), password: "x"}); proxytest.ReasonOf(err) != proxy.Unauthorized {
+		if _, err := u.basic(t.Context(), basicLogin{name: fmt.Sprint("name", n), password: "x"}); proxytest.ReasonOf(err) != proxy.Unauthorized {
 			t.Errorf("a stranger with somebody's password: %v", err)
 		}
 	}
@@ -213,7 +213,7 @@ func TestUsersChallenges(t *testing.T) {
 	f := func(protocol, want string, lines ...string) {
 		t.Helper()
 		var got []string
-		for _, c := range usersOf(t, lines...).challenges(protocol, now, usersAddr) {
+		for _, c := range newTestUsers(t, lines...).challenges(protocol, now, usersAddr) {
 			before, after, ok := strings.Cut(c, `nonce="`)
 			if ok {
 				after = `nonce="N` + after[strings.IndexByte(after, '"'):]
@@ -234,7 +234,7 @@ func TestUsersChallenges(t *testing.T) {
 
 // TestUsersReread: what the file says counts within a second, also against what
 // is remembered; a broken file changes nothing.
-func TestUsersReread(t *testing.T) {
+func TestUsersReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		name := filepath.Join(t.TempDir(), "users")
 		age := time.Hour // so that each writing has another time
@@ -247,7 +247,7 @@ func TestUsersReread(t *testing.T) {
 		}
 		write(bcryptLine(t, "ann", "old"), bcryptLine(t, "bob", "bob"))
 		changes := 0
-		u, err := newUsers(&Options{Users: name, Realm: "Weir"}, func() { changes++ }, zap.NewNop())
+		u, err := newUserStore(&Options{Users: name, Realm: "Weir"}, func() { changes++ }, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -256,7 +256,7 @@ func TestUsersReread(t *testing.T) {
 		go func() { u.run(ctx); close(done) }()
 		f := func(name, password string, in bool) {
 			t.Helper()
-			if _, err := u.basic(ctx, login{name: name, password: password}); (err == nil) != in {
+			if _, err := u.basic(ctx, basicLogin{name: name, password: password}); (err == nil) != in {
 				t.Errorf("%s %s: %v", name, password, err)
 			}
 		}
@@ -270,7 +270,7 @@ func TestUsersReread(t *testing.T) {
 		f("ann", "old", false)
 		f("ann", "new", true)
 		f("bob", "bob", false)
-		if n := was.passwords.known.len(); n != 3 || changes != 1 {
+		if n := was.passwords.cache.len(); n != 3 || changes != 1 {
 			t.Errorf("the last reading knows %d, want 3; %d changes, want 1", n, changes)
 		}
 		write("ann:plain")
@@ -292,25 +292,25 @@ func TestUsersReread(t *testing.T) {
 
 // TestUsersRereadMeanwhile: a password that was withdrawn while it was computed is
 // not right for those who ask after that.
-func TestUsersRereadMeanwhile(t *testing.T) {
+func TestUsersReloadDuringCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		name := filepath.Join(t.TempDir(), "users")
 		writeUsers(t, name, bcryptLine(t, "ann", "x"))
-		u, err := newUsers(&Options{Users: name, Realm: "Weir"}, nil, zap.NewNop())
+		u, err := newUserStore(&Options{Users: name, Realm: "Weir"}, nil, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
 		slow := newSlowHash("old")
 		u.file.Get().byName["ann"].hash = slow
 		early := make(chan error)
-		go func() { _, err := u.basic(t.Context(), login{name: "ann", password: "old"}); early <- err }()
+		go func() { _, err := u.basic(t.Context(), basicLogin{name: "ann", password: "old"}); early <- err }()
 		<-slow.began
 		writeUsers(t, name, bcryptLine(t, "ann", "newer"), "")
 		if err := u.file.Read(); err != nil {
 			t.Fatal(err)
 		}
 		late := make(chan error)
-		go func() { _, err := u.basic(t.Context(), login{name: "ann", password: "old"}); late <- err }()
+		go func() { _, err := u.basic(t.Context(), basicLogin{name: "ann", password: "old"}); late <- err }()
 		synctest.Wait()
 		close(slow.end)
 		if err := <-early; err != nil {
@@ -319,18 +319,18 @@ func TestUsersRereadMeanwhile(t *testing.T) {
 		if err := <-late; err == nil {
 			t.Error("the old password is good after it was withdrawn")
 		}
-		if _, err := u.basic(t.Context(), login{name: "ann", password: "old"}); err == nil {
+		if _, err := u.basic(t.Context(), basicLogin{name: "ann", password: "old"}); err == nil {
 			t.Error("and is remembered")
 		}
 	})
 }
 
 // BenchmarkBasicKnown: a password that is remembered takes 2 µs at most.
-func BenchmarkBasicKnown(b *testing.B) {
-	u := usersOf(b, bcryptLine(b, "ann", "correct horse battery staple"))
+func BenchmarkBasicCached(b *testing.B) {
+	u := newTestUsers(b, bcryptLine(b, "ann", "correct horse battery staple"))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := u.basic(b.Context(), login{name: "ann", password: "correct horse battery staple"}); err != nil {
+		if _, err := u.basic(b.Context(), basicLogin{name: "ann", password: "correct horse battery staple"}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -15,18 +15,18 @@ import (
 
 // verdict asks the sources one after the other, and sets in v what the first that
 // says yes has granted. The query is as the viewer sent it.
-func (c *Sources) verdict(ctx context.Context, v *proxy.Viewer, s *shown, query string, now time.Time) error {
-	t := trial{v: v, now: now}
+func (c *Sources) authorize(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time) error {
+	t := authResult{v: v, now: now}
 	switch {
-	case s.token != "" && t.good(c.token(s.token, now)):
-	case v.Certificate != "" && t.good(c.certificate(v.Certificate, now)):
-	case s.digest && c.users != nil && t.good(c.users.digest(v, now)):
-	case s.basic && c.users != nil && t.good(c.users.basic(ctx, login{s.user, s.password, v.Addr.Addr()})):
-	case c.hook != nil && t.good(c.askHook(ctx, v, s, query)):
-	case t.no == nil:
+	case s.token != "" && t.accept(c.token(s.token, now)):
+	case v.Certificate != "" && t.accept(c.certificate(v.Certificate, now)):
+	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
+	case s.basic && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{s.user, s.password, v.Addr.Addr()})):
+	case c.hook != nil && t.accept(c.queryHook(ctx, v, s, query)):
+	case t.refusal == nil:
 		return refuse(proxy.Unauthorized, "no credentials")
 	default:
-		return t.no
+		return t.refusal
 	}
 	c.apply(t.grant, v, now)
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file
@@ -35,72 +35,72 @@ func (c *Sources) verdict(ctx context.Context, v *proxy.Viewer, s *shown, query 
 	case c.hook != nil:
 		v.StreamCheck = &hookStreamCheck{c, *s, query}
 	default:
-		v.StreamCheck = denyStream{}
+		v.StreamCheck = streamDenier{}
 	}
 	return nil
 }
 
 // apply records in v the identity that g gives it.
 func (c *Sources) apply(g *Grant, v *proxy.Viewer, now time.Time) {
-	c.class.look(g.class, now)
+	c.class.check(g.class, now)
 	v.Subject, v.Class, v.Grant = g.Subject, g.class, g
 	if v.Subject == "" && g.Max > 0 {
-		v.Subject = nameless(g, v)
+		v.Subject = anonymousSubject(g, v)
 	}
 }
 
 // askHook queries the hook. If the URL can name either a stream or a file, it starts with the likelier one, and tries
 // the other after a denial. That way the segments of an origin's playlist share one cached result.
-func (c *Sources) askHook(ctx context.Context, v *proxy.Viewer, s *shown, query string) (*Grant, error) {
-	if path, is := archived(v); is && path == "" {
+func (c *Sources) queryHook(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string) (*Grant, error) {
+	if path, is := playbackPath(v); is && path == "" {
 		return nil, refuse(proxy.Forbidden, "the name of the recording is not acceptable")
 	}
-	q, r := asking(v, s, query), &v.Route
+	q, r := newHookRequest(v, s, query), &v.Route
 	if r.Stream == "" || r.Stream[1:] == q.Path {
-		return c.hook.ask(ctx, q)
+		return c.hook.query(ctx, q)
 	}
 	other := r.Stream[1:]
 	if r.Exists || strings.HasPrefix(r.Suffix, "/") {
 		q.Path, other = other, q.Path
 	}
-	g, err := c.hook.ask(ctx, q)
+	g, err := c.hook.query(ctx, q)
 	if err == nil || proxy.Refused(err).Reason == proxy.AuthUnavailable {
 		return g, err
 	}
 	q.Path = other
-	return c.hook.ask(ctx, q)
+	return c.hook.query(ctx, q)
 }
 
 // A hookStreamCheck queries the hook about the stream of a request that was accepted as a request for a file.
 type hookStreamCheck struct {
 	sources *Sources
-	shown   shown
+	creds   requestCredentials
 	query   string
 }
 
 // CheckStream implements proxy.StreamChecker.
 func (h *hookStreamCheck) CheckStream(ctx context.Context, v *proxy.Viewer) error {
-	q := asking(v, &h.shown, h.query)
+	q := newHookRequest(v, &h.creds, h.query)
 	q.Path = v.Route.Stream[1:]
-	g, err := h.sources.hook.ask(ctx, q)
+	g, err := h.sources.hook.query(ctx, q)
 	if err != nil {
-		return h.sources.refusal(err, v, time.Now())
+		return h.sources.withChallenges(err, v, time.Now())
 	}
 	h.sources.apply(g, v, time.Now())
 	return nil
 }
 
 // denyStream is the proxy.StreamChecker of credentials that cover a file, but not the stream of the same name.
-type denyStream struct{}
+type streamDenier struct{}
 
 // CheckStream implements proxy.StreamChecker.
-func (denyStream) CheckStream(context.Context, *proxy.Viewer) error {
+func (streamDenier) CheckStream(context.Context, *proxy.Viewer) error {
 	return refuse(proxy.Forbidden, "credentials are for another stream")
 }
 
 // nameless is the subject of a grant that has none, but a limit for it: what was
 // shown, or if that was no token, where it came from.
-func nameless(g *Grant, v *proxy.Viewer) string {
+func anonymousSubject(g *Grant, v *proxy.Viewer) string {
 	if g.Token != "" {
 		sum := sha256.Sum256([]byte(g.Token))
 		return "token-" + hex.EncodeToString(sum[:6])
@@ -109,16 +109,16 @@ func nameless(g *Grant, v *proxy.Viewer) string {
 }
 
 // A trial is what the sources have said so far.
-type trial struct {
-	v      *proxy.Viewer
-	now    time.Time
-	grant  *Grant
-	access access
-	no     error // the one that says most; nil before the first
+type authResult struct {
+	v       *proxy.Viewer
+	now     time.Time
+	grant   *Grant
+	access  requestAccess
+	refusal error // the one that says most; nil before the first
 }
 
 // good reports whether a source has said yes, to what v asks for.
-func (t *trial) good(g *Grant, err error) bool {
+func (t *authResult) accept(g *Grant, err error) bool {
 	if err == nil {
 		t.access, err = g.access(t.v, t.now)
 	}
@@ -126,8 +126,8 @@ func (t *trial) good(g *Grant, err error) bool {
 		t.grant = g
 		return true
 	}
-	if t.no == nil || refusalWeight(err) > refusalWeight(t.no) {
-		t.no = err
+	if t.refusal == nil || refusalWeight(err) > refusalWeight(t.refusal) {
+		t.refusal = err
 	}
 	return false
 }
@@ -146,14 +146,14 @@ func refusalWeight(err error) int {
 
 // token verifies one, unless that was done before.
 func (c *Sources) token(text string, now time.Time) (*Grant, error) {
-	id := hashed(kindToken, text)
-	g, epoch := c.known.get(id, now)
+	id := credentialHash(kindToken, text)
+	g, epoch := c.cache.get(id, now)
 	if g != nil {
 		return g, nil
 	}
 	g, err := c.verify(text, now)
 	if err == nil {
-		c.known.add(id, g, now, epoch)
+		c.cache.add(id, g, now, epoch)
 	}
 	return g, err
 }
@@ -173,19 +173,19 @@ func (c *Sources) certificate(name string, now time.Time) (*Grant, error) {
 	if len(name) > maxToken {
 		return nil, refuse(proxy.Unauthorized, "name in the certificate too long")
 	}
-	id := hashed(kindCertificate, name)
-	g, epoch := c.known.get(id, now)
+	id := credentialHash(kindCertificate, name)
+	g, epoch := c.cache.get(id, now)
 	if g == nil {
 		g = &Grant{Subject: name}
-		c.known.add(id, g, now, epoch)
+		c.cache.add(id, g, now, epoch)
 	}
 	return g, nil
 }
 
 // watched is the path of the stream that a playlist or segment belongs to: the
 // folder, unless that is the root.
-func watched(p string) string {
-	if dir, _ := path.Split(p); isPiece(p) && dir != "/" {
+func streamOfFile(p string) string {
+	if dir, _ := path.Split(p); isStreamFile(p) && dir != "/" {
 		return strings.TrimSuffix(dir, "/")
 	}
 	return p
@@ -194,7 +194,7 @@ func watched(p string) string {
 // isPiece reports whether a file is part of the stream of its folder, which is to say that who may see
 // the stream may have the file. A file that may be a film as well is one only if it is an MP4 that is
 // named as packagers do.
-func isPiece(p string) bool {
+func isStreamFile(p string) bool {
 	if !playlist.IsMediaFile(p) {
 		k := playlist.Of(p)
 		return k.IsManifest() || k.IsStreamResource()
@@ -206,7 +206,7 @@ func isPiece(p string) bool {
 
 // refusal adds to a refusal how the viewer may show credentials, unless the
 // source has done so.
-func (c *Sources) refusal(err error, v *proxy.Viewer, now time.Time) error {
+func (c *Sources) withChallenges(err error, v *proxy.Viewer, now time.Time) error {
 	r := *proxy.Refused(err)
 	if r.Reason == proxy.Unauthorized && len(r.Challenges) == 0 {
 		r.Challenges = c.challenges(v, now)

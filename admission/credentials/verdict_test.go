@@ -24,15 +24,15 @@ func TestCredentialsSources(t *testing.T) {
 		if h != nil {
 			c.hook = h
 		}
-		v := askingFor("/a", "")
+		v := httpViewer("/a", "")
 		change(&v)
-		if err := c.Check(t.Context(), &v, signedAt); refusedFor(err) != want || v.Subject != subject || v.Authorization != "" {
+		if err := c.Check(t.Context(), &v, signedAt); reasonOf(err) != want || v.Subject != subject || v.Authorization != "" {
 			t.Errorf("%+v: %v, want %q %q", v, err, subject, want)
 		}
 	}
 	query := func(q string) func(*proxy.Viewer) { return func(v *proxy.Viewer) { v.Query = q } }
 	header := func(h string) func(*proxy.Viewer) { return func(v *proxy.Viewer) { v.Authorization = h } }
-	no := func() *fakeHook { return &fakeHook{no: refuse(proxy.Unauthorized, "no")} }
+	no := func() *fakeHook { return &fakeHook{refusal: refuse(proxy.Unauthorized, "no")} }
 
 	f(nil, query("token="+signed), "signed", "")
 	f(nil, query("jwt=x.y.z"), "jwt", "")
@@ -61,49 +61,49 @@ func TestCredentialsSources(t *testing.T) {
 	f(no(), query("token="+signed), "signed", "")
 	f(no(), query("token=opaque"), "", proxy.Unauthorized)
 	f(no(), query("token="+expired), "", proxy.Forbidden)
-	f(&fakeHook{no: slow}, query("token=opaque"), "", proxy.AuthUnavailable)
-	f(&fakeHook{no: slow}, query("token="+expired), "", proxy.Forbidden)
-	f(&fakeHook{no: slow}, query("token="+signed), "signed", "")
+	f(&fakeHook{refusal: slow}, query("token=opaque"), "", proxy.AuthUnavailable)
+	f(&fakeHook{refusal: slow}, query("token="+expired), "", proxy.Forbidden)
+	f(&fakeHook{refusal: slow}, query("token="+signed), "signed", "")
 }
 
 // TestCredentialsHook: it is not asked when somebody nearer has said yes, and is
 // told what MediaMTX would tell it.
 func TestCredentialsHook(t *testing.T) {
-	f := func(protocol, path, query, authorization string, want question) {
+	f := func(protocol, path, query, authorization string, want hookRequest) {
 		t.Helper()
 		c, h := withKeys(t), &fakeHook{}
 		c.hook = h
-		v := askingFor(path, query)
+		v := httpViewer(path, query)
 		v.Protocol, v.Authorization, v.UserAgent = protocol, authorization, "player"
 		if err := c.Check(t.Context(), &v, signedAt); err != nil {
 			t.Fatal(err)
 		}
 		want.IP, want.Query, want.UserAgent = "10.1.2.3", query, "player"
 		want.Action = cmp.Or(want.Action, "read")
-		want.from, want.port = v.Addr.Addr(), v.Addr.Port()
-		if !slices.Equal(h.saw, []question{want}) {
-			t.Errorf("asked %+v, want %+v", h.saw, want)
+		want.clientAddr, want.port = v.Addr.Addr(), v.Addr.Port()
+		if !slices.Equal(h.requests, []hookRequest{want}) {
+			t.Errorf("asked %+v, want %+v", h.requests, want)
 		}
 	}
-	f("rtsp", "/cam1", "", "", question{Path: "cam1", Protocol: "rtsp"})
-	f("rtsp", "/a/cam1.ts", "a=1&token=x", "", question{Path: "a/cam1.ts", Protocol: "rtsp", Token: "x"})
-	f("http", "/cam1/index.m3u8", "", proxytest.BasicAuth("u", "p:q"), question{Path: "cam1", Protocol: "hls", User: "u", Password: "p:q"})
-	f("http", "/cam1/x.ts", "", "Bearer x.y", question{Path: "cam1", Protocol: "hls", Token: "x.y"})
-	f("http", "/a/cam1/x_seg7.mp4", "", "", question{Path: "a/cam1", Protocol: "hls"})
-	f("http", "/cam1/x_part7.mp4", "", "", question{Path: "cam1", Protocol: "hls"})
-	f("http", "/cam1/init.mp4", "", "", question{Path: "cam1", Protocol: "hls"})
-	f("http", "/vod/film.mp4", "", "", question{Path: "vod/film.mp4", Protocol: "hls"})
-	f("http", "/radio", "", "", question{Path: "radio", Protocol: "hls"})
-	f("http", "/index.m3u8", "", "", question{Path: "index.m3u8", Protocol: "hls"})
-	f("http", "/cam1/x.ts", "", "Bearer u:p", question{Path: "cam1", Protocol: "hls", User: "u", Password: "p"})
-	f("http", "/cam1/x.ts", "", "Bearer a:b:c", question{Path: "cam1", Protocol: "hls", Token: "a:b:c"})
-	f("http", "/get", "path=cam1&start=1", "", question{Path: "cam1", Action: "playback", opens: "/get"})
+	f("rtsp", "/cam1", "", "", hookRequest{Path: "cam1", Protocol: "rtsp"})
+	f("rtsp", "/a/cam1.ts", "a=1&token=x", "", hookRequest{Path: "a/cam1.ts", Protocol: "rtsp", Token: "x"})
+	f("http", "/cam1/index.m3u8", "", proxytest.BasicAuth("u", "p:q"), hookRequest{Path: "cam1", Protocol: "hls", User: "u", Password: "p:q"})
+	f("http", "/cam1/x.ts", "", "Bearer x.y", hookRequest{Path: "cam1", Protocol: "hls", Token: "x.y"})
+	f("http", "/a/cam1/x_seg7.mp4", "", "", hookRequest{Path: "a/cam1", Protocol: "hls"})
+	f("http", "/cam1/x_part7.mp4", "", "", hookRequest{Path: "cam1", Protocol: "hls"})
+	f("http", "/cam1/init.mp4", "", "", hookRequest{Path: "cam1", Protocol: "hls"})
+	f("http", "/vod/film.mp4", "", "", hookRequest{Path: "vod/film.mp4", Protocol: "hls"})
+	f("http", "/radio", "", "", hookRequest{Path: "radio", Protocol: "hls"})
+	f("http", "/index.m3u8", "", "", hookRequest{Path: "index.m3u8", Protocol: "hls"})
+	f("http", "/cam1/x.ts", "", "Bearer u:p", hookRequest{Path: "cam1", Protocol: "hls", User: "u", Password: "p"})
+	f("http", "/cam1/x.ts", "", "Bearer a:b:c", hookRequest{Path: "cam1", Protocol: "hls", Token: "a:b:c"})
+	f("http", "/get", "path=cam1&start=1", "", hookRequest{Path: "cam1", Action: "playback", grantPath: "/get"})
 
 	c, h := withKeys(t), &fakeHook{}
 	c.hook = h
-	v := askingFor("/a", "token="+signedToken(t, Claim{Path: "/a"}))
-	if err := c.Check(t.Context(), &v, signedAt); err != nil || len(h.saw) > 0 {
-		t.Errorf("%v, and the hook was asked %v", err, h.saw)
+	v := httpViewer("/a", "token="+signedToken(t, Claim{Path: "/a"}))
+	if err := c.Check(t.Context(), &v, signedAt); err != nil || len(h.requests) > 0 {
+		t.Errorf("%v, and the hook was asked %v", err, h.requests)
 	}
 }
 
@@ -112,14 +112,14 @@ func TestCredentialsChallenges(t *testing.T) {
 		t.Helper()
 		c := withKeys(t)
 		c.users, c.hook = u, h
-		v := askingFor("/a", "")
+		v := httpViewer("/a", "")
 		v.Protocol, v.Authorization = protocol, authorization
 		var r *proxy.Refusal
 		if err := c.Check(t.Context(), &v, signedAt); !errors.As(err, &r) || r.Reason != proxy.Unauthorized || !slices.Equal(r.Challenges, want) {
 			t.Errorf("%v: challenges %q, want %q", err, r.Challenges, want)
 		}
 	}
-	no := &fakeHook{no: refuse(proxy.Unauthorized, "no")}
+	no := &fakeHook{refusal: refuse(proxy.Unauthorized, "no")}
 	f(nil, nil, "http", "", `Bearer realm="Weir"`)
 	f(nil, nil, "rtsp", "", `Basic realm="Weir"`)
 	f(nil, nil, "http", "Bearer "+strings.Repeat("x", 5000), `Bearer realm="Weir"`)
@@ -128,7 +128,7 @@ func TestCredentialsChallenges(t *testing.T) {
 	f(&fakeUsers{}, no, "rtsp", "", "Digest x")
 	f(&fakeUsers{}, nil, "http", proxytest.BasicAuth("bob", "wrong"), "Digest x")
 	f(&fakeUsers{}, no, "http", "Digest stale", "Digest stale=true")
-	if no.no.(*proxy.Refusal).Challenges != nil {
+	if no.refusal.(*proxy.Refusal).Challenges != nil {
 		t.Error("a source's own refusal was changed")
 	}
 }
@@ -137,22 +137,22 @@ func TestCredentialsChallenges(t *testing.T) {
 func TestCredentialsDigest(t *testing.T) {
 	c, u := withKeys(t), &fakeUsers{}
 	c.users = u
-	v := askingFor("/a", "")
+	v := httpViewer("/a", "")
 	v.Authorization = "Digest x"
-	if err := c.Check(t.Context(), &v, signedAt); err != nil || u.saw != "Digest x" || v.Authorization != "" {
-		t.Errorf("%v: Digest saw %q, and %q is left", err, u.saw, v.Authorization)
+	if err := c.Check(t.Context(), &v, signedAt); err != nil || u.header != "Digest x" || v.Authorization != "" {
+		t.Errorf("%v: Digest saw %q, and %q is left", err, u.header, v.Authorization)
 	}
 }
 
 // TestNameless: credentials without a name are counted by their token, or by where they come from.
-func TestNameless(t *testing.T) {
+func TestAnonymousSubject(t *testing.T) {
 	f := func(g *Grant, sameAddress, same bool) {
 		t.Helper()
 		one, other := proxytest.NewViewer("rtsp", "/a", 1), proxytest.NewViewer("rtsp", "/a", 2)
 		if sameAddress {
 			other.Addr = one.Addr
 		}
-		if a, b := nameless(g, one), nameless(g, other); (a == b) != same {
+		if a, b := anonymousSubject(g, one), anonymousSubject(g, other); (a == b) != same {
 			t.Errorf("%+v: they are counted as %q and %q", g, a, b)
 		}
 	}

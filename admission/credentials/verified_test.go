@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-func TestVerifiedLife(t *testing.T) {
+func TestGrantCacheExpiry(t *testing.T) {
 	f := func(until time.Time, age time.Duration, want bool) {
 		t.Helper()
-		table, id, g := newVerified(), hashed(kindToken, "x"), &Grant{Until: until}
+		table, id, g := newGrantCache(), credentialHash(kindToken, "x"), &Grant{Until: until}
 		_, epoch := table.get(id, signedAt)
 		table.add(id, g, signedAt, epoch)
 		got, _ := table.get(id, signedAt.Add(age))
@@ -27,33 +27,33 @@ func TestVerifiedLife(t *testing.T) {
 	f(signedAt.Add(time.Hour), 5*time.Minute, false)
 }
 
-func TestVerifiedKinds(t *testing.T) {
-	if hashed(kindToken, "x") == hashed(kindCertificate, "x") || hashed(kindToken, "x") == hashed(kindToken, "x\x00") {
+func TestCredentialHash(t *testing.T) {
+	if credentialHash(kindToken, "x") == credentialHash(kindCertificate, "x") || credentialHash(kindToken, "x") == credentialHash(kindToken, "x\x00") {
 		t.Error("different credentials are one")
 	}
 	long := strings.Repeat("x", maxToken)
-	if hashed(kindToken, long) == hashed(kindToken, long[1:]+"y") {
+	if credentialHash(kindToken, long) == credentialHash(kindToken, long[1:]+"y") {
 		t.Error("a token of 4 KiB is not hashed to its end")
 	}
 }
 
-func TestVerifiedBound(t *testing.T) {
-	table := newVerified()
-	for i := range 2 * maxVerified {
-		table.add(hashed(kindToken, fmt.Sprint(i)), &Grant{}, signedAt, 0)
+func TestGrantCacheIsBounded(t *testing.T) {
+	table := newGrantCache()
+	for i := range 2 * maxCachedGrants {
+		table.add(credentialHash(kindToken, fmt.Sprint(i)), &Grant{}, signedAt, 0)
 	}
-	if table.len() != maxVerified {
-		t.Errorf("%d remembered, want %d", table.len(), maxVerified)
+	if table.len() != maxCachedGrants {
+		t.Errorf("%d remembered, want %d", table.len(), maxCachedGrants)
 	}
-	if g, _ := table.get(hashed(kindToken, fmt.Sprint(2*maxVerified-1)), signedAt); g == nil {
+	if g, _ := table.get(credentialHash(kindToken, fmt.Sprint(2*maxCachedGrants-1)), signedAt); g == nil {
 		t.Error("the last one is not remembered")
 	}
 }
 
 // TestVerifiedClear: what was being verified while the table was emptied is not
 // remembered, for the key may be one that has gone.
-func TestVerifiedClear(t *testing.T) {
-	table, id := newVerified(), hashed(kindToken, "x")
+func TestGrantCacheClear(t *testing.T) {
+	table, id := newGrantCache(), credentialHash(kindToken, "x")
 	_, epoch := table.get(id, signedAt)
 	table.clear()
 	table.add(id, &Grant{}, signedAt, epoch)
@@ -67,13 +67,13 @@ func TestVerifiedClear(t *testing.T) {
 	}
 }
 
-func TestVerifiedAtOnce(t *testing.T) {
-	table := newVerified()
+func TestGrantCacheConcurrency(t *testing.T) {
+	table := newGrantCache()
 	var wg sync.WaitGroup
 	for w := range 8 {
 		wg.Go(func() {
 			for i := range 500 {
-				id := hashed(kindToken, fmt.Sprint(i))
+				id := credentialHash(kindToken, fmt.Sprint(i))
 				g, epoch := table.get(id, signedAt)
 				if g == nil {
 					table.add(id, &Grant{Max: i}, signedAt, epoch)
@@ -89,12 +89,12 @@ func TestVerifiedAtOnce(t *testing.T) {
 	wg.Wait()
 }
 
-func BenchmarkVerifiedGet(b *testing.B) {
-	table, token := newVerified(), signedToken(b, Claim{Path: "/vod/film"})
-	table.add(hashed(kindToken, token), &Grant{}, signedAt, 0)
+func BenchmarkGrantCacheGet(b *testing.B) {
+	table, token := newGrantCache(), signedToken(b, Claim{Path: "/vod/film"})
+	table.add(credentialHash(kindToken, token), &Grant{}, signedAt, 0)
 	b.ReportAllocs()
 	for b.Loop() {
-		if g, _ := table.get(hashed(kindToken, token), signedAt); g == nil {
+		if g, _ := table.get(credentialHash(kindToken, token), signedAt); g == nil {
 			b.Fatal("not known")
 		}
 	}

@@ -18,7 +18,7 @@ import (
 const Every = time.Second
 
 // patientLooks is how many of them may find it missing before that is said.
-const patientLooks = 5
+const maxMissingPolls = 5
 
 // A File is something read from a file that is read again when that changes.
 // Whatever happens to the file, the last good reading goes on. parse is given the bytes
@@ -29,18 +29,18 @@ type File[T any] struct {
 	Changed    func() // called after a new reading, unless nil
 	log        *zap.Logger
 
-	now     atomic.Pointer[T]
-	wrong   atomic.Pointer[error] // with the last reading; nil if it was good
+	value   atomic.Pointer[T]
+	readErr atomic.Pointer[error] // with the last reading; nil if it was good
 	missing atomic.Bool
 
-	seen os.FileInfo // as it was read last, nil if missing; this and gone are for the goroutine of Watch
-	gone int         // how often in a row it was missing
+	lastInfo     os.FileInfo // as it was read last, nil if missing; this and gone are for the goroutine of Watch
+	missingPolls int         // how often in a row it was missing
 }
 
 // Open reads a file for the first time; its errors name the flag.
 func Open[T any](flag, name string, parse func([]byte) (T, error), log *zap.Logger) (*File[T], error) {
 	f := &File[T]{flag: flag, Name: name, parse: parse, log: log}
-	f.seen, _ = os.Stat(name)
+	f.lastInfo, _ = os.Stat(name)
 	if err := f.Read(); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func Open[T any](flag, name string, parse func([]byte) (T, error), log *zap.Logg
 }
 
 // Get is the last good reading.
-func (f *File[T]) Get() T { return *f.now.Load() }
+func (f *File[T]) Get() T { return *f.value.Load() }
 
 // Read reads the file now. An error leaves the last good reading.
 func (f *File[T]) Read() error {
@@ -60,7 +60,7 @@ func (f *File[T]) Read() error {
 	if err != nil {
 		return fmt.Errorf("-%s %s: %w", f.flag, f.Name, err)
 	}
-	f.now.Store(&v)
+	f.value.Store(&v)
 	return nil
 }
 
@@ -77,7 +77,7 @@ func (f *File[T]) Watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			f.look()
+			f.poll()
 		}
 	}
 }
@@ -89,39 +89,39 @@ func (f *File[T]) Ready() error {
 	case f == nil:
 	case f.missing.Load():
 		return proxy.Degraded(fmt.Sprintf("-%s %s is missing, what was read last goes on", f.flag, f.Name))
-	case f.wrong.Load() != nil:
-		return proxy.Degraded(fmt.Sprintf("what was read last goes on: %v", *f.wrong.Load()))
+	case f.readErr.Load() != nil:
+		return proxy.Degraded(fmt.Sprintf("what was read last goes on: %v", *f.readErr.Load()))
 	}
 	return nil
 }
 
-func (f *File[T]) look() {
+func (f *File[T]) poll() {
 	now, err := os.Stat(f.Name)
 	if err != nil {
-		if f.gone++; f.gone == patientLooks { // one that is being replaced may be missing for a moment
+		if f.missingPolls++; f.missingPolls == maxMissingPolls { // one that is being replaced may be missing for a moment
 			f.missing.Store(true)
 			f.log.Warn("file missing, what was read last goes on", zap.String("file", f.Name))
 		}
 		return
 	}
-	f.gone = 0
+	f.missingPolls = 0
 	f.missing.Store(false)
-	if same(now, f.seen) {
+	if isUnchanged(now, f.lastInfo) {
 		return
 	}
-	f.seen = now
+	f.lastInfo = now
 	if err := f.Read(); err != nil {
-		f.wrong.Store(&err)
+		f.readErr.Store(&err)
 		f.log.Warn("file not read, the last one goes on", zap.Error(err))
 		return
 	}
-	f.wrong.Store(nil)
+	f.readErr.Store(nil)
 	f.log.Info("file read", zap.String("file", f.Name))
 	if f.Changed != nil {
 		f.Changed()
 	}
 }
 
-func same(a, b os.FileInfo) bool {
+func isUnchanged(a, b os.FileInfo) bool {
 	return b != nil && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && os.SameFile(a, b)
 }

@@ -26,7 +26,7 @@ func TestFileIsReadAgain(t *testing.T) {
 		}
 		return string(b), nil
 	}
-	core, said := observer.New(zap.InfoLevel)
+	core, logs := observer.New(zap.InfoLevel)
 	if _, err := Open("admission.keys", name, parse, zap.New(core)); err == nil || !strings.HasPrefix(err.Error(), "-admission.keys: open ") {
 		t.Errorf("without a file: %v", err)
 	}
@@ -41,25 +41,25 @@ func TestFileIsReadAgain(t *testing.T) {
 	}
 	changes := 0
 	f.Changed = func() { changes++ }
-	look := func(want string, wantChanges, lines int) {
+	poll := func(want string, wantChanges, lines int) {
 		t.Helper()
-		f.look()
-		if f.Get() != want || changes != wantChanges || said.Len() != lines {
-			t.Errorf("%q after %d changes and %d lines, want %q, %d, %d", f.Get(), changes, said.Len(), want, wantChanges, lines)
+		f.poll()
+		if f.Get() != want || changes != wantChanges || logs.Len() != lines {
+			t.Errorf("%q after %d changes and %d lines, want %q, %d, %d", f.Get(), changes, logs.Len(), want, wantChanges, lines)
 		}
 	}
-	look("one", 0, 0)
+	poll("one", 0, 0)
 	write("two", time.Minute)
-	look("two", 1, 1)
+	poll("two", 1, 1)
 	write("bad", time.Second)
-	look("two", 1, 2)
-	look("two", 1, 2)
+	poll("two", 1, 2)
+	poll("two", 1, 2)
 	os.Remove(name)
-	for range patientLooks - 1 {
-		look("two", 1, 2)
+	for range maxMissingPolls - 1 {
+		poll("two", 1, 2)
 	}
-	look("two", 1, 3) // it is said, once
-	look("two", 1, 3)
+	poll("two", 1, 3) // it is said, once
+	poll("two", 1, 3)
 	write("three", 0)
-	look("three", 2, 4)
+	poll("three", 2, 4)
 }
