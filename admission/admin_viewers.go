@@ -178,4 +178,4 @@ func (g *Gate) getDrain(w http.ResponseWriter, _ *http.Request) {
 }
 
 // Drains reports whether an operator has ordered that nobody new is to be sent here.
-func (g *Gate) Drains() bool { return g.draining.Load() }
+func (g *Gate) IsDraining() bool { return g.draining.Load() }

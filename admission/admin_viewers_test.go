@@ -136,14 +136,14 @@ func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
 func TestAdminDrain(t *testing.T) {
 	g := newTestGate(t)
 	adminJSON[any](t, g, "PUT", "/drain", 200)
-	if err := g.Ready(); err == nil || !g.Drains() {
+	if err := g.Ready(); err == nil || !g.IsDraining() {
 		t.Errorf("Ready() = %v while it drains", err)
 	}
 	if _, err := g.admit(proxytest.NewViewer("rtsp", "/cam", 1)); err != nil {
 		t.Error(err)
 	}
 	adminJSON[any](t, g, "DELETE", "/drain", 200)
-	if err := g.Ready(); err != nil || g.Drains() {
+	if err := g.Ready(); err != nil || g.IsDraining() {
 		t.Errorf("Ready() = %v after that", err)
 	}
 }

@@ -22,7 +22,7 @@ func (w *middleware) playlistToken(v *proxy.Viewer, path string) string {
 	g, ok := v.Grant.(*credentials.Grant)
 	if _, query, _ := strings.Cut(v.Target, "?"); !ok || g == nil || g.Token == "" {
 		return ""
-	} else if shown, _ := credentials.TokenOfQuery(query, w.tokenParams, false); shown != g.Token {
+	} else if shown, _ := credentials.TokenFromQuery(query, w.tokenParams, false); shown != g.Token {
 		return ""
 	}
 	return g.Token

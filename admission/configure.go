@@ -20,7 +20,7 @@ import (
 type policy struct {
 	o           *Options
 	acl         *acl
-	credentials *credentials.Sources
+	credentials *credentials.Authenticator
 	rates       *rateLimiter
 }
 
@@ -50,7 +50,7 @@ func newPolicy(o *Options, before *policy, log *zap.Logger) (*policy, error) {
 }
 
 // listing are the options of lists.
-func (o *Options) aclOptions() any { return [...]Words{o.Allow, o.Deny} }
+func (o *Options) aclOptions() any { return [...]StringList{o.Allow, o.Deny} }
 
 // rules are those that hold now.
 func (g *Gate) policy() *policy { return g.current.Load() }

@@ -25,7 +25,7 @@ func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 		return nil
 	}
 	g, ok := v.Grant.(*credentials.Grant)
-	if !ok || g == nil || g.Token == "" || g.Path == "" || credentials.TokenOfCookie(v.Cookie, name) == g.Token {
+	if !ok || g == nil || g.Token == "" || g.Path == "" || credentials.TokenFromCookie(v.Cookie, name) == g.Token {
 		return nil
 	}
 	c := &http.Cookie{Name: name, Value: g.Token, Path: cookiePath(g.Path), Expires: g.Until, HttpOnly: true, SameSite: http.SameSiteLaxMode}

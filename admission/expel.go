@@ -52,7 +52,7 @@ type viewerFilter struct {
 
 func (w *viewerFilter) matches(p *slot) bool {
 	return (!w.prefix.IsValid() || w.prefix.Contains(p.addr.Unmap().WithZone(""))) && (w.user == "" || w.user == p.subject) &&
-		(w.path == "" || credentials.Under{w.path}.Allows(p.stream))
+		(w.path == "" || credentials.PathPrefixes{w.path}.Allows(p.stream))
 }
 
 // list returns the newest viewers of a wish, at most limit of them, and how many there are.

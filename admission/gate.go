@@ -84,7 +84,7 @@ func New(cfg Config) (*Gate, error) {
 	g.overload = newLoadShedder(&g.o, g.log)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
 	g.registerMetrics(cfg.Metrics)
-	if open := g.o.credentials().Open(); len(open) > 0 {
+	if open := g.o.credentials().Warnings(); len(open) > 0 {
 		g.log.Warn("JSON Web Tokens open more than they name", zap.Strings("open", open))
 	}
 	return g, nil
@@ -150,13 +150,13 @@ func (g *Gate) Ping() {
 	g.streams.size()
 	g.bans.check(netip.Addr{}, time.Now()) //nolint:errcheck // only its lock matters
 	r.rates.len()
-	r.credentials.Remembered()
+	r.credentials.CacheSize()
 }
 
 // Ready implements proxy.Part. A hook that failed the last time, and files that
 // cannot be read any more, are Degraded; a hook that is down is for a while more than that.
 func (g *Gate) Ready() error {
-	if g.Drains() {
+	if g.IsDraining() {
 		return errDraining
 	}
 	r := g.policy()
@@ -244,7 +244,7 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	now, client := time.Now(), newRequester(ctx, v)
 	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol == "rtsp" { // it may be long since they were looked at
-		if err := c.Admits(v, now); err != nil {
+		if err := c.Authorize(v, now); err != nil {
 			return nil, g.logRefusal(v, err)
 		}
 	}
@@ -292,7 +292,7 @@ func (g *Gate) releaseContinuous(v *proxy.Viewer) {
 
 // May implements proxy.Chooser. Of other paths a hook has said nothing.
 func (g *Gate) May(v *proxy.Viewer, path string) bool {
-	return g.policy().credentials.May(v, path, time.Now())
+	return g.policy().credentials.CanAccess(v, path, time.Now())
 }
 
 // Offend implements proxy.Admitter.

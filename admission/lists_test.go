@@ -81,7 +81,7 @@ func TestACL(t *testing.T) {
 }
 
 func TestACLInvalidAddress(t *testing.T) {
-	l, err := newACL(&Options{Allow: Words{"0.0.0.0/0", "::/0"}}, zap.NewNop())
+	l, err := newACL(&Options{Allow: StringList{"0.0.0.0/0", "::/0"}}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestACLInvalidAddress(t *testing.T) {
 func TestACLFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "networks")
 	writeFile(t, name, "# the office\n10.0.0.0/8\r\n\n  192.168.1.7   # the printer\n2001:db8::/32")
-	l, err := newACL(&Options{Allow: Words{"172.16.0.0/12", name}}, zap.NewNop())
+	l, err := newACL(&Options{Allow: StringList{"172.16.0.0/12", name}}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,8 +121,8 @@ func TestACLEmptyFile(t *testing.T) {
 		}
 		wantReason(t, "empty file", l.check(netip.MustParseAddr("10.0.0.1")), want)
 	}
-	f(&Options{Allow: Words{name}}, proxy.Forbidden)
-	f(&Options{Deny: Words{name}}, "")
+	f(&Options{Allow: StringList{name}}, proxy.Forbidden)
+	f(&Options{Deny: StringList{name}}, "")
 }
 
 func TestACLErrors(t *testing.T) {
@@ -141,12 +141,12 @@ func TestACLErrors(t *testing.T) {
 			}
 		}
 	}
-	f(&Options{Deny: Words{bad}}, "-admission.deny", bad, "line 4", `"10.0.0.0/33"`)
-	f(&Options{Allow: Words{"10.0.0.0/33"}}, "-admission.allow", "10.0.0.0/33", "no address or prefix")
-	f(&Options{Allow: Words{"10.0.0.256"}}, "-admission.allow", "10.0.0.256", "no address or prefix")
-	f(&Options{Allow: Words{"nowhere"}, Deny: Words{bad}}, "-admission.allow", "nowhere", "line 4") // all at once
+	f(&Options{Deny: StringList{bad}}, "-admission.deny", bad, "line 4", `"10.0.0.0/33"`)
+	f(&Options{Allow: StringList{"10.0.0.0/33"}}, "-admission.allow", "10.0.0.0/33", "no address or prefix")
+	f(&Options{Allow: StringList{"10.0.0.256"}}, "-admission.allow", "10.0.0.256", "no address or prefix")
+	f(&Options{Allow: StringList{"nowhere"}, Deny: StringList{bad}}, "-admission.allow", "nowhere", "line 4") // all at once
 	writeFile(t, bad, strings.Repeat("x", 1<<16))
-	if _, err := newACL(&Options{Deny: Words{bad}}, zap.NewNop()); err == nil || len(err.Error()) > 400 {
+	if _, err := newACL(&Options{Deny: StringList{bad}}, zap.NewNop()); err == nil || len(err.Error()) > 400 {
 		t.Errorf("a long line: %.500v, want a short error", err)
 	}
 }
@@ -157,7 +157,7 @@ func TestACLReloadsFile(t *testing.T) {
 	writeFile(t, name, "10.0.0.1\n")
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
-		l, err := newACL(&Options{Deny: Words{name, "1.1.1.1"}}, zap.New(core))
+		l, err := newACL(&Options{Deny: StringList{name, "1.1.1.1"}}, zap.New(core))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -165,7 +165,7 @@ func TestACLReloadsFile(t *testing.T) {
 		f := func(text, denied, free, logged string) {
 			t.Helper()
 			writeFile(t, name, text)
-			time.Sleep(2 * reload.Every)
+			time.Sleep(2 * reload.PollInterval)
 			synctest.Wait()
 			wantReason(t, denied, l.check(netip.MustParseAddr(denied)), proxy.Forbidden)
 			wantReason(t, free, l.check(netip.MustParseAddr(free)), "")
@@ -248,7 +248,7 @@ func BenchmarkACL(b *testing.B) {
 	if err := os.WriteFile(name, []byte(text.String()), 0o600); err != nil {
 		b.Fatal(err)
 	}
-	l, err := newACL(&Options{Allow: Words{"0.0.0.0/0", "::/0"}, Deny: Words{name}}, zap.NewNop())
+	l, err := newACL(&Options{Allow: StringList{"0.0.0.0/0", "::/0"}, Deny: StringList{name}}, zap.NewNop())
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -270,7 +270,7 @@ func BenchmarkACL(b *testing.B) {
 }
 
 func TestACLAllocatesNothing(t *testing.T) {
-	l, err := newACL(&Options{Allow: Words{"10.0.0.0/8", "fe80::/10"}, Deny: Words{"10.1.0.0/16"}}, zap.NewNop())
+	l, err := newACL(&Options{Allow: StringList{"10.0.0.0/8", "fe80::/10"}, Deny: StringList{"10.1.0.0/16"}}, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,7 +41,7 @@ type Options struct {
 
 	// Allow and Deny are prefixes of addresses, or files of them. Deny wins; if
 	// there is any Allow, others are refused.
-	Allow, Deny Words
+	Allow, Deny StringList
 	// Ban is how many refusals for bad credentials or malformed input within a minute
 	// shut an address out; half as many if another edge tells that it has banned it.
 	Ban int // default 0: never
@@ -61,7 +61,7 @@ type Options struct {
 	HookTimeout time.Duration
 	HookOpen    bool
 	// Tokens are the names of parameters that carry a token.
-	Tokens Words // none: token and jwt
+	Tokens StringList // none: token and jwt
 	// Carry is how the token of a playlist's or page's URL comes with what is asked for
 	// next: "cookie", "query" (in the URIs of playlists of HLS), or "off".
 	Carry string // default cookie

@@ -6,14 +6,14 @@ import (
 )
 
 // Orders are what operators have ordered a gate, for the one of a new process that takes its place.
-type Orders struct {
+type AdminState struct {
 	Bans   map[netip.Prefix]time.Time // until when
 	Drains bool
 }
 
 // Orders returns those that hold now.
-func (g *Gate) Orders() Orders {
-	o := Orders{map[netip.Prefix]time.Time{}, g.draining.Load()}
+func (g *Gate) AdminState() AdminState {
+	o := AdminState{map[netip.Prefix]time.Time{}, g.draining.Load()}
 	if t := g.manualBans.table.Load(); t != nil {
 		for p, b := range t.All() {
 			o.Bans[p] = b.until
@@ -23,7 +23,7 @@ func (g *Gate) Orders() Orders {
 }
 
 // Obey takes over the orders of another gate.
-func (g *Gate) Obey(o Orders) {
+func (g *Gate) RestoreAdminState(o AdminState) {
 	now := time.Now()
 	for p, until := range o.Bans {
 		if until.After(now) {

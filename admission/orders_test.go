@@ -17,13 +17,13 @@ func TestAdminStateSurvivesUpgrade(t *testing.T) {
 	proxytest.Must(t, err)
 	proxytest.Must(t, old.manualBans.add(p, time.Hour, time.Now()))
 	old.draining.Store(true)
-	b, err := json.Marshal(old.Orders())
+	b, err := json.Marshal(old.AdminState())
 	proxytest.Must(t, err)
-	var o Orders
+	var o AdminState
 	proxytest.Must(t, json.Unmarshal(b, &o))
-	next.Obey(o)
-	if _, err := next.Accept(v.Addr.Addr()); proxytest.ReasonOf(err) != proxy.Banned || !next.Drains() {
-		t.Errorf("a banned viewer gets %v, and the node drains: %v", err, next.Drains())
+	next.RestoreAdminState(o)
+	if _, err := next.Accept(v.Addr.Addr()); proxytest.ReasonOf(err) != proxy.Banned || !next.IsDraining() {
+		t.Errorf("a banned viewer gets %v, and the node drains: %v", err, next.IsDraining())
 	}
 	if _, err := next.Accept(proxytest.NewViewer("http", "/x", 2).Addr.Addr()); err != nil {
 		t.Errorf("another viewer gets %v", err)

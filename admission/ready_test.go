@@ -55,7 +55,7 @@ func TestReadyReportsBadFiles(t *testing.T) {
 			write(good)
 			g := newTestGate(t, "-"+flag+"="+name, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
 			proxytest.Go(t, func(ctx context.Context) { g.Run(ctx) }) //nolint:errcheck // it has none
-			looks := func() { time.Sleep(10*reload.Every + reload.Every/2); synctest.Wait() }
+			looks := func() { time.Sleep(10*reload.PollInterval + reload.PollInterval/2); synctest.Wait() }
 			fine := func(when string) {
 				t.Helper()
 				if err := g.Ready(); err != nil {

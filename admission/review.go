@@ -42,7 +42,7 @@ func (g *Gate) isStillAllowed(w *requester, subject string) bool {
 			return false
 		}
 	}
-	return !w.inUsersFile || r.credentials.Has(subject)
+	return !w.inUsersFile || r.credentials.HasUser(subject)
 }
 
 // review ends what is served to those who may not stay. What is still there the next time is ended again.

@@ -79,7 +79,7 @@ func TestDeniedViewersAreDisconnected(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		f("with a mistake in the file", false, 4)
 		replaceFile(t, deny, "10.0.0.1\n")
-		time.Sleep(reload.Every + recheckInterval)
+		time.Sleep(reload.PollInterval + recheckInterval)
 		f("denied", true, 3)
 		session.Close()
 		download.Close()
@@ -103,7 +103,7 @@ func TestDeletedUsersAreDisconnected(t *testing.T) {
 		}
 		ann, bob := in("ann", "a", 1), in("bob", "b", 2)
 		replaceFile(t, file, userLine("ann", "another"))
-		time.Sleep(reload.Every + recheckInterval)
+		time.Sleep(reload.PollInterval + recheckInterval)
 		if ann.ends.Load() != 0 || bob.ends.Load() == 0 {
 			t.Errorf("ann was ended %d times and bob %d, want only bob, who is deleted", ann.ends.Load(), bob.ends.Load())
 		}

@@ -107,7 +107,7 @@ func (g *Gate) Status() any {
 		"variants":             {variants, maxVariants},
 	}
 	if known := g.policy().credentials; known != nil {
-		n, high := known.Remembered()
+		n, high := known.CacheSize()
 		s.Tables["verified credentials"] = tableStatus{n, high}
 	}
 	s.Pressure = g.overload.status()

@@ -9,17 +9,17 @@ import (
 
 // Words is a flag that collects words: repeated, or with blanks or commas
 // between them.
-type Words []string
+type StringList []string
 
 // Set implements flag.Value.
-func (w *Words) Set(s string) error {
+func (w *StringList) Set(s string) error {
 	words := strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
 	*w = append((*w)[:len(*w):len(*w)], words...)
 	return nil
 }
 
 // String implements flag.Value.
-func (w *Words) String() string { return strings.Join(*w, ",") }
+func (w *StringList) String() string { return strings.Join(*w, ",") }
 
 // Classes are shares in percent, the highest first.
 type Classes []Class

@@ -94,7 +94,7 @@ func TestValidateReportsAllErrors(t *testing.T) {
 func TestPathPrefixes(t *testing.T) {
 	f := func(prefix, path string, want bool) {
 		t.Helper()
-		if got := (credentials.Under{prefix}).Allows(path); got != want {
+		if got := (credentials.PathPrefixes{prefix}).Allows(path); got != want {
 			t.Errorf("under %q: %q is %v, want %v", prefix, path, got, want)
 		}
 	}

@@ -26,7 +26,7 @@ type middleware struct {
 
 // newWrap returns a proxy.Hitter if next is one.
 func newMiddleware(next proxy.Handler, o *Options, s *streamIndex, watches func(*proxy.Viewer) bool) proxy.Handler {
-	w := &middleware{next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst, tokenParams: o.credentials().Parameters()}
+	w := &middleware{next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst, tokenParams: o.credentials().TokenParameters()}
 	switch o.Carry {
 	case "cookie":
 		w.cookie = o.Cookie

@@ -17,7 +17,7 @@ import (
 func TestUnknownClass(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	at := time.Unix(1e9, 0)
-	c := &Sources{
+	c := &Authenticator{
 		tokenParams: []string{"token"}, keepHeader: &proxy.ConsumedCredentials{}, cache: newGrantCache(),
 		class: &unknownClassLogger{classes: []string{"gold", "bronze"}, log: zap.New(core)},
 	}

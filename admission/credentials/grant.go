@@ -33,10 +33,10 @@ type pathScope interface {
 
 // Under are the paths that are one of these or lie below it: "/a" has "/a" and
 // "/a/b", not "/ab"; "/" has all.
-type Under []string
+type PathPrefixes []string
 
 // Allows reports whether a path is one of them.
-func (u Under) Allows(path string) bool {
+func (u PathPrefixes) Allows(path string) bool {
 	for _, p := range u {
 		if p == "/" || path == p || len(path) > len(p) && path[len(p)] == '/' && strings.HasPrefix(path, p) {
 			return true
@@ -46,7 +46,9 @@ func (u Under) Allows(path string) bool {
 }
 
 // allowsStream also accepts a prefix of the URL, so that a grant for /cam.ts opens /cam in that form alone.
-func (u Under) allowsStream(stream, path string) bool { return u.Allows(stream) || u.Allows(path) }
+func (u PathPrefixes) allowsStream(stream, path string) bool {
+	return u.Allows(stream) || u.Allows(path)
+}
 
 // An access is what a grant allows of one request. An HTTP request such as /cam.ts names both a file and a stream.
 type requestAccess struct {
@@ -55,7 +57,7 @@ type requestAccess struct {
 }
 
 // Admits is nil if g is good for what v asks for.
-func (g *Grant) Admits(v *proxy.Viewer, now time.Time) error {
+func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 	_, err := g.access(v, now)
 	return err
 }

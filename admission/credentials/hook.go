@@ -87,7 +87,7 @@ func (q *hookRequest) grant() *Grant {
 // A hookScope is the path that a hook has approved. It covers the files below that path, but no other stream.
 type hookScope string
 
-func (h hookScope) Allows(path string) bool { return Under{string(h)}.Allows(path) }
+func (h hookScope) Allows(path string) bool { return PathPrefixes{string(h)}.Allows(path) }
 
 func (h hookScope) allowsStream(stream, _ string) bool { return stream == string(h) }
 

@@ -100,7 +100,7 @@ func jwtOptions(o *Options, algorithms []string) []jwt.ParserOption {
 }
 
 // Open tells what tokens open that say little, for the log. It is empty for none.
-func (o *Options) Open() (what []string) {
+func (o *Options) Warnings() (what []string) {
 	if o.JWT == "" {
 		return nil
 	}

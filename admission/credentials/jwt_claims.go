@@ -61,7 +61,7 @@ func (c *jwtClaims) hasPathClaim() bool {
 }
 
 // prefixes are nil if there is no claim of that kind.
-func (c *jwtClaims) prefixes() (Under, error) {
+func (c *jwtClaims) prefixes() (PathPrefixes, error) {
 	if c.Path == nil && c.Paths == nil {
 		return nil, nil
 	}
@@ -76,7 +76,7 @@ func (c *jwtClaims) prefixes() (Under, error) {
 		}
 		paths = append(paths, path)
 	}
-	prefixes := Under{}
+	prefixes := PathPrefixes{}
 	for _, p := range paths {
 		clean, err := proxy.CleanPath(p)
 		if err != nil || p == "" {

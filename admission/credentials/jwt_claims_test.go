@@ -25,7 +25,7 @@ func claimsOf(t testing.TB, text string) *jwtClaims {
 // opens reports whether a grant is good for a path with its query.
 func isAuthorized(g *Grant, protocol, target string) bool {
 	path, query, _ := strings.Cut(target, "?")
-	return g.Admits(&proxy.Viewer{Protocol: protocol, Path: path, Query: query}, time.Time{}) == nil
+	return g.Authorize(&proxy.Viewer{Protocol: protocol, Path: path, Query: query}, time.Time{}) == nil
 }
 
 func TestJWTPaths(t *testing.T) {

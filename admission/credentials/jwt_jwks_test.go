@@ -276,7 +276,7 @@ func TestJWTFileChanges(t *testing.T) {
 			if err := os.WriteFile(j.file.Name, text, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(2 * reload.Every)
+			time.Sleep(2 * reload.PollInterval)
 			synctest.Wait()
 			_, err := j.verify(token, jwtNow)
 			wantReason(t, "file of keys", err, want)

@@ -108,7 +108,7 @@ func parsePermissions(raw json.RawMessage) *mediaMTXPermissions {
 // beginning: "" for all, "~" and a regular expression, or the name of a stream.
 func parsePermission(name string) pathScope {
 	if name == "" {
-		return Under{"/"}
+		return PathPrefixes{"/"}
 	}
 	if expression, ok := strings.CutPrefix(name, "~"); ok {
 		if len(expression) > maxPermission {

@@ -33,7 +33,7 @@ type Options struct {
 }
 
 // Parameters are the names of those that carry a token.
-func (o *Options) Parameters() []string {
+func (o *Options) TokenParameters() []string {
 	if len(o.Tokens) == 0 {
 		return []string{"token", "jwt"}
 	}

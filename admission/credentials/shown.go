@@ -31,7 +31,7 @@ type requestCredentials struct {
 // there is no other token. Its errors are Unauthorized for what is too long and
 // BadRequest for two tokens: which one did the viewer mean (RFC 6750 §2)?
 func parseCredentials(v *proxy.Viewer, query string, names []string, cookie string) (s requestCredentials, err error) {
-	queryToken, n := TokenOfQuery(query, names, v.Protocol == "rtsp")
+	queryToken, n := TokenFromQuery(query, names, v.Protocol == "rtsp")
 	s.parseAuthorization(v.Authorization)
 	switch {
 	case n > 1 || n > 0 && s.token != "":
@@ -39,7 +39,7 @@ func parseCredentials(v *proxy.Viewer, query string, names []string, cookie stri
 	case n > 0:
 		s.token = queryToken
 	case s.token == "" && cookie != "":
-		s.token = TokenOfCookie(v.Cookie, cookie)
+		s.token = TokenFromCookie(v.Cookie, cookie)
 	}
 	if !isValidToken(s.token) {
 		return s, refuse(proxy.Unauthorized, "token too long, or with blanks or controls in it")
@@ -56,7 +56,7 @@ func isValidToken(token string) bool {
 // TokenOfQuery returns the last token in a query and how many there are. One
 // without a value is none (RFC 6749 §3.1). Names are compared as they come, as
 // proxy.Taken does: what is not taken for a token is not taken out either.
-func TokenOfQuery(query string, names []string, rtsp bool) (token string, n int) {
+func TokenFromQuery(query string, names []string, rtsp bool) (token string, n int) {
 	for more := query != ""; more; {
 		var pair string
 		pair, query, more = strings.Cut(query, "&")
@@ -89,7 +89,7 @@ func unescape(value string) string {
 
 // TokenOfCookie returns the first of that name, which is the one whose path says
 // most (RFC 6265 §5.4).
-func TokenOfCookie(header, name string) string {
+func TokenFromCookie(header, name string) string {
 	for more := header != ""; more; {
 		var pair string
 		pair, header, more = strings.Cut(header, ";")

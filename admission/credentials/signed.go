@@ -189,7 +189,7 @@ func parseClaim(text string) (c Claim, err error) {
 func (c Claim) grant(token string, mac []byte) *Grant {
 	g := &Grant{
 		Subject: c.Subject, class: c.Class, Max: c.Max,
-		scope: Under{c.Path}, clientPrefix: c.Addr, Until: c.Until,
+		scope: PathPrefixes{c.Path}, clientPrefix: c.Addr, Until: c.Until,
 		Token: token, Path: c.Path,
 	}
 	if g.Max > 0 && g.Subject == "" {

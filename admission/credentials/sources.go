@@ -29,7 +29,7 @@ import (
 // Sources asks the sources that are configured, the cheap ones first, whether
 // what a viewer shows is good. One that says yes is enough. A nil *Sources has
 // no sources, and lets everybody in.
-type Sources struct {
+type Authenticator struct {
 	tokenParams []string // of parameters that carry a token
 	cookie      string
 	realm       string
@@ -73,11 +73,11 @@ type hookSource interface {
 
 // New reads all files and reports all that is wrong with them. It
 // starts nothing, and returns nil if no source is configured.
-func New(o *Options, log *zap.Logger) (*Sources, error) {
+func New(o *Options, log *zap.Logger) (*Authenticator, error) {
 	if !o.hasSource() {
 		return nil, nil
 	}
-	c := &Sources{tokenParams: o.Parameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(), class: &unknownClassLogger{classes: o.Classes, log: log}}
+	c := &Authenticator{tokenParams: o.TokenParameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(), class: &unknownClassLogger{classes: o.Classes, log: log}}
 	c.keepHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie}
 	c.consumeHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie, Authorization: true}
 	if err := errors.Join(c.readKeys(o, log), c.readSources(o, log)); err != nil {
@@ -86,7 +86,7 @@ func New(o *Options, log *zap.Logger) (*Sources, error) {
 	return c, nil
 }
 
-func (c *Sources) readKeys(o *Options, log *zap.Logger) (err error) {
+func (c *Authenticator) readKeys(o *Options, log *zap.Logger) (err error) {
 	if o.Keys == "" {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (c *Sources) readKeys(o *Options, log *zap.Logger) (err error) {
 	return err
 }
 
-func (c *Sources) readSources(o *Options, log *zap.Logger) error {
+func (c *Authenticator) readSources(o *Options, log *zap.Logger) error {
 	var errs [3]error
 	if o.JWT != "" {
 		c.jwt, errs[0] = c.newTokens(o, log)
@@ -110,7 +110,7 @@ func (c *Sources) readSources(o *Options, log *zap.Logger) error {
 	return errors.Join(errs[:]...)
 }
 
-func (c *Sources) newTokens(o *Options, log *zap.Logger) (tokenSource, error) {
+func (c *Authenticator) newTokens(o *Options, log *zap.Logger) (tokenSource, error) {
 	j, err := newJWTVerifier(o, log)
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func (c *Sources) newTokens(o *Options, log *zap.Logger) (tokenSource, error) {
 
 // Run reads files again that change, and runs the sources, until ctx is done and
 // all of them have ended.
-func (c *Sources) Run(ctx context.Context) {
+func (c *Authenticator) Run(ctx context.Context) {
 	if c == nil {
 		return
 	}
@@ -140,7 +140,7 @@ func (c *Sources) Run(ctx context.Context) {
 }
 
 // Ready is nil, or says which sources cannot answer now, or not as they should.
-func (c *Sources) Ready() error {
+func (c *Authenticator) Ready() error {
 	if c == nil {
 		return nil
 	}
@@ -158,10 +158,12 @@ func (c *Sources) Ready() error {
 }
 
 // Has reports whether a user is still in the file; true if there is none.
-func (c *Sources) Has(user string) bool { return c == nil || c.users == nil || c.users.has(user) }
+func (c *Authenticator) HasUser(user string) bool {
+	return c == nil || c.users == nil || c.users.has(user)
+}
 
 // May reports whether what v was granted is good for another path, too. A hook has said nothing of that.
-func (c *Sources) May(v *proxy.Viewer, path string, now time.Time) bool {
+func (c *Authenticator) CanAccess(v *proxy.Viewer, path string, now time.Time) bool {
 	if c == nil {
 		return true
 	}
@@ -176,7 +178,7 @@ func (c *Sources) May(v *proxy.Viewer, path string, now time.Time) bool {
 }
 
 // Remembered is how many credentials are known to be good, and how many may be at most.
-func (c *Sources) Remembered() (n, limit int) {
+func (c *Authenticator) CacheSize() (n, limit int) {
 	if c == nil {
 		return 0, maxCachedGrants
 	}
@@ -185,7 +187,7 @@ func (c *Sources) Remembered() (n, limit int) {
 
 // Check finds out who v is, and takes from it what is the gate's, also when it is
 // refused. Its errors are *proxy.Refusal.
-func (c *Sources) Check(ctx context.Context, v *proxy.Viewer, now time.Time) error {
+func (c *Authenticator) Check(ctx context.Context, v *proxy.Viewer, now time.Time) error {
 	if c == nil {
 		v.Subject = v.Certificate
 		return nil
@@ -207,7 +209,7 @@ func (c *Sources) Check(ctx context.Context, v *proxy.Viewer, now time.Time) err
 }
 
 // examine looks at what v shows, with the query as it came.
-func (c *Sources) authenticate(ctx context.Context, v *proxy.Viewer, query string, now time.Time) error {
+func (c *Authenticator) authenticate(ctx context.Context, v *proxy.Viewer, query string, now time.Time) error {
 	if v.Peer {
 		return nil
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // withKeys are credentials of which keysText is the only source.
-func withKeys(t testing.TB) *Sources {
+func withKeys(t testing.TB) *Authenticator {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(name, keysText, 0o600); err != nil {
@@ -204,7 +204,7 @@ func TestCredentialsRotation(t *testing.T) {
 		if err := os.WriteFile(c.keys.Name, []byte("k2 "+secretB+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(2 * reload.Every)
+		<-time.After(2 * reload.PollInterval)
 		synctest.Wait()
 		f(proxy.Unauthorized)
 		stop()

@@ -147,7 +147,7 @@ func cutBlank(s string) (before, after string) {
 // options reads "class=gold max=2 path=/live path=/vod" into g. In a path a blank
 // is %20.
 func (r userParser) options(g *Grant, s string) error {
-	var paths Under
+	var paths PathPrefixes
 	for n, option := range strings.Fields(s) {
 		name, value, _ := strings.Cut(option, "=")
 		var err error

@@ -23,9 +23,9 @@ func TestUsersGrants(t *testing.T) {
 	f("", Grant{})
 	f(" \t ", Grant{})
 	f(" class=gold\tmax=2", Grant{class: "gold", Max: 2})
-	f("  path=/live  path=/vod/", Grant{scope: Under{"/live", "/vod"}})
-	f(" path=/", Grant{scope: Under{"/"}})
-	f(" path=//a/./b%20c", Grant{scope: Under{"/a/b c"}})
+	f("  path=/live  path=/vod/", Grant{scope: PathPrefixes{"/live", "/vod"}})
+	f(" path=/", Grant{scope: PathPrefixes{"/"}})
+	f(" path=//a/./b%20c", Grant{scope: PathPrefixes{"/a/b c"}})
 }
 
 // TestUsersMistakes: each is named with its line and what to do, and nothing of
@@ -147,7 +147,7 @@ func FuzzUsersFile(f *testing.F) {
 			if name == "" || name != u.grant.Subject || u.hash == nil || u.ha1 != "" && len(u.ha1) != 32 || u.grant.Max < 0 {
 				t.Errorf("%q: %q is %+v", text, name, u)
 			}
-			paths, _ := u.grant.scope.(Under)
+			paths, _ := u.grant.scope.(PathPrefixes)
 			for _, p := range paths {
 				if !strings.HasPrefix(p, "/") || strings.Contains(p, "..") && strings.Contains("/"+p+"/", "/../") {
 					t.Errorf("%q: path %q", text, p)

@@ -15,7 +15,7 @@ import (
 
 // verdict asks the sources one after the other, and sets in v what the first that
 // says yes has granted. The query is as the viewer sent it.
-func (c *Sources) authorize(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time) error {
+func (c *Authenticator) authorize(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time) error {
 	t := authResult{v: v, now: now}
 	switch {
 	case s.token != "" && t.accept(c.token(s.token, now)):
@@ -41,7 +41,7 @@ func (c *Sources) authorize(ctx context.Context, v *proxy.Viewer, s *requestCred
 }
 
 // apply records in v the identity that g gives it.
-func (c *Sources) apply(g *Grant, v *proxy.Viewer, now time.Time) {
+func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 	c.class.check(g.class, now)
 	v.Subject, v.Class, v.Grant = g.Subject, g.class, g
 	if v.Subject == "" && g.Max > 0 {
@@ -51,7 +51,7 @@ func (c *Sources) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 
 // askHook queries the hook. If the URL can name either a stream or a file, it starts with the likelier one, and tries
 // the other after a denial. That way the segments of an origin's playlist share one cached result.
-func (c *Sources) queryHook(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string) (*Grant, error) {
+func (c *Authenticator) queryHook(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string) (*Grant, error) {
 	if path, is := playbackPath(v); is && path == "" {
 		return nil, refuse(proxy.Forbidden, "the name of the recording is not acceptable")
 	}
@@ -73,7 +73,7 @@ func (c *Sources) queryHook(ctx context.Context, v *proxy.Viewer, s *requestCred
 
 // A hookStreamCheck queries the hook about the stream of a request that was accepted as a request for a file.
 type hookStreamCheck struct {
-	sources *Sources
+	sources *Authenticator
 	creds   requestCredentials
 	query   string
 }
@@ -145,7 +145,7 @@ func refusalWeight(err error) int {
 }
 
 // token verifies one, unless that was done before.
-func (c *Sources) token(text string, now time.Time) (*Grant, error) {
+func (c *Authenticator) token(text string, now time.Time) (*Grant, error) {
 	id := credentialHash(kindToken, text)
 	g, epoch := c.cache.get(id, now)
 	if g != nil {
@@ -158,7 +158,7 @@ func (c *Sources) token(text string, now time.Time) (*Grant, error) {
 	return g, err
 }
 
-func (c *Sources) verify(token string, now time.Time) (*Grant, error) {
+func (c *Authenticator) verify(token string, now time.Time) (*Grant, error) {
 	switch dots := strings.Count(token, "."); {
 	case dots == 1 && c.keys != nil:
 		return c.keys.Get().verify(token, now)
@@ -169,7 +169,7 @@ func (c *Sources) verify(token string, now time.Time) (*Grant, error) {
 }
 
 // certificate is the grant of a name that TLS has verified.
-func (c *Sources) certificate(name string, now time.Time) (*Grant, error) {
+func (c *Authenticator) certificate(name string, now time.Time) (*Grant, error) {
 	if len(name) > maxToken {
 		return nil, refuse(proxy.Unauthorized, "name in the certificate too long")
 	}
@@ -206,7 +206,7 @@ func isStreamFile(p string) bool {
 
 // refusal adds to a refusal how the viewer may show credentials, unless the
 // source has done so.
-func (c *Sources) withChallenges(err error, v *proxy.Viewer, now time.Time) error {
+func (c *Authenticator) withChallenges(err error, v *proxy.Viewer, now time.Time) error {
 	r := *proxy.Refused(err)
 	if r.Reason == proxy.Unauthorized && len(r.Challenges) == 0 {
 		r.Challenges = c.challenges(v, now)
@@ -216,7 +216,7 @@ func (c *Sources) withChallenges(err error, v *proxy.Viewer, now time.Time) erro
 
 // challenges ask for Basic over RTSP where there are only tokens: as a password is
 // the one way in which its players show them when they are asked.
-func (c *Sources) challenges(v *proxy.Viewer, now time.Time) []string {
+func (c *Authenticator) challenges(v *proxy.Viewer, now time.Time) []string {
 	switch {
 	case c.users != nil:
 		return c.users.challenges(v.Protocol, now, v.Addr.Addr())

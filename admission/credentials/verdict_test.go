@@ -15,7 +15,7 @@ import (
 func TestCredentialsSources(t *testing.T) {
 	signed := signedToken(t, Claim{Path: "/a", Subject: "signed"})
 	expired := signedToken(t, Claim{Path: "/a", Until: signedAt.Add(-time.Second)})
-	jwt := &fakeTokens{token: "x.y.z", grant: &Grant{Subject: "jwt", scope: Under{"/a"}}}
+	jwt := &fakeTokens{token: "x.y.z", grant: &Grant{Subject: "jwt", scope: PathPrefixes{"/a"}}}
 	slow := refuse(proxy.AuthUnavailable, "no answer")
 	f := func(h *fakeHook, change func(*proxy.Viewer), subject string, want proxy.Reason) {
 		t.Helper()

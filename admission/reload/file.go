@@ -15,7 +15,7 @@ import (
 )
 
 // Every is how often files are looked at.
-const Every = time.Second
+const PollInterval = time.Second
 
 // patientLooks is how many of them may find it missing before that is said.
 const maxMissingPolls = 5
@@ -70,7 +70,7 @@ func (f *File[T]) Watch(ctx context.Context) {
 	if f == nil {
 		return
 	}
-	tick := time.NewTicker(Every)
+	tick := time.NewTicker(PollInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -72,7 +72,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	if err := c.inherited.DecodeNote(&l); err != nil {
 		return nil, err
 	}
-	gate.Obey(l.Orders)
+	gate.RestoreAdminState(l.Orders)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: gate})
 	origins := c.storedSources.mergeInto(*c.Origins)
 	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
@@ -101,7 +101,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		udp.WarnIfBuffersCapped(log)
 	}
 	library.ReadThrough(handler)
-	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: admitter, Peer: n.peerVerifier(), Estate: c.inherited, Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.Drains() }, Metrics: reg, Log: log})
+	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: admitter, Peer: n.peerVerifier(), Estate: c.inherited, Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.IsDraining() }, Metrics: reg, Log: log})
 	if err != nil {
 		return nil, err
 	}

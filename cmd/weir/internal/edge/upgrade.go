@@ -38,7 +38,7 @@ type upgrader struct {
 type upgradeState struct {
 	Found   []passthrough.DiscoveredOrigin // origins of which agents tell: it need not wait for gossip
 	Streams *handoffEndpoint               // nil: none are lent
-	Orders  admission.Orders               // of the operators
+	Orders  admission.AdminState           // of the operators
 }
 
 var (
@@ -89,7 +89,7 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	if n.discovery != nil {
 		l.Found = n.discovery.snapshot()
 	}
-	l.Orders = n.admission.Orders()
+	l.Orders = n.admission.AdminState()
 	n.log.Info("a new process starts", zap.String("program", program))
 	handoff := n.newHandoffServer()
 	if handoff == nil {
