@@ -3,8 +3,10 @@ package credentials
 import (
 	"errors"
 	"net/http"
+	"testing"
 
 	"weir/proxy"
+	"weir/proxy/proxytest"
 )
 
 // unready reports whether an error of ready keeps a node from being sent viewers.
@@ -16,3 +18,5 @@ func isUnready(err error) bool {
 type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestMain(m *testing.M) { proxytest.Main(m) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"path"
 	"strings"
 	"time"
@@ -224,4 +225,10 @@ func (c *Authenticator) challenges(v *proxy.Viewer, now time.Time) []string {
 		return []string{`Basic realm="` + c.realm + `"`}
 	}
 	return []string{`Bearer realm="` + c.realm + `"`} // RFC 6750 §3: at least one parameter
+}
+
+// refuse is a refusal with what the log is to say, which must not have anything
+// secret in it.
+func refuse(reason proxy.Reason, msg string) *proxy.Refusal {
+	return &proxy.Refusal{Reason: reason, Err: errors.New(msg)}
 }

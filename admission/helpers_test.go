@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/proxytest"
 )
 
 // gateOf is a Gate with the given flags, as "-admission.viewers=2".
@@ -47,3 +48,5 @@ func userLine(name, password string) string {
 
 // keysText is a file of keys of tests.
 var keysText = []byte("k1 a1b2a1b2a1b2a1b2a1b2a1b2a1b2a1b2\n")
+
+func TestMain(m *testing.M) { proxytest.Main(m) }
