@@ -26,9 +26,9 @@ import (
 )
 
 const (
-	flushEvery = time.Second
-	flushAt    = 64 << 10 // bytes
-	most       = 8 << 20  // bytes that wait; more are lost
+	flushInterval  = time.Second
+	flushThreshold = 64 << 10 // bytes
+	maxBuffered    = 8 << 20  // bytes that wait; more are lost
 )
 
 // Options are the flags of the access log.
@@ -60,7 +60,7 @@ func (o *Options) Validate() error {
 type Log struct {
 	opt  Options
 	log  *zap.Logger
-	to   io.Writer // Run's
+	out  io.Writer // Run's
 	file *os.File  // to, if it is one that can be opened anew; Run's
 	full chan struct{}
 
@@ -68,14 +68,14 @@ type Log struct {
 	buf, spare  []byte
 	flushing    int // bytes that are being written, which return to buf if that fails
 	lines, lost uint64
-	failure     error // of the last write
+	lastErr     error // of the last write
 }
 
 var _ proxy.Part = (*Log)(nil)
 
 // New opens the file. Run closes it.
 func New(o Options, stdout io.Writer, log *zap.Logger) (*Log, error) {
-	l := &Log{opt: o, log: log.Named("access"), to: stdout, full: make(chan struct{}, 1)}
+	l := &Log{opt: o, log: log.Named("access"), out: stdout, full: make(chan struct{}, 1)}
 	if o.File == "-" {
 		return l, nil
 	}
@@ -91,19 +91,19 @@ func (l *Log) open() error {
 	if l.file != nil {
 		l.file.Close() //nolint:errcheck // all that was written to it was checked
 	}
-	l.file, l.to = f, f
+	l.file, l.out = f, f
 	return nil
 }
 
 // Run implements proxy.Part. It ends when all lines are written.
 func (l *Log) Run(ctx context.Context) error {
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
-	tick := time.NewTicker(flushEvery)
+	sighup := make(chan os.Signal, 1)
+	signal.Notify(sighup, syscall.SIGHUP)
+	defer signal.Stop(sighup)
+	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
-		again := false
+		reopen := false
 		select {
 		case <-ctx.Done():
 			l.flush()
@@ -111,21 +111,21 @@ func (l *Log) Run(ctx context.Context) error {
 				return l.file.Close()
 			}
 			return nil
-		case <-hangups:
-			again = true
+		case <-sighup:
+			reopen = true
 		case <-tick.C:
-			again = l.moved()
+			reopen = l.isRotated()
 		case <-l.full:
 		}
 		l.flush()
-		if again && l.file != nil {
-			l.note(l.open())
+		if reopen && l.file != nil {
+			l.recordResult(l.open())
 		}
 	}
 }
 
 // moved reports whether the file's name stands for another one, or for none.
-func (l *Log) moved() bool {
+func (l *Log) isRotated() bool {
 	if l.file == nil {
 		return false
 	}
@@ -143,8 +143,8 @@ func (l *Log) flush() {
 	n := 0
 	if len(b) > 0 {
 		var err error
-		n, err = l.to.Write(b)
-		l.note(err)
+		n, err = l.out.Write(b)
+		l.recordResult(err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -156,15 +156,15 @@ func (l *Log) flush() {
 }
 
 // note takes note of how a write went; the log is told of changes.
-func (l *Log) note(err error) {
+func (l *Log) recordResult(err error) {
 	l.mu.Lock()
-	news := (err == nil) != (l.failure == nil)
-	l.failure = err
+	changed := (err == nil) != (l.lastErr == nil)
+	l.lastErr = err
 	l.mu.Unlock()
 	switch {
-	case news && err != nil:
+	case changed && err != nil:
 		l.log.Warn("access log not written", zap.Error(err))
-	case news:
+	case changed:
 		l.log.Info("access log written again")
 	}
 }
@@ -173,17 +173,17 @@ func (l *Log) note(err error) {
 func (l *Log) write(e *entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.buf)+l.flushing > most {
+	if len(l.buf)+l.flushing > maxBuffered {
 		l.lost++
 		return
 	}
 	if l.opt.Format == "common" {
-		l.buf = e.common(l.buf)
+		l.buf = e.appendCommon(l.buf)
 	} else {
-		l.buf = e.json(l.buf)
+		l.buf = e.appendJSON(l.buf)
 	}
 	l.lines++
-	if len(l.buf) > flushAt && l.failure == nil { // else it is tried each second
+	if len(l.buf) > flushThreshold && l.lastErr == nil { // else it is tried each second
 		select {
 		case l.full <- struct{}{}:
 		default: // Run knows
@@ -205,8 +205,8 @@ func (l *Log) Status() any {
 func (l *Log) Ready() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.failure != nil {
-		return proxy.Degraded("the access log is not written: " + l.failure.Error())
+	if l.lastErr != nil {
+		return proxy.Degraded("the access log is not written: " + l.lastErr.Error())
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ import (
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
 // ann watches what has a secret in its path.
-func ann(protocol string) *proxy.Viewer {
+func testViewer(protocol string) *proxy.Viewer {
 	return &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: protocol, Subject: `ann "a"`, Method: "GET",
 		Path: "/vod/key=s3cr/é.ts", Query: "token=s3cr", Target: "/vod?token=s3cr"}
 }
@@ -48,23 +48,23 @@ func read(t *testing.T, file string) string {
 }
 
 // ladder answers with five bytes, or from its cache.
-type ladder struct{ proxy.Handler }
+type fakeHandler struct{ proxy.Handler }
 
-func (ladder) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+func (fakeHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Cache-Status", "cdn; hit, weir; fwd=uri-miss; stored")
 	w.WriteHeader(http.StatusPartialContent)
 	io.WriteString(w, "media") //nolint:errcheck // a recorder takes all
 }
 
-func (ladder) Hit(*proxy.FastRequest) *proxy.FastResponse {
+func (fakeHandler) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte("HTTP/1.1 200 OK\r\nAge: 1\r\nCache-Status: weir; hit; ttl=7\r\n\r\n"), Body: net.Buffers{[]byte("hit")}, Done: func(int64) {}}
 }
 
 // keeper lets everybody in but those who ask for /no.
-type keeper struct{ proxy.Admitter }
+type fakeGate struct{ proxy.Admitter }
 
-func (keeper) May(*proxy.Viewer, string) bool { return true }
-func (keeper) Check(_ context.Context, v *proxy.Viewer) error {
+func (fakeGate) May(*proxy.Viewer, string) bool { return true }
+func (fakeGate) Check(_ context.Context, v *proxy.Viewer) error {
 	if v.Path == "/no" {
 		return &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.New("s3cr")}
 	}
@@ -72,24 +72,24 @@ func (keeper) Check(_ context.Context, v *proxy.Viewer) error {
 }
 
 // all makes a line of each kind: a request, a hit, a session, and a refusal.
-func all(t *testing.T, l *Log) {
+func logEachKind(t *testing.T, l *Log) {
 	t.Helper()
-	h := l.Wrap(ladder{proxy.Refuse})
+	h := l.Wrap(fakeHandler{proxy.Refuse})
 	r := httptest.NewRequest("GET", "/vod/key=s3cr/x?token=s3cr", nil)
-	h.ServeHTTP(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), ann("http"))))
-	hit := h.(proxy.FastHandler).Hit(&proxy.FastRequest{Viewer: ann("http")})
+	h.ServeHTTP(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), testViewer("http"))))
+	hit := h.(proxy.FastHandler).Hit(&proxy.FastRequest{Viewer: testViewer("http")})
 	hit.Done(3)
-	g := l.Gate(keeper{proxy.Open})
+	g := l.Gate(fakeGate{proxy.Open})
 	if _, ok := g.(proxy.PathAuthorizer); !ok {
 		t.Error("the gate does not choose any more")
 	}
-	ticket, err := g.Admit(t.Context(), ann("rtsp"))
+	ticket, err := g.Admit(t.Context(), testViewer("rtsp"))
 	proxytest.Must(t, err)
 	ticket.Sent(1000)
 	ticket.Sent(1)
 	ticket.Close()
-	no := ann("rtsp")
-	if no.Path = "/no"; g.Check(t.Context(), no) == nil {
+	refused := testViewer("rtsp")
+	if refused.Path = "/no"; g.Check(t.Context(), refused) == nil {
 		t.Error("the log lets in whom the gate refuses")
 	}
 }
@@ -97,7 +97,7 @@ func all(t *testing.T, l *Log) {
 func TestJSON(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.log")
 	l, stop := logTo(t, file, "json")
-	all(t, l)
+	logEachKind(t, l)
 	stop()
 	text := read(t, file)
 	if strings.Contains(text, "s3cr") {
@@ -128,7 +128,7 @@ func TestJSON(t *testing.T) {
 func TestCommonLogFormat(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.log")
 	l, stop := logTo(t, file, "common")
-	all(t, l)
+	logEachKind(t, l)
 	stop()
 	form := regexp.MustCompile(`^192\.0\.2\.7 - ann%20%22a%22 \[\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d [+-]\d{4}\] "(GET|PLAY) /[^ "]+ (HTTP/1\.1|RTSP/1\.0)" \d{3} \d+\n$`)
 	lines := 0
@@ -147,11 +147,11 @@ func TestRotation(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "access.log")
 	l, stop := logTo(t, file, "json")
-	all(t, l)
+	logEachKind(t, l)
 	proxytest.WaitFor(t, "the first lines", func() bool { return strings.Count(read(t, file), "\n") == 4 })
 	proxytest.Must(t, os.Rename(file, file+".1"))
 	proxytest.WaitFor(t, "a new file", func() bool { _, err := os.Stat(file); return err == nil })
-	all(t, l)
+	logEachKind(t, l)
 	stop()
 	if before, after := strings.Count(read(t, file+".1"), "\n"), strings.Count(read(t, file), "\n"); before != 4 || after != 4 {
 		t.Errorf("%d and %d lines, want 4 and 4", before, after)
@@ -165,7 +165,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	l, err := New(Options{File: "/dev/full", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(t, err)
-	all(t, l)
+	logEachKind(t, l)
 	l.flush()
 	var degraded proxy.Degraded
 	if err := l.Ready(); !errors.As(err, &degraded) {
@@ -175,15 +175,15 @@ func TestFullDisk(t *testing.T) {
 }
 
 // A disk takes as many bytes as it has room for.
-type disk struct {
-	room int
+type fakeDisk struct {
+	free int
 	text bytes.Buffer
 }
 
 // Write implements io.Writer.
-func (d *disk) Write(b []byte) (int, error) {
-	n := min(len(b), d.room)
-	d.room -= n
+func (d *fakeDisk) Write(b []byte) (int, error) {
+	n := min(len(b), d.free)
+	d.free -= n
 	d.text.Write(b[:n])
 	if n < len(b) {
 		return n, syscall.ENOSPC
@@ -192,8 +192,8 @@ func (d *disk) Write(b []byte) (int, error) {
 }
 
 // What a full disk does not take waits until there is room, whole and in order. Beyond 8 MiB it is lost, and counted.
-func TestLinesWaitForRoom(t *testing.T) {
-	d := &disk{room: 100}
+func TestLinesAreBufferedWhileDiskIsFull(t *testing.T) {
+	d := &fakeDisk{free: 100}
 	l, err := New(Options{File: "-", Format: "json"}, d, zap.NewNop())
 	proxytest.Must(t, err)
 	written := 0
@@ -208,7 +208,7 @@ func TestLinesWaitForRoom(t *testing.T) {
 	for l.lost < 10 {
 		write()
 	}
-	d.room = 2 * most
+	d.free = 2 * maxBuffered
 	l.flush()
 	lines := 0
 	for line := range strings.Lines(d.text.String()) {
@@ -241,8 +241,8 @@ func TestBufferIsBoundedDuringFailingWrites(t *testing.T) {
 	for range 3 {
 		l.flush()
 	}
-	if len(l.buf) > most+2<<10 {
-		t.Errorf("%d bytes are buffered, want about %d", len(l.buf), most)
+	if len(l.buf) > maxBuffered+2<<10 {
+		t.Errorf("%d bytes are buffered, want about %d", len(l.buf), maxBuffered)
 	}
 }
 
@@ -250,17 +250,17 @@ func TestBufferIsBoundedDuringFailingWrites(t *testing.T) {
 func BenchmarkHit(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(b, err)
-	b.Run("log=off", func(b *testing.B) { hits(b, l, ladder{}) })
-	b.Run("log=on", func(b *testing.B) { hits(b, l, l.Wrap(ladder{}).(proxy.FastHandler)) })
+	b.Run("log=off", func(b *testing.B) { benchmarkHits(b, l, fakeHandler{}) })
+	b.Run("log=on", func(b *testing.B) { benchmarkHits(b, l, l.Wrap(fakeHandler{}).(proxy.FastHandler)) })
 }
 
-func hits(b *testing.B, l *Log, h proxy.FastHandler) {
+func benchmarkHits(b *testing.B, l *Log, h proxy.FastHandler) {
 	v := &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: "http", Method: "GET", Path: "/live/clock/segment-1234.ts"}
 	p := &proxy.FastRequest{Viewer: v}
 	b.ReportAllocs()
 	for b.Loop() {
 		h.Hit(p).Done(200_000)
-		if len(l.buf) > flushAt {
+		if len(l.buf) > flushThreshold {
 			l.flush()
 		}
 	}
@@ -270,9 +270,9 @@ func hits(b *testing.B, l *Log, h proxy.FastHandler) {
 func BenchmarkSent(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(b, err)
-	for name, g := range map[string]proxy.Admitter{"log=off": proxy.Open, "log=on": l.Gate(keeper{proxy.Open})} {
+	for name, g := range map[string]proxy.Admitter{"log=off": proxy.Open, "log=on": l.Gate(fakeGate{proxy.Open})} {
 		b.Run(name, func(b *testing.B) {
-			ticket, err := g.Admit(b.Context(), ann("rtsp"))
+			ticket, err := g.Admit(b.Context(), testViewer("rtsp"))
 			proxytest.Must(b, err)
 			for b.Loop() {
 				ticket.Sent(1400)

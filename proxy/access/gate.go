@@ -15,43 +15,43 @@ type Admitter interface {
 }
 
 // A gate writes a line for each RTSP session, whichever mode serves it, and for each refusal.
-type gate struct {
+type loggingGate struct {
 	Admitter
 	log *Log
 }
 
 // Gate returns g with a log around it.
-func (l *Log) Gate(g Admitter) proxy.Admitter { return &gate{g, l} }
+func (l *Log) Gate(g Admitter) proxy.Admitter { return &loggingGate{g, l} }
 
 // Check implements proxy.Admitter. What it refuses over HTTP never reaches the ladder.
-func (g *gate) Check(ctx context.Context, v *proxy.Viewer) error {
+func (g *loggingGate) Check(ctx context.Context, v *proxy.Viewer) error {
 	err := g.Admitter.Check(ctx, v)
 	if err != nil {
-		g.refused(v, err)
+		g.logRefusal(v, err)
 	}
 	return err
 }
 
 // Admit implements proxy.Admitter.
-func (g *gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
+func (g *loggingGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	t, err := g.Admitter.Admit(ctx, v)
 	switch {
 	case v.Protocol != "rtsp":
 		return t, err // the request has its line
 	case err != nil:
-		g.refused(v, err)
+		g.logRefusal(v, err)
 		return t, err
 	}
-	s := &session{Ticket: t, log: g.log, entry: entryOf(v, "RTSP/1.0")}
+	s := &loggingTicket{Ticket: t, log: g.log, entry: newEntry(v, "RTSP/1.0")}
 	s.method, s.status = "PLAY", 200
 	return s, nil
 }
 
-func (g *gate) refused(v *proxy.Viewer, err error) {
+func (g *loggingGate) logRefusal(v *proxy.Viewer, err error) {
 	if errors.Is(err, context.Canceled) {
 		return // the viewer has gone
 	}
-	e, r := entryOf(v, "RTSP/1.0"), proxy.Refused(err)
+	e, r := newEntry(v, "RTSP/1.0"), proxy.Refused(err)
 	if e.status, _ = r.RTSP(); v.Protocol != "rtsp" {
 		e.protocol = "HTTP/1.1"
 		e.status, _ = r.HTTP()
@@ -60,7 +60,7 @@ func (g *gate) refused(v *proxy.Viewer, err error) {
 }
 
 // A session is a place that an RTSP session has.
-type session struct {
+type loggingTicket struct {
 	proxy.Ticket
 	log  *Log
 	sent atomic.Int64
@@ -68,13 +68,13 @@ type session struct {
 }
 
 // Sent implements proxy.Ticket.
-func (s *session) Sent(n int) {
+func (s *loggingTicket) Sent(n int) {
 	s.sent.Add(int64(n))
 	s.Ticket.Sent(n)
 }
 
 // Close implements proxy.Ticket.
-func (s *session) Close() {
+func (s *loggingTicket) Close() {
 	s.Ticket.Close()
 	s.bytes = s.sent.Load()
 	s.log.write(&s.entry)

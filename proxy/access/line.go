@@ -13,7 +13,7 @@ import (
 
 // An entry is one line.
 type entry struct {
-	began    time.Time
+	start    time.Time
 	viewer   netip.AddrPort
 	user     string // "" for nobody in particular
 	method   string // PLAY for a session
@@ -24,35 +24,35 @@ type entry struct {
 	cache    string
 }
 
-func entryOf(v *proxy.Viewer, protocol string) entry {
-	return entry{began: time.Now(), viewer: v.Addr, user: v.Subject, method: v.Method, path: v.Path, protocol: protocol}
+func newEntry(v *proxy.Viewer, protocol string) entry {
+	return entry{start: time.Now(), viewer: v.Addr, user: v.Subject, method: v.Method, path: v.Path, protocol: protocol}
 }
 
 // json appends the line as an object.
-func (e *entry) json(b []byte) []byte {
+func (e *entry) appendJSON(b []byte) []byte {
 	b = append(b, `{"time":"`...)
-	b = e.began.UTC().AppendFormat(b, "2006-01-02T15:04:05.000Z")
+	b = e.start.UTC().AppendFormat(b, "2006-01-02T15:04:05.000Z")
 	b = append(b, `","viewer":"`...)
 	b = e.viewer.AppendTo(b)
 	b = append(b, '"')
 	if e.user != "" {
-		b = quoted(append(b, `,"user":`...), e.user)
+		b = appendQuoted(append(b, `,"user":`...), e.user)
 	}
-	b = quoted(append(b, `,"protocol":`...), e.protocol)
-	b = quoted(append(b, `,"method":`...), e.method)
-	b = quoted(append(b, `,"path":`...), proxy.RedactPath(e.path))
+	b = appendQuoted(append(b, `,"protocol":`...), e.protocol)
+	b = appendQuoted(append(b, `,"method":`...), e.method)
+	b = appendQuoted(append(b, `,"path":`...), proxy.RedactPath(e.path))
 	b = strconv.AppendInt(append(b, `,"status":`...), int64(e.status), 10)
 	b = strconv.AppendInt(append(b, `,"bytes":`...), e.bytes, 10)
-	b = strconv.AppendFloat(append(b, `,"duration_s":`...), time.Since(e.began).Seconds(), 'f', 6, 64)
+	b = strconv.AppendFloat(append(b, `,"duration_s":`...), time.Since(e.start).Seconds(), 'f', 6, 64)
 	if e.cache != "" {
-		b = quoted(append(b, `,"cache":`...), e.cache)
+		b = appendQuoted(append(b, `,"cache":`...), e.cache)
 	}
 	return append(b, "}\n"...)
 }
 
 // quoted appends a string of JSON.
-func quoted(b []byte, s string) []byte {
-	if plain(s, `"\`) {
+func appendQuoted(b []byte, s string) []byte {
+	if isPlainASCII(s, `"\`) {
 		return append(append(append(b, '"'), s...), '"')
 	}
 	text, _ := json.Marshal(s) // a string always marshals
@@ -60,12 +60,12 @@ func quoted(b []byte, s string) []byte {
 }
 
 // common appends the line in the Common Log Format.
-func (e *entry) common(b []byte) []byte {
+func (e *entry) appendCommon(b []byte) []byte {
 	b = e.viewer.Addr().AppendTo(b)
-	b = escaped(append(b, " - "...), e.user)
-	b = e.began.AppendFormat(append(b, " ["...), "02/Jan/2006:15:04:05 -0700")
-	b = escaped(append(b, `] "`...), e.method)
-	b = escaped(append(b, ' '), proxy.RedactPath(e.path))
+	b = appendEscaped(append(b, " - "...), e.user)
+	b = e.start.AppendFormat(append(b, " ["...), "02/Jan/2006:15:04:05 -0700")
+	b = appendEscaped(append(b, `] "`...), e.method)
+	b = appendEscaped(append(b, ' '), proxy.RedactPath(e.path))
 	b = append(append(append(b, ' '), e.protocol...), `" `...)
 	b = strconv.AppendInt(b, int64(e.status), 10)
 	b = strconv.AppendInt(append(b, ' '), e.bytes, 10)
@@ -73,18 +73,18 @@ func (e *entry) common(b []byte) []byte {
 }
 
 // escaped appends a word that has no blanks and no quotes; "" is a hyphen.
-func escaped(b []byte, s string) []byte {
+func appendEscaped(b []byte, s string) []byte {
 	switch {
 	case s == "":
 		return append(b, '-')
-	case plain(s, ` "\`):
+	case isPlainASCII(s, ` "\`):
 		return append(b, s...)
 	}
 	return append(b, strings.TrimPrefix((&url.URL{Path: "/" + s}).EscapedPath(), "/")...)
 }
 
 // plain reports whether s is printable ASCII without these.
-func plain(s, without string) bool {
+func isPlainASCII(s, without string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' || strings.IndexByte(without, s[i]) >= 0 {
 			return false

@@ -38,7 +38,7 @@ import (
 // grace is how long requests may go on when the node ends, and how long the
 // connections may then take to notice that they were closed, but in tests. Twice
 // this is the longest that Run takes to return.
-const grace = 400 * time.Millisecond
+const shutdownTimeout = 400 * time.Millisecond
 
 // Options are the flags of the door.
 type Options struct {
@@ -81,16 +81,16 @@ type Config struct {
 
 // An Admin is the door. Its methods may be called by any goroutine, Run once.
 type Admin struct {
-	conf     Config
-	log      *zap.Logger
-	ln       net.Listener
-	guard    *guard
-	page     *page
-	history  history
-	probes   map[string]*livenessProbe // by part name
-	started  time.Time
-	grace    time.Duration // the constant, but in tests
-	draining atomic.Bool
+	conf            Config
+	log             *zap.Logger
+	ln              net.Listener
+	auth            *authorizer
+	page            *statusPage
+	history         history
+	probes          map[string]*livenessProbe // by part name
+	started         time.Time
+	shutdownTimeout time.Duration // the constant, but in tests
+	draining        atomic.Bool
 }
 
 // New binds the door and serves nothing yet. Run closes it.
@@ -103,7 +103,7 @@ func New(o Options, c Config) (*Admin, error) {
 	}
 	ln, err := c.Estate.Listen(o.Addr)
 	if err != nil {
-		return nil, fmt.Errorf("admin: listen %s: %w (choose another with -admin)", o.Addr, cause(err))
+		return nil, fmt.Errorf("admin: listen %s: %w (choose another with -admin)", o.Addr, rootCause(err))
 	}
 	return newAdmin(o, c, ln), nil
 }
@@ -111,7 +111,7 @@ func New(o Options, c Config) (*Admin, error) {
 func newAdmin(o Options, c Config, ln net.Listener) *Admin {
 	return &Admin{
 		conf: c, log: c.Log.Named("admin"), ln: ln,
-		guard: newGuard(o, ln.Addr()), page: newPage(), probes: newProbes(c.Parts), started: time.Now(), grace: grace,
+		auth: newAuthorizer(o, ln.Addr()), page: newStatusPage(), probes: newProbes(c.Parts), started: time.Now(), shutdownTimeout: shutdownTimeout,
 	}
 }
 
@@ -130,7 +130,7 @@ func checkNames(parts []NamedPart) error {
 
 // cause strips what net says around an error: the address and the system call
 // would stand in the sentence twice.
-func cause(err error) error {
+func rootCause(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		err = op.Err
 	}
@@ -152,27 +152,27 @@ func (a *Admin) Drain() { a.draining.Store(true) }
 func (a *Admin) Run(ctx context.Context) error {
 	var conns sync.WaitGroup
 	srv := a.server(ctx, &conns)
-	keeping, enough := context.WithCancel(ctx)
-	defer enough()
-	conns.Go(func() { a.keep(keeping) })
-	conns.Go(func() { a.probeLiveness(keeping) })
+	background, stop := context.WithCancel(ctx)
+	defer stop()
+	conns.Go(func() { a.sampleHistory(background) })
+	conns.Go(func() { a.probeLiveness(background) })
 	served := make(chan error, 1)
 	go serve(srv, a.ln, served)
 	select {
 	case err := <-served:
-		enough()
+		stop()
 		srv.Close() //nolint:errcheck // what made Serve end is the better error
-		a.await(&conns)
+		a.waitForConns(&conns)
 		return fmt.Errorf("admin: serve %s: %w", a.ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.grace)
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.shutdownTimeout)
 	defer cancel()
 	if srv.Shutdown(end) != nil {
 		srv.Close() //nolint:errcheck // nothing is left to be done about it
 	}
 	<-served
-	a.await(&conns)
+	a.waitForConns(&conns)
 	return nil
 }
 
@@ -205,17 +205,17 @@ func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server 
 
 // await waits for the connections' goroutines, but not for ever: a part that
 // hangs in Status must not keep the node from ending.
-func (a *Admin) await(conns *sync.WaitGroup) {
+func (a *Admin) waitForConns(conns *sync.WaitGroup) {
 	ended := make(chan struct{})
-	go waitFor(conns, ended)
+	go closeWhenDone(conns, ended)
 	select {
 	case <-ended:
-	case <-time.After(a.grace):
+	case <-time.After(a.shutdownTimeout):
 		a.log.Warn("a request does not end")
 	}
 }
 
-func waitFor(conns *sync.WaitGroup, ended chan<- struct{}) {
+func closeWhenDone(conns *sync.WaitGroup, ended chan<- struct{}) {
 	conns.Wait()
 	close(ended)
 }

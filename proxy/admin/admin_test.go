@@ -37,12 +37,12 @@ func (p fakePart) Status() any             { return p.status }
 func (p fakePart) Ready() error            { return p.ready }
 
 // pagedPart has pages of its own.
-type pagedPart struct {
+type adminerPart struct {
 	fakePart
 	pages http.Handler
 }
 
-func (p pagedPart) Admin() http.Handler { return p.pages }
+func (p adminerPart) Admin() http.Handler { return p.pages }
 
 func config(parts ...NamedPart) Config {
 	return Config{
@@ -64,19 +64,21 @@ func start(t *testing.T, o Options, c Config) *Admin {
 }
 
 // distant is a listener on loopback that says it is bound elsewhere.
-type distant struct{ net.Listener }
+type nonLoopbackListener struct{ net.Listener }
 
-func (distant) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 9090} }
+func (nonLoopbackListener) Addr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 9090}
+}
 
 // startDistant runs a door that believes to be bound off loopback, and
 // returns where it is to be reached.
-func startDistant(t *testing.T, o Options, c Config) string {
+func startNonLoopback(t *testing.T, o Options, c Config) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, newAdmin(o, c, distant{ln}))
+	run(t, newAdmin(o, c, nonLoopbackListener{ln}))
 	return ln.Addr().String()
 }
 
@@ -92,7 +94,7 @@ func run(t *testing.T, a *Admin) {
 	})
 }
 
-type answer struct {
+type response struct {
 	code   int
 	header http.Header
 	body   string
@@ -100,7 +102,7 @@ type answer struct {
 
 // ask sends one request on a connection of its own. A header named Host is the
 // request's host.
-func ask(t *testing.T, method, addr, target, body string, header ...string) answer {
+func request(t *testing.T, method, addr, target, body string, header ...string) response {
 	t.Helper()
 	req, err := http.NewRequest(method, "http://"+addr+target, strings.NewReader(body))
 	if err != nil {
@@ -122,12 +124,12 @@ func ask(t *testing.T, method, addr, target, body string, header ...string) answ
 	if err != nil {
 		t.Fatalf("%s %s: %v", method, target, err)
 	}
-	return answer{res.StatusCode, res.Header, string(b)}
+	return response{res.StatusCode, res.Header, string(b)}
 }
 
-func get200(t *testing.T, a *Admin, target string) answer {
+func get200(t *testing.T, a *Admin, target string) response {
 	t.Helper()
-	res := ask(t, "GET", a.Addr().String(), target, "")
+	res := request(t, "GET", a.Addr().String(), target, "")
 	if res.code != 200 {
 		t.Errorf("GET %s = %d %q, want 200", target, res.code, res.body)
 	}
@@ -144,7 +146,7 @@ func TestBusyPort(t *testing.T) {
 	}
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsBadConfig(t *testing.T) {
 	f := func(addr string, names ...string) {
 		t.Helper()
 		var parts []NamedPart
@@ -169,7 +171,7 @@ func TestPartNamedLikeAPath(t *testing.T) {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
 	var parts []NamedPart
 	for _, n := range []string{"livez", "metrics", "debug", "log"} {
-		parts = append(parts, NamedPart{n, pagedPart{pages: pages}})
+		parts = append(parts, NamedPart{n, adminerPart{pages: pages}})
 	}
 	a := start(t, Options{}, config(parts...))
 	if got := get200(t, a, "/log/level").body; !strings.Contains(got, "info") {
@@ -181,10 +183,10 @@ func TestPartNamedLikeAPath(t *testing.T) {
 	}
 }
 
-func TestOwnPages(t *testing.T) {
+func TestPartPages(t *testing.T) {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Method, " ", r.URL.Path) })
-	a := start(t, Options{}, config(NamedPart{"cache", pagedPart{pages: pages}}))
-	got := ask(t, "POST", a.Addr().String(), "/cache/purge/x", "")
+	a := start(t, Options{}, config(NamedPart{"cache", adminerPart{pages: pages}}))
+	got := request(t, "POST", a.Addr().String(), "/cache/purge/x", "")
 	if got.code != 200 || got.body != "POST /purge/x" {
 		t.Errorf("POST /cache/purge/x = %d %q", got.code, got.body)
 	}
@@ -210,7 +212,7 @@ func TestMethods(t *testing.T) {
 	a := start(t, Options{}, config())
 	f := func(method, target string, code int, allow string) {
 		t.Helper()
-		got := ask(t, method, a.Addr().String(), target, "")
+		got := request(t, method, a.Addr().String(), target, "")
 		if got.code != code || got.header.Get("Allow") != allow {
 			t.Errorf("%s %s = %d, Allow %q, want %d, %q", method, target, got.code, got.header.Get("Allow"), code, allow)
 		}
@@ -230,7 +232,7 @@ func TestMethods(t *testing.T) {
 func TestSecurityHeaders(t *testing.T) {
 	a := start(t, Options{}, config())
 	for _, target := range []string{"/", "/livez", "/status.json", "/metrics", "/debug/pprof/", "/nothing"} {
-		h := ask(t, "GET", a.Addr().String(), target, "", "Origin", "http://evil.example").header
+		h := request(t, "GET", a.Addr().String(), target, "", "Origin", "http://evil.example").header
 		if csp := h.Get("Content-Security-Policy"); !strings.HasPrefix(csp, "default-src 'none'") {
 			t.Errorf("%s: Content-Security-Policy %q", target, csp)
 		}
@@ -287,14 +289,14 @@ func TestLogLevel(t *testing.T) {
 	}
 	f := func(body string, code int, want string, header ...string) {
 		t.Helper()
-		got := ask(t, "PUT", a.Addr().String(), "/log/level", body, header...)
+		got := request(t, "PUT", a.Addr().String(), "/log/level", body, header...)
 		if got.code != code || c.Level.String() != want {
 			t.Errorf("PUT %.40q = %d, level %s, want %d, %s", body, got.code, c.Level, code, want)
 		}
 	}
 	f(`{"level":"debug"}`, 200, "debug")
 	f(`{"level":"loud"}`, 400, "debug")
-	f(strings.Repeat(" ", maxLevel)+`{"level":"warn"}`, 400, "debug")
+	f(strings.Repeat(" ", maxLevelBody)+`{"level":"warn"}`, 400, "debug")
 	f(`{"level":"warn"}`, 403, "debug", "Origin", "http://evil.example")
 	f(`{"level":"warn"}`, 403, "debug", "Origin", "null")
 	f(`{"level":"warn"}`, 403, "debug", "Sec-Fetch-Site", "cross-site")
@@ -313,12 +315,12 @@ func TestProfiles(t *testing.T) {
 }
 
 // A profile that is being taken does not keep the node from ending, and is delivered.
-func TestRunEndsSoon(t *testing.T) {
+func TestShutdownDeliversProfile(t *testing.T) {
 	a, err := New(Options{Addr: proxytest.Host() + ":0"}, config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.grace = proxytest.Timeout // a trace takes its time to end on a busy machine
+	a.shutdownTimeout = proxytest.Timeout // a trace takes its time to end on a busy machine
 	stop := proxytest.Background(t, a.Run)
 	c, err := net.Dial("tcp", a.Addr().String())
 	if err != nil {
@@ -342,7 +344,7 @@ func TestRunEndsSoon(t *testing.T) {
 }
 
 // The node ends within a second, though a part hangs and a connection has sent half a request.
-func TestRunLeavesAHangingPart(t *testing.T) {
+func TestShutdownDoesNotWaitForStuckPart(t *testing.T) {
 	f := func(hangs bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
@@ -354,7 +356,7 @@ func TestRunLeavesAHangingPart(t *testing.T) {
 				}
 			})
 			pipes := proxytest.NewPipeListener()
-			a := newAdmin(Options{}, config(NamedPart{"stuck", pagedPart{pages: pages}}), pipes)
+			a := newAdmin(Options{}, config(NamedPart{"stuck", adminerPart{pages: pages}}), pipes)
 			stop := proxytest.Background(t, a.Run)
 			for _, request := range []string{"GET /livez HT", "GET /stuck/ HTTP/1.1\r\nHost: localhost\r\n\r\n"} {
 				c, err := pipes.Dial()
@@ -388,4 +390,4 @@ func TestFlags(t *testing.T) {
 	}
 }
 
-var _ proxy.AdminProvider = pagedPart{}
+var _ proxy.AdminProvider = adminerPart{}

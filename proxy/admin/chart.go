@@ -10,8 +10,8 @@ import (
 
 // The page draws the last hour, which the node keeps itself.
 const (
-	sampleEvery = 30 * time.Second
-	samples     = 120
+	sampleInterval = 30 * time.Second
+	maxSamples     = 120
 )
 
 // A history is what the gate said, the oldest first.
@@ -21,12 +21,12 @@ type history struct {
 }
 
 // keep asks the gate now and then, until ctx is done.
-func (a *Admin) keep(ctx context.Context) {
-	tick := time.NewTicker(sampleEvery)
+func (a *Admin) sampleHistory(ctx context.Context) {
+	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
 	for {
-		k := a.look("admission")
-		a.history.add(float64(k.Admission.Viewers), k.Admission.Sent)
+		snap := a.takeSnapshot("admission")
+		a.history.add(float64(snap.Admission.Viewers), snap.Admission.Sent)
 		select {
 		case <-ctx.Done():
 			return
@@ -38,10 +38,10 @@ func (a *Admin) keep(ctx context.Context) {
 func (h *history) add(viewers, sent float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.viewers, h.sent = latest(append(h.viewers, viewers)), latest(append(h.sent, sent))
+	h.viewers, h.sent = lastSamples(append(h.viewers, viewers)), lastSamples(append(h.sent, sent))
 }
 
-func latest(all []float64) []float64 { return all[max(0, len(all)-samples):] }
+func lastSamples(all []float64) []float64 { return all[max(0, len(all)-maxSamples):] }
 
 // A chart is a line 240 wide and 40 high, and its text for those who do not see it.
 type chart struct {
@@ -54,18 +54,18 @@ func (h *history) charts() []chart {
 	if len(h.viewers) < 2 {
 		return nil // a line needs two ends
 	}
-	return []chart{draw("Viewers", h.viewers, short), draw("Sent to viewers", h.sent, bits)}
+	return []chart{newChart("Viewers", h.viewers, formatNumber), newChart("Sent to viewers", h.sent, formatBitRate)}
 }
 
-func draw(title string, all []float64, unit func(float64) string) chart {
-	most := 1.0
+func newChart(title string, all []float64, unit func(float64) string) chart {
+	peak := 1.0
 	for _, v := range all {
-		most = max(most, v)
+		peak = max(peak, v)
 	}
 	var b strings.Builder
 	for i, v := range all {
-		fmt.Fprintf(&b, "%.1f,%.1f ", 240-2*float64(len(all)-1-i), 39-38*v/most)
+		fmt.Fprintf(&b, "%.1f,%.1f ", 240-2*float64(len(all)-1-i), 39-38*v/peak)
 	}
 	now := unit(all[len(all)-1])
-	return chart{title, now, b.String(), fmt.Sprintf("%s in the last hour: at most %s, now %s", title, unit(most), now)}
+	return chart{title, now, b.String(), fmt.Sprintf("%s in the last hour: at most %s, now %s", title, unit(peak), now)}
 }

@@ -13,21 +13,21 @@ import (
 )
 
 // patience bounds Check: whoever runs it would call a node that is slower dead.
-const patience = 5 * time.Second
+const checkTimeout = 5 * time.Second
 
 // maxVerbose bounds how much of an answer Check reads, in bytes.
-const maxVerbose = 64 << 10
+const maxCheckBody = 64 << 10
 
 // Check asks the running node whose door is at base, a URL or host:port, whether
 // it is ready. It returns nil if so, degraded included, else an error that holds
 // the failing lines. token may be empty; without it, where one is needed, the
 // lines do not say why. It waits at most 5 s.
 func Check(ctx context.Context, base, token string) error {
-	u, err := doorURL(base)
+	u, err := adminURL(base)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.JoinPath("readyz").String()+"?verbose", nil)
 	if err != nil {
@@ -43,14 +43,14 @@ func Check(ctx context.Context, base, token string) error {
 	case code == http.StatusOK:
 		return nil
 	case code == http.StatusServiceUnavailable:
-		return fmt.Errorf("node at %s is not ready: %s", proxy.Redact(u), failing(body))
+		return fmt.Errorf("node at %s is not ready: %s", proxy.Redact(u), failedChecks(body))
 	default:
 		return fmt.Errorf("check %s: status %d: is this the door of a node?", proxy.Redact(u), code)
 	}
 }
 
 // doorURL reads what stands in -admin as well as a URL.
-func doorURL(base string) (*url.URL, error) {
+func adminURL(base string) (*url.URL, error) {
 	if !strings.Contains(base, "://") {
 		base = "http://" + base
 	}
@@ -70,16 +70,16 @@ func get(req *http.Request) (code int, body string, err error) {
 		return 0, "", err
 	}
 	defer res.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(res.Body, maxVerbose))
+	b, err := io.ReadAll(io.LimitReader(res.Body, maxCheckBody))
 	return res.StatusCode, string(b), err
 }
 
 // failing picks the lines that say no.
-func failing(body string) string {
+func failedChecks(body string) string {
 	var lines []string
 	for line := range strings.Lines(body) {
-		if no, ok := strings.CutPrefix(line, "[-] "); ok {
-			lines = append(lines, strings.TrimSpace(no))
+		if failure, ok := strings.CutPrefix(line, "[-] "); ok {
+			lines = append(lines, strings.TrimSpace(failure))
 		}
 	}
 	if len(lines) == 0 {

@@ -11,20 +11,20 @@ import (
 )
 
 // behind are the paths that change or reveal.
-var behind = []string{"/", "/status.json", "/metrics", "/log/level", "/debug/pprof/", "/debug/pprof/heap", "/cache/x"}
+var protectedPaths = []string{"/", "/status.json", "/metrics", "/log/level", "/debug/pprof/", "/debug/pprof/heap", "/cache/x"}
 
-var health = []string{"/livez", "/healthz", "/readyz", "/readyz?verbose"}
+var healthPaths = []string{"/livez", "/healthz", "/readyz", "/readyz?verbose"}
 
 func guardedConfig() Config {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
-	return config(NamedPart{"cache", pagedPart{fakePart{ready: proxy.Degraded("10.9.8.7 is away")}, pages}})
+	return config(NamedPart{"cache", adminerPart{fakePart{ready: proxy.Degraded("10.9.8.7 is away")}, pages}})
 }
 
 // codes asks for each path and fails unless all answer with the code.
-func codes(t *testing.T, addr string, paths []string, want int, header ...string) (last answer) {
+func expectStatus(t *testing.T, addr string, paths []string, want int, header ...string) (last response) {
 	t.Helper()
 	for _, p := range paths {
-		last = ask(t, "GET", addr, p, "", header...)
+		last = request(t, "GET", addr, p, "", header...)
 		if last.code != want {
 			t.Errorf("GET %s with %q = %d %.60q, want %d", p, header, last.code, last.body, want)
 		}
@@ -34,16 +34,16 @@ func codes(t *testing.T, addr string, paths []string, want int, header ...string
 
 func TestOffLoopbackWithoutToken(t *testing.T) {
 	c := guardedConfig()
-	addr := startDistant(t, Options{Addr: ":9090"}, c)
-	codes(t, addr, health, 200)
-	if got := codes(t, addr, behind, 403).body; !strings.Contains(got, "-admin.token") {
+	addr := startNonLoopback(t, Options{Addr: ":9090"}, c)
+	expectStatus(t, addr, healthPaths, 200)
+	if got := expectStatus(t, addr, protectedPaths, 403).body; !strings.Contains(got, "-admin.token") {
 		t.Errorf("403 says %q, want it to name -admin.token", got)
 	}
-	codes(t, addr, behind, 403, "Authorization", "Bearer ")
-	if got := ask(t, "PUT", addr, "/log/level", `{"level":"debug"}`); got.code != 403 || c.Level.String() != "info" {
+	expectStatus(t, addr, protectedPaths, 403, "Authorization", "Bearer ")
+	if got := request(t, "PUT", addr, "/log/level", `{"level":"debug"}`); got.code != 403 || c.Level.String() != "info" {
 		t.Errorf("PUT /log/level = %d, level %s", got.code, c.Level)
 	}
-	if got := ask(t, "GET", addr, "/readyz?verbose", "").body; got != "[~] cache degraded\n" {
+	if got := request(t, "GET", addr, "/readyz?verbose", "").body; got != "[~] cache degraded\n" {
 		t.Errorf("verbose = %q, want names and states only", got)
 	}
 }
@@ -51,33 +51,33 @@ func TestOffLoopbackWithoutToken(t *testing.T) {
 func TestToken(t *testing.T) {
 	f := func(addr string) {
 		t.Helper()
-		codes(t, addr, health, 200)
+		expectStatus(t, addr, healthPaths, 200)
 		for _, bad := range []string{"", "Bearer", "Bearer ", "Bearer s3cre", "Bearer s3cret2", "s3cret", "Basic czNjcmV0", "Basic !"} {
-			refused := codes(t, addr, behind, 401, "Authorization", bad)
+			refused := expectStatus(t, addr, protectedPaths, 401, "Authorization", bad)
 			want := []string{"Bearer", `Basic realm="weir"`}
 			if got := refused.header.Values("WWW-Authenticate"); !slices.Equal(got, want) {
 				t.Errorf("WWW-Authenticate = %q, want %q", got, want)
 			}
 		}
-		codes(t, addr, behind, 200, "Authorization", "Bearer s3cret")
-		codes(t, addr, behind, 200, "Authorization", "bearer s3cret")
-		codes(t, addr, behind, 200, "Authorization", "Basic YW55Ym9keTpzM2NyZXQ=") // anybody:s3cret
-		codes(t, addr, behind, 200, "Authorization", "Bearer s3cret", "Host", "weir:9090")
-		if got := ask(t, "GET", addr, "/readyz?verbose", "").body; got != "[~] cache degraded\n" {
+		expectStatus(t, addr, protectedPaths, 200, "Authorization", "Bearer s3cret")
+		expectStatus(t, addr, protectedPaths, 200, "Authorization", "bearer s3cret")
+		expectStatus(t, addr, protectedPaths, 200, "Authorization", "Basic YW55Ym9keTpzM2NyZXQ=") // anybody:s3cret
+		expectStatus(t, addr, protectedPaths, 200, "Authorization", "Bearer s3cret", "Host", "weir:9090")
+		if got := request(t, "GET", addr, "/readyz?verbose", "").body; got != "[~] cache degraded\n" {
 			t.Errorf("verbose without token = %q", got)
 		}
-		got := ask(t, "GET", addr, "/readyz?verbose", "", "Authorization", "Bearer s3cret").body
+		got := request(t, "GET", addr, "/readyz?verbose", "", "Authorization", "Bearer s3cret").body
 		if got != "[~] cache degraded: 10.9.8.7 is away\n" {
 			t.Errorf("verbose with token = %q", got)
 		}
 		// A browser sends Basic by itself, also for another site's page.
-		put := ask(t, "PUT", addr, "/log/level", `{"level":"debug"}`, "Authorization", "Basic YW55Ym9keTpzM2NyZXQ=",
+		put := request(t, "PUT", addr, "/log/level", `{"level":"debug"}`, "Authorization", "Basic YW55Ym9keTpzM2NyZXQ=",
 			"Origin", "http://evil.example")
 		if put.code != 403 {
 			t.Errorf("PUT from a foreign page = %d, want 403", put.code)
 		}
 	}
-	f(startDistant(t, Options{Token: "s3cret"}, guardedConfig()))
+	f(startNonLoopback(t, Options{Token: "s3cret"}, guardedConfig()))
 	f(start(t, Options{Token: "s3cret"}, guardedConfig()).Addr().String())
 }
 
@@ -86,8 +86,8 @@ func TestRebinding(t *testing.T) {
 	addr := a.Addr().String()
 	f := func(host string, want int) {
 		t.Helper()
-		codes(t, addr, behind, want, "Host", host)
-		codes(t, addr, health, 200, "Host", host)
+		expectStatus(t, addr, protectedPaths, want, "Host", host)
+		expectStatus(t, addr, healthPaths, 200, "Host", host)
 	}
 	f("127.0.0.1", 200)
 	f("localhost:9090", 200)
@@ -98,7 +98,7 @@ func TestRebinding(t *testing.T) {
 	f("evil.example", 403)
 	f("127.0.0.1.evil.example:9090", 403)
 	f("localhost.evil.example", 403)
-	verbose := ask(t, "GET", addr, "/readyz?verbose", "", "Host", "evil.example").body
+	verbose := request(t, "GET", addr, "/readyz?verbose", "", "Host", "evil.example").body
 	if verbose != "[~] cache degraded\n" {
 		t.Errorf("verbose under a foreign name = %q", verbose)
 	}
@@ -107,7 +107,7 @@ func TestRebinding(t *testing.T) {
 func TestConfiguredHost(t *testing.T) {
 	f := func(addr, host string, want bool) {
 		t.Helper()
-		if got := newGuard(Options{Addr: addr}, nil).ours(host); got != want {
+		if got := newAuthorizer(Options{Addr: addr}, nil).isLocalHost(host); got != want {
 			t.Errorf("-admin %q: Host %q ours = %v, want %v", addr, host, got, want)
 		}
 	}
@@ -122,7 +122,7 @@ func TestConfiguredHost(t *testing.T) {
 func TestForeignPagesActOnNoPart(t *testing.T) {
 	acted := 0
 	pages := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { acted++ })
-	a := start(t, Options{}, config(NamedPart{"admission", pagedPart{pages: pages}}))
+	a := start(t, Options{}, config(NamedPart{"admission", adminerPart{pages: pages}}))
 	for _, method := range []string{"POST", "PUT", "DELETE"} {
 		for _, from := range [][]string{
 			{"Origin", "http://evil.example"},
@@ -131,7 +131,7 @@ func TestForeignPagesActOnNoPart(t *testing.T) {
 			{"Sec-Fetch-Site", "same-site", "Content-Type", "text/plain"},
 			{"Host", "evil.example"}, // a name that was bound anew to 127.0.0.1
 		} {
-			if got := ask(t, method, a.Addr().String(), "/admission/viewers/1", "", from...); got.code != 403 {
+			if got := request(t, method, a.Addr().String(), "/admission/viewers/1", "", from...); got.code != 403 {
 				t.Errorf("%s with %q = %d, want 403", method, from, got.code)
 			}
 		}
@@ -139,7 +139,7 @@ func TestForeignPagesActOnNoPart(t *testing.T) {
 	if acted != 0 {
 		t.Errorf("%d requests reached the part", acted)
 	}
-	if got := ask(t, "DELETE", a.Addr().String(), "/admission/viewers/1", ""); got.code != 200 || acted != 1 {
+	if got := request(t, "DELETE", a.Addr().String(), "/admission/viewers/1", ""); got.code != 200 || acted != 1 {
 		t.Errorf("the operator's own = %d, want 200", got.code)
 	}
 }

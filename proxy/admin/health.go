@@ -12,44 +12,44 @@ import (
 )
 
 // A state is how a check came out; the words are shown.
-type state string
+type checkState string
 
 const (
-	stateOK       state = "ok"
-	stateDegraded state = "degraded" // counts as ready
-	stateFailed   state = "failed"
+	stateOK       checkState = "ok"
+	stateDegraded checkState = "degraded" // counts as ready
+	stateFailed   checkState = "failed"
 )
 
 // A check is one part's answer to "are you ready?".
-type check struct {
-	Name  string
-	State state
-	Why   string // one line; "" if ok
+type checkResult struct {
+	Name   string
+	State  checkState
+	Reason string // one line; "" if ok
 }
 
-func (a *Admin) checkPart(p NamedPart) check {
+func (a *Admin) checkPart(p NamedPart) checkResult {
 	if a.probes[p.Name].isStuck() { // Ready could block, too
-		return check{p.Name, stateFailed, "not responding"}
+		return checkResult{p.Name, stateFailed, "not responding"}
 	}
 	err := p.Part.Ready()
 	if err == nil {
-		return check{p.Name, stateOK, ""}
+		return checkResult{p.Name, stateOK, ""}
 	}
 	// What went wrong may quote what the far end said, line ends included.
-	why := strings.Map(func(r rune) rune {
+	reason := strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
 		}
 		return r
 	}, err.Error())
 	if _, ok := errors.AsType[proxy.Degraded](err); ok {
-		return check{p.Name, stateDegraded, why}
+		return checkResult{p.Name, stateDegraded, reason}
 	}
-	return check{p.Name, stateFailed, why}
+	return checkResult{p.Name, stateFailed, reason}
 }
 
 // line is the check as /readyz?verbose tells it; reveal adds why.
-func (c check) line(reveal bool) string {
+func (c checkResult) line(reveal bool) string {
 	var s string
 	switch c.State {
 	case stateOK:
@@ -59,14 +59,14 @@ func (c check) line(reveal bool) string {
 	case stateFailed:
 		s = "[-] " + c.Name
 	}
-	if reveal && c.Why != "" {
-		s += ": " + c.Why
+	if reveal && c.Reason != "" {
+		s += ": " + c.Reason
 	}
 	return s
 }
 
 // checks asks every part. ready is the node's answer.
-func (a *Admin) checks() (all []check, ready bool) {
+func (a *Admin) checks() (all []checkResult, ready bool) {
 	ready = !a.draining.Load()
 	for _, p := range a.conf.Parts {
 		c := a.checkPart(p)
@@ -86,13 +86,13 @@ func (a *Admin) readyz(w http.ResponseWriter, r *http.Request) {
 		code, body = http.StatusServiceUnavailable, "not ready\n"
 	}
 	if r.URL.Query().Has("verbose") {
-		refused, _ := a.guard.judge(r)
+		refused, _ := a.auth.authorize(r)
 		body = a.verbose(all, refused == 0)
 	}
-	plain(w, code, body)
+	writeText(w, code, body)
 }
 
-func (a *Admin) verbose(all []check, reveal bool) string {
+func (a *Admin) verbose(all []checkResult, reveal bool) string {
 	var b strings.Builder
 	for _, c := range all {
 		fmt.Fprintln(&b, c.line(reveal))
@@ -103,7 +103,7 @@ func (a *Admin) verbose(all []check, reveal bool) string {
 	return b.String()
 }
 
-func plain(w http.ResponseWriter, code int, body string) {
+func writeText(w http.ResponseWriter, code int, body string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
 	io.WriteString(w, body) //nolint:errcheck // who asked has gone

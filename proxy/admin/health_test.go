@@ -21,11 +21,11 @@ func TestReady(t *testing.T) {
 			parts = append(parts, NamedPart{fmt.Sprintf("p%d", i), fakePart{ready: err}})
 		}
 		addr := start(t, Options{}, config(parts...)).Addr().String()
-		got := ask(t, "GET", addr, "/readyz?verbose", "")
+		got := request(t, "GET", addr, "/readyz?verbose", "")
 		if got.code != code || got.body != want {
 			t.Errorf("readyz of %v = %d %q, want %d %q", errs, got.code, got.body, code, want)
 		}
-		if got := ask(t, "GET", addr, "/readyz", ""); got.code != code || strings.Contains(got.body, "p0") {
+		if got := request(t, "GET", addr, "/readyz", ""); got.code != code || strings.Contains(got.body, "p0") {
 			t.Errorf("terse readyz of %v = %d %q, want %d and no parts", errs, got.code, got.body, code)
 		}
 	}
@@ -43,11 +43,11 @@ func TestDrain(t *testing.T) {
 	a.Drain()
 	a.Drain()
 	addr := a.Addr().String()
-	codes(t, addr, []string{"/readyz"}, 503)
-	if got := ask(t, "GET", addr, "/readyz?verbose", ""); got.code != 503 || got.body != "[+] splitter ok\n[-] draining\n" {
+	expectStatus(t, addr, []string{"/readyz"}, 503)
+	if got := request(t, "GET", addr, "/readyz?verbose", ""); got.code != 503 || got.body != "[+] splitter ok\n[-] draining\n" {
 		t.Errorf("verbose = %d %q", got.code, got.body)
 	}
-	codes(t, addr, []string{"/livez", "/healthz", "/status.json"}, 200)
+	expectStatus(t, addr, []string{"/livez", "/healthz", "/status.json"}, 200)
 	if page := get200(t, a, "/").body; !strings.Contains(page, ">draining<") {
 		t.Error("the page does not say draining")
 	}
@@ -84,7 +84,7 @@ func TestCheck(t *testing.T) {
 	f("http://", "", `check: "http://" is neither host:port nor a URL`)
 }
 
-func TestCheckNobodyThere(t *testing.T) {
+func TestCheckUnreachableNode(t *testing.T) {
 	ln, err := net.Listen("tcp", proxytest.Host()+":0")
 	if err != nil {
 		t.Fatal(err)

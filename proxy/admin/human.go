@@ -7,17 +7,17 @@ import (
 )
 
 // scaled uses the unit in which f has at most four digits before the point.
-func scaled(f, step float64, units []string) string {
+func formatScaled(f, step float64, units []string) string {
 	i := 0
 	for math.Abs(f) >= step && i < len(units)-1 {
 		f /= step
 		i++
 	}
-	return short(f) + " " + units[i]
+	return formatNumber(f) + " " + units[i]
 }
 
 // short rounds to three digits, but never digits before the point.
-func short(f float64) string {
+func formatNumber(f float64) string {
 	if math.Abs(f) >= 100 {
 		return strconv.FormatFloat(f, 'f', 0, 64)
 	}
@@ -30,10 +30,10 @@ func round3(f float64) float64 {
 }
 
 // span writes seconds in the two largest units.
-func span(f float64) string {
+func formatDuration(f float64) string {
 	switch s := int64(f); {
 	case f < 60:
-		return short(f) + " s"
+		return formatNumber(f) + " s"
 	case s < 3600:
 		return fmt.Sprintf("%dm %ds", s/60, s%60)
 	case s < 86400:

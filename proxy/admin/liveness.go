@@ -95,8 +95,8 @@ func (a *Admin) Live() error {
 // livez fails only for a deadlock. It ignores readiness, because a restart would not bring back an origin.
 func (a *Admin) livez(w http.ResponseWriter, _ *http.Request) {
 	if err := a.Live(); err != nil {
-		plain(w, http.StatusServiceUnavailable, err.Error()+"\n")
+		writeText(w, http.StatusServiceUnavailable, err.Error()+"\n")
 		return
 	}
-	plain(w, http.StatusOK, "ok\n")
+	writeText(w, http.StatusOK, "ok\n")
 }

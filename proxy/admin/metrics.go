@@ -3,26 +3,26 @@ package admin
 import "github.com/prometheus/client_golang/prometheus"
 
 var (
-	readyDesc = prometheus.NewDesc("weir_admin_ready", "1 while the node wants viewers, as /readyz says.", nil, nil)
-	wellDesc  = prometheus.NewDesc("weir_admin_part_well", "1 while nothing is wrong with a part, as /readyz?verbose says; 0 while it is degraded, too.", []string{"part"}, nil)
+	readyDesc   = prometheus.NewDesc("weir_admin_ready", "1 while the node wants viewers, as /readyz says.", nil, nil)
+	healthyDesc = prometheus.NewDesc("weir_admin_part_well", "1 while nothing is wrong with a part, as /readyz?verbose says; 0 while it is degraded, too.", []string{"part"}, nil)
 )
 
 var _ prometheus.Collector = (*Admin)(nil)
 
 // Describe implements prometheus.Collector. Whoever makes the door registers it, since the door only reads the
 // registry.
-func (a *Admin) Describe(to chan<- *prometheus.Desc) { to <- readyDesc; to <- wellDesc }
+func (a *Admin) Describe(to chan<- *prometheus.Desc) { to <- readyDesc; to <- healthyDesc }
 
 // Collect implements prometheus.Collector.
 func (a *Admin) Collect(to chan<- prometheus.Metric) {
 	all, ready := a.checks()
-	to <- prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, number(ready))
+	to <- prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, boolToFloat(ready))
 	for _, c := range all {
-		to <- prometheus.MustNewConstMetric(wellDesc, prometheus.GaugeValue, number(c.State == stateOK), c.Name)
+		to <- prometheus.MustNewConstMetric(healthyDesc, prometheus.GaugeValue, boolToFloat(c.State == stateOK), c.Name)
 	}
 }
 
-func number(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

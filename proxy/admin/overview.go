@@ -12,27 +12,27 @@ import (
 
 // Bounds of what the page shows; a search finds the rest.
 const (
-	maxRows  = 200 // of a table
-	maxWrong = 20  // sentences
-	maxText  = 200 // bytes of one text: viewers and origins choose some of them
+	maxRows     = 200 // of a table
+	maxProblems = 20  // sentences
+	maxText     = 200 // bytes of one text: viewers and origins choose some of them
 )
 
 // A known is what the page reads of /status.json. Parts that it does not know have only their check on the page.
-type known struct {
+type snapshot struct {
 	Splitter struct {
-		Feeds []feed `json:"feeds"`
+		Feeds []feedStatus `json:"feeds"`
 	} `json:"splitter"`
 	Origins struct {
-		Origins []origin `json:"origins"`
+		Origins []originStatus `json:"origins"`
 	} `json:"origins"`
 	Cache     cacheStatus `json:"cache"`
 	Admission gateStatus  `json:"admission"`
 	Cluster   struct {
-		Nodes []node `json:"nodes"`
+		Nodes []nodeStatus `json:"nodes"`
 	} `json:"cluster"`
 }
 
-type feed struct {
+type feedStatus struct {
 	Path     string  `json:"path"`
 	Query    string  `json:"query"`
 	State    string  `json:"state"`
@@ -46,14 +46,14 @@ type feed struct {
 	Saved    int      `json:"saved"`      // upstream streams
 }
 
-func (f *feed) name() string {
+func (f *feedStatus) name() string {
 	if f.Query == "" {
 		return f.Path
 	}
 	return f.Path + "?" + f.Query
 }
 
-type origin struct {
+type originStatus struct {
 	Name         string    `json:"name"`
 	Scheme       string    `json:"scheme"`
 	Path         string    `json:"path"` // of a camera
@@ -61,12 +61,12 @@ type origin struct {
 	State        string    `json:"state"`
 	Reason       string    `json:"reason"`
 	Since        time.Time `json:"since"`
-	Trouble      string    `json:"trouble"`
-	TroubleSince time.Time `json:"trouble_since"`
-	Word         string    `json:"word"`
+	Problem      string    `json:"trouble"`
+	ProblemSince time.Time `json:"trouble_since"`
+	AgentState   string    `json:"word"`
 }
 
-type node struct {
+type nodeStatus struct {
 	Name    string    `json:"name"`
 	Role    string    `json:"role"`
 	State   string    `json:"state"`
@@ -95,15 +95,15 @@ type gateStatus struct {
 }
 
 // look reads the status of these parts. One that is not as expected is left out.
-func (a *Admin) look(names ...string) *known {
-	k := &known{}
-	parts := map[string]any{"splitter": &k.Splitter, "origins": &k.Origins, "cache": &k.Cache, "admission": &k.Admission, "cluster": &k.Cluster}
+func (a *Admin) takeSnapshot(names ...string) *snapshot {
+	snap := &snapshot{}
+	parts := map[string]any{"splitter": &snap.Splitter, "origins": &snap.Origins, "cache": &snap.Cache, "admission": &snap.Admission, "cluster": &snap.Cluster}
 	for _, p := range a.conf.Parts {
 		if slices.Contains(names, p.Name) {
 			json.Unmarshal(a.partStatus(p), parts[p.Name]) //nolint:errcheck // what could be read is shown
 		}
 	}
-	return k
+	return snap
 }
 
 // A row is a line of a table: a name, more about it in small letters, and two figures.
@@ -112,8 +112,8 @@ type row struct {
 	Bad        bool
 	Count      int
 	Rate       string
-	Acts       []act
-	Picture    string // below this door; "" for none
+	Actions    []action
+	Preview    string // below this door; "" for none
 
 	rank int
 }
@@ -139,7 +139,7 @@ func newTable(rows []row, search, first, second, third string) table {
 }
 
 func newRow(name, note string, bad bool, count int, rate string) row {
-	r := row{Name: cut(name), Note: cut(note), Bad: bad, Count: count, Rate: rate}
+	r := row{Name: truncate(name), Note: truncate(note), Bad: bad, Count: count, Rate: rate}
 	if bad {
 		r.rank = 1
 	}
@@ -147,44 +147,44 @@ func newRow(name, note string, bad bool, count int, rate string) row {
 }
 
 // streams are the feeds there are, and the cameras that nobody watches.
-func (k *known) streams(rates map[string]float64) (rows []row) {
+func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 	seen := map[string]bool{}
-	for _, f := range k.Splitter.Feeds {
+	for _, f := range snap.Splitter.Feeds {
 		seen[f.Path] = true
 		note := "from " + f.Origin
 		if f.Tracks != "" {
 			note += ", " + f.Tracks
 		}
 		if f.Position != nil {
-			note += ", " + span(float64(int(*f.Position))) + " into the film"
+			note += ", " + formatDuration(float64(int(*f.Position))) + " into the film"
 		}
 		if f.Saved > 0 {
 			note += fmt.Sprintf(", upstream streams saved: %d", f.Saved)
 		}
 		bad := f.State == "away"
 		if f.Origin == "" {
-			note = f.State + " for " + span(float64(int(f.Since)))
+			note = f.State + " for " + formatDuration(float64(int(f.Since)))
 		}
 		rate := ""
 		if f.State == "up" && f.Received > 0 {
-			rate = bits(rates[f.name()])
+			rate = formatBitRate(rates[f.name()])
 		}
 		r := newRow(f.name(), note, bad, f.Watching, rate)
 		if f.State == "up" && f.Received > 0 { // a film on demand has another picture for each viewer
-			r.Picture = below("splitter/picture", strings.TrimPrefix(f.Path, "/"))
+			r.Preview = escapedPath("splitter/picture", strings.TrimPrefix(f.Path, "/"))
 			if f.Query != "" {
-				r.Picture += "?" + f.Query
+				r.Preview += "?" + f.Query
 			}
 		}
 		rows = append(rows, r)
 	}
-	for _, o := range k.Origins.Origins {
+	for _, o := range snap.Origins.Origins {
 		if o.Path == "" || seen[o.Path] {
 			continue
 		}
-		note, bad := "nobody watches, from "+o.Name, o.wrong() != ""
+		note, bad := "nobody watches, from "+o.Name, o.problem() != ""
 		if bad {
-			note = o.wrong()
+			note = o.problem()
 		}
 		rows = append(rows, newRow(o.Path, note, bad, 0, ""))
 	}
@@ -192,52 +192,52 @@ func (k *known) streams(rates map[string]float64) (rows []row) {
 }
 
 // servers are the origins that have more than one stream.
-func (k *known) servers() (rows []row) {
-	for _, o := range k.Origins.Origins {
+func (snap *snapshot) originRows() (rows []row) {
+	for _, o := range snap.Origins.Origins {
 		if o.Path != "" {
 			continue
 		}
-		note, bad := o.Scheme+", "+o.State, o.wrong() != ""
+		note, bad := o.Scheme+", "+o.State, o.problem() != ""
 		switch {
 		case bad:
-			note = o.wrong()
+			note = o.problem()
 		case o.State == "idle":
 			note = o.Scheme + ", not tried yet"
-		case o.Word != "" && o.Word != "ready":
-			note += ", " + o.Word
+		case o.AgentState != "" && o.AgentState != "ready":
+			note += ", " + o.AgentState
 		}
 		r := newRow(o.Name, note, bad, o.Sessions, "")
-		r.Acts = []act{{"drain", http.MethodPut, below("origins/drain", o.Name), "Send nobody new to " + o.Name + "?"}}
-		if o.Word == "draining" {
-			r.Acts = []act{{"bring back", http.MethodDelete, below("origins/drain", o.Name), ""}}
+		r.Actions = []action{{"drain", http.MethodPut, escapedPath("origins/drain", o.Name), "Send nobody new to " + o.Name + "?"}}
+		if o.AgentState == "draining" {
+			r.Actions = []action{{"bring back", http.MethodDelete, escapedPath("origins/drain", o.Name), ""}}
 		}
 		rows = append(rows, r)
 	}
 	return rows
 }
 
-func (k *known) edges() (rows []row) {
-	for _, n := range k.Cluster.Nodes {
-		rows = append(rows, newRow(n.Name, fmt.Sprintf("%s at %s, %s%s", n.Role, n.Address, n.State, since(n.Since)), n.State != "alive", 0, ""))
+func (snap *snapshot) nodeRows() (rows []row) {
+	for _, n := range snap.Cluster.Nodes {
+		rows = append(rows, newRow(n.Name, fmt.Sprintf("%s at %s, %s%s", n.Role, n.Address, n.State, sinceSuffix(n.Since)), n.State != "alive", 0, ""))
 	}
 	return rows
 }
 
-func bits(n float64) string {
-	return scaled(n, 1000, []string{"bit/s", "kbit/s", "Mbit/s", "Gbit/s", "Tbit/s"})
+func formatBitRate(n float64) string {
+	return formatScaled(n, 1000, []string{"bit/s", "kbit/s", "Mbit/s", "Gbit/s", "Tbit/s"})
 }
 
 // bytesOf says how much of a limit is in use, "" where there is none.
-func bytesOf(used, limit float64) string {
+func formatUsage(used, limit float64) string {
 	if limit == 0 {
 		return ""
 	}
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	return scaled(used, 1024, units) + " of " + scaled(limit, 1024, units)
+	return formatScaled(used, 1024, units) + " of " + formatScaled(limit, 1024, units)
 }
 
 // cut shortens what is too long, at the end of a character.
-func cut(s string) string {
+func truncate(s string) string {
 	s = strings.ToValidUTF8(s, "\uFFFD")
 	if len(s) <= maxText {
 		return s

@@ -18,19 +18,19 @@ import (
 
 // What parts report, as far as the page reads it.
 const (
-	liveStatus = `{"feeds": [
+	splitterJSON = `{"feeds": [
 		{"path": "/live/clock", "state": "up", "since_s": 10, "origin": "10.0.0.1:554", "tracks": "H264", "in_bytes": 5000000, "watching": 12},
 		{"path": "/film/near/2", "state": "up", "since_s": 10, "origin": "films", "tracks": "H264", "in_bytes": 1000000, "watching": 3, "position_s": 754.2, "saved": 2},
 		{"path": "/live/door", "state": "away", "since_s": 3, "in_bytes": 7, "watching": 1}]}`
-	originStatus = `{"origins": [
+	originsJSON = `{"origins": [
 		{"name": "10.0.0.1:554", "scheme": "rtsp", "state": "up", "sessions": 1},
 		{"name": "10.0.0.2:80", "scheme": "http", "state": "down", "reason": "connection refused"},
 		{"name": "10.0.0.7:554", "scheme": "rtsp", "path": "/cam/7", "state": "up", "trouble": "refuses the password", "trouble_since": %q}]}`
-	gateReport  = `{"viewers": 13, "viewers_rtsp": 11, "viewers_http": 2, "sent_bits_per_second": 52000000, "refused_total": {"full": 3, "forbidden": 4}}`
-	cacheReport = `{"hits": 90, "stale": 3, "misses": 7, "objects": 5, "ram_used": 1048576, "ram_limit": 536870912}`
+	admissionJSON = `{"viewers": 13, "viewers_rtsp": 11, "viewers_http": 2, "sent_bits_per_second": 52000000, "refused_total": {"full": 3, "forbidden": 4}}`
+	cacheJSON     = `{"hits": 90, "stale": 3, "misses": 7, "objects": 5, "ram_used": 1048576, "ram_limit": 536870912}`
 )
 
-func pageOf(t *testing.T, query string, parts ...NamedPart) string {
+func fetchPage(t *testing.T, query string, parts ...NamedPart) string {
 	t.Helper()
 	res := get200(t, start(t, Options{}, config(parts...)), "/"+query)
 	if ct := res.header.Get("Content-Type"); ct != "text/html; charset=utf-8" {
@@ -40,7 +40,7 @@ func pageOf(t *testing.T, query string, parts ...NamedPart) string {
 }
 
 // inOrder wants all of these, one behind the other.
-func inOrder(t *testing.T, body string, wants ...string) {
+func expectInOrder(t *testing.T, body string, wants ...string) {
 	t.Helper()
 	rest := body
 	for _, want := range wants {
@@ -56,17 +56,17 @@ func inOrder(t *testing.T, body string, wants ...string) {
 // What is wrong stands first, in sentences; then what people ask for next.
 func TestPage(t *testing.T) {
 	since := time.Now().Add(-time.Minute)
-	body := pageOf(t, "",
-		NamedPart{"splitter", fakePart{status: json.RawMessage(liveStatus)}},
-		NamedPart{"origins", fakePart{status: json.RawMessage(fmt.Sprintf(originStatus, since.Format(time.RFC3339))), ready: proxy.Degraded("no origin for http /")}},
-		NamedPart{"admission", fakePart{status: json.RawMessage(gateReport)}},
-		NamedPart{"cache", fakePart{status: json.RawMessage(cacheReport), ready: proxy.Degraded("nothing can be written to /disk")}})
+	body := fetchPage(t, "",
+		NamedPart{"splitter", fakePart{status: json.RawMessage(splitterJSON)}},
+		NamedPart{"origins", fakePart{status: json.RawMessage(fmt.Sprintf(originsJSON, since.Format(time.RFC3339))), ready: proxy.Degraded("no origin for http /")}},
+		NamedPart{"admission", fakePart{status: json.RawMessage(admissionJSON)}},
+		NamedPart{"cache", fakePart{status: json.RawMessage(cacheJSON), ready: proxy.Degraded("nothing can be written to /disk")}})
 	if dir := os.Getenv("ADMIN_PAGE_DIR"); dir != "" { // to look at it in a browser
 		if err := os.WriteFile(dir+"/page.html", []byte(body), 0o644); err != nil {
 			t.Error(err)
 		}
 	}
-	inOrder(t, body, `<title>weir: 3 things are wrong</title>`, `>3 things are wrong</span>`,
+	expectInOrder(t, body, `<title>weir: 3 things are wrong</title>`, `>3 things are wrong</span>`,
 		`<li>cache: nothing can be written to /disk.</li>`,
 		`<li>Origin 10.0.0.2:80 is down: connection refused.</li>`,
 		`<li>Camera /cam/7 refuses the password since `+since.Format("15:04")+`.</li>`,
@@ -81,7 +81,7 @@ func TestPage(t *testing.T) {
 	if strings.Contains(body, "cache: no origin") || strings.Contains(body, "origins: no origin") {
 		t.Error("what is wrong with an origin is said twice")
 	}
-	if all := pageOf(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") || !strings.Contains(all, "<title>weir: ready</title>") {
+	if all := fetchPage(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") || !strings.Contains(all, "<title>weir: ready</title>") {
 		t.Error("the page does not say that all is well")
 	}
 }
@@ -91,7 +91,7 @@ func TestPageEscapes(t *testing.T) {
 	const evil = `</th></script><script>alert(1)</script><img src=x onerror="alert(2)">'"&{{.}}`
 	status := map[string]any{"feeds": []any{map[string]any{"path": evil, "tracks": evil, "origin": evil, "state": evil}}}
 	origins := map[string]any{"origins": []any{map[string]any{"name": evil, "state": "down", "reason": evil}}}
-	body := pageOf(t, "?q=%3Cscript%3Ealert", NamedPart{"splitter", fakePart{status: status, ready: proxy.Degraded(evil)}}, NamedPart{"origins", fakePart{status: origins}})
+	body := fetchPage(t, "?q=%3Cscript%3Ealert", NamedPart{"splitter", fakePart{status: status, ready: proxy.Degraded(evil)}}, NamedPart{"origins", fakePart{status: origins}})
 	if strings.Contains(body, "<script>alert") || strings.Contains(body, "<img") || strings.Contains(body, `"alert(2)"`) {
 		t.Errorf("a hostile string reached the page:\n%s", body)
 	}
@@ -122,36 +122,36 @@ func TestPagePolicy(t *testing.T) {
 }
 
 // However many streams there are, the page stays a page, and a search finds each.
-func TestPageOfManyStreams(t *testing.T) {
+func TestPageLimitsRows(t *testing.T) {
 	var feeds []any
 	for i := range 5000 {
 		feeds = append(feeds, map[string]any{"path": fmt.Sprintf("/cam/%04d", i), "state": "up", "origin": "10.0.0.1:554", "tracks": strings.Repeat("é", 300), "watching": i % 7})
 	}
 	part := NamedPart{"splitter", fakePart{status: map[string]any{"feeds": feeds}}}
-	body := pageOf(t, "", part)
+	body := fetchPage(t, "", part)
 	if n := strings.Count(body, `scope="row"`); n != maxRows || len(body) > 300_000 {
 		t.Errorf("%d rows and %d bytes, want %d and 300000 at most", n, len(body), maxRows)
 	}
-	inOrder(t, body, `Streams <small>5000</small>`, `4800 more`)
-	found := pageOf(t, "?q=CAM/4711", part)
-	inOrder(t, found, `value="CAM/4711"`, `Streams <small>1</small>`, `/cam/4711<small>`)
+	expectInOrder(t, body, `Streams <small>5000</small>`, `4800 more`)
+	found := fetchPage(t, "?q=CAM/4711", part)
+	expectInOrder(t, found, `value="CAM/4711"`, `Streams <small>1</small>`, `/cam/4711<small>`)
 }
 
 func TestPageCacheIsBounded(t *testing.T) {
 	a := newAdmin(Options{}, config(), proxytest.NewPipeListener())
-	for i := range 2 * kept {
-		_, err := a.write(fmt.Sprint("search", i))
+	for i := range 2 * maxCachedPages {
+		_, err := a.renderPage(fmt.Sprint("search", i))
 		proxytest.Must(t, err)
 	}
-	if n := len(a.page.made); n > kept {
-		t.Errorf("%d pages are cached, want at most %d", n, kept)
+	if n := len(a.page.cache); n > maxCachedPages {
+		t.Errorf("%d pages are cached, want at most %d", n, maxCachedPages)
 	}
 }
 
 // A status of any shape gives a page.
-func TestPageShapes(t *testing.T) {
+func TestPageToleratesAnyStatus(t *testing.T) {
 	for _, status := range []string{`null`, `{}`, `"fine"`, `[{"a":1}]`, `{"feeds":7}`, `{"feeds":[null,{"path":3}]}`, `not json`} {
-		if body := pageOf(t, "", NamedPart{"splitter", fakePart{status: json.RawMessage(status)}}); !strings.Contains(body, "Streams <small>") {
+		if body := fetchPage(t, "", NamedPart{"splitter", fakePart{status: json.RawMessage(status)}}); !strings.Contains(body, "Streams <small>") {
 			t.Errorf("page of %s has no streams", status)
 		}
 	}
@@ -159,13 +159,13 @@ func TestPageShapes(t *testing.T) {
 
 // The rate of a feed is what came since the page was made last.
 func TestRates(t *testing.T) {
-	p := newPage()
-	f := func(received uint64, passed time.Duration, want float64) {
+	p := newStatusPage()
+	f := func(received uint64, elapsed time.Duration, want float64) {
 		t.Helper()
-		p.known = &known{}
-		p.known.Splitter.Feeds = []feed{{Path: "/a", Since: 100, Received: received}}
-		if p.measure(passed); p.rates["/a"] != want {
-			t.Errorf("%v after %v, want %v", p.rates["/a"], passed, want)
+		p.snapshot = &snapshot{}
+		p.snapshot.Splitter.Feeds = []feedStatus{{Path: "/a", Since: 100, Received: received}}
+		if p.updateRates(elapsed); p.rates["/a"] != want {
+			t.Errorf("%v after %v, want %v", p.rates["/a"], elapsed, want)
 		}
 	}
 	f(1000, time.Hour, 80)
@@ -174,48 +174,48 @@ func TestRates(t *testing.T) {
 }
 
 // The node keeps the last hour, and no more.
-func TestCharts(t *testing.T) {
+func TestChartsKeepLastHour(t *testing.T) {
 	var h history
 	if h.charts() != nil {
 		t.Error("a chart of nothing")
 	}
-	for i := range samples + 5 {
+	for i := range maxSamples + 5 {
 		h.add(float64(i), 1e6)
 	}
 	c := h.charts()
-	if len(c) != 2 || strings.Count(c[0].Points, ",") != samples || c[0].Now != "124" || c[1].Text != "Sent to viewers in the last hour: at most 1 Mbit/s, now 1 Mbit/s" {
+	if len(c) != 2 || strings.Count(c[0].Points, ",") != maxSamples || c[0].Now != "124" || c[1].Text != "Sent to viewers in the last hour: at most 1 Mbit/s, now 1 Mbit/s" {
 		t.Errorf("charts %+v", c)
 	}
 }
 
-func TestHuman(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	f := func(got, want string) {
 		t.Helper()
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	f(bits(999), "999 bit/s")
-	f(bits(3999000), "4 Mbit/s")
-	f(bits(12.5e9), "12.5 Gbit/s")
-	f(bytesOf(1536, 1<<30), "1.5 KiB of 1 GiB")
-	f(bytesOf(1, 0), "")
-	f(span(0), "0 s")
-	f(span(61), "1m 1s")
-	f(span(7265), "2h 1m")
-	f(span(100000), "1d 3h")
+	f(formatBitRate(999), "999 bit/s")
+	f(formatBitRate(3999000), "4 Mbit/s")
+	f(formatBitRate(12.5e9), "12.5 Gbit/s")
+	f(formatUsage(1536, 1<<30), "1.5 KiB of 1 GiB")
+	f(formatUsage(1, 0), "")
+	f(formatDuration(0), "0 s")
+	f(formatDuration(61), "1m 1s")
+	f(formatDuration(7265), "2h 1m")
+	f(formatDuration(100000), "1d 3h")
 }
 
 // What an operator can do about a viewer, a ban, an origin and the node stands beside them.
-func TestPageActs(t *testing.T) {
+func TestPageActions(t *testing.T) {
 	answers := map[string]string{
 		"/viewers": `{"viewers": [{"id": "7f", "address": "192.0.2.7", "user": "ann", "path": "/live/door", "protocol": "rtsp"}], "total": 70}`,
 		"/bans":    `{"bans": [{"address": "2001:db8::/64", "left_s": 60, "by": "operator"}]}`,
 		"/drain":   `{"draining": true}`,
 	}
-	gate := pagedPart{pages: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, answers[r.URL.Path]) })}
+	gate := adminerPart{pages: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, answers[r.URL.Path]) })}
 	origins := fakePart{status: json.RawMessage(`{"origins": [{"name": "a b:80", "state": "up"}, {"name": "c:80", "state": "up", "word": "draining"}]}`)}
-	inOrder(t, pageOf(t, "", NamedPart{"admission", gate}, NamedPart{"origins", origins}),
+	expectInOrder(t, fetchPage(t, "", NamedPart{"admission", gate}, NamedPart{"origins", origins}),
 		`data-method="PUT" data-path="origins/drain/a%20b:80" data-sure="Send nobody new to a b:80?">drain<`,
 		`data-method="DELETE" data-path="origins/drain/c:80" data-sure="">bring back<`,
 		`Viewers <small>70</small>`, `/live/door<small>192.0.2.7, ann over rtsp`,

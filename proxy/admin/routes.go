@@ -13,7 +13,7 @@ import (
 )
 
 // maxLevel bounds the body of a new log level, in bytes.
-const maxLevel = 1 << 10
+const maxLevelBody = 1 << 10
 
 // routes is the whole door. The mux answers 404 and 405 by itself, the latter
 // with Allow, because every route names its methods.
@@ -23,12 +23,12 @@ func (a *Admin) routes() http.Handler {
 	mux.HandleFunc("GET /healthz", a.livez)
 	mux.HandleFunc("GET /readyz", a.readyz)
 
-	guarded := func(pattern string, h http.HandlerFunc) { mux.Handle(pattern, a.guard.protect(h)) }
+	guarded := func(pattern string, h http.HandlerFunc) { mux.Handle(pattern, a.auth.protect(h)) }
 	guarded("GET /{$}", a.servePage)
 	guarded("GET /status.json", a.serveStatus)
-	guarded("GET /metrics", a.metrics().ServeHTTP)
-	guarded("GET /log/level", a.level)
-	guarded("PUT /log/level", a.level)
+	guarded("GET /metrics", a.metricsHandler().ServeHTTP)
+	guarded("GET /log/level", a.serveLogLevel)
+	guarded("PUT /log/level", a.serveLogLevel)
 	// Not mounted: cmdline, since flags may hold credentials.
 	guarded("GET /debug/pprof/", pprof.Index)
 	guarded("GET /debug/pprof/profile", pprof.Profile)
@@ -39,8 +39,8 @@ func (a *Admin) routes() http.Handler {
 		guarded(pattern, h)
 	}
 	for _, p := range a.conf.Parts {
-		if own, ok := p.Part.(proxy.AdminProvider); ok {
-			guarded("/"+p.Name+"/", http.StripPrefix("/"+p.Name, own.Admin()).ServeHTTP)
+		if adminer, ok := p.Part.(proxy.AdminProvider); ok {
+			guarded("/"+p.Name+"/", http.StripPrefix("/"+p.Name, adminer.Admin()).ServeHTTP)
 		}
 	}
 	return a.reportPanics(withHeaders(mux))
@@ -75,7 +75,7 @@ func withHeaders(next http.Handler) http.Handler {
 
 // metrics goes on when one collector fails: the others are what an operator
 // needs to see then.
-func (a *Admin) metrics() http.Handler {
+func (a *Admin) metricsHandler() http.Handler {
 	return promhttp.HandlerFor(a.conf.Metrics, promhttp.HandlerOpts{
 		ErrorLog:      stdLog(a.log),
 		ErrorHandling: promhttp.ContinueOnError,
@@ -83,9 +83,9 @@ func (a *Admin) metrics() http.Handler {
 }
 
 // level shows the log's level and changes it.
-func (a *Admin) level(w http.ResponseWriter, r *http.Request) {
+func (a *Admin) serveLogLevel(w http.ResponseWriter, r *http.Request) {
 	before := a.conf.Level.Level()
-	r.Body = http.MaxBytesReader(w, r.Body, maxLevel)
+	r.Body = http.MaxBytesReader(w, r.Body, maxLevelBody)
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err == nil {
 		r.Header.Set("Content-Type", kind) // zap knows no parameters, and browsers send one
 	}

@@ -12,22 +12,22 @@ import (
 )
 
 // An act is a button of the page. It asks this door what the command line asks.
-type act struct {
+type action struct {
 	Label, Method string
 	Path          string // below the door
-	Sure          string // what the operator is asked first; "" for what is easily undone
+	Confirm       string // what the operator is asked first; "" for what is easily undone
 }
 
 // below returns the path of a thing whose name may have any character in it.
-func below(folder, name string) string {
+func escapedPath(folder, name string) string {
 	return folder + "/" + strings.ReplaceAll(url.PathEscape(name), "%2F", "/")
 }
 
 // Bounds of what the page lists of the gate.
 const (
-	fewViewers  = 50     // the newest
-	manyViewers = 10_000 // among which a search looks
-	fewBans     = 50
+	maxListedViewers   = 50     // the newest
+	maxSearchedViewers = 10_000 // among which a search looks
+	maxListedBans      = 50
 )
 
 // A viewerList is what the gate tells of its viewers and bans.
@@ -51,22 +51,22 @@ type viewerList struct {
 // viewersAndBans asks the gate, if there is one.
 func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 	var l viewerList
-	limit := fewViewers
+	limit := maxListedViewers
 	if search != "" {
-		limit = manyViewers
+		limit = maxSearchedViewers
 	}
-	a.ask("admission", fmt.Sprint("/viewers?limit=", limit), &l)
-	a.ask("admission", fmt.Sprint("/bans?limit=", fewBans), &l)
+	a.queryPart("admission", fmt.Sprint("/viewers?limit=", limit), &l)
+	a.queryPart("admission", fmt.Sprint("/bans?limit=", maxListedBans), &l)
 	var in, out []row
 	for _, v := range l.Viewers {
-		who := v.Address
+		client := v.Address
 		if v.User != "" {
-			who += ", " + v.User
+			client += ", " + v.User
 		}
-		r := newRow(v.Path, fmt.Sprintf("%s over %s%s", who, v.Protocol, since(v.Since)), false, 0, "")
-		r.Acts = []act{
-			{"throw out", http.MethodDelete, below("admission/viewers", v.ID), "Throw out " + who + "?"},
-			{"ban", http.MethodPut, below("admission/bans", v.Address), "Ban " + v.Address + " for a day?"},
+		r := newRow(v.Path, fmt.Sprintf("%s over %s%s", client, v.Protocol, sinceSuffix(v.Since)), false, 0, "")
+		r.Actions = []action{
+			{"throw out", http.MethodDelete, escapedPath("admission/viewers", v.ID), "Throw out " + client + "?"},
+			{"ban", http.MethodPut, escapedPath("admission/bans", v.Address), "Ban " + v.Address + " for a day?"},
 		}
 		in = append(in, r)
 	}
@@ -75,8 +75,8 @@ func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 		if b.By != "" {
 			note = "by an " + b.By
 		}
-		r := newRow(b.Address, fmt.Sprintf("%s, for another %s", note, span(b.Left)), false, 0, "")
-		r.Acts = []act{{"let in", http.MethodDelete, below("admission/bans", b.Address), ""}}
+		r := newRow(b.Address, fmt.Sprintf("%s, for another %s", note, formatDuration(b.Left)), false, 0, "")
+		r.Actions = []action{{"let in", http.MethodDelete, escapedPath("admission/bans", b.Address), ""}}
 		out = append(out, r)
 	}
 	viewers = newTable(in, search, "viewer", "", "")
@@ -87,18 +87,18 @@ func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 }
 
 // drains reports whether an operator has this node drain.
-func (a *Admin) drains() bool {
+func (a *Admin) isDrainRequested() bool {
 	var d struct {
 		Draining bool `json:"draining"`
 	}
-	a.ask("admission", "/drain", &d)
+	a.queryPart("admission", "/drain", &d)
 	return d.Draining
 }
 
 // ask has a part's own pages answer, as they do for the command line.
-func (a *Admin) ask(part, page string, into any) {
+func (a *Admin) queryPart(part, page string, into any) {
 	for _, p := range a.conf.Parts {
-		own, ok := p.Part.(proxy.AdminProvider)
+		adminer, ok := p.Part.(proxy.AdminProvider)
 		if p.Name != part || !ok {
 			continue
 		}
@@ -106,21 +106,21 @@ func (a *Admin) ask(part, page string, into any) {
 		if err != nil {
 			panic("BUG: " + err.Error())
 		}
-		answer := memo{header: http.Header{}}
-		own.Admin().ServeHTTP(&answer, r)
-		json.Unmarshal(answer.body, into) //nolint:errcheck // what could be read is shown
+		response := responseRecorder{header: http.Header{}}
+		adminer.Admin().ServeHTTP(&response, r)
+		json.Unmarshal(response.body, into) //nolint:errcheck // what could be read is shown
 	}
 }
 
 // A memo is a response that stays here.
-type memo struct {
+type responseRecorder struct {
 	header http.Header
 	body   []byte
 }
 
-func (m *memo) Header() http.Header { return m.header }
-func (m *memo) WriteHeader(int)     {}
-func (m *memo) Write(b []byte) (int, error) {
+func (m *responseRecorder) Header() http.Header { return m.header }
+func (m *responseRecorder) WriteHeader(int)     {}
+func (m *responseRecorder) Write(b []byte) (int, error) {
 	m.body = append(m.body, b...)
 	return len(b), nil
 }

@@ -7,21 +7,21 @@ import (
 )
 
 // wrong says what is wrong with an origin, "" for nothing.
-func (o *origin) wrong() string {
+func (o *originStatus) problem() string {
 	switch {
-	case o.Trouble != "":
-		return o.Trouble + since(o.TroubleSince)
+	case o.Problem != "":
+		return o.Problem + sinceSuffix(o.ProblemSince)
 	case o.State == "down":
-		return "is down" + since(o.Since) + because(o.Reason)
+		return "is down" + sinceSuffix(o.Since) + reasonSuffix(o.Reason)
 	case o.State == "ejected":
-		return "has let viewers down, and gets no new ones for a while" + because(o.Reason)
-	case o.Word == "unwell":
+		return "has let viewers down, and gets no new ones for a while" + reasonSuffix(o.Reason)
+	case o.AgentState == "unwell":
 		return "is unwell, its agent says"
 	}
 	return ""
 }
 
-func because(reason string) string {
+func reasonSuffix(reason string) string {
 	if reason == "" {
 		return ""
 	}
@@ -29,7 +29,7 @@ func because(reason string) string {
 }
 
 // since is for the end of a clause. It has the date, too, where it is not today's.
-func since(t time.Time) string {
+func sinceSuffix(t time.Time) string {
 	switch now := time.Now(); {
 	case t.IsZero():
 		return ""
@@ -41,41 +41,41 @@ func since(t time.Time) string {
 }
 
 // sentences say what is wrong, the worst first.
-func (a *Admin) sentences(k *known, checks []check) (all []string) {
+func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
 	if a.draining.Load() {
 		all = append(all, "This edge is ending, and takes no new viewers.")
 	}
-	told := ""
+	originsReason := ""
 	for _, c := range checks {
 		if c.Name == "origins" {
-			told = c.Why // in the words below
+			originsReason = c.Reason // in the words below
 		}
 	}
 	for _, c := range checks {
-		if c.State == stateOK || c.Name == "origins" && k.trouble() || c.Name != "origins" && told != "" && strings.Contains(told, c.Why) {
+		if c.State == stateOK || c.Name == "origins" && snap.hasOriginProblem() || c.Name != "origins" && originsReason != "" && strings.Contains(originsReason, c.Reason) {
 			continue
 		}
-		all = append(all, fmt.Sprintf("%s: %s.", c.Name, c.Why))
+		all = append(all, fmt.Sprintf("%s: %s.", c.Name, c.Reason))
 	}
-	for _, o := range k.Origins.Origins {
-		switch why := o.wrong(); {
-		case why == "":
+	for _, o := range snap.Origins.Origins {
+		switch reason := o.problem(); {
+		case reason == "":
 		case o.Path != "":
-			all = append(all, fmt.Sprintf("Camera %s %s.", o.Path, why))
+			all = append(all, fmt.Sprintf("Camera %s %s.", o.Path, reason))
 		default:
-			all = append(all, fmt.Sprintf("Origin %s %s.", o.Name, why))
+			all = append(all, fmt.Sprintf("Origin %s %s.", o.Name, reason))
 		}
 	}
 	for i := range all {
-		all[i] = cut(all[i])
+		all[i] = truncate(all[i])
 	}
 	return all
 }
 
 // trouble reports whether some origin has something to say for itself.
-func (k *known) trouble() bool {
-	for i := range k.Origins.Origins {
-		if k.Origins.Origins[i].wrong() != "" {
+func (snap *snapshot) hasOriginProblem() bool {
+	for i := range snap.Origins.Origins {
+		if snap.Origins.Origins[i].problem() != "" {
 			return true
 		}
 	}

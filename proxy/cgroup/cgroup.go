@@ -31,18 +31,18 @@ func find(groups, mounts, controller string) (g Group) {
 		}
 		switch {
 		case hasWord(f[1], controller):
-			if v1 := mounted(mounts, controller, f[2]); v1.Path != "" {
+			if v1 := findMount(mounts, controller, f[2]); v1.Path != "" {
 				return v1
 			}
 		case f[0] == "0" && f[1] == "":
-			g = mounted(mounts, "", f[2])
+			g = findMount(mounts, "", f[2])
 		}
 	}
 	return g
 }
 
 // mounted finds where a group is mounted: of a controller in version 1, or of version 2 without one (proc_pid_mountinfo(5)).
-func mounted(mounts, controller, group string) Group {
+func findMount(mounts, controller, group string) Group {
 	for line := range strings.Lines(mounts) {
 		before, after, _ := strings.Cut(strings.TrimSpace(line), " - ")
 		at, kind := strings.Fields(before), strings.Fields(after) // … root, mount point …; type, source, options
@@ -50,7 +50,7 @@ func mounted(mounts, controller, group string) Group {
 			continue
 		}
 		if controller == "" && kind[0] == "cgroup2" || controller != "" && kind[0] == "cgroup" && hasWord(kind[2], controller) {
-			return Group{controller != "", at[4], below(group, at[3])}
+			return Group{controller != "", at[4], relativePath(group, at[3])}
 		}
 	}
 	return Group{}
@@ -58,7 +58,7 @@ func mounted(mounts, controller, group string) Group {
 
 // below is the path of a group from that which is mounted. A container sees its own group as the root of the mount,
 // though its path may be that outside.
-func below(group, root string) string {
+func relativePath(group, root string) string {
 	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(root, "/"))
 	if !ok || rest != "" && rest[0] != '/' {
 		return "/"

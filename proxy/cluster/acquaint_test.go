@@ -11,55 +11,55 @@ import (
 
 // deaf is fast for nodes that hear of one another by what they exchange in their first seconds,
 // and by nothing else.
-func deaf() tuning {
-	t := fast()
-	t.gossip, t.pushPull = time.Hour, time.Hour
-	t.flush, t.leave = time.Millisecond, time.Millisecond // nothing is sent
+func noGossipTuning() tuning {
+	t := fastTuning()
+	t.gossipInterval, t.pushPullInterval = time.Hour, time.Hour
+	t.flushTimeout, t.leaveTimeout = time.Millisecond, time.Millisecond // nothing is sent
 	return t
 }
 
 // Nodes that start together know one another soon, whatever gossip misses.
-func TestNodesThatStartTogetherMeet(t *testing.T) {
+func TestStartupSyncFindsAllNodes(t *testing.T) {
 	t.Parallel()
-	tuned(t, 5, deaf())
+	startNodesWith(t, 5, noGossipTuning())
 }
 
 // A node that was killed and started again, and knows nobody, is found by those who take it for
 // alive: their packets reach it.
 func TestNodeThatRestartsIsFound(t *testing.T) {
 	t.Parallel()
-	f := func(end func(*peer)) {
+	f := func(end func(*testNode)) {
 		t.Helper()
 		keys := keyFile(t, 'a')
-		patient := fast()
-		patient.pushPull, patient.rejoin = time.Hour, time.Hour
-		near := setup{name: "near", options: Options{KeyFile: keys}, tuning: patient}.make(t).run()
-		box := setup{name: "box", join: []*peer{near}, options: Options{KeyFile: keys}, tuning: fast()}.make(t).run()
-		meet(t, near, box)
+		noSync := fastTuning()
+		noSync.pushPullInterval, noSync.rejoinInterval = time.Hour, time.Hour
+		near := nodeConfig{name: "near", options: Options{KeyFile: keys}, tuning: noSync}.build(t).run()
+		box := nodeConfig{name: "box", join: []*testNode{near}, options: Options{KeyFile: keys}, tuning: fastTuning()}.build(t).run()
+		waitForMembership(t, near, box)
 		at := box.transport.advertise.String()
 		end(box)
-		again := setup{name: "box", options: Options{KeyFile: keys, Listen: at}, tuning: patient}.make(t).run()
+		again := nodeConfig{name: "box", options: Options{KeyFile: keys, Listen: at}, tuning: noSync}.build(t).run()
 		near.Tell("news", []byte("x"), time.Minute)
-		hears(t, again, "news", "near=x")
-		meet(t, near, again)
+		waitForMessages(t, again, "news", "near=x")
+		waitForMembership(t, near, again)
 	}
-	f((*peer).kill)
-	f((*peer).end)
+	f((*testNode).kill)
+	f((*testNode).leaveAndWait)
 }
 
 // Only a node with a key of the cluster can have others call back.
-func TestStrangersAreNodes(t *testing.T) {
+func TestUnknownSendersAreAuthenticated(t *testing.T) {
 	t.Parallel()
 	var packet []byte
-	sender := setup{name: "a", options: Options{KeyFile: keyFile(t, 'a')}}.make(t).run()
+	sender := nodeConfig{name: "a", options: Options{KeyFile: keyFile(t, 'a')}}.build(t).run()
 	f := func(what string, key byte, change func([]byte) []byte, want bool) {
 		t.Helper()
-		p := setup{name: "b", options: Options{KeyFile: keyFile(t, key)}}.make(t)
+		p := nodeConfig{name: "b", options: Options{KeyFile: keyFile(t, key)}}.build(t)
 		defer p.kill()
 		if packet == nil {
-			packet = sent(t, sender, p)
+			packet = capturePacket(t, sender, p)
 		}
-		if got := p.ours(change([]byte(string(packet)))); got != want {
+		if got := p.isAuthentic(change([]byte(string(packet)))); got != want {
 			t.Errorf("%s: %v", what, got)
 		}
 	}
@@ -74,7 +74,7 @@ func TestStrangersAreNodes(t *testing.T) {
 }
 
 // sent is a packet that one node sends to another, which does not run.
-func sent(t *testing.T, from, to *peer) []byte {
+func capturePacket(t *testing.T, from, to *testNode) []byte {
 	t.Helper()
 	buf := make([]byte, maxDatagram)
 	proxytest.WaitFor(t, "it runs", func() bool { return from.list.Load() != nil })

@@ -20,7 +20,7 @@ func (o *Options) advertise(listen netip.AddrPort) (netip.AddrPort, error) {
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("-cluster.advertise: must be given, this machine's addresses are not known: %w", err)
 	}
-	addr, err := only(all, listen.Addr())
+	addr, err := soleAddr(all, listen.Addr())
 	return netip.AddrPortFrom(addr, 0), err
 }
 
@@ -31,21 +31,21 @@ func parseAdvertise(s string) (netip.AddrPort, error) {
 		addr, err = netip.ParseAddr(strings.Trim(s, "[]"))
 		ap = netip.AddrPortFrom(addr, 0)
 	}
-	if err != nil || !reachable(ap.Addr()) {
+	if err != nil || !isReachable(ap.Addr()) {
 		return netip.AddrPort{}, fmt.Errorf("-cluster.advertise %s: must be the IP address of one host, with or without a port", s)
 	}
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port()), nil
 }
 
 // reachable reports whether an address can be told to others.
-func reachable(a netip.Addr) bool {
+func isReachable(a netip.Addr) bool {
 	return a.IsValid() && !a.IsUnspecified() && !a.IsMulticast() && a.Zone() == ""
 }
 
 // only is the one address of this machine that others can reach, of IPv4 if there
 // is any. It does not guess: of two addresses, the wrong one would make a node that
 // hears and is not heard.
-func only(all []net.Addr, listen netip.Addr) (netip.Addr, error) {
+func soleAddr(all []net.Addr, listen netip.Addr) (netip.Addr, error) {
 	var v4, v6 []netip.Addr
 	for _, a := range all {
 		ipnet, ok := a.(*net.IPNet)

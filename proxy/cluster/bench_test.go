@@ -9,14 +9,14 @@ import (
 )
 
 // group starts quiet nodes with the times of real life.
-func group(b *testing.B, n int) (all []*peer) {
+func startGroup(b *testing.B, n int) (all []*testNode) {
 	b.Helper()
-	quick := usual
-	quick.propagate = 10 * time.Millisecond
+	quick := defaultTuning
+	quick.leaveDelay = 10 * time.Millisecond
 	for i := range n {
-		all = append(all, setup{name: fmt.Sprint("edge", i), join: all[:min(i, 1)], tuning: quick, quiet: true}.make(b).run())
+		all = append(all, nodeConfig{name: fmt.Sprint("edge", i), join: all[:min(i, 1)], tuning: quick, quiet: true}.build(b).run())
 	}
-	meet(b, all...)
+	waitForMembership(b, all...)
 	return all
 }
 
@@ -24,7 +24,7 @@ func group(b *testing.B, n int) (all []*peer) {
 // of many messages under a topic.
 func BenchmarkTell(b *testing.B) {
 	for _, n := range []int{5, 20} {
-		all := group(b, n)
+		all := startGroup(b, n)
 		f := func(what string, topic func(i int) string) {
 			b.Run(fmt.Sprintf("%s/nodes=%d", what, n), func(b *testing.B) {
 				i := 0
@@ -41,17 +41,17 @@ func BenchmarkTell(b *testing.B) {
 		f("news", func(i int) string { return fmt.Sprint("news", i/n%20) })
 		f("sample", func(int) string { return "sample" })
 		for _, p := range all {
-			p.end()
+			p.leaveAndWait()
 		}
 	}
 }
 
 // convergence tells something and waits until all have heard.
-func convergence(all []*peer, from *peer, topic, body string) time.Duration {
+func convergence(all []*testNode, from *testNode, topic, body string) time.Duration {
 	began := time.Now()
 	from.Tell(topic, []byte(body), time.Minute)
 	for _, p := range all {
-		for p != from && !strings.Contains(p.told(topic), from.self.Name+"="+body) {
+		for p != from && !strings.Contains(p.messages(topic), from.self.Name+"="+body) {
 			<-time.After(time.Millisecond)
 		}
 	}
@@ -64,7 +64,7 @@ func BenchmarkTraffic(b *testing.B) {
 	const window = 10 * time.Second
 	for _, size := range []int{0, 100, 1000} {
 		b.Run(fmt.Sprintf("nodes=5/gauge=%d", size), func(b *testing.B) {
-			all := group(b, 5)
+			all := startGroup(b, 5)
 			sum := func() (udp, tcp uint64) {
 				for _, p := range all {
 					udp += p.transport.traffic.udpOut.Load()

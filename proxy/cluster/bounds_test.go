@@ -12,16 +12,16 @@ import (
 )
 
 // Nodes without number do not fill the memory, and those that have left make room.
-func TestManyNodes(t *testing.T) {
-	p := setup{name: "me", quiet: true}.make(t)
+func TestMembersAreBounded(t *testing.T) {
+	p := nodeConfig{name: "me", quiet: true}.build(t)
 	defer p.transport.Shutdown() //nolint:errcheck // returns none
-	e := events{p.Cluster}
+	e := eventDelegate{p.Cluster}
 	join := func(n int) (*memberlist.Node, error) {
 		i := rogueIdentity("n")
 		i.Epoch = uint64(n)
 		i.ID = ID{byte(n), byte(n >> 8), byte(n >> 16)}
 		meta, _ := i.encode()
-		m := &memberlist.Node{Name: i.boot(), Addr: net.IPv4(10, byte(n>>16), byte(n>>8), byte(n)), Port: 1, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
+		m := &memberlist.Node{Name: i.instanceName(), Addr: net.IPv4(10, byte(n>>16), byte(n>>8), byte(n)), Port: 1, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
 		err := e.NotifyAlive(m)
 		if err == nil {
 			e.NotifyJoin(m)
@@ -51,7 +51,7 @@ func TestManyNodes(t *testing.T) {
 // Connections of strangers are bounded, and given back.
 func TestStreamsAreBounded(t *testing.T) {
 	t.Parallel()
-	a := setup{name: "a", quiet: true}.make(t).run()
+	a := nodeConfig{name: "a", quiet: true}.build(t).run()
 	var all []net.Conn
 	dial := func() {
 		c, err := net.Dial("tcp", a.transport.advertise.String())
@@ -89,8 +89,8 @@ func TestStreamsAreBounded(t *testing.T) {
 		c.Close() //nolint:errcheck // nothing was sent
 	}
 	proxytest.WaitFor(t, "all are given back", func() bool { return open() == 0 })
-	b := start(t, "b", a)
-	meet(t, a, b)
+	b := startNode(t, "b", a)
+	waitForMembership(t, a, b)
 }
 
 // An endlessConn always has data to read.
@@ -100,7 +100,7 @@ func (endlessConn) Read(b []byte) (int, error) { return len(b), nil }
 func (endlessConn) Close() error               { return nil }
 
 func TestInboundBytesAreBounded(t *testing.T) {
-	tr := still(t).transport
+	tr := idleNode(t).transport
 	first, second := tr.track(endlessConn{}, true), tr.track(endlessConn{}, true)
 	_, err := io.CopyN(io.Discard, first, maxInboundBytes/2)
 	proxytest.Must(t, err)
@@ -116,10 +116,10 @@ func TestInboundBytesAreBounded(t *testing.T) {
 func TestDepartedPeersArePruned(t *testing.T) {
 	now := time.Now()
 	gone, recent := newID("gone"), newID("recent")
-	u := &Upstream{out: map[ID]time.Time{gone: now.Add(-time.Second), recent: now.Add(peerOut)}}
-	u.greeted.Store(gone, greeted{200, now.Add(-time.Second)})
+	u := &Upstream{excluded: map[ID]time.Time{gone: now.Add(-time.Second), recent: now.Add(exclusionTTL)}}
+	u.lastProbes.Store(gone, probeResult{200, now.Add(-time.Second)})
 	u.prune(now)
-	if _, ok := u.greeted.Load(gone); ok || len(u.out) != 1 || !u.isOut(recent, now) {
-		t.Errorf("probe result kept: %v; excluded peers: %v", ok, u.out)
+	if _, ok := u.lastProbes.Load(gone); ok || len(u.excluded) != 1 || !u.isExcluded(recent, now) {
+		t.Errorf("probe result kept: %v; excluded peers: %v", ok, u.excluded)
 	}
 }

@@ -59,24 +59,24 @@ type Config struct {
 // A Cluster is this node's view of all, and its voice. All methods may be called by
 // any goroutine at any time, before Run and after it too.
 type Cluster struct {
-	o         Options
-	tuning    tuning
-	log       *zap.Logger
-	self      self
-	transport *transport
-	list      atomic.Pointer[memberlist.Memberlist] // nil before Run
-	views     views
-	calls     calls
-	counts    map[reason]*atomic.Uint64
-	shared    *Upstream // nil: edges do not share
+	opt        Options
+	tuning     tuning
+	log        *zap.Logger
+	self       localNode
+	transport  *transport
+	list       atomic.Pointer[memberlist.Memberlist] // nil before Run
+	views      viewCache
+	syncs      syncGroup
+	rejections map[rejectReason]*atomic.Uint64
+	upstream   *Upstream // nil: edges do not share
 
-	mu       sync.Mutex // guards what follows; the types name the fields that need no lock
-	members  members
-	table    *table
-	voice    voice
-	secrets  secrets
-	seeds    seeds
-	conflict conflict
+	mu          sync.Mutex // guards what follows; the types name the fields that need no lock
+	members     memberTable
+	table       *recordTable
+	broadcaster broadcaster
+	keyring     keyring
+	seeds       seedState
+	conflict    nameConflict
 }
 
 var (
@@ -87,7 +87,7 @@ var (
 
 // New reads the keys and binds the sockets; its errors name the flag. It starts
 // nothing.
-func New(cfg Config) (*Cluster, error) { return newCluster(cfg, usual) }
+func New(cfg Config) (*Cluster, error) { return newCluster(cfg, defaultTuning) }
 
 func newCluster(cfg Config, t tuning) (*Cluster, error) {
 	if err := cfg.Options.Validate(); err != nil {
@@ -98,23 +98,23 @@ func newCluster(cfg Config, t tuning) (*Cluster, error) {
 	}
 	now := time.Now()
 	c := &Cluster{
-		o: cfg.Options, tuning: t, log: cfg.Log.Named("cluster"), counts: map[reason]*atomic.Uint64{},
-		views: views{changed: make(chan struct{}, 1)}, members: members{all: map[string]*member{}},
+		opt: cfg.Options, tuning: t, log: cfg.Log.Named("cluster"), rejections: map[rejectReason]*atomic.Uint64{},
+		views: viewCache{changed: make(chan struct{}, 1)}, members: memberTable{all: map[string]*member{}},
 	}
-	for _, why := range reasons {
-		c.counts[why] = &atomic.Uint64{}
+	for _, reason := range countedReasons {
+		c.rejections[reason] = &atomic.Uint64{}
 	}
 	c.members.alive.Store(1)
-	name, err := c.o.name()
+	name, err := c.opt.name()
 	if err != nil {
 		return nil, err
 	}
-	if c.self, err = newSelf(cfg.Identity, name, now); err != nil {
+	if c.self, err = newLocalNode(cfg.Identity, name, now); err != nil {
 		return nil, err
 	}
-	c.table = newTable(c.self.ID)
-	c.voice = newVoice(c.self.Epoch, func() int { return int(c.members.alive.Load()) })
-	if err := c.secrets.load(c.o.KeyFile); err != nil {
+	c.table = newRecordTable(c.self.ID)
+	c.broadcaster = newBroadcaster(c.self.Epoch, func() int { return int(c.members.alive.Load()) })
+	if err := c.keyring.load(c.opt.KeyFile); err != nil {
 		return nil, err
 	}
 	if err := c.bind(cfg.Estate); err != nil {
@@ -124,24 +124,24 @@ func newCluster(cfg Config, t tuning) (*Cluster, error) {
 	return c, nil
 }
 
-func (c *Cluster) bind(estate *inherit.State) error {
+func (c *Cluster) bind(inherited *inherit.State) error {
 	var advertise netip.AddrPort
-	listen, err := c.o.listen()
+	listen, err := c.opt.listen()
 	if err == nil {
-		advertise, err = c.o.advertise(listen)
+		advertise, err = c.opt.advertise(listen)
 	}
 	if err == nil {
-		c.transport, err = bind(estate, listen, advertise)
+		c.transport, err = bind(inherited, listen, advertise)
 	}
 	if err != nil {
 		return err
 	}
-	c.transport.reject, c.transport.strange, c.transport.cut = c.reject, c.strange, c.tuning.cut
+	c.transport.reject, c.transport.isUnknown, c.transport.isBlocked = c.reject, c.isUnknownAddr, c.tuning.isBlocked
 	return nil
 }
 
 // Serve sets where this node serves viewers. It is to be called before Run.
-func (c *Cluster) SetServices(services []Service) error { return c.self.serve(services) }
+func (c *Cluster) SetServices(services []Service) error { return c.self.setServices(services) }
 
 // Address is the one at which others reach this node's gossip.
 func (c *Cluster) Address() netip.Addr { return c.transport.advertise.Addr() }
@@ -151,7 +151,7 @@ func (c *Cluster) Name() string { return c.self.Name }
 
 // OnChange has f called, by one goroutine and never twice at once, when Nodes or
 // Owner may say something else than before. It is to be called before Run.
-func (c *Cluster) OnChange(f func()) { c.views.watches = append(c.views.watches, f) }
+func (c *Cluster) OnChange(f func()) { c.views.watchers = append(c.views.watchers, f) }
 
 // Run takes part in the cluster until ctx is done, and then leaves it, which takes
 // one to four seconds if there is anybody else.
@@ -163,28 +163,28 @@ func (c *Cluster) Run(ctx context.Context) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	c.list.Store(list)
-	c.log.Info("started", zap.String("node", c.self.Name), zap.Stringer("address", c.transport.advertise), zap.Bool("encrypted", c.secrets.ring != nil))
-	patience := time.AfterFunc(c.tuning.patience, func() { c.seeds.late.Store(true) })
-	defer patience.Stop()
+	c.log.Info("started", zap.String("node", c.self.Name), zap.Stringer("address", c.transport.advertise), zap.Bool("encrypted", c.keyring.ring != nil))
+	timeout := time.AfterFunc(c.tuning.joinTimeout, func() { c.seeds.timedOut.Store(true) })
+	defer timeout.Stop()
 	var wg sync.WaitGroup
-	wg.Go(func() { c.rejoin(ctx, list) })
-	wg.Go(func() { c.greetNamesakes(ctx, list) })
-	wg.Go(func() { c.acquaint(ctx, list) })
-	if c.shared != nil {
-		wg.Go(func() { c.shared.recall(ctx) })
+	wg.Go(func() { c.rejoinLoop(ctx, list) })
+	wg.Go(func() { c.conflictLoop(ctx, list) })
+	wg.Go(func() { c.syncLoop(ctx, list) })
+	if c.upstream != nil {
+		wg.Go(func() { c.upstream.probeLoop(ctx) })
 	}
-	c.work(ctx)
-	c.transport.stopDialling()
+	c.maintenanceLoop(ctx)
+	c.transport.stopDialing()
 	wg.Wait()
-	c.calls.wait()
+	c.syncs.wait()
 	c.leave(list)
 	c.log.Info("stopped")
 	return nil
 }
 
 // work does what is due until ctx is done.
-func (c *Cluster) work(ctx context.Context) {
-	tick := time.NewTicker(c.tuning.tick)
+func (c *Cluster) maintenanceLoop(ctx context.Context) {
+	tick := time.NewTicker(c.tuning.tickInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -193,14 +193,14 @@ func (c *Cluster) work(ctx context.Context) {
 		case <-c.views.changed:
 			c.notifyWatchers()
 		case <-tick.C:
-			c.lookAtKeys()
-			c.tend(time.Now())
+			c.reloadKeysIfChanged()
+			c.maintain(time.Now())
 		}
 	}
 }
 
 // tend forgets what is over and says what is to be said again.
-func (c *Cluster) tend(now time.Time) {
+func (c *Cluster) maintain(now time.Time) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	for _, at := range c.expire(now) {
 		c.log.Error("another node has this node's name, give one of them another -cluster.name", zap.Stringer("address", at))
@@ -213,26 +213,26 @@ func (c *Cluster) expire(now time.Time) []netip.AddrPort {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.table.sweep(now) {
-		c.views.outdate()
+		c.views.invalidate()
 	}
-	c.forget(now)
-	c.settle(now)
-	if now.Sub(c.voice.said) >= sayEvery {
-		c.say(now)
+	c.pruneMembers(now)
+	c.republishSettled(now)
+	if now.Sub(c.broadcaster.statePublished) >= stateInterval {
+		c.publishState(now)
 	}
-	return c.conflict.note(c.others(now))
+	return c.conflict.update(c.conflictingMembers(now))
 }
 
 // Drain implements proxy.Drainer: the others are told that this node takes nothing
 // new.
-func (c *Cluster) Drain() { c.become(sayDraining) }
+func (c *Cluster) Drain() { c.setState(stateDraining) }
 
-func (c *Cluster) become(s said) {
+func (c *Cluster) setState(s nodeState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.voice.state < s {
-		c.voice.state = s
-		c.views.outdate()
-		c.say(time.Now())
+	if c.broadcaster.state < s {
+		c.broadcaster.state = s
+		c.views.invalidate()
+		c.publishState(time.Now())
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 func TestFiveNodesSeeEachOther(t *testing.T) {
 	t.Parallel()
-	all := several(t, 5)
+	all := startNodes(t, 5)
 	for _, p := range all {
 		for _, other := range all {
 			n := p.node(other.self.Name)
@@ -35,7 +35,7 @@ func TestFiveNodesSeeEachOther(t *testing.T) {
 
 func TestTellReachesAll(t *testing.T) {
 	t.Parallel()
-	all := several(t, 5)
+	all := startNodes(t, 5)
 	long := strings.Repeat("x", maxBody)
 	all[2].Tell("gauge", []byte("1"), time.Minute)
 	all[4].Tell("gauge", []byte("9"), time.Minute)
@@ -48,11 +48,11 @@ func TestTellReachesAll(t *testing.T) {
 			}
 		}
 		slices.Sort(want)
-		hears(t, p, "gauge", strings.Join(want, " "))
+		waitForMessages(t, p, "gauge", strings.Join(want, " "))
 		if p != all[0] {
-			hears(t, p, "long", "edge1="+long)
+			waitForMessages(t, p, "long", "edge1="+long)
 		}
-		if got := p.told("other"); got != "" {
+		if got := p.messages("other"); got != "" {
 			t.Errorf("told under another topic: %q", got)
 		}
 	}
@@ -60,41 +60,41 @@ func TestTellReachesAll(t *testing.T) {
 
 func TestNewestWins(t *testing.T) {
 	t.Parallel()
-	all := several(t, 3)
+	all := startNodes(t, 3)
 	for i := range 200 {
 		all[0].Tell("n", []byte(strings.Repeat("i", i)), time.Minute)
 	}
 	for _, p := range all[1:] {
-		hears(t, p, "n", "edge1="+strings.Repeat("i", 199))
+		waitForMessages(t, p, "n", "edge1="+strings.Repeat("i", 199))
 	}
 }
 
-func TestToldIsForgotten(t *testing.T) {
+func TestMessageExpires(t *testing.T) {
 	t.Parallel()
-	all := several(t, 2)
+	all := startNodes(t, 2)
 	proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(ttl time.Duration) error {
 		all[0].Tell("short", []byte("x"), ttl)
-		heard := false
-		for end := time.Now().Add(2 * ttl); !heard && time.Now().Before(end); <-time.After(time.Millisecond) {
-			heard = all[1].told("short") == "edge1=x"
+		received := false
+		for end := time.Now().Add(2 * ttl); !received && time.Now().Before(end); <-time.After(time.Millisecond) {
+			received = all[1].messages("short") == "edge1=x"
 		}
-		if !heard {
+		if !received {
 			return errors.New("not heard while it was true")
 		}
-		hears(t, all[1], "short", "")
+		waitForMessages(t, all[1], "short", "")
 		return nil
 	})
 }
 
 // What cannot be told is not, and harms nothing.
-func TestTellTooMuch(t *testing.T) {
+func TestTellRejectsInvalidMessages(t *testing.T) {
 	t.Parallel()
-	all := several(t, 2)
+	all := startNodes(t, 2)
 	f := func(topic string, bytes int, ttl time.Duration) {
 		t.Helper()
-		before := all[0].counts[oversize].Load()
+		before := all[0].rejections[rejectOversize].Load()
 		all[0].Tell(topic, make([]byte, bytes), ttl)
-		if all[0].counts[oversize].Load() == before {
+		if all[0].rejections[rejectOversize].Load() == before {
 			t.Errorf("Tell(%q, %d bytes, %v) was not refused", topic, bytes, ttl)
 		}
 	}
@@ -104,33 +104,33 @@ func TestTellTooMuch(t *testing.T) {
 	f(strings.Repeat("t", maxTopic+1), 1, time.Minute)
 	f("over", 1, 0)
 	all[0].Tell("good", []byte("x"), time.Minute)
-	hears(t, all[1], "good", "edge1=x")
-	proxytest.WaitFor(t, "the queue is empty", func() bool { return all[0].voice.queued() == 0 })
+	waitForMessages(t, all[1], "good", "edge1=x")
+	proxytest.WaitFor(t, "the queue is empty", func() bool { return all[0].broadcaster.queued() == 0 })
 }
 
 // Whoever comes later hears at once what was told before, even if the one who told
 // it has gone.
-func TestLateNodeHears(t *testing.T) {
+func TestLateJoinerReceivesMessages(t *testing.T) {
 	t.Parallel()
-	all := several(t, 2)
+	all := startNodes(t, 2)
 	all[0].Tell("purge", []byte("/a"), time.Minute)
-	hears(t, all[1], "purge", "edge1=/a")
-	all[0].end()
+	waitForMessages(t, all[1], "purge", "edge1=/a")
+	all[0].leaveAndWait()
 	proxytest.WaitFor(t, "the first has left", func() bool { return slices.Equal(all[1].alive(), []string{"edge2"}) })
-	late := start(t, "late", all[1])
+	timer := startNode(t, "late", all[1])
 	want := newID("edge1").String() + "=/a"
-	proxytest.WaitFor(t, "heard", func() bool { got := late.told("purge"); return got == want || got == "edge1=/a" })
+	proxytest.WaitFor(t, "heard", func() bool { got := timer.messages("purge"); return got == want || got == "edge1=/a" })
 }
 
 func TestSeedComesUpLater(t *testing.T) {
 	t.Parallel()
-	seed := setup{name: "seed"}.make(t) // bound, but nobody answers
-	early := start(t, "early", seed)
+	seed := nodeConfig{name: "seed"}.build(t) // bound, but nobody answers
+	early := startNode(t, "early", seed)
 	if err := early.Ready(); err == nil {
 		t.Error("ready before the seed has answered")
 	}
 	seed.run()
-	meet(t, seed, early)
+	waitForMembership(t, seed, early)
 	if err := early.Ready(); err != nil {
 		t.Errorf("not ready with the seed there: %v", err)
 	}
@@ -138,9 +138,9 @@ func TestSeedComesUpLater(t *testing.T) {
 
 func TestReadyWithoutSeeds(t *testing.T) {
 	t.Parallel()
-	quick := fast()
-	quick.patience = 10 * time.Millisecond
-	p := setup{name: "alone", options: Options{Join: AddrList{proxytest.ClosedAddr(t)}}, tuning: quick}.make(t).run()
+	quick := fastTuning()
+	quick.joinTimeout = 10 * time.Millisecond
+	p := nodeConfig{name: "alone", options: Options{Join: AddrList{proxytest.ClosedAddr(t)}}, tuning: quick}.build(t).run()
 	proxytest.WaitFor(t, "ready nevertheless", func() bool {
 		_, degraded := p.Ready().(proxy.Degraded)
 		return degraded
@@ -150,41 +150,41 @@ func TestReadyWithoutSeeds(t *testing.T) {
 // A node says that it drains; it is still there and is told things.
 func TestDrain(t *testing.T) {
 	t.Parallel()
-	all := several(t, 3)
+	all := startNodes(t, 3)
 	all[1].Drain()
 	for _, p := range all {
-		proxytest.WaitFor(t, "draining seen", func() bool { return slices.Equal(p.in(Draining), []string{"edge2"}) })
+		proxytest.WaitFor(t, "draining seen", func() bool { return slices.Equal(p.namesInState(Draining), []string{"edge2"}) })
 		if !slices.Equal(p.alive(), []string{"edge1", "edge3"}) {
 			t.Errorf("%s sees %v alive", p.self.Name, p.alive())
 		}
 	}
-	late := start(t, "late", all[0])
-	proxytest.WaitFor(t, "draining seen by one who came later", func() bool { return slices.Equal(late.in(Draining), []string{"edge2"}) })
+	timer := startNode(t, "late", all[0])
+	proxytest.WaitFor(t, "draining seen by one who came later", func() bool { return slices.Equal(timer.namesInState(Draining), []string{"edge2"}) })
 	all[0].Tell("x", []byte("1"), time.Minute)
-	hears(t, all[1], "x", "edge1=1")
+	waitForMessages(t, all[1], "x", "edge1=1")
 }
 
 // Who leaves is known to have left long before it would be found dead, and nobody
 // looks for it.
 func TestLeave(t *testing.T) {
 	t.Parallel()
-	slow := fast()
-	slow.flush, slow.leave = proxytest.Timeout, 5*time.Second
-	all := tuned(t, 3, slow)
+	slow := fastTuning()
+	slow.flushTimeout, slow.leaveTimeout = proxytest.Timeout, 5*time.Second
+	all := startNodesWith(t, 3, slow)
 	var words []string
 	for i := range 20 { // more than goes out while the leave does
 		words = append(words, fmt.Sprint("last.words.", i))
 		all[2].Tell(words[i], make([]byte, 900), time.Minute)
 	}
-	all[2].end()
+	all[2].leaveAndWait()
 	for _, p := range all[:2] {
-		proxytest.WaitFor(t, "left", func() bool { return slices.Equal(p.in(Left), []string{"edge3"}) })
+		proxytest.WaitFor(t, "left", func() bool { return slices.Equal(p.namesInState(Left), []string{"edge3"}) })
 		for _, topic := range words {
-			proxytest.WaitFor(t, topic+" heard", func() bool { return p.told(topic) != "" })
+			proxytest.WaitFor(t, topic+" heard", func() bool { return p.messages(topic) != "" })
 		}
 		proxytest.WaitFor(t, "nobody is looked for", func() bool {
-			for range 2 * lazyRound {
-				if len(p.missing(nil)) > 0 {
+			for range 2 * lazyRejoinEvery {
+				if len(p.missingAddrs(nil)) > 0 {
 					return false
 				}
 			}
@@ -196,21 +196,21 @@ func TestLeave(t *testing.T) {
 func TestOnChange(t *testing.T) {
 	t.Parallel()
 	var changes atomic.Int64
-	p := setup{name: "a"}.make(t)
+	p := nodeConfig{name: "a"}.build(t)
 	p.OnChange(func() { changes.Add(1) })
 	p.run()
-	other := start(t, "b", p)
-	meet(t, p, other)
+	other := startNode(t, "b", p)
+	waitForMembership(t, p, other)
 	proxytest.WaitFor(t, "told of one who joined", func() bool { return changes.Load() > 0 })
 	before := changes.Load()
 	other.Drain()
-	proxytest.WaitFor(t, "told of one who drains", func() bool { return changes.Load() > before && len(p.in(Draining)) == 1 })
+	proxytest.WaitFor(t, "told of one who drains", func() bool { return changes.Load() > before && len(p.namesInState(Draining)) == 1 })
 }
 
 // All may be asked before Run and after it.
 func TestBeforeAndAfterRun(t *testing.T) {
 	t.Parallel()
-	p := setup{name: "a"}.make(t)
+	p := nodeConfig{name: "a"}.build(t)
 	ask := func() {
 		p.Tell("t", []byte("x"), time.Minute)
 		p.Status()
@@ -223,7 +223,7 @@ func TestBeforeAndAfterRun(t *testing.T) {
 		p.Drain()
 	}
 	ask()
-	p.run().end()
+	p.run().leaveAndWait()
 	ask()
 }
 
@@ -231,10 +231,10 @@ func TestBeforeAndAfterRun(t *testing.T) {
 // IPv6.
 func TestSeedsByName(t *testing.T) {
 	t.Parallel()
-	first := start(t, "edge1")
-	byName := setup{name: "edge2", options: Options{Join: []string{
-		"nobody.invalid:7946", fmt.Sprintf("localhost:%d", first.transport.advertise.Port())}}}.make(t).run()
-	meet(t, first, byName)
+	first := startNode(t, "edge1")
+	byName := nodeConfig{name: "edge2", options: Options{Join: []string{
+		"nobody.invalid:7946", fmt.Sprintf("localhost:%d", first.transport.advertise.Port())}}}.build(t).run()
+	waitForMembership(t, first, byName)
 }
 
 func TestIPv6(t *testing.T) {
@@ -244,14 +244,14 @@ func TestIPv6(t *testing.T) {
 	} else {
 		c.Close()
 	}
-	six := setup{name: "edge1", options: Options{Listen: "[::1]:0"}}
-	first := six.make(t).run()
-	six.name, six.join = "edge2", []*peer{first}
-	second := six.make(t).run()
-	meet(t, first, second)
+	six := nodeConfig{name: "edge1", options: Options{Listen: "[::1]:0"}}
+	first := six.build(t).run()
+	six.name, six.join = "edge2", []*testNode{first}
+	second := six.build(t).run()
+	waitForMembership(t, first, second)
 	if a := second.node("edge1").Gossip; a != first.transport.advertise || !a.Addr().Is6() {
 		t.Errorf("edge1 is at %v, want %v", a, first.transport.advertise)
 	}
 	first.Tell("gauge", []byte("1"), time.Minute)
-	hears(t, second, "gauge", "edge1=1")
+	waitForMessages(t, second, "gauge", "edge1=1")
 }

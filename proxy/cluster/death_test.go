@@ -10,17 +10,17 @@ import (
 	"weir/proxy/proxytest"
 )
 
-func TestKilledNodeIsNoticed(t *testing.T) {
+func TestKilledNodeIsDetected(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
-	all := tuned(t, 3, mortal())
+	all := startNodesWith(t, 3, probingTuning())
 	all[1].kill()
-	for _, p := range []*peer{all[0], all[2]} {
-		proxytest.WaitFor(t, "found dead", func() bool { return slices.Equal(p.in(Left), []string{"edge2"}) })
+	for _, p := range []*testNode{all[0], all[2]} {
+		proxytest.WaitFor(t, "found dead", func() bool { return slices.Equal(p.namesInState(Left), []string{"edge2"}) })
 	}
 	// It is looked for, since it went without a word.
 	proxytest.WaitFor(t, "looked for", func() bool {
-		got := all[0].missing(nil)
+		got := all[0].missingAddrs(nil)
 		return len(got) == 1 && got[0] == all[1].transport.advertise
 	})
 }
@@ -30,37 +30,37 @@ func TestKilledNodeIsNoticed(t *testing.T) {
 // tells wins over what it told before.
 func TestRestartUnderTheSameName(t *testing.T) {
 	t.Parallel()
-	all := tuned(t, 3, mortal())
+	all := startNodesWith(t, 3, probingTuning())
 	all[1].Tell("gauge", []byte("old"), time.Minute)
-	hears(t, all[0], "gauge", "edge2=old")
+	waitForMessages(t, all[0], "gauge", "edge2=old")
 	all[1].kill()
-	again := setup{name: "edge2", join: all[:1], tuning: mortal()}.make(t).run()
+	again := nodeConfig{name: "edge2", join: all[:1], tuning: probingTuning()}.build(t).run()
 	again.Tell("gauge", []byte("new"), time.Minute)
-	for _, p := range []*peer{all[0], all[2]} {
-		hears(t, p, "gauge", "edge2=new")
+	for _, p := range []*testNode{all[0], all[2]} {
+		waitForMessages(t, p, "gauge", "edge2=new")
 		proxytest.WaitFor(t, "the new one seen", func() bool { return p.node("edge2").Gossip == again.transport.advertise })
 		proxytest.WaitFor(t, "all alive", func() bool { return slices.Equal(p.alive(), []string{"edge1", "edge2", "edge3"}) })
 	}
 	// The old start is found dead meanwhile, and that changes nothing.
-	proxytest.WaitFor(t, "old start gone", func() bool { return all[0].members.alive.Load() == 3 && len(all[0].in(Left)) == 0 })
-	meet(t, all[0], again, all[2])
+	proxytest.WaitFor(t, "old start gone", func() bool { return all[0].members.alive.Load() == 3 && len(all[0].namesInState(Left)) == 0 })
+	waitForMembership(t, all[0], again, all[2])
 }
 
 // A node whose clock was set back is heard nevertheless.
 func TestClockSetBack(t *testing.T) {
 	t.Parallel()
-	all := tuned(t, 2, mortal())
-	ahead := setup{name: "box", join: all[:1], tuning: mortal()}.make(t)
-	ahead.voice.epoch += 1 << 40 // milliseconds: 35 years
+	all := startNodesWith(t, 2, probingTuning())
+	ahead := nodeConfig{name: "box", join: all[:1], tuning: probingTuning()}.build(t)
+	ahead.broadcaster.epoch += 1 << 40 // milliseconds: 35 years
 	ahead.run()
 	ahead.Tell("gauge", []byte("old"), time.Minute)
-	hears(t, all[0], "gauge", "box=old")
-	hears(t, all[1], "gauge", "box=old")
+	waitForMessages(t, all[0], "gauge", "box=old")
+	waitForMessages(t, all[1], "gauge", "box=old")
 	ahead.kill()
-	again := setup{name: "box", join: all[:1], tuning: mortal()}.make(t).run()
+	again := nodeConfig{name: "box", join: all[:1], tuning: probingTuning()}.build(t).run()
 	again.Tell("gauge", []byte("new"), time.Minute)
 	for _, p := range all {
-		hears(t, p, "gauge", "box=new")
+		waitForMessages(t, p, "gauge", "box=new")
 	}
 }
 
@@ -72,32 +72,32 @@ func TestPartitionHeals(t *testing.T) {
 	var broken atomic.Bool
 	half := map[string]bool{} // whether an address is in the second half; complete before it is used
 	quick := func(second bool) tuning {
-		f := mortal()
-		f.cut = func(to string) bool { return broken.Load() && half[to] != second }
+		f := probingTuning()
+		f.isBlocked = func(to string) bool { return broken.Load() && half[to] != second }
 		return f
 	}
-	var all []*peer
+	var all []*testNode
 	for i, name := range []string{"a", "b", "c", "d"} {
-		p := setup{name: name, join: all[:min(i, 1)], tuning: quick(i > 1)}.make(t)
+		p := nodeConfig{name: name, join: all[:min(i, 1)], tuning: quick(i > 1)}.build(t)
 		half[p.transport.advertise.String()] = i > 1
 		all = append(all, p)
 	}
 	for _, p := range all {
 		p.run()
 	}
-	meet(t, all...)
+	waitForMembership(t, all...)
 	broken.Store(true)
-	meet(t, all[:2]...)
-	meet(t, all[2:]...)
+	waitForMembership(t, all[:2]...)
+	waitForMembership(t, all[2:]...)
 	all[0].Tell("purge", []byte("/x"), time.Minute) // now that no exchange from before is on its way
-	hears(t, all[1], "purge", "a=/x")
-	if got := all[3].told("purge"); got != "" {
+	waitForMessages(t, all[1], "purge", "a=/x")
+	if got := all[3].messages("purge"); got != "" {
 		t.Errorf("heard %q through a broken network", got)
 	}
 	broken.Store(false)
-	meet(t, all...)
+	waitForMembership(t, all...)
 	for _, p := range all[1:] { // what was told meanwhile has not been missed
-		hears(t, p, "purge", "a=/x")
+		waitForMessages(t, p, "purge", "a=/x")
 	}
 }
 
@@ -105,11 +105,11 @@ func TestPartitionHeals(t *testing.T) {
 func TestLostPackets(t *testing.T) {
 	t.Parallel()
 	var n atomic.Int64
-	lossy := fast()
-	lossy.cut = func(string) bool { return n.Add(1)%3 == 0 }
-	var all []*peer
+	lossy := fastTuning()
+	lossy.isBlocked = func(string) bool { return n.Add(1)%3 == 0 }
+	var all []*testNode
 	for i, name := range []string{"a", "b", "c", "d"} {
-		all = append(all, setup{name: name, join: all[:min(i, 1)], tuning: lossy}.make(t).run())
+		all = append(all, nodeConfig{name: name, join: all[:min(i, 1)], tuning: lossy}.build(t).run())
 	}
 	for _, p := range all {
 		p.Tell("t", []byte(p.self.Name), time.Minute)
@@ -121,6 +121,6 @@ func TestLostPackets(t *testing.T) {
 				want = append(want, other.self.Name+"="+other.self.Name)
 			}
 		}
-		hears(t, p, "t", strings.Join(want, " "))
+		waitForMessages(t, p, "t", strings.Join(want, " "))
 	}
 }

@@ -16,45 +16,45 @@ import (
 
 // settled is after how long without a newer one a record that was spread as one of
 // many is spread once more as news: of many, the next one makes good what got lost.
-const settled = 3 * time.Second
+const settleDelay = 3 * time.Second
 
 // Tell implements proxy.Peers. A message under a topic that was told within the last
 // three seconds counts as one of many, whose loss the next one makes good; others
 // are spread before those and more often. Topics are of 1 to 32 visible characters
 // of ASCII, at most 31 of them for a node; a ttl is at most ten minutes.
 func (c *Cluster) Tell(topic string, b []byte, ttl time.Duration) {
-	if !validTopic(topic) || len(b) > maxBody || ttl < time.Millisecond {
-		c.reject(oversize)
+	if !isValidTopic(topic) || len(b) > maxBody || ttl < time.Millisecond {
+		c.reject(rejectOversize)
 		c.log.Error("not told: it has no topic, or is too long or over at once", zap.String("topic", topic[:min(len(topic), maxTopic)]), zap.Int("bytes", len(b)), zap.Duration("ttl", ttl))
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tell(record{kind: kindTold, topic: topic, body: bytes.Clone(b), ttl: min(ttl, maxTTL)}, time.Now())
+	c.publish(record{kind: kindMessage, topic: topic, body: bytes.Clone(b), ttl: min(ttl, maxTTL)}, time.Now())
 }
 
 // tell takes a record of this node's own and spreads it. The caller locks.
-func (c *Cluster) tell(r record, now time.Time) {
+func (c *Cluster) publish(r record, now time.Time) {
 	r.id = c.self.ID
-	c.voice.next(&r)
+	c.broadcaster.stamp(&r)
 	old := c.table.get(r.id, r.topic, now)
-	r.urgent = r.urgent || old == nil || now.Sub(old.heard) >= settled
-	e, why := c.table.accept(r, now)
-	if why != taken {
-		c.reject(why)
+	r.urgent = r.urgent || old == nil || now.Sub(old.received) >= settleDelay
+	e, reason := c.table.accept(r, now)
+	if reason != accepted {
+		c.reject(reason)
 		return
 	}
-	c.spread(e)
+	c.enqueue(e)
 }
 
 // settle tells once more, as news, what was told as one of many and stayed the last
 // of them. The caller locks.
-func (c *Cluster) settle(now time.Time) {
+func (c *Cluster) republishSettled(now time.Time) {
 	for _, e := range c.table.nodes[c.self.ID] {
-		if e.live(now) && !e.urgent && now.Sub(e.heard) >= settled {
+		if e.isLive(now) && !e.urgent && now.Sub(e.received) >= settleDelay {
 			r := e.record
 			r.urgent, r.ttl = true, e.expires.Sub(now)
-			c.tell(r, now)
+			c.publish(r, now)
 		}
 	}
 }
@@ -63,13 +63,13 @@ func (c *Cluster) settle(now time.Time) {
 // A node that this one never met goes by its ID. Nobody may change what is yielded.
 func (c *Cluster) Told(topic string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
-		names := c.look().names
+		names := c.currentView().names
 		all := map[string][]byte{}
 		now := time.Now()
 		c.mu.Lock()
 		for id := range c.table.nodes {
 			e := c.table.get(id, topic, now)
-			if e == nil || id == c.self.ID || e.kind != kindTold {
+			if e == nil || id == c.self.ID || e.kind != kindMessage {
 				continue
 			}
 			name, ok := names[id]
@@ -88,38 +88,38 @@ func (c *Cluster) Told(topic string) iter.Seq2[string, []byte] {
 }
 
 // hear takes a record that another node sent; relay says whether to send it on.
-func (c *Cluster) hear(b []byte, relay bool) {
+func (c *Cluster) receive(b []byte, relay bool) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
-	r, why := decodeRecord(b)
+	r, reason := decodeRecord(b)
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var e *entry
+	var e *tableEntry
 	before := c.table.nodes[r.id][""]
 	switch {
-	case why != taken:
+	case reason != accepted:
 	case r.id == c.self.ID:
-		why = c.mine(r, now)
+		reason = c.receiveOwn(r, now)
 	default:
-		e, why = c.table.accept(r, now)
+		e, reason = c.table.accept(r, now)
 	}
-	if why != taken {
-		c.reject(why)
+	if reason != accepted {
+		c.reject(reason)
 		return
 	}
-	if r.kind == kindState && !sameState(before, e) {
-		c.views.outdate()
+	if r.kind == kindState && !isSameState(before, e) {
+		c.views.invalidate()
 	}
 	if relay {
-		c.spread(e)
+		c.enqueue(e)
 	}
 }
 
 // A broadcast is a record that waits in a queue. Its ttl runs on meanwhile.
 type broadcast struct {
-	name string
-	wire []byte
-	e    *entry
+	name  string
+	wire  []byte
+	entry *tableEntry
 }
 
 var _ memberlist.NamedBroadcast = (*broadcast)(nil)
@@ -142,23 +142,23 @@ func (b *broadcast) Finished() {}
 // more: a newer one may stand in the other queue, and a queue cannot be told to drop
 // one.
 func (b *broadcast) Message() []byte {
-	left := time.Until(b.e.expires).Milliseconds()
-	if left <= 0 || b.e.replaced.Load() {
+	left := time.Until(b.entry.expires).Milliseconds()
+	if left <= 0 || b.entry.replaced.Load() {
 		return nil
 	}
 	m := bytes.Clone(b.wire)
-	binary.BigEndian.PutUint32(m[ttlAt:], uint32(left))
+	binary.BigEndian.PutUint32(m[ttlOffset:], uint32(left))
 	return m
 }
 
 // spread queues a record. The caller locks, so that an older one cannot come to
 // stand in a newer one's place.
-func (c *Cluster) spread(e *entry) {
-	if e.size() > longestRecord { // it would never be sent, and stay in the queue for ever
-		c.reject(oversize)
+func (c *Cluster) enqueue(e *tableEntry) {
+	if e.size() > maxRecordInPacket { // it would never be sent, and stay in the queue for ever
+		c.reject(rejectOversize)
 		return
 	}
-	c.voice.queue(e)
+	c.broadcaster.queue(e)
 }
 
 // A delegate is memberlist's way to the records.
@@ -170,12 +170,12 @@ var _ memberlist.Delegate = delegate{}
 func (d delegate) NodeMeta(int) []byte { return d.c.self.meta }
 
 // NotifyMsg implements memberlist.Delegate.
-func (d delegate) NotifyMsg(b []byte) { d.c.hear(b, true) }
+func (d delegate) NotifyMsg(b []byte) { d.c.receive(b, true) }
 
 // GetBroadcasts implements memberlist.Delegate.
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
-	return d.c.voice.broadcasts(overhead, limit)
+	return d.c.broadcaster.broadcasts(overhead, limit)
 }
 
 // LocalState implements memberlist.Delegate: a version, and then all that is live,
@@ -204,16 +204,16 @@ func (d delegate) MergeRemoteState(b []byte, _ bool) {
 	relay := len(d.c.table.nodes) > 1
 	d.c.mu.Unlock()
 	if len(b) == 0 || b[0] != recordVersion {
-		d.c.reject(version)
+		d.c.reject(rejectVersion)
 		return
 	}
 	for b = b[1:]; len(b) > 0; {
 		if len(b) < 2 || len(b)-2 < int(binary.BigEndian.Uint16(b)) {
-			d.c.reject(malformed)
+			d.c.reject(rejectMalformed)
 			return
 		}
 		n := int(binary.BigEndian.Uint16(b))
-		d.c.hear(b[2:2+n], relay)
+		d.c.receive(b[2:2+n], relay)
 		b = b[2+n:]
 	}
 }

@@ -19,23 +19,23 @@ import (
 )
 
 // fast makes things happen soon. Nobody is found dead: a busy machine may be slow to answer.
-func fast() tuning {
-	t := usual
-	t.probe, t.gossip, t.pushPull = time.Hour, 20*time.Millisecond, 500*time.Millisecond
-	t.rejoin, t.tick, t.propagate = 300*time.Millisecond, 50*time.Millisecond, 10*time.Millisecond
+func fastTuning() tuning {
+	t := defaultTuning
+	t.probeInterval, t.gossipInterval, t.pushPullInterval = time.Hour, 20*time.Millisecond, 500*time.Millisecond
+	t.rejoinInterval, t.tickInterval, t.leaveDelay = 300*time.Millisecond, 50*time.Millisecond, 10*time.Millisecond
 	return t
 }
 
 // mortal is fast where nodes die, and are found dead soon; some that live may be, for a while.
-func mortal() tuning {
-	t := fast()
-	t.probe, t.probeTimeout = 250*time.Millisecond, 200*time.Millisecond
-	t.suspicion, t.dead = 3, time.Second
+func probingTuning() tuning {
+	t := fastTuning()
+	t.probeInterval, t.probeTimeout = 250*time.Millisecond, 200*time.Millisecond
+	t.suspicionMult, t.gossipToDeadTTL = 3, time.Second
 	return t
 }
 
 // A peer is a cluster's node in a test.
-type peer struct {
+type testNode struct {
 	*Cluster
 	t    testing.TB
 	stop context.CancelFunc
@@ -43,9 +43,9 @@ type peer struct {
 }
 
 // A setup is what is special about a peer.
-type setup struct {
+type nodeConfig struct {
 	name     string
-	join     []*peer
+	join     []*testNode
 	options  Options
 	identity Identity
 	tuning   tuning
@@ -53,7 +53,7 @@ type setup struct {
 	quiet    bool
 }
 
-func options(name string, join ...*peer) Options {
+func options(name string, join ...*testNode) Options {
 	o := Options{Listen: "127.0.0.1:0", Name: name, Label: "test"}
 	for _, j := range join {
 		o.Join = append(o.Join, j.transport.advertise.String())
@@ -62,7 +62,7 @@ func options(name string, join ...*peer) Options {
 }
 
 // make makes a peer that does not run yet.
-func (s setup) make(t testing.TB) *peer {
+func (s nodeConfig) build(t testing.TB) *testNode {
 	t.Helper()
 	o := options(s.name, s.join...)
 	if s.options.Listen != "" {
@@ -73,8 +73,8 @@ func (s setup) make(t testing.TB) *peer {
 	if s.identity.Role == "" {
 		s.identity = Identity{Role: Edge, Modes: []string{"splitter", "cache"}, Services: []Service{{Proto: "rtsp", Port: 8554}, {Proto: "http", Port: 8080}}}
 	}
-	if s.tuning.tick == 0 {
-		s.tuning = fast()
+	if s.tuning.tickInterval == 0 {
+		s.tuning = fastTuning()
 	}
 	if s.registry == nil {
 		s.registry = prometheus.NewRegistry()
@@ -87,11 +87,11 @@ func (s setup) make(t testing.TB) *peer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &peer{Cluster: c, t: t, done: make(chan struct{})}
+	return &testNode{Cluster: c, t: t, done: make(chan struct{})}
 }
 
 // run begins, and ends with the test.
-func (p *peer) run() *peer {
+func (p *testNode) run() *testNode {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stop = cancel
 	go func() {
@@ -100,43 +100,43 @@ func (p *peer) run() *peer {
 			p.t.Error(err)
 		}
 	}()
-	p.t.Cleanup(p.end)
+	p.t.Cleanup(p.leaveAndWait)
 	return p
 }
 
 // end leaves and waits.
-func (p *peer) end() {
+func (p *testNode) leaveAndWait() {
 	p.stop()
 	<-p.done
 }
 
 // kill ends all talk of a peer without a word, as kill -9 does.
-func (p *peer) kill() { p.transport.Shutdown() } //nolint:errcheck // returns none
+func (p *testNode) kill() { p.transport.Shutdown() } //nolint:errcheck // returns none
 
-func start(t testing.TB, name string, join ...*peer) *peer {
+func startNode(t testing.TB, name string, join ...*testNode) *testNode {
 	t.Helper()
-	return setup{name: name, join: join}.make(t).run()
+	return nodeConfig{name: name, join: join}.build(t).run()
 }
 
 // several starts peers that know the first one.
-func several(t testing.TB, n int) []*peer {
+func startNodes(t testing.TB, n int) []*testNode {
 	t.Helper()
-	return tuned(t, n, fast())
+	return startNodesWith(t, n, fastTuning())
 }
 
-func tuned(t testing.TB, n int, times tuning) (all []*peer) {
+func startNodesWith(t testing.TB, n int, times tuning) (all []*testNode) {
 	t.Helper()
 	for i := range n {
-		all = append(all, setup{name: fmt.Sprintf("edge%d", i+1), join: all[:min(i, 1)], tuning: times}.make(t).run())
+		all = append(all, nodeConfig{name: fmt.Sprintf("edge%d", i+1), join: all[:min(i, 1)], tuning: times}.build(t).run())
 	}
-	meet(t, all...)
+	waitForMembership(t, all...)
 	return all
 }
 
 // alive are the names of the nodes that a peer takes for alive, itself included.
-func (p *peer) alive() (names []string) { return p.in(Alive) }
+func (p *testNode) alive() (names []string) { return p.namesInState(Alive) }
 
-func (p *peer) in(s State) (names []string) {
+func (p *testNode) namesInState(s State) (names []string) {
 	for _, n := range p.Nodes() {
 		if n.State == s {
 			names = append(names, n.Name)
@@ -146,7 +146,7 @@ func (p *peer) in(s State) (names []string) {
 }
 
 // node is how a peer sees another one.
-func (p *peer) node(name string) Node {
+func (p *testNode) node(name string) Node {
 	all := p.Nodes()
 	if i := slices.IndexFunc(all, func(n Node) bool { return n.Name == name }); i >= 0 {
 		return all[i]
@@ -155,7 +155,7 @@ func (p *peer) node(name string) Node {
 }
 
 // meet waits until all see exactly all.
-func meet(t testing.TB, all ...*peer) {
+func waitForMembership(t testing.TB, all ...*testNode) {
 	t.Helper()
 	var want []string
 	for _, p := range all {
@@ -168,7 +168,7 @@ func meet(t testing.TB, all ...*peer) {
 }
 
 // told is what a peer has heard under a topic, as "a=x b=y".
-func (p *peer) told(topic string) string {
+func (p *testNode) messages(topic string) string {
 	got := map[string][]byte{}
 	maps.Insert(got, p.Told(topic))
 	var s []string
@@ -178,9 +178,9 @@ func (p *peer) told(topic string) string {
 	return strings.Join(s, " ")
 }
 
-func hears(t testing.TB, p *peer, topic, want string) {
+func waitForMessages(t testing.TB, p *testNode, topic, want string) {
 	t.Helper()
-	proxytest.WaitFor(t, fmt.Sprintf("%s hears %q", p.self.Name, want), func() bool { return p.told(topic) == want })
+	proxytest.WaitFor(t, fmt.Sprintf("%s hears %q", p.self.Name, want), func() bool { return p.messages(topic) == want })
 }
 
 // keyFile writes keys, each of 32 times the same byte.

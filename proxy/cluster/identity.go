@@ -98,13 +98,13 @@ func (n *Node) Addr(proto string) (addr string, ok bool) {
 
 // boot is the name of this start of the node. Memberlist remembers names with
 // addresses, and does not take one back from another address for a while.
-func (i *Identity) boot() string { return fmt.Sprintf("%s-%x", i.Name, i.Epoch) }
+func (i *Identity) instanceName() string { return fmt.Sprintf("%s-%x", i.Name, i.Epoch) }
 
 // validate finds what must not be gossiped.
 func (i *Identity) validate() error {
 	bad := func(what string, value any) error { return fmt.Errorf("identity: %s %v", what, value) }
 	switch {
-	case !validName(i.Name):
+	case !isValidName(i.Name):
 		return bad("name", strconv.Quote(i.Name))
 	case i.Weight < 0 || i.Weight > 1<<16-1:
 		return bad("weight", i.Weight)
@@ -112,40 +112,40 @@ func (i *Identity) validate() error {
 		return bad("capacity", i.Capacity)
 	}
 	for _, m := range i.Modes {
-		if !validMode(m) {
+		if !isValidMode(m) {
 			return bad("mode", strconv.Quote(m))
 		}
 	}
 	for _, s := range i.Services {
-		if protoByte(s.Proto) == 0 || s.Port == 0 || !validHost(s.Host) {
+		if protoByte(s.Proto) == 0 || s.Port == 0 || !isValidHost(s.Host) {
 			return bad("service", s)
 		}
 	}
 	for _, p := range i.Paths {
-		if !validPath(p) {
+		if !isValidPath(p) {
 			return bad("path", strconv.Quote(p))
 		}
 	}
 	return nil
 }
 
-func validName(s string) bool {
-	return s != "" && len(s) <= maxName && !strings.ContainsFunc(s, func(r rune) bool { return !word(r) })
+func isValidName(s string) bool {
+	return s != "" && len(s) <= maxName && !strings.ContainsFunc(s, func(r rune) bool { return !isNameChar(r) })
 }
 
-func validMode(s string) bool { return validName(s) && len(s) <= 16 }
+func isValidMode(s string) bool { return isValidName(s) && len(s) <= 16 }
 
-func validHost(s string) bool {
-	return len(s) <= 100 && !strings.ContainsFunc(s, func(r rune) bool { return !word(r) && r != ':' })
+func isValidHost(s string) bool {
+	return len(s) <= 100 && !strings.ContainsFunc(s, func(r rune) bool { return !isNameChar(r) && r != ':' })
 }
 
-func validPath(s string) bool { return strings.HasPrefix(s, "/") && len(s) <= 200 && printable(s) }
+func isValidPath(s string) bool { return strings.HasPrefix(s, "/") && len(s) <= 200 && isPrintable(s) }
 
-func word(r rune) bool {
+func isNameChar(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == '_'
 }
 
 // printable reports whether s is of visible ASCII only.
-func printable(s string) bool {
+func isPrintable(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }

@@ -93,7 +93,7 @@ func decodeIdentity(b []byte) (i Identity, err error) {
 		if tag <= tagPath {
 			seen |= 1 << tag
 		}
-		if !i.set(tag, value) {
+		if !i.setField(tag, value) {
 			return i, errIdentity
 		}
 	}
@@ -105,7 +105,7 @@ func decodeIdentity(b []byte) (i Identity, err error) {
 }
 
 // set takes one field.
-func (i *Identity) set(tag byte, v []byte) bool {
+func (i *Identity) setField(tag byte, v []byte) bool {
 	switch {
 	case tag == tagRole && len(v) == 1:
 		if v[0] > 0 && int(v[0]) < len(roles) {

@@ -87,7 +87,7 @@ func keyID(k []byte) (id [4]byte) {
 // Memberlist's RemoveKey writes to memory that its readers are reading, unless the
 // key is the last one. So keys that go are moved to the end first, where the usual
 // change of keys leaves them anyhow.
-func install(ring *memberlist.Keyring, keys [][]byte) error {
+func installKeys(ring *memberlist.Keyring, keys [][]byte) error {
 	for _, k := range keys {
 		if err := ring.AddKey(k); err != nil {
 			return err
@@ -96,17 +96,17 @@ func install(ring *memberlist.Keyring, keys [][]byte) error {
 	if err := ring.UseKey(keys[0]); err != nil {
 		return err
 	}
-	goes := func(k []byte) bool {
+	isRemoved := func(k []byte) bool {
 		return !slices.ContainsFunc(keys, func(x []byte) bool { return bytes.Equal(x, k) })
 	}
 	for {
 		now := ring.GetKeys()
-		i := slices.IndexFunc(now, goes)
+		i := slices.IndexFunc(now, isRemoved)
 		if i < 0 {
 			return nil
 		}
 		last := now[len(now)-1]
-		if goes(last) {
+		if isRemoved(last) {
 			if err := ring.RemoveKey(last); err != nil {
 				return err
 			}

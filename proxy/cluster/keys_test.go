@@ -58,7 +58,7 @@ func TestParseKeys(t *testing.T) {
 
 // Whatever the ring had, in the end it has the keys of the file, and the first one
 // encrypts; keys that stay are there all the time.
-func TestInstall(t *testing.T) {
+func TestInstallKeys(t *testing.T) {
 	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 16) }
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 500 {
@@ -73,7 +73,7 @@ func TestInstall(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := install(ring, is); err != nil {
+		if err := installKeys(ring, is); err != nil {
 			t.Fatalf("install(%v) on %v: %v", is, was, err)
 		}
 		got := ring.GetKeys()
@@ -89,7 +89,7 @@ func TestInstall(t *testing.T) {
 }
 
 // Packets are decrypted while keys change; the race detector looks on.
-func TestInstallWhileInUse(t *testing.T) {
+func TestInstallKeysWhileInUse(t *testing.T) {
 	a, b, c := bytes.Repeat([]byte{1}, 16), bytes.Repeat([]byte{2}, 16), bytes.Repeat([]byte{3}, 16)
 	ring, err := memberlist.NewKeyring([][]byte{a, b, c}, a)
 	if err != nil {
@@ -113,7 +113,7 @@ func TestInstallWhileInUse(t *testing.T) {
 	}()
 	for range 200 {
 		for _, keys := range [][][]byte{{a, c}, {a, b, c}, {b, c}, {c}, {a, b, c}} {
-			if err := install(ring, keys); err != nil {
+			if err := installKeys(ring, keys); err != nil {
 				t.Error(err)
 			}
 		}
@@ -133,28 +133,28 @@ func TestWrongKeyStaysOut(t *testing.T) {
 			}
 			return Options{KeyFile: keyFile(t, k...)}
 		}
-		a := setup{name: "a", options: keys(in)}.make(t).run()
-		b := setup{name: "b", join: []*peer{a}, options: keys(in)}.make(t).run()
-		meet(t, a, b)
+		a := nodeConfig{name: "a", options: keys(in)}.build(t).run()
+		b := nodeConfig{name: "b", join: []*testNode{a}, options: keys(in)}.build(t).run()
+		waitForMembership(t, a, b)
 		a.Tell("t", []byte("secret"), time.Minute)
-		hears(t, b, "t", "a=secret")
-		alien := setup{name: "alien", join: []*peer{a, b}, options: keys(out)}.make(t).run()
-		alien.Tell("t", []byte("forged"), time.Minute)
+		waitForMessages(t, b, "t", "a=secret")
+		outsider := nodeConfig{name: "alien", join: []*testNode{a, b}, options: keys(out)}.build(t).run()
+		outsider.Tell("t", []byte("forged"), time.Minute)
 		proxytest.WaitFor(t, "the alien has tried", func() bool {
-			return a.transport.traffic.tcpIn.Load() > 0 && alien.transport.traffic.tcpOut.Load() > 1000
+			return a.transport.traffic.tcpIn.Load() > 0 && outsider.transport.traffic.tcpOut.Load() > 1000
 		})
 		a.Tell("t", []byte("more"), time.Minute)
-		hears(t, b, "t", "a=more")
-		for _, p := range []*peer{a, b} {
+		waitForMessages(t, b, "t", "a=more")
+		for _, p := range []*testNode{a, b} {
 			if got := p.alive(); !slices.Equal(got, []string{"a", "b"}) {
 				t.Errorf("%s: %s sees %v", name, p.self.Name, got)
 			}
 		}
-		if got := alien.alive(); !slices.Equal(got, []string{"alien"}) || alien.told("t") != "" {
-			t.Errorf("%s: the alien sees %v and heard %q", name, got, alien.told("t"))
+		if got := outsider.alive(); !slices.Equal(got, []string{"alien"}) || outsider.messages("t") != "" {
+			t.Errorf("%s: the alien sees %v and heard %q", name, got, outsider.messages("t"))
 		}
-		for _, p := range []*peer{alien, b, a} {
-			p.end()
+		for _, p := range []*testNode{outsider, b, a} {
+			p.leaveAndWait()
 		}
 	}
 	f("another key", []byte{'k'}, []byte{'x'})
@@ -164,15 +164,15 @@ func TestWrongKeyStaysOut(t *testing.T) {
 
 // Keys are changed in three steps, each node by itself: at any time all hear all,
 // nobody is taken for dead, and in the end the old key is worth nothing.
-func TestRotation(t *testing.T) {
+func TestKeyRotation(t *testing.T) {
 	t.Parallel()
-	var all []*peer
+	var all []*testNode
 	var files []string
 	for i, name := range []string{"a", "b", "c"} {
 		files = append(files, keyFile(t, 'o'))
-		all = append(all, setup{name: name, join: all[:min(i, 1)], options: Options{KeyFile: files[i]}}.make(t).run())
+		all = append(all, nodeConfig{name: name, join: all[:min(i, 1)], options: Options{KeyFile: files[i]}}.build(t).run())
 	}
-	meet(t, all...)
+	waitForMembership(t, all...)
 	since := all[0].node("c").Since
 	n := 0
 	for _, step := range []string{"on", "no", "n"} {
@@ -181,13 +181,13 @@ func TestRotation(t *testing.T) {
 			if err := p.Reload(); err != nil {
 				t.Fatal(err)
 			}
-			for j, teller := range all { // in the middle of a step too
+			for j, publisher := range all { // in the middle of a step too
 				n++
 				body := fmt.Sprint(n)
-				teller.Tell("t"+teller.self.Name, []byte(body), time.Minute)
+				publisher.Tell("t"+publisher.self.Name, []byte(body), time.Minute)
 				for k, p := range all {
 					if k != j {
-						hears(t, p, "t"+teller.self.Name, teller.self.Name+"="+body)
+						waitForMessages(t, p, "t"+publisher.self.Name, publisher.self.Name+"="+body)
 					}
 				}
 			}
@@ -196,9 +196,9 @@ func TestRotation(t *testing.T) {
 	if now := all[0].node("c").Since; !now.Equal(since) {
 		t.Error("a node was taken for dead meanwhile")
 	}
-	old := setup{name: "old", join: all, options: Options{KeyFile: keyFile(t, 'o')}}.make(t).run()
-	young := setup{name: "young", join: all, options: Options{KeyFile: keyFile(t, 'n')}}.make(t).run()
-	meet(t, append(all, young)...)
+	old := nodeConfig{name: "old", join: all, options: Options{KeyFile: keyFile(t, 'o')}}.build(t).run()
+	young := nodeConfig{name: "young", join: all, options: Options{KeyFile: keyFile(t, 'n')}}.build(t).run()
+	waitForMembership(t, append(all, young)...)
 	if got := old.alive(); !slices.Equal(got, []string{"old"}) {
 		t.Errorf("who has the old key only sees %v", got)
 	}
@@ -209,10 +209,10 @@ func TestRotation(t *testing.T) {
 func TestKeysAreWatched(t *testing.T) {
 	t.Parallel()
 	file := keyFile(t, 'o')
-	a := setup{name: "a", options: Options{KeyFile: file}}.make(t).run()
-	b := setup{name: "b", join: []*peer{a}, options: Options{KeyFile: keyFile(t, 'o')}}.make(t).run()
-	meet(t, a, b)
-	shown := func(p *peer, node string) []string {
+	a := nodeConfig{name: "a", options: Options{KeyFile: file}}.build(t).run()
+	b := nodeConfig{name: "b", join: []*testNode{a}, options: Options{KeyFile: keyFile(t, 'o')}}.build(t).run()
+	waitForMembership(t, a, b)
+	shown := func(p *testNode, node string) []string {
 		for _, n := range p.Status().(status).Nodes {
 			if n.Name == node {
 				return n.Keys
@@ -228,7 +228,7 @@ func TestKeysAreWatched(t *testing.T) {
 	if err := a.Reload(); err == nil {
 		t.Error("a file without keys was taken")
 	}
-	if got := len(a.secrets.ring.GetKeys()); got != 2 {
+	if got := len(a.keyring.ring.GetKeys()); got != 2 {
 		t.Errorf("%d keys after a bad file, want 2", got)
 	}
 	if err := os.Remove(file); err != nil {
@@ -238,11 +238,11 @@ func TestKeysAreWatched(t *testing.T) {
 		t.Errorf("without a file: %v", err)
 	}
 	a.Tell("t", []byte("x"), time.Minute)
-	hears(t, b, "t", "a=x")
+	waitForMessages(t, b, "t", "a=x")
 }
 
 // The file of keys is read alike however it was saved.
-func TestKeysAsSaved(t *testing.T) {
+func TestKeysInAnyTextEncoding(t *testing.T) {
 	for as, text := range proxytest.TextEncodings("# keys\n" + strings.Repeat("0a", 32) + "\n" + strings.Repeat("0b", 16) + "\n") {
 		keys, err := parseKeys(text)
 		if err != nil || len(keys) != 2 || len(keys[0]) != 32 || len(keys[1]) != 16 {

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-func TestMemberLog(t *testing.T) {
+func TestMemberlistLogger(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
-	l := newMemberLog(zap.New(core))
+	l := newMemberlistLogger(zap.New(core))
 	f := func(line string, level zapcore.Level, want string) {
 		t.Helper()
 		l.Printf("%s", line)
@@ -28,7 +28,7 @@ func TestMemberLog(t *testing.T) {
 	f("[ERR] memberlist: Too many pending push/pull requests", zap.WarnLevel, "Too many pending push/pull requests")
 	f("Err: something", zap.WarnLevel, "Err: something")
 	f("[odd", zap.WarnLevel, "[odd")
-	f("[ERR] memberlist: "+strings.Repeat("x", 1000), zap.WarnLevel, strings.Repeat("x", longestLine))
+	f("[ERR] memberlist: "+strings.Repeat("x", 1000), zap.WarnLevel, strings.Repeat("x", maxLogLine))
 
 	// Whoever makes memberlist complain per packet fills no disk.
 	for range 1000 {
@@ -40,10 +40,10 @@ func TestMemberLog(t *testing.T) {
 }
 
 // A node with another key speaks without end. It is told of once a minute, and by its cause.
-func TestOtherKeysAreNamed(t *testing.T) {
+func TestKeyMismatchIsLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
-		l := newMemberLog(zap.New(core))
+		l := newMemberlistLogger(zap.New(core))
 		for range 70 {
 			l.Print("[ERR] memberlist: Decrypt packet failed: No installed keys could decrypt the message from=10.0.0.2:7946")
 			l.Print("[DEBUG] memberlist: Failed to join 10.0.0.1:7946: remote state is encrypted and encryption is not configured")

@@ -17,16 +17,16 @@ import (
 
 const (
 	// markAge is for how long a mark is good, and how far clocks may be apart.
-	markAge = 30 * time.Second
+	peerTokenTTL = 30 * time.Second
 	// maxMark bounds a mark in bytes.
-	maxMark = maxName + 100
+	maxPeerToken = maxName + 100
 )
 
 // Mark returns what Weir-Peer is to say in a request for a path, which is canonical;
 // "" in a cluster without keys, where nobody can tell an edge from a viewer.
-func (c *Cluster) PeerToken(path string) string { return c.mark(path, time.Now()) }
+func (c *Cluster) PeerToken(path string) string { return c.peerTokenAt(path, time.Now()) }
 
-func (c *Cluster) mark(path string, now time.Time) string {
+func (c *Cluster) peerTokenAt(path string, now time.Time) string {
 	keys := c.keys()
 	if len(keys) == 0 {
 		return ""
@@ -38,25 +38,27 @@ func (c *Cluster) mark(path string, now time.Time) string {
 func (c *Cluster) keys() [][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.secrets.keys // replaced, never changed
+	return c.keyring.keys // replaced, never changed
 }
 
 // Verify reports whether a request for a path comes from an edge of this cluster.
-func (c *Cluster) VerifyPeerToken(mark, path string) bool { return c.verify(mark, path, time.Now()) }
+func (c *Cluster) VerifyPeerToken(token, path string) bool {
+	return c.verifyPeerTokenAt(token, path, time.Now())
+}
 
-func (c *Cluster) verify(mark, path string, now time.Time) bool {
-	if len(mark) > maxMark {
+func (c *Cluster) verifyPeerTokenAt(token, path string, now time.Time) bool {
+	if len(token) > maxPeerToken {
 		return false
 	}
-	i := strings.LastIndexByte(mark, ',')
+	i := strings.LastIndexByte(token, ',')
 	if i < 0 {
 		return false
 	}
-	text := mark[:i]
-	sum, err := hex.DecodeString(mark[i+1:])
+	text := token[:i]
+	sum, err := hex.DecodeString(token[i+1:])
 	_, stamp, ok := strings.Cut(text, ",")
 	at, err2 := strconv.ParseInt(stamp, 10, 64)
-	if age := now.Sub(time.Unix(at, 0)); !ok || err != nil || err2 != nil || age > markAge || age < -markAge {
+	if age := now.Sub(time.Unix(at, 0)); !ok || err != nil || err2 != nil || age > peerTokenTTL || age < -peerTokenTTL {
 		return false
 	}
 	return slices.ContainsFunc(c.keys(), func(key []byte) bool { return hmac.Equal(sum, sign(key, text, path)) })

@@ -9,24 +9,24 @@ import (
 )
 
 // keyed is a peer with keys, the first of which signs.
-func keyed(t *testing.T, name string, keys ...string) *peer {
+func nodeWithKeys(t *testing.T, name string, keys ...string) *testNode {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(file, []byte(strings.Join(keys, "\n")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := setup{name: name, options: Options{KeyFile: file}}.make(t)
+	p := nodeConfig{name: name, options: Options{KeyFile: file}}.build(t)
 	t.Cleanup(func() { p.kill() })
 	return p
 }
 
-func TestMark(t *testing.T) {
+func TestPeerToken(t *testing.T) {
 	const old, fresh, strange = "00112233445566778899aabbccddeeff", "ffeeddccbbaa99887766554433221100", "0123456789abcdef0123456789abcdef"
-	a, b, rotated, stranger := keyed(t, "a", old), keyed(t, "b", old), keyed(t, "c", fresh, old), keyed(t, "d", strange)
+	a, b, rotated, outsider := nodeWithKeys(t, "a", old), nodeWithKeys(t, "b", old), nodeWithKeys(t, "c", fresh, old), nodeWithKeys(t, "d", strange)
 	now := time.Now()
-	f := func(from *peer, path string, at time.Time, want bool) {
+	f := func(from *testNode, path string, at time.Time, want bool) {
 		t.Helper()
-		if got := b.verify(from.mark("/cam", at), path, now); got != want {
+		if got := b.verifyPeerTokenAt(from.peerTokenAt("/cam", at), path, now); got != want {
 			t.Errorf("mark of %s for /cam, made %v ago, shown for %s: verified %v, want %v", from.self.Name, now.Sub(at), path, got, want)
 		}
 	}
@@ -35,26 +35,26 @@ func TestMark(t *testing.T) {
 	f(a, "/cam", now.Add(-40*time.Second), false)
 	f(a, "/cam", now.Add(40*time.Second), false)
 	f(a, "/cam2", now, false)
-	f(stranger, "/cam", now, false)
+	f(outsider, "/cam", now, false)
 	f(rotated, "/cam", now, false) // signs with a key that b has not got yet
-	if !rotated.verify(a.mark("/cam", now), "/cam", now) {
+	if !rotated.verifyPeerTokenAt(a.peerTokenAt("/cam", now), "/cam", now) {
 		t.Error("the key that goes does not verify any more")
 	}
 }
 
-func TestMarkIsForged(t *testing.T) {
-	b := keyed(t, "b", "00112233445566778899aabbccddeeff")
+func TestForgedPeerToken(t *testing.T) {
+	b := nodeWithKeys(t, "b", "00112233445566778899aabbccddeeff")
 	good := b.PeerToken("/cam")
-	for _, mark := range []string{"", ",", ",,", "a", good[:len(good)-2], good + "00", "x" + good, strings.Replace(good, "b,", "c,", 1),
+	for _, token := range []string{"", ",", ",,", "a", good[:len(good)-2], good + "00", "x" + good, strings.Replace(good, "b,", "c,", 1),
 		strings.ToUpper(good[:1]) + good[1:], strings.Repeat("a", 1000) + good, "b,99999999999999999999," + good[len(good)-64:]} {
-		if b.VerifyPeerToken(mark, "/cam") {
-			t.Errorf("verified %q", mark)
+		if b.VerifyPeerToken(token, "/cam") {
+			t.Errorf("verified %q", token)
 		}
 	}
 }
 
-func TestMarkWithoutKeys(t *testing.T) {
-	a := setup{name: "a"}.make(t)
+func TestNoPeerTokenWithoutKeys(t *testing.T) {
+	a := nodeConfig{name: "a"}.build(t)
 	t.Cleanup(func() { a.kill() })
 	if m := a.PeerToken("/cam"); m != "" || a.VerifyPeerToken("a,1,00", "/cam") {
 		t.Errorf("without keys there is a mark, %q, or anybody is believed", m)

@@ -15,9 +15,9 @@ import (
 const (
 	// rememberDead is how long a node is looked for that went without a word: it may
 	// be on the other side of a broken network.
-	rememberDead = 24 * time.Hour
+	deadNodeTTL = 24 * time.Hour
 	// rememberLeft is how long one is shown that said goodbye.
-	rememberLeft = time.Minute
+	leftNodeTTL = time.Minute
 	// maxLeft is how many that have left are remembered, the last ones.
 	maxLeft = 256
 )
@@ -26,28 +26,28 @@ const (
 // nodes are live memory; what is here are copies.
 type member struct {
 	Identity
-	gossip netip.AddrPort
-	meta   string
-	left   bool
-	bye    bool // it had said so
-	since  time.Time
-	tries  int  // to reach it since it left
-	met    bool // see anybody
+	gossip         netip.AddrPort
+	meta           string
+	left           bool
+	graceful       bool // it had said so
+	since          time.Time
+	rejoinAttempts int  // to reach it since it left
+	synced         bool // see anybody
 
 	// Of a namesake of this node only:
-	answers int  // in a row
-	said    said // how it is
-	told    bool // operators know of it
+	pingsAnswered  int       // in a row
+	state          nodeState // how it is
+	conflictLogged bool      // operators know of it
 }
 
 // members are the starts of all other nodes. The caller locks, but for alive.
-type members struct {
+type memberTable struct {
 	all   map[string]*member // by memberlist's names
 	alive atomic.Int64       // nodes, this one included; for the queues, which must not take the lock
 }
 
 // count brings alive up to date.
-func (m *members) count() {
+func (m *memberTable) recount() {
 	n := int64(1)
 	for _, one := range m.all {
 		if !one.left {
@@ -58,80 +58,80 @@ func (m *members) count() {
 }
 
 // of are the starts of a node that are there, in no order.
-func (m *members) of(id ID) (there []*member) {
+func (m *memberTable) instancesOf(id ID) (present []*member) {
 	for _, one := range m.all {
 		if one.ID == id && !one.left {
-			there = append(there, one)
+			present = append(present, one)
 		}
 	}
-	return there
+	return present
 }
 
 // events are memberlist's callbacks. It holds its locks meanwhile, so nothing in
 // here may call it.
-type events struct{ c *Cluster }
+type eventDelegate struct{ c *Cluster }
 
 var (
-	_ memberlist.EventDelegate    = events{}
-	_ memberlist.AliveDelegate    = events{}
-	_ memberlist.ConflictDelegate = events{}
+	_ memberlist.EventDelegate    = eventDelegate{}
+	_ memberlist.AliveDelegate    = eventDelegate{}
+	_ memberlist.ConflictDelegate = eventDelegate{}
 )
 
-var errUnfit = errors.New("does not say who it is, or there are too many")
+var errInvalidNode = errors.New("does not say who it is, or there are too many")
 
 // NotifyAlive implements memberlist.AliveDelegate: it keeps out who is no node of
 // this kind, before memberlist remembers anything of it.
-func (e events) NotifyAlive(n *memberlist.Node) (err error) {
+func (e eventDelegate) NotifyAlive(n *memberlist.Node) (err error) {
 	defer proxy.Recover(e.c.log, proxy.ScopeCluster, func(cause error) { err = cause })
-	if n.Name == e.c.self.start {
+	if n.Name == e.c.self.instance {
 		return nil
 	}
 	e.c.mu.Lock()
 	defer e.c.mu.Unlock()
 	old := e.c.members.all[n.Name]
-	if old != nil && old.meta == string(n.Meta) && old.gossip == addrOf(n) && speaks(n) {
+	if old != nil && old.meta == string(n.Meta) && old.gossip == addrOf(n) && isCompatible(n) {
 		return nil
 	}
 	i, err := decodeIdentity(n.Meta)
-	if err != nil || n.Name != i.boot() || !reachable(addrOf(n).Addr()) || n.Port == 0 || !speaks(n) ||
+	if err != nil || n.Name != i.instanceName() || !isReachable(addrOf(n).Addr()) || n.Port == 0 || !isCompatible(n) ||
 		old == nil && e.c.members.alive.Load() > maxNodes {
-		e.c.reject(unfit)
-		return errUnfit
+		e.c.reject(rejectInvalidNode)
+		return errInvalidNode
 	}
 	return nil
 }
 
 // speaks reports whether a node's versions are such that both can talk. Memberlist
 // ends each exchange of everybody's once it knows of one with impossible ones.
-func speaks(n *memberlist.Node) bool {
+func isCompatible(n *memberlist.Node) bool {
 	const ours = memberlist.ProtocolVersion2Compatible
 	return n.PMin <= ours && n.PMax >= ours && n.PCur >= n.PMin && n.PCur <= n.PMax &&
 		n.DMin <= delegateVersion && n.DMax >= delegateVersion && n.DCur >= n.DMin && n.DCur <= n.DMax
 }
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (e events) NotifyJoin(n *memberlist.Node) { e.c.joins(n) }
+func (e eventDelegate) NotifyJoin(n *memberlist.Node) { e.c.onJoin(n) }
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (e events) NotifyUpdate(n *memberlist.Node) { e.c.joins(n) }
+func (e eventDelegate) NotifyUpdate(n *memberlist.Node) { e.c.onJoin(n) }
 
 // NotifyLeave implements memberlist.EventDelegate. It does not say whether the node
 // died or left.
-func (e events) NotifyLeave(n *memberlist.Node) { e.c.leaves(n.Name, time.Now()) }
+func (e eventDelegate) NotifyLeave(n *memberlist.Node) { e.c.onLeave(n.Name, time.Now()) }
 
-func (c *Cluster) joins(n *memberlist.Node) {
+func (c *Cluster) onJoin(n *memberlist.Node) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	i, err := decodeIdentity(n.Meta)
-	if n.Name == c.self.start || err != nil {
+	if n.Name == c.self.instance || err != nil {
 		return
 	}
-	if c.enter(n, i, time.Now()) {
+	if c.addMember(n, i, time.Now()) {
 		c.log.Info("node joined", zap.String("node", i.Name), zap.String("role", string(i.Role)), zap.Stringer("address", addrOf(n)))
 	}
 }
 
 // enter takes in a member, and reports whether it was not there.
-func (c *Cluster) enter(n *memberlist.Node, i Identity, now time.Time) (fresh bool) {
+func (c *Cluster) addMember(n *memberlist.Node, i Identity, now time.Time) (fresh bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.members.all[n.Name]
@@ -145,22 +145,22 @@ func (c *Cluster) enter(n *memberlist.Node, i Identity, now time.Time) (fresh bo
 			delete(c.members.all, name)
 		}
 	}
-	c.members.count()
-	c.views.outdate()
+	c.members.recount()
+	c.views.invalidate()
 	return fresh
 }
 
 // leaves marks a member as left.
-func (c *Cluster) leaves(name string, now time.Time) {
+func (c *Cluster) onLeave(name string, now time.Time) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
-	if m, again := c.exit(name, now); m.left {
-		c.log.Info("node left", zap.String("node", m.Name), zap.Stringer("address", m.gossip), zap.Bool("said_so", m.bye), zap.Bool("is_back", again))
+	if m, again := c.markLeft(name, now); m.left {
+		c.log.Info("node left", zap.String("node", m.Name), zap.Stringer("address", m.gossip), zap.Bool("said_so", m.graceful), zap.Bool("is_back", again))
 	}
 }
 
 // exit returns the member that left. It is kept, to be looked for, unless the same
 // node is there again.
-func (c *Cluster) exit(name string, now time.Time) (was member, again bool) {
+func (c *Cluster) markLeft(name string, now time.Time) (was member, again bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.members.all[name]
@@ -168,30 +168,30 @@ func (c *Cluster) exit(name string, now time.Time) (was member, again bool) {
 		return member{}, false
 	}
 	m.left, m.since = true, now
-	m.bye = c.stateOf(m, now) == sayLeaving
-	if again = len(c.members.of(m.ID)) > 0; again {
+	m.graceful = c.stateOf(m, now) == stateLeaving
+	if again = len(c.members.instancesOf(m.ID)) > 0; again {
 		delete(c.members.all, name)
 	}
-	c.members.count()
-	c.forget(now)
-	c.views.outdate()
+	c.members.recount()
+	c.pruneMembers(now)
+	c.views.invalidate()
 	return *m, again
 }
 
 // forget drops members that left long ago, or too many of them. The caller locks.
-func (c *Cluster) forget(now time.Time) {
+func (c *Cluster) pruneMembers(now time.Time) {
 	left := 0
 	var first string
 	for name, m := range c.members.all {
-		if bye := m.left && (m.bye || c.stateOf(m, now) == sayLeaving); bye != m.bye { // its word may come after it has gone
-			m.bye = bye
-			c.views.outdate()
+		if graceful := m.left && (m.graceful || c.stateOf(m, now) == stateLeaving); graceful != m.graceful { // its word may come after it has gone
+			m.graceful = graceful
+			c.views.invalidate()
 		}
 		switch gone := now.Sub(m.since); {
 		case !m.left:
-		case gone > rememberDead || m.bye && gone > rememberLeft:
+		case gone > deadNodeTTL || m.graceful && gone > leftNodeTTL:
 			delete(c.members.all, name)
-			c.views.outdate()
+			c.views.invalidate()
 		default:
 			left++
 			if first == "" || m.since.Before(c.members.all[first].since) {

@@ -64,7 +64,7 @@ func (o *Options) Off() bool { return o.Listen == "" }
 // of keys.
 func (o *Options) Validate() error {
 	if o.Off() {
-		return o.idle()
+		return o.validateDisabled()
 	}
 	var errs []error
 	listen, bad := o.listen()
@@ -78,7 +78,7 @@ func (o *Options) Validate() error {
 		errs = append(errs, fmt.Errorf("-cluster.share %q: must be on or off", o.Share))
 	}
 	for _, j := range o.Join {
-		if _, _, err := seed(j); err != nil {
+		if _, _, err := parseSeed(j); err != nil {
 			errs = append(errs, fmt.Errorf("-cluster.join %s: %w", j, err))
 		}
 	}
@@ -92,7 +92,7 @@ func (o *Options) Validate() error {
 }
 
 // idle finds flags that do nothing without a cluster.
-func (o *Options) idle() error {
+func (o *Options) validateDisabled() error {
 	var errs []error
 	for _, f := range []struct {
 		flag string
@@ -109,7 +109,7 @@ func (o *Options) validateNames() (errs []error) {
 	if _, err := o.name(); err != nil {
 		errs = append(errs, err)
 	}
-	if len(o.Label) > maxLabel || !printable(o.Label) {
+	if len(o.Label) > maxLabel || !isPrintable(o.Label) {
 		errs = append(errs, fmt.Errorf("-cluster.label %q: must be at most %d printable characters without blanks", o.Label, maxLabel))
 	}
 	return errs
@@ -125,7 +125,7 @@ func (o *Options) name() (string, error) {
 		}
 		name = host
 	}
-	if !validName(name) {
+	if !isValidName(name) {
 		return "", fmt.Errorf("-cluster.name %q: must be 1 to %d letters, digits, dots, dashes and underscores", name, maxName)
 	}
 	return name, nil
@@ -133,8 +133,8 @@ func (o *Options) name() (string, error) {
 
 // listen is the address to bind.
 func (o *Options) listen() (netip.AddrPort, error) {
-	bad := func(why string) (netip.AddrPort, error) {
-		return netip.AddrPort{}, fmt.Errorf("-cluster.listen %s: %s", o.Listen, why)
+	bad := func(reason string) (netip.AddrPort, error) {
+		return netip.AddrPort{}, fmt.Errorf("-cluster.listen %s: %s", o.Listen, reason)
 	}
 	host, p, err := net.SplitHostPort(o.Listen)
 	if err != nil {
@@ -172,7 +172,7 @@ func (n *AddrList) Set(s string) error {
 func (n *AddrList) String() string { return strings.Join(*n, " ") }
 
 // seed takes host[:port] apart.
-func seed(s string) (host string, port uint16, err error) {
+func parseSeed(s string) (host string, port uint16, err error) {
 	if addr, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		return addr.String(), defaultPort, nil
 	}

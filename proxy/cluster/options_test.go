@@ -70,7 +70,7 @@ func TestOptions(t *testing.T) {
 }
 
 // It does not guess: with two addresses, somebody must say which.
-func TestOnlyAddress(t *testing.T) {
+func TestSoleAddr(t *testing.T) {
 	f := func(listen, want string, all ...string) {
 		t.Helper()
 		var addrs []net.Addr
@@ -82,7 +82,7 @@ func TestOnlyAddress(t *testing.T) {
 			ipnet.IP = ip
 			addrs = append(addrs, ipnet)
 		}
-		got, err := only(addrs, netip.MustParseAddr(listen))
+		got, err := soleAddr(addrs, netip.MustParseAddr(listen))
 		switch {
 		case want == "" && (err == nil || !strings.Contains(err.Error(), "-cluster.advertise")):
 			t.Errorf("only(%v) = %v, %v, want an error", all, got, err)
@@ -98,10 +98,10 @@ func TestOnlyAddress(t *testing.T) {
 	f("::", "", "127.0.0.1/8", "169.254.1.1/16")
 }
 
-func TestSeed(t *testing.T) {
+func TestParseSeed(t *testing.T) {
 	f := func(s, host string, port uint16) {
 		t.Helper()
-		h, p, err := seed(s)
+		h, p, err := parseSeed(s)
 		if h != host || p != port || err != nil {
 			t.Errorf("seed(%q) = %q, %d, %v, want %q, %d", s, h, p, err, host, port)
 		}

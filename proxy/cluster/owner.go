@@ -17,22 +17,22 @@ func (c *Cluster) Owner(key string) (peer string, self bool) {
 	if !ok {
 		mode = ""
 	}
-	n := owner(c.look().edges, mode, key, nobody)
+	n := selectOwner(c.currentView().edges, mode, key, skipNone)
 	if n == nil {
 		return c.self.Name, true
 	}
 	return n.Name, n.Self
 }
 
-func nobody(*Node) bool { return false }
+func skipNone(*Node) bool { return false }
 
 // doors are the protocols by which edges ask each other for what a mode owns.
-var doors = map[string]string{"splitter": "rtsp", "cache": "http"}
+var peerProtocols = map[string]string{"splitter": "rtsp", "cache": "http"}
 
 // shut reports whether a node has doors, but not the one that its peers would come by:
 // between edges there is no TLS.
-func (n *Node) shut(mode string) bool {
-	proto := doors[mode]
+func (n *Node) lacksPeerListener(mode string) bool {
+	proto := peerProtocols[mode]
 	if proto == "" || len(n.Services) == 0 {
 		return false
 	}
@@ -42,20 +42,20 @@ func (n *Node) shut(mode string) bool {
 
 // owner is the node with the highest number for the key, but for those to be passed
 // over.
-func owner(edges []Node, mode, key string, passOver func(*Node) bool) (best *Node) {
-	var most uint64
+func selectOwner(edges []Node, mode, key string, skip func(*Node) bool) (best *Node) {
+	var highest uint64
 	var d xxhash.Digest
 	for i := range edges {
 		n := &edges[i]
-		if !n.HasMode(mode) || n.shut(mode) || passOver(n) {
+		if !n.HasMode(mode) || n.lacksPeerListener(mode) || skip(n) {
 			continue
 		}
 		d.Reset()
 		d.Write(n.ID[:])   //nolint:errcheck // never fails
 		d.WriteString(key) //nolint:errcheck // never fails
 		sum := d.Sum64()
-		if best == nil || sum > most || sum == most && bytes.Compare(n.ID[:], best.ID[:]) > 0 {
-			best, most = n, sum
+		if best == nil || sum > highest || sum == highest && bytes.Compare(n.ID[:], best.ID[:]) > 0 {
+			best, highest = n, sum
 		}
 	}
 	return best

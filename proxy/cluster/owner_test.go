@@ -19,15 +19,15 @@ func edges(n int, modes ...string) (all []Node) {
 
 // Each edge owns about as many keys as any other, and the order in which they are
 // seen does not matter.
-func TestOwnerShares(t *testing.T) {
+func TestOwnersAreBalanced(t *testing.T) {
 	all := edges(5, "cache")
 	reversed := []Node{all[4], all[3], all[2], all[1], all[0]}
 	owned := map[string]int{}
 	const keys = 10000
 	for i := range keys {
 		key := fmt.Sprintf("cache:/vod/%d.ts", i)
-		n := owner(all, "cache", key, nobody)
-		if other := owner(reversed, "cache", key, nobody); other.Name != n.Name {
+		n := selectOwner(all, "cache", key, skipNone)
+		if other := selectOwner(reversed, "cache", key, skipNone); other.Name != n.Name {
 			t.Fatalf("%s is owned by %s or %s", key, n.Name, other.Name)
 		}
 		owned[n.Name]++
@@ -47,7 +47,7 @@ func TestOwnerMovesLittle(t *testing.T) {
 	const keys = 10000
 	for i := range keys {
 		key := fmt.Sprintf("cache:/vod/%d.ts", i)
-		before, after := owner(all, "cache", key, nobody).Name, owner(fewer, "cache", key, nobody).Name
+		before, after := selectOwner(all, "cache", key, skipNone).Name, selectOwner(fewer, "cache", key, skipNone).Name
 		if before != after {
 			moved++
 			if before != all[4].Name {
@@ -60,12 +60,12 @@ func TestOwnerMovesLittle(t *testing.T) {
 	}
 }
 
-func TestOwnerCarriesTheMode(t *testing.T) {
+func TestOwnerHasTheMode(t *testing.T) {
 	all := append(edges(1, "cache"), edges(3, "splitter")[2])
 	f := func(mode, key, want string) {
 		t.Helper()
 		got := "none"
-		if n := owner(all, mode, key, nobody); n != nil {
+		if n := selectOwner(all, mode, key, skipNone); n != nil {
 			got = n.Name
 		}
 		if got != want {
@@ -84,11 +84,11 @@ func TestOwnerCarriesTheMode(t *testing.T) {
 func TestOwnerAcrossNodes(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
-	all := tuned(t, 3, mortal())
-	agent := setup{name: "agent", join: all[:1], identity: Identity{Role: Origin, Modes: []string{"cache"}}}.make(t).run()
-	splitter := setup{name: "only-splitter", join: all[:1], identity: Identity{Role: Edge, Modes: []string{"splitter"}}}.make(t).run()
+	all := startNodesWith(t, 3, probingTuning())
+	agent := nodeConfig{name: "agent", join: all[:1], identity: Identity{Role: Origin, Modes: []string{"cache"}}}.build(t).run()
+	splitter := nodeConfig{name: "only-splitter", join: all[:1], identity: Identity{Role: Edge, Modes: []string{"splitter"}}}.build(t).run()
 	all = append(all, agent, splitter)
-	meet(t, all...)
+	waitForMembership(t, all...)
 	// agreed is the owner of each key once all say the same.
 	agreed := func() (owners map[string]bool) {
 		proxytest.WaitFor(t, "all agree", func() bool {
@@ -141,13 +141,13 @@ func TestOwnerAcrossNodes(t *testing.T) {
 func BenchmarkOwner(b *testing.B) {
 	for _, n := range []int{4, 20} {
 		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) {
-			p := setup{name: "me", quiet: true}.make(b)
+			p := nodeConfig{name: "me", quiet: true}.build(b)
 			defer p.transport.Shutdown() //nolint:errcheck // returns none
 			now := time.Now()
 			for i := range n - 1 {
 				name := fmt.Sprintf("edge%d", i)
 				id := Identity{Name: name, ID: newID(name), Epoch: 1, Role: Edge, Modes: []string{"splitter", "cache"}}
-				p.members.all[id.boot()] = &member{Identity: id, since: now}
+				p.members.all[id.instanceName()] = &member{Identity: id, since: now}
 			}
 			p.views.last.Store(nil)
 			b.ReportAllocs()

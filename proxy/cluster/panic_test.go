@@ -10,7 +10,7 @@ import (
 
 func TestPanicInWatcherSparesOthers(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)
-	a := setup{name: "a"}.make(t)
+	a := nodeConfig{name: "a"}.build(t)
 	a.log = panics.Log
 	sawDrain := make(chan struct{})
 	notify := sync.OnceFunc(func() { close(sawDrain) })
@@ -20,7 +20,7 @@ func TestPanicInWatcherSparesOthers(t *testing.T) {
 			notify()
 		}
 	})
-	b := start(t, "b", a.run())
+	b := startNode(t, "b", a.run())
 	panics.Expect("TestPanicInWatcherSparesOthers")
 	b.Drain()
 	<-sawDrain
@@ -29,19 +29,19 @@ func TestPanicInWatcherSparesOthers(t *testing.T) {
 // A handler that panics drops its message and releases the lock.
 func TestPanicInGossipHandlerIsRecovered(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)
-	p := still(t)
+	p := idleNode(t)
 	p.log = panics.Log
-	r := sample()
+	r := sampleRecord()
 	p.table.nodes, p.members.all = nil, nil // storing into them panics
 	delegate{p.Cluster}.NotifyMsg(r.append(nil))
 	panics.Expect("NotifyMsg")
-	p.joined(t, "x", 1)
+	p.injectJoin(t, "x", 1)
 	panics.Expect("NotifyJoin")
 
-	p.table, p.members.all = newTable(p.self.ID), map[string]*member{}
-	p.joined(t, "a", 1)
+	p.table, p.members.all = newRecordTable(p.self.ID), map[string]*member{}
+	p.injectJoin(t, "a", 1)
 	delegate{p.Cluster}.NotifyMsg(r.append(nil))
-	if got := p.told(r.topic); got != "a=/a.ts" {
+	if got := p.messages(r.topic); got != "a=/a.ts" {
 		t.Errorf("after the panics, received %q", got)
 	}
 }

@@ -21,12 +21,12 @@ type record struct {
 }
 
 const (
-	recordVersion = 1
-	recordHead    = 1 + 1 + 1 + 16 + 8 + 8 + 4
-	ttlAt         = recordHead - 4 // the offset of the ttl
+	recordVersion   = 1
+	recordHeaderLen = 1 + 1 + 1 + 16 + 8 + 8 + 4
+	ttlOffset       = recordHeaderLen - 4 // the offset of the ttl
 
-	kindTold  = 1 // proxy.Peers
-	kindState = 2 // how the node is; no topic
+	kindMessage = 1 // proxy.Peers
+	kindState   = 2 // how the node is; no topic
 
 	flagUrgent = 1
 
@@ -34,26 +34,26 @@ const (
 	maxBody   = 1000 // bytes, see proxy.Peers
 	maxTTL    = 10 * time.Minute
 	maxEpoch  = 1 << 48 // milliseconds: no clock is so wrong
-	maxRecord = recordHead + 1 + maxTopic + 2 + maxBody
+	maxRecord = recordHeaderLen + 1 + maxTopic + 2 + maxBody
 )
 
 // A reason is why a message was not taken.
-type reason string
+type rejectReason string
 
 const (
-	taken     reason = ""
-	known     reason = "known"     // heard before, as most of what is gossiped: not a fault
-	malformed reason = "malformed" // not a record
-	version   reason = "version"   // a record of another version of this program
-	oversize  reason = "oversize"
-	expired   reason = "expired"
-	full      reason = "full" // no room for more nodes, topics or bytes
-	forged    reason = "own"  // in this node's name, and not by it
-	unfit     reason = "node" // a node that does not say who it is, or an impossible one
+	accepted          rejectReason = ""
+	rejectDuplicate   rejectReason = "known"     // heard before, as most of what is gossiped: not a fault
+	rejectMalformed   rejectReason = "malformed" // not a record
+	rejectVersion     rejectReason = "version"   // a record of another version of this program
+	rejectOversize    rejectReason = "oversize"
+	rejectExpired     rejectReason = "expired"
+	rejectFull        rejectReason = "full" // no room for more nodes, topics or bytes
+	rejectOwnName     rejectReason = "own"  // in this node's name, and not by it
+	rejectInvalidNode rejectReason = "node" // a node that does not say who it is, or an impossible one
 )
 
 // reasons are those that are counted.
-var reasons = []reason{malformed, version, oversize, expired, full, forged, unfit}
+var countedReasons = []rejectReason{rejectMalformed, rejectVersion, rejectOversize, rejectExpired, rejectFull, rejectOwnName, rejectInvalidNode}
 
 // append writes the record behind b.
 func (r *record) append(b []byte) []byte {
@@ -72,49 +72,49 @@ func (r *record) append(b []byte) []byte {
 }
 
 // size is the record's length on the wire.
-func (r *record) size() int { return recordHead + 1 + len(r.topic) + 2 + len(r.body) }
+func (r *record) size() int { return recordHeaderLen + 1 + len(r.topic) + 2 + len(r.body) }
 
 // decodeRecord reads one record that is all of b. The body is a copy.
-func decodeRecord(b []byte) (r record, why reason) {
+func decodeRecord(b []byte) (r record, reason rejectReason) {
 	switch {
 	case len(b) > maxRecord:
-		return r, oversize
+		return r, rejectOversize
 	case len(b) == 0:
-		return r, malformed
+		return r, rejectMalformed
 	case b[0] != recordVersion:
-		return r, version
-	case len(b) < recordHead+3 || b[2]&^flagUrgent != 0:
-		return r, malformed
+		return r, rejectVersion
+	case len(b) < recordHeaderLen+3 || b[2]&^flagUrgent != 0:
+		return r, rejectMalformed
 	}
 	r.kind, r.urgent, r.id = b[1], b[2]&flagUrgent != 0, ID(b[3:])
 	r.epoch, r.seq = binary.BigEndian.Uint64(b[19:]), binary.BigEndian.Uint64(b[27:])
-	r.ttl = time.Duration(binary.BigEndian.Uint32(b[ttlAt:])) * time.Millisecond
-	n, rest := int(b[recordHead]), b[recordHead+1:]
+	r.ttl = time.Duration(binary.BigEndian.Uint32(b[ttlOffset:])) * time.Millisecond
+	n, rest := int(b[recordHeaderLen]), b[recordHeaderLen+1:]
 	if n > maxTopic || len(rest) < n+2 {
-		return r, malformed
+		return r, rejectMalformed
 	}
 	r.topic, rest = string(rest[:n]), rest[n:]
-	if int(binary.BigEndian.Uint16(rest)) != len(rest)-2 || len(rest)-2 > maxBody || !r.sensible() {
-		return r, malformed
+	if int(binary.BigEndian.Uint16(rest)) != len(rest)-2 || len(rest)-2 > maxBody || !r.isValid() {
+		return r, rejectMalformed
 	}
 	if r.ttl == 0 {
-		return r, expired
+		return r, rejectExpired
 	}
 	r.body = append([]byte{}, rest[2:]...)
-	return r, taken
+	return r, accepted
 }
 
-func (r *record) sensible() bool {
+func (r *record) isValid() bool {
 	if r.ttl > maxTTL || r.epoch >= maxEpoch {
 		return false
 	}
 	switch r.kind {
-	case kindTold:
-		return validTopic(r.topic)
+	case kindMessage:
+		return isValidTopic(r.topic)
 	case kindState:
 		return r.topic == ""
 	}
 	return false
 }
 
-func validTopic(s string) bool { return s != "" && len(s) <= maxTopic && printable(s) }
+func isValidTopic(s string) bool { return s != "" && len(s) <= maxTopic && isPrintable(s) }

@@ -20,32 +20,32 @@ import (
 const (
 	// maxJoins is how many addresses are asked in a round, joinsAtOnce how many of
 	// them at once: each may take ten seconds if nobody is there.
-	maxJoins    = 64
-	joinsAtOnce = 8
+	maxJoins           = 64
+	maxConcurrentJoins = 8
 	// eagerTries is in how many rounds a node is looked for that went without a word,
 	// before only every lazyRound-th is for it.
-	eagerTries, lazyRound = 60, 10
+	eagerRejoinAttempts, lazyRejoinEvery = 60, 10
 	// lookUp is how long one look-up of a name may take.
-	lookUp = 3 * time.Second
+	lookupTimeout = 3 * time.Second
 )
 
 var errJoining = errors.New("none of -cluster.join has answered yet")
 
 // seeds is what came of asking the nodes of -cluster.join.
-type seeds struct {
-	joined atomic.Bool // some seed has answered
-	late   atomic.Bool // the patience with them is over
-	lost   []string    // those whose names have no address; Cluster.mu guards it
+type seedState struct {
+	joined     atomic.Bool // some seed has answered
+	timedOut   atomic.Bool // the patience with them is over
+	unresolved []string    // those whose names have no address; Cluster.mu guards it
 }
 
 // found notes whether a seed's name has an address, and reports whether that is news.
-func (s *seeds) found(name string, yes bool) (news bool) {
-	was := slices.Contains(s.lost, name)
+func (s *seedState) setResolved(name string, ok bool) (changed bool) {
+	was := slices.Contains(s.unresolved, name)
 	switch {
-	case !yes && !was:
-		s.lost = append(s.lost, name)
-	case yes && was:
-		s.lost = slices.DeleteFunc(s.lost, func(x string) bool { return x == name })
+	case !ok && !was:
+		s.unresolved = append(s.unresolved, name)
+	case ok && was:
+		s.unresolved = slices.DeleteFunc(s.unresolved, func(x string) bool { return x == name })
 	default:
 		return false
 	}
@@ -53,11 +53,11 @@ func (s *seeds) found(name string, yes bool) (news bool) {
 }
 
 // ready is what a node with seeds says of itself (Ready) while no other node is there.
-func (s *seeds) ready() error {
+func (s *seedState) ready() error {
 	switch {
 	case s.joined.Load():
 		return proxy.Degraded("no other node of the cluster is there")
-	case s.late.Load():
+	case s.timedOut.Load():
 		return proxy.Degraded("none of -cluster.join has answered yet")
 	}
 	return errJoining
@@ -66,11 +66,11 @@ func (s *seeds) ready() error {
 // rejoin asks the seeds, and nodes that went without a word, until ctx is done.
 // Memberlist asks nobody twice: neither a seed that was not up at the start, nor the
 // other half of a network that was broken for longer than it takes to call a node dead.
-func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
+func (c *Cluster) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	for {
-		c.join(ctx, list)
-		wait := c.tuning.rejoin
-		if time.Since(c.self.since) < rememberLeft { // others may be starting, too, and know nobody else
+		c.joinMissing(ctx, list)
+		wait := c.tuning.rejoinInterval
+		if time.Since(c.self.since) < leftNodeTTL { // others may be starting, too, and know nobody else
 			wait /= 20
 		}
 		jitter := time.Duration(rand.Int64N(int64(wait/5)*2+1)) - wait/5
@@ -81,25 +81,25 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 }
 
 // join asks all that are missing.
-func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) {
-	tokens := make(chan struct{}, joinsAtOnce)
+func (c *Cluster) joinMissing(ctx context.Context, list *memberlist.Memberlist) {
+	tokens := make(chan struct{}, maxConcurrentJoins)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, addr := range c.missing(c.resolveSeeds(ctx)) {
+	for _, addr := range c.missingAddrs(c.resolveSeeds(ctx)) {
 		select {
 		case <-ctx.Done():
 			return
 		case tokens <- struct{}{}:
 		}
 		wg.Go(func() {
-			c.ask(list, addr)
+			c.pushPull(list, addr)
 			<-tokens
 		})
 	}
 }
 
 // ask exchanges all that is known with a node.
-func (c *Cluster) ask(list *memberlist.Memberlist, addr netip.AddrPort) {
+func (c *Cluster) pushPull(list *memberlist.Memberlist, addr netip.AddrPort) {
 	if _, err := list.Join([]string{addr.String()}); err != nil {
 		return // memberlist has said why, for debugging
 	}
@@ -110,16 +110,16 @@ func (c *Cluster) ask(list *memberlist.Memberlist, addr netip.AddrPort) {
 
 // missing is which of the seeds, and of the nodes that went without a word, are not
 // among those alive.
-func (c *Cluster) missing(seeds []netip.AddrPort) []netip.AddrPort {
+func (c *Cluster) missingAddrs(seeds []netip.AddrPort) []netip.AddrPort {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	there := map[netip.AddrPort]bool{c.transport.advertise: true}
+	present := map[netip.AddrPort]bool{c.transport.advertise: true}
 	var gone []netip.AddrPort
 	for _, m := range c.members.all {
 		if !m.left {
-			there[m.gossip] = true
-		} else if !m.bye {
-			if m.tries++; m.tries <= eagerTries || m.tries%lazyRound == 0 {
+			present[m.gossip] = true
+		} else if !m.graceful {
+			if m.rejoinAttempts++; m.rejoinAttempts <= eagerRejoinAttempts || m.rejoinAttempts%lazyRejoinEvery == 0 {
 				gone = append(gone, m.gossip)
 			}
 		}
@@ -127,8 +127,8 @@ func (c *Cluster) missing(seeds []netip.AddrPort) []netip.AddrPort {
 	rand.Shuffle(len(gone), func(i, j int) { gone[i], gone[j] = gone[j], gone[i] })
 	var all []netip.AddrPort
 	for _, a := range append(seeds, gone...) {
-		if !there[a] && len(all) < maxJoins {
-			there[a] = true
+		if !present[a] && len(all) < maxJoins {
+			present[a] = true
 			all = append(all, a)
 		}
 	}
@@ -137,21 +137,21 @@ func (c *Cluster) missing(seeds []netip.AddrPort) []netip.AddrPort {
 
 // resolveSeeds returns the addresses of -cluster.join as names resolve now.
 func (c *Cluster) resolveSeeds(ctx context.Context) (all []netip.AddrPort) {
-	for _, s := range c.o.Join {
+	for _, s := range c.opt.Join {
 		addrs, err := resolve(ctx, s)
-		c.unresolved(s, err)
+		c.logResolution(s, err)
 		all = append(all, addrs...)
 	}
 	return all
 }
 
 // unresolved says once that a seed's name has no address, and once that it is over.
-func (c *Cluster) unresolved(s string, err error) {
+func (c *Cluster) logResolution(s string, err error) {
 	c.mu.Lock()
-	news := c.seeds.found(s, err == nil)
+	changed := c.seeds.setResolved(s, err == nil)
 	c.mu.Unlock()
 	switch {
-	case !news:
+	case !changed:
 	case err != nil:
 		c.log.Warn("node to join not found, asking on", zap.String("join", s), zap.Error(err))
 	default:
@@ -160,14 +160,14 @@ func (c *Cluster) unresolved(s string, err error) {
 }
 
 func resolve(ctx context.Context, s string) (all []netip.AddrPort, err error) {
-	host, port, err := seed(s)
+	host, port, err := parseSeed(s)
 	if err != nil {
 		return nil, err
 	}
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(addr.Unmap(), port)}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookUp)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	for _, a := range addrs {

@@ -23,9 +23,9 @@ type rogue struct {
 	list *memberlist.Memberlist
 	meta []byte
 
-	mu   sync.Mutex
-	say  [][]byte // each once, as gossip
-	sync []byte   // at each exchange
+	mu         sync.Mutex
+	broadcasts [][]byte // each once, as gossip
+	state      []byte   // at each exchange
 }
 
 func (r *rogue) NodeMeta(int) []byte { return r.meta }
@@ -33,16 +33,16 @@ func (r *rogue) NotifyMsg([]byte)    {}
 func (r *rogue) GetBroadcasts(overhead, limit int) (all [][]byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for len(r.say) > 0 && overhead+len(r.say[0]) <= limit {
-		limit -= overhead + len(r.say[0])
-		all, r.say = append(all, r.say[0]), r.say[1:]
+	for len(r.broadcasts) > 0 && overhead+len(r.broadcasts[0]) <= limit {
+		limit -= overhead + len(r.broadcasts[0])
+		all, r.broadcasts = append(all, r.broadcasts[0]), r.broadcasts[1:]
 	}
 	return all
 }
 func (r *rogue) LocalState(bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.sync
+	return r.state
 }
 func (r *rogue) MergeRemoteState([]byte, bool) {}
 
@@ -55,7 +55,7 @@ func newRogue(t *testing.T, i Identity, with func(*memberlist.Config)) *rogue {
 	}
 	r := &rogue{meta: meta}
 	c := memberlist.DefaultLocalConfig()
-	c.BindAddr, c.BindPort, c.Name, c.Label, c.Delegate = "127.0.0.1", 0, i.boot(), "test", r
+	c.BindAddr, c.BindPort, c.Name, c.Label, c.Delegate = "127.0.0.1", 0, i.instanceName(), "test", r
 	c.Logger, c.GossipInterval, c.PushPullInterval = log.New(io.Discard, "", 0), 10*time.Millisecond, 100*time.Millisecond
 	c.ProbeInterval, c.ProbeTimeout = 200*time.Millisecond, 200*time.Millisecond
 	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = 1, 1, 1
@@ -69,7 +69,7 @@ func newRogue(t *testing.T, i Identity, with func(*memberlist.Config)) *rogue {
 }
 
 // knocks has a rogue try to join p until something has come of it. A busy machine lets a try run out of time.
-func (r *rogue) knocks(t *testing.T, p *peer, what string, done func() bool) {
+func (r *rogue) joinUntil(t *testing.T, p *testNode, what string, done func() bool) {
 	t.Helper()
 	proxytest.WaitFor(t, what, func() bool {
 		_, _ = r.list.Join([]string{p.transport.advertise.String()}) // some are refused
@@ -86,16 +86,16 @@ func rogueIdentity(name string) Identity {
 func TestRoguePackets(t *testing.T) {
 	t.Parallel()
 	for _, o := range []Options{{}, {KeyFile: keyFile(t, 'k')}} {
-		a := setup{name: "a", options: o, quiet: true}.make(t).run()
-		b := setup{name: "b", join: []*peer{a}, options: o, quiet: true}.make(t).run()
-		meet(t, a, b)
+		a := nodeConfig{name: "a", options: o, quiet: true}.build(t).run()
+		b := nodeConfig{name: "b", join: []*testNode{a}, options: o, quiet: true}.build(t).run()
+		waitForMembership(t, a, b)
 		b.Tell("t", []byte("x"), time.Minute)
-		hears(t, a, "t", "b=x")
+		waitForMessages(t, a, "t", "b=x")
 		udp, err := net.Dial("udp", a.transport.advertise.String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		good := sample()
+		good := sampleRecord()
 		wire := good.append(nil)
 		label := append([]byte{244, 4}, "test"...)
 		rng := rand.New(rand.NewPCG(3, 4))
@@ -127,35 +127,35 @@ func TestRoguePackets(t *testing.T) {
 			tcp.Close()                                                                           //nolint:errcheck // as above
 		}
 		b.Tell("t", []byte("y"), time.Minute)
-		hears(t, a, "t", "b=y")
-		meet(t, a, b)
-		proxytest.WaitFor(t, "what is too long is counted", func() bool { return a.counts[oversize].Load() > 0 })
-		if o.KeyFile == "" && a.counts[malformed].Load() == 0 {
+		waitForMessages(t, a, "t", "b=y")
+		waitForMembership(t, a, b)
+		proxytest.WaitFor(t, "what is too long is counted", func() bool { return a.rejections[rejectOversize].Load() > 0 })
+		if o.KeyFile == "" && a.rejections[rejectMalformed].Load() == 0 {
 			t.Error("no message of ours was found malformed")
 		}
-		a.end()
-		b.end()
+		a.leaveAndWait()
+		b.leaveAndWait()
 	}
 }
 
 // A node that belongs to the cluster and has gone mad.
 func TestRogueRecords(t *testing.T) {
 	t.Parallel()
-	a := start(t, "a")
-	b := start(t, "b", a)
-	meet(t, a, b)
+	a := startNode(t, "a")
+	b := startNode(t, "b", a)
+	waitForMembership(t, a, b)
 	a.Tell("t", []byte("truth"), time.Minute)
 	b.Tell("t", []byte("x"), time.Minute)
-	hears(t, a, "t", "b=x")
-	hears(t, b, "t", "a=truth")
+	waitForMessages(t, a, "t", "b=x")
+	waitForMessages(t, b, "t", "a=truth")
 	r := newRogue(t, rogueIdentity("mad"), func(*memberlist.Config) {})
-	r.knocks(t, a, "the rogue is seen", func() bool { return len(a.alive()) == 3 })
+	r.joinUntil(t, a, "the rogue is seen", func() bool { return len(a.alive()) == 3 })
 
-	stale := record{kind: kindTold, id: b.self.ID, epoch: b.self.Epoch - 1, seq: math.MaxUint64, ttl: maxTTL, topic: "t", body: []byte("stale epoch")}
-	mine := record{kind: kindTold, id: a.self.ID, epoch: a.self.Epoch + 1e9, seq: 1, ttl: maxTTL, topic: "t", body: []byte("in a's name")}
-	dead := record{kind: kindTold, id: newID("nobody"), epoch: 1, seq: 1, topic: "t", body: []byte("over")}
-	last := record{kind: kindTold, id: newID("mad"), epoch: 1, seq: 2, ttl: maxTTL, topic: "last", body: []byte("done")}
-	good := sample()
+	stale := record{kind: kindMessage, id: b.self.ID, epoch: b.self.Epoch - 1, seq: math.MaxUint64, ttl: maxTTL, topic: "t", body: []byte("stale epoch")}
+	mine := record{kind: kindMessage, id: a.self.ID, epoch: a.self.Epoch + 1e9, seq: 1, ttl: maxTTL, topic: "t", body: []byte("in a's name")}
+	dead := record{kind: kindMessage, id: newID("nobody"), epoch: 1, seq: 1, topic: "t", body: []byte("over")}
+	last := record{kind: kindMessage, id: newID("mad"), epoch: 1, seq: 2, ttl: maxTTL, topic: "last", body: []byte("done")}
+	good := sampleRecord()
 	good.topic = "t"
 	wire := good.append(nil)
 	rng := rand.New(rand.NewPCG(5, 6))
@@ -181,64 +181,64 @@ func TestRogueRecords(t *testing.T) {
 		exchange = append(binary.BigEndian.AppendUint16(exchange, uint16(len(b))), b...)
 	}
 	r.mu.Lock()
-	r.say, r.sync = all, append(exchange, 0xff, 0xff, 1)
+	r.broadcasts, r.state = all, append(exchange, 0xff, 0xff, 1)
 	r.mu.Unlock()
 	proxytest.WaitFor(t, "all is said", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return len(r.say) == 0
+		return len(r.broadcasts) == 0
 	})
-	for _, why := range []reason{malformed, version, oversize, expired} {
-		proxytest.WaitFor(t, string(why)+" is counted", func() bool { return a.counts[why].Load()+b.counts[why].Load() > 0 })
+	for _, reason := range []rejectReason{rejectMalformed, rejectVersion, rejectOversize, rejectExpired} {
+		proxytest.WaitFor(t, string(reason)+" is counted", func() bool { return a.rejections[reason].Load()+b.rejections[reason].Load() > 0 })
 	}
-	proxytest.WaitFor(t, "own is counted", func() bool { return a.counts[forged].Load() > 0 })
+	proxytest.WaitFor(t, "own is counted", func() bool { return a.rejections[rejectOwnName].Load() > 0 })
 	r.mu.Lock()
-	r.say = [][]byte{last.append(nil)}
-	r.sync = nil
+	r.broadcasts = [][]byte{last.append(nil)}
+	r.state = nil
 	r.mu.Unlock()
-	hears(t, b, "last", "mad=done")
-	if got := a.told("t"); got != "b=x" {
+	waitForMessages(t, b, "last", "mad=done")
+	if got := a.messages("t"); got != "b=x" {
 		t.Errorf("a has heard %q", got)
 	}
-	hears(t, b, "t", "a=truth") // whoever has the key may lie, but not for long
+	waitForMessages(t, b, "t", "a=truth") // whoever has the key may lie, but not for long
 	// Streams may carry messages of up to 20 MiB.
-	for _, p := range []*peer{a, b} {
+	for _, p := range []*testNode{a, b} {
 		to := p.transport.advertise // memberlist's own nodes change meanwhile
-		n := &memberlist.Node{Name: p.self.start, Addr: to.Addr().AsSlice(), Port: to.Port()}
+		n := &memberlist.Node{Name: p.self.instance, Addr: to.Addr().AsSlice(), Port: to.Port()}
 		if err := r.list.SendReliable(n, make([]byte, 10<<20)); err != nil {
 			t.Log(err)
 		}
 	}
 	a.Tell("t", []byte("still here"), time.Minute)
-	hears(t, b, "t", "a=still here")
+	waitForMessages(t, b, "t", "a=still here")
 }
 
 // Who does not say who it is, or claims impossible versions, does not get in: once
 // memberlist knew of such a node it would end every exchange of everybody's.
 func TestRogueNodes(t *testing.T) {
 	t.Parallel()
-	a := start(t, "a")
+	a := startNode(t, "a")
 	f := func(what string, with func(*memberlist.Config)) {
 		t.Helper()
-		before := a.counts[unfit].Load()
-		newRogue(t, rogueIdentity("x"), with).knocks(t, a, what+" is refused", func() bool { return a.counts[unfit].Load() > before })
+		before := a.rejections[rejectInvalidNode].Load()
+		newRogue(t, rogueIdentity("x"), with).joinUntil(t, a, what+" is refused", func() bool { return a.rejections[rejectInvalidNode].Load() > before })
 	}
 	f("no identity", func(c *memberlist.Config) { c.Delegate = nil })
 	f("a stranger's identity", func(c *memberlist.Config) { c.Delegate = &rogue{meta: []byte("hello")} })
 	f("another name", func(c *memberlist.Config) { c.Name = "somebody" })
-	b := start(t, "b", a)
-	meet(t, a, b)
+	b := startNode(t, "b", a)
+	waitForMembership(t, a, b)
 
 	i := rogueIdentity("x")
 	meta, _ := i.encode()
 	g := func(change func(*memberlist.Node)) {
 		t.Helper()
-		n := &memberlist.Node{Name: i.boot(), Addr: net.IPv4(127, 0, 0, 1), Port: 1, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
-		if err := (events{a.Cluster}).NotifyAlive(n); err != nil {
+		n := &memberlist.Node{Name: i.instanceName(), Addr: net.IPv4(127, 0, 0, 1), Port: 1, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
+		if err := (eventDelegate{a.Cluster}).NotifyAlive(n); err != nil {
 			t.Fatalf("%+v is refused: %v", n, err)
 		}
 		change(n)
-		if err := (events{a.Cluster}).NotifyAlive(n); err == nil {
+		if err := (eventDelegate{a.Cluster}).NotifyAlive(n); err == nil {
 			t.Errorf("%+v is taken", n)
 		}
 	}

@@ -7,17 +7,17 @@ import (
 
 // sealVersion is that of memberlist's encryption: a version, a nonce, and AES-GCM with the label
 // as additional data.
-const sealVersion = 1
+const encryptionVersion = 1
 
 // opens reports whether a packet was sealed with a key. Memberlist has the same, and keeps it to
 // itself.
-func opens(key, packet []byte, label string) bool {
+func decrypts(key, packet []byte, label string) bool {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return false
 	}
 	gcm, err := cipher.NewGCM(block)
-	if err != nil || len(packet) < 1+gcm.NonceSize() || packet[0] != sealVersion {
+	if err != nil || len(packet) < 1+gcm.NonceSize() || packet[0] != encryptionVersion {
 		return false
 	}
 	nonce, text := packet[1:1+gcm.NonceSize()], packet[1+gcm.NonceSize():]

@@ -9,8 +9,8 @@ import (
 )
 
 // reject counts a message that was not taken.
-func (c *Cluster) reject(why reason) {
-	if n := c.counts[why]; n != nil {
+func (c *Cluster) reject(reason rejectReason) {
+	if n := c.rejections[reason]; n != nil {
 		n.Add(1)
 	}
 }
@@ -19,12 +19,12 @@ func (c *Cluster) reject(why reason) {
 // without them then.
 func (c *Cluster) Ready() error {
 	c.mu.Lock()
-	namesake := c.conflict.at
+	conflict := c.conflict.addr
 	c.mu.Unlock()
 	switch {
-	case namesake.IsValid():
-		return proxy.Degraded(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give one of them another -cluster.name", namesake))
-	case len(c.o.Join) == 0 || c.members.alive.Load() > 1:
+	case conflict.IsValid():
+		return proxy.Degraded(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give one of them another -cluster.name", conflict))
+	case len(c.opt.Join) == 0 || c.members.alive.Load() > 1:
 		return nil
 	}
 	return c.seeds.ready()
@@ -32,20 +32,20 @@ func (c *Cluster) Ready() error {
 
 // A status is the cluster's for the status page.
 type status struct {
-	Name     string            `json:"name"`
-	Address  string            `json:"address"`
-	State    State             `json:"state"`
-	Keys     []string          `json:"keys,omitempty"` // names, not keys
-	Nodes    []nodeStatus      `json:"nodes"`
-	Lost     []string          `json:"joins_not_found,omitempty"`
-	Records  int               `json:"records"`
-	Bytes    proxy.Bytes       `json:"records_bytes"`
-	Queued   int               `json:"queued"`
-	Health   int               `json:"health_score"` // 0 is best
-	Sent     proxy.Bytes       `json:"sent_bytes"`
-	Received proxy.Bytes       `json:"received_bytes"`
-	Rejected map[reason]uint64 `json:"rejected_total"`
-	Sharing  *sharing          `json:"sharing,omitempty"`
+	Name       string                  `json:"name"`
+	Address    string                  `json:"address"`
+	State      State                   `json:"state"`
+	Keys       []string                `json:"keys,omitempty"` // names, not keys
+	Nodes      []nodeStatus            `json:"nodes"`
+	Unresolved []string                `json:"joins_not_found,omitempty"`
+	Records    int                     `json:"records"`
+	Bytes      proxy.Bytes             `json:"records_bytes"`
+	Queued     int                     `json:"queued"`
+	Health     int                     `json:"health_score"` // 0 is best
+	Sent       proxy.Bytes             `json:"sent_bytes"`
+	Received   proxy.Bytes             `json:"received_bytes"`
+	Rejected   map[rejectReason]uint64 `json:"rejected_total"`
+	Sharing    *sharingStatus          `json:"sharing,omitempty"`
 }
 
 type nodeStatus struct {
@@ -66,24 +66,24 @@ type nodeStatus struct {
 // Status implements proxy.Part.
 func (c *Cluster) Status() any {
 	s := status{
-		Name: c.self.Name, Address: c.transport.advertise.String(), Queued: c.voice.queued(), Health: c.health(),
+		Name: c.self.Name, Address: c.transport.advertise.String(), Queued: c.broadcaster.queued(), Health: c.health(),
 		Sent:     proxy.Bytes(c.transport.traffic.udpOut.Load() + c.transport.traffic.tcpOut.Load()),
 		Received: proxy.Bytes(c.transport.traffic.udpIn.Load() + c.transport.traffic.tcpIn.Load()),
-		Rejected: map[reason]uint64{}, Sharing: c.shared.sharing(),
+		Rejected: map[rejectReason]uint64{}, Sharing: c.upstream.status(),
 	}
-	for why, n := range c.counts {
-		s.Rejected[why] = n.Load()
+	for reason, n := range c.rejections {
+		s.Rejected[reason] = n.Load()
 	}
-	nodes := c.look().nodes
+	nodes := c.currentView().nodes
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s.State, s.Lost = c.voice.state.state(), append([]string{}, c.seeds.lost...)
-	s.Records, s.Bytes = c.table.live(now), proxy.Bytes(c.table.bytes)
+	s.State, s.Unresolved = c.broadcaster.state.state(), append([]string{}, c.seeds.unresolved...)
+	s.Records, s.Bytes = c.table.countLive(now), proxy.Bytes(c.table.bytes)
 	for _, n := range nodes {
 		s.Nodes = append(s.Nodes, c.nodeStatus(&n, now))
 	}
-	for _, k := range c.secrets.keys {
+	for _, k := range c.keyring.keys {
 		id := keyID(k)
 		s.Keys = append(s.Keys, hex.EncodeToString(id[:]))
 	}
@@ -99,7 +99,7 @@ func (c *Cluster) nodeStatus(n *Node, now time.Time) nodeStatus {
 		addr, _ := n.Addr(v.Proto)
 		s.Services = append(s.Services, v.Proto+"://"+addr)
 	}
-	for _, k := range c.keysOf(n.ID, now) {
+	for _, k := range c.keyIDsOf(n.ID, now) {
 		s.Keys = append(s.Keys, hex.EncodeToString(k))
 	}
 	return s

@@ -12,11 +12,11 @@ import (
 func TestStatusAndMetrics(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewPedanticRegistry()
-	a := setup{name: "a", registry: reg}.make(t).run()
-	b := setup{name: "b", join: []*peer{a}, identity: Identity{Role: Origin, Weight: 2, Capacity: 500, Paths: []string{"/vod/"}}}.make(t).run()
-	meet(t, a, b)
+	a := nodeConfig{name: "a", registry: reg}.build(t).run()
+	b := nodeConfig{name: "b", join: []*testNode{a}, identity: Identity{Role: Origin, Weight: 2, Capacity: 500, Paths: []string{"/vod/"}}}.build(t).run()
+	waitForMembership(t, a, b)
 	b.Tell("t", []byte("x"), time.Minute)
-	hears(t, a, "t", "b=x")
+	waitForMessages(t, a, "t", "b=x")
 	text, err := json.Marshal(a.Status())
 	if err != nil {
 		t.Fatal(err)
@@ -40,10 +40,10 @@ func TestStatusAndMetrics(t *testing.T) {
 			got[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
 		}
 	}
-	f := func(name string, least, most float64) {
+	f := func(name string, lowest, highest float64) {
 		t.Helper()
-		if v, ok := got[name]; !ok || v < least || v > most {
-			t.Errorf("%s = %v, %v, want %v to %v", name, v, ok, least, most)
+		if v, ok := got[name]; !ok || v < lowest || v > highest {
+			t.Errorf("%s = %v, %v, want %v to %v", name, v, ok, lowest, highest)
 		}
 	}
 	f("weir_cluster_nodes edge alive", 1, 1)
@@ -55,7 +55,7 @@ func TestStatusAndMetrics(t *testing.T) {
 	f("weir_cluster_sent_bytes_total tcp", 1, 1e6)
 	f("weir_cluster_sent_bytes_total udp", 0, 1e6)
 	f("weir_cluster_received_bytes_total tcp", 1, 1e6)
-	if most := 9 + 4 + len(reasons) + 4; len(got) != most {
-		t.Errorf("%d metrics, want %d", len(got), most)
+	if highest := 9 + 4 + len(countedReasons) + 4; len(got) != highest {
+		t.Errorf("%d metrics, want %d", len(got), highest)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // A stream is a connection that the transport counts, and closes when it ends.
-type stream struct {
+type gossipConn struct {
 	net.Conn
 	t        *transport
 	inbound  bool
@@ -16,38 +16,38 @@ type stream struct {
 }
 
 // connections are the streams that are open, and the dials that are to become some.
-type connections struct {
-	dials  context.Context // of all dials, since memberlist's interface has none
-	hangUp context.CancelFunc
+type connSet struct {
+	dialCtx     context.Context // of all dials, since memberlist's interface has none
+	cancelDials context.CancelFunc
 
 	mu       sync.Mutex
-	streams  map[*stream]struct{}
+	streams  map[*gossipConn]struct{}
 	inbound  int
 	received int // bytes read from the open inbound streams
 }
 
 // track takes a connection in; nil if there are too many, or no more wanted.
-func (t *transport) track(conn net.Conn, inbound bool) *stream {
+func (t *transport) track(conn net.Conn, inbound bool) *gossipConn {
 	t.conns.mu.Lock()
 	defer t.conns.mu.Unlock()
-	if t.closed() || !t.conns.room(inbound) {
+	if t.isClosed() || !t.conns.hasRoom(inbound) {
 		return nil
 	}
-	s := &stream{Conn: conn, t: t, inbound: inbound}
+	s := &gossipConn{Conn: conn, t: t, inbound: inbound}
 	t.conns.add(s)
 	return s
 }
 
 // room reports whether one more may come, or be made. The caller locks.
-func (c *connections) room(inbound bool) bool {
+func (c *connSet) hasRoom(inbound bool) bool {
 	if inbound {
 		return c.inbound < maxStreams
 	}
-	return c.dials.Err() == nil
+	return c.dialCtx.Err() == nil
 }
 
 // add takes a stream in. The caller locks.
-func (c *connections) add(s *stream) {
+func (c *connSet) add(s *gossipConn) {
 	c.streams[s] = struct{}{}
 	if s.inbound {
 		c.inbound++
@@ -55,7 +55,7 @@ func (c *connections) add(s *stream) {
 }
 
 // remove forgets a stream, once.
-func (c *connections) remove(s *stream) {
+func (c *connSet) remove(s *gossipConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.streams[s]; ok {
@@ -68,7 +68,7 @@ func (c *connections) remove(s *stream) {
 }
 
 // charge counts n bytes read from an inbound stream, and reports whether they fit in maxInboundBytes.
-func (c *connections) charge(s *stream, n int) bool {
+func (c *connSet) charge(s *gossipConn, n int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, isOpen := c.streams[s]; !isOpen || c.received+n > maxInboundBytes {
@@ -82,7 +82,7 @@ func (c *connections) charge(s *stream, n int) bool {
 var errInboundLimit = errors.New("too much gossip is being received at once")
 
 // drop closes the connections that this node made, or all.
-func (c *connections) drop(all bool) {
+func (c *connSet) closeConns(all bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := range c.streams {
@@ -93,25 +93,25 @@ func (c *connections) drop(all bool) {
 }
 
 // Read implements net.Conn.
-func (s *stream) Read(b []byte) (int, error) {
+func (s *gossipConn) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	s.t.traffic.tcpIn.Add(uint64(n))
 	if s.inbound && n > 0 && !s.t.conns.charge(s, n) {
-		s.t.reject(oversize)
+		s.t.reject(rejectOversize)
 		return 0, errInboundLimit
 	}
 	return n, err
 }
 
 // Write implements net.Conn.
-func (s *stream) Write(b []byte) (int, error) {
+func (s *gossipConn) Write(b []byte) (int, error) {
 	n, err := s.Conn.Write(b)
 	s.t.traffic.tcpOut.Add(uint64(n))
 	return n, err
 }
 
 // Close implements net.Conn.
-func (s *stream) Close() error {
+func (s *gossipConn) Close() error {
 	s.t.conns.remove(s)
 	return s.Conn.Close()
 }

@@ -14,85 +14,89 @@ const (
 	maxBytes  = 8 << 20 // bodies and what is around them
 	// tombstone is how long the number of a record is remembered after it expired,
 	// so that what still goes round is not taken for news.
-	tombstone = 2 * time.Minute
+	tombstoneTTL = 2 * time.Minute
 )
 
 // A table is what all nodes told last, by node and topic. The caller locks.
-type table struct {
-	nodes map[ID]map[string]*entry
+type recordTable struct {
+	nodes map[ID]map[string]*tableEntry
 	own   ID // never refused for want of room
 	bytes int
 }
 
 // An entry is a record with times of this node's clock. Once expired it has no body.
-type entry struct {
+type tableEntry struct {
 	record
-	heard, expires time.Time
-	dead           bool
-	replaced       atomic.Bool // there is a newer one; also read without the lock
+	received, expires time.Time
+	isTombstone       bool
+	replaced          atomic.Bool // there is a newer one; also read without the lock
 }
 
-func newTable(own ID) *table { return &table{nodes: map[ID]map[string]*entry{}, own: own} }
+func newRecordTable(own ID) *recordTable {
+	return &recordTable{nodes: map[ID]map[string]*tableEntry{}, own: own}
+}
 
 // accept takes a record iff it is newer than what was told before under its topic.
-func (t *table) accept(r record, now time.Time) (*entry, reason) {
+func (t *recordTable) accept(r record, now time.Time) (*tableEntry, rejectReason) {
 	topics := t.nodes[r.id]
 	old := topics[r.topic]
 	if old != nil && (r.epoch < old.epoch || r.epoch == old.epoch && r.seq <= old.seq) {
-		return nil, known
+		return nil, rejectDuplicate
 	}
 	grows := r.size()
 	if old != nil {
-		grows -= old.held()
+		grows -= old.memorySize()
 	}
-	if r.id != t.own && t.bytes+grows > maxBytes || old == nil && !t.room(r.id) {
-		return nil, full
+	if r.id != t.own && t.bytes+grows > maxBytes || old == nil && !t.hasRoom(r.id) {
+		return nil, rejectFull
 	}
 	if topics == nil {
-		topics = map[string]*entry{}
+		topics = map[string]*tableEntry{}
 		t.nodes[r.id] = topics
 	}
 	if old != nil {
 		old.replaced.Store(true)
 	}
 	t.bytes += grows
-	e := &entry{record: r, heard: now, expires: now.Add(r.ttl)}
+	e := &tableEntry{record: r, received: now, expires: now.Add(r.ttl)}
 	topics[r.topic] = e
-	return e, taken
+	return e, accepted
 }
 
 // room reports whether a node may have one more topic.
-func (t *table) room(id ID) bool {
-	topics, there := t.nodes[id]
-	return len(topics) < maxTopics && (there || len(t.nodes) < maxNodes || id == t.own)
+func (t *recordTable) hasRoom(id ID) bool {
+	topics, present := t.nodes[id]
+	return len(topics) < maxTopics && (present || len(t.nodes) < maxNodes || id == t.own)
 }
 
 // held is what an entry counts in bytes.
-func (e *entry) held() int {
-	if e.dead {
-		return recordHead
+func (e *tableEntry) memorySize() int {
+	if e.isTombstone {
+		return recordHeaderLen
 	}
 	return e.size()
 }
 
 // live reports whether an entry still holds. Before a sweep there may be expired
 // ones with a body.
-func (e *entry) live(now time.Time) bool { return e != nil && !e.dead && now.Before(e.expires) }
+func (e *tableEntry) isLive(now time.Time) bool {
+	return e != nil && !e.isTombstone && now.Before(e.expires)
+}
 
 // get is the live entry of a node and topic, or nil.
-func (t *table) get(id ID, topic string, now time.Time) *entry {
-	if e := t.nodes[id][topic]; e.live(now) {
+func (t *recordTable) get(id ID, topic string, now time.Time) *tableEntry {
+	if e := t.nodes[id][topic]; e.isLive(now) {
 		return e
 	}
 	return nil
 }
 
 // all yields what is live, in no order.
-func (t *table) all(now time.Time) iter.Seq[*entry] {
-	return func(yield func(*entry) bool) {
+func (t *recordTable) all(now time.Time) iter.Seq[*tableEntry] {
+	return func(yield func(*tableEntry) bool) {
 		for _, topics := range t.nodes {
 			for _, e := range topics {
-				if e.live(now) && !yield(e) {
+				if e.isLive(now) && !yield(e) {
 					return
 				}
 			}
@@ -101,17 +105,17 @@ func (t *table) all(now time.Time) iter.Seq[*entry] {
 }
 
 // sweep forgets what has expired, and reports whether any node's state did.
-func (t *table) sweep(now time.Time) (state bool) {
+func (t *recordTable) sweep(now time.Time) (state bool) {
 	for id, topics := range t.nodes {
 		for topic, e := range topics {
 			switch {
-			case !e.dead && !now.Before(e.expires):
-				t.bytes -= e.held()
-				e.dead, e.body = true, nil
-				t.bytes += e.held()
+			case !e.isTombstone && !now.Before(e.expires):
+				t.bytes -= e.memorySize()
+				e.isTombstone, e.body = true, nil
+				t.bytes += e.memorySize()
 				state = state || e.kind == kindState
-			case e.dead && now.Sub(e.expires) > tombstone:
-				t.bytes -= e.held()
+			case e.isTombstone && now.Sub(e.expires) > tombstoneTTL:
+				t.bytes -= e.memorySize()
 				delete(topics, topic)
 			}
 		}
@@ -123,7 +127,7 @@ func (t *table) sweep(now time.Time) (state bool) {
 }
 
 // live counts what is live.
-func (t *table) live(now time.Time) (n int) {
+func (t *recordTable) countLive(now time.Time) (n int) {
 	for range t.all(now) {
 		n++
 	}

@@ -10,56 +10,56 @@ import (
 
 func TestTableAcceptsTheNewer(t *testing.T) {
 	start := time.Unix(1000, 0)
-	tb := newTable(newID("me"))
-	f := func(epoch, seq uint64, want reason) {
+	tb := newRecordTable(newID("me"))
+	f := func(epoch, seq uint64, want rejectReason) {
 		t.Helper()
-		r := sample()
+		r := sampleRecord()
 		r.epoch, r.seq = epoch, seq
-		if _, why := tb.accept(r, start); why != want {
-			t.Errorf("epoch %d seq %d: %q, want %q", epoch, seq, why, want)
+		if _, reason := tb.accept(r, start); reason != want {
+			t.Errorf("epoch %d seq %d: %q, want %q", epoch, seq, reason, want)
 		}
 	}
-	f(5, 5, taken)
-	f(5, 5, known)
-	f(5, 4, known)
-	f(4, 9, known)
-	f(5, 6, taken)
-	f(6, 1, taken)
-	f(5, 7, known)
-	if n := tb.live(start); n != 1 {
+	f(5, 5, accepted)
+	f(5, 5, rejectDuplicate)
+	f(5, 4, rejectDuplicate)
+	f(4, 9, rejectDuplicate)
+	f(5, 6, accepted)
+	f(6, 1, accepted)
+	f(5, 7, rejectDuplicate)
+	if n := tb.countLive(start); n != 1 {
 		t.Errorf("%d live", n)
 	}
 }
 
 func TestTableExpires(t *testing.T) {
 	start := time.Unix(1000, 0)
-	tb := newTable(newID("me"))
-	r := sample()
+	tb := newRecordTable(newID("me"))
+	r := sampleRecord()
 	tb.accept(r, start)
 	at := func(d time.Duration) time.Time { return start.Add(d) }
 	if tb.get(r.id, r.topic, at(r.ttl-1)) == nil {
 		t.Error("gone too early")
 	}
-	if tb.get(r.id, r.topic, at(r.ttl)) != nil || tb.live(at(r.ttl)) != 0 {
+	if tb.get(r.id, r.topic, at(r.ttl)) != nil || tb.countLive(at(r.ttl)) != 0 {
 		t.Error("still there when it is over")
 	}
 	tb.sweep(at(r.ttl))
-	if tb.bytes != recordHead {
+	if tb.bytes != recordHeaderLen {
 		t.Errorf("%d bytes held of a record that is over", tb.bytes)
 	}
 	// What still goes round is not taken again.
-	if _, why := tb.accept(r, at(r.ttl+time.Second)); why != known {
-		t.Errorf("an old record: %q", why)
+	if _, reason := tb.accept(r, at(r.ttl+time.Second)); reason != rejectDuplicate {
+		t.Errorf("an old record: %q", reason)
 	}
-	tb.sweep(at(r.ttl + tombstone + 1))
+	tb.sweep(at(r.ttl + tombstoneTTL + 1))
 	if len(tb.nodes) != 0 || tb.bytes != 0 {
 		t.Errorf("left: %d nodes, %d bytes", len(tb.nodes), tb.bytes)
 	}
 }
 
-func TestTableSaysWhenAStateIsOver(t *testing.T) {
+func TestSweepReportsExpiredState(t *testing.T) {
 	start := time.Unix(1000, 0)
-	tb := newTable(newID("me"))
+	tb := newRecordTable(newID("me"))
 	tb.accept(record{kind: kindState, id: newID("a"), seq: 1, ttl: time.Second}, start)
 	if tb.sweep(start) {
 		t.Error("over at once")
@@ -77,10 +77,10 @@ func TestTableSaysWhenAStateIsOver(t *testing.T) {
 func TestTableIsBounded(t *testing.T) {
 	now := time.Unix(1000, 0)
 	me := newID("me")
-	tb := newTable(me)
-	honest := sample()
+	tb := newRecordTable(me)
+	honest := sampleRecord()
 	tb.accept(honest, now)
-	r := record{kind: kindTold, epoch: 1, ttl: maxTTL, body: bytes.Repeat([]byte{1}, maxBody)}
+	r := record{kind: kindMessage, epoch: 1, ttl: maxTTL, body: bytes.Repeat([]byte{1}, maxBody)}
 	for n := range maxNodes + 100 {
 		binary.BigEndian.PutUint64(r.id[:], uint64(n+1))
 		for i := range maxTopics + 3 {
@@ -97,22 +97,22 @@ func TestTableIsBounded(t *testing.T) {
 			t.Errorf("%d topics of a node", len(topics))
 		}
 		for _, e := range topics {
-			held += e.held()
+			held += e.memorySize()
 		}
 	}
 	if held != tb.bytes {
 		t.Errorf("%d bytes held, %d counted", held, tb.bytes)
 	}
 	honest.seq++
-	if _, why := tb.accept(honest, now); why != taken {
-		t.Errorf("a newer word of a known node: %q", why)
+	if _, reason := tb.accept(honest, now); reason != accepted {
+		t.Errorf("a newer word of a known node: %q", reason)
 	}
 	r.id, r.topic = me, "mine"
-	if _, why := tb.accept(r, now); why != taken {
-		t.Errorf("this node's own: %q", why)
+	if _, reason := tb.accept(r, now); reason != accepted {
+		t.Errorf("this node's own: %q", reason)
 	}
 	tb.sweep(now.Add(maxTTL + 1))
-	tb.sweep(now.Add(maxTTL + tombstone + 2))
+	tb.sweep(now.Add(maxTTL + tombstoneTTL + 2))
 	if len(tb.nodes) != 0 || tb.bytes != 0 {
 		t.Errorf("left when all is over: %d nodes, %d bytes", len(tb.nodes), tb.bytes)
 	}

@@ -38,15 +38,15 @@ type transport struct {
 	tcp       *net.TCPListener
 	udp       *net.UDPConn
 	advertise netip.AddrPort
-	reject    func(reason)
-	strange   func(from netip.AddrPort) bool // is no node known to be there?
-	cut       func(to string) bool           // a test's broken line; nil for none
+	reject    func(rejectReason)
+	isUnknown func(from netip.AddrPort) bool // is no node known to be there?
+	isBlocked func(to string) bool           // a test's broken line; nil for none
 
-	packets   chan *memberlist.Packet
-	strangers chan stranger // of one: a packet, to be looked at by whoever has time
-	streams   chan net.Conn
-	conns     connections
-	traffic   traffic
+	packets        chan *memberlist.Packet
+	unknownPackets chan unknownPacket // of one: a packet, to be looked at by whoever has time
+	streams        chan net.Conn
+	conns          connSet
+	traffic        trafficCounters
 
 	done chan struct{}
 	once sync.Once
@@ -54,15 +54,15 @@ type transport struct {
 }
 
 // traffic counts bytes.
-type traffic struct{ udpOut, udpIn, tcpOut, tcpIn atomic.Uint64 }
+type trafficCounters struct{ udpOut, udpIn, tcpOut, tcpIn atomic.Uint64 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // bind opens the sockets, of the same port for UDP and TCP.
-func bind(estate *inherit.State, listen, advertise netip.AddrPort) (*transport, error) {
+func bind(inherited *inherit.State, listen, advertise netip.AddrPort) (*transport, error) {
 	t := &transport{
-		packets: make(chan *memberlist.Packet), strangers: make(chan stranger, 1), streams: make(chan net.Conn),
-		done: make(chan struct{}), conns: connections{streams: map[*stream]struct{}{}}, reject: func(reason) {}, strange: func(netip.AddrPort) bool { return false },
+		packets: make(chan *memberlist.Packet), unknownPackets: make(chan unknownPacket, 1), streams: make(chan net.Conn),
+		done: make(chan struct{}), conns: connSet{streams: map[*gossipConn]struct{}{}}, reject: func(rejectReason) {}, isUnknown: func(netip.AddrPort) bool { return false },
 	}
 	var ip net.IP // nil for all addresses, of whatever families there are
 	if listen.Addr() != netip.IPv6Unspecified() {
@@ -70,7 +70,7 @@ func bind(estate *inherit.State, listen, advertise netip.AddrPort) (*transport, 
 	}
 	var err error
 	for range 10 { // a port that is free for TCP may be taken for UDP
-		if err = t.bind(estate, ip, int(listen.Port())); err == nil || listen.Port() != 0 {
+		if err = t.bind(inherited, ip, int(listen.Port())); err == nil || listen.Port() != 0 {
 			break
 		}
 	}
@@ -82,17 +82,17 @@ func bind(estate *inherit.State, listen, advertise netip.AddrPort) (*transport, 
 	if advertise.Port() == 0 {
 		t.advertise = netip.AddrPortFrom(advertise.Addr(), t.tcp.Addr().(*net.TCPAddr).AddrPort().Port())
 	}
-	t.conns.dials, t.conns.hangUp = context.WithCancel(context.Background())
+	t.conns.dialCtx, t.conns.cancelDials = context.WithCancel(context.Background())
 	return t, nil
 }
 
-func (t *transport) bind(estate *inherit.State, ip net.IP, port int) error {
-	l, err := estate.Listen((&net.TCPAddr{IP: ip, Port: port}).String())
+func (t *transport) bind(inherited *inherit.State, ip net.IP, port int) error {
+	l, err := inherited.Listen((&net.TCPAddr{IP: ip, Port: port}).String())
 	if err != nil {
 		return err
 	}
 	t.tcp = l.(*net.TCPListener)
-	if t.udp, err = estate.ListenUDP(&net.UDPAddr{IP: ip, Port: t.tcp.Addr().(*net.TCPAddr).Port}); err != nil {
+	if t.udp, err = inherited.ListenUDP(&net.UDPAddr{IP: ip, Port: t.tcp.Addr().(*net.TCPAddr).Port}); err != nil {
 		t.tcp.Close() //nolint:errcheck // nobody was there
 	}
 	return err
@@ -107,7 +107,7 @@ func (t *transport) readPackets() {
 	buf := make([]byte, maxDatagram+1)
 	for {
 		n, from, err := t.udp.ReadFromUDPAddrPort(buf)
-		if t.closed() {
+		if t.isClosed() {
 			return
 		}
 		if err != nil { // of an ICMP message for what was sent; it passes
@@ -115,13 +115,13 @@ func (t *transport) readPackets() {
 		}
 		t.traffic.udpIn.Add(uint64(n))
 		if n > maxDatagram {
-			t.reject(oversize)
+			t.reject(rejectOversize)
 			continue
 		}
 		p := &memberlist.Packet{Buf: append([]byte{}, buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
-		if from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port()); t.strange(from) {
+		if from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port()); t.isUnknown(from) {
 			select {
-			case t.strangers <- stranger{from, bytes.Clone(p.Buf)}:
+			case t.unknownPackets <- unknownPacket{from, bytes.Clone(p.Buf)}:
 			default: // another one is looked at
 			}
 		}
@@ -136,7 +136,7 @@ func (t *transport) readPackets() {
 func (t *transport) acceptStreams() {
 	for {
 		conn, err := t.tcp.AcceptTCP()
-		if t.closed() {
+		if t.isClosed() {
 			if err == nil {
 				conn.Close() //nolint:errcheck // nothing was sent
 			}
@@ -167,7 +167,7 @@ func (t *transport) pause(d time.Duration) {
 	}
 }
 
-func (t *transport) closed() bool {
+func (t *transport) isClosed() bool {
 	select {
 	case <-t.done:
 		return true
@@ -187,7 +187,7 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	if t.cut == nil || !t.cut(addr) {
+	if t.isBlocked == nil || !t.isBlocked(addr) {
 		if _, err = t.udp.WriteToUDPAddrPort(b, to); err == nil {
 			t.traffic.udpOut.Add(uint64(len(b)))
 		}
@@ -202,10 +202,10 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 
 // DialTimeout implements memberlist.Transport.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	if t.cut != nil && t.cut(addr) {
+	if t.isBlocked != nil && t.isBlocked(addr) {
 		return nil, fmt.Errorf("dial %s: the line is cut", addr)
 	}
-	ctx, cancel := context.WithTimeout(t.conns.dials, timeout)
+	ctx, cancel := context.WithTimeout(t.conns.dialCtx, timeout)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -233,17 +233,17 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 func (t *transport) Shutdown() error {
 	t.once.Do(func() {
 		close(t.done)
-		t.conns.hangUp()
+		t.conns.cancelDials()
 		t.tcp.Close() //nolint:errcheck // it ends
 		t.udp.Close() //nolint:errcheck // it ends
-		t.conns.drop(true)
+		t.conns.closeConns(true)
 	})
 	t.wg.Wait()
 	return nil
 }
 
 // stopDialling ends the connections that this node made, and makes no more.
-func (t *transport) stopDialling() {
-	t.conns.hangUp()
-	t.conns.drop(false)
+func (t *transport) stopDialing() {
+	t.conns.cancelDials()
+	t.conns.closeConns(false)
 }

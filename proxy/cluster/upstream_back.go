@@ -11,52 +11,52 @@ import (
 
 // recall greets the peers that are passed over once a second until ctx is done: one that was
 // started again gets its part of the work at once, and for one that still hangs no viewer waits.
-func (u *Upstream) recall(ctx context.Context) {
-	tick := time.NewTicker(u.c.tuning.tick)
+func (u *Upstream) probeLoop(ctx context.Context) {
+	tick := time.NewTicker(u.c.tuning.tickInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			u.greetOut()
+			u.probeExcluded()
 			u.prune(time.Now())
 		}
 	}
 }
 
-func (u *Upstream) greetOut() {
+func (u *Upstream) probeExcluded() {
 	u.mu.Lock()
-	out := slices.Collect(maps.Keys(u.out))
+	out := slices.Collect(maps.Keys(u.excluded))
 	u.mu.Unlock()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, n := range u.c.look().edges {
+	for _, n := range u.c.currentView().edges {
 		if !n.Self && slices.Contains(out, n.ID) {
-			wg.Go(func() { u.judge(&n, u.greet(&n)) })
+			wg.Go(func() { u.updateExclusion(&n, u.probe(&n)) })
 		}
 	}
 }
 
 // judge goes by what a peer that is passed over says: only 200 is that it takes viewers.
-func (u *Upstream) judge(n *Node, code int) {
+func (u *Upstream) updateExclusion(n *Node, code int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if code == http.StatusOK {
-		delete(u.out, n.ID)
+		delete(u.excluded, n.ID)
 	} else {
-		u.out[n.ID] = time.Now().Add(peerOut)
+		u.excluded[n.ID] = time.Now().Add(exclusionTTL)
 	}
 }
 
 // prune drops expired entries, which would otherwise pile up as peers come and go.
 func (u *Upstream) prune(now time.Time) {
-	for id, last := range u.greeted.Range {
-		if now.Sub(last.(greeted).at) >= fresh {
-			u.greeted.Delete(id)
+	for id, last := range u.lastProbes.Range {
+		if now.Sub(last.(probeResult).at) >= probeResultTTL {
+			u.lastProbes.Delete(id)
 		}
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	maps.DeleteFunc(u.out, func(_ ID, until time.Time) bool { return now.After(until) })
+	maps.DeleteFunc(u.excluded, func(_ ID, until time.Time) bool { return now.After(until) })
 }

@@ -18,10 +18,10 @@ import (
 const (
 	// peerHeader is how long a peer may take to begin an answer: it may have to ask
 	// an origin first. One that is asked to wait (a low-latency playlist) has longer.
-	peerHeader = 4 * time.Second
-	peerBlock  = 15 * time.Second
+	peerHeaderTimeout     = 4 * time.Second
+	blockingReloadTimeout = 15 * time.Second
 	// peerLive is how long a peer may take for a playlist of a live stream that nobody watched before.
-	peerLive = 30 * time.Second
+	liveStartTimeout = 30 * time.Second
 )
 
 func (u *Upstream) transport() *http.Transport {
@@ -43,41 +43,41 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 		return u.next.RoundTrip(req)
 	}
 	mode, _, _ := strings.Cut(key, ":")
-	n := owner(u.c.look().edges, mode, key, nobody)
-	if n == nil || n.Self || u.isOut(n.ID, time.Now()) { // the next one would not answer: only gossip makes it the owner
+	n := selectOwner(u.c.currentView().edges, mode, key, skipNone)
+	if n == nil || n.Self || u.isExcluded(n.ID, time.Now()) { // the next one would not answer: only gossip makes it the owner
 		return u.next.RoundTrip(req)
 	}
-	patience := u.late
+	timeout := u.headerTimeout
 	if strings.Contains(req.URL.RawQuery, "_HLS_") {
-		patience = peerBlock
+		timeout = blockingReloadTimeout
 	}
-	res, err := u.ask(n, req, patience)
+	res, err := u.roundTripPeer(n, req, timeout)
 	switch {
 	case req.Context().Err() != nil && err != nil:
 		return nil, proxy.Refused(req.Context().Err())
-	case errors.Is(err, errLate): // it answers greetings: its origin is slow, or the object
+	case errors.Is(err, errPeerTimeout): // it answers greetings: its origin is slow, or the object
 	case err != nil:
-		u.failed(n, err)
-	case !trusted(res.StatusCode) || !understood(req, res):
+		u.exclude(n, err)
+	case !isOriginStatus(res.StatusCode) || !usedRawPath(req, res):
 		res.Body.Close() //nolint:errcheck // nobody reads it
 	default:
 		u.fills.Add(1)
 		return res, nil
 	}
-	u.falls.Add(1)
+	u.fallbacks.Add(1)
 	return u.next.RoundTrip(req)
 }
 
 // AskEdge implements proxy.Edges.
 func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, error) {
-	nodes := u.c.look().nodes
+	nodes := u.c.currentView().nodes
 	i := slices.IndexFunc(nodes, func(n Node) bool { return !n.Self && edgeName(&n) == edge })
 	if i < 0 {
 		return nil, errNoEdge
 	}
-	res, err := u.ask(&nodes[i], req, peerLive)
-	if err != nil && !errors.Is(err, errLate) {
-		u.failed(&nodes[i], err)
+	res, err := u.roundTripPeer(&nodes[i], req, liveStartTimeout)
+	if err != nil && !errors.Is(err, errPeerTimeout) {
+		u.exclude(&nodes[i], err)
 	}
 	return res, err
 }
@@ -86,7 +86,7 @@ var errNoEdge = errors.New("there is no such edge any more")
 
 // trusted reports whether an answer is what an origin would say: what edges say of
 // their own accord is not.
-func trusted(code int) bool {
+func isOriginStatus(code int) bool {
 	switch code {
 	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusRequestURITooLong,
 		http.StatusTooManyRequests, http.StatusRequestHeaderFieldsTooLarge:
@@ -97,17 +97,17 @@ func trusted(code int) bool {
 
 // understood reports whether a peer has asked for a path as it is written. Edges of the first
 // version ask for it as url.URL would write it, which may be another file.
-func understood(req *http.Request, res *http.Response) bool {
+func usedRawPath(req *http.Request, res *http.Response) bool {
 	asked := res.Header.Get(proxy.PathHeader)
 	delete(res.Header, proxy.PathHeader)
 	return asked == req.URL.RawPath
 }
 
 // ask sends a request to a peer, whose answer has to begin in time.
-func (u *Upstream) ask(n *Node, req *http.Request, patience time.Duration) (*http.Response, error) {
+func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Duration) (*http.Response, error) {
 	addr, ok := n.Addr("http")
 	if !ok {
-		return nil, errNoDoor
+		return nil, errNoListener
 	}
 	written := proxy.OriginalPath(req.URL)
 	asked, err := proxy.CleanHTTPPath(written)
@@ -119,14 +119,14 @@ func (u *Upstream) ask(n *Node, req *http.Request, patience time.Duration) (*htt
 	out.URL = &url.URL{Scheme: "http", Host: addr, RawQuery: req.URL.RawQuery, ForceQuery: req.URL.ForceQuery}
 	proxy.SetPath(out.URL, written)
 	out.Header["Weir-Peer"] = []string{u.c.PeerToken(path.Clean(asked))}
-	late := time.AfterFunc(patience, func() { cancel(errLate) })
-	pulse := u.pulse(n, func() { cancel(errHung) })
-	pulse.begin()
+	timer := time.AfterFunc(timeout, func() { cancel(errPeerTimeout) })
+	detector := u.newHangDetector(n, func() { cancel(errHung) })
+	detector.begin()
 	res, err := u.http.RoundTrip(out)
-	pulse.end()
-	if !late.Stop() && err == nil {
+	detector.end()
+	if !timer.Stop() && err == nil {
 		res.Body.Close() //nolint:errcheck // it came too late
-		err = errLate
+		err = errPeerTimeout
 	}
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
@@ -136,35 +136,35 @@ func (u *Upstream) ask(n *Node, req *http.Request, patience time.Duration) (*htt
 		return nil, &edgeError{n.Name, err}
 	}
 	res.Request = req
-	res.Body = &peerBody{ReadCloser: res.Body, u: u, n: n, req: req, res: res, pulse: pulse, ctx: ctx, cancel: cancel}
+	res.Body = &peerBody{ReadCloser: res.Body, u: u, n: n, req: req, res: res, detector: detector, ctx: ctx, cancel: cancel}
 	return res, nil
 }
 
-var errLate = errors.New("no answer in time")
+var errPeerTimeout = errors.New("no answer in time")
 
 // A peerBody is an answer's body that goes on with an origin if the peer dies.
 type peerBody struct {
 	io.ReadCloser
-	u      *Upstream
-	n      *Node
-	req    *http.Request
-	res    *http.Response
-	pulse  *pulse
-	ctx    context.Context // of what the peer was asked
-	cancel context.CancelCauseFunc
-	read   int64
-	moved  bool
+	u        *Upstream
+	n        *Node
+	req      *http.Request
+	res      *http.Response
+	detector *hangDetector
+	ctx      context.Context // of what the peer was asked
+	cancel   context.CancelCauseFunc
+	offset   int64
+	resumed  bool
 }
 
 // Read implements io.Reader.
 func (b *peerBody) Read(p []byte) (int, error) {
-	n, err := b.watched(p)
-	b.read += int64(n)
-	if err == nil || err == io.EOF || b.moved || b.req.Context().Err() != nil {
+	n, err := b.readWatched(p)
+	b.offset += int64(n)
+	if err == nil || err == io.EOF || b.resumed || b.req.Context().Err() != nil {
 		return n, err
 	}
-	b.u.failed(b.n, err)
-	b.u.falls.Add(1)
+	b.u.exclude(b.n, err)
+	b.u.fallbacks.Add(1)
 	if b.resume() {
 		return n, nil
 	}
@@ -172,13 +172,13 @@ func (b *peerBody) Read(p []byte) (int, error) {
 }
 
 // watched reads, and does not wait for a peer that hangs.
-func (b *peerBody) watched(p []byte) (int, error) {
-	if b.moved {
+func (b *peerBody) readWatched(p []byte) (int, error) {
+	if b.resumed {
 		return b.ReadCloser.Read(p)
 	}
-	b.pulse.begin()
+	b.detector.begin()
 	n, err := b.ReadCloser.Read(p)
-	b.pulse.end()
+	b.detector.end()
 	if err != nil && errors.Is(context.Cause(b.ctx), errHung) {
 		err = errHung
 	}
@@ -193,7 +193,7 @@ func (b *peerBody) resume() bool {
 	if !ok || etag == "" || strings.HasPrefix(etag, "W/") || b.res.Uncompressed {
 		return false
 	}
-	next := span.First + b.read
+	next := span.First + b.offset
 	res, err := b.u.next.RoundTrip(forward.ResumeRequest(b.req, next, span.Last, etag))
 	if err != nil {
 		return false
@@ -205,7 +205,7 @@ func (b *peerBody) resume() bool {
 		return false
 	}
 	b.ReadCloser.Close() //nolint:errcheck // broken already
-	b.ReadCloser, b.moved = res.Body, true
+	b.ReadCloser, b.resumed = res.Body, true
 	return true
 }
 

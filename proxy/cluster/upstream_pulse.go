@@ -16,10 +16,10 @@ const (
 	// quiet is for how long a peer may say nothing to somebody who waits before it is greeted,
 	// and greeting how long its answer may take. Together they are how long a peer that hangs is waited
 	// for. Too little leaves edges that are only busy.
-	quiet    = 400 * time.Millisecond
-	greeting = 500 * time.Millisecond
+	probeDelay       = 400 * time.Millisecond
+	peerProbeTimeout = 500 * time.Millisecond
 	// fresh is how long an answer is as good as new: many may wait for what a peer has not.
-	fresh = 100 * time.Millisecond
+	probeResultTTL = 100 * time.Millisecond
 )
 
 var errHung = errors.New("hangs: it takes connections and says nothing")
@@ -27,78 +27,80 @@ var errHung = errors.New("hangs: it takes connections and says nothing")
 // A pulse watches a peer while somebody waits for its next byte. A peer may be silent for good
 // reasons, such as an origin that is slow. One that does not answer a greeting either hangs: its
 // process has stopped, or its machine has gone without a word.
-type pulse struct {
-	u    *Upstream
-	n    *Node
-	hung func() // called once at most in each wait
+type hangDetector struct {
+	u      *Upstream
+	n      *Node
+	onHang func() // called once at most in each wait
 
-	mu    sync.Mutex
-	timer *time.Timer
-	waits bool
-	wait  int // so many there were
+	mu         sync.Mutex
+	timer      *time.Timer
+	waiting    bool
+	generation int // so many there were
 }
 
-func (u *Upstream) pulse(n *Node, hung func()) *pulse { return &pulse{u: u, n: n, hung: hung} }
+func (u *Upstream) newHangDetector(n *Node, hung func()) *hangDetector {
+	return &hangDetector{u: u, n: n, onHang: hung}
+}
 
 // begin and end enclose each wait.
-func (p *pulse) begin() {
+func (p *hangDetector) begin() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waits = true
-	p.wait++
+	p.waiting = true
+	p.generation++
 	if p.timer == nil {
-		p.timer = time.AfterFunc(quiet, p.doubt)
+		p.timer = time.AfterFunc(probeDelay, p.onSilence)
 	} else {
-		p.timer.Reset(quiet)
+		p.timer.Reset(probeDelay)
 	}
 }
 
-func (p *pulse) end() {
+func (p *hangDetector) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waits = false
+	p.waiting = false
 	p.timer.Stop()
 }
 
 // doubt is called when the peer has been silent for a while.
-func (p *pulse) doubt() {
+func (p *hangDetector) onSilence() {
 	p.mu.Lock()
-	wait, waits := p.wait, p.waits
+	wait, waits := p.generation, p.waiting
 	p.mu.Unlock()
 	if !waits {
 		return
 	}
-	alive := p.u.greet(p.n) != 0
+	alive := p.u.probe(p.n) != 0
 	p.mu.Lock()
-	if !p.waits || p.wait != wait { // it has said something meanwhile
+	if !p.waiting || p.generation != wait { // it has said something meanwhile
 		p.mu.Unlock()
 		return
 	}
 	if alive {
-		p.timer.Reset(quiet)
+		p.timer.Reset(probeDelay)
 	}
 	p.mu.Unlock()
 	if !alive {
-		p.hung()
+		p.onHang()
 	}
 }
 
 // A greeted is what a peer has answered, and when.
-type greeted struct {
+type probeResult struct {
 	code int
 	at   time.Time
 }
 
 // greet returns what a peer's front answers to OPTIONS by itself, 0 if nothing comes in time. Many
 // who ask at once share one answer.
-func (u *Upstream) greet(n *Node) (code int) {
-	v, _, _ := u.greetings.Do(n.ID.String(), func() (any, error) {
-		if last, ok := u.greeted.Load(n.ID); ok && time.Since(last.(greeted).at) < fresh {
-			return last.(greeted).code, nil
+func (u *Upstream) probe(n *Node) (code int) {
+	v, _, _ := u.probes.Do(n.ID.String(), func() (any, error) {
+		if last, ok := u.lastProbes.Load(n.ID); ok && time.Since(last.(probeResult).at) < probeResultTTL {
+			return last.(probeResult).code, nil
 		}
-		code := u.options(n)
+		code := u.sendProbe(n)
 		if code != 0 {
-			u.greeted.Store(n.ID, greeted{code, time.Now()})
+			u.lastProbes.Store(n.ID, probeResult{code, time.Now()})
 		}
 		return code, nil
 	})
@@ -106,14 +108,14 @@ func (u *Upstream) greet(n *Node) (code int) {
 }
 
 // options asks a peer on a connection of its own.
-func (u *Upstream) options(n *Node) (code int) {
+func (u *Upstream) sendProbe(n *Node) (code int) {
 	protocol := "HTTP/1.1"
 	addr, ok := n.Addr("http")
 	if !ok {
 		protocol = "RTSP/1.0"
 		addr, _ = n.Addr("rtsp")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), u.greeting)
+	ctx, cancel := context.WithTimeout(context.Background(), u.probeTimeout)
 	defer cancel()
 	c, err := u.http.DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -121,11 +123,11 @@ func (u *Upstream) options(n *Node) (code int) {
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	return optionsOf(c, addr, protocol)
+	return requestOptions(c, addr, protocol)
 }
 
 // optionsOf asks for OPTIONS on a connection, and returns the status.
-func optionsOf(c net.Conn, host, protocol string) (code int) {
+func requestOptions(c net.Conn, host, protocol string) (code int) {
 	if _, err := fmt.Fprintf(c, "OPTIONS * %s\r\nHost: %s\r\nCSeq: 1\r\nConnection: close\r\n\r\n", protocol, host); err != nil {
 		return 0
 	}

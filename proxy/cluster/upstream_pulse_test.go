@@ -16,17 +16,17 @@ import (
 )
 
 // piped is a share rig in a bubble.
-func piped(t *testing.T, serve http.HandlerFunc) *shareRig {
+func pipeRig(t *testing.T, serve http.HandlerFunc) *peerFixture {
 	t.Helper()
 	pipes := proxytest.NewPipeListener()
-	r := shareRigOn(t, pipes, serve)
+	r := newPeerFixtureOn(t, pipes, serve)
 	r.http.DialContext = pipes.DialContext
-	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return answer(200, "origin"), nil }
+	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 	return r
 }
 
 // gets asks for something, and returns who has answered and after what time.
-func (r *shareRig) gets(path string) (body string, after time.Duration) {
+func (r *peerFixture) timedGet(path string) (body string, after time.Duration) {
 	r.t.Helper()
 	began := time.Now()
 	body, err := r.get(path, "cache:"+path)
@@ -38,101 +38,101 @@ func (r *shareRig) gets(path string) (body string, after time.Duration) {
 
 // An edge that hangs costs the viewers of others less than a second, once; as soon as it is back
 // it has its part of the work again.
-func TestHungEdgeIsLeft(t *testing.T) {
+func TestHungPeerIsExcluded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := piped(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("far")) }) //nolint:errcheck // seen by who asks
-		f := func(want string, least, most time.Duration) {
+		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("far")) }) //nolint:errcheck // seen by who asks
+		f := func(want string, lowest, highest time.Duration) {
 			t.Helper()
-			if got, after := r.gets("/a"); got != want || after < least || after > most {
-				t.Errorf("%q after %v, want %q after %v to %v", got, after, want, least, most)
+			if got, after := r.timedGet("/a"); got != want || after < lowest || after > highest {
+				t.Errorf("%q after %v, want %q after %v to %v", got, after, want, lowest, highest)
 			}
 		}
 		f("far", 0, 0)
-		r.hangs.Store(true)
+		r.isHung.Store(true)
 		f("origin", 1, time.Second)
 		f("origin", 0, 0)
 		for range 20 { // nobody waits for it again, however long it hangs
-			r.greetOut()
+			r.probeExcluded()
 			f("origin", 0, 0)
 		}
-		r.hangs.Store(false)
-		r.greetOut()
+		r.isHung.Store(false)
+		r.probeExcluded()
 		f("far", 0, 0)
 	})
 }
 
 // An edge whose origin is slow does not hang.
-func TestSlowEdgeIsNotLeft(t *testing.T) {
+func TestSlowPeerIsNotExcluded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := piped(t, func(w http.ResponseWriter, _ *http.Request) {
+		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) {
 			<-time.After(3 * time.Second)
 			w.Write([]byte("far")) //nolint:errcheck // seen by who asks
 		})
-		if got, after := r.gets("/a"); got != "far" || after != 3*time.Second {
+		if got, after := r.timedGet("/a"); got != "far" || after != 3*time.Second {
 			t.Errorf("%q after %v", got, after)
 		}
 	})
 }
 
 // However many wait for what an edge does not have yet, it is greeted ten times a second at most.
-func TestManyWaitForOneGreeting(t *testing.T) {
+func TestProbesAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := piped(t, func(w http.ResponseWriter, _ *http.Request) { <-time.After(3 * time.Second) })
+		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { <-time.After(3 * time.Second) })
 		var all sync.WaitGroup
 		for i := range 200 {
 			all.Go(func() {
 				<-time.After(time.Duration(i) * time.Millisecond)
-				r.gets("/a")
+				r.timedGet("/a")
 			})
 		}
 		all.Wait()
-		if n := r.asked.Load() - 200; n > 35 {
+		if n := r.conns.Load() - 200; n > 35 {
 			t.Errorf("%d greetings in three seconds", n)
 		}
 	})
 }
 
 // An edge that hangs in the middle of a file is followed by an origin within a second.
-func TestFileOfAHungEdgeGoesOn(t *testing.T) {
+func TestBodyFromHungPeerResumesAtOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var r *shareRig
-		r = piped(t, func(w http.ResponseWriter, req *http.Request) {
+		var r *peerFixture
+		r = pipeRig(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Etag", `"v1"`)
 			w.Header().Set("Content-Length", "8")
 			w.Write([]byte("half")) //nolint:errcheck // seen by who asks
 			w.(http.Flusher).Flush()
-			r.hangs.Store(true)
+			r.isHung.Store(true)
 			<-req.Context().Done()
 		})
 		r.origin.RoundTripFunc = func(req *http.Request) (*http.Response, error) {
-			return answer(206, "rest", "Content-Range", strings.Replace(req.Header.Get("Range"), "=", " ", 1)+"/8", "Etag", `"v1"`), nil
+			return fakeResponse(206, "rest", "Content-Range", strings.Replace(req.Header.Get("Range"), "=", " ", 1)+"/8", "Etag", `"v1"`), nil
 		}
-		if got, after := r.gets("/a"); got != "halfrest" || after > time.Second {
+		if got, after := r.timedGet("/a"); got != "halfrest" || after > time.Second {
 			t.Errorf("%q after %v", got, after)
 		}
 	})
 }
 
 // Who pulls a stream from an edge that hangs is told, so that they can go elsewhere.
-func TestPullFromAHungEdgeEnds(t *testing.T) {
+func TestPullFromHungPeerFails(t *testing.T) {
 	t.Parallel()
-	r := newShareRig(t, func(http.ResponseWriter, *http.Request) {})
-	r.greeting = greeting
+	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
+	r.probeTimeout = peerProbeTimeout
 	link := r.pull()
 	defer link.Close()
-	r.hangs.Store(true)
+	r.isHung.Store(true)
 	if _, err := link.Read(make([]byte, 1)); !errors.Is(err, errHung) {
 		t.Errorf("read: %v", err)
 	}
-	if s := r.sharing(); len(s.Out) != 1 {
+	if s := r.status(); len(s.Excluded) != 1 {
 		t.Errorf("it is asked again: %+v", s)
 	}
 }
 
 // An edge without a listener for HTTP is greeted over RTSP.
-func TestGreetingOverRTSP(t *testing.T) {
+func TestProbeOverRTSP(t *testing.T) {
 	t.Parallel()
-	r := newShareRig(t, func(http.ResponseWriter, *http.Request) {})
+	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -149,9 +149,9 @@ func TestGreetingOverRTSP(t *testing.T) {
 		asked <- line
 		io.WriteString(c, "RTSP/1.0 503 Going Away\r\nCSeq: 1\r\n\r\n") //nolint:errcheck // the edge sees it
 	}()
-	far := r.c.look().edges[1]
+	far := r.c.currentView().edges[1]
 	far.Services = []Service{{"rtsp", "127.0.0.1", uint16(l.Addr().(*net.TCPAddr).Port)}}
-	if code := r.greet(&far); code != 503 {
+	if code := r.probe(&far); code != 503 {
 		t.Errorf("greeted with %d", code)
 	}
 	if line := <-asked; line != "OPTIONS * RTSP/1.0\r\n" {

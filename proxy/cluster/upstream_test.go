@@ -24,29 +24,29 @@ import (
 
 // A shareRig is an edge that asks another one, "far", which owns everything, before
 // it asks an origin.
-type shareRig struct {
+type peerFixture struct {
 	*Upstream
 	t      *testing.T
-	far    *httptest.Server
-	asked  atomic.Int64 // connections of far
-	hangs  atomic.Bool  // far takes requests, and says nothing
+	server *httptest.Server
+	conns  atomic.Int64 // connections of far
+	isHung atomic.Bool  // far takes requests, and says nothing
 	origin proxytest.Upstream
 }
 
-func newShareRig(t *testing.T, serve http.HandlerFunc) *shareRig {
+func newPeerFixture(t *testing.T, serve http.HandlerFunc) *peerFixture {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := shareRigOn(t, l, serve)
-	r.late, r.greeting, r.http.DialContext = proxytest.Timeout, proxytest.Timeout, (&net.Dialer{}).DialContext
+	r := newPeerFixtureOn(t, l, serve)
+	r.headerTimeout, r.probeTimeout, r.http.DialContext = proxytest.Timeout, proxytest.Timeout, (&net.Dialer{}).DialContext
 	return r
 }
 
 // pull connects to the other edge, which has a second to take the call: a busy machine may need
 // more than one.
-func (r *shareRig) pull() *proxy.Link {
+func (r *peerFixture) pull() *proxy.Link {
 	r.t.Helper()
 	var err error
 	for range 20 {
@@ -55,7 +55,7 @@ func (r *shareRig) pull() *proxy.Link {
 			return link
 		}
 		r.mu.Lock()
-		clear(r.out)
+		clear(r.excluded)
 		r.mu.Unlock()
 	}
 	r.t.Fatal(err)
@@ -63,40 +63,40 @@ func (r *shareRig) pull() *proxy.Link {
 }
 
 // shareRigOn has the other edge on a listener.
-func shareRigOn(t *testing.T, l net.Listener, serve http.HandlerFunc) *shareRig {
+func newPeerFixtureOn(t *testing.T, l net.Listener, serve http.HandlerFunc) *peerFixture {
 	t.Helper()
-	self := setup{name: "self", options: Options{KeyFile: keyFile(t, 'a')}}.make(t)
-	r := &shareRig{t: t}
-	r.far = &httptest.Server{Listener: l, Config: &http.Server{Handler: r.hanging(serve), DisableGeneralOptionsHandler: true}}
-	r.far.Config.ConnState = func(_ net.Conn, s http.ConnState) {
+	self := nodeConfig{name: "self", options: Options{KeyFile: keyFile(t, 'a')}}.build(t)
+	r := &peerFixture{t: t}
+	r.server = &httptest.Server{Listener: l, Config: &http.Server{Handler: r.hangable(serve), DisableGeneralOptionsHandler: true}}
+	r.server.Config.ConnState = func(_ net.Conn, s http.ConnState) {
 		if s == http.StateNew {
-			r.asked.Add(1)
+			r.conns.Add(1)
 		}
 	}
-	r.far.Start()
-	port := r.far.Listener.Addr().(*net.TCPAddr).Port
+	r.server.Start()
+	port := r.server.Listener.Addr().(*net.TCPAddr).Port
 	node := func(name string, modes ...string) Node {
 		return Node{Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: modes,
 			Services: []Service{{"http", "127.0.0.1", uint16(port)}, {"rtsp", "127.0.0.1", uint16(port)}}}, State: Alive, Self: name == "self"}
 	}
-	v := &view{edges: []Node{node("self"), node("far", "cache", "splitter")}}
+	v := &membershipView{edges: []Node{node("self"), node("far", "cache", "splitter")}}
 	v.nodes = v.edges
 	self.views.last.Store(v)
 	r.Upstream = self.Upstream(&r.origin).(*Upstream)
 	t.Cleanup(func() {
 		r.http.CloseIdleConnections()
-		r.far.CloseClientConnections()
-		r.far.Close()
+		r.server.CloseClientConnections()
+		r.server.Close()
 		self.kill()
 	})
 	return r
 }
 
 // hanging serves what far does, and greetings, while it does not hang.
-func (r *shareRig) hanging(serve http.HandlerFunc) http.HandlerFunc {
+func (r *peerFixture) hangable(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		switch {
-		case r.hangs.Load():
+		case r.isHung.Load():
 			<-req.Context().Done()
 		case req.Method != http.MethodOptions:
 			serve(w, req)
@@ -105,7 +105,7 @@ func (r *shareRig) hanging(serve http.HandlerFunc) http.HandlerFunc {
 }
 
 // get asks with a key, and reads all.
-func (r *shareRig) get(path string, key string) (body string, err error) {
+func (r *peerFixture) get(path string, key string) (body string, err error) {
 	r.t.Helper()
 	ctx := r.t.Context()
 	if key != "" {
@@ -121,7 +121,7 @@ func (r *shareRig) get(path string, key string) (body string, err error) {
 	return string(b), err
 }
 
-func answer(code int, body string, fields ...string) *http.Response {
+func fakeResponse(code int, body string, fields ...string) *http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
 		h.Set(fields[i], fields[i+1])
@@ -130,18 +130,18 @@ func answer(code int, body string, fields ...string) *http.Response {
 }
 
 // A peer is asked for a path as it is written, and believed if it has done the same.
-func TestPeerIsAskedAsWritten(t *testing.T) {
+func TestPeerRequestKeepsPathEncoding(t *testing.T) {
 	t.Parallel()
 	f := func(path, want string, old bool) {
 		t.Helper()
-		r := newShareRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := newPeerFixture(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.RawPath != "" && !old {
 				w.Header().Set("Weir-Path", req.URL.RawPath)
 			}
 			io.WriteString(w, "peer "+req.RequestURI) //nolint:errcheck // the edge sees it
 		})
 		r.origin.RoundTripFunc = func(req *http.Request) (*http.Response, error) {
-			return answer(200, "origin "+proxy.OriginalPath(req.URL)), nil
+			return fakeResponse(200, "origin "+proxy.OriginalPath(req.URL)), nil
 		}
 		if body, err := r.get(path, "cache:/"); body != want || err != nil {
 			t.Errorf("%s: %q, %v, want %q", path, body, err, want)
@@ -154,16 +154,16 @@ func TestPeerIsAskedAsWritten(t *testing.T) {
 	f("/a%2Bb.mp4", "origin /a%2Bb.mp4", true) // which the first version takes for /a+b.mp4
 }
 
-func TestOwnerIsAsked(t *testing.T) {
+func TestRequestGoesToOwner(t *testing.T) {
 	t.Parallel()
-	var r *shareRig
-	r = newShareRig(t, func(w http.ResponseWriter, req *http.Request) {
+	var r *peerFixture
+	r = newPeerFixture(t, func(w http.ResponseWriter, req *http.Request) {
 		if !r.c.VerifyPeerToken(req.Header.Get("Weir-Peer"), "/a/b c.ts") {
 			t.Errorf("mark %q is not good", req.Header.Get("Weir-Peer"))
 		}
 		fmt.Fprint(w, "far ", req.URL.RequestURI())
 	})
-	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return answer(200, "origin"), nil }
+	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 	f := func(key, want string) {
 		t.Helper()
 		if got, err := r.get("/a/b%20c.ts?x=1", key); got != want || err != nil {
@@ -181,13 +181,13 @@ func TestOwnerIsAsked(t *testing.T) {
 	}
 }
 
-func TestRefusalOfPeer(t *testing.T) {
+func TestPeerRefusalFallsBackToOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pipes := proxytest.NewPipeListener()
 		code := http.StatusOK
-		r := shareRigOn(t, pipes, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
+		r := newPeerFixtureOn(t, pipes, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
 		r.http.DialContext = pipes.DialContext
-		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return answer(200, "origin"), nil }
+		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 		for code = range map[int]bool{401: true, 403: true, 429: true, 500: true, 502: true, 503: true, 504: true} {
 			if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
 				t.Errorf("after %d of the peer: %q, %v", code, got, err)
@@ -197,49 +197,49 @@ func TestRefusalOfPeer(t *testing.T) {
 		if got, _ := r.get("/a", "cache:/a"); got != "" {
 			t.Errorf("404 is an origin's word, got %q", got)
 		}
-		if n := r.asked.Load(); n != 1 {
+		if n := r.conns.Load(); n != 1 {
 			t.Errorf("%d connections: refusals do not take a peer out", n)
 		}
 	})
 }
 
-func TestDeadPeerIsPassedOver(t *testing.T) {
+func TestDeadPeerIsExcluded(t *testing.T) {
 	t.Parallel()
-	r := newShareRig(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
-	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return answer(200, "origin"), nil }
+	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 	for range 3 {
 		if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
 			t.Fatalf("%q, %v", got, err)
 		}
 		r.mu.Lock()
-		for id := range r.out { // this test may take longer
-			r.out[id] = r.out[id].Add(10 * proxytest.Timeout)
+		for id := range r.excluded { // this test may take longer
+			r.excluded[id] = r.excluded[id].Add(10 * proxytest.Timeout)
 		}
 		r.mu.Unlock()
 	}
-	if n := r.asked.Load(); n > 2 { // net/http tries an idle connection's loss once more
+	if n := r.conns.Load(); n > 2 { // net/http tries an idle connection's loss once more
 		t.Errorf("a peer that had failed was asked again, %d connections", n)
 	}
-	if s := r.sharing(); len(s.Out) != 1 || s.Out[0] != "far" || s.Falls != 1 {
+	if s := r.status(); len(s.Excluded) != 1 || s.Excluded[0] != "far" || s.Fallbacks != 1 {
 		t.Errorf("sharing = %+v", s)
 	}
 	r.mu.Lock()
-	for id := range r.out {
-		r.out[id] = time.Now()
+	for id := range r.excluded {
+		r.excluded[id] = time.Now()
 	}
 	r.mu.Unlock()
-	before := r.asked.Load()
+	before := r.conns.Load()
 	r.get("/a", "cache:/a") //nolint:errcheck // seen above
-	if r.asked.Load() == before {
+	if r.conns.Load() == before {
 		t.Error("a peer that had failed was never asked again")
 	}
 }
 
 // An object that takes long is asked of an origin, and says nothing of the peer.
-func TestSlowAnswerIsNoFailure(t *testing.T) {
+func TestSlowResponseDoesNotExcludePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pipes := proxytest.NewPipeListener()
-		r := shareRigOn(t, pipes, func(w http.ResponseWriter, req *http.Request) {
+		r := newPeerFixtureOn(t, pipes, func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path == "/slow" {
 				<-req.Context().Done()
 				return
@@ -247,25 +247,25 @@ func TestSlowAnswerIsNoFailure(t *testing.T) {
 			fmt.Fprint(w, "far")
 		})
 		r.http.DialContext = pipes.DialContext
-		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return answer(200, "origin"), nil }
+		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 		for _, path := range []string{"/slow", "/fast"} {
 			want := map[string]string{"/slow": "origin", "/fast": "far"}[path]
 			if got, err := r.get(path, "cache:"+path); got != want || err != nil {
 				t.Errorf("%s: %q, %v, want %q", path, got, err, want)
 			}
 		}
-		if s := r.sharing(); len(s.Out) != 0 {
-			t.Errorf("passed over: %v", s.Out)
+		if s := r.status(); len(s.Excluded) != 0 {
+			t.Errorf("passed over: %v", s.Excluded)
 		}
 	})
 }
 
 // A peer without a door in the clear for one thing is asked for others.
-func TestPeerWithoutADoor(t *testing.T) {
+func TestPeerWithoutHTTPListener(t *testing.T) {
 	t.Parallel()
-	r := newShareRig(t, func(http.ResponseWriter, *http.Request) {})
-	r.c.look().edges[1].Services = r.c.look().edges[1].Services[1:] // RTSP only
-	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return answer(200, "origin"), nil }
+	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
+	r.c.currentView().edges[1].Services = r.c.currentView().edges[1].Services[1:] // RTSP only
+	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 	if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
@@ -275,24 +275,24 @@ func TestPeerWithoutADoor(t *testing.T) {
 }
 
 // Who pulls from an edge that drains is told to go elsewhere, and who has gone is not.
-func TestDrainingPeerIsLeft(t *testing.T) {
+func TestLinksMigrateFromDrainingPeer(t *testing.T) {
 	t.Parallel()
-	r := newShareRig(t, func(http.ResponseWriter, *http.Request) {})
+	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
 	link := r.pull()
 	defer link.Close()
 	gone := r.pull()
-	r.handOver()
+	r.migrateLinks()
 	for l := range r.links {
-		if l.due != nil {
+		if l.leaveTimer != nil {
 			t.Fatal("a link to an edge that is well is to be left")
 		}
 	}
 	gone.Close()
-	was := r.c.look()
-	now := &view{nodes: slices.Clone(was.nodes), edges: was.edges}
+	was := r.c.currentView()
+	now := &membershipView{nodes: slices.Clone(was.nodes), edges: was.edges}
 	now.nodes[1].State = Draining
 	r.c.views.last.Store(now)
-	r.handOver()
+	r.migrateLinks()
 	select {
 	case <-link.Leave:
 	case <-time.After(proxytest.Timeout):
@@ -311,13 +311,13 @@ func TestDrainingPeerIsLeft(t *testing.T) {
 
 // A peer that dies in the middle of a body is followed by an origin, if it is certain
 // that it has the same file.
-func TestBodyGoesOnWithOrigin(t *testing.T) {
+func TestBodyResumesAtOrigin(t *testing.T) {
 	t.Parallel()
 	file := make([]byte, 300_000)
 	rand.Read(file) //nolint:errcheck // never fails
 	etag := `"v1"`
 	ranged := ""
-	r := newShareRig(t, func(w http.ResponseWriter, req *http.Request) {
+	r := newPeerFixture(t, func(w http.ResponseWriter, req *http.Request) {
 		from := 0
 		w.Header().Set("Etag", etag)
 		if v := req.Header.Get("Range"); v != "" {
@@ -337,13 +337,13 @@ func TestBodyGoesOnWithOrigin(t *testing.T) {
 		if to == 0 {                                  // the viewer's own range: see below
 			to = len(file) - 1
 		}
-		return answer(206, string(file[from:to+1]), "Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, to, len(file)), "Etag", `"v1"`), nil
+		return fakeResponse(206, string(file[from:to+1]), "Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, to, len(file)), "Etag", `"v1"`), nil
 	}
 	tries := 0
 	var f func(rangeOf, tag string, want []byte, whole bool)
 	f = func(rangeOf, tag string, want []byte, whole bool) {
 		t.Helper()
-		r.out, etag, ranged = map[ID]time.Time{}, tag, ""
+		r.excluded, etag, ranged = map[ID]time.Time{}, tag, ""
 		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
 		if rangeOf != "" {
 			req.Header.Set("Range", rangeOf)
@@ -369,14 +369,14 @@ func TestBodyGoesOnWithOrigin(t *testing.T) {
 	f("", "", file, false)
 }
 
-func TestDialOfOwner(t *testing.T) {
+func TestPullGoesToOwner(t *testing.T) {
 	t.Parallel()
-	r := newShareRig(t, func(http.ResponseWriter, *http.Request) {})
+	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
 	errOrigin := errors.New("the origin")
 	r.origin.DialFunc = func(context.Context, proxy.DialRequest) (*proxy.Link, error) { return nil, errOrigin }
 	link := r.pull()
 	link.Close()
-	falls := r.sharing().Falls
+	fallbacks := r.status().Fallbacks
 	if !r.c.VerifyPeerToken(link.Mark, "/cam") || link.URL.Path != "/cam" || link.Origin != "edge far" || link.TLS != nil {
 		t.Errorf("link = %+v", link)
 	}
@@ -390,11 +390,11 @@ func TestDialOfOwner(t *testing.T) {
 	direct(proxy.DialRequest{Path: "/cam", Origin: "10.0.0.1:554"})
 	link.Fail(errors.New("went silent"))
 	direct(proxy.DialRequest{Path: "/cam"})
-	r.out = map[ID]time.Time{}
-	r.far.Close()
+	r.excluded = map[ID]time.Time{}
+	r.server.Close()
 	direct(proxy.DialRequest{Path: "/cam"})
-	if r.sharing().Falls != falls+1 {
-		t.Errorf("sharing = %+v", r.sharing())
+	if r.status().Fallbacks != fallbacks+1 {
+		t.Errorf("sharing = %+v", r.status())
 	}
 }
 
@@ -405,28 +405,28 @@ func TestNextOwner(t *testing.T) {
 		name := fmt.Sprint("edge", i)
 		edges = append(edges, Node{Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: []string{"splitter"}}, State: Alive})
 	}
-	first := owner(edges, "splitter", "splitter:/cam", nobody)
+	first := selectOwner(edges, "splitter", "splitter:/cam", skipNone)
 	lost := func(n *Node) bool { return n.ID == first.ID }
-	next := owner(edges, "splitter", "splitter:/cam", lost)
+	next := selectOwner(edges, "splitter", "splitter:/cam", lost)
 	if next == nil || next.ID == first.ID {
 		t.Fatalf("next owner = %v", next)
 	}
 	for i := range edges { // however each of them sees itself
 		edges[i].Self = true
-		if again := owner(edges, "splitter", "splitter:/cam", lost); again.ID != next.ID {
+		if again := selectOwner(edges, "splitter", "splitter:/cam", lost); again.ID != next.ID {
 			t.Errorf("%s thinks it is %s, others %s", edges[i].Name, again.Name, next.Name)
 		}
 		edges[i].Self = false
 	}
 }
 
-func TestNothingIsShared(t *testing.T) {
+func TestSharingDisabled(t *testing.T) {
 	var origin proxytest.Upstream
 	f := func(what string, o Options) {
 		t.Helper()
-		p := setup{name: "a", options: o}.make(t)
+		p := nodeConfig{name: "a", options: o}.build(t)
 		defer p.kill()
-		p.o.Share = o.Share
+		p.opt.Share = o.Share
 		if p.Upstream(&origin) != proxy.Upstream(&origin) {
 			t.Errorf("%s: there is something before the origins", what)
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 // joined has p hear of a start of a node.
-func (p *peer) joined(t *testing.T, name string, epoch uint64) *memberlist.Node {
+func (p *testNode) injectJoin(t *testing.T, name string, epoch uint64) *memberlist.Node {
 	t.Helper()
 	i := rogueIdentity(name)
 	i.Epoch = epoch
@@ -24,8 +24,8 @@ func (p *peer) joined(t *testing.T, name string, epoch uint64) *memberlist.Node 
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &memberlist.Node{Name: i.boot(), Addr: net.IPv4(10, 0, 0, byte(epoch)), Port: 7946, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
-	e := events{p.Cluster}
+	n := &memberlist.Node{Name: i.instanceName(), Addr: net.IPv4(10, 0, 0, byte(epoch)), Port: 7946, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
+	e := eventDelegate{p.Cluster}
 	if err := e.NotifyAlive(n); err != nil {
 		t.Fatal(err)
 	}
@@ -34,56 +34,56 @@ func (p *peer) joined(t *testing.T, name string, epoch uint64) *memberlist.Node 
 }
 
 // says has p hear the state of a start of a node.
-func (p *peer) says(name string, epoch uint64, s said) {
+func (p *testNode) injectState(name string, epoch uint64, s nodeState) {
 	r := record{kind: kindState, id: newID(name), epoch: epoch, seq: uint64(s), ttl: time.Minute, body: []byte{0, 0, 0, 0, 0, 0, 0, byte(epoch), byte(s)}}
-	p.hear(r.append(nil), false)
+	p.receive(r.append(nil), false)
 }
 
 // What a node said before it started again does not count, in whatever order things
 // are heard.
-func TestStateIsOfOneStart(t *testing.T) {
-	p := still(t)
+func TestStateBelongsToOneInstance(t *testing.T) {
+	p := idleNode(t)
 	f := func(what string, state State, epoch uint64) {
 		t.Helper()
 		if n := p.node("x"); n.State != state || n.Epoch != epoch {
 			t.Errorf("%s: %v, epoch %d, want %v, %d", what, n.State, n.Epoch, state, epoch)
 		}
 	}
-	first := p.joined(t, "x", 1)
+	first := p.injectJoin(t, "x", 1)
 	f("joined", Alive, 1)
-	p.says("x", 1, sayDraining)
+	p.injectState("x", 1, stateDraining)
 	f("drains", Draining, 1)
-	p.says("x", 1, sayLeaving)
+	p.injectState("x", 1, stateLeaving)
 	f("is about to leave", Draining, 1)
-	second := p.joined(t, "x", 2)
+	second := p.injectJoin(t, "x", 2)
 	f("is there again", Alive, 2)
-	events{p.Cluster}.NotifyLeave(first)
+	eventDelegate{p.Cluster}.NotifyLeave(first)
 	f("its first start has left", Alive, 2)
 	if p.members.alive.Load() != 2 || len(p.members.all) != 1 {
 		t.Errorf("%d alive, %d members", p.members.alive.Load(), len(p.members.all))
 	}
-	p.says("x", 2, sayLeaving+1) // of a later version
+	p.injectState("x", 2, stateLeaving+1) // of a later version
 	f("is in a state that is not known", Draining, 2)
-	events{p.Cluster}.NotifyLeave(second)
+	eventDelegate{p.Cluster}.NotifyLeave(second)
 	f("left", Left, 2)
-	p.joined(t, "x", 1)
+	p.injectJoin(t, "x", 1)
 	f("an older start is all there is", Alive, 1)
 }
 
 // Its word may come when it has gone already.
-func TestByeComesLate(t *testing.T) {
-	p := still(t)
-	n := p.joined(t, "x", 1)
-	events{p.Cluster}.NotifyLeave(n)
-	if got := p.missing(nil); len(got) != 1 {
+func TestLeavingStateArrivesLate(t *testing.T) {
+	p := idleNode(t)
+	n := p.injectJoin(t, "x", 1)
+	eventDelegate{p.Cluster}.NotifyLeave(n)
+	if got := p.missingAddrs(nil); len(got) != 1 {
 		t.Errorf("looked for: %v", got)
 	}
-	p.says("x", 1, sayLeaving)
-	p.tend(time.Now())
-	if got := p.missing(nil); len(got) != 0 {
+	p.injectState("x", 1, stateLeaving)
+	p.maintain(time.Now())
+	if got := p.missingAddrs(nil); len(got) != 0 {
 		t.Errorf("looked for though it said goodbye: %v", got)
 	}
-	p.tend(time.Now().Add(rememberLeft + time.Second))
+	p.maintain(time.Now().Add(leftNodeTTL + time.Second))
 	if n := p.node("x"); n.State != "" {
 		t.Errorf("still shown: %+v", n)
 	}
@@ -91,27 +91,27 @@ func TestByeComesLate(t *testing.T) {
 
 // A state that is not said again is no more.
 func TestStateExpires(t *testing.T) {
-	p := still(t)
-	p.joined(t, "x", 1)
-	p.says("x", 1, sayDraining)
-	if got := p.in(Draining); !slices.Equal(got, []string{"x"}) {
+	p := idleNode(t)
+	p.injectJoin(t, "x", 1)
+	p.injectState("x", 1, stateDraining)
+	if got := p.namesInState(Draining); !slices.Equal(got, []string{"x"}) {
 		t.Errorf("draining: %v", got)
 	}
 	p.mu.Lock()
 	p.table.nodes[newID("x")][""].expires = time.Now()
 	p.mu.Unlock()
-	p.tend(time.Now())
-	if got := p.in(Draining); len(got) != 0 {
+	p.maintain(time.Now())
+	if got := p.namesInState(Draining); len(got) != 0 {
 		t.Errorf("draining: %v", got)
 	}
 }
 
 // Others of the same name are no nodes beside this one, and operators are told of each
 // once, if it lasts.
-func TestNamesakes(t *testing.T) {
-	p := still(t)
-	p.joined(t, "me", 7)
-	p.joined(t, "me", 8)
+func TestNameConflictIsLoggedOnce(t *testing.T) {
+	p := idleNode(t)
+	p.injectJoin(t, "me", 7)
+	p.injectJoin(t, "me", 8)
 	if n := p.Nodes(); len(n) != 1 || !n[0].Self {
 		t.Errorf("nodes: %+v", n)
 	}
@@ -119,8 +119,8 @@ func TestNamesakes(t *testing.T) {
 		t.Helper()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if told := p.conflict.note(p.others(time.Now().Add(after))); len(told) != want {
-			t.Errorf("after %v operators are told of %v, want %d", after, told, want)
+		if logged := p.conflict.update(p.conflictingMembers(time.Now().Add(after))); len(logged) != want {
+			t.Errorf("after %v operators are told of %v, want %d", after, logged, want)
 		}
 	}
 	f(0, 0)
@@ -128,80 +128,80 @@ func TestNamesakes(t *testing.T) {
 	for range 10 {
 		f(3*time.Minute, 0)
 	}
-	p.joined(t, "me", 9)
+	p.injectJoin(t, "me", 9)
 	f(3*time.Minute, 1)
 }
 
 // Two edges with one name are told of each other, and their doors say so until one of
 // them has gone.
-func TestNamesakesKnow(t *testing.T) {
-	a := setup{name: "vm"}.make(t).run()
+func TestNameConflictDegradesBothNodes(t *testing.T) {
+	a := nodeConfig{name: "vm"}.build(t).run()
 	proxytest.WaitFor(t, "the next millisecond", func() bool { return uint64(time.Now().UnixMilli()) > a.self.Epoch })
-	b := setup{name: "vm", join: []*peer{a}}.make(t).run()
-	c := start(t, "other", a)
-	for _, p := range []*peer{a, b} {
+	b := nodeConfig{name: "vm", join: []*testNode{a}}.build(t).run()
+	c := startNode(t, "other", a)
+	for _, p := range []*testNode{a, b} {
 		proxytest.WaitFor(t, "a node says that another one has its name", func() bool {
 			_, degraded := errors.AsType[proxy.Degraded](p.Ready())
 			return degraded && strings.Contains(p.Ready().Error(), "has this node's name")
 		})
 	}
 	proxytest.WaitFor(t, "all is well with a third node", func() bool { return c.Ready() == nil })
-	b.end()
+	b.leaveAndWait()
 	proxytest.WaitFor(t, "all is well with the one that is left", func() bool { return a.Ready() == nil })
 }
 
 // Even two that start at the same moment are told apart.
-func TestNamesakesOfOneMoment(t *testing.T) {
-	a, b := setup{name: "vm"}.make(t), setup{name: "vm"}.make(t)
-	b.o.Join = AddrList{a.transport.advertise.String()}
-	b.self.Epoch, b.voice.epoch, b.self.start = a.self.Epoch, a.voice.epoch, a.self.start
+func TestNameConflictWithEqualEpochs(t *testing.T) {
+	a, b := nodeConfig{name: "vm"}.build(t), nodeConfig{name: "vm"}.build(t)
+	b.opt.Join = AddrList{a.transport.advertise.String()}
+	b.self.Epoch, b.broadcaster.epoch, b.self.instance = a.self.Epoch, a.broadcaster.epoch, a.self.instance
 	b.self.meta = a.self.meta
-	for _, p := range []*peer{a.run(), b.run()} {
+	for _, p := range []*testNode{a.run(), b.run()} {
 		proxytest.WaitFor(t, "a node says that another one has its name", func() bool { return p.Ready() != nil && strings.Contains(p.Ready().Error(), "has this node's name") })
 	}
 }
 
 // A node that was killed and is back, at another address, finds its former start among
 // the living, and is not taken for a second one.
-func TestBackAfterKill(t *testing.T) {
-	a := start(t, "a")
-	old := setup{name: "b", join: []*peer{a}}.make(t).run()
-	meet(t, a, old)
+func TestRestartIsNoNameConflict(t *testing.T) {
+	a := startNode(t, "a")
+	old := nodeConfig{name: "b", join: []*testNode{a}}.build(t).run()
+	waitForMembership(t, a, old)
 	old.kill()
-	b := start(t, "b", a)
+	b := startNode(t, "b", a)
 	proxytest.WaitFor(t, "b hears of its former start", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		return len(b.namesakes()) > 0
+		return len(b.sameNameMembers()) > 0
 	})
-	for range 2 * namesakeAnswers {
-		b.greet(b.list.Load())
+	for range 2 * conflictPings {
+		b.pingSameName(b.list.Load())
 	}
-	b.tend(time.Now())
+	b.maintain(time.Now())
 	if err := b.Ready(); err != nil {
 		t.Error(err)
 	}
 }
 
 // A former start that still sees its viewers off is none either.
-func TestNamesakeThatDrains(t *testing.T) {
-	p := still(t)
-	p.joined(t, "me", 7)
+func TestDrainingInstanceIsNoNameConflict(t *testing.T) {
+	p := idleNode(t)
+	p.injectJoin(t, "me", 7)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.namesakes()[0].answers = namesakeAnswers
-	if len(p.others(time.Now())) != 1 {
+	p.sameNameMembers()[0].pingsAnswered = conflictPings
+	if len(p.conflictingMembers(time.Now())) != 1 {
 		t.Error("a node of the same name is overlooked")
 	}
-	says := func(seq uint64, s said) {
-		p.mine(record{kind: kindState, id: p.self.ID, epoch: 7, seq: seq, body: append(binary.BigEndian.AppendUint64(nil, 7), byte(s))}, time.Now())
+	publishState := func(seq uint64, s nodeState) {
+		p.receiveOwn(record{kind: kindState, id: p.self.ID, epoch: 7, seq: seq, body: append(binary.BigEndian.AppendUint64(nil, 7), byte(s))}, time.Now())
 	}
-	says(3, sayDraining)
-	if len(p.others(time.Now())) != 0 {
+	publishState(3, stateDraining)
+	if len(p.conflictingMembers(time.Now())) != 0 {
 		t.Error("a former start that drains is taken for another node")
 	}
-	says(2, sayAlive) // which comes late
-	if len(p.others(time.Now())) != 0 {
+	publishState(2, stateAlive) // which comes late
+	if len(p.conflictingMembers(time.Now())) != 0 {
 		t.Error("a former start that drains is taken for another node when its older word comes")
 	}
 }

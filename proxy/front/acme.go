@@ -21,12 +21,12 @@ import (
 
 // How long an authority is left alone that has refused a certificate: it counts failures by the hour.
 const (
-	orderAgain  = time.Minute // doubled each time
-	orderSeldom = time.Hour
+	acmeRetryDelay    = time.Minute // doubled each time
+	maxACMERetryDelay = time.Hour
 )
 
 // An order is what certificates are to be had for, from an authority that speaks ACME (RFC 8555).
-type order struct {
+type acmeConfig struct {
 	names   []string // the first one is shown to viewers who ask for none of them
 	manager *autocert.Manager
 }
@@ -51,13 +51,13 @@ func (o *Options) validateACME() error {
 	}
 	bad(o.HTTPS == "", "-tls.acme needs -https: the authority asks at port 443 whose name it is")
 	bad(o.Cert != "" || o.Key != "", "-tls.acme: there is -tls.cert or -tls.key as well; only one of them counts")
-	_, err := o.acmeFolder()
+	_, err := o.acmeDir()
 	bad(err != nil, "-tls.acme-dir is empty, and there is no folder for it: %v", err)
 	return errors.Join(errs...)
 }
 
 // acmeFolder is where certificates are kept, by default what systemd or the user's home has for it.
-func (o *Options) acmeFolder() (string, error) {
+func (o *Options) acmeDir() (string, error) {
 	state, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
 	if dir := cmp.Or(o.ACMEDir, state); dir != "" {
 		return dir, nil
@@ -67,54 +67,54 @@ func (o *Options) acmeFolder() (string, error) {
 }
 
 // newOrder asks nobody yet.
-func newOrder(o *Options) (*order, error) {
-	dir, err := o.acmeFolder()
+func newACMEConfig(o *Options) (*acmeConfig, error) {
+	dir, err := o.acmeDir()
 	if err != nil {
 		return nil, err
 	}
 	names := o.acmeNames()
-	return &order{names, &autocert.Manager{Prompt: autocert.AcceptTOS, Cache: autocert.DirCache(dir),
+	return &acmeConfig{names, &autocert.Manager{Prompt: autocert.AcceptTOS, Cache: autocert.DirCache(dir),
 		HostPolicy: autocert.HostWhitelist(names...), Client: &acme.Client{DirectoryURL: o.ACMEURL}}}, nil
 }
 
 // challenges reports whether an authority is asking, not a viewer.
-func challenges(hello *tls.ClientHelloInfo) bool {
+func isACMEChallenge(hello *tls.ClientHelloInfo) bool {
 	return slices.Equal(hello.SupportedProtos, []string{acme.ALPNProto})
 }
 
 // obtain has certificates ordered, and takes over the renewed ones, until ctx is done.
-func (p *keyPair) obtain(ctx context.Context) {
-	p.order.removeTempFiles()
+func (p *certStore) renewLoop(ctx context.Context) {
+	p.acme.removeTempFiles()
 	for failures := 0; ctx.Err() == nil; {
-		all, err := p.ordered(ctx)
+		all, err := p.requestCerts(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		wait := lookEvery
+		wait := certPollInterval
 		if err != nil {
-			wait = min(orderAgain<<failures, orderSeldom)
+			wait = min(acmeRetryDelay<<failures, maxACMERetryDelay)
 			failures = min(failures+1, 10)
-			p.unmet.Store(&err)
+			p.acmeErr.Store(&err)
 			p.log.Warn("no certificate from the authority", zap.Error(err), zap.Duration("again_in", wait))
 		} else {
 			failures = 0
-			p.unmet.Store(nil)
+			p.acmeErr.Store(nil)
 		}
-		p.adopt(all)
+		p.install(all)
 		proxy.Sleep(ctx, wait)
 	}
 }
 
 // ordered returns the certificates by name, as far as there are any. It does not wait for an authority
 // that is slow when ctx is done.
-func (p *keyPair) ordered(ctx context.Context) (map[string]*tls.Certificate, error) {
+func (p *certStore) requestCerts(ctx context.Context) (map[string]*tls.Certificate, error) {
 	all := map[string]*tls.Certificate{}
 	var errs []error
-	for _, name := range p.order.names {
+	for _, name := range p.acme.names {
 		done := make(chan error, 1)
 		var cert *tls.Certificate
 		go func() { // it cannot be called off, and ends within five minutes
-			c, err := p.order.manager.GetCertificate(&tls.ClientHelloInfo{ServerName: name, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}})
+			c, err := p.acme.manager.GetCertificate(&tls.ClientHelloInfo{ServerName: name, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}})
 			cert = c
 			done <- err
 		}()
@@ -133,12 +133,12 @@ func (p *keyPair) ordered(ctx context.Context) (map[string]*tls.Certificate, err
 }
 
 // adopt shows these certificates from now on.
-func (p *keyPair) adopt(all map[string]*tls.Certificate) {
-	before := p.inUse.Load()
-	for _, name := range p.order.names {
+func (p *certStore) install(all map[string]*tls.Certificate) {
+	before := p.current.Load()
+	for _, name := range p.acme.names {
 		if cert := all[name]; cert != nil {
 			p.issued.Store(&all)
-			p.inUse.Store(cert)
+			p.current.Store(cert)
 			if before == nil || !cert.Leaf.Equal(before.Leaf) {
 				p.log.Info("certificate received", zap.String("name", name), p.expiry())
 			}
@@ -148,20 +148,20 @@ func (p *keyPair) adopt(all map[string]*tls.Certificate) {
 }
 
 // issuedFor is what a viewer is shown who asks for a name, or for none.
-func (p *keyPair) issuedFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if challenges(hello) {
-		return p.order.manager.GetCertificate(hello)
+func (p *certStore) acmeCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if isACMEChallenge(hello) {
+		return p.acme.manager.GetCertificate(hello)
 	}
 	all := p.issued.Load()
 	if all == nil {
 		return nil, errors.New("there is no certificate yet")
 	}
-	return cmp.Or((*all)[strings.ToLower(hello.ServerName)], p.inUse.Load()), nil
+	return cmp.Or((*all)[strings.ToLower(hello.ServerName)], p.current.Load()), nil
 }
 
 // removeTempFiles deletes the copies of private keys that a crash left in the ACME cache. autocert.DirCache writes each
 // entry to a temporary file first, named after the entry and a random number.
-func (o *order) removeTempFiles() {
+func (o *acmeConfig) removeTempFiles() {
 	dir, _ := o.manager.Cache.(autocert.DirCache)
 	files, _ := os.ReadDir(string(dir)) // the directory need not exist yet
 	for _, f := range files {

@@ -13,7 +13,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-func TestACMEMistakes(t *testing.T) {
+func TestValidateACME(t *testing.T) {
 	f := func(o Options, want string) {
 		t.Helper()
 		o.ACMEDir, o.RTSP = t.TempDir(), ":8554"
@@ -35,15 +35,15 @@ func TestACMEMistakes(t *testing.T) {
 func TestACMEWithoutCertificate(t *testing.T) {
 	ca := t.TempDir() + "/ca.pem"
 	proxytest.WriteCertificate(t, ca, proxytest.Certificate(t))
-	p, err := newKeyPair(&Options{ACME: "edge.example.org", ACMEDir: t.TempDir(), ACMEURL: "http://127.0.0.1:1/", ClientCA: ca}, zap.NewNop())
+	p, err := newCertStore(&Options{ACME: "edge.example.org", ACMEDir: t.TempDir(), ACMEURL: "http://127.0.0.1:1/", ClientCA: ca}, zap.NewNop())
 	proxytest.Must(t, err)
 	if _, err := p.certificate(&tls.ClientHelloInfo{ServerName: "edge.example.org"}); err == nil || p.ready() == nil {
 		t.Errorf("a certificate out of nothing: %v", err)
 	}
-	question := &tls.ClientHelloInfo{ServerName: "edge.example.org", SupportedProtos: []string{"acme-tls/1"}}
+	hello := &tls.ClientHelloInfo{ServerName: "edge.example.org", SupportedProtos: []string{"acme-tls/1"}}
 	f := func(want tls.ClientAuthType, protocols ...string) {
 		t.Helper()
-		c, err := p.config(false, protocols...).GetConfigForClient(question)
+		c, err := p.tlsConfig(false, protocols...).GetConfigForClient(hello)
 		if err != nil || c.ClientAuth != want {
 			t.Errorf("%q: client authentication %v, %v, want %v", protocols, c.ClientAuth, err, want)
 		}
@@ -56,7 +56,7 @@ func TestACMEWithoutCertificate(t *testing.T) {
 func TestACMEWithBrokenClientCA(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		cert, key := writePair(t, dir, "edge", notAfter)
+		cert, key := writeKeyPair(t, dir, "edge", notAfter)
 		var kept []byte // as the authority's last answer is: the key, then the certificate
 		for _, file := range []string{key, cert} {
 			text, err := os.ReadFile(file)
@@ -64,15 +64,15 @@ func TestACMEWithBrokenClientCA(t *testing.T) {
 			kept = append(kept, text...)
 		}
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "edge.example.org"), kept, 0o600))
-		p, err := newKeyPair(&Options{ACME: "edge.example.org", ACMEDir: dir, ACMEURL: "http://127.0.0.1:1/", ClientCA: cert}, zap.NewNop())
+		p, err := newCertStore(&Options{ACME: "edge.example.org", ACMEDir: dir, ACMEURL: "http://127.0.0.1:1/", ClientCA: cert}, zap.NewNop())
 		proxytest.Must(t, err)
 		defer proxytest.Go(t, p.watch)()
-		pass(3 * lookEvery / 2)
+		advanceClock(3 * certPollInterval / 2)
 		if err := p.ready(); err != nil {
 			t.Errorf("with all in order: %v", err)
 		}
 		proxytest.Must(t, os.WriteFile(cert, []byte("half"), 0o600))
-		pass(5 * lookEvery)
+		advanceClock(5 * certPollInterval)
 		if err := p.ready(); err == nil || !strings.Contains(err.Error(), "-tls.client-ca") || p.status().Error == "" {
 			t.Errorf("with a broken file: %v, status %q", err, p.status().Error)
 		}

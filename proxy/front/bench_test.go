@@ -20,7 +20,7 @@ import (
 // BenchmarkHandOff is what the front adds to a viewer: from the first byte of a
 // request until the ladder has it, without sockets.
 func BenchmarkHandOff(b *testing.B) {
-	d := build(b, ladder{rtsp: func(context.Context, *proxy.RTSPConn) {}, http: ok}, func(c *Config) {
+	d := newTestFront(b, fakeHandler{rtsp: func(context.Context, *proxy.RTSPConn) {}, http: serveOK}, func(c *Config) {
 		c.Gate, c.Log = proxy.Open, zap.NewNop()
 	})
 	defer d.rtsp.Close()
@@ -29,8 +29,8 @@ func BenchmarkHandOff(b *testing.B) {
 		return func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				sock := &canned{r: strings.NewReader(request)}
-				d.serveRTSP(b.Context(), func() {}, &conn{Conn: sock, l: d.rtsp, leave: func() {}}, nil)
+				sock := &cannedConn{r: strings.NewReader(request)}
+				d.serveRTSP(b.Context(), func() {}, &conn{Conn: sock, l: d.rtsp, release: func() {}}, nil)
 			}
 		}
 	}
@@ -63,15 +63,15 @@ func BenchmarkHandOff(b *testing.B) {
 func BenchmarkHit(b *testing.B) {
 	f := func(name string, h proxy.Handler) {
 		b.Run(name, func(b *testing.B) {
-			d := open(b, ladder{}, handler(h), func(c *Config) { c.Gate, c.Log = proxy.Open, zap.NewNop() })
-			request := req("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)", "Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive")
+			d := startFront(b, fakeHandler{}, withHandler(h), func(c *Config) { c.Gate, c.Log = proxy.Open, zap.NewNop() })
+			request := httpRequest("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)", "Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive")
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
 				c := d.client(b, d.dialHTTP)
 				c.SetDeadline(time.Time{}) //nolint:errcheck // the read says it
-				for answer := make([]byte, len(fixedHeader)+len(fixedBody)); pb.Next(); {
+				for response := make([]byte, len(fixedHeader)+len(fixedBody)); pb.Next(); {
 					c.send(request)
-					if _, err := io.ReadFull(c, answer); err != nil {
+					if _, err := io.ReadFull(c, response); err != nil {
 						b.Error(err)
 						return
 					}
@@ -79,18 +79,18 @@ func BenchmarkHit(b *testing.B) {
 			})
 		})
 	}
-	f("way=net-http", fixed{})
-	f("way=quick", fixedHitter{})
+	f("way=net-http", staticHandler{})
+	f("way=quick", staticHitter{})
 }
 
 // BenchmarkReadPlain is the part of it that is between read and lookup.
-func BenchmarkReadPlain(b *testing.B) {
-	request := []byte(req("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)", "Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive"))
-	from := netip.MustParseAddrPort("192.0.2.7:50000")
+func BenchmarkParseFastRequest(b *testing.B) {
+	request := []byte(httpRequest("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)", "Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive"))
+	remote := netip.MustParseAddrPort("192.0.2.7:50000")
 	b.ReportAllocs()
 	for b.Loop() {
-		r, _ := readPlain(request)
-		r.question(from)
+		r, _ := parseFastRequest(request)
+		r.newHitQuery(remote)
 	}
 }
 
@@ -99,31 +99,33 @@ const fixedHeader = "HTTP/1.1 200 OK\r\nAge: 7\r\nContent-Length: 2048\r\nConten
 var fixedBody = make([]byte, 2048)
 
 // A fixed handler has one answer.
-type fixed struct{}
+type staticHandler struct{}
 
-func (fixed) ServeRTSP(context.Context, *proxy.RTSPConn) {}
-func (fixed) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+func (staticHandler) ServeRTSP(context.Context, *proxy.RTSPConn) {}
+func (staticHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	h := w.Header()
 	h["Age"], h["Content-Length"], h["Content-Type"] = []string{"7"}, []string{"2048"}, []string{"video/mp2t"}
 	h["Date"] = []string{"Mon, 23 Nov 2026 00:00:00 GMT"}
 	w.Write(fixedBody) //nolint:errcheck // the client sees it
 }
 
-type fixedHitter struct{ fixed }
+type staticHitter struct{ staticHandler }
 
-func (fixedHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
+func (staticHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte(fixedHeader), Body: net.Buffers{fixedBody}, Done: func(int64) {}}
 }
 
 // A canned connection has received what r has, and sends nowhere.
-type canned struct {
+type cannedConn struct {
 	net.Conn
 	r io.Reader
 }
 
-func (c *canned) Read(b []byte) (int, error)       { return c.r.Read(b) }
-func (c *canned) Write(b []byte) (int, error)      { return len(b), nil }
-func (c *canned) Close() error                     { return nil }
-func (c *canned) RemoteAddr() net.Addr             { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 50000} }
-func (c *canned) SetReadDeadline(time.Time) error  { return nil }
-func (c *canned) SetWriteDeadline(time.Time) error { return nil }
+func (c *cannedConn) Read(b []byte) (int, error)  { return c.r.Read(b) }
+func (c *cannedConn) Write(b []byte) (int, error) { return len(b), nil }
+func (c *cannedConn) Close() error                { return nil }
+func (c *cannedConn) RemoteAddr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 50000}
+}
+func (c *cannedConn) SetReadDeadline(time.Time) error  { return nil }
+func (c *cannedConn) SetWriteDeadline(time.Time) error { return nil }

@@ -15,22 +15,22 @@ import (
 
 // TestBodyNobodyReads: who promises a body and sends it byte by byte, or not at
 // all, holds no connection, whoever answers.
-func TestBodyNobodyReads(t *testing.T) {
+func TestUnreadBodyTimesOut(t *testing.T) {
 	forbidden := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }
-	f := func(line string, gate *proxytest.Gate, fields string, send string) {
+	f := func(line string, gate *proxytest.Gate, headers string, send string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			d := openPipes(t, ladder{http: forbidden}, func(c *Config) { c.Gate = gate })
-			c := d.viaHTTP(t, req(line, fields))
+			d := startFrontOnPipes(t, fakeHandler{http: forbidden}, func(c *Config) { c.Gate = gate })
+			c := d.sendHTTP(t, httpRequest(line, headers))
 			var wg sync.WaitGroup
 			defer wg.Wait()
-			wg.Go(func() { drip(c, send) })
-			if took := closedAfter(c); took > 2*maxStall {
-				t.Errorf("%s, %s: closed after %v", line, fields, took)
+			wg.Go(func() { writeSlowly(c, send) })
+			if took := timeUntilClosed(c); took > 2*stallTimeout {
+				t.Errorf("%s, %s: closed after %v", line, headers, took)
 			}
 			synctest.Wait() // the client may hear of the end before it is counted
 			if n := d.http.open.Load(); n != 0 {
-				t.Errorf("%s, %s: %d connections open", line, fields, n)
+				t.Errorf("%s, %s: %d connections open", line, headers, n)
 			}
 		})
 	}
@@ -54,24 +54,24 @@ func TestBodyBeforeLongAnswer(t *testing.T) {
 	f := func(what string, serve func(http.ResponseWriter, *http.Request)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			d := openPipes(t, ladder{http: func(w http.ResponseWriter, r *http.Request) {
+			d := startFrontOnPipes(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
 				w.Header()["Date"] = nil
 				serve(w, r)
-				pass(10 * idle)
+				advanceClock(10 * testIdleTimeout)
 				if err := r.Context().Err(); err != nil {
 					t.Errorf("%s: %v", what, err)
 				}
 				io.WriteString(w, "late") //nolint:errcheck // the client sees it
 			}})
-			c := d.viaHTTP(t, req("POST /a", "Content-Length: 5")+"hello")
+			c := d.sendHTTP(t, httpRequest("POST /a", "Content-Length: 5")+"hello")
 			for range 2 {
-				if res, body := c.response(); res.StatusCode != 200 || body != "late" {
+				if res, body := c.readHTTP(); res.StatusCode != 200 || body != "late" {
 					t.Errorf("%s: %d %q", what, res.StatusCode, body)
 				}
-				pass(idle - time.Second)
-				c.send(req("POST /a", "Content-Length: 5") + "hello")
+				advanceClock(testIdleTimeout - time.Second)
+				c.send(httpRequest("POST /a", "Content-Length: 5") + "hello")
 			}
-			c.response()
+			c.readHTTP()
 		})
 	}
 	f("unread", func(w http.ResponseWriter, _ *http.Request) { http.NewResponseController(w).Flush() }) //nolint:errcheck // the client sees it
@@ -81,8 +81,8 @@ func TestBodyBeforeLongAnswer(t *testing.T) {
 // Load balancers' question needs no gate, and gets net/http's own answer.
 func TestHTTPOptions(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{})
-	res, body := d.viaHTTP(t, req("OPTIONS *")).response()
+	d := startFront(t, fakeHandler{})
+	res, body := d.sendHTTP(t, httpRequest("OPTIONS *")).readHTTP()
 	if res.StatusCode != 200 || res.ContentLength != 0 || body != "" || d.gate.Count().Checks != 0 {
 		t.Errorf("OPTIONS *: %+v %q", res, body)
 	}

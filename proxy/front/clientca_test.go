@@ -21,7 +21,7 @@ import (
 func TestClientCertificates(t *testing.T) {
 	dir := t.TempDir()
 	pair := func(name string) (tls.Certificate, string) {
-		cert, key := writePair(t, t.TempDir(), name, notAfter) // its own authority
+		cert, key := writeKeyPair(t, t.TempDir(), name, notAfter) // its own authority
 		c, err := tls.LoadX509KeyPair(cert, key)
 		if err != nil {
 			t.Fatal(err)
@@ -38,25 +38,25 @@ func TestClientCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	change, trust := underTLS(t)
+	configure, clientTLS := tlsFixture(t)
 	f := func(auth, without string) {
 		t.Helper()
 		know(annFile)
 		synctest.Test(t, func(t *testing.T) {
 			names := make(chan string, 10)
-			d := openPipes(t, ladder{
+			d := startFrontOnPipes(t, fakeHandler{
 				rtsp: func(_ context.Context, c *proxy.RTSPConn) { names <- c.Viewer.Certificate },
 				http: func(_ http.ResponseWriter, r *http.Request) { names <- proxy.ViewerFrom(r.Context()).Certificate },
-			}, change, func(c *Config) { c.ClientCA, c.ClientAuth = authorities, auth })
+			}, configure, func(c *Config) { c.ClientCA, c.ClientAuth = authorities, auth })
 			taken := func(what, want string, certs ...tls.Certificate) { // "refused" if the ladder never sees who comes
 				t.Helper()
-				own := trust.Clone()
+				own := clientTLS.Clone()
 				own.Certificates = certs
-				c := d.client(t, over(d.dialRTSPS, own))
-				ended := closedSoon(c)
+				c := d.client(t, tlsDialer(d.dialRTSPS, own))
+				ended := whenClosed(c)
 				io.WriteString(c, describe) //nolint:errcheck // the ladder tells
 				<-ended
-				if res, err := d.browser(t, own).Get("https://edge/cam"); err == nil {
+				if res, err := d.http2Client(t, own).Get("https://edge/cam"); err == nil {
 					res.Body.Close()
 				}
 				for _, via := range []string{"RTSP", "HTTP"} {
@@ -72,7 +72,7 @@ func TestClientCertificates(t *testing.T) {
 			taken("ann", "ann", ann)
 			taken("nobody", without)
 			know(bobFile)
-			pass(2 * lookEvery)
+			advanceClock(2 * certPollInterval)
 			taken("bob", "bob", bob)
 			taken("ann, who is known no more", without, ann) // where she need not show a certificate, she shows none
 		})
@@ -82,7 +82,7 @@ func TestClientCertificates(t *testing.T) {
 }
 
 // closedSoon is closed when the other side has closed c.
-func closedSoon(c io.Reader) <-chan struct{} {
+func whenClosed(c io.Reader) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		io.Copy(io.Discard, c)
@@ -93,22 +93,22 @@ func closedSoon(c io.Reader) <-chan struct{} {
 
 // TestClientCertificatesAreAlwaysChecked: nobody comes back by a ticket, which would
 // outlive his authority.
-func TestClientCertificatesAreAlwaysChecked(t *testing.T) {
+func TestClientCertificatesDisableResumption(t *testing.T) {
 	t.Parallel()
-	cert, key := writePair(t, t.TempDir(), "ann", time.Now().Add(time.Hour))
+	cert, key := writeKeyPair(t, t.TempDir(), "ann", time.Now().Add(time.Hour))
 	ann, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	change, trust := underTLS(t)
-	d := open(t, ladder{}, change, func(c *Config) { c.ClientCA, c.ClientAuth = cert, "require" })
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{}, configure, func(c *Config) { c.ClientCA, c.ClientAuth = cert, "require" })
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-		own := trust.Clone()
+		own := clientTLS.Clone()
 		own.Certificates, own.MaxVersion, own.ClientSessionCache = []tls.Certificate{ann}, version, tls.NewLRUClientSessionCache(9)
 		for range 2 {
-			c := d.client(t, over(d.dialRTSPS, own))
+			c := d.client(t, tlsDialer(d.dialRTSPS, own))
 			c.send(options)
-			c.answer() // a ticket would have come with it
+			c.readRTSP() // a ticket would have come with it
 			if c.Conn.(*tls.Conn).ConnectionState().DidResume {
 				t.Errorf("%s: resumed", tls.VersionName(version))
 			}

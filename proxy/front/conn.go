@@ -18,41 +18,41 @@ import (
 // A conn counts the bytes of a viewer's connection.
 type conn struct {
 	net.Conn
-	tcp    *net.TCPConn // the same as Conn; nil if it is something else
-	l      *listener
-	from   net.Addr // the viewer's, which may not be the socket's
-	before []byte   // what was read already; for the goroutine that reads
-	leave  func()
-	shown  string       // the name in the certificate that the viewer has shown to a listener for RTSP, as certified says
-	tunnel *rtsp.Tunnel // that it is half of, and began; nil for none
-	lent   bool         // to a tunnel that another one began
+	tcp      *net.TCPConn // the same as Conn; nil if it is something else
+	l        *listener
+	remote   net.Addr // the viewer's, which may not be the socket's
+	peeked   []byte   // what was read already; for the goroutine that reads
+	release  func()
+	certName string       // the name in the certificate that the viewer has shown to a listener for RTSP, as certified says
+	tunnel   *rtsp.Tunnel // that it is half of, and began; nil for none
+	inTunnel bool         // to a tunnel that another one began
 
-	moved   atomic.Uint64 // bytes in both directions
-	written atomic.Int64  // to the viewer
-	closed  atomic.Bool
+	transferred atomic.Uint64 // bytes in both directions
+	written     atomic.Int64  // to the viewer
+	closed      atomic.Bool
 
 	deadline writeDeadline
 }
 
 // RemoteAddr implements net.Conn.
-func (c *conn) RemoteAddr() net.Addr { return c.from }
+func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
 func (c *conn) Read(b []byte) (int, error) {
-	if len(c.before) > 0 && len(b) > 0 {
-		n := copy(b, c.before)
-		c.before = c.before[n:]
+	if len(c.peeked) > 0 && len(b) > 0 {
+		n := copy(b, c.peeked)
+		c.peeked = c.peeked[n:]
 		return n, nil
 	}
 	n, err := c.Conn.Read(b)
 	c.l.in.Add(uint64(n))
-	c.moved.Add(uint64(n))
+	c.transferred.Add(uint64(n))
 	return n, err
 }
 
 func (c *conn) Write(b []byte) (int, error) {
-	if said := refusedByNetHTTP(b); said != nil && c.l.protocol == "http" {
-		c.l.log.Debug("bad request", zap.Stringer("viewer", c.from), zap.String("said", string(said)))
-		c.l.gate.Offend(address(c.from).Addr(), proxy.BadRequest)
+	if status := netHTTPErrorStatus(b); status != nil && c.l.protocol == "http" {
+		c.l.log.Debug("bad request", zap.Stringer("viewer", c.remote), zap.String("said", string(status)))
+		c.l.gate.Offend(addrPort(c.remote).Addr(), proxy.BadRequest)
 	}
 	if err := c.beginWrite(); err != nil {
 		return 0, err
@@ -117,7 +117,7 @@ func (c *conn) CloseWrite() error {
 // Sent counts what has gone past the connection to the viewer, as proxy.RTSPConn has it.
 func (c *conn) Sent(n int) {
 	c.l.out.Add(uint64(n))
-	c.moved.Add(uint64(n))
+	c.transferred.Add(uint64(n))
 	c.written.Add(int64(n))
 }
 
@@ -126,7 +126,7 @@ func (c *conn) Close() error {
 	err := c.Conn.Close()
 	if !c.closed.Swap(true) {
 		c.l.open.Add(-1)
-		c.leave()
+		c.release()
 	}
 	return err
 }

@@ -17,51 +17,51 @@ import (
 
 // idle and first are those of build.
 const (
-	idle  = 2 * time.Minute
-	first = 10 * time.Second
+	testIdleTimeout      = 2 * time.Minute
+	testFirstByteTimeout = 10 * time.Second
 )
 
 // closedAfter says how long the other side takes to close.
-func closedAfter(c *client) time.Duration {
+func timeUntilClosed(c *client) time.Duration {
 	start := time.Now()
-	c.closed()
+	c.readUntilClosed()
 	return time.Since(start)
 }
 
-func TestSilentConnection(t *testing.T) {
+func TestFirstByteTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{})
+		d := startFrontOnPipes(t, fakeHandler{})
 		f := func(dial func() (net.Conn, error), want time.Duration) {
 			t.Helper()
-			if got := closedAfter(d.client(t, dial)); got != want {
+			if got := timeUntilClosed(d.client(t, dial)); got != want {
 				t.Errorf("closed after %v, want %v", got, want)
 			}
 		}
-		f(d.dialRTSP, first)
-		f(d.dialHTTP, first)
+		f(d.dialRTSP, testFirstByteTimeout)
+		f(d.dialHTTP, testFirstByteTimeout)
 	})
 }
 
 // Real sockets keep the same deadline.
-func TestSilentSocket(t *testing.T) {
+func TestFirstByteTimeoutOnSockets(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{}, func(c *Config) { c.FirstByte = 20 * time.Millisecond })
-	d.client(t, d.dialRTSP).closed()
-	d.client(t, d.dialHTTP).closed()
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.FirstByte = 20 * time.Millisecond })
+	d.client(t, d.dialRTSP).readUntilClosed()
+	d.client(t, d.dialHTTP).readUntilClosed()
 }
 
 // A byte now and then buys no time.
 func TestSlowLoris(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{})
+		d := startFrontOnPipes(t, fakeHandler{})
 		f := func(dial func() (net.Conn, error), request string) {
 			t.Helper()
 			c := d.client(t, dial)
 			var wg sync.WaitGroup
 			defer wg.Wait()
-			wg.Go(func() { drip(c, request) })
-			if got := closedAfter(c); got != first {
-				t.Errorf("%.10q: closed after %v, want %v", request, got, first)
+			wg.Go(func() { writeSlowly(c, request) })
+			if got := timeUntilClosed(c); got != testFirstByteTimeout {
+				t.Errorf("%.10q: closed after %v, want %v", request, got, testFirstByteTimeout)
 			}
 		}
 		f(d.dialRTSP, describe)
@@ -70,54 +70,54 @@ func TestSlowLoris(t *testing.T) {
 }
 
 // drip writes a byte a second until it cannot.
-func drip(w io.Writer, s string) {
+func writeSlowly(w io.Writer, s string) {
 	for i := range s {
 		if _, err := io.WriteString(w, s[i:i+1]); err != nil {
 			return
 		}
-		pass(time.Second)
+		advanceClock(time.Second)
 	}
 }
 
 // Load balancers keep connections on which they ask with OPTIONS.
 func TestOptionsKeepsTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{})
+		d := startFrontOnPipes(t, fakeHandler{})
 		c := d.client(t, d.dialRTSP)
 		for range 5 {
 			c.send(options)
-			c.answer()
-			pass(idle - time.Second)
+			c.readRTSP()
+			advanceClock(testIdleTimeout - time.Second)
 		}
-		if got := closedAfter(c); got < time.Second || got > idle {
-			t.Errorf("closed %v after the idle time began to run out, want at most %v", got, idle)
+		if got := timeUntilClosed(c); got < time.Second || got > testIdleTimeout {
+			t.Errorf("closed %v after the idle time began to run out, want at most %v", got, testIdleTimeout)
 		}
 	})
 }
 
-func TestHTTPIdle(t *testing.T) {
+func TestHTTPIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{http: ok})
-		c := d.viaHTTP(t, get)
-		c.response()
-		if got := closedAfter(c); got != idle {
-			t.Errorf("closed after %v, want %v", got, idle)
+		d := startFrontOnPipes(t, fakeHandler{http: serveOK})
+		c := d.sendHTTP(t, get)
+		c.readHTTP()
+		if got := timeUntilClosed(c); got != testIdleTimeout {
+			t.Errorf("closed after %v, want %v", got, testIdleTimeout)
 		}
 	})
 }
 
 // untilIdle runs use as a handler's work and returns how long Read waited in
 // vain after use had returned.
-func untilIdle(t *testing.T, use func(c *proxy.RTSPConn, viewer *client)) (waited time.Duration) {
+func timeUntilReadTimeout(t *testing.T, use func(c *proxy.RTSPConn, viewer *client)) (waited time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		conns, release := make(chan *proxy.RTSPConn), make(chan struct{})
-		d := openPipes(t, ladder{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
+		d := startFrontOnPipes(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 			io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed
 			conns <- c
 			<-release
 		}})
 		defer close(release)
-		viewer := d.viaRTSP(t, describe)
+		viewer := d.sendRTSP(t, describe)
 		c := <-conns
 		read := make(chan error, 1)
 		go func() { read <- drainReads(c) }()
@@ -139,17 +139,17 @@ func drainReads(r io.Reader) error {
 	}
 }
 
-func TestIdle(t *testing.T) {
+func TestRTSPIdleTimeout(t *testing.T) {
 	f := func(what string, use func(*proxy.RTSPConn, *client)) {
 		t.Helper()
-		if got := untilIdle(t, use); got < idle || got > 2*idle {
-			t.Errorf("%s: Read waited for %v after the last byte, want %v to %v", what, got, idle, 2*idle)
+		if got := timeUntilReadTimeout(t, use); got < testIdleTimeout || got > 2*testIdleTimeout {
+			t.Errorf("%s: Read waited for %v after the last byte, want %v to %v", what, got, testIdleTimeout, 2*testIdleTimeout)
 		}
 	}
 	often := func(do func(c *proxy.RTSPConn, v *client)) func(*proxy.RTSPConn, *client) {
 		return func(c *proxy.RTSPConn, v *client) {
 			for range 20 {
-				pass(idle * 3 / 4)
+				advanceClock(testIdleTimeout * 3 / 4)
 				do(c, v)
 			}
 		}
@@ -167,7 +167,7 @@ func TestIdle(t *testing.T) {
 func TestReadDeadline(t *testing.T) {
 	f := func(what string, want time.Duration, use func(*proxy.RTSPConn, *client)) {
 		t.Helper()
-		if got := untilIdle(t, use); got != want {
+		if got := timeUntilReadTimeout(t, use); got != want {
 			t.Errorf("%s: Read waited for %v, want %v", what, got, want)
 		}
 	}
@@ -175,32 +175,32 @@ func TestReadDeadline(t *testing.T) {
 		return func(c *proxy.RTSPConn, _ *client) { c.SetReadDeadline(time.Now().Add(d)) } //nolint:errcheck // Read says it
 	}
 	f("sooner than idle", time.Second, in(time.Second))
-	f("later than idle", idle, in(10*idle))
+	f("later than idle", testIdleTimeout, in(10*testIdleTimeout))
 	f("in the past", 0, in(-time.Second))
 	f("the epoch", 0, func(c *proxy.RTSPConn, _ *client) { c.SetReadDeadline(time.Unix(0, 0)) }) //nolint:errcheck // Read says it
 	f("both ways", time.Second, func(c *proxy.RTSPConn, _ *client) {
 		c.SetDeadline(time.Now().Add(time.Second)) //nolint:errcheck // Read says it
 	})
-	f("lifted", idle, func(c *proxy.RTSPConn, _ *client) {
+	f("lifted", testIdleTimeout, func(c *proxy.RTSPConn, _ *client) {
 		in(time.Second)(c, nil)
 		c.SetReadDeadline(time.Time{}) //nolint:errcheck // Read says it
 	})
 	f("in spite of what moves", 0, func(c *proxy.RTSPConn, _ *client) {
-		in(idle*3/2)(c, nil)
-		pass(idle / 2)
+		in(testIdleTimeout*3/2)(c, nil)
+		advanceClock(testIdleTimeout / 2)
 		c.Sent(1)
-		pass(idle)
+		advanceClock(testIdleTimeout)
 	})
 }
 
 // SetReadDeadline wakes a Read at whatever point it is: it is how handlers stop
 // their readers.
-func TestReadDeadlineMeetsRead(t *testing.T) {
+func TestSetReadDeadlineRacesWithRead(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	defer far.Close()
-	m := &meeting{Conn: far, entered: make(chan struct{}), passed: make(chan struct{})}
-	c := &rtspConn{Conn: m, socket: &conn{Conn: m, l: &listener{}}, idle: proxytest.Timeout}
+	m := &racingConn{Conn: far, entered: make(chan struct{}), passed: make(chan struct{})}
+	c := &rtspConn{Conn: m, socket: &conn{Conn: m, l: &listener{}}, idleTimeout: proxytest.Timeout}
 	start, read := time.Now(), make(chan error)
 	go func() { read <- drainReads(c) }()
 	<-m.entered                   // Read is about to set the idle deadline
@@ -214,33 +214,33 @@ func TestReadDeadlineMeetsRead(t *testing.T) {
 
 // A meeting holds up the first SetReadDeadline until another has passed, if it
 // can: who holds a lock meanwhile goes on after 50ms.
-type meeting struct {
+type racingConn struct {
 	net.Conn
 	once            sync.Once
 	entered, passed chan struct{}
 }
 
-func (m *meeting) SetReadDeadline(t time.Time) error {
+func (m *racingConn) SetReadDeadline(t time.Time) error {
 	m.once.Do(func() {
 		close(m.entered)
-		wait(50*time.Millisecond, m.passed)
+		sleepUnless(50*time.Millisecond, m.passed)
 	})
 	return m.Conn.SetReadDeadline(t)
 }
 
 // The limit on the front's own answers is not the handler's.
-func TestWriteDeadlineIsLifted(t *testing.T) {
+func TestWriteDeadlineIsClearedForHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wrote := make(chan error, 1)
-		d := openPipes(t, ladder{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
-			pass(2 * first)
+		d := startFrontOnPipes(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
+			advanceClock(2 * testFirstByteTimeout)
 			_, err := io.WriteString(c, "late")
 			wrote <- err
 		}})
-		c := d.viaRTSP(t, options)
-		c.answer()
+		c := d.sendRTSP(t, options)
+		c.readRTSP()
 		c.send(describe)
-		if got := c.closed(); got != "late" {
+		if got := c.readUntilClosed(); got != "late" {
 			t.Errorf("read %q, want late", got)
 		}
 		if err := <-wrote; err != nil {
@@ -250,11 +250,11 @@ func TestWriteDeadlineIsLifted(t *testing.T) {
 }
 
 // A viewer who does not read its answer is not waited for.
-func TestAnswerNobodyReads(t *testing.T) {
+func TestUnreadResponseTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{})
-		d.viaRTSP(t, options)
-		pass(first)
+		d := startFrontOnPipes(t, fakeHandler{})
+		d.sendRTSP(t, options)
+		advanceClock(testFirstByteTimeout)
 		synctest.Wait()
 		if n := d.rtsp.open.Load(); n != 0 {
 			t.Errorf("%d connections open", n)

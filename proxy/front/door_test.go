@@ -26,13 +26,13 @@ const (
 )
 
 // A ladder is a handler whose missing methods nobody may reach.
-type ladder struct {
+type fakeHandler struct {
 	t    testing.TB
 	rtsp func(context.Context, *proxy.RTSPConn)
 	http http.HandlerFunc
 }
 
-func (l ladder) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
+func (l fakeHandler) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 	if l.rtsp == nil {
 		l.t.Errorf("%s %s has reached the ladder", c.First.Method, c.First.URL)
 		return
@@ -42,9 +42,9 @@ func (l ladder) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 
 // Hit implements proxy.Hitter, so that whatever is tested is tested on
 // connections that might have been answered quickly.
-func (l ladder) Hit(*proxy.FastRequest) *proxy.FastResponse { return nil }
+func (l fakeHandler) Hit(*proxy.FastRequest) *proxy.FastResponse { return nil }
 
-func (l ladder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l fakeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if l.http == nil {
 		l.t.Errorf("%s %s has reached the ladder", r.Method, r.RequestURI)
 		return
@@ -53,7 +53,7 @@ func (l ladder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // A door is a Front that runs until its test ends.
-type door struct {
+type testFront struct {
 	*Front
 	gate *proxytest.Gate
 	stop context.CancelFunc // as SIGTERM does
@@ -62,35 +62,35 @@ type door struct {
 	// clock, these are pipes.
 	dialRTSP, dialHTTP   func() (net.Conn, error)
 	dialRTSPS, dialHTTPS func() (net.Conn, error) // TLS is the client's to begin
-	patience             time.Duration            // of clients; 0 is none
+	clientTimeout        time.Duration            // of clients; 0 is none
 }
 
 // open runs a front on real sockets. Unless it is changed, it has all the time that a test takes.
-func open(t testing.TB, l ladder, change ...func(*Config)) *door {
+func startFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFront {
 	t.Helper()
-	patient := func(c *Config) { c.FirstByte, c.Idle = 10*proxytest.Timeout, 10*proxytest.Timeout }
-	d := build(t, l, append([]func(*Config){patient}, change...)...)
-	d.dialRTSP, d.dialHTTP = onSockets(d.rtsp), onSockets(d.http)
-	d.dialRTSPS, d.dialHTTPS = onSockets(d.rtsps), onSockets(d.https)
-	d.patience = proxytest.Timeout
+	longTimeouts := func(c *Config) { c.FirstByte, c.Idle = 10*proxytest.Timeout, 10*proxytest.Timeout }
+	d := newTestFront(t, l, append([]func(*Config){longTimeouts}, configure...)...)
+	d.dialRTSP, d.dialHTTP = socketDialer(d.rtsp), socketDialer(d.http)
+	d.dialRTSPS, d.dialHTTPS = socketDialer(d.rtsps), socketDialer(d.https)
+	d.clientTimeout = proxytest.Timeout
 	d.start(t)
 	return d
 }
 
 // openPipes runs a front for a synctest bubble.
-func openPipes(t testing.TB, l ladder, change ...func(*Config)) *door {
+func startFrontOnPipes(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFront {
 	t.Helper()
-	d := build(t, l, change...)
-	d.dialRTSP, d.dialHTTP = onPipes(d.rtsp), onPipes(d.http)
-	d.dialRTSPS, d.dialHTTPS = onPipes(d.rtsps), onPipes(d.https)
+	d := newTestFront(t, l, configure...)
+	d.dialRTSP, d.dialHTTP = pipeDialer(d.rtsp), pipeDialer(d.http)
+	d.dialRTSPS, d.dialHTTPS = pipeDialer(d.rtsps), pipeDialer(d.https)
 	d.start(t)
 	return d
 }
 
-func build(t testing.TB, l ladder, change ...func(*Config)) *door {
+func newTestFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFront {
 	t.Helper()
 	l.t = t
-	d := &door{gate: &proxytest.Gate{}, done: make(chan struct{})}
+	d := &testFront{gate: &proxytest.Gate{}, done: make(chan struct{})}
 	cfg := Config{
 		Options: Options{
 			HTTP: "127.0.0.1:0", RTSP: "127.0.0.1:0",
@@ -99,7 +99,7 @@ func build(t testing.TB, l ladder, change ...func(*Config)) *door {
 		},
 		Handler: l, Gate: d.gate, Metrics: prometheus.NewRegistry(), Log: proxytest.Logger(t),
 	}
-	for _, c := range change {
+	for _, c := range configure {
 		c(&cfg)
 	}
 	var err error
@@ -109,7 +109,7 @@ func build(t testing.TB, l ladder, change ...func(*Config)) *door {
 	return d
 }
 
-func (d *door) start(t testing.TB) {
+func (d *testFront) start(t testing.TB) {
 	ctx, stop := context.WithCancel(context.Background())
 	d.stop = stop
 	go func() {
@@ -132,28 +132,28 @@ type client struct {
 	br *bufio.Reader
 }
 
-func (d *door) client(t testing.TB, dial func() (net.Conn, error)) *client {
+func (d *testFront) client(t testing.TB, dial func() (net.Conn, error)) *client {
 	t.Helper()
 	c, err := dial()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if d.patience > 0 {
-		c.SetDeadline(time.Now().Add(d.patience)) //nolint:errcheck // whoever reads will see
+	if d.clientTimeout > 0 {
+		c.SetDeadline(time.Now().Add(d.clientTimeout)) //nolint:errcheck // whoever reads will see
 	}
 	return &client{c, t, bufio.NewReader(c)}
 }
 
 // viaRTSP and viaHTTP connect and send what is given.
-func (d *door) viaRTSP(t testing.TB, send string) *client {
+func (d *testFront) sendRTSP(t testing.TB, send string) *client {
 	t.Helper()
 	c := d.client(t, d.dialRTSP)
 	c.send(send)
 	return c
 }
 
-func (d *door) viaHTTP(t testing.TB, send string) *client {
+func (d *testFront) sendHTTP(t testing.TB, send string) *client {
 	t.Helper()
 	c := d.client(t, d.dialHTTP)
 	c.send(send)
@@ -168,7 +168,7 @@ func (c *client) send(s string) {
 }
 
 // answer reads an RTSP response.
-func (c *client) answer() *wire.Response {
+func (c *client) readRTSP() *wire.Response {
 	c.t.Helper()
 	m, err := wire.NewReader(c.br).Next()
 	if err != nil {
@@ -178,7 +178,7 @@ func (c *client) answer() *wire.Response {
 }
 
 // response reads an HTTP response and its body.
-func (c *client) response() (*http.Response, string) {
+func (c *client) readHTTP() (*http.Response, string) {
 	c.t.Helper()
 	res, err := http.ReadResponse(c.br, nil)
 	if err != nil {
@@ -193,7 +193,7 @@ func (c *client) response() (*http.Response, string) {
 }
 
 // closed waits until the other side closes, and returns what came before that.
-func (c *client) closed() string {
+func (c *client) readUntilClosed() string {
 	c.t.Helper()
 	b, err := io.ReadAll(c.br)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -202,12 +202,12 @@ func (c *client) closed() string {
 	return string(b)
 }
 
-func onSockets(l *listener) (dial func() (net.Conn, error)) {
+func socketDialer(l *listener) (dial func() (net.Conn, error)) {
 	return func() (net.Conn, error) { return net.Dial("tcp", l.Addr().String()) }
 }
 
 // onPipes makes l, if it is on, listen without sockets, and returns how to dial it.
-func onPipes(l *listener) (dial func() (net.Conn, error)) {
+func pipeDialer(l *listener) (dial func() (net.Conn, error)) {
 	if l == nil {
 		return nil
 	}
@@ -218,7 +218,7 @@ func onPipes(l *listener) (dial func() (net.Conn, error)) {
 }
 
 // lines joins header lines to a message.
-func lines(l ...string) string { return strings.Join(l, "\r\n") + "\r\n\r\n" }
+func message(l ...string) string { return strings.Join(l, "\r\n") + "\r\n\r\n" }
 
 // pass lets time of a bubble go by.
-func pass(d time.Duration) { <-time.After(d) }
+func advanceClock(d time.Duration) { <-time.After(d) }

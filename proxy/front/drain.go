@@ -11,15 +11,15 @@ import (
 )
 
 // leave returns when the last viewer has gone or been told to go.
-func (f *Front) leave(srv *http.Server) {
+func (f *Front) shutdown(srv *http.Server) {
 	timeout := time.Duration(f.drainTimeout.Load())
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	done := make(chan struct{})
 	go f.shutdownHTTP(ctx, srv, done)
-	f.leaveViewers(ctx, timeout/10)
+	f.drainViewers(ctx, timeout/10)
 	<-done
-	f.leaveViewers(ctx, timeout/10) // whose quick answers net/http takes for idleness: see quickConn.Close
+	f.drainViewers(ctx, timeout/10) // whose quick answers net/http takes for idleness: see quickConn.Close
 }
 
 // outlast returns when the last viewer has gone, or SetDrainTimeout is called. Without a successor it
@@ -27,24 +27,24 @@ func (f *Front) leave(srv *http.Server) {
 //
 // Shutdown would come too early: of a connection that has just come in, net/http then reads the request, and closes it
 // without an answer.
-func (f *Front) outlast(srv *http.Server) {
-	if !f.succeeded.Load() {
+func (f *Front) waitAfterHandOver(srv *http.Server) {
+	if !f.handedOver.Load() {
 		return
 	}
 	srv.SetKeepAlivesEnabled(false) // each connection ends with the answer that is due
-	tick := time.NewTicker(outlastEvery)
+	tick := time.NewTicker(handOverPollInterval)
 	defer tick.Stop()
 	for f.connections() > 0 {
 		select {
 		case <-tick.C:
-		case <-f.hurry:
+		case <-f.timeoutChanged:
 			return
 		}
 	}
 }
 
 // outlastEvery is how often a process that has a successor looks whether it may end.
-const outlastEvery = 100 * time.Millisecond
+const handOverPollInterval = 100 * time.Millisecond
 
 // connections is how many viewers have.
 func (f *Front) connections() (n int64) {
@@ -63,13 +63,13 @@ func (f *Front) shutdownHTTP(ctx context.Context, srv *http.Server, done chan<- 
 	}
 }
 
-func (f *Front) add(viewer any, cancel context.CancelFunc) {
+func (f *Front) track(viewer any, cancel context.CancelFunc) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.viewers[viewer] = cancel
 }
 
-func (f *Front) remove(viewer any) {
+func (f *Front) untrack(viewer any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.viewers, viewer)
@@ -81,7 +81,7 @@ func (f *Front) remove(viewer any) {
 
 // gone returns a channel that is closed once nobody is being served. It is for
 // one goroutine at a time.
-func (f *Front) gone() <-chan struct{} {
+func (f *Front) whenEmpty() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	empty := make(chan struct{})
@@ -95,10 +95,10 @@ func (f *Front) gone() <-chan struct{} {
 // leaveViewers waits for the viewers to go by themselves until ctx is nearly
 // over, and spends the time that is left, the given span, telling the rest to
 // go one by one: all at once they would come back as one herd.
-func (f *Front) leaveViewers(ctx context.Context, span time.Duration) {
-	empty := f.gone()
+func (f *Front) drainViewers(ctx context.Context, span time.Duration) {
+	empty := f.whenEmpty()
 	end, _ := ctx.Deadline()
-	if !wait(time.Until(end)-span, empty) {
+	if !sleepUnless(time.Until(end)-span, empty) {
 		return
 	}
 	f.mu.Lock()
@@ -110,14 +110,14 @@ func (f *Front) leaveViewers(ctx context.Context, span time.Duration) {
 	f.log.Info("closing the last viewers", zap.Int("connections", len(left)), zap.Duration("within", span))
 	for _, cancel := range left {
 		cancel()
-		if !wait(span/time.Duration(len(left)), empty) {
+		if !sleepUnless(span/time.Duration(len(left)), empty) {
 			return
 		}
 	}
 }
 
 // wait reports whether d passed before done was closed.
-func wait(d time.Duration, done <-chan struct{}) bool {
+func sleepUnless(d time.Duration, done <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

@@ -20,64 +20,64 @@ import (
 )
 
 // stayers counts viewers and stays until told to go; it notes when that was.
-type stayers struct {
-	begun sync.WaitGroup // counts down as viewers arrive
-	start time.Time      // of the drain
+type blockingViewers struct {
+	started sync.WaitGroup // counts down as viewers arrive
+	start   time.Time      // of the drain
 
-	mu   sync.Mutex
-	told []time.Duration
+	mu         sync.Mutex
+	canceledAt []time.Duration
 }
 
-func (s *stayers) stay(ctx context.Context) {
-	s.begun.Done()
+func (s *blockingViewers) block(ctx context.Context) {
+	s.started.Done()
 	<-ctx.Done()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.told = append(s.told, time.Since(s.start))
+	s.canceledAt = append(s.canceledAt, time.Since(s.start))
 }
 
-func (s *stayers) ladder() ladder {
-	return ladder{
-		rtsp: func(ctx context.Context, _ *proxy.RTSPConn) { s.stay(ctx) },
-		http: func(_ http.ResponseWriter, r *http.Request) { s.stay(r.Context()) },
+func (s *blockingViewers) handler() fakeHandler {
+	return fakeHandler{
+		rtsp: func(ctx context.Context, _ *proxy.RTSPConn) { s.block(ctx) },
+		http: func(_ http.ResponseWriter, r *http.Request) { s.block(r.Context()) },
 	}
 }
 
 // drain lets n RTSP and m HTTP viewers in, stops the front, and returns when
 // they were told to go and when Run returned.
-func drain(t *testing.T, n, m int, change ...func(*door)) (told []time.Duration, ran time.Duration) {
+func drain(t *testing.T, n, m int, configure ...func(*testFront)) (canceled []time.Duration, ran time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &stayers{}
-		d := openPipes(t, s.ladder())
-		s.begun.Add(n + m)
+		s := &blockingViewers{}
+		d := startFrontOnPipes(t, s.handler())
+		s.started.Add(n + m)
 		for range n {
-			d.viaRTSP(t, describe)
+			d.sendRTSP(t, describe)
 		}
 		for range m {
-			c := d.viaHTTP(t, get)
+			c := d.sendHTTP(t, get)
 			go c.Read(make([]byte, 1)) //nolint:errcheck // a pipe's writes wait for it
 		}
-		s.begun.Wait()
+		s.started.Wait()
 		s.start = time.Now()
-		for _, c := range change {
+		for _, c := range configure {
 			c(d)
 		}
 		d.stop()
 		<-d.done
-		told, ran = s.told, time.Since(s.start)
+		canceled, ran = s.canceledAt, time.Since(s.start)
 	})
-	return told, ran
+	return canceled, ran
 }
 
 // A herd that is sent away at once comes back at once: the last tenth of the
 // timeout is for telling them one by one.
-func TestDrainTellsOneByOne(t *testing.T) {
+func TestDrainSpreadsDisconnects(t *testing.T) {
 	f := func(rtsp, http int, want ...float64) {
 		t.Helper()
-		told, ran := drain(t, rtsp, http)
+		canceled, ran := drain(t, rtsp, http)
 		var got []float64
-		for _, d := range told {
+		for _, d := range canceled {
 			got = append(got, d.Seconds())
 		}
 		if !slices.Equal(got, want) {
@@ -97,9 +97,9 @@ func TestDrainTellsOneByOne(t *testing.T) {
 func TestDrainTimeout(t *testing.T) {
 	f := func(timeout time.Duration, first, ran time.Duration) {
 		t.Helper()
-		told, took := drain(t, 2, 1, func(d *door) { d.SetDrainTimeout(timeout) })
-		if len(told) != 3 || told[0] != first || took > ran {
-			t.Errorf("timeout %v: told to go after %v, Run took %v, want from %v, at most %v", timeout, told, took, first, ran)
+		canceled, took := drain(t, 2, 1, func(d *testFront) { d.SetDrainTimeout(timeout) })
+		if len(canceled) != 3 || canceled[0] != first || took > ran {
+			t.Errorf("timeout %v: told to go after %v, Run took %v, want from %v, at most %v", timeout, canceled, took, first, ran)
 		}
 	}
 	f(3*time.Second, 2700*time.Millisecond, 4*time.Second)
@@ -110,7 +110,7 @@ func TestDrainTimeout(t *testing.T) {
 func TestDrainEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := make(chan struct{})
-		d := openPipes(t, ladder{
+		d := startFrontOnPipes(t, fakeHandler{
 			rtsp: func(ctx context.Context, c *proxy.RTSPConn) { drainReads(c) }, //nolint:errcheck // until the viewer leaves
 			http: func(w http.ResponseWriter, r *http.Request) {
 				<-end
@@ -120,7 +120,7 @@ func TestDrainEndsEarly(t *testing.T) {
 				io.WriteString(w, "whole") //nolint:errcheck // the client sees it
 			},
 		})
-		r, h := d.viaRTSP(t, describe), d.viaHTTP(t, get)
+		r, h := d.sendRTSP(t, describe), d.sendHTTP(t, get)
 		synctest.Wait()
 		d.stop()
 		synctest.Wait()
@@ -133,16 +133,16 @@ func TestDrainEndsEarly(t *testing.T) {
 			t.Error("ready while draining")
 		}
 		start := time.Now()
-		pass(20 * time.Second)
+		advanceClock(20 * time.Second)
 		r.Close()
-		pass(20 * time.Second)
+		advanceClock(20 * time.Second)
 		select {
 		case <-d.done:
 			t.Fatal("Run returned before the last viewer left")
 		default:
 		}
 		close(end)
-		if _, body := h.response(); body != "whole" {
+		if _, body := h.readHTTP(); body != "whole" {
 			t.Errorf("read %q", body)
 		}
 		<-d.done
@@ -154,14 +154,14 @@ func TestDrainEndsEarly(t *testing.T) {
 
 // Nobody holds the front up beyond its timeout: neither one who has only ever
 // asked for OPTIONS, nor one who does not read while a handler writes.
-func TestDrainCutsWhoNeverEnds(t *testing.T) {
+func TestDrainClosesIdleAndStalledClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{http: func(w http.ResponseWriter, _ *http.Request) {
+		d := startFrontOnPipes(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
 			io.WriteString(w, strings.Repeat("x", 1<<20)) //nolint:errcheck // nobody reads it
 		}})
-		r := d.viaRTSP(t, options)
-		r.answer()
-		d.viaHTTP(t, get)
+		r := d.sendRTSP(t, options)
+		r.readRTSP()
+		d.sendHTTP(t, get)
 		synctest.Wait()
 		start := time.Now()
 		d.stop()
@@ -176,7 +176,7 @@ func TestDrainCutsWhoNeverEnds(t *testing.T) {
 func TestDrainWaitsForUpgrades(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
-		d := openPipes(t, ladder{http: func(w http.ResponseWriter, r *http.Request) {
+		d := startFrontOnPipes(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
 			c, _, err := http.NewResponseController(w).Hijack()
 			if err != nil {
 				t.Error(err)
@@ -186,7 +186,7 @@ func TestDrainWaitsForUpgrades(t *testing.T) {
 			<-r.Context().Done()
 			ended <- r.Context().Err()
 		}})
-		d.viaHTTP(t, get)
+		d.sendHTTP(t, get)
 		synctest.Wait()
 		start := time.Now()
 		d.stop()
@@ -205,15 +205,15 @@ func TestRunWaitsForHandlers(t *testing.T) {
 		slow := func(ctx context.Context) {
 			busy.Add(1)
 			<-ctx.Done()
-			pass(time.Minute)
+			advanceClock(time.Minute)
 			busy.Add(-1)
 		}
-		d := openPipes(t, ladder{
+		d := startFrontOnPipes(t, fakeHandler{
 			rtsp: func(ctx context.Context, _ *proxy.RTSPConn) { slow(ctx) },
 			http: func(_ http.ResponseWriter, r *http.Request) { slow(r.Context()) },
 		})
-		d.viaRTSP(t, describe)
-		h := d.viaHTTP(t, get)
+		d.sendRTSP(t, describe)
+		h := d.sendHTTP(t, get)
 		go h.Read(make([]byte, 1)) //nolint:errcheck // a pipe's writes wait for it
 		synctest.Wait()
 		d.SetDrainTimeout(time.Second)
@@ -238,18 +238,18 @@ func (g slowGate) Accept(a netip.Addr) (func(), error) {
 }
 
 // Who comes in at the last moment is served, or at least waited for.
-func TestDrainAtTheMomentOfAccept(t *testing.T) {
+func TestDrainDuringAccept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var gone atomic.Bool
 		gate := slowGate{&proxytest.Gate{}, make(chan struct{}), make(chan struct{})}
-		d := openPipes(t, ladder{rtsp: func(ctx context.Context, _ *proxy.RTSPConn) {
+		d := startFrontOnPipes(t, fakeHandler{rtsp: func(ctx context.Context, _ *proxy.RTSPConn) {
 			<-ctx.Done()
 			gone.Store(true)
 		}}, func(c *Config) { c.Gate = gate })
 		c := d.client(t, d.dialRTSP)
 		<-gate.asked
 		d.stop()
-		pass(time.Second)
+		advanceClock(time.Second)
 		close(gate.open)
 		c.send(describe)
 		<-d.done
@@ -262,16 +262,16 @@ func TestDrainAtTheMomentOfAccept(t *testing.T) {
 // On real sockets: refused at once, status at any time, nothing left.
 func TestDrainSockets(t *testing.T) {
 	t.Parallel()
-	s := &stayers{}
-	d := open(t, s.ladder(), func(c *Config) {
+	s := &blockingViewers{}
+	d := startFront(t, s.handler(), func(c *Config) {
 		c.RTSP, c.HTTP, c.DrainTimeout = proxytest.Host()+":0", proxytest.Host()+":0", time.Second
 	})
-	s.begun.Add(6)
+	s.started.Add(6)
 	for range 3 {
-		d.viaRTSP(t, describe)
-		d.viaHTTP(t, get)
+		d.sendRTSP(t, describe)
+		d.sendHTTP(t, get)
 	}
-	s.begun.Wait()
+	s.started.Wait()
 	s.start = time.Now()
 	d.stop()
 	for _, dial := range []func() (net.Conn, error){d.dialRTSP, d.dialHTTP} {
@@ -287,10 +287,10 @@ func TestDrainSockets(t *testing.T) {
 		if _, err := json.Marshal(d.Status()); err != nil {
 			t.Fatal(err)
 		}
-		run = wait(time.Millisecond, d.done)
+		run = sleepUnless(time.Millisecond, d.done)
 	}
-	if first, last := s.told[0], s.told[5]; first < 900*time.Millisecond || last < 980*time.Millisecond {
-		t.Errorf("told to go after %v, want spread over the last tenth of a second", s.told)
+	if first, last := s.canceledAt[0], s.canceledAt[5]; first < 900*time.Millisecond || last < 980*time.Millisecond {
+		t.Errorf("told to go after %v, want spread over the last tenth of a second", s.canceledAt)
 	}
 	if g := d.gate.Count(); g.Leaves != g.Accepts || g.Accepts < 6 {
 		t.Errorf("gate: %+v, want all given back", g)

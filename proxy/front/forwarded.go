@@ -15,44 +15,44 @@ const (
 // viewerOf says who sends a request that came on a connection from an address:
 // whom a proxy that may say so says. fields returns all values of a field, with
 // commas between them.
-func (f *Front) viewerOf(from netip.AddrPort, fields func(name string) string) netip.AddrPort {
-	if !f.cfg.Forwarded.contain(from.Addr()) {
-		return from
+func (f *Front) clientAddr(remote netip.AddrPort, headers func(name string) string) netip.AddrPort {
+	if !f.cfg.Forwarded.contains(remote.Addr()) {
+		return remote
 	}
-	name := f.cfg.written(from.Addr())
-	if name == "" && fields(xForwardedFor) == "" {
+	name := f.cfg.forwardedHeader(remote.Addr())
+	if name == "" && headers(xForwardedFor) == "" {
 		name = forwarded
 	}
-	return f.saidIn(name, from, fields)
+	return f.addrFromHeader(name, remote, headers)
 }
 
 // otherwise is who the viewer would be by Forwarded where X-Forwarded-For has said who they
 // are, and nobody knows which of them the proxy has written; nil if that is the same, or
 // says nothing.
-func (f *Front) otherwise(from netip.AddrPort, fields func(name string) string) *netip.Addr {
-	if !f.cfg.Forwarded.contain(from.Addr()) || f.cfg.written(from.Addr()) != "" || fields(xForwardedFor) == "" || fields(forwarded) == "" {
+func (f *Front) alternateAddr(remote netip.AddrPort, headers func(name string) string) *netip.Addr {
+	if !f.cfg.Forwarded.contains(remote.Addr()) || f.cfg.forwardedHeader(remote.Addr()) != "" || headers(xForwardedFor) == "" || headers(forwarded) == "" {
 		return nil
 	}
-	other := f.saidIn(forwarded, from, fields).Addr()
-	if other == from.Addr() || other == f.viewerOf(from, fields).Addr() {
+	other := f.addrFromHeader(forwarded, remote, headers).Addr()
+	if other == remote.Addr() || other == f.clientAddr(remote, headers).Addr() {
 		return nil
 	}
 	return &other
 }
 
 // saidIn reads one of the fields; X-Forwarded-For if no name is given.
-func (f *Front) saidIn(name string, from netip.AddrPort, fields func(name string) string) netip.AddrPort {
+func (f *Front) addrFromHeader(name string, remote netip.AddrPort, headers func(name string) string) netip.AddrPort {
 	if name == forwarded {
-		return f.walk(from, fields(forwarded), hopOfForwarded)
+		return f.firstUntrustedHop(remote, headers(forwarded), parseForwardedHop)
 	}
-	return f.walk(from, fields(xForwardedFor), hopOfXFF)
+	return f.firstUntrustedHop(remote, headers(xForwardedFor), parseXFFHop)
 }
 
 // walk goes back through the hops, each of which was told by the next one, as far
 // as that is to be believed: what viewers say of themselves comes first, and is
 // never reached.
-func (f *Front) walk(from netip.AddrPort, chain string, read func(string) (netip.Addr, bool)) netip.AddrPort {
-	last := from
+func (f *Front) firstUntrustedHop(remote netip.AddrPort, chain string, read func(string) (netip.Addr, bool)) netip.AddrPort {
+	last := remote
 	for more := chain != ""; more; {
 		i := strings.LastIndexByte(chain, ',')
 		hop := chain[i+1:]
@@ -63,7 +63,7 @@ func (f *Front) walk(from netip.AddrPort, chain string, read func(string) (netip
 			return last
 		}
 		last = netip.AddrPortFrom(a.Unmap().WithZone(""), 0)
-		if !f.cfg.Forwarded.contain(last.Addr()) {
+		if !f.cfg.Forwarded.contains(last.Addr()) {
 			return last
 		}
 	}
@@ -72,7 +72,7 @@ func (f *Front) walk(from netip.AddrPort, chain string, read func(string) (netip
 
 // hopOfXFF reads one element of X-Forwarded-For: an address, with some proxies and
 // a port.
-func hopOfXFF(s string) (netip.Addr, bool) {
+func parseXFFHop(s string) (netip.Addr, bool) {
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		return a, true
 	}
@@ -83,11 +83,11 @@ func hopOfXFF(s string) (netip.Addr, bool) {
 // hopOfForwarded reads one element of Forwarded (RFC 7239 §4): for=192.0.2.1,
 // for="[2001:db8::9]:4711"; "unknown" and names that hide are nobody. Commas in
 // quotes are cut, and then it is nobody as well.
-func hopOfForwarded(s string) (netip.Addr, bool) {
+func parseForwardedHop(s string) (netip.Addr, bool) {
 	for pair := range strings.SplitSeq(s, ";") {
 		name, value, _ := strings.Cut(strings.Trim(pair, " \t"), "=")
 		if strings.EqualFold(name, "for") {
-			return hopOfXFF(strings.Trim(value, `"`))
+			return parseXFFHop(strings.Trim(value, `"`))
 		}
 	}
 	return netip.Addr{}, false

@@ -16,14 +16,14 @@ type ForwardingProxy struct {
 
 // written is the field that the proxy at an address writes, "" if none is named. The
 // narrowest prefix counts.
-func (o *Options) written(a netip.Addr) (field string) {
+func (o *Options) forwardedHeader(a netip.Addr) (header string) {
 	bits := -1
 	for _, w := range o.Writers {
 		if w.From.Contains(a) && w.From.Bits() > bits {
-			field, bits = w.Field, w.From.Bits()
+			header, bits = w.Field, w.From.Bits()
 		}
 	}
-	return field
+	return header
 }
 
 // A forwardedFlag collects Options.Forwarded and what their Writers are: prefixes as
@@ -31,13 +31,13 @@ func (o *Options) written(a netip.Addr) (field string) {
 // since a reload compares flags by all that they hold.
 type forwardedFlag struct {
 	proxies *Prefixes
-	writers *[]ForwardingProxy
+	headers *[]ForwardingProxy
 }
 
 // Set implements flag.Value.
 func (f forwardedFlag) Set(s string) error {
-	for _, word := range strings.FieldsFunc(s, between) {
-		prefix, field, named := strings.Cut(word, "#")
+	for _, word := range strings.FieldsFunc(s, isListSeparator) {
+		prefix, header, named := strings.Cut(word, "#")
 		var one Prefixes
 		if err := one.Set(prefix); err != nil {
 			return err
@@ -49,11 +49,11 @@ func (f forwardedFlag) Set(s string) error {
 		if !named {
 			continue
 		}
-		field = http.CanonicalHeaderKey(field)
-		if field != xForwardedFor && field != forwarded {
+		header = http.CanonicalHeaderKey(header)
+		if header != xForwardedFor && header != forwarded {
 			return fmt.Errorf("%q: behind # stands forwarded or x-forwarded-for", word)
 		}
-		*f.writers = append(*f.writers, ForwardingProxy{one[0], field})
+		*f.headers = append(*f.headers, ForwardingProxy{one[0], header})
 	}
 	return nil
 }
@@ -66,7 +66,7 @@ func (f forwardedFlag) String() string {
 	var words []string
 	for _, p := range *f.proxies {
 		word := p.String()
-		for _, w := range *f.writers {
+		for _, w := range *f.headers {
 			if w.From == p {
 				word = p.String() + "#" + strings.ToLower(w.Field)
 			}

@@ -51,25 +51,25 @@ type Config struct {
 	Options
 	Handler proxy.Handler // the ladder; asked for what it has at hand, too, if it is a proxy.Hitter
 	Gate    proxy.Admitter
-	Peer    func(mark, path string) bool // is what Weir-Peer says in a request for a path true? nil: there are no edges
-	Estate  *inherit.State               // of sockets that are listened on already; nil: there are none
-	Waits   func() bool                  // does the node not know yet whom to ask for anything? nil: it does
+	Peer    func(token, path string) bool // is what Weir-Peer says in a request for a path true? nil: there are no edges
+	Estate  *inherit.State                // of sockets that are listened on already; nil: there are none
+	Waits   func() bool                   // does the node not know yet whom to ask for anything? nil: it does
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 }
 
 // A Front is a proxy.Part.
 type Front struct {
-	cfg          Config
-	log          *zap.Logger
-	pair         *keyPair  // nil without TLS
-	http, https  *listener // nil if off
-	rtsp, rtsps  *listener
-	draining     atomic.Bool
-	marked       atomic.Int64  // when a bad mark was last complained of, Unix s
-	drainTimeout atomic.Int64  // ns
-	succeeded    atomic.Bool   // see Succeed
-	hurry        chan struct{} // of one: SetDrainTimeout was called
+	cfg              Config
+	log              *zap.Logger
+	certs            *certStore // nil without TLS
+	http, https      *listener  // nil if off
+	rtsp, rtsps      *listener
+	draining         atomic.Bool
+	lastTokenWarning atomic.Int64  // when a bad mark was last complained of, Unix s
+	drainTimeout     atomic.Int64  // ns
+	handedOver       atomic.Bool   // see Succeed
+	timeoutChanged   chan struct{} // of one: SetDrainTimeout was called
 
 	mu      sync.Mutex
 	tunnels rtsp.TunnelRegistry
@@ -85,14 +85,14 @@ var (
 
 // New reads the certificate and binds the listeners.
 func New(cfg Config) (*Front, error) {
-	f := &Front{cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{}, hurry: make(chan struct{}, 1)}
+	f := &Front{cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{}, timeoutChanged: make(chan struct{}, 1)}
 	f.drainTimeout.Store(int64(cfg.DrainTimeout))
-	if cfg.secure() {
+	if cfg.hasTLS() {
 		var err error
-		if f.pair, err = newKeyPair(&cfg.Options, f.log); err != nil {
+		if f.certs, err = newCertStore(&cfg.Options, f.log); err != nil {
 			return nil, err
 		}
-		f.pair.register(cfg.Metrics)
+		f.certs.register(cfg.Metrics)
 	}
 	if err := f.bind(); err != nil {
 		for _, l := range []*listener{f.rtsp, f.http, f.rtsps, f.https} {
@@ -112,8 +112,8 @@ func (f *Front) bind() (err error) {
 	}{
 		{&f.rtsp, "rtsp", f.cfg.RTSP, nil},
 		{&f.http, "http", f.cfg.HTTP, nil},
-		{&f.rtsps, "rtsps", f.cfg.RTSPS, f.pair.config(optional)},
-		{&f.https, "https", f.cfg.HTTPS, f.pair.config(optional, "h2", "http/1.1")},
+		{&f.rtsps, "rtsps", f.cfg.RTSPS, f.certs.tlsConfig(optional)},
+		{&f.https, "https", f.cfg.HTTPS, f.certs.tlsConfig(optional, "h2", "http/1.1")},
 	} {
 		if *b.to, err = f.listen(b.protocol, b.addr, b.tls); err != nil {
 			return err
@@ -147,8 +147,8 @@ func (f *Front) Run(ctx context.Context) error {
 	for _, l := range []*listener{f.rtsp, f.rtsps} {
 		accepting.Go(func() { f.acceptRTSP(serving, l) })
 	}
-	if f.pair != nil {
-		wg.Go(func() { f.pair.watch(serving) })
+	if f.certs != nil {
+		wg.Go(func() { f.certs.watch(serving) })
 	}
 	srv := f.httpServer(serving)
 	served := make(chan error, 2) // the end of HTTP and of HTTPS
@@ -163,11 +163,11 @@ func (f *Front) Run(ctx context.Context) error {
 	}
 	accepting.Wait()                       // the last one who came in is among those to be waited for,
 	err := errors.Join(<-served, <-served) // over HTTP, too: Shutdown misses a connection that Accept is just returning
-	f.outlast(srv)
-	f.leave(srv)
+	f.waitAfterHandOver(srv)
+	f.shutdown(srv)
 	stop()
 	wg.Wait()
-	<-f.gone() // net/http waits for no handler whose connection it has closed
+	<-f.whenEmpty() // net/http waits for no handler whose connection it has closed
 	f.log.Info("stopped")
 	return err
 }
@@ -176,7 +176,7 @@ func (f *Front) Run(ctx context.Context) error {
 func (f *Front) Drain() { f.draining.Store(true) }
 
 // waits is why viewers are better off elsewhere for a moment, nil if they are not.
-func (f *Front) waits() *proxy.Refusal {
+func (f *Front) notReady() *proxy.Refusal {
 	if f.cfg.Waits == nil || !f.cfg.Waits() {
 		return nil
 	}
@@ -188,14 +188,14 @@ func (f *Front) waits() *proxy.Refusal {
 func (f *Front) SetDrainTimeout(d time.Duration) {
 	f.drainTimeout.Store(int64(d))
 	select {
-	case f.hurry <- struct{}{}:
+	case f.timeoutChanged <- struct{}{}:
 	default: // it has been told
 	}
 }
 
 // Succeed says, before Run's context is done, that another process accepts viewers at the same sockets. Those who are
 // here may then stay for as long as they like, until SetDrainTimeout is called.
-func (f *Front) HandOver() { f.succeeded.Store(true) }
+func (f *Front) HandOver() { f.handedOver.Store(true) }
 
 // Ready implements proxy.Part: the listeners are bound from New on. A certificate
 // that viewers refuse is no reason to send them all elsewhere: the other edges
@@ -204,8 +204,8 @@ func (f *Front) Ready() error {
 	switch {
 	case f.draining.Load():
 		return errors.New("draining")
-	case f.pair != nil:
-		return f.pair.ready()
+	case f.certs != nil:
+		return f.certs.ready()
 	}
 	return nil
 }
@@ -223,9 +223,9 @@ func (f *Front) Status() any {
 		HTTP        *listenerStatus `json:"http,omitempty"`
 		RTSPS       *listenerStatus `json:"rtsps,omitempty"`
 		HTTPS       *listenerStatus `json:"https,omitempty"`
-		Certificate *keyPairStatus  `json:"certificate,omitempty"`
+		Certificate *certStatus     `json:"certificate,omitempty"`
 		Draining    bool            `json:"draining"`
-	}{f.rtsp.status(), f.http.status(), f.rtsps.status(), f.https.status(), f.pair.status(), f.draining.Load()}
+	}{f.rtsp.status(), f.http.status(), f.rtsps.status(), f.https.status(), f.certs.status(), f.draining.Load()}
 }
 
 type addrString struct{ l *listener }

@@ -19,13 +19,13 @@ import (
 // Whom the gate does not let in costs nothing more.
 func TestAcceptRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{}, func(c *Config) {
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
 			c.Gate = &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
 		})
 		f := func(dial func() (net.Conn, error), l *listener) {
 			t.Helper()
 			for range 3 {
-				if got := d.client(t, dial).closed(); got != "" {
+				if got := d.client(t, dial).readUntilClosed(); got != "" {
 					t.Errorf("answered %q", got)
 				}
 			}
@@ -42,9 +42,9 @@ func TestAcceptRefused(t *testing.T) {
 }
 
 // However a connection ends, it is given back once.
-func TestLeaveOnce(t *testing.T) {
+func TestConnectionIsReleasedOnce(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{
+	d := startFront(t, fakeHandler{
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) { c.Close(); c.Close() },
 		http: func(w http.ResponseWriter, _ *http.Request) {
 			c, _, err := http.NewResponseController(w).Hijack()
@@ -59,7 +59,7 @@ func TestLeaveOnce(t *testing.T) {
 	want := 0
 	f := func(c *client) {
 		t.Helper()
-		c.closed()
+		c.readUntilClosed()
 		c.Close()
 		want++
 		proxytest.WaitFor(t, "all given back", func() bool { return d.gate.Count().Leaves >= want })
@@ -67,11 +67,11 @@ func TestLeaveOnce(t *testing.T) {
 			t.Fatalf("gate: %+v, want %d accepts and leaves", c, want)
 		}
 	}
-	f(d.viaRTSP(t, describe))
-	f(d.viaRTSP(t, "garbage\r\n\r\n"))
-	f(d.viaHTTP(t, get)) // taken from net/http
-	f(d.viaHTTP(t, "garbage\r\n\r\n"))
-	f(d.viaHTTP(t, "CONNECT edge:1 HTTP/1.1\r\nHost: edge\r\nConnection: close\r\n\r\n"))
+	f(d.sendRTSP(t, describe))
+	f(d.sendRTSP(t, "garbage\r\n\r\n"))
+	f(d.sendHTTP(t, get)) // taken from net/http
+	f(d.sendHTTP(t, "garbage\r\n\r\n"))
+	f(d.sendHTTP(t, "CONNECT edge:1 HTTP/1.1\r\nHost: edge\r\nConnection: close\r\n\r\n"))
 	for _, l := range []*listener{d.rtsp, d.http} {
 		if n := l.open.Load(); n != 0 {
 			t.Errorf("%d connections open", n)
@@ -84,26 +84,26 @@ func TestCheckRefused(t *testing.T) {
 	f := func(err error, rtsp, http int, retry string, stays bool) {
 		t.Helper()
 		gate := &proxytest.Gate{RefuseCheck: err}
-		d := open(t, ladder{}, func(c *Config) { c.Gate = gate })
-		c := d.viaRTSP(t, options+describe)
-		c.answer()
-		if res := c.answer(); res.Code != rtsp || res.Header.Get("CSeq") != "2" || res.Header.Get("Retry-After") != retry {
+		d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = gate })
+		c := d.sendRTSP(t, options+describe)
+		c.readRTSP()
+		if res := c.readRTSP(); res.Code != rtsp || res.Header.Get("CSeq") != "2" || res.Header.Get("Retry-After") != retry {
 			t.Errorf("%v: RTSP %s, want %d", err, res.Raw, rtsp)
 		}
 		want := 2 // checks
 		if stays {
 			c.send(options + describe)
-			if res := c.answer(); res.Code != 200 {
+			if res := c.readRTSP(); res.Code != 200 {
 				t.Errorf("%v: OPTIONS on the same connection: %s", err, res.Raw)
 			}
-			if res := c.answer(); res.Code != rtsp {
+			if res := c.readRTSP(); res.Code != rtsp {
 				t.Errorf("%v: once more on the same connection: %s, want %d", err, res.Raw, rtsp)
 			}
 			want++
-		} else if rest := c.closed(); rest != "" {
+		} else if rest := c.readUntilClosed(); rest != "" {
 			t.Errorf("%v: read %q behind the answer", err, rest)
 		}
-		res, _ := d.viaHTTP(t, strings.TrimSuffix(get, "\r\n")+"Origin: http://page\r\n\r\n").response()
+		res, _ := d.sendHTTP(t, strings.TrimSuffix(get, "\r\n")+"Origin: http://page\r\n\r\n").readHTTP()
 		if cors := res.Header.Get("Access-Control-Allow-Origin"); cors != "*" {
 			t.Errorf("%v: a page cannot read it: %q", err, cors)
 		}
@@ -129,18 +129,18 @@ func TestCheckRefused(t *testing.T) {
 func TestCredentialsOnTheSameConnection(t *testing.T) {
 	t.Parallel()
 	got := make(chan string, 1)
-	d := open(t, ladder{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
+	d := startFront(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 		b := make([]byte, 1000)
 		n, _ := io.ReadAtLeast(c, b, 1)
 		got <- string(b[:n])
-	}}, func(c *Config) { c.Gate = password{proxy.Open} })
-	c := d.viaRTSP(t, describe)
-	if res := c.answer(); res.Code != 401 || res.Header.Get("WWW-Authenticate") != `Basic realm="here"` {
+	}}, func(c *Config) { c.Gate = passwordGate{proxy.Open} })
+	c := d.sendRTSP(t, describe)
+	if res := c.readRTSP(); res.Code != 401 || res.Header.Get("WWW-Authenticate") != `Basic realm="here"` {
 		t.Fatalf("without credentials: %s", res.Raw)
 	}
-	want := lines("DESCRIBE rtsp://edge/cam RTSP/1.0", "CSeq: 3", "Authorization: Basic eA==") + options
+	want := message("DESCRIBE rtsp://edge/cam RTSP/1.0", "CSeq: 3", "Authorization: Basic eA==") + options
 	c.send(describe + want)
-	if res := c.answer(); res.Code != 401 {
+	if res := c.readRTSP(); res.Code != 401 {
 		t.Fatalf("once more without: %s", res.Raw)
 	}
 	if b := <-got; b != want {
@@ -149,23 +149,23 @@ func TestCredentialsOnTheSameConnection(t *testing.T) {
 }
 
 // TestManyRefusals ends a connection that goes on guessing.
-func TestManyRefusals(t *testing.T) {
+func TestRepeatedRefusalsCloseConnection(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{}, func(c *Config) { c.Gate = password{proxy.Open} })
-	c := d.viaRTSP(t, strings.Repeat(describe, maxAsked+5))
-	for range maxAsked {
-		if res := c.answer(); res.Code != 401 {
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = passwordGate{proxy.Open} })
+	c := d.sendRTSP(t, strings.Repeat(describe, maxRefusals+5))
+	for range maxRefusals {
+		if res := c.readRTSP(); res.Code != 401 {
 			t.Fatalf("%s", res.Raw)
 		}
 	}
-	if rest := c.closed(); rest != "" {
-		t.Errorf("read %q after %d refusals", rest, maxAsked)
+	if rest := c.readUntilClosed(); rest != "" {
+		t.Errorf("read %q after %d refusals", rest, maxRefusals)
 	}
 }
 
-type password struct{ proxy.Admitter }
+type passwordGate struct{ proxy.Admitter }
 
-func (password) Check(_ context.Context, v *proxy.Viewer) error {
+func (passwordGate) Check(_ context.Context, v *proxy.Viewer) error {
 	if v.Authorization == "" {
 		return &proxy.Refusal{Reason: proxy.Unauthorized, Challenges: []string{`Basic realm="here"`}}
 	}
@@ -174,28 +174,28 @@ func (password) Check(_ context.Context, v *proxy.Viewer) error {
 
 // TestTakenGoesNoFurther: what the gate has taken of a request no rung sees, also
 // where an answer is at hand.
-func TestTakenGoesNoFurther(t *testing.T) {
+func TestCredentialsAreStripped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := make(chan string, 10)
-		d := openPipes(t, ladder{}, func(c *Config) { c.Gate = taking{proxy.Open} }, func(c *Config) {
-			c.Handler = hitting{ladder{t: t, http: func(_ http.ResponseWriter, r *http.Request) {
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.Gate = credentialGate{proxy.Open} }, func(c *Config) {
+			c.Handler = hitterFunc{fakeHandler{t: t, http: func(_ http.ResponseWriter, r *http.Request) {
 				got <- fmt.Sprint(r.RequestURI, r.Header["Authorization"], r.Header["Cookie"])
 			}}, func(p *proxy.FastRequest) *proxy.FastResponse { got <- "hit? " + p.Query; return nil }}
 		})
-		f := func(target, fields, hit, want string) {
+		f := func(target, headers, hit, want string) {
 			t.Helper()
-			c := d.viaHTTP(t, "GET /first HTTP/1.1\r\nHost: edge\r\n\r\n")
-			c.response()
+			c := d.sendHTTP(t, "GET /first HTTP/1.1\r\nHost: edge\r\n\r\n")
+			c.readHTTP()
 			<-got
 			synctest.Wait() // who asks again at once may meet net/http
-			c.send("GET " + target + " HTTP/1.1\r\nHost: edge\r\n" + fields + "\r\n")
-			c.response()
+			c.send("GET " + target + " HTTP/1.1\r\nHost: edge\r\n" + headers + "\r\n")
+			c.readHTTP()
 			asked, g := "", <-got
 			if strings.HasPrefix(g, "hit?") {
 				asked, g = g, <-got
 			}
 			if asked != hit || g != want {
-				t.Errorf("GET %s, %q: asked %q and served %q, want %q and %q", target, fields, asked, g, hit, want)
+				t.Errorf("GET %s, %q: asked %q and served %q, want %q and %q", target, headers, asked, g, hit, want)
 			}
 		}
 		f("/a?token=x", "", "hit? ", "/a[] []")
@@ -207,65 +207,65 @@ func TestTakenGoesNoFurther(t *testing.T) {
 }
 
 // hitting is a ladder that is asked for what it has at hand.
-type hitting struct {
+type hitterFunc struct {
 	proxy.Handler
 	hit func(*proxy.FastRequest) *proxy.FastResponse
 }
 
-func (h hitting) Hit(p *proxy.FastRequest) *proxy.FastResponse { return h.hit(p) }
+func (h hitterFunc) Hit(p *proxy.FastRequest) *proxy.FastResponse { return h.hit(p) }
 
-type taking struct{ proxy.Admitter }
+type credentialGate struct{ proxy.Admitter }
 
-func (taking) Check(_ context.Context, v *proxy.Viewer) error {
+func (credentialGate) Check(_ context.Context, v *proxy.Viewer) error {
 	v.Taken = &proxy.ConsumedCredentials{Authorization: true, Cookie: "weir-token", Parameters: []string{"token"}}
 	v.Query = v.Taken.Strip(v.Query)
 	return nil
 }
 
 // Check may learn things about the viewer; the ladder sees them.
-func TestCheckTellsTheLadder(t *testing.T) {
+func TestHandlerSeesCheckResult(t *testing.T) {
 	t.Parallel()
 	got := make(chan string, 1)
-	d := open(t, ladder{
+	d := startFront(t, fakeHandler{
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) { got <- c.Viewer.Subject },
 		http: func(_ http.ResponseWriter, r *http.Request) { got <- proxy.ViewerFrom(r.Context()).Subject },
-	}, func(c *Config) { c.Gate = naming{proxy.Open} })
-	d.viaRTSP(t, describe)
+	}, func(c *Config) { c.Gate = subjectGate{proxy.Open} })
+	d.sendRTSP(t, describe)
 	if s := <-got; s != "alice" {
 		t.Errorf("RTSP: subject %q", s)
 	}
-	d.viaHTTP(t, get)
+	d.sendHTTP(t, get)
 	if s := <-got; s != "alice" {
 		t.Errorf("HTTP: subject %q", s)
 	}
 }
 
-type naming struct{ proxy.Admitter }
+type subjectGate struct{ proxy.Admitter }
 
-func (naming) Check(_ context.Context, v *proxy.Viewer) error { v.Subject = "alice"; return nil }
+func (subjectGate) Check(_ context.Context, v *proxy.Viewer) error { v.Subject = "alice"; return nil }
 
 // A hook that takes its time does not keep the front from ending: its context
 // is the connection's.
-func TestCheckEndsWithTheFront(t *testing.T) {
+func TestShutdownCancelsCheck(t *testing.T) {
 	t.Parallel()
-	gate := waiting{proxy.Open, make(chan struct{}, 2)}
-	d := open(t, ladder{}, func(c *Config) { c.Gate, c.DrainTimeout = gate, 0 })
-	c := d.viaRTSP(t, describe)
-	h := d.viaHTTP(t, get)
+	gate := blockingGate{proxy.Open, make(chan struct{}, 2)}
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate, c.DrainTimeout = gate, 0 })
+	c := d.sendRTSP(t, describe)
+	h := d.sendHTTP(t, get)
 	<-gate.asked
 	<-gate.asked
 	d.stop()
 	<-d.done
-	c.closed()
-	h.closed()
+	c.readUntilClosed()
+	h.readUntilClosed()
 }
 
-type waiting struct {
+type blockingGate struct {
 	proxy.Admitter
 	asked chan struct{}
 }
 
-func (g waiting) Check(ctx context.Context, _ *proxy.Viewer) error {
+func (g blockingGate) Check(ctx context.Context, _ *proxy.Viewer) error {
 	g.asked <- struct{}{}
 	<-ctx.Done()
 	return ctx.Err()
@@ -273,13 +273,13 @@ func (g waiting) Check(ctx context.Context, _ *proxy.Viewer) error {
 
 // TestMalformedHTTPOffends: net/http answers what is no request by itself; the
 // gate hears of it all the same.
-func TestMalformedHTTPOffends(t *testing.T) {
+func TestNetHTTPErrorsAreReportedToGate(t *testing.T) {
 	t.Parallel()
 	f := func(send string, want int) {
 		t.Helper()
-		d := open(t, ladder{http: func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusBadRequest) }})
-		c := d.viaHTTP(t, send)
-		if res, _ := c.response(); res.StatusCode != 400 {
+		d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusBadRequest) }})
+		c := d.sendHTTP(t, send)
+		if res, _ := c.readHTTP(); res.StatusCode != 400 {
 			t.Errorf("%q: %d", send, res.StatusCode)
 		}
 		c.Close()
@@ -300,13 +300,13 @@ func TestMalformedHTTPOffends(t *testing.T) {
 // It is told here; nothing else comes in that way.
 func TestPreflight(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{}, func(c *Config) { c.Gate = password{proxy.Open} })
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = passwordGate{proxy.Open} })
 	const origin, method = "Origin: http://page\r\n", "Access-Control-Request-Method: GET\r\n"
-	f := func(line, fields string, want int) {
+	f := func(line, headers string, want int) {
 		t.Helper()
-		res, _ := d.viaHTTP(t, line+" HTTP/1.1\r\nHost: edge\r\n"+fields+"\r\n").response()
+		res, _ := d.sendHTTP(t, line+" HTTP/1.1\r\nHost: edge\r\n"+headers+"\r\n").readHTTP()
 		if res.StatusCode != want {
-			t.Errorf("%s %q: %d, want %d", line, fields, res.StatusCode, want)
+			t.Errorf("%s %q: %d, want %d", line, headers, res.StatusCode, want)
 		}
 		if allowed := res.Header.Get("Access-Control-Allow-Headers"); want == 204 && allowed != "authorization" {
 			t.Errorf("allowed %q", allowed)

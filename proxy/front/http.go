@@ -33,7 +33,7 @@ func (f *Front) httpServer(ctx context.Context) *http.Server {
 		BaseContext:                  func(net.Listener) context.Context { return ctx },
 		ConnContext:                  withConn,
 		ConnState:                    connState,
-		ErrorLog:                     log.New(httpErrors{f}, "", 0),
+		ErrorLog:                     log.New(httpErrorLog{f}, "", 0),
 	}
 	if f.https != nil {
 		srv.TLSConfig = f.https.tls
@@ -49,7 +49,7 @@ func (f *Front) serveListener(ctx context.Context, srv *http.Server, l *listener
 	case l.tls != nil:
 		err = srv.ServeTLS(l, "", "")
 	default:
-		err = srv.Serve(f.quick(ctx, l))
+		err = srv.Serve(f.withFastPath(ctx, l))
 	}
 	if errors.Is(err, net.ErrClosed) {
 		err = nil
@@ -59,10 +59,10 @@ func (f *Front) serveListener(ctx context.Context, srv *http.Server, l *listener
 
 // httpErrors takes what net/http has to say: a handler's panic above all, and
 // handshakes that failed, which it tells nobody else.
-type httpErrors struct{ f *Front }
+type httpErrorLog struct{ f *Front }
 
 // Write implements io.Writer; b is one message.
-func (e httpErrors) Write(b []byte) (int, error) {
+func (e httpErrorLog) Write(b []byte) (int, error) {
 	text := strings.TrimSpace(string(b))
 	failure, handshake := strings.CutPrefix(text, "http: TLS handshake error from ")
 	switch {
@@ -73,8 +73,8 @@ func (e httpErrors) Write(b []byte) (int, error) {
 		proxy.ReportPanic(e.f.log, proxy.ScopeHTTP, message) //nolint:errcheck // net/http ends the request
 	case handshake && strings.HasSuffix(failure, ": EOF"): // see conn.handshake
 	case handshake:
-		from, why, _ := strings.Cut(failure, ": ")
-		e.f.https.handshakeFailed(from, why)
+		remote, why, _ := strings.Cut(failure, ": ")
+		e.f.https.handshakeFailed(remote, why)
 	case strings.HasPrefix(text, "http2: server: error reading preface"): // more of the internet's noise
 		e.f.log.Debug(text)
 	default:
@@ -85,7 +85,7 @@ func (e httpErrors) Write(b []byte) (int, error) {
 
 // serveHTTP brings a request into the shape that modes expect.
 func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Header[cookieField] != nil && f.serveHalf(w, r) {
+	if r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
 		return
 	}
 	if r.ProtoMajor == 2 {
@@ -100,7 +100,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no tunnels here", http.StatusMethodNotAllowed)
 		return
 	case r.Method == http.MethodOptions && r.RequestURI == "*": // load balancers', as net/http answers it
-		if r := f.waits(); r != nil {
+		if r := f.notReady(); r != nil {
 			r.WriteHTTP(w)
 			return
 		}
@@ -109,13 +109,13 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	viewerPath, path, err := cleanPath(r.URL.EscapedPath())
 	if err != nil || r.URL.Opaque != "" { // "http:cam" has no path to be checked
-		if !misread(r.URL.Path) {
-			f.offends(r)
+		if !isLegacyEncoding(r.URL.Path) {
+			f.reportOffense(r)
 		}
 		(&proxy.Refusal{Reason: proxy.BadRequest}).WriteHTTP(w)
 		return
 	}
-	v, err := f.check(r, viewerPath)
+	v, err := f.checkHTTP(r, viewerPath)
 	if err != nil {
 		refuse(w, r, err)
 		return
@@ -125,7 +125,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 
 // refuse says no to a viewer, so that a page's player hears it.
 func refuse(w http.ResponseWriter, r *http.Request, err error) {
-	if preflight(w, r) {
+	if servePreflight(w, r) {
 		return
 	}
 	if r.Header.Get("Origin") != "" { // else it sees no code, but a network that failed
@@ -136,21 +136,21 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 
 // serve hands on the request of a viewer who has been let in.
 func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, path string) {
-	raw := guarded(proxy.RawPath(r.URL, path), path, v)
+	raw := upstreamPath(proxy.RawPath(r.URL, path), path, v)
 	*r.URL = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: r.URL.ForceQuery}
 	if v.Peer && raw != "" { // older edges ask for the canonical path instead
 		w.Header()[proxy.PathHeader] = []string{raw}
 	}
-	strip(r, v.Taken)
+	stripCredentials(r, v.Taken)
 	ctx, cancel := context.WithCancel(proxy.WithViewer(r.Context(), v))
-	f.add(r, cancel)
-	defer f.remove(r)
+	f.track(r, cancel)
+	defer f.untrack(r)
 	defer cancel()
-	s := &served{cancel: cancel, socket: socketOf(r), w: w}
-	defer s.over()
+	s := &activeRequest{cancel: cancel, socket: http1Conn(r), w: w}
+	defer s.finish()
 	defer s.closeOnPanic()
 	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithStopper(ctx, s)))
-	if s.over() { // what breaks off must not look whole, nor its connection be used again
+	if s.finish() { // what breaks off must not look whole, nor its connection be used again
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -162,25 +162,25 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 // nobody waits.
 func (f *Front) limitBody(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 1 && r.Body != nil && r.Body != http.NoBody {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(maxStall, f.cfg.Idle))) // not supported in process
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(stallTimeout, f.cfg.Idle))) // not supported in process
 	}
 }
 
 // offends tells the gate of a request that nobody sends by mistake.
-func (f *Front) offends(r *http.Request) {
-	f.cfg.Gate.Offend(f.sender(r).Addr(), proxy.BadRequest)
+func (f *Front) reportOffense(r *http.Request) {
+	f.cfg.Gate.Offend(f.requestAddr(r).Addr(), proxy.BadRequest)
 }
 
 // refusedByNetHTTP returns the status in what net/http answers by itself to what it
 // cannot read: in one piece, without the date that handlers' answers have, the status
 // once more as the body (Go 1.26, server.go). It is nil for anything else. What is
 // said under TLS nobody can see.
-func refusedByNetHTTP(b []byte) []byte {
-	const protocol, fields = "HTTP/1.1 ", "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
-	if len(b) > 300 || len(b) < len(protocol+fields) || string(b[:len(protocol)]) != protocol {
+func netHTTPErrorStatus(b []byte) []byte {
+	const protocol, headers = "HTTP/1.1 ", "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
+	if len(b) > 300 || len(b) < len(protocol+headers) || string(b[:len(protocol)]) != protocol {
 		return nil
 	}
-	status, again, _ := bytes.Cut(b[len(protocol):], []byte(fields))
+	status, again, _ := bytes.Cut(b[len(protocol):], []byte(headers))
 	if !bytes.Equal(status, again) {
 		return nil
 	}
@@ -189,24 +189,24 @@ func refusedByNetHTTP(b []byte) []byte {
 
 // check says who sends a request, once the gate has been asked: it may have been
 // when a quick answer was looked for.
-func (f *Front) check(r *http.Request, path string) (*proxy.Viewer, error) {
-	if c, ok := r.Context().Value(connKey{}).(*quickConn); ok {
-		if v, err := c.recall(r.RequestURI); v != nil {
+func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
+	if c, ok := r.Context().Value(connKey{}).(*fastConn); ok {
+		if v, err := c.takeCheckResult(r.RequestURI); v != nil {
 			return v, err
 		}
 	}
-	v := httpViewer(f.sender(r), r.Method, r.RequestURI, path, r.URL.RawQuery, func(name string) string {
+	v := newHTTPViewer(f.requestAddr(r), r.Method, r.RequestURI, path, r.URL.RawQuery, func(name string) string {
 		return strings.Join(r.Header[name], "; ") // there may be several of Cookie only (RFC 9113 §8.2.3)
 	})
-	v.Otherwise = f.otherwise(connected(r), fieldsOf(r))
+	v.Otherwise = f.alternateAddr(remoteAddr(r), headerGetter(r))
 	if v.Secure = r.TLS != nil; v.Secure {
-		v.Certificate = certified(r.TLS)
+		v.Certificate = clientCertName(r.TLS)
 	}
-	mark := r.Header.Get(markField)
-	delete(r.Header, markField)
+	token := r.Header.Get(peerHeader)
+	delete(r.Header, peerHeader)
 	if r.Method == http.MethodGet { // edges ask each other for nothing else
 		var err error
-		if v.Peer, err = f.isPeer(mark, path); err != nil {
+		if v.Peer, err = f.isPeer(token, path); err != nil {
 			return &v, err
 		}
 	}
@@ -214,29 +214,31 @@ func (f *Front) check(r *http.Request, path string) (*proxy.Viewer, error) {
 }
 
 // sender is whose request it is.
-func (f *Front) sender(r *http.Request) netip.AddrPort { return f.viewerOf(connected(r), fieldsOf(r)) }
-
-// connected is the other end of a request's connection.
-func connected(r *http.Request) netip.AddrPort {
-	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	return netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+func (f *Front) requestAddr(r *http.Request) netip.AddrPort {
+	return f.clientAddr(remoteAddr(r), headerGetter(r))
 }
 
-func fieldsOf(r *http.Request) func(name string) string {
+// connected is the other end of a request's connection.
+func remoteAddr(r *http.Request) netip.AddrPort {
+	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
+	return netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port())
+}
+
+func headerGetter(r *http.Request) func(name string) string {
 	return func(name string) string { return strings.Join(r.Header[name], ",") }
 }
 
 // strip takes the gate's credentials out of what a mode sees; the query is
 // without them already.
-func strip(r *http.Request, t *proxy.ConsumedCredentials) {
+func stripCredentials(r *http.Request, t *proxy.ConsumedCredentials) {
 	if t == nil {
 		return
 	}
 	h := r.Header
 	r.RequestURI = r.URL.RequestURI()
-	if from := h.Get("Referer"); from != "" { // of a page whose URL had the token
-		from, _, _ = strings.Cut(from, "?")
-		h.Set("Referer", from)
+	if remote := h.Get("Referer"); remote != "" { // of a page whose URL had the token
+		remote, _, _ = strings.Cut(remote, "?")
+		h.Set("Referer", remote)
 	}
 	if t.Authorization {
 		delete(h, "Authorization")
@@ -257,7 +259,7 @@ type connKey struct{}
 // withConn is http.Server.ConnContext.
 func withConn(ctx context.Context, nc net.Conn) context.Context {
 	switch c := nc.(type) {
-	case *quickConn, *conn:
+	case *fastConn, *conn:
 		return context.WithValue(ctx, connKey{}, c)
 	case *tls.Conn:
 		if below, ok := c.NetConn().(*conn); ok {
@@ -268,24 +270,24 @@ func withConn(ctx context.Context, nc net.Conn) context.Context {
 }
 
 // httpViewer says who sent a request with the given fields.
-func httpViewer(from netip.AddrPort, method, target, path, query string, field func(name string) string) proxy.Viewer {
+func newHTTPViewer(remote netip.AddrPort, method, target, path, query string, header func(name string) string) proxy.Viewer {
 	return proxy.Viewer{
-		Addr:          netip.AddrPortFrom(from.Addr().Unmap(), from.Port()),
+		Addr:          netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port()),
 		Protocol:      "http",
 		Path:          path,
 		Method:        method,
 		Target:        target,
 		Query:         query,
-		Authorization: field("Authorization"),
-		Cookie:        field("Cookie"),
-		UserAgent:     field("User-Agent"),
+		Authorization: header("Authorization"),
+		Cookie:        header("Cookie"),
+		UserAgent:     header("User-Agent"),
 	}
 }
 
 // preflight answers what a browser asks, always without credentials, before it
 // asks with them (Fetch §4.8): reading is what they would be for. It is false for
 // anything else.
-func preflight(w http.ResponseWriter, r *http.Request) bool {
+func servePreflight(w http.ResponseWriter, r *http.Request) bool {
 	if r.Method != http.MethodOptions || r.Header.Get("Origin") == "" || r.Header.Get("Access-Control-Request-Method") == "" {
 		return false
 	}

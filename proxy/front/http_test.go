@@ -16,23 +16,23 @@ import (
 	"weir/proxy/proxytest"
 )
 
-func ok(http.ResponseWriter, *http.Request) {}
+func serveOK(http.ResponseWriter, *http.Request) {}
 
 // Modes see a path and a query, the same for every way of writing them.
-func TestHTTPShape(t *testing.T) {
+func TestHTTPTargetIsNormalized(t *testing.T) {
 	t.Parallel()
 	type seen struct {
 		url    url.URL
 		viewer proxy.Viewer
 	}
 	got := make(chan seen, 1)
-	d := open(t, ladder{http: func(_ http.ResponseWriter, r *http.Request) {
+	d := startFront(t, fakeHandler{http: func(_ http.ResponseWriter, r *http.Request) {
 		got <- seen{*r.URL, *proxy.ViewerFrom(r.Context())}
 	}})
 	f := func(target, viewerPath, want string) {
 		t.Helper()
-		c := d.viaHTTP(t, "GET "+target+" HTTP/1.1\r\nHost: edge\r\nAuthorization: Bearer abc\r\nUser-Agent: VLC/3\r\n\r\n")
-		if res, _ := c.response(); res.StatusCode != 200 {
+		c := d.sendHTTP(t, "GET "+target+" HTTP/1.1\r\nHost: edge\r\nAuthorization: Bearer abc\r\nUser-Agent: VLC/3\r\n\r\n")
+		if res, _ := c.readHTTP(); res.StatusCode != 200 {
 			t.Fatalf("GET %s = %d", target, res.StatusCode)
 		}
 		s := <-got
@@ -66,19 +66,19 @@ func TestHTTPShape(t *testing.T) {
 }
 
 // What goes upstream is what the viewer wrote, but for what the gate has taken.
-func TestTargetAsWritten(t *testing.T) {
+func TestUpstreamTargetKeepsEncoding(t *testing.T) {
 	t.Parallel()
 	f := func(gate proxy.Admitter, target, want string) {
 		t.Helper()
 		got := make(chan string, 1)
-		d := open(t, ladder{http: func(_ http.ResponseWriter, r *http.Request) {
+		d := startFront(t, fakeHandler{http: func(_ http.ResponseWriter, r *http.Request) {
 			target := proxy.OriginalPath(r.URL)
 			if r.URL.RawQuery != "" || r.URL.ForceQuery {
 				target += "?" + r.URL.RawQuery
 			}
 			got <- target
 		}}, func(c *Config) { c.Gate = gate })
-		d.viaHTTP(t, "GET "+target+" HTTP/1.1\r\nHost: edge\r\n\r\n").response()
+		d.sendHTTP(t, "GET "+target+" HTTP/1.1\r\nHost: edge\r\n\r\n").readHTTP()
 		if is := <-got; is != want {
 			t.Errorf("GET %s goes upstream as %s, want %s", target, is, want)
 		}
@@ -86,7 +86,7 @@ func TestTargetAsWritten(t *testing.T) {
 	for _, target := range []string{"/C%2B%2B%20now.mp4", "/a+b", "/caf%E9.mp3", "/a//b/./c//", "//a/b", "/a%2Fb%2f", "/f(1)!.mp4", "/a?c=%7e&&b=2&b=1", "/a?"} {
 		f(proxy.Open, target, target)
 	}
-	takes := stripping{proxy.Open, &proxy.ConsumedCredentials{Parameters: []string{"token"}}}
+	takes := strippingGate{proxy.Open, &proxy.ConsumedCredentials{Parameters: []string{"token"}}}
 	f(takes, "/a%2Bb?v=2&token=x&a=%7e", "/a%2Bb?v=2&a=%7e")
 	f(takes, "//a/secret", "/a/secret") // some servers take "a" for a host here
 	f(takes, "///a//b", "/a//b")
@@ -95,23 +95,23 @@ func TestTargetAsWritten(t *testing.T) {
 }
 
 // A stripping gate has credentials, and takes them out.
-type stripping struct {
+type strippingGate struct {
 	proxy.Admitter
 	taken *proxy.ConsumedCredentials
 }
 
-func (g stripping) Check(_ context.Context, v *proxy.Viewer) error {
+func (g strippingGate) Check(_ context.Context, v *proxy.Viewer) error {
 	v.Taken, v.Query = g.taken, g.taken.Strip(v.Query)
 	return nil
 }
 
-func TestHTTPRefusesItself(t *testing.T) {
+func TestBadTargetIsRefusedBeforeGate(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{})
+	d := startFront(t, fakeHandler{})
 	f := func(code int, line string) {
 		t.Helper()
-		c := d.viaHTTP(t, line+" HTTP/1.1\r\nHost: edge\r\n\r\n")
-		if res, _ := c.response(); res.StatusCode != code {
+		c := d.sendHTTP(t, line+" HTTP/1.1\r\nHost: edge\r\n\r\n")
+		if res, _ := c.readHTTP(); res.StatusCode != code {
 			t.Errorf("%s: %d, want %d", line, res.StatusCode, code)
 		}
 	}
@@ -129,25 +129,25 @@ func TestHTTPRefusesItself(t *testing.T) {
 }
 
 // A hooked listener's connections say what is read from by their ReadFrom.
-type hooked struct {
+type readFromListener struct {
 	net.Listener
 	from chan io.Reader
 }
 
-func (h hooked) Accept() (net.Conn, error) {
+func (h readFromListener) Accept() (net.Conn, error) {
 	c, err := h.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return hookedConn{c.(*net.TCPConn), h.from}, nil
+	return readFromConn{c.(*net.TCPConn), h.from}, nil
 }
 
-type hookedConn struct {
+type readFromConn struct {
 	*net.TCPConn
 	from chan io.Reader
 }
 
-func (c hookedConn) ReadFrom(r io.Reader) (int64, error) {
+func (c readFromConn) ReadFrom(r io.Reader) (int64, error) {
 	c.from <- r
 	return c.TCPConn.ReadFrom(r)
 }
@@ -161,18 +161,18 @@ func TestSendfile(t *testing.T) {
 	}
 	f := func(how string, serve http.HandlerFunc) {
 		t.Helper()
-		d := build(t, ladder{http: serve})
-		from := make(chan io.Reader, 9)
-		d.http.Listener = hooked{d.http.Listener, from}
+		d := newTestFront(t, fakeHandler{http: serve})
+		remote := make(chan io.Reader, 9)
+		d.http.Listener = readFromListener{d.http.Listener, remote}
 		d.dialHTTP = func() (net.Conn, error) { return net.Dial("tcp", d.HTTPAddr().String()) }
 		d.start(t)
-		if _, body := d.viaHTTP(t, get).response(); len(body) != 1<<20 {
+		if _, body := d.sendHTTP(t, get).readHTTP(); len(body) != 1<<20 {
 			t.Errorf("%s: read %d bytes", how, len(body))
 		}
-		if len(from) == 0 {
+		if len(remote) == 0 {
 			t.Fatalf("%s: the socket's ReadFrom was not used", how)
 		}
-		r := <-from
+		r := <-remote
 		if l, ok := r.(*io.LimitedReader); ok {
 			r = l.R
 		}
@@ -196,11 +196,11 @@ func TestSendfile(t *testing.T) {
 
 // The answer to a request whose body nobody has read arrives: net/http closes
 // the sending side first, for to close all would be a reset.
-func TestLastAnswerIsNotReset(t *testing.T) {
+func TestLastResponseIsNotReset(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{http: func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }})
-	c := d.viaHTTP(t, "POST /cam HTTP/1.1\r\nHost: edge\r\nContent-Length: 9999999\r\n\r\n"+strings.Repeat("x", 100<<10))
-	if res, _ := c.response(); res.StatusCode != 403 {
+	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }})
+	c := d.sendHTTP(t, "POST /cam HTTP/1.1\r\nHost: edge\r\nContent-Length: 9999999\r\n\r\n"+strings.Repeat("x", 100<<10))
+	if res, _ := c.readHTTP(); res.StatusCode != 403 {
 		t.Errorf("POST = %d", res.StatusCode)
 	}
 	if b, err := c.br.ReadByte(); err != io.EOF {

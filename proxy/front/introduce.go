@@ -21,107 +21,107 @@ import (
 // maxRefusing is how many connections that have no place may be told so at a
 // time, and refusingFor how long that takes at most.
 const (
-	maxRefusing = 64
-	refusingFor = time.Second
+	maxRefusing    = 64
+	refusalTimeout = time.Second
 )
 
 // An anteroom has the connections that are not let in yet: load balancers' that
 // may begin with a PROXY header, and those that are to be told that there is no
 // place. Both wait for what comes first, each on a goroutine of its own, and the
 // listener accepts on.
-type anteroom struct {
+type pendingConns struct {
 	l     *listener
 	ready chan *conn
-	over  chan struct{} // the socket accepts no more
+	done  chan struct{} // the socket accepts no more
 
 	refusing chan struct{} // has one for each that is being refused
 
-	wg      sync.WaitGroup
-	mu      sync.Mutex
-	waiting map[net.Conn]struct{}
-	closed  bool
+	wg     sync.WaitGroup
+	mu     sync.Mutex
+	conns  map[net.Conn]struct{}
+	closed bool
 }
 
-func newAnteroom(l *listener) *anteroom {
-	return &anteroom{l: l, ready: make(chan *conn), over: make(chan struct{}),
-		refusing: make(chan struct{}, maxRefusing), waiting: map[net.Conn]struct{}{}}
+func newPendingConns(l *listener) *pendingConns {
+	return &pendingConns{l: l, ready: make(chan *conn), done: make(chan struct{}),
+		refusing: make(chan struct{}, maxRefusing), conns: map[net.Conn]struct{}{}}
 }
 
 // enter runs f on c, unless the listener is closed: then c is.
-func (a *anteroom) enter(c net.Conn, f func(net.Conn)) {
+func (a *pendingConns) start(c net.Conn, f func(net.Conn)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closed {
 		c.Close()
 		return
 	}
-	a.waiting[c] = struct{}{}
+	a.conns[c] = struct{}{}
 	a.wg.Go(func() {
-		defer a.leave(c)
+		defer a.remove(c)
 		defer proxy.Recover(a.l.log, a.l.panicScope(), func(error) { c.Close() })
 		f(c)
 	})
 }
 
-func (a *anteroom) leave(c net.Conn) {
+func (a *pendingConns) remove(c net.Conn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.waiting, c)
+	delete(a.conns, c)
 }
 
 // close ends all who wait.
-func (a *anteroom) close() {
+func (a *pendingConns) close() {
 	a.mu.Lock()
 	first := !a.closed
 	a.closed = true
-	for c := range a.waiting {
+	for c := range a.conns {
 		c.Close()
 	}
 	a.mu.Unlock()
 	if first {
-		close(a.over)
+		close(a.done)
 	}
 	a.wg.Wait()
 }
 
 // introduce reads the PROXY header that c may begin with, and passes it on as the
 // connection of whom that names. A header that cannot be read ends it.
-func (a *anteroom) introduce(c net.Conn) {
+func (a *pendingConns) readProxyHeader(c net.Conn) {
 	l := a.l
-	c.SetReadDeadline(time.Now().Add(l.firstByte)) //nolint:errcheck // the read says it
+	c.SetReadDeadline(time.Now().Add(l.firstByteTimeout)) //nolint:errcheck // the read says it
 	br := bufio.NewReader(c)
 	h, err := proxyproto.Read(br)
 	if err != nil && !errors.Is(err, proxyproto.ErrNoProxyProtocol) {
-		l.unread(c, br.Buffered() == 0 && errors.Is(err, os.ErrDeadlineExceeded), err)
+		l.dropBadProxyHeader(c, br.Buffered() == 0 && errors.Is(err, os.ErrDeadlineExceeded), err)
 		return
 	}
 	c.SetReadDeadline(time.Time{}) //nolint:errcheck // the next read says it
-	from := c.RemoteAddr()
+	remote := c.RemoteAddr()
 	if h != nil && !h.Command.IsLocal() {
 		if t, ok := h.SourceAddr.(*net.TCPAddr); ok {
-			from = t
+			remote = t
 		}
 	}
 	rest, _ := br.Peek(br.Buffered())
-	vc, refusal := l.letIn(c, from)
+	accepted, refusal := l.checkGate(c, remote)
 	if refusal != nil {
 		a.refuse(c, rest, refusal)
 		return
 	}
-	vc.before = append([]byte(nil), rest...)
+	accepted.peeked = append([]byte(nil), rest...)
 	select {
-	case a.ready <- vc:
-	case <-a.over:
-		vc.Close()
+	case a.ready <- accepted:
+	case <-a.done:
+		accepted.Close()
 	}
 }
 
 // unread closes a connection of which no PROXY header could be read: a broken one,
 // unless it was silent for too long.
-func (l *listener) unread(c net.Conn, silent bool, err error) {
+func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
 	c.Close()
 	if !silent {
-		l.broken.Add(1)
+		l.badProxyHeaders.Add(1)
 		l.log.Debug("no PROXY header to be read", zap.Stringer("from", c.RemoteAddr()), zap.Error(err))
 	}
 }
@@ -129,9 +129,9 @@ func (l *listener) unread(c net.Conn, silent bool, err error) {
 // refuse closes c. Viewers who may come back later are told so, if that can be done, once
 // they have asked for something: an answer before that would be lost to the reset.
 // before is what has been read already.
-func (a *anteroom) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
+func (a *pendingConns) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
 	defer c.Close()
-	if !a.l.tells(r) {
+	if !a.l.canRespond(r) {
 		return
 	}
 	select {
@@ -140,25 +140,25 @@ func (a *anteroom) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
 	default:
 		return
 	}
-	c.SetDeadline(time.Now().Add(refusingFor)) //nolint:errcheck // the read says it
-	no := a.l.no(io.MultiReader(bytes.NewReader(before), c), r)
-	if no == nil {
+	c.SetDeadline(time.Now().Add(refusalTimeout)) //nolint:errcheck // the read says it
+	response := a.l.refusalResponse(io.MultiReader(bytes.NewReader(before), c), r)
+	if response == nil {
 		return
 	}
-	c.Write(no) //nolint:errcheck // the viewer has gone
+	c.Write(response) //nolint:errcheck // the viewer has gone
 	if t, ok := c.(*net.TCPConn); ok && t.CloseWrite() == nil {
 		io.Copy(io.Discard, io.LimitReader(c, 64<<10)) //nolint:errcheck // until the viewer has read it
 	}
 }
 
 // tells reports whether a refusal is worth an answer.
-func (l *listener) tells(r *proxy.Refusal) bool {
+func (l *listener) canRespond(r *proxy.Refusal) bool {
 	return l.tls == nil && (r.Reason == proxy.Full || r.Reason == proxy.TooMany)
 }
 
 // no is a refusal in the listener's protocol, for the request that c begins with;
 // nil if there is none.
-func (l *listener) no(c io.Reader, r *proxy.Refusal) []byte {
+func (l *listener) refusalResponse(c io.Reader, r *proxy.Refusal) []byte {
 	br := bufio.NewReaderSize(io.LimitReader(c, 32<<10), 4<<10)
 	if l.protocol == "rtsp" {
 		m, err := wire.NewReader(br).Next()
@@ -171,12 +171,12 @@ func (l *listener) no(c io.Reader, r *proxy.Refusal) []byte {
 	if err != nil {
 		return nil
 	}
-	return inHTTP(r, req)
+	return httpRefusal(r, req)
 }
 
 // inHTTP is a refusal as the last answer of a connection; req may be nil.
-func inHTTP(r *proxy.Refusal, req *http.Request) []byte {
-	rec := &inMemory{header: http.Header{}}
+func httpRefusal(r *proxy.Refusal, req *http.Request) []byte {
+	rec := &responseRecorder{header: http.Header{}}
 	r.WriteHTTP(rec)
 	res := http.Response{StatusCode: rec.code, ProtoMajor: 1, ProtoMinor: 1, Header: rec.header, Request: req, Close: true,
 		ContentLength: int64(rec.body.Len()), Body: io.NopCloser(&rec.body)}
@@ -186,12 +186,12 @@ func inHTTP(r *proxy.Refusal, req *http.Request) []byte {
 }
 
 // An inMemory is an http.ResponseWriter in memory.
-type inMemory struct {
+type responseRecorder struct {
 	header http.Header
 	code   int
 	body   bytes.Buffer
 }
 
-func (h *inMemory) Header() http.Header         { return h.header }
-func (h *inMemory) WriteHeader(code int)        { h.code = code }
-func (h *inMemory) Write(b []byte) (int, error) { return h.body.Write(b) }
+func (h *responseRecorder) Header() http.Header         { return h.header }
+func (h *responseRecorder) WriteHeader(code int)        { h.code = code }
+func (h *responseRecorder) Write(b []byte) (int, error) { return h.body.Write(b) }

@@ -22,10 +22,10 @@ import (
 )
 
 // seenBy is a ladder that tells whom it serves.
-func seenBy() (ladder, chan netip.AddrPort) {
+func addrRecorder() (fakeHandler, chan netip.AddrPort) {
 	got := make(chan netip.AddrPort, 10)
-	return ladder{
-		rtsp: func(_ context.Context, c *proxy.RTSPConn) { got <- address(c.RemoteAddr()) },
+	return fakeHandler{
+		rtsp: func(_ context.Context, c *proxy.RTSPConn) { got <- addrPort(c.RemoteAddr()) },
 		http: func(_ http.ResponseWriter, r *http.Request) { got <- proxy.ViewerFrom(r.Context()).Addr },
 	}, got
 }
@@ -38,9 +38,9 @@ func prefixes(t *testing.T, s string) (p Prefixes) {
 	return p
 }
 
-func v2(t *testing.T, from string, cmd proxyproto.ProtocolVersionAndCommand) string {
+func proxyV2Header(t *testing.T, remote string, cmd proxyproto.ProtocolVersionAndCommand) string {
 	t.Helper()
-	a := netip.MustParseAddrPort(from)
+	a := netip.MustParseAddrPort(remote)
 	h := proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(a), net.TCPAddrFromAddrPort(netip.MustParseAddrPort("10.0.0.1:80")))
 	if a.Addr().Is6() {
 		h = proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(a), net.TCPAddrFromAddrPort(netip.MustParseAddrPort("[2001:db8::1]:80")))
@@ -57,32 +57,32 @@ func v2(t *testing.T, from string, cmd proxyproto.ProtocolVersionAndCommand) str
 // known is listened to.
 func TestPROXY(t *testing.T) {
 	t.Parallel()
-	l, got := seenBy()
-	gate := &accepting{Admitter: proxy.Open, from: make(chan netip.Addr, 10)}
-	d := open(t, l, func(c *Config) { c.ProxyProtocol, c.Gate = prefixes(t, "127.0.0.0/8"), gate })
+	l, got := addrRecorder()
+	gate := &recordingGate{Admitter: proxy.Open, from: make(chan netip.Addr, 10)}
+	d := startFront(t, l, func(c *Config) { c.ProxyProtocol, c.Gate = prefixes(t, "127.0.0.0/8"), gate })
 	rtsp := func(before, want string) {
 		t.Helper()
-		d.viaRTSP(t, before+describe)
-		check(t, before, want, <-got, <-gate.from)
+		d.sendRTSP(t, before+describe)
+		checkClientAddr(t, before, want, <-got, <-gate.from)
 	}
 	web := func(before, want string) {
 		t.Helper()
-		d.viaHTTP(t, before+get)
-		check(t, before, want, <-got, <-gate.from)
+		d.sendHTTP(t, before+get)
+		checkClientAddr(t, before, want, <-got, <-gate.from)
 	}
 	for _, f := range []func(string, string){rtsp, web} {
 		f("PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n", "192.0.2.9:4711")
 		f("PROXY TCP6 2001:db8::9 2001:db8::1 4711 80\r\n", "[2001:db8::9]:4711")
 		f("PROXY TCP6 ::ffff:192.0.2.9 ::ffff:10.0.0.1 4711 80\r\n", "192.0.2.9:4711")
 		f("PROXY UNKNOWN\r\n", "127.0.0.1")
-		f(v2(t, "192.0.2.9:4711", proxyproto.PROXY), "192.0.2.9:4711")
-		f(v2(t, "[2001:db8::9]:4711", proxyproto.PROXY), "[2001:db8::9]:4711")
-		f(v2(t, "192.0.2.9:4711", proxyproto.LOCAL), "127.0.0.1")
+		f(proxyV2Header(t, "192.0.2.9:4711", proxyproto.PROXY), "192.0.2.9:4711")
+		f(proxyV2Header(t, "[2001:db8::9]:4711", proxyproto.PROXY), "[2001:db8::9]:4711")
+		f(proxyV2Header(t, "192.0.2.9:4711", proxyproto.LOCAL), "127.0.0.1")
 		f("", "127.0.0.1") // a health check
 	}
 }
 
-func check(t *testing.T, before, want string, got netip.AddrPort, asked netip.Addr) {
+func checkClientAddr(t *testing.T, before, want string, got netip.AddrPort, asked netip.Addr) {
 	t.Helper()
 	if got.String() != want && got.Addr().String() != want {
 		t.Errorf("behind %q: viewer %s, want %s", before, got, want)
@@ -96,24 +96,24 @@ func check(t *testing.T, before, want string, got netip.AddrPort, asked netip.Ad
 // broken one ends the connection.
 func TestPROXYRefused(t *testing.T) {
 	t.Parallel()
-	l, got := seenBy()
+	l, got := addrRecorder()
 	const header = "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"
-	d := open(t, l)
-	if res := d.viaRTSP(t, header+describe).answer(); res.Code != 400 {
+	d := startFront(t, l)
+	if res := d.sendRTSP(t, header+describe).readRTSP(); res.Code != 400 {
 		t.Errorf("RTSP: %s", res.Raw)
 	}
-	if res, _ := d.viaHTTP(t, header+get).response(); res.StatusCode != 400 {
+	if res, _ := d.sendHTTP(t, header+get).readHTTP(); res.StatusCode != 400 {
 		t.Errorf("HTTP: %d", res.StatusCode)
 	}
-	d = open(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "192.0.2.0/24") })
-	if res := d.viaRTSP(t, header+describe).answer(); res.Code != 400 {
+	d = startFront(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "192.0.2.0/24") })
+	if res := d.sendRTSP(t, header+describe).readRTSP(); res.Code != 400 {
 		t.Errorf("RTSP, others are trusted: %s", res.Raw)
 	}
-	d = open(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "127.0.0.1") })
-	for _, broken := range []string{"PROXY TCP4 192.0.2.9\r\n", "PROXY TCP4 a b c d\r\n", "PROXY " + strings.Repeat("x", 200) + "\r\n", "PROXY TCP4 192.0.2.9 10.0.0.1 99999 80\r\n",
+	d = startFront(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "127.0.0.1") })
+	for _, invalid := range []string{"PROXY TCP4 192.0.2.9\r\n", "PROXY TCP4 a b c d\r\n", "PROXY " + strings.Repeat("x", 200) + "\r\n", "PROXY TCP4 192.0.2.9 10.0.0.1 99999 80\r\n",
 		"\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x04abcd"} {
-		if said := d.viaRTSP(t, broken+describe).closed(); said != "" {
-			t.Errorf("RTSP behind %q: %q", broken, said)
+		if status := d.sendRTSP(t, invalid+describe).readUntilClosed(); status != "" {
+			t.Errorf("RTSP behind %q: %q", invalid, status)
 		}
 	}
 	if len(got) > 0 {
@@ -124,18 +124,18 @@ func TestPROXYRefused(t *testing.T) {
 // TestSlowPROXY: a load balancer that says nothing holds nobody up, and is let go.
 func TestSlowPROXY(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, got := seenBy()
-		d := openPipes(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "192.0.2.7") })
+		l, got := addrRecorder()
+		d := startFrontOnPipes(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "192.0.2.7") })
 		silent := d.client(t, d.dialRTSP)
-		if said := d.viaRTSP(t, "PROXY TCP4 192.0.2.9").closed(); said != "" { // a header comes in one piece
-			t.Errorf("half a header: %q", said)
+		if status := d.sendRTSP(t, "PROXY TCP4 192.0.2.9").readUntilClosed(); status != "" { // a header comes in one piece
+			t.Errorf("half a header: %q", status)
 		}
-		d.viaRTSP(t, "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"+describe)
+		d.sendRTSP(t, "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"+describe)
 		if a := <-got; a.String() != "192.0.2.9:4711" {
 			t.Errorf("viewer %s", a)
 		}
 		began := time.Now()
-		silent.closed()
+		silent.readUntilClosed()
 		if took := time.Since(began); took > 10*time.Second {
 			t.Errorf("let go after %v, want 10 s", took)
 		}
@@ -147,13 +147,13 @@ func TestSlowPROXY(t *testing.T) {
 // of himself.
 func TestForwarded(t *testing.T) {
 	t.Parallel()
-	l, got := seenBy()
-	f := func(trusted, fields, want string) {
+	l, got := addrRecorder()
+	f := func(trusted, headers, want string) {
 		t.Helper()
-		d := open(t, l, forwardedBy(t, trusted))
-		d.viaHTTP(t, "GET /cam HTTP/1.1\r\nHost: edge\r\n"+fields+"\r\n")
+		d := startFront(t, l, withForwarded(t, trusted))
+		d.sendHTTP(t, "GET /cam HTTP/1.1\r\nHost: edge\r\n"+headers+"\r\n")
 		if a := (<-got).Addr().String(); a != want {
-			t.Errorf("trusted %q, %q: viewer %s, want %s", trusted, fields, a, want)
+			t.Errorf("trusted %q, %q: viewer %s, want %s", trusted, headers, a, want)
 		}
 	}
 	const mine = "127.0.0.1"
@@ -185,16 +185,16 @@ func TestForwarded(t *testing.T) {
 
 // Where nobody says which field the proxy writes, and both come, the gate hears of both
 // addresses.
-func TestForwardedTwoWays(t *testing.T) {
+func TestConflictingForwardedHeaders(t *testing.T) {
 	t.Parallel()
 	got := make(chan *proxy.Viewer, 1)
-	l := ladder{http: func(_ http.ResponseWriter, r *http.Request) { got <- proxy.ViewerFrom(r.Context()) }}
-	f := func(trusted, fields, want string) {
+	l := fakeHandler{http: func(_ http.ResponseWriter, r *http.Request) { got <- proxy.ViewerFrom(r.Context()) }}
+	f := func(trusted, headers, want string) {
 		t.Helper()
-		d := open(t, l, forwardedBy(t, trusted))
-		d.viaHTTP(t, "GET /cam HTTP/1.1\r\nHost: edge\r\n"+fields+"\r\n")
+		d := startFront(t, l, withForwarded(t, trusted))
+		d.sendHTTP(t, "GET /cam HTTP/1.1\r\nHost: edge\r\n"+headers+"\r\n")
 		if v := <-got; fmt.Sprint(v.Otherwise) != want {
-			t.Errorf("trusted %q, %q: otherwise %s, want %s", trusted, fields, v.Otherwise, want)
+			t.Errorf("trusted %q, %q: otherwise %s, want %s", trusted, headers, v.Otherwise, want)
 		}
 	}
 	const mine, none = "127.0.0.1", "<nil>"
@@ -209,7 +209,7 @@ func TestForwardedTwoWays(t *testing.T) {
 }
 
 // forwardedBy is -front.forwarded.
-func forwardedBy(t *testing.T, s string) func(*Config) {
+func withForwarded(t *testing.T, s string) func(*Config) {
 	t.Helper()
 	return func(c *Config) {
 		if err := (forwardedFlag{&c.Forwarded, &c.Writers}).Set(s); err != nil {
@@ -219,26 +219,26 @@ func forwardedBy(t *testing.T, s string) func(*Config) {
 }
 
 // TestQuickForwarded is the same where answers are at hand.
-func TestQuickForwarded(t *testing.T) {
+func TestFastPathForwarded(t *testing.T) {
 	const mine = "192.0.2.7" // where pipes come from
-	f := func(trusted, fields, want string) {
+	f := func(trusted, headers, want string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			got := make(chan string, 10)
-			l := ladder{t: t, http: func(http.ResponseWriter, *http.Request) {}}
+			l := fakeHandler{t: t, http: func(http.ResponseWriter, *http.Request) {}}
 			hit := func(p *proxy.FastRequest) *proxy.FastResponse { got <- p.Viewer.Addr.Addr().String(); return nil }
-			d := openPipes(t, l, func(c *Config) { c.Forwarded, c.Handler = prefixes(t, trusted), hitting{l, hit} })
-			c := d.viaHTTP(t, get)
-			c.response()
+			d := startFrontOnPipes(t, l, func(c *Config) { c.Forwarded, c.Handler = prefixes(t, trusted), hitterFunc{l, hit} })
+			c := d.sendHTTP(t, get)
+			c.readHTTP()
 			synctest.Wait() // who asks again at once may meet net/http
-			c.send("GET /cam HTTP/1.1\r\nHost: edge\r\n" + fields + "\r\n")
-			c.response()
+			c.send("GET /cam HTTP/1.1\r\nHost: edge\r\n" + headers + "\r\n")
+			c.readHTTP()
 			is := ""
 			if len(got) > 0 {
 				is = <-got
 			}
 			if is != want {
-				t.Errorf("trusted %q, %q: asked for %q, want %q", trusted, fields, is, want)
+				t.Errorf("trusted %q, %q: asked for %q, want %q", trusted, headers, is, want)
 			}
 		})
 	}
@@ -249,55 +249,55 @@ func TestQuickForwarded(t *testing.T) {
 }
 
 // accepting tells whom the gate was asked about.
-type accepting struct {
+type recordingGate struct {
 	proxy.Admitter
 	from chan netip.Addr
 }
 
-func (a *accepting) Accept(from netip.Addr) (func(), error) {
-	a.from <- from
+func (a *recordingGate) Accept(remote netip.Addr) (func(), error) {
+	a.from <- remote
 	return func() {}, nil
 }
 
 // TestNoPlaceIsSaid: who is refused for want of a place hears of it.
-func TestNoPlaceIsSaid(t *testing.T) {
+func TestRefusedConnectionGetsResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		full := &proxy.Refusal{Reason: proxy.TooMany, RetryAfter: 3 * time.Second}
-		d := openPipes(t, ladder{}, func(c *Config) { c.Gate = &proxytest.Gate{RefuseAccept: full} })
-		c := d.viaRTSP(t, describe)
-		if res := c.answer(); res.Code != 453 || res.Header.Get("CSeq") != "2" || res.Header.Get("Retry-After") != "3" {
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.Gate = &proxytest.Gate{RefuseAccept: full} })
+		c := d.sendRTSP(t, describe)
+		if res := c.readRTSP(); res.Code != 453 || res.Header.Get("CSeq") != "2" || res.Header.Get("Retry-After") != "3" {
 			t.Errorf("RTSP: %s", res.Raw)
 		}
-		c.closed()
-		h := d.viaHTTP(t, get)
-		if res, body := h.response(); res.StatusCode != 429 || !res.Close || res.Header.Get("Retry-After") != "3" || body != "Too Many Sessions\n" {
+		c.readUntilClosed()
+		h := d.sendHTTP(t, get)
+		if res, body := h.readHTTP(); res.StatusCode != 429 || !res.Close || res.Header.Get("Retry-After") != "3" || body != "Too Many Sessions\n" {
 			t.Errorf("HTTP: %+v %q", res, body)
 		}
-		h.closed()
+		h.readUntilClosed()
 	})
-	d := open(t, ladder{}, func(c *Config) {
+	d := startFront(t, fakeHandler{}, func(c *Config) {
 		c.Gate = &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Banned, Err: errors.New("by name")}}
 	})
-	if said := d.viaRTSP(t, describe).closed(); said != "" {
-		t.Errorf("banned: %q", said)
+	if status := d.sendRTSP(t, describe).readUntilClosed(); status != "" {
+		t.Errorf("banned: %q", status)
 	}
 }
 
 // The same behind a load balancer: it is not told before it has asked, and what came
 // with the header counts.
-func TestNoPlaceBehindPROXY(t *testing.T) {
+func TestRefusalAfterPROXYHeader(t *testing.T) {
 	const header = "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"
 	synctest.Test(t, func(t *testing.T) {
 		gate := &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
-		d := openPipes(t, ladder{}, func(c *Config) { c.ProxyProtocol, c.Gate = prefixes(t, "192.0.2.7"), gate })
-		if res := d.viaRTSP(t, header+describe).answer(); res.Code != 453 {
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.ProxyProtocol, c.Gate = prefixes(t, "192.0.2.7"), gate })
+		if res := d.sendRTSP(t, header+describe).readRTSP(); res.Code != 453 {
 			t.Errorf("in one piece: %s", res.Raw)
 		}
-		c := d.viaRTSP(t, header)
+		c := d.sendRTSP(t, header)
 		synctest.Wait()
 		c.send(describe)
-		if res := c.answer(); res.Code != 453 {
+		if res := c.readRTSP(); res.Code != 453 {
 			t.Errorf("in two pieces: %s", res.Raw)
 		}
 		if n := d.rtsp.refused.Load(); n != 2 {
@@ -308,12 +308,12 @@ func TestNoPlaceBehindPROXY(t *testing.T) {
 
 // TestManyWithoutAPlace: those who are told so are few at a time, and not for long;
 // all others are closed at once.
-func TestManyWithoutAPlace(t *testing.T) {
+func TestConcurrentRefusalsAreBounded(t *testing.T) {
 	f := func(before string, trusted Prefixes) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			gate := &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
-			d := openPipes(t, ladder{}, func(c *Config) { c.ProxyProtocol, c.Gate = trusted, gate })
+			d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.ProxyProtocol, c.Gate = trusted, gate })
 			silent := make([]*client, maxRefusing)
 			for i := range silent {
 				if silent[i] = d.client(t, d.dialRTSP); before != "" {
@@ -325,14 +325,14 @@ func TestManyWithoutAPlace(t *testing.T) {
 			if before != "" {
 				one.send(before)
 			}
-			if took := closedAfter(one); took != 0 {
+			if took := timeUntilClosed(one); took != 0 {
 				t.Errorf("behind %q: one too many was closed after %v", before, took)
 			}
-			if took := closedAfter(silent[0]); took != refusingFor {
-				t.Errorf("behind %q: a silent one was closed after %v, want %v", before, took, refusingFor)
+			if took := timeUntilClosed(silent[0]); took != refusalTimeout {
+				t.Errorf("behind %q: a silent one was closed after %v, want %v", before, took, refusalTimeout)
 			}
 			synctest.Wait()
-			if res := d.viaRTSP(t, before+describe).answer(); res.Code != 453 {
+			if res := d.sendRTSP(t, before+describe).readRTSP(); res.Code != 453 {
 				t.Errorf("behind %q, later: %s", before, res.Raw)
 			}
 		})
@@ -342,14 +342,14 @@ func TestManyWithoutAPlace(t *testing.T) {
 }
 
 // Broken headers are counted; silence and health checks are not.
-func TestBrokenPROXYIsCounted(t *testing.T) {
+func TestBadPROXYHeaderIsCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := prometheus.NewRegistry()
-		d := openPipes(t, ladder{}, func(c *Config) { c.ProxyProtocol, c.Metrics = prefixes(t, "192.0.2.7"), reg })
-		d.client(t, d.dialRTSP).closed()
-		d.viaRTSP(t, options).answer()
-		d.viaRTSP(t, "PROXY TCP5 a b\r\n").closed()
-		if n, s := figures(t, reg, "rtsp")["broken_proxy_headers_total"], d.rtsp.status(); n != 1 || s.Broken != 1 {
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.ProxyProtocol, c.Metrics = prefixes(t, "192.0.2.7"), reg })
+		d.client(t, d.dialRTSP).readUntilClosed()
+		d.sendRTSP(t, options).readRTSP()
+		d.sendRTSP(t, "PROXY TCP5 a b\r\n").readUntilClosed()
+		if n, s := protocolMetrics(t, reg, "rtsp")["broken_proxy_headers_total"], d.rtsp.status(); n != 1 || s.BadProxyHeaders != 1 {
 			t.Errorf("%v counted, status %+v, want 1", n, s)
 		}
 	})
@@ -394,21 +394,21 @@ func FuzzForwarded(f *testing.F) {
 	d := &Front{cfg: Config{Options: Options{Forwarded: Prefixes{netip.MustParsePrefix("10.0.0.0/8")}}}}
 	proxy := netip.MustParseAddrPort("10.0.0.1:5000")
 	f.Fuzz(func(t *testing.T, x1, x2, f1, f2 string) {
-		fields := map[string]string{"X-Forwarded-For": x1 + "," + x2, "Forwarded": f1 + "," + f2}
-		got := d.viewerOf(proxy, func(name string) string { return fields[name] })
+		headers := map[string]string{"X-Forwarded-For": x1 + "," + x2, "Forwarded": f1 + "," + f2}
+		got := d.clientAddr(proxy, func(name string) string { return headers[name] })
 		if !got.IsValid() || got.Addr().Zone() != "" || got.Addr().Is4In6() {
-			t.Errorf("%q: %v", fields, got)
+			t.Errorf("%q: %v", headers, got)
 		}
 		other := netip.MustParseAddrPort("192.0.2.7:5000")
-		if v := d.viewerOf(other, func(name string) string { return fields[name] }); v != other {
-			t.Errorf("%q: %v believed", fields, v)
+		if v := d.clientAddr(other, func(name string) string { return headers[name] }); v != other {
+			t.Errorf("%q: %v believed", headers, v)
 		}
 		// The last hop is the proxy's own word: who says more of himself changes nothing.
 		last := func(name string) string {
-			return fields[name] + map[string]string{"X-Forwarded-For": ", 198.51.100.1", "Forwarded": ", for=198.51.100.1"}[name]
+			return headers[name] + map[string]string{"X-Forwarded-For": ", 198.51.100.1", "Forwarded": ", for=198.51.100.1"}[name]
 		}
-		if v := d.viewerOf(proxy, last).Addr().String(); v != "198.51.100.1" {
-			t.Errorf("%q: %s, want the last hop", fields, v)
+		if v := d.clientAddr(proxy, last).Addr().String(); v != "198.51.100.1" {
+			t.Errorf("%q: %s, want the last hop", headers, v)
 		}
 	})
 }

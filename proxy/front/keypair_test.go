@@ -36,7 +36,7 @@ var (
 
 // writePair makes a certificate of 127.0.0.1 that signs itself, and writes
 // cert.pem and key.pem to dir.
-func writePair(t testing.TB, dir, name string, notAfter time.Time) (cert, key string) {
+func writeKeyPair(t testing.TB, dir, name string, notAfter time.Time) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -66,19 +66,19 @@ func writePEM(t testing.TB, file, kind string, der []byte) {
 }
 
 // nameIn is whose certificate connections are shown.
-func nameIn(p *keyPair) string {
+func commonName(p *certStore) string {
 	pair, _ := p.certificate(&tls.ClientHelloInfo{})
 	return pair.Leaf.Subject.CommonName
 }
 
-func TestKeyPairAtStart(t *testing.T) {
+func TestBadKeyPairFailsStart(t *testing.T) {
 	dir := t.TempDir()
-	cert, key := writePair(t, dir, "one", notAfter)
+	cert, key := writeKeyPair(t, dir, "one", notAfter)
 	other, err := os.MkdirTemp(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, otherKey := writePair(t, other, "two", notAfter)
+	_, otherKey := writeKeyPair(t, other, "two", notAfter)
 	f := func(cert, key, want string) {
 		t.Helper()
 		want = "read -tls.cert " + cert + " and -tls.key " + key + ": " + want
@@ -97,29 +97,29 @@ func TestKeyPairAtStart(t *testing.T) {
 
 // A renewed pair is in use within a second, however it got there; a broken one
 // is said once, and the last good one goes on.
-func TestKeyPairChanges(t *testing.T) {
+func TestKeyPairIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zapcore.InfoLevel)
 		dir := t.TempDir()
-		cert, key := writePair(t, dir, "one", notAfter)
-		d := openPipes(t, ladder{}, func(c *Config) {
+		cert, key := writeKeyPair(t, dir, "one", notAfter)
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
 			c.RTSPS, c.Cert, c.Key, c.Log = "127.0.0.1:0", cert, key, zap.New(core)
 		})
 		synctest.Wait()
-		logs.TakeAll()      // of the start
-		pass(lookEvery / 2) // files change between two looks
-		f := func(name string, broken bool, warnings, infos int) {
+		logs.TakeAll()                     // of the start
+		advanceClock(certPollInterval / 2) // files change between two looks
+		f := func(name string, invalid bool, warnings, infos int) {
 			t.Helper()
-			pass(5 * lookEvery)
-			if got := nameIn(d.pair); got != name {
+			advanceClock(5 * certPollInterval)
+			if got := commonName(d.certs); got != name {
 				t.Errorf("certificate of %s, want %s", got, name)
 			}
 			var degraded proxy.Degraded
-			if got := errors.As(d.Ready(), &degraded); got != broken {
+			if got := errors.As(d.Ready(), &degraded); got != invalid {
 				t.Errorf("Ready: %v", d.Ready())
 			}
-			if got := d.pair.status().Error != ""; got != broken {
-				t.Errorf("status %+v", d.pair.status())
+			if got := d.certs.status().Error != ""; got != invalid {
+				t.Errorf("status %+v", d.certs.status())
 			}
 			all := logs.TakeAll()
 			warned := 0
@@ -135,7 +135,7 @@ func TestKeyPairChanges(t *testing.T) {
 			}
 		}
 		f("one", false, 0, 0)
-		writePair(t, dir, "two", notAfter)
+		writeKeyPair(t, dir, "two", notAfter)
 		f("two", false, 0, 1)
 		os.WriteFile(cert, []byte("half a certif"), 0o600) //nolint:errcheck // seen below
 		f("two", true, 1, 0)
@@ -143,45 +143,45 @@ func TestKeyPairChanges(t *testing.T) {
 		os.Remove(cert) //nolint:errcheck // seen below
 		f("two", true, 1, 0)
 		f("two", true, 0, 0)
-		writePair(t, dir, "three", notAfter)
+		writeKeyPair(t, dir, "three", notAfter)
 		f("three", false, 0, 1)
 	})
 }
 
 // Kubernetes mounts a folder as a link to a link and swaps the inner one: no
 // file that was there has changed.
-func TestKeyPairBehindLinks(t *testing.T) {
+func TestKeyPairIsReloadedThroughSymlinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		mount := func(name string) {
 			os.Mkdir(filepath.Join(dir, name), 0o700) //nolint:errcheck // writePair says it
-			writePair(t, filepath.Join(dir, name), name, notAfter)
+			writeKeyPair(t, filepath.Join(dir, name), name, notAfter)
 			link := filepath.Join(dir, "..data")
 			if err := errors.Join(os.Symlink(name, link+"_tmp"), os.Rename(link+"_tmp", link)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		mount("one")
-		p, err := readKeyPair(filepath.Join(dir, "..data", "cert.pem"), filepath.Join(dir, "..data", "key.pem"), "", proxytest.Logger(t))
+		p, err := loadCertStore(filepath.Join(dir, "..data", "cert.pem"), filepath.Join(dir, "..data", "key.pem"), "", proxytest.Logger(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		mount("two")
-		if p.look(); nameIn(p) != "two" {
-			t.Errorf("certificate of %s, want two", nameIn(p))
+		if p.reloadIfChanged(); commonName(p) != "two" {
+			t.Errorf("certificate of %s, want two", commonName(p))
 		}
 	})
 }
 
-func TestExpired(t *testing.T) {
+func TestExpiredCertificateIsDegraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cert, key := writePair(t, t.TempDir(), "one", time.Now().Add(time.Hour))
+		cert, key := writeKeyPair(t, t.TempDir(), "one", time.Now().Add(time.Hour))
 		reg := prometheus.NewRegistry()
-		d := openPipes(t, ladder{}, func(c *Config) { c.HTTPS, c.Cert, c.Key, c.Metrics = "127.0.0.1:0", cert, key, reg })
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.HTTPS, c.Cert, c.Key, c.Metrics = "127.0.0.1:0", cert, key, reg })
 		if err := d.Ready(); err != nil {
 			t.Errorf("an hour before: %v", err)
 		}
-		pass(time.Hour + time.Second)
+		advanceClock(time.Hour + time.Second)
 		var degraded proxy.Degraded
 		if err := d.Ready(); !errors.As(err, &degraded) || !strings.Contains(err.Error(), "expired at 2000-01-01T01:00:00Z") {
 			t.Errorf("after: %v", err)
@@ -194,9 +194,9 @@ func TestExpired(t *testing.T) {
 }
 
 // Certificate, key and authorities are read alike however they were saved.
-func TestKeyPairAsSaved(t *testing.T) {
+func TestKeyPairInAnyTextEncoding(t *testing.T) {
 	dir := t.TempDir()
-	cert, key := writePair(t, dir, "one", notAfter)
+	cert, key := writeKeyPair(t, dir, "one", notAfter)
 	certText, _ := os.ReadFile(cert)
 	keyText, _ := os.ReadFile(key)
 	keys := map[string][]byte{}
@@ -205,11 +205,11 @@ func TestKeyPairAsSaved(t *testing.T) {
 		if err := errors.Join(os.WriteFile(cert, text, 0o600), os.WriteFile(key, keys[as], 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		p, err := readKeyPair(cert, key, cert, zap.NewNop())
+		p, err := loadCertStore(cert, key, cert, zap.NewNop())
 		if err != nil {
 			t.Errorf("%s: %v", as, err)
-		} else if nameIn(p) != "one" || p.clients.Load().Equal(x509.NewCertPool()) {
-			t.Errorf("%s: certificate of %s", as, nameIn(p))
+		} else if commonName(p) != "one" || p.clientCAs.Load().Equal(x509.NewCertPool()) {
+			t.Errorf("%s: certificate of %s", as, commonName(p))
 		}
 	}
 }

@@ -21,35 +21,35 @@ import (
 // carry. It survives running out of file descriptors.
 type listener struct {
 	net.Listener
-	protocol  string
-	tls       *tls.Config // nil for none
-	gate      proxy.Admitter
-	firstByte time.Duration
-	idle      time.Duration
-	proxies   Prefixes // who may send PROXY headers
-	room      *anteroom
-	log       *zap.Logger
+	protocol         string
+	tls              *tls.Config // nil for none
+	gate             proxy.Admitter
+	firstByteTimeout time.Duration
+	idleTimeout      time.Duration
+	proxies          Prefixes // who may send PROXY headers
+	pending          *pendingConns
+	log              *zap.Logger
 
-	open           atomic.Int64
-	total, refused atomic.Uint64
-	failed         atomic.Uint64 // handshakes
-	broken         atomic.Uint64 // PROXY headers
-	in, out        atomic.Uint64 // bytes, under TLS those of TLS
+	open              atomic.Int64
+	total, refused    atomic.Uint64
+	handshakeFailures atomic.Uint64 // handshakes
+	badProxyHeaders   atomic.Uint64 // PROXY headers
+	in, out           atomic.Uint64 // bytes, under TLS those of TLS
 }
 
 type listenerStatus struct {
-	Address  string `json:"address"`
-	Open     int64  `json:"connections"`
-	Total    uint64 `json:"connections_total"`
-	Refused  uint64 `json:"refused_total"`
-	InBytes  uint64 `json:"in_bytes"`
-	OutBytes uint64 `json:"out_bytes"`
-	Failed   uint64 `json:"handshake_failures_total,omitempty"`
-	Broken   uint64 `json:"broken_proxy_headers_total,omitempty"`
+	Address           string `json:"address"`
+	Open              int64  `json:"connections"`
+	Total             uint64 `json:"connections_total"`
+	Refused           uint64 `json:"refused_total"`
+	InBytes           uint64 `json:"in_bytes"`
+	OutBytes          uint64 `json:"out_bytes"`
+	HandshakeFailures uint64 `json:"handshake_failures_total,omitempty"`
+	BadProxyHeaders   uint64 `json:"broken_proxy_headers_total,omitempty"`
 }
 
 // listen returns nil without an error for an empty address.
-func (f *Front) listen(protocol, addr string, secure *tls.Config) (*listener, error) {
+func (f *Front) listen(protocol, addr string, tlsConfig *tls.Config) (*listener, error) {
 	if addr == "" {
 		return nil, nil
 	}
@@ -57,9 +57,9 @@ func (f *Front) listen(protocol, addr string, secure *tls.Config) (*listener, er
 	if err != nil {
 		return nil, fmt.Errorf("listen for %s on %s: %w (choose another with -%s)", protocol, addr, errors.Unwrap(err), protocol)
 	}
-	ln := &listener{Listener: l, protocol: protocol, tls: secure, gate: f.cfg.Gate, firstByte: f.cfg.FirstByte,
-		idle: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
-	ln.room = newAnteroom(ln)
+	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate, firstByteTimeout: f.cfg.FirstByte,
+		idleTimeout: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
+	ln.pending = newPendingConns(ln)
 	ln.register(protocol, f.cfg.Metrics)
 	return ln, nil
 }
@@ -75,10 +75,10 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 	counter("weir_front_received_bytes_total", "Bytes from viewers.", &l.in)
 	counter("weir_front_sent_bytes_total", "Bytes to viewers.", &l.out)
 	if l.tls != nil {
-		counter("weir_front_handshake_failures_total", "Connections with which TLS was not agreed on.", &l.failed)
+		counter("weir_front_handshake_failures_total", "Connections with which TLS was not agreed on.", &l.handshakeFailures)
 	}
 	if len(l.proxies) > 0 {
-		counter("weir_front_broken_proxy_headers_total", "Connections closed because their PROXY header could not be read.", &l.broken)
+		counter("weir_front_broken_proxy_headers_total", "Connections closed because their PROXY header could not be read.", &l.badProxyHeaders)
 	}
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_front_connections", Help: "Connections open."},
 		func() float64 { return float64(l.open.Load()) }))
@@ -108,8 +108,8 @@ func (l *listener) Close() error {
 		return nil
 	}
 	err := l.Listener.Close()
-	if l.room != nil {
-		l.room.close()
+	if l.pending != nil {
+		l.pending.close()
 	}
 	return err
 }
@@ -118,7 +118,7 @@ func (l *listener) status() *listenerStatus {
 	if l == nil {
 		return nil
 	}
-	return &listenerStatus{l.Addr().String(), l.open.Load(), l.total.Load(), l.refused.Load(), l.in.Load(), l.out.Load(), l.failed.Load(), l.broken.Load()}
+	return &listenerStatus{l.Addr().String(), l.open.Load(), l.total.Load(), l.refused.Load(), l.in.Load(), l.out.Load(), l.handshakeFailures.Load(), l.badProxyHeaders.Load()}
 }
 
 // Accept implements net.Listener; the connections are *conn. The only error is
@@ -126,9 +126,9 @@ func (l *listener) status() *listenerStatus {
 func (l *listener) Accept() (net.Conn, error) {
 	if len(l.proxies) > 0 {
 		select {
-		case c := <-l.room.ready:
+		case c := <-l.pending.ready:
 			return c, nil
-		case <-l.room.over:
+		case <-l.pending.done:
 			return nil, net.ErrClosed
 		}
 	}
@@ -137,8 +137,8 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if vc := l.admit(c); vc != nil {
-			return vc, nil
+		if accepted := l.admit(c); accepted != nil {
+			return accepted, nil
 		}
 	}
 }
@@ -146,27 +146,27 @@ func (l *listener) Accept() (net.Conn, error) {
 // start is called before Accept.
 func (l *listener) start() {
 	if l != nil && len(l.proxies) > 0 {
-		l.room.wg.Go(l.pump)
+		l.pending.wg.Go(l.acceptLoop)
 	}
 }
 
 // pump accepts for those who wait in Accept: nobody's header holds up the others.
 // It ends when the socket is closed.
-func (l *listener) pump() {
+func (l *listener) acceptLoop() {
 	for {
 		c, err := l.acceptOne()
 		if err != nil {
 			return
 		}
-		if l.proxies.contain(address(c.RemoteAddr()).Addr()) {
-			l.room.enter(c, l.room.introduce)
+		if l.proxies.contains(addrPort(c.RemoteAddr()).Addr()) {
+			l.pending.start(c, l.pending.readProxyHeader)
 			continue
 		}
-		if vc := l.admit(c); vc != nil {
+		if accepted := l.admit(c); accepted != nil {
 			select {
-			case l.room.ready <- vc:
-			case <-l.room.over:
-				vc.Close()
+			case l.pending.ready <- accepted:
+			case <-l.pending.done:
+				accepted.Close()
 			}
 		}
 	}
@@ -195,20 +195,20 @@ func (l *listener) acceptOne() (net.Conn, error) {
 // closed soon.
 func (l *listener) admit(c net.Conn) *conn {
 	defer proxy.Recover(l.log, l.panicScope(), func(error) { c.Close() })
-	vc, refusal := l.letIn(c, c.RemoteAddr())
+	accepted, refusal := l.checkGate(c, c.RemoteAddr())
 	switch {
 	case refusal == nil:
-	case l.tells(refusal):
-		l.room.enter(c, func(c net.Conn) { l.room.refuse(c, nil, refusal) })
+	case l.canRespond(refusal):
+		l.pending.start(c, func(c net.Conn) { l.pending.refuse(c, nil, refusal) })
 	default:
 		c.Close()
 	}
-	return vc
+	return accepted
 }
 
 // letIn asks the gate about a connection from an address.
-func (l *listener) letIn(c net.Conn, from net.Addr) (*conn, *proxy.Refusal) {
-	leave, err := l.gate.Accept(address(from).Addr())
+func (l *listener) checkGate(c net.Conn, remote net.Addr) (*conn, *proxy.Refusal) {
+	leave, err := l.gate.Accept(addrPort(remote).Addr())
 	if err != nil {
 		l.refused.Add(1)
 		return nil, proxy.Refused(err)
@@ -216,10 +216,10 @@ func (l *listener) letIn(c net.Conn, from net.Addr) (*conn, *proxy.Refusal) {
 	l.total.Add(1)
 	l.open.Add(1)
 	below, _ := c.(*net.TCPConn)
-	return &conn{Conn: tcp.Of(c), tcp: below, l: l, from: from, leave: leave}, nil
+	return &conn{Conn: tcp.Of(c), tcp: below, l: l, remote: remote, release: leave}, nil
 }
 
-func address(a net.Addr) netip.AddrPort {
+func addrPort(a net.Addr) netip.AddrPort {
 	if t, ok := a.(*net.TCPAddr); ok {
 		ap := t.AddrPort()
 		return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())

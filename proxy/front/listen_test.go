@@ -20,13 +20,13 @@ import (
 )
 
 // A failing listener returns its errors before it accepts.
-type failing struct {
+type failingListener struct {
 	net.Listener
 	mu   sync.Mutex
 	errs []error
 }
 
-func (f *failing) Accept() (net.Conn, error) {
+func (f *failingListener) Accept() (net.Conn, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.errs) > 0 {
@@ -43,7 +43,7 @@ func TestAcceptSurvivesEMFILE(t *testing.T) {
 		emfile := &net.OpError{Op: "accept", Net: "tcp", Err: syscall.EMFILE}
 		p := proxytest.NewPipeListener()
 		l := &listener{gate: &proxytest.Gate{}, log: proxytest.Logger(t),
-			Listener: &failing{Listener: p, errs: []error{emfile, emfile, syscall.ECONNABORTED, emfile}}}
+			Listener: &failingListener{Listener: p, errs: []error{emfile, emfile, syscall.ECONNABORTED, emfile}}}
 		start := time.Now()
 		go p.Dial() //nolint:errcheck // the other end is looked at
 		c, err := l.Accept()
@@ -62,7 +62,7 @@ func TestAcceptSurvivesEMFILE(t *testing.T) {
 }
 
 // figures are the metrics of one protocol, "weir_front_" cut off.
-func figures(t *testing.T, reg prometheus.Gatherer, protocol string) map[string]float64 {
+func protocolMetrics(t *testing.T, reg prometheus.Gatherer, protocol string) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
 	if err != nil {
@@ -84,7 +84,7 @@ func TestBytesAreCounted(t *testing.T) {
 	t.Parallel()
 	reg, moved, release := prometheus.NewRegistry(), make(chan struct{}), make(chan struct{})
 	body := strings.Repeat("x", 100<<10)
-	d := open(t, ladder{
+	d := startFront(t, fakeHandler{
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 			io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed, not counted again
 			io.WriteString(c, "12345")                  //nolint:errcheck // the client sees it
@@ -104,26 +104,26 @@ func TestBytesAreCounted(t *testing.T) {
 		if got := l.status(); *got != want {
 			t.Errorf("%s: %+v, want %+v", protocol, *got, want)
 		}
-		got := figures(t, reg, protocol)
+		got := protocolMetrics(t, reg, protocol)
 		if got["received_bytes_total"] != float64(in) || got["sent_bytes_total"] != float64(out) ||
 			got["connections"] != 1 || got["connections_total"] != 1 || got["refused_total"] != 0 {
 			t.Errorf("%s: metrics %v, want the same as %+v", protocol, got, want)
 		}
 	}
 	defer close(release)
-	d.viaRTSP(t, describe)
+	d.sendRTSP(t, describe)
 	<-moved
 	f(d.rtsp, "rtsp", uint64(len(describe)), 1005)
-	h := d.viaHTTP(t, get)
-	h.response()
+	h := d.sendHTTP(t, get)
+	h.readHTTP()
 	proxytest.WaitFor(t, "all counted", func() bool { return d.http.out.Load() > 100<<10 })
 	f(d.http, "http", uint64(len(get)), uint64(len("HTTP/1.1 200 OK\r\nContent-Length: 102400\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n")+len(body)))
 }
 
 func TestStatus(t *testing.T) {
-	f := func(change func(*Config), want string) {
+	f := func(configure func(*Config), want string) {
 		t.Helper()
-		d := build(t, ladder{}, change)
+		d := newTestFront(t, fakeHandler{}, configure)
 		b, err := json.Marshal(d.Status())
 		if err != nil {
 			t.Fatal(err)
@@ -144,7 +144,7 @@ func TestStatus(t *testing.T) {
 	f(func(*Config) {}, `{"rtsp":`+zero+`,"http":`+zero+`,"draining":false}`)
 	f(func(c *Config) { c.HTTP = "" }, `{"rtsp":`+zero+`,"draining":false}`)
 	f(func(c *Config) { c.RTSP = "" }, `{"http":`+zero+`,"draining":false}`)
-	secure, _ := underTLS(t)
-	f(func(c *Config) { secure(c); c.RTSP, c.HTTP = "", "" },
+	tlsConfig, _ := tlsFixture(t)
+	f(func(c *Config) { tlsConfig(c); c.RTSP, c.HTTP = "", "" },
 		`{"rtsps":`+zero+`,"https":`+zero+`,"certificate":{"not_after":"2099-01-01T00:00:00Z"},"draining":false}`)
 }

@@ -15,12 +15,12 @@ import (
 
 // TestMarks: who says that it is an edge, and cannot show it, is not taken for a viewer;
 // where there are no edges the field means nothing, and it never gets any further.
-func TestMarks(t *testing.T) {
+func TestPeerTokens(t *testing.T) {
 	t.Parallel()
-	said, log := observer.New(zapcore.WarnLevel)
+	status, log := observer.New(zapcore.WarnLevel)
 	type seen struct{ peer, marked bool }
 	got := make(chan seen, 1)
-	l := ladder{
+	l := fakeHandler{
 		http: func(_ http.ResponseWriter, r *http.Request) {
 			got <- seen{proxy.ViewerFrom(r.Context()).Peer, r.Header.Get("Weir-Peer") != ""}
 		},
@@ -29,20 +29,20 @@ func TestMarks(t *testing.T) {
 			c.Write([]byte("RTSP/1.0 200 OK\r\nCSeq: 2\r\n\r\n")) //nolint:errcheck // the test reads it
 		},
 	}
-	edges := open(t, l, func(c *Config) {
-		c.Peer = func(mark, path string) bool { return mark == "good" && path == "/cam" }
-		c.Log = zap.New(said)
+	edges := startFront(t, l, func(c *Config) {
+		c.Peer = func(token, path string) bool { return token == "good" && path == "/cam" }
+		c.Log = zap.New(status)
 	})
-	alone := open(t, l)
-	f := func(d *door, method, path, mark string, code int, want seen) {
+	alone := startFront(t, l)
+	f := func(d *testFront, method, path, token string, code int, want seen) {
 		t.Helper()
-		if mark != "" {
-			mark = "Weir-Peer: " + mark + "\r\n"
+		if token != "" {
+			token = "Weir-Peer: " + token + "\r\n"
 		}
 		var c *client
 		var status int
 		if method == "DESCRIBE" {
-			c = d.viaRTSP(t, "DESCRIBE rtsp://edge"+path+" RTSP/1.0\r\nCSeq: 2\r\n"+mark+"\r\n")
+			c = d.sendRTSP(t, "DESCRIBE rtsp://edge"+path+" RTSP/1.0\r\nCSeq: 2\r\n"+token+"\r\n")
 			line, err := c.br.ReadString('\n')
 			if err != nil {
 				t.Fatal(err)
@@ -53,16 +53,16 @@ func TestMarks(t *testing.T) {
 				status = 503
 			}
 		} else {
-			c = d.viaHTTP(t, method+" "+path+" HTTP/1.1\r\nHost: edge\r\n"+mark+"\r\n")
-			res, _ := c.response()
+			c = d.sendHTTP(t, method+" "+path+" HTTP/1.1\r\nHost: edge\r\n"+token+"\r\n")
+			res, _ := c.readHTTP()
 			status = res.StatusCode
 		}
 		if status != code {
-			t.Errorf("%s %s, %q: %d, want %d", method, path, mark, status, code)
+			t.Errorf("%s %s, %q: %d, want %d", method, path, token, status, code)
 		}
 		if status == 200 {
 			if s := <-got; s != want {
-				t.Errorf("%s %s, %q: %+v, want %+v", method, path, mark, s, want)
+				t.Errorf("%s %s, %q: %+v, want %+v", method, path, token, s, want)
 			}
 		}
 	}

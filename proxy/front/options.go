@@ -74,7 +74,7 @@ func Flags(fs *flag.FlagSet) *Options {
 // Validate reports all mistakes at once, each with its flag.
 func (o *Options) Validate() error {
 	var errs []error
-	if o.HTTP == "" && o.RTSP == "" && !o.secure() {
+	if o.HTTP == "" && o.RTSP == "" && !o.hasTLS() {
 		errs = append(errs, errors.New("-http, -rtsp, -https and -rtsps are all empty: nobody could come in"))
 	}
 	for _, a := range []struct{ name, addr string }{{"-http", o.HTTP}, {"-rtsp", o.RTSP}, {"-https", o.HTTPS}, {"-rtsps", o.RTSPS}} {
@@ -83,14 +83,14 @@ func (o *Options) Validate() error {
 		}
 	}
 	missing := func(name, file string) {
-		if o.secure() && file == "" && o.ACME == "" {
+		if o.hasTLS() && file == "" && o.ACME == "" {
 			errs = append(errs, fmt.Errorf("%s is empty: -https and -rtsps need it", name))
 		}
 	}
 	missing("-tls.cert", o.Cert)
 	missing("-tls.key", o.Key)
 	errs = append(errs, o.validateACME())
-	if o.ClientCA != "" && !o.secure() {
+	if o.ClientCA != "" && !o.hasTLS() {
 		errs = append(errs, errors.New("-tls.client-ca: neither -https nor -rtsps is on"))
 	}
 	if o.ClientAuth == "optional" && o.ClientCA == "" {
@@ -112,7 +112,7 @@ func (o *Options) Validate() error {
 }
 
 // secure reports whether anything is to be served under TLS.
-func (o *Options) secure() bool { return o.HTTPS != "" || o.RTSPS != "" }
+func (o *Options) hasTLS() bool { return o.HTTPS != "" || o.RTSPS != "" }
 
 // Trusted are the addresses that bring others' requests.
 func (o *Options) Trusted() []netip.Prefix {

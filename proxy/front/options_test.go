@@ -115,18 +115,18 @@ func TestBusyPort(t *testing.T) {
 // One protocol alone is a whole front.
 func TestOneProtocol(t *testing.T) {
 	t.Parallel()
-	d := open(t, ladder{}, func(c *Config) { c.HTTP = "" })
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.HTTP = "" })
 	if d.HTTPAddr() != nil {
 		t.Errorf("HTTP on %v", d.HTTPAddr())
 	}
-	if res := d.viaRTSP(t, options).answer(); res.Code != 200 {
+	if res := d.sendRTSP(t, options).readRTSP(); res.Code != 200 {
 		t.Errorf("OPTIONS = %d", res.Code)
 	}
-	d = open(t, ladder{http: ok}, func(c *Config) { c.RTSP = "" })
+	d = startFront(t, fakeHandler{http: serveOK}, func(c *Config) { c.RTSP = "" })
 	if d.RTSPAddr() != nil {
 		t.Errorf("RTSP on %v", d.RTSPAddr())
 	}
-	if res, _ := d.viaHTTP(t, get).response(); res.StatusCode != 200 {
+	if res, _ := d.sendHTTP(t, get).readHTTP(); res.StatusCode != 200 {
 		t.Errorf("GET = %d", res.StatusCode)
 	}
 }

@@ -57,65 +57,65 @@ func (g *panickingGate) Accept(addr netip.Addr) (func(), error) {
 
 // A panic is logged once, is counted, and ends only its own connection.
 func TestPanicEndsOneConnection(t *testing.T) {
-	enableTLS, clientTLS := underTLS(t)
+	enableTLS, clientTLS := tlsFixture(t)
 	h := &panickingHandler{}
-	f := func(name string, scope proxy.PanicScope, provoke func(*testing.T, *door), change ...func(*Config)) {
+	f := func(name string, scope proxy.PanicScope, provoke func(*testing.T, *testFront), configure ...func(*Config)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				panics, logged := proxytest.WatchPanics(t, scope), 0
 				count := zap.Hooks(func(zapcore.Entry) error { logged++; return nil })
 				setLog := func(c *Config) { c.Log = panics.Log.WithOptions(count) }
-				d := openPipes(t, ladder{}, append(change, handler(h), enableTLS, setLog)...)
+				d := startFrontOnPipes(t, fakeHandler{}, append(configure, withHandler(h), enableTLS, setLog)...)
 				provoke(t, d)
 				panics.Expect("injectPanic")
 				if synctest.Wait(); logged != 1 || d.connections() != 0 || len(d.viewers) != 0 {
 					t.Errorf("%d log entries, %d connections, %d viewers", logged, d.connections(), len(d.viewers))
 				}
-				if res, _ := d.viaHTTP(t, req("GET /ok")).response(); res.StatusCode != 200 {
+				if res, _ := d.sendHTTP(t, httpRequest("GET /ok")).readHTTP(); res.StatusCode != 200 {
 					t.Errorf("the next request got %d", res.StatusCode)
 				}
-				d.viaRTSP(t, options).answer()
+				d.sendRTSP(t, options).readRTSP()
 			})
 		})
 	}
-	fastPath := func(path string) func(*testing.T, *door) {
-		return func(t *testing.T, d *door) {
-			c := d.viaHTTP(t, req("GET /ok"))
-			c.response()
+	fastPath := func(path string) func(*testing.T, *testFront) {
+		return func(t *testing.T, d *testFront) {
+			c := d.sendHTTP(t, httpRequest("GET /ok"))
+			c.readHTTP()
 			synctest.Wait()
-			c.send(req("GET " + path))
-			c.closed()
+			c.send(httpRequest("GET " + path))
+			c.readUntilClosed()
 		}
 	}
-	f("RTSP", proxy.ScopeRTSP, func(t *testing.T, d *door) { d.viaRTSP(t, describe).closed() })
-	f("tunnel", proxy.ScopeRTSP, func(t *testing.T, d *door) { openTunnel(t, d).closed() })
-	f("HTTP", proxy.ScopeHTTP, func(t *testing.T, d *door) { d.viaHTTP(t, get).closed() })
-	f("hijacked", proxy.ScopeHTTP, func(t *testing.T, d *door) { d.viaHTTP(t, req("GET /hijack")).closed() })
-	f("HTTP/2", proxy.ScopeHTTP, func(t *testing.T, d *door) {
-		browser := d.browser(t, clientTLS)
+	f("RTSP", proxy.ScopeRTSP, func(t *testing.T, d *testFront) { d.sendRTSP(t, describe).readUntilClosed() })
+	f("tunnel", proxy.ScopeRTSP, func(t *testing.T, d *testFront) { openTunnel(t, d).readUntilClosed() })
+	f("HTTP", proxy.ScopeHTTP, func(t *testing.T, d *testFront) { d.sendHTTP(t, get).readUntilClosed() })
+	f("hijacked", proxy.ScopeHTTP, func(t *testing.T, d *testFront) { d.sendHTTP(t, httpRequest("GET /hijack")).readUntilClosed() })
+	f("HTTP/2", proxy.ScopeHTTP, func(t *testing.T, d *testFront) {
+		browser := d.http2Client(t, clientTLS)
 		if _, err := browser.Get("https://edge/cam"); err == nil {
 			t.Error("the stream was not reset")
 		}
 		synctest.Wait()
 		browser.CloseIdleConnections()
-		pass(idle)
+		advanceClock(testIdleTimeout)
 	})
 	f("fast path", proxy.ScopeHTTP, fastPath("/cam"))
-	f("fast path, waiting", proxy.ScopeHTTP, func(t *testing.T, d *door) {
+	f("fast path, waiting", proxy.ScopeHTTP, func(t *testing.T, d *testFront) {
 		if fastPath("/wait")(t, d); !h.released.Load() {
 			t.Error("Done was not called")
 		}
 	})
 	setGate := func(c *Config) { c.Gate = &panickingGate{Admitter: proxy.Open} }
-	f("accept", proxy.ScopeRTSP, func(t *testing.T, d *door) { d.client(t, d.dialRTSP).closed() }, setGate)
-	f("PROXY protocol", proxy.ScopeHTTP, func(t *testing.T, d *door) { d.viaHTTP(t, get).closed() },
+	f("accept", proxy.ScopeRTSP, func(t *testing.T, d *testFront) { d.client(t, d.dialRTSP).readUntilClosed() }, setGate)
+	f("PROXY protocol", proxy.ScopeHTTP, func(t *testing.T, d *testFront) { d.sendHTTP(t, get).readUntilClosed() },
 		setGate, func(c *Config) { c.ProxyProtocol = prefixes(t, "192.0.2.7") })
 }
 
 func TestErrAbortHandlerIsNotLogged(t *testing.T) {
 	core, logged := observer.New(zap.WarnLevel)
-	d := open(t, ladder{}, handler(&panickingHandler{}), func(c *Config) { c.Log = zap.New(core) })
-	if d.viaHTTP(t, req("GET /abort")).closed(); logged.Len() > 0 {
+	d := startFront(t, fakeHandler{}, withHandler(&panickingHandler{}), func(c *Config) { c.Log = zap.New(core) })
+	if d.sendHTTP(t, httpRequest("GET /abort")).readUntilClosed(); logged.Len() > 0 {
 		t.Errorf("logged %v", logged.All())
 	}
 }

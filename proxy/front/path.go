@@ -12,7 +12,7 @@ import (
 // cleanPath returns the path that viewers are checked by, and the one that is
 // asked for: origins tell a folder from a file by the slash at its end.
 func cleanPath(escaped string) (viewer, asked string, err error) {
-	if canonical(escaped) {
+	if isCanonical(escaped) {
 		return strings.TrimSuffix(escaped, "/"), escaped, nil
 	}
 	asked, err = proxy.CleanHTTPPath(escaped)
@@ -25,30 +25,30 @@ func cleanPath(escaped string) (viewer, asked string, err error) {
 // guarded is how a viewer's path goes upstream (proxy.RawPath) once the gate has let them in.
 // Some servers take what follows two slashes at the beginning for the name of a host: who has
 // shown credentials for one path would get another one by them.
-func guarded(raw, path string, v *proxy.Viewer) string {
-	if !guards(v, raw) {
+func upstreamPath(raw, path string, v *proxy.Viewer) string {
+	if !needsSlashGuard(v, raw) {
 		return raw
 	}
-	return proxy.RawPath(&url.URL{RawPath: "/" + firstSlashes.ReplaceAllString(raw, "")}, path)
+	return proxy.RawPath(&url.URL{RawPath: "/" + leadingSlashes.ReplaceAllString(raw, "")}, path)
 }
 
-func guards(v *proxy.Viewer, raw string) bool {
-	return v.Taken != nil && len(firstSlashes.FindString(raw)) > 1
+func needsSlashGuard(v *proxy.Viewer, raw string) bool {
+	return v.Taken != nil && len(leadingSlashes.FindString(raw)) > 1
 }
 
 // firstSlashes are those before the first name of a path, encoded ones too.
-var firstSlashes = regexp.MustCompile(`^(/|%2[Ff])+`)
+var leadingSlashes = regexp.MustCompile(`^(/|%2[Ff])+`)
 
 // canonical reports at a glance that proxy.CleanPath would change nothing but
 // the slash at the end; false is no answer.
-func canonical(path string) bool {
+func isCanonical(path string) bool {
 	if len(path) < 2 || len(path) > 1024 || path[0] != '/' {
 		return false
 	}
 	start := true // of a segment
 	for i := 1; i < len(path); i++ {
 		switch x := path[i]; {
-		case classes[x]&inSegment != 0 || x == '.' && !start:
+		case byteClasses[x]&inSegment != 0 || x == '.' && !start:
 			start = false
 		case x == '/' && !start:
 			start = true
@@ -61,17 +61,17 @@ func canonical(path string) bool {
 
 // misread reports whether a path is refused only for how its letters are written. In other
 // character sets than UTF-8 a name may look like an attack, which is held against nobody.
-func misread(path string) bool {
+func isLegacyEncoding(path string) bool {
 	if utf8.ValidString(path) {
 		return false
 	}
-	_, err := proxy.CleanPath((&url.URL{Path: spelled(path)}).EscapedPath())
+	_, err := proxy.CleanPath((&url.URL{Path: maskNonASCII(path)}).EscapedPath())
 	return err == nil
 }
 
 // spelled is a path with an x for each letter that is not ASCII. The second byte of one may be a
 // backslash, as in Shift JIS, but never a slash or a dot.
-func spelled(path string) string {
+func maskNonASCII(path string) string {
 	b := make([]byte, 0, len(path))
 	for i := 0; i < len(path); i++ {
 		if path[i] < utf8.RuneSelf {

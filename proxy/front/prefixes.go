@@ -12,7 +12,7 @@ type Prefixes []netip.Prefix
 
 // Set implements flag.Value.
 func (p *Prefixes) Set(s string) error {
-	for _, word := range strings.FieldsFunc(s, between) {
+	for _, word := range strings.FieldsFunc(s, isListSeparator) {
 		one, err := netip.ParsePrefix(word)
 		if a, addrErr := netip.ParseAddr(word); addrErr == nil {
 			one, err = netip.PrefixFrom(a, a.BitLen()), nil
@@ -29,7 +29,7 @@ func (p *Prefixes) Set(s string) error {
 }
 
 // between are what separates prefixes.
-func between(r rune) bool { return r == ',' || r == ' ' }
+func isListSeparator(r rune) bool { return r == ',' || r == ' ' }
 
 // String implements flag.Value.
 func (p *Prefixes) String() string {
@@ -40,7 +40,7 @@ func (p *Prefixes) String() string {
 	return strings.Join(words, ",")
 }
 
-func (p Prefixes) contain(a netip.Addr) bool {
+func (p Prefixes) contains(a netip.Addr) bool {
 	for _, one := range p {
 		if one.Contains(a) {
 			return true

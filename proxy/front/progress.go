@@ -12,25 +12,25 @@ import (
 // write to him has not ended in time. The kernel lets a writer go on when a third
 // of the send buffer is free, which may have grown to megabytes: on a line of
 // 300 kbit/s that takes longer than a write may, though bytes flow all the time.
-type progress struct {
-	asked bool
-	taken int64 // bytes of the connection that had been acknowledged when it was asked last
+type ackProgress struct {
+	sampled bool
+	acked   int64 // bytes of the connection that had been acknowledged when it was asked last
 }
 
 // made reports whether the viewer has taken at least minTaken bytes since it was
 // asked last. The first time it is, as there is nothing to compare with. written
 // is how many bytes the socket has been given in all.
-func (p *progress) made(c *net.TCPConn, written int64) bool {
+func (p *ackProgress) hasAdvanced(c *net.TCPConn, written int64) bool {
 	if c == nil {
 		return false
 	}
-	q, ok := unacknowledged(c)
+	q, ok := unackedBytes(c)
 	if !ok {
 		return false
 	}
-	first, before := !p.asked, p.taken
-	p.asked, p.taken = true, written-int64(q)
-	return first || p.taken-before >= minTaken
+	first, before := !p.sampled, p.acked
+	p.sampled, p.acked = true, written-int64(q)
+	return first || p.acked-before >= minProgress
 }
 
 // A writeDeadline is the state behind a connection's write deadline. While the handler has set none, each write gets
@@ -41,7 +41,7 @@ type writeDeadline struct {
 	timeout  time.Duration // by which the deadline is extended; 0 or less: not at all
 	writers  int           // writes in progress
 	expired  bool          // the client has stalled
-	progress
+	ackProgress
 }
 
 // SetWriteDeadline implements [net.Conn]. An HTTP client that is still reading at t gets the same time again.
@@ -52,7 +52,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	if d.explicit = !t.IsZero(); !d.explicit {
 		return c.setDefaultDeadline()
 	}
-	d.timeout, d.progress = time.Until(t), progress{}
+	d.timeout, d.ackProgress = time.Until(t), ackProgress{}
 	return c.Conn.SetWriteDeadline(t)
 }
 
@@ -63,7 +63,7 @@ func (c *conn) setDefaultDeadline() error {
 	if d.writers == 0 {
 		return c.Conn.SetWriteDeadline(time.Time{})
 	}
-	d.timeout, d.progress = c.l.idle, progress{}
+	d.timeout, d.ackProgress = c.l.idleTimeout, ackProgress{}
 	return c.Conn.SetWriteDeadline(time.Now().Add(d.timeout))
 }
 
@@ -103,7 +103,7 @@ func (c *conn) extendDeadline(n int64, err error) bool {
 	if d.explicit && c.l.isRTSP() {
 		return false
 	}
-	if d.timeout > 0 && (d.made(c.tcp, c.written.Load()) || !d.explicit && n >= minTaken) {
+	if d.timeout > 0 && (d.hasAdvanced(c.tcp, c.written.Load()) || !d.explicit && n >= minProgress) {
 		return c.Conn.SetWriteDeadline(time.Now().Add(d.timeout)) == nil
 	}
 	d.expired = true

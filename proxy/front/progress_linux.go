@@ -8,7 +8,7 @@ import (
 
 // unacknowledged is how many bytes of the send buffer have not been acknowledged
 // (SIOCOUTQ, tcp(7)).
-func unacknowledged(c *net.TCPConn) (n int, ok bool) {
+func unackedBytes(c *net.TCPConn) (n int, ok bool) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return 0, false

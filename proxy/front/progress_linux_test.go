@@ -17,7 +17,7 @@ import (
 // TestSteadyViewerIsNotCut: who takes little, but all the time, gets all of his
 // answer, though the kernel lets nobody write to him for longer than a write may
 // take.
-func TestSteadyViewerIsNotCut(t *testing.T) {
+func TestSlowReaderIsNotDisconnected(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	name := filepath.Join(t.TempDir(), "film")
@@ -27,7 +27,7 @@ func TestSteadyViewerIsNotCut(t *testing.T) {
 	if err := os.Truncate(name, 64<<20); err != nil {
 		t.Fatal(err)
 	}
-	fileOf := func(w http.ResponseWriter, within time.Duration) error {
+	fileOf := func(w http.ResponseWriter, timeout time.Duration) error {
 		f, err := os.Open(name)
 		if err != nil {
 			return err
@@ -37,21 +37,21 @@ func TestSteadyViewerIsNotCut(t *testing.T) {
 		ctl := http.NewResponseController(w)
 		ctl.Flush() //nolint:errcheck // the copy says it
 		for {
-			ctl.SetWriteDeadline(time.Now().Add(within)) //nolint:errcheck // the copy says it
+			ctl.SetWriteDeadline(time.Now().Add(timeout)) //nolint:errcheck // the copy says it
 			if n, err := io.CopyN(w, f, 1<<20); err != nil {
 				return fmt.Errorf("%d bytes of a file: %w", n, err)
 			}
 		}
 	}
-	f := func(what string, write func(http.ResponseWriter, time.Duration) error, change func(*Config), dial func(*testing.T, *door) net.Conn) {
+	f := func(what string, write func(http.ResponseWriter, time.Duration) error, configure func(*Config), dial func(*testing.T, *testFront) net.Conn) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(within time.Duration) error {
+			proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(timeout time.Duration) error {
 				failed := make(chan error, 1)
-				d := open(t, ladder{http: func(w http.ResponseWriter, _ *http.Request) { failed <- write(w, within) }}, change)
+				d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) { failed <- write(w, timeout) }}, configure)
 				c := dial(t, d)
 				fmt.Fprint(c, get)
-				if err := readSteadily(c, within, failed); err != nil {
+				if err := readSteadily(c, timeout, failed); err != nil {
 					return err
 				}
 				select { // he takes nothing any more
@@ -72,18 +72,18 @@ func TestSteadyViewerIsNotCut(t *testing.T) {
 		c.(*net.TCPConn).SetReadBuffer(64 << 10) //nolint:errcheck // with a large one he takes in few large steps
 		return c
 	}
-	plain := func(t *testing.T, d *door) net.Conn { return narrow(t, d.dialHTTP) }
-	change, trust := underTLS(t)
-	f("HTTP", pour, func(*Config) {}, plain)
+	plain := func(t *testing.T, d *testFront) net.Conn { return narrow(t, d.dialHTTP) }
+	configure, clientTLS := tlsFixture(t)
+	f("HTTP", writeForever, func(*Config) {}, plain)
 	f("a file", fileOf, func(*Config) {}, plain)
-	f("HTTPS", pour, change, func(t *testing.T, d *door) net.Conn { return tls.Client(narrow(t, d.dialHTTPS), trust) })
+	f("HTTPS", writeForever, configure, func(t *testing.T, d *testFront) net.Conn { return tls.Client(narrow(t, d.dialHTTPS), clientTLS) })
 }
 
 // readSteadily takes 20 KiB ten times in the time that a write may take, for four such times. It
 // returns how the writer has ended meanwhile, if it has.
-func readSteadily(c io.Reader, within time.Duration, failed <-chan error) error {
+func readSteadily(c io.Reader, timeout time.Duration, failed <-chan error) error {
 	io.CopyN(io.Discard, c, 16<<20) //nolint:errcheck // fast at first, so that buffers grow
-	tick := time.NewTicker(within / 10)
+	tick := time.NewTicker(timeout / 10)
 	defer tick.Stop()
 	for range 40 {
 		<-tick.C

@@ -4,5 +4,5 @@ package front
 
 import "net"
 
-// unacknowledged: other systems are not asked.
-func unacknowledged(*net.TCPConn) (n int, ok bool) { return 0, false }
+// unackedBytes: other systems are not asked.
+func unackedBytes(*net.TCPConn) (n int, ok bool) { return 0, false }

@@ -17,15 +17,15 @@ import (
 // quick makes the connections of l, in the clear, answer plain requests by
 // themselves where the handler has the answer at hand. ctx is that of net/http's
 // requests.
-func (f *Front) quick(ctx context.Context, l *listener) net.Listener {
+func (f *Front) withFastPath(ctx context.Context, l *listener) net.Listener {
 	h, ok := f.cfg.Handler.(proxy.FastHandler)
 	if !ok {
 		return l
 	}
-	return &quickListener{listener: l, f: f, hitter: h, check: func(v *proxy.Viewer) error { return f.cfg.Gate.Check(ctx, v) }}
+	return &fastListener{listener: l, f: f, hitter: h, check: func(v *proxy.Viewer) error { return f.cfg.Gate.Check(ctx, v) }}
 }
 
-type quickListener struct {
+type fastListener struct {
 	*listener
 	f      *Front
 	hitter proxy.FastHandler
@@ -33,12 +33,12 @@ type quickListener struct {
 }
 
 // Accept implements net.Listener; the connections are *quickConn.
-func (l *quickListener) Accept() (net.Conn, error) {
+func (l *fastListener) Accept() (net.Conn, error) {
 	c, err := l.listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &quickConn{conn: c.(*conn), l: l, addr: address(c.RemoteAddr())}, nil
+	return &fastConn{conn: c.(*conn), l: l, addr: addrPort(c.RemoteAddr())}, nil
 }
 
 // A quickConn is a connection that net/http serves. When net/http waits in vain
@@ -57,56 +57,56 @@ func (l *quickListener) Accept() (net.Conn, error) {
 //
 // Fields that no comment gives to mu belong to the goroutine that net/http reads
 // on; where it uses two, in turn, it orders them.
-type quickConn struct {
+type fastConn struct {
 	*conn
-	l    *quickListener
+	l    *fastListener
 	addr netip.AddrPort
 
-	given    place         // where what net/http was given ends
-	between  bool          // requests; Read is to be quick
-	answered time.Time     // when the last quick answer had been sent; zero for none since net/http waits
-	stall    time.Time     // the write deadline; zero for none
-	checked  *proxy.Viewer // of the request that net/http was given last, if the gate was asked
-	refusal  error         // what it said
-	vec, out net.Buffers   // of the answer being written; out is what is left of vec
+	state           parseState    // where what net/http was given ends
+	betweenRequests bool          // requests; Read is to be quick
+	lastResponse    time.Time     // when the last quick answer had been sent; zero for none since net/http waits
+	stallDeadline   time.Time     // the write deadline; zero for none
+	checked         *proxy.Viewer // of the request that net/http was given last, if the gate was asked
+	refusal         error         // what it said
+	vec, out        net.Buffers   // of the answer being written; out is what is left of vec
 
-	mu      sync.Mutex // before Front.mu
-	busy    bool       // a request has come and is not answered yet: to close is to wait for that
-	closing bool       // Close was called meanwhile; the connection is one of Front.viewers
-	hurry   func()     // ends the wait for an answer that is about to come; nil: nobody waits
-	broken  bool       // it is not to be waited for any more
+	mu         sync.Mutex // before Front.mu
+	busy       bool       // a request has come and is not answered yet: to close is to wait for that
+	closing    bool       // Close was called meanwhile; the connection is one of Front.viewers
+	cancelWait func()     // ends the wait for an answer that is about to come; nil: nobody waits
+	aborted    bool       // it is not to be waited for any more
 }
 
 var _ interface { // what net/http looks for
 	net.Conn
 	io.ReaderFrom
 	CloseWrite() error
-} = (*quickConn)(nil)
+} = (*fastConn)(nil)
 
 // connState is http.Server.ConnState.
 func connState(nc net.Conn, s http.ConnState) {
-	c, ok := nc.(*quickConn)
+	c, ok := nc.(*fastConn)
 	switch {
 	case !ok:
 	case s == http.StateHijacked:
-		c.given = beyond
-	case s == http.StateIdle && c.given == whole:
-		c.between = true
-	case s == http.StateIdle && c.given == ahead:
-		c.given = inLine
+		c.state = untracked
+	case s == http.StateIdle && c.state == atHeaderEnd:
+		c.betweenRequests = true
+	case s == http.StateIdle && c.state == oneByteAhead:
+		c.state = inLine
 	case s == http.StateIdle:
-		c.given = beyond
+		c.state = untracked
 	}
 }
 
 // Read implements net.Conn.
-func (c *quickConn) Read(b []byte) (int, error) {
-	if c.between {
-		return c.readQuickly(b)
+func (c *fastConn) Read(b []byte) (int, error) {
+	if c.betweenRequests {
+		return c.readFast(b)
 	}
 	n, err := c.conn.Read(b)
-	if n > 0 && c.given != beyond {
-		c.follow(b, n)
+	if n > 0 && c.state != untracked {
+		c.trackRead(b, n)
 	}
 	return n, err
 }
@@ -115,31 +115,31 @@ func (c *quickConn) Read(b []byte) (int, error) {
 // it reads one byte to see whether the viewer has left: one who is quick to ask
 // again often hits that. It reads single bytes for nothing else then: all it
 // reads besides goes into an empty buffer.
-func (c *quickConn) follow(b []byte, n int) {
-	if c.given == whole && len(b) == 1 && b[0] > ' ' {
-		c.given = ahead
+func (c *fastConn) trackRead(b []byte, n int) {
+	if c.state == atHeaderEnd && len(b) == 1 && b[0] > ' ' {
+		c.state = oneByteAhead
 		return
 	}
-	c.given = c.given.after(b[:n])
+	c.state = c.state.advance(b[:n])
 }
 
 // readQuickly returns what is not to be answered here. net/http reads into a
 // buffer of 4 KiB, more than most viewers' requests need.
-func (c *quickConn) readQuickly(b []byte) (int, error) {
+func (c *fastConn) readFast(b []byte) (int, error) {
 	for {
 		n, err := c.conn.Read(b)
-		if n == 0 && c.mayStay(err) {
+		if n == 0 && c.extendIdle(err) {
 			continue
 		}
 		if n == 0 || err != nil {
-			return c.handOver(b, b[:n]), err
+			return c.passToNetHTTP(b, b[:n]), err
 		}
-		done, err := c.answerAll(b[:n])
+		done, err := c.serveAll(b[:n])
 		if err != nil {
 			return 0, err
 		}
 		if done < n {
-			return c.handOver(b, b[done:n]), nil
+			return c.passToNetHTTP(b, b[done:n]), nil
 		}
 	}
 }
@@ -147,22 +147,22 @@ func (c *quickConn) readQuickly(b []byte) (int, error) {
 // mayStay reports whether a read has ended before the viewer was idle for long
 // enough: net/http's deadline knows nothing of quick answers, and to move it at
 // each of them would cost more than to do so when it comes.
-func (c *quickConn) mayStay(err error) bool {
-	if c.answered.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
+func (c *fastConn) extendIdle(err error) bool {
+	if c.lastResponse.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	by := c.answered.Add(c.l.f.cfg.Idle)
-	return time.Now().Before(by) && c.SetReadDeadline(by) == nil
+	deadline := c.lastResponse.Add(c.l.f.cfg.Idle)
+	return time.Now().Before(deadline) && c.SetReadDeadline(deadline) == nil
 }
 
 // handOver gives rest, part of b, to net/http, with the deadlines as they would
 // be had it sent the answers.
-func (c *quickConn) handOver(b, rest []byte) int {
-	c.between, c.given = false, inLine.after(rest)
-	if !c.answered.IsZero() {
-		c.SetReadDeadline(c.answered.Add(c.l.f.cfg.Idle)) //nolint:errcheck // the next read says it
-		c.SetWriteDeadline(time.Time{})                   //nolint:errcheck // the next write says it
-		c.answered, c.stall = time.Time{}, time.Time{}
+func (c *fastConn) passToNetHTTP(b, rest []byte) int {
+	c.betweenRequests, c.state = false, inLine.advance(rest)
+	if !c.lastResponse.IsZero() {
+		c.SetReadDeadline(c.lastResponse.Add(c.l.f.cfg.Idle)) //nolint:errcheck // the next read says it
+		c.SetWriteDeadline(time.Time{})                       //nolint:errcheck // the next write says it
+		c.lastResponse, c.stallDeadline = time.Time{}, time.Time{}
 	}
 	return copy(b, rest)
 }
@@ -170,71 +170,71 @@ func (c *quickConn) handOver(b, rest []byte) int {
 // Close implements net.Conn. net/http calls it during a drain, as it takes the
 // connection for idle: an answer that is under way then becomes a viewer's
 // like others, to be waited for and told to go.
-func (c *quickConn) Close() error {
-	if c.closeLater() {
+func (c *fastConn) Close() error {
+	if c.deferClose() {
 		return nil
 	}
 	return c.conn.Close()
 }
 
-func (c *quickConn) closeLater() bool {
+func (c *fastConn) deferClose() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.busy && !c.closing {
 		c.closing = true
-		c.l.f.add(c, c.breakOff)
+		c.l.f.track(c, c.abort)
 	}
 	return c.busy
 }
 
 // End implements proxy.Served, for a quick answer.
-func (c *quickConn) End() {
-	c.forgetUnsent()
-	c.breakOff()
+func (c *fastConn) End() {
+	c.resetOnClose()
+	c.abort()
 }
 
 // breakOff closes the connection whatever is being answered.
-func (c *quickConn) breakOff() {
+func (c *fastConn) abort() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.broken = true
+	c.aborted = true
 	c.conn.Close() //nolint:errcheck // the write finds out
-	if c.hurry != nil {
-		c.hurry()
+	if c.cancelWait != nil {
+		c.cancelWait()
 	}
 }
 
 // await returns when an answer is there that was about to come. A viewer who leaves meanwhile is noticed after that.
-func (c *quickConn) await(h *proxy.FastResponse) {
+func (c *fastConn) waitForHit(h *proxy.FastResponse) {
 	ctx, cancel := context.WithCancel(context.Background()) // what net/http gives its requests ends too late
 	defer cancel()
-	c.setHurry(cancel)
+	c.setCancelWait(cancel)
 	h.Wait(ctx)
-	c.setHurry(nil)
+	c.setCancelWait(nil)
 }
 
-func (c *quickConn) setHurry(hurry func()) {
+func (c *fastConn) setCancelWait(hurry func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.hurry = hurry; c.broken && hurry != nil {
+	if c.cancelWait = hurry; c.aborted && hurry != nil {
 		hurry()
 	}
 }
 
-func (c *quickConn) begin() {
+func (c *fastConn) beginRequest() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.busy = true
 }
 
 // end also closes, if that had to wait: the next read finds out.
-func (c *quickConn) end() {
+func (c *fastConn) endRequest() {
 	c.mu.Lock()
 	closing := c.closing
 	c.busy = false
 	c.mu.Unlock()
 	if closing {
 		c.conn.Close() //nolint:errcheck // nothing is left to be sent
-		c.l.f.remove(c)
+		c.l.f.untrack(c)
 	}
 }

@@ -11,17 +11,17 @@ import (
 
 // maxStall is how long a viewer of a quick answer may take none of it, at most:
 // net/http has no such limit, handlers have theirs.
-const maxStall = 30 * time.Second
+const stallTimeout = 30 * time.Second
 
 // minTaken is how many bytes a viewer has to take until such a deadline, the first of
 // which leaves half of maxStall: about 1 KB/s, less than any media has.
-const minTaken = 16 << 10
+const minProgress = 16 << 10
 
 // answerAll answers the requests that b begins with, up to the first one that
 // net/http is to have. An error is the end of the connection.
-func (c *quickConn) answerAll(b []byte) (done int, err error) {
+func (c *fastConn) serveAll(b []byte) (done int, err error) {
 	for done < len(b) {
-		n, err := c.answer(b[done:])
+		n, err := c.serveOne(b[done:])
 		if err != nil || n == 0 {
 			return done, err
 		}
@@ -32,17 +32,17 @@ func (c *quickConn) answerAll(b []byte) (done int, err error) {
 
 // answer answers the request that b begins with and returns its length; 0 if
 // net/http is to have it.
-func (c *quickConn) answer(b []byte) (n int, err error) {
+func (c *fastConn) serveOne(b []byte) (n int, err error) {
 	if c.l.f.draining.Load() {
 		return 0, nil // net/http knows how to leave
 	}
-	r, n := readPlain(b)
+	r, n := parseFastRequest(b)
 	if n == 0 {
 		return 0, nil
 	}
-	c.begin()
-	defer c.end()
-	q := r.question(c.l.f.viewerOf(c.addr, r.get))
+	c.beginRequest()
+	defer c.endRequest()
+	q := r.newHitQuery(c.l.f.clientAddr(c.addr, r.get))
 	if c.refusal = c.l.check(&q.viewer); c.refusal != nil {
 		c.checked = &q.viewer
 		return 0, nil
@@ -50,54 +50,54 @@ func (c *quickConn) answer(b []byte) (n int, err error) {
 	q.plain.Served = c
 	q.plain.Query = q.viewer.Query // without what the gate has taken
 	var h *proxy.FastResponse
-	if !guards(&q.viewer, r.target) { // else it is another path that goes upstream
+	if !needsSlashGuard(&q.viewer, r.target) { // else it is another path that goes upstream
 		h = c.l.hitter.Hit(&q.plain)
 	}
 	if h == nil {
 		c.checked = &q.viewer
 		return 0, nil
 	}
-	return n, c.write(h)
+	return n, c.writeHit(h)
 }
 
 // write sends an answer. It fails when the viewer takes next to nothing for too
 // long; not when it is slow.
-func (c *quickConn) write(h *proxy.FastResponse) (err error) {
+func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
 	var sent int64
 	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
 	if h.Wait != nil {
-		c.await(h)
+		c.waitForHit(h)
 	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
 	c.out = c.vec
-	var taken progress
+	var taken ackProgress
 	sent = int64(-len(h.Header))
 	for more := true; more; {
-		c.limitStall()
+		c.refreshDeadline()
 		var n int64
 		n, err = tcp.WriteBuffers(c.Conn, &c.out)
 		c.Sent(int(n))
 		sent += n
-		more = errors.Is(err, os.ErrDeadlineExceeded) && (n >= minTaken || taken.made(c.tcp, c.written.Load()))
+		more = errors.Is(err, os.ErrDeadlineExceeded) && (n >= minProgress || taken.hasAdvanced(c.tcp, c.written.Load()))
 	}
-	c.answered = time.Now()
+	c.lastResponse = time.Now()
 	return err
 }
 
 // limitStall leaves the viewer at least half of the time there is: to move the
 // deadline costs more than to read the clock.
-func (c *quickConn) limitStall() {
-	d := min(maxStall, c.l.f.cfg.Idle)
-	if now := time.Now(); c.stall.Sub(now) < d/2 {
-		c.stall = now.Add(d)
-		c.SetWriteDeadline(c.stall) //nolint:errcheck // the write says it
+func (c *fastConn) refreshDeadline() {
+	d := min(stallTimeout, c.l.f.cfg.Idle)
+	if now := time.Now(); c.stallDeadline.Sub(now) < d/2 {
+		c.stallDeadline = now.Add(d)
+		c.SetWriteDeadline(c.stallDeadline) //nolint:errcheck // the write says it
 	}
 }
 
 // recall returns the viewer and what the gate said if it was asked about the
 // request for this target already; nil if not. It is for the handler of the
 // request.
-func (c *quickConn) recall(target string) (v *proxy.Viewer, refusal error) {
+func (c *fastConn) takeCheckResult(target string) (v *proxy.Viewer, refusal error) {
 	v, refusal = c.checked, c.refusal
 	c.checked, c.refusal = nil, nil
 	if v == nil || v.Target != target {

@@ -12,38 +12,38 @@ import (
 )
 
 // A comer has answers that come after a while.
-type comer struct {
-	echo
-	after time.Duration
-	ended time.Duration // how long the last wait was
+type delayedHitter struct {
+	echoHandler
+	delay  time.Duration
+	waited time.Duration // how long the last wait was
 }
 
-func (e *comer) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	h := e.echo.Hit(p)
+func (e *delayedHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+	h := e.echoHandler.Hit(p)
 	header, body := h.Header, h.Body
 	h.Header, h.Body = nil, nil
 	h.Wait = func(ctx context.Context) {
 		began := time.Now()
 		select {
-		case <-time.After(e.after):
+		case <-time.After(e.delay):
 		case <-ctx.Done():
 		}
-		e.ended = time.Since(began)
+		e.waited = time.Since(began)
 		h.Header, h.Body = header, body
 	}
 	return h
 }
 
 // What is about to come is waited for without net/http, for no longer than the front's viewers may stay.
-func TestQuickWait(t *testing.T) {
-	f := func(what string, after, timeout, want time.Duration, whole bool) {
+func TestFastPathWaitsForHit(t *testing.T) {
+	f := func(what string, after, timeout, want time.Duration, complete bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			e := &comer{after: after}
-			d := openPipes(t, ladder{}, handler(e))
+			e := &delayedHitter{delay: after}
+			d := startFrontOnPipes(t, fakeHandler{}, withHandler(e))
 			d.SetDrainTimeout(timeout)
-			c := d.viaHTTP(t, get)
-			c.response()
+			c := d.sendHTTP(t, get)
+			c.readHTTP()
 			synctest.Wait()
 			c.send(get)
 			synctest.Wait()
@@ -51,8 +51,8 @@ func TestQuickWait(t *testing.T) {
 			d.stop()
 			got, _ := io.ReadAll(c)
 			<-d.done
-			if took := time.Since(start); e.ended != want || took != want || strings.HasPrefix(string(got), "HTTP/1.1 200 OK") != whole {
-				t.Errorf("%s: the wait took %v and the end %v, want %v; read %q", what, e.ended, took, want, got)
+			if took := time.Since(start); e.waited != want || took != want || strings.HasPrefix(string(got), "HTTP/1.1 200 OK") != complete {
+				t.Errorf("%s: the wait took %v and the end %v, want %v; read %q", what, e.waited, took, want, got)
 			}
 		})
 	}

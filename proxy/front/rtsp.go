@@ -26,7 +26,7 @@ func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 		}
 		c := nc.(*conn)
 		cctx, cancel := context.WithCancel(ctx)
-		f.add(c, cancel)
+		f.track(c, cancel)
 		go f.serveRTSP(cctx, cancel, c, nil)
 	}
 }
@@ -35,47 +35,47 @@ func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 // Viewers stay for hours, and what stands on the stack meanwhile is multiplied by them: so it is little.
 func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *conn, tunnel func() net.Conn) {
 	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
-	defer f.end(c, cancel)
-	if rc := f.meet(ctx, c, tunnel); rc != nil {
-		f.cfg.Handler.ServeRTSP(proxy.WithStopper(ctx, &served{cancel: cancel}), rc)
+	defer f.closeRTSP(c, cancel)
+	if rc := f.admitRTSP(ctx, c, tunnel); rc != nil {
+		f.cfg.Handler.ServeRTSP(proxy.WithStopper(ctx, &activeRequest{cancel: cancel}), rc)
 	}
 }
 
-func (f *Front) end(c *conn, cancel context.CancelFunc) {
+func (f *Front) closeRTSP(c *conn, cancel context.CancelFunc) {
 	switch {
 	case c.tunnel != nil:
 		c.tunnel.Close()
-	case !c.lent:
+	case !c.inTunnel:
 		c.Close()
 	}
 	cancel()
-	f.remove(c)
+	f.untrack(c)
 }
 
 // maxAsked is how many requests of a connection may be refused before it is closed:
 // players try a handful of credentials, and not for ever.
-const maxAsked = 8
+const maxRefusals = 8
 
 // meet reads requests until the gate lets a viewer in; nil if it does not.
-func (f *Front) meet(ctx context.Context, c *conn, tunnel func() net.Conn) *proxy.RTSPConn {
-	by := time.Now().Add(f.cfg.FirstByte)
+func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) *proxy.RTSPConn {
+	deadline := time.Now().Add(f.cfg.FirstByte)
 	var stream net.Conn
 	if tunnel != nil {
 		stream = tunnel()
 	} else {
-		stream, _ = c.handshake(ctx, by)
+		stream, _ = c.handshake(ctx, deadline)
 	}
 	if stream == nil {
 		return nil
 	}
-	rc := &rtspConn{Conn: stream, socket: c, idle: f.cfg.Idle}
-	for range maxAsked {
-		first, err := f.readFirst(ctx, rc, by)
-		if h := (*half)(nil); errors.As(err, &h) && c.tunnel == nil {
-			if stream = f.tunnel(c, stream, h); stream == nil {
+	rc := &rtspConn{Conn: stream, socket: c, idleTimeout: f.cfg.Idle}
+	for range maxRefusals {
+		first, err := f.readFirst(ctx, rc, deadline)
+		if h := (*tunnelLeg)(nil); errors.As(err, &h) && c.tunnel == nil {
+			if stream = f.joinTunnel(c, stream, h); stream == nil {
 				return nil
 			}
-			rc.Conn, by = stream, time.Now().Add(f.cfg.FirstByte)
+			rc.Conn, deadline = stream, time.Now().Add(f.cfg.FirstByte)
 			continue
 		}
 		if err != nil {
@@ -86,18 +86,18 @@ func (f *Front) meet(ctx context.Context, c *conn, tunnel func() net.Conn) *prox
 			return proxy.NewRTSPConn(rc, first, v, c.TCP(), c.Sent)
 		}
 		refusal := proxy.Refused(err)
-		if f.answer(rc, refusal.Response(first)) != nil || !worthAsking(refusal.Reason) {
+		if f.writeResponse(rc, refusal.Response(first)) != nil || !isRetryable(refusal.Reason) {
 			return nil
 		}
 		rc.skip(len(first.Raw))
-		by = time.Time{} // from now on it is Idle that counts
+		deadline = time.Time{} // from now on it is Idle that counts
 	}
 	return nil
 }
 
 // worthAsking reports whether the same viewer may be let in on the same
 // connection later: with credentials, or when there is room.
-func worthAsking(r proxy.Reason) bool {
+func isRetryable(r proxy.Reason) bool {
 	switch r {
 	case proxy.Unauthorized, proxy.Full, proxy.TooMany, proxy.TooFast, proxy.NoBandwidth, proxy.Overloaded, proxy.AuthUnavailable:
 		return true
@@ -106,78 +106,78 @@ func worthAsking(r proxy.Reason) bool {
 }
 
 // readFirst is firstRequest, ended by ctx too; what is malformed it answers.
-func (f *Front) readFirst(ctx context.Context, c *rtspConn, by time.Time) (*wire.Request, error) {
+func (f *Front) readFirst(ctx context.Context, c *rtspConn, deadline time.Time) (*wire.Request, error) {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
-	first, err := f.firstRequest(c, by)
+	first, err := f.firstRequest(c, deadline)
 	if !stop() {
 		return nil, context.Cause(ctx)
 	}
 	if errors.Is(err, wire.ErrMalformed) {
-		f.log.Debug("bad first request", zap.Stringer("viewer", c.RemoteAddr()), zap.String("error", unquoted(err)))
-		f.cfg.Gate.Offend(address(c.RemoteAddr()).Addr(), proxy.BadRequest)
+		f.log.Debug("bad first request", zap.Stringer("viewer", c.RemoteAddr()), zap.String("error", withoutQuotedInput(err)))
+		f.cfg.Gate.Offend(addrPort(c.RemoteAddr()).Addr(), proxy.BadRequest)
 		code, phrase := wire.Code(err)
-		f.answer(c, &wire.Response{Code: code, Phrase: phrase}) //nolint:errcheck // it is closed anyway
+		f.writeResponse(c, &wire.Response{Code: code, Phrase: phrase}) //nolint:errcheck // it is closed anyway
 	}
 	return first, err
 }
 
 // unquoted is an error without what it quotes: nothing says where in a malformed
 // request there are credentials.
-func unquoted(err error) string {
+func withoutQuotedInput(err error) string {
 	text, _, _ := strings.Cut(err.Error(), `"`)
 	return strings.TrimSpace(text)
 }
 
 // checkRTSP says who sent a request and for what, once the gate has been asked.
 func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*proxy.Viewer, error) {
-	from := address(c.RemoteAddr())
-	who := proxy.Viewer{Addr: from, Protocol: "rtsp", Secure: c.l.tls != nil}
-	who.Certificate = c.shown
-	v, err := who.ForRequest(req)
+	remote := addrPort(c.RemoteAddr())
+	viewer := proxy.Viewer{Addr: remote, Protocol: "rtsp", Secure: c.l.tls != nil}
+	viewer.Certificate = c.certName
+	v, err := viewer.ForRequest(req)
 	if err != nil {
-		if u, parseErr := req.Target(); parseErr != nil || !misread(u.Path) {
-			f.cfg.Gate.Offend(from.Addr(), proxy.BadRequest)
+		if u, parseErr := req.Target(); parseErr != nil || !isLegacyEncoding(u.Path) {
+			f.cfg.Gate.Offend(remote.Addr(), proxy.BadRequest)
 		}
 		return nil, err
 	}
-	if v.Peer, err = f.isPeer(req.Header.Get(markField), v.Path); err != nil {
+	if v.Peer, err = f.isPeer(req.Header.Get(peerHeader), v.Path); err != nil {
 		return nil, err
 	}
 	return v, f.cfg.Gate.Check(ctx, v)
 }
 
 // markField is where an edge says that it is one.
-const markField = "Weir-Peer"
+const peerHeader = "Weir-Peer"
 
 // isPeer reports whether a request with that mark comes from an edge of the cluster. One
 // whose mark is not good is refused: taken for a viewer, two edges could come to be fed by
 // each other.
-func (f *Front) isPeer(mark, path string) (bool, error) {
-	if mark == "" || f.cfg.Peer == nil {
+func (f *Front) isPeer(token, path string) (bool, error) {
+	if token == "" || f.cfg.Peer == nil {
 		return false, nil
 	}
-	if f.cfg.Peer(mark, path) {
+	if f.cfg.Peer(token, path) {
 		return true, nil
 	}
 	now := time.Now().Unix()
-	if last := f.marked.Load(); now-last >= 60 && f.marked.CompareAndSwap(last, now) {
+	if last := f.lastTokenWarning.Load(); now-last >= 60 && f.lastTokenWarning.CompareAndSwap(last, now) {
 		f.log.Warn("a request claims to be from an edge, and its mark is not good: other keys, or clocks that are apart?")
 	}
 	return false, &proxy.Refusal{Reason: proxy.PeerChain}
 }
 
 // buffers are lent for first requests.
-var buffers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 4096) }}
+var readerPool = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 4096) }}
 
 // firstRequest answers OPTIONS until another request comes; that one and all
 // behind it will be read from c again. The first of all has to come in time.
-func (f *Front) firstRequest(c *rtspConn, by time.Time) (*wire.Request, error) {
-	br := buffers.Get().(*bufio.Reader)
+func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, error) {
+	br := readerPool.Get().(*bufio.Reader)
 	br.Reset(c)
-	defer func() { br.Reset(nil); buffers.Put(br) }()
+	defer func() { br.Reset(nil); readerPool.Put(br) }()
 	r := wire.NewReader(br)
-	c.SetReadDeadline(by) //nolint:errcheck // the read says it
-	if h := peekHalf(br); h != nil {
+	c.SetReadDeadline(deadline) //nolint:errcheck // the read says it
+	if h := peekTunnelLeg(br); h != nil {
 		return nil, h
 	}
 	for {
@@ -196,26 +196,26 @@ func (f *Front) firstRequest(c *rtspConn, by time.Time) (*wire.Request, error) {
 			c.replay = append(append([]byte(nil), req.Raw...), rest...)
 			return req, c.SetReadDeadline(time.Time{})
 		}
-		if err := f.answer(c, f.options(req)); err != nil {
+		if err := f.writeResponse(c, f.optionsResponse(req)); err != nil {
 			return nil, err
 		}
 		switch {
-		case !f.succeeded.Load():
-			by = time.Time{} // from now on it is Idle that counts
-		case by.IsZero(): // this process lives as long as the connection, and whoever only asks may ask the new one
-			by = time.Now().Add(f.cfg.FirstByte)
+		case !f.handedOver.Load():
+			deadline = time.Time{} // from now on it is Idle that counts
+		case deadline.IsZero(): // this process lives as long as the connection, and whoever only asks may ask the new one
+			deadline = time.Now().Add(f.cfg.FirstByte)
 		}
-		c.SetReadDeadline(by) //nolint:errcheck // the next read says it
+		c.SetReadDeadline(deadline) //nolint:errcheck // the next read says it
 	}
 }
 
 // options tells load balancers whether to send viewers here. After the notice
 // nobody is accepted any more: until then it is not worth asking again.
-func (f *Front) options(req *wire.Request) *wire.Response {
-	if f.draining.Load() && !f.succeeded.Load() { // whoever came before the new process did is served
+func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
+	if f.draining.Load() && !f.handedOver.Load() { // whoever came before the new process did is served
 		return (&proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainNotice}).Response(req)
 	}
-	if r := f.waits(); r != nil {
+	if r := f.notReady(); r != nil {
 		return r.Response(req)
 	}
 	res := &wire.Response{Code: 200, Phrase: "OK"}
@@ -226,7 +226,7 @@ func (f *Front) options(req *wire.Request) *wire.Response {
 
 // answer writes an answer of the front's own. No deadline is left behind: the
 // connection may be handed on, and its writes be cut long after.
-func (f *Front) answer(c net.Conn, res *wire.Response) error {
+func (f *Front) writeResponse(c net.Conn, res *wire.Response) error {
 	res.Header.Add("Server", "Weir")
 	if err := c.SetWriteDeadline(time.Now().Add(f.cfg.FirstByte)); err != nil {
 		return err
@@ -241,13 +241,13 @@ func (f *Front) answer(c net.Conn, res *wire.Response) error {
 // when nothing has moved in either direction for the idle time: RTSP has no
 // limit of its own, and a paused or dead player would stay for ever.
 type rtspConn struct {
-	net.Conn // the socket, or TLS over it: nothing may be written past that
-	socket   *conn
-	idle     time.Duration
-	replay   []byte // to be read before the rest; used by the reading goroutine
+	net.Conn    // the socket, or TLS over it: nothing may be written past that
+	socket      *conn
+	idleTimeout time.Duration
+	replay      []byte // to be read before the rest; used by the reading goroutine
 
-	mu    sync.Mutex // also held while the socket's deadline is set: the last to come must know best
-	limit time.Time  // the caller's read deadline; zero for none
+	mu           sync.Mutex // also held while the socket's deadline is set: the last to come must know best
+	readDeadline time.Time  // the caller's read deadline; zero for none
 }
 
 // Read is for one goroutine at a time.
@@ -260,34 +260,34 @@ func (c *rtspConn) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	for {
-		moved := c.socket.moved.Load()
+		moved := c.socket.transferred.Load()
 		c.mu.Lock()
-		err := c.arm()
+		err := c.applyDeadline()
 		c.mu.Unlock()
 		if err != nil {
 			return 0, err
 		}
 		n, err := c.Conn.Read(b)
 		over := errors.Is(err, os.ErrDeadlineExceeded)
-		if n > 0 || !over || c.socket.moved.Load() == moved || c.pastLimit() {
+		if n > 0 || !over || c.socket.transferred.Load() == moved || c.isPastDeadline() {
 			return n, err
 		}
 	}
 }
 
 // arm needs mu.
-func (c *rtspConn) arm() error {
-	d := time.Now().Add(c.idle)
-	if !c.limit.IsZero() && c.limit.Before(d) {
-		d = c.limit
+func (c *rtspConn) applyDeadline() error {
+	d := time.Now().Add(c.idleTimeout)
+	if !c.readDeadline.IsZero() && c.readDeadline.Before(d) {
+		d = c.readDeadline
 	}
 	return c.Conn.SetReadDeadline(d)
 }
 
-func (c *rtspConn) pastLimit() bool {
+func (c *rtspConn) isPastDeadline() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.limit.IsZero() && !time.Now().Before(c.limit)
+	return !c.readDeadline.IsZero() && !time.Now().Before(c.readDeadline)
 }
 
 // skip takes n bytes out of what is to be read again.
@@ -297,8 +297,8 @@ func (c *rtspConn) skip(n int) { c.replay = c.replay[n:] }
 func (c *rtspConn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.limit = t
-	return c.arm()
+	c.readDeadline = t
+	return c.applyDeadline()
 }
 
 // SetDeadline implements net.Conn.

@@ -10,7 +10,7 @@ import (
 )
 
 // A served is a connection of RTSP, or a request over HTTP, that a handler has.
-type served struct {
+type activeRequest struct {
 	cancel context.CancelFunc
 	socket *conn // of HTTP/1, where an answer ends with its connection; nil for others
 
@@ -19,24 +19,24 @@ type served struct {
 	ended bool
 }
 
-var _ proxy.Stopper = (*served)(nil)
+var _ proxy.Stopper = (*activeRequest)(nil)
 
 // End implements proxy.Served. A write that waits for a slow viewer heeds no context, so that its time
 // is over as well.
-func (s *served) End() {
+func (s *activeRequest) End() {
 	s.cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.w != nil {
 		s.ended = true
-		s.socket.forgetUnsent()
+		s.socket.resetOnClose()
 		_ = http.NewResponseController(s.w).SetWriteDeadline(time.Unix(1, 0)) // not supported in process
 	}
 }
 
 // over is told when the handler has returned: net/http takes the writer back. It reports whether the
 // answer was broken off.
-func (s *served) over() (ended bool) {
+func (s *activeRequest) finish() (ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.w = nil
@@ -45,7 +45,7 @@ func (s *served) over() (ended bool) {
 
 // closeOnPanic closes an HTTP/1 connection whose handler panics, because net/http does not close one that was
 // hijacked. It must be deferred.
-func (s *served) closeOnPanic() {
+func (s *activeRequest) closeOnPanic() {
 	if v := recover(); v != nil {
 		if v != http.ErrAbortHandler && s.socket != nil {
 			s.socket.Close()
@@ -55,12 +55,12 @@ func (s *served) closeOnPanic() {
 }
 
 // socketOf is the connection of a request that has it alone.
-func socketOf(r *http.Request) *conn {
+func http1Conn(r *http.Request) *conn {
 	if r.ProtoMajor > 1 {
 		return nil
 	}
 	switch c := r.Context().Value(connKey{}).(type) {
-	case *quickConn:
+	case *fastConn:
 		return c.conn
 	case *conn:
 		return c
@@ -70,7 +70,7 @@ func socketOf(r *http.Request) *conn {
 
 // forgetUnsent has Close drop what the viewer has not taken yet: the kernel holds megabytes, which last a
 // slow viewer for a minute.
-func (c *conn) forgetUnsent() {
+func (c *conn) resetOnClose() {
 	if c != nil && c.tcp != nil {
 		c.tcp.SetLinger(0) //nolint:errcheck // it is closed anyway
 	}

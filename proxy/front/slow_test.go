@@ -15,10 +15,10 @@ import (
 
 // pour writes until it cannot, each write within the given time, and says what
 // stopped it.
-func pour(w http.ResponseWriter, within time.Duration) error {
+func writeForever(w http.ResponseWriter, timeout time.Duration) error {
 	ctl := http.NewResponseController(w)
 	for b := make([]byte, 64<<10); ; {
-		if err := ctl.SetWriteDeadline(time.Now().Add(within)); err != nil {
+		if err := ctl.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
 			return err
 		}
 		if _, err := w.Write(b); err != nil {
@@ -32,14 +32,14 @@ func pour(w http.ResponseWriter, within time.Duration) error {
 
 // stuck sends a request and reads none of the answer; it returns why the
 // handler's writing ended.
-func stuck(t *testing.T, within time.Duration, change func(*Config), ask func(d *door)) error {
+func writeToStalledClient(t *testing.T, timeout time.Duration, configure func(*Config), request func(d *testFront)) error {
 	t.Helper()
 	ended := make(chan error, 1)
-	d := open(t, ladder{http: func(w http.ResponseWriter, _ *http.Request) {
+	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
 		http.NewResponseController(w).Flush() //nolint:errcheck // the header may take longer than the rest
-		ended <- pour(w, within)
-	}}, change)
-	ask(d)
+		ended <- writeForever(w, timeout)
+	}}, configure)
+	request(d)
 	select {
 	case err := <-ended:
 		return err
@@ -52,18 +52,18 @@ func stuck(t *testing.T, within time.Duration, change func(*Config), ask func(d 
 // Handlers can give up on viewers who do not read, whatever they came in by.
 func TestWriteDeadlineOfHandlers(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	const within = 50 * time.Millisecond
-	if err := stuck(t, within, change, func(d *door) { d.viaHTTP(t, get) }); !errors.Is(err, os.ErrDeadlineExceeded) {
+	configure, clientTLS := tlsFixture(t)
+	const timeout = 50 * time.Millisecond
+	if err := writeToStalledClient(t, timeout, configure, func(d *testFront) { d.sendHTTP(t, get) }); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("HTTP/1.1: %v, want a timeout", err)
 	}
-	err := stuck(t, within, change, func(d *door) { d.client(t, over(d.dialHTTPS, trust)).send(get) })
+	err := writeToStalledClient(t, timeout, configure, func(d *testFront) { d.client(t, tlsDialer(d.dialHTTPS, clientTLS)).send(get) })
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("HTTP/1.1 under TLS: %v, want a timeout", err)
 	}
 	// HTTP/2's own window is full long before the socket is.
-	err = stuck(t, within, change, func(d *door) {
-		res, err := d.browser(t, trust).Get("https://edge/cam")
+	err = writeToStalledClient(t, timeout, configure, func(d *testFront) {
+		res, err := d.http2Client(t, clientTLS).Get("https://edge/cam")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,32 +77,32 @@ func TestWriteDeadlineOfHandlers(t *testing.T) {
 // On HTTP/2 a viewer may open a large window and then let the socket fill up:
 // no stream's deadline helps there, the connection has to end.
 func TestStuckHTTP2Connection(t *testing.T) {
-	change, trust := underTLS(t)
-	trust.NextProtos = []string{"h2"}
+	configure, clientTLS := tlsFixture(t)
+	clientTLS.NextProtos = []string{"h2"}
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
-		d := openPipes(t, ladder{http: func(w http.ResponseWriter, _ *http.Request) { ended <- pour(w, 100*idle) }}, change)
-		c := requestWithWindow(t, d, trust, "\x7f\xff\xff\xff")
+		d := startFrontOnPipes(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) { ended <- writeForever(w, 100*testIdleTimeout) }}, configure)
+		c := requestWithWindow(t, d, clientTLS, "\x7f\xff\xff\xff")
 		io.CopyN(io.Discard, c, 1<<20) //nolint:errcheck // seen by how long it takes
 		start := time.Now()
 		if err := <-ended; err == nil {
 			t.Error("no error")
 		}
-		if took := time.Since(start); took < idle || took > 2*idle {
-			t.Errorf("ended after %v, want about %v", took, idle)
+		if took := time.Since(start); took < testIdleTimeout || took > 2*testIdleTimeout {
+			t.Errorf("ended after %v, want about %v", took, testIdleTimeout)
 		}
 	})
 }
 
 // requestWithWindow sends an HTTP/2 request with the given flow-control window for streams (4 bytes, big-endian) and
 // the largest one for the connection. The caller reads the response (RFC 9113 §4.1, §6).
-func requestWithWindow(t *testing.T, d *door, trust *tls.Config, window string) *client {
+func requestWithWindow(t *testing.T, d *testFront, clientTLS *tls.Config, window string) *client {
 	frame := func(kind, flags, stream byte, payload string) string {
 		return string([]byte{0, 0, byte(len(payload)), kind, flags, 0, 0, 0, stream}) + payload
 	}
 	const settings, headers, windowUpdate = 4, 1, 8
 	const endStream, endHeaders = 1, 4
-	c := d.client(t, over(d.dialHTTPS, trust))
+	c := d.client(t, tlsDialer(d.dialHTTPS, clientTLS))
 	c.send("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" +
 		frame(settings, 0, 0, "\x00\x04"+window) + // a stream's window
 		frame(windowUpdate, 0, 0, "\x7f\xff\x00\x00") + // the connection's has 65535 already

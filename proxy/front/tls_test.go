@@ -26,9 +26,9 @@ import (
 )
 
 // underTLS turns all of TLS on, and returns what clients need to believe it.
-func underTLS(t testing.TB) (change func(*Config), trust *tls.Config) {
+func tlsFixture(t testing.TB) (configure func(*Config), clientTLS *tls.Config) {
 	t.Helper()
-	cert, key := writePair(t, t.TempDir(), "one", notAfter)
+	cert, key := writeKeyPair(t, t.TempDir(), "one", notAfter)
 	b, err := os.ReadFile(cert)
 	if err != nil {
 		t.Fatal(err)
@@ -40,19 +40,19 @@ func underTLS(t testing.TB) (change func(*Config), trust *tls.Config) {
 }
 
 // over is dial with TLS above it.
-func over(dial func() (net.Conn, error), trust *tls.Config) func() (net.Conn, error) {
+func tlsDialer(dial func() (net.Conn, error), clientTLS *tls.Config) func() (net.Conn, error) {
 	return func() (net.Conn, error) {
 		c, err := dial()
 		if err != nil {
 			return nil, err
 		}
-		return tls.Client(c, trust), nil
+		return tls.Client(c, clientTLS), nil
 	}
 }
 
 // browser is an HTTP client that comes in under TLS and speaks what it can.
-func (d *door) browser(t testing.TB, trust *tls.Config) *http.Client {
-	tr := &http.Transport{TLSClientConfig: trust.Clone(), ForceAttemptHTTP2: true,
+func (d *testFront) http2Client(t testing.TB, clientTLS *tls.Config) *http.Client {
+	tr := &http.Transport{TLSClientConfig: clientTLS.Clone(), ForceAttemptHTTP2: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return d.dialHTTPS() }}
 	t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr, Timeout: proxytest.Timeout}
@@ -61,15 +61,15 @@ func (d *door) browser(t testing.TB, trust *tls.Config) *http.Client {
 // Handlers know how a request came in: what they forward has to say it.
 func TestHTTPS(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{http: func(w http.ResponseWriter, r *http.Request) {
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
 		v := proxy.ViewerFrom(r.Context())
 		if r.TLS == nil || !v.Secure || v.Protocol != "http" || r.URL.String() != "/cam" || !v.Addr.IsValid() {
 			t.Errorf("TLS %v, viewer %+v, URL %v", r.TLS, v, r.URL)
 		}
 		io.WriteString(w, r.Proto) //nolint:errcheck // the client sees it
-	}}, change)
-	res, err := d.browser(t, trust).Get("https://edge//cam")
+	}}, configure)
+	res, err := d.http2Client(t, clientTLS).Get("https://edge//cam")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,9 +77,9 @@ func TestHTTPS(t *testing.T) {
 	if b, _ := io.ReadAll(res.Body); string(b) != "HTTP/2.0" || res.ProtoMajor != 2 {
 		t.Errorf("%s, the handler saw %s, want HTTP/2.0", res.Proto, b)
 	}
-	c := d.client(t, over(d.dialHTTPS, trust))
+	c := d.client(t, tlsDialer(d.dialHTTPS, clientTLS))
 	c.send(get)
-	if _, body := c.response(); body != "HTTP/1.1" {
+	if _, body := c.readHTTP(); body != "HTTP/1.1" {
 		t.Errorf("the handler saw %s, want HTTP/1.1", body)
 	}
 }
@@ -87,8 +87,8 @@ func TestHTTPS(t *testing.T) {
 // Without TLS a request is not taken for a safe one.
 func TestPlainIsNotSecure(t *testing.T) {
 	t.Parallel()
-	change, _ := underTLS(t)
-	d := open(t, ladder{
+	configure, _ := tlsFixture(t)
+	d := startFront(t, fakeHandler{
 		http: func(_ http.ResponseWriter, r *http.Request) {
 			if proxy.ViewerFrom(r.Context()).Secure || r.TLS != nil {
 				t.Error("HTTP is said to be secure")
@@ -99,16 +99,16 @@ func TestPlainIsNotSecure(t *testing.T) {
 				t.Error("RTSP is said to be secure")
 			}
 		},
-	}, change)
-	d.viaHTTP(t, get).response()
-	d.viaRTSP(t, describe).closed()
+	}, configure)
+	d.sendHTTP(t, get).readHTTP()
+	d.sendRTSP(t, describe).readUntilClosed()
 }
 
 // The handler has what the viewer sent, and no way around TLS.
 func TestRTSPS(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 		if v := c.Viewer; !v.Secure || v.Protocol != "rtsp" || v.Path != "/cam" || c.TCP() != nil {
 			t.Errorf("viewer %+v, TCP %v", v, c.TCP())
 		}
@@ -120,14 +120,14 @@ func TestRTSPS(t *testing.T) {
 		if _, ok := c.Conn.(io.ReaderFrom); ok {
 			t.Error("a way past TLS")
 		}
-	}}, change)
-	c := d.client(t, over(d.dialRTSPS, trust))
+	}}, configure)
+	c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 	c.send(options)
-	if res := c.answer(); res.Code != 200 {
+	if res := c.readRTSP(); res.Code != 200 {
 		t.Errorf("OPTIONS = %d", res.Code)
 	}
 	c.send(describe)
-	if got := c.closed(); got != "secret" {
+	if got := c.readUntilClosed(); got != "secret" {
 		t.Errorf("read %q, want secret", got)
 	}
 	s := c.Conn.(*tls.Conn).ConnectionState()
@@ -138,30 +138,30 @@ func TestRTSPS(t *testing.T) {
 
 func TestOldTLSIsRefused(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{}, change)
-	trust.MinVersion, trust.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{}, configure)
+	clientTLS.MinVersion, clientTLS.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	for _, l := range []*listener{d.rtsps, d.https} {
-		if _, err := io.WriteString(d.client(t, over(onSockets(l), trust)), get); err == nil {
+		if _, err := io.WriteString(d.client(t, tlsDialer(socketDialer(l), clientTLS)), get); err == nil {
 			t.Errorf("%s: TLS 1.1 was taken", l.Addr())
 		}
-		proxytest.WaitFor(t, "failure counted", func() bool { return l.failed.Load() == 1 })
+		proxytest.WaitFor(t, "failure counted", func() bool { return l.handshakeFailures.Load() == 1 })
 	}
 }
 
 // A counted connection knows what went over the wire.
-type counted struct {
+type countingConn struct {
 	net.Conn
 	in, out *atomic.Uint64
 }
 
-func (c counted) Read(b []byte) (int, error) {
+func (c countingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.in.Add(uint64(n))
 	return n, err
 }
 
-func (c counted) Write(b []byte) (int, error) {
+func (c countingConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.out.Add(uint64(n))
 	return n, err
@@ -170,20 +170,20 @@ func (c counted) Write(b []byte) (int, error) {
 // What is paid for is what goes over the wire, TLS's own bytes with it.
 func TestBytesUnderTLS(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) { io.WriteString(c, strings.Repeat("x", 50<<10)) },   //nolint:errcheck // counted
 		http: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, strings.Repeat("x", 50<<10)) }, //nolint:errcheck // counted
-	}, change)
+	}, configure)
 	f := func(l *listener, request string) {
 		t.Helper()
 		var in, out atomic.Uint64
-		c := d.client(t, over(func() (net.Conn, error) {
-			c, err := onSockets(l)()
-			return counted{c, &in, &out}, err
-		}, trust))
+		c := d.client(t, tlsDialer(func() (net.Conn, error) {
+			c, err := socketDialer(l)()
+			return countingConn{c, &in, &out}, err
+		}, clientTLS))
 		c.send(request)
-		if got := c.closed(); len(got) < 50<<10 {
+		if got := c.readUntilClosed(); len(got) < 50<<10 {
 			t.Errorf("read %d bytes", len(got))
 		}
 		c.Close()
@@ -201,22 +201,22 @@ func TestBytesUnderTLS(t *testing.T) {
 // nobody; load balancers that come and go are not even counted.
 func TestFailedHandshakes(t *testing.T) {
 	t.Parallel()
-	change, _ := underTLS(t)
+	configure, _ := tlsFixture(t)
 	core, logs := observer.New(zapcore.DebugLevel)
 	reg := prometheus.NewRegistry()
-	d := open(t, ladder{}, change, func(c *Config) { c.Log, c.Metrics = zap.New(core), reg })
+	d := startFront(t, fakeHandler{}, configure, func(c *Config) { c.Log, c.Metrics = zap.New(core), reg })
 	f := func(l *listener, protocol string) {
 		t.Helper()
 		for range 3 {
-			d.client(t, onSockets(l)).Close()
+			d.client(t, socketDialer(l)).Close()
 		}
 		for _, garbage := range []string{get, describe, "\x16\x03\x01\x00\x05hello"} {
-			c := d.client(t, onSockets(l))
+			c := d.client(t, socketDialer(l))
 			c.send(garbage)
 			io.Copy(io.Discard, c) //nolint:errcheck // until it is closed, perhaps by a reset
 		}
 		proxytest.WaitFor(t, "all closed", func() bool { s := l.status(); return s.Total == 6 && s.Open == 0 })
-		if got := figures(t, reg, protocol)["handshake_failures_total"]; got != 3 || l.status().Failed != 3 {
+		if got := protocolMetrics(t, reg, protocol)["handshake_failures_total"]; got != 3 || l.status().HandshakeFailures != 3 {
 			t.Errorf("%s: %v failures, %+v, want 3", protocol, got, l.status())
 		}
 	}
@@ -226,16 +226,16 @@ func TestFailedHandshakes(t *testing.T) {
 		t.Errorf("logged %d handshakes, want 6", n)
 	}
 	for _, e := range logs.FilterMessage("handshake failed").All() {
-		from, _ := e.ContextMap()["from"].(string)
+		remote, _ := e.ContextMap()["from"].(string)
 		why, _ := e.ContextMap()["error"].(string)
-		if _, err := netip.ParseAddrPort(from); err != nil || why == "" {
+		if _, err := netip.ParseAddrPort(remote); err != nil || why == "" {
 			t.Errorf("logged %v, want an address and an error", e.ContextMap())
 		}
 	}
 	for _, e := range logs.FilterLevelExact(zapcore.WarnLevel).All() {
 		t.Errorf("warned: %s", e.Message)
 	}
-	if _, ok := figures(t, reg, "rtsp")["handshake_failures_total"]; ok {
+	if _, ok := protocolMetrics(t, reg, "rtsp")["handshake_failures_total"]; ok {
 		t.Error("plain RTSP counts handshakes")
 	}
 }
@@ -243,16 +243,16 @@ func TestFailedHandshakes(t *testing.T) {
 // Whom the gate refuses costs no handshake.
 func TestGateComesBeforeTheHandshake(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{}, change, func(c *Config) {
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{}, configure, func(c *Config) {
 		c.Gate = &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
 	})
 	for _, l := range []*listener{d.rtsps, d.https} {
-		c := tls.Client(d.client(t, onSockets(l)), trust)
+		c := tls.Client(d.client(t, socketDialer(l)), clientTLS)
 		if err := c.Handshake(); err == nil {
 			t.Error("handshake with somebody who was refused")
 		}
-		if s := l.status(); s.Refused != 1 || s.Total+s.InBytes+s.OutBytes+s.Failed != 0 {
+		if s := l.status(); s.Refused != 1 || s.Total+s.InBytes+s.OutBytes+s.HandshakeFailures != 0 {
 			t.Errorf("%+v, want 1 refused and nothing else", s)
 		}
 	}
@@ -260,50 +260,50 @@ func TestGateComesBeforeTheHandshake(t *testing.T) {
 
 // Who takes his time over the handshake holds up nobody else, and has as long as
 // for a first request.
-func TestSilentHandshake(t *testing.T) {
+func TestSlowHandshakeDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{http: ok}, change)
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{http: serveOK}, configure)
 	for _, l := range []*listener{d.rtsps, d.https} {
 		for range 3 {
-			d.client(t, onSockets(l)) // says nothing
+			d.client(t, socketDialer(l)) // says nothing
 		}
 	}
-	c := d.client(t, over(d.dialRTSPS, trust))
+	c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 	c.send(options)
-	if res := c.answer(); res.Code != 200 {
+	if res := c.readRTSP(); res.Code != 200 {
 		t.Errorf("OPTIONS = %d", res.Code)
 	}
-	h := d.client(t, over(d.dialHTTPS, trust))
+	h := d.client(t, tlsDialer(d.dialHTTPS, clientTLS))
 	h.send(get)
-	h.response()
+	h.readHTTP()
 }
 
-func TestSilentUnderTLS(t *testing.T) {
-	change, trust := underTLS(t)
+func TestTimeoutsOverTLS(t *testing.T) {
+	configure, clientTLS := tlsFixture(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{http: ok}, change)
+		d := startFrontOnPipes(t, fakeHandler{http: serveOK}, configure)
 		f := func(what string, c *client, want time.Duration) {
 			t.Helper()
-			if got := closedAfter(c); got != want {
+			if got := timeUntilClosed(c); got != want {
 				t.Errorf("%s: closed after %v, want %v", what, got, want)
 			}
 		}
-		f("rtsps without a hello", d.client(t, d.dialRTSPS), first)
-		f("https without a hello", d.client(t, d.dialHTTPS), first)
+		f("rtsps without a hello", d.client(t, d.dialRTSPS), testFirstByteTimeout)
+		f("https without a hello", d.client(t, d.dialHTTPS), testFirstByteTimeout)
 		// The handshake's time is part of the first request's.
-		c := d.client(t, over(d.dialRTSPS, trust))
-		pass(first / 2)
+		c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
+		advanceClock(testFirstByteTimeout / 2)
 		c.Conn.(*tls.Conn).Handshake() //nolint:errcheck // closed shows it
-		f("rtsps without a request", c, first/2)
-		c = d.client(t, over(d.dialRTSPS, trust))
+		f("rtsps without a request", c, testFirstByteTimeout/2)
+		c = d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 		c.send(options)
-		c.answer()
-		f("rtsps after OPTIONS", c, idle)
-		c = d.client(t, over(d.dialHTTPS, trust))
+		c.readRTSP()
+		f("rtsps after OPTIONS", c, testIdleTimeout)
+		c = d.client(t, tlsDialer(d.dialHTTPS, clientTLS))
 		c.send(get)
-		c.response()
-		f("https after a request", c, idle)
+		c.readHTTP()
+		f("https after a request", c, testIdleTimeout)
 	})
 }
 
@@ -311,8 +311,8 @@ func TestSilentUnderTLS(t *testing.T) {
 // stop their readers so.
 func TestReadDeadlineUnderTLS(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 		io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed
 		c.SetReadDeadline(time.Now())               //nolint:errcheck // Read says it
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -321,14 +321,14 @@ func TestReadDeadlineUnderTLS(t *testing.T) {
 		c.SetReadDeadline(time.Time{}) //nolint:errcheck // Read says it
 		io.WriteString(c, "go on\n")   //nolint:errcheck // the viewer sees it
 		io.CopyN(c, c, 5)              //nolint:errcheck // the viewer sees it
-	}}, change)
-	c := d.client(t, over(d.dialRTSPS, trust))
+	}}, configure)
+	c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 	c.send(describe)
 	if s, err := c.br.ReadString('\n'); s != "go on\n" {
 		t.Fatalf("read %q, %v", s, err)
 	}
 	c.send("hello")
-	if got := c.closed(); got != "hello" {
+	if got := c.readUntilClosed(); got != "hello" {
 		t.Errorf("read %q, want hello", got)
 	}
 }
@@ -336,10 +336,10 @@ func TestReadDeadlineUnderTLS(t *testing.T) {
 // A request on HTTP/2 that is under way at the drain is answered, and then the
 // connection ends; an RTSP viewer under TLS is told as the others are.
 func TestDrainUnderTLS(t *testing.T) {
-	change, trust := underTLS(t)
+	configure, clientTLS := tlsFixture(t)
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		d := openPipes(t, ladder{
+		d := startFrontOnPipes(t, fakeHandler{
 			http: func(w http.ResponseWriter, r *http.Request) {
 				<-release
 				io.WriteString(w, "whole") //nolint:errcheck // the client sees it
@@ -348,11 +348,11 @@ func TestDrainUnderTLS(t *testing.T) {
 				<-ctx.Done()
 				c.Close()
 			},
-		}, change)
-		r := d.client(t, over(d.dialRTSPS, trust))
+		}, configure)
+		r := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 		r.send(describe)
 		body := make(chan string, 1)
-		browser := d.browser(t, trust)
+		browser := d.http2Client(t, clientTLS)
 		go func() {
 			res, err := browser.Get("https://edge/cam")
 			if err != nil {
@@ -371,12 +371,12 @@ func TestDrainUnderTLS(t *testing.T) {
 				t.Error("a new viewer came in while draining")
 			}
 		}
-		pass(time.Second)
+		advanceClock(time.Second)
 		close(release)
 		if got := <-body; got != "HTTP/2.0 whole" {
 			t.Errorf("read %q", got)
 		}
-		if got := r.closed(); got != "" {
+		if got := r.readUntilClosed(); got != "" {
 			t.Errorf("read %q", got)
 		}
 		<-d.done
@@ -389,14 +389,14 @@ func TestDrainUnderTLS(t *testing.T) {
 // TLS alone is a whole front.
 func TestOnlyTLS(t *testing.T) {
 	t.Parallel()
-	change, trust := underTLS(t)
-	d := open(t, ladder{}, change, func(c *Config) { c.HTTP, c.RTSP = "", "" })
+	configure, clientTLS := tlsFixture(t)
+	d := startFront(t, fakeHandler{}, configure, func(c *Config) { c.HTTP, c.RTSP = "", "" })
 	if d.HTTPAddr() != nil || d.RTSPAddr() != nil || d.HTTPSAddr() == nil || d.RTSPSAddr() == nil {
 		t.Errorf("addresses %v %v %v %v", d.HTTPAddr(), d.RTSPAddr(), d.HTTPSAddr(), d.RTSPSAddr())
 	}
-	c := d.client(t, over(d.dialRTSPS, trust))
+	c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 	c.send(options)
-	if res := c.answer(); res.Code != 200 {
+	if res := c.readRTSP(); res.Code != 200 {
 		t.Errorf("OPTIONS = %d", res.Code)
 	}
 }

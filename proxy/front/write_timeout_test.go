@@ -19,18 +19,18 @@ import (
 
 // Handlers that set no write deadline serve a slow client for as long as it reads, and are released when it stops.
 func TestDefaultWriteTimeout(t *testing.T) {
-	enableTLS, clientTLS := underTLS(t)
+	enableTLS, clientTLS := tlsFixture(t)
 	body := make([]byte, 16<<20)
-	f := func(name string, request func(t *testing.T, d *door) io.Reader) {
+	f := func(name string, request func(t *testing.T, d *testFront) io.Reader) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ended := make(chan error, 1)
 				write := func(w io.Writer) {
-					pass(3 * idle) // time without a write does not count
+					advanceClock(3 * testIdleTimeout) // time without a write does not count
 					_, err := w.Write(body)
 					ended <- err
 				}
-				d := openPipes(t, ladder{
+				d := startFrontOnPipes(t, fakeHandler{
 					rtsp: func(_ context.Context, c *proxy.RTSPConn) { write(c) },
 					http: func(w http.ResponseWriter, r *http.Request) {
 						ctl := http.NewResponseController(w)
@@ -56,27 +56,27 @@ func TestDefaultWriteTimeout(t *testing.T) {
 					if _, err := io.CopyN(io.Discard, r, 2*http2Chunk); err != nil || len(ended) > 0 {
 						t.Fatalf("a client that still reads was disconnected: %v", err)
 					}
-					pass(idle / 2)
+					advanceClock(testIdleTimeout / 2)
 				}
 				select {
 				case err := <-ended:
 					if err == nil {
 						t.Error("the write succeeded")
 					}
-				case <-time.After(2 * idle):
+				case <-time.After(2 * testIdleTimeout):
 					t.Error("the handler still writes to a client that has stopped reading")
 				}
 			})
 		})
 	}
-	overTLS := func(t *testing.T, d *door, dial func() (net.Conn, error), request string) io.Reader {
-		c := d.client(t, over(dial, clientTLS))
+	overTLS := func(t *testing.T, d *testFront, dial func() (net.Conn, error), request string) io.Reader {
+		c := d.client(t, tlsDialer(dial, clientTLS))
 		c.send(request)
 		t.Cleanup(func() { c.Conn.(*tls.Conn).NetConn().Close() })
 		return c
 	}
-	overHTTP2 := func(t *testing.T, d *door, path string) io.Reader {
-		browser := d.browser(t, clientTLS)
+	overHTTP2 := func(t *testing.T, d *testFront, path string) io.Reader {
+		browser := d.http2Client(t, clientTLS)
 		browser.Timeout = 0
 		res, err := browser.Get("https://edge" + path)
 		proxytest.Must(t, err)
@@ -84,36 +84,38 @@ func TestDefaultWriteTimeout(t *testing.T) {
 		return res.Body
 	}
 	for _, path := range []string{"/write", "/cleared", "/copy", "/hijack"} {
-		f("http"+path, func(t *testing.T, d *door) io.Reader { return d.viaHTTP(t, req("GET "+path)) })
-		f("https"+path, func(t *testing.T, d *door) io.Reader { return overTLS(t, d, d.dialHTTPS, req("GET "+path)) })
+		f("http"+path, func(t *testing.T, d *testFront) io.Reader { return d.sendHTTP(t, httpRequest("GET "+path)) })
+		f("https"+path, func(t *testing.T, d *testFront) io.Reader {
+			return overTLS(t, d, d.dialHTTPS, httpRequest("GET "+path))
+		})
 		if path != "/hijack" {
-			f("h2"+path, func(t *testing.T, d *door) io.Reader { return overHTTP2(t, d, path) })
+			f("h2"+path, func(t *testing.T, d *testFront) io.Reader { return overHTTP2(t, d, path) })
 		}
 	}
-	f("rtsp", func(t *testing.T, d *door) io.Reader { return d.viaRTSP(t, describe) })
-	f("rtsps", func(t *testing.T, d *door) io.Reader { return overTLS(t, d, d.dialRTSPS, describe) })
-	f("tunnel", func(t *testing.T, d *door) io.Reader { return openTunnel(t, d) })
+	f("rtsp", func(t *testing.T, d *testFront) io.Reader { return d.sendRTSP(t, describe) })
+	f("rtsps", func(t *testing.T, d *testFront) io.Reader { return overTLS(t, d, d.dialRTSPS, describe) })
+	f("tunnel", func(t *testing.T, d *testFront) io.Reader { return openTunnel(t, d) })
 }
 
 // openTunnel sends a DESCRIBE through an HTTP tunnel, and returns the connection of the GET.
-func openTunnel(t *testing.T, d *door) *client {
-	c := d.viaHTTP(t, halfGet)
+func openTunnel(t *testing.T, d *testFront) *client {
+	c := d.sendHTTP(t, tunnelGet)
 	_, err := http.ReadResponse(c.br, nil)
 	proxytest.Must(t, err)
-	d.viaHTTP(t, halfPost+in64(describe))
+	d.sendHTTP(t, tunnelPost+toBase64(describe))
 	return c
 }
 
 // net/http flushes a short HTTP/2 response after the handler has returned. With a flow-control window of zero, that
 // write would hold the stream, and so the connection, forever.
 func TestHTTP2FinalFlushTimesOut(t *testing.T) {
-	enableTLS, clientTLS := underTLS(t)
+	enableTLS, clientTLS := tlsFixture(t)
 	clientTLS.NextProtos = []string{"h2"}
 	synctest.Test(t, func(t *testing.T) {
-		d := openPipes(t, ladder{http: http.NotFound}, enableTLS)
+		d := startFrontOnPipes(t, fakeHandler{http: http.NotFound}, enableTLS)
 		c := requestWithWindow(t, d, clientTLS, "\x00\x00\x00\x00")
-		c.SetReadDeadline(time.Now().Add(3 * idle)) //nolint:errcheck // the read reports it
-		c.closed()
+		c.SetReadDeadline(time.Now().Add(3 * testIdleTimeout)) //nolint:errcheck // the read reports it
+		c.readUntilClosed()
 	})
 }
 
@@ -123,12 +125,12 @@ func TestDefaultWriteTimeoutWithSendfile(t *testing.T) {
 	proxytest.Must(t, os.WriteFile(name, nil, 0o600))
 	proxytest.Must(t, os.Truncate(name, 1<<30))
 	ended := make(chan struct{})
-	d := open(t, ladder{http: func(w http.ResponseWriter, r *http.Request) {
+	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
 		defer close(ended)
 		http.ServeFile(w, r, name)
 	}}, func(c *Config) { c.Idle = 100 * time.Millisecond })
-	d.viaHTTP(t, get)
-	if wait(proxytest.Timeout, ended) {
+	d.sendHTTP(t, get)
+	if sleepUnless(proxytest.Timeout, ended) {
 		t.Error("the handler still writes to a client that reads nothing")
 	}
 }
@@ -139,10 +141,10 @@ func TestDefaultWriteTimeoutIsCleared(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		go io.Copy(io.Discard, far) //nolint:errcheck // ends when near is closed
-		c := &conn{Conn: near, l: &listener{idle: idle}}
+		c := &conn{Conn: near, l: &listener{idleTimeout: testIdleTimeout}}
 		_, err := io.WriteString(c, "first")
 		proxytest.Must(t, err)
-		pass(2 * idle)
+		advanceClock(2 * testIdleTimeout)
 		_, err = io.WriteString(near, "direct")
 		proxytest.Must(t, err)
 	})

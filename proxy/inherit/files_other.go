@@ -9,6 +9,6 @@ import (
 )
 
 // received is never called: nobody passes anything.
-func received(int, string) *os.File { return nil }
+func inheritedFile(int, string) *os.File { return nil }
 
 func duplicate(syscall.Conn, string) (*os.File, error) { return nil, errors.ErrUnsupported }

@@ -10,7 +10,7 @@ import (
 )
 
 // received returns an open file that the process before has passed. Children of this one do not get it.
-func received(fd int, name string) *os.File {
+func inheritedFile(fd int, name string) *os.File {
 	syscall.CloseOnExec(fd)
 	return os.NewFile(uintptr(fd), name)
 }

@@ -12,23 +12,23 @@ import (
 )
 
 // patience is how long a new process may take until it serves.
-const patience = time.Minute
+const readyTimeout = time.Minute
 
 // An Heir is a process that serves in the place of this one.
 type Successor struct {
-	PID   int
-	Ended <-chan error // how it has ended; one value
-	down  *os.File
-	end   func() error
+	PID       int
+	Ended     <-chan error // how it has ended; one value
+	toChild   *os.File
+	terminate func() error
 }
 
 // Start starts a process that inherits what is open here, and returns when it serves. A process that does not is
 // ended, and the error says why. note is for the new process, in JSON. The caller releases the Heir.
 func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
-	t := testament{}
+	t := handoffMessage{}
 	var files []*os.File
 	var err error
-	if t.Names, files, err = e.copies(); err != nil {
+	if t.Names, files, err = e.duplicateAll(); err != nil {
 		return nil, fmt.Errorf("pass sockets to a new process: %w", err)
 	}
 	defer func() {
@@ -39,11 +39,11 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	if t.Note, err = json.Marshal(note); err != nil {
 		return nil, err
 	}
-	said, up, err := os.Pipe()
+	fromChild, up, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	defer said.Close() //nolint:errcheck // only read
+	defer fromChild.Close() //nolint:errcheck // only read
 	files = append(files, up)
 	read, down, err := os.Pipe()
 	if err != nil {
@@ -51,7 +51,7 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	}
 	files = append(files, read)
 	cmd.ExtraFiles = append([]*os.File{up, read}, files[:len(files)-2]...)
-	cmd.Env = append(cmd.Environ(), variable+"=1")
+	cmd.Env = append(cmd.Environ(), envVar+"=1")
 	if err := cmd.Start(); err != nil {
 		down.Close() //nolint:errcheck // nobody reads it
 		return nil, err
@@ -61,11 +61,11 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	h := &Successor{cmd.Process.Pid, ended, down, func() error { return cmd.Process.Signal(syscall.SIGTERM) }}
-	if err := h.await(t, said); err != nil {
+	if err := h.waitReady(t, fromChild); err != nil {
 		cmd.Process.Kill() //nolint:errcheck // it may have ended
 		h.Release()
-		if how := <-ended; errors.Is(err, errMute) {
-			err = fmt.Errorf("%w (%v)", err, how)
+		if exitErr := <-ended; errors.Is(err, errExitedEarly) {
+			err = fmt.Errorf("%w (%v)", err, exitErr)
 		}
 		return nil, err
 	}
@@ -73,26 +73,26 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 }
 
 // await tells a process what it inherits, and returns when it serves.
-func (h *Successor) await(t testament, said *os.File) error {
-	limit := time.Now().Add(patience)
-	said.SetReadDeadline(limit)       //nolint:errcheck // the read says it
-	h.down.SetWriteDeadline(limit)    //nolint:errcheck // likewise
-	json.NewEncoder(h.down).Encode(t) //nolint:errcheck // one that has ended says why
-	switch b, err := io.ReadAll(said); {
+func (h *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
+	deadline := time.Now().Add(readyTimeout)
+	fromChild.SetReadDeadline(deadline)  //nolint:errcheck // the read says it
+	h.toChild.SetWriteDeadline(deadline) //nolint:errcheck // likewise
+	json.NewEncoder(h.toChild).Encode(t) //nolint:errcheck // one that has ended says why
+	switch b, err := io.ReadAll(fromChild); {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("the new process does not serve within %v", patience)
-	case string(b) != serving && len(b) > 0:
+		return fmt.Errorf("the new process does not serve within %v", readyTimeout)
+	case string(b) != readyMessage && len(b) > 0:
 		return errors.New(string(b))
-	case string(b) != serving:
-		return errMute
+	case string(b) != readyMessage:
+		return errExitedEarly
 	}
 	return nil
 }
 
-var errMute = errors.New("the new process has ended before it served, and its log may say why")
+var errExitedEarly = errors.New("the new process has ended before it served, and its log may say why")
 
 // Release says that this process has let go of all that only one can have. It may be called more than once.
-func (h *Successor) Release() { h.down.Close() } //nolint:errcheck // that it is closed is all it says
+func (h *Successor) Release() { h.toChild.Close() } //nolint:errcheck // that it is closed is all it says
 
 // End has the process end as if it had been told to by its supervisor.
-func (h *Successor) Terminate() { h.end() } //nolint:errcheck // it may have ended
+func (h *Successor) Terminate() { h.terminate() } //nolint:errcheck // it may have ended

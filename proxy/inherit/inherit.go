@@ -23,17 +23,17 @@ import (
 )
 
 // variable tells a process that it inherits. What it inherits stands in the pipe.
-const variable = "WEIR_INHERITS"
+const envVar = "WEIR_INHERITS"
 
 // The first open files of a process that inherits, behind the standard ones.
 const (
-	fileUp    = 3 + iota // it says here that it serves, or why not
-	fileDown             // a testament, and the end of it once all is released
-	fileFirst            // what is named in the testament, in its order
+	fdToParent       = 3 + iota // it says here that it serves, or why not
+	fdFromParent                // a testament, and the end of it once all is released
+	fdFirstInherited            // what is named in the testament, in its order
 )
 
 // A testament is what a process is told by the one before.
-type testament struct {
+type handoffMessage struct {
 	Names []string        // of the open files
 	Note  json.RawMessage // see Start
 }
@@ -42,37 +42,37 @@ type testament struct {
 // by any goroutine. A nil Estate has inherited nothing, and leaves nothing.
 type State struct {
 	note     json.RawMessage
-	up       *os.File // nil: nobody waits
+	toParent *os.File // nil: nobody waits
 	released chan struct{}
 
-	mu   sync.Mutex
-	left map[string][]*os.File // inherited, and not asked for yet
-	held []holding             // in the order in which they were asked for
+	mu        sync.Mutex
+	unclaimed map[string][]*os.File // inherited, and not asked for yet
+	owned     []namedFile           // in the order in which they were asked for
 }
 
 // A holding is what the next process inherits, if it is still open.
-type holding struct {
+type namedFile struct {
 	name string
-	what syscall.Conn
+	file syscall.Conn
 }
 
 // Claim returns what this process inherits. It is called once, before anything reads the environment.
 func Claim() (*State, error) {
-	e := &State{released: make(chan struct{}), left: map[string][]*os.File{}}
-	if os.Getenv(variable) == "" {
+	e := &State{released: make(chan struct{}), unclaimed: map[string][]*os.File{}}
+	if os.Getenv(envVar) == "" {
 		close(e.released)
 		return e, nil
 	}
-	os.Unsetenv(variable) //nolint:errcheck // it was there
-	down := received(fileDown, "released")
-	e.up = received(fileUp, "serving")
-	var t testament
+	os.Unsetenv(envVar) //nolint:errcheck // it was there
+	down := inheritedFile(fdFromParent, "released")
+	e.toParent = inheritedFile(fdToParent, "serving")
+	var t handoffMessage
 	if err := json.NewDecoder(down).Decode(&t); err != nil {
 		return e, fmt.Errorf("read what this process inherits: %w", err)
 	}
 	e.note = t.Note
 	for i, name := range t.Names {
-		e.left[name] = append(e.left[name], received(fileFirst+i, name))
+		e.unclaimed[name] = append(e.unclaimed[name], inheritedFile(fdFirstInherited+i, name))
 	}
 	go e.awaitRelease(down)
 	return e, nil
@@ -86,17 +86,17 @@ func (e *State) awaitRelease(down *os.File) {
 }
 
 // Inherits reports whether there was a process before this one.
-func (e *State) IsSuccessor() bool { return e != nil && e.up != nil }
+func (e *State) IsSuccessor() bool { return e != nil && e.toParent != nil }
 
 // Released is closed once the process before has let go of what only one can have, or has ended.
 func (e *State) Released() <-chan struct{} {
 	if e == nil {
-		return closed
+		return closedChan
 	}
 	return e.released
 }
 
-var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // Note reads what the process before has noted for this one into v, which stays as it is if there is nothing.
 func (e *State) DecodeNote(v any) error {
@@ -111,16 +111,16 @@ func (e *State) ReportReady(err error) {
 	if !e.IsSuccessor() {
 		return
 	}
-	said := serving
+	fromChild := readyMessage
 	if err != nil {
-		said = err.Error()
+		fromChild = err.Error()
 	}
-	e.up.WriteString(said) //nolint:errcheck // if nobody reads it, nobody waits
-	e.up.Close()           //nolint:errcheck // likewise
+	e.toParent.WriteString(fromChild) //nolint:errcheck // if nobody reads it, nobody waits
+	e.toParent.Close()                //nolint:errcheck // likewise
 }
 
 // serving is what a process says that serves; anything else is why it does not.
-const serving = "serving"
+const readyMessage = "serving"
 
 // Settle closes what was inherited and not asked for: nobody answers there any more.
 func (e *State) CloseUnused() {
@@ -129,22 +129,22 @@ func (e *State) CloseUnused() {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, files := range e.left {
+	for _, files := range e.unclaimed {
 		for _, f := range files {
 			f.Close() //nolint:errcheck // nothing was written
 		}
 	}
-	e.left = nil
+	e.unclaimed = nil
 }
 
 // Listen is net.Listen for TCP.
 func (e *State) Listen(address string) (net.Listener, error) {
-	return have(e, "tcp "+address, func() (net.Listener, error) { return net.Listen("tcp", address) }, net.FileListener)
+	return inheritOrOpen(e, "tcp "+address, func() (net.Listener, error) { return net.Listen("tcp", address) }, net.FileListener)
 }
 
 // ListenUDP is net.ListenUDP.
 func (e *State) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
-	c, err := have(e, "udp "+address.String(), func() (net.PacketConn, error) { return net.ListenUDP("udp", address) }, net.FilePacketConn)
+	c, err := inheritOrOpen(e, "udp "+address.String(), func() (net.PacketConn, error) { return net.ListenUDP("udp", address) }, net.FilePacketConn)
 	if err != nil {
 		return nil, err
 	}
@@ -153,11 +153,11 @@ func (e *State) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
 
 // Lock returns a file that is locked by being open, as lock makes it: an inherited one is so for both processes.
 func (e *State) Lock(name string, lock func(name string) (*os.File, error)) (*os.File, error) {
-	return have(e, "lock "+name, func() (*os.File, error) { return lock(name) }, func(f *os.File) (*os.File, error) { return duplicate(f, name) })
+	return inheritOrOpen(e, "lock "+name, func() (*os.File, error) { return lock(name) }, func(f *os.File) (*os.File, error) { return duplicate(f, name) })
 }
 
 // have returns what was inherited under a name, or else what open does, and notes it for the next process.
-func have[T any](e *State, name string, open func() (T, error), adopt func(*os.File) (T, error)) (T, error) {
+func inheritOrOpen[T any](e *State, name string, open func() (T, error), adopt func(*os.File) (T, error)) (T, error) {
 	if e == nil {
 		return open()
 	}
@@ -166,37 +166,37 @@ func have[T any](e *State, name string, open func() (T, error), adopt func(*os.F
 		defer f.Close() //nolint:errcheck // what is adopted is a copy
 		open = func() (T, error) { return adopt(f) }
 	}
-	what, err := open()
+	opened, err := open()
 	if err != nil {
-		return what, err
+		return opened, err
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if c, ok := any(what).(syscall.Conn); ok {
-		e.held = append(e.held, holding{name, c})
+	if c, ok := any(opened).(syscall.Conn); ok {
+		e.owned = append(e.owned, namedFile{name, c})
 	}
-	return what, nil
+	return opened, nil
 }
 
 // take returns the first file of a name, nil if there is none.
 func (e *State) take(name string) *os.File {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	files := e.left[name]
+	files := e.unclaimed[name]
 	if len(files) == 0 {
 		return nil
 	}
-	e.left[name] = files[1:]
+	e.unclaimed[name] = files[1:]
 	return files[0]
 }
 
 // copies are of all that is still open, for the next process.
-func (e *State) copies() (names []string, files []*os.File, err error) {
+func (e *State) duplicateAll() (names []string, files []*os.File, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	open := e.held[:0]
-	for _, h := range e.held {
-		f, err := duplicate(h.what, h.name)
+	open := e.owned[:0]
+	for _, h := range e.owned {
+		f, err := duplicate(h.file, h.name)
 		switch {
 		case errors.Is(err, errors.ErrUnsupported):
 			return nil, nil, err
@@ -205,6 +205,6 @@ func (e *State) copies() (names []string, files []*os.File, err error) {
 		}
 		open, names, files = append(open, h), append(names, h.name), append(files, f)
 	}
-	e.held = open
+	e.owned = open
 	return names, files, nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // start is before all that is stored, so that none of it is 0.
-var start = time.Now().Add(-time.Hour)
+var epoch = time.Now().Add(-time.Hour)
 
 // A Time is a time.Time that goroutines may load and store at once.
 type Time struct {
@@ -16,24 +16,24 @@ type Time struct {
 }
 
 // Store sets it.
-func (t *Time) Store(at time.Time) { t.sinceStart.Store(since(at)) }
+func (t *Time) Store(at time.Time) { t.sinceStart.Store(toOffset(at)) }
 
 // Swap sets it, and returns what it was.
-func (t *Time) Swap(at time.Time) (was time.Time) { return after(t.sinceStart.Swap(since(at))) }
+func (t *Time) Swap(at time.Time) (was time.Time) { return fromOffset(t.sinceStart.Swap(toOffset(at))) }
 
 // Load returns what was stored last; the zero time.Time if nothing was.
-func (t *Time) Load() time.Time { return after(t.sinceStart.Load()) }
+func (t *Time) Load() time.Time { return fromOffset(t.sinceStart.Load()) }
 
-func since(at time.Time) int64 {
+func toOffset(at time.Time) int64 {
 	if at.IsZero() {
 		return 0
 	}
-	return int64(at.Sub(start))
+	return int64(at.Sub(epoch))
 }
 
-func after(ns int64) time.Time {
+func fromOffset(ns int64) time.Time {
 	if ns == 0 {
 		return time.Time{}
 	}
-	return start.Add(time.Duration(ns))
+	return epoch.Add(time.Duration(ns))
 }

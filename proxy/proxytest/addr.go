@@ -25,7 +25,7 @@ func Host() string {
 }
 
 // closed are the addresses that ClosedAddr has returned.
-var closed sync.Map
+var usedAddrs sync.Map
 
 // ClosedAddr returns an address on which nobody listens, and nobody will who was not given it;
 // never the same one twice.
@@ -38,7 +38,7 @@ func ClosedAddr(t testing.TB) string {
 		}
 		addr := l.Addr().String()
 		l.Close() //nolint:errcheck // nobody was there
-		if _, twice := closed.LoadOrStore(addr, true); !twice {
+		if _, twice := usedAddrs.LoadOrStore(addr, true); !twice {
 			return addr
 		}
 	}

@@ -26,7 +26,7 @@ func RTSPConn(t testing.TB, request string) (client net.Conn, c *proxy.RTSPConn)
 		t.Fatalf("send the first request: %v", err)
 	}
 	br := bufio.NewReader(server)
-	server.SetReadDeadline(time.Now().Add(patienceOf(t))) //nolint:errcheck // the read says it
+	server.SetReadDeadline(time.Now().Add(timeoutOf(t))) //nolint:errcheck // the read says it
 	m, err := wire.NewReader(br).Next()
 	first, ok := m.(*wire.Request)
 	if err = errors.Join(err, server.SetReadDeadline(time.Time{})); err != nil || !ok {
@@ -34,7 +34,7 @@ func RTSPConn(t testing.TB, request string) (client net.Conn, c *proxy.RTSPConn)
 	}
 	rest, _ := br.Peek(br.Buffered())
 	replay := io.MultiReader(bytes.NewReader(first.Raw), bytes.NewReader(bytes.Clone(rest)), server)
-	return client, proxy.NewRTSPConn(&conn{Conn: server, r: replay}, first, viewer(t, server, first), server, nil)
+	return client, proxy.NewRTSPConn(&replayConn{Conn: server, r: replay}, first, viewerFor(t, server, first), server, nil)
 }
 
 func tcpPair(t testing.TB) (client net.Conn, server *net.TCPConn) {
@@ -57,7 +57,7 @@ func tcpPair(t testing.TB) (client net.Conn, server *net.TCPConn) {
 }
 
 // viewer is who the front would say has sent a request.
-func viewer(t testing.TB, c net.Conn, req *wire.Request) *proxy.Viewer {
+func viewerFor(t testing.TB, c net.Conn, req *wire.Request) *proxy.Viewer {
 	t.Helper()
 	path, query, err := proxy.RequestTarget(req)
 	if err != nil {
@@ -75,15 +75,15 @@ func viewer(t testing.TB, c net.Conn, req *wire.Request) *proxy.Viewer {
 }
 
 // A conn reads what was read of it once more, and knows whether it was closed.
-type conn struct {
+type replayConn struct {
 	net.Conn
 	r      io.Reader
 	closed atomic.Bool
 }
 
-func (c *conn) Read(b []byte) (int, error) { return c.r.Read(b) }
+func (c *replayConn) Read(b []byte) (int, error) { return c.r.Read(b) }
 
-func (c *conn) Close() error {
+func (c *replayConn) Close() error {
 	c.closed.Store(true)
 	return c.Conn.Close()
 }

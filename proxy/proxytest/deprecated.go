@@ -17,7 +17,7 @@ import (
 // Deprecated: Use [WaitFor].
 func Eventually(t testing.TB, args ...any) {
 	t.Helper()
-	timeout := patienceOf(t)
+	timeout := timeoutOf(t)
 	if len(args) == 3 {
 		switch d := args[0].(type) {
 		case time.Duration:

@@ -15,31 +15,31 @@ import (
 	"weir/proxy"
 )
 
-type build = func(proxy.Env) (proxy.Mode, error)
+type buildFunc = func(proxy.Env) (proxy.Mode, error)
 
 // A promise is what package proxy says of every mode.
-type promise struct {
-	name  string
-	holds func(testing.TB, build)
+type conformanceTest struct {
+	name string
+	run  func(testing.TB, buildFunc)
 }
 
 // promises is in an order in which the first failure says most.
-func promises() []promise {
-	return []promise{
-		{"new starts nothing", newStartsNothing},
-		{"run ends with its context", runEnds},
-		{"status and ready at all times", statusAtAllTimes},
-		{"metrics are well named", metricsWellNamed},
-		{"two live side by side", twoSideBySide},
-		{"http is answered", httpIsAnswered},
-		{"http gives back its tickets", httpTickets},
-		{"describe without an origin is answered", describeWithoutOrigin},
-		{"a connection ends with its context", connEndsWithContext},
-		{"a connection ends while the upstream hangs", connEndsWhileHanging},
-		{"a connection ends with its viewer", connEndsWithViewer},
-		{"garbage ends a connection", garbageEndsConn},
-		{"a viewer who plays has a ticket", playingHasTicket},
-		{"a viewer who is not admitted does not play", notAdmitted},
+func conformanceTests() []conformanceTest {
+	return []conformanceTest{
+		{"new starts nothing", testNewStartsNothing},
+		{"run ends with its context", testRunEndsWithContext},
+		{"status and ready at all times", testStatusAtAllTimes},
+		{"metrics are well named", testMetricNames},
+		{"two live side by side", testTwoInstances},
+		{"http is answered", testHTTPResponds},
+		{"http gives back its tickets", testHTTPReleasesTickets},
+		{"describe without an origin is answered", testDescribeWithoutOrigin},
+		{"a connection ends with its context", testConnEndsWithContext},
+		{"a connection ends while the upstream hangs", testConnEndsWhileDialHangs},
+		{"a connection ends with its viewer", testConnEndsWithViewer},
+		{"garbage ends a connection", testGarbageEndsConn},
+		{"a viewer who plays has a ticket", testPlayNeedsTicket},
+		{"a viewer who is not admitted does not play", testRefusedViewerCannotPlay},
 	}
 }
 
@@ -49,25 +49,25 @@ func promises() []promise {
 //
 // Goroutines are watched, so nothing may run in parallel with it.
 func TestMode(t *testing.T, build func(proxy.Env) (proxy.Mode, error)) {
-	for _, p := range promises() {
+	for _, p := range conformanceTests() {
 		t.Run(p.name, func(t *testing.T) { p.check(t, build) })
 	}
 }
 
 // check also holds every promise to leave nothing behind.
-func (p promise) check(t testing.TB, build build) {
+func (p conformanceTest) check(t testing.TB, build buildFunc) {
 	before := goleak.IgnoreCurrent()
-	p.holds(t, build)
+	p.run(t, build)
 	if t.Failed() {
 		return // what failed may well be still there
 	}
-	if err := leaked(before); err != nil {
+	if err := findLeaks(before); err != nil {
 		t.Errorf("goroutines are left: %v", err)
 	}
 }
 
 // A rig is a mode that runs among fakes.
-type rig struct {
+type modeFixture struct {
 	t        testing.TB
 	mode     proxy.Mode
 	next     *NextHandler
@@ -79,7 +79,7 @@ type rig struct {
 
 // start builds a mode and runs it. Without upstream no origin answers, without
 // gate everybody is admitted.
-func start(t testing.TB, build build, upstream *Upstream, gate *Gate) *rig {
+func startMode(t testing.TB, build buildFunc, upstream *Upstream, gate *Gate) *modeFixture {
 	t.Helper()
 	env := Env(t)
 	if upstream != nil {
@@ -88,35 +88,35 @@ func start(t testing.TB, build build, upstream *Upstream, gate *Gate) *rig {
 	if gate != nil {
 		env.Gate = gate
 	}
-	r := prepare(t, build, env)
+	r := newModeFixture(t, build, env)
 	r.start()
 	return r
 }
 
 // prepare builds a mode and does not run it.
-func prepare(t testing.TB, build build, env proxy.Env) *rig {
+func newModeFixture(t testing.TB, build buildFunc, env proxy.Env) *modeFixture {
 	t.Helper()
 	mode, err := build(env)
 	if err != nil {
 		t.Fatalf("build: %v", err)
 	}
-	return &rig{
+	return &modeFixture{
 		t: t, mode: mode, done: make(chan error, 1),
 		next: env.Next.(*NextHandler), upstream: env.Upstream.(*Upstream), gate: env.Gate.(*Gate),
 	}
 }
 
-func (r *rig) start() {
+func (r *modeFixture) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel = cancel
 	r.t.Cleanup(cancel) // of use only if the test fails before stop
 	go r.run(ctx)
 }
 
-func (r *rig) run(ctx context.Context) { r.done <- r.mode.Run(ctx) }
+func (r *modeFixture) run(ctx context.Context) { r.done <- r.mode.Run(ctx) }
 
 // stop ends Run, and returns when it has.
-func (r *rig) stop() {
+func (r *modeFixture) stop() {
 	r.t.Helper()
 	r.cancel()
 	select {
@@ -124,15 +124,15 @@ func (r *rig) stop() {
 		if err != nil {
 			r.t.Errorf("Run = %v, want nil: to be asked to stop is not an error", err)
 		}
-	case <-time.After(patienceOf(r.t)):
-		r.t.Fatalf("Run goes on %v after its context is done", patienceOf(r.t))
+	case <-time.After(timeoutOf(r.t)):
+		r.t.Fatalf("Run goes on %v after its context is done", timeoutOf(r.t))
 	}
 }
 
-func newStartsNothing(t testing.TB, build build) {
+func testNewStartsNothing(t testing.TB, build buildFunc) {
 	env := Env(t)
 	before := goleak.IgnoreCurrent()
-	r := prepare(t, build, env)
+	r := newModeFixture(t, build, env)
 	if err := goleak.Find(before); err != nil {
 		t.Errorf("New has started goroutines: %v", err)
 	}
@@ -140,8 +140,8 @@ func newStartsNothing(t testing.TB, build build) {
 	r.stop()
 }
 
-func runEnds(t testing.TB, build build) {
-	r := start(t, build, nil, nil)
+func testRunEndsWithContext(t testing.TB, build buildFunc) {
+	r := startMode(t, build, nil, nil)
 	select {
 	case err := <-r.done:
 		t.Fatalf("Run = %v before its context is done", err)
@@ -150,25 +150,25 @@ func runEnds(t testing.TB, build build) {
 	r.stop()
 }
 
-func statusAtAllTimes(t testing.TB, build build) {
-	r := prepare(t, build, Env(t))
-	askStatus(t, r.mode)
+func testStatusAtAllTimes(t testing.TB, build buildFunc) {
+	r := newModeFixture(t, build, Env(t))
+	checkStatus(t, r.mode)
 	r.start()
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			for range 25 {
-				askStatus(t, r.mode)
+				checkStatus(t, r.mode)
 			}
 		})
 	}
 	r.getHTTP("GET", "/nobody-knows") // so that there is something to tell
 	wg.Wait()
 	r.stop()
-	askStatus(t, r.mode)
+	checkStatus(t, r.mode)
 }
 
-func askStatus(t testing.TB, m proxy.Mode) {
+func checkStatus(t testing.TB, m proxy.Mode) {
 	if _, err := json.Marshal(m.Status()); err != nil {
 		t.Errorf("Status does not marshal: %v", err)
 	}
@@ -179,11 +179,11 @@ func askStatus(t testing.TB, m proxy.Mode) {
 	}
 }
 
-func metricsWellNamed(t testing.TB, build build) {
+func testMetricNames(t testing.TB, build buildFunc) {
 	env := Env(t)
 	reg := prometheus.NewRegistry()
-	env.Metrics = &watchedRegisterer{Registerer: reg, t: t}
-	r := prepare(t, build, env)
+	env.Metrics = &strictRegisterer{Registerer: reg, t: t}
+	r := newModeFixture(t, build, env)
 	r.start()
 	r.getHTTP("GET", "/nobody-knows")
 	r.stop()
@@ -202,12 +202,12 @@ func metricsWellNamed(t testing.TB, build build) {
 }
 
 // A watchedRegisterer fails the test when something is registered twice.
-type watchedRegisterer struct {
+type strictRegisterer struct {
 	prometheus.Registerer
 	t testing.TB
 }
 
-func (w *watchedRegisterer) Register(c prometheus.Collector) error {
+func (w *strictRegisterer) Register(c prometheus.Collector) error {
 	err := w.Registerer.Register(c)
 	if err != nil {
 		w.t.Errorf("register metric: %v", err)
@@ -215,18 +215,18 @@ func (w *watchedRegisterer) Register(c prometheus.Collector) error {
 	return err
 }
 
-func (w *watchedRegisterer) MustRegister(cs ...prometheus.Collector) {
+func (w *strictRegisterer) MustRegister(cs ...prometheus.Collector) {
 	for _, c := range cs {
 		w.Register(c) //nolint:errcheck // it has failed the test
 	}
 }
 
-func twoSideBySide(t testing.TB, build build) {
-	first, second := start(t, build, nil, nil), start(t, build, nil, nil)
+func testTwoInstances(t testing.TB, build buildFunc) {
+	first, second := startMode(t, build, nil, nil), startMode(t, build, nil, nil)
 	first.getHTTP("GET", "/nobody-knows")
 	second.getHTTP("GET", "/nobody-knows")
 	first.stop()
 	second.getHTTP("GET", "/nobody-knows-either")
-	askStatus(t, second.mode)
+	checkStatus(t, second.mode)
 	second.stop()
 }

@@ -17,8 +17,8 @@ import (
 	"weir/proxy"
 )
 
-func httpIsAnswered(t testing.TB, build build) {
-	r := start(t, build, nil, nil)
+func testHTTPResponds(t testing.TB, build buildFunc) {
+	r := startMode(t, build, nil, nil)
 	defer r.stop()
 	for _, path := range []string{
 		"/", "/nobody-knows", "/folder/", "/a/b/c.m3u8", "/a.ts", "/two words", "/%2e%2e", "/50%", "/ü/\u2028",
@@ -33,7 +33,7 @@ func httpIsAnswered(t testing.TB, build build) {
 
 // getHTTP asks for a canonical path and returns the answer's code. Every answer
 // will do, but there must be one.
-func (r *rig) getHTTP(method, path string) int {
+func (r *modeFixture) getHTTP(method, path string) int {
 	r.t.Helper()
 	v := &proxy.Viewer{Addr: netip.MustParseAddrPort("127.0.0.1:40000"), Protocol: "http", Path: strings.TrimSuffix(path, "/")}
 	if v.Path == "" {
@@ -56,8 +56,8 @@ func (r *rig) getHTTP(method, path string) int {
 		} else if rec.Code == 0 {
 			r.t.Errorf("%s %.60q is answered by nobody", method, path)
 		}
-	case <-time.After(patienceOf(r.t)):
-		r.t.Fatalf("%s %.60q is not answered within %v", method, path, patienceOf(r.t))
+	case <-time.After(timeoutOf(r.t)):
+		r.t.Fatalf("%s %.60q is not answered within %v", method, path, timeoutOf(r.t))
 	}
 	return rec.Code
 }
@@ -77,19 +77,19 @@ func describePanic(p any) string {
 
 // httpTickets: how long a place lasts is the mode's business, but not longer
 // than the mode.
-func httpTickets(t testing.TB, build build) {
-	r := start(t, build, &Upstream{RoundTripFunc: hello}, nil)
+func testHTTPReleasesTickets(t testing.TB, build buildFunc) {
+	r := startMode(t, build, &Upstream{RoundTripFunc: helloRoundTrip}, nil)
 	for range 3 {
 		r.getHTTP(http.MethodGet, "/hello.ts")
 	}
 	r.stop()
-	r.ticketsClosed()
-	refused := start(t, build, &Upstream{RoundTripFunc: hello}, &Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
+	r.waitTicketsClosed()
+	refused := startMode(t, build, &Upstream{RoundTripFunc: helloRoundTrip}, &Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
 	refused.getHTTP(http.MethodGet, "/hello.ts")
 	refused.stop()
 }
 
-func hello(req *http.Request) (*http.Response, error) {
+func helloRoundTrip(req *http.Request) (*http.Response, error) {
 	if req.Body != nil {
 		req.Body.Close() //nolint:errcheck // http.RoundTripper's duty
 	}
@@ -102,7 +102,7 @@ func hello(req *http.Request) (*http.Response, error) {
 }
 
 // ticketsClosed fails the test unless every ticket given has come back.
-func (r *rig) ticketsClosed() {
+func (r *modeFixture) waitTicketsClosed() {
 	r.t.Helper()
 	WaitFor(r.t, "every ticket is closed", func() bool {
 		for _, ticket := range r.gate.Tickets() {

@@ -14,21 +14,21 @@ import (
 	"weir/proxy"
 )
 
-func TestTinyPasses(t *testing.T) { TestMode(t, buildTiny(faults{})) }
+func TestMinimalModePasses(t *testing.T) { TestMode(t, buildMinimalMode(faults{})) }
 
 // A mode that leaves everything is a mode, too.
-func TestLeavingPasses(t *testing.T) {
-	TestMode(t, func(env proxy.Env) (proxy.Mode, error) { return &leaver{env.Next}, nil })
+func TestDelegatingModePasses(t *testing.T) {
+	TestMode(t, func(env proxy.Env) (proxy.Mode, error) { return &delegatingMode{env.Next}, nil })
 }
 
-type leaver struct{ proxy.Handler }
+type delegatingMode struct{ proxy.Handler }
 
-func (*leaver) Run(ctx context.Context) error { <-ctx.Done(); return nil }
-func (*leaver) Status() any                   { return nil }
-func (*leaver) Ready() error                  { return nil }
+func (*delegatingMode) Run(ctx context.Context) error { <-ctx.Done(); return nil }
+func (*delegatingMode) Status() any                   { return nil }
+func (*delegatingMode) Ready() error                  { return nil }
 
 // says answers a DESCRIBE that cannot be served.
-func says(text string) func(*proxy.RTSPConn) {
+func respondWith(text string) func(*proxy.RTSPConn) {
 	return func(c *proxy.RTSPConn) { _, _ = io.WriteString(c, text) }
 }
 
@@ -40,24 +40,24 @@ func TestBadModesFail(t *testing.T) {
 	defer close(over)
 	f := func(name, want string, bad faults) {
 		t.Helper()
-		judge(t, name, buildTiny(bad)).wantFailure(want)
+		runConformanceTest(t, name, buildMinimalMode(bad)).wantFailure(want)
 	}
-	f("new starts nothing", "New has started goroutines", faults{onNew: func(*tiny) { go func() { <-over }() }})
+	f("new starts nothing", "New has started goroutines", faults{onNew: func(*minimalMode) { go func() { <-over }() }})
 	f("run ends with its context", "before its context is done", faults{onRun: func(context.Context) error { return nil }})
 	f("run ends with its context", "Run = context canceled", faults{onRun: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
 	f("status and ready at all times", "does not marshal", faults{onStatus: func() any { return func() {} }})
 	f("metrics are well named", "must begin with weir_", faults{metric: "tiny_viewers"})
-	f("metrics are well named", "register metric", faults{onNew: func(m *tiny) { m.env.Metrics.MustRegister(m.served) }})
+	f("metrics are well named", "register metric", faults{onNew: func(m *minimalMode) { m.env.Metrics.MustRegister(m.served) }})
 
 	f("http is answered", "panics: oops", faults{onHTTP: func(http.ResponseWriter, *http.Request) { panic("oops") }})
 	f("http is answered", "answered by nobody", faults{onHTTP: func(http.ResponseWriter, *http.Request) {}})
 
 	const describe = "describe without an origin is answered"
 	f(describe, "request 7 is not answered", faults{onReject: func(*proxy.RTSPConn) {}})
-	f(describe, "want 400 or more", faults{onReject: says("RTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n")})
-	f(describe, `CSeq "8", want "7"`, faults{onReject: says("RTSP/1.0 404 Not Found\r\nCSeq: 8\r\n\r\n")})
-	f(describe, "ServeRTSP panics: oops", faults{onReject: func(c *proxy.RTSPConn) { says(notFound)(c); panic("oops") }})
-	f("garbage ends a connection", "garbage is answered with", faults{onReject: says(notFound + "RTSP/1.0 200 OK\r\n\r\n")})
+	f(describe, "want 400 or more", faults{onReject: respondWith("RTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n")})
+	f(describe, `CSeq "8", want "7"`, faults{onReject: respondWith("RTSP/1.0 404 Not Found\r\nCSeq: 8\r\n\r\n")})
+	f(describe, "ServeRTSP panics: oops", faults{onReject: func(c *proxy.RTSPConn) { respondWith(notFound)(c); panic("oops") }})
+	f("garbage ends a connection", "garbage is answered with", faults{onReject: respondWith(notFound + "RTSP/1.0 200 OK\r\n\r\n")})
 	f("a connection ends with its viewer", "but the connection is open", faults{keepConn: true})
 
 	const play = "a viewer who plays has a ticket"
@@ -76,7 +76,7 @@ func TestStuckModesFail(t *testing.T) {
 	f := func(name, want string, bad faults) {
 		wg.Go(func() {
 			for within := 2 * time.Second; ; within *= 2 { // a busy machine may fail before that by another promise
-				if v := judgeWithin(t, within, name, buildTiny(bad)); v.says(want) || within > Timeout/4 {
+				if v := runConformanceTestWithin(t, within, name, buildMinimalMode(bad)); v.hasFailure(want) || within > Timeout/4 {
 					v.wantFailure(want)
 					return
 				}
@@ -86,7 +86,7 @@ func TestStuckModesFail(t *testing.T) {
 	f("run ends with its context", "Run goes on", faults{onRun: func(context.Context) error { <-over; return nil }})
 	f("http gives back its tickets", "every ticket is closed", faults{keepTicket: true})
 	f("a viewer who plays has a ticket", "every ticket is closed", faults{keepTicket: true})
-	f("a connection ends with its context", "ServeRTSP goes on", faults{onReject: func(c *proxy.RTSPConn) { says(notFound)(c); <-over }})
+	f("a connection ends with its context", "ServeRTSP goes on", faults{onReject: func(c *proxy.RTSPConn) { respondWith(notFound)(c); <-over }})
 	f("http is answered", "goroutines are left", faults{onHTTP: func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
 		go func() { <-over }()
@@ -94,10 +94,10 @@ func TestStuckModesFail(t *testing.T) {
 }
 
 // A verdict is what a promise says of a mode.
-type verdict struct {
+type recordingTB struct {
 	testing.TB // the real test; what would fail it is replaced
 	t          *testing.T
-	within     time.Duration // must everything come that the suite waits for
+	timeout    time.Duration // must everything come that the suite waits for
 
 	mu       sync.Mutex
 	failures []string
@@ -105,18 +105,18 @@ type verdict struct {
 }
 
 // judge holds a mode to one promise, without failing t.
-func judge(t *testing.T, name string, build build) *verdict {
+func runConformanceTest(t *testing.T, name string, build buildFunc) *recordingTB {
 	t.Helper()
-	return judgeWithin(t, Timeout, name, build)
+	return runConformanceTestWithin(t, Timeout, name, build)
 }
 
-func judgeWithin(t *testing.T, patience time.Duration, name string, build build) *verdict {
+func runConformanceTestWithin(t *testing.T, timeout time.Duration, name string, build buildFunc) *recordingTB {
 	t.Helper()
-	v := &verdict{TB: t, t: t, within: patience}
-	for _, p := range promises() {
+	v := &recordingTB{TB: t, t: t, timeout: timeout}
+	for _, p := range conformanceTests() {
 		if p.name == name {
 			done := make(chan struct{})
-			go v.hear(p, build, done)
+			go v.run(p, build, done)
 			<-done
 			return v
 		}
@@ -125,7 +125,7 @@ func judgeWithin(t *testing.T, patience time.Duration, name string, build build)
 }
 
 // hear ends early if the promise calls Fatalf.
-func (v *verdict) hear(p promise, build build, done chan<- struct{}) {
+func (v *recordingTB) run(p conformanceTest, build buildFunc, done chan<- struct{}) {
 	defer close(done)
 	defer func() {
 		for len(v.cleanups) > 0 {
@@ -137,42 +137,42 @@ func (v *verdict) hear(p promise, build build, done chan<- struct{}) {
 	p.check(v, build)
 }
 
-func (v *verdict) says(want string) bool {
+func (v *recordingTB) hasFailure(want string) bool {
 	return strings.Contains(strings.Join(v.failures, "\n"), want)
 }
 
-func (v *verdict) wantFailure(want string) {
+func (v *recordingTB) wantFailure(want string) {
 	v.t.Helper()
-	if !v.says(want) {
+	if !v.hasFailure(want) {
 		v.t.Errorf("the suite says %q, want %q", strings.Join(v.failures, "\n"), want)
 	}
 }
 
-func (v *verdict) Helper() {}
+func (v *recordingTB) Helper() {}
 
-func (v *verdict) patience() time.Duration { return v.within }
+func (v *recordingTB) waitTimeout() time.Duration { return v.timeout }
 
-func (v *verdict) Cleanup(f func()) { v.cleanups = append(v.cleanups, f) }
+func (v *recordingTB) Cleanup(f func()) { v.cleanups = append(v.cleanups, f) }
 
-func (v *verdict) Failed() bool {
+func (v *recordingTB) Failed() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return len(v.failures) > 0
 }
 
-func (v *verdict) Errorf(format string, args ...any) {
+func (v *recordingTB) Errorf(format string, args ...any) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.failures = append(v.failures, fmt.Sprintf(format, args...))
 }
 
-func (v *verdict) Fail() { v.Errorf("Fail") }
+func (v *recordingTB) Fail() { v.Errorf("Fail") }
 
-func (v *verdict) Error(args ...any) { v.Errorf("%s", fmt.Sprint(args...)) }
+func (v *recordingTB) Error(args ...any) { v.Errorf("%s", fmt.Sprint(args...)) }
 
-func (v *verdict) Fatalf(format string, args ...any) {
+func (v *recordingTB) Fatalf(format string, args ...any) {
 	v.Errorf(format, args...)
 	runtime.Goexit()
 }
 
-func (v *verdict) Fatal(args ...any) { v.Fatalf("%s", fmt.Sprint(args...)) }
+func (v *recordingTB) Fatal(args ...any) { v.Fatalf("%s", fmt.Sprint(args...)) }

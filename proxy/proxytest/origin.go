@@ -17,7 +17,7 @@ import (
 
 // An origin has one live stream for every path, and plays it over TCP only. It
 // is no more than the suite needs: a real one is proxy/origintest.
-type origin struct {
+type fakeOrigin struct {
 	l  net.Listener
 	wg sync.WaitGroup
 
@@ -30,20 +30,20 @@ const originSDP = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=live\r\nc=IN IP4 0.0.0.0
 	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n" +
 	"a=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0LAHtkDxWhAAAADAEAAAAwDxYuS,aMuMsg==\r\na=control:trackID=0\r\n"
 
-func newOrigin(t testing.TB) *origin {
+func newFakeOrigin(t testing.TB) *fakeOrigin {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &origin{l: l}
+	o := &fakeOrigin{l: l}
 	o.wg.Go(o.accept)
 	t.Cleanup(o.close) // of use only if the test fails before
 	return o
 }
 
 // close may be called more than once.
-func (o *origin) close() {
+func (o *fakeOrigin) close() {
 	o.l.Close()
 	o.mu.Lock()
 	o.ended = true
@@ -54,7 +54,7 @@ func (o *origin) close() {
 	o.wg.Wait()
 }
 
-func (o *origin) dial(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+func (o *fakeOrigin) dial(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", o.l.Addr().String())
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: err}
@@ -67,7 +67,7 @@ func (o *origin) dial(ctx context.Context, w proxy.DialRequest) (*proxy.Link, er
 	}, nil
 }
 
-func (o *origin) accept() {
+func (o *fakeOrigin) accept() {
 	for {
 		c, err := o.l.Accept()
 		if err != nil {
@@ -84,7 +84,7 @@ func (o *origin) accept() {
 }
 
 // serve answers requests until the connection ends.
-func (o *origin) serve(c net.Conn) {
+func (o *fakeOrigin) serve(c net.Conn) {
 	defer c.Close()
 	r := wire.NewReader(bufio.NewReader(c))
 	playing := false
@@ -97,17 +97,17 @@ func (o *origin) serve(c net.Conn) {
 		if !ok { // receiver reports
 			continue
 		}
-		if _, err := c.Write(answerTo(req).Append(nil)); err != nil {
+		if _, err := c.Write(responseTo(req).Append(nil)); err != nil {
 			return
 		}
 		if req.Method == "PLAY" && !playing {
 			playing = true
-			o.wg.Go(func() { play(c) })
+			o.wg.Go(func() { sendFrames(c) })
 		}
 	}
 }
 
-func answerTo(req *wire.Request) *wire.Response {
+func responseTo(req *wire.Request) *wire.Response {
 	res := &wire.Response{Code: 200, Phrase: "OK"}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	switch req.Method {
@@ -131,7 +131,7 @@ func answerTo(req *wire.Request) *wire.Response {
 }
 
 // play writes a key frame of one packet a hundred times a second.
-func play(c net.Conn) {
+func sendFrames(c net.Conn) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for n := uint32(0); ; n++ {

@@ -52,7 +52,7 @@ func Dial(t testing.TB, url string, from ...string) *Player {
 // NewPlayer returns a player on a connection, which it closes when the test ends.
 func NewPlayer(t testing.TB, c net.Conn, url string) *Player {
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(5 * patienceOf(t))) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(5 * timeoutOf(t))) //nolint:errcheck // the read says it
 	return &Player{T: t, Conn: c, In: wire.NewReader(bufio.NewReaderSize(c, 128<<10)), URL: url}
 }
 
@@ -108,7 +108,7 @@ func (p *Player) TryReadResponse() (*wire.Response, error) {
 			p.Texts.Write(m.Raw)
 			p.Asked = append(p.Asked, *m)
 		case *wire.Frame:
-			p.keep(m)
+			p.saveFrame(m)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (p *Player) Try(method, url string, header ...string) *wire.Response {
 	return res
 }
 
-func (p *Player) keep(f *wire.Frame) {
+func (p *Player) saveFrame(f *wire.Frame) {
 	p.Frames = append(p.Frames, append([]byte{f.Channel}, f.Payload...))
 }
 
@@ -134,7 +134,7 @@ func (p *Player) Frame() (channel byte, payload []byte) {
 			p.T.Fatalf("instead of media: %v", err)
 		}
 		if f, ok := m.(*wire.Frame); ok {
-			p.keep(f)
+			p.saveFrame(f)
 		}
 	}
 	f := p.Frames[0]

@@ -13,7 +13,7 @@ import (
 )
 
 // mistakes are what a program of ours says of its own mistakes.
-var mistakes = regexp.MustCompile(`(?m)DATA RACE|panic serving|^(panic|fatal error): `)
+var crashPattern = regexp.MustCompile(`(?m)DATA RACE|panic serving|^(panic|fatal error): `)
 
 // A Process is a program that runs until its test ends. Any goroutine may use it.
 type Process struct {
@@ -58,12 +58,12 @@ func (p *Process) end() {
 	defer last.Stop()
 	p.Cmd.Process.Signal(os.Interrupt) //nolint:errcheck // it may have ended
 	<-p.done
-	said := p.Output()
-	if mistakes.MatchString(said) {
+	output := p.Output()
+	if crashPattern.MatchString(output) {
 		p.t.Errorf("%s has a fault", p.name())
 	}
 	if p.t.Failed() {
-		p.t.Logf("%s ended (%v) and said:\n%s", p.name(), p.err, said)
+		p.t.Logf("%s ended (%v) and said:\n%s", p.name(), p.err, output)
 	}
 }
 

@@ -34,7 +34,7 @@ func Main(m *testing.M, last ...func()) {
 	}
 	if code == 0 {
 		http.DefaultClient.CloseIdleConnections()
-		if err := leaked(); err != nil {
+		if err := findLeaks(); err != nil {
 			fmt.Fprintf(os.Stderr, "goroutines left after the tests: %v\n", err)
 			code = 1
 		}
@@ -44,7 +44,7 @@ func Main(m *testing.M, last ...func()) {
 
 // leaked says which goroutines are left, after giving them time to end. It counts its looks, not the
 // time: a busy machine has fewer of them in a second.
-func leaked(opts ...goleak.Option) (err error) {
+func findLeaks(opts ...goleak.Option) (err error) {
 	for range 10 {
 		if err = goleak.Find(opts...); err == nil { // looks twenty times, over half a second
 			return nil
@@ -63,7 +63,7 @@ func TimedOut(err error) bool {
 // "… did not happen".
 func WaitFor(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	waitWithin(t, patienceOf(t), what, cond)
+	waitWithin(t, timeoutOf(t), what, cond)
 }
 
 func waitWithin(t testing.TB, timeout time.Duration, what string, cond func() bool) {
@@ -95,9 +95,9 @@ func RetryWithLongerLimit(t testing.TB, first time.Duration, try func(limit time
 }
 
 // patienceOf is Patience, unless a test of this package looks at what is stuck.
-func patienceOf(t testing.TB) time.Duration {
-	if v, ok := t.(interface{ patience() time.Duration }); ok {
-		return v.patience()
+func timeoutOf(t testing.TB) time.Duration {
+	if v, ok := t.(interface{ waitTimeout() time.Duration }); ok {
+		return v.waitTimeout()
 	}
 	return Timeout
 }

@@ -16,10 +16,10 @@ import (
 	"weir/proxy"
 )
 
-func TestEventually(t *testing.T) {
+func TestWaitFor(t *testing.T) {
 	n := 0
 	WaitFor(t, "third time", func() bool { n++; return n == 3 })
-	v := &verdict{TB: t, t: t, within: 20 * time.Millisecond}
+	v := &recordingTB{TB: t, t: t, timeout: 20 * time.Millisecond}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -58,7 +58,7 @@ func TestUpstream(t *testing.T) {
 	wantDown(err)
 	_, err = u.DialRTSP(t.Context(), proxy.DialRequest{})
 	wantDown(err)
-	u.RoundTripFunc = hello
+	u.RoundTripFunc = helloRoundTrip
 	if res, err := u.RoundTrip(req); err != nil || res.StatusCode != 200 {
 		t.Errorf("RoundTrip = %v, %v", res, err)
 	}
@@ -103,8 +103,8 @@ func TestGateCounts(t *testing.T) {
 }
 
 func TestGateRefuses(t *testing.T) {
-	no := &proxy.Refusal{Reason: proxy.Full}
-	g := &Gate{RefuseAccept: no, RefuseCheck: no, RefuseDeclare: no}
+	refusal := &proxy.Refusal{Reason: proxy.Full}
+	g := &Gate{RefuseAccept: refusal, RefuseCheck: refusal, RefuseDeclare: refusal}
 	_, err1 := g.Accept(netip.Addr{})
 	err2 := g.Check(t.Context(), nil)
 	ticket, err := g.Admit(t.Context(), nil)
@@ -112,11 +112,11 @@ func TestGateRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	err3 := ticket.Declare(1)
-	g.RefuseAdmit = no
+	g.RefuseAdmit = refusal
 	_, err4 := g.Admit(t.Context(), nil)
 	for i, err := range []error{err1, err2, err3, err4} {
-		if err != no {
-			t.Errorf("refusal %d = %v, want %v", i, err, no)
+		if err != refusal {
+			t.Errorf("refusal %d = %v, want %v", i, err, refusal)
 		}
 	}
 	if got, want := g.Count(), (GateCount{Accepts: 1, Checks: 1, Admits: 2}); got != want || len(g.Tickets()) != 1 {
@@ -151,7 +151,7 @@ func TestRTSPConnFindsTheTrackBehindTheQuery(t *testing.T) {
 	}
 }
 
-func TestNext(t *testing.T) {
+func TestNextHandler(t *testing.T) {
 	client, c := RTSPConn(t, "DESCRIBE rtsp://edge/cam RTSP/1.0\r\nCSeq: 3\r\n\r\n")
 	n := &NextHandler{}
 	n.ServeRTSP(t.Context(), c)
@@ -165,19 +165,19 @@ func TestNext(t *testing.T) {
 
 // A try that fails is followed by another, after its clean-up; the last one's failure counts.
 func TestTries(t *testing.T) {
-	var said []string
+	var output []string
 	n := 0
 	Tries(t, 3, func(t testing.TB) {
 		n++
-		t.Cleanup(func() { said = append(said, fmt.Sprint("tidy ", n)) })
+		t.Cleanup(func() { output = append(output, fmt.Sprint("tidy ", n)) })
 		if n < 3 {
 			t.Fatalf("no %d", n)
 		}
 	})
-	if got := strings.Join(said, ", "); got != "tidy 1, tidy 2, tidy 3" {
+	if got := strings.Join(output, ", "); got != "tidy 1, tidy 2, tidy 3" {
 		t.Errorf("%s", got)
 	}
-	v := &verdict{TB: t, t: t, within: Timeout}
+	v := &recordingTB{TB: t, t: t, timeout: Timeout}
 	o := &try{TB: v, last: true}
 	done := make(chan struct{})
 	go func() { defer close(done); o.Fatal("the last") }()

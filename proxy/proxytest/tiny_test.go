@@ -14,7 +14,7 @@ import (
 
 // tiny is a good mode: it splices an RTSP viewer to an origin, byte by byte, and
 // forwards HTTP. Its faults make it a bad one.
-type tiny struct {
+type minimalMode struct {
 	env    proxy.Env
 	faults faults
 	served prometheus.Counter
@@ -22,7 +22,7 @@ type tiny struct {
 
 // faults: the zero value has none.
 type faults struct {
-	onNew      func(*tiny)
+	onNew      func(*minimalMode)
 	onRun      func(context.Context) error
 	onStatus   func() any
 	onHTTP     http.HandlerFunc
@@ -34,9 +34,9 @@ type faults struct {
 	ignoreGate bool
 }
 
-func buildTiny(f faults) build {
+func buildMinimalMode(f faults) buildFunc {
 	return func(env proxy.Env) (proxy.Mode, error) {
-		m := &tiny{env: env, faults: f}
+		m := &minimalMode{env: env, faults: f}
 		m.served = prometheus.NewCounter(prometheus.CounterOpts{
 			Name: cmp.Or(f.metric, "weir_tiny_viewers_total"), Help: "Viewers served."})
 		env.Metrics.MustRegister(m.served)
@@ -47,7 +47,7 @@ func buildTiny(f faults) build {
 	}
 }
 
-func (m *tiny) Run(ctx context.Context) error {
+func (m *minimalMode) Run(ctx context.Context) error {
 	if m.faults.onRun != nil {
 		return m.faults.onRun(ctx)
 	}
@@ -55,16 +55,16 @@ func (m *tiny) Run(ctx context.Context) error {
 	return nil
 }
 
-func (m *tiny) Status() any {
+func (m *minimalMode) Status() any {
 	if m.faults.onStatus != nil {
 		return m.faults.onStatus()
 	}
 	return struct{}{}
 }
 
-func (m *tiny) Ready() error { return proxy.Degraded("tiny") }
+func (m *minimalMode) Ready() error { return proxy.Degraded("tiny") }
 
-func (m *tiny) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (m *minimalMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if m.faults.onHTTP != nil {
 		m.faults.onHTTP(w, r)
 		return
@@ -91,7 +91,7 @@ func (m *tiny) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(w, res.Body)
 }
 
-func (m *tiny) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
+func (m *minimalMode) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 	m.served.Inc()
 	if !m.faults.keepConn {
 		defer c.Close()
@@ -115,7 +115,7 @@ func (m *tiny) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 	m.splice(ctx, c, link)
 }
 
-func (m *tiny) reject(c *proxy.RTSPConn, err error) {
+func (m *minimalMode) reject(c *proxy.RTSPConn, err error) {
 	if m.faults.onReject != nil {
 		m.faults.onReject(c)
 		return
@@ -123,7 +123,7 @@ func (m *tiny) reject(c *proxy.RTSPConn, err error) {
 	_, _ = c.Write(proxy.Refused(err).Response(c.First).Append(nil))
 }
 
-func (m *tiny) splice(ctx context.Context, c *proxy.RTSPConn, link *proxy.Link) {
+func (m *minimalMode) splice(ctx context.Context, c *proxy.RTSPConn, link *proxy.Link) {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	var wg sync.WaitGroup
 	wg.Go(func() {

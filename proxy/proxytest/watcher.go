@@ -16,21 +16,21 @@ import (
 const describe = "DESCRIBE rtsp://edge.example/%s RTSP/1.0\r\nCSeq: 7\r\nAccept: application/sdp\r\nUser-Agent: proxytest\r\n\r\n"
 
 // A watcher is a player at the other end of a connection that a mode serves.
-type watcher struct {
+type rtspViewer struct {
 	*Player
-	rig    *rig
-	served *proxy.RTSPConn
-	leave  context.CancelFunc // ends ServeRTSP's context
-	done   chan string        // how ServeRTSP panicked, "" if it did not
+	fixture *modeFixture
+	served  *proxy.RTSPConn
+	cancel  context.CancelFunc // ends ServeRTSP's context
+	done    chan string        // how ServeRTSP panicked, "" if it did not
 }
 
 // watch connects a viewer whose first request is a DESCRIBE of path.
-func (r *rig) watch(path string) *watcher {
+func (r *modeFixture) connect(path string) *rtspViewer {
 	r.t.Helper()
 	client, c := RTSPConn(r.t, fmt.Sprintf(describe, path))
 	ctx, cancel := context.WithCancel(context.Background())
 	r.t.Cleanup(cancel) // of use only if the test fails before
-	w := &watcher{Player: NewPlayer(r.t, client, "rtsp://edge.example/"+path), rig: r, served: c, leave: cancel, done: make(chan string, 1)}
+	w := &rtspViewer{Player: NewPlayer(r.t, client, "rtsp://edge.example/"+path), fixture: r, served: c, cancel: cancel, done: make(chan string, 1)}
 	w.CSeq = 7
 	go serveRTSP(ctx, r.mode, c, w.done)
 	return w
@@ -42,7 +42,7 @@ func serveRTSP(ctx context.Context, h proxy.Handler, c *proxy.RTSPConn, done cha
 }
 
 // ended fails the test unless ServeRTSP returns, with the connection closed.
-func (w *watcher) ended(after string) {
+func (w *rtspViewer) expectEnd(after string) {
 	t := w.T
 	t.Helper()
 	select {
@@ -50,18 +50,18 @@ func (w *watcher) ended(after string) {
 		if p != "" {
 			t.Errorf("ServeRTSP panics: %s", p)
 		}
-	case <-time.After(patienceOf(t)):
-		t.Fatalf("ServeRTSP goes on %v after %s", patienceOf(t), after)
+	case <-time.After(timeoutOf(t)):
+		t.Fatalf("ServeRTSP goes on %v after %s", timeoutOf(t), after)
 	}
-	if !w.served.Conn.(*conn).closed.Load() {
+	if !w.served.Conn.(*replayConn).closed.Load() {
 		t.Errorf("ServeRTSP has returned after %s, but the connection is open", after)
 	}
-	w.leave()
+	w.cancel()
 	w.Conn.Close()
 }
 
 // answer is the answer to the last request.
-func (w *watcher) answer() *wire.Response {
+func (w *rtspViewer) response() *wire.Response {
 	w.T.Helper()
 	res := w.ReadResponse()
 	if got, want := res.Header.Get("CSeq"), fmt.Sprint(w.CSeq); got != want {
@@ -70,33 +70,33 @@ func (w *watcher) answer() *wire.Response {
 	return res
 }
 
-func (w *watcher) ask(method, url string, header ...string) *wire.Response {
+func (w *rtspViewer) request(method, url string, header ...string) *wire.Response {
 	w.T.Helper()
 	w.Send(method, url, header...)
-	return w.answer()
+	return w.response()
 }
 
 // refused fails the test unless the first request was answered with an error, or
 // left to the next rung.
-func (w *watcher) refused() {
+func (w *rtspViewer) expectRefusal() {
 	t := w.T
 	t.Helper()
-	switch res := w.answer(); {
-	case res.Code == StatusNextHandler && len(w.rig.next.RTSP()) > 0:
+	switch res := w.response(); {
+	case res.Code == StatusNextHandler && len(w.fixture.next.RTSP()) > 0:
 	case res.Code < 400:
 		t.Errorf("DESCRIBE without an origin is answered %d %s, want 400 or more", res.Code, res.Phrase)
 	}
 }
 
 // discard closes done at the first message, or at the end of the connection.
-func (w *watcher) discard(done chan<- struct{}) {
+func (w *rtspViewer) discard(done chan<- struct{}) {
 	defer close(done)
 	_, _ = w.In.Next()
 }
 
 // expect400 fails the test if anything but one answer 400 to 599 comes before
 // the end.
-func (w *watcher) expect400() {
+func (w *rtspViewer) expectError() {
 	t := w.T
 	t.Helper()
 	for {
@@ -117,10 +117,10 @@ func (w *watcher) expect400() {
 
 // setup reads the answer to DESCRIBE and sets up the first track. code is the
 // last answer's.
-func (w *watcher) setup() (url string, code int) {
+func (w *rtspViewer) setup() (url string, code int) {
 	t := w.T
 	t.Helper()
-	res := w.answer()
+	res := w.response()
 	if res.Code != 200 {
 		return "", res.Code
 	}
@@ -136,16 +136,16 @@ func (w *watcher) setup() (url string, code int) {
 	if !strings.Contains(track, "://") {
 		track = strings.TrimSuffix(url, "/") + "/" + track
 	}
-	res = w.ask("SETUP", track, "Transport", OverTCP)
+	res = w.request("SETUP", track, "Transport", OverTCP)
 	w.SaveSession(res)
 	return url, res.Code
 }
 
 // plays fails the test unless media arrive.
-func (w *watcher) plays(url string) {
+func (w *rtspViewer) expectMedia(url string) {
 	t := w.T
 	t.Helper()
-	if res := w.ask("PLAY", url); res.Code != 200 {
+	if res := w.request("PLAY", url); res.Code != 200 {
 		t.Fatalf("PLAY is answered %d %s", res.Code, res.Phrase)
 	}
 	for {

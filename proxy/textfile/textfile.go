@@ -25,7 +25,7 @@ const (
 )
 
 // mark is a byte-order mark in UTF-8.
-var mark = []byte("\uFEFF")
+var bom = []byte("\uFEFF")
 
 // ReadFile returns a file of at most limit bytes as it is. Clean makes text of it.
 func ReadFile(name string, limit int64) ([]byte, error) {
@@ -35,12 +35,12 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.Size() > limit {
-		return nil, fmt.Errorf("read %s: %w", name, tooLarge(limit))
+		return nil, fmt.Errorf("read %s: %w", name, errTooLarge(limit))
 	}
 	return Read(f, limit)
 }
 
-func tooLarge(limit int64) error {
+func errTooLarge(limit int64) error {
 	return fmt.Errorf("too large: more than the %d MiB that are read", limit>>20)
 }
 
@@ -48,7 +48,7 @@ func tooLarge(limit int64) error {
 func Read(r io.Reader, limit int64) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err == nil && int64(len(b)) > limit {
-		return nil, tooLarge(limit)
+		return nil, errTooLarge(limit)
 	}
 	return b, err
 }
@@ -57,19 +57,19 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 // line feed. Files that were put together have a mark for each of them.
 func Clean(b []byte) []byte {
 	b, _ = io.ReadAll(NewReader(bytes.NewReader(b))) // memory does not fail
-	return bytes.ReplaceAll(b, mark, nil)
+	return bytes.ReplaceAll(b, bom, nil)
 }
 
 // NewReader cleans what it reads from r, as it comes.
 func NewReader(r io.Reader) io.Reader {
 	br := bufio.NewReader(r)
 	head, _ := br.Peek(2) // an error comes again
-	return &lines{r: transform.NewReader(br, unicode.BOMOverride(unmarked(head)))}
+	return &newlineReader{r: transform.NewReader(br, unicode.BOMOverride(guessDecoder(head)))}
 }
 
 // unmarked decodes text that has no byte-order mark. Text does not begin with a zero
 // byte, so a zero beside a letter is half of a character in UTF-16.
-func unmarked(head []byte) transform.Transformer {
+func guessDecoder(head []byte) transform.Transformer {
 	switch {
 	case len(head) == 2 && head[0] != 0 && head[1] == 0:
 		return unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder()
@@ -80,18 +80,18 @@ func unmarked(head []byte) transform.Transformer {
 }
 
 // A lines is a reader in which each line ends with a line feed.
-type lines struct {
+type newlineReader struct {
 	r       io.Reader
-	carried bool // the last byte was a carriage return: a line feed behind it is none of its own
+	afterCR bool // the last byte was a carriage return: a line feed behind it is none of its own
 }
 
 // Read implements io.Reader.
-func (l *lines) Read(b []byte) (int, error) {
+func (l *newlineReader) Read(b []byte) (int, error) {
 	n, err := l.r.Read(b)
 	kept := b[:0]
 	for _, c := range b[:n] {
-		second := l.carried && c == '\n'
-		if l.carried = c == '\r'; l.carried {
+		second := l.afterCR && c == '\n'
+		if l.afterCR = c == '\r'; l.afterCR {
 			c = '\n'
 		}
 		if !second {

@@ -63,7 +63,7 @@ func TestNewReader(t *testing.T) {
 }
 
 // Line numbers in messages are those that an editor shows.
-func TestLinesStayInPlace(t *testing.T) {
+func TestLineNumbersArePreserved(t *testing.T) {
 	for _, end := range []string{"\n", "\r\n", "\r"} {
 		sc := bufio.NewScanner(NewReader(strings.NewReader(strings.Join([]string{"1", "", "3", "4"}, end))))
 		var got []string
@@ -92,7 +92,7 @@ func TestReadFile(t *testing.T) {
 	}
 }
 
-func TestForeign(t *testing.T) {
+func TestFirstInvalidLine(t *testing.T) {
 	f := func(text string, want int) {
 		t.Helper()
 		if got := FirstInvalidLine([]byte(text)); got != want {
@@ -111,7 +111,7 @@ func FuzzClean(f *testing.F) {
 	f.Add("\xfe\xff\x00a\x00")
 	f.Fuzz(func(t *testing.T, s string) {
 		got := Clean([]byte(s))
-		if bytes.ContainsRune(got, '\r') || bytes.Contains(got, mark) {
+		if bytes.ContainsRune(got, '\r') || bytes.Contains(got, bom) {
 			t.Fatalf("%q = %q", s, got)
 		}
 		if utf8.ValidString(s) && !strings.ContainsAny(s, "\x00\r\uFEFF") && string(got) != s {

@@ -73,22 +73,22 @@ func Encode(t testing.TB, description string, args ...string) *Clip {
 		args, []string{"-f", "mp4", "-movflags", flags, "-"})
 	file, err := exec.Command("ffmpeg", args...).Output()
 	proxytest.Must(t, err)
-	var head fmp4.Init
-	proxytest.Must(t, head.Unmarshal(bytes.NewReader(file)))
+	var initSegment fmp4.Init
+	proxytest.Must(t, initSegment.Unmarshal(bytes.NewReader(file)))
 	var parts fmp4.Parts
 	proxytest.Must(t, parts.Unmarshal(file))
 	s, err := sdp.Parse([]byte(description))
 	proxytest.Must(t, err)
-	s.Media[0].Fmtp = sets(head.Tracks[0].Codec)
+	s.Media[0].Fmtp = fmtpParameterSets(initSegment.Tracks[0].Codec)
 	var rates []int64
-	for _, track := range head.Tracks {
+	for _, track := range initSegment.Tracks {
 		rates = append(rates, int64(track.TimeScale))
 	}
-	return clipOf(t, &parts, rates, s.Media)
+	return packetize(t, &parts, rates, s.Media)
 }
 
 // sets are the parameter sets of a track as a description has them.
-func sets(c mp4.Codec) string {
+func fmtpParameterSets(c mp4.Codec) string {
 	text := base64.StdEncoding.EncodeToString
 	switch c := c.(type) {
 	case *mp4.CodecH264:
@@ -100,13 +100,13 @@ func sets(c mp4.Codec) string {
 }
 
 // clipOf cuts a file into packets. Its tracks have so many ticks a second.
-func clipOf(t testing.TB, parts *fmp4.Parts, rates []int64, media []sdp.Media) *Clip {
+func packetize(t testing.TB, parts *fmp4.Parts, rates []int64, media []sdp.Media) *Clip {
 	t.Helper()
 	c := &Clip{Media: media}
 	var pack []func(*fmp4.Sample) []*rtp.Packet
 	for i, m := range media {
 		c.First = append(c.First, uint32(-20000*(i+1))) // they go round soon
-		pack = append(pack, packers[m.Encoding](t))
+		pack = append(pack, packetizers[m.Encoding](t))
 	}
 	for _, part := range *parts {
 		for _, track := range part.Tracks {
@@ -122,12 +122,12 @@ func clipOf(t testing.TB, parts *fmp4.Parts, rates []int64, media []sdp.Media) *
 func (c *Clip) add(t testing.TB, i int, track *fmp4.PartTrack, rate int64, pack func(*fmp4.Sample) []*rtp.Packet) {
 	m, at := c.Media[i], int64(track.BaseTime)
 	for _, s := range track.Samples {
-		shown := (at + int64(s.PTSOffset)) * int64(m.ClockRate) / rate
+		pts := (at + int64(s.PTSOffset)) * int64(m.ClockRate) / rate
 		if m.Type == "video" {
-			c.Shown = append(c.Shown, shown)
+			c.Shown = append(c.Shown, pts)
 		}
 		for _, p := range pack(s) {
-			p.Timestamp = c.First[i] + uint32(shown)
+			p.Timestamp = c.First[i] + uint32(pts)
 			raw, err := p.Marshal()
 			proxytest.Must(t, err)
 			c.Packets = append(c.Packets, Packet{i, float64(at) / float64(rate), raw})
@@ -137,14 +137,14 @@ func (c *Clip) add(t testing.TB, i int, track *fmp4.PartTrack, rate int64, pack 
 }
 
 // packers are by encoding.
-var packers = map[string]func(testing.TB) func(*fmp4.Sample) []*rtp.Packet{
+var packetizers = map[string]func(testing.TB) func(*fmp4.Sample) []*rtp.Packet{
 	"H264": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
 		e := &rtph264.Encoder{PayloadType: 96, PayloadMaxSize: 400}
 		proxytest.Must(t, e.Init())
 		return func(s *fmp4.Sample) []*rtp.Packet {
-			units, err := s.GetH264()
+			nalUnits, err := s.GetH264()
 			proxytest.Must(t, err)
-			ps, err := e.Encode(units)
+			ps, err := e.Encode(nalUnits)
 			proxytest.Must(t, err)
 			return ps
 		}
@@ -153,9 +153,9 @@ var packers = map[string]func(testing.TB) func(*fmp4.Sample) []*rtp.Packet{
 		e := &rtph265.Encoder{PayloadType: 96, PayloadMaxSize: 400}
 		proxytest.Must(t, e.Init())
 		return func(s *fmp4.Sample) []*rtp.Packet {
-			units, err := s.GetH265()
+			nalUnits, err := s.GetH265()
 			proxytest.Must(t, err)
-			ps, err := e.Encode(units)
+			ps, err := e.Encode(nalUnits)
 			proxytest.Must(t, err)
 			return ps
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // packet is one of RTP with the least of a header.
-func packet(track int, seq uint16, ts uint32, payload []byte) Packet {
+func newPacket(track int, seq uint16, ts uint32, payload []byte) Packet {
 	raw := make([]byte, 12, 12+len(payload))
 	raw[0], raw[1] = 0x80, 96
 	binary.BigEndian.PutUint16(raw[2:], seq)
@@ -37,7 +37,7 @@ func G711Tone(t testing.TB, packets int) *Clip {
 		}
 		coded, err := g711.Alaw(tone).Marshal()
 		proxytest.Must(t, err)
-		c.Packets = append(c.Packets, packet(0, uint16(i), uint32(160*i), coded))
+		c.Packets = append(c.Packets, newPacket(0, uint16(i), uint32(160*i), coded))
 	}
 	return c
 }
@@ -50,7 +50,7 @@ func TransportStream(t testing.TB, stream []byte) *Clip {
 	c := &Clip{Media: s.Media, First: []uint32{0}}
 	for i := 0; len(stream) > 0; i++ {
 		n := min(7*188, len(stream))
-		c.Packets = append(c.Packets, packet(0, uint16(i), uint32(i*7*188*8*90/4000), stream[:n]))
+		c.Packets = append(c.Packets, newPacket(0, uint16(i), uint32(i*7*188*8*90/4000), stream[:n]))
 		stream = stream[n:]
 	}
 	return c
@@ -68,24 +68,24 @@ func MPEG2Video(t testing.TB) *Clip {
 	c := &Clip{Media: s.Media, First: []uint32{0}}
 	e := &rtpmpeg1video.Encoder{PayloadMaxSize: 400}
 	proxytest.Must(t, e.Init())
-	group, header, begins := 0, []byte{0, 0, 1, 0}, []byte{0, 0, 1, 0xb3}
+	gopStart, pictureHeader, sequenceHeader := 0, []byte{0, 0, 1, 0}, []byte{0, 0, 1, 0xb3}
 	for len(stream) > 0 {
-		at := bytes.Index(stream, header)
-		if bytes.Contains(stream[:at], begins) {
-			group = len(c.Shown)
+		at := bytes.Index(stream, pictureHeader)
+		if bytes.Contains(stream[:at], sequenceHeader) {
+			gopStart = len(c.Shown)
 		}
 		end := len(stream)
-		for _, next := range [][]byte{header, begins} {
+		for _, next := range [][]byte{pictureHeader, sequenceHeader} {
 			if i := bytes.Index(stream[at+4:], next); i >= 0 {
 				end = min(end, at+4+i)
 			}
 		}
-		shown := int64(group+int(binary.BigEndian.Uint16(stream[at+4:])>>6)) * 90000 / 25
-		c.Shown = append(c.Shown, shown)
+		pts := int64(gopStart+int(binary.BigEndian.Uint16(stream[at+4:])>>6)) * 90000 / 25
+		c.Shown = append(c.Shown, pts)
 		ps, err := e.Encode(stream[:end])
 		proxytest.Must(t, err)
 		for _, p := range ps {
-			c.Packets = append(c.Packets, packet(0, p.SequenceNumber, uint32(shown), p.Payload))
+			c.Packets = append(c.Packets, newPacket(0, p.SequenceNumber, uint32(pts), p.Payload))
 		}
 		stream = stream[end:]
 	}

@@ -54,13 +54,13 @@ func runFront(t testing.TB, c front.Config) (f *front.Front, stop func()) {
 	if c.Options.RTSP == "" && c.Options.HTTP == "" {
 		c.Options.RTSP = "127.0.0.1:0"
 	}
-	usual := func(d *time.Duration) {
+	setDefault := func(d *time.Duration) {
 		if *d == 0 {
 			*d = 10 * proxytest.Timeout
 		}
 	}
-	usual(&c.Options.FirstByte)
-	usual(&c.Options.Idle)
+	setDefault(&c.Options.FirstByte)
+	setDefault(&c.Options.Idle)
 	c.Metrics, c.Log = prometheus.NewRegistry(), proxytest.Logger(t)
 	f, err := front.New(c)
 	if err != nil {

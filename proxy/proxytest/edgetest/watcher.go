@@ -55,7 +55,7 @@ func Open(opt rtspclient.Options) (*Watcher, error) {
 	w.stop = stop
 	onPacket, onRTCP := opt.OnPacket, opt.OnRTCP
 	opt.OnPacket = func(track int, p []byte) {
-		w.keep(track, p)
+		w.record(track, p)
 		if onPacket != nil {
 			onPacket(track, p)
 		}
@@ -80,7 +80,7 @@ func Open(opt rtspclient.Options) (*Watcher, error) {
 	return w, nil
 }
 
-func (w *Watcher) keep(track int, p []byte) {
+func (w *Watcher) record(track int, p []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for len(w.packets) <= track {
