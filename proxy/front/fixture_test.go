@@ -222,3 +222,5 @@ func message(l ...string) string { return strings.Join(l, "\r\n") + "\r\n\r\n" }
 
 // pass lets time of a bubble go by.
 func advanceClock(d time.Duration) { <-time.After(d) }
+
+func TestMain(m *testing.M) { proxytest.Main(m) }

@@ -92,7 +92,7 @@ func TestBadKeyPairFailsStart(t *testing.T) {
 	f(cert, "no.pem", "open no.pem: no such file or directory")
 	f(cert, otherKey, "tls: private key does not match public key")
 	f(key, key, "tls: failed to find certificate PEM data in certificate input, but did find a private key; PEM inputs may have been switched")
-	f("keypair_test.go", key, "tls: failed to find any PEM data in certificate input")
+	f("certstore_test.go", key, "tls: failed to find any PEM data in certificate input")
 }
 
 // A renewed pair is in use within a second, however it got there; a broken one

@@ -201,3 +201,5 @@ func writeKeys(t testing.TB, name string, keys ...byte) {
 		t.Fatal(err)
 	}
 }
+
+func TestMain(m *testing.M) { proxytest.Main(m) }
