@@ -1,11 +1,11 @@
-// Package access writes the access log: a line for each HTTP request and each RTSP session that has ended, and
-// for what the gate has refused.
+// Package access writes the access log: one line for each completed HTTP request, each ended RTSP session, and each
+// refusal by admission control.
 //
-// It stands around the ladder (Wrap) and the gate (Gate); neither knows of it. Lines are collected in memory and
-// written by Run, so that no viewer waits for a disk. What a disk does not take is lost after 8 MiB, and counted.
+// It wraps the handler chain ([Log.Wrap]) and admission control ([Log.Gate]). Lines are buffered in memory and written
+// by Run, so that viewers never wait for the disk. Beyond 8 MiB of unwritten lines, new ones are dropped and counted.
 //
-// Lines have no queries, no credentials, and no media. What the front answers to malformed requests is not in
-// them, nor are the bytes of connections that were upgraded, as WebSockets are.
+// Lines contain no queries and no credentials. Malformed requests that the front rejects are not logged, and bytes on
+// upgraded connections, such as WebSockets, are not counted.
 package access
 
 import (
@@ -28,27 +28,30 @@ import (
 const (
 	flushInterval  = time.Second
 	flushThreshold = 64 << 10 // bytes
-	maxBuffered    = 8 << 20  // bytes that wait; more are lost
+	maxBuffered    = 8 << 20  // bytes; further lines are dropped
 )
 
-// Options are the flags of the access log.
+// Options holds the access log's flags.
 type Options struct {
-	// File is where lines go, "-" for the standard output, "" for nowhere. It is appended to, and opened anew
-	// at SIGHUP and when it has gone.
-	File string // default none
+	// File is the log's path, "-" for standard output, or "" for no log. The file is appended to, and reopened on
+	// SIGHUP and after it has been moved or deleted.
+	File string // empty by default
 	// Format is json, or common for the Common Log Format.
 	Format string // default json
 }
 
-// Flags declares the flags on fs.
+// Flags defines the access log's flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.StringVar(&o.File, "log.access", "", "`file` that gets a line for each HTTP request and each RTSP session that has ended. - is the standard output. It is opened anew at SIGHUP, and when it has been moved away. Empty: no access log")
-	fs.StringVar(&o.Format, "log.access-format", "json", "`json|common`: how lines of -log.access are written. common is the Common Log Format, which has no durations and no cache results")
+	fs.StringVar(&o.File, "log.access", "", "`file` that gets a line for each HTTP request and each RTSP session "+
+		"that has ended. - is the standard output. It is opened anew at SIGHUP, and when it has been moved away. "+
+		"Empty: no access log")
+	fs.StringVar(&o.Format, "log.access-format", "json", "`json|common`: how lines of -log.access are written. "+
+		"common is the Common Log Format, which has no durations and no cache results")
 	return o
 }
 
-// Validate reports a mistake with its flag.
+// Validate returns an error that names the invalid flag.
 func (o *Options) Validate() error {
 	if o.Format != "json" && o.Format != "common" {
 		return fmt.Errorf("-log.access-format %q: must be json or common", o.Format)
@@ -56,24 +59,24 @@ func (o *Options) Validate() error {
 	return nil
 }
 
-// A Log is a proxy.Part. Any goroutine may write lines.
+// A Log is a buffered access log. It is a [proxy.Part], and safe for concurrent use.
 type Log struct {
 	opt  Options
 	log  *zap.Logger
-	out  io.Writer // Run's
-	file *os.File  // to, if it is one that can be opened anew; Run's
+	out  io.Writer // owned by Run
+	file *os.File  // out, unless that is standard output; owned by Run
 	full chan struct{}
 
 	mu          sync.Mutex
 	buf, spare  []byte
 	flushing    int // bytes that are being written, which return to buf if that fails
 	lines, lost uint64
-	lastErr     error // of the last write
+	lastErr     error // result of the last write
 }
 
 var _ proxy.Part = (*Log)(nil)
 
-// New opens the file. Run closes it.
+// New opens the log file. Run closes it.
 func New(o Options, stdout io.Writer, log *zap.Logger) (*Log, error) {
 	l := &Log{opt: o, log: log.Named("access"), out: stdout, full: make(chan struct{}, 1)}
 	if o.File == "-" {
@@ -82,20 +85,20 @@ func New(o Options, stdout io.Writer, log *zap.Logger) (*Log, error) {
 	return l, l.open()
 }
 
-// open opens the file, anew if it was open. The old one goes on if that fails.
+// open opens or reopens the log file. On failure, the previous file stays in use.
 func (l *Log) open() error {
 	f, err := os.OpenFile(l.opt.File, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
 	if err != nil {
 		return fmt.Errorf("-log.access: %w", err)
 	}
 	if l.file != nil {
-		l.file.Close() //nolint:errcheck // all that was written to it was checked
+		l.file.Close() //nolint:errcheck // each write was checked
 	}
 	l.file, l.out = f, f
 	return nil
 }
 
-// Run implements proxy.Part. It ends when all lines are written.
+// Run implements [proxy.Part]. It flushes the buffer before it returns.
 func (l *Log) Run(ctx context.Context) error {
 	sighup := make(chan os.Signal, 1)
 	signal.Notify(sighup, syscall.SIGHUP)
@@ -124,7 +127,7 @@ func (l *Log) Run(ctx context.Context) error {
 	}
 }
 
-// moved reports whether the file's name stands for another one, or for none.
+// isRotated reports whether the open file has been moved or deleted.
 func (l *Log) isRotated() bool {
 	if l.file == nil {
 		return false
@@ -134,7 +137,8 @@ func (l *Log) isRotated() bool {
 	return err1 == nil && (errors.Is(err2, os.ErrNotExist) || err2 == nil && !os.SameFile(open, named))
 }
 
-// flush writes what there is. Lines that come meanwhile go into the other buffer. What is not taken waits for the next time.
+// flush writes the buffered lines, while new ones go into the spare buffer. After a short write, the rest is kept for
+// the next flush.
 func (l *Log) flush() {
 	l.mu.Lock()
 	b := l.buf
@@ -155,7 +159,7 @@ func (l *Log) flush() {
 	l.spare = b[:0]
 }
 
-// note takes note of how a write went; the log is told of changes.
+// recordResult stores the result of a write, and logs when writes begin to fail or recover.
 func (l *Log) recordResult(err error) {
 	l.mu.Lock()
 	changed := (err == nil) != (l.lastErr == nil)
@@ -169,7 +173,7 @@ func (l *Log) recordResult(err error) {
 	}
 }
 
-// write adds a line.
+// write appends a line to the buffer.
 func (l *Log) write(e *entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,10 +187,10 @@ func (l *Log) write(e *entry) {
 		l.buf = e.appendJSON(l.buf)
 	}
 	l.lines++
-	if len(l.buf) > flushThreshold && l.lastErr == nil { // else it is tried each second
+	if len(l.buf) > flushThreshold && l.lastErr == nil { // after an error, retry only on the timer
 		select {
 		case l.full <- struct{}{}:
-		default: // Run knows
+		default: // already signaled
 		}
 	}
 }

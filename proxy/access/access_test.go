@@ -26,13 +26,14 @@ import (
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
-// ann watches what has a secret in its path.
+// testViewer returns a viewer with secrets in its path and query.
 func testViewer(protocol string) *proxy.Viewer {
-	return &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: protocol, Subject: `ann "a"`, Method: "GET",
+	return &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: protocol,
+		Subject: `ann "a"`, Method: "GET",
 		Path: "/vod/key=s3cr/é.ts", Query: "token=s3cr", Target: "/vod?token=s3cr"}
 }
 
-// logTo runs a log into a file until stop is called.
+// logTo runs a Log that writes to file, until stop is called.
 func logTo(t *testing.T, file, format string) (l *Log, stop func()) {
 	t.Helper()
 	l, err := New(Options{File: file, Format: format}, io.Discard, zap.NewNop())
@@ -47,20 +48,23 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
-// ladder answers with five bytes, or from its cache.
+// A fakeHandler serves a five-byte cache miss, or a hit on the fast path.
 type fakeHandler struct{ proxy.Handler }
 
 func (fakeHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Cache-Status", "cdn; hit, weir; fwd=uri-miss; stored")
 	w.WriteHeader(http.StatusPartialContent)
-	io.WriteString(w, "media") //nolint:errcheck // a recorder takes all
+	io.WriteString(w, "media") //nolint:errcheck // a recorder does not fail
 }
 
 func (fakeHandler) Hit(*proxy.FastRequest) *proxy.FastResponse {
-	return &proxy.FastResponse{Header: []byte("HTTP/1.1 200 OK\r\nAge: 1\r\nCache-Status: weir; hit; ttl=7\r\n\r\n"), Body: net.Buffers{[]byte("hit")}, Done: func(int64) {}}
+	return &proxy.FastResponse{
+		Header: []byte("HTTP/1.1 200 OK\r\nAge: 1\r\nCache-Status: weir; hit; ttl=7\r\n\r\n"),
+		Body:   net.Buffers{[]byte("hit")}, Done: func(int64) {},
+	}
 }
 
-// keeper lets everybody in but those who ask for /no.
+// A fakeGate refuses only the path /no.
 type fakeGate struct{ proxy.Admitter }
 
 func (fakeGate) May(*proxy.Viewer, string) bool { return true }
@@ -71,7 +75,7 @@ func (fakeGate) Check(_ context.Context, v *proxy.Viewer) error {
 	return nil
 }
 
-// all makes a line of each kind: a request, a hit, a session, and a refusal.
+// logEachKind logs a request, a fast-path hit, an RTSP session and a refusal.
 func logEachKind(t *testing.T, l *Log) {
 	t.Helper()
 	h := l.Wrap(fakeHandler{proxy.Refuse})
@@ -110,7 +114,8 @@ func TestJSON(t *testing.T) {
 			Status, Bytes                                     int
 			Duration                                          *float64 `json:"duration_s"`
 		}
-		if err := json.Unmarshal([]byte(line), &e); err != nil || e.Duration == nil || e.Time == "" || e.Viewer != "192.0.2.7:50000" || e.User != `ann "a"` {
+		if err := json.Unmarshal([]byte(line), &e); err != nil || e.Duration == nil || e.Time == "" ||
+			e.Viewer != "192.0.2.7:50000" || e.User != `ann "a"` {
 			t.Errorf("%v: %s", err, line)
 		}
 		short, _ := json.Marshal([]any{e.Protocol, e.Method, e.Path, e.Status, e.Bytes, e.Cache})
@@ -130,7 +135,8 @@ func TestCommonLogFormat(t *testing.T) {
 	l, stop := logTo(t, file, "common")
 	logEachKind(t, l)
 	stop()
-	form := regexp.MustCompile(`^192\.0\.2\.7 - ann%20%22a%22 \[\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d [+-]\d{4}\] "(GET|PLAY) /[^ "]+ (HTTP/1\.1|RTSP/1\.0)" \d{3} \d+\n$`)
+	form := regexp.MustCompile(
+		`^192\.0\.2\.7 - ann%20%22a%22 \[\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d [+-]\d{4}\] "(GET|PLAY) /[^ "]+ (HTTP/1\.1|RTSP/1\.0)" \d{3} \d+\n$`)
 	lines := 0
 	for line := range strings.Lines(read(t, file)) {
 		if lines++; !form.MatchString(line) || strings.Contains(line, "s3cr") {
@@ -142,7 +148,7 @@ func TestCommonLogFormat(t *testing.T) {
 	}
 }
 
-// A file that was moved away goes on elsewhere: lines come into a new one of its name.
+// After the log file is moved, new lines go to a new file of the same name.
 func TestRotation(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "access.log")
@@ -153,12 +159,13 @@ func TestRotation(t *testing.T) {
 	proxytest.WaitFor(t, "a new file", func() bool { _, err := os.Stat(file); return err == nil })
 	logEachKind(t, l)
 	stop()
-	if before, after := strings.Count(read(t, file+".1"), "\n"), strings.Count(read(t, file), "\n"); before != 4 || after != 4 {
+	if before, after := strings.Count(read(t, file+".1"), "\n"), strings.Count(read(t, file), "\n"); before != 4 ||
+		after != 4 {
 		t.Errorf("%d and %d lines, want 4 and 4", before, after)
 	}
 }
 
-// What a disk does not take is lost in the end, and the operator is told; no viewer waits.
+// A full disk degrades the node's readiness.
 func TestFullDisk(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
 		t.Skip("no /dev/full")
@@ -174,7 +181,7 @@ func TestFullDisk(t *testing.T) {
 	proxytest.Must(t, l.file.Close())
 }
 
-// A disk takes as many bytes as it has room for.
+// A fakeDisk accepts a limited number of bytes.
 type fakeDisk struct {
 	free int
 	text bytes.Buffer
@@ -191,7 +198,7 @@ func (d *fakeDisk) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// What a full disk does not take waits until there is room, whole and in order. Beyond 8 MiB it is lost, and counted.
+// Unwritten lines are kept, complete and in order, until the disk has space. Beyond 8 MiB they are dropped and counted.
 func TestLinesAreBufferedWhileDiskIsFull(t *testing.T) {
 	d := &fakeDisk{free: 100}
 	l, err := New(Options{File: "-", Format: "json"}, d, zap.NewNop())
@@ -246,7 +253,7 @@ func TestBufferIsBoundedDuringFailingWrites(t *testing.T) {
 	}
 }
 
-// BenchmarkHit is what the log adds to a cache hit, whose own cost is more than 20 µs.
+// BenchmarkHit measures what the log adds to a cache hit, which itself costs more than 20 µs.
 func BenchmarkHit(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(b, err)
@@ -255,7 +262,10 @@ func BenchmarkHit(b *testing.B) {
 }
 
 func benchmarkHits(b *testing.B, l *Log, h proxy.FastHandler) {
-	v := &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: "http", Method: "GET", Path: "/live/clock/segment-1234.ts"}
+	v := &proxy.Viewer{
+		Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: "http", Method: "GET",
+		Path: "/live/clock/segment-1234.ts",
+	}
 	p := &proxy.FastRequest{Viewer: v}
 	b.ReportAllocs()
 	for b.Loop() {
@@ -266,7 +276,7 @@ func benchmarkHits(b *testing.B, l *Log, h proxy.FastHandler) {
 	}
 }
 
-// BenchmarkSent is what the log adds to a write of live packets, which costs 0.7 µs and more.
+// BenchmarkSent measures what the log adds to a write of live packets, which itself costs at least 0.7 µs.
 func BenchmarkSent(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(b, err)

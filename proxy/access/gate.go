@@ -8,22 +8,22 @@ import (
 	"weir/proxy"
 )
 
-// A Keeper is a gate as modes want it.
+// An Admitter is the admission control that [Log.Gate] wraps.
 type Admitter interface {
 	proxy.Admitter
 	proxy.PathAuthorizer
 }
 
-// A gate writes a line for each RTSP session, whichever mode serves it, and for each refusal.
+// A loggingGate logs each refusal, and each RTSP session regardless of the mode that serves it.
 type loggingGate struct {
 	Admitter
 	log *Log
 }
 
-// Gate returns g with a log around it.
+// Gate wraps g so that refusals and RTSP sessions are logged.
 func (l *Log) Gate(g Admitter) proxy.Admitter { return &loggingGate{g, l} }
 
-// Check implements proxy.Admitter. What it refuses over HTTP never reaches the ladder.
+// Check implements [proxy.Admitter]. It logs refusals, because refused requests never reach the handler.
 func (g *loggingGate) Check(ctx context.Context, v *proxy.Viewer) error {
 	err := g.Admitter.Check(ctx, v)
 	if err != nil {
@@ -37,7 +37,7 @@ func (g *loggingGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket,
 	t, err := g.Admitter.Admit(ctx, v)
 	switch {
 	case v.Protocol != "rtsp":
-		return t, err // the request has its line
+		return t, err // the HTTP handler logs the request
 	case err != nil:
 		g.logRefusal(v, err)
 		return t, err
@@ -49,7 +49,7 @@ func (g *loggingGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket,
 
 func (g *loggingGate) logRefusal(v *proxy.Viewer, err error) {
 	if errors.Is(err, context.Canceled) {
-		return // the viewer has gone
+		return // the client has disconnected
 	}
 	e, r := newEntry(v, "RTSP/1.0"), proxy.Refused(err)
 	if e.status, _ = r.RTSP(); v.Protocol != "rtsp" {
@@ -59,7 +59,7 @@ func (g *loggingGate) logRefusal(v *proxy.Viewer, err error) {
 	g.log.write(&e)
 }
 
-// A session is a place that an RTSP session has.
+// A loggingTicket logs an RTSP session when its ticket is closed.
 type loggingTicket struct {
 	proxy.Ticket
 	log  *Log

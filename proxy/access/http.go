@@ -13,13 +13,13 @@ import (
 	"weir/proxy"
 )
 
-// A handler writes a line for each HTTP request that it hands on.
+// A handler logs each HTTP request that it passes on.
 type handler struct {
 	proxy.Handler
 	log *Log
 }
 
-// Wrap returns next with a log around it, a proxy.Hitter if next is one.
+// Wrap wraps next so that HTTP requests are logged. The result is a [proxy.FastHandler] if next is one.
 func (l *Log) Wrap(next proxy.Handler) proxy.Handler {
 	h := handler{next, l}
 	if hitter, ok := next.(proxy.FastHandler); ok {
@@ -28,14 +28,14 @@ func (l *Log) Wrap(next proxy.Handler) proxy.Handler {
 	return &h
 }
 
-// ServeHTTP implements proxy.Handler. An answer that breaks off, by a panic, has a line as well.
+// ServeHTTP implements [proxy.Handler]. It also logs a response that is aborted by a panic.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a := &loggingWriter{ResponseWriter: w, entry: newEntry(proxy.ViewerFrom(r.Context()), r.Proto)}
 	defer a.finish(h.log)
 	h.Handler.ServeHTTP(a, r)
 }
 
-// An answer notes what is answered.
+// A loggingWriter records the status, size and cache result of a response.
 type loggingWriter struct {
 	http.ResponseWriter
 	entry
@@ -68,7 +68,7 @@ func (a *loggingWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// ReadFrom implements io.ReaderFrom, so that files still go from disk to socket without a copy.
+// ReadFrom implements [io.ReaderFrom], so that sendfile still works.
 func (a *loggingWriter) ReadFrom(src io.Reader) (int64, error) {
 	a.recordStatus(http.StatusOK)
 	n, err := io.Copy(a.ResponseWriter, src)
@@ -79,10 +79,11 @@ func (a *loggingWriter) ReadFrom(src io.Reader) (int64, error) {
 // Flush implements http.Flusher.
 func (a *loggingWriter) Flush() {
 	a.recordStatus(http.StatusOK)
-	http.NewResponseController(a.ResponseWriter).Flush() //nolint:errcheck // what went wrong is said by the next write
+	http.NewResponseController(a.ResponseWriter).Flush() //nolint:errcheck // the next write reports it
 }
 
-// Hijack implements http.Hijacker: the connection is another protocol's from now on, or has the rest of an answer that has begun.
+// Hijack implements [http.Hijacker]. If the response has already begun, bytes written to the connection count as its
+// body. Otherwise the request is logged as a protocol upgrade.
 func (a *loggingWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	begun := a.status != 0
 	a.recordStatus(http.StatusSwitchingProtocols)
@@ -93,7 +94,7 @@ func (a *loggingWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// A rest is the connection of an answer whose handler writes by itself. It is used by the handler's goroutine.
+// A hijackedConn counts its writes as part of a response body. Only the handler's goroutine may use it.
 type hijackedConn struct {
 	net.Conn
 	response *loggingWriter
@@ -107,12 +108,12 @@ func (r *hijackedConn) Write(b []byte) (int, error) {
 }
 
 func (a *loggingWriter) finish(l *Log) {
-	a.recordStatus(http.StatusOK) // as net/http does for a handler that said nothing
+	a.recordStatus(http.StatusOK) // net/http's default if the handler wrote nothing
 	l.write(&a.entry)
 }
 
-// result is what Cache-Status (RFC 9211) says in one word: hit, stale, miss, or pass for what is not stored. The last
-// of several caches is this one.
+// cacheResult reduces a Cache-Status header (RFC 9211) to hit, stale, miss, or pass for an uncacheable request. The
+// last entry is this node's.
 func cacheResult(status string) string {
 	status = status[strings.LastIndexByte(status, ',')+1:]
 	switch {
@@ -120,7 +121,8 @@ func cacheResult(status string) string {
 		return "stale"
 	case strings.Contains(status, "; hit"):
 		return "hit"
-	case strings.Contains(status, "fwd=bypass"), strings.Contains(status, "fwd=method"), strings.Contains(status, "fwd=request"):
+	case strings.Contains(status, "fwd=bypass"), strings.Contains(status, "fwd=method"),
+		strings.Contains(status, "fwd=request"):
 		return "pass"
 	case strings.Contains(status, "fwd="):
 		return "miss"
@@ -128,14 +130,14 @@ func cacheResult(status string) string {
 	return ""
 }
 
-// A hitHandler is a handler around a proxy.Hitter.
+// A hitHandler is a handler that also logs fast-path responses.
 type hitHandler struct {
 	handler
 	hitter proxy.FastHandler
-	hits   sync.Pool // of *hit
+	hits   sync.Pool // of *loggingHit
 }
 
-// A hit is an answer from the cache that was not an http.Request. It is used again and again.
+// A loggingHit wraps a fast-path response and logs it when it is done. It is pooled.
 type loggingHit struct {
 	proxy.FastResponse
 	entry
@@ -143,7 +145,7 @@ type loggingHit struct {
 	h     *hitHandler
 }
 
-// Hit implements proxy.Hitter.
+// Hit implements proxy.FastHandler.
 func (h *hitHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	inner := h.hitter.Hit(p)
 	if inner == nil {
@@ -161,7 +163,7 @@ func (h *hitHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return &x.FastResponse
 }
 
-// wait is the Hit's Wait.
+// wait implements FastResponse.Wait.
 func (x *loggingHit) wait(ctx context.Context) {
 	x.inner.Wait(ctx)
 	x.Header, x.Body = x.inner.Header, x.inner.Body
@@ -169,7 +171,7 @@ func (x *loggingHit) wait(ctx context.Context) {
 
 var cacheStatus = []byte("\r\nCache-Status: ")
 
-// done is the Hit's Done. The header is the cache's to use anew after that.
+// done implements FastResponse.Done. It reads the header first, because the cache reuses it after the inner Done.
 func (x *loggingHit) done(n int64) {
 	x.status = http.StatusInternalServerError // if Wait has panicked, there is no header
 	if len(x.Header) >= len("HTTP/1.1 200") {

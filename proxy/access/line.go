@@ -11,16 +11,16 @@ import (
 	"weir/proxy"
 )
 
-// An entry is one line.
+// An entry is one line of the access log.
 type entry struct {
 	start    time.Time
 	viewer   netip.AddrPort
-	user     string // "" for nobody in particular
-	method   string // PLAY for a session
-	path     string // as it came; lines have it redacted
-	protocol string // HTTP/1.1, RTSP/1.0
+	user     string // "" if anonymous
+	method   string // PLAY for an RTSP session
+	path     string // redacted when formatted
+	protocol string // such as HTTP/1.1 or RTSP/1.0
 	status   int
-	bytes    int64 // of the body, or of media
+	bytes    int64 // body or media bytes
 	cache    string
 }
 
@@ -28,7 +28,7 @@ func newEntry(v *proxy.Viewer, protocol string) entry {
 	return entry{start: time.Now(), viewer: v.Addr, user: v.Subject, method: v.Method, path: v.Path, protocol: protocol}
 }
 
-// json appends the line as an object.
+// appendJSON appends the entry as one line of JSON.
 func (e *entry) appendJSON(b []byte) []byte {
 	b = append(b, `{"time":"`...)
 	b = e.start.UTC().AppendFormat(b, "2006-01-02T15:04:05.000Z")
@@ -50,16 +50,16 @@ func (e *entry) appendJSON(b []byte) []byte {
 	return append(b, "}\n"...)
 }
 
-// quoted appends a string of JSON.
+// appendQuoted appends s as a JSON string.
 func appendQuoted(b []byte, s string) []byte {
 	if isPlainASCII(s, `"\`) {
 		return append(append(append(b, '"'), s...), '"')
 	}
-	text, _ := json.Marshal(s) // a string always marshals
+	text, _ := json.Marshal(s) // strings always marshal
 	return append(b, text...)
 }
 
-// common appends the line in the Common Log Format.
+// appendCommon appends the entry in the Common Log Format.
 func (e *entry) appendCommon(b []byte) []byte {
 	b = e.viewer.Addr().AppendTo(b)
 	b = appendEscaped(append(b, " - "...), e.user)
@@ -72,7 +72,7 @@ func (e *entry) appendCommon(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// escaped appends a word that has no blanks and no quotes; "" is a hyphen.
+// appendEscaped appends s with spaces and quotes percent-encoded, or "-" if s is empty.
 func appendEscaped(b []byte, s string) []byte {
 	switch {
 	case s == "":
@@ -83,7 +83,7 @@ func appendEscaped(b []byte, s string) []byte {
 	return append(b, strings.TrimPrefix((&url.URL{Path: "/" + s}).EscapedPath(), "/")...)
 }
 
-// plain reports whether s is printable ASCII without these.
+// isPlainASCII reports whether s is printable ASCII and has none of the bytes in without.
 func isPlainASCII(s, without string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' || strings.IndexByte(without, s[i]) >= 0 {

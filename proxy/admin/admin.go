@@ -1,18 +1,14 @@
-// Package admin is the operators' door of a node: health for load balancers,
-// metrics, the status page and its JSON, profiles, the log level, and the pages
-// that parts bring along (proxy.Adminer).
+// Package admin serves a node's admin API: health checks, metrics, the status page and its JSON, profiles, the log
+// level, and the routes of parts that implement [proxy.Adminer].
 //
-// It is not for viewers, has no TLS of its own, and knows no mode: what it shows
-// of a part is what the part's Ready and Status say. By itself it changes nothing
-// but the log level; Config.Routes may.
+// It has no TLS, and knows parts only through Ready, Status and Ping. Its own routes change nothing but the log level;
+// those in Config.Routes may change more.
 //
-// /livez, /healthz and /readyz answer everybody. Everything else changes or
-// reveals something and stands behind a guard (see guard.go): open on loopback,
-// else by token only.
+// /livez, /healthz and /readyz need no authorization. Everything else is open on loopback, and otherwise needs the
+// token; see authorizer.
 //
-// Limits: request headers of 16 KiB, a new log level of 1 KiB; the page shows
-// 200 rows of a table, 50 of a nested one, and 256 bytes of a text; /status.json
-// shows all. There is no limit on connections.
+// Limits: 16 KiB of request headers, and 1 KiB of body for a new log level. The status page shows 200 rows per table
+// and 200 bytes per text; /status.json has everything. The number of connections is not limited.
 package admin
 
 import (
@@ -35,51 +31,50 @@ import (
 	"weir/proxy/inherit"
 )
 
-// grace is how long requests may go on when the node ends, and how long the
-// connections may then take to notice that they were closed, but in tests. Twice
-// this is the longest that Run takes to return.
+// shutdownTimeout is how long requests may continue at shutdown, and then again how long closed connections may take to
+// finish. Run returns within twice this time.
 const shutdownTimeout = 400 * time.Millisecond
 
-// Options are the flags of the door.
+// Options holds the admin API's flags.
 type Options struct {
-	// Addr is host:port to listen on. On a loopback address the door is open to
-	// the machine; on any other it needs Token. It must not be empty.
+	// Addr is the host:port to listen on, and must not be empty. Any address but loopback needs Token.
 	Addr string // default 127.0.0.1:9090
 
-	// Token is what an operator presents, as "Authorization: Bearer …" or as the
-	// password of Basic authentication. If set it is needed on loopback too.
-	// Without one, a door off loopback tells health and nothing else.
-	Token string // default none
+	// Token is the secret that operators send as a bearer token or as the password of Basic authentication. If it is
+	// set, loopback needs it too. Without it, a listener on another address serves only health checks.
+	Token string // empty by default
 }
 
-// Flags declares the door's flags on fs; the Options are complete when fs has
-// been parsed.
+// Flags defines the admin API's flags on fs. The Options are valid once fs is parsed.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.StringVar(&o.Addr, "admin", "127.0.0.1:9090", "`host:port` of the operators' door: health, metrics, status page. Off loopback everything but health needs -admin.token")
-	fs.StringVar(&o.Token, "admin.token", "", "`secret` that operators send as a bearer token, or as the password of Basic. Without one the door is open on loopback, and has only health elsewhere. Set it as WEIR_ADMIN_TOKEN: command lines show in process lists")
+	fs.StringVar(&o.Addr, "admin", "127.0.0.1:9090", "`host:port` of the operators' door: health, metrics, status "+
+		"page. Off loopback everything but health needs -admin.token")
+	fs.StringVar(&o.Token, "admin.token", "", "`secret` that operators send as a bearer token, or as the password "+
+		"of Basic. Without one the door is open on loopback, and has only health elsewhere. Set it as "+
+		"WEIR_ADMIN_TOKEN: command lines show in process lists")
 	return o
 }
 
-// A Named is a part and what operators call it: the line of /readyz, the
-// heading on the page, the key in /status.json and the path of its own pages.
+// A NamedPart is a component with the name that identifies it in /readyz, on the status page, in /status.json and in
+// the path of its own routes.
 type NamedPart struct {
-	Name string // lower-case letters, digits and dashes; unique
+	Name string // unique; lower-case letters, digits and dashes
 	Part proxy.Part
 }
 
-// Config is what the door shows and changes. Every field is needed but Parts.
+// Config holds the admin API's dependencies. Parts, Routes and Estate are optional.
 type Config struct {
-	Parts   []NamedPart                 // in the order they are shown
-	Level   zap.AtomicLevel             // of the node's log
-	Metrics prometheus.Gatherer         // what /metrics gathers
-	Version string                      // of the program
-	Routes  map[string]http.HandlerFunc // further ones, by their pattern, behind the guard; may be nil
-	Estate  *inherit.State              // of a socket that is listened on already; nil: there is none
+	Parts   []NamedPart                 // in display order
+	Level   zap.AtomicLevel             // the node's log level
+	Metrics prometheus.Gatherer         // served at /metrics
+	Version string                      // Weir's version
+	Routes  map[string]http.HandlerFunc // additional routes by pattern; they need authorization
+	Estate  *inherit.State              // provides an inherited listener
 	Log     *zap.Logger
 }
 
-// An Admin is the door. Its methods may be called by any goroutine, Run once.
+// An Admin is the admin API's server. Its methods are safe for concurrent use, but Run may be called only once.
 type Admin struct {
 	conf            Config
 	log             *zap.Logger
@@ -89,16 +84,16 @@ type Admin struct {
 	history         history
 	probes          map[string]*livenessProbe // by part name
 	started         time.Time
-	shutdownTimeout time.Duration // the constant, but in tests
+	shutdownTimeout time.Duration // changed only by tests
 	draining        atomic.Bool
 }
 
-// New binds the door and serves nothing yet. Run closes it.
+// New binds the listener. Run serves and closes it.
 func New(o Options, c Config) (*Admin, error) {
 	if err := checkNames(c.Parts); err != nil {
 		return nil, err
 	}
-	if o.Addr == "" { // net.Listen would take any port on every interface
+	if o.Addr == "" { // net.Listen would pick any port on all interfaces
 		return nil, errors.New("admin: no address to listen on (set -admin)")
 	}
 	ln, err := c.Estate.Listen(o.Addr)
@@ -111,7 +106,8 @@ func New(o Options, c Config) (*Admin, error) {
 func newAdmin(o Options, c Config, ln net.Listener) *Admin {
 	return &Admin{
 		conf: c, log: c.Log.Named("admin"), ln: ln,
-		auth: newAuthorizer(o, ln.Addr()), page: newStatusPage(), probes: newProbes(c.Parts), started: time.Now(), shutdownTimeout: shutdownTimeout,
+		auth: newAuthorizer(o, ln.Addr()), page: newStatusPage(), probes: newProbes(c.Parts), started: time.Now(),
+		shutdownTimeout: shutdownTimeout,
 	}
 }
 
@@ -128,8 +124,7 @@ func checkNames(parts []NamedPart) error {
 	return nil
 }
 
-// cause strips what net says around an error: the address and the system call
-// would stand in the sentence twice.
+// rootCause unwraps a network error, so that the message does not repeat the address and the system call.
 func rootCause(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		err = op.Err
@@ -140,15 +135,13 @@ func rootCause(err error) error {
 	return err
 }
 
-// Addr is the address the door is bound to.
+// Addr returns the listener's address.
 func (a *Admin) Addr() net.Addr { return a.ln.Addr() }
 
-// Drain makes /readyz say 503 from now on, so that load balancers send no new
-// viewers. Everything else goes on. More calls do nothing.
+// Drain makes /readyz return 503, so that load balancers stop sending viewers. It may be called more than once.
 func (a *Admin) Drain() { a.draining.Store(true) }
 
-// Run answers operators until ctx is done. It returns within a second after
-// that; a profile being taken is cut short and delivered.
+// Run serves until ctx is done, and then returns within a second. A running profile is stopped early and delivered.
 func (a *Admin) Run(ctx context.Context) error {
 	var conns sync.WaitGroup
 	srv := a.server(ctx, &conns)
@@ -161,7 +154,7 @@ func (a *Admin) Run(ctx context.Context) error {
 	select {
 	case err := <-served:
 		stop()
-		srv.Close() //nolint:errcheck // what made Serve end is the better error
+		srv.Close() //nolint:errcheck // Serve's error is more useful
 		a.waitForConns(&conns)
 		return fmt.Errorf("admin: serve %s: %w", a.ln.Addr(), err)
 	case <-ctx.Done():
@@ -169,7 +162,7 @@ func (a *Admin) Run(ctx context.Context) error {
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.shutdownTimeout)
 	defer cancel()
 	if srv.Shutdown(end) != nil {
-		srv.Close() //nolint:errcheck // nothing is left to be done about it
+		srv.Close() //nolint:errcheck // shutting down
 	}
 	<-served
 	a.waitForConns(&conns)
@@ -180,10 +173,9 @@ func serve(srv *http.Server, ln net.Listener, served chan<- error) {
 	served <- srv.Serve(deadlineListener{ln})
 }
 
-// server has no read or write timeout: either would end a profile that takes
-// longer (the read deadline too, for it cancels the request's context).
-// Requests end with ctx. conns counts the connections' goroutines: StateNew is
-// told by Serve itself, the others by the goroutine as its last act.
+// server returns the HTTP server, whose requests end with ctx. It has no ReadTimeout or WriteTimeout, because either
+// would cancel a long profile. conns counts connection goroutines: Serve reports StateNew before it starts one, and
+// each reports its final state last.
 func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server {
 	return &http.Server{
 		Handler:           a.routes(),
@@ -203,8 +195,8 @@ func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server 
 	}
 }
 
-// await waits for the connections' goroutines, but not for ever: a part that
-// hangs in Status must not keep the node from ending.
+// waitForConns waits for the connection goroutines, but only for a limited time: a part that hangs in Status must not
+// block shutdown.
 func (a *Admin) waitForConns(conns *sync.WaitGroup) {
 	ended := make(chan struct{})
 	go closeWhenDone(conns, ended)

@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
-// fakePart says what it is told to.
+// A fakePart returns a fixed status and readiness.
 type fakePart struct {
 	status any
 	ready  error
@@ -36,7 +36,7 @@ func (fakePart) Run(context.Context) error { return nil }
 func (p fakePart) Status() any             { return p.status }
 func (p fakePart) Ready() error            { return p.ready }
 
-// pagedPart has pages of its own.
+// An adminerPart is a fakePart with its own admin routes.
 type adminerPart struct {
 	fakePart
 	pages http.Handler
@@ -51,7 +51,7 @@ func config(parts ...NamedPart) Config {
 	}
 }
 
-// start runs a door on loopback until the test ends.
+// start runs the admin API on loopback until the test ends.
 func start(t *testing.T, o Options, c Config) *Admin {
 	t.Helper()
 	o.Addr = "127.0.0.1:0"
@@ -63,15 +63,14 @@ func start(t *testing.T, o Options, c Config) *Admin {
 	return a
 }
 
-// distant is a listener on loopback that says it is bound elsewhere.
+// A nonLoopbackListener listens on loopback, but reports another address.
 type nonLoopbackListener struct{ net.Listener }
 
 func (nonLoopbackListener) Addr() net.Addr {
 	return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 9090}
 }
 
-// startDistant runs a door that believes to be bound off loopback, and
-// returns where it is to be reached.
+// startNonLoopback runs the admin API with a nonLoopbackListener, and returns its real address.
 func startNonLoopback(t *testing.T, o Options, c Config) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -100,8 +99,7 @@ type response struct {
 	body   string
 }
 
-// ask sends one request on a connection of its own. A header named Host is the
-// request's host.
+// request sends one request on a new connection. header holds names and values, and may include Host.
 func request(t *testing.T, method, addr, target, body string, header ...string) response {
 	t.Helper()
 	req, err := http.NewRequest(method, "http://"+addr+target, strings.NewReader(body))
@@ -166,7 +164,7 @@ func TestNewRejectsBadConfig(t *testing.T) {
 	f("127.0.0.1:0", "")
 }
 
-// A part's name must not collide with the door's own paths.
+// A part's name does not shadow the built-in routes.
 func TestPartNamedLikeAPath(t *testing.T) {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
 	var parts []NamedPart
@@ -214,7 +212,8 @@ func TestMethods(t *testing.T) {
 		t.Helper()
 		got := request(t, method, a.Addr().String(), target, "")
 		if got.code != code || got.header.Get("Allow") != allow {
-			t.Errorf("%s %s = %d, Allow %q, want %d, %q", method, target, got.code, got.header.Get("Allow"), code, allow)
+			t.Errorf("%s %s = %d, Allow %q, want %d, %q", method, target, got.code,
+				got.header.Get("Allow"), code, allow)
 		}
 	}
 	f("HEAD", "/livez", 200, "")
@@ -226,7 +225,7 @@ func TestMethods(t *testing.T) {
 	f("OPTIONS", "/status.json", 405, "GET, HEAD")
 	f("GET", "/nothing", 404, "")
 	f("GET", "/debug/vars", 404, "")
-	f("GET", "/debug/pprof/cmdline", 404, "") // flags may hold credentials
+	f("GET", "/debug/pprof/cmdline", 404, "") // flags may contain credentials
 }
 
 func TestSecurityHeaders(t *testing.T) {
@@ -260,7 +259,7 @@ func TestMetrics(t *testing.T) {
 func TestStatusJSON(t *testing.T) {
 	a := start(t, Options{}, config(
 		NamedPart{"splitter", fakePart{status: map[string]int{"feeds": 3}}},
-		NamedPart{"odd", fakePart{status: func() {}}})) // cannot be marshalled
+		NamedPart{"odd", fakePart{status: func() {}}})) // cannot be marshaled
 	a.Drain()
 	var got struct {
 		Version  string
@@ -314,13 +313,13 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
-// A profile that is being taken does not keep the node from ending, and is delivered.
+// A running profile does not delay shutdown, and is still delivered.
 func TestShutdownDeliversProfile(t *testing.T) {
 	a, err := New(Options{Addr: proxytest.Host() + ":0"}, config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.shutdownTimeout = proxytest.Timeout // a trace takes its time to end on a busy machine
+	a.shutdownTimeout = proxytest.Timeout // a trace is slow to stop on a busy machine
 	stop := proxytest.Background(t, a.Run)
 	c, err := net.Dial("tcp", a.Addr().String())
 	if err != nil {
@@ -329,7 +328,7 @@ func TestShutdownDeliversProfile(t *testing.T) {
 	defer c.Close()
 	io.WriteString(c, "GET /debug/pprof/trace?seconds=3000 HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	profile := bufio.NewReader(c)
-	profile.Peek(1) // it has begun
+	profile.Peek(1) // wait for the trace to start
 	stop()
 	if _, err := net.Dial("tcp", a.Addr().String()); err == nil {
 		t.Error("the port is still open")
@@ -343,7 +342,7 @@ func TestShutdownDeliversProfile(t *testing.T) {
 	}
 }
 
-// The node ends within a second, though a part hangs and a connection has sent half a request.
+// Run returns within a second, even with a stuck handler and an incomplete request.
 func TestShutdownDoesNotWaitForStuckPart(t *testing.T) {
 	f := func(hangs bool) {
 		t.Helper()

@@ -9,28 +9,24 @@ import (
 	"strings"
 )
 
-// A guard decides who may see and change what the door shows.
+// An authorizer controls access to everything but the health checks. The first matching rule applies:
 //
-// The rules, first match first:
+//	no token, not on loopback    403
+//	token set                    401 unless the request has it
+//	no token, on loopback        403 for an unknown host name
+//	always                       403 for a cross-origin request that changes state
 //
-//	no token set, bound off loopback     nobody: 403
-//	token set                            who presents it: else 401
-//	no token set, bound to loopback      all, but not under a foreign host name: 403
-//	in each case                         nothing is changed from a foreign web page: 403
-//
-// The host name is how a web page that rebinds its own name to 127.0.0.1 gives
-// itself away; the name of an address or localhost cannot be rebound. Where a
-// token is needed that page has none to send, so any name will do, and the door
-// can be scraped by its name in a cluster.
+// The host check stops DNS rebinding, where a web page points its own name at 127.0.0.1; IP addresses and localhost
+// cannot be rebound. Such a page does not have the token, so with a token any host name is allowed, and Prometheus can
+// scrape the node by name.
 type authorizer struct {
 	loopback    bool
-	tokenHash   *[sha256.Size]byte // hash of the token; nil without one
-	host        string             // the name in -admin, if it is one
+	tokenHash   *[sha256.Size]byte // nil without a token
+	host        string             // the host in -admin
 	crossOrigin *http.CrossOriginProtection
 }
 
-// newGuard takes the address from the listener: only that says what a name or
-// an empty host in -admin came to.
+// newAuthorizer takes the listener's address, because -admin may contain a name or no host at all.
 func newAuthorizer(o Options, bound net.Addr) *authorizer {
 	g := &authorizer{crossOrigin: http.NewCrossOriginProtection()}
 	if tcp, ok := bound.(*net.TCPAddr); ok {
@@ -44,13 +40,13 @@ func newAuthorizer(o Options, bound net.Addr) *authorizer {
 	return g
 }
 
-// protect lets next see only requests that may pass.
+// protect passes only authorized requests to next.
 func (g *authorizer) protect(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		code, reason := g.authorize(r)
 		if code == http.StatusUnauthorized {
 			w.Header().Add("WWW-Authenticate", "Bearer")
-			w.Header().Add("WWW-Authenticate", `Basic realm="weir"`) // lets a person open the page in a browser
+			w.Header().Add("WWW-Authenticate", `Basic realm="weir"`) // makes browsers show a login prompt
 		}
 		if code != 0 {
 			http.Error(w, reason, code)
@@ -60,7 +56,7 @@ func (g *authorizer) protect(next http.Handler) http.Handler {
 	})
 }
 
-// judge returns 0 if the request may pass, else a status code and a sentence.
+// authorize returns 0 if r is allowed, and otherwise a status code and a message.
 func (g *authorizer) authorize(r *http.Request) (code int, reason string) {
 	switch {
 	case g.tokenHash == nil && !g.loopback:
@@ -70,28 +66,30 @@ func (g *authorizer) authorize(r *http.Request) (code int, reason string) {
 		return http.StatusUnauthorized, "The token set with -admin.token is needed: as a bearer token, " +
 			"or as the password with any user name."
 	case g.tokenHash == nil && !g.isLocalHost(r.Host):
-		return http.StatusForbidden, "This door answers to its address, to localhost and to the host name in -admin only."
+		return http.StatusForbidden,
+			"This door answers to its address, to localhost and to the host name in -admin only."
 	case g.crossOrigin.Check(r) != nil:
 		return http.StatusForbidden, "Nothing is changed here from another site's page."
 	}
 	return 0, ""
 }
 
-// presented reports whether the request carries the token. Hashes are compared,
-// in constant time: not even the token's length shows.
+// hasToken reports whether r carries the token. It compares hashes in constant time, which also hides the token's
+// length.
 func (g *authorizer) hasToken(r *http.Request) bool {
 	got := ""
 	if _, password, ok := r.BasicAuth(); ok {
 		got = password
-	} else if scheme, rest, ok := strings.Cut(r.Header.Get("Authorization"), " "); ok && strings.EqualFold(scheme, "Bearer") {
+	} else if scheme, rest, ok := strings.Cut(r.Header.Get("Authorization"), " "); ok &&
+		strings.EqualFold(scheme, "Bearer") {
 		got = strings.TrimSpace(rest)
 	}
 	sum := sha256.Sum256([]byte(got))
 	return subtle.ConstantTimeCompare(sum[:], g.tokenHash[:]) == 1
 }
 
-// ours reports whether a Host header names us in a way that nobody else's DNS
-// can. A browser always sends one, so a request without is not from a web page.
+// isLocalHost reports whether a Host header is safe from DNS rebinding. An empty one is, because browsers always send a
+// host.
 func (g *authorizer) isLocalHost(header string) bool {
 	host := hostOnly(header)
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
@@ -100,7 +98,7 @@ func (g *authorizer) isLocalHost(header string) bool {
 	return strings.EqualFold(host, "localhost") || strings.EqualFold(host, g.host)
 }
 
-// hostOnly strips port and brackets.
+// hostOnly removes the port and IPv6 brackets from hostport.
 func hostOnly(hostport string) string {
 	if host, _, err := net.SplitHostPort(hostport); err == nil {
 		return host

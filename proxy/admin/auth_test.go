@@ -10,8 +10,10 @@ import (
 	"weir/proxy"
 )
 
-// behind are the paths that change or reveal.
-var protectedPaths = []string{"/", "/status.json", "/metrics", "/log/level", "/debug/pprof/", "/debug/pprof/heap", "/cache/x"}
+// protectedPaths need authorization.
+var protectedPaths = []string{
+	"/", "/status.json", "/metrics", "/log/level", "/debug/pprof/", "/debug/pprof/heap", "/cache/x",
+}
 
 var healthPaths = []string{"/livez", "/healthz", "/readyz", "/readyz?verbose"}
 
@@ -20,7 +22,7 @@ func guardedConfig() Config {
 	return config(NamedPart{"cache", adminerPart{fakePart{ready: proxy.Degraded("10.9.8.7 is away")}, pages}})
 }
 
-// codes asks for each path and fails unless all answer with the code.
+// expectStatus requests each path and checks the status code. It returns the last response.
 func expectStatus(t *testing.T, addr string, paths []string, want int, header ...string) (last response) {
 	t.Helper()
 	for _, p := range paths {
@@ -40,7 +42,8 @@ func TestOffLoopbackWithoutToken(t *testing.T) {
 		t.Errorf("403 says %q, want it to name -admin.token", got)
 	}
 	expectStatus(t, addr, protectedPaths, 403, "Authorization", "Bearer ")
-	if got := request(t, "PUT", addr, "/log/level", `{"level":"debug"}`); got.code != 403 || c.Level.String() != "info" {
+	if got := request(t, "PUT", addr, "/log/level", `{"level":"debug"}`); got.code != 403 ||
+		c.Level.String() != "info" {
 		t.Errorf("PUT /log/level = %d, level %s", got.code, c.Level)
 	}
 	if got := request(t, "GET", addr, "/readyz?verbose", "").body; got != "[~] cache degraded\n" {
@@ -52,7 +55,9 @@ func TestToken(t *testing.T) {
 	f := func(addr string) {
 		t.Helper()
 		expectStatus(t, addr, healthPaths, 200)
-		for _, bad := range []string{"", "Bearer", "Bearer ", "Bearer s3cre", "Bearer s3cret2", "s3cret", "Basic czNjcmV0", "Basic !"} {
+		for _, bad := range []string{
+			"", "Bearer", "Bearer ", "Bearer s3cre", "Bearer s3cret2", "s3cret", "Basic czNjcmV0", "Basic !",
+		} {
 			refused := expectStatus(t, addr, protectedPaths, 401, "Authorization", bad)
 			want := []string{"Bearer", `Basic realm="weir"`}
 			if got := refused.header.Values("WWW-Authenticate"); !slices.Equal(got, want) {
@@ -61,7 +66,8 @@ func TestToken(t *testing.T) {
 		}
 		expectStatus(t, addr, protectedPaths, 200, "Authorization", "Bearer s3cret")
 		expectStatus(t, addr, protectedPaths, 200, "Authorization", "bearer s3cret")
-		expectStatus(t, addr, protectedPaths, 200, "Authorization", "Basic YW55Ym9keTpzM2NyZXQ=") // anybody:s3cret
+		// the user is arbitrary; the password is s3cret
+		expectStatus(t, addr, protectedPaths, 200, "Authorization", "Basic YW55Ym9keTpzM2NyZXQ=")
 		expectStatus(t, addr, protectedPaths, 200, "Authorization", "Bearer s3cret", "Host", "weir:9090")
 		if got := request(t, "GET", addr, "/readyz?verbose", "").body; got != "[~] cache degraded\n" {
 			t.Errorf("verbose without token = %q", got)
@@ -70,7 +76,7 @@ func TestToken(t *testing.T) {
 		if got != "[~] cache degraded: 10.9.8.7 is away\n" {
 			t.Errorf("verbose with token = %q", got)
 		}
-		// A browser sends Basic by itself, also for another site's page.
+		// Browsers add Basic credentials to cross-site requests, too.
 		put := request(t, "PUT", addr, "/log/level", `{"level":"debug"}`, "Authorization", "Basic YW55Ym9keTpzM2NyZXQ=",
 			"Origin", "http://evil.example")
 		if put.code != 403 {
@@ -118,8 +124,8 @@ func TestConfiguredHost(t *testing.T) {
 	f(":9090", ":9090", true)
 }
 
-// Where no token is needed, a page of another site changes nothing, whatever it sends a part.
-func TestForeignPagesActOnNoPart(t *testing.T) {
+// Cross-origin requests do not reach a part's routes, even where no token is needed.
+func TestCrossOriginRequestsAreRejected(t *testing.T) {
 	acted := 0
 	pages := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { acted++ })
 	a := start(t, Options{}, config(NamedPart{"admission", adminerPart{pages: pages}}))
@@ -129,7 +135,7 @@ func TestForeignPagesActOnNoPart(t *testing.T) {
 			{"Origin", "null"},
 			{"Sec-Fetch-Site", "cross-site"},
 			{"Sec-Fetch-Site", "same-site", "Content-Type", "text/plain"},
-			{"Host", "evil.example"}, // a name that was bound anew to 127.0.0.1
+			{"Host", "evil.example"}, // DNS rebinding
 		} {
 			if got := request(t, method, a.Addr().String(), "/admission/viewers/1", "", from...); got.code != 403 {
 				t.Errorf("%s with %q = %d, want 403", method, from, got.code)

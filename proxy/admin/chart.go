@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// The page draws the last hour, which the node keeps itself.
+// The status page charts the last hour from samples kept in memory.
 const (
 	sampleInterval = 30 * time.Second
 	maxSamples     = 120
 )
 
-// A history is what the gate said, the oldest first.
+// A history holds samples of the viewer count and the egress bit rate, oldest first.
 type history struct {
 	mu            sync.Mutex
 	viewers, sent []float64
 }
 
-// keep asks the gate now and then, until ctx is done.
+// sampleHistory samples admission control's status until ctx is done.
 func (a *Admin) sampleHistory(ctx context.Context) {
 	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
@@ -43,7 +43,7 @@ func (h *history) add(viewers, sent float64) {
 
 func lastSamples(all []float64) []float64 { return all[max(0, len(all)-maxSamples):] }
 
-// A chart is a line 240 wide and 40 high, and its text for those who do not see it.
+// A chart is an SVG polyline of 240 by 40 pixels, with a text for screen readers.
 type chart struct {
 	Title, Now, Points, Text string
 }
@@ -52,7 +52,7 @@ func (h *history) charts() []chart {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.viewers) < 2 {
-		return nil // a line needs two ends
+		return nil // a line needs two points
 	}
 	return []chart{newChart("Viewers", h.viewers, formatNumber), newChart("Sent to viewers", h.sent, formatBitRate)}
 }

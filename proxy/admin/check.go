@@ -12,16 +12,15 @@ import (
 	"weir/proxy"
 )
 
-// patience bounds Check: whoever runs it would call a node that is slower dead.
+// checkTimeout limits Check. Its callers treat a slower node as dead.
 const checkTimeout = 5 * time.Second
 
-// maxVerbose bounds how much of an answer Check reads, in bytes.
+// maxCheckBody limits the response body that Check reads, in bytes.
 const maxCheckBody = 64 << 10
 
-// Check asks the running node whose door is at base, a URL or host:port, whether
-// it is ready. It returns nil if so, degraded included, else an error that holds
-// the failing lines. token may be empty; without it, where one is needed, the
-// lines do not say why. It waits at most 5 s.
+// Check queries /readyz of the admin API at base, a URL or host:port, for at most 5 s. It returns nil if the node is
+// ready or degraded, and otherwise an error that lists the failed checks. If a needed token is missing, the error omits
+// their reasons.
 func Check(ctx context.Context, base, token string) error {
 	u, err := adminURL(base)
 	if err != nil {
@@ -49,7 +48,7 @@ func Check(ctx context.Context, base, token string) error {
 	}
 }
 
-// doorURL reads what stands in -admin as well as a URL.
+// adminURL parses a URL, or an address in the form of -admin.
 func adminURL(base string) (*url.URL, error) {
 	if !strings.Contains(base, "://") {
 		base = "http://" + base
@@ -61,8 +60,8 @@ func adminURL(base string) (*url.URL, error) {
 	return u, nil
 }
 
-// get uses a transport of its own, so that no connection stays, no proxy from
-// the environment is asked and no redirect carries the token elsewhere.
+// get sends req on a new transport, so that no connection stays open, no proxy from the environment is used, and no
+// redirect leaks the token.
 func get(req *http.Request) (code int, body string, err error) {
 	t := &http.Transport{DisableKeepAlives: true}
 	res, err := t.RoundTrip(req)
@@ -74,7 +73,7 @@ func get(req *http.Request) (code int, body string, err error) {
 	return res.StatusCode, string(b), err
 }
 
-// failing picks the lines that say no.
+// failedChecks extracts the failed checks from the output of /readyz?verbose.
 func failedChecks(body string) string {
 	var lines []string
 	for line := range strings.Lines(body) {

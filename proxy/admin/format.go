@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// scaled uses the unit in which f has at most four digits before the point.
+// formatScaled formats f in the largest unit in which it is at least 1.
 func formatScaled(f, step float64, units []string) string {
 	i := 0
 	for math.Abs(f) >= step && i < len(units)-1 {
@@ -16,7 +16,7 @@ func formatScaled(f, step float64, units []string) string {
 	return formatNumber(f) + " " + units[i]
 }
 
-// short rounds to three digits, but never digits before the point.
+// formatNumber rounds f to three significant digits, but keeps all digits before the decimal point.
 func formatNumber(f float64) string {
 	if math.Abs(f) >= 100 {
 		return strconv.FormatFloat(f, 'f', 0, 64)
@@ -25,11 +25,11 @@ func formatNumber(f float64) string {
 }
 
 func round3(f float64) float64 {
-	r, _ := strconv.ParseFloat(strconv.FormatFloat(f, 'g', 3, 64), 64) // it has just been formatted
+	r, _ := strconv.ParseFloat(strconv.FormatFloat(f, 'g', 3, 64), 64) // it was just formatted
 	return r
 }
 
-// span writes seconds in the two largest units.
+// formatDuration formats a number of seconds in its two largest units.
 func formatDuration(f float64) string {
 	switch s := int64(f); {
 	case f < 60:

@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 )
 
-// A state is how a check came out; the words are shown.
+// A checkState is the outcome of a readiness check, as shown to operators.
 type checkState string
 
 const (
@@ -20,11 +20,11 @@ const (
 	stateFailed   checkState = "failed"
 )
 
-// A check is one part's answer to "are you ready?".
+// A checkResult is the readiness of one part.
 type checkResult struct {
 	Name   string
 	State  checkState
-	Reason string // one line; "" if ok
+	Reason string // a single line; empty if ok
 }
 
 func (a *Admin) checkPart(p NamedPart) checkResult {
@@ -35,7 +35,7 @@ func (a *Admin) checkPart(p NamedPart) checkResult {
 	if err == nil {
 		return checkResult{p.Name, stateOK, ""}
 	}
-	// What went wrong may quote what the far end said, line ends included.
+	// The error may quote a remote server, including line breaks.
 	reason := strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
@@ -48,7 +48,7 @@ func (a *Admin) checkPart(p NamedPart) checkResult {
 	return checkResult{p.Name, stateFailed, reason}
 }
 
-// line is the check as /readyz?verbose tells it; reveal adds why.
+// line formats c for /readyz?verbose, with the reason if reveal is set.
 func (c checkResult) line(reveal bool) string {
 	var s string
 	switch c.State {
@@ -65,7 +65,7 @@ func (c checkResult) line(reveal bool) string {
 	return s
 }
 
-// checks asks every part. ready is the node's answer.
+// checks returns the readiness of each part, and of the node as a whole.
 func (a *Admin) checks() (all []checkResult, ready bool) {
 	ready = !a.draining.Load()
 	for _, p := range a.conf.Parts {
@@ -76,9 +76,8 @@ func (a *Admin) checks() (all []checkResult, ready bool) {
 	return all, ready
 }
 
-// readyz tells everybody whether the node wants viewers, and with ?verbose each
-// part's answer. Why a part is not well is for those only whom the guard lets
-// see the rest: it may name origins.
+// readyz reports whether the node accepts viewers, and with ?verbose the state of each part. Only authorized requests
+// see the reasons, which may name origins.
 func (a *Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	all, ready := a.checks()
 	code, body := http.StatusOK, "ok\n"
@@ -106,5 +105,5 @@ func (a *Admin) verbose(all []checkResult, reveal bool) string {
 func writeText(w http.ResponseWriter, code int, body string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
-	io.WriteString(w, body) //nolint:errcheck // who asked has gone
+	io.WriteString(w, body) //nolint:errcheck // the client has disconnected
 }

@@ -44,7 +44,8 @@ func TestDrain(t *testing.T) {
 	a.Drain()
 	addr := a.Addr().String()
 	expectStatus(t, addr, []string{"/readyz"}, 503)
-	if got := request(t, "GET", addr, "/readyz?verbose", ""); got.code != 503 || got.body != "[+] splitter ok\n[-] draining\n" {
+	if got := request(t, "GET", addr, "/readyz?verbose", ""); got.code != 503 ||
+		got.body != "[+] splitter ok\n[-] draining\n" {
 		t.Errorf("verbose = %d %q", got.code, got.body)
 	}
 	expectStatus(t, addr, []string{"/livez", "/healthz", "/status.json"}, 200)
@@ -92,11 +93,12 @@ func TestCheckUnreachableNode(t *testing.T) {
 	addr := ln.Addr().String()
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
-	if err := Check(ctx, addr, ""); !proxytest.TimedOut(err) { // accepts and says nothing
+	if err := Check(ctx, addr, ""); !proxytest.TimedOut(err) { // accepts, but never responds
 		t.Errorf("Check of a silent node = %v, want deadline exceeded", err)
 	}
 	ln.Close()
-	if err := Check(context.Background(), "http://u:secret@"+addr, ""); err == nil || strings.Contains(err.Error(), "secret") {
+	if err := Check(context.Background(), "http://u:secret@"+addr, ""); err == nil ||
+		strings.Contains(err.Error(), "secret") {
 		t.Errorf("Check of nobody = %v, want an error without the password", err)
 	}
 }

@@ -46,7 +46,8 @@ func expectResponse(t *testing.T, a *Admin, target string, code int, body string
 func TestLivezFailsWhileAPartIsDeadlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cache := newLockingPart()
-		c := config(NamedPart{"splitter", newLockingPart()}, NamedPart{"cache", cache}, NamedPart{"origins", fakePart{}})
+		c := config(NamedPart{"splitter", newLockingPart()}, NamedPart{"cache", cache},
+			NamedPart{"origins", fakePart{}})
 		core, logged := observer.New(zap.ErrorLevel)
 		c.Log = zap.New(core)
 		a := newAdmin(Options{}, c, proxytest.NewPipeListener())

@@ -4,12 +4,14 @@ import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	readyDesc   = prometheus.NewDesc("weir_admin_ready", "1 while the node wants viewers, as /readyz says.", nil, nil)
-	healthyDesc = prometheus.NewDesc("weir_admin_part_well", "1 while nothing is wrong with a part, as /readyz?verbose says; 0 while it is degraded, too.", []string{"part"}, nil)
+	healthyDesc = prometheus.NewDesc("weir_admin_part_well",
+		"1 while nothing is wrong with a part, as /readyz?verbose says; 0 while it is degraded, too.",
+		[]string{"part"}, nil)
 )
 
 var _ prometheus.Collector = (*Admin)(nil)
 
-// Describe implements prometheus.Collector. Whoever makes the door registers it, since the door only reads the
+// Describe implements [prometheus.Collector]. The caller of New registers the Admin, which has only read access to the
 // registry.
 func (a *Admin) Describe(to chan<- *prometheus.Desc) { to <- readyDesc; to <- healthyDesc }
 

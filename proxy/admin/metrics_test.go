@@ -9,10 +9,12 @@ import (
 	"weir/proxy"
 )
 
-// Metrics say what /readyz says, part by part.
+// The metrics report the same readiness as /readyz, for each part.
 func TestMetricsOfReadiness(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
-	c := config(NamedPart{"splitter", fakePart{}}, NamedPart{"cache", fakePart{ready: proxy.Degraded("the disk is full")}})
+	c := config(NamedPart{"splitter", fakePart{}}, NamedPart{
+		"cache", fakePart{ready: proxy.Degraded("the disk is full")},
+	})
 	c.Metrics = reg
 	a := start(t, Options{}, c)
 	reg.MustRegister(a)

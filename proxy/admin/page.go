@@ -3,7 +3,7 @@ package admin
 import (
 	"bytes"
 	"crypto/sha256"
-	_ "embed" // the page is part of the program
+	_ "embed" // for the status page
 	"encoding/base64"
 	"fmt"
 	"html/template"
@@ -22,25 +22,24 @@ var pageHTML string
 //go:embed page.js
 var pageScript string
 
-// fresh is how long the parts are not asked again: ten onlookers cost what one does. Meanwhile the page is kept
-// for so many searches.
+// The status page is cached for pageTTL, for up to maxCachedPages different searches, so that ten operators cost no
+// more than one.
 const (
 	pageTTL        = 2 * time.Second
 	maxCachedPages = 16
 )
 
-// A page writes the status page, for people: what is wrong, then the streams, then what they depend on. html/template
-// escapes every text, since viewers choose some of them.
+// A statusPage renders and caches the HTML status page. html/template escapes all texts, some of which viewers control.
 type statusPage struct {
 	html   *template.Template
-	policy string // allows the page its one script, by hash, and what that fetches
+	policy string // Content-Security-Policy, with the hash of the page's script
 
-	mu        sync.Mutex        // held while parts are asked, and while the page is written
-	refreshed time.Time         // when they were asked last
-	cache     map[string][]byte // since then, by the search
+	mu        sync.Mutex        // held while taking the snapshot and rendering
+	refreshed time.Time         // time of the snapshot
+	cache     map[string][]byte // rendered pages by search
 	snapshot  *snapshot
-	lastBytes map[string]uint64  // bytes that feeds had received then
-	rates     map[string]float64 // of feeds, in bits a second
+	lastBytes map[string]uint64  // bytes received per feed at the snapshot
+	rates     map[string]float64 // bits per second per feed
 }
 
 func newStatusPage() *statusPage {
@@ -53,7 +52,7 @@ func newStatusPage() *statusPage {
 	}
 }
 
-// A view is what the template sees.
+// pageData is the input of the status page's template.
 type pageData struct {
 	Script                  template.JS
 	Version, Uptime, State  string
@@ -62,18 +61,18 @@ type pageData struct {
 	MoreProblems            int
 	Streams, Origins, Nodes table
 	Viewers, Bans           table
-	Drain                   action // this node, or end that
+	Drain                   action // starts or ends draining
 	Levels                  []string
-	Level                   string // of the log
+	Level                   string // current log level
 	Cache                   cacheView
 	Gate                    gateView
 	Charts                  []chart
 	Parts                   []checkResult
-	PartsWithPages          []string // parts with pages of their own
+	PartsWithPages          []string // names of parts with their own routes
 }
 
 type cacheView struct {
-	HitPercent int // of requests, in percent, that were answered from what is stored
+	HitPercent int // share of requests served from the cache
 	Objects    int
 	RAM, Disk  string
 }
@@ -84,13 +83,14 @@ type gateView struct {
 	Refused                     uint64
 }
 
-// write returns the page for a search, which nobody changes.
+// renderPage returns the status page for a search. The caller must not modify the result.
 func (a *Admin) renderPage(search string) ([]byte, error) {
 	p := a.page
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now := time.Now(); now.Sub(p.refreshed) >= pageTTL {
-		p.snapshot, p.cache = a.takeSnapshot("splitter", "origins", "cache", "admission", "cluster"), map[string][]byte{}
+		p.snapshot, p.cache = a.takeSnapshot("splitter", "origins", "cache", "admission", "cluster"),
+			map[string][]byte{}
 		p.updateRates(now.Sub(p.refreshed))
 		p.refreshed = now
 	}
@@ -107,7 +107,8 @@ func (a *Admin) renderPage(search string) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// measure compares what feeds have received with what they had. For what is new it is the mean since the feed began.
+// updateRates computes each feed's bit rate since the previous snapshot. For a new feed, it uses the average since the
+// feed started.
 func (p *statusPage) updateRates(elapsed time.Duration) {
 	before := p.lastBytes
 	p.lastBytes, p.rates = map[string]uint64{}, map[string]float64{}
@@ -124,7 +125,7 @@ func (p *statusPage) updateRates(elapsed time.Duration) {
 	}
 }
 
-// view is called with the page's lock held.
+// pageData builds the template's input. a.page.mu must be held.
 func (a *Admin) pageData(search string) *pageData {
 	snap, rates := a.page.snapshot, a.page.rates
 	checks, ready := a.checks()
@@ -135,7 +136,10 @@ func (a *Admin) pageData(search string) *pageData {
 		Origins: newTable(snap.originRows(), search, "origin", "in use", ""),
 		Nodes:   newTable(snap.nodeRows(), search, "node", "", ""),
 		Charts:  a.history.charts(),
-		Gate:    gateView{snap.Admission.Viewers, snap.Admission.RTSP, snap.Admission.HTTP, snap.Admission.Banned, formatBitRate(snap.Admission.Sent), 0},
+		Gate: gateView{
+			snap.Admission.Viewers, snap.Admission.RTSP, snap.Admission.HTTP, snap.Admission.Banned,
+			formatBitRate(snap.Admission.Sent), 0,
+		},
 	}
 	v.Viewers, v.Bans = a.viewersAndBans(search)
 	v.Drain = action{"drain this node", http.MethodPut, "admission/drain", "Have load balancers send nobody here?"}
@@ -170,7 +174,9 @@ func (a *Admin) pageData(search string) *pageData {
 }
 
 func (c *cacheStatus) view() cacheView {
-	v := cacheView{Objects: c.Objects, RAM: formatUsage(c.RAMUsed, c.RAMLimit), Disk: formatUsage(c.DiskUsed, c.DiskLimit)}
+	v := cacheView{
+		Objects: c.Objects, RAM: formatUsage(c.RAMUsed, c.RAMLimit), Disk: formatUsage(c.DiskUsed, c.DiskLimit),
+	}
 	if all := c.Hits + c.Stale + c.Misses; all > 0 {
 		v.HitPercent = int(100 * (c.Hits + c.Stale) / all)
 	}
@@ -186,5 +192,5 @@ func (a *Admin) servePage(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Security-Policy", a.page.policy)
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Write(b) //nolint:errcheck // who asked has gone
+	w.Write(b) //nolint:errcheck // the client has disconnected
 }

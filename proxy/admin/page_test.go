@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// What parts report, as far as the page reads it.
+// Sample statuses, limited to the fields that the status page reads.
 const (
 	splitterJSON = `{"feeds": [
 		{"path": "/live/clock", "state": "up", "since_s": 10, "origin": "10.0.0.1:554", "tracks": "H264", "in_bytes": 5000000, "watching": 12},
@@ -39,7 +39,7 @@ func fetchPage(t *testing.T, query string, parts ...NamedPart) string {
 	return res.body
 }
 
-// inOrder wants all of these, one behind the other.
+// expectInOrder checks that body contains the strings in the given order.
 func expectInOrder(t *testing.T, body string, wants ...string) {
 	t.Helper()
 	rest := body
@@ -53,15 +53,24 @@ func expectInOrder(t *testing.T, body string, wants ...string) {
 	}
 }
 
-// What is wrong stands first, in sentences; then what people ask for next.
+// The page lists problems first, and then streams, origins, the cache and admission.
 func TestPage(t *testing.T) {
 	since := time.Now().Add(-time.Minute)
 	body := fetchPage(t, "",
 		NamedPart{"splitter", fakePart{status: json.RawMessage(splitterJSON)}},
-		NamedPart{"origins", fakePart{status: json.RawMessage(fmt.Sprintf(originsJSON, since.Format(time.RFC3339))), ready: proxy.Degraded("no origin for http /")}},
+		NamedPart{
+			"origins", fakePart{
+				status: json.RawMessage(fmt.Sprintf(originsJSON, since.Format(time.RFC3339))),
+				ready:  proxy.Degraded("no origin for http /"),
+			},
+		},
 		NamedPart{"admission", fakePart{status: json.RawMessage(admissionJSON)}},
-		NamedPart{"cache", fakePart{status: json.RawMessage(cacheJSON), ready: proxy.Degraded("nothing can be written to /disk")}})
-	if dir := os.Getenv("ADMIN_PAGE_DIR"); dir != "" { // to look at it in a browser
+		NamedPart{
+			"cache", fakePart{
+				status: json.RawMessage(cacheJSON), ready: proxy.Degraded("nothing can be written to /disk"),
+			},
+		})
+	if dir := os.Getenv("ADMIN_PAGE_DIR"); dir != "" { // for viewing the page in a browser
 		if err := os.WriteFile(dir+"/page.html", []byte(body), 0o644); err != nil {
 			t.Error(err)
 		}
@@ -81,18 +90,23 @@ func TestPage(t *testing.T) {
 	if strings.Contains(body, "cache: no origin") || strings.Contains(body, "origins: no origin") {
 		t.Error("what is wrong with an origin is said twice")
 	}
-	if all := fetchPage(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") || !strings.Contains(all, "<title>weir: ready</title>") {
+	if all := fetchPage(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") ||
+		!strings.Contains(all, "<title>weir: ready</title>") {
 		t.Error("the page does not say that all is well")
 	}
 }
 
-// Viewers choose paths, origins their errors.
+// Paths come from viewers and error texts from origins, so both must be escaped.
 func TestPageEscapes(t *testing.T) {
 	const evil = `</th></script><script>alert(1)</script><img src=x onerror="alert(2)">'"&{{.}}`
-	status := map[string]any{"feeds": []any{map[string]any{"path": evil, "tracks": evil, "origin": evil, "state": evil}}}
+	status := map[string]any{"feeds": []any{map[string]any{
+		"path": evil, "tracks": evil, "origin": evil, "state": evil,
+	}}}
 	origins := map[string]any{"origins": []any{map[string]any{"name": evil, "state": "down", "reason": evil}}}
-	body := fetchPage(t, "?q=%3Cscript%3Ealert", NamedPart{"splitter", fakePart{status: status, ready: proxy.Degraded(evil)}}, NamedPart{"origins", fakePart{status: origins}})
-	if strings.Contains(body, "<script>alert") || strings.Contains(body, "<img") || strings.Contains(body, `"alert(2)"`) {
+	body := fetchPage(t, "?q=%3Cscript%3Ealert", NamedPart{"splitter",
+		fakePart{status: status, ready: proxy.Degraded(evil)}}, NamedPart{"origins", fakePart{status: origins}})
+	if strings.Contains(body, "<script>alert") || strings.Contains(body, "<img") ||
+		strings.Contains(body, `"alert(2)"`) {
 		t.Errorf("a hostile string reached the page:\n%s", body)
 	}
 	if n := strings.Count(body, "<script"); n != 1 {
@@ -103,7 +117,7 @@ func TestPageEscapes(t *testing.T) {
 	}
 }
 
-// The policy lets the page's own script run and no other, and nothing is loaded from elsewhere.
+// The Content-Security-Policy allows only the page's own script, and the page loads nothing from other hosts.
 func TestPagePolicy(t *testing.T) {
 	res := get200(t, start(t, Options{}, config()), "/")
 	_, script, _ := strings.Cut(res.body, "<script>")
@@ -113,7 +127,8 @@ func TestPagePolicy(t *testing.T) {
 	if csp := res.header.Get("Content-Security-Policy"); !ok || !strings.Contains(csp, want) {
 		t.Errorf("Content-Security-Policy = %q, want %s", csp, want)
 	}
-	if strings.Contains(res.body, "http://") || strings.Contains(res.body, "https://") || strings.Contains(res.body, " src=") {
+	if strings.Contains(res.body, "http://") || strings.Contains(res.body, "https://") ||
+		strings.Contains(res.body, " src=") {
 		t.Error("the page names other places")
 	}
 	if !strings.Contains(res.body, `<noscript><meta http-equiv="refresh"`) {
@@ -121,11 +136,14 @@ func TestPagePolicy(t *testing.T) {
 	}
 }
 
-// However many streams there are, the page stays a page, and a search finds each.
+// With thousands of streams the page stays small, and a search still finds each.
 func TestPageLimitsRows(t *testing.T) {
 	var feeds []any
 	for i := range 5000 {
-		feeds = append(feeds, map[string]any{"path": fmt.Sprintf("/cam/%04d", i), "state": "up", "origin": "10.0.0.1:554", "tracks": strings.Repeat("é", 300), "watching": i % 7})
+		feeds = append(feeds, map[string]any{
+			"path": fmt.Sprintf("/cam/%04d", i), "state": "up", "origin": "10.0.0.1:554",
+			"tracks": strings.Repeat("é", 300), "watching": i % 7,
+		})
 	}
 	part := NamedPart{"splitter", fakePart{status: map[string]any{"feeds": feeds}}}
 	body := fetchPage(t, "", part)
@@ -148,16 +166,18 @@ func TestPageCacheIsBounded(t *testing.T) {
 	}
 }
 
-// A status of any shape gives a page.
 func TestPageToleratesAnyStatus(t *testing.T) {
-	for _, status := range []string{`null`, `{}`, `"fine"`, `[{"a":1}]`, `{"feeds":7}`, `{"feeds":[null,{"path":3}]}`, `not json`} {
-		if body := fetchPage(t, "", NamedPart{"splitter", fakePart{status: json.RawMessage(status)}}); !strings.Contains(body, "Streams <small>") {
+	for _, status := range []string{
+		`null`, `{}`, `"fine"`, `[{"a":1}]`, `{"feeds":7}`, `{"feeds":[null,{"path":3}]}`, `not json`,
+	} {
+		if body := fetchPage(t, "", NamedPart{"splitter",
+			fakePart{status: json.RawMessage(status)}}); !strings.Contains(body, "Streams <small>") {
 			t.Errorf("page of %s has no streams", status)
 		}
 	}
 }
 
-// The rate of a feed is what came since the page was made last.
+// A feed's bit rate is measured between two snapshots.
 func TestRates(t *testing.T) {
 	p := newStatusPage()
 	f := func(received uint64, elapsed time.Duration, want float64) {
@@ -170,10 +190,9 @@ func TestRates(t *testing.T) {
 	}
 	f(1000, time.Hour, 80)
 	f(3000, 2*time.Second, 8000)
-	f(100, 2*time.Second, 8) // another feed of the same name
+	f(100, 2*time.Second, 8) // the feed has restarted
 }
 
-// The node keeps the last hour, and no more.
 func TestChartsKeepLastHour(t *testing.T) {
 	var h history
 	if h.charts() != nil {
@@ -183,7 +202,8 @@ func TestChartsKeepLastHour(t *testing.T) {
 		h.add(float64(i), 1e6)
 	}
 	c := h.charts()
-	if len(c) != 2 || strings.Count(c[0].Points, ",") != maxSamples || c[0].Now != "124" || c[1].Text != "Sent to viewers in the last hour: at most 1 Mbit/s, now 1 Mbit/s" {
+	if len(c) != 2 || strings.Count(c[0].Points, ",") != maxSamples || c[0].Now != "124" ||
+		c[1].Text != "Sent to viewers in the last hour: at most 1 Mbit/s, now 1 Mbit/s" {
 		t.Errorf("charts %+v", c)
 	}
 }
@@ -206,22 +226,26 @@ func TestFormatting(t *testing.T) {
 	f(formatDuration(100000), "1d 3h")
 }
 
-// What an operator can do about a viewer, a ban, an origin and the node stands beside them.
+// The page has buttons for viewers, bans, origins and the node itself.
 func TestPageActions(t *testing.T) {
 	answers := map[string]string{
 		"/viewers": `{"viewers": [{"id": "7f", "address": "192.0.2.7", "user": "ann", "path": "/live/door", "protocol": "rtsp"}], "total": 70}`,
 		"/bans":    `{"bans": [{"address": "2001:db8::/64", "left_s": 60, "by": "operator"}]}`,
 		"/drain":   `{"draining": true}`,
 	}
-	gate := adminerPart{pages: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, answers[r.URL.Path]) })}
-	origins := fakePart{status: json.RawMessage(`{"origins": [{"name": "a b:80", "state": "up"}, {"name": "c:80", "state": "up", "word": "draining"}]}`)}
+	gate := adminerPart{pages: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, answers[r.URL.Path])
+	})}
+	origins := fakePart{status: json.RawMessage(
+		`{"origins": [{"name": "a b:80", "state": "up"}, {"name": "c:80", "state": "up", "word": "draining"}]}`)}
 	expectInOrder(t, fetchPage(t, "", NamedPart{"admission", gate}, NamedPart{"origins", origins}),
 		`data-method="PUT" data-path="origins/drain/a%20b:80" data-sure="Send nobody new to a b:80?">drain<`,
 		`data-method="DELETE" data-path="origins/drain/c:80" data-sure="">bring back<`,
 		`Viewers <small>70</small>`, `/live/door<small>192.0.2.7, ann over rtsp`,
 		`data-method="DELETE" data-path="admission/viewers/7f" data-sure="Throw out 192.0.2.7, ann?">throw out<`,
 		`data-method="PUT" data-path="admission/bans/192.0.2.7"`, `69 more`,
-		`2001:db8::/64<small>by an operator, for another 1m 0s`, `data-path="admission/bans/2001:db8::/64" data-sure="">let in<`,
+		`2001:db8::/64<small>by an operator, for another 1m 0s`,
+		`data-path="admission/bans/2001:db8::/64" data-sure="">let in<`,
 		`data-path="admission/drain" data-sure="">take viewers again<`,
 		`data-path="cache/purge"`, `<option selected>info</option>`)
 }

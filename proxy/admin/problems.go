@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// wrong says what is wrong with an origin, "" for nothing.
+// problem describes what is wrong with the origin, or returns "".
 func (o *originStatus) problem() string {
 	switch {
 	case o.Problem != "":
@@ -28,7 +28,7 @@ func reasonSuffix(reason string) string {
 	return ": " + reason
 }
 
-// since is for the end of a clause. It has the date, too, where it is not today's.
+// sinceSuffix returns " since" and the time t, with the date if t is more than 12 hours ago.
 func sinceSuffix(t time.Time) string {
 	switch now := time.Now(); {
 	case t.IsZero():
@@ -40,7 +40,7 @@ func sinceSuffix(t time.Time) string {
 	}
 }
 
-// sentences say what is wrong, the worst first.
+// problems returns one sentence per problem, the most severe first.
 func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
 	if a.draining.Load() {
 		all = append(all, "This edge is ending, and takes no new viewers.")
@@ -48,11 +48,12 @@ func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
 	originsReason := ""
 	for _, c := range checks {
 		if c.Name == "origins" {
-			originsReason = c.Reason // in the words below
+			originsReason = c.Reason // other parts may repeat it
 		}
 	}
 	for _, c := range checks {
-		if c.State == stateOK || c.Name == "origins" && snap.hasOriginProblem() || c.Name != "origins" && originsReason != "" && strings.Contains(originsReason, c.Reason) {
+		if c.State == stateOK || c.Name == "origins" && snap.hasOriginProblem() ||
+			c.Name != "origins" && originsReason != "" && strings.Contains(originsReason, c.Reason) {
 			continue
 		}
 		all = append(all, fmt.Sprintf("%s: %s.", c.Name, c.Reason))
@@ -72,7 +73,7 @@ func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
 	return all
 }
 
-// trouble reports whether some origin has something to say for itself.
+// hasOriginProblem reports whether any origin has a problem.
 func (snap *snapshot) hasOriginProblem() bool {
 	for i := range snap.Origins.Origins {
 		if snap.Origins.Origins[i].problem() != "" {

@@ -12,11 +12,11 @@ import (
 	"weir/proxy"
 )
 
-// maxLevel bounds the body of a new log level, in bytes.
+// maxLevelBody limits the body of PUT /log/level, in bytes.
 const maxLevelBody = 1 << 10
 
-// routes is the whole door. The mux answers 404 and 405 by itself, the latter
-// with Allow, because every route names its methods.
+// routes returns the admin API's handler. Because the patterns name their methods, the mux responds with 405 and Allow
+// by itself.
 func (a *Admin) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", a.livez)
@@ -29,7 +29,7 @@ func (a *Admin) routes() http.Handler {
 	guarded("GET /metrics", a.metricsHandler().ServeHTTP)
 	guarded("GET /log/level", a.serveLogLevel)
 	guarded("PUT /log/level", a.serveLogLevel)
-	// Not mounted: cmdline, since flags may hold credentials.
+	// /debug/pprof/cmdline is left out, because flags may contain credentials.
 	guarded("GET /debug/pprof/", pprof.Index)
 	guarded("GET /debug/pprof/profile", pprof.Profile)
 	guarded("GET /debug/pprof/trace", pprof.Trace)
@@ -61,8 +61,8 @@ func (a *Admin) reportPanics(next http.Handler) http.Handler {
 	})
 }
 
-// withHeaders sets what every answer carries; a handler that needs more than
-// this policy allows sets its own.
+// withHeaders sets the security headers of every response. A handler that needs a wider Content-Security-Policy
+// overrides it.
 func withHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -73,8 +73,7 @@ func withHeaders(next http.Handler) http.Handler {
 	})
 }
 
-// metrics goes on when one collector fails: the others are what an operator
-// needs to see then.
+// metricsHandler serves /metrics. If one collector fails, the other metrics are still served.
 func (a *Admin) metricsHandler() http.Handler {
 	return promhttp.HandlerFor(a.conf.Metrics, promhttp.HandlerOpts{
 		ErrorLog:      stdLog(a.log),
@@ -82,12 +81,12 @@ func (a *Admin) metricsHandler() http.Handler {
 	})
 }
 
-// level shows the log's level and changes it.
+// serveLogLevel gets or sets the log level.
 func (a *Admin) serveLogLevel(w http.ResponseWriter, r *http.Request) {
 	before := a.conf.Level.Level()
 	r.Body = http.MaxBytesReader(w, r.Body, maxLevelBody)
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err == nil {
-		r.Header.Set("Content-Type", kind) // zap knows no parameters, and browsers send one
+		r.Header.Set("Content-Type", kind) // zap rejects the charset parameter that browsers send
 	}
 	a.conf.Level.ServeHTTP(w, r)
 	if now := a.conf.Level.Level(); now != before {
@@ -95,8 +94,7 @@ func (a *Admin) serveLogLevel(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// stdLog is for libraries that log what a peer did wrong: of interest only when
-// one looks for it.
+// stdLog returns a logger for libraries that report client errors. It logs at debug level.
 func stdLog(l *zap.Logger) *log.Logger {
 	std, err := zap.NewStdLogAt(l, zap.DebugLevel)
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// Bounds of what the page shows; a search finds the rest.
+// Limits of the status page. A search finds the rows that are left out.
 const (
-	maxRows     = 200 // of a table
-	maxProblems = 20  // sentences
-	maxText     = 200 // bytes of one text: viewers and origins choose some of them
+	maxRows     = 200 // per table
+	maxProblems = 20
+	maxText     = 200 // bytes per text; viewers and origins control some texts
 )
 
-// A known is what the page reads of /status.json. Parts that it does not know have only their check on the page.
+// A snapshot is the subset of /status.json that the status page shows. For other parts, the page shows only readiness.
 type snapshot struct {
 	Splitter struct {
 		Feeds []feedStatus `json:"feeds"`
@@ -42,8 +42,8 @@ type feedStatus struct {
 	Received uint64  `json:"in_bytes"`
 	Watching int     `json:"watching"`
 
-	Position *float64 `json:"position_s"` // of a channel, in a film
-	Saved    int      `json:"saved"`      // upstream streams
+	Position *float64 `json:"position_s"` // playback position of a linear channel
+	Saved    int      `json:"saved"`      // upstream streams saved by sharing
 }
 
 func (f *feedStatus) name() string {
@@ -56,7 +56,7 @@ func (f *feedStatus) name() string {
 type originStatus struct {
 	Name         string    `json:"name"`
 	Scheme       string    `json:"scheme"`
-	Path         string    `json:"path"` // of a camera
+	Path         string    `json:"path"` // set for a configured source, such as a camera
 	Sessions     int       `json:"sessions"`
 	State        string    `json:"state"`
 	Reason       string    `json:"reason"`
@@ -94,43 +94,48 @@ type gateStatus struct {
 	Banned  int               `json:"banned_addresses"`
 }
 
-// look reads the status of these parts. One that is not as expected is left out.
+// takeSnapshot reads the status of the named parts. It skips fields of an unexpected type.
 func (a *Admin) takeSnapshot(names ...string) *snapshot {
 	snap := &snapshot{}
-	parts := map[string]any{"splitter": &snap.Splitter, "origins": &snap.Origins, "cache": &snap.Cache, "admission": &snap.Admission, "cluster": &snap.Cluster}
+	parts := map[string]any{
+		"splitter": &snap.Splitter, "origins": &snap.Origins, "cache": &snap.Cache, "admission": &snap.Admission,
+		"cluster": &snap.Cluster,
+	}
 	for _, p := range a.conf.Parts {
 		if slices.Contains(names, p.Name) {
-			json.Unmarshal(a.partStatus(p), parts[p.Name]) //nolint:errcheck // what could be read is shown
+			json.Unmarshal(a.partStatus(p), parts[p.Name]) //nolint:errcheck // show what could be decoded
 		}
 	}
 	return snap
 }
 
-// A row is a line of a table: a name, more about it in small letters, and two figures.
+// A row is a table row of the status page: a name, a note in small print, and two figures.
 type row struct {
 	Name, Note string
 	Bad        bool
 	Count      int
 	Rate       string
 	Actions    []action
-	Preview    string // below this door; "" for none
+	Preview    string // relative URL of a thumbnail, or ""
 
 	rank int
 }
 
-// A table shows the first rows that a search finds.
+// A table holds the first rows that match a search.
 type table struct {
-	First, Second, Third string // what the columns are
+	First, Second, Third string // column headings
 	Search               string
 	Rows                 []row
 	Found, More          int
 }
 
-// newTable puts what is wrong first, then what has most viewers.
+// newTable filters rows by search, and sorts them with problems first, then by count.
 func newTable(rows []row, search, first, second, third string) table {
 	t := table{First: first, Second: second, Third: third, Search: search}
 	search = strings.ToLower(search)
-	rows = slices.DeleteFunc(rows, func(r row) bool { return !strings.Contains(strings.ToLower(r.Name+" "+r.Note), search) })
+	rows = slices.DeleteFunc(rows, func(r row) bool {
+		return !strings.Contains(strings.ToLower(r.Name+" "+r.Note), search)
+	})
 	slices.SortStableFunc(rows, func(a, b row) int {
 		return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(b.Count, a.Count), cmp.Compare(a.Name, b.Name))
 	})
@@ -146,7 +151,7 @@ func newRow(name, note string, bad bool, count int, rate string) row {
 	return r
 }
 
-// streams are the feeds there are, and the cameras that nobody watches.
+// streamRows returns a row for each feed, and for each configured source without one.
 func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 	seen := map[string]bool{}
 	for _, f := range snap.Splitter.Feeds {
@@ -170,7 +175,7 @@ func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 			rate = formatBitRate(rates[f.name()])
 		}
 		r := newRow(f.name(), note, bad, f.Watching, rate)
-		if f.State == "up" && f.Received > 0 { // a film on demand has another picture for each viewer
+		if f.State == "up" && f.Received > 0 { // VOD has no thumbnail: each viewer is at another position
 			r.Preview = escapedPath("splitter/picture", strings.TrimPrefix(f.Path, "/"))
 			if f.Query != "" {
 				r.Preview += "?" + f.Query
@@ -191,7 +196,7 @@ func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 	return rows
 }
 
-// servers are the origins that have more than one stream.
+// originRows returns a row for each origin server, leaving out single-stream sources.
 func (snap *snapshot) originRows() (rows []row) {
 	for _, o := range snap.Origins.Origins {
 		if o.Path != "" {
@@ -207,7 +212,9 @@ func (snap *snapshot) originRows() (rows []row) {
 			note += ", " + o.AgentState
 		}
 		r := newRow(o.Name, note, bad, o.Sessions, "")
-		r.Actions = []action{{"drain", http.MethodPut, escapedPath("origins/drain", o.Name), "Send nobody new to " + o.Name + "?"}}
+		r.Actions = []action{{
+			"drain", http.MethodPut, escapedPath("origins/drain", o.Name), "Send nobody new to " + o.Name + "?",
+		}}
 		if o.AgentState == "draining" {
 			r.Actions = []action{{"bring back", http.MethodDelete, escapedPath("origins/drain", o.Name), ""}}
 		}
@@ -218,7 +225,8 @@ func (snap *snapshot) originRows() (rows []row) {
 
 func (snap *snapshot) nodeRows() (rows []row) {
 	for _, n := range snap.Cluster.Nodes {
-		rows = append(rows, newRow(n.Name, fmt.Sprintf("%s at %s, %s%s", n.Role, n.Address, n.State, sinceSuffix(n.Since)), n.State != "alive", 0, ""))
+		rows = append(rows, newRow(n.Name,
+			fmt.Sprintf("%s at %s, %s%s", n.Role, n.Address, n.State, sinceSuffix(n.Since)), n.State != "alive", 0, ""))
 	}
 	return rows
 }
@@ -227,7 +235,7 @@ func formatBitRate(n float64) string {
 	return formatScaled(n, 1000, []string{"bit/s", "kbit/s", "Mbit/s", "Gbit/s", "Tbit/s"})
 }
 
-// bytesOf says how much of a limit is in use, "" where there is none.
+// formatUsage formats used and limit as "1 MiB of 2 GiB". It returns "" if limit is 0.
 func formatUsage(used, limit float64) string {
 	if limit == 0 {
 		return ""
@@ -236,7 +244,7 @@ func formatUsage(used, limit float64) string {
 	return formatScaled(used, 1024, units) + " of " + formatScaled(limit, 1024, units)
 }
 
-// cut shortens what is too long, at the end of a character.
+// truncate shortens s to maxText bytes, at a character boundary.
 func truncate(s string) string {
 	s = strings.ToValidUTF8(s, "\uFFFD")
 	if len(s) <= maxText {

@@ -8,13 +8,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// status is /status.json.
+// status is the body of /status.json.
 type status struct {
 	Version  string                     `json:"version"`
 	Uptime   int64                      `json:"uptime_s"`
 	Ready    bool                       `json:"ready"`
 	Draining bool                       `json:"draining"`
-	Parts    map[string]json.RawMessage `json:"parts"` // what each part's Status says
+	Parts    map[string]json.RawMessage `json:"parts"` // the Status of each part, by name
 }
 
 func (a *Admin) status() status {
@@ -29,13 +29,13 @@ func (a *Admin) status() status {
 	return s
 }
 
-// partStatus marshals each part on its own: one that cannot be marshalled (a
-// rate that is not a number, say) must not hide the others.
+// partStatus marshals one part's status, so that a value that cannot be marshaled, such as NaN, does not hide the other
+// parts.
 func (a *Admin) partStatus(p NamedPart) json.RawMessage {
 	b, err := json.Marshal(p.Part.Status())
 	if err != nil {
 		a.log.Warn("status cannot be shown", zap.String("part", p.Name), zap.Error(err))
-		b, _ = json.Marshal(map[string]string{"error": err.Error()}) // a string always marshals
+		b, _ = json.Marshal(map[string]string{"error": err.Error()}) // strings always marshal
 	}
 	return b
 }
@@ -44,5 +44,5 @@ func (a *Admin) serveStatus(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
-	enc.Encode(a.status()) //nolint:errcheck // who asked has gone
+	enc.Encode(a.status()) //nolint:errcheck // the client has disconnected
 }

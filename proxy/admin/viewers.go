@@ -11,26 +11,26 @@ import (
 	"weir/proxy"
 )
 
-// An act is a button of the page. It asks this door what the command line asks.
+// An action is a button on the status page. It sends the same admin API request as the corresponding command.
 type action struct {
 	Label, Method string
-	Path          string // below the door
-	Confirm       string // what the operator is asked first; "" for what is easily undone
+	Path          string // relative to the admin API's root
+	Confirm       string // confirmation prompt; "" if the action is easily undone
 }
 
-// below returns the path of a thing whose name may have any character in it.
+// escapedPath appends name to a path, escaping everything but slashes.
 func escapedPath(folder, name string) string {
 	return folder + "/" + strings.ReplaceAll(url.PathEscape(name), "%2F", "/")
 }
 
-// Bounds of what the page lists of the gate.
+// Limits of the viewer and ban lists on the status page.
 const (
-	maxListedViewers   = 50     // the newest
-	maxSearchedViewers = 10_000 // among which a search looks
+	maxListedViewers   = 50 // the newest ones
+	maxSearchedViewers = 10_000
 	maxListedBans      = 50
 )
 
-// A viewerList is what the gate tells of its viewers and bans.
+// A viewerList is the response of admission control's /viewers and /bans routes.
 type viewerList struct {
 	Viewers []struct {
 		ID       string    `json:"id"`
@@ -48,7 +48,7 @@ type viewerList struct {
 	} `json:"bans"`
 }
 
-// viewersAndBans asks the gate, if there is one.
+// viewersAndBans returns the tables of viewers and bans. They are empty without admission control.
 func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 	var l viewerList
 	limit := maxListedViewers
@@ -86,7 +86,7 @@ func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 	return viewers, newTable(out, search, "banned", "", "")
 }
 
-// drains reports whether an operator has this node drain.
+// isDrainRequested reports whether an operator has drained the node through the admin API.
 func (a *Admin) isDrainRequested() bool {
 	var d struct {
 		Draining bool `json:"draining"`
@@ -95,7 +95,7 @@ func (a *Admin) isDrainRequested() bool {
 	return d.Draining
 }
 
-// ask has a part's own pages answer, as they do for the command line.
+// queryPart sends an in-process GET to a part's own routes, and decodes the JSON response.
 func (a *Admin) queryPart(part, page string, into any) {
 	for _, p := range a.conf.Parts {
 		adminer, ok := p.Part.(proxy.AdminProvider)
@@ -108,11 +108,11 @@ func (a *Admin) queryPart(part, page string, into any) {
 		}
 		response := responseRecorder{header: http.Header{}}
 		adminer.Admin().ServeHTTP(&response, r)
-		json.Unmarshal(response.body, into) //nolint:errcheck // what could be read is shown
+		json.Unmarshal(response.body, into) //nolint:errcheck // show what could be decoded
 	}
 }
 
-// A memo is a response that stays here.
+// A responseRecorder is an in-memory [http.ResponseWriter].
 type responseRecorder struct {
 	header http.Header
 	body   []byte

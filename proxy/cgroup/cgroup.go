@@ -1,5 +1,5 @@
-// Package cgroup finds the control groups that this process is in (cgroups(7)): their files say how much of the machine
-// it may use. On other systems than Linux there are none.
+// Package cgroup locates the control groups of this process (cgroups(7)), whose files hold its resource limits. On
+// systems other than Linux it finds none.
 package cgroup
 
 import (
@@ -9,23 +9,24 @@ import (
 	"strings"
 )
 
-// A Group is a control group, by where its files are.
+// A Group is the location of a cgroup in the file system.
 type Group struct {
-	V1         bool   // of version 1, whose files have other names
-	Root, Path string // a mount point, and what is below it; "" for no group
+	V1         bool   // cgroup v1, whose files have other names
+	Root, Path string // mount point, and the path below it; "" if there is no group
 }
 
-// Of returns this process's group of a controller, such as "memory"; the zero Group if there is none.
+// Of returns this process's cgroup for a controller, such as "memory", or the zero Group if there is none.
 func Of(controller string) Group {
 	groups, _ := os.ReadFile("/proc/self/cgroup")
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
 	return find(string(groups), string(mounts), controller)
 }
 
-// find reads the two files. Where both versions are mounted, the controller is in version 1 if it has a line.
+// find parses the contents of /proc/self/cgroup and /proc/self/mountinfo. If both versions are mounted, a controller
+// with a v1 line belongs to v1.
 func find(groups, mounts, controller string) (g Group) {
 	for line := range strings.Lines(groups) {
-		f := strings.SplitN(strings.TrimSpace(line), ":", 3) // number:controllers:path
+		f := strings.SplitN(strings.TrimSpace(line), ":", 3) // hierarchy-ID:controllers:path
 		if len(f) < 3 {
 			continue
 		}
@@ -41,7 +42,7 @@ func find(groups, mounts, controller string) (g Group) {
 	return g
 }
 
-// mounted finds where a group is mounted: of a controller in version 1, or of version 2 without one (proc_pid_mountinfo(5)).
+// findMount finds the v1 mount of controller, or the v2 mount if controller is empty (proc_pid_mountinfo(5)).
 func findMount(mounts, controller, group string) Group {
 	for line := range strings.Lines(mounts) {
 		before, after, _ := strings.Cut(strings.TrimSpace(line), " - ")
@@ -49,26 +50,27 @@ func findMount(mounts, controller, group string) Group {
 		if len(at) < 5 || len(kind) < 3 {
 			continue
 		}
-		if controller == "" && kind[0] == "cgroup2" || controller != "" && kind[0] == "cgroup" && hasWord(kind[2], controller) {
+		if controller == "" && kind[0] == "cgroup2" ||
+			controller != "" && kind[0] == "cgroup" && hasWord(kind[2], controller) {
 			return Group{controller != "", at[4], relativePath(group, at[3])}
 		}
 	}
 	return Group{}
 }
 
-// below is the path of a group from that which is mounted. A container sees its own group as the root of the mount,
-// though its path may be that outside.
+// relativePath returns the path of group relative to the mount's root. In a container, the mount's root is the
+// container's own cgroup, although the group's path may be that on the host.
 func relativePath(group, root string) string {
 	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(root, "/"))
 	if !ok || rest != "" && rest[0] != '/' {
 		return "/"
 	}
-	return path.Clean("/" + rest) // it climbs if the group is not below that of the namespace
+	return path.Clean("/" + rest) // it has ".." if the group is outside the cgroup namespace
 }
 
 func hasWord(list, word string) bool { return strings.Contains(","+list+",", ","+word+",") }
 
-// Dirs are the group's folder and those of the groups that it is in, up to the mount point. Some may not be there.
+// Dirs yields the directories of the cgroup and its ancestors, up to the mount point. Some may not exist.
 func (g Group) Dirs() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for p := g.Path; p != "" && yield(path.Join(g.Root, p)) && p != "/"; {

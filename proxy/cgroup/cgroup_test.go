@@ -36,7 +36,8 @@ func TestFind(t *testing.T) {
 }
 
 func TestDirs(t *testing.T) {
-	if got, want := slices.Collect(Group{Root: "/m", Path: "/a/b"}.Dirs()), []string{"/m/a/b", "/m/a", "/m"}; !slices.Equal(got, want) {
+	if got, want := slices.Collect(Group{Root: "/m", Path: "/a/b"}.Dirs()),
+		[]string{"/m/a/b", "/m/a", "/m"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	for dir := range (Group{}).Dirs() {

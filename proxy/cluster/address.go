@@ -7,8 +7,7 @@ import (
 	"strings"
 )
 
-// advertise is where other nodes reach this one that is bound to listen. A port
-// of 0 stands for the one bound.
+// advertise returns the address at which other nodes reach this one. Port 0 stands for the bound port.
 func (o *Options) advertise(listen netip.AddrPort) (netip.AddrPort, error) {
 	if o.Advertise != "" {
 		return parseAdvertise(o.Advertise)
@@ -18,7 +17,8 @@ func (o *Options) advertise(listen netip.AddrPort) (netip.AddrPort, error) {
 	}
 	all, err := net.InterfaceAddrs()
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("-cluster.advertise: must be given, this machine's addresses are not known: %w", err)
+		return netip.AddrPort{},
+			fmt.Errorf("-cluster.advertise: must be given, this machine's addresses are not known: %w", err)
 	}
 	addr, err := soleAddr(all, listen.Addr())
 	return netip.AddrPortFrom(addr, 0), err
@@ -32,19 +32,19 @@ func parseAdvertise(s string) (netip.AddrPort, error) {
 		ap = netip.AddrPortFrom(addr, 0)
 	}
 	if err != nil || !isReachable(ap.Addr()) {
-		return netip.AddrPort{}, fmt.Errorf("-cluster.advertise %s: must be the IP address of one host, with or without a port", s)
+		return netip.AddrPort{},
+			fmt.Errorf("-cluster.advertise %s: must be the IP address of one host, with or without a port", s)
 	}
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port()), nil
 }
 
-// reachable reports whether an address can be told to others.
+// isReachable reports whether a can be advertised to other nodes.
 func isReachable(a netip.Addr) bool {
 	return a.IsValid() && !a.IsUnspecified() && !a.IsMulticast() && a.Zone() == ""
 }
 
-// only is the one address of this machine that others can reach, of IPv4 if there
-// is any. It does not guess: of two addresses, the wrong one would make a node that
-// hears and is not heard.
+// soleAddr returns the host's only global unicast address, preferring IPv4. It fails if there are several, because the
+// wrong one would give a node that can send gossip but not receive it.
 func soleAddr(all []net.Addr, listen netip.Addr) (netip.Addr, error) {
 	var v4, v6 []netip.Addr
 	for _, a := range all {
@@ -65,7 +65,9 @@ func soleAddr(all []net.Addr, listen netip.Addr) (netip.Addr, error) {
 		usable = v6
 	}
 	if len(usable) != 1 {
-		return netip.Addr{}, fmt.Errorf("-cluster.advertise: must be given, this machine has %d addresses that others could reach %v", len(usable), usable)
+		return netip.Addr{},
+			fmt.Errorf("-cluster.advertise: must be given, this machine has %d addresses that others could reach %v",
+				len(usable), usable)
 	}
 	return usable[0], nil
 }

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// group starts quiet nodes with the times of real life.
+// startGroup starts n nodes with production timing and no log.
 func startGroup(b *testing.B, n int) (all []*testNode) {
 	b.Helper()
 	quick := defaultTuning
 	quick.leaveDelay = 10 * time.Millisecond
 	for i := range n {
-		all = append(all, nodeConfig{name: fmt.Sprint("edge", i), join: all[:min(i, 1)], tuning: quick, quiet: true}.build(b).run())
+		all = append(all,
+			nodeConfig{name: fmt.Sprint("edge", i), join: all[:min(i, 1)], tuning: quick, quiet: true}.build(b).run())
 	}
 	waitForMembership(b, all...)
 	return all
 }
 
-// BenchmarkTell is how long until all others have heard what is news, and what is one
-// of many messages under a topic.
+// BenchmarkTell measures the time until a message has reached all nodes, for urgent messages and for frequent updates.
 func BenchmarkTell(b *testing.B) {
 	for _, n := range []int{5, 20} {
 		all := startGroup(b, n)
@@ -46,7 +46,7 @@ func BenchmarkTell(b *testing.B) {
 	}
 }
 
-// convergence tells something and waits until all have heard.
+// convergence publishes a message, and returns how long it takes to reach all nodes.
 func convergence(all []*testNode, from *testNode, topic, body string) time.Duration {
 	began := time.Now()
 	from.Tell(topic, []byte(body), time.Minute)
@@ -58,8 +58,7 @@ func convergence(all []*testNode, from *testNode, topic, body string) time.Durat
 	return time.Since(began)
 }
 
-// BenchmarkTraffic is what a node sends and receives, itself and as one of a group:
-// idle, and with a gauge of so many bytes told each second by each.
+// BenchmarkTraffic measures the gossip traffic per node, when idle and when each node publishes a gauge every second.
 func BenchmarkTraffic(b *testing.B) {
 	const window = 10 * time.Second
 	for _, size := range []int{0, 100, 1000} {
@@ -72,7 +71,7 @@ func BenchmarkTraffic(b *testing.B) {
 				}
 				return udp, tcp
 			}
-			<-time.After(2 * time.Second) // joining is over
+			<-time.After(2 * time.Second) // wait for the join traffic to end
 			for b.Loop() {
 				udp, tcp := sum()
 				for range window / time.Second {

@@ -11,17 +11,20 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Nodes without number do not fill the memory, and those that have left make room.
+// The member table has a limit, and departed nodes free their slots.
 func TestMembersAreBounded(t *testing.T) {
 	p := nodeConfig{name: "me", quiet: true}.build(t)
-	defer p.transport.Shutdown() //nolint:errcheck // returns none
+	defer p.transport.Shutdown() //nolint:errcheck // always returns nil
 	e := eventDelegate{p.Cluster}
 	join := func(n int) (*memberlist.Node, error) {
 		i := rogueIdentity("n")
 		i.Epoch = uint64(n)
 		i.ID = ID{byte(n), byte(n >> 8), byte(n >> 16)}
 		meta, _ := i.encode()
-		m := &memberlist.Node{Name: i.instanceName(), Addr: net.IPv4(10, byte(n>>16), byte(n>>8), byte(n)), Port: 1, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
+		m := &memberlist.Node{
+			Name: i.instanceName(), Addr: net.IPv4(10, byte(n>>16), byte(n>>8), byte(n)), Port: 1, Meta: meta, PMin: 1,
+			PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1,
+		}
 		err := e.NotifyAlive(m)
 		if err == nil {
 			e.NotifyJoin(m)
@@ -48,7 +51,7 @@ func TestMembersAreBounded(t *testing.T) {
 	}
 }
 
-// Connections of strangers are bounded, and given back.
+// Inbound connections are limited, and their slots are released.
 func TestStreamsAreBounded(t *testing.T) {
 	t.Parallel()
 	a := nodeConfig{name: "a", quiet: true}.build(t).run()
@@ -73,7 +76,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		if n > maxStreams {
 			t.Errorf("%d connections are served", n)
 		}
-		for range maxStreams - n + 1 { // silent ones are let go after some seconds
+		for range maxStreams - n + 1 { // idle ones time out after a few seconds
 			dial()
 		}
 		return n == maxStreams

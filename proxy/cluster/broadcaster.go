@@ -7,18 +7,17 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A voice is how this node speaks to the others. Cluster.mu guards it, but for the queues, which
-// lock themselves.
+// A broadcaster numbers this node's records and queues records for gossip. Cluster.mu guards it, except for the queues,
+// which have their own locks.
 type broadcaster struct {
-	epoch, seq     uint64 // of the last record of its own
+	epoch, seq     uint64 // of this node's last record
 	state          nodeState
-	statePublished time.Time // when state was told last
+	statePublished time.Time
 
-	urgent, bulk *memberlist.TransmitLimitedQueue // records to be sent, those of other nodes too
+	urgent, bulk *memberlist.TransmitLimitedQueue // include relayed records
 }
 
-// newVoice makes a voice whose records begin at an epoch. The queues ask for the number of nodes
-// while they hold their own locks.
+// newBroadcaster returns a broadcaster that starts at epoch. The queues call nodes with their locks held.
 func newBroadcaster(epoch uint64, nodes func() int) broadcaster {
 	queue := func(times int) *memberlist.TransmitLimitedQueue {
 		return &memberlist.TransmitLimitedQueue{NumNodes: nodes, RetransmitMult: times}
@@ -26,18 +25,18 @@ func newBroadcaster(epoch uint64, nodes func() int) broadcaster {
 	return broadcaster{epoch: epoch, state: stateAlive, urgent: queue(urgentRetransmits), bulk: queue(bulkRetransmits)}
 }
 
-// next numbers a record of this node's own.
+// stamp gives r this node's epoch and next sequence number.
 func (v *broadcaster) stamp(r *record) {
 	v.seq++
 	r.epoch, r.seq = v.epoch, v.seq
 }
 
-// past reports whether a record in this node's name is no newer than its last one.
+// isEcho reports whether a record with this node's ID is no newer than the last one published.
 func (v *broadcaster) isEcho(r *record) bool {
 	return r.epoch < v.epoch || r.epoch == v.epoch && r.seq <= v.seq
 }
 
-// queue has a record wait to be sent. The queues call nothing that locks.
+// queue adds a record to the urgent or the bulk queue. The queues call nothing that takes Cluster.mu.
 func (v *broadcaster) queue(e *tableEntry) {
 	b := &broadcast{string(e.id[:]) + e.topic, e.append(nil), e}
 	if e.urgent {
@@ -49,8 +48,8 @@ func (v *broadcaster) queue(e *tableEntry) {
 
 func (v *broadcaster) queued() int { return v.urgent.NumQueued() + v.bulk.NumQueued() }
 
-// broadcasts are the records for a datagram with room for limit bytes. Each takes overhead bytes
-// more than it is long.
+// broadcasts returns the records for a datagram with limit bytes of space, urgent ones first. Each record costs
+// overhead extra bytes.
 func (v *broadcaster) broadcasts(overhead, limit int) [][]byte {
 	empty := func(b []byte) bool { return len(b) == 0 }
 	all := slices.DeleteFunc(v.urgent.GetBroadcasts(overhead, limit), empty)

@@ -1,33 +1,27 @@
-// Package cluster is who else is there: it finds the other nodes by gossip (hashicorp's
-// memberlist), knows what each says of itself, tells them what parts of this node have to tell
-// (proxy.Peers), and says which edge is to fetch what (Owner).
+// Package cluster provides cluster membership and messaging by gossip (hashicorp/memberlist). It implements
+// [proxy.Peers], assigns each stream and cached object to an owning edge ([Cluster.Owner]), and routes pulls and fills
+// through that edge ([Upstream]).
 //
-// It is for discovery and for hints. A node that dies is noticed after six to twenty-five seconds, so
-// whoever moves media finds out by itself, and asks here only where else to go. What is
-// gossiped may be late, and is lost when its time to live has passed; it is never a lock, and
-// no counter. Nothing here is for data: a message has at most 1000 bytes, and a node sends
-// about 36 KB/s at most, thirty datagrams; beyond that messages come later than they might.
-// That is reached by 20 nodes that tell 1000 bytes each second (some of it comes 8 s late), or
-// 300 bytes (then it comes within a second).
+// Gossip is for discovery and hints. A dead node is detected only after 6 to 25 s, so the media path detects failures
+// itself. Messages may be late and expire with their TTL; they cannot serve as locks or counters. A message has at most
+// 1,000 bytes, and a node sends at most about 36 KB/s, or 30 datagrams; beyond that, messages are delayed. 20 nodes
+// reach this limit: at 300 bytes per second each, messages arrive within a second, and at 1,000 bytes some arrive 8 s
+// late.
 //
-// A node has a name and an ID made of it, for ever, and an epoch, the time of its start. What
-// it says of itself (Identity, at most 220 bytes) is part of its membership and does not
-// change. What it tells are records under topics, each with one writer: the newer (epoch,
-// sequence) wins, is sent on by all who take it for news, and is forgotten when its time to
-// live has passed. All that is live is exchanged when a node joins, and every 30 s with some
-// node, so that who was away hears of it too.
+// A node has a name, an ID derived from it, and an epoch, which is its start time. Its [Identity], at most 220 bytes,
+// is part of its membership and never changes. Its messages are records, one per topic, with a single writer. The
+// record with the higher (epoch, sequence number) wins, is relayed by every node to which it is new, and expires with
+// its TTL. All live records are also exchanged on join, and every 30 s with a random node.
 //
-// Who has a key of the cluster is trusted with everything but this node's own words; who has
-// none is not heard. There is no protection against packets recorded and sent again but that
-// what is older than what is known counts for nothing.
+// A node that has a cluster key is trusted, except for records in this node's name; all others are ignored. The only
+// replay protection is that older records are discarded.
 //
-// Limits: 1024 nodes, 32 topics of each, 8 MiB of records, 10 minutes to live; 256 nodes that
-// have left are remembered, for a day at most; 128 connections from others at once. What does
-// not fit is refused and counted. Datagrams are of 1280 bytes at most, headers included.
+// Limits: 1,024 nodes, 32 topics per node, 8 MiB of records, and a TTL of 10 minutes. Up to 256 departed nodes are
+// remembered, for at most a day. 128 inbound connections share 64 MiB. Excess is rejected and counted. Datagrams have
+// at most 1,280 bytes, including headers.
 //
-// Locks: memberlist calls us holding its own, so it is never called with Cluster.mu held:
-// memberlist's, then Cluster.mu, then a queue's. The queues take no lock of ours. Some
-// goroutines of memberlist's outlive Run for as long as a probe takes, and do nothing more.
+// Lock order: memberlist's locks, then Cluster.mu, then a queue's. memberlist calls this package with its locks held,
+// so it must never be called with Cluster.mu held. Some of its goroutines outlive Run for the duration of one probe.
 package cluster
 
 import (
@@ -47,17 +41,17 @@ import (
 	"weir/proxy/inherit"
 )
 
-// Config is what New needs.
+// Config holds a Cluster's options and dependencies.
 type Config struct {
-	Options  Options  // with Listen
-	Identity Identity // but for Name, ID and Epoch
+	Options  Options  // Listen must be set
+	Identity Identity // New fills in Name, ID and Epoch
 	Metrics  prometheus.Registerer
-	Estate   *inherit.State // of the sockets; nil: they are new
+	Estate   *inherit.State // inherited sockets; may be nil
 	Log      *zap.Logger
 }
 
-// A Cluster is this node's view of all, and its voice. All methods may be called by
-// any goroutine at any time, before Run and after it too.
+// A Cluster is the local node's membership in a gossip cluster. Its methods are safe for concurrent use, also before
+// and after Run.
 type Cluster struct {
 	opt        Options
 	tuning     tuning
@@ -68,9 +62,9 @@ type Cluster struct {
 	views      viewCache
 	syncs      syncGroup
 	rejections map[rejectReason]*atomic.Uint64
-	upstream   *Upstream // nil: edges do not share
+	upstream   *Upstream // nil if edges do not share pulls and fills
 
-	mu          sync.Mutex // guards what follows; the types name the fields that need no lock
+	mu          sync.Mutex // guards the fields below, except where their types say otherwise
 	members     memberTable
 	table       *recordTable
 	broadcaster broadcaster
@@ -85,8 +79,7 @@ var (
 	_ proxy.Drainer = (*Cluster)(nil)
 )
 
-// New reads the keys and binds the sockets; its errors name the flag. It starts
-// nothing.
+// New loads the keys and binds the sockets, but starts nothing. Its errors name the responsible flag.
 func New(cfg Config) (*Cluster, error) { return newCluster(cfg, defaultTuning) }
 
 func newCluster(cfg Config, t tuning) (*Cluster, error) {
@@ -140,30 +133,31 @@ func (c *Cluster) bind(inherited *inherit.State) error {
 	return nil
 }
 
-// Serve sets where this node serves viewers. It is to be called before Run.
+// SetServices sets the listeners that this node advertises. Call it before Run.
 func (c *Cluster) SetServices(services []Service) error { return c.self.setServices(services) }
 
-// Address is the one at which others reach this node's gossip.
+// Address returns the advertised gossip IP address.
 func (c *Cluster) Address() netip.Addr { return c.transport.advertise.Addr() }
 
-// Name is this node's.
+// Name returns this node's name.
 func (c *Cluster) Name() string { return c.self.Name }
 
-// OnChange has f called, by one goroutine and never twice at once, when Nodes or
-// Owner may say something else than before. It is to be called before Run.
+// OnChange registers f to be called when the results of Nodes or Owner may have changed. Calls come from a single
+// goroutine. OnChange must be called before Run.
 func (c *Cluster) OnChange(f func()) { c.views.watchers = append(c.views.watchers, f) }
 
-// Run takes part in the cluster until ctx is done, and then leaves it, which takes
-// one to four seconds if there is anybody else.
+// Run takes part in the cluster until ctx is done, and then leaves it. Leaving takes one to four seconds if there are
+// other nodes.
 func (c *Cluster) Run(ctx context.Context) error {
 	c.transport.start()
 	list, err := memberlist.Create(c.config())
 	if err != nil {
-		c.transport.Shutdown() //nolint:errcheck // returns none
+		c.transport.Shutdown() //nolint:errcheck // always returns nil
 		return fmt.Errorf("cluster: %w", err)
 	}
 	c.list.Store(list)
-	c.log.Info("started", zap.String("node", c.self.Name), zap.Stringer("address", c.transport.advertise), zap.Bool("encrypted", c.keyring.ring != nil))
+	c.log.Info("started", zap.String("node", c.self.Name), zap.Stringer("address", c.transport.advertise),
+		zap.Bool("encrypted", c.keyring.ring != nil))
 	timeout := time.AfterFunc(c.tuning.joinTimeout, func() { c.seeds.timedOut.Store(true) })
 	defer timeout.Stop()
 	var wg sync.WaitGroup
@@ -182,7 +176,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return nil
 }
 
-// work does what is due until ctx is done.
+// maintenanceLoop notifies watchers and runs periodic work until ctx is done.
 func (c *Cluster) maintenanceLoop(ctx context.Context) {
 	tick := time.NewTicker(c.tuning.tickInterval)
 	defer tick.Stop()
@@ -199,11 +193,12 @@ func (c *Cluster) maintenanceLoop(ctx context.Context) {
 	}
 }
 
-// tend forgets what is over and says what is to be said again.
+// maintain does the periodic work of expire, and logs name conflicts.
 func (c *Cluster) maintain(now time.Time) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	for _, at := range c.expire(now) {
-		c.log.Error("another node has this node's name, give one of them another -cluster.name", zap.Stringer("address", at))
+		c.log.Error("another node has this node's name, give one of them another -cluster.name",
+			zap.Stringer("address", at))
 	}
 }
 
@@ -223,8 +218,7 @@ func (c *Cluster) expire(now time.Time) []netip.AddrPort {
 	return c.conflict.update(c.conflictingMembers(now))
 }
 
-// Drain implements proxy.Drainer: the others are told that this node takes nothing
-// new.
+// Drain implements [proxy.Drainer]. It announces that this node accepts no new work.
 func (c *Cluster) Drain() { c.setState(stateDraining) }
 
 func (c *Cluster) setState(s nodeState) {
@@ -237,8 +231,7 @@ func (c *Cluster) setState(s nodeState) {
 	}
 }
 
-// leave tells the others, waits until that and all that was told before has gone
-// out, and closes the sockets.
+// leave announces the departure, waits until all queued messages are sent, and closes the sockets.
 func (c *Cluster) leave(list *memberlist.Memberlist) {
 	c.setState(stateLeaving)
 	if c.upstream != nil {
@@ -249,14 +242,13 @@ func (c *Cluster) leave(list *memberlist.Memberlist) {
 		if err := list.Leave(c.tuning.leaveTimeout); err != nil {
 			c.log.Debug("left without being sure that others heard", zap.Error(err))
 		}
-		// Others who have not heard yet should still find somebody who answers.
+		// Keep responding to nodes that have not received the leave message yet.
 		<-time.After(c.tuning.leaveDelay)
 	}
-	list.Shutdown() //nolint:errcheck // returns none
+	list.Shutdown() //nolint:errcheck // always returns nil
 }
 
-// flush waits until the queues are empty. They may never be where there is much to
-// relay.
+// flush waits until the broadcast queues are empty, or until a timeout, because relayed traffic may keep them full.
 func (c *Cluster) flush() {
 	tick := time.NewTicker(c.tuning.gossipInterval / 4)
 	defer tick.Stop()

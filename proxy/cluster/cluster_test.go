@@ -20,7 +20,8 @@ func TestFiveNodesSeeEachOther(t *testing.T) {
 	for _, p := range all {
 		for _, other := range all {
 			n := p.node(other.self.Name)
-			if n.Self != (p == other) || n.Gossip != other.transport.advertise || n.Epoch != other.self.Epoch || n.Role != Edge {
+			if n.Self != (p == other) || n.Gossip != other.transport.advertise || n.Epoch != other.self.Epoch ||
+				n.Role != Edge {
 				t.Errorf("%s sees %+v of %s", p.self.Name, n, other.self.Name)
 			}
 			if addr, ok := n.Addr("rtsp"); !ok || addr != "127.0.0.1:8554" {
@@ -43,7 +44,7 @@ func TestTellReachesAll(t *testing.T) {
 	for _, p := range all {
 		var want []string
 		for name, body := range map[string]string{"edge3": "1", "edge5": "9"} {
-			if p.self.Name != name { // nobody hears himself
+			if p.self.Name != name { // a node does not receive its own messages
 				want = append(want, name+"="+body)
 			}
 		}
@@ -86,7 +87,7 @@ func TestMessageExpires(t *testing.T) {
 	})
 }
 
-// What cannot be told is not, and harms nothing.
+// An invalid message is rejected, and does not affect later ones.
 func TestTellRejectsInvalidMessages(t *testing.T) {
 	t.Parallel()
 	all := startNodes(t, 2)
@@ -108,8 +109,7 @@ func TestTellRejectsInvalidMessages(t *testing.T) {
 	proxytest.WaitFor(t, "the queue is empty", func() bool { return all[0].broadcaster.queued() == 0 })
 }
 
-// Whoever comes later hears at once what was told before, even if the one who told
-// it has gone.
+// A node that joins later receives earlier messages, even if their publisher has left.
 func TestLateJoinerReceivesMessages(t *testing.T) {
 	t.Parallel()
 	all := startNodes(t, 2)
@@ -119,12 +119,15 @@ func TestLateJoinerReceivesMessages(t *testing.T) {
 	proxytest.WaitFor(t, "the first has left", func() bool { return slices.Equal(all[1].alive(), []string{"edge2"}) })
 	timer := startNode(t, "late", all[1])
 	want := newID("edge1").String() + "=/a"
-	proxytest.WaitFor(t, "heard", func() bool { got := timer.messages("purge"); return got == want || got == "edge1=/a" })
+	proxytest.WaitFor(t, "heard", func() bool {
+		got := timer.messages("purge")
+		return got == want || got == "edge1=/a"
+	})
 }
 
 func TestSeedComesUpLater(t *testing.T) {
 	t.Parallel()
-	seed := nodeConfig{name: "seed"}.build(t) // bound, but nobody answers
+	seed := nodeConfig{name: "seed"}.build(t) // bound, but not running
 	early := startNode(t, "early", seed)
 	if err := early.Ready(); err == nil {
 		t.Error("ready before the seed has answered")
@@ -140,39 +143,43 @@ func TestReadyWithoutSeeds(t *testing.T) {
 	t.Parallel()
 	quick := fastTuning()
 	quick.joinTimeout = 10 * time.Millisecond
-	p := nodeConfig{name: "alone", options: Options{Join: AddrList{proxytest.ClosedAddr(t)}}, tuning: quick}.build(t).run()
+	p := nodeConfig{name: "alone", options: Options{Join: AddrList{proxytest.ClosedAddr(t)}},
+		tuning: quick}.build(t).run()
 	proxytest.WaitFor(t, "ready nevertheless", func() bool {
 		_, degraded := p.Ready().(proxy.Degraded)
 		return degraded
 	})
 }
 
-// A node says that it drains; it is still there and is told things.
+// A draining node is seen as such, and still receives messages.
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	all := startNodes(t, 3)
 	all[1].Drain()
 	for _, p := range all {
-		proxytest.WaitFor(t, "draining seen", func() bool { return slices.Equal(p.namesInState(Draining), []string{"edge2"}) })
+		proxytest.WaitFor(t, "draining seen", func() bool {
+			return slices.Equal(p.namesInState(Draining), []string{"edge2"})
+		})
 		if !slices.Equal(p.alive(), []string{"edge1", "edge3"}) {
 			t.Errorf("%s sees %v alive", p.self.Name, p.alive())
 		}
 	}
 	timer := startNode(t, "late", all[0])
-	proxytest.WaitFor(t, "draining seen by one who came later", func() bool { return slices.Equal(timer.namesInState(Draining), []string{"edge2"}) })
+	proxytest.WaitFor(t, "draining seen by one who came later", func() bool {
+		return slices.Equal(timer.namesInState(Draining), []string{"edge2"})
+	})
 	all[0].Tell("x", []byte("1"), time.Minute)
 	waitForMessages(t, all[1], "x", "edge1=1")
 }
 
-// Who leaves is known to have left long before it would be found dead, and nobody
-// looks for it.
+// A graceful leave is seen at once, delivers the queued messages first, and causes no rejoin attempts.
 func TestLeave(t *testing.T) {
 	t.Parallel()
 	slow := fastTuning()
 	slow.flushTimeout, slow.leaveTimeout = proxytest.Timeout, 5*time.Second
 	all := startNodesWith(t, 3, slow)
 	var words []string
-	for i := range 20 { // more than goes out while the leave does
+	for i := range 20 { // more than would be sent during the leave alone
 		words = append(words, fmt.Sprint("last.words.", i))
 		all[2].Tell(words[i], make([]byte, 900), time.Minute)
 	}
@@ -204,10 +211,12 @@ func TestOnChange(t *testing.T) {
 	proxytest.WaitFor(t, "told of one who joined", func() bool { return changes.Load() > 0 })
 	before := changes.Load()
 	other.Drain()
-	proxytest.WaitFor(t, "told of one who drains", func() bool { return changes.Load() > before && len(p.namesInState(Draining)) == 1 })
+	proxytest.WaitFor(t, "told of one who drains", func() bool {
+		return changes.Load() > before && len(p.namesInState(Draining)) == 1
+	})
 }
 
-// All may be asked before Run and after it.
+// All methods may be called before and after Run.
 func TestBeforeAndAfterRun(t *testing.T) {
 	t.Parallel()
 	p := nodeConfig{name: "a"}.build(t)
@@ -227,8 +236,7 @@ func TestBeforeAndAfterRun(t *testing.T) {
 	ask()
 }
 
-// A seed may be a name, and one without an address is asked for on; a cluster may speak
-// IPv6.
+// A seed may be a host name, and one that does not resolve does not block the others.
 func TestSeedsByName(t *testing.T) {
 	t.Parallel()
 	first := startNode(t, "edge1")

@@ -18,16 +18,15 @@ func TestKilledNodeIsDetected(t *testing.T) {
 	for _, p := range []*testNode{all[0], all[2]} {
 		proxytest.WaitFor(t, "found dead", func() bool { return slices.Equal(p.namesInState(Left), []string{"edge2"}) })
 	}
-	// It is looked for, since it went without a word.
+	// A failed node is a target for rejoin attempts.
 	proxytest.WaitFor(t, "looked for", func() bool {
 		got := all[0].missingAddrs(nil)
 		return len(got) == 1 && got[0] == all[1].transport.advertise
 	})
 }
 
-// A node that was killed comes back under its name, at another address, before the
-// others have found the first one dead: they see one node, the new one, and what it
-// tells wins over what it told before.
+// A killed node restarts at another address before it is declared dead. The others see only the new instance, whose
+// messages replace the old ones.
 func TestRestartUnderTheSameName(t *testing.T) {
 	t.Parallel()
 	all := startNodesWith(t, 3, probingTuning())
@@ -38,20 +37,26 @@ func TestRestartUnderTheSameName(t *testing.T) {
 	again.Tell("gauge", []byte("new"), time.Minute)
 	for _, p := range []*testNode{all[0], all[2]} {
 		waitForMessages(t, p, "gauge", "edge2=new")
-		proxytest.WaitFor(t, "the new one seen", func() bool { return p.node("edge2").Gossip == again.transport.advertise })
-		proxytest.WaitFor(t, "all alive", func() bool { return slices.Equal(p.alive(), []string{"edge1", "edge2", "edge3"}) })
+		proxytest.WaitFor(t, "the new one seen", func() bool {
+			return p.node("edge2").Gossip == again.transport.advertise
+		})
+		proxytest.WaitFor(t, "all alive", func() bool {
+			return slices.Equal(p.alive(), []string{"edge1", "edge2", "edge3"})
+		})
 	}
-	// The old start is found dead meanwhile, and that changes nothing.
-	proxytest.WaitFor(t, "old start gone", func() bool { return all[0].members.alive.Load() == 3 && len(all[0].namesInState(Left)) == 0 })
+	// The old instance is then declared dead, which changes nothing.
+	proxytest.WaitFor(t, "old start gone", func() bool {
+		return all[0].members.alive.Load() == 3 && len(all[0].namesInState(Left)) == 0
+	})
 	waitForMembership(t, all[0], again, all[2])
 }
 
-// A node whose clock was set back is heard nevertheless.
+// A node's messages are accepted even after its clock was set back.
 func TestClockSetBack(t *testing.T) {
 	t.Parallel()
 	all := startNodesWith(t, 2, probingTuning())
 	ahead := nodeConfig{name: "box", join: all[:1], tuning: probingTuning()}.build(t)
-	ahead.broadcaster.epoch += 1 << 40 // milliseconds: 35 years
+	ahead.broadcaster.epoch += 1 << 40 // 35 years in milliseconds
 	ahead.run()
 	ahead.Tell("gauge", []byte("old"), time.Minute)
 	waitForMessages(t, all[0], "gauge", "box=old")
@@ -64,13 +69,12 @@ func TestClockSetBack(t *testing.T) {
 	}
 }
 
-// A network that was broken until both halves took each other for dead comes
-// together again by itself; memberlist alone would not.
+// A partition heals even after both sides have declared each other dead, which memberlist alone would not do.
 func TestPartitionHeals(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	var broken atomic.Bool
-	half := map[string]bool{} // whether an address is in the second half; complete before it is used
+	half := map[string]bool{} // the addresses of the second side; filled before use
 	quick := func(second bool) tuning {
 		f := probingTuning()
 		f.isBlocked = func(to string) bool { return broken.Load() && half[to] != second }
@@ -89,19 +93,19 @@ func TestPartitionHeals(t *testing.T) {
 	broken.Store(true)
 	waitForMembership(t, all[:2]...)
 	waitForMembership(t, all[2:]...)
-	all[0].Tell("purge", []byte("/x"), time.Minute) // now that no exchange from before is on its way
+	all[0].Tell("purge", []byte("/x"), time.Minute) // no earlier exchange is still in flight
 	waitForMessages(t, all[1], "purge", "a=/x")
 	if got := all[3].messages("purge"); got != "" {
 		t.Errorf("heard %q through a broken network", got)
 	}
 	broken.Store(false)
 	waitForMembership(t, all...)
-	for _, p := range all[1:] { // what was told meanwhile has not been missed
+	for _, p := range all[1:] { // messages published during the partition arrive
 		waitForMessages(t, p, "purge", "a=/x")
 	}
 }
 
-// As with a network that drops a lot: all is told in the end.
+// All messages arrive although a third of the packets is lost.
 func TestLostPackets(t *testing.T) {
 	t.Parallel()
 	var n atomic.Int64

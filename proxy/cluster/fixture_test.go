@@ -18,7 +18,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// fast makes things happen soon. Nobody is found dead: a busy machine may be slow to answer.
+// fastTuning has short intervals, but no failure detection, which a busy machine could trigger.
 func fastTuning() tuning {
 	t := defaultTuning
 	t.probeInterval, t.gossipInterval, t.pushPullInterval = time.Hour, 20*time.Millisecond, 500*time.Millisecond
@@ -26,7 +26,7 @@ func fastTuning() tuning {
 	return t
 }
 
-// mortal is fast where nodes die, and are found dead soon; some that live may be, for a while.
+// probingTuning adds fast failure detection to fastTuning. It may briefly declare a live node dead.
 func probingTuning() tuning {
 	t := fastTuning()
 	t.probeInterval, t.probeTimeout = 250*time.Millisecond, 200*time.Millisecond
@@ -34,7 +34,7 @@ func probingTuning() tuning {
 	return t
 }
 
-// A peer is a cluster's node in a test.
+// A testNode is a Cluster under test.
 type testNode struct {
 	*Cluster
 	t    testing.TB
@@ -42,7 +42,7 @@ type testNode struct {
 	done chan struct{}
 }
 
-// A setup is what is special about a peer.
+// A nodeConfig holds the settings in which a testNode differs from the defaults.
 type nodeConfig struct {
 	name     string
 	join     []*testNode
@@ -61,7 +61,7 @@ func options(name string, join ...*testNode) Options {
 	return o
 }
 
-// make makes a peer that does not run yet.
+// build creates the node without running it.
 func (s nodeConfig) build(t testing.TB) *testNode {
 	t.Helper()
 	o := options(s.name, s.join...)
@@ -71,7 +71,10 @@ func (s nodeConfig) build(t testing.TB) *testNode {
 	o.Join = append(o.Join, s.options.Join...)
 	o.KeyFile = s.options.KeyFile
 	if s.identity.Role == "" {
-		s.identity = Identity{Role: Edge, Modes: []string{"splitter", "cache"}, Services: []Service{{Proto: "rtsp", Port: 8554}, {Proto: "http", Port: 8080}}}
+		s.identity = Identity{
+			Role: Edge, Modes: []string{"splitter", "cache"},
+			Services: []Service{{Proto: "rtsp", Port: 8554}, {Proto: "http", Port: 8080}},
+		}
 	}
 	if s.tuning.tickInterval == 0 {
 		s.tuning = fastTuning()
@@ -90,7 +93,7 @@ func (s nodeConfig) build(t testing.TB) *testNode {
 	return &testNode{Cluster: c, t: t, done: make(chan struct{})}
 }
 
-// run begins, and ends with the test.
+// run runs the node until the test ends.
 func (p *testNode) run() *testNode {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stop = cancel
@@ -104,21 +107,21 @@ func (p *testNode) run() *testNode {
 	return p
 }
 
-// end leaves and waits.
+// leaveAndWait stops the node gracefully.
 func (p *testNode) leaveAndWait() {
 	p.stop()
 	<-p.done
 }
 
-// kill ends all talk of a peer without a word, as kill -9 does.
-func (p *testNode) kill() { p.transport.Shutdown() } //nolint:errcheck // returns none
+// kill closes the node's sockets without a leave message, like SIGKILL.
+func (p *testNode) kill() { p.transport.Shutdown() } //nolint:errcheck // always returns nil
 
 func startNode(t testing.TB, name string, join ...*testNode) *testNode {
 	t.Helper()
 	return nodeConfig{name: name, join: join}.build(t).run()
 }
 
-// several starts peers that know the first one.
+// startNodes starts n nodes with the first as their seed, and waits until all see each other.
 func startNodes(t testing.TB, n int) []*testNode {
 	t.Helper()
 	return startNodesWith(t, n, fastTuning())
@@ -127,13 +130,14 @@ func startNodes(t testing.TB, n int) []*testNode {
 func startNodesWith(t testing.TB, n int, times tuning) (all []*testNode) {
 	t.Helper()
 	for i := range n {
-		all = append(all, nodeConfig{name: fmt.Sprintf("edge%d", i+1), join: all[:min(i, 1)], tuning: times}.build(t).run())
+		all = append(all,
+			nodeConfig{name: fmt.Sprintf("edge%d", i+1), join: all[:min(i, 1)], tuning: times}.build(t).run())
 	}
 	waitForMembership(t, all...)
 	return all
 }
 
-// alive are the names of the nodes that a peer takes for alive, itself included.
+// alive returns the names of the nodes that p sees as alive, including itself.
 func (p *testNode) alive() (names []string) { return p.namesInState(Alive) }
 
 func (p *testNode) namesInState(s State) (names []string) {
@@ -145,7 +149,7 @@ func (p *testNode) namesInState(s State) (names []string) {
 	return names
 }
 
-// node is how a peer sees another one.
+// node returns p's view of the named node.
 func (p *testNode) node(name string) Node {
 	all := p.Nodes()
 	if i := slices.IndexFunc(all, func(n Node) bool { return n.Name == name }); i >= 0 {
@@ -154,7 +158,7 @@ func (p *testNode) node(name string) Node {
 	return Node{}
 }
 
-// meet waits until all see exactly all.
+// waitForMembership waits until each node sees exactly the given nodes as alive.
 func waitForMembership(t testing.TB, all ...*testNode) {
 	t.Helper()
 	var want []string
@@ -163,11 +167,13 @@ func waitForMembership(t testing.TB, all ...*testNode) {
 	}
 	slices.Sort(want)
 	for _, p := range all {
-		proxytest.WaitFor(t, fmt.Sprintf("%s sees %v", p.self.Name, want), func() bool { return slices.Equal(p.alive(), want) })
+		proxytest.WaitFor(t, fmt.Sprintf("%s sees %v", p.self.Name, want), func() bool {
+			return slices.Equal(p.alive(), want)
+		})
 	}
 }
 
-// told is what a peer has heard under a topic, as "a=x b=y".
+// messages returns what p has received on a topic, as "a=x b=y".
 func (p *testNode) messages(topic string) string {
 	got := map[string][]byte{}
 	maps.Insert(got, p.Told(topic))
@@ -180,10 +186,12 @@ func (p *testNode) messages(topic string) string {
 
 func waitForMessages(t testing.TB, p *testNode, topic, want string) {
 	t.Helper()
-	proxytest.WaitFor(t, fmt.Sprintf("%s hears %q", p.self.Name, want), func() bool { return p.messages(topic) == want })
+	proxytest.WaitFor(t, fmt.Sprintf("%s hears %q", p.self.Name, want), func() bool {
+		return p.messages(topic) == want
+	})
 }
 
-// keyFile writes keys, each of 32 times the same byte.
+// keyFile writes a key file, in which each key repeats one of the given bytes 32 times.
 func keyFile(t testing.TB, keys ...byte) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "keys")

@@ -14,18 +14,18 @@ import (
 	"go.uber.org/zap"
 )
 
-// settled is after how long without a newer one a record that was spread as one of
-// many is spread once more as news: of many, the next one makes good what got lost.
+// settleDelay is the time after which the last of a series of frequent updates is republished as urgent. Frequent
+// updates are retransmitted less, because the next one repairs a loss.
 const settleDelay = 3 * time.Second
 
-// Tell implements proxy.Peers. A message under a topic that was told within the last
-// three seconds counts as one of many, whose loss the next one makes good; others
-// are spread before those and more often. Topics are of 1 to 32 visible characters
-// of ASCII, at most 31 of them for a node; a ttl is at most ten minutes.
+// Tell implements [proxy.Peers]. It publishes b under topic. A message within three seconds of the previous one on its
+// topic has low priority and fewer retransmissions. A topic has 1 to 32 visible ASCII characters, and a node has at
+// most 31 topics. ttl is capped at ten minutes.
 func (c *Cluster) Tell(topic string, b []byte, ttl time.Duration) {
 	if !isValidTopic(topic) || len(b) > maxBody || ttl < time.Millisecond {
 		c.reject(rejectOversize)
-		c.log.Error("not told: it has no topic, or is too long or over at once", zap.String("topic", topic[:min(len(topic), maxTopic)]), zap.Int("bytes", len(b)), zap.Duration("ttl", ttl))
+		c.log.Error("not told: it has no topic, or is too long or over at once",
+			zap.String("topic", topic[:min(len(topic), maxTopic)]), zap.Int("bytes", len(b)), zap.Duration("ttl", ttl))
 		return
 	}
 	c.mu.Lock()
@@ -33,7 +33,7 @@ func (c *Cluster) Tell(topic string, b []byte, ttl time.Duration) {
 	c.publish(record{kind: kindMessage, topic: topic, body: bytes.Clone(b), ttl: min(ttl, maxTTL)}, time.Now())
 }
 
-// tell takes a record of this node's own and spreads it. The caller locks.
+// publish stores and broadcasts a record of this node. c.mu must be held.
 func (c *Cluster) publish(r record, now time.Time) {
 	r.id = c.self.ID
 	c.broadcaster.stamp(&r)
@@ -47,8 +47,7 @@ func (c *Cluster) publish(r record, now time.Time) {
 	c.enqueue(e)
 }
 
-// settle tells once more, as news, what was told as one of many and stayed the last
-// of them. The caller locks.
+// republishSettled republishes as urgent each low-priority record that no newer one has followed. c.mu must be held.
 func (c *Cluster) republishSettled(now time.Time) {
 	for _, e := range c.table.nodes[c.self.ID] {
 		if e.isLive(now) && !e.urgent && now.Sub(e.received) >= settleDelay {
@@ -59,8 +58,8 @@ func (c *Cluster) republishSettled(now time.Time) {
 	}
 }
 
-// Told implements proxy.Peers: what the other nodes told last, as long as it lives.
-// A node that this one never met goes by its ID. Nobody may change what is yielded.
+// Told implements [proxy.Peers]. It yields each other node's latest unexpired message on topic. A node whose name is
+// unknown appears under its ID. The caller must not modify the messages.
 func (c *Cluster) Told(topic string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		names := c.currentView().names
@@ -87,7 +86,7 @@ func (c *Cluster) Told(topic string) iter.Seq2[string, []byte] {
 	}
 }
 
-// hear takes a record that another node sent; relay says whether to send it on.
+// receive processes a record from another node. If relay is set, a new record is also rebroadcast.
 func (c *Cluster) receive(b []byte, relay bool) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	r, reason := decodeRecord(b)
@@ -115,7 +114,7 @@ func (c *Cluster) receive(b []byte, relay bool) {
 	}
 }
 
-// A broadcast is a record that waits in a queue. Its ttl runs on meanwhile.
+// A broadcast is a queued record. Its TTL keeps running while it waits.
 type broadcast struct {
 	name  string
 	wire  []byte
@@ -124,8 +123,7 @@ type broadcast struct {
 
 var _ memberlist.NamedBroadcast = (*broadcast)(nil)
 
-// Name implements memberlist.NamedBroadcast: a newer record takes the place of an
-// older one.
+// Name implements [memberlist.NamedBroadcast], so that a newer record replaces an older one in the queue.
 func (b *broadcast) Name() string { return b.name }
 
 // Invalidates implements memberlist.Broadcast.
@@ -137,10 +135,9 @@ func (b *broadcast) Invalidates(other memberlist.Broadcast) bool {
 // Finished implements memberlist.Broadcast.
 func (b *broadcast) Finished() {}
 
-// Message implements memberlist.Broadcast. It is a copy: memberlist reads it after
-// having given up the queue's lock. It is empty if the record is not to be sent any
-// more: a newer one may stand in the other queue, and a queue cannot be told to drop
-// one.
+// Message implements [memberlist.Broadcast]. It returns a copy, because memberlist reads it after releasing the queue's
+// lock. It returns nil for an expired or replaced record: the replacement may be in the other queue, and queues have no
+// way to remove an entry.
 func (b *broadcast) Message() []byte {
 	left := time.Until(b.entry.expires).Milliseconds()
 	if left <= 0 || b.entry.replaced.Load() {
@@ -151,17 +148,16 @@ func (b *broadcast) Message() []byte {
 	return m
 }
 
-// spread queues a record. The caller locks, so that an older one cannot come to
-// stand in a newer one's place.
+// enqueue queues a record for broadcast. c.mu must be held, so that an older record cannot replace a newer one.
 func (c *Cluster) enqueue(e *tableEntry) {
-	if e.size() > maxRecordInPacket { // it would never be sent, and stay in the queue for ever
+	if e.size() > maxRecordInPacket { // it would stay in the queue forever
 		c.reject(rejectOversize)
 		return
 	}
 	c.broadcaster.queue(e)
 }
 
-// A delegate is memberlist's way to the records.
+// A delegate connects memberlist to the record table.
 type delegate struct{ c *Cluster }
 
 var _ memberlist.Delegate = delegate{}
@@ -178,8 +174,8 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return d.c.broadcaster.broadcasts(overhead, limit)
 }
 
-// LocalState implements memberlist.Delegate: a version, and then all that is live,
-// each record after its length.
+// LocalState implements [memberlist.Delegate]. The state is a version byte, followed by all live records, each with a
+// length prefix.
 func (d delegate) LocalState(bool) []byte {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	now := time.Now()
@@ -195,9 +191,8 @@ func (d delegate) LocalState(bool) []byte {
 	return b
 }
 
-// MergeRemoteState implements memberlist.Delegate. What is new goes on to others:
-// they may have been cut off. What the first node has told to one that has just
-// started, they know.
+// MergeRemoteState implements [memberlist.Delegate]. New records are relayed, because other nodes may have been
+// partitioned too. A node that has just started does not relay them, because the others already have them.
 func (d delegate) MergeRemoteState(b []byte, _ bool) {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	d.c.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// sends is all that a node would put into a datagram now.
+// nextBroadcasts returns the records of the node's next datagram.
 func (p *testNode) nextBroadcasts(t *testing.T) (all []record) {
 	t.Helper()
 	for _, b := range (delegate{p.Cluster}).GetBroadcasts(3, maxPacket) {
@@ -20,15 +20,14 @@ func (p *testNode) nextBroadcasts(t *testing.T) (all []record) {
 	return all
 }
 
-// still makes a node that does not run.
+// idleNode returns a node that is not running.
 func idleNode(t *testing.T) *testNode {
 	p := nodeConfig{name: "me", quiet: true}.build(t)
-	t.Cleanup(func() { p.transport.Shutdown() }) //nolint:errcheck // returns none
+	t.Cleanup(func() { p.transport.Shutdown() }) //nolint:errcheck // always returns nil
 	return p
 }
 
-// What is told again and again is one of many; the last of them is told once more as
-// news, when no other has come.
+// Frequent updates have low priority. The last one is republished as urgent after settleDelay.
 func TestLastSampleIsRepublishedAsUrgent(t *testing.T) {
 	p := idleNode(t)
 	now := time.Now()
@@ -58,8 +57,7 @@ func TestLastSampleIsRepublishedAsUrgent(t *testing.T) {
 	f(12*time.Second, "4", true)
 }
 
-// News goes before samples, newer before older whatever queue they are in, and what
-// is over is not sent.
+// Urgent records are sent first. Replaced and expired records are not sent, from either queue.
 func TestBroadcastPriority(t *testing.T) {
 	p := idleNode(t)
 	p.Tell("gauge", []byte("1"), time.Minute)
@@ -83,7 +81,7 @@ func TestBroadcastPriority(t *testing.T) {
 	}
 }
 
-// What is news is sent on, with the time that is left to it; what is not is not.
+// A new record is relayed with its remaining TTL. A known one is not.
 func TestNewRecordsAreRelayed(t *testing.T) {
 	p := idleNode(t)
 	r := sampleRecord()
@@ -107,12 +105,12 @@ func TestNewRecordsAreRelayed(t *testing.T) {
 	}
 }
 
-// All that lives is exchanged, with the time that is left to it. Who knew nothing
-// does not send it on to those who told it; who knew something does.
+// A push/pull exchange carries all live records with their remaining TTL. They are relayed, except by a node that has
+// just joined.
 func TestPushPullState(t *testing.T) {
 	a := idleNode(t)
 	b := nodeConfig{name: "b", quiet: true}.build(t)
-	defer b.transport.Shutdown() //nolint:errcheck // returns none
+	defer b.transport.Shutdown() //nolint:errcheck // always returns nil
 	for i := range 20 {
 		a.Tell(fmt.Sprint("t", i), []byte{byte(i)}, time.Minute)
 	}

@@ -12,76 +12,75 @@ import (
 	"time"
 )
 
-// A Role is what a node is there for.
+// A Role is a node's function in the cluster.
 type Role string
 
-// The roles. A node of another role, of a later version, takes part in gossip and
-// in nothing else.
+// Node roles. A role added by a later version appears as Other, and takes part only in gossip.
 const (
 	Edge   Role = "edge"   // serves viewers
-	Origin Role = "origin" // an agent, beside a server that edges fetch from
+	Origin Role = "origin" // an agent that runs beside an origin server
 	Other  Role = "other"
 )
 
-// An ID is a node's own for ever.
+// An ID identifies a node across restarts.
 type ID [16]byte
 
-// String is in hexadecimal.
+// String returns the ID in hexadecimal.
 func (id ID) String() string { return hex.EncodeToString(id[:]) }
 
-// newID makes an ID of a name. Two nodes with the same name are the same node.
+// newID derives an ID from a node name, so equal names mean the same node.
 func newID(name string) (id ID) {
 	sum := sha256.Sum256([]byte("weir node " + name))
 	return ID(sum[:len(id)])
 }
 
-// An Identity is what a node says of itself. It does not change while the node runs.
+// An Identity is a node's metadata. It does not change while the node runs.
 type Identity struct {
-	// Name is the node's, ID made of it, and Epoch the milliseconds since 1970 at
-	// which it started. New fills them.
+	// Name is the node's name, ID is derived from it, and Epoch is the start time in Unix milliseconds. New fills them
+	// in.
 	Name  string
 	ID    ID
 	Epoch uint64
 
 	Role     Role
-	Modes    []string  // what an edge carries, as in -mode
-	Services []Service // where it serves
-	Weight   int       // of an origin against others, 1 to 65535; 0 is 1
-	Capacity int       // sessions at once; 0 for not known
-	Paths    []string  // prefixes that an origin serves; none for all
+	Modes    []string  // an edge's modes, as in -mode
+	Services []Service // its listeners
+	Weight   int       // an origin's load-balancing weight, 1 to 65535; 0 means 1
+	Capacity int       // maximum concurrent sessions; 0 if unknown
+	Paths    []string  // path prefixes that an origin serves; empty for all
 }
 
-// A Service is a door for viewers.
+// A Service is a listener that a node advertises.
 type Service struct {
 	Proto string // rtsp, rtsps, http or https
-	Host  string // empty: the address of the node's gossip
+	Host  string // empty for the node's gossip address
 	Port  uint16
 }
 
-// A State is how a node is.
+// A State is a node's membership state.
 type State string
 
-// The states. A node that has died is left, as is one that went.
+// Membership states. Left covers both a graceful leave and a failure.
 const (
 	Alive    State = "alive"
-	Draining State = "draining" // takes nothing new; its own word
+	Draining State = "draining" // announced by the node; it accepts no new work
 	Left     State = "left"
 )
 
-// A Node is one of the cluster's, as this node sees it.
+// A Node is a cluster member, as seen by the local node.
 type Node struct {
 	Identity
 	Gossip netip.AddrPort
 	State  State
-	Since  time.Time // when this node heard of that State
-	Bye    bool      // it has left, and had said that it would
+	Since  time.Time // when the local node learned of State
+	Bye    bool      // it left gracefully
 	Self   bool
 }
 
-// Carries reports whether a node carries a mode; of the mode "" each does.
+// HasMode reports whether the node runs the given mode. Every node matches "".
 func (n *Node) HasMode(mode string) bool { return mode == "" || slices.Contains(n.Modes, mode) }
 
-// Addr is host:port of the node's service for a protocol, if it has one.
+// Addr returns the host:port of the node's listener for a protocol, if it has one.
 func (n *Node) Addr(proto string) (addr string, ok bool) {
 	for _, s := range n.Services {
 		if s.Proto != proto {
@@ -96,11 +95,11 @@ func (n *Node) Addr(proto string) (addr string, ok bool) {
 	return "", false
 }
 
-// boot is the name of this start of the node. Memberlist remembers names with
-// addresses, and does not take one back from another address for a while.
+// instanceName returns the memberlist name of this run of the node. It includes the epoch, because for some time
+// memberlist rejects a known name from a new address.
 func (i *Identity) instanceName() string { return fmt.Sprintf("%s-%x", i.Name, i.Epoch) }
 
-// validate finds what must not be gossiped.
+// validate checks that the identity can be encoded.
 func (i *Identity) validate() error {
 	bad := func(what string, value any) error { return fmt.Errorf("identity: %s %v", what, value) }
 	switch {
@@ -145,20 +144,20 @@ func isNameChar(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == '_'
 }
 
-// printable reports whether s is of visible ASCII only.
+// isPrintable reports whether s has only visible ASCII characters.
 func isPrintable(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
-// A self is what this node says of itself, and how memberlist has it.
+// A localNode is this node's identity, with the forms that memberlist needs.
 type localNode struct {
 	Identity
-	instance string // this start's name for memberlist, from boot
-	meta     []byte // the Identity on the wire
+	instance string // see instanceName
+	meta     []byte // the encoded Identity
 	since    time.Time
 }
 
-// newSelf fills in what a node does not choose.
+// newLocalNode completes i with the name, ID and epoch, and encodes it.
 func newLocalNode(i Identity, name string, now time.Time) (s localNode, err error) {
 	i.Name, i.ID, i.Epoch = name, newID(name), uint64(max(0, now.UnixMilli()))
 	i.Weight = max(1, i.Weight)
@@ -167,7 +166,7 @@ func newLocalNode(i Identity, name string, now time.Time) (s localNode, err erro
 	return s, err
 }
 
-// serve sets where this node serves viewers.
+// setServices sets the advertised listeners and encodes the identity again.
 func (s *localNode) setServices(services []Service) (err error) {
 	s.Services = services
 	s.meta, err = s.encode()

@@ -10,9 +10,11 @@ import (
 func fullIdentity() Identity {
 	return Identity{
 		Name: "origin-1.example.net", ID: newID("origin-1.example.net"), Epoch: 1_790_000_000_000, Role: Origin,
-		Modes:    []string{"splitter", "cache", "passthrough"},
-		Services: []Service{{"rtsp", "", 554}, {"rtsps", "", 322}, {"http", "10.0.0.9", 8888}, {"https", "media.example.net", 443}},
-		Weight:   200, Capacity: 5000, Paths: []string{"/vod/", "/live/"},
+		Modes: []string{"splitter", "cache", "passthrough"},
+		Services: []Service{
+			{"rtsp", "", 554}, {"rtsps", "", 322}, {"http", "10.0.0.9", 8888}, {"https", "media.example.net", 443},
+		},
+		Weight: 200, Capacity: 5000, Paths: []string{"/vod/", "/live/"},
 	}
 }
 
@@ -40,7 +42,7 @@ func TestIdentityWire(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, i) {
 		t.Errorf("with unknown fields: %+v, %v", got, err)
 	}
-	b[3] = 99 // the role
+	b[3] = 99 // the role byte
 	if got, err := decodeIdentity(b); err != nil || got.Role != Other {
 		t.Errorf("of another role: %v, %v", got.Role, err)
 	}
@@ -65,7 +67,7 @@ func TestIdentityRefused(t *testing.T) {
 	f(func(i *Identity) { i.Services = []Service{{"rtsp", "", 0}} })
 	f(func(i *Identity) { i.Services = []Service{{"rtsp", "a/b", 1}} })
 	f(func(i *Identity) { i.Paths = []string{"vod"} })
-	f(func(i *Identity) { i.Paths = []string{"/" + strings.Repeat("long", 40)} }) // 220 bytes in all
+	f(func(i *Identity) { i.Paths = []string{"/" + strings.Repeat("long", 40)} }) // exceeds maxIdentity
 
 	wire := func(what string, b []byte) {
 		t.Helper()
@@ -105,7 +107,7 @@ func TestNodeAddr(t *testing.T) {
 	f("srt", "")
 }
 
-// What is decoded can be encoded again and means the same, and nothing panics.
+// A decoded identity survives another round trip.
 func FuzzIdentity(f *testing.F) {
 	i := fullIdentity()
 	b, _ := i.encode()

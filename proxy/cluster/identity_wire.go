@@ -7,29 +7,28 @@ import (
 	"slices"
 )
 
-// An identity on the wire is a byte for the version, and then fields of a tag, a
-// length and a value, a byte each for the first two; numbers are big endian. Tags
-// that are not known are skipped, so that a cluster can be upgraded node by node.
+// An encoded identity is a version byte, followed by fields of a one-byte tag, a one-byte length and a value. Numbers
+// are big-endian. Unknown tags are skipped, which allows rolling upgrades.
 const (
 	identityVersion = 1
-	// maxIdentity bounds an identity in bytes. Memberlist panics above 512; each
-	// message about a node carries it.
+	// maxIdentity limits an encoded identity, in bytes. Every membership message carries it, and memberlist panics
+	// above 512.
 	maxIdentity = 220
 )
 
 const (
-	tagRole     = 1 // a byte
+	tagRole     = 1 // 1 byte
 	tagID       = 2 // 16 bytes
 	tagEpoch    = 3 // 8 bytes
 	tagName     = 4
-	tagMode     = 5 // one each
-	tagService  = 6 // one each: protocol, a byte; port, two; host
-	tagWeight   = 7 // two bytes
-	tagCapacity = 8 // four bytes
-	tagPath     = 9 // one each
+	tagMode     = 5 // repeated
+	tagService  = 6 // repeated: protocol (1 byte), port (2 bytes), host
+	tagWeight   = 7 // 2 bytes
+	tagCapacity = 8 // 4 bytes
+	tagPath     = 9 // repeated
 )
 
-// The bytes of roles and protocols are their places here; 0 is none.
+// Roles and protocols are encoded as their index in these lists. 0 means none.
 var (
 	roles  = []Role{"", Edge, Origin}
 	protos = []string{"", "rtsp", "rtsps", "http", "https"}
@@ -37,7 +36,7 @@ var (
 
 func protoByte(s string) byte { return byte(max(slices.Index(protos, s), 0)) }
 
-// encode is the identity on the wire.
+// encode returns the identity's wire format.
 func (i *Identity) encode() ([]byte, error) {
 	if err := i.validate(); err != nil {
 		return nil, err
@@ -64,15 +63,17 @@ func (i *Identity) encode() ([]byte, error) {
 		add(tagPath, []byte(p)...)
 	}
 	if len(b) > maxIdentity {
-		return nil, fmt.Errorf("what this node says of itself needs %d bytes, %d are allowed: shorter names, hosts and paths", len(b), maxIdentity)
+		return nil, fmt.Errorf(
+			"what this node says of itself needs %d bytes, %d are allowed: shorter names, hosts and paths",
+			len(b), maxIdentity)
 	}
 	return b, nil
 }
 
 var errIdentity = errors.New("not the identity of a node")
 
-// decodeIdentity reads an identity from the wire. It takes none that lacks a name,
-// an ID or an epoch, and none with a value that encode would not have written.
+// decodeIdentity parses an identity's wire format. It rejects one without a role, name, ID or epoch, or with a value
+// that encode would not write.
 func decodeIdentity(b []byte) (i Identity, err error) {
 	if len(b) == 0 || len(b) > 512 || b[0] != identityVersion {
 		return i, errIdentity
@@ -104,7 +105,7 @@ func decodeIdentity(b []byte) (i Identity, err error) {
 	return i, nil
 }
 
-// set takes one field.
+// setField decodes one field, and reports whether it is valid.
 func (i *Identity) setField(tag byte, v []byte) bool {
 	switch {
 	case tag == tagRole && len(v) == 1:
@@ -120,7 +121,7 @@ func (i *Identity) setField(tag byte, v []byte) bool {
 	case tag == tagMode:
 		i.Modes = append(i.Modes, string(v))
 	case tag == tagService && len(v) >= 3:
-		if v[0] > 0 && int(v[0]) < len(protos) { // another protocol is of a later version
+		if v[0] > 0 && int(v[0]) < len(protos) { // skip protocols of later versions
 			i.Services = append(i.Services, Service{protos[v[0]], string(v[3:]), binary.BigEndian.Uint16(v[1:])})
 		}
 	case tag == tagWeight && len(v) == 2:

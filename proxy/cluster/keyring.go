@@ -12,17 +12,17 @@ import (
 	"go.uber.org/zap"
 )
 
-// secrets are the cluster's keys.
+// A keyring holds the cluster's encryption keys.
 type keyring struct {
 	ring     *memberlist.Keyring // nil without keys
-	reloadMu sync.Mutex          // held by Reload, before Cluster.mu
+	reloadMu sync.Mutex          // serializes Reload; acquired before Cluster.mu
 
-	// Cluster.mu guards these.
+	// Guarded by Cluster.mu:
 	keys     [][]byte
-	fileInfo os.FileInfo // their file as it was read last
+	fileInfo os.FileInfo // the key file at its last load
 }
 
-// load reads the first keys and makes memberlist's ring of them.
+// load reads the initial keys and builds memberlist's keyring.
 func (s *keyring) load(file string) (err error) {
 	s.fileInfo, _ = os.Stat(file)
 	if s.keys, err = readKeys(file); err != nil || s.keys == nil {
@@ -32,14 +32,15 @@ func (s *keyring) load(file string) (err error) {
 	return err
 }
 
-// open reports whether a packet was sealed with one of the keys. In a cluster without keys, none
-// is sealed and all pass.
+// canDecrypt reports whether a packet was encrypted with one of the keys. Without keys, every packet passes.
 func (s *keyring) canDecrypt(packet []byte, label string) bool {
-	return s.ring == nil || slices.ContainsFunc(s.ring.GetKeys(), func(key []byte) bool { return decrypts(key, packet, label) })
+	return s.ring == nil || slices.ContainsFunc(s.ring.GetKeys(), func(key []byte) bool {
+		return decrypts(key, packet, label)
+	})
 }
 
-// Reload reads the file of keys again. If that fails the last ones go on. It need
-// not be called: changes are seen within a second or two.
+// Reload rereads the key file. On failure, the previous keys stay in use. Calling it is optional, because changes are
+// detected within two seconds.
 func (c *Cluster) Reload() error {
 	c.keyring.reloadMu.Lock()
 	defer c.keyring.reloadMu.Unlock()
@@ -62,8 +63,8 @@ func (c *Cluster) Reload() error {
 	return nil
 }
 
-// lookAtKeys reads the file of keys again when it has changed. One that is missing
-// is being replaced.
+// reloadKeysIfChanged reloads the key file if it has changed. A missing file is ignored, because it may be being
+// replaced.
 func (c *Cluster) reloadKeysIfChanged() {
 	if c.opt.KeyFile == "" {
 		return
@@ -83,12 +84,11 @@ func (c *Cluster) reloadKeysIfChanged() {
 	}
 }
 
-// sealVersion is that of memberlist's encryption: a version, a nonce, and AES-GCM with the label
-// as additional data.
+// encryptionVersion is memberlist's packet format: a version byte, a nonce, and AES-GCM with the label as additional
+// data.
 const encryptionVersion = 1
 
-// opens reports whether a packet was sealed with a key. Memberlist has the same, and keeps it to
-// itself.
+// decrypts reports whether a packet was encrypted with key. memberlist does not export its own function for this.
 func decrypts(key, packet []byte, label string) bool {
 	block, err := aes.NewCipher(key)
 	if err != nil {

@@ -15,11 +15,10 @@ import (
 	"weir/proxy/textfile"
 )
 
-// maxKeys is how many keys a file may have: each packet that is not for this
-// cluster is tried with all of them.
+// maxKeys limits the keys in a key file, because every foreign packet is tried with all of them.
 const maxKeys = 8
 
-// readKeys reads a file of keys; its errors never have in them what is in it.
+// readKeys reads a key file. Its errors never quote the file's contents.
 func readKeys(name string) ([][]byte, error) {
 	if name == "" {
 		return nil, nil
@@ -35,7 +34,7 @@ func readKeys(name string) ([][]byte, error) {
 	return keys, nil
 }
 
-// parseKeys reads keys, one a line; empty lines and those beginning with # are none.
+// parseKeys parses one key per line. It skips empty lines and those that start with #.
 func parseKeys(text []byte) (keys [][]byte, err error) {
 	n := 0
 	for line := range bytes.Lines(textfile.Clean(text)) {
@@ -62,8 +61,8 @@ func parseKeys(text []byte) (keys [][]byte, err error) {
 	return keys, nil
 }
 
-// parseKey reads hex if it can: 24 bytes whose base64 happens to be of hexadecimal
-// digits only, nobody has.
+// parseKey decodes s as hex if possible, and otherwise as base64. A base64 key that consists only of hex digits is too
+// unlikely to matter.
 func parseKey(s string) []byte {
 	if k, err := hex.DecodeString(s); err == nil {
 		return k
@@ -75,18 +74,17 @@ func parseKey(s string) []byte {
 	return k
 }
 
-// keyID names a key to operators without telling it.
+// keyID returns a fingerprint that identifies a key to operators without revealing it.
 func keyID(k []byte) (id [4]byte) {
 	sum := sha256.Sum256(append([]byte("weir key "), k...))
 	return [4]byte(sum[:])
 }
 
-// install makes a ring's keys those given, the first of which encrypts. It never
-// lacks a key that both lists have.
+// installKeys replaces the ring's keys, with keys[0] as the primary. A key in both the old and the new set is never
+// missing.
 //
-// Memberlist's RemoveKey writes to memory that its readers are reading, unless the
-// key is the last one. So keys that go are moved to the end first, where the usual
-// change of keys leaves them anyhow.
+// memberlist's RemoveKey races with readers unless the key is the last in the ring. Keys to be removed are therefore
+// moved to the end first, where a normal rotation leaves them anyway.
 func installKeys(ring *memberlist.Keyring, keys [][]byte) error {
 	for _, k := range keys {
 		if err := ring.AddKey(k); err != nil {
@@ -112,8 +110,8 @@ func installKeys(ring *memberlist.Keyring, keys [][]byte) error {
 			}
 			continue
 		}
-		// Whoever uses a key puts it first; the moment until the right one is
-		// there again may cost a packet that somebody cannot read yet.
+		// UseKey moves a key to the front. Until the right primary is back, a packet may be encrypted with a key that
+		// some node lacks.
 		for _, k := range [][]byte{last, keys[0]} {
 			if err := ring.UseKey(k); err != nil {
 				return err

@@ -56,8 +56,7 @@ func TestParseKeys(t *testing.T) {
 	bad(many.String())
 }
 
-// Whatever the ring had, in the end it has the keys of the file, and the first one
-// encrypts; keys that stay are there all the time.
+// From any initial ring, installKeys produces exactly the given keys, with the first as the primary.
 func TestInstallKeys(t *testing.T) {
 	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 16) }
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -88,7 +87,7 @@ func TestInstallKeys(t *testing.T) {
 	}
 }
 
-// Packets are decrypted while keys change; the race detector looks on.
+// This test is for the race detector: keys are read while they are replaced.
 func TestInstallKeysWhileInUse(t *testing.T) {
 	a, b, c := bytes.Repeat([]byte{1}, 16), bytes.Repeat([]byte{2}, 16), bytes.Repeat([]byte{3}, 16)
 	ring, err := memberlist.NewKeyring([][]byte{a, b, c}, a)
@@ -122,7 +121,7 @@ func TestInstallKeysWhileInUse(t *testing.T) {
 	<-done
 }
 
-// Who has no key, or another one, sees nobody and is seen by nobody.
+// A node with a wrong or missing key neither sees the cluster nor is seen by it.
 func TestWrongKeyStaysOut(t *testing.T) {
 	t.Parallel()
 	f := func(name string, in, out []byte) {
@@ -162,15 +161,15 @@ func TestWrongKeyStaysOut(t *testing.T) {
 	f("a key where there are none", nil, []byte{'x'})
 }
 
-// Keys are changed in three steps, each node by itself: at any time all hear all,
-// nobody is taken for dead, and in the end the old key is worth nothing.
+// A three-step key rotation, one node at a time, loses no message and no member. Afterward the old key is useless.
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	var all []*testNode
 	var files []string
 	for i, name := range []string{"a", "b", "c"} {
 		files = append(files, keyFile(t, 'o'))
-		all = append(all, nodeConfig{name: name, join: all[:min(i, 1)], options: Options{KeyFile: files[i]}}.build(t).run())
+		all = append(all,
+			nodeConfig{name: name, join: all[:min(i, 1)], options: Options{KeyFile: files[i]}}.build(t).run())
 	}
 	waitForMembership(t, all...)
 	since := all[0].node("c").Since
@@ -181,7 +180,7 @@ func TestKeyRotation(t *testing.T) {
 			if err := p.Reload(); err != nil {
 				t.Fatal(err)
 			}
-			for j, publisher := range all { // in the middle of a step too
+			for j, publisher := range all { // also in the middle of a step
 				n++
 				body := fmt.Sprint(n)
 				publisher.Tell("t"+publisher.self.Name, []byte(body), time.Minute)
@@ -204,8 +203,8 @@ func TestKeyRotation(t *testing.T) {
 	}
 }
 
-// The file is watched; what cannot be read leaves the keys as they are; all see what
-// keys a node has.
+// The key file is reloaded when it changes, an invalid file keeps the previous keys, and other nodes see the
+// fingerprints.
 func TestKeysAreWatched(t *testing.T) {
 	t.Parallel()
 	file := keyFile(t, 'o')
@@ -241,9 +240,9 @@ func TestKeysAreWatched(t *testing.T) {
 	waitForMessages(t, b, "t", "a=x")
 }
 
-// The file of keys is read alike however it was saved.
 func TestKeysInAnyTextEncoding(t *testing.T) {
-	for as, text := range proxytest.TextEncodings("# keys\n" + strings.Repeat("0a", 32) + "\n" + strings.Repeat("0b", 16) + "\n") {
+	for as, text := range proxytest.TextEncodings(
+		"# keys\n" + strings.Repeat("0a", 32) + "\n" + strings.Repeat("0b", 16) + "\n") {
 		keys, err := parseKeys(text)
 		if err != nil || len(keys) != 2 || len(keys[0]) != 32 || len(keys[1]) != 16 {
 			t.Errorf("%s: %x, %v", as, keys, err)

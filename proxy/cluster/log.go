@@ -11,36 +11,37 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// longestLine bounds a line of memberlist's in bytes: some have in them what came
-// from the network.
+// maxLogLine limits a memberlist log line, in bytes. Some lines quote network input.
 const maxLogLine = 300
 
-// memberLog takes memberlist's lines to zap. Anybody can make memberlist complain
-// once per packet, so it is heard five times a second at most, above debug.
+// A memberlistLogger forwards memberlist's log to zap. Above debug level it allows five lines per second, because any
+// sender can cause one line per packet.
 type memberlistLogger struct {
 	log        *zap.Logger
 	limit      *rate.Limiter
 	skipped    atomic.Int64
-	keyWarning rate.Sometimes // a warning of nodes whose keys differ
+	keyWarning rate.Sometimes // limits the warning about mismatched keys
 }
 
 func newMemberlistLogger(l *zap.Logger) *log.Logger {
-	return log.New(&memberlistLogger{log: l, limit: rate.NewLimiter(5, 20), keyWarning: rate.Sometimes{Interval: time.Minute}}, "", 0)
+	return log.New(&memberlistLogger{log: l, limit: rate.NewLimiter(5, 20),
+		keyWarning: rate.Sometimes{Interval: time.Minute}}, "", 0)
 }
 
-// memberLevels are memberlist's. Its errors are what befell others and the network,
-// never the end of anything here.
+// memberlistLevels maps memberlist's log levels to zap's. Its errors concern other nodes and the network, so they are
+// only warnings here.
 var memberlistLevels = map[string]zapcore.Level{
 	"DEBUG": zap.DebugLevel, "INFO": zap.InfoLevel, "WARN": zap.WarnLevel, "ERR": zap.WarnLevel, "ERROR": zap.WarnLevel,
 }
 
-// Write implements io.Writer for one line.
+// Write implements [io.Writer]. b is one log line.
 func (m *memberlistLogger) Write(b []byte) (int, error) {
 	level, text := parseLine(string(b))
-	if strings.Contains(text, "crypt") { // what both sides say of a node with another key, each time it speaks
+	if strings.Contains(text, "crypt") { // logged on both sides for every packet with another key
 		level = zap.DebugLevel
 		m.keyWarning.Do(func() {
-			m.log.Warn("a node has other keys than this one, give both the same -cluster.key-file", zap.String("said", text))
+			m.log.Warn("a node has other keys than this one, give both the same -cluster.key-file",
+				zap.String("said", text))
 		})
 	}
 	entry := m.log.Check(level, "memberlist")
@@ -58,7 +59,7 @@ func (m *memberlistLogger) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// parseLine takes a line like "[WARN] memberlist: text" apart.
+// parseLine splits a line such as "[WARN] memberlist: text" into level and text.
 func parseLine(line string) (zapcore.Level, string) {
 	level := zap.WarnLevel
 	text := strings.TrimSpace(line)

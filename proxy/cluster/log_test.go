@@ -30,7 +30,7 @@ func TestMemberlistLogger(t *testing.T) {
 	f("[odd", zap.WarnLevel, "[odd")
 	f("[ERR] memberlist: "+strings.Repeat("x", 1000), zap.WarnLevel, strings.Repeat("x", maxLogLine))
 
-	// Whoever makes memberlist complain per packet fills no disk.
+	// An error per packet must not flood the log.
 	for range 1000 {
 		l.Print("[ERR] memberlist: failed to receive: EOF")
 	}
@@ -39,18 +39,20 @@ func TestMemberlistLogger(t *testing.T) {
 	}
 }
 
-// A node with another key speaks without end. It is told of once a minute, and by its cause.
 func TestKeyMismatchIsLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
 		l := newMemberlistLogger(zap.New(core))
 		for range 70 {
-			l.Print("[ERR] memberlist: Decrypt packet failed: No installed keys could decrypt the message from=10.0.0.2:7946")
-			l.Print("[DEBUG] memberlist: Failed to join 10.0.0.1:7946: remote state is encrypted and encryption is not configured")
+			l.Print("[ERR] memberlist: Decrypt packet failed: No installed keys could decrypt the message " +
+				"from=10.0.0.2:7946")
+			l.Print("[DEBUG] memberlist: Failed to join 10.0.0.1:7946: remote state is encrypted and encryption is " +
+				"not configured")
 			time.Sleep(time.Second)
 		}
 		all := logs.TakeAll()
-		if len(all) != 2 || !strings.Contains(all[0].Message, "same -cluster.key-file") || !strings.Contains(all[0].ContextMap()["said"].(string), "10.0.0.2") {
+		if len(all) != 2 || !strings.Contains(all[0].Message, "same -cluster.key-file") ||
+			!strings.Contains(all[0].ContextMap()["said"].(string), "10.0.0.2") {
 			t.Errorf("logged in 70 s: %+v, want the cause, twice", all)
 		}
 	})

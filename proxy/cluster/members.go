@@ -13,40 +13,38 @@ import (
 )
 
 const (
-	// rememberDead is how long a node is looked for that went without a word: it may
-	// be on the other side of a broken network.
+	// deadNodeTTL is how long rejoining a failed node is attempted. It may be on the other side of a network partition.
 	deadNodeTTL = 24 * time.Hour
-	// rememberLeft is how long one is shown that said goodbye.
+	// leftNodeTTL is how long a node stays listed after a graceful leave.
 	leftNodeTTL = time.Minute
-	// maxLeft is how many that have left are remembered, the last ones.
+	// maxLeft limits the number of departed nodes that are remembered. The oldest are dropped.
 	maxLeft = 256
 )
 
-// A member is one start of a node, as memberlist tells of it. Memberlist's own
-// nodes are live memory; what is here are copies.
+// A member is one instance (run) of another node. It is a copy, because memberlist keeps modifying its own Node values.
 type member struct {
 	Identity
 	gossip         netip.AddrPort
 	meta           string
 	left           bool
-	graceful       bool // it had said so
+	graceful       bool // it announced its leave
 	since          time.Time
-	rejoinAttempts int  // to reach it since it left
-	synced         bool // see anybody
+	rejoinAttempts int  // since it left
+	synced         bool // contacted by syncWithNext
 
-	// Of a namesake of this node only:
-	pingsAnswered  int       // in a row
-	state          nodeState // how it is
-	conflictLogged bool      // operators know of it
+	// Used only for a member that has this node's name:
+	pingsAnswered  int       // consecutive
+	state          nodeState // its announced state
+	conflictLogged bool
 }
 
-// members are the starts of all other nodes. The caller locks, but for alive.
+// A memberTable holds the instances of all other nodes. Cluster.mu guards everything but alive.
 type memberTable struct {
-	all   map[string]*member // by memberlist's names
-	alive atomic.Int64       // nodes, this one included; for the queues, which must not take the lock
+	all   map[string]*member // by instance name
+	alive atomic.Int64       // includes this node; read by the queues without the lock
 }
 
-// count brings alive up to date.
+// recount updates alive.
 func (m *memberTable) recount() {
 	n := int64(1)
 	for _, one := range m.all {
@@ -57,7 +55,7 @@ func (m *memberTable) recount() {
 	m.alive.Store(n)
 }
 
-// of are the starts of a node that are there, in no order.
+// instancesOf returns the live instances of a node, in no particular order.
 func (m *memberTable) instancesOf(id ID) (present []*member) {
 	for _, one := range m.all {
 		if one.ID == id && !one.left {
@@ -67,8 +65,7 @@ func (m *memberTable) instancesOf(id ID) (present []*member) {
 	return present
 }
 
-// events are memberlist's callbacks. It holds its locks meanwhile, so nothing in
-// here may call it.
+// An eventDelegate receives memberlist's callbacks. They run with memberlist's locks held, and must not call it.
 type eventDelegate struct{ c *Cluster }
 
 var (
@@ -79,8 +76,7 @@ var (
 
 var errInvalidNode = errors.New("does not say who it is, or there are too many")
 
-// NotifyAlive implements memberlist.AliveDelegate: it keeps out who is no node of
-// this kind, before memberlist remembers anything of it.
+// NotifyAlive implements [memberlist.AliveDelegate]. It rejects invalid nodes before memberlist stores them.
 func (e eventDelegate) NotifyAlive(n *memberlist.Node) (err error) {
 	defer proxy.Recover(e.c.log, proxy.ScopeCluster, func(cause error) { err = cause })
 	if n.Name == e.c.self.instance {
@@ -101,8 +97,8 @@ func (e eventDelegate) NotifyAlive(n *memberlist.Node) (err error) {
 	return nil
 }
 
-// speaks reports whether a node's versions are such that both can talk. Memberlist
-// ends each exchange of everybody's once it knows of one with impossible ones.
+// isCompatible reports whether a node's protocol versions overlap with this one's. Once memberlist knows a node with
+// incompatible versions, every push/pull exchange in the cluster fails.
 func isCompatible(n *memberlist.Node) bool {
 	const ours = memberlist.ProtocolVersion2Compatible
 	return n.PMin <= ours && n.PMax >= ours && n.PCur >= n.PMin && n.PCur <= n.PMax &&
@@ -115,8 +111,8 @@ func (e eventDelegate) NotifyJoin(n *memberlist.Node) { e.c.onJoin(n) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (e eventDelegate) NotifyUpdate(n *memberlist.Node) { e.c.onJoin(n) }
 
-// NotifyLeave implements memberlist.EventDelegate. It does not say whether the node
-// died or left.
+// NotifyLeave implements [memberlist.EventDelegate]. memberlist does not report whether the node failed or left
+// gracefully.
 func (e eventDelegate) NotifyLeave(n *memberlist.Node) { e.c.onLeave(n.Name, time.Now()) }
 
 func (c *Cluster) onJoin(n *memberlist.Node) {
@@ -126,11 +122,12 @@ func (c *Cluster) onJoin(n *memberlist.Node) {
 		return
 	}
 	if c.addMember(n, i, time.Now()) {
-		c.log.Info("node joined", zap.String("node", i.Name), zap.String("role", string(i.Role)), zap.Stringer("address", addrOf(n)))
+		c.log.Info("node joined", zap.String("node", i.Name), zap.String("role", string(i.Role)),
+			zap.Stringer("address", addrOf(n)))
 	}
 }
 
-// enter takes in a member, and reports whether it was not there.
+// addMember adds or updates a member, and reports whether it is new.
 func (c *Cluster) addMember(n *memberlist.Node, i Identity, now time.Time) (fresh bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +137,7 @@ func (c *Cluster) addMember(n *memberlist.Node, i Identity, now time.Time) (fres
 		c.members.all[n.Name] = m
 	}
 	m.Identity, m.gossip, m.meta = i, addrOf(n), string(n.Meta)
-	for name, old := range c.members.all { // what is there again need not be looked for
+	for name, old := range c.members.all { // stop trying to rejoin its earlier instances
 		if old.left && (old.ID == i.ID || old.gossip == m.gossip) {
 			delete(c.members.all, name)
 		}
@@ -150,16 +147,17 @@ func (c *Cluster) addMember(n *memberlist.Node, i Identity, now time.Time) (fres
 	return fresh
 }
 
-// leaves marks a member as left.
+// onLeave marks a member as left, and logs that.
 func (c *Cluster) onLeave(name string, now time.Time) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	if m, again := c.markLeft(name, now); m.left {
-		c.log.Info("node left", zap.String("node", m.Name), zap.Stringer("address", m.gossip), zap.Bool("said_so", m.graceful), zap.Bool("is_back", again))
+		c.log.Info("node left", zap.String("node", m.Name), zap.Stringer("address", m.gossip),
+			zap.Bool("said_so", m.graceful), zap.Bool("is_back", again))
 	}
 }
 
-// exit returns the member that left. It is kept, to be looked for, unless the same
-// node is there again.
+// markLeft marks a member as left and returns a copy of it. The member is kept for rejoin attempts, unless a newer
+// instance of the node is alive.
 func (c *Cluster) markLeft(name string, now time.Time) (was member, again bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,12 +176,13 @@ func (c *Cluster) markLeft(name string, now time.Time) (was member, again bool) 
 	return *m, again
 }
 
-// forget drops members that left long ago, or too many of them. The caller locks.
+// pruneMembers drops departed members that have expired or exceed maxLeft. c.mu must be held.
 func (c *Cluster) pruneMembers(now time.Time) {
 	left := 0
 	var first string
 	for name, m := range c.members.all {
-		if graceful := m.left && (m.graceful || c.stateOf(m, now) == stateLeaving); graceful != m.graceful { // its word may come after it has gone
+		// the leaving state may arrive after the leave
+		if graceful := m.left && (m.graceful || c.stateOf(m, now) == stateLeaving); graceful != m.graceful {
 			m.graceful = graceful
 			c.views.invalidate()
 		}

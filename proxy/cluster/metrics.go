@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// A collector reads the metrics when it is asked for them.
+// A collector reads the cluster's metrics at scrape time.
 type collector struct{ c *Cluster }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -29,7 +29,10 @@ var (
 
 // Describe implements prometheus.Collector.
 func (m collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{nodesDesc, recordsDesc, bytesDesc, queuedDesc, healthDesc, rejectedDesc, pullsDesc, fillsDesc, fallbacksDesc, sentDesc, receivedDesc} {
+	for _, d := range []*prometheus.Desc{
+		nodesDesc, recordsDesc, bytesDesc, queuedDesc, healthDesc, rejectedDesc, pullsDesc, fillsDesc, fallbacksDesc,
+		sentDesc, receivedDesc,
+	} {
 		ch <- d
 	}
 }

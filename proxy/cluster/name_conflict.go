@@ -12,26 +12,25 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A namesake is a member with this node's name: a former start of this node, or another
-// node by mistake. Only of the latter operators are told.
+// A member with this node's name is either a previous instance of this node, or another node that is misconfigured.
+// Only the second case is reported as a name conflict.
 
 const (
-	// namesakeAnswers is how often in a row a namesake has answered when it is taken for
-	// another node. A former start that is ending answers for a moment.
+	// conflictPings is the number of consecutive pings that a same-name member must acknowledge to count as a conflict.
+	// A previous instance that is shutting down responds only briefly.
 	conflictPings = 3
-	// namesakeLasts is how long a namesake that does not answer may be there before it is
-	// taken for one, too: a former start seems alive for less.
+	// conflictDelay is the time after which a same-name member counts as a conflict even if it acknowledges no pings. A
+	// previous instance is declared dead sooner.
 	conflictDelay = time.Minute
 )
 
-// A conflict is between this node and another one of its name. Cluster.mu guards it.
+// A nameConflict records another node that has this node's name. Cluster.mu guards it.
 type nameConflict struct {
-	addr         netip.AddrPort // where the other node is; the zero AddrPort for nowhere
-	sameInstance member         // a namesake that memberlist takes for this very start; since is when it said so last
+	addr         netip.AddrPort // the other node's address; zero if there is no conflict
+	sameInstance member         // a node with the same name and epoch; since is its last report
 }
 
-// note keeps where another node of this name is, and returns the places of which operators are
-// to be told: each node's once.
+// update records the conflicting members, and returns the addresses of those that have not been logged yet.
 func (c *nameConflict) update(others []*member) (unlogged []netip.AddrPort) {
 	c.addr = netip.AddrPort{}
 	for _, m := range others {
@@ -46,9 +45,8 @@ func (c *nameConflict) update(others []*member) (unlogged []netip.AddrPort) {
 	return unlogged
 }
 
-// greetNamesakes asks namesakes for a sign of life until ctx is done. A former start of
-// this node seems alive for a while after it was killed. It answers no more, and a new
-// start in its place does not answer for it.
+// conflictLoop pings same-name members until ctx is done. A killed previous instance stays listed as alive for a while,
+// but does not respond, and neither does a new instance on its behalf.
 func (c *Cluster) conflictLoop(ctx context.Context, list *memberlist.Memberlist) {
 	tick := time.NewTicker(c.tuning.tickInterval)
 	defer tick.Stop()
@@ -62,7 +60,7 @@ func (c *Cluster) conflictLoop(ctx context.Context, list *memberlist.Memberlist)
 	}
 }
 
-// greet asks one that has not answered often enough.
+// pingSameName pings one same-name member that has not yet acknowledged conflictPings pings.
 func (c *Cluster) pingSameName(list *memberlist.Memberlist) {
 	c.mu.Lock()
 	instance, at := "", c.transport.advertise
@@ -72,7 +70,7 @@ func (c *Cluster) pingSameName(list *memberlist.Memberlist) {
 		}
 	}
 	c.mu.Unlock()
-	if at != c.transport.advertise { // there is this node now
+	if at != c.transport.advertise { // skip this node's own address
 		_, err := list.Ping(instance, net.UDPAddrFromAddrPort(at))
 		c.recordPing(instance, err == nil)
 	}
@@ -91,26 +89,25 @@ func (c *Cluster) recordPing(instance string, ok bool) {
 	}
 }
 
-// namesakes are all that are there, in no order. The caller locks.
+// sameNameMembers returns the live members that have this node's name. c.mu must be held.
 func (c *Cluster) sameNameMembers() []*member { return c.members.instancesOf(c.self.ID) }
 
-// others are the namesakes that are other nodes. The caller locks.
+// conflictingMembers returns the same-name members that are different nodes. c.mu must be held.
 func (c *Cluster) conflictingMembers(now time.Time) (all []*member) {
 	if m := &c.conflict.sameInstance; m.gossip.IsValid() && now.Sub(m.since) < time.Minute {
 		all = append(all, m)
 	}
 	for _, m := range c.sameNameMembers() {
 		persists := m.pingsAnswered >= conflictPings || now.Sub(m.since) >= conflictDelay
-		if persists && m.state <= stateAlive && c.broadcaster.state == stateAlive { // neither is on its way out
+		if persists && m.state <= stateAlive && c.broadcaster.state == stateAlive { // neither is shutting down
 			all = append(all, m)
 		}
 	}
 	return all
 }
 
-// NotifyConflict implements memberlist.ConflictDelegate. Two nodes of one name that
-// started within the same millisecond are one start for memberlist, at two addresses; it
-// says so with each exchange, every half minute.
+// NotifyConflict implements [memberlist.ConflictDelegate]. Two nodes with the same name that started in the same
+// millisecond look like one instance with two addresses, which memberlist reports at every push/pull exchange.
 func (e eventDelegate) NotifyConflict(is, other *memberlist.Node) {
 	defer proxy.Recover(e.c.log, proxy.ScopeCluster, nil)
 	if is.Name == e.c.self.instance {
@@ -120,8 +117,8 @@ func (e eventDelegate) NotifyConflict(is, other *memberlist.Node) {
 	}
 }
 
-// hearNamesake notes how far a namesake has come on its way out. What it said before may
-// be heard later. The caller locks.
+// updateSameNameState records the state that a same-name member has announced. States only advance, because records may
+// arrive out of order. c.mu must be held.
 func (c *Cluster) updateSameNameState(r record) {
 	if r.kind != kindState || len(r.body) < 9 {
 		return
@@ -133,10 +130,9 @@ func (c *Cluster) updateSameNameState(r record) {
 	}
 }
 
-// mine judges a record in this node's name: an echo, or one from before it started,
-// is nothing. One that looks newer is from a start before the clock was set back,
-// and would be in the way of what this node tells: it counts on from there, unless
-// somebody else goes by the same name. The caller locks.
+// receiveOwn handles a record that carries this node's ID. Echoes and records of earlier instances are ignored. A
+// record that looks newer dates from before the clock was set back, and would suppress this node's messages. The node
+// then continues from that epoch, unless another member has its name. c.mu must be held.
 func (c *Cluster) receiveOwn(r record, now time.Time) rejectReason {
 	c.updateSameNameState(r)
 	if c.broadcaster.isEcho(&r) {

@@ -12,56 +12,61 @@ import (
 )
 
 const (
-	// defaultPort is where nodes are looked for of which no port is said.
+	// defaultPort is used for -cluster.join addresses without a port.
 	defaultPort = 7946
-	// maxName bounds a node's name in bytes: it travels with all that is told of it.
+	// maxName limits a node's name, in bytes. Every membership message carries it.
 	maxName = 63
-	// maxLabel bounds -cluster.label in bytes: it stands before each packet.
+	// maxLabel limits -cluster.label, in bytes. Every packet starts with it.
 	maxLabel = 64
 )
 
-// Options are the flags of the cluster.
+// Options holds the cluster's flags.
 type Options struct {
-	// Listen is host:port for gossip, UDP and TCP alike. The host is an IP address,
-	// localhost, or nothing for all addresses. Empty: there is no cluster.
-	Listen string // default none
-	// Join are host[:port] of nodes to begin with: one is enough if it is up, two
-	// or three are better. Names are looked up anew each time.
+	// Listen is the host:port for gossip over UDP and TCP. The host is an IP address, localhost, or empty for all
+	// addresses. An empty Listen disables clustering.
+	Listen string // empty by default
+	// Join lists seed nodes as host[:port]. One that is up suffices; two or three are safer. Names are resolved at
+	// every attempt.
 	Join AddrList // default port 7946
-	// Advertise is the IP address[:port] at which other nodes reach this one. Needed
-	// where it does not follow from Listen: several addresses, or NAT.
+	// Advertise is the IP[:port] at which other nodes reach this one. It is needed behind NAT, or if the host has
+	// several addresses.
 	Advertise string
-	// Name is this node's, the same after each start and no other node's.
-	Name string // default the host's name
-	// KeyFile names a file of keys, one a line in hex or base64, of 16, 24 or 32
-	// bytes. The first encrypts, all decrypt. Needed unless Listen is on loopback:
-	// whoever speaks to a cluster without keys is part of it.
+	// Name is the node's name. It must be unique, and stable across restarts.
+	Name string // default: the host name
+	// KeyFile names a file with one key per line: 16, 24 or 32 bytes in hex or base64. The first key encrypts, and all
+	// decrypt. It is required unless Listen is a loopback address, because anyone can join a cluster without keys.
 	KeyFile string
-	// Label keeps clusters apart that can reach one another.
+	// Label separates clusters that share a network.
 	Label string // default weir
-	// Share is whether edges ask the one of them that owns a path or an object
-	// before they ask an origin: on, or off.
+	// Share is on or off. If on, edges fetch each stream or object through the edge that owns it.
 	Share string // default on
 }
 
-// Flags declares the cluster's flags.
+// Flags defines the cluster's flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.StringVar(&o.Listen, "cluster.listen", "", "`host:port` for gossip with the other nodes, over UDP and TCP, such as :7946. Empty: this node is alone")
-	fs.Var(&o.Join, "cluster.join", "`host[:port]` of a node to find the others by (default port 7946); repeatable. It is asked until it answers, and its name is looked up each time")
-	fs.StringVar(&o.Advertise, "cluster.advertise", "", "`IP[:port]` at which the other nodes reach this one. It is needed if -cluster.listen does not tell it: with several addresses, or behind NAT")
-	fs.StringVar(&o.Name, "cluster.name", "", "`name` of this node. It stays the same after each start, and no other node has it. Empty: the host's name")
-	fs.StringVar(&o.KeyFile, "cluster.key-file", "", "`file` of keys, one a line in hex or base64, of 16, 24 or 32 bytes (head -c 32 /dev/urandom | base64). The first encrypts, all decrypt. It is read again when it changes, and needed off loopback. To change keys without a gap, do each step on all nodes: add the new key behind the old one, move it to the front, take the old one out")
+	fs.StringVar(&o.Listen, "cluster.listen", "",
+		"`host:port` for gossip with the other nodes, over UDP and TCP, such as :7946. Empty: this node is alone")
+	fs.Var(&o.Join, "cluster.join", "`host[:port]` of a node to find the others by (default port 7946); "+
+		"repeatable. It is asked until it answers, and its name is looked up each time")
+	fs.StringVar(&o.Advertise, "cluster.advertise", "", "`IP[:port]` at which the other nodes reach this one. It "+
+		"is needed if -cluster.listen does not tell it: with several addresses, or behind NAT")
+	fs.StringVar(&o.Name, "cluster.name", "",
+		"`name` of this node. It stays the same after each start, and no other node has it. Empty: the host's name")
+	fs.StringVar(&o.KeyFile, "cluster.key-file", "", "`file` of keys, one a line in hex or base64, of 16, 24 or 32 "+
+		"bytes (head -c 32 /dev/urandom | base64). The first encrypts, all decrypt. It is read again when it "+
+		"changes, and needed off loopback. To change keys without a gap, do each step on all nodes: add the new "+
+		"key behind the old one, move it to the front, take the old one out")
 	fs.StringVar(&o.Label, "cluster.label", "weir", "`label` of the cluster. Nodes with another one are not heard")
-	fs.StringVar(&o.Share, "cluster.share", "on", "`on|off`: whether the edges share pulls and fills, one for all of them. off saves a hop between edges, and each edge asks the origins by itself")
+	fs.StringVar(&o.Share, "cluster.share", "on", "`on|off`: whether the edges share pulls and fills, one for all "+
+		"of them. off saves a hop between edges, and each edge asks the origins by itself")
 	return o
 }
 
-// Off reports whether there is to be no cluster.
+// Off reports whether clustering is disabled.
 func (o *Options) Off() bool { return o.Listen == "" }
 
-// Validate reports all mistakes at once, each with its flag. It reads the file
-// of keys.
+// Validate returns all configuration errors, each with the name of its flag. It reads the key file.
 func (o *Options) Validate() error {
 	if o.Off() {
 		return o.validateDisabled()
@@ -86,12 +91,13 @@ func (o *Options) Validate() error {
 	case o.KeyFile != "":
 		errs = append(errs, err)
 	case bad == nil && !listen.Addr().IsLoopback():
-		errs = append(errs, errors.New("-cluster.key-file: needed off loopback, since whoever reaches a cluster without keys is part of it"))
+		errs = append(errs, errors.New(
+			"-cluster.key-file: needed off loopback, since whoever reaches a cluster without keys is part of it"))
 	}
 	return errors.Join(errs...)
 }
 
-// idle finds flags that do nothing without a cluster.
+// validateDisabled rejects flags that have no effect without -cluster.listen.
 func (o *Options) validateDisabled() error {
 	var errs []error
 	for _, f := range []struct {
@@ -110,12 +116,13 @@ func (o *Options) validateNames() (errs []error) {
 		errs = append(errs, err)
 	}
 	if len(o.Label) > maxLabel || !isPrintable(o.Label) {
-		errs = append(errs, fmt.Errorf("-cluster.label %q: must be at most %d printable characters without blanks", o.Label, maxLabel))
+		errs = append(errs, fmt.Errorf("-cluster.label %q: must be at most %d printable characters without blanks",
+			o.Label, maxLabel))
 	}
 	return errs
 }
 
-// name is the node's.
+// name returns the node's name, by default the host name.
 func (o *Options) name() (string, error) {
 	name := o.Name
 	if name == "" {
@@ -126,12 +133,13 @@ func (o *Options) name() (string, error) {
 		name = host
 	}
 	if !isValidName(name) {
-		return "", fmt.Errorf("-cluster.name %q: must be 1 to %d letters, digits, dots, dashes and underscores", name, maxName)
+		return "",
+			fmt.Errorf("-cluster.name %q: must be 1 to %d letters, digits, dots, dashes and underscores", name, maxName)
 	}
 	return name, nil
 }
 
-// listen is the address to bind.
+// listen parses the listen address.
 func (o *Options) listen() (netip.AddrPort, error) {
 	bad := func(reason string) (netip.AddrPort, error) {
 		return netip.AddrPort{}, fmt.Errorf("-cluster.listen %s: %s", o.Listen, reason)
@@ -157,8 +165,7 @@ func (o *Options) listen() (netip.AddrPort, error) {
 	return netip.AddrPortFrom(addr.Unmap(), uint16(port)), nil
 }
 
-// Nodes is a flag that collects host[:port]: repeated, or with blanks or commas
-// between them.
+// An AddrList is a repeatable flag of host[:port] values, separated by spaces or commas.
 type AddrList []string
 
 // Set implements flag.Value.
@@ -171,7 +178,7 @@ func (n *AddrList) Set(s string) error {
 // String implements flag.Value.
 func (n *AddrList) String() string { return strings.Join(*n, " ") }
 
-// seed takes host[:port] apart.
+// parseSeed splits host[:port].
 func parseSeed(s string) (host string, port uint16, err error) {
 	if addr, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		return addr.String(), defaultPort, nil

@@ -33,9 +33,11 @@ func TestOptions(t *testing.T) {
 	ok()
 	ok("-cluster.listen", "127.0.0.1:7946", "-cluster.name", "a")
 	ok("-cluster.listen", "localhost:0", "-cluster.name", "a", "-cluster.label", "")
-	ok("-cluster.listen", "[::1]:7946", "-cluster.name", "a", "-cluster.join", "edge1 edge2:7000", "-cluster.join", "[2001:db8::1]:7946")
+	ok("-cluster.listen", "[::1]:7946", "-cluster.name", "a", "-cluster.join", "edge1 edge2:7000", "-cluster.join",
+		"[2001:db8::1]:7946")
 	ok("-cluster.listen", ":7946", "-cluster.name", "a", "-cluster.key-file", keys, "-cluster.advertise", "192.0.2.7")
-	ok("-cluster.listen", "0.0.0.0:7946", "-cluster.name", "a", "-cluster.key-file", keys, "-cluster.advertise", "[2001:db8::1]:7000")
+	ok("-cluster.listen", "0.0.0.0:7946", "-cluster.name", "a", "-cluster.key-file", keys, "-cluster.advertise",
+		"[2001:db8::1]:7000")
 
 	bad := func(want string, args ...string) {
 		t.Helper()
@@ -61,7 +63,8 @@ func TestOptions(t *testing.T) {
 		bad("-cluster.join", append(local, "-cluster.join", join)...)
 	}
 
-	err := parse(t, "-cluster.listen", "192.0.2.1:7946", "-cluster.advertise", "x", "-cluster.name", "/", "-cluster.label", "\t", "-cluster.join", ":").Validate()
+	err := parse(t, "-cluster.listen", "192.0.2.1:7946", "-cluster.advertise", "x", "-cluster.name", "/",
+		"-cluster.label", "\t", "-cluster.join", ":").Validate()
 	for _, f := range []string{"advertise", "name", "label", "join", "key-file"} {
 		if err == nil || !strings.Contains(err.Error(), "-cluster."+f) {
 			t.Errorf("all mistakes together, but -cluster.%s is missing: %v", f, err)
@@ -69,7 +72,7 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// It does not guess: with two addresses, somebody must say which.
+// With several addresses, -cluster.advertise is required.
 func TestSoleAddr(t *testing.T) {
 	f := func(listen, want string, all ...string) {
 		t.Helper()
@@ -91,7 +94,7 @@ func TestSoleAddr(t *testing.T) {
 		}
 	}
 	f("::", "10.0.0.7", "127.0.0.1/8", "::1/128", "10.0.0.7/24", "fe80::1/64", "2001:db8::7/64")
-	f("0.0.0.0", "203.0.113.7", "203.0.113.7/24") // a public one is as good
+	f("0.0.0.0", "203.0.113.7", "203.0.113.7/24") // a public address also qualifies
 	f("::", "2001:db8::7", "127.0.0.1/8", "2001:db8::7/64", "fe80::1/64")
 	f("0.0.0.0", "", "127.0.0.1/8", "2001:db8::7/64")
 	f("::", "", "10.0.0.7/24", "192.168.1.7/24")
@@ -114,7 +117,7 @@ func TestParseSeed(t *testing.T) {
 	f("[2001:db8::1]:7000", "2001:db8::1", 7000)
 }
 
-// New says what is wrong, with the flag.
+// The errors of New name the flag.
 func TestNewFails(t *testing.T) {
 	f := func(want string, cfg Config) {
 		t.Helper()
@@ -127,11 +130,15 @@ func TestNewFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer busy.Close() //nolint:errcheck // the test is over
+	defer busy.Close() //nolint:errcheck // cleanup
 	f("-cluster.listen", Config{})
 	taken := options("a")
 	taken.Listen = busy.LocalAddr().String()
 	f("-cluster.listen", Config{Options: taken})
-	f("needs", Config{Options: options("a"), Identity: Identity{Role: Edge, Paths: slices.Repeat([]string{"/some/path/"}, 20)}})
-	f("identity", Config{Options: options("a"), Identity: Identity{Role: Edge, Services: []Service{{Proto: "x", Port: 1}}}})
+	f("needs", Config{
+		Options: options("a"), Identity: Identity{Role: Edge, Paths: slices.Repeat([]string{"/some/path/"}, 20)},
+	})
+	f("identity", Config{
+		Options: options("a"), Identity: Identity{Role: Edge, Services: []Service{{Proto: "x", Port: 1}}},
+	})
 }

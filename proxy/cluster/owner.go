@@ -7,11 +7,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Owner implements proxy.Peers. The mode is what stands before the first colon of
-// key, as in "splitter:/cam"; a key without one may be any edge's. The owner is one
-// of the edges that are alive, carry the mode and do not drain: by rendezvous, so
-// that all nodes that see the same edges agree, and that only the keys of an edge
-// that comes or goes change hands. If there is none, it is this node.
+// Owner implements [proxy.Peers]. It chooses among the live, non-draining edges that run the key's mode, which is the
+// text before its first colon, as in "splitter:/cam". Any edge may own a key without a mode. Rendezvous hashing makes
+// all nodes with the same view agree, and moves only the keys of an edge that joins or leaves. If no edge qualifies,
+// this node is the owner.
 func (c *Cluster) Owner(key string) (peer string, self bool) {
 	mode, _, ok := strings.Cut(key, ":")
 	if !ok {
@@ -26,11 +25,10 @@ func (c *Cluster) Owner(key string) (peer string, self bool) {
 
 func skipNone(*Node) bool { return false }
 
-// doors are the protocols by which edges ask each other for what a mode owns.
+// peerProtocols maps each mode to the protocol over which edges fetch from each other.
 var peerProtocols = map[string]string{"splitter": "rtsp", "cache": "http"}
 
-// shut reports whether a node has doors, but not the one that its peers would come by:
-// between edges there is no TLS.
+// lacksPeerListener reports whether a node has listeners, but not the unencrypted one that peers need for mode.
 func (n *Node) lacksPeerListener(mode string) bool {
 	proto := peerProtocols[mode]
 	if proto == "" || len(n.Services) == 0 {
@@ -40,8 +38,7 @@ func (n *Node) lacksPeerListener(mode string) bool {
 	return !ok
 }
 
-// owner is the node with the highest number for the key, but for those to be passed
-// over.
+// selectOwner returns the edge with the highest rendezvous hash for key, ignoring those for which skip returns true.
 func selectOwner(edges []Node, mode, key string, skip func(*Node) bool) (best *Node) {
 	var highest uint64
 	var d xxhash.Digest

@@ -17,8 +17,7 @@ func edges(n int, modes ...string) (all []Node) {
 	return all
 }
 
-// Each edge owns about as many keys as any other, and the order in which they are
-// seen does not matter.
+// Keys are spread evenly over the edges, regardless of their order.
 func TestOwnersAreBalanced(t *testing.T) {
 	all := edges(5, "cache")
 	reversed := []Node{all[4], all[3], all[2], all[1], all[0]}
@@ -39,7 +38,7 @@ func TestOwnersAreBalanced(t *testing.T) {
 	}
 }
 
-// When an edge goes, its keys move and no others do; the same when one comes.
+// When an edge leaves or joins, only its own keys move.
 func TestOwnerMovesLittle(t *testing.T) {
 	all := edges(5, "cache")
 	fewer := all[:4]
@@ -79,17 +78,18 @@ func TestOwnerHasTheMode(t *testing.T) {
 	}
 }
 
-// All nodes agree who owns what, agents too, which own nothing; an edge that drains
-// or goes owns nothing any more.
+// All nodes agree on the owners. Agents, draining edges and dead edges own nothing.
 func TestOwnerAcrossNodes(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	all := startNodesWith(t, 3, probingTuning())
-	agent := nodeConfig{name: "agent", join: all[:1], identity: Identity{Role: Origin, Modes: []string{"cache"}}}.build(t).run()
-	splitter := nodeConfig{name: "only-splitter", join: all[:1], identity: Identity{Role: Edge, Modes: []string{"splitter"}}}.build(t).run()
+	agent := nodeConfig{name: "agent", join: all[:1], identity: Identity{Role: Origin, Modes: []string{"cache"}}}.build(
+		t).run()
+	splitter := nodeConfig{name: "only-splitter", join: all[:1],
+		identity: Identity{Role: Edge, Modes: []string{"splitter"}}}.build(t).run()
 	all = append(all, agent, splitter)
 	waitForMembership(t, all...)
-	// agreed is the owner of each key once all say the same.
+	// agreed waits until all nodes agree, and returns the set of owners.
 	agreed := func() (owners map[string]bool) {
 		proxytest.WaitFor(t, "all agree", func() bool {
 			owners = map[string]bool{}
@@ -131,18 +131,21 @@ func TestOwnerAcrossNodes(t *testing.T) {
 	}
 	f("edge1")
 	all[0].Drain()
-	proxytest.WaitFor(t, "nobody left", func() bool { name, self := agent.Owner("cache:/x"); return self && name == "agent" })
+	proxytest.WaitFor(t, "nobody left", func() bool {
+		name, self := agent.Owner("cache:/x")
+		return self && name == "agent"
+	})
 	if name, self := splitter.Owner("splitter:/x"); name != "only-splitter" || !self {
 		t.Errorf("the splitter's owner is %q, %v", name, self)
 	}
 }
 
-// A request asks for the owner of what it wants: this must cost next to nothing.
+// BenchmarkOwner measures the owner lookup that every request makes.
 func BenchmarkOwner(b *testing.B) {
 	for _, n := range []int{4, 20} {
 		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) {
 			p := nodeConfig{name: "me", quiet: true}.build(b)
-			defer p.transport.Shutdown() //nolint:errcheck // returns none
+			defer p.transport.Shutdown() //nolint:errcheck // always returns nil
 			now := time.Now()
 			for i := range n - 1 {
 				name := fmt.Sprintf("edge%d", i)

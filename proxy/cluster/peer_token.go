@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// A mark is what one edge shows another with a request, in Weir-Peer: its name, when
-// that was, and an HMAC of these and of the path, with the cluster's first key. It is
-// good for one path and a short time, whoever shows it: between edges there is no TLS.
+// A peer token authenticates a request between edges in the Weir-Peer header. It consists of the node's name, a
+// timestamp, and an HMAC of both and the path under the primary cluster key. It is valid for one path and a short time
+// only, because traffic between edges is not encrypted.
 
 const (
-	// markAge is for how long a mark is good, and how far clocks may be apart.
+	// peerTokenTTL is a token's lifetime, and also the allowed clock skew.
 	peerTokenTTL = 30 * time.Second
-	// maxMark bounds a mark in bytes.
+	// maxPeerToken limits a token's length, in bytes.
 	maxPeerToken = maxName + 100
 )
 
-// Mark returns what Weir-Peer is to say in a request for a path, which is canonical;
-// "" in a cluster without keys, where nobody can tell an edge from a viewer.
+// PeerToken returns the value of the Weir-Peer header for a canonical path. It returns "" in a cluster without keys,
+// where edges cannot authenticate.
 func (c *Cluster) PeerToken(path string) string { return c.peerTokenAt(path, time.Now()) }
 
 func (c *Cluster) peerTokenAt(path string, now time.Time) string {
@@ -38,10 +38,10 @@ func (c *Cluster) peerTokenAt(path string, now time.Time) string {
 func (c *Cluster) keys() [][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.keyring.keys // replaced, never changed
+	return c.keyring.keys // the slice is replaced, never modified
 }
 
-// Verify reports whether a request for a path comes from an edge of this cluster.
+// VerifyPeerToken reports whether token is a valid Weir-Peer value for path.
 func (c *Cluster) VerifyPeerToken(token, path string) bool {
 	return c.verifyPeerTokenAt(token, path, time.Now())
 }

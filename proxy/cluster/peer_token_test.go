@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// keyed is a peer with keys, the first of which signs.
+// nodeWithKeys returns an idle node with the given keys. The first one signs.
 func nodeWithKeys(t *testing.T, name string, keys ...string) *testNode {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys")
@@ -22,12 +22,14 @@ func nodeWithKeys(t *testing.T, name string, keys ...string) *testNode {
 
 func TestPeerToken(t *testing.T) {
 	const old, fresh, strange = "00112233445566778899aabbccddeeff", "ffeeddccbbaa99887766554433221100", "0123456789abcdef0123456789abcdef"
-	a, b, rotated, outsider := nodeWithKeys(t, "a", old), nodeWithKeys(t, "b", old), nodeWithKeys(t, "c", fresh, old), nodeWithKeys(t, "d", strange)
+	a, b, rotated, outsider := nodeWithKeys(t, "a", old), nodeWithKeys(t, "b", old), nodeWithKeys(t, "c", fresh, old),
+		nodeWithKeys(t, "d", strange)
 	now := time.Now()
 	f := func(from *testNode, path string, at time.Time, want bool) {
 		t.Helper()
 		if got := b.verifyPeerTokenAt(from.peerTokenAt("/cam", at), path, now); got != want {
-			t.Errorf("mark of %s for /cam, made %v ago, shown for %s: verified %v, want %v", from.self.Name, now.Sub(at), path, got, want)
+			t.Errorf("mark of %s for /cam, made %v ago, shown for %s: verified %v, want %v", from.self.Name,
+				now.Sub(at), path, got, want)
 		}
 	}
 	f(a, "/cam", now, true)
@@ -36,7 +38,7 @@ func TestPeerToken(t *testing.T) {
 	f(a, "/cam", now.Add(40*time.Second), false)
 	f(a, "/cam2", now, false)
 	f(outsider, "/cam", now, false)
-	f(rotated, "/cam", now, false) // signs with a key that b has not got yet
+	f(rotated, "/cam", now, false) // signs with a key that b does not have yet
 	if !rotated.verifyPeerTokenAt(a.peerTokenAt("/cam", now), "/cam", now) {
 		t.Error("the key that goes does not verify any more")
 	}
@@ -45,8 +47,10 @@ func TestPeerToken(t *testing.T) {
 func TestForgedPeerToken(t *testing.T) {
 	b := nodeWithKeys(t, "b", "00112233445566778899aabbccddeeff")
 	good := b.PeerToken("/cam")
-	for _, token := range []string{"", ",", ",,", "a", good[:len(good)-2], good + "00", "x" + good, strings.Replace(good, "b,", "c,", 1),
-		strings.ToUpper(good[:1]) + good[1:], strings.Repeat("a", 1000) + good, "b,99999999999999999999," + good[len(good)-64:]} {
+	for _, token := range []string{"", ",", ",,", "a", good[:len(good)-2], good + "00", "x" + good,
+		strings.Replace(good, "b,", "c,", 1),
+		strings.ToUpper(good[:1]) + good[1:], strings.Repeat("a", 1000) + good,
+		"b,99999999999999999999," + good[len(good)-64:]} {
 		if b.VerifyPeerToken(token, "/cam") {
 			t.Errorf("verified %q", token)
 		}

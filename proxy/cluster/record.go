@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// A record is what one node told last under one topic. On the wire, big endian:
+// A record is a node's latest message on one topic. Its wire format is, in bytes and big-endian:
 //
 //	version 1 | kind 1 | flags 1 | id 16 | epoch 8 | seq 8 | ttl 4 (ms) | topic 1+n | body 2+n
 //
-// The ttl is what is left of it, so that clocks need not agree.
+// ttl is the remaining lifetime, so clocks need not be synchronized.
 type record struct {
 	kind       byte
-	urgent     bool // spread before others and more often
+	urgent     bool // sent first, and retransmitted more often
 	id         ID
 	epoch, seq uint64
 	ttl        time.Duration
@@ -23,39 +23,41 @@ type record struct {
 const (
 	recordVersion   = 1
 	recordHeaderLen = 1 + 1 + 1 + 16 + 8 + 8 + 4
-	ttlOffset       = recordHeaderLen - 4 // the offset of the ttl
+	ttlOffset       = recordHeaderLen - 4
 
-	kindMessage = 1 // proxy.Peers
-	kindState   = 2 // how the node is; no topic
+	kindMessage = 1 // published with Tell
+	kindState   = 2 // the node's state; has no topic
 
 	flagUrgent = 1
 
 	maxTopic  = 32   // bytes
 	maxBody   = 1000 // bytes, see proxy.Peers
 	maxTTL    = 10 * time.Minute
-	maxEpoch  = 1 << 48 // milliseconds: no clock is so wrong
+	maxEpoch  = 1 << 48 // milliseconds; beyond any plausible clock error
 	maxRecord = recordHeaderLen + 1 + maxTopic + 2 + maxBody
 )
 
-// A reason is why a message was not taken.
+// A rejectReason is why a gossip message was rejected. It is the reason label of weir_cluster_rejected_total.
 type rejectReason string
 
 const (
 	accepted          rejectReason = ""
-	rejectDuplicate   rejectReason = "known"     // heard before, as most of what is gossiped: not a fault
-	rejectMalformed   rejectReason = "malformed" // not a record
-	rejectVersion     rejectReason = "version"   // a record of another version of this program
+	rejectDuplicate   rejectReason = "known" // already received; normal in gossip
+	rejectMalformed   rejectReason = "malformed"
+	rejectVersion     rejectReason = "version" // unknown record version
 	rejectOversize    rejectReason = "oversize"
 	rejectExpired     rejectReason = "expired"
-	rejectFull        rejectReason = "full" // no room for more nodes, topics or bytes
-	rejectOwnName     rejectReason = "own"  // in this node's name, and not by it
-	rejectInvalidNode rejectReason = "node" // a node that does not say who it is, or an impossible one
+	rejectFull        rejectReason = "full" // a limit on nodes, topics or bytes was reached
+	rejectOwnName     rejectReason = "own"  // has this node's ID, but was not sent by it
+	rejectInvalidNode rejectReason = "node" // missing or invalid identity
 )
 
-// reasons are those that are counted.
-var countedReasons = []rejectReason{rejectMalformed, rejectVersion, rejectOversize, rejectExpired, rejectFull, rejectOwnName, rejectInvalidNode}
+// countedReasons are the reasons that have a metric.
+var countedReasons = []rejectReason{
+	rejectMalformed, rejectVersion, rejectOversize, rejectExpired, rejectFull, rejectOwnName, rejectInvalidNode,
+}
 
-// append writes the record behind b.
+// append appends the record's wire format to b.
 func (r *record) append(b []byte) []byte {
 	var flags byte
 	if r.urgent {
@@ -71,10 +73,10 @@ func (r *record) append(b []byte) []byte {
 	return append(b, r.body...)
 }
 
-// size is the record's length on the wire.
+// size returns the length of the record's wire format.
 func (r *record) size() int { return recordHeaderLen + 1 + len(r.topic) + 2 + len(r.body) }
 
-// decodeRecord reads one record that is all of b. The body is a copy.
+// decodeRecord parses b, which must be exactly one record. It copies the body.
 func decodeRecord(b []byte) (r record, reason rejectReason) {
 	switch {
 	case len(b) > maxRecord:

@@ -10,7 +10,10 @@ import (
 )
 
 func sampleRecord() record {
-	return record{kind: kindMessage, urgent: true, id: newID("a"), epoch: 7, seq: 9, ttl: 90 * time.Second, topic: "cache.purge.0", body: []byte("/a.ts")}
+	return record{
+		kind: kindMessage, urgent: true, id: newID("a"), epoch: 7, seq: 9, ttl: 90 * time.Second,
+		topic: "cache.purge.0", body: []byte("/a.ts"),
+	}
 }
 
 func TestRecordWire(t *testing.T) {
@@ -27,7 +30,8 @@ func TestRecordWire(t *testing.T) {
 	}
 	f(sampleRecord())
 	longest := sampleRecord()
-	longest.topic, longest.body, longest.ttl = strings.Repeat("t", maxTopic), bytes.Repeat([]byte{0xff}, maxBody), maxTTL
+	longest.topic, longest.body, longest.ttl = strings.Repeat("t", maxTopic),
+		bytes.Repeat([]byte{0xff}, maxBody), maxTTL
 	f(longest)
 	f(record{kind: kindState, id: newID("b"), ttl: time.Millisecond, body: []byte{}})
 }
@@ -67,7 +71,7 @@ func TestRecordRefused(t *testing.T) {
 	}
 }
 
-// What is decoded is written again as it was, and nothing panics.
+// A decoded record encodes to the same bytes.
 func FuzzRecord(f *testing.F) {
 	r := sampleRecord()
 	f.Add(r.append(nil))

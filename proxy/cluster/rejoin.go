@@ -18,27 +18,27 @@ import (
 )
 
 const (
-	// maxJoins is how many addresses are asked in a round, joinsAtOnce how many of
-	// them at once: each may take ten seconds if nobody is there.
+	// maxJoins limits the addresses contacted per round, and maxConcurrentJoins those contacted at once. An unreachable
+	// one may take ten seconds.
 	maxJoins           = 64
 	maxConcurrentJoins = 8
-	// eagerTries is in how many rounds a node is looked for that went without a word,
-	// before only every lazyRound-th is for it.
+	// A failed node is contacted in each of the first eagerRejoinAttempts rounds, and then in one of every
+	// lazyRejoinEvery.
 	eagerRejoinAttempts, lazyRejoinEvery = 60, 10
-	// lookUp is how long one look-up of a name may take.
+	// lookupTimeout limits one DNS lookup.
 	lookupTimeout = 3 * time.Second
 )
 
 var errJoining = errors.New("none of -cluster.join has answered yet")
 
-// seeds is what came of asking the nodes of -cluster.join.
+// seedState is the outcome of contacting the seed nodes of -cluster.join.
 type seedState struct {
-	joined     atomic.Bool // some seed has answered
-	timedOut   atomic.Bool // the patience with them is over
-	unresolved []string    // those whose names have no address; Cluster.mu guards it
+	joined     atomic.Bool // a seed has responded
+	timedOut   atomic.Bool // the join timeout has passed
+	unresolved []string    // seeds whose names do not resolve; guarded by Cluster.mu
 }
 
-// found notes whether a seed's name has an address, and reports whether that is news.
+// setResolved records whether a seed's name resolves, and reports whether that has changed.
 func (s *seedState) setResolved(name string, ok bool) (changed bool) {
 	was := slices.Contains(s.unresolved, name)
 	switch {
@@ -52,7 +52,7 @@ func (s *seedState) setResolved(name string, ok bool) (changed bool) {
 	return true
 }
 
-// ready is what a node with seeds says of itself (Ready) while no other node is there.
+// ready returns the readiness of a node that has seeds but no other live member.
 func (s *seedState) ready() error {
 	switch {
 	case s.joined.Load():
@@ -63,14 +63,13 @@ func (s *seedState) ready() error {
 	return errJoining
 }
 
-// rejoin asks the seeds, and nodes that went without a word, until ctx is done.
-// Memberlist asks nobody twice: neither a seed that was not up at the start, nor the
-// other half of a network that was broken for longer than it takes to call a node dead.
+// rejoinLoop contacts missing seeds and failed nodes until ctx is done. memberlist itself never retries, neither a seed
+// that was down at startup nor the other side of a partition that lasted long enough to be declared dead.
 func (c *Cluster) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	for {
 		c.joinMissing(ctx, list)
 		wait := c.tuning.rejoinInterval
-		if time.Since(c.self.since) < leftNodeTTL { // others may be starting, too, and know nobody else
+		if time.Since(c.self.since) < leftNodeTTL { // retry faster while other nodes may be starting, too
 			wait /= 20
 		}
 		jitter := time.Duration(rand.Int64N(int64(wait/5)*2+1)) - wait/5
@@ -80,7 +79,7 @@ func (c *Cluster) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// join asks all that are missing.
+// joinMissing makes one round of join attempts.
 func (c *Cluster) joinMissing(ctx context.Context, list *memberlist.Memberlist) {
 	tokens := make(chan struct{}, maxConcurrentJoins)
 	var wg sync.WaitGroup
@@ -98,18 +97,17 @@ func (c *Cluster) joinMissing(ctx context.Context, list *memberlist.Memberlist) 
 	}
 }
 
-// ask exchanges all that is known with a node.
+// pushPull exchanges the full state with the node at addr.
 func (c *Cluster) pushPull(list *memberlist.Memberlist, addr netip.AddrPort) {
 	if _, err := list.Join([]string{addr.String()}); err != nil {
-		return // memberlist has said why, for debugging
+		return // memberlist has logged it at debug level
 	}
 	if !c.seeds.joined.Swap(true) {
 		c.log.Info("joined", zap.Stringer("by", addr))
 	}
 }
 
-// missing is which of the seeds, and of the nodes that went without a word, are not
-// among those alive.
+// missingAddrs returns the seeds and failed nodes that are not live members and are due for a join attempt.
 func (c *Cluster) missingAddrs(seeds []netip.AddrPort) []netip.AddrPort {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,7 +133,7 @@ func (c *Cluster) missingAddrs(seeds []netip.AddrPort) []netip.AddrPort {
 	return all
 }
 
-// resolveSeeds returns the addresses of -cluster.join as names resolve now.
+// resolveSeeds returns the current addresses of the seeds in -cluster.join.
 func (c *Cluster) resolveSeeds(ctx context.Context) (all []netip.AddrPort) {
 	for _, s := range c.opt.Join {
 		addrs, err := resolve(ctx, s)
@@ -145,7 +143,7 @@ func (c *Cluster) resolveSeeds(ctx context.Context) (all []netip.AddrPort) {
 	return all
 }
 
-// unresolved says once that a seed's name has no address, and once that it is over.
+// logResolution logs when a seed's name stops resolving, and when it resolves again.
 func (c *Cluster) logResolution(s string, err error) {
 	c.mu.Lock()
 	changed := c.seeds.setResolved(s, err == nil)

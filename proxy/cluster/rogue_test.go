@@ -18,14 +18,14 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A rogue is a node of memberlist's that says what it is told to, not a Cluster.
+// A rogue is a bare memberlist node that sends arbitrary payloads.
 type rogue struct {
 	list *memberlist.Memberlist
 	meta []byte
 
 	mu         sync.Mutex
-	broadcasts [][]byte // each once, as gossip
-	state      []byte   // at each exchange
+	broadcasts [][]byte // each is gossiped once
+	state      []byte   // sent at every push/pull exchange
 }
 
 func (r *rogue) NodeMeta(int) []byte { return r.meta }
@@ -46,7 +46,7 @@ func (r *rogue) LocalState(bool) []byte {
 }
 func (r *rogue) MergeRemoteState([]byte, bool) {}
 
-// newRogue starts a rogue; with has the way it differs.
+// newRogue starts a rogue. with adjusts its configuration.
 func newRogue(t *testing.T, i Identity, with func(*memberlist.Config)) *rogue {
 	t.Helper()
 	meta, err := i.encode()
@@ -56,23 +56,24 @@ func newRogue(t *testing.T, i Identity, with func(*memberlist.Config)) *rogue {
 	r := &rogue{meta: meta}
 	c := memberlist.DefaultLocalConfig()
 	c.BindAddr, c.BindPort, c.Name, c.Label, c.Delegate = "127.0.0.1", 0, i.instanceName(), "test", r
-	c.Logger, c.GossipInterval, c.PushPullInterval = log.New(io.Discard, "", 0), 10*time.Millisecond, 100*time.Millisecond
+	c.Logger, c.GossipInterval, c.PushPullInterval = log.New(io.Discard, "", 0), 10*time.Millisecond,
+		100*time.Millisecond
 	c.ProbeInterval, c.ProbeTimeout = 200*time.Millisecond, 200*time.Millisecond
 	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = 1, 1, 1
-	c.EnableCompression = false // of megabytes it takes long
+	c.EnableCompression = false // too slow for megabytes
 	with(c)
 	if r.list, err = memberlist.Create(c); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { r.list.Shutdown() }) //nolint:errcheck // returns none
+	t.Cleanup(func() { r.list.Shutdown() }) //nolint:errcheck // always returns nil
 	return r
 }
 
-// knocks has a rogue try to join p until something has come of it. A busy machine lets a try run out of time.
+// joinUntil tries to join p until done returns true. On a busy machine, an attempt may time out.
 func (r *rogue) joinUntil(t *testing.T, p *testNode, what string, done func() bool) {
 	t.Helper()
 	proxytest.WaitFor(t, what, func() bool {
-		_, _ = r.list.Join([]string{p.transport.advertise.String()}) // some are refused
+		_, _ = r.list.Join([]string{p.transport.advertise.String()}) // some attempts are rejected
 		return done()
 	})
 }
@@ -81,8 +82,7 @@ func rogueIdentity(name string) Identity {
 	return Identity{Name: name, ID: newID(name), Epoch: 1, Role: Edge, Modes: []string{"cache"}}
 }
 
-// Bytes that are nothing, over UDP and TCP, to nodes with keys and without: nothing
-// changes.
+// Random bytes over UDP and TCP do not disturb a cluster, with or without keys.
 func TestRoguePackets(t *testing.T) {
 	t.Parallel()
 	for _, o := range []Options{{}, {KeyFile: keyFile(t, 'k')}} {
@@ -108,28 +108,30 @@ func TestRoguePackets(t *testing.T) {
 		}
 		for i := range 1000 {
 			p := junk(rng.IntN(1400))
-			if i%2 == 0 { // as if from a node: a label and one of memberlist's kinds
+			if i%2 == 0 { // a valid label and a memberlist message type
 				p = slices.Concat(label, []byte{byte(i / 2 % 16)}, p)
 			}
-			if i%5 == 0 { // a message of ours, cut or spoilt
+			if i%5 == 0 { // a truncated and corrupted record
 				p = slices.Concat(label, []byte{8}, wire[:rng.IntN(len(wire))], junk(rng.IntN(3)+1))
 			}
-			udp.Write(p) //nolint:errcheck // it may be refused
+			udp.Write(p) //nolint:errcheck // it may be rejected
 		}
-		udp.Write(make([]byte, 60000)) //nolint:errcheck // as above
-		udp.Close()                    //nolint:errcheck // the test is over
+		udp.Write(make([]byte, 60000)) //nolint:errcheck
+		udp.Close()                    //nolint:errcheck // cleanup
 		for i := range 50 {
 			tcp, err := net.Dial("tcp", a.transport.advertise.String())
 			if err != nil {
 				t.Fatal(err)
 			}
-			tcp.Write(slices.Concat(label[:6*(i%2)], []byte{byte(i % 16)}, junk(rng.IntN(5000)))) //nolint:errcheck // as above
-			tcp.Close()                                                                           //nolint:errcheck // as above
+			tcp.Write(slices.Concat(label[:6*(i%2)], []byte{byte(i % 16)}, junk(rng.IntN(5000)))) //nolint:errcheck
+			tcp.Close()                                                                           //nolint:errcheck
 		}
 		b.Tell("t", []byte("y"), time.Minute)
 		waitForMessages(t, a, "t", "b=y")
 		waitForMembership(t, a, b)
-		proxytest.WaitFor(t, "what is too long is counted", func() bool { return a.rejections[rejectOversize].Load() > 0 })
+		proxytest.WaitFor(t, "what is too long is counted", func() bool {
+			return a.rejections[rejectOversize].Load() > 0
+		})
 		if o.KeyFile == "" && a.rejections[rejectMalformed].Load() == 0 {
 			t.Error("no message of ours was found malformed")
 		}
@@ -138,7 +140,7 @@ func TestRoguePackets(t *testing.T) {
 	}
 }
 
-// A node that belongs to the cluster and has gone mad.
+// A member that sends invalid and forged records does not disturb the others.
 func TestRogueRecords(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a")
@@ -151,24 +153,32 @@ func TestRogueRecords(t *testing.T) {
 	r := newRogue(t, rogueIdentity("mad"), func(*memberlist.Config) {})
 	r.joinUntil(t, a, "the rogue is seen", func() bool { return len(a.alive()) == 3 })
 
-	stale := record{kind: kindMessage, id: b.self.ID, epoch: b.self.Epoch - 1, seq: math.MaxUint64, ttl: maxTTL, topic: "t", body: []byte("stale epoch")}
-	mine := record{kind: kindMessage, id: a.self.ID, epoch: a.self.Epoch + 1e9, seq: 1, ttl: maxTTL, topic: "t", body: []byte("in a's name")}
+	stale := record{
+		kind: kindMessage, id: b.self.ID, epoch: b.self.Epoch - 1, seq: math.MaxUint64, ttl: maxTTL, topic: "t",
+		body: []byte("stale epoch"),
+	}
+	mine := record{
+		kind: kindMessage, id: a.self.ID, epoch: a.self.Epoch + 1e9, seq: 1, ttl: maxTTL, topic: "t",
+		body: []byte("in a's name"),
+	}
 	dead := record{kind: kindMessage, id: newID("nobody"), epoch: 1, seq: 1, topic: "t", body: []byte("over")}
-	last := record{kind: kindMessage, id: newID("mad"), epoch: 1, seq: 2, ttl: maxTTL, topic: "last", body: []byte("done")}
+	last := record{
+		kind: kindMessage, id: newID("mad"), epoch: 1, seq: 2, ttl: maxTTL, topic: "last", body: []byte("done"),
+	}
 	good := sampleRecord()
 	good.topic = "t"
 	wire := good.append(nil)
 	rng := rand.New(rand.NewPCG(5, 6))
 	var all [][]byte
-	for n := range wire { // truncations
+	for n := range wire { // truncated records
 		all = append(all, wire[:n])
 	}
-	for v := range 256 { // versions
+	for v := range 256 { // unknown versions
 		if v != recordVersion {
 			all = append(all, append([]byte{byte(v)}, wire[1:]...))
 		}
 	}
-	for range 100 { // of any size
+	for range 100 { // random bytes
 		b := make([]byte, rng.IntN(1300))
 		for i := range b {
 			b[i] = byte(rng.Uint32())
@@ -189,7 +199,9 @@ func TestRogueRecords(t *testing.T) {
 		return len(r.broadcasts) == 0
 	})
 	for _, reason := range []rejectReason{rejectMalformed, rejectVersion, rejectOversize, rejectExpired} {
-		proxytest.WaitFor(t, string(reason)+" is counted", func() bool { return a.rejections[reason].Load()+b.rejections[reason].Load() > 0 })
+		proxytest.WaitFor(t, string(reason)+" is counted", func() bool {
+			return a.rejections[reason].Load()+b.rejections[reason].Load() > 0
+		})
 	}
 	proxytest.WaitFor(t, "own is counted", func() bool { return a.rejections[rejectOwnName].Load() > 0 })
 	r.mu.Lock()
@@ -200,10 +212,10 @@ func TestRogueRecords(t *testing.T) {
 	if got := a.messages("t"); got != "b=x" {
 		t.Errorf("a has heard %q", got)
 	}
-	waitForMessages(t, b, "t", "a=truth") // whoever has the key may lie, but not for long
-	// Streams may carry messages of up to 20 MiB.
+	waitForMessages(t, b, "t", "a=truth") // the forged record is soon replaced
+	// memberlist accepts messages of up to 20 MiB over TCP.
 	for _, p := range []*testNode{a, b} {
-		to := p.transport.advertise // memberlist's own nodes change meanwhile
+		to := p.transport.advertise // memberlist's own Node values are not safe to read
 		n := &memberlist.Node{Name: p.self.instance, Addr: to.Addr().AsSlice(), Port: to.Port()}
 		if err := r.list.SendReliable(n, make([]byte, 10<<20)); err != nil {
 			t.Log(err)
@@ -213,15 +225,17 @@ func TestRogueRecords(t *testing.T) {
 	waitForMessages(t, b, "t", "a=still here")
 }
 
-// Who does not say who it is, or claims impossible versions, does not get in: once
-// memberlist knew of such a node it would end every exchange of everybody's.
+// A node with an invalid identity or incompatible versions is rejected. The latter would make every push/pull exchange
+// fail.
 func TestRogueNodes(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a")
 	f := func(what string, with func(*memberlist.Config)) {
 		t.Helper()
 		before := a.rejections[rejectInvalidNode].Load()
-		newRogue(t, rogueIdentity("x"), with).joinUntil(t, a, what+" is refused", func() bool { return a.rejections[rejectInvalidNode].Load() > before })
+		newRogue(t, rogueIdentity("x"), with).joinUntil(t, a, what+" is refused", func() bool {
+			return a.rejections[rejectInvalidNode].Load() > before
+		})
 	}
 	f("no identity", func(c *memberlist.Config) { c.Delegate = nil })
 	f("a stranger's identity", func(c *memberlist.Config) { c.Delegate = &rogue{meta: []byte("hello")} })
@@ -233,7 +247,10 @@ func TestRogueNodes(t *testing.T) {
 	meta, _ := i.encode()
 	g := func(change func(*memberlist.Node)) {
 		t.Helper()
-		n := &memberlist.Node{Name: i.instanceName(), Addr: net.IPv4(127, 0, 0, 1), Port: 1, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
+		n := &memberlist.Node{
+			Name: i.instanceName(), Addr: net.IPv4(127, 0, 0, 1), Port: 1, Meta: meta, PMin: 1, PMax: 5, PCur: 2,
+			DMin: 1, DMax: 1, DCur: 1,
+		}
 		if err := (eventDelegate{a.Cluster}).NotifyAlive(n); err != nil {
 			t.Fatalf("%+v is refused: %v", n, err)
 		}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A said is what a node says of how it is, since memberlist cannot tell one that
-// left from one that died.
+// A nodeState is the lifecycle state that a node announces. memberlist alone cannot distinguish a graceful leave from a
+// failure.
 type nodeState byte
 
 const (
@@ -17,13 +17,13 @@ const (
 )
 
 const (
-	// sayEvery is how often a node says how it is, stateTTL how long that holds: a
-	// node that drains must not seem alive because a packet was lost.
+	// A node announces its state every stateInterval, valid for stateTTL, so that a lost packet does not make a
+	// draining node look alive.
 	stateInterval = 20 * time.Second
 	stateTTL      = 90 * time.Second
 )
 
-// state is what others make of it. What a later version may say is not alive.
+// state converts s to a membership state. Unknown values of later versions count as Draining.
 func (s nodeState) state() State {
 	if s <= stateAlive {
 		return Alive
@@ -31,8 +31,8 @@ func (s nodeState) state() State {
 	return Draining
 }
 
-// say tells how this node is: the epoch of its start, the state, and four bytes for
-// each key that it has. The caller locks.
+// publishState announces this node's state: its epoch, the state byte, and a four-byte fingerprint of each key. c.mu
+// must be held.
 func (c *Cluster) publishState(now time.Time) {
 	b := append(binary.BigEndian.AppendUint64(nil, c.self.Epoch), byte(c.broadcaster.state))
 	for _, k := range c.keyring.keys {
@@ -43,8 +43,7 @@ func (c *Cluster) publishState(now time.Time) {
 	c.publish(record{kind: kindState, urgent: true, body: b, ttl: stateTTL}, now)
 }
 
-// stateOf is what a member said last of this start, sayAlive if nothing. The caller
-// locks.
+// stateOf returns the last state that this instance of a member announced, by default stateAlive. c.mu must be held.
 func (c *Cluster) stateOf(m *member, now time.Time) nodeState {
 	e := c.table.get(m.ID, "", now)
 	if e == nil || len(e.body) < 9 || binary.BigEndian.Uint64(e.body) != m.Epoch {
@@ -53,7 +52,7 @@ func (c *Cluster) stateOf(m *member, now time.Time) nodeState {
 	return nodeState(e.body[8])
 }
 
-// keysOf are the keys that a node said it has, for operators. The caller locks.
+// keyIDsOf returns the key fingerprints that a node has announced. c.mu must be held.
 func (c *Cluster) keyIDsOf(id ID, now time.Time) (ids [][]byte) {
 	e := c.table.get(id, "", now)
 	if e == nil || len(e.body) < 9 {
@@ -62,7 +61,8 @@ func (c *Cluster) keyIDsOf(id ID, now time.Time) (ids [][]byte) {
 	return slices.Collect(slices.Chunk(e.body[9:], 4))
 }
 
-// sameState reports whether two entries of a node say the same of its state.
+// isSameState reports whether two state records have the same epoch and state.
 func isSameState(a, b *tableEntry) bool {
-	return a != nil && !a.isTombstone && len(a.body) >= 9 && len(b.body) >= 9 && string(a.body[:9]) == string(b.body[:9])
+	return a != nil && !a.isTombstone && len(a.body) >= 9 && len(b.body) >= 9 &&
+		string(a.body[:9]) == string(b.body[:9])
 }

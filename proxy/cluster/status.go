@@ -8,34 +8,34 @@ import (
 	"weir/proxy"
 )
 
-// reject counts a message that was not taken.
+// reject counts a rejected message.
 func (c *Cluster) reject(reason rejectReason) {
 	if n := c.rejections[reason]; n != nil {
 		n.Add(1)
 	}
 }
 
-// Ready implements proxy.Part. A node waits for its seeds for a while, and does
-// without them then.
+// Ready implements [proxy.Part]. A node is not ready until a seed responds or the join timeout passes.
 func (c *Cluster) Ready() error {
 	c.mu.Lock()
 	conflict := c.conflict.addr
 	c.mu.Unlock()
 	switch {
 	case conflict.IsValid():
-		return proxy.Degraded(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give one of them another -cluster.name", conflict))
+		return proxy.Degraded(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give "+
+			"one of them another -cluster.name", conflict))
 	case len(c.opt.Join) == 0 || c.members.alive.Load() > 1:
 		return nil
 	}
 	return c.seeds.ready()
 }
 
-// A status is the cluster's for the status page.
+// status is the cluster's section of /status.json.
 type status struct {
 	Name       string                  `json:"name"`
 	Address    string                  `json:"address"`
 	State      State                   `json:"state"`
-	Keys       []string                `json:"keys,omitempty"` // names, not keys
+	Keys       []string                `json:"keys,omitempty"` // fingerprints
 	Nodes      []nodeStatus            `json:"nodes"`
 	Unresolved []string                `json:"joins_not_found,omitempty"`
 	Records    int                     `json:"records"`
@@ -53,7 +53,7 @@ type nodeStatus struct {
 	Role     Role      `json:"role"`
 	State    State     `json:"state"`
 	Since    time.Time `json:"since"`
-	Started  time.Time `json:"started"` // by its own clock
+	Started  time.Time `json:"started"` // by the node's own clock
 	Address  string    `json:"address"`
 	Modes    []string  `json:"modes,omitempty"`
 	Services []string  `json:"services,omitempty"`
@@ -92,8 +92,9 @@ func (c *Cluster) Status() any {
 
 func (c *Cluster) nodeStatus(n *Node, now time.Time) nodeStatus {
 	s := nodeStatus{
-		Name: n.Name, Role: n.Role, State: n.State, Since: n.Since, Started: time.UnixMilli(int64(n.Epoch)), Address: n.Gossip.String(),
-		Modes: n.Modes, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity,
+		Name: n.Name, Role: n.Role, State: n.State, Since: n.Since, Started: time.UnixMilli(int64(n.Epoch)),
+		Address: n.Gossip.String(),
+		Modes:   n.Modes, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity,
 	}
 	for _, v := range n.Services {
 		addr, _ := n.Addr(v.Proto)
@@ -105,7 +106,7 @@ func (c *Cluster) nodeStatus(n *Node, now time.Time) nodeStatus {
 	return s
 }
 
-// health is memberlist's score of this node's own timeliness: 0 is best, 7 worst.
+// health returns memberlist's awareness score for this node, from 0 (best) to 7.
 func (c *Cluster) health() int {
 	if list := c.list.Load(); list != nil {
 		return list.GetHealthScore()

@@ -13,7 +13,8 @@ func TestStatusAndMetrics(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewPedanticRegistry()
 	a := nodeConfig{name: "a", registry: reg}.build(t).run()
-	b := nodeConfig{name: "b", join: []*testNode{a}, identity: Identity{Role: Origin, Weight: 2, Capacity: 500, Paths: []string{"/vod/"}}}.build(t).run()
+	b := nodeConfig{name: "b", join: []*testNode{a},
+		identity: Identity{Role: Origin, Weight: 2, Capacity: 500, Paths: []string{"/vod/"}}}.build(t).run()
 	waitForMembership(t, a, b)
 	b.Tell("t", []byte("x"), time.Minute)
 	waitForMessages(t, a, "t", "b=x")
@@ -21,7 +22,10 @@ func TestStatusAndMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{`"name":"b"`, `"role":"origin"`, `"capacity":500`, `"weight":2`, `"state":"alive"`, `"/vod/"`, `"rejected_total"`, `"health_score":`} {
+	for _, want := range []string{
+		`"name":"b"`, `"role":"origin"`, `"capacity":500`, `"weight":2`, `"state":"alive"`, `"/vod/"`,
+		`"rejected_total"`, `"health_score":`,
+	} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the status has no %s: %s", want, text)
 		}

@@ -13,18 +13,17 @@ import (
 )
 
 const (
-	// firstRounds is how many times a node that has started exchanges all that is known with
-	// another one, twice a second. Gossip sends what is new a few times only, and may miss
-	// somebody: one start of five nodes in 60 took until the next exchange, half a minute later.
+	// startupSyncRounds is the number of push/pull exchanges, two per second, that a node makes after it starts. Gossip
+	// retransmits only a few times and may miss a node: without these, one in 60 starts of five nodes took 30 s to
+	// converge.
 	startupSyncRounds = 8
-	// askers is how many neighbours, about, ask after each node that has gone in a second.
+	// rejoinFanout is about how many nodes per second try to contact each node that has recently left.
 	rejoinFanout = 3
 )
 
-// acquaint makes this node and its neighbours know one another soon: in its first seconds by
-// exchanges, then by asking after those who have gone, since most are started again. It also
-// answers strangers: a node that was started again where a former start seems alive hears from
-// those who do not know yet.
+// syncLoop speeds up membership convergence with extra push/pull exchanges. It contacts other members just after
+// startup, nodes that have recently left, because most are being restarted, and unknown senders, because a restarted
+// node receives packets meant for its previous instance.
 func (c *Cluster) syncLoop(ctx context.Context, list *memberlist.Memberlist) {
 	rounds := time.NewTicker(c.tuning.rejoinInterval / 20)
 	defer rounds.Stop()
@@ -53,7 +52,8 @@ func (c *Cluster) syncLoop(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// call asks a node, once a second at most. Where nobody is it takes longer. It reports whether it does so now.
+// startSync starts a push/pull exchange with addr in the background, at most once per tick for each address. It reports
+// whether it started one.
 func (c *Cluster) startSync(ctx context.Context, list *memberlist.Memberlist, at netip.AddrPort) bool {
 	return ctx.Err() == nil && c.syncs.start(at, func() {
 		c.pushPull(list, at)
@@ -61,13 +61,13 @@ func (c *Cluster) startSync(ctx context.Context, list *memberlist.Memberlist, at
 	})
 }
 
-// calls are the addresses that are being asked, each once at a time.
+// A syncGroup runs at most one exchange per address at a time.
 type syncGroup struct {
 	busy    sync.Map
 	running sync.WaitGroup
 }
 
-// begin has f ask an address. It is false if that is being asked.
+// start runs f on a new goroutine, unless one is already running for the address. It reports whether it did.
 func (c *syncGroup) start(at netip.AddrPort, f func()) bool {
 	if _, busy := c.busy.LoadOrStore(at, true); busy {
 		return false
@@ -81,13 +81,13 @@ func (c *syncGroup) start(at netip.AddrPort, f func()) bool {
 
 func (c *syncGroup) wait() { c.running.Wait() }
 
-// meet calls one of the nodes that are there, each before any comes again: in a small cluster that is everybody. It
-// is false if nobody is there, or the one is being asked already: then it is not his turn that has passed.
+// syncWithNext starts an exchange with a live member, preferring those not yet contacted, so that a small cluster is
+// covered completely. It returns false if there is none, or if that member is already being contacted.
 func (c *Cluster) syncWithNext(ctx context.Context, list *memberlist.Memberlist) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var one *member
-	for _, m := range c.members.all { // in no order
+	for _, m := range c.members.all { // in random order
 		if !m.left && (one == nil || !m.synced) {
 			one = m
 		}
@@ -99,26 +99,27 @@ func (c *Cluster) syncWithNext(ctx context.Context, list *memberlist.Memberlist)
 	return true
 }
 
-// gone are nodes that have left within the last minute, each drawn by as many neighbours as are
-// enough.
+// recentlyLeft returns a random sample of the nodes that left within the last minute, so that about rejoinFanout
+// members contact each.
 func (c *Cluster) recentlyLeft(now time.Time) (all []netip.AddrPort) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range c.members.all {
-		if m.left && now.Sub(m.since) < leftNodeTTL && rand.N(c.members.alive.Load()) < rejoinFanout && len(all) < maxJoins {
+		if m.left && now.Sub(m.since) < leftNodeTTL && rand.N(c.members.alive.Load()) < rejoinFanout &&
+			len(all) < maxJoins {
 			all = append(all, m.gossip)
 		}
 	}
 	return all
 }
 
-// A stranger is a packet from where no node is known to be.
+// An unknownPacket is a datagram from an address that belongs to no known member.
 type unknownPacket struct {
 	from   netip.AddrPort
 	packet []byte
 }
 
-// unknown is where a packet comes from, if that is a node of this cluster that is not known.
+// verifiedSender returns the packet's source address if it was sent by a node of this cluster.
 func (c *Cluster) verifiedSender(s unknownPacket) []netip.AddrPort {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	if !c.isAuthentic(s.packet) {
@@ -127,9 +128,8 @@ func (c *Cluster) verifiedSender(s unknownPacket) []netip.AddrPort {
 	return []netip.AddrPort{s.from}
 }
 
-// strange reports whether an address is worth a look: no node is known to be there, and this one
-// has just started or is alone. Later it knows all, and a node may send from another address
-// than it is reached at.
+// isUnknownAddr reports whether no live member has the address. It does so only while this node is new or alone: later
+// all members are known, and a node may send from another address than it advertises.
 func (c *Cluster) isUnknownAddr(at netip.AddrPort) bool {
 	if c.members.alive.Load() > 1 && time.Since(c.self.since) > leftNodeTTL {
 		return false
@@ -144,8 +144,8 @@ func (c *Cluster) isUnknownAddr(at netip.AddrPort) bool {
 	return at != c.transport.advertise
 }
 
-// ours reports whether a packet has the label and was made with a key of this cluster: anybody
-// else could have this node dial where they like.
+// isAuthentic reports whether a packet has the cluster's label and decrypts with one of its keys. Without this check,
+// anyone could make this node dial any address.
 func (c *Cluster) isAuthentic(packet []byte) bool {
 	sealed, label, err := memberlist.RemoveLabelHeaderFromPacket(packet)
 	if err != nil || label != c.opt.Label {

@@ -9,23 +9,20 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// deaf is fast for nodes that hear of one another by what they exchange in their first seconds,
-// and by nothing else.
+// noGossipTuning disables gossip, so that nodes learn of each other only through their startup exchanges.
 func noGossipTuning() tuning {
 	t := fastTuning()
 	t.gossipInterval, t.pushPullInterval = time.Hour, time.Hour
-	t.flushTimeout, t.leaveTimeout = time.Millisecond, time.Millisecond // nothing is sent
+	t.flushTimeout, t.leaveTimeout = time.Millisecond, time.Millisecond // the queues never drain
 	return t
 }
 
-// Nodes that start together know one another soon, whatever gossip misses.
 func TestStartupSyncFindsAllNodes(t *testing.T) {
 	t.Parallel()
 	startNodesWith(t, 5, noGossipTuning())
 }
 
-// A node that was killed and started again, and knows nobody, is found by those who take it for
-// alive: their packets reach it.
+// A node that restarts without seeds rejoins the cluster when it receives packets meant for its previous instance.
 func TestNodeThatRestartsIsFound(t *testing.T) {
 	t.Parallel()
 	f := func(end func(*testNode)) {
@@ -34,7 +31,8 @@ func TestNodeThatRestartsIsFound(t *testing.T) {
 		noSync := fastTuning()
 		noSync.pushPullInterval, noSync.rejoinInterval = time.Hour, time.Hour
 		near := nodeConfig{name: "near", options: Options{KeyFile: keys}, tuning: noSync}.build(t).run()
-		box := nodeConfig{name: "box", join: []*testNode{near}, options: Options{KeyFile: keys}, tuning: fastTuning()}.build(t).run()
+		box := nodeConfig{name: "box", join: []*testNode{near}, options: Options{KeyFile: keys},
+			tuning: fastTuning()}.build(t).run()
 		waitForMembership(t, near, box)
 		at := box.transport.advertise.String()
 		end(box)
@@ -47,7 +45,7 @@ func TestNodeThatRestartsIsFound(t *testing.T) {
 	f((*testNode).leaveAndWait)
 }
 
-// Only a node with a key of the cluster can have others call back.
+// Only a sender with a cluster key can make a node dial back.
 func TestUnknownSendersAreAuthenticated(t *testing.T) {
 	t.Parallel()
 	var packet []byte
@@ -73,12 +71,12 @@ func TestUnknownSendersAreAuthenticated(t *testing.T) {
 	f("noise", 'a', func([]byte) []byte { return []byte(strings.Repeat("x", 100)) }, false)
 }
 
-// sent is a packet that one node sends to another, which does not run.
+// capturePacket returns a packet that from sends to a node that is not running.
 func capturePacket(t *testing.T, from, to *testNode) []byte {
 	t.Helper()
 	buf := make([]byte, maxDatagram)
 	proxytest.WaitFor(t, "it runs", func() bool { return from.list.Load() != nil })
-	go from.list.Load().Ping("b", net.UDPAddrFromAddrPort(to.transport.advertise)) //nolint:errcheck // nobody answers
+	go from.list.Load().Ping("b", net.UDPAddrFromAddrPort(to.transport.advertise)) //nolint:errcheck
 	n, err := to.transport.udp.Read(buf)
 	if err != nil {
 		t.Fatal(err)

@@ -6,37 +6,36 @@ import (
 	"time"
 )
 
-// What a table holds at most. A node that has gone mad can fill its own topics and
-// no more; what is full goes on with what it has.
+// Limits of a recordTable. A misbehaving node can fill only its own topics, and a full table keeps its records.
 const (
 	maxNodes  = 1024
-	maxTopics = 32      // of a node
-	maxBytes  = 8 << 20 // bodies and what is around them
-	// tombstone is how long the number of a record is remembered after it expired,
-	// so that what still goes round is not taken for news.
+	maxTopics = 32      // per node
+	maxBytes  = 8 << 20 // including record headers
+	// tombstoneTTL is how long an expired record's sequence number is kept, so that a copy still in circulation is not
+	// accepted as new.
 	tombstoneTTL = 2 * time.Minute
 )
 
-// A table is what all nodes told last, by node and topic. The caller locks.
+// A recordTable holds the latest record for each node and topic. Cluster.mu guards it.
 type recordTable struct {
 	nodes map[ID]map[string]*tableEntry
-	own   ID // never refused for want of room
+	own   ID // exempt from the node and byte limits
 	bytes int
 }
 
-// An entry is a record with times of this node's clock. Once expired it has no body.
+// A tableEntry is a record with its local receive and expiry times. A tombstone has no body.
 type tableEntry struct {
 	record
 	received, expires time.Time
 	isTombstone       bool
-	replaced          atomic.Bool // there is a newer one; also read without the lock
+	replaced          atomic.Bool // a newer record exists; also read without the lock
 }
 
 func newRecordTable(own ID) *recordTable {
 	return &recordTable{nodes: map[ID]map[string]*tableEntry{}, own: own}
 }
 
-// accept takes a record iff it is newer than what was told before under its topic.
+// accept stores r if it is newer than the node's previous record on that topic, and fits within the limits.
 func (t *recordTable) accept(r record, now time.Time) (*tableEntry, rejectReason) {
 	topics := t.nodes[r.id]
 	old := topics[r.topic]
@@ -63,13 +62,13 @@ func (t *recordTable) accept(r record, now time.Time) (*tableEntry, rejectReason
 	return e, accepted
 }
 
-// room reports whether a node may have one more topic.
+// hasRoom reports whether a node may add another topic.
 func (t *recordTable) hasRoom(id ID) bool {
 	topics, present := t.nodes[id]
 	return len(topics) < maxTopics && (present || len(t.nodes) < maxNodes || id == t.own)
 }
 
-// held is what an entry counts in bytes.
+// memorySize returns the bytes that e counts against maxBytes.
 func (e *tableEntry) memorySize() int {
 	if e.isTombstone {
 		return recordHeaderLen
@@ -77,13 +76,12 @@ func (e *tableEntry) memorySize() int {
 	return e.size()
 }
 
-// live reports whether an entry still holds. Before a sweep there may be expired
-// ones with a body.
+// isLive reports whether e exists and has not expired. An expired entry keeps its body until the next sweep.
 func (e *tableEntry) isLive(now time.Time) bool {
 	return e != nil && !e.isTombstone && now.Before(e.expires)
 }
 
-// get is the live entry of a node and topic, or nil.
+// get returns the live entry for a node and topic, or nil.
 func (t *recordTable) get(id ID, topic string, now time.Time) *tableEntry {
 	if e := t.nodes[id][topic]; e.isLive(now) {
 		return e
@@ -91,7 +89,7 @@ func (t *recordTable) get(id ID, topic string, now time.Time) *tableEntry {
 	return nil
 }
 
-// all yields what is live, in no order.
+// all yields the live entries in no particular order.
 func (t *recordTable) all(now time.Time) iter.Seq[*tableEntry] {
 	return func(yield func(*tableEntry) bool) {
 		for _, topics := range t.nodes {
@@ -104,7 +102,7 @@ func (t *recordTable) all(now time.Time) iter.Seq[*tableEntry] {
 	}
 }
 
-// sweep forgets what has expired, and reports whether any node's state did.
+// sweep turns expired entries into tombstones and drops old tombstones. It reports whether a state record expired.
 func (t *recordTable) sweep(now time.Time) (state bool) {
 	for id, topics := range t.nodes {
 		for topic, e := range topics {
@@ -126,7 +124,7 @@ func (t *recordTable) sweep(now time.Time) (state bool) {
 	return state
 }
 
-// live counts what is live.
+// countLive returns the number of live entries.
 func (t *recordTable) countLive(now time.Time) (n int) {
 	for range t.all(now) {
 		n++

@@ -47,7 +47,7 @@ func TestTableExpires(t *testing.T) {
 	if tb.bytes != recordHeaderLen {
 		t.Errorf("%d bytes held of a record that is over", tb.bytes)
 	}
-	// What still goes round is not taken again.
+	// A copy that is still in circulation is not accepted again.
 	if _, reason := tb.accept(r, at(r.ttl+time.Second)); reason != rejectDuplicate {
 		t.Errorf("an old record: %q", reason)
 	}
@@ -72,8 +72,7 @@ func TestSweepReportsExpiredState(t *testing.T) {
 	}
 }
 
-// A node gone mad, or many, cannot fill the memory, or keep this node from telling
-// or others' newer words from being heard.
+// Misbehaving nodes cannot exhaust memory, block this node's records, or block updates to existing records.
 func TestTableIsBounded(t *testing.T) {
 	now := time.Unix(1000, 0)
 	me := newID("me")

@@ -16,34 +16,32 @@ import (
 )
 
 const (
-	// maxDatagram bounds what is read of a datagram; no node sends longer ones.
+	// maxDatagram limits a received datagram. Nodes send only shorter ones.
 	maxDatagram = 2048
-	// maxStreams is how many connections others may have at once. Memberlist gives
-	// each five seconds, and none of them has shown a key yet.
+	// maxStreams limits concurrent inbound TCP connections. They are unauthenticated at first, and memberlist allows
+	// each five seconds.
 	maxStreams = 128
 	// maxInboundBytes limits what all open inbound connections together may have sent. memberlist buffers up to 20 MiB
 	// for each before it checks the key. A full state exchange is below 10 MiB.
 	maxInboundBytes = 64 << 20
-	// socketBuffer is asked for, in bytes; gossip comes in bursts.
+	// socketBuffer is the requested UDP receive buffer, in bytes. Gossip arrives in bursts.
 	socketBuffer = 1 << 20
 )
 
-// A transport is memberlist's way to the network. Other than memberlist's own it is
-// bound before anything runs, bounds connections and datagrams, counts bytes, and
-// ends all that is open when it is closed.
+// A transport implements memberlist's network layer. Unlike the default one, it binds before anything runs, limits
+// connections and datagrams, counts bytes, and closes all connections at shutdown.
 //
-// start begins to read; Shutdown, which is memberlist's to call, closes all and
-// waits.
+// start begins reading. memberlist calls Shutdown, which closes everything and waits.
 type transport struct {
 	tcp       *net.TCPListener
 	udp       *net.UDPConn
 	advertise netip.AddrPort
 	reject    func(rejectReason)
-	isUnknown func(from netip.AddrPort) bool // is no node known to be there?
-	isBlocked func(to string) bool           // a test's broken line; nil for none
+	isUnknown func(from netip.AddrPort) bool // see Cluster.isUnknownAddr
+	isBlocked func(to string) bool           // simulates a partition in tests; may be nil
 
 	packets        chan *memberlist.Packet
-	unknownPackets chan unknownPacket // of one: a packet, to be looked at by whoever has time
+	unknownPackets chan unknownPacket // capacity 1; read by syncLoop
 	streams        chan net.Conn
 	conns          connSet
 	traffic        trafficCounters
@@ -53,23 +51,26 @@ type transport struct {
 	wg   sync.WaitGroup
 }
 
-// traffic counts bytes.
+// trafficCounters counts gossip bytes.
 type trafficCounters struct{ udpOut, udpIn, tcpOut, tcpIn atomic.Uint64 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
-// bind opens the sockets, of the same port for UDP and TCP.
+// bind opens the UDP and TCP sockets on the same port.
 func bind(inherited *inherit.State, listen, advertise netip.AddrPort) (*transport, error) {
 	t := &transport{
-		packets: make(chan *memberlist.Packet), unknownPackets: make(chan unknownPacket, 1), streams: make(chan net.Conn),
-		done: make(chan struct{}), conns: connSet{streams: map[*gossipConn]struct{}{}}, reject: func(rejectReason) {}, isUnknown: func(netip.AddrPort) bool { return false },
+		packets: make(chan *memberlist.Packet), unknownPackets: make(chan unknownPacket, 1),
+		streams: make(chan net.Conn),
+		done:    make(chan struct{}), conns: connSet{streams: map[*gossipConn]struct{}{}},
+		reject:    func(rejectReason) {},
+		isUnknown: func(netip.AddrPort) bool { return false },
 	}
-	var ip net.IP // nil for all addresses, of whatever families there are
+	var ip net.IP // nil for all addresses of all families
 	if listen.Addr() != netip.IPv6Unspecified() {
 		ip = listen.Addr().AsSlice()
 	}
 	var err error
-	for range 10 { // a port that is free for TCP may be taken for UDP
+	for range 10 { // a port that is free for TCP may be in use for UDP
 		if err = t.bind(inherited, ip, int(listen.Port())); err == nil || listen.Port() != 0 {
 			break
 		}
@@ -77,7 +78,7 @@ func bind(inherited *inherit.State, listen, advertise netip.AddrPort) (*transpor
 	if err != nil {
 		return nil, fmt.Errorf("-cluster.listen: %w", err)
 	}
-	_ = t.udp.SetReadBuffer(socketBuffer) // less is no harm
+	_ = t.udp.SetReadBuffer(socketBuffer) // a smaller buffer also works
 	t.advertise = advertise
 	if advertise.Port() == 0 {
 		t.advertise = netip.AddrPortFrom(advertise.Addr(), t.tcp.Addr().(*net.TCPAddr).AddrPort().Port())
@@ -93,7 +94,7 @@ func (t *transport) bind(inherited *inherit.State, ip net.IP, port int) error {
 	}
 	t.tcp = l.(*net.TCPListener)
 	if t.udp, err = inherited.ListenUDP(&net.UDPAddr{IP: ip, Port: t.tcp.Addr().(*net.TCPAddr).Port}); err != nil {
-		t.tcp.Close() //nolint:errcheck // nobody was there
+		t.tcp.Close() //nolint:errcheck // nothing was accepted
 	}
 	return err
 }
@@ -110,7 +111,7 @@ func (t *transport) readPackets() {
 		if t.isClosed() {
 			return
 		}
-		if err != nil { // of an ICMP message for what was sent; it passes
+		if err != nil { // caused by ICMP for an earlier send; temporary
 			continue
 		}
 		t.traffic.udpIn.Add(uint64(n))
@@ -118,11 +119,13 @@ func (t *transport) readPackets() {
 			t.reject(rejectOversize)
 			continue
 		}
-		p := &memberlist.Packet{Buf: append([]byte{}, buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
+		p := &memberlist.Packet{
+			Buf: append([]byte{}, buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now(),
+		}
 		if from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port()); t.isUnknown(from) {
 			select {
 			case t.unknownPackets <- unknownPacket{from, bytes.Clone(p.Buf)}:
-			default: // another one is looked at
+			default: // one is already queued
 			}
 		}
 		select {
@@ -142,7 +145,7 @@ func (t *transport) acceptStreams() {
 			}
 			return
 		}
-		if err != nil { // out of file descriptors, most likely
+		if err != nil { // most likely out of file descriptors
 			t.pause(50 * time.Millisecond)
 			continue
 		}
@@ -234,15 +237,15 @@ func (t *transport) Shutdown() error {
 	t.once.Do(func() {
 		close(t.done)
 		t.conns.cancelDials()
-		t.tcp.Close() //nolint:errcheck // it ends
-		t.udp.Close() //nolint:errcheck // it ends
+		t.tcp.Close() //nolint:errcheck // shutting down
+		t.udp.Close() //nolint:errcheck // shutting down
 		t.conns.closeConns(true)
 	})
 	t.wg.Wait()
 	return nil
 }
 
-// stopDialling ends the connections that this node made, and makes no more.
+// stopDialing closes the outbound connections and prevents new ones.
 func (t *transport) stopDialing() {
 	t.conns.cancelDials()
 	t.conns.closeConns(false)

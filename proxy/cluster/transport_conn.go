@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// A stream is a connection that the transport counts, and closes when it ends.
+// A gossipConn is a TCP connection that the transport counts and tracks.
 type gossipConn struct {
 	net.Conn
 	t        *transport
@@ -15,9 +15,9 @@ type gossipConn struct {
 	received int // counted in connections.received, and guarded like it
 }
 
-// connections are the streams that are open, and the dials that are to become some.
+// A connSet tracks the transport's open connections and pending dials.
 type connSet struct {
-	dialCtx     context.Context // of all dials, since memberlist's interface has none
+	dialCtx     context.Context // memberlist's dial methods take no context
 	cancelDials context.CancelFunc
 
 	mu       sync.Mutex
@@ -26,7 +26,7 @@ type connSet struct {
 	received int // bytes read from the open inbound streams
 }
 
-// track takes a connection in; nil if there are too many, or no more wanted.
+// track registers a connection. It returns nil if the limit is reached or the transport is shutting down.
 func (t *transport) track(conn net.Conn, inbound bool) *gossipConn {
 	t.conns.mu.Lock()
 	defer t.conns.mu.Unlock()
@@ -38,7 +38,7 @@ func (t *transport) track(conn net.Conn, inbound bool) *gossipConn {
 	return s
 }
 
-// room reports whether one more may come, or be made. The caller locks.
+// hasRoom reports whether another connection is allowed. c.mu must be held.
 func (c *connSet) hasRoom(inbound bool) bool {
 	if inbound {
 		return c.inbound < maxStreams
@@ -46,7 +46,7 @@ func (c *connSet) hasRoom(inbound bool) bool {
 	return c.dialCtx.Err() == nil
 }
 
-// add takes a stream in. The caller locks.
+// add registers a connection. c.mu must be held.
 func (c *connSet) add(s *gossipConn) {
 	c.streams[s] = struct{}{}
 	if s.inbound {
@@ -54,7 +54,7 @@ func (c *connSet) add(s *gossipConn) {
 	}
 }
 
-// remove forgets a stream, once.
+// remove unregisters a connection. It may be called more than once.
 func (c *connSet) remove(s *gossipConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,13 +81,13 @@ func (c *connSet) charge(s *gossipConn, n int) bool {
 
 var errInboundLimit = errors.New("too much gossip is being received at once")
 
-// drop closes the connections that this node made, or all.
+// closeConns closes the outbound connections, and the inbound ones too if all is set.
 func (c *connSet) closeConns(all bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := range c.streams {
 		if all || !s.inbound {
-			s.Conn.Close() //nolint:errcheck // whoever uses it hears of it
+			s.Conn.Close() //nolint:errcheck // its user gets an error
 		}
 	}
 }

@@ -6,60 +6,59 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegateVersion is that of what Weir puts into memberlist's messages. It changes
-// only when nodes before and after cannot talk; fields come and go without.
+// delegateVersion is the version of Weir's payloads in memberlist messages. It changes only for incompatible changes,
+// not for new fields.
 const delegateVersion = 1
 
 const (
-	// packet is how long memberlist makes datagrams, in bytes, but for a checksum of
-	// five: with IPv6's header they are 1280 and pass everywhere, tunnels included.
+	// maxPacket is memberlist's datagram size, in bytes. With its 5-byte checksum and the IPv6 and UDP headers, a
+	// datagram has 1,280 bytes, which fits any path MTU, including tunnels.
 	maxPacket = 1280 - 48 - 5
-	// around is what else may stand in one: encryption, the label, and the frames of
-	// several messages and of one.
+	// packetOverhead is the space in a datagram for encryption, the label, and the framing of compound and single
+	// messages.
 	packetOverhead = 29 + (2 + maxLabel) + 2 + (2 + 1)
-	// longestRecord is what that leaves.
+	// maxRecordInPacket is the largest record that fits in a datagram.
 	maxRecordInPacket = maxPacket - packetOverhead
 )
 
-// The longest record fits. One that does not would never be sent and stay queued.
+// Compile-time check that every record fits in a datagram. A larger one would stay queued forever.
 const _ = uint(maxRecordInPacket - maxRecord)
 
-// How often each node sends a record on, times the digits of the number of nodes. In a
-// model of it, with no packet lost, one in 4 records misses one of 5 nodes if it is sent
-// twice, one in 70 if three times, none of 10000 if six times; of 9 nodes one in 5 with
-// three times, one in 240 with six. What is one of many may miss somebody now and then,
-// since the next one will not; news should not.
+// Retransmit multipliers: each node sends a record this many times per digit of the cluster size. In a simulation of 5
+// nodes without packet loss, a record missed some node in 1 of 4 cases with 2 transmissions, 1 of 70 with 3, and none
+// of 10,000 with 6. With 9 nodes it was 1 of 5 with 3, and 1 of 240 with 6. A frequent update may miss a node, because
+// the next one follows soon; an urgent record should not.
 const (
 	urgentRetransmits = 6
 	bulkRetransmits   = 3
 )
 
-// A tuning has the times that tests shorten.
+// tuning holds the intervals and timeouts that tests shorten.
 type tuning struct {
-	probeInterval, probeTimeout time.Duration // how often one node is asked for a sign of life, and how long that may take
-	gossipInterval              time.Duration // how often news is sent, to three nodes each time
-	pushPullInterval            time.Duration // how often all is exchanged with one node
-	suspicionMult               int           // of probes, times the digits of the number of nodes: until a node is dead
-	gossipToDeadTTL             time.Duration // how long news is sent to one that died
+	probeInterval, probeTimeout time.Duration // of memberlist's failure detector
+	gossipInterval              time.Duration // each round sends to three nodes
+	pushPullInterval            time.Duration // full state exchange with one node
+	suspicionMult               int           // probe intervals, per digit of the cluster size, until a node is dead
+	gossipToDeadTTL             time.Duration // how long a dead node still receives gossip
 	rejoinInterval              time.Duration
-	tickInterval                time.Duration // of our own work
-	joinTimeout                 time.Duration // until a node that reaches no other is ready nevertheless
-	flushTimeout, leaveTimeout  time.Duration // the longest that what was told last, and the leave, may take
-	leaveDelay                  time.Duration // between the leave and the closing of the socket
+	tickInterval                time.Duration // of maintenanceLoop
+	joinTimeout                 time.Duration // after which a node without peers is ready anyway
+	flushTimeout, leaveTimeout  time.Duration // for sending queued records, and the leave message
+	leaveDelay                  time.Duration // between the leave message and closing the sockets
 	isBlocked                   func(to string) bool
 }
 
-// usual is for a local network: a dead node is noticed after six or seven seconds, among
-// less than four nodes, who have nobody to confirm it, after fifteen to twenty-five;
-// what is told reaches a hundred nodes within one or two.
+// defaultTuning is for a LAN. A dead node is detected after 6 to 7 s, or after 15 to 25 s with fewer than four nodes,
+// where no other node can confirm it. A message reaches 100 nodes within 1 to 2 s.
 var defaultTuning = tuning{
-	probeInterval: time.Second, probeTimeout: 300 * time.Millisecond, gossipInterval: 100 * time.Millisecond, pushPullInterval: 30 * time.Second,
-	suspicionMult: 4, gossipToDeadTTL: 30 * time.Second, rejoinInterval: 10 * time.Second, tickInterval: time.Second, joinTimeout: 15 * time.Second,
+	probeInterval: time.Second, probeTimeout: 300 * time.Millisecond, gossipInterval: 100 * time.Millisecond,
+	pushPullInterval: 30 * time.Second,
+	suspicionMult:    4, gossipToDeadTTL: 30 * time.Second, rejoinInterval: 10 * time.Second, tickInterval: time.Second,
+	joinTimeout:  15 * time.Second,
 	flushTimeout: time.Second, leaveTimeout: 2 * time.Second, leaveDelay: 500 * time.Millisecond,
 }
 
-// config is memberlist's. It has no RequireNodeNames: a seed is known by its address
-// only, and memberlist would refuse to join it.
+// config returns memberlist's configuration. RequireNodeNames stays off, because seeds are known only by address.
 func (c *Cluster) config() *memberlist.Config {
 	m := memberlist.DefaultLANConfig()
 	m.Name, m.Label, m.Transport = c.self.instance, c.opt.Label, c.transport
@@ -68,9 +67,10 @@ func (c *Cluster) config() *memberlist.Config {
 		m.Keyring = c.keyring.ring
 	}
 	m.Delegate, m.Events, m.Alive, m.Conflict = delegate{c}, eventDelegate{c}, eventDelegate{c}, eventDelegate{c}
-	m.DelegateProtocolMin, m.DelegateProtocolMax, m.DelegateProtocolVersion = delegateVersion, delegateVersion, delegateVersion
+	m.DelegateProtocolMin, m.DelegateProtocolMax, m.DelegateProtocolVersion = delegateVersion,
+		delegateVersion, delegateVersion
 	m.Logger = newMemberlistLogger(c.log)
-	m.EnableCompression = false // a hundred bytes hardly compress, and each packet would be tried
+	m.EnableCompression = false // messages of about 100 bytes hardly compress
 	m.UDPBufferSize = maxPacket
 	m.TCPTimeout = 5 * time.Second
 	m.DeadNodeReclaimTime = 30 * time.Second

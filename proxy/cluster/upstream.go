@@ -20,35 +20,33 @@ import (
 )
 
 const (
-	// peerDial is how long a connection to a peer may take: it is near, and an origin
-	// is asked if it does not come about.
+	// peerDialTimeout is short, because peers are nearby and the origin is the fallback.
 	peerDialTimeout = time.Second
-	// peerOut is for how long a peer that has failed is not asked, but greeted (recall).
+	// exclusionTTL is how long a failed peer gets no requests. Meanwhile probeLoop probes it.
 	exclusionTTL = 5 * time.Second
 )
 
-// An Upstream is a proxy.Upstream that asks the edge that owns what is wanted, and
-// an origin if that is this edge, or if it fails. What a peer asks for goes to an
-// origin: there is one hop between edges at most.
+// An Upstream is a [proxy.Upstream] that fetches through the edge that owns a stream or object. It goes to the origin
+// if this edge is the owner or the owner fails. Requests from peers always go to the origin, so there is at most one
+// hop between edges.
 //
-// An edge that has failed, or hangs, is passed over until it answers a greeting, which it is sent
-// each second: the next one in the order that all edges agree upon owns what it owned, so that
-// those who lose it together find each other again.
+// A peer that fails or hangs is excluded until it responds to the probe that it gets every second. Its streams move to
+// the next edge in rendezvous order, so edges that lose the same owner agree on the new one.
 type Upstream struct {
 	c         *Cluster
 	next      proxy.Upstream
 	http      *http.Transport
-	pulls     atomic.Uint64 // links that were made to peers
-	fills     atomic.Uint64 // requests that peers answered
-	fallbacks atomic.Uint64 // times that an origin was asked because a peer failed
+	pulls     atomic.Uint64 // RTSP links opened to peers
+	fills     atomic.Uint64 // HTTP requests served by peers
+	fallbacks atomic.Uint64 // requests sent to an origin because a peer failed
 
-	headerTimeout, probeTimeout time.Duration // peerHeader and greeting, but for tests
+	headerTimeout, probeTimeout time.Duration // changed only by tests
 
-	probes     singleflight.Group // by ID
-	lastProbes sync.Map           // the last answers, by ID
+	probes     singleflight.Group // by node ID
+	lastProbes sync.Map           // ID to probeResult
 
 	mu       sync.Mutex
-	excluded map[ID]time.Time // peers that have failed, and until when they are passed over
+	excluded map[ID]time.Time // failed peers, and when their exclusion ends
 	links    map[*peerLink]bool
 }
 
@@ -57,23 +55,25 @@ var _ interface {
 	proxy.PeerRequester
 } = (*Upstream)(nil)
 
-// Upstream returns a way to the origins through the edge that owns what is wanted, to
-// be called once and before Run;
-// next is the way to them from here. It needs keys: without, nobody could tell an
-// edge from a viewer, and next is all there is.
+// Upstream wraps next, the direct route to the origins, so that pulls and fills go through the owning edge. It returns
+// next itself if sharing is off, or if there are no keys with which edges could authenticate. Call it once, before Run.
 func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 	if c.opt.Share == "off" || len(c.keys()) == 0 {
-		c.log.Info("edges do not share pulls and fills", zap.String("share", c.opt.Share), zap.Int("keys", len(c.keys())))
+		c.log.Info("edges do not share pulls and fills", zap.String("share", c.opt.Share),
+			zap.Int("keys", len(c.keys())))
 		return next
 	}
-	u := &Upstream{c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout, excluded: map[ID]time.Time{}, links: map[*peerLink]bool{}}
+	u := &Upstream{
+		c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
+		excluded: map[ID]time.Time{}, links: map[*peerLink]bool{},
+	}
 	u.http = u.transport()
 	c.OnChange(u.migrateLinks)
 	c.upstream = u
 	return u
 }
 
-// Unwrap is the way from here (proxy.Wrapper).
+// Unwrap implements [proxy.Wrapper]. It returns the direct route to the origins.
 func (u *Upstream) Unwrap() proxy.Upstream { return u.next }
 
 // DialRTSP implements proxy.Upstream.
@@ -98,7 +98,7 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return u.next.DialRTSP(ctx, w)
 }
 
-// link connects to a peer. Between edges RTSP goes in the clear.
+// dialLink opens an unencrypted RTSP connection to a peer.
 func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.Link, error) {
 	addr, ok := n.Addr("rtsp")
 	if !ok {
@@ -121,14 +121,13 @@ func dialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
 	return (&net.Dialer{Timeout: peerDialTimeout, KeepAlive: keepAliveInterval}).DialContext(ctx, network, addr)
 }
 
-// keepAlive is the time between probes of a silent connection.
+// keepAliveInterval is the TCP keep-alive interval of connections to peers.
 const keepAliveInterval = 15 * time.Second
 
-// edgeName is a node as an origin (Link.Origin, Want.Avoid).
+// edgeName returns a peer's name as it appears in Link.Origin, and in the list of origins to avoid.
 func edgeName(n *Node) string { return "edge " + n.Name }
 
-// owner is the peer that owns a key, nil if it is this edge's. Peers that have failed,
-// or are to be avoided, are passed over.
+// owner returns the peer that owns key, or nil if this edge does. It skips excluded peers and those in avoid.
 func (u *Upstream) owner(mode, key string, avoid []string) *Node {
 	now := time.Now()
 	n := selectOwner(u.c.currentView().edges, mode, key, func(n *Node) bool {
@@ -151,7 +150,7 @@ func (u *Upstream) isExcluded(id ID, now time.Time) bool {
 	return ok
 }
 
-// failed passes a peer over for a while.
+// exclude stops requests to a peer for exclusionTTL, unless err is not the peer's fault.
 func (u *Upstream) exclude(n *Node, err error) {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, errNoListener) {
 		return
@@ -166,7 +165,7 @@ func (u *Upstream) exclude(n *Node, err error) {
 	}
 }
 
-// sharing is the Upstream's part of the status.
+// status returns the sharing section of the cluster's status, or nil if u is nil.
 func (u *Upstream) status() *sharingStatus {
 	if u == nil {
 		return nil
@@ -188,7 +187,7 @@ type sharingStatus struct {
 	Excluded  []string `json:"edges_passed_over,omitempty"`
 }
 
-// An edgeError is what came of asking an edge.
+// An edgeError is the error of a request to a peer.
 type edgeError struct {
 	edge string
 	err  error

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// peerHeader is how long a peer may take to begin an answer: it may have to ask
-	// an origin first. One that is asked to wait (a low-latency playlist) has longer.
+	// peerHeaderTimeout limits the wait for a peer's response header, which may include the peer's own request to the
+	// origin. LL-HLS blocking requests get blockingReloadTimeout.
 	peerHeaderTimeout     = 4 * time.Second
 	blockingReloadTimeout = 15 * time.Second
-	// peerLive is how long a peer may take for a playlist of a live stream that nobody watched before.
+	// liveStartTimeout limits the wait for a live playlist from a peer, which may have to start the stream first.
 	liveStartTimeout = 30 * time.Second
 )
 
@@ -33,10 +33,9 @@ func (u *Upstream) transport() *http.Transport {
 	}
 }
 
-// RoundTrip implements http.RoundTripper. A peer is asked for what has a key
-// (proxy.Shared) and can be asked for again. What it answers is given, but for
-// refusals that may be its own: then an origin is asked. A body that breaks off
-// goes on with an origin.
+// RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.Shared]) to the owning peer.
+// It falls back to the origin if the peer fails, or returns an error that may be its own rather than the origin's. An
+// interrupted body is resumed at the origin.
 func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	key := proxy.SharedKey(req.Context())
 	if key == "" || req.Method != http.MethodGet || req.Body != nil && req.Body != http.NoBody {
@@ -44,7 +43,7 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	mode, _, _ := strings.Cut(key, ":")
 	n := selectOwner(u.c.currentView().edges, mode, key, skipNone)
-	if n == nil || n.Self || u.isExcluded(n.ID, time.Now()) { // the next one would not answer: only gossip makes it the owner
+	if n == nil || n.Self || u.isExcluded(n.ID, time.Now()) { // the next edge does not consider itself the owner yet
 		return u.next.RoundTrip(req)
 	}
 	timeout := u.headerTimeout
@@ -55,11 +54,11 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	switch {
 	case req.Context().Err() != nil && err != nil:
 		return nil, proxy.Refused(req.Context().Err())
-	case errors.Is(err, errPeerTimeout): // it answers greetings: its origin is slow, or the object
+	case errors.Is(err, errPeerTimeout): // the peer is alive, but its origin is slow
 	case err != nil:
 		u.exclude(n, err)
 	case !isOriginStatus(res.StatusCode) || !usedRawPath(req, res):
-		res.Body.Close() //nolint:errcheck // nobody reads it
+		res.Body.Close() //nolint:errcheck // the response is discarded
 	default:
 		u.fills.Add(1)
 		return res, nil
@@ -84,26 +83,26 @@ func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, erro
 
 var errNoEdge = errors.New("there is no such edge any more")
 
-// trusted reports whether an answer is what an origin would say: what edges say of
-// their own accord is not.
+// isOriginStatus reports whether a peer's status code must have come from the origin, rather than from the peer itself.
 func isOriginStatus(code int) bool {
 	switch code {
-	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusRequestURITooLong,
+	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusMethodNotAllowed,
+		http.StatusRequestURITooLong,
 		http.StatusTooManyRequests, http.StatusRequestHeaderFieldsTooLarge:
 		return false
 	}
 	return code < 500
 }
 
-// understood reports whether a peer has asked for a path as it is written. Edges of the first
-// version ask for it as url.URL would write it, which may be another file.
+// usedRawPath reports whether the peer requested the path with the client's percent-encoding. Edges of the first
+// release re-encode it, which may name another file.
 func usedRawPath(req *http.Request, res *http.Response) bool {
 	asked := res.Header.Get(proxy.PathHeader)
 	delete(res.Header, proxy.PathHeader)
 	return asked == req.URL.RawPath
 }
 
-// ask sends a request to a peer, whose answer has to begin in time.
+// roundTripPeer sends req to a peer, and waits at most timeout for the response header.
 func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Duration) (*http.Response, error) {
 	addr, ok := n.Addr("http")
 	if !ok {
@@ -125,7 +124,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	res, err := u.http.RoundTrip(out)
 	detector.end()
 	if !timer.Stop() && err == nil {
-		res.Body.Close() //nolint:errcheck // it came too late
+		res.Body.Close() //nolint:errcheck // it arrived too late
 		err = errPeerTimeout
 	}
 	if err != nil {
@@ -136,13 +135,15 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		return nil, &edgeError{n.Name, err}
 	}
 	res.Request = req
-	res.Body = &peerBody{ReadCloser: res.Body, u: u, n: n, req: req, res: res, detector: detector, ctx: ctx, cancel: cancel}
+	res.Body = &peerBody{
+		ReadCloser: res.Body, u: u, n: n, req: req, res: res, detector: detector, ctx: ctx, cancel: cancel,
+	}
 	return res, nil
 }
 
 var errPeerTimeout = errors.New("no answer in time")
 
-// A peerBody is an answer's body that goes on with an origin if the peer dies.
+// A peerBody is a peer's response body that resumes at the origin if the peer fails.
 type peerBody struct {
 	io.ReadCloser
 	u        *Upstream
@@ -150,7 +151,7 @@ type peerBody struct {
 	req      *http.Request
 	res      *http.Response
 	detector *hangDetector
-	ctx      context.Context // of what the peer was asked
+	ctx      context.Context // of the request to the peer
 	cancel   context.CancelCauseFunc
 	offset   int64
 	resumed  bool
@@ -171,7 +172,7 @@ func (b *peerBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// watched reads, and does not wait for a peer that hangs.
+// readWatched reads from the body, and fails if the peer hangs.
 func (b *peerBody) readWatched(p []byte) (int, error) {
 	if b.resumed {
 		return b.ReadCloser.Read(p)
@@ -185,8 +186,8 @@ func (b *peerBody) readWatched(p []byte) (int, error) {
 	return n, err
 }
 
-// resume asks an origin for the rest, if it can be told that it is the same file's
-// (RFC 9110 §13.1.5, §14.4).
+// resume requests the rest of the body from the origin, if a strong ETag can prove that it is the same file (RFC 9110
+// §13.1.5, §14.4).
 func (b *peerBody) resume() bool {
 	span, ok := forward.BodyRange(b.res)
 	etag := b.res.Header.Get("Etag")
@@ -201,10 +202,10 @@ func (b *peerBody) resume() bool {
 	got, ok := forward.BodyRange(res)
 	if !ok || res.StatusCode != http.StatusPartialContent || got.First != next || got.Last != span.Last ||
 		res.Header.Get("Etag") != etag {
-		res.Body.Close() //nolint:errcheck // it is of no use
+		res.Body.Close() //nolint:errcheck // the response is discarded
 		return false
 	}
-	b.ReadCloser.Close() //nolint:errcheck // broken already
+	b.ReadCloser.Close() //nolint:errcheck // it has already failed
 	b.ReadCloser, b.resumed = res.Body, true
 	return true
 }

@@ -7,12 +7,11 @@ import (
 	"time"
 )
 
-// handOverWithin is over how long the pulls from an edge that drains are spread, so that
-// the next owner is not met by all of them at once.
+// migrationSpread is the period over which pulls leave a draining peer, so that they do not all reach the next owner at
+// once.
 const migrationSpread = 2 * time.Second
 
-// A peerLink is a connection to another edge, and what tells its user to leave when that
-// one drains.
+// A peerLink is an RTSP connection to another edge. It signals its user to reconnect elsewhere when that edge drains.
 type peerLink struct {
 	*net.TCPConn
 	u          *Upstream
@@ -20,24 +19,24 @@ type peerLink struct {
 	detector   *hangDetector
 	hung       atomic.Bool
 	leave      chan struct{}
-	leaveTimer *time.Timer // nil: the edge does not drain
+	leaveTimer *time.Timer // nil unless the peer is draining
 }
 
-// joins notes a connection to a peer until it is closed.
+// trackLink wraps a connection to a peer, and tracks it until it is closed.
 func (u *Upstream) trackLink(n *Node, c net.Conn) *peerLink {
 	l := &peerLink{TCPConn: c.(*net.TCPConn), u: u, peer: n.ID, leave: make(chan struct{})}
 	l.detector = u.newHangDetector(n, l.abort)
 	u.mu.Lock()
 	u.links[l] = true
 	u.mu.Unlock()
-	u.migrateLinks() // the edge may have begun to drain while it was dialed
+	u.migrateLinks() // the peer may have begun to drain during the dial
 	return l
 }
 
-// breakOff ends a Read that waits for an edge that hangs.
+// abort fails a Read that is blocked on a hung peer.
 func (l *peerLink) abort() {
 	l.hung.Store(true)
-	l.TCPConn.Close() //nolint:errcheck // nothing can be said any more
+	l.TCPConn.Close() //nolint:errcheck // the peer does not respond
 }
 
 // Read implements net.Conn.
@@ -63,8 +62,8 @@ func (l *peerLink) Close() error {
 	return l.TCPConn.Close()
 }
 
-// handOver tells whoever pulls from an edge that drains to pull from another one, before
-// it is cut off there. It is called when the cluster has changed.
+// migrateLinks signals the links to draining peers to reconnect elsewhere, before those peers close them. It is called
+// when the membership changes.
 func (u *Upstream) migrateLinks() {
 	draining := map[ID]bool{}
 	for _, n := range u.c.currentView().nodes {

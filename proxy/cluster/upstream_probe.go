@@ -16,36 +16,34 @@ import (
 )
 
 const (
-	// quiet is for how long a peer may say nothing to somebody who waits before it is greeted,
-	// and greeting how long its answer may take. Together they are how long a peer that hangs is waited
-	// for. Too little leaves edges that are only busy.
+	// A peer that sends nothing for probeDelay during a read is probed, and must respond within peerProbeTimeout. Their
+	// sum is the time to detect a hung peer. Shorter times would exclude peers that are only busy.
 	probeDelay       = 400 * time.Millisecond
 	peerProbeTimeout = 500 * time.Millisecond
-	// fresh is how long an answer is as good as new: many may wait for what a peer has not.
+	// probeResultTTL is how long a probe's result is reused, because many requests may wait for the same peer.
 	probeResultTTL = 100 * time.Millisecond
 )
 
 var errHung = errors.New("hangs: it takes connections and says nothing")
 
-// A pulse watches a peer while somebody waits for its next byte. A peer may be silent for good
-// reasons, such as an origin that is slow. One that does not answer a greeting either hangs: its
-// process has stopped, or its machine has gone without a word.
+// A hangDetector watches a peer while a read waits for it. Silence alone is no failure, because the peer's origin may
+// be slow. A peer that also fails a probe is hung: its process is stopped, or its host is gone.
 type hangDetector struct {
 	u      *Upstream
 	n      *Node
-	onHang func() // called once at most in each wait
+	onHang func() // called at most once per wait
 
 	mu         sync.Mutex
 	timer      *time.Timer
 	waiting    bool
-	generation int // so many there were
+	generation int // counts the waits
 }
 
 func (u *Upstream) newHangDetector(n *Node, hung func()) *hangDetector {
 	return &hangDetector{u: u, n: n, onHang: hung}
 }
 
-// begin and end enclose each wait.
+// begin marks the start of a blocking read, and end marks its end.
 func (p *hangDetector) begin() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -65,7 +63,7 @@ func (p *hangDetector) end() {
 	p.timer.Stop()
 }
 
-// doubt is called when the peer has been silent for a while.
+// onSilence probes the peer after probeDelay without data, and calls onHang if there is no response.
 func (p *hangDetector) onSilence() {
 	p.mu.Lock()
 	wait, waits := p.generation, p.waiting
@@ -75,7 +73,7 @@ func (p *hangDetector) onSilence() {
 	}
 	alive := p.u.probe(p.n) != 0
 	p.mu.Lock()
-	if !p.waiting || p.generation != wait { // it has said something meanwhile
+	if !p.waiting || p.generation != wait { // data has arrived meanwhile
 		p.mu.Unlock()
 		return
 	}
@@ -88,14 +86,13 @@ func (p *hangDetector) onSilence() {
 	}
 }
 
-// A greeted is what a peer has answered, and when.
+// A probeResult is the status code of a peer's last successful probe, and its time.
 type probeResult struct {
 	code int
 	at   time.Time
 }
 
-// greet returns what a peer's front answers to OPTIONS by itself, 0 if nothing comes in time. Many
-// who ask at once share one answer.
+// probe returns the status of a peer's response to OPTIONS, or 0 on timeout. Concurrent callers share one request.
 func (u *Upstream) probe(n *Node) (code int) {
 	v, _, _ := u.probes.Do(n.ID.String(), func() (any, error) {
 		if last, ok := u.lastProbes.Load(n.ID); ok && time.Since(last.(probeResult).at) < probeResultTTL {
@@ -110,7 +107,7 @@ func (u *Upstream) probe(n *Node) (code int) {
 	return v.(int)
 }
 
-// options asks a peer on a connection of its own.
+// sendProbe sends OPTIONS to a peer on a new connection.
 func (u *Upstream) sendProbe(n *Node) (code int) {
 	protocol := "HTTP/1.1"
 	addr, ok := n.Addr("http")
@@ -129,19 +126,20 @@ func (u *Upstream) sendProbe(n *Node) (code int) {
 	return requestOptions(c, addr, protocol)
 }
 
-// optionsOf asks for OPTIONS on a connection, and returns the status.
+// requestOptions sends OPTIONS on c and returns the status code, or 0.
 func requestOptions(c net.Conn, host, protocol string) (code int) {
-	if _, err := fmt.Fprintf(c, "OPTIONS * %s\r\nHost: %s\r\nCSeq: 1\r\nConnection: close\r\n\r\n", protocol, host); err != nil {
+	if _, err := fmt.Fprintf(c, "OPTIONS * %s\r\nHost: %s\r\nCSeq: 1\r\nConnection: close\r\n\r\n", protocol,
+		host); err != nil {
 		return 0
 	}
 	line, _ := bufio.NewReader(io.LimitReader(c, 1<<10)).ReadString('\n')
 	_, rest, _ := strings.Cut(line, " ")
-	_, _ = fmt.Sscan(rest, &code) // 0 if there is none
+	_, _ = fmt.Sscan(rest, &code) // code stays 0 on failure
 	return code
 }
 
-// recall greets the peers that are passed over once a second until ctx is done: one that was
-// started again gets its part of the work at once, and for one that still hangs no viewer waits.
+// probeLoop probes the excluded peers every second until ctx is done. A restarted peer gets its keys back at once, and
+// no viewer has to wait for one that still hangs.
 func (u *Upstream) probeLoop(ctx context.Context) {
 	tick := time.NewTicker(u.c.tuning.tickInterval)
 	defer tick.Stop()
@@ -169,7 +167,7 @@ func (u *Upstream) probeExcluded() {
 	}
 }
 
-// judge goes by what a peer that is passed over says: only 200 is that it takes viewers.
+// updateExclusion ends a peer's exclusion if its probe returned 200, and otherwise extends it.
 func (u *Upstream) updateExclusion(n *Node, code int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

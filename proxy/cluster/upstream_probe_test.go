@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// piped is a share rig in a bubble.
+// pipeRig returns a peerFixture on in-memory pipes, for a synctest bubble.
 func pipeRig(t *testing.T, serve http.HandlerFunc) *peerFixture {
 	t.Helper()
 	pipes := proxytest.NewPipeListener()
@@ -25,7 +25,7 @@ func pipeRig(t *testing.T, serve http.HandlerFunc) *peerFixture {
 	return r
 }
 
-// gets asks for something, and returns who has answered and after what time.
+// timedGet requests path, and returns the body and the elapsed time.
 func (r *peerFixture) timedGet(path string) (body string, after time.Duration) {
 	r.t.Helper()
 	began := time.Now()
@@ -36,11 +36,10 @@ func (r *peerFixture) timedGet(path string) (body string, after time.Duration) {
 	return body, time.Since(began)
 }
 
-// An edge that hangs costs the viewers of others less than a second, once; as soon as it is back
-// it has its part of the work again.
+// A hung peer delays one request by less than a second. It gets requests again as soon as it recovers.
 func TestHungPeerIsExcluded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("far")) }) //nolint:errcheck // seen by who asks
+		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("far")) }) //nolint:errcheck
 		f := func(want string, lowest, highest time.Duration) {
 			t.Helper()
 			if got, after := r.timedGet("/a"); got != want || after < lowest || after > highest {
@@ -51,7 +50,7 @@ func TestHungPeerIsExcluded(t *testing.T) {
 		r.isHung.Store(true)
 		f("origin", 1, time.Second)
 		f("origin", 0, 0)
-		for range 20 { // nobody waits for it again, however long it hangs
+		for range 20 { // no request waits for it again
 			r.probeExcluded()
 			f("origin", 0, 0)
 		}
@@ -61,12 +60,12 @@ func TestHungPeerIsExcluded(t *testing.T) {
 	})
 }
 
-// An edge whose origin is slow does not hang.
+// A peer whose origin is slow does not count as hung.
 func TestSlowPeerIsNotExcluded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) {
 			<-time.After(3 * time.Second)
-			w.Write([]byte("far")) //nolint:errcheck // seen by who asks
+			w.Write([]byte("far")) //nolint:errcheck
 		})
 		if got, after := r.timedGet("/a"); got != "far" || after != 3*time.Second {
 			t.Errorf("%q after %v", got, after)
@@ -74,7 +73,7 @@ func TestSlowPeerIsNotExcluded(t *testing.T) {
 	})
 }
 
-// However many wait for what an edge does not have yet, it is greeted ten times a second at most.
+// A peer is probed at most ten times per second, however many requests wait for it.
 func TestProbesAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { <-time.After(3 * time.Second) })
@@ -92,20 +91,21 @@ func TestProbesAreShared(t *testing.T) {
 	})
 }
 
-// An edge that hangs in the middle of a file is followed by an origin within a second.
+// If a peer hangs in the middle of a body, the origin takes over within a second.
 func TestBodyFromHungPeerResumesAtOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r *peerFixture
 		r = pipeRig(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Etag", `"v1"`)
 			w.Header().Set("Content-Length", "8")
-			w.Write([]byte("half")) //nolint:errcheck // seen by who asks
+			w.Write([]byte("half")) //nolint:errcheck
 			w.(http.Flusher).Flush()
 			r.isHung.Store(true)
 			<-req.Context().Done()
 		})
 		r.origin.RoundTripFunc = func(req *http.Request) (*http.Response, error) {
-			return fakeResponse(206, "rest", "Content-Range", strings.Replace(req.Header.Get("Range"), "=", " ", 1)+"/8", "Etag", `"v1"`), nil
+			return fakeResponse(206, "rest", "Content-Range",
+				strings.Replace(req.Header.Get("Range"), "=", " ", 1)+"/8", "Etag", `"v1"`), nil
 		}
 		if got, after := r.timedGet("/a"); got != "halfrest" || after > time.Second {
 			t.Errorf("%q after %v", got, after)
@@ -113,7 +113,7 @@ func TestBodyFromHungPeerResumesAtOrigin(t *testing.T) {
 	})
 }
 
-// Who pulls a stream from an edge that hangs is told, so that they can go elsewhere.
+// A read from a hung peer fails, so that the pull can reconnect elsewhere.
 func TestPullFromHungPeerFails(t *testing.T) {
 	t.Parallel()
 	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
@@ -129,7 +129,7 @@ func TestPullFromHungPeerFails(t *testing.T) {
 	}
 }
 
-// An edge without a listener for HTTP is greeted over RTSP.
+// A peer without an HTTP listener is probed over RTSP.
 func TestProbeOverRTSP(t *testing.T) {
 	t.Parallel()
 	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
@@ -147,7 +147,7 @@ func TestProbeOverRTSP(t *testing.T) {
 		defer c.Close()
 		line, _ := bufio.NewReader(c).ReadString('\n')
 		asked <- line
-		io.WriteString(c, "RTSP/1.0 503 Going Away\r\nCSeq: 1\r\n\r\n") //nolint:errcheck // the edge sees it
+		io.WriteString(c, "RTSP/1.0 503 Going Away\r\nCSeq: 1\r\n\r\n") //nolint:errcheck
 	}()
 	far := r.c.currentView().edges[1]
 	far.Services = []Service{{"rtsp", "127.0.0.1", uint16(l.Addr().(*net.TCPAddr).Port)}}

@@ -22,14 +22,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A shareRig is an edge that asks another one, "far", which owns everything, before
-// it asks an origin.
+// A peerFixture is an Upstream with a fake origin and one peer, named "far", that owns every key.
 type peerFixture struct {
 	*Upstream
 	t      *testing.T
 	server *httptest.Server
-	conns  atomic.Int64 // connections of far
-	isHung atomic.Bool  // far takes requests, and says nothing
+	conns  atomic.Int64 // connections that the peer has accepted
+	isHung atomic.Bool  // the peer accepts requests, but never responds
 	origin proxytest.Upstream
 }
 
@@ -40,12 +39,12 @@ func newPeerFixture(t *testing.T, serve http.HandlerFunc) *peerFixture {
 		t.Fatal(err)
 	}
 	r := newPeerFixtureOn(t, l, serve)
-	r.headerTimeout, r.probeTimeout, r.http.DialContext = proxytest.Timeout, proxytest.Timeout, (&net.Dialer{}).DialContext
+	r.headerTimeout, r.probeTimeout, r.http.DialContext = proxytest.Timeout, proxytest.Timeout,
+		(&net.Dialer{}).DialContext
 	return r
 }
 
-// pull connects to the other edge, which has a second to take the call: a busy machine may need
-// more than one.
+// pull opens an RTSP link to the peer. It retries, because a busy machine may exceed the dial timeout.
 func (r *peerFixture) pull() *proxy.Link {
 	r.t.Helper()
 	var err error
@@ -62,12 +61,14 @@ func (r *peerFixture) pull() *proxy.Link {
 	return nil
 }
 
-// shareRigOn has the other edge on a listener.
+// newPeerFixtureOn is like newPeerFixture, but the peer uses the given listener.
 func newPeerFixtureOn(t *testing.T, l net.Listener, serve http.HandlerFunc) *peerFixture {
 	t.Helper()
 	self := nodeConfig{name: "self", options: Options{KeyFile: keyFile(t, 'a')}}.build(t)
 	r := &peerFixture{t: t}
-	r.server = &httptest.Server{Listener: l, Config: &http.Server{Handler: r.hangable(serve), DisableGeneralOptionsHandler: true}}
+	r.server = &httptest.Server{
+		Listener: l, Config: &http.Server{Handler: r.hangable(serve), DisableGeneralOptionsHandler: true},
+	}
 	r.server.Config.ConnState = func(_ net.Conn, s http.ConnState) {
 		if s == http.StateNew {
 			r.conns.Add(1)
@@ -77,7 +78,8 @@ func newPeerFixtureOn(t *testing.T, l net.Listener, serve http.HandlerFunc) *pee
 	port := r.server.Listener.Addr().(*net.TCPAddr).Port
 	node := func(name string, modes ...string) Node {
 		return Node{Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: modes,
-			Services: []Service{{"http", "127.0.0.1", uint16(port)}, {"rtsp", "127.0.0.1", uint16(port)}}}, State: Alive, Self: name == "self"}
+			Services: []Service{{"http", "127.0.0.1", uint16(port)}, {"rtsp", "127.0.0.1", uint16(port)}}},
+			State: Alive, Self: name == "self"}
 	}
 	v := &membershipView{edges: []Node{node("self"), node("far", "cache", "splitter")}}
 	v.nodes = v.edges
@@ -92,7 +94,7 @@ func newPeerFixtureOn(t *testing.T, l net.Listener, serve http.HandlerFunc) *pee
 	return r
 }
 
-// hanging serves what far does, and greetings, while it does not hang.
+// hangable wraps serve so that it responds to probes, and blocks while isHung is set.
 func (r *peerFixture) hangable(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		switch {
@@ -104,7 +106,7 @@ func (r *peerFixture) hangable(serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// get asks with a key, and reads all.
+// get requests path with a sharing key, and returns the body.
 func (r *peerFixture) get(path string, key string) (body string, err error) {
 	r.t.Helper()
 	ctx := r.t.Context()
@@ -126,10 +128,12 @@ func fakeResponse(code int, body string, fields ...string) *http.Response {
 	for i := 0; i < len(fields); i += 2 {
 		h.Set(fields[i], fields[i+1])
 	}
-	return &http.Response{StatusCode: code, Header: h, Body: io.NopCloser(strings.NewReader(body)), ContentLength: int64(len(body))}
+	return &http.Response{
+		StatusCode: code, Header: h, Body: io.NopCloser(strings.NewReader(body)), ContentLength: int64(len(body)),
+	}
 }
 
-// A peer is asked for a path as it is written, and believed if it has done the same.
+// A peer gets the path with its original encoding. Its response is used only if it confirms that encoding.
 func TestPeerRequestKeepsPathEncoding(t *testing.T) {
 	t.Parallel()
 	f := func(path, want string, old bool) {
@@ -138,7 +142,7 @@ func TestPeerRequestKeepsPathEncoding(t *testing.T) {
 			if req.URL.RawPath != "" && !old {
 				w.Header().Set("Weir-Path", req.URL.RawPath)
 			}
-			io.WriteString(w, "peer "+req.RequestURI) //nolint:errcheck // the edge sees it
+			io.WriteString(w, "peer "+req.RequestURI) //nolint:errcheck
 		})
 		r.origin.RoundTripFunc = func(req *http.Request) (*http.Response, error) {
 			return fakeResponse(200, "origin "+proxy.OriginalPath(req.URL)), nil
@@ -151,7 +155,7 @@ func TestPeerRequestKeepsPathEncoding(t *testing.T) {
 	f("/a%2Bb.mp4?c=1&b=2", "peer /a%2Bb.mp4?c=1&b=2", false)
 	f("/o/a%2Fb/", "peer /o/a%2Fb/", false)
 	f("/a+b.mp4", "peer /a+b.mp4", true)
-	f("/a%2Bb.mp4", "origin /a%2Bb.mp4", true) // which the first version takes for /a+b.mp4
+	f("/a%2Bb.mp4", "origin /a%2Bb.mp4", true) // the first release would serve /a+b.mp4
 }
 
 func TestRequestGoesToOwner(t *testing.T) {
@@ -172,7 +176,7 @@ func TestRequestGoesToOwner(t *testing.T) {
 	}
 	f("cache:/a", "far /a/b%20c.ts?x=1")
 	f("", "origin")
-	f("passthrough:/a", "origin") // no edge carries that
+	f("passthrough:/a", "origin") // no edge runs this mode
 	for _, method := range []string{http.MethodHead, http.MethodPost} {
 		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), method, "/a", nil)
 		if res, err := r.RoundTrip(req); err != nil || res.ContentLength != 6 {
@@ -212,12 +216,12 @@ func TestDeadPeerIsExcluded(t *testing.T) {
 			t.Fatalf("%q, %v", got, err)
 		}
 		r.mu.Lock()
-		for id := range r.excluded { // this test may take longer
+		for id := range r.excluded { // the test may outlast exclusionTTL
 			r.excluded[id] = r.excluded[id].Add(10 * proxytest.Timeout)
 		}
 		r.mu.Unlock()
 	}
-	if n := r.conns.Load(); n > 2 { // net/http tries an idle connection's loss once more
+	if n := r.conns.Load(); n > 2 { // net/http retries once on a reused connection
 		t.Errorf("a peer that had failed was asked again, %d connections", n)
 	}
 	if s := r.status(); len(s.Excluded) != 1 || s.Excluded[0] != "far" || s.Fallbacks != 1 {
@@ -229,13 +233,13 @@ func TestDeadPeerIsExcluded(t *testing.T) {
 	}
 	r.mu.Unlock()
 	before := r.conns.Load()
-	r.get("/a", "cache:/a") //nolint:errcheck // seen above
+	r.get("/a", "cache:/a") //nolint:errcheck // only the connection matters
 	if r.conns.Load() == before {
 		t.Error("a peer that had failed was never asked again")
 	}
 }
 
-// An object that takes long is asked of an origin, and says nothing of the peer.
+// A slow response falls back to the origin, but does not count against the peer.
 func TestSlowResponseDoesNotExcludePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pipes := proxytest.NewPipeListener()
@@ -260,7 +264,7 @@ func TestSlowResponseDoesNotExcludePeer(t *testing.T) {
 	})
 }
 
-// A peer without a door in the clear for one thing is asked for others.
+// A peer without an HTTP listener still gets RTSP pulls.
 func TestPeerWithoutHTTPListener(t *testing.T) {
 	t.Parallel()
 	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
@@ -269,12 +273,13 @@ func TestPeerWithoutHTTPListener(t *testing.T) {
 	if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
-	if r.owner("splitter", "splitter:/cam", nil) == nil || r.owner("splitter", "splitter:/cam", []string{"edge far"}) != nil {
+	if r.owner("splitter", "splitter:/cam", nil) == nil ||
+		r.owner("splitter", "splitter:/cam", []string{"edge far"}) != nil {
 		t.Error("the owner of a pull is not asked, or though it is to be avoided")
 	}
 }
 
-// Who pulls from an edge that drains is told to go elsewhere, and who has gone is not.
+// Open links to a draining peer are signaled to reconnect. Closed ones are not.
 func TestLinksMigrateFromDrainingPeer(t *testing.T) {
 	t.Parallel()
 	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
@@ -309,8 +314,7 @@ func TestLinksMigrateFromDrainingPeer(t *testing.T) {
 	}
 }
 
-// A peer that dies in the middle of a body is followed by an origin, if it is certain
-// that it has the same file.
+// If a peer fails in the middle of a body, the origin takes over, provided that it has the same file.
 func TestBodyResumesAtOrigin(t *testing.T) {
 	t.Parallel()
 	file := make([]byte, 300_000)
@@ -321,23 +325,24 @@ func TestBodyResumesAtOrigin(t *testing.T) {
 		from := 0
 		w.Header().Set("Etag", etag)
 		if v := req.Header.Get("Range"); v != "" {
-			fmt.Sscanf(v, "bytes=%d-", &from) //nolint:errcheck // a test's own
+			fmt.Sscanf(v, "bytes=%d-", &from) //nolint:errcheck // the test controls the input
 			w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, len(file)-1, len(file)))
 			w.Header().Set("Content-Length", strconv.Itoa(len(file)-from))
 			w.WriteHeader(http.StatusPartialContent)
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(len(file)-from))
-		w.Write(file[from : from+100_000]) //nolint:errcheck // it is cut anyway
+		w.Write(file[from : from+100_000]) //nolint:errcheck // the response is aborted anyway
 		panic(http.ErrAbortHandler)
 	})
 	r.origin.RoundTripFunc = func(req *http.Request) (*http.Response, error) {
 		ranged = req.Header.Get("Range") + " " + req.Header.Get("If-Range")
 		var from, to int
-		fmt.Sscanf(ranged, "bytes=%d-%d", &from, &to) //nolint:errcheck // a test's own
-		if to == 0 {                                  // the viewer's own range: see below
+		fmt.Sscanf(ranged, "bytes=%d-%d", &from, &to) //nolint:errcheck // the test controls the input
+		if to == 0 {                                  // an open-ended range
 			to = len(file) - 1
 		}
-		return fakeResponse(206, string(file[from:to+1]), "Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, to, len(file)), "Etag", `"v1"`), nil
+		return fakeResponse(206, string(file[from:to+1]), "Content-Range",
+			fmt.Sprintf("bytes %d-%d/%d", from, to, len(file)), "Etag", `"v1"`), nil
 	}
 	tries := 0
 	var f func(rangeOf, tag string, want []byte, whole bool)
@@ -354,18 +359,19 @@ func TestBodyResumesAtOrigin(t *testing.T) {
 		}
 		defer res.Body.Close()
 		got, err := io.ReadAll(res.Body)
-		if tries++; ranged == rangeOf+" " && tries < 20 { // on a busy machine the peer has seemed to hang, and was passed over
+		if tries++; ranged == rangeOf+" " && tries < 20 { // a busy machine made the peer look hung
 			f(rangeOf, tag, want, whole)
 			return
 		}
 		if whole != (err == nil) || !bytes.HasPrefix(want, got) || whole && len(got) != len(want) {
-			t.Errorf("range %q, tag %s: %d bytes of %d, %v; the origin was asked for %q", rangeOf, tag, len(got), len(want), err, ranged)
+			t.Errorf("range %q, tag %s: %d bytes of %d, %v; the origin was asked for %q", rangeOf, tag, len(got),
+				len(want), err, ranged)
 		}
 	}
 	f("", `"v1"`, file, true)
 	f("bytes=50000-", `"v1"`, file[50000:], true)
-	f("", `"v2"`, file, false)   // the origin has another by now
-	f("", `W/"v1"`, file, false) // not sure to be the same bytes
+	f("", `"v2"`, file, false)   // the origin's file has changed
+	f("", `W/"v1"`, file, false) // a weak ETag does not guarantee the same bytes
 	f("", "", file, false)
 }
 
@@ -377,7 +383,8 @@ func TestPullGoesToOwner(t *testing.T) {
 	link := r.pull()
 	link.Close()
 	fallbacks := r.status().Fallbacks
-	if !r.c.VerifyPeerToken(link.Mark, "/cam") || link.URL.Path != "/cam" || link.Origin != "edge far" || link.TLS != nil {
+	if !r.c.VerifyPeerToken(link.Mark, "/cam") || link.URL.Path != "/cam" || link.Origin != "edge far" ||
+		link.TLS != nil {
 		t.Errorf("link = %+v", link)
 	}
 	direct := func(w proxy.DialRequest) {
@@ -398,12 +405,14 @@ func TestPullGoesToOwner(t *testing.T) {
 	}
 }
 
-// Those who lose an owner together agree on the next one.
+// Edges that lose the same owner agree on the next one.
 func TestNextOwner(t *testing.T) {
 	edges := []Node{}
 	for i := range 5 {
 		name := fmt.Sprint("edge", i)
-		edges = append(edges, Node{Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: []string{"splitter"}}, State: Alive})
+		edges = append(edges, Node{
+			Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: []string{"splitter"}}, State: Alive,
+		})
 	}
 	first := selectOwner(edges, "splitter", "splitter:/cam", skipNone)
 	lost := func(n *Node) bool { return n.ID == first.ID }
@@ -411,7 +420,7 @@ func TestNextOwner(t *testing.T) {
 	if next == nil || next.ID == first.ID {
 		t.Fatalf("next owner = %v", next)
 	}
-	for i := range edges { // however each of them sees itself
+	for i := range edges { // from each edge's own view
 		edges[i].Self = true
 		if again := selectOwner(edges, "splitter", "splitter:/cam", lost); again.ID != next.ID {
 			t.Errorf("%s thinks it is %s, others %s", edges[i].Name, again.Name, next.Name)

@@ -9,22 +9,21 @@ import (
 	"weir/proxy"
 )
 
-// A view is what follows from members and states: one node per ID.
+// A membershipView is an immutable snapshot of the cluster, with one Node per ID.
 type membershipView struct {
-	nodes []Node // by name
-	edges []Node // those that may own a key
+	nodes []Node // sorted by name
+	edges []Node // the nodes that may own keys
 	names map[ID]string
 }
 
-// views are the last view, and those who are to hear that the next one may differ.
+// A viewCache holds the current membershipView, and the functions to call when it changes.
 type viewCache struct {
-	last     atomic.Pointer[membershipView] // nil when it is to be made anew
-	changed  chan struct{}                  // of one: something about nodes
-	watchers []func()                       // complete before Run
+	last     atomic.Pointer[membershipView] // nil if it must be rebuilt
+	changed  chan struct{}                  // capacity 1; signaled by invalidate
+	watchers []func()                       // not modified after Run starts
 }
 
-// outdate makes the next look a new one. The caller holds Cluster.mu, so that no view made before
-// is stored after.
+// invalidate discards the cached view. Cluster.mu must be held, so that a stale view cannot be stored afterward.
 func (v *viewCache) invalidate() {
 	v.last.Store(nil)
 	select {
@@ -43,11 +42,10 @@ func (c *Cluster) notifyWatchers() {
 	}
 }
 
-// Nodes returns the nodes of the cluster by name, this one among them, and those
-// that have left lately.
+// Nodes returns the cluster's nodes sorted by name, including this one and those that have recently left.
 func (c *Cluster) Nodes() []Node { return slices.Clone(c.currentView().nodes) }
 
-// look is the view as of now.
+// currentView returns the cached view, and rebuilds it if necessary.
 func (c *Cluster) currentView() *membershipView {
 	if v := c.views.last.Load(); v != nil {
 		return v
@@ -59,10 +57,13 @@ func (c *Cluster) currentView() *membershipView {
 	return v
 }
 
-// see makes a view. Of several starts of a node it is the last one that lives, or
-// the last one. The caller locks.
+// buildView builds a view. Of several instances of a node it takes the newest live one, or else the newest. c.mu must
+// be held.
 func (c *Cluster) buildView(now time.Time) *membershipView {
-	self := Node{Identity: c.self.Identity, Gossip: c.transport.advertise, State: c.broadcaster.state.state(), Since: c.self.since, Self: true}
+	self := Node{
+		Identity: c.self.Identity, Gossip: c.transport.advertise, State: c.broadcaster.state.state(),
+		Since: c.self.since, Self: true,
+	}
 	best := map[ID]*member{}
 	for _, m := range c.members.all {
 		b := best[m.ID]

@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// joined has p hear of a start of a node.
+// injectJoin delivers the join of a node instance to p.
 func (p *testNode) injectJoin(t *testing.T, name string, epoch uint64) *memberlist.Node {
 	t.Helper()
 	i := rogueIdentity(name)
@@ -24,7 +24,10 @@ func (p *testNode) injectJoin(t *testing.T, name string, epoch uint64) *memberli
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &memberlist.Node{Name: i.instanceName(), Addr: net.IPv4(10, 0, 0, byte(epoch)), Port: 7946, Meta: meta, PMin: 1, PMax: 5, PCur: 2, DMin: 1, DMax: 1, DCur: 1}
+	n := &memberlist.Node{
+		Name: i.instanceName(), Addr: net.IPv4(10, 0, 0, byte(epoch)), Port: 7946, Meta: meta, PMin: 1, PMax: 5,
+		PCur: 2, DMin: 1, DMax: 1, DCur: 1,
+	}
 	e := eventDelegate{p.Cluster}
 	if err := e.NotifyAlive(n); err != nil {
 		t.Fatal(err)
@@ -33,14 +36,16 @@ func (p *testNode) injectJoin(t *testing.T, name string, epoch uint64) *memberli
 	return n
 }
 
-// says has p hear the state of a start of a node.
+// injectState delivers the state record of a node instance to p.
 func (p *testNode) injectState(name string, epoch uint64, s nodeState) {
-	r := record{kind: kindState, id: newID(name), epoch: epoch, seq: uint64(s), ttl: time.Minute, body: []byte{0, 0, 0, 0, 0, 0, 0, byte(epoch), byte(s)}}
+	r := record{
+		kind: kindState, id: newID(name), epoch: epoch, seq: uint64(s), ttl: time.Minute,
+		body: []byte{0, 0, 0, 0, 0, 0, 0, byte(epoch), byte(s)},
+	}
 	p.receive(r.append(nil), false)
 }
 
-// What a node said before it started again does not count, in whatever order things
-// are heard.
+// The state of a previous instance does not apply to a restarted node, in any order of events.
 func TestStateBelongsToOneInstance(t *testing.T) {
 	p := idleNode(t)
 	f := func(what string, state State, epoch uint64) {
@@ -62,7 +67,7 @@ func TestStateBelongsToOneInstance(t *testing.T) {
 	if p.members.alive.Load() != 2 || len(p.members.all) != 1 {
 		t.Errorf("%d alive, %d members", p.members.alive.Load(), len(p.members.all))
 	}
-	p.injectState("x", 2, stateLeaving+1) // of a later version
+	p.injectState("x", 2, stateLeaving+1) // a state of a later version
 	f("is in a state that is not known", Draining, 2)
 	eventDelegate{p.Cluster}.NotifyLeave(second)
 	f("left", Left, 2)
@@ -70,7 +75,7 @@ func TestStateBelongsToOneInstance(t *testing.T) {
 	f("an older start is all there is", Alive, 1)
 }
 
-// Its word may come when it has gone already.
+// The leaving state may arrive after the leave event.
 func TestLeavingStateArrivesLate(t *testing.T) {
 	p := idleNode(t)
 	n := p.injectJoin(t, "x", 1)
@@ -89,7 +94,7 @@ func TestLeavingStateArrivesLate(t *testing.T) {
 	}
 }
 
-// A state that is not said again is no more.
+// A state expires unless it is announced again.
 func TestStateExpires(t *testing.T) {
 	p := idleNode(t)
 	p.injectJoin(t, "x", 1)
@@ -106,8 +111,7 @@ func TestStateExpires(t *testing.T) {
 	}
 }
 
-// Others of the same name are no nodes beside this one, and operators are told of each
-// once, if it lasts.
+// Members with this node's name are not listed. Each one that persists is logged once.
 func TestNameConflictIsLoggedOnce(t *testing.T) {
 	p := idleNode(t)
 	p.injectJoin(t, "me", 7)
@@ -132,8 +136,7 @@ func TestNameConflictIsLoggedOnce(t *testing.T) {
 	f(3*time.Minute, 1)
 }
 
-// Two edges with one name are told of each other, and their doors say so until one of
-// them has gone.
+// Two edges with the same name are both degraded until one leaves.
 func TestNameConflictDegradesBothNodes(t *testing.T) {
 	a := nodeConfig{name: "vm"}.build(t).run()
 	proxytest.WaitFor(t, "the next millisecond", func() bool { return uint64(time.Now().UnixMilli()) > a.self.Epoch })
@@ -150,19 +153,20 @@ func TestNameConflictDegradesBothNodes(t *testing.T) {
 	proxytest.WaitFor(t, "all is well with the one that is left", func() bool { return a.Ready() == nil })
 }
 
-// Even two that start at the same moment are told apart.
+// A name conflict is detected even if both nodes started in the same millisecond.
 func TestNameConflictWithEqualEpochs(t *testing.T) {
 	a, b := nodeConfig{name: "vm"}.build(t), nodeConfig{name: "vm"}.build(t)
 	b.opt.Join = AddrList{a.transport.advertise.String()}
 	b.self.Epoch, b.broadcaster.epoch, b.self.instance = a.self.Epoch, a.broadcaster.epoch, a.self.instance
 	b.self.meta = a.self.meta
 	for _, p := range []*testNode{a.run(), b.run()} {
-		proxytest.WaitFor(t, "a node says that another one has its name", func() bool { return p.Ready() != nil && strings.Contains(p.Ready().Error(), "has this node's name") })
+		proxytest.WaitFor(t, "a node says that another one has its name", func() bool {
+			return p.Ready() != nil && strings.Contains(p.Ready().Error(), "has this node's name")
+		})
 	}
 }
 
-// A node that was killed and is back, at another address, finds its former start among
-// the living, and is not taken for a second one.
+// A node that restarts at another address does not mistake its killed instance for a conflict.
 func TestRestartIsNoNameConflict(t *testing.T) {
 	a := startNode(t, "a")
 	old := nodeConfig{name: "b", join: []*testNode{a}}.build(t).run()
@@ -183,7 +187,6 @@ func TestRestartIsNoNameConflict(t *testing.T) {
 	}
 }
 
-// A former start that still sees its viewers off is none either.
 func TestDrainingInstanceIsNoNameConflict(t *testing.T) {
 	p := idleNode(t)
 	p.injectJoin(t, "me", 7)
@@ -194,13 +197,14 @@ func TestDrainingInstanceIsNoNameConflict(t *testing.T) {
 		t.Error("a node of the same name is overlooked")
 	}
 	publishState := func(seq uint64, s nodeState) {
-		p.receiveOwn(record{kind: kindState, id: p.self.ID, epoch: 7, seq: seq, body: append(binary.BigEndian.AppendUint64(nil, 7), byte(s))}, time.Now())
+		p.receiveOwn(record{kind: kindState, id: p.self.ID, epoch: 7, seq: seq,
+			body: append(binary.BigEndian.AppendUint64(nil, 7), byte(s))}, time.Now())
 	}
 	publishState(3, stateDraining)
 	if len(p.conflictingMembers(time.Now())) != 0 {
 		t.Error("a former start that drains is taken for another node")
 	}
-	publishState(2, stateAlive) // which comes late
+	publishState(2, stateAlive) // arrives out of order
 	if len(p.conflictingMembers(time.Now())) != 0 {
 		t.Error("a former start that drains is taken for another node when its older word comes")
 	}

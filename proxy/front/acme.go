@@ -19,19 +19,19 @@ import (
 	"weir/proxy"
 )
 
-// How long an authority is left alone that has refused a certificate: it counts failures by the hour.
+// Delays before a failed certificate request is retried. Certificate authorities limit failures per hour.
 const (
-	acmeRetryDelay    = time.Minute // doubled each time
+	acmeRetryDelay    = time.Minute // doubles with each failure
 	maxACMERetryDelay = time.Hour
 )
 
-// An order is what certificates are to be had for, from an authority that speaks ACME (RFC 8555).
+// An acmeConfig holds the names for which certificates are requested from an ACME CA (RFC 8555).
 type acmeConfig struct {
-	names   []string // the first one is shown to viewers who ask for none of them
+	names   []string // the first is the default for clients without a matching SNI
 	manager *autocert.Manager
 }
 
-// acmeNames are those of Options.ACME.
+// acmeNames returns the host names in Options.ACME.
 func (o *Options) acmeNames() []string {
 	return strings.FieldsFunc(strings.ToLower(o.ACME), func(r rune) bool { return r == ',' || r == ' ' })
 }
@@ -47,7 +47,8 @@ func (o *Options) validateACME() error {
 		return nil
 	}
 	for _, name := range o.acmeNames() {
-		bad(!strings.Contains(strings.Trim(name, "."), ".") || strings.ContainsAny(name, ":/*"), "-tls.acme %s: must be the full name of a host, as in edge.example.org", name)
+		bad(!strings.Contains(strings.Trim(name, "."), ".") || strings.ContainsAny(name, ":/*"),
+			"-tls.acme %s: must be the full name of a host, as in edge.example.org", name)
 	}
 	bad(o.HTTPS == "", "-tls.acme needs -https: the authority asks at port 443 whose name it is")
 	bad(o.Cert != "" || o.Key != "", "-tls.acme: there is -tls.cert or -tls.key as well; only one of them counts")
@@ -56,7 +57,8 @@ func (o *Options) validateACME() error {
 	return errors.Join(errs...)
 }
 
-// acmeFolder is where certificates are kept, by default what systemd or the user's home has for it.
+// acmeDir returns the directory for ACME certificates. It defaults to systemd's state directory, and then to the user's
+// cache directory.
 func (o *Options) acmeDir() (string, error) {
 	state, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
 	if dir := cmp.Or(o.ACMEDir, state); dir != "" {
@@ -66,7 +68,7 @@ func (o *Options) acmeDir() (string, error) {
 	return filepath.Join(dir, "weir"), err
 }
 
-// newOrder asks nobody yet.
+// newACMEConfig sets up the ACME client without contacting the CA.
 func newACMEConfig(o *Options) (*acmeConfig, error) {
 	dir, err := o.acmeDir()
 	if err != nil {
@@ -77,12 +79,12 @@ func newACMEConfig(o *Options) (*acmeConfig, error) {
 		HostPolicy: autocert.HostWhitelist(names...), Client: &acme.Client{DirectoryURL: o.ACMEURL}}}, nil
 }
 
-// challenges reports whether an authority is asking, not a viewer.
+// isACMEChallenge reports whether hello comes from a CA that validates a TLS-ALPN-01 challenge.
 func isACMEChallenge(hello *tls.ClientHelloInfo) bool {
 	return slices.Equal(hello.SupportedProtos, []string{acme.ALPNProto})
 }
 
-// obtain has certificates ordered, and takes over the renewed ones, until ctx is done.
+// renewLoop requests certificates and installs renewed ones until ctx is done.
 func (p *certStore) renewLoop(ctx context.Context) {
 	p.acme.removeTempFiles()
 	for failures := 0; ctx.Err() == nil; {
@@ -105,16 +107,17 @@ func (p *certStore) renewLoop(ctx context.Context) {
 	}
 }
 
-// ordered returns the certificates by name, as far as there are any. It does not wait for an authority
-// that is slow when ctx is done.
+// requestCerts returns the certificates that could be obtained, by host name. It returns at once when ctx is done.
 func (p *certStore) requestCerts(ctx context.Context) (map[string]*tls.Certificate, error) {
 	all := map[string]*tls.Certificate{}
 	var errs []error
 	for _, name := range p.acme.names {
 		done := make(chan error, 1)
 		var cert *tls.Certificate
-		go func() { // it cannot be called off, and ends within five minutes
-			c, err := p.acme.manager.GetCertificate(&tls.ClientHelloInfo{ServerName: name, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}})
+		go func() { // GetCertificate cannot be canceled, but returns within five minutes
+			c, err := p.acme.manager.GetCertificate(&tls.ClientHelloInfo{
+				ServerName: name, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256},
+			})
 			cert = c
 			done <- err
 		}()
@@ -132,7 +135,7 @@ func (p *certStore) requestCerts(ctx context.Context) (map[string]*tls.Certifica
 	return all, errors.Join(errs...)
 }
 
-// adopt shows these certificates from now on.
+// install uses the given certificates for new TLS handshakes.
 func (p *certStore) install(all map[string]*tls.Certificate) {
 	before := p.current.Load()
 	for _, name := range p.acme.names {
@@ -147,7 +150,7 @@ func (p *certStore) install(all map[string]*tls.Certificate) {
 	}
 }
 
-// issuedFor is what a viewer is shown who asks for a name, or for none.
+// acmeCertificate returns the certificate for the client's SNI, the default one, or the response to an ACME challenge.
 func (p *certStore) acmeCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if isACMEChallenge(hello) {
 		return p.acme.manager.GetCertificate(hello)

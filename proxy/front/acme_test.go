@@ -30,12 +30,13 @@ func TestValidateACME(t *testing.T) {
 	f(Options{ACME: "edge.example.org", HTTPS: ":443", Cert: "cert.pem"}, "only one of them counts")
 }
 
-// Before there is a certificate a handshake fails at once, and never has one ordered. An authority's
-// question opens no way in without a viewer's certificate on -rtsps.
+// Until a certificate is issued, handshakes fail at once and do not trigger an order. On the RTSPS port, an ACME
+// challenge does not bypass client authentication.
 func TestACMEWithoutCertificate(t *testing.T) {
 	ca := t.TempDir() + "/ca.pem"
 	proxytest.WriteCertificate(t, ca, proxytest.Certificate(t))
-	p, err := newCertStore(&Options{ACME: "edge.example.org", ACMEDir: t.TempDir(), ACMEURL: "http://127.0.0.1:1/", ClientCA: ca}, zap.NewNop())
+	p, err := newCertStore(&Options{ACME: "edge.example.org", ACMEDir: t.TempDir(), ACMEURL: "http://127.0.0.1:1/",
+		ClientCA: ca}, zap.NewNop())
 	proxytest.Must(t, err)
 	if _, err := p.certificate(&tls.ClientHelloInfo{ServerName: "edge.example.org"}); err == nil || p.ready() == nil {
 		t.Errorf("a certificate out of nothing: %v", err)
@@ -52,19 +53,20 @@ func TestACMEWithoutCertificate(t *testing.T) {
 	f(tls.RequireAndVerifyClientCert)
 }
 
-// A broken -tls.client-ca is reported until it is mended, also while the authority's certificate is good.
+// An invalid -tls.client-ca file is reported even while the ACME certificate is valid.
 func TestACMEWithBrokenClientCA(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		cert, key := writeKeyPair(t, dir, "edge", notAfter)
-		var kept []byte // as the authority's last answer is: the key, then the certificate
+		var kept []byte // autocert's cache format: the key, then the certificate
 		for _, file := range []string{key, cert} {
 			text, err := os.ReadFile(file)
 			proxytest.Must(t, err)
 			kept = append(kept, text...)
 		}
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "edge.example.org"), kept, 0o600))
-		p, err := newCertStore(&Options{ACME: "edge.example.org", ACMEDir: dir, ACMEURL: "http://127.0.0.1:1/", ClientCA: cert}, zap.NewNop())
+		p, err := newCertStore(&Options{ACME: "edge.example.org", ACMEDir: dir, ACMEURL: "http://127.0.0.1:1/",
+			ClientCA: cert}, zap.NewNop())
 		proxytest.Must(t, err)
 		defer proxytest.Go(t, p.watch)()
 		advanceClock(3 * certPollInterval / 2)

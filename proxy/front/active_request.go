@@ -9,20 +9,19 @@ import (
 	"weir/proxy"
 )
 
-// A served is a connection of RTSP, or a request over HTTP, that a handler has.
+// An activeRequest lets admission control abort an HTTP request or an RTSP connection that a handler is serving.
 type activeRequest struct {
 	cancel context.CancelFunc
-	socket *conn // of HTTP/1, where an answer ends with its connection; nil for others
+	socket *conn // set only for HTTP/1
 
 	mu    sync.Mutex
-	w     http.ResponseWriter // nil over RTSP, and once the handler has returned
+	w     http.ResponseWriter // nil for RTSP, and after the handler has returned
 	ended bool
 }
 
 var _ proxy.Stopper = (*activeRequest)(nil)
 
-// End implements proxy.Served. A write that waits for a slow viewer heeds no context, so that its time
-// is over as well.
+// End implements [proxy.Stopper]. It also expires the write deadline, because a blocked write ignores the context.
 func (s *activeRequest) End() {
 	s.cancel()
 	s.mu.Lock()
@@ -30,12 +29,11 @@ func (s *activeRequest) End() {
 	if s.w != nil {
 		s.ended = true
 		s.socket.resetOnClose()
-		_ = http.NewResponseController(s.w).SetWriteDeadline(time.Unix(1, 0)) // not supported in process
+		_ = http.NewResponseController(s.w).SetWriteDeadline(time.Unix(1, 0)) // in-process writers have no deadlines
 	}
 }
 
-// over is told when the handler has returned: net/http takes the writer back. It reports whether the
-// answer was broken off.
+// finish releases the ResponseWriter when the handler has returned, and reports whether End aborted the response.
 func (s *activeRequest) finish() (ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +52,7 @@ func (s *activeRequest) closeOnPanic() {
 	}
 }
 
-// socketOf is the connection of a request that has it alone.
+// http1Conn returns the connection of an HTTP/1 request, or nil for HTTP/2.
 func http1Conn(r *http.Request) *conn {
 	if r.ProtoMajor > 1 {
 		return nil
@@ -68,10 +66,9 @@ func http1Conn(r *http.Request) *conn {
 	return nil
 }
 
-// forgetUnsent has Close drop what the viewer has not taken yet: the kernel holds megabytes, which last a
-// slow viewer for a minute.
+// resetOnClose makes Close discard unsent data. The kernel may hold megabytes, a minute of playback for a slow viewer.
 func (c *conn) resetOnClose() {
 	if c != nil && c.tcp != nil {
-		c.tcp.SetLinger(0) //nolint:errcheck // it is closed anyway
+		c.tcp.SetLinger(0) //nolint:errcheck // closing anyway
 	}
 }

@@ -12,8 +12,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestServedEnds: a handler whose viewer reads nothing is free once the gate has ended the answer, though the
-// viewer had an hour to take it. The answer does not look whole.
+// End releases a handler that is blocked in a write, even with a deadline an hour away.
 func TestEndUnblocksWrite(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
@@ -36,13 +35,14 @@ func TestEndUnblocksWrite(t *testing.T) {
 	f("HTTP/1.1", func(d *testFront) { d.sendHTTP(t, get) })
 	f("HTTP/1.1 under TLS", func(d *testFront) { d.client(t, tlsDialer(d.dialHTTPS, clientTLS)).send(get) })
 	f("HTTP/2", func(d *testFront) {
-		if res, err := d.http2Client(t, clientTLS).Get("https://edge/cam"); err == nil { // else it was ended before its header had come
+		// End may come before the header
+		if res, err := d.http2Client(t, clientTLS).Get("https://edge/cam"); err == nil {
 			t.Cleanup(func() { res.Body.Close() })
 		}
 	})
 }
 
-// endSoon ends an answer again and again, as the gate does, until its handler is over: that may have set another deadline.
+// endRepeatedly calls End until ctx is done, as admission control does, because the handler may set a new deadline.
 func endRepeatedly(ctx context.Context, s proxy.Stopper) {
 	for ctx.Err() == nil {
 		advanceClock(10 * time.Millisecond)
@@ -50,7 +50,7 @@ func endRepeatedly(ctx context.Context, s proxy.Stopper) {
 	}
 }
 
-// TestServedBreaksOff: what was ended breaks off, though its handler returned as if it were done.
+// An ended response is aborted, even if its handler returns normally.
 func TestEndAbortsResponse(t *testing.T) {
 	d := startFront(t, fakeHandler{http: func(_ http.ResponseWriter, r *http.Request) {
 		proxy.StopperFrom(r.Context()).End()
@@ -61,7 +61,6 @@ func TestEndAbortsResponse(t *testing.T) {
 	}
 }
 
-// TestServedRTSPEnds: over RTSP it is the connection that ends.
 func TestEndClosesRTSPConnection(t *testing.T) {
 	d := startFront(t, fakeHandler{rtsp: func(ctx context.Context, _ *proxy.RTSPConn) {
 		proxy.StopperFrom(ctx).End()
@@ -70,13 +69,15 @@ func TestEndClosesRTSPConnection(t *testing.T) {
 	d.sendRTSP(t, describe).readUntilClosed()
 }
 
-// TestQuickAnswerEnds: so does an answer that the front gives by itself, to a viewer who takes none of it.
 func TestEndAbortsFastPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := make(chan proxy.Stopper, 1)
 		hit := func(p *proxy.FastRequest) *proxy.FastResponse {
 			asked <- p.Served
-			return &proxy.FastResponse{Header: []byte("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), Body: net.Buffers{[]byte("media")}, Done: func(int64) {}}
+			return &proxy.FastResponse{
+				Header: []byte("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), Body: net.Buffers{[]byte("media")},
+				Done: func(int64) {},
+			}
 		}
 		d := startFrontOnPipes(t, fakeHandler{}, withHandler(hitterFunc{fakeHandler{t: t, http: serveOK}, hit}))
 		c := d.sendHTTP(t, get)

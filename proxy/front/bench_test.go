@@ -17,8 +17,7 @@ import (
 	"weir/proxy"
 )
 
-// BenchmarkHandOff is what the front adds to a viewer: from the first byte of a
-// request until the ladder has it, without sockets.
+// BenchmarkHandOff measures the front's overhead from the first byte of a request to the handler, without sockets.
 func BenchmarkHandOff(b *testing.B) {
 	d := newTestFront(b, fakeHandler{rtsp: func(context.Context, *proxy.RTSPConn) {}, http: serveOK}, func(c *Config) {
 		c.Gate, c.Log = proxy.Open, zap.NewNop()
@@ -58,17 +57,19 @@ func BenchmarkHandOff(b *testing.B) {
 	})
 }
 
-// BenchmarkHit is what 2 KB at hand cost on a connection that stays, both ends
-// in this process; the viewer's is a write and a read.
+// BenchmarkHit measures a 2 KB hit on a keep-alive connection, including the client's write and read.
 func BenchmarkHit(b *testing.B) {
 	f := func(name string, h proxy.Handler) {
 		b.Run(name, func(b *testing.B) {
-			d := startFront(b, fakeHandler{}, withHandler(h), func(c *Config) { c.Gate, c.Log = proxy.Open, zap.NewNop() })
-			request := httpRequest("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)", "Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive")
+			d := startFront(b, fakeHandler{}, withHandler(h), func(c *Config) {
+				c.Gate, c.Log = proxy.Open, zap.NewNop()
+			})
+			request := httpRequest("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)",
+				"Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive")
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
 				c := d.client(b, d.dialHTTP)
-				c.SetDeadline(time.Time{}) //nolint:errcheck // the read says it
+				c.SetDeadline(time.Time{}) //nolint:errcheck // the read reports it
 				for response := make([]byte, len(fixedHeader)+len(fixedBody)); pb.Next(); {
 					c.send(request)
 					if _, err := io.ReadFull(c, response); err != nil {
@@ -83,9 +84,10 @@ func BenchmarkHit(b *testing.B) {
 	f("way=quick", staticHitter{})
 }
 
-// BenchmarkReadPlain is the part of it that is between read and lookup.
+// BenchmarkParseFastRequest measures the fast path between the read and the cache lookup.
 func BenchmarkParseFastRequest(b *testing.B) {
-	request := []byte(httpRequest("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)", "Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive"))
+	request := []byte(httpRequest("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)",
+		"Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive"))
 	remote := netip.MustParseAddrPort("192.0.2.7:50000")
 	b.ReportAllocs()
 	for b.Loop() {
@@ -94,11 +96,12 @@ func BenchmarkParseFastRequest(b *testing.B) {
 	}
 }
 
-const fixedHeader = "HTTP/1.1 200 OK\r\nAge: 7\r\nContent-Length: 2048\r\nContent-Type: video/mp2t\r\nDate: Mon, 23 Nov 2026 00:00:00 GMT\r\n\r\n"
+const fixedHeader = "HTTP/1.1 200 OK\r\nAge: 7\r\nContent-Length: 2048\r\nContent-Type: video/mp2t\r\nDate: Mon, " +
+	"23 Nov 2026 00:00:00 GMT\r\n\r\n"
 
 var fixedBody = make([]byte, 2048)
 
-// A fixed handler has one answer.
+// A staticHandler always sends the same response.
 type staticHandler struct{}
 
 func (staticHandler) ServeRTSP(context.Context, *proxy.RTSPConn) {}
@@ -106,7 +109,7 @@ func (staticHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	h := w.Header()
 	h["Age"], h["Content-Length"], h["Content-Type"] = []string{"7"}, []string{"2048"}, []string{"video/mp2t"}
 	h["Date"] = []string{"Mon, 23 Nov 2026 00:00:00 GMT"}
-	w.Write(fixedBody) //nolint:errcheck // the client sees it
+	w.Write(fixedBody) //nolint:errcheck
 }
 
 type staticHitter struct{ staticHandler }
@@ -115,7 +118,7 @@ func (staticHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte(fixedHeader), Body: net.Buffers{fixedBody}, Done: func(int64) {}}
 }
 
-// A canned connection has received what r has, and sends nowhere.
+// A cannedConn reads from r and discards writes.
 type cannedConn struct {
 	net.Conn
 	r io.Reader

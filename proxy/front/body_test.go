@@ -13,8 +13,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestBodyNobodyReads: who promises a body and sends it byte by byte, or not at
-// all, holds no connection, whoever answers.
+// A client that announces a body and sends it slowly or never cannot hold the connection, whichever code responds.
 func TestUnreadBodyTimesOut(t *testing.T) {
 	forbidden := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }
 	f := func(line string, gate *proxytest.Gate, headers string, send string) {
@@ -28,7 +27,7 @@ func TestUnreadBodyTimesOut(t *testing.T) {
 			if took := timeUntilClosed(c); took > 2*stallTimeout {
 				t.Errorf("%s, %s: closed after %v", line, headers, took)
 			}
-			synctest.Wait() // the client may hear of the end before it is counted
+			synctest.Wait() // the client may see the close before it is counted
 			if n := d.http.open.Load(); n != 0 {
 				t.Errorf("%s, %s: %d connections open", line, headers, n)
 			}
@@ -38,7 +37,7 @@ func TestUnreadBodyTimesOut(t *testing.T) {
 	const length, chunked = "Content-Length: 1000", "Transfer-Encoding: chunked"
 	for _, send := range []string{"", many} {
 		f("POST /a", &proxytest.Gate{}, length, send)
-		f("GET /a", &proxytest.Gate{}, length, send) // as quick answers do not have
+		f("GET /a", &proxytest.Gate{}, length, send) // not a fast-path request
 		f("POST /a/../b", &proxytest.Gate{}, length, send)
 		f("POST /a", &proxytest.Gate{RefuseCheck: &proxy.Refusal{Reason: proxy.Unauthorized}}, length, send)
 		f("CONNECT edge:1", &proxytest.Gate{}, length, send)
@@ -48,8 +47,7 @@ func TestUnreadBodyTimesOut(t *testing.T) {
 	f("POST /a", &proxytest.Gate{}, chunked, "fff\r\n"+many)
 }
 
-// A body that is there does not end its answer, however long that takes, nor the
-// connection.
+// The deadline for the request body does not end a long response or its connection.
 func TestBodyBeforeLongAnswer(t *testing.T) {
 	f := func(what string, serve func(http.ResponseWriter, *http.Request)) {
 		t.Helper()
@@ -61,7 +59,7 @@ func TestBodyBeforeLongAnswer(t *testing.T) {
 				if err := r.Context().Err(); err != nil {
 					t.Errorf("%s: %v", what, err)
 				}
-				io.WriteString(w, "late") //nolint:errcheck // the client sees it
+				io.WriteString(w, "late") //nolint:errcheck
 			}})
 			c := d.sendHTTP(t, httpRequest("POST /a", "Content-Length: 5")+"hello")
 			for range 2 {
@@ -74,11 +72,17 @@ func TestBodyBeforeLongAnswer(t *testing.T) {
 			c.readHTTP()
 		})
 	}
-	f("unread", func(w http.ResponseWriter, _ *http.Request) { http.NewResponseController(w).Flush() }) //nolint:errcheck // the client sees it
-	f("read", func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })             //nolint:errcheck // the same
+	f("unread", func(w http.ResponseWriter, _ *http.Request) {
+		http.NewResponseController(
+			w).Flush()
+	}) //nolint:errcheck
+	f("read", func(_ http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard,
+			r.Body)
+	}) //nolint:errcheck
 }
 
-// Load balancers' question needs no gate, and gets net/http's own answer.
+// OPTIONS * bypasses admission control and gets the response that net/http would send.
 func TestHTTPOptions(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{})

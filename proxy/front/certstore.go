@@ -18,25 +18,23 @@ import (
 	"weir/proxy/textfile"
 )
 
-// lookEvery is how often the files of a keyPair are looked at. Whoever renews a
-// certificate writes two files, one after the other: between them is an error
-// that lasts no longer than this.
+// certPollInterval is how often the certificate files are checked for changes. A renewal writes the certificate and the
+// key one after the other, so a mismatch may be reported for this long.
 const certPollInterval = time.Second
 
-// A keyPair is the certificate of this node and its private key, and the
-// authorities of viewers' certificates, as files that are replaced now and then.
-// Whatever happens to the files, what was good last goes on.
+// A certStore holds the server certificate and the client CAs, and reloads them when their files change. If a reload
+// fails, the previous ones stay in use.
 type certStore struct {
-	certFile, keyFile, clientCAFile string // the last one "" for none
+	certFile, keyFile, clientCAFile string // clientCAFile may be ""
 	log                             *zap.Logger
 
-	fileInfos [3]os.FileInfo                              // the files as they were read last, nil if missing; for the goroutine of watch
-	current   atomic.Pointer[tls.Certificate]             // nil before an order has been met
-	acme      *acmeConfig                                 // instead of the first two files; nil for none
-	issued    atomic.Pointer[map[string]*tls.Certificate] // by name
-	clientCAs atomic.Pointer[x509.CertPool]               // nil without clientFile
-	fileErr   atomic.Pointer[error]                       // why the files as they are now cannot be used; nil if they are in use
-	acmeErr   atomic.Pointer[error]                       // why the authority has given no certificate, or no new one; nil if it has
+	fileInfos [3]os.FileInfo                              // at the last load, nil if missing; owned by watch
+	current   atomic.Pointer[tls.Certificate]             // nil until ACME has issued a certificate
+	acme      *acmeConfig                                 // replaces certFile and keyFile; may be nil
+	issued    atomic.Pointer[map[string]*tls.Certificate] // by host name
+	clientCAs atomic.Pointer[x509.CertPool]               // nil without clientCAFile
+	fileErr   atomic.Pointer[error]                       // why the last reload failed, or nil
+	acmeErr   atomic.Pointer[error]                       // why the last ACME request failed, or nil
 }
 
 type certStatus struct {
@@ -44,7 +42,7 @@ type certStatus struct {
 	Error    string    `json:"error,omitempty"`
 }
 
-// newKeyPair reads the files, or prepares an order.
+// newCertStore loads the certificate files, or sets up ACME.
 func newCertStore(o *Options, log *zap.Logger) (*certStore, error) {
 	if o.ACME == "" {
 		return loadCertStore(o.Cert, o.Key, o.ClientCA, log)
@@ -68,10 +66,10 @@ func loadCertStore(certFile, keyFile, clientFile string, log *zap.Logger) (*cert
 	return p, nil
 }
 
-// ReadFiles reports what is wrong with the files of certificates, as New would.
+// ReadFiles loads the certificate files and returns the error that New would.
 func (o *Options) ReadFiles() error {
 	if !o.hasTLS() || o.ACME == "" && (o.Cert == "" || o.Key == "") {
-		return nil // Validate says what is missing
+		return nil // Validate reports the missing flags
 	}
 	_, err := newCertStore(o, zap.NewNop())
 	return err
@@ -79,7 +77,10 @@ func (o *Options) ReadFiles() error {
 
 func (p *certStore) register(reg prometheus.Registerer) {
 	reg.MustRegister(prometheus.NewGaugeFunc(
-		prometheus.GaugeOpts{Name: "weir_front_certificate_expiry_timestamp_seconds", Help: "When the certificate in use expires, in Unix time."},
+		prometheus.GaugeOpts{
+			Name: "weir_front_certificate_expiry_timestamp_seconds",
+			Help: "When the certificate in use expires, in Unix time.",
+		},
 		func() float64 { return float64(p.notAfter().Unix()) }))
 }
 
@@ -126,7 +127,7 @@ func (p *certStore) loadClientCAs() error {
 	return nil
 }
 
-// watch reads the files again when they change, until ctx is done.
+// watch reloads the files when they change, until ctx is done.
 func (p *certStore) watch(ctx context.Context) {
 	if p.acme != nil {
 		ordering := make(chan struct{})
@@ -160,10 +161,10 @@ func (p *certStore) reloadIfChanged() {
 	p.log.Info("certificate changed", p.expiry())
 }
 
-// stat follows links: Kubernetes swaps one above the files.
+// stat returns the state of the files. It follows symbolic links, because Kubernetes updates a secret by swapping one.
 func (p *certStore) stat() (files [3]os.FileInfo) {
 	for i, name := range []string{p.certFile, p.keyFile, p.clientCAFile} {
-		if info, err := os.Stat(name); err == nil { // else reading says why not
+		if info, err := os.Stat(name); err == nil { // loading reports the error
 			files[i] = info
 		}
 	}
@@ -177,7 +178,7 @@ func isSameFile(a, b os.FileInfo) bool {
 	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
 }
 
-// certificate is a tls.Config's GetCertificate.
+// certificate implements [tls.Config.GetCertificate].
 func (p *certStore) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if p.acme != nil {
 		return p.acmeCertificate(hello)
@@ -185,7 +186,7 @@ func (p *certStore) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, e
 	return p.current.Load(), nil
 }
 
-// notAfter is 1970 while there is no certificate.
+// notAfter returns the certificate's expiry, or the Unix epoch if there is no certificate yet.
 func (p *certStore) notAfter() time.Time {
 	if c := p.current.Load(); c != nil {
 		return c.Leaf.NotAfter
@@ -197,7 +198,8 @@ func (p *certStore) expiry() zap.Field { return zap.Time("not_after", p.notAfter
 
 func (p *certStore) ready() error {
 	if p.current.Load() == nil {
-		return proxy.Degraded(strings.TrimSuffix("there is no certificate from the authority of -tls.acme yet: "+p.errorText(), ": "))
+		return proxy.Degraded(strings.TrimSuffix("there is no certificate from the authority of -tls.acme yet: "+
+			p.errorText(), ": "))
 	}
 	if end := p.notAfter(); time.Now().After(end) {
 		return proxy.Degraded(fmt.Sprintf("the certificate has expired at %s", end.UTC().Format(time.RFC3339)))
@@ -208,7 +210,7 @@ func (p *certStore) ready() error {
 	return nil
 }
 
-// trouble is what is wrong with the order and the files, "" for nothing.
+// errorText describes the current ACME and file errors. It returns "" if there are none.
 func (p *certStore) errorText() string {
 	var all []string
 	for _, err := range []*error{p.acmeErr.Load(), p.fileErr.Load()} {
@@ -219,7 +221,7 @@ func (p *certStore) errorText() string {
 	return strings.Join(all, "; ")
 }
 
-// status is nil for a nil pair.
+// status returns nil if p is nil.
 func (p *certStore) status() *certStatus {
 	if p == nil {
 		return nil

@@ -27,15 +27,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Times between which certificates of tests are valid; the clock of a bubble
-// starts in 2000.
+// The validity period of test certificates. A synctest clock starts in 2000.
 var (
 	notBefore = time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
 	notAfter  = time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
-// writePair makes a certificate of 127.0.0.1 that signs itself, and writes
-// cert.pem and key.pem to dir.
+// writeKeyPair writes a self-signed certificate and its key to cert.pem and key.pem in dir.
 func writeKeyPair(t testing.TB, dir, name string, notAfter time.Time) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -43,7 +41,8 @@ func writeKeyPair(t testing.TB, dir, name string, notAfter time.Time) (cert, key
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
-		DNSNames: []string{"edge", "edge.example.org"}, NotBefore: notBefore, NotAfter: notAfter, IsCA: true, BasicConstraintsValid: true}
+		DNSNames: []string{"edge", "edge.example.org"}, NotBefore: notBefore, NotAfter: notAfter, IsCA: true,
+		BasicConstraintsValid: true}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +64,7 @@ func writePEM(t testing.TB, file, kind string, der []byte) {
 	}
 }
 
-// nameIn is whose certificate connections are shown.
+// commonName returns the common name of the certificate in use.
 func commonName(p *certStore) string {
 	pair, _ := p.certificate(&tls.ClientHelloInfo{})
 	return pair.Leaf.Subject.CommonName
@@ -91,12 +90,12 @@ func TestBadKeyPairFailsStart(t *testing.T) {
 	f("no.pem", key, "open no.pem: no such file or directory")
 	f(cert, "no.pem", "open no.pem: no such file or directory")
 	f(cert, otherKey, "tls: private key does not match public key")
-	f(key, key, "tls: failed to find certificate PEM data in certificate input, but did find a private key; PEM inputs may have been switched")
+	f(key, key, "tls: failed to find certificate PEM data in certificate input, but did find a private key; PEM "+
+		"inputs may have been switched")
 	f("certstore_test.go", key, "tls: failed to find any PEM data in certificate input")
 }
 
-// A renewed pair is in use within a second, however it got there; a broken one
-// is said once, and the last good one goes on.
+// A renewed key pair is in use within a second. An invalid one is logged once, and the previous one stays in use.
 func TestKeyPairIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zapcore.InfoLevel)
@@ -106,8 +105,8 @@ func TestKeyPairIsReloaded(t *testing.T) {
 			c.RTSPS, c.Cert, c.Key, c.Log = "127.0.0.1:0", cert, key, zap.New(core)
 		})
 		synctest.Wait()
-		logs.TakeAll()                     // of the start
-		advanceClock(certPollInterval / 2) // files change between two looks
+		logs.TakeAll()                     // startup messages
+		advanceClock(certPollInterval / 2) // change the files between two polls
 		f := func(name string, invalid bool, warnings, infos int) {
 			t.Helper()
 			advanceClock(5 * certPollInterval)
@@ -137,10 +136,10 @@ func TestKeyPairIsReloaded(t *testing.T) {
 		f("one", false, 0, 0)
 		writeKeyPair(t, dir, "two", notAfter)
 		f("two", false, 0, 1)
-		os.WriteFile(cert, []byte("half a certif"), 0o600) //nolint:errcheck // seen below
+		os.WriteFile(cert, []byte("half a certif"), 0o600) //nolint:errcheck // checked below
 		f("two", true, 1, 0)
 		f("two", true, 0, 0)
-		os.Remove(cert) //nolint:errcheck // seen below
+		os.Remove(cert) //nolint:errcheck // checked below
 		f("two", true, 1, 0)
 		f("two", true, 0, 0)
 		writeKeyPair(t, dir, "three", notAfter)
@@ -148,13 +147,12 @@ func TestKeyPairIsReloaded(t *testing.T) {
 	})
 }
 
-// Kubernetes mounts a folder as a link to a link and swaps the inner one: no
-// file that was there has changed.
+// Kubernetes updates a mounted secret by swapping a symbolic link, without changing any existing file.
 func TestKeyPairIsReloadedThroughSymlinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		mount := func(name string) {
-			os.Mkdir(filepath.Join(dir, name), 0o700) //nolint:errcheck // writePair says it
+			os.Mkdir(filepath.Join(dir, name), 0o700) //nolint:errcheck // writeKeyPair reports it
 			writeKeyPair(t, filepath.Join(dir, name), name, notAfter)
 			link := filepath.Join(dir, "..data")
 			if err := errors.Join(os.Symlink(name, link+"_tmp"), os.Rename(link+"_tmp", link)); err != nil {
@@ -162,7 +160,8 @@ func TestKeyPairIsReloadedThroughSymlinks(t *testing.T) {
 			}
 		}
 		mount("one")
-		p, err := loadCertStore(filepath.Join(dir, "..data", "cert.pem"), filepath.Join(dir, "..data", "key.pem"), "", proxytest.Logger(t))
+		p, err := loadCertStore(filepath.Join(dir, "..data", "cert.pem"), filepath.Join(dir, "..data", "key.pem"), "",
+			proxytest.Logger(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -177,13 +176,16 @@ func TestExpiredCertificateIsDegraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cert, key := writeKeyPair(t, t.TempDir(), "one", time.Now().Add(time.Hour))
 		reg := prometheus.NewRegistry()
-		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.HTTPS, c.Cert, c.Key, c.Metrics = "127.0.0.1:0", cert, key, reg })
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
+			c.HTTPS, c.Cert, c.Key, c.Metrics = "127.0.0.1:0", cert, key, reg
+		})
 		if err := d.Ready(); err != nil {
 			t.Errorf("an hour before: %v", err)
 		}
 		advanceClock(time.Hour + time.Second)
 		var degraded proxy.Degraded
-		if err := d.Ready(); !errors.As(err, &degraded) || !strings.Contains(err.Error(), "expired at 2000-01-01T01:00:00Z") {
+		if err := d.Ready(); !errors.As(err, &degraded) ||
+			!strings.Contains(err.Error(), "expired at 2000-01-01T01:00:00Z") {
 			t.Errorf("after: %v", err)
 		}
 		d.Drain()
@@ -193,7 +195,6 @@ func TestExpiredCertificateIsDegraded(t *testing.T) {
 	})
 }
 
-// Certificate, key and authorities are read alike however they were saved.
 func TestKeyPairInAnyTextEncoding(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := writeKeyPair(t, dir, "one", notAfter)

@@ -15,13 +15,12 @@ import (
 	"weir/proxy"
 )
 
-// TestClientCertificates: who has a certificate of a known authority is known by
-// its name, others are not let in; an authority that is taken out of the file is
-// one no more.
+// A client certificate from a known CA identifies the viewer, and others are refused. Removing a CA from the file
+// revokes its certificates.
 func TestClientCertificates(t *testing.T) {
 	dir := t.TempDir()
 	pair := func(name string) (tls.Certificate, string) {
-		cert, key := writeKeyPair(t, t.TempDir(), name, notAfter) // its own authority
+		cert, key := writeKeyPair(t, t.TempDir(), name, notAfter) // self-signed
 		c, err := tls.LoadX509KeyPair(cert, key)
 		if err != nil {
 			t.Fatal(err)
@@ -34,7 +33,8 @@ func TestClientCertificates(t *testing.T) {
 	know := func(file string) {
 		t.Helper()
 		b, err := os.ReadFile(file)
-		if err := errors.Join(err, os.WriteFile(authorities+"_", b, 0o600), os.Rename(authorities+"_", authorities)); err != nil {
+		if err := errors.Join(err, os.WriteFile(authorities+"_", b, 0o600),
+			os.Rename(authorities+"_", authorities)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -46,15 +46,18 @@ func TestClientCertificates(t *testing.T) {
 			names := make(chan string, 10)
 			d := startFrontOnPipes(t, fakeHandler{
 				rtsp: func(_ context.Context, c *proxy.RTSPConn) { names <- c.Viewer.Certificate },
-				http: func(_ http.ResponseWriter, r *http.Request) { names <- proxy.ViewerFrom(r.Context()).Certificate },
+				http: func(_ http.ResponseWriter, r *http.Request) {
+					names <- proxy.ViewerFrom(r.Context()).Certificate
+				},
 			}, configure, func(c *Config) { c.ClientCA, c.ClientAuth = authorities, auth })
-			taken := func(what, want string, certs ...tls.Certificate) { // "refused" if the ladder never sees who comes
+			// want is "refused" if the handler is not reached
+			taken := func(what, want string, certs ...tls.Certificate) {
 				t.Helper()
 				own := clientTLS.Clone()
 				own.Certificates = certs
 				c := d.client(t, tlsDialer(d.dialRTSPS, own))
 				ended := whenClosed(c)
-				io.WriteString(c, describe) //nolint:errcheck // the ladder tells
+				io.WriteString(c, describe) //nolint:errcheck // the handler reports the result
 				<-ended
 				if res, err := d.http2Client(t, own).Get("https://edge/cam"); err == nil {
 					res.Body.Close()
@@ -74,14 +77,14 @@ func TestClientCertificates(t *testing.T) {
 			know(bobFile)
 			advanceClock(2 * certPollInterval)
 			taken("bob", "bob", bob)
-			taken("ann, who is known no more", without, ann) // where she need not show a certificate, she shows none
+			taken("ann, who is known no more", without, ann) // if it is optional, the client sends no certificate
 		})
 	}
 	f("require", "refused")
 	f("optional", "")
 }
 
-// closedSoon is closed when the other side has closed c.
+// whenClosed returns a channel that is closed when the server closes c.
 func whenClosed(c io.Reader) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
@@ -91,8 +94,7 @@ func whenClosed(c io.Reader) <-chan struct{} {
 	return done
 }
 
-// TestClientCertificatesAreAlwaysChecked: nobody comes back by a ticket, which would
-// outlive his authority.
+// Sessions are not resumed, because a ticket would outlive the removal of the client's CA.
 func TestClientCertificatesDisableResumption(t *testing.T) {
 	t.Parallel()
 	cert, key := writeKeyPair(t, t.TempDir(), "ann", time.Now().Add(time.Hour))
@@ -104,11 +106,12 @@ func TestClientCertificatesDisableResumption(t *testing.T) {
 	d := startFront(t, fakeHandler{}, configure, func(c *Config) { c.ClientCA, c.ClientAuth = cert, "require" })
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		own := clientTLS.Clone()
-		own.Certificates, own.MaxVersion, own.ClientSessionCache = []tls.Certificate{ann}, version, tls.NewLRUClientSessionCache(9)
+		own.Certificates, own.MaxVersion, own.ClientSessionCache = []tls.Certificate{ann}, version,
+			tls.NewLRUClientSessionCache(9)
 		for range 2 {
 			c := d.client(t, tlsDialer(d.dialRTSPS, own))
 			c.send(options)
-			c.readRTSP() // a ticket would have come with it
+			c.readRTSP() // a ticket would have arrived by now
 			if c.Conn.(*tls.Conn).ConnectionState().DidResume {
 				t.Errorf("%s: resumed", tls.VersionName(version))
 			}

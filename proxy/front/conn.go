@@ -15,20 +15,20 @@ import (
 	"weir/proxy/rtsp"
 )
 
-// A conn counts the bytes of a viewer's connection.
+// A conn is a client connection that counts its bytes and gives each write a deadline.
 type conn struct {
 	net.Conn
-	tcp      *net.TCPConn // the same as Conn; nil if it is something else
+	tcp      *net.TCPConn // the underlying socket; nil if it is not TCP
 	l        *listener
-	remote   net.Addr // the viewer's, which may not be the socket's
-	peeked   []byte   // what was read already; for the goroutine that reads
+	remote   net.Addr // the client's address, which may come from a proxy
+	peeked   []byte   // read with the PROXY header; owned by the reading goroutine
 	release  func()
-	certName string       // the name in the certificate that the viewer has shown to a listener for RTSP, as certified says
-	tunnel   *rtsp.Tunnel // that it is half of, and began; nil for none
-	inTunnel bool         // to a tunnel that another one began
+	certName string       // the name in an RTSP client's certificate
+	tunnel   *rtsp.Tunnel // the tunnel whose GET this connection carries, or nil
+	inTunnel bool         // a tunnel owns this connection as its POST
 
-	transferred atomic.Uint64 // bytes in both directions
-	written     atomic.Int64  // to the viewer
+	transferred atomic.Uint64 // bytes read and written
+	written     atomic.Int64  // bytes written
 	closed      atomic.Bool
 
 	deadline writeDeadline
@@ -105,8 +105,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// CloseWrite is what net/http looks for so that an answer to a request of which
-// bytes are left unread is not lost to a reset.
+// CloseWrite lets net/http half-close a connection with unread input, so that the last response is not lost to a TCP
+// reset.
 func (c *conn) CloseWrite() error {
 	if c.tcp == nil {
 		return errors.ErrUnsupported
@@ -114,14 +114,14 @@ func (c *conn) CloseWrite() error {
 	return c.tcp.CloseWrite()
 }
 
-// Sent counts what has gone past the connection to the viewer, as proxy.RTSPConn has it.
+// Sent counts n bytes as sent. Handlers call it when they write to the socket directly; see [proxy.RTSPConn].
 func (c *conn) Sent(n int) {
 	c.l.out.Add(uint64(n))
 	c.transferred.Add(uint64(n))
 	c.written.Add(int64(n))
 }
 
-// Close may be called more than once.
+// Close closes the connection and releases its admission slot. It may be called more than once.
 func (c *conn) Close() error {
 	err := c.Conn.Close()
 	if !c.closed.Swap(true) {

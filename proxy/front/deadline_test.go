@@ -15,13 +15,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// idle and first are those of build.
+// The timeouts that newTestFront configures.
 const (
 	testIdleTimeout      = 2 * time.Minute
 	testFirstByteTimeout = 10 * time.Second
 )
 
-// closedAfter says how long the other side takes to close.
+// timeUntilClosed returns how long the server takes to close c.
 func timeUntilClosed(c *client) time.Duration {
 	start := time.Now()
 	c.readUntilClosed()
@@ -42,7 +42,6 @@ func TestFirstByteTimeout(t *testing.T) {
 	})
 }
 
-// Real sockets keep the same deadline.
 func TestFirstByteTimeoutOnSockets(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{}, func(c *Config) { c.FirstByte = 20 * time.Millisecond })
@@ -50,7 +49,7 @@ func TestFirstByteTimeoutOnSockets(t *testing.T) {
 	d.client(t, d.dialHTTP).readUntilClosed()
 }
 
-// A byte now and then buys no time.
+// Sending a request byte by byte does not extend its deadline.
 func TestSlowLoris(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{})
@@ -69,7 +68,7 @@ func TestSlowLoris(t *testing.T) {
 	})
 }
 
-// drip writes a byte a second until it cannot.
+// writeSlowly writes one byte per second until s ends or a write fails.
 func writeSlowly(w io.Writer, s string) {
 	for i := range s {
 		if _, err := io.WriteString(w, s[i:i+1]); err != nil {
@@ -79,7 +78,7 @@ func writeSlowly(w io.Writer, s string) {
 	}
 }
 
-// Load balancers keep connections on which they ask with OPTIONS.
+// Load balancers keep their health-check connections open.
 func TestOptionsKeepsTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{})
@@ -106,13 +105,13 @@ func TestHTTPIdleTimeout(t *testing.T) {
 	})
 }
 
-// untilIdle runs use as a handler's work and returns how long Read waited in
-// vain after use had returned.
+// timeUntilReadTimeout calls use with both ends of an RTSP connection, and returns how long after that the handler's
+// Read times out.
 func timeUntilReadTimeout(t *testing.T, use func(c *proxy.RTSPConn, viewer *client)) (waited time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		conns, release := make(chan *proxy.RTSPConn), make(chan struct{})
 		d := startFrontOnPipes(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
-			io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed
+			io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed by the front
 			conns <- c
 			<-release
 		}})
@@ -143,7 +142,8 @@ func TestRTSPIdleTimeout(t *testing.T) {
 	f := func(what string, use func(*proxy.RTSPConn, *client)) {
 		t.Helper()
 		if got := timeUntilReadTimeout(t, use); got < testIdleTimeout || got > 2*testIdleTimeout {
-			t.Errorf("%s: Read waited for %v after the last byte, want %v to %v", what, got, testIdleTimeout, 2*testIdleTimeout)
+			t.Errorf("%s: Read waited for %v after the last byte, want %v to %v", what, got, testIdleTimeout,
+				2*testIdleTimeout)
 		}
 	}
 	often := func(do func(c *proxy.RTSPConn, v *client)) func(*proxy.RTSPConn, *client) {
@@ -158,12 +158,12 @@ func TestRTSPIdleTimeout(t *testing.T) {
 	f("the viewer sends", often(func(_ *proxy.RTSPConn, v *client) { v.send("x") }))
 	f("sent past the connection", often(func(c *proxy.RTSPConn, _ *client) { c.Sent(1) }))
 	f("the handler writes", often(func(c *proxy.RTSPConn, v *client) {
-		go io.WriteString(c, "x") //nolint:errcheck // read by v
-		v.br.ReadByte()           //nolint:errcheck // written by c
+		go io.WriteString(c, "x") //nolint:errcheck // read by the client
+		v.br.ReadByte()           //nolint:errcheck // written by the handler
 	}))
 }
 
-// The handler's own read deadline works besides: the earlier one wins.
+// The earlier of the handler's read deadline and the idle timeout applies.
 func TestReadDeadline(t *testing.T) {
 	f := func(what string, want time.Duration, use func(*proxy.RTSPConn, *client)) {
 		t.Helper()
@@ -172,18 +172,18 @@ func TestReadDeadline(t *testing.T) {
 		}
 	}
 	in := func(d time.Duration) func(*proxy.RTSPConn, *client) {
-		return func(c *proxy.RTSPConn, _ *client) { c.SetReadDeadline(time.Now().Add(d)) } //nolint:errcheck // Read says it
+		return func(c *proxy.RTSPConn, _ *client) { c.SetReadDeadline(time.Now().Add(d)) } //nolint:errcheck
 	}
 	f("sooner than idle", time.Second, in(time.Second))
 	f("later than idle", testIdleTimeout, in(10*testIdleTimeout))
 	f("in the past", 0, in(-time.Second))
-	f("the epoch", 0, func(c *proxy.RTSPConn, _ *client) { c.SetReadDeadline(time.Unix(0, 0)) }) //nolint:errcheck // Read says it
+	f("the epoch", 0, func(c *proxy.RTSPConn, _ *client) { c.SetReadDeadline(time.Unix(0, 0)) }) //nolint:errcheck
 	f("both ways", time.Second, func(c *proxy.RTSPConn, _ *client) {
-		c.SetDeadline(time.Now().Add(time.Second)) //nolint:errcheck // Read says it
+		c.SetDeadline(time.Now().Add(time.Second)) //nolint:errcheck
 	})
 	f("lifted", testIdleTimeout, func(c *proxy.RTSPConn, _ *client) {
 		in(time.Second)(c, nil)
-		c.SetReadDeadline(time.Time{}) //nolint:errcheck // Read says it
+		c.SetReadDeadline(time.Time{}) //nolint:errcheck
 	})
 	f("in spite of what moves", 0, func(c *proxy.RTSPConn, _ *client) {
 		in(testIdleTimeout*3/2)(c, nil)
@@ -193,8 +193,7 @@ func TestReadDeadline(t *testing.T) {
 	})
 }
 
-// SetReadDeadline wakes a Read at whatever point it is: it is how handlers stop
-// their readers.
+// SetReadDeadline interrupts a Read at any point, because handlers use it to stop their readers.
 func TestSetReadDeadlineRacesWithRead(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
@@ -204,7 +203,7 @@ func TestSetReadDeadlineRacesWithRead(t *testing.T) {
 	start, read := time.Now(), make(chan error)
 	go func() { read <- drainReads(c) }()
 	<-m.entered                   // Read is about to set the idle deadline
-	c.SetReadDeadline(time.Now()) //nolint:errcheck // Read says it
+	c.SetReadDeadline(time.Now()) //nolint:errcheck
 	close(m.passed)
 	<-read
 	if d := time.Since(start); d >= proxytest.Timeout {
@@ -212,8 +211,7 @@ func TestSetReadDeadlineRacesWithRead(t *testing.T) {
 	}
 }
 
-// A meeting holds up the first SetReadDeadline until another has passed, if it
-// can: who holds a lock meanwhile goes on after 50ms.
+// A racingConn delays its first SetReadDeadline until a second one has finished, or for 50 ms if a lock prevents that.
 type racingConn struct {
 	net.Conn
 	once            sync.Once
@@ -228,7 +226,7 @@ func (m *racingConn) SetReadDeadline(t time.Time) error {
 	return m.Conn.SetReadDeadline(t)
 }
 
-// The limit on the front's own answers is not the handler's.
+// The deadline of the front's own responses does not affect the handler's writes.
 func TestWriteDeadlineIsClearedForHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wrote := make(chan error, 1)
@@ -249,7 +247,6 @@ func TestWriteDeadlineIsClearedForHandler(t *testing.T) {
 	})
 }
 
-// A viewer who does not read its answer is not waited for.
 func TestUnreadResponseTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{})

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// leave returns when the last viewer has gone or been told to go.
+// shutdown drains the viewers. It returns when the last one has left or has been canceled.
 func (f *Front) shutdown(srv *http.Server) {
 	timeout := time.Duration(f.drainTimeout.Load())
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -19,19 +19,19 @@ func (f *Front) shutdown(srv *http.Server) {
 	go f.shutdownHTTP(ctx, srv, done)
 	f.drainViewers(ctx, timeout/10)
 	<-done
-	f.drainViewers(ctx, timeout/10) // whose quick answers net/http takes for idleness: see quickConn.Close
+	f.drainViewers(ctx, timeout/10) // fast-path connections, which net/http considers idle: see fastConn.Close
 }
 
-// outlast returns when the last viewer has gone, or SetDrainTimeout is called. Without a successor it
-// returns at once.
+// waitAfterHandOver waits until the last connection has closed or SetDrainTimeout is called. It returns at once unless
+// HandOver was called.
 //
-// Shutdown would come too early: of a connection that has just come in, net/http then reads the request, and closes it
-// without an answer.
+// It is too early for [http.Server.Shutdown], which reads the request of a newly accepted connection and then closes it
+// without a response.
 func (f *Front) waitAfterHandOver(srv *http.Server) {
 	if !f.handedOver.Load() {
 		return
 	}
-	srv.SetKeepAlivesEnabled(false) // each connection ends with the answer that is due
+	srv.SetKeepAlivesEnabled(false) // close each connection after its pending response
 	tick := time.NewTicker(handOverPollInterval)
 	defer tick.Stop()
 	for f.connections() > 0 {
@@ -43,10 +43,10 @@ func (f *Front) waitAfterHandOver(srv *http.Server) {
 	}
 }
 
-// outlastEvery is how often a process that has a successor looks whether it may end.
+// handOverPollInterval is how often the old process of an upgrade checks for remaining connections.
 const handOverPollInterval = 100 * time.Millisecond
 
-// connections is how many viewers have.
+// connections returns the number of open client connections.
 func (f *Front) connections() (n int64) {
 	for _, l := range []*listener{f.rtsp, f.rtsps, f.http, f.https} {
 		if l != nil {
@@ -59,7 +59,7 @@ func (f *Front) connections() (n int64) {
 func (f *Front) shutdownHTTP(ctx context.Context, srv *http.Server, done chan<- struct{}) {
 	defer close(done)
 	if err := srv.Shutdown(ctx); err != nil {
-		srv.Close() //nolint:errcheck // those who are left have had their time
+		srv.Close() //nolint:errcheck // the drain timeout has passed
 	}
 }
 
@@ -79,8 +79,7 @@ func (f *Front) untrack(viewer any) {
 	}
 }
 
-// gone returns a channel that is closed once nobody is being served. It is for
-// one goroutine at a time.
+// whenEmpty returns a channel that is closed once no viewer is being served. Only one goroutine may wait at a time.
 func (f *Front) whenEmpty() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,9 +91,8 @@ func (f *Front) whenEmpty() <-chan struct{} {
 	return empty
 }
 
-// leaveViewers waits for the viewers to go by themselves until ctx is nearly
-// over, and spends the time that is left, the given span, telling the rest to
-// go one by one: all at once they would come back as one herd.
+// drainViewers waits for viewers to leave until span before ctx's deadline. It then cancels the rest one by one over
+// span, so that they do not all reconnect at once.
 func (f *Front) drainViewers(ctx context.Context, span time.Duration) {
 	empty := f.whenEmpty()
 	end, _ := ctx.Deadline()
@@ -116,7 +114,7 @@ func (f *Front) drainViewers(ctx context.Context, span time.Duration) {
 	}
 }
 
-// wait reports whether d passed before done was closed.
+// sleepUnless sleeps for d and returns true, or returns false as soon as done is closed.
 func sleepUnless(d time.Duration, done <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

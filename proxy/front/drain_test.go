@@ -19,10 +19,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// stayers counts viewers and stays until told to go; it notes when that was.
+// blockingViewers provides handlers that block until they are canceled, and records when that happens.
 type blockingViewers struct {
-	started sync.WaitGroup // counts down as viewers arrive
-	start   time.Time      // of the drain
+	started sync.WaitGroup // done once per viewer
+	start   time.Time      // start of the drain
 
 	mu         sync.Mutex
 	canceledAt []time.Duration
@@ -43,8 +43,8 @@ func (s *blockingViewers) handler() fakeHandler {
 	}
 }
 
-// drain lets n RTSP and m HTTP viewers in, stops the front, and returns when
-// they were told to go and when Run returned.
+// drain connects n RTSP and m HTTP viewers and stops the front. It returns when each was canceled and when Run
+// returned.
 func drain(t *testing.T, n, m int, configure ...func(*testFront)) (canceled []time.Duration, ran time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,7 +56,7 @@ func drain(t *testing.T, n, m int, configure ...func(*testFront)) (canceled []ti
 		}
 		for range m {
 			c := d.sendHTTP(t, get)
-			go c.Read(make([]byte, 1)) //nolint:errcheck // a pipe's writes wait for it
+			go c.Read(make([]byte, 1)) //nolint:errcheck // writes to a pipe block until it is read
 		}
 		s.started.Wait()
 		s.start = time.Now()
@@ -70,8 +70,8 @@ func drain(t *testing.T, n, m int, configure ...func(*testFront)) (canceled []ti
 	return canceled, ran
 }
 
-// A herd that is sent away at once comes back at once: the last tenth of the
-// timeout is for telling them one by one.
+// Viewers that are disconnected together reconnect together, so the disconnects are spread over the last tenth of the
+// timeout.
 func TestDrainSpreadsDisconnects(t *testing.T) {
 	f := func(rtsp, http int, want ...float64) {
 		t.Helper()
@@ -99,25 +99,26 @@ func TestDrainTimeout(t *testing.T) {
 		t.Helper()
 		canceled, took := drain(t, 2, 1, func(d *testFront) { d.SetDrainTimeout(timeout) })
 		if len(canceled) != 3 || canceled[0] != first || took > ran {
-			t.Errorf("timeout %v: told to go after %v, Run took %v, want from %v, at most %v", timeout, canceled, took, first, ran)
+			t.Errorf("timeout %v: told to go after %v, Run took %v, want from %v, at most %v", timeout, canceled,
+				took, first, ran)
 		}
 	}
 	f(3*time.Second, 2700*time.Millisecond, 4*time.Second)
 	f(0, 0, time.Second)
 }
 
-// Viewers who leave by themselves are not waited for.
+// Run returns as soon as the last viewer has left.
 func TestDrainEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := make(chan struct{})
 		d := startFrontOnPipes(t, fakeHandler{
-			rtsp: func(ctx context.Context, c *proxy.RTSPConn) { drainReads(c) }, //nolint:errcheck // until the viewer leaves
+			rtsp: func(ctx context.Context, c *proxy.RTSPConn) { drainReads(c) }, //nolint:errcheck
 			http: func(w http.ResponseWriter, r *http.Request) {
 				<-end
 				if r.Context().Err() != nil {
 					t.Error("the request was cut")
 				}
-				io.WriteString(w, "whole") //nolint:errcheck // the client sees it
+				io.WriteString(w, "whole") //nolint:errcheck
 			},
 		})
 		r, h := d.sendRTSP(t, describe), d.sendHTTP(t, get)
@@ -152,12 +153,11 @@ func TestDrainEndsEarly(t *testing.T) {
 	})
 }
 
-// Nobody holds the front up beyond its timeout: neither one who has only ever
-// asked for OPTIONS, nor one who does not read while a handler writes.
+// The drain timeout also applies to a client that only sent OPTIONS, and to one that does not read its response.
 func TestDrainClosesIdleAndStalledClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
-			io.WriteString(w, strings.Repeat("x", 1<<20)) //nolint:errcheck // nobody reads it
+			io.WriteString(w, strings.Repeat("x", 1<<20)) //nolint:errcheck // the client does not read
 		}})
 		r := d.sendRTSP(t, options)
 		r.readRTSP()
@@ -172,7 +172,7 @@ func TestDrainClosesIdleAndStalledClients(t *testing.T) {
 	})
 }
 
-// A connection taken over from net/http is a viewer like others.
+// A hijacked connection is drained like any other.
 func TestDrainWaitsForUpgrades(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
@@ -198,7 +198,6 @@ func TestDrainWaitsForUpgrades(t *testing.T) {
 	})
 }
 
-// Run does not return before the handlers have.
 func TestRunWaitsForHandlers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var busy atomic.Int64
@@ -214,7 +213,7 @@ func TestRunWaitsForHandlers(t *testing.T) {
 		})
 		d.sendRTSP(t, describe)
 		h := d.sendHTTP(t, get)
-		go h.Read(make([]byte, 1)) //nolint:errcheck // a pipe's writes wait for it
+		go h.Read(make([]byte, 1)) //nolint:errcheck // writes to a pipe block until it is read
 		synctest.Wait()
 		d.SetDrainTimeout(time.Second)
 		d.stop()
@@ -225,7 +224,7 @@ func TestRunWaitsForHandlers(t *testing.T) {
 	})
 }
 
-// A slow gate's Accept may end after the listener has closed.
+// A slowGate blocks in Accept, so that the listener can close meanwhile.
 type slowGate struct {
 	*proxytest.Gate
 	asked, open chan struct{}
@@ -237,7 +236,7 @@ func (g slowGate) Accept(a netip.Addr) (func(), error) {
 	return g.Gate.Accept(a)
 }
 
-// Who comes in at the last moment is served, or at least waited for.
+// The drain waits for a connection that is accepted just as the listener closes.
 func TestDrainDuringAccept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var gone atomic.Bool
@@ -259,7 +258,7 @@ func TestDrainDuringAccept(t *testing.T) {
 	})
 }
 
-// On real sockets: refused at once, status at any time, nothing left.
+// On real sockets, a draining front refuses new connections, still reports its status, and releases every slot.
 func TestDrainSockets(t *testing.T) {
 	t.Parallel()
 	s := &blockingViewers{}
@@ -278,7 +277,7 @@ func TestDrainSockets(t *testing.T) {
 		proxytest.WaitFor(t, "new viewers are refused", func() bool {
 			c, err := dial()
 			if err == nil {
-				c.Close() // it was quicker than the front
+				c.Close() // the listener is not closed yet
 			}
 			return err != nil
 		})

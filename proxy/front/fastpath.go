@@ -15,25 +15,26 @@ import (
 	"weir/proxy/tcp"
 )
 
-// quick makes the connections of l, in the clear, answer plain requests by
-// themselves where the handler has the answer at hand. ctx is that of net/http's
-// requests.
+// withFastPath wraps an unencrypted listener so that its connections use the fast path, if the handler is a
+// [proxy.FastHandler]. ctx is the base context of net/http's requests.
 func (f *Front) withFastPath(ctx context.Context, l *listener) net.Listener {
 	h, ok := f.cfg.Handler.(proxy.FastHandler)
 	if !ok {
 		return l
 	}
-	return &fastListener{listener: l, f: f, hitter: h, check: func(v *proxy.Viewer) error { return f.cfg.Gate.Check(ctx, v) }}
+	return &fastListener{listener: l, f: f, hitter: h, check: func(v *proxy.Viewer) error {
+		return f.cfg.Gate.Check(ctx, v)
+	}}
 }
 
 type fastListener struct {
 	*listener
 	f      *Front
 	hitter proxy.FastHandler
-	check  func(*proxy.Viewer) error // the gate's; ends with the front, not when the viewer leaves
+	check  func(*proxy.Viewer) error // Gate.Check, with the front's context
 }
 
-// Accept implements net.Listener; the connections are *quickConn.
+// Accept implements [net.Listener]. It returns a *fastConn.
 func (l *fastListener) Accept() (net.Conn, error) {
 	c, err := l.listener.Accept()
 	if err != nil {
@@ -42,49 +43,44 @@ func (l *fastListener) Accept() (net.Conn, error) {
 	return &fastConn{conn: c.(*conn), l: l, addr: addrPort(c.RemoteAddr())}, nil
 }
 
-// A quickConn is a connection that net/http serves. When net/http waits in vain
-// for the next request, it has nothing to lose: a Read that it then calls answers
-// plain requests by itself and returns only when something else comes. The first
-// request of a connection is always net/http's, whose states then are what
-// Shutdown needs: a connection that answers quickly is an idle one.
+// A fastConn serves cache hits on a connection that belongs to net/http. While net/http waits for the next request,
+// Read serves qualifying requests itself and returns only when another kind arrives. The first request always goes to
+// net/http, so that Shutdown sees a connection on the fast path as idle.
 //
-// Between requests means that net/http says it is idle and was given exactly one
-// header block since it last was. A connection on which it ever gets more than
-// that and a byte, such as a body or requests before their turn, is left to it
-// for good: how much of that it has used is not to be known from outside.
+// A connection is between requests if net/http reports it idle and has read exactly one header block since it was last
+// idle. Once net/http has read more than that plus one byte, such as a body or a pipelined request, the connection
+// stays with net/http: how much of its buffer it has consumed cannot be seen from outside.
 //
-// All that is said of net/http here is so in Go 1.26 (server.go), and tests would
-// tell if it were no longer.
+// This relies on the behavior of net/http in Go 1.26 (server.go), which the tests verify.
 //
-// Fields that no comment gives to mu belong to the goroutine that net/http reads
-// on; where it uses two, in turn, it orders them.
+// The fields above mu belong to net/http's reading goroutine. Where net/http uses two in turn, it synchronizes them.
 type fastConn struct {
 	*conn
 	l    *fastListener
 	addr netip.AddrPort
 
-	state           parseState    // where what net/http was given ends
-	betweenRequests bool          // requests; Read is to be quick
-	lastResponse    time.Time     // when the last quick answer had been sent; zero for none since net/http waits
-	stallDeadline   time.Time     // the write deadline; zero for none
-	checked         *proxy.Viewer // of the request that net/http was given last, if the gate was asked
-	refusal         error         // what it said
-	vec, out        net.Buffers   // of the answer being written; out is what is left of vec
+	state           parseState    // how far net/http has read
+	betweenRequests bool          // Read takes the fast path
+	lastResponse    time.Time     // end of the last fast-path response; zero after passToNetHTTP
+	stallDeadline   time.Time     // current write deadline, or zero
+	checked         *proxy.Viewer // already checked for the request just passed to net/http
+	refusal         error         // the result of that check
+	vec, out        net.Buffers   // the current response, and its unwritten part
 
-	mu         sync.Mutex // before Front.mu
-	busy       bool       // a request has come and is not answered yet: to close is to wait for that
-	closing    bool       // Close was called meanwhile; the connection is one of Front.viewers
-	cancelWait func()     // ends the wait for an answer that is about to come; nil: nobody waits
-	aborted    bool       // it is not to be waited for any more
+	mu         sync.Mutex // acquired before Front.mu
+	busy       bool       // a request is in progress; Close is deferred
+	closing    bool       // Close was deferred; the connection is in Front.viewers
+	cancelWait func()     // cancels FastResponse.Wait; nil if none is running
+	aborted    bool       // set by abort
 }
 
-var _ interface { // what net/http looks for
+var _ interface { // optional interfaces that net/http uses
 	net.Conn
 	io.ReaderFrom
 	CloseWrite() error
 } = (*fastConn)(nil)
 
-// connState is http.Server.ConnState.
+// connState tracks whether a fastConn is between requests. It is the server's ConnState.
 func connState(nc net.Conn, s http.ConnState) {
 	c, ok := nc.(*fastConn)
 	switch {
@@ -112,10 +108,9 @@ func (c *fastConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// follow notes that n bytes of b are given to net/http. While a handler works,
-// it reads one byte to see whether the viewer has left: one who is quick to ask
-// again often hits that. It reads single bytes for nothing else then: all it
-// reads besides goes into an empty buffer.
+// trackRead advances the parse state over the n bytes of b that net/http receives. While a handler runs, net/http reads
+// one byte to detect a disconnect, which often catches the start of the next request. No other read has a length of 1,
+// because all others go into an empty buffer.
 func (c *fastConn) trackRead(b []byte, n int) {
 	if c.state == atHeaderEnd && len(b) == 1 && b[0] > ' ' {
 		c.state = oneByteAhead
@@ -124,8 +119,8 @@ func (c *fastConn) trackRead(b []byte, n int) {
 	c.state = c.state.advance(b[:n])
 }
 
-// readQuickly returns what is not to be answered here. net/http reads into a
-// buffer of 4 KiB, more than most viewers' requests need.
+// readFast serves requests until one needs net/http, and returns that one's bytes. b is net/http's 4 KiB buffer, which
+// fits most requests.
 func (c *fastConn) readFast(b []byte) (int, error) {
 	for {
 		n, err := c.conn.Read(b)
@@ -145,9 +140,8 @@ func (c *fastConn) readFast(b []byte) (int, error) {
 	}
 }
 
-// mayStay reports whether a read has ended before the viewer was idle for long
-// enough: net/http's deadline knows nothing of quick answers, and to move it at
-// each of them would cost more than to do so when it comes.
+// extendIdle reports whether a read timed out too early, and then moves the deadline. net/http's idle deadline does not
+// account for fast-path responses, and moving it when it expires is cheaper than moving it for each response.
 func (c *fastConn) extendIdle(err error) bool {
 	if c.lastResponse.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
@@ -156,21 +150,20 @@ func (c *fastConn) extendIdle(err error) bool {
 	return time.Now().Before(deadline) && c.SetReadDeadline(deadline) == nil
 }
 
-// handOver gives rest, part of b, to net/http, with the deadlines as they would
-// be had it sent the answers.
+// passToNetHTTP moves rest to the start of b for net/http, and sets the deadlines as if net/http had sent the previous
+// responses.
 func (c *fastConn) passToNetHTTP(b, rest []byte) int {
 	c.betweenRequests, c.state = false, inLine.advance(rest)
 	if !c.lastResponse.IsZero() {
-		c.SetReadDeadline(c.lastResponse.Add(c.l.f.cfg.Idle)) //nolint:errcheck // the next read says it
-		c.SetWriteDeadline(time.Time{})                       //nolint:errcheck // the next write says it
+		c.SetReadDeadline(c.lastResponse.Add(c.l.f.cfg.Idle)) //nolint:errcheck // the next read reports it
+		c.SetWriteDeadline(time.Time{})                       //nolint:errcheck // the next write reports it
 		c.lastResponse, c.stallDeadline = time.Time{}, time.Time{}
 	}
 	return copy(b, rest)
 }
 
-// Close implements net.Conn. net/http calls it during a drain, as it takes the
-// connection for idle: an answer that is under way then becomes a viewer's
-// like others, to be waited for and told to go.
+// Close implements [net.Conn]. During a drain, net/http calls it because it considers the connection idle. If a
+// response is in progress, the connection is instead drained like any other viewer.
 func (c *fastConn) Close() error {
 	if c.deferClose() {
 		return nil
@@ -188,26 +181,26 @@ func (c *fastConn) deferClose() bool {
 	return c.busy
 }
 
-// End implements proxy.Served, for a quick answer.
+// End implements [proxy.Stopper] for a fast-path response.
 func (c *fastConn) End() {
 	c.resetOnClose()
 	c.abort()
 }
 
-// breakOff closes the connection whatever is being answered.
+// abort closes the connection, even in the middle of a response.
 func (c *fastConn) abort() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.aborted = true
-	c.conn.Close() //nolint:errcheck // the write finds out
+	c.conn.Close() //nolint:errcheck // the pending write fails
 	if c.cancelWait != nil {
 		c.cancelWait()
 	}
 }
 
-// await returns when an answer is there that was about to come. A viewer who leaves meanwhile is noticed after that.
+// waitForHit blocks until a pending response, such as an LL-HLS part, is ready. A disconnect is noticed only afterward.
 func (c *fastConn) waitForHit(h *proxy.FastResponse) {
-	ctx, cancel := context.WithCancel(context.Background()) // what net/http gives its requests ends too late
+	ctx, cancel := context.WithCancel(context.Background()) // the front's context ends too late
 	defer cancel()
 	c.setCancelWait(cancel)
 	h.Wait(ctx)
@@ -228,28 +221,28 @@ func (c *fastConn) beginRequest() {
 	c.busy = true
 }
 
-// end also closes, if that had to wait: the next read finds out.
+// endRequest also carries out a deferred Close, which the next read then reports.
 func (c *fastConn) endRequest() {
 	c.mu.Lock()
 	closing := c.closing
 	c.busy = false
 	c.mu.Unlock()
 	if closing {
-		c.conn.Close() //nolint:errcheck // nothing is left to be sent
+		c.conn.Close() //nolint:errcheck // the response is complete
 		c.l.f.untrack(c)
 	}
 }
 
-// maxStall is how long a viewer of a quick answer may take none of it, at most:
-// net/http has no such limit, handlers have theirs.
+// stallTimeout is the longest time for which a client may read nothing of a fast-path response, or take to send an
+// unread request body.
 const stallTimeout = 30 * time.Second
 
-// minTaken is how many bytes a viewer has to take until such a deadline, the first of
-// which leaves half of maxStall: about 1 KB/s, less than any media has.
+// minProgress is the number of bytes that a client must read per write timeout. On the fast path that is about 1 KB/s,
+// less than the bit rate of any media.
 const minProgress = 16 << 10
 
-// answerAll answers the requests that b begins with, up to the first one that
-// net/http is to have. An error is the end of the connection.
+// serveAll serves the requests in b up to the first that needs net/http, and returns the number of bytes consumed. An
+// error ends the connection.
 func (c *fastConn) serveAll(b []byte) (done int, err error) {
 	for done < len(b) {
 		n, err := c.serveOne(b[done:])
@@ -261,11 +254,10 @@ func (c *fastConn) serveAll(b []byte) (done int, err error) {
 	return done, nil
 }
 
-// answer answers the request that b begins with and returns its length; 0 if
-// net/http is to have it.
+// serveOne serves the request at the start of b and returns its length, or 0 if it needs net/http.
 func (c *fastConn) serveOne(b []byte) (n int, err error) {
 	if c.l.f.draining.Load() {
-		return 0, nil // net/http knows how to leave
+		return 0, nil // net/http handles graceful shutdown
 	}
 	r, n := parseFastRequest(b)
 	if n == 0 {
@@ -279,9 +271,9 @@ func (c *fastConn) serveOne(b []byte) (n int, err error) {
 		return 0, nil
 	}
 	q.plain.Served = c
-	q.plain.Query = q.viewer.Query // without what the gate has taken
+	q.plain.Query = q.viewer.Query // without the credentials
 	var h *proxy.FastResponse
-	if !needsSlashGuard(&q.viewer, r.target) { // else it is another path that goes upstream
+	if !needsSlashGuard(&q.viewer, r.target) { // otherwise upstreamPath changes the path
 		h = c.l.hitter.Hit(&q.plain)
 	}
 	if h == nil {
@@ -291,8 +283,7 @@ func (c *fastConn) serveOne(b []byte) (n int, err error) {
 	return n, c.writeHit(h)
 }
 
-// write sends an answer. It fails when the viewer takes next to nothing for too
-// long; not when it is slow.
+// writeHit sends a response. It fails if the client stalls, but not if it is merely slow.
 func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
 	var sent int64
 	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
@@ -309,25 +300,25 @@ func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
 		n, err = tcp.WriteBuffers(c.Conn, &c.out)
 		c.Sent(int(n))
 		sent += n
-		more = errors.Is(err, os.ErrDeadlineExceeded) && (n >= minProgress || taken.hasAdvanced(c.tcp, c.written.Load()))
+		more = errors.Is(err, os.ErrDeadlineExceeded) &&
+			(n >= minProgress || taken.hasAdvanced(c.tcp, c.written.Load()))
 	}
 	c.lastResponse = time.Now()
 	return err
 }
 
-// limitStall leaves the viewer at least half of the time there is: to move the
-// deadline costs more than to read the clock.
+// refreshDeadline moves the write deadline once less than half of the timeout is left. Reading the clock is cheaper
+// than moving the deadline for each write.
 func (c *fastConn) refreshDeadline() {
 	d := min(stallTimeout, c.l.f.cfg.Idle)
 	if now := time.Now(); c.stallDeadline.Sub(now) < d/2 {
 		c.stallDeadline = now.Add(d)
-		c.SetWriteDeadline(c.stallDeadline) //nolint:errcheck // the write says it
+		c.SetWriteDeadline(c.stallDeadline) //nolint:errcheck // the write reports it
 	}
 }
 
-// recall returns the viewer and what the gate said if it was asked about the
-// request for this target already; nil if not. It is for the handler of the
-// request.
+// takeCheckResult returns the viewer and the admission result if the fast path has already checked the request for
+// target, and otherwise nil. Only that request's handler may call it.
 func (c *fastConn) takeCheckResult(target string) (v *proxy.Viewer, refusal error) {
 	v, refusal = c.checked, c.refusal
 	c.checked, c.refusal = nil, nil

@@ -20,8 +20,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// What Check has found out about a request is kept for the handler that gets
-// it; the gate is asked once for each request, whichever way it goes.
+// The gate is checked once per request on either path, and the handler sees the result.
 func TestFastPathChecksGateOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &echoHandler{}
@@ -48,7 +47,7 @@ func TestFastPathChecksGateOnce(t *testing.T) {
 	})
 }
 
-// A numbering gate numbers the requests that it is asked about.
+// A countingGate sets each viewer's Subject to the number of the check.
 type countingGate struct {
 	proxytest.Gate
 	n atomic.Int64
@@ -62,11 +61,10 @@ func (g *countingGate) Check(_ context.Context, v *proxy.Viewer) error {
 	return nil
 }
 
-// Viewers who use their connections for all kinds of requests at once, on real
-// sockets.
+// Concurrent clients mix all kinds of requests on keep-alive sockets.
 func TestFastPathConcurrentClients(t *testing.T) {
 	t.Parallel()
-	const enough = 100 // quick answers: how many there are of so many requests is a matter of luck
+	const enough = 100 // fast-path responses; their share depends on timing
 	e := &echoHandler{size: 20 << 10}
 	d := startFront(t, fakeHandler{}, withHandler(e))
 	var wg sync.WaitGroup
@@ -126,7 +124,6 @@ func checkMixedRequest(tr *http.Transport, base string, i, j int) error {
 	return nil
 }
 
-// Quick answers count as others do.
 func TestFastPathBytesAreCounted(t *testing.T) {
 	t.Parallel()
 	e := &echoHandler{size: 100 << 10}
@@ -134,7 +131,7 @@ func TestFastPathBytesAreCounted(t *testing.T) {
 	c := d.sendHTTP(t, get)
 	asked := 1
 	for c.readHTTP(); e.hits.Load() == 0; c.readHTTP() {
-		c.send(get) // net/http may have seen the last one coming, and kept it
+		c.send(get) // net/http may have read ahead and served it
 		asked++
 	}
 	proxytest.WaitFor(t, "the first quick answer counted", func() bool { return e.done.Load() == 100<<10 })
@@ -159,7 +156,6 @@ func TestFastPathBytesAreCounted(t *testing.T) {
 	}
 }
 
-// Under TLS the socket is not where requests are read.
 func TestNoFastPathOverTLS(t *testing.T) {
 	t.Parallel()
 	e := &echoHandler{}
@@ -175,7 +171,7 @@ func TestNoFastPathOverTLS(t *testing.T) {
 	}
 }
 
-// The time between requests is counted from the last answer, whoever gave it.
+// The idle timeout runs from the last response on either path.
 func TestFastPathIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{}, withHandler(&echoHandler{}))
@@ -202,9 +198,8 @@ func TestFastPathIdleTimeout(t *testing.T) {
 	})
 }
 
-// stalled asks twice for a large answer, of which read takes as much as it
-// likes; it returns when the connection was closed since read began, and how
-// much of the second body was sent.
+// measureStall requests a response of the given size on the fast path and lets read consume it. It returns the time
+// until the connection was closed, and the number of body bytes sent.
 func measureStall(t *testing.T, size int, read func(c *client)) (closed time.Duration, sent int64) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &echoHandler{size: size}
@@ -223,8 +218,7 @@ func measureStall(t *testing.T, size int, read func(c *client)) (closed time.Dur
 	return closed, sent
 }
 
-// Nobody holds a quick answer for ever, and nobody is cut for being slow, unless
-// it is for the sake of it.
+// A stalled client is disconnected, as is one that reads only a few bytes per timeout. A slow one is not.
 func TestFastPathStallTimeout(t *testing.T) {
 	if d, sent := measureStall(t, 1000, func(*client) {}); d != stallTimeout || sent != 0 {
 		t.Errorf("reading nothing: closed after %v, %d bytes sent; want %v", d, sent, stallTimeout)
@@ -232,7 +226,7 @@ func TestFastPathStallTimeout(t *testing.T) {
 	trickle := func(c *client) {
 		for range 100 {
 			advanceClock(5 * time.Second)
-			c.Read(make([]byte, 2)) //nolint:errcheck // until it is closed
+			c.Read(make([]byte, 2)) //nolint:errcheck // until the connection is closed
 		}
 	}
 	if d, sent := measureStall(t, 1000, trickle); d < 100*5*time.Second || sent > 20 {
@@ -248,13 +242,15 @@ func TestFastPathStallTimeout(t *testing.T) {
 		}
 	}
 	d, sent := measureStall(t, size, slowly)
-	want := int64(total - len(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\nContent-Type: text/plain\r\n\r\n", size)))
-	if gone := d - reads*(stallTimeout/2-time.Second); sent != want || gone > 2*stallTimeout || total != reads*minProgress {
+	want := int64(total - len(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\nContent-Type: text/plain\r\n\r\n",
+		size)))
+	if gone := d - reads*(stallTimeout/2-time.Second); sent != want || gone > 2*stallTimeout ||
+		total != reads*minProgress {
 		t.Errorf("reading slowly, then no more: %d bytes sent, want %d; closed after another %v", sent, want, gone)
 	}
 }
 
-// The same on a socket, where the kernel takes what the viewer does not.
+// On a real socket, the kernel's buffers hide a slow client's progress from the writer.
 func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
@@ -264,16 +260,21 @@ func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 		video := make([]byte, size)
 		hit := func(p *proxy.FastRequest) *proxy.FastResponse {
 			hits.Add(1)
-			h := &proxy.FastResponse{Header: fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", size), Done: func(n int64) { sent.Add(n) }}
+			h := &proxy.FastResponse{
+				Header: fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", size), Done: func(n int64) {
+					sent.Add(n)
+				},
+			}
 			if !p.Head {
 				h.Body = net.Buffers{video}
 			}
 			return h
 		}
-		d := startFront(t, fakeHandler{}, withHandler(hitterFunc{fakeHandler{t: t, http: serveOK}, hit}), func(c *Config) { c.Idle = limit })
+		d := startFront(t, fakeHandler{}, withHandler(hitterFunc{fakeHandler{t: t, http: serveOK}, hit}),
+			func(c *Config) { c.Idle = limit })
 		c := d.client(t, d.dialHTTP)
-		c.Conn.(*net.TCPConn).SetReadBuffer(chunk)           //nolint:errcheck // the test is only longer without
-		for ; hits.Load() == 0; sleepUnless(limit/15, nil) { // net/http may have seen one coming, and kept it
+		c.Conn.(*net.TCPConn).SetReadBuffer(chunk)           //nolint:errcheck // only shortens the test
+		for ; hits.Load() == 0; sleepUnless(limit/15, nil) { // net/http may have read ahead and served it
 			if _, err := io.WriteString(c, httpRequest("HEAD /a")); err != nil {
 				return err
 			}
@@ -284,7 +285,7 @@ func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 		if _, err := io.WriteString(c, get); err != nil {
 			return err
 		}
-		for i := range 50 { // more than three times as long as nothing may be taken
+		for i := range 50 { // more than three timeouts
 			sleepUnless(limit/15, nil)
 			if _, err := io.CopyN(io.Discard, c.br, chunk); err != nil {
 				return fmt.Errorf("cut after %d pieces: %w", i, err)
@@ -298,7 +299,7 @@ func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 	})
 }
 
-// The limit on quick answers is not the handlers'.
+// The fast path's write deadline does not affect a later handler.
 func TestFastPathClearsWriteDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{}, withHandler(&echoHandler{}))
@@ -308,7 +309,7 @@ func TestFastPathClearsWriteDeadline(t *testing.T) {
 		c.send(get)
 		c.readHTTP()
 		c.send(httpRequest("GET /miss"))
-		advanceClock(2 * stallTimeout) // the handler writes all the while
+		advanceClock(2 * stallTimeout) // the handler's write is blocked meanwhile
 		c.readHTTP()
 	})
 }

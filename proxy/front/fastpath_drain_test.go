@@ -13,8 +13,7 @@ import (
 	"weir/proxy"
 )
 
-// From the drain's notice on nothing is answered quickly; when net/http is shut
-// down, those who wait for nothing are let go at once.
+// The fast path is off once draining starts, and shutdown closes idle connections at once.
 func TestFastPathStopsAtDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &echoHandler{}
@@ -48,8 +47,7 @@ func TestFastPathStopsAtDrain(t *testing.T) {
 	})
 }
 
-// Who is being answered when the front is to end is a viewer like others, though
-// net/http takes the connection for idle.
+// A fast-path response in progress is drained like any other, although net/http considers the connection idle.
 func TestDrainWaitsForFastPath(t *testing.T) {
 	f := func(what string, timeout, pause time.Duration, viewers int, wantWhole bool, remote, to time.Duration) {
 		t.Helper()
@@ -91,7 +89,7 @@ func TestDrainWaitsForFastPath(t *testing.T) {
 	f("has no time", 0, time.Second, 2, false, 0, 0)
 }
 
-// A hook that takes its time does not keep the front from ending here either.
+// A slow Check on the fast path does not delay shutdown.
 func TestShutdownCancelsFastPathCheck(t *testing.T) {
 	t.Parallel()
 	gate := &secondCheckBlocks{Admitter: proxy.Open, asked: make(chan struct{}, 1)}
@@ -105,7 +103,7 @@ func TestShutdownCancelsFastPathCheck(t *testing.T) {
 	c.readUntilClosed()
 }
 
-// A waitingLater gate lets in who asks first.
+// A secondCheckBlocks gate admits the first request and blocks on later ones.
 type secondCheckBlocks struct {
 	proxy.Admitter
 	n     atomic.Int64
@@ -119,11 +117,11 @@ func (g *secondCheckBlocks) Check(ctx context.Context, v *proxy.Viewer) error {
 	return blockingGate{g.Admitter, g.asked}.Check(ctx, v)
 }
 
-// A comer has answers that come after a while.
+// A delayedHitter returns hits that become ready after a delay.
 type delayedHitter struct {
 	echoHandler
 	delay  time.Duration
-	waited time.Duration // how long the last wait was
+	waited time.Duration // duration of the last Wait
 }
 
 func (e *delayedHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
@@ -142,7 +140,7 @@ func (e *delayedHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return h
 }
 
-// What is about to come is waited for without net/http, for no longer than the front's viewers may stay.
+// The fast path waits for a pending hit, but no longer than the drain timeout.
 func TestFastPathWaitsForHit(t *testing.T) {
 	f := func(what string, after, timeout, want time.Duration, complete bool) {
 		t.Helper()
@@ -159,7 +157,8 @@ func TestFastPathWaitsForHit(t *testing.T) {
 			d.stop()
 			got, _ := io.ReadAll(c)
 			<-d.done
-			if took := time.Since(start); e.waited != want || took != want || strings.HasPrefix(string(got), "HTTP/1.1 200 OK") != complete {
+			if took := time.Since(start); e.waited != want || took != want ||
+				strings.HasPrefix(string(got), "HTTP/1.1 200 OK") != complete {
 				t.Errorf("%s: the wait took %v and the end %v, want %v; read %q", what, e.waited, took, want, got)
 			}
 		})

@@ -10,8 +10,7 @@ import (
 	"weir/proxy"
 )
 
-// What is plain says the same to net/http, and nothing of it is more than a
-// plain request.
+// Every request that the fast path accepts is parsed identically by net/http, and has no feature that needs net/http.
 func FuzzParseFastRequest(f *testing.F) {
 	f.Add(get)
 	f.Add(get + get)
@@ -42,14 +41,18 @@ func FuzzParseFastRequest(f *testing.F) {
 		q := r.newHitQuery(front.clientAddr(remote, r.get))
 		h.RemoteAddr = "[::ffff:192.0.2.7]:50000"
 		viewer := newHTTPViewer(front.requestAddr(h), h.Method, h.RequestURI, viewerPath, h.URL.RawQuery, h.Header.Get)
-		want := proxy.FastRequest{Head: h.Method == http.MethodHead, Host: h.Host, Path: path, Raw: proxy.RawPath(h.URL, path) != "", Query: h.URL.RawQuery, Viewer: q.plain.Viewer}
+		want := proxy.FastRequest{
+			Head: h.Method == http.MethodHead, Host: h.Host, Path: path, Raw: proxy.RawPath(h.URL, path) != "",
+			Query: h.URL.RawQuery, Viewer: q.plain.Viewer,
+		}
 		if q.plain != want || *q.plain.Viewer != viewer {
 			t.Errorf("%q: %+v of %+v, net/http says %+v of %+v", in[:n], q.plain, *q.plain.Viewer, want, viewer)
 		}
 		if got, want := q.plain.RawPath(), proxy.RawPath(h.URL, path); got != want {
 			t.Errorf("%q: raw path %q, net/http says %q", in[:n], got, want)
 		}
-		if h.Close || h.ContentLength != 0 || h.Proto != "HTTP/1.1" || br.Buffered() > 0 || !strings.HasSuffix(in[:n], "\r\n\r\n") {
+		if h.Close || h.ContentLength != 0 || h.Proto != "HTTP/1.1" || br.Buffered() > 0 ||
+			!strings.HasSuffix(in[:n], "\r\n\r\n") {
 			t.Errorf("%q: %+v", in[:n], h)
 		}
 		for name := range h.Header {
@@ -57,15 +60,19 @@ func FuzzParseFastRequest(f *testing.F) {
 				t.Errorf("%q is plain with %s", in[:n], name)
 			}
 		}
-		if c, ok := h.Header["Connection"]; ok && !strings.EqualFold(strings.Join(c, ""), strings.Repeat("keep-alive", len(c))) {
+		if c, ok := h.Header["Connection"]; ok &&
+			!strings.EqualFold(strings.Join(c, ""), strings.Repeat("keep-alive", len(c))) {
 			t.Errorf("%q: Connection %q", in[:n], c)
 		}
 	})
 }
 
-// To see at a glance that a path is clean comes to the same as to clean it.
+// The isCanonical shortcut gives the same result as cleaning the path.
 func FuzzCleanPath(f *testing.F) {
-	for _, s := range []string{"/", "/a", "/a/", "//", "/a//b", "/.", "/a/.b", "/a.b/c.", "/..", "a/b", "", "/%41", "/a\\b", "/\xff", "/" + strings.Repeat("x", 1024), "/*;=:@"} {
+	for _, s := range []string{
+		"/", "/a", "/a/", "//", "/a//b", "/.", "/a/.b", "/a.b/c.", "/..", "a/b", "", "/%41", "/a\\b", "/\xff",
+		"/" + strings.Repeat("x", 1024), "/*;=:@",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, escaped string) {
@@ -87,8 +94,7 @@ func FuzzCleanPath(f *testing.F) {
 	})
 }
 
-// Whatever comes in, in whatever pieces, is answered the same with quick answers
-// and without.
+// Any input, in any segmentation, gets the same responses with and without the fast path.
 func FuzzFastPath(f *testing.F) {
 	f.Add(get+get, uint16(5), uint16(40))
 	f.Add(httpRequest("GET /miss")+get, uint16(0), uint16(0))

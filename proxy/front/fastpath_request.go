@@ -10,20 +10,19 @@ import (
 	"weir/proxy"
 )
 
-// A place is where in a request something ends.
+// A parseState tracks the position in an HTTP request up to which net/http has read.
 type parseState int8
 
 const (
-	inLine       parseState = iota // of the header block; the beginning, too
-	afterLF                        // behind a line feed
-	afterLFCR                      // behind that and a carriage return
-	atHeaderEnd                    // behind the empty line
-	oneByteAhead                   // behind the first byte of the next request
-	untracked                      // somewhere else
+	inLine parseState = iota // inside a header line, or at the start
+	afterLF
+	afterLFCR
+	atHeaderEnd  // just after the empty line
+	oneByteAhead // after the first byte of the next request
+	untracked    // anywhere else; disables the fast path
 )
 
-// after is where b ends if it comes next: lines end as for net/http, which wants
-// no carriage return.
+// advance returns the state after b. As in net/http, a bare LF also ends a line.
 func (p parseState) advance(b []byte) parseState {
 	for _, x := range b {
 		switch {
@@ -42,20 +41,19 @@ func (p parseState) advance(b []byte) parseState {
 	return p
 }
 
-// A plainRequest is what a plain GET or HEAD says (see proxy.Plain). Its strings
-// share one copy of the header block.
+// A fastRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings share one copy
+// of the header block.
 type fastRequest struct {
 	head                    bool
-	target                  string // as it came
+	target                  string // as received
 	viewerPath, path, query string
-	raw                     bool // see proxy.Plain
+	raw                     bool // see proxy.FastRequest
 	host                    string
 	hosts                   int
 	headers                 [len(viewerHeaders)]headerValue
 }
 
-// keptFields say something about the viewer. More than one of a kind, or two that
-// say who they are, only net/http can make sense of.
+// viewerHeaders identify the viewer. A request that repeats one, or has both forwarding headers, goes to net/http.
 var viewerHeaders = [...]string{"Authorization", "Cookie", "User-Agent", xForwardedFor, forwarded}
 
 type headerValue struct {
@@ -63,18 +61,17 @@ type headerValue struct {
 	count int
 }
 
-// notPlain are the fields that want more than a plain answer, or that only
-// net/http can make sense of; besides all that begin as one of notPlainPrefixes.
+// A request goes to net/http if it has one of slowPathHeaders, or a header that starts with one of slowPathPrefixes.
 var (
-	slowPathHeaders = []string{"Range", "Cache-Control", "Pragma", "Upgrade", "Expect", "Content-Length", "Transfer-Encoding",
+	slowPathHeaders = []string{"Range", "Cache-Control", "Pragma", "Upgrade", "Expect", "Content-Length",
+		"Transfer-Encoding",
 		"TE", "Trailer", "Via", "Max-Forwards", "Http2-Settings"}
 	slowPathPrefixes = []string{"If-", "Proxy-", "Weir-"}
 )
 
-// readPlain reads the request that b begins with, and returns its length; 0 if
-// it is not plain, not all there, or wrong in any way. It is stricter than
-// net/http, which gets whatever is refused here, so that nothing is ever read in
-// two ways (RFC 9112 §2.2, §5, §11).
+// parseFastRequest parses the request at the start of b and returns its length, or 0 if it is incomplete, malformed or
+// does not qualify for the fast path. It is stricter than net/http, which gets everything rejected here, so that no
+// request can be parsed in two ways (RFC 9112 §2.2, §5, §11).
 func parseFastRequest(b []byte) (r fastRequest, n int) {
 	if len(b) < 4 || b[0] != 'G' && b[0] != 'H' {
 		return r, 0
@@ -93,7 +90,8 @@ func parseFastRequest(b []byte) (r fastRequest, n int) {
 			return r, 0
 		}
 	}
-	if r.hosts != 1 || slices.ContainsFunc(r.headers[:], headerValue.isRepeated) || r.get(xForwardedFor) != "" && r.get(forwarded) != "" {
+	if r.hosts != 1 || slices.ContainsFunc(r.headers[:], headerValue.isRepeated) ||
+		r.get(xForwardedFor) != "" && r.get(forwarded) != "" {
 		return r, 0
 	}
 	return r, end + 4
@@ -101,7 +99,7 @@ func parseFastRequest(b []byte) (r fastRequest, n int) {
 
 func (f headerValue) isRepeated() bool { return f.count > 1 }
 
-// requestLine takes the origin-form only (RFC 9112 §3.2.1).
+// parseRequestLine accepts only the origin-form (RFC 9112 §3.2.1).
 func (r *fastRequest) parseRequestLine(line string) bool {
 	target, get := strings.CutPrefix(line, "GET ")
 	if !get {
@@ -120,11 +118,12 @@ func (r *fastRequest) parseRequestLine(line string) bool {
 	if r.viewerPath, r.path, err = cleanPath(escaped); err != nil {
 		return false
 	}
-	r.raw = (escaped != r.path || !allInClass(escaped, inPath)) && proxy.RawPath(&url.URL{RawPath: escaped}, r.path) != ""
+	r.raw = (escaped != r.path || !allInClass(escaped, inPath)) &&
+		proxy.RawPath(&url.URL{RawPath: escaped}, r.path) != ""
 	return true
 }
 
-// field takes a line that is neither folded nor of a field that is notPlain.
+// parseHeader parses a header line. It rejects folded lines and headers that need net/http.
 func (r *fastRequest) parseHeader(line string) bool {
 	i := strings.IndexByte(line, ':')
 	if i <= 0 || !allInClass(line[:i], inToken) || !allInClass(line[i:], inValue) {
@@ -162,11 +161,10 @@ func isSlowPathHeader(name string) bool {
 	return false
 }
 
-// equal ignores case. Nearly all names differ in length.
+// equalFold is [strings.EqualFold] with a shortcut: nearly all header names differ in length.
 func equalFold(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }
 
-// get returns a field that says something about the viewer, as
-// http.Header.Get does.
+// get returns the value of one of viewerHeaders, like [http.Header.Get].
 func (r *fastRequest) get(name string) string {
 	i := slices.Index(viewerHeaders[:], name)
 	if i < 0 {
@@ -175,8 +173,8 @@ func (r *fastRequest) get(name string) string {
 	return r.headers[i].value
 }
 
-// A question is all that is allocated for a quick answer, besides the copy of
-// the header block.
+// A hitQuery combines the arguments of Hit into one allocation. The only other one on the fast path is the copy of the
+// header block.
 type hitQuery struct {
 	plain  proxy.FastRequest
 	viewer proxy.Viewer
@@ -192,16 +190,16 @@ func (r *fastRequest) newHitQuery(remote netip.AddrPort) *hitQuery {
 	return q
 }
 
-// A class is a set of bytes.
+// A byteClass is a bit mask of character classes.
 type byteClass uint8
 
 const (
 	inToken   byteClass = 1 << iota // RFC 9110 §5.6.2
-	inValue                         // of a field; without the tab that RFC 9110 §5.5 allows
-	inTarget                        // what can be seen in ASCII, but for "#"
-	inHost                          // what names and addresses are made of, and a port
-	inSegment                       // of a path that needs no cleaning, but for the dot
-	inPath                          // what url.URL does not escape in a path
+	inValue                         // header values, without the tab that RFC 9110 §5.5 allows
+	inTarget                        // visible ASCII except "#"
+	inHost                          // host names, IP addresses and ports
+	inSegment                       // segments of a canonical path, except the dot
+	inPath                          // bytes that url.URL does not escape in a path
 )
 
 var byteClasses = func() (t [256]byteClass) {

@@ -18,16 +18,15 @@ import (
 	"weir/proxy"
 )
 
-// An echo answers with what it was asked, and has that at hand but for a few
-// paths.
+// An echoHandler responds with a description of the request. All but a few paths are hits.
 type echoHandler struct {
 	fakeHandler
-	size int // of the answers, at least
+	size int // minimum body size
 
-	hits, done atomic.Int64 // answers at hand, and bytes of them that were sent
+	hits, done atomic.Int64 // fast-path responses, and their body bytes sent
 }
 
-// Hit implements proxy.Hitter.
+// Hit implements proxy.FastHandler.
 func (e *echoHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	switch {
 	case strings.Contains(p.Path, "miss"), p.Path == "/hijack", p.Path == "/unread", p.Path == "/later":
@@ -63,7 +62,7 @@ func (e *echoHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet || r.Method == http.MethodHead:
 		body = e.body(r.Method == http.MethodHead, r.Host, r.URL.Path, r.URL.RawQuery, v)
 	default:
-		read := make(chan string) // by another goroutine, as transports do
+		read := make(chan string) // read on another goroutine, as http.Transport does
 		go func() {
 			b, err := io.ReadAll(r.Body)
 			read <- fmt.Sprintf("%s %q %v", r.Method, b, err)
@@ -73,27 +72,27 @@ func (e *echoHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header()["Date"] = nil
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	w.Header().Set("Content-Type", "text/plain")
-	io.WriteString(w, body) //nolint:errcheck // the client sees it
+	io.WriteString(w, body) //nolint:errcheck
 }
 
-// hijack sends all that comes back to whence it came.
+// echoHijacked hijacks the connection and echoes its input.
 func echoHijacked(w http.ResponseWriter, first string) {
 	c, rw, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return
 	}
 	defer c.Close()
-	io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\n\r\n"+first) //nolint:errcheck // the client sees it
-	io.Copy(c, rw)                                                      //nolint:errcheck // the client sees it
+	io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\n\r\n"+first) //nolint:errcheck
+	io.Copy(c, rw)                                                      //nolint:errcheck
 }
 
-// A plainEcho has nothing at hand.
+// A nonHitter hides the Hit method, which disables the fast path.
 type nonHitter struct{ *echoHandler }
 
 func (nonHitter) Hit() {}
 
-// said is what comes back when the pieces are sent, each after all that the one
-// before has caused. It is for bubbles.
+// exchange sends each chunk after the server has finished with the previous one, and returns all output. It must run in
+// a synctest bubble.
 func (d *testFront) exchange(t *testing.T, chunks ...string) string {
 	t.Helper()
 	c, err := d.dialHTTP()
@@ -102,9 +101,9 @@ func (d *testFront) exchange(t *testing.T, chunks ...string) string {
 	}
 	var got bytes.Buffer
 	var wg sync.WaitGroup
-	wg.Go(func() { io.Copy(&got, c) }) //nolint:errcheck // what came is what counts
+	wg.Go(func() { io.Copy(&got, c) }) //nolint:errcheck // the output is checked
 	for _, p := range chunks {
-		if p == "" { // pipes would make something of it
+		if p == "" { // a pipe would deliver an empty read
 			continue
 		}
 		if _, err := io.WriteString(c, p); err != nil {
@@ -120,13 +119,13 @@ func (d *testFront) exchange(t *testing.T, chunks ...string) string {
 
 var dateHeader = regexp.MustCompile("Date: .*GMT\r\n")
 
-// twoWays runs two fronts, of which only the first may answer quickly, and
-// calls test with a function that sends pieces to both, compares what they say,
-// and returns it with the number of quick answers.
+// compareWithNetHTTP runs one front with the fast path and one without. The function passed to test sends chunks to
+// both, checks that the output is equal, and returns it with the number of fast-path responses.
 func compareWithNetHTTP(t *testing.T, test func(same func(chunks ...string) (responses string, hits int))) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &echoHandler{}
-		withHits, without := startFrontOnPipes(t, fakeHandler{}, withHandler(e)), startFrontOnPipes(t, fakeHandler{}, withHandler(nonHitter{e}))
+		withHits, without := startFrontOnPipes(t, fakeHandler{}, withHandler(e)),
+			startFrontOnPipes(t, fakeHandler{}, withHandler(nonHitter{e}))
 		test(func(chunks ...string) (string, int) {
 			e.hits.Store(0)
 			fast := withHits.exchange(t, chunks...)
@@ -147,14 +146,13 @@ func compareWithNetHTTP(t *testing.T, test func(same func(chunks ...string) (res
 
 func withHandler(h proxy.Handler) func(*Config) { return func(c *Config) { c.Handler = h } }
 
-// req is a request of HTTP/1.1.
+// httpRequest formats an HTTP/1.1 request.
 func httpRequest(line string, headers ...string) string {
 	return message(append([]string{line + " HTTP/1.1", "Host: edge"}, headers...)...)
 }
 
-// Which requests are answered quickly; what is said is the same as without.
-// Each goes second on its connection, as the first is always net/http's, and is
-// followed by a plain one.
+// This test lists which requests take the fast path. Each is sent second, because the first request always goes to
+// net/http, and is followed by a fast-path request.
 func TestFastPathMatchesNetHTTP(t *testing.T) {
 	compareWithNetHTTP(t, func(same func(...string) (string, int)) {
 		f := func(want int, request string) {
@@ -174,14 +172,15 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		f(2, httpRequest("GET /a\"b<>|^"))
 		f(2, httpRequest("GET /door%20cam/%C3%A4/?"))
 		f(2, httpRequest("GET /a??b?c"))
-		f(2, httpRequest("GET /a", "User-Agent: VLC/3 ", "authorization:Bearer abc", "Accept: */*", "X-Empty:", "Cookie: a=b; c=d"))
+		f(2, httpRequest("GET /a", "User-Agent: VLC/3 ", "authorization:Bearer abc", "Accept: */*", "X-Empty:",
+			"Cookie: a=b; c=d"))
 		f(2, httpRequest("GET /a", "connection: Keep-Alive", "Keep-Alive: 300", "X-Utf8: ä"))
 		f(2, get+get[:0])
 		f(2, httpRequest("GET /a", "X: "+strings.Repeat("y", 3900)))
 		f(3, get+get)
 		f(4, get+httpRequest("HEAD /x")+get)
 
-		// One answer: to the plain request behind it.
+		// These go to net/http, and only the next request takes the fast path.
 		f(1, httpRequest("GET /miss"))
 		f(2, httpRequest("GET /a?b\"c"))
 		f(1, httpRequest("GET /%2e%2e/a"))
@@ -197,10 +196,14 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		f(1, httpRequest("CONNECT edge:1"))
 		f(1, httpRequest("DELETE /a"))
 		f(1, httpRequest("POST /a", "Content-Length: 0"))
-		for _, header := range []string{"Range: bytes=0-", "If-None-Match: *", "if-modified-since: x", "IF-RANGE: x", "Cache-Control: no-cache",
-			"pragma: x", "Content-Length: 0", "TE: trailers", "Trailer: X", "Via: 1.1 x", "Max-Forwards: 1", "Weir-Peer: x",
-			"HTTP2-Settings: x", "Proxy-Connection: keep-alive", "Proxy-Authorization: x", "Connection: keep-alive, x", "Connection: x",
-			"Connection:", "Upgrade: x", "Tab:\tx", "X: a\tb", "X: a\r\n folded", "X: a\r\n\tfolded", "Authorization: a\r\nAuthorization: b",
+		for _, header := range []string{"Range: bytes=0-", "If-None-Match: *", "if-modified-since: x", "IF-RANGE: x",
+			"Cache-Control: no-cache",
+			"pragma: x", "Content-Length: 0", "TE: trailers", "Trailer: X", "Via: 1.1 x",
+			"Max-Forwards: 1", "Weir-Peer: x",
+			"HTTP2-Settings: x", "Proxy-Connection: keep-alive", "Proxy-Authorization: x", "Connection: keep-alive, x",
+			"Connection: x",
+			"Connection:", "Upgrade: x", "Tab:\tx", "X: a\tb", "X: a\r\n folded", "X: a\r\n\tfolded",
+			"Authorization: a\r\nAuthorization: b",
 			"User-Agent:\r\nUser-Agent: b"} {
 			f(1, httpRequest("GET /a", header))
 		}
@@ -213,12 +216,16 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		f(1, httpRequest("GET /"+strings.Repeat("x", 1023)+"/"))
 		f(1, httpRequest("GET /a", "X: "+strings.Repeat("y", 5000)))
 
-		// None: the connection ends, or net/http has had more than it could be watched with.
-		for _, line := range []string{"GET /a%", "GET /a%zz", "GET /a b", "GET  /a", "GET a", "GET", "GET /a\x00", "G\x01T /a", "get /a\r"} {
+		// These close the connection, or disable the fast path because net/http reads ahead.
+		for _, line := range []string{
+			"GET /a%", "GET /a%zz", "GET /a b", "GET  /a", "GET a", "GET", "GET /a\x00", "G\x01T /a", "get /a\r",
+		} {
 			f(0, line+" HTTP/1.1\r\nHost: edge\r\n\r\n")
 		}
-		for _, header := range []string{"Connection: close", "Host: edge", "Host: other", "X", ": x", "X : y", "X: a\x00", "X: a\x7f", " X: y",
-			"X: a\r b", "X\xff: a", "Content-Length: x", "Content-Length: 5", "Transfer-Encoding: chunked", "Transfer-Encoding: x", "Expect: x", "\rX: y"} {
+		for _, header := range []string{"Connection: close", "Host: edge", "Host: other", "X", ": x", "X : y",
+			"X: a\x00", "X: a\x7f", " X: y",
+			"X: a\r b", "X\xff: a", "Content-Length: x", "Content-Length: 5", "Transfer-Encoding: chunked",
+			"Transfer-Encoding: x", "Expect: x", "\rX: y"} {
 			f(0, httpRequest("GET /a", header))
 		}
 		f(0, "\r\n"+get)
@@ -239,15 +246,15 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 	})
 }
 
-// However a request is cut into pieces, it is answered the same, and the next
-// one may be answered quickly again unless net/http has read ahead.
+// A request gets the same response wherever it is split, and the fast path resumes unless net/http has read ahead.
 func TestFastPathSplitRequests(t *testing.T) {
 	compareWithNetHTTP(t, func(same func(...string) (string, int)) {
 		f := func(request string, want int) {
 			t.Helper()
 			for i := 1; i < len(request); i++ {
 				if s, hits := same(get, request[:i], request[i:], get); hits != want {
-					t.Errorf("%q and %q: %d quick answers, want %d; said %.300q", request[:i], request[i:], hits, want, s)
+					t.Errorf("%q and %q: %d quick answers, want %d; said %.300q", request[:i],
+						request[i:], hits, want, s)
 				}
 				same(request[:i], request[i:], get, get, request[:i], request[i:])
 			}
@@ -257,20 +264,22 @@ func TestFastPathSplitRequests(t *testing.T) {
 		f("GET /a HTTP/1.1\nHost: edge\n\n", 1)
 		f(httpRequest("GET /a", "X: y\n\nz"), 0)
 		f(httpRequest("POST /a", "Content-Length: 5")+"hello", 0)
-		// The second is cut, too.
+		// Split a pipelined request, too.
 		for i, two := 1, get+httpRequest("GET /b"); i < len(two); i++ {
 			same(get, two[:i], two[i:], get)
 			same(two[:i], two[i:], get)
 		}
-		// Byte by byte.
-		bytewise := append([]string{get}, strings.Split(httpRequest("GET /b")+httpRequest("POST /c", "Content-Length: 2")+"hi"+get, "")...)
+		// Send one byte at a time.
+		bytewise := append([]string{get},
+			strings.Split(httpRequest("GET /b")+httpRequest("POST /c", "Content-Length: 2")+"hi"+get, "")...)
 		same(append(bytewise, get)...)
 	})
 }
 
-// Ways may change at each request of a connection.
+// A connection can switch between the two paths at every request.
 func TestFastPathAlternatesWithNetHTTP(t *testing.T) {
-	miss, later, post := httpRequest("GET /miss"), httpRequest("GET /later"), httpRequest("POST /a", "Content-Length: 5")
+	miss, later, post := httpRequest("GET /miss"), httpRequest("GET /later"),
+		httpRequest("POST /a", "Content-Length: 5")
 	compareWithNetHTTP(t, func(same func(...string) (string, int)) {
 		f := func(want int, chunks ...string) {
 			t.Helper()
@@ -291,11 +300,11 @@ func TestFastPathAlternatesWithNetHTTP(t *testing.T) {
 		f(1, get, get, httpRequest("GET /hijack"), "hello", get, get)
 		f(0, httpRequest("GET /hijack"), get, get)
 		f(1, httpRequest("POST /a", "Content-Length: 0"), "\r\n"+get, get)
-		// While a handler works, net/http takes a byte of what comes next.
+		// While a handler runs, net/http reads one byte of the next request.
 		f(1, later, get, get)
 		f(1, get, later, get, later, get, get)
 		f(1, get, later, "G", get[1:], get)
-		f(1, get, later, "X"+get, get) // a method of four letters
+		f(1, get, later, "X"+get, get) // the method is XGET
 		f(0, get, later, "\r\n"+get, get)
 		f(0, get, later, get+get, get)
 		f(0, get, httpRequest("POST /later", "Content-Length: 5"), "hello", get, get)

@@ -25,7 +25,7 @@ const (
 	get      = "GET /cam HTTP/1.1\r\nHost: edge\r\n\r\n"
 )
 
-// A ladder is a handler whose missing methods nobody may reach.
+// A fakeHandler calls its functions, and fails the test if the needed one is nil.
 type fakeHandler struct {
 	t    testing.TB
 	rtsp func(context.Context, *proxy.RTSPConn)
@@ -40,8 +40,7 @@ func (l fakeHandler) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 	l.rtsp(ctx, c)
 }
 
-// Hit implements proxy.Hitter, so that whatever is tested is tested on
-// connections that might have been answered quickly.
+// Hit implements [proxy.FastHandler], so that all tests run on fast-path connections.
 func (l fakeHandler) Hit(*proxy.FastRequest) *proxy.FastResponse { return nil }
 
 func (l fakeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -52,20 +51,19 @@ func (l fakeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	l.http(w, r)
 }
 
-// A door is a Front that runs until its test ends.
+// A testFront is a Front that runs until its test ends.
 type testFront struct {
 	*Front
 	gate *proxytest.Gate
-	stop context.CancelFunc // as SIGTERM does
+	stop context.CancelFunc // like SIGTERM
 	done chan struct{}      // closed when Run has returned
-	// Where viewers dial; in a bubble, where sockets do not wait for the fake
-	// clock, these are pipes.
+	// The dialers return sockets, or pipes in a synctest bubble.
 	dialRTSP, dialHTTP   func() (net.Conn, error)
-	dialRTSPS, dialHTTPS func() (net.Conn, error) // TLS is the client's to begin
-	clientTimeout        time.Duration            // of clients; 0 is none
+	dialRTSPS, dialHTTPS func() (net.Conn, error) // the caller starts TLS
+	clientTimeout        time.Duration            // 0 for none
 }
 
-// open runs a front on real sockets. Unless it is changed, it has all the time that a test takes.
+// startFront runs a front on real sockets, by default with timeouts that no test reaches.
 func startFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFront {
 	t.Helper()
 	longTimeouts := func(c *Config) { c.FirstByte, c.Idle = 10*proxytest.Timeout, 10*proxytest.Timeout }
@@ -77,7 +75,7 @@ func startFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFr
 	return d
 }
 
-// openPipes runs a front for a synctest bubble.
+// startFrontOnPipes runs a front in a synctest bubble.
 func startFrontOnPipes(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFront {
 	t.Helper()
 	d := newTestFront(t, l, configure...)
@@ -125,7 +123,7 @@ func (d *testFront) start(t testing.TB) {
 	})
 }
 
-// A client is a viewer by hand.
+// A client sends raw requests.
 type client struct {
 	net.Conn
 	t  testing.TB
@@ -140,12 +138,12 @@ func (d *testFront) client(t testing.TB, dial func() (net.Conn, error)) *client 
 	}
 	t.Cleanup(func() { c.Close() })
 	if d.clientTimeout > 0 {
-		c.SetDeadline(time.Now().Add(d.clientTimeout)) //nolint:errcheck // whoever reads will see
+		c.SetDeadline(time.Now().Add(d.clientTimeout)) //nolint:errcheck // the read reports it
 	}
 	return &client{c, t, bufio.NewReader(c)}
 }
 
-// viaRTSP and viaHTTP connect and send what is given.
+// sendRTSP connects to the RTSP port and sends a string.
 func (d *testFront) sendRTSP(t testing.TB, send string) *client {
 	t.Helper()
 	c := d.client(t, d.dialRTSP)
@@ -167,7 +165,7 @@ func (c *client) send(s string) {
 	}
 }
 
-// answer reads an RTSP response.
+// readRTSP reads an RTSP response.
 func (c *client) readRTSP() *wire.Response {
 	c.t.Helper()
 	m, err := wire.NewReader(c.br).Next()
@@ -177,7 +175,7 @@ func (c *client) readRTSP() *wire.Response {
 	return m.(*wire.Response)
 }
 
-// response reads an HTTP response and its body.
+// readHTTP reads an HTTP response and its body.
 func (c *client) readHTTP() (*http.Response, string) {
 	c.t.Helper()
 	res, err := http.ReadResponse(c.br, nil)
@@ -192,7 +190,7 @@ func (c *client) readHTTP() (*http.Response, string) {
 	return res, string(b)
 }
 
-// closed waits until the other side closes, and returns what came before that.
+// readUntilClosed returns everything that arrives until the server closes the connection.
 func (c *client) readUntilClosed() string {
 	c.t.Helper()
 	b, err := io.ReadAll(c.br)
@@ -206,21 +204,21 @@ func socketDialer(l *listener) (dial func() (net.Conn, error)) {
 	return func() (net.Conn, error) { return net.Dial("tcp", l.Addr().String()) }
 }
 
-// onPipes makes l, if it is on, listen without sockets, and returns how to dial it.
+// pipeDialer replaces l's socket with in-memory pipes and returns their dialer, or nil if l is disabled.
 func pipeDialer(l *listener) (dial func() (net.Conn, error)) {
 	if l == nil {
 		return nil
 	}
-	l.Listener.Close() //nolint:errcheck // it is not used
+	l.Listener.Close() //nolint:errcheck // unused
 	p := proxytest.NewPipeListener()
 	l.Listener = p
 	return p.Dial
 }
 
-// lines joins header lines to a message.
+// message joins lines into a header block.
 func message(l ...string) string { return strings.Join(l, "\r\n") + "\r\n\r\n" }
 
-// pass lets time of a bubble go by.
+// advanceClock sleeps, which advances the clock of a synctest bubble.
 func advanceClock(d time.Duration) { <-time.After(d) }
 
 func TestMain(m *testing.M) { proxytest.Main(m) }

@@ -7,16 +7,15 @@ import (
 	"strings"
 )
 
-// The fields in which proxies say for whom they ask. Each leaves the other as the
-// viewer sent it.
+// Headers in which a proxy reports the client's address. A proxy that sets one passes the other on as the client sent
+// it.
 const (
 	xForwardedFor = "X-Forwarded-For"
 	forwarded     = "Forwarded"
 )
 
-// viewerOf says who sends a request that came on a connection from an address:
-// whom a proxy that may say so says. fields returns all values of a field, with
-// commas between them.
+// clientAddr returns the client's address for a request received from remote. Forwarding headers count only if remote
+// is a trusted proxy. headers returns all values of a header, joined with commas.
 func (f *Front) clientAddr(remote netip.AddrPort, headers func(name string) string) netip.AddrPort {
 	if !f.cfg.Forwarded.contains(remote.Addr()) {
 		return remote
@@ -28,11 +27,11 @@ func (f *Front) clientAddr(remote netip.AddrPort, headers func(name string) stri
 	return f.addrFromHeader(name, remote, headers)
 }
 
-// otherwise is who the viewer would be by Forwarded where X-Forwarded-For has said who they
-// are, and nobody knows which of them the proxy has written; nil if that is the same, or
-// says nothing.
+// alternateAddr returns the client's address according to Forwarded, if the request also has X-Forwarded-For and it is
+// not configured which of the two the proxy sets. It returns nil if the two agree or Forwarded names no client.
 func (f *Front) alternateAddr(remote netip.AddrPort, headers func(name string) string) *netip.Addr {
-	if !f.cfg.Forwarded.contains(remote.Addr()) || f.cfg.forwardedHeader(remote.Addr()) != "" || headers(xForwardedFor) == "" || headers(forwarded) == "" {
+	if !f.cfg.Forwarded.contains(remote.Addr()) || f.cfg.forwardedHeader(remote.Addr()) != "" ||
+		headers(xForwardedFor) == "" || headers(forwarded) == "" {
 		return nil
 	}
 	other := f.addrFromHeader(forwarded, remote, headers).Addr()
@@ -42,7 +41,7 @@ func (f *Front) alternateAddr(remote netip.AddrPort, headers func(name string) s
 	return &other
 }
 
-// saidIn reads one of the fields; X-Forwarded-For if no name is given.
+// addrFromHeader returns the client's address according to the named header, by default X-Forwarded-For.
 func (f *Front) addrFromHeader(name string, remote netip.AddrPort, headers func(name string) string) netip.AddrPort {
 	if name == forwarded {
 		return f.firstUntrustedHop(remote, headers(forwarded), parseForwardedHop)
@@ -50,10 +49,11 @@ func (f *Front) addrFromHeader(name string, remote netip.AddrPort, headers func(
 	return f.firstUntrustedHop(remote, headers(xForwardedFor), parseXFFHop)
 }
 
-// walk goes back through the hops, each of which was told by the next one, as far
-// as that is to be believed: what viewers say of themselves comes first, and is
-// never reached.
-func (f *Front) firstUntrustedHop(remote netip.AddrPort, chain string, read func(string) (netip.Addr, bool)) netip.AddrPort {
+// firstUntrustedHop walks a forwarding chain from right to left and returns the first address that is not a trusted
+// proxy. Entries further left, which the client can forge, are never read.
+func (f *Front) firstUntrustedHop(
+	remote netip.AddrPort, chain string, read func(string) (netip.Addr, bool),
+) netip.AddrPort {
 	last := remote
 	for more := chain != ""; more; {
 		i := strings.LastIndexByte(chain, ',')
@@ -72,8 +72,7 @@ func (f *Front) firstUntrustedHop(remote netip.AddrPort, chain string, read func
 	return last
 }
 
-// hopOfXFF reads one element of X-Forwarded-For: an address, with some proxies and
-// a port.
+// parseXFFHop parses one element of X-Forwarded-For: an address, to which some proxies add a port.
 func parseXFFHop(s string) (netip.Addr, bool) {
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		return a, true
@@ -82,9 +81,8 @@ func parseXFFHop(s string) (netip.Addr, bool) {
 	return ap.Addr(), err == nil
 }
 
-// hopOfForwarded reads one element of Forwarded (RFC 7239 §4): for=192.0.2.1,
-// for="[2001:db8::9]:4711"; "unknown" and names that hide are nobody. Commas in
-// quotes are cut, and then it is nobody as well.
+// parseForwardedHop parses one element of Forwarded (RFC 7239 §4), such as for=192.0.2.1 or for="[2001:db8::9]:4711".
+// It fails for "unknown", for obfuscated identifiers, and for quoted strings that contain a comma.
 func parseForwardedHop(s string) (netip.Addr, bool) {
 	for pair := range strings.SplitSeq(s, ";") {
 		name, value, _ := strings.Cut(strings.Trim(pair, " \t"), "=")
@@ -95,15 +93,14 @@ func parseForwardedHop(s string) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// A Writer is a proxy of Options.Forwarded of which it is known in which field it says
-// who the viewer is: whatever comes in the other is the viewer's own.
+// A ForwardingProxy names the forwarding header that a trusted proxy sets. The other header comes from the client and
+// is ignored.
 type ForwardingProxy struct {
 	From  netip.Prefix
-	Field string // X-Forwarded-For or Forwarded
+	Field string // header name: X-Forwarded-For or Forwarded
 }
 
-// written is the field that the proxy at an address writes, "" if none is named. The
-// narrowest prefix counts.
+// forwardedHeader returns the header that the proxy at a sets, or "" if none is configured. The longest prefix wins.
 func (o *Options) forwardedHeader(a netip.Addr) (header string) {
 	bits := -1
 	for _, w := range o.Writers {
@@ -114,9 +111,8 @@ func (o *Options) forwardedHeader(a netip.Addr) (header string) {
 	return header
 }
 
-// A forwardedFlag collects Options.Forwarded and what their Writers are: prefixes as
-// Prefixes has them, behind each, if it is known, "#" and the field that it writes. It points at nothing else,
-// since a reload compares flags by all that they hold.
+// A forwardedFlag parses -front.forwarded: prefixes, each optionally followed by "#" and the header that the proxy
+// sets. It points only at its own two fields, because a reload compares flag values deeply.
 type forwardedFlag struct {
 	proxies *Prefixes
 	headers *[]ForwardingProxy

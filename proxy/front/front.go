@@ -1,32 +1,27 @@
-// Package front is the viewers' door: it listens, ends TLS, answers RTSP OPTIONS
-// by itself, reads the first request that names something, asks the gate, and
-// hands the connection or request to the ladder. It counts bytes as they stand
-// on the wire, keeps deadlines on those who send nothing, and lets viewers go
-// when the node drains.
+// Package front is the server that viewers connect to. It listens, terminates TLS, responds to RTSP OPTIONS itself,
+// reads the first request that names a resource, checks it with admission control, and passes the connection or
+// request to the handler chain. It also counts bytes on the wire, enforces timeouts, and drains viewers at shutdown.
+// It knows nothing about media.
 //
-// Plain requests of HTTP/1.1 in the clear that the ladder has the answer to at
-// hand (proxy.Hitter) are answered without net/http: see quickConn. Its mutex
-// comes before the Front's.
+// Simple unencrypted HTTP/1.1 requests for which the handler has a response ready ([proxy.FastHandler]) take a fast
+// path that bypasses net/http; see fastConn.
 //
-// Who the viewer is, a PROXY header, X-Forwarded-For or Forwarded says, if it comes
-// from a load balancer that is named; nobody else's is read. What the gate takes
-// of a viewer's credentials ends here: handlers see the request without it, but
-// for RTSP, whose first request is theirs to strip. Viewers that are refused may
-// ask again on the same RTSP connection, eight times; connections that the gate
-// has no place for are told so, 64 of a listener at a time. What is malformed is
-// told to the gate, unless net/http refused it under TLS, where nobody sees it.
+// The client's address comes from a PROXY protocol header, X-Forwarded-For or Forwarded only if the sender is a
+// configured proxy. Credentials that admission control has consumed are removed before the handler sees an HTTP
+// request; RTSP handlers strip their first request themselves. An RTSP client may be refused eight times on one
+// connection. Connections refused for lack of capacity get a response, up to 64 at a time per listener. Malformed
+// requests are reported to admission control, except those that net/http rejects inside TLS, which are not visible
+// here.
 //
-// RTSP may come through HTTP, in two connections that name one cookie (rtsp.Tunnels), at the ports of either: from
-// here on it is a connection as any other.
+// RTSP may be tunneled through two HTTP connections with the same session cookie ([rtsp.TunnelRegistry]), on the HTTP
+// or the RTSP port. Handlers see an ordinary RTSP connection.
 //
-// Nobody holds a connection by sending slowly: the first request and each HTTP
-// header have FirstByte, a body that no handler reads has 30 s. Whoever reads a
-// body sets deadlines of his own. A write without a deadline fails when the client
-// has accepted next to nothing for Idle.
+// A slow client cannot hold a connection. The first request and each HTTP header must arrive within FirstByte, and a
+// body that no handler reads within 30 s. A handler that reads a body sets its own deadlines. A write without a
+// deadline fails once the client has accepted less than 16 KiB within Idle, or 64 KiB on an HTTP/2 stream.
 //
-// It knows nothing of media. Limits: an RTSP message of 8 KiB a line, 32 KiB of
-// header and 256 KiB of body (package wire); an HTTP header of 64 KiB; a PROXY
-// header of version 1 comes in one piece.
+// Limits: an RTSP message may have 8 KiB per line, 32 KiB of header and 256 KiB of body (see package wire). An HTTP
+// header may have 64 KiB. A version 1 PROXY header must arrive in one segment.
 package front
 
 import (
@@ -46,35 +41,35 @@ import (
 	"weir/proxy/rtsp"
 )
 
-// Config is what a Front is made of besides its flags.
+// Config holds a Front's options and dependencies.
 type Config struct {
 	Options
-	Handler proxy.Handler // the ladder; asked for what it has at hand, too, if it is a proxy.Hitter
+	Handler proxy.Handler // the handler chain; a proxy.FastHandler enables the fast path
 	Gate    proxy.Admitter
-	Peer    func(token, path string) bool // is what Weir-Peer says in a request for a path true? nil: there are no edges
-	Estate  *inherit.State                // of sockets that are listened on already; nil: there are none
-	Waits   func() bool                   // does the node not know yet whom to ask for anything? nil: it does
+	Peer    func(token, path string) bool // verifies the Weir-Peer token for a path; nil without a cluster
+	Estate  *inherit.State                // inherited listeners; may be nil
+	Waits   func() bool                   // reports whether the node is not ready for viewers yet; may be nil
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 }
 
-// A Front is a proxy.Part.
+// A Front serves viewers over HTTP and RTSP, with and without TLS. It is a [proxy.Part].
 type Front struct {
 	cfg              Config
 	log              *zap.Logger
 	certs            *certStore // nil without TLS
-	http, https      *listener  // nil if off
+	http, https      *listener  // nil if disabled
 	rtsp, rtsps      *listener
 	draining         atomic.Bool
-	lastTokenWarning atomic.Int64  // when a bad mark was last complained of, Unix s
-	drainTimeout     atomic.Int64  // ns
-	handedOver       atomic.Bool   // see Succeed
-	timeoutChanged   chan struct{} // of one: SetDrainTimeout was called
+	lastTokenWarning atomic.Int64  // Unix time of the last warning about an invalid peer token
+	drainTimeout     atomic.Int64  // a time.Duration
+	handedOver       atomic.Bool   // see HandOver
+	timeoutChanged   chan struct{} // capacity 1; signaled by SetDrainTimeout
 
 	mu      sync.Mutex
 	tunnels rtsp.TunnelRegistry
-	viewers map[any]context.CancelFunc // RTSP connections (*conn) and HTTP requests (*http.Request) being served
-	empty   chan struct{}              // closed when viewers becomes empty; nil while nobody waits for it
+	viewers map[any]context.CancelFunc // keyed by *conn, *fastConn or *http.Request
+	empty   chan struct{}              // closed when viewers becomes empty; nil without a waiter
 }
 
 var (
@@ -83,9 +78,12 @@ var (
 	_ proxy.Pinger  = (*Front)(nil)
 )
 
-// New reads the certificate and binds the listeners.
+// New loads the certificate and binds the listeners.
 func New(cfg Config) (*Front, error) {
-	f := &Front{cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{}, timeoutChanged: make(chan struct{}, 1)}
+	f := &Front{
+		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
+		timeoutChanged: make(chan struct{}, 1),
+	}
 	f.drainTimeout.Store(int64(cfg.DrainTimeout))
 	if cfg.hasTLS() {
 		var err error
@@ -96,7 +94,7 @@ func New(cfg Config) (*Front, error) {
 	}
 	if err := f.bind(); err != nil {
 		for _, l := range []*listener{f.rtsp, f.http, f.rtsps, f.https} {
-			l.Close() //nolint:errcheck // nobody has come in
+			l.Close() //nolint:errcheck // nothing was accepted yet
 		}
 		return nil, err
 	}
@@ -122,22 +120,22 @@ func (f *Front) bind() (err error) {
 	return nil
 }
 
-// HTTPAddr is the address bound for HTTP; nil if off.
+// HTTPAddr returns the address of the HTTP listener, or nil if it is disabled.
 func (f *Front) HTTPAddr() net.Addr { return f.http.addr() }
 
-// HTTPSAddr is the address bound for HTTP under TLS; nil if off.
+// HTTPSAddr returns the address of the HTTPS listener, or nil if it is disabled.
 func (f *Front) HTTPSAddr() net.Addr { return f.https.addr() }
 
-// RTSPAddr is the address bound for RTSP; nil if off.
+// RTSPAddr returns the address of the RTSP listener, or nil if it is disabled.
 func (f *Front) RTSPAddr() net.Addr { return f.rtsp.addr() }
 
-// RTSPSAddr is the address bound for RTSP under TLS; nil if off.
+// RTSPSAddr returns the address of the RTSPS listener, or nil if it is disabled.
 func (f *Front) RTSPSAddr() net.Addr { return f.rtsps.addr() }
 
-// Run serves until ctx is done; then it stops accepting, lets viewers go on up
-// to the drain timeout, closes the last ones spread over time, and returns.
+// Run serves until ctx is done. It then stops accepting, waits up to the drain timeout for viewers to leave,
+// disconnects the remaining ones gradually, and returns.
 func (f *Front) Run(ctx context.Context) error {
-	// Viewers outlive ctx: that is what draining means. They end by leave.
+	// Viewers outlive ctx while they drain; shutdown ends them.
 	serving, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	var wg, accepting sync.WaitGroup
@@ -151,7 +149,7 @@ func (f *Front) Run(ctx context.Context) error {
 		wg.Go(func() { f.certs.watch(serving) })
 	}
 	srv := f.httpServer(serving)
-	served := make(chan error, 2) // the end of HTTP and of HTTPS
+	served := make(chan error, 2) // results of the HTTP and HTTPS servers
 	go f.serveListener(serving, srv, f.http, served)
 	go f.serveListener(serving, srv, f.https, served)
 	f.log.Info("started", zap.Stringer("rtsp", addrString{f.rtsp}), zap.Stringer("http", addrString{f.http}),
@@ -159,23 +157,23 @@ func (f *Front) Run(ctx context.Context) error {
 	<-ctx.Done()
 	f.Drain()
 	for _, l := range []*listener{f.rtsp, f.rtsps, f.http, f.https} {
-		l.Close() //nolint:errcheck // nobody comes in any more
+		l.Close() //nolint:errcheck // shutting down
 	}
-	accepting.Wait()                       // the last one who came in is among those to be waited for,
-	err := errors.Join(<-served, <-served) // over HTTP, too: Shutdown misses a connection that Accept is just returning
+	accepting.Wait()                       // so that the drain sees the last accepted connection
+	err := errors.Join(<-served, <-served) // Shutdown misses a connection that is just being accepted
 	f.waitAfterHandOver(srv)
 	f.shutdown(srv)
 	stop()
 	wg.Wait()
-	<-f.whenEmpty() // net/http waits for no handler whose connection it has closed
+	<-f.whenEmpty() // net/http does not wait for handlers of closed connections
 	f.log.Info("stopped")
 	return err
 }
 
-// Drain makes OPTIONS say 503, so that load balancers look elsewhere.
+// Drain makes RTSP OPTIONS return 503, so that load balancers stop sending viewers.
 func (f *Front) Drain() { f.draining.Store(true) }
 
-// waits is why viewers are better off elsewhere for a moment, nil if they are not.
+// notReady returns the refusal for health checks while the node is not ready for viewers, and otherwise nil.
 func (f *Front) notReady() *proxy.Refusal {
 	if f.cfg.Waits == nil || !f.cfg.Waits() {
 		return nil
@@ -183,23 +181,21 @@ func (f *Front) notReady() *proxy.Refusal {
 	return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
 }
 
-// SetDrainTimeout changes how long viewers may stay once Run's context is done;
-// a person at a terminal does not wait for minutes.
+// SetDrainTimeout changes how long viewers may stay once Run's context is done, for example to stop quickly on Ctrl-C.
 func (f *Front) SetDrainTimeout(d time.Duration) {
 	f.drainTimeout.Store(int64(d))
 	select {
 	case f.timeoutChanged <- struct{}{}:
-	default: // it has been told
+	default: // already signaled
 	}
 }
 
-// Succeed says, before Run's context is done, that another process accepts viewers at the same sockets. Those who are
-// here may then stay for as long as they like, until SetDrainTimeout is called.
+// HandOver records that a new process now accepts on the same sockets. Call it before Run's context is done. Existing
+// viewers may then stay without limit, until SetDrainTimeout is called.
 func (f *Front) HandOver() { f.handedOver.Store(true) }
 
-// Ready implements proxy.Part: the listeners are bound from New on. A certificate
-// that viewers refuse is no reason to send them all elsewhere: the other edges
-// have the same one.
+// Ready implements [proxy.Part]. An invalid certificate only degrades the node: the other edges have the same one, so
+// moving viewers would not help.
 func (f *Front) Ready() error {
 	switch {
 	case f.draining.Load():

@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Whom the gate does not let in costs nothing more.
+// A refused connection is closed without further calls to the gate.
 func TestAcceptRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
@@ -41,7 +41,7 @@ func TestAcceptRefused(t *testing.T) {
 	})
 }
 
-// However a connection ends, it is given back once.
+// However a connection ends, its slot is released exactly once.
 func TestConnectionIsReleasedOnce(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{
@@ -69,7 +69,7 @@ func TestConnectionIsReleasedOnce(t *testing.T) {
 	}
 	f(d.sendRTSP(t, describe))
 	f(d.sendRTSP(t, "garbage\r\n\r\n"))
-	f(d.sendHTTP(t, get)) // taken from net/http
+	f(d.sendHTTP(t, get)) // hijacked
 	f(d.sendHTTP(t, "garbage\r\n\r\n"))
 	f(d.sendHTTP(t, "CONNECT edge:1 HTTP/1.1\r\nHost: edge\r\nConnection: close\r\n\r\n"))
 	for _, l := range []*listener{d.rtsp, d.http} {
@@ -87,10 +87,11 @@ func TestCheckRefused(t *testing.T) {
 		d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = gate })
 		c := d.sendRTSP(t, options+describe)
 		c.readRTSP()
-		if res := c.readRTSP(); res.Code != rtsp || res.Header.Get("CSeq") != "2" || res.Header.Get("Retry-After") != retry {
+		if res := c.readRTSP(); res.Code != rtsp || res.Header.Get("CSeq") != "2" ||
+			res.Header.Get("Retry-After") != retry {
 			t.Errorf("%v: RTSP %s, want %d", err, res.Raw, rtsp)
 		}
-		want := 2 // checks
+		want := 2 // calls of Check
 		if stays {
 			c.send(options + describe)
 			if res := c.readRTSP(); res.Code != 200 {
@@ -108,7 +109,8 @@ func TestCheckRefused(t *testing.T) {
 			t.Errorf("%v: a page cannot read it: %q", err, cors)
 		}
 		if res.StatusCode != http || res.Header.Get("Retry-After") != retry {
-			t.Errorf("%v: HTTP %d, Retry-After %q, want %d, %q", err, res.StatusCode, res.Header.Get("Retry-After"), http, retry)
+			t.Errorf("%v: HTTP %d, Retry-After %q, want %d, %q", err, res.StatusCode,
+				res.Header.Get("Retry-After"), http, retry)
 		}
 		if n := gate.Count().Checks; n != want {
 			t.Errorf("%v: the gate was asked %d times, want %d", err, n, want)
@@ -124,8 +126,7 @@ func TestCheckRefused(t *testing.T) {
 	f(errors.New("nobody knows"), 503, 503, "5", false)
 }
 
-// TestCredentialsOnTheSameConnection is what players do: they ask, are told how
-// to say who they are, and ask again, with another request in the same packet.
+// Players retry with credentials on the same connection after a 401, sometimes with the next request pipelined.
 func TestCredentialsOnTheSameConnection(t *testing.T) {
 	t.Parallel()
 	got := make(chan string, 1)
@@ -148,7 +149,6 @@ func TestCredentialsOnTheSameConnection(t *testing.T) {
 	}
 }
 
-// TestManyRefusals ends a connection that goes on guessing.
 func TestRepeatedRefusalsCloseConnection(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = passwordGate{proxy.Open} })
@@ -172,22 +172,22 @@ func (passwordGate) Check(_ context.Context, v *proxy.Viewer) error {
 	return nil
 }
 
-// TestTakenGoesNoFurther: what the gate has taken of a request no rung sees, also
-// where an answer is at hand.
+// Handlers never see the credentials that admission control has consumed, on the fast path either.
 func TestCredentialsAreStripped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := make(chan string, 10)
-		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.Gate = credentialGate{proxy.Open} }, func(c *Config) {
-			c.Handler = hitterFunc{fakeHandler{t: t, http: func(_ http.ResponseWriter, r *http.Request) {
-				got <- fmt.Sprint(r.RequestURI, r.Header["Authorization"], r.Header["Cookie"])
-			}}, func(p *proxy.FastRequest) *proxy.FastResponse { got <- "hit? " + p.Query; return nil }}
-		})
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.Gate = credentialGate{proxy.Open} },
+			func(c *Config) {
+				c.Handler = hitterFunc{fakeHandler{t: t, http: func(_ http.ResponseWriter, r *http.Request) {
+					got <- fmt.Sprint(r.RequestURI, r.Header["Authorization"], r.Header["Cookie"])
+				}}, func(p *proxy.FastRequest) *proxy.FastResponse { got <- "hit? " + p.Query; return nil }}
+			})
 		f := func(target, headers, hit, want string) {
 			t.Helper()
 			c := d.sendHTTP(t, "GET /first HTTP/1.1\r\nHost: edge\r\n\r\n")
 			c.readHTTP()
 			<-got
-			synctest.Wait() // who asks again at once may meet net/http
+			synctest.Wait() // an immediate request may go to net/http
 			c.send("GET " + target + " HTTP/1.1\r\nHost: edge\r\n" + headers + "\r\n")
 			c.readHTTP()
 			asked, g := "", <-got
@@ -202,11 +202,11 @@ func TestCredentialsAreStripped(t *testing.T) {
 		f("/a?b=1&token=x&c=2", "Authorization: Bearer y\r\n", "hit? b=1&c=2", "/a?b=1&c=2[] []")
 		f("/a", "Cookie: weir-token=x\r\n", "hit? ", "/a[] []")
 		f("/a", "Cookie: b=1; weir-token=x; c=2\r\n", "hit? ", "/a[] [b=1; c=2]")
-		f("/a", "Cookie: weir-token=x\r\nCookie: c=2\r\n", "", "/a[] [c=2]") // two of them are not plain
+		f("/a", "Cookie: weir-token=x\r\nCookie: c=2\r\n", "", "/a[] [c=2]") // two Cookie headers disable the fast path
 	})
 }
 
-// hitting is a ladder that is asked for what it has at hand.
+// A hitterFunc adds a Hit function to a handler.
 type hitterFunc struct {
 	proxy.Handler
 	hit func(*proxy.FastRequest) *proxy.FastResponse
@@ -222,7 +222,7 @@ func (credentialGate) Check(_ context.Context, v *proxy.Viewer) error {
 	return nil
 }
 
-// Check may learn things about the viewer; the ladder sees them.
+// The handler sees what Check has added to the viewer.
 func TestHandlerSeesCheckResult(t *testing.T) {
 	t.Parallel()
 	got := make(chan string, 1)
@@ -244,8 +244,7 @@ type subjectGate struct{ proxy.Admitter }
 
 func (subjectGate) Check(_ context.Context, v *proxy.Viewer) error { v.Subject = "alice"; return nil }
 
-// A hook that takes its time does not keep the front from ending: its context
-// is the connection's.
+// A slow Check, such as an authentication hook, does not delay shutdown.
 func TestShutdownCancelsCheck(t *testing.T) {
 	t.Parallel()
 	gate := blockingGate{proxy.Open, make(chan struct{}, 2)}
@@ -271,13 +270,14 @@ func (g blockingGate) Check(ctx context.Context, _ *proxy.Viewer) error {
 	return ctx.Err()
 }
 
-// TestMalformedHTTPOffends: net/http answers what is no request by itself; the
-// gate hears of it all the same.
+// Malformed requests are reported to the gate even if net/http rejects them itself.
 func TestNetHTTPErrorsAreReportedToGate(t *testing.T) {
 	t.Parallel()
 	f := func(send string, want int) {
 		t.Helper()
-		d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusBadRequest) }})
+		d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
+			http.Error(w, "no", http.StatusBadRequest)
+		}})
 		c := d.sendHTTP(t, send)
 		if res, _ := c.readHTTP(); res.StatusCode != 400 {
 			t.Errorf("%q: %d", send, res.StatusCode)
@@ -292,12 +292,11 @@ func TestNetHTTPErrorsAreReportedToGate(t *testing.T) {
 	f("GET /%zz HTTP/1.1\r\nHost: edge\r\n\r\n", 1)
 	f("GET /a HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", 1)
 	f("PROXY TCP4 10.0.0.1 10.0.0.2 1 2\r\n"+get, 1)
-	f("GET /a/../b HTTP/1.1\r\nHost: edge\r\n\r\n", 1) // no acceptable path
-	f(get, 0)                                          // what a rung has against it is not malformed
+	f("GET /a/../b HTTP/1.1\r\nHost: edge\r\n\r\n", 1) // invalid path
+	f(get, 0)                                          // a handler's 400 is not an offense
 }
 
-// TestPreflight: a browser asks without credentials whether it may ask with them.
-// It is told here; nothing else comes in that way.
+// The front responds to a CORS preflight without credentials, and to no other request.
 func TestPreflight(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = passwordGate{proxy.Open} })

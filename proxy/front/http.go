@@ -18,16 +18,15 @@ import (
 
 const maxHTTPHeader = 64 << 10
 
-// httpServer serves both HTTP and HTTPS. Under TLS there is HTTP/2, where a
-// handler's write deadline cannot free a connection whose socket takes nothing:
-// that is what WriteByteTimeout is for.
+// httpServer returns the server for both HTTP and HTTPS. WriteByteTimeout closes an HTTP/2 connection whose socket is
+// full, which a stream's write deadline cannot do.
 func (f *Front) httpServer(ctx context.Context) *http.Server {
 	srv := &http.Server{
 		Handler:           http.HandlerFunc(f.serveHTTP),
-		ReadHeaderTimeout: f.cfg.FirstByte, // the handshake's, too
+		ReadHeaderTimeout: f.cfg.FirstByte, // also limits the TLS handshake
 		IdleTimeout:       f.cfg.Idle,
 		MaxHeaderBytes:    maxHTTPHeader,
-		// Its answer to "OPTIONS *" waits for a body without any limit.
+		// The built-in handler for "OPTIONS *" waits for a body without a timeout.
 		DisableGeneralOptionsHandler: true,
 		HTTP2:                        &http.HTTP2Config{WriteByteTimeout: f.cfg.Idle},
 		BaseContext:                  func(net.Listener) context.Context { return ctx },
@@ -41,7 +40,7 @@ func (f *Front) httpServer(ctx context.Context) *http.Server {
 	return srv
 }
 
-// serveListener serves a listener, if it is on, until that is closed.
+// serveListener serves l, if it is enabled, until it is closed.
 func (f *Front) serveListener(ctx context.Context, srv *http.Server, l *listener, done chan<- error) {
 	var err error
 	switch {
@@ -57,11 +56,11 @@ func (f *Front) serveListener(ctx context.Context, srv *http.Server, l *listener
 	done <- err
 }
 
-// httpErrors takes what net/http has to say: a handler's panic above all, and
-// handshakes that failed, which it tells nobody else.
+// An httpErrorLog receives net/http's error log, which is the only place where it reports panics and failed TLS
+// handshakes.
 type httpErrorLog struct{ f *Front }
 
-// Write implements io.Writer; b is one message.
+// Write implements [io.Writer]. b is one log message.
 func (e httpErrorLog) Write(b []byte) (int, error) {
 	text := strings.TrimSpace(string(b))
 	failure, handshake := strings.CutPrefix(text, "http: TLS handshake error from ")
@@ -71,11 +70,11 @@ func (e httpErrorLog) Write(b []byte) (int, error) {
 		// the fast path and TLS callbacks. It does not log http.ErrAbortHandler.
 		message, _, _ := strings.Cut(text, "\n")
 		proxy.ReportPanic(e.f.log, proxy.ScopeHTTP, message) //nolint:errcheck // net/http ends the request
-	case handshake && strings.HasSuffix(failure, ": EOF"): // see conn.handshake
+	case handshake && strings.HasSuffix(failure, ": EOF"): // a TCP health check
 	case handshake:
 		remote, why, _ := strings.Cut(failure, ": ")
 		e.f.https.handshakeFailed(remote, why)
-	case strings.HasPrefix(text, "http2: server: error reading preface"): // more of the internet's noise
+	case strings.HasPrefix(text, "http2: server: error reading preface"): // port scanners and the like
 		e.f.log.Debug(text)
 	default:
 		e.f.log.Warn(text)
@@ -83,7 +82,7 @@ func (e httpErrorLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// serveHTTP brings a request into the shape that modes expect.
+// serveHTTP validates and normalizes a request, checks it with admission control, and passes it to the handler.
 func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
 		return
@@ -99,7 +98,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Allow", "GET, HEAD, POST, OPTIONS") // RFC 9110 §15.5.6
 		http.Error(w, "no tunnels here", http.StatusMethodNotAllowed)
 		return
-	case r.Method == http.MethodOptions && r.RequestURI == "*": // load balancers', as net/http answers it
+	case r.Method == http.MethodOptions && r.RequestURI == "*": // a load balancer's health check
 		if r := f.notReady(); r != nil {
 			r.WriteHTTP(w)
 			return
@@ -108,7 +107,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	viewerPath, path, err := cleanPath(r.URL.EscapedPath())
-	if err != nil || r.URL.Opaque != "" { // "http:cam" has no path to be checked
+	if err != nil || r.URL.Opaque != "" { // "http:cam" has no path that could be checked
 		if !isLegacyEncoding(r.URL.Path) {
 			f.reportOffense(r)
 		}
@@ -123,22 +122,22 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	f.serve(w, r, v, path)
 }
 
-// refuse says no to a viewer, so that a page's player hears it.
+// refuse writes a refusal, with the CORS header that lets a browser player read it.
 func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if servePreflight(w, r) {
 		return
 	}
-	if r.Header.Get("Origin") != "" { // else it sees no code, but a network that failed
+	if r.Header.Get("Origin") != "" { // without it, scripts see a network error instead of the status
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 	}
 	proxy.Refused(err).WriteHTTP(w)
 }
 
-// serve hands on the request of a viewer who has been let in.
+// serve passes an admitted request to the handler.
 func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, path string) {
 	raw := upstreamPath(proxy.RawPath(r.URL, path), path, v)
 	*r.URL = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: r.URL.ForceQuery}
-	if v.Peer && raw != "" { // older edges ask for the canonical path instead
+	if v.Peer && raw != "" { // confirms the raw path to the peer; older edges use the canonical one
 		w.Header()[proxy.PathHeader] = []string{raw}
 	}
 	stripCredentials(r, v.Taken)
@@ -150,31 +149,29 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	defer s.finish()
 	defer s.closeOnPanic()
 	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithStopper(ctx, s)))
-	if s.finish() { // what breaks off must not look whole, nor its connection be used again
+	if s.finish() { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// limitBody bounds how long net/http waits for a body that nobody reads, to begin
-// the answer and to be ready for the next request: it has no limit of its own, and
-// a byte a minute would hold a connection for hours. Whoever reads bodies sets a
-// deadline before each read; at the end of the body net/http lifts it. On HTTP/2
-// nobody waits.
+// limitBody sets a deadline for a request body that the handler does not read. net/http discards such a body before it
+// responds, without a timeout, so one byte a minute would hold the connection for hours. Handlers that read bodies set
+// a deadline before each read, and net/http clears it at the end of the body. HTTP/2 does not wait for unread bodies.
 func (f *Front) limitBody(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 1 && r.Body != nil && r.Body != http.NoBody {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(stallTimeout, f.cfg.Idle))) // not supported in process
+		// in-process writers have no deadlines
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(stallTimeout, f.cfg.Idle)))
 	}
 }
 
-// offends tells the gate of a request that nobody sends by mistake.
+// reportOffense reports a malformed request to admission control.
 func (f *Front) reportOffense(r *http.Request) {
 	f.cfg.Gate.Offend(f.requestAddr(r).Addr(), proxy.BadRequest)
 }
 
-// refusedByNetHTTP returns the status in what net/http answers by itself to what it
-// cannot read: in one piece, without the date that handlers' answers have, the status
-// once more as the body (Go 1.26, server.go). It is nil for anything else. What is
-// said under TLS nobody can see.
+// netHTTPErrorStatus returns the status text if b is net/http's own response to an unparsable request, and otherwise
+// nil. Such a response is written at once, has no Date header, and repeats the status as its body (Go 1.26, server.go).
+// It cannot be detected inside TLS.
 func netHTTPErrorStatus(b []byte) []byte {
 	const protocol, headers = "HTTP/1.1 ", "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
 	if len(b) > 300 || len(b) < len(protocol+headers) || string(b[:len(protocol)]) != protocol {
@@ -187,8 +184,7 @@ func netHTTPErrorStatus(b []byte) []byte {
 	return status
 }
 
-// check says who sends a request, once the gate has been asked: it may have been
-// when a quick answer was looked for.
+// checkHTTP identifies the viewer of r and checks it with admission control, unless the fast path already has.
 func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
 	if c, ok := r.Context().Value(connKey{}).(*fastConn); ok {
 		if v, err := c.takeCheckResult(r.RequestURI); v != nil {
@@ -196,7 +192,7 @@ func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
 		}
 	}
 	v := newHTTPViewer(f.requestAddr(r), r.Method, r.RequestURI, path, r.URL.RawQuery, func(name string) string {
-		return strings.Join(r.Header[name], "; ") // there may be several of Cookie only (RFC 9113 §8.2.3)
+		return strings.Join(r.Header[name], "; ") // only Cookie may be repeated (RFC 9113 §8.2.3)
 	})
 	v.Otherwise = f.alternateAddr(remoteAddr(r), headerGetter(r))
 	if v.Secure = r.TLS != nil; v.Secure {
@@ -204,7 +200,7 @@ func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
 	}
 	token := r.Header.Get(peerHeader)
 	delete(r.Header, peerHeader)
-	if r.Method == http.MethodGet { // edges ask each other for nothing else
+	if r.Method == http.MethodGet { // edges send each other only GET
 		var err error
 		if v.Peer, err = f.isPeer(token, path); err != nil {
 			return &v, err
@@ -213,12 +209,12 @@ func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
 	return &v, f.cfg.Gate.Check(r.Context(), &v)
 }
 
-// sender is whose request it is.
+// requestAddr returns the client's address, taking trusted forwarding headers into account.
 func (f *Front) requestAddr(r *http.Request) netip.AddrPort {
 	return f.clientAddr(remoteAddr(r), headerGetter(r))
 }
 
-// connected is the other end of a request's connection.
+// remoteAddr returns the remote address of r's connection.
 func remoteAddr(r *http.Request) netip.AddrPort {
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
 	return netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port())
@@ -228,15 +224,15 @@ func headerGetter(r *http.Request) func(name string) string {
 	return func(name string) string { return strings.Join(r.Header[name], ",") }
 }
 
-// strip takes the gate's credentials out of what a mode sees; the query is
-// without them already.
+// stripCredentials removes the credentials that admission control has consumed from r's headers. They are already gone
+// from the query.
 func stripCredentials(r *http.Request, t *proxy.ConsumedCredentials) {
 	if t == nil {
 		return
 	}
 	h := r.Header
 	r.RequestURI = r.URL.RequestURI()
-	if remote := h.Get("Referer"); remote != "" { // of a page whose URL had the token
+	if remote := h.Get("Referer"); remote != "" { // the page's URL may contain the token
 		remote, _, _ = strings.Cut(remote, "?")
 		h.Set("Referer", remote)
 	}
@@ -256,7 +252,7 @@ func stripCredentials(r *http.Request, t *proxy.ConsumedCredentials) {
 
 type connKey struct{}
 
-// withConn is http.Server.ConnContext.
+// withConn stores the client connection in the request context. It is the server's ConnContext.
 func withConn(ctx context.Context, nc net.Conn) context.Context {
 	switch c := nc.(type) {
 	case *fastConn, *conn:
@@ -269,8 +265,10 @@ func withConn(ctx context.Context, nc net.Conn) context.Context {
 	return ctx
 }
 
-// httpViewer says who sent a request with the given fields.
-func newHTTPViewer(remote netip.AddrPort, method, target, path, query string, header func(name string) string) proxy.Viewer {
+// newHTTPViewer describes the viewer of an HTTP request.
+func newHTTPViewer(
+	remote netip.AddrPort, method, target, path, query string, header func(name string) string,
+) proxy.Viewer {
 	return proxy.Viewer{
 		Addr:          netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port()),
 		Protocol:      "http",
@@ -284,11 +282,11 @@ func newHTTPViewer(remote netip.AddrPort, method, target, path, query string, he
 	}
 }
 
-// preflight answers what a browser asks, always without credentials, before it
-// asks with them (Fetch §4.8): reading is what they would be for. It is false for
-// anything else.
+// servePreflight responds to a CORS preflight request, which browsers always send without credentials (Fetch §4.8). It
+// reports whether r was one.
 func servePreflight(w http.ResponseWriter, r *http.Request) bool {
-	if r.Method != http.MethodOptions || r.Header.Get("Origin") == "" || r.Header.Get("Access-Control-Request-Method") == "" {
+	if r.Method != http.MethodOptions || r.Header.Get("Origin") == "" ||
+		r.Header.Get("Access-Control-Request-Method") == "" {
 		return false
 	}
 	h := w.Header()

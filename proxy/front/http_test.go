@@ -18,7 +18,7 @@ import (
 
 func serveOK(http.ResponseWriter, *http.Request) {}
 
-// Modes see a path and a query, the same for every way of writing them.
+// Handlers see a normalized path and query for every form of request target.
 func TestHTTPTargetIsNormalized(t *testing.T) {
 	t.Parallel()
 	type seen struct {
@@ -31,7 +31,8 @@ func TestHTTPTargetIsNormalized(t *testing.T) {
 	}})
 	f := func(target, viewerPath, want string) {
 		t.Helper()
-		c := d.sendHTTP(t, "GET "+target+" HTTP/1.1\r\nHost: edge\r\nAuthorization: Bearer abc\r\nUser-Agent: VLC/3\r\n\r\n")
+		c := d.sendHTTP(t,
+			"GET "+target+" HTTP/1.1\r\nHost: edge\r\nAuthorization: Bearer abc\r\nUser-Agent: VLC/3\r\n\r\n")
 		if res, _ := c.readHTTP(); res.StatusCode != 200 {
 			t.Fatalf("GET %s = %d", target, res.StatusCode)
 		}
@@ -41,7 +42,8 @@ func TestHTTPTargetIsNormalized(t *testing.T) {
 		}
 		_, query, _ := strings.Cut(want, "?")
 		v := proxy.Viewer{Addr: c.LocalAddr().(*net.TCPAddr).AddrPort(), Protocol: "http",
-			Method: "GET", Target: target, Path: viewerPath, Query: query, Authorization: "Bearer abc", UserAgent: "VLC/3"}
+			Method: "GET", Target: target, Path: viewerPath, Query: query, Authorization: "Bearer abc",
+			UserAgent: "VLC/3"}
 		if s.viewer != v {
 			t.Errorf("GET %s: viewer %+v, want %+v", target, s.viewer, v)
 		}
@@ -53,19 +55,19 @@ func TestHTTPTargetIsNormalized(t *testing.T) {
 	f("/door%20cam", "/door cam", "/door%20cam")
 	f("/a%3Fb", "/a?b", "/a%3Fb")
 	f("/%61", "/a", "/%61")
-	// A folder stays one.
+	// A trailing slash is kept.
 	f("/a/", "/a", "/a/")
 	f("/a//", "/a", "/a/")
 	f("/a/?x=1", "/a", "/a/?x=1")
 	f("/a?next=/", "/a", "/a?next=/")
-	// The absolute form names this server, whatever it names.
+	// The host of an absolute-form target is ignored.
 	f("http://other:80/a/b", "/a/b", "/a/b")
 	f("http://other/a/?x=1", "/a", "/a/?x=1")
 	f("http://user:secret@other/a", "/a", "/a")
 	f("http://other", "/", "/")
 }
 
-// What goes upstream is what the viewer wrote, but for what the gate has taken.
+// The upstream target is the one that the client sent, without its credentials.
 func TestUpstreamTargetKeepsEncoding(t *testing.T) {
 	t.Parallel()
 	f := func(gate proxy.Admitter, target, want string) {
@@ -83,18 +85,21 @@ func TestUpstreamTargetKeepsEncoding(t *testing.T) {
 			t.Errorf("GET %s goes upstream as %s, want %s", target, is, want)
 		}
 	}
-	for _, target := range []string{"/C%2B%2B%20now.mp4", "/a+b", "/caf%E9.mp3", "/a//b/./c//", "//a/b", "/a%2Fb%2f", "/f(1)!.mp4", "/a?c=%7e&&b=2&b=1", "/a?"} {
+	for _, target := range []string{
+		"/C%2B%2B%20now.mp4", "/a+b", "/caf%E9.mp3", "/a//b/./c//", "//a/b", "/a%2Fb%2f", "/f(1)!.mp4",
+		"/a?c=%7e&&b=2&b=1", "/a?",
+	} {
 		f(proxy.Open, target, target)
 	}
 	takes := strippingGate{proxy.Open, &proxy.ConsumedCredentials{Parameters: []string{"token"}}}
 	f(takes, "/a%2Bb?v=2&token=x&a=%7e", "/a%2Bb?v=2&a=%7e")
-	f(takes, "//a/secret", "/a/secret") // some servers take "a" for a host here
+	f(takes, "//a/secret", "/a/secret") // some servers would read "a" as a host
 	f(takes, "///a//b", "/a//b")
 	f(takes, "/%2Fa%2F/b", "/a%2F/b")
 	f(takes, "/%2f%2F/a", "/a")
 }
 
-// A stripping gate has credentials, and takes them out.
+// A strippingGate consumes the given credentials.
 type strippingGate struct {
 	proxy.Admitter
 	taken *proxy.ConsumedCredentials
@@ -121,14 +126,14 @@ func TestBadTargetIsRefusedBeforeGate(t *testing.T) {
 	f(400, "GET /a/../b")
 	f(400, "GET /%2e%2e/b")
 	f(400, "GET /a%00")
-	f(400, "GET http:secret")     // no path at all, yet upstreams would be sent it
-	f(400, "GET http:%2e%2e/cam") // the same
+	f(400, "GET http:secret")     // an opaque URL, which would be sent upstream unchecked
+	f(400, "GET http:%2e%2e/cam") // likewise
 	if n := d.gate.Count().Checks; n != 0 {
 		t.Errorf("the gate was asked %d times", n)
 	}
 }
 
-// A hooked listener's connections say what is read from by their ReadFrom.
+// A readFromListener reports the readers passed to its connections' ReadFrom.
 type readFromListener struct {
 	net.Listener
 	from chan io.Reader
@@ -152,8 +157,7 @@ func (c readFromConn) ReadFrom(r io.Reader) (int64, error) {
 	return c.TCPConn.ReadFrom(r)
 }
 
-// A file goes from the disk to the socket without passing through us: the
-// socket's own ReadFrom is given the file.
+// A file reaches the socket's ReadFrom, so that it is sent with sendfile.
 func TestSendfile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "segment.ts")
 	if err := os.WriteFile(name, make([]byte, 1<<20), 0o600); err != nil {
@@ -190,16 +194,19 @@ func TestSendfile(t *testing.T) {
 		}
 		defer file.Close()
 		w.Header().Set("Content-Length", "1048576")
-		io.Copy(w, file) //nolint:errcheck // the client sees it
+		io.Copy(w, file) //nolint:errcheck
 	})
 }
 
-// The answer to a request whose body nobody has read arrives: net/http closes
-// the sending side first, for to close all would be a reset.
+// The response to a request with an unread body arrives, because net/http can half-close the connection instead of
+// resetting it.
 func TestLastResponseIsNotReset(t *testing.T) {
 	t.Parallel()
-	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }})
-	c := d.sendHTTP(t, "POST /cam HTTP/1.1\r\nHost: edge\r\nContent-Length: 9999999\r\n\r\n"+strings.Repeat("x", 100<<10))
+	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+	}})
+	c := d.sendHTTP(t,
+		"POST /cam HTTP/1.1\r\nHost: edge\r\nContent-Length: 9999999\r\n\r\n"+strings.Repeat("x", 100<<10))
 	if res, _ := c.readHTTP(); res.StatusCode != 403 {
 		t.Errorf("POST = %d", res.StatusCode)
 	}

@@ -17,24 +17,24 @@ import (
 	"weir/proxy/tcp"
 )
 
-// A listener accepts connections that the gate lets in, and counts what they
-// carry. It survives running out of file descriptors.
+// A listener accepts the connections that admission control allows, and counts their traffic. It survives running out
+// of file descriptors.
 type listener struct {
 	net.Listener
 	protocol         string
-	tls              *tls.Config // nil for none
+	tls              *tls.Config // nil without TLS
 	gate             proxy.Admitter
 	firstByteTimeout time.Duration
 	idleTimeout      time.Duration
-	proxies          Prefixes // who may send PROXY headers
+	proxies          Prefixes // sources trusted to send PROXY headers
 	pending          *pendingConns
 	log              *zap.Logger
 
 	open              atomic.Int64
 	total, refused    atomic.Uint64
-	handshakeFailures atomic.Uint64 // handshakes
-	badProxyHeaders   atomic.Uint64 // PROXY headers
-	in, out           atomic.Uint64 // bytes, under TLS those of TLS
+	handshakeFailures atomic.Uint64
+	badProxyHeaders   atomic.Uint64
+	in, out           atomic.Uint64 // bytes on the wire, including TLS overhead
 }
 
 type listenerStatus struct {
@@ -48,17 +48,19 @@ type listenerStatus struct {
 	BadProxyHeaders   uint64 `json:"broken_proxy_headers_total,omitempty"`
 }
 
-// listen returns nil without an error for an empty address.
+// listen binds a listener. It returns nil, nil if addr is empty.
 func (f *Front) listen(protocol, addr string, tlsConfig *tls.Config) (*listener, error) {
 	if addr == "" {
 		return nil, nil
 	}
 	l, err := f.cfg.Estate.Listen(addr)
 	if err != nil {
-		return nil, fmt.Errorf("listen for %s on %s: %w (choose another with -%s)", protocol, addr, errors.Unwrap(err), protocol)
+		return nil, fmt.Errorf("listen for %s on %s: %w (choose another with -%s)", protocol, addr,
+			errors.Unwrap(err), protocol)
 	}
-	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate, firstByteTimeout: f.cfg.FirstByte,
-		idleTimeout: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
+	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate,
+		firstByteTimeout: f.cfg.FirstByte,
+		idleTimeout:      f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
 	ln.pending = newPendingConns(ln)
 	ln.register(protocol, f.cfg.Metrics)
 	return ln, nil
@@ -75,12 +77,15 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 	counter("weir_front_received_bytes_total", "Bytes from viewers.", &l.in)
 	counter("weir_front_sent_bytes_total", "Bytes to viewers.", &l.out)
 	if l.tls != nil {
-		counter("weir_front_handshake_failures_total", "Connections with which TLS was not agreed on.", &l.handshakeFailures)
+		counter("weir_front_handshake_failures_total", "Connections with which TLS was not agreed on.",
+			&l.handshakeFailures)
 	}
 	if len(l.proxies) > 0 {
-		counter("weir_front_broken_proxy_headers_total", "Connections closed because their PROXY header could not be read.", &l.badProxyHeaders)
+		counter("weir_front_broken_proxy_headers_total",
+			"Connections closed because their PROXY header could not be read.", &l.badProxyHeaders)
 	}
-	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_front_connections", Help: "Connections open."},
+	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_front_connections",
+		Help: "Connections open."},
 		func() float64 { return float64(l.open.Load()) }))
 }
 
@@ -93,7 +98,7 @@ func (l *listener) panicScope() proxy.PanicScope {
 	return proxy.ScopeHTTP
 }
 
-// The following may be called on a nil listener: one that is off.
+// addr, Close and status may be called on a nil listener, which stands for a disabled one.
 
 func (l *listener) addr() net.Addr {
 	if l == nil {
@@ -102,7 +107,7 @@ func (l *listener) addr() net.Addr {
 	return l.Addr()
 }
 
-// Close implements net.Listener. Connections accepted live on.
+// Close implements [net.Listener]. Accepted connections stay open.
 func (l *listener) Close() error {
 	if l == nil {
 		return nil
@@ -118,11 +123,13 @@ func (l *listener) status() *listenerStatus {
 	if l == nil {
 		return nil
 	}
-	return &listenerStatus{l.Addr().String(), l.open.Load(), l.total.Load(), l.refused.Load(), l.in.Load(), l.out.Load(), l.handshakeFailures.Load(), l.badProxyHeaders.Load()}
+	return &listenerStatus{
+		l.Addr().String(), l.open.Load(), l.total.Load(), l.refused.Load(), l.in.Load(), l.out.Load(),
+		l.handshakeFailures.Load(), l.badProxyHeaders.Load(),
+	}
 }
 
-// Accept implements net.Listener; the connections are *conn. The only error is
-// net.ErrClosed.
+// Accept implements [net.Listener]. It returns a *conn or [net.ErrClosed].
 func (l *listener) Accept() (net.Conn, error) {
 	if len(l.proxies) > 0 {
 		select {
@@ -143,15 +150,15 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// start is called before Accept.
+// start starts the accept loop if the PROXY protocol is enabled. Call it before Accept.
 func (l *listener) start() {
 	if l != nil && len(l.proxies) > 0 {
 		l.pending.wg.Go(l.acceptLoop)
 	}
 }
 
-// pump accepts for those who wait in Accept: nobody's header holds up the others.
-// It ends when the socket is closed.
+// acceptLoop feeds Accept until the listener is closed. PROXY headers are read concurrently, so that a slow one delays
+// no other connection.
 func (l *listener) acceptLoop() {
 	for {
 		c, err := l.acceptOne()
@@ -172,8 +179,8 @@ func (l *listener) acceptLoop() {
 	}
 }
 
-// acceptOne returns no error but net.ErrClosed: anything else (EMFILE,
-// ECONNABORTED) passes, and to give up would cut the door for everybody.
+// acceptOne accepts a connection. It retries after every error but [net.ErrClosed], because errors such as EMFILE and
+// ECONNABORTED are temporary.
 func (l *listener) acceptOne() (net.Conn, error) {
 	pause := 5 * time.Millisecond
 	for {
@@ -191,8 +198,7 @@ func (l *listener) acceptOne() (net.Conn, error) {
 	}
 }
 
-// admit is letIn for a connection that comes by itself; nil if it is refused, and
-// closed soon.
+// admit checks a connection without a PROXY header. If it is refused, admit disposes of it and returns nil.
 func (l *listener) admit(c net.Conn) *conn {
 	defer proxy.Recover(l.log, l.panicScope(), func(error) { c.Close() })
 	accepted, refusal := l.checkGate(c, c.RemoteAddr())
@@ -206,7 +212,7 @@ func (l *listener) admit(c net.Conn) *conn {
 	return accepted
 }
 
-// letIn asks the gate about a connection from an address.
+// checkGate checks a new connection from remote with admission control, and wraps it if it is allowed.
 func (l *listener) checkGate(c net.Conn, remote net.Addr) (*conn, *proxy.Refusal) {
 	leave, err := l.gate.Accept(addrPort(remote).Addr())
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A failing listener returns its errors before it accepts.
+// A failingListener returns the given errors before it accepts.
 type failingListener struct {
 	net.Listener
 	mu   sync.Mutex
@@ -37,7 +37,7 @@ func (f *failingListener) Accept() (net.Conn, error) {
 	return f.Listener.Accept()
 }
 
-// Out of file descriptors is a state that passes: the door stays.
+// Running out of file descriptors is temporary, and must not close the listener.
 func TestAcceptSurvivesEMFILE(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		emfile := &net.OpError{Op: "accept", Net: "tcp", Err: syscall.EMFILE}
@@ -45,7 +45,7 @@ func TestAcceptSurvivesEMFILE(t *testing.T) {
 		l := &listener{gate: &proxytest.Gate{}, log: proxytest.Logger(t),
 			Listener: &failingListener{Listener: p, errs: []error{emfile, emfile, syscall.ECONNABORTED, emfile}}}
 		start := time.Now()
-		go p.Dial() //nolint:errcheck // the other end is looked at
+		go p.Dial() //nolint:errcheck // the accepted end is checked
 		c, err := l.Accept()
 		if err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestAcceptSurvivesEMFILE(t *testing.T) {
 	})
 }
 
-// figures are the metrics of one protocol, "weir_front_" cut off.
+// protocolMetrics returns the metrics of one listener, by name without "weir_front_".
 func protocolMetrics(t *testing.T, reg prometheus.Gatherer, protocol string) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
@@ -72,22 +72,23 @@ func protocolMetrics(t *testing.T, reg prometheus.Gatherer, protocol string) map
 	for _, f := range families {
 		for _, m := range f.Metric {
 			if l := m.Label; len(l) == 1 && l[0].GetName() == "protocol" && l[0].GetValue() == protocol {
-				all[strings.TrimPrefix(f.GetName(), "weir_front_")] = m.GetCounter().GetValue() + m.GetGauge().GetValue()
+				all[strings.TrimPrefix(f.GetName(), "weir_front_")] = m.GetCounter().GetValue() +
+					m.GetGauge().GetValue()
 			}
 		}
 	}
 	return all
 }
 
-// Everything that moves is counted, whatever way it takes.
+// Bytes are counted on every path: Write, ReadFrom and Sent.
 func TestBytesAreCounted(t *testing.T) {
 	t.Parallel()
 	reg, moved, release := prometheus.NewRegistry(), make(chan struct{}), make(chan struct{})
 	body := strings.Repeat("x", 100<<10)
 	d := startFront(t, fakeHandler{
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) {
-			io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed, not counted again
-			io.WriteString(c, "12345")                  //nolint:errcheck // the client sees it
+			io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed, and not counted twice
+			io.WriteString(c, "12345")                  //nolint:errcheck
 			c.Sent(1000)
 			moved <- struct{}{}
 			<-release
@@ -95,7 +96,7 @@ func TestBytesAreCounted(t *testing.T) {
 		http: func(w http.ResponseWriter, _ *http.Request) {
 			w.Header()["Date"] = nil
 			w.Header().Set("Content-Length", "102400")
-			io.Copy(w, strings.NewReader(body)) //nolint:errcheck // the client sees it
+			io.Copy(w, strings.NewReader(body)) //nolint:errcheck
 		},
 	}, func(c *Config) { c.Metrics = reg })
 	f := func(l *listener, protocol string, in, out uint64) {
@@ -117,7 +118,8 @@ func TestBytesAreCounted(t *testing.T) {
 	h := d.sendHTTP(t, get)
 	h.readHTTP()
 	proxytest.WaitFor(t, "all counted", func() bool { return d.http.out.Load() > 100<<10 })
-	f(d.http, "http", uint64(len(get)), uint64(len("HTTP/1.1 200 OK\r\nContent-Length: 102400\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n")+len(body)))
+	f(d.http, "http", uint64(len(get)), uint64(
+		len("HTTP/1.1 200 OK\r\nContent-Length: 102400\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n")+len(body)))
 }
 
 func TestStatus(t *testing.T) {
@@ -137,7 +139,7 @@ func TestStatus(t *testing.T) {
 			t.Errorf("status %s, want %s", b, want)
 		}
 		for _, l := range []*listener{d.rtsp, d.http, d.rtsps, d.https} {
-			l.Close() //nolint:errcheck // never run
+			l.Close() //nolint:errcheck // never started
 		}
 	}
 	zero := `{"address":"ADDR","connections":0,"connections_total":0,"refused_total":0,"in_bytes":0,"out_bytes":0}`

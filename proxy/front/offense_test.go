@@ -19,8 +19,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Who sends what cannot be read is told of to the gate, once for each time; whoever
-// is only refused is not.
+// Each malformed request is reported once. An ordinary refusal is not an offense.
 func TestMalformedRequestsAreReportedToGate(t *testing.T) {
 	t.Parallel()
 	configure, _ := tlsFixture(t)
@@ -35,7 +34,7 @@ func TestMalformedRequestsAreReportedToGate(t *testing.T) {
 	want := 0
 	f := func(offenses int, c *client, send string) {
 		t.Helper()
-		io.WriteString(c, send) //nolint:errcheck // the front may have closed before the end
+		io.WriteString(c, send) //nolint:errcheck // the front may close first
 		c.readUntilClosed()
 		want += offenses
 		proxytest.WaitFor(t, "all given back", func() bool { return d.rtsp.open.Load()+d.http.open.Load() == 0 })
@@ -47,7 +46,7 @@ func TestMalformedRequestsAreReportedToGate(t *testing.T) {
 	rtsp := func(offenses int, send string) { t.Helper(); f(offenses, d.client(t, d.dialRTSP), send) }
 	web := func(offenses int, send string) { t.Helper(); f(offenses, d.client(t, d.dialHTTP), send) }
 	rtsp(1, "garbage\r\n\r\n")
-	rtsp(1, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n") // TLS
+	rtsp(1, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n") // a TLS ClientHello
 	rtsp(1, "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"+describe)
 	rtsp(1, message("DESCRIBE rtsp://edge/a/../b RTSP/1.0", "CSeq: 1"))
 	rtsp(0, describe)
@@ -57,19 +56,20 @@ func TestMalformedRequestsAreReportedToGate(t *testing.T) {
 	web(0, get)
 	web(0, "GET /a HTTP/1.0\r\n\r\n")
 	web(1, "GET /a%5Cb HTTP/1.0\r\n\r\n")
-	web(0, "GET /%95%5C.mp3 HTTP/1.0\r\n\r\n") // a letter of Shift JIS, whose second byte is a backslash
+	web(0, "GET /%95%5C.mp3 HTTP/1.0\r\n\r\n") // Shift JIS: the second byte is a backslash
 	web(0, "GET /caf%E9.mp3 HTTP/1.0\r\n\r\n")
 	rtsp(0, message("DESCRIBE rtsp://edge/%95%5C RTSP/1.0", "CSeq: 1"))
-	web(1, "GET /%ff/../../etc/passwd HTTP/1.0\r\n\r\n") // one odd byte excuses nothing
+	web(1, "GET /%ff/../../etc/passwd HTTP/1.0\r\n\r\n") // invalid UTF-8 does not excuse a traversal
 	web(1, "GET /%ff%5C..%5C..%5Cboot.ini HTTP/1.0\r\n\r\n")
 	rtsp(1, message("DESCRIBE rtsp://edge/%ff/../../etc/passwd RTSP/1.0", "CSeq: 1"))
-	for _, l := range []*listener{d.rtsps, d.https} { // a handshake that fails is no offence
+	for _, l := range []*listener{d.rtsps, d.https} { // a failed handshake is no offense
 		f(0, d.client(t, socketDialer(l)), get)
-		f(0, d.client(t, tlsDialer(socketDialer(l), &tls.Config{ServerName: "edge"})), get) // whom it does not trust
+		// the client rejects the certificate
+		f(0, d.client(t, tlsDialer(socketDialer(l), &tls.Config{ServerName: "edge"})), get)
 	}
 }
 
-// Behind a proxy that is known it is the viewer who offends.
+// Behind a trusted proxy, an offense is charged to the client.
 func TestOffenseNamesForwardedClient(t *testing.T) {
 	t.Parallel()
 	gate := &offenseGate{Admitter: proxy.Open, by: make(chan netip.Addr, 1)}
@@ -95,8 +95,7 @@ type offenseGate struct {
 
 func (o *offenseGate) Offend(a netip.Addr, _ proxy.Reason) { o.by <- a }
 
-// Nothing of what may be credentials is in any line of the log, wherever a viewer
-// writes them, and whatever is wrong with his request.
+// The log never contains credentials, wherever they appear in a valid or malformed request.
 func TestNoCredentialsInLog(t *testing.T) {
 	t.Parallel()
 	core, logs := observer.New(zapcore.DebugLevel)
@@ -115,14 +114,15 @@ func TestNoCredentialsInLog(t *testing.T) {
 		message("DESCRIBE rtsp://edge/a RTSP/1.0", "CSeq: 1", " folded secret"),
 		message("DESCRIBE rtsp://edge/a RTSP/1.0", "CSeq: 1", "Content-Length: secret"),
 		message("DESCRIBE rtsp://a:secret@edge/a?token=secret RTSP/1.0", "CSeq: 1", "Authorization: Bearer secret"),
-		httpRequest("GET /a?token=secret", "Authorization: Bearer secret", "Cookie: weir-token=secret", "Connection: close"),
+		httpRequest("GET /a?token=secret", "Authorization: Bearer secret", "Cookie: weir-token=secret",
+			"Connection: close"),
 		httpRequest("GET /a/../b?token=secret", "Connection: close"),
 		"GET /a?token=secret\r\n\r\n",
 	} {
 		for _, l := range []*listener{d.rtsp, d.http, d.rtsps, d.https} {
 			wg.Go(func() {
 				c := d.client(t, socketDialer(l))
-				io.WriteString(c, send) //nolint:errcheck // the front may have closed before the end
+				io.WriteString(c, send) //nolint:errcheck // the front may close first
 				c.readUntilClosed()
 			})
 		}

@@ -33,7 +33,10 @@ func TestFlags(t *testing.T) {
 	def.HTTP, def.DrainNotice = "", 0
 	f("-http= -drain.notice 0s", def)
 	f("-http= -rtsp :1 -front.first-byte 2s -front.idle 3s -drain.notice 4s -drain.timeout 0s",
-		Options{ClientAuth: "require", RTSP: ":1", FirstByte: 2 * time.Second, Idle: 3 * time.Second, DrainNotice: 4 * time.Second})
+		Options{
+			ClientAuth: "require", RTSP: ":1", FirstByte: 2 * time.Second, Idle: 3 * time.Second,
+			DrainNotice: 4 * time.Second,
+		})
 	f("-http= -rtsp= -https :1 -rtsps :2 -tls.cert a.pem -tls.key b.pem -drain.notice 0s",
 		Options{ClientAuth: "require", HTTPS: ":1", RTSPS: ":2", Cert: "a.pem", Key: "b.pem",
 			FirstByte: 10 * time.Second, Idle: 2 * time.Minute, DrainTimeout: 5 * time.Minute})
@@ -49,7 +52,7 @@ func TestUsage(t *testing.T) {
 	})
 }
 
-// All mistakes come at once and in the same order every time.
+// Validate reports all errors at once, in a stable order.
 func TestValidate(t *testing.T) {
 	f := func(o Options, want string) {
 		t.Helper()
@@ -84,7 +87,7 @@ func TestValidate(t *testing.T) {
 	}, "\n"))
 }
 
-// A port in use is said with the flag that changes it, and nothing stays bound.
+// The error for a port in use names the flag, and the other listeners are closed.
 func TestBusyPort(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -93,7 +96,9 @@ func TestBusyPort(t *testing.T) {
 	defer busy.Close()
 	f := func(o Options, want string) {
 		t.Helper()
-		_, err := New(Config{Options: o, Handler: proxy.Refuse, Gate: proxy.Open, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+		_, err := New(Config{
+			Options: o, Handler: proxy.Refuse, Gate: proxy.Open, Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
+		})
 		if err == nil || err.Error() != want {
 			t.Errorf("New: %v, want %s", err, want)
 		}
@@ -101,10 +106,12 @@ func TestBusyPort(t *testing.T) {
 	addr := busy.Addr().String()
 	f(Options{RTSP: addr}, "listen for rtsp on "+addr+": bind: address already in use (choose another with -rtsp)")
 	f(Options{HTTP: addr}, "listen for http on "+addr+": bind: address already in use (choose another with -http)")
-	f(Options{HTTP: "nonsense"}, "listen for http on nonsense: address nonsense: missing port in address (choose another with -http)")
+	f(Options{HTTP: "nonsense"},
+		"listen for http on nonsense: address nonsense: missing port in address (choose another with -http)")
 
 	free := proxytest.ClosedAddr(t)
-	f(Options{RTSP: free, HTTP: addr}, "listen for http on "+addr+": bind: address already in use (choose another with -http)")
+	f(Options{RTSP: free, HTTP: addr},
+		"listen for http on "+addr+": bind: address already in use (choose another with -http)")
 	l, err := net.Listen("tcp", free)
 	if err != nil {
 		t.Fatalf("the other port is still bound: %v", err)
@@ -112,7 +119,7 @@ func TestBusyPort(t *testing.T) {
 	l.Close()
 }
 
-// One protocol alone is a whole front.
+// The front works with only HTTP or only RTSP enabled.
 func TestOneProtocol(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{}, func(c *Config) { c.HTTP = "" })

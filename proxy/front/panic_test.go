@@ -39,7 +39,9 @@ func (h *panickingHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if p.Path != "/wait" {
 		injectPanic()
 	}
-	return &proxy.FastResponse{Wait: func(context.Context) { injectPanic() }, Done: func(int64) { h.released.Store(true) }}
+	return &proxy.FastResponse{Wait: func(context.Context) { injectPanic() }, Done: func(int64) {
+		h.released.Store(true)
+	}}
 }
 
 // A panickingGate panics in its first Accept.
@@ -90,7 +92,9 @@ func TestPanicEndsOneConnection(t *testing.T) {
 	f("RTSP", proxy.ScopeRTSP, func(t *testing.T, d *testFront) { d.sendRTSP(t, describe).readUntilClosed() })
 	f("tunnel", proxy.ScopeRTSP, func(t *testing.T, d *testFront) { openTunnel(t, d).readUntilClosed() })
 	f("HTTP", proxy.ScopeHTTP, func(t *testing.T, d *testFront) { d.sendHTTP(t, get).readUntilClosed() })
-	f("hijacked", proxy.ScopeHTTP, func(t *testing.T, d *testFront) { d.sendHTTP(t, httpRequest("GET /hijack")).readUntilClosed() })
+	f("hijacked", proxy.ScopeHTTP, func(t *testing.T, d *testFront) {
+		d.sendHTTP(t, httpRequest("GET /hijack")).readUntilClosed()
+	})
 	f("HTTP/2", proxy.ScopeHTTP, func(t *testing.T, d *testFront) {
 		browser := d.http2Client(t, clientTLS)
 		if _, err := browser.Get("https://edge/cam"); err == nil {
@@ -107,7 +111,8 @@ func TestPanicEndsOneConnection(t *testing.T) {
 		}
 	})
 	setGate := func(c *Config) { c.Gate = &panickingGate{Admitter: proxy.Open} }
-	f("accept", proxy.ScopeRTSP, func(t *testing.T, d *testFront) { d.client(t, d.dialRTSP).readUntilClosed() }, setGate)
+	f("accept", proxy.ScopeRTSP, func(t *testing.T, d *testFront) { d.client(t, d.dialRTSP).readUntilClosed() },
+		setGate)
 	f("PROXY protocol", proxy.ScopeHTTP, func(t *testing.T, d *testFront) { d.sendHTTP(t, get).readUntilClosed() },
 		setGate, func(c *Config) { c.ProxyProtocol = prefixes(t, "192.0.2.7") })
 }

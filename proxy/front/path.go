@@ -9,8 +9,8 @@ import (
 	"weir/proxy"
 )
 
-// cleanPath returns the path that viewers are checked by, and the one that is
-// asked for: origins tell a folder from a file by the slash at its end.
+// cleanPath returns the canonical path for admission control, and the one to request. The second keeps a trailing
+// slash, by which origins distinguish a directory from a file.
 func cleanPath(escaped string) (viewer, asked string, err error) {
 	if isCanonical(escaped) {
 		return strings.TrimSuffix(escaped, "/"), escaped, nil
@@ -22,9 +22,8 @@ func cleanPath(escaped string) (viewer, asked string, err error) {
 	return viewer, asked, err
 }
 
-// guarded is how a viewer's path goes upstream (proxy.RawPath) once the gate has let them in.
-// Some servers take what follows two slashes at the beginning for the name of a host: who has
-// shown credentials for one path would get another one by them.
+// upstreamPath returns the raw path to send upstream (see [proxy.RawPath]). For a viewer with credentials it collapses
+// leading slashes: some servers read //a/b as host a and path /b, which would bypass the grant.
 func upstreamPath(raw, path string, v *proxy.Viewer) string {
 	if !needsSlashGuard(v, raw) {
 		return raw
@@ -36,16 +35,16 @@ func needsSlashGuard(v *proxy.Viewer, raw string) bool {
 	return v.Taken != nil && len(leadingSlashes.FindString(raw)) > 1
 }
 
-// firstSlashes are those before the first name of a path, encoded ones too.
+// leadingSlashes matches the slashes at the start of a path, including percent-encoded ones.
 var leadingSlashes = regexp.MustCompile(`^(/|%2[Ff])+`)
 
-// canonical reports at a glance that proxy.CleanPath would change nothing but
-// the slash at the end; false is no answer.
+// isCanonical is a quick check that [proxy.CleanPath] would at most remove a trailing slash from path. It may return
+// false for a canonical path.
 func isCanonical(path string) bool {
 	if len(path) < 2 || len(path) > 1024 || path[0] != '/' {
 		return false
 	}
-	start := true // of a segment
+	start := true // at the start of a segment
 	for i := 1; i < len(path); i++ {
 		switch x := path[i]; {
 		case byteClasses[x]&inSegment != 0 || x == '.' && !start:
@@ -59,8 +58,8 @@ func isCanonical(path string) bool {
 	return true
 }
 
-// misread reports whether a path is refused only for how its letters are written. In other
-// character sets than UTF-8 a name may look like an attack, which is held against nobody.
+// isLegacyEncoding reports whether path is invalid only because it is not UTF-8. A name in another character set can
+// look like an attack, and is not counted as an offense.
 func isLegacyEncoding(path string) bool {
 	if utf8.ValidString(path) {
 		return false
@@ -69,8 +68,8 @@ func isLegacyEncoding(path string) bool {
 	return err == nil
 }
 
-// spelled is a path with an x for each letter that is not ASCII. The second byte of one may be a
-// backslash, as in Shift JIS, but never a slash or a dot.
+// maskNonASCII replaces each non-ASCII character in path with an x. The second byte of a character may be a backslash,
+// as in Shift JIS, but never a slash or a dot.
 func maskNonASCII(path string) string {
 	b := make([]byte, 0, len(path))
 	for i := 0; i < len(path); i++ {

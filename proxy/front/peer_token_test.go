@@ -13,8 +13,7 @@ import (
 	"weir/proxy"
 )
 
-// TestMarks: who says that it is an edge, and cannot show it, is not taken for a viewer;
-// where there are no edges the field means nothing, and it never gets any further.
+// An invalid peer token is refused. Without a cluster the header is ignored. It never reaches an HTTP handler.
 func TestPeerTokens(t *testing.T) {
 	t.Parallel()
 	status, log := observer.New(zapcore.WarnLevel)
@@ -26,7 +25,7 @@ func TestPeerTokens(t *testing.T) {
 		},
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 			got <- seen{c.Viewer.Peer, false}
-			c.Write([]byte("RTSP/1.0 200 OK\r\nCSeq: 2\r\n\r\n")) //nolint:errcheck // the test reads it
+			c.Write([]byte("RTSP/1.0 200 OK\r\nCSeq: 2\r\n\r\n")) //nolint:errcheck
 		},
 	}
 	edges := startFront(t, l, func(c *Config) {
@@ -73,7 +72,7 @@ func TestPeerTokens(t *testing.T) {
 		f(edges, method, "/other", "good", 503, seen{})
 		f(alone, method, "/cam", "bad", 200, seen{})
 	}
-	f(edges, "POST", "/cam", "good", 200, seen{}) // edges ask each other by GET only
+	f(edges, "POST", "/cam", "good", 200, seen{}) // edges send each other only GET
 	if n := log.Len(); n != 1 {
 		t.Errorf("%d lines of log, want one a minute: %v", n, log.All())
 	}

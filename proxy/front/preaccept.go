@@ -18,23 +18,21 @@ import (
 	"weir/proxy/wire"
 )
 
-// maxRefusing is how many connections that have no place may be told so at a
-// time, and refusingFor how long that takes at most.
+// At most maxRefusing connections per listener are being sent a refusal at once, each for at most refusalTimeout.
 const (
 	maxRefusing    = 64
 	refusalTimeout = time.Second
 )
 
-// An anteroom has the connections that are not let in yet: load balancers' that
-// may begin with a PROXY header, and those that are to be told that there is no
-// place. Both wait for what comes first, each on a goroutine of its own, and the
-// listener accepts on.
+// pendingConns holds accepted connections that are waiting for their first bytes: those that may send a PROXY protocol
+// header, and those to be refused because the server is full. Each has its own goroutine, so that Accept never blocks
+// on a client.
 type pendingConns struct {
 	l     *listener
 	ready chan *conn
-	done  chan struct{} // the socket accepts no more
+	done  chan struct{} // closed with the listener
 
-	refusing chan struct{} // has one for each that is being refused
+	refusing chan struct{} // semaphore for refusals in progress
 
 	wg     sync.WaitGroup
 	mu     sync.Mutex
@@ -47,7 +45,7 @@ func newPendingConns(l *listener) *pendingConns {
 		refusing: make(chan struct{}, maxRefusing), conns: map[net.Conn]struct{}{}}
 }
 
-// enter runs f on c, unless the listener is closed: then c is.
+// start runs f(c) on a new goroutine, or closes c if the listener is closed.
 func (a *pendingConns) start(c net.Conn, f func(net.Conn)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -69,7 +67,7 @@ func (a *pendingConns) remove(c net.Conn) {
 	delete(a.conns, c)
 }
 
-// close ends all who wait.
+// close closes all pending connections and waits for their goroutines.
 func (a *pendingConns) close() {
 	a.mu.Lock()
 	first := !a.closed
@@ -84,18 +82,18 @@ func (a *pendingConns) close() {
 	a.wg.Wait()
 }
 
-// introduce reads the PROXY header that c may begin with, and passes it on as the
-// connection of whom that names. A header that cannot be read ends it.
+// readProxyHeader reads c's optional PROXY protocol header and passes c to Accept under the client address that it
+// names. A malformed header closes c.
 func (a *pendingConns) readProxyHeader(c net.Conn) {
 	l := a.l
-	c.SetReadDeadline(time.Now().Add(l.firstByteTimeout)) //nolint:errcheck // the read says it
+	c.SetReadDeadline(time.Now().Add(l.firstByteTimeout)) //nolint:errcheck // the read reports it
 	br := bufio.NewReader(c)
 	h, err := proxyproto.Read(br)
 	if err != nil && !errors.Is(err, proxyproto.ErrNoProxyProtocol) {
 		l.dropBadProxyHeader(c, br.Buffered() == 0 && errors.Is(err, os.ErrDeadlineExceeded), err)
 		return
 	}
-	c.SetReadDeadline(time.Time{}) //nolint:errcheck // the next read says it
+	c.SetReadDeadline(time.Time{}) //nolint:errcheck // the next read reports it
 	remote := c.RemoteAddr()
 	if h != nil && !h.Command.IsLocal() {
 		if t, ok := h.SourceAddr.(*net.TCPAddr); ok {
@@ -116,8 +114,8 @@ func (a *pendingConns) readProxyHeader(c net.Conn) {
 	}
 }
 
-// unread closes a connection of which no PROXY header could be read: a broken one,
-// unless it was silent for too long.
+// dropBadProxyHeader closes a connection whose PROXY header could not be read. It is counted as malformed unless it
+// timed out without sending anything.
 func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
 	c.Close()
 	if !silent {
@@ -126,9 +124,8 @@ func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
 	}
 }
 
-// refuse closes c. Viewers who may come back later are told so, if that can be done, once
-// they have asked for something: an answer before that would be lost to the reset.
-// before is what has been read already.
+// refuse closes c. If the refusal is temporary, it first waits for a request and responds to it; an earlier response
+// would be lost to the TCP reset. before holds the bytes already read from c.
 func (a *pendingConns) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
 	defer c.Close()
 	if !a.l.canRespond(r) {
@@ -140,24 +137,24 @@ func (a *pendingConns) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
 	default:
 		return
 	}
-	c.SetDeadline(time.Now().Add(refusalTimeout)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(refusalTimeout)) //nolint:errcheck // the read reports it
 	response := a.l.refusalResponse(io.MultiReader(bytes.NewReader(before), c), r)
 	if response == nil {
 		return
 	}
-	c.Write(response) //nolint:errcheck // the viewer has gone
+	c.Write(response) //nolint:errcheck // the client has disconnected
 	if t, ok := c.(*net.TCPConn); ok && t.CloseWrite() == nil {
-		io.Copy(io.Discard, io.LimitReader(c, 64<<10)) //nolint:errcheck // until the viewer has read it
+		io.Copy(io.Discard, io.LimitReader(c, 64<<10)) //nolint:errcheck // wait for the client to close
 	}
 }
 
-// tells reports whether a refusal is worth an answer.
+// canRespond reports whether a refused connection gets a response: only without TLS, and only for lack of capacity.
 func (l *listener) canRespond(r *proxy.Refusal) bool {
 	return l.tls == nil && (r.Reason == proxy.Full || r.Reason == proxy.TooMany)
 }
 
-// no is a refusal in the listener's protocol, for the request that c begins with;
-// nil if there is none.
+// refusalResponse reads a request from c and returns r as a response in the listener's protocol, or nil if there is no
+// valid request.
 func (l *listener) refusalResponse(c io.Reader, r *proxy.Refusal) []byte {
 	br := bufio.NewReaderSize(io.LimitReader(c, 32<<10), 4<<10)
 	if l.protocol == "rtsp" {
@@ -174,18 +171,19 @@ func (l *listener) refusalResponse(c io.Reader, r *proxy.Refusal) []byte {
 	return httpRefusal(r, req)
 }
 
-// inHTTP is a refusal as the last answer of a connection; req may be nil.
+// httpRefusal formats r as an HTTP response with "Connection: close". req may be nil.
 func httpRefusal(r *proxy.Refusal, req *http.Request) []byte {
 	rec := &responseRecorder{header: http.Header{}}
 	r.WriteHTTP(rec)
-	res := http.Response{StatusCode: rec.code, ProtoMajor: 1, ProtoMinor: 1, Header: rec.header, Request: req, Close: true,
+	res := http.Response{StatusCode: rec.code, ProtoMajor: 1, ProtoMinor: 1, Header: rec.header,
+		Request: req, Close: true,
 		ContentLength: int64(rec.body.Len()), Body: io.NopCloser(&rec.body)}
 	var b bytes.Buffer
-	res.Write(&b) //nolint:errcheck // into memory
+	res.Write(&b) //nolint:errcheck // a Buffer does not fail
 	return b.Bytes()
 }
 
-// An inMemory is an http.ResponseWriter in memory.
+// A responseRecorder is an in-memory [http.ResponseWriter].
 type responseRecorder struct {
 	header http.Header
 	code   int

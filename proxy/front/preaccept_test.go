@@ -21,7 +21,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// seenBy is a ladder that tells whom it serves.
+// addrRecorder returns a handler that sends each client's address to the channel.
 func addrRecorder() (fakeHandler, chan netip.AddrPort) {
 	got := make(chan netip.AddrPort, 10)
 	return fakeHandler{
@@ -41,9 +41,11 @@ func prefixes(t *testing.T, s string) (p Prefixes) {
 func proxyV2Header(t *testing.T, remote string, cmd proxyproto.ProtocolVersionAndCommand) string {
 	t.Helper()
 	a := netip.MustParseAddrPort(remote)
-	h := proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(a), net.TCPAddrFromAddrPort(netip.MustParseAddrPort("10.0.0.1:80")))
+	h := proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(a),
+		net.TCPAddrFromAddrPort(netip.MustParseAddrPort("10.0.0.1:80")))
 	if a.Addr().Is6() {
-		h = proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(a), net.TCPAddrFromAddrPort(netip.MustParseAddrPort("[2001:db8::1]:80")))
+		h = proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(a),
+			net.TCPAddrFromAddrPort(netip.MustParseAddrPort("[2001:db8::1]:80")))
 	}
 	h.Command = cmd
 	b, err := h.Format()
@@ -53,8 +55,7 @@ func proxyV2Header(t *testing.T, remote string, cmd proxyproto.ProtocolVersionAn
 	return string(b)
 }
 
-// TestPROXY: the viewer is whom a load balancer names, and only that of one that is
-// known is listened to.
+// The client's address comes from the PROXY header of a trusted load balancer.
 func TestPROXY(t *testing.T) {
 	t.Parallel()
 	l, got := addrRecorder()
@@ -78,7 +79,7 @@ func TestPROXY(t *testing.T) {
 		f(proxyV2Header(t, "192.0.2.9:4711", proxyproto.PROXY), "192.0.2.9:4711")
 		f(proxyV2Header(t, "[2001:db8::9]:4711", proxyproto.PROXY), "[2001:db8::9]:4711")
 		f(proxyV2Header(t, "192.0.2.9:4711", proxyproto.LOCAL), "127.0.0.1")
-		f("", "127.0.0.1") // a health check
+		f("", "127.0.0.1") // a health check without a header
 	}
 }
 
@@ -92,8 +93,7 @@ func checkClientAddr(t *testing.T, before, want string, got netip.AddrPort, aske
 	}
 }
 
-// TestPROXYRefused: a header from somebody else is a malformed request, and a
-// broken one ends the connection.
+// A PROXY header from an untrusted source is a malformed request, and a malformed header closes the connection.
 func TestPROXYRefused(t *testing.T) {
 	t.Parallel()
 	l, got := addrRecorder()
@@ -110,7 +110,8 @@ func TestPROXYRefused(t *testing.T) {
 		t.Errorf("RTSP, others are trusted: %s", res.Raw)
 	}
 	d = startFront(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "127.0.0.1") })
-	for _, invalid := range []string{"PROXY TCP4 192.0.2.9\r\n", "PROXY TCP4 a b c d\r\n", "PROXY " + strings.Repeat("x", 200) + "\r\n", "PROXY TCP4 192.0.2.9 10.0.0.1 99999 80\r\n",
+	for _, invalid := range []string{"PROXY TCP4 192.0.2.9\r\n", "PROXY TCP4 a b c d\r\n",
+		"PROXY " + strings.Repeat("x", 200) + "\r\n", "PROXY TCP4 192.0.2.9 10.0.0.1 99999 80\r\n",
 		"\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x04abcd"} {
 		if status := d.sendRTSP(t, invalid+describe).readUntilClosed(); status != "" {
 			t.Errorf("RTSP behind %q: %q", invalid, status)
@@ -121,13 +122,14 @@ func TestPROXYRefused(t *testing.T) {
 	}
 }
 
-// TestSlowPROXY: a load balancer that says nothing holds nobody up, and is let go.
+// A load balancer that sends nothing delays no other connection, and times out.
 func TestSlowPROXY(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, got := addrRecorder()
 		d := startFrontOnPipes(t, l, func(c *Config) { c.ProxyProtocol = prefixes(t, "192.0.2.7") })
 		silent := d.client(t, d.dialRTSP)
-		if status := d.sendRTSP(t, "PROXY TCP4 192.0.2.9").readUntilClosed(); status != "" { // a header comes in one piece
+		// a version 1 header must arrive whole
+		if status := d.sendRTSP(t, "PROXY TCP4 192.0.2.9").readUntilClosed(); status != "" {
 			t.Errorf("half a header: %q", status)
 		}
 		d.sendRTSP(t, "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"+describe)
@@ -139,12 +141,11 @@ func TestSlowPROXY(t *testing.T) {
 		if took := time.Since(began); took > 10*time.Second {
 			t.Errorf("let go after %v, want 10 s", took)
 		}
-		d.client(t, d.dialRTSP) // one who waits does not keep the front from ending
+		d.client(t, d.dialRTSP) // a pending connection does not block shutdown
 	})
 }
 
-// TestForwarded: who came to a proxy that is known is the viewer, whatever he says
-// of himself.
+// The client is the address that a trusted proxy reports, whatever the client itself puts into the headers.
 func TestForwarded(t *testing.T) {
 	t.Parallel()
 	l, got := addrRecorder()
@@ -175,16 +176,16 @@ func TestForwarded(t *testing.T) {
 	f(mine, "Forwarded: for=192.0.2.9, for=198.51.100.1\r\n", "198.51.100.1")
 	f(mine, "Forwarded: for=unknown\r\n", mine)
 	f(mine, "Forwarded: for=192.0.2.9\r\nX-Forwarded-For: 198.51.100.1\r\n", "198.51.100.1")
-	// A proxy writes one of them; the other is the viewer's own.
+	// With a header configured for the proxy, the other one is ignored.
 	f(mine+"#forwarded", "Forwarded: for=192.0.2.9\r\nX-Forwarded-For: 198.51.100.1\r\n", "192.0.2.9")
 	f(mine+"#forwarded", "X-Forwarded-For: 198.51.100.1\r\n", mine)
 	f(mine+"#x-forwarded-for", "Forwarded: for=192.0.2.9\r\nX-Forwarded-For: 198.51.100.1\r\n", "198.51.100.1")
 	f(mine+"#X-Forwarded-For", "Forwarded: for=192.0.2.9\r\n", mine)
-	f("127.0.0.0/8#x-forwarded-for,"+mine+"#forwarded", "Forwarded: for=192.0.2.9\r\nX-Forwarded-For: 198.51.100.1\r\n", "192.0.2.9")
+	f("127.0.0.0/8#x-forwarded-for,"+mine+"#forwarded",
+		"Forwarded: for=192.0.2.9\r\nX-Forwarded-For: 198.51.100.1\r\n", "192.0.2.9")
 }
 
-// Where nobody says which field the proxy writes, and both come, the gate hears of both
-// addresses.
+// If a request has both forwarding headers and neither is configured, the gate gets both addresses.
 func TestConflictingForwardedHeaders(t *testing.T) {
 	t.Parallel()
 	got := make(chan *proxy.Viewer, 1)
@@ -208,7 +209,7 @@ func TestConflictingForwardedHeaders(t *testing.T) {
 	f(mine, "Forwarded: for=unknown\r\nX-Forwarded-For: 192.0.2.9\r\n", none)
 }
 
-// forwardedBy is -front.forwarded.
+// withForwarded sets -front.forwarded.
 func withForwarded(t *testing.T, s string) func(*Config) {
 	t.Helper()
 	return func(c *Config) {
@@ -218,19 +219,20 @@ func withForwarded(t *testing.T, s string) func(*Config) {
 	}
 }
 
-// TestQuickForwarded is the same where answers are at hand.
 func TestFastPathForwarded(t *testing.T) {
-	const mine = "192.0.2.7" // where pipes come from
+	const mine = "192.0.2.7" // the remote address of pipes
 	f := func(trusted, headers, want string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			got := make(chan string, 10)
 			l := fakeHandler{t: t, http: func(http.ResponseWriter, *http.Request) {}}
 			hit := func(p *proxy.FastRequest) *proxy.FastResponse { got <- p.Viewer.Addr.Addr().String(); return nil }
-			d := startFrontOnPipes(t, l, func(c *Config) { c.Forwarded, c.Handler = prefixes(t, trusted), hitterFunc{l, hit} })
+			d := startFrontOnPipes(t, l, func(c *Config) {
+				c.Forwarded, c.Handler = prefixes(t, trusted), hitterFunc{l, hit}
+			})
 			c := d.sendHTTP(t, get)
 			c.readHTTP()
-			synctest.Wait() // who asks again at once may meet net/http
+			synctest.Wait() // an immediate request may go to net/http
 			c.send("GET /cam HTTP/1.1\r\nHost: edge\r\n" + headers + "\r\n")
 			c.readHTTP()
 			is := ""
@@ -245,10 +247,10 @@ func TestFastPathForwarded(t *testing.T) {
 	f("", "X-Forwarded-For: 192.0.2.9\r\n", mine)
 	f(mine, "X-Forwarded-For: 192.0.2.9\r\n", "192.0.2.9")
 	f(mine, "Forwarded: for=192.0.2.9\r\n", "192.0.2.9")
-	f(mine, "X-Forwarded-For: 192.0.2.9\r\nX-Forwarded-For: 198.51.100.1\r\n", "") // net/http's
+	f(mine, "X-Forwarded-For: 192.0.2.9\r\nX-Forwarded-For: 198.51.100.1\r\n", "") // goes to net/http
 }
 
-// accepting tells whom the gate was asked about.
+// A recordingGate reports the addresses passed to Accept.
 type recordingGate struct {
 	proxy.Admitter
 	from chan netip.Addr
@@ -259,19 +261,21 @@ func (a *recordingGate) Accept(remote netip.Addr) (func(), error) {
 	return func() {}, nil
 }
 
-// TestNoPlaceIsSaid: who is refused for want of a place hears of it.
+// A connection that is refused for lack of capacity gets a response; a banned one does not.
 func TestRefusedConnectionGetsResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		full := &proxy.Refusal{Reason: proxy.TooMany, RetryAfter: 3 * time.Second}
 		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.Gate = &proxytest.Gate{RefuseAccept: full} })
 		c := d.sendRTSP(t, describe)
-		if res := c.readRTSP(); res.Code != 453 || res.Header.Get("CSeq") != "2" || res.Header.Get("Retry-After") != "3" {
+		if res := c.readRTSP(); res.Code != 453 || res.Header.Get("CSeq") != "2" ||
+			res.Header.Get("Retry-After") != "3" {
 			t.Errorf("RTSP: %s", res.Raw)
 		}
 		c.readUntilClosed()
 		h := d.sendHTTP(t, get)
-		if res, body := h.readHTTP(); res.StatusCode != 429 || !res.Close || res.Header.Get("Retry-After") != "3" || body != "Too Many Sessions\n" {
+		if res, body := h.readHTTP(); res.StatusCode != 429 || !res.Close || res.Header.Get("Retry-After") != "3" ||
+			body != "Too Many Sessions\n" {
 			t.Errorf("HTTP: %+v %q", res, body)
 		}
 		h.readUntilClosed()
@@ -284,13 +288,14 @@ func TestRefusedConnectionGetsResponse(t *testing.T) {
 	}
 }
 
-// The same behind a load balancer: it is not told before it has asked, and what came
-// with the header counts.
+// The refusal waits for the request, which may arrive together with the PROXY header.
 func TestRefusalAfterPROXYHeader(t *testing.T) {
 	const header = "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"
 	synctest.Test(t, func(t *testing.T) {
 		gate := &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
-		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.ProxyProtocol, c.Gate = prefixes(t, "192.0.2.7"), gate })
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
+			c.ProxyProtocol, c.Gate = prefixes(t, "192.0.2.7"), gate
+		})
 		if res := d.sendRTSP(t, header+describe).readRTSP(); res.Code != 453 {
 			t.Errorf("in one piece: %s", res.Raw)
 		}
@@ -306,8 +311,7 @@ func TestRefusalAfterPROXYHeader(t *testing.T) {
 	})
 }
 
-// TestManyWithoutAPlace: those who are told so are few at a time, and not for long;
-// all others are closed at once.
+// Only maxRefusing connections wait for their refusal, each for a short time. Others are closed at once.
 func TestConcurrentRefusalsAreBounded(t *testing.T) {
 	f := func(before string, trusted Prefixes) {
 		t.Helper()
@@ -341,15 +345,18 @@ func TestConcurrentRefusalsAreBounded(t *testing.T) {
 	f("PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n", prefixes(t, "192.0.2.7"))
 }
 
-// Broken headers are counted; silence and health checks are not.
+// Malformed PROXY headers are counted; timeouts and health checks are not.
 func TestBadPROXYHeaderIsCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := prometheus.NewRegistry()
-		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.ProxyProtocol, c.Metrics = prefixes(t, "192.0.2.7"), reg })
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
+			c.ProxyProtocol, c.Metrics = prefixes(t, "192.0.2.7"), reg
+		})
 		d.client(t, d.dialRTSP).readUntilClosed()
 		d.sendRTSP(t, options).readRTSP()
 		d.sendRTSP(t, "PROXY TCP5 a b\r\n").readUntilClosed()
-		if n, s := protocolMetrics(t, reg, "rtsp")["broken_proxy_headers_total"], d.rtsp.status(); n != 1 || s.BadProxyHeaders != 1 {
+		if n, s := protocolMetrics(t, reg, "rtsp")["broken_proxy_headers_total"], d.rtsp.status(); n != 1 ||
+			s.BadProxyHeaders != 1 {
 			t.Errorf("%v counted, status %+v, want 1", n, s)
 		}
 	})
@@ -372,18 +379,23 @@ func TestPrefixes(t *testing.T) {
 		}
 	}
 	f("", "")
-	f("-front.proxy-protocol 10.0.0.5 -front.proxy-protocol 10.1.2.3/16,::1 -front.forwarded 2001:db8::1/32", "10.0.0.5/32,10.1.0.0/16,::1/128,2001:db8::/32")
-	f("-front.forwarded ::ffff:10.0.0.5", "10.0.0.5/32") // as addresses of viewers are written
+	f("-front.proxy-protocol 10.0.0.5 -front.proxy-protocol 10.1.2.3/16,::1 -front.forwarded 2001:db8::1/32",
+		"10.0.0.5/32,10.1.0.0/16,::1/128,2001:db8::/32")
+	f("-front.forwarded ::ffff:10.0.0.5", "10.0.0.5/32") // unmapped, like client addresses
 	f("-front.forwarded ::ffff:10.0.0.0/104", "10.0.0.0/8")
-	f("-front.forwarded 10.0.0.5#forwarded,10.0.0.6 -front.forwarded 10.1.0.0/16#x-forwarded-for", "10.0.0.5/32,10.0.0.6/32,10.1.0.0/16")
-	f("-front.forwarded 10.0.0.5#x-real-ip", `invalid value "10.0.0.5#x-real-ip" for flag -front.forwarded: "10.0.0.5#x-real-ip": behind # stands forwarded or x-forwarded-for`)
-	f("-front.forwarded #forwarded", `invalid value "#forwarded" for flag -front.forwarded: "#forwarded" names no address`)
-	f("-front.forwarded here", `invalid value "here" for flag -front.forwarded: "here" is neither an address nor a prefix like 10.0.0.0/8`)
-	f("-front.proxy-protocol 10.0.0.0/33", `invalid value "10.0.0.0/33" for flag -front.proxy-protocol: "10.0.0.0/33" is neither an address nor a prefix like 10.0.0.0/8`)
+	f("-front.forwarded 10.0.0.5#forwarded,10.0.0.6 -front.forwarded 10.1.0.0/16#x-forwarded-for",
+		"10.0.0.5/32,10.0.0.6/32,10.1.0.0/16")
+	f("-front.forwarded 10.0.0.5#x-real-ip",
+		`invalid value "10.0.0.5#x-real-ip" for flag -front.forwarded: "10.0.0.5#x-real-ip": behind # stands forwarded or x-forwarded-for`)
+	f("-front.forwarded #forwarded",
+		`invalid value "#forwarded" for flag -front.forwarded: "#forwarded" names no address`)
+	f("-front.forwarded here",
+		`invalid value "here" for flag -front.forwarded: "here" is neither an address nor a prefix like 10.0.0.0/8`)
+	f("-front.proxy-protocol 10.0.0.0/33",
+		`invalid value "10.0.0.0/33" for flag -front.proxy-protocol: "10.0.0.0/33" is neither an address nor a prefix like 10.0.0.0/8`)
 }
 
-// Whatever a chain says, the viewer is one of it or the one who brought it, and
-// never one behind the first who is not to be believed.
+// For any forwarding chain, the result is a valid address, and entries before the first untrusted hop are ignored.
 func FuzzForwarded(f *testing.F) {
 	f.Add("192.0.2.9", "", "", "")
 	f.Add("192.0.2.9, 10.0.0.1", "[2001:db8::9]:80", "", "")
@@ -403,9 +415,11 @@ func FuzzForwarded(f *testing.F) {
 		if v := d.clientAddr(other, func(name string) string { return headers[name] }); v != other {
 			t.Errorf("%q: %v believed", headers, v)
 		}
-		// The last hop is the proxy's own word: who says more of himself changes nothing.
+		// The proxy appends the last hop, so nothing that the client puts before it matters.
 		last := func(name string) string {
-			return headers[name] + map[string]string{"X-Forwarded-For": ", 198.51.100.1", "Forwarded": ", for=198.51.100.1"}[name]
+			return headers[name] + map[string]string{
+				"X-Forwarded-For": ", 198.51.100.1", "Forwarded": ", for=198.51.100.1",
+			}[name]
 		}
 		if v := d.clientAddr(proxy, last).Addr().String(); v != "198.51.100.1" {
 			t.Errorf("%q: %s, want the last hop", headers, v)

@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// Prefixes is a flag that collects prefixes of addresses, as 10.0.0.0/8, and
-// single addresses: repeated, or with commas between them.
+// Prefixes is a repeatable flag of comma-separated IP addresses and CIDR prefixes, such as 10.0.0.0/8.
 type Prefixes []netip.Prefix
 
 // Set implements flag.Value.
@@ -17,7 +16,7 @@ func (p *Prefixes) Set(s string) error {
 		if a, addrErr := netip.ParseAddr(word); addrErr == nil {
 			one, err = netip.PrefixFrom(a, a.BitLen()), nil
 		}
-		if a := one.Addr(); a.Is4In6() && one.Bits() >= 96 { // viewers' addresses are never written so
+		if a := one.Addr(); a.Is4In6() && one.Bits() >= 96 { // client addresses are always unmapped
 			one = netip.PrefixFrom(a.Unmap(), one.Bits()-96)
 		}
 		if err != nil {
@@ -28,7 +27,6 @@ func (p *Prefixes) Set(s string) error {
 	return nil
 }
 
-// between are what separates prefixes.
 func isListSeparator(r rune) bool { return r == ',' || r == ' ' }
 
 // String implements flag.Value.

@@ -16,8 +16,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// acceptRTSP serves each connection of a listener, if it is on, on a goroutine of
-// its own.
+// acceptRTSP serves each connection of l, if it is enabled, on its own goroutine.
 func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 	for l != nil {
 		nc, err := l.Accept()
@@ -31,8 +30,8 @@ func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 	}
 }
 
-// serveRTSP serves a connection that has been added; tunnel makes the stream that it carries if that came by HTTP.
-// Viewers stay for hours, and what stands on the stack meanwhile is multiplied by them: so it is little.
+// serveRTSP serves a tracked connection. For RTSP over HTTP, tunnel returns the tunneled stream. The function keeps its
+// stack frame small, because each viewer holds one for hours.
 func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *conn, tunnel func() net.Conn) {
 	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
 	defer f.closeRTSP(c, cancel)
@@ -52,11 +51,11 @@ func (f *Front) closeRTSP(c *conn, cancel context.CancelFunc) {
 	f.untrack(c)
 }
 
-// maxAsked is how many requests of a connection may be refused before it is closed:
-// players try a handful of credentials, and not for ever.
+// maxRefusals is the number of refused requests after which an RTSP connection is closed. Players try only a few
+// credentials.
 const maxRefusals = 8
 
-// meet reads requests until the gate lets a viewer in; nil if it does not.
+// admitRTSP reads requests until admission control accepts one. It returns nil if none is accepted.
 func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) *proxy.RTSPConn {
 	deadline := time.Now().Add(f.cfg.FirstByte)
 	var stream net.Conn
@@ -90,22 +89,23 @@ func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) 
 			return nil
 		}
 		rc.skip(len(first.Raw))
-		deadline = time.Time{} // from now on it is Idle that counts
+		deadline = time.Time{} // only the idle timeout applies from here on
 	}
 	return nil
 }
 
-// worthAsking reports whether the same viewer may be let in on the same
-// connection later: with credentials, or when there is room.
+// isRetryable reports whether a refused client may succeed later on the same connection, with credentials or once there
+// is capacity.
 func isRetryable(r proxy.Reason) bool {
 	switch r {
-	case proxy.Unauthorized, proxy.Full, proxy.TooMany, proxy.TooFast, proxy.NoBandwidth, proxy.Overloaded, proxy.AuthUnavailable:
+	case proxy.Unauthorized, proxy.Full, proxy.TooMany, proxy.TooFast, proxy.NoBandwidth, proxy.Overloaded,
+		proxy.AuthUnavailable:
 		return true
 	}
 	return false
 }
 
-// readFirst is firstRequest, ended by ctx too; what is malformed it answers.
+// readFirst calls firstRequest, cancels it when ctx is done, and responds to a malformed request.
 func (f *Front) readFirst(ctx context.Context, c *rtspConn, deadline time.Time) (*wire.Request, error) {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	first, err := f.firstRequest(c, deadline)
@@ -113,22 +113,23 @@ func (f *Front) readFirst(ctx context.Context, c *rtspConn, deadline time.Time) 
 		return nil, context.Cause(ctx)
 	}
 	if errors.Is(err, wire.ErrMalformed) {
-		f.log.Debug("bad first request", zap.Stringer("viewer", c.RemoteAddr()), zap.String("error", withoutQuotedInput(err)))
+		f.log.Debug("bad first request", zap.Stringer("viewer", c.RemoteAddr()),
+			zap.String("error", withoutQuotedInput(err)))
 		f.cfg.Gate.Offend(addrPort(c.RemoteAddr()).Addr(), proxy.BadRequest)
 		code, phrase := wire.Code(err)
-		f.writeResponse(c, &wire.Response{Code: code, Phrase: phrase}) //nolint:errcheck // it is closed anyway
+		f.writeResponse(c, &wire.Response{Code: code, Phrase: phrase}) //nolint:errcheck // closing anyway
 	}
 	return first, err
 }
 
-// unquoted is an error without what it quotes: nothing says where in a malformed
-// request there are credentials.
+// withoutQuotedInput returns err's text up to its first quotation, because any part of a malformed request may contain
+// credentials.
 func withoutQuotedInput(err error) string {
 	text, _, _ := strings.Cut(err.Error(), `"`)
 	return strings.TrimSpace(text)
 }
 
-// checkRTSP says who sent a request and for what, once the gate has been asked.
+// checkRTSP identifies the viewer of req and checks it with admission control.
 func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*proxy.Viewer, error) {
 	remote := addrPort(c.RemoteAddr())
 	viewer := proxy.Viewer{Addr: remote, Protocol: "rtsp", Secure: c.l.tls != nil}
@@ -146,12 +147,11 @@ func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*pro
 	return v, f.cfg.Gate.Check(ctx, v)
 }
 
-// markField is where an edge says that it is one.
+// peerHeader carries the token with which an edge authenticates to another.
 const peerHeader = "Weir-Peer"
 
-// isPeer reports whether a request with that mark comes from an edge of the cluster. One
-// whose mark is not good is refused: taken for a viewer, two edges could come to be fed by
-// each other.
+// isPeer reports whether token authenticates an edge of the cluster. An invalid token is refused: if edges treated each
+// other as viewers, two could end up pulling a stream from each other.
 func (f *Front) isPeer(token, path string) (bool, error) {
 	if token == "" || f.cfg.Peer == nil {
 		return false, nil
@@ -161,22 +161,23 @@ func (f *Front) isPeer(token, path string) (bool, error) {
 	}
 	now := time.Now().Unix()
 	if last := f.lastTokenWarning.Load(); now-last >= 60 && f.lastTokenWarning.CompareAndSwap(last, now) {
-		f.log.Warn("a request claims to be from an edge, and its mark is not good: other keys, or clocks that are apart?")
+		f.log.Warn(
+			"a request claims to be from an edge, and its mark is not good: other keys, or clocks that are apart?")
 	}
 	return false, &proxy.Refusal{Reason: proxy.PeerChain}
 }
 
-// buffers are lent for first requests.
+// readerPool holds the readers for first RTSP requests.
 var readerPool = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 4096) }}
 
-// firstRequest answers OPTIONS until another request comes; that one and all
-// behind it will be read from c again. The first of all has to come in time.
+// firstRequest responds to OPTIONS until another request arrives. That request and everything after it is replayed by
+// c. The very first request must arrive before the deadline.
 func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, error) {
 	br := readerPool.Get().(*bufio.Reader)
 	br.Reset(c)
 	defer func() { br.Reset(nil); readerPool.Put(br) }()
 	r := wire.NewReader(br)
-	c.SetReadDeadline(deadline) //nolint:errcheck // the read says it
+	c.SetReadDeadline(deadline) //nolint:errcheck // the read reports it
 	if h := peekTunnelLeg(br); h != nil {
 		return nil, h
 	}
@@ -201,18 +202,18 @@ func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, er
 		}
 		switch {
 		case !f.handedOver.Load():
-			deadline = time.Time{} // from now on it is Idle that counts
-		case deadline.IsZero(): // this process lives as long as the connection, and whoever only asks may ask the new one
+			deadline = time.Time{} // only the idle timeout applies from here on
+		case deadline.IsZero(): // after an upgrade, a health check must not keep this process alive
 			deadline = time.Now().Add(f.cfg.FirstByte)
 		}
-		c.SetReadDeadline(deadline) //nolint:errcheck // the next read says it
+		c.SetReadDeadline(deadline) //nolint:errcheck // the next read reports it
 	}
 }
 
-// options tells load balancers whether to send viewers here. After the notice
-// nobody is accepted any more: until then it is not worth asking again.
+// optionsResponse returns the response to RTSP OPTIONS, which load balancers use as a health check. While draining,
+// Retry-After is the drain notice, after which the listener closes.
 func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
-	if f.draining.Load() && !f.handedOver.Load() { // whoever came before the new process did is served
+	if f.draining.Load() && !f.handedOver.Load() { // after an upgrade, clients that are already connected are served
 		return (&proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainNotice}).Response(req)
 	}
 	if r := f.notReady(); r != nil {
@@ -224,8 +225,8 @@ func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
 	return res
 }
 
-// answer writes an answer of the front's own. No deadline is left behind: the
-// connection may be handed on, and its writes be cut long after.
+// writeResponse writes one of the front's own RTSP responses. It clears the deadline afterward, which would otherwise
+// fail the handler's later writes.
 func (f *Front) writeResponse(c net.Conn, res *wire.Response) error {
 	res.Header.Add("Server", "Weir")
 	if err := c.SetWriteDeadline(time.Now().Add(f.cfg.FirstByte)); err != nil {
@@ -237,20 +238,19 @@ func (f *Front) writeResponse(c net.Conn, res *wire.Response) error {
 	return c.SetWriteDeadline(time.Time{})
 }
 
-// An rtspConn is a connection that reads its first request again, and fails a Read
-// when nothing has moved in either direction for the idle time: RTSP has no
-// limit of its own, and a paused or dead player would stay for ever.
+// An rtspConn replays the first request, and fails a Read after the idle timeout without traffic in either direction.
+// RTSP has no connection timeout of its own, so a dead player would stay forever.
 type rtspConn struct {
-	net.Conn    // the socket, or TLS over it: nothing may be written past that
+	net.Conn    // the socket, or TLS over it
 	socket      *conn
 	idleTimeout time.Duration
-	replay      []byte // to be read before the rest; used by the reading goroutine
+	replay      []byte // returned first by Read; owned by the reading goroutine
 
-	mu           sync.Mutex // also held while the socket's deadline is set: the last to come must know best
-	readDeadline time.Time  // the caller's read deadline; zero for none
+	mu           sync.Mutex // also held while the socket's deadline is set, to keep them in order
+	readDeadline time.Time  // set by the handler; zero for none
 }
 
-// Read is for one goroutine at a time.
+// Read implements [net.Conn]. It is not safe for concurrent use.
 func (c *rtspConn) Read(b []byte) (int, error) {
 	if len(c.replay) > 0 {
 		n := copy(b, c.replay)
@@ -275,7 +275,7 @@ func (c *rtspConn) Read(b []byte) (int, error) {
 	}
 }
 
-// arm needs mu.
+// applyDeadline sets the earlier of the idle and the handler's read deadline. c.mu must be held.
 func (c *rtspConn) applyDeadline() error {
 	d := time.Now().Add(c.idleTimeout)
 	if !c.readDeadline.IsZero() && c.readDeadline.Before(d) {
@@ -290,10 +290,10 @@ func (c *rtspConn) isPastDeadline() bool {
 	return !c.readDeadline.IsZero() && !time.Now().Before(c.readDeadline)
 }
 
-// skip takes n bytes out of what is to be read again.
+// skip drops n bytes from the replay buffer.
 func (c *rtspConn) skip(n int) { c.replay = c.replay[n:] }
 
-// SetReadDeadline sets a limit besides the idle one.
+// SetReadDeadline implements [net.Conn]. The idle timeout still applies.
 func (c *rtspConn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

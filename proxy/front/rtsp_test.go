@@ -14,7 +14,6 @@ import (
 	"weir/proxy"
 )
 
-// A load balancer's check costs nothing: no gate, no ladder.
 func TestOptionsBypassesGateAndHandler(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{})
@@ -53,7 +52,7 @@ func TestOptionsWhileDraining(t *testing.T) {
 	}
 }
 
-// A node that does not know its origins yet wants no viewers, by either protocol.
+// Health checks over both protocols fail until the node knows its origins.
 func TestOptionsWhileOriginsAreUnknown(t *testing.T) {
 	t.Parallel()
 	var unknown atomic.Bool
@@ -72,8 +71,7 @@ func TestOptionsWhileOriginsAreUnknown(t *testing.T) {
 	f(200)
 }
 
-// Whatever way the bytes come in, the handler reads them from its first request
-// on, each once.
+// However the bytes are segmented, the handler reads each exactly once, starting with the first request.
 func TestFirstRequestIsReplayed(t *testing.T) {
 	t.Parallel()
 	setup := message("SETUP rtsp://edge/cam/trackID=0 RTSP/1.0", "CSeq: 3", "Transport: RTP/AVP/TCP")
@@ -102,7 +100,7 @@ func TestFirstRequestIsReplayed(t *testing.T) {
 				t.Errorf("OPTIONS = %d", res.Code)
 			}
 		}
-		c.Conn.(*net.TCPConn).CloseWrite() //nolint:errcheck // the handler sees the end or not
+		c.Conn.(*net.TCPConn).CloseWrite() //nolint:errcheck // the handler checks the result
 		if b := <-got; b != want {
 			t.Errorf("read %d bytes %.80q, want %d bytes %.80q", len(b), b, len(want), want)
 		}
@@ -111,20 +109,24 @@ func TestFirstRequestIsReplayed(t *testing.T) {
 	f(1, 1, describe)
 	f(1, 3, describe+setup)
 	f(5, 1, describe+setup)
-	f(1, 1, describe+setup+"$\x00\x00\x04abcd"+strings.Repeat("x", 10<<10))                                                  // more than one buffer
-	f(1, 1, message("DESCRIBE rtsp://edge/cam RTSP/1.0", "CSeq: 3", "X-Long: "+strings.Repeat("x", 6<<10))+setup)            // a request larger than the buffer
-	f(3, 1, message("ANNOUNCE rtsp://edge/cam RTSP/1.0", "CSeq: 3", "Content-Length: 5000")+strings.Repeat("v", 5000)+setup) // a body
+	// more than one buffer
+	f(1, 1, describe+setup+"$\x00\x00\x04abcd"+strings.Repeat("x", 10<<10))
+	// larger than the buffer
+	f(1, 1, message("DESCRIBE rtsp://edge/cam RTSP/1.0", "CSeq: 3", "X-Long: "+strings.Repeat("x", 6<<10))+setup)
+	// with a body
+	f(3, 1,
+		message("ANNOUNCE rtsp://edge/cam RTSP/1.0", "CSeq: 3", "Content-Length: 5000")+strings.Repeat("v", 5000)+setup)
 
 }
 
-// On a pipe each write is a read, so these really come byte by byte.
+// A pipe delivers each write as one read, so the request really arrives byte by byte.
 func TestFirstRequestIsReplayedByteByByte(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want := describe + describe
 		got := make(chan string, 1)
 		d := startFrontOnPipes(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 			b := make([]byte, len(want)+1)
-			n, _ := io.ReadFull(c, b) // ends as the client leaves
+			n, _ := io.ReadFull(c, b) // ends when the client disconnects
 			got <- string(b[:n])
 		}})
 		c := d.client(t, d.dialRTSP)
@@ -163,12 +165,12 @@ func TestRTSPViewerFields(t *testing.T) {
 	f("DESCRIBE rtsp://user:secret@edge//./cam", cam)
 	f("DESCRIBE /cam", cam)
 	f("DESCRIBE rtsp://edge/cam?token=x", token)
-	f("DESCRIBE rtsp://edge/cam?token=x/", token) // ffmpeg's base
+	f("DESCRIBE rtsp://edge/cam?token=x/", token) // ffmpeg's base URL
 	f("DESCRIBE rtsp://edge/door%20cam", proxy.Viewer{Path: "/door cam"})
-	f("DESCRIBE rtsp://edge/cam/trackID=1", proxy.Viewer{Path: "/cam/trackID=1"}) // only SETUP names tracks
+	f("DESCRIBE rtsp://edge/cam/trackID=1", proxy.Viewer{Path: "/cam/trackID=1"}) // only SETUP has a track suffix
 	f("SETUP rtsp://edge/cam/trackID=1", cam)
 	f("SETUP rtsp://edge/cam/trackID=1?token=x", token)
-	f("SETUP rtsp://edge/cam?token=x/trackID=1", token) // ffmpeg's control
+	f("SETUP rtsp://edge/cam?token=x/trackID=1", token) // ffmpeg's control URL
 	f("GET_PARAMETER *", proxy.Viewer{Path: "/"})
 	f("PLAY rtsp://edge/cam", proxy.Viewer{Path: "/cam", Authorization: "Bearer abc", UserAgent: "VLC/3"},
 		"authorization: Bearer abc", "User-Agent: VLC/3")
@@ -180,14 +182,14 @@ func TestBadFirstRequest(t *testing.T) {
 	f := func(code int, send string) {
 		t.Helper()
 		c := d.client(t, d.dialRTSP)
-		io.WriteString(c, send) //nolint:errcheck // the front may have closed before the end
+		io.WriteString(c, send) //nolint:errcheck // the front may close first
 		if res := c.readRTSP(); res.Code != code {
 			t.Errorf("%.40q: %d, want %d", send, res.Code, code)
 		}
 		c.readUntilClosed()
 	}
 	f(400, "garbage\r\n\r\n")
-	f(400, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n") // TLS
+	f(400, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n") // a TLS ClientHello
 	f(400, get)
 	f(505, message("DESCRIBE rtsp://edge/cam RTSP/2.0", "CSeq: 1"))
 	f(400, "DESCRIBE rtsp://edge/cam RTSP/1.0\r\n\r\n")
@@ -209,14 +211,14 @@ func TestBadFirstRequest(t *testing.T) {
 	}
 }
 
-// What goes wrong before the first request ends leaves nothing behind.
+// A client that disconnects in the middle of its first request gets no response.
 func TestViewerGoneBeforeItsFirstRequest(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{})
 	f := func(send string) {
 		t.Helper()
 		c := d.sendRTSP(t, send)
-		c.Conn.(*net.TCPConn).CloseWrite() //nolint:errcheck // the front sees the end or not
+		c.Conn.(*net.TCPConn).CloseWrite() //nolint:errcheck // checked below
 		if s := c.readUntilClosed(); s != "" {
 			t.Errorf("%q: answered %q", send, s)
 		}
@@ -227,13 +229,12 @@ func TestViewerGoneBeforeItsFirstRequest(t *testing.T) {
 	f("$\x00\xff\xff")
 }
 
-// The socket is for raw writes; what went past the connection can be counted.
 func TestHandlerGetsRawSocket(t *testing.T) {
 	t.Parallel()
 	local := make(chan netip.AddrPort, 1)
 	d := startFront(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 		local <- c.TCP().RemoteAddr().(*net.TCPAddr).AddrPort()
-		io.WriteString(c.TCP(), "raw") //nolint:errcheck // the client sees it
+		io.WriteString(c.TCP(), "raw") //nolint:errcheck
 	}})
 	c := d.sendRTSP(t, describe)
 	if got := c.readUntilClosed(); got != "raw" {

@@ -14,9 +14,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestSteadyViewerIsNotCut: who takes little, but all the time, gets all of his
-// answer, though the kernel lets nobody write to him for longer than a write may
-// take.
+// A client that reads slowly but steadily stays connected, even if the kernel blocks the writer for longer than its
+// deadline.
 func TestSlowReaderIsNotDisconnected(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
@@ -33,11 +32,11 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 			return err
 		}
 		defer f.Close()
-		w.Header().Set("Content-Length", fmt.Sprint(64<<20)) // it goes by sendfile
+		w.Header().Set("Content-Length", fmt.Sprint(64<<20)) // enables sendfile
 		ctl := http.NewResponseController(w)
-		ctl.Flush() //nolint:errcheck // the copy says it
+		ctl.Flush() //nolint:errcheck // the copy reports it
 		for {
-			ctl.SetWriteDeadline(time.Now().Add(timeout)) //nolint:errcheck // the copy says it
+			ctl.SetWriteDeadline(time.Now().Add(timeout)) //nolint:errcheck // the copy reports it
 			if n, err := io.CopyN(w, f, 1<<20); err != nil {
 				return fmt.Errorf("%d bytes of a file: %w", n, err)
 			}
@@ -48,13 +47,16 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 			t.Parallel()
 			proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(timeout time.Duration) error {
 				failed := make(chan error, 1)
-				d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) { failed <- write(w, timeout) }}, configure)
+				d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
+					failed <- write(w,
+						timeout)
+				}}, configure)
 				c := dial(t, d)
 				fmt.Fprint(c, get)
 				if err := readSteadily(c, timeout, failed); err != nil {
 					return err
 				}
-				select { // he takes nothing any more
+				select { // the client has stopped reading
 				case <-failed:
 				case <-time.After(proxytest.Timeout):
 					t.Error("still written to")
@@ -69,20 +71,21 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		c.(*net.TCPConn).SetReadBuffer(64 << 10) //nolint:errcheck // with a large one he takes in few large steps
+		c.(*net.TCPConn).SetReadBuffer(64 << 10) //nolint:errcheck // a large buffer acknowledges in a few large steps
 		return c
 	}
 	plain := func(t *testing.T, d *testFront) net.Conn { return narrow(t, d.dialHTTP) }
 	configure, clientTLS := tlsFixture(t)
 	f("HTTP", writeForever, func(*Config) {}, plain)
 	f("a file", fileOf, func(*Config) {}, plain)
-	f("HTTPS", writeForever, configure, func(t *testing.T, d *testFront) net.Conn { return tls.Client(narrow(t, d.dialHTTPS), clientTLS) })
+	f("HTTPS", writeForever, configure, func(t *testing.T, d *testFront) net.Conn {
+		return tls.Client(narrow(t, d.dialHTTPS), clientTLS)
+	})
 }
 
-// readSteadily takes 20 KiB ten times in the time that a write may take, for four such times. It
-// returns how the writer has ended meanwhile, if it has.
+// readSteadily reads 20 KiB ten times per timeout, for four timeouts. It returns the writer's error, if there is one.
 func readSteadily(c io.Reader, timeout time.Duration, failed <-chan error) error {
-	io.CopyN(io.Discard, c, 16<<20) //nolint:errcheck // fast at first, so that buffers grow
+	io.CopyN(io.Discard, c, 16<<20) //nolint:errcheck // fast at first, so that the buffers grow
 	tick := time.NewTicker(timeout / 10)
 	defer tick.Stop()
 	for range 40 {

@@ -14,14 +14,13 @@ import (
 	"golang.org/x/crypto/acme"
 )
 
-// config is for a listener whose connections may speak the given protocols in
-// ALPN's names, RTSP having none; optional says that viewers need not show a
-// certificate, where their authorities are known. It is nil without a pair.
+// tlsConfig returns a listener's TLS configuration, or nil if p is nil. protocols are ALPN names, of which RTSP has
+// none. If optional is set, clients need not present a certificate.
 func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
 	if p == nil {
 		return nil
 	}
-	asked := p.acme != nil && len(protocols) > 0 // by an authority
+	asked := p.acme != nil && len(protocols) > 0 // the CA validates on the HTTPS port
 	if asked {
 		protocols = append(protocols, acme.ALPNProto)
 	}
@@ -33,7 +32,7 @@ func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
 	if p.clientCAFile == "" {
 		return c
 	}
-	// A ticket would let in whose authority is not one any more.
+	// A session ticket would admit a client whose CA has been removed.
 	c.SessionTicketsDisabled = true
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		now := c.Clone()
@@ -50,8 +49,8 @@ func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
 	return c
 }
 
-// certified is the name in the certificate that a viewer has shown and that was
-// verified: the common name, or else an alternative one; "" for none.
+// clientCertName returns the common name of the verified client certificate, or else its first subject alternative
+// name. It returns "" without one.
 func clientCertName(s *tls.ConnectionState) string {
 	if len(s.VerifiedChains) == 0 {
 		return ""
@@ -64,16 +63,15 @@ func clientCertName(s *tls.ConnectionState) string {
 	return cmp.Or(names...)
 }
 
-// handshake returns what carries requests: the connection itself, or TLS over
-// it once that has been agreed on.
+// handshake performs the TLS handshake, if the listener uses TLS, and returns the connection that carries requests.
 func (c *conn) handshake(ctx context.Context, deadline time.Time) (net.Conn, error) {
 	if c.l.tls == nil {
 		return c, nil
 	}
 	s := tls.Server(c, c.l.tls)
-	s.SetDeadline(deadline) //nolint:errcheck // the handshake says it
+	s.SetDeadline(deadline) //nolint:errcheck // the handshake reports it
 	if err := s.HandshakeContext(ctx); err != nil {
-		if !errors.Is(err, io.EOF) { // who comes and goes without a word, as load balancers do
+		if !errors.Is(err, io.EOF) { // EOF is a load balancer's TCP health check
 			c.l.handshakeFailed(c.RemoteAddr().String(), err.Error())
 		}
 		return nil, err
@@ -83,14 +81,14 @@ func (c *conn) handshake(ctx context.Context, deadline time.Time) (net.Conn, err
 	return s, s.SetDeadline(time.Time{})
 }
 
-// handshakeFailed counts; what came in from the internet is nothing to wake
-// anybody for.
+// handshakeFailed counts a failed TLS handshake. It logs at debug level, because any public port sees many.
 func (l *listener) handshakeFailed(remote, why string) {
 	l.handshakeFailures.Add(1)
 	l.log.Debug("handshake failed", zap.String("from", remote), zap.String("error", why))
 }
 
-// TCP is the socket that handlers may write to by themselves; nil under TLS.
+// TCP returns the socket for handlers that write to it directly, or nil with TLS. They must set their own write
+// deadlines.
 func (c *conn) TCP() *net.TCPConn {
 	if c.l.tls != nil {
 		return nil

@@ -25,7 +25,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// underTLS turns all of TLS on, and returns what clients need to believe it.
+// tlsFixture returns a function that enables both TLS listeners, and a client configuration that trusts their
+// certificate.
 func tlsFixture(t testing.TB) (configure func(*Config), clientTLS *tls.Config) {
 	t.Helper()
 	cert, key := writeKeyPair(t, t.TempDir(), "one", notAfter)
@@ -39,7 +40,7 @@ func tlsFixture(t testing.TB) (configure func(*Config), clientTLS *tls.Config) {
 		&tls.Config{RootCAs: pool, ServerName: "edge"}
 }
 
-// over is dial with TLS above it.
+// tlsDialer wraps the connections of dial in TLS.
 func tlsDialer(dial func() (net.Conn, error), clientTLS *tls.Config) func() (net.Conn, error) {
 	return func() (net.Conn, error) {
 		c, err := dial()
@@ -50,7 +51,7 @@ func tlsDialer(dial func() (net.Conn, error), clientTLS *tls.Config) func() (net
 	}
 }
 
-// browser is an HTTP client that comes in under TLS and speaks what it can.
+// http2Client returns an HTTP/2 client for the HTTPS listener.
 func (d *testFront) http2Client(t testing.TB, clientTLS *tls.Config) *http.Client {
 	tr := &http.Transport{TLSClientConfig: clientTLS.Clone(), ForceAttemptHTTP2: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return d.dialHTTPS() }}
@@ -58,7 +59,7 @@ func (d *testFront) http2Client(t testing.TB, clientTLS *tls.Config) *http.Clien
 	return &http.Client{Transport: tr, Timeout: proxytest.Timeout}
 }
 
-// Handlers know how a request came in: what they forward has to say it.
+// Handlers see that a request came over TLS, which they need for forwarding headers.
 func TestHTTPS(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
@@ -67,7 +68,7 @@ func TestHTTPS(t *testing.T) {
 		if r.TLS == nil || !v.Secure || v.Protocol != "http" || r.URL.String() != "/cam" || !v.Addr.IsValid() {
 			t.Errorf("TLS %v, viewer %+v, URL %v", r.TLS, v, r.URL)
 		}
-		io.WriteString(w, r.Proto) //nolint:errcheck // the client sees it
+		io.WriteString(w, r.Proto) //nolint:errcheck
 	}}, configure)
 	res, err := d.http2Client(t, clientTLS).Get("https://edge//cam")
 	if err != nil {
@@ -84,7 +85,6 @@ func TestHTTPS(t *testing.T) {
 	}
 }
 
-// Without TLS a request is not taken for a safe one.
 func TestPlainIsNotSecure(t *testing.T) {
 	t.Parallel()
 	configure, _ := tlsFixture(t)
@@ -104,7 +104,7 @@ func TestPlainIsNotSecure(t *testing.T) {
 	d.sendRTSP(t, describe).readUntilClosed()
 }
 
-// The handler has what the viewer sent, and no way around TLS.
+// The handler reads decrypted requests, and cannot write around TLS.
 func TestRTSPS(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
@@ -116,7 +116,7 @@ func TestRTSPS(t *testing.T) {
 		if _, err := io.ReadFull(c, b); err != nil || string(b) != describe {
 			t.Errorf("read %q, %v", b, err)
 		}
-		io.Copy(c, strings.NewReader("secret")) //nolint:errcheck // the viewer sees it
+		io.Copy(c, strings.NewReader("secret")) //nolint:errcheck
 		if _, ok := c.Conn.(io.ReaderFrom); ok {
 			t.Error("a way past TLS")
 		}
@@ -149,7 +149,7 @@ func TestOldTLSIsRefused(t *testing.T) {
 	}
 }
 
-// A counted connection knows what went over the wire.
+// A countingConn counts the bytes on the wire.
 type countingConn struct {
 	net.Conn
 	in, out *atomic.Uint64
@@ -167,13 +167,19 @@ func (c countingConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// What is paid for is what goes over the wire, TLS's own bytes with it.
+// The byte counters include the overhead of TLS.
 func TestBytesUnderTLS(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
 	d := startFront(t, fakeHandler{
-		rtsp: func(_ context.Context, c *proxy.RTSPConn) { io.WriteString(c, strings.Repeat("x", 50<<10)) },   //nolint:errcheck // counted
-		http: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, strings.Repeat("x", 50<<10)) }, //nolint:errcheck // counted
+		rtsp: func(_ context.Context, c *proxy.RTSPConn) {
+			io.WriteString(c,
+				strings.Repeat("x", 50<<10))
+		}, //nolint:errcheck // the counters are checked
+		http: func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w,
+				strings.Repeat("x", 50<<10))
+		}, //nolint:errcheck // the counters are checked
 	}, configure)
 	f := func(l *listener, request string) {
 		t.Helper()
@@ -188,8 +194,9 @@ func TestBytesUnderTLS(t *testing.T) {
 		}
 		c.Close()
 		proxytest.WaitFor(t, "connection closed", func() bool { return l.open.Load() == 0 })
-		// What the client says last may meet a closed socket.
-		if s := l.status(); s.OutBytes != in.Load() || s.InBytes > out.Load() || s.InBytes+100 < out.Load() || in.Load() < 50<<10 {
+		// The client's close_notify may reach a closed socket.
+		if s := l.status(); s.OutBytes != in.Load() || s.InBytes > out.Load() || s.InBytes+100 < out.Load() ||
+			in.Load() < 50<<10 {
 			t.Errorf("%+v, the client has seen %d in and %d out", s, in.Load(), out.Load())
 		}
 	}
@@ -197,8 +204,7 @@ func TestBytesUnderTLS(t *testing.T) {
 	f(d.https, "GET /cam HTTP/1.0\r\n\r\n")
 }
 
-// A port on the internet hears much that is no TLS. It is counted, and wakes
-// nobody; load balancers that come and go are not even counted.
+// Failed handshakes are counted and logged only at debug level. TCP health checks are not counted.
 func TestFailedHandshakes(t *testing.T) {
 	t.Parallel()
 	configure, _ := tlsFixture(t)
@@ -213,10 +219,11 @@ func TestFailedHandshakes(t *testing.T) {
 		for _, garbage := range []string{get, describe, "\x16\x03\x01\x00\x05hello"} {
 			c := d.client(t, socketDialer(l))
 			c.send(garbage)
-			io.Copy(io.Discard, c) //nolint:errcheck // until it is closed, perhaps by a reset
+			io.Copy(io.Discard, c) //nolint:errcheck // until it is closed or reset
 		}
 		proxytest.WaitFor(t, "all closed", func() bool { s := l.status(); return s.Total == 6 && s.Open == 0 })
-		if got := protocolMetrics(t, reg, protocol)["handshake_failures_total"]; got != 3 || l.status().HandshakeFailures != 3 {
+		if got := protocolMetrics(t, reg, protocol)["handshake_failures_total"]; got != 3 ||
+			l.status().HandshakeFailures != 3 {
 			t.Errorf("%s: %v failures, %+v, want 3", protocol, got, l.status())
 		}
 	}
@@ -240,7 +247,6 @@ func TestFailedHandshakes(t *testing.T) {
 	}
 }
 
-// Whom the gate refuses costs no handshake.
 func TestGateComesBeforeTheHandshake(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
@@ -258,15 +264,13 @@ func TestGateComesBeforeTheHandshake(t *testing.T) {
 	}
 }
 
-// Who takes his time over the handshake holds up nobody else, and has as long as
-// for a first request.
 func TestSlowHandshakeDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
 	d := startFront(t, fakeHandler{http: serveOK}, configure)
 	for _, l := range []*listener{d.rtsps, d.https} {
 		for range 3 {
-			d.client(t, socketDialer(l)) // says nothing
+			d.client(t, socketDialer(l)) // sends nothing
 		}
 	}
 	c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
@@ -291,10 +295,10 @@ func TestTimeoutsOverTLS(t *testing.T) {
 		}
 		f("rtsps without a hello", d.client(t, d.dialRTSPS), testFirstByteTimeout)
 		f("https without a hello", d.client(t, d.dialHTTPS), testFirstByteTimeout)
-		// The handshake's time is part of the first request's.
+		// The handshake counts toward the timeout of the first request.
 		c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 		advanceClock(testFirstByteTimeout / 2)
-		c.Conn.(*tls.Conn).Handshake() //nolint:errcheck // closed shows it
+		c.Conn.(*tls.Conn).Handshake() //nolint:errcheck // checked below
 		f("rtsps without a request", c, testFirstByteTimeout/2)
 		c = d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 		c.send(options)
@@ -307,20 +311,19 @@ func TestTimeoutsOverTLS(t *testing.T) {
 	})
 }
 
-// A read that has run into its deadline is no end under TLS either: handlers
-// stop their readers so.
+// A read timeout does not break a TLS connection. Handlers rely on that to stop their readers.
 func TestReadDeadlineUnderTLS(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
 	d := startFront(t, fakeHandler{rtsp: func(_ context.Context, c *proxy.RTSPConn) {
-		io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed
-		c.SetReadDeadline(time.Now())               //nolint:errcheck // Read says it
+		io.ReadFull(c, make([]byte, len(describe))) //nolint:errcheck // replayed by the front
+		c.SetReadDeadline(time.Now())               //nolint:errcheck
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("Read: %v, want a timeout", err)
 		}
-		c.SetReadDeadline(time.Time{}) //nolint:errcheck // Read says it
-		io.WriteString(c, "go on\n")   //nolint:errcheck // the viewer sees it
-		io.CopyN(c, c, 5)              //nolint:errcheck // the viewer sees it
+		c.SetReadDeadline(time.Time{}) //nolint:errcheck
+		io.WriteString(c, "go on\n")   //nolint:errcheck
+		io.CopyN(c, c, 5)              //nolint:errcheck
 	}}, configure)
 	c := d.client(t, tlsDialer(d.dialRTSPS, clientTLS))
 	c.send(describe)
@@ -333,8 +336,7 @@ func TestReadDeadlineUnderTLS(t *testing.T) {
 	}
 }
 
-// A request on HTTP/2 that is under way at the drain is answered, and then the
-// connection ends; an RTSP viewer under TLS is told as the others are.
+// An HTTP/2 request in progress completes during the drain, and an RTSPS viewer is canceled like any other.
 func TestDrainUnderTLS(t *testing.T) {
 	configure, clientTLS := tlsFixture(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -342,7 +344,7 @@ func TestDrainUnderTLS(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{
 			http: func(w http.ResponseWriter, r *http.Request) {
 				<-release
-				io.WriteString(w, "whole") //nolint:errcheck // the client sees it
+				io.WriteString(w, "whole") //nolint:errcheck
 			},
 			rtsp: func(ctx context.Context, c *proxy.RTSPConn) {
 				<-ctx.Done()
@@ -386,7 +388,7 @@ func TestDrainUnderTLS(t *testing.T) {
 	})
 }
 
-// TLS alone is a whole front.
+// The front works with only the TLS listeners enabled.
 func TestOnlyTLS(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)

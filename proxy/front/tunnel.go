@@ -14,34 +14,35 @@ import (
 	"weir/proxy/rtsp"
 )
 
-// cookieField names a tunnel in both of its halves.
+// tunnelCookieHeader pairs the GET and the POST of an RTSP-over-HTTP tunnel.
 const tunnelCookieHeader = "X-Sessioncookie"
 
-// A half is a request of HTTP that is half of a tunnel for RTSP.
+// A tunnelLeg is the GET or a POST request of an RTSP-over-HTTP tunnel.
 type tunnelLeg struct {
 	isPost bool
 	cookie string
-	rest   []byte // what has come behind its header
+	rest   []byte // bytes already read after the header
 }
 
-// Error implements error: it is why there is no first request of RTSP on that connection yet.
+// Error lets firstRequest return a tunnelLeg in place of an RTSP request.
 func (*tunnelLeg) Error() string { return "half of a tunnel" }
 
-// halfOf returns what a request of HTTP is half of; nil for anything else.
+// parseTunnelLeg returns nil unless r belongs to an RTSP tunnel.
 func parseTunnelLeg(r *http.Request) *tunnelLeg {
 	h := &tunnelLeg{isPost: r.Method == http.MethodPost, cookie: r.Header.Get(tunnelCookieHeader)}
 	kind := r.Header.Get("Accept")
 	if h.isPost {
 		kind = r.Header.Get("Content-Type")
 	}
-	if h.cookie == "" || !h.isPost && r.Method != http.MethodGet || !strings.Contains(strings.ToLower(kind), rtsp.TunnelContentType) {
+	if h.cookie == "" || !h.isPost && r.Method != http.MethodGet ||
+		!strings.Contains(strings.ToLower(kind), rtsp.TunnelContentType) {
 		return nil
 	}
 	return h
 }
 
-// peekHalf returns the half of a tunnel that a connection for RTSP begins with; nil if it begins otherwise. A
-// header is no longer than the buffer.
+// peekTunnelLeg returns the tunnel request with which a connection on the RTSP port begins, or nil if it begins with
+// anything else. The header must fit into br's buffer.
 func peekTunnelLeg(br *bufio.Reader) *tunnelLeg {
 	if b, err := br.Peek(5); err != nil || string(b[:4]) != "GET " && string(b) != "POST " {
 		return nil
@@ -65,8 +66,8 @@ func peekTunnelLeg(br *bufio.Reader) *tunnelLeg {
 	}
 }
 
-// tunnel makes a connection of a half. It is nil for a POST, which has become a part of the one that its GET made,
-// and for what has no other half.
+// joinTunnel opens a tunnel for a GET and returns it. It attaches a POST to its GET's tunnel and returns nil, as it
+// does on failure.
 func (f *Front) joinTunnel(c *conn, stream net.Conn, h *tunnelLeg) net.Conn {
 	remote := addrPort(c.RemoteAddr()).Addr()
 	if h.isPost {
@@ -74,28 +75,28 @@ func (f *Front) joinTunnel(c *conn, stream net.Conn, h *tunnelLeg) net.Conn {
 		c.inTunnel = f.tunnels.Join(remote, h.cookie, stream, body) == nil
 		return nil
 	}
-	stream.SetWriteDeadline(time.Now().Add(f.cfg.FirstByte)) //nolint:errcheck // the write says it
+	stream.SetWriteDeadline(time.Now().Add(f.cfg.FirstByte)) //nolint:errcheck // the write reports it
 	t, err := f.tunnels.Open(remote, h.cookie, stream)
-	if err != nil { // another tunnel has that cookie
-		stream.Write(httpRefusal(&proxy.Refusal{Reason: proxy.WrongState}, nil)) //nolint:errcheck // it is closed anyway
+	if err != nil { // the cookie is in use
+		stream.Write(httpRefusal(&proxy.Refusal{Reason: proxy.WrongState}, nil)) //nolint:errcheck // closing anyway
 		return nil
 	}
 	c.tunnel = t
 	if _, err := io.WriteString(t, rtsp.TunnelResponse); err != nil {
 		return nil
 	}
-	t.SetWriteDeadline(time.Time{}) //nolint:errcheck // the next write says it
+	t.SetWriteDeadline(time.Time{}) //nolint:errcheck // the next write reports it
 	return t
 }
 
-// serveHalf takes a half of a tunnel out of HTTP's hands, and reports whether the request was one.
+// serveTunnelLeg hijacks the connection if r belongs to an RTSP tunnel, and reports whether it did.
 func (f *Front) serveTunnelLeg(w http.ResponseWriter, r *http.Request) bool {
 	h := parseTunnelLeg(r)
 	if h == nil {
 		return false
 	}
 	c := http1Conn(r)
-	if c == nil { // HTTP/2, where nobody has a connection to himself
+	if c == nil { // HTTP/2 connections cannot be hijacked
 		return false
 	}
 	stream, buffered, err := http.NewResponseController(w).Hijack()
@@ -113,7 +114,7 @@ func (f *Front) serveTunnelLeg(w http.ResponseWriter, r *http.Request) bool {
 		c.certName = clientCertName(r.TLS)
 	}
 	srv := r.Context().Value(http.ServerContextKey).(*http.Server)
-	ctx, cancel := context.WithCancel(srv.BaseContext(nil)) // the front's: that of the request ends with the handler
+	ctx, cancel := context.WithCancel(srv.BaseContext(nil)) // the request's context ends with the handler
 	f.track(c, cancel)
 	go f.serveRTSP(ctx, cancel, c, func() net.Conn { return f.joinTunnel(c, stream, h) })
 	return true

@@ -15,7 +15,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// numbers answers each request by its own number, and OPTIONS never reaches it.
+// echoCSeq responds to every request with 200 and its CSeq.
 func echoCSeq(_ context.Context, c *proxy.RTSPConn) {
 	defer c.Close()
 	in := wire.NewReader(bufio.NewReader(c))
@@ -27,20 +27,22 @@ func echoCSeq(_ context.Context, c *proxy.RTSPConn) {
 		if req, ok := m.(*wire.Request); ok {
 			res := &wire.Response{Code: 200, Phrase: "OK"}
 			res.Header.Add("CSeq", req.Header.Get("CSeq"))
-			c.Write(res.Append(nil)) //nolint:errcheck // the next read says it
+			c.Write(res.Append(nil)) //nolint:errcheck // the next read reports it
 		}
 	}
 }
 
 const (
-	tunnelGet  = "GET /cam HTTP/1.1\r\nHost: edge\r\nx-sessioncookie: abc\r\nAccept: " + rtsp.TunnelContentType + "\r\n\r\n"
-	tunnelPost = "POST /cam HTTP/1.1\r\nHost: edge\r\nX-SessionCookie: abc\r\nContent-Type: " + rtsp.TunnelContentType + "\r\nContent-Length: 32767\r\n\r\n"
+	tunnelGet = "GET /cam HTTP/1.1\r\nHost: edge\r\nx-sessioncookie: abc\r\nAccept: " + rtsp.TunnelContentType +
+		"\r\n\r\n"
+	tunnelPost = "POST /cam HTTP/1.1\r\nHost: edge\r\nX-SessionCookie: abc\r\nContent-Type: " +
+		rtsp.TunnelContentType + "\r\nContent-Length: 32767\r\n\r\n"
 )
 
 func toBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// A viewer may speak RTSP over HTTP, at the port for HTTP and at that for RTSP, with TLS and without, and go on
-// with another POST. He is checked as any other, and his end is seen.
+// RTSP can be tunneled through HTTP on all four ports, and can continue with a second POST. The viewer is identified as
+// usual, and its disconnect is noticed.
 func TestTunnel(t *testing.T) {
 	t.Parallel()
 	tlsConfig, clientTLS := tlsFixture(t)
@@ -50,7 +52,8 @@ func TestTunnel(t *testing.T) {
 			ended := make(chan struct{})
 			d := startFront(t, fakeHandler{rtsp: func(ctx context.Context, c *proxy.RTSPConn) {
 				defer close(ended)
-				if v := c.Viewer; v.Path != "/cam" || v.Protocol != "rtsp" || v.Secure != strings.HasSuffix(name, "s") || v.Secure != (c.TCP() == nil) {
+				if v := c.Viewer; v.Path != "/cam" || v.Protocol != "rtsp" ||
+					v.Secure != strings.HasSuffix(name, "s") || v.Secure != (c.TCP() == nil) {
 					t.Errorf("the viewer is %+v, with a socket: %v", v, c.TCP() != nil)
 				}
 				echoCSeq(ctx, c)
@@ -68,7 +71,8 @@ func TestTunnel(t *testing.T) {
 			next := func(want string) {
 				t.Helper()
 				m, err := responses.Next()
-				if res, ok := m.(*wire.Response); err != nil || !ok || res.Code != 200 || res.Header.Get("CSeq") != want {
+				if res, ok := m.(*wire.Response); err != nil || !ok || res.Code != 200 ||
+					res.Header.Get("CSeq") != want {
 					t.Fatalf("comes %+v, %v, want number %s", m, err, want)
 				}
 			}
@@ -78,7 +82,8 @@ func TestTunnel(t *testing.T) {
 				post.send(string(x))
 			}
 			next("2")
-			post.send(toBase64(strings.Replace(describe, "2", "3", 1)) + toBase64(strings.Replace(describe, "2", "4", 1)))
+			post.send(toBase64(strings.Replace(describe, "2", "3", 1)) +
+				toBase64(strings.Replace(describe, "2", "4", 1)))
 			next("3")
 			next("4")
 			post.Close()
@@ -101,7 +106,7 @@ func TestTunnel(t *testing.T) {
 	f("rtsps", func(d *testFront) func() (net.Conn, error) { return tlsDialer(d.dialRTSPS, clientTLS) })
 }
 
-// Halves that do not fit, and what is no base64, end; what is no half is what it was.
+// Unmatched legs and invalid base64 close the connection. Other HTTP requests are not mistaken for tunnels.
 func TestInvalidTunnels(t *testing.T) {
 	t.Parallel()
 	d := startFront(t, fakeHandler{rtsp: echoCSeq, http: serveOK})
@@ -118,7 +123,8 @@ func TestInvalidTunnels(t *testing.T) {
 		}
 		twin, post := d.client(t, dial), d.client(t, dial)
 		twin.send(tunnelGet)
-		if got := twin.readUntilClosed(); !strings.HasPrefix(got, "HTTP/1.1 400 ") || strings.Count(got, "\r\n\r\n") > 1 {
+		if got := twin.readUntilClosed(); !strings.HasPrefix(got, "HTTP/1.1 400 ") ||
+			strings.Count(got, "\r\n\r\n") > 1 {
 			t.Errorf("a second GET of one name is answered %q", got)
 		}
 		post.send(tunnelPost + "DESCRIBE!!!!")
@@ -126,10 +132,13 @@ func TestInvalidTunnels(t *testing.T) {
 			t.Errorf("what is no base64 is answered %q", got)
 		}
 	}
-	if res, _ := d.sendHTTP(t, "GET /cam HTTP/1.1\r\nHost: edge\r\nX-Sessioncookie: abc\r\n\r\n").readHTTP(); res.StatusCode != 200 {
+	if res, _ := d.sendHTTP(t,
+		"GET /cam HTTP/1.1\r\nHost: edge\r\nX-Sessioncookie: abc\r\n\r\n").readHTTP(); res.StatusCode != 200 {
 		t.Errorf("a GET with a cookie and nothing else is answered %d", res.StatusCode)
 	}
-	for _, not := range []string{get, "GET /cam HTTP/1.1\r\nX-Sessioncookie: abc\r\n\r\n", "GET " + strings.Repeat("x", 5000), "POST x\r\n\r\n"} {
+	for _, not := range []string{
+		get, "GET /cam HTTP/1.1\r\nX-Sessioncookie: abc\r\n\r\n", "GET " + strings.Repeat("x", 5000), "POST x\r\n\r\n",
+	} {
 		if res := d.sendRTSP(t, not+"\r\n\r\n").readRTSP(); res.Code != 400 {
 			t.Errorf("%.60q at the port for RTSP is answered %d", not, res.Code)
 		}

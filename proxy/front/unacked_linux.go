@@ -6,8 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unacknowledged is how many bytes of the send buffer have not been acknowledged
-// (SIOCOUTQ, tcp(7)).
+// unackedBytes returns the number of unacknowledged bytes in the send buffer (SIOCOUTQ, tcp(7)).
 func unackedBytes(c *net.TCPConn) (n int, ok bool) {
 	raw, err := c.SyscallConn()
 	if err != nil {

@@ -4,5 +4,5 @@ package front
 
 import "net"
 
-// unackedBytes: other systems are not asked.
+// unackedBytes is not implemented on this system.
 func unackedBytes(*net.TCPConn) (n int, ok bool) { return 0, false }

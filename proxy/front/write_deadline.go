@@ -8,18 +8,16 @@ import (
 	"time"
 )
 
-// A progress tells a viewer who takes little from one who takes nothing, when a
-// write to him has not ended in time. The kernel lets a writer go on when a third
-// of the send buffer is free, which may have grown to megabytes: on a line of
-// 300 kbit/s that takes longer than a write may, though bytes flow all the time.
+// An ackProgress distinguishes a slow client from a stalled one after a write has timed out. The kernel wakes a writer
+// only when a third of the send buffer is free, and that buffer can grow to megabytes. At 300 kbit/s this takes longer
+// than the write timeout, although data flows all the time.
 type ackProgress struct {
 	sampled bool
-	acked   int64 // bytes of the connection that had been acknowledged when it was asked last
+	acked   int64 // bytes acknowledged at the last sample
 }
 
-// made reports whether the viewer has taken at least minTaken bytes since it was
-// asked last. The first time it is, as there is nothing to compare with. written
-// is how many bytes the socket has been given in all.
+// hasAdvanced reports whether the client has acknowledged at least minProgress bytes since the last call. The first
+// call only takes a sample and returns true. written is the total number of bytes written to the socket.
 func (p *ackProgress) hasAdvanced(c *net.TCPConn, written int64) bool {
 	if c == nil {
 		return false

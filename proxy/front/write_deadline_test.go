@@ -151,8 +151,7 @@ func TestDefaultWriteTimeoutIsCleared(t *testing.T) {
 	})
 }
 
-// pour writes until it cannot, each write within the given time, and says what
-// stopped it.
+// writeForever writes with the given timeout per write, and returns the first error.
 func writeForever(w http.ResponseWriter, timeout time.Duration) error {
 	ctl := http.NewResponseController(w)
 	for b := make([]byte, 64<<10); ; {
@@ -168,13 +167,14 @@ func writeForever(w http.ResponseWriter, timeout time.Duration) error {
 	}
 }
 
-// stuck sends a request and reads none of the answer; it returns why the
-// handler's writing ended.
-func writeToStalledClient(t *testing.T, timeout time.Duration, configure func(*Config), request func(d *testFront)) error {
+// writeToStalledClient serves a client that reads nothing, and returns the handler's write error.
+func writeToStalledClient(
+	t *testing.T, timeout time.Duration, configure func(*Config), request func(d *testFront),
+) error {
 	t.Helper()
 	ended := make(chan error, 1)
 	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
-		http.NewResponseController(w).Flush() //nolint:errcheck // the header may take longer than the rest
+		http.NewResponseController(w).Flush() //nolint:errcheck // the header may take longer than the timeout
 		ended <- writeForever(w, timeout)
 	}}, configure)
 	request(d)
@@ -187,19 +187,22 @@ func writeToStalledClient(t *testing.T, timeout time.Duration, configure func(*C
 	}
 }
 
-// Handlers can give up on viewers who do not read, whatever they came in by.
+// A handler's write deadline works on every version of HTTP.
 func TestWriteDeadlineOfHandlers(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
 	const timeout = 50 * time.Millisecond
-	if err := writeToStalledClient(t, timeout, configure, func(d *testFront) { d.sendHTTP(t, get) }); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := writeToStalledClient(t, timeout, configure, func(d *testFront) { d.sendHTTP(t, get) }); !errors.Is(err,
+		os.ErrDeadlineExceeded) {
 		t.Errorf("HTTP/1.1: %v, want a timeout", err)
 	}
-	err := writeToStalledClient(t, timeout, configure, func(d *testFront) { d.client(t, tlsDialer(d.dialHTTPS, clientTLS)).send(get) })
+	err := writeToStalledClient(t, timeout, configure, func(d *testFront) {
+		d.client(t, tlsDialer(d.dialHTTPS, clientTLS)).send(get)
+	})
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("HTTP/1.1 under TLS: %v, want a timeout", err)
 	}
-	// HTTP/2's own window is full long before the socket is.
+	// The HTTP/2 flow-control window fills long before the socket does.
 	err = writeToStalledClient(t, timeout, configure, func(d *testFront) {
 		res, err := d.http2Client(t, clientTLS).Get("https://edge/cam")
 		if err != nil {
@@ -212,16 +215,20 @@ func TestWriteDeadlineOfHandlers(t *testing.T) {
 	}
 }
 
-// On HTTP/2 a viewer may open a large window and then let the socket fill up:
-// no stream's deadline helps there, the connection has to end.
+// An HTTP/2 client can open a large window and let the socket fill up. No stream deadline helps then, so the connection
+// must be closed.
 func TestStuckHTTP2Connection(t *testing.T) {
 	configure, clientTLS := tlsFixture(t)
 	clientTLS.NextProtos = []string{"h2"}
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
-		d := startFrontOnPipes(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) { ended <- writeForever(w, 100*testIdleTimeout) }}, configure)
+		d := startFrontOnPipes(t,
+			fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
+				ended <- writeForever(w,
+					100*testIdleTimeout)
+			}}, configure)
 		c := requestWithWindow(t, d, clientTLS, "\x7f\xff\xff\xff")
-		io.CopyN(io.Discard, c, 1<<20) //nolint:errcheck // seen by how long it takes
+		io.CopyN(io.Discard, c, 1<<20) //nolint:errcheck // the timing is checked
 		start := time.Now()
 		if err := <-ended; err == nil {
 			t.Error("no error")
@@ -242,8 +249,8 @@ func requestWithWindow(t *testing.T, d *testFront, clientTLS *tls.Config, window
 	const endStream, endHeaders = 1, 4
 	c := d.client(t, tlsDialer(d.dialHTTPS, clientTLS))
 	c.send("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" +
-		frame(settings, 0, 0, "\x00\x04"+window) + // a stream's window
-		frame(windowUpdate, 0, 0, "\x7f\xff\x00\x00") + // the connection's has 65535 already
+		frame(settings, 0, 0, "\x00\x04"+window) + // SETTINGS_INITIAL_WINDOW_SIZE
+		frame(windowUpdate, 0, 0, "\x7f\xff\x00\x00") + // added to the initial 65535
 		frame(headers, endStream|endHeaders, 1, "\x82\x87\x84\x41\x04edge")) // GET https /, authority edge
 	return c
 }

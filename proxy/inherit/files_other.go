@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// received is never called: nobody passes anything.
+// inheritedFile is never called, because this system cannot pass descriptors.
 func inheritedFile(int, string) *os.File { return nil }
 
 func duplicate(syscall.Conn, string) (*os.File, error) { return nil, errors.ErrUnsupported }

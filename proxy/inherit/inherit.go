@@ -1,14 +1,14 @@
-// Package inherit lets a new process of a node take the place of the one that serves, without a moment in
-// which nobody does. The new process is a child that has the same listening sockets, UDP ports and locks.
+// Package inherit implements zero-downtime upgrades. The new process is a child that inherits the listening sockets,
+// UDP ports and file locks of the old one.
 //
-//	old   Start ───────────────► serves on ──► lets the door and the ports go, Release ──► ends with its last viewer
-//	new         Claim, Listen … Serving ──► takes who comes ─────────► Released: takes what only one can have
+//	old   Start ──────────────────► keeps serving ──► frees exclusive resources, Release ──► drains
+//	new         Claim, Listen … ReportReady ──► accepts viewers ─────────► Released: takes them
 //
-// It knows no part of the node, and does nothing by itself: who has something that cannot be shared waits for
-// Released before touching it. A new process that ends before Serving has changed nothing.
+// Code that needs an exclusive resource waits for [State.Released] before using it. If the new process exits before
+// ReportReady, nothing has changed.
 //
-// A socket passes under the address that it was asked for by, so that a changed flag gets another one. Limits:
-// systems other than Unix cannot pass sockets, and a new process has a minute to serve.
+// A socket is identified by the address that it was requested with, so a changed flag opens a new one. Only Unix
+// systems can pass sockets, and the new process must be ready within a minute.
 package inherit
 
 import (
@@ -22,48 +22,48 @@ import (
 	"syscall"
 )
 
-// variable tells a process that it inherits. What it inherits stands in the pipe.
+// envVar marks a process as a successor. The details arrive through a pipe.
 const envVar = "WEIR_INHERITS"
 
-// The first open files of a process that inherits, behind the standard ones.
+// The descriptors that a successor receives after standard error.
 const (
-	fdToParent       = 3 + iota // it says here that it serves, or why not
-	fdFromParent                // a testament, and the end of it once all is released
-	fdFirstInherited            // what is named in the testament, in its order
+	fdToParent       = 3 + iota // carries readyMessage or an error text
+	fdFromParent                // carries a handoffMessage; EOF means released
+	fdFirstInherited            // the files of handoffMessage.Names, in order
 )
 
-// A testament is what a process is told by the one before.
+// A handoffMessage is what the old process sends to the new one.
 type handoffMessage struct {
-	Names []string        // of the open files
+	Names []string        // names of the inherited descriptors
 	Note  json.RawMessage // see Start
 }
 
-// An Estate is what a process has from the one before, and what it will leave to the next. All methods may be called
-// by any goroutine. A nil Estate has inherited nothing, and leaves nothing.
+// A State holds the sockets and locks that this process has inherited, and those that it will pass to its successor. It
+// is safe for concurrent use. A nil State inherits and passes on nothing.
 type State struct {
 	note     json.RawMessage
-	toParent *os.File // nil: nobody waits
+	toParent *os.File // nil if this process is not a successor
 	released chan struct{}
 
 	mu        sync.Mutex
-	unclaimed map[string][]*os.File // inherited, and not asked for yet
-	owned     []namedFile           // in the order in which they were asked for
+	unclaimed map[string][]*os.File // inherited, but not requested yet
+	owned     []namedFile           // in the order of their requests
 }
 
-// A holding is what the next process inherits, if it is still open.
+// A namedFile is a socket or lock that a successor inherits if it is still open.
 type namedFile struct {
 	name string
 	file syscall.Conn
 }
 
-// Claim returns what this process inherits. It is called once, before anything reads the environment.
+// Claim returns what this process has inherited. Call it once, before anything reads the environment.
 func Claim() (*State, error) {
 	e := &State{released: make(chan struct{}), unclaimed: map[string][]*os.File{}}
 	if os.Getenv(envVar) == "" {
 		close(e.released)
 		return e, nil
 	}
-	os.Unsetenv(envVar) //nolint:errcheck // it was there
+	os.Unsetenv(envVar) //nolint:errcheck // the name is valid
 	down := inheritedFile(fdFromParent, "released")
 	e.toParent = inheritedFile(fdToParent, "serving")
 	var t handoffMessage
@@ -78,17 +78,17 @@ func Claim() (*State, error) {
 	return e, nil
 }
 
-// awaitRelease ends when the process before has released all, or has ended.
+// awaitRelease closes the released channel when the old process calls Release or exits.
 func (e *State) awaitRelease(down *os.File) {
-	io.Copy(io.Discard, down) //nolint:errcheck // it is the end that counts
-	down.Close()              //nolint:errcheck // only read
+	io.Copy(io.Discard, down) //nolint:errcheck // only EOF matters
+	down.Close()              //nolint:errcheck // read-only
 	close(e.released)
 }
 
-// Inherits reports whether there was a process before this one.
+// IsSuccessor reports whether this process was started by an upgrade.
 func (e *State) IsSuccessor() bool { return e != nil && e.toParent != nil }
 
-// Released is closed once the process before has let go of what only one can have, or has ended.
+// Released returns a channel that is closed once the old process has given up its exclusive resources, or has exited.
 func (e *State) Released() <-chan struct{} {
 	if e == nil {
 		return closedChan
@@ -98,7 +98,7 @@ func (e *State) Released() <-chan struct{} {
 
 var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// Note reads what the process before has noted for this one into v, which stays as it is if there is nothing.
+// DecodeNote decodes the note that the old process passed to Start into v. Without a note, v is unchanged.
 func (e *State) DecodeNote(v any) error {
 	if e == nil || len(e.note) == 0 {
 		return nil
@@ -106,7 +106,8 @@ func (e *State) DecodeNote(v any) error {
 	return json.Unmarshal(e.note, v)
 }
 
-// Serving says that this process serves, or with an error that it will not. The process before goes by the first call.
+// ReportReady reports to the old process that this one is ready, or, if err is not nil, why it failed. Only the first
+// call counts.
 func (e *State) ReportReady(err error) {
 	if !e.IsSuccessor() {
 		return
@@ -115,14 +116,15 @@ func (e *State) ReportReady(err error) {
 	if err != nil {
 		fromChild = err.Error()
 	}
-	e.toParent.WriteString(fromChild) //nolint:errcheck // if nobody reads it, nobody waits
+	e.toParent.WriteString(fromChild) //nolint:errcheck // the parent may have exited
 	e.toParent.Close()                //nolint:errcheck // likewise
 }
 
-// serving is what a process says that serves; anything else is why it does not.
+// readyMessage is what a successor sends when it is ready. Any other text is an error message.
 const readyMessage = "serving"
 
-// Settle closes what was inherited and not asked for: nobody answers there any more.
+// CloseUnused closes the inherited descriptors that were not requested, so that clients do not connect to a port that
+// is no longer served.
 func (e *State) CloseUnused() {
 	if e == nil {
 		return
@@ -137,33 +139,38 @@ func (e *State) CloseUnused() {
 	e.unclaimed = nil
 }
 
-// Listen is net.Listen for TCP.
+// Listen is like [net.Listen] for TCP, but returns the inherited listener if there is one.
 func (e *State) Listen(address string) (net.Listener, error) {
-	return inheritOrOpen(e, "tcp "+address, func() (net.Listener, error) { return net.Listen("tcp", address) }, net.FileListener)
+	return inheritOrOpen(e, "tcp "+address, func() (net.Listener, error) { return net.Listen("tcp", address) },
+		net.FileListener)
 }
 
-// ListenUDP is net.ListenUDP.
+// ListenUDP is like [net.ListenUDP], but returns the inherited socket if there is one.
 func (e *State) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
-	c, err := inheritOrOpen(e, "udp "+address.String(), func() (net.PacketConn, error) { return net.ListenUDP("udp", address) }, net.FilePacketConn)
+	c, err := inheritOrOpen(e, "udp "+address.String(),
+		func() (net.PacketConn, error) { return net.ListenUDP("udp", address) }, net.FilePacketConn)
 	if err != nil {
 		return nil, err
 	}
 	return c.(*net.UDPConn), nil
 }
 
-// Lock returns a file that is locked by being open, as lock makes it: an inherited one is so for both processes.
+// Lock returns the inherited lock file, or else calls lock. The lock is held while the file is open, so both processes
+// share an inherited one.
 func (e *State) Lock(name string, lock func(name string) (*os.File, error)) (*os.File, error) {
-	return inheritOrOpen(e, "lock "+name, func() (*os.File, error) { return lock(name) }, func(f *os.File) (*os.File, error) { return duplicate(f, name) })
+	return inheritOrOpen(e, "lock "+name, func() (*os.File, error) { return lock(name) },
+		func(f *os.File) (*os.File, error) { return duplicate(f, name) })
 }
 
-// have returns what was inherited under a name, or else what open does, and notes it for the next process.
+// inheritOrOpen returns the resource inherited under name, or else calls open, and registers the result for the next
+// upgrade.
 func inheritOrOpen[T any](e *State, name string, open func() (T, error), adopt func(*os.File) (T, error)) (T, error) {
 	if e == nil {
 		return open()
 	}
 	f := e.take(name)
 	if f != nil {
-		defer f.Close() //nolint:errcheck // what is adopted is a copy
+		defer f.Close() //nolint:errcheck // adopt duplicates it
 		open = func() (T, error) { return adopt(f) }
 	}
 	opened, err := open()
@@ -178,7 +185,7 @@ func inheritOrOpen[T any](e *State, name string, open func() (T, error), adopt f
 	return opened, nil
 }
 
-// take returns the first file of a name, nil if there is none.
+// take removes and returns the first unclaimed file with the given name, or nil.
 func (e *State) take(name string) *os.File {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -190,7 +197,7 @@ func (e *State) take(name string) *os.File {
 	return files[0]
 }
 
-// copies are of all that is still open, for the next process.
+// duplicateAll returns duplicates of all registered descriptors that are still open.
 func (e *State) duplicateAll() (names []string, files []*os.File, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -201,7 +208,7 @@ func (e *State) duplicateAll() (names []string, files []*os.File, err error) {
 		case errors.Is(err, errors.ErrUnsupported):
 			return nil, nil, err
 		case err != nil:
-			continue // it has been closed
+			continue // already closed
 		}
 		open, names, files = append(open, h), append(names, h.name), append(files, f)
 	}

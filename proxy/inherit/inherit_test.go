@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestMain is the new process of the tests, too.
+// TestMain also acts as the successor process that the tests start.
 func TestMain(m *testing.M) {
 	e, err := inherit.Claim()
 	if !e.IsSuccessor() {
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	heir(e, err)
 }
 
-// heir answers one connection as its note says.
+// heir is the successor's main function. It fails as the note requests, or serves one connection.
 func heir(e *inherit.State, err error) {
 	note := ""
 	if err == nil {
@@ -39,7 +39,9 @@ func heir(e *inherit.State, err error) {
 	}
 	address := os.Args[1]
 	l, listenErr := e.Listen(address)
-	_, lockErr := e.Lock(os.Args[2], func(string) (*os.File, error) { return nil, fmt.Errorf("the lock is not inherited") })
+	_, lockErr := e.Lock(os.Args[2], func(string) (*os.File, error) {
+		return nil, fmt.Errorf("the lock is not inherited")
+	})
 	for _, more := range []error{listenErr, lockErr} {
 		if err == nil {
 			err = more
@@ -64,8 +66,8 @@ func heir(e *inherit.State, err error) {
 	}
 }
 
-// A new process has the socket while the old one still accepts, and hears when all is released. One that fails says
-// why, and leaves the old one as it was.
+// A successor shares the listener with the old process, and is notified of Release. One that fails reports why, and
+// leaves the old process serving.
 func TestHeir(t *testing.T) {
 	e, err := inherit.Claim()
 	proxytest.Must(t, err)

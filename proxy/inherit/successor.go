@@ -11,19 +11,20 @@ import (
 	"time"
 )
 
-// patience is how long a new process may take until it serves.
+// readyTimeout is how long a new process may take to become ready.
 const readyTimeout = time.Minute
 
-// An Heir is a process that serves in the place of this one.
+// A Successor is the new process that has taken over from this one.
 type Successor struct {
 	PID       int
-	Ended     <-chan error // how it has ended; one value
+	Ended     <-chan error // receives the result of cmd.Wait
 	toChild   *os.File
 	terminate func() error
 }
 
-// Start starts a process that inherits what is open here, and returns when it serves. A process that does not is
-// ended, and the error says why. note is for the new process, in JSON. The caller releases the Heir.
+// Start runs cmd with this process's sockets and locks, and returns once it is ready. If it fails to become ready,
+// Start kills it and returns the reason. note is passed to the new process as JSON. The caller must call
+// [Successor.Release].
 func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	t := handoffMessage{}
 	var files []*os.File
@@ -33,7 +34,7 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	}
 	defer func() {
 		for _, f := range files {
-			f.Close() //nolint:errcheck // the new process has its own
+			f.Close() //nolint:errcheck // the child has its own copies
 		}
 	}()
 	if t.Note, err = json.Marshal(note); err != nil {
@@ -43,7 +44,7 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer fromChild.Close() //nolint:errcheck // only read
+	defer fromChild.Close() //nolint:errcheck // read-only
 	files = append(files, up)
 	read, down, err := os.Pipe()
 	if err != nil {
@@ -53,16 +54,16 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	cmd.ExtraFiles = append([]*os.File{up, read}, files[:len(files)-2]...)
 	cmd.Env = append(cmd.Environ(), envVar+"=1")
 	if err := cmd.Start(); err != nil {
-		down.Close() //nolint:errcheck // nobody reads it
+		down.Close() //nolint:errcheck // nothing was written
 		return nil, err
 	}
-	up.Close()   //nolint:errcheck // else its end would not be seen
+	up.Close()   //nolint:errcheck // or the child's exit would not cause EOF
 	read.Close() //nolint:errcheck // likewise
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	h := &Successor{cmd.Process.Pid, ended, down, func() error { return cmd.Process.Signal(syscall.SIGTERM) }}
 	if err := h.waitReady(t, fromChild); err != nil {
-		cmd.Process.Kill() //nolint:errcheck // it may have ended
+		cmd.Process.Kill() //nolint:errcheck // it may have exited
 		h.Release()
 		if exitErr := <-ended; errors.Is(err, errExitedEarly) {
 			err = fmt.Errorf("%w (%v)", err, exitErr)
@@ -72,12 +73,12 @@ func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	return h, nil
 }
 
-// await tells a process what it inherits, and returns when it serves.
+// waitReady sends the handoff message to the new process, and waits until it reports that it is ready.
 func (h *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
 	deadline := time.Now().Add(readyTimeout)
-	fromChild.SetReadDeadline(deadline)  //nolint:errcheck // the read says it
+	fromChild.SetReadDeadline(deadline)  //nolint:errcheck // the read reports it
 	h.toChild.SetWriteDeadline(deadline) //nolint:errcheck // likewise
-	json.NewEncoder(h.toChild).Encode(t) //nolint:errcheck // one that has ended says why
+	json.NewEncoder(h.toChild).Encode(t) //nolint:errcheck // a failed child is detected below
 	switch b, err := io.ReadAll(fromChild); {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("the new process does not serve within %v", readyTimeout)
@@ -91,8 +92,8 @@ func (h *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
 
 var errExitedEarly = errors.New("the new process has ended before it served, and its log may say why")
 
-// Release says that this process has let go of all that only one can have. It may be called more than once.
-func (h *Successor) Release() { h.toChild.Close() } //nolint:errcheck // that it is closed is all it says
+// Release signals the new process that this one has given up its exclusive resources. It may be called more than once.
+func (h *Successor) Release() { h.toChild.Close() } //nolint:errcheck // closing is the signal
 
-// End has the process end as if it had been told to by its supervisor.
-func (h *Successor) Terminate() { h.terminate() } //nolint:errcheck // it may have ended
+// Terminate sends SIGTERM to the new process.
+func (h *Successor) Terminate() { h.terminate() } //nolint:errcheck // it may have exited

@@ -1,5 +1,5 @@
-// Package moment has times that goroutines share. They go by the clock that nobody sets: a machine
-// that gets its time from the network may set the other one by hours while viewers are connected.
+// Package moment provides an atomic time value based on the monotonic clock. NTP may step the wall clock by hours while
+// viewers are connected.
 package moment
 
 import (
@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// start is before all that is stored, so that none of it is 0.
+// epoch precedes every stored time, so that an offset of 0 can stand for the zero time.
 var epoch = time.Now().Add(-time.Hour)
 
-// A Time is a time.Time that goroutines may load and store at once.
+// A Time is a [time.Time] that can be loaded and stored atomically.
 type Time struct {
-	sinceStart atomic.Int64 // ns; 0: none
+	sinceStart atomic.Int64 // nanoseconds since epoch; 0 for the zero time
 }
 
-// Store sets it.
+// Store sets t to at.
 func (t *Time) Store(at time.Time) { t.sinceStart.Store(toOffset(at)) }
 
-// Swap sets it, and returns what it was.
+// Swap sets t to at, and returns the previous value.
 func (t *Time) Swap(at time.Time) (was time.Time) { return fromOffset(t.sinceStart.Swap(toOffset(at))) }
 
-// Load returns what was stored last; the zero time.Time if nothing was.
+// Load returns the last stored value, or the zero time.
 func (t *Time) Load() time.Time { return fromOffset(t.sinceStart.Load()) }
 
 func toOffset(at time.Time) int64 {

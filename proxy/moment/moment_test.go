@@ -19,7 +19,7 @@ func TestTime(t *testing.T) {
 		t.Errorf("got %v for %v", got, now)
 	}
 	later := now
-	*(*uint64)(unsafe.Pointer(&later)) += 3600 << 30 // as if the clock was set: see package time for the parts of a time
+	*(*uint64)(unsafe.Pointer(&later)) += 3600 << 30 // step only the wall clock; see the layout of time.Time
 	if got := later.Sub(m.Load()); later.Unix() != now.Unix()+3600 || got != 0 {
 		t.Errorf("a clock that is set adds %v", got)
 	}

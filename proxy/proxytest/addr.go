@@ -12,23 +12,21 @@ import (
 
 var hosts atomic.Uint32
 
-// Host returns an IP address of this machine that no other test uses at this time. A port that is
-// given back there stays free, while on 127.0.0.1 any connection may take it. Only Linux has such
-// addresses; elsewhere it is 127.0.0.1.
+// Host returns a loopback address that no other running test uses. A port released there stays free, whereas on
+// 127.0.0.1 any outgoing connection may take it. On systems other than Linux it returns 127.0.0.1.
 func Host() string {
 	if runtime.GOOS != "linux" {
 		return "127.0.0.1"
 	}
-	// Test binaries that run side by side have other process ids.
+	// The process ID separates test binaries that run in parallel.
 	pid := uint32(os.Getpid())
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid>>8%254, pid&0xff, 1+hosts.Add(1)%254)
 }
 
-// closed are the addresses that ClosedAddr has returned.
+// usedAddrs holds the addresses that ClosedAddr has returned.
 var usedAddrs sync.Map
 
-// ClosedAddr returns an address on which nobody listens, and nobody will who was not given it;
-// never the same one twice.
+// ClosedAddr returns an address with no listener, which no other test will use. It never returns the same one twice.
 func ClosedAddr(t testing.TB) string {
 	t.Helper()
 	for {
@@ -37,7 +35,7 @@ func ClosedAddr(t testing.TB) string {
 			t.Fatal(err)
 		}
 		addr := l.Addr().String()
-		l.Close() //nolint:errcheck // nobody was there
+		l.Close() //nolint:errcheck // nothing was accepted
 		if _, twice := usedAddrs.LoadOrStore(addr, true); !twice {
 			return addr
 		}

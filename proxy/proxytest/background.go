@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Background runs a part until the test ends or stop is called, which waits for its end. An error
-// of the part fails the test.
+// Background calls run on a new goroutine until the test ends or stop is called. stop waits for it to return. An error
+// fails the test.
 func Background(t testing.TB, run func(context.Context) error) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -32,13 +32,13 @@ func Background(t testing.TB, run func(context.Context) error) (stop func()) {
 	return stop
 }
 
-// Go is Background for what has no error.
+// Go is like [Background] for a function that returns no error.
 func Go(t testing.TB, run func(context.Context)) (stop func()) {
 	t.Helper()
 	return Background(t, func(ctx context.Context) error { run(ctx); return nil })
 }
 
-// Must fails the test by an error.
+// Must fails the test if err is not nil.
 func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -46,7 +46,7 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// ReadAll returns what there is to read, and fails the test if it breaks off.
+// ReadAll reads r to the end, and fails the test on an error.
 func ReadAll(t testing.TB, r io.Reader) string {
 	t.Helper()
 	b, err := io.ReadAll(r)
@@ -56,8 +56,8 @@ func ReadAll(t testing.TB, r io.Reader) string {
 	return string(b)
 }
 
-// Need skips a test where a program is missing that one of Debian's packages brings, and with
-// -short, since real programs take their time. In CI a missing program is a failure.
+// Need skips the test with -short, or if program is not installed. packages names the Debian packages that provide it.
+// In CI, a missing program fails the test.
 func Need(t testing.TB, program, packages string) {
 	t.Helper()
 	Slow(t)
@@ -66,7 +66,7 @@ func Need(t testing.TB, program, packages string) {
 	}
 }
 
-// Missing is Need for what is known to be missing.
+// Missing skips the test because a dependency is not installed, or fails it in CI.
 func Missing(t testing.TB, what, packages string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
@@ -75,7 +75,7 @@ func Missing(t testing.TB, what, packages string) {
 	t.Skipf("%s is not installed (Debian: apt-get install %s)", what, packages)
 }
 
-// Slow skips a test with -short: it plays with real players, browsers or namespaces, or watches
+// Slow skips the test with -short. It marks tests that use real players, browsers or network namespaces, or that run
 // for seconds.
 func Slow(t testing.TB) {
 	t.Helper()

@@ -7,21 +7,21 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A Camera makes the packets of a live source: pictures of H.264 on track 0, and sound.
+// A Camera generates the RTP packets of a live source, with H.264 video on track 0 and an audio track.
 type Camera struct {
-	Out   func(track int, pkt []byte, now time.Time) // takes each packet
+	Out   func(track int, pkt []byte, now time.Time) // receives each packet
 	ID    uint32                                     // the SSRC
-	Seq   [3]uint16                                  // of the next packet, by track
-	TS    [3]uint32                                  // of the last one
-	Sound int                                        // the track of sound
+	Seq   [3]uint16                                  // next sequence number, by track
+	TS    [3]uint32                                  // last timestamp, by track
+	Sound int                                        // index of the audio track
 }
 
-// NewCamera makes one with pictures and sound.
+// NewCamera returns a Camera with audio on track 1.
 func NewCamera(out func(track int, pkt []byte, now time.Time)) *Camera {
 	return &Camera{Out: out, ID: 42, Sound: 1}
 }
 
-// Renumber has the camera go on as after a restart, with other numbers.
+// Renumber simulates a restart by changing the SSRC, sequence numbers and timestamps.
 func (c *Camera) Renumber() {
 	c.ID++
 	for i := range c.Seq {
@@ -30,7 +30,7 @@ func (c *Camera) Renumber() {
 	}
 }
 
-// Send makes a packet of a track. Payload types are 96 for pictures and 97 for sound.
+// Send emits one packet on a track. The payload type is 96 for video and 97 for audio.
 func (c *Camera) Send(track int, now time.Time, marker bool, payload ...byte) {
 	b := make([]byte, rtp.HeaderLen, rtp.HeaderLen+len(payload))
 	b[0], b[1] = 0x80, 96
@@ -47,7 +47,7 @@ func (c *Camera) Send(track int, now time.Time, marker bool, payload ...byte) {
 	c.Seq[track]++
 }
 
-// Picture makes a picture of some packets of 1012 bytes, 40 ms behind the last one.
+// SendFrame emits a video frame in the given number of 1,012-byte packets, 40 ms after the previous frame.
 func (c *Camera) SendFrame(key bool, packets int, now time.Time) {
 	c.TS[0] += 3600
 	for n := range packets {
@@ -60,7 +60,7 @@ func (c *Camera) SendFrame(key bool, packets int, now time.Time) {
 	}
 }
 
-// Hear makes a packet of sound, 20 ms behind the last one.
+// SendAudio emits an audio packet, 20 ms after the previous one.
 func (c *Camera) SendAudio(now time.Time) {
 	c.TS[c.Sound] += 960
 	c.Send(c.Sound, now, true, 1, 2, 3, 4)

@@ -15,8 +15,7 @@ import (
 	"time"
 )
 
-// Certificate is a certificate of 127.0.0.1, and of other addresses, that signs itself, as
-// cameras have.
+// Certificate returns a self-signed certificate, as cameras have, for 127.0.0.1 and the given IP addresses.
 func Certificate(t testing.TB, hosts ...string) tls.Certificate {
 	t.Helper()
 	ips := []net.IP{net.IPv4(127, 0, 0, 1)}
@@ -27,8 +26,9 @@ func Certificate(t testing.TB, hosts ...string) tls.Certificate {
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "camera"}, NotBefore: time.Now().Add(-time.Hour),
-		NotAfter: time.Now().Add(time.Hour), IPAddresses: ips, IsCA: true, BasicConstraintsValid: true}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "camera"},
+		NotBefore: time.Now().Add(-time.Hour),
+		NotAfter:  time.Now().Add(time.Hour), IPAddresses: ips, IsCA: true, BasicConstraintsValid: true}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func Certificate(t testing.TB, hosts ...string) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// WriteCertificate writes a certificate as PEM.
+// WriteCertificate writes cert to a PEM file.
 func WriteCertificate(t testing.TB, file string, cert tls.Certificate) {
 	t.Helper()
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Certificate[0]})

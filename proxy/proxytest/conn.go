@@ -15,10 +15,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// RTSPConn returns the two ends of a connection on which the viewer has sent
-// request, with c as the front hands it to a mode: First is the first message
-// of request, and what stands behind it will be read after it. Both ends are
-// closed when the test ends.
+// RTSPConn returns both ends of a TCP connection on which the client has sent request. c is what the front would pass
+// to a mode: c.First is the first message, and reads replay all of request. Both ends are closed when the test ends.
 func RTSPConn(t testing.TB, request string) (client net.Conn, c *proxy.RTSPConn) {
 	t.Helper()
 	client, server := tcpPair(t)
@@ -26,7 +24,7 @@ func RTSPConn(t testing.TB, request string) (client net.Conn, c *proxy.RTSPConn)
 		t.Fatalf("send the first request: %v", err)
 	}
 	br := bufio.NewReader(server)
-	server.SetReadDeadline(time.Now().Add(timeoutOf(t))) //nolint:errcheck // the read says it
+	server.SetReadDeadline(time.Now().Add(timeoutOf(t))) //nolint:errcheck // the read reports it
 	m, err := wire.NewReader(br).Next()
 	first, ok := m.(*wire.Request)
 	if err = errors.Join(err, server.SetReadDeadline(time.Time{})); err != nil || !ok {
@@ -34,7 +32,8 @@ func RTSPConn(t testing.TB, request string) (client net.Conn, c *proxy.RTSPConn)
 	}
 	rest, _ := br.Peek(br.Buffered())
 	replay := io.MultiReader(bytes.NewReader(first.Raw), bytes.NewReader(bytes.Clone(rest)), server)
-	return client, proxy.NewRTSPConn(&replayConn{Conn: server, r: replay}, first, viewerFor(t, server, first), server, nil)
+	return client, proxy.NewRTSPConn(&replayConn{Conn: server, r: replay}, first,
+		viewerFor(t, server, first), server, nil)
 }
 
 func tcpPair(t testing.TB) (client net.Conn, server *net.TCPConn) {
@@ -56,7 +55,7 @@ func tcpPair(t testing.TB) (client net.Conn, server *net.TCPConn) {
 	return client, c.(*net.TCPConn)
 }
 
-// viewer is who the front would say has sent a request.
+// viewerFor returns the viewer that the front would derive from req.
 func viewerFor(t testing.TB, c net.Conn, req *wire.Request) *proxy.Viewer {
 	t.Helper()
 	path, query, err := proxy.RequestTarget(req)
@@ -74,7 +73,7 @@ func viewerFor(t testing.TB, c net.Conn, req *wire.Request) *proxy.Viewer {
 	}
 }
 
-// A conn reads what was read of it once more, and knows whether it was closed.
+// A replayConn replays the bytes that were already read, and records whether it was closed.
 type replayConn struct {
 	net.Conn
 	r      io.Reader

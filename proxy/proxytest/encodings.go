@@ -7,7 +7,8 @@ import (
 	"unicode/utf16"
 )
 
-// Saved yields a text, with line feeds, as editors save it, by what they call that.
+// TextEncodings yields text, which has LF line endings, in each encoding and line-ending style that editors produce,
+// with a name for each.
 func TextEncodings(text string) iter.Seq2[string, []byte] {
 	wide := func(order binary.AppendByteOrder) []byte {
 		b := order.AppendUint16(nil, 0xFEFF)

@@ -15,8 +15,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// Env is an environment of fakes: *Next, *Upstream and *Gate, a fresh
-// *prometheus.Registry, and a cluster of one.
+// Env returns a [proxy.Env] with a *NextHandler, an *Upstream, a *Gate, a new *prometheus.Registry, and no cluster.
 func Env(t testing.TB) proxy.Env {
 	return proxy.Env{
 		Next:     &NextHandler{},
@@ -28,8 +27,8 @@ func Env(t testing.TB) proxy.Env {
 	}
 }
 
-// An Upstream does what its functions do, and refuses with OriginDown where
-// there is none. Its fields are set before it is used.
+// An Upstream is a fake [proxy.Upstream] that calls its functions, or refuses with OriginDown if they are nil. Set its
+// fields before use.
 type Upstream struct {
 	RoundTripFunc func(*http.Request) (*http.Response, error)
 	DialFunc      func(context.Context, proxy.DialRequest) (*proxy.Link, error)
@@ -39,10 +38,10 @@ type Upstream struct {
 
 var _ proxy.Upstream = (*Upstream)(nil)
 
-// Trips is how often RoundTrip was called.
+// Trips returns the number of RoundTrip calls.
 func (u *Upstream) Trips() int { return int(u.trips.Load()) }
 
-// Dials is how often DialRTSP was called.
+// Dials returns the number of DialRTSP calls.
 func (u *Upstream) Dials() int { return int(u.dials.Load()) }
 
 // RoundTrip implements proxy.Upstream.
@@ -52,7 +51,7 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 		return u.RoundTripFunc(req)
 	}
 	if req.Body != nil {
-		req.Body.Close() //nolint:errcheck // http.RoundTripper's duty
+		req.Body.Close() //nolint:errcheck // required of an http.RoundTripper
 	}
 	return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 }
@@ -66,8 +65,8 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 }
 
-// A Gate admits everybody, unless it was given an error to refuse with, and
-// remembers what it was asked. Its fields are set before it is used.
+// A Gate is a fake [proxy.Admitter] that counts its calls. Each method succeeds unless its Refuse field is set. Set the
+// fields before use.
 type Gate struct {
 	RefuseAccept, RefuseCheck, RefuseAdmit, RefuseDeclare error
 
@@ -76,27 +75,27 @@ type Gate struct {
 	tickets []*Ticket
 }
 
-// A GateCount is how often each method was called, refused calls included.
-// Closes are those of all tickets.
+// A GateCount holds the number of calls of each Gate method, including refused ones. Closes is the sum over all
+// tickets.
 type GateCount struct{ Accepts, Leaves, Checks, Admits, Offences, Closes int }
 
 var _ proxy.Admitter = (*Gate)(nil)
 
-// Count returns the calls so far.
+// Count returns the number of calls so far.
 func (g *Gate) Count() GateCount {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.count
 }
 
-// Tickets returns all tickets given so far, in order.
+// Tickets returns all issued tickets, in order.
 func (g *Gate) Tickets() []*Ticket {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Clone(g.tickets)
 }
 
-// Accept implements proxy.Admitter. Each call of leave counts.
+// Accept implements [proxy.Admitter]. Every call of leave is counted.
 func (g *Gate) Accept(netip.Addr) (leave func(), err error) {
 	g.add(&g.count.Accepts)
 	if g.RefuseAccept != nil {
@@ -133,39 +132,39 @@ func (g *Gate) add(n *int) {
 	*n++
 }
 
-// A Ticket remembers what became of it.
+// A Ticket is a fake [proxy.Ticket] that records its calls.
 type Ticket struct {
 	Viewer *proxy.Viewer
 
-	gate     *Gate // its mu guards the rest
+	gate     *Gate // gate.mu guards the fields below
 	declared []proxy.BitRate
 	sent     int
 	failures int
 	closes   int
 }
 
-// Declared returns what was declared, in order, refused rates included.
+// Declared returns the bit rates passed to Declare, in order, including refused ones.
 func (t *Ticket) Declared() []proxy.BitRate {
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
 	return slices.Clone(t.declared)
 }
 
-// Bytes is the sum of what Sent was told.
+// Bytes returns the sum of the counts passed to Sent.
 func (t *Ticket) Bytes() int {
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
 	return t.sent
 }
 
-// Failures is how often Failed was called.
+// Failures returns the number of Failed calls.
 func (t *Ticket) Failures() int {
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
 	return t.failures
 }
 
-// Closes is how often the ticket was closed.
+// Closes returns the number of Close calls.
 func (t *Ticket) Closes() int {
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
@@ -202,11 +201,11 @@ func (t *Ticket) Close() {
 	t.gate.count.Closes++
 }
 
-// Left is the status code with which Next answers.
+// StatusNextHandler is the status code of every response from a [NextHandler].
 const StatusNextHandler = 299
 
-// A Next is the rung to the right: it answers everything with Left and
-// remembers it.
+// A NextHandler is a fake for the next mode in the handler chain. It records each request and responds with
+// StatusNextHandler.
 type NextHandler struct {
 	mu   sync.Mutex
 	http []string
@@ -215,15 +214,14 @@ type NextHandler struct {
 
 var _ proxy.Handler = (*NextHandler)(nil)
 
-// HTTP returns the requests left to it, as "GET /path".
+// HTTP returns the HTTP requests received, as "GET /path".
 func (n *NextHandler) HTTP() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.http)
 }
 
-// RTSP returns the first requests of the connections left to it, as
-// "DESCRIBE rtsp://host/path".
+// RTSP returns the first request of each RTSP connection received, as "DESCRIBE rtsp://host/path".
 func (n *NextHandler) RTSP() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -238,7 +236,7 @@ func (n *NextHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(StatusNextHandler)
 }
 
-// ServeRTSP implements proxy.Handler: it answers the first request and closes.
+// ServeRTSP implements [proxy.Handler]. It responds to the first request and closes the connection.
 func (n *NextHandler) ServeRTSP(_ context.Context, c *proxy.RTSPConn) {
 	defer c.Close()
 	n.mu.Lock()
@@ -246,5 +244,5 @@ func (n *NextHandler) ServeRTSP(_ context.Context, c *proxy.RTSPConn) {
 	n.mu.Unlock()
 	res := &wire.Response{Code: StatusNextHandler, Phrase: "Left"}
 	res.Header.Add("CSeq", c.First.Header.Get("CSeq"))
-	_, _ = c.Write(res.Append(nil)) // the viewer may have gone
+	_, _ = c.Write(res.Append(nil)) // the client may have disconnected
 }

@@ -13,19 +13,19 @@ import (
 	"weir/proxy"
 )
 
-// Addr is the nth address of viewers.
+// Addr returns the nth fake viewer address, in 10.0.0.0/8.
 func Addr(n int) netip.AddrPort {
 	var b [4]byte
 	binary.BigEndian.PutUint32(b[:], 10<<24|uint32(n))
 	return netip.AddrPortFrom(netip.AddrFrom4(b), 5000)
 }
 
-// Asks is a viewer who asks for a path from the nth address.
+// NewViewer returns a viewer that requests path from Addr(n).
 func NewViewer(protocol, path string, n int) *proxy.Viewer {
 	return &proxy.Viewer{Addr: Addr(n), Protocol: protocol, Path: path, Method: "GET"}
 }
 
-// ReasonOf is why an error refuses; "" for nil.
+// ReasonOf returns the refusal reason of err, or "" if err is nil.
 func ReasonOf(err error) proxy.Reason {
 	if err == nil {
 		return ""
@@ -33,12 +33,12 @@ func ReasonOf(err error) proxy.Reason {
 	return proxy.Refused(err).Reason
 }
 
-// BasicAuth is what a viewer sends with Basic.
+// BasicAuth returns the Authorization value for Basic authentication.
 func BasicAuth(user, password string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
 }
 
-// WantDegraded wants an error that says so, with all the words in it.
+// WantDegraded checks that err is a [proxy.Degraded] whose text contains all the words.
 func WantDegraded(t testing.TB, when string, err error, words ...string) {
 	t.Helper()
 	if _, ok := errors.AsType[proxy.Degraded](err); !ok {
@@ -52,7 +52,7 @@ func WantDegraded(t testing.TB, when string, err error, words ...string) {
 	}
 }
 
-// File writes a file that lasts as long as the test, and returns its name.
+// File writes a temporary file that is removed after the test, and returns its path.
 func File(t testing.TB, name string, text []byte) string {
 	t.Helper()
 	name = filepath.Join(t.TempDir(), name)

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// Listen returns the address of an origin that accepts connections, and a
-// channel of them.
+// Listen listens on host, which may include a port. It returns the address and a channel of the accepted connections.
 func Listen(t testing.TB, host string) (addr string, accepted <-chan net.Conn) {
 	t.Helper()
 	if _, _, err := net.SplitHostPort(host); err != nil {

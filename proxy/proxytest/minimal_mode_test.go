@@ -12,22 +12,21 @@ import (
 	"weir/proxy"
 )
 
-// tiny is a good mode: it splices an RTSP viewer to an origin, byte by byte, and
-// forwards HTTP. Its faults make it a bad one.
+// minimalMode is a conforming mode that relays RTSP byte by byte and forwards HTTP. faults injects bugs into it.
 type minimalMode struct {
 	env    proxy.Env
 	faults faults
 	served prometheus.Counter
 }
 
-// faults: the zero value has none.
+// faults selects the bugs of a minimalMode. The zero value has none.
 type faults struct {
 	onNew      func(*minimalMode)
 	onRun      func(context.Context) error
 	onStatus   func() any
 	onHTTP     http.HandlerFunc
-	onReject   func(*proxy.RTSPConn) // instead of the answer
-	metric     string                // its name, if not the right one
+	onReject   func(*proxy.RTSPConn) // replaces the error response
+	metric     string                // overrides the metric's name
 	keepTicket bool
 	keepConn   bool
 	noTicket   bool

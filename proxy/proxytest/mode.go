@@ -17,13 +17,13 @@ import (
 
 type buildFunc = func(proxy.Env) (proxy.Mode, error)
 
-// A promise is what package proxy says of every mode.
+// A conformanceTest checks one requirement that package proxy places on every mode.
 type conformanceTest struct {
 	name string
 	run  func(testing.TB, buildFunc)
 }
 
-// promises is in an order in which the first failure says most.
+// conformanceTests returns the suite, ordered so that the first failure is the most informative.
 func conformanceTests() []conformanceTest {
 	return []conformanceTest{
 		{"new starts nothing", testNewStartsNothing},
@@ -43,30 +43,29 @@ func conformanceTests() []conformanceTest {
 	}
 }
 
-// TestMode is the suite that every mode must pass. build makes the mode as
-// cmd/weir would, except that it binds ports nobody else has, and is called many
-// times. What a mode does not want it may leave to Env.Next.
+// TestMode is the conformance suite that every mode must pass. build is called many times, and must create the mode as
+// cmd/weir would, but on unused ports. The mode may pass requests on to Env.Next.
 //
-// Goroutines are watched, so nothing may run in parallel with it.
+// The suite checks for leaked goroutines, so no other test may run in parallel.
 func TestMode(t *testing.T, build func(proxy.Env) (proxy.Mode, error)) {
 	for _, p := range conformanceTests() {
 		t.Run(p.name, func(t *testing.T) { p.check(t, build) })
 	}
 }
 
-// check also holds every promise to leave nothing behind.
+// check runs the test, and then checks for leaked goroutines.
 func (p conformanceTest) check(t testing.TB, build buildFunc) {
 	before := goleak.IgnoreCurrent()
 	p.run(t, build)
 	if t.Failed() {
-		return // what failed may well be still there
+		return // a failed test may well leak
 	}
 	if err := findLeaks(before); err != nil {
 		t.Errorf("goroutines are left: %v", err)
 	}
 }
 
-// A rig is a mode that runs among fakes.
+// A modeFixture is a mode with fake dependencies.
 type modeFixture struct {
 	t        testing.TB
 	mode     proxy.Mode
@@ -74,11 +73,10 @@ type modeFixture struct {
 	upstream *Upstream
 	gate     *Gate
 	cancel   context.CancelFunc
-	done     chan error // of Run
+	done     chan error // receives the result of Run
 }
 
-// start builds a mode and runs it. Without upstream no origin answers, without
-// gate everybody is admitted.
+// startMode builds and runs a mode. A nil upstream has no origin, and a nil gate admits every viewer.
 func startMode(t testing.TB, build buildFunc, upstream *Upstream, gate *Gate) *modeFixture {
 	t.Helper()
 	env := Env(t)
@@ -93,7 +91,7 @@ func startMode(t testing.TB, build buildFunc, upstream *Upstream, gate *Gate) *m
 	return r
 }
 
-// prepare builds a mode and does not run it.
+// newModeFixture builds a mode without running it.
 func newModeFixture(t testing.TB, build buildFunc, env proxy.Env) *modeFixture {
 	t.Helper()
 	mode, err := build(env)
@@ -109,13 +107,13 @@ func newModeFixture(t testing.TB, build buildFunc, env proxy.Env) *modeFixture {
 func (r *modeFixture) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel = cancel
-	r.t.Cleanup(cancel) // of use only if the test fails before stop
+	r.t.Cleanup(cancel) // in case the test fails before stop
 	go r.run(ctx)
 }
 
 func (r *modeFixture) run(ctx context.Context) { r.done <- r.mode.Run(ctx) }
 
-// stop ends Run, and returns when it has.
+// stop cancels Run and waits for it to return.
 func (r *modeFixture) stop() {
 	r.t.Helper()
 	r.cancel()
@@ -136,7 +134,7 @@ func testNewStartsNothing(t testing.TB, build buildFunc) {
 	if err := goleak.Find(before); err != nil {
 		t.Errorf("New has started goroutines: %v", err)
 	}
-	r.start() // only Run frees what New has bound
+	r.start() // only Run releases what New has bound
 	r.stop()
 }
 
@@ -145,7 +143,7 @@ func testRunEndsWithContext(t testing.TB, build buildFunc) {
 	select {
 	case err := <-r.done:
 		t.Fatalf("Run = %v before its context is done", err)
-	case <-time.After(50 * time.Millisecond): // long enough to see one that does not block
+	case <-time.After(50 * time.Millisecond): // enough to catch a Run that does not block
 	}
 	r.stop()
 }
@@ -162,7 +160,7 @@ func testStatusAtAllTimes(t testing.TB, build buildFunc) {
 			}
 		})
 	}
-	r.getHTTP("GET", "/nobody-knows") // so that there is something to tell
+	r.getHTTP("GET", "/nobody-knows") // gives the status some content
 	wg.Wait()
 	r.stop()
 	checkStatus(t, r.mode)
@@ -172,7 +170,7 @@ func checkStatus(t testing.TB, m proxy.Mode) {
 	if _, err := json.Marshal(m.Status()); err != nil {
 		t.Errorf("Status does not marshal: %v", err)
 	}
-	// Whether it is ready is the mode's business; that it says so is ours.
+	// The mode need not be ready, but an error must have a text.
 	var degraded proxy.Degraded
 	if err := m.Ready(); err != nil && !errors.As(err, &degraded) && err.Error() == "" {
 		t.Error("Ready is an error without words")
@@ -201,7 +199,7 @@ func testMetricNames(t testing.TB, build buildFunc) {
 	}
 }
 
-// A watchedRegisterer fails the test when something is registered twice.
+// A strictRegisterer fails the test if a registration fails, for example as a duplicate.
 type strictRegisterer struct {
 	prometheus.Registerer
 	t testing.TB
@@ -217,7 +215,7 @@ func (w *strictRegisterer) Register(c prometheus.Collector) error {
 
 func (w *strictRegisterer) MustRegister(cs ...prometheus.Collector) {
 	for _, c := range cs {
-		w.Register(c) //nolint:errcheck // it has failed the test
+		w.Register(c) //nolint:errcheck // Register has failed the test
 	}
 }
 

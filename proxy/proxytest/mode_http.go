@@ -26,16 +26,19 @@ func testHTTPResponds(t testing.TB, build buildFunc) {
 	} {
 		r.getHTTP(http.MethodGet, path)
 	}
-	for _, method := range []string{http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodOptions, "PROPFIND"} {
+	for _, method := range []string{
+		http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodOptions, "PROPFIND",
+	} {
 		r.getHTTP(method, "/nobody-knows")
 	}
 }
 
-// getHTTP asks for a canonical path and returns the answer's code. Every answer
-// will do, but there must be one.
+// getHTTP requests a canonical path and returns the status code. Any response is acceptable, but there must be one.
 func (r *modeFixture) getHTTP(method, path string) int {
 	r.t.Helper()
-	v := &proxy.Viewer{Addr: netip.MustParseAddrPort("127.0.0.1:40000"), Protocol: "http", Path: strings.TrimSuffix(path, "/")}
+	v := &proxy.Viewer{
+		Addr: netip.MustParseAddrPort("127.0.0.1:40000"), Protocol: "http", Path: strings.TrimSuffix(path, "/"),
+	}
 	if v.Path == "" {
 		v.Path = "/"
 	}
@@ -46,7 +49,7 @@ func (r *modeFixture) getHTTP(method, path string) int {
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, Body: http.NoBody,
 		Host: "edge.example", RemoteAddr: v.Addr.String(),
 	}).WithContext(ctx)
-	rec := &httptest.ResponseRecorder{HeaderMap: http.Header{}, Body: new(bytes.Buffer)} // Code is 0 until one is set
+	rec := &httptest.ResponseRecorder{HeaderMap: http.Header{}, Body: new(bytes.Buffer)} // Code stays 0 until it is set
 	panicked := make(chan string, 1)
 	go serveHTTP(r.mode, rec, req, panicked)
 	select {
@@ -62,21 +65,20 @@ func (r *modeFixture) getHTTP(method, path string) int {
 	return rec.Code
 }
 
-// serveHTTP reports how the handler panicked, "" if it did not.
+// serveHTTP calls h, and sends a description of its panic, or "" if there was none.
 func serveHTTP(h http.Handler, w http.ResponseWriter, req *http.Request, panicked chan<- string) {
 	defer func() { panicked <- describePanic(recover()) }()
 	h.ServeHTTP(w, req)
 }
 
 func describePanic(p any) string {
-	if p == nil || p == http.ErrAbortHandler { // the latter is net/http's way to cut an answer
+	if p == nil || p == http.ErrAbortHandler { // net/http's way to abort a response
 		return ""
 	}
 	return fmt.Sprintf("%v\n%s", p, debug.Stack())
 }
 
-// httpTickets: how long a place lasts is the mode's business, but not longer
-// than the mode.
+// testHTTPReleasesTickets checks that all tickets are closed once the mode has stopped.
 func testHTTPReleasesTickets(t testing.TB, build buildFunc) {
 	r := startMode(t, build, &Upstream{RoundTripFunc: helloRoundTrip}, nil)
 	for range 3 {
@@ -84,14 +86,15 @@ func testHTTPReleasesTickets(t testing.TB, build buildFunc) {
 	}
 	r.stop()
 	r.waitTicketsClosed()
-	refused := startMode(t, build, &Upstream{RoundTripFunc: helloRoundTrip}, &Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
+	refused := startMode(t, build, &Upstream{RoundTripFunc: helloRoundTrip},
+		&Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
 	refused.getHTTP(http.MethodGet, "/hello.ts")
 	refused.stop()
 }
 
 func helloRoundTrip(req *http.Request) (*http.Response, error) {
 	if req.Body != nil {
-		req.Body.Close() //nolint:errcheck // http.RoundTripper's duty
+		req.Body.Close() //nolint:errcheck // required of an http.RoundTripper
 	}
 	const body = "hello"
 	return &http.Response{
@@ -101,7 +104,7 @@ func helloRoundTrip(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// ticketsClosed fails the test unless every ticket given has come back.
+// waitTicketsClosed fails the test unless every ticket gets closed.
 func (r *modeFixture) waitTicketsClosed() {
 	r.t.Helper()
 	WaitFor(r.t, "every ticket is closed", func() bool {

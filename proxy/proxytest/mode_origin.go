@@ -15,20 +15,22 @@ import (
 	"weir/proxy/wire"
 )
 
-// An origin has one live stream for every path, and plays it over TCP only. It
-// is no more than the suite needs: a real one is proxy/origintest.
+// A fakeOrigin serves the same live stream on every path, over TCP only. It suffices for the conformance suite; package
+// origintest has a complete one.
 type fakeOrigin struct {
 	l  net.Listener
 	wg sync.WaitGroup
 
 	mu    sync.Mutex
-	conns []net.Conn // nil once closed
+	conns []net.Conn
 	ended bool
 }
 
-const originSDP = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=live\r\nc=IN IP4 0.0.0.0\r\nt=0 0\r\na=control:*\r\na=range:npt=now-\r\n" +
+const originSDP = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=live\r\nc=IN IP4 0.0.0.0\r\nt=0 " +
+	"0\r\na=control:*\r\na=range:npt=now-\r\n" +
 	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n" +
-	"a=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0LAHtkDxWhAAAADAEAAAAwDxYuS,aMuMsg==\r\na=control:trackID=0\r\n"
+	"a=fmtp:96 packetization-mode=1; " +
+	"sprop-parameter-sets=Z0LAHtkDxWhAAAADAEAAAAwDxYuS,aMuMsg==\r\na=control:trackID=0\r\n"
 
 func newFakeOrigin(t testing.TB) *fakeOrigin {
 	t.Helper()
@@ -38,11 +40,11 @@ func newFakeOrigin(t testing.TB) *fakeOrigin {
 	}
 	o := &fakeOrigin{l: l}
 	o.wg.Go(o.accept)
-	t.Cleanup(o.close) // of use only if the test fails before
+	t.Cleanup(o.close) // in case the test fails early
 	return o
 }
 
-// close may be called more than once.
+// close stops the origin. It may be called more than once.
 func (o *fakeOrigin) close() {
 	o.l.Close()
 	o.mu.Lock()
@@ -83,7 +85,7 @@ func (o *fakeOrigin) accept() {
 	}
 }
 
-// serve answers requests until the connection ends.
+// serve responds to requests until the connection ends.
 func (o *fakeOrigin) serve(c net.Conn) {
 	defer c.Close()
 	r := wire.NewReader(bufio.NewReader(c))
@@ -94,7 +96,7 @@ func (o *fakeOrigin) serve(c net.Conn) {
 			return
 		}
 		req, ok := m.(*wire.Request)
-		if !ok { // receiver reports
+		if !ok { // RTCP receiver reports
 			continue
 		}
 		if _, err := c.Write(responseTo(req).Append(nil)); err != nil {
@@ -130,7 +132,7 @@ func responseTo(req *wire.Request) *wire.Response {
 	return res
 }
 
-// play writes a key frame of one packet a hundred times a second.
+// sendFrames writes 100 single-packet keyframes per second.
 func sendFrames(c net.Conn) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()

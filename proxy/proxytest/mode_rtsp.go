@@ -48,7 +48,7 @@ func testConnEndsWhileDialHangs(t testing.TB, build buildFunc) {
 	go w.discard(responded)
 	select {
 	case <-dialed:
-	case <-responded: // left to the next rung, or refused unasked
+	case <-responded: // passed to the next mode, or refused without a dial
 	case <-time.After(timeoutOf(t)):
 		t.Errorf("neither an answer nor a dial within %v", timeoutOf(t))
 	}
@@ -62,14 +62,13 @@ func testConnEndsWhileDialHangs(t testing.TB, build buildFunc) {
 func testConnEndsWithViewer(t testing.TB, build buildFunc) {
 	r := startMode(t, build, nil, nil)
 	w := r.connect("nobody-knows")
-	w.Conn.Close() // without waiting for the answer
+	w.Conn.Close() // without reading the response
 	w.expectEnd("the viewer has gone")
 	r.stop()
 	r.waitTicketsClosed()
 }
 
-// garbageEndsConn: what follows the first request is not RTSP. The viewer does
-// not hang up.
+// testGarbageEndsConn sends data that is not RTSP after the first request, and keeps the connection open.
 func testGarbageEndsConn(t testing.TB, build buildFunc) {
 	for _, garbage := range []string{
 		"GET / HTTP/1.1\r\nHost: edge.example\r\n\r\n",
@@ -80,8 +79,8 @@ func testGarbageEndsConn(t testing.TB, build buildFunc) {
 		r := startMode(t, build, nil, nil)
 		w := r.connect("nobody-knows")
 		w.expectRefusal()
-		w.Conn.SetWriteDeadline(time.Now().Add(timeoutOf(t))) //nolint:errcheck // as below
-		_, _ = io.WriteString(w.Conn, garbage)                // the mode may have closed already
+		w.Conn.SetWriteDeadline(time.Now().Add(timeoutOf(t))) //nolint:errcheck // see the next line
+		_, _ = io.WriteString(w.Conn, garbage)                // the mode may have closed it already
 		w.expectError()
 		w.expectEnd(fmt.Sprintf("the viewer has sent %.20q", garbage))
 		r.stop()
@@ -108,11 +107,11 @@ func testPlayNeedsTicket(t testing.TB, build buildFunc) {
 				t.Error("a viewer plays without having been admitted")
 			}
 			end(w, url)
-		} else { // refused, or left to the next rung
+		} else { // refused, or passed to the next mode
 			w.Conn.Close()
 		}
 		w.expectEnd(what)
-		r.waitTicketsClosed() // while the mode lives on: a place is the viewer's
+		r.waitTicketsClosed() // must not wait for the mode to stop
 		r.stop()
 		o.close()
 	}

@@ -16,7 +16,7 @@ import (
 
 func TestMinimalModePasses(t *testing.T) { TestMode(t, buildMinimalMode(faults{})) }
 
-// A mode that leaves everything is a mode, too.
+// A mode that passes every request on also conforms.
 func TestDelegatingModePasses(t *testing.T) {
 	TestMode(t, func(env proxy.Env) (proxy.Mode, error) { return &delegatingMode{env.Next}, nil })
 }
@@ -27,14 +27,14 @@ func (*delegatingMode) Run(ctx context.Context) error { <-ctx.Done(); return nil
 func (*delegatingMode) Status() any                   { return nil }
 func (*delegatingMode) Ready() error                  { return nil }
 
-// says answers a DESCRIBE that cannot be served.
+// respondWith returns a function that writes text as the response to a DESCRIBE.
 func respondWith(text string) func(*proxy.RTSPConn) {
 	return func(c *proxy.RTSPConn) { _, _ = io.WriteString(c, text) }
 }
 
 const notFound = "RTSP/1.0 404 Not Found\r\nCSeq: 7\r\n\r\n"
 
-// TestBadModesFail: each fault is found, by the promise that it breaks.
+// Each injected fault fails the conformance test that covers it.
 func TestBadModesFail(t *testing.T) {
 	over := make(chan struct{})
 	defer close(over)
@@ -43,11 +43,18 @@ func TestBadModesFail(t *testing.T) {
 		runConformanceTest(t, name, buildMinimalMode(bad)).wantFailure(want)
 	}
 	f("new starts nothing", "New has started goroutines", faults{onNew: func(*minimalMode) { go func() { <-over }() }})
-	f("run ends with its context", "before its context is done", faults{onRun: func(context.Context) error { return nil }})
-	f("run ends with its context", "Run = context canceled", faults{onRun: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
+	f("run ends with its context", "before its context is done", faults{onRun: func(context.Context) error {
+		return nil
+	}})
+	f("run ends with its context", "Run = context canceled", faults{onRun: func(ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}})
 	f("status and ready at all times", "does not marshal", faults{onStatus: func() any { return func() {} }})
 	f("metrics are well named", "must begin with weir_", faults{metric: "tiny_viewers"})
-	f("metrics are well named", "register metric", faults{onNew: func(m *minimalMode) { m.env.Metrics.MustRegister(m.served) }})
+	f("metrics are well named", "register metric", faults{onNew: func(m *minimalMode) {
+		m.env.Metrics.MustRegister(m.served)
+	}})
 
 	f("http is answered", "panics: oops", faults{onHTTP: func(http.ResponseWriter, *http.Request) { panic("oops") }})
 	f("http is answered", "answered by nobody", faults{onHTTP: func(http.ResponseWriter, *http.Request) {}})
@@ -56,8 +63,12 @@ func TestBadModesFail(t *testing.T) {
 	f(describe, "request 7 is not answered", faults{onReject: func(*proxy.RTSPConn) {}})
 	f(describe, "want 400 or more", faults{onReject: respondWith("RTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n")})
 	f(describe, `CSeq "8", want "7"`, faults{onReject: respondWith("RTSP/1.0 404 Not Found\r\nCSeq: 8\r\n\r\n")})
-	f(describe, "ServeRTSP panics: oops", faults{onReject: func(c *proxy.RTSPConn) { respondWith(notFound)(c); panic("oops") }})
-	f("garbage ends a connection", "garbage is answered with", faults{onReject: respondWith(notFound + "RTSP/1.0 200 OK\r\n\r\n")})
+	f(describe, "ServeRTSP panics: oops", faults{onReject: func(c *proxy.RTSPConn) {
+		respondWith(notFound)(c)
+		panic("oops")
+	}})
+	f("garbage ends a connection", "garbage is answered with",
+		faults{onReject: respondWith(notFound + "RTSP/1.0 200 OK\r\n\r\n")})
 	f("a connection ends with its viewer", "but the connection is open", faults{keepConn: true})
 
 	const play = "a viewer who plays has a ticket"
@@ -66,8 +77,7 @@ func TestBadModesFail(t *testing.T) {
 	f("a viewer who is not admitted does not play", "is answered 200", faults{ignoreGate: true})
 }
 
-// TestStuckModesFail: these faults show only when patience has ended, so all are
-// looked at at once.
+// These faults show only after a timeout, so they run concurrently.
 func TestStuckModesFail(t *testing.T) {
 	over := make(chan struct{})
 	defer close(over)
@@ -75,8 +85,9 @@ func TestStuckModesFail(t *testing.T) {
 	defer wg.Wait()
 	f := func(name, want string, bad faults) {
 		wg.Go(func() {
-			for within := 2 * time.Second; ; within *= 2 { // a busy machine may fail before that by another promise
-				if v := runConformanceTestWithin(t, within, name, buildMinimalMode(bad)); v.hasFailure(want) || within > Timeout/4 {
+			for within := 2 * time.Second; ; within *= 2 { // on a busy machine, an earlier step may time out first
+				if v := runConformanceTestWithin(t, within, name, buildMinimalMode(bad)); v.hasFailure(want) ||
+					within > Timeout/4 {
 					v.wantFailure(want)
 					return
 				}
@@ -86,25 +97,28 @@ func TestStuckModesFail(t *testing.T) {
 	f("run ends with its context", "Run goes on", faults{onRun: func(context.Context) error { <-over; return nil }})
 	f("http gives back its tickets", "every ticket is closed", faults{keepTicket: true})
 	f("a viewer who plays has a ticket", "every ticket is closed", faults{keepTicket: true})
-	f("a connection ends with its context", "ServeRTSP goes on", faults{onReject: func(c *proxy.RTSPConn) { respondWith(notFound)(c); <-over }})
+	f("a connection ends with its context", "ServeRTSP goes on", faults{onReject: func(c *proxy.RTSPConn) {
+		respondWith(notFound)(c)
+		<-over
+	}})
 	f("http is answered", "goroutines are left", faults{onHTTP: func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
 		go func() { <-over }()
 	}})
 }
 
-// A verdict is what a promise says of a mode.
+// A recordingTB collects the failures of a conformance test.
 type recordingTB struct {
-	testing.TB // the real test; what would fail it is replaced
+	testing.TB // the real test; the failing methods are overridden
 	t          *testing.T
-	timeout    time.Duration // must everything come that the suite waits for
+	timeout    time.Duration // replaces Timeout
 
 	mu       sync.Mutex
 	failures []string
 	cleanups []func()
 }
 
-// judge holds a mode to one promise, without failing t.
+// runConformanceTest runs the named test on a mode, without failing t.
 func runConformanceTest(t *testing.T, name string, build buildFunc) *recordingTB {
 	t.Helper()
 	return runConformanceTestWithin(t, Timeout, name, build)
@@ -124,7 +138,7 @@ func runConformanceTestWithin(t *testing.T, timeout time.Duration, name string, 
 	panic(fmt.Sprintf("there is no promise %q", name))
 }
 
-// hear ends early if the promise calls Fatalf.
+// run runs the test and its cleanups. Fatalf ends its goroutine early.
 func (v *recordingTB) run(p conformanceTest, build buildFunc, done chan<- struct{}) {
 	defer close(done)
 	defer func() {

@@ -13,24 +13,28 @@ import (
 	"weir/proxy/wire"
 )
 
-const describe = "DESCRIBE rtsp://edge.example/%s RTSP/1.0\r\nCSeq: 7\r\nAccept: application/sdp\r\nUser-Agent: proxytest\r\n\r\n"
+const describe = "DESCRIBE rtsp://edge.example/%s RTSP/1.0\r\nCSeq: 7\r\nAccept: application/sdp\r\nUser-Agent: " +
+	"proxytest\r\n\r\n"
 
-// A watcher is a player at the other end of a connection that a mode serves.
+// An rtspViewer is a Player connected to the mode under test.
 type rtspViewer struct {
 	*Player
 	fixture *modeFixture
 	served  *proxy.RTSPConn
-	cancel  context.CancelFunc // ends ServeRTSP's context
-	done    chan string        // how ServeRTSP panicked, "" if it did not
+	cancel  context.CancelFunc // cancels ServeRTSP's context
+	done    chan string        // receives ServeRTSP's panic, or ""
 }
 
-// watch connects a viewer whose first request is a DESCRIBE of path.
+// connect connects a viewer whose first request is a DESCRIBE of path.
 func (r *modeFixture) connect(path string) *rtspViewer {
 	r.t.Helper()
 	client, c := RTSPConn(r.t, fmt.Sprintf(describe, path))
 	ctx, cancel := context.WithCancel(context.Background())
-	r.t.Cleanup(cancel) // of use only if the test fails before
-	w := &rtspViewer{Player: NewPlayer(r.t, client, "rtsp://edge.example/"+path), fixture: r, served: c, cancel: cancel, done: make(chan string, 1)}
+	r.t.Cleanup(cancel) // in case the test fails early
+	w := &rtspViewer{
+		Player: NewPlayer(r.t, client, "rtsp://edge.example/"+path), fixture: r, served: c, cancel: cancel,
+		done: make(chan string, 1),
+	}
 	w.CSeq = 7
 	go serveRTSP(ctx, r.mode, c, w.done)
 	return w
@@ -41,7 +45,7 @@ func serveRTSP(ctx context.Context, h proxy.Handler, c *proxy.RTSPConn, done cha
 	h.ServeRTSP(ctx, c)
 }
 
-// ended fails the test unless ServeRTSP returns, with the connection closed.
+// expectEnd fails the test unless ServeRTSP returns and has closed the connection.
 func (w *rtspViewer) expectEnd(after string) {
 	t := w.T
 	t.Helper()
@@ -60,7 +64,7 @@ func (w *rtspViewer) expectEnd(after string) {
 	w.Conn.Close()
 }
 
-// answer is the answer to the last request.
+// response reads the response to the last request, and checks its CSeq.
 func (w *rtspViewer) response() *wire.Response {
 	w.T.Helper()
 	res := w.ReadResponse()
@@ -76,8 +80,7 @@ func (w *rtspViewer) request(method, url string, header ...string) *wire.Respons
 	return w.response()
 }
 
-// refused fails the test unless the first request was answered with an error, or
-// left to the next rung.
+// expectRefusal fails the test unless the first request gets an error, or is passed to the next mode.
 func (w *rtspViewer) expectRefusal() {
 	t := w.T
 	t.Helper()
@@ -88,14 +91,13 @@ func (w *rtspViewer) expectRefusal() {
 	}
 }
 
-// discard closes done at the first message, or at the end of the connection.
+// discard closes done after the first message, or when the connection ends.
 func (w *rtspViewer) discard(done chan<- struct{}) {
 	defer close(done)
 	_, _ = w.In.Next()
 }
 
-// expect400 fails the test if anything but one answer 400 to 599 comes before
-// the end.
+// expectError reads until the connection ends, and fails the test on anything but error responses.
 func (w *rtspViewer) expectError() {
 	t := w.T
 	t.Helper()
@@ -115,8 +117,7 @@ func (w *rtspViewer) expectError() {
 	}
 }
 
-// setup reads the answer to DESCRIBE and sets up the first track. code is the
-// last answer's.
+// setup reads the DESCRIBE response and sets up the first track. It returns the last response's status code.
 func (w *rtspViewer) setup() (url string, code int) {
 	t := w.T
 	t.Helper()
@@ -141,7 +142,7 @@ func (w *rtspViewer) setup() (url string, code int) {
 	return url, res.Code
 }
 
-// plays fails the test unless media arrive.
+// expectMedia sends PLAY, and fails the test unless media arrives.
 func (w *rtspViewer) expectMedia(url string) {
 	t := w.T
 	t.Helper()

@@ -7,20 +7,20 @@ import (
 	"sync"
 )
 
-// Pipes is a listener without sockets, for bubbles of testing/synctest: their time stands still
-// while somebody waits for a socket. Accepted connections come from 192.0.2.7:50000.
+// A PipeListener is an in-memory listener for [testing/synctest] bubbles, whose clock stands still while a goroutine
+// waits on a socket. Accepted connections come from 192.0.2.7:50000.
 type PipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-// NewPipes returns a listener; make it in the bubble where it is used.
+// NewPipeListener returns a PipeListener. Call it inside the bubble that uses it.
 func NewPipeListener() *PipeListener {
 	return &PipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// Dial returns the other end of what Accept will return, once it does.
+// Dial blocks until Accept takes the connection, and returns the client's end.
 func (p *PipeListener) Dial() (net.Conn, error) {
 	near, far := net.Pipe()
 	select {
@@ -31,7 +31,7 @@ func (p *PipeListener) Dial() (net.Conn, error) {
 	}
 }
 
-// DialContext is Dial as http.Transport wants it, whatever the address.
+// DialContext is Dial with the signature that [http.Transport] needs. It ignores the address.
 func (p *PipeListener) DialContext(context.Context, string, string) (net.Conn, error) {
 	return p.Dial()
 }

@@ -15,26 +15,25 @@ import (
 	"weir/proxy/wire"
 )
 
-// OverTCP is the Transport of a first track on channels 0 and 1.
+// OverTCP is the Transport header for a track on interleaved channels 0 and 1.
 const OverTCP = "RTP/AVP/TCP;unicast;interleaved=0-1"
 
-// A Player speaks RTSP by hand over one connection, so that a test sees what libraries hide. It
-// fails its test by what it did not expect. One goroutine may use it at a time.
+// A Player is a low-level RTSP client on one connection, which exposes what client libraries hide. Unexpected responses
+// fail the test. It is not safe for concurrent use.
 type Player struct {
 	T       testing.TB
 	Conn    net.Conn
 	In      *wire.Reader
-	URL     string // of the stream
-	Session string // sent with each request, once there is one
-	CSeq    int    // of the latest request
+	URL     string // the stream's URL
+	Session string // sent with each request, if set
+	CSeq    int    // of the last request
 
-	Frames [][]byte       // interleaved frames that came before answers: channel and payload
-	Asked  []wire.Request // by the other side, likewise
+	Frames [][]byte       // interleaved frames received before a response: channel, then payload
+	Asked  []wire.Request // requests from the server received before a response
 	Texts  strings.Builder
 }
 
-// Dial returns a player of rtsp://host:port/path on a connection that lasts as long as the test.
-// from is the address that it comes from, if given.
+// Dial connects a Player to rtsp://host:port/path until the test ends. from optionally sets the source IP address.
 func Dial(t testing.TB, url string, from ...string) *Player {
 	t.Helper()
 	d := net.Dialer{Timeout: Timeout}
@@ -49,14 +48,14 @@ func Dial(t testing.TB, url string, from ...string) *Player {
 	return NewPlayer(t, c, url)
 }
 
-// NewPlayer returns a player on a connection, which it closes when the test ends.
+// NewPlayer returns a Player on c, and closes c when the test ends.
 func NewPlayer(t testing.TB, c net.Conn, url string) *Player {
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(5 * timeoutOf(t))) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(5 * timeoutOf(t))) //nolint:errcheck // the read reports it
 	return &Player{T: t, Conn: c, In: wire.NewReader(bufio.NewReaderSize(c, 128<<10)), URL: url}
 }
 
-// Write sends text as it is.
+// Write sends raw text.
 func (p *Player) Write(text string) {
 	p.T.Helper()
 	if _, err := p.Conn.Write([]byte(text)); err != nil {
@@ -64,8 +63,8 @@ func (p *Player) Write(text string) {
 	}
 }
 
-// Send sends a request; header is names and values by turns. A URL that begins with a slash is
-// below the stream's.
+// Send sends a request. header alternates names and values. A url that is empty or starts with a slash is appended to
+// p.URL.
 func (p *Player) Send(method, url string, header ...string) {
 	p.T.Helper()
 	if strings.HasPrefix(url, "/") || url == "" {
@@ -83,7 +82,7 @@ func (p *Player) Send(method, url string, header ...string) {
 	p.Write(string(req.Append(nil)))
 }
 
-// Answer returns the next answer; what comes before it is kept.
+// ReadResponse returns the next response. It saves frames and requests that arrive first.
 func (p *Player) ReadResponse() *wire.Response {
 	p.T.Helper()
 	res, err := p.TryReadResponse()
@@ -93,7 +92,7 @@ func (p *Player) ReadResponse() *wire.Response {
 	return res
 }
 
-// NextAnswer is Answer for a connection that may end instead: then it says how.
+// TryReadResponse is like ReadResponse, but returns an error if the connection ends.
 func (p *Player) TryReadResponse() (*wire.Response, error) {
 	for {
 		m, err := p.In.Next()
@@ -113,11 +112,11 @@ func (p *Player) TryReadResponse() (*wire.Response, error) {
 	}
 }
 
-// Try sends a request and returns its answer, whatever the code. It is nil if the connection ends instead.
+// Try sends a request and returns the response with any status, or nil if the connection ends.
 func (p *Player) Try(method, url string, header ...string) *wire.Response {
 	p.T.Helper()
 	p.Send(method, url, header...)
-	res, _ := p.TryReadResponse() // nil says enough
+	res, _ := p.TryReadResponse() // reported as nil
 	return res
 }
 
@@ -125,7 +124,7 @@ func (p *Player) saveFrame(f *wire.Frame) {
 	p.Frames = append(p.Frames, append([]byte{f.Channel}, f.Payload...))
 }
 
-// Frame returns the next interleaved frame: its channel, and its payload.
+// Frame returns the channel and payload of the next interleaved frame.
 func (p *Player) Frame() (channel byte, payload []byte) {
 	p.T.Helper()
 	for len(p.Frames) == 0 {
@@ -142,22 +141,23 @@ func (p *Player) Frame() (channel byte, payload []byte) {
 	return f[0], f[1:]
 }
 
-// WantFrame fails the test unless this is the next frame.
+// WantFrame fails the test unless the next frame has this channel and payload.
 func (p *Player) WantFrame(channel byte, payload []byte) {
 	p.T.Helper()
 	if ch, got := p.Frame(); ch != channel || !bytes.Equal(got, payload) {
-		p.T.Fatalf("frame of %d bytes on channel %d (%.20x), want %d on %d (%.20x)", len(got), ch, got, len(payload), channel, payload)
+		p.T.Fatalf("frame of %d bytes on channel %d (%.20x), want %d on %d (%.20x)", len(got), ch, got, len(payload),
+			channel, payload)
 	}
 }
 
-// Ask sends a request and fails the test unless it is answered with this code.
+// Request sends a request, and fails the test unless the response has the status want.
 func (p *Player) Request(want int, method, url string, header ...string) *wire.Response {
 	p.T.Helper()
 	p.Send(method, url, header...)
 	return p.WantStatus(want)
 }
 
-// Want is the answer to the latest request.
+// WantStatus reads the response to the last request, and checks its status and CSeq.
 func (p *Player) WantStatus(code int) *wire.Response {
 	p.T.Helper()
 	res := p.ReadResponse()
@@ -170,20 +170,20 @@ func (p *Player) WantStatus(code int) *wire.Response {
 	return res
 }
 
-// SetUp notes the session of an answer to SETUP.
+// SaveSession stores the session ID from a SETUP response, and returns res.
 func (p *Player) SaveSession(res *wire.Response) *wire.Response {
 	p.Session, _, _ = strings.Cut(res.Header.Get("Session"), ";")
 	return res
 }
 
-// Watch plays the first track of a stream from its begin, over TCP.
+// Watch plays the first track over TCP, from the start.
 func (p *Player) Watch() *Player {
 	p.T.Helper()
 	p.watch(1)
 	return p
 }
 
-// WatchBoth plays two tracks likewise, the second one on channels 2 and 3.
+// WatchBoth is like Watch for two tracks. The second uses channels 2 and 3.
 func (p *Player) WatchBoth() *Player {
 	p.T.Helper()
 	p.watch(2)
@@ -194,12 +194,13 @@ func (p *Player) watch(tracks int) {
 	p.T.Helper()
 	p.Request(200, "DESCRIBE", "")
 	for i := range tracks {
-		p.SaveSession(p.Request(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
+		p.SaveSession(p.Request(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport",
+			fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
 	}
 	p.Request(200, "PLAY", "", "Range", "npt=0-")
 }
 
-// Play plays the first track by a Transport, with more in each header.
+// Play plays the first track with the given Transport, and adds header to each request.
 func (p *Player) Play(transport string, header ...string) {
 	p.T.Helper()
 	p.Request(200, "DESCRIBE", "", header...)
@@ -207,8 +208,7 @@ func (p *Player) Play(transport string, header ...string) {
 	p.Request(200, "PLAY", "", header...)
 }
 
-// WantPacket fails the test unless the next frame is an RTP packet of the first track that is
-// numbered so. It returns the packet.
+// WantPacket returns the next frame, which must be an RTP packet on channel 0 with this SSRC and sequence number.
 func (p *Player) WantPacket(ssrc uint32, seq uint16) []byte {
 	p.T.Helper()
 	ch, pkt := p.Frame()
@@ -218,8 +218,7 @@ func (p *Player) WantPacket(ssrc uint32, seq uint16) []byte {
 	return pkt
 }
 
-// WantEnd fails the test unless the connection ends; media and requests before the end are
-// dropped.
+// WantEnd fails the test unless the connection ends without another response. It discards frames and requests.
 func (p *Player) WantEnd() {
 	p.T.Helper()
 	for {

@@ -12,21 +12,21 @@ import (
 	"time"
 )
 
-// mistakes are what a program of ours says of its own mistakes.
+// crashPattern matches the report of a data race or a panic in a process's output.
 var crashPattern = regexp.MustCompile(`(?m)DATA RACE|panic serving|^(panic|fatal error): `)
 
-// A Process is a program that runs until its test ends. Any goroutine may use it.
+// A Process is a child process that runs until its test ends. It is safe for concurrent use.
 type Process struct {
 	Cmd *exec.Cmd
 
 	t      testing.TB
 	output Output
-	done   chan struct{} // closed when it has ended
-	err    error         // how; read it after done
+	done   chan struct{} // closed when it has exited
+	err    error         // result of Wait; valid after done
 }
 
-// Start runs a command. When the test ends, the process is interrupted and waited for. It fails the
-// test if it says that it has seen a data race or a panic. Its output is shown if the test has failed.
+// Start runs cmd. When the test ends, it interrupts the process and waits for it. A data race or a panic in the output
+// fails the test, and a failed test logs the output.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p := &Process{Cmd: cmd, t: t, done: make(chan struct{})}
@@ -41,7 +41,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	return p
 }
 
-// run keeps its thread: the process is told to end when that thread does.
+// run starts the process and waits for it. It locks its thread, because Pdeathsig fires when the starting thread exits.
 func (p *Process) run(started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -54,9 +54,9 @@ func (p *Process) run(started chan<- error) {
 }
 
 func (p *Process) end() {
-	last := time.AfterFunc(Timeout, func() { p.Cmd.Process.Kill() }) //nolint:errcheck // it may have ended
+	last := time.AfterFunc(Timeout, func() { p.Cmd.Process.Kill() }) //nolint:errcheck // it may have exited
 	defer last.Stop()
-	p.Cmd.Process.Signal(os.Interrupt) //nolint:errcheck // it may have ended
+	p.Cmd.Process.Signal(os.Interrupt) //nolint:errcheck // it may have exited
 	<-p.done
 	output := p.Output()
 	if crashPattern.MatchString(output) {
@@ -69,10 +69,10 @@ func (p *Process) end() {
 
 func (p *Process) name() string { return filepath.Base(p.Cmd.Path) }
 
-// Said is the end of what the process has said so far.
+// Output returns the last 256 KiB of the process's standard output and standard error.
 func (p *Process) Output() string { return p.output.String() }
 
-// Signal sends a signal to a process that runs.
+// Signal sends s to the process, which must still be running.
 func (p *Process) Signal(s os.Signal) {
 	p.t.Helper()
 	if err := p.Cmd.Process.Signal(s); err != nil {
@@ -80,13 +80,13 @@ func (p *Process) Signal(s os.Signal) {
 	}
 }
 
-// Kill ends the process as a power cut would, and waits for that.
+// Kill kills the process and waits for it to exit.
 func (p *Process) Kill() {
-	p.Cmd.Process.Kill() //nolint:errcheck // it may have ended
+	p.Cmd.Process.Kill() //nolint:errcheck // it may have exited
 	<-p.done
 }
 
-// Over reports whether the process has ended.
+// HasExited reports whether the process has exited.
 func (p *Process) HasExited() bool {
 	select {
 	case <-p.done:
@@ -96,7 +96,7 @@ func (p *Process) HasExited() bool {
 	}
 }
 
-// Wait returns how the process has ended by itself, or by a signal.
+// Wait waits up to Timeout for the process to exit, and returns the result.
 func (p *Process) Wait() error {
 	p.t.Helper()
 	select {
@@ -108,7 +108,7 @@ func (p *Process) Wait() error {
 	return p.err
 }
 
-// An Output keeps the last 256 KiB that were written to it.
+// An Output is a writer that keeps the last 256 KiB.
 type Output struct {
 	mu sync.Mutex
 	b  []byte
@@ -125,7 +125,7 @@ func (o *Output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// String returns what was kept.
+// String returns the retained output.
 func (o *Output) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// dieWithParent has the system end the process when the thread that starts it ends: a test that is
-// killed leaves nothing behind.
+// dieWithParent has the kernel kill the process when the starting thread exits, so that a killed test leaves no process
+// behind.
 func dieWithParent(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -20,7 +20,7 @@ func dieWithParent(cmd *exec.Cmd) {
 
 var stoppedThread = regexp.MustCompile(`\) T `)
 
-// Freeze sends SIGSTOP, and waits until all threads stand still: on a busy machine some go on for a while, and answer.
+// Freeze sends SIGSTOP and waits until all threads have stopped. On a busy machine, some keep serving for a while.
 func (p *Process) Freeze() {
 	p.t.Helper()
 	p.Signal(syscall.SIGSTOP)

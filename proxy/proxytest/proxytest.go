@@ -1,9 +1,7 @@
-// Package proxytest is what tests of Weir's parts share: fakes of everything a
-// mode is given, a connection as the front hands it over, and TestMode, the
-// suite that every mode must pass.
+// Package proxytest provides shared test helpers: fakes for a mode's dependencies, RTSP clients, child processes, and
+// [TestMode], the conformance suite for modes.
 //
-// It imports testing and is never part of the binary. It needs nothing but
-// loopback addresses; nothing in it waits longer than Patience.
+// It imports testing and is never part of the binary. It uses only loopback addresses.
 package proxytest
 
 import (
@@ -21,12 +19,11 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// Patience is how long a test waits for what must come. Nothing that works takes as long, on a
-// busy machine either: only a test that fails waits for all of it.
+// Timeout is how long tests wait for an expected event. It is generous enough for a busy machine, and only a failing
+// test waits that long.
 const Timeout = time.Minute
 
-// Main runs a package's tests and then fails if goroutines are left. last is called after the tests,
-// to tidy up.
+// Main runs a package's tests, calls the cleanup functions in last, and fails if goroutines have leaked.
 func Main(m *testing.M, last ...func()) {
 	code := m.Run()
 	for _, f := range last {
@@ -42,19 +39,19 @@ func Main(m *testing.M, last ...func()) {
 	os.Exit(code)
 }
 
-// leaked says which goroutines are left, after giving them time to end. It counts its looks, not the
-// time: a busy machine has fewer of them in a second.
+// findLeaks reports goroutines that do not exit. It counts attempts instead of measuring time, so a busy machine waits
+// longer.
 func findLeaks(opts ...goleak.Option) (err error) {
 	for range 10 {
-		if err = goleak.Find(opts...); err == nil { // looks twenty times, over half a second
+		if err = goleak.Find(opts...); err == nil { // tries 20 times in half a second
 			return nil
 		}
 	}
 	return err
 }
 
-// TimedOut reports whether an error says that the time was over. Of a dial package net says it in one way or another: its
-// deadline and that of the context are at the same moment.
+// TimedOut reports whether err is a timeout. A dial may return either kind, because the socket's and the context's
+// deadlines coincide.
 func TimedOut(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
@@ -73,13 +70,14 @@ func waitWithin(t testing.TB, timeout time.Duration, what string, cond func() bo
 		if waited > timeout {
 			t.Fatalf("%s: not within %v", what, timeout)
 		}
-		time.Sleep(min(max(waited/10, 5*time.Millisecond), 50*time.Millisecond)) // to look costs time, too
+		// back off, because cond may be expensive
+		time.Sleep(min(max(waited/10, 5*time.Millisecond), 50*time.Millisecond))
 	}
 }
 
-// Unhurried tries what has to keep within a limit of time on real sockets, with limits that double
-// from the first: a busy machine exceeds a short one though nothing is wrong. The last try's error
-// fails the test.
+// RetryWithLongerLimit runs a step that must meet a time limit on real sockets, and doubles the limit each time the
+// step returns an error. The step should return an error only for what a pause of the machine can cause, and report
+// anything else through t, which is never retried. Retries are recorded like those of [Retry].
 func RetryWithLongerLimit(t testing.TB, first time.Duration, try func(limit time.Duration) error) {
 	t.Helper()
 	for limit := first; ; limit *= 2 {
@@ -94,7 +92,7 @@ func RetryWithLongerLimit(t testing.TB, first time.Duration, try func(limit time
 	}
 }
 
-// patienceOf is Patience, unless a test of this package looks at what is stuck.
+// timeoutOf returns Timeout, unless t overrides it, as this package's own tests do.
 func timeoutOf(t testing.TB) time.Duration {
 	if v, ok := t.(interface{ waitTimeout() time.Duration }); ok {
 		return v.waitTimeout()
@@ -102,8 +100,7 @@ func timeoutOf(t testing.TB) time.Duration {
 	return Timeout
 }
 
-// Logger writes to the test's log, down to debug. What comes after the test has
-// ended is dropped: parts may be slow to go.
+// Logger returns a debug-level logger that writes to the test's log. It drops entries after the test has ended.
 func Logger(t testing.TB) *zap.Logger {
 	w := &testWriter{t: t}
 	t.Cleanup(w.end)
@@ -112,9 +109,9 @@ func Logger(t testing.TB) *zap.Logger {
 	return zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(cfg), w, zap.DebugLevel))
 }
 
-// A testWriter is a zapcore.WriteSyncer.
+// A testWriter is a [zapcore.WriteSyncer] for a test's log.
 type testWriter struct {
-	mu sync.Mutex // held while writing: testing panics if the test ends meanwhile
+	mu sync.Mutex // held while logging, because testing panics if the test has ended
 	t  testing.TB // nil once the test has ended
 }
 

@@ -35,7 +35,7 @@ func TestLoggerIsSilentAfterTheTest(t *testing.T) {
 		late = Logger(t)
 		late.Info("during the test")
 	})
-	late.Info("after the test") // testing would panic
+	late.Info("after the test") // t.Logf would panic
 	if err := late.Sync(); err != nil {
 		t.Errorf("Sync = %v", err)
 	}
@@ -97,7 +97,8 @@ func TestGateCounts(t *testing.T) {
 		t.Errorf("counted %+v, want %+v", got, want)
 	}
 	all := g.Tickets()
-	if len(all) != 1 || all[0].Viewer != v || all[0].Bytes() != 7 || all[0].Closes() != 2 || len(all[0].Declared()) != 1 {
+	if len(all) != 1 || all[0].Viewer != v || all[0].Bytes() != 7 || all[0].Closes() != 2 ||
+		len(all[0].Declared()) != 1 {
 		t.Errorf("tickets = %+v", all)
 	}
 }
@@ -125,13 +126,15 @@ func TestGateRefuses(t *testing.T) {
 }
 
 func TestRTSPConn(t *testing.T) {
-	request := "SETUP rtsp://edge/cam/%C3%BC/trackID=1?token=x RTSP/1.0\r\nCSeq: 3\r\nUser-Agent: vlc\r\nAuthorization: Basic eA==\r\n\r\n"
+	request := "SETUP rtsp://edge/cam/%C3%BC/trackID=1?token=x RTSP/1.0\r\nCSeq: 3\r\nUser-Agent: " +
+		"vlc\r\nAuthorization: Basic eA==\r\n\r\n"
 	client, c := RTSPConn(t, request+"$\x00\x00\x01x")
 	if c.First.Method != "SETUP" || c.First.Header.Get("CSeq") != "3" || c.TCP() == nil {
 		t.Errorf("first request = %+v, socket %v", c.First, c.TCP())
 	}
 	v := c.Viewer
-	if v.Addr.String() != client.LocalAddr().String() || v.Protocol != "rtsp" || v.Path != "/cam/ü" || v.Query != "token=x" ||
+	if v.Addr.String() != client.LocalAddr().String() || v.Protocol != "rtsp" || v.Path != "/cam/ü" ||
+		v.Query != "token=x" ||
 		v.UserAgent != "vlc" || v.Authorization != "Basic eA==" {
 		t.Errorf("viewer = %+v", v)
 	}
@@ -163,7 +166,7 @@ func TestNextHandler(t *testing.T) {
 	}
 }
 
-// A try that fails is followed by another, after its clean-up; the last one's failure counts.
+// A failed attempt is cleaned up and retried. Only the last failure counts.
 func TestTries(t *testing.T) {
 	var output []string
 	n := 0
@@ -187,7 +190,7 @@ func TestTries(t *testing.T) {
 	}
 }
 
-// A try that skips ends its test: what follows the tries does not run.
+// An attempt that skips ends the whole test.
 func TestTriesSkip(t *testing.T) {
 	tries, wentOn := 0, false
 	t.Run("skips", func(t *testing.T) {

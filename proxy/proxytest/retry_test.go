@@ -74,7 +74,8 @@ func TestRetryCleansUpBetweenAttempts(t *testing.T) {
 		events = append(events, "rest of the test")
 	})
 	want := []string{
-		"attempt 1", "second cleanup", "first cleanup", "attempt 2", "rest of the test", "second cleanup", "first cleanup",
+		"attempt 1", "second cleanup", "first cleanup", "attempt 2", "rest of the test", "second cleanup",
+		"first cleanup",
 	}
 	if !slices.Equal(events, want) {
 		t.Errorf("events %q, want %q", events, want)

@@ -7,23 +7,20 @@ import (
 	"testing"
 )
 
-// Tries runs a test up to n times until it passes. It is for what has to keep limits of time that the
-// product sets on real sockets, as when origins are left: a busy machine exceeds some of them now and
-// then, and a fault of ours shows each time. Limits themselves are tested in made-up time.
-//
-// Each try has its own clean-up. What it says is logged; the last one's failures are the test's.
+// Tries runs test up to n times, until it passes. Each attempt has its own cleanup functions, and only the last
+// attempt's failures count.
 func Tries(t testing.TB, n int, test func(t testing.TB)) {
 	t.Helper()
 	for i := 1; ; i++ {
 		one := &try{TB: t, last: i == n}
 		done := make(chan struct{})
-		go func() { // Fatal ends a goroutine
+		go func() { // Fatal ends only this goroutine
 			defer close(done)
 			defer one.tidy()
 			test(one)
 		}()
 		<-done
-		if t.Skipped() { // that has ended the try's goroutine only
+		if t.Skipped() { // Skip has ended only the attempt's goroutine
 			t.SkipNow()
 		}
 		if !one.Failed() || one.last {
@@ -33,7 +30,7 @@ func Tries(t testing.TB, n int, test func(t testing.TB)) {
 	}
 }
 
-// A try is a test whose failures count only if it is the last one.
+// A try is an attempt of Tries. Its failures count only if it is the last one.
 type try struct {
 	testing.TB
 	last bool

@@ -1,9 +1,8 @@
-// Package textfile reads text that people write, however their editor saved it: with a
-// byte-order mark or without, as UTF-8 or UTF-16, with the line ends of Unix, Windows or
-// old Macs.
+// Package textfile reads hand-edited text files in any common encoding: UTF-8 or UTF-16, with or without a byte order
+// mark, and with LF, CRLF or CR line endings.
 //
-// Code pages are not guessed: bytes that are not UTF-8 stay as they are, and parsers say
-// what they think of them. Nor is there any limit but the caller's.
+// It does not guess code pages. Bytes that are not UTF-8 are passed on for the parser to reject. The caller sets the
+// size limit.
 package textfile
 
 import (
@@ -18,16 +17,16 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// What may be in a file, in bytes. More is refused before it is parsed.
+// Size limits for ReadFile, in bytes.
 const (
 	SmallLimit = 4 << 20  // configuration, keys, certificates
-	LargeLimit = 64 << 20 // users, lists of addresses
+	LargeLimit = 64 << 20 // user and address lists
 )
 
-// mark is a byte-order mark in UTF-8.
+// bom is the UTF-8 byte order mark.
 var bom = []byte("\uFEFF")
 
-// ReadFile returns a file of at most limit bytes as it is. Clean makes text of it.
+// ReadFile returns the raw contents of a file, or an error if it is larger than limit. Use [Clean] to decode them.
 func ReadFile(name string, limit int64) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -44,7 +43,7 @@ func errTooLarge(limit int64) error {
 	return fmt.Errorf("too large: more than the %d MiB that are read", limit>>20)
 }
 
-// Read returns all of r as it is, if that is at most limit bytes.
+// Read returns the raw contents of r, or an error if there are more than limit bytes.
 func Read(r io.Reader, limit int64) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err == nil && int64(len(b)) > limit {
@@ -53,22 +52,22 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 	return b, err
 }
 
-// Clean returns text in UTF-8 without byte-order marks, in which each line ends with a
-// line feed. Files that were put together have a mark for each of them.
+// Clean converts b to UTF-8 with LF line endings. It removes all byte order marks, because concatenated files have
+// several.
 func Clean(b []byte) []byte {
-	b, _ = io.ReadAll(NewReader(bytes.NewReader(b))) // memory does not fail
+	b, _ = io.ReadAll(NewReader(bytes.NewReader(b))) // a bytes.Reader does not fail
 	return bytes.ReplaceAll(b, bom, nil)
 }
 
-// NewReader cleans what it reads from r, as it comes.
+// NewReader returns a reader that converts r to UTF-8 with LF line endings.
 func NewReader(r io.Reader) io.Reader {
 	br := bufio.NewReader(r)
-	head, _ := br.Peek(2) // an error comes again
+	head, _ := br.Peek(2) // the next read repeats the error
 	return &newlineReader{r: transform.NewReader(br, unicode.BOMOverride(guessDecoder(head)))}
 }
 
-// unmarked decodes text that has no byte-order mark. Text does not begin with a zero
-// byte, so a zero beside a letter is half of a character in UTF-16.
+// guessDecoder returns the decoder for text without a byte order mark. A zero byte beside the first character indicates
+// UTF-16.
 func guessDecoder(head []byte) transform.Transformer {
 	switch {
 	case len(head) == 2 && head[0] != 0 && head[1] == 0:
@@ -79,10 +78,10 @@ func guessDecoder(head []byte) transform.Transformer {
 	return transform.Nop
 }
 
-// A lines is a reader in which each line ends with a line feed.
+// A newlineReader converts CRLF and CR to LF.
 type newlineReader struct {
 	r       io.Reader
-	afterCR bool // the last byte was a carriage return: a line feed behind it is none of its own
+	afterCR bool // the last byte was CR, so a following LF is dropped
 }
 
 // Read implements io.Reader.
@@ -101,8 +100,8 @@ func (l *newlineReader) Read(b []byte) (int, error) {
 	return len(kept), err
 }
 
-// Foreign is the number of the first line that is not UTF-8; 0 if there is none. Old
-// editors save accents so.
+// FirstInvalidLine returns the number of the first line that is not valid UTF-8, or 0 if all are. Old editors save
+// accented letters in a code page.
 func FirstInvalidLine(text []byte) int {
 	n := 0
 	for line := range bytes.Lines(text) {

@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 )
 
-// inUTF16 is how an editor saves text so.
+// inUTF16 encodes s as UTF-16.
 func inUTF16(s string, order binary.AppendByteOrder) string {
 	var b []byte
 	for _, u := range utf16.Encode([]rune(s)) {
@@ -36,20 +36,20 @@ func TestClean(t *testing.T) {
 	f("\uFEFF"+text, text)
 	for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
 		f(inUTF16("\uFEFF"+text, order), text)
-		f(inUTF16("origin: "+text, order), "origin: "+text) // some tools leave the mark out
+		f(inUTF16("origin: "+text, order), "origin: "+text) // some tools omit the byte order mark
 	}
 	f("a\r\nb\r\n", "a\nb\n")
 	f("a\rb\r", "a\nb\n")
 	f("a\r\n\r\nb", "a\n\nb")
 	f("a\r\rb\n\n", "a\n\nb\n\n")
-	f("a\n\uFEFFb", "a\nb") // two files put together
+	f("a\n\uFEFFb", "a\nb") // two concatenated files
 	f("caf\xe9\n", "caf\xe9\n")
 	f("", "")
 	f("a", "a")
 	f("\uFEFF", "")
 }
 
-// What comes in small pieces is read as what comes at once.
+// Reading byte by byte gives the same result as Clean.
 func TestNewReader(t *testing.T) {
 	f := func(text string) {
 		t.Helper()
@@ -62,7 +62,7 @@ func TestNewReader(t *testing.T) {
 	f(inUTF16("\uFEFFa\r\nb", binary.LittleEndian))
 }
 
-// Line numbers in messages are those that an editor shows.
+// Line numbers in error messages must match those in the editor.
 func TestLineNumbersArePreserved(t *testing.T) {
 	for _, end := range []string{"\n", "\r\n", "\r"} {
 		sc := bufio.NewScanner(NewReader(strings.NewReader(strings.Join([]string{"1", "", "3", "4"}, end))))
@@ -84,7 +84,8 @@ func TestReadFile(t *testing.T) {
 	if b, err := ReadFile(name, 5); string(b) != "12345" || err != nil {
 		t.Errorf("with room: %q, %v", b, err)
 	}
-	if b, err := ReadFile(name, 4); b != nil || err == nil || !strings.Contains(err.Error(), name+": too large: more than") {
+	if b, err := ReadFile(name, 4); b != nil || err == nil ||
+		!strings.Contains(err.Error(), name+": too large: more than") {
 		t.Errorf("without room: %q, %v", b, err)
 	}
 	if _, err := ReadFile(name+"x", 5); !os.IsNotExist(err) {
@@ -104,7 +105,7 @@ func TestFirstInvalidLine(t *testing.T) {
 	f("a\ncaf\xe9\n", 2)
 }
 
-// FuzzClean: no line end but a line feed is left, no mark, and of text nothing is lost.
+// Clean leaves no CR and no byte order mark, and loses no text.
 func FuzzClean(f *testing.F) {
 	f.Add("a\r\nb")
 	f.Add("\xff\xfea\x00")

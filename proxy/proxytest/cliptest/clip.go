@@ -1,4 +1,4 @@
-// Package cliptest has recorded flows: what ffmpeg has encoded, in packets.
+// Package cliptest provides short media clips as RTP packets, mostly encoded by ffmpeg.
 package cliptest
 
 import (
@@ -23,23 +23,23 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Clip is a flow that has been recorded: what ffmpeg has encoded, in packets.
+// A Clip is a recorded RTP stream.
 type Clip struct {
 	Media   []sdp.Media
-	First   []uint32 // time stamps of the moment at which the clip begins, by track
-	Packets []Packet // in the order in which they come
-	Next    int      // the packet that comes next
-	Shown   []int64  // when pictures are shown, in the order in which they are decoded
+	First   []uint32 // RTP timestamp of the clip's start, by track
+	Packets []Packet // in sending order
+	Next    int      // index of the next packet
+	Shown   []int64  // PTS of the video frames, in decoding order
 }
 
-// A Packet is one of RTP, of a track.
+// A Packet is an RTP packet of one track.
 type Packet struct {
 	Track int
-	At    float64 // s
+	At    float64 // send time in seconds
 	Raw   []byte
 }
 
-// Packet returns the next packet and its track, nil when there is none.
+// Packet returns the next packet and its track, or nil at the end.
 func (c *Clip) Packet() ([]byte, int) {
 	if c.Next == len(c.Packets) {
 		return nil, 0
@@ -49,27 +49,31 @@ func (c *Clip) Packet() ([]byte, int) {
 	return p.Raw, p.Track
 }
 
-// Align is of a flow: all clocks are exact.
+// Align converts an RTP timestamp from one track's clock to another's, without drift.
 func (c *Clip) Align(ts uint32, from, to int) uint32 {
 	ticks := int64(int32(ts - c.First[from]))
 	return c.First[to] + uint32(ticks*int64(c.Media[to].ClockRate)/int64(c.Media[from].ClockRate))
 }
 
-// Date is of a flow: the clip begins at the epoch.
+// Date returns the wall-clock time of an RTP timestamp. The clip starts at the Unix epoch.
 func (c *Clip) Date(ts uint32, track int) time.Time {
-	return time.Unix(0, 0).Add(time.Duration(int32(ts-c.First[track])) * time.Second / time.Duration(c.Media[track].ClockRate))
+	return time.Unix(0, 0).Add(
+		time.Duration(int32(ts-c.First[track])) * time.Second / time.Duration(c.Media[track].ClockRate))
 }
 
-// Encode has ffmpeg make a fragmented MP4 of two seconds, with a tone, and returns the packets of it. What is said of
-// its tracks stands in description, but for the parameter sets.
+// Encode has ffmpeg encode two seconds of a test pattern and a tone, and packetizes the result. description is the SDP
+// of the tracks; Encode adds the parameter sets.
 func Encode(t testing.TB, description string, args ...string) *Clip {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	flags := "empty_moov+frag_keyframe+default_base_moof+negative_cts_offsets"
-	if slices.Contains(args, "ac3") { // the head tells what the first frame is like
+	if slices.Contains(args, "ac3") { // the sample entry depends on the first frame
 		flags += "+delay_moov"
 	}
-	args = slices.Concat([]string{"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2", "-f", "lavfi", "-i", "sine=frequency=440:duration=2"},
+	args = slices.Concat([]string{
+		"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2", "-f", "lavfi", "-i",
+		"sine=frequency=440:duration=2",
+	},
 		args, []string{"-f", "mp4", "-movflags", flags, "-"})
 	file, err := exec.Command("ffmpeg", args...).Output()
 	proxytest.Must(t, err)
@@ -87,7 +91,7 @@ func Encode(t testing.TB, description string, args ...string) *Clip {
 	return packetize(t, &parts, rates, s.Media)
 }
 
-// sets are the parameter sets of a track as a description has them.
+// fmtpParameterSets formats a track's parameter sets for the fmtp attribute.
 func fmtpParameterSets(c mp4.Codec) string {
 	text := base64.StdEncoding.EncodeToString
 	switch c := c.(type) {
@@ -99,13 +103,13 @@ func fmtpParameterSets(c mp4.Codec) string {
 	return ""
 }
 
-// clipOf cuts a file into packets. Its tracks have so many ticks a second.
+// packetize converts MP4 fragments to RTP. rates holds each track's timescale.
 func packetize(t testing.TB, parts *fmp4.Parts, rates []int64, media []sdp.Media) *Clip {
 	t.Helper()
 	c := &Clip{Media: media}
 	var pack []func(*fmp4.Sample) []*rtp.Packet
 	for i, m := range media {
-		c.First = append(c.First, uint32(-20000*(i+1))) // they go round soon
+		c.First = append(c.First, uint32(-20000*(i+1))) // the timestamps wrap around early
 		pack = append(pack, packetizers[m.Encoding](t))
 	}
 	for _, part := range *parts {
@@ -136,7 +140,7 @@ func (c *Clip) add(t testing.TB, i int, track *fmp4.PartTrack, rate int64, pack 
 	}
 }
 
-// packers are by encoding.
+// packetizers maps SDP encoding names to packetizer constructors.
 var packetizers = map[string]func(testing.TB) func(*fmp4.Sample) []*rtp.Packet{
 	"H264": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
 		e := &rtph264.Encoder{PayloadType: 96, PayloadMaxSize: 400}

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/sdp"
 )
 
-// packet is one of RTP with the least of a header.
+// newPacket returns an RTP packet with a minimal header.
 func newPacket(track int, seq uint16, ts uint32, payload []byte) Packet {
 	raw := make([]byte, 12, 12+len(payload))
 	raw[0], raw[1] = 0x80, 96
@@ -23,7 +23,7 @@ func newPacket(track int, seq uint16, ts uint32, payload []byte) Packet {
 	return Packet{Track: track, Raw: append(raw, payload...)}
 }
 
-// Telephone is a tone in G.711 that reaches 10000 of 32767, in so many packets of 20 ms.
+// G711Tone returns the given number of 20 ms packets of a G.711 A-law tone, with a peak amplitude of 10000.
 func G711Tone(t testing.TB, packets int) *Clip {
 	t.Helper()
 	s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 8\r\n"))
@@ -42,7 +42,7 @@ func G711Tone(t testing.TB, packets int) *Clip {
 	return c
 }
 
-// Transport is a transport stream of 4 Mbit/s in packets as RFC 2250 has them.
+// TransportStream packetizes an MPEG-TS stream at 4 Mbit/s (RFC 2250).
 func TransportStream(t testing.TB, stream []byte) *Clip {
 	t.Helper()
 	s, err := sdp.Parse([]byte("v=0\r\nm=video 0 RTP/AVP 33\r\n"))
@@ -56,7 +56,7 @@ func TransportStream(t testing.TB, stream []byte) *Clip {
 	return c
 }
 
-// Television is two seconds of MPEG-2 video with B-frames, in packets as RFC 2250 has them.
+// MPEG2Video returns two seconds of MPEG-2 video with B-frames (RFC 2250).
 func MPEG2Video(t testing.TB) *Clip {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")

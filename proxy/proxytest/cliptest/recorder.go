@@ -6,10 +6,10 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Recorder makes a clip of what a transport stream is taken apart into (mpegts.Sink).
+// A Recorder collects the output of the MPEG-TS demuxer into a Clip. It implements mpegts.Sink.
 type Recorder struct {
 	Clip
-	Lives int // of the source: there is one more when its clock jumps
+	Lives int // calls of Begin: one more after each discontinuity
 }
 
 // Begin implements mpegts.Sink.
@@ -20,7 +20,7 @@ func (r *Recorder) Begin(s *sdp.Session, at []uint32) {
 	}
 }
 
-// Packet implements mpegts.Sink. The clip's own gives what has been recorded.
+// Packet implements mpegts.Sink. Use Clip.Packet to read the recording.
 func (r *Recorder) Packet(track int, pkt []byte) {
 	r.Packets = append(r.Packets, Packet{Track: track, Raw: bytes.Clone(pkt)})
 }

@@ -1,8 +1,7 @@
-// Package edgetest is what tests of a whole edge share, beside package proxytest: an origin and a
-// front that run, and viewers who note what they are sent.
+// Package edgetest provides a running origin, front and RTSP viewers for tests of a whole edge. Everything stops when
+// the test ends.
 //
-// It stands above the packages that it is made of, so that their own tests can use proxytest.
-// Everything ends with its test.
+// It is separate from proxytest, so that the packages it imports can use proxytest in their own tests.
 package edgetest
 
 import (
@@ -17,8 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Origin runs an origin, on an address of its own unless its options name one: it may die and
-// come back there.
+// Origin runs a test origin. By default it listens on an address of its own, where it can be restarted.
 func Origin(t testing.TB, opt origintest.Options) *origintest.Origin {
 	t.Helper()
 	if opt.Addr == "" {
@@ -32,20 +30,21 @@ func Origin(t testing.TB, opt origintest.Options) *origintest.Origin {
 	return o
 }
 
-// Front runs a front before a mode, for RTSP on a free port of 127.0.0.1 unless its options name
-// other addresses. Viewers have all the time that a test takes. stop ends it as SIGTERM does.
+// Front runs a front for mode, by default for RTSP on a free port of 127.0.0.1, with timeouts that no test reaches.
+// stop shuts it down like SIGTERM.
 func Front(t testing.TB, opt front.Options, mode proxy.Handler, gate proxy.Admitter) (f *front.Front, stop func()) {
 	t.Helper()
 	return runFront(t, front.Config{Options: opt, Handler: mode, Gate: gate})
 }
 
-// Mark is what other edges say in Weir-Peer, to be known by a PeerFront.
+// PeerToken is the Weir-Peer value that a [PeerFront] accepts.
 const PeerToken = "good"
 
-// PeerFront runs the front of an edge that other edges may ask, for RTSP and HTTP. Its gate is open.
+// PeerFront runs an RTSP and HTTP front that accepts requests from other edges, without admission control.
 func PeerFront(t testing.TB, mode proxy.Handler) (f *front.Front, stop func()) {
 	t.Helper()
-	return runFront(t, front.Config{Options: front.Options{RTSP: "127.0.0.1:0", HTTP: "127.0.0.1:0"}, Handler: mode, Gate: proxy.Open,
+	return runFront(t, front.Config{Options: front.Options{RTSP: "127.0.0.1:0", HTTP: "127.0.0.1:0"}, Handler: mode,
+		Gate: proxy.Open,
 		Peer: func(mark, _ string) bool { return mark == PeerToken }})
 }
 

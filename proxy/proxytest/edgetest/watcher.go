@@ -13,11 +13,11 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// A Watcher is a viewer that runs, with what it was sent. Any goroutine may use it.
+// A Watcher is a running RTSP viewer that records what it receives. It is safe for concurrent use.
 type Watcher struct {
 	*Viewer
 	stop context.CancelFunc
-	done chan error // Run's result
+	done chan error // receives the result of Run
 
 	mu      sync.Mutex
 	packets [][]Packet // by track
@@ -27,17 +27,17 @@ type Watcher struct {
 // Viewer is the RTSP client of a Watcher. The alias gives the embedded field its name.
 type Viewer = rtspclient.Client
 
-// A Packet is what is kept of an RTP packet.
+// A Packet is the recorded summary of an RTP packet.
 type Packet struct {
 	Seq    uint16
 	Stamp  uint32
 	SSRC   uint32
 	Marker bool
-	At     time.Time // when it came
-	Head   []byte    // the first bytes of its payload
+	At     time.Time // arrival time
+	Head   []byte    // the first 64 bytes of the payload
 }
 
-// Watch opens a viewer that runs until the test ends or Leave.
+// Watch starts a viewer that runs until the test ends or Leave is called.
 func Watch(t testing.TB, url, transport string) *Watcher {
 	t.Helper()
 	w, err := Open(rtspclient.Options{URL: url, Transport: transport})
@@ -48,7 +48,7 @@ func Watch(t testing.TB, url, transport string) *Watcher {
 	return w
 }
 
-// Open opens a viewer that runs until Leave. What the options call is called, too.
+// Open starts a viewer that runs until Leave is called. The callbacks in opt are still called.
 func Open(opt rtspclient.Options) (*Watcher, error) {
 	w := &Watcher{done: make(chan error, 1)}
 	ctx, stop := context.WithCancel(context.Background())
@@ -87,17 +87,18 @@ func (w *Watcher) record(track int, p []byte) {
 		w.packets = append(w.packets, nil)
 	}
 	payload := rtp.Payload(p)
-	w.packets[track] = append(w.packets[track], Packet{Seq: rtp.Seq(p), Stamp: rtp.Timestamp(p), SSRC: rtp.SSRC(p), Marker: p[1]&0x80 != 0,
-		At: time.Now(), Head: bytes.Clone(payload[:min(len(payload), 64)])})
+	w.packets[track] = append(w.packets[track], Packet{Seq: rtp.Seq(p), Stamp: rtp.Timestamp(p), SSRC: rtp.SSRC(p),
+		Marker: p[1]&0x80 != 0,
+		At:     time.Now(), Head: bytes.Clone(payload[:min(len(payload), 64)])})
 }
 
-// Leave ends the viewer and waits for it.
+// Leave stops the viewer and waits for it.
 func (w *Watcher) Leave() {
 	w.stop()
 	w.done <- <-w.done
 }
 
-// Over is how the viewer ended; nil while it runs.
+// Err returns the error with which the viewer ended, or nil while it runs.
 func (w *Watcher) Err() error {
 	select {
 	case err := <-w.done:
@@ -108,7 +109,7 @@ func (w *Watcher) Err() error {
 	}
 }
 
-// Received is what has come on a track.
+// Received returns the packets received on a track.
 func (w *Watcher) Received(track int) []Packet {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -118,14 +119,14 @@ func (w *Watcher) Received(track int) []Packet {
 	return append([]Packet(nil), w.packets[track]...)
 }
 
-// Reports are the RTCP packets that have come.
+// Reports returns the received RTCP packets.
 func (w *Watcher) Reports() [][]byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return append([][]byte(nil), w.reports...)
 }
 
-// More waits until each watcher has received n more packets on a track.
+// WaitForPackets waits until each watcher has received n more packets on a track.
 func WaitForPackets(t testing.TB, ws []*Watcher, track, n int) {
 	t.Helper()
 	want := make([]int, len(ws))
