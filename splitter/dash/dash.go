@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/codec"
 )
 
 // Prefix is that of all names in manifests.
@@ -127,12 +128,7 @@ func (l *Muxer) parse(name string) (track int, kind string, number int64) {
 // place is when a track of a segment is shown by the clock of manifests, and for how long, and by how much that clock is
 // ahead of the flow's. All are ticks of the track. It lasts for 0 if there is nothing of the track.
 func place(s *hls.Segment, track int) (at, lasts, later int64) {
-	later = ticks(time.Duration(s.Zero.UnixNano()), s.Head.Tracks()[track].Rate)
+	later = codec.Ticks(time.Duration(s.Zero.UnixNano()), s.Head.Tracks()[track].Rate)
 	at, lasts = s.Tracks()[track].Span()
 	return at + later, lasts, later
-}
-
-// ticks does not overflow for a time since 1970.
-func ticks(d time.Duration, rate int) int64 {
-	return int64(d/time.Second)*int64(rate) + int64(d%time.Second)*int64(rate)/int64(time.Second)
 }

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/proxy/rtp"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/codec"
 )
 
 // A period is the time of one head. What manifests say of it does not change.
@@ -67,8 +69,7 @@ func (l *Muxer) period(all []hls.Segment) *period {
 	p := &period{inits: all[0].Inits, id: fmt.Sprintf("%08x", crc32.ChecksumIEEE(all[0].Head.Bytes))}
 	if len(l.periods) > 0 {
 		at, _, _ := place(&all[0], 0)
-		rate := int64(all[0].Head.Tracks()[0].Rate)
-		p.start = time.Duration(at/rate)*time.Second + time.Duration(at%rate*1000/rate)*time.Millisecond
+		p.start = rtp.Duration(at, all[0].Head.Tracks()[0].Rate).Truncate(time.Millisecond)
 		p.id += fmt.Sprintf("-%d", p.start/time.Millisecond)
 	}
 	for i := range all[0].Head.Tracks() {
@@ -117,7 +118,7 @@ func (l *Muxer) list(b *strings.Builder, p *period, all []hls.Segment) {
 		}
 		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4" segmentAlignment="true" startWithSAP="1">`+"\n", i, kind, kind)
 		fmt.Fprintf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d" initialization="%s%d.mp4%s" media="%s$Time$.m4s%s"><SegmentTimeline>`+"\n",
-			t.Rate, ticks(p.start, t.Rate), l.name(i, "init"), p.inits, l.more(), l.name(i, "seg"), l.more())
+			t.Rate, codec.Ticks(p.start, t.Rate), l.name(i, "init"), p.inits, l.more(), l.name(i, "seg"), l.more())
 		for k := range all {
 			if at, lasts, _ := place(&all[k], i); lasts > 0 {
 				fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, lasts)

@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
 )
 
 // A Voice is a codec of sound, by its name in SDP.
@@ -63,9 +64,6 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 // and rely on every frame lasting at least one tick.
 func isAudioRate(rate int) bool { return rate >= 1000 && rate <= 384000 }
 
-// maxAACFrame is the largest AAC frame that an ADTS header can describe. Valid frames have at most 768 bytes per channel.
-const maxAACFrame = 1<<13 - 1 - 7
-
 // configure reads what is said of AAC. Without a configuration it is the plain profile.
 func (s *AudioDepacketizer) configure(fmtp string) (ok bool) {
 	var err error
@@ -84,7 +82,7 @@ func (s *AudioDepacketizer) configure(fmtp string) (ok bool) {
 func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
 	ts := rtp.Timestamp(pkt)
 	give := func(frame []byte, ticks int) {
-		if ticks > 0 && len(frame) > 0 && (s.Voice != AAC || len(frame) <= maxAACFrame) {
+		if ticks > 0 && len(frame) > 0 && (s.Voice != AAC || len(frame) <= codec.MaxAACFrame) {
 			put(frame, ts, ticks)
 		}
 		ts += uint32(ticks)

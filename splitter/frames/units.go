@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 // units gathers the units of a picture out of packets (RFC 6184 §5.6 to §5.8, RFC 7798 §4.4) and
@@ -36,14 +37,12 @@ func (u *units) add(p []byte, follows bool) {
 	if !follows {
 		u.drop()
 	}
-	header, kind := 1, byte(0)
-	if u.codec == rtp.H265 {
-		header = 2
-	}
+	header := codec.NALHeaderLen(u.codec)
 	if len(p) <= header {
 		return
 	}
-	if kind = NALType(u.codec, p[0]); !u.whole(kind) {
+	kind := NALType(u.codec, p[0])
+	if !u.whole(kind) {
 		u.piece(p, header, kind)
 		return
 	}
@@ -63,12 +62,7 @@ func (u *units) add(p []byte, follows bool) {
 }
 
 // Kind is the type of a unit by its first byte.
-func NALType(codec rtp.Codec, first byte) byte {
-	if codec == rtp.H265 {
-		return first >> 1 & 63
-	}
-	return first & 31
-}
+func NALType(c rtp.Codec, first byte) byte { return codec.NALType(c, first) }
 
 // whole reports whether payloads of a kind hold whole units: one, or several behind their lengths.
 func (u *units) whole(kind byte) bool {
@@ -81,7 +75,7 @@ func (u *units) whole(kind byte) bool {
 func (u *units) unit(b []byte) {
 	u.note(NALType(u.codec, b[0]))
 	u.soon = u.soon || u.codec.IsRecoveryPoint(b)
-	u.data = append(binary.BigEndian.AppendUint32(u.data, uint32(len(b))), b...)
+	u.data = codec.AppendNAL(u.data, b)
 }
 
 // piece takes a part of a unit, of which the first has the rest of its header.

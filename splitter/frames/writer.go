@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 // A Writer puts units of pictures and frames of sound into packets of RTP, as Pictures and Sounds read them. Each track has
@@ -31,11 +32,8 @@ func (w *Packetizer) begin(ts uint32, last bool) {
 
 // Unit gives a unit of a picture, in pieces if it is long (RFC 6184 §5.8, RFC 7798 §4.4.3). last says that the picture ends
 // with it.
-func (w *Packetizer) WriteNAL(codec rtp.Codec, unit []byte, ts uint32, last bool, give func(pkt []byte)) {
-	head := 1
-	if codec == rtp.H265 {
-		head = 2
-	}
+func (w *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, give func(pkt []byte)) {
+	head := codec.NALHeaderLen(c)
 	if len(unit) <= head {
 		return
 	}
@@ -45,20 +43,13 @@ func (w *Packetizer) WriteNAL(codec rtp.Codec, unit []byte, ts uint32, last bool
 		give(w.pkt)
 		return
 	}
-	kind, first := unit[0]&31, []byte{unit[0]&0xe0 | 28}
-	if codec == rtp.H265 {
-		kind, first = unit[0]>>1&63, []byte{unit[0]&0x81 | 49<<1, unit[1]}
-	}
-	mark := byte(0x80)
-	for unit = unit[head:]; len(unit) > 0; mark = 0 {
-		n := min(w.Most-head-1, len(unit))
-		if n == len(unit) {
-			mark |= 0x40
-		}
-		w.begin(ts, last && n == len(unit))
-		w.pkt = append(append(append(w.pkt, first...), mark|kind), unit[:n]...)
+	for rest := unit[head:]; len(rest) > 0; {
+		n := min(w.Most-head-1, len(rest))
+		w.begin(ts, last && n == len(rest))
+		w.pkt = codec.AppendFUHeader(w.pkt, c, unit, len(rest) == len(unit)-head, n == len(rest))
+		w.pkt = append(w.pkt, rest[:n]...)
 		give(w.pkt)
-		unit = unit[n:]
+		rest = rest[n:]
 	}
 }
 
@@ -82,21 +73,12 @@ func (w *Packetizer) WriteAudio(voice AudioCodec, frame []byte, ts uint32, give 
 // soundHeader appends what stands before a piece of a frame: the one that begins at a place, where no piece is longer than room.
 func soundHeader(b []byte, voice AudioCodec, size, at, room int) []byte {
 	switch voice {
-	case AAC: // RFC 3640 §3.3.6: the size of the whole frame, in 13 bits
-		return append(b, 0, 16, byte(size>>5), byte(size<<3))
-	case MPEG: // RFC 2250 §3.5
-		return append(b, 0, 0, byte(at>>8), byte(at))
-	case AC3: // RFC 4184 §4.1: whole, the first piece with five eighths or more, or with less, or another one
-		kind := 0
-		switch {
-		case at > 0:
-			kind = 3
-		case room < size && 8*room >= 5*size:
-			kind = 1
-		case room < size:
-			kind = 2
-		}
-		return append(b, byte(kind), byte((size+room-1)/room))
+	case AAC:
+		return codec.AppendAACHeader(b, size)
+	case MPEG:
+		return codec.AppendMPEGAudioHeader(b, at)
+	case AC3:
+		return codec.AppendAC3Header(b, size, at, room)
 	}
 	return b
 }

@@ -1,12 +1,11 @@
 package hls
 
 import (
-	"encoding/binary"
 	"fmt"
 	"regexp"
 	"strings"
-	"time"
 
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mp4"
 )
 
@@ -34,19 +33,9 @@ func (g *segment) ending() string {
 // pack takes the frames out of the MP4, once for all who ask, and puts them behind the time of the first one.
 func (g *segment) pack() []byte {
 	g.apart.packing.Do(func() {
-		g.apart.packed = g.tracks()[0].Append(timeTag(g.begins))
+		g.apart.packed = g.tracks()[0].Append(codec.TimestampTag(codec.Ticks(g.begins, 90000)))
 	})
 	return g.apart.packed
-}
-
-const timeOwner = "com.apple.streaming.transportStreamTimestamp\x00"
-
-// timeTag is an ID3 tag with one frame: a time in 33 bits, of 90000 ticks a second.
-func timeTag(at time.Duration) []byte {
-	const size = byte(len(timeOwner) + 8)
-	b := append([]byte{'I', 'D', '3', 4, 0, 0, 0, 0, 0, 10 + size, 'P', 'R', 'I', 'V', 0, 0, 0, size, 0, 0}, timeOwner...)
-	ticks := uint64(at/time.Second)*90000 + uint64(at%time.Second)*90000/uint64(time.Second)
-	return binary.BigEndian.AppendUint64(b, ticks&(1<<33-1))
 }
 
 var soundName = regexp.MustCompile("^" + Prefix + `[0-9a-f]{8}_seg\d+\.mp3$`)

@@ -16,7 +16,7 @@ func TestApart(t *testing.T) {
 	c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g", "25", "-c:a", "aac")
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)
-	begin := p.newest.Load()
+	begin := p.tracker.Newest()
 	for p.Work(1000) {
 	}
 	var fragments [][]byte

@@ -17,7 +17,7 @@ func film(t testing.TB, src Source, media []sdp.Media) (file []byte) {
 	t.Helper()
 	p, err := New(src, media)
 	proxytest.Must(t, err)
-	begin := p.newest.Load()
+	begin := p.tracker.Newest()
 	for p.Work(1000) {
 	}
 	p.Close()

@@ -20,7 +20,6 @@ type Fragment struct {
 
 	number int64
 	offset int64 // bytes of the stream before it
-	at     int64 // when it is decoded, in ticks of the leading track
 }
 
 // A sample is a picture, or a frame of sound.

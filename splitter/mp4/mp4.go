@@ -13,12 +13,13 @@ package mp4
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
+	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/chain"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/backlog"
 )
 
 // A Source gives the packets of a flow, and relates the clocks of its tracks.
@@ -45,15 +46,14 @@ type Packager struct {
 
 	unheard string // the codec of sound that is left out; "" for none
 
-	tail   *Fragment
-	newest atomic.Pointer[Fragment]
-	key    atomic.Pointer[Fragment] // the newest one to begin with; nil: none is at hand
+	tail    *Fragment
+	tracker *backlog.Tracker[Fragment]
 }
 
 // New packages a flow that is described by media.
 func New(src Source, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &Fragment{Link: chain.New[Fragment]()}}
-	p.newest.Store(p.tail)
+	p.tracker = backlog.New(p.tail, func(f *Fragment) (int64, time.Duration) { return f.offset, f.Begins })
 	for i := range media {
 		m := &media[i]
 		if !m.IsPlayable() {
@@ -100,7 +100,7 @@ func (p *Packager) Work(limit int) (left bool) {
 }
 
 // Newest returns the last fragment there is. Before the first one it is an empty one, which that follows.
-func (p *Packager) Newest() *Fragment { return p.newest.Load() }
+func (p *Packager) Newest() *Fragment { return p.tracker.Newest() }
 
 // Date returns when the pictures of a fragment were taken, or its sound if there is only that.
 func (p *Packager) Date(f *Fragment) time.Time {
@@ -114,10 +114,7 @@ func (p *Packager) Date(f *Fragment) time.Time {
 }
 
 // time is that of ticks of the leading track.
-func (p *Packager) time(ticks int64) time.Duration {
-	rate := int64(p.rate())
-	return time.Duration(ticks/rate)*time.Second + time.Duration(ticks%rate)*time.Second/time.Duration(rate)
-}
+func (p *Packager) time(ticks int64) time.Duration { return rtp.Duration(ticks, p.rate()) }
 
 // Close ends the file for all who read it.
 func (p *Packager) Close() { p.tail.End() }
@@ -125,36 +122,11 @@ func (p *Packager) Close() { p.tail.End() }
 // Start returns the newest fragment that a player can begin with, and waits for one if there is none. It is nil
 // if none comes, or ctx is done.
 func (p *Packager) Start(ctx context.Context) *Fragment {
-	if k := p.key.Load(); k != nil {
-		return k
-	}
-	f := p.newest.Load()
-	for f != nil && !f.Key {
-		f = f.Next(ctx)
-	}
-	return f
+	return p.tracker.Start(ctx, (*Fragment).Next)
 }
-
-// A viewer who is further behind jumps when there is a newer key frame, in seconds. It is more than most groups of
-// pictures last: who has just begun at an old key frame is not slow.
-const maxBehind = 5
-
-// maxBacklog is how many bytes a viewer may be behind, whatever the timestamps say. Beyond it, the viewer skips to
-// a newer keyframe, or to the live edge if there is none.
-const maxBacklog = 2 * maxGroup
 
 // Skip returns where somebody goes on whose turn is f: there, or at the newest key frame if that is far behind.
-func (p *Packager) Skip(f *Fragment) *Fragment {
-	k, newest := p.key.Load(), p.newest.Load()
-	overflows := newest.offset-f.offset > maxBacklog
-	switch {
-	case k != nil && k.number > f.number && (overflows || newest.at-f.at >= maxBehind*int64(p.rate())):
-		return k
-	case overflows:
-		return newest
-	}
-	return f
-}
+func (p *Packager) Skip(f *Fragment) *Fragment { return p.tracker.Skip(f) }
 
 // rate is that of the leading track's clock.
 func (p *Packager) rate() int {
@@ -164,24 +136,17 @@ func (p *Packager) rate() int {
 	return p.audio.Rate
 }
 
-// What new viewers are given at once is bounded, in bytes and in seconds: else they wait for the next key frame.
-const (
-	maxGroup    = 8 << 20
-	maxGroupAge = 10
-)
-
 // append shows everybody another fragment.
 func (p *Packager) append(runs []run, key, away bool) {
-	f := &Fragment{Link: chain.New[Fragment](), Head: p.head, Key: key, Away: away, number: p.tail.number + 1, at: runs[0].at}
-	f.Begins, f.Lasts = p.time(f.at), p.time(runs[0].lasts())
+	f := &Fragment{Link: chain.New[Fragment](), Head: p.head, Key: key, Away: away, number: p.tail.number + 1}
+	f.Begins, f.Lasts = p.time(runs[0].at), p.time(runs[0].lasts())
 	f.Bytes = fragment(f.number, runs)
 	f.offset = p.tail.offset + int64(len(p.tail.Bytes))
 	if key {
-		p.key.Store(f)
-	} else if k := p.key.Load(); k != nil && (f.offset+int64(len(f.Bytes))-k.offset > maxGroup || f.at-k.at > maxGroupAge*int64(p.rate())) {
-		p.key.Store(nil)
+		p.tracker.Add(f, f)
+	} else {
+		p.tracker.Add(f, nil)
 	}
-	p.newest.Store(f)
 	p.tail.Add(f)
 	p.tail = f
 }

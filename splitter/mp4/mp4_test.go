@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/formats/fmp4"
 
@@ -122,7 +123,7 @@ func TestStart(t *testing.T) {
 	if f := p.Skip(late); f != late {
 		t.Error("one who is in the newest group jumps")
 	}
-	behind := &Fragment{number: 1, at: late.at - 6*90000}
+	behind := &Fragment{Begins: late.Begins - 6*time.Second}
 	if f := p.Skip(behind); f != late {
 		t.Error("one who is six seconds behind does not jump to the newest key frame")
 	}

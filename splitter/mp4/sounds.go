@@ -1,6 +1,9 @@
 package mp4
 
-import "weir/splitter/frames"
+import (
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+)
 
 // sounds is the track of sound. Browsers show no picture for whose time there is no sound, if there is any
 // at all: what is missing is filled with silence.
@@ -22,7 +25,7 @@ type sounds struct {
 func (a *sounds) begin(at int64, rate int) { a.on, a.end, a.heard = true, a.ticksAt(at, rate), at }
 
 // ticksAt is a time of another clock.
-func (a *sounds) ticksAt(at int64, rate int) int64 { return at * int64(a.Rate) / int64(rate) }
+func (a *sounds) ticksAt(at int64, rate int) int64 { return codec.Rescale(at, rate, a.Rate) }
 
 // sound takes a packet of sound.
 func (p *Packager) sound(pkt []byte) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
 )
 
 // A Sink gets the tracks of a transport stream, as packets of RTP.
@@ -239,12 +240,12 @@ func (d *Demuxer) finish(t *track) {
 func (d *Demuxer) date(t *track, at int64) (when int64, ok bool) {
 	if !d.known {
 		if d.near > 0 {
-			at = d.near + (at-d.near)<<31>>31
+			at = codec.UnwrapPTS(at, d.near)
 		}
 		d.known, d.last, d.first = true, at, at
 		return at, true
 	}
-	at = d.last + (at-d.last)<<31>>31
+	at = codec.UnwrapPTS(at, d.last)
 	if d.stored != nil {
 		d.last = at
 		return at, true

@@ -10,9 +10,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
+
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 // apart is what a file is taken apart into.
@@ -206,9 +209,11 @@ func TestSoundChanges(t *testing.T) {
 	at := int64(0)
 	f := func(frames int, config string, want error) {
 		t.Helper()
-		var err error
+		var asc mpeg4audio.AudioSpecificConfig
+		err := asc.Unmarshal([]byte(config))
+		adts, _ := codec.NewADTS(&asc)
 		for range frames {
-			frame := adts([]byte(config))(nil, make([]byte, 100), 1024)
+			frame := adts.AppendFrame(nil, make([]byte, 100))
 			at += 1920
 			err = cmp.Or(err, d.Demux(sound.cut(nil, unit(nil, 0xc0, len(frame), at, at), frame, start{})))
 		}

@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 )
 
 // Codecs that outputs can show.
@@ -107,30 +108,15 @@ func readADTS(_ *track, b []byte) (s sound, ok bool) {
 	if len(b) < 9 {
 		return s, true
 	}
-	header := 7
-	if b[1]&1 == 0 {
-		header = 9
-	}
-	size := int(b[3]&3)<<11 | int(b[4])<<3 | int(b[5]>>5)
-	is, index, channels := b[2]>>6+1, b[2]>>2&15, b[2]&1<<2|b[3]>>6
-	if index > 12 || size <= header || channels == 0 || b[6]&3 != 0 {
+	adts, header, size := codec.ParseADTS(b)
+	if size == 0 {
 		return s, false
 	}
-	s = sound{size: size, ticks: 1024, rate: adtsRates[index], data: whole(b, header, size)}
+	s = sound{size: size, ticks: 1024, rate: adts.SampleRate(), data: whole(b, header, size)}
 	if s.data != nil {
-		s.about, s.fmtp = aacAbout(s.rate, channelsOf(channels), []byte{is<<3 | index>>1, index<<7 | channels<<3})
+		s.about, s.fmtp = aacAbout(s.rate, adts.Channels(), adts.Config())
 	}
 	return s, true
-}
-
-var adtsRates = [...]int{96000, 88200, 64000, 48000, 44100, 32000, 24000, 22050, 16000, 12000, 11025, 8000, 7350}
-
-// channelsOf is how many channels a configuration stands for.
-func channelsOf(configuration byte) int {
-	if configuration == 7 {
-		return 8
-	}
-	return int(configuration)
 }
 
 // readLATM reads a frame of AAC that says again and again what it is (ISO/IEC 14496-3 §1.7).

@@ -26,12 +26,12 @@ package mpegts
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/chain"
+	"weir/splitter/internal/format/backlog"
 )
 
 // A Source gives the packets of a flow, and relates the clocks of its tracks.
@@ -58,15 +58,14 @@ type Packager struct {
 		flush() // there is nothing more for now
 	}
 
-	tail   *Burst
-	newest atomic.Pointer[Burst]
-	key    atomic.Pointer[Burst] // the newest one to begin with; nil: none is at hand
+	tail    *Burst
+	tracker *backlog.Tracker[Burst]
 }
 
 // New packages a flow that is described by media.
 func New(src Source, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
-	p.newest.Store(p.tail)
+	p.tracker = backlog.New(p.tail, func(b *Burst) (int64, time.Duration) { return b.offset, b.At })
 	for i := range media {
 		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
 			p.stream = &verbatim{p: p, track: i}
@@ -100,44 +99,15 @@ func (p *Packager) Close() { p.tail.End() }
 
 // Start returns the newest burst that a player can begin with, and waits for one if there is none. It is nil if none comes,
 // or ctx is done.
-func (p *Packager) Start(ctx context.Context) *Burst {
-	for b := p.newest.Load(); b != nil; b = b.Next(ctx) {
-		if k := p.key.Load(); k != nil {
-			return k
-		}
-	}
-	return nil
-}
-
-// maxBehind is how far behind a reader may be before it jumps to a newer key frame. It is more than most groups of pictures
-// last: who has just begun at an old key frame is not slow.
-const maxBehind = 5 * time.Second
-
-// maxBacklog is how many bytes a viewer may be behind, whatever the timestamps say. Beyond it, the viewer skips to
-// a newer keyframe, or to the live edge if there is none.
-const maxBacklog = 2 * maxGroup
+func (p *Packager) Start(ctx context.Context) *Burst { return p.tracker.Start(ctx, (*Burst).Next) }
 
 // Skip returns where somebody goes on whose turn is b: there, or at the newest key frame if that is far behind.
 func (p *Packager) Skip(b *Burst) *Burst {
 	if b == nil {
 		return nil
 	}
-	k, newest := p.key.Load(), p.newest.Load()
-	overflows := newest.offset-b.offset > maxBacklog
-	switch {
-	case k != nil && k.offset > b.offset && (overflows || newest.At-b.At >= maxBehind):
-		return k
-	case overflows:
-		return newest
-	}
-	return b
+	return p.tracker.Skip(b)
 }
-
-// What new readers are given at once is bounded: else they wait for the next key frame.
-const (
-	maxGroup    = 8 << 20
-	maxGroupAge = 10 * time.Second
-)
 
 // burst makes a burst, which show shows everybody.
 func (p *Packager) burst(packets []byte, at, lasts time.Duration) *Burst {
@@ -146,12 +116,7 @@ func (p *Packager) burst(packets []byte, at, lasts time.Duration) *Burst {
 
 // show adds a burst to the list. begins is where players begin from now on; nil: where they did.
 func (p *Packager) show(b, begins *Burst) {
-	p.newest.Store(b)
-	if begins != nil {
-		p.key.Store(begins)
-	} else if k := p.key.Load(); k != nil && (b.offset-k.offset > maxGroup || b.At-k.At > maxGroupAge) {
-		p.key.Store(nil)
-	}
-	p.tail.Add(b) // at last: who waits for the first burst looks where to begin
+	p.tracker.Add(b, begins)
+	p.tail.Add(b)
 	p.tail = b
 }

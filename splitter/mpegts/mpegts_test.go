@@ -33,7 +33,7 @@ func bursts(t testing.TB, c *cliptest.Clip) (all []*Burst) {
 	t.Helper()
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)
-	first := p.newest.Load()
+	first := p.tracker.Newest()
 	for p.Work(1000) {
 	}
 	p.Close()
@@ -320,7 +320,7 @@ func TestVerbatim(t *testing.T) {
 	var got []byte
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)
-	first := p.newest.Load()
+	first := p.tracker.Newest()
 	for p.Work(1) {
 	}
 	begins := p.Start(t.Context())
@@ -365,7 +365,7 @@ func TestGather(t *testing.T) {
 		p, err := New(c, c.Media)
 		proxytest.Must(t, err)
 		p.Gather = gather
-		first := p.newest.Load()
+		first := p.tracker.Newest()
 		for p.Work(1000) {
 		}
 		p.Close()

@@ -9,6 +9,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 )
 
 // Where the tables and the tracks are. Tracks follow each other.
@@ -146,7 +147,7 @@ func (m *muxer) heardAt(a *audio, ts uint32) int64 {
 }
 
 // ticks is a time of another clock in 90 kHz.
-func ticks(at int64, rate int) int64 { return at/int64(rate)*90000 + at%int64(rate)*90000/int64(rate) }
+func ticks(at int64, rate int) int64 { return codec.Rescale(at, rate, 90000) }
 
 func duration(ticks int64) time.Duration { return rtp.Duration(ticks, 90000) }
 

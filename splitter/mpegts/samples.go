@@ -17,13 +17,13 @@ const (
 )
 
 // samples decodes G.711. Between two samples there are steps in a straight line. It is nil for rates that do not go into 48000.
-func samples(s *frames.AudioDepacketizer) func(b, frame []byte, _ int) []byte {
+func samples(s *frames.AudioDepacketizer) func(b, frame []byte) []byte {
 	steps := samplesRate / s.Rate
 	if s.Channels > 2 || steps*s.Rate != samplesRate {
 		return nil
 	}
 	last, n := [2]int{}, 0
-	return func(b, frame []byte, _ int) []byte {
+	return func(b, frame []byte) []byte {
 		decoded := decode(s.Voice, frame)
 		for len(decoded) >= 2*s.Channels {
 			var next [2]int

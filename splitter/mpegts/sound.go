@@ -3,6 +3,7 @@ package mpegts
 import (
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 )
 
 // audio is a track of sound. What comes between two pictures is one unit.
@@ -12,9 +13,9 @@ type audio struct {
 	channel
 	track int
 	kind  kind
-	id    byte                                    // of its units
-	wrap  func(b, frame []byte, ticks int) []byte // appends a frame as transport streams have it
-	begin func(data []byte) []byte                // what stands before the frames of a unit; nil: nothing
+	id    byte                         // of its units
+	wrap  func(b, frame []byte) []byte // appends a frame as transport streams have it
+	begin func(data []byte) []byte     // what stands before the frames of a unit; nil: nothing
 
 	chunks  []chunk
 	pending int    // bytes that chunks hold, plus one packet for each
@@ -40,10 +41,14 @@ func audioOf(m *sdp.Media) *audio {
 	if s == nil {
 		return nil
 	}
-	a := &audio{AudioDepacketizer: s, id: 0xc0, wrap: func(b, frame []byte, _ int) []byte { return append(b, frame...) }}
+	a := &audio{AudioDepacketizer: s, id: 0xc0, wrap: func(b, frame []byte) []byte { return append(b, frame...) }}
 	switch s.Voice {
 	case frames.AAC:
-		a.kind, a.wrap = kind{0x0f, nil}, adts(s.Config)
+		adts, ok := codec.NewADTS(&s.AAC)
+		if !ok {
+			return nil
+		}
+		a.kind, a.wrap = kind{0x0f, nil}, adts.AppendFrame
 	case frames.MPEG:
 		a.kind = kind{0x03, nil}
 	case frames.AC3:
@@ -67,7 +72,7 @@ func (a *audio) add(at int64, frame []byte, ticks int) {
 	} else if off < 0 && off > -90000 {
 		return // its time has been filled
 	}
-	a.frame = a.wrap(a.frame[:0], frame, ticks)
+	a.frame = a.wrap(a.frame[:0], frame)
 	if len(a.frame) > maxPESAudio {
 		return
 	}
@@ -105,28 +110,8 @@ func (a *audio) take(b []byte, clock bool) []byte {
 	return b
 }
 
-// adts writes the header that each frame of AAC has in a transport stream (ISO/IEC 13818-7 §6.2). It is nil for what that
-// cannot say. Bands that double the rate are found by decoders themselves.
-func adts(config []byte) func(b, frame []byte, _ int) []byte {
-	if len(config) < 2 {
-		return nil
-	}
-	is, rate, channels := config[0]>>3, config[0]&7<<1|config[1]>>7, config[1]>>3&15
-	if is == 5 || is == 29 {
-		is = 2
-	}
-	if is == 0 || is > 4 || rate > 12 || channels == 0 || channels > 7 {
-		return nil
-	}
-	return func(b, frame []byte, _ int) []byte {
-		n := 7 + len(frame)
-		b = append(b, 0xff, 0xf1, (is-1)<<6|rate<<2|channels>>2, channels<<6|byte(n>>11), byte(n>>3), byte(n<<5)|0x1f, 0xfc)
-		return append(b, frame...)
-	}
-}
-
 // opus writes the control header that stands before each packet of Opus.
-func opus(b, frame []byte, _ int) []byte {
+func opus(b, frame []byte) []byte {
 	b = append(b, 0x7f, 0xe0)
 	n := len(frame)
 	for ; n >= 255; n -= 255 {

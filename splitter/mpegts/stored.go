@@ -2,12 +2,12 @@ package mpegts
 
 import (
 	"bytes"
-	"encoding/binary"
 	"iter"
 	"slices"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 )
 
 // A Strand is what one track has in a piece of a stored transport stream.
@@ -135,26 +135,21 @@ func (s *ElementaryStream) picture(t *track, unit []byte, at int64, dated bool) 
 }
 
 // add appends units, but those that only say where a picture begins or fill it up. begins reports whether there was one that does.
-func (f *Frame) add(codec rtp.Codec, data []byte, holed bool) (begins bool) {
-	delimiter, filler := byte(9), byte(12)
-	if codec == rtp.H265 {
-		delimiter, filler = 35, 38
-	}
+func (f *Frame) add(c rtp.Codec, data []byte, holed bool) (begins bool) {
 	for {
 		var unit []byte
-		if unit, data = nextUnit(data, holed); unit == nil {
+		if unit, data = codec.CutAnnexB(data, holed); unit == nil {
 			return begins
 		}
 		if len(unit) < 2 {
 			continue // it is damaged
 		}
-		switch frames.NALType(codec, unit[0]) {
-		case delimiter:
+		switch {
+		case codec.IsDelimiter(c, unit):
 			begins = true
-		case filler:
-		default:
-			f.Key = f.Key || codec.IsRandomAccess(unit)
-			f.Data = append(binary.BigEndian.AppendUint32(f.Data, uint32(len(unit))), unit...)
+		case !codec.IsFiller(c, unit):
+			f.Key = f.Key || c.IsRandomAccess(unit)
+			f.Data = codec.AppendNAL(f.Data, unit)
 		}
 	}
 }
@@ -178,9 +173,9 @@ func stampOf(b []byte) int64 {
 
 // ReadSound is Read for a file of AAC, AC-3 or MPEG audio alone, which says when it begins.
 func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
-	b, at := untagged(slices.Concat(pieces...), 0)
+	b, at := codec.CutTimestampTags(slices.Concat(pieces...), 0)
 	if near > 0 {
-		at = near + (at-near)<<31>>31
+		at = codec.UnwrapPTS(at, near)
 	}
 	t := &track{rate: 90000, voice: voiceOf(b)}
 	if t.voice == nil {
@@ -195,14 +190,4 @@ func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 }
 
 // Units are those of a picture.
-func (f *Frame) NALUnits() iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for b := f.Data; len(b) > 4; {
-			n := 4 + int(binary.BigEndian.Uint32(b))
-			if !yield(b[4:n]) {
-				return
-			}
-			b = b[n:]
-		}
-	}
-}
+func (f *Frame) NALUnits() iter.Seq[[]byte] { return codec.NALUnits(f.Data) }

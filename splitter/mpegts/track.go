@@ -12,6 +12,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 )
 
 // A track is one of a stream that is taken apart.
@@ -128,31 +129,13 @@ func pictures(t *track, data []byte, at int64, dated bool, give func(*track, []b
 	if !t.dated {
 		return
 	}
-	unit, data := nextUnit(data, t.holed)
+	unit, data := codec.CutAnnexB(data, t.holed)
 	for unit != nil {
 		var after []byte
-		after, data = nextUnit(data, t.holed)
+		after, data = codec.CutAnnexB(data, t.holed)
 		t.out.WriteNAL(t.voice.codec, unit, uint32(t.now), after == nil, func(pkt []byte) { give(t, pkt) })
 		unit = after
 	}
-}
-
-// nextUnit cuts off what is between a start code and the one after it; nil: there is no more. The last unit of data with a hole is
-// none.
-func nextUnit(data []byte, holed bool) (unit, rest []byte) {
-	i := bytes.Index(data, startCode)
-	if i < 0 {
-		return nil, nil
-	}
-	data = data[i+len(startCode):]
-	end := bytes.Index(data, startCode)
-	if end < 0 {
-		end = len(data)
-		if holed {
-			return nil, nil
-		}
-	}
-	return bytes.TrimRight(data[:end], "\x00"), data[end:]
 }
 
 var startCode = []byte{0, 0, 1}

@@ -5,6 +5,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/backlog"
 )
 
 // verbatim passes on a transport stream as it came.
@@ -77,7 +78,7 @@ func (v *verbatim) flush() {
 	b := v.p.burst(append([]byte(nil), v.b...), duration(v.from), max(duration(v.to-v.from), time.Millisecond))
 	if v.begins {
 		v.tables = b
-	} else if v.tables != nil && b.offset-v.tables.offset > maxGroup {
+	} else if v.tables != nil && b.offset-v.tables.offset > backlog.MaxGOPBytes {
 		v.tables = nil // it keeps all later bursts alive
 	}
 	begins := (*Burst)(nil)

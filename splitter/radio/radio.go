@@ -16,9 +16,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/chain"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 )
 
 // A Source gives the packets of a flow, and what is on the air.
@@ -67,7 +69,7 @@ type Packager struct {
 	src    Source
 	sounds *frames.AudioDepacketizer
 	track  int
-	header func(frame []byte) []byte // goes before each frame; nil: none does
+	adts   codec.ADTS // only for AAC
 
 	data  []byte        // of the piece that is being made
 	lasts time.Duration // so far
@@ -87,7 +89,8 @@ func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 		}
 		p := &Packager{src: src, sounds: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
 		if s.Voice == frames.AAC {
-			if p.header = adts(&s.AAC); p.header == nil {
+			var ok bool
+			if p.adts, ok = codec.NewADTS(&s.AAC); !ok {
 				return nil, ErrTracks
 			}
 		}
@@ -123,11 +126,12 @@ func (p *Packager) name(title string) {
 }
 
 func (p *Packager) frame(frame []byte, _ uint32, ticks int) {
-	if p.header != nil {
-		p.data = append(p.data, p.header(frame)...)
+	if p.sounds.Voice == frames.AAC {
+		p.data = p.adts.AppendFrame(p.data, frame)
+	} else {
+		p.data = append(p.data, frame...)
 	}
-	p.data = append(p.data, frame...)
-	p.lasts += time.Duration(ticks) * time.Second / time.Duration(p.sounds.Rate)
+	p.lasts += rtp.Duration(int64(ticks), p.sounds.Rate)
 	// The first pieces are short: where there is no past to begin with, sound comes at once all the same.
 	if p.lasts >= min(pieceLasts, p.end/4) || len(p.data) >= maxChunkSize {
 		p.cut()

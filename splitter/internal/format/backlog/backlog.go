@@ -1,0 +1,86 @@
+// Package backlog decides where the viewers of a progressive stream start, and where slow ones skip to. The stream
+// is a [weir/splitter/chain] list, in which a viewer's position keeps all later items in memory.
+package backlog
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// MaxGOPBytes bounds what a new viewer receives at once. After a larger GOP, new viewers wait for a keyframe.
+	MaxGOPBytes = 8 << 20
+	// maxGOPDuration bounds the same in media time.
+	maxGOPDuration = 10 * time.Second
+	// maxLag is how far a viewer may fall behind before it skips to a newer keyframe. It is longer than most GOPs, so
+	// that a viewer does not count as slow because it started at an old keyframe.
+	maxLag = 5 * time.Second
+	// maxLagBytes is how far a viewer may fall behind whatever the timestamps say. Beyond it, the viewer skips to a
+	// newer keyframe, or to the live edge if there is none.
+	maxLagBytes = 2 * MaxGOPBytes
+)
+
+// A Tracker holds the newest item and the newest start point of a list. One goroutine calls Add; the other methods
+// are safe for concurrent use.
+type Tracker[T any] struct {
+	position func(*T) (offset int64, at time.Duration)
+	newest   atomic.Pointer[T]
+	start    atomic.Pointer[T] // nil if there is no recent keyframe
+}
+
+// New returns a tracker for the list that follows the empty item head. position returns the number of bytes before
+// an item, and its media time.
+func New[T any](head *T, position func(*T) (offset int64, at time.Duration)) *Tracker[T] {
+	t := &Tracker[T]{position: position}
+	t.newest.Store(head)
+	return t
+}
+
+// Newest returns the item that was added last.
+func (t *Tracker[T]) Newest() *T { return t.newest.Load() }
+
+// Add records a new item, and the new start point unless that is nil. Call it before linking the item into the list,
+// because linking wakes the viewers that wait in Start.
+func (t *Tracker[T]) Add(item, start *T) {
+	t.newest.Store(item)
+	if start != nil {
+		t.start.Store(start)
+	} else if old := t.start.Load(); old != nil {
+		if bytes, d := t.distance(old, item); bytes > MaxGOPBytes || d > maxGOPDuration {
+			t.start.Store(nil)
+		}
+	}
+}
+
+// Start returns the newest start point. If there is none, it calls next to wait for more items, and returns nil if
+// next does.
+func (t *Tracker[T]) Start(ctx context.Context, next func(*T, context.Context) *T) *T {
+	for item := t.newest.Load(); item != nil; item = next(item, ctx) {
+		if start := t.start.Load(); start != nil {
+			return start
+		}
+	}
+	return nil
+}
+
+// Skip returns the item to send to a viewer whose next item is item: the same one, unless the viewer is far behind.
+func (t *Tracker[T]) Skip(item *T) *T {
+	start, newest := t.start.Load(), t.newest.Load()
+	bytes, lag := t.distance(item, newest)
+	if start != nil && (bytes > maxLagBytes || lag >= maxLag) {
+		if ahead, _ := t.distance(item, start); ahead > 0 {
+			return start
+		}
+	}
+	if bytes > maxLagBytes {
+		return newest
+	}
+	return item
+}
+
+func (t *Tracker[T]) distance(from, to *T) (bytes int64, d time.Duration) {
+	fromOffset, fromTime := t.position(from)
+	toOffset, toTime := t.position(to)
+	return toOffset - fromOffset, toTime - fromTime
+}

@@ -1,0 +1,45 @@
+package codec
+
+import "weir/proxy/rtp"
+
+// AppendFUHeader appends the RTP payload header for a fragment of a NAL unit (RFC 6184 §5.8, RFC 7798 §4.4.3). The
+// fragments leave out the unit's own header.
+func AppendFUHeader(b []byte, c rtp.Codec, nal []byte, first, last bool) []byte {
+	flags := NALType(c, nal[0])
+	if first {
+		flags |= 0x80
+	}
+	if last {
+		flags |= 0x40
+	}
+	if c == rtp.H265 {
+		return append(b, nal[0]&0x81|49<<1, nal[1], flags)
+	}
+	return append(b, nal[0]&0xe0|28, flags)
+}
+
+// AppendAACHeader appends the AAC-hbr payload header (RFC 3640 §3.3.6). Every fragment gives the whole frame's size.
+func AppendAACHeader(b []byte, frameSize int) []byte {
+	return append(b, 0, 16, byte(frameSize>>5), byte(frameSize<<3))
+}
+
+// AppendMPEGAudioHeader appends the payload header for the fragment at offset in a frame (RFC 2250 §3.5).
+func AppendMPEGAudioHeader(b []byte, offset int) []byte {
+	return append(b, 0, 0, byte(offset>>8), byte(offset))
+}
+
+// AppendAC3Header appends the payload header for the fragment at offset in a frame that is split into fragments of
+// fragmentSize bytes (RFC 4184 §4.1).
+func AppendAC3Header(b []byte, frameSize, offset, fragmentSize int) []byte {
+	var frameType byte
+	switch {
+	case offset > 0:
+		frameType = 3
+	case frameSize <= fragmentSize: // the whole frame
+	case 8*fragmentSize >= 5*frameSize: // a decoder can start with the first five eighths
+		frameType = 1
+	default:
+		frameType = 2
+	}
+	return append(b, frameType, byte((frameSize+fragmentSize-1)/fragmentSize))
+}
