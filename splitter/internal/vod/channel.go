@@ -25,90 +25,90 @@ import (
 )
 
 // nearFolder has the live streams of a film: /cinema/film/near/3.
-const nearFolder = "near"
+const channelDir = "near"
 
 // splitChannel takes the path of a film's channel apart.
-func splitChannel(at string) (film string, number int, ok bool) {
-	folder, name := path.Split(at)
-	film, ok = strings.CutSuffix(folder, "/"+nearFolder+"/")
+func splitChannelPath(at string) (item string, number int, ok bool) {
+	dir, name := path.Split(at)
+	item, ok = strings.CutSuffix(dir, "/"+channelDir+"/")
 	number, err := strconv.Atoi(name)
-	return film, number, ok && err == nil && number >= 0 && strconv.Itoa(number) == name
+	return item, number, ok && err == nil && number >= 0 && strconv.Itoa(number) == name
 }
 
 // Channel returns the way to a live stream that is made of films, and what all channels have in common that viewers may go between: the
 // path of their film. It is nil if a path is none. Each edge makes the same by itself.
-func (t *Library) Channel(at string) (of string, way proxy.Upstream) {
-	if file := t.lists[at]; file != "" {
-		return at, &channelWay{path: at, open: func(ctx context.Context) (*programme, error) { return t.listed(ctx, file) }}
+func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
+	if file := l.channelFiles[at]; file != "" {
+		return at, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) { return l.linearSchedule(ctx, file) }}
 	}
-	film, number, ok := splitChannel(at)
-	if !ok || !t.HasRTSPPath(film) {
+	item, number, ok := splitChannelPath(at)
+	if !ok || !l.HasRTSPPath(item) {
 		return "", nil
 	}
-	return film, &channelWay{path: at, open: func(ctx context.Context) (*programme, error) { return t.staggered(ctx, film, number) }}
+	return item, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) { return l.nvodSchedule(ctx, item, number) }}
 }
 
 // staggered is a channel of a film near on demand.
-func (t *Library) staggered(ctx context.Context, film string, number int) (*programme, error) {
-	s, err := t.OpenPresentation(ctx, film)
+func (l *Library) nvodSchedule(ctx context.Context, item string, number int) (*schedule, error) {
+	s, err := l.OpenPresentation(ctx, item)
 	if err != nil {
 		return nil, err
 	}
-	if s == nil || int64(number) >= s.channels.count || !s.channels.run() {
+	if s == nil || int64(number) >= s.carousel.count || !s.carousel.canLoop() {
 		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: fmt.Errorf("the film has no channel %d", number)}
 	}
-	if s.tape != nil { // the beginning comes while the end is played
-		s.tape.punctual(number)
-		p := newProgramme([]*Presentation{s.onChannel(), s.onChannel()}, s.channels.ahead(number))
-		p.later = func(by time.Duration) { s.tape.later(number, by) }
+	if s.recording != nil { // the beginning comes while the end is played
+		s.recording.resetDelay(number)
+		p := newSchedule([]*Presentation{s.forChannel(), s.forChannel()}, s.carousel.lead(number))
+		p.onDelay = func(by time.Duration) { s.recording.addDelay(number, by) }
 		return p, nil
 	}
-	return newProgramme([]*Presentation{s}, s.channels.ahead(number)), nil
+	return newSchedule([]*Presentation{s}, s.carousel.lead(number)), nil
 }
 
 // listed is a channel of the films that a file lists. Those that cannot follow the first one are left out.
-func (t *Library) listed(ctx context.Context, file string) (*programme, error) {
-	paths, err := readList(file)
+func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, error) {
+	paths, err := readChannelFile(file)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %w", file, err)}
 	}
 	var all []*Presentation
 	for _, at := range paths {
-		s, err := t.OpenPresentation(ctx, at)
+		s, err := l.OpenPresentation(ctx, at)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 		if err == nil {
-			err = follows(all, s)
+			err = checkSchedulable(all, s)
 		}
 		if err != nil {
-			t.log.Warn("a film of a channel is left out", zap.String("file", file), zap.String("film", at), zap.Error(err))
+			l.log.Warn("a film of a channel is left out", zap.String("file", file), zap.String("film", at), zap.Error(err))
 			continue
 		}
-		all = append(all, s.onChannel())
+		all = append(all, s.forChannel())
 	}
 	if len(all) == 0 {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: fmt.Errorf("%s: none of its films can be played", file)}
 	}
-	return newProgramme(all, 0), nil
+	return newSchedule(all, 0), nil
 }
 
 // follows reports why a film, nil if there is none, cannot be on a channel behind others.
-func follows(others []*Presentation, s *Presentation) error {
+func checkSchedulable(others []*Presentation, p *Presentation) error {
 	switch {
-	case s == nil:
+	case p == nil:
 		return errors.New("there is none: the list has paths of -splitter.title, which mostly have no .mp4")
-	case !s.channels.run():
-		return fmt.Errorf("it lasts less than %v", leastLoop)
-	case len(others) > 0 && !alike(others[0].Session, s.Session):
-		return fmt.Errorf("it has other tracks than the first film: %s instead of %s", tracksOf(s), tracksOf(others[0]))
+	case !p.carousel.canLoop():
+		return fmt.Errorf("it lasts less than %v", minLoopDuration)
+	case len(others) > 0 && !haveSameTracks(others[0].Session, p.Session):
+		return fmt.Errorf("it has other tracks than the first film: %s instead of %s", describeTracks(p), describeTracks(others[0]))
 	}
 	return nil
 }
 
 // alike reports whether viewers of one film can go on with the other. Some encoders of AAC add that it has no second layer (SBR), which
 // others leave out.
-func alike(a, b *sdp.Session) bool {
+func haveSameTracks(a, b *sdp.Session) bool {
 	const noLayer = "56e500" // sync word 0x2b7, extension 5, and that it is not there
 	plain := func(s *sdp.Session) *sdp.Session {
 		all := slices.Clone(s.Media)
@@ -120,9 +120,9 @@ func alike(a, b *sdp.Session) bool {
 	return sdp.Compatible(plain(a), plain(b), false)
 }
 
-func tracksOf(s *Presentation) string {
+func describeTracks(p *Presentation) string {
 	var all []string
-	for _, m := range s.Session.Media {
+	for _, m := range p.Session.Media {
 		name := strings.TrimSuffix(fmt.Sprintf("%s/%d/%s", m.Encoding, m.ClockRate, m.Channels), "/")
 		if _, config, ok := strings.Cut(m.Fmtp, "config="); ok { // AAC may differ in nothing else
 			name += " " + config
@@ -132,10 +132,10 @@ func tracksOf(s *Presentation) string {
 	return strings.Join(all, " and ")
 }
 
-var errNoList = errors.New("it must have a line for each film, such as - /cinema/film")
+var errNotAList = errors.New("it must have a line for each film, such as - /cinema/film")
 
 // readList reads a list in YAML of the paths of titles. YAML knows no tabs, but editors do.
-func readList(file string) (paths []string, err error) {
+func readChannelFile(file string) (paths []string, err error) {
 	text, err := textfile.ReadFile(file, textfile.SmallLimit)
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func readList(file string) (paths []string, err error) {
 		return nil, err
 	}
 	if len(page.Content) == 0 || page.Content[0].Kind != yaml.SequenceNode {
-		return nil, errNoList
+		return nil, errNotAList
 	}
 	for _, n := range page.Content[0].Content {
 		if n.Tag == "!!null" { // nothing stands behind the dash
@@ -158,45 +158,45 @@ func readList(file string) (paths []string, err error) {
 		paths = append(paths, at)
 	}
 	if paths == nil {
-		return nil, errNoList
+		return nil, errNotAList
 	}
 	return paths, nil
 }
 
 // A channelWay is an Upstream that has one live stream.
-type channelWay struct {
-	path string
-	open func(context.Context) (*programme, error)
-	runs atomic.Pointer[programme] // that was opened last
+type channelUpstream struct {
+	path    string
+	open    func(context.Context) (*schedule, error)
+	current atomic.Pointer[schedule] // that was opened last
 }
 
 // Origin is what stands for the origin of films in the status.
 const ChannelOrigin = "films"
 
 // Place is where the channel is in the film that it shows; 0 before it was opened.
-func (w *channelWay) Offset(now time.Time) time.Duration {
-	p := w.runs.Load()
+func (u *channelUpstream) Offset(now time.Time) time.Duration {
+	p := u.current.Load()
 	if p == nil {
 		return 0
 	}
-	_, place := p.at(now)
-	return place
+	_, offset := p.position(now)
+	return offset
 }
 
 // RoundTrip implements http.RoundTripper.
-func (*channelWay) RoundTrip(*http.Request) (*http.Response, error) {
+func (*channelUpstream) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 }
 
 // DialRTSP implements proxy.Upstream.
-func (w *channelWay) DialRTSP(context.Context, proxy.DialRequest) (*proxy.Link, error) {
-	return &proxy.Link{Conn: channelConn{way: w}, URL: &url.URL{Scheme: "film", Path: w.path}, Origin: ChannelOrigin, Fail: func(error) {}}, nil
+func (u *channelUpstream) DialRTSP(context.Context, proxy.DialRequest) (*proxy.Link, error) {
+	return &proxy.Link{Conn: channelConn{upstream: u}, URL: &url.URL{Scheme: "film", Path: u.path}, Origin: ChannelOrigin, Fail: func(error) {}}, nil
 }
 
 // A channelConn opens a channel, and can do nothing else but be closed.
 type channelConn struct {
 	net.Conn
-	way *channelWay
+	upstream *channelUpstream
 }
 
 var _ live.Opener = channelConn{}
@@ -206,10 +206,10 @@ func (channelConn) Close() error { return nil }
 
 // Open implements sources.Opener.
 func (c channelConn) Open(ctx context.Context) (live.Source, error) {
-	p, err := c.way.open(ctx)
+	p, err := c.upstream.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c.way.runs.Store(p)
+	c.upstream.current.Store(p)
 	return p, nil
 }

@@ -30,7 +30,7 @@ func exercise(t testing.TB, origin memoryOrigin, name string) error {
 	const maxBodySize, maxAllocated = 1 << 20, 64 << 20
 	core, logged := observer.New(zap.ErrorLevel)
 	l := libraryOver(t, origin, zap.New(core))
-	l.cached = l // saves a goroutine per read
+	l.cache = l // saves a goroutine per read
 	before, largest := allocated(), 0
 	get := func(file string) (body string, ok bool) {
 		status, body := httpGet(t.Context(), l, "/vod/"+name+"/"+file)
@@ -162,7 +162,7 @@ func TestPlaylistLimits(t *testing.T) {
 func TestChannelPlaylistIsBounded(t *testing.T) {
 	durations := make([]float64, 1000)
 	durations[0] = 0.001
-	playlist := channelsOf(filmOf(durations...), stagger).playlist(0, 0, time.Unix(1800000000, 0))
+	playlist := newCarousel(assetWithSegments(durations...), defaultStagger).playlist(0, 0, time.Unix(1800000000, 0))
 	if n := strings.Count(playlist, "#EXTINF"); n != maxChannelSegments {
 		t.Errorf("the playlist has %d segments, want %d", n, maxChannelSegments)
 	}

@@ -90,17 +90,17 @@ func TestIndexCacheScalesWithBudget(t *testing.T) {
 	l, err := New(Options{Titles: []string{"/vod/*=/*"}, MemoryBudget: 512 << 20},
 		&proxytest.Upstream{RoundTripFunc: file.RoundTrip}, proxytest.Logger(t))
 	proxytest.Must(t, err)
-	l.cached = l
-	open := func(i int) *opened {
-		w, _ := l.find(fmt.Sprintf("/vod/%d/", i))
-		o, _, err := l.open(t.Context(), w, 0, false)
+	l.cache = l
+	open := func(i int) *openAsset {
+		entry, _ := l.find(fmt.Sprintf("/vod/%d/", i))
+		o, _, err := l.open(t.Context(), entry, 0, false)
 		proxytest.Must(t, err)
 		return o
 	}
 	first := open(0)
-	t.Logf("the moov box has %d bytes, and the index %d", len(file.head), first.film.Weight)
-	if n := l.films.room / first.film.Weight; n < 50 {
-		t.Fatalf("the cache holds %d indexes of %d bytes, want 50 or more", n, first.film.Weight)
+	t.Logf("the moov box has %d bytes, and the index %d", len(file.head), first.asset.Weight)
+	if n := l.assets.capacity / first.asset.Weight; n < 50 {
+		t.Fatalf("the cache holds %d indexes of %d bytes, want 50 or more", n, first.asset.Weight)
 	}
 	proxytest.Slow(t)
 	for i := range 50 {
@@ -112,12 +112,12 @@ func TestIndexCacheScalesWithBudget(t *testing.T) {
 }
 
 func TestLoadingCacheEvictsAtItsCapacity(t *testing.T) {
-	c, loads := newShelf[int](100, nil), 0
+	c, loads := newLoadingCache[int](100, nil), 0
 	for _, key := range []string{"a", "b", "a", "c", "a", "b"} {
 		c.get(t.Context(), key, func(context.Context) (int, int64, error) { loads++; return 0, 50, nil }) //nolint:errcheck // cannot fail
 	}
-	if loads != 4 || c.weight != 100 {
-		t.Errorf("%d loads and %d bytes, want 4 and 100", loads, c.weight)
+	if loads != 4 || c.size != 100 {
+		t.Errorf("%d loads and %d bytes, want 4 and 100", loads, c.size)
 	}
 }
 

@@ -37,168 +37,168 @@ import (
 // Titles is an Upstream that has films besides what is behind it.
 type Library struct {
 	proxy.Upstream
-	all     []*title
-	log     *zap.Logger
-	origins http.RoundTripper          // of films that are named with their host
-	cached  http.RoundTripper          // the way of an edge to what it has itself
-	films   *shelf[*opened]            // by the path of the file, and the variant
-	held    sync.Map                   // weak pointers to all films that somebody has, likewise
-	named   *shelf[*names]             // by the path of the playlist
-	pieces  *shelf[*playout.Segment]   // that are played over RTSP
-	played  *playout.Budget            // for films that somebody plays
-	join    string                     // see Options
-	lists   map[string]string          // files that list the films of a channel, by its path
-	down    sync.Map                   // hosts of origins that do not answer, which the log has been told
-	broken  *lru.Cache[string, string] // why films cannot be played, by their path, likewise
-	tapes   *shelf[*recording]         // recordings, by path
-	room    *rtspcache.Cache
-	limiter *openLimiter
+	mounts         []*mount
+	log            *zap.Logger
+	transport      http.RoundTripper               // of films that are named with their host
+	cache          http.RoundTripper               // the way of an edge to what it has itself
+	assets         *loadingCache[*openAsset]       // by the path of the file, and the variant
+	inUse          sync.Map                        // weak pointers to all films that somebody has, likewise
+	uriTables      *loadingCache[*uriTable]        // by the path of the playlist
+	packets        *loadingCache[*playout.Segment] // that are played over RTSP
+	playoutBudget  *playout.Budget                 // for films that somebody plays
+	join           string                          // see Options
+	channelFiles   map[string]string               // files that list the films of a channel, by its path
+	downOrigins    sync.Map                        // hosts of origins that do not answer, which the log has been told
+	loggedErrors   *lru.Cache[string, string]      // why films cannot be played, by their path, likewise
+	recordings     *loadingCache[*recording]       // recordings, by path
+	recordingCache *rtspcache.Cache
+	limiter        *openLimiter
 }
 
 var _ proxy.UpstreamWrapper = (*Library)(nil)
 
 // New returns titles of options that Validate has passed, before an Upstream. ReadThrough is to be called before anybody asks.
-func New(o Options, behind proxy.Upstream, log *zap.Logger) (*Library, error) {
-	all, err := o.titles()
-	lists, wrong := o.channels()
-	if err = errors.Join(err, wrong); err != nil {
+func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
+	all, err := o.parseMounts()
+	files, cause := o.parseChannels()
+	if err = errors.Join(err, cause); err != nil {
 		return nil, err
 	}
-	broken, _ := lru.New[string, string](1000) // errs on a size below 1 only
+	logged, _ := lru.New[string, string](1000) // errs on a size below 1 only
 	log = log.Named("title")
 	window := o.Window
 	if window == (RecordingWindow{}) {
-		window = usualWindow
+		window = defaultWindow
 	}
 	return &Library{
-		Upstream: behind, all: all, log: log, origins: newTransport(), broken: broken, join: o.Join, lists: lists,
-		films: newShelf[*opened](minIndexCacheSize+int64(o.MemoryBudget)/4, log), named: newShelf[*names](nameRoom, log),
-		pieces: newShelf[*playout.Segment](pieceRoom, log), played: playout.NewBudget(int64(o.Memory)),
-		tapes: newShelf[*recording](recordingCacheSize, log), room: rtspcache.New(window.Bytes, window.Time, log),
+		Upstream: next, mounts: all, log: log, transport: newTransport(), loggedErrors: logged, join: o.Join, channelFiles: files,
+		assets: newLoadingCache[*openAsset](minIndexCacheSize+int64(o.MemoryBudget)/4, log), uriTables: newLoadingCache[*uriTable](uriCacheSize, log),
+		packets: newLoadingCache[*playout.Segment](packetCacheSize, log), playoutBudget: playout.NewBudget(int64(o.Memory)),
+		recordings: newLoadingCache[*recording](recordingCacheSize, log), recordingCache: rtspcache.New(window.Bytes, window.Time, log),
 		limiter: newOpenLimiter(max(minOpenLimit, int64(o.MemoryBudget)/2), all),
 	}, nil
 }
 
 // ReadThrough has films read by way of the first rung, for the cache to keep them.
-func (t *Library) ReadThrough(first proxy.Handler) { t.cached = proxy.FetchWithLog(first, t.log) }
+func (l *Library) ReadThrough(first proxy.Handler) { l.cache = proxy.FetchWithLog(first, l.log) }
 
 // Unwrap implements proxy.Wrapper.
-func (t *Library) Unwrap() proxy.Upstream { return t.Upstream }
+func (l *Library) Unwrap() proxy.Upstream { return l.Upstream }
 
 // Has reports whether a path over HTTP may be about a film.
-func (t *Library) HasHTTPPath(path string) bool {
-	w, _ := t.find(path)
-	return w != nil && !w.recorded()
+func (l *Library) HasHTTPPath(path string) bool {
+	entry, _ := l.find(path)
+	return entry != nil && !entry.isRecording()
 }
 
 // Shows reports whether a path over RTSP may be that of a film.
-func (t *Library) HasRTSPPath(path string) bool {
-	w, _ := t.find(path + "/")
-	return w != nil
+func (l *Library) HasRTSPPath(path string) bool {
+	entry, _ := l.find(path + "/")
+	return entry != nil
 }
 
 // Held is how many bytes of films are kept because somebody plays them over RTSP.
-func (t *Library) PlayoutBytes() int64 { return t.played.Held() }
+func (l *Library) PlayoutBytes() int64 { return l.playoutBudget.Held() }
 
 // A work is what a path below a title means: one film, in variants.
-type work struct {
-	path   string        // that of the title, without a slash at the end
-	films  []string      // URLs
-	origin string        // see mount.origin
-	every  time.Duration // between channels
-	near   bool          // viewers over RTSP share them
+type catalogEntry struct {
+	path    string        // that of the title, without a slash at the end
+	urls    []string      // URLs
+	origin  string        // see mount.origin
+	stagger time.Duration // between channels
+	isNVOD  bool          // viewers over RTSP share them
 }
 
 // find returns the work that a path is about, and what it names there.
-func (t *Library) find(at string) (*work, string) {
-	folder, name := path.Split(at)
-	if folder = strings.TrimSuffix(folder, "/"); !ours(name) || folder == "" {
+func (l *Library) find(at string) (*catalogEntry, string) {
+	dir, name := path.Split(at)
+	if dir = strings.TrimSuffix(dir, "/"); !isAssetName(name) || dir == "" {
 		return nil, ""
 	}
-	if _, _, is := splitChannel(folder); is { // that is a live stream
+	if _, _, isChannel := splitChannelPath(dir); isChannel { // that is a live stream
 		return nil, ""
 	}
-	for _, x := range t.all {
-		if films := x.films(folder); films != nil {
-			return &work{folder, films, x.origin, x.every, x.near}, name
+	for _, x := range l.mounts {
+		if urls := x.resolve(dir); urls != nil {
+			return &catalogEntry{dir, urls, x.origin, x.stagger, x.isNVOD}, name
 		}
 	}
 	return nil, ""
 }
 
 // RoundTrip implements http.RoundTripper.
-func (t *Library) RoundTrip(req *http.Request) (*http.Response, error) {
-	w, name := t.find(req.URL.Path)
-	if w == nil || w.recorded() || req.Method != http.MethodGet && req.Method != http.MethodHead {
-		return t.Upstream.RoundTrip(req)
+func (l *Library) RoundTrip(req *http.Request) (*http.Response, error) {
+	entry, name := l.find(req.URL.Path)
+	if entry == nil || entry.isRecording() || req.Method != http.MethodGet && req.Method != http.MethodHead {
+		return l.Upstream.RoundTrip(req)
 	}
-	return t.serve(req, w, name)
+	return l.serve(req, entry, name)
 }
 
 // serve responds to a request for a name in the directory of an entry.
-func (t *Library) serve(req *http.Request, w *work, name string) (res *http.Response, err error) {
-	defer proxy.Recover(t.log, proxy.ScopeVOD, func(e error) { res, err = nil, internalError(e) })
-	at, err := t.locate(req.Context(), w, name)
+func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (res *http.Response, err error) {
+	defer proxy.Recover(l.log, proxy.ScopeVOD, func(e error) { res, err = nil, internalError(e) })
+	at, err := l.resolveFile(req.Context(), entry, name)
 	if err == nil {
-		return t.fromOrigin(req, at)
+		return l.proxyFile(req, at)
 	}
-	var a *answer
-	if errors.Is(err, errNoFilm) {
-		a, err = t.answer(req.Context(), w, name, req.URL.RawQuery)
+	var a *response
+	if errors.Is(err, errNoAsset) {
+		a, err = l.respond(req.Context(), entry, name, req.URL.RawQuery)
 	}
-	var wrong *unplayable
+	var cause *unplayableError
 	switch {
 	case err == nil:
-		return a.response(req), nil
-	case errors.Is(err, errNoFilm):
-		t.tellMissing(w)
-		res, err := t.Upstream.RoundTrip(req)
+		return a.toHTTP(req), nil
+	case errors.Is(err, errNoAsset):
+		l.logMissing(entry)
+		res, err := l.Upstream.RoundTrip(req)
 		if err != nil && proxy.Refused(err).Reason == proxy.NoOrigin {
-			return refusal(http.StatusNotFound, "There is no such film at its origin.").response(req), nil
+			return errorResponse(http.StatusNotFound, "There is no such film at its origin.").toHTTP(req), nil
 		}
 		return res, err
-	case errors.Is(err, errNoPiece):
-		return refusal(http.StatusNotFound, "The film has no such segment. If it was replaced, load its playlist again.").response(req), nil
-	case errors.As(err, &wrong):
-		t.tellBroken(w, wrong)
-		return refusal(http.StatusBadGateway, "The film cannot be played: "+wrong.Error()+".").response(req), nil
+	case errors.Is(err, errNoSegment):
+		return errorResponse(http.StatusNotFound, "The film has no such segment. If it was replaced, load its playlist again.").toHTTP(req), nil
+	case errors.As(err, &cause):
+		l.logUnplayable(entry, cause)
+		return errorResponse(http.StatusBadGateway, "The film cannot be played: "+cause.Error()+".").toHTTP(req), nil
 	}
 	return nil, err
 }
 
 // tellMissing says where a film was looked for: a mistake in -splitter.title shows so.
-func (t *Library) tellMissing(w *work) {
-	if e := t.log.Check(zap.DebugLevel, "no such film"); e != nil {
-		e.Write(zap.String("path", w.path), zap.String("url", redact("=" + w.films[0])[1:]))
+func (l *Library) logMissing(entry *catalogEntry) {
+	if e := l.log.Check(zap.DebugLevel, "no such film"); e != nil {
+		e.Write(zap.String("path", entry.path), zap.String("url", redact("=" + entry.urls[0])[1:]))
 	}
 }
 
 // tellBroken says in the log why a film cannot be played: once, since players ask again and again.
-func (t *Library) tellBroken(w *work, wrong error) {
+func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 	level := zap.WarnLevel
-	if said, _ := t.broken.Get(w.path); said == wrong.Error() {
+	if message, _ := l.loggedErrors.Get(e.path); message == cause.Error() {
 		level = zap.DebugLevel
 	}
-	t.broken.Add(w.path, wrong.Error())
-	t.log.Log(level, "a film cannot be played", zap.String("path", w.path), zap.Error(wrong))
+	l.loggedErrors.Add(e.path, cause.Error())
+	l.log.Log(level, "a film cannot be played", zap.String("path", e.path), zap.Error(cause))
 }
 
 // answer makes what a name stands for.
-func (t *Library) answer(ctx context.Context, w *work, name, query string) (*answer, error) {
+func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query string) (*response, error) {
 	switch name {
 	case "":
-		return t.page(ctx, w)
+		return l.playerPage(ctx, e)
 	case indexName:
-		return t.index(ctx, w)
+		return l.indexPlaylist(ctx, e)
 	case manifestName:
-		return t.manifest(ctx, w)
-	case nearName:
-		return t.near(ctx, w, query)
+		return l.manifest(ctx, e)
+	case nvodName:
+		return l.nvodPlaylist(ctx, e, query)
 	}
-	if channel, variant, ok := parseChannel(name); ok {
-		return t.channel(ctx, w, channel, variant)
+	if channel, variant, ok := parseChannelPlaylistName(name); ok {
+		return l.channelPlaylist(ctx, e, channel, variant)
 	}
-	return t.piece(ctx, w, name)
+	return l.mediaResponse(ctx, e, name)
 }
 
 // internalError returns the refusal for a recovered panic, which most likely a malformed file has caused.

@@ -46,7 +46,7 @@ type originQueue struct {
 	waiting atomic.Int32
 }
 
-func newOpenLimiter(limit int64, mounts []*title) *openLimiter {
+func newOpenLimiter(limit int64, mounts []*mount) *openLimiter {
 	l := &openLimiter{total: semaphore.NewWeighted(limit), originLimit: limit / 2, origins: map[string]*originQueue{}}
 	for _, m := range mounts {
 		l.origins[m.origin] = &originQueue{memory: semaphore.NewWeighted(l.originLimit)}

@@ -21,7 +21,7 @@ import (
 func TestOpensAreLimitedByMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 128 << 20
-		l := newOpenLimiter(limit, []*title{{origin: "a"}})
+		l := newOpenLimiter(limit, []*mount{{origin: "a"}})
 		var inUse, overlaps atomic.Int64
 		var opens sync.WaitGroup
 		for i := range 60 {
@@ -74,7 +74,7 @@ func TestStalledOriginDoesNotBlockOthers(t *testing.T) {
 			},
 		}, proxytest.Logger(t))
 		proxytest.Must(t, err)
-		l.ReadThrough(rung{l})
+		l.ReadThrough(passthroughMode{l})
 		const running = minOpenLimit / 2 / minOpenMemory
 		ctx, leave := context.WithCancel(t.Context())
 		var opens sync.WaitGroup
@@ -111,8 +111,8 @@ func TestStalledOriginDoesNotBlockOthers(t *testing.T) {
 func TestOpenRestartsWithMoreMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		origin := testMedia(t)
-		origin["progressive.mp4"] = append(origin["progressive.mp4"], binaryBox("free", 1<<20)...)
-		origin["fmp4_0.m4s"] = append(origin["fmp4_0.m4s"], binaryBox("free", 1<<20)...)
+		origin["progressive.mp4"] = append(origin["progressive.mp4"], zeroBox("free", 1<<20)...)
+		origin["fmp4_0.m4s"] = append(origin["fmp4_0.m4s"], zeroBox("free", 1<<20)...)
 		for _, name := range []string{"progressive.mp4", "fmp4.m3u8"} {
 			l := libraryOver(t, origin, proxytest.Logger(t))
 			const taken = minOpenLimit - minOpenMemory

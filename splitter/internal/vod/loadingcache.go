@@ -12,98 +12,98 @@ import (
 
 // A shelf has what was asked for lately: once for all who ask, and so many bytes together. The newest thing always finds a
 // place.
-type shelf[T comparable] struct {
-	room int64
-	log  *zap.Logger
+type loadingCache[T comparable] struct {
+	capacity int64
+	log      *zap.Logger
 
-	mu     sync.Mutex
-	things *lru.LRU[string, *thing[T]]
-	weight int64
+	mu      sync.Mutex
+	entries *lru.LRU[string, *cacheEntry[T]]
+	size    int64
 }
 
-const shelfMost = 10000 // things
+const maxCacheEntries = 10000 // things
 
-func newShelf[T comparable](room int64, log *zap.Logger) *shelf[T] {
-	l := &shelf[T]{room: room, log: log}
-	l.things, _ = lru.NewLRU(shelfMost, func(_ string, x *thing[T]) { l.weight -= x.weight }) // errs on a size below 1 only
+func newLoadingCache[T comparable](capacity int64, log *zap.Logger) *loadingCache[T] {
+	l := &loadingCache[T]{capacity: capacity, log: log}
+	l.entries, _ = lru.NewLRU(maxCacheEntries, func(_ string, x *cacheEntry[T]) { l.size -= x.size }) // errs on a size below 1 only
 	return l
 }
 
 // A thing is there, or on its way.
-type thing[T comparable] struct {
-	done chan struct{} // closed when the rest is there
-	it   T
-	err  error
-	left bool // who fetched it has gone meanwhile
+type cacheEntry[T comparable] struct {
+	done        chan struct{} // closed when the rest is there
+	value       T
+	err         error
+	isAbandoned bool // who fetched it has gone meanwhile
 
-	weight int64 // what it counts for on the shelf, whose lock guards it; 0 until it is there
+	size int64 // what it counts for on the shelf, whose lock guards it; 0 until it is there
 }
 
 // get returns what has a name. The first one who asks fetches it, with its weight in bytes. If they leave meanwhile, the next one
 // who waits begins anew.
-func (l *shelf[T]) get(ctx context.Context, name string, fetch func(context.Context) (T, int64, error)) (T, error) {
+func (c *loadingCache[T]) get(ctx context.Context, name string, fetch func(context.Context) (T, int64, error)) (T, error) {
 	for {
-		x, fresh := l.take(name)
-		if fresh {
-			l.fill(ctx, name, x, fetch)
+		x, revalidate := c.entry(name)
+		if revalidate {
+			c.load(ctx, name, x, fetch)
 		}
 		select {
 		case <-x.done:
 		case <-ctx.Done():
 			return *new(T), ctx.Err()
 		}
-		if !x.left || ctx.Err() != nil {
-			return x.it, x.err
+		if !x.isAbandoned || ctx.Err() != nil {
+			return x.value, x.err
 		}
 	}
 }
 
 // take returns what is there or on its way, or a fresh thing that is yet to be made.
-func (l *shelf[T]) take(name string) (x *thing[T], fresh bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if x, ok := l.things.Get(name); ok {
+func (c *loadingCache[T]) entry(name string) (x *cacheEntry[T], revalidate bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if x, ok := c.entries.Get(name); ok {
 		return x, false
 	}
-	x = &thing[T]{done: make(chan struct{})}
-	l.things.Add(name, x)
+	x = &cacheEntry[T]{done: make(chan struct{})}
+	c.entries.Add(name, x)
 	return x, true
 }
 
-func (l *shelf[T]) fill(ctx context.Context, name string, x *thing[T], fetch func(context.Context) (T, int64, error)) {
+func (c *loadingCache[T]) load(ctx context.Context, name string, x *cacheEntry[T], fetch func(context.Context) (T, int64, error)) {
 	defer close(x.done)
-	it, weight, err := func() (it T, weight int64, err error) {
-		defer proxy.Recover(l.log, proxy.ScopeVOD, func(e error) { err = internalError(e) })
+	value, size, err := func() (value T, size int64, err error) {
+		defer proxy.Recover(c.log, proxy.ScopeVOD, func(e error) { err = internalError(e) })
 		return fetch(ctx)
 	}()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	x.it, x.err, x.left = it, err, err != nil && ctx.Err() != nil
-	if now, ok := l.things.Peek(name); !ok || now != x {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	x.value, x.err, x.isAbandoned = value, err, err != nil && ctx.Err() != nil
+	if now, ok := c.entries.Peek(name); !ok || now != x {
 		return
 	}
 	if err != nil {
-		l.things.Remove(name)
+		c.entries.Remove(name)
 		return
 	}
-	x.weight = weight
-	for l.weight += weight; l.weight > l.room && l.things.Len() > 1; {
-		l.things.RemoveOldest()
+	x.size = size
+	for c.size += size; c.size > c.capacity && c.entries.Len() > 1; {
+		c.entries.RemoveOldest()
 	}
 }
 
 // drop forgets a thing, if it is still that one.
-func (l *shelf[T]) drop(name string, it T) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if x, ok := l.things.Peek(name); ok && x.it == it {
-		l.things.Remove(name)
+func (c *loadingCache[T]) removeIf(name string, value T) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if x, ok := c.entries.Peek(name); ok && x.value == value {
+		c.entries.Remove(name)
 	}
 }
 
 // remove forgets whatever has a name.
-func (l *shelf[T]) remove(name string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.things.Remove(name)
+func (c *loadingCache[T]) remove(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entries.Remove(name)
 }

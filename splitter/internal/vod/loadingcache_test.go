@@ -8,9 +8,9 @@ import (
 )
 
 // Whoever waits gets a thing though the patience of the one who fetched it was over.
-func TestShelfOutlivesWhoAskedFirst(t *testing.T) {
+func TestLoadSurvivesFirstCallersTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newShelf[int](100, nil)
+		l := newLoadingCache[int](100, nil)
 		fetch := func(ctx context.Context) (int, int64, error) {
 			select {
 			case <-time.After(3 * time.Second):

@@ -15,19 +15,19 @@ const maxManifestSize = 16 << 20
 
 // manifest lists the same segments for players of DASH (ISO/IEC 23009-1), by their tracks. Sound is that of the first variant
 // that has some.
-func (t *Library) manifest(ctx context.Context, w *work) (*answer, error) {
-	all, err := t.variants(ctx, w)
+func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*response, error) {
+	all, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	var lasts, longest time.Duration
+	var duration, longest time.Duration
 	for _, v := range all {
-		lasts = max(lasts, v.Duration())
+		duration = max(duration, v.Duration())
 		longest = max(longest, v.MaxSegmentDuration())
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, xml.Header+`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="static"`+
-		` mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS" maxSegmentDuration="PT%.3fS">`+"\n<Period>\n", lasts.Seconds(), longest.Seconds(), longest.Seconds())
+		` mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS" maxSegmentDuration="PT%.3fS">`+"\n<Period>\n", duration.Seconds(), longest.Seconds(), longest.Seconds())
 	for _, kind := range []string{"video", "audio"} {
 		open := false
 		for _, v := range all {
@@ -39,8 +39,8 @@ func (t *Library) manifest(ctx context.Context, w *work) (*answer, error) {
 					fmt.Fprintf(&b, `<AdaptationSet contentType="%s" mimeType="%s/mp4" startWithSAP="1">`+"\n", kind, kind)
 				}
 				open = true
-				if represent(&b, v, i, track); b.Len() > maxManifestSize {
-					return nil, &unplayable{"the DASH manifest would exceed 16 MiB; use HLS, or fewer variants"}
+				if writeRepresentation(&b, v, i, track); b.Len() > maxManifestSize {
+					return nil, &unplayableError{"the DASH manifest would exceed 16 MiB; use HLS, or fewer variants"}
 				}
 			}
 		}
@@ -49,20 +49,20 @@ func (t *Library) manifest(ctx context.Context, w *work) (*answer, error) {
 		}
 	}
 	b.WriteString("</Period>\n</MPD>\n")
-	return listed("application/dash+xml", b.String()), nil
+	return playlistResponse("application/dash+xml", b.String()), nil
 }
 
 // represent lists one track of a film. Its time is that of the pictures, in milliseconds, for sound as well.
-func represent(b *strings.Builder, v variant, i int, track mp4.Track) {
-	most, _ := v.Bitrates()
-	name := pieceName{variant: v.number, version: v.Version, track: i, number: -1}
-	about := fmt.Sprintf(`width="%d" height="%d" frameRate="%d/1000"`, track.Width, track.Height, max(1, int(v.Rate*1000+0.5)))
+func writeRepresentation(b *strings.Builder, v variant, i int, track mp4.Track) {
+	peak, _ := v.Bitrates()
+	name := segmentName{variant: v.number, version: v.Version, track: i, number: -1}
+	attrs := fmt.Sprintf(`width="%d" height="%d" frameRate="%d/1000"`, track.Width, track.Height, max(1, int(v.Rate*1000+0.5)))
 	if track.Width == 0 {
-		about = fmt.Sprintf(`audioSamplingRate="%d"`, track.Rate)
+		attrs = fmt.Sprintf(`audioSamplingRate="%d"`, track.Rate)
 	}
-	fmt.Fprintf(b, `<Representation id="%d-%d" bandwidth="%d" codecs="%s" %s>`+"\n", v.number, i, most, track.Codec, about)
+	fmt.Fprintf(b, `<Representation id="%d-%d" bandwidth="%d" codecs="%s" %s>`+"\n", v.number, i, peak, track.Codec, attrs)
 	fmt.Fprintf(b, `<SegmentTemplate timescale="1000" presentationTimeOffset="%d" startNumber="0" initialization="%s" media="%s$Number$.m4s"><SegmentTimeline>`+"\n",
-		milliseconds(v.Segments[0].Begins), name, name.head())
+		milliseconds(v.Segments[0].Begins), name, name.prefix())
 	for _, s := range v.Segments {
 		at := milliseconds(s.Begins)
 		fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, milliseconds(s.Begins+s.Lasts)-at)

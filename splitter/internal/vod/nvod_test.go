@@ -12,10 +12,10 @@ import (
 )
 
 // filmOf is a film of segments that last for so many seconds.
-func filmOf(lasts ...float64) *asset.Asset {
+func assetWithSegments(duration ...float64) *asset.Asset {
 	f := &asset.Asset{Version: "ab"}
 	at := 80 * time.Millisecond
-	for _, l := range lasts {
+	for _, l := range duration {
 		d := time.Duration(l * float64(time.Second))
 		f.Segments = append(f.Segments, asset.Segment{Begins: at, Lasts: d})
 		at += d
@@ -25,16 +25,16 @@ func filmOf(lasts ...float64) *asset.Asset {
 }
 
 // Viewers join the channel that is closest to what they want to see.
-func TestClosest(t *testing.T) {
-	c := channelsOf(filmOf(slices.Repeat([]float64{4}, 900)...), stagger) // an hour
+func TestPickChannel(t *testing.T) {
+	c := newCarousel(assetWithSegments(slices.Repeat([]float64{4}, 900)...), defaultStagger) // an hour
 	if c.count != 12 {
 		t.Fatalf("%d channels, want 12", c.count)
 	}
 	now := time.Unix(7*3600+60, 0) // the first channel is in the film's second minute, the next one 5 minutes on
-	f := func(how string, seconds, want int) {
+	f := func(policy string, seconds, want int) {
 		t.Helper()
-		if got := c.join(how, time.Duration(seconds)*time.Second, now); got != want {
-			t.Errorf("%s to %d s: channel %d, want %d", how, seconds, got, want)
+		if got := c.pickChannel(policy, time.Duration(seconds)*time.Second, now); got != want {
+			t.Errorf("%s to %d s: channel %d, want %d", policy, seconds, got, want)
 		}
 	}
 	f("closest", 0, 0)
@@ -52,49 +52,49 @@ func TestClosest(t *testing.T) {
 }
 
 // Channels are as far apart as they are to be, but viewers of a short film can begin with its first quarter, too.
-func TestChannels(t *testing.T) {
-	f := func(lasts, every time.Duration, want int) {
+func TestChannelCount(t *testing.T) {
+	f := func(duration, stagger time.Duration, want int) {
 		t.Helper()
-		if n := ChannelCount(lasts, every); n != want {
-			t.Errorf("%v, every %v: %d channels, want %d", lasts, every, n, want)
+		if n := ChannelCount(duration, stagger); n != want {
+			t.Errorf("%v, every %v: %d channels, want %d", duration, stagger, n, want)
 		}
 	}
-	f(2*time.Hour, stagger, 24)
+	f(2*time.Hour, defaultStagger, 24)
 	f(2*time.Hour, 2*time.Minute, 60)
-	f(7*time.Minute, stagger, 4)
-	f(4*time.Minute, stagger, 4)
-	f(25*time.Second, stagger, 3)
-	f(10*time.Second, stagger, 1)
-	f(2*time.Second, stagger, 1)
+	f(7*time.Minute, defaultStagger, 4)
+	f(4*time.Minute, defaultStagger, 4)
+	f(25*time.Second, defaultStagger, 3)
+	f(10*time.Second, defaultStagger, 1)
+	f(2*time.Second, defaultStagger, 1)
 }
 
-var listedSegment = regexp.MustCompile(`#EXT-X-PROGRAM-DATE-TIME:(\S+)\n#EXTINF:([0-9.]+),\n(\S+)`)
+var datedSegment = regexp.MustCompile(`#EXT-X-PROGRAM-DATE-TIME:(\S+)\n#EXTINF:([0-9.]+),\n(\S+)`)
 
 // A channel's playlist goes on for ever: numbers, dates and names follow each other, also where the film begins anew.
-func TestChannelGoesOn(t *testing.T) {
-	c := channelsOf(filmOf(4, 5, 4, 1.5), stagger)
+func TestChannelPlaylistIsContinuous(t *testing.T) {
+	c := newCarousel(assetWithSegments(4, 5, 4, 1.5), defaultStagger)
 	now := time.Unix(1800000000, 123456789)
 	numbers := map[string]int{}
 	newest, dates := 0, map[int]time.Time{}
-	lasts := map[int]time.Duration{}
+	duration := map[int]time.Duration{}
 	for range 100 {
 		text := c.playlist(0, 0, now)
 		_, rest, _ := strings.Cut(text, "MEDIA-SEQUENCE:")
 		number, _ := strconv.Atoi(rest[:strings.IndexByte(rest, '\n')])
-		all := listedSegment.FindAllStringSubmatch(text, -1)
+		all := datedSegment.FindAllStringSubmatch(text, -1)
 		for i, s := range all {
 			at, err := time.Parse(time.RFC3339, s[1])
 			seconds, _ := strconv.ParseFloat(s[2], 64)
-			if p, ok := parsePiece(s[3]); !ok || !c.shows(p.loop, now) || !c.shows(p.loop, now.Add(time.Hour)) || c.shows(p.loop+10, now) || c.shows(p.loop-300, now) {
+			if p, ok := parseSegmentName(s[3]); !ok || !c.isCurrentLoop(p.loop, now) || !c.isCurrentLoop(p.loop, now.Add(time.Hour)) || c.isCurrentLoop(p.loop+10, now) || c.isCurrentLoop(p.loop-300, now) {
 				t.Fatalf("%s is not to be had, or others are", s[3])
 			}
 			if old, ok := numbers[s[3]]; err != nil || ok && old != number+i {
 				t.Fatalf("%s has the numbers %d and %d (%v)", s[3], old, number+i, err)
 			}
-			numbers[s[3]], dates[number+i], lasts[number+i] = number+i, at, time.Duration(seconds*1e9)
+			numbers[s[3]], dates[number+i], duration[number+i] = number+i, at, time.Duration(seconds*1e9)
 		}
 		last := number + len(all) - 1
-		ahead := dates[last].Add(lasts[last]).Sub(now)
+		ahead := dates[last].Add(duration[last]).Sub(now)
 		if last < newest || newest > 0 && last > newest+2 || ahead < 15*time.Second || ahead > 20*time.Second || dates[number].After(now) {
 			t.Fatalf("after segment %d come %d to %d, which end in %v; want three target durations", newest, number, last, ahead)
 		}
@@ -102,7 +102,7 @@ func TestChannelGoesOn(t *testing.T) {
 		now = now.Add(time.Second)
 	}
 	for n := newest; dates[n-1] != (time.Time{}); n-- {
-		if gap := dates[n].Sub(dates[n-1]) - lasts[n-1]; gap.Abs() > 2*time.Millisecond {
+		if gap := dates[n].Sub(dates[n-1]) - duration[n-1]; gap.Abs() > 2*time.Millisecond {
 			t.Errorf("segment %d comes %v after the end of the one before", n, gap)
 		}
 	}

@@ -34,30 +34,30 @@ type Options struct {
 // Flags declares them on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.Var((*list)(&o.Titles), "splitter.title", "`PATH=URL`: a stored film that viewers get over RTSP, and as HLS and DASH: an MP4, a playlist of HLS with an end, or MPEG-TS, such as /cinema/film=http://10.0.0.7/film.mp4; or a recording at an RTSP origin, whose viewers share what it plays, such as /cinema/film=rtsp://10.0.0.7/vod/film; repeatable, or several between blanks. With * in both it is a library: /cinema/*=http://10.0.0.7/films/*.mp4. film-{720,1080}.mp4 are variants of one film. A URL without a host, /films/*.mp4, is asked of -origin. #mode=near behind the URL: viewers over RTSP share channels. #every=2m: how far apart these and those of near.m3u8 are, 5m by default")
+	fs.Var((*mountsFlag)(&o.Titles), "splitter.title", "`PATH=URL`: a stored film that viewers get over RTSP, and as HLS and DASH: an MP4, a playlist of HLS with an end, or MPEG-TS, such as /cinema/film=http://10.0.0.7/film.mp4; or a recording at an RTSP origin, whose viewers share what it plays, such as /cinema/film=rtsp://10.0.0.7/vod/film; repeatable, or several between blanks. With * in both it is a library: /cinema/*=http://10.0.0.7/films/*.mp4. film-{720,1080}.mp4 are variants of one film. A URL without a host, /films/*.mp4, is asked of -origin. #mode=near behind the URL: viewers over RTSP share channels. #every=2m: how far apart these and those of near.m3u8 are, 5m by default")
 	fs.StringVar(&o.Join, "splitter.join", joinClosest, "`closest|next|prior`: the channel that viewers of a film near on demand join when they go to a place: the closest one, or the closest of those further on, or of those before")
-	o.Window = usualWindow
+	o.Window = defaultWindow
 	fs.Var(&o.Window, "splitter.window", "`TIME,BYTES`: how long a recording that an origin plays over RTSP stays in memory behind each viewer, for those who follow, and how much all recordings may take there together. One of both will do. Little costs the origin more sessions")
 	fs.Var(&o.Memory, "splitter.title-memory", "how many `bytes` of films are kept because viewers over RTSP play them: 2 to 4 MB for each at 4 Mbit/s, but once for all who watch the same. Who finds no room gets 453, No Place Left. 0: no bound but -admission.shed-memory")
-	fs.Var((*plainList)(&o.Channels), "splitter.channel", "`PATH=FILE`: a live stream of stored films that follow each other by the clock, over and over; repeatable, or several between blanks. The file is a list in YAML of the paths of -splitter.title, such as - /cinema/film")
+	fs.Var((*channelsFlag)(&o.Channels), "splitter.channel", "`PATH=FILE`: a live stream of stored films that follow each other by the clock, over and over; repeatable, or several between blanks. The file is a list in YAML of the paths of -splitter.title, such as - /cinema/film")
 	return o
 }
 
 // Validate reports all mistakes at once, without credentials.
 func (o *Options) Validate() error {
-	_, err := o.titles()
-	_, wrong := o.channels()
-	wrong = errors.Join(wrong, o.Window.validate())
+	_, err := o.parseMounts()
+	_, cause := o.parseChannels()
+	cause = errors.Join(cause, o.Window.validate())
 	switch o.Join {
 	case "", joinClosest, joinNext, joinPrior:
-		return errors.Join(err, wrong)
+		return errors.Join(err, cause)
 	}
-	return errors.Join(err, wrong, fmt.Errorf("-splitter.join %s: must be closest, next or prior", o.Join))
+	return errors.Join(err, cause, fmt.Errorf("-splitter.join %s: must be closest, next or prior", o.Join))
 }
 
 // channels are the files of channels by their paths. They are read when somebody watches, too.
-func (o *Options) channels() (map[string]string, error) {
-	lists := map[string]string{}
+func (o *Options) parseChannels() (map[string]string, error) {
+	files := map[string]string{}
 	var errs []error
 	for _, s := range o.Channels {
 		at, file, _ := strings.Cut(s, "=")
@@ -65,41 +65,41 @@ func (o *Options) channels() (map[string]string, error) {
 		if err != nil || !strings.HasPrefix(at, "/") || clean == "/" || file == "" {
 			err = errors.New("must be PATH=FILE, as in /tv/one=one.yaml")
 		} else {
-			_, err = readList(file)
+			_, err = readChannelFile(file)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-splitter.channel %s: %w", s, err))
 		}
-		lists[clean] = file
+		files[clean] = file
 	}
-	return lists, errors.Join(errs...)
+	return files, errors.Join(errs...)
 }
 
 // A list is a flag that may be given more than once, or hold several titles between blanks.
-type list []string
+type mountsFlag []string
 
 // Set implements flag.Value.
-func (l *list) Set(s string) error {
-	*l = append(*l, strings.Fields(s)...)
+func (f *mountsFlag) Set(s string) error {
+	*f = append(*f, strings.Fields(s)...)
 	return nil
 }
 
 // A plainList is a list without credentials.
-type plainList []string
+type channelsFlag []string
 
 // Set implements flag.Value.
-func (l *plainList) Set(s string) error { return (*list)(l).Set(s) }
+func (f *channelsFlag) Set(s string) error { return (*mountsFlag)(f).Set(s) }
 
 // String implements flag.Value.
-func (l *plainList) String() string { return strings.Join(*l, " ") }
+func (f *channelsFlag) String() string { return strings.Join(*f, " ") }
 
 // String implements flag.Value, without credentials.
-func (l *list) String() string {
-	if l == nil {
+func (f *mountsFlag) String() string {
+	if f == nil {
 		return ""
 	}
 	var all []string
-	for _, s := range *l {
+	for _, s := range *f {
 		all = append(all, redact(s))
 	}
 	return strings.Join(all, " ")
@@ -116,21 +116,21 @@ func redact(s string) string {
 }
 
 // A title is one of Titles.
-type title struct {
-	before, after string // of the path; the star is between them
-	many          bool   // there is a star
-	every         time.Duration
-	near          bool // viewers over RTSP share them
-	urls          []string
+type mount struct {
+	pathPrefix, pathSuffix string // of the path; the star is between them
+	hasWildcard            bool   // there is a star
+	stagger                time.Duration
+	isNVOD                 bool // viewers over RTSP share them
+	urls                   []string
 	// origin identifies the server for the openLimiter. It is the host or, for a URL without one, the first path
 	// element, by which -origin may select a pool.
 	origin string
 }
 
-func (o *Options) titles() (all []*title, err error) {
+func (o *Options) parseMounts() (all []*mount, err error) {
 	var errs []error
 	for _, s := range o.Titles {
-		t, err := newTitle(s)
+		t, err := parseMount(s)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-splitter.title %s: %w", redact(s), err))
 		}
@@ -142,22 +142,22 @@ func (o *Options) titles() (all []*title, err error) {
 // maxVariants is of how many files a film may have.
 const maxVariants = 16
 
-func newTitle(s string) (*title, error) {
+func parseMount(s string) (*mount, error) {
 	at, target, _ := strings.Cut(s, "=")
 	clean, err := proxy.CleanPath((&url.URL{Path: at}).EscapedPath())
 	if err != nil || !strings.HasPrefix(at, "/") || clean == "/" {
 		return nil, errors.New("must be PATH=URL, as in /cinema/film=http://10.0.0.7/film.mp4")
 	}
 	target, options, _ := strings.Cut(target, "#")
-	t := &title{every: stagger}
-	if err = t.read(options); err != nil {
+	t := &mount{stagger: defaultStagger}
+	if err = t.parseOptions(options); err != nil {
 		return nil, err
 	}
-	t.before, t.after, t.many = strings.Cut(clean, "*")
-	if strings.Contains(t.after, "*") || strings.Count(target, "*") > 1 || t.many != strings.Contains(target, "*") {
+	t.pathPrefix, t.pathSuffix, t.hasWildcard = strings.Cut(clean, "*")
+	if strings.Contains(t.pathSuffix, "*") || strings.Count(target, "*") > 1 || t.hasWildcard != strings.Contains(target, "*") {
 		return nil, errors.New("the path and the URL have one * each, or none")
 	}
-	for _, one := range variants(target) {
+	for _, one := range expandBraces(target) {
 		if err := checkURL(one); err != nil {
 			return nil, err
 		}
@@ -166,7 +166,7 @@ func newTitle(s string) (*title, error) {
 	u, _ := url.Parse(t.urls[0]) // checkURL has parsed it
 	root, _, _ := strings.Cut(strings.TrimPrefix(path.Dir(u.Path), "/"), "/")
 	t.origin = cmp.Or(u.Host, "/"+root)
-	if len(t.urls) > 1 && isRecording(t.urls[0]) {
+	if len(t.urls) > 1 && isRTSPURL(t.urls[0]) {
 		return nil, errors.New("a recording over RTSP has no variants")
 	}
 	if len(t.urls) > maxVariants {
@@ -176,19 +176,19 @@ func newTitle(s string) (*title, error) {
 }
 
 // read reads the options that stand behind a URL.
-func (t *title) read(options string) (err error) {
+func (m *mount) parseOptions(options string) (err error) {
 	for option := range strings.SplitSeq(options, ",") {
 		name, value, _ := strings.Cut(option, "=")
 		switch {
 		case options == "", option == "mode=demand":
 		case option == "mode=near":
-			t.near = true
+			m.isNVOD = true
 		case name == "every":
-			t.every, err = time.ParseDuration(value)
+			m.stagger, err = time.ParseDuration(value)
 		default:
 			err = errOptions
 		}
-		if err != nil || t.every < leastStagger {
+		if err != nil || m.stagger < minStagger {
 			return errOptions
 		}
 	}
@@ -198,7 +198,7 @@ func (t *title) read(options string) (err error) {
 var errOptions = errors.New("the options are mode=near, and every, of 10s or more, as in #mode=near,every=5m (a # in a name is written %23)")
 
 // variants are the URLs that one with {a,b} stands for.
-func variants(s string) (all []string) {
+func expandBraces(s string) (all []string) {
 	before, rest, ok := strings.Cut(s, "{")
 	choice, after, closed := strings.Cut(rest, "}")
 	if !ok || !closed {
@@ -223,7 +223,7 @@ func checkURL(s string) error {
 	case err != nil || strings.ContainsAny(s, "{}"):
 		return errors.New("not a URL")
 	case u.Host == "" && u.Scheme == "" && strings.HasPrefix(u.Path, "/") && u.RawQuery == "":
-	case isRecording(s) && strings.HasPrefix(u.Path, "/") && (u.Host != "" || u.RawQuery == ""): // without a host it is asked of -origin
+	case isRTSPURL(s) && strings.HasPrefix(u.Path, "/") && (u.Host != "" || u.RawQuery == ""): // without a host it is asked of -origin
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
 		return errScheme
 	}
@@ -234,20 +234,20 @@ func checkURL(s string) error {
 }
 
 // films are the URLs that a path stands for; nil if it is not that of the title.
-func (t *title) films(path string) []string {
-	if !t.many {
-		if path == t.before {
-			return t.urls
+func (m *mount) resolve(path string) []string {
+	if !m.hasWildcard {
+		if path == m.pathPrefix {
+			return m.urls
 		}
 		return nil
 	}
-	star, begins := strings.CutPrefix(path, t.before)
-	star, ends := strings.CutSuffix(star, t.after)
-	if !begins || !ends || star == "" {
+	star, itemStart := strings.CutPrefix(path, m.pathPrefix)
+	star, hasSuffix := strings.CutSuffix(star, m.pathSuffix)
+	if !itemStart || !hasSuffix || star == "" {
 		return nil
 	}
 	var all []string
-	for _, u := range t.urls {
+	for _, u := range m.urls {
 		all = append(all, strings.Replace(u, "*", strings.TrimPrefix((&url.URL{Path: "/" + star}).EscapedPath(), "/"), 1))
 	}
 	return all

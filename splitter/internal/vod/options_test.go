@@ -14,13 +14,13 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-func TestTitles(t *testing.T) {
+func TestMountResolvesPaths(t *testing.T) {
 	f := func(flag, path string, want ...string) {
 		t.Helper()
-		x, err := newTitle(flag)
+		x, err := parseMount(flag)
 		if err != nil {
 			t.Errorf("%s: %v", flag, err)
-		} else if got := x.films(path); !slices.Equal(got, want) {
+		} else if got := x.resolve(path); !slices.Equal(got, want) {
 			t.Errorf("%s: %s is %q, want %q", flag, path, got, want)
 		}
 	}
@@ -36,7 +36,7 @@ func TestTitles(t *testing.T) {
 	f("/*-hd=/films/*-{720,1080}.mp4", "/a-hd", "/films/a-720.mp4", "/films/a-1080.mp4")
 }
 
-func TestMistakes(t *testing.T) {
+func TestInvalidMounts(t *testing.T) {
 	f := func(flag, want string) {
 		t.Helper()
 		err := (&Options{Titles: []string{flag}}).Validate()
@@ -61,14 +61,14 @@ func TestMistakes(t *testing.T) {
 }
 
 // People write lists in many ways.
-func TestReadList(t *testing.T) {
+func TestReadChannelFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "one.yaml")
 	f := func(text, want string) {
 		t.Helper()
 		proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600))
-		got, err := readList(file)
-		if said := fmt.Sprint(got, err); !strings.Contains(said, want) {
-			t.Errorf("%q: %s, want %s", text, said, want)
+		got, err := readChannelFile(file)
+		if message := fmt.Sprint(got, err); !strings.Contains(message, want) {
+			t.Errorf("%q: %s, want %s", text, message, want)
 		}
 	}
 	f("- /a\n- /b # the second one\n", "[/a /b] <nil>")
@@ -84,34 +84,34 @@ func TestReadList(t *testing.T) {
 }
 
 // A piece has one name, and what is called alike is none.
-func TestNames(t *testing.T) {
-	for _, p := range []pieceName{{0, "ab12", asset.AllTracks, -1, 0}, {3, "ab12", asset.AllTracks, 700, 0}, {0, "ab12", 1, 0, 0}, {0, "ab12", 0, -1, 0}, {0, "ab12", asset.AllTracks, 3, 70000}} {
-		if got, ok := parsePiece(p.String()); !ok || got != p {
+func TestSegmentNamesAreCanonical(t *testing.T) {
+	for _, p := range []segmentName{{0, "ab12", asset.AllTracks, -1, 0}, {3, "ab12", asset.AllTracks, 700, 0}, {0, "ab12", 1, 0, 0}, {0, "ab12", 0, -1, 0}, {0, "ab12", asset.AllTracks, 3, 70000}} {
+		if got, ok := parseSegmentName(p.String()); !ok || got != p {
 			t.Errorf("%s: %+v, %v, want %+v", p, got, ok, p)
 		}
 	}
 	for _, name := range []string{"film_0.m4s", "film_0_ab12_all_01.m4s", "film_0_ab12_all_-2.m4s", "film_0_ab12_x_1.m4s", "film_0_ab12_all_1.ts", "film_0_ab12_all_init.m4s", "film_-1_ab12_all_1.m4s", "film_0_ab12_all_1_0.m4s", "film_0_ab12_all_init_3.mp4"} {
-		if p, ok := parsePiece(name); ok {
+		if p, ok := parseSegmentName(name); ok {
 			t.Errorf("%s is %+v, want none", name, p)
 		}
 	}
 }
 
-func TestWindow(t *testing.T) {
+func TestRecordingWindowFlag(t *testing.T) {
 	f := func(s string, want RecordingWindow, text string) {
 		t.Helper()
-		w := usualWindow
-		if err := w.Set(s); err != nil || w != want || w.String() != text {
-			t.Errorf("%s is %v (%v), want %s", s, w, err, text)
+		entry := defaultWindow
+		if err := entry.Set(s); err != nil || entry != want || entry.String() != text {
+			t.Errorf("%s is %v (%v), want %s", s, entry, err, text)
 		}
 	}
 	f("30s", RecordingWindow{30 * time.Second, 256 << 20}, "30s,256MiB")
 	f("1GiB", RecordingWindow{time.Minute, 1 << 30}, "1m0s,1GiB")
 	f("2m, 512MiB", RecordingWindow{2 * time.Minute, 512 << 20}, "2m0s,512MiB")
 	for _, s := range []string{"", "soon", "1m,2m", "1MiB", "-5s"} {
-		w := usualWindow
-		if err := errors.Join(w.Set(s), w.validate()); err == nil {
-			t.Errorf("%q is %v", s, w)
+		entry := defaultWindow
+		if err := errors.Join(entry.Set(s), entry.validate()); err == nil {
+			t.Errorf("%q is %v", s, entry)
 		}
 	}
 }

@@ -25,17 +25,17 @@ func (c panickingCache) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // A panic while an asset is opened or read fails one request, and the next one succeeds.
 func TestPanicFailsOneRequest(t *testing.T) {
-	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
-	l := libraryOver(t, testMedia(t), w.Log)
+	entry := proxytest.WatchPanics(t, proxy.ScopeVOD)
+	l := libraryOver(t, testMedia(t), entry.Log)
 	var isArmed atomic.Bool
-	l.cached = panickingCache{l, func(*http.Request) bool { return isArmed.Swap(false) }}
+	l.cache = panickingCache{l, func(*http.Request) bool { return isArmed.Swap(false) }}
 	f := func(name, recoveredIn string) (body string) {
 		t.Helper()
 		isArmed.Store(true)
 		if status, _ := httpGet(t.Context(), l, "/vod/mfra.mp4/"+name); status != http.StatusBadGateway {
 			t.Errorf("%s: status %d after a panic, want 502", name, status)
 		}
-		w.Expect(recoveredIn)
+		entry.Expect(recoveredIn)
 		status, body := httpGet(t.Context(), l, "/vod/mfra.mp4/"+name)
 		if status != http.StatusOK {
 			t.Errorf("%s: status %d for the next request, want 200", name, status)
@@ -53,15 +53,15 @@ func TestPanicFailsOneRequest(t *testing.T) {
 func TestPanicOmitsOneVariant(t *testing.T) {
 	origin := testMedia(t)
 	origin["all.m3u8"] = []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nts.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nfmp4.m3u8\n")
-	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
-	l := libraryOver(t, origin, w.Log)
+	entry := proxytest.WatchPanics(t, proxy.ScopeVOD)
+	l := libraryOver(t, origin, entry.Log)
 	var checks atomic.Int32
-	l.cached = panickingCache{l, func(req *http.Request) bool { // the first variant checks its two playlists
+	l.cache = panickingCache{l, func(req *http.Request) bool { // the first variant checks its two playlists
 		return req.Header.Get("Range") == "bytes=0-0" && checks.Add(1) > 2
 	}}
 	status, body := httpGet(t.Context(), l, "/vod/all.m3u8/index.m3u8")
 	if status != http.StatusOK || strings.Count(body, "#EXT-X-STREAM-INF") != 1 {
 		t.Errorf("got %d, want 200 and one variant:\n%s", status, body)
 	}
-	w.Expect("errgroup")
+	entry.Expect("errgroup")
 }

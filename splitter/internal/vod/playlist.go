@@ -24,21 +24,21 @@ type variant struct {
 }
 
 // variants opens all films of a work. Those that are missing or broken are left out while there is another.
-func (t *Library) variants(ctx context.Context, w *work) (all []variant, err error) {
-	for file := range w.films {
-		o, _, wrong := t.open(ctx, w, file, true)
-		if isInterrupted(ctx, wrong) {
-			return nil, wrong
+func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []variant, err error) {
+	for file := range e.urls {
+		o, _, cause := l.open(ctx, e, file, true)
+		if isInterrupted(ctx, cause) {
+			return nil, cause
 		}
-		if wrong != nil {
-			err = telling(err, wrong)
+		if cause != nil {
+			err = moreInformative(err, cause)
 			continue
 		}
-		others, wrong := t.others(ctx, w, file, o.film.Variants)
-		if wrong != nil {
-			return nil, wrong
+		others, cause := l.openOtherVariants(ctx, e, file, o.asset.Variants)
+		if cause != nil {
+			return nil, cause
 		}
-		all = append(append(all, variant{o.film, file}), others...)
+		all = append(append(all, variant{o.asset, file}), others...)
 	}
 	if len(all) == 0 {
 		return nil, err
@@ -47,15 +47,15 @@ func (t *Library) variants(ctx context.Context, w *work) (all []variant, err err
 }
 
 // others opens what a file stands for besides its first film, some at once: each takes some requests, and two segments in memory.
-func (t *Library) others(ctx context.Context, w *work, file, count int) (all []variant, err error) {
-	films := make([]*opened, count)
+func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, count int) (all []variant, err error) {
+	urls := make([]*openAsset, count)
 	var g errgroup.Group
 	g.SetLimit(4)
 	for i := 1; i < count; i++ {
 		g.Go(func() error {
-			defer proxy.Recover(t.log, proxy.ScopeVOD, nil)
+			defer proxy.Recover(l.log, proxy.ScopeVOD, nil)
 			var err error
-			if films[i], _, err = t.open(ctx, w, file+i*maxVariants, true); isInterrupted(ctx, err) {
+			if urls[i], _, err = l.open(ctx, e, file+i*maxVariants, true); isInterrupted(ctx, err) {
 				return err
 			}
 			return nil // an unplayable variant is omitted
@@ -64,9 +64,9 @@ func (t *Library) others(ctx context.Context, w *work, file, count int) (all []v
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	for i, o := range films {
+	for i, o := range urls {
 		if o != nil {
-			all = append(all, variant{o.film, file + i*maxVariants})
+			all = append(all, variant{o.asset, file + i*maxVariants})
 		}
 	}
 	return all, nil
@@ -79,47 +79,47 @@ func isInterrupted(ctx context.Context, err error) bool {
 }
 
 // first opens the first film of a work that can be played.
-func (t *Library) first(ctx context.Context, w *work) (v variant, err error) {
-	for file := range w.films {
-		o, _, wrong := t.open(ctx, w, file, true)
-		if wrong == nil {
-			return variant{o.film, file}, nil
+func (l *Library) openFirstVariant(ctx context.Context, e *catalogEntry) (v variant, err error) {
+	for file := range e.urls {
+		o, _, cause := l.open(ctx, e, file, true)
+		if cause == nil {
+			return variant{o.asset, file}, nil
 		}
-		if isInterrupted(ctx, wrong) {
-			return v, wrong
+		if isInterrupted(ctx, cause) {
+			return v, cause
 		}
-		err = telling(err, wrong)
+		err = moreInformative(err, cause)
 	}
 	return v, err
 }
 
 // telling is the error of two that says more.
-func telling(before, now error) error {
-	if before == nil || errors.Is(before, errNoFilm) {
+func moreInformative(before, now error) error {
+	if before == nil || errors.Is(before, errNoAsset) {
 		return now
 	}
 	return before
 }
 
 // index is the playlist that viewers are told of.
-func (t *Library) index(ctx context.Context, w *work) (*answer, error) {
-	all, err := t.variants(ctx, w)
+func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*response, error) {
+	all, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	return multivariant(all, playlistName), nil
+	return multivariantPlaylist(all, playlistName), nil
 }
 
 // multivariant says what each variant needs, and where its playlist is.
-func multivariant(all []variant, name func(variant int) string) *answer {
+func multivariantPlaylist(all []variant, name func(variant int) string) *response {
 	var b strings.Builder
 	b.WriteString("#EXTM3U\n#EXT-X-VERSION:6\n")
-	if allKeyed(all) {
+	if hasIndependentSegments(all) {
 		b.WriteString("#EXT-X-INDEPENDENT-SEGMENTS\n")
 	}
 	for _, v := range all {
-		most, usual := v.Bitrates()
-		fmt.Fprintf(&b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q", most, usual, v.Head.Codecs)
+		peak, average := v.Bitrates()
+		fmt.Fprintf(&b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q", peak, average, v.Head.Codecs)
 		if v.Head.Width > 0 {
 			fmt.Fprintf(&b, ",RESOLUTION=%dx%d", v.Head.Width, v.Head.Height)
 		}
@@ -128,10 +128,10 @@ func multivariant(all []variant, name func(variant int) string) *answer {
 		}
 		b.WriteString("\n" + name(v.number) + "\n")
 	}
-	return listed(playlistType, b.String())
+	return playlistResponse(playlistType, b.String())
 }
 
-func allKeyed(all []variant) bool {
+func hasIndependentSegments(all []variant) bool {
 	for _, v := range all {
 		if !v.Keyed {
 			return false
@@ -141,80 +141,80 @@ func allKeyed(all []variant) bool {
 }
 
 // listed is an answer that changes with the film.
-func listed(kind, text string) *answer {
+func playlistResponse(kind, text string) *response {
 	h := fnv.New64a()
 	h.Write([]byte(text)) //nolint:errcheck // never fails
-	return &answer{code: 200, kind: kind, body: []byte(text), keeps: keepLists, tag: fmt.Sprintf("%016x", h.Sum64())}
+	return &response{status: 200, contentType: kind, body: []byte(text), maxAge: playlistTTL, etag: fmt.Sprintf("%016x", h.Sum64())}
 }
 
 // targetOf is the target duration of segments that last so long at most, in whole seconds.
-func targetOf(longest time.Duration) time.Duration {
+func targetDuration(longest time.Duration) time.Duration {
 	return max(1, time.Duration(math.Round(longest.Seconds()+0.001))) * time.Second
 }
 
 // playlist lists the segments of a film.
-func playlist(f *asset.Asset, number int) *answer {
-	name := pieceName{variant: number, version: f.Version, track: asset.AllTracks, number: -1}
+func mediaPlaylist(f *asset.Asset, number int) *response {
+	name := segmentName{variant: number, version: f.Version, track: asset.AllTracks, number: -1}
 	var b strings.Builder
 	b.Grow(200 + 64*len(f.Segments))
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:0\n#EXT-X-PLAYLIST-TYPE:VOD\n#EXT-X-MAP:URI=\"%s\"\n",
-		targetOf(f.MaxSegmentDuration())/time.Second, name)
+		targetDuration(f.MaxSegmentDuration())/time.Second, name)
 	for n, s := range f.Segments {
 		name.number = n
 		fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", s.Lasts.Seconds(), name)
 	}
 	b.WriteString("#EXT-X-ENDLIST\n")
-	return listed(playlistType, b.String())
+	return playlistResponse(playlistType, b.String())
 }
 
 // piece answers for the names that playlists have.
-func (t *Library) piece(ctx context.Context, w *work, name string) (*answer, error) {
-	if n, ok := numberIn(name, ".m3u8"); ok {
-		o, _, err := t.open(ctx, w, n, true)
+func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name string) (*response, error) {
+	if n, ok := parseVariantName(name, ".m3u8"); ok {
+		o, _, err := l.open(ctx, e, n, true)
 		if err != nil {
 			return nil, err
 		}
-		return playlist(o.film, n), nil
+		return mediaPlaylist(o.asset, n), nil
 	}
-	p, ok := parsePiece(name)
+	p, ok := parseSegmentName(name)
 	if !ok {
-		return nil, errNoFilm // another's file, that is called alike
+		return nil, errNoAsset // another's file, that is called alike
 	}
-	o, from, err := t.open(ctx, w, p.variant, false)
-	if err == nil && o.film.Version != p.version { // it was replaced, or this edge has not seen that yet
-		o, from, err = t.open(ctx, w, p.variant, true)
+	o, from, err := l.open(ctx, e, p.variant, false)
+	if err == nil && o.asset.Version != p.version { // it was replaced, or this edge has not seen that yet
+		o, from, err = l.open(ctx, e, p.variant, true)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if o.film.Version != p.version || p.loop > 0 && !channelsOf(o.film, w.every).shows(p.loop, time.Now()) {
-		return nil, errNoPiece
+	if o.asset.Version != p.version || p.loop > 0 && !newCarousel(o.asset, e.stagger).isCurrentLoop(p.loop, time.Now()) {
+		return nil, errNoSegment
 	}
-	body, err := cut(ctx, o, from, p)
-	var wrong asset.FormatError
+	body, err := muxSegment(ctx, o, from, p)
+	var cause asset.FormatError
 	switch {
 	case errors.Is(err, errChanged):
-		t.forget(o)
-		return nil, errNoPiece
+		l.evict(o)
+		return nil, errNoSegment
 	case errors.Is(err, asset.ErrNotFound):
-		return nil, errNoPiece
-	case errors.As(err, &wrong):
-		return nil, &unplayable{wrong}
+		return nil, errNoSegment
+	case errors.As(err, &cause):
+		return nil, &unplayableError{cause}
 	case err != nil:
 		return nil, err
 	}
-	return &answer{code: 200, kind: "video/mp4", body: body, keeps: keepMedia, tag: strings.TrimPrefix(name, prefix)}, nil
+	return &response{status: 200, contentType: "video/mp4", body: body, maxAge: segmentTTL, etag: strings.TrimPrefix(name, namePrefix)}, nil
 }
 
-func cut(ctx context.Context, o *opened, from *source, p pieceName) ([]byte, error) {
-	if p.number >= 0 {
-		return o.film.MuxSegment(ctx, from, p.number, p.track, time.Duration(p.loop)*o.film.Loop)
+func muxSegment(ctx context.Context, o *openAsset, from *cachedFile, n segmentName) ([]byte, error) {
+	if n.number >= 0 {
+		return o.asset.MuxSegment(ctx, from, n.number, n.track, time.Duration(n.loop)*o.asset.Loop)
 	}
-	if p.track == asset.AllTracks {
-		return o.film.Head.Bytes, nil
+	if n.track == asset.AllTracks {
+		return o.asset.Head.Bytes, nil
 	}
-	if tracks := o.film.Head.Tracks(); p.track >= 0 && p.track < len(tracks) {
-		return tracks[p.track].Head, nil
+	if tracks := o.asset.Head.Tracks(); n.track >= 0 && n.track < len(tracks) {
+		return tracks[n.track].Head, nil
 	}
 	return nil, asset.ErrNotFound
 }

@@ -25,37 +25,37 @@ type Presentation struct {
 	Version string // of the film
 	Near    bool   // viewers share channels; else each of them is where they want to be
 
-	channels channels
-	join     string
-	tape     *recording // nil of a film
-	viewer   *rtspcache.Reader
+	carousel  carousel
+	join      string
+	recording *recording // nil of a film
+	reader    *rtspcache.Reader
 }
 
 // Sessions is how often the origin plays the film now: for films that are files that is once for all.
-func (s *Presentation) Sessions() int {
-	if s.tape == nil {
+func (p *Presentation) Sessions() int {
+	if p.recording == nil {
 		return 1
 	}
-	return s.tape.Sessions()
+	return p.recording.Sessions()
 }
 
 // Show opens the film of a path. It is nil where there is none. Errors are *proxy.Refusal.
-func (t *Library) OpenPresentation(ctx context.Context, at string) (*Presentation, error) {
-	w, _ := t.find(at + "/")
-	if w == nil {
+func (l *Library) OpenPresentation(ctx context.Context, at string) (*Presentation, error) {
+	entry, _ := l.find(at + "/")
+	if entry == nil {
 		return nil, nil
 	}
-	if w.recorded() {
-		return t.record(ctx, w)
+	if entry.isRecording() {
+		return l.openRecording(ctx, entry)
 	}
-	s, err := t.show(ctx, w)
-	var wrong *unplayable
+	s, err := l.presentAsset(ctx, entry)
+	var cause *unplayableError
 	switch {
-	case errors.Is(err, errNoFilm):
-		t.tellMissing(w)
+	case errors.Is(err, errNoAsset):
+		l.logMissing(entry)
 		return nil, nil
-	case errors.As(err, &wrong), errors.Is(err, playout.ErrNoTracks):
-		t.tellBroken(w, err)
+	case errors.As(err, &cause), errors.Is(err, playout.ErrNoTracks):
+		l.logUnplayable(entry, err)
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	case err != nil:
 		return nil, proxy.Refused(err)
@@ -64,43 +64,43 @@ func (t *Library) OpenPresentation(ctx context.Context, at string) (*Presentatio
 }
 
 // show is of the first variant that can be played: a viewer over RTSP stays with it.
-func (t *Library) show(ctx context.Context, w *work) (*Presentation, error) {
-	v, err := t.first(ctx, w)
+func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentation, error) {
+	v, err := l.openFirstVariant(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	o, _, err := t.open(ctx, w, v.number, false)
+	o, _, err := l.open(ctx, e, v.number, false)
 	if err != nil {
 		return nil, err
 	}
-	s := &Presentation{Path: w.path, Version: o.film.Version, channels: channelsOf(o.film, w.every), join: t.join}
-	s.Near = w.near && s.channels.run()
-	s.Reel, err = playout.New(o.film, path.Base(w.path), func(ctx context.Context, n int) (*playout.Segment, error) {
-		return t.pieces.get(ctx, fmt.Sprint(o.path, " ", o.film.Version, " ", n), func(ctx context.Context) (*playout.Segment, int64, error) {
-			return t.pack(ctx, s.Reel, o, n)
+	s := &Presentation{Path: e.path, Version: o.asset.Version, carousel: newCarousel(o.asset, e.stagger), join: l.join}
+	s.Near = e.isNVOD && s.carousel.canLoop()
+	s.Reel, err = playout.New(o.asset, path.Base(e.path), func(ctx context.Context, n int) (*playout.Segment, error) {
+		return l.packets.get(ctx, fmt.Sprint(o.path, " ", o.asset.Version, " ", n), func(ctx context.Context) (*playout.Segment, int64, error) {
+			return l.packetize(ctx, s.Reel, o, n)
 		})
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.Room, s.Log = t.played, t.log
+	s.Room, s.Log = l.playoutBudget, l.log
 	return s, nil
 }
 
 // pack reads a segment of a film, and makes packets of it. It goes on with a file that was stored anew as it was: origins name
 // its versions by when that was.
-func (t *Library) pack(ctx context.Context, r *playout.Program, o *opened, segment int) (*playout.Segment, int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (l *Library) packetize(ctx context.Context, r *playout.Program, o *openAsset, segment int) (*playout.Segment, int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	p, err := r.Packetize(ctx, t.source(o), segment)
+	p, err := r.Packetize(ctx, l.fileOf(o), segment)
 	if errors.Is(err, errChanged) {
-		t.forget(o)
-		if now, wrong := t.take(ctx, &o.which); wrong == nil && now.film.Version == o.film.Version {
-			p, err = r.Packetize(ctx, t.source(now), segment)
+		l.evict(o)
+		if now, cause := l.getAsset(ctx, &o.variantRef); cause == nil && now.asset.Version == o.asset.Version {
+			p, err = r.Packetize(ctx, l.fileOf(now), segment)
 		}
 	}
-	if wrong := asset.FormatError(""); errors.As(err, &wrong) {
-		t.log.Warn("a film cannot be played on", zap.String("path", o.path), zap.Error(err))
+	if cause := asset.FormatError(""); errors.As(err, &cause) {
+		l.log.Warn("a film cannot be played on", zap.String("path", o.path), zap.Error(err))
 	}
 	if err != nil {
 		return nil, 0, err
@@ -109,22 +109,24 @@ func (t *Library) pack(ctx context.Context, r *playout.Program, o *opened, segme
 }
 
 // Join is the channel that somebody joins who wants to be at a place now.
-func (s *Presentation) Join(place time.Duration, now time.Time) Channel {
-	return Channel{s, s.channels.join(s.join, place, now)}
+func (p *Presentation) Join(offset time.Duration, now time.Time) Channel {
+	return Channel{p, p.carousel.pickChannel(p.join, offset, now)}
 }
 
 // A Channel is a live stream of a film, which begins anew when it has ended.
 type Channel struct {
-	of     *Presentation
-	number int
+	presentation *Presentation
+	number       int
 }
 
 // Path is where everybody can watch it.
-func (c Channel) Path() string { return fmt.Sprintf("%s/%s/%d", c.of.Path, nearFolder, c.number) }
+func (c Channel) Path() string {
+	return fmt.Sprintf("%s/%s/%d", c.presentation.Path, channelDir, c.number)
+}
 
 // Place is where in the film the channel is at a moment. Of a packet that is the moment that its time stamp means, which is rounded.
 func (c Channel) Offset(at time.Time) time.Duration {
 	const rounded = time.Millisecond / 4
-	_, place := c.of.channels.at(c.number, at.Add(rounded))
-	return max(0, place-rounded)
+	_, offset := c.presentation.carousel.position(c.number, at.Add(rounded))
+	return max(0, offset-rounded)
 }

@@ -23,24 +23,24 @@ type RecordingWindow struct {
 	Bytes proxy.Bytes   // of all recordings together
 }
 
-var usualWindow = RecordingWindow{time.Minute, 256 << 20}
+var defaultWindow = RecordingWindow{time.Minute, 256 << 20}
 
 // leastWindow has room for what a few viewers need at the moment.
-const leastWindow = 16 << 20
+const minWindowBytes = 16 << 20
 
 // String implements flag.Value.
-func (w *RecordingWindow) String() string {
-	if w == nil || *w == (RecordingWindow{}) {
+func (entry *RecordingWindow) String() string {
+	if entry == nil || *entry == (RecordingWindow{}) {
 		return ""
 	}
-	return fmt.Sprint(w.Time, ",", w.Bytes)
+	return fmt.Sprint(entry.Time, ",", entry.Bytes)
 }
 
 // Set implements flag.Value. What is not said stays.
-func (w *RecordingWindow) Set(s string) error {
+func (entry *RecordingWindow) Set(s string) error {
 	first, second, both := strings.Cut(s, ",")
 	if d, err := time.ParseDuration(strings.TrimSpace(first)); err == nil {
-		w.Time = d
+		entry.Time = d
 		if !both {
 			return nil
 		}
@@ -48,7 +48,7 @@ func (w *RecordingWindow) Set(s string) error {
 	} else if both {
 		return errWindow
 	}
-	if w.Bytes.Set(first) != nil {
+	if entry.Bytes.Set(first) != nil {
 		return errWindow
 	}
 	return nil
@@ -56,52 +56,54 @@ func (w *RecordingWindow) Set(s string) error {
 
 var errWindow = errors.New("must be a time, a size, or both, as in 1m,256MiB")
 
-func (w *RecordingWindow) validate() error {
-	if *w != (RecordingWindow{}) && (w.Time < 0 || w.Bytes < leastWindow) {
-		return fmt.Errorf("-splitter.window %v: the time must be 0 or more, the size 16MiB or more, as in 2m,1GiB", w)
+func (entry *RecordingWindow) validate() error {
+	if *entry != (RecordingWindow{}) && (entry.Time < 0 || entry.Bytes < minWindowBytes) {
+		return fmt.Errorf("-splitter.window %v: the time must be 0 or more, the size 16MiB or more, as in 2m,1GiB", entry)
 	}
 	return nil
 }
 
 // isRecording reports whether a URL is that of something that its origin plays over RTSP.
-func isRecording(s string) bool {
+func isRTSPURL(s string) bool {
 	return strings.HasPrefix(s, "rtsp://") || strings.HasPrefix(s, "rtsps://")
 }
 
 // A recording is a tape that may run on channels.
 type recording struct {
 	*rtspcache.Recording
-	late sync.Map // time.Duration by channel: how far it is behind the clock
+	delays sync.Map // time.Duration by channel: how far it is behind the clock
 }
 
 // punctual has a channel begin anew, with the clock.
-func (r *recording) punctual(channel int) { r.late.Delete(channel) }
+func (r *recording) resetDelay(channel int) { r.delays.Delete(channel) }
 
 // later has a channel be further behind.
-func (r *recording) later(channel int, by time.Duration) { r.late.Store(channel, r.behind(channel)+by) }
+func (r *recording) addDelay(channel int, by time.Duration) {
+	r.delays.Store(channel, r.delay(channel)+by)
+}
 
 // behind is how far a channel is behind the clock. Films that are files are not.
-func (r *recording) behind(channel int) time.Duration {
+func (r *recording) delay(channel int) time.Duration {
 	if r == nil {
 		return 0
 	}
-	late, _ := r.late.Load(channel)
+	late, _ := r.delays.Load(channel)
 	d, _ := late.(time.Duration)
 	return d
 }
 
-func (w *work) recorded() bool { return isRecording(w.films[0]) }
+func (e *catalogEntry) isRecording() bool { return isRTSPURL(e.urls[0]) }
 
 // Run plays recordings until ctx is done.
-func (t *Library) Run(ctx context.Context) { t.room.Run(ctx) }
+func (l *Library) Run(ctx context.Context) { l.recordingCache.Run(ctx) }
 
 // record opens a recording for a viewer. It is nil where there is none.
-func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
+func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presentation, error) {
 	for {
-		r, err := t.tapes.get(ctx, w.path, func(ctx context.Context) (*recording, int64, error) {
+		r, err := l.recordings.get(ctx, e.path, func(ctx context.Context) (*recording, int64, error) {
 			var r *rtspcache.Recording
-			err := t.limiter.do(ctx, w.origin, func(*reservation) (err error) {
-				r, err = t.room.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) { return t.dial(ctx, w.films[0]) })
+			err := l.limiter.do(ctx, e.origin, func(*reservation) (err error) {
+				r, err = l.recordingCache.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) { return l.dial(ctx, e.urls[0]) })
 				return err
 			})
 			if err != nil {
@@ -110,42 +112,42 @@ func (t *Library) record(ctx context.Context, w *work) (*Presentation, error) {
 			return &recording{Recording: r}, r.MemorySize(), nil
 		})
 		if err == nil {
-			err = r.Check(ctx, keepLists)
+			err = r.Check(ctx, playlistTTL)
 		}
 		switch {
 		case errors.Is(err, errBusy):
 			return nil, err
 		case errors.Is(err, rtspcache.ErrChanged):
-			t.tapes.drop(w.path, r)
+			l.recordings.removeIf(e.path, r)
 			continue
 		case errors.Is(err, rtspcache.ErrNotFound):
-			t.tapes.drop(w.path, r)
-			t.log.Debug("no such recording", zap.String("path", w.path), zap.String("url", redact("=" + w.films[0])[1:]))
+			l.recordings.removeIf(e.path, r)
+			l.log.Debug("no such recording", zap.String("path", e.path), zap.String("url", redact("=" + e.urls[0])[1:]))
 			return nil, nil
 		}
-		if u, wrong := url.Parse(w.films[0]); wrong == nil && u.Host != "" && ctx.Err() == nil { // -origin tells of its own
-			t.heard(u.Host, err)
+		if u, cause := url.Parse(e.urls[0]); cause == nil && u.Host != "" && ctx.Err() == nil { // -origin tells of its own
+			l.noteOriginHealth(u.Host, err)
 		}
 		if err != nil {
 			return nil, proxy.Refused(err)
 		}
-		c := channelsOf(&asset.Asset{Loop: r.Lasts}, w.every)
+		c := newCarousel(&asset.Asset{Loop: r.Lasts}, e.stagger)
 		c.recording = r
-		return &Presentation{Reel: r.NewReader().Program(true), Path: w.path, Version: fmt.Sprintf("%p", r), Near: w.near && c.run(), channels: c, join: t.join, tape: r}, nil
+		return &Presentation{Reel: r.NewReader().Program(true), Path: e.path, Version: fmt.Sprintf("%p", r), Near: e.isNVOD && c.canLoop(), carousel: c, join: l.join, recording: r}, nil
 	}
 }
 
 // dial reaches the origin of a recording: the one that is named, or those of -origin.
-func (t *Library) dial(ctx context.Context, at string) (rtspclient.Options, error) {
+func (l *Library) dial(ctx context.Context, at string) (rtspclient.Options, error) {
 	if u, err := url.Parse(at); err == nil && u.Host != "" {
-		return rtspclient.Options{URL: at, Log: t.log}, nil
+		return rtspclient.Options{URL: at, Log: l.log}, nil
 	}
 	_, rest, _ := strings.Cut(at, "://")
 	clean, err := proxy.CleanPath(rest)
 	if err != nil {
 		return rtspclient.Options{}, err
 	}
-	link, err := t.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: clean, Direct: true})
+	link, err := l.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: clean, Direct: true})
 	if err != nil {
 		return rtspclient.Options{}, err
 	}
@@ -154,32 +156,32 @@ func (t *Library) dial(ctx context.Context, at string) (rtspclient.Options, erro
 		link.Close() //nolint:errcheck // it is of no use
 		return rtspclient.Options{}, err
 	}
-	return rtspclient.Options{URL: link.URL.String(), Conn: conn, Log: t.log}, nil
+	return rtspclient.Options{URL: link.URL.String(), Conn: conn, Log: l.log}, nil
 }
 
 // onChannel is the same film for a channel: that goes on by the clock, and several may have other places in a recording.
-func (s *Presentation) onChannel() *Presentation {
-	if s.tape == nil {
-		return s
+func (p *Presentation) forChannel() *Presentation {
+	if p.recording == nil {
+		return p
 	}
-	c := *s
-	c.viewer = s.tape.NewReader()
-	c.Reel = c.viewer.Program(false)
+	c := *p
+	c.reader = p.recording.NewReader()
+	c.Reel = c.reader.Program(false)
 	return &c
 }
 
 // prepareFor is how long before it begins on a channel a recording is asked for.
-const prepareFor = 4 * time.Second
+const prefetchLead = 4 * time.Second
 
-func (s *Presentation) prepare() {
-	if s.viewer != nil {
-		s.viewer.Prefetch()
+func (p *Presentation) prefetch() {
+	if p.reader != nil {
+		p.reader.Prefetch()
 	}
 }
 
 // Opens is how long a channel takes at most until it shows something.
-func (s *Presentation) ChannelStartTimeout() time.Duration {
-	if s.tape == nil {
+func (p *Presentation) ChannelStartTimeout() time.Duration {
+	if p.recording == nil {
 		return time.Second
 	}
 	return 4 * time.Second

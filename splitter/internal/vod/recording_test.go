@@ -11,10 +11,10 @@ import (
 )
 
 // The log names the origin of a recording that does not answer, once for all viewers.
-func TestOriginOfRecordingsIsDown(t *testing.T) {
+func TestDownRTSPOriginIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	origin := proxytest.ClosedAddr(t)
-	core, said := observer.New(zap.WarnLevel)
+	core, message := observer.New(zap.WarnLevel)
 	titles, err := New(Options{Titles: []string{"/film=rtsp://user:secret@" + origin + "/film"}}, &proxytest.Upstream{}, zap.New(core))
 	proxytest.Must(t, err)
 	for range 2 {
@@ -22,7 +22,7 @@ func TestOriginOfRecordingsIsDown(t *testing.T) {
 			t.Errorf("got %v and %v", s, err)
 		}
 	}
-	if all := said.All(); len(all) != 1 || all[0].ContextMap()["origin"] != origin {
+	if all := message.All(); len(all) != 1 || all[0].ContextMap()["origin"] != origin {
 		t.Errorf("the log says %v", all)
 	}
 }

@@ -15,42 +15,42 @@ import (
 // server.
 
 // names are the URIs of a playlist, by what the files are called here.
-type names struct {
-	uris map[string]string
-	read time.Time
+type uriTable struct {
+	uris    map[string]string
+	fetched time.Time
 }
 
 // locate is the URL of a file of a film; errNoFilm if the name is not that of one.
-func (t *Library) locate(ctx context.Context, w *work, name string) (string, error) {
-	in := namedIn(name)
+func (l *Library) resolveFile(ctx context.Context, e *catalogEntry, name string) (string, error) {
+	in := parentPlaylistName(name)
 	switch {
 	case !strings.HasSuffix(name, ".m4s"):
-		return "", errNoFilm
+		return "", errNoAsset
 	case in == "":
-		if n, ok := numberIn(name, ".m4s"); ok && n < len(w.films) {
-			return w.films[n], nil
+		if n, ok := parseVariantName(name, ".m4s"); ok && n < len(e.urls) {
+			return e.urls[n], nil
 		}
-		return "", errNoFilm
+		return "", errNoAsset
 	}
-	at, err := t.locate(ctx, w, in)
+	at, err := l.resolveFile(ctx, e, in)
 	if err != nil {
 		return "", err
 	}
-	uri, err := t.uri(ctx, w.path+"/"+in, w.path+"/"+name)
+	uri, err := l.lookupURI(ctx, e.path+"/"+in, e.path+"/"+name)
 	if err != nil {
 		return "", err
 	}
-	return besides(at, uri)
+	return resolveSameOrigin(at, uri)
 }
 
 // uri is what a playlist calls a file. One that it does not know may be new there.
-func (t *Library) uri(ctx context.Context, in, file string) (string, error) {
-	get := func(soon bool) (*names, error) {
-		return t.named.get(ctx, in, func(ctx context.Context) (*names, int64, error) { return t.names(ctx, in, soon) })
+func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error) {
+	get := func(mustRevalidate bool) (*uriTable, error) {
+		return l.uriTables.get(ctx, in, func(ctx context.Context) (*uriTable, int64, error) { return l.loadURITable(ctx, in, mustRevalidate) })
 	}
 	n, err := get(false)
-	if err == nil && n.uris[file] == "" && time.Since(n.read) > time.Second {
-		t.named.drop(in, n)
+	if err == nil && n.uris[file] == "" && time.Since(n.fetched) > time.Second {
+		l.uriTables.removeIf(in, n)
 		n, err = get(true)
 	}
 	if err != nil {
@@ -59,25 +59,25 @@ func (t *Library) uri(ctx context.Context, in, file string) (string, error) {
 	if uri := n.uris[file]; uri != "" {
 		return uri, nil
 	}
-	return "", errNoFilm
+	return "", errNoAsset
 }
 
 // names reads a playlist.
-func (t *Library) names(ctx context.Context, at string, soon bool) (*names, int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (l *Library) loadURITable(ctx context.Context, at string, mustRevalidate bool) (*uriTable, int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	s := &source{t: t, path: at, named: path.Base(at), soon: soon}
+	s := &cachedFile{library: l, path: at, uri: path.Base(at), mustRevalidate: mustRevalidate}
 	all, err := asset.ReferencedURIs(ctx, s)
-	if wrong := asset.FormatError(""); errors.As(err, &wrong) {
-		err = errNoFilm
+	if cause := asset.FormatError(""); errors.As(err, &cause) {
+		err = errNoAsset
 	}
 	if err != nil {
 		return nil, 0, err
 	}
-	n, weight := &names{map[string]string{}, time.Now()}, int64(0)
+	n, size := &uriTable{map[string]string{}, time.Now()}, int64(0)
 	for _, uri := range all {
-		n.uris[namedName(at, s.mark, uri)] = uri
-		weight += int64(len(at) + len(uri) + 100)
+		n.uris[referencedName(at, s.validator, uri)] = uri
+		size += int64(len(at) + len(uri) + 100)
 	}
-	return n, weight, nil
+	return n, size, nil
 }

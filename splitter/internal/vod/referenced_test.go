@@ -16,7 +16,7 @@ import (
 )
 
 // putList gives an origin /hls/all.m3u8, a playlist of /film.mp4 in two variants that share their sound.
-func putList(t *testing.T, o *origin) {
+func putHLS(t *testing.T, o *testOrigin) {
 	t.Helper()
 	dir := t.TempDir()
 	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "film.mp4"), o.files["/film.mp4"], 0o600))
@@ -38,10 +38,10 @@ func putList(t *testing.T, o *origin) {
 }
 
 // A playlist at the origin is a title with all its variants. What it names has names here, and nothing else has.
-func TestPlaylistIsATitle(t *testing.T) {
+func TestHLSSourceWithVariants(t *testing.T) {
 	t.Parallel()
-	o, get := rig(t, "/list=ORIGIN/hls/all.m3u8")
-	putList(t, o)
+	o, get := startOrigin(t, "/list=ORIGIN/hls/all.m3u8")
+	putHLS(t, o)
 	_, index := get("/list/index.m3u8")
 	if strings.Count(index, "CODECS=\"avc1") != 2 || !strings.Contains(index, "film_0.m3u8") || !strings.Contains(index, "film_16.m3u8") {
 		t.Errorf("want two variants, got\n%s", index)
@@ -55,9 +55,9 @@ func TestPlaylistIsATitle(t *testing.T) {
 		if len(all) != 4 {
 			t.Errorf("%s has %d names, want a header and 3 segments", name, len(all))
 		}
-		for _, piece := range all {
-			if code, body := get("/list/" + piece); code != http.StatusOK || len(body) < 500 {
-				t.Errorf("%s: %d, %d bytes", piece, code, len(body))
+		for _, uri := range all {
+			if code, body := get("/list/" + uri); code != http.StatusOK || len(body) < 500 {
+				t.Errorf("%s: %d, %d bytes", uri, code, len(body))
 			}
 		}
 	}
@@ -67,10 +67,10 @@ func TestPlaylistIsATitle(t *testing.T) {
 }
 
 // A playlist that is replaced has another film from then on, and so has one that it leads to. Its files may have other names by then.
-func TestReplacedPlaylist(t *testing.T) {
+func TestReplacedHLSSourceIsReopened(t *testing.T) {
 	t.Parallel()
-	o, get := rig(t, "/list=ORIGIN/hls/all.m3u8")
-	putList(t, o)
+	o, get := startOrigin(t, "/list=ORIGIN/hls/all.m3u8")
+	putHLS(t, o)
 	_, before := get("/list/film_0.m3u8")
 	o.put("/hls/0/film.m3u8", append(o.files["/hls/0/film.m3u8"], "# the same again\n"...))
 	_, now := get("/list/film_0.m3u8")
@@ -87,31 +87,31 @@ func TestReplacedPlaylist(t *testing.T) {
 		t.Errorf("its playlist has another name now: %d\n%s", code, again)
 	}
 	o.put("/hls/all.m3u8", nil)
-	if code, said := get("/list/film_0.m3u8"); code != http.StatusBadGateway || !strings.Contains(said, "empty") {
-		t.Errorf("the playlist is empty now: %d %s, want 502", code, said)
+	if code, message := get("/list/film_0.m3u8"); code != http.StatusBadGateway || !strings.Contains(message, "empty") {
+		t.Errorf("the playlist is empty now: %d %s, want 502", code, message)
 	}
 }
 
 // Who asks for a film of files that are not to be had is told which. Files of another server are not asked for.
-func TestPlaylistLeadsNowhere(t *testing.T) {
+func TestHLSSourceWithUnreachableSegments(t *testing.T) {
 	t.Parallel()
-	asked := false
-	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked = true }))
+	wasRequested := false
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { wasRequested = true }))
 	defer other.Close()
-	o, get := rig(t, "/*=ORIGIN/hls/0/*.m3u8")
-	putList(t, o)
+	o, get := startOrigin(t, "/*=ORIGIN/hls/0/*.m3u8")
+	putHLS(t, o)
 	whole := string(o.files["/hls/0/film.m3u8"])
 	o.put("/hls/0/missing.m3u8", []byte(strings.Replace(whole, "2.ts", "none.ts?token=secret", 1)))
 	o.put("/hls/0/elsewhere.m3u8", []byte(strings.Replace(whole, "0.ts", other.URL+"/0.ts", 1)))
 	f := func(path, want string) {
 		t.Helper()
-		if code, said := get(path); code != http.StatusBadGateway || !strings.Contains(said, want) || strings.Contains(said, "secret") {
-			t.Errorf("%s: %d %s, want 502 and %q", path, code, said, want)
+		if code, message := get(path); code != http.StatusBadGateway || !strings.Contains(message, want) || strings.Contains(message, "secret") {
+			t.Errorf("%s: %d %s, want 502 and %q", path, code, message, want)
 		}
 	}
 	f("/missing/index.m3u8", "none.ts is missing at its origin")
 	f("/elsewhere/index.m3u8", "files of another server")
-	if asked {
+	if wasRequested {
 		t.Error("another server was asked")
 	}
 }

@@ -9,49 +9,49 @@ import (
 )
 
 // An answer is what an origin would say.
-type answer struct {
-	code  int
-	kind  string // media type
-	body  []byte
-	keeps time.Duration // 0: caches ask again each time
-	tag   string        // what is the same as long as the body is; "" for none
-	field http.Header
+type response struct {
+	status      int
+	contentType string // media type
+	body        []byte
+	maxAge      time.Duration // 0: caches ask again each time
+	etag        string        // what is the same as long as the body is; "" for none
+	header      http.Header
 }
 
 // How long caches keep answers. What has a version in its name never changes.
 const (
-	keepLists = time.Minute
-	keepMedia = 365 * 24 * time.Hour
+	playlistTTL = time.Minute
+	segmentTTL  = 365 * 24 * time.Hour
 )
 
-func refusal(code int, text string) *answer {
-	return &answer{code: code, kind: "text/plain; charset=utf-8", body: []byte(text + "\n"), keeps: time.Second}
+func errorResponse(code int, text string) *response {
+	return &response{status: code, contentType: "text/plain; charset=utf-8", body: []byte(text + "\n"), maxAge: time.Second}
 }
 
 // response is the answer to a request, or that it is what the asker has.
-func (a *answer) response(req *http.Request) *http.Response {
-	keeps := "no-cache"
-	if a.keeps > 0 {
-		keeps = "public, max-age=" + strconv.Itoa(int(a.keeps/time.Second))
+func (r *response) toHTTP(req *http.Request) *http.Response {
+	cacheControl := "no-cache"
+	if r.maxAge > 0 {
+		cacheControl = "public, max-age=" + strconv.Itoa(int(r.maxAge/time.Second))
 	}
-	h := http.Header{"Content-Type": {a.kind}, "Cache-Control": {keeps}, "Date": {time.Now().UTC().Format(http.TimeFormat)}}
-	for name, values := range a.field {
+	h := http.Header{"Content-Type": {r.contentType}, "Cache-Control": {cacheControl}, "Date": {time.Now().UTC().Format(http.TimeFormat)}}
+	for name, values := range r.header {
 		h[name] = values
 	}
-	res := &http.Response{StatusCode: a.code, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: h, Body: http.NoBody, Request: req}
-	if a.tag != "" {
-		h.Set("Etag", `"`+a.tag+`"`)
+	res := &http.Response{StatusCode: r.status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: h, Body: http.NoBody, Request: req}
+	if r.etag != "" {
+		h.Set("Etag", `"`+r.etag+`"`)
 		if req.Header.Get("If-None-Match") == h.Get("Etag") {
 			res.StatusCode = http.StatusNotModified
 			res.Status = "304 Not Modified"
 			return res
 		}
 	}
-	res.Status = strconv.Itoa(a.code) + " " + http.StatusText(a.code)
-	res.ContentLength = int64(len(a.body))
-	h.Set("Content-Length", strconv.Itoa(len(a.body)))
+	res.Status = strconv.Itoa(r.status) + " " + http.StatusText(r.status)
+	res.ContentLength = int64(len(r.body))
+	h.Set("Content-Length", strconv.Itoa(len(r.body)))
 	if req.Method != http.MethodHead {
-		res.Body = io.NopCloser(bytes.NewReader(a.body))
+		res.Body = io.NopCloser(bytes.NewReader(r.body))
 	}
 	return res
 }

@@ -14,71 +14,71 @@ import (
 )
 
 // A programme shows films one after another, over and over, by the clock. It is a source of a flow.
-type programme struct {
-	shows []*Presentation
-	ahead atomic.Int64           // ns, of a programme that has begun in 1970
-	later func(by time.Duration) // is told when it goes back; may be nil
+type schedule struct {
+	items   []*Presentation
+	lead    atomic.Int64           // ns, of a programme that has begun in 1970
+	onDelay func(by time.Duration) // is told when it goes back; may be nil
 
-	to     live.Sink
-	now    *Presentation
-	behind *Presentation // what comes then
-	ends   time.Time     // what is shown now
-	told   time.Time     // when the one behind was told last to prepare
-	began  time.Time     // see reel.Began
-	next   []uint16      // sequence numbers, by track
-	pkt    []byte
+	sink       live.Sink
+	current    *Presentation
+	upcoming   *Presentation // what comes then
+	end        time.Time     // what is shown now
+	prefetched time.Time     // when the one behind was told last to prepare
+	start      time.Time     // see reel.Began
+	seq        []uint16      // sequence numbers, by track
+	pkt        []byte
 }
 
-func newProgramme(shows []*Presentation, ahead time.Duration) *programme {
-	p := &programme{shows: shows, next: make([]uint16, len(shows[0].Session.Media))}
-	p.ahead.Store(int64(ahead))
+func newSchedule(items []*Presentation, ahead time.Duration) *schedule {
+	p := &schedule{items: items, seq: make([]uint16, len(items[0].Session.Media))}
+	p.lead.Store(int64(ahead))
 	return p
 }
 
 // at is which film is on, and the place in it.
-func (p *programme) at(now time.Time) (film int, place time.Duration) {
+func (s *schedule) position(now time.Time) (item int, offset time.Duration) {
 	var all time.Duration
-	for _, s := range p.shows {
-		all += s.channels.Loop
+	for _, presentation := range s.items {
+		all += presentation.carousel.Loop
 	}
-	place = (time.Duration(now.UnixNano() + p.ahead.Load())) % all
-	for place >= p.shows[film].channels.Loop {
-		place -= p.shows[film].channels.Loop
-		film++
+	offset = (time.Duration(now.UnixNano() + s.lead.Load())) % all
+	for offset >= s.items[item].carousel.Loop {
+		offset -= s.items[item].carousel.Loop
+		item++
 	}
-	return film, place
+	return item, offset
 }
 
 // Description implements sources.Source.
-func (p *programme) Description() *sdp.Session { return p.shows[0].Session }
+func (s *schedule) Description() *sdp.Session { return s.items[0].Session }
 
 // Close implements sources.Source.
-func (*programme) Close() {}
+func (*schedule) Close() {}
 
 // Run implements sources.Source. It begins with the last key frame, whose time has passed.
-func (p *programme) Run(ctx context.Context, to live.Sink) error {
+func (s *schedule) Run(ctx context.Context, to live.Sink) error {
 	now := time.Now()
-	film, place := p.at(now)
-	spot, begins, err := p.enter(ctx, film, now.Add(-place))
+	item, offset := s.position(now)
+	pos, itemStart, err := s.seek(ctx, item, now.Add(-offset))
 	if err != nil {
 		return err
 	}
-	p.to = to
+	s.sink = to
 	now = time.Now()
-	for i := range p.next {
-		to.Report(i, rtp.NTP(now), playout.TimestampAt(now, p.rate(i)))
+	for i := range s.seq {
+		to.Report(i, rtp.NTP(now), playout.TimestampAt(now, s.clockRate(i)))
 	}
 	for {
-		p.now, p.behind = p.shows[film], p.shows[(film+1)%len(p.shows)]
-		p.ends = begins.Add(p.now.channels.Loop)
-		p.began = p.now.StartTime(begins, 0)
-		to.Title(path.Base(p.now.Path))
-		if _, err := p.now.Run(ctx, spot, p.began, p); err != nil {
+		s.current, s.upcoming = s.items[item], s.items[(item+1)%len(s.items)]
+		s.end = itemStart.Add(s.current.carousel.Loop)
+		s.start = s.current.StartTime(itemStart, 0)
+		to.Title(path.Base(s.current.Path))
+		if _, err := s.current.Run(ctx, pos, s.start, s); err != nil {
 			return err
 		}
-		film, begins, spot = (film+1)%len(p.shows), p.ends, playout.Position{}
-		if p.behind.tape != nil {
-			if spot, begins, err = p.enter(ctx, film, begins); err != nil {
+		item, itemStart, pos = (item+1)%len(s.items), s.end, playout.Position{}
+		if s.upcoming.recording != nil {
+			if pos, itemStart, err = s.seek(ctx, item, itemStart); err != nil {
 				return err
 			}
 		}
@@ -87,37 +87,37 @@ func (p *programme) Run(ctx context.Context, to live.Sink) error {
 
 // enter finds where to begin with a film that has begun at a time. An origin plays a recording no faster than it lasts, so what
 // was due before would come too late for ever: the channel goes back to what is there.
-func (p *programme) enter(ctx context.Context, film int, begins time.Time) (playout.Position, time.Time, error) {
-	const punctual = 20 * time.Millisecond
-	s := p.shows[film]
-	spot, at, err := s.Seek(ctx, time.Since(begins))
-	if late := time.Since(begins) - at; s.tape != nil && err == nil && late > punctual {
-		begins = begins.Add(late)
-		p.ahead.Add(-int64(late))
-		if p.later != nil {
-			p.later(late)
+func (s *schedule) seek(ctx context.Context, item int, itemStart time.Time) (playout.Position, time.Time, error) {
+	const tolerance = 20 * time.Millisecond
+	presentation := s.items[item]
+	pos, at, err := presentation.Seek(ctx, time.Since(itemStart))
+	if late := time.Since(itemStart) - at; presentation.recording != nil && err == nil && late > tolerance {
+		itemStart = itemStart.Add(late)
+		s.lead.Add(-int64(late))
+		if s.onDelay != nil {
+			s.onDelay(late)
 		}
 	}
-	return spot, begins, err
+	return pos, itemStart, err
 }
 
 // rate is that of time stamps.
-func (p *programme) rate(track int) int { return p.shows[0].Session.Media[track].ClockRate }
+func (s *schedule) clockRate(track int) int { return s.items[0].Session.Media[track].ClockRate }
 
 // Packet implements reel.Taker.
-func (p *programme) Packet(track int, pkt []byte) {
-	p.pkt = append(p.pkt[:0], pkt...)
-	binary.BigEndian.PutUint16(p.pkt[2:], p.next[track])
-	binary.BigEndian.PutUint32(p.pkt[4:], rtp.Timestamp(pkt)+playout.TimestampAt(p.began, p.rate(track)))
-	p.next[track]++
-	p.to.Packet(track, p.pkt, time.Now())
+func (s *schedule) Packet(track int, pkt []byte) {
+	s.pkt = append(s.pkt[:0], pkt...)
+	binary.BigEndian.PutUint16(s.pkt[2:], s.seq[track])
+	binary.BigEndian.PutUint32(s.pkt[4:], rtp.Timestamp(pkt)+playout.TimestampAt(s.start, s.clockRate(track)))
+	s.seq[track]++
+	s.sink.Packet(track, s.pkt, time.Now())
 }
 
 // Flush implements reel.Taker.
-func (p *programme) Flush(context.Context) error {
-	if now := time.Now(); p.ends.Sub(now) < prepareFor && now.Sub(p.told) > time.Second {
-		p.told = now
-		p.behind.prepare()
+func (s *schedule) Flush(context.Context) error {
+	if now := time.Now(); s.end.Sub(now) < prefetchLead && now.Sub(s.prefetched) > time.Second {
+		s.prefetched = now
+		s.upcoming.prefetch()
 	}
 	return nil
 }

@@ -28,131 +28,131 @@ import (
 )
 
 // A library has films in memory, by the folder of their titles.
-type library map[string][]byte
+type fakeCache map[string][]byte
 
-func (l library) ServeRTSP(context.Context, *proxy.RTSPConn) {}
+func (c fakeCache) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
-func (l library) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	folder, _, _ := strings.Cut(r.URL.Path[1:], "/")
-	if l[folder] == nil {
-		http.NotFound(w, r)
+func (c fakeCache) ServeHTTP(entry http.ResponseWriter, r *http.Request) {
+	dir, _, _ := strings.Cut(r.URL.Path[1:], "/")
+	if c[dir] == nil {
+		http.NotFound(entry, r)
 		return
 	}
-	w.Header().Set("Etag", `"`+folder+`"`)
-	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(l[folder]))
+	entry.Header().Set("Etag", `"`+dir+`"`)
+	http.ServeContent(entry, r, "", time.Time{}, bytes.NewReader(c[dir]))
 }
 
 // open has titles of all that there is, whatever their files are called.
-func (l library) open(t *testing.T, option string) *Library {
+func (c fakeCache) newLibrary(t *testing.T, option string) *Library {
 	t.Helper()
 	var o Options
-	for _, name := range slices.Sorted(maps.Keys(l)) {
+	for _, name := range slices.Sorted(maps.Keys(c)) {
 		o.Titles = append(o.Titles, "/"+name+"=http://origin/"+name+".mp4"+option)
 	}
 	x, err := New(o, &proxytest.Upstream{}, proxytest.Logger(t))
 	proxytest.Must(t, err)
-	x.ReadThrough(l)
+	x.ReadThrough(c)
 	return x
 }
 
 // A restorer stores a film anew now and then.
-type restorer struct {
-	library
-	film  []byte
-	times int
+type reuploadingCache struct {
+	fakeCache
+	file    []byte
+	uploads int
 }
 
-func (s *restorer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Etag", fmt.Sprintf(`"%d"`, s.times))
-	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(s.film))
+func (s *reuploadingCache) ServeHTTP(entry http.ResponseWriter, r *http.Request) {
+	entry.Header().Set("Etag", fmt.Sprintf(`"%d"`, s.uploads))
+	http.ServeContent(entry, r, "", time.Time{}, bytes.NewReader(s.file))
 }
 
 // All viewers of a film share its tables, though it was read again for some of them: others had to have its place on the shelf,
 // or its file was stored anew.
-func TestFilmIsKeptOnce(t *testing.T) {
-	all := library{"one": vodtest.FragmentedMP4(8), "two": vodtest.FragmentedMP4(9)}
-	x := all.open(t, "")
-	x.films.room = 1
-	open := func(name string) *opened {
+func TestViewersShareOneIndex(t *testing.T) {
+	all := fakeCache{"one": vodtest.FragmentedMP4(8), "two": vodtest.FragmentedMP4(9)}
+	x := all.newLibrary(t, "")
+	x.assets.capacity = 1
+	open := func(name string) *openAsset {
 		t.Helper()
-		w, _ := x.find("/" + name + "/")
-		o, _, err := x.open(t.Context(), w, 0, true)
+		entry, _ := x.find("/" + name + "/")
+		o, _, err := x.open(t.Context(), entry, 0, true)
 		proxytest.Must(t, err)
 		return o
 	}
 	first := open("one")
 	open("two")
-	if again := open("one"); again == first || again.film != first.film {
+	if again := open("one"); again == first || again.asset != first.asset {
 		t.Error("a film that had to leave the shelf is kept twice")
 	}
-	origin := &restorer{film: all["one"]}
+	origin := &reuploadingCache{file: all["one"]}
 	x.ReadThrough(origin)
-	for origin.times = range 3 {
-		if again := open("one"); again == first || again.film != first.film {
-			t.Errorf("a film that was stored anew %d times is kept twice", origin.times+1)
+	for origin.uploads = range 3 {
+		if again := open("one"); again == first || again.asset != first.asset {
+			t.Errorf("a film that was stored anew %d times is kept twice", origin.uploads+1)
 		}
 	}
-	origin.film, origin.times = all["two"], 3
-	if open("one").film == first.film {
+	origin.file, origin.uploads = all["two"], 3
+	if open("one").asset == first.asset {
 		t.Error("another film is taken for the old one")
 	}
 }
 
 // A screen is a sink that checks that each picture comes when the clock says so.
-type screen struct {
-	t      *testing.T
-	of     *programme
-	seq    map[int]uint16
-	titles []string
-	shown  int
+type clockCheckingSink struct {
+	t        *testing.T
+	schedule *schedule
+	seq      map[int]uint16
+	titles   []string
+	frames   int
 }
 
-func (s *screen) Title(title string)         { s.titles = append(s.titles, title) }
-func (s *screen) Lost(int)                   {}
-func (s *screen) Report(int, uint64, uint32) {}
-func (s *screen) Packet(track int, pkt []byte, now time.Time) {
+func (s *clockCheckingSink) Title(title string)         { s.titles = append(s.titles, title) }
+func (s *clockCheckingSink) Lost(int)                   {}
+func (s *clockCheckingSink) Report(int, uint64, uint32) {}
+func (s *clockCheckingSink) Packet(track int, pkt []byte, now time.Time) {
 	if last, ok := s.seq[track]; ok && rtp.Seq(pkt) != last+1 {
 		s.t.Errorf("track %d: number %d comes after %d", track, rtp.Seq(pkt), last)
 	}
 	s.seq[track] = rtp.Seq(pkt)
-	n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
-	if track != 0 || !begins {
+	n, itemStart := vodtest.FrameNumber(rtp.Payload(pkt))
+	if track != 0 || !itemStart {
 		return
 	}
 	at := playout.TimeOfTimestamp(rtp.Timestamp(pkt), 90000, now)
-	_, place := s.of.at(at.Add(time.Millisecond))
-	if off := place.Seconds() - float64(n)/vodtest.VideoFrameRate; math.Abs(off) > 0.002 {
-		s.t.Fatalf("picture %d is shown %.3f s after the beginning", n, place.Seconds())
+	_, offset := s.schedule.position(at.Add(time.Millisecond))
+	if off := offset.Seconds() - float64(n)/vodtest.VideoFrameRate; math.Abs(off) > 0.002 {
+		s.t.Fatalf("picture %d is shown %.3f s after the beginning", n, offset.Seconds())
 	}
 	if late := now.Sub(at); late > 2*time.Second || late < -200*time.Millisecond {
 		s.t.Fatalf("picture %d comes %v late", n, late)
 	}
-	s.shown++
+	s.frames++
 }
 
 // A channel of several films shows each picture at its time, and begins anew behind the last one.
-func TestListOfFilms(t *testing.T) {
+func TestLinearChannelFollowsTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := library{"a": vodtest.FragmentedMP4(8), "b": vodtest.FragmentedMP4(13)}.open(t, "")
+		x := fakeCache{"a": vodtest.FragmentedMP4(8), "b": vodtest.FragmentedMP4(13)}.newLibrary(t, "")
 		file := filepath.Join(t.TempDir(), "one.yaml")
 		proxytest.Must(t, os.WriteFile(file, []byte("- /a\n- /none\n- /b # the second one\n"), 0o600))
-		p, err := x.listed(t.Context(), file)
+		p, err := x.linearSchedule(t.Context(), file)
 		proxytest.Must(t, err)
-		s := &screen{t: t, of: p, seq: map[int]uint16{}}
+		s := &clockCheckingSink{t: t, schedule: p, seq: map[int]uint16{}}
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
 		defer cancel()
 		if err := p.Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("it ends: %v", err)
 		}
-		if s.shown < 50*vodtest.VideoFrameRate || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
-			t.Errorf("%d pictures of %q were shown", s.shown, s.titles)
+		if s.frames < 50*vodtest.VideoFrameRate || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
+			t.Errorf("%d pictures of %q were shown", s.frames, s.titles)
 		}
 	})
 }
 
 // Whoever lists a film that cannot be shown is told why.
-func TestFollows(t *testing.T) {
-	x := library{"a": vodtest.FragmentedMP4(8), "moment": vodtest.FragmentedMP4(1)}.open(t, "")
+func TestCheckSchedulable(t *testing.T) {
+	x := fakeCache{"a": vodtest.FragmentedMP4(8), "moment": vodtest.FragmentedMP4(1)}.newLibrary(t, "")
 	first, err := x.OpenPresentation(t.Context(), "/a")
 	proxytest.Must(t, err)
 	other := *first
@@ -162,7 +162,7 @@ func TestFollows(t *testing.T) {
 	proxytest.Must(t, err)
 	f := func(s *Presentation, want string) {
 		t.Helper()
-		if got := fmt.Sprint(follows([]*Presentation{first}, s)); !strings.Contains(got, want) {
+		if got := fmt.Sprint(checkSchedulable([]*Presentation{first}, s)); !strings.Contains(got, want) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
@@ -173,7 +173,7 @@ func TestFollows(t *testing.T) {
 }
 
 // Encoders describe the same AAC in two ways.
-func TestAlike(t *testing.T) {
+func TestEquivalentAACConfigs(t *testing.T) {
 	f := func(a, b string, want bool) {
 		t.Helper()
 		session := func(config string) *sdp.Session {
@@ -181,7 +181,7 @@ func TestAlike(t *testing.T) {
 			proxytest.Must(t, err)
 			return s
 		}
-		if got := alike(session(a), session(b)); got != want {
+		if got := haveSameTracks(session(a), session(b)); got != want {
 			t.Errorf("%s and %s: %v, want %v", a, b, got, want)
 		}
 	}
@@ -193,26 +193,26 @@ func TestAlike(t *testing.T) {
 // All channels of a film have the same time stamps at any moment.
 func TestChannelsShareTheirClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := library{"a": vodtest.FragmentedMP4(40)}.open(t, "#mode=near,every=10s")
+		x := fakeCache{"a": vodtest.FragmentedMP4(40)}.newLibrary(t, "#mode=near,every=10s")
 		for _, at := range []string{"/a/near/0", "/a/near/3"} {
-			of, way := x.Channel(at)
-			if of != "/a" || way == nil {
+			of, upstream := x.Channel(at)
+			if of != "/a" || upstream == nil {
 				t.Fatalf("%s is a channel of %q", at, of)
 			}
-			link, err := way.DialRTSP(t.Context(), proxy.DialRequest{Path: at})
+			link, err := upstream.DialRTSP(t.Context(), proxy.DialRequest{Path: at})
 			proxytest.Must(t, err)
 			source, err := link.Conn.(channelConn).Open(t.Context())
 			proxytest.Must(t, err)
-			s := &screen{t: t, of: source.(*programme), seq: map[int]uint16{}}
+			s := &clockCheckingSink{t: t, schedule: source.(*schedule), seq: map[int]uint16{}}
 			ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
 			source.Run(ctx, s) //nolint:errcheck // it was told to end
 			cancel()
-			if s.shown < 45*vodtest.VideoFrameRate {
-				t.Errorf("%s: %d pictures were shown", at, s.shown)
+			if s.frames < 45*vodtest.VideoFrameRate {
+				t.Errorf("%s: %d pictures were shown", at, s.frames)
 			}
 		}
 		for _, at := range []string{"/a/near/x", "/a/near/04", "/b/near/0", "/near/0", "/a"} {
-			if _, way := x.Channel(at); way != nil {
+			if _, upstream := x.Channel(at); upstream != nil {
 				t.Errorf("%s is a channel", at)
 			}
 		}
@@ -220,27 +220,27 @@ func TestChannelsShareTheirClock(t *testing.T) {
 }
 
 // A film of a moment has no channels: they would do nothing but begin.
-func TestNoChannelOfAMoment(t *testing.T) {
-	x := library{"a": vodtest.FragmentedMP4(1)}.open(t, "#mode=near")
+func TestShortAssetHasNoChannels(t *testing.T) {
+	x := fakeCache{"a": vodtest.FragmentedMP4(1)}.newLibrary(t, "#mode=near")
 	if s, err := x.OpenPresentation(t.Context(), "/a"); err != nil || s.Near {
 		t.Errorf("viewers share channels of %+v (%v)", s, err)
 	}
-	if _, err := x.staggered(t.Context(), "/a", 0); err == nil || proxy.Refused(err).Reason != proxy.NotFound {
+	if _, err := x.nvodSchedule(t.Context(), "/a", 0); err == nil || proxy.Refused(err).Reason != proxy.NotFound {
 		t.Errorf("a channel of it: %v", err)
 	}
 }
 
 // The log says once why a film cannot be played, however often players ask.
-func TestBrokenFilmIsToldOnce(t *testing.T) {
-	x := library{"a": vodtest.FragmentedMP4(4)[:500]}.open(t, "")
-	core, said := observer.New(zap.WarnLevel)
+func TestUnplayableAssetIsLoggedOnce(t *testing.T) {
+	x := fakeCache{"a": vodtest.FragmentedMP4(4)[:500]}.newLibrary(t, "")
+	core, message := observer.New(zap.WarnLevel)
 	x.log = zap.New(core)
 	for range 3 {
 		if _, err := x.OpenPresentation(t.Context(), "/a"); err == nil {
 			t.Fatal("it can be played")
 		}
 	}
-	if said.Len() != 1 {
-		t.Errorf("that was told %d times", said.Len())
+	if message.Len() != 1 {
+		t.Errorf("that was told %d times", message.Len())
 	}
 }

@@ -22,9 +22,9 @@ import (
 
 // Why there is nothing of a film.
 var (
-	errNoFilm  = errors.New("there is no such film")
-	errNoPiece = errors.New("the film has no such piece")
-	errChanged = errors.New("the film has changed")
+	errNoAsset   = errors.New("there is no such film")
+	errNoSegment = errors.New("the film has no such piece")
+	errChanged   = errors.New("the film has changed")
 )
 
 // newTransport is for origins that only titles name.
@@ -40,15 +40,15 @@ func newTransport() *http.Transport {
 }
 
 // fromOrigin asks for a file of a film. A playlist is not for players, of which the cache would think: they get another one.
-func (t *Library) fromOrigin(req *http.Request, at string) (*http.Response, error) {
-	res, err := t.ask(req, at)
+func (l *Library) proxyFile(req *http.Request, at string) (*http.Response, error) {
+	res, err := l.requestOrigin(req, at)
 	if err == nil && strings.Contains(strings.ToLower(res.Header.Get("Content-Type")), "mpegurl") {
 		res.Header.Set("Content-Type", "application/octet-stream")
 	}
 	return res, err
 }
 
-func (t *Library) ask(req *http.Request, at string) (*http.Response, error) {
+func (l *Library) requestOrigin(req *http.Request, at string) (*http.Response, error) {
 	u, err := url.Parse(at)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: err}
@@ -57,21 +57,21 @@ func (t *Library) ask(req *http.Request, at string) (*http.Response, error) {
 	out.URL, out.Host, out.RequestURI = u, "", ""
 	out.Header.Del("Accept-Encoding") // places are those in the file as it is
 	if u.Host == "" {
-		return t.Upstream.RoundTrip(out)
+		return l.Upstream.RoundTrip(out)
 	}
 	if user := u.User; user != nil {
 		password, _ := user.Password()
 		out.SetBasicAuth(user.Username(), password)
 		u.User = nil
 	}
-	res, err := t.origins.RoundTrip(out)
+	res, err := l.transport.RoundTrip(out)
 	if err != nil {
 		if req.Context().Err() == nil {
-			t.heard(u.Host, err)
+			l.noteOriginHealth(u.Host, err)
 		}
 		return nil, proxy.Refused(err)
 	}
-	t.heard(u.Host, nil)
+	l.noteOriginHealth(u.Host, nil)
 	if c := res.StatusCode; c >= 300 && c < 400 && c != http.StatusNotModified {
 		res.Body.Close() //nolint:errcheck // nobody reads it
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: it leads elsewhere: %s", proxy.Redact(u), res.Status)}
@@ -80,58 +80,58 @@ func (t *Library) ask(req *http.Request, at string) (*http.Response, error) {
 }
 
 // heard notes whether an origin answers. The log is told once when it does not any more.
-func (t *Library) heard(host string, err error) {
+func (l *Library) noteOriginHealth(host string, err error) {
 	if err == nil {
-		t.down.Delete(host)
+		l.downOrigins.Delete(host)
 		return
 	}
-	if _, told := t.down.LoadOrStore(host, true); !told {
-		t.log.Warn("an origin of films does not answer", zap.String("origin", host), zap.Error(err))
+	if _, wasLogged := l.downOrigins.LoadOrStore(host, true); !wasLogged {
+		l.log.Warn("an origin of films does not answer", zap.String("origin", host), zap.Error(err))
 	}
 }
 
 // An edition is one version of a file.
-type edition struct {
-	mark string // what the origin says of it; "" before the first answer
-	size int64  // in bytes
+type fileVersion struct {
+	validator string // what the origin says of it; "" before the first answer
+	size      int64  // in bytes
 }
 
 // editions are those of the files of a film that may be replaced, by their paths: its own, and playlists.
-type editions map[string]edition
+type fileVersions map[string]fileVersion
 
 // A source reads one edition of a file as it is in the cache. It implements film.Folder for one goroutine.
-type source struct {
-	t      *Library
-	path   string
-	url    string // at the origin
-	named  string // what a playlist calls it; "" for the film's own file
-	soon   bool   // what the cache has is good enough only if it was heard of lately
-	lists  editions
-	memory *reservation // set while the asset is being opened
-	edition
+type cachedFile struct {
+	library        *Library
+	path           string
+	url            string // at the origin
+	uri            string // what a playlist calls it; "" for the film's own file
+	mustRevalidate bool   // what the cache has is good enough only if it was heard of lately
+	versions       fileVersions
+	memory         *reservation // set while the asset is being opened
+	fileVersion
 }
 
-var _ asset.PlaylistFile = (*source)(nil)
+var _ asset.PlaylistFile = (*cachedFile)(nil)
 
 // Size implements film.File.
-func (s *source) Size() int64 { return s.size }
+func (f *cachedFile) Size() int64 { return f.size }
 
 // Beside implements film.Folder. Which files a playlist names is the business of its own server alone: it must not lead this
 // edge to others, which trust it.
-func (s *source) Beside(uri string) (asset.File, error) {
-	at, err := besides(s.url, uri)
+func (f *cachedFile) Beside(uri string) (asset.File, error) {
+	at, err := resolveSameOrigin(f.url, uri)
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := s.lists[s.path]; !ok {
-		s.lists[s.path] = s.edition
+	if _, ok := f.versions[f.path]; !ok {
+		f.versions[f.path] = f.fileVersion
 	}
-	path := namedName(s.path, s.mark, uri)
-	return &source{t: s.t, path: path, url: at, named: uri, lists: s.lists, edition: s.lists[path], memory: s.memory}, nil
+	path := referencedName(f.path, f.validator, uri)
+	return &cachedFile{library: f.library, path: path, url: at, uri: uri, versions: f.versions, fileVersion: f.versions[path], memory: f.memory}, nil
 }
 
 // besides is the URL that a file names at the same server.
-func besides(at, uri string) (string, error) {
+func resolveSameOrigin(at, uri string) (string, error) {
 	base, err := url.Parse(at)
 	if err != nil {
 		return "", err
@@ -148,43 +148,43 @@ func besides(at, uri string) (string, error) {
 }
 
 // Range implements film.File.
-func (s *source) Range(ctx context.Context, from, to int64) ([]byte, error) {
-	whole := s.named != "" && from == 0 && to == asset.WholeFile
-	if s.mark != "" && !whole {
-		to = min(to, s.size)
+func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
+	whole := f.uri != "" && from == 0 && to == asset.WholeFile
+	if f.validator != "" && !whole {
+		to = min(to, f.size)
 	}
 	if from >= to {
 		return nil, nil
 	}
 	// It comes as another edge would: that has been let in, and takes no place.
-	ctx = proxy.WithViewer(ctx, &proxy.Viewer{Peer: true, Protocol: "http", Method: http.MethodGet, Path: s.path})
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, (&url.URL{Path: s.path}).String(), http.NoBody)
+	ctx = proxy.WithViewer(ctx, &proxy.Viewer{Peer: true, Protocol: "http", Method: http.MethodGet, Path: f.path})
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, (&url.URL{Path: f.path}).String(), http.NoBody)
 	if err != nil {
 		return nil, err
 	}
 	if !whole {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", from, to-1))
 	}
-	if s.soon {
-		req.Header.Set("Cache-Control", "max-age="+strconv.Itoa(int(keepLists/time.Second)))
+	if f.mustRevalidate {
+		req.Header.Set("Cache-Control", "max-age="+strconv.Itoa(int(playlistTTL/time.Second)))
 	}
-	res, err := s.t.cached.RoundTrip(req)
+	res, err := f.library.cache.RoundTrip(req)
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}
 	defer res.Body.Close() //nolint:errcheck // read from only
 	if whole && res.StatusCode == http.StatusOK {
-		return s.all(res)
+		return f.readAll(res)
 	}
-	skip, err := s.look(res, from)
+	skip, err := f.checkResponse(res, from)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := io.CopyN(io.Discard, res.Body, skip); err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	}
-	size := max(0, min(to, s.size)-from)
-	if err := s.memory.charge(size); err != nil {
+	size := max(0, min(to, f.size)-from)
+	if err := f.memory.charge(size); err != nil {
 		return nil, err
 	}
 	data := make([]byte, size)
@@ -195,21 +195,21 @@ func (s *source) Range(ctx context.Context, from, to int64) ([]byte, error) {
 }
 
 // all reads a whole file. Its server need not say how long it is.
-func (s *source) all(res *http.Response) ([]byte, error) {
+func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 	var b bytes.Buffer
 	if n := res.ContentLength; n > 0 {
 		b.Grow(int(min(n, asset.WholeFile)) + bytes.MinRead)
 	}
-	n, err := b.ReadFrom(chargedReader{io.LimitReader(res.Body, asset.WholeFile+1), s.memory})
+	n, err := b.ReadFrom(chargedReader{io.LimitReader(res.Body, asset.WholeFile+1), f.memory})
 	if err != nil {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(s.named), err)}
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(f.uri), err)}
 	}
 	if n > asset.WholeFile {
-		return nil, asset.FormatError(fmt.Sprintf("%s has more than %d MiB", asset.DisplayName(s.named), asset.WholeFile>>20))
+		return nil, asset.FormatError(fmt.Sprintf("%s has more than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
 	}
-	err = s.keep(res, max(n, res.ContentLength))
-	if err == nil && s.lists != nil && hls.IsHLS(b.Bytes()) {
-		s.lists[s.path] = s.edition
+	err = f.checkVersion(res, max(n, res.ContentLength))
+	if err == nil && f.versions != nil && hls.IsHLS(b.Bytes()) {
+		f.versions[f.path] = f.fileVersion
 	}
 	return b.Bytes(), err
 }
@@ -219,7 +219,7 @@ const maxSkip = 4 << 20
 
 // look learns from an answer how large the film is, and whether it is still the same. It returns how much comes before what was
 // asked for.
-func (s *source) look(res *http.Response, from int64) (skip int64, err error) {
+func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, err error) {
 	size, at := res.ContentLength, int64(0)
 	switch res.StatusCode {
 	case http.StatusPartialContent:
@@ -240,30 +240,30 @@ func (s *source) look(res *http.Response, from int64) (skip int64, err error) {
 		}
 		return 0, errChanged
 	case http.StatusNotFound, http.StatusGone:
-		if s.named != "" {
-			return 0, asset.FormatError(asset.DisplayName(s.named) + " is missing at its origin")
+		if f.uri != "" {
+			return 0, asset.FormatError(asset.DisplayName(f.uri) + " is missing at its origin")
 		}
-		return 0, errNoFilm
+		return 0, errNoAsset
 	case http.StatusServiceUnavailable:
-		return 0, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: errSays(res)}
+		return 0, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: statusError(res)}
 	case http.StatusGatewayTimeout:
-		return 0, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: 5 * time.Second, Err: errSays(res)}
+		return 0, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: 5 * time.Second, Err: statusError(res)}
 	default:
-		return 0, &proxy.Refusal{Reason: proxy.OriginBad, Err: errSays(res)}
+		return 0, &proxy.Refusal{Reason: proxy.OriginBad, Err: statusError(res)}
 	}
-	return skip, s.keep(res, size)
+	return skip, f.checkVersion(res, size)
 }
 
 // keep remembers which edition an answer is of. It must be the same each time.
-func (s *source) keep(res *http.Response, size int64) error {
-	mark := fmt.Sprint(res.Header.Get("Etag"), " ", res.Header.Get("Last-Modified"), " ", size)
-	if s.mark != "" && s.mark != mark {
+func (f *cachedFile) checkVersion(res *http.Response, size int64) error {
+	validator := fmt.Sprint(res.Header.Get("Etag"), " ", res.Header.Get("Last-Modified"), " ", size)
+	if f.validator != "" && f.validator != validator {
 		return errChanged
 	}
-	s.edition = edition{mark, size}
+	f.fileVersion = fileVersion{validator, size}
 	return nil
 }
 
-func errSays(res *http.Response) error {
+func statusError(res *http.Response) error {
 	return fmt.Errorf("the film's origin, or the way there, says %s", res.Status)
 }

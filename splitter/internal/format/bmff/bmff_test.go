@@ -18,7 +18,7 @@ import (
 )
 
 // film is a flow as fragmented MP4.
-func film(t testing.TB, clip *cliptest.Clip) (head, segment []byte) {
+func muxClip(t testing.TB, clip *cliptest.Clip) (head, segment []byte) {
 	t.Helper()
 	p, err := mp4.New(clip, clip.Media)
 	proxytest.Must(t, err)
@@ -32,16 +32,16 @@ func film(t testing.TB, clip *cliptest.Clip) (head, segment []byte) {
 	return head, segment
 }
 
-func broadcast(t testing.TB) (head, segment []byte) {
+func sampleClip(t testing.TB) (head, segment []byte) {
 	t.Helper()
 	file, err := os.ReadFile("../../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.Recorder{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
-	return film(t, &r.Clip)
+	return muxClip(t, &r.Clip)
 }
 
-func read(t testing.TB, head, segment []byte) (*Init, []Sample) {
+func parse(t testing.TB, head, segment []byte) (*Init, []Sample) {
 	t.Helper()
 	h, err := ReadInit(head)
 	proxytest.Must(t, err)
@@ -51,13 +51,13 @@ func read(t testing.TB, head, segment []byte) (*Init, []Sample) {
 }
 
 // What is read of a film makes the same film again.
-func TestSamples(t *testing.T) {
-	head, segment := broadcast(t)
-	h, samples := read(t, head, segment)
+func TestSamplesRoundTrip(t *testing.T) {
+	head, segment := sampleClip(t)
+	h, samples := parse(t, head, segment)
 	again := &cliptest.Clip{}
-	about, err := Describe(h.Tracks)
+	config, err := Describe(h.Tracks)
 	proxytest.Must(t, err)
-	again.Media = about.Media
+	again.Media = config.Media
 	for i, track := range h.Tracks {
 		again.First = append(again.First, track.Timestamp(samples[0].Shown))
 		w := track.NewPacketizer(i)
@@ -81,8 +81,8 @@ func TestSamples(t *testing.T) {
 		}
 		return some
 	}
-	head, segment = film(t, again)
-	_, twice := read(t, head, segment)
+	head, segment = muxClip(t, again)
+	_, twice := parse(t, head, segment)
 	for track, least := range []int{190, 300} { // of 8 s
 		a, b := of(samples, track), of(twice, track)
 		if len(a) < least || len(b) < len(a)-3 {
@@ -97,16 +97,16 @@ func TestSamples(t *testing.T) {
 }
 
 // A key frame gets the parameter sets that stand in the header only.
-func TestSets(t *testing.T) {
+func TestKeyframeGetsParameterSets(t *testing.T) {
 	track := &Track{codec: rtp.H264, sets: [][]byte{{0x67, 1}, {0x68, 2}}}
-	f := func(picture, want string) {
+	f := func(frame, want string) {
 		t.Helper()
 		var data []byte
-		for u := range strings.SplitSeq(picture, " ") {
+		for u := range strings.SplitSeq(frame, " ") {
 			data = append(append(data, 0, 0, 0, byte(len(u))), u...)
 		}
-		if got := string(bytes.Join(track.units(data), []byte(" "))); got != want {
-			t.Errorf("%q becomes %q, want %q", picture, got, want)
+		if got := string(bytes.Join(track.nalUnits(data), []byte(" "))); got != want {
+			t.Errorf("%q becomes %q, want %q", frame, got, want)
 		}
 	}
 	f("\x41ordinary", "\x41ordinary")
@@ -116,8 +116,8 @@ func TestSets(t *testing.T) {
 }
 
 // What is protected is refused with a word about it.
-func TestLocked(t *testing.T) {
-	head, _ := broadcast(t)
+func TestDRMIsRefused(t *testing.T) {
+	head, _ := sampleClip(t)
 	_, err := ReadInit(bytes.Replace(head, []byte("avc1"), []byte("encv"), -1))
 	if err == nil || !strings.Contains(err.Error(), "DRM") {
 		t.Errorf("%v", err)
@@ -125,8 +125,8 @@ func TestLocked(t *testing.T) {
 }
 
 // A segment that claims more samples than it can have is not given the memory for them.
-func TestCountless(t *testing.T) {
-	head, _ := broadcast(t)
+func TestSampleCountIsBounded(t *testing.T) {
+	head, _ := sampleClip(t)
 	h, err := ReadInit(head)
 	proxytest.Must(t, err)
 	atom := func(kind string, parts ...[]byte) []byte {
@@ -148,7 +148,7 @@ func TestCountless(t *testing.T) {
 }
 
 func FuzzSamples(f *testing.F) {
-	head, segment := broadcast(f)
+	head, segment := sampleClip(f)
 	f.Add(head, segment[:min(len(segment), 20_000)], 30, byte(1))
 	f.Fuzz(func(_ *testing.T, head, segment []byte, at int, with byte) {
 		if len(segment) > 0 {

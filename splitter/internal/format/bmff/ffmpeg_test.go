@@ -12,10 +12,10 @@ import (
 )
 
 // Segments of another muxer are understood, with pictures in any order. Sound and pictures that begin together are shown together.
-func TestForeignSegments(t *testing.T) {
+func TestFFmpegSegments(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	f := func(name string, about [2]string, args ...string) {
+	f := func(name string, config [2]string, args ...string) {
 		t.Helper()
 		dir := t.TempDir()
 		args = slices.Concat([]string{"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2", "-f", "lavfi", "-i", "sine=frequency=440:sample_rate=48000:duration=2"},
@@ -30,9 +30,9 @@ func TestForeignSegments(t *testing.T) {
 			proxytest.Must(t, err)
 			return b
 		}
-		h, all := read(t, file("init.mp4"), file("list0.m4s"))
-		_, more := read(t, file("init.mp4"), file("list1.m4s"))
-		if len(h.Tracks) != 2 || h.Tracks[0].About != about[0] || h.Tracks[1].About != about[1] {
+		h, all := parse(t, file("init.mp4"), file("list0.m4s"))
+		_, more := parse(t, file("init.mp4"), file("list1.m4s"))
+		if len(h.Tracks) != 2 || h.Tracks[0].About != config[0] || h.Tracks[1].About != config[1] {
 			t.Fatalf("%s: %+v", name, h.Tracks)
 		}
 		var first, last [2]time.Duration
@@ -44,7 +44,7 @@ func TestForeignSegments(t *testing.T) {
 			n[s.Track]++
 			last[s.Track] = max(last[s.Track], s.Shown+s.Lasts)
 		}
-		if apart := first[1] - first[0]; n[0] != 50 || n[1] < 60 || apart.Abs() > 22*time.Millisecond || (last[0]-first[0]).Round(time.Millisecond) != 2*time.Second {
+		if skew := first[1] - first[0]; n[0] != 50 || n[1] < 60 || skew.Abs() > 22*time.Millisecond || (last[0]-first[0]).Round(time.Millisecond) != 2*time.Second {
 			t.Errorf("%s: %v samples, which begin at %v and end at %v", name, n, first, last)
 		}
 	}

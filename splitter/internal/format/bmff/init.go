@@ -38,11 +38,11 @@ func ReadInit(b []byte) (*Init, error) {
 	if moov == nil {
 		return nil, errors.New("the MP4 has no moov box")
 	}
-	return choose(moov)
+	return selectTracks(moov)
 }
 
 // choose takes the first track of pictures and the first one of sound that are of use.
-func choose(moov *box.MoovBox) (*Init, error) {
+func selectTracks(moov *box.MoovBox) (*Init, error) {
 	h, others := &Init{defaults: ReadTrackDefaults(moov)}, []string(nil)
 	for _, kind := range []string{"vide", "soun"} {
 		for _, t := range moov.Traks {
@@ -54,7 +54,7 @@ func choose(moov *box.MoovBox) (*Init, error) {
 				continue
 			}
 			entry := stsd.Children[0]
-			track, err := trackOf(entry)
+			track, err := parseSampleEntry(entry)
 			if err != nil {
 				return nil, err
 			}
@@ -62,13 +62,13 @@ func choose(moov *box.MoovBox) (*Init, error) {
 				others = append(others, entry.Type())
 				continue
 			}
-			track.id, track.scale = t.Tkhd.TrackID, int64(t.Mdia.Mdhd.Timescale)
+			track.id, track.timescale = t.Tkhd.TrackID, int64(t.Mdia.Mdhd.Timescale)
 			edits, err := ReadEditList(moov, t)
 			if err != nil {
 				return nil, err
 			}
 			if edits.MediaEdits > 0 {
-				track.later = edits.Delay - edits.MediaTime
+				track.dtsOffset = edits.Delay - edits.MediaTime
 			}
 			h.Tracks = append(h.Tracks, track)
 			break

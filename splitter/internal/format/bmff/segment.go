@@ -35,7 +35,7 @@ func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
 			f, err = DecodeFragment(x.Data, int64(x.Offset), h.defaults, left)
 			isFragmented = true
 		case x.Type == "mdat" && f != nil:
-			all, err = h.add(all, f, segment)
+			all, err = h.appendSamples(all, f, segment)
 			f, left = nil, left-f.SampleCount
 		case x.Type == "mdat" && !isFragmented:
 			err = errors.New("the MP4 is not fragmented")
@@ -49,18 +49,18 @@ func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
 
 // appendSamples appends the samples of a fragment. Samples that overlap are rejected once they exceed the size of
 // the segment, which bounds the work of packetizing them.
-func (h *Init) add(all []Sample, f *Fragment, segment []byte) ([]Sample, error) {
+func (h *Init) appendSamples(all []Sample, f *Fragment, segment []byte) ([]Sample, error) {
 	size := 0
 	for i, t := range h.Tracks {
 		samples, dts := f.Samples(t.id)
-		dts += t.later
+		dts += t.dtsOffset
 		for _, s := range samples {
 			data, err := s.Slice(segment, 0)
 			if size += len(data); err != nil || size > len(segment) {
 				return all, cmp.Or(err, errMalformed)
 			}
 			pts := dts + int64(s.CompositionTimeOffset)
-			all = append(all, Sample{i, rtp.Duration(dts, t.scale), rtp.Duration(pts, t.scale), rtp.Duration(int64(s.Dur), t.scale), data})
+			all = append(all, Sample{i, rtp.Duration(dts, t.timescale), rtp.Duration(pts, t.timescale), rtp.Duration(int64(s.Dur), t.timescale), data})
 			dts += int64(s.Dur)
 		}
 	}

@@ -24,42 +24,42 @@ type Track struct {
 	Fmtp  string
 	Rate  int // ticks a second of RTP
 
-	codec rtp.Codec         // of pictures
-	sets  [][]byte          // their parameter sets, in the order in which a decoder wants them
-	voice frames.AudioCodec // of sound
+	codec      rtp.Codec         // of pictures
+	sets       [][]byte          // their parameter sets, in the order in which a decoder wants them
+	audioCodec frames.AudioCodec // of sound
 
-	id    uint32
-	scale int64 // ticks a second in the file
-	later int64 // is added to times in the file
+	id        uint32
+	timescale int64 // ticks a second in the file
+	dtsOffset int64 // is added to times in the file
 }
 
 // trackOf reads a sample entry. It is nil for what a flow does not carry, and an error for what is locked.
-func trackOf(entry box.Box) (*Track, error) {
+func parseSampleEntry(entry box.Box) (*Track, error) {
 	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
 		if x.Type() == "encv" {
-			return nil, locked("pictures", x.Sinf)
+			return nil, drmError("pictures", x.Sinf)
 		}
-		return pictures(x), nil
+		return videoTrack(x), nil
 	case *box.AudioSampleEntryBox:
 		if x.Type() == "enca" {
-			return nil, locked("sound", x.Sinf)
+			return nil, drmError("sound", x.Sinf)
 		}
-		return sound(x), nil
+		return audioTrack(x), nil
 	}
 	return nil, nil
 }
 
 // locked says that somebody sells the keys.
-func locked(what string, about *box.SinfBox) error {
+func drmError(kind string, config *box.SinfBox) error {
 	scheme := "an unknown scheme"
-	if about != nil && about.Schm != nil {
-		scheme = about.Schm.SchemeType
+	if config != nil && config.Schm != nil {
+		scheme = config.Schm.SchemeType
 	}
-	return fmt.Errorf("the %s is protected by DRM (%s): only players with a licence can open that", what, scheme)
+	return fmt.Errorf("the %s is protected by DRM (%s): only players with a licence can open that", kind, scheme)
 }
 
-func pictures(x *box.VisualSampleEntryBox) *Track {
+func videoTrack(x *box.VisualSampleEntryBox) *Track {
 	t := &Track{Type: "video", Rate: 90000, sets: ParameterSets(x)}
 	text := func(sets [][]byte) string {
 		var all []string
@@ -77,33 +77,33 @@ func pictures(x *box.VisualSampleEntryBox) *Track {
 		}
 	case x.HvcC != nil:
 		t.codec, t.About = rtp.H265, "H265/90000"
-		var said []string
+		var params []string
 		for _, kind := range []struct {
 			name string
 			is   hevc.NaluType
 		}{{"sprop-vps", hevc.NALU_VPS}, {"sprop-sps", hevc.NALU_SPS}, {"sprop-pps", hevc.NALU_PPS}} {
 			if sets := x.HvcC.GetNalusForType(kind.is); len(sets) > 0 {
-				said = append(said, kind.name+"="+text(sets))
+				params = append(params, kind.name+"="+text(sets))
 			}
 		}
-		t.Fmtp = strings.Join(said, ";")
+		t.Fmtp = strings.Join(params, ";")
 	default:
 		return nil
 	}
 	return t
 }
 
-func sound(x *box.AudioSampleEntryBox) *Track {
+func audioTrack(x *box.AudioSampleEntryBox) *Track {
 	t := &Track{Type: "audio"}
 	switch {
 	case x.Type() == "Opus":
-		t.voice, t.Rate, t.About = frames.Opus, 48000, "opus/48000/2"
+		t.audioCodec, t.Rate, t.About = frames.Opus, 48000, "opus/48000/2"
 	case x.Dac3 != nil && x.Dac3.FSCod < 3: // 3 is reserved
 		channels, _ := x.Dac3.ChannelInfo()
-		t.voice, t.Rate = frames.AC3, x.Dac3.SamplingFrequency()
+		t.audioCodec, t.Rate = frames.AC3, x.Dac3.SamplingFrequency()
 		t.About = fmt.Sprintf("AC3/%d/%d", t.Rate, channels)
 	case x.Esds != nil && x.Esds.DecConfigDescriptor != nil:
-		return t.elementary(x.Esds.DecConfigDescriptor)
+		return t.withESDS(x.Esds.DecConfigDescriptor)
 	default:
 		return nil
 	}
@@ -111,17 +111,17 @@ func sound(x *box.AudioSampleEntryBox) *Track {
 }
 
 // elementary reads what is said of AAC and MPEG audio (ISO/IEC 14496-1 §7.2.6.6).
-func (t *Track) elementary(d *box.DecoderConfigDescriptor) *Track {
+func (t *Track) withESDS(d *box.DecoderConfigDescriptor) *Track {
 	if d.ObjectType == 0x69 || d.ObjectType == 0x6b {
-		t.voice, t.Rate, t.About = frames.MPEG, 90000, "MPA/90000"
+		t.audioCodec, t.Rate, t.About = frames.MPEG, 90000, "MPA/90000"
 		return t
 	}
-	var about mpeg4audio.AudioSpecificConfig
-	if d.DecSpecificInfo == nil || about.Unmarshal(d.DecSpecificInfo.DecConfig) != nil || about.SampleRate <= 0 {
+	var config mpeg4audio.AudioSpecificConfig
+	if d.DecSpecificInfo == nil || config.Unmarshal(d.DecSpecificInfo.DecConfig) != nil || config.SampleRate <= 0 {
 		return nil
 	}
-	t.voice, t.Rate = frames.AAC, about.SampleRate
-	t.About = fmt.Sprintf("MPEG4-GENERIC/%d/%d", t.Rate, about.ChannelCount)
+	t.audioCodec, t.Rate = frames.AAC, config.SampleRate
+	t.About = fmt.Sprintf("MPEG4-GENERIC/%d/%d", t.Rate, config.ChannelCount)
 	t.Fmtp = "streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(d.DecSpecificInfo.DecConfig)
 	return t
 }
@@ -149,20 +149,20 @@ func (t *Track) Timestamp(at time.Duration) uint32 {
 }
 
 // Write gives the packets of a sample.
-func (t *Track) Packetize(w *frames.Packetizer, s *Sample, give func(pkt []byte)) {
+func (t *Track) Packetize(w *frames.Packetizer, s *Sample, emit func(pkt []byte)) {
 	ts := t.Timestamp(s.Shown)
 	if t.Type == "audio" {
-		w.WriteAudio(t.voice, s.Data, ts, give)
+		w.WriteAudio(t.audioCodec, s.Data, ts, emit)
 		return
 	}
-	units := t.units(s.Data)
+	units := t.nalUnits(s.Data)
 	for i, u := range units {
-		w.WriteNAL(t.codec, u, ts, i == len(units)-1, give)
+		w.WriteNAL(t.codec, u, ts, i == len(units)-1, emit)
 	}
 }
 
 // units are those of a picture. A key frame has parameter sets before it.
-func (t *Track) units(data []byte) (all [][]byte) {
+func (t *Track) nalUnits(data []byte) (all [][]byte) {
 	key, sets := false, false
 	for len(data) > 4 {
 		n := binary.BigEndian.Uint32(data)

@@ -14,23 +14,23 @@ import (
 )
 
 // A format is what players have to know before the first frame. MP3 may change its rate from frame to frame.
-type format struct {
-	codec    codec
+type audioFormat struct {
+	codec    audioCodec
 	rate     int // samples per second, of AAC
 	channels int // of AAC
 	profile  int // of AAC: its object type
 }
 
-type codec byte
+type audioCodec byte
 
 const (
-	mpeg codec = iota // MP3 and its older layers
+	mpeg audioCodec = iota // MP3 and its older layers
 	aac
 	opus
 )
 
 // payloadType is that of RTP.
-func (f format) payloadType() int {
+func (f audioFormat) payloadType() int {
 	if f.codec == mpeg {
 		return 14 // RFC 3551
 	}
@@ -38,7 +38,7 @@ func (f format) payloadType() int {
 }
 
 // clock is that of time stamps, in ticks per second.
-func (f format) clock() int {
+func (f audioFormat) clockRate() int {
 	switch f.codec {
 	case mpeg:
 		return 90000
@@ -49,12 +49,12 @@ func (f format) clock() int {
 }
 
 // voice is how frames of the format go into packets.
-func (f format) voice() frames.AudioCodec {
+func (f audioFormat) frameCodec() frames.AudioCodec {
 	return [...]frames.AudioCodec{mpeg: frames.MPEG, aac: frames.AAC, opus: frames.Opus}[f.codec]
 }
 
 // coding is how a format is called in a description, and what is said of it.
-func (f format) coding() (name, parameters string, err error) {
+func (f audioFormat) rtpmap() (name, parameters string, err error) {
 	switch f.codec {
 	case mpeg:
 		return "MPA/90000", "", nil
@@ -68,8 +68,8 @@ func (f format) coding() (name, parameters string, err error) {
 }
 
 // describe is for players, with what the station says of itself.
-func (f format) describe(h http.Header) (*sdp.Session, error) {
-	name, parameters, err := f.coding()
+func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
+	name, parameters, err := f.rtpmap()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrFormat, err)
 	}
@@ -81,10 +81,10 @@ func (f format) describe(h http.Header) (*sdp.Session, error) {
 	}
 	line("v=", "0")
 	line("o=", "- 0 0 IN IP4 127.0.0.1")
-	line("s=", said(h, "Name"))
-	line("i=", said(h, "Description"))
+	line("s=", icyHeader(h, "Name"))
+	line("i=", icyHeader(h, "Description"))
 	line("t=", "0 0")
-	line("a=keywds:", said(h, "Genre"))
+	line("a=keywds:", icyHeader(h, "Genre"))
 	kind := strconv.Itoa(f.payloadType())
 	line("m=", "audio 0 RTP/AVP "+kind)
 	line("b=AS:", bitRate(h))
@@ -94,9 +94,9 @@ func (f format) describe(h http.Header) (*sdp.Session, error) {
 }
 
 // said is what a station says of itself, on one line.
-func said(h http.Header, field string) string {
+func icyHeader(h http.Header, field string) string {
 	for _, before := range []string{"Icy-", "Ice-"} {
-		if v := strings.Join(strings.Fields(decode([]byte(h.Get(before+field)))), " "); v != "" {
+		if v := strings.Join(strings.Fields(decodeText([]byte(h.Get(before+field)))), " "); v != "" {
 			return v
 		}
 	}
@@ -105,7 +105,7 @@ func said(h http.Header, field string) string {
 
 // bitRate is in kbit/s. Some servers say it twice, or more behind it.
 func bitRate(h http.Header) string {
-	v := said(h, "Br")
+	v := icyHeader(h, "Br")
 	if end := strings.IndexFunc(v, func(r rune) bool { return r < '0' || r > '9' }); end >= 0 {
 		v = v[:end]
 	}

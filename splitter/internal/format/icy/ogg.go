@@ -15,34 +15,34 @@ import (
 
 // An oggReader takes packets of Opus out of pages (RFC 3533, RFC 7845). Stations begin another stream with each title.
 type oggReader struct {
-	in    *bufio.Reader
-	title func(string)
+	in      *bufio.Reader
+	onTitle func(string)
 
-	sizes  []byte // of the page's segments that have not been read
-	opens  bool   // the page begins a stream
-	packet []byte
-	f      frame
+	lacing      []byte // of the page's segments that have not been read
+	isFirstPage bool   // the page begins a stream
+	packet      []byte
+	f           frame
 }
 
 var errOgg = errors.New("the station sends broken Ogg")
 
 func (o *oggReader) next() (*frame, error) {
 	for {
-		first, err := o.read()
+		first, err := o.readPacket()
 		if err != nil {
 			return nil, err
 		}
 		switch p := o.packet; {
 		case bytes.HasPrefix(p, []byte("OpusTags")):
-			if title := comments(p[8:]); title != "" {
-				o.title(title)
+			if title := titleFromComments(p[8:]); title != "" {
+				o.onTitle(title)
 			}
 		case bytes.HasPrefix(p, []byte("OpusHead")):
 		case first:
 			return nil, fmt.Errorf("%w but Ogg with %.8q", ErrFormat, p)
 		default:
 			if ticks := frames.OpusTicks(p); ticks > 0 {
-				o.f = frame{data: p, lasts: time.Duration(ticks) * time.Second / 48000, of: format{codec: opus}}
+				o.f = frame{data: p, duration: time.Duration(ticks) * time.Second / 48000, format: audioFormat{codec: opus}}
 				return &o.f, nil
 			}
 		}
@@ -50,18 +50,18 @@ func (o *oggReader) next() (*frame, error) {
 }
 
 // read reads the next packet. first says that a stream begins with it.
-func (o *oggReader) read() (first bool, err error) {
+func (o *oggReader) readPacket() (first bool, err error) {
 	o.packet = o.packet[:0]
 	for {
-		for len(o.sizes) == 0 {
-			if err := o.page(); err != nil {
+		for len(o.lacing) == 0 {
+			if err := o.readPageHeader(); err != nil {
 				return false, err
 			}
 		}
-		n := int(o.sizes[0])
-		o.sizes = o.sizes[1:]
+		n := int(o.lacing[0])
+		o.lacing = o.lacing[1:]
 		at := len(o.packet)
-		if at+n > maxTags {
+		if at+n > maxOggPacketSize {
 			return false, errOgg
 		}
 		o.packet = append(o.packet, make([]byte, n)...)
@@ -69,17 +69,17 @@ func (o *oggReader) read() (first bool, err error) {
 			return false, err
 		}
 		if n < 255 {
-			first, o.opens = o.opens, false
+			first, o.isFirstPage = o.isFirstPage, false
 			return first, nil
 		}
 	}
 }
 
 // maxTags is how long a packet may be: tags have pictures.
-const maxTags = 16 << 20
+const maxOggPacketSize = 16 << 20
 
 // page reads the header of the next page.
-func (o *oggReader) page() error {
+func (o *oggReader) readPageHeader() error {
 	var h [27]byte
 	if _, err := io.ReadFull(o.in, h[:]); err != nil {
 		return err
@@ -87,19 +87,19 @@ func (o *oggReader) page() error {
 	if string(h[:4]) != "OggS" || h[4] != 0 {
 		return errOgg
 	}
-	o.sizes = make([]byte, h[26])
-	if _, err := io.ReadFull(o.in, o.sizes); err != nil {
+	o.lacing = make([]byte, h[26])
+	if _, err := io.ReadFull(o.in, o.lacing); err != nil {
 		return err
 	}
 	if h[5]&1 == 0 {
 		o.packet = o.packet[:0] // what it would go on with is lost
 	}
-	o.opens = h[5]&2 != 0
+	o.isFirstPage = h[5]&2 != 0
 	return nil
 }
 
 // comments reads what is on the air out of the tags of a file, "" if they do not say.
-func comments(b []byte) string {
+func titleFromComments(b []byte) string {
 	take := func() (text []byte) {
 		if len(b) < 4 {
 			return nil
@@ -115,7 +115,7 @@ func comments(b []byte) string {
 	b = b[4:]
 	var artist, title string
 	for len(b) > 4 {
-		name, value, _ := strings.Cut(decode(take()), "=")
+		name, value, _ := strings.Cut(decodeText(take()), "=")
 		switch strings.ToUpper(name) {
 		case "ARTIST":
 			artist = value

@@ -57,24 +57,24 @@ func tags(values ...string) string {
 }
 
 // A taker is a Listener.
-type taker struct {
+type testSink struct {
 	packet func(pkt []byte, now time.Time)
 	titles []string
 }
 
-func (l *taker) Packet(_ int, pkt []byte, now time.Time) { l.packet(pkt, now) }
-func (l *taker) Title(title string)                      { l.titles = append(l.titles, title) }
+func (l *testSink) Packet(_ int, pkt []byte, now time.Time) { l.packet(pkt, now) }
+func (l *testSink) Title(title string)                      { l.titles = append(l.titles, title) }
 
 // hear opens a station and returns the payloads, titles and error that it gives until its end.
-func hear(t *testing.T, h http.Header, sent []byte, seam *ResumeState) (s *Reader, sound [][]byte, titles []string, err error) {
+func readStream(t *testing.T, h http.Header, sent []byte, state *ResumeState) (s *Reader, audio [][]byte, titles []string, err error) {
 	t.Helper()
 	s, err = Open(h, bytes.NewReader(sent))
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	l := &taker{packet: func(pkt []byte, _ time.Time) { sound = append(sound, bytes.Clone(rtp.Payload(pkt))) }}
-	err = s.Run(t.Context(), seam, l)
-	return s, sound, l.titles, err
+	l := &testSink{packet: func(pkt []byte, _ time.Time) { audio = append(audio, bytes.Clone(rtp.Payload(pkt))) }}
+	err = s.Run(t.Context(), state, l)
+	return s, audio, l.titles, err
 }
 
 // A radio that plays files sends their tags and headers, too, and begins anywhere. Only sound gets through, with the titles in
@@ -82,16 +82,16 @@ func hear(t *testing.T, h http.Header, sent []byte, seam *ResumeState) (s *Reade
 func TestMP3(t *testing.T) {
 	info := mp3(0)
 	copy(info[36:], "Xing")
-	sound := slices.Concat([]byte("the end of a frame \xff\xfb\x90"), mp3(1), mp3(2), []byte("TAG"), make([]byte, 125),
+	audio := slices.Concat([]byte("the end of a frame \xff\xfb\x90"), mp3(1), mp3(2), []byte("TAG"), make([]byte, 125),
 		[]byte("ID3\x04\x00\x00\x00\x00\x00\x05\xff\xfb\x90\xc4-"), info, mp3(3), mp3(4), []byte("noise"), mp3(5), mp3(6), mp3(7), []byte("ID3\x04\x00\x00\x00\x00\x00\x00"))
 	var sent []byte
-	for i, said := range []string{"", "StreamTitle='Bj\xf6rk - It's Oh So Quiet';StreamUrl='http://example.com';", ""} {
-		sent = append(append(sent, sound[1000*i:min(1000*(i+1), len(sound))]...), byte((len(said)+15)/16))
-		sent = append(append(sent, said...), make([]byte, (16-len(said)%16)%16)...)
+	for i, metadata := range []string{"", "StreamTitle='Bj\xf6rk - It's Oh So Quiet';StreamUrl='http://example.com';", ""} {
+		sent = append(append(sent, audio[1000*i:min(1000*(i+1), len(audio))]...), byte((len(metadata)+15)/16))
+		sent = append(append(sent, metadata...), make([]byte, (16-len(metadata)%16)%16)...)
 	}
-	sent = append(sent, sound[3000:]...)
+	sent = append(sent, audio[3000:]...)
 	h := http.Header{"Icy-Metaint": {"1000"}, "Icy-Name": {"Radio  One"}, "Icy-Br": {"128,128"}, "Icy-Genre": {"Pop"}}
-	s, got, titles, err := hear(t, h, sent, &ResumeState{})
+	s, got, titles, err := readStream(t, h, sent, &ResumeState{})
 	if !errors.Is(err, io.EOF) {
 		t.Errorf("ends with %v", err)
 	}
@@ -112,7 +112,7 @@ func TestMP3(t *testing.T) {
 }
 
 func TestAAC(t *testing.T) {
-	s, got, _, _ := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), adts(3)), &ResumeState{})
+	s, got, _, _ := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), adts(3)), &ResumeState{})
 	if len(got) != 3 || !bytes.Equal(got[1], append([]byte{0, 16, 193 >> 5, 193 << 3 & 0xff}, adts(2)[7:]...)) {
 		t.Errorf("%d packets, %x", len(got), got)
 	}
@@ -121,7 +121,7 @@ func TestAAC(t *testing.T) {
 	}
 	low := adts(4)
 	low[2] = 0x58 // 22.05 kHz: players would have to begin anew
-	if _, got, _, err := hear(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low), &ResumeState{}); !errors.Is(err, errOther) || len(got) != 2 {
+	if _, got, _, err := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low), &ResumeState{}); !errors.Is(err, errFormatChanged) || len(got) != 2 {
 		t.Errorf("another rate: %d packets, %v", len(got), err)
 	}
 }
@@ -131,7 +131,7 @@ func TestOpus(t *testing.T) {
 	long := "\x78" + strings.Repeat("x", 600)
 	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("ARTIST=A", "title=B")), ogg(0, "\x78one"), ogg(0, long),
 		ogg(2, "OpusHead"), ogg(0, tags("TITLE=C")), ogg(0, "\x78two"))
-	s, got, titles, _ := hear(t, http.Header{}, sent, &ResumeState{})
+	s, got, titles, _ := readStream(t, http.Header{}, sent, &ResumeState{})
 	if want := []string{"\x78one", long, "\x78two"}; fmt.Sprintf("%s", got) != fmt.Sprintf("%s", want) {
 		t.Errorf("%q", got)
 	}
@@ -144,44 +144,44 @@ func TestOpus(t *testing.T) {
 	if _, err := Open(http.Header{}, bytes.NewReader(ogg(2, "\x01vorbis"))); !errors.Is(err, ErrFormat) || !strings.Contains(err.Error(), "vorbis") {
 		t.Errorf("Vorbis: %v", err)
 	}
-	if _, err := Open(http.Header{}, bytes.NewReader(make([]byte, 2*maxNoise))); !errors.Is(err, ErrFormat) {
+	if _, err := Open(http.Header{}, bytes.NewReader(make([]byte, 2*maxGarbageSize))); !errors.Is(err, ErrFormat) {
 		t.Errorf("noise: %v", err)
 	}
 }
 
 // A connection that is lost and made again costs no frame, and repeats none, as long as the server still has them.
-func TestSeam(t *testing.T) {
-	f := func(name string, lost time.Duration, from, to int, want ...int) {
+func TestResumeAfterReconnect(t *testing.T) {
+	f := func(name string, lost time.Duration, from, sink int, want ...int) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				seam := &ResumeState{}
+				state := &ResumeState{}
 				var before []byte
 				for i := range 100 {
 					before = append(before, mp3(i)...)
 				}
-				hear(t, http.Header{}, before, seam)
+				readStream(t, http.Header{}, before, state)
 				time.Sleep(lost)
 				in, out := io.Pipe()
 				go func() {
-					for i := from; i < to; i++ {
+					for i := from; i < sink; i++ {
 						out.Write(mp3(i)) //nolint:errcheck // the test sees it
 					}
 					time.Sleep(time.Second)
-					out.Write(append(mp3(to), mp3(to+1)...)) //nolint:errcheck // likewise
+					out.Write(append(mp3(sink), mp3(sink+1)...)) //nolint:errcheck // likewise
 					out.Close()
 				}()
 				s, err := Open(http.Header{}, in)
 				proxytest.Must(t, err)
 				var got []int
-				last := seam.at
-				s.Run(context.Background(), seam, &taker{packet: func(pkt []byte, now time.Time) { //nolint:errcheck // it ends
+				last := state.lastFrameAt
+				s.Run(context.Background(), state, &testSink{packet: func(pkt []byte, now time.Time) { //nolint:errcheck // it ends
 					if got = append(got, int(binary.BigEndian.Uint32(rtp.Payload(pkt)[104:]))); now.Before(last) {
 						t.Errorf("frame %d came %v before the last one", got[len(got)-1], last.Sub(now))
 					}
 					last = now
 				}})
-				if got[0] != want[0] || got[len(got)-1] != to+1 || len(got) != to+2-want[0] {
-					t.Errorf("got %d to %d in %d frames, want all from %d to %d", got[0], got[len(got)-1], len(got), want[0], to+1)
+				if got[0] != want[0] || got[len(got)-1] != sink+1 || len(got) != sink+2-want[0] {
+					t.Errorf("got %d to %d in %d frames, want all from %d to %d", got[0], got[len(got)-1], len(got), want[0], sink+1)
 				}
 			})
 		})
@@ -190,10 +190,10 @@ func TestSeam(t *testing.T) {
 	f("the server has begun anew", time.Second, 1000, 1100, 1024) // 2 s: until the next frame came
 }
 
-func TestDecode(t *testing.T) {
+func TestDecodeText(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
-		if got := decode([]byte(in)); got != want {
+		if got := decodeText([]byte(in)); got != want {
 			t.Errorf("%q: %q, want %q", in, got, want)
 		}
 	}
@@ -206,10 +206,10 @@ func FuzzOpen(f *testing.F) {
 	f.Add("7", append(mp3(1), mp3(2)...))
 	f.Add("", append(adts(1), adts(2)...))
 	f.Add("", slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("TITLE=C")), ogg(0, "\x78two")))
-	f.Fuzz(func(t *testing.T, every string, sent []byte) {
-		s, err := Open(http.Header{"Icy-Metaint": {every}}, bytes.NewReader(sent))
+	f.Fuzz(func(t *testing.T, interval string, sent []byte) {
+		s, err := Open(http.Header{"Icy-Metaint": {interval}}, bytes.NewReader(sent))
 		if err == nil {
-			s.Run(t.Context(), &ResumeState{}, &taker{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends
+			s.Run(t.Context(), &ResumeState{}, &testSink{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends
 				if len(rtp.Payload(pkt)) == 0 {
 					t.Error("a packet without sound")
 				}
@@ -222,8 +222,8 @@ func FuzzOpen(f *testing.F) {
 func TestResumeBufferIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock stands still, so burstDuration never ends the burst
 		state := &ResumeState{}
-		hear(t, http.Header{}, slices.Concat(mp3(1), mp3(2)), state)
-		_, got, _, _ := hear(t, http.Header{}, bytes.Repeat(mp3(3), maxBurstSize/len(mp3(3))), state)
+		readStream(t, http.Header{}, slices.Concat(mp3(1), mp3(2)), state)
+		_, got, _, _ := readStream(t, http.Header{}, bytes.Repeat(mp3(3), maxBurstSize/len(mp3(3))), state)
 		if len(got) == 0 {
 			t.Error("the whole stream was buffered")
 		}
@@ -232,7 +232,7 @@ func TestResumeBufferIsBounded(t *testing.T) {
 
 func TestTitleIsTruncated(t *testing.T) {
 	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("TITLE="+strings.Repeat("x", 50_000))), ogg(0, "\x78one"))
-	if _, _, titles, _ := hear(t, http.Header{}, sent, &ResumeState{}); len(titles[0]) != maxTitleSize {
+	if _, _, titles, _ := readStream(t, http.Header{}, sent, &ResumeState{}); len(titles[0]) != maxTitleSize {
 		t.Errorf("the title has %d bytes, want %d", len(titles[0]), maxTitleSize)
 	}
 }

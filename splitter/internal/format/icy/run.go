@@ -13,30 +13,30 @@ import (
 // A Seam is where the sound of a station has been cut off, for the next answer to go on behind it. The zero value is ready: nothing
 // has been heard.
 type ResumeState struct {
-	heard []uint64  // the newest frames, oldest first
-	at    time.Time // when the newest one came
+	hashes      []uint64  // the newest frames, oldest first
+	lastFrameAt time.Time // when the newest one came
 }
 
 const (
 	// certain is how many frames have to be the same for two answers to be of one station.
-	certain = 8
+	resumeFrames = 8
 	// settles is how long the sound that a server sends at once, as it begins, is waited for.
-	settles = 300 * time.Millisecond
+	burstDuration = 300 * time.Millisecond
 	// maxBurstSize bounds the buffered burst in bytes. Icecast sends 64 KiB by default.
 	maxBurstSize = 4 << 20
 	// rest is between two looks at what has come. Servers send each frame by itself, and to wake up for it costs more than to read it.
-	rest = 500 * time.Millisecond
+	pollInterval = 500 * time.Millisecond
 	// ahead is by how much a server may be ahead of time. One that sends a file is read as it plays.
-	ahead = 30 * time.Second
+	maxLead = 30 * time.Second
 )
 
 var seed = maphash.MakeSeed()
 
-func (m *ResumeState) note(f *frame, now time.Time) {
-	if m.at = now; len(m.heard) == certain {
-		m.heard = slices.Delete(m.heard, 0, 1)
+func (s *ResumeState) record(f *frame, now time.Time) {
+	if s.lastFrameAt = now; len(s.hashes) == resumeFrames {
+		s.hashes = slices.Delete(s.hashes, 0, 1)
 	}
-	m.heard = append(m.heard, maphash.Bytes(seed, f.data))
+	s.hashes = append(s.hashes, maphash.Bytes(seed, f.data))
 }
 
 // A Listener takes what a station sends. It must not wait.
@@ -49,72 +49,72 @@ type Sink interface {
 
 // Run gives packets away until the station ends or ctx is done. Servers begin with sound that has been on the air already. Whoever
 // has heard the station before gets only what is missing.
-func (s *Reader) Run(ctx context.Context, seam *ResumeState, to Sink) error {
-	s.tellTo = to.Title
-	if s.title != "" || len(seam.heard) == 0 { // what was on the air before a broken line still is, until the station says more
-		to.Title(s.title)
+func (r *Reader) Run(ctx context.Context, state *ResumeState, sink Sink) error {
+	r.onTitle = sink.Title
+	if r.title != "" || len(state.hashes) == 0 { // what was on the air before a broken line still is, until the station says more
+		sink.Title(r.title)
 	}
-	if len(seam.heard) > 0 {
-		if err := s.resume(seam, to); err != nil {
+	if len(state.hashes) > 0 {
+		if err := r.resume(state, sink); err != nil {
 			return err
 		}
 	}
-	began := time.Now()
-	for before := s.played; ctx.Err() == nil; {
-		f, err := s.next()
+	start := time.Now()
+	for before := r.played; ctx.Err() == nil; {
+		f, err := r.next()
 		if err != nil {
 			return err
 		}
 		now := time.Now()
-		seam.note(f, now)
-		s.give(f, now, to)
-		if early := s.played - before - now.Sub(began) - ahead; early > 0 {
+		state.record(f, now)
+		r.emit(f, now, sink)
+		if early := r.played - before - now.Sub(start) - maxLead; early > 0 {
 			proxy.Sleep(ctx, early)
-		} else if now.Sub(began) > settles && s.exhausted(f) {
-			proxy.Sleep(ctx, rest)
+		} else if now.Sub(start) > burstDuration && r.isDrained(f) {
+			proxy.Sleep(ctx, pollInterval)
 		}
 	}
 	return ctx.Err()
 }
 
 // resume gives away what has been on the air since the seam.
-func (s *Reader) resume(seam *ResumeState, to Sink) error {
-	var held []*frame
-	for began, size := time.Now(), 0; time.Since(began) < settles && size < maxBurstSize; {
-		f, err := s.next()
+func (r *Reader) resume(state *ResumeState, sink Sink) error {
+	var burst []*frame
+	for start, size := time.Now(), 0; time.Since(start) < burstDuration && size < maxBurstSize; {
+		f, err := r.next()
 		if err != nil {
 			return err
 		}
-		held = append(held, &frame{bytes.Clone(f.data), f.lasts, f.of})
+		burst = append(burst, &frame{bytes.Clone(f.data), f.duration, f.format})
 		size += len(f.data) + 80 // with the frame struct
 	}
 	now := time.Now()
-	held = missing(held, seam.heard, now.Sub(seam.at))
-	for _, f := range held {
-		now = now.Add(-f.lasts)
+	burst = unplayed(burst, state.hashes, now.Sub(state.lastFrameAt))
+	for _, f := range burst {
+		now = now.Add(-f.duration)
 	}
-	for _, f := range held {
-		now = now.Add(f.lasts)
-		seam.note(f, now)
-		s.give(f, now, to)
+	for _, f := range burst {
+		now = now.Add(f.duration)
+		state.record(f, now)
+		r.emit(f, now, sink)
 	}
 	return nil
 }
 
 // missing is what of some frames has not been heard. Where that cannot be told it is the newest, as many as were missed.
-func missing(held []*frame, heard []uint64, away time.Duration) []*frame {
-	sums := make([]uint64, len(held))
-	for i, f := range held {
+func unplayed(burst []*frame, hashes []uint64, outage time.Duration) []*frame {
+	sums := make([]uint64, len(burst))
+	for i, f := range burst {
 		sums[i] = maphash.Bytes(seed, f.data)
 	}
-	for end := len(held); end >= len(heard); end-- {
-		if slices.Equal(sums[end-len(heard):end], heard) {
-			return held[end:]
+	for end := len(burst); end >= len(hashes); end-- {
+		if slices.Equal(sums[end-len(hashes):end], hashes) {
+			return burst[end:]
 		}
 	}
-	from := len(held)
-	for ; from > 0 && away > 0; from-- {
-		away -= held[from-1].lasts
+	from := len(burst)
+	for ; from > 0 && outage > 0; from-- {
+		outage -= burst[from-1].duration
 	}
-	return held[from:]
+	return burst[from:]
 }

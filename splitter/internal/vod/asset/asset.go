@@ -47,7 +47,7 @@ type FormatError string
 // Error implements error.
 func (b FormatError) Error() string { return string(b) }
 
-func broken(format string, args ...any) error { return FormatError(fmt.Sprintf(format, args...)) }
+func malformed(format string, args ...any) error { return FormatError(fmt.Sprintf(format, args...)) }
 
 // A Film is where everything is in a file.
 type Asset struct {
@@ -66,7 +66,7 @@ type Asset struct {
 	Weight int64 // in memory, in bytes
 
 	tracks []track
-	media  media
+	reader segmentReader
 }
 
 // A Segment is a piece of a film.
@@ -78,16 +78,16 @@ type Segment struct {
 // A track is one that is played.
 type track struct {
 	mp4.TrackInfo
-	needs DecoderConfig
-	id    uint32 // in the file
-	later int64  // what is added to the file's time stamps, in ticks
-	quiet quiet  // of a list; tables have their own
+	config    DecoderConfig
+	id        uint32  // in the file
+	dtsOffset int64   // what is added to the file's time stamps, in ticks
+	silence   silence // of a list; tables have their own
 }
 
 // media has the samples of segments.
-type media interface {
+type segmentReader interface {
 	// gather adds the samples that a segment has of some tracks, by their places in Film.tracks.
-	gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error
+	readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error
 }
 
 // ErrNone says that there is no such segment or track.
@@ -98,60 +98,60 @@ const AllTracks = -1
 
 // Cut is a segment, of all tracks or only one, that is shown so much later than in the film. A track that is alone has the number 1,
 // as Track.Head has it.
-func (f *Asset) MuxSegment(ctx context.Context, from File, n, only int, later time.Duration) (segment []byte, err error) {
-	if only < AllTracks || only >= len(f.tracks) {
+func (a *Asset) MuxSegment(ctx context.Context, from File, n, trackIndex int, shift time.Duration) (segment []byte, err error) {
+	if trackIndex < AllTracks || trackIndex >= len(a.tracks) {
 		return nil, ErrNotFound
 	}
-	tracks := []int{only}
-	if only == AllTracks {
-		tracks = f.every()
+	tracks := []int{trackIndex}
+	if trackIndex == AllTracks {
+		tracks = a.allTracks()
 	}
-	var c mp4.FragmentBuilder
-	if err := f.readSegment(ctx, from, n, tracks, &c); err != nil {
+	var sink mp4.FragmentBuilder
+	if err := a.readLimited(ctx, from, n, tracks, &sink); err != nil {
 		return nil, err
 	}
 	for k, i := range tracks {
-		c.Shift(k+1, rtp.Ticks(later, f.tracks[i].Rate))
+		sink.Shift(k+1, rtp.Ticks(shift, a.tracks[i].Rate))
 	}
-	return c.Fragment(int64(n) + 1), nil
+	return sink.Fragment(int64(n) + 1), nil
 }
 
 // Lasts is the length of the film.
-func (f *Asset) Duration() time.Duration {
-	last := f.Segments[len(f.Segments)-1]
-	return last.Begins + last.Lasts - f.Segments[0].Begins
+func (a *Asset) Duration() time.Duration {
+	last := a.Segments[len(a.Segments)-1]
+	return last.Begins + last.Lasts - a.Segments[0].Begins
 }
 
 // Longest is the length of the longest segment.
-func (f *Asset) MaxSegmentDuration() (d time.Duration) {
-	for _, s := range f.Segments {
+func (a *Asset) MaxSegmentDuration() (d time.Duration) {
+	for _, s := range a.Segments {
 		d = max(d, s.Lasts)
 	}
 	return d
 }
 
 // Bits are per second, at most and on average. The most is that of a segment that is no mere rest.
-func (f *Asset) Bitrates() (most, usual int64) {
+func (a *Asset) Bitrates() (peak, average int64) {
 	var size int64
-	var lasts time.Duration
-	longest := f.MaxSegmentDuration()
-	for _, s := range f.Segments {
-		size, lasts = size+s.Size, lasts+s.Lasts
+	var duration time.Duration
+	longest := a.MaxSegmentDuration()
+	for _, s := range a.Segments {
+		size, duration = size+s.Size, duration+s.Lasts
 		if s.Lasts >= longest/2 {
-			most = max(most, perSecond(s.Size, s.Lasts))
+			peak = max(peak, bitrate(s.Size, s.Lasts))
 		}
 	}
-	usual = perSecond(size, lasts)
-	return max(most, usual), usual
+	average = bitrate(size, duration)
+	return max(peak, average), average
 }
 
-func perSecond(size int64, in time.Duration) int64 {
+func bitrate(size int64, in time.Duration) int64 {
 	return int64(float64(8*size) / max(in, time.Millisecond).Seconds())
 }
 
 // Segments end before the first key frame after shortest. Where none comes for longest they end without one: a player that begins
 // there shows nothing until the next key frame.
 const (
-	shortest = 4 * time.Second
-	longest  = 20 * time.Second
+	minSegmentDuration = 4 * time.Second
+	maxKeyframeWait    = 20 * time.Second
 )

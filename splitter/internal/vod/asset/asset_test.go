@@ -17,25 +17,25 @@ import (
 )
 
 // A disk is a file on it, that counts how often it is read.
-type disk struct {
+type diskFile struct {
 	*os.File
 	reads int
 }
 
-func open(t testing.TB, path string) *disk {
+func openFile(t testing.TB, path string) *diskFile {
 	t.Helper()
 	f, err := os.Open(path)
 	proxytest.Must(t, err)
 	t.Cleanup(func() { f.Close() })
-	return &disk{File: f}
+	return &diskFile{File: f}
 }
 
-func (d *disk) Size() int64 {
+func (d *diskFile) Size() int64 {
 	s, _ := d.Stat()
 	return s.Size()
 }
 
-func (d *disk) Range(_ context.Context, from, to int64) ([]byte, error) {
+func (d *diskFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	d.reads++
 	b := make([]byte, max(0, min(to, d.Size())-from))
 	_, err := d.ReadAt(b, from)
@@ -71,7 +71,7 @@ var clip = sync.OnceValues(func() ([]byte, error) {
 })
 
 // folder has clip.mp4, whose header is last.
-func folder(t testing.TB) string {
+func clipDir(t testing.TB) string {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	dir := t.TempDir()
@@ -82,9 +82,9 @@ func folder(t testing.TB) string {
 }
 
 // all is a film and all its segments.
-func all(t testing.TB, path string) (f *Asset, b []byte) {
+func muxFile(t testing.TB, path string) (f *Asset, b []byte) {
 	t.Helper()
-	d := open(t, path)
+	d := openFile(t, path)
 	f, err := Open(t.Context(), d)
 	if err != nil {
 		t.Fatalf("%s: %v", filepath.Base(path), err)
@@ -100,17 +100,17 @@ func all(t testing.TB, path string) (f *Asset, b []byte) {
 }
 
 // A packet is one of a file as ffprobe sees it.
-type packet struct {
-	shown float64
-	size  string
+type probedPacket struct {
+	pts  float64
+	size string
 }
 
 // packets are those of pictures and of sound.
-func packets(t testing.TB, path string) map[string][]packet {
+func probePackets(t testing.TB, path string) map[string][]probedPacket {
 	t.Helper()
 	out, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "packet=codec_type,pts_time,size", "-of", "csv=p=0", path).Output()
 	proxytest.Must(t, err)
-	all := map[string][]packet{}
+	all := map[string][]probedPacket{}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Split(strings.TrimSpace(line), ",")
 		if len(fields) < 3 { // what else ffprobe has to say
@@ -118,35 +118,35 @@ func packets(t testing.TB, path string) map[string][]packet {
 		}
 		at, err := strconv.ParseFloat(fields[1], 64)
 		proxytest.Must(t, err)
-		all[fields[0]] = append(all[fields[0]], packet{at, fields[2]})
+		all[fields[0]] = append(all[fields[0]], probedPacket{at, fields[2]})
 	}
 	return all
 }
 
 // Sound and pictures of all segments together are those of the file, and are shown together as there.
-func TestSegmentsAreTheFilm(t *testing.T) {
+func TestSegmentsMatchSource(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	f := func(name string, args ...string) {
 		t.Helper()
 		at := ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4"}, args...), name)...)
-		film, got := all(t, at)
+		asset, got := muxFile(t, at)
 		cut := filepath.Join(dir, "cut_"+name)
-		proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(film.Head.Bytes), got...), 0o600))
+		proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(asset.Head.Bytes), got...), 0o600))
 		off := math.NaN()
-		original, copied := packets(t, at), packets(t, cut)
-		for _, kind := range []string{"video", "audio"} {
-			want, have := original[kind], copied[kind]
+		original, copied := probePackets(t, at), probePackets(t, cut)
+		for _, typ := range []string{"video", "audio"} {
+			want, have := original[typ], copied[typ]
 			if len(want) != len(have) {
-				t.Errorf("%s: %d packets of %s, want %d", name, len(have), kind, len(want))
+				t.Errorf("%s: %d packets of %s, want %d", name, len(have), typ, len(want))
 				continue
 			}
 			for i := range want {
 				if math.IsNaN(off) {
-					off = have[i].shown - want[i].shown
+					off = have[i].pts - want[i].pts
 				}
-				if late := have[i].shown - want[i].shown - off; math.Abs(late) > 0.001 || have[i].size != want[i].size {
-					t.Errorf("%s: packet %d of %s has %s bytes and is %.3f s late, want %s bytes in time", name, i, kind, have[i].size, late, want[i].size)
+				if late := have[i].pts - want[i].pts - off; math.Abs(late) > 0.001 || have[i].size != want[i].size {
+					t.Errorf("%s: packet %d of %s has %s bytes and is %.3f s late, want %s bytes in time", name, i, typ, have[i].size, late, want[i].size)
 					break
 				}
 			}
@@ -162,21 +162,21 @@ func TestSegmentsAreTheFilm(t *testing.T) {
 }
 
 // Where a file has its header, how it is cut up, and what else is in it makes no difference.
-func TestLayouts(t *testing.T) {
+func TestLayoutDoesNotChangeSegments(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	f := func(like, name string, args ...string) {
 		t.Helper()
-		original, want := all(t, filepath.Join(dir, like))
-		film, got := all(t, ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4"}, args...), name)...))
+		original, want := muxFile(t, filepath.Join(dir, like))
+		asset, got := muxFile(t, ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4"}, args...), name)...))
 		if !bytes.Equal(got, want) {
 			t.Errorf("%s: %d bytes, others than the %d of %s", name, len(got), len(want), like)
 		}
-		if film.Head.Type != original.Head.Type {
-			t.Errorf("%s: %s, want %s as in %s", name, film.Head.Type, original.Head.Type, like)
+		if asset.Head.Type != original.Head.Type {
+			t.Errorf("%s: %s, want %s as in %s", name, asset.Head.Type, original.Head.Type, like)
 		}
-		if n := len(film.Segments); n != 5 || !film.Keyed || film.Rate != 25 {
-			t.Errorf("%s: %d segments, %.3f pictures per second, keyed: %v, want 5, 25, true", name, n, film.Rate, film.Keyed)
+		if n := len(asset.Segments); n != 5 || !asset.Keyed || asset.Rate != 25 {
+			t.Errorf("%s: %d segments, %.3f pictures per second, keyed: %v, want 5, 25, true", name, n, asset.Rate, asset.Keyed)
 		}
 	}
 	f("clip.mp4", "first.mp4", "-c", "copy", "-movflags", "+faststart")
@@ -189,9 +189,9 @@ func TestLayouts(t *testing.T) {
 }
 
 // A film is opened by two ranges, however long it is, and a segment takes one more.
-func TestFewReads(t *testing.T) {
+func TestOpenTakesTwoReads(t *testing.T) {
 	t.Parallel()
-	d := open(t, ffmpeg(t, folder(t), "-stream_loop", "120", "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "long.mp4"))
+	d := openFile(t, ffmpeg(t, clipDir(t), "-stream_loop", "120", "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "long.mp4"))
 	f, err := Open(t.Context(), d)
 	proxytest.Must(t, err)
 	opened := d.reads
@@ -203,29 +203,29 @@ func TestFewReads(t *testing.T) {
 }
 
 // Where the sound ends before the pictures, silence goes on: players would stand still.
-func TestSilence(t *testing.T) {
+func TestShortAudioIsPadded(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
-	film, segments := all(t, ffmpeg(t, dir, "-i", "clip.mp4", "-t", "9", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy", "short.mp4"))
+	dir := clipDir(t)
+	asset, segments := muxFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-t", "9", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy", "short.mp4"))
 	cut := filepath.Join(dir, "cut.mp4")
-	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(film.Head.Bytes), segments...), 0o600))
-	sound := packets(t, cut)["audio"]
-	for i, p := range sound[1:] {
-		if step := p.shown - sound[i].shown; math.Abs(step-1024/44100.) > 0.001 {
-			t.Errorf("at %.3f s the next frame of sound comes after %.3f s", sound[i].shown, step)
+	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(asset.Head.Bytes), segments...), 0o600))
+	audio := probePackets(t, cut)["audio"]
+	for i, p := range audio[1:] {
+		if step := p.pts - audio[i].pts; math.Abs(step-1024/44100.) > 0.001 {
+			t.Errorf("at %.3f s the next frame of sound comes after %.3f s", audio[i].pts, step)
 		}
 	}
-	if end := sound[len(sound)-1].shown; end < 20 {
+	if end := audio[len(audio)-1].pts; end < 20 {
 		t.Errorf("the sound ends at %.3f s, want it to last as long as the pictures", end)
 	}
 }
 
 // Where a film begins anew, each track goes on behind its end: browsers drop pictures if only the sound goes back.
-func TestLoop(t *testing.T) {
+func TestLoopKeepsDTSIncreasing(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	for _, path := range []string{filepath.Join(dir, "clip.mp4"), ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov", "pieces.mp4")} {
-		d := open(t, path)
+		d := openFile(t, path)
 		f, err := Open(t.Context(), d)
 		proxytest.Must(t, err)
 		last, err := f.MuxSegment(t.Context(), d, len(f.Segments)-1, AllTracks, 7*f.Loop)
@@ -233,9 +233,9 @@ func TestLoop(t *testing.T) {
 		next, err := f.MuxSegment(t.Context(), d, 0, AllTracks, 8*f.Loop)
 		proxytest.Must(t, err)
 		for i, track := range f.Head.Tracks() {
-			at, lasts := f.Head.SplitTracks(last)[i].Span()
+			at, duration := f.Head.SplitTracks(last)[i].Span()
 			again, _ := f.Head.SplitTracks(next)[i].Span()
-			if gap := float64(again-at-lasts) / float64(track.Rate); gap < 0 || gap > 0.1 {
+			if gap := float64(again-at-duration) / float64(track.Rate); gap < 0 || gap > 0.1 {
 				t.Errorf("%s: %s goes on %.4f s after its end", filepath.Base(path), track.Codec, gap)
 			}
 		}
@@ -243,39 +243,39 @@ func TestLoop(t *testing.T) {
 }
 
 // Phones hold their pictures as the chip has them, and say how to turn them.
-func TestUpright(t *testing.T) {
+func TestRotationMatrixIsKept(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	b, err := clip()
 	proxytest.Must(t, err)
 	b = bytes.Clone(b)
-	turned := []byte("\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00")
-	copy(b[bytes.Index(b, []byte("tkhd"))+44:], turned)
-	film, err := Open(t.Context(), memory(b))
+	rotated := []byte("\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00")
+	copy(b[bytes.Index(b, []byte("tkhd"))+44:], rotated)
+	asset, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
-	if !bytes.Contains(film.Head.Bytes, turned) || !bytes.Contains(film.Head.Tracks()[0].Head, turned) {
+	if !bytes.Contains(asset.Head.Bytes, rotated) || !bytes.Contains(asset.Head.Tracks()[0].Head, rotated) {
 		t.Error("the film lies on its side: its head does not say how to turn the pictures")
 	}
 }
 
 // Sound that goes on behind the pictures leaves the length of a fragmented film as it is.
-func TestLastFragments(t *testing.T) {
+func TestTrailingAudioKeepsDuration(t *testing.T) {
 	t.Parallel()
-	film, _ := all(t, ffmpeg(t, folder(t), "-t", "9", "-i", "clip.mp4", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy",
+	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-t", "9", "-i", "clip.mp4", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy",
 		"-movflags", "frag_keyframe+empty_moov+skip_trailer", "-frag_duration", "1000000", "sound.mp4"))
-	if lasts := film.Duration().Seconds(); math.Abs(lasts-9) > 0.5 {
-		t.Errorf("it lasts for %.2f s, want about 9 s", lasts)
+	if duration := asset.Duration().Seconds(); math.Abs(duration-9) > 0.5 {
+		t.Errorf("it lasts for %.2f s, want about 9 s", duration)
 	}
 }
 
 // Of several tracks of sound that is played which most players know, wherever it is.
-func TestKnownSound(t *testing.T) {
+func TestCommonAudioCodecIsPreferred(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	f := func(name, first string) {
 		t.Helper()
-		film, _ := all(t, ffmpeg(t, dir, "-i", "clip.mp4", "-map", "0:v", "-map", "0:a", "-map", "0:a", "-c", "copy", "-c:a:0", first, name))
-		if codecs := film.Head.Codecs; !strings.HasSuffix(codecs, ",mp4a.40.2") {
+		asset, _ := muxFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-map", "0:v", "-map", "0:a", "-map", "0:a", "-c", "copy", "-c:a:0", first, name))
+		if codecs := asset.Head.Codecs; !strings.HasSuffix(codecs, ",mp4a.40.2") {
 			t.Errorf("%s: it plays %s, want AAC and not %s", name, codecs, first)
 		}
 	}

@@ -13,95 +13,95 @@ import (
 )
 
 // fragments are the media of a fragmented file.
-type fragments struct {
-	tracks []track
-	extras bmff.TrackDefaults // what fragments of a track need not say
-	points []point            // where segments begin, and the end of the last one
-	begins time.Duration      // when the first sample of all is decoded
-	header []*table           // samples before the first fragment, by tracks; nil: there are none
+type fragmentReader struct {
+	tracks     []track
+	defaults   bmff.TrackDefaults // what fragments of a track need not say
+	points     []accessPoint      // where segments begin, and the end of the last one
+	firstDTS   time.Duration      // when the first sample of all is decoded
+	moovTables []*sampleTable     // samples before the first fragment, by tracks; nil: there are none
 }
 
-func newFragments(moov *box.MoovBox, tracks []track) *fragments {
-	return &fragments{tracks: tracks, extras: bmff.ReadTrackDefaults(moov)}
+func newFragmentReader(moov *box.MoovBox, tracks []track) *fragmentReader {
+	return &fragmentReader{tracks: tracks, defaults: bmff.ReadTrackDefaults(moov)}
 }
 
 // fragmented plans the segments of a file whose fragments say where their samples are.
-func (f *Asset) fragmented(s *scanner, header place, moov *box.MoovBox, chosen []entry) error {
-	f.align(chosen, make([]int64, len(chosen)))
-	m := newFragments(moov, f.tracks)
-	s.next = header.end()
-	points, err := m.index(s)
+func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBox, selected []selectedTrak) error {
+	a.align(selected, make([]int64, len(selected)))
+	m := newFragmentReader(moov, a.tracks)
+	s.next = moovBox.end()
+	points, err := m.accessPoints(s)
 	if err != nil {
 		return err
 	}
 	if err := checkOffsets(points, s.size()); err != nil {
 		return err
 	}
-	if chosen[0].samples() > 0 {
-		if err := m.readHeader(chosen, s.size()); err != nil {
+	if selected[0].sampleCount() > 0 {
+		if err := m.readMoovTables(selected, s.size()); err != nil {
 			return err
 		}
-		points = append([]point{{0, rtp.Duration(m.header[0].shown(0), f.tracks[0].Rate)}}, points...)
+		points = append([]accessPoint{{0, rtp.Duration(m.moovTables[0].pts(0), a.tracks[0].Rate)}}, points...)
 	}
 	for i, p := range points {
-		if i == 0 || i == len(points)-1 || p.time-m.points[len(m.points)-1].time >= shortest {
+		if i == 0 || i == len(points)-1 || p.pts-m.points[len(m.points)-1].pts >= minSegmentDuration {
 			m.points = append(m.points, p)
 		}
 	}
-	later := rtp.Duration(f.tracks[0].later, f.tracks[0].Rate)
+	shift := rtp.Duration(a.tracks[0].dtsOffset, a.tracks[0].Rate)
 	for i, p := range m.points[1:] {
 		from := m.points[i]
-		f.Segments = append(f.Segments, Segment{from.time + later, p.time - from.time, p.at - from.at})
+		a.Segments = append(a.Segments, Segment{from.pts + shift, p.pts - from.pts, p.offset - from.offset})
 	}
-	if m.header == nil {
-		if m.begins, err = m.first(s); err != nil {
+	if m.moovTables == nil {
+		if m.firstDTS, err = m.readFirstDTS(s); err != nil {
 			return err
 		}
 	}
-	if f.tracks[0].Width > 0 {
-		if f.Rate, err = m.rate(s, points[0].at); err != nil {
+	if a.tracks[0].Width > 0 {
+		if a.Rate, err = m.frameRate(s, points[0].offset); err != nil {
 			return err
 		}
 	}
-	f.media, f.Keyed, f.Weight = m, true, int64(64*len(m.points))
-	for _, t := range m.header {
-		f.Weight += t.weight()
+	a.reader, a.Keyed, a.Weight = m, true, int64(64*len(m.points))
+	for _, t := range m.moovTables {
+		a.Weight += t.memorySize()
 	}
-	f.Loop, err = m.loop(s, f.Duration())
+	a.Loop, err = m.loopDuration(s, a.Duration())
 	return err
 }
 
 // readHeader reads the tables of a header that has samples itself.
-func (m *fragments) readHeader(chosen []entry, size int64) error {
-	for i, e := range chosen {
-		if e.samples() > maxSegmentSamples {
-			return broken("the moov box has %d samples before the first fragment", e.samples())
+func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64) error {
+	for i, e := range selected {
+		if e.sampleCount() > maxSegmentSamples {
+			return malformed("the moov box has %d samples before the first fragment", e.sampleCount())
 		}
-		t := &table{}
-		if e.samples() > 0 {
+		t := &sampleTable{}
+		if e.sampleCount() > 0 {
 			var err error
-			if t, err = newTable(e.Mdia.Minf.Stbl, size, m.tracks[i].Rate); err != nil {
+			if t, err = newSampleTable(e.Mdia.Minf.Stbl, size, r.tracks[i].Rate); err != nil {
 				return err
 			}
 		}
-		m.header = append(m.header, t)
+		r.moovTables = append(r.moovTables, t)
 	}
 	return nil
 }
 
 // first is when the first sample of the first fragment is decoded.
-func (m *fragments) first(s *scanner) (first time.Duration, err error) {
-	s.next = m.points[0].at
+func (r *fragmentReader) readFirstDTS(s *boxScanner) (first time.Duration, err error) {
+	s.next = r.points[0].offset
 	p, err := s.find("moof")
 	if err != nil {
 		return 0, err
 	}
-	x, err := m.moof(s, p, maxSegmentSamples)
+	x, err := r.readMoof(s, p, maxSegmentSamples)
 	if err != nil {
 		return 0, err
 	}
 	first = math.MaxInt64
-	for _, t := range m.tracks {
+	for _, t := range r.tracks {
 		if samples, at := x.Samples(t.id); len(samples) > 0 {
 			first = min(first, rtp.Duration(at, t.Rate))
 		}
@@ -110,54 +110,54 @@ func (m *fragments) first(s *scanner) (first time.Duration, err error) {
 }
 
 // loop is Film.Loop, by the fragments of the last segment.
-func (m *fragments) loop(s *scanner, least time.Duration) (time.Duration, error) {
-	end := m.points[len(m.points)-1].at
-	for s.next = m.points[len(m.points)-2].at; s.next < end; {
-		p, err := s.box()
+func (r *fragmentReader) loopDuration(s *boxScanner, loop time.Duration) (time.Duration, error) {
+	end := r.points[len(r.points)-1].offset
+	for s.next = r.points[len(r.points)-2].offset; s.next < end; {
+		p, err := s.nextBox()
 		if err != nil {
 			return 0, err
 		}
-		if p.kind != "moof" {
+		if p.typ != "moof" {
 			continue
 		}
-		x, err := m.moof(s, p, maxSegmentSamples)
+		x, err := r.readMoof(s, p, maxSegmentSamples)
 		if err != nil {
 			return 0, err
 		}
-		for _, t := range m.tracks {
+		for _, t := range r.tracks {
 			samples, at := x.Samples(t.id)
 			for _, s := range samples {
 				at += int64(s.Dur)
 			}
-			least = max(least, rtp.Duration(at, t.Rate)-m.begins+time.Millisecond) // for what is rounded
+			loop = max(loop, rtp.Duration(at, t.Rate)-r.firstDTS+time.Millisecond) // for what is rounded
 		}
 	}
-	return least, nil
+	return loop, nil
 }
 
 // readMoof reads the moof box at p, which may declare up to maxSamples samples.
-func (m *fragments) moof(s *scanner, p place, maxSamples int) (*bmff.Fragment, error) {
-	b, err := s.whole(p, maxIndexSize)
+func (r *fragmentReader) readMoof(s *boxScanner, p boxRange, maxSamples int) (*bmff.Fragment, error) {
+	b, err := s.readBox(p, maxIndexSize)
 	if err != nil {
 		return nil, err
 	}
-	x, err := bmff.DecodeFragment(b, p.at, m.extras, maxSamples)
+	x, err := bmff.DecodeFragment(b, p.offset, r.defaults, maxSamples)
 	if err != nil {
-		return nil, broken("cannot parse the fragment at offset %d: %v", p.at, err)
+		return nil, malformed("cannot parse the fragment at offset %d: %v", p.offset, err)
 	}
 	if !x.HasDecodeTimes() {
-		return nil, broken("its fragments do not say when they begin")
+		return nil, malformed("its fragments do not say when they begin")
 	}
 	return x, nil
 }
 
 // lasts is when the first track of a fragment begins and ends, and whether it begins with a key frame. Both are 0 where it has none.
-func (m *fragments) lasts(s *scanner, p place) (from, to time.Duration, key bool, err error) {
-	x, err := m.moof(s, p, maxSegmentSamples)
+func (r *fragmentReader) fragmentTimes(s *boxScanner, p boxRange) (from, to time.Duration, key bool, err error) {
+	x, err := r.readMoof(s, p, maxSegmentSamples)
 	if err != nil {
 		return 0, 0, false, err
 	}
-	t := &m.tracks[0]
+	t := &r.tracks[0]
 	samples, at := x.Samples(t.id)
 	if len(samples) == 0 {
 		return 0, 0, false, nil
@@ -167,96 +167,96 @@ func (m *fragments) lasts(s *scanner, p place) (from, to time.Duration, key bool
 		end += int64(s.Dur)
 	}
 	shift := int64(samples[0].CompositionTimeOffset)
-	return rtp.Duration(at+shift, t.Rate), rtp.Duration(end+shift, t.Rate), keyed(samples[0].Flags), nil
+	return rtp.Duration(at+shift, t.Rate), rtp.Duration(end+shift, t.Rate), isSyncSample(samples[0].Flags), nil
 }
 
 // rate is that of the pictures in the first fragment.
-func (m *fragments) rate(s *scanner, at int64) (float64, error) {
+func (r *fragmentReader) frameRate(s *boxScanner, at int64) (float64, error) {
 	s.next = at
 	p, err := s.find("moof")
 	if err != nil {
 		return 0, err
 	}
-	from, to, _, err := m.lasts(s, p)
+	from, to, _, err := r.fragmentTimes(s, p)
 	if err != nil || to == from {
 		return 0, err
 	}
-	x, err := m.moof(s, p, maxSegmentSamples)
+	x, err := r.readMoof(s, p, maxSegmentSamples)
 	if err != nil {
 		return 0, err
 	}
-	samples, _ := x.Samples(m.tracks[0].id)
-	return rounded(float64(len(samples)) / (to - from).Seconds()), nil
+	samples, _ := x.Samples(r.tracks[0].id)
+	return roundFrameRate(float64(len(samples)) / (to - from).Seconds()), nil
 }
 
 // gather implements media.
-func (m *fragments) gather(ctx context.Context, f File, n int, tracks []int, c SampleSink) error {
-	p := piece{from: m.points[n].at, to: m.points[n+1].at}
+func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
+	p := fileRange{from: r.points[n].offset, to: r.points[n+1].offset}
 	if err := p.read(ctx, f); err != nil {
 		return err
 	}
-	strands, err := m.strands(&p, 0)
+	runs, err := r.demux(&p, 0)
 	if err != nil {
 		return err
 	}
 	for k, i := range tracks {
-		strands[i].give(c, k+1)
+		runs[i].writeTo(sink, k+1)
 	}
 	return nil
 }
 
 // strands implements container, for a piece of whole fragments.
-func (m *fragments) strands(p *piece, _ time.Duration) ([]strand, error) {
-	s := &scanner{file: p, from: p.from, data: p.data, next: p.from}
-	all := make([]strand, len(m.tracks))
+func (r *fragmentReader) demux(p *fileRange, _ time.Duration) ([]sampleRun, error) {
+	s := &boxScanner{file: p, from: p.from, data: p.data, next: p.from}
+	all := make([]sampleRun, len(r.tracks))
 	if p.from == 0 {
-		for i, t := range m.header {
+		for i, t := range r.moovTables {
 			var err error
-			if all[i], err = t.strand(p); err != nil {
+			if all[i], err = t.run(p); err != nil {
 				return nil, err
 			}
 		}
 	}
 	for left := maxSegmentSamples; s.next < p.to; {
-		at, err := s.box()
+		at, err := s.nextBox()
 		if err != nil {
 			return nil, err
 		}
-		if at.kind != "moof" {
+		if at.typ != "moof" {
 			continue
 		}
-		x, err := m.moof(s, at, left)
+		x, err := r.readMoof(s, at, left)
 		if err != nil {
 			return nil, err
 		}
 		left -= x.SampleCount
 		for i := range all {
-			if err := m.add(&all[i], p, x, m.tracks[i].id); err != nil {
+			if err := r.appendSamples(&all[i], p, x, r.tracks[i].id); err != nil {
 				return nil, err
 			}
 		}
 	}
 	for i := range all {
-		all[i].at += m.tracks[i].later
+		all[i].dts += r.tracks[i].dtsOffset
 	}
 	return all, nil
 }
 
 // add adds the samples that a track has in a fragment.
-func (m *fragments) add(to *strand, p *piece, x *bmff.Fragment, track uint32) error {
+func (r *fragmentReader) appendSamples(to *sampleRun, p *fileRange, x *bmff.Fragment, track uint32) error {
 	samples, at := x.Samples(track)
 	if len(to.samples) == 0 {
-		to.at = at
+		to.dts = at
 	}
 	for _, s := range samples {
 		data, err := s.Slice(p.data, p.from)
 		if err != nil {
-			return broken("%v", err)
+			return malformed("%v", err)
 		}
-		to.samples = append(to.samples, sample{data, int(s.Dur), int(s.CompositionTimeOffset), keyed(s.Flags)})
+		to.samples = append(to.samples, sample{data, int(s.Dur), int(s.CompositionTimeOffset), isSyncSample(s.Flags)})
 	}
 	return nil
 }
 
 // keyed reports whether the flags of a sample leave open that a player begins there: some say no more of sound.
-func keyed(flags uint32) bool { return flags&box.NonSyncSampleFlags == 0 }
+func isSyncSample(flags uint32) bool { return flags&box.NonSyncSampleFlags == 0 }

@@ -11,85 +11,85 @@ import (
 )
 
 // A point is where a fragment begins that a player can begin with.
-type point struct {
-	at   int64         // in the file
-	time time.Duration // in that of the first track
+type accessPoint struct {
+	offset int64         // in the file
+	pts    time.Duration // in that of the first track
 }
 
 // maxWalk is in how many fragments it is looked for key frames where a file has no index of them.
-const maxWalk = 200
+const maxScannedFragments = 200
 
 // tooMany reports whether a walk would come to its limit for sure, after some fragments. Each takes a request to the origin if they are far
 // apart. If they are not, the walk goes on: a film may begin with a picture that stands still.
-func tooMany(walked int, bytes, size int64) bool {
-	const sure = 10
-	return walked == maxWalk || walked == sure && bytes/sure >= glance && size/(bytes/sure) > 4*maxWalk
+func exceedsScanLimit(scanned int, bytes, size int64) bool {
+	const probeCount = 10
+	return scanned == maxScannedFragments || scanned == probeCount && bytes/probeCount >= peekSize && size/(bytes/probeCount) > 4*maxScannedFragments
 }
 
 // index lists where players can begin, and the end. The boxes behind the header may tell, or those at the end of the file, or
 // the fragments themselves.
-func (m *fragments) index(s *scanner) ([]point, error) {
-	var first place
-	for first.kind != "moof" {
-		p, err := s.box()
+func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
+	var first boxRange
+	for first.typ != "moof" {
+		p, err := s.nextBox()
 		if err != nil {
 			return nil, err
 		}
-		if p.kind == "sidx" {
-			if points, err := m.bySegments(s, p); points != nil || err != nil {
+		if p.typ == "sidx" {
+			if points, err := r.readSidx(s, p); points != nil || err != nil {
 				return points, err
 			}
 		}
 		first = p
 	}
-	if points, err := m.byFrames(s); points != nil || err != nil {
+	if points, err := r.readMfra(s); points != nil || err != nil {
 		return points, err
 	}
-	var points []point
+	var points []accessPoint
 	var end time.Duration // the last fragments may have sound alone
 	for n, p := 0, first; ; n++ {
-		if tooMany(n, p.at-first.at, s.size()) {
-			return nil, broken("it has more than %d fragments and no index of them (sidx or mfra)", maxWalk)
+		if exceedsScanLimit(n, p.offset-first.offset, s.size()) {
+			return nil, malformed("it has more than %d fragments and no index of them (sidx or mfra)", maxScannedFragments)
 		}
-		from, to, key, err := m.lasts(s, p)
+		from, to, key, err := r.fragmentTimes(s, p)
 		if err != nil {
 			return nil, err
 		}
 		end = max(end, to)
 		if key && to > from {
-			points = append(points, point{p.at, from})
+			points = append(points, accessPoint{p.offset, from})
 		}
 		for s.next < s.size() {
-			if p, err = s.box(); err != nil {
+			if p, err = s.nextBox(); err != nil {
 				return nil, err
 			}
-			if p.kind == "moof" {
+			if p.typ == "moof" {
 				break
 			}
 		}
-		if p.kind != "moof" || s.next == s.size() {
+		if p.typ != "moof" || s.next == s.size() {
 			if len(points) == 0 {
-				return nil, broken("the pictures have no key frame to begin with")
+				return nil, malformed("the pictures have no key frame to begin with")
 			}
-			return append(points, point{s.size(), end}), nil
+			return append(points, accessPoint{s.size(), end}), nil
 		}
 	}
 }
 
 // bySegments reads a sidx, if it is about the whole file.
-func (m *fragments) bySegments(s *scanner, p place) ([]point, error) {
+func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]accessPoint, error) {
 	x, _, err := decodeBox[*box.SidxBox](s, p, maxIndexSize)
 	if err != nil || x.Timescale == 0 {
 		return nil, err
 	}
 	at, time := p.end()+int64(x.FirstOffset), int64(x.EarliestPresentationTime)
-	var points []point
-	for _, r := range x.SidxRefs {
-		if r.ReferenceType != 0 {
+	var points []accessPoint
+	for _, ref := range x.SidxRefs {
+		if ref.ReferenceType != 0 {
 			return nil, nil // of other lists
 		}
-		points = append(points, point{at, rtp.Duration(time, int(x.Timescale))})
-		at, time = at+int64(r.ReferencedSize), time+int64(r.SubSegmentDuration)
+		points = append(points, accessPoint{at, rtp.Duration(time, int(x.Timescale))})
+		at, time = at+int64(ref.ReferencedSize), time+int64(ref.SubSegmentDuration)
 	}
 	switch size := s.size(); {
 	case at > size:
@@ -97,70 +97,70 @@ func (m *fragments) bySegments(s *scanner, p place) ([]point, error) {
 	case len(points) == 0 || size-at > size/10: // each fragment has one of its own
 		return nil, nil
 	}
-	return append(points, point{at, rtp.Duration(time, int(x.Timescale))}), nil
+	return append(points, accessPoint{at, rtp.Duration(time, int(x.Timescale))}), nil
 }
 
 // byFrames reads the list of key frames at the end of a file, if there is one.
-func (m *fragments) byFrames(s *scanner) ([]point, error) {
+func (r *fragmentReader) readMfra(s *boxScanner) ([]accessPoint, error) {
 	const size = 16 // of the box that says how long the list is
 	b, err := s.peek(s.size()-size, size)
 	if err != nil || len(b) < size || string(b[4:8]) != "mfro" {
 		return nil, err
 	}
-	list := place{kind: "mfra", size: int64(binary.BigEndian.Uint32(b[12:]))}
-	if list.at = s.size() - list.size; list.at < 0 || list.size < size {
+	list := boxRange{typ: "mfra", size: int64(binary.BigEndian.Uint32(b[12:]))}
+	if list.offset = s.size() - list.size; list.offset < 0 || list.size < size {
 		return nil, nil
 	}
-	if b, err = s.peek(list.at, 8); err != nil || !bytes.HasSuffix(b, []byte("mfra")) {
+	if b, err = s.peek(list.offset, 8); err != nil || !bytes.HasSuffix(b, []byte("mfra")) {
 		return nil, err
 	}
 	x, _, err := decodeBox[*box.MfraBox](s, list, maxIndexSize)
 	if err != nil {
 		return nil, err
 	}
-	var points []point
+	var points []accessPoint
 	for _, t := range x.Tfras {
-		if t.TrackID != m.tracks[0].id {
+		if t.TrackID != r.tracks[0].id {
 			continue
 		}
 		for _, e := range t.Entries {
-			if at := int64(e.MoofOffset); len(points) == 0 || points[len(points)-1].at < at {
-				points = append(points, point{at, rtp.Duration(int64(e.Time), m.tracks[0].Rate)})
+			if at := int64(e.MoofOffset); len(points) == 0 || points[len(points)-1].offset < at {
+				points = append(points, accessPoint{at, rtp.Duration(int64(e.Time), r.tracks[0].Rate)})
 			}
 		}
 	}
 	if len(points) == 0 {
 		return nil, nil
 	}
-	if err := checkOffsets(points, list.at); err != nil {
+	if err := checkOffsets(points, list.offset); err != nil {
 		return nil, err
 	}
-	s.next = points[len(points)-1].at
-	end := points[len(points)-1].time
-	for s.next < list.at {
-		p, err := s.box()
+	s.next = points[len(points)-1].offset
+	end := points[len(points)-1].pts
+	for s.next < list.offset {
+		p, err := s.nextBox()
 		if err != nil {
 			return nil, err
 		}
-		if p.kind == "moof" {
-			if _, to, _, err := m.lasts(s, p); err != nil {
+		if p.typ == "moof" {
+			if _, to, _, err := r.fragmentTimes(s, p); err != nil {
 				return nil, err
 			} else if to > 0 {
 				end = to
 			}
 		}
 	}
-	return append(points, point{list.at, end}), nil
+	return append(points, accessPoint{list.offset, end}), nil
 }
 
 // checkOffsets checks that the offsets from an index do not decrease, and lie in [0, size].
-func checkOffsets(points []point, size int64) error {
+func checkOffsets(points []accessPoint, size int64) error {
 	previous := int64(0)
 	for _, p := range points {
-		if p.at < previous || p.at > size {
-			return broken("the index is corrupt: it has a fragment at offset %d", p.at)
+		if p.offset < previous || p.offset > size {
+			return malformed("the index is corrupt: it has a fragment at offset %d", p.offset)
 		}
-		previous = p.at
+		previous = p.offset
 	}
 	return nil
 }

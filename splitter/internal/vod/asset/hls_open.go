@@ -12,27 +12,27 @@ import (
 )
 
 // A listing is a film of playlists that is being opened.
-type listing struct {
-	ctx   context.Context
-	root  File
-	film  *Asset
-	list  list
-	texts []byte // of all playlists
-	bits  int64  // per second at most; 0: nobody says it
+type hlsOpener struct {
+	ctx       context.Context
+	root      File
+	asset     *Asset
+	reader    hlsReader
+	texts     []byte // of all playlists
+	bandwidth int64  // per second at most; 0: nobody says it
 
-	decoded, shown time.Duration // when the last sample is, of all tracks
+	endDTS, endPTS time.Duration // when the last sample is, of all tracks
 }
 
 // maxVariants is how many films a playlist stands for at most.
 const maxVariants = 16
 
 // listed opens a film that a playlist names, or one of its variants.
-func (f *Asset) listed(s *scanner, n int) error {
-	text, err := s.text()
+func (a *Asset) openHLS(s *boxScanner, n int) error {
+	text, err := s.readAll()
 	if err != nil {
 		return err
 	}
-	l := &listing{ctx: s.ctx, root: s.file, film: f}
+	l := &hlsOpener{ctx: s.ctx, root: s.file, asset: a}
 	h, err := l.parse(text)
 	if err != nil {
 		return err
@@ -43,16 +43,16 @@ func (f *Asset) listed(s *scanner, n int) error {
 		}
 		return l.open("", h, "")
 	}
-	variants := variantsOf(h)
-	switch f.Variants = len(variants); {
-	case f.Variants == 0:
-		return broken("the playlist has no variants")
-	case n >= f.Variants:
+	variants := playableVariants(h)
+	switch a.Variants = len(variants); {
+	case a.Variants == 0:
+		return malformed("the playlist has no variants")
+	case n >= a.Variants:
 		return ErrNotFound
 	}
 	v := variants[n]
-	l.bits = min(max(0, v.Bandwidth), maxBitrate)
-	one, err := l.read(v.URI)
+	l.bandwidth = min(max(0, v.Bandwidth), maxBitrate)
+	one, err := l.readPlaylist(v.URI)
 	if err != nil {
 		return err
 	}
@@ -61,11 +61,11 @@ func (f *Asset) listed(s *scanner, n int) error {
 }
 
 // text is the whole file.
-func (s *scanner) text() ([]byte, error) {
+func (s *boxScanner) readAll() ([]byte, error) {
 	have, size := int64(len(s.data)), s.size()
 	switch {
 	case size > playlist.MaxSize:
-		return nil, broken("the playlist has %d bytes", size)
+		return nil, malformed("the playlist has %d bytes", size)
 	case have >= size:
 		return s.data, nil
 	}
@@ -75,17 +75,17 @@ func (s *scanner) text() ([]byte, error) {
 
 // Names are the URIs of the files that a playlist names. Of any other file there are none.
 func ReferencedURIs(ctx context.Context, f File) (all []string, err error) {
-	s := scanner{ctx: ctx, file: f}
+	s := boxScanner{ctx: ctx, file: f}
 	if head, err := s.peek(0, int64(playlist.HeadSize)); err != nil || !playlist.IsHLS(head) {
 		return nil, err
 	}
-	text, err := s.text()
+	text, err := s.readAll()
 	if err != nil {
 		return nil, err
 	}
 	h, err := playlist.ReadHLS(text)
 	if err != nil {
-		return nil, broken("the playlist cannot be read: %v", err)
+		return nil, malformed("the playlist cannot be read: %v", err)
 	}
 	for _, v := range h.Variants {
 		all = append(all, v.URI)
@@ -101,21 +101,21 @@ func ReferencedURIs(ctx context.Context, f File) (all []string, err error) {
 }
 
 // variantsOf are those that a playlist names, those without pictures last.
-func variantsOf(h *playlist.HLS) (all []playlist.Variant) {
+func playableVariants(h *playlist.HLS) (all []playlist.Variant) {
 	seen := map[string]bool{}
 	for _, v := range h.Variants {
 		if !v.IFrames && !v.Rendition && !seen[v.URI] {
 			all, seen[v.URI] = append(all, v), true
 		}
 	}
-	slices.SortStableFunc(all, func(a, b playlist.Variant) int { return blind(a.Codecs) - blind(b.Codecs) })
+	slices.SortStableFunc(all, func(a, b playlist.Variant) int { return audioOnlyRank(a.Codecs) - audioOnlyRank(b.Codecs) })
 	return all[:min(len(all), maxVariants)]
 }
 
 // blind is 1 if codecs are said, all of them of sound.
-func blind(codecs string) int {
-	for c := range strings.SplitSeq(codecs, ",") {
-		name, _, _ := strings.Cut(strings.TrimSpace(c), ".")
+func audioOnlyRank(codecs string) int {
+	for sink := range strings.SplitSeq(codecs, ",") {
+		name, _, _ := strings.Cut(strings.TrimSpace(sink), ".")
 		if !slices.Contains([]string{"mp4a", "ac-3", "ec-3", "opus", "flac"}, strings.ToLower(name)) {
 			return 0
 		}
@@ -124,162 +124,162 @@ func blind(codecs string) int {
 }
 
 // read gets a playlist that the film's file names.
-func (l *listing) read(uri string) (*playlist.HLS, error) {
-	f, err := beside(l.root, uri)
+func (o *hlsOpener) readPlaylist(uri string) (*playlist.HLS, error) {
+	f, err := resolve(o.root, uri)
 	if err != nil {
 		return nil, err
 	}
-	text, err := f.Range(l.ctx, 0, WholeFile)
+	text, err := f.Range(o.ctx, 0, WholeFile)
 	if err != nil {
 		return nil, err
 	}
-	l.texts = append(l.texts, uri...)
-	h, err := l.parse(text)
-	return h, about(uri, err)
+	o.texts = append(o.texts, uri...)
+	h, err := o.parse(text)
+	return h, withFileName(uri, err)
 }
 
-func (l *listing) parse(text []byte) (*playlist.HLS, error) {
-	l.texts = append(l.texts, text...)
+func (o *hlsOpener) parse(text []byte) (*playlist.HLS, error) {
+	o.texts = append(o.texts, text...)
 	h, err := playlist.ReadHLS(text)
 	if err != nil {
-		return nil, broken("the playlist cannot be read: %v", err)
+		return nil, malformed("the playlist cannot be read: %v", err)
 	}
 	return h, nil
 }
 
 // open opens what a playlist has, and its sound if that has another one.
-func (l *listing) open(uri string, h *playlist.HLS, sound string) error {
-	first, err := l.strip(&l.list.pictures, uri, h)
+func (o *hlsOpener) open(uri string, h *playlist.HLS, audioURI string) error {
+	first, err := o.openMediaPlaylist(&o.reader.video, uri, h)
 	if err != nil {
 		return err
 	}
-	pictures := l.list.pictures
-	l.film.tracks = pictures.tracks
-	var heard []strand
-	if i := slices.IndexFunc(pictures.tracks, track.heard); i > 0 && l.lags(first, i) {
-		l.list.sound, l.list.heard, l.list.track = pictures, i, i
-	} else if i < 0 && sound != "" {
-		if heard, err = l.hear(sound); err != nil {
+	video := o.reader.video
+	o.asset.tracks = video.tracks
+	var audio []sampleRun
+	if i := slices.IndexFunc(video.tracks, track.isAudio); i > 0 && o.isAudioLagging(first, i) {
+		o.reader.audio, o.reader.audioIndex, o.reader.audioTrack = video, i, i
+	} else if i < 0 && audioURI != "" {
+		if audio, err = o.openAudio(audioURI); err != nil {
 			return err
 		}
 	}
-	l.begin(first, heard)
-	if err := l.end(pictures, first); err != nil {
+	o.alignStart(first, audio)
+	if err := o.alignEnd(video, first); err != nil {
 		return err
 	}
-	if heard != nil {
-		if err := l.end(l.list.sound, heard); err != nil {
+	if audio != nil {
+		if err := o.alignEnd(o.reader.audio, audio); err != nil {
 			return err
 		}
 	}
-	l.finish(h, first, heard)
+	o.finish(h, first, audio)
 	return nil
 }
 
 // strip opens the shots of a playlist, and returns what the first one has.
-func (l *listing) strip(s **strip, uri string, h *playlist.HLS) (first []strand, err error) {
-	if *s, err = newStrip(uri, h); err != nil {
-		return nil, about(uri, err)
+func (o *hlsOpener) openMediaPlaylist(m **mediaPlaylist, uri string, h *playlist.HLS) (first []sampleRun, err error) {
+	if *m, err = newMediaPlaylist(uri, h); err != nil {
+		return nil, withFileName(uri, err)
 	}
-	if first, err = (*s).open(l.ctx, l.root); err != nil {
+	if first, err = (*m).open(o.ctx, o.root); err != nil {
 		return nil, err
 	}
 	if len(first[0].samples) == 0 {
-		return nil, broken("%s has nothing to begin with", DisplayName(h.Segments[0].URI))
+		return nil, malformed("%s has nothing to begin with", DisplayName(h.Segments[0].URI))
 	}
 	return first, nil
 }
 
-func (t track) heard() bool { return t.Width == 0 }
+func (t track) isAudio() bool { return t.Width == 0 }
 
 // lags reports whether the sound of a shot ends so much earlier than its pictures that the rest is in the next one. Over RTSP it would
 // come too late.
-func (l *listing) lags(first []strand, heard int) bool {
-	tracks := l.list.pictures.tracks
-	ends := rtp.Duration(first[heard].end(), tracks[heard].Rate)
-	return len(l.list.pictures.shots) > 1 && rtp.Duration(first[0].end(), tracks[0].Rate)-ends > late/2
+func (o *hlsOpener) isAudioLagging(first []sampleRun, audio int) bool {
+	tracks := o.reader.video.tracks
+	end := rtp.Duration(first[audio].endDTS(), tracks[audio].Rate)
+	return len(o.reader.video.segments) > 1 && rtp.Duration(first[0].endDTS(), tracks[0].Rate)-end > audioTolerance/2
 }
 
 // hear opens the playlist of the sound.
-func (l *listing) hear(uri string) ([]strand, error) {
-	h, err := l.read(uri)
+func (o *hlsOpener) openAudio(uri string) ([]sampleRun, error) {
+	h, err := o.readPlaylist(uri)
 	if err != nil {
 		return nil, err
 	}
-	first, err := l.strip(&l.list.sound, uri, h)
+	first, err := o.openMediaPlaylist(&o.reader.audio, uri, h)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(l.list.sound.tracks, track.heard)
+	i := slices.IndexFunc(o.reader.audio.tracks, track.isAudio)
 	if i < 0 {
-		return nil, broken("%s: there is no sound that players know", DisplayName(uri))
+		return nil, malformed("%s: there is no sound that players know", DisplayName(uri))
 	}
-	l.list.heard, l.list.track = i, len(l.film.tracks)
-	l.film.tracks = append(slices.Clip(l.film.tracks), l.list.sound.tracks[i])
+	o.reader.audioIndex, o.reader.audioTrack = i, len(o.asset.tracks)
+	o.asset.tracks = append(slices.Clip(o.asset.tracks), o.reader.audio.tracks[i])
 	return first, nil
 }
 
 // begin has the film begin with the first sample that is decoded, of all tracks.
-func (l *listing) begin(first, heard []strand) {
-	x := &l.list
-	shown := x.pictures.begins(first)
-	x.begun = min(shown, x.pictures.decodes(first))
-	if heard != nil {
-		x.begun = min(x.begun, x.sound.decodes(heard))
-		x.sound.move(shown - x.begun)
+func (o *hlsOpener) alignStart(first, audio []sampleRun) {
+	x := &o.reader
+	pts := x.video.firstPTS(first)
+	x.startDTS = min(pts, x.video.firstDTS(first))
+	if audio != nil {
+		x.startDTS = min(x.startDTS, x.audio.firstDTS(audio))
+		x.audio.shift(pts - x.startDTS)
 	}
-	x.pictures.move(shown - x.begun)
+	x.video.shift(pts - x.startDTS)
 }
 
 // end reads the last shot, if that is not the first, and corrects by it when the others begin.
-func (l *listing) end(s *strip, last []strand) error {
-	n, base := len(s.shots)-1, l.list.begun
+func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
+	n, base := len(m.segments)-1, o.reader.startDTS
 	if n > 0 {
 		var err error
-		if base, err = l.list.base(l.ctx, l.root, s.shots[n].life); err != nil {
+		if base, err = o.reader.epochBase(o.ctx, o.root, m.segments[n].epoch); err != nil {
 			return err
 		}
-		if last, err = s.read(l.ctx, l.root, n, base+s.shots[n].at); err != nil {
+		if last, err = m.read(o.ctx, o.root, n, base+m.segments[n].start); err != nil {
 			return err
 		}
 	}
-	if off := s.begins(last) - base - s.shots[n].at; n > 0 && len(s.lives) == 1 {
-		if off.Abs() > hole*time.Second+s.end/10 {
-			return broken("%s begins %v earlier or later than the playlist says", DisplayName(s.shots[n].URI), off.Abs().Round(time.Second))
+	if off := m.firstPTS(last) - base - m.segments[n].start; n > 0 && len(m.epochs) == 1 {
+		if off.Abs() > maxGapSeconds*time.Second+m.end/10 {
+			return malformed("%s begins %v earlier or later than the playlist says", DisplayName(m.segments[n].URI), off.Abs().Round(time.Second))
 		}
-		s.stretch(off)
+		m.stretch(off)
 	}
 	for i, x := range last {
-		if rate := s.tracks[i].Rate; len(x.samples) > 0 {
-			l.decoded = max(l.decoded, rtp.Duration(x.end(), rate)-base)
-			l.shown = max(l.shown, rtp.Duration(x.shown(), rate)-base)
+		if rate := m.tracks[i].Rate; len(x.samples) > 0 {
+			o.endDTS = max(o.endDTS, rtp.Duration(x.endDTS(), rate)-base)
+			o.endPTS = max(o.endPTS, rtp.Duration(x.endPTS(), rate)-base)
 		}
 	}
 	return nil
 }
 
 // finish fills in what the film says of itself.
-func (l *listing) finish(h *playlist.HLS, first, heard []strand) {
-	f, shots := l.film, l.list.pictures.shots
-	l.list.pictures.end = max(l.shown, shots[len(shots)-1].at) // EXTINF durations may be rounded up
+func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
+	f, refs := o.asset, o.reader.video.segments
+	o.reader.video.end = max(o.endPTS, refs[len(refs)-1].start) // EXTINF durations may be rounded up
 	var all []mp4.TrackInfo
 	for _, t := range f.tracks {
 		all = append(all, t.TrackInfo)
 	}
 	f.Head = mp4.NewInitSegment(all)
-	for i, x := range shots {
-		f.Segments = append(f.Segments, Segment{Begins: x.at, Lasts: l.list.pictures.ends(i) - x.at})
+	for i, x := range refs {
+		f.Segments = append(f.Segments, Segment{Begins: x.start, Lasts: o.reader.video.segmentEnd(i) - x.start})
 	}
-	if l.bits == 0 {
-		l.bits = perSecond(weigh(first)+weigh(heard), f.Segments[0].Lasts)
+	if o.bandwidth == 0 {
+		o.bandwidth = bitrate(dataSize(first)+dataSize(audio), f.Segments[0].Lasts)
 	}
 	for i := range f.Segments {
-		f.Segments[i].Size = int64(float64(l.bits) / 8 * f.Segments[i].Lasts.Seconds())
+		f.Segments[i].Size = int64(float64(o.bandwidth) / 8 * f.Segments[i].Lasts.Seconds())
 	}
-	f.Loop = max(f.Duration(), l.decoded+time.Millisecond) // for what is rounded
-	if pictures := &first[0]; f.tracks[0].Width > 0 {
-		f.Rate = pictures.rate(f.tracks[0].Rate)
+	f.Loop = max(f.Duration(), o.endDTS+time.Millisecond) // for what is rounded
+	if video := &first[0]; f.tracks[0].Width > 0 {
+		f.Rate = video.frameRate(f.tracks[0].Rate)
 	}
-	f.Version, f.Keyed = version(weigh(first), l.texts), h.Independent
-	f.media, f.Weight = &l.list, int64(len(l.texts)+len(shots)*(80+48)+len(f.Head.Bytes))
+	f.Version, f.Keyed = versionHash(dataSize(first), o.texts), h.Independent
+	f.reader, f.Weight = &o.reader, int64(len(o.texts)+len(refs)*(80+48)+len(f.Head.Bytes))
 }

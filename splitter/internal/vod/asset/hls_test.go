@@ -17,35 +17,35 @@ import (
 )
 
 // A site has files in a folder, that name each other. It counts how often they are read.
-type site struct {
+type dirFile struct {
 	path  string
 	reads *int
 	size  int64
 }
 
-func siteOf(path string) *site { return &site{path: path, reads: new(int)} }
+func newDirFile(path string) *dirFile { return &dirFile{path: path, reads: new(int)} }
 
-func (s *site) Size() int64 { return s.size }
+func (s *dirFile) Size() int64 { return s.size }
 
-func (s *site) Range(_ context.Context, from, to int64) ([]byte, error) {
+func (s *dirFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	*s.reads++
 	b, err := os.ReadFile(s.path)
 	if err != nil {
-		return nil, broken("%s is missing at its origin", filepath.Base(s.path))
+		return nil, malformed("%s is missing at its origin", filepath.Base(s.path))
 	}
 	s.size = int64(len(b))
 	return b[min(from, s.size):min(to, s.size)], nil
 }
 
-func (s *site) Beside(uri string) (File, error) {
-	return &site{path: filepath.Join(filepath.Dir(s.path), uri), reads: s.reads}, nil
+func (s *dirFile) Beside(uri string) (File, error) {
+	return &dirFile{path: filepath.Join(filepath.Dir(s.path), uri), reads: s.reads}, nil
 }
 
 // segments are all that a film is cut into, of one variant.
-func segments(t testing.TB, f *Asset, from File) (b []byte) {
+func muxAll(t testing.TB, a *Asset, from File) (b []byte) {
 	t.Helper()
-	for n := range f.Segments {
-		s, err := f.MuxSegment(t.Context(), from, n, AllTracks, 0)
+	for n := range a.Segments {
+		s, err := a.MuxSegment(t.Context(), from, n, AllTracks, 0)
 		if err != nil {
 			t.Fatalf("segment %d: %v", n, err)
 		}
@@ -55,7 +55,7 @@ func segments(t testing.TB, f *Asset, from File) (b []byte) {
 }
 
 // hls makes a playlist of clip.mp4 in a folder of its own, and returns its path. The name of one that leads to others is all.m3u8.
-func hls(t testing.TB, dir, name, playlist string, args ...string) string {
+func makeHLS(t testing.TB, dir, name, playlist string, args ...string) string {
 	t.Helper()
 	proxytest.Must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
 	file := "film.m3u8"
@@ -67,78 +67,78 @@ func hls(t testing.TB, dir, name, playlist string, args ...string) string {
 }
 
 // same reports whether a film has the packets that are wanted, so many seconds off at most, in a file of its segments.
-func same(t testing.TB, film *Asset, from File, want map[string][]packet, within float64) {
+func checkPackets(t testing.TB, asset *Asset, from File, want map[string][]probedPacket, within float64) {
 	t.Helper()
 	cut := filepath.Join(t.TempDir(), "cut.mp4")
-	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(film.Head.Bytes), segments(t, film, from)...), 0o600))
-	got := packets(t, cut)
+	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(asset.Head.Bytes), muxAll(t, asset, from)...), 0o600))
+	got := probePackets(t, cut)
 	if len(got["video"]) == 0 {
 		t.Error("there are no pictures")
 		return
 	}
-	off := got["video"][0].shown - want["video"][0].shown
-	for _, kind := range []string{"video", "audio"} {
-		if len(got[kind]) != len(want[kind]) {
-			t.Errorf("%d packets of %s, want %d", len(got[kind]), kind, len(want[kind]))
+	off := got["video"][0].pts - want["video"][0].pts
+	for _, typ := range []string{"video", "audio"} {
+		if len(got[typ]) != len(want[typ]) {
+			t.Errorf("%d packets of %s, want %d", len(got[typ]), typ, len(want[typ]))
 			continue
 		}
-		for i, p := range got[kind] {
-			if late := p.shown - want[kind][i].shown - off; math.Abs(late) > within {
-				t.Errorf("packet %d of %s is %.4f s late", i, kind, late)
+		for i, p := range got[typ] {
+			if late := p.pts - want[typ][i].pts - off; math.Abs(late) > within {
+				t.Errorf("packet %d of %s is %.4f s late", i, typ, late)
 				break
 			}
 		}
 	}
 }
 
-var apart = []string{"-map", "0:v", "-map", "0:a", "-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "all.m3u8"}
+var separateAudio = []string{"-map", "0:v", "-map", "0:a", "-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "all.m3u8"}
 
 // Sound and pictures of a playlist are those of the film that it was made of, however its segments are stored.
-func TestPlaylistIsTheFilm(t *testing.T) {
+func TestHLSMatchesSource(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
-	want := packets(t, filepath.Join(dir, "clip.mp4"))
+	dir := clipDir(t)
+	want := probePackets(t, filepath.Join(dir, "clip.mp4"))
 	f := func(name, playlist string, args ...string) {
 		t.Run(name, func(t *testing.T) {
-			from := siteOf(hls(t, dir, name, playlist, args...))
-			film, err := Open(t.Context(), from)
+			from := newDirFile(makeHLS(t, dir, name, playlist, args...))
+			asset, err := Open(t.Context(), from)
 			proxytest.Must(t, err)
 			opened := *from.reads
-			same(t, film, from, want, 0.001)
-			if len(film.Segments) != 5 || film.Rate != 25 || (film.Duration()-20*time.Second).Abs() > 30*time.Millisecond || opened > 9 {
-				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 5, 25, 20s, 9 at most", len(film.Segments), film.Rate, film.Duration(), opened)
+			checkPackets(t, asset, from, want, 0.001)
+			if len(asset.Segments) != 5 || asset.Rate != 25 || (asset.Duration()-20*time.Second).Abs() > 30*time.Millisecond || opened > 9 {
+				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 5, 25, 20s, 9 at most", len(asset.Segments), asset.Rate, asset.Duration(), opened)
 			}
 		})
 	}
 	f("ts", "film.m3u8", "-output_ts_offset", "95435") // the clock goes round after 8 s
 	f("fmp4", "film.m3u8", "-hls_segment_type", "fmp4", "-hls_flags", "single_file")
-	f("apart", "all.m3u8", apart...)
-	f("rounded", "all.m3u8", append(apart, "-hls_segment_type", "fmp4", "-hls_flags", "round_durations")...)
+	f("apart", "all.m3u8", separateAudio...)
+	f("rounded", "all.m3u8", append(separateAudio, "-hls_segment_type", "fmp4", "-hls_flags", "round_durations")...)
 }
 
 // A playlist may put films together whose clocks have nothing to do with each other, each with a header of its own.
-func TestClocksThatBeginAnew(t *testing.T) {
+func TestHLSDiscontinuity(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	ffmpeg(t, dir, "-stream_loop", "1", "-i", "clip.mp4", "-c", "copy", "twice.mp4")
-	want := packets(t, filepath.Join(dir, "twice.mp4"))
-	f := func(name, anew string, args ...string) {
+	want := probePackets(t, filepath.Join(dir, "twice.mp4"))
+	f := func(name, mapTag string, args ...string) {
 		t.Helper()
-		at := hls(t, dir, name, "film.m3u8", args...)
+		at := makeHLS(t, dir, name, "film.m3u8", args...)
 		text, err := os.ReadFile(at)
 		proxytest.Must(t, err)
 		if b, err := os.ReadFile(filepath.Join(dir, name, "init.mp4")); err == nil {
 			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name, "again.mp4"), b, 0o600))
 		}
 		_, once, _ := bytes.Cut(text, []byte("#EXTINF"))
-		again := append([]byte("#EXT-X-DISCONTINUITY\n"+anew+"#EXTINF"), once...)
+		again := append([]byte("#EXT-X-DISCONTINUITY\n"+mapTag+"#EXTINF"), once...)
 		proxytest.Must(t, os.WriteFile(at, append(bytes.TrimSuffix(text, []byte("#EXT-X-ENDLIST\n")), again...), 0o600))
-		from := siteOf(at)
-		film, err := Open(t.Context(), from)
+		from := newDirFile(at)
+		asset, err := Open(t.Context(), from)
 		proxytest.Must(t, err)
-		same(t, film, from, want, 0.02) // sound ends later than its playlist says
-		if len(film.Segments) != 10 {
-			t.Errorf("%s: %d segments, want 10", name, len(film.Segments))
+		checkPackets(t, asset, from, want, 0.02) // sound ends later than its playlist says
+		if len(asset.Segments) != 10 {
+			t.Errorf("%s: %d segments, want 10", name, len(asset.Segments))
 		}
 	}
 	f("ts", "")
@@ -146,28 +146,28 @@ func TestClocksThatBeginAnew(t *testing.T) {
 }
 
 // Codecs of transport streams are told to players as those of MP4 are.
-func TestStreamedCodecs(t *testing.T) {
+func TestTSCodecStrings(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	f := func(name, codecs string, args ...string) {
 		t.Run(name, func(t *testing.T) {
 			ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4", "-t", "3"}, args...), name+".ts")...)
 			ffmpeg(t, dir, "-i", name+".ts", "-c", "copy", name+".mp4")
-			want := packets(t, filepath.Join(dir, name+".mp4"))
+			want := probePackets(t, filepath.Join(dir, name+".mp4"))
 			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name+".m3u8"), []byte("#EXTM3U\n#EXT-X-TARGETDURATION:3\n#EXTINF:3,\n"+name+".ts\n#EXT-X-ENDLIST\n"), 0o600))
-			from := siteOf(filepath.Join(dir, name+".m3u8"))
-			film, err := Open(t.Context(), from)
+			from := newDirFile(filepath.Join(dir, name+".m3u8"))
+			asset, err := Open(t.Context(), from)
 			proxytest.Must(t, err)
-			same(t, film, from, want, 0.001)
-			file := append(bytes.Clone(film.Head.Bytes), segments(t, film, from)...)
+			checkPackets(t, asset, from, want, 0.001)
+			file := append(bytes.Clone(asset.Head.Bytes), muxAll(t, asset, from)...)
 			decode := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-i", "-", "-f", "null", "-")
 			decode.Stdin = bytes.NewReader(file)
 			if out, err := decode.CombinedOutput(); err != nil || len(out) > 0 {
 				t.Errorf("it cannot be decoded: %v\n%.500s", err, out)
 			}
-			if film.Head.Codecs != codecs {
-				t.Errorf("codecs %s, want %s", film.Head.Codecs, codecs)
+			if asset.Head.Codecs != codecs {
+				t.Errorf("codecs %s, want %s", asset.Head.Codecs, codecs)
 			}
 		})
 	}
@@ -177,10 +177,10 @@ func TestStreamedCodecs(t *testing.T) {
 }
 
 // Who has a playlist that cannot be played is told what is wrong with it.
-func TestBrokenPlaylists(t *testing.T) {
+func TestMalformedHLS(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
-	at := hls(t, dir, "ts", "film.m3u8")
+	dir := clipDir(t)
+	at := makeHLS(t, dir, "ts", "film.m3u8")
 	read := func(path string) string {
 		b, err := os.ReadFile(path)
 		proxytest.Must(t, err)
@@ -192,13 +192,13 @@ func TestBrokenPlaylists(t *testing.T) {
 		t.Helper()
 		at := filepath.Join(dir, "ts", "broken.m3u8")
 		proxytest.Must(t, os.WriteFile(at, []byte(text), 0o600))
-		from := siteOf(at)
-		film, err := Open(t.Context(), from)
-		for n := 0; err == nil && n < len(film.Segments); n++ {
-			_, err = film.MuxSegment(t.Context(), from, n, AllTracks, 0)
+		from := newDirFile(at)
+		asset, err := Open(t.Context(), from)
+		for n := 0; err == nil && n < len(asset.Segments); n++ {
+			_, err = asset.MuxSegment(t.Context(), from, n, AllTracks, 0)
 		}
-		var wrong FormatError
-		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
+		var formatErr FormatError
+		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
 		}
 	}

@@ -16,19 +16,19 @@ const (
 	maxSegmentFiles   = 1 << 10 // HLS audio segments read for one video segment
 )
 
-var errTooLong = broken("the index declares a duration of more than %d days", int(maxDuration.Hours())/24)
+var errTooLong = malformed("the index declares a duration of more than %d days", int(maxDuration.Hours())/24)
 
 // validate checks the timeline of a newly opened asset against the limits, whatever its container.
-func (f *Asset) validate() error {
-	if n := len(f.Segments); n == 0 || n > maxSegments {
-		return broken("the index declares %d segments; the limit is %d", n, maxSegments)
+func (a *Asset) validate() error {
+	if n := len(a.Segments); n == 0 || n > maxSegments {
+		return malformed("the index declares %d segments; the limit is %d", n, maxSegments)
 	}
-	for n, s := range f.Segments {
+	for n, s := range a.Segments {
 		if s.Lasts < 0 || s.Lasts > maxDuration || s.Begins.Abs() > maxTimestamp || s.Size < 0 {
-			return broken("the index is corrupt: segment %d starts at %v and lasts %v", n, s.Begins, s.Lasts)
+			return malformed("the index is corrupt: segment %d starts at %v and lasts %v", n, s.Begins, s.Lasts)
 		}
 	}
-	if f.Loop <= 0 || f.Loop < f.Duration() || f.Loop > maxDuration {
+	if a.Loop <= 0 || a.Loop < a.Duration() || a.Loop > maxDuration {
 		return errTooLong
 	}
 	return nil
@@ -50,4 +50,6 @@ func (s *limitedSink) Add(data []byte, duration, ptsOffset int, isKey bool) {
 	}
 }
 
-func (s *limitedSink) isExceeded() bool { return s.samples > maxSegmentSamples || s.bytes > maxPiece }
+func (s *limitedSink) isExceeded() bool {
+	return s.samples > maxSegmentSamples || s.bytes > maxSegmentSize
+}

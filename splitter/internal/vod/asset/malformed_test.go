@@ -21,18 +21,18 @@ import (
 )
 
 // Memory is a file that is there already.
-type memory []byte
+type memoryFile []byte
 
-func (m memory) Size() int64 { return int64(len(m)) }
+func (m memoryFile) Size() int64 { return int64(len(m)) }
 
-func (m memory) Range(_ context.Context, from, to int64) ([]byte, error) {
+func (m memoryFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	return m[min(from, m.Size()):min(to, m.Size())], nil
 }
 
 // Who has a film that cannot be played is told what is wrong with it.
-func TestBroken(t *testing.T) {
+func TestMalformedMP4(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	read := func(path string) []byte {
 		b, err := os.ReadFile(path)
 		proxytest.Must(t, err)
@@ -40,9 +40,9 @@ func TestBroken(t *testing.T) {
 	}
 	f := func(name string, file []byte, want string) {
 		t.Helper()
-		_, err := Open(t.Context(), memory(file))
-		var wrong FormatError
-		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
+		_, err := Open(t.Context(), memoryFile(file))
+		var formatErr FormatError
+		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
 		}
 	}
@@ -55,15 +55,15 @@ func TestBroken(t *testing.T) {
 	f("truncated, header first", first[:len(first)/2], "truncated")
 	f("truncated fragments", pieces[:len(pieces)/2], "truncated")
 	f("ends in the header", first[:200], "truncated")
-	f("without key frames", unkeyed(last), "no key frame")
+	f("without key frames", withoutKeyframes(last), "no key frame")
 	f("other codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc1"), []byte("xvc1")), []byte("mp4a"), []byte("xp4a")), "no track is of a codec")
-	f("joined", joined(t, last, 1, 2), "have other codecs or sizes")
+	f("joined", withTwoSampleEntries(t, last, 1, 2), "have other codecs or sizes")
 	f("sound without pictures' tables", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a table")
 }
 
 // unkeyed is a film whose list of key frames is empty.
-func unkeyed(film []byte) []byte {
-	b := bytes.Clone(film)
+func withoutKeyframes(asset []byte) []byte {
+	b := bytes.Clone(asset)
 	at := bytes.Index(b, []byte("stss")) - 4
 	size := binary.BigEndian.Uint32(b[at:])
 	binary.BigEndian.PutUint32(b[at:], 16)
@@ -75,9 +75,9 @@ func unkeyed(film []byte) []byte {
 
 // joined is a film with two descriptions of its pictures, as if films of two encoders were joined: one is that of the first
 // pictures, and one that of the last.
-func joined(t *testing.T, film []byte, first, last uint32) []byte {
-	at := bytes.LastIndex(film, []byte("moov")) - 4
-	decoded, err := bmff.Decode[*box.MoovBox](film[at:], 0)
+func withTwoSampleEntries(t *testing.T, asset []byte, first, last uint32) []byte {
+	at := bytes.LastIndex(asset, []byte("moov")) - 4
+	decoded, err := bmff.Decode[*box.MoovBox](asset[at:], 0)
 	proxytest.Must(t, err)
 	s := decoded.Traks[0].Mdia.Minf.Stbl
 	sps := append(bytes.Clone(s.Stsd.AvcX.AvcC.SPSnalus[0]), 1)
@@ -86,30 +86,30 @@ func joined(t *testing.T, film []byte, first, last uint32) []byte {
 	s.Stsd.AddChild(box.CreateVisualSampleEntryBox("avc1", s.Stsd.AvcX.Width, s.Stsd.AvcX.Height, other))
 	chunks := s.Stsc.Entries
 	s.Stsc = &box.StscBox{}
-	for _, c := range chunks {
-		proxytest.Must(t, s.Stsc.AddEntry(c.FirstChunk, c.SamplesPerChunk, first))
+	for _, sink := range chunks {
+		proxytest.Must(t, s.Stsc.AddEntry(sink.FirstChunk, sink.SamplesPerChunk, first))
 	}
-	c := chunks[len(chunks)-1]
-	proxytest.Must(t, s.Stsc.AddEntry(c.FirstChunk+100, c.SamplesPerChunk, last))
+	sink := chunks[len(chunks)-1]
+	proxytest.Must(t, s.Stsc.AddEntry(sink.FirstChunk+100, sink.SamplesPerChunk, last))
 	for i, child := range s.Children {
 		if child.Type() == "stsc" {
 			s.Children[i] = s.Stsc
 		}
 	}
-	b := bytes.NewBuffer(bytes.Clone(film[:at]))
+	b := bytes.NewBuffer(bytes.Clone(asset[:at]))
 	proxytest.Must(t, decoded.Encode(b))
 	return b.Bytes()
 }
 
 // What was cut out of a film that was joined may have the last description alone.
-func TestOtherDescription(t *testing.T) {
+func TestUsedSampleEntryIsSelected(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	b, err := clip()
 	proxytest.Must(t, err)
-	first, err := Open(t.Context(), memory(b))
+	first, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
-	last, err := Open(t.Context(), memory(joined(t, b, 2, 2)))
+	last, err := Open(t.Context(), memoryFile(withTwoSampleEntries(t, b, 2, 2)))
 	proxytest.Must(t, err)
 	if bytes.Equal(first.Head.Bytes, last.Head.Bytes) {
 		t.Error("its pictures are shown by a description that none of them has")
@@ -117,16 +117,16 @@ func TestOtherDescription(t *testing.T) {
 }
 
 // A film with one key frame is played from its beginning.
-func TestOneKeyFrame(t *testing.T) {
+func TestSingleKeyframe(t *testing.T) {
 	t.Parallel()
-	film, _ := all(t, ffmpeg(t, folder(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264", "-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
-	if len(film.Segments) != 3 || film.Keyed || film.MaxSegmentDuration() != longest {
-		t.Errorf("%d segments of up to %v, each with a key frame: %v, want 3 of up to 20s, false", len(film.Segments), film.MaxSegmentDuration(), film.Keyed)
+	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264", "-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
+	if len(asset.Segments) != 3 || asset.Keyed || asset.MaxSegmentDuration() != maxKeyframeWait {
+		t.Errorf("%d segments of up to %v, each with a key frame: %v, want 3 of up to 20s, false", len(asset.Segments), asset.MaxSegmentDuration(), asset.Keyed)
 	}
 }
 
 // A last picture that lasts for days, as a damaged film may say, costs no more silence than has room.
-func TestDaysOfSilence(t *testing.T) {
+func TestSilenceIsBounded(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	b, err := clip()
@@ -134,23 +134,23 @@ func TestDaysOfSilence(t *testing.T) {
 	b = bytes.ReplaceAll(b, []byte("edts"), []byte("free")) // what they show would end earlier
 	at := bytes.Index(b, []byte("stts")) + 12               // that of the pictures: one entry, for all of them
 	binary.BigEndian.PutUint32(b[at+4:], 1<<31/500)
-	film, err := Open(t.Context(), memory(b))
+	asset, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
 	var total, largest uint32
-	for _, run := range film.media.(packedIndex)[1].runs {
+	for _, run := range asset.reader.(packedIndex)[1].runs {
 		total, largest = total+run.silence, max(largest, run.silence)
 	}
-	if total == 0 || total > maxQuiet || largest > maxSegmentSilence {
+	if total == 0 || total > maxSilentFrames || largest > maxSegmentSilence {
 		t.Errorf("%d silent frames, and %d in one segment", total, largest)
 	}
 }
 
 // The media of a film may be behind the first 4 GB of its file.
-func TestLargeFile(t *testing.T) {
+func TestOffsetsBeyond4GB(t *testing.T) {
 	t.Parallel()
 	const before = 10 << 30
-	dir := folder(t)
-	_, want := all(t, filepath.Join(dir, "clip.mp4"))
+	dir := clipDir(t)
+	_, want := muxFile(t, filepath.Join(dir, "clip.mp4"))
 	small, err := os.ReadFile(filepath.Join(dir, "clip.mp4"))
 	proxytest.Must(t, err)
 	at := bytes.LastIndex(small, []byte("moov")) - 4
@@ -178,7 +178,7 @@ func TestLargeFile(t *testing.T) {
 	_, err = large.Seek(before+int64(at), 0)
 	proxytest.Must(t, err)
 	proxytest.Must(t, moov.Encode(large))
-	if _, got := all(t, large.Name()); !bytes.Equal(got, want) {
+	if _, got := muxFile(t, large.Name()); !bytes.Equal(got, want) {
 		t.Errorf("%d bytes of segments, others than the %d of the same film in a small file", len(got), len(want))
 	}
 }
@@ -190,26 +190,26 @@ func FuzzOpen(f *testing.F) {
 		f.Add(b[bytes.LastIndex(b, []byte("moov"))-4:])
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {
-		film, err := Open(t.Context(), memory(file))
+		asset, err := Open(t.Context(), memoryFile(file))
 		if err != nil {
 			return
 		}
-		for n := range min(len(film.Segments), 20) {
-			film.MuxSegment(t.Context(), memory(file), n, AllTracks, 0) //nolint:errcheck // it need not be right
+		for n := range min(len(asset.Segments), 20) {
+			asset.MuxSegment(t.Context(), memoryFile(file), n, AllTracks, 0) //nolint:errcheck // it need not be right
 		}
 	})
 }
 
 // A wide file has fragments that lie far apart.
-type wide struct {
+type sparseFragments struct {
 	head, fragment []byte
-	each, count    int64
+	stride, count  int64
 	reads          int
 }
 
-func (w *wide) Size() int64 { return int64(len(w.head)) + w.each*w.count }
+func (w *sparseFragments) Size() int64 { return int64(len(w.head)) + w.stride*w.count }
 
-func (w *wide) Range(_ context.Context, from, to int64) ([]byte, error) {
+func (w *sparseFragments) Range(_ context.Context, from, to int64) ([]byte, error) {
 	w.reads++
 	b := make([]byte, min(to, w.Size())-from)
 	put := func(at int64, what []byte) {
@@ -219,22 +219,22 @@ func (w *wide) Range(_ context.Context, from, to int64) ([]byte, error) {
 	}
 	put(0, w.head)
 	for n := range w.count {
-		put(int64(len(w.head))+n*w.each, w.fragment)
+		put(int64(len(w.head))+n*w.stride, w.fragment)
 	}
 	return b, nil
 }
 
 // Who has a file of many fragments without an index is told so soon, whatever its size.
-func TestManyFragments(t *testing.T) {
+func TestUnindexedFragmentsAreRefusedEarly(t *testing.T) {
 	b := vodtest.FragmentedMP4(1)
 	moof, mdat := bytes.Index(b, []byte("moof"))-4, bytes.Index(b, []byte("mdat"))-4
-	w := &wide{head: b[:moof], fragment: b[moof:], each: 20 << 20, count: 1000}
-	binary.BigEndian.PutUint32(b[mdat:], uint32(w.each)-uint32(mdat-moof))
+	w := &sparseFragments{head: b[:moof], fragment: b[moof:], stride: 20 << 20, count: 1000}
+	binary.BigEndian.PutUint32(b[mdat:], uint32(w.stride)-uint32(mdat-moof))
 	_, err := Open(t.Context(), w)
-	if wrong := FormatError(""); !errors.As(err, &wrong) || !strings.Contains(err.Error(), "no index") || w.reads > 15 {
+	if formatErr := FormatError(""); !errors.As(err, &formatErr) || !strings.Contains(err.Error(), "no index") || w.reads > 15 {
 		t.Errorf("%v after %d reads, want a Broken after 15 at most", err, w.reads)
 	}
-	if tooMany(10, 10*50_000, 1<<30) {
+	if exceedsScanLimit(10, 10*50_000, 1<<30) {
 		t.Error("a film of 1 GB cannot begin with fragments of 50 kB")
 	}
 }
@@ -242,7 +242,7 @@ func TestManyFragments(t *testing.T) {
 // A few bytes of trun boxes can declare any number of samples. The segment is refused before they are allocated.
 func TestSegmentSampleLimit(t *testing.T) {
 	file := vodtest.FragmentedMP4(1)
-	a, err := Open(t.Context(), memory(file))
+	a, err := Open(t.Context(), memoryFile(file))
 	proxytest.Must(t, err)
 	trun := []byte("\x00\x00\x00\x10trun\x00\x00\x00\x00\x00\x00\x04\x00") // 1024 samples with default values
 	wrap := func(typ string, payload []byte) []byte {
@@ -250,14 +250,14 @@ func TestSegmentSampleLimit(t *testing.T) {
 	}
 	moof := wrap("moof", wrap("traf", bytes.Repeat(trun, maxSegmentSamples/1024+1)))
 	copy(file[bytes.Index(file, []byte("moof"))-4:], moof)
-	if _, err := a.MuxSegment(t.Context(), memory(file), 0, AllTracks, 0); !strings.Contains(fmt.Sprint(err), "too many samples") {
+	if _, err := a.MuxSegment(t.Context(), memoryFile(file), 0, AllTracks, 0); !strings.Contains(fmt.Sprint(err), "too many samples") {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestLimitedSinkStopsAtItsLimits(t *testing.T) {
-	for size, fit := range map[int]int{0: maxSegmentSamples, 1 << 20: maxPiece >> 20} {
-		sink, data := limitedSink{SampleSink: &samples{}}, make([]byte, size)
+	for size, fit := range map[int]int{0: maxSegmentSamples, 1 << 20: maxSegmentSize >> 20} {
+		sink, data := limitedSink{SampleSink: &frameNumbers{}}, make([]byte, size)
 		sink.samples, sink.bytes = fit-1, int64((fit-1)*size)
 		if sink.Add(nil, 1, 0, true); sink.isExceeded() {
 			t.Errorf("%d samples of %d bytes are refused", fit, size)

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	glance    = 1 << 20   // bytes that are read to see what is there
-	ending    = 8 << 20   // bytes: what is behind the media is read at once up to that
-	maxHeader = 256 << 20 // bytes of a header: more than a day of film
+	peekSize    = 1 << 20   // bytes that are read to see what is there
+	maxTailSize = 8 << 20   // bytes: what is behind the media is read at once up to that
+	maxMoovSize = 256 << 20 // bytes of a header: more than a day of film
 )
 
 // Open reads what a file says of itself. Of an MP4 that takes two ranges mostly: the beginning, and the header's rest or the header. Of
@@ -26,68 +26,68 @@ const (
 func Open(ctx context.Context, f File) (*Asset, error) { return OpenVariant(ctx, f, 0) }
 
 // OpenVariant is Open for one of Film.Variants.
-func OpenVariant(ctx context.Context, f File, n int) (film *Asset, err error) {
-	s := scanner{ctx: ctx, file: f}
+func OpenVariant(ctx context.Context, f File, n int) (asset *Asset, err error) {
+	s := boxScanner{ctx: ctx, file: f}
 	head, err := s.peek(0, 2<<10)
 	if err != nil {
 		return nil, err
 	}
-	film = &Asset{Variants: 1}
+	asset = &Asset{Variants: 1}
 	switch {
 	case playlist.IsHLS(head):
-		err = film.listed(&s, n)
+		err = asset.openHLS(&s, n)
 	case n > 0:
 		err = ErrNotFound
-	case gridOf(head).size > 0:
-		err = film.recorded(&s, gridOf(head))
+	case detectFraming(head).stride > 0:
+		err = asset.openTS(&s, detectFraming(head))
 	default:
-		err = film.mp4(&s)
+		err = asset.openMP4(&s)
 	}
 	if err == nil {
-		err = film.validate()
+		err = asset.validate()
 	}
 	if err != nil {
 		return nil, err
 	}
-	return film, nil
+	return asset, nil
 }
 
 // mp4 reads the header of an MP4.
-func (f *Asset) mp4(s *scanner) error {
-	header, err := s.find("moov")
+func (a *Asset) openMP4(s *boxScanner) error {
+	moovBox, err := s.find("moov")
 	if err != nil {
 		return err
 	}
-	moov, b, err := decodeBox[*box.MoovBox](s, header, maxHeader)
+	moov, b, err := decodeBox[*box.MoovBox](s, moovBox, maxMoovSize)
 	if err != nil {
 		return err
 	}
-	entries, err := f.choose(moov, b)
+	entries, err := a.selectTracks(moov, b)
 	if err != nil {
 		return err
 	}
-	var sound string
-	if slices.ContainsFunc(moov.Traks, func(t *box.TrakBox) bool { return rare(t) > 0 }) {
-		sound = f.Head.Codecs
+	var audio string
+	if slices.ContainsFunc(moov.Traks, func(t *box.TrakBox) bool { return rareAudioRank(t) > 0 }) {
+		audio = a.Head.Codecs
 	}
-	f.Version, f.Plays = version(s.size(), b, f.tracks[0].Matrix, []byte(sound)), true
+	a.Version, a.Plays = versionHash(s.size(), b, a.tracks[0].Matrix, []byte(audio)), true
 	fragments := moov.Mvex != nil
-	if fragments && entries[0].samples() > 0 { // its first ones, or all
+	if fragments && entries[0].sampleCount() > 0 { // its first ones, or all
 		if fragments, err = s.has("moof"); err != nil {
 			return err
 		}
 	}
 	if fragments {
-		return f.fragmented(s, header, moov, entries)
+		return a.openFragmented(s, moovBox, moov, entries)
 	}
-	return f.progressive(s.size(), moov, entries)
+	return a.openProgressive(s.size(), moov, entries)
 }
 
 // version is a name for a film by its file's size and its header, which says where each sample is. More is what else makes its segments
 // others than a cache may have.
-func version(size int64, header []byte, more ...[]byte) string {
+func versionHash(size int64, moovBox []byte, more ...[]byte) string {
 	h := fnv.New64a()
-	for _, b := range append([][]byte{header}, more...) {
+	for _, b := range append([][]byte{moovBox}, more...) {
 		h.Write(b) //nolint:errcheck // never fails
 	}
 	h.Write(binary.BigEndian.AppendUint64(nil, uint64(size))) //nolint:errcheck // never fails
@@ -95,26 +95,26 @@ func version(size int64, header []byte, more ...[]byte) string {
 }
 
 // decodeBox reads and decodes a box of up to limit bytes. It also returns the box's bytes.
-func decodeBox[B box.Box](s *scanner, p place, limit int64) (decoded B, b []byte, err error) {
-	if b, err = s.whole(p, limit); err != nil {
+func decodeBox[B box.Box](s *boxScanner, p boxRange, limit int64) (decoded B, b []byte, err error) {
+	if b, err = s.readBox(p, limit); err != nil {
 		return decoded, nil, err
 	}
-	if decoded, err = bmff.Decode[B](b, p.at); err != nil {
-		return decoded, nil, broken("cannot parse the %s box: %v", p.kind, err)
+	if decoded, err = bmff.Decode[B](b, p.offset); err != nil {
+		return decoded, nil, malformed("cannot parse the %s box: %v", p.typ, err)
 	}
 	return decoded, b, nil
 }
 
 // A place is where a box is.
-type place struct {
-	kind     string
-	at, size int64
+type boxRange struct {
+	typ          string
+	offset, size int64
 }
 
-func (p place) end() int64 { return p.at + p.size }
+func (p boxRange) end() int64 { return p.offset + p.size }
 
 // A scanner goes from box to box. It keeps what it has read last.
-type scanner struct {
+type boxScanner struct {
 	ctx  context.Context
 	file File
 	from int64
@@ -123,19 +123,19 @@ type scanner struct {
 }
 
 // find goes on to a box of a kind.
-func (s *scanner) find(kind string) (place, error) {
+func (s *boxScanner) find(typ string) (boxRange, error) {
 	for {
-		p, err := s.box()
-		if err != nil || p.kind == kind {
+		p, err := s.nextBox()
+		if err != nil || p.typ == typ {
 			return p, err
 		}
 	}
 }
 
 // has reports whether there is a box of a kind further on.
-func (s *scanner) has(kind string) (bool, error) {
+func (s *boxScanner) has(typ string) (bool, error) {
 	for s.next < s.size() {
-		if p, err := s.box(); err != nil || p.kind == kind {
+		if p, err := s.nextBox(); err != nil || p.typ == typ {
 			return err == nil, err
 		}
 	}
@@ -143,7 +143,7 @@ func (s *scanner) has(kind string) (bool, error) {
 }
 
 // box is the next one.
-func (s *scanner) box() (p place, err error) {
+func (s *boxScanner) nextBox() (p boxRange, err error) {
 	head, err := s.peek(s.next, 16)
 	if err != nil {
 		return p, err
@@ -151,18 +151,18 @@ func (s *scanner) box() (p place, err error) {
 	size := s.file.Size()
 	switch {
 	case size == 0:
-		return p, broken("the file is empty")
+		return p, malformed("the file is empty")
 	case s.next == size:
-		return p, broken("there is no header (moov): this is no MP4, or only a part of one")
+		return p, malformed("there is no header (moov): this is no MP4, or only a part of one")
 	case len(head) < 8 && s.next == 0:
-		return p, broken("this is no MP4")
+		return p, malformed("this is no MP4")
 	case len(head) < 8:
 		return p, truncated(s.next+8, size)
 	}
-	p.at = s.next
-	p.kind, p.size, _ = bmff.ParseHeader(head, size-p.at)
-	if p.size < 8 || p.end() < p.at || p.at == 0 && !slices.Contains(beginnings, p.kind) {
-		return p, broken("this is no MP4")
+	p.offset = s.next
+	p.typ, p.size, _ = bmff.ParseHeader(head, size-p.offset)
+	if p.size < 8 || p.end() < p.offset || p.offset == 0 && !slices.Contains(firstBoxTypes, p.typ) {
+		return p, malformed("this is no MP4")
 	}
 	if p.end() > size {
 		return p, truncated(p.end(), size)
@@ -172,17 +172,17 @@ func (s *scanner) box() (p place, err error) {
 }
 
 func truncated(want, have int64) error {
-	return broken("the file is truncated: it has %d bytes, and should have %d or more", have, want)
+	return malformed("the file is truncated: it has %d bytes, and should have %d or more", have, want)
 }
 
 // beginnings are the boxes that a file may have first.
-var beginnings = []string{"ftyp", "moov", "mdat", "free", "skip", "wide", "styp", "pnot", "uuid", "sidx", "emsg", "prft", "moof"}
+var firstBoxTypes = []string{"ftyp", "moov", "mdat", "free", "skip", "wide", "styp", "pnot", "uuid", "sidx", "emsg", "prft", "moof"}
 
 // peek returns n bytes, fewer at the end of the file.
-func (s *scanner) peek(at, n int64) ([]byte, error) {
+func (s *boxScanner) peek(at, n int64) ([]byte, error) {
 	if at < s.from || at+n > s.from+int64(len(s.data)) && s.from+int64(len(s.data)) < s.size() {
-		to := at + glance
-		if end := s.size(); at > 0 && end-at <= ending {
+		to := at + peekSize
+		if end := s.size(); at > 0 && end-at <= maxTailSize {
 			to = end
 		}
 		b, err := s.file.Range(s.ctx, at, to)
@@ -196,7 +196,7 @@ func (s *scanner) peek(at, n int64) ([]byte, error) {
 }
 
 // size is not known before something was read.
-func (s *scanner) size() int64 {
+func (s *boxScanner) size() int64 {
 	if s.data == nil {
 		return 1
 	}
@@ -204,23 +204,23 @@ func (s *scanner) size() int64 {
 }
 
 // whole returns all of a box. What was read before is not read again.
-func (s *scanner) whole(p place, limit int64) ([]byte, error) {
+func (s *boxScanner) readBox(p boxRange, limit int64) ([]byte, error) {
 	if p.size > limit {
-		return nil, broken("the %s box has %d bytes; the limit is %d", p.kind, p.size, limit)
+		return nil, malformed("the %s box has %d bytes; the limit is %d", p.typ, p.size, limit)
 	}
-	if _, err := s.peek(p.at, 8); err != nil {
+	if _, err := s.peek(p.offset, 8); err != nil {
 		return nil, err
 	}
-	b := s.data[p.at-s.from:][:min(p.size, int64(len(s.data))-(p.at-s.from))]
-	if have := s.data[p.at-s.from:]; int64(len(have)) < p.size {
-		rest, err := s.file.Range(s.ctx, p.at+int64(len(have)), p.end())
+	b := s.data[p.offset-s.from:][:min(p.size, int64(len(s.data))-(p.offset-s.from))]
+	if have := s.data[p.offset-s.from:]; int64(len(have)) < p.size {
+		rest, err := s.file.Range(s.ctx, p.offset+int64(len(have)), p.end())
 		if err != nil {
 			return nil, fmt.Errorf("read the header: %w", err)
 		}
 		b = append(append(make([]byte, 0, p.size), have...), rest...)
 	}
 	if int64(len(b)) != p.size {
-		return nil, truncated(p.end(), p.at+int64(len(b)))
+		return nil, truncated(p.end(), p.offset+int64(len(b)))
 	}
 	return b, nil
 }

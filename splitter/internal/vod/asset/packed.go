@@ -20,7 +20,7 @@ type packedTrack struct {
 	data    []byte
 	timings []sampleTiming // the distinct values, of which most files have few
 	runs    []packedRun    // by segment
-	silence quiet
+	silence silence
 }
 
 // A packedRun locates the samples that a track has in one segment.
@@ -33,12 +33,12 @@ type packedRun struct {
 
 // pack encodes the samples of t. starts has the first sample of each segment, and the end of the last one.
 // dtsOffset is added to all timestamps.
-func (t *table) pack(starts []int, dtsOffset int64) packedTrack {
-	p := packedTrack{silence: t.quiet, runs: make([]packedRun, 0, len(starts)-1)}
+func (t *sampleTable) pack(starts []int, dtsOffset int64) packedTrack {
+	p := packedTrack{silence: t.silence, runs: make([]packedRun, 0, len(starts)-1)}
 	indexes := map[sampleTiming]uint64{}
 	for n, to := range starts[1:] {
 		from := starts[n]
-		dts, _ := t.decoded(from)
+		dts, _ := t.dts(from)
 		run := packedRun{dts: dts + dtsOffset, from: 1 << 62}
 		var previous sampleTiming
 		next, isFirst := int64(0), true
@@ -79,7 +79,7 @@ func (p *packedTrack) memorySize() int64 {
 }
 
 // unpack passes the samples of segment n to sink, as the given track. media must contain the run's range.
-func (p *packedTrack) unpack(n int, media *piece, track int, sink SampleSink) {
+func (p *packedTrack) unpack(n int, media *fileRange, track int, sink SampleSink) {
 	run := &p.runs[n]
 	b := p.data[:run.end]
 	if n > 0 {
@@ -106,17 +106,17 @@ func (p *packedTrack) unpack(n int, media *piece, track int, sink SampleSink) {
 		offset += size
 	}
 	for range run.silence {
-		sink.Add(p.silence.frame, int(p.silence.ticks), 0, true)
+		sink.Add(p.silence.frame, int(p.silence.duration), 0, true)
 	}
 }
 
 // gather implements segmentReader. It reads one range if the tracks are interleaved, and else one range per track.
-func (x packedIndex) gather(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
-	ranges := make([]piece, len(tracks))
-	union, wanted := piece{from: 1 << 62}, int64(0)
+func (x packedIndex) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
+	ranges := make([]fileRange, len(tracks))
+	union, wanted := fileRange{from: 1 << 62}, int64(0)
 	for k, i := range tracks {
 		run := &x[i].runs[n]
-		ranges[k] = piece{from: run.from, to: run.to}
+		ranges[k] = fileRange{from: run.from, to: run.to}
 		union.from, union.to = min(union.from, run.from), max(union.to, run.to)
 		wanted += max(0, run.to-run.from)
 	}

@@ -11,105 +11,105 @@ import (
 )
 
 // progressive plans the segments of a file whose header says where each sample is.
-func (f *Asset) progressive(size int64, moov *box.MoovBox, chosen []entry) error {
-	m := &tables{}
-	for i := range chosen {
-		t, err := newTable(chosen[i].Mdia.Minf.Stbl, size, f.tracks[i].Rate)
+func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []selectedTrak) error {
+	m := &segmentPlan{}
+	for i := range selected {
+		t, err := newSampleTable(selected[i].Mdia.Minf.Stbl, size, a.tracks[i].Rate)
 		if err != nil {
 			return err
 		}
-		t.quiet = quietOf(chosen[i].Mdia.Minf.Stbl.Stsd, int64(f.tracks[i].Rate))
+		t.silence = silenceFor(selected[i].Mdia.Minf.Stbl.Stsd, int64(a.tracks[i].Rate))
 		m.tracks = append(m.tracks, t)
 	}
-	lead, pictures := m.tracks[0], f.tracks[0].Width > 0
-	if pictures && lead.keys != nil && len(lead.keys) == 0 {
-		return broken("the pictures have no key frame to begin with")
+	lead, video := m.tracks[0], a.tracks[0].Width > 0
+	if video && lead.keyframes != nil && len(lead.keyframes) == 0 {
+		return malformed("the pictures have no key frame to begin with")
 	}
-	first, err := m.trim(chosen, f.tracks)
+	first, err := m.trim(selected, a.tracks)
 	if err != nil {
 		return err
 	}
-	m.later = f.align(chosen, first)
-	f.Keyed = m.cut(f.tracks)
-	f.Segments = m.segments(f.tracks)
-	f.Loop = f.Duration()
+	m.dtsOffsets = a.align(selected, first)
+	a.Keyed = m.planBoundaries(a.tracks)
+	a.Segments = m.segments(a.tracks)
+	a.Loop = a.Duration()
 	for i, t := range m.tracks {
-		at, ticks := t.decoded(t.to + t.quiet.frames - 1)
-		f.Loop = max(f.Loop, rtp.Duration(at+int64(ticks)-first[i], f.tracks[i].Rate)+time.Millisecond) // for what is rounded
+		at, ticks := t.dts(t.to + t.silence.frames - 1)
+		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-first[i], a.tracks[i].Rate)+time.Millisecond) // for what is rounded
 	}
-	if pictures && lead.to-lead.from > 1 {
-		last, _ := lead.decoded(lead.to - 1)
-		f.Rate = rounded(float64(lead.to-lead.from-1) / rtp.Duration(max(last-first[0], 1), f.tracks[0].Rate).Seconds())
+	if video && lead.to-lead.from > 1 {
+		last, _ := lead.dts(lead.to - 1)
+		a.Rate = roundFrameRate(float64(lead.to-lead.from-1) / rtp.Duration(max(last-first[0], 1), a.tracks[0].Rate).Seconds())
 	}
 	index := make(packedIndex, len(m.tracks))
-	f.media, f.Weight = index, int64(24*cap(f.Segments))
+	a.reader, a.Weight = index, int64(24*cap(a.Segments))
 	for i, t := range m.tracks {
-		index[i] = t.pack(m.starts[i], m.later[i])
-		f.Weight += index[i].memorySize()
+		index[i] = t.pack(m.starts[i], m.dtsOffsets[i])
+		a.Weight += index[i].memorySize()
 	}
 	return nil
 }
 
 // trim leaves out what edit lists do not show, and returns when the rest of each track begins. Their time 0 is the same for all. What is
 // before it was needed to decode the first picture: the sound of that time stays as well.
-func (m *tables) trim(chosen []entry, tracks []track) (first []int64, err error) {
+func (p *segmentPlan) trim(selected []selectedTrak, tracks []track) (first []int64, err error) {
 	var from time.Duration
-	for i, t := range m.tracks {
-		e := &chosen[i]
-		begins := e.MediaTime
+	for i, t := range p.tracks {
+		e := &selected[i]
+		start := e.MediaTime
 		if i > 0 {
-			begins += rtp.Ticks(from, tracks[i].Rate) - e.Delay
+			start += rtp.Ticks(from, tracks[i].Rate) - e.Delay
 		}
-		if err := t.trim(e, begins); err != nil {
+		if err := t.trim(e, start); err != nil {
 			return nil, err
 		}
 		if i == 0 {
-			from = rtp.Duration(t.shown(t.from)-e.MediaTime+e.Delay, tracks[i].Rate)
+			from = rtp.Duration(t.pts(t.from)-e.MediaTime+e.Delay, tracks[i].Rate)
 		}
-		at, _ := t.decoded(t.from)
+		at, _ := t.dts(t.from)
 		first = append(first, at)
 	}
 	return first, nil
 }
 
 // cut says with which samples segments begin: by the first track, and in the others by what is heard then. keyed is as in Film.
-func (m *tables) cut(tracks []track) (keyed bool) {
-	m.starts = make([][]int, len(m.tracks))
-	lead, rate := m.tracks[0], tracks[0].Rate
-	m.starts[0], keyed = lead.cuts(rate, tracks[0].Width > 0)
-	for i := 1; i < len(m.tracks); i++ {
-		t := m.tracks[i]
+func (p *segmentPlan) planBoundaries(tracks []track) (isKeyed bool) {
+	p.starts = make([][]int, len(p.tracks))
+	lead, rate := p.tracks[0], tracks[0].Rate
+	p.starts[0], isKeyed = lead.segmentStarts(rate, tracks[0].Width > 0)
+	for i := 1; i < len(p.tracks); i++ {
+		t := p.tracks[i]
 		when := func(n int) int64 { // a sample of the first track is shown, by the clock of this one
-			return rtp.Ticks(rtp.Duration(lead.shownAt(n)+m.later[0], rate), tracks[i].Rate) - m.later[i]
+			return rtp.Ticks(rtp.Duration(lead.ptsOrEnd(n)+p.dtsOffsets[0], rate), tracks[i].Rate) - p.dtsOffsets[i]
 		}
-		t.hush(when(lead.to))
+		t.extendWithSilence(when(lead.to))
 		last := t.from
-		for _, n := range m.starts[0] {
-			last = max(last, t.playing(when(n)))
-			m.starts[i] = append(m.starts[i], last)
+		for _, n := range p.starts[0] {
+			last = max(last, t.sampleAt(when(n)))
+			p.starts[i] = append(p.starts[i], last)
 		}
-		m.starts[i][0], m.starts[i][len(m.starts[i])-1] = t.from, t.to+t.quiet.frames
+		p.starts[i][0], p.starts[i][len(p.starts[i])-1] = t.from, t.to+t.silence.frames
 	}
-	return keyed
+	return isKeyed
 }
 
 // segments says when each is shown, by the first track. The last one lasts until all tracks have ended.
-func (m *tables) segments(tracks []track) (all []Segment) {
+func (p *segmentPlan) segments(tracks []track) (all []Segment) {
 	var end time.Duration
-	for i, t := range m.tracks {
-		end = max(end, rtp.Duration(t.shownAt(t.to)+m.later[i], tracks[i].Rate))
+	for i, t := range p.tracks {
+		end = max(end, rtp.Duration(t.ptsOrEnd(t.to)+p.dtsOffsets[i], tracks[i].Rate))
 	}
-	begins := func(n int) time.Duration {
-		return rtp.Duration(m.tracks[0].shownAt(m.starts[0][n])+m.later[0], tracks[0].Rate)
+	start := func(n int) time.Duration {
+		return rtp.Duration(p.tracks[0].ptsOrEnd(p.starts[0][n])+p.dtsOffsets[0], tracks[0].Rate)
 	}
-	for n := range len(m.starts[0]) - 1 {
-		s := Segment{Begins: begins(n)}
-		if s.Lasts = end - s.Begins; n < len(m.starts[0])-2 {
-			s.Lasts = begins(n+1) - s.Begins
+	for n := range len(p.starts[0]) - 1 {
+		s := Segment{Begins: start(n)}
+		if s.Lasts = end - s.Begins; n < len(p.starts[0])-2 {
+			s.Lasts = start(n+1) - s.Begins
 		}
-		for i, t := range m.tracks {
-			from, to := m.starts[i][n], m.starts[i][n+1]
-			s.Size += t.bytes(from, to) + 16*int64(to-from) + 72 // with what the fragment says of each sample
+		for i, t := range p.tracks {
+			from, to := p.starts[i][n], p.starts[i][n+1]
+			s.Size += t.totalSize(from, to) + 16*int64(to-from) + 72 // with what the fragment says of each sample
 		}
 		all = append(all, s)
 	}
@@ -118,96 +118,96 @@ func (m *tables) segments(tracks []track) (all []Segment) {
 
 // align relates the tracks as their edit lists do, and moves all by the same time so that nothing is decoded before 0. first is
 // when the first sample of each is decoded. It returns what is added to the time stamps of each.
-func (f *Asset) align(chosen []entry, first []int64) (later []int64) {
+func (a *Asset) align(selected []selectedTrak, first []int64) (shift []int64) {
 	var early time.Duration
-	for i, e := range chosen {
-		early = max(early, rtp.Duration(e.MediaTime-e.Delay-first[i], f.tracks[i].Rate))
+	for i, e := range selected {
+		early = max(early, rtp.Duration(e.MediaTime-e.Delay-first[i], a.tracks[i].Rate))
 	}
-	rate := int64(f.tracks[0].Rate)
+	rate := int64(a.tracks[0].Rate)
 	whole := rtp.Ticks(early, int(rate)) // by whole ticks of the pictures: those of sound are finer
 	if rtp.Duration(whole, int(rate)) < early {
 		whole++
 	}
 	early = rtp.Duration(whole, int(rate))
-	for i, e := range chosen {
-		f.tracks[i].later = rtp.Ticks(early, f.tracks[i].Rate) - e.MediaTime + e.Delay
-		later = append(later, f.tracks[i].later)
+	for i, e := range selected {
+		a.tracks[i].dtsOffset = rtp.Ticks(early, a.tracks[i].Rate) - e.MediaTime + e.Delay
+		shift = append(shift, a.tracks[i].dtsOffset)
 	}
-	return later
+	return shift
 }
 
 // trim leaves out what the edit list does not show: up to a time, as far as a decoder can do without, and behind the end.
-func (t *table) trim(e *entry, from int64) error {
+func (t *sampleTable) trim(e *selectedTrak, from int64) error {
 	if from > 0 {
-		n := min(t.playing(from), t.to-1)
-		for n > 0 && (t.shown(n) > from || !t.key(n)) {
+		n := min(t.sampleAt(from), t.to-1)
+		for n > 0 && (t.pts(n) > from || !t.isKeyframe(n)) {
 			n--
 		}
-		if t.keys == nil && n > 0 {
+		if t.keyframes == nil && n > 0 {
 			n-- // a decoder of sound needs the frame before
 		}
 		t.from = n
 	}
 	if end := e.MediaTime + e.Duration; e.Duration > 0 {
-		for t.to > t.from && t.shown(t.to-1) >= end {
+		for t.to > t.from && t.pts(t.to-1) >= end {
 			t.to--
 		}
 	}
 	if t.from == t.to {
-		return broken("the edit list shows nothing")
+		return malformed("the edit list shows nothing")
 	}
 	return nil
 }
 
 // playing is the sample that is decoded at a time: the first one before all of them, and none behind them.
-func (t *table) playing(at int64) int {
-	if end := t.last(); at >= end {
-		if t.quiet.frames == 0 {
+func (t *sampleTable) sampleAt(at int64) int {
+	if end := t.endDTS(); at >= end {
+		if t.silence.frames == 0 {
 			return t.to
 		}
-		return t.to + min(int((at-end)/t.quiet.ticks), t.quiet.frames)
+		return t.to + min(int((at-end)/t.silence.duration), t.silence.frames)
 	}
 	n := t.from + sort.Search(t.to-t.from, func(i int) bool {
-		begins, _ := t.decoded(t.from + i)
-		return begins > at
+		start, _ := t.dts(t.from + i)
+		return start > at
 	})
 	return max(n-1, t.from)
 }
 
 // shownAt is shown, also for the end of all samples.
-func (t *table) shownAt(n int) int64 {
+func (t *sampleTable) ptsOrEnd(n int) int64 {
 	if n < t.to {
-		return t.shown(n)
+		return t.pts(n)
 	}
 	var end int64
 	for k := max(t.from, t.to-16); k < t.to; k++ { // the last one decoded need not be the last one shown
-		_, ticks := t.decoded(k)
-		end = max(end, t.shown(k)+int64(ticks))
+		_, ticks := t.dts(k)
+		end = max(end, t.pts(k)+int64(ticks))
 	}
 	return end
 }
 
 // cuts are the first samples of all segments, and the end. keyed says that each is a key frame.
-func (t *table) cuts(rate int, pictures bool) (starts []int, keyed bool) {
-	starts, keyed = []int{t.from}, true
-	least, most := rtp.Ticks(shortest, rate), rtp.Ticks(longest, rate)
-	begins, _ := t.decoded(t.from)
+func (t *sampleTable) segmentStarts(rate int, video bool) (starts []int, isKeyed bool) {
+	starts, isKeyed = []int{t.from}, true
+	minTicks, maxTicks := rtp.Ticks(minSegmentDuration, rate), rtp.Ticks(maxKeyframeWait, rate)
+	start, _ := t.dts(t.from)
 	for n := t.from + 1; n < t.to; n++ {
-		at, _ := t.decoded(n)
-		if at-begins < least { // of most it need not be known whether they are key frames
+		at, _ := t.dts(n)
+		if at-start < minTicks { // of most it need not be known whether they are key frames
 			continue
 		}
-		key := t.key(n)
-		if !key && at-begins < most {
+		key := t.isKeyframe(n)
+		if !key && at-start < maxTicks {
 			continue
 		}
-		starts, begins, keyed = append(starts, n), at, keyed && key
+		starts, start, isKeyed = append(starts, n), at, isKeyed && key
 	}
-	return append(starts, t.to), keyed || !pictures
+	return append(starts, t.to), isKeyed || !video
 }
 
 // rounded is a rate that is meant to be whole, such as 24.999. 29.97 is not.
-func rounded(rate float64) float64 {
+func roundFrameRate(rate float64) float64 {
 	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 {
 		return whole
 	}

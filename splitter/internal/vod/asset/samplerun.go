@@ -9,55 +9,55 @@ import (
 )
 
 // A strand is what a track has in a piece of media. The first sample is decoded at a time in ticks.
-type strand struct {
-	at      int64
+type sampleRun struct {
+	dts     int64
 	samples []sample
 }
 
 // A sample is one as a Taker gets it.
 type sample struct {
-	data         []byte
-	ticks, shift int
-	key          bool
+	data                []byte
+	duration, ptsOffset int
+	isKey               bool
 }
 
 // give passes the samples on.
-func (s *strand) give(c SampleSink, number int) {
+func (s *sampleRun) writeTo(sink SampleSink, number int) {
 	if len(s.samples) == 0 {
 		return
 	}
-	c.Track(number, s.at)
+	sink.Track(number, s.dts)
 	for _, x := range s.samples {
-		c.Add(x.data, x.ticks, x.shift, x.key)
+		sink.Add(x.data, x.duration, x.ptsOffset, x.isKey)
 	}
 }
 
 // end is when the last sample has been decoded.
-func (s *strand) end() int64 {
-	at := s.at
+func (s *sampleRun) endDTS() int64 {
+	at := s.dts
 	for _, x := range s.samples {
-		at += int64(x.ticks)
+		at += int64(x.duration)
 	}
 	return at
 }
 
 // shown is when the last sample has been. The last one decoded need not be that.
-func (s *strand) shown() (end int64) {
-	at := s.at
+func (s *sampleRun) endPTS() (end int64) {
+	at := s.dts
 	for _, x := range s.samples {
-		at += int64(x.ticks)
-		end = max(end, at+int64(x.shift))
+		at += int64(x.duration)
+		end = max(end, at+int64(x.ptsOffset))
 	}
 	return end
 }
 
 // rate is how many samples there are per second.
-func (s *strand) rate(ticks int) float64 {
-	return rounded(float64(len(s.samples)) / rtp.Duration(max(s.end()-s.at, 1), ticks).Seconds())
+func (s *sampleRun) frameRate(ticks int) float64 {
+	return roundFrameRate(float64(len(s.samples)) / rtp.Duration(max(s.endDTS()-s.dts, 1), ticks).Seconds())
 }
 
 // weigh is how many bytes some have.
-func weigh(all []strand) (size int64) {
+func dataSize(all []sampleRun) (size int64) {
 	for _, s := range all {
 		for _, x := range s.samples {
 			size += int64(len(x.data))
@@ -67,7 +67,7 @@ func weigh(all []strand) (size int64) {
 }
 
 // join adds what comes after, where that is another piece of the same. A sample lasts until the next one if there is a step.
-func (s *strand) join(next strand) {
+func (s *sampleRun) extend(next sampleRun) {
 	n := len(s.samples)
 	if n == 0 || len(next.samples) == 0 {
 		if n == 0 {
@@ -76,14 +76,14 @@ func (s *strand) join(next strand) {
 		return
 	}
 	last := &s.samples[n-1]
-	last.ticks = max(1, last.ticks+int(next.at-s.end()))
+	last.duration = max(1, last.duration+int(next.dts-s.endDTS()))
 	s.samples = append(s.samples, next.samples...)
 }
 
 // between leaves the samples that are decoded from one time up to another.
-func (s *strand) between(from, to int64) {
+func (s *sampleRun) clip(from, to int64) {
 	var some []sample
-	at, first := s.at, int64(0)
+	at, first := s.dts, int64(0)
 	for _, x := range s.samples {
 		if at >= from && at < to {
 			if some == nil {
@@ -91,35 +91,35 @@ func (s *strand) between(from, to int64) {
 			}
 			some = append(some, x)
 		}
-		at += int64(x.ticks)
+		at += int64(x.duration)
 	}
-	s.at, s.samples = first, some
+	s.dts, s.samples = first, some
 }
 
 // strandOf is that of a transport stream, which says when frames come. A small step is none: times are rounded. One of more than most is
 // another clock.
-func strandOf(x *mpegts.ElementaryStream, most time.Duration) (s strand) {
-	usual, small := x.Rate/25, int64(0)
+func newSampleRun(x *mpegts.ElementaryStream, maxGap time.Duration) (s sampleRun) {
+	typical, small := x.Rate/25, int64(0)
 	if x.Sound != nil {
 		small = int64(x.Rate / 100)
 	}
 	at := int64(0)
 	for i, f := range x.Frames {
 		if i == 0 {
-			s.at, at = f.Decoded, f.Decoded
+			s.dts, at = f.Decoded, f.Decoded
 		}
 		if f.Ticks > 0 {
-			usual = f.Ticks
+			typical = f.Ticks
 		}
-		ticks := usual
+		ticks := typical
 		if i+1 < len(x.Frames) {
 			step := x.Frames[i+1].Decoded - at
-			if off := step - int64(usual); step > 0 && step < rtp.Ticks(most, x.Rate) && (off > small || x.Sound == nil) {
+			if off := step - int64(typical); step > 0 && step < rtp.Ticks(maxGap, x.Rate) && (off > small || x.Sound == nil) {
 				ticks = int(step)
 			}
 		}
 		if at += int64(ticks); x.Sound == nil {
-			usual = ticks
+			typical = ticks
 		}
 		s.samples = append(s.samples, sample{f.Data, ticks, int(f.Shown - f.Decoded), f.Key})
 	}
@@ -127,21 +127,21 @@ func strandOf(x *mpegts.ElementaryStream, most time.Duration) (s strand) {
 }
 
 // hole is for how many seconds a transport stream may have nothing of a track. After more its clock has jumped.
-const hole = 10
+const maxGapSeconds = 10
 
 // during is what of a transport stream is decoded from one time up to another. What comes then tells how long the last sample lasts.
-func during(x *mpegts.ElementaryStream, from, to int64, most time.Duration) strand {
+func clipFrames(x *mpegts.ElementaryStream, from, to int64, maxGap time.Duration) sampleRun {
 	some := *x
-	some.Frames = x.Frames[countTo(x, from):]
-	n := countTo(&some, to)
+	some.Frames = x.Frames[framesBefore(x, from):]
+	n := framesBefore(&some, to)
 	some.Frames = some.Frames[:min(n+1, len(some.Frames))]
-	s := strandOf(&some, most)
+	s := newSampleRun(&some, maxGap)
 	s.samples = s.samples[:n]
 	return s
 }
 
 // countTo is how many frames are decoded before a time.
-func countTo(x *mpegts.ElementaryStream, at int64) int {
+func framesBefore(x *mpegts.ElementaryStream, at int64) int {
 	if i := slices.IndexFunc(x.Frames, func(f mpegts.Frame) bool { return f.Decoded >= at }); i >= 0 {
 		return i
 	}

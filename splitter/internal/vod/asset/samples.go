@@ -23,26 +23,26 @@ type SampleSink interface {
 
 // Samples gives those of a segment as they are in the file: units of H.264 and H.265 have their length in four bytes before
 // each.
-func (f *Asset) Samples(ctx context.Context, from File, n int, to SampleSink) error {
-	return f.readSegment(ctx, from, n, f.every(), to)
+func (a *Asset) Samples(ctx context.Context, from File, n int, to SampleSink) error {
+	return a.readLimited(ctx, from, n, a.allTracks(), to)
 }
 
 // readSegment passes the samples that the given tracks have in segment n to sink, within the limits.
-func (f *Asset) readSegment(ctx context.Context, from File, n int, tracks []int, sink SampleSink) error {
-	if n < 0 || n >= len(f.Segments) {
+func (a *Asset) readLimited(ctx context.Context, from File, n int, tracks []int, sink SampleSink) error {
+	if n < 0 || n >= len(a.Segments) {
 		return ErrNotFound
 	}
 	limited := limitedSink{SampleSink: sink}
-	err := f.media.gather(ctx, from, n, tracks, &limited)
+	err := a.reader.readSegment(ctx, from, n, tracks, &limited)
 	if err == nil && limited.isExceeded() {
-		err = broken("segment %d is too large: %d samples of %d bytes in total", n, limited.samples, limited.bytes)
+		err = malformed("segment %d is too large: %d samples of %d bytes in total", n, limited.samples, limited.bytes)
 	}
 	return err
 }
 
 // every is all tracks.
-func (f *Asset) every() (all []int) {
-	for i := range f.tracks {
+func (a *Asset) allTracks() (all []int) {
+	for i := range a.tracks {
 		all = append(all, i)
 	}
 	return all
@@ -70,15 +70,15 @@ type Track struct {
 func (t *Track) Time(ticks int64) time.Duration { return rtp.Duration(ticks, t.Rate) }
 
 // Tracks are those that Samples gives, pictures first.
-func (f *Asset) Tracks() (all []Track) {
-	for _, t := range f.tracks {
-		all = append(all, Track{t.needs, t.Codec, t.Rate})
+func (a *Asset) Tracks() (all []Track) {
+	for _, t := range a.tracks {
+		all = append(all, Track{t.config, t.Codec, t.Rate})
 	}
 	return all
 }
 
 // needsOf copies what it takes, or all of the file's header would stay in memory.
-func needsOf(stsd *box.StsdBox) (n DecoderConfig) {
+func decoderConfig(stsd *box.StsdBox) (n DecoderConfig) {
 	switch x := stsd.Children[0].(type) {
 	case *box.VisualSampleEntryBox:
 		n.Sets = bmff.ParameterSets(x)

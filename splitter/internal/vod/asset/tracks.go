@@ -15,14 +15,14 @@ import (
 )
 
 // An entry is a track that was chosen, as the file has it.
-type entry struct {
+type selectedTrak struct {
 	*box.TrakBox
 	bmff.EditList
 }
 
 // samples is how many the header has itself. Those of fragments come behind them.
-func (e *entry) samples() int {
-	if stsz := e.Mdia.Minf.Stbl.Stsz; stsz != nil {
+func (t *selectedTrak) sampleCount() int {
+	if stsz := t.Mdia.Minf.Stbl.Stsz; stsz != nil {
 		return int(stsz.SampleNumber)
 	}
 	return 0
@@ -30,51 +30,53 @@ func (e *entry) samples() int {
 
 // choose takes the first track of pictures and the first one of sound that players know: what most of them know, and then what is enabled.
 // The header is that which was decoded.
-func (f *Asset) choose(moov *box.MoovBox, header []byte) (chosen []entry, err error) {
+func (a *Asset) selectTracks(moov *box.MoovBox, moovBox []byte) (selected []selectedTrak, err error) {
 	traks := slices.Clone(moov.Traks)
-	slices.SortStableFunc(traks, func(a, b *box.TrakBox) int { return cmp.Or(rare(a)-rare(b), disabled(a)-disabled(b)) })
+	slices.SortStableFunc(traks, func(x, y *box.TrakBox) int {
+		return cmp.Or(rareAudioRank(x)-rareAudioRank(y), disabledRank(x)-disabledRank(y))
+	})
 	var codecs []string
-	for _, kind := range []string{"vide", "soun"} {
+	for _, typ := range []string{"vide", "soun"} {
 		for _, t := range traks {
-			if !bmff.IsTrackOf(t, kind) {
+			if !bmff.IsTrackOf(t, typ) {
 				continue
 			}
-			inUse(t.Mdia.Minf.Stbl)
-			s, name := storedAs(t.Mdia.Minf.Stbl.Stsd)
+			dropUnusedEntries(t.Mdia.Minf.Stbl)
+			s, name := trackInfo(t.Mdia.Minf.Stbl.Stsd)
 			if s == nil || t.Mdia.Mdhd.Timescale == 0 {
 				codecs = append(codecs, name)
 				continue
 			}
-			s.Rate, s.Matrix = int(t.Mdia.Mdhd.Timescale), matrixOf(header, slices.Index(moov.Traks, t))
+			s.Rate, s.Matrix = int(t.Mdia.Mdhd.Timescale), trackMatrix(moovBox, slices.Index(moov.Traks, t))
 			edits, err := bmff.ReadEditList(moov, t)
 			if err != nil {
-				return nil, broken("%v", err)
+				return nil, malformed("%v", err)
 			}
 			if edits.MediaEdits > 1 {
-				return nil, broken("its edit list has several pieces: it has to be written anew")
+				return nil, malformed("its edit list has several pieces: it has to be written anew")
 			}
-			one := track{TrackInfo: *s, needs: needsOf(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
-			if !one.lasts(t.Mdia.Minf.Stbl.Stsd) {
-				return nil, broken("its parts have other codecs or sizes than the first one")
+			one := track{TrackInfo: *s, config: decoderConfig(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
+			if !one.hasUniformEntries(t.Mdia.Minf.Stbl.Stsd) {
+				return nil, malformed("its parts have other codecs or sizes than the first one")
 			}
-			f.tracks = append(f.tracks, one)
-			chosen = append(chosen, entry{t, edits})
+			a.tracks = append(a.tracks, one)
+			selected = append(selected, selectedTrak{t, edits})
 			break
 		}
 	}
-	if len(chosen) == 0 {
-		return nil, broken("no track is of a codec that players know: it has %q", codecs)
+	if len(selected) == 0 {
+		return nil, malformed("no track is of a codec that players know: it has %q", codecs)
 	}
 	var all []mp4.TrackInfo
-	for _, t := range f.tracks {
+	for _, t := range a.tracks {
 		all = append(all, t.TrackInfo)
 	}
-	f.Head = mp4.NewInitSegment(all)
-	return chosen, nil
+	a.Head = mp4.NewInitSegment(all)
+	return selected, nil
 }
 
 // inUse leaves the descriptions that the header's samples have: several, where films were joined. Fragments have the first one.
-func inUse(b *box.StblBox) {
+func dropUnusedEntries(b *box.StblBox) {
 	if b.Stsd == nil || b.Stsc == nil || len(b.Stsd.Children) < 2 {
 		return
 	}
@@ -89,15 +91,15 @@ func inUse(b *box.StblBox) {
 }
 
 // lasts reports whether a player can go on with the track through all of its descriptions: it is told the first one only.
-func (t track) lasts(stsd *box.StsdBox) bool {
+func (t track) hasUniformEntries(stsd *box.StsdBox) bool {
 	for i := range stsd.Children[1:] {
 		next := &box.StsdBox{Children: stsd.Children[i+1:]}
-		s, _ := storedAs(next)
+		s, _ := trackInfo(next)
 		if s == nil {
 			return false
 		}
 		s.Rate = t.Rate
-		if !t.like(track{TrackInfo: *s, needs: needsOf(next)}) {
+		if !t.isCompatible(track{TrackInfo: *s, config: decoderConfig(next)}) {
 			return false
 		}
 	}
@@ -105,7 +107,7 @@ func (t track) lasts(stsd *box.StsdBox) bool {
 }
 
 // rare is 1 for sound that many players do not know: with it, some refuse the pictures as well.
-func rare(t *box.TrakBox) int {
+func rareAudioRank(t *box.TrakBox) int {
 	if t.Mdia == nil || t.Mdia.Minf == nil || t.Mdia.Minf.Stbl == nil || t.Mdia.Minf.Stbl.Stsd == nil {
 		return 0
 	}
@@ -117,7 +119,7 @@ func rare(t *box.TrakBox) int {
 	return 0
 }
 
-func disabled(t *box.TrakBox) int {
+func disabledRank(t *box.TrakBox) int {
 	if t.Tkhd == nil || t.Tkhd.Flags&1 == 0 {
 		return 1
 	}
@@ -125,19 +127,19 @@ func disabled(t *box.TrakBox) int {
 }
 
 // storedAs is what players are told of a sample entry; nil if they do not know the codec.
-func storedAs(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
+func trackInfo(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
 	if stsd == nil || len(stsd.Children) == 0 {
 		return nil, "nothing"
 	}
 	s, name = &mp4.TrackInfo{}, stsd.Children[0].Type()
 	switch x := stsd.Children[0].(type) {
 	case *box.VisualSampleEntryBox:
-		s.Codec, s.Width, s.Height = pictureCodec(x), int(x.Width), int(x.Height)
+		s.Codec, s.Width, s.Height = videoCodec(x), int(x.Width), int(x.Height)
 		if s.Width == 0 || s.Height == 0 {
 			return nil, name
 		}
 	case *box.AudioSampleEntryBox:
-		s.Codec, s.Channels = soundCodec(x), int(x.ChannelCount)
+		s.Codec, s.Channels = audioCodec(x), int(x.ChannelCount)
 	}
 	var b bytes.Buffer
 	if s.Codec == "" || stsd.Children[0].Encode(&b) != nil {
@@ -148,7 +150,7 @@ func storedAs(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
 }
 
 // pictureCodec names a codec as RFC 6381 does, and the specifications that it leads to; "" for one that no browser knows.
-func pictureCodec(x *box.VisualSampleEntryBox) string {
+func videoCodec(x *box.VisualSampleEntryBox) string {
 	switch {
 	case x.AvcC != nil:
 		return fmt.Sprintf("%s.%02X%02X%02X", x.Type(), x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication)
@@ -179,7 +181,7 @@ func pictureCodec(x *box.VisualSampleEntryBox) string {
 }
 
 // soundCodec is pictureCodec for sound.
-func soundCodec(x *box.AudioSampleEntryBox) string {
+func audioCodec(x *box.AudioSampleEntryBox) string {
 	switch x.Type() {
 	case "Opus", "ac-3", "ec-3", "fLaC":
 		return x.Type()
@@ -195,11 +197,11 @@ func soundCodec(x *box.AudioSampleEntryBox) string {
 			return ""
 		}
 		config := d.DecSpecificInfo.DecConfig
-		kind := int(config[0] >> 3)
-		if kind == 31 {
-			kind = 32 + int(config[0]&7)<<3 + int(config[1]>>5)
+		typ := int(config[0] >> 3)
+		if typ == 31 {
+			typ = 32 + int(config[0]&7)<<3 + int(config[1]>>5)
 		}
-		return fmt.Sprintf("mp4a.40.%d", kind)
+		return fmt.Sprintf("mp4a.40.%d", typ)
 	}
 	return ""
 }

@@ -20,20 +20,20 @@ import (
 )
 
 // A recording is cut into the film that it was made of, whatever is around its packets. It is opened by two ranges.
-func TestRecordingIsTheFilm(t *testing.T) {
+func TestTSMatchesSource(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	ffmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=60", "-f", "lavfi", "-i", "sine=r=48000:d=60", "-c:v", "libx264", "-preset", "ultrafast", "-bf", "2", "-g", "40", "-c:a", "ac3", "long.mp4")
-	want := packets(t, filepath.Join(dir, "long.mp4"))
+	want := probePackets(t, filepath.Join(dir, "long.mp4"))
 	f := func(name string, args ...string) {
 		t.Run(name, func(t *testing.T) {
-			d := open(t, ffmpeg(t, dir, append(append([]string{"-i", "long.mp4", "-c", "copy"}, args...), name)...))
-			film, err := Open(t.Context(), d)
+			d := openFile(t, ffmpeg(t, dir, append(append([]string{"-i", "long.mp4", "-c", "copy"}, args...), name)...))
+			asset, err := Open(t.Context(), d)
 			proxytest.Must(t, err)
 			opened := d.reads
-			same(t, film, d, want, 0.001)
-			if len(film.Segments) != 8 || film.Rate != 25 || (film.Duration()-60*time.Second).Abs() > 100*time.Millisecond || opened > 2 {
-				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 8, 25, 1m, 2 at most", len(film.Segments), film.Rate, film.Duration(), opened)
+			checkPackets(t, asset, d, want, 0.001)
+			if len(asset.Segments) != 8 || asset.Rate != 25 || (asset.Duration()-60*time.Second).Abs() > 100*time.Millisecond || opened > 2 {
+				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 8, 25, 1m, 2 at most", len(asset.Segments), asset.Rate, asset.Duration(), opened)
 			}
 		})
 	}
@@ -42,18 +42,18 @@ func TestRecordingIsTheFilm(t *testing.T) {
 }
 
 // samples are those of a segment, by their numbers.
-type samples struct {
+type frameNumbers struct {
 	numbers [2][]int // of pictures, and of sounds
-	at      [2]int64 // when the first one is decoded
+	dts     [2]int64 // when the first one is decoded
 	track   int
 }
 
-func (s *samples) Track(number int, at int64) {
+func (s *frameNumbers) Track(number int, at int64) {
 	s.track = number - 1
-	s.at[s.track] = at
+	s.dts[s.track] = at
 }
 
-func (s *samples) Add(data []byte, _, _ int, _ bool) {
+func (s *frameNumbers) Add(data []byte, _, _ int, _ bool) {
 	n := vodtest.TSFrameNumber
 	if len(data) < 5 { // silence
 		return
@@ -64,10 +64,10 @@ func (s *samples) Add(data []byte, _, _ int, _ bool) {
 	s.numbers[s.track] = append(s.numbers[s.track], n(data))
 }
 
-func segment(t *testing.T, f *Asset, from File, n int) *samples {
+func segmentFrames(t *testing.T, a *Asset, from File, n int) *frameNumbers {
 	t.Helper()
-	var s samples
-	if err := f.Samples(t.Context(), from, n, &s); err != nil {
+	var s frameNumbers
+	if err := a.Samples(t.Context(), from, n, &s); err != nil {
 		t.Fatalf("segment %d: %v", n, err)
 	}
 	return &s
@@ -75,37 +75,37 @@ func segment(t *testing.T, f *Asset, from File, n int) *samples {
 
 // Where a segment is in 4 GB is found by a few looks, however much the rate changes, and it is the same for all who look. A
 // clock that jumps makes no difference.
-func TestLongRecording(t *testing.T) {
+func TestSeekInLongTS(t *testing.T) {
 	t.Parallel()
-	f := func(name string, looks int, clock func(n int) int64) {
-		tape := func() *vodtest.TSFile {
+	f := func(name string, maxReads int, clock func(n int) int64) {
+		file := func() *vodtest.TSFile {
 			return &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Clock: clock, Packets: func(n int) int { return 250 + n*7919%1500 + n/1800%3*500 }}
 		}
-		one, other := tape(), tape()
-		film, err := Open(t.Context(), one)
+		one, other := file(), file()
+		asset, err := Open(t.Context(), one)
 		proxytest.Must(t, err)
 		opened := len(one.Reads)
 		again, err := Open(t.Context(), other)
 		proxytest.Must(t, err)
-		if len(film.Segments) != 1800 || film.Duration() != 4*time.Hour || film.Version != again.Version || opened > looks {
-			t.Errorf("%s: %d segments of %v, versions %s and %s, opened by %d looks, want 1800 of 4h, the same, and %d", name, len(film.Segments), film.Duration(), film.Version, again.Version, opened, looks)
+		if len(asset.Segments) != 1800 || asset.Duration() != 4*time.Hour || asset.Version != again.Version || opened > maxReads {
+			t.Errorf("%s: %d segments of %v, versions %s and %s, opened by %d looks, want 1800 of 4h, the same, and %d", name, len(asset.Segments), asset.Duration(), asset.Version, again.Version, opened, maxReads)
 		}
 		order := []int{1000, 1001, 1799, 0, 900}
 		for _, n := range order {
-			segment(t, again, other, n)
+			segmentFrames(t, again, other, n)
 		}
 		for _, n := range slices.Backward(order) {
 			before := len(one.Reads)
-			got := segment(t, film, one, n)
-			if want := segment(t, again, other, n); !reflect.DeepEqual(got, want) {
+			got := segmentFrames(t, asset, one, n)
+			if want := segmentFrames(t, again, other, n); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s: segment %d is another one for somebody who has looked elsewhere before", name, n)
 			}
-			first, pictures, sounds := 8*n*vodtest.VideoFrameRate, got.numbers[0], got.numbers[1]
-			if begins := 8 * n * vodtest.AudioFrameRate; n > 0 && sounds[0] != begins+2 || n < 1799 && len(sounds) < 8*vodtest.AudioFrameRate {
-				t.Errorf("%s: segment %d has %d sounds from %d on, want %d from %d on", name, n, len(sounds), sounds[0], 8*vodtest.AudioFrameRate, begins+2)
+			first, video, audioFrames := 8*n*vodtest.VideoFrameRate, got.numbers[0], got.numbers[1]
+			if start := 8 * n * vodtest.AudioFrameRate; n > 0 && audioFrames[0] != start+2 || n < 1799 && len(audioFrames) < 8*vodtest.AudioFrameRate {
+				t.Errorf("%s: segment %d has %d sounds from %d on, want %d from %d on", name, n, len(audioFrames), audioFrames[0], 8*vodtest.AudioFrameRate, start+2)
 			}
-			if pictures[0] != first || len(pictures) != 8*vodtest.VideoFrameRate || got.at[0] != int64(first)*3600 || len(one.Reads)-before > 9 {
-				t.Errorf("%s: segment %d has %d pictures from %d on, decoded at %d, after %d looks, want %d from %d on", name, n, len(pictures), pictures[0], got.at[0], len(one.Reads)-before, 8*vodtest.VideoFrameRate, first)
+			if video[0] != first || len(video) != 8*vodtest.VideoFrameRate || got.dts[0] != int64(first)*3600 || len(one.Reads)-before > 9 {
+				t.Errorf("%s: segment %d has %d pictures from %d on, decoded at %d, after %d looks, want %d from %d on", name, n, len(video), video[0], got.dts[0], len(one.Reads)-before, 8*vodtest.VideoFrameRate, first)
 			}
 		}
 	}
@@ -122,16 +122,16 @@ func TestLongRecording(t *testing.T) {
 }
 
 // Where a recorder had nothing for some minutes, the last picture stands still: players would stop without any.
-func TestHoleInRecording(t *testing.T) {
+func TestGapInTSFreezesVideo(t *testing.T) {
 	t.Parallel()
-	tape := &vodtest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 { return int64(n+n/2005*100) * 90000 }}
-	film, err := Open(t.Context(), tape)
+	file := &vodtest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 { return int64(n+n/2005*100) * 90000 }}
+	asset, err := Open(t.Context(), file)
 	proxytest.Must(t, err)
 	f := func(n, first, count int) {
 		t.Helper()
-		got := segment(t, film, tape, n)
-		if pictures := got.numbers[0]; len(pictures) != count || pictures[0] != first*vodtest.VideoFrameRate {
-			t.Errorf("segment %d has %d pictures from %v on, want %d from %d on", n, len(pictures), pictures[0], count, first*vodtest.VideoFrameRate)
+		got := segmentFrames(t, asset, file, n)
+		if video := got.numbers[0]; len(video) != count || video[0] != first*vodtest.VideoFrameRate {
+			t.Errorf("segment %d has %d pictures from %v on, want %d from %d on", n, len(video), video[0], count, first*vodtest.VideoFrameRate)
 		}
 	}
 	f(249, 1992, 8*vodtest.VideoFrameRate)
@@ -140,9 +140,9 @@ func TestHoleInRecording(t *testing.T) {
 }
 
 // Who has a recording that cannot be played is told what is wrong with it. One that breaks off is played up to there.
-func TestBrokenRecordings(t *testing.T) {
+func TestMalformedTS(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := clipDir(t)
 	read := func(args ...string) []byte {
 		b, err := os.ReadFile(ffmpeg(t, dir, append([]string{"-i", "clip.mp4", "-c", "copy"}, args...)...))
 		proxytest.Must(t, err)
@@ -150,9 +150,9 @@ func TestBrokenRecordings(t *testing.T) {
 	}
 	f := func(name string, file []byte, want string) {
 		t.Helper()
-		_, err := Open(t.Context(), memory(file))
-		var wrong FormatError
-		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), want) {
+		_, err := Open(t.Context(), memoryFile(file))
+		var formatErr FormatError
+		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
 		}
 	}
@@ -160,65 +160,65 @@ func TestBrokenRecordings(t *testing.T) {
 	f("without key frames", read("-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "unkeyed.ts"), "the pictures have no key frame")
 	f("scrambled", []byte(scrambled(string(whole))), "no track of the transport stream is known here, or they are encrypted")
 	f("an empty end", append(bytes.Clone(whole), bytes.Repeat([]byte{9}, 100<<20)...), "there is nothing to play in its last")
-	half := append(memory(whole[:len(whole)/2/188*188+100]), make([]byte, 4<<20)...) // the recorder wanted more
-	film, err := Open(t.Context(), half)
+	half := append(memoryFile(whole[:len(whole)/2/188*188+100]), make([]byte, 4<<20)...) // the recorder wanted more
+	asset, err := Open(t.Context(), half)
 	proxytest.Must(t, err)
-	segments(t, film, half)
-	if film.Duration() < 9*time.Second || film.Duration() > 11*time.Second {
-		t.Errorf("half of 20 s lasts for %v", film.Duration())
+	muxAll(t, asset, half)
+	if asset.Duration() < 9*time.Second || asset.Duration() > 11*time.Second {
+		t.Errorf("half of 20 s lasts for %v", asset.Duration())
 	}
 }
 
 // A packaged tape is a playlist of it, with a file for each two seconds.
-type packaged struct {
+type packagedTS struct {
 	*vodtest.TSFile
 	text  string
 	reads *int
 	first int // second
 }
 
-func (p *packaged) Size() int64 {
+func (p *packagedTS) Size() int64 {
 	if p.text != "" {
 		return int64(len(p.text))
 	}
 	return 2000 * 188
 }
 
-func (p *packaged) Range(ctx context.Context, from, to int64) ([]byte, error) {
+func (p *packagedTS) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	*p.reads++
 	if to = min(to, p.Size()); p.text != "" {
 		return []byte(p.text[from:to]), nil
 	}
-	begins := int64(p.first) * 1000 * 188
-	return p.TSFile.Range(ctx, begins+from, begins+to)
+	start := int64(p.first) * 1000 * 188
+	return p.TSFile.Range(ctx, start+from, start+to)
 }
 
-func (p *packaged) Beside(uri string) (File, error) {
+func (p *packagedTS) Beside(uri string) (File, error) {
 	n, err := strconv.Atoi(strings.TrimSuffix(uri, ".ts"))
-	return &packaged{p.TSFile, "", p.reads, n}, err
+	return &packagedTS{p.TSFile, "", p.reads, n}, err
 }
 
 // A playlist of four hours is opened by its text, its first segment and its last one. Sound that stands behind the pictures of
 // its time, as senders have it, comes with them.
 func TestLongPlaylist(t *testing.T) {
 	t.Parallel()
-	tape := &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) }}
+	file := &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) }}
 	text := "#EXTM3U\n#EXT-X-TARGETDURATION:2\n"
-	for n := range tape.Seconds / 2 {
+	for n := range file.Seconds / 2 {
 		text += fmt.Sprintf("#EXTINF:2.0,\n%d.ts\n", 2*n)
 	}
-	from := &packaged{tape, text + "#EXT-X-ENDLIST\n", new(int), 0}
-	film, err := Open(t.Context(), from)
+	from := &packagedTS{file, text + "#EXT-X-ENDLIST\n", new(int), 0}
+	asset, err := Open(t.Context(), from)
 	proxytest.Must(t, err)
 	opened := *from.reads
-	got := segment(t, film, from, 5000)
-	if len(film.Segments) != 7200 || film.Duration() != 4*time.Hour || film.Weight > 2<<20 || opened != 3 || *from.reads != 5 {
-		t.Errorf("%d segments of %v, %d bytes in memory, read %d times, and %d for a segment, want 7200 of 4h, 2 MiB at most, 3, and 2", len(film.Segments), film.Duration(), film.Weight, opened, *from.reads-opened)
+	got := segmentFrames(t, asset, from, 5000)
+	if len(asset.Segments) != 7200 || asset.Duration() != 4*time.Hour || asset.Weight > 2<<20 || opened != 3 || *from.reads != 5 {
+		t.Errorf("%d segments of %v, %d bytes in memory, read %d times, and %d for a segment, want 7200 of 4h, 2 MiB at most, 3, and 2", len(asset.Segments), asset.Duration(), asset.Weight, opened, *from.reads-opened)
 	}
-	if pictures := got.numbers[0]; pictures[0] != 10000*vodtest.VideoFrameRate || len(pictures) != 2*vodtest.VideoFrameRate || got.at[0] != int64(pictures[0])*3600 {
-		t.Errorf("segment 5000 has %d pictures from %d on, decoded at %d", len(pictures), pictures[0], got.at[0])
+	if video := got.numbers[0]; video[0] != 10000*vodtest.VideoFrameRate || len(video) != 2*vodtest.VideoFrameRate || got.dts[0] != int64(video[0])*3600 {
+		t.Errorf("segment 5000 has %d pictures from %d on, decoded at %d", len(video), video[0], got.dts[0])
 	}
-	if sounds, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; sounds[0] != first || len(sounds) != 2*vodtest.AudioFrameRate { // the key frame is shown 40 ms late
-		t.Errorf("segment 5000 has %d sounds from %d on, want %d from %d on", len(sounds), sounds[0], 2*vodtest.AudioFrameRate, first)
+	if audioFrames, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; audioFrames[0] != first || len(audioFrames) != 2*vodtest.AudioFrameRate { // the key frame is shown 40 ms late
+		t.Errorf("segment 5000 has %d sounds from %d on, want %d from %d on", len(audioFrames), audioFrames[0], 2*vodtest.AudioFrameRate, first)
 	}
 }

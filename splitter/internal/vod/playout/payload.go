@@ -12,69 +12,69 @@ import (
 )
 
 // A payload is how a codec goes over RTP.
-type payload struct {
-	kind   string // "video" or "audio"
-	typ    int    // its number
-	rate   int    // ticks per second of its time stamps
-	coding string // as rtpmap has it
-	about  string // as fmtp has it
-	marks  bool   // the last packet of a frame says that it is that
-	cut    func(frame []byte, key bool, give give)
+type payloadFormat struct {
+	mediaType   string // "video" or "audio"
+	payloadType int    // its number
+	clockRate   int    // ticks per second of its time stamps
+	rtpmap      string // as rtpmap has it
+	fmtp        string // as fmtp has it
+	setsMarker  bool   // the last packet of a frame says that it is that
+	packetize   func(frame []byte, isKey bool, emit emitFunc)
 }
 
 // give takes a payload in two parts, which are copied.
-type give func(head, body []byte)
+type emitFunc func(head, body []byte)
 
 // maxPayload leaves room for the headers of tunnels.
 const maxPayload = 1400
 
 // payloadOf is nil for what RTP does not have.
-func payloadOf(t *asset.Track) *payload {
+func formatOf(t *asset.Track) *payloadFormat {
 	name, _, _ := strings.Cut(t.Codec, ".")
 	switch name {
 	case "avc1", "avc3":
-		return &payload{"video", 96, 90000, "H264/90000", aboutH264(t.Sets), true, h264.cutter(t.Sets)}
+		return &payloadFormat{"video", 96, 90000, "H264/90000", aboutH264(t.Sets), true, h264.cutter(t.Sets)}
 	case "hvc1", "hev1":
-		return &payload{"video", 96, 90000, "H265/90000", aboutH265(t.Sets), true, h265.cutter(t.Sets)}
+		return &payloadFormat{"video", 96, 90000, "H265/90000", aboutH265(t.Sets), true, h265.cutter(t.Sets)}
 	case "av01":
-		return &payload{"video", 96, 90000, "AV1/90000", "", true, cutAV1}
+		return &payloadFormat{"video", 96, 90000, "AV1/90000", "", true, packetizeAV1}
 	case "vp09":
-		return &payload{"video", 96, 90000, "VP9/90000", "", true, cutVP9}
+		return &payloadFormat{"video", 96, 90000, "VP9/90000", "", true, packetizeVP9}
 	case "Opus":
-		return &payload{"audio", 97, 48000, "opus/48000/2", fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1), false, cutWhole}
+		return &payloadFormat{"audio", 97, 48000, "opus/48000/2", fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1), false, packetizeOpus}
 	case "ac-3":
 		if t.Hertz == 0 {
 			return nil
 		}
-		return &payload{"audio", 97, t.Hertz, fmt.Sprintf("ac3/%d/%d", t.Hertz, t.Channels), "", true, cutAC3}
+		return &payloadFormat{"audio", 97, t.Hertz, fmt.Sprintf("ac3/%d/%d", t.Hertz, t.Channels), "", true, packetizeAC3}
 	case "mp4a":
-		return mp4Sound(t)
+		return mp4aFormat(t)
 	}
 	return nil
 }
 
 // mp4Sound is AAC, or MP3.
-func mp4Sound(t *asset.Track) *payload {
+func mp4aFormat(t *asset.Track) *payloadFormat {
 	if t.Codec == "mp4a.69" || t.Codec == "mp4a.6B" {
-		return &payload{"audio", 14, 90000, "MPA/90000", "", false, cutMPEG}
+		return &payloadFormat{"audio", 14, 90000, "MPA/90000", "", false, packetizeMPEGAudio}
 	}
 	var c mpeg4audio.AudioSpecificConfig
 	if c.Unmarshal(t.Config) != nil || c.SampleRate == 0 {
 		return nil
 	}
-	about := "streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(t.Config)
-	return &payload{"audio", 97, c.SampleRate, fmt.Sprintf("MPEG4-GENERIC/%d/%d", c.SampleRate, max(1, c.ChannelCount)), about, true, cutAAC}
+	descriptor := "streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(t.Config)
+	return &payloadFormat{"audio", 97, c.SampleRate, fmt.Sprintf("MPEG4-GENERIC/%d/%d", c.SampleRate, max(1, c.ChannelCount)), descriptor, true, packetizeAAC}
 }
 
 func aboutH264(sets [][]byte) string {
-	about := "packetization-mode=1"
+	descriptor := "packetization-mode=1"
 	if len(sets) > 0 && len(sets[0]) > 3 {
-		about += ";profile-level-id=" + strings.ToUpper(hex.EncodeToString(sets[0][1:4]))
+		descriptor += ";profile-level-id=" + strings.ToUpper(hex.EncodeToString(sets[0][1:4]))
 	}
 	if all := inText(sets, func([]byte) bool { return true }); all != "" {
-		about += ";sprop-parameter-sets=" + all
+		descriptor += ";sprop-parameter-sets=" + all
 	}
-	return about
+	return descriptor
 }
 
 func aboutH265(sets [][]byte) string {
@@ -98,17 +98,17 @@ func inText(sets [][]byte, takes func([]byte) bool) string {
 }
 
 // maxWhole is the longest frame of Opus: 48 parts of 1275 bytes, and what stands before them (RFC 6716 §3.4).
-const maxWhole = 62000
+const maxOpusFrameSize = 62000
 
 // cutWhole is for frames that have to fit into a packet. What is longer is none, and would not fit between others over TCP.
-func cutWhole(frame []byte, _ bool, give give) {
-	if len(frame) <= maxWhole {
-		give(nil, frame)
+func packetizeOpus(frame []byte, _ bool, emit emitFunc) {
+	if len(frame) <= maxOpusFrameSize {
+		emit(nil, frame)
 	}
 }
 
 // pieces gives a frame in as many parts as it needs, each with a number and the place where it begins.
-func pieces(frame []byte, do func(n, at int, part []byte)) {
+func fragment(frame []byte, do func(n, at int, part []byte)) {
 	for n, at := 0, 0; at < len(frame); n++ {
 		part := frame[at:min(at+maxPayload, len(frame))]
 		do(n, at, part)
@@ -117,20 +117,20 @@ func pieces(frame []byte, do func(n, at int, part []byte)) {
 }
 
 // cutAAC follows RFC 3640 §3.3.6: each part says how long the whole frame is.
-func cutAAC(frame []byte, _ bool, give give) {
+func packetizeAAC(frame []byte, _ bool, emit emitFunc) {
 	head := []byte{0, 16, byte(len(frame) >> 5), byte(len(frame) << 3)}
-	pieces(frame, func(_, _ int, part []byte) { give(head, part) })
+	fragment(frame, func(_, _ int, part []byte) { emit(head, part) })
 }
 
 // cutMPEG follows RFC 2250 §3.5.
-func cutMPEG(frame []byte, _ bool, give give) {
-	pieces(frame, func(_, at int, part []byte) { give([]byte{0, 0, byte(at >> 8), byte(at)}, part) })
+func packetizeMPEGAudio(frame []byte, _ bool, emit emitFunc) {
+	fragment(frame, func(_, at int, part []byte) { emit([]byte{0, 0, byte(at >> 8), byte(at)}, part) })
 }
 
 // cutAC3 follows RFC 4184 §4.1: the first part of several says whether it has five eighths of the frame, with which decoders can begin.
-func cutAC3(frame []byte, _ bool, give give) {
+func packetizeAC3(frame []byte, _ bool, emit emitFunc) {
 	parts := (len(frame) + maxPayload - 1) / maxPayload
-	pieces(frame, func(n, _ int, part []byte) {
+	fragment(frame, func(n, _ int, part []byte) {
 		kind := byte(3)
 		switch {
 		case parts == 1:
@@ -140,23 +140,23 @@ func cutAC3(frame []byte, _ bool, give give) {
 		case n == 0:
 			kind = 2
 		}
-		give([]byte{kind, byte(parts)}, part)
+		emit([]byte{kind, byte(parts)}, part)
 	})
 }
 
 // cutVP9 follows RFC 9628 §4.2, without numbers of pictures.
-func cutVP9(frame []byte, key bool, give give) {
-	pieces(frame, func(_, at int, part []byte) {
-		about := byte(0)
-		if !key {
-			about |= 0x40
+func packetizeVP9(frame []byte, isKey bool, emit emitFunc) {
+	fragment(frame, func(_, at int, part []byte) {
+		descriptor := byte(0)
+		if !isKey {
+			descriptor |= 0x40
 		}
 		if at == 0 {
-			about |= 0x08
+			descriptor |= 0x08
 		}
 		if at+len(part) == len(frame) {
-			about |= 0x04
+			descriptor |= 0x04
 		}
-		give([]byte{about}, part)
+		emit([]byte{descriptor}, part)
 	})
 }

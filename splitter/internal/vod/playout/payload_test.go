@@ -26,7 +26,7 @@ func filled(n int, first ...byte) []byte {
 }
 
 // lengths are units as films have them.
-func lengths(units ...[]byte) (frame []byte) {
+func lengthPrefixed(units ...[]byte) (frame []byte) {
 	for _, u := range units {
 		frame = append(binary.BigEndian.AppendUint32(frame, uint32(len(u))), u...)
 	}
@@ -34,16 +34,16 @@ func lengths(units ...[]byte) (frame []byte) {
 }
 
 // What is longer than any frame of Opus would break the frames around it over TCP.
-func TestNoPacketIsTooLong(t *testing.T) {
-	cutWhole(make([]byte, 70000), true, func(_, body []byte) { t.Errorf("a packet of %d bytes", len(body)) })
+func TestOversizedOpusFrameIsDropped(t *testing.T) {
+	packetizeOpus(make([]byte, 70000), true, func(_, body []byte) { t.Errorf("a packet of %d bytes", len(body)) })
 }
 
 // A decoder of another make puts frames of any length together again.
-func TestCut(t *testing.T) {
-	f := func(name string, cut func([]byte, bool, give), frame []byte, decode func(*rtp.Packet) ([][]byte, error), want ...[]byte) {
+func TestPacketizersRoundTrip(t *testing.T) {
+	f := func(name string, packetize func([]byte, bool, emitFunc), frame []byte, decode func(*rtp.Packet) ([][]byte, error), want ...[]byte) {
 		t.Helper()
 		var packets []*rtp.Packet
-		cut(frame, true, func(head, body []byte) {
+		packetize(frame, true, func(head, body []byte) {
 			if len(head)+len(body) > maxPayload+4 {
 				t.Errorf("%s: a payload of %d bytes", name, len(head)+len(body))
 			}
@@ -63,22 +63,22 @@ func TestCut(t *testing.T) {
 		}
 	}
 	sps, pps := filled(20, 0x67, 0x42, 0xc0, 0x1e), filled(5, 0x68)
-	key, more, sei := filled(9000, 0x65), filled(maxPayload, 0x65), filled(30, 0x06)
+	isKey, more, sei := filled(9000, 0x65), filled(maxPayload, 0x65), filled(30, 0x06)
 	h264decoder := &rtph264.Decoder{PacketizationMode: 1}
 	proxytest.Must(t, h264decoder.Init())
-	f("H.264", h264.cutter([][]byte{sps, pps}), lengths(filled(2, 9), sei, key, more), h264decoder.Decode, sps, pps, sei, key, more)
-	f("H.264 with its sets", h264.cutter([][]byte{sps, pps}), lengths(sps, pps, key), h264decoder.Decode, sps, pps, key)
+	f("H.264", h264.cutter([][]byte{sps, pps}), lengthPrefixed(filled(2, 9), sei, isKey, more), h264decoder.Decode, sps, pps, sei, isKey, more)
+	f("H.264 with its sets", h264.cutter([][]byte{sps, pps}), lengthPrefixed(sps, pps, isKey), h264decoder.Decode, sps, pps, isKey)
 	vps, sps5, key5 := filled(20, 32<<1, 1), filled(20, 33<<1, 1), filled(5000, 19<<1, 1)
 	h265decoder := &rtph265.Decoder{}
 	proxytest.Must(t, h265decoder.Init())
-	f("H.265", h265.cutter([][]byte{vps, sps5}), lengths(key5), h265decoder.Decode, vps, sps5, key5)
+	f("H.265", h265.cutter([][]byte{vps, sps5}), lengthPrefixed(key5), h265decoder.Decode, vps, sps5, key5)
 	av1decoder := &rtpav1.Decoder{}
 	proxytest.Must(t, av1decoder.Init())
-	header, picture := filled(12, 1<<3|2, 10), filled(3000, 6<<3)
-	f("AV1", cutAV1, slices.Concat([]byte{2<<3 | 2, 0}, header, picture), av1decoder.Decode, slices.Concat([]byte{1 << 3}, header[2:]), picture)
+	header, obu := filled(12, 1<<3|2, 10), filled(3000, 6<<3)
+	f("AV1", packetizeAV1, slices.Concat([]byte{2<<3 | 2, 0}, header, obu), av1decoder.Decode, slices.Concat([]byte{1 << 3}, header[2:]), obu)
 	vp9decoder := &rtpvp9.Decoder{}
 	proxytest.Must(t, vp9decoder.Init())
-	f("VP9", cutVP9, filled(4000, 0x82), func(p *rtp.Packet) ([][]byte, error) {
+	f("VP9", packetizeVP9, filled(4000, 0x82), func(p *rtp.Packet) ([][]byte, error) {
 		frame, err := vp9decoder.Decode(p)
 		if errors.Is(err, rtpvp9.ErrMorePacketsNeeded) {
 			return nil, err
@@ -87,11 +87,11 @@ func TestCut(t *testing.T) {
 	}, filled(4000, 0x82))
 	aac := &rtpmpeg4audio.Decoder{SizeLength: 13, IndexLength: 3, IndexDeltaLength: 3}
 	proxytest.Must(t, aac.Init())
-	f("AAC", cutAAC, filled(400), aac.Decode, filled(400))
+	f("AAC", packetizeAAC, filled(400), aac.Decode, filled(400))
 	var parts []byte
-	f("AAC of many channels", cutAAC, filled(3000), func(p *rtp.Packet) ([][]byte, error) { // that decoder wants the length of each part (RFC 3640 §3.2.1.1)
-		if says := binary.BigEndian.Uint16(p.Payload[2:]) >> 3; says != 3000 {
-			t.Errorf("a part of a frame of 3000 bytes says %d", says)
+	f("AAC of many channels", packetizeAAC, filled(3000), func(p *rtp.Packet) ([][]byte, error) { // that decoder wants the length of each part (RFC 3640 §3.2.1.1)
+		if size := binary.BigEndian.Uint16(p.Payload[2:]) >> 3; size != 3000 {
+			t.Errorf("a part of a frame of 3000 bytes says %d", size)
 		}
 		if parts = append(parts, p.Payload[4:]...); !p.Marker {
 			return nil, nil
@@ -101,5 +101,5 @@ func TestCut(t *testing.T) {
 	ac3 := &rtpac3.Decoder{}
 	proxytest.Must(t, ac3.Init())
 	// 48 kHz, 448 kbit/s: 1792 bytes.
-	f("AC-3", cutAC3, filled(1792, 0x0b, 0x77, 0, 0, 0x1e), ac3.Decode, filled(1792, 0x0b, 0x77, 0, 0, 0x1e))
+	f("AC-3", packetizeAC3, filled(1792, 0x0b, 0x77, 0, 0, 0x1e), ac3.Decode, filled(1792, 0x0b, 0x77, 0, 0, 0x1e))
 }

@@ -20,16 +20,16 @@ var h265 = coding{2, 33, []byte{35, 38},
 	func(unit []byte) []byte { return []byte{unit[0]&0x81 | 49<<1, unit[1]} }} // RFC 7798 §4.4.3
 
 // cutter cuts pictures. Key frames have the parameter sets before them: who joins a group by multicast knows nothing else.
-func (c coding) cutter(sets [][]byte) func(frame []byte, key bool, give give) {
-	return func(frame []byte, key bool, give give) {
-		if key && !c.has(frame, c.set) {
+func (c coding) cutter(sets [][]byte) func(frame []byte, isKey bool, emit emitFunc) {
+	return func(frame []byte, isKey bool, emit emitFunc) {
+		if isKey && !c.has(frame, c.set) {
 			for _, s := range sets {
-				c.unit(s, give)
+				c.unit(s, emit)
 			}
 		}
 		c.units(frame, func(unit []byte) {
 			if k := c.kind(unit); k != c.skips[0] && k != c.skips[1] {
-				c.unit(unit, give)
+				c.unit(unit, emit)
 			}
 		})
 	}
@@ -52,34 +52,34 @@ func (c coding) has(frame []byte, kind byte) (has bool) {
 }
 
 // unit gives one, in parts if it is long.
-func (c coding) unit(unit []byte, give give) {
+func (c coding) unit(unit []byte, emit emitFunc) {
 	if len(unit) <= maxPayload {
-		give(nil, unit)
+		emit(nil, unit)
 		return
 	}
 	body := unit[c.header:]
-	pieces(body, func(_, at int, part []byte) {
-		about := c.kind(unit)
+	fragment(body, func(_, at int, part []byte) {
+		descriptor := c.kind(unit)
 		if at == 0 {
-			about |= 0x80
+			descriptor |= 0x80
 		}
 		if at+len(part) == len(body) {
-			about |= 0x40
+			descriptor |= 0x40
 		}
-		give(append(c.partial(unit), about), part)
+		emit(append(c.partial(unit), descriptor), part)
 	})
 }
 
 // Units of AV1 that RTP leaves out: delimiters, and lists of tiles.
 const (
-	av1Delimiter = 2
-	av1Tiles     = 8
+	av1TemporalDelimiter = 2
+	av1TileList          = 8
 )
 
 // cutAV1 gives each unit by itself, without its length (RTP payload format for AV1 §4.4).
-func cutAV1(frame []byte, key bool, give give) {
+func packetizeAV1(frame []byte, isKey bool, emit emitFunc) {
 	first := byte(0)
-	if key {
+	if isKey {
 		first = 0x08
 	}
 	for len(frame) > 1 {
@@ -99,19 +99,19 @@ func cutAV1(frame []byte, key bool, give give) {
 		}
 		body := rest[:size]
 		frame = rest[size:]
-		if kind == av1Delimiter || kind == av1Tiles {
+		if kind == av1TemporalDelimiter || kind == av1TileList {
 			continue
 		}
 		unit := append(head, body...)
-		pieces(unit, func(_, at int, part []byte) {
-			about := 0x10 | first
+		fragment(unit, func(_, at int, part []byte) {
+			descriptor := 0x10 | first
 			if at > 0 {
-				about |= 0x80
+				descriptor |= 0x80
 			}
 			if at+len(part) < len(unit) {
-				about |= 0x40
+				descriptor |= 0x40
 			}
-			give([]byte{about}, part)
+			emit([]byte{descriptor}, part)
 			first = 0
 		})
 	}

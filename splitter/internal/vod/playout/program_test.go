@@ -19,22 +19,22 @@ import (
 )
 
 // open makes a reel of a film that lasts for so many seconds, and says how often each segment was packed.
-func open(t *testing.T, seconds int) (r *Program, packed map[int]int) {
+func openProgram(t *testing.T, seconds int) (r *Program, packetizedSize map[int]int) {
 	t.Helper()
 	file := vodtest.MemoryFile(vodtest.FragmentedMP4(seconds))
 	f, err := asset.Open(t.Context(), file)
 	proxytest.Must(t, err)
-	packed = map[int]int{}
+	packetizedSize = map[int]int{}
 	r, err = New(f, "a film", func(ctx context.Context, n int) (*Segment, error) {
-		packed[n]++
+		packetizedSize[n]++
 		return r.Packetize(ctx, file, n)
 	})
 	proxytest.Must(t, err)
-	return r, packed
+	return r, packetizedSize
 }
 
 // A came is the first packet of a picture or sound.
-type came struct {
+type arrival struct {
 	number int
 	at     time.Duration // since the start
 	ts     uint32
@@ -42,18 +42,18 @@ type came struct {
 
 // A recorder takes what comes.
 type recorder struct {
-	start time.Time
-	began [2][]came // by track
-	most  int       // packets between two flushes
-	n     int
+	start    time.Time
+	frames   [2][]arrival // by track
+	maxBurst int          // packets between two flushes
+	n        int
 }
 
 func (r *recorder) Packet(track int, pkt []byte) {
 	if n, begins := vodtest.FrameNumber(rtp.Payload(pkt)); begins {
-		r.began[track] = append(r.began[track], came{n, time.Since(r.start), rtp.Timestamp(pkt)})
+		r.frames[track] = append(r.frames[track], arrival{n, time.Since(r.start), rtp.Timestamp(pkt)})
 	}
 	r.n++
-	r.most = max(r.most, r.n)
+	r.maxBurst = max(r.maxBurst, r.n)
 }
 
 func (r *recorder) Flush(context.Context) error {
@@ -62,58 +62,58 @@ func (r *recorder) Flush(context.Context) error {
 }
 
 // Each picture and each sound comes once, with its time, and not before it is shown.
-func TestRun(t *testing.T) {
+func TestRunPacesEveryFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, packed := open(t, 20)
+		r, packetizedSize := openProgram(t, 20)
 		if r.Lasts != 20*time.Second {
 			t.Fatalf("it lasts for %v", r.Lasts)
 		}
-		const place = 5500 * time.Millisecond
-		spot, shown, err := r.Seek(t.Context(), place)
-		if err != nil || shown != 5*time.Second {
-			t.Fatalf("a player who wants %v begins at %v (%v), want the key frame before", place, shown, err)
+		const offset = 5500 * time.Millisecond
+		pos, pts, err := r.Seek(t.Context(), offset)
+		if err != nil || pts != 5*time.Second {
+			t.Fatalf("a player who wants %v begins at %v (%v), want the key frame before", offset, pts, err)
 		}
 		got := recorder{start: time.Now()}
-		_, err = r.Run(t.Context(), spot, r.StartTime(time.Now(), shown), &got)
-		if took := time.Since(got.start); err != nil || took != 20*time.Second-shown {
-			t.Errorf("it ends after %v (%v)", took, err)
+		_, err = r.Run(t.Context(), pos, r.StartTime(time.Now(), pts), &got)
+		if elapsed := time.Since(got.start); err != nil || elapsed != 20*time.Second-pts {
+			t.Errorf("it ends after %v (%v)", elapsed, err)
 		}
 		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
-			if n := len(got.began[track]); n < 15*rate-2 {
+			if n := len(got.frames[track]); n < 15*rate-2 {
 				t.Errorf("track %d: %d have come, want %d", track, n, 15*rate)
 			}
-			for i, c := range got.began[track] {
+			for i, c := range got.frames[track] {
 				n := 5*rate + i
-				at, ticks, late := time.Duration(n)*time.Second/time.Duration(rate), int64(48000), hold
+				at, ticks, deadline := time.Duration(n)*time.Second/time.Duration(rate), int64(48000), maxAudioDelay
 				if track == 0 {
-					at, ticks, late = at+r.first(), 90000, 0
+					at, ticks, deadline = at+r.firstPTS(), 90000, 0
 				} else {
 					n += 2 // the key frame is shown 40 ms after it is decoded
 					at += 40 * time.Millisecond
 				}
-				due := at - r.first() - shown
-				if c.number != n || c.ts != uint32(int64(at)*ticks/int64(time.Second)) || c.at < due || c.at > due+late {
+				due := at - r.firstPTS() - pts
+				if c.number != n || c.ts != uint32(int64(at)*ticks/int64(time.Second)) || c.at < due || c.at > due+deadline {
 					t.Fatalf("track %d: %+v, want number %d, due after %v, of %v", track, c, n, due, at)
 				}
 			}
 		}
-		if got.most > MaxBurst {
-			t.Errorf("%d packets come at once", got.most)
+		if got.maxBurst > MaxBurst {
+			t.Errorf("%d packets come at once", got.maxBurst)
 		}
-		if want := map[int]int{1: 2, 2: 1, 3: 1, 4: 1}; !maps.Equal(packed, want) { // Seek wanted one, too: the test keeps none
-			t.Errorf("segments were packed %v times, want %v", packed, want)
+		if want := map[int]int{1: 2, 2: 1, 3: 1, 4: 1}; !maps.Equal(packetizedSize, want) { // Seek wanted one, too: the test keeps none
+			t.Errorf("segments were packed %v times, want %v", packetizedSize, want)
 		}
 	})
 }
 
 // Where segments have no key frame, players begin with the last one before, or else where they want to be.
-func TestSeekWithFewKeyFrames(t *testing.T) {
-	r, _ := open(t, 40)
-	all, keyed := r.pieces, map[int]bool{0: true, 3: true}
-	r.pieces = func(ctx context.Context, n int) (*Segment, error) {
+func TestSeekWithSparseKeyframes(t *testing.T) {
+	r, _ := openProgram(t, 40)
+	all, isKeyframe := r.loader, map[int]bool{0: true, 3: true}
+	r.loader = func(ctx context.Context, n int) (*Segment, error) {
 		p, err := all(ctx, n)
-		if err == nil && !keyed[n] {
-			p.begins = nil
+		if err == nil && !isKeyframe[n] {
+			p.keyframes = nil
 		}
 		return p, err
 	}
@@ -125,29 +125,29 @@ func TestSeekWithFewKeyFrames(t *testing.T) {
 }
 
 // A viewer who has paused gets the very next packet.
-func TestRunGoesOn(t *testing.T) {
+func TestRunResumesAtNextPacket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, _ := open(t, 12)
+		r, _ := openProgram(t, 12)
 		got := recorder{start: time.Now()}
-		spot, began := Position{}, r.StartTime(time.Now(), 0)
-		for spot.segment < len(r.film.Segments)-1 || time.Since(began) < 12*time.Second {
+		pos, start := Position{}, r.StartTime(time.Now(), 0)
+		for pos.segment < len(r.asset.Segments)-1 || time.Since(start) < 12*time.Second {
 			ctx, cancel := context.WithTimeout(t.Context(), 1234*time.Millisecond)
-			next, err := r.Run(ctx, spot, began, &got)
+			next, err := r.Run(ctx, pos, start, &got)
 			cancel()
-			place := r.Offset(began, time.Now())
-			if spot = next; err == nil {
+			offset := r.Offset(start, time.Now())
+			if pos = next; err == nil {
 				break
 			}
 			time.Sleep(time.Hour)
-			began = r.StartTime(time.Now(), place)
+			start = r.StartTime(time.Now(), offset)
 		}
 		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
-			for i, c := range got.began[track] {
+			for i, c := range got.frames[track] {
 				if c.number != i {
 					t.Fatalf("track %d: %d comes after %d", track, c.number, i-1)
 				}
 			}
-			if n := len(got.began[track]); n != 12*rate {
+			if n := len(got.frames[track]); n != 12*rate {
 				t.Errorf("track %d: %d have come, want %d", track, n, 12*rate)
 			}
 		}
@@ -155,11 +155,11 @@ func TestRunGoesOn(t *testing.T) {
 }
 
 // Who plays a segment holds what is yet to come of it. What they have had may go.
-func TestRunHoldsTheRest(t *testing.T) {
+func TestRunReleasesSentChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, _ := open(t, 12)
-		all, first := r.pieces, weak.Pointer[part]{}
-		r.pieces = func(ctx context.Context, n int) (*Segment, error) {
+		r, _ := openProgram(t, 12)
+		all, first := r.loader, weak.Pointer[chunk]{}
+		r.loader = func(ctx context.Context, n int) (*Segment, error) {
 			p, err := all(ctx, n)
 			if n == 0 {
 				first = weak.Make(p.first)
@@ -167,28 +167,28 @@ func TestRunHoldsTheRest(t *testing.T) {
 			return p, err
 		}
 		go r.Run(t.Context(), Position{}, r.StartTime(time.Now(), 0), &recorder{start: time.Now()}) //nolint:errcheck // it is told to end
-		looks := func() bool {
+		isHeld := func() bool {
 			synctest.Wait()
 			runtime.GC()
 			return first.Value() != nil
 		}
-		if time.Sleep(time.Second); !looks() {
+		if time.Sleep(time.Second); !isHeld() {
 			t.Error("what is yet to come has gone")
 		}
-		if time.Sleep(2900 * time.Millisecond); looks() {
+		if time.Sleep(2900 * time.Millisecond); isHeld() {
 			t.Error("what has been played is held")
 		}
 	})
 }
 
 // The next segment is asked for no sooner than it has to be, and soon enough where each takes long to come.
-func TestRunReadsAhead(t *testing.T) {
-	for takes, most := range map[time.Duration]time.Duration{50 * time.Millisecond: 1500 * time.Millisecond, 3 * time.Second: 4 * time.Second} {
+func TestRunPrefetchesInTime(t *testing.T) {
+	for takes, limit := range map[time.Duration]time.Duration{50 * time.Millisecond: 1500 * time.Millisecond, 3 * time.Second: 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			r, _ := open(t, 20)
-			all, asked := r.pieces, map[int]time.Time{}
-			r.pieces = func(ctx context.Context, n int) (*Segment, error) {
-				asked[n] = time.Now()
+			r, _ := openProgram(t, 20)
+			all, requested := r.loader, map[int]time.Time{}
+			r.loader = func(ctx context.Context, n int) (*Segment, error) {
+				requested[n] = time.Now()
 				if n > 0 { // where the player begins is there already
 					time.Sleep(takes)
 				}
@@ -200,14 +200,14 @@ func TestRunReadsAhead(t *testing.T) {
 			got := recorder{start: time.Now()}
 			_, err := r.Run(t.Context(), Position{}, r.StartTime(time.Now(), 0), &got)
 			proxytest.Must(t, err)
-			for n, s := range r.film.Segments[1:] {
-				if ahead := s.Begins - asked[n+1].Sub(got.start); ahead < takes || ahead > most+hold {
+			for n, s := range r.asset.Segments[1:] {
+				if ahead := s.Begins - requested[n+1].Sub(got.start); ahead < takes || ahead > limit+maxAudioDelay {
 					t.Errorf("segment %d takes %v to come, and is asked for %v ahead", n+1, takes, ahead)
 				}
 			}
-			for _, c := range got.began[0] {
-				if late := c.at - time.Duration(c.number)*time.Second/vodtest.VideoFrameRate; late > hold {
-					t.Fatalf("segments take %v to come, and picture %d comes %v late", takes, c.number, late)
+			for _, c := range got.frames[0] {
+				if deadline := c.at - time.Duration(c.number)*time.Second/vodtest.VideoFrameRate; deadline > maxAudioDelay {
+					t.Fatalf("segments take %v to come, and picture %d comes %v late", takes, c.number, deadline)
 				}
 			}
 		})
@@ -216,7 +216,7 @@ func TestRunReadsAhead(t *testing.T) {
 
 // Players are told how long the film is, and what they need to decode it.
 func TestDescription(t *testing.T) {
-	r, _ := open(t, 8)
+	r, _ := openProgram(t, 8)
 	text := string(r.Description())
 	for _, want := range []string{"s=a film\r\n", "a=range:npt=0-8.000\r\n", "H264/90000", "profile-level-id=42C01E;sprop-parameter-sets=Z0LAHtkBgA==,aM48gA==", "opus/48000/2", "a=control:trackID=1"} {
 		if !strings.Contains(text, want) {
@@ -229,7 +229,7 @@ func TestDescription(t *testing.T) {
 }
 
 // Time stamps belong to moments, whoever asks.
-func TestStamp(t *testing.T) {
+func TestTimestampRoundTrip(t *testing.T) {
 	now := time.Unix(1_800_000_000, 123456789)
 	for _, rate := range []int{90000, 48000, 44100, 8000} {
 		for _, off := range []time.Duration{0, -10 * time.Second, time.Hour} {
@@ -243,8 +243,8 @@ func TestStamp(t *testing.T) {
 // A panic on the goroutine that reads ahead ends that playback with an error.
 func TestPanicInLoaderEndsRun(t *testing.T) {
 	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
-	r, _ := open(t, 4)
-	r.Log, r.pieces = w.Log, func(context.Context, int) (*Segment, error) { panic("injected") }
+	r, _ := openProgram(t, 4)
+	r.Log, r.loader = w.Log, func(context.Context, int) (*Segment, error) { panic("injected") }
 	if _, err := r.Run(t.Context(), Position{}, time.Now(), &recorder{}); err == nil {
 		t.Error("Run returned no error")
 	}
@@ -264,8 +264,8 @@ func TestCorruptTimestampDoesNotStallRun(t *testing.T) {
 		proxytest.Must(t, err)
 		start := time.Now()
 		_, err = r.Run(t.Context(), Position{}, r.StartTime(start, 0), &recorder{})
-		if took := time.Since(start); err != nil || took < maxOverhang || took > maxOverhang+r.Lasts {
-			t.Errorf("Run took %v: %v", took, err)
+		if elapsed := time.Since(start); err != nil || elapsed < maxOverhang || elapsed > maxOverhang+r.Lasts {
+			t.Errorf("Run took %v: %v", elapsed, err)
 		}
 	})
 }

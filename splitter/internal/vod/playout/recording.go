@@ -17,7 +17,7 @@ import (
 const RecordingSegmentDuration = 250 * time.Millisecond
 
 // grace is how late a piece of a recording may be. A film that stands still then is better than one that jumps.
-const grace = 50 * time.Millisecond
+const maxLateness = 50 * time.Millisecond
 
 // ErrEnd says that a recording has ended, which may be earlier than its origin has said.
 var ErrEnd = errors.New("the recording has ended")
@@ -33,23 +33,23 @@ type RecordingSource interface {
 
 // Recorded makes a reel of a recording that its origin plays. Where its viewers can stand still, Run ends with an error when a
 // piece does not come in time. A channel goes on by the clock.
-func NewRecording(s *sdp.Session, lasts time.Duration, from RecordingSource, stands bool) *Program {
-	return &Program{Session: s, Lasts: lasts, parts: even(lasts), pieces: from.Piece, source: from, stands: stands}
+func NewRecording(s *sdp.Session, duration time.Duration, from RecordingSource, canStall bool) *Program {
+	return &Program{Session: s, Lasts: duration, timeline: uniformTimeline(duration), loader: from.Piece, source: from, canStall: canStall}
 }
 
 // even parts are those of something that lasts so long.
-type even time.Duration
+type uniformTimeline time.Duration
 
-func (e even) count() int { return RecordingSegmentCount(time.Duration(e)) }
+func (e uniformTimeline) count() int { return RecordingSegmentCount(time.Duration(e)) }
 
-func (e even) part(n int) asset.Segment {
+func (e uniformTimeline) segment(n int) asset.Segment {
 	begins := time.Duration(n) * RecordingSegmentDuration
 	return asset.Segment{Begins: begins, Lasts: min(RecordingSegmentDuration, time.Duration(e)-begins)}
 }
 
 // Count is how many pieces a recording has.
-func RecordingSegmentCount(lasts time.Duration) int {
-	return max(1, int((lasts+RecordingSegmentDuration-1)/RecordingSegmentDuration))
+func RecordingSegmentCount(duration time.Duration) int {
+	return max(1, int((duration+RecordingSegmentDuration-1)/RecordingSegmentDuration))
 }
 
 // A Loose packet is in no piece yet.
@@ -62,58 +62,58 @@ type TimedPacket struct {
 }
 
 // Bind makes a piece of packets, which it sorts. Pictures says that the first track has them.
-func NewSegment(all []TimedPacket, pictures bool) *Segment {
+func NewSegment(all []TimedPacket, hasVideo bool) *Segment {
 	slices.SortStableFunc(all, func(a, b TimedPacket) int { return cmp.Compare(a.Due, b.Due) })
 	size := 0
 	for i := range all {
 		size += len(all[i].Data)
 	}
-	p := &Segment{pictures: pictures}
+	p := &Segment{hasVideo: hasVideo}
 	if len(all) == 0 {
 		return p
 	}
-	p.first = &part{data: make([]byte, 0, size), packets: make([]packet, 0, len(all))}
+	p.first = &chunk{data: make([]byte, 0, size), packets: make([]packetRef, 0, len(all))}
 	for i, x := range all {
 		if x.Key {
-			p.begins = append(p.begins, begin{i, x.Shown})
+			p.keyframes = append(p.keyframes, keyframe{i, x.Shown})
 		}
 		p.first.data = append(p.first.data, x.Data...)
-		p.first.packets = append(p.first.packets, packet{x.Due, int32(len(p.first.data)), int32(x.Track)})
+		p.first.packets = append(p.first.packets, packetRef{x.Due, int32(len(p.first.data)), int32(x.Track)})
 	}
 	return p
 }
 
 // Span is when the first and the last packet of a track are due, and when the one after is, if it goes on like that.
-func (p *Segment) SendTimes(track int) (first, last, next time.Duration, any bool) {
+func (s *Segment) SendTimes(track int) (first, last, next time.Duration, ok bool) {
 	step := time.Duration(0)
-	if p.first == nil {
+	if s.first == nil {
 		return 0, 0, 0, false
 	}
-	for _, x := range p.first.packets {
+	for _, x := range s.first.packets {
 		if int(x.track) != track {
 			continue
 		}
-		if !any {
-			first, last, any = x.due, x.due, true
+		if !ok {
+			first, last, ok = x.due, x.due, true
 		}
 		if x.due > last {
 			step, last = x.due-last, x.due
 		}
 	}
-	return first, last, last + step, any
+	return first, last, last + step, ok
 }
 
 // Begin is the last place in a piece from where a player can begin up to a time. With a time before all of them it is the first
 // packet.
-func (p *Segment) StartPosition(number int, to time.Duration) (at Position, shown time.Duration, keyed bool) {
-	b, keyed := p.before(to)
-	if !keyed {
-		b.shown = time.Duration(number) * RecordingSegmentDuration
+func (s *Segment) StartPosition(number int, to time.Duration) (at Position, pts time.Duration, isKeyframe bool) {
+	b, isKeyframe := s.keyframeAt(to)
+	if !isKeyframe {
+		b.pts = time.Duration(number) * RecordingSegmentDuration
 	}
-	if !keyed && p.first != nil {
-		b.shown = p.first.packets[0].due
+	if !isKeyframe && s.first != nil {
+		b.pts = s.first.packets[0].due
 	}
-	return Position{number, b.packet}, b.shown, keyed
+	return Position{number, b.packet}, b.pts, isKeyframe
 }
 
 // Restamp writes the time stamp of a packet.

@@ -23,33 +23,33 @@ const MaxBurst = 64
 
 const (
 	// hold is how long sound waits for the next picture at most: only the number of writes costs.
-	hold = 50 * time.Millisecond
+	maxAudioDelay = 50 * time.Millisecond
 	// beat is how far apart moments are at which packets leave, of all films that play.
-	beat = 5 * time.Millisecond
+	tick = 5 * time.Millisecond
 	// leastAhead and mostAhead are how long before the end of a piece the next one is asked for: not sooner than it has to be, for
 	// viewers hold it from then on, and many have gone elsewhere by the end.
-	leastAhead = time.Second
-	mostAhead  = 4 * time.Second
+	minPrefetchLead = time.Second
+	maxPrefetchLead = 4 * time.Second
 )
 
 // Began is when a film has begun, by the clock that Run goes by, that is at a place now.
-func (r *Program) StartTime(now time.Time, place time.Duration) time.Time {
-	return now.Add(-place - r.first())
+func (p *Program) StartTime(now time.Time, offset time.Duration) time.Time {
+	return now.Add(-offset - p.firstPTS())
 }
 
 // Place is the inverse: where a film is now.
-func (r *Program) Offset(began, now time.Time) time.Duration {
-	return min(max(0, now.Sub(began)-r.first()), r.Lasts)
+func (p *Program) Offset(start, now time.Time) time.Duration {
+	return min(max(0, now.Sub(start)-p.firstPTS()), p.Lasts)
 }
 
 // Run plays the film from a place on, and returns at its end, or where it had to stop and why. What was due before now comes
 // at once.
-func (r *Program) Run(ctx context.Context, at Position, began time.Time, to PacketSink) (Position, error) {
+func (p *Program) Run(ctx context.Context, at Position, start time.Time, to PacketSink) (Position, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	next := r.order(ctx, at.segment, began)
+	next := p.startPrefetch(ctx, at.segment, start)
 	defer func() { cancel(); <-next.done }()
-	var plays *share
-	defer func() { r.Room.leave(plays) }()
+	var usage *segmentUsage
+	defer func() { p.Room.release(usage) }()
 	for {
 		<-next.done
 		switch {
@@ -58,26 +58,26 @@ func (r *Program) Run(ctx context.Context, at Position, began time.Time, to Pack
 		case next.err != nil:
 			return at, next.err
 		}
-		piece, s := next.piece.behind(at.packet), r.parts.part(at.segment)
-		r.Room.leave(plays)
-		plays = next.piece.share
-		r.Room.enter(plays)
-		next.piece = nil // or all of it would be held
+		cur, s := next.segment.cursorAt(at.packet), p.timeline.segment(at.segment)
+		p.Room.release(usage)
+		usage = next.segment.usage
+		p.Room.acquire(usage)
+		next.segment = nil // or all of it would be held
 		end := s.Begins + s.Lasts
-		n, err := piece.play(ctx, end-r.ahead(), began, to)
+		n, err := cur.play(ctx, end-p.prefetchLead(), start, to)
 		if at.packet += n; err != nil {
 			return at, err
 		}
-		last := at.segment+1 == r.parts.count()
+		last := at.segment+1 == p.timeline.count()
 		if !last {
-			next = r.order(ctx, at.segment+1, began)
+			next = p.startPrefetch(ctx, at.segment+1, start)
 		}
-		n, err = piece.play(ctx, math.MaxInt64, began, to)
+		n, err = cur.play(ctx, math.MaxInt64, start, to)
 		if at.packet += n; err != nil {
 			return at, err
 		}
 		if last {
-			proxy.Sleep(ctx, end-time.Since(began))
+			proxy.Sleep(ctx, end-time.Since(start))
 			return at, ctx.Err()
 		}
 		at = Position{at.segment + 1, 0}
@@ -85,67 +85,67 @@ func (r *Program) Run(ctx context.Context, at Position, began time.Time, to Pack
 }
 
 // ahead is how long before the end of a piece the next one is asked for.
-func (r *Program) ahead() time.Duration {
-	return min(leastAhead+2*time.Duration(r.took.Load()), mostAhead)
+func (p *Program) prefetchLead() time.Duration {
+	return min(minPrefetchLead+2*time.Duration(p.loadTime.Load()), maxPrefetchLead)
 }
 
 // play gives the packets that are due before a time, and returns how many.
-func (r *rest) play(ctx context.Context, before time.Duration, began time.Time, to PacketSink) (given int, err error) {
-	for r.part != nil && r.due() < before {
-		if !proxy.Sleep(ctx, time.Until(onBeat(began.Add(r.leaves())))) {
-			return given, ctx.Err()
+func (c *cursor) play(ctx context.Context, before time.Duration, start time.Time, to PacketSink) (sent int, err error) {
+	for c.chunk != nil && c.due() < before {
+		if !proxy.Sleep(ctx, time.Until(roundUpToTick(start.Add(c.nextSendTime())))) {
+			return sent, ctx.Err()
 		}
-		now := time.Since(began)
-		for n := 0; n < MaxBurst && r.part != nil && r.due() <= now; n++ {
-			to.Packet(r.take())
-			given++
+		now := time.Since(start)
+		for n := 0; n < MaxBurst && c.chunk != nil && c.due() <= now; n++ {
+			to.Packet(c.pop())
+			sent++
 		}
 		if err := to.Flush(ctx); err != nil {
-			return given, err
+			return sent, err
 		}
 	}
-	return given, nil
+	return sent, nil
 }
 
 // onBeat is when somebody wakes up for what is due at a time: together with others, which spares most of what it costs.
-func onBeat(due time.Time) time.Time {
-	if early := due.Sub(due.Truncate(beat)); early > 0 {
-		return due.Add(beat - early)
+func roundUpToTick(due time.Time) time.Time {
+	if early := due.Sub(due.Truncate(tick)); early > 0 {
+		return due.Add(tick - early)
 	}
 	return due
 }
 
 // leaves is when the next packet does: with the next picture.
-func (r rest) leaves() time.Duration {
-	late := r.due() + hold
-	for ; r.part != nil; r.skip() {
-		if due := r.due(); due >= late || r.pictures && r.packets[r.i].track == 0 {
-			return min(due, late)
+func (c cursor) nextSendTime() time.Duration {
+	deadline := c.due() + maxAudioDelay
+	for ; c.chunk != nil; c.skip() {
+		if due := c.due(); due >= deadline || c.hasVideo && c.packets[c.i].track == 0 {
+			return min(due, deadline)
 		}
 	}
-	return late
+	return deadline
 }
 
 // An order is a piece that is on its way.
-type order struct {
-	done  chan struct{}
-	piece *Segment
-	err   error
+type prefetch struct {
+	done    chan struct{}
+	segment *Segment
+	err     error
 }
 
-func (r *Program) order(ctx context.Context, segment int, began time.Time) *order {
-	o := &order{done: make(chan struct{})}
-	go r.deliver(ctx, segment, began, o)
+func (p *Program) startPrefetch(ctx context.Context, segment int, start time.Time) *prefetch {
+	o := &prefetch{done: make(chan struct{})}
+	go p.runPrefetch(ctx, segment, start, o)
 	return o
 }
 
-func (r *Program) deliver(ctx context.Context, segment int, began time.Time, o *order) {
+func (p *Program) runPrefetch(ctx context.Context, segment int, start time.Time, o *prefetch) {
 	defer close(o.done)
-	defer proxy.Recover(r.Log, proxy.ScopeVOD, func(err error) { o.err = err })
-	if r.stands {
-		late, cancel := context.WithDeadline(ctx, began.Add(r.parts.part(segment).Begins+grace))
+	defer proxy.Recover(p.Log, proxy.ScopeVOD, func(err error) { o.err = err })
+	if p.canStall {
+		deadline, cancel := context.WithDeadline(ctx, start.Add(p.timeline.segment(segment).Begins+maxLateness))
 		defer cancel()
-		ctx = late
+		ctx = deadline
 	}
-	o.piece, o.err = r.piece(ctx, segment)
+	o.segment, o.err = p.loadSegment(ctx, segment)
 }

@@ -21,33 +21,33 @@ type Cache struct {
 	Window time.Duration // how long a piece stays after a viewer has had it
 	Log    *zap.Logger
 
-	start  chan *pull // to Run, whose context sessions live in
+	starts chan *session // to Run, whose context sessions live in
 	closed chan struct{}
 
-	mu    sync.Mutex
-	used  int64
-	tapes map[*Recording]struct{} // that have something in memory
-	full  time.Time               // when there was no room last but for what viewers need at once
+	mu         sync.Mutex
+	used       int64
+	recordings map[*Recording]struct{} // that have something in memory
+	lastFull   time.Time               // when there was no room last but for what viewers need at once
 }
 
 // NewRoom returns a room that is yet to run.
 func New(size proxy.Bytes, window time.Duration, log *zap.Logger) *Cache {
-	return &Cache{Size: size, Window: window, Log: log, start: make(chan *pull), closed: make(chan struct{}), tapes: map[*Recording]struct{}{}}
+	return &Cache{Size: size, Window: window, Log: log, starts: make(chan *session), closed: make(chan struct{}), recordings: map[*Recording]struct{}{}}
 }
 
 // Run plays what viewers ask for until ctx is done.
-func (r *Cache) Run(ctx context.Context) {
+func (c *Cache) Run(ctx context.Context) {
 	var playing sync.WaitGroup
 	defer playing.Wait()
-	defer close(r.closed)
-	tidy := time.NewTicker(tidyEvery)
-	defer tidy.Stop()
+	defer close(c.closed)
+	ticker := time.NewTicker(sweepInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case p := <-r.start:
+		case p := <-c.starts:
 			playing.Go(func() { p.run(ctx) })
-		case now := <-tidy.C:
-			r.tidy(now)
+		case now := <-ticker.C:
+			c.sweepAll(now)
 		case <-ctx.Done():
 			return
 		}
@@ -55,115 +55,117 @@ func (r *Cache) Run(ctx context.Context) {
 }
 
 // begin starts a session, nil for none.
-func (r *Cache) begin(p *pull) {
-	if p == nil {
+func (c *Cache) startSession(s *session) {
+	if s == nil {
 		return
 	}
 	select {
-	case r.start <- p:
-	case <-r.closed:
-		p.end(&proxy.Refusal{Reason: proxy.Draining})
+	case c.starts <- s:
+	case <-c.closed:
+		s.finish(&proxy.Refusal{Reason: proxy.Draining})
 	}
 }
 
 const (
-	tidyEvery = 10 * time.Second
-	crowded   = 5 * time.Second // so long a full room takes nobody who needs more of it
+	sweepInterval = 10 * time.Second
+	fullBackoff   = 5 * time.Second // so long a full room takes nobody who needs more of it
 )
 
 // tidy sweeps tapes that nobody plays: others do so by themselves.
-func (r *Cache) tidy(now time.Time) {
-	r.mu.Lock()
-	all := slices.Collect(maps.Keys(r.tapes))
-	r.mu.Unlock()
+func (c *Cache) sweepAll(now time.Time) {
+	c.mu.Lock()
+	all := slices.Collect(maps.Keys(c.recordings))
+	c.mu.Unlock()
 	for _, t := range all {
 		func() {
-			defer proxy.Recover(r.Log, proxy.ScopeVOD, nil)
-			r.mu.Lock()
-			defer r.mu.Unlock()
+			defer proxy.Recover(c.Log, proxy.ScopeVOD, nil)
+			c.mu.Lock()
+			defer c.mu.Unlock()
 			t.sweep(now)
 		}()
 	}
 }
 
 // Used is how much memory pieces take, in bytes.
-func (r *Cache) Used() int64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.used
+func (c *Cache) Used() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.used
 }
 
 // put has a piece take a place, and makes room for it. The lock is held, as for all that follows.
-func (t *Recording) put(n int, c *cell) {
-	t.drop(n)
-	t.cells[n] = c
-	if t.count++; t.count == 1 {
-		t.room.tapes[t] = struct{}{}
-		t.room.used += t.table()
+func (r *Recording) put(n int, e *cacheEntry) {
+	r.drop(n)
+	r.entries[n] = e
+	if r.count++; r.count == 1 {
+		r.cache.recordings[r] = struct{}{}
+		r.cache.used += r.tableSize()
 	}
-	if t.room.used += c.weight(); t.room.used > int64(t.room.Size) && time.Since(t.room.full) >= playout.RecordingSegmentDuration {
-		t.room.evict(c)
+	if r.cache.used += e.memorySize(); r.cache.used > int64(r.cache.Size) && time.Since(r.cache.lastFull) >= playout.RecordingSegmentDuration {
+		r.cache.evict(e)
 	}
 }
 
-func (t *Recording) drop(n int) {
-	c := t.cells[n]
+func (r *Recording) drop(n int) {
+	c := r.entries[n]
 	if c == nil {
 		return
 	}
-	t.cells[n] = nil
-	t.room.used -= c.weight()
-	if t.count--; t.count == 0 {
-		delete(t.room.tapes, t)
-		t.room.used -= t.table()
+	r.entries[n] = nil
+	r.cache.used -= c.memorySize()
+	if r.count--; r.count == 0 {
+		delete(r.cache.recordings, r)
+		r.cache.used -= r.tableSize()
 	}
 }
 
 // sweep forgets what was not needed for a while, and viewers who have left.
-func (t *Recording) sweep(now time.Time) {
-	t.swept = now
-	maps.DeleteFunc(t.viewers, func(v *Reader, _ struct{}) bool { return v.left(now) })
-	t.each(func(n, ahead int, c *cell) {
-		if ahead == nobody && n >= kept && now.Sub(c.used) > t.room.Window {
-			t.drop(n)
+func (r *Recording) sweep(now time.Time) {
+	r.swept = now
+	maps.DeleteFunc(r.readers, func(v *Reader, _ struct{}) bool { return v.isIdle(now) })
+	r.each(func(n, ahead int, c *cacheEntry) {
+		if ahead == noReader && n >= pinnedSegments && now.Sub(c.used) > r.cache.Window {
+			r.drop(n)
 		}
 	})
 }
 
 // left reports whether a viewer has left, or pauses.
-func (v *Reader) left(now time.Time) bool { return !v.waits && now.Sub(v.heard) > gone }
+func (r *Reader) isIdle(now time.Time) bool {
+	return !r.isWaiting && now.Sub(r.lastActive) > idleTimeout
+}
 
 // nobody is how far a piece is ahead of the next viewer if there is none behind it.
-const nobody = math.MaxInt
+const noReader = math.MaxInt
 
 // each visits what is in memory, and says how far ahead of the next viewer it is.
-func (t *Recording) each(do func(n, ahead int, c *cell)) {
-	places := t.places()
-	behind := -1
-	for n, left := 0, t.count; left > 0; n++ {
-		for len(places) > 0 && places[0] <= n {
-			behind, places = places[0], places[1:]
+func (r *Recording) each(do func(n, ahead int, c *cacheEntry)) {
+	positions := r.readerPositions()
+	readerAt := -1
+	for n, left := 0, r.count; left > 0; n++ {
+		for len(positions) > 0 && positions[0] <= n {
+			readerAt, positions = positions[0], positions[1:]
 		}
-		c := t.cells[n]
+		c := r.entries[n]
 		if c == nil {
 			continue
 		}
 		left--
-		if behind < 0 {
-			do(n, nobody, c)
+		if readerAt < 0 {
+			do(n, noReader, c)
 		} else {
-			do(n, n-behind, c)
+			do(n, n-readerAt, c)
 		}
 	}
 }
 
 // places are where viewers are, in order.
-func (t *Recording) places() []int {
+func (r *Recording) readerPositions() []int {
 	now := time.Now()
-	all := make([]int, 0, len(t.viewers))
-	for v := range t.viewers {
-		if !v.left(now) {
-			all = append(all, v.at)
+	all := make([]int, 0, len(r.readers))
+	for v := range r.readers {
+		if !v.isIdle(now) {
+			all = append(all, v.segment)
 		}
 	}
 	slices.Sort(all)
@@ -174,27 +176,27 @@ func (t *Recording) places() []int {
 // spares one piece, and what viewers need at once: nobody is to stand still because others have come. An eighth more than
 // needed goes, so that it is not looked for each time. Where there was no room, that is not looked for again before viewers
 // have had a piece.
-func (r *Cache) evict(spared *cell) {
-	type place struct {
+func (c *Cache) evict(keep *cacheEntry) {
+	type offset struct {
 		t        *Recording
 		n, ahead int
-		*cell
+		*cacheEntry
 	}
-	var all []place
-	for t := range r.tapes {
-		t.each(func(n, ahead int, c *cell) {
-			if c != spared {
-				all = append(all, place{t, n, ahead, c})
+	var all []offset
+	for t := range c.recordings {
+		t.each(func(n, ahead int, entry *cacheEntry) {
+			if entry != keep {
+				all = append(all, offset{t, n, ahead, entry})
 			}
 		})
 	}
-	slices.SortFunc(all, func(a, b place) int { return cmp.Or(cmp.Compare(b.ahead, a.ahead), a.used.Compare(b.used)) })
+	slices.SortFunc(all, func(a, b offset) int { return cmp.Or(cmp.Compare(b.ahead, a.ahead), a.used.Compare(b.used)) })
 	for _, x := range all {
-		if r.used <= int64(r.Size)/8*7 {
+		if c.used <= int64(c.Size)/8*7 {
 			break
 		}
-		if x.ahead <= nearby {
-			r.full = time.Now()
+		if x.ahead <= nearbySegments {
+			c.lastFull = time.Now()
 			break
 		}
 		x.t.drop(x.n)

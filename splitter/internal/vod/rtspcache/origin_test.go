@@ -24,63 +24,63 @@ import (
 
 // Of a recording that an origin has. A picture is one packet with its number.
 const (
-	pictures = 20 // per second
-	keyEvery = 2  // seconds
+	frameRate  = 20 // per second
+	gopSeconds = 2  // seconds
 )
 
 // An origin plays a recording in made-up time.
-type origin struct {
+type fakeOrigin struct {
 	t       testing.TB
 	seconds int
 
-	mu       sync.Mutex
-	lasts    int // seconds that there really are; 0: all
-	most     int // sessions; 0: any number
-	playing  int
-	refuses  int  // answer to PLAY from anywhere but the beginning; 0: it plays
-	away     bool // nobody answers
-	sessions int  // that were played so far
-	from     []string
-	stalls   time.Duration // before the next picture
-	later    time.Duration // by so much pictures are
-	slow     time.Duration // so long it takes to begin
-	silent   bool          // it says no goodbye
-	gst      bool          // after a seek it tells the time stamp of the beginning, as GStreamer's server does
-	step     int           // it has only every so-manieth picture; 0: all
-	conns    map[net.Conn]struct{}
+	mu            sync.Mutex
+	actualSeconds int // seconds that there really are; 0: all
+	maxSessions   int // sessions; 0: any number
+	playing       int
+	seekStatus    int  // answer to PLAY from anywhere but the beginning; 0: it plays
+	isDown        bool // nobody answers
+	sessions      int  // that were played so far
+	from          []string
+	nextStall     time.Duration // before the next picture
+	frameOffset   time.Duration // by so much pictures are
+	startDelay    time.Duration // so long it takes to begin
+	omitsBye      bool          // it says no goodbye
+	isGStreamer   bool          // after a seek it tells the time stamp of the beginning, as GStreamer's server does
+	step          int           // it has only every so-manieth picture; 0: all
+	conns         map[net.Conn]struct{}
 }
 
-func (o *origin) set(how func()) {
+func (o *fakeOrigin) set(how func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	how()
 }
 
 // played is how many sessions there were, plays how many there are.
-func (o *origin) played() (n int) {
+func (o *fakeOrigin) totalSessions() (n int) {
 	o.set(func() { n = o.sessions })
 	return n
 }
 
-func (o *origin) plays() (n int) {
+func (o *fakeOrigin) activeSessions() (n int) {
 	o.set(func() { n = o.playing })
 	return n
 }
 
 // die cuts all connections.
-func (o *origin) die() {
+func (o *fakeOrigin) disconnect() {
 	o.set(func() {
-		o.away = true
+		o.isDown = true
 		for c := range o.conns {
 			c.Close() //nolint:errcheck // it is a pipe
 		}
 	})
 }
 
-func (o *origin) dial(context.Context) (rtspclient.Options, error) {
+func (o *fakeOrigin) dial(context.Context) (rtspclient.Options, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.away {
+	if o.isDown {
 		return rtspclient.Options{}, &proxy.Refusal{Reason: proxy.OriginDown}
 	}
 	near, far := net.Pipe()
@@ -92,7 +92,7 @@ func (o *origin) dial(context.Context) (rtspclient.Options, error) {
 	return rtspclient.Options{URL: "rtsp://origin/film", Conn: near}, nil
 }
 
-func (o *origin) serve(c net.Conn) {
+func (o *fakeOrigin) serve(c net.Conn) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -115,7 +115,7 @@ func (o *origin) serve(c net.Conn) {
 		if !ok {
 			continue
 		}
-		res, from := o.answer(req)
+		res, from := o.respond(req)
 		if write(res.Append(nil)) != nil || req.Method == "TEARDOWN" {
 			return
 		}
@@ -125,7 +125,7 @@ func (o *origin) serve(c net.Conn) {
 	}
 }
 
-func (o *origin) answer(req *wire.Request) (res *wire.Response, from int) {
+func (o *fakeOrigin) respond(req *wire.Request) (res *wire.Response, from int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	res = &wire.Response{Code: 200, Phrase: "OK"}
@@ -134,7 +134,7 @@ func (o *origin) answer(req *wire.Request) (res *wire.Response, from int) {
 	case "DESCRIBE":
 		res.Body = fmt.Appendf(nil, "v=0\r\na=range:npt=0-%d\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n", o.seconds)
 	case "SETUP":
-		if o.most > 0 && o.playing >= o.most {
+		if o.maxSessions > 0 && o.playing >= o.maxSessions {
 			res.Code = 453
 		}
 		res.Header.Add("Transport", "RTP/AVP/TCP;unicast;interleaved=0-1")
@@ -142,120 +142,122 @@ func (o *origin) answer(req *wire.Request) (res *wire.Response, from int) {
 	case "PLAY":
 		span, err := rtsp.ParseNPTRange(req.Header.Get("Range"))
 		proxytest.Must(o.t, err)
-		if from = int(span.From/time.Second) / keyEvery * keyEvery; o.refuses != 0 && from > 0 {
-			res.Code = o.refuses
+		if from = int(span.From/time.Second) / gopSeconds * gopSeconds; o.seekStatus != 0 && from > 0 {
+			res.Code = o.seekStatus
 			return res, 0
 		}
 		o.sessions++
 		o.from = append(o.from, fmt.Sprint(from))
 		res.Header.Add("Range", fmt.Sprintf("npt=%d-%d", from, o.seconds))
-		told := uint32(1000 * o.sessions)
-		if o.gst {
-			told -= uint32(from * 90000)
+		rtptime := uint32(1000 * o.sessions)
+		if o.isGStreamer {
+			rtptime -= uint32(from * 90000)
 		}
-		res.Header.Add("RTP-Info", fmt.Sprintf("url=rtsp://origin/film;seq=1;rtptime=%d", told))
+		res.Header.Add("RTP-Info", fmt.Sprintf("url=rtsp://origin/film;seq=1;rtptime=%d", rtptime))
 		from = from<<32 | 1000*o.sessions - (o.sessions-1)%2*44 // it rounds times
 	}
 	return res, from
 }
 
 // stall is how long an origin sends nothing, once.
-func (o *origin) stall() (d time.Duration) {
-	o.set(func() { d, o.stalls = o.stalls, 0 })
+func (o *fakeOrigin) stall() (d time.Duration) {
+	o.set(func() { d, o.nextStall = o.nextStall, 0 })
 	return d
 }
 
 // play sends a second of pictures after the other, each when it is due.
-func (o *origin) play(ctx context.Context, from int, write func([]byte) error) {
-	from, stamp := from>>32, uint32(from)
-	later := time.Duration(0)
-	o.set(func() { o.playing++; later = o.later })
+func (o *fakeOrigin) play(ctx context.Context, from int, write func([]byte) error) {
+	from, timestamp := from>>32, uint32(from)
+	following := time.Duration(0)
+	o.set(func() { o.playing++; following = o.frameOffset })
 	defer o.set(func() { o.playing-- })
-	began := time.Now()
+	start := time.Now()
 	end := 0
-	o.set(func() { end = cmp.Or(o.lasts, o.seconds) })
+	o.set(func() { end = cmp.Or(o.actualSeconds, o.seconds) })
 	step, silent := 1, false
-	o.set(func() { step, silent, began = max(1, o.step), o.silent, began.Add(o.slow) })
-	for n := from * pictures; n < end*pictures; n += step {
-		since := time.Duration(n-from*pictures)*time.Second/pictures + later
+	o.set(func() { step, silent, start = max(1, o.step), o.omitsBye, start.Add(o.startDelay) })
+	for n := from * frameRate; n < end*frameRate; n += step {
+		since := time.Duration(n-from*frameRate)*time.Second/frameRate + following
 		select {
-		case <-time.After(time.Until(began.Add(since))):
+		case <-time.After(time.Until(start.Add(since))):
 		case <-ctx.Done():
 			return
 		}
 		if d := o.stall(); d > 0 {
 			time.Sleep(d)
-			began = began.Add(d)
+			start = start.Add(d)
 		}
-		if write(frame(0, picture(n, stamp+uint32(since*90000/time.Second)))) != nil {
+		if write(interleaved(0, videoPacket(n, timestamp+uint32(since*90000/time.Second)))) != nil {
 			return
 		}
 	}
 	if !silent {
-		write(frame(1, rtp.AppendBye(rtp.SenderReport{SSRC: 7}.Append(nil, "origin"), 7))) //nolint:errcheck // it is over
+		write(interleaved(1, rtp.AppendBye(rtp.SenderReport{SSRC: 7}.Append(nil, "origin"), 7))) //nolint:errcheck // it is over
 	}
 }
 
-func picture(n int, stamp uint32) []byte {
+func videoPacket(n int, timestamp uint32) []byte {
 	b := []byte{0x80, 0x80 | 96}
 	b = binary.BigEndian.AppendUint16(b, uint16(n))
-	b = binary.BigEndian.AppendUint32(b, stamp)
+	b = binary.BigEndian.AppendUint32(b, timestamp)
 	b = binary.BigEndian.AppendUint32(b, 7)
 	kind := byte(0x41)
-	if n%(keyEvery*pictures) == 0 {
+	if n%(gopSeconds*frameRate) == 0 {
 		kind = 0x65
 	}
 	return append(binary.BigEndian.AppendUint32(append(b, kind), uint32(n)), make([]byte, 100)...)
 }
 
-func frame(channel byte, pkt []byte) []byte {
+func interleaved(channel byte, pkt []byte) []byte {
 	return append([]byte{'$', channel, byte(len(pkt) >> 8), byte(len(pkt))}, pkt...)
 }
 
 // A cinema has a recording in memory.
-type cinema struct {
-	*origin
+type fixture struct {
+	*fakeOrigin
 	*Cache
 	*Recording
 }
 
-func open(t *testing.T, seconds int, size proxy.Bytes, window time.Duration) *cinema {
+func newFixture(t *testing.T, seconds int, size proxy.Bytes, window time.Duration) *fixture {
 	t.Helper()
-	c := &cinema{origin: &origin{t: t, seconds: seconds}, Cache: New(size, window, proxytest.Logger(t))}
+	c := &fixture{fakeOrigin: &fakeOrigin{t: t, seconds: seconds}, Cache: New(size, window, proxytest.Logger(t))}
 	proxytest.Go(t, c.Run)
 	var err error
-	c.Recording, err = c.Open(t.Context(), c.origin.dial)
+	c.Recording, err = c.Open(t.Context(), c.fakeOrigin.dial)
 	proxytest.Must(t, err)
 	return c
 }
 
 // A player takes what is played of a recording, and checks that all of it comes in time.
 type player struct {
-	t        testing.TB
-	r        *playout.Program
-	spot     playout.Position
-	began    time.Time
-	next     int       // picture
-	pictures int       // that have come
-	came     time.Time // the first one
-	late     time.Duration
+	t            testing.TB
+	program      *playout.Program
+	pos          playout.Position
+	start        time.Time
+	next         int       // picture
+	frames       int       // that have come
+	firstFrameAt time.Time // the first one
+	stalled      time.Duration
 }
 
-func (c *cinema) enter(t testing.TB) *player { return &player{t: t, r: c.NewReader().Program(true)} }
+func (c *fixture) newPlayer(t testing.TB) *player {
+	return &player{t: t, program: c.NewReader().Program(true)}
+}
 
 // watch plays from a place, for a while, or to the end if that is 0.
-func (p *player) watch(from, lasts time.Duration) error {
+func (p *player) watch(from, duration time.Duration) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	if lasts > 0 {
-		ctx, cancel = context.WithTimeout(ctx, lasts)
+	if duration > 0 {
+		ctx, cancel = context.WithTimeout(ctx, duration)
 		defer cancel()
 	}
-	spot, at, err := p.r.Seek(ctx, from)
+	pos, at, err := p.program.Seek(ctx, from)
 	if err != nil {
 		return err
 	}
-	p.spot, p.next, p.began = spot, -1, p.r.StartTime(time.Now(), at)
+	p.pos, p.next, p.start = pos, -1, p.program.StartTime(time.Now(), at)
 	return p.run(ctx)
 }
 
@@ -263,11 +265,11 @@ func (p *player) watch(from, lasts time.Duration) error {
 func (p *player) run(ctx context.Context) error {
 	for {
 		var err error
-		if p.spot, err = p.r.Run(ctx, p.spot, p.began, p); err == nil || ctx.Err() != nil {
+		if p.pos, err = p.program.Run(ctx, p.pos, p.start, p); err == nil || ctx.Err() != nil {
 			return nil
 		}
 		stopped := time.Now()
-		for err = p.r.Load(ctx, p.spot); err != nil; err = p.r.Load(ctx, p.spot) {
+		for err = p.program.Load(ctx, p.pos); err != nil; err = p.program.Load(ctx, p.pos) {
 			if errors.Is(err, playout.ErrEnd) {
 				return nil
 			}
@@ -276,23 +278,23 @@ func (p *player) run(ctx context.Context) error {
 			}
 			time.Sleep(time.Second)
 		}
-		p.late += time.Since(stopped)
-		p.began = p.began.Add(time.Since(stopped))
+		p.stalled += time.Since(stopped)
+		p.start = p.start.Add(time.Since(stopped))
 	}
 }
 
 // Packet implements reel.Taker.
 func (p *player) Packet(_ int, pkt []byte) {
-	if p.pictures == 0 {
-		p.came = time.Now()
+	if p.frames == 0 {
+		p.firstFrameAt = time.Now()
 	}
 	n := int(binary.BigEndian.Uint32(rtp.Payload(pkt)[1:]))
 	if n != p.next && p.next >= 0 {
 		p.t.Errorf("picture %d comes, want %d", n, p.next)
 	}
 	p.next = n + 1
-	p.pictures++
-	if off := int32(rtp.Timestamp(pkt) - uint32(n*90000/pictures)); off < -90 || off > 5000 {
+	p.frames++
+	if off := int32(rtp.Timestamp(pkt) - uint32(n*90000/frameRate)); off < -90 || off > 5000 {
 		p.t.Errorf("picture %d has a time stamp that is off by %d", n, off)
 	}
 }

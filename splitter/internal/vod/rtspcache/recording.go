@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	lookAhead = int(12 * time.Second / playout.RecordingSegmentDuration) // a session is opened so long before a viewer needs it: origins begin with a key frame before
-	nearby    = int(2 * time.Second / playout.RecordingSegmentDuration)  // what comes so soon is waited for
-	cushion   = 2                                                        // pieces that are there besides the first one before a viewer begins: origins are not punctual
-	kept      = int(10 * time.Second / playout.RecordingSegmentDuration) // the beginning
-	gone      = 3 * time.Second                                          // a viewer who has asked for nothing for so long has left, or pauses
-	askAgain  = time.Second                                              // after an origin has failed
+	lookaheadSegments = int(12 * time.Second / playout.RecordingSegmentDuration) // a session is opened so long before a viewer needs it: origins begin with a key frame before
+	nearbySegments    = int(2 * time.Second / playout.RecordingSegmentDuration)  // what comes so soon is waited for
+	prebufferSegments = 2                                                        // pieces that are there besides the first one before a viewer begins: origins are not punctual
+	pinnedSegments    = int(10 * time.Second / playout.RecordingSegmentDuration) // the beginning
+	idleTimeout       = 3 * time.Second                                          // a viewer who has asked for nothing for so long has left, or pauses
+	retryDelay        = time.Second                                              // after an origin has failed
 )
 
 // A Tape is a recording.
@@ -38,164 +38,164 @@ type Recording struct {
 	Session *sdp.Session // the tracks, as those of a live stream
 	Lasts   time.Duration
 
-	told *sdp.Session // by the origin
-	room *Cache
-	dial DialFunc
-	log  *zap.Logger
+	originSDP *sdp.Session // by the origin
+	cache     *Cache
+	dial      DialFunc
+	log       *zap.Logger
 
 	// Guarded by Room.mu.
-	cells   []*cell // nil: not in memory
-	count   int     // of those that are
-	pulls   []*pull
-	viewers map[*Reader]struct{}
-	more    chan struct{} // closed when something has changed
-	length  int           // cells that there are, as far as is known
-	fixed   bool          // the origin cannot begin anywhere but at the beginning
-	seeks   bool          // it has begun elsewhere
-	failure error         // of the last pull that brought nothing
-	failed  time.Time
-	opened  time.Time
-	checked time.Time // when the origin has described it last
-	stale   bool      // it has another one now
-	grown   bool      // it has more of it now
-	swept   time.Time
+	entries      []*cacheEntry // nil: not in memory
+	count        int           // of those that are
+	sessions     []*session
+	readers      map[*Reader]struct{}
+	changed      chan struct{} // closed when something has changed
+	length       int           // cells that there are, as far as is known
+	isUnseekable bool          // the origin cannot begin anywhere but at the beginning
+	hasSeeked    bool          // it has begun elsewhere
+	failure      error         // of the last pull that brought nothing
+	failed       time.Time
+	opened       time.Time
+	checked      time.Time // when the origin has described it last
+	isStale      bool      // it has another one now
+	hasGrown     bool      // it has more of it now
+	swept        time.Time
 }
 
 // A cell is a piece in memory, which may be empty.
-type cell struct {
+type cacheEntry struct {
 	*playout.Segment
-	by   *pull
-	part bool      // it lacks the beginning: who brought it has begun there
-	used time.Time // by a viewer, or when it came
+	source    *session
+	isPartial bool      // it lacks the beginning: who brought it has begun there
+	used      time.Time // by a viewer, or when it came
 }
 
 // weight is in bytes of memory.
-func (c *cell) weight() int64 { return c.MemorySize() + 200 }
+func (e *cacheEntry) memorySize() int64 { return e.MemorySize() + 200 }
 
 // A Viewer is at one place of a tape. It implements reel.Source.
 type Reader struct {
-	t     *Recording
-	at    int       // the piece that was asked for last
-	first int       // where the viewer has begun
-	heard time.Time // when
-	waits bool      // for it
+	recording  *Recording
+	segment    int       // the piece that was asked for last
+	first      int       // where the viewer has begun
+	lastActive time.Time // when
+	isWaiting  bool      // for it
 }
 
 var _ playout.RecordingSource = (*Reader)(nil)
 
 // Enter returns a new viewer.
-func (t *Recording) NewReader() *Reader { return &Reader{t: t} }
+func (r *Recording) NewReader() *Reader { return &Reader{recording: r} }
 
 // Reel is the recording as the viewer plays it. See reel.Recorded for those who can stand still.
-func (v *Reader) Program(stands bool) *playout.Program {
-	p := playout.NewRecording(v.t.Session, v.t.Lasts, v, stands)
-	p.Log = v.t.log
+func (r *Reader) Program(canStall bool) *playout.Program {
+	p := playout.NewRecording(r.recording.Session, r.recording.Lasts, r, canStall)
+	p.Log = r.recording.log
 	return p
 }
 
 // Prepare has the beginning come, for a viewer who needs it soon, and says so again each second.
-func (v *Reader) Prefetch() {
-	_, _, fresh, _ := v.take(0)
-	v.t.room.begin(fresh)
-	v.rest()
+func (r *Reader) Prefetch() {
+	_, _, isNew, _ := r.poll(0)
+	r.recording.cache.startSession(isNew)
+	r.stopWaiting()
 }
 
 // Weight is in bytes of memory, about, without what is kept of the recording: the Room counts that.
-func (t *Recording) MemorySize() int64 { return 16<<10 + t.table() }
+func (r *Recording) MemorySize() int64 { return 16<<10 + r.tableSize() }
 
 // table is what it takes to know where pieces are, in bytes. That of a day of sound is larger than its beginning.
-func (t *Recording) table() int64 { return int64(8 * len(t.cells)) }
+func (r *Recording) tableSize() int64 { return int64(8 * len(r.entries)) }
 
 // Sessions is how many the origin plays now.
-func (t *Recording) Sessions() int {
-	t.room.mu.Lock()
-	defer t.room.mu.Unlock()
-	return len(t.pulls)
+func (r *Recording) Sessions() int {
+	r.cache.mu.Lock()
+	defer r.cache.mu.Unlock()
+	return len(r.sessions)
 }
 
 // Piece implements reel.Source.
-func (v *Reader) Piece(ctx context.Context, n int) (*playout.Segment, error) {
+func (r *Reader) Piece(ctx context.Context, n int) (*playout.Segment, error) {
 	for {
-		p, more, fresh, err := v.take(n)
-		v.t.room.begin(fresh)
+		p, changed, isNew, err := r.poll(n)
+		r.recording.cache.startSession(isNew)
 		if p != nil || err != nil {
 			return p, err
 		}
-		if !v.wait(ctx, more) {
-			return nil, late(ctx)
+		if !r.wait(ctx, changed) {
+			return nil, waitError(ctx)
 		}
 	}
 }
 
 // take returns a piece, or what to wait for. A session that is to begin for it is fresh.
-func (v *Reader) take(n int) (p *playout.Segment, more <-chan struct{}, fresh *pull, err error) {
-	t, now := v.t, time.Now()
-	t.room.mu.Lock()
-	defer t.room.mu.Unlock()
-	v.moves(n, now)
+func (r *Reader) poll(n int) (p *playout.Segment, changed <-chan struct{}, isNew *session, err error) {
+	t, now := r.recording, time.Now()
+	t.cache.mu.Lock()
+	defer t.cache.mu.Unlock()
+	r.moveTo(n, now)
 	if n >= t.length {
 		return nil, nil, nil, playout.ErrEnd
 	}
 	missing := n
-	if c := v.has(n); c != nil {
+	if c := r.usableEntry(n); c != nil {
 		c.used, p = now, c.Segment
-		for missing < min(n+lookAhead, t.length) && v.has(missing) != nil {
+		for missing < min(n+lookaheadSegments, t.length) && r.usableEntry(missing) != nil {
 			missing++
 		}
-		if missing == min(n+lookAhead, t.length) {
+		if missing == min(n+lookaheadSegments, t.length) {
 			return p, nil, nil, nil
 		}
 	}
-	if !t.comes(missing, n) {
-		if now.Sub(t.failed) >= askAgain {
-			fresh = t.open(missing, t.entrance(missing))
+	if !t.isOnItsWay(missing, n) {
+		if now.Sub(t.failed) >= retryDelay {
+			isNew = t.newSession(missing, t.resumeOffset(missing))
 		} else if p == nil {
 			return nil, nil, nil, t.failure
 		}
 	}
-	v.waits = p == nil
-	return p, t.more, fresh, nil
+	r.isWaiting = p == nil
+	return p, t.changed, isNew, nil
 }
 
 // moves notes where a viewer is.
-func (v *Reader) moves(n int, now time.Time) {
-	v.at, v.heard, v.waits = n, now, false
-	v.t.viewers[v] = struct{}{}
+func (r *Reader) moveTo(n int, now time.Time) {
+	r.segment, r.lastActive, r.isWaiting = n, now, false
+	r.recording.readers[r] = struct{}{}
 }
 
 // has returns a piece if it is all that the viewer needs there.
-func (v *Reader) has(n int) *cell {
-	if c := v.t.cells[n]; c != nil && (!c.part || n == v.first) {
+func (r *Reader) usableEntry(n int) *cacheEntry {
+	if c := r.recording.entries[n]; c != nil && (!c.isPartial || n == r.first) {
 		return c
 	}
 	return nil
 }
 
 // comes reports whether some session brings a piece in time to a viewer who is at another one.
-func (t *Recording) comes(n, at int) bool {
-	return slices.ContainsFunc(t.pulls, func(p *pull) bool { return !p.over && p.next <= n && max(p.next, p.goal) >= at-nearby })
+func (r *Recording) isOnItsWay(n, at int) bool {
+	return slices.ContainsFunc(r.sessions, func(p *session) bool { return !p.isDone && p.next <= n && max(p.next, p.target) >= at-nearbySegments })
 }
 
 // changed wakes up all who wait.
-func (t *Recording) changed() {
-	close(t.more)
-	t.more = make(chan struct{})
+func (r *Recording) notify() {
+	close(r.changed)
+	r.changed = make(chan struct{})
 }
 
 // wait returns when there is something new, or false when the viewer waits no more.
-func (v *Reader) wait(ctx context.Context, more <-chan struct{}) bool {
+func (r *Reader) wait(ctx context.Context, changed <-chan struct{}) bool {
 	select {
-	case <-more:
+	case <-changed:
 		return true
 	case <-ctx.Done():
-		v.rest()
+		r.stopWaiting()
 		return false
 	}
 }
 
 // rest notes that the viewer waits for nothing.
-func (v *Reader) rest() {
-	v.t.room.mu.Lock()
-	defer v.t.room.mu.Unlock()
-	v.heard, v.waits = time.Now(), false
+func (r *Reader) stopWaiting() {
+	r.recording.cache.mu.Lock()
+	defer r.recording.cache.mu.Unlock()
+	r.lastActive, r.isWaiting = time.Now(), false
 }

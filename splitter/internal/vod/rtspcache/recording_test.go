@@ -19,36 +19,36 @@ import (
 )
 
 // Viewers who come within the window share one session, and each sees all of it from the beginning.
-func TestFollowers(t *testing.T) {
+func TestFollowersShareOneSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := open(t, 60, 1<<30, 20*time.Second)
+		c := newFixture(t, 60, 1<<30, 20*time.Second)
 		var playing sync.WaitGroup
 		for range 10 {
 			for range 2 { // at once
 				playing.Go(func() {
-					p := c.enter(t)
+					p := c.newPlayer(t)
 					start := time.Now()
 					proxytest.Must(t, p.watch(0, 0))
-					if took := time.Since(start); p.pictures != 60*pictures || took > 61*time.Second || p.late > 0 {
-						t.Errorf("%d pictures have come in %v, with stops of %v", p.pictures, took, p.late)
+					if took := time.Since(start); p.frames != 60*frameRate || took > 61*time.Second || p.stalled > 0 {
+						t.Errorf("%d pictures have come in %v, with stops of %v", p.frames, took, p.stalled)
 					}
 				})
 			}
 			time.Sleep(15 * time.Second)
 		}
 		playing.Wait()
-		if c.played() != 1 {
-			t.Errorf("the origin has played %d times", c.played())
+		if c.totalSessions() != 1 {
+			t.Errorf("the origin has played %d times", c.totalSessions())
 		}
 	})
 }
 
 // Viewers come at random, 1, 10 or 100 of them in each length of the film. Who comes too long after the one before costs a
 // session, and nobody else does.
-func TestArrivals(t *testing.T) {
+func TestSessionCountWithRandomArrivals(t *testing.T) {
 	f := func(each, viewers int) {
 		t.Run(fmt.Sprint(each), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { arrive(t, each, viewers) })
+			synctest.Test(t, func(t *testing.T) { testArrivals(t, each, viewers) })
 		})
 	}
 	f(1, 60)
@@ -58,7 +58,7 @@ func TestArrivals(t *testing.T) {
 
 // gaps are the times between arrivals at random, in random order. Their lengths are as even as chance has them on average, so
 // that few will do.
-func gaps(n int, average time.Duration) []time.Duration {
+func arrivalGaps(n int, average time.Duration) []time.Duration {
 	all := make([]time.Duration, n)
 	for i := range all {
 		all[i] = time.Duration(-math.Log(1-(float64(i)+0.5)/float64(n)) * float64(average))
@@ -67,18 +67,18 @@ func gaps(n int, average time.Duration) []time.Duration {
 	return all
 }
 
-func arrive(t *testing.T, each, viewers int) {
+func testArrivals(t *testing.T, each, viewers int) {
 	const (
-		lasts  = 420 * time.Second
-		window = 2 * time.Second
-		shares = window + time.Duration(kept)*playout.RecordingSegmentDuration // the beginning stays, so that one may begin later by as much
+		duration = 420 * time.Second
+		window   = 2 * time.Second
+		shares   = window + time.Duration(pinnedSegments)*playout.RecordingSegmentDuration // the beginning stays, so that one may begin later by as much
 	)
-	c := open(t, int(lasts/time.Second), 1<<30, window)
-	c.step, c.log = pictures, zap.NewNop()
+	c := newFixture(t, int(duration/time.Second), 1<<30, window)
+	c.step, c.log = frameRate, zap.NewNop()
 	var watching sync.WaitGroup
 	alone := 1
-	for _, gap := range gaps(viewers, lasts/time.Duration(each)) {
-		watching.Go(func() { c.glance(t, shares+2*time.Second) })
+	for _, gap := range arrivalGaps(viewers, duration/time.Duration(each)) {
+		watching.Go(func() { c.readStart(t, shares+2*time.Second) })
 		if gap > shares {
 			alone++
 		}
@@ -91,7 +91,7 @@ func arrive(t *testing.T, each, viewers int) {
 			cost++
 		}
 	}
-	want := 1 + float64(viewers-1)*math.Exp(-float64(each)*shares.Seconds()/lasts.Seconds())
+	want := 1 + float64(viewers-1)*math.Exp(-float64(each)*shares.Seconds()/duration.Seconds())
 	t.Logf("%d viewers, %d of them alone: %d sessions, want %.0f", viewers, alone, cost, want)
 	if off := float64(cost)/want - 1; math.Abs(off) > 0.05 {
 		t.Errorf("%d viewers have cost %d sessions, want %.0f", viewers, cost, want)
@@ -99,14 +99,14 @@ func arrive(t *testing.T, each, viewers int) {
 }
 
 // glance reads the beginning as fast as it is played, two seconds at a time.
-func (c *cinema) glance(t *testing.T, lasts time.Duration) {
+func (c *fixture) readStart(t *testing.T, duration time.Duration) {
 	v := c.NewReader()
 	_, _, err := v.Seek(t.Context(), 0)
-	began := time.Now()
-	for n := 0; n < int(lasts/playout.RecordingSegmentDuration) && err == nil; n++ {
+	start := time.Now()
+	for n := 0; n < int(duration/playout.RecordingSegmentDuration) && err == nil; n++ {
 		if n%int(2*time.Second/playout.RecordingSegmentDuration) == 0 {
-			time.Sleep(time.Until(began.Add(time.Duration(n) * playout.RecordingSegmentDuration)))
-		} else if n < kept { // it stays anyway
+			time.Sleep(time.Until(start.Add(time.Duration(n) * playout.RecordingSegmentDuration)))
+		} else if n < pinnedSegments { // it stays anyway
 			continue
 		}
 		_, err = v.Piece(t.Context(), n)
@@ -118,14 +118,14 @@ func (c *cinema) glance(t *testing.T, lasts time.Duration) {
 func TestPanicEndsOneSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := proxytest.WatchPanics(t, proxy.ScopeVOD)
-		c := open(t, 10, 1<<30, time.Minute)
+		c := newFixture(t, 10, 1<<30, time.Minute)
 		c.log, c.Recording.dial = w.Log, func(context.Context) (rtspclient.Options, error) { panic("injected") }
-		if err := c.enter(t).watch(0, 0); err == nil {
+		if err := c.newPlayer(t).watch(0, 0); err == nil {
 			t.Error("the recording played")
 		}
 		w.Expect("TestPanicEndsOneSession")
-		time.Sleep(askAgain)
-		c.Recording.dial = c.origin.dial
-		proxytest.Must(t, c.enter(t).watch(0, 0))
+		time.Sleep(retryDelay)
+		c.Recording.dial = c.fakeOrigin.dial
+		proxytest.Must(t, c.newPlayer(t).watch(0, 0))
 	})
 }

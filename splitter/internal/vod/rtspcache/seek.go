@@ -8,85 +8,85 @@ import (
 )
 
 // Seek implements reel.Source. What is not in memory is asked of the origin, which says where it begins.
-func (v *Reader) Seek(ctx context.Context, to time.Duration) (playout.Position, time.Duration, error) {
-	s := seeking{v: v, to: to}
+func (r *Reader) Seek(ctx context.Context, to time.Duration) (playout.Position, time.Duration, error) {
+	s := seekState{reader: r, to: to}
 	for {
-		more, fresh, err := s.look()
-		v.t.room.begin(fresh)
-		if more == nil || err != nil {
-			return s.spot, s.shown, err
+		changed, isNew, err := s.poll()
+		r.recording.cache.startSession(isNew)
+		if changed == nil || err != nil {
+			return s.pos, s.pts, err
 		}
-		if !v.wait(ctx, more) {
-			return playout.Position{}, 0, late(ctx)
+		if !r.wait(ctx, changed) {
+			return playout.Position{}, 0, waitError(ctx)
 		}
 	}
 }
 
 // seeking is a viewer's way to a place.
-type seeking struct {
-	v     *Reader
-	to    time.Duration
-	n     int   // the piece that has it
-	pull  *pull // that was opened for that place
-	spot  playout.Position
-	shown time.Duration
+type seekState struct {
+	reader  *Reader
+	to      time.Duration
+	segment int      // the piece that has it
+	session *session // that was opened for that place
+	pos     playout.Position
+	pts     time.Duration
 }
 
 // look finds the place, or returns what to wait for.
-func (s *seeking) look() (more <-chan struct{}, fresh *pull, err error) {
-	t, now := s.v.t, time.Now()
-	t.room.mu.Lock()
-	defer t.room.mu.Unlock()
-	defer func() { s.v.waits = more != nil }()
-	if s.pull == nil { // else all who wait would sweep for each piece that comes
+func (s *seekState) poll() (changed <-chan struct{}, isNew *session, err error) {
+	t, now := s.reader.recording, time.Now()
+	t.cache.mu.Lock()
+	defer t.cache.mu.Unlock()
+	defer func() { s.reader.isWaiting = changed != nil }()
+	if s.session == nil { // else all who wait would sweep for each piece that comes
 		t.sweep(now)
 	}
-	s.n = min(pieceAt(s.to), t.length-1)
-	s.v.moves(s.n, now)
-	if s.pull != nil && s.pull.answered {
-		s.v.at = min(s.n, s.pull.first)
+	s.segment = min(segmentAt(s.to), t.length-1)
+	s.reader.moveTo(s.segment, now)
+	if s.session != nil && s.session.isPlaying {
+		s.reader.segment = min(s.segment, s.session.first)
 	}
-	if s.inMemory() {
-		return s.once(s.v.first), nil, nil
+	if s.findCachedKeyframe() {
+		return s.awaitPrebuffer(s.reader.first), nil, nil
 	}
-	if s.pull == nil {
-		if s.pull = t.openedFor(s.n); s.pull == nil && t.soon(s.n) {
-			return t.more, nil, nil
+	if s.session == nil {
+		if s.session = t.sessionFor(s.segment); s.session == nil && t.isImminent(s.segment) {
+			return t.changed, nil, nil
 		}
 	}
-	if s.pull == nil {
-		if t.fixed && s.n > 0 {
-			return nil, nil, errFixed
+	if s.session == nil {
+		if t.isUnseekable && s.segment > 0 {
+			return nil, nil, errNotSeekable
 		}
-		if now.Sub(t.room.full) < crowded {
-			return nil, nil, errRoom
+		if now.Sub(t.cache.lastFull) < fullBackoff {
+			return nil, nil, errCacheFull
 		}
-		s.pull = t.open(s.n, s.to)
-		return t.more, s.pull, nil
+		s.session = t.newSession(s.segment, s.to)
+		return t.changed, s.session, nil
 	}
-	switch p := s.pull; {
+	switch p := s.session; {
 	case p.err != nil:
 		return nil, nil, p.err
 	case p.next > p.first:
-		piece := &playout.Segment{}
-		if c := t.cells[p.first]; c != nil { // there may be no room for it any more
-			piece = c.Segment
+		segment := &playout.Segment{}
+		if c := t.entries[p.first]; c != nil { // there may be no room for it any more
+			segment = c.Segment
 		}
-		s.spot, s.shown, _ = piece.StartPosition(p.first, s.to)
-		return s.once(p.first), nil, nil
+		s.pos, s.pts, _ = segment.StartPosition(p.first, s.to)
+		return s.awaitPrebuffer(p.first), nil, nil
 	}
-	return t.more, nil, nil
+	return t.changed, nil, nil
 }
 
 // inMemory looks back from a place for the last key frame, as far as all is there.
-func (s *seeking) inMemory() (ok bool) {
-	t := s.v.t
-	for n := s.n; n >= 0 && t.cells[n] != nil; n-- {
-		if s.spot, s.shown, ok = t.cells[n].StartPosition(n, s.to); ok || n == 0 {
-			s.v.first = n
+func (s *seekState) findCachedKeyframe() (ok bool) {
+	t := s.reader.recording
+	for n := s.segment; n >= 0 && t.entries[n] != nil; n-- {
+		if s.pos, s.pts, ok = t.entries[n].StartPosition(n, s.to); ok || n == 0 {
+			s.reader.first = n
 			return true
 		}
-		if t.cells[n].part {
+		if t.entries[n].isPartial {
 			break
 		}
 	}
@@ -94,21 +94,21 @@ func (s *seeking) inMemory() (ok bool) {
 }
 
 // once returns nil when enough is there behind a piece to begin with it, or else what to wait for.
-func (s *seeking) once(n int) <-chan struct{} {
-	t := s.v.t
-	s.v.first, s.v.at = n, n
-	for next := n + 1; next <= min(n+cushion, t.length-1); next++ {
-		if t.cells[next] == nil && t.comes(next, n) {
-			return t.more
+func (s *seekState) awaitPrebuffer(n int) <-chan struct{} {
+	t := s.reader.recording
+	s.reader.first, s.reader.segment = n, n
+	for next := n + 1; next <= min(n+prebufferSegments, t.length-1); next++ {
+		if t.entries[next] == nil && t.isOnItsWay(next, n) {
+			return t.changed
 		}
 	}
 	return nil
 }
 
 // openedFor returns the session that was opened for a place and is to begin there.
-func (t *Recording) openedFor(n int) *pull {
-	for _, p := range t.pulls {
-		if !p.over && p.goal == n && p.next <= p.first+cushion {
+func (r *Recording) sessionFor(n int) *session {
+	for _, p := range r.sessions {
+		if !p.isDone && p.target == n && p.next <= p.first+prebufferSegments {
 			return p
 		}
 	}
@@ -116,9 +116,9 @@ func (t *Recording) openedFor(n int) *pull {
 }
 
 // soon reports whether some session brings a piece soon, behind others that are there.
-func (t *Recording) soon(n int) bool {
-	for _, p := range t.pulls {
-		if !p.over && p.answered && p.next <= n && n-p.next < nearby {
+func (r *Recording) isImminent(n int) bool {
+	for _, p := range r.sessions {
+		if !p.isDone && p.isPlaying && p.next <= n && n-p.next < nearbySegments {
 			return true
 		}
 	}

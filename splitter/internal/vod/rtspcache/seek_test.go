@@ -16,20 +16,20 @@ import (
 )
 
 // Viewers are exactly where they want to be: at the key frame before. What is in memory costs the origin nothing.
-func TestSeek(t *testing.T) {
+func TestSeekStartsAtKeyframe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := open(t, 60, 1<<30, 20*time.Second)
-		p := c.enter(t)
+		c := newFixture(t, 60, 1<<30, 20*time.Second)
+		p := c.newPlayer(t)
 		f := func(to, wait time.Duration, from int, sessions int) {
 			t.Helper()
 			proxytest.Must(t, p.watch(to, wait))
-			if first := p.next - p.pictures; first != from*pictures || p.late > playout.RecordingSegmentDuration {
-				t.Errorf("who goes to %v begins with picture %d, want %d; stopped for %v", to, first, from*pictures, p.late)
+			if first := p.next - p.frames; first != from*frameRate || p.stalled > playout.RecordingSegmentDuration {
+				t.Errorf("who goes to %v begins with picture %d, want %d; stopped for %v", to, first, from*frameRate, p.stalled)
 			}
-			if c.played() != sessions {
-				t.Errorf("after a way to %v there were %d sessions, want %d", to, c.played(), sessions)
+			if c.totalSessions() != sessions {
+				t.Errorf("after a way to %v there were %d sessions, want %d", to, c.totalSessions(), sessions)
 			}
-			p.pictures, p.late = 0, 0
+			p.frames, p.stalled = 0, 0
 		}
 		f(0, 15*time.Second, 0, 1)
 		f(5*time.Second, time.Second, 4, 1)
@@ -41,45 +41,45 @@ func TestSeek(t *testing.T) {
 }
 
 // An origin may tell a wrong time stamp after a seek. The pictures are where they belong all the same, near the beginning, too.
-func TestWrongStamp(t *testing.T) {
+func TestWrongRTPInfoAfterSeek(t *testing.T) {
 	for _, to := range []int{2, 4, 6, 30} {
 		synctest.Test(t, func(t *testing.T) {
-			c := open(t, 60, 1<<30, 20*time.Second)
-			c.gst = true
-			p := c.enter(t)
+			c := newFixture(t, 60, 1<<30, 20*time.Second)
+			c.isGStreamer = true
+			p := c.newPlayer(t)
 			proxytest.Must(t, p.watch(time.Duration(to)*time.Second, 5*time.Second))
-			if first := p.next - p.pictures; first != to*pictures || p.late > 0 {
-				t.Errorf("who goes to second %d begins with picture %d, want %d; stopped for %v", to, first, to*pictures, p.late)
+			if first := p.next - p.frames; first != to*frameRate || p.stalled > 0 {
+				t.Errorf("who goes to second %d begins with picture %d, want %d; stopped for %v", to, first, to*frameRate, p.stalled)
 			}
 		})
 	}
 }
 
 // When who came first leaves, those behind them go on with their session.
-func TestLeaderLeaves(t *testing.T) {
+func TestSessionOutlivesFirstReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := open(t, 60, 1<<30, 20*time.Second)
+		c := newFixture(t, 60, 1<<30, 20*time.Second)
 		var playing sync.WaitGroup
 		for n := range 4 {
 			playing.Go(func() {
-				p := c.enter(t)
+				p := c.newPlayer(t)
 				if n < 3 {
 					proxytest.Must(t, p.watch(0, 17*time.Second))
 					return
 				}
 				proxytest.Must(t, p.watch(0, 0))
-				if p.pictures != 60*pictures || p.late > 0 {
-					t.Errorf("%d pictures have come, with stops of %v", p.pictures, p.late)
+				if p.frames != 60*frameRate || p.stalled > 0 {
+					t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
 				}
 			})
 			time.Sleep(5 * time.Second)
 		}
 		playing.Wait()
-		if c.played() != 1 {
-			t.Errorf("the origin has played %d times", c.played())
+		if c.totalSessions() != 1 {
+			t.Errorf("the origin has played %d times", c.totalSessions())
 		}
 		time.Sleep(time.Minute)
-		if n := c.Sessions(); n > 0 || c.plays() > 0 {
+		if n := c.Sessions(); n > 0 || c.activeSessions() > 0 {
 			t.Errorf("%d sessions go on with nobody there", n)
 		}
 	})
@@ -87,30 +87,30 @@ func TestLeaderLeaves(t *testing.T) {
 
 // Who comes late begins at once with the beginning, which is kept, however slow the origin is. A session brings what follows, up to
 // where the others are. No picture is lost or comes twice where sessions meet, though they do not tell its time alike.
-func TestPatch(t *testing.T) {
-	for _, later := range []time.Duration{0, time.Millisecond, 47 * time.Millisecond, 48 * time.Millisecond, 49 * time.Millisecond} {
-		synctest.Test(t, func(t *testing.T) { patches(t, later) })
+func TestLateReaderIsPatched(t *testing.T) {
+	for _, following := range []time.Duration{0, time.Millisecond, 47 * time.Millisecond, 48 * time.Millisecond, 49 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) { testPatching(t, following) })
 	}
 }
 
-func patches(t *testing.T, later time.Duration) {
-	c := open(t, 120, 1<<30, 10*time.Second)
-	c.set(func() { c.later = later })
+func testPatching(t *testing.T, following time.Duration) {
+	c := newFixture(t, 120, 1<<30, 10*time.Second)
+	c.set(func() { c.frameOffset = following })
 	var playing sync.WaitGroup
-	watch := func(patience time.Duration) {
-		p := c.enter(t)
+	watch := func(maxWait time.Duration) {
+		p := c.newPlayer(t)
 		start := time.Now()
 		proxytest.Must(t, p.watch(0, 0))
-		if waited := p.came.Sub(start); waited > patience {
+		if waited := p.firstFrameAt.Sub(start); waited > maxWait {
 			t.Errorf("the first picture has come after %v", waited)
 		}
-		if took := time.Since(start); p.pictures != 120*pictures || p.late > 0 || took > 121*time.Second {
-			t.Errorf("%d pictures have come in %v, with stops of %v", p.pictures, took, p.late)
+		if took := time.Since(start); p.frames != 120*frameRate || p.stalled > 0 || took > 121*time.Second {
+			t.Errorf("%d pictures have come in %v, with stops of %v", p.frames, took, p.stalled)
 		}
 	}
 	playing.Go(func() { watch(time.Second) })
 	time.Sleep(50 * time.Second)
-	c.set(func() { c.slow = 3 * time.Second })
+	c.set(func() { c.startDelay = 3 * time.Second })
 	playing.Go(func() { watch(0) })
 	time.Sleep(40 * time.Second)
 	c.set(func() {
@@ -119,23 +119,23 @@ func patches(t *testing.T, later time.Duration) {
 		}
 	})
 	playing.Wait()
-	if c.played() != 2 {
-		t.Errorf("the origin has played %d times", c.played())
+	if c.totalSessions() != 2 {
+		t.Errorf("the origin has played %d times", c.totalSessions())
 	}
 }
 
 // Memory is bounded. Who does not find what they need has a session of their own.
-func TestRoom(t *testing.T) {
+func TestCacheSizeIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 40 * 2500 // bytes; a second has 20 pictures of 117 bytes
-		c := open(t, 120, size, 20*time.Second)
+		c := newFixture(t, 120, size, 20*time.Second)
 		var playing sync.WaitGroup
 		for range 6 {
 			playing.Go(func() {
-				p := c.enter(t)
+				p := c.newPlayer(t)
 				proxytest.Must(t, p.watch(0, 0))
-				if p.pictures != 120*pictures || p.late > 0 {
-					t.Errorf("%d pictures have come, with stops of %v", p.pictures, p.late)
+				if p.frames != 120*frameRate || p.stalled > 0 {
+					t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
 				}
 			})
 			for range 18 {
@@ -146,31 +146,31 @@ func TestRoom(t *testing.T) {
 			}
 		}
 		playing.Wait()
-		if c.played() < 2 || c.played() > 12 {
-			t.Errorf("the origin has played %d times", c.played())
+		if c.totalSessions() < 2 || c.totalSessions() > 12 {
+			t.Errorf("the origin has played %d times", c.totalSessions())
 		}
 	})
 }
 
 // Where memory has no room for what viewers need at once, nobody gets a place that needs more. Who has one is not disturbed.
-func TestFullRoom(t *testing.T) {
+func TestFullCacheRefusesNewPositions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const table = 700 * 4 * 8
 		const size = 15*3500 + table // bytes; a second has 20 packets in 4 pieces
-		c := open(t, 700, size, 20*time.Second)
+		c := newFixture(t, 700, size, 20*time.Second)
 		var playing sync.WaitGroup
 		var refused atomic.Int32
 		for n := range 40 {
 			playing.Go(func() {
-				p := c.enter(t)
+				p := c.newPlayer(t)
 				err := p.watch(time.Duration(15*n)*time.Second, time.Minute)
 				if r := (*proxy.Refusal)(nil); errors.As(err, &r) && r.Reason == proxy.Full {
 					refused.Add(1)
 					return
 				}
 				proxytest.Must(t, err)
-				if p.pictures < 58*pictures || p.late > 0 {
-					t.Errorf("%d pictures have come, with stops of %v", p.pictures, p.late)
+				if p.frames < 58*frameRate || p.stalled > 0 {
+					t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
 				}
 			})
 			time.Sleep(time.Second)
@@ -190,12 +190,12 @@ func TestFullRoom(t *testing.T) {
 }
 
 // What an origin does that is not quite as it should be.
-func TestFaults(t *testing.T) {
-	f := func(what string, do func(t *testing.T, c *cinema, p *player)) {
+func TestOriginFaults(t *testing.T) {
+	f := func(what string, do func(t *testing.T, c *fixture, p *player)) {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := open(t, 60, 1<<30, 20*time.Second)
-				do(t, c, c.enter(t))
+				c := newFixture(t, 60, 1<<30, 20*time.Second)
+				do(t, c, c.newPlayer(t))
 			})
 		})
 	}
@@ -205,85 +205,85 @@ func TestFaults(t *testing.T) {
 			t.Errorf("refused by %v, want %s", err, want)
 		}
 	}
-	f("it plays so many sessions only", func(t *testing.T, c *cinema, p *player) {
-		c.set(func() { c.most = 1 })
+	f("it plays so many sessions only", func(t *testing.T, c *fixture, p *player) {
+		c.set(func() { c.maxSessions = 1 })
 		var playing sync.WaitGroup
 		defer playing.Wait()
 		playing.Go(func() { proxytest.Must(t, p.watch(0, 0)) })
 		time.Sleep(5 * time.Second)
-		second := c.enter(t)
+		second := c.newPlayer(t)
 		refused(t, second.watch(40*time.Second, time.Second), proxy.Full)
 		proxytest.Must(t, second.watch(2*time.Second, 30*time.Second))
-		if second.late > 0 {
-			t.Errorf("a viewer of what is there has stood still for %v", second.late)
+		if second.stalled > 0 {
+			t.Errorf("a viewer of what is there has stood still for %v", second.stalled)
 		}
 	})
 	for _, code := range []int{457, 501} {
-		f("it cannot seek", func(t *testing.T, c *cinema, p *player) {
-			c.set(func() { c.refuses = code })
+		f("it cannot seek", func(t *testing.T, c *fixture, p *player) {
+			c.set(func() { c.seekStatus = code })
 			proxytest.Must(t, p.watch(0, 15*time.Second))
 			time.Sleep(time.Minute)
 			refused(t, p.watch(40*time.Second, time.Second), proxy.BadRange)
-			p = c.enter(t) // the beginning is there; what follows is played from the beginning
+			p = c.newPlayer(t) // the beginning is there; what follows is played from the beginning
 			proxytest.Must(t, p.watch(0, 0))
-			if p.pictures != 60*pictures || p.late > 2*time.Second {
-				t.Errorf("%d pictures have come, with stops of %v", p.pictures, p.late)
+			if p.frames != 60*frameRate || p.stalled > 2*time.Second {
+				t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
 			}
 		})
 	}
-	f("it cannot seek, and the viewer has gone before it is there", func(t *testing.T, c *cinema, p *player) {
-		c.set(func() { c.refuses = 457 })
+	f("it cannot seek, and the viewer has gone before it is there", func(t *testing.T, c *fixture, p *player) {
+		c.set(func() { c.seekStatus = 457 })
 		proxytest.Must(t, p.watch(0, 30*time.Second))
 		time.Sleep(time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		p.run(ctx) //nolint:errcheck // it waits
-		if c.plays() != 1 {
-			t.Errorf("%d sessions play for somebody who goes on", c.plays())
+		if c.activeSessions() != 1 {
+			t.Errorf("%d sessions play for somebody who goes on", c.activeSessions())
 		}
 		time.Sleep(6 * time.Second)
-		if c.plays() != 0 {
-			t.Errorf("%d sessions play with nobody there", c.plays())
+		if c.activeSessions() != 0 {
+			t.Errorf("%d sessions play with nobody there", c.activeSessions())
 		}
 	})
-	f("it has nothing at the end", func(t *testing.T, c *cinema, p *player) {
+	f("it has nothing at the end", func(t *testing.T, c *fixture, p *player) {
 		for _, end := range []time.Duration{59500 * time.Millisecond, 55 * time.Second} {
-			c.set(func() { c.refuses = 457 })
+			c.set(func() { c.seekStatus = 457 })
 			refused(t, p.watch(end, time.Second), proxy.BadRange)
-			c.set(func() { c.refuses = 0 })
+			c.set(func() { c.seekStatus = 0 })
 			proxytest.Must(t, p.watch(end-20*time.Second, time.Second)) // others go where they want
 		}
 	})
-	f("a channel begins with it before its time", func(t *testing.T, c *cinema, p *player) {
+	f("a channel begins with it before its time", func(t *testing.T, c *fixture, p *player) {
 		proxytest.Must(t, p.watch(-time.Second, 2*time.Second))
-		if p.next != p.pictures || p.pictures < pictures {
-			t.Errorf("%d pictures have come, the last one was %d", p.pictures, p.next-1)
+		if p.next != p.frames || p.frames < frameRate {
+			t.Errorf("%d pictures have come, the last one was %d", p.frames, p.next-1)
 		}
 	})
-	f("it ends early", func(t *testing.T, c *cinema, p *player) {
-		c.set(func() { c.lasts = 31 })
+	f("it ends early", func(t *testing.T, c *fixture, p *player) {
+		c.set(func() { c.actualSeconds = 31 })
 		start := time.Now()
 		proxytest.Must(t, p.watch(0, 0))
-		if took := time.Since(start); p.pictures != 31*pictures || took > 40*time.Second {
-			t.Errorf("%d pictures have come, and the end after %v", p.pictures, took)
+		if took := time.Since(start); p.frames != 31*frameRate || took > 40*time.Second {
+			t.Errorf("%d pictures have come, and the end after %v", p.frames, took)
 		}
 	})
-	f("it says no goodbye", func(t *testing.T, c *cinema, p *player) {
-		c.set(func() { c.silent = true })
+	f("it says no goodbye", func(t *testing.T, c *fixture, p *player) {
+		c.set(func() { c.omitsBye = true })
 		start := time.Now()
 		proxytest.Must(t, p.watch(0, 0))
-		if took := time.Since(start); p.pictures != 60*pictures || took > 65*time.Second {
-			t.Errorf("%d pictures have come, and the end after %v", p.pictures, took)
+		if took := time.Since(start); p.frames != 60*frameRate || took > 65*time.Second {
+			t.Errorf("%d pictures have come, and the end after %v", p.frames, took)
 		}
 	})
-	f("it does not end", func(t *testing.T, c *cinema, p *player) {
-		c.set(func() { c.lasts = 70 })
+	f("it does not end", func(t *testing.T, c *fixture, p *player) {
+		c.set(func() { c.actualSeconds = 70 })
 		proxytest.Must(t, p.watch(50*time.Second, 0))
-		if p.next < 60*pictures || p.next > 60*pictures+1 {
+		if p.next < 60*frameRate || p.next > 60*frameRate+1 {
 			t.Errorf("the last picture was %d", p.next-1)
 		}
 	})
-	f("it has another recording, which no viewer has found out", func(t *testing.T, c *cinema, p *player) {
+	f("it has another recording, which no viewer has found out", func(t *testing.T, c *fixture, p *player) {
 		proxytest.Must(t, p.watch(0, 5*time.Second))
 		c.set(func() { c.seconds = 50 })
 		proxytest.Must(t, c.Check(t.Context(), time.Minute)) // it was heard of lately
@@ -292,7 +292,7 @@ func TestFaults(t *testing.T) {
 			t.Errorf("a new viewer is told %v", err)
 		}
 	})
-	f("it has another recording now", func(t *testing.T, c *cinema, p *player) {
+	f("it has another recording now", func(t *testing.T, c *fixture, p *player) {
 		proxytest.Must(t, p.watch(0, 5*time.Second))
 		c.set(func() { c.seconds = 50 })
 		if err := p.watch(30*time.Second, time.Second); !errors.Is(err, ErrChanged) {
@@ -302,7 +302,7 @@ func TestFaults(t *testing.T) {
 			t.Errorf("a new viewer is told %v", err)
 		}
 	})
-	f("it still records", func(t *testing.T, c *cinema, p *player) {
+	f("it still records", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.seconds += 5 })
 		proxytest.Must(t, p.watch(0, 30*time.Second))
 		proxytest.Must(t, c.Check(t.Context(), time.Minute))
@@ -312,30 +312,30 @@ func TestFaults(t *testing.T) {
 		}
 		proxytest.Must(t, p.watch(45*time.Second, 0))
 	})
-	f("it ends a session at once, and plays the next one", func(t *testing.T, c *cinema, p *player) {
-		c.set(func() { c.lasts = 1 })
+	f("it ends a session at once, and plays the next one", func(t *testing.T, c *fixture, p *player) {
+		c.set(func() { c.actualSeconds = 1 })
 		p.watch(30*time.Second, 0) //nolint:errcheck // as it is
-		c.set(func() { c.lasts = 0 })
+		c.set(func() { c.actualSeconds = 0 })
 		time.Sleep(time.Minute)
 		proxytest.Must(t, c.Check(t.Context(), time.Minute))
-		p.pictures = 0
-		if proxytest.Must(t, p.watch(0, 0)); p.pictures != 60*pictures {
-			t.Errorf("%d pictures have come", p.pictures)
+		p.frames = 0
+		if proxytest.Must(t, p.watch(0, 0)); p.frames != 60*frameRate {
+			t.Errorf("%d pictures have come", p.frames)
 		}
 	})
-	f("it sends nothing for a while", func(t *testing.T, c *cinema, p *player) {
-		time.AfterFunc(20*time.Second, func() { c.set(func() { c.stalls = 6 * time.Second }) })
+	f("it sends nothing for a while", func(t *testing.T, c *fixture, p *player) {
+		time.AfterFunc(20*time.Second, func() { c.set(func() { c.nextStall = 6 * time.Second }) })
 		proxytest.Must(t, p.watch(0, 0))
-		if p.pictures != 60*pictures || c.played() != 1 || p.late > 7*time.Second {
-			t.Errorf("%d pictures have come in %d sessions, with stops of %v", p.pictures, c.played(), p.late)
+		if p.frames != 60*frameRate || c.totalSessions() != 1 || p.stalled > 7*time.Second {
+			t.Errorf("%d pictures have come in %d sessions, with stops of %v", p.frames, c.totalSessions(), p.stalled)
 		}
 	})
-	f("it dies and comes back", func(t *testing.T, c *cinema, p *player) {
-		time.AfterFunc(20*time.Second, c.die)
-		time.AfterFunc(25*time.Second, func() { c.set(func() { c.away = false }) })
+	f("it dies and comes back", func(t *testing.T, c *fixture, p *player) {
+		time.AfterFunc(20*time.Second, c.disconnect)
+		time.AfterFunc(25*time.Second, func() { c.set(func() { c.isDown = false }) })
 		proxytest.Must(t, p.watch(0, 0))
-		if p.pictures != 60*pictures || p.late < 4*time.Second || p.late > 10*time.Second {
-			t.Errorf("%d pictures have come, with stops of %v", p.pictures, p.late)
+		if p.frames != 60*frameRate || p.stalled < 4*time.Second || p.stalled > 10*time.Second {
+			t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
 		}
 	})
 }

@@ -7,10 +7,10 @@ import (
 )
 
 // Whatever an origin sends, pieces are in order, and no packet is before the time of its piece.
-func FuzzCutter(f *testing.F) {
-	add := func(stamps ...uint32) {
+func FuzzSegmenter(f *testing.F) {
+	add := func(timestamps ...uint32) {
 		var b []byte
-		for i, ts := range stamps {
+		for i, ts := range timestamps {
 			b = append(binary.BigEndian.AppendUint32(append(b, byte(i%2)), ts), 5, 0x65, 1, 2, 3, 4)
 		}
 		f.Add(b)
@@ -20,22 +20,22 @@ func FuzzCutter(f *testing.F) {
 	add(1<<32-1, 5, 1<<32-90000, 1<<31, 890000, 479000, 1, 2, 3) // before the beginning
 	f.Fuzz(func(t *testing.T, b []byte) {
 		const length = 40
-		p := cutting(t, length)
-		p.begins()
-		x := p.t
+		p := newTestSession(t, length)
+		p.startAtZero()
+		x := p.recording
 		for len(b) > 6 {
 			pkt := binary.BigEndian.AppendUint32([]byte{0x80, 96, 0, 0}, binary.BigEndian.Uint32(b[1:]))
 			payload := b[6:min(6+int(b[5]), len(b))]
-			p.packet(int(b[0]&1), append(append(pkt, 0, 0, 0, 7), payload...))
+			p.handlePacket(int(b[0]&1), append(append(pkt, 0, 0, 0, 7), payload...))
 			b = b[6+len(payload):]
 		}
-		p.cut.finish()
-		for n, c := range x.cells {
+		p.segmenter.flush()
+		for n, c := range x.entries {
 			if c == nil {
 				continue
 			}
 			for track := range 2 {
-				if first, last, _, any := c.SendTimes(track); any && (first > last || last >= time.Duration(n+1)*time.Second/4 && n < length-1) {
+				if first, last, _, ok := c.SendTimes(track); ok && (first > last || last >= time.Duration(n+1)*time.Second/4 && n < length-1) {
 					t.Errorf("piece %d has what is due from %v to %v", n, first, last)
 				}
 			}

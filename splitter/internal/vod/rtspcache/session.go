@@ -16,208 +16,208 @@ import (
 )
 
 // A pull is one session at the origin, which plays from one place on.
-type pull struct {
-	t     *Recording
-	goal  int           // the piece that it was opened for
-	place time.Duration // that is asked for
-	cut   cutter        // for the goroutine that reads packets
-	stop  context.CancelCauseFunc
-	quiet *time.Timer // ends it when nothing comes
+type session struct {
+	recording  *Recording
+	target     int           // the piece that it was opened for
+	offset     time.Duration // that is asked for
+	segmenter  segmenter     // for the goroutine that reads packets
+	stop       context.CancelCauseFunc
+	stallTimer *time.Timer // ends it when nothing comes
 
 	// Guarded by Room.mu.
-	answered    bool
+	isPlaying   bool
 	first, next int // pieces: with which it has begun, and that comes next
-	over        bool
+	isDone      bool
 	err         error // why it has brought nothing
 }
 
 const (
-	silence = 10 * time.Second // an origin that sends nothing for so long is left
-	closing = 4                // pieces before the end: an origin that sends nothing more there has come to it, whether it says so or not
-	sighs   = 2 * time.Second  // so long it may take for them
-	astray  = 30 * time.Second // key frames are closer together: an origin that begins so far from where it was asked to cannot seek
+	stallTimeout      = 10 * time.Second // an origin that sends nothing for so long is left
+	finalSegments     = 4                // pieces before the end: an origin that sends nothing more there has come to it, whether it says so or not
+	finalStallTimeout = 2 * time.Second  // so long it may take for them
+	maxSeekError      = 30 * time.Second // key frames are closer together: an origin that begins so far from where it was asked to cannot seek
 )
 
 // open makes a session for a piece, which Room.begin starts. The lock is held.
-func (t *Recording) open(goal int, place time.Duration) *pull {
-	p := &pull{t: t, goal: goal, place: place, first: goal, next: goal}
-	if t.fixed {
-		p.place, p.first, p.next = 0, 0, 0
+func (r *Recording) newSession(target int, offset time.Duration) *session {
+	p := &session{recording: r, target: target, offset: offset, first: target, next: target}
+	if r.isUnseekable {
+		p.offset, p.first, p.next = 0, 0, 0
 	}
-	t.pulls = append(t.pulls, p)
+	r.sessions = append(r.sessions, p)
 	return p
 }
 
-var errJoined = errors.New("what follows is in memory, or nobody comes for it")
+var errNotNeeded = errors.New("what follows is in memory, or nobody comes for it")
 
 // run plays until what follows is in memory, nobody comes behind, or the origin ends it.
-func (p *pull) run(ctx context.Context) {
-	ctx, p.stop = context.WithCancelCause(ctx)
-	defer p.stop(nil)
-	p.quiet = time.AfterFunc(silence, func() { p.stop(errSilent) })
-	defer p.quiet.Stop()
-	err := p.play(ctx)
+func (s *session) run(ctx context.Context) {
+	ctx, s.stop = context.WithCancelCause(ctx)
+	defer s.stop(nil)
+	s.stallTimer = time.AfterFunc(stallTimeout, func() { s.stop(errStalled) })
+	defer s.stallTimer.Stop()
+	err := s.play(ctx)
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, errBye) {
 		err = cause
 	}
-	p.end(err)
+	s.finish(err)
 }
 
-func (p *pull) play(ctx context.Context) (err error) {
-	defer proxy.Recover(p.t.log, proxy.ScopeVOD, func(e error) { err = e })
-	view, err := p.t.describe(ctx, p.packet)
+func (s *session) play(ctx context.Context) (err error) {
+	defer proxy.Recover(s.recording.log, proxy.ScopeVOD, func(e error) { err = e })
+	client, err := s.recording.describe(ctx, s.handlePacket)
 	if err != nil {
 		return err
 	}
-	defer view.Teardown()
-	if err := view.SetUp(ctx, "tcp"); err != nil {
-		return refusal(fmt.Errorf("set up: %w", err))
+	defer client.Teardown()
+	if err := client.SetUp(ctx, "tcp"); err != nil {
+		return toRefusal(fmt.Errorf("set up: %w", err))
 	}
-	if err := view.Play(ctx, fmt.Sprintf("npt=%.3f-", p.place.Seconds())); err != nil {
-		return refusal(fmt.Errorf("play from %v: %w", p.place, err))
+	if err := client.Play(ctx, fmt.Sprintf("npt=%.3f-", s.offset.Seconds())); err != nil {
+		return toRefusal(fmt.Errorf("play from %v: %w", s.offset, err))
 	}
-	if err := p.begin(view); err != nil {
+	if err := s.handlePlayResponse(client); err != nil {
 		return err
 	}
-	err = view.Run(ctx)
-	if errors.Is(err, rtspclient.ErrBye) || p.closes() {
-		p.cut.finish()
+	err = client.Run(ctx)
+	if errors.Is(err, rtspclient.ErrBye) || s.isNearEnd() {
+		s.segmenter.flush()
 		return errBye
 	}
 	if err == nil {
 		return nil
 	}
-	return refusal(err)
+	return toRefusal(err)
 }
 
 // closes reports whether a session that is wanted has come to the end of the recording.
-func (p *pull) closes() bool {
-	p.t.room.mu.Lock()
-	defer p.t.room.mu.Unlock()
-	return !p.over && p.next > p.first && p.next >= p.t.length-closing
+func (s *session) isNearEnd() bool {
+	s.recording.cache.mu.Lock()
+	defer s.recording.cache.mu.Unlock()
+	return !s.isDone && s.next > s.first && s.next >= s.recording.length-finalSegments
 }
 
 // begin reads where the origin has begun.
-func (p *pull) begin(view *rtspclient.Client) error {
-	from := p.place
-	if said := view.PlayResponse().Header.Get("Range"); said != "" {
-		if span, err := rtsp.ParseNPTRange(said); err == nil {
+func (s *session) handlePlayResponse(client *rtspclient.Client) error {
+	from := s.offset
+	if value := client.PlayResponse().Header.Get("Range"); value != "" {
+		if span, err := rtsp.ParseNPTRange(value); err == nil {
 			from = span.From
 		}
 	}
-	if (from - p.place).Abs() > astray {
-		return errFixed
+	if (from - s.offset).Abs() > maxSeekError {
+		return errNotSeekable
 	}
-	p.answer(min(pieceAt(from), len(p.t.cells)-1))
-	p.cut.begin(p, from, view.Tracks())
+	s.setStart(min(segmentAt(from), len(s.recording.entries)-1))
+	s.segmenter.start(s, from, client.Tracks())
 	return nil
 }
 
-func (p *pull) answer(first int) {
-	t := p.t
-	t.room.mu.Lock()
-	defer t.room.mu.Unlock()
-	t.checked, t.seeks = time.Now(), t.seeks || p.place > 0
-	p.answered, p.first, p.next = true, first, first
-	for n := p.goal; n < first; n++ { // the origin has nothing to begin with before
-		if t.cells[n] == nil {
-			t.put(n, &cell{Segment: playout.NewSegment(nil, false), by: p, used: time.Now()})
+func (s *session) setStart(first int) {
+	t := s.recording
+	t.cache.mu.Lock()
+	defer t.cache.mu.Unlock()
+	t.checked, t.hasSeeked = time.Now(), t.hasSeeked || s.offset > 0
+	s.isPlaying, s.first, s.next = true, first, first
+	for n := s.target; n < first; n++ { // the origin has nothing to begin with before
+		if t.entries[n] == nil {
+			t.put(n, &cacheEntry{Segment: playout.NewSegment(nil, false), source: s, used: time.Now()})
 		}
 	}
-	for v := range t.viewers { // who goes there begins where the origin does
-		if v.waits && v.at == p.goal {
-			v.at = min(v.at, first)
+	for v := range t.readers { // who goes there begins where the origin does
+		if v.isWaiting && v.segment == s.target {
+			v.segment = min(v.segment, first)
 		}
 	}
-	t.changed()
+	t.notify()
 }
 
 // packet takes one of a track, as the viewer counts.
-func (p *pull) packet(track int, pkt []byte) {
-	defer proxy.Recover(p.t.log, proxy.ScopeVOD, p.stop)
-	p.cut.take(track, pkt)
+func (s *session) handlePacket(track int, pkt []byte) {
+	defer proxy.Recover(s.recording.log, proxy.ScopeVOD, s.stop)
+	s.segmenter.write(track, pkt)
 }
 
 // bring takes the next piece, and what is before and behind it. It ends the session if that was the last one that is needed.
-func (p *pull) bring(all, last, later []playout.TimedPacket, part bool) {
-	p.quiet.Reset(silence)
-	t := p.t
-	var c *cell
-	if all, lacks := p.lacks(all, last, later, part); lacks {
-		c = &cell{Segment: playout.NewSegment(all, t.Session.Media[0].Type == "video"), by: p, part: part, used: time.Now()}
+func (s *session) store(all, last, following []playout.TimedPacket, isPartial bool) {
+	s.stallTimer.Reset(stallTimeout)
+	t := s.recording
+	var c *cacheEntry
+	if all, isMissing := s.spliceIfMissing(all, last, following, isPartial); isMissing {
+		c = &cacheEntry{Segment: playout.NewSegment(all, t.Session.Media[0].Type == "video"), source: s, isPartial: isPartial, used: time.Now()}
 	}
-	t.room.mu.Lock()
-	defer t.room.mu.Unlock()
-	if p.over {
+	t.cache.mu.Lock()
+	defer t.cache.mu.Unlock()
+	if s.isDone {
 		return
 	}
-	if p.next < t.length {
+	if s.next < t.length {
 		if c != nil {
-			t.put(p.next, c)
+			t.put(s.next, c)
 		}
-		p.next++
+		s.next++
 	}
 	if now := time.Now(); now.Sub(t.swept) > time.Second {
 		t.sweep(now)
 	}
 	switch {
-	case p.next >= t.length, p.next > p.goal && (p.joins() || !p.awaited()), p.next <= p.goal && !p.wanted():
-		p.over = true
-		p.stop(errJoined)
-	case p.next >= t.length-closing:
-		p.quiet.Reset(sighs)
+	case s.next >= t.length, s.next > s.target && (s.hasReachedCached() || !s.hasFollower()), s.next <= s.target && !s.isTargetWanted():
+		s.isDone = true
+		s.stop(errNotNeeded)
+	case s.next >= t.length-finalSegments:
+		s.stallTimer.Reset(finalStallTimeout)
 	}
-	t.changed()
+	t.notify()
 }
 
 // lacks reports whether the next piece is not in memory yet, and what it has.
-func (p *pull) lacks(all, last, later []playout.TimedPacket, part bool) ([]playout.TimedPacket, bool) {
-	p.t.room.mu.Lock()
-	defer p.t.room.mu.Unlock()
-	if p.over || p.next >= p.t.length {
+func (s *session) spliceIfMissing(all, last, following []playout.TimedPacket, isPartial bool) ([]playout.TimedPacket, bool) {
+	s.recording.cache.mu.Lock()
+	defer s.recording.cache.mu.Unlock()
+	if s.isDone || s.next >= s.recording.length {
 		return nil, false
 	}
-	if was := p.t.cells[p.next]; was != nil && (part || !was.part) {
+	if existing := s.recording.entries[s.next]; existing != nil && (isPartial || !existing.isPartial) {
 		return nil, false
 	}
-	return p.fit(all, last, later), true
+	return s.splice(all, last, following), true
 }
 
 // joins reports whether what follows is in memory, or another session brings it.
-func (p *pull) joins() bool {
-	t, n := p.t, p.next
-	for n < min(p.next+lookAhead, t.length) && t.cells[n] != nil && !t.cells[n].part {
+func (s *session) hasReachedCached() bool {
+	t, n := s.recording, s.next
+	for n < min(s.next+lookaheadSegments, t.length) && t.entries[n] != nil && !t.entries[n].isPartial {
 		n++
 	}
 	switch n {
-	case p.next: // two sessions that have come to the same place: the older one goes on
-		i := slices.IndexFunc(t.pulls, func(o *pull) bool { return o == p || !o.over && o.answered && o.next == n })
-		return t.pulls[i] != p
-	case min(p.next+lookAhead, t.length):
+	case s.next: // two sessions that have come to the same place: the older one goes on
+		i := slices.IndexFunc(t.sessions, func(o *session) bool { return o == s || !o.isDone && o.isPlaying && o.next == n })
+		return t.sessions[i] != s
+	case min(s.next+lookaheadSegments, t.length):
 		return true
 	}
-	return slices.ContainsFunc(t.pulls, func(o *pull) bool { return o != p && !o.over && o.next == n })
+	return slices.ContainsFunc(t.sessions, func(o *session) bool { return o != s && !o.isDone && o.next == n })
 }
 
 // wanted reports whether a viewer is still there for whom a session is on its way to its goal. An origin that cannot seek takes
 // long for that.
-func (p *pull) wanted() bool {
-	from := min(p.first, p.goal-lookAhead)
-	return slices.ContainsFunc(p.t.places(), func(at int) bool { return at >= from && at <= p.goal+nearby })
+func (s *session) isTargetWanted() bool {
+	from := min(s.first, s.target-lookaheadSegments)
+	return slices.ContainsFunc(s.recording.readerPositions(), func(at int) bool { return at >= from && at <= s.target+nearbySegments })
 }
 
 // awaited reports whether a viewer comes behind who finds everything up to here.
-func (p *pull) awaited() bool {
-	places := p.t.places()
-	i, there := slices.BinarySearch(places, p.next)
-	if there {
+func (s *session) hasFollower() bool {
+	positions := s.recording.readerPositions()
+	i, isCovered := slices.BinarySearch(positions, s.next)
+	if isCovered {
 		return true
 	}
 	if i == 0 {
 		return false
 	}
-	for n := places[i-1]; n < p.next; n++ {
-		if p.t.cells[n] == nil {
+	for n := positions[i-1]; n < s.next; n++ {
+		if s.recording.entries[n] == nil {
 			return false
 		}
 	}
@@ -225,29 +225,29 @@ func (p *pull) awaited() bool {
 }
 
 // end notes how a session has ended.
-func (p *pull) end(err error) {
-	t := p.t
-	t.log.Debug("session for a recording has ended", zap.Duration("from", p.place), zap.Duration("to", time.Duration(p.next)*playout.RecordingSegmentDuration), zap.Error(err))
-	t.room.mu.Lock()
-	defer t.room.mu.Unlock()
-	p.over = true
-	t.pulls = slices.DeleteFunc(t.pulls, func(o *pull) bool { return o == p })
-	switch further := p.next > p.goal; {
-	case errors.Is(err, errJoined):
-	case errors.Is(err, errFixed) && p.place > 0 && (t.seeks || p.goal >= t.length-closing): // there is nothing any more
-		t.length = min(t.length, max(1, p.goal))
-	case errors.Is(err, errBye) && (!further || p.next >= t.length-1): // else it may have been the server that has ended
-		t.length = min(t.length, max(1, p.next, p.goal))
+func (s *session) finish(err error) {
+	t := s.recording
+	t.log.Debug("session for a recording has ended", zap.Duration("from", s.offset), zap.Duration("to", time.Duration(s.next)*playout.RecordingSegmentDuration), zap.Error(err))
+	t.cache.mu.Lock()
+	defer t.cache.mu.Unlock()
+	s.isDone = true
+	t.sessions = slices.DeleteFunc(t.sessions, func(o *session) bool { return o == s })
+	switch isPastTarget := s.next > s.target; {
+	case errors.Is(err, errNotNeeded):
+	case errors.Is(err, errNotSeekable) && s.offset > 0 && (t.hasSeeked || s.target >= t.length-finalSegments): // there is nothing any more
+		t.length = min(t.length, max(1, s.target))
+	case errors.Is(err, errBye) && (!isPastTarget || s.next >= t.length-1): // else it may have been the server that has ended
+		t.length = min(t.length, max(1, s.next, s.target))
 	case errors.Is(err, errBye):
-	case errors.Is(err, errFixed) && p.place > 0:
-		t.fixed = true
+	case errors.Is(err, errNotSeekable) && s.offset > 0:
+		t.isUnseekable = true
 	default:
 		t.failure, t.failed = err, time.Now()
 	}
-	if p.next == p.first {
-		if p.err = err; err == nil || errors.Is(err, errBye) {
-			p.err = errEmpty
+	if s.next == s.first {
+		if s.err = err; err == nil || errors.Is(err, errBye) {
+			s.err = errEmpty
 		}
 	}
-	t.changed()
+	t.notify()
 }

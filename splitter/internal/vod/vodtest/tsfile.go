@@ -20,16 +20,16 @@ type TSFile struct {
 
 const (
 	packetSize = 188
-	tablePID   = 0x1000
-	picturePID = 0x100
-	soundPID   = 0x101
+	pmtPID     = 0x1000
+	videoPID   = 0x100
+	audioPID   = 0x101
 )
 
 // Size implements film.File.
-func (r *TSFile) Size() int64 { return r.begins(r.Seconds) * packetSize }
+func (r *TSFile) Size() int64 { return r.firstPacket(r.Seconds) * packetSize }
 
 // begins is the packet with which a second does.
-func (r *TSFile) begins(second int) int64 {
+func (r *TSFile) firstPacket(second int) int64 {
 	for len(r.starts) <= r.Seconds {
 		n := len(r.starts)
 		if n == 0 {
@@ -48,45 +48,45 @@ func (r *TSFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	if from >= to {
 		return nil, ctx.Err()
 	}
-	first := sort.Search(r.Seconds, func(n int) bool { return r.begins(n+1)*packetSize > from })
+	first := sort.Search(r.Seconds, func(n int) bool { return r.firstPacket(n+1)*packetSize > from })
 	b := make([]byte, 0, to-from+int64(2*packetSize*r.Packets(first)))
-	for n := first; n < r.Seconds && r.begins(n)*packetSize < to; n++ {
-		b = r.second(b, n)
+	for n := first; n < r.Seconds && r.firstPacket(n)*packetSize < to; n++ {
+		b = r.appendSecond(b, n)
 	}
-	skip := from - r.begins(first)*packetSize
+	skip := from - r.firstPacket(first)*packetSize
 	return b[skip : skip+to-from], ctx.Err()
 }
 
 // second appends all packets of a second.
-func (r *TSFile) second(b []byte, n int) []byte {
-	x := make(packets, 0, packetSize*(r.Packets(n)+VideoFrameRate))
-	x.table(0, 0, []byte{0, 1, 0xe0 | tablePID>>8, tablePID & 0xff})
-	x.table(tablePID, 2, []byte{0xe0 | picturePID>>8, picturePID & 0xff, 0xf0, 0,
-		0x1b, 0xe0 | picturePID>>8, picturePID & 0xff, 0xf0, 0,
-		0x06, 0xe0 | soundPID>>8, soundPID & 0xff, 0xf0, 10, 5, 4, 'O', 'p', 'u', 's', 0x7f, 2, 0x80, 2})
+func (r *TSFile) appendSecond(b []byte, n int) []byte {
+	x := make(tsPackets, 0, packetSize*(r.Packets(n)+VideoFrameRate))
+	x.appendPSI(0, 0, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})
+	x.appendPSI(pmtPID, 2, []byte{0xe0 | videoPID>>8, videoPID & 0xff, 0xf0, 0,
+		0x1b, 0xe0 | videoPID>>8, videoPID & 0xff, 0xf0, 0,
+		0x06, 0xe0 | audioPID>>8, audioPID & 0xff, 0xf0, 10, 5, 4, 'O', 'p', 'u', 's', 0x7f, 2, 0x80, 2})
 	for i := range VideoFrameRate {
 		at := r.Clock(n) + int64(i*90000/VideoFrameRate)
-		x.unit(picturePID, 0xe0, at+90000/VideoFrameRate, at, stream(n*VideoFrameRate+i))
+		x.appendPES(videoPID, 0xe0, at+90000/VideoFrameRate, at, annexBFrame(n*VideoFrameRate+i))
 		for k := 0; k < AudioFrameRate/VideoFrameRate && n >= r.Late; k++ {
 			number := i*AudioFrameRate/VideoFrameRate + k
 			at := r.Clock(n-r.Late) + int64(number*90000/AudioFrameRate)
-			x.unit(soundPID, 0xbd, at, at, append([]byte{0x7f, 0xe0, size}, numbered(0xfc, (n-r.Late)*AudioFrameRate+number, size)...))
+			x.appendPES(audioPID, 0xbd, at, at, append([]byte{0x7f, 0xe0, frameSize}, numberedFrame(0xfc, (n-r.Late)*AudioFrameRate+number, frameSize)...))
 		}
-		x.fill(packetSize * (r.Packets(n) * (i + 1) / VideoFrameRate))
+		x.pad(packetSize * (r.Packets(n) * (i + 1) / VideoFrameRate))
 	}
-	x.count(n)
+	x.setContinuityCounters(n)
 	return append(b, x[:packetSize*r.Packets(n)]...)
 }
 
-var empty = append([]byte{0x47, 0x1f, 0xff, 0x10}, make([]byte, packetSize-4)...)
+var nullPacket = append([]byte{0x47, 0x1f, 0xff, 0x10}, make([]byte, packetSize-4)...)
 
 // stream is a picture as a byte stream has it, a key frame behind its parameter sets.
-func stream(n int) []byte {
-	b, size := []byte("\x00\x00\x00\x01\x09\xf0"), size
+func annexBFrame(n int) []byte {
+	b, size := []byte("\x00\x00\x00\x01\x09\xf0"), frameSize
 	head := byte(0x41)
 	if n%VideoFrameRate == 0 {
 		b = append(b, "\x00\x00\x00\x01\x67\x4d\x40\x0a\xec\xa3\x13\x60\x22\x00\x00\x03\x00\x02\x00\x00\x03\x00\x64\x1e\x24\x4b\x2c\x00\x00\x00\x01\x68\xce\x0f\xc8"...)
-		head, size = 0x65, keySize
+		head, size = 0x65, keyframeSize
 	}
 	b = append(b, 0, 0, 0, 1, head)
 	for shift := 28; shift >= 0; shift -= 7 { // nothing may look like the beginning of a unit
@@ -111,12 +111,12 @@ func TSFrameNumber(sample []byte) (n int) {
 }
 
 // packets are those of a second.
-type packets []byte
+type tsPackets []byte
 
 // unit appends a picture or a sound.
-func (x *packets) unit(pid uint16, id byte, shown, decoded int64, data []byte) {
+func (x *tsPackets) appendPES(pid uint16, id byte, pts, dts int64, data []byte) {
 	head := []byte{0, 0, 1, id, 0, 0, 0x84, 0xc0, 10}
-	for i, at := range []int64{shown, decoded} {
+	for i, at := range []int64{pts, dts} {
 		head = append(head, byte(0x31-0x20*i)|byte(at>>29)&0x0e, byte(at>>22), byte(at>>14)|1, byte(at>>7), byte(at<<1)|1)
 	}
 	first := byte(0x40)
@@ -133,7 +133,7 @@ func (x *packets) unit(pid uint16, id byte, shown, decoded int64, data []byte) {
 }
 
 // table appends one that has a packet of its own.
-func (x *packets) table(pid uint16, id byte, body []byte) {
+func (x *tsPackets) appendPSI(pid uint16, id byte, body []byte) {
 	t := append([]byte{id, 0xb0, byte(len(body) + 9), 0, 1, 0xc1, 0, 0}, body...)
 	sum := ^uint32(0)
 	for _, b := range t {
@@ -147,7 +147,7 @@ func (x *packets) table(pid uint16, id byte, body []byte) {
 }
 
 // count numbers the packets of each track, of which each second has as many.
-func (x packets) count(second int) {
+func (x tsPackets) setContinuityCounters(second int) {
 	all, next := map[uint16]int{}, map[uint16]int{}
 	each := func(do func(pid uint16, p []byte)) {
 		for p := x; len(p) > 0; p = p[packetSize:] {
@@ -164,8 +164,8 @@ func (x packets) count(second int) {
 }
 
 // fill appends packets that say nothing, up to a size.
-func (x *packets) fill(size int) {
+func (x *tsPackets) pad(size int) {
 	for len(*x) < size {
-		*x = append(*x, empty...)
+		*x = append(*x, nullPacket...)
 	}
 }

@@ -16,28 +16,28 @@ const (
 )
 
 const (
-	pictureRate = 12800
-	soundRate   = 48000
-	keySize     = 3000 // bytes: that takes several packets
-	size        = 200
+	videoTimescale = 12800
+	audioTimescale = 48000
+	keyframeSize   = 3000 // bytes: that takes several packets
+	frameSize      = 200
 )
 
 // File is a film that lasts for so many seconds, as a fragmented MP4 with H.264 and Opus.
 func FragmentedMP4(seconds int) []byte {
 	tracks := []mp4.TrackInfo{
-		{Codec: "avc1.42C01E", Rate: pictureRate, Width: 96, Height: 64, Entry: pictureEntry()},
-		{Codec: "Opus", Rate: soundRate, Channels: 2, Entry: soundEntry()},
+		{Codec: "avc1.42C01E", Rate: videoTimescale, Width: 96, Height: 64, Entry: videoEntry()},
+		{Codec: "Opus", Rate: audioTimescale, Channels: 2, Entry: audioEntry()},
 	}
 	b := bytes.Clone(mp4.NewInitSegment(tracks).Bytes)
 	for s := range seconds {
 		var c mp4.FragmentBuilder
-		c.StartTrack(1, int64(s*pictureRate))
+		c.StartTrack(1, int64(s*videoTimescale))
 		for i := range VideoFrameRate {
-			c.Add(picture(s*VideoFrameRate+i), pictureRate/VideoFrameRate, pictureRate/VideoFrameRate, i == 0)
+			c.Add(videoSample(s*VideoFrameRate+i), videoTimescale/VideoFrameRate, videoTimescale/VideoFrameRate, i == 0)
 		}
-		c.StartTrack(2, int64(s*soundRate))
+		c.StartTrack(2, int64(s*audioTimescale))
 		for i := range AudioFrameRate {
-			c.Add(numbered(0xfc, s*AudioFrameRate+i, size), soundRate/AudioFrameRate, 0, true)
+			c.Add(numberedFrame(0xfc, s*AudioFrameRate+i, frameSize), audioTimescale/AudioFrameRate, 0, true)
 		}
 		b = append(b, c.Fragment(int64(s+1))...)
 	}
@@ -45,15 +45,15 @@ func FragmentedMP4(seconds int) []byte {
 }
 
 // picture is one unit, behind its length.
-func picture(n int) []byte {
-	unit := numbered(0x41, n, size)
+func videoSample(n int) []byte {
+	nal := numberedFrame(0x41, n, frameSize)
 	if n%VideoFrameRate == 0 {
-		unit = numbered(0x65, n, keySize)
+		nal = numberedFrame(0x65, n, keyframeSize)
 	}
-	return append(binary.BigEndian.AppendUint32(nil, uint32(len(unit))), unit...)
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(nal))), nal...)
 }
 
-func numbered(first byte, n, size int) []byte {
+func numberedFrame(first byte, n, size int) []byte {
 	b := make([]byte, size)
 	b[0] = first
 	binary.BigEndian.PutUint32(b[1:], uint32(n))
@@ -61,7 +61,7 @@ func numbered(first byte, n, size int) []byte {
 }
 
 // Number says which picture or sound begins in the payload of a packet. It is false for parameter sets, and for what goes on with one.
-func FrameNumber(payload []byte) (n int, begins bool) {
+func FrameNumber(payload []byte) (n int, ok bool) {
 	switch {
 	case payload[0]&31 == 28 && payload[0] != 0xfc: // a part of a unit: its header is in two bytes
 		if payload[1]&0x80 == 0 {
@@ -79,7 +79,7 @@ func box(kind string, content ...[]byte) []byte {
 	return append(append(binary.BigEndian.AppendUint32(nil, uint32(len(body)+8)), kind...), body...)
 }
 
-func pictureEntry() []byte {
+func videoEntry() []byte {
 	entry := make([]byte, 78)
 	entry[7] = 1
 	binary.BigEndian.PutUint16(entry[24:], 96)
@@ -89,10 +89,10 @@ func pictureEntry() []byte {
 	return box("avc1", entry, box("avcC", []byte{1, 0x42, 0xc0, 0x1e, 0xff, 0xe1, 0, byte(len(sps))}, sps, []byte{1, 0, byte(len(pps))}, pps))
 }
 
-func soundEntry() []byte {
+func audioEntry() []byte {
 	entry := make([]byte, 28)
 	entry[7], entry[17], entry[19] = 1, 2, 16
-	binary.BigEndian.PutUint16(entry[24:], soundRate)
+	binary.BigEndian.PutUint16(entry[24:], audioTimescale)
 	return box("Opus", entry, box("dOps", []byte{0, 2, 1, 0x38, 0, 0, 0xbb, 0x80, 0, 0, 0}))
 }
 
