@@ -32,10 +32,10 @@ func (a *Agent) measure(now time.Time) {
 	for _, s := range a.services {
 		s.connections = ports[portOf(s.Addr)]
 	}
-	news := text != a.measureErr
+	changed := text != a.measureErr
 	a.measureErr = text
 	a.mu.Unlock()
-	if news && text != "" {
+	if changed && text != "" {
 		a.log.Warn("not all can be measured", zap.String("error", text))
 	}
 }

@@ -94,10 +94,10 @@ func (a *Agent) runProbe(ctx context.Context, w *monitoredService) (err error) {
 }
 
 // handleProbe records a probe result. If the service's health changed, it logs that and triggers a report.
-func (a *Agent) handleProbe(w *monitoredService, err error, took time.Duration) {
-	flipped := a.recordProbe(w, err, took, time.Now())
+func (a *Agent) handleProbe(w *monitoredService, err error, elapsed time.Duration) {
+	changed := a.recordProbe(w, err, elapsed, time.Now())
 	switch {
-	case !flipped:
+	case !changed:
 		return
 	case err == nil:
 		a.log.Info("service well", zap.String("proto", w.Proto), zap.String("addr", w.Addr))
@@ -108,13 +108,13 @@ func (a *Agent) handleProbe(w *monitoredService, err error, took time.Duration) 
 }
 
 // recordProbe updates the service's state. It reports whether the health changed or this was the first probe.
-func (a *Agent) recordProbe(w *monitoredService, err error, took time.Duration, now time.Time) (flipped bool) {
+func (a *Agent) recordProbe(w *monitoredService, err error, elapsed time.Duration, now time.Time) (changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	first, before := !w.health.Known, w.isHealthy()
 	w.health.Probed(err == nil, true, now, a.opts.Rise, a.opts.Fall)
 	w.probes++
-	w.probeDuration = took
+	w.probeDuration = elapsed
 	if err != nil {
 		w.failures++
 		w.lastErr, w.lastErrAt = fmt.Sprintf("%.1000s", err), now
@@ -124,9 +124,9 @@ func (a *Agent) recordProbe(w *monitoredService, err error, took time.Duration, 
 			close(a.allProbed)
 		}
 	}
-	flipped = first || before != w.isHealthy()
-	if flipped {
+	changed = first || before != w.isHealthy()
+	if changed {
 		w.since = now
 	}
-	return flipped
+	return changed
 }

@@ -58,8 +58,8 @@ func (a *Agent) Status() any {
 		s.Sessions = &m.sessions
 	}
 	if !a.reportedAt.IsZero() {
-		told := a.lastReport
-		s.Told = &told
+		last := a.lastReport
+		s.Told = &last
 	}
 	for _, w := range a.services {
 		s.Services = append(s.Services, w.status())

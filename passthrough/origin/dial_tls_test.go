@@ -24,8 +24,8 @@ func TestTrust(t *testing.T) {
 	proxytest.WriteCertificate(t, ca, cert)
 	proxytest.WriteCertificate(t, other, proxytest.Certificate(t))
 	sum := sha256.Sum256(cert.Certificate[0])
-	wrong := sum
-	wrong[31]++
+	problems := sum
+	problems[31]++
 
 	handshake := func(option string) error {
 		t.Helper()
@@ -52,7 +52,7 @@ func TestTrust(t *testing.T) {
 	if err := handshake(""); !errors.As(err, &authority) {
 		t.Errorf("with the system's authorities: %v", err)
 	}
-	if err := handshake("fingerprint=" + hex.EncodeToString(wrong[:])); !errors.Is(err, errFingerprint) {
+	if err := handshake("fingerprint=" + hex.EncodeToString(problems[:])); !errors.Is(err, errFingerprint) {
 		t.Errorf("with another fingerprint: %v", err)
 	}
 }

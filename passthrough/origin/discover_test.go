@@ -292,8 +292,8 @@ func TestDiscoveredChanges(t *testing.T) {
 // Discover is safe to call concurrently with dials and status requests. Run with -race.
 func TestDiscoverWhileAsking(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
-	web := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer web.Close()
+	isHTTP := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer isHTTP.Close()
 	b := balancer(t, "-origin.check=20ms")
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -320,7 +320,7 @@ func TestDiscoverWhileAsking(t *testing.T) {
 		found[0].Weight = 1 + i%2
 		found[0].Draining = i%5 == 0
 		if i%3 == 0 {
-			found = append(found, report.DiscoveredOrigin{Node: "web", URL: web.URL, Weight: 1})
+			found = append(found, report.DiscoveredOrigin{Node: "web", URL: isHTTP.URL, Weight: 1})
 		}
 		b.Discover(found)
 	}

@@ -88,7 +88,7 @@ func (b *Balancer) Gone(origin string) bool {
 
 // hasAlternative reports whether a live path has an origin that is not excluded, is not full and satisfies the
 // predicate. b.mu must be held.
-func (b *Balancer) hasAlternative(path string, excluded []string, does func(*origin) bool) bool {
+func (b *Balancer) hasAlternative(path string, excluded []string, accept func(*origin) bool) bool {
 	p := b.table.pool(false, path)
 	if p == nil {
 		return false
@@ -97,7 +97,7 @@ func (b *Balancer) hasAlternative(path string, excluded []string, does func(*ori
 	for _, o := range p.origins {
 		if slices.Contains(excluded, o.name) {
 			unknown = slices.DeleteFunc(unknown, func(name string) bool { return name == o.name })
-		} else if does(o) && !o.isFull(time.Now()) {
+		} else if accept(o) && !o.isFull(time.Now()) {
 			n++
 		}
 	}

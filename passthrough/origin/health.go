@@ -61,14 +61,14 @@ func (b *Balancer) recordSuccess(o *origin) {
 }
 
 // recordProbe records the result of a probe. dialed reports whether the probe was able to connect.
-func (b *Balancer) recordProbe(o *origin, err error, dialed bool, took time.Duration) {
+func (b *Balancer) recordProbe(o *origin, err error, dialed bool, elapsed time.Duration) {
 	b.metrics.probes.Inc()
 	if err != nil {
 		b.metrics.probeFailures.Inc()
 	}
 	b.updateState(o, err, func(now time.Time) {
 		o.probes++
-		o.probedAt, o.probeDuration = now, took
+		o.probedAt, o.probeDuration = now, elapsed
 		if err != nil {
 			o.probeFails++
 		}

@@ -32,7 +32,7 @@ func (b *retryableBody) isEmpty() bool  { return b.body == http.NoBody }
 func (b *retryableBody) isUnread() bool { return b.isEmpty() || !b.used.Load() }
 
 // next returns the body to send to the next origin.
-func (b *retryableBody) next(again func() (io.ReadCloser, error)) (io.ReadCloser, error) {
+func (b *retryableBody) next(getBody func() (io.ReadCloser, error)) (io.ReadCloser, error) {
 	switch {
 	case b.isEmpty():
 		return nil, nil // a nil body lets the transport retry on its own
@@ -41,13 +41,13 @@ func (b *retryableBody) next(again func() (io.ReadCloser, error)) (io.ReadCloser
 		b.closed = false // the previous transport closed it without reading
 		b.mu.Unlock()
 		return b, nil
-	case again == nil:
+	case getBody == nil:
 		return nil, errBodyConsumed
 	}
 	b.mu.Lock()
 	b.copied = true
 	b.mu.Unlock()
-	return again()
+	return getBody()
 }
 
 var errBodyConsumed = errors.New("the request's body has been sent already")
@@ -72,9 +72,9 @@ func (b *retryableBody) Close() error {
 
 // release is called after the last attempt. It closes the body, unless the transport of the responding origin may still
 // be reading it.
-func (b *retryableBody) release(answered bool) {
+func (b *retryableBody) release(responded bool) {
 	b.mu.Lock()
-	unused := !answered || b.closed || b.copied || b.isEmpty()
+	unused := !responded || b.closed || b.copied || b.isEmpty()
 	b.closable = !unused
 	b.mu.Unlock()
 	if unused {

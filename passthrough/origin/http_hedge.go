@@ -230,8 +230,8 @@ func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Re
 		return h.primary, res, err
 	}
 	t := h.parent
-	poor := err != nil || shouldRetry(t.req, res) || res.StatusCode >= http.StatusBadRequest && isOtherVersion(t.req, res)
-	if !poor && !h.won.Swap(true) {
+	failed := err != nil || shouldRetry(t.req, res) || res.StatusCode >= http.StatusBadRequest && isOtherVersion(t.req, res)
+	if !failed && !h.won.Swap(true) {
 		h.hedgeCtx.cancel()
 	}
 	h.primaryCtx.cancel()

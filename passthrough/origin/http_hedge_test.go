@@ -198,7 +198,7 @@ func TestHedgesAreBounded(t *testing.T) {
 // A hedged request returns the right response for each combination of outcomes at the two origins.
 func TestHedge(t *testing.T) {
 	const s = time.Second
-	f := func(name, first string, after time.Duration, second string, later time.Duration, want int, took time.Duration) {
+	f := func(name, first string, after time.Duration, second string, later time.Duration, want int, elapsed time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
@@ -211,8 +211,8 @@ func TestHedge(t *testing.T) {
 			})
 			began := time.Now()
 			code, body := fetchText(t, b, "GET", url)
-			if d := time.Since(began); code != want || d != took || code == 200 && body == "" {
-				t.Errorf("%s, %q after %v and %q after %v: %d %q after %v, want %d after %v", name, first, after, second, later, code, body, d, want, took)
+			if d := time.Since(began); code != want || d != elapsed || code == 200 && body == "" {
+				t.Errorf("%s, %q after %v and %q after %v: %d %q after %v, want %d after %v", name, first, after, second, later, code, body, d, want, elapsed)
 			}
 			wantSessionsReleased(t, b)
 			closeIdle(b)
@@ -266,14 +266,14 @@ func TestHedgeWhileDialing(t *testing.T) {
 }
 
 func TestLatencyEstimate(t *testing.T) {
-	f := func(limit, want time.Duration, took ...time.Duration) {
+	f := func(limit, want time.Duration, elapsed ...time.Duration) {
 		t.Helper()
 		var u latencyEstimate
-		for _, d := range took {
+		for _, d := range elapsed {
 			u.observe(d)
 		}
 		if got := u.threshold(limit); got != want {
-			t.Errorf("%v: late after %v, want %v", took, got, want)
+			t.Errorf("%v: late after %v, want %v", elapsed, got, want)
 		}
 	}
 	f(3*time.Second, time.Second)

@@ -162,8 +162,8 @@ func TestWholeFileBesideASilentMirror(t *testing.T) {
 			resetHealth(b)
 			began := time.Now()
 			code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=5000-", "If-Range", `"1a"`)
-			if took := time.Since(began); code != http.StatusOK || body == "" || took > time.Minute {
-				t.Errorf("%d, %d bytes after %v", code, len(body), took)
+			if elapsed := time.Since(began); code != http.StatusOK || body == "" || elapsed > time.Minute {
+				t.Errorf("%d, %d bytes after %v", code, len(body), elapsed)
 			}
 		}
 		closeIdle(b)

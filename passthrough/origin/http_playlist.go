@@ -43,16 +43,16 @@ func (rr *retryRequest) scanResponse(o *origin, out *http.Request, res *http.Res
 	if rr.stream == nil || !rr.stream.compare || !canCompare(res) {
 		return nil
 	}
-	quiet := time.Duration(0)
+	timeout := time.Duration(0)
 	switch {
 	case watched && rr.stream.blocking: // the origin may send the headers early and hold back the body
-		quiet = maxStallTimeout
+		timeout = maxStallTimeout
 	case watched:
-		quiet = min(max(minStallTimeout, stallFactor*time.Duration(o.bodyLatency.ns.Load())), maxStallTimeout)
+		timeout = min(max(minStallTimeout, stallFactor*time.Duration(o.bodyLatency.ns.Load())), maxStallTimeout)
 	default: // the viewer is still waiting for the response headers
-		quiet = rr.hardTimeout
+		timeout = rr.hardTimeout
 	}
-	err := readPlaylist(res, quiet)
+	err := readPlaylist(res, timeout)
 	if err != nil {
 		res.Body.Close() //nolint:errcheck // the body has already failed
 		return rr.b.reportError(out.Context(), o, err)
@@ -71,14 +71,14 @@ func canCompare(res *http.Response) bool {
 
 // readPlaylist replaces the body of res with a playlistBody if it is a media playlist of at most maxScannedBytes.
 // Otherwise the body's content is unchanged. If timeout is not zero, a read that blocks for that long fails.
-func readPlaylist(res *http.Response, quiet time.Duration) error {
+func readPlaylist(res *http.Response, timeout time.Duration) error {
 	src, ok := res.Body.(*responseBody)
 	if !ok {
 		return nil
 	}
 	inner := src.ReadCloser
-	watch := &timeoutReader{Reader: inner, timeout: quiet}
-	if quiet > 0 {
+	watch := &timeoutReader{Reader: inner, timeout: timeout}
+	if timeout > 0 {
 		watch.request = src.inflightRequest
 	}
 	r := bufio.NewReaderSize(watch, playlist.HeadSize)

@@ -41,8 +41,8 @@ func (rr *retryRequest) newestPlaylist(o *origin, res *http.Response, origins []
 		rr.recordPlaylist(o, res, best, now)
 		return o, res
 	}
-	looks := now.Sub(m.progressOf(s.playlistID).searchFailed) >= searchCooldown
-	if looks {
+	searches := now.Sub(m.progressOf(s.playlistID).searchFailed) >= searchCooldown
+	if searches {
 		o, res = rr.searchPlaylist(o, res, origins)
 		best, _ = playlistInfoOf(res)
 		m.pin(s.streamID, o.name, time.Now())
@@ -54,7 +54,7 @@ func (rr *retryRequest) newestPlaylist(o *origin, res *http.Response, origins []
 		m.withheld.Add(1)
 		return o, res
 	default:
-		rr.recordRegression(o, best, looks, now)
+		rr.recordRegression(o, best, searches, now)
 	}
 	rr.recordPlaylist(o, res, best, now)
 	return o, res
@@ -100,10 +100,10 @@ func (rr *retryRequest) searchPlaylist(o *origin, res *http.Response, origins []
 }
 
 // recordRegression counts and logs a stale playlist that is served because no origin has a newer one.
-func (rr *retryRequest) recordRegression(o *origin, p playlistInfo, looked bool, now time.Time) {
+func (rr *retryRequest) recordRegression(o *origin, p playlistInfo, searched bool, now time.Time) {
 	s, m := rr.stream, rr.b.streams
 	m.regressed.Add(1)
-	if looked && m.recordFailedSearch(s.playlistID, now) {
+	if searched && m.recordFailedSearch(s.playlistID, now) {
 		rr.b.log.Warn("playlist goes back: no origin has one as new as before", zap.String("path", s.path), zap.String("origin", o.name),
 			zap.Uint64("sequence", p.first), zap.Uint64("before", s.progress.first))
 	}

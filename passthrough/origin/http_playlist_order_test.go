@@ -51,7 +51,7 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		wg.Wait()
 	})
 	t.Cleanup(finish)
-	some := func() { // let earlier requests finish, so that none sees two kills
+	sampled := func() { // let earlier requests finish, so that none sees two kills
 		var until [6]int64
 		for i := range loads {
 			until[i] = loads[i].Load() + 2
@@ -71,17 +71,17 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		if rand.IntN(2) == 0 {
 			victim, other = other, victim
 		}
-		some()
+		sampled()
 		// equal to the other origin, or slightly ahead
 		victim.first.Store(max(victim.first.Load(), other.first.Load()+rand.Uint64N(3)))
-		some()
+		sampled()
 		other.first.Store(max(other.first.Load(), victim.first.Load())) // the other encoder keeps running
 		victim.kill()
-		some()
+		sampled()
 		other.first.Add(rand.Uint64N(5))
-		some()
+		sampled()
 		victim.revive(b, rand.Uint64N(other.first.Load()))
-		some()
+		sampled()
 	}
 	finish()
 	if b.streams.withheld.Load() == 0 || b.streams.regressed.Load() != 0 {
@@ -147,7 +147,7 @@ func TestPlaylistRestart(t *testing.T) {
 	if n := two.asked.Load() + three.asked.Load() - asked; n != 2 {
 		t.Errorf("%d requests for 2", n)
 	}
-	if again := b.streams.progress.Values()[0].searchFailed; again != tried {
+	if getBody := b.streams.progress.Values()[0].searchFailed; getBody != tried {
 		t.Error("who does not look puts off those who would")
 	}
 	if n := logged.FilterMessageSnippet("goes back").Len(); n != 1 {

@@ -217,9 +217,9 @@ func (r *resumableBody) onStall() {
 	}
 	r.pauses.searches++
 	r.searching = true
-	read, at, looks := r.reads, r.next, r.pauses.searches
+	read, at, searches := r.reads, r.next, r.pauses.searches
 	r.mu.Unlock()
-	found := r.findStandby(at, looks)
+	found := r.findStandby(at, searches)
 	r.mu.Lock()
 	r.searching = false
 	stalled, waiting := r.src.body, r.reading && !r.closed
@@ -237,7 +237,7 @@ func (r *resumableBody) onStall() {
 }
 
 // findStandby requests the rest of the body from the other origins. The timeout grows with each search.
-func (r *resumableBody) findStandby(at int64, looks int) bodySource {
+func (r *resumableBody) findStandby(at int64, searches int) bodySource {
 	defer proxy.Recover(r.fetcher.b.log, proxy.ScopeHTTP, nil) // the body stays with its current origin
 	for _, o := range r.fetcher.others() {
 		if r.isClosed() || r.fetcher.req.Context().Err() != nil {
@@ -246,7 +246,7 @@ func (r *resumableBody) findStandby(at int64, looks int) bodySource {
 		if r.mismatched[o] {
 			continue
 		}
-		src, err := r.fetcher.fetch(o, at, headerTimeout{soft: min(o.headerLatency.threshold(maxStallTimeout)<<min(2*looks-2, 8), maxStallTimeout)})
+		src, err := r.fetcher.fetch(o, at, headerTimeout{soft: min(o.headerLatency.threshold(maxStallTimeout)<<min(2*searches-2, 8), maxStallTimeout)})
 		if err == nil {
 			return src
 		}

@@ -259,7 +259,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 			}
 			start := time.Now()
 			got, _ := io.ReadAll(res.Body)
-			if took := time.Since(start); string(got) != want || took < minStallTimeout || took > after {
+			if elapsed := time.Since(start); string(got) != want || elapsed < minStallTimeout || elapsed > after {
 				t.Errorf("%v: read %q after %v, want %q after %v", origins, got, time.Since(start), want, after)
 			}
 			res.Body.Close()

@@ -82,8 +82,8 @@ func TestHungOriginTimesOut(t *testing.T) {
 			if body != "" {
 				upload = io.MultiReader(strings.NewReader(body))
 			}
-			if got, took := timedRequest(t, b, method, url, upload); got != code || took != after {
-				t.Errorf("%s %s: %d after %v, want %d after %v", method, url, got, took, code, after)
+			if got, elapsed := timedRequest(t, b, method, url, upload); got != code || elapsed != after {
+				t.Errorf("%s %s: %d after %v, want %d after %v", method, url, got, elapsed, code, after)
 			}
 			closeIdle(b)
 		})
@@ -113,8 +113,8 @@ func TestSlowUploadIsNoHungOrigin(t *testing.T) {
 			}
 			w.Close()
 		}()
-		if code, took := timedRequest(t, b, "POST", "/a.txt", r); code != 200 || took != 80*time.Second {
-			t.Errorf("%d after %v", code, took)
+		if code, elapsed := timedRequest(t, b, "POST", "/a.txt", r); code != 200 || elapsed != 80*time.Second {
+			t.Errorf("%d after %v", code, elapsed)
 		}
 		closeIdle(b)
 	})
@@ -134,8 +134,8 @@ func TestNextOriginAfterAHungOne(t *testing.T) {
 				}
 				return 0
 			})
-			if got, took := timedRequest(t, b, method, "/a.txt", nil); got != code || took != 3*time.Second {
-				t.Errorf("%s: %d after %v, want %d", method, got, took, code)
+			if got, elapsed := timedRequest(t, b, method, "/a.txt", nil); got != code || elapsed != 3*time.Second {
+				t.Errorf("%s: %d after %v, want %d", method, got, elapsed, code)
 			}
 			closeIdle(b)
 		})
@@ -155,8 +155,8 @@ func TestManyHungOrigins(t *testing.T) {
 		}
 		b := balancer(t, args...)
 		serveSlowly(b, func(string) time.Duration { return time.Hour })
-		if code, took := timedRequest(t, b, "GET", "/a.txt", nil); code != 504 || took > 12*time.Second {
-			t.Errorf("%d after %v", code, took)
+		if code, elapsed := timedRequest(t, b, "GET", "/a.txt", nil); code != 504 || elapsed > 12*time.Second {
+			t.Errorf("%d after %v", code, elapsed)
 		}
 		closeIdle(b)
 	})

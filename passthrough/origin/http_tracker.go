@@ -129,17 +129,17 @@ func (m *streamTracker) recordPlaylist(id uint64, s playlistInfo, origin string,
 
 // recordFailedSearch records that no origin has caught up with the playlist's served position. It reports whether to
 // log a warning, which happens at most once a minute across all streams.
-func (m *streamTracker) recordFailedSearch(id uint64, now time.Time) (tell bool) {
+func (m *streamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if old, ok := m.progress.Peek(id); ok {
 		old.searchFailed = now
 		m.progress.Add(id, old)
 	}
-	if tell = now.Sub(m.warned) >= time.Minute; tell {
+	if shouldLog = now.Sub(m.warned) >= time.Minute; shouldLog {
 		m.warned = now
 	}
-	return tell
+	return shouldLog
 }
 
 // pin routes a stream's requests to the named origin for pinTTL.
@@ -163,8 +163,8 @@ func (m *streamTracker) pinnedOrigin(key uint64, now time.Time) string {
 func (m *streamTracker) recordDir(in *pool, p string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, folder := range dirsOf(p) {
-		m.dirs.Add(m.id(resourceKey{pool: in, path: folder}), now)
+	for _, dir := range dirsOf(p) {
+		m.dirs.Add(m.id(resourceKey{pool: in, path: dir}), now)
 	}
 }
 
@@ -173,8 +173,8 @@ func (m *streamTracker) recordDir(in *pool, p string, now time.Time) {
 func (m *streamTracker) hasDir(in *pool, p string, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, folder := range dirsOf(p) {
-		if at, ok := m.dirs.Get(m.id(resourceKey{pool: in, path: folder})); ok && now.Sub(at) < dirTTL {
+	for _, dir := range dirsOf(p) {
+		if at, ok := m.dirs.Get(m.id(resourceKey{pool: in, path: dir})); ok && now.Sub(at) < dirTTL {
 			return true
 		}
 	}
@@ -183,11 +183,11 @@ func (m *streamTracker) hasDir(in *pool, p string, now time.Time) bool {
 
 // dirsOf returns the directory of p and its parent, unless the parent is the root.
 func dirsOf(p string) []string {
-	folder := path.Dir(p)
-	if above := path.Dir(folder); above != "/" {
-		return []string{folder, above}
+	dir := path.Dir(p)
+	if above := path.Dir(dir); above != "/" {
+		return []string{dir, above}
 	}
-	return []string{folder}
+	return []string{dir}
 }
 
 // streamKey returns the sticky-routing key for path p. Origins segment live streams independently, so a viewer that

@@ -115,17 +115,17 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 	sums := map[originLabels]*originTotals{}
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
-	for _, site := range c.b.table.sites {
-		l := originLabels{site.name, site.source}
-		if site.discovered {
-			l.origin = c.discoveredNames.Label(site.name)
+	for _, cfg := range c.b.table.sites {
+		l := originLabels{cfg.name, cfg.source}
+		if cfg.discovered {
+			l.origin = c.discoveredNames.Label(cfg.name)
 		}
 		s := sums[l]
 		if s == nil {
 			s = &originTotals{}
 			sums[l] = s
 		}
-		for _, o := range c.b.table.origins[site] {
+		for _, o := range c.b.table.origins[cfg] {
 			s.add(o)
 		}
 	}

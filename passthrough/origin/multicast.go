@@ -78,9 +78,9 @@ func (g multicastGroup) link(w proxy.DialRequest) (*proxy.Link, error) {
 
 // hintAtGroups logs, at most once a minute, that a request failed because its multicast group is not in
 // -splitter.groups.
-func (b *Balancer) hintAtGroups(path string, why error) {
+func (b *Balancer) hintAtGroups(path string, detail error) {
 	one, _, named := udp.ParseUDPXYPath(path)
-	if _, may := b.groups.lookup(one); named && !may && proxy.Refused(why).Reason == proxy.NoOrigin {
+	if _, may := b.groups.lookup(one); named && !may && proxy.Refused(detail).Reason == proxy.NoOrigin {
 		b.groupHint.Do(func() { b.log.Info("a viewer names a group that is not in -splitter.groups", zap.String("path", path)) })
 	}
 }

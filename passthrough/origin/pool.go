@@ -114,9 +114,9 @@ type candidateSet struct {
 }
 
 // classify groups the given origins of p by state. Balancer.mu must be held.
-func (p *pool) classify(some []*origin, q originQuery, now time.Time, slowStart time.Duration) *candidateSet {
-	set := &candidateSet{usable: make([]candidate, 0, len(some))}
-	for _, o := range some {
+func (p *pool) classify(sampled []*origin, q originQuery, now time.Time, slowStart time.Duration) *candidateSet {
+	set := &candidateSet{usable: make([]candidate, 0, len(sampled))}
+	for _, o := range sampled {
 		if q.origin != "" && !p.source && !o.matches(q.origin) {
 			continue
 		}

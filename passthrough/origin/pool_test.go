@@ -31,10 +31,10 @@ func candidateNames(t testing.TB, b *Balancer, q originQuery) (all []string) {
 func TestPools(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://deep#path=/vod/deep,path=/vod", "-origin", "rtsp://vod#path=/vod/,path=/archive", "-origin", "rtsp://all",
 		"-origin", "http://web#path=/web", "-origin", "https://both#path=/web,path=/vod")
-	f := func(web bool, path string, want ...string) {
+	f := func(isHTTP bool, path string, want ...string) {
 		t.Helper()
-		if got := candidateNames(t, b, originQuery{http: web, path: path}); !slices.Equal(got, want) {
-			t.Errorf("web %v, %s: %q, want %q", web, path, got, want)
+		if got := candidateNames(t, b, originQuery{http: isHTTP, path: path}); !slices.Equal(got, want) {
+			t.Errorf("web %v, %s: %q, want %q", isHTTP, path, got, want)
 		}
 	}
 	f(false, "/", "all:554")

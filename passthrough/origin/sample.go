@@ -46,8 +46,8 @@ func newSampleIndex(all []*origin) (r sampleIndex) {
 // collect returns the candidates in p for q. In a large pool it examines only a sample of the likeliest choices. b.mu
 // must be held.
 func (b *Balancer) collect(p *pool, q originQuery, now time.Time) *candidateSet {
-	if some := b.sample(p, q, now); some != nil {
-		if set := p.classify(some, q, now, b.opts.SlowStart); len(set.usable) >= minUsableSample {
+	if sampled := b.sample(p, q, now); sampled != nil {
+		if set := p.classify(sampled, q, now, b.opts.SlowStart); len(set.usable) >= minUsableSample {
 			set.sampled = true
 			return set
 		}
@@ -56,23 +56,23 @@ func (b *Balancer) collect(p *pool, q originQuery, now time.Time) *candidateSet 
 }
 
 // sample returns a few origins of p, or nil if the whole pool must be scanned.
-func (b *Balancer) sample(p *pool, q originQuery, now time.Time) (some []*origin) {
+func (b *Balancer) sample(p *pool, q originQuery, now time.Time) (sampled []*origin) {
 	switch {
 	case p.index.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample:
 		return nil
 	case q.stickyKey != "":
-		some = p.sampleByKey(q.stickyKey)
+		sampled = p.sampleByKey(q.stickyKey)
 	case b.opts.Balance == "hash":
-		some = p.sampleByKey(q.path)
+		sampled = p.sampleByKey(q.path)
 	case b.opts.Balance == "p2c":
-		some = p.sampleByWeight(now, b.opts.SlowStart)
+		sampled = p.sampleByWeight(now, b.opts.SlowStart)
 	default:
 		return nil
 	}
-	if o := p.index.names[q.prefer]; o != nil && !slices.Contains(some, o) {
-		some = append(slices.Clone(some), o)
+	if o := p.index.names[q.prefer]; o != nil && !slices.Contains(sampled, o) {
+		sampled = append(slices.Clone(sampled), o)
 	}
-	return some
+	return sampled
 }
 
 // sampleByWeight draws origins by weight without replacement, in the same distribution as shuffle.

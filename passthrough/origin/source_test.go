@@ -45,7 +45,7 @@ func TestPassiveSource(t *testing.T) {
 	f("udp://239.1.1.1:5004?localaddr=10.0.0.2&fifo_size=1000", "239.1.1.1:5004", "udp://239.1.1.1:5004?interface=10.0.0.2")
 }
 
-func TestOnlySplit(t *testing.T) {
+func TestNonRelayableSources(t *testing.T) {
 	o := parse(t, "-splitter.source", "/cam=rtsp://cam", "-splitter.source", "/tv=udp://@239.1.1.1:5004", "-splitter.source", "/web=http://tv/one.ts")
 	if got := o.NonRelayableSources(); !slices.Equal(got, []string{"/tv", "/web"}) {
 		t.Errorf("OnlySplit = %q", got)

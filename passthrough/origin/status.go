@@ -105,8 +105,8 @@ func (b *Balancer) Ready() error {
 			pools = append(pools, b.table.sources[s.source])
 		}
 	}
-	if wrong := strings.Trim(outages(pools)+"; "+b.failingSources(), "; "); wrong != "" {
-		return proxy.Degraded(wrong)
+	if problems := strings.Trim(outages(pools)+"; "+b.failingSources(), "; "); problems != "" {
+		return proxy.Degraded(problems)
 	}
 	return nil
 }
@@ -137,8 +137,8 @@ const maxListed = 5
 func outages(pools []*pool) string {
 	var all []string
 	for _, p := range pools {
-		if why := p.outage(time.Now()); why != "" {
-			all = append(all, why)
+		if detail := p.outage(time.Now()); detail != "" {
+			all = append(all, detail)
 		}
 	}
 	return strings.Join(shorten(all), "; ")
@@ -153,7 +153,7 @@ func shorten(all []string) []string {
 
 // outage describes why the pool has no usable origin, or returns "" if it has one. Balancer.mu must be held.
 func (p *pool) outage(now time.Time) string {
-	var why []string
+	var detail []string
 	for _, o := range p.origins {
 		o.health.EndEjection(now)
 		if o.isUsable() {
@@ -166,9 +166,9 @@ func (p *pool) outage(now time.Time) string {
 				reason = "an operator has ordered it"
 			}
 		}
-		why = append(why, fmt.Sprintf("%s %s (%s)", o.name, state, reason))
+		detail = append(detail, fmt.Sprintf("%s %s (%s)", o.name, state, reason))
 	}
-	return fmt.Sprintf("no origin for %s: %s", p.label(), strings.Join(why, ", "))
+	return fmt.Sprintf("no origin for %s: %s", p.label(), strings.Join(detail, ", "))
 }
 
 func (p *pool) label() string {

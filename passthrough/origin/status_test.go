@@ -147,12 +147,12 @@ func TestReady(t *testing.T) {
 		b.recordProbe(all[2], errors.New("http probe: answer 503"), true, time.Second)
 		b.recordProbe(all[1], errors.New("rtsp probe: EOF"), true, time.Second)
 	}
-	web := "no origin for http /vod: w:80 down (http probe: answer 503)"
-	f("a pool that is gone", web+"; "+cam, "<nil>")
+	isHTTP := "no origin for http /vod: w:80 down (http probe: answer 503)"
+	f("a pool that is gone", isHTTP+"; "+cam, "<nil>")
 	_, err = b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/x"})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 	rtsp := "no origin for rtsp /: a:554 ejected (origin a:554: no route as *** to a:554), b:554 down (rtsp probe: EOF)"
-	f("all gone", rtsp+"; "+web+"; "+cam, rtsp+"; "+web)
+	f("all gone", rtsp+"; "+isHTTP+"; "+cam, rtsp+"; "+isHTTP)
 }
 
 func TestStatusMarshals(t *testing.T) {

@@ -184,8 +184,8 @@ func TestHashIsStable(t *testing.T) {
 	for i := range 3000 {
 		key := fmt.Sprintf("/live/%d", i)
 		before := pick(choices(0, 0, 0), key)
-		if again := pick(choices(0, 0, 0), key); again != before {
-			t.Fatalf("%s goes to %s and to %s", key, before, again)
+		if getBody := pick(choices(0, 0, 0), key); getBody != before {
+			t.Fatalf("%s goes to %s and to %s", key, before, getBody)
 		}
 		without := pick(choices(0, 0, 0)[:2], key)
 		if before == "10.0.0.3:554" {

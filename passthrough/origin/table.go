@@ -52,13 +52,13 @@ func (t *originTable) lookup(name string) *origin {
 
 // pool returns the pool for path: that of a source with exactly this path, or else the one with the longest prefix that
 // ends at a segment boundary.
-func (t *originTable) pool(web bool, path string) *pool {
-	if p := t.sources[path]; p != nil && !web {
+func (t *originTable) pool(isHTTP bool, path string) *pool {
+	if p := t.sources[path]; p != nil && !isHTTP {
 		return p
 	}
 	var best *pool
 	for _, p := range t.pools {
-		if p.http == web && isUnder(path, p.path) && (best == nil || len(p.path) > len(best.path)) {
+		if p.http == isHTTP && isUnder(path, p.path) && (best == nil || len(p.path) > len(best.path)) {
 			best = p
 		}
 	}

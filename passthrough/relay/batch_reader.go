@@ -37,9 +37,9 @@ type batchReader struct {
 	deferred    bool        // an interrupt has been postponed
 }
 
-func newBatchReader(c net.Conn, beat time.Duration, began time.Time) *batchReader {
-	r := &batchReader{conn: c, interval: beat, epoch: began, lowWater: 1}
-	if beat > 0 {
+func newBatchReader(c net.Conn, interval time.Duration, began time.Time) *batchReader {
+	r := &batchReader{conn: c, interval: interval, epoch: began, lowWater: 1}
+	if interval > 0 {
 		r.raw = rawConn(c)
 	}
 	r.peekFunc = r.peek

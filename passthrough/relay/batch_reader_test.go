@@ -11,17 +11,17 @@ import (
 )
 
 // tcpPair returns both ends of a loopback TCP connection.
-func tcpPair(t testing.TB) (near, far net.Conn) {
+func tcpPair(t testing.TB) (near, addrs net.Conn) {
 	t.Helper()
 	addr, conns := proxytest.Listen(t, "127.0.0.1")
 	near, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	far = <-conns
-	t.Cleanup(func() { near.Close(); far.Close() })
+	addrs = <-conns
+	t.Cleanup(func() { near.Close(); addrs.Close() })
 	near.SetDeadline(time.Now().Add(proxytest.Timeout))
-	return near, far
+	return near, addrs
 }
 
 func writeString(t testing.TB, c net.Conn, s string) {
@@ -33,13 +33,13 @@ func writeString(t testing.TB, c net.Conn, s string) {
 
 // withBatchReader runs do with a batchReader on a real socket and a fake clock, which makes ticks exact. Data must be
 // written before it is read.
-func withBatchReader(t *testing.T, beat time.Duration, do func(t *testing.T, g *batchReader, far net.Conn)) {
+func withBatchReader(t *testing.T, interval time.Duration, do func(t *testing.T, g *batchReader, addrs net.Conn)) {
 	t.Helper()
-	near, far := tcpPair(t)
+	near, addrs := tcpPair(t)
 	synctest.Test(t, func(t *testing.T) {
-		g := newBatchReader(near, beat, time.Now())
+		g := newBatchReader(near, interval, time.Now())
 		g.isPlaying.Store(true)
-		do(t, g, far)
+		do(t, g, addrs)
 	})
 }
 
@@ -56,42 +56,42 @@ func wantRead(t testing.TB, g *batchReader, want string, at time.Duration) {
 // During playback, everything that arrives between two ticks is returned by one read, and EOF is detected on the next
 // tick.
 func TestBatchReaderBatches(t *testing.T) {
-	const beat = 40 * time.Millisecond
-	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
-		writeString(t, far, "a")
-		writeString(t, far, "b")
-		wantRead(t, g, "ab", beat)
-		writeString(t, far, "c")
-		wantRead(t, g, "c", 2*beat)
-		far.Close()
-		wantRead(t, g, "", 3*beat)
+	const interval = 40 * time.Millisecond
+	withBatchReader(t, interval, func(t *testing.T, g *batchReader, addrs net.Conn) {
+		writeString(t, addrs, "a")
+		writeString(t, addrs, "b")
+		wantRead(t, g, "ab", interval)
+		writeString(t, addrs, "c")
+		wantRead(t, g, "c", 2*interval)
+		addrs.Close()
+		wantRead(t, g, "", 3*interval)
 	})
 }
 
 // Data that did not fit in the buffer is read without waiting for the next tick.
 func TestBatchReaderFullBuffer(t *testing.T) {
-	const beat = 40 * time.Millisecond
-	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
-		writeString(t, far, "12345678")
-		wantRead(t, g, "1234", beat)
-		wantRead(t, g, "5678", beat)
+	const interval = 40 * time.Millisecond
+	withBatchReader(t, interval, func(t *testing.T, g *batchReader, addrs net.Conn) {
+		writeString(t, addrs, "12345678")
+		wantRead(t, g, "1234", interval)
+		wantRead(t, g, "5678", interval)
 	})
 }
 
 // Ticks are aligned to the shared epoch, so that all readers wake together and the CPU can sleep in between.
 func TestBatchReaderSharedTick(t *testing.T) {
-	const beat = 40 * time.Millisecond
-	withBatchReader(t, beat, func(t *testing.T, g *batchReader, far net.Conn) {
+	const interval = 40 * time.Millisecond
+	withBatchReader(t, interval, func(t *testing.T, g *batchReader, addrs net.Conn) {
 		g.epoch = g.epoch.Add(-time.Hour)
-		time.Sleep(beat / 3) // start between two ticks
-		writeString(t, far, "x")
-		wantRead(t, g, "x", time.Hour+beat)
+		time.Sleep(interval / 3) // start between two ticks
+		writeString(t, addrs, "x")
+		wantRead(t, g, "x", time.Hour+interval)
 	})
 }
 
 // An idle reader detects new data and EOF immediately.
 func TestBatchReaderIdle(t *testing.T) {
-	near, far := tcpPair(t)
+	near, addrs := tcpPair(t)
 	g := newBatchReader(near, time.Millisecond, time.Now())
 	g.isPlaying.Store(true)
 	read := make(chan string)
@@ -108,11 +108,11 @@ func TestBatchReaderIdle(t *testing.T) {
 	}()
 	idle := time.NewTimer(3 * maxIdleTicks * time.Millisecond)
 	<-idle.C
-	writeString(t, far, "x") // a single byte must wake it, so SO_RCVLOWAT must have been reset
+	writeString(t, addrs, "x") // a single byte must wake it, so SO_RCVLOWAT must have been reset
 	if got := <-read; got != "x" {
 		t.Errorf("read %q", got)
 	}
-	far.Close()
+	addrs.Close()
 	if got, ok := <-read; ok {
 		t.Errorf("read %q after the end", got)
 	}
@@ -137,13 +137,13 @@ func TestBatchReaderClosed(t *testing.T) {
 
 // A connection without a socket is read without batching.
 func TestBatchReaderWithoutSocket(t *testing.T) {
-	near, far := net.Pipe()
+	near, addrs := net.Pipe()
 	defer near.Close()
 	g := newBatchReader(near, time.Hour, time.Now())
 	g.isPlaying.Store(true)
 	go func() {
-		io.WriteString(far, "x") //nolint:errcheck // the read reports the error
-		far.Close()
+		io.WriteString(addrs, "x") //nolint:errcheck // the read reports the error
+		addrs.Close()
 	}()
 	b := make([]byte, 9)
 	if n, err := g.Read(b); n != 1 || err != nil {

@@ -19,13 +19,13 @@ import (
 func BenchmarkRelayMedia(b *testing.B) {
 	b.Run("direct", func(b *testing.B) {
 		benchMedia(b, func() (net.Conn, io.Reader) {
-			near, far := tcpPair(b)
-			return far, near
+			near, addrs := tcpPair(b)
+			return addrs, near
 		})
 	})
-	for _, beat := range []time.Duration{0, 40 * time.Millisecond} {
+	for _, interval := range []time.Duration{0, 40 * time.Millisecond} {
 		o := testOptions
-		o.Beat, o.Lag = beat, time.Minute
+		o.Beat, o.Lag = interval, time.Minute
 		run := func(b *testing.B, transport func() (io.Reader, string)) {
 			f := newScriptedOrigin(b)
 			e := newEdge(b, o, f.url())
@@ -40,10 +40,10 @@ func BenchmarkRelayMedia(b *testing.B) {
 				return l.c, media
 			})
 		}
-		b.Run("tcp/beat="+beat.String(), func(b *testing.B) {
+		b.Run("tcp/beat="+interval.String(), func(b *testing.B) {
 			run(b, func() (io.Reader, string) { return nil, overTCP })
 		})
-		b.Run("udp/beat="+beat.String(), func(b *testing.B) {
+		b.Run("udp/beat="+interval.String(), func(b *testing.B) {
 			run(b, func() (io.Reader, string) {
 				pair, offer := udpPair(b, "127.0.0.1")
 				return datagrams(pair), offer

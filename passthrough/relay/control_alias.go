@@ -84,12 +84,12 @@ func (u *urlMapper) setAliases(all []controlAlias) {
 }
 
 // aliasToOrigin returns the origin's URL for a track that the viewer knows by an alias.
-func (u *urlMapper) aliasToOrigin(asked string) (origin string, ok bool) {
+func (u *urlMapper) aliasToOrigin(requested string) (origin string, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i := range u.aliases {
-		if a := &u.aliases[i]; isSameTrack(asked, a.name) {
-			a.viewer = asked
+		if a := &u.aliases[i]; isSameTrack(requested, a.name) {
+			a.viewer = requested
 			return a.origin, true
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // If a failover is unsafe, the viewer is disconnected immediately and one log entry gives the reason. Another origin is
 // dialed only if its SDP is needed to decide.
 func TestFailoverBlockers(t *testing.T) {
-	f := func(what, why string, dials int, change func(st *memUpstream)) {
+	f := func(what, reason string, dials int, change func(st *memUpstream)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			st := newMemUpstream(packetInterval, "one", "two")
@@ -18,7 +18,7 @@ func TestFailoverBlockers(t *testing.T) {
 			withMemViewer(t, st, func(s *memViewer) {
 				s.receiveFor(time.Second)
 				st.origins[0].setState(dead)
-				if d := s.wantDisconnect(why); d > 0 {
+				if d := s.wantDisconnect(reason); d > 0 {
 					t.Errorf("%s: the connection ends after %v", what, d)
 				}
 				if n, _ := st.origins[1].counts(); n != dials {

@@ -54,28 +54,28 @@ func TestFailoverReplaysRequestsTwice(t *testing.T) {
 		l2.describe(1)
 		l2.setup("88")
 		play := l2.request("PLAY")
-		const asked = 10
-		for n := range asked {
+		const requested = 10
+		for n := range requested {
 			p.Send("GET_PARAMETER", "", "x-n", strconv.Itoa(n))
 		}
 		proxytest.WaitFor(t, "all wait", func() bool {
 			l := e.upstream()
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			return len(l.parked) == asked
+			return len(l.parked) == requested
 		})
 		l2.reply(play, 200, "", "Session", "88")
 		l2.request("GET_PARAMETER")
 		l2.reset()
 		l3, _ := three.acceptFailover(true)
-		for n := range asked {
+		for n := range requested {
 			req := l3.request("GET_PARAMETER")
 			if got := req.Header.Get("x-n"); got != strconv.Itoa(n) {
 				t.Errorf("request %s comes as number %d", got, n)
 			}
 			l3.reply(req, 200, "", "x-n", req.Header.Get("x-n"))
 		}
-		for n := range asked {
+		for n := range requested {
 			if res := p.ReadResponse(); res.Code != 200 || res.Header.Get("x-n") != strconv.Itoa(n) {
 				t.Errorf("answer %d is %d of request %s", n, res.Code, res.Header.Get("x-n"))
 			}

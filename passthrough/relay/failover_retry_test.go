@@ -91,7 +91,7 @@ func TestFailoverReturnsToFirstOrigin(t *testing.T) {
 
 // If no origin is left, the viewer is disconnected as soon as that is certain, with one log entry.
 func TestFailoverAllGone(t *testing.T) {
-	f := func(what, why string, least, limit time.Duration, harm func(st *memUpstream)) {
+	f := func(what, reason string, least, limit time.Duration, harm func(st *memUpstream)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			st := newMemUpstream(packetInterval, "one", "two", "three", "four", "five")
@@ -99,7 +99,7 @@ func TestFailoverAllGone(t *testing.T) {
 				s.receiveFor(5 * time.Second)
 				harm(st)
 				st.origins[0].setState(dead)
-				got := s.wantDisconnect(why)
+				got := s.wantDisconnect(reason)
 				t.Logf("%s: the connection ends after %v", what, got)
 				if got < least || got > limit {
 					t.Errorf("%s: the connection ends after %v, want %v to %v", what, got, least, limit)

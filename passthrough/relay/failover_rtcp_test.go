@@ -54,8 +54,8 @@ func TestFailoverRewritesRTCP(t *testing.T) {
 	moved := due.Sub(at.Add(20*time.Millisecond)).Seconds() * (1 << 16)
 	want := receptionReport(0xbbbb, 0x10008, 4711-uint32(int32(moved)))
 	// difference in the LSR field, which must be on the origin's clock
-	heard := binary.BigEndian.Uint32(f[len(f)-8:]) - binary.BigEndian.Uint32(want[len(want)-8:])
-	if f[0] != 1 || !slices.Equal(f[1:len(f)-8], want[:len(want)-8]) || heard+2 > 4 {
+	active := binary.BigEndian.Uint32(f[len(f)-8:]) - binary.BigEndian.Uint32(want[len(want)-8:])
+	if f[0] != 1 || !slices.Equal(f[1:len(f)-8], want[:len(want)-8]) || active+2 > 4 {
 		t.Errorf("the origin hears %x, want %x", f[1:], want)
 	}
 }

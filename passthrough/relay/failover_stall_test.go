@@ -68,10 +68,10 @@ func withMemEdge(t testing.TB, st *memUpstream, do func(h *memEdge)) {
 
 // dial returns a player on a new connection.
 func (h *memEdge) dial(path string) *player {
-	near, far := net.Pipe()
+	near, addrs := net.Pipe()
 	h.conns = append(h.conns, near)
 	v := &proxy.Viewer{Addr: netip.MustParseAddrPort("127.0.0.1:1"), Protocol: "rtsp", Path: path}
-	rc := proxy.NewRTSPConn(far, nil, v, nil, nil)
+	rc := proxy.NewRTSPConn(addrs, nil, v, nil, nil)
 	h.work.Go(func() { h.relay.ServeRTSP(h.t.Context(), rc) })
 	return &player{T: h.t, Conn: near, In: wire.NewReader(bufio.NewReader(near)), URL: "rtsp://edge" + path}
 }
@@ -107,7 +107,7 @@ func (s *memViewer) receiveFor(d time.Duration) {
 
 // wantDisconnect waits for the connection to close and returns how long that took. Exactly one log entry must give a
 // reason that starts with why.
-func (s *memViewer) wantDisconnect(why string) time.Duration {
+func (s *memViewer) wantDisconnect(reason string) time.Duration {
 	s.player.T.Helper()
 	began := time.Now()
 	s.Conn.SetReadDeadline(began.Add(time.Minute))
@@ -115,8 +115,8 @@ func (s *memViewer) wantDisconnect(why string) time.Duration {
 	d := time.Since(began)
 	synctest.Wait()
 	lines := s.logged.FilterMessage("sessions end with their origin").All()
-	if len(lines) != 1 || !strings.HasPrefix(fmt.Sprint(lines[0].ContextMap()["why"]), why) {
-		s.player.T.Errorf("the log tells of the end in %d lines %v, want one because of %q", len(lines), lines, why)
+	if len(lines) != 1 || !strings.HasPrefix(fmt.Sprint(lines[0].ContextMap()["why"]), reason) {
+		s.player.T.Errorf("the log tells of the end in %d lines %v, want one because of %q", len(lines), lines, reason)
 	}
 	return d
 }
@@ -211,18 +211,18 @@ func withPlayRange(value string) func(req *wire.Request, res *wire.Response) {
 // The end of a VOD stream is not a stall, whether the end comes from the SDP or from the PLAY response. After the
 // viewer seeks back, stall detection applies again.
 func TestEndOfVODIsNoStall(t *testing.T) {
-	for _, said := range []string{"npt=0.000-", "npt=0.000-10.000"} {
+	for _, announced := range []string{"npt=0.000-", "npt=0.000-10.000"} {
 		synctest.Test(t, func(t *testing.T) {
 			st := newMemUpstream(packetInterval, "one", "two")
 			for _, a := range st.origins {
-				a.sdp, a.edit = vodSDP(1, "10.000"), withPlayRange(said)
+				a.sdp, a.edit = vodSDP(1, "10.000"), withPlayRange(announced)
 			}
 			withMemViewer(t, st, func(s *memViewer) {
 				s.receiveFor(10 * time.Second)
 				st.origins[0].setVideo(0, true)
 				time.Sleep(20 * time.Second)
 				if n, _ := st.origins[1].counts(); n != 0 {
-					t.Errorf("%s: another origin is dialled at the end", said)
+					t.Errorf("%s: another origin is dialled at the end", announced)
 				}
 				s.Conn.SetDeadline(time.Now().Add(time.Minute))
 				s.Request(200, "PAUSE", "")
@@ -235,7 +235,7 @@ func TestEndOfVODIsNoStall(t *testing.T) {
 					time.Sleep(packetInterval)
 				}
 				if d := time.Since(start); d > 6*time.Second {
-					t.Errorf("%s: the origin freezes after that, and is left after %v", said, d)
+					t.Errorf("%s: the origin freezes after that, and is left after %v", announced, d)
 				}
 			})
 		})

@@ -119,14 +119,14 @@ func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 
 // migrationBlocker returns the reason why the sessions cannot fail over, or "" if they can.
 func (uc *upstreamConn) migrationBlocker() string {
-	why, stored := "", false
-	uc.locked(func() { why, stored = uc.sdpMigrationBlocker(), uc.sdp != nil && uc.sdp.IsVOD() })
+	reason, stored := "", false
+	uc.locked(func() { reason, stored = uc.sdpMigrationBlocker(), uc.sdp != nil && uc.sdp.IsVOD() })
 	for _, s := range uc.listSessions() {
-		if why == "" {
-			why = s.positionBlocker(stored)
+		if reason == "" {
+			reason = s.positionBlocker(stored)
 		}
 	}
-	return why
+	return reason
 }
 
 // search prepares the sessions on another origin while the current one is still being read. It then interrupts the
@@ -188,8 +188,8 @@ func (uc *upstreamConn) releaseHeld() {
 }
 
 // requestHandover makes the upstream goroutine search for another origin.
-func (uc *upstreamConn) requestHandover(why error) {
-	uc.handover.cause = why
+func (uc *upstreamConn) requestHandover(reason error) {
+	uc.handover.cause = reason
 	uc.reader.interrupt()
 }
 
@@ -214,8 +214,8 @@ func (m *migration) isCurrent() bool {
 
 // holdResponse withholds a 503 response to a keep-alive and starts a handover. It reports whether it did.
 func (uc *upstreamConn) holdResponse(ex *exchange, res *wire.Response) bool {
-	alive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" || ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
-	if res.Code != 503 || ex.session == nil || !alive || !uc.canHandOver() {
+	isKeepalive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" || ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
+	if res.Code != 503 || ex.session == nil || !isKeepalive || !uc.canHandOver() {
 		return false
 	}
 	if ex.conn != nil {

@@ -30,9 +30,9 @@ func (g *keyframeGate) reset(now time.Time) {
 
 // updateParamSets takes the fmtp attributes of the viewer's SDP and of the new origin's. Once their parameter sets have
 // differed, the current sets are always sent in-band.
-func (g *keyframeGate) updateParamSets(told, fmtp string) {
+func (g *keyframeGate) updateParamSets(viewerFmtp, fmtp string) {
 	sets := rtp.ParseParameterSets(fmtp)
-	if g.paramSets != nil || !slices.EqualFunc(sets, rtp.ParseParameterSets(told), slices.Equal[[]byte]) {
+	if g.paramSets != nil || !slices.EqualFunc(sets, rtp.ParseParameterSets(viewerFmtp), slices.Equal[[]byte]) {
 		g.paramSets = sets
 	}
 }

@@ -199,9 +199,9 @@ func (to *channelRoute) rewriteFeedback(pkt []byte) { to.splicer.rewriteFeedback
 // flush sends the queued datagrams and updates the byte counters and the stall detector.
 func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
 	var now time.Time
-	heard := uc.gotMedia
+	active := uc.gotMedia
 	uc.gotMedia = false
-	if heard {
+	if active {
 		now = time.Now()
 	}
 	for _, t := range rt.tracks {
@@ -211,7 +211,7 @@ func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
 				now = time.Now()
 			}
 			t.takeSample(buf, now)
-			heard = true
+			active = true
 		}
 		if t.pair != nil {
 			uc.relay.metrics.lost.Add(uint64(t.lanes[0].Send() + t.lanes[1].Send()))
@@ -226,7 +226,7 @@ func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
 			s.usage.pendingBytes = 0
 		}
 	}
-	if heard {
+	if active {
 		uc.stall.Observe(now)
 	}
 }

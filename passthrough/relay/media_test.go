@@ -13,13 +13,13 @@ import (
 
 // All frames arrive unchanged and in order, however TCP segments them and whatever messages lie between them.
 func TestMediaUnchanged(t *testing.T) {
-	for _, beat := range []time.Duration{0, 5 * time.Millisecond, 40 * time.Millisecond} {
-		t.Run(beat.String(), func(t *testing.T) {
+	for _, interval := range []time.Duration{0, 5 * time.Millisecond, 40 * time.Millisecond} {
+		t.Run(interval.String(), func(t *testing.T) {
 			o := testOptions
-			o.Beat = beat
+			o.Beat = interval
 			f := newScriptedOrigin(t)
 			p, l := playOneTrack(newEdge(t, o, f.url()), f, "/cam", overTCP)
-			r := rand.New(rand.NewPCG(1, uint64(beat)))
+			r := rand.New(rand.NewPCG(1, uint64(interval)))
 			var sent [][]byte
 			var stream []byte
 			for n := range 300 {

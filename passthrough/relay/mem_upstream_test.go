@@ -117,13 +117,13 @@ func (st *memUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*prox
 }
 
 func (st *memUpstream) link(a *memOrigin) *proxy.Link {
-	near, far := net.Pipe()
+	near, addrs := net.Pipe()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.dials++
-	a.links = append(a.links, far)
+	a.links = append(a.links, addrs)
 	a.load.add(1, 0)
-	st.work.Go(func() { a.serve(&st.work, far) })
+	st.work.Go(func() { a.serve(&st.work, addrs) })
 	link := &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: a.name, Path: "/cam"}, Origin: a.name, Fail: a.countFailure}
 	if a.tls != nil {
 		link.TLS = &tls.Config{InsecureSkipVerify: true}
@@ -213,10 +213,10 @@ func (a *memOrigin) counts() (dials, failed int) {
 }
 
 // endSetup records that a client has started playing, or has disconnected before that.
-func (a *memOrigin) endSetup(asked bool) {
+func (a *memOrigin) endSetup(requested bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.load.connecting--; asked {
+	if a.load.connecting--; requested {
 		a.load.describing--
 	}
 }
@@ -238,10 +238,10 @@ func (a *memOrigin) serve(work *sync.WaitGroup, c net.Conn) {
 	}
 	done := make(chan struct{})
 	defer close(done)
-	in, asked, plays, paused := wire.NewReader(bufio.NewReader(c)), false, false, atomic.Bool{}
+	in, requested, plays, paused := wire.NewReader(bufio.NewReader(c)), false, false, atomic.Bool{}
 	defer func() {
 		if !plays {
-			a.endSetup(asked)
+			a.endSetup(requested)
 		}
 	}()
 	for {
@@ -253,8 +253,8 @@ func (a *memOrigin) serve(work *sync.WaitGroup, c net.Conn) {
 		if !ok || a.state() > slow {
 			continue
 		}
-		if req.Method == "DESCRIBE" && !asked {
-			asked = true
+		if req.Method == "DESCRIBE" && !requested {
+			requested = true
 			a.beginDescribe()
 		}
 		if req.Method == "DESCRIBE" && a.state() == slow {
@@ -268,7 +268,7 @@ func (a *memOrigin) serve(work *sync.WaitGroup, c net.Conn) {
 		out, first := a.response(req), req.Method == "PLAY" && !plays
 		if first { // count first, because the response lets the next migration start
 			plays = true
-			a.endSetup(asked)
+			a.endSetup(requested)
 		}
 		if a.splitDelay > 0 {
 			c.Write(out[:len(out)/2]) //nolint:errcheck // the read reports the error

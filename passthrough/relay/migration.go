@@ -111,9 +111,9 @@ func (uc *upstreamConn) awaitActivity(ctx context.Context) error {
 
 // run tries origins until the sessions are playing on one of them, or none is left.
 func (m *migration) run(ctx, connCtx context.Context) error {
-	if why := m.old.migrationBlocker(); why != "" {
+	if reason := m.old.migrationBlocker(); reason != "" {
 		m.abandon()
-		return &migrationError{why, nil}
+		return &migrationError{reason, nil}
 	}
 	m.start, m.deadline = time.Now(), time.Time{} // time spent on a background search does not count
 	for {
@@ -313,10 +313,10 @@ func (m *migration) firstRoundTrip(ctx context.Context, ex *exchange) (*wire.Res
 
 // describe fetches the new origin's SDP and checks that it is compatible with the viewer's.
 func (m *migration) describe(ctx context.Context) error {
-	var asks *wire.Request
-	var told *viewerTracks
-	m.old.locked(func() { asks, told = m.old.describeRequest, m.old.viewerTracks() })
-	res, err := m.firstRoundTrip(ctx, &exchange{req: cloneRequest(asks)})
+	var describe *wire.Request
+	var original *viewerTracks
+	m.old.locked(func() { describe, original = m.old.describeRequest, m.old.viewerTracks() })
+	res, err := m.firstRoundTrip(ctx, &exchange{req: cloneRequest(describe)})
 	if err != nil {
 		return err
 	}
@@ -325,18 +325,18 @@ func (m *migration) describe(ctx context.Context) error {
 	}
 	m.next.handleDescribe(res)
 	// teaches the URL mapper the base and control URLs
-	m.next.rewriteResponse(&exchange{req: asks}, res, responseRewrite{})
+	m.next.rewriteResponse(&exchange{req: describe}, res, responseRewrite{})
 	m.next.mu.Lock()
-	m.next.describeRequest, m.next.originalTracks = asks, told
+	m.next.describeRequest, m.next.originalTracks = describe, original
 	m.sdp = m.next.sdp
 	m.next.mu.Unlock()
-	has, had := m.sdp, told.sdp
+	has, had := m.sdp, original.sdp
 	switch {
 	case has == nil || !sdp.Compatible(had, has, m.old.relay.opts.Strict):
 		return &migrationError{reasonSDPMismatch, errors.New("another stream")}
 	case had.IsVOD() != has.IsVOD() || had.IsVOD() && had.Range() != has.Range():
 		return &migrationError{reasonSDPMismatch, errors.New("of another length")}
-	case !m.mapControls(told, res):
+	case !m.mapControls(original, res):
 		return &migrationError{reasonSDPMismatch, errors.New("its tracks cannot be told by their names")}
 	}
 	return nil
@@ -420,12 +420,12 @@ func (m *migration) play(ctx context.Context, ms *migratingSession) error {
 		setHeader(&req.Header, "Range", ms.session.position().String())
 	}
 	m.next.reader.isPlaying.Store(!ms.session.isUDP())
-	heed := func(res *wire.Response) {
+	onResponse := func(res *wire.Response) {
 		if res.Code == 200 {
 			ms.session.onPlay(m.next, req, res, false)
 		}
 	}
-	_, err := m.roundTrip(ctx, &exchange{req: req, originSessionID: ms.id, onResponse: heed})
+	_, err := m.roundTrip(ctx, &exchange{req: req, originSessionID: ms.id, onResponse: onResponse})
 	return err
 }
 

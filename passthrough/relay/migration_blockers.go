@@ -59,8 +59,8 @@ func (uc *upstreamConn) sdpMigrationBlocker() string {
 		return reasonCredentials
 	}
 	for _, s := range uc.sessions {
-		if why := s.migrationBlocker(); why != "" {
-			return why
+		if reason := s.migrationBlocker(); reason != "" {
+			return reason
 		}
 	}
 	return ""

@@ -12,8 +12,8 @@ func TestOriginRequestsReachViewer(t *testing.T) {
 	e := newEdge(t, testOptions, f.url())
 	p, l := playOneTrack(e, f, "/cam", overTCP)
 	for i, method := range []string{"OPTIONS", "GET_PARAMETER", "SET_PARAMETER", "ANNOUNCE"} {
-		asks := fmt.Sprintf("%s rtsp://%s/cam RTSP/1.0\r\ncseq: 0%d\r\nSession: 77\r\nX-A: b\r\nContent-Length: 4\r\n\r\nbody", method, f.addr, 900+i)
-		l.write([]byte(asks))
+		request := fmt.Sprintf("%s rtsp://%s/cam RTSP/1.0\r\ncseq: 0%d\r\nSession: 77\r\nX-A: b\r\nContent-Length: 4\r\n\r\nbody", method, f.addr, 900+i)
+		l.write([]byte(request))
 		p.Send("GET_PARAMETER", "")
 		l.reply(l.request("GET_PARAMETER"), 200, "")
 		p.WantStatus(200)

@@ -140,7 +140,7 @@ func TestRelayTLSFails(t *testing.T) {
 }
 
 // The status code for the viewer depends on how the last origin failed.
-func TestRelayOriginsFail(t *testing.T) {
+func TestOriginFailureStatus(t *testing.T) {
 	fake := newScriptedOrigin(t)
 	f := func(what string, want int, origin string, does func(*scriptedConn)) *player {
 		t.Helper()

@@ -124,18 +124,18 @@ type playhead struct {
 // update applies a PLAY response. If the response has no Range, it uses that of the request, and otherwise the current
 // position at.
 func (p *playhead) update(req *wire.Request, res *wire.Response, at playRange, playing bool) {
-	asked, asks := parsePlayRange(req.Header.Get("Range"))
-	said, says := parsePlayRange(res.Header.Get("Range"))
+	requested, hasRequested := parsePlayRange(req.Header.Get("Range"))
+	announced, hasAnnounced := parsePlayRange(res.Header.Get("Range"))
 	p.queued = playing && req.Header.Get("Range") != ""
 	p.scale, p.badScale = parseScale(cmp.Or(res.Header.Get("Scale"), req.Header.Get("Scale")))
 	switch {
-	case says:
-		if said.end == "" && asks && asked.clock == said.clock {
-			said.end = asked.end
+	case hasAnnounced:
+		if announced.end == "" && hasRequested && requested.clock == announced.clock {
+			announced.end = requested.end
 		}
-		p.from = said
-	case asks:
-		p.from = asked
+		p.from = announced
+	case hasRequested:
+		p.from = requested
 	case p.known:
 		p.from = at
 	}
@@ -150,7 +150,7 @@ func (p *playhead) setDefaultEnd(length string) {
 }
 
 // parseScale parses a Scale header, which defaults to 1. A negative scale means reverse playback.
-func parseScale(v string) (scale float64, odd bool) {
+func parseScale(v string) (scale float64, invalid bool) {
 	if v = strings.TrimSpace(v); v == "" {
 		return 1, false
 	}

@@ -50,17 +50,17 @@ func TestIsLiveRange(t *testing.T) {
 // The position after PLAY comes from the response, else from the request, else from the previous position.
 func TestPlayhead(t *testing.T) {
 	var p playhead
-	f := func(asked, said, at, want string) {
+	f := func(requested, announced, at, want string) {
 		t.Helper()
 		req, res := &wire.Request{Method: "PLAY"}, &wire.Response{Code: 200}
-		for h, v := range map[*wire.Header]string{&req.Header: asked, &res.Header: said} {
+		for h, v := range map[*wire.Header]string{&req.Header: requested, &res.Header: announced} {
 			if v != "" {
 				h.Add("Range", v)
 			}
 		}
 		where, _ := parsePlayRange(at)
 		if p.update(req, res, where, false); p.from.String() != want {
-			t.Errorf("asked for %q, told %q, at %q: %s, want %s", asked, said, at, p.from, want)
+			t.Errorf("asked for %q, told %q, at %q: %s, want %s", requested, announced, at, p.from, want)
 		}
 	}
 	f("", "", "", "npt=0.000-")
@@ -113,7 +113,7 @@ func TestPosition(t *testing.T) {
 
 // The position advances according to Scale: faster, slower or backward.
 func TestScale(t *testing.T) {
-	f := func(scale string, played, want time.Duration, over, odd bool) {
+	f := func(scale string, played, want time.Duration, over, invalid bool) {
 		t.Helper()
 		var p playhead
 		req, res := &wire.Request{}, &wire.Response{}
@@ -122,10 +122,10 @@ func TestScale(t *testing.T) {
 			req.Header.Add("Scale", scale)
 		}
 		p.update(req, res, playRange{}, false)
-		if p.badScale != odd {
+		if p.badScale != invalid {
 			t.Errorf("Scale %q is odd: %v", scale, p.badScale)
 		}
-		if got := p.positionAfter(played).start; !odd && (got != want || p.isNearEnd(got) != over) {
+		if got := p.positionAfter(played).start; !invalid && (got != want || p.isNearEnd(got) != over) {
 			t.Errorf("Scale %q, after %v: at %v, over %v; want %v, %v", scale, played, got, p.isNearEnd(got), want, over)
 		}
 	}

@@ -115,12 +115,12 @@ func (b *chaosPeer) frame() string {
 
 // runViewer sends DESCRIBE and a dozen random messages, and then disconnects.
 func (b *chaosPeer) runViewer() {
-	heard := make(chan struct{})
+	active := make(chan struct{})
 	b.c.SetReadDeadline(time.Now().Add(2 * time.Second)) //nolint:errcheck // the read reports the error
-	go b.readLoop(heard)
+	go b.readLoop(active)
 	defer func() {
 		b.c.Close()
-		<-heard
+		<-active
 	}()
 	b.send("DESCRIBE " + b.url + " RTSP/1.0\r\nCSeq: 0\r\nX-Mark: " + b.mark + "\r\n\r\n")
 	for n := range 12 {
@@ -179,8 +179,8 @@ func (b *chaosPeer) foreignRequest(cseq string) string {
 }
 
 // readLoop reads from the edge and checks that every message is meant for this viewer.
-func (b *chaosPeer) readLoop(heard chan<- struct{}) {
-	defer close(heard)
+func (b *chaosPeer) readLoop(active chan<- struct{}) {
+	defer close(active)
 	in := wire.NewReader(bufio.NewReader(b.c))
 	for {
 		m, err := in.Next()

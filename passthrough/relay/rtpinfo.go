@@ -50,11 +50,11 @@ func isSameTrack(url, name string) bool {
 		name = strings.Trim(name, "/")
 		return name != "" && (strings.HasSuffix(url, "/"+name) || strings.HasSuffix(url, "?"+name))
 	}
-	_, _, asked, ok := splitURL(url)
+	_, _, requested, ok := splitURL(url)
 	if !ok {
-		asked = url
+		requested = url
 	}
-	return strings.TrimSuffix(asked, "/") == strings.TrimSuffix(rest, "/")
+	return strings.TrimSuffix(requested, "/") == strings.TrimSuffix(rest, "/")
 }
 
 // formatRTPInfo formats entries as an RTP-Info header value.

@@ -14,7 +14,7 @@ import (
 func viewerSDP(body []byte, u *urlMapper) []byte {
 	lines := sdpLines(string(body))
 	groups := multicastMedia(lines)
-	far := u.originAddrs(lines)
+	addrs := u.originAddrs(lines)
 	out := make([]byte, 0, len(body)+64)
 	for i, line := range lines {
 		text := strings.TrimRight(line, "\r\n")
@@ -29,16 +29,16 @@ func viewerSDP(body []byte, u *urlMapper) []byte {
 				text = zeroPort(text)
 			}
 		case "s=":
-			if revealsOrigin(text, far) {
+			if revealsOrigin(text, addrs) {
 				text = "s= " // RFC 8866 §5.3
 			}
 		case "i=", "u=", "e=", "p=":
-			if revealsOrigin(text, far) {
+			if revealsOrigin(text, addrs) {
 				continue
 			}
 		case "a=":
 			mapped, is := sdpControl(text, u)
-			if isAddressAttribute(text) || !is && revealsOrigin(text, far) {
+			if isAddressAttribute(text) || !is && revealsOrigin(text, addrs) {
 				continue
 			}
 			text = mapped
@@ -152,11 +152,13 @@ func sdpControl(line string, u *urlMapper) (mapped string, is bool) {
 
 // originAddrs returns the hostnames and addresses of the origin that appear in the SDP or in the link.
 func (u *urlMapper) originAddrs(lines []string) []string {
-	far := sdp.Addresses(lines)
+	addrs := sdp.Addresses(lines)
 	if o, err := url.Parse(u.origin); err == nil && sdp.IsRevealingHost(o.Hostname()) {
-		far = append(far, strings.ToLower(o.Hostname()))
+		addrs = append(addrs, strings.ToLower(o.Hostname()))
 	}
-	return far
+	return addrs
 }
 
-func revealsOrigin(line string, far []string) bool { return sdp.HasURL(line) || sdp.Reveals(line, far) }
+func revealsOrigin(line string, addrs []string) bool {
+	return sdp.HasURL(line) || sdp.Reveals(line, addrs)
+}

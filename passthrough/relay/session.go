@@ -141,8 +141,8 @@ func (s *session) onResponse(uc *upstreamConn, req *wire.Request, res *wire.Resp
 	if req.Method == "PLAY" {
 		saved := saveRequest(req)
 		s.mu.Lock()
-		several := s.play.perTrack || s.playing.Load() && s.play.target != req.URL
-		s.play = playState{target: req.URL, request: saved, perTrack: several}
+		perTrack := s.play.perTrack || s.playing.Load() && s.play.target != req.URL
+		s.play = playState{target: req.URL, request: saved, perTrack: perTrack}
 		s.mu.Unlock()
 		s.onPlay(uc, req, res, true)
 		s.playing.Store(true)
@@ -186,10 +186,10 @@ func (s *session) position() playRange {
 
 // onPlay applies a PLAY response: the start position, and the RTP-Info that synchronizes the tracks. forwarded reports
 // whether the viewer receives this response.
-func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response, told bool) {
-	s.playhead.update(req, res, s.position(), told && s.playing.Load())
+func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response, forwarded bool) {
+	s.playhead.update(req, res, s.position(), forwarded && s.playing.Load())
 	s.playhead.setDefaultEnd(uc.sdpRange())
-	if told { // a new PLAY may have removed a migration blocker
+	if forwarded { // a new PLAY may have removed a migration blocker
 		uc.nextStallCheck.Store(time.Time{})
 	}
 	infos := parseRTPInfo(res.Header.Get("RTP-Info"))
@@ -203,13 +203,13 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 		t.firstSeq = expectedSeq{f.HasSeq, f.Seq}
 		t.base = syncPoint{known: true, ts: f.Timestamp}
 		if t.splicer == nil {
-			if t.announced = (announcedPacket{}); told && f.HasSeq {
+			if t.announced = (announcedPacket{}); forwarded && f.HasSeq {
 				t.announced = announcedPacket{time.Now(), f.Seq, f.Timestamp}
 			}
 			continue
 		}
 		// the viewer receives these numbers, so the offsets must be fixed now
-		if t.splicer.info = t.base; told && !t.splicer.started && f.HasSeq {
+		if t.splicer.info = t.base; forwarded && !t.splicer.started && f.HasSeq {
 			t.splicer.start(f.Seq, f.Timestamp, time.Now())
 		}
 	}

@@ -115,12 +115,12 @@ func TestSessionOutlivesConnection(t *testing.T) {
 		}
 	}
 	sendReport(t, pair.RTCP, e, s)
-	heard := s.keepalive.lastSeen.Load()
-	s.checkKeepalive(heard.Add(rtsp.OrphanTimeout))
+	active := s.keepalive.lastSeen.Load()
+	s.checkKeepalive(active.Add(rtsp.OrphanTimeout))
 	if e.slotsInUse() != 1 {
 		t.Fatal("ended too early")
 	}
-	s.checkKeepalive(heard.Add(rtsp.OrphanTimeout + 1))
+	s.checkKeepalive(active.Add(rtsp.OrphanTimeout + 1))
 	<-s.done
 	proxytest.WaitFor(t, "the origin is told", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
 }
@@ -219,9 +219,9 @@ func TestSessionKeptAlive(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", offer)
 	s := e.onlySession()
 	sendReport(t, pair.RTCP, e, s)
-	asked := s.keepalive.lastRequest.Load()
-	s.checkKeepalive(asked.Add(s.keepalive.timeout / 2))
-	s.checkKeepalive(asked.Add(s.keepalive.timeout/2 + 1))
+	requested := s.keepalive.lastRequest.Load()
+	s.checkKeepalive(requested.Add(s.keepalive.timeout / 2))
+	s.checkKeepalive(requested.Add(s.keepalive.timeout/2 + 1))
 	req := l.request("OPTIONS")
 	if req.Header.Get("Session") != "77" || req.URL != p.URL {
 		t.Errorf("the origin is asked about %s, session %q", req.URL, req.Header.Get("Session"))

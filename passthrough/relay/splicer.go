@@ -100,15 +100,15 @@ func (sp *splicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) 
 // start fixes the offsets from the first packet of a new origin. All tracks resume after the same gap: the real elapsed
 // time, extended so that no track overlaps its previous packet.
 func (sp *splicer) start(seq uint16, inTS uint32, now time.Time) {
-	push := &sp.group.extraGap
+	extra := &sp.group.extraGap
 	if sp.independent {
-		push = new(time.Duration)
+		extra = new(time.Duration)
 	}
-	at := now.Add(*push)
-	if said, ok := sp.syncedTime(inTS); ok && said.Sub(now).Abs() < rtp.MaxTrackSkew {
-		at = said
+	at := now.Add(*extra)
+	if announced, ok := sp.syncedTime(inTS); ok && announced.Sub(now).Abs() < rtp.MaxTrackSkew {
+		at = announced
 	}
-	*push = min(*push+sp.num.Splice(&sp.ClockMapping, sp.pace, seq, inTS, at), maxGapExtension)
+	*extra = min(*extra+sp.num.Splice(&sp.ClockMapping, sp.pace, seq, inTS, at), maxGapExtension)
 	sp.started = true
 }
 

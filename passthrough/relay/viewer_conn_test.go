@@ -19,8 +19,8 @@ import (
 // cannot overtake it.
 func TestResponsesKeepOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		near, far := net.Pipe()
-		defer far.Close()
+		near, addrs := net.Pipe()
+		defer addrs.Close()
 		v := &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.1:5000")}
 		r := &Relay{opts: Options{Lag: time.Minute}, log: zap.NewNop()}
 		c := newViewerConn(r, proxy.NewRTSPConn(near, &wire.Request{}, v, nil, nil), func() {})
@@ -44,7 +44,7 @@ func TestResponsesKeepOrder(t *testing.T) {
 		if len(gone) > 0 {
 			t.Errorf("answer %d has left, and nobody has read it", <-gone)
 		}
-		in := wire.NewReader(bufio.NewReader(far))
+		in := wire.NewReader(bufio.NewReader(addrs))
 		for n := range 3 {
 			m, err := in.Next()
 			if res, ok := m.(*wire.Response); !ok || res.Code != 200+n {
