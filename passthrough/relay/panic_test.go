@@ -61,10 +61,10 @@ func TestPanicEndsOneSession(t *testing.T) {
 		name, op, stack string
 		trigger         func(*memUpstream, *memViewer)
 	}{
-		{"viewer reader", "write", "conn).read", func(_ *memUpstream, s *memViewer) { s.Send("OPTIONS", "") }},
-		{"origin reader", "read", "relay.(*beatReader).Read", func(*memUpstream, *memViewer) {}},
-		{"failover", "dial", "conn).connect", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(dead) }},
-		{"failover of a stalled origin", "dial", "conn).connect", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
+		{"viewer reader", "write", "panicConn.Write", func(_ *memUpstream, s *memViewer) { s.Send("OPTIONS", "") }},
+		{"origin reader", "read", "panicConn.Read", func(*memUpstream, *memViewer) {}},
+		{"failover", "dial", "panicUpstream).DialRTSP", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(dead) }},
+		{"failover of a stalled origin", "dial", "panicUpstream).DialRTSP", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
 		{"stall detector", "gone", "Relay).Run", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
 		{"response timer", "fail", "panicUpstream", func(st *memUpstream, s *memViewer) {
 			s.Request(200, "PAUSE", "")
