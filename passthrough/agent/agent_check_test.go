@@ -29,10 +29,10 @@ func TestCheckLine(t *testing.T) {
 	f(nil, nil, false, 0, "ready up 100%\n")
 	f(nil, nil, false, 1, "ready up 1%\n")
 	f(nil, dead, false, 0.5, "ready up 50%\n")
-	f(dead, dead, false, 0.5, "down #http is unwell: no answer   1\n")
+	f(dead, dead, false, 0.5, "down #http is unhealthy: no answer   1\n")
 	f(dead, dead, true, 0.5, "drain\n")
 	f(nil, nil, true, 0.5, "drain\n")
-	f(dead, errors.New(strings.Repeat("x", 1000)), false, 0, "down #http is unwell: "+strings.Repeat("x", 100-len("http is unwell: "))+"\n")
+	f(dead, errors.New(strings.Repeat("x", 1000)), false, 0, "down #http is unhealthy: "+strings.Repeat("x", 100-len("http is unhealthy: "))+"\n")
 }
 
 // Each agent-check client gets one line, even if it sends data first. Idle clients block others for at most a second.
@@ -64,7 +64,7 @@ func TestAgentCheck(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	proxytest.WaitFor(t, "an answer again", func() bool {
+	proxytest.WaitFor(t, "a response again", func() bool {
 		got, err := ask("")
 		return err == nil && strings.HasPrefix(got, "ready up ")
 	})

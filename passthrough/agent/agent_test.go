@@ -29,7 +29,7 @@ func TestAgentReportsHealth(t *testing.T) {
 	server.Die()
 	ear.await(t, "both services unwell", func(r report.Report) bool { return r.Well == 0 })
 	err, degraded := a.Ready().(proxy.Degraded)
-	if !degraded || !strings.Contains(string(err), "rtsp is unwell: describe probe: ") || !strings.Contains(string(err), "; http is unwell: ") {
+	if !degraded || !strings.Contains(string(err), "rtsp is unhealthy: describe probe: ") || !strings.Contains(string(err), "; http is unhealthy: ") {
 		t.Errorf("ready: %v", a.Ready())
 	}
 	if err := server.Revive(); err != nil {

@@ -33,7 +33,7 @@ func parseFile[T any](file string, parse func(string) (T, error)) (v T, err erro
 	return v, err
 }
 
-var errKernel = errors.New("is not as expected")
+var errKernel = errors.New("has an unexpected format")
 
 // parseCPU parses the first line of /proc/stat: "cpu", then the ticks for user, nice, system, idle, iowait, irq,
 // softirq and steal. The guest fields that follow are already included in user and nice.
@@ -78,7 +78,7 @@ func parseSent(text, iface string) (sum uint64, err error) {
 		sum, found = sum+n, true
 	}
 	if iface != "" && !found {
-		return 0, fmt.Errorf("there is no interface %s any more", iface)
+		return 0, fmt.Errorf("interface %s no longer exists", iface)
 	}
 	return sum, nil
 }

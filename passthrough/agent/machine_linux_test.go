@@ -179,7 +179,7 @@ func FuzzKernel(f *testing.F) {
 			t.Errorf("%d sockets in %d bytes", sockets, len(b))
 		}
 		if c, _ := parseCPU(string(b)); c.busy > c.total && c.total > 0 {
-			t.Logf("numbers ran over in %q", b)
+			t.Logf("numbers overflowed in %q", b)
 		}
 		parseSent(string(b), "") //nolint:errcheck // most inputs are invalid
 		if p, _ := parsePressure(string(b)); p < 0 || p > 1 {

@@ -36,7 +36,7 @@ func (a *Agent) measure(now time.Time) {
 	a.measureErr = text
 	a.mu.Unlock()
 	if changed && text != "" {
-		a.log.Warn("not all can be measured", zap.String("error", text))
+		a.log.Warn("cannot measure the host completely", zap.String("error", text))
 	}
 }
 

@@ -47,20 +47,36 @@ func Flags(fs *flag.FlagSet) *Options {
 		proto string
 		addr  *string
 	}{{"rtsp", &o.RTSP}, {"rtsps", &o.RTSPS}, {"http", &o.HTTP}, {"https", &o.HTTPS}} {
-		fs.StringVar(s.addr, s.proto, "", "`host:port` at which this machine reaches the origin's "+strings.ToUpper(s.proto)+", e.g. 127.0.0.1:"+proxy.Schemes[s.proto].Port+"; empty: it has none")
+		fs.StringVar(s.addr, s.proto, "",
+			"local `host:port` of the origin's "+strings.ToUpper(s.proto)+" service, such as 127.0.0.1:"+
+				proxy.Schemes[s.proto].Port)
 	}
-	fs.Var(&o.Advertise, "advertise", "`HOST or PROTO=HOST:PORT`: where edges reach the services, all of them or one; repeatable, or several between commas. By default that is the address of gossip, with the port that the service has here. A service that is not on loopback is reached at its own address")
-	fs.Var(&o.Paths, "path", "`prefix` of the paths that the origin serves, such as /vod/; repeatable, or several between commas. None given: all")
-	fs.IntVar(&o.Weight, "weight", 1, "the origin's share of viewers beside other origins, 1 to 1000")
-	fs.Var(&o.Probes, "probe", "`PROTO=PROBE`: how a service is asked whether it is well, such as rtsp=describe:/live/clock; repeatable, or several between commas. There are tcp, rtsp, describe:/path, http:/path, http:/path=200-399 and hls:/path (a playlist that must advance). By default it is rtsp for rtsp and rtsps, and tcp for http and https. The edges check certificates, the agent does not")
-	fs.DurationVar(&o.Check, "check", time.Second, "time between two probes of a service, a fifth of it while one fails. Too little bothers the origin, too much finds out late")
-	fs.IntVar(&o.Rise, "rise", 2, "how many probes in a row must work before a service counts as well again. Few make it flap, many keep it idle")
-	fs.IntVar(&o.Fall, "fall", 3, "how many probes in a row must fail before a service counts as unwell. Few make it flap, many are slow")
-	fs.DurationVar(&o.Timeout, "timeout", 2*time.Second, "how long one probe may take. Too little takes a busy origin for a dead one, too much finds out late that one hangs")
-	fs.IntVar(&o.Capacity, "capacity", 0, "how many connections the origin takes at once. The edges keep to it, and take open connections as its load. 0: not known")
-	fs.Var(&o.Bandwidth, "bandwidth", "`rate` that this machine's line can carry, such as 10Gbit/s. What is sent then counts as load. 0: not known")
-	fs.StringVar(&o.Interface, "interface", "", "`name` of the network interface on which sent data is measured. Empty: all but loopback, which counts traffic twice that goes through a bridge or a bond as well")
-	fs.StringVar(&o.AgentCheck, "agent-check", "", "`host:port` for HAProxy's agent checks (agent-check agent-addr … agent-port …). It says ready, drain or down, with a weight of 100% less the load. down means that no service is well. Anybody who can connect may read it. Empty: none")
+	fs.Var(&o.Advertise, "advertise",
+		"`HOST or PROTO=HOST:PORT` that edges dial, for all services or for one; repeatable. The default is the "+
+			"service's own address, or the gossip address if the service listens on loopback")
+	fs.Var(&o.Paths, "path",
+		"path `prefix` that the origin serves, such as /vod/; repeatable. The default is all paths")
+	fs.IntVar(&o.Weight, "weight", 1, "load-balancing weight of the origin, from 1 to 1000")
+	fs.Var(&o.Probes, "probe",
+		"health check of a service as `PROTO=PROBE`, such as rtsp=describe:/live/clock; repeatable. PROBE is "+
+			"tcp (default for HTTP), rtsp (default for RTSP), describe:/path, http:/path, http:/path=200-399 or "+
+			"hls:/path; certificates are not verified")
+	fs.DurationVar(&o.Check, "check", time.Second, "interval between health checks; a fifth of it while they fail")
+	fs.IntVar(&o.Rise, "rise", 2, "consecutive successful health checks that mark a service healthy")
+	fs.IntVar(&o.Fall, "fall", 3, "consecutive failed health checks that mark a service unhealthy")
+	fs.DurationVar(&o.Timeout, "timeout", 2*time.Second, "timeout of one health check")
+	fs.IntVar(&o.Capacity, "capacity", 0,
+		"maximum number of connections to the origin, which edges respect and use to compute its load. 0 means "+
+			"unknown")
+	fs.Var(&o.Bandwidth, "bandwidth",
+		"bit `rate` of the host's network link, such as 10Gbit/s, used to compute the origin's load. 0 means "+
+			"unknown")
+	fs.StringVar(&o.Interface, "interface", "",
+		"`name` of the network interface whose outgoing traffic is measured. The default is all except "+
+			"loopback, which counts bridged or bonded traffic twice")
+	fs.StringVar(&o.AgentCheck, "agent-check", "",
+		"`host:port` on which to serve HAProxy agent checks, without authentication. The response is ready, "+
+			"drain or down, with a weight of 100% minus the load")
 	return o
 }
 

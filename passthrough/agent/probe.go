@@ -55,7 +55,7 @@ func (w *monitoredService) problem() string {
 	case !w.health.Known:
 		return "has not been probed yet"
 	}
-	return "is unwell: " + w.lastErr
+	return "is unhealthy: " + w.lastErr
 }
 
 // probeLoop probes a service until ctx is done.
@@ -82,7 +82,7 @@ func (a *Agent) probe(ctx context.Context, w *monitoredService) {
 		return // not the origin's fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer to the %s probe within %v", w.kind, a.opts.Timeout)
+		err = fmt.Errorf("no response to the %s probe within %v", w.kind, a.opts.Timeout)
 	}
 	a.handleProbe(w, err, time.Since(began))
 }
@@ -100,9 +100,9 @@ func (a *Agent) handleProbe(w *monitoredService, err error, elapsed time.Duratio
 	case !changed:
 		return
 	case err == nil:
-		a.log.Info("service well", zap.String("proto", w.Proto), zap.String("addr", w.Addr))
+		a.log.Info("service healthy", zap.String("proto", w.Proto), zap.String("addr", w.Addr))
 	default:
-		a.log.Warn("service unwell", zap.String("proto", w.Proto), zap.String("addr", w.Addr), zap.Error(err))
+		a.log.Warn("service unhealthy", zap.String("proto", w.Proto), zap.String("addr", w.Addr), zap.Error(err))
 	}
 	a.notify()
 }

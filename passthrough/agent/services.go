@@ -77,7 +77,7 @@ func (o *Options) Validate() error {
 		}
 	}
 	if len(o.Services()) == 0 {
-		errs = append(errs, errors.New("-rtsp, -rtsps, -http and -https: at least one is needed, to say where the origin is"))
+		errs = append(errs, errors.New("-rtsp, -rtsps, -http and -https: at least one is needed to locate the origin"))
 	}
 	o.validateAddresses(must)
 	o.validateNumbers(must)
@@ -90,10 +90,10 @@ func (o *Options) validateAddresses(must func(ok bool, flag string, value any, w
 		must(isHostPort(s.Addr), s.Proto, s.Addr, "host:port of the origin")
 	}
 	for _, a := range o.Advertise {
-		must(o.canAdvertise(a), "advertise", a, "a host, or PROTO=HOST:PORT of a service that there is")
+		must(o.canAdvertise(a), "advertise", a, "a host, or PROTO=HOST:PORT of a configured service")
 	}
 	for _, p := range o.Paths {
-		must(strings.HasPrefix(p, "/"), "path", p, "a prefix of paths, beginning with a slash")
+		must(strings.HasPrefix(p, "/"), "path", p, "a path prefix that begins with a slash")
 	}
 	if o.Interface != "" {
 		_, err := net.InterfaceByName(o.Interface)
@@ -151,11 +151,11 @@ func (o *Options) probes() (map[string]health.Probe, error) {
 		case !slices.Contains(agentProtos, proto):
 			err = errors.New("must begin with rtsp=, rtsps=, http= or https=")
 		case !has:
-			err = fmt.Errorf("there is no -%s", proto)
+			err = fmt.Errorf("-%s is not set", proto)
 		case given[proto]:
-			err = fmt.Errorf("%s has a probe already", proto)
+			err = fmt.Errorf("%s already has a probe", proto)
 		case err == nil && p.Kind != "tcp" && p.IsHTTP() != isHTTP(proto):
-			err = fmt.Errorf("%s is no probe for %s", p.Kind, proto)
+			err = fmt.Errorf("the %s probe does not apply to %s", p.Kind, proto)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-probe %.200s: %w", raw, err))

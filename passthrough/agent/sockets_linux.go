@@ -69,7 +69,7 @@ func newDiagRequest(family byte) []byte {
 	return b
 }
 
-var errDiag = errors.New("an answer that makes no sense")
+var errDiag = errors.New("malformed netlink message")
 
 // diagRead parses the netlink messages in one datagram. done is true after the final message of the dump.
 func diagRead(b []byte, visit func(uint16, netip.AddrPort)) (done bool, err error) {

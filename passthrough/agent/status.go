@@ -89,11 +89,11 @@ func (a *Agent) register(reg prometheus.Registerer) {
 		}))
 	}
 	gauge("sessions", "Connections to the origin's services.", nil, func() float64 { return float64(a.machine.sessions) })
-	gauge("sent_bytes_per_second", "What the origin's machine sends.", nil, func() float64 { return float64(a.machine.rate) / 8 })
-	gauge("load_ratio", "Load of the origin's machine; 1 is full.", nil, func() float64 { return a.load() })
+	gauge("sent_bytes_per_second", "Outgoing traffic of the origin's host.", nil, func() float64 { return float64(a.machine.rate) / 8 })
+	gauge("load_ratio", "Utilization of the origin's host, from 0 to 1.", nil, func() float64 { return a.load() })
 	gauge("draining", "1 while the origin is out of rotation.", nil, func() float64 { return oneIf(a.draining) })
 	for _, w := range a.services {
-		gauge("service_up", "1 while the probe of a service works.", prometheus.Labels{"proto": w.Proto}, func() float64 { return oneIf(w.isHealthy()) })
+		gauge("service_up", "1 while the service passes its health check.", prometheus.Labels{"proto": w.Proto}, func() float64 { return oneIf(w.isHealthy()) })
 	}
 }
 

@@ -40,8 +40,12 @@ func FromFlags(fs *flag.FlagSet) (kind Kinds, strict bool) {
 // values with [FromFlags].
 func Flag(fs *flag.FlagSet, f *Kinds) {
 	*f = defaultFailover
-	fs.Bool(strictName, false, "let another origin go on with an RTSP stream only if its description has the same parameter sets (SPS, PPS, VPS). That is for recorders that read them there only. Otherwise sets that differ are sent before each key frame")
-	fs.Var(f, failoverName, "`kinds` of viewers who go on with another origin when theirs dies: live, vod and http, between commas, or off. The others are disconnected, and dial again")
+	fs.Bool(strictName, false,
+		"fail an RTSP stream over only to an origin with identical parameter sets (SPS, PPS, VPS), for "+
+			"recorders that read them only from the SDP. Otherwise differing sets are sent before each keyframe")
+	fs.Var(f, failoverName,
+		"`kinds` of session that fail over to another origin: a comma-separated list of live, vod and http, or "+
+			"off. Other sessions are disconnected when their origin dies")
 }
 
 // Set implements [flag.Value].
@@ -52,7 +56,7 @@ func (f *Kinds) Set(s string) error {
 	}
 	for kind := range strings.SplitSeq(s, ",") {
 		if !slices.Contains([]string{"live", "vod", "http"}, kind) {
-			return errors.New("must be some of live,vod,http, or off")
+			return errors.New("must be a comma-separated list of live, vod and http, or off")
 		}
 	}
 	*f = Kinds(s)

@@ -43,13 +43,13 @@ func TestHealthOfProbes(t *testing.T) {
 	h.Probed(true, true, epoch, 2, 3)
 	wantState(t, "one good probe", &h, epoch, Up)
 	if d := h.NextInterval(time.Minute); d < 54*time.Second || d > 66*time.Second {
-		t.Errorf("the next probe comes after %v, though all is well", d)
+		t.Errorf("next probe after %v, although the origin is healthy", d)
 	}
 	h.Probed(false, false, epoch, 2, 3)
 	h.Probed(false, false, epoch, 2, 3)
 	wantState(t, "two bad probes", &h, epoch, Up)
 	if d := h.NextInterval(time.Minute); d < 10*time.Second || d > 14*time.Second {
-		t.Errorf("the next probe comes after %v, though the last one was bad", d)
+		t.Errorf("next probe after %v, though the last one was bad", d)
 	}
 	h.Probed(true, true, epoch, 2, 3)
 	h.Probed(false, false, epoch, 2, 3)
@@ -66,7 +66,7 @@ func TestHealthOfProbes(t *testing.T) {
 	wantState(t, "a dial where probes could dial, too", &h, epoch, Down)
 	h = Health{Down: true}
 	if h.WeightFactor(at(time.Hour), time.Minute) != 1 {
-		t.Error("slow start before it has come back once")
+		t.Error("slow start before it has recovered once")
 	}
 }
 
@@ -165,7 +165,7 @@ func TestConsecutiveFailures(t *testing.T) {
 	h = Health{}
 	for i := range 20 {
 		if ejected := h.Failed(epoch, 200, true); ejected != (i == 19) {
-			t.Errorf("failure %d beside 200 sessions that go on: ejected = %v, want it at the twentieth", i+1, ejected)
+			t.Errorf("failure %d beside 200 working sessions: ejected = %v, want it at the twentieth", i+1, ejected)
 		}
 	}
 }

@@ -96,7 +96,7 @@ func parsePlaylist(text []byte) (pl mediaPlaylist, err error) {
 	case err != nil:
 		return pl, err
 	case h.Multivariant:
-		return pl, errors.New("a list of variants never advances: probe one of them")
+		return pl, errors.New("a multivariant playlist never advances; probe one of its media playlists")
 	}
 	pl = mediaPlaylist{sequence: h.Sequence, target: h.Target, ended: h.Ended}
 	if h.Open > 0 {

@@ -92,7 +92,7 @@ func (p *Probe) cutStatus(s string) (rest string, err error) {
 	p.Low, err1 = strconv.Atoi(low)
 	p.High, err2 = strconv.Atoi(high)
 	if err1 != nil || err2 != nil || p.Low < 100 || p.High > 599 || p.Low > p.High {
-		return "", errors.New("a status is a number from 100 to 599, or two of them as in =200-399")
+		return "", errors.New("the status must be a code from 100 to 599, or a range such as =200-399")
 	}
 	return s[:i], nil
 }
@@ -133,7 +133,7 @@ func (p *Probe) check(c net.Conn, t Target) error {
 	case "hls":
 		return p.playlist(c, t, time.Now())
 	}
-	return errors.New("there is no such probe")
+	return errors.New("unknown probe kind")
 }
 
 // open dials the target and performs the TLS handshake, if any.
@@ -171,7 +171,7 @@ type statusError struct {
 	text string
 }
 
-func (e *statusError) Error() string { return "answer " + e.text }
+func (e *statusError) Error() string { return "status " + e.text }
 
 // IsAuthFailure reports whether err is from a probe that failed with status 401 or 403.
 func IsAuthFailure(err error) bool {

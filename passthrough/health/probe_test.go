@@ -86,10 +86,10 @@ func TestProbeRTSP(t *testing.T) {
 	f("describe:/live/clock", "rtsp://u:s3cr@"+addr, "")
 	f("describe", "rtsp://u:s3cr@"+addr+"/live/clock", "")
 	f("describe:/clock", "rtsp://u:s3cr@"+addr+"/live/", "")
-	f("describe:/nothing", "rtsp://u:s3cr@"+addr, "describe probe: answer 404")
-	f("describe:/live/clock", "rtsp://u:wrong@"+addr, "describe probe: answer 401")
-	f("describe:/live/clock", o.URL(), "describe probe: answer 401")
-	wantProbe(t, "the zero Probe", new(Probe).Do(t.Context(), target(t, o.URL())), "no such probe")
+	f("describe:/nothing", "rtsp://u:s3cr@"+addr, "describe probe: status 404")
+	f("describe:/live/clock", "rtsp://u:wrong@"+addr, "describe probe: status 401")
+	f("describe:/live/clock", o.URL(), "describe probe: status 401")
+	wantProbe(t, "the zero Probe", new(Probe).Do(t.Context(), target(t, o.URL())), "unknown probe kind")
 }
 
 // fixedServer starts a server that sends text after the first line of each request, and returns its address.
@@ -133,7 +133,7 @@ func TestProbeTimeout(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		if err := p.Do(ctx, target(t, "http://"+addr)); !proxytest.TimedOut(err) {
-			t.Errorf("%s of a mute server: %v, want that the time was over", probe, err)
+			t.Errorf("%s of a unresponsive server: %v, want a timeout", probe, err)
 		}
 		cancel()
 	}
@@ -158,13 +158,13 @@ func TestProbeHTTP(t *testing.T) {
 	}
 	f("http:/up?key=s3cr", "")
 	f("http:/up?key=s3cr=200", "")
-	f("http:/up?key=s3cr=204-299", "http probe: answer 200 OK")
-	f("http:/up", "http probe: answer 404 Not Found")
+	f("http:/up?key=s3cr=204-299", "http probe: status 200 OK")
+	f("http:/up", "http probe: status 404 Not Found")
 	f("http:/up=404", "")
 	f("hls:/up?key=s3cr", "hls probe: not a playlist")
-	f("hls:/up", "hls probe: answer 404")
+	f("hls:/up", "hls probe: status 404")
 	delete(server.Header, "X-Key")
-	f("http:/up?key=s3cr", "answer 403")
+	f("http:/up?key=s3cr", "status 403")
 }
 
 func TestPlaylistMustAdvance(t *testing.T) {
@@ -189,7 +189,7 @@ func TestPlaylistMustAdvance(t *testing.T) {
 	f(123*time.Second, live(8, "20", "b.ts"), "has not advanced for 1m1s")
 	f(200*time.Second, live(1, "4", "a.ts"), "") // the packager was restarted
 	f(time.Hour, live(1, "4", "a.ts")+"#EXT-X-ENDLIST\n", "")
-	f(0, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n", "probe one of them")
+	f(0, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n", "probe one of its media playlists")
 	f(0, "<html>", "not a playlist")
 	f(0, "", "not a playlist")
 }
@@ -230,7 +230,7 @@ func FuzzParseProbe(f *testing.F) {
 		if p, err := ParseProbe(text); err == nil {
 			u := p.URL(Target{URL: &url.URL{Scheme: "rtsp", Host: "cam", Path: "/base"}})
 			if s := u.String(); strings.ContainsAny(s, " \r\n\x00") || u.Host != "cam" {
-				t.Errorf("ParseProbe(%q) asks for %q", text, s)
+				t.Errorf("ParseProbe(%q) requests %q", text, s)
 			}
 		}
 		if pl, err := parsePlaylist([]byte(list)); err == nil && pl.target < 0 {

@@ -33,19 +33,19 @@ func (b *Balancer) Admin() http.Handler {
 
 func adminHelp(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET list           the origins\n"+ //nolint:errcheck // the client has disconnected
-		"PUT drain/NAME     sends nobody new to an origin\n"+
-		"DELETE drain/NAME  brings it back\n")
+	io.WriteString(w, "GET list           list the origins\n"+ //nolint:errcheck // the client has disconnected
+		"PUT drain/NAME     take an origin out of rotation\n"+
+		"DELETE drain/NAME  put it back in rotation\n")
 }
 
 func (b *Balancer) serveDrain(w http.ResponseWriter, r *http.Request) {
 	name, on := r.PathValue("name"), r.Method == http.MethodPut
 	n := b.drain(name, on, time.Now())
 	if n == 0 {
-		http.Error(w, "no origin has this name: see the list", http.StatusNotFound)
+		http.Error(w, "no origin has this name; weir origins lists them", http.StatusNotFound)
 		return
 	}
-	b.log.Info("an operator changes whether an origin drains", zap.String("origin", name), zap.Bool("draining", on))
+	b.log.Info("origin drain changed through the admin API", zap.String("origin", name), zap.Bool("draining", on))
 	writeJSON(w, map[string]int{"origins": n})
 }
 

@@ -37,17 +37,17 @@ func TestOperatorDrains(t *testing.T) {
 		t.Errorf("%d of 6 went to the origin that drains", n)
 	}
 	if s := b.Status().(Status).Origins[0]; s.Word != "draining" {
-		t.Errorf("the status says %q", s.Word)
+		t.Errorf("status is %q", s.Word)
 	}
 	b.handOver(time.Now())
 	b.handOver(time.Now().Add(11 * time.Second))
 	select {
 	case <-before.Leave:
 	default:
-		t.Errorf("a feed of %s was not told to leave", before.Origin)
+		t.Errorf("a feed of %s was not signaled to leave", before.Origin)
 	}
 	ask("DELETE", a, 200)
 	if n := visits(); n == 0 {
-		t.Error("nobody went to the origin that was brought back")
+		t.Error("no session went to the undrained origin")
 	}
 }

@@ -151,7 +151,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		if b.IsAwaitingDiscovery() {
 			answer = http.StatusServiceUnavailable
 		}
-		b.log.Warn("no origin is configured (-origin), or known yet", zap.Int("viewers_are_answered", answer))
+		b.log.Warn("no origin is configured or discovered yet; set -origin or -splitter.source", zap.Int("viewers_are_answered", answer))
 	}
 	b.setProbing(b.opts.Check > 0)
 	running := monitorSet{}

@@ -156,7 +156,7 @@ func TestSourceBeatsOrigins(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://"+other, "-splitter.source", "/cam/door/="+target, "-splitter.source", "/gone=rtsp://"+down)
 	bare := balancer(t, "-splitter.source", "/cam=rtsp://"+cam)
 	if got := dial(t, bare, proxy.DialRequest{Path: "/cam"}).URL.String(); got != "rtsp://"+cam {
-		t.Errorf("a source without a path is asked for %s", got)
+		t.Errorf("a source without a path got a request for %s", got)
 	}
 	l := dial(t, b, proxy.DialRequest{Path: "/cam/door", Origin: other})
 	if l.Origin != cam || l.URL.String() != target {
@@ -175,7 +175,7 @@ func TestTargetURL(t *testing.T) {
 		b := balancer(t, "-origin", base)
 		l := b.newLink(nil, nil, b.all()[0], path)
 		if got := l.URL.String(); got != want {
-			t.Errorf("%s asked for %s: %s, want %s", base, path, got, want)
+			t.Errorf("%s requested %s: %s, want %s", base, path, got, want)
 		}
 	}
 	f("rtsp://a", "/", "rtsp://a/")

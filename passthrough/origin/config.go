@@ -43,7 +43,7 @@ type originConfig struct {
 func parseConfig(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	if strings.Contains(options, "@") {
-		return nil, []error{errors.New("a # in a user name or password is written %23, an @ in an option %40")}
+		return nil, []error{errors.New("write # in a user name or password as %23, and @ in an option as %40")}
 	}
 	if !strings.Contains(raw, "://") {
 		return nil, []error{missingScheme(raw)}
@@ -57,7 +57,7 @@ func parseConfig(raw string) (*originConfig, []error) {
 	if port == "" || u.Opaque != "" {
 		err := schemeError(slices.Collect(maps.Keys(defaultPorts())))
 		if known && port == "" {
-			err = fmt.Errorf("%w; a group is a -splitter.source, as in /tv/one=udp://@239.1.1.1:5004", err)
+			err = fmt.Errorf("%w; for multicast, use -splitter.source /tv/one=udp://@239.1.1.1:5004", err)
 		}
 		return nil, []error{err}
 	}
@@ -65,13 +65,13 @@ func parseConfig(raw string) (*originConfig, []error) {
 		return nil, []error{errors.New("no host")}
 	}
 	if strings.Contains(u.Hostname(), ",") {
-		return nil, []error{errors.New("a host has no comma: of several origins each begins with its scheme, as in rtsp://a,rtsp://b")}
+		return nil, []error{errors.New("comma in the host; give each origin its own scheme, as in rtsp://a,rtsp://b")}
 	}
 	if p := u.Port(); p != "" {
 		port = p
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return nil, []error{fmt.Errorf("port %s is not one of 1 to 65535", port)}
+		return nil, []error{fmt.Errorf("port %s is not between 1 and 65535", port)}
 	}
 	s := &originConfig{url: u, port: port, weight: 1}
 	s.name = strings.TrimSuffix(s.hostport()+u.EscapedPath(), "/")
@@ -100,7 +100,7 @@ var errNoScheme = errors.New("rtsp:// or http:// is missing before the host")
 func missingScheme(raw string) error {
 	host, _, _ := strings.Cut(raw, "/")
 	if at, err := netip.ParseAddrPort(strings.TrimPrefix(host, "@")); err == nil && at.Addr().IsMulticast() {
-		return errors.New("udp:// or rtp:// is missing before the group")
+		return errors.New("udp:// or rtp:// is missing before the multicast address")
 	}
 	_, port, _ := net.SplitHostPort(host)
 	for scheme, usual := range defaultPorts() {
@@ -119,20 +119,20 @@ func (s *originConfig) isTLS() bool      { return proxy.Schemes[s.url.Scheme].TL
 // finishOrigin applies the checks and defaults that are specific to -origin.
 func (s *originConfig) finishOrigin(raw string) (problems []error) {
 	if ext := path.Ext(s.url.Path); ext == ".m3u8" || ext == ".mpd" {
-		problems = append(problems, errors.New("an origin is a server, not a playlist: viewers ask for its paths"))
+		problems = append(problems, errors.New("an origin is a server, not a playlist; use -splitter.source to pull one stream"))
 	}
 	raw, _, _ = strings.Cut(raw, "#")
 	if s.url.RawQuery != "" || s.url.ForceQuery || strings.Contains(s.url.EscapedPath(), "@") || strings.HasSuffix(raw, "?") {
-		problems = append(problems, errors.New("a base has no ? and no @ (in a user name or password they are written %3F and %40, and / as %2F)"))
+		problems = append(problems, errors.New("the base path must not contain ? or @ (in credentials, write ? @ / as %3F %40 %2F)"))
 	}
 	if s.probe.Kind == "describe" && s.probe.Path == "" {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
 	if s.always {
-		problems = append(problems, errors.New("always: only a -splitter.source can be"))
+		problems = append(problems, errors.New("always: only valid for -splitter.source"))
 	}
 	if s.url.Fragment != "" {
-		problems = append(problems, errors.New("program: only a -splitter.source has one"))
+		problems = append(problems, errors.New("program: only valid for -splitter.source"))
 	}
 	if len(s.paths) == 0 {
 		s.paths = []string{"/"}
@@ -153,7 +153,7 @@ func (s *originConfig) readOptions(options string) (problems []error) {
 		value, err := url.PathUnescape(value)
 		switch {
 		case err != nil:
-			err = errors.New("a % in it is written %25")
+			err = errors.New("write a literal % as %25")
 		case slices.Contains(s.given, name) && !slices.Contains(repeatableOptions, name):
 			err = errors.New("given twice")
 		default:
@@ -197,7 +197,8 @@ func (s *originConfig) setOption(name, value string, hasValue bool) (err error) 
 	case "probe":
 		err = s.setProbe(value)
 	default:
-		return errors.New("there is no such option (there are weight, path, max, ca, fingerprint, header, probe, always, interface and program)")
+		return errors.New("unknown option; use weight, path, max, ca, fingerprint, header, probe, " +
+			"always, interface or program")
 	}
 	return err
 }
@@ -225,7 +226,7 @@ func (s *originConfig) addPath(value string) error {
 		return errors.New("must be a path like /vod/")
 	}
 	if slices.Contains(s.paths, path) {
-		return errors.New("the same path twice")
+		return errors.New("duplicate path")
 	}
 	s.paths = append(s.paths, path)
 	return nil
@@ -243,7 +244,7 @@ func (s *originConfig) addHeader(value string) error {
 	case !ok || !isToken(name) || strings.ContainsFunc(content, isControl):
 		return errors.New("must be Name: value")
 	case slices.Contains(hopByHopHeaders, name):
-		return errors.New("this one is the connection's own")
+		return errors.New("hop-by-hop headers cannot be set")
 	}
 	if s.header == nil {
 		s.header = http.Header{}
@@ -271,10 +272,10 @@ func (s *originConfig) setProbe(value string) error {
 		return err
 	}
 	if !s.isDialed() {
-		return errors.New("there is no server to be asked")
+		return errors.New("this source has no server to probe")
 	}
 	if p.Kind != "tcp" && p.IsHTTP() != s.isHTTP() {
-		return fmt.Errorf("%s is not for %s://", p.Kind, s.url.Scheme)
+		return fmt.Errorf("the %s probe does not apply to %s://", p.Kind, s.url.Scheme)
 	}
 	s.probe = p
 	return nil

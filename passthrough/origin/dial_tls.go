@@ -36,7 +36,7 @@ func (t *tlsTrust) readCA(file string) error {
 	}
 	t.roots = x509.NewCertPool()
 	if !t.roots.AppendCertsFromPEM(textfile.Clean(pem)) {
-		return errors.New("no certificate in PEM in the file")
+		return errors.New("the file contains no PEM certificate")
 	}
 	return nil
 }
@@ -53,14 +53,14 @@ func (t *tlsTrust) readFingerprint(s string) error {
 func (t *tlsTrust) check(secure bool) error {
 	switch {
 	case t.roots != nil && t.fingerprint != nil:
-		return errors.New("ca, fingerprint: one of them at most")
+		return errors.New("ca, fingerprint: use only one of them")
 	case !secure && (t.roots != nil || t.fingerprint != nil):
 		return errors.New("ca, fingerprint: only for rtsps:// and https://")
 	}
 	return nil
 }
 
-var errFingerprint = errors.New("the certificate has another fingerprint")
+var errFingerprint = errors.New("the certificate does not match the configured fingerprint")
 
 // verify checks the leaf certificate against the pinned fingerprint.
 func (t *tlsTrust) verify(cs tls.ConnectionState) error {

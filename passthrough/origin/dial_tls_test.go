@@ -53,6 +53,6 @@ func TestTrust(t *testing.T) {
 		t.Errorf("with the system's authorities: %v", err)
 	}
 	if err := handshake("fingerprint=" + hex.EncodeToString(problems[:])); !errors.Is(err, errFingerprint) {
-		t.Errorf("with another fingerprint: %v", err)
+		t.Errorf("with configured fingerprint: %v", err)
 	}
 }

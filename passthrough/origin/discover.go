@@ -89,7 +89,7 @@ func (b *Balancer) updateAgentState(o *origin, f report.DiscoveredOrigin, now ti
 	after := o.agent.label()
 	b.mu.Unlock()
 	if before != after && (before != "" || after != "ready") {
-		b.log.Info("origin says it is "+after, zap.String("origin", o.name), zap.String("agent", f.Node))
+		b.log.Info("agent reports origin as "+after, zap.String("origin", o.name), zap.String("agent", f.Node))
 	}
 }
 
@@ -121,7 +121,7 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 	if err != nil {
 		if !b.invalid[f.URL] && len(b.invalid) < maxInvalidURLs {
 			b.invalid[f.URL] = true
-			b.log.Warn("discovered origin is left out", zap.String("agent", f.Node), zap.Error(err))
+			b.log.Warn("ignoring invalid discovered origin", zap.String("agent", f.Node), zap.Error(err))
 		}
 		return nil
 	}
@@ -253,7 +253,7 @@ func (b *Balancer) IsAwaitingDiscovery() bool {
 	return !b.discoveryDeadline.IsZero() && len(b.table.sites) == 0 && !b.opts.Optional
 }
 
-var errNoRoute = errors.New("no -origin or -splitter.source is for this path and protocol")
+var errNoRoute = errors.New("no -origin or -splitter.source matches this path and protocol")
 
 // noOriginError returns the error for a path that matches no pool. b.mu must be held.
 func (b *Balancer) noOriginError(now time.Time) error {

@@ -229,7 +229,7 @@ func TestOpenedSinceTheReport(t *testing.T) {
 		f.Report = nil
 		w.update(f, time.Now())
 		if _, ok := w.load(); ok {
-			t.Error("a load is known that nobody tells")
+			t.Error("a load is set without a report")
 		}
 	})
 }
@@ -458,7 +458,7 @@ func TestHandover(t *testing.T) {
 	now := time.Now()
 	b.handOver(now.Add(time.Minute))
 	if n := told(); n != 0 {
-		t.Errorf("%d were told to leave, and there is nowhere to go", n)
+		t.Errorf("%d were signaled to leave, and there is nowhere to go", n)
 	}
 	b.Discover([]report.DiscoveredOrigin{rtspAt(a), rtspAt(z)})
 	b.handOver(now.Add(time.Minute))
@@ -466,11 +466,11 @@ func TestHandover(t *testing.T) {
 	b.handOver(now)
 	b.handOver(now.Add(5 * time.Second))
 	if n := told(); n < 5 || n > 35 {
-		t.Errorf("%d of 39 were told to leave in half of the time", n)
+		t.Errorf("%d of 39 were signaled to leave in half of the time", n)
 	}
 	b.handOver(now.Add(11 * time.Second))
 	if n := told(); n != 39 {
-		t.Errorf("%d were told to leave, want 39", n)
+		t.Errorf("%d were signaled to leave, want 39", n)
 	}
 }
 
@@ -489,10 +489,10 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		<-time.After(time.Hour) // the error stays retryable while no origin is known
 		refuses("/cam", proxy.OriginDown, time.Second)
 		if !b.IsAwaitingDiscovery() {
-			t.Error("load balancers are told to send viewers here")
+			t.Error("the edge reports ready")
 		}
 		if b.Ready() == nil || b.Usable() == nil {
-			t.Error("nothing is said to be wrong where nobody gets anything")
+			t.Error("no error although there is no origin")
 		}
 		b.opts.Optional = true
 		if err := errors.Join(b.Ready(), b.Usable()); err != nil {
@@ -507,7 +507,7 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		b.Discover([]report.DiscoveredOrigin{found})
 		refuses("/cam", proxy.OriginDown, time.Second)
 		if b.IsAwaitingDiscovery() {
-			t.Error("load balancers are told to keep viewers away")
+			t.Error("the edge reports not ready")
 		}
 		<-time.After(discoveryGrace)
 		refuses("/cam", proxy.NoOrigin, 0)

@@ -50,7 +50,7 @@ func (b *retryableBody) next(getBody func() (io.ReadCloser, error)) (io.ReadClos
 	return getBody()
 }
 
-var errBodyConsumed = errors.New("the request's body has been sent already")
+var errBodyConsumed = errors.New("the request body has already been sent")
 
 // Read implements [io.Reader].
 func (b *retryableBody) Read(p []byte) (int, error) {

@@ -106,12 +106,12 @@ func TestGetWithABody(t *testing.T) {
 		req.ContentLength, req.GetBody = length, nil
 		res, err := b.RoundTrip(req)
 		if err != nil || res.StatusCode != 503 {
-			t.Fatalf("%v, %v; want the only answer", res, err)
+			t.Fatalf("%v, %v; want the only response", res, err)
 		}
 		res.Body.Close()
 	}
 	if n := failureCounts(b); second.Load() != 0 || n[1] != 0 {
-		t.Errorf("the second was asked %d times, and is charged with %v", second.Load(), n)
+		t.Errorf("the second got %d requests, and has failures %v", second.Load(), n)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestCachedPlaylistIsPerViewer(t *testing.T) {
 			header[1] = bob
 		}
 		if _, text := fetchText(t, b, "GET", url+bob, header...); strings.Contains(text, "alice") {
-			t.Errorf("%s: the other viewer is told %q", what, text)
+			t.Errorf("%s: the other viewer received %q", what, text)
 		}
 	}
 	f("tokens", "max-age=1", "alice", "bob")
@@ -190,7 +190,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 		all.Wait()
 		for i, o := range b.all() {
 			if o.ejects > 0 || failureCounts(b)[i] > 0 {
-				t.Errorf("%s is charged with %d, and was ejected %d times", o.name, failureCounts(b)[i], o.ejects)
+				t.Errorf("%s has failures %d, and was ejected %d times", o.name, failureCounts(b)[i], o.ejects)
 			}
 		}
 		closeIdle(b)
@@ -296,7 +296,7 @@ func TestDryRunKeepsRoundRobin(t *testing.T) {
 		}
 		for addr, n := range asked {
 			if n != 10 {
-				t.Errorf("%s was asked %d times of 30", addr, n)
+				t.Errorf("%s got %d requests of 30", addr, n)
 			}
 		}
 		closeIdle(b)

@@ -16,8 +16,8 @@ import (
 // Errors for requests that the balancer aborted. errStalled counts against the origin; errHedged only means that
 // another origin was faster.
 var (
-	errStalled = errors.New("silent for too long")
-	errHedged  = errors.New("later than another")
+	errStalled = errors.New("timed out waiting for data")
+	errHedged  = errors.New("canceled because another origin responded first")
 )
 
 // An inflightRequest tracks one request to one origin until its response body ends.

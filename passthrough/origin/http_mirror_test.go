@@ -66,7 +66,7 @@ func TestDownloadStaysWithItsMirror(t *testing.T) {
 				t.Fatalf("began with %s, and from %d on %s", began, from, got)
 			}
 			if got := fetchRange(t, b, from, file, "If-Range", began); got != began {
-				t.Fatalf("asked for %s from %d on, got %s", began, from, got)
+				t.Fatalf("requested %s from %d on, got %s", began, from, got)
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func TestRangeFindsItsMirror(t *testing.T) {
 		b.streams.mirrors.Purge()
 		for _, tag := range []string{`"1a"`, `"2b"`} {
 			if got := fetchRange(t, b, from, file, "If-Range", tag); got != tag {
-				t.Errorf("asked for %s, got %s", tag, got)
+				t.Errorf("requested %s, got %s", tag, got)
 			}
 		}
 	}
@@ -205,6 +205,6 @@ func TestSegmentsAreNotTracked(t *testing.T) {
 	}
 	fetchText(t, b, "GET", "/film.mp4")
 	if b.streams.mirrors.Len() == 0 {
-		t.Error("a film is not remembered")
+		t.Error("the download is no longer tracked")
 	}
 }

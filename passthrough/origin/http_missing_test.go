@@ -79,7 +79,7 @@ func TestMissingAtManyOrigins(t *testing.T) {
 		t.Errorf("code = %d", code)
 	}
 	if n := one.asked.Load() + two.asked.Load() + three.asked.Load(); n != 2 {
-		t.Errorf("%d origins were asked, want 2", n)
+		t.Errorf("%d origins were tried, want 2", n)
 	}
 	one, two = statusOrigin(t, 404), statusOrigin(t, 0)
 	b = newLiveBalancer(t, one, two)

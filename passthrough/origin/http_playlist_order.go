@@ -104,7 +104,7 @@ func (rr *retryRequest) recordRegression(o *origin, p playlistInfo, searched boo
 	s, m := rr.stream, rr.b.streams
 	m.regressed.Add(1)
 	if searched && m.recordFailedSearch(s.playlistID, now) {
-		rr.b.log.Warn("playlist goes back: no origin has one as new as before", zap.String("path", s.path), zap.String("origin", o.name),
+		rr.b.log.Warn("playlist moved backward: no origin has reached the last served sequence number", zap.String("path", s.path), zap.String("origin", o.name),
 			zap.Uint64("sequence", p.first), zap.Uint64("before", s.progress.first))
 	}
 }

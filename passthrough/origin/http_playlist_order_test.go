@@ -56,7 +56,7 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		for i := range loads {
 			until[i] = loads[i].Load() + 2
 		}
-		proxytest.WaitFor(t, "players go on", func() bool {
+		proxytest.WaitFor(t, "players make progress", func() bool {
 			withLongTimeouts(b) // repeat, because the estimates decay over a few hundred responses
 			for i := range loads {
 				if loads[i].Load() < until[i] && !t.Failed() {
@@ -112,12 +112,12 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 		}
 	}
 	if two.asked.Load() != asked {
-		t.Errorf("the origin that is behind was asked %d times", two.asked.Load()-asked)
+		t.Errorf("the origin that is behind got %d requests", two.asked.Load()-asked)
 	}
 	one.kill()
 	ageProgress(b, time.Hour)
 	if n := sequence(t, b, dir+"/index.m3u8"); n != 3 {
-		t.Errorf("the only one is at 3, %d came", n)
+		t.Errorf("the only one is at 3, got %d", n)
 	}
 }
 
@@ -148,9 +148,9 @@ func TestPlaylistRestart(t *testing.T) {
 		t.Errorf("%d requests for 2", n)
 	}
 	if getBody := b.streams.progress.Values()[0].searchFailed; getBody != tried {
-		t.Error("who does not look puts off those who would")
+		t.Error("a skipped search extended the cooldown")
 	}
-	if n := logged.FilterMessageSnippet("goes back").Len(); n != 1 {
+	if n := logged.FilterMessageSnippet("moved backward").Len(); n != 1 {
 		t.Errorf("%d lines in the log, want 1", n)
 	}
 	one.revive(b, 1001)
@@ -204,7 +204,7 @@ func TestPlaylistsThatAreNotCompared(t *testing.T) {
 			t.Errorf("%s: %.80q came, %d bytes", what, body, len(body))
 		}
 		if n := two.asked.Load(); n != 0 {
-			t.Errorf("%s: another origin was asked", what)
+			t.Errorf("%s: another origin was tried", what)
 		}
 		if n := b.streams.progress.Len(); n != 0 {
 			t.Errorf("%s: %d marks", what, n)
@@ -271,7 +271,7 @@ func TestDeltaOfAnotherOrigin(t *testing.T) {
 		t.Helper()
 		_ = sequence(t, b, url)
 		if r := o.last.Load(); r == nil || r.URL.RawQuery != want {
-			t.Errorf("asked with %v, want %q", r, want)
+			t.Errorf("requested with %v, want %q", r, want)
 		}
 	}
 	f(one, "a=b&_HLS_msn=16&_HLS_skip=YES")
@@ -289,7 +289,7 @@ func TestBlockingPlaylistThatIsBehind(t *testing.T) {
 	_ = sequence(t, b, url)
 	one.first.Store(4)
 	if n := sequence(t, b, url+"?_HLS_msn=16"); n != 5 || two.asked.Load()+three.asked.Load() != 1 {
-		t.Errorf("sequence %d, %d others were asked, want 5, 1", n, two.asked.Load()+three.asked.Load())
+		t.Errorf("sequence %d, %d others were tried, want 5, 1", n, two.asked.Load()+three.asked.Load())
 	}
 	if n := sequence(t, b, url); n != 5 || b.streams.regressed.Load() != 2 {
 		t.Errorf("sequence %d, %d went back, want 5, 2", n, b.streams.regressed.Load())

@@ -334,7 +334,7 @@ func truncatedError(ctx context.Context, r *resumableBody, errs []error) error {
 	return fmt.Errorf("%w: at byte %d of %d: %w", io.ErrUnexpectedEOF, r.next, r.fetcher.validator.Size, errors.Join(errs...))
 }
 
-var errVersionMismatch = errors.New("does not have the rest of the same file")
+var errVersionMismatch = errors.New("cannot resume: the file is missing or differs")
 
 // A rangeFetcher requests the rest of an interrupted body from other origins.
 type rangeFetcher struct {

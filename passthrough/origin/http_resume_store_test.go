@@ -117,10 +117,10 @@ func fetch(t testing.TB, b *Balancer, want []byte, header ...string) (got int, e
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if !bytes.HasPrefix(want, body) {
-		t.Errorf("%d bytes came, and they are not those of the file", len(body))
+		t.Errorf("%d bytes received, which differ from the file", len(body))
 	}
 	if err == nil && len(body) != len(want) {
-		t.Errorf("%d bytes of %d came, and a clean end", len(body), len(want))
+		t.Errorf("%d bytes of got %d, and a clean end", len(body), len(want))
 	}
 	return len(body), err
 }

@@ -49,10 +49,10 @@ func TestResume(t *testing.T) {
 		h := *second.last.Load()
 		var first int
 		if _, err := fmt.Sscanf(h.Get("Range"), "bytes=%d-", &first); err != nil || !strings.HasSuffix(h.Get("Range"), wantRange) {
-			t.Errorf("%s: the second was asked for %q", what, h.Get("Range"))
+			t.Errorf("%s: the second got a request for %q", what, h.Get("Range"))
 		}
 		if v := header.Get("Etag"); v != "" && h.Get("If-Range") != v || h.Get("If-Range") == "" || h.Get("If-None-Match") != "" {
-			t.Errorf("%s: the second was asked with %v", what, h)
+			t.Errorf("%s: the second received with %v", what, h)
 		}
 	}
 	f("whole file", etag(`"v1"`), "-1048575", file)
@@ -193,7 +193,7 @@ func TestResumeAfterEarlyEnd(t *testing.T) {
 		t.Errorf("%d bytes, %v, %d resumed", n, err, b.resumed.Load())
 	}
 	if n, err := fetch(t, fileBalancer(t, short), file); err == nil {
-		t.Errorf("nobody else: %d bytes and a clean end", n)
+		t.Errorf("single origin: %d bytes and a clean end", n)
 	}
 }
 
@@ -236,7 +236,7 @@ func stallingOrigin(t testing.TB, addr string, c net.Conn) {
 	case strings.Contains(req, "Range: bytes=5-9\r\n"):
 		_, _ = io.WriteString(c, "HTTP/1.1 206 Partial Content\r\nEtag: \"v1\"\r\nContent-Range: bytes 5-9/10\r\nContent-Length: 5\r\n\r\n56789")
 	default:
-		t.Errorf("%s was asked %q", addr, req)
+		t.Errorf("%s received %q", addr, req)
 	}
 	_, _ = c.Read(buf) // stall until the peer closes
 }
@@ -320,10 +320,10 @@ func TestClosedWhileRead(t *testing.T) {
 	<-begun
 	res.Body.Close()
 	if err := <-read; err == nil {
-		t.Error("a closed body goes on")
+		t.Error("a closed body is still readable")
 	}
 	if failed := failureCounts(b); failed[0] != 0 || other.asked.Load() != 0 {
-		t.Errorf("%v failed, the other was asked %d times, want none", failed, other.asked.Load())
+		t.Errorf("%v failed, the other got %d requests, want none", failed, other.asked.Load())
 	}
 	wantSessionsReleased(t, b)
 }

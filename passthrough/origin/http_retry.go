@@ -165,7 +165,7 @@ func (rr *retryRequest) finish(o *origin, res *http.Response, q originQuery) *ht
 	return res
 }
 
-var errServerFailure = errors.New("answers with an error where others do not")
+var errServerFailure = errors.New("server error for a request that another origin served")
 
 // canRetry reports whether the request may be sent to another origin after err.
 func (rr *retryRequest) canRetry(err error) bool {

@@ -47,7 +47,7 @@ func TestHTTPResponseLost(t *testing.T) {
 		}
 		defer res.Body.Close()
 		if got := res.Header.Get("Asked"); want == "" || !strings.HasSuffix(got, want) {
-			t.Errorf("%s: the origin was asked %q, want %q", method, got, want)
+			t.Errorf("%s: the origin received %q, want %q", method, got, want)
 		}
 	}
 	f("GET", nil, "/x")
@@ -139,6 +139,6 @@ func TestHTTPServerErrorBeatsNoResponse(t *testing.T) {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != 503 || res.Header.Get("Retry-After") != "7" {
-		t.Errorf("answer = %s %v", res.Status, res.Header)
+		t.Errorf("response = %s %v", res.Status, res.Header)
 	}
 }

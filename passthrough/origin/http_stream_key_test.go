@@ -57,7 +57,7 @@ func TestPlaylistsByAnyName(t *testing.T) {
 		asked := one.asked.Load()
 		sequence(t, b, url)
 		if one.asked.Load() != asked+1 {
-			t.Errorf("%s: asked of another origin than the rest of its folder", name)
+			t.Errorf("%s: routed to another origin than the rest of its folder", name)
 		}
 		one.first.Store(80)
 		if n := sequence(t, b, url); n != 100 {

@@ -76,7 +76,7 @@ func get(t testing.TB, b *Balancer, url string) string {
 	}
 	defer res.Body.Close()
 	if res.Header.Get("Coding") != "" {
-		t.Errorf("the origin was asked for coding %q", res.Header.Get("Coding"))
+		t.Errorf("the origin received Accept-Encoding %q", res.Header.Get("Coding"))
 	}
 	return res.Header.Get("Asked")
 }
@@ -98,7 +98,7 @@ func TestHTTPThrough(t *testing.T) {
 	f := func(url, want string) {
 		t.Helper()
 		if got, want := get(t, b, url), "GET "+host+" "+want+" u p/q"; got != want {
-			t.Errorf("%s: the origin was asked %q, want %q", url, got, want)
+			t.Errorf("%s: the origin received %q, want %q", url, got, want)
 		}
 	}
 	f("/a/b.ts", "/base/a/b.ts")
@@ -117,7 +117,7 @@ func TestHTTPWithHost(t *testing.T) {
 	b := httpBalancer(t, "-origin", other.URL, "-origin", s.URL)
 	proxytest.Background(t, b.Run)
 	if got, want := get(t, b, s.URL+"/x"), "GET "+host+" /x"; got != want {
-		t.Errorf("the server was asked %q, want %q", got, want)
+		t.Errorf("the server received %q, want %q", got, want)
 	}
 }
 
@@ -148,7 +148,7 @@ func TestHTTPRequestIsNotChanged(t *testing.T) {
 		t.Errorf("the request has become %s %s %v", req.Host, req.URL, req.Header)
 	}
 	if res.Request.URL.User != nil {
-		t.Error("the answer's request has credentials in its URL")
+		t.Error("the response's request has credentials in its URL")
 	}
 }
 
@@ -168,7 +168,7 @@ func TestHTTPFallback(t *testing.T) {
 		}
 		defer res.Body.Close()
 		if got := res.Header.Get("Asked"); !strings.HasPrefix(got, method+" ") || !strings.HasSuffix(got, want) {
-			t.Errorf("%s: the origin was asked %q, want body %q", method, got, want)
+			t.Errorf("%s: the origin received %q, want body %q", method, got, want)
 		}
 	}
 	f(http.MethodGet, nil, "")
@@ -192,7 +192,7 @@ func (c *closeCounter) Close() error { c.n.Add(1); return nil }
 func wantSessionsReleased(t testing.TB, b *Balancer) {
 	t.Helper()
 	for _, o := range b.all() {
-		proxytest.WaitFor(t, "places at origin "+o.name+" are given back, once", func() bool {
+		proxytest.WaitFor(t, "sessions at origin "+o.name+" are given back, once", func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			return o.sessions%loadStep == 0
@@ -214,7 +214,7 @@ func TestHTTPSessionsAreReleased(t *testing.T) {
 		o := b.all()[1]
 		b.mu.Lock()
 		if o.sessions%loadStep != 1 {
-			t.Errorf("%d places are taken while the body is read", o.sessions)
+			t.Errorf("%d slots are taken while the body is read", o.sessions)
 		}
 		b.mu.Unlock()
 		end(res.Body)
@@ -249,7 +249,7 @@ func TestHTTPHeadersForTheOrigin(t *testing.T) {
 		}
 		res.Body.Close()
 		if host != wantHost || header != nil && got.Get("X-Key") != header.Get("X-Key") {
-			t.Errorf("the origin was asked as %q with %v", host, got)
+			t.Errorf("the origin received Host %q with %v", host, got)
 		}
 	}
 	f(false, nil, strings.TrimPrefix(s.URL, "http://"))
@@ -265,7 +265,7 @@ func TestHTTPPools(t *testing.T) {
 	for range 5 {
 		for _, s := range []*httptest.Server{one, two} {
 			if got := get(t, b, s.URL+"/x"); !strings.Contains(got, strings.TrimPrefix(s.URL, "http://")) {
-				t.Errorf("%s was meant, %q answered", s.URL, got)
+				t.Errorf("%s was meant, %q responded", s.URL, got)
 			}
 		}
 	}
@@ -310,13 +310,13 @@ func TestHTTPDeadline(t *testing.T) {
 		}
 	}
 	release := make(chan struct{})
-	f("no answer to the dial", func(context.Context, string, string) (net.Conn, error) {
+	f("no response to the dial", func(context.Context, string, string) (net.Conn, error) {
 		<-release
 		return nil, net.ErrClosed
 	}, "http://127.0.0.1:1")
 	close(release)
 	mute, _ := proxytest.Listen(t, "127.0.0.1")
-	f("no answer to the request", nil, "http://"+mute)
+	f("no response to the request", nil, "http://"+mute)
 }
 
 func TestHTTPViewerLeaves(t *testing.T) {
@@ -351,7 +351,7 @@ func TestPathsAsWritten(t *testing.T) {
 			res.Body.Close()
 			want := strings.TrimSuffix(base, "/") + path
 			if got := strings.Fields(res.Header.Get("Asked"))[2]; got != want {
-				t.Errorf("base %q: asked for %s, want %s", base, got, want)
+				t.Errorf("base %q: requested %s, want %s", base, got, want)
 			}
 		}
 	}

@@ -77,11 +77,11 @@ func newStreamTracker(reg prometheus.Registerer) *streamTracker {
 		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_" + name + "_total", Help: help},
 			func() float64 { return float64(n.Load()) }))
 	}
-	counter(&m.withheld, "playlists_withheld", "Live playlists that were not passed on because another origin had a newer one.")
-	counter(&m.regressed, "playlists_back", "Live playlists passed on although viewers had seen a newer one: no origin had it.")
-	counter(&m.sought, "missing_sought", "Files of streams that one origin did not have and another was asked for.")
-	counter(&m.found, "missing_found", "Files of streams that one origin did not have and another had.")
-	counter(&m.hedged, "hedged", "HTTP requests that one origin was late with and another has answered.")
+	counter(&m.withheld, "playlists_withheld", "Stale live playlists that were replaced with a newer one.")
+	counter(&m.regressed, "playlists_back", "Stale live playlists that were served because no origin had a newer one.")
+	counter(&m.sought, "missing_sought", "Missing playlists and segments that were retried on another origin.")
+	counter(&m.found, "missing_found", "Missing playlists and segments that a retry found.")
+	counter(&m.hedged, "hedged", "Slow HTTP requests that a hedged request to another origin completed.")
 	// fails only if the size is not positive
 	m.progress, _ = simplelru.NewLRU[uint64, playlistProgress](maxStreamEntries, nil)
 	m.lastPlaylists, _ = simplelru.NewLRU[uint64, cachedPlaylist](maxCachedPlaylists, nil)

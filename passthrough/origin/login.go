@@ -81,7 +81,7 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	case now.isFailing():
 		b.log.Warn("source "+o.loginProblem(now), fields...)
 	default:
-		b.log.Info("source gives the stream", fields...)
+		b.log.Info("source provides the stream again", fields...)
 	}
 }
 

@@ -109,7 +109,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 		time.Sleep(time.Hour)
 		f("refuses the password", 0, 1)
 		if n := cam.asked.Load(); n > 26 { // two requests per login, the first without credentials
-			t.Errorf("it was asked %d times in an hour", n)
+			t.Errorf("it got %d requests in an hour", n)
 		}
 		if got := logs.FilterMessage("source refuses the password").FilterLevelExact(zap.WarnLevel).Len(); got != 1 {
 			t.Errorf("%d warnings, want 1", got)
@@ -120,13 +120,13 @@ func TestSourceRefusesPassword(t *testing.T) {
 		cam.off.Store(false)
 		time.Sleep(2 * time.Second)
 		if cam.asked.Load() == asked {
-			t.Error("a camera that has come back is not asked")
+			t.Error("a recovered camera is not checked")
 		}
 		cam.password.Store("old")
 		time.Sleep(rejectedLoginInterval + 10*time.Second)
 		f("", 1, 0)
-		if logs.FilterMessage("source gives the stream").Len() != 1 {
-			t.Error("the log does not say that all is well again")
+		if logs.FilterMessage("source provides the stream again").Len() != 1 {
+			t.Error("the recovery is not logged")
 		}
 	})
 }

@@ -21,18 +21,18 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 		return c
 	}
 	m := &metrics{
-		dials:         counter("dials", "Dials of origins for viewers."),
-		dialFailures:  counter("dial_failures", "Dials of origins for viewers that failed."),
-		probes:        counter("probes", "Probes of origins."),
-		probeFailures: counter("probe_failures", "Probes of origins that failed."),
-		ejections:     counter("ejections", "Times an origin got no viewers for a while because it had let some down."),
+		dials:         counter("dials", "Connection attempts to origins on behalf of viewers."),
+		dialFailures:  counter("dial_failures", "Failed connection attempts to origins on behalf of viewers."),
+		probes:        counter("probes", "Health checks of origins."),
+		probeFailures: counter("probe_failures", "Failed health checks of origins."),
+		ejections:     counter("ejections", "Temporary ejections of origins after repeated failures."),
 	}
 	reg.MustRegister(&originCollector{b: b})
 	for _, state := range []string{health.Idle, health.Up, health.Down, health.Ejected} {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origins", Help: "Origins by what is believed of them.",
+		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origins", Help: "Origins by health state.",
 			ConstLabels: prometheus.Labels{"state": state}}, func() float64 { return float64(b.countInState(state)) }))
 	}
-	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_resumed_total", Help: "HTTP bodies that went on with another origin, or the same anew."},
+	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_resumed_total", Help: "Interrupted HTTP responses that were resumed with a range request."},
 		func() float64 { return float64(b.resumed.Load()) }))
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origin_sessions", Help: "Sessions and requests in progress at origins."},
 		func() float64 { return float64(b.sessions()) }))
@@ -76,9 +76,10 @@ func originDesc(name, help string) *prometheus.Desc {
 }
 
 var (
-	originUp       = originDesc("up", "1 while an origin can be used or drains, 0 while it is down, ejected, or gives no stream. source is the path of a -splitter.source.")
+	originUp = originDesc("up", "1 while an origin is usable or draining; 0 while it is down, ejected or refuses its stream. "+
+		"source is the path of a -splitter.source.")
 	originInUse    = originDesc("in_use", "Sessions and requests in progress at an origin.")
-	originRejected = originDesc("password_refused", "1 while a -splitter.source refuses the edge's password.")
+	originRejected = originDesc("password_refused", "1 while a -splitter.source rejects the edge's credentials.")
 )
 
 // originLabels holds the label values of the per-origin metrics.

@@ -34,14 +34,14 @@ func (o Options) groups() (g multicastAllowlist, err error) {
 			least = 8 // ff00::/8
 		}
 		if err != nil || !network.Addr().IsMulticast() || network.Addr().Is4In6() || network.Bits() < least {
-			return g, fmt.Errorf("-splitter.groups %s: must be groups, as in 239.1.0.0/16", text)
+			return g, fmt.Errorf("-splitter.groups %s: must be a multicast network, such as 239.1.0.0/16", text)
 		}
 		g.networks = append(g.networks, network)
 	}
 	if on, ok := strings.CutPrefix(options, "interface="); ok && on != "" && !strings.Contains(on, ",") {
 		g.iface = on
 	} else if options != "" {
-		return g, fmt.Errorf("-splitter.groups: #%s: there is only #interface=NAME, once and at the end", options)
+		return g, fmt.Errorf("-splitter.groups: #%s: the only option is #interface=NAME, once and at the end", options)
 	}
 	return g, nil
 }
@@ -81,7 +81,9 @@ func (g multicastGroup) link(w proxy.DialRequest) (*proxy.Link, error) {
 func (b *Balancer) hintAtGroups(path string, detail error) {
 	one, _, named := udp.ParseUDPXYPath(path)
 	if _, may := b.groups.lookup(one); named && !may && proxy.Refused(detail).Reason == proxy.NoOrigin {
-		b.groupHint.Do(func() { b.log.Info("a viewer names a group that is not in -splitter.groups", zap.String("path", path)) })
+		b.groupHint.Do(func() {
+			b.log.Info("requested multicast group is not allowed; add it to -splitter.groups", zap.String("path", path))
+		})
 	}
 }
 

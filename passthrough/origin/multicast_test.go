@@ -42,10 +42,10 @@ func TestGroups(t *testing.T) {
 	}
 	b = balancer(t, "-splitter.groups", "239.1.0.0/16", "-origin", "rtsp://127.0.0.1:1,rtsp://127.0.0.1:2,rtsp://127.0.0.1:3")
 	if !b.Others("/cam", "127.0.0.1:1") || b.Others("/udp/239.1.2.3:5004", "239.1.2.3:5004") {
-		t.Error("cameras are believed to have what comes to a group")
+		t.Error("cameras count as alternatives for a multicast group")
 	}
 	if b = balancer(t); b.Source("/udp/239.1.2.3:5004") {
-		t.Error("viewers name groups though nobody has allowed it")
+		t.Error("a group is accepted without -splitter.groups")
 	}
 }
 

@@ -52,21 +52,42 @@ const MinInterval = 10 * time.Millisecond
 // Flags registers the balancer's flags in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.Var((*urlListFlag)(&o.Origins), "origin", "`URL` of an origin: rtsp://, rtsps://, http:// or https://, then host:port[/base]; repeatable, or several between commas. Default ports are 554, 322, 80 and 443. A name with several addresses is several origins. Options stand behind #, between commas (a comma in one is %2C, a blank %20). weight=2: its share, 1 to 1000. path=/vod/: the pool it is in; a request goes to the pool with the longest matching path. max=500: sessions at once. ca=FILE or fingerprint=SHA256: whom to trust instead of the system's authorities. header=Name: value: sent with HTTP requests. probe=tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path or off: how it is probed, by default rtsp for RTSP and tcp for HTTP. Use off for a camera that takes one connection only")
+	fs.Var((*urlListFlag)(&o.Origins), "origin",
+		"`URL` of an origin server, as rtsp://, rtsps://, http:// or https://host:port[/base]; repeatable. "+
+			"Options follow a #, separated by commas: weight=N, path=/prefix/, max=SESSIONS, ca=FILE, "+
+			"fingerprint=SHA256, header=Name: value, and probe=tcp, rtsp, describe:/path, http:/path[=200-399], "+
+			"hls:/path or off")
 	// The name has the splitter's prefix because the splitter pulls sources. It is registered here because only this
 	// package knows the addresses of origins.
-	fs.Var((*urlListFlag)(&o.Sources), "splitter.source", "`PATH=URL`: where the live stream of exactly one path comes from, such as /cam/door=rtsp://10.0.0.9/stream1; repeatable, or several between commas. Besides rtsp:// and rtsps:// there are udp://@239.1.1.1:5004 and rtp://@239.1.1.1:5004 for MPEG-TS, http:// and https:// for MPEG-TS, live HLS and radio stations, and the path or URL of an SDP file. Only the mode splitter can serve those. Options stand behind #, between commas (a comma in one is %2C, a blank %20). always: pulled even while nobody watches. interface=eth1: where a group is joined. program=5: one programme alone of a transport stream that has several. max, ca, fingerprint, header and probe: as for -origin")
-	fs.StringVar(&o.Groups, "splitter.groups", "", "`networks` of the groups that viewers may name by themselves, as udpxy and msd_lite have it: with 239.1.0.0/16 an edge serves http://edge/udp/239.1.2.3:5004. Several stand between commas. #interface=eth1 at the end says where groups are joined. Empty: viewers name none")
-	fs.StringVar(&o.Balance, "origin.balance", "p2c", "`p2c|leastconn|roundrobin|hash`: how a pool shares its viewers. p2c: the less busy of two, drawn by weight. leastconn: the least busy of all. roundrobin: each in turn. hash: the same path goes to the same origin while that has at most 1.25 times its share")
-	fs.DurationVar(&o.Check, "origin.check", 5*time.Second, "time between two probes of an origin, a fifth of it while one fails. Too little bothers origins, too much finds out late that one is back. 0: no probes")
-	fs.IntVar(&o.Rise, "origin.rise", 2, "how many probes in a row must work before an origin that was down gets viewers. Few make it flap, many keep it idle")
-	fs.IntVar(&o.Fall, "origin.fall", 3, "how many probes in a row must fail before an origin gets no more viewers. One failed dial for a viewer is enough as well. Few make it flap, many are slow")
-	fs.DurationVar(&o.Timeout, "origin.timeout", 3*time.Second, "how long one dial or probe of an origin may take. Too little passes over origins on long lines, too much lets viewers wait for a dead one")
-	fs.DurationVar(&o.SlowStart, "origin.slow-start", 30*time.Second, "how long an origin that has come back takes to get its full share. Too little drowns one that is still warming up. 0: it gets all at once")
-	fs.DurationVar(&o.Resolve, "origin.resolve", 30*time.Second, "time between two look-ups of the origins' names. Much finds new addresses late. 0: only at the start")
-	fs.DurationVar(&o.Handover, "origin.handover", 10*time.Second, "time within which the live sessions of an origin that drains are handed over to other origins. Too little makes a herd, too much keeps an operator waiting. 0: they stay where they are")
+	fs.Var((*urlListFlag)(&o.Sources), "splitter.source",
+		"camera or other live source as `PATH=URL`, such as /cam/door=rtsp://10.0.0.9/stream1, with an rtsp(s), "+
+			"http(s), udp or rtp URL or an SDP file; repeatable. Options follow a #, separated by commas: always "+
+			"(pull without viewers), interface=NAME, program=N, and max, ca, fingerprint, header and probe as for "+
+			"-origin")
+	fs.StringVar(&o.Groups, "splitter.groups", "",
+		"comma-separated multicast `networks` that viewers may request udpxy-style: 239.1.0.0/16 allows "+
+			"http://edge/udp/239.1.2.3:5004. Append #interface=NAME to choose where groups are joined")
+	fs.StringVar(&o.Balance, "origin.balance", "p2c",
+		"load-balancing strategy, `p2c|leastconn|roundrobin|hash`. p2c picks the less loaded of two random "+
+			"origins; hash keeps a path on one origin until that has 1.25 times its share")
+	fs.DurationVar(&o.Check, "origin.check", 5*time.Second,
+		"interval between health checks of an origin; a fifth of it while they fail. 0 disables health checks")
+	fs.IntVar(&o.Rise, "origin.rise", 2, "consecutive successful health checks that mark an origin up")
+	fs.IntVar(&o.Fall, "origin.fall", 3,
+		"consecutive failed health checks that mark an origin down. One failed connection for a viewer also "+
+			"does")
+	fs.DurationVar(&o.Timeout, "origin.timeout", 3*time.Second,
+		"timeout for connecting to an origin, and for one health check")
+	fs.DurationVar(&o.SlowStart, "origin.slow-start", 30*time.Second,
+		"time over which a recovered origin ramps up to its full weight. 0 disables slow start")
+	fs.DurationVar(&o.Resolve, "origin.resolve", 30*time.Second,
+		"interval between DNS lookups of origin hostnames. 0 resolves them only at startup")
+	fs.DurationVar(&o.Handover, "origin.handover", 10*time.Second,
+		"period over which live sessions move off a draining origin. 0 leaves them in place")
 	failover.Flag(fs, &o.Failover)
-	fs.StringVar(&o.Host, "origin.host", "origin", "`origin|preserve`: which Host an HTTP origin is asked for, its own or the viewer's. Origins with virtual hosts want their own")
+	fs.StringVar(&o.Host, "origin.host", "origin",
+		"Host header for HTTP origins, `origin|preserve`: the origin's own hostname, or the one that the viewer "+
+			"sent")
 	return o
 }
 

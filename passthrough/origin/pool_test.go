@@ -166,11 +166,11 @@ func TestFallbackKeepsReservation(t *testing.T) {
 	}
 	for _, want := range []bool{true, false} {
 		if _, ok := all[0].tryAcquire(false); ok != want {
-			t.Errorf("a place of two, one of them promised: %v, want %v", ok, want)
+			t.Errorf("two slots, one reserved: %v, want %v", ok, want)
 		}
 	}
 	if _, ok := all[0].tryAcquire(true); !ok {
-		t.Error("the promised place is gone")
+		t.Error("the reservation is lost")
 	}
 }
 

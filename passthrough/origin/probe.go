@@ -96,7 +96,7 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		return // not the origin's fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
+		err = fmt.Errorf("no response to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
 	}
 	b.recordProbe(o, err, dialed, time.Since(began))
 	if o.source != "" && (o.checker.SignInStatus != 0 || err == nil && o.checker.SignIn) {

@@ -273,7 +273,7 @@ func TestProbeOff(t *testing.T) {
 		_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 		wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 		if s := status(b)[0]; s.State != "ejected" {
-			t.Errorf("after a dial that failed: %+v, want that time brings it back", s)
+			t.Errorf("after a dial that failed: %+v, want a timed ejection", s)
 		}
 	}, "-splitter.source", "/cam=rtsp://a#probe=off,max=1")
 }
@@ -316,8 +316,8 @@ func TestProbeTimeout(t *testing.T) {
 		}
 		proxytest.Background(t, b.Run)
 		time.Sleep(time.Minute)
-		if s := status(b)[0]; s.State != "down" || s.Reason != "no answer to the rtsp probe within 3s" {
-			t.Errorf("a mute origin is %s: %q", s.State, s.Reason)
+		if s := status(b)[0]; s.State != "down" || s.Reason != "no response to the rtsp probe within 3s" {
+			t.Errorf("an unresponsive origin is %s: %q", s.State, s.Reason)
 		}
 	})
 }

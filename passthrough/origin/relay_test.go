@@ -49,7 +49,7 @@ func TestRelayedTickets(t *testing.T) {
 	if _, body, err := request(t, edge, "GET", "/film.mp4", nil); err != nil || body != string(file) {
 		t.Fatalf("%d bytes, %v", len(body), err)
 	}
-	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
+	proxytest.WaitFor(t, "the slot is released", func() bool { return gate.Count().Closes == 1 })
 	if got := gate.Tickets()[0].Bytes(); got != len(file) {
 		t.Errorf("%d bytes counted, want %d", got, len(file))
 	}
@@ -63,7 +63,7 @@ func TestRelayedBrokenBody(t *testing.T) {
 	if res, body, err := request(t, httpEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil || res.StatusCode != 200 {
 		t.Errorf("%s, %d bytes and a clean end", res.Status, len(body))
 	}
-	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
+	proxytest.WaitFor(t, "the slot is released", func() bool { return gate.Count().Closes == 1 })
 }
 
 // A download through the relay survives the death of its origin.
@@ -87,7 +87,7 @@ func TestRelayedPostIsSentOnce(t *testing.T) {
 	ok := httpOrigin(t)
 	edge = httpEdge(t, balancerRun(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", ok.URL), &proxytest.Gate{})
 	if res, _, _ := request(t, edge, "POST", "/x", io.MultiReader(strings.NewReader("body"))); !strings.HasSuffix(res.Header.Get("Asked"), " body") {
-		t.Errorf("%s, the origin was asked %q", res.Status, res.Header.Get("Asked"))
+		t.Errorf("%s, the origin received %q", res.Status, res.Header.Get("Asked"))
 	}
 }
 
@@ -114,16 +114,16 @@ func TestRelayedBlockingPlaylist(t *testing.T) {
 		got <- fmt.Sprint(body, err)
 	}()
 	if uri := <-asked; uri != "/cam/index.m3u8?_HLS_msn=7&_HLS_part=1" {
-		t.Errorf("the origin was asked for %s", uri)
+		t.Errorf("the origin got a request for %s", uri)
 	}
 	select {
 	case early := <-got:
-		t.Errorf("answered %q before the origin", early)
+		t.Errorf("status %q before the origin", early)
 	default:
 	}
 	close(ready)
 	if s := <-got; s != "#EXTM3U<nil>" {
-		t.Errorf("answer = %q", s)
+		t.Errorf("response = %q", s)
 	}
 }
 
@@ -153,14 +153,14 @@ func TestRelayedUpgrade(t *testing.T) {
 		t.Fatalf("%v, %v", res, err)
 	}
 	if gate.Count().Closes != 0 {
-		t.Error("the place was given back when the connection was upgraded")
+		t.Error("the slot was released when the connection was upgraded")
 	}
 	fmt.Fprint(c, "hello")
 	_ = c.(*net.TCPConn).CloseWrite()
 	if got, err := io.ReadAll(br); err != nil || string(got) != "hello after the half-close" {
 		t.Errorf("read %q, %v", got, err)
 	}
-	proxytest.WaitFor(t, "the place is given back", func() bool { return gate.Count().Closes == 1 })
+	proxytest.WaitFor(t, "the slot is released", func() bool { return gate.Count().Closes == 1 })
 	wantSessionsReleased(t, b)
 	if got := gate.Tickets()[0].Bytes(); got != len("hello after the half-close") {
 		t.Errorf("%d bytes counted", got)

@@ -64,7 +64,7 @@ func TestConfigureLastOrigin(t *testing.T) {
 	advanceHandover(b, time.Minute)
 	l.Fail(errors.New("silent")) // reporting a failure of a removed origin is still safe
 	if isLeaving(l) {
-		t.Error("told to leave for nowhere")
+		t.Error("signaled to leave without another origin")
 	}
 }
 

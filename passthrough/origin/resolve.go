@@ -80,7 +80,7 @@ func (b *Balancer) resolve(ctx context.Context, s *originConfig) ([]netip.Addr, 
 // recordLookupFailure records a failed DNS lookup. Only the first of consecutive failures is logged.
 func (b *Balancer) recordLookupFailure(s *originConfig, err error, shouldLog bool) {
 	if shouldLog {
-		b.log.Warn("origin not resolved", zap.String("origin", s.name), zap.Error(err))
+		b.log.Warn("DNS lookup of origin failed", zap.String("origin", s.name), zap.Error(err))
 	}
 	for _, o := range b.originsOf(s) {
 		b.updateState(o, err, func(time.Time) {})

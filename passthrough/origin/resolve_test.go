@@ -164,7 +164,7 @@ func TestTwoRecords(t *testing.T) {
 			link = l
 		}
 		if got := l.URL.String(); got != "rtsp://pair.example:"+port+"/live/x" {
-			t.Errorf("asked for %s", got)
+			t.Errorf("requested %s", got)
 		}
 	}
 	name := "pair.example:" + port + "/live"

@@ -99,7 +99,7 @@ func TestSlowStartAmongMany(t *testing.T) {
 		}
 	}
 	if n > 250 { // out of 500
-		t.Errorf("%d of 1000 requests go to the one that has just come back", n)
+		t.Errorf("%d of 1000 requests go to the recovered origin", n)
 	}
 }
 

@@ -73,7 +73,7 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	u, err := url.Parse(raw)
 	if err != nil || u.Host != "" || u.Path == "" {
-		return nil, []error{errors.New("must be the whole path of an SDP file, as in file:///etc/weir/one.sdp")}
+		return nil, []error{errors.New("must be the absolute path of an SDP file, as in file:///etc/weir/one.sdp")}
 	}
 	s := &originConfig{url: u, weight: 1}
 	problems := s.readOptions(options)
@@ -94,7 +94,7 @@ func (s *originConfig) finishSource() (problems []error) {
 	}
 	for _, name := range []string{"weight", "path"} {
 		if slices.Contains(s.given, name) {
-			problems = append(problems, fmt.Errorf("%s: a source has none, it is alone on its path", name))
+			problems = append(problems, fmt.Errorf("%s: only valid for -origin", name))
 		}
 	}
 	return problems
@@ -144,7 +144,7 @@ func (s *originConfig) defaultProbe() health.Probe {
 }
 
 // errNotRelayed is returned when the relay dials a source that is not an RTSP server.
-var errNotRelayed = errors.New("the source is no RTSP server: -mode needs splitter")
+var errNotRelayed = errors.New("the source is not an RTSP server; add splitter to -mode")
 
 // passiveLink returns a link to a source that is not dialed. Results passed to its Fail function count as dial results.
 func (b *Balancer) passiveLink(o *origin, path string) *proxy.Link {

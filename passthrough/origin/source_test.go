@@ -15,7 +15,7 @@ func TestPassiveSource(t *testing.T) {
 		t.Helper()
 		b := balancer(t, "-splitter.source", "/tv="+source)
 		if _, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/tv"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
-			t.Errorf("%s: %v for who can read RTSP only, want %s", source, err, proxy.NeedsSplitter)
+			t.Errorf("%s: %v for an RTSP-only caller, want %s", source, err, proxy.NeedsSplitter)
 		}
 		l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/tv", AnySource: true})
 		if err != nil {

@@ -161,9 +161,9 @@ func (p *pool) outage(now time.Time) string {
 		}
 		state, reason := o.health.State(), o.downReason
 		if o.agent.rejectsSessions() {
-			state, reason = o.agent.label(), "its agent says so"
+			state, reason = o.agent.label(), "reported by its agent"
 			if o.agent.adminDrain {
-				reason = "an operator has ordered it"
+				reason = "set through the admin API"
 			}
 		}
 		detail = append(detail, fmt.Sprintf("%s %s (%s)", o.name, state, reason))

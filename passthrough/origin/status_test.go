@@ -144,10 +144,10 @@ func TestReady(t *testing.T) {
 	cam := "no origin for source /cam: c:554 ejected (origin c:554: no route as s3cr to c:554)"
 	f("a dead camera", cam, "<nil>")
 	for range b.opts.Fall {
-		b.recordProbe(all[2], errors.New("http probe: answer 503"), true, time.Second)
+		b.recordProbe(all[2], errors.New("http probe: status 503"), true, time.Second)
 		b.recordProbe(all[1], errors.New("rtsp probe: EOF"), true, time.Second)
 	}
-	isHTTP := "no origin for http /vod: w:80 down (http probe: answer 503)"
+	isHTTP := "no origin for http /vod: w:80 down (http probe: status 503)"
 	f("a pool that is gone", isHTTP+"; "+cam, "<nil>")
 	_, err = b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/x"})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)

@@ -263,7 +263,7 @@ func TestReservationsExpire(t *testing.T) {
 	wantRefusal(t, err, proxy.Full, 5*time.Second)
 	b.all()[0].reservedAt = time.Now().Add(-2 * reservationTTL)
 	if _, err := b.candidates(originQuery{path: "/"}); err != nil {
-		t.Errorf("one who has chosen and never came keeps the place: %v", err)
+		t.Errorf("an unused reservation did not expire: %v", err)
 	}
 }
 

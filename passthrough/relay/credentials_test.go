@@ -16,11 +16,11 @@ func TestRelayEdgeCredentials(t *testing.T) {
 	p.Frame()
 	p.Request(200, "TEARDOWN", "")
 	if s := p.Texts.String(); strings.Contains(s, "s3cret") || strings.Contains(s, "Authenticate") || strings.Contains(s, "u:") {
-		t.Errorf("the viewer reads\n%s", s)
+		t.Errorf("the viewer received\n%s", s)
 	}
 	wrong := newEdge(t, testOptions, strings.Replace(o.URL(), "//", "//u:wrong@", 1))
 	if res := wrong.dial("/live/clock").Request(502, "DESCRIBE", ""); res.Header.Get("WWW-Authenticate") != "" {
-		t.Errorf("the viewer is asked\n%s", headerText(res.Header))
+		t.Errorf("the viewer received\n%s", headerText(res.Header))
 	}
 }
 
@@ -46,7 +46,7 @@ func TestRelayBasicAuth(t *testing.T) {
 	}
 	p.WantStatus(200)
 	if n := len(e.gate.Tickets()); n != 1 {
-		t.Errorf("%d places were asked for, want 1", n)
+		t.Errorf("%d slots were requested, want 1", n)
 	}
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 401, "", "WWW-Authenticate", `Digest realm="x", nonce="b"`)

@@ -77,7 +77,7 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error
 			return err
 		default:
 			tries++
-			c.log.Debug("next origin", zap.String("origin", uc.link.Origin), zap.Error(err))
+			c.log.Debug("trying the next origin", zap.String("origin", uc.link.Origin), zap.Error(err))
 			if !uc.hasResponded() {
 				silent = append(silent, uc)
 				want.Avoid = append(want.Avoid, uc.link.Origin)
@@ -92,7 +92,7 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error
 func redirectTarget(res *wire.Response) (*url.URL, error) {
 	u, err := url.Parse(res.Header.Get("Location"))
 	if err != nil || u.Host == "" {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("redirected to nowhere")}
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("redirect without a valid Location")}
 	}
 	return u, nil
 }
@@ -188,7 +188,7 @@ func (uc *upstreamConn) finishExchange(ex *exchange, res *wire.Response) error {
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s", res.Header.Get("Location"))}
 	case res.Code == 454 && ex.session != nil:
 		ex.dropSetup()
-		ex.session.end("the origin does not know it")
+		ex.session.end("session not found on the origin")
 	case ex.req.Method == "SETUP":
 		var err error
 		if out.transport, err = uc.finishSetup(ex, res); err != nil {

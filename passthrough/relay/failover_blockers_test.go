@@ -22,7 +22,7 @@ func TestFailoverBlockers(t *testing.T) {
 					t.Errorf("%s: the connection ends after %v", what, d)
 				}
 				if n, _ := st.origins[1].counts(); n != dials {
-					t.Errorf("%s: another origin is dialled %d times", what, n)
+					t.Errorf("%s: another origin is dialed %d times", what, n)
 				}
 			})
 		})

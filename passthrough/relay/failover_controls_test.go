@@ -33,7 +33,7 @@ func TestFailoverMapsControlURLs(t *testing.T) {
 	wantURL := func(got, want string) {
 		t.Helper()
 		if got != want {
-			t.Errorf("the origin is asked for %s, want %s", got, want)
+			t.Errorf("the origin got a request for %s, want %s", got, want)
 		}
 	}
 	const first, second = "rtsp://198.51.100.7/there/streamid=0", "rtsp://198.51.100.7/there/streamid=1"

@@ -44,7 +44,7 @@ func (f *continuityChecker) packet(pkt []byte) {
 			f.lost += int(step) - 1
 		}
 		if int32(ts-f.ts) < 0 {
-			f.t.Fatalf("%s: time stamp %d after %d", f.what, ts, f.ts)
+			f.t.Fatalf("%s: timestamp %d after %d", f.what, ts, f.ts)
 		}
 		f.jump = max(f.jump, ts-f.ts)
 		f.gap = max(f.gap, now.Sub(f.at))
@@ -68,7 +68,7 @@ func receiveUntil(p *player, fs map[byte]*continuityChecker, done func() bool) {
 			f.packet(pkt)
 		}
 		if time.Now().After(end) {
-			p.T.Fatal("it does not come to that")
+			p.T.Fatal("timed out waiting for packets")
 		}
 	}
 }
@@ -115,14 +115,14 @@ func TestFailoverLive(t *testing.T) {
 		}
 	}
 	if fs[0].lost+fs[2].lost > 0 {
-		t.Errorf("%d and %d numbers are missing", fs[0].lost, fs[2].lost)
+		t.Errorf("%d and %d packets are missing", fs[0].lost, fs[2].lost)
 	}
 	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d places, want 1", n)
+		t.Errorf("%d slots, want 1", n)
 	}
 	p.Request(200, "GET_PARAMETER", "")
 	p.Request(200, "TEARDOWN", "")
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "the slot is free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // A session fails over between two RTSPS origins.
@@ -146,7 +146,7 @@ func TestFailoverTLS(t *testing.T) {
 		return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
 	})
 	if fs[0].lost+fs[2].lost > 0 {
-		t.Errorf("%d and %d numbers are missing", fs[0].lost, fs[2].lost)
+		t.Errorf("%d and %d packets are missing", fs[0].lost, fs[2].lost)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestFailoverBeforeFirstPacket(t *testing.T) {
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 70, nalIDR)))
 	pkt := p.WantPacket(1, 300)
 	if ts := timestamp(pkt); ts <= 5000 || ts > 5000+90_000*60 {
-		t.Errorf("time stamp %d, want one soon after 5000", ts)
+		t.Errorf("timestamp %d, want one soon after 5000", ts)
 	}
 }
 
@@ -196,7 +196,7 @@ func TestFailoverOnStall(t *testing.T) {
 	t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
 	proxytest.WaitFor(t, "the stalled origin has no session", func() bool { return at.Counts().Playing == 0 })
 	if n := fs[0].lost + fs[2].lost; n > 0 {
-		t.Errorf("%d numbers are missing", n)
+		t.Errorf("%d packets are missing", n)
 	}
 }
 
@@ -274,7 +274,7 @@ func TestFailoverUDP(t *testing.T) {
 		take(30, func() bool { return other.Counts().Playing == 1 })
 		t.Logf("gone %v: video after %v", gone, f.gap)
 		if f.lost > 0 {
-			t.Errorf("%d numbers are missing", f.lost)
+			t.Errorf("%d packets are missing", f.lost)
 		}
 		if gone {
 			q := e.dial("/live/clock")
@@ -283,7 +283,7 @@ func TestFailoverUDP(t *testing.T) {
 		} else {
 			p.Request(200, "TEARDOWN", "")
 		}
-		proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
+		proxytest.WaitFor(t, "the slot is free", func() bool { return e.slotsInUse() == 0 })
 	}
 }
 
@@ -298,7 +298,7 @@ func TestFailoverSkipsUnresponsiveOrigin(t *testing.T) {
 			s.receiveFor(5 * time.Second)
 		})
 		if dials, blamed := st.origins[1].counts(); dials != 1 || blamed == 0 {
-			t.Errorf("the mute origin is dialled %d times, and blamed %d times", dials, blamed)
+			t.Errorf("the unresponsive origin is dialed %d times, and blamed %d times", dials, blamed)
 		}
 	})
 }

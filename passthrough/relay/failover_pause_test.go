@@ -55,7 +55,7 @@ func TestPauseDuringFailover(t *testing.T) {
 			time.Sleep(time.Minute)
 			s.relay.migrations.mu.Lock()
 			for name, l := range s.relay.migrations.byOrigin {
-				t.Errorf("%s: %d places are taken after a minute", name, len(l.tokens))
+				t.Errorf("%s: %d slots are taken after a minute", name, len(l.tokens))
 			}
 			s.relay.migrations.mu.Unlock()
 			s.Conn.SetDeadline(time.Now().Add(time.Minute))

@@ -72,12 +72,12 @@ func (r *randomViewer) request(method string, header ...string) bool {
 			return false
 		}
 		if got := res.Header.Get("CSeq"); got != fmt.Sprint(r.CSeq) {
-			r.T.Errorf("answer %s to request %d", got, r.CSeq)
+			r.T.Errorf("response %s to request %d", got, r.CSeq)
 		}
 		r.codes[res.Code]++
 		return true
 	case <-time.After(time.Minute):
-		r.T.Errorf("request %d is not answered", r.CSeq)
+		r.T.Errorf("request %d got no response", r.CSeq)
 		return false
 	}
 }
@@ -158,13 +158,13 @@ func TestFailoverUnderRandomRequests(t *testing.T) {
 					codes[code] += n
 				}
 			}
-			t.Logf("answers by code, 0 for the end of the connection: %v", codes)
+			t.Logf("responses by status, 0 for the end of the connection: %v", codes)
 			if n := h.relay.metrics.moves.Load(); n == 0 {
 				t.Error("no session has moved")
 			}
 			time.Sleep(time.Minute)
 			if n := h.gate.Count(); n.Closes != n.Admits {
-				t.Errorf("%d places were taken, %d given back", n.Admits, n.Closes)
+				t.Errorf("%d slots were taken, %d released", n.Admits, n.Closes)
 			}
 		})
 	})

@@ -31,14 +31,14 @@ func TestFailoverReplaysRequests(t *testing.T) {
 	for n, method := range []string{"GET_PARAMETER", "SET_PARAMETER", "OPTIONS", "PAUSE", "PLAY"} {
 		req := l2.request(method)
 		if got, want := req.Header.Get("x-n"), string(rune('1'+n)); got != want || req.Header.Get("Session") != "88" {
-			t.Errorf("request %s of session %s comes as number %s", got, req.Header.Get("Session"), want)
+			t.Errorf("request %s of session %s arrived as number %s", got, req.Header.Get("Session"), want)
 		}
 		l2.reply(req, 200, "", "x-n", req.Header.Get("x-n"), "Session", "88")
 	}
 	for n := range 5 {
 		res := p.ReadResponse()
 		if got, want := res.Header.Get("x-n"), string(rune('1'+n)); got != want || res.Code != 200 || !strings.HasPrefix(res.Header.Get("Session"), p.Session) {
-			t.Errorf("answer %s, code %d, session %s; want answer %s", got, res.Code, res.Header.Get("Session"), want)
+			t.Errorf("response %s, code %d, session %s; want response %s", got, res.Code, res.Header.Get("Session"), want)
 		}
 	}
 }
@@ -71,13 +71,13 @@ func TestFailoverReplaysRequestsTwice(t *testing.T) {
 		for n := range requested {
 			req := l3.request("GET_PARAMETER")
 			if got := req.Header.Get("x-n"); got != strconv.Itoa(n) {
-				t.Errorf("request %s comes as number %d", got, n)
+				t.Errorf("request %s arrived as number %d", got, n)
 			}
 			l3.reply(req, 200, "", "x-n", req.Header.Get("x-n"))
 		}
 		for n := range requested {
 			if res := p.ReadResponse(); res.Code != 200 || res.Header.Get("x-n") != strconv.Itoa(n) {
-				t.Errorf("answer %d is %d of request %s", n, res.Code, res.Header.Get("x-n"))
+				t.Errorf("response %d is %d of request %s", n, res.Code, res.Header.Get("x-n"))
 			}
 		}
 	}
@@ -113,10 +113,10 @@ func TestFailoverTeardown(t *testing.T) {
 	l2.request("PLAY")
 	p.Request(200, "TEARDOWN", "")
 	if got := l2.request("TEARDOWN").Header.Get("Session"); got != "88" {
-		t.Errorf("the next origin is told to end session %s", got)
+		t.Errorf("the next origin got TEARDOWN for session %s", got)
 	}
 	l2.wantEnd()
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "the slot is free", func() bool { return e.slotsInUse() == 0 })
 	p.Session = ""
 	p.Send("DESCRIBE", "") // the connection is still usable
 	two.accept().describe(1)
@@ -133,7 +133,7 @@ func TestFailoverViewerDisconnects(t *testing.T) {
 	l2.request("DESCRIBE")
 	p.Conn.Close()
 	l2.wantEnd()
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "the slot is free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // A session that is not playing yet fails over on its next request, without a PLAY from the relay.
@@ -155,7 +155,7 @@ func TestFailoverBeforePlay(t *testing.T) {
 	l2.describe(2)
 	l2.setup("88")
 	if got := l2.setup("88"); !strings.HasSuffix(got.URL, "/trackID=1") || got.Header.Get("Session") != "88" {
-		t.Errorf("the next origin is asked for %s in session %s", got.URL, got.Header.Get("Session"))
+		t.Errorf("the next origin got a request for %s in session %s", got.URL, got.Header.Get("Session"))
 	}
 	p.WantStatus(200)
 	p.Send("PLAY", "")
@@ -242,7 +242,7 @@ func TestUnsafeFailoverDisconnects(t *testing.T) {
 	f("encrypted", false, testOptions, cam, "RTP/SAVP/TCP;unicast;interleaved=0-1")
 	f("back channel", false, testOptions, cam+"m=audio 0 RTP/AVP 0\r\na=control:trackID=1\r\na=sendonly\r\n", overTCP)
 	f("digest", false, testOptions, cam, overTCP, "Authorization", `Digest username="u", response="x"`)
-	f("a scale that nobody can read", false, testOptions, cam, overTCP, "Scale", "fast")
+	f("invalid Scale", false, testOptions, cam, overTCP, "Scale", "fast")
 }
 
 // The viewer is disconnected if the other origin's SDP differs in duration or tracks.

@@ -27,7 +27,7 @@ func failoverGap(t *testing.T, harm func(st *memUpstream)) (gap time.Duration) {
 				}
 			}
 			if n := s.gate.Count().Admits; n != 1 {
-				t.Errorf("%d places, want 1", n)
+				t.Errorf("%d slots, want 1", n)
 			}
 		})
 	})
@@ -139,7 +139,7 @@ func TestFailoverFlaps(t *testing.T) {
 				t.Errorf("%v without packets", s.gap)
 			}
 			if n := s.gate.Count(); n.Admits != 1 || n.Closes != 0 {
-				t.Errorf("%d places were taken, %d given back", n.Admits, n.Closes)
+				t.Errorf("%d slots were taken, %d released", n.Admits, n.Closes)
 			}
 		})
 	})

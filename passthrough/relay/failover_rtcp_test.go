@@ -43,7 +43,7 @@ func TestFailoverRewritesRTCP(t *testing.T) {
 	ssrc, ntp, ts, ok := rtp.ParseSenderReport(sr)
 	due := at.Add(time.Duration(int32(ts-9100)) * time.Second / 90000) // continues the timeline of the previous report
 	if ch != 1 || !ok || ssrc != 0xaaaa || rtp.FromNTP(ntp).Sub(due).Abs() > time.Microsecond || ts != rtp.Timestamp(pkt) {
-		t.Errorf("report on channel %d: %x of %08x, time %v, stamp %d; want %v and stamp %d", ch, sr, ssrc, rtp.FromNTP(ntp), ts, due, rtp.Timestamp(pkt))
+		t.Errorf("report on channel %d: %x of %08x, time %v, timestamp %d; want %v and timestamp %d", ch, sr, ssrc, rtp.FromNTP(ntp), ts, due, rtp.Timestamp(pkt))
 	}
 	if want := []byte{0x81, 202}; len(sr) < 40 || !slices.Equal(sr[28:30], want) || binary.BigEndian.Uint32(sr[32:]) != 0xaaaa {
 		t.Errorf("behind the report: %x", sr)
@@ -56,7 +56,7 @@ func TestFailoverRewritesRTCP(t *testing.T) {
 	// difference in the LSR field, which must be on the origin's clock
 	active := binary.BigEndian.Uint32(f[len(f)-8:]) - binary.BigEndian.Uint32(want[len(want)-8:])
 	if f[0] != 1 || !slices.Equal(f[1:len(f)-8], want[:len(want)-8]) || active+2 > 4 {
-		t.Errorf("the origin hears %x, want %x", f[1:], want)
+		t.Errorf("the origin received %x, want %x", f[1:], want)
 	}
 }
 
@@ -95,6 +95,6 @@ func TestFailoverInsertsParameterSets(t *testing.T) {
 		stamps = append(stamps, rtp.Timestamp(pkt))
 	}
 	if stamps[0] != stamps[2] || stamps[3] != stamps[2]+10 || int32(stamps[0]-9000) <= 0 {
-		t.Errorf("time stamps %d", stamps)
+		t.Errorf("timestamps %d", stamps)
 	}
 }

@@ -59,7 +59,7 @@ func withMemEdge(t testing.TB, st *memUpstream, do func(h *memEdge)) {
 		st.work.Wait()
 		for _, ticket := range h.gate.Tickets() {
 			if n := ticket.Closes(); n != 1 {
-				t.Errorf("a place was given back %d times", n)
+				t.Errorf("a slot was released %d times", n)
 			}
 		}
 	}()
@@ -101,7 +101,7 @@ func (s *memViewer) receiveFor(d time.Duration) {
 		s.packet(pkt)
 	}
 	if s.lost > 0 {
-		s.player.T.Errorf("%d numbers are missing", s.lost)
+		s.player.T.Errorf("%d packets are missing", s.lost)
 	}
 }
 
@@ -114,9 +114,9 @@ func (s *memViewer) wantDisconnect(reason string) time.Duration {
 	s.WantEnd()
 	d := time.Since(began)
 	synctest.Wait()
-	lines := s.logged.FilterMessage("sessions end with their origin").All()
+	lines := s.logged.FilterMessage("sessions closed: the origin failed and failover was not possible").All()
 	if len(lines) != 1 || !strings.HasPrefix(fmt.Sprint(lines[0].ContextMap()["why"]), reason) {
-		s.player.T.Errorf("the log tells of the end in %d lines %v, want one because of %q", len(lines), lines, reason)
+		s.player.T.Errorf("the disconnect is logged in %d entries %v, want one because of %q", len(lines), lines, reason)
 	}
 	return d
 }
@@ -142,7 +142,7 @@ func TestFailoverFrozen(t *testing.T) {
 				t.Errorf("%s: the origin is not blamed", what)
 			}
 			if n, _ := st.origins[1].counts(); n != 1 {
-				t.Errorf("%s: the other one was dialled %d times", what, n)
+				t.Errorf("%s: the other one was dialed %d times", what, n)
 			}
 		})
 	}
@@ -170,7 +170,7 @@ func TestKeyframeWaitIsNoStall(t *testing.T) {
 			}
 			one, _ := st.origins[0].counts()
 			if two, blamed := st.origins[1].counts(); one != 1 || two != 1 || blamed > 0 {
-				t.Errorf("dialled %d and %d times, the second is blamed %d times", one, two, blamed)
+				t.Errorf("dialed %d and %d times, the second is blamed %d times", one, two, blamed)
 			}
 		})
 	})
@@ -189,7 +189,7 @@ func TestFailoverAllOriginsStalled(t *testing.T) {
 			one, blamed := st.origins[0].counts()
 			two, blamed2 := st.origins[1].counts()
 			if one+two > 20 || blamed+blamed2 > 1 {
-				t.Errorf("dialled %d and %d times, blamed %d and %d times in ten minutes", one, two, blamed, blamed2)
+				t.Errorf("dialed %d and %d times, blamed %d and %d times in ten minutes", one, two, blamed, blamed2)
 			}
 			st.origins[1].setVideo(0, false)
 			st.origins[0].setVideo(0, false)
@@ -222,7 +222,7 @@ func TestEndOfVODIsNoStall(t *testing.T) {
 				st.origins[0].setVideo(0, true)
 				time.Sleep(20 * time.Second)
 				if n, _ := st.origins[1].counts(); n != 0 {
-					t.Errorf("%s: another origin is dialled at the end", announced)
+					t.Errorf("%s: another origin is dialed at the end", announced)
 				}
 				s.Conn.SetDeadline(time.Now().Add(time.Minute))
 				s.Request(200, "PAUSE", "")
@@ -266,7 +266,7 @@ func TestSeekDuringFailover(t *testing.T) {
 			st.origins[0].setVideo(0, true)
 			s.Send("PLAY", "", "Range", "npt=100-")
 			if kept, sought := s.ReadResponse(), s.ReadResponse(); kept.Code != 503 || sought.Code != 200 {
-				t.Errorf("what was kept is answered %d, PLAY %d", kept.Code, sought.Code)
+				t.Errorf("the held request got %d, PLAY %d", kept.Code, sought.Code)
 			}
 			st.origins[0].setVideo(0, false)
 			s.Conn.SetDeadline(time.Now().Add(time.Minute))
@@ -296,7 +296,7 @@ func TestStallThreshold(t *testing.T) {
 			l.stall.Observe(now)
 		}
 		if l.isStalled(now.Add(limit-time.Millisecond)) || !l.isStalled(now.Add(limit+time.Millisecond)) {
-			t.Errorf("%s: is not taken for silent after %v", what, limit)
+			t.Errorf("%s: no stall detected after %v", what, limit)
 		}
 	}
 	f("well", false, 100, time.Second)

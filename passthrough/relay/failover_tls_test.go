@@ -50,13 +50,13 @@ func TestFailoverTLSTrust(t *testing.T) {
 		}
 	}
 	if n := fs[0].lost + fs[2].lost; n > 0 {
-		t.Errorf("%d numbers are missing", n)
+		t.Errorf("%d packets are missing", n)
 	}
 	if n := stranger.Counts().Playing; n > 0 {
-		t.Errorf("an origin that nobody vouches for has %d sessions", n)
+		t.Errorf("an untrusted origin has %d sessions", n)
 	}
 	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d places, want 1", n)
+		t.Errorf("%d slots, want 1", n)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestFailoverTwoSessions(t *testing.T) {
 		l2.reply(req, 200, "")
 		p.WantStatus(200)
 	}
-	proxytest.WaitFor(t, "the places are free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "the slots are free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // If one of two sessions cannot fail over, neither does, and the partial setup is torn down.
@@ -148,7 +148,7 @@ func TestFailoverTwoSessionsIsAtomic(t *testing.T) {
 		next(l2)
 		l2.wantEnd()
 		p.WantEnd()
-		proxytest.WaitFor(t, what+": the places are free", func() bool { return e.slotsInUse() == 0 })
+		proxytest.WaitFor(t, what+": the slots are free", func() bool { return e.slotsInUse() == 0 })
 	}
 	f("the second is refused", func(l *scriptedConn) {
 		l.setup("80")

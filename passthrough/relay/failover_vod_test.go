@@ -34,12 +34,12 @@ func TestFailoverVOD(t *testing.T) {
 	l2.describeAs(vodSDP(1, "7200.000"))
 	l2.setup("88")
 	if got := l2.playAs("npt=66.000-120.000", 9, 7_000_000); got != "npt=68.000-120.000" {
-		t.Errorf("the next origin is asked for %s", got)
+		t.Errorf("the next origin got a request for %s", got)
 	}
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 7_000_000, nalIDR)))
 	next := p.WantPacket(0xaaaa, 102)
 	if step := timestamp(next) - timestamp(last); step <= 0 || step > 90*(time.Since(start)+time.Second).Milliseconds() {
-		t.Errorf("the time stamp goes on by %d", step)
+		t.Errorf("the timestamp advances by %d", step)
 	}
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 10, 7_000_000+90_000*4, nalSlice))) // position 70 s
 	p.WantPacket(0xaaaa, 103)
@@ -58,7 +58,7 @@ func TestFailoverVOD(t *testing.T) {
 	p.WantStatus(200)
 	p.Send("PLAY", "")
 	if got := l3.playAs("npt=70.000-120.000", 500, 4711); got != "npt=70.000-120.000" {
-		t.Errorf("the next origin is asked for %s", got)
+		t.Errorf("the next origin got a request for %s", got)
 	}
 	info := p.WantStatus(200).Header.Get("RTP-Info")
 	l3.write(interleavedFrame(0, rtpPacket(0xcccc, 500, 4711, nalIDR)))
@@ -67,7 +67,7 @@ func TestFailoverVOD(t *testing.T) {
 		t.Errorf("RTP-Info is %s, want %s", info, want)
 	}
 	if timestamp(third) <= timestamp(next) {
-		t.Errorf("time stamps go back")
+		t.Errorf("timestamps decrease")
 	}
 }
 
@@ -96,7 +96,7 @@ func TestFailoverScale(t *testing.T) {
 	l2.setup("88")
 	req := l2.request("PLAY")
 	if from, scale := req.Header.Get("Range"), req.Header.Get("Scale"); from != "npt=80.000-7200.000" || scale != "4.0" {
-		t.Errorf("the next origin is asked for %s, Scale %s", from, scale)
+		t.Errorf("the next origin got a request for %s, Scale %s", from, scale)
 	}
 	l2.reply(req, 200, "", "Session", "88", "Range", "npt=80.000-7200.000", "Scale", "4.0")
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 7_000_000, nalIDR)))
@@ -141,7 +141,7 @@ func TestFailoverAfterSeek(t *testing.T) {
 		l2.describeAs(vodSDP(1, "7200.000"))
 		l2.setup("88")
 		if got := l2.playAs("npt=3002.000-7200.000", 9, 7_000_000); got != "npt=3002.000-7200.000" {
-			t.Errorf("the next origin is asked for %s", got)
+			t.Errorf("the next origin got a request for %s", got)
 		}
 		l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 7_000_000, nalIDR)))
 		p.WantPacket(0xaaaa, 104)

@@ -29,12 +29,12 @@ const (
 
 // Reasons for handing sessions over while their origin is still connected.
 var (
-	errStalled     = errors.New("the origin has gone silent")
-	errNoMedia     = fmt.Errorf("%w: it never played", errStalled) // typical of a stream without a publisher
-	errRedirect    = errors.New("the origin asks its viewers to leave")
-	errEnded       = errors.New("the origin says that the stream has ended")
-	errUnavailable = errors.New("the origin is not available any more")
-	errDraining    = errors.New("the origin drains")
+	errStalled     = errors.New("the origin stopped sending media")
+	errNoMedia     = fmt.Errorf("%w: no packet since PLAY", errStalled) // typical of a stream without a publisher
+	errRedirect    = errors.New("the origin sent REDIRECT")
+	errEnded       = errors.New("the origin sent RTCP BYE")
+	errUnavailable = errors.New("the origin is unavailable")
+	errDraining    = errors.New("the origin is draining")
 )
 
 // handoverState tracks a make-before-break move away from an origin that is still connected. Only the upstream
@@ -221,7 +221,7 @@ func (uc *upstreamConn) holdResponse(ex *exchange, res *wire.Response) bool {
 	if ex.conn != nil {
 		uc.handover.responses = append(uc.handover.responses, heldResponse{ex, res})
 	}
-	uc.requestHandover(fmt.Errorf("%w: %s answered 503", errUnavailable, ex.req.Method))
+	uc.requestHandover(fmt.Errorf("%w: status 503 for %s", errUnavailable, ex.req.Method))
 	return true
 }
 

@@ -88,7 +88,7 @@ func (e *edge) wantNoLeaks() {
 	}
 	for i, ticket := range e.gate.Tickets() {
 		if n := ticket.Closes(); n != 1 {
-			e.t.Errorf("place %d was given back %d times", i, n)
+			e.t.Errorf("slot %d was released %d times", i, n)
 		}
 	}
 }

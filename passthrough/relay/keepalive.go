@@ -59,7 +59,7 @@ func (s *session) checkKeepalive(now time.Time) {
 	switch {
 	case k.viewerIdle(now) > limit:
 		s.upstream().sendInternal("TEARDOWN", s)
-		s.end("no sign of life")
+		s.end("session timeout")
 	case k.originIdle(now) > k.timeout/2:
 		s.upstream().sendInternal("OPTIONS", s)
 	}

@@ -40,9 +40,9 @@ func TestStalledViewerIsClosed(t *testing.T) {
 		t.Errorf("the origin is held back for %v only", longest)
 	}
 	if held > 64<<20 {
-		t.Errorf("%d MiB wait for a viewer who takes nothing", held>>20)
+		t.Errorf("%d MiB wait for a viewer that does not read", held>>20)
 	}
-	proxytest.WaitFor(t, "the place is free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "the slot is free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // A viewer that stops reading for a while loses no packets, and the delayed responses do not count against the origin.
@@ -63,7 +63,7 @@ func TestRelaySlowViewer(t *testing.T) {
 			st.origins[0].setVideo(0, false)
 			s.receiveFor(time.Second)
 			if dials, blamed := st.origins[0].counts(); dials != 1 || blamed != 0 {
-				t.Errorf("the origin is dialled %d times, and blamed %d times", dials, blamed)
+				t.Errorf("the origin is dialed %d times, and blamed %d times", dials, blamed)
 			}
 		})
 	})
@@ -93,11 +93,11 @@ func TestRelayDrain(t *testing.T) {
 		p.WantEnd()
 	}
 	if n := e.slotsInUse(); n != 0 {
-		t.Errorf("%d places are taken", n)
+		t.Errorf("%d slots are taken", n)
 	}
 	proxytest.WaitFor(t, "the origin has no sessions", func() bool { return o.Counts().Open == 0 })
 	if n := o.Counts().Requests["TEARDOWN"]; n != 5 {
-		t.Errorf("the origin was told %d times, want 5", n)
+		t.Errorf("the origin got %d TEARDOWN requests, want 5", n)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestRelayStops(t *testing.T) {
 	<-served
 	client.SetReadDeadline(time.Now().Add(proxytest.Timeout))                 //nolint:errcheck // the read reports the error
 	if _, err := io.ReadAll(client); errors.Is(err, os.ErrDeadlineExceeded) { // an error response may precede the close
-		t.Error("the viewer's connection goes on")
+		t.Error("the viewer's connection is still open")
 	}
 	_, late := proxytest.RTSPConn(t, "DESCRIBE rtsp://edge/cam RTSP/1.0\r\nCSeq: 1\r\n\r\n")
 	r.ServeRTSP(context.Background(), late) // must return immediately

@@ -43,7 +43,7 @@ func TestStrayHeadersAreDropped(t *testing.T) {
 	l := f.accept()
 	req := l.request("DESCRIBE")
 	if n := req.Header.Count("Session") + req.Header.Count("Transport"); n > 0 || req.Header.Get("X-Kept") != "yes" {
-		t.Errorf("the origin reads\n%s", req.Raw)
+		t.Errorf("the origin received\n%s", req.Raw)
 	}
 	l.reply(req, 404, "")
 	p.WantStatus(404)
@@ -84,13 +84,13 @@ func TestRelayRefusedTeardown(t *testing.T) {
 	l.reply(l.request("TEARDOWN"), 405, "")
 	p.WantStatus(405)
 	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d places are taken, want 1", n)
+		t.Errorf("%d slots are taken, want 1", n)
 	}
 	p.Send("TEARDOWN", "")
 	l.reply(l.request("TEARDOWN"), 200, "")
 	p.WantStatus(200)
 	if n := e.slotsInUse(); n != 0 {
-		t.Errorf("%d places are taken", n)
+		t.Errorf("%d slots are taken", n)
 	}
 }
 

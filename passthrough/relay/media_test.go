@@ -104,7 +104,7 @@ func TestMediaChannels(t *testing.T) {
 	p.Write(string(bytes.Join([][]byte{interleavedFrame(2, []byte("B")), interleavedFrame(99, []byte("?")), interleavedFrame(11, []byte("C"))}, nil)))
 	for _, want := range []string{"\x0aB", "\x03C"} {
 		if got := l.frame(); string(got) != want {
-			t.Errorf("the origin hears %q, want %q", got, want)
+			t.Errorf("the origin received %q, want %q", got, want)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func TestMediaFromViewer(t *testing.T) {
 	speech := bytes.Repeat([]byte("hello"), 13000)
 	p.Write(string(interleavedFrame(0, speech)))
 	if got := l.frame(); got[0] != 0 || !bytes.Equal(got[1:], speech) {
-		t.Errorf("the origin hears %d bytes on %d", len(got)-1, got[0])
+		t.Errorf("the origin received %d bytes on %d", len(got)-1, got[0])
 	}
 	p.Write("PAUSE " + p.URL + " RTSP/1.0\r\nCSeq: 3\r\nSession: " + p.Session + "\r\n\r\n" + string(interleavedFrame(1, []byte("paused"))))
 	l.reply(l.request("PAUSE"), 200, "")
@@ -147,7 +147,7 @@ func TestMediaFromViewer(t *testing.T) {
 	l.reply(l.request("GET_PARAMETER"), 200, "")
 	p.WantStatus(200)
 	if len(l.frames) > 0 {
-		t.Errorf("the origin hears %q", l.frames)
+		t.Errorf("the origin received %q", l.frames)
 	}
 }
 

@@ -153,7 +153,7 @@ func (m *migration) find(ctx, connCtx context.Context) error {
 			}
 			return cmp.Or(m.lastErr, err) // an actual failure is more informative than "no origin left"
 		}
-		m.old.log.Debug("another origin does not take the sessions", zap.Error(err))
+		m.old.log.Debug("failover attempt failed", zap.Error(err))
 		m.lastErr = err
 	}
 }
@@ -282,7 +282,7 @@ func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response
 	switch {
 	case err != nil && ctx.Err() != nil:
 		if ctx.Err() == context.DeadlineExceeded { // report the timeout, so that queued migrations avoid this origin
-			m.next.link.Fail(fmt.Errorf("no answer to %s: %w", ex.req.Method, err))
+			m.next.link.Fail(fmt.Errorf("no response to %s: %w", ex.req.Method, err))
 		}
 		return nil, &migrationError{reasonTimeout, err}
 	case err != nil:
@@ -291,7 +291,7 @@ func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response
 	case res.Code == 401:
 		return nil, &migrationError{reasonCredentials, nil}
 	case res.Code != 200:
-		return nil, &migrationError{reasonRefused, fmt.Errorf("%s answered %d", ex.req.Method, res.Code)}
+		return nil, &migrationError{reasonRefused, fmt.Errorf("%s failed with status %d", ex.req.Method, res.Code)}
 	}
 	return res, nil
 }
@@ -321,7 +321,7 @@ func (m *migration) describe(ctx context.Context) error {
 		return err
 	}
 	if !isSDP(res) {
-		return &migrationError{reasonSDPMismatch, errors.New("none")}
+		return &migrationError{reasonSDPMismatch, errors.New("the response has no SDP")}
 	}
 	m.next.handleDescribe(res)
 	// teaches the URL mapper the base and control URLs
@@ -333,11 +333,11 @@ func (m *migration) describe(ctx context.Context) error {
 	has, had := m.sdp, original.sdp
 	switch {
 	case has == nil || !sdp.Compatible(had, has, m.old.relay.opts.Strict):
-		return &migrationError{reasonSDPMismatch, errors.New("another stream")}
+		return &migrationError{reasonSDPMismatch, errors.New("the tracks differ")}
 	case had.IsVOD() != has.IsVOD() || had.IsVOD() && had.Range() != has.Range():
-		return &migrationError{reasonSDPMismatch, errors.New("of another length")}
+		return &migrationError{reasonSDPMismatch, errors.New("the duration differs")}
 	case !m.mapControls(original, res):
-		return &migrationError{reasonSDPMismatch, errors.New("its tracks cannot be told by their names")}
+		return &migrationError{reasonSDPMismatch, errors.New("the control URLs cannot be mapped")}
 	}
 	return nil
 }
@@ -349,7 +349,7 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 	for _, t := range ms.tracks {
 		channels, ok := m.next.claimChannels(t.source.Load().channels)
 		if !ok {
-			return &migrationError{reasonRefused, errors.New("no channels")}
+			return &migrationError{reasonRefused, errors.New("no free interleaved channels")}
 		}
 		req := cloneRequest(t.setupRequest)
 		setHeader(&req.Header, "User-Agent", userAgent)
@@ -365,7 +365,7 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 			id, ok = ms.id, true
 		}
 		if !ok || agreed == nil || id != ms.id || m.hasDuplicateID(ms) {
-			return &migrationError{reasonRefused, fmt.Errorf("SETUP answered with Session %.40q, Transport %.80q", res.Header.Get("Session"), res.Header.Get("Transport"))}
+			return &migrationError{reasonRefused, fmt.Errorf("invalid SETUP response: Session %.40q, Transport %.80q", res.Header.Get("Session"), res.Header.Get("Transport"))}
 		}
 		ms.channels = append(ms.channels, agreed.Channels)
 	}

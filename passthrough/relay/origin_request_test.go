@@ -19,21 +19,21 @@ func TestOriginRequestsReachViewer(t *testing.T) {
 		p.WantStatus(200)
 		req := p.Asked[i]
 		if req.Method != method || req.URL != p.URL || string(req.Body) != "body" || req.Header.Get("X-A") != "b" || !strings.HasPrefix(req.Header.Get("Session"), p.Session) {
-			t.Fatalf("the viewer is asked %s %s\n%s%s", req.Method, req.URL, headerText(req.Header), req.Body)
+			t.Fatalf("the viewer received %s %s\n%s%s", req.Method, req.URL, headerText(req.Header), req.Body)
 		}
 		p.Write(fmt.Sprintf("RTSP/1.0 20%d Yes\r\nX-B: c\r\nCSeq: %s\r\nSession: %s\r\n\r\n", i, req.Header.Get("CSeq"), p.Session))
 		res := l.response()
 		if res.Code != 200+i || res.Header.Get("CSeq") != fmt.Sprint("0", 900+i) || res.Header.Get("Session") != "77" || res.Header.Get("X-B") != "c" {
-			t.Errorf("the origin is answered %d\n%s", res.Code, headerText(res.Header))
+			t.Errorf("the origin got status %d\n%s", res.Code, headerText(res.Header))
 		}
 	}
 	p.Write("RTSP/1.0 200 OK\r\nCSeq: 12345\r\n\r\n") // matches no request
 	l.write([]byte(fmt.Sprintf("REDIRECT rtsp://%s/cam RTSP/1.0\r\nCSeq: 5\r\nLocation: rtsp://198.51.100.7/\r\n\r\n", f.addr)))
 	if res := l.response(); res.Code != 200 || res.Header.Get("CSeq") != "5" {
-		t.Errorf("REDIRECT is answered %d\n%s", res.Code, headerText(res.Header))
+		t.Errorf("REDIRECT got status %d\n%s", res.Code, headerText(res.Header))
 	}
 	if len(p.Asked) != 4 {
-		t.Errorf("the viewer is asked %v", p.Asked)
+		t.Errorf("the viewer received %v", p.Asked)
 	}
 }
 
@@ -46,6 +46,6 @@ func TestUnansweredOriginRequestsAreBounded(t *testing.T) {
 		l.write([]byte("OPTIONS * RTSP/1.0\r\nCSeq: 5\r\n\r\n"))
 	}
 	if res := l.response(); res.Code != 200 || res.Header.Get("CSeq") != "5" {
-		t.Errorf("answered %d\n%s", res.Code, headerText(res.Header))
+		t.Errorf("status %d\n%s", res.Code, headerText(res.Header))
 	}
 }

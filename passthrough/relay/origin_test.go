@@ -36,7 +36,7 @@ func TestRelayNextOrigin(t *testing.T) {
 	good.accept().setup("77")
 	p.WantStatus(200)
 	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d places, want 1", n)
+		t.Errorf("%d slots, want 1", n)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestRelayIdleOriginKeepsNames(t *testing.T) {
 	}
 	p.Conn.Close()
 	if got := l.request("TEARDOWN").URL; got != p.URL {
-		t.Errorf("the origin is told to end %s, want %s", got, p.URL)
+		t.Errorf("the origin got TEARDOWN for %s, want %s", got, p.URL)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestRelayTLS(t *testing.T) {
 	}
 	p.Request(200, "TEARDOWN", "")
 	if strings.Contains(p.Texts.String(), "rtsps") {
-		t.Errorf("the viewer reads\n%s", p.Texts.String())
+		t.Errorf("the viewer received\n%s", p.Texts.String())
 	}
 }
 
@@ -152,7 +152,7 @@ func TestOriginFailureStatus(t *testing.T) {
 			does(l)
 		}
 		if res := p.ReadResponse(); res.Code != want || res.Header.Get("CSeq") != "1" || want != 502 && res.Header.Get("Retry-After") == "" {
-			t.Errorf("%s: answered %d\n%swant %d", what, res.Code, headerText(res.Header), want)
+			t.Errorf("%s: status %d\n%swant %d", what, res.Code, headerText(res.Header), want)
 		}
 		return p
 	}
@@ -162,7 +162,7 @@ func TestOriginFailureStatus(t *testing.T) {
 	f("smuggling", 502, fake.url(), func(l *scriptedConn) {
 		l.write([]byte("RTSP/1.0 200 OK\r\nCSeq: 1\r\nContent-Length: 0\r\nContent-Length: 5\r\n\r\n"))
 	})
-	p := f("half an answer", 503, fake.url(), func(l *scriptedConn) {
+	p := f("truncated response", 503, fake.url(), func(l *scriptedConn) {
 		l.write([]byte("RTSP/1.0 200 OK\r\nCSeq: 1\r\n"))
 		l.c.Close()
 	})
@@ -186,7 +186,7 @@ func TestRelayOriginDies(t *testing.T) {
 	live.Die()
 	p.WantEnd()
 	q.WantEnd()
-	proxytest.WaitFor(t, "the places are free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "the slots are free", func() bool { return e.slotsInUse() == 0 })
 	if err := live.Revive(); err != nil {
 		t.Fatal(err)
 	}
@@ -219,10 +219,10 @@ func TestRelaySilentOrigin(t *testing.T) {
 		withMemEdge(t, st, func(h *memEdge) {
 			began := time.Now()
 			if res := h.dial("/cam").Request(504, "DESCRIBE", ""); res.Header.Get("Retry-After") == "" {
-				t.Errorf("answered\n%s", headerText(res.Header))
+				t.Errorf("status\n%s", headerText(res.Header))
 			}
 			if d := time.Since(began); d < h.relay.opts.Timeout || d > h.relay.opts.Timeout+teardownTimeout {
-				t.Errorf("answered after %v", d)
+				t.Errorf("responded after %v", d)
 			}
 		})
 	})

@@ -60,7 +60,7 @@ func TestPlayhead(t *testing.T) {
 		}
 		where, _ := parsePlayRange(at)
 		if p.update(req, res, where, false); p.from.String() != want {
-			t.Errorf("asked for %q, told %q, at %q: %s, want %s", requested, announced, at, p.from, want)
+			t.Errorf("requested %q, told %q, at %q: %s, want %s", requested, announced, at, p.from, want)
 		}
 	}
 	f("", "", "", "npt=0.000-")

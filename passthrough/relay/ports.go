@@ -13,7 +13,7 @@ import (
 // portReuseDelay is how long a port pair stays unused after a session, so that late packets do not reach the next one.
 const portReuseDelay = 10 * time.Second
 
-var errNoPorts = errors.New("no UDP ports left (-passthrough.udp)")
+var errNoPorts = errors.New("no free UDP ports; widen -passthrough.udp")
 
 // A portPool allocates RTP and RTCP port pairs from a range.
 type portPool struct {

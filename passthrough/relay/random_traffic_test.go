@@ -54,7 +54,7 @@ func TestRandomTraffic(t *testing.T) {
 	e.drain()
 	e.stop()
 	if len(ids.all) == 0 {
-		t.Error("nobody got as far as a session")
+		t.Error("no viewer created a session")
 	}
 }
 
@@ -203,7 +203,7 @@ func (b *chaosPeer) readLoop(active chan<- struct{}) {
 
 func (b *chaosPeer) checkMark(h wire.Header) {
 	if got := h.Get("X-Mark"); got != "" && got != b.mark {
-		b.t.Errorf("%s is told what is for %s", b.mark, got)
+		b.t.Errorf("%s received a message for %s", b.mark, got)
 	}
 }
 
@@ -234,7 +234,7 @@ func (b *chaosPeer) runOrigin() {
 			return
 		}
 		if f, ok := m.(*wire.Frame); ok && !strings.HasPrefix(string(f.Payload), b.mark) {
-			b.t.Errorf("%s's origin hears %.20q", b.mark, f.Payload)
+			b.t.Errorf("%s's origin received %.20q", b.mark, f.Payload)
 		}
 		req, ok := m.(*wire.Request)
 		if !ok {
@@ -242,7 +242,7 @@ func (b *chaosPeer) runOrigin() {
 		}
 		if got := req.Header.Get("X-Mark"); got != "" {
 			if b.mark != "" && got != b.mark {
-				b.t.Errorf("the connection for %s brings what %s says", b.mark, got)
+				b.t.Errorf("the connection for %s carried a request from %s", b.mark, got)
 			}
 			b.mark = got
 		}

@@ -15,14 +15,14 @@ func TestRelayRedirect(t *testing.T) {
 	l.reply(l.request("SETUP"), 302, "", "Location", behind.url()+"/inner/7")
 	to := behind.accept()
 	if got := to.setup("77").URL; got != behind.url()+"/inner/7/trackID=0" {
-		t.Errorf("the origin is asked for %s", got)
+		t.Errorf("the origin got a request for %s", got)
 	}
 	p.WantStatus(200)
 	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d places, want 1", n)
+		t.Errorf("%d slots, want 1", n)
 	}
 	if strings.Contains(p.Texts.String(), behind.addr) || strings.Contains(p.Texts.String(), "inner") {
-		t.Errorf("the viewer reads\n%s", p.Texts.String())
+		t.Errorf("the viewer received\n%s", p.Texts.String())
 	}
 }
 
@@ -41,10 +41,10 @@ func TestRelayBadRedirect(t *testing.T) {
 		}
 		p.WantStatus(502)
 		if n := e.slotsInUse(); n != 0 {
-			t.Errorf("%s: %d places are taken", what, n)
+			t.Errorf("%s: %d slots are taken", what, n)
 		}
 		if strings.Contains(p.Texts.String(), "Location") {
-			t.Errorf("%s: the viewer reads\n%s", what, p.Texts.String())
+			t.Errorf("%s: the viewer received\n%s", what, p.Texts.String())
 		}
 	}
 	f("stranger", stranger.url()+"/cam", 1)
@@ -53,7 +53,7 @@ func TestRelayBadRedirect(t *testing.T) {
 	f("round", fake.url()+"/cam", 1+maxRedirects)
 	select {
 	case <-stranger.links:
-		t.Error("the stranger was dialled")
+		t.Error("the stranger was dialed")
 	default:
 	}
 }

@@ -21,7 +21,7 @@ func TestRelayMalformed(t *testing.T) {
 		p, l := playOneTrack(e, fake, "/cam", overTCP)
 		p.Write("SET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 9\r\nSession: " + p.Session + "\r\nX-Evil: 1\r\n" + header + "\r\n")
 		if res := p.ReadResponse(); res.Code != want {
-			t.Errorf("%s: answered %d, want %d", what, res.Code, want)
+			t.Errorf("%s: status %d, want %d", what, res.Code, want)
 		}
 		p.WantEnd()
 		req := l.request("TEARDOWN")
@@ -50,7 +50,7 @@ func TestMissingCSeq(t *testing.T) {
 	p, _ := playOneTrack(e, f, "/cam", overTCP)
 	p.Write("GET_PARAMETER " + p.URL + " RTSP/1.0\r\nSession: " + p.Session + "\r\n\r\n")
 	if res := p.ReadResponse(); res.Code != 400 {
-		t.Errorf("answered %d", res.Code)
+		t.Errorf("status %d", res.Code)
 	}
 	p.WantEnd()
 	if n := e.gate.Count().Offences; n != 1 {
@@ -83,7 +83,7 @@ func TestRelayRefusals(t *testing.T) {
 	p.Request(454, "PAUSE", "")
 	p.Session = ""
 	if res := p.Request(200, "OPTIONS", "*"); res.Header.Get("Public") != proxy.RTSPMethods {
-		t.Errorf("OPTIONS * is answered\n%s", headerText(res.Header))
+		t.Errorf("OPTIONS * got status\n%s", headerText(res.Header))
 	}
 	p.Send("GET_PARAMETER", "") // the first request to reach the origin
 	l.reply(l.request("GET_PARAMETER"), 200, "")
@@ -150,7 +150,7 @@ func TestOriginAddressIsHidden(t *testing.T) {
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
 	req := l.request("SETUP")
 	if got, want := req.URL, base+"trackID=0"; got != want {
-		t.Errorf("the origin is asked for %s, want %s", got, want)
+		t.Errorf("the origin got a request for %s, want %s", got, want)
 	}
 	l.reply(req, 200, "", "Session", "SECRETID", "Transport", "RTP/AVP/TCP;unicast;source=198.51.100.7;destination=198.51.100.8;interleaved=0-1")
 	p.SaveSession(p.WantStatus(200))
@@ -164,7 +164,7 @@ func TestOriginAddressIsHidden(t *testing.T) {
 	l.reply(l.request("GET_PARAMETER"), 404, "", "Session", "SECRETID", "Location", "rtsp://198.51.100.7:99/inner/cam")
 	p.WantStatus(404)
 	if found := hidden.FindAllString(p.Texts.String(), -1); len(found) > 0 {
-		t.Errorf("the viewer reads %q in\n%s", found, p.Texts.String())
+		t.Errorf("the viewer received %q in\n%s", found, p.Texts.String())
 	}
 }
 
@@ -176,7 +176,7 @@ func TestSetupOfOtherStreamIsRefused(t *testing.T) {
 	}
 	p.Send("SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
 	if req := l.setup("77"); !strings.HasSuffix(req.URL, "/cam/trackID=1") {
-		t.Errorf("the origin is asked for %s", req.URL)
+		t.Errorf("the origin got a request for %s", req.URL)
 	}
 	p.WantStatus(200)
 }

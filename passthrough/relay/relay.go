@@ -62,10 +62,17 @@ type Options struct {
 // Flags registers the relay's flags in fs and returns its constructor. It is the mode's proxy.Register.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
-	fs.StringVar(&o.UDP, "passthrough.udp", "20000-20999", "`range` of UDP ports for viewers, two for each track of each session. If there are too few, viewers are refused and try TCP. Empty: no UDP")
-	fs.DurationVar(&o.Timeout, "passthrough.timeout", 10*time.Second, "how long an origin may take for each answer. Uploads, and playlist reloads that wait, may take three times as long. Too little refuses slow origins, too much keeps viewers of a dead one waiting")
-	fs.DurationVar(&o.Beat, "passthrough.beat", 40*time.Millisecond, "how often media is handed on over TCP. A long beat makes media late and lumpy. 0 hands on each packet as it comes, at several times the CPU")
-	fs.DurationVar(&o.Lag, "passthrough.lag", 30*time.Second, "how long a viewer may accept no data before the connection is closed. Too little cuts viewers on bad lines, too much keeps those who have gone silently")
+	fs.StringVar(&o.UDP, "passthrough.udp", "20000-20999",
+		"UDP port `range` for relayed RTSP viewers, two ports per track and session. When it is exhausted or "+
+			"empty, players must use TCP")
+	fs.DurationVar(&o.Timeout, "passthrough.timeout", 10*time.Second,
+		"timeout for each response from an origin. Uploads and blocking playlist reloads get three times as "+
+			"long")
+	fs.DurationVar(&o.Beat, "passthrough.beat", 40*time.Millisecond,
+		"interval at which relayed media is batched for TCP viewers. 0 forwards each packet at once, with less "+
+			"latency but several times the CPU")
+	fs.DurationVar(&o.Lag, "passthrough.lag", 30*time.Second,
+		"write timeout: a viewer that accepts no data for this long is disconnected")
 	return func(env proxy.Env) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.Validate()
@@ -213,7 +220,7 @@ func (r *Relay) stop() {
 	left := slices.Collect(maps.Keys(r.conns))
 	r.mu.Unlock()
 	for _, c := range left {
-		c.abort("the relay stops")
+		c.abort("shutting down")
 	}
 	if len(left) > 0 {
 		<-r.idle

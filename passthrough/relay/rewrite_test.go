@@ -75,7 +75,7 @@ func TestResponseHeader(t *testing.T) {
 	f(responseRewrite{urls: u}, "Location: http://10.0.0.9/other\nlocation: mms:x\nLocation: /a:b\n", "Location: /a:b\n")
 	f(responseRewrite{urls: u}, "Content-Base: rtsp://10.0.0.9/media/\n", "Content-Base: rtsp://edge:8554/media/\n")
 	if !u.contains("/media/track1") {
-		t.Error("Content-Base was not learnt")
+		t.Error("Content-Base was not learned")
 	}
 }
 
@@ -179,7 +179,7 @@ func TestSDPLines(t *testing.T) {
 	f("z=\ngarbage\n\n=\na=range:clock=1-\nb=AS:1\n", "z=\ngarbage\n\n=\na=range:clock=1-\nb=AS:1\n")
 	f("", "")
 	if u.contains("/") || !u.contains("/cam/x") {
-		t.Error("controls were learnt wrongly")
+		t.Error("controls were learned wrongly")
 	}
 	viewerSDP([]byte("a=control:rtsp://10.0.0.9/elsewhere/video\r\n"), u)
 	if !u.contains("/elsewhere/video") {

@@ -48,7 +48,7 @@ func (f *scriptedOrigin) accept() *scriptedConn {
 		c.SetDeadline(time.Now().Add(proxytest.Timeout))
 		return &scriptedConn{t: f.t, c: c, in: wire.NewReader(bufio.NewReader(c))}
 	case <-time.After(proxytest.Timeout):
-		f.t.Fatal("nobody dials the origin")
+		f.t.Fatal("the edge did not dial the origin")
 		return nil
 	}
 }
@@ -66,7 +66,7 @@ func (l *scriptedConn) request(method string) *wire.Request {
 			l.frames = append(l.frames, append([]byte{m.Channel}, m.Payload...))
 		case *wire.Request:
 			if method != "" && m.Method != method {
-				l.t.Fatalf("the origin is asked %s, want %s", m.Method, method)
+				l.t.Fatalf("the origin received %s, want %s", m.Method, method)
 			}
 			return m
 		default:
@@ -97,7 +97,7 @@ func (l *scriptedConn) response() *wire.Response {
 	m, err := l.in.Next()
 	res, ok := m.(*wire.Response)
 	if !ok {
-		l.t.Fatalf("the origin waits for an answer: %T, %v", m, err)
+		l.t.Fatalf("the origin waits for a response: %T, %v", m, err)
 	}
 	return res
 }
@@ -260,7 +260,7 @@ func (f *scriptedOrigin) wantNoDial() {
 	select {
 	case c := <-f.links:
 		c.Close()
-		f.t.Error("somebody dials")
+		f.t.Error("unexpected dial")
 	default:
 	}
 }

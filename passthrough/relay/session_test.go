@@ -35,7 +35,7 @@ func TestSessionIDs(t *testing.T) {
 		s.p.Send("TEARDOWN", "")
 		req := s.l.request("TEARDOWN")
 		if got := req.Header.Get("Session"); got != "77" {
-			t.Errorf("the origin is told to end session %s", got)
+			t.Errorf("the origin got TEARDOWN for session %s", got)
 		}
 		s.l.reply(req, 200, "")
 		s.p.WantStatus(200)
@@ -92,7 +92,7 @@ func TestSessionSecondConnection(t *testing.T) {
 	again.Session = p.Session
 	again.Request(200, "TEARDOWN", "")
 	again.Request(454, "GET_PARAMETER", "")
-	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 1 })
+	proxytest.WaitFor(t, "its slot is free", func() bool { return e.slotsInUse() == 1 })
 	overTCP.Request(200, "GET_PARAMETER", "")
 }
 
@@ -122,7 +122,7 @@ func TestSessionOutlivesConnection(t *testing.T) {
 	}
 	s.checkKeepalive(active.Add(rtsp.OrphanTimeout + 1))
 	<-s.done
-	proxytest.WaitFor(t, "the origin is told", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
+	proxytest.WaitFor(t, "the origin has received TEARDOWN", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
 }
 
 // When a connection with a UDP and a TCP session closes, only the TCP session ends.
@@ -139,7 +139,7 @@ func TestSessionOutlivedByAnother(t *testing.T) {
 	if got := l.request("TEARDOWN").Header.Get("Session"); got != "78" {
 		t.Errorf("session %s ends", got)
 	}
-	proxytest.WaitFor(t, "one place is free", func() bool { return e.slotsInUse() == 1 })
+	proxytest.WaitFor(t, "one slot is free", func() bool { return e.slotsInUse() == 1 })
 }
 
 // A session that is taken over by a new connection has the full announced timeout again.
@@ -224,7 +224,7 @@ func TestSessionKeptAlive(t *testing.T) {
 	s.checkKeepalive(requested.Add(s.keepalive.timeout/2 + 1))
 	req := l.request("OPTIONS")
 	if req.Header.Get("Session") != "77" || req.URL != p.URL {
-		t.Errorf("the origin is asked about %s, session %q", req.URL, req.Header.Get("Session"))
+		t.Errorf("the origin got a keep-alive for %s, session %q", req.URL, req.Header.Get("Session"))
 	}
 	l.reply(req, 200, "")
 	p.Send("GET_PARAMETER", "")
@@ -262,7 +262,7 @@ func TestSessionTimesOut(t *testing.T) {
 	s.conn.lastActive.Store(gone)
 	s.keepalive.lastSeen.Store(gone)
 	l.reply(l.request("TEARDOWN"), 200, "")
-	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "its slot is free", func() bool { return e.slotsInUse() == 0 })
 	p.Request(454, "GET_PARAMETER", "")
 }
 
@@ -275,7 +275,7 @@ func TestDisconnectWithoutTeardown(t *testing.T) {
 		return o.Counts().Playing == 0 && o.Counts().Open == 0 && e.slotsInUse() == 0
 	})
 	if n := o.Counts().Requests["TEARDOWN"]; n != 1 {
-		t.Errorf("the origin is told %d times", n)
+		t.Errorf("the origin got %d TEARDOWN requests", n)
 	}
 }
 
@@ -287,7 +287,7 @@ func TestSessionUnknownToOrigin(t *testing.T) {
 	p.Send("PLAY", "")
 	l.reply(l.request("PLAY"), 454, "")
 	p.WantStatus(454)
-	proxytest.WaitFor(t, "its place is free", func() bool { return e.slotsInUse() == 0 })
+	proxytest.WaitFor(t, "its slot is free", func() bool { return e.slotsInUse() == 0 })
 	p.Request(454, "PLAY", "")
 }
 
@@ -334,7 +334,7 @@ func TestSessionGivenTwice(t *testing.T) {
 		t.Errorf("two sessions, %s and %s", first, got)
 	}
 	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d places, want 1", n)
+		t.Errorf("%d slots, want 1", n)
 	}
 }
 
@@ -365,7 +365,7 @@ func TestSessionRefusedPause(t *testing.T) {
 	l.reply(l.request("PAUSE"), 405, "")
 	p.WantStatus(405)
 	if !e.onlySession().playing.Load() {
-		t.Error("it is taken for paused")
+		t.Error("the session is marked as paused")
 	}
 }
 

@@ -50,7 +50,7 @@ func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *exchange) error {
 		return err
 	}
 	if s := ex.session; s != nil && t.TCP == s.isUDP() {
-		return &proxy.Refusal{Reason: proxy.BadTransport, Err: fmt.Errorf("session %s has another", s.id)}
+		return &proxy.Refusal{Reason: proxy.BadTransport, Err: fmt.Errorf("session %s cannot mix TCP and UDP", s.id)}
 	}
 	if s := ex.session; s != nil && s.numTracks() >= maxTracks {
 		return &proxy.Refusal{Reason: proxy.TooMany, Err: fmt.Errorf("session %s has %d tracks", s.id, maxTracks)}
@@ -97,7 +97,7 @@ func (uc *upstreamConn) bitRate() proxy.BitRate {
 func (uc *upstreamConn) storeSDP(body []byte) {
 	s, err := sdp.Parse(body)
 	if err != nil {
-		uc.log.Debug("description passed on unread", zap.Error(err))
+		uc.log.Debug("forwarding an SDP that cannot be parsed", zap.Error(err))
 		return
 	}
 	uc.mu.Lock()
@@ -121,7 +121,7 @@ func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, e
 		if ok && ex.session == nil { // the origin has created a session that the edge will not use
 			uc.teardownOrphan(id)
 		}
-		return "", &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("SETUP answered with Session %.40q, Transport %.80q",
+		return "", &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("invalid SETUP response: Session %.40q, Transport %.80q",
 			res.Header.Get("Session"), res.Header.Get("Transport"))}
 	}
 	if err := uc.findOrCreateSession(ex, su, id, timeout); err != nil {
@@ -177,7 +177,7 @@ func (uc *upstreamConn) findOrCreateSession(ex *exchange, su *pendingSetup, orig
 		uc.sessions[origin] = s
 		uc.relay.addSession(s)
 	case s.isUDP() == su.transport.TCP:
-		return &proxy.Refusal{Reason: proxy.BadTransport, Err: fmt.Errorf("session %s has another", s.id)}
+		return &proxy.Refusal{Reason: proxy.BadTransport, Err: fmt.Errorf("session %s cannot mix TCP and UDP", s.id)}
 	}
 	ex.session = s
 	return nil
@@ -227,7 +227,7 @@ func (uc *upstreamConn) addTrack(s *session, t *track, agreed [2]int, types *sdp
 	return true
 }
 
-var errNotVOD = errors.New("it is not known to be a recording, and the viewer may have only those")
+var errNotVOD = errors.New("the viewer is authorized only for VOD, and the stream has no fixed duration")
 
 // checkVODOnly refuses a viewer that is authorized only for VOD, unless the SDP shows that the stream has a fixed
 // duration.

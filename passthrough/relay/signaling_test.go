@@ -23,7 +23,7 @@ func TestRelayLive(t *testing.T) {
 	e := edgeAwaitingTeardown(t, o)
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/live/clock", transport)
-		proxytest.WaitFor(t, transport+" brings media", func() bool { return v.Stats().Packets > 100 })
+		proxytest.WaitFor(t, transport+" delivers media", func() bool { return v.Stats().Packets > 100 })
 		if s := v.Stats(); s.Lost+s.Reordered > 0 {
 			t.Errorf("%s: %d packets lost, %d reordered", transport, s.Lost, s.Reordered)
 		}
@@ -58,7 +58,7 @@ func TestRelayVOD(t *testing.T) {
 	e := newEdge(t, testOptions, o.URL())
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/vod/clip", transport)
-		proxytest.WaitFor(t, "media comes", func() bool { return v.Stats().Packets > 20 })
+		proxytest.WaitFor(t, "media arrives", func() bool { return v.Stats().Packets > 20 })
 		if err := v.Pause(t.Context()); err != nil {
 			t.Fatalf("%s: %v", transport, err)
 		}
@@ -66,7 +66,7 @@ func TestRelayVOD(t *testing.T) {
 			t.Errorf("%s: state %s", transport, st)
 		}
 		if err := v.Play(t.Context(), ""); err != nil {
-			t.Fatalf("%s: go on: %v", transport, err)
+			t.Fatalf("%s: resume: %v", transport, err)
 		}
 		if err := v.Play(t.Context(), "npt=2.5-"); err != nil {
 			t.Fatalf("%s: seek: %v", transport, err)
@@ -78,7 +78,7 @@ func TestRelayVOD(t *testing.T) {
 			t.Errorf("%s: no rtptime: %s", transport, v.PlayResponse().Header.Get("RTP-Info"))
 		}
 		before := v.Stats().Packets
-		proxytest.WaitFor(t, "media comes after seeking", func() bool { return v.Stats().Packets > before })
+		proxytest.WaitFor(t, "media arrives after seeking", func() bool { return v.Stats().Packets > before })
 		v.Leave()
 	}
 }
@@ -96,7 +96,7 @@ func TestRelayHeaders(t *testing.T) {
 		t.Errorf("the origin gets\n%s, want\n%s", got, want)
 	}
 	if req.URL != p.URL || !strings.HasPrefix(via, "RTSP/1.0 weir-") {
-		t.Errorf("the origin is asked for %s by way of %q", req.URL, via)
+		t.Errorf("the origin got a request for %s by way of %q", req.URL, via)
 	}
 	l.write([]byte("RTSP/1.0 200 Fine By Me\r\nServer: x y\r\nrange: npt=5-9\r\ncseq: " + req.Header.Get("CSeq") + "\r\nSESSION: 77\r\nX-A: 2\r\nX-A: 1\r\n" +
 		"RTP-Info: url=rtsp://" + f.addr + "/cam/trackID=0;seq=1;rtptime=2\r\n\r\n"))
@@ -113,7 +113,7 @@ func TestRelayHeaders(t *testing.T) {
 	}
 	l.reply(req, 451, "why\r\n", "Content-Type", "text/plain")
 	if res = p.ReadResponse(); res.Code != 451 || string(res.Body) != "why\r\n" {
-		t.Errorf("SET_PARAMETER is answered %d %q", res.Code, res.Body)
+		t.Errorf("SET_PARAMETER got status %d %q", res.Code, res.Body)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestRelayPipelined(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("answers %q, want %q", got, want)
+			t.Errorf("responses %q, want %q", got, want)
 		}
 	}
 	wantCSeqs("201 007", "200 99999999999999999999", "405 -1", "200 x/y", "200 10")

@@ -57,7 +57,7 @@ func TestSplicerTimestampsAdvance(t *testing.T) {
 	s.beginSplice(now)
 	pkt := rtpPacket(99, 1, 1, nalIDR)
 	if _, ok := video.splicer.rewrite(pkt, now); !ok || rtp.Timestamp(pkt) != 1001 {
-		t.Errorf("time stamp %d, passes %v", rtp.Timestamp(pkt), ok)
+		t.Errorf("timestamp %d, passes %v", rtp.Timestamp(pkt), ok)
 	}
 }
 
@@ -78,11 +78,11 @@ func TestSplicerAvoidsOverlap(t *testing.T) {
 	audio.splicer.rewrite(sound, at)
 	video.splicer.rewrite(picture, at)
 	if got, want := rtp.Timestamp(sound), uint32(4096-16); got != want {
-		t.Errorf("sound at %d, want %d, where the last packet ends", got, want)
+		t.Errorf("audio at %d, want %d, where the last packet ends", got, want)
 	}
 	// 10 ms of elapsed time, plus the 75.3 ms by which audio was shifted.
 	if got, want := rtp.Timestamp(picture), uint32(1000+3*3600+900+6779); got != want {
-		t.Errorf("picture at %d, want %d, moved on as the sound was", got, want)
+		t.Errorf("video at %d, want %d, shifted like the audio", got, want)
 	}
 }
 
@@ -119,10 +119,10 @@ func TestSplicerSyncsTracks(t *testing.T) {
 		audio.splicer.rewrite(sound, at)
 		video.splicer.rewrite(picture, at)
 		if got := rtp.Timestamp(sound); got != 2*48000-16 {
-			t.Errorf("sound at %d", got)
+			t.Errorf("audio at %d", got)
 		}
 		if got := rtp.Timestamp(picture); got != 90000+1000 {
-			t.Errorf("picture at %d, want %d", got, 90000+1000)
+			t.Errorf("video at %d, want %d", got, 90000+1000)
 		}
 	}
 	f(func(video, audio *splicer) {

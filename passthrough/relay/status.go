@@ -21,7 +21,7 @@ func newRelayMetrics(reg prometheus.Registerer, r *Relay) *relayMetrics {
 	m := &relayMetrics{refused: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "weir_passthrough_refused_total",
 		Help: "RTSP requests refused by the relay."}, []string{"reason"}),
 		movesFailed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "weir_passthrough_moves_failed_total",
-			Help: "Times that sessions ended with their origin."}, []string{"reason"})}
+			Help: "Failed RTSP failovers, which ended their sessions."}, []string{"reason"})}
 	counter := func(name, help string, of func() uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(of()) })
 	}
@@ -29,10 +29,10 @@ func newRelayMetrics(reg prometheus.Registerer, r *Relay) *relayMetrics {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(of()) })
 	}
 	reg.MustRegister(m.refused, m.movesFailed,
-		counter("weir_passthrough_moves_total", "Times that sessions went on with another origin.", m.moves.Load),
-		counter("weir_passthrough_sent_bytes_total", "Bytes of RTSP media to viewers.", m.sent.Load),
-		counter("weir_passthrough_udp_lost_total", "Datagrams that a socket did not take.", m.lost.Load),
-		counter("weir_passthrough_udp_too_long_total", "Packets too long for one datagram on an Ethernet, sent in pieces.", m.tooLong.Load),
+		counter("weir_passthrough_moves_total", "Successful failovers of relayed RTSP connections.", m.moves.Load),
+		counter("weir_passthrough_sent_bytes_total", "Bytes of relayed RTSP media sent to viewers.", m.sent.Load),
+		counter("weir_passthrough_udp_lost_total", "UDP datagrams dropped because the socket did not accept them.", m.lost.Load),
+		counter("weir_passthrough_udp_too_long_total", "UDP packets larger than the Ethernet MTU, which IP fragments.", m.tooLong.Load),
 		gauge("weir_passthrough_rtsp_sessions", "RTSP sessions relayed.", func() int { return len(r.listSessions()) }),
 		gauge("weir_passthrough_udp_pairs", "Pairs of UDP ports in use.", r.ports.inUse))
 	return m

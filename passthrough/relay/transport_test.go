@@ -25,14 +25,14 @@ func TestChooseTransport(t *testing.T) {
 			return
 		}
 		if r := got.forOrigin([2]int{2, 3}); r != request {
-			t.Errorf("%q: the origin is asked for %q, want %q", offer, r, request)
+			t.Errorf("%q: the origin got a request for %q, want %q", offer, r, request)
 		}
 		a := got.responseTCP(origin, [2]int{0, 1})
 		if !got.TCP {
 			a = got.responseUDP(origin, [2]int{20000, 20001})
 		}
 		if want := answer + `;ssrc=4D1B0A77;mode="play";x-dynamic="ab"`; a != want {
-			t.Errorf("%q: the viewer is told %q, want %q", offer, a, want)
+			t.Errorf("%q: the viewer received %q, want %q", offer, a, want)
 		}
 	}
 	const tcp, udp = "RTP/AVP/TCP;unicast;interleaved=0-1", ";unicast;client_port=5000-5001;server_port=20000-20001"

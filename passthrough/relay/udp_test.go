@@ -25,7 +25,7 @@ func sendReport(t testing.TB, from *net.UDPConn, e *edge, s *session) {
 	t.Helper()
 	before := s.keepalive.lastSeen.Load()
 	send(t, from, receiverReport(9), e.host(), s.tracks[0].pair.Port()+1)
-	proxytest.WaitFor(t, "the report is heard", func() bool { return s.keepalive.lastSeen.Load().After(before) })
+	proxytest.WaitFor(t, "the report is received", func() bool { return s.keepalive.lastSeen.Load().After(before) })
 }
 
 // host returns the IP address on which the edge listens.
@@ -100,7 +100,7 @@ func TestUDPBothWays(t *testing.T) {
 	send(t, pair.RTP, make([]byte, 100), e.host(), port)
 	sendReport(t, pair.RTCP, e, s)
 	if got := l.frame(); !bytes.Equal(got, append([]byte{7}, receiverReport(9)...)) {
-		t.Errorf("the origin hears %x, want a report on channel 7", got)
+		t.Errorf("the origin received %x, want a report on channel 7", got)
 	}
 	p.Send("PAUSE", "")
 	l.reply(l.request("PAUSE"), 200, "")
@@ -110,10 +110,10 @@ func TestUDPBothWays(t *testing.T) {
 	l.reply(l.request("GET_PARAMETER"), 200, "")
 	p.WantStatus(200)
 	if len(l.frames) > 0 {
-		t.Errorf("the origin hears %x", l.frames)
+		t.Errorf("the origin received %x", l.frames)
 	}
 	if got := e.gate.Tickets()[0].Bytes(); got != len("one")+len("report")+len(big) {
-		t.Errorf("the ticket is told of %d bytes", got)
+		t.Errorf("the ticket counted %d bytes", got)
 	}
 	if got := e.relay.metrics.tooLong.Load(); got != 1 {
 		t.Errorf("%d packets too long, want 1", got)
@@ -153,7 +153,7 @@ func TestUDPLatch(t *testing.T) {
 	send(t, thief.RTP, []byte("mine"), e.host(), port)
 	before := s.keepalive.lastSeen.Load()
 	send(t, routed.RTP, make([]byte, 12), e.host(), port)
-	proxytest.WaitFor(t, "the packet is heard", func() bool { return s.keepalive.lastSeen.Load().After(before) })
+	proxytest.WaitFor(t, "the packet is received", func() bool { return s.keepalive.lastSeen.Load().After(before) })
 	send(t, thief.RTP, []byte("mine"), e.host(), port)
 	send(t, announced.RTP, []byte("late"), e.host(), port)
 	p.Send("GET_PARAMETER", "")
@@ -209,7 +209,7 @@ func TestUDPBackChannel(t *testing.T) {
 	speech := append(make([]byte, 12), "hello"...)
 	send(t, pair.RTP, speech, e.host(), port)
 	if got := l.frame(); !bytes.Equal(got, append([]byte{0}, speech...)) {
-		t.Errorf("the origin hears %q", got)
+		t.Errorf("the origin received %q", got)
 	}
 }
 

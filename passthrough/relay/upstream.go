@@ -245,7 +245,7 @@ func (uc *upstreamConn) sendInternal(method string, s *session) {
 func (uc *upstreamConn) handleRequest(req *wire.Request) {
 	switch {
 	case req.Method == "REDIRECT": // the origin is draining; most players do not support REDIRECT
-		uc.log.Debug("origin asks its viewers to leave")
+		uc.log.Debug("origin sent REDIRECT")
 		if uc.canHandOver() {
 			uc.requestHandover(errRedirect)
 		}
@@ -411,7 +411,7 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 	ex := uc.dequeue(res.Header.Get("CSeq"))
 	switch {
 	case ex == nil:
-		uc.log.Debug("answer to no question", zap.Int("code", res.Code))
+		uc.log.Debug("response matches no request", zap.Int("code", res.Code))
 	case res.Code == 401 && !ex.authRetried && uc.creds.HandleChallenge(res.Header):
 		ex.authRetried = true
 		if err := uc.send(ex); err != nil {
@@ -492,7 +492,7 @@ func (uc *upstreamConn) onResponseTimeout() {
 		}
 		return
 	}
-	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("no answer")})
+	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("response timeout")})
 }
 
 // closeState is the snapshot that markClosed takes under the lock, for fail to act on afterward.
@@ -518,7 +518,7 @@ func (uc *upstreamConn) fail(err error) {
 		e.predecessor.requeue(e.requeue)
 	}
 	if err != errClosed && len(e.pending)+e.sessions > 0 { // an origin that closes an idle connection has not failed
-		uc.log.Debug("origin's connection ends", zap.Int("answers", e.responses), zap.Error(err))
+		uc.log.Debug("connection to origin closed", zap.Int("answers", e.responses), zap.Error(err))
 		uc.reportFailure(err, e.pending)
 	}
 	for _, ex := range e.succeeded {
@@ -530,7 +530,7 @@ func (uc *upstreamConn) fail(err error) {
 	if e.blocker != "" {
 		uc.failSessions(&migrationError{reason: e.blocker})
 	} else if e.sessions > 0 && !uc.isMigrating() {
-		uc.endSessions("the origin's connection has ended")
+		uc.endSessions("the connection to the origin closed")
 	}
 }
 

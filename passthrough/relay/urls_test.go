@@ -206,7 +206,7 @@ func TestLearnBounded(t *testing.T) {
 		u.learnControl("c" + n)
 	}
 	if len(u.prefixes) > maxLearnedURLs || len(u.bases) > maxLearnedURLs || len(u.controls) > maxLearnedURLs {
-		t.Errorf("%d places, %d bases, %d controls", len(u.prefixes), len(u.bases), len(u.controls))
+		t.Errorf("%d slots, %d bases, %d controls", len(u.prefixes), len(u.bases), len(u.controls))
 	}
 }
 

@@ -29,7 +29,7 @@ const (
 
 // errStreamChanged closes a connection on which the viewer requests a different stream. The mode is chosen once per
 // connection, and players reconnect.
-var errStreamChanged = errors.New("another stream")
+var errStreamChanged = errors.New("request for a different stream on the same connection")
 
 // A viewerConn is a viewer's RTSP connection. The goroutine that runs serve reads from it. That goroutine and those of
 // the upstream connections write to it.
@@ -86,10 +86,10 @@ func newViewerConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *vie
 // serve handles the connection and returns when it and all of its sessions have ended. ctx must be the context that
 // c.cancel cancels.
 func (c *viewerConn) serve(ctx context.Context) {
-	defer context.AfterFunc(ctx, func() { c.abort("its time is over") })()
+	defer context.AfterFunc(ctx, func() { c.abort("canceled by a drain or a time limit") })()
 	c.guard(func() {
 		if err := c.readLoop(ctx); err != io.EOF {
-			c.log.Debug("viewer's connection ends", zap.Error(err))
+			c.log.Debug("viewer connection closed", zap.Error(err))
 			return
 		}
 		c.awaitResponses()
@@ -98,7 +98,7 @@ func (c *viewerConn) serve(ctx context.Context) {
 	c.closed.Store(true)
 	c.rc.Close()
 	c.guard(c.closeUpstreams)
-	c.abort("the viewer has gone")
+	c.abort("the viewer disconnected")
 	c.wg.Wait()
 	if c.crashed.Err() != nil {
 		c.releaseAfterPanic()
@@ -160,7 +160,7 @@ func (c *viewerConn) closeReason() string {
 	case <-c.aborted:
 		return c.abortReason
 	default:
-		return "the viewer has gone"
+		return "the viewer disconnected"
 	}
 }
 

@@ -42,7 +42,7 @@ func TestResponsesKeepOrder(t *testing.T) {
 		go give(1)
 		synctest.Wait()
 		if len(gone) > 0 {
-			t.Errorf("answer %d has left, and nobody has read it", <-gone)
+			t.Errorf("response %d completed before it was read", <-gone)
 		}
 		in := wire.NewReader(bufio.NewReader(addrs))
 		for n := range 3 {

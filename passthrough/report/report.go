@@ -37,7 +37,7 @@ const (
 )
 
 // errReport is returned for any malformed report.
-var errReport = errors.New("not a report of an origin")
+var errReport = errors.New("malformed agent report")
 
 // Append appends the encoded report to b: one byte each for the version, the load in 255ths and the flags, then three
 // varints. Later versions may add fields at the end.

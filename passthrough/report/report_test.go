@@ -19,7 +19,7 @@ func TestReport(t *testing.T) {
 		}
 		for n := range b {
 			if _, err := Parse(b[:n]); err == nil {
-				t.Errorf("%d bytes of %d were taken for a report", n, len(b))
+				t.Errorf("%d bytes of %d were accepted as a report", n, len(b))
 			}
 		}
 	}
