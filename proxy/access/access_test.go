@@ -94,7 +94,7 @@ func logEachKind(t *testing.T, l *Log) {
 	ticket.Close()
 	refused := testViewer("rtsp")
 	if refused.Path = "/no"; g.Check(t.Context(), refused) == nil {
-		t.Error("the log lets in whom the gate refuses")
+		t.Error("the wrapper admits a refused viewer")
 	}
 }
 
@@ -136,7 +136,8 @@ func TestCommonLogFormat(t *testing.T) {
 	logEachKind(t, l)
 	stop()
 	form := regexp.MustCompile(
-		`^192\.0\.2\.7 - ann%20%22a%22 \[\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d [+-]\d{4}\] "(GET|PLAY) /[^ "]+ (HTTP/1\.1|RTSP/1\.0)" \d{3} \d+\n$`)
+		`^192\.0\.2\.7 - ann%20%22a%22 \[\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d [+-]\d{4}\] ` +
+			`"(GET|PLAY) /[^ "]+ (HTTP/1\.1|RTSP/1\.0)" \d{3} \d+\n$`)
 	lines := 0
 	for line := range strings.Lines(read(t, file)) {
 		if lines++; !form.MatchString(line) || strings.Contains(line, "s3cr") {
@@ -225,7 +226,7 @@ func TestLinesAreBufferedWhileDiskIsFull(t *testing.T) {
 		}
 	}
 	if lines != written-10 {
-		t.Errorf("%d of %d lines are there, want all but the 10 that are counted as lost", lines, written)
+		t.Errorf("%d of %d lines were written, want all but the 10 dropped ones", lines, written)
 	}
 }
 

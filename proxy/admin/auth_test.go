@@ -39,7 +39,7 @@ func TestOffLoopbackWithoutToken(t *testing.T) {
 	addr := startNonLoopback(t, Options{Addr: ":9090"}, c)
 	expectStatus(t, addr, healthPaths, 200)
 	if got := expectStatus(t, addr, protectedPaths, 403).body; !strings.Contains(got, "-admin.token") {
-		t.Errorf("403 says %q, want it to name -admin.token", got)
+		t.Errorf("403 with body %q, want it to name -admin.token", got)
 	}
 	expectStatus(t, addr, protectedPaths, 403, "Authorization", "Bearer ")
 	if got := request(t, "PUT", addr, "/log/level", `{"level":"debug"}`); got.code != 403 ||

@@ -50,7 +50,7 @@ func TestDrain(t *testing.T) {
 	}
 	expectStatus(t, addr, []string{"/livez", "/healthz", "/status.json"}, 200)
 	if page := get200(t, a, "/").body; !strings.Contains(page, ">draining<") {
-		t.Error("the page does not say draining")
+		t.Error("the page does not show the draining state")
 	}
 }
 
@@ -99,6 +99,6 @@ func TestCheckUnreachableNode(t *testing.T) {
 	ln.Close()
 	if err := Check(context.Background(), "http://u:secret@"+addr, ""); err == nil ||
 		strings.Contains(err.Error(), "secret") {
-		t.Errorf("Check of nobody = %v, want an error without the password", err)
+		t.Errorf("Check of a closed port = %v, want an error without the password", err)
 	}
 }

@@ -46,7 +46,7 @@ func expectInOrder(t *testing.T, body string, wants ...string) {
 	for _, want := range wants {
 		_, after, ok := strings.Cut(rest, want)
 		if !ok {
-			t.Errorf("the page has no %s, or not there", want)
+			t.Errorf("%s is missing or out of order", want)
 			continue
 		}
 		rest = after
@@ -88,11 +88,11 @@ func TestPage(t *testing.T) {
 		`93 % of requests`, `Memory: 1 MiB of 512 MiB.`,
 		`13 viewers are in, 11 over RTSP and 2 over HTTP. They are sent 52 Mbit/s.`, `7 requests were refused`)
 	if strings.Contains(body, "cache: no origin") || strings.Contains(body, "origins: no origin") {
-		t.Error("what is wrong with an origin is said twice")
+		t.Error("an origin's problem is listed twice")
 	}
 	if all := fetchPage(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") ||
 		!strings.Contains(all, "<title>weir: ready</title>") {
-		t.Error("the page does not say that all is well")
+		t.Error("the page does not show a healthy node")
 	}
 }
 
@@ -129,7 +129,7 @@ func TestPagePolicy(t *testing.T) {
 	}
 	if strings.Contains(res.body, "http://") || strings.Contains(res.body, "https://") ||
 		strings.Contains(res.body, " src=") {
-		t.Error("the page names other places")
+		t.Error("the page refers to other hosts")
 	}
 	if !strings.Contains(res.body, `<noscript><meta http-equiv="refresh"`) {
 		t.Error("without scripts the page does not refresh")
@@ -228,13 +228,13 @@ func TestFormatting(t *testing.T) {
 
 // The page has buttons for viewers, bans, origins and the node itself.
 func TestPageActions(t *testing.T) {
-	answers := map[string]string{
+	responses := map[string]string{
 		"/viewers": `{"viewers": [{"id": "7f", "address": "192.0.2.7", "user": "ann", "path": "/live/door", "protocol": "rtsp"}], "total": 70}`,
 		"/bans":    `{"bans": [{"address": "2001:db8::/64", "left_s": 60, "by": "operator"}]}`,
 		"/drain":   `{"draining": true}`,
 	}
 	gate := adminerPart{pages: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		io.WriteString(w, answers[r.URL.Path])
+		io.WriteString(w, responses[r.URL.Path])
 	})}
 	origins := fakePart{status: json.RawMessage(
 		`{"origins": [{"name": "a b:80", "state": "up"}, {"name": "c:80", "state": "up", "word": "draining"}]}`)}

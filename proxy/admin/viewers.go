@@ -19,8 +19,8 @@ type action struct {
 }
 
 // escapedPath appends name to a path, escaping everything but slashes.
-func escapedPath(folder, name string) string {
-	return folder + "/" + strings.ReplaceAll(url.PathEscape(name), "%2F", "/")
+func escapedPath(prefix, name string) string {
+	return prefix + "/" + strings.ReplaceAll(url.PathEscape(name), "%2F", "/")
 }
 
 // Limits of the viewer and ban lists on the status page.

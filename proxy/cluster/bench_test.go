@@ -11,11 +11,11 @@ import (
 // startGroup starts n nodes with production timing and no log.
 func startGroup(b *testing.B, n int) (all []*testNode) {
 	b.Helper()
-	quick := defaultTuning
-	quick.leaveDelay = 10 * time.Millisecond
+	fast := defaultTuning
+	fast.leaveDelay = 10 * time.Millisecond
 	for i := range n {
 		all = append(all,
-			nodeConfig{name: fmt.Sprint("edge", i), join: all[:min(i, 1)], tuning: quick, quiet: true}.build(b).run())
+			nodeConfig{name: fmt.Sprint("edge", i), join: all[:min(i, 1)], tuning: fast, quiet: true}.build(b).run())
 	}
 	waitForMembership(b, all...)
 	return all

@@ -71,7 +71,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		defer a.transport.conns.mu.Unlock()
 		return a.transport.conns.inbound
 	}
-	proxytest.WaitFor(t, "all places are taken", func() bool {
+	proxytest.WaitFor(t, "all slots in use", func() bool {
 		n := open()
 		if n > maxStreams {
 			t.Errorf("%d connections are served", n)
@@ -91,7 +91,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	for _, c := range all {
 		c.Close() //nolint:errcheck // nothing was sent
 	}
-	proxytest.WaitFor(t, "all are given back", func() bool { return open() == 0 })
+	proxytest.WaitFor(t, "all slots released", func() bool { return open() == 0 })
 	b := startNode(t, "b", a)
 	waitForMembership(t, a, b)
 }

@@ -54,7 +54,7 @@ func TestTellReachesAll(t *testing.T) {
 			waitForMessages(t, p, "long", "edge1="+long)
 		}
 		if got := p.messages("other"); got != "" {
-			t.Errorf("told under another topic: %q", got)
+			t.Errorf("received on another topic: %q", got)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestLateJoinerReceivesMessages(t *testing.T) {
 	proxytest.WaitFor(t, "the first has left", func() bool { return slices.Equal(all[1].alive(), []string{"edge2"}) })
 	timer := startNode(t, "late", all[1])
 	want := newID("edge1").String() + "=/a"
-	proxytest.WaitFor(t, "heard", func() bool {
+	proxytest.WaitFor(t, "received", func() bool {
 		got := timer.messages("purge")
 		return got == want || got == "edge1=/a"
 	})
@@ -130,21 +130,21 @@ func TestSeedComesUpLater(t *testing.T) {
 	seed := nodeConfig{name: "seed"}.build(t) // bound, but not running
 	early := startNode(t, "early", seed)
 	if err := early.Ready(); err == nil {
-		t.Error("ready before the seed has answered")
+		t.Error("ready before the seed has responded")
 	}
 	seed.run()
 	waitForMembership(t, seed, early)
 	if err := early.Ready(); err != nil {
-		t.Errorf("not ready with the seed there: %v", err)
+		t.Errorf("not ready after joining: %v", err)
 	}
 }
 
 func TestReadyWithoutSeeds(t *testing.T) {
 	t.Parallel()
-	quick := fastTuning()
-	quick.joinTimeout = 10 * time.Millisecond
+	fast := fastTuning()
+	fast.joinTimeout = 10 * time.Millisecond
 	p := nodeConfig{name: "alone", options: Options{Join: AddrList{proxytest.ClosedAddr(t)}},
-		tuning: quick}.build(t).run()
+		tuning: fast}.build(t).run()
 	proxytest.WaitFor(t, "ready nevertheless", func() bool {
 		_, degraded := p.Ready().(proxy.Degraded)
 		return degraded
@@ -165,7 +165,7 @@ func TestDrain(t *testing.T) {
 		}
 	}
 	timer := startNode(t, "late", all[0])
-	proxytest.WaitFor(t, "draining seen by one who came later", func() bool {
+	proxytest.WaitFor(t, "draining seen by a late joiner", func() bool {
 		return slices.Equal(timer.namesInState(Draining), []string{"edge2"})
 	})
 	all[0].Tell("x", []byte("1"), time.Minute)
@@ -178,18 +178,18 @@ func TestLeave(t *testing.T) {
 	slow := fastTuning()
 	slow.flushTimeout, slow.leaveTimeout = proxytest.Timeout, 5*time.Second
 	all := startNodesWith(t, 3, slow)
-	var words []string
+	var topics []string
 	for i := range 20 { // more than would be sent during the leave alone
-		words = append(words, fmt.Sprint("last.words.", i))
-		all[2].Tell(words[i], make([]byte, 900), time.Minute)
+		topics = append(topics, fmt.Sprint("last.words.", i))
+		all[2].Tell(topics[i], make([]byte, 900), time.Minute)
 	}
 	all[2].leaveAndWait()
 	for _, p := range all[:2] {
 		proxytest.WaitFor(t, "left", func() bool { return slices.Equal(p.namesInState(Left), []string{"edge3"}) })
-		for _, topic := range words {
-			proxytest.WaitFor(t, topic+" heard", func() bool { return p.messages(topic) != "" })
+		for _, topic := range topics {
+			proxytest.WaitFor(t, topic+" received", func() bool { return p.messages(topic) != "" })
 		}
-		proxytest.WaitFor(t, "nobody is looked for", func() bool {
+		proxytest.WaitFor(t, "no rejoin attempts", func() bool {
 			for range 2 * lazyRejoinEvery {
 				if len(p.missingAddrs(nil)) > 0 {
 					return false
@@ -208,10 +208,10 @@ func TestOnChange(t *testing.T) {
 	p.run()
 	other := startNode(t, "b", p)
 	waitForMembership(t, p, other)
-	proxytest.WaitFor(t, "told of one who joined", func() bool { return changes.Load() > 0 })
+	proxytest.WaitFor(t, "notified of the join", func() bool { return changes.Load() > 0 })
 	before := changes.Load()
 	other.Drain()
-	proxytest.WaitFor(t, "told of one who drains", func() bool {
+	proxytest.WaitFor(t, "notified of the drain", func() bool {
 		return changes.Load() > before && len(p.namesInState(Draining)) == 1
 	})
 }
@@ -220,7 +220,7 @@ func TestOnChange(t *testing.T) {
 func TestBeforeAndAfterRun(t *testing.T) {
 	t.Parallel()
 	p := nodeConfig{name: "a"}.build(t)
-	ask := func() {
+	targets := func() {
 		p.Tell("t", []byte("x"), time.Minute)
 		p.Status()
 		if name, self := p.Owner("cache:/x"); name != "a" || !self {
@@ -231,9 +231,9 @@ func TestBeforeAndAfterRun(t *testing.T) {
 		}
 		p.Drain()
 	}
-	ask()
+	targets()
 	p.run().leaveAndWait()
-	ask()
+	targets()
 }
 
 // A seed may be a host name, and one that does not resolve does not block the others.

@@ -19,7 +19,7 @@ func TestKilledNodeIsDetected(t *testing.T) {
 		proxytest.WaitFor(t, "found dead", func() bool { return slices.Equal(p.namesInState(Left), []string{"edge2"}) })
 	}
 	// A failed node is a target for rejoin attempts.
-	proxytest.WaitFor(t, "looked for", func() bool {
+	proxytest.WaitFor(t, "listed for rejoin", func() bool {
 		got := all[0].missingAddrs(nil)
 		return len(got) == 1 && got[0] == all[1].transport.advertise
 	})
@@ -45,7 +45,7 @@ func TestRestartUnderTheSameName(t *testing.T) {
 		})
 	}
 	// The old instance is then declared dead, which changes nothing.
-	proxytest.WaitFor(t, "old start gone", func() bool {
+	proxytest.WaitFor(t, "previous instance removed", func() bool {
 		return all[0].members.alive.Load() == 3 && len(all[0].namesInState(Left)) == 0
 	})
 	waitForMembership(t, all[0], again, all[2])
@@ -73,16 +73,16 @@ func TestClockSetBack(t *testing.T) {
 func TestPartitionHeals(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
-	var broken atomic.Bool
+	var partitioned atomic.Bool
 	half := map[string]bool{} // the addresses of the second side; filled before use
-	quick := func(second bool) tuning {
+	fast := func(second bool) tuning {
 		f := probingTuning()
-		f.isBlocked = func(to string) bool { return broken.Load() && half[to] != second }
+		f.isBlocked = func(to string) bool { return partitioned.Load() && half[to] != second }
 		return f
 	}
 	var all []*testNode
 	for i, name := range []string{"a", "b", "c", "d"} {
-		p := nodeConfig{name: name, join: all[:min(i, 1)], tuning: quick(i > 1)}.build(t)
+		p := nodeConfig{name: name, join: all[:min(i, 1)], tuning: fast(i > 1)}.build(t)
 		half[p.transport.advertise.String()] = i > 1
 		all = append(all, p)
 	}
@@ -90,15 +90,15 @@ func TestPartitionHeals(t *testing.T) {
 		p.run()
 	}
 	waitForMembership(t, all...)
-	broken.Store(true)
+	partitioned.Store(true)
 	waitForMembership(t, all[:2]...)
 	waitForMembership(t, all[2:]...)
 	all[0].Tell("purge", []byte("/x"), time.Minute) // no earlier exchange is still in flight
 	waitForMessages(t, all[1], "purge", "a=/x")
 	if got := all[3].messages("purge"); got != "" {
-		t.Errorf("heard %q through a broken network", got)
+		t.Errorf("received %q across the partition", got)
 	}
-	broken.Store(false)
+	partitioned.Store(false)
 	waitForMembership(t, all...)
 	for _, p := range all[1:] { // messages published during the partition arrive
 		waitForMessages(t, p, "purge", "a=/x")

@@ -186,7 +186,7 @@ func (p *testNode) messages(topic string) string {
 
 func waitForMessages(t testing.TB, p *testNode, topic, want string) {
 	t.Helper()
-	proxytest.WaitFor(t, fmt.Sprintf("%s hears %q", p.self.Name, want), func() bool {
+	proxytest.WaitFor(t, fmt.Sprintf("%s receives %q", p.self.Name, want), func() bool {
 		return p.messages(topic) == want
 	})
 }

@@ -77,7 +77,7 @@ func TestBroadcastPriority(t *testing.T) {
 	p.publish(record{kind: kindMessage, topic: "over", ttl: time.Second}, time.Now().Add(-2*time.Second))
 	p.mu.Unlock()
 	if got := p.nextBroadcasts(t); len(got) != 0 {
-		t.Errorf("sent when it was over: %+v", got)
+		t.Errorf("sent after expiry: %+v", got)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestNewRecordsAreRelayed(t *testing.T) {
 	p.mu.Unlock()
 	got := p.nextBroadcasts(t)
 	if len(got) != 1 || got[0].seq != r.seq || got[0].ttl > 5*time.Second || got[0].ttl < 4*time.Second {
-		t.Errorf("sent on: %+v", got)
+		t.Errorf("relayed: %+v", got)
 	}
 	for range urgentRetransmits {
 		p.nextBroadcasts(t)
@@ -101,7 +101,7 @@ func TestNewRecordsAreRelayed(t *testing.T) {
 	older.seq--
 	p.receive(older.append(nil), true)
 	if got := p.nextBroadcasts(t); len(got) != 0 {
-		t.Errorf("sent on though it was known: %+v", got)
+		t.Errorf("relayed a known record: %+v", got)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestPushPullState(t *testing.T) {
 		t.Errorf("%d live, %+v", n, e)
 	}
 	if n := b.broadcaster.queued(); n != 0 {
-		t.Errorf("%d sent on by a node that has just come", n)
+		t.Errorf("%d records relayed by a node that has just joined", n)
 	}
 	a.Tell("t7", []byte("newer"), time.Minute)
 	b.Tell("own", nil, time.Minute)

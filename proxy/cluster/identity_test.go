@@ -72,7 +72,7 @@ func TestIdentityRefused(t *testing.T) {
 	wire := func(what string, b []byte) {
 		t.Helper()
 		if i, err := decodeIdentity(b); err == nil {
-			t.Errorf("%s: taken as %+v", what, i)
+			t.Errorf("%s: accepted as %+v", what, i)
 		}
 	}
 	i := fullIdentity()
@@ -122,7 +122,7 @@ func FuzzIdentity(f *testing.F) {
 		again, err := i.encode()
 		if err != nil {
 			if len(b) <= maxIdentity && i.validate() != nil {
-				t.Errorf("taken, but not valid: %+v", i)
+				t.Errorf("accepted, but not valid: %+v", i)
 			}
 			return
 		}

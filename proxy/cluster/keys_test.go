@@ -39,9 +39,9 @@ func TestParseKeys(t *testing.T) {
 		t.Helper()
 		_, err := parseKeys([]byte(text))
 		if err == nil {
-			t.Errorf("parseKeys(%q) is taken", text)
+			t.Errorf("parseKeys(%q) succeeded", text)
 		} else if s := strings.TrimSpace(text); s != "" && strings.Contains(err.Error(), s) {
-			t.Errorf("the error tells the key: %v", err)
+			t.Errorf("the error reveals the key: %v", err)
 		}
 	}
 	bad("")
@@ -139,7 +139,7 @@ func TestWrongKeyStaysOut(t *testing.T) {
 		waitForMessages(t, b, "t", "a=secret")
 		outsider := nodeConfig{name: "alien", join: []*testNode{a, b}, options: keys(out)}.build(t).run()
 		outsider.Tell("t", []byte("forged"), time.Minute)
-		proxytest.WaitFor(t, "the alien has tried", func() bool {
+		proxytest.WaitFor(t, "the outsider has tried to join", func() bool {
 			return a.transport.traffic.tcpIn.Load() > 0 && outsider.transport.traffic.tcpOut.Load() > 1000
 		})
 		a.Tell("t", []byte("more"), time.Minute)
@@ -150,7 +150,7 @@ func TestWrongKeyStaysOut(t *testing.T) {
 			}
 		}
 		if got := outsider.alive(); !slices.Equal(got, []string{"alien"}) || outsider.messages("t") != "" {
-			t.Errorf("%s: the alien sees %v and heard %q", name, got, outsider.messages("t"))
+			t.Errorf("%s: the outsider sees %v and received %q", name, got, outsider.messages("t"))
 		}
 		for _, p := range []*testNode{outsider, b, a} {
 			p.leaveAndWait()
@@ -193,13 +193,13 @@ func TestKeyRotation(t *testing.T) {
 		}
 	}
 	if now := all[0].node("c").Since; !now.Equal(since) {
-		t.Error("a node was taken for dead meanwhile")
+		t.Error("a node was declared dead during the rotation")
 	}
 	old := nodeConfig{name: "old", join: all, options: Options{KeyFile: keyFile(t, 'o')}}.build(t).run()
-	young := nodeConfig{name: "young", join: all, options: Options{KeyFile: keyFile(t, 'n')}}.build(t).run()
-	waitForMembership(t, append(all, young)...)
+	current := nodeConfig{name: "young", join: all, options: Options{KeyFile: keyFile(t, 'n')}}.build(t).run()
+	waitForMembership(t, append(all, current)...)
 	if got := old.alive(); !slices.Equal(got, []string{"old"}) {
-		t.Errorf("who has the old key only sees %v", got)
+		t.Errorf("a node with only the old key sees %v", got)
 	}
 }
 
@@ -220,12 +220,12 @@ func TestKeysAreWatched(t *testing.T) {
 		return nil
 	}
 	writeKeys(t, file, 'o', 'n')
-	proxytest.WaitFor(t, "the new key is there", func() bool { return len(shown(b, "a")) == 2 })
+	proxytest.WaitFor(t, "the new key announced", func() bool { return len(shown(b, "a")) == 2 })
 	if err := os.WriteFile(file, []byte("nonsense"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Reload(); err == nil {
-		t.Error("a file without keys was taken")
+		t.Error("a file without keys was accepted")
 	}
 	if got := len(a.keyring.ring.GetKeys()); got != 2 {
 		t.Errorf("%d keys after a bad file, want 2", got)

@@ -170,8 +170,8 @@ type AddrList []string
 
 // Set implements flag.Value.
 func (n *AddrList) Set(s string) error {
-	words := strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
-	*n = append((*n)[:len(*n):len(*n)], words...)
+	topics := strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
+	*n = append((*n)[:len(*n):len(*n)], topics...)
 	return nil
 }
 

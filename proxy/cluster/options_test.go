@@ -67,7 +67,7 @@ func TestOptions(t *testing.T) {
 		"-cluster.label", "\t", "-cluster.join", ":").Validate()
 	for _, f := range []string{"advertise", "name", "label", "join", "key-file"} {
 		if err == nil || !strings.Contains(err.Error(), "-cluster."+f) {
-			t.Errorf("all mistakes together, but -cluster.%s is missing: %v", f, err)
+			t.Errorf("the error does not mention -cluster.%s: %v", f, err)
 		}
 	}
 }

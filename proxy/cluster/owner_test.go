@@ -131,7 +131,7 @@ func TestOwnerAcrossNodes(t *testing.T) {
 	}
 	f("edge1")
 	all[0].Drain()
-	proxytest.WaitFor(t, "nobody left", func() bool {
+	proxytest.WaitFor(t, "no edge left", func() bool {
 		name, self := agent.Owner("cache:/x")
 		return self && name == "agent"
 	})

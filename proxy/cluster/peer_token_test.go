@@ -21,14 +21,15 @@ func nodeWithKeys(t *testing.T, name string, keys ...string) *testNode {
 }
 
 func TestPeerToken(t *testing.T) {
-	const old, fresh, strange = "00112233445566778899aabbccddeeff", "ffeeddccbbaa99887766554433221100", "0123456789abcdef0123456789abcdef"
+	const old, fresh = "00112233445566778899aabbccddeeff", "ffeeddccbbaa99887766554433221100"
+	const foreign = "0123456789abcdef0123456789abcdef"
 	a, b, rotated, outsider := nodeWithKeys(t, "a", old), nodeWithKeys(t, "b", old), nodeWithKeys(t, "c", fresh, old),
-		nodeWithKeys(t, "d", strange)
+		nodeWithKeys(t, "d", foreign)
 	now := time.Now()
 	f := func(from *testNode, path string, at time.Time, want bool) {
 		t.Helper()
 		if got := b.verifyPeerTokenAt(from.peerTokenAt("/cam", at), path, now); got != want {
-			t.Errorf("mark of %s for /cam, made %v ago, shown for %s: verified %v, want %v", from.self.Name,
+			t.Errorf("token of %s for /cam, made %v ago, used for %s: verified %v, want %v", from.self.Name,
 				now.Sub(at), path, got, want)
 		}
 	}
@@ -40,7 +41,7 @@ func TestPeerToken(t *testing.T) {
 	f(outsider, "/cam", now, false)
 	f(rotated, "/cam", now, false) // signs with a key that b does not have yet
 	if !rotated.verifyPeerTokenAt(a.peerTokenAt("/cam", now), "/cam", now) {
-		t.Error("the key that goes does not verify any more")
+		t.Error("the previous key no longer verifies")
 	}
 }
 
@@ -61,6 +62,6 @@ func TestNoPeerTokenWithoutKeys(t *testing.T) {
 	a := nodeConfig{name: "a"}.build(t)
 	t.Cleanup(func() { a.kill() })
 	if m := a.PeerToken("/cam"); m != "" || a.VerifyPeerToken("a,1,00", "/cam") {
-		t.Errorf("without keys there is a mark, %q, or anybody is believed", m)
+		t.Errorf("without keys, the token is %q or a forged one verifies", m)
 	}
 }

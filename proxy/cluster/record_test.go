@@ -25,7 +25,7 @@ func TestRecordWire(t *testing.T) {
 			t.Errorf("decodeRecord(%+v.append) = %+v, %q", r, got, reason)
 		}
 		if len(b) != r.size() || len(b) > maxRecord {
-			t.Errorf("%d bytes, size says %d, at most %d", len(b), r.size(), maxRecord)
+			t.Errorf("%d bytes, size() = %d, at most %d", len(b), r.size(), maxRecord)
 		}
 	}
 	f(sampleRecord())
@@ -66,7 +66,7 @@ func TestRecordRefused(t *testing.T) {
 	r := sampleRecord()
 	for n := range r.size() {
 		if _, reason := decodeRecord(r.append(nil)[:n]); reason == accepted {
-			t.Errorf("the first %d bytes are taken", n)
+			t.Errorf("the first %d bytes are accepted", n)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("decoded %x, written %x", b, got)
 		}
 		if r.ttl <= 0 || r.ttl > maxTTL || len(r.body) > maxBody || len(r.topic) > maxTopic {
-			t.Errorf("taken: %+v", r)
+			t.Errorf("accepted: %+v", r)
 		}
 	})
 }

@@ -157,7 +157,7 @@ func TestRogueRecords(t *testing.T) {
 		kind: kindMessage, id: b.self.ID, epoch: b.self.Epoch - 1, seq: math.MaxUint64, ttl: maxTTL, topic: "t",
 		body: []byte("stale epoch"),
 	}
-	mine := record{
+	forged := record{
 		kind: kindMessage, id: a.self.ID, epoch: a.self.Epoch + 1e9, seq: 1, ttl: maxTTL, topic: "t",
 		body: []byte("in a's name"),
 	}
@@ -185,7 +185,7 @@ func TestRogueRecords(t *testing.T) {
 		}
 		all = append(all, b)
 	}
-	all = append(all, stale.append(nil), mine.append(nil), dead.append(nil))
+	all = append(all, stale.append(nil), forged.append(nil), dead.append(nil))
 	exchange := []byte{recordVersion}
 	for _, b := range all {
 		exchange = append(binary.BigEndian.AppendUint16(exchange, uint16(len(b))), b...)
@@ -193,7 +193,7 @@ func TestRogueRecords(t *testing.T) {
 	r.mu.Lock()
 	r.broadcasts, r.state = all, append(exchange, 0xff, 0xff, 1)
 	r.mu.Unlock()
-	proxytest.WaitFor(t, "all is said", func() bool {
+	proxytest.WaitFor(t, "all broadcasts sent", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return len(r.broadcasts) == 0
@@ -210,7 +210,7 @@ func TestRogueRecords(t *testing.T) {
 	r.mu.Unlock()
 	waitForMessages(t, b, "last", "mad=done")
 	if got := a.messages("t"); got != "b=x" {
-		t.Errorf("a has heard %q", got)
+		t.Errorf("a has received %q", got)
 	}
 	waitForMessages(t, b, "t", "a=truth") // the forged record is soon replaced
 	// memberlist accepts messages of up to 20 MiB over TCP.
@@ -256,7 +256,7 @@ func TestRogueNodes(t *testing.T) {
 		}
 		change(n)
 		if err := (eventDelegate{a.Cluster}).NotifyAlive(n); err == nil {
-			t.Errorf("%+v is taken", n)
+			t.Errorf("%+v is accepted", n)
 		}
 	}
 	g(func(n *memberlist.Node) { n.Name = "" })

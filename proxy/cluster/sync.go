@@ -30,12 +30,12 @@ func (c *Cluster) syncLoop(ctx context.Context, list *memberlist.Memberlist) {
 	again := time.NewTicker(c.tuning.tickInterval)
 	defer again.Stop()
 	for n := 0; ; {
-		var ask []netip.AddrPort
+		var targets []netip.AddrPort
 		select {
 		case <-ctx.Done():
 			return
 		case s := <-c.transport.unknownPackets:
-			ask = c.verifiedSender(s)
+			targets = c.verifiedSender(s)
 		case <-rounds.C:
 			if c.syncWithNext(ctx, list) {
 				n++
@@ -44,9 +44,9 @@ func (c *Cluster) syncLoop(ctx context.Context, list *memberlist.Memberlist) {
 				rounds.Stop()
 			}
 		case <-again.C:
-			ask = c.recentlyLeft(time.Now())
+			targets = c.recentlyLeft(time.Now())
 		}
-		for _, at := range ask {
+		for _, at := range targets {
 			c.startSync(ctx, list, at)
 		}
 	}

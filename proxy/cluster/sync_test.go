@@ -31,11 +31,11 @@ func TestNodeThatRestartsIsFound(t *testing.T) {
 		noSync := fastTuning()
 		noSync.pushPullInterval, noSync.rejoinInterval = time.Hour, time.Hour
 		near := nodeConfig{name: "near", options: Options{KeyFile: keys}, tuning: noSync}.build(t).run()
-		box := nodeConfig{name: "box", join: []*testNode{near}, options: Options{KeyFile: keys},
+		restarted := nodeConfig{name: "box", join: []*testNode{near}, options: Options{KeyFile: keys},
 			tuning: fastTuning()}.build(t).run()
-		waitForMembership(t, near, box)
-		at := box.transport.advertise.String()
-		end(box)
+		waitForMembership(t, near, restarted)
+		at := restarted.transport.advertise.String()
+		end(restarted)
 		again := nodeConfig{name: "box", options: Options{KeyFile: keys, Listen: at}, tuning: noSync}.build(t).run()
 		near.Tell("news", []byte("x"), time.Minute)
 		waitForMessages(t, again, "news", "near=x")

@@ -38,14 +38,14 @@ func TestTableExpires(t *testing.T) {
 	tb.accept(r, start)
 	at := func(d time.Duration) time.Time { return start.Add(d) }
 	if tb.get(r.id, r.topic, at(r.ttl-1)) == nil {
-		t.Error("gone too early")
+		t.Error("expired too early")
 	}
 	if tb.get(r.id, r.topic, at(r.ttl)) != nil || tb.countLive(at(r.ttl)) != 0 {
-		t.Error("still there when it is over")
+		t.Error("still live after its TTL")
 	}
 	tb.sweep(at(r.ttl))
 	if tb.bytes != recordHeaderLen {
-		t.Errorf("%d bytes held of a record that is over", tb.bytes)
+		t.Errorf("%d bytes held for an expired record", tb.bytes)
 	}
 	// A copy that is still in circulation is not accepted again.
 	if _, reason := tb.accept(r, at(r.ttl+time.Second)); reason != rejectDuplicate {
@@ -62,13 +62,13 @@ func TestSweepReportsExpiredState(t *testing.T) {
 	tb := newRecordTable(newID("me"))
 	tb.accept(record{kind: kindState, id: newID("a"), seq: 1, ttl: time.Second}, start)
 	if tb.sweep(start) {
-		t.Error("over at once")
+		t.Error("expiry reported too early")
 	}
 	if !tb.sweep(start.Add(time.Second)) {
-		t.Error("not said")
+		t.Error("expiry not reported")
 	}
 	if tb.sweep(start.Add(2 * time.Second)) {
-		t.Error("said twice")
+		t.Error("expiry reported twice")
 	}
 }
 
@@ -77,8 +77,8 @@ func TestTableIsBounded(t *testing.T) {
 	now := time.Unix(1000, 0)
 	me := newID("me")
 	tb := newRecordTable(me)
-	honest := sampleRecord()
-	tb.accept(honest, now)
+	valid := sampleRecord()
+	tb.accept(valid, now)
 	r := record{kind: kindMessage, epoch: 1, ttl: maxTTL, body: bytes.Repeat([]byte{1}, maxBody)}
 	for n := range maxNodes + 100 {
 		binary.BigEndian.PutUint64(r.id[:], uint64(n+1))
@@ -102,9 +102,9 @@ func TestTableIsBounded(t *testing.T) {
 	if held != tb.bytes {
 		t.Errorf("%d bytes held, %d counted", held, tb.bytes)
 	}
-	honest.seq++
-	if _, reason := tb.accept(honest, now); reason != accepted {
-		t.Errorf("a newer word of a known node: %q", reason)
+	valid.seq++
+	if _, reason := tb.accept(valid, now); reason != accepted {
+		t.Errorf("an update from a known node: %q", reason)
 	}
 	r.id, r.topic = me, "mine"
 	if _, reason := tb.accept(r, now); reason != accepted {
@@ -113,6 +113,6 @@ func TestTableIsBounded(t *testing.T) {
 	tb.sweep(now.Add(maxTTL + 1))
 	tb.sweep(now.Add(maxTTL + tombstoneTTL + 2))
 	if len(tb.nodes) != 0 || tb.bytes != 0 {
-		t.Errorf("left when all is over: %d nodes, %d bytes", len(tb.nodes), tb.bytes)
+		t.Errorf("left after everything has expired: %d nodes, %d bytes", len(tb.nodes), tb.bytes)
 	}
 }

@@ -97,9 +97,9 @@ func isOriginStatus(code int) bool {
 // usedRawPath reports whether the peer requested the path with the client's percent-encoding. Edges of the first
 // release re-encode it, which may name another file.
 func usedRawPath(req *http.Request, res *http.Response) bool {
-	asked := res.Header.Get(proxy.PathHeader)
+	requested := res.Header.Get(proxy.PathHeader)
 	delete(res.Header, proxy.PathHeader)
-	return asked == req.URL.RawPath
+	return requested == req.URL.RawPath
 }
 
 // roundTripPeer sends req to a peer, and waits at most timeout for the response header.
@@ -109,7 +109,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		return nil, errNoListener
 	}
 	written := proxy.OriginalPath(req.URL)
-	asked, err := proxy.CleanHTTPPath(written)
+	requested, err := proxy.CleanHTTPPath(written)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	out := req.Clone(ctx)
 	out.URL = &url.URL{Scheme: "http", Host: addr, RawQuery: req.URL.RawQuery, ForceQuery: req.URL.ForceQuery}
 	proxy.SetPath(out.URL, written)
-	out.Header["Weir-Peer"] = []string{u.c.PeerToken(path.Clean(asked))}
+	out.Header["Weir-Peer"] = []string{u.c.PeerToken(path.Clean(requested))}
 	timer := time.AfterFunc(timeout, func() { cancel(errPeerTimeout) })
 	detector := u.newHangDetector(n, func() { cancel(errHung) })
 	detector.begin()

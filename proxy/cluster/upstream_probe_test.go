@@ -86,7 +86,7 @@ func TestProbesAreShared(t *testing.T) {
 		}
 		all.Wait()
 		if n := r.conns.Load() - 200; n > 35 {
-			t.Errorf("%d greetings in three seconds", n)
+			t.Errorf("%d probes in three seconds", n)
 		}
 	})
 }
@@ -125,7 +125,7 @@ func TestPullFromHungPeerFails(t *testing.T) {
 		t.Errorf("read: %v", err)
 	}
 	if s := r.status(); len(s.Excluded) != 1 {
-		t.Errorf("it is asked again: %+v", s)
+		t.Errorf("the peer is not excluded: %+v", s)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestProbeOverRTSP(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	asked := make(chan string, 1)
+	requested := make(chan string, 1)
 	go func() {
 		c, err := l.Accept()
 		if err != nil {
@@ -146,15 +146,15 @@ func TestProbeOverRTSP(t *testing.T) {
 		}
 		defer c.Close()
 		line, _ := bufio.NewReader(c).ReadString('\n')
-		asked <- line
+		requested <- line
 		io.WriteString(c, "RTSP/1.0 503 Going Away\r\nCSeq: 1\r\n\r\n") //nolint:errcheck
 	}()
 	far := r.c.currentView().edges[1]
 	far.Services = []Service{{"rtsp", "127.0.0.1", uint16(l.Addr().(*net.TCPAddr).Port)}}
 	if code := r.probe(&far); code != 503 {
-		t.Errorf("greeted with %d", code)
+		t.Errorf("probe returned %d", code)
 	}
-	if line := <-asked; line != "OPTIONS * RTSP/1.0\r\n" {
-		t.Errorf("asked %q", line)
+	if line := <-requested; line != "OPTIONS * RTSP/1.0\r\n" {
+		t.Errorf("probe sent %q", line)
 	}
 }

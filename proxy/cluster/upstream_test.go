@@ -163,7 +163,7 @@ func TestRequestGoesToOwner(t *testing.T) {
 	var r *peerFixture
 	r = newPeerFixture(t, func(w http.ResponseWriter, req *http.Request) {
 		if !r.c.VerifyPeerToken(req.Header.Get("Weir-Peer"), "/a/b c.ts") {
-			t.Errorf("mark %q is not good", req.Header.Get("Weir-Peer"))
+			t.Errorf("invalid peer token %q", req.Header.Get("Weir-Peer"))
 		}
 		fmt.Fprint(w, "far ", req.URL.RequestURI())
 	})
@@ -199,10 +199,10 @@ func TestPeerRefusalFallsBackToOrigin(t *testing.T) {
 		}
 		code = http.StatusNotFound
 		if got, _ := r.get("/a", "cache:/a"); got != "" {
-			t.Errorf("404 is an origin's word, got %q", got)
+			t.Errorf("a peer's 404 must be passed on, got %q", got)
 		}
 		if n := r.conns.Load(); n != 1 {
-			t.Errorf("%d connections: refusals do not take a peer out", n)
+			t.Errorf("%d connections: refusals must not exclude a peer", n)
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestDeadPeerIsExcluded(t *testing.T) {
 		r.mu.Unlock()
 	}
 	if n := r.conns.Load(); n > 2 { // net/http retries once on a reused connection
-		t.Errorf("a peer that had failed was asked again, %d connections", n)
+		t.Errorf("an excluded peer got requests, %d connections", n)
 	}
 	if s := r.status(); len(s.Excluded) != 1 || s.Excluded[0] != "far" || s.Fallbacks != 1 {
 		t.Errorf("sharing = %+v", s)
@@ -235,7 +235,7 @@ func TestDeadPeerIsExcluded(t *testing.T) {
 	before := r.conns.Load()
 	r.get("/a", "cache:/a") //nolint:errcheck // only the connection matters
 	if r.conns.Load() == before {
-		t.Error("a peer that had failed was never asked again")
+		t.Error("the exclusion never ended")
 	}
 }
 
@@ -259,7 +259,7 @@ func TestSlowResponseDoesNotExcludePeer(t *testing.T) {
 			}
 		}
 		if s := r.status(); len(s.Excluded) != 0 {
-			t.Errorf("passed over: %v", s.Excluded)
+			t.Errorf("excluded: %v", s.Excluded)
 		}
 	})
 }
@@ -275,7 +275,7 @@ func TestPeerWithoutHTTPListener(t *testing.T) {
 	}
 	if r.owner("splitter", "splitter:/cam", nil) == nil ||
 		r.owner("splitter", "splitter:/cam", []string{"edge far"}) != nil {
-		t.Error("the owner of a pull is not asked, or though it is to be avoided")
+		t.Error("the pull's owner is skipped, or chosen although it is to be avoided")
 	}
 }
 
@@ -289,7 +289,7 @@ func TestLinksMigrateFromDrainingPeer(t *testing.T) {
 	r.migrateLinks()
 	for l := range r.links {
 		if l.leaveTimer != nil {
-			t.Fatal("a link to an edge that is well is to be left")
+			t.Fatal("a link to a healthy edge is migrating")
 		}
 	}
 	gone.Close()
@@ -301,11 +301,11 @@ func TestLinksMigrateFromDrainingPeer(t *testing.T) {
 	select {
 	case <-link.Leave:
 	case <-time.After(proxytest.Timeout):
-		t.Fatal("nobody says that the edge drains")
+		t.Fatal("the link was not signaled")
 	}
 	select {
 	case <-gone.Leave:
-		t.Error("a closed link is told to leave")
+		t.Error("a closed link was signaled")
 	default:
 	}
 	link.Close()
@@ -345,8 +345,8 @@ func TestBodyResumesAtOrigin(t *testing.T) {
 			fmt.Sprintf("bytes %d-%d/%d", from, to, len(file)), "Etag", `"v1"`), nil
 	}
 	tries := 0
-	var f func(rangeOf, tag string, want []byte, whole bool)
-	f = func(rangeOf, tag string, want []byte, whole bool) {
+	var f func(rangeOf, tag string, want []byte, complete bool)
+	f = func(rangeOf, tag string, want []byte, complete bool) {
 		t.Helper()
 		r.excluded, etag, ranged = map[ID]time.Time{}, tag, ""
 		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
@@ -360,11 +360,11 @@ func TestBodyResumesAtOrigin(t *testing.T) {
 		defer res.Body.Close()
 		got, err := io.ReadAll(res.Body)
 		if tries++; ranged == rangeOf+" " && tries < 20 { // a busy machine made the peer look hung
-			f(rangeOf, tag, want, whole)
+			f(rangeOf, tag, want, complete)
 			return
 		}
-		if whole != (err == nil) || !bytes.HasPrefix(want, got) || whole && len(got) != len(want) {
-			t.Errorf("range %q, tag %s: %d bytes of %d, %v; the origin was asked for %q", rangeOf, tag, len(got),
+		if complete != (err == nil) || !bytes.HasPrefix(want, got) || complete && len(got) != len(want) {
+			t.Errorf("range %q, tag %s: %d bytes of %d, %v; the origin got %q", rangeOf, tag, len(got),
 				len(want), err, ranged)
 		}
 	}
@@ -437,7 +437,7 @@ func TestSharingDisabled(t *testing.T) {
 		defer p.kill()
 		p.opt.Share = o.Share
 		if p.Upstream(&origin) != proxy.Upstream(&origin) {
-			t.Errorf("%s: there is something before the origins", what)
+			t.Errorf("%s: Upstream did not return the direct route", what)
 		}
 	}
 	f("without keys", Options{})

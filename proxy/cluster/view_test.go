@@ -61,18 +61,18 @@ func TestStateBelongsToOneInstance(t *testing.T) {
 	p.injectState("x", 1, stateLeaving)
 	f("is about to leave", Draining, 1)
 	second := p.injectJoin(t, "x", 2)
-	f("is there again", Alive, 2)
+	f("restarted", Alive, 2)
 	eventDelegate{p.Cluster}.NotifyLeave(first)
-	f("its first start has left", Alive, 2)
+	f("its first instance has left", Alive, 2)
 	if p.members.alive.Load() != 2 || len(p.members.all) != 1 {
 		t.Errorf("%d alive, %d members", p.members.alive.Load(), len(p.members.all))
 	}
 	p.injectState("x", 2, stateLeaving+1) // a state of a later version
-	f("is in a state that is not known", Draining, 2)
+	f("unknown state", Draining, 2)
 	eventDelegate{p.Cluster}.NotifyLeave(second)
 	f("left", Left, 2)
 	p.injectJoin(t, "x", 1)
-	f("an older start is all there is", Alive, 1)
+	f("only an older instance is alive", Alive, 1)
 }
 
 // The leaving state may arrive after the leave event.
@@ -81,12 +81,12 @@ func TestLeavingStateArrivesLate(t *testing.T) {
 	n := p.injectJoin(t, "x", 1)
 	eventDelegate{p.Cluster}.NotifyLeave(n)
 	if got := p.missingAddrs(nil); len(got) != 1 {
-		t.Errorf("looked for: %v", got)
+		t.Errorf("rejoin targets: %v", got)
 	}
 	p.injectState("x", 1, stateLeaving)
 	p.maintain(time.Now())
 	if got := p.missingAddrs(nil); len(got) != 0 {
-		t.Errorf("looked for though it said goodbye: %v", got)
+		t.Errorf("rejoin targets after a graceful leave: %v", got)
 	}
 	p.maintain(time.Now().Add(leftNodeTTL + time.Second))
 	if n := p.node("x"); n.State != "" {
@@ -124,7 +124,7 @@ func TestNameConflictIsLoggedOnce(t *testing.T) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if logged := p.conflict.update(p.conflictingMembers(time.Now().Add(after))); len(logged) != want {
-			t.Errorf("after %v operators are told of %v, want %d", after, logged, want)
+			t.Errorf("after %v logged %v, want %d", after, logged, want)
 		}
 	}
 	f(0, 0)
@@ -143,14 +143,14 @@ func TestNameConflictDegradesBothNodes(t *testing.T) {
 	b := nodeConfig{name: "vm", join: []*testNode{a}}.build(t).run()
 	c := startNode(t, "other", a)
 	for _, p := range []*testNode{a, b} {
-		proxytest.WaitFor(t, "a node says that another one has its name", func() bool {
+		proxytest.WaitFor(t, "name conflict reported", func() bool {
 			_, degraded := errors.AsType[proxy.Degraded](p.Ready())
 			return degraded && strings.Contains(p.Ready().Error(), "has this node's name")
 		})
 	}
-	proxytest.WaitFor(t, "all is well with a third node", func() bool { return c.Ready() == nil })
+	proxytest.WaitFor(t, "the third node ready", func() bool { return c.Ready() == nil })
 	b.leaveAndWait()
-	proxytest.WaitFor(t, "all is well with the one that is left", func() bool { return a.Ready() == nil })
+	proxytest.WaitFor(t, "the remaining node ready", func() bool { return a.Ready() == nil })
 }
 
 // A name conflict is detected even if both nodes started in the same millisecond.
@@ -160,7 +160,7 @@ func TestNameConflictWithEqualEpochs(t *testing.T) {
 	b.self.Epoch, b.broadcaster.epoch, b.self.instance = a.self.Epoch, a.broadcaster.epoch, a.self.instance
 	b.self.meta = a.self.meta
 	for _, p := range []*testNode{a.run(), b.run()} {
-		proxytest.WaitFor(t, "a node says that another one has its name", func() bool {
+		proxytest.WaitFor(t, "name conflict reported", func() bool {
 			return p.Ready() != nil && strings.Contains(p.Ready().Error(), "has this node's name")
 		})
 	}
@@ -173,7 +173,7 @@ func TestRestartIsNoNameConflict(t *testing.T) {
 	waitForMembership(t, a, old)
 	old.kill()
 	b := startNode(t, "b", a)
-	proxytest.WaitFor(t, "b hears of its former start", func() bool {
+	proxytest.WaitFor(t, "b sees its previous instance", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		return len(b.sameNameMembers()) > 0
@@ -202,10 +202,10 @@ func TestDrainingInstanceIsNoNameConflict(t *testing.T) {
 	}
 	publishState(3, stateDraining)
 	if len(p.conflictingMembers(time.Now())) != 0 {
-		t.Error("a former start that drains is taken for another node")
+		t.Error("a draining previous instance counts as a conflict")
 	}
 	publishState(2, stateAlive) // arrives out of order
 	if len(p.conflictingMembers(time.Now())) != 0 {
-		t.Error("a former start that drains is taken for another node when its older word comes")
+		t.Error("a late state record made a draining instance a conflict")
 	}
 }

@@ -39,7 +39,7 @@ func TestACMEWithoutCertificate(t *testing.T) {
 		ClientCA: ca}, zap.NewNop())
 	proxytest.Must(t, err)
 	if _, err := p.certificate(&tls.ClientHelloInfo{ServerName: "edge.example.org"}); err == nil || p.ready() == nil {
-		t.Errorf("a certificate out of nothing: %v", err)
+		t.Errorf("a certificate without an order: %v", err)
 	}
 	hello := &tls.ClientHelloInfo{ServerName: "edge.example.org", SupportedProtos: []string{"acme-tls/1"}}
 	f := func(want tls.ClientAuthType, protocols ...string) {
@@ -58,13 +58,13 @@ func TestACMEWithBrokenClientCA(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		cert, key := writeKeyPair(t, dir, "edge", notAfter)
-		var kept []byte // autocert's cache format: the key, then the certificate
+		var cached []byte // autocert's cache format: the key, then the certificate
 		for _, file := range []string{key, cert} {
 			text, err := os.ReadFile(file)
 			proxytest.Must(t, err)
-			kept = append(kept, text...)
+			cached = append(cached, text...)
 		}
-		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "edge.example.org"), kept, 0o600))
+		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "edge.example.org"), cached, 0o600))
 		p, err := newCertStore(&Options{ACME: "edge.example.org", ACMEDir: dir, ACMEURL: "http://127.0.0.1:1/",
 			ClientCA: cert}, zap.NewNop())
 		proxytest.Must(t, err)
@@ -76,7 +76,7 @@ func TestACMEWithBrokenClientCA(t *testing.T) {
 		proxytest.Must(t, os.WriteFile(cert, []byte("half"), 0o600))
 		advanceClock(5 * certPollInterval)
 		if err := p.ready(); err == nil || !strings.Contains(err.Error(), "-tls.client-ca") || p.status().Error == "" {
-			t.Errorf("with a broken file: %v, status %q", err, p.status().Error)
+			t.Errorf("with an invalid file: %v, status %q", err, p.status().Error)
 		}
 	})
 }

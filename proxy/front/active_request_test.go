@@ -71,9 +71,9 @@ func TestEndClosesRTSPConnection(t *testing.T) {
 
 func TestEndAbortsFastPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		asked := make(chan proxy.Stopper, 1)
+		requested := make(chan proxy.Stopper, 1)
 		hit := func(p *proxy.FastRequest) *proxy.FastResponse {
-			asked <- p.Served
+			requested <- p.Served
 			return &proxy.FastResponse{
 				Header: []byte("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), Body: net.Buffers{[]byte("media")},
 				Done: func(int64) {},
@@ -84,7 +84,7 @@ func TestEndAbortsFastPath(t *testing.T) {
 		c.readHTTP()
 		synctest.Wait()
 		c.send(get)
-		(<-asked).End()
+		(<-requested).End()
 		if synctest.Wait(); d.http.open.Load() != 0 {
 			t.Error("the connection is still open")
 		}

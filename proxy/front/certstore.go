@@ -130,9 +130,9 @@ func (p *certStore) loadClientCAs() error {
 // watch reloads the files when they change, until ctx is done.
 func (p *certStore) watch(ctx context.Context) {
 	if p.acme != nil {
-		ordering := make(chan struct{})
-		defer func() { <-ordering }()
-		go func() { defer close(ordering); p.renewLoop(ctx) }()
+		renewerDone := make(chan struct{})
+		defer func() { <-renewerDone }()
+		go func() { defer close(renewerDone); p.renewLoop(ctx) }()
 	}
 	tick := time.NewTicker(certPollInterval)
 	defer tick.Stop()
@@ -204,8 +204,8 @@ func (p *certStore) ready() error {
 	if end := p.notAfter(); time.Now().After(end) {
 		return proxy.Degraded(fmt.Sprintf("the certificate has expired at %s", end.UTC().Format(time.RFC3339)))
 	}
-	if trouble := p.errorText(); trouble != "" {
-		return proxy.Degraded("the one before goes on: " + trouble)
+	if problem := p.errorText(); problem != "" {
+		return proxy.Degraded("the one before goes on: " + problem)
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func TestKeyPairIsReloaded(t *testing.T) {
 				if e.Level == zapcore.WarnLevel {
 					warned++
 				} else if e.ContextMap()["not_after"] == nil {
-					t.Errorf("%q does not tell until when", e.Message)
+					t.Errorf("%q lacks the expiry time", e.Message)
 				}
 			}
 			if warned != warnings || len(all)-warned != infos {

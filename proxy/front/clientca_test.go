@@ -30,7 +30,7 @@ func TestClientCertificates(t *testing.T) {
 	ann, annFile := pair("ann")
 	bob, bobFile := pair("bob")
 	authorities := filepath.Join(dir, "authorities.pem")
-	know := func(file string) {
+	trustCA := func(file string) {
 		t.Helper()
 		b, err := os.ReadFile(file)
 		if err := errors.Join(err, os.WriteFile(authorities+"_", b, 0o600),
@@ -41,7 +41,7 @@ func TestClientCertificates(t *testing.T) {
 	configure, clientTLS := tlsFixture(t)
 	f := func(auth, without string) {
 		t.Helper()
-		know(annFile)
+		trustCA(annFile)
 		synctest.Test(t, func(t *testing.T) {
 			names := make(chan string, 10)
 			d := startFrontOnPipes(t, fakeHandler{
@@ -51,7 +51,7 @@ func TestClientCertificates(t *testing.T) {
 				},
 			}, configure, func(c *Config) { c.ClientCA, c.ClientAuth = authorities, auth })
 			// want is "refused" if the handler is not reached
-			taken := func(what, want string, certs ...tls.Certificate) {
+			expectName := func(what, want string, certs ...tls.Certificate) {
 				t.Helper()
 				own := clientTLS.Clone()
 				own.Certificates = certs
@@ -72,12 +72,13 @@ func TestClientCertificates(t *testing.T) {
 					}
 				}
 			}
-			taken("ann", "ann", ann)
-			taken("nobody", without)
-			know(bobFile)
+			expectName("ann", "ann", ann)
+			expectName("nobody", without)
+			trustCA(bobFile)
 			advanceClock(2 * certPollInterval)
-			taken("bob", "bob", bob)
-			taken("ann, who is known no more", without, ann) // if it is optional, the client sends no certificate
+			expectName("bob", "bob", bob)
+			// if it is optional, the client sends no certificate
+			expectName("ann, after her CA was removed", without, ann)
 		})
 	}
 	f("require", "refused")

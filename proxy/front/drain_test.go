@@ -81,7 +81,7 @@ func TestDrainSpreadsDisconnects(t *testing.T) {
 			got = append(got, d.Seconds())
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("%d RTSP and %d HTTP viewers were told to go after %v s, want %v", rtsp, http, got, want)
+			t.Errorf("%d RTSP and %d HTTP viewers were canceled after %v s, want %v", rtsp, http, got, want)
 		}
 		if ran > 101*time.Second {
 			t.Errorf("Run returned after %v", ran)
@@ -99,7 +99,7 @@ func TestDrainTimeout(t *testing.T) {
 		t.Helper()
 		canceled, took := drain(t, 2, 1, func(d *testFront) { d.SetDrainTimeout(timeout) })
 		if len(canceled) != 3 || canceled[0] != first || took > ran {
-			t.Errorf("timeout %v: told to go after %v, Run took %v, want from %v, at most %v", timeout, canceled,
+			t.Errorf("timeout %v: canceled after %v, Run took %v, want from %v, at most %v", timeout, canceled,
 				took, first, ran)
 		}
 	}
@@ -116,7 +116,7 @@ func TestDrainEndsEarly(t *testing.T) {
 			http: func(w http.ResponseWriter, r *http.Request) {
 				<-end
 				if r.Context().Err() != nil {
-					t.Error("the request was cut")
+					t.Error("the request was canceled")
 				}
 				io.WriteString(w, "whole") //nolint:errcheck
 			},
@@ -127,7 +127,7 @@ func TestDrainEndsEarly(t *testing.T) {
 		synctest.Wait()
 		for _, dial := range []func() (net.Conn, error){d.dialRTSP, d.dialHTTP} {
 			if _, err := dial(); err == nil {
-				t.Error("a new viewer came in while draining")
+				t.Error("a new viewer was accepted while draining")
 			}
 		}
 		if d.Ready() == nil {
@@ -192,7 +192,7 @@ func TestDrainWaitsForUpgrades(t *testing.T) {
 		d.stop()
 		<-ended
 		if got := time.Since(start); got != 90*time.Second {
-			t.Errorf("cut after %v, want 1m30s", got)
+			t.Errorf("disconnected after %v, want 1m30s", got)
 		}
 		<-d.done
 	})
@@ -289,9 +289,9 @@ func TestDrainSockets(t *testing.T) {
 		run = sleepUnless(time.Millisecond, d.done)
 	}
 	if first, last := s.canceledAt[0], s.canceledAt[5]; first < 900*time.Millisecond || last < 980*time.Millisecond {
-		t.Errorf("told to go after %v, want spread over the last tenth of a second", s.canceledAt)
+		t.Errorf("canceled after %v, want spread over the last tenth of a second", s.canceledAt)
 	}
 	if g := d.gate.Count(); g.Leaves != g.Accepts || g.Accepts < 6 {
-		t.Errorf("gate: %+v, want all given back", g)
+		t.Errorf("gate: %+v, want all slots released", g)
 	}
 }

@@ -22,16 +22,16 @@ func (f *Front) withFastPath(ctx context.Context, l *listener) net.Listener {
 	if !ok {
 		return l
 	}
-	return &fastListener{listener: l, f: f, hitter: h, check: func(v *proxy.Viewer) error {
+	return &fastListener{listener: l, f: f, handler: h, check: func(v *proxy.Viewer) error {
 		return f.cfg.Gate.Check(ctx, v)
 	}}
 }
 
 type fastListener struct {
 	*listener
-	f      *Front
-	hitter proxy.FastHandler
-	check  func(*proxy.Viewer) error // Gate.Check, with the front's context
+	f       *Front
+	handler proxy.FastHandler
+	check   func(*proxy.Viewer) error // Gate.Check, with the front's context
 }
 
 // Accept implements [net.Listener]. It returns a *fastConn.
@@ -207,11 +207,11 @@ func (c *fastConn) waitForHit(h *proxy.FastResponse) {
 	c.setCancelWait(nil)
 }
 
-func (c *fastConn) setCancelWait(hurry func()) {
+func (c *fastConn) setCancelWait(notify func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cancelWait = hurry; c.aborted && hurry != nil {
-		hurry()
+	if c.cancelWait = notify; c.aborted && notify != nil {
+		notify()
 	}
 }
 
@@ -270,11 +270,11 @@ func (c *fastConn) serveOne(b []byte) (n int, err error) {
 		c.checked = &q.viewer
 		return 0, nil
 	}
-	q.plain.Served = c
-	q.plain.Query = q.viewer.Query // without the credentials
+	q.request.Served = c
+	q.request.Query = q.viewer.Query // without the credentials
 	var h *proxy.FastResponse
 	if !needsSlashGuard(&q.viewer, r.target) { // otherwise upstreamPath changes the path
-		h = c.l.hitter.Hit(&q.plain)
+		h = c.l.handler.Hit(&q.request)
 	}
 	if h == nil {
 		c.checked = &q.viewer
@@ -292,7 +292,7 @@ func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
 	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
 	c.out = c.vec
-	var taken ackProgress
+	var expectName ackProgress
 	sent = int64(-len(h.Header))
 	for more := true; more; {
 		c.refreshDeadline()
@@ -301,7 +301,7 @@ func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
 		c.Sent(int(n))
 		sent += n
 		more = errors.Is(err, os.ErrDeadlineExceeded) &&
-			(n >= minProgress || taken.hasAdvanced(c.tcp, c.written.Load()))
+			(n >= minProgress || expectName.hasAdvanced(c.tcp, c.written.Load()))
 	}
 	c.lastResponse = time.Now()
 	return err

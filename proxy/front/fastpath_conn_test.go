@@ -42,7 +42,7 @@ func TestFastPathChecksGateOnce(t *testing.T) {
 		request(httpRequest("GET /refused", "Range: bytes=0-"), "Too Many", 429)
 		request(get, "Subject:7", 200)
 		if n := e.hits.Load(); n != 2 {
-			t.Errorf("%d quick answers, want 2", n)
+			t.Errorf("%d fast-path responses, want 2", n)
 		}
 	})
 }
@@ -82,7 +82,7 @@ func TestFastPathConcurrentClients(t *testing.T) {
 	}
 	wg.Wait()
 	if n := e.hits.Load(); n < enough {
-		t.Errorf("%d quick answers", n)
+		t.Errorf("%d fast-path responses", n)
 	}
 }
 
@@ -129,12 +129,12 @@ func TestFastPathBytesAreCounted(t *testing.T) {
 	e := &echoHandler{size: 100 << 10}
 	d := startFront(t, fakeHandler{}, withHandler(e))
 	c := d.sendHTTP(t, get)
-	asked := 1
+	requested := 1
 	for c.readHTTP(); e.hits.Load() == 0; c.readHTTP() {
 		c.send(get) // net/http may have read ahead and served it
-		asked++
+		requested++
 	}
-	proxytest.WaitFor(t, "the first quick answer counted", func() bool { return e.done.Load() == 100<<10 })
+	proxytest.WaitFor(t, "the first fast-path response counted", func() bool { return e.done.Load() == 100<<10 })
 	in, out := d.http.in.Load(), d.http.out.Load()
 	c.send(get + httpRequest("HEAD /a") + get)
 	c.readHTTP()
@@ -143,16 +143,16 @@ func TestFastPathBytesAreCounted(t *testing.T) {
 		t.Fatalf("HEAD: %+v, %v", res, err)
 	}
 	c.readHTTP()
-	proxytest.WaitFor(t, "all quick answers counted", func() bool { return e.done.Load() == 300<<10 })
+	proxytest.WaitFor(t, "all fast-path responses counted", func() bool { return e.done.Load() == 300<<10 })
 	head := uint64(len("HTTP/1.1 200 OK\r\nContent-Length: 102400\r\nContent-Type: text/plain\r\n\r\n"))
 	if n := d.http.in.Load() - in; n != uint64(2*len(get)+len(httpRequest("HEAD /a"))) {
-		t.Errorf("%d bytes came in", n)
+		t.Errorf("%d bytes received", n)
 	}
 	if n := d.http.out.Load() - out; n != 200<<10+3*head {
 		t.Errorf("%d bytes went out, want 200 KiB and 3 times %d", n, head)
 	}
-	if g := d.gate.Count(); g.Accepts != 1 || g.Checks != asked+3 || e.hits.Load() != 4 {
-		t.Errorf("gate %+v, %d quick answers", g, e.hits.Load())
+	if g := d.gate.Count(); g.Accepts != 1 || g.Checks != requested+3 || e.hits.Load() != 4 {
+		t.Errorf("gate %+v, %d fast-path responses", g, e.hits.Load())
 	}
 }
 
@@ -167,7 +167,7 @@ func TestNoFastPathOverTLS(t *testing.T) {
 		c.readHTTP()
 	}
 	if n := e.hits.Load(); n != 0 {
-		t.Errorf("%d quick answers", n)
+		t.Errorf("%d fast-path responses", n)
 	}
 }
 
@@ -288,7 +288,7 @@ func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 		for i := range 50 { // more than three timeouts
 			sleepUnless(limit/15, nil)
 			if _, err := io.CopyN(io.Discard, c.br, chunk); err != nil {
-				return fmt.Errorf("cut after %d pieces: %w", i, err)
+				return fmt.Errorf("disconnected after %d pieces: %w", i, err)
 			}
 		}
 		proxytest.WaitFor(t, "cut", func() bool { return d.http.open.Load() == 0 })

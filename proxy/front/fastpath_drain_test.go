@@ -26,14 +26,14 @@ func TestFastPathStopsAtDrain(t *testing.T) {
 		}
 		c.readHTTP()
 		if n := e.hits.Load(); n != 3 {
-			t.Fatalf("%d quick answers, want 3", n)
+			t.Fatalf("%d fast-path responses, want 3", n)
 		}
 		d.Drain()
 		c.send(get)
 		c.readHTTP()
 		advanceClock(time.Second)
 		if n := e.hits.Load(); n != 3 || d.http.open.Load() != 1 {
-			t.Errorf("after the notice: %d quick answers, %d connections; want 3 and 1", n, d.http.open.Load())
+			t.Errorf("after the notice: %d fast-path responses, %d connections; want 3 and 1", n, d.http.open.Load())
 		}
 		start := time.Now()
 		d.stop()
@@ -42,14 +42,14 @@ func TestFastPathStopsAtDrain(t *testing.T) {
 		}
 		<-d.done
 		if took := time.Since(start); took > 100*time.Millisecond {
-			t.Errorf("the end took %v with nobody served", took)
+			t.Errorf("shutdown took %v with no active request", took)
 		}
 	})
 }
 
 // A fast-path response in progress is drained like any other, although net/http considers the connection idle.
 func TestDrainWaitsForFastPath(t *testing.T) {
-	f := func(what string, timeout, pause time.Duration, viewers int, wantWhole bool, remote, to time.Duration) {
+	f := func(what string, timeout, pause time.Duration, viewers int, wantComplete bool, remote, to time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			e := &echoHandler{size: 1000}
@@ -65,7 +65,7 @@ func TestDrainWaitsForFastPath(t *testing.T) {
 				wg.Go(func() {
 					advanceClock(pause)
 					b, _ := io.ReadAll(c)
-					if complete := len(b) > 1000; complete != wantWhole {
+					if complete := len(b) > 1000; complete != wantComplete {
 						t.Errorf("%s: read %d bytes", what, len(b))
 					}
 				})
@@ -164,6 +164,6 @@ func TestFastPathWaitsForHit(t *testing.T) {
 		})
 	}
 	f("comes", 3*time.Second, time.Minute, 3*time.Second, true)
-	f("does not come", time.Hour, 10*time.Second, 9*time.Second, false)
+	f("never ready", time.Hour, 10*time.Second, 9*time.Second, false)
 	f("has no time", time.Hour, 0, 0, false)
 }

@@ -31,7 +31,7 @@ func FuzzParseFastRequest(f *testing.F) {
 		br := bufio.NewReader(strings.NewReader(in[:n]))
 		h, err := http.ReadRequest(br)
 		if err != nil {
-			t.Fatalf("%q: net/http says %v", in[:n], err)
+			t.Fatalf("%q: net/http has %v", in[:n], err)
 		}
 		viewerPath, path, err := cleanPath(h.URL.EscapedPath())
 		if err != nil || h.URL.Opaque != "" || h.URL.Host != "" {
@@ -43,13 +43,13 @@ func FuzzParseFastRequest(f *testing.F) {
 		viewer := newHTTPViewer(front.requestAddr(h), h.Method, h.RequestURI, viewerPath, h.URL.RawQuery, h.Header.Get)
 		want := proxy.FastRequest{
 			Head: h.Method == http.MethodHead, Host: h.Host, Path: path, Raw: proxy.RawPath(h.URL, path) != "",
-			Query: h.URL.RawQuery, Viewer: q.plain.Viewer,
+			Query: h.URL.RawQuery, Viewer: q.request.Viewer,
 		}
-		if q.plain != want || *q.plain.Viewer != viewer {
-			t.Errorf("%q: %+v of %+v, net/http says %+v of %+v", in[:n], q.plain, *q.plain.Viewer, want, viewer)
+		if q.request != want || *q.request.Viewer != viewer {
+			t.Errorf("%q: %+v of %+v, net/http has %+v of %+v", in[:n], q.request, *q.request.Viewer, want, viewer)
 		}
-		if got, want := q.plain.RawPath(), proxy.RawPath(h.URL, path); got != want {
-			t.Errorf("%q: raw path %q, net/http says %q", in[:n], got, want)
+		if got, want := q.request.RawPath(), proxy.RawPath(h.URL, path); got != want {
+			t.Errorf("%q: raw path %q, net/http has %q", in[:n], got, want)
 		}
 		if h.Close || h.ContentLength != 0 || h.Proto != "HTTP/1.1" || br.Buffered() > 0 ||
 			!strings.HasSuffix(in[:n], "\r\n\r\n") {
@@ -77,19 +77,19 @@ func FuzzCleanPath(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, escaped string) {
 		want, wantErr := proxy.CleanPath(escaped)
-		viewer, asked, err := cleanPath(escaped)
+		viewer, requested, err := cleanPath(escaped)
 		if (err == nil) != (wantErr == nil) {
 			t.Fatalf("cleanPath(%q): %v, want %v", escaped, err, wantErr)
 		}
 		if err != nil {
 			return
 		}
-		wantAsked := want
+		wantRequested := want
 		if want != "/" && strings.HasSuffix(escaped, "/") {
-			wantAsked += "/"
+			wantRequested += "/"
 		}
-		if viewer != want || asked != wantAsked {
-			t.Errorf("cleanPath(%q) = %q, %q, want %q, %q", escaped, viewer, asked, want, wantAsked)
+		if viewer != want || requested != wantRequested {
+			t.Errorf("cleanPath(%q) = %q, %q, want %q, %q", escaped, viewer, requested, want, wantRequested)
 		}
 	})
 }

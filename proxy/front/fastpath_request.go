@@ -138,8 +138,8 @@ func (r *fastRequest) parseHeader(line string) bool {
 	case equalFold(name, "Connection"):
 		return equalFold(value, "keep-alive")
 	}
-	for i, kept := range viewerHeaders {
-		if equalFold(name, kept) {
+	for i, cached := range viewerHeaders {
+		if equalFold(name, cached) {
 			r.headers[i] = headerValue{value, r.headers[i].count + 1}
 			return true
 		}
@@ -176,8 +176,8 @@ func (r *fastRequest) get(name string) string {
 // A hitQuery combines the arguments of Hit into one allocation. The only other one on the fast path is the copy of the
 // header block.
 type hitQuery struct {
-	plain  proxy.FastRequest
-	viewer proxy.Viewer
+	request proxy.FastRequest
+	viewer  proxy.Viewer
 }
 
 func (r *fastRequest) newHitQuery(remote netip.AddrPort) *hitQuery {
@@ -186,7 +186,9 @@ func (r *fastRequest) newHitQuery(remote netip.AddrPort) *hitQuery {
 		method = "HEAD"
 	}
 	q := &hitQuery{viewer: newHTTPViewer(remote, method, r.target, r.viewerPath, r.query, r.get)}
-	q.plain = proxy.FastRequest{Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer}
+	q.request = proxy.FastRequest{
+		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
+	}
 	return q
 }
 

@@ -131,13 +131,13 @@ func compareWithNetHTTP(t *testing.T, test func(same func(chunks ...string) (res
 			fast := withHits.exchange(t, chunks...)
 			hits := int(e.hits.Load())
 			if slow := without.exchange(t, chunks...); fast != slow {
-				t.Errorf("%.200q\nquick: %.400q\n slow: %.400q", chunks, fast, slow)
+				t.Errorf("%.200q\nfast: %.400q\n slow: %.400q", chunks, fast, slow)
 			}
 			if q, s := withHits.gate.Count(), without.gate.Count(); q != s {
-				t.Fatalf("%.200q: the gate was asked %+v with quick answers, %+v without", chunks, q, s)
+				t.Fatalf("%.200q: gate calls: %+v with fast-path responses, %+v without", chunks, q, s)
 			}
 			if q, s := withHits.http.out.Load(), without.http.out.Load(); q != s {
-				t.Fatalf("%.200q: %d bytes counted with quick answers, %d without", chunks, q, s)
+				t.Fatalf("%.200q: %d bytes counted with fast-path responses, %d without", chunks, q, s)
 			}
 			return fast, hits
 		})
@@ -158,7 +158,7 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		f := func(want int, request string) {
 			t.Helper()
 			if s, hits := same(get, request, get); hits != want {
-				t.Errorf("%.200q: %d quick answers, want %d; said %.300q", request, hits, want, s)
+				t.Errorf("%.200q: %d fast-path responses, want %d; got %.300q", request, hits, want, s)
 			}
 		}
 		f(2, get)
@@ -253,7 +253,7 @@ func TestFastPathSplitRequests(t *testing.T) {
 			t.Helper()
 			for i := 1; i < len(request); i++ {
 				if s, hits := same(get, request[:i], request[i:], get); hits != want {
-					t.Errorf("%q and %q: %d quick answers, want %d; said %.300q", request[:i],
+					t.Errorf("%q and %q: %d fast-path responses, want %d; got %.300q", request[:i],
 						request[i:], hits, want, s)
 				}
 				same(request[:i], request[i:], get, get, request[:i], request[i:])
@@ -284,7 +284,7 @@ func TestFastPathAlternatesWithNetHTTP(t *testing.T) {
 		f := func(want int, chunks ...string) {
 			t.Helper()
 			if s, hits := same(chunks...); hits != want {
-				t.Errorf("%.60q: %d quick answers, want %d; said %.300q", chunks, hits, want, s)
+				t.Errorf("%.60q: %d fast-path responses, want %d; got %.300q", chunks, hits, want, s)
 			}
 		}
 		f(0)

@@ -34,7 +34,7 @@ type fakeHandler struct {
 
 func (l fakeHandler) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 	if l.rtsp == nil {
-		l.t.Errorf("%s %s has reached the ladder", c.First.Method, c.First.URL)
+		l.t.Errorf("%s %s has reached the handler", c.First.Method, c.First.URL)
 		return
 	}
 	l.rtsp(ctx, c)
@@ -45,7 +45,7 @@ func (l fakeHandler) Hit(*proxy.FastRequest) *proxy.FastResponse { return nil }
 
 func (l fakeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if l.http == nil {
-		l.t.Errorf("%s %s has reached the ladder", r.Method, r.RequestURI)
+		l.t.Errorf("%s %s has reached the handler", r.Method, r.RequestURI)
 		return
 	}
 	l.http(w, r)
@@ -170,7 +170,7 @@ func (c *client) readRTSP() *wire.Response {
 	c.t.Helper()
 	m, err := wire.NewReader(c.br).Next()
 	if err != nil {
-		c.t.Fatalf("answer: %v", err)
+		c.t.Fatalf("RTSP response: %v", err)
 	}
 	return m.(*wire.Response)
 }

@@ -26,7 +26,7 @@ func TestAcceptRefused(t *testing.T) {
 			t.Helper()
 			for range 3 {
 				if got := d.client(t, dial).readUntilClosed(); got != "" {
-					t.Errorf("answered %q", got)
+					t.Errorf("got %q", got)
 				}
 			}
 			if s := l.status(); s.Refused != 3 || s.Total != 0 || s.Open != 0 {
@@ -62,7 +62,7 @@ func TestConnectionIsReleasedOnce(t *testing.T) {
 		c.readUntilClosed()
 		c.Close()
 		want++
-		proxytest.WaitFor(t, "all given back", func() bool { return d.gate.Count().Leaves >= want })
+		proxytest.WaitFor(t, "all slots released", func() bool { return d.gate.Count().Leaves >= want })
 		if c := d.gate.Count(); c.Accepts != want || c.Leaves != want {
 			t.Fatalf("gate: %+v, want %d accepts and leaves", c, want)
 		}
@@ -81,7 +81,7 @@ func TestConnectionIsReleasedOnce(t *testing.T) {
 
 func TestCheckRefused(t *testing.T) {
 	t.Parallel()
-	f := func(err error, rtsp, http int, retry string, stays bool) {
+	f := func(err error, rtsp, http int, retry string, staysOpen bool) {
 		t.Helper()
 		gate := &proxytest.Gate{RefuseCheck: err}
 		d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = gate })
@@ -92,7 +92,7 @@ func TestCheckRefused(t *testing.T) {
 			t.Errorf("%v: RTSP %s, want %d", err, res.Raw, rtsp)
 		}
 		want := 2 // calls of Check
-		if stays {
+		if staysOpen {
 			c.send(options + describe)
 			if res := c.readRTSP(); res.Code != 200 {
 				t.Errorf("%v: OPTIONS on the same connection: %s", err, res.Raw)
@@ -102,7 +102,7 @@ func TestCheckRefused(t *testing.T) {
 			}
 			want++
 		} else if rest := c.readUntilClosed(); rest != "" {
-			t.Errorf("%v: read %q behind the answer", err, rest)
+			t.Errorf("%v: read %q after the response", err, rest)
 		}
 		res, _ := d.sendHTTP(t, strings.TrimSuffix(get, "\r\n")+"Origin: http://page\r\n\r\n").readHTTP()
 		if cors := res.Header.Get("Access-Control-Allow-Origin"); cors != "*" {
@@ -113,7 +113,7 @@ func TestCheckRefused(t *testing.T) {
 				res.Header.Get("Retry-After"), http, retry)
 		}
 		if n := gate.Count().Checks; n != want {
-			t.Errorf("%v: the gate was asked %d times, want %d", err, n, want)
+			t.Errorf("%v: the gate was called %d times, want %d", err, n, want)
 		}
 	}
 	f(&proxy.Refusal{Reason: proxy.Full, RetryAfter: 7 * time.Second}, 453, 503, "7", true)
@@ -123,7 +123,7 @@ func TestCheckRefused(t *testing.T) {
 	f(&proxy.Refusal{Reason: proxy.Forbidden}, 403, 403, "", false)
 	f(&proxy.Refusal{Reason: proxy.Banned}, 403, 403, "", false)
 	f(context.DeadlineExceeded, 504, 504, "5", false)
-	f(errors.New("nobody knows"), 503, 503, "5", false)
+	f(errors.New("unexpected error"), 503, 503, "5", false)
 }
 
 // Players retry with credentials on the same connection after a 401, sometimes with the next request pipelined.
@@ -145,7 +145,7 @@ func TestCredentialsOnTheSameConnection(t *testing.T) {
 		t.Fatalf("once more without: %s", res.Raw)
 	}
 	if b := <-got; b != want {
-		t.Errorf("the ladder read %q, want %q", b, want)
+		t.Errorf("the handler read %q, want %q", b, want)
 	}
 }
 
@@ -190,12 +190,13 @@ func TestCredentialsAreStripped(t *testing.T) {
 			synctest.Wait() // an immediate request may go to net/http
 			c.send("GET " + target + " HTTP/1.1\r\nHost: edge\r\n" + headers + "\r\n")
 			c.readHTTP()
-			asked, g := "", <-got
+			requested, g := "", <-got
 			if strings.HasPrefix(g, "hit?") {
-				asked, g = g, <-got
+				requested, g = g, <-got
 			}
-			if asked != hit || g != want {
-				t.Errorf("GET %s, %q: asked %q and served %q, want %q and %q", target, headers, asked, g, hit, want)
+			if requested != hit || g != want {
+				t.Errorf("GET %s, %q: Hit got %q and ServeHTTP %q, want %q and %q", target, headers,
+					requested, g, hit, want)
 			}
 		}
 		f("/a?token=x", "", "hit? ", "/a[] []")
@@ -283,7 +284,7 @@ func TestNetHTTPErrorsAreReportedToGate(t *testing.T) {
 			t.Errorf("%q: %d", send, res.StatusCode)
 		}
 		c.Close()
-		proxytest.WaitFor(t, "the connection given back", func() bool { return d.gate.Count().Leaves == 1 })
+		proxytest.WaitFor(t, "the slot released", func() bool { return d.gate.Count().Leaves == 1 })
 		if n := d.gate.Count().Offences; n != want {
 			t.Errorf("%q: %d offences, want %d", send, n, want)
 		}

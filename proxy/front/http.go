@@ -72,8 +72,8 @@ func (e httpErrorLog) Write(b []byte) (int, error) {
 		proxy.ReportPanic(e.f.log, proxy.ScopeHTTP, message) //nolint:errcheck // net/http ends the request
 	case handshake && strings.HasSuffix(failure, ": EOF"): // a TCP health check
 	case handshake:
-		remote, why, _ := strings.Cut(failure, ": ")
-		e.f.https.handshakeFailed(remote, why)
+		remote, reason, _ := strings.Cut(failure, ": ")
+		e.f.https.handshakeFailed(remote, reason)
 	case strings.HasPrefix(text, "http2: server: error reading preface"): // port scanners and the like
 		e.f.log.Debug(text)
 	default:
@@ -292,8 +292,8 @@ func servePreflight(w http.ResponseWriter, r *http.Request) bool {
 	h := w.Header()
 	h.Set("Access-Control-Allow-Origin", "*")
 	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST")
-	if asked := r.Header.Get("Access-Control-Request-Headers"); asked != "" {
-		h.Set("Access-Control-Allow-Headers", asked)
+	if requested := r.Header.Get("Access-Control-Request-Headers"); requested != "" {
+		h.Set("Access-Control-Allow-Headers", requested)
 	}
 	h.Set("Access-Control-Max-Age", "600")
 	w.WriteHeader(http.StatusNoContent)

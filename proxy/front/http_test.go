@@ -91,12 +91,12 @@ func TestUpstreamTargetKeepsEncoding(t *testing.T) {
 	} {
 		f(proxy.Open, target, target)
 	}
-	takes := strippingGate{proxy.Open, &proxy.ConsumedCredentials{Parameters: []string{"token"}}}
-	f(takes, "/a%2Bb?v=2&token=x&a=%7e", "/a%2Bb?v=2&a=%7e")
-	f(takes, "//a/secret", "/a/secret") // some servers would read "a" as a host
-	f(takes, "///a//b", "/a//b")
-	f(takes, "/%2Fa%2F/b", "/a%2F/b")
-	f(takes, "/%2f%2F/a", "/a")
+	consumingGate := strippingGate{proxy.Open, &proxy.ConsumedCredentials{Parameters: []string{"token"}}}
+	f(consumingGate, "/a%2Bb?v=2&token=x&a=%7e", "/a%2Bb?v=2&a=%7e")
+	f(consumingGate, "//a/secret", "/a/secret") // some servers would read "a" as a host
+	f(consumingGate, "///a//b", "/a//b")
+	f(consumingGate, "/%2Fa%2F/b", "/a%2F/b")
+	f(consumingGate, "/%2f%2F/a", "/a")
 }
 
 // A strippingGate consumes the given credentials.
@@ -129,7 +129,7 @@ func TestBadTargetIsRefusedBeforeGate(t *testing.T) {
 	f(400, "GET http:secret")     // an opaque URL, which would be sent upstream unchecked
 	f(400, "GET http:%2e%2e/cam") // likewise
 	if n := d.gate.Count().Checks; n != 0 {
-		t.Errorf("the gate was asked %d times", n)
+		t.Errorf("the gate was called %d times", n)
 	}
 }
 
@@ -211,6 +211,6 @@ func TestLastResponseIsNotReset(t *testing.T) {
 		t.Errorf("POST = %d", res.StatusCode)
 	}
 	if b, err := c.br.ReadByte(); err != io.EOF {
-		t.Errorf("behind the answer: %q, %v, want the end", b, err)
+		t.Errorf("after the response: %q, %v, want the end", b, err)
 	}
 }

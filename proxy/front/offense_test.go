@@ -37,7 +37,7 @@ func TestMalformedRequestsAreReportedToGate(t *testing.T) {
 		io.WriteString(c, send) //nolint:errcheck // the front may close first
 		c.readUntilClosed()
 		want += offenses
-		proxytest.WaitFor(t, "all given back", func() bool { return d.rtsp.open.Load()+d.http.open.Load() == 0 })
+		proxytest.WaitFor(t, "all slots released", func() bool { return d.rtsp.open.Load()+d.http.open.Load() == 0 })
 		if n := d.gate.Count().Offences; n != want {
 			t.Errorf("%.60q: %d offences, want %d", send, n-want+offenses, offenses)
 			want = n

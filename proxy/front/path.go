@@ -11,15 +11,15 @@ import (
 
 // cleanPath returns the canonical path for admission control, and the one to request. The second keeps a trailing
 // slash, by which origins distinguish a directory from a file.
-func cleanPath(escaped string) (viewer, asked string, err error) {
+func cleanPath(escaped string) (viewer, requested string, err error) {
 	if isCanonical(escaped) {
 		return strings.TrimSuffix(escaped, "/"), escaped, nil
 	}
-	asked, err = proxy.CleanHTTPPath(escaped)
-	if viewer = asked; viewer != "/" {
+	requested, err = proxy.CleanHTTPPath(escaped)
+	if viewer = requested; viewer != "/" {
 		viewer = strings.TrimSuffix(viewer, "/")
 	}
-	return viewer, asked, err
+	return viewer, requested, err
 }
 
 // upstreamPath returns the raw path to send upstream (see [proxy.RawPath]). For a viewer with credentials it collapses

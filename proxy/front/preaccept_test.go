@@ -83,13 +83,13 @@ func TestPROXY(t *testing.T) {
 	}
 }
 
-func checkClientAddr(t *testing.T, before, want string, got netip.AddrPort, asked netip.Addr) {
+func checkClientAddr(t *testing.T, before, want string, got netip.AddrPort, requested netip.Addr) {
 	t.Helper()
 	if got.String() != want && got.Addr().String() != want {
-		t.Errorf("behind %q: viewer %s, want %s", before, got, want)
+		t.Errorf("after %q: viewer %s, want %s", before, got, want)
 	}
-	if asked != got.Addr() {
-		t.Errorf("behind %q: the gate was asked about %s", before, asked)
+	if requested != got.Addr() {
+		t.Errorf("after %q: the gate checked %s", before, requested)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestPROXYRefused(t *testing.T) {
 		"PROXY " + strings.Repeat("x", 200) + "\r\n", "PROXY TCP4 192.0.2.9 10.0.0.1 99999 80\r\n",
 		"\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x04abcd"} {
 		if status := d.sendRTSP(t, invalid+describe).readUntilClosed(); status != "" {
-			t.Errorf("RTSP behind %q: %q", invalid, status)
+			t.Errorf("RTSP after %q: %q", invalid, status)
 		}
 	}
 	if len(got) > 0 {
@@ -139,7 +139,7 @@ func TestSlowPROXY(t *testing.T) {
 		began := time.Now()
 		silent.readUntilClosed()
 		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("let go after %v, want 10 s", took)
+			t.Errorf("closed after %v, want 10 s", took)
 		}
 		d.client(t, d.dialRTSP) // a pending connection does not block shutdown
 	})
@@ -240,7 +240,7 @@ func TestFastPathForwarded(t *testing.T) {
 				is = <-got
 			}
 			if is != want {
-				t.Errorf("trusted %q, %q: asked for %q, want %q", trusted, headers, is, want)
+				t.Errorf("trusted %q, %q: Hit got %q, want %q", trusted, headers, is, want)
 			}
 		})
 	}
@@ -330,14 +330,14 @@ func TestConcurrentRefusalsAreBounded(t *testing.T) {
 				one.send(before)
 			}
 			if took := timeUntilClosed(one); took != 0 {
-				t.Errorf("behind %q: one too many was closed after %v", before, took)
+				t.Errorf("after %q: one too many was closed after %v", before, took)
 			}
 			if took := timeUntilClosed(silent[0]); took != refusalTimeout {
-				t.Errorf("behind %q: a silent one was closed after %v, want %v", before, took, refusalTimeout)
+				t.Errorf("after %q: a silent one was closed after %v, want %v", before, took, refusalTimeout)
 			}
 			synctest.Wait()
 			if res := d.sendRTSP(t, before+describe).readRTSP(); res.Code != 453 {
-				t.Errorf("behind %q, later: %s", before, res.Raw)
+				t.Errorf("after %q, later: %s", before, res.Raw)
 			}
 		})
 	}
@@ -413,7 +413,7 @@ func FuzzForwarded(f *testing.F) {
 		}
 		other := netip.MustParseAddrPort("192.0.2.7:5000")
 		if v := d.clientAddr(other, func(name string) string { return headers[name] }); v != other {
-			t.Errorf("%q: %v believed", headers, v)
+			t.Errorf("%q: trusted %v", headers, v)
 		}
 		// The proxy appends the last hop, so nothing that the client puts before it matters.
 		last := func(name string) string {

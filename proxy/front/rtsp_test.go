@@ -26,7 +26,7 @@ func TestOptionsBypassesGateAndHandler(t *testing.T) {
 		}
 	}
 	if n := d.gate.Count().Checks; n != 0 {
-		t.Errorf("the gate was asked %d times", n)
+		t.Errorf("the gate was called %d times", n)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestOptionsWhileDraining(t *testing.T) {
 	d.HandOver()
 	c.send(options)
 	if res := c.readRTSP(); res.Code != 200 {
-		t.Errorf("whoever has come before the new process served gets %d", res.Code)
+		t.Errorf("after HandOver, an existing connection gets %d", res.Code)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestBadFirstRequest(t *testing.T) {
 		f(400, message("DESCRIBE "+url+" RTSP/1.0", "CSeq: 1"))
 	}
 	if n := d.gate.Count().Checks; n != 0 {
-		t.Errorf("the gate was asked %d times", n)
+		t.Errorf("the gate was called %d times", n)
 	}
 }
 
@@ -220,7 +220,7 @@ func TestViewerGoneBeforeItsFirstRequest(t *testing.T) {
 		c := d.sendRTSP(t, send)
 		c.Conn.(*net.TCPConn).CloseWrite() //nolint:errcheck // checked below
 		if s := c.readUntilClosed(); s != "" {
-			t.Errorf("%q: answered %q", send, s)
+			t.Errorf("%q: got %q", send, s)
 		}
 	}
 	f("")

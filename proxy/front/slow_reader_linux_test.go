@@ -26,7 +26,7 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 	if err := os.Truncate(name, 64<<20); err != nil {
 		t.Fatal(err)
 	}
-	fileOf := func(w http.ResponseWriter, timeout time.Duration) error {
+	sendFile := func(w http.ResponseWriter, timeout time.Duration) error {
 		f, err := os.Open(name)
 		if err != nil {
 			return err
@@ -42,7 +42,8 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 			}
 		}
 	}
-	f := func(what string, write func(http.ResponseWriter, time.Duration) error, configure func(*Config), dial func(*testing.T, *testFront) net.Conn) {
+	type writeFunc = func(http.ResponseWriter, time.Duration) error
+	f := func(what string, write writeFunc, configure func(*Config), dial func(*testing.T, *testFront) net.Conn) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(timeout time.Duration) error {
@@ -65,7 +66,7 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 			})
 		})
 	}
-	narrow := func(t *testing.T, dial func() (net.Conn, error)) net.Conn {
+	dialSmallBuffer := func(t *testing.T, dial func() (net.Conn, error)) net.Conn {
 		c, err := dial()
 		if err != nil {
 			t.Fatal(err)
@@ -74,12 +75,12 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 		c.(*net.TCPConn).SetReadBuffer(64 << 10) //nolint:errcheck // a large buffer acknowledges in a few large steps
 		return c
 	}
-	plain := func(t *testing.T, d *testFront) net.Conn { return narrow(t, d.dialHTTP) }
+	plain := func(t *testing.T, d *testFront) net.Conn { return dialSmallBuffer(t, d.dialHTTP) }
 	configure, clientTLS := tlsFixture(t)
 	f("HTTP", writeForever, func(*Config) {}, plain)
-	f("a file", fileOf, func(*Config) {}, plain)
+	f("a file", sendFile, func(*Config) {}, plain)
 	f("HTTPS", writeForever, configure, func(t *testing.T, d *testFront) net.Conn {
-		return tls.Client(narrow(t, d.dialHTTPS), clientTLS)
+		return tls.Client(dialSmallBuffer(t, d.dialHTTPS), clientTLS)
 	})
 }
 

@@ -20,8 +20,8 @@ func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
 	if p == nil {
 		return nil
 	}
-	asked := p.acme != nil && len(protocols) > 0 // the CA validates on the HTTPS port
-	if asked {
+	requested := p.acme != nil && len(protocols) > 0 // the CA validates on the HTTPS port
+	if requested {
 		protocols = append(protocols, acme.ALPNProto)
 	}
 	c := &tls.Config{
@@ -36,7 +36,7 @@ func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
 	c.SessionTicketsDisabled = true
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		now := c.Clone()
-		if asked && isACMEChallenge(hello) { // net/http closes such a connection after the handshake
+		if requested && isACMEChallenge(hello) { // net/http closes such a connection after the handshake
 			now.GetConfigForClient = nil
 			return now, nil
 		}
@@ -82,9 +82,9 @@ func (c *conn) handshake(ctx context.Context, deadline time.Time) (net.Conn, err
 }
 
 // handshakeFailed counts a failed TLS handshake. It logs at debug level, because any public port sees many.
-func (l *listener) handshakeFailed(remote, why string) {
+func (l *listener) handshakeFailed(remote, reason string) {
 	l.handshakeFailures.Add(1)
-	l.log.Debug("handshake failed", zap.String("from", remote), zap.String("error", why))
+	l.log.Debug("handshake failed", zap.String("from", remote), zap.String("error", reason))
 }
 
 // TCP returns the socket for handlers that write to it directly, or nil with TLS. They must set their own write

@@ -91,12 +91,12 @@ func TestPlainIsNotSecure(t *testing.T) {
 	d := startFront(t, fakeHandler{
 		http: func(_ http.ResponseWriter, r *http.Request) {
 			if proxy.ViewerFrom(r.Context()).Secure || r.TLS != nil {
-				t.Error("HTTP is said to be secure")
+				t.Error("HTTP is marked secure")
 			}
 		},
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) {
 			if c.Viewer.Secure || c.TCP() == nil {
-				t.Error("RTSP is said to be secure")
+				t.Error("RTSP is marked secure")
 			}
 		},
 	}, configure)
@@ -143,7 +143,7 @@ func TestOldTLSIsRefused(t *testing.T) {
 	clientTLS.MinVersion, clientTLS.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	for _, l := range []*listener{d.rtsps, d.https} {
 		if _, err := io.WriteString(d.client(t, tlsDialer(socketDialer(l), clientTLS)), get); err == nil {
-			t.Errorf("%s: TLS 1.1 was taken", l.Addr())
+			t.Errorf("%s: TLS 1.1 was accepted", l.Addr())
 		}
 		proxytest.WaitFor(t, "failure counted", func() bool { return l.handshakeFailures.Load() == 1 })
 	}
@@ -234,8 +234,8 @@ func TestFailedHandshakes(t *testing.T) {
 	}
 	for _, e := range logs.FilterMessage("handshake failed").All() {
 		remote, _ := e.ContextMap()["from"].(string)
-		why, _ := e.ContextMap()["error"].(string)
-		if _, err := netip.ParseAddrPort(remote); err != nil || why == "" {
+		reason, _ := e.ContextMap()["error"].(string)
+		if _, err := netip.ParseAddrPort(remote); err != nil || reason == "" {
 			t.Errorf("logged %v, want an address and an error", e.ContextMap())
 		}
 	}
@@ -256,7 +256,7 @@ func TestGateComesBeforeTheHandshake(t *testing.T) {
 	for _, l := range []*listener{d.rtsps, d.https} {
 		c := tls.Client(d.client(t, socketDialer(l)), clientTLS)
 		if err := c.Handshake(); err == nil {
-			t.Error("handshake with somebody who was refused")
+			t.Error("handshake with a refused client")
 		}
 		if s := l.status(); s.Refused != 1 || s.Total+s.InBytes+s.OutBytes+s.HandshakeFailures != 0 {
 			t.Errorf("%+v, want 1 refused and nothing else", s)
@@ -370,7 +370,7 @@ func TestDrainUnderTLS(t *testing.T) {
 		synctest.Wait()
 		for _, dial := range []func() (net.Conn, error){d.dialRTSPS, d.dialHTTPS} {
 			if _, err := dial(); err == nil {
-				t.Error("a new viewer came in while draining")
+				t.Error("a new viewer was accepted while draining")
 			}
 		}
 		advanceClock(time.Second)

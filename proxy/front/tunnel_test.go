@@ -65,7 +65,7 @@ func TestTunnel(t *testing.T) {
 				line, err = get.br.ReadString('\n')
 			}
 			if err != nil || !strings.HasPrefix(head, "HTTP/1.0 200 ") {
-				t.Fatalf("GET is answered %q, %v", head, err)
+				t.Fatalf("GET got %q, %v", head, err)
 			}
 			responses := wire.NewReader(get.br)
 			next := func(want string) {
@@ -73,7 +73,7 @@ func TestTunnel(t *testing.T) {
 				m, err := responses.Next()
 				if res, ok := m.(*wire.Response); err != nil || !ok || res.Code != 200 ||
 					res.Header.Get("CSeq") != want {
-					t.Fatalf("comes %+v, %v, want number %s", m, err, want)
+					t.Fatalf("got %+v, %v, want CSeq %s", m, err, want)
 				}
 			}
 			post.send(tunnelPost + toBase64(options))
@@ -95,7 +95,7 @@ func TestTunnel(t *testing.T) {
 			select {
 			case <-ended:
 			case <-time.After(proxytest.Timeout):
-				t.Error("the viewer has gone, and is served")
+				t.Error("the handler still runs after the client disconnected")
 			}
 			proxytest.WaitFor(t, "all connections have ended", func() bool { return d.connections() == 0 })
 		})
@@ -114,33 +114,33 @@ func TestInvalidTunnels(t *testing.T) {
 		lone := d.client(t, dial)
 		lone.send(strings.Replace(tunnelPost, "abc", "other", 1) + toBase64(describe))
 		if got := lone.readUntilClosed(); got != "" {
-			t.Errorf("a POST without a GET is answered %q", got)
+			t.Errorf("a POST without a GET got %q", got)
 		}
 		get := d.client(t, dial)
 		get.send(tunnelGet)
 		if line, _ := get.br.ReadString('\n'); !strings.Contains(line, "200") {
-			t.Fatalf("GET is answered %q", line)
+			t.Fatalf("GET got %q", line)
 		}
-		twin, post := d.client(t, dial), d.client(t, dial)
-		twin.send(tunnelGet)
-		if got := twin.readUntilClosed(); !strings.HasPrefix(got, "HTTP/1.1 400 ") ||
+		duplicate, post := d.client(t, dial), d.client(t, dial)
+		duplicate.send(tunnelGet)
+		if got := duplicate.readUntilClosed(); !strings.HasPrefix(got, "HTTP/1.1 400 ") ||
 			strings.Count(got, "\r\n\r\n") > 1 {
-			t.Errorf("a second GET of one name is answered %q", got)
+			t.Errorf("a second GET with the same cookie got %q", got)
 		}
 		post.send(tunnelPost + "DESCRIBE!!!!")
 		if got := get.readUntilClosed(); strings.Contains(got, "RTSP/1.0 200") {
-			t.Errorf("what is no base64 is answered %q", got)
+			t.Errorf("invalid base64 got %q", got)
 		}
 	}
 	if res, _ := d.sendHTTP(t,
 		"GET /cam HTTP/1.1\r\nHost: edge\r\nX-Sessioncookie: abc\r\n\r\n").readHTTP(); res.StatusCode != 200 {
-		t.Errorf("a GET with a cookie and nothing else is answered %d", res.StatusCode)
+		t.Errorf("a GET with a cookie and nothing else got %d", res.StatusCode)
 	}
 	for _, not := range []string{
 		get, "GET /cam HTTP/1.1\r\nX-Sessioncookie: abc\r\n\r\n", "GET " + strings.Repeat("x", 5000), "POST x\r\n\r\n",
 	} {
 		if res := d.sendRTSP(t, not+"\r\n\r\n").readRTSP(); res.Code != 400 {
-			t.Errorf("%.60q at the port for RTSP is answered %d", not, res.Code)
+			t.Errorf("%.60q at the port for RTSP got %d", not, res.Code)
 		}
 	}
 }

@@ -182,7 +182,7 @@ func writeToStalledClient(
 	case err := <-ended:
 		return err
 	case <-time.After(proxytest.Timeout):
-		t.Fatal("the handler still writes to a viewer who reads nothing")
+		t.Fatal("the handler still writes to a client that reads nothing")
 		return nil
 	}
 }

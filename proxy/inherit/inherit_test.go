@@ -22,11 +22,11 @@ func TestMain(m *testing.M) {
 	if !e.IsSuccessor() {
 		proxytest.Main(m)
 	}
-	heir(e, err)
+	runSuccessor(e, err)
 }
 
-// heir is the successor's main function. It fails as the note requests, or serves one connection.
-func heir(e *inherit.State, err error) {
+// runSuccessor is the successor's main function. It fails as the note requests, or serves one connection.
+func runSuccessor(e *inherit.State, err error) {
 	note := ""
 	if err == nil {
 		err = e.DecodeNote(&note)
@@ -68,7 +68,7 @@ func heir(e *inherit.State, err error) {
 
 // A successor shares the listener with the old process, and is notified of Release. One that fails reports why, and
 // leaves the old process serving.
-func TestHeir(t *testing.T) {
+func TestSuccessor(t *testing.T) {
 	e, err := inherit.Claim()
 	proxytest.Must(t, err)
 	const address = "127.0.0.1:0"
@@ -109,7 +109,7 @@ func TestHeir(t *testing.T) {
 	h.Release()
 	got, err := io.ReadAll(c)
 	if got = append(first, got...); string(got) != "waits, hello" || err != nil {
-		t.Errorf("the new process says %q, %v", got, err)
+		t.Errorf("the new process sent %q, %v", got, err)
 	}
 	if err := <-h.Ended; err != nil {
 		t.Errorf("the new process: %v", err)

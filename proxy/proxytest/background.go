@@ -25,7 +25,7 @@ func Background(t testing.TB, run func(context.Context) error) (stop func()) {
 				t.Errorf("Run: %v", err)
 			}
 		case <-time.After(Timeout):
-			t.Errorf("Run goes on %v after its context is done", Timeout)
+			t.Errorf("Run still blocks %v after its context is done", Timeout)
 		}
 	})
 	t.Cleanup(stop)

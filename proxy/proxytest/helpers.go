@@ -47,7 +47,7 @@ func WantDegraded(t testing.TB, when string, err error, words ...string) {
 	}
 	for _, w := range words {
 		if !strings.Contains(err.Error(), w) {
-			t.Errorf("%s: %q says nothing of %q", when, err, w)
+			t.Errorf("%s: %q does not mention %q", when, err, w)
 		}
 	}
 }

@@ -30,16 +30,16 @@ func conformanceTests() []conformanceTest {
 		{"run ends with its context", testRunEndsWithContext},
 		{"status and ready at all times", testStatusAtAllTimes},
 		{"metrics are well named", testMetricNames},
-		{"two live side by side", testTwoInstances},
-		{"http is answered", testHTTPResponds},
-		{"http gives back its tickets", testHTTPReleasesTickets},
-		{"describe without an origin is answered", testDescribeWithoutOrigin},
+		{"two instances coexist", testTwoInstances},
+		{"http gets a response", testHTTPResponds},
+		{"http releases its tickets", testHTTPReleasesTickets},
+		{"describe without an origin gets a response", testDescribeWithoutOrigin},
 		{"a connection ends with its context", testConnEndsWithContext},
 		{"a connection ends while the upstream hangs", testConnEndsWhileDialHangs},
 		{"a connection ends with its viewer", testConnEndsWithViewer},
 		{"garbage ends a connection", testGarbageEndsConn},
-		{"a viewer who plays has a ticket", testPlayNeedsTicket},
-		{"a viewer who is not admitted does not play", testRefusedViewerCannotPlay},
+		{"a playing viewer has a ticket", testPlayNeedsTicket},
+		{"a refused viewer cannot play", testRefusedViewerCannotPlay},
 	}
 }
 
@@ -120,10 +120,10 @@ func (r *modeFixture) stop() {
 	select {
 	case err := <-r.done:
 		if err != nil {
-			r.t.Errorf("Run = %v, want nil: to be asked to stop is not an error", err)
+			r.t.Errorf("Run = %v, want nil: cancellation is not an error", err)
 		}
 	case <-time.After(timeoutOf(r.t)):
-		r.t.Fatalf("Run goes on %v after its context is done", timeoutOf(r.t))
+		r.t.Fatalf("Run still blocks %v after its context is done", timeoutOf(r.t))
 	}
 }
 
@@ -173,7 +173,7 @@ func checkStatus(t testing.TB, m proxy.Mode) {
 	// The mode need not be ready, but an error must have a text.
 	var degraded proxy.Degraded
 	if err := m.Ready(); err != nil && !errors.As(err, &degraded) && err.Error() == "" {
-		t.Error("Ready is an error without words")
+		t.Error("Ready is an error with an empty text")
 	}
 }
 

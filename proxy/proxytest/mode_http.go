@@ -57,10 +57,10 @@ func (r *modeFixture) getHTTP(method, path string) int {
 		if p != "" {
 			r.t.Errorf("%s %.60q panics: %s", method, path, p)
 		} else if rec.Code == 0 {
-			r.t.Errorf("%s %.60q is answered by nobody", method, path)
+			r.t.Errorf("%s %.60q got no response", method, path)
 		}
 	case <-time.After(timeoutOf(r.t)):
-		r.t.Fatalf("%s %.60q is not answered within %v", method, path, timeoutOf(r.t))
+		r.t.Fatalf("%s %.60q got no response within %v", method, path, timeoutOf(r.t))
 	}
 	return rec.Code
 }

@@ -17,7 +17,7 @@ func testDescribeWithoutOrigin(t testing.TB, build buildFunc) {
 		w := r.connect(path)
 		w.expectRefusal()
 		w.Conn.Close()
-		w.expectEnd("the viewer has gone")
+		w.expectEnd("the viewer has disconnected")
 	}
 	r.stop()
 	r.waitTicketsClosed()
@@ -50,7 +50,7 @@ func testConnEndsWhileDialHangs(t testing.TB, build buildFunc) {
 	case <-dialed:
 	case <-responded: // passed to the next mode, or refused without a dial
 	case <-time.After(timeoutOf(t)):
-		t.Errorf("neither an answer nor a dial within %v", timeoutOf(t))
+		t.Errorf("neither a response nor a dial within %v", timeoutOf(t))
 	}
 	w.cancel()
 	w.expectEnd("its context is done")
@@ -63,7 +63,7 @@ func testConnEndsWithViewer(t testing.TB, build buildFunc) {
 	r := startMode(t, build, nil, nil)
 	w := r.connect("nobody-knows")
 	w.Conn.Close() // without reading the response
-	w.expectEnd("the viewer has gone")
+	w.expectEnd("the viewer has disconnected")
 	r.stop()
 	r.waitTicketsClosed()
 }
@@ -90,8 +90,8 @@ func testGarbageEndsConn(t testing.TB, build buildFunc) {
 
 func testPlayNeedsTicket(t testing.TB, build buildFunc) {
 	endings := map[string]func(*rtspViewer, string){
-		"the viewer has gone": func(w *rtspViewer, _ string) { w.Conn.Close() },
-		"its context is done": func(w *rtspViewer, _ string) { w.cancel() },
+		"the viewer has disconnected": func(w *rtspViewer, _ string) { w.Conn.Close() },
+		"its context is done":         func(w *rtspViewer, _ string) { w.cancel() },
 		"TEARDOWN": func(w *rtspViewer, url string) {
 			w.request("TEARDOWN", url)
 			w.Conn.Close()
@@ -122,10 +122,10 @@ func testRefusedViewerCannotPlay(t testing.TB, build buildFunc) {
 	r := startMode(t, build, &Upstream{DialFunc: o.dial}, &Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
 	w := r.connect("cam")
 	if _, code := w.setup(); code == 200 {
-		t.Error("SETUP of a viewer who is not admitted is answered 200")
+		t.Error("SETUP of a refused viewer got 200")
 	}
 	w.Conn.Close()
-	w.expectEnd("the viewer has gone")
+	w.expectEnd("the viewer has disconnected")
 	r.stop()
 	o.close()
 }

@@ -56,25 +56,27 @@ func TestBadModesFail(t *testing.T) {
 		m.env.Metrics.MustRegister(m.served)
 	}})
 
-	f("http is answered", "panics: oops", faults{onHTTP: func(http.ResponseWriter, *http.Request) { panic("oops") }})
-	f("http is answered", "answered by nobody", faults{onHTTP: func(http.ResponseWriter, *http.Request) {}})
+	f("http gets a response", "panics: oops", faults{onHTTP: func(http.ResponseWriter, *http.Request) {
+		panic("oops")
+	}})
+	f("http gets a response", "got no response", faults{onHTTP: func(http.ResponseWriter, *http.Request) {}})
 
-	const describe = "describe without an origin is answered"
-	f(describe, "request 7 is not answered", faults{onReject: func(*proxy.RTSPConn) {}})
+	const describe = "describe without an origin gets a response"
+	f(describe, "request 7 got no response", faults{onReject: func(*proxy.RTSPConn) {}})
 	f(describe, "want 400 or more", faults{onReject: respondWith("RTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n")})
 	f(describe, `CSeq "8", want "7"`, faults{onReject: respondWith("RTSP/1.0 404 Not Found\r\nCSeq: 8\r\n\r\n")})
 	f(describe, "ServeRTSP panics: oops", faults{onReject: func(c *proxy.RTSPConn) {
 		respondWith(notFound)(c)
 		panic("oops")
 	}})
-	f("garbage ends a connection", "garbage is answered with",
+	f("garbage ends a connection", "garbage got",
 		faults{onReject: respondWith(notFound + "RTSP/1.0 200 OK\r\n\r\n")})
 	f("a connection ends with its viewer", "but the connection is open", faults{keepConn: true})
 
-	const play = "a viewer who plays has a ticket"
+	const play = "a playing viewer has a ticket"
 	f(play, "but the connection is open", faults{keepConn: true})
 	f(play, "without having been admitted", faults{noTicket: true})
-	f("a viewer who is not admitted does not play", "is answered 200", faults{ignoreGate: true})
+	f("a refused viewer cannot play", "got 200", faults{ignoreGate: true})
 }
 
 // These faults show only after a timeout, so they run concurrently.
@@ -94,14 +96,17 @@ func TestStuckModesFail(t *testing.T) {
 			}
 		})
 	}
-	f("run ends with its context", "Run goes on", faults{onRun: func(context.Context) error { <-over; return nil }})
-	f("http gives back its tickets", "every ticket is closed", faults{keepTicket: true})
-	f("a viewer who plays has a ticket", "every ticket is closed", faults{keepTicket: true})
-	f("a connection ends with its context", "ServeRTSP goes on", faults{onReject: func(c *proxy.RTSPConn) {
+	f("run ends with its context", "Run still blocks", faults{onRun: func(context.Context) error {
+		<-over
+		return nil
+	}})
+	f("http releases its tickets", "every ticket is closed", faults{keepTicket: true})
+	f("a playing viewer has a ticket", "every ticket is closed", faults{keepTicket: true})
+	f("a connection ends with its context", "ServeRTSP still blocks", faults{onReject: func(c *proxy.RTSPConn) {
 		respondWith(notFound)(c)
 		<-over
 	}})
-	f("http is answered", "goroutines are left", faults{onHTTP: func(w http.ResponseWriter, _ *http.Request) {
+	f("http gets a response", "goroutines are left", faults{onHTTP: func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
 		go func() { <-over }()
 	}})
@@ -135,7 +140,7 @@ func runConformanceTestWithin(t *testing.T, timeout time.Duration, name string, 
 			return v
 		}
 	}
-	panic(fmt.Sprintf("there is no promise %q", name))
+	panic(fmt.Sprintf("there is no conformance test %q", name))
 }
 
 // run runs the test and its cleanups. Fatalf ends its goroutine early.
@@ -158,7 +163,7 @@ func (v *recordingTB) hasFailure(want string) bool {
 func (v *recordingTB) wantFailure(want string) {
 	v.t.Helper()
 	if !v.hasFailure(want) {
-		v.t.Errorf("the suite says %q, want %q", strings.Join(v.failures, "\n"), want)
+		v.t.Errorf("the suite reports %q, want %q", strings.Join(v.failures, "\n"), want)
 	}
 }
 

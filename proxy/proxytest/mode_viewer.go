@@ -55,7 +55,7 @@ func (w *rtspViewer) expectEnd(after string) {
 			t.Errorf("ServeRTSP panics: %s", p)
 		}
 	case <-time.After(timeoutOf(t)):
-		t.Fatalf("ServeRTSP goes on %v after %s", timeoutOf(t), after)
+		t.Fatalf("ServeRTSP still blocks %v after %s", timeoutOf(t), after)
 	}
 	if !w.served.Conn.(*replayConn).closed.Load() {
 		t.Errorf("ServeRTSP has returned after %s, but the connection is open", after)
@@ -69,7 +69,7 @@ func (w *rtspViewer) response() *wire.Response {
 	w.T.Helper()
 	res := w.ReadResponse()
 	if got, want := res.Header.Get("CSeq"), fmt.Sprint(w.CSeq); got != want {
-		w.T.Errorf("the answer %d has CSeq %q, want %q", res.Code, got, want)
+		w.T.Errorf("response %d has CSeq %q, want %q", res.Code, got, want)
 	}
 	return res
 }
@@ -87,7 +87,7 @@ func (w *rtspViewer) expectRefusal() {
 	switch res := w.response(); {
 	case res.Code == StatusNextHandler && len(w.fixture.next.RTSP()) > 0:
 	case res.Code < 400:
-		t.Errorf("DESCRIBE without an origin is answered %d %s, want 400 or more", res.Code, res.Phrase)
+		t.Errorf("DESCRIBE without an origin got %d %s, want 400 or more", res.Code, res.Phrase)
 	}
 }
 
@@ -106,12 +106,12 @@ func (w *rtspViewer) expectError() {
 		var timeout net.Error
 		switch res, ok := m.(*wire.Response); {
 		case errors.As(err, &timeout) && timeout.Timeout():
-			t.Errorf("garbage is neither answered nor does it end the connection")
+			t.Errorf("garbage neither gets a response nor ends the connection")
 			return
 		case err != nil:
 			return
 		case !ok || res.Code < 400:
-			t.Errorf("garbage is answered with %T %+v", m, m)
+			t.Errorf("garbage got %T %+v", m, m)
 			return
 		}
 	}
@@ -127,7 +127,7 @@ func (w *rtspViewer) setup() (url string, code int) {
 	}
 	s, err := sdp.Parse(res.Body)
 	if err != nil {
-		t.Fatalf("DESCRIBE is answered with %q: %v", res.Body, err)
+		t.Fatalf("DESCRIBE got %q: %v", res.Body, err)
 	}
 	url = res.Header.Get("Content-Base")
 	if url == "" {
@@ -147,7 +147,7 @@ func (w *rtspViewer) expectMedia(url string) {
 	t := w.T
 	t.Helper()
 	if res := w.request("PLAY", url); res.Code != 200 {
-		t.Fatalf("PLAY is answered %d %s", res.Code, res.Phrase)
+		t.Fatalf("PLAY got %d %s", res.Code, res.Phrase)
 	}
 	for {
 		m, err := w.In.Next()

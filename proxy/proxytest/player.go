@@ -87,7 +87,7 @@ func (p *Player) ReadResponse() *wire.Response {
 	p.T.Helper()
 	res, err := p.TryReadResponse()
 	if err != nil {
-		p.T.Fatalf("request %d is not answered: %v", p.CSeq, err)
+		p.T.Fatalf("request %d got no response: %v", p.CSeq, err)
 	}
 	return res
 }
@@ -162,10 +162,10 @@ func (p *Player) WantStatus(code int) *wire.Response {
 	p.T.Helper()
 	res := p.ReadResponse()
 	if res.Code != code {
-		p.T.Fatalf("answered %d %s, want %d", res.Code, res.Phrase, code)
+		p.T.Fatalf("got %d %s, want %d", res.Code, res.Phrase, code)
 	}
 	if got, want := res.Header.Get("CSeq"), fmt.Sprint(p.CSeq); got != want {
-		p.T.Fatalf("answer %d has CSeq %q, want %q", res.Code, got, want)
+		p.T.Fatalf("response %d has CSeq %q, want %q", res.Code, got, want)
 	}
 	return res
 }

@@ -60,10 +60,10 @@ func (p *Process) end() {
 	<-p.done
 	output := p.Output()
 	if crashPattern.MatchString(output) {
-		p.t.Errorf("%s has a fault", p.name())
+		p.t.Errorf("%s reported a data race or a panic", p.name())
 	}
 	if p.t.Failed() {
-		p.t.Logf("%s ended (%v) and said:\n%s", p.name(), p.err, output)
+		p.t.Logf("%s exited (%v) with output:\n%s", p.name(), p.err, output)
 	}
 }
 
@@ -102,7 +102,7 @@ func (p *Process) Wait() error {
 	select {
 	case <-p.done:
 	case <-time.After(Timeout):
-		p.t.Errorf("%s goes on", p.name())
+		p.t.Errorf("%s has not exited", p.name())
 		p.Kill()
 	}
 	return p.err

@@ -24,7 +24,7 @@ var stoppedThread = regexp.MustCompile(`\) T `)
 func (p *Process) Freeze() {
 	p.t.Helper()
 	p.Signal(syscall.SIGSTOP)
-	WaitFor(p.t, p.name()+" stands still", func() bool {
+	WaitFor(p.t, p.name()+" has stopped", func() bool {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Cmd.Process.Pid))
 		for _, name := range threads {
 			if stat, err := os.ReadFile(name); err == nil && !stoppedThread.Match(stat) {

@@ -56,7 +56,7 @@ func TimedOut(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// WaitFor fails the test unless cond becomes true within Patience. what completes the sentence
+// WaitFor fails the test unless cond becomes true within Timeout. what completes the sentence
 // "… did not happen".
 func WaitFor(t testing.TB, what string, cond func() bool) {
 	t.Helper()

@@ -159,7 +159,7 @@ func TestNextHandler(t *testing.T) {
 	n := &NextHandler{}
 	n.ServeRTSP(t.Context(), c)
 	if got, err := io.ReadAll(client); err != nil || string(got) != "RTSP/1.0 299 Left\r\nCSeq: 3\r\n\r\n" {
-		t.Errorf("answers %q, %v", got, err)
+		t.Errorf("responded %q, %v", got, err)
 	}
 	if got := n.RTSP(); len(got) != 1 || got[0] != "DESCRIBE rtsp://edge/cam" {
 		t.Errorf("remembers %q", got)
