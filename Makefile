@@ -45,7 +45,7 @@ test: CGO := CGO_ENABLED=1
 # No goroutine outlives its test, so the race detector need not wait a second for more at the end of each package.
 TESTS := CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -race -p 3 -vet=off -ldflags=-w -parallel 8
 # The longest suites come first. Three packages with three tests each is what two cores can carry.
-WHOLE := $(addprefix ./cmd/weir/e2e/,media browser multicast cluster failover cache node) ./cmd/weir ./deploy \
+WHOLE := $(addprefix ./cmd/weir/e2e/,media browser multicast cluster failover cache node) ./cmd/weir ./deploy/... \
          ./cmd/weir/e2e/bench ./cmd/weir/internal/...
 E2E_LIMIT := -p 3 -parallel 3
 # Of the others these take longest. They begin first, so that none runs alone at the end.
@@ -56,9 +56,11 @@ OTHERS = $$($(GO) list $(LONG) ./... | grep -vxF "$$($(GO) list $(WHOLE))")
 test: deps lint ## everything that must hold: lint, unit, end-to-end with real players
 	@GOGC=400 $(GO) list -export -test -deps $(WHOLE) >/dev/null # compiled first, as they take longest
 	@echo "$(GO) test $(WHOLE) and, with -race, all others"; \
+	export TEST_RETRY_LOG="$(CURDIR)/build/retries.log"; : >"$$TEST_RETRY_LOG"; \
 	$(GO) test -vet=off -ldflags=-w $(E2E_LIMIT) -timeout 20m $(WHOLE) & whole=$$!; \
 	$(TESTS) -timeout 20m $(OTHERS); rc=$$?; \
-	wait $$whole && exit $$rc
+	wait $$whole || rc=1; \
+	echo "retries: $$(wc -l <"$$TEST_RETRY_LOG")"; cat "$$TEST_RETRY_LOG"; exit $$rc
 
 .PHONY: race
 race: deps ## the tests of make test, all with the race detector

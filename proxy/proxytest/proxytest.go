@@ -85,10 +85,11 @@ func RetryWithLongerLimit(t testing.TB, first time.Duration, try func(limit time
 		switch {
 		case err == nil:
 			return
-		case limit > Timeout/10:
+		case limit > Timeout/10 || t.Failed():
 			t.Fatalf("with a limit of %v: %v", limit, err)
 		}
 		t.Logf("with a limit of %v: %v", limit, err)
+		recordRetry(t, err)
 	}
 }
 
