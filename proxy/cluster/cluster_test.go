@@ -1,13 +1,13 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy"
@@ -71,19 +71,20 @@ func TestNewestWins(t *testing.T) {
 }
 
 func TestMessageExpires(t *testing.T) {
-	t.Parallel()
-	all := startNodes(t, 2)
-	proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(ttl time.Duration) error {
-		all[0].Tell("short", []byte("x"), ttl)
-		received := false
-		for end := time.Now().Add(2 * ttl); !received && time.Now().Before(end); <-time.After(time.Millisecond) {
-			received = all[1].messages("short") == "edge1=x"
+	synctest.Test(t, func(t *testing.T) {
+		publisher, receiver := idleNode(t), nodeWithKeys(t, "receiver", strings.Repeat("00", 16))
+		publisher.Tell("short", []byte("x"), time.Second)
+		for _, r := range publisher.nextBroadcasts(t) {
+			receiver.receive(r.append(nil), false)
 		}
-		if !received {
-			return errors.New("not heard while it was true")
+		time.Sleep(time.Second - time.Millisecond)
+		if got := receiver.messages("short"); got != publisher.self.ID.String()+"=x" {
+			t.Errorf("before the TTL: %q", got)
 		}
-		waitForMessages(t, all[1], "short", "")
-		return nil
+		time.Sleep(time.Millisecond)
+		if got := receiver.messages("short"); got != "" {
+			t.Errorf("after the TTL: %q", got)
+		}
 	})
 }
 

@@ -344,9 +344,7 @@ func TestBodyResumesAtOrigin(t *testing.T) {
 		return fakeResponse(206, string(file[from:to+1]), "Content-Range",
 			fmt.Sprintf("bytes %d-%d/%d", from, to, len(file)), "Etag", `"v1"`), nil
 	}
-	tries := 0
-	var f func(rangeOf, tag string, want []byte, complete bool)
-	f = func(rangeOf, tag string, want []byte, complete bool) {
+	f := func(rangeOf, tag string, want []byte, complete bool) {
 		t.Helper()
 		r.excluded, etag, ranged = map[ID]time.Time{}, tag, ""
 		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
@@ -359,10 +357,6 @@ func TestBodyResumesAtOrigin(t *testing.T) {
 		}
 		defer res.Body.Close()
 		got, err := io.ReadAll(res.Body)
-		if tries++; ranged == rangeOf+" " && tries < 20 { // a busy machine made the peer look hung
-			f(rangeOf, tag, want, complete)
-			return
-		}
 		if complete != (err == nil) || !bytes.HasPrefix(want, got) || complete && len(got) != len(want) {
 			t.Errorf("range %q, tag %s: %d bytes of %d, %v; the origin got %q", rangeOf, tag, len(got),
 				len(want), err, ranged)

@@ -261,20 +261,20 @@ func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 		hit := func(p *proxy.FastRequest) *proxy.FastResponse {
 			hits.Add(1)
 			h := &proxy.FastResponse{
-				Header: fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", size), Done: func(n int64) {
-					sent.Add(n)
-				},
+				Header: fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", size),
+				Done:   func(n int64) { sent.Add(n) },
 			}
 			if !p.Head {
 				h.Body = net.Buffers{video}
 			}
 			return h
 		}
+		p := newPacer(limit / 15)
 		d := startFront(t, fakeHandler{}, withHandler(hitterFunc{fakeHandler{t: t, http: serveOK}, hit}),
 			func(c *Config) { c.Idle = limit })
 		c := d.client(t, d.dialHTTP)
-		c.Conn.(*net.TCPConn).SetReadBuffer(chunk)           //nolint:errcheck // only shortens the test
-		for ; hits.Load() == 0; sleepUnless(limit/15, nil) { // net/http may have read ahead and served it
+		c.Conn.(*net.TCPConn).SetReadBuffer(chunk) //nolint:errcheck // only shortens the test
+		for ; hits.Load() == 0; p.sleep() {        // net/http may have read ahead and served it
 			if _, err := io.WriteString(c, httpRequest("HEAD /a")); err != nil {
 				return err
 			}
@@ -285,13 +285,13 @@ func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 		if _, err := io.WriteString(c, get); err != nil {
 			return err
 		}
-		for i := range 50 { // more than three timeouts
-			sleepUnless(limit/15, nil)
+		for range 50 { // more than three timeouts
+			p.sleep()
 			if _, err := io.CopyN(io.Discard, c.br, chunk); err != nil {
-				return fmt.Errorf("disconnected after %d pieces: %w", i, err)
+				return p.disconnected(t, limit, err)
 			}
 		}
-		proxytest.WaitFor(t, "cut", func() bool { return d.http.open.Load() == 0 })
+		proxytest.WaitFor(t, "disconnected", func() bool { return d.http.open.Load() == 0 })
 		if n := sent.Load(); n < 50*chunk || n >= size {
 			t.Errorf("%d bytes sent", n)
 		}

@@ -49,12 +49,11 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 			proxytest.RetryWithLongerLimit(t, 500*time.Millisecond, func(timeout time.Duration) error {
 				failed := make(chan error, 1)
 				d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
-					failed <- write(w,
-						timeout)
+					failed <- write(w, timeout)
 				}}, configure)
 				c := dial(t, d)
 				fmt.Fprint(c, get)
-				if err := readSteadily(c, timeout, failed); err != nil {
+				if err := readSteadily(t, c, timeout, failed); err != nil {
 					return err
 				}
 				select { // the client has stopped reading
@@ -84,20 +83,18 @@ func TestSlowReaderIsNotDisconnected(t *testing.T) {
 	})
 }
 
-// readSteadily reads 20 KiB ten times per timeout, for four timeouts. It returns the writer's error, if there is one.
-func readSteadily(c io.Reader, timeout time.Duration, failed <-chan error) error {
+// readSteadily reads 20 KiB ten times per timeout, for four timeouts, and expects the writer not to fail meanwhile.
+func readSteadily(t *testing.T, c io.Reader, timeout time.Duration, failed <-chan error) error {
+	p := newPacer(timeout / 10)
 	io.CopyN(io.Discard, c, 16<<20) //nolint:errcheck // fast at first, so that the buffers grow
-	tick := time.NewTicker(timeout / 10)
-	defer tick.Stop()
 	for range 40 {
-		<-tick.C
-		if _, err := io.CopyN(io.Discard, c, 20<<10); err != nil {
-			return fmt.Errorf("reading: %w", err)
+		p.sleep()
+		_, err := io.CopyN(io.Discard, c, 20<<10)
+		if len(failed) > 0 {
+			err = <-failed
 		}
-		select {
-		case err := <-failed:
-			return fmt.Errorf("cut, though something was taken all the time: %w", err)
-		default:
+		if err != nil {
+			return p.disconnected(t, timeout, err)
 		}
 	}
 	return nil
