@@ -59,7 +59,9 @@ func New(o Options, peers proxy.Peers, reg prometheus.Registerer, log *zap.Logge
 		return nil, err
 	}
 	probes, _ := o.probes() // already checked by Validate
-	a := &Agent{opts: o, peers: peers, log: log.Named("agent"), changed: make(chan struct{}, 1), allProbed: make(chan struct{})}
+	a := &Agent{
+		opts: o, peers: peers, log: log.Named("agent"), changed: make(chan struct{}, 1), allProbed: make(chan struct{}),
+	}
 	for i, s := range o.Services() {
 		a.services = append(a.services, newMonitoredService(s, i, probes[s.Proto], o.Rise))
 	}

@@ -32,7 +32,8 @@ func TestCheckLine(t *testing.T) {
 	f(dead, dead, false, 0.5, "down #http is unhealthy: no answer   1\n")
 	f(dead, dead, true, 0.5, "drain\n")
 	f(nil, nil, true, 0.5, "drain\n")
-	f(dead, errors.New(strings.Repeat("x", 1000)), false, 0, "down #http is unhealthy: "+strings.Repeat("x", 100-len("http is unhealthy: "))+"\n")
+	f(dead, errors.New(strings.Repeat("x", 1000)), false, 0,
+		"down #http is unhealthy: "+strings.Repeat("x", 100-len("http is unhealthy: "))+"\n")
 }
 
 // Each agent-check client gets one line, even if it sends data first. Idle clients block others for at most a second.

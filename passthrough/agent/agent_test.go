@@ -29,7 +29,8 @@ func TestAgentReportsHealth(t *testing.T) {
 	server.Die()
 	ear.await(t, "both services unwell", func(r report.Report) bool { return r.Well == 0 })
 	err, degraded := a.Ready().(proxy.Degraded)
-	if !degraded || !strings.Contains(string(err), "rtsp is unhealthy: describe probe: ") || !strings.Contains(string(err), "; http is unhealthy: ") {
+	if !degraded || !strings.Contains(string(err), "rtsp is unhealthy: describe probe: ") ||
+		!strings.Contains(string(err), "; http is unhealthy: ") {
 		t.Errorf("ready: %v", a.Ready())
 	}
 	if err := server.Revive(); err != nil {
@@ -48,7 +49,8 @@ func TestAgentProbesTLS(t *testing.T) {
 		o := fastOptions()
 		o.HTTPS, o.Probes, o.Timeout = addr, listFlag{probe}, 10*time.Second
 		a := newTestAgent(t, o, newFakePeers())
-		ctx, cancel := context.WithTimeout(t.Context(), map[bool]time.Duration{true: 10 * time.Second, false: 100 * time.Millisecond}[ok])
+		ctx, cancel := context.WithTimeout(t.Context(),
+			map[bool]time.Duration{true: 10 * time.Second, false: 100 * time.Millisecond}[ok])
 		defer cancel()
 		if err := a.services[0].probe.Do(ctx, a.services[0].target); (err == nil) != ok {
 			t.Errorf("%s of %s: %v", probe, addr, err)

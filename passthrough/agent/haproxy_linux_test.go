@@ -26,7 +26,8 @@ defaults
     timeout check 10s
 listen pool
     bind unix@%[2]s
-    server one %[3]s weight 200 check addr 127.0.0.1 port %[6]d agent-check agent-addr %[4]s agent-port %[5]s agent-inter 100ms
+    server one %[3]s weight 200 check addr 127.0.0.1 port %[6]d ` +
+	`agent-check agent-addr %[4]s agent-port %[5]s agent-inter 100ms
 `
 
 // A real HAProxy interprets the agent's responses as intended. HAProxy needs a regular health check to have a state at
@@ -41,7 +42,8 @@ func TestAgentCheckOfHAProxy(t *testing.T) {
 	dir := t.TempDir()
 	stats, file := filepath.Join(dir, "s"), filepath.Join(dir, "haproxy.cfg")
 	host, port, _ := net.SplitHostPort(a.CheckAddr().String())
-	text := fmt.Sprintf(haproxyConfig, stats, filepath.Join(dir, "l"), o.RTSP, host, port, newSilentServer(t).Addr().(*net.TCPAddr).Port)
+	text := fmt.Sprintf(haproxyConfig, stats, filepath.Join(dir, "l"), o.RTSP, host, port,
+		newSilentServer(t).Addr().(*net.TCPAddr).Port)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -121,7 +121,8 @@ func TestParseCPU(t *testing.T) {
 
 func TestParseSent(t *testing.T) {
 	const text = `Inter-|   Receive                                                |  Transmit
- face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed
+ face |bytes    packets errs drop fifo frame compressed multicast|` +
+		`bytes    packets errs drop fifo colls carrier compressed
     lo: 1 1 0 0 0 0 0 0 1000 1 0 0 0 0 0 0
   eth0: 7 1 0 0 0 0 0 0 20 1 0 0 0 0 0 0
 eth1:7 1 0 0 0 0 0 0 3 1 0 0 0 0 0 0
@@ -147,7 +148,8 @@ func TestParsePressure(t *testing.T) {
 			t.Errorf("parsePressure(%q) = %v, %v", text, got, err)
 		}
 	}
-	f("some avg10=25.00 avg60=5.85 avg300=6.18 total=7732760577\nfull avg10=1.00 avg60=0.00 avg300=0.00 total=0\n", 0.25, true)
+	f("some avg10=25.00 avg60=5.85 avg300=6.18 total=7732760577\nfull avg10=1.00 avg60=0.00 avg300=0.00 total=0\n",
+		0.25, true)
 	f("some avg10=0.00 avg60=1.00", 0, true)
 	f("some avg10=NaN avg60=1.00", 0, false)
 	f("some avg10=101 avg60=1.00", 0, false)

@@ -120,7 +120,9 @@ func (o *probeConnSet) dial(ctx context.Context, network, addr string) (net.Conn
 		return nil, err
 	}
 	at := c.LocalAddr().(*net.TCPAddr).AddrPort()
-	p := probeConnKey{netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port()), uint16(c.RemoteAddr().(*net.TCPAddr).Port)}
+	p := probeConnKey{
+		netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port()), uint16(c.RemoteAddr().(*net.TCPAddr).Port),
+	}
 	o.set(p, time.Time{})
 	return &probeConn{c, o, p}, nil
 }
@@ -145,7 +147,9 @@ func (o *probeConnSet) has(p probeConnKey) bool {
 func (o *probeConnSet) prune(t time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.closed, func(_ probeConnKey, closed time.Time) bool { return !closed.IsZero() && closed.Before(t) })
+	maps.DeleteFunc(o.closed, func(_ probeConnKey, closed time.Time) bool {
+		return !closed.IsZero() && closed.Before(t)
+	})
 }
 
 // A probeConn is a probe's connection. It records its closing in a probeConnSet.

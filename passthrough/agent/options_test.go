@@ -39,10 +39,14 @@ func TestAgentServices(t *testing.T) {
 	f("-rtsp 127.0.0.1:554", "rtsp 127.0.0.1:554 :554")
 	f("-rtsp localhost:554 -http [::1]:80", "rtsp localhost:554 :554, http [::1]:80 :80")
 	f("-http 0.0.0.0:80", "http 0.0.0.0:80 :80")
-	f("-https origin.example:8443 -rtsps 10.0.0.7:322", "rtsps 10.0.0.7:322 10.0.0.7:322, https origin.example:8443 origin.example:8443")
-	f("-rtsp 127.0.0.1:554 -http 10.0.0.7:80 -advertise o1.example", "rtsp 127.0.0.1:554 o1.example:554, http 10.0.0.7:80 o1.example:80")
-	f("-rtsp 127.0.0.1:554 -http 127.0.0.1:80 -advertise http=10.0.0.9:8080", "rtsp 127.0.0.1:554 :554, http 127.0.0.1:80 10.0.0.9:8080")
-	f("-rtsp 127.0.0.1:554 -http 127.0.0.1:80 -advertise [fd00::1] -advertise rtsp=o2:1554", "rtsp 127.0.0.1:554 o2:1554, http 127.0.0.1:80 fd00::1:80")
+	f("-https origin.example:8443 -rtsps 10.0.0.7:322",
+		"rtsps 10.0.0.7:322 10.0.0.7:322, https origin.example:8443 origin.example:8443")
+	f("-rtsp 127.0.0.1:554 -http 10.0.0.7:80 -advertise o1.example",
+		"rtsp 127.0.0.1:554 o1.example:554, http 10.0.0.7:80 o1.example:80")
+	f("-rtsp 127.0.0.1:554 -http 127.0.0.1:80 -advertise http=10.0.0.9:8080",
+		"rtsp 127.0.0.1:554 :554, http 127.0.0.1:80 10.0.0.9:8080")
+	f("-rtsp 127.0.0.1:554 -http 127.0.0.1:80 -advertise [fd00::1] -advertise rtsp=o2:1554",
+		"rtsp 127.0.0.1:554 o2:1554, http 127.0.0.1:80 fd00::1:80")
 }
 
 func TestAgentProbes(t *testing.T) {

@@ -50,7 +50,8 @@ func (a *Agent) isReportDue(now time.Time) bool {
 	}
 	r := a.report()
 	sessions := math.Abs(float64(r.Sessions - a.lastReport.Sessions))
-	return math.Abs(r.Load-a.lastReport.Load) >= significantChange || sessions >= significantChange*float64(max(a.lastReport.Sessions, 1))
+	return math.Abs(r.Load-a.lastReport.Load) >= significantChange ||
+		sessions >= significantChange*float64(max(a.lastReport.Sessions, 1))
 }
 
 // publish sends the current report to the edges.

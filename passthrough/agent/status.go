@@ -71,7 +71,8 @@ func (a *Agent) Status() any {
 func (w *monitoredService) status() ServiceStatus {
 	s := ServiceStatus{
 		Proto: w.Proto, Addr: w.Addr, State: health.Idle, Since: w.since, Sessions: w.connections,
-		LastError: w.lastErr, LastErrorAt: w.lastErrAt, Probe: w.kind, Probes: w.probes, Failures: w.failures, Took: w.probeDuration.Seconds(),
+		LastError: w.lastErr, LastErrorAt: w.lastErrAt, Probe: w.kind, Probes: w.probes, Failures: w.failures,
+		Took: w.probeDuration.Seconds(),
 	}
 	if w.health.Known {
 		s.State = w.health.State()
@@ -82,18 +83,24 @@ func (w *monitoredService) status() ServiceStatus {
 // register registers the agent's metrics.
 func (a *Agent) register(reg prometheus.Registerer) {
 	gauge := func(name, help string, labels prometheus.Labels, value func() float64) {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_agent_" + name, Help: help, ConstLabels: labels}, func() float64 {
+		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_agent_" + name,
+			Help: help, ConstLabels: labels}, func() float64 {
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			return value()
 		}))
 	}
-	gauge("sessions", "Connections to the origin's services.", nil, func() float64 { return float64(a.machine.sessions) })
-	gauge("sent_bytes_per_second", "Outgoing traffic of the origin's host.", nil, func() float64 { return float64(a.machine.rate) / 8 })
+	gauge("sessions", "Connections to the origin's services.", nil, func() float64 {
+		return float64(a.machine.sessions)
+	})
+	gauge("sent_bytes_per_second", "Outgoing traffic of the origin's host.", nil, func() float64 {
+		return float64(a.machine.rate) / 8
+	})
 	gauge("load_ratio", "Utilization of the origin's host, from 0 to 1.", nil, func() float64 { return a.load() })
 	gauge("draining", "1 while the origin is out of rotation.", nil, func() float64 { return oneIf(a.draining) })
 	for _, w := range a.services {
-		gauge("service_up", "1 while the service passes its health check.", prometheus.Labels{"proto": w.Proto}, func() float64 { return oneIf(w.isHealthy()) })
+		gauge("service_up", "1 while the service passes its health check.", prometheus.Labels{"proto": w.Proto},
+			func() float64 { return oneIf(w.isHealthy()) })
 	}
 }
 

@@ -23,7 +23,10 @@ const (
 
 // request sends a GET for the probe's path and returns the final response. The connection is not reused.
 func (p *Probe) request(c net.Conn, t Target) (*http.Response, error) {
-	req := &http.Request{Method: http.MethodGet, URL: p.URL(t), Host: t.URL.Host, Header: http.Header{"User-Agent": {"Weir"}}, Close: true}
+	req := &http.Request{
+		Method: http.MethodGet, URL: p.URL(t), Host: t.URL.Host, Header: http.Header{"User-Agent": {"Weir"}},
+		Close: true,
+	}
 	if user := t.URL.User; user != nil {
 		password, _ := user.Password()
 		req.SetBasicAuth(user.Username(), password)

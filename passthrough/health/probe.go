@@ -66,7 +66,8 @@ func ParseProbe(s string) (Probe, error) {
 		}
 	case "hls":
 	default:
-		return Probe{}, errors.New("must be one of tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path")
+		return Probe{},
+			errors.New("must be one of tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path")
 	}
 	path, query, _ := strings.Cut(rest, "?")
 	if !strings.HasPrefix(path, "/") || strings.ContainsFunc(rest, isControl) {

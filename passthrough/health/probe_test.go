@@ -169,7 +169,8 @@ func TestProbeHTTP(t *testing.T) {
 
 func TestPlaylistMustAdvance(t *testing.T) {
 	live := func(sequence int, target, last string) string {
-		return fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:%s\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:4,\n%s\n", target, sequence, last)
+		return fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:%s\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:4,\n%s\n",
+			target, sequence, last)
 	}
 	var m playlistProgress
 	f := func(after time.Duration, text, want string) {
@@ -201,7 +202,9 @@ func TestProbeHLS(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, file) }))
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.ServeFile(w, r, file)
+	}))
 	defer s.Close()
 	p, err := ParseProbe("hls:/live.m3u8")
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 func TestOperatorDrains(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	z, _ := proxytest.Listen(t, "127.0.0.1")
-	b := balancer(t, roundRobinFlag, "-origin.slow-start=0", "-origin.handover=10s", "-origin", "rtsp://"+a, "-origin", "rtsp://"+z)
+	b := balancer(t, roundRobinFlag, "-origin.slow-start=0", "-origin.handover=10s", "-origin", "rtsp://"+a,
+		"-origin", "rtsp://"+z)
 	ask := func(method, name string, code int) {
 		t.Helper()
 		w := httptest.NewRecorder()

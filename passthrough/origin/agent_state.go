@@ -28,7 +28,8 @@ const fullLoad = 0.95
 
 // update applies the latest discovery data.
 func (a *agentState) update(f report.DiscoveredOrigin, now time.Time) {
-	a.node, a.draining, a.unreachable, a.unhealthy, a.capacity = f.Node, f.Draining || f.Gone, f.Silent, f.Unwell, f.Capacity
+	a.node, a.capacity = f.Node, f.Capacity
+	a.draining, a.unreachable, a.unhealthy = f.Draining || f.Gone, f.Silent, f.Unwell
 	switch {
 	case f.Report == nil || f.Report.Uncounted:
 		a.hasCount = false

@@ -82,8 +82,10 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		panic(fmt.Sprintf("BUG: origin.NewBalancer with options that were not validated: %v", err))
 	}
 	o.Optional = o.Optional || len(groups.networks) > 0
-	b := &Balancer{opts: o, groups: groups, groupHint: rate.Sometimes{Interval: time.Minute}, log: log.Named("passthrough"), table: newOriginTable(origins, sources),
-		discoveryState: discoveryState{discovered: map[string]*originConfig{}, invalid: map[string]bool{}}, changed: make(chan struct{}, 1)}
+	b := &Balancer{opts: o, groups: groups, groupHint: rate.Sometimes{Interval: time.Minute},
+		log: log.Named("passthrough"), table: newOriginTable(origins, sources),
+		discoveryState: discoveryState{discovered: map[string]*originConfig{}, invalid: map[string]bool{}},
+		changed:        make(chan struct{}, 1)}
 	b.Dial = (&net.Dialer{KeepAlive: keepAlive}).DialContext
 	b.lookup = lookup
 	for _, s := range b.table.sites {
@@ -147,11 +149,12 @@ func isHardFailure(err error) bool {
 // HTTP connections. It does not close links, which belong to their callers.
 func (b *Balancer) Run(ctx context.Context) error {
 	if len(b.all()) == 0 && !b.opts.Optional {
-		answer := http.StatusNotFound
+		code := http.StatusNotFound
 		if b.IsAwaitingDiscovery() {
-			answer = http.StatusServiceUnavailable
+			code = http.StatusServiceUnavailable
 		}
-		b.log.Warn("no origin is configured or discovered yet; set -origin or -splitter.source", zap.Int("viewers_are_answered", answer))
+		b.log.Warn("no origin is configured or discovered yet; set -origin or -splitter.source",
+			zap.Int("viewers_are_answered", code))
 	}
 	b.setProbing(b.opts.Check > 0)
 	running := monitorSet{}

@@ -94,7 +94,8 @@ func TestRefusedDialMovesOn(t *testing.T) {
 		t.Errorf("origin = %s, want %s", got, up)
 	}
 	s := status(b)
-	if s[1].Name != down || s[1].State != "ejected" || s[1].Dials != 1 || s[1].Failures != 1 || !strings.Contains(s[1].LastError, "refused") || s[1].LastErrorAt.IsZero() || s[1].Sessions != 0 {
+	if s[1].Name != down || s[1].State != "ejected" || s[1].Dials != 1 || s[1].Failures != 1 ||
+		!strings.Contains(s[1].LastError, "refused") || s[1].LastErrorAt.IsZero() || s[1].Sessions != 0 {
 		t.Errorf("status of the dead origin = %+v", s[1])
 	}
 	if s[2].Name != up || s[2].State != "up" || s[2].Dials != 1 || s[2].Failures != 0 || s[2].LastError != "" {
@@ -138,7 +139,8 @@ func TestWantOriginNarrows(t *testing.T) {
 		if got := dial(t, b, proxy.DialRequest{Path: "/cam", Avoid: []string{first}}).Origin; got != second {
 			t.Errorf("while the first is avoided: origin = %s, want %s", got, second)
 		}
-		if got := dial(t, b, proxy.DialRequest{Path: "/cam", Origin: second, Avoid: []string{second}}).Origin; got != second {
+		if got := dial(t, b,
+			proxy.DialRequest{Path: "/cam", Origin: second, Avoid: []string{second}}).Origin; got != second {
 			t.Errorf("named and avoided: origin = %s, want %s", got, second)
 		}
 	}
@@ -153,7 +155,8 @@ func TestSourceBeatsOrigins(t *testing.T) {
 	cam, _ := proxytest.Listen(t, "127.0.0.1")
 	down := proxytest.ClosedAddr(t)
 	target := "rtsp://u:p%2Fq@" + cam + "/Streaming%2FChannels/101?transportmode=unicast"
-	b := balancer(t, "-origin", "rtsp://"+other, "-splitter.source", "/cam/door/="+target, "-splitter.source", "/gone=rtsp://"+down)
+	b := balancer(t, "-origin", "rtsp://"+other, "-splitter.source", "/cam/door/="+target, "-splitter.source",
+		"/gone=rtsp://"+down)
 	bare := balancer(t, "-splitter.source", "/cam=rtsp://"+cam)
 	if got := dial(t, bare, proxy.DialRequest{Path: "/cam"}).URL.String(); got != "rtsp://"+cam {
 		t.Errorf("a source without a path got a request for %s", got)

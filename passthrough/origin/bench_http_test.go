@@ -108,7 +108,8 @@ func haproxy(b *testing.B, origin, extra string) (c *exec.Cmd, addr string) {
 		b.Fatal(err)
 	}
 	defer f.Close()
-	config := fmt.Sprintf("global\n maxconn 1000\ndefaults\n mode http\n %s\n timeout connect 5s\n timeout client 30s\n timeout server 30s\n"+
+	config := fmt.Sprintf("global\n maxconn 1000\ndefaults\n mode http\n %s\n timeout connect 5s\n timeout client "+
+		"30s\n timeout server 30s\n"+
 		"frontend viewers\n bind fd@3\n default_backend origins\nbackend origins\n server o %s\n", extra, origin)
 	file := filepath.Join(b.TempDir(), "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {

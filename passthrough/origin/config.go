@@ -50,7 +50,8 @@ func parseConfig(raw string) (*originConfig, []error) {
 	}
 	u, err := url.Parse(raw)
 	if err != nil {
-		return nil, []error{errors.New("not a URL (in a user name or password, write / ? # @ : and % as %2F %3F %23 %40 %3A and %25)")}
+		return nil, []error{errors.New(
+			"not a URL (in a user name or password, write / ? # @ : and % as %2F %3F %23 %40 %3A and %25)")}
 	}
 	scheme, known := proxy.Schemes[u.Scheme]
 	port := scheme.Port
@@ -119,11 +120,14 @@ func (s *originConfig) isTLS() bool      { return proxy.Schemes[s.url.Scheme].TL
 // finishOrigin applies the checks and defaults that are specific to -origin.
 func (s *originConfig) finishOrigin(raw string) (problems []error) {
 	if ext := path.Ext(s.url.Path); ext == ".m3u8" || ext == ".mpd" {
-		problems = append(problems, errors.New("an origin is a server, not a playlist; use -splitter.source to pull one stream"))
+		problems = append(problems,
+			errors.New("an origin is a server, not a playlist; use -splitter.source to pull one stream"))
 	}
 	raw, _, _ = strings.Cut(raw, "#")
-	if s.url.RawQuery != "" || s.url.ForceQuery || strings.Contains(s.url.EscapedPath(), "@") || strings.HasSuffix(raw, "?") {
-		problems = append(problems, errors.New("the base path must not contain ? or @ (in credentials, write ? @ / as %3F %40 %2F)"))
+	if s.url.RawQuery != "" || s.url.ForceQuery || strings.Contains(s.url.EscapedPath(), "@") ||
+		strings.HasSuffix(raw, "?") {
+		problems = append(problems,
+			errors.New("the base path must not contain ? or @ (in credentials, write ? @ / as %3F %40 %2F)"))
 	}
 	if s.probe.Kind == "describe" && s.probe.Path == "" {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
@@ -233,7 +237,9 @@ func (s *originConfig) addPath(value string) error {
 }
 
 // hopByHopHeaders lists the connection-level headers that the header= option must not set.
-var hopByHopHeaders = []string{"Connection", "Content-Length", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade"}
+var hopByHopHeaders = []string{
+	"Connection", "Content-Length", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
+}
 
 func (s *originConfig) addHeader(value string) error {
 	name, content, ok := strings.Cut(value, ":")

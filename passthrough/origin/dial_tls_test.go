@@ -18,7 +18,9 @@ import (
 
 func TestTrust(t *testing.T) {
 	cert := proxytest.Certificate(t)
-	o := edgetest.Origin(t, origintest.Options{Addr: "127.0.0.1:0", TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
+	o := edgetest.Origin(t, origintest.Options{
+		Addr: "127.0.0.1:0", TLS: &tls.Config{Certificates: []tls.Certificate{cert}},
+	})
 	dir := t.TempDir()
 	ca, other := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "other.pem")
 	proxytest.WriteCertificate(t, ca, cert)
@@ -32,7 +34,9 @@ func TestTrust(t *testing.T) {
 		b := balancer(t, "-origin", o.URL()+"#"+option)
 		l := dial(t, b, proxy.DialRequest{Path: "/live/clock"})
 		c := tls.Client(l.Conn, l.TLS)
-		probe := b.all()[0].checker.Do(t.Context(), health.Target{URL: b.all()[0].probeURL(), Addr: b.all()[0].addr, TLS: b.all()[0].tlsConfig()})
+		probe := b.all()[0].checker.Do(t.Context(), health.Target{
+			URL: b.all()[0].probeURL(), Addr: b.all()[0].addr, TLS: b.all()[0].tlsConfig(),
+		})
 		err := c.HandshakeContext(t.Context())
 		if (err == nil) != (probe == nil) {
 			t.Errorf("%q: handshake %v, probe %v", option, err, probe)

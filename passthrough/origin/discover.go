@@ -134,7 +134,8 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 		st = b.originsOf(old)[0].originState
 		b.remove(old)
 	} else {
-		b.log.Info("origin discovered", zap.String("origin", s.name), zap.String("agent", f.Node), zap.Strings("paths", s.paths))
+		b.log.Info("origin discovered", zap.String("origin", s.name), zap.String("agent", f.Node),
+			zap.Strings("paths", s.paths))
 	}
 	b.discovered[f.URL] = s
 	addr, _ := s.literalAddr()

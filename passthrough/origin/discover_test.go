@@ -45,7 +45,8 @@ func TestDiscoveredJoinStatic(t *testing.T) {
 	found, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, "-origin=rtsp://"+static)
 	b.Discover([]report.DiscoveredOrigin{rtspAt(found), rtspAt(static)})
-	if all := status(b); len(all) != 2 || all[0].Agent != "agent "+static || all[0].Discovered || !all[1].Discovered || all[1].Word != "ready" {
+	if all := status(b); len(all) != 2 || all[0].Agent != "agent "+static || all[0].Discovered || !all[1].Discovered ||
+		all[1].Word != "ready" {
 		t.Fatalf("origins = %+v", all)
 	}
 	if got := dialCounts(t, b, 40); got[static] < 10 || got[found] < 10 {
@@ -70,7 +71,10 @@ func TestDiscoveredAlone(t *testing.T) {
 	}
 	onlyVOD := rtspAt(vod)
 	onlyVOD.Paths = []string{"/vod/"}
-	b.Discover([]report.DiscoveredOrigin{rtspAt(live), onlyVOD, {Node: "mad", URL: "rtsp://name:554"}, {Node: "mad", URL: "ftp://10.0.0.1"}, {Node: "mad", URL: "::"}})
+	b.Discover([]report.DiscoveredOrigin{
+		rtspAt(live), onlyVOD, {Node: "mad", URL: "rtsp://name:554"}, {Node: "mad", URL: "ftp://10.0.0.1"},
+		{Node: "mad", URL: "::"},
+	})
 	if err := b.Usable(); err != nil {
 		t.Error(err)
 	}
@@ -94,7 +98,9 @@ func TestDrainOfOnlyHTTPOrigin(t *testing.T) {
 	f := func(others []report.DiscoveredOrigin, want string) {
 		t.Helper()
 		b := balancer(t)
-		b.Discover(append(others, report.DiscoveredOrigin{Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true}))
+		b.Discover(append(others, report.DiscoveredOrigin{
+			Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true,
+		}))
 		all, err := b.candidates(originQuery{http: true, path: "/live/index.m3u8"})
 		if err != nil || all[0].name != want {
 			t.Errorf("%v, %v, want %s first", all, err, want)

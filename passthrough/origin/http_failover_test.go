@@ -47,13 +47,16 @@ func TestPausedBodyCompletes(t *testing.T) {
 			b := rankedBalancer(t, args...)
 			serveRaw(b, func(addr string, r *http.Request, c net.Conn) {
 				if addr != "a:80" {
-					fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: %q\r\nContent-Length: 10\r\n\r\n%s", addr, strings.ToUpper("abcdefghij"))
+					fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: %q\r\nContent-Length: 10\r\n\r\n%s", addr,
+						strings.ToUpper("abcdefghij"))
 					return
 				}
 				fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: %q\r\nContent-Length: 10\r\n\r\n", addr)
 				for i := range file {
 					_, _ = io.WriteString(c, file[i:i+1])
-					time.Sleep([]time.Duration{0, 1500 * time.Millisecond, 0, 2500 * time.Millisecond, 0, 6 * time.Second}[i%6])
+					time.Sleep([]time.Duration{
+						0, 1500 * time.Millisecond, 0, 2500 * time.Millisecond, 0, 6 * time.Second,
+					}[i%6])
 				}
 			})
 			if dial := b.Dial; down {
@@ -158,7 +161,8 @@ func TestCachedPlaylistIsPerViewer(t *testing.T) {
 		for _, o := range []*liveOrigin{one, two} {
 			o.hook = func(w http.ResponseWriter, r *http.Request) bool {
 				w.Header().Set("Cache-Control", control)
-				_, _ = io.WriteString(w, strings.ReplaceAll(livePlaylist(o.first.Load(), 6), ".ts", ".ts?"+r.URL.RawQuery+r.Header.Get("Authorization")))
+				_, _ = io.WriteString(w, strings.ReplaceAll(livePlaylist(o.first.Load(), 6), ".ts",
+					".ts?"+r.URL.RawQuery+r.Header.Get("Authorization")))
 				return true
 			}
 		}
@@ -282,7 +286,8 @@ func TestBrokenPlaylist(t *testing.T) {
 // Looking for origins that could resume a body does not advance the round robin.
 func TestDryRunKeepsRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
+		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b",
+			"-origin", "http://c")
 		var mu sync.Mutex
 		asked := map[string]int{}
 		serveRaw(b, func(addr string, _ *http.Request, c net.Conn) {
@@ -305,8 +310,12 @@ func TestDryRunKeepsRoundRobin(t *testing.T) {
 
 // A playlist references a file only by its exact name, not by a similar one.
 func TestPlaylistReferences(t *testing.T) {
-	l := &cachedPlaylist{text: []byte("#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:2,\nseg17.ts\n#EXTINF:2,\r\nhttp://cdn/x/seg18.ts?t=1\r\n")}
-	for name, want := range map[string]bool{"seg17.ts": true, "seg18.ts": true, "init.mp4": true, "7.ts": false, ".ts": false, "seg1": false, "seg19.ts": false} {
+	l := &cachedPlaylist{text: []byte(
+		"#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:2,\nseg17.ts\n#EXTINF:2,\r\nhttp://cdn/x/seg18.ts?t=1\r\n")}
+	for name, want := range map[string]bool{
+		"seg17.ts": true, "seg18.ts": true, "init.mp4": true, "7.ts": false, ".ts": false, "seg1": false,
+		"seg19.ts": false,
+	} {
 		if l.references(name) != want {
 			t.Errorf("%s: %v", name, !want)
 		}

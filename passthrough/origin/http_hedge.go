@@ -117,7 +117,9 @@ func (rr *retryRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
 	case s.blocking: // a blocking reload is held for about one target duration
 		late, limit = max(late, s.progress.target*3/2), max(limit, 3*s.progress.target)
 	}
-	h := &hedgedRequest{parent: rr, primary: o, others: others, attemptTimeout: limit, blameAfter: late, start: time.Now()}
+	h := &hedgedRequest{
+		parent: rr, primary: o, others: others, attemptTimeout: limit, blameAfter: late, start: time.Now(),
+	}
 	if s != nil && s.blocking {
 		h.blameAfter = limit
 	}
@@ -161,7 +163,8 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 		}
 		began := time.Now()
 		if res := h.send(o, w); res != nil {
-			return h.commit(originResponse{o, res}), time.Since(h.start) >= max(h.blameAfter, hedgeFactor*time.Since(began))
+			return h.commit(originResponse{o, res}),
+				time.Since(h.start) >= max(h.blameAfter, hedgeFactor*time.Since(began))
 		}
 	}
 	if h.fallback.res == nil {
@@ -230,7 +233,8 @@ func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Re
 		return h.primary, res, err
 	}
 	t := h.parent
-	failed := err != nil || shouldRetry(t.req, res) || res.StatusCode >= http.StatusBadRequest && isOtherVersion(t.req, res)
+	failed := err != nil || shouldRetry(t.req, res) ||
+		res.StatusCode >= http.StatusBadRequest && isOtherVersion(t.req, res)
 	if !failed && !h.won.Swap(true) {
 		h.hedgeCtx.cancel()
 	}

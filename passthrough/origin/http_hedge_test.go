@@ -44,7 +44,9 @@ func TestHungOriginIsHedged(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			after := time.Duration(0)
-			b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return livePlaylist(7, 3), after })
+			b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) {
+				return livePlaylist(7, 3), after
+			})
 			_, _ = fetchText(t, b, "GET", dir+name)
 			after = silent
 			for range 3 {
@@ -198,7 +200,8 @@ func TestHedgesAreBounded(t *testing.T) {
 // A hedged request returns the right response for each combination of outcomes at the two origins.
 func TestHedge(t *testing.T) {
 	const s = time.Second
-	f := func(name, first string, after time.Duration, second string, later time.Duration, want int, elapsed time.Duration) {
+	f := func(name, first string, after time.Duration, second string, later time.Duration,
+		want int, elapsed time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
@@ -212,7 +215,8 @@ func TestHedge(t *testing.T) {
 			began := time.Now()
 			code, body := fetchText(t, b, "GET", url)
 			if d := time.Since(began); code != want || d != elapsed || code == 200 && body == "" {
-				t.Errorf("%s, %q after %v and %q after %v: %d %q after %v, want %d after %v", name, first, after, second, later, code, body, d, want, elapsed)
+				t.Errorf("%s, %q after %v and %q after %v: %d %q after %v, want %d after %v", name, first, after,
+					second, later, code, body, d, want, elapsed)
 			}
 			wantSessionsReleased(t, b)
 			closeIdle(b)

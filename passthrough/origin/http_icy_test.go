@@ -61,7 +61,8 @@ func TestICYResponse(t *testing.T) {
 			t.Errorf("%s: %s %v %q, %v", what, res.Status, res.Header, body, err)
 		}
 	}
-	const fields = "icy-notice1:<BR>This stream requires a player<BR>\r\nicy-name:Test\r\ncontent-type:audio/mpeg\r\n\r\n"
+	const fields = "icy-notice1:<BR>This stream requires a " +
+		"player<BR>\r\nicy-name:Test\r\ncontent-type:audio/mpeg\r\n\r\n"
 	f("in one piece", "sound", "ICY 200 OK\r\n"+fields+"sound")
 	f("in many", "sound", "I", "C", "Y", " 200 OK\r\n"+fields, "so", "und")
 	f("as others", "ICY 200 OK\r\n", "HTTP/1.0 200 OK\r\n"+fields, "ICY 200 OK\r\n")
@@ -87,7 +88,8 @@ func TestICYResponseOverTLS(t *testing.T) {
 // An HTTP probe treats a server that responds with ICY as healthy.
 func TestProbeAcceptsICY(t *testing.T) {
 	t.Parallel()
-	o := balancer(t, "-origin", "http://"+icyServer(t, nil, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")+"#probe=http:/").all()[0]
+	o := balancer(t, "-origin",
+		"http://"+icyServer(t, nil, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")+"#probe=http:/").all()[0]
 	if err := o.checker.Do(t.Context(), health.Target{URL: o.probeURL(), Addr: o.addr}); err != nil {
 		t.Error(err)
 	}

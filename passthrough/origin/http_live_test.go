@@ -48,7 +48,8 @@ func (o *liveOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var n uint64
-	if _, err := fmt.Sscanf(r.URL.Path[strings.LastIndex(r.URL.Path, "/"):], "/seg%d.ts", &n); err != nil || n < first || n >= first+6 {
+	if _, err := fmt.Sscanf(r.URL.Path[strings.LastIndex(r.URL.Path, "/"):], "/seg%d.ts", &n); err != nil ||
+		n < first || n >= first+6 {
 		http.NotFound(w, r)
 		return
 	}
@@ -121,7 +122,8 @@ func dirPreferring(t testing.TB, b *Balancer, i int) string {
 	t.Helper()
 	for n := range 1000 {
 		dir := fmt.Sprintf("/live/%d", n)
-		if all, err := b.candidates(originQuery{http: true, path: dir, stickyKey: dir, dryRun: true}); err == nil && all[0] == b.all()[i] {
+		if all, err := b.candidates(originQuery{http: true, path: dir, stickyKey: dir, dryRun: true}); err == nil &&
+			all[0] == b.all()[i] {
 			return dir
 		}
 	}

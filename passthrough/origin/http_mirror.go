@@ -64,7 +64,8 @@ func (m *streamTracker) downloadID(r downloadKey) uint64 {
 
 // recordDownload records which origin served the file in res.
 func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
-	if req.Method != http.MethodGet || res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
+	if req.Method != http.MethodGet ||
+		res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
 		return
 	}
 	if res.StatusCode == http.StatusOK && playlist.Of(req.URL.Path).IsStreamResource() {

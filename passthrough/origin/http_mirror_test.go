@@ -20,7 +20,8 @@ import (
 // mirrors returns a round-robin balancer with two origins that serve the same file with different ETags.
 func mirrors(t *testing.T, file []byte) *Balancer {
 	t.Helper()
-	return roundRobin(fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)}))
+	return roundRobin(fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)},
+		&fileOrigin{file: file, header: etag(`"2b"`)}))
 }
 
 func roundRobin(b *Balancer) *Balancer {
@@ -46,7 +47,8 @@ func fetchRange(t *testing.T, b *Balancer, from int, file []byte, fields ...stri
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	if body, err := io.ReadAll(res.Body); err != nil || res.StatusCode != http.StatusPartialContent || !bytes.Equal(body, file[from:to]) {
+	if body, err := io.ReadAll(res.Body); err != nil || res.StatusCode != http.StatusPartialContent ||
+		!bytes.Equal(body, file[from:to]) {
 		t.Errorf("from %d: %s, %d bytes, %v", from, res.Status, len(body), err)
 	}
 	return res.Header.Get("Etag")
@@ -114,7 +116,8 @@ func TestRangeFindsItsMirror(t *testing.T) {
 func TestMirrorThatDied(t *testing.T) {
 	t.Parallel()
 	file := content(20_000)
-	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)}, &fileOrigin{file: file, header: etag(`"3c"`)})
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)},
+		&fileOrigin{file: file, header: etag(`"3c"`)})
 	// use up the one allowed dial
 	if c, err := dialOnce(b, b.all()[0].addr).Dial(t.Context(), "tcp", b.all()[0].addr); err == nil {
 		c.Close()
@@ -173,7 +176,8 @@ func TestWholeFileBesideASilentMirror(t *testing.T) {
 // The retry budget keeps a bogus If-Range from querying all origins every time.
 func TestUnknownValidatorIsBudgeted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c", "-origin", "http://d")
+		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c",
+			"-origin", "http://d")
 		var asked atomic.Int64
 		servePipes(b, func(string, *http.Request) (string, time.Duration) {
 			asked.Add(1)
@@ -181,7 +185,8 @@ func TestUnknownValidatorIsBudgeted(t *testing.T) {
 		})
 		const requests = 100
 		for range requests {
-			if code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=1-", "If-Range", `"x"`); code != http.StatusOK || body != "film" {
+			if code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=1-", "If-Range",
+				`"x"`); code != http.StatusOK || body != "film" {
 				t.Fatalf("%d %q", code, body)
 			}
 		}

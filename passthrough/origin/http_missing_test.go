@@ -104,7 +104,8 @@ func TestMissingRetriesAreBudgeted(t *testing.T) {
 		one.asked.Store(0)
 		two.asked.Store(0)
 		for i := range storm {
-			if code, _ := fetchText(t, b, "GET", fmt.Sprintf("%s/invented%d.ts", strings.ReplaceAll(dir, "N", fmt.Sprint(i)), i)); code != 404 {
+			if code, _ := fetchText(t, b, "GET",
+				fmt.Sprintf("%s/invented%d.ts", strings.ReplaceAll(dir, "N", fmt.Sprint(i)), i)); code != 404 {
 				t.Fatalf("code = %d", code)
 			}
 		}

@@ -141,7 +141,8 @@ type playlistPosition struct {
 
 // isBefore reports whether a player that has seen q would move backward on receiving p.
 func (p playlistPosition) isBefore(q playlistPosition) bool {
-	return cmp.Or(cmp.Compare(p.first, q.first), cmp.Compare(p.next, q.next), cmp.Compare(p.discontinuity, q.discontinuity)) < 0
+	return cmp.Or(cmp.Compare(p.first, q.first), cmp.Compare(p.next, q.next),
+		cmp.Compare(p.discontinuity, q.discontinuity)) < 0
 }
 
 // playlistInfo holds the fields of a media playlist that the balancer compares.
@@ -157,7 +158,9 @@ func scanPlaylist(text []byte) (s playlistInfo, ok bool) {
 	if err != nil || h.Multivariant || h.Misnumbered { // a multivariant playlist has no position
 		return playlistInfo{}, false
 	}
-	return playlistInfo{playlistPosition{h.Sequence, h.Next(), h.Discontinuity}, min(h.Target, maxTargetDuration), h.Ended}, true
+	return playlistInfo{
+		playlistPosition{h.Sequence, h.Next(), h.Discontinuity}, min(h.Target, maxTargetDuration), h.Ended,
+	}, true
 }
 
 // blockingPrefix starts the names of the LL-HLS delivery directives, which request a future playlist or a delta update

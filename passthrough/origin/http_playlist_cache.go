@@ -66,7 +66,8 @@ func (m *streamTracker) findListing(key uint64, name string, o *origin) (target 
 	defer m.mu.Unlock()
 	for _, id := range m.lastPlaylists.Keys() {
 		l, _ := m.lastPlaylists.Peek(id)
-		if l.streamID == key && l.origin != o.name && time.Since(l.at) < 3*l.info.target+minPlaylistTTL && l.references(name) {
+		if l.streamID == key && l.origin != o.name && time.Since(l.at) < 3*l.info.target+minPlaylistTTL &&
+			l.references(name) {
 			return l.info.target, true
 		}
 	}
@@ -97,7 +98,9 @@ func (rr *retryRequest) serveCached(res *http.Response, best playlistInfo) bool 
 	}
 	res.Body.Close() //nolint:errcheck // already read to the end
 	res.Body, res.ContentLength = &playlistBody{bytes.NewReader(l.text), l.info, l.text}, int64(len(l.text))
-	for _, name := range []string{"Content-Length", "Etag", "Last-Modified", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest"} {
+	for _, name := range []string{
+		"Content-Length", "Etag", "Last-Modified", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest",
+	} {
 		res.Header.Del(name)
 	}
 	return true

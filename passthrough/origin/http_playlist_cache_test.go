@@ -64,7 +64,8 @@ func TestCachedPlaylistHeaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	if text, err := io.ReadAll(res.Body); err != nil || string(text) != before || res.ContentLength != int64(len(before)) {
+	if text, err := io.ReadAll(res.Body); err != nil || string(text) != before ||
+		res.ContentLength != int64(len(before)) {
 		t.Errorf("%v, %d bytes of %d\n%s", err, len(text), res.ContentLength, text)
 	}
 	if h := res.Header; h.Get("Etag") != "" || h.Get("X-Origin") != "two" || h.Get("Content-Length") != "" {

@@ -64,7 +64,8 @@ func (rr *retryRequest) newestPlaylist(o *origin, res *http.Response, origins []
 func (rr *retryRequest) recordPlaylist(o *origin, res *http.Response, p playlistInfo, now time.Time) {
 	s, m := rr.stream, rr.b.streams
 	m.recordPlaylist(s.playlistID, p, o.name, now)
-	if body, ok := res.Body.(*playlistBody); ok && !strings.Contains(strings.ToLower(res.Header.Get("Cache-Control")), "no-store") {
+	if body, ok := res.Body.(*playlistBody); ok &&
+		!strings.Contains(strings.ToLower(res.Header.Get("Cache-Control")), "no-store") {
 		m.cachePlaylist(s, cachedPlaylist{s.streamID, o.name, p, body.text, now})
 	}
 }
@@ -104,7 +105,8 @@ func (rr *retryRequest) recordRegression(o *origin, p playlistInfo, searched boo
 	s, m := rr.stream, rr.b.streams
 	m.regressed.Add(1)
 	if searched && m.recordFailedSearch(s.playlistID, now) {
-		rr.b.log.Warn("playlist moved backward: no origin has reached the last served sequence number", zap.String("path", s.path), zap.String("origin", o.name),
+		rr.b.log.Warn("playlist moved backward: no origin has reached the last served sequence number",
+			zap.String("path", s.path), zap.String("origin", o.name),
 			zap.Uint64("sequence", p.first), zap.Uint64("before", s.progress.first))
 	}
 }

@@ -85,7 +85,8 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 	}
 	finish()
 	if b.streams.withheld.Load() == 0 || b.streams.regressed.Load() != 0 {
-		t.Errorf("%d withheld and %d passed although they were behind, want some and none", b.streams.withheld.Load(), b.streams.regressed.Load())
+		t.Errorf("%d withheld and %d passed although they were behind, want some and none", b.streams.withheld.Load(),
+			b.streams.regressed.Load())
 	}
 	wantSessionsReleased(t, b)
 }
@@ -125,7 +126,8 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 func TestPlaylistRestart(t *testing.T) {
 	core, logged := observer.New(zap.WarnLevel)
 	one, two, three := newLiveOrigin(t, 1000), newLiveOrigin(t, 500), newLiveOrigin(t, 502)
-	b := liveBalancer(t, balancerWithLog(t, zap.New(core), "-origin.check=0", "-origin", one.URL, "-origin", two.URL, "-origin", three.URL), one, two, three)
+	b := liveBalancer(t, balancerWithLog(t, zap.New(core), "-origin.check=0", "-origin", one.URL, "-origin", two.URL,
+		"-origin", three.URL), one, two, three)
 	url := dirPreferring(t, b, 0) + "/index.m3u8?token="
 	f := func(want, back uint64) {
 		t.Helper()

@@ -20,13 +20,19 @@ func TestScanPlaylist(t *testing.T) {
 	const head = "#EXTM3U|#EXT-X-TARGETDURATION:6|"
 	f(head, at(0, 0, 0), true)
 	f(head+"#EXTINF:6,|a.ts|#EXTINF:6,|b.ts", at(0, 2, 0), true)
-	f(head+"#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-DISCONTINUITY-SEQUENCE:3|#EXTINF:6,|a.ts|||# remark|#EXT-X-PART:URI=\"p\"|", at(7, 8, 3), true)
-	f("\ufeff"+strings.ReplaceAll(head, "|", "\r\n")+"#EXT-X-MEDIA-SEQUENCE:7 \r\n#EXTINF:6,\r\na.ts\r\n", at(7, 8, 0), true)
-	f(head+"#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-SKIP:RECENTLY-REMOVED-DATERANGES=\"x\", SKIPPED-SEGMENTS=10|#EXTINF:6,|a.ts", at(7, 18, 0), true)
+	f(head+"#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-DISCONTINUITY-SEQUENCE:3|#EXTINF:6,|a.ts|||# remark|#EXT-X-PART:URI=\"p\"|",
+		at(7, 8, 3), true)
+	f("\ufeff"+strings.ReplaceAll(head, "|", "\r\n")+"#EXT-X-MEDIA-SEQUENCE:7 \r\n#EXTINF:6,\r\na.ts\r\n",
+		at(7, 8, 0), true)
+	f(head+"#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-SKIP:RECENTLY-REMOVED-DATERANGES=\"x\", "+
+		"SKIPPED-SEGMENTS=10|#EXTINF:6,|a.ts", at(7, 18, 0), true)
 	f("#EXTM3U|#EXT-X-TARGETDURATION:86400|", playlistInfo{target: maxTargetDuration}, true)
-	f(head+"#EXTINF:6,|a.ts|#EXT-X-ENDLIST", playlistInfo{playlistPosition: playlistPosition{0, 1, 0}, target: 6 * time.Second, ended: true}, true)
+	f(head+"#EXTINF:6,|a.ts|#EXT-X-ENDLIST", playlistInfo{
+		playlistPosition: playlistPosition{0, 1, 0}, target: 6 * time.Second, ended: true,
+	}, true)
 	f(head+"#EXT-X-MEDIA-SEQUENCE:2305843009213693951", at(1<<61-1, 1<<61-1, 0), true)
-	for _, bad := range []string{"", "x", "#EXTM3U|a.ts", head + "#EXT-X-STREAM-INF:BANDWIDTH=1|a.m3u8", " " + head, head + "#EXT-X-MEDIA-SEQUENCE:4611686018427387904",
+	for _, bad := range []string{"", "x", "#EXTM3U|a.ts", head + "#EXT-X-STREAM-INF:BANDWIDTH=1|a.m3u8", " " + head,
+		head + "#EXT-X-MEDIA-SEQUENCE:4611686018427387904",
 		head + "#EXT-X-MEDIA-SEQUENCE:-1", head + "#EXT-X-MEDIA-SEQUENCE", head + "#EXT-X-SKIP:X=1"} {
 		f(bad, playlistInfo{}, false)
 	}

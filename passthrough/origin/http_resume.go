@@ -246,7 +246,8 @@ func (r *resumableBody) findStandby(at int64, searches int) bodySource {
 		if r.mismatched[o] {
 			continue
 		}
-		src, err := r.fetcher.fetch(o, at, headerTimeout{soft: min(o.headerLatency.threshold(maxStallTimeout)<<min(2*searches-2, 8), maxStallTimeout)})
+		src, err := r.fetcher.fetch(o, at,
+			headerTimeout{soft: min(o.headerLatency.threshold(maxStallTimeout)<<min(2*searches-2, 8), maxStallTimeout)})
 		if err == nil {
 			return src
 		}
@@ -323,7 +324,8 @@ func (r *resumableBody) retry(cause error) error {
 }
 
 func (r *resumableBody) logResume(cause error) {
-	r.fetcher.b.log.Debug("body resumed", zap.String("origin", r.src.from.name), zap.Int64("at", r.next), zap.NamedError("cause", cause))
+	r.fetcher.b.log.Debug("body resumed", zap.String("origin", r.src.from.name), zap.Int64("at", r.next),
+		zap.NamedError("cause", cause))
 	r.fetcher.b.resumed.Add(1)
 }
 
@@ -331,7 +333,8 @@ func truncatedError(ctx context.Context, r *resumableBody, errs []error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("%w: at byte %d of %d: %w", io.ErrUnexpectedEOF, r.next, r.fetcher.validator.Size, errors.Join(errs...))
+	return fmt.Errorf("%w: at byte %d of %d: %w", io.ErrUnexpectedEOF, r.next, r.fetcher.validator.Size,
+		errors.Join(errs...))
 }
 
 var errVersionMismatch = errors.New("cannot resume: the file is missing or differs")

@@ -48,10 +48,12 @@ func TestResume(t *testing.T) {
 		}
 		h := *second.last.Load()
 		var first int
-		if _, err := fmt.Sscanf(h.Get("Range"), "bytes=%d-", &first); err != nil || !strings.HasSuffix(h.Get("Range"), wantRange) {
+		if _, err := fmt.Sscanf(h.Get("Range"), "bytes=%d-", &first); err != nil ||
+			!strings.HasSuffix(h.Get("Range"), wantRange) {
 			t.Errorf("%s: the second got a request for %q", what, h.Get("Range"))
 		}
-		if v := header.Get("Etag"); v != "" && h.Get("If-Range") != v || h.Get("If-Range") == "" || h.Get("If-None-Match") != "" {
+		if v := header.Get("Etag"); v != "" && h.Get("If-Range") != v || h.Get("If-Range") == "" ||
+			h.Get("If-None-Match") != "" {
 			t.Errorf("%s: the second received with %v", what, h)
 		}
 	}
@@ -110,7 +112,9 @@ func TestUnsafeResumeFails(t *testing.T) {
 
 // rangeHandler returns a handler for range requests that falsifies Content-Range: it shifts the first and last offsets
 // and reports the given total.
-func rangeHandler(file []byte, code int, first, last int64, total string, header ...string) func(http.ResponseWriter, *http.Request) {
+func rangeHandler(
+	file []byte, code int, first, last int64, total string, header ...string,
+) func(http.ResponseWriter, *http.Request) {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var from, to int64
 		_, _ = fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &from, &to)
@@ -234,7 +238,8 @@ func stallingOrigin(t testing.TB, addr string, c net.Conn) {
 	case strings.HasPrefix(addr, "a:"):
 		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nEtag: \"v1\"\r\nContent-Length: 10\r\n\r\n01234")
 	case strings.Contains(req, "Range: bytes=5-9\r\n"):
-		_, _ = io.WriteString(c, "HTTP/1.1 206 Partial Content\r\nEtag: \"v1\"\r\nContent-Range: bytes 5-9/10\r\nContent-Length: 5\r\n\r\n56789")
+		_, _ = io.WriteString(c, "HTTP/1.1 206 Partial Content\r\nEtag: \"v1\"\r\nContent-Range: bytes "+
+			"5-9/10\r\nContent-Length: 5\r\n\r\n56789")
 	default:
 		t.Errorf("%s received %q", addr, req)
 	}
@@ -269,8 +274,10 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 		})
 	}
 	f("0123456789", minStallTimeout, "-origin", "http://a", "-origin", "http://b")
-	f("0123456789", minStallTimeout+minHedgeDelay, "-origin", "http://a", "-origin", "http://mute", "-origin", "http://b")
-	f("0123456789", minStallTimeout+2*minHedgeDelay, "-origin", "http://a", "-origin", "http://mute1", "-origin", "http://mute2", "-origin", "http://b")
+	f("0123456789", minStallTimeout+minHedgeDelay, "-origin", "http://a", "-origin", "http://mute",
+		"-origin", "http://b")
+	f("0123456789", minStallTimeout+2*minHedgeDelay, "-origin", "http://a", "-origin", "http://mute1", "-origin",
+		"http://mute2", "-origin", "http://b")
 	f("0123456789", minStallTimeout+5*minHedgeDelay, "-origin", "http://a", "-origin", "http://slow")
 	f("01234", time.Minute, "-origin", "http://a") // with no other origin, the read keeps waiting
 }

@@ -18,7 +18,8 @@ func shouldRetry(req *http.Request, res *http.Response) bool {
 
 func isServerFailure(code int) bool {
 	switch code {
-	case http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+	case http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable,
+		http.StatusGatewayTimeout:
 		return true
 	}
 	return false

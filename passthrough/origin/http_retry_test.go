@@ -110,7 +110,8 @@ func TestHTTPServerErrors(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s %v: %v", method, codes, err)
 		}
-		if body, err := io.ReadAll(res.Body); res.StatusCode != want || err != nil || method != "HEAD" && string(body) != http.StatusText(want) {
+		if body, err := io.ReadAll(res.Body); res.StatusCode != want || err != nil ||
+			method != "HEAD" && string(body) != http.StatusText(want) {
 			t.Errorf("%s %v: %d %q, %v, want %d", method, codes, res.StatusCode, body, err, want)
 		}
 		if got := failureCounts(b); !slices.Equal(got, failed) {
@@ -131,7 +132,8 @@ func TestHTTPServerErrors(t *testing.T) {
 
 // A server error from one origin is preferred to no response from another.
 func TestHTTPServerErrorBeatsNoResponse(t *testing.T) {
-	b := httpBalancer(t, "-origin", fixedStatusOrigin(t, 503, "Retry-After", "7"), "-origin", "http://"+proxytest.ClosedAddr(t))
+	b := httpBalancer(t, "-origin", fixedStatusOrigin(t, 503, "Retry-After", "7"), "-origin",
+		"http://"+proxytest.ClosedAddr(t))
 	proxytest.Background(t, b.Run)
 	res, err := b.RoundTrip(newRequest(t, "GET", "/x", nil))
 	if err != nil {

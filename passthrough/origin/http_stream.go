@@ -106,7 +106,8 @@ func moveToFront(origins, usable []*origin, name string) []*origin {
 // dropSkipDirective requests a full playlist instead of a delta update if the viewer's copy came from another origin,
 // where the skipped segments may differ.
 func (rr *retryRequest) dropSkipDirective(o *origin, out *http.Request) {
-	if s := rr.stream; s == nil || s.progress.origin == "" || s.progress.origin == o.name || !strings.Contains(out.URL.RawQuery, blockingPrefix) {
+	if s := rr.stream; s == nil || s.progress.origin == "" || s.progress.origin == o.name ||
+		!strings.Contains(out.URL.RawQuery, blockingPrefix) {
 		return
 	}
 	out.URL.RawQuery = skipDirective.Strip(out.URL.RawQuery)

@@ -46,7 +46,8 @@ func serveConn(c net.Conn, addr string, a responder) {
 			status := "200 OK"
 			if text == hangUp {
 				return
-			} else if len(text) > 3 && http.StatusText(int(text[0]-'0')*100+int(text[1]-'0')*10+int(text[2]-'0')) != "" {
+			} else if len(text) > 3 &&
+				http.StatusText(int(text[0]-'0')*100+int(text[1]-'0')*10+int(text[2]-'0')) != "" {
 				status = text
 			}
 			fmt.Fprintf(c, "HTTP/1.1 %s\r\nContent-Length: %d\r\n\r\n%s", status, len(text), text)

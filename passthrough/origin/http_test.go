@@ -57,7 +57,8 @@ func httpOrigin(t testing.TB) *httptest.Server {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()
 		body, _ := io.ReadAll(r.Body)
-		w.Header().Set("Asked", strings.TrimSpace(strings.Join([]string{r.Method, r.Host, r.RequestURI, user, password, string(body)}, " ")))
+		w.Header().Set("Asked", strings.TrimSpace(strings.Join([]string{r.Method, r.Host, r.RequestURI, user, password,
+			string(body)}, " ")))
 		w.Header().Set("Coding", r.Header.Get("Accept-Encoding"))
 		if strings.HasSuffix(r.URL.Path, "/moved") {
 			http.Redirect(w, r, "/elsewhere", http.StatusFound)
@@ -135,7 +136,8 @@ func TestHTTPFollowsNoRedirect(t *testing.T) {
 }
 
 func TestHTTPRequestIsNotChanged(t *testing.T) {
-	b := httpBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", "http://u:p@"+strings.TrimPrefix(httpOrigin(t).URL, "http://"))
+	b := httpBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin",
+		"http://u:p@"+strings.TrimPrefix(httpOrigin(t).URL, "http://"))
 	proxytest.Background(t, b.Run)
 	req := newRequest(t, http.MethodGet, "/x", nil)
 	req.Host = "viewers.example"
@@ -201,7 +203,9 @@ func wantSessionsReleased(t testing.TB, b *Balancer) {
 }
 
 func TestHTTPSessionsAreReleased(t *testing.T) {
-	long := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
+	long := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = w.Write(make([]byte, 1<<20))
+	}))
 	defer long.Close()
 	b := httpBalancer(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", long.URL)
 	proxytest.Background(t, b.Run)
@@ -230,7 +234,9 @@ func TestHTTPSessionsAreReleased(t *testing.T) {
 func TestHTTPHeadersForTheOrigin(t *testing.T) {
 	var got http.Header
 	var host string
-	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got, host = r.Header, r.Host }))
+	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		got, host = r.Header, r.Host
+	}))
 	defer s.Close()
 	b := httpBalancer(t, "-origin", s.URL)
 	proxytest.Background(t, b.Run)
@@ -287,9 +293,11 @@ func TestHTTPNoOrigin(t *testing.T) {
 }
 
 func TestHTTPAllDown(t *testing.T) {
-	b := httpBalancer(t, "-origin", "http://u:s3cr@"+proxytest.ClosedAddr(t), "-origin", "https://u:s3cr@"+proxytest.ClosedAddr(t))
+	b := httpBalancer(t, "-origin", "http://u:s3cr@"+proxytest.ClosedAddr(t), "-origin",
+		"https://u:s3cr@"+proxytest.ClosedAddr(t))
 	_, err := b.RoundTrip(newRequest(t, http.MethodGet, "/x", nil))
-	if r := wantRefusal(t, err, proxy.OriginDown, 5*time.Second); strings.Contains(r.Error(), "s3cr") || strings.Count(r.Error(), "origin 127") != 2 {
+	if r := wantRefusal(t, err, proxy.OriginDown, 5*time.Second); strings.Contains(r.Error(), "s3cr") ||
+		strings.Count(r.Error(), "origin 127") != 2 {
 		t.Errorf("error = %q, want both origins and no secret", r)
 	}
 }
@@ -305,7 +313,8 @@ func TestHTTPDeadline(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		defer cancel()
 		_, err := b.RoundTrip(newRequest(t, http.MethodGet, "/x", nil).WithContext(ctx))
-		if r := wantRefusal(t, err, proxy.OriginSlow, 5*time.Second); !errors.Is(r, context.DeadlineExceeded) && !errors.Is(r, os.ErrDeadlineExceeded) {
+		if r := wantRefusal(t, err, proxy.OriginSlow, 5*time.Second); !errors.Is(r, context.DeadlineExceeded) &&
+			!errors.Is(r, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: %v", what, r)
 		}
 	}
@@ -329,7 +338,8 @@ func TestHTTPViewerLeaves(t *testing.T) {
 		cancel()
 		c.Close()
 	}()
-	if _, err := b.RoundTrip(newRequest(t, http.MethodGet, "/x", nil).WithContext(ctx)); !errors.Is(err, context.Canceled) {
+	if _, err := b.RoundTrip(newRequest(t, http.MethodGet, "/x", nil).WithContext(ctx)); !errors.Is(err,
+		context.Canceled) {
 		t.Errorf("error = %v, want context.Canceled", err)
 	}
 }
@@ -340,7 +350,10 @@ func TestPathsAsWritten(t *testing.T) {
 	s := httpOrigin(t)
 	for _, base := range []string{"", "/base", "/b%2Bc/"} {
 		b := balancerRun(t, "-origin", s.URL+base)
-		for _, path := range []string{"/C%2B%2B%20now.mp4", "/C%2b%2b+now.mp4", "/a//b/./c//", "//a", "/caf%E9.mp3", "/f(1).mp4", "/a|b", "/a?b=%2f&&a=%7e", "/a?"} {
+		for _, path := range []string{
+			"/C%2B%2B%20now.mp4", "/C%2b%2b+now.mp4", "/a//b/./c//", "//a", "/caf%E9.mp3", "/f(1).mp4", "/a|b",
+			"/a?b=%2f&&a=%7e", "/a?",
+		} {
 			req := newRequest(t, "GET", path, nil)
 			written, _, _ := strings.Cut(path, "?")
 			req.URL.Host, req.URL.Path, req.URL.RawPath = "", "/checked", written

@@ -125,7 +125,8 @@ func TestNextOriginAfterAHungOne(t *testing.T) {
 	f := func(method string, code int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin.failover=live", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b")
+			b := balancer(t, "-origin.check=0", "-origin.failover=live", "-origin.balance=roundrobin", "-origin",
+				"http://a", "-origin", "http://b")
 			first := ""
 			serveSlowly(b, func(addr string) time.Duration {
 				if first == "" || first == addr {

@@ -74,7 +74,8 @@ type originPin struct {
 func newStreamTracker(reg prometheus.Registerer) *streamTracker {
 	m := &streamTracker{seed: maphash.MakeSeed()}
 	counter := func(n *atomic.Uint64, name, help string) {
-		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_" + name + "_total", Help: help},
+		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_" + name + "_total",
+			Help: help},
 			func() float64 { return float64(n.Load()) }))
 	}
 	counter(&m.withheld, "playlists_withheld", "Stale live playlists that were replaced with a newer one.")
@@ -123,7 +124,9 @@ func (m *streamTracker) recordPlaylist(id uint64, s playlistInfo, origin string,
 		old.origin = origin
 		m.progress.Add(id, old)
 	default:
-		m.progress.Add(id, playlistProgress{playlistPosition: s.playlistPosition, target: s.target, origin: origin, advanced: now})
+		m.progress.Add(id, playlistProgress{
+			playlistPosition: s.playlistPosition, target: s.target, origin: origin, advanced: now,
+		})
 	}
 }
 

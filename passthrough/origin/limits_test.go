@@ -72,7 +72,8 @@ func TestPathTablesAreBounded(t *testing.T) {
 		io.Copy(io.Discard, res.Body) //nolint:errcheck // reads from memory
 		p.sampleByKey(req.URL.Path)
 	}
-	if m.mirrors.Len() != maxMirrors || m.playlists.Len() != maxStreamEntries || p.index.nearest.Len() != maxRendezvousKeys {
+	if m.mirrors.Len() != maxMirrors || m.playlists.Len() != maxStreamEntries ||
+		p.index.nearest.Len() != maxRendezvousKeys {
 		t.Errorf("table sizes: %d, %d, %d", m.mirrors.Len(), m.playlists.Len(), p.index.nearest.Len())
 	}
 }

@@ -44,7 +44,9 @@ func (c *fakeCamera) serve(conn net.Conn) {
 			return
 		}
 		req := msg.(*wire.Request)
-		res := &wire.Response{Code: 200, Phrase: "OK", Header: wire.Header{{Name: "CSeq", Value: req.Header.Get("CSeq")}}}
+		res := &wire.Response{
+			Code: 200, Phrase: "OK", Header: wire.Header{{Name: "CSeq", Value: req.Header.Get("CSeq")}},
+		}
 		if req.Method == "DESCRIBE" && !strings.HasSuffix(req.URL, "/s") {
 			c.asked.Add(1)
 			res.Code, res.Phrase = 404, "Not Found"
@@ -95,7 +97,8 @@ func TestSourceRefusesPassword(t *testing.T) {
 			if s := status(b)[0]; s.Trouble != trouble || s.State != "up" {
 				t.Errorf("status is %q and %s, want %q and up", s.Trouble, s.State, trouble)
 			}
-			if err := b.Ready(); (err != nil) != (trouble != "") || err != nil && !strings.Contains(err.Error(), "source /cam/7 (192.0.2.7:554) refuses the password") {
+			if err := b.Ready(); (err != nil) != (trouble != "") ||
+				err != nil && !strings.Contains(err.Error(), "source /cam/7 (192.0.2.7:554) refuses the password") {
 				t.Errorf("Ready() = %v", err)
 			}
 			if got := gaugesBySource(t, reg, "weir_passthrough_origin_up")["/cam/7"]; got != up {
@@ -166,7 +169,8 @@ func TestOriginDownIsAWarning(t *testing.T) {
 		for range 3 {
 			b.recordProbe(b.all()[0], err, true, time.Millisecond)
 		}
-		if got := gaugesBySource(t, reg, "weir_passthrough_origin_up"); len(got) != 2 || got[""] != up || got["/cam"] != 1 {
+		if got := gaugesBySource(t, reg, "weir_passthrough_origin_up"); len(got) != 2 || got[""] != up ||
+			got["/cam"] != 1 {
 			t.Errorf("up is %v, want %v for the origin", got, up)
 		}
 	}

@@ -16,7 +16,9 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_passthrough_origin_" + name + "_total", Help: help})
+		c := prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "weir_passthrough_origin_" + name + "_total", Help: help,
+		})
 		reg.MustRegister(c)
 		return c
 	}
@@ -29,12 +31,18 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 	}
 	reg.MustRegister(&originCollector{b: b})
 	for _, state := range []string{health.Idle, health.Up, health.Down, health.Ejected} {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origins", Help: "Origins by health state.",
+		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origins",
+			Help:        "Origins by health state.",
 			ConstLabels: prometheus.Labels{"state": state}}, func() float64 { return float64(b.countInState(state)) }))
 	}
-	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_resumed_total", Help: "Interrupted HTTP responses that were resumed with a range request."},
+	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "weir_passthrough_resumed_total",
+		Help: "Interrupted HTTP responses that were resumed with a range request.",
+	},
 		func() float64 { return float64(b.resumed.Load()) }))
-	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origin_sessions", Help: "Sessions and requests in progress at origins."},
+	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "weir_passthrough_origin_sessions", Help: "Sessions and requests in progress at origins.",
+	},
 		func() float64 { return float64(b.sessions()) }))
 	return m
 }
@@ -76,8 +84,9 @@ func originDesc(name, help string) *prometheus.Desc {
 }
 
 var (
-	originUp = originDesc("up", "1 while an origin is usable or draining; 0 while it is down, ejected or refuses its stream. "+
-		"source is the path of a -splitter.source.")
+	originUp = originDesc("up",
+		"1 while an origin is usable or draining; 0 while it is down, ejected or refuses its stream. "+
+			"source is the path of a -splitter.source.")
 	originInUse    = originDesc("in_use", "Sessions and requests in progress at an origin.")
 	originRejected = originDesc("password_refused", "1 while a -splitter.source rejects the edge's credentials.")
 )

@@ -37,10 +37,12 @@ func TestGroups(t *testing.T) {
 	f("/udp/232.1.1.2:5004", "")
 	f("/udp/10.0.0.5:5004", "")
 	f("/rtp/239.1.2.3:5004", "") // not canonical; the splitter normalizes the path first
-	if _, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/udp/239.1.2.3:5004"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
+	if _, err := b.DialRTSP(t.Context(),
+		proxy.DialRequest{Path: "/udp/239.1.2.3:5004"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
 		t.Errorf("a relay gets %v", err)
 	}
-	b = balancer(t, "-splitter.groups", "239.1.0.0/16", "-origin", "rtsp://127.0.0.1:1,rtsp://127.0.0.1:2,rtsp://127.0.0.1:3")
+	b = balancer(t, "-splitter.groups", "239.1.0.0/16", "-origin",
+		"rtsp://127.0.0.1:1,rtsp://127.0.0.1:2,rtsp://127.0.0.1:3")
 	if !b.Others("/cam", "127.0.0.1:1") || b.Others("/udp/239.1.2.3:5004", "239.1.2.3:5004") {
 		t.Error("cameras count as alternatives for a multicast group")
 	}
@@ -76,8 +78,12 @@ func TestHintAtGroups(t *testing.T) {
 }
 
 func TestBadGroups(t *testing.T) {
-	for _, bad := range []string{"239.1.0.0/16#interface=eth1,239.2.0.0/16", "10.0.0.0/8", "0.0.0.0/0", "224.0.0.0/3", "::/0", "::ffff:239.1.1.1/128", "tv", "239.1.0.0/16#eth1"} {
-		if err := parse(t, "-splitter.groups", bad).Validate(); err == nil || !strings.HasPrefix(err.Error(), "-splitter.groups") {
+	for _, bad := range []string{
+		"239.1.0.0/16#interface=eth1,239.2.0.0/16", "10.0.0.0/8", "0.0.0.0/0", "224.0.0.0/3", "::/0",
+		"::ffff:239.1.1.1/128", "tv", "239.1.0.0/16#eth1",
+	} {
+		if err := parse(t, "-splitter.groups", bad).Validate(); err == nil ||
+			!strings.HasPrefix(err.Error(), "-splitter.groups") {
 			t.Errorf("-splitter.groups %s: %v", bad, err)
 		}
 	}

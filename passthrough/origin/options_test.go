@@ -43,17 +43,21 @@ func configOf(t testing.TB, raw string) *originConfig {
 
 func TestFlags(t *testing.T) {
 	if o := parse(t); len(o.Origins) != 0 || len(o.Sources) != 0 || o.Timeout != 3*time.Second || o.Balance != "p2c" ||
-		o.Check != 5*time.Second || o.Rise != 2 || o.Fall != 3 || o.SlowStart != 30*time.Second || o.Resolve != 30*time.Second || o.Host != "origin" {
+		o.Check != 5*time.Second || o.Rise != 2 || o.Fall != 3 || o.SlowStart != 30*time.Second ||
+		o.Resolve != 30*time.Second || o.Host != "origin" {
 		t.Errorf("defaults = %+v", o)
 	} else if err := o.Validate(); err != nil {
 		t.Errorf("defaults do not validate: %v", err)
 	}
-	o := parse(t, "-origin", "rtsp://a", "-origin=http://b/vod", "-splitter.source", "/x=rtsp://c", "-origin.timeout", "1s",
-		"-origin.balance", "hash", "-origin.check", "0", "-origin.resolve", "0", "-origin.slow-start", "0", "-origin.host", "preserve")
+	o := parse(t, "-origin", "rtsp://a", "-origin=http://b/vod", "-splitter.source", "/x=rtsp://c",
+		"-origin.timeout", "1s",
+		"-origin.balance", "hash", "-origin.check", "0", "-origin.resolve", "0", "-origin.slow-start", "0",
+		"-origin.host", "preserve")
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(o.Origins, " ") + " " + strings.Join(o.Sources, " "); got != "rtsp://a http://b/vod /x=rtsp://c" {
+	if got := strings.Join(o.Origins, " ") + " " + strings.Join(o.Sources,
+		" "); got != "rtsp://a http://b/vod /x=rtsp://c" {
 		t.Errorf("flags = %q", got)
 	}
 }
@@ -81,8 +85,10 @@ func TestOriginURL(t *testing.T) {
 
 func TestOriginOptionsOfURL(t *testing.T) {
 	fingerprint := strings.Repeat("0a", 32)
-	s := configOf(t, "https://cdn/base#weight=3,path=/vod/,path=/a%2Cb,max=500,header=X-Key: s,header=x-key: t%2Cu,fingerprint="+fingerprint+",probe=http:/up?a=b=200-299")
-	if s.weight != 3 || s.max != 500 || !slices.Equal(s.paths, []string{"/vod", "/a,b"}) || hex.EncodeToString(s.trust.fingerprint) != fingerprint {
+	s := configOf(t, "https://cdn/base#weight=3,path=/vod/,path=/a%2Cb,max=500,header=X-Key: s,header=x-key: "+
+		"t%2Cu,fingerprint="+fingerprint+",probe=http:/up?a=b=200-299")
+	if s.weight != 3 || s.max != 500 || !slices.Equal(s.paths, []string{"/vod", "/a,b"}) ||
+		hex.EncodeToString(s.trust.fingerprint) != fingerprint {
 		t.Errorf("site = %+v", s)
 	}
 	if got := s.header.Values("X-Key"); !slices.Equal(got, []string{"s", "t,u"}) {
@@ -91,7 +97,8 @@ func TestOriginOptionsOfURL(t *testing.T) {
 	if p := s.probe; p.Kind != "http" || p.Path != "/up" || p.Query != "a=b" || p.Low != 200 || p.High != 299 {
 		t.Errorf("probe = %+v", p)
 	}
-	if s := configOf(t, "rtsp://cam"); s.weight != 1 || s.max != 0 || !slices.Equal(s.paths, []string{"/"}) || s.probe.Kind != "rtsp" {
+	if s := configOf(t, "rtsp://cam"); s.weight != 1 || s.max != 0 || !slices.Equal(s.paths, []string{"/"}) ||
+		s.probe.Kind != "rtsp" {
 		t.Errorf("defaults of rtsp = %+v", s)
 	}
 	if s := configOf(t, "http://cdn#"); s.probe.Kind != "tcp" {
@@ -104,7 +111,8 @@ func TestOriginOptionsOfURL(t *testing.T) {
 }
 
 func TestAlways(t *testing.T) {
-	b := balancer(t, "-splitter.source", "/b=rtsp://a/x#always,max=1", "-splitter.source", "/c=rtsp://a/y", "-splitter.source", "/a=rtsp://a/z#always")
+	b := balancer(t, "-splitter.source", "/b=rtsp://a/x#always,max=1", "-splitter.source", "/c=rtsp://a/y",
+		"-splitter.source", "/a=rtsp://a/z#always")
 	if got := b.Always(); !slices.Equal(got, []string{"/a", "/b"}) {
 		t.Errorf("Always = %q", got)
 	}
@@ -118,7 +126,8 @@ func TestValidate(t *testing.T) {
 			t.Errorf("%s %q is accepted, want %q", flag, value, want)
 			return
 		}
-		if s := err.Error(); !strings.Contains(s, want) || !strings.HasPrefix(s, flag+" ") || strings.Contains(s, "s3cr") || strings.Contains(s, "\n") {
+		if s := err.Error(); !strings.Contains(s, want) || !strings.HasPrefix(s, flag+" ") ||
+			strings.Contains(s, "s3cr") || strings.Contains(s, "\n") {
 			t.Errorf("%s %q: %q, want %q in it, the flag before it, and no secret", flag, value, s, want)
 		}
 	}
@@ -184,10 +193,12 @@ func TestValidate(t *testing.T) {
 	f("-splitter.source", "/cam=cam/stream1", "or http:// for a radio station")
 	f("-splitter.source", "/tv=@239.1.1.1:5004", "udp:// or rtp:// is missing before the multicast address")
 	f("-splitter.source", "/a/../b=rtsp://cam", "path not acceptable")
-	f("-splitter.source", "/cam=ftp://cam/x", "must begin with one of file:// http:// https:// rtp:// rtsp:// rtsps:// udp://")
+	f("-splitter.source", "/cam=ftp://cam/x",
+		"must begin with one of file:// http:// https:// rtp:// rtsp:// rtsps:// udp://")
 	f("-splitter.source", "/tv=udp://@239.1.1.1", "must have the address of a group, or none, and a port")
 	f("-splitter.source", "/tv=udp://@tv.example:5004", "must have the address of a group, or none, and a port")
-	f("-splitter.source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"), "has no port: such a description is of an RTSP server")
+	f("-splitter.source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"),
+		"has no port: such a description is of an RTSP server")
 	f("-splitter.source", "/tv="+saved("hello"), "no media")
 	f("-splitter.source", "/tv=file://one.sdp", "must be the absolute path of an SDP file")
 	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#probe=tcp", "probe: this source has no server to probe")
@@ -219,7 +230,8 @@ func TestBadCA(t *testing.T) {
 	if err := os.WriteFile(file, []byte("no PEM certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := parse(t, "-origin", "rtsps://cam#ca="+file).Validate(); err == nil || !strings.Contains(err.Error(), "no PEM certificate") {
+	if err := parse(t, "-origin", "rtsps://cam#ca="+file).Validate(); err == nil ||
+		!strings.Contains(err.Error(), "no PEM certificate") {
 		t.Errorf("error = %v", err)
 	}
 	proxytest.WriteCertificate(t, file, proxytest.Certificate(t))
@@ -240,13 +252,15 @@ func TestBadCA(t *testing.T) {
 func TestValidateReportsAll(t *testing.T) {
 	err := parse(t,
 		"-origin", "rtsp://a:554", "-origin", "rtsp://u:p@A/", "-origin", "http://a/base", "-origin", "http://a/base/",
-		"-origin", "ftp://b", "-origin", "http://c#weight=x,max=x", "-splitter.source", "/x=rtsp://c", "-splitter.source", "x/=rtsp://d", "-origin.timeout", "0s", "-origin.rise", "0").Validate()
+		"-origin", "ftp://b", "-origin", "http://c#weight=x,max=x", "-splitter.source", "/x=rtsp://c",
+		"-splitter.source", "x/=rtsp://d", "-origin.timeout", "0s", "-origin.rise", "0").Validate()
 	if err == nil {
 		t.Fatal("accepted")
 	}
 	want := []string{"-origin rtsp://A: given twice", "-origin http://a: given twice", "-origin ftp://b: must begin",
 		"-origin http://c: weight: must be", "-origin http://c: max: must be",
-		"-splitter.source x/=rtsp://d: the path is given twice", "-origin.rise 0: must be", "-origin.timeout 0s: must be"}
+		"-splitter.source x/=rtsp://d: the path is given twice", "-origin.rise 0: must be",
+		"-origin.timeout 0s: must be"}
 	lines := strings.Split(err.Error(), "\n")
 	if len(lines) != len(want) {
 		t.Fatalf("%d mistakes reported, want %d:\n%v", len(lines), len(want), err)
@@ -261,7 +275,8 @@ func TestValidateReportsAll(t *testing.T) {
 func TestFlagValueHidesCredentials(t *testing.T) {
 	fs := flag.NewFlagSet("weir", flag.ContinueOnError)
 	Flags(fs)
-	if err := fs.Parse([]string{"-origin", "rtsp://u:s3cr@a/x#header=X-Key: s3cr", "-splitter.source", "/cam=rtsp://u:s3cr@b/s3cr?s3cr"}); err != nil {
+	if err := fs.Parse([]string{"-origin", "rtsp://u:s3cr@a/x#header=X-Key: s3cr", "-splitter.source",
+		"/cam=rtsp://u:s3cr@b/s3cr?s3cr"}); err != nil {
 		t.Fatal(err)
 	}
 	f := func(name, want string) {
@@ -339,12 +354,16 @@ func FuzzOptions(f *testing.F) {
 	f.Fuzz(func(t *testing.T, password, options string) {
 		secret := "T0p" + password + "5ecret"
 		o := Options{
-			Origins: []string{"rtsps://user:" + secret + "@cam.example/x#" + options, "http://user:" + secret + "@cam.example/x#" + options},
+			Origins: []string{
+				"rtsps://user:" + secret + "@cam.example/x#" + options,
+				"http://user:" + secret + "@cam.example/x#" + options,
+			},
 			Sources: []string{"/cam=rtsp://user:" + secret + "@cam.example/x#" + options},
 			Balance: "p2c", Rise: 1, Fall: 1, Timeout: time.Second, Host: "origin",
 		}
 		err := o.Validate()
-		if err != nil && !strings.Contains(options, "T0p") && (strings.Contains(err.Error(), secret) || strings.Contains(err.Error(), "T0p")) {
+		if err != nil && !strings.Contains(options, "T0p") &&
+			(strings.Contains(err.Error(), secret) || strings.Contains(err.Error(), "T0p")) {
 			t.Errorf("password %q, options %q: %v", secret, options, err)
 		}
 		if s := (*urlListFlag)(&o.Origins).String(); strings.Contains(s, secret) || strings.Contains(s, "T0p") {

@@ -187,7 +187,8 @@ func (s *originConfig) redact(text string) string {
 	if user := s.url.User; user != nil {
 		secrets = append(secrets, user.String()+"@", "")
 		if password, _ := user.Password(); password != "" {
-			secrets = append(secrets, password, "***", url.QueryEscape(password), "***", url.PathEscape(password), "***")
+			secrets = append(secrets, password, "***", url.QueryEscape(password), "***",
+				url.PathEscape(password), "***")
 		}
 	}
 	if s.source != "" && s.isDialed() && len(s.url.Path) > 1 { // some cameras put the password in the path

@@ -66,7 +66,8 @@ func TestPanicInBackgroundRequest(t *testing.T) {
 			})}
 			go s.Serve(l) //nolint:errcheck // runs until Close
 			defer s.Close()
-			b := balancerWithLog(t, panics.Log, roundRobinFlag, "-origin", "http://192.0.2.7", "-origin", "http://192.0.2.8")
+			b := balancerWithLog(t, panics.Log, roundRobinFlag, "-origin", "http://192.0.2.7", "-origin",
+				"http://192.0.2.8")
 			b.Dial = l.DialContext
 			b.all()[1].http.RegisterProtocol("http", panicTransport{})
 			res, err := b.RoundTrip(newRequest(t, http.MethodGet, "/file", nil))

@@ -29,7 +29,8 @@ func candidateNames(t testing.TB, b *Balancer, q originQuery) (all []string) {
 }
 
 func TestPools(t *testing.T) {
-	b := balancer(t, "-origin", "rtsp://deep#path=/vod/deep,path=/vod", "-origin", "rtsp://vod#path=/vod/,path=/archive", "-origin", "rtsp://all",
+	b := balancer(t, "-origin", "rtsp://deep#path=/vod/deep,path=/vod", "-origin",
+		"rtsp://vod#path=/vod/,path=/archive", "-origin", "rtsp://all",
 		"-origin", "http://web#path=/web", "-origin", "https://both#path=/web,path=/vod")
 	f := func(isHTTP bool, path string, want ...string) {
 		t.Helper()
@@ -96,7 +97,8 @@ func TestNamedOrigin(t *testing.T) {
 
 // Down origins are tried only if none is usable: at most two, least recently dialed first.
 func TestLastResort(t *testing.T) {
-	b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c", "-origin", "rtsp://d")
+	b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c",
+		"-origin", "rtsp://d")
 	b.setProbing(true)
 	gone := errors.New("no route")
 	take := func(i int) {
@@ -114,7 +116,8 @@ func TestLastResort(t *testing.T) {
 		t.Errorf("all are down: candidates = %q, want the two tried longest ago", got)
 	}
 	b.recordDial(b.all()[0], nil, true)
-	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"a:554"}) || status(b)[0].State != "up" {
+	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"a:554"}) ||
+		status(b)[0].State != "up" {
 		t.Errorf("a was there after all: candidates = %q", got)
 	}
 }

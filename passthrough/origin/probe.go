@@ -54,7 +54,8 @@ func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{
 	for {
 		began := time.Now()
 		b.probe(ctx, o)
-		if !o.waitForProbe(ctx, b.probeInterval(o)) || !health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, b.opts.Check))) {
+		if !o.waitForProbe(ctx, b.probeInterval(o)) ||
+			!health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, b.opts.Check))) {
 			return
 		}
 	}
@@ -91,7 +92,9 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		return c, err
 	}
 	o.checker.SignIn, o.checker.SignInStatus = b.isLoginCheckDue(o), 0
-	err := b.runProbe(dctx, o, health.Target{URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial})
+	err := b.runProbe(dctx, o, health.Target{
+		URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial,
+	})
 	if ctx.Err() != nil || health.IsLocalError(err) {
 		return // not the origin's fault
 	}

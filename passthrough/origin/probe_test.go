@@ -93,7 +93,8 @@ func wantGaps(t testing.TB, what string, gaps []time.Duration, about time.Durati
 
 func TestProbesComeInTime(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
-		if s := status(b)[0]; s.State != "up" || s.Probes != 1 || s.Probe != "tcp" || s.LastProbeAt.IsZero() || s.Dials != 0 {
+		if s := status(b)[0]; s.State != "up" || s.Probes != 1 || s.Probe != "tcp" || s.LastProbeAt.IsZero() ||
+			s.Dials != 0 {
 			t.Errorf("at the start: %+v, want one probe", s)
 		}
 		time.Sleep(30 * time.Second)
@@ -151,7 +152,8 @@ func TestKillAndReturn(t *testing.T) {
 			t.Errorf("after the first dial: %+v, want down, and a probe at once", s)
 		}
 		for range 100 {
-			if all, err := b.candidates(originQuery{http: true, path: "/"}); err != nil || len(all) != 1 || all[0] == a {
+			if all, err := b.candidates(originQuery{http: true, path: "/"}); err != nil || len(all) != 1 ||
+				all[0] == a {
 				t.Fatalf("candidates = %v, %v, want b alone", all, err)
 			}
 		}
@@ -282,7 +284,8 @@ func TestProbeOff(t *testing.T) {
 func TestOriginDiesAndComesBack(t *testing.T) {
 	first := edgetest.Origin(t, origintest.Options{})
 	second := edgetest.Origin(t, origintest.Options{})
-	b := balancer(t, "-origin", first.URL()+"#probe=describe:/live/clock", "-origin", second.URL(), "-origin.check", "50ms")
+	b := balancer(t, "-origin", first.URL()+"#probe=describe:/live/clock", "-origin", second.URL(),
+		"-origin.check", "50ms")
 	proxytest.Background(t, b.Run)
 	state := func(i int, want string) {
 		t.Helper()

@@ -29,7 +29,9 @@ func httpEdge(t testing.TB, b *Balancer, gate *proxytest.Gate) *httptest.Server 
 }
 
 // request sends a request to the edge and returns the response and its body.
-func request(t testing.TB, edge *httptest.Server, method, path string, body io.Reader) (res *http.Response, text string, err error) {
+func request(
+	t testing.TB, edge *httptest.Server, method, path string, body io.Reader,
+) (res *http.Response, text string, err error) {
 	t.Helper()
 	req := newRequest(t, method, edge.URL+path, body)
 	res, err = edge.Client().Transport.RoundTrip(req)
@@ -60,7 +62,8 @@ func TestRelayedBrokenBody(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`W/"v1"`), dieAt: 300_000})
 	gate := &proxytest.Gate{}
-	if res, body, err := request(t, httpEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil || res.StatusCode != 200 {
+	if res, body, err := request(t, httpEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil ||
+		res.StatusCode != 200 {
 		t.Errorf("%s, %d bytes and a clean end", res.Status, len(body))
 	}
 	proxytest.WaitFor(t, "the slot is released", func() bool { return gate.Count().Closes == 1 })
@@ -69,8 +72,10 @@ func TestRelayedBrokenBody(t *testing.T) {
 // A download through the relay survives the death of its origin.
 func TestRelayedDownloadResumes(t *testing.T) {
 	file := content(4 << 20)
-	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 1 << 20}, &fileOrigin{file: file, header: etag(`"v1"`)})
-	if _, body, err := request(t, httpEdge(t, b, &proxytest.Gate{}), "GET", "/film.mp4", nil); err != nil || body != string(file) {
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 1 << 20},
+		&fileOrigin{file: file, header: etag(`"v1"`)})
+	if _, body, err := request(t, httpEdge(t, b, &proxytest.Gate{}), "GET", "/film.mp4", nil); err != nil ||
+		body != string(file) {
 		t.Errorf("%d bytes, %v", len(body), err)
 	}
 }
@@ -85,8 +90,10 @@ func TestRelayedPostIsSentOnce(t *testing.T) {
 	}
 	// After a failed dial, even a POST is retried.
 	ok := httpOrigin(t)
-	edge = httpEdge(t, balancerRun(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", ok.URL), &proxytest.Gate{})
-	if res, _, _ := request(t, edge, "POST", "/x", io.MultiReader(strings.NewReader("body"))); !strings.HasSuffix(res.Header.Get("Asked"), " body") {
+	edge = httpEdge(t, balancerRun(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", ok.URL),
+		&proxytest.Gate{})
+	if res, _, _ := request(t, edge, "POST", "/x",
+		io.MultiReader(strings.NewReader("body"))); !strings.HasSuffix(res.Header.Get("Asked"), " body") {
 		t.Errorf("%s, the origin received %q", res.Status, res.Header.Get("Asked"))
 	}
 }

@@ -29,7 +29,8 @@ func (b *Balancer) Configure(o Options) error {
 		o.closeIdle()
 	}
 	if added+removed > 0 {
-		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed), zap.Int("sites", len(configs)))
+		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed),
+			zap.Int("sites", len(configs)))
 	}
 	select {
 	case b.changed <- struct{}{}:
@@ -49,7 +50,9 @@ func (s *originConfig) key() configKey { return configKey{s.isHTTP(), s.source, 
 
 // diffConfig compares given with the current configuration. Unchanged entries are reused. For new and changed entries
 // it creates the origins, which keep their state if only options have changed. added counts the new entries.
-func (b *Balancer) diffConfig(given []*originConfig) (configs []*originConfig, successors map[*originConfig][]*origin, added int) {
+func (b *Balancer) diffConfig(
+	given []*originConfig,
+) (configs []*originConfig, successors map[*originConfig][]*origin, added int) {
 	before := map[configKey]*originConfig{}
 	b.mu.Lock()
 	for _, s := range b.table.sites {
@@ -99,7 +102,9 @@ func (b *Balancer) inherit(s *originConfig, from []*origin) (all []*origin) {
 
 // applyConfig installs the given entries. It returns the origins of all replaced or removed entries, and the number of
 // removed entries.
-func (b *Balancer) applyConfig(configs []*originConfig, successors map[*originConfig][]*origin) (left []*origin, removed int) {
+func (b *Balancer) applyConfig(
+	configs []*originConfig, successors map[*originConfig][]*origin,
+) (left []*origin, removed int) {
 	kept, known, inherited := map[*originConfig]bool{}, map[configKey]bool{}, map[*originState]bool{}
 	for _, s := range configs {
 		kept[s], known[s.key()] = true, true
@@ -146,7 +151,8 @@ func (b *Balancer) handOverRetired(now time.Time) {
 			if l.due.IsZero() {
 				l.due = b.randomHandoverTime(now)
 			}
-			if !now.Before(l.due) && (o.source == "" || b.table.sources[l.path] != nil) && b.hasAlternative(l.path, nil, b.isVerified) {
+			if !now.Before(l.due) && (o.source == "" || b.table.sources[l.path] != nil) &&
+				b.hasAlternative(l.path, nil, b.isVerified) {
 				close(l.leave)
 				delete(o.links, c)
 			}

@@ -55,7 +55,8 @@ func origins(b *Balancer) string {
 
 func TestNamesAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, dns, n := balancer(t, "-origin", "http://cdn/base", "-origin", "http://10.9.9.9:81", "-splitter.source", "/cam=rtsp://camera/x"), &fakeResolver{}, newFakeNetwork()
+		b, dns, n := balancer(t, "-origin", "http://cdn/base", "-origin", "http://10.9.9.9:81", "-splitter.source",
+			"/cam=rtsp://camera/x"), &fakeResolver{}, newFakeNetwork()
 		b.lookup, b.Dial = dns.lookup, n.dial
 		dns.set("cdn", "10.0.0.2", "10.0.0.1", "::ffff:10.0.0.1", "2001:db8::1")
 		dns.set("camera", "10.0.0.7")
@@ -70,7 +71,8 @@ func TestNamesAreFollowed(t *testing.T) {
 			t.Errorf("before Run: %s", got)
 		}
 		proxytest.Background(t, b.Run)
-		f("at the start", "cdn:80/base@10.0.0.1=10.0.0.1:80 cdn:80/base@10.0.0.2=10.0.0.2:80 cdn:80/base@2001:db8::1=[2001:db8::1]:80")
+		f("at the start", "cdn:80/base@10.0.0.1=10.0.0.1:80 cdn:80/base@10.0.0.2=10.0.0.2:80 "+
+			"cdn:80/base@2001:db8::1=[2001:db8::1]:80")
 		if got := candidateNames(t, b, originQuery{http: true, path: "/", origin: "cdn"}); len(got) != 3 {
 			t.Errorf("the host and port name %q, want all three", got)
 		}
@@ -147,7 +149,8 @@ func TestTwoRecords(t *testing.T) {
 
 	dns := &fakeResolver{}
 	dns.set("pair.example", one, two)
-	b := balancer(t, roundRobinFlag, "-origin.resolve", "10ms", "-origin.check", "0", "-origin", "rtsp://pair.example:"+port+"/live")
+	b := balancer(t, roundRobinFlag, "-origin.resolve", "10ms", "-origin.check", "0", "-origin",
+		"rtsp://pair.example:"+port+"/live")
 	b.lookup = dns.lookup
 	proxytest.Background(t, b.Run)
 	wait := func(what string, n int) {

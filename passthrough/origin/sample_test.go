@@ -113,7 +113,8 @@ func TestBestFirst(t *testing.T) {
 		want := slices.SortedFunc(slices.Values(cs), byScore)
 		bestFirst(cs)
 		same := func(a, b candidate) bool { return a.score == b.score }
-		if !slices.EqualFunc(cs[:sampleSize], want[:sampleSize], same) || !slices.EqualFunc(slices.SortedFunc(slices.Values(cs), byScore), want, same) {
+		if !slices.EqualFunc(cs[:sampleSize], want[:sampleSize], same) ||
+			!slices.EqualFunc(slices.SortedFunc(slices.Values(cs), byScore), want, same) {
 			t.Fatalf("%v, want %v first", cs, want[:sampleSize])
 		}
 	}

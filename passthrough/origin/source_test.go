@@ -14,7 +14,8 @@ func TestPassiveSource(t *testing.T) {
 	f := func(source, name, url string) {
 		t.Helper()
 		b := balancer(t, "-splitter.source", "/tv="+source)
-		if _, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/tv"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
+		if _, err := b.DialRTSP(t.Context(),
+			proxy.DialRequest{Path: "/tv"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
 			t.Errorf("%s: %v for an RTSP-only caller, want %s", source, err, proxy.NeedsSplitter)
 		}
 		l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/tv", AnySource: true})
@@ -39,14 +40,17 @@ func TestPassiveSource(t *testing.T) {
 	f("rtp://239.1.1.1:5004#interface=eth1", "239.1.1.1:5004", "rtp://239.1.1.1:5004?interface=eth1")
 	f("udp://10.0.0.5@232.1.1.1:5004", "232.1.1.1:5004", "udp://232.1.1.1:5004?from=10.0.0.5")
 	f("udp://eth1@239.1.1.1:5004", "239.1.1.1:5004", "udp://239.1.1.1:5004?interface=eth1")
-	f("udp://@239.1.1.1:5004#program=5,interface=eth1", "239.1.1.1:5004", "udp://239.1.1.1:5004?interface=eth1#program=5")
+	f("udp://@239.1.1.1:5004#program=5,interface=eth1", "239.1.1.1:5004",
+		"udp://239.1.1.1:5004?interface=eth1#program=5")
 	f("udp://@:5004", "0.0.0.0:5004", "udp://0.0.0.0:5004")
 	f("udp://@[ff15::1]:5004", "[ff15::1]:5004", "udp://[ff15::1]:5004")
-	f("udp://239.1.1.1:5004?localaddr=10.0.0.2&fifo_size=1000", "239.1.1.1:5004", "udp://239.1.1.1:5004?interface=10.0.0.2")
+	f("udp://239.1.1.1:5004?localaddr=10.0.0.2&fifo_size=1000", "239.1.1.1:5004",
+		"udp://239.1.1.1:5004?interface=10.0.0.2")
 }
 
 func TestNonRelayableSources(t *testing.T) {
-	o := parse(t, "-splitter.source", "/cam=rtsp://cam", "-splitter.source", "/tv=udp://@239.1.1.1:5004", "-splitter.source", "/web=http://tv/one.ts")
+	o := parse(t, "-splitter.source", "/cam=rtsp://cam", "-splitter.source", "/tv=udp://@239.1.1.1:5004",
+		"-splitter.source", "/web=http://tv/one.ts")
 	if got := o.NonRelayableSources(); !slices.Equal(got, []string{"/tv", "/web"}) {
 		t.Errorf("OnlySplit = %q", got)
 	}

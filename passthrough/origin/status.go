@@ -68,8 +68,9 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	defer b.mu.Unlock()
 	o.health.EndEjection(time.Now())
 	s := OriginStatus{
-		Name: o.name, Scheme: o.url.Scheme, Path: o.source, Pools: o.paths, Weight: o.weight, Sessions: o.sessions, Discovered: o.discovered,
-		State: o.health.State(), Since: o.since, Worse: o.login.since,
+		Name: o.name, Scheme: o.url.Scheme, Path: o.source, Pools: o.paths, Weight: o.weight, Sessions: o.sessions,
+		Discovered: o.discovered,
+		State:      o.health.State(), Since: o.since, Worse: o.login.since,
 		Dials: o.dials, Failures: o.failures, Ejections: o.ejects,
 		LastError: o.lastErr, LastErrorAt: o.lastErrAt,
 		Probe: probe, Probes: o.probes, ProbeFailures: o.probeFails,
@@ -120,7 +121,9 @@ func (b *Balancer) Usable() error {
 	if len(b.table.sites) == 0 && !b.opts.Optional {
 		return errNoOrigins
 	}
-	if len(b.table.pools) == 0 || slices.ContainsFunc(b.table.pools, func(p *pool) bool { return p.outage(time.Now()) == "" }) {
+	if len(b.table.pools) == 0 || slices.ContainsFunc(b.table.pools, func(p *pool) bool {
+		return p.outage(time.Now()) == ""
+	}) {
 		return nil
 	}
 	return errors.New(outages(b.table.pools))

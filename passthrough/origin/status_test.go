@@ -22,14 +22,16 @@ import (
 func TestFailIsRemembered(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	core, logs := observer.New(zap.DebugLevel)
-	b := balancerWithLog(t, zap.New(core), "-splitter.source", "/cam=rtsp://admin:s3%2Fcr@"+addr+"/user=a_password=s3cr?key=s3cr")
+	b := balancerWithLog(t, zap.New(core), "-splitter.source",
+		"/cam=rtsp://admin:s3%2Fcr@"+addr+"/user=a_password=s3cr?key=s3cr")
 	l := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	for range 2 * health.MaxFailures {
 		l.Fail(fmt.Errorf("describe %s as admin:s3/cr: 401", l.URL))
 	}
 	l.Fail(context.Canceled) // canceled by the viewer
 	s := status(b)[0]
-	if s.LastError == "" || strings.Contains(s.LastError, "s3") || s.LastErrorAt.IsZero() || s.Failures != 0 || s.State != "up" {
+	if s.LastError == "" || strings.Contains(s.LastError, "s3") || s.LastErrorAt.IsZero() || s.Failures != 0 ||
+		s.State != "up" {
 		t.Errorf("status = %+v, want a last error without secrets, and that the only origin is not ejected", s)
 	}
 	for _, e := range logs.All() {
@@ -123,7 +125,8 @@ func TestReady(t *testing.T) {
 	if err := balancer(t, "-splitter.source", "/cam=rtsp://c").Usable(); err != nil {
 		t.Errorf("usable with a source only: %v", err)
 	}
-	b := balancer(t, "-origin", "rtsp://u:s3cr@a", "-origin", "rtsp://b", "-origin", "http://w#path=/vod", "-splitter.source", "/cam=rtsp://c")
+	b := balancer(t, "-origin", "rtsp://u:s3cr@a", "-origin", "rtsp://b", "-origin", "http://w#path=/vod",
+		"-splitter.source", "/cam=rtsp://c")
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		return nil, errors.New("no route as s3cr to " + addr)
 	}
@@ -156,16 +159,21 @@ func TestReady(t *testing.T) {
 }
 
 func TestStatusMarshals(t *testing.T) {
-	b := balancer(t, "-origin", "rtsp://u:s3cr@a/x#weight=2", "-origin", "https://u:s3cr@b#path=/vod,header=X-Key: s3cr,probe=hls:/x?s3cr", "-splitter.source", "/cam=rtsp://u:s3cr@c/s3cr?s3cr")
+	b := balancer(t, "-origin", "rtsp://u:s3cr@a/x#weight=2", "-origin",
+		"https://u:s3cr@b#path=/vod,header=X-Key: s3cr,probe=hls:/x?s3cr", "-splitter.source",
+		"/cam=rtsp://u:s3cr@c/s3cr?s3cr")
 	text, err := json.Marshal(b.Status())
 	if err != nil {
 		t.Fatal(err)
 	}
 	counts := `"state":"idle","dials":0,"failures":0,"ejections":0,`
 	probes := `"probes":0,"probe_failures":0,"last_probe_s":0}`
-	want := `{"origins":[{"name":"a:554/x","scheme":"rtsp","pools":["/"],"weight":2,"sessions":0,` + counts + `"probe":"rtsp",` + probes +
-		`,{"name":"b:443","scheme":"https","pools":["/vod"],"weight":1,"sessions":0,` + counts + `"probe":"hls",` + probes +
-		`,{"name":"c:554","scheme":"rtsp","path":"/cam","weight":1,"sessions":0,` + counts + `"probe":"rtsp",` + probes + `]}`
+	want := `{"origins":[{"name":"a:554/x","scheme":"rtsp","pools":["/"],"weight":2,"sessions":0,` + counts +
+		`"probe":"rtsp",` + probes +
+		`,{"name":"b:443","scheme":"https","pools":["/vod"],"weight":1,"sessions":0,` + counts + `"probe":"hls",` +
+		probes +
+		`,{"name":"c:554","scheme":"rtsp","path":"/cam","weight":1,"sessions":0,` + counts + `"probe":"rtsp",` +
+		probes + `]}`
 	if string(text) != want {
 		t.Errorf("status = %s\nwant     %s", text, want)
 	}
@@ -197,9 +205,13 @@ func TestMetrics(t *testing.T) {
 			got[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
 		}
 	}
-	want := map[string]float64{"origin_dials_total": 2, "origin_dial_failures_total": 1, "origin_probes_total": 1, "origin_probe_failures_total": 1,
-		"origin_ejections_total": 1, "resumed_total": 0, "hedged_total": 0, "missing_sought_total": 0, "missing_found_total": 0, "playlists_back_total": 0, "playlists_withheld_total": 0, "origin_sessions": 1, "origins up": 0, "origins down": 1, "origins ejected": 1, "origins idle": 1,
-		"origin_up a:554 ": 0, "origin_up b:554 ": 0, "origin_up c:554 ": 1, "origin_in_use a:554 ": 0, "origin_in_use b:554 ": 1, "origin_in_use c:554 ": 0}
+	want := map[string]float64{"origin_dials_total": 2, "origin_dial_failures_total": 1, "origin_probes_total": 1,
+		"origin_probe_failures_total": 1,
+		"origin_ejections_total":      1, "resumed_total": 0, "hedged_total": 0, "missing_sought_total": 0,
+		"missing_found_total": 0, "playlists_back_total": 0, "playlists_withheld_total": 0, "origin_sessions": 1,
+		"origins up": 0, "origins down": 1, "origins ejected": 1, "origins idle": 1,
+		"origin_up a:554 ": 0, "origin_up b:554 ": 0, "origin_up c:554 ": 1, "origin_in_use a:554 ": 0,
+		"origin_in_use b:554 ": 1, "origin_in_use c:554 ": 0}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("metrics = %v\nwant      %v", got, want)
 	}

@@ -37,7 +37,8 @@ func near(got int, want float64) bool { return math.Abs(float64(got)-want) <= wa
 // With weights 2 and 1, 300 sessions split into 200 and 100, within 10%.
 func TestWeightsAreHeld(t *testing.T) {
 	for _, strategy := range []string{"p2c", "leastconn", "roundrobin", "hash"} {
-		b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://10.0.0.1#weight=2", "-origin", "rtsp://10.0.0.2")
+		b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://10.0.0.1#weight=2", "-origin",
+			"rtsp://10.0.0.2")
 		if got := spread(t, b, 300); !near(got[0], 200) || !near(got[1], 100) {
 			t.Errorf("%s: %d and %d sessions, want 200 and 100 within 10 %%", strategy, got[0], got[1])
 		}
@@ -48,7 +49,8 @@ func TestWeightsAreHeld(t *testing.T) {
 func TestHashHoldsWeightsOnAverage(t *testing.T) {
 	heavy := 0
 	for i := range 100 {
-		b := balancer(t, "-origin.balance", "hash", "-origin", fmt.Sprintf("rtsp://10.0.%d.1#weight=2", i), "-origin", fmt.Sprintf("rtsp://10.0.%d.2", i))
+		b := balancer(t, "-origin.balance", "hash", "-origin", fmt.Sprintf("rtsp://10.0.%d.1#weight=2", i), "-origin",
+			fmt.Sprintf("rtsp://10.0.%d.2", i))
 		heavy += spread(t, b, 300)[0]
 	}
 	if !near(heavy, 100*200) {
@@ -62,7 +64,8 @@ func TestManyAtOnce(t *testing.T) {
 		first, _ := proxytest.Listen(t, "127.0.0.1")
 		second, _ := proxytest.Listen(t, "127.0.0.1")
 		synctest.Test(t, func(t *testing.T) { // the fake clock prevents fallback dials
-			b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://"+first+"#weight=2", "-origin", "rtsp://"+second)
+			b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://"+first+"#weight=2", "-origin",
+				"rtsp://"+second)
 			b.Dial = func(_ context.Context, network, addr string) (net.Conn, error) { return net.Dial(network, addr) }
 			var wg sync.WaitGroup
 			for range 300 {
@@ -99,7 +102,8 @@ func TestReservationsCount(t *testing.T) {
 			o.acquire()
 		}
 		if s := status(b); !near(s[0].Sessions, 200) || !near(s[1].Sessions, 100) || b.all()[0].reserved != 0 {
-			t.Errorf("%s: %d and %d sessions, %d still promised, want 200, 100 and 0", strategy, s[0].Sessions, s[1].Sessions, b.all()[0].reserved)
+			t.Errorf("%s: %d and %d sessions, %d still promised, want 200, 100 and 0", strategy, s[0].Sessions,
+				s[1].Sessions, b.all()[0].reserved)
 		}
 	}
 }
@@ -195,7 +199,8 @@ func TestHashIsStable(t *testing.T) {
 		}
 	}
 	if moved != 0 || !near(lost, 1000) {
-		t.Errorf("without the third of three, %d keys of the others moved and %d of its own, want 0 and 1000", moved, lost)
+		t.Errorf("without the third of three, %d keys of the others moved and %d of its own, want 0 and 1000", moved,
+			lost)
 	}
 	if got := hash("10.0.0.1:554", "/live/1"); math.Abs(got-0.4412) > 0.0001 {
 		t.Errorf("hash = %.4f: edges of different versions would not agree", got)
@@ -274,7 +279,8 @@ func BenchmarkPick(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/origins=%d", strategy, n), func(b *testing.B) {
 				args := []string{"-origin.balance", strategy}
 				for i := range n {
-					args = append(args, "-origin", "http://"+netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}).String())
+					args = append(args, "-origin",
+						"http://"+netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}).String())
 				}
 				bal := balancer(b, args...)
 				b.ReportAllocs()

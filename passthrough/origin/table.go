@@ -14,7 +14,9 @@ type originTable struct {
 
 // newOriginTable returns a table whose entries have no origins yet.
 func newOriginTable(origins, sources []*originConfig) originTable {
-	t := originTable{sites: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*originConfig][]*origin{}}
+	t := originTable{
+		sites: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*originConfig][]*origin{},
+	}
 	for _, s := range t.sites {
 		t.origins[s] = nil
 	}
@@ -112,9 +114,13 @@ func (t *originTable) prune() {
 }
 
 // regroup updates the pools after a reload: it adds new entries and drops removed ones.
-func (t *originTable) regroup(configs []*originConfig, kept map[*originConfig]bool, successors map[*originConfig][]*origin) {
+func (t *originTable) regroup(
+	configs []*originConfig, kept map[*originConfig]bool, successors map[*originConfig][]*origin,
+) {
 	for _, p := range t.pools {
-		p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(s *originConfig) bool { return !s.discovered && !kept[s] })
+		p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(s *originConfig) bool {
+			return !s.discovered && !kept[s]
+		})
 	}
 	sources := map[string]*pool{}
 	for _, s := range configs {

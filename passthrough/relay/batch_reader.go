@@ -120,6 +120,6 @@ func (r *batchReader) peek(fd uintptr) bool {
 func (r *batchReader) setLowWater(low int) {
 	if low != r.lowWater {
 		r.lowWater = low
-		r.raw.Control(func(fd uintptr) { setLowWater(fd, low) }) //nolint:errcheck // if the connection is closed, the next read reports it
+		r.raw.Control(func(fd uintptr) { setLowWater(fd, low) }) //nolint:errcheck // the next read reports it
 	}
 }

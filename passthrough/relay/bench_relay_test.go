@@ -70,7 +70,10 @@ func benchMedia(b *testing.B, open func() (origin net.Conn, viewer io.Reader)) {
 	for range benchSessions {
 		origin, viewer := open()
 		origins = append(origins, origin)
-		viewers.Go(func() { io.CopyBuffer(io.Discard, struct{ io.Reader }{viewer}, make([]byte, 128<<10)) }) //nolint:errcheck // runs until the connection is closed
+		viewers.Go(func() {
+			io.CopyBuffer(io.Discard, struct{ io.Reader }{viewer},
+				make([]byte, 128<<10))
+		}) //nolint:errcheck // runs until the connection is closed
 	}
 	packet := interleavedFrame(0, make([]byte, 1200))
 	picture := time.NewTicker(40 * time.Millisecond)

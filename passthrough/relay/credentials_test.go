@@ -15,7 +15,8 @@ func TestRelayEdgeCredentials(t *testing.T) {
 	p := e.dial("/live/clock").Watch()
 	p.Frame()
 	p.Request(200, "TEARDOWN", "")
-	if s := p.Texts.String(); strings.Contains(s, "s3cret") || strings.Contains(s, "Authenticate") || strings.Contains(s, "u:") {
+	if s := p.Texts.String(); strings.Contains(s, "s3cret") || strings.Contains(s, "Authenticate") ||
+		strings.Contains(s, "u:") {
 		t.Errorf("the viewer received\n%s", s)
 	}
 	wrong := newEdge(t, testOptions, strings.Replace(o.URL(), "//", "//u:wrong@", 1))
@@ -35,7 +36,8 @@ func TestRelayBasicAuth(t *testing.T) {
 	if got := req.Header.Get("Authorization"); got != "" {
 		t.Errorf("the origin gets the viewer's %q", got)
 	}
-	l.reply(req, 401, "", "WWW-Authenticate", `Digest realm="x", nonce="a", algorithm=SHA-1`, "WWW-Authenticate", `Basic realm="x"`)
+	l.reply(req, 401, "", "WWW-Authenticate", `Digest realm="x", nonce="a", algorithm=SHA-1`, "WWW-Authenticate",
+		`Basic realm="x"`)
 	if got := l.setup("77").Header.Get("Authorization"); got != "Basic dTpzM2NyZXQ=" {
 		t.Errorf("the origin gets Authorization %q", got)
 	}
@@ -64,7 +66,9 @@ func TestRelayViewerCredentials(t *testing.T) {
 		t.Errorf("401 says\n%s", headerText(res.Header))
 	}
 	open := func(user string) error {
-		v, err := rtspclient.Open(t.Context(), rtspclient.Options{URL: "rtsp://" + user + "@" + e.addr + "/live/clock", Timeout: proxytest.Timeout})
+		v, err := rtspclient.Open(t.Context(), rtspclient.Options{
+			URL: "rtsp://" + user + "@" + e.addr + "/live/clock", Timeout: proxytest.Timeout,
+		})
 		if err == nil {
 			v.Close()
 		}

@@ -73,7 +73,8 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, ex *exchange) error
 				return err
 			}
 			want.Origin, want.Avoid = target.Host, nil
-		case ctx.Err() != nil || !uc.isRetryable() || tries == maxRetries || proxy.Refused(err).Reason == proxy.OriginRefused:
+		case ctx.Err() != nil || !uc.isRetryable() || tries == maxRetries ||
+			proxy.Refused(err).Reason == proxy.OriginRefused:
 			return err
 		default:
 			tries++

@@ -39,16 +39,18 @@ func TestFailoverBlackhole(t *testing.T) {
 		})
 	}
 	f("the first has fallen silent", 2*time.Second, func(st *memUpstream) { st.origins[0].setState(blackholed) })
-	f("the first dies, the second is not to be reached", dialTimeout+teardownTimeout+packetInterval, func(st *memUpstream) {
-		st.origins[1].setState(blackholed)
-		st.origins[0].setState(dead)
-	})
+	f("the first dies, the second is not to be reached", dialTimeout+teardownTimeout+packetInterval,
+		func(st *memUpstream) {
+			st.origins[1].setState(blackholed)
+			st.origins[0].setState(dead)
+		})
 }
 
 // Failover skips a blackholed origin when the real balancer dials.
 func TestFailoverBlackholeWithBalancer(t *testing.T) {
 	one, two, three := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
-	b := balancer(t, roundRobin, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(), "-origin", three.url())
+	b := balancer(t, roundRobin, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(),
+		"-origin", three.url())
 	dial := b.Dial
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == two.addr {

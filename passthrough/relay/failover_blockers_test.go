@@ -45,7 +45,8 @@ func TestFailoverBlockers(t *testing.T) {
 	})
 	f("a back channel", reasonBackChannel, 0, func(st *memUpstream) {
 		st.header = []string{"Require", "www.onvif.org/ver20/backchannel"}
-		every(func(sdp string) string { return sdp + "m=audio 0 RTP/AVP 0\r\na=control:trackID=1\r\na=sendonly\r\n" })(st)
+		every(func(sdp string) string { return sdp + "m=audio 0 RTP/AVP 0\r\na=control:trackID=1\r\na=sendonly\r\n" })(
+			st)
 	})
 	f("the viewer's Digest", reasonCredentials, 0, func(st *memUpstream) {
 		st.header = []string{"Authorization", `Digest username="u", realm="r", nonce="n", uri="/cam", response="x"`}

@@ -65,11 +65,13 @@ func TestFailoverLimitsConcurrency(t *testing.T) {
 				}
 				last.mu.Lock()
 				if c := last.load; c.maxDescribing != maxMigrations || c.maxConnecting != die*maxMigrations {
-					t.Errorf("%s: %d were connecting and %d describing at once, want %d and %d", what, c.maxConnecting, c.maxDescribing, die*maxMigrations, maxMigrations)
+					t.Errorf("%s: %d were connecting and %d describing at once, want %d and %d", what, c.maxConnecting,
+						c.maxDescribing, die*maxMigrations, maxMigrations)
 				}
 				last.mu.Unlock()
 				if n := h.gate.Count(); n.Admits != len(all) || n.Closes != 0 {
-					t.Errorf("%s: %d slots were taken and %d released, want %d and none", what, n.Admits, n.Closes, len(all))
+					t.Errorf("%s: %d slots were taken and %d released, want %d and none", what, n.Admits,
+						n.Closes, len(all))
 				}
 				end, longest := time.Now(), time.Duration(0)
 				for _, c := range h.conns {
@@ -78,7 +80,8 @@ func TestFailoverLimitsConcurrency(t *testing.T) {
 				watch.Wait()
 				for _, f := range all {
 					if longest = max(longest, f.gap); f.lost > 0 || end.Sub(f.at) > gap {
-						t.Errorf("%s: %d packets are missing, the last packet came %v before the end", what, f.lost, end.Sub(f.at))
+						t.Errorf("%s: %d packets are missing, the last packet came %v before the end", what,
+							f.lost, end.Sub(f.at))
 					}
 				}
 				t.Logf("%s: at most %v without packets", what, longest)

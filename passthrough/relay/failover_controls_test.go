@@ -29,7 +29,8 @@ func TestFailoverMapsControlURLs(t *testing.T) {
 	l.reset()
 
 	l2 := two.accept()
-	l2.reply(l2.request("DESCRIBE"), 200, otherNames.Replace(liveSDP(2)), "Content-Type", "application/sdp", "Content-Base", "rtsp://198.51.100.7/there/")
+	l2.reply(l2.request("DESCRIBE"), 200, otherNames.Replace(liveSDP(2)), "Content-Type", "application/sdp",
+		"Content-Base", "rtsp://198.51.100.7/there/")
 	wantURL := func(got, want string) {
 		t.Helper()
 		if got != want {
@@ -55,8 +56,10 @@ func TestFailoverMapsControlURLs(t *testing.T) {
 	p.WantStatus(200)
 	p.Send("PLAY", "")
 	req := l2.request("PLAY")
-	l2.reply(req, 200, "", "Session", "88", "RTP-Info", "url="+first+";seq=3;rtptime=8000,url="+second+";seq=1;rtptime=5")
-	if got := p.WantStatus(200).Header.Get("RTP-Info"); strings.Contains(got, "streamid") || !strings.Contains(got, "/cam/trackID=0;seq=102") || !strings.Contains(got, "/cam/trackID=1") {
+	l2.reply(req, 200, "", "Session", "88", "RTP-Info",
+		"url="+first+";seq=3;rtptime=8000,url="+second+";seq=1;rtptime=5")
+	if got := p.WantStatus(200).Header.Get("RTP-Info"); strings.Contains(got, "streamid") ||
+		!strings.Contains(got, "/cam/trackID=0;seq=102") || !strings.Contains(got, "/cam/trackID=1") {
 		t.Errorf("RTP-Info: %s", got)
 	}
 	b := rtpPacket(11, 1, 5, nalIDR)

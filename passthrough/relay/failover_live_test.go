@@ -109,7 +109,8 @@ func TestFailoverLive(t *testing.T) {
 		receiveUntil(p, fs, func() bool {
 			return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
 		})
-		t.Logf("kill %d: video after %v, audio after %v, steps %d and %d", kill, fs[0].gap, fs[2].gap, fs[0].jump, fs[2].jump)
+		t.Logf("kill %d: video after %v, audio after %v, steps %d and %d", kill, fs[0].gap, fs[2].gap,
+			fs[0].jump, fs[2].jump)
 		if err := at.Revive(); err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +193,9 @@ func TestFailoverOnStall(t *testing.T) {
 		return e.upstream() != stalled
 	})
 	n, m := fs[0].packets, fs[2].packets
-	receiveUntil(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+30 && fs[2].packets > m+20 })
+	receiveUntil(p, fs, func() bool {
+		return other.Counts().Playing == 1 && fs[0].packets > n+30 && fs[2].packets > m+20
+	})
 	t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
 	proxytest.WaitFor(t, "the stalled origin has no session", func() bool { return at.Counts().Playing == 0 })
 	if n := fs[0].lost + fs[2].lost; n > 0 {

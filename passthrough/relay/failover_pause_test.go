@@ -13,7 +13,9 @@ import (
 
 // A session that was paused when its origin died can resume at any later time.
 func TestFailoverPaused(t *testing.T) {
-	for _, pause := range []time.Duration{time.Second, queueTimeout - time.Second, queueTimeout + time.Second, 10 * time.Minute} {
+	for _, pause := range []time.Duration{
+		time.Second, queueTimeout - time.Second, queueTimeout + time.Second, 10 * time.Minute,
+	} {
 		for range 5 { // repeat, because the outcome may depend on scheduling
 			synctest.Test(t, func(t *testing.T) {
 				st := newMemUpstream(packetInterval, "one", "two")

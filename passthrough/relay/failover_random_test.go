@@ -138,7 +138,8 @@ func TestFailoverUnderRandomRequests(t *testing.T) {
 			var work sync.WaitGroup
 			for n := range viewers {
 				st.first.Store(int32(n % len(st.origins)))
-				r := &randomViewer{player: h.dial(fmt.Sprintf("/cam%d", n)).Watch(), rand: rand.New(rand.NewPCG(8, uint64(n))),
+				r := &randomViewer{player: h.dial(fmt.Sprintf("/cam%d", n)).Watch(),
+					rand:      rand.New(rand.NewPCG(8, uint64(n))),
 					responses: make(chan *wire.Response, 1), codes: map[int]int{}}
 				those = append(those, r)
 				work.Go(r.readLoop)

@@ -37,8 +37,10 @@ func TestFailoverReplaysRequests(t *testing.T) {
 	}
 	for n := range 5 {
 		res := p.ReadResponse()
-		if got, want := res.Header.Get("x-n"), string(rune('1'+n)); got != want || res.Code != 200 || !strings.HasPrefix(res.Header.Get("Session"), p.Session) {
-			t.Errorf("response %s, code %d, session %s; want response %s", got, res.Code, res.Header.Get("Session"), want)
+		if got, want := res.Header.Get("x-n"), string(rune('1'+n)); got != want || res.Code != 200 ||
+			!strings.HasPrefix(res.Header.Get("Session"), p.Session) {
+			t.Errorf("response %s, code %d, session %s; want response %s", got, res.Code,
+				res.Header.Get("Session"), want)
 		}
 	}
 }
@@ -308,6 +310,7 @@ func TestFailoverCredentials(t *testing.T) {
 		if got := req.Header.Get("Authorization"); got != basic[1] {
 			t.Errorf("%s has Authorization %q", method, got)
 		}
-		l2.reply(req, 200, liveSDP(1), "Content-Type", "application/sdp", "Session", "88", "Transport", req.Header.Get("Transport"))
+		l2.reply(req, 200, liveSDP(1), "Content-Type", "application/sdp", "Session", "88", "Transport",
+			req.Header.Get("Transport"))
 	}
 }

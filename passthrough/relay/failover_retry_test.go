@@ -53,7 +53,9 @@ func TestFailoverSkipsBadOrigins(t *testing.T) {
 		})
 	}
 	f("the second is dead", packetInterval, func(st *memUpstream) { st.origins[1].setState(dead) })
-	f("the second is frozen", firstResponseTimeout+packetInterval, func(st *memUpstream) { st.origins[1].setState(frozen) })
+	f("the second is frozen", firstResponseTimeout+packetInterval, func(st *memUpstream) {
+		st.origins[1].setState(frozen)
+	})
 	f("the second and the third are frozen", 2*firstResponseTimeout+packetInterval, func(st *memUpstream) {
 		st.origins[1].setState(frozen)
 		st.origins[2].setState(frozen)
@@ -118,8 +120,12 @@ func TestFailoverAllGone(t *testing.T) {
 	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
 		f("they die of "+method, reasonRefused, 0, 0, rest(func(a *memOrigin) { a.crashOn(method) }))
 	}
-	f("frozen", reasonTimeout, migrationTimeout, migrationTimeout+teardownTimeout, rest(func(a *memOrigin) { a.setState(frozen) }))
-	f("dials do not come about", reasonTimeout, 0, migrationTimeout+teardownTimeout, rest(func(a *memOrigin) { a.setState(blackholed) }))
+	f("frozen", reasonTimeout, migrationTimeout, migrationTimeout+teardownTimeout, rest(func(a *memOrigin) {
+		a.setState(frozen)
+	}))
+	f("dials do not come about", reasonTimeout, 0, migrationTimeout+teardownTimeout, rest(func(a *memOrigin) {
+		a.setState(blackholed)
+	}))
 }
 
 // A viewer keeps playing while two origins take turns being dead.

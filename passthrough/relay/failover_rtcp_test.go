@@ -42,10 +42,13 @@ func TestFailoverRewritesRTCP(t *testing.T) {
 	ch, sr := p.Frame()
 	ssrc, ntp, ts, ok := rtp.ParseSenderReport(sr)
 	due := at.Add(time.Duration(int32(ts-9100)) * time.Second / 90000) // continues the timeline of the previous report
-	if ch != 1 || !ok || ssrc != 0xaaaa || rtp.FromNTP(ntp).Sub(due).Abs() > time.Microsecond || ts != rtp.Timestamp(pkt) {
-		t.Errorf("report on channel %d: %x of %08x, time %v, timestamp %d; want %v and timestamp %d", ch, sr, ssrc, rtp.FromNTP(ntp), ts, due, rtp.Timestamp(pkt))
+	if ch != 1 || !ok || ssrc != 0xaaaa || rtp.FromNTP(ntp).Sub(due).Abs() > time.Microsecond ||
+		ts != rtp.Timestamp(pkt) {
+		t.Errorf("report on channel %d: %x of %08x, time %v, timestamp %d; want %v and timestamp %d", ch, sr, ssrc,
+			rtp.FromNTP(ntp), ts, due, rtp.Timestamp(pkt))
 	}
-	if want := []byte{0x81, 202}; len(sr) < 40 || !slices.Equal(sr[28:30], want) || binary.BigEndian.Uint32(sr[32:]) != 0xaaaa {
+	if want := []byte{0x81, 202}; len(sr) < 40 || !slices.Equal(sr[28:30], want) ||
+		binary.BigEndian.Uint32(sr[32:]) != 0xaaaa {
 		t.Errorf("behind the report: %x", sr)
 	}
 	e.wantAt(two)

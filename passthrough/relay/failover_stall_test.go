@@ -116,7 +116,8 @@ func (s *memViewer) wantDisconnect(reason string) time.Duration {
 	synctest.Wait()
 	lines := s.logged.FilterMessage("sessions closed: the origin failed and failover was not possible").All()
 	if len(lines) != 1 || !strings.HasPrefix(fmt.Sprint(lines[0].ContextMap()["why"]), reason) {
-		s.player.T.Errorf("the disconnect is logged in %d entries %v, want one because of %q", len(lines), lines, reason)
+		s.player.T.Errorf("the disconnect is logged in %d entries %v, want one because of %q",
+			len(lines), lines, reason)
 	}
 	return d
 }
@@ -231,7 +232,8 @@ func TestEndOfVODIsNoStall(t *testing.T) {
 				s.Frame()
 				start := time.Now()
 				st.origins[0].setState(frozen)
-				for n, _ := st.origins[1].counts(); n == 0 && time.Since(start) < time.Minute; n, _ = st.origins[1].counts() {
+				for n, _ := st.origins[1].counts(); n == 0 &&
+					time.Since(start) < time.Minute; n, _ = st.origins[1].counts() {
 					time.Sleep(packetInterval)
 				}
 				if d := time.Since(start); d > 6*time.Second {
@@ -288,7 +290,9 @@ func (b goneUpstream) Gone(string) bool { return b.dead }
 func TestStallThreshold(t *testing.T) {
 	f := func(what string, dead bool, beats int, limit time.Duration) {
 		t.Helper()
-		l := &upstreamConn{relay: &Relay{Env: proxy.Env{Upstream: goneUpstream{dead: dead}}}, link: &proxy.Link{Origin: "a"}}
+		l := &upstreamConn{
+			relay: &Relay{Env: proxy.Env{Upstream: goneUpstream{dead: dead}}}, link: &proxy.Link{Origin: "a"},
+		}
 		now := time.Now()
 		l.stall.Expect(now)
 		for range beats {

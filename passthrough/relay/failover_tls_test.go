@@ -16,7 +16,9 @@ func tlsOrigin(t testing.TB) (o *origintest.Origin, origin string) {
 	t.Helper()
 	host := proxytest.Host()
 	cert := proxytest.Certificate(t, host)
-	o = edgetest.Origin(t, origintest.Options{Addr: host + ":0", TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
+	o = edgetest.Origin(t, origintest.Options{
+		Addr: host + ":0", TLS: &tls.Config{Certificates: []tls.Certificate{cert}},
+	})
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	proxytest.WriteCertificate(t, ca, cert)
 	return o, o.URL() + "#ca=" + ca
@@ -43,7 +45,9 @@ func TestFailoverTLSTrust(t *testing.T) {
 		fs[0].gap = 0
 		at.Die()
 		n, m = fs[0].packets, fs[2].packets
-		receiveUntil(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 && other.Counts().Playing == 1 })
+		receiveUntil(p, fs, func() bool {
+			return fs[0].packets > n+20 && fs[2].packets > m+10 && other.Counts().Playing == 1
+		})
 		t.Logf("kill %d: video after %v", kill, fs[0].gap)
 		if err := at.Revive(); err != nil {
 			t.Fatal(err)
@@ -90,7 +94,8 @@ func TestFailoverTwoSessions(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
 	p, sessions, l := playTwoSessions(e, one)
-	l.write(append(interleavedFrame(0, rtpPacket(1, 10, 3, nalIDR)), interleavedFrame(2, rtpPacket(2, 20, 3, nalIDR))...))
+	l.write(append(interleavedFrame(0, rtpPacket(1, 10, 3, nalIDR)),
+		interleavedFrame(2, rtpPacket(2, 20, 3, nalIDR))...))
 	p.WantFrame(0, rtpPacket(1, 10, 3, nalIDR))
 	p.WantFrame(2, rtpPacket(2, 20, 3, nalIDR))
 	l.reset()
@@ -112,13 +117,15 @@ func TestFailoverTwoSessions(t *testing.T) {
 	for range 2 {
 		l2.play()
 	}
-	l2.write(append(interleavedFrame(at["/trackID=0"], rtpPacket(5, 50, 3, nalIDR)), interleavedFrame(at["/trackID=1"], rtpPacket(6, 60, 3, nalIDR))...))
+	l2.write(append(interleavedFrame(at["/trackID=0"], rtpPacket(5, 50, 3, nalIDR)),
+		interleavedFrame(at["/trackID=1"], rtpPacket(6, 60, 3, nalIDR))...))
 	for _, want := range []struct {
 		channel byte
 		ssrc    uint32
 		seq     uint16
 	}{{0, 1, 11}, {2, 2, 21}} {
-		if ch, pkt := p.Frame(); ch != want.channel || string(pkt[8:12]) != string(rtpPacket(want.ssrc, 0, 0, nalIDR)[8:12]) || pkt[3] != byte(want.seq) {
+		if ch, pkt := p.Frame(); ch != want.channel ||
+			string(pkt[8:12]) != string(rtpPacket(want.ssrc, 0, 0, nalIDR)[8:12]) || pkt[3] != byte(want.seq) {
 			t.Errorf("channel %d: %x, want %+v", ch, pkt, want)
 		}
 	}

@@ -38,7 +38,8 @@ func TestFailoverVOD(t *testing.T) {
 	}
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 9, 7_000_000, nalIDR)))
 	next := p.WantPacket(0xaaaa, 102)
-	if step := timestamp(next) - timestamp(last); step <= 0 || step > 90*(time.Since(start)+time.Second).Milliseconds() {
+	if step := timestamp(next) - timestamp(last); step <= 0 ||
+		step > 90*(time.Since(start)+time.Second).Milliseconds() {
 		t.Errorf("the timestamp advances by %d", step)
 	}
 	l2.write(interleavedFrame(0, rtpPacket(0xbbbb, 10, 7_000_000+90_000*4, nalSlice))) // position 70 s
@@ -95,7 +96,8 @@ func TestFailoverScale(t *testing.T) {
 	l2.describeAs(vodSDP(1, "7200.000"))
 	l2.setup("88")
 	req := l2.request("PLAY")
-	if from, scale := req.Header.Get("Range"), req.Header.Get("Scale"); from != "npt=80.000-7200.000" || scale != "4.0" {
+	if from, scale := req.Header.Get("Range"), req.Header.Get("Scale"); from != "npt=80.000-7200.000" ||
+		scale != "4.0" {
 		t.Errorf("the next origin got a request for %s, Scale %s", from, scale)
 	}
 	l2.reply(req, 200, "", "Session", "88", "Range", "npt=80.000-7200.000", "Scale", "4.0")

@@ -71,7 +71,8 @@ func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *migration {
 	select {
 	case m := <-w.result:
 		w.result = nil
-		if m.err == nil && m.isCurrent() && (!errors.Is(m.cause, errStalled) || uc.isStalled(now)) && uc.migrationBlocker() == "" {
+		if m.err == nil && m.isCurrent() && (!errors.Is(m.cause, errStalled) || uc.isStalled(now)) &&
+			uc.migrationBlocker() == "" {
 			return m
 		}
 		uc.cancelHandover(m)
@@ -214,7 +215,8 @@ func (m *migration) isCurrent() bool {
 
 // holdResponse withholds a 503 response to a keep-alive and starts a handover. It reports whether it did.
 func (uc *upstreamConn) holdResponse(ex *exchange, res *wire.Response) bool {
-	isKeepalive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" || ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
+	isKeepalive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" ||
+		ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
 	if res.Code != 503 || ex.session == nil || !isKeepalive || !uc.canHandOver() {
 		return false
 	}
@@ -241,7 +243,9 @@ func (uc *upstreamConn) checkHandover(now time.Time) {
 	if now.Before(uc.nextStallCheck.Load()) || !uc.isStalled(now) && !uc.isDraining() {
 		return
 	}
-	if uc.viewer.isBackpressured() || !slices.ContainsFunc(uc.listSessions(), func(s *session) bool { return s.playing.Load() }) {
+	if uc.viewer.isBackpressured() || !slices.ContainsFunc(uc.listSessions(), func(s *session) bool {
+		return s.playing.Load()
+	}) {
 		return
 	}
 	uc.nextStallCheck.Store(now.Add(stallRecheckDelay))

@@ -21,7 +21,9 @@ import (
 )
 
 // testOptions has timeouts that a slow machine cannot exceed.
-var testOptions = Options{UDP: "22000-22999", Timeout: proxytest.Timeout, Beat: 5 * time.Millisecond, Lag: proxytest.Timeout}
+var testOptions = Options{
+	UDP: "22000-22999", Timeout: proxytest.Timeout, Beat: 5 * time.Millisecond, Lag: proxytest.Timeout,
+}
 
 // An edge is a relay behind a real listener. At the end of the test it is drained and checked for leaked sessions,
 // ports and admission slots.

@@ -18,9 +18,13 @@ func TestRelayHTTP(t *testing.T) {
 	f := func(gate *proxytest.Gate, code int, retry, body string) {
 		t.Helper()
 		env := proxytest.Env(t)
-		env.Gate, env.Upstream = gate, &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
-			return &http.Response{StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, ContentLength: 5, Body: io.NopCloser(strings.NewReader("hello")), Request: req}, nil
-		}}
+		env.Gate, env.Upstream = gate,
+			&proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
+				return &http.Response{
+					StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, ContentLength: 5,
+					Body: io.NopCloser(strings.NewReader("hello")), Request: req,
+				}, nil
+			}}
 		r, err := New(Options{Timeout: time.Second, Lag: 10 * time.Second}, env)
 		if err != nil {
 			t.Fatal(err)
@@ -28,10 +32,12 @@ func TestRelayHTTP(t *testing.T) {
 		w := httptest.NewRecorder()
 		r.ServeHTTP(w, httptest.NewRequest("GET", "/x", nil))
 		if w.Code != code || w.Header().Get("Retry-After") != retry || w.Body.String() != body {
-			t.Errorf("%d, Retry-After %q, %q; want %d, %q, %q", w.Code, w.Header().Get("Retry-After"), w.Body, code, retry, body)
+			t.Errorf("%d, Retry-After %q, %q; want %d, %q, %q", w.Code, w.Header().Get("Retry-After"), w.Body,
+				code, retry, body)
 		}
 	}
-	f(&proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full, RetryAfter: 3 * time.Second}}, 503, "3", "No Place Left\n")
+	f(&proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full, RetryAfter: 3 * time.Second}}, 503, "3",
+		"No Place Left\n")
 	f(&proxytest.Gate{RefuseAdmit: errors.New("x")}, 503, "5", "Origin Down\n")
 	gate := &proxytest.Gate{}
 	f(gate, 200, "", "hello")

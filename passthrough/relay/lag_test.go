@@ -122,8 +122,9 @@ func TestRelayStops(t *testing.T) {
 	f.accept().request("DESCRIBE")
 	stop()
 	<-served
-	client.SetReadDeadline(time.Now().Add(proxytest.Timeout))                 //nolint:errcheck // the read reports the error
-	if _, err := io.ReadAll(client); errors.Is(err, os.ErrDeadlineExceeded) { // an error response may precede the close
+	client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports the error
+	// An error response may precede the close.
+	if _, err := io.ReadAll(client); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("the viewer's connection is still open")
 	}
 	_, late := proxytest.RTSPConn(t, "DESCRIBE rtsp://edge/cam RTSP/1.0\r\nCSeq: 1\r\n\r\n")

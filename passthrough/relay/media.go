@@ -41,7 +41,8 @@ func (r *routingTable) with(t *track) *routingTable {
 	w := t.source.Load()
 	for kind := range 2 {
 		from := byte(w.channels[kind])
-		next.down[from] = channelRoute{track: t, channel: byte(t.viewerChannels[kind]), kind: byte(kind), splicer: w.splicer, types: w.types,
+		next.down[from] = channelRoute{track: t, channel: byte(t.viewerChannels[kind]), kind: byte(kind),
+			splicer: w.splicer, types: w.types,
 			fast: t.pair == nil && kind == 0 && w.splicer == nil && w.types == nil}
 		if t.pair == nil {
 			next.up[byte(t.viewerChannels[kind])] = int16(from)

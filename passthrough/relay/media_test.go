@@ -94,14 +94,18 @@ func TestMediaChannels(t *testing.T) {
 	p.Send("PLAY", "")
 	l.play()
 	p.WantStatus(200)
-	l.write(bytes.Join([][]byte{interleavedFrame(2, []byte("a")), interleavedFrame(10, []byte("b")), interleavedFrame(3, []byte("c")), interleavedFrame(11, []byte("d")), interleavedFrame(0, []byte("e")), interleavedFrame(2, nil)}, nil))
+	l.write(bytes.Join([][]byte{
+		interleavedFrame(2, []byte("a")), interleavedFrame(10, []byte("b")), interleavedFrame(3, []byte("c")),
+		interleavedFrame(11, []byte("d")), interleavedFrame(0, []byte("e")), interleavedFrame(2, nil),
+	}, nil))
 	p.WantFrame(10, []byte("a"))
 	p.WantFrame(2, []byte("b"))
 	p.WantFrame(11, []byte("c"))
 	p.WantFrame(3, []byte("d"))
 	p.WantFrame(10, nil)
 
-	p.Write(string(bytes.Join([][]byte{interleavedFrame(2, []byte("B")), interleavedFrame(99, []byte("?")), interleavedFrame(11, []byte("C"))}, nil)))
+	p.Write(string(bytes.Join([][]byte{interleavedFrame(2, []byte("B")), interleavedFrame(99, []byte("?")),
+		interleavedFrame(11, []byte("C"))}, nil)))
 	for _, want := range []string{"\x0aB", "\x03C"} {
 		if got := l.frame(); string(got) != want {
 			t.Errorf("the origin received %q, want %q", got, want)
@@ -116,7 +120,8 @@ func TestMediaSameChannels(t *testing.T) {
 	p, l := playOneTrack(e, f, "/cam", overTCP)
 	p.Send("SETUP", "/trackID=1", "Transport", overTCP)
 	l.setup("77")
-	if got := p.WantStatus(200).Header.Get("Transport"); !strings.HasPrefix(got, "RTP/AVP/TCP;unicast;interleaved=2-3") {
+	if got := p.WantStatus(200).Header.Get("Transport"); !strings.HasPrefix(got,
+		"RTP/AVP/TCP;unicast;interleaved=2-3") {
 		t.Errorf("Transport %s", got)
 	}
 }
@@ -139,7 +144,8 @@ func TestMediaFromViewer(t *testing.T) {
 	if got := l.frame(); got[0] != 0 || !bytes.Equal(got[1:], speech) {
 		t.Errorf("the origin received %d bytes on %d", len(got)-1, got[0])
 	}
-	p.Write("PAUSE " + p.URL + " RTSP/1.0\r\nCSeq: 3\r\nSession: " + p.Session + "\r\n\r\n" + string(interleavedFrame(1, []byte("paused"))))
+	p.Write("PAUSE " + p.URL + " RTSP/1.0\r\nCSeq: 3\r\nSession: " + p.Session + "\r\n\r\n" +
+		string(interleavedFrame(1, []byte("paused"))))
 	l.reply(l.request("PAUSE"), 200, "")
 	p.ReadResponse()
 	p.CSeq = 3

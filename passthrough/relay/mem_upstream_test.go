@@ -124,7 +124,9 @@ func (st *memUpstream) link(a *memOrigin) *proxy.Link {
 	a.links = append(a.links, addrs)
 	a.load.add(1, 0)
 	st.work.Go(func() { a.serve(&st.work, addrs) })
-	link := &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: a.name, Path: "/cam"}, Origin: a.name, Fail: a.countFailure}
+	link := &proxy.Link{
+		Conn: near, URL: &url.URL{Scheme: "rtsp", Host: a.name, Path: "/cam"}, Origin: a.name, Fail: a.countFailure,
+	}
 	if a.tls != nil {
 		link.TLS = &tls.Config{InsecureSkipVerify: true}
 	}
@@ -138,12 +140,16 @@ func (st *memUpstream) RoundTrip(*http.Request) (*http.Response, error) {
 
 // Others implements [proxy.Origins]. Like the balancer, it cannot detect frozen origins.
 func (st *memUpstream) Others(_ string, than ...string) bool {
-	return slices.ContainsFunc(st.origins, func(a *memOrigin) bool { return !slices.Contains(than, a.name) && a.state() != dead })
+	return slices.ContainsFunc(st.origins, func(a *memOrigin) bool {
+		return !slices.Contains(than, a.name) && a.state() != dead
+	})
 }
 
 // Gone implements [proxy.Origins].
 func (st *memUpstream) Gone(origin string) bool {
-	return st.gone && slices.ContainsFunc(st.origins, func(a *memOrigin) bool { return a.name == origin && a.state() != healthy })
+	return st.gone && slices.ContainsFunc(st.origins, func(a *memOrigin) bool {
+		return a.name == origin && a.state() != healthy
+	})
 }
 
 func (a *memOrigin) countFailure(error) {
@@ -306,7 +312,7 @@ func (a *memOrigin) play(c net.Conn, paused *atomic.Bool, done <-chan struct{}) 
 	for n := uint16(1); ; {
 		if unit := a.nalType(n); unit != 0 && !paused.Load() {
 			n++
-			c.Write(interleavedFrame(0, rtpPacket(a.ssrc, n, uint32(n)*3600, unit))) //nolint:errcheck // done signals the end of the connection
+			c.Write(interleavedFrame(0, rtpPacket(a.ssrc, n, uint32(n)*3600, unit))) //nolint:errcheck // done ends the loop
 		}
 		select {
 		case <-tick.C:

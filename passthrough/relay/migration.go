@@ -190,7 +190,8 @@ func (m *migration) abandon() {
 // logSuccess counts and logs a completed migration.
 func (m *migration) logSuccess() {
 	m.old.relay.metrics.moves.Add(1)
-	m.old.log.Info("sessions moved to another origin", zap.String("to", m.next.link.Origin), zap.NamedError("cause", m.old.cause()),
+	m.old.log.Info("sessions moved to another origin", zap.String("to", m.next.link.Origin),
+		zap.NamedError("cause", m.old.cause()),
 		zap.Duration("after", time.Since(m.start).Round(time.Millisecond)), zap.Int("sessions", len(m.sessions)))
 }
 
@@ -200,7 +201,7 @@ func (uc *upstreamConn) teardownOrphan(origin string) {
 	req.Header.Add("User-Agent", userAgent)
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&exchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // if the connection has closed, the session ends with it
+	uc.send(&exchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // best effort
 }
 
 // A migratingSession is a session that has been set up on the new origin but is not yet bound to it.
@@ -299,7 +300,8 @@ func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response
 // firstRoundTrip is roundTrip for the first request to an origin. It uses a short timeout while other origins remain to
 // be tried.
 func (m *migration) firstRoundTrip(ctx context.Context, ex *exchange) (*wire.Response, error) {
-	if m.tried.fullTimeout || !proxy.OriginsOf(m.old.relay.Env.Upstream).Others(m.old.viewer.rc.Viewer.Path, m.tried.avoid...) {
+	if m.tried.fullTimeout ||
+		!proxy.OriginsOf(m.old.relay.Env.Upstream).Others(m.old.viewer.rc.Viewer.Path, m.tried.avoid...) {
 		return m.roundTrip(ctx, ex)
 	}
 	short, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.firstResponse)
@@ -353,7 +355,9 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 		}
 		req := cloneRequest(t.setupRequest)
 		setHeader(&req.Header, "User-Agent", userAgent)
-		res, err := m.roundTrip(ctx, &exchange{req: req, originSessionID: ms.id, transport: t.transport.forOrigin(channels)})
+		res, err := m.roundTrip(ctx, &exchange{
+			req: req, originSessionID: ms.id, transport: t.transport.forOrigin(channels),
+		})
 		if err != nil {
 			return err
 		}
@@ -361,11 +365,14 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 		agreed := parseInterleaved(res.Header.Get("Transport"), channels)
 		if ok && ms.id == "" {
 			ms.id, ms.timeout = id, timeout
-		} else if res.Header.Get("Session") == "" && ms.id != "" { // some origins send Session only in the first response
+		} else if res.Header.Get("Session") == "" && ms.id != "" { // some origins send it only once
 			id, ok = ms.id, true
 		}
 		if !ok || agreed == nil || id != ms.id || m.hasDuplicateID(ms) {
-			return &migrationError{reasonRefused, fmt.Errorf("invalid SETUP response: Session %.40q, Transport %.80q", res.Header.Get("Session"), res.Header.Get("Transport"))}
+			return &migrationError{
+				reasonRefused, fmt.Errorf("invalid SETUP response: Session %.40q, Transport %.80q",
+					res.Header.Get("Session"), res.Header.Get("Transport")),
+			}
 		}
 		ms.channels = append(ms.channels, agreed.Channels)
 	}

@@ -94,7 +94,8 @@ func (uc *upstreamConn) failSessions(err error) {
 	var s *migrationError
 	if errors.As(err, &s) && s.reason != reasonViewerGone {
 		uc.relay.metrics.moveFailed(s.reason)
-		uc.log.Info("sessions closed: the origin failed and failover was not possible", zap.NamedError("cause", cause), zap.NamedError("why", err), zap.Int("sessions", sessions))
+		uc.log.Info("sessions closed: the origin failed and failover was not possible", zap.NamedError("cause", cause),
+			zap.NamedError("why", err), zap.Int("sessions", sessions))
 	}
 	uc.viewer.abort("the connection to the origin closed")
 	uc.endSessions("the connection to the origin closed")

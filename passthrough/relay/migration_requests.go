@@ -24,7 +24,10 @@ type migrationState struct {
 }
 
 // unsavedHeaders lists the headers that are meaningless when a request is replayed.
-var unsavedHeaders = []string{"CSeq", "Session", "Transport", "Content-Length", "If-Modified-Since", "If-None-Match", "If-Match", "Timestamp", "Date", "Via"}
+var unsavedHeaders = []string{
+	"CSeq", "Session", "Transport", "Content-Length", "If-Modified-Since", "If-None-Match", "If-Match",
+	"Timestamp", "Date", "Via",
+}
 
 // saveRequest returns a copy of req for later replay, or nil if it is too large or has a body.
 func saveRequest(req *wire.Request) *wire.Request {

@@ -44,7 +44,8 @@ func TestRelayNextOrigin(t *testing.T) {
 func TestRelayNextOriginAuth(t *testing.T) {
 	bad := newScriptedOrigin(t)
 	good := testOrigin(t, "u", "s3cret")
-	e := newEdge(t, testOptions, strings.Replace(bad.url(), "//", "//u:s3cret@", 1), strings.Replace(good.URL(), "//", "//u:s3cret@", 1))
+	e := newEdge(t, testOptions, strings.Replace(bad.url(), "//", "//u:s3cret@", 1),
+		strings.Replace(good.URL(), "//", "//u:s3cret@", 1))
 	p := e.dial("/live/clock")
 	p.Send("DESCRIBE", "")
 	l := bad.accept()
@@ -78,7 +79,8 @@ func TestRelayIdleOriginKeepsNames(t *testing.T) {
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
-	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(liveSDP(1), "trackID=0", f.url()+"/elsewhere/7"), "Content-Type", "application/sdp")
+	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(liveSDP(1), "trackID=0", f.url()+"/elsewhere/7"),
+		"Content-Type", "application/sdp")
 	p.WantStatus(200)
 	l.c.Close()
 	p.Send("SETUP", "rtsp://"+e.addr+"/elsewhere/7", "Transport", overTCP)
@@ -104,7 +106,10 @@ func TestRelayTLS(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsps", Host: addr, Path: w.Path}, TLS: &tls.Config{InsecureSkipVerify: true}, Origin: addr, Fail: func(error) {}}, nil
+		return &proxy.Link{
+			Conn: c, URL: &url.URL{Scheme: "rtsps", Host: addr, Path: w.Path},
+			TLS: &tls.Config{InsecureSkipVerify: true}, Origin: addr, Fail: func(error) {},
+		}, nil
 	}}
 	e := edgeWithUpstream(t, testOptions, "", up)
 	p := e.dial("/live/clock").Watch()
@@ -129,7 +134,10 @@ func TestRelayTLSFails(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: f.addr, Path: w.Path}, TLS: cfg, Origin: "bad", Fail: func(error) {}}, nil
+		return &proxy.Link{
+			Conn: c, URL: &url.URL{Scheme: "rtsp", Host: f.addr, Path: w.Path}, TLS: cfg, Origin: "bad",
+			Fail: func(error) {},
+		}, nil
 	}}
 	e := edgeWithUpstream(t, testOptions, "", up)
 	p := e.dial("/cam")
@@ -151,7 +159,8 @@ func TestOriginFailureStatus(t *testing.T) {
 			l.request("DESCRIBE")
 			does(l)
 		}
-		if res := p.ReadResponse(); res.Code != want || res.Header.Get("CSeq") != "1" || want != 502 && res.Header.Get("Retry-After") == "" {
+		if res := p.ReadResponse(); res.Code != want || res.Header.Get("CSeq") != "1" ||
+			want != 502 && res.Header.Get("Retry-After") == "" {
 			t.Errorf("%s: status %d\n%swant %d", what, res.Code, headerText(res.Header), want)
 		}
 		return p

@@ -63,9 +63,15 @@ func TestPanicEndsOneSession(t *testing.T) {
 	}{
 		{"viewer reader", "write", "panicConn.Write", func(_ *memUpstream, s *memViewer) { s.Send("OPTIONS", "") }},
 		{"origin reader", "read", "panicConn.Read", func(*memUpstream, *memViewer) {}},
-		{"failover", "dial", "panicUpstream).DialRTSP", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(dead) }},
-		{"failover of a stalled origin", "dial", "panicUpstream).DialRTSP", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
-		{"stall detector", "gone", "Relay).Run", func(st *memUpstream, _ *memViewer) { st.origins[0].setState(frozen) }},
+		{"failover", "dial", "panicUpstream).DialRTSP", func(st *memUpstream, _ *memViewer) {
+			st.origins[0].setState(dead)
+		}},
+		{"failover of a stalled origin", "dial", "panicUpstream).DialRTSP", func(st *memUpstream, _ *memViewer) {
+			st.origins[0].setState(frozen)
+		}},
+		{"stall detector", "gone", "Relay).Run", func(st *memUpstream, _ *memViewer) {
+			st.origins[0].setState(frozen)
+		}},
 		{"response timer", "fail", "panicUpstream", func(st *memUpstream, s *memViewer) {
 			s.Request(200, "PAUSE", "")
 			st.origins[0].setState(frozen)

@@ -24,8 +24,10 @@ func TestParsePlayRange(t *testing.T) {
 	f("npt=7-8;time=19970123T153600Z", "npt=7.000-8")
 	f("clock=20261108T143720.25Z-", "clock=20261108T143720.250Z-")
 	f("clock=20261108T143720Z-20261108T150000Z", "clock=20261108T143720.000Z-20261108T150000Z")
-	for _, in := range []string{"", "npt", "npt=", "npt=5", "npt=now-", "npt=-5", "npt=x-", "npt=1:2-", "npt=1:60:00-", "npt=1e300-",
-		"npt=NaN-", "npt=+1-", "smpte=0:10:00-", "clock=yesterday-", "clock=00010101T000000Z-", "npt=1-2\r\nX: y", "npt=1-2,npt=3-4"} {
+	for _, in := range []string{"", "npt", "npt=", "npt=5", "npt=now-", "npt=-5", "npt=x-", "npt=1:2-",
+		"npt=1:60:00-", "npt=1e300-",
+		"npt=NaN-", "npt=+1-", "smpte=0:10:00-", "clock=yesterday-", "clock=00010101T000000Z-", "npt=1-2\r\nX: y",
+		"npt=1-2,npt=3-4"} {
 		f(in, "-")
 	}
 }
@@ -126,7 +128,8 @@ func TestScale(t *testing.T) {
 			t.Errorf("Scale %q is odd: %v", scale, p.badScale)
 		}
 		if got := p.positionAfter(played).start; !invalid && (got != want || p.isNearEnd(got) != over) {
-			t.Errorf("Scale %q, after %v: at %v, over %v; want %v, %v", scale, played, got, p.isNearEnd(got), want, over)
+			t.Errorf("Scale %q, after %v: at %v, over %v; want %v, %v", scale, played, got,
+				p.isNearEnd(got), want, over)
 		}
 	}
 	const s = time.Second
@@ -149,7 +152,9 @@ func TestScale(t *testing.T) {
 }
 
 func FuzzParsePlayRange(f *testing.F) {
-	for _, s := range []string{"npt=0-", "npt=1:02:03.5-7", "clock=20261108T143720.25Z-", "npt=7-8;time=1", "=-", "npt=99999999.999-"} {
+	for _, s := range []string{
+		"npt=0-", "npt=1:02:03.5-7", "clock=20261108T143720.25Z-", "npt=7-8;time=1", "=-", "npt=99999999.999-",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, in string) {

@@ -27,9 +27,12 @@ func TestRandomTraffic(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: f.addr, Path: w.Path}, Origin: f.addr, Fail: func(error) {}}, nil
+		return &proxy.Link{
+			Conn: c, URL: &url.URL{Scheme: "rtsp", Host: f.addr, Path: w.Path}, Origin: f.addr, Fail: func(error) {},
+		}, nil
 	}}
-	e := edgeWithUpstream(t, Options{UDP: "23000-23999", Timeout: 100 * time.Millisecond, Beat: time.Millisecond, Lag: 200 * time.Millisecond}, "", up)
+	e := edgeWithUpstream(t, Options{UDP: "23000-23999", Timeout: 100 * time.Millisecond, Beat: time.Millisecond,
+		Lag: 200 * time.Millisecond}, "", up)
 	go func() {
 		for c := range f.links {
 			go (&chaosPeer{t: t, c: c, r: rand.New(rand.NewPCG(3, rand.Uint64()))}).runOrigin()
@@ -46,7 +49,8 @@ func TestRandomTraffic(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				(&chaosPeer{t: t, c: c, r: r, mark: fmt.Sprintf("viewer%d", n), ids: ids, url: "rtsp://" + e.addr + "/cam"}).runViewer()
+				(&chaosPeer{t: t, c: c, r: r, mark: fmt.Sprintf("viewer%d", n), ids: ids,
+					url: "rtsp://" + e.addr + "/cam"}).runViewer()
 			}
 		})
 	}
@@ -147,20 +151,23 @@ func (b *chaosPeer) request(n int) string {
 	case 5:
 		return b.pick("RTSP/1.0 200 OK\r\nCSeq: 1\r\nX-Mark: "+b.mark+"\r\n\r\n", "RTSP/1.0 404\r\n\r\n")
 	}
-	method := b.pick("SETUP", "SETUP", "SETUP", "PLAY", "PLAY", "PAUSE", "GET_PARAMETER", "OPTIONS", "DESCRIBE", "TEARDOWN", "RECORD", "BABBLE")
+	method := b.pick("SETUP", "SETUP", "SETUP", "PLAY", "PLAY", "PAUSE", "GET_PARAMETER", "OPTIONS", "DESCRIBE",
+		"TEARDOWN", "RECORD", "BABBLE")
 	url := b.url + b.pick("", "", "/", "/trackID=0", "/../x")
 	out := method + " " + url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nX-Mark: " + b.mark + "\r\n"
 	if id != "" && b.r.IntN(8) > 0 {
 		out += "Session: " + id + "\r\n"
 	}
 	if method == "SETUP" {
-		out += "Transport: " + b.pick(overTCP, "RTP/AVP/TCP;unicast", "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP;unicast;client_port=5000-5001", "x") + "\r\n"
+		out += "Transport: " + b.pick(overTCP, "RTP/AVP/TCP;unicast", "RTP/AVP/TCP;unicast;interleaved=2-3",
+			"RTP/AVP;unicast;client_port=5000-5001", "x") + "\r\n"
 	}
 	switch b.r.IntN(12) {
 	case 0:
 		out += "Content-Length: 4\r\n\r\nbody"
 	case 1:
-		out += b.pick("Content-Length: 1\r\nContent-Length: 2\r\n", "Proxy-Require: x\r\n", "X-Fold:\r\n folded\r\n") + "\r\n"
+		out += b.pick("Content-Length: 1\r\nContent-Length: 2\r\n", "Proxy-Require: x\r\n",
+			"X-Fold:\r\n folded\r\n") + "\r\n"
 	default:
 		out += "\r\n"
 	}
@@ -175,7 +182,8 @@ func (b *chaosPeer) foreignRequest(cseq string) string {
 	if !slices.Contains(b.own, id) {
 		b.foreign = append(b.foreign, cseq)
 	}
-	return b.pick("PLAY", "TEARDOWN", "PAUSE") + " " + b.url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nX-Mark: " + b.mark + "\r\nSession: " + id + "\r\n\r\n"
+	return b.pick("PLAY", "TEARDOWN", "PAUSE") + " " + b.url + " RTSP/1.0\r\nCSeq: " + cseq + "\r\nX-Mark: " + b.mark +
+		"\r\nSession: " + id + "\r\n\r\n"
 }
 
 // readLoop reads from the edge and checks that every message is meant for this viewer.
@@ -268,7 +276,8 @@ func (b *chaosPeer) reply(req *wire.Request) bool {
 	case 4:
 		return true // send no response
 	case 5:
-		return b.send("RTSP/1.0 " + b.pick("404 No", "454 Gone", "401 Who", "302 There\r\nLocation: rtsp://127.0.0.1:1/x", "500") + head + "\r\n")
+		return b.send("RTSP/1.0 " + b.pick("404 No", "454 Gone", "401 Who",
+			"302 There\r\nLocation: rtsp://127.0.0.1:1/x", "500") + head + "\r\n")
 	case 6:
 		b.send("GET_PARAMETER * RTSP/1.0\r\nX-Mark: " + b.mark + "\r\nCSeq: 5\r\nSession: 1\r\n\r\n")
 	}

@@ -19,7 +19,8 @@ func TestRelayMalformed(t *testing.T) {
 	f := func(what, header string, want int) {
 		t.Helper()
 		p, l := playOneTrack(e, fake, "/cam", overTCP)
-		p.Write("SET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 9\r\nSession: " + p.Session + "\r\nX-Evil: 1\r\n" + header + "\r\n")
+		p.Write("SET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 9\r\nSession: " + p.Session + "\r\nX-Evil: 1\r\n" +
+			header + "\r\n")
 		if res := p.ReadResponse(); res.Code != want {
 			t.Errorf("%s: status %d, want %d", what, res.Code, want)
 		}
@@ -144,7 +145,8 @@ func TestOriginAddressIsHidden(t *testing.T) {
 	l := f.accept()
 	base := "rtsp://" + f.addr + "/inner/cam/"
 	l.reply(l.request("DESCRIBE"), 200, strings.ReplaceAll(liveSDP(1), "trackID", base+"trackID"),
-		"Content-Type", "application/sdp", "Content-Base", base, "Content-Location", "http://198.51.100.7/x", "Via", "RTSP/1.0 198.51.100.7",
+		"Content-Type", "application/sdp", "Content-Base", base, "Content-Location", "http://198.51.100.7/x", "Via",
+		"RTSP/1.0 198.51.100.7",
 		"Session", "SECRETID;timeout=60", "WWW-Authenticate", `Basic realm="198.51.100.7"`)
 	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=0", "Transport", overTCP)
@@ -152,7 +154,8 @@ func TestOriginAddressIsHidden(t *testing.T) {
 	if got, want := req.URL, base+"trackID=0"; got != want {
 		t.Errorf("the origin got a request for %s, want %s", got, want)
 	}
-	l.reply(req, 200, "", "Session", "SECRETID", "Transport", "RTP/AVP/TCP;unicast;source=198.51.100.7;destination=198.51.100.8;interleaved=0-1")
+	l.reply(req, 200, "", "Session", "SECRETID", "Transport",
+		"RTP/AVP/TCP;unicast;source=198.51.100.7;destination=198.51.100.8;interleaved=0-1")
 	p.SaveSession(p.WantStatus(200))
 	p.Send("PLAY", "")
 	l.reply(l.request("PLAY"), 200, "", "Session", "SECRETID", "RTP-Info", "url="+base+"trackID=0;seq=1")

@@ -157,10 +157,13 @@ func New(o Options, env proxy.Env) (*Relay, error) {
 		return nil, err
 	}
 	r := &Relay{opts: o, Env: env, log: env.Log.Named("relay"), id: "weir-" + strings.ToLower(rand.Text()[:10]),
-		epoch: time.Now(), sessions: map[string]*session{}, conns: map[*viewerConn]struct{}{}, idle: make(chan struct{}), timeouts: defaultTimeouts}
+		epoch: time.Now(), sessions: map[string]*session{}, conns: map[*viewerConn]struct{}{},
+		idle: make(chan struct{}), timeouts: defaultTimeouts}
 	r.readBuffers.New = newReadBuffer
 	r.migrations.byOrigin = map[string]*originSemaphore{}
-	r.Forward = forward.New(forward.Options{Upstream: env.Upstream, ID: r.id, Lag: o.Lag, Timeout: o.Timeout, Log: r.log})
+	r.Forward = forward.New(forward.Options{
+		Upstream: env.Upstream, ID: r.id, Lag: o.Lag, Timeout: o.Timeout, Log: r.log,
+	})
 	if lo, hi, _ := o.ports(); hi > 0 {
 		r.ports = newPortPool(lo, hi)
 	}

@@ -64,7 +64,9 @@ func responseHeader(h wire.Header, c responseRewrite) wire.Header {
 		c.urls.learn(base)
 	}
 	for _, name := range []string{"Content-Base", "Content-Location", "Location"} {
-		h = slices.DeleteFunc(h, func(f wire.Field) bool { return strings.EqualFold(f.Name, name) && isForeignURL(f.Value) })
+		h = slices.DeleteFunc(h, func(f wire.Field) bool {
+			return strings.EqualFold(f.Name, name) && isForeignURL(f.Value)
+		})
 		editHeader(h, name, c.urls.toViewer)
 	}
 	editHeader(h, "RTP-Info", func(v string) string { return mapRTPInfo(v, c.urls) })

@@ -250,7 +250,8 @@ func (l *scriptedConn) describeAs(body string) {
 func (l *scriptedConn) playAs(from string, seq, ts int) string {
 	l.t.Helper()
 	req := l.request("PLAY")
-	l.reply(req, 200, "", "Session", req.Header.Get("Session"), "Range", from, "RTP-Info", fmt.Sprintf("url=trackID=0;seq=%d;rtptime=%d", seq, ts))
+	l.reply(req, 200, "", "Session", req.Header.Get("Session"), "Range", from, "RTP-Info",
+		fmt.Sprintf("url=trackID=0;seq=%d;rtptime=%d", seq, ts))
 	return req.Header.Get("Range")
 }
 

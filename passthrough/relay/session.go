@@ -75,7 +75,8 @@ func (s *session) end(reason string) {
 		}
 		s.usage.ticket.Close()
 		close(s.done)
-		s.log.Debug("session closed", zap.Uint64("bytes", s.usage.bytes.Load()), zap.Duration("after", time.Since(s.usage.start).Round(time.Millisecond)), zap.String("reason", reason))
+		s.log.Debug("session closed", zap.Uint64("bytes", s.usage.bytes.Load()),
+			zap.Duration("after", time.Since(s.usage.start).Round(time.Millisecond)), zap.String("reason", reason))
 	})
 }
 

@@ -122,7 +122,9 @@ func TestSessionOutlivesConnection(t *testing.T) {
 	}
 	s.checkKeepalive(active.Add(rtsp.OrphanTimeout + 1))
 	<-s.done
-	proxytest.WaitFor(t, "the origin has received TEARDOWN", func() bool { return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0 })
+	proxytest.WaitFor(t, "the origin has received TEARDOWN", func() bool {
+		return o.Counts().Requests["TEARDOWN"] == 1 && o.Counts().Open == 0
+	})
 }
 
 // When a connection with a UDP and a TCP session closes, only the TCP session ends.

@@ -121,8 +121,9 @@ func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, e
 		if ok && ex.session == nil { // the origin has created a session that the edge will not use
 			uc.teardownOrphan(id)
 		}
-		return "", &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("invalid SETUP response: Session %.40q, Transport %.80q",
-			res.Header.Get("Session"), res.Header.Get("Transport"))}
+		return "", &proxy.Refusal{Reason: proxy.OriginBad,
+			Err: fmt.Errorf("invalid SETUP response: Session %.40q, Transport %.80q",
+				res.Header.Get("Session"), res.Header.Get("Transport"))}
 	}
 	if err := uc.findOrCreateSession(ex, su, id, timeout); err != nil {
 		su.release()
@@ -161,7 +162,9 @@ func parseInterleaved(header string, offered [2]int) *transport {
 
 // findOrCreateSession sets ex.session for a SETUP without a Session header. Some origins use one session per
 // connection, so the response may name an existing session.
-func (uc *upstreamConn) findOrCreateSession(ex *exchange, su *pendingSetup, origin string, timeout time.Duration) error {
+func (uc *upstreamConn) findOrCreateSession(
+	ex *exchange, su *pendingSetup, origin string, timeout time.Duration,
+) error {
 	if ex.session != nil {
 		return nil
 	}

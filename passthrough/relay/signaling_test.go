@@ -35,12 +35,15 @@ func TestRelayLive(t *testing.T) {
 			t.Errorf("%s: GET_PARAMETER: %+v, %v", transport, res, err)
 		}
 		st := e.relay.Status().(Status)
-		if st.Viewers != 1 || st.Sessions[0].Transport != transport || st.Sessions[0].State != "playing" || st.Sessions[0].Path != "/live/clock" ||
+		if st.Viewers != 1 || st.Sessions[0].Transport != transport || st.Sessions[0].State != "playing" ||
+			st.Sessions[0].Path != "/live/clock" ||
 			st.Sessions[0].SentBytes == 0 || st.Sessions[0].UserAgent != "weir-viewer" {
 			t.Errorf("%s: status = %+v", transport, st)
 		}
 		v.Leave()
-		proxytest.WaitFor(t, "the session is over at both ends", func() bool { return o.Counts().Playing == 0 && len(e.relay.listSessions()) == 0 })
+		proxytest.WaitFor(t, "the session is over at both ends", func() bool {
+			return o.Counts().Playing == 0 && len(e.relay.listSessions()) == 0
+		})
 	}
 	if c := o.Counts(); c.Requests["TEARDOWN"] < 2 || c.Connections != 2 {
 		t.Errorf("the origin has seen %+v, want 2 connections with a TEARDOWN each", c)
@@ -88,27 +91,34 @@ func TestRelayHeaders(t *testing.T) {
 	f := newScriptedOrigin(t)
 	e := newEdge(t, testOptions, f.url())
 	p, l := playOneTrack(e, f, "/cam", overTCP)
-	p.Write("PLAY " + p.URL + " RTSP/1.0\r\nx-First: 1\r\ncSEQ: 0042\r\nScale: 2.0\r\nSpeed: 1\r\nRange: npt=5-\r\nsession: " + p.Session +
+	p.Write("PLAY " + p.URL +
+		" RTSP/1.0\r\nx-First: 1\r\ncSEQ: 0042\r\nScale: 2.0\r\nSpeed: 1\r\nRange: npt=5-\r\nsession: " + p.Session +
 		"\r\nX-Playlist-Seek-Id: 7\r\nx-playlist-seek-id: 8\r\n\r\n")
 	req := l.request("PLAY")
 	via := req.Header.Get("Via")
-	if got, want := headerText(req.Header), "x-First: 1\ncSEQ: "+req.Header.Get("CSeq")+"\nScale: 2.0\nSpeed: 1\nRange: npt=5-\nsession: 77\nX-Playlist-Seek-Id: 7\nx-playlist-seek-id: 8\nVia: "+via+"\n"; got != want {
+	if got, want := headerText(req.Header),
+		"x-First: 1\ncSEQ: "+req.Header.Get("CSeq")+"\nScale: 2.0\nSpeed: 1\nRange: npt=5-\nsession: "+
+			"77\nX-Playlist-Seek-Id: 7\nx-playlist-seek-id: 8\nVia: "+via+"\n"; got != want {
 		t.Errorf("the origin gets\n%s, want\n%s", got, want)
 	}
 	if req.URL != p.URL || !strings.HasPrefix(via, "RTSP/1.0 weir-") {
 		t.Errorf("the origin got a request for %s by way of %q", req.URL, via)
 	}
-	l.write([]byte("RTSP/1.0 200 Fine By Me\r\nServer: x y\r\nrange: npt=5-9\r\ncseq: " + req.Header.Get("CSeq") + "\r\nSESSION: 77\r\nX-A: 2\r\nX-A: 1\r\n" +
+	l.write([]byte("RTSP/1.0 200 Fine By Me\r\nServer: x y\r\nrange: npt=5-9\r\ncseq: " + req.Header.Get("CSeq") +
+		"\r\nSESSION: 77\r\nX-A: 2\r\nX-A: 1\r\n" +
 		"RTP-Info: url=rtsp://" + f.addr + "/cam/trackID=0;seq=1;rtptime=2\r\n\r\n"))
 	res := p.ReadResponse()
-	if got, want := headerText(res.Header), "Server: x y\nrange: npt=5-9\ncseq: 0042\nSESSION: "+p.Session+";timeout=60\nX-A: 2\nX-A: 1\nRTP-Info: url="+p.URL+"/trackID=0;seq=1;rtptime=2\n"; got != want {
+	if got, want := headerText(res.Header), "Server: x y\nrange: npt=5-9\ncseq: 0042\nSESSION: "+p.Session+
+		";timeout=60\nX-A: 2\nX-A: 1\nRTP-Info: url="+p.URL+"/trackID=0;seq=1;rtptime=2\n"; got != want {
 		t.Errorf("the viewer gets\n%s, want\n%s", got, want)
 	}
 	if res.Phrase != "Fine By Me" {
 		t.Errorf("phrase %q", res.Phrase)
 	}
-	p.Write("SET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 9\r\nSession: " + p.Session + "\r\nContent-Type: text/parameters\r\nContent-Length: 5\r\n\r\na: b\n")
-	if req = l.request("SET_PARAMETER"); string(req.Body) != "a: b\n" || req.Header.Get("Content-Type") != "text/parameters" {
+	p.Write("SET_PARAMETER " + p.URL + " RTSP/1.0\r\nCSeq: 9\r\nSession: " + p.Session +
+		"\r\nContent-Type: text/parameters\r\nContent-Length: 5\r\n\r\na: b\n")
+	if req = l.request("SET_PARAMETER"); string(req.Body) != "a: b\n" ||
+		req.Header.Get("Content-Type") != "text/parameters" {
 		t.Errorf("SET_PARAMETER brings %q as %q", req.Body, req.Header.Get("Content-Type"))
 	}
 	l.reply(req, 451, "why\r\n", "Content-Type", "text/plain")
@@ -162,14 +172,16 @@ func TestLenientParsing(t *testing.T) {
 	e := newEdge(t, testOptions, f.url())
 	p, l := playOneTrack(e, f, "/cam", overTCP)
 	long := strings.Repeat("k", 4<<10)
-	p.Write("\r\n\r\nGET_PARAMETER " + p.URL + " RTSP/1.0\nCSeq: 5\nSession:\n " + p.Session + "\nX-Token: " + long + "\nX-Fold: a\n\tb\n\n")
+	p.Write("\r\n\r\nGET_PARAMETER " + p.URL + " RTSP/1.0\nCSeq: 5\nSession:\n " + p.Session + "\nX-Token: " + long +
+		"\nX-Fold: a\n\tb\n\n")
 	req := l.request("GET_PARAMETER")
 	if req.Header.Get("X-Token") != long || req.Header.Get("X-Fold") != "a b" || req.Header.Get("Session") != "77" {
 		t.Errorf("the origin gets\n%s", headerText(req.Header))
 	}
 	l.write([]byte("\r\nRTSP/1.0 200\nCSeq: " + req.Header.Get("CSeq") + "\nX-Fold: c\n d\nX-Token: " + long + "\n\n"))
 	res := p.ReadResponse()
-	if res.Code != 200 || res.Phrase != "" || res.Header.Get("CSeq") != "5" || res.Header.Get("X-Fold") != "c d" || res.Header.Get("X-Token") != long {
+	if res.Code != 200 || res.Phrase != "" || res.Header.Get("CSeq") != "5" || res.Header.Get("X-Fold") != "c d" ||
+		res.Header.Get("X-Token") != long {
 		t.Errorf("the viewer gets %d %q\n%s", res.Code, res.Phrase, headerText(res.Header))
 	}
 }

@@ -237,7 +237,11 @@ func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 			last.at = now
 		}
 	}
-	sp := &splicer{group: g, ClockMapping: rtp.ClockMapping{Rate: t.media.ClockRate}, payloadType: t.media.PayloadType, num: rtp.Rewriter{SSRC: last.ssrc}, pace: &t.pace, inSSRC: last.ssrc, lastArrival: last.at, report: t.lastReport, lastSentReport: t.lastReport}
+	sp := &splicer{
+		group: g, ClockMapping: rtp.ClockMapping{Rate: t.media.ClockRate}, payloadType: t.media.PayloadType,
+		num: rtp.Rewriter{SSRC: last.ssrc}, pace: &t.pace, inSSRC: last.ssrc, lastArrival: last.at,
+		report: t.lastReport, lastSentReport: t.lastReport,
+	}
 	if sp.Rate <= 0 {
 		sp.Rate = 90000 // the SDP has no clock rate; a wrong guess only distorts the gap
 	}

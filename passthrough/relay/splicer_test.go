@@ -36,7 +36,8 @@ func TestSplicerGap(t *testing.T) {
 			pkt = rtpPacket(0, 0, 0, 0)
 		}
 		if rtp.Seq(pkt) != wantSeq || rtp.Timestamp(pkt) != wantTS || ok && rtp.SSRC(pkt) != tr.last.ssrc {
-			t.Errorf("packet %d, %d after %v: %d, %d of %d; want %d, %d", seq, ts, after, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt), wantSeq, wantTS)
+			t.Errorf("packet %d, %d after %v: %d, %d of %d; want %d, %d", seq, ts, after, rtp.Seq(pkt),
+				rtp.Timestamp(pkt), rtp.SSRC(pkt), wantSeq, wantTS)
 		}
 	}
 	f(video, 1*time.Second, 500, 777, nalSlice, 0, 0)
@@ -89,7 +90,8 @@ func TestSplicerAvoidsOverlap(t *testing.T) {
 // The first packets match the announced RTP-Info, even though a different origin sends them.
 func TestSplicerKeepsRTPInfo(t *testing.T) {
 	now := time.Now()
-	video, audio := newTestTrack("video", "H264", 90000, packetSample{}), newTestTrack("audio", "OPUS", 48000, packetSample{})
+	video, audio := newTestTrack("video", "H264", 90000, packetSample{}),
+		newTestTrack("audio", "OPUS", 48000, packetSample{})
 	s := &session{tracks: []*track{video, audio}}
 	video.announced, video.ssrc = announcedPacket{now, 500, 9000}, 7
 	audio.announced = announcedPacket{now, 65535, 0xfffffff0}
@@ -97,8 +99,10 @@ func TestSplicerKeepsRTPInfo(t *testing.T) {
 	f := func(tr *track, seq uint16, ts uint32, unit byte, ssrc uint32, wantSeq uint16, wantTS uint32) {
 		t.Helper()
 		pkt := rtpPacket(99, seq, ts, unit)
-		if _, ok := tr.splicer.rewrite(pkt, now.Add(time.Second)); !ok || rtp.SSRC(pkt) != ssrc || rtp.Seq(pkt) != wantSeq || rtp.Timestamp(pkt) != wantTS {
-			t.Errorf("passes %v: %d, %d of %d; want %d, %d of %d", ok, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt), wantSeq, wantTS, ssrc)
+		if _, ok := tr.splicer.rewrite(pkt, now.Add(time.Second)); !ok || rtp.SSRC(pkt) != ssrc ||
+			rtp.Seq(pkt) != wantSeq || rtp.Timestamp(pkt) != wantTS {
+			t.Errorf("passes %v: %d, %d of %d; want %d, %d of %d", ok, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt),
+				wantSeq, wantTS, ssrc)
 		}
 	}
 	f(video, 1, 4711, nalIDR, 7, 500, 99000)
@@ -144,7 +148,8 @@ func TestSplicerSlewsNTP(t *testing.T) {
 		s.beginSplice(now)
 		// report returns the offset of a track's sender report from the timeline before the failover.
 		report := func(tr *track, after time.Duration) time.Duration {
-			r := senderReport(50, ntp.Add(off+2*time.Second+after), uint32(after*time.Duration(tr.media.ClockRate)/time.Second))
+			r := senderReport(50, ntp.Add(off+2*time.Second+after),
+				uint32(after*time.Duration(tr.media.ClockRate)/time.Second))
 			tr.splicer.rewriteRTCP(r)
 			_, got, _, _ := rtp.ParseSenderReport(r)
 			return rtp.FromNTP(got).Sub(ntp.Add(2*time.Second + after))
@@ -184,8 +189,10 @@ func TestSplicerSSRCChange(t *testing.T) {
 		t.Helper()
 		pkt := rtpPacket(ssrc, seq, 5, unit)
 		pkt[1] = kind
-		if _, ok := video.splicer.rewrite(pkt, now.Add(time.Second)); ok != (want != 0) || ok && (rtp.Seq(pkt) != want || rtp.SSRC(pkt) != 1) {
-			t.Errorf("packet %d of %d: passes %v as %d of %d, want %d", seq, ssrc, ok, rtp.Seq(pkt), rtp.SSRC(pkt), want)
+		if _, ok := video.splicer.rewrite(pkt, now.Add(time.Second)); ok != (want != 0) ||
+			ok && (rtp.Seq(pkt) != want || rtp.SSRC(pkt) != 1) {
+			t.Errorf("packet %d of %d: passes %v as %d of %d, want %d", seq, ssrc, ok, rtp.Seq(pkt),
+				rtp.SSRC(pkt), want)
 		}
 	}
 	f(50, 100, 96, nalIDR, 11)

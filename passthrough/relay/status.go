@@ -23,16 +23,22 @@ func newRelayMetrics(reg prometheus.Registerer, r *Relay) *relayMetrics {
 		movesFailed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "weir_passthrough_moves_failed_total",
 			Help: "Failed RTSP failovers, which ended their sessions."}, []string{"reason"})}
 	counter := func(name, help string, of func() uint64) prometheus.Collector {
-		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(of()) })
+		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
+			return float64(of())
+		})
 	}
 	gauge := func(name, help string, of func() int) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(of()) })
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
+			return float64(of())
+		})
 	}
 	reg.MustRegister(m.refused, m.movesFailed,
 		counter("weir_passthrough_moves_total", "Successful failovers of relayed RTSP connections.", m.moves.Load),
 		counter("weir_passthrough_sent_bytes_total", "Bytes of relayed RTSP media sent to viewers.", m.sent.Load),
-		counter("weir_passthrough_udp_lost_total", "UDP datagrams dropped because the socket did not accept them.", m.lost.Load),
-		counter("weir_passthrough_udp_too_long_total", "UDP packets larger than the Ethernet MTU, which IP fragments.", m.tooLong.Load),
+		counter("weir_passthrough_udp_lost_total", "UDP datagrams dropped because the socket did not accept them.",
+			m.lost.Load),
+		counter("weir_passthrough_udp_too_long_total", "UDP packets larger than the Ethernet MTU, which IP fragments.",
+			m.tooLong.Load),
 		gauge("weir_passthrough_rtsp_sessions", "RTSP sessions relayed.", func() int { return len(r.listSessions()) }),
 		gauge("weir_passthrough_udp_pairs", "Pairs of UDP ports in use.", r.ports.inUse))
 	return m
@@ -67,7 +73,10 @@ type SessionStatus struct {
 
 // Status implements [proxy.Part]. It returns a [Status].
 func (r *Relay) Status() any {
-	st := Status{SentBytes: r.metrics.sent.Load(), Moves: r.metrics.moves.Load(), Stranded: r.metrics.stranded.Load(), Sessions: []SessionStatus{}}
+	st := Status{
+		SentBytes: r.metrics.sent.Load(), Moves: r.metrics.moves.Load(), Stranded: r.metrics.stranded.Load(),
+		Sessions: []SessionStatus{},
+	}
 	for _, s := range r.listSessions() {
 		st.Sessions = append(st.Sessions, s.status())
 	}
@@ -78,8 +87,10 @@ func (r *Relay) Status() any {
 
 func (s *session) status() SessionStatus {
 	v := s.conn.rc.Viewer
-	st := SessionStatus{Path: v.Path, Origin: s.upstream().link.Origin, Address: v.Addr.String(), Transport: "tcp", State: "paused",
-		SinceS: float64(time.Since(s.usage.start).Milliseconds()) / 1000, SentBytes: s.usage.bytes.Load(), UserAgent: v.UserAgent}
+	st := SessionStatus{Path: v.Path, Origin: s.upstream().link.Origin, Address: v.Addr.String(), Transport: "tcp",
+		State:  "paused",
+		SinceS: float64(time.Since(s.usage.start).Milliseconds()) / 1000, SentBytes: s.usage.bytes.Load(),
+		UserAgent: v.UserAgent}
 	if s.isUDP() {
 		st.Transport = "udp"
 	}

@@ -63,7 +63,8 @@ func (t transport) responseTCP(origin transport, channels [2]int) string {
 
 // responseUDP is like responseTCP for a UDP offer.
 func (t transport) responseUDP(origin transport, server [2]int) string {
-	return joinParams(t.Profile+t.Lower+";unicast;client_port="+formatPair(t.Ports)+";server_port="+formatPair(server), origin.Kept)
+	return joinParams(t.Profile+t.Lower+";unicast;client_port="+formatPair(t.Ports)+";server_port="+formatPair(server),
+		origin.Kept)
 }
 
 // ssrc returns the ssrc parameter (RFC 2326 §12.39), or 0 if it is absent.
@@ -88,7 +89,9 @@ func formatPair(p [2]int) string { return strconv.Itoa(p[0]) + "-" + strconv.Ito
 // parseSession parses a Session header such as "id;timeout=60" (RFC 2326 §12.37). timeout is 0 if it is absent.
 func parseSession(value string) (id string, timeout time.Duration, ok bool) {
 	id, timeout = wire.ParseSession(value)
-	ok = id != "" && !strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == ',' || r == '"' })
+	ok = id != "" && !strings.ContainsFunc(id, func(r rune) bool {
+		return r <= ' ' || r >= 0x7f || r == ',' || r == '"'
+	})
 	return id, timeout, ok
 }
 

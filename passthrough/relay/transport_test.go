@@ -16,7 +16,9 @@ var viewer = netip.MustParseAddr("203.0.113.5")
 
 // For the offers of real players, the relay sends the right Transport header to the origin and back to the player.
 func TestChooseTransport(t *testing.T) {
-	origin := parseTransports(`RTP/AVP/TCP;unicast;destination=10.0.0.1;source=10.0.0.9;interleaved=2-3;client_port=0-0;server_port=6970-6971;ssrc=4D1B0A77;mode="play";x-dynamic="ab";x="a,b;c"`)[0]
+	origin := parseTransports(
+		`RTP/AVP/TCP;unicast;destination=10.0.0.1;source=10.0.0.9;interleaved=2-3;client_port=0-0;` +
+			`server_port=6970-6971;ssrc=4D1B0A77;mode="play";x-dynamic="ab";x="a,b;c"`)[0]
 	f := func(offer string, udp bool, request, answer string) {
 		t.Helper()
 		got, err := chooseTransport(offer, viewer, udp)
@@ -39,22 +41,32 @@ func TestChooseTransport(t *testing.T) {
 	f("RTP/AVP/TCP;unicast;interleaved=0-1", false, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp) // live555, VLC
 	f("RTP/AVP/TCP;unicast;interleaved=0-1;mode=PLAY", true, "RTP/AVP/TCP;unicast;interleaved=2-3;mode=PLAY", tcp)
 	f("RTP/AVP/TCP", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
-	f("RTP/AVP/UDP;unicast;client_port=5000-5001", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP/UDP"+udp) // ffmpeg
+	// ffmpeg
+	f("RTP/AVP/UDP;unicast;client_port=5000-5001", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP/UDP"+udp)
 	f("RTP/AVP;unicast;client_port=5000", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
 	// GStreamer
-	f("RTP/AVPF;unicast;client_port=5000-5001,RTP/AVP;unicast;client_port=6000-6001", true, "RTP/AVPF/TCP;unicast;interleaved=2-3", "RTP/AVPF"+udp)
-	f("RTP/SAVP;unicast;client_port=5000-5001;MIKEY=x", true, "RTP/SAVP/TCP;unicast;interleaved=2-3;MIKEY=x", "RTP/SAVP"+udp)
+	f("RTP/AVPF;unicast;client_port=5000-5001,RTP/AVP;unicast;client_port=6000-6001", true,
+		"RTP/AVPF/TCP;unicast;interleaved=2-3", "RTP/AVPF"+udp)
+	f("RTP/SAVP;unicast;client_port=5000-5001;MIKEY=x", true, "RTP/SAVP/TCP;unicast;interleaved=2-3;MIKEY=x",
+		"RTP/SAVP"+udp)
 	f("rtp/avp ; unicast;\tclient_port = 5000 - 5001", true, "rtp/avp/TCP;unicast;interleaved=2-3", "rtp/avp"+udp)
-	f("RTP/AVP;multicast;port=5000-5001, RTP/AVP;unicast;client_port=5000-5001, RTP/AVP/TCP;interleaved=0-1", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
+	f("RTP/AVP;multicast;port=5000-5001, RTP/AVP;unicast;client_port=5000-5001, RTP/AVP/TCP;interleaved=0-1", true,
+		"RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
 	// UDP is disabled
-	f("RTP/AVP;unicast;client_port=5000-5001,RTP/AVP/TCP;interleaved=0-1", false, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
-	f("x-real-rdt/udp;client_port=5000,RAW/RAW/UDP;unicast;client_port=1-2,MP2T/H2221/UDP;unicast;client_port=1-2,RTP/AVP/TCP", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
-	f("RTP/AVP;unicast;client_port=5000-5001;destination=203.0.113.5", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
-	f("RTP/AVP;unicast;client_port=5000-5001;destination=::ffff:203.0.113.5", true, "RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
+	f("RTP/AVP;unicast;client_port=5000-5001,RTP/AVP/TCP;interleaved=0-1", false,
+		"RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
+	f("x-real-rdt/udp;client_port=5000,RAW/RAW/UDP;unicast;client_port=1-2,"+
+		"MP2T/H2221/UDP;unicast;client_port=1-2,RTP/AVP/TCP", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
+	f("RTP/AVP;unicast;client_port=5000-5001;destination=203.0.113.5", true,
+		"RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
+	f("RTP/AVP;unicast;client_port=5000-5001;destination=::ffff:203.0.113.5", true,
+		"RTP/AVP/TCP;unicast;interleaved=2-3", "RTP/AVP"+udp)
 	// Parameters that another parser might split differently are dropped.
 	f(`RTP/AVP/TCP;x="RTP/AVP,a;b\",";interleaved=0-1;y="ok"`, true, `RTP/AVP/TCP;unicast;interleaved=2-3;y="ok"`, tcp)
-	f(`RTP/AVP/TCP;interleaved=0-1;x=";destination=192.0.2.1;client_port=53-54`, true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
-	f("RTP/AVP;client_port=5000-99999,RTP/AVP/TCP;interleaved=0-256,RTP/AVP/TCP;interleaved=1-1,RTP/AVP/TCP;client_port=0-0", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
+	f(`RTP/AVP/TCP;interleaved=0-1;x=";destination=192.0.2.1;client_port=53-54`, true,
+		"RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
+	f("RTP/AVP;client_port=5000-99999,RTP/AVP/TCP;interleaved=0-256,RTP/AVP/TCP;interleaved=1-1,"+
+		"RTP/AVP/TCP;client_port=0-0", true, "RTP/AVP/TCP;unicast;interleaved=2-3", tcp)
 }
 
 func TestNoTransport(t *testing.T) {
@@ -121,7 +133,8 @@ func TestSession(t *testing.T) {
 func FuzzTransport(f *testing.F) {
 	for _, s := range []string{
 		"RTP/AVP/TCP;unicast;interleaved=0-1", "RTP/AVP;unicast;client_port=5000-5001,RTP/AVP/TCP;unicast",
-		`RTP/AVP/TCP;mode="PLAY,RECORD";ssrc=1;;x="a`, "RTP/SAVPF/UDP;client_port=1;destination=203.0.113.5", `a/b;"\`, "//;,",
+		`RTP/AVP/TCP;mode="PLAY,RECORD";ssrc=1;;x="a`, "RTP/SAVPF/UDP;client_port=1;destination=203.0.113.5",
+		`a/b;"\`, "//;,",
 	} {
 		f.Add(s, s)
 	}
@@ -137,7 +150,9 @@ func FuzzTransport(f *testing.F) {
 		check := func(s string, tcp bool, kept []string) {
 			t.Helper()
 			again := parseTransports(s)
-			if len(again) != 1 || again[0].TCP != tcp || !slices.Equal(again[0].Kept, kept) || again[0].Profile != got.Profile || strings.Contains(s, "destination=") && !strings.Contains(offer+answer, "destination=") {
+			if len(again) != 1 || again[0].TCP != tcp || !slices.Equal(again[0].Kept, kept) ||
+				again[0].Profile != got.Profile ||
+				strings.Contains(s, "destination=") && !strings.Contains(offer+answer, "destination=") {
 				t.Errorf("%q, %q: %q is read as %+v", offer, answer, s, again)
 			}
 		}
@@ -147,7 +162,8 @@ func FuzzTransport(f *testing.F) {
 			return
 		}
 		check(got.responseUDP(origin, [2]int{20000, 20001}), false, origin.Kept)
-		if again := parseTransports(got.responseUDP(origin, [2]int{20000, 20001})); !reflect.DeepEqual(again[0].Ports, got.Ports) {
+		if again := parseTransports(got.responseUDP(origin, [2]int{20000, 20001})); !reflect.DeepEqual(again[0].Ports,
+			got.Ports) {
 			t.Errorf("%q: other ports: %+v", offer, again)
 		}
 	})

@@ -92,7 +92,10 @@ func TestUDPBothWays(t *testing.T) {
 	l.play()
 	p.WantStatus(200)
 	big := bytes.Repeat([]byte{7}, 2000)
-	l.write(bytes.Join([][]byte{interleavedFrame(6, []byte("one")), interleavedFrame(9, []byte("nobody's")), interleavedFrame(7, []byte("report")), interleavedFrame(6, big)}, nil))
+	l.write(bytes.Join([][]byte{
+		interleavedFrame(6, []byte("one")), interleavedFrame(9, []byte("nobody's")),
+		interleavedFrame(7, []byte("report")), interleavedFrame(6, big),
+	}, nil))
 	wantDatagram(t, pair.RTP, []byte("one"), e.host(), port)
 	wantDatagram(t, pair.RTP, big, e.host(), port)
 	wantDatagram(t, pair.RTCP, []byte("report"), e.host(), port+1)
@@ -198,7 +201,8 @@ func TestUDPBackChannel(t *testing.T) {
 	p := e.dial("/cam")
 	p.Send("DESCRIBE", "")
 	l := f.accept()
-	l.reply(l.request("DESCRIBE"), 200, liveSDP(1)+"m=audio 0 RTP/AVP 0\r\na=sendonly\r\na=control:trackID=1\r\n", "Content-Type", "application/sdp")
+	l.reply(l.request("DESCRIBE"), 200, liveSDP(1)+"m=audio 0 RTP/AVP 0\r\na=sendonly\r\na=control:trackID=1\r\n",
+		"Content-Type", "application/sdp")
 	p.WantStatus(200)
 	p.Send("SETUP", "/trackID=1", "Transport", offer)
 	l.setup("77")

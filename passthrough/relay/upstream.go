@@ -76,7 +76,9 @@ type upstreamConn struct {
 
 // dial opens an upstream connection, or adopts the one left by an earlier mode. If target is not nil, its path and
 // query replace those of the link's URL.
-func (c *viewerConn) dial(ctx context.Context, request string, want proxy.DialRequest, target *url.URL) (*upstreamConn, error) {
+func (c *viewerConn) dial(
+	ctx context.Context, request string, want proxy.DialRequest, target *url.URL,
+) (*upstreamConn, error) {
 	found := c.rc.TakeDescribeResult()
 	if found == nil || want.Origin != "" {
 		found.Close()
@@ -102,8 +104,10 @@ func (c *viewerConn) dial(ctx context.Context, request string, want proxy.DialRe
 
 // newUpstream wraps a connection to an origin on which the stream has the URL u.
 func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, u *url.URL) *upstreamConn {
-	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.StallDetector{Paced: true}, urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
-		log: c.log.With(zap.String("origin", link.Origin)), reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch), done: make(chan struct{}),
+	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.StallDetector{Paced: true},
+		urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
+		log:    c.log.With(zap.String("origin", link.Origin)),
+		reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch), done: make(chan struct{}),
 		sessions: map[string]*session{}, migrationState: migrationState{wake: make(chan struct{}, 1)}}
 	if user := link.URL.User; user != nil {
 		uc.creds.User = user.Username()
@@ -131,12 +135,14 @@ func (c *viewerConn) startUpstream(connCtx context.Context, uc *upstreamConn) {
 // inherit copies the SDP and the URL mapping from the previous connection if it went to the same stream on the same
 // origin. Origins may close an idle connection between DESCRIBE and SETUP.
 func (uc *upstreamConn) inherit(old *upstreamConn) {
-	if uc.urls.origin != old.urls.origin || uc.urls.originPath != old.urls.originPath || uc.urls.originQuery != old.urls.originQuery {
+	if uc.urls.origin != old.urls.origin || uc.urls.originPath != old.urls.originPath ||
+		uc.urls.originQuery != old.urls.originQuery {
 		return
 	}
 	old.mu.Lock()
 	defer old.mu.Unlock()
-	uc.urls, uc.requestURL, uc.sdp, uc.describeRequest, uc.originalTracks = old.urls, old.requestURL, old.sdp, old.describeRequest, old.originalTracks
+	uc.urls, uc.requestURL, uc.sdp, uc.describeRequest, uc.originalTracks = old.urls, old.requestURL, old.sdp,
+		old.describeRequest, old.originalTracks
 }
 
 // connect dials an origin and completes the TLS handshake, if any. After a failed handshake it tries the next origin.
@@ -238,7 +244,7 @@ func (uc *upstreamConn) sendInternal(method string, s *session) {
 	req.Header.Add("User-Agent", "Weir")
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&exchange{req: req, session: s, upstream: uc}) //nolint:errcheck // if the connection has closed, the session ends with it
+	uc.send(&exchange{req: req, session: s, upstream: uc}) //nolint:errcheck // the session ends with the connection
 }
 
 // handleRequest processes a server-to-client request from the origin.
@@ -564,7 +570,8 @@ func (uc *upstreamConn) markClosed(err error) (e closeState, first bool) {
 // that request may have caused the failure, and the viewer must not be able to eject an origin by repeating it.
 // forwardSessionless reports such failures once another origin has accepted the request.
 func (uc *upstreamConn) reportFailure(err error, waiting []*exchange) {
-	if errors.Is(err, errRedirect) || errors.Is(err, errEnded) || errors.Is(err, errUnavailable) || errors.Is(err, errNoMedia) {
+	if errors.Is(err, errRedirect) || errors.Is(err, errEnded) || errors.Is(err, errUnavailable) ||
+		errors.Is(err, errNoMedia) {
 		return // the origin announced this itself, or the stream has no publisher
 	}
 	slow := proxy.Refused(toRefusal(err)).Reason == proxy.OriginSlow || errors.Is(err, errStalled)
@@ -712,7 +719,9 @@ func (uc *upstreamConn) teardownsDone() <-chan struct{} {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	quiet := make(chan struct{})
-	if slices.ContainsFunc(uc.pending, func(ex *exchange) bool { return ex.conn == nil && ex.req.Method == "TEARDOWN" }) {
+	if slices.ContainsFunc(uc.pending, func(ex *exchange) bool {
+		return ex.conn == nil && ex.req.Method == "TEARDOWN"
+	}) {
 		uc.drained = quiet
 	} else {
 		close(quiet)

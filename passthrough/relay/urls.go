@@ -286,7 +286,9 @@ func appendLearned(list []string, s string) []string {
 // splitURL splits an absolute RTSP URL. authority excludes any credentials, and rest is the verbatim remainder.
 func splitURL(s string) (scheme, authority, rest string, ok bool) {
 	scheme, after, found := strings.Cut(s, "://")
-	ok = found && slices.ContainsFunc([]string{"rtsp", "rtsps", "rtspu"}, func(k string) bool { return strings.EqualFold(k, scheme) })
+	ok = found && slices.ContainsFunc([]string{"rtsp", "rtsps", "rtspu"}, func(k string) bool {
+		return strings.EqualFold(k, scheme)
+	})
 	if !ok {
 		return "", "", "", false
 	}

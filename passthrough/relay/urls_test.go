@@ -78,20 +78,27 @@ func TestMappedURLs(t *testing.T) {
 	}
 	const hik = "rtsp://admin:s3cret@198.51.100.7/Streaming/Channels/101"
 	f("rtsp://edge/door", "/door", hik, "rtsp://198.51.100.7:554/Streaming/Channels/101/", "rtsp://edge/door/")
-	f("rtsp://edge/door", "/door", hik, "rtsp://admin:s3cret@10.0.0.9:554/Streaming/Channels/101/trackID=1", "rtsp://edge/door/trackID=1")
-	f("rtsps://edge/door?token=x", "/door", hik, "rtsp://10.0.0.9/Streaming/Channels/101?token=x/trackID=1", "rtsps://edge/door?token=x/trackID=1")
+	f("rtsp://edge/door", "/door", hik, "rtsp://admin:s3cret@10.0.0.9:554/Streaming/Channels/101/trackID=1",
+		"rtsp://edge/door/trackID=1")
+	f("rtsps://edge/door?token=x", "/door", hik, "rtsp://10.0.0.9/Streaming/Channels/101?token=x/trackID=1",
+		"rtsps://edge/door?token=x/trackID=1")
 	f("/door", "/door", hik, "rtsp://10.0.0.9/Streaming/Channels/101/trackID=1", "/door/trackID=1")
 
 	const dahua = "rtsp://admin:s3cret@198.51.100.7:554/cam/realmonitor?channel=1&subtype=0"
 	f("rtsp://edge/door", "/door", dahua, "rtsp://10.0.0.9/cam/realmonitor?channel=1&subtype=0/", "rtsp://edge/door/")
 	f("rtsp://edge/door", "/door", dahua, "rtsp://10.0.0.9/cam/realmonitor?channel=1&subtype=0", "rtsp://edge/door")
-	f("rtsp://edge/door?token=x", "/door", dahua, "rtsp://10.0.0.9/cam/realmonitor?channel=1&subtype=0/trackID=0", "rtsp://edge/door/trackID=0")
-	f("rtsp://edge/door", "/door", dahua, "rtsp://10.0.0.9/cam/realmonitor/trackID=0?channel=1&subtype=0", "rtsp://edge/door/trackID=0")
+	f("rtsp://edge/door?token=x", "/door", dahua, "rtsp://10.0.0.9/cam/realmonitor?channel=1&subtype=0/trackID=0",
+		"rtsp://edge/door/trackID=0")
+	f("rtsp://edge/door", "/door", dahua, "rtsp://10.0.0.9/cam/realmonitor/trackID=0?channel=1&subtype=0",
+		"rtsp://edge/door/trackID=0")
 	f("rtsp://edge/door", "/door", dahua, "rtsp://10.0.0.9/cam/realmonitor/trackID=0", "rtsp://edge/door/trackID=0")
 
-	f("rtsp://edge/cam", "/cam", "rtsp://u:p@198.51.100.7:8554/cam", "rtsp://10.0.0.9:8554/cam/trackID=0", "rtsp://edge/cam/trackID=0")
-	f("rtsp://edge/axis", "/axis", "rtsp://root:p@198.51.100.7/axis-media/media.amp", "rtsp://10.0.0.9/axis-media/media.amp/stream=0?videocodec=h264", "rtsp://edge/axis/stream=0?videocodec=h264")
-	f("rtsp://edge/live/x", "/live/x", "rtsp://198.51.100.7:1935/vods3/_definst_/live/x", "rtsp://10.0.0.9:1935/vods3/_definst_/live/x/trackID=1", "rtsp://edge/live/x/trackID=1")
+	f("rtsp://edge/cam", "/cam", "rtsp://u:p@198.51.100.7:8554/cam", "rtsp://10.0.0.9:8554/cam/trackID=0",
+		"rtsp://edge/cam/trackID=0")
+	f("rtsp://edge/axis", "/axis", "rtsp://root:p@198.51.100.7/axis-media/media.amp",
+		"rtsp://10.0.0.9/axis-media/media.amp/stream=0?videocodec=h264", "rtsp://edge/axis/stream=0?videocodec=h264")
+	f("rtsp://edge/live/x", "/live/x", "rtsp://198.51.100.7:1935/vods3/_definst_/live/x",
+		"rtsp://10.0.0.9:1935/vods3/_definst_/live/x/trackID=1", "rtsp://edge/live/x/trackID=1")
 	f("rtsp://edge/x", "/x", "rtsp://198.51.100.7", "rtsp://10.0.0.9/track1", "rtsp://edge/x/track1")
 	f("rtsp://edge", "/", "rtsp://198.51.100.7/base/", "rtsp://10.0.0.9/base/track1", "rtsp://edge/track1")
 }
@@ -114,7 +121,8 @@ func TestMappedRequests(t *testing.T) {
 	f("rtsp://edge/a/door?token=other/", origin+"/")
 	f("rtsp://edge/a/door/track1?token=a/b", origin+"/track1")
 	f("/a/door/track2", origin+"/track2")
-	if got := u.toViewer("rtsp://10.0.0.9/elsewhere/track1?channel=1&subtype=0"); got != "rtsp://edge/elsewhere/track1" {
+	if got := u.toViewer(
+		"rtsp://10.0.0.9/elsewhere/track1?channel=1&subtype=0"); got != "rtsp://edge/elsewhere/track1" {
 		t.Errorf("a control elsewhere is %q: the link's query has nothing to do there", got)
 	}
 	u = newTestMapper(t, "rtsp://edge/x?token=1", "/x", "rtsp://u:p@[2001:db8::7]:554/y")
@@ -142,8 +150,10 @@ func BenchmarkLongPath(b *testing.B) {
 func TestForeignURLsAreRefused(t *testing.T) {
 	for _, link := range []string{"rtsp://198.51.100.7/cam", "rtsp://u:p@198.51.100.7/cam", "rtsp://198.51.100.7/x?q"} {
 		u := newTestMapper(t, "rtsp://edge/cam", "/cam", link)
-		for _, in := range []string{"", "cam", "rtsp:cam", "http://edge/cam", "rtsp://edge/camera", "rtsp://edge/", "rtsp://edge",
-			"/other", "//edge/cam", "rtsp://edge/cam/../x", "rtsp://edge/cam/%2e%2e/x", "rtsp://edge/cam%2fx", "rtsp://edge/cam/ x", "rtsp://edge/cam?a\r\nb", "rtsp://e\x7f/cam"} {
+		for _, in := range []string{"", "cam", "rtsp:cam", "http://edge/cam", "rtsp://edge/camera",
+			"rtsp://edge/", "rtsp://edge",
+			"/other", "//edge/cam", "rtsp://edge/cam/../x", "rtsp://edge/cam/%2e%2e/x", "rtsp://edge/cam%2fx",
+			"rtsp://edge/cam/ x", "rtsp://edge/cam?a\r\nb", "rtsp://e\x7f/cam"} {
 			got, err := u.toOrigin(in)
 			var r *proxy.Refusal
 			if got != "" || !errors.As(err, &r) || r.Reason != proxy.BadRequest {
@@ -154,7 +164,9 @@ func TestForeignURLsAreRefused(t *testing.T) {
 }
 
 func TestLearn(t *testing.T) {
-	for _, link := range []string{"rtsp://198.51.100.7/a/cam", "rtsp://u:p@198.51.100.7/a/cam", "rtsp://198.51.100.7/a/cam?q"} {
+	for _, link := range []string{
+		"rtsp://198.51.100.7/a/cam", "rtsp://u:p@198.51.100.7/a/cam", "rtsp://198.51.100.7/a/cam?q",
+	} {
 		u := newTestMapper(t, "rtsp://edge/a/cam", "/a/cam", link)
 		f := func(path string, want bool) {
 			t.Helper()

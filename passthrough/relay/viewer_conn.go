@@ -75,8 +75,9 @@ type originRequest struct {
 }
 
 func newViewerConn(r *Relay, rc *proxy.RTSPConn, cancel context.CancelFunc) *viewerConn {
-	c := &viewerConn{relay: r, rc: rc, cancel: cancel, log: r.log.With(zap.String("path", rc.Viewer.Path), zap.Stringer("viewer", rc.Viewer.Addr)),
-		in: rtsp.NewReader(rc), slots: make(chan struct{}, maxPendingRequests),
+	c := &viewerConn{relay: r, rc: rc, cancel: cancel,
+		log: r.log.With(zap.String("path", rc.Viewer.Path), zap.Stringer("viewer", rc.Viewer.Addr)),
+		in:  rtsp.NewReader(rc), slots: make(chan struct{}, maxPendingRequests),
 		aborted: make(chan struct{}), originRequests: map[string]originRequest{}}
 	c.flushed = sync.NewCond(&c.mu)
 	c.crashed, c.markCrashed = context.WithCancel(context.Background())

@@ -6,7 +6,10 @@ import (
 )
 
 func TestReport(t *testing.T) {
-	for _, want := range []Report{{}, {Sessions: 500, Rate: 4e9, Load: 1, Well: 1<<32 - 1}, {Sessions: 1, Load: 51. / 255}, {Draining: true}, {Well: 1, Uncounted: true}} {
+	for _, want := range []Report{
+		{}, {Sessions: 500, Rate: 4e9, Load: 1, Well: 1<<32 - 1}, {Sessions: 1, Load: 51. / 255}, {Draining: true},
+		{Well: 1, Uncounted: true},
+	} {
 		b := want.Append(nil)
 		if got, err := Parse(b); err != nil || got != want {
 			t.Errorf("%+v came back as %+v, %v", want, got, err)
