@@ -17,7 +17,7 @@ func TestRangeOfHugeObjectTakesLittleMemory(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		const size = 1 << 60
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			specs, _ := rules.ParseRange(req.Header.Get("Range"))
 			s := rules.ByteRange(specs[0])
 			w.Header().Set("Etag", `"a"`)
@@ -27,16 +27,16 @@ func TestRangeOfHugeObjectTakesLittleMemory(t *testing.T) {
 			_, _ = w.Write(make([]byte, s.To-s.From))
 		})
 		for _, status := range []string{"stored", "; hit"} {
-			r.is(r.get("/a.mp4", "Range", rangeField(rules.ByteRange{From: 1 << 50, To: 1<<50 + 2})), 206, "\x00\x00", status)
+			r.expect(r.get("/a.mp4", "Range", rangeHeader(rules.ByteRange{From: 1 << 50, To: 1<<50 + 2})), 206, "\x00\x00", status)
 		}
 	})
 }
 
 func TestUncacheableMarksAreBounded(t *testing.T) {
-	table, until := newTable(), time.Now().Add(time.Hour)
+	table, until := newObjectTable(), time.Now().Add(time.Hour)
 	for i := range 100 {
 		id := fmt.Sprint("/a?", i, strings.Repeat("x", 10_000))
-		table.change(id, func(e *entry) { e.unshared = until })
+		table.update(id, func(e *tableEntry) { e.uncacheableUntil = until })
 		if _, got := table.find(id, nil); !got.Equal(until) {
 			t.Fatalf("the newest mark is %v, want %v", got, until)
 		}
@@ -49,20 +49,20 @@ func TestUncacheableMarksAreBounded(t *testing.T) {
 func TestPendingFillsAreBounded(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			time.Sleep(time.Second)
-			page("x", "Cache-Control", "max-age=600")(w, req)
+			serveText("x", "Cache-Control", "max-age=600")(w, req)
 		})
 		r.store.table.pending.Store(maxPendingFills - 1)
 		var viewers sync.WaitGroup
 		for range 2 { // the first starts the last fill, and the second joins it
-			viewers.Go(func() { r.is(r.get("/a.txt"), 200, "x", "stored") })
+			viewers.Go(func() { r.expect(r.get("/a.txt"), 200, "x", "stored") })
 			synctest.Wait()
 		}
-		r.is(r.get("/b.txt"), 200, "x", "fwd=miss")
+		r.expect(r.get("/b.txt"), 200, "x", "fwd=miss")
 		viewers.Wait()
-		r.trips("/a.txt", 1)
-		r.is(r.get("/b.txt"), 200, "x", "stored")
+		r.expectOriginRequests("/a.txt", 1)
+		r.expect(r.get("/b.txt"), 200, "x", "stored")
 		if n := r.store.table.pending.Load(); n != maxPendingFills-1 {
 			t.Errorf("%d fills are pending, want %d", n, maxPendingFills-1)
 		}
@@ -74,27 +74,27 @@ func TestPlaylistBuffersAreBounded(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		const short = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n"
 		long := short + strings.Repeat("#\n", smallBuffer)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-			page(map[string]string{"/short.m3u8": short, "/long.m3u8": long}[req.URL.Path])(w, req)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			serveText(map[string]string{"/short.m3u8": short, "/long.m3u8": long}[req.URL.Path])(w, req)
 		})
 		r.buffering.Add(maxBuffering)
-		r.is(r.get("/short.m3u8"), 200, short, "stored")
-		r.is(r.get("/long.m3u8"), 502, "*", "")
+		r.expect(r.get("/short.m3u8"), 200, short, "stored")
+		r.expect(r.get("/long.m3u8"), 502, "*", "")
 		if n := r.buffering.Add(-maxBuffering); n != 0 {
 			t.Errorf("%d bytes are still counted", n)
 		}
-		r.is(r.get("/long.m3u8"), 200, long, "stored")
+		r.expect(r.get("/long.m3u8"), 200, long, "stored")
 	})
 }
 
 func TestVariantsAreBoundedAndCounted(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("x", "Cache-Control", "max-age=600", "Vary", "Accept"))
+		r := startCache(t, serveText("x", "Cache-Control", "max-age=600", "Vary", "Accept"))
 		for i := range maxVariants + 3 {
 			r.get("/a.txt", "Accept", fmt.Sprint(i, strings.Repeat("x", 30_000)))
 		}
-		if n := len(r.store.table.all("/a.txt")); n != maxVariants {
+		if n := len(r.store.table.variants("/a.txt")); n != maxVariants {
 			t.Errorf("%d variants, want %d", n, maxVariants)
 		}
 		if used := r.store.tiers.RAM.Used(); used < maxVariants*30_000 {
@@ -117,20 +117,20 @@ func TestHashedLRUIsBounded(t *testing.T) {
 func TestRequiredHeaderNamesAreBounded(t *testing.T) {
 	f := func(name string, want int) {
 		t.Helper()
-		l, a := newLearned(), &fillRequest{path: "/vod/a.mp4", viewer: disclosure{extra: []string{name}}}
-		l.learn(a, noRefusal, true, false)
-		if got := l.demandedOf(a); len(got) != want {
+		l, a := newOriginHints(), &fillRequest{path: "/vod/a.mp4", viewer: forwardedHeaders{extra: []string{name}}}
+		l.record(a, notDenied, true, false)
+		if got := l.requiredFor(a); len(got) != want {
 			t.Errorf("a name of %d bytes: %d names are remembered, want %d", len(name), len(got), want)
 		}
 	}
-	f(strings.Repeat("x", maxDemandBytes), 1)
-	f(strings.Repeat("x", maxDemandBytes+1), 0)
+	f(strings.Repeat("x", maxHintBytes), 1)
+	f(strings.Repeat("x", maxHintBytes+1), 0)
 }
 
 func TestRecentPurgesAreBounded(t *testing.T) {
-	r := recent{time.Now(), true, func(*meta) bool { return false }}
-	p := &purges{recent: slices.Repeat([]recent{r}, purgesKept)}
-	if p.remember(r); len(p.recent) != 2 || !p.recent[0].about(&meta{}) {
+	r := purgeRule{time.Now(), true, func(*meta) bool { return false }}
+	p := &purgeState{recent: slices.Repeat([]purgeRule{r}, maxPurges)}
+	if p.remember(r); len(p.recent) != 2 || !p.recent[0].matches(&meta{}) {
 		t.Errorf("%d purges are remembered, want the newest and one that matches everything", len(p.recent))
 	}
 }

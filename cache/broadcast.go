@@ -13,31 +13,31 @@ import (
 const (
 	// lateAfter is how far behind a broadcast a listener may be who joins it: those who
 	// come within that time share one.
-	lateAfter = 2 * time.Second
+	maxJoinDelay = 2 * time.Second
 	// numberedAfter is the same where a number in the name may be that of a segment.
-	numberedAfter = 4 * time.Second
+	maxNumberedJoinDelay = 4 * time.Second
 )
 
 // onAir reports whether an object is a broadcast that has been going for a while, so
 // that nobody who comes now wants its beginning. Radio and television over HTTP look
 // like a file without a length. They are told by their pace, and because neither their
 // name nor a playlist calls them a piece of a stream. What has a validator is a file.
-func (c *Cache) onAir(o *object, m *meta, now time.Time) bool {
-	if !m.mayAir() {
+func (c *Cache) isOngoingBroadcast(o *object, m *meta, now time.Time) bool {
+	if !m.mayBeBroadcast() {
 		return false
 	}
 	since := now.Sub(m.Answered)
-	if since < lateAfter || since < numberedAfter && endsInNumber(m.Path) {
+	if since < maxJoinDelay || since < maxNumberedJoinDelay && endsInNumber(m.Path) {
 		return false
 	}
-	if name := media.TrimQuery(m.stream()); c.live.streams.Lookup(name) != nil || endsInNumber(m.Path) && c.live.streams.Lookup(folderOf(name)) != nil {
+	if name := media.TrimQuery(m.streamName()); c.live.streams.Lookup(name) != nil || endsInNumber(m.Path) && c.live.streams.Lookup(dirOf(name)) != nil {
 		return false // listed, or in a folder where an MPD has its segments
 	}
 	return o.IsRealTime(since)
 }
 
 // mayAir reports whether an object may be a broadcast as far as its header and its name tell.
-func (m *meta) mayAir() bool {
+func (m *meta) mayBeBroadcast() bool {
 	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.ConditionalHeader(m.Header) == nil && !playlist.IsSegmentName(m.Path)
 }
 

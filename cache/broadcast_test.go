@@ -11,7 +11,7 @@ import (
 // onAirSince is an origin whose every answer is what is on now, ten times a second for
 // a while, and says nothing of caching. What it sends begins with how long it has been
 // on the air, in tenths of a second.
-func onAirSince(start time.Time, long time.Duration, contentType string) http.HandlerFunc {
+func broadcastOrigin(start time.Time, long time.Duration, contentType string) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Content-Type", contentType)
 		for end := time.Now().Add(long); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
@@ -26,7 +26,7 @@ func onAirSince(start time.Time, long time.Duration, contentType string) http.Ha
 }
 
 // tuneIn asks for something and reads how long it had been on the air when it was sent.
-func (r *rig) tuneIn(path string) (at time.Duration, leave func()) {
+func (r *testCache) joinBroadcast(path string) (at time.Duration, leave func()) {
 	r.t.Helper()
 	res, err := r.client.Get(r.edge.URL + path)
 	if err != nil {
@@ -42,25 +42,25 @@ func (r *rig) tuneIn(path string) (at time.Duration, leave func()) {
 }
 
 // Whoever joins a broadcast hears what is on now. Those who come together share it.
-func TestLateListenerIsLive(t *testing.T) {
-	f := func(path, contentType string, trips int) {
+func TestLateBroadcastViewerStartsAtLiveEdge(t *testing.T) {
+	f := func(path, contentType string, requests int) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
 			start := time.Now()
-			r := newRig(t, onAirSince(start, time.Minute, contentType))
-			_, leave := r.tuneIn(path)
+			r := startCache(t, broadcastOrigin(start, time.Minute, contentType))
+			_, leave := r.joinBroadcast(path)
 			defer leave()
 			for range 3 {
 				time.Sleep(6 * time.Second)
 				for range 2 {
-					at, leave := r.tuneIn(path)
+					at, leave := r.joinBroadcast(path)
 					defer leave()
-					if behind := time.Since(start) - at; behind > lateAfter {
+					if behind := time.Since(start) - at; behind > maxJoinDelay {
 						t.Errorf("%s: a listener hears what was on %v ago", path, behind)
 					}
 				}
 			}
-			r.trips(path, trips)
+			r.expectOriginRequests(path, requests)
 		})
 	}
 	f("/radio", "audio/mpeg", 4)
@@ -74,32 +74,32 @@ func TestLateListenerIsLive(t *testing.T) {
 
 // A piece of a stream that is still being made is not a broadcast: late viewers get it from
 // its beginning, and all of it costs one request.
-func TestGrowingPieceIsShared(t *testing.T) {
-	f := func(path string, fields ...string) {
+func TestGrowingSegmentIsShared(t *testing.T) {
+	f := func(path string, headers ...string) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
 			start := time.Now()
-			air := onAirSince(start, 6*time.Second, "video/mp2t")
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-				for i := 0; i < len(fields); i += 2 {
-					w.Header().Set(fields[i], fields[i+1])
+			air := broadcastOrigin(start, 6*time.Second, "video/mp2t")
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				for i := 0; i < len(headers); i += 2 {
+					w.Header().Set(headers[i], headers[i+1])
 				}
 				if req.URL.Path == "/live/i.m3u8" {
-					page("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\ntv1.ts\n")(w, req)
+					serveText("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\ntv1.ts\n")(w, req)
 					return
 				}
 				air(w, req)
 			}, func(o *Options) { o.Prefetch = 0 })
 			r.get("/live/i.m3u8")
 			for range 3 {
-				at, leave := r.tuneIn(path)
+				at, leave := r.joinBroadcast(path)
 				defer leave()
 				if at > 0 {
 					t.Errorf("%s: a viewer misses the first %v", path, at)
 				}
 				time.Sleep(1900 * time.Millisecond)
 			}
-			r.trips(path, 1)
+			r.expectOriginRequests(path, 1)
 		})
 	}
 	f("/live/seg7.ts")
@@ -111,9 +111,9 @@ func TestGrowingPieceIsShared(t *testing.T) {
 }
 
 // Who takes nothing of a broadcast any more does not hold up the others, who share it.
-func TestSlowListener(t *testing.T) {
+func TestSlowBroadcastViewerDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Content-Type", "video/mp2t")
 			for req.Context().Err() == nil {
 				if _, err := w.Write(make([]byte, 64<<10)); err != nil {
@@ -122,7 +122,7 @@ func TestSlowListener(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 		}, func(o *Options) { o.Memory = 4 << 20 })
-		_, leave := r.tuneIn("/live/tv.ts")
+		_, leave := r.joinBroadcast("/live/tv.ts")
 		defer leave()
 		res, err := r.client.Get(r.edge.URL + "/live/tv.ts")
 		if err != nil {
@@ -135,6 +135,6 @@ func TestSlowListener(t *testing.T) {
 		if took := time.Since(began); err != nil || took > 20*time.Second {
 			t.Errorf("%d bytes in %v, %v", n, took, err)
 		}
-		r.trips("", 1)
+		r.expectOriginRequests("", 1)
 	})
 }

@@ -71,22 +71,22 @@ import (
 
 // A Cache is a proxy.Mode.
 type Cache struct {
-	opt  Options
-	now  atomic.Pointer[Options] // see rules
-	env  proxy.Env
-	log  *zap.Logger
-	met  *metrics
-	id   string // in Via and Cache-Status
-	keys keys.Rules
+	opt      Options
+	reloaded atomic.Pointer[Options] // see rules
+	env      proxy.Env
+	log      *zap.Logger
+	metrics  *metrics
+	id       string // in Via and Cache-Status
+	keys     keys.Rules
 
 	store      *storage
 	live       liveStreams
-	learned    *learned
-	purges     purges
-	ready      readyHits
+	hints      *originHints
+	purges     purgeState
+	fastPath   fastHitPool
 	buffering  atomic.Int64 // see readAll
 	forward    *forward.Handler
-	background *background
+	background *taskGroup
 }
 
 var (
@@ -101,27 +101,27 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		return nil, err
 	}
 	machine := store.MachineMemory()
-	o.fit(machine, env.Log.Named("cache"))
+	o.capMemory(machine, env.Log.Named("cache"))
 	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: "weir-" + strings.ToLower(rand.Text()[:10])}
-	c.background = newBackground(c.log)
+	c.background = newTaskGroup(c.log)
 	c.keys = keys.Rules{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
-	c.live, c.learned, c.ready = newLiveStreams(&o), newLearned(), newReadyHits(c)
+	c.live, c.hints, c.fastPath = newLiveStreams(&o), newOriginHints(), newFastHitPool(c)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {
 		return nil, fmt.Errorf("-cache.memory %v: %w", o.Memory, err)
 	}
-	c.met = &metrics{}
-	c.store = &storage{table: newTable(), budget: store.NewMemoryBudget(machine, ram), diskUse: newDiskUse(), background: c.background, source: c}
-	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.met.filled.Uint64}
+	c.metrics = &metrics{}
+	c.store = &storage{table: newObjectTable(), budget: store.NewMemoryBudget(machine, ram), diskLifetime: newDiskLifetime(), background: c.background, source: c}
+	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.metrics.filled.Uint64}
 	if o.Dir != "" {
 		if err := c.openDisk(); err != nil {
 			return nil, err
 		}
 	}
 	c.forward = forward.New(forward.Options{Upstream: forwardTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log})
-	c.purges.spread = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
-	c.purges.door = purge.NewHandler(operatorsView{c}, c.purges.spread.Send)
-	c.met.register(env.Metrics, c)
+	c.purges.broadcaster = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
+	c.purges.handler = purge.NewHandler(adminStore{c}, c.purges.broadcaster.Send)
+	c.metrics.registerWith(env.Metrics, c)
 	return c, nil
 }
 
@@ -129,7 +129,7 @@ func (c *Cache) openDisk() (err error) {
 	if c.store.tiers.Disk, err = store.OpenDisk(c.diskOptions()); err != nil {
 		return fmt.Errorf("-cache.dir: %w", err)
 	}
-	if c.purges.bans, err = newBans(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges")); err != nil {
+	if c.purges.bans, err = loadBanList(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges")); err != nil {
 		c.store.tiers.Disk.ReportError(fmt.Errorf("read what was purged: %w", err))
 	}
 	return nil
@@ -139,20 +139,20 @@ func (c *Cache) diskOptions() store.DiskOptions {
 	o := &c.opt
 	return store.DiskOptions{
 		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy, Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate,
-		New: func() store.Record { return new(meta) }, Hash: keys.Hash, Known: o.knownMost(), Wanted: c.isWanted, Gone: c.diskGone,
+		New: func() store.Record { return new(meta) }, Hash: keys.Hash, Known: o.loadedLimit(), Wanted: c.mustLoad, Gone: c.onDiskEvict,
 	}
 }
 
 // Run implements proxy.Part.
 func (c *Cache) Run(ctx context.Context) error {
 	defer c.store.budget.SetGCLimit()()
-	defer context.AfterFunc(ctx, c.store.diskUse.end)()
+	defer context.AfterFunc(ctx, c.store.diskLifetime.cancel)()
 	var wg sync.WaitGroup
 	if c.store.tiers.Disk != nil {
-		wg.Go(func() { c.store.runDisk(c.found, c.log) })
-		wg.Go(func() { c.purges.bans.run(c.store.diskUse.ctx) })
+		wg.Go(func() { c.store.runDisk(c.onDiskChunk, c.log) })
+		wg.Go(func() { c.purges.bans.run(c.store.diskLifetime.ctx) })
 	}
-	c.tidy(ctx)
+	c.maintain(ctx)
 	c.background.stop()
 	c.store.close()
 	wg.Wait()
@@ -165,18 +165,18 @@ func (c *Cache) Yield() { c.store.yield() }
 
 // tidyEvery is how often purges of other edges are looked for, and what is over
 // is forgotten.
-const tidyEvery = time.Second
+const maintenanceInterval = time.Second
 
-func (c *Cache) tidy(ctx context.Context) {
-	tick := time.NewTicker(tidyEvery)
+func (c *Cache) maintain(ctx context.Context) {
+	tick := time.NewTicker(maintenanceInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case now := <-tick.C:
-			c.background.protect(func() { c.purges.spread.Tick(now) })
-			c.background.protect(func() { c.store.tidy(now) })
+			c.background.protect(func() { c.purges.broadcaster.Tick(now) })
+			c.background.protect(func() { c.store.maintain(now) })
 		case <-ctx.Done():
-			c.background.protect(func() { c.purges.spread.Tick(time.Now()) }) // what was purged in the last second is told, too
+			c.background.protect(func() { c.purges.broadcaster.Tick(time.Now()) }) // what was purged in the last second is told, too
 			return
 		}
 	}
@@ -192,7 +192,7 @@ func (c *Cache) Ready() error {
 	if err := proxy.OriginsOf(c.env.Upstream).Usable(); err != nil {
 		return proxy.Degraded(err.Error())
 	}
-	if names := c.live.standing(time.Now()); len(names) > 0 {
+	if names := c.live.frozenPlaylists(time.Now()); len(names) > 0 {
 		return proxy.Degraded(fmt.Sprintf("%d live playlist(s) in use stand still, %s among them", len(names), names[0]))
 	}
 	return nil
@@ -214,19 +214,19 @@ func (c *Cache) Ping() {
 	}
 	c.live.streams.Lookup("") // these lookups take the lock of their table
 	c.live.latest.Len()
-	c.learned.demands.Len()
-	c.learned.textUntil.Len()
-	c.learned.changed.Len()
+	c.hints.required.Len()
+	c.hints.decodableUntil.Len()
+	c.hints.changed.Len()
 	c.store.tiers.Ping()
 }
 
 // Admin implements proxy.Adminer.
-func (c *Cache) Admin() http.Handler { return c.purges.door }
+func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
 // found tells of a chunk on the disk.
-func (c *Cache) found(r store.Record, n int) {
+func (c *Cache) onDiskChunk(r store.Record, n int) {
 	m := r.(*meta)
-	o := c.restored(m)
+	o := c.restore(m)
 	if o == nil {
 		c.store.tiers.Disk.Remove(m.ID) // all of it: the other chunks are no better
 		return
@@ -236,8 +236,8 @@ func (c *Cache) found(r store.Record, n int) {
 
 // restored returns the object of a chunk on the disk; nil if there is a better
 // one, or it has been purged since.
-func (c *Cache) restored(m *meta) *object {
-	for _, o := range c.store.table.all(m.Key) {
+func (c *Cache) restore(m *meta) *object {
+	for _, o := range c.store.table.variants(m.Key) {
 		old := o.meta.Load()
 		switch {
 		case old.ID == m.ID:
@@ -245,18 +245,18 @@ func (c *Cache) restored(m *meta) *object {
 				o.meta.CompareAndSwap(old, m)
 			}
 			return o
-		case old.Variant == m.Variant && c.outdoes(old, m):
+		case old.Variant == m.Variant && c.isBetterCopy(old, m):
 			return nil
 		}
 	}
-	c.inherited(m)
+	c.detectLegacy(m)
 	o := newObject(c.store, m)
 	o.DelayUnload(time.Now())
 	for _, old := range c.store.table.insert(o, nil) {
 		old.Invalidate()
 	}
-	c.purges.meanwhile(o, m)
-	c.purgedByBan(o, m)
+	c.purges.applyRecent(o, m)
+	c.applyBans(o, m)
 	if o.IsInvalid() {
 		return nil
 	}
@@ -266,7 +266,7 @@ func (c *Cache) restored(m *meta) *object {
 // outdoes reports whether of two objects on the disk the first is to stay: the newer one. Of the same bytes it is the
 // one that has more of them there. Whoever asks while the folder is still being read begins another copy, and the
 // process may die before that is whole.
-func (c *Cache) outdoes(a, b *meta) bool {
+func (c *Cache) isBetterCopy(a, b *meta) bool {
 	if v := rules.StrongValidator(a.Header); v != "" && v == rules.StrongValidator(b.Header) && a.Size == b.Size && a.Status == b.Status {
 		if has, other := c.store.tiers.Disk.BodyBytes(a.ID), c.store.tiers.Disk.BodyBytes(b.ID); has != other {
 			return has > other
@@ -276,9 +276,9 @@ func (c *Cache) outdoes(a, b *meta) bool {
 }
 
 // diskGone tells that a chunk is not on the disk any more.
-func (c *Cache) diskGone(r store.Record, n int) {
+func (c *Cache) onDiskEvict(r store.Record, n int) {
 	m := r.Stored()
-	for _, o := range c.store.table.all(m.Key) {
+	for _, o := range c.store.table.variants(m.Key) {
 		if o.meta.Load().ID == m.ID {
 			o.Lost(n)
 		}

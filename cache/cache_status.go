@@ -19,7 +19,7 @@ type cacheStatus struct {
 
 // found corrects the report by what a reader has met, and what is missing behind: an
 // object that was found was not necessarily there.
-func (r *cacheStatus) found(by *store.Reader, lacks bool) {
+func (r *cacheStatus) updateFromReader(by *store.Reader, lacks bool) {
 	switch {
 	case !r.hit:
 	case by.Fetched || lacks:
@@ -32,7 +32,7 @@ func (r *cacheStatus) found(by *store.Reader, lacks bool) {
 // append adds this cache's member to those of the caches before it. ttl is the
 // rest of the freshness lifetime.
 func (r *cacheStatus) append(before []string, id string, ttl time.Duration) []string {
-	b := r.text(make([]byte, 0, 96), id, ttl)
+	b := r.appendMember(make([]byte, 0, 96), id, ttl)
 	if len(before) == 0 {
 		return []string{string(b)}
 	}
@@ -40,7 +40,7 @@ func (r *cacheStatus) append(before []string, id string, ttl time.Duration) []st
 }
 
 // text appends this cache's member.
-func (r *cacheStatus) text(b []byte, id string, ttl time.Duration) []byte {
+func (r *cacheStatus) appendMember(b []byte, id string, ttl time.Duration) []byte {
 	b = append(b, id...)
 	switch {
 	case r.hit:

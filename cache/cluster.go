@@ -23,10 +23,10 @@ import (
 // purgeRest is for how long after a purge nothing is shared: gossip may not have
 // reached the owner yet, and its copy must not come back. It is what gossip takes, and
 // a second until it is told, and then some.
-const purgeRest = 5 * time.Second
+const purgeSettleDelay = 5 * time.Second
 
 // ownedBy is the key that Peers.Owner is asked about.
-func ownedBy(name string) string {
+func ownerKey(name string) string {
 	if k := playlist.Of(name); k.IsManifest() || k.IsStreamResource() {
 		name = path.Dir(name)
 	}
@@ -34,19 +34,19 @@ func ownedBy(name string) string {
 }
 
 // throughOwner returns a context that lets the owner of what a fill is for be asked.
-func (c *Cache) throughOwner(ctx context.Context, a *fillRequest) context.Context {
-	if a.fromPeer || !a.anonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 || a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.at.Load())) < purgeRest {
+func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
+	if a.fromPeer || !a.isAnonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 || a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
 		return ctx
 	}
-	return proxy.WithSharedKey(ctx, ownedBy(a.path))
+	return proxy.WithSharedKey(ctx, ownerKey(a.path))
 }
 
 // secondHand refuses a peer who asks for what is not this edge's.
-func (v *viewerRequest) secondHand() bool {
-	if !v.fromPeer() {
+func (v *viewerRequest) rejectIfNotOwner() bool {
+	if !v.isFromPeer() {
 		return false
 	}
-	if _, self := v.c.env.Peers.Owner(ownedBy(v.req.URL.Path)); self {
+	if _, self := v.c.env.Peers.Owner(ownerKey(v.req.URL.Path)); self {
 		return false
 	}
 	v.fail(&proxy.Refusal{Reason: proxy.PeerChain})

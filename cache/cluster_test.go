@@ -13,13 +13,13 @@ import (
 )
 
 // keyed notes the keys that requests upstream have.
-type keyed struct {
+type keyRecorder struct {
 	proxy.Upstream
 	mu   sync.Mutex
 	keys []string
 }
 
-func (k *keyed) RoundTrip(req *http.Request) (*http.Response, error) {
+func (k *keyRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
 	k.mu.Lock()
 	k.keys = append(k.keys, proxy.SharedKey(req.Context()))
 	k.mu.Unlock()
@@ -27,17 +27,17 @@ func (k *keyed) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // owns is a cluster in which this edge owns some keys.
-type owns struct {
+type fakeOwner struct {
 	proxy.Peers
 	keys []string
 }
 
-func (o *owns) Owner(key string) (string, bool) { return "other", slices.Contains(o.keys, key) }
+func (o *fakeOwner) Owner(key string) (string, bool) { return "other", slices.Contains(o.keys, key) }
 
-func newSharingRig(t *testing.T) (*rig, *keyed, *owns) {
+func startClusterCache(t *testing.T) (*testCache, *keyRecorder, *fakeOwner) {
 	t.Helper()
-	k, o := &keyed{}, &owns{Peers: proxy.Alone}
-	r := newRigOn(t, func(u proxy.Upstream) proxy.Upstream { k.Upstream = u; return k }, func(w http.ResponseWriter, req *http.Request) {
+	k, o := &keyRecorder{}, &fakeOwner{Peers: proxy.Alone}
+	r := startCacheWith(t, func(u proxy.Upstream) proxy.Upstream { k.Upstream = u; return k }, func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		if req.URL.Path == "/own.html" {
 			w.Header().Set("Cache-Control", "no-store")
@@ -48,16 +48,16 @@ func newSharingRig(t *testing.T) (*rig, *keyed, *owns) {
 	return r, k, o
 }
 
-func (k *keyed) take() []string {
+func (k *keyRecorder) take() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	defer func() { k.keys = nil }()
 	return k.keys
 }
 
-func TestWhatIsAskedOfTheOwner(t *testing.T) {
+func TestOnlySharedFillsUseOwner(t *testing.T) {
 	t.Parallel()
-	r, k, _ := newSharingRig(t)
+	r, k, _ := startClusterCache(t)
 	f := func(url string, header http.Header, want ...string) {
 		t.Helper()
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, r.edge.URL+url, nil)
@@ -82,15 +82,15 @@ func TestWhatIsAskedOfTheOwner(t *testing.T) {
 	f("/own.html", none, "") // it turned out to be for one
 	r.purge(purge.Order{URL: "/live/a/1.ts"})
 	f("/live/a/1.ts", none, "") // the owner may not have heard yet
-	r.purges.at.Store(time.Now().Add(-purgeRest).UnixNano())
+	r.purges.lastPurge.Store(time.Now().Add(-purgeSettleDelay).UnixNano())
 	f("/live/a/2.ts", none, "cache:/live/a")
 }
 
 // What a viewer has changed is asked of the origin once, though another edge may have what
 // it was before.
-func TestChangedIsAskedOfTheOrigin(t *testing.T) {
+func TestInvalidatedKeyIsFetchedWithNoCache(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newSharingRig(t)
+	r, _, _ := startClusterCache(t)
 	f := func(method, url, want string) {
 		t.Helper()
 		req, _ := http.NewRequestWithContext(t.Context(), method, r.edge.URL+url, nil)
@@ -99,7 +99,7 @@ func TestChangedIsAskedOfTheOrigin(t *testing.T) {
 			t.Fatal(err)
 		}
 		res.Body.Close()
-		all := r.origin.asked(url)
+		all := r.origin.requests(url)
 		if got := all[len(all)-1].Header.Get("Cache-Control"); got != want {
 			t.Errorf("%s %s went upstream with Cache-Control %q, want %q", method, url, got, want)
 		}
@@ -114,9 +114,9 @@ func TestChangedIsAskedOfTheOrigin(t *testing.T) {
 }
 
 // An edge that asks another one is answered by the owner only, and that asks the origin.
-func TestPeerAsks(t *testing.T) {
+func TestOnlyOwnerServesPeers(t *testing.T) {
 	t.Parallel()
-	r, k, o := newSharingRig(t)
+	r, k, o := startClusterCache(t)
 	f := func(path string, peer bool, want int, keys ...string) {
 		t.Helper()
 		req := httptest.NewRequest(http.MethodGet, path, nil)

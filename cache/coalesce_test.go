@@ -11,20 +11,20 @@ import (
 
 // An answer that is made for one viewer is for that viewer, however many ask at once and
 // whatever tells the origin who they are.
-func TestPersonalAnswersAtOnce(t *testing.T) {
+func TestPersonalResponsesAreNotCoalesced(t *testing.T) {
 	f := func(name string) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				time.Sleep(100 * time.Millisecond)
 				io.WriteString(w, "for "+req.Header.Get(name)) //nolint:errcheck // the edge sees it
 			})
 			var viewers sync.WaitGroup
 			for n := range 5 {
 				who := fmt.Sprint(n)
-				viewers.Go(func() { r.is(r.get("/api/me", name, who), 200, "for "+who, "") })
+				viewers.Go(func() { r.expect(r.get("/api/me", name, who), 200, "for "+who, "") })
 			}
-			viewers.Go(func() { r.is(r.get("/api/me"), 200, "for ", "") })
+			viewers.Go(func() { r.expect(r.get("/api/me"), 200, "for ", "") })
 			viewers.Wait()
 		})
 	}
@@ -34,19 +34,19 @@ func TestPersonalAnswersAtOnce(t *testing.T) {
 }
 
 // What says nothing of a viewer has nobody ask alone.
-func TestSameAnswerAtOnce(t *testing.T) {
+func TestIrrelevantHeadersAllowCoalescing(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			time.Sleep(100 * time.Millisecond)
 			io.WriteString(w, "for all") //nolint:errcheck // the edge sees it
 		})
 		var viewers sync.WaitGroup
 		for n := range 5 {
 			viewers.Go(func() {
-				r.is(r.get("/api/now", "X-Playback-Session-Id", fmt.Sprint(n), "Traceparent", fmt.Sprint(n), "Accept-Language", "de"), 200, "for all", "")
+				r.expect(r.get("/api/now", "X-Playback-Session-Id", fmt.Sprint(n), "Traceparent", fmt.Sprint(n), "Accept-Language", "de"), 200, "for all", "")
 			})
 		}
 		viewers.Wait()
-		r.trips("", 1)
+		r.expectOriginRequests("", 1)
 	})
 }

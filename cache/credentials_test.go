@@ -8,17 +8,17 @@ import (
 
 // What was got with credentials is for others only as far as the origin says:
 // the media rules give it no life that RFC 9111 §3.5 does not.
-func TestCredentialsAreNotOverruled(t *testing.T) {
+func TestMediaRulesRespectAuthorization(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		f := func(directives string) {
 			t.Helper()
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				if req.Header.Get("Authorization") == "" {
 					w.WriteHeader(http.StatusUnauthorized)
 					return
 				}
-				page("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\na.ts\n", "Cache-Control", directives)(w, req)
+				serveText("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\na.ts\n", "Cache-Control", directives)(w, req)
 			})
 			r.get("/live.m3u8", "Authorization", "Bearer x")
 			if got := r.get("/live.m3u8"); got.StatusCode != 401 {
@@ -32,17 +32,17 @@ func TestCredentialsAreNotOverruled(t *testing.T) {
 }
 
 // A cookie that comes with a 304 is for the one who asked.
-func TestCookieOfA304(t *testing.T) {
+func TestSetCookieOf304IsNotStored(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.Header.Get("If-None-Match") != "" {
 				w.Header().Set("Set-Cookie", "sid=of-user-1")
 				w.Header().Set("Cache-Control", "max-age=600")
 				w.WriteHeader(http.StatusNotModified)
 				return
 			}
-			page("x", "Cache-Control", "max-age=0", "Etag", `"1"`)(w, req)
+			serveText("x", "Cache-Control", "max-age=0", "Etag", `"1"`)(w, req)
 		})
 		for range 3 {
 			if got := r.get("/a.txt"); got.Header.Get("Set-Cookie") != "" {
@@ -57,7 +57,7 @@ func TestCookieOfA304(t *testing.T) {
 func TestRefetchedStaysInTheIndex(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\na.ts\n", "Cache-Control", "no-cache"))
+		r := startCache(t, serveText("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\na.ts\n", "Cache-Control", "no-cache"))
 		for i := range 20 {
 			for range 2 {
 				r.get(fmt.Sprintf("/%d.m3u8", i), "Cache-Control", "no-cache")

@@ -54,22 +54,22 @@ func TestEveryWriteHasDeadline(t *testing.T) {
 		case "/down":
 			panic(http.ErrAbortHandler)
 		case "/private":
-			page("x", "Cache-Control", "private")(w, req)
+			serveText("x", "Cache-Control", "private")(w, req)
 		case "/hints":
 			w.WriteHeader(http.StatusEarlyHints)
 			time.Sleep(2 * lag)
 		case "/late-end":
-			page("x", "Cache-Control", "max-age=600")(w, req)
+			serveText("x", "Cache-Control", "max-age=600")(w, req)
 			w.(http.Flusher).Flush()
 			time.Sleep(2 * lag)
 		default:
-			file("0123456789", `"a"`)(w, req)
+			serveFile("0123456789", `"a"`)(w, req)
 		}
 	}
 	f := func(name, method, path string, header ...string) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
-				r := newRig(t, origin, func(o *Options) { o.Lag = lag })
+				r := startCache(t, origin, func(o *Options) { o.Lag = lag })
 				r.get("/a.ts")
 				for version := 1; version <= 2; version++ {
 					req := httptest.NewRequest(method, path, nil)

@@ -16,7 +16,7 @@ import (
 )
 
 // hit asks for an answer at hand; nil if there is none.
-func (r *rig) hit(path string, head bool) (*http.Response, string) {
+func (r *testCache) fastHit(path string, head bool) (*http.Response, string) {
 	r.t.Helper()
 	a := r.Hit(&proxy.FastRequest{Head: head, Host: "edge", Path: path, Viewer: &proxy.Viewer{Path: path}})
 	if a == nil {
@@ -44,22 +44,22 @@ func (r *rig) hit(path string, head bool) (*http.Response, string) {
 }
 
 // An answer at hand says what the usual way says.
-func TestHitIsTheUsualAnswer(t *testing.T) {
+func TestFastPathMatchesServeHTTP(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		long := noise(2<<20 + 17)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-			fields := []string{"Cache-Control", "max-age=600", "Etag", `"a"`, "X-Two", "1", "X-Two", "2", "Cache-Status", "shield; hit"}
+		long := randomBytes(2<<20 + 17)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			headers := []string{"Cache-Control", "max-age=600", "Etag", `"a"`, "X-Two", "1", "X-Two", "2", "Cache-Status", "shield; hit"}
 			switch req.URL.Path {
 			case "/none.txt":
 				http.NotFound(w, req)
 			case "/empty.txt":
-				page("", fields...)(w, req)
+				serveText("", headers...)(w, req)
 			case "/x":
-				page("hello", append(fields, "Content-Type", "video/mp2t")...)(w, req)
+				serveText("hello", append(headers, "Content-Type", "video/mp2t")...)(w, req)
 			case "/long.ts":
-				page(long, fields...)(w, req)
+				serveText(long, headers...)(w, req)
 			default:
-				page("hello", fields...)(w, req)
+				serveText("hello", headers...)(w, req)
 			}
 		})
 		f := func(path string) {
@@ -72,7 +72,7 @@ func TestHitIsTheUsualAnswer(t *testing.T) {
 				var got *http.Response
 				var body string
 				proxytest.WaitFor(t, method+" "+path+" is at hand", func() bool { // its fill may still be ending
-					got, body = r.hit(path, head)
+					got, body = r.fastHit(path, head)
 					return got != nil
 				})
 				if got.StatusCode != want.StatusCode || body != want.body || got.ContentLength != want.ContentLength {
@@ -99,34 +99,34 @@ func TestHitIsTheUsualAnswer(t *testing.T) {
 	})
 }
 
-func TestNothingAtHand(t *testing.T) {
+func TestFastPathDeclines(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			switch req.URL.Path {
 			case "/vary.txt":
-				page("x", "Cache-Control", "max-age=600", "Vary", "Accept-Language")(w, req)
+				serveText("x", "Cache-Control", "max-age=600", "Vary", "Accept-Language")(w, req)
 			case "/stale.txt":
-				page("x", "Cache-Control", "max-age=0", "Etag", `"a"`)(w, req)
+				serveText("x", "Cache-Control", "max-age=0", "Etag", `"a"`)(w, req)
 			case "/no.txt":
-				page("x", "Cache-Control", "no-store")(w, req)
+				serveText("x", "Cache-Control", "no-store")(w, req)
 			case "/page/login.ts": // viewers with a cookie may get the segment
-				page("x", "Cache-Control", "max-age=600", "Content-Type", "text/html")(w, req)
+				serveText("x", "Cache-Control", "max-age=600", "Content-Type", "text/html")(w, req)
 			}
 		})
 		for _, path := range []string{"/vary.txt", "/stale.txt", "/no.txt", "/page/login.ts", "/never.txt"} {
 			if path != "/never.txt" {
 				r.get(path)
 			}
-			if res, body := r.hit(path, false); res != nil {
+			if res, body := r.fastHit(path, false); res != nil {
 				t.Errorf("%s: %d %q is at hand", path, res.StatusCode, body)
 			}
 		}
 	})
 }
 
-func BenchmarkHitAtHand(b *testing.B) {
-	r := newRig(b, page(noise(2000), "Cache-Control", "max-age=600", "Etag", `"a"`, "Content-Type", "video/mp2t"))
+func BenchmarkFastPathHit(b *testing.B) {
+	r := startCache(b, serveText(randomBytes(2000), "Cache-Control", "max-age=600", "Etag", `"a"`, "Content-Type", "video/mp2t"))
 	r.get("/a.ts")
 	p := &proxy.FastRequest{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
 	b.ReportAllocs()
@@ -137,15 +137,15 @@ func BenchmarkHitAtHand(b *testing.B) {
 }
 
 func TestHitAllocations(t *testing.T) {
-	r := newRig(t, file(noise(2000), `"a"`))
+	r := startCache(t, serveFile(randomBytes(2000), `"a"`))
 	r.env.Gate = proxy.Open
 	r.get("/a.ts")
-	proxytest.WaitFor(t, "the fill has ended", func() bool { res, _ := r.hit("/a.ts", false); return res != nil })
+	proxytest.WaitFor(t, "the fill has ended", func() bool { res, _ := r.fastHit("/a.ts", false); return res != nil })
 	p := &proxy.FastRequest{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
 	if n := minAllocs(func() { r.Hit(p).Done(2000) }); n > 0 {
 		t.Errorf("%v allocations per hit on the fast path, want 0", n)
 	}
-	w, req := nowhere{http.Header{}}, httptest.NewRequest("GET", "/a.ts", nil)
+	w, req := discardWriter{http.Header{}}, httptest.NewRequest("GET", "/a.ts", nil)
 	if n := minAllocs(func() { r.ServeHTTP(w, req) }); n > 11 {
 		t.Errorf("%v allocations per hit through net/http, want at most 11", n)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // choosy serves who sends a field with a value, and says no to others in its own way.
-func choosy(name, value string, no int) http.HandlerFunc {
+func requireHeader(name, value string, no int) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		if !strings.Contains(strings.Join(req.Header[name], " "), value) {
@@ -28,22 +28,22 @@ func choosy(name, value string, no int) http.HandlerFunc {
 
 // Who sends what the origin wants to see gets in, and nobody else, in whatever order they
 // come.
-func TestWhoHasTheFieldGetsIn(t *testing.T) {
+func TestRequiredHeaderGrantsAccess(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		f := func(name, value string, no int) {
 			t.Helper()
-			r := newRig(t, choosy(name, value, no))
+			r := startCache(t, requireHeader(name, value, no))
 			want := "media for " + value
 			for n, first := range []string{"has", "has not"} {
 				path := fmt.Sprintf("/%d/film.mp4", n)
 				if first == "has not" {
-					r.is(r.get(path), no, "no", "")
+					r.expect(r.get(path), no, "no", "")
 				}
-				r.is(r.get(path, name, value), 200, want, "")
-				r.is(r.get(path, name, "another"), no, "no", "")
-				r.is(r.get(path), no, "no", "")
-				r.is(r.get(path, name, value), 200, want, "; hit")
+				r.expect(r.get(path, name, value), 200, want, "")
+				r.expect(r.get(path, name, "another"), no, "no", "")
+				r.expect(r.get(path), no, "no", "")
+				r.expect(r.get(path, name, value), 200, want, "; hit")
 			}
 		}
 		f("Referer", "https://site.example/watch", 403)
@@ -60,31 +60,31 @@ func TestWhoHasTheFieldGetsIn(t *testing.T) {
 }
 
 // What no rule knows goes upstream with the viewer's own request.
-func TestFieldThatNobodyKnows(t *testing.T) {
+func TestUnknownHeaderIsForwardedAfterDenial(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, choosy("X-Device", "tv", 403))
-		r.is(r.get("/film.mp4", "X-Device", "tv"), 200, "media for tv", "")
-		r.is(r.get("/film.mp4"), 403, "no", "")
+		r := startCache(t, requireHeader("X-Device", "tv", 403))
+		r.expect(r.get("/film.mp4", "X-Device", "tv"), 200, "media for tv", "")
+		r.expect(r.get("/film.mp4"), 403, "no", "")
 	})
 }
 
 // Viewers who send the same share the answers, and once the origin has told what it wants
 // to see in a folder, nothing is asked for twice.
-func TestSharedAmongThoseWhoSendTheSame(t *testing.T) {
+func TestEqualRequiredHeadersShareFills(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, choosy("Referer", "https://site.example/", 403))
+		r := startCache(t, requireHeader("Referer", "https://site.example/", 403))
 		r.get("/vod/0.mp4", "Referer", "https://site.example/")
-		before := len(r.origin.asked(""))
+		before := len(r.origin.requests(""))
 		var viewers sync.WaitGroup
 		for n := range 40 {
 			viewers.Go(func() {
-				r.is(r.get(fmt.Sprintf("/vod/%d.mp4", 1+n%4), "Referer", "https://site.example/", "Cookie", fmt.Sprint("id=", n)), 200, "media for https://site.example/", "")
+				r.expect(r.get(fmt.Sprintf("/vod/%d.mp4", 1+n%4), "Referer", "https://site.example/", "Cookie", fmt.Sprint("id=", n)), 200, "media for https://site.example/", "")
 			})
 		}
 		viewers.Wait()
-		if n := len(r.origin.asked("")) - before; n != 4 {
+		if n := len(r.origin.requests("")) - before; n != 4 {
 			t.Errorf("4 files for 40 viewers took %d requests, want 4", n)
 		}
 	})
@@ -92,26 +92,26 @@ func TestSharedAmongThoseWhoSendTheSame(t *testing.T) {
 
 // Who is refused does not make those ask one by one who came at the same time, and have what
 // the origin wants.
-func TestManyBehindOneWhoIsRefused(t *testing.T) {
+func TestWaitersCoalesceAfterDeniedLeader(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			time.Sleep(100 * time.Millisecond)
 			if req.Header.Get("Referer") != "https://site.example/" {
 				http.Error(w, "no", http.StatusForbidden)
 				return
 			}
-			page("media", "Cache-Control", "max-age=600")(w, req)
+			serveText("media", "Cache-Control", "max-age=600")(w, req)
 		})
 		for n, first := range []string{"", "https://other.example/"} {
 			path := fmt.Sprintf("/%d/film.mp4", n)
 			var viewers sync.WaitGroup
-			viewers.Go(func() { r.is(r.get(path, "Referer", first), 403, "no\n", "") })
+			viewers.Go(func() { r.expect(r.get(path, "Referer", first), 403, "no\n", "") })
 			time.Sleep(time.Millisecond)
 			for range 30 {
-				viewers.Go(func() { r.is(r.get(path, "Referer", "https://site.example/"), 200, "media", "") })
+				viewers.Go(func() { r.expect(r.get(path, "Referer", "https://site.example/"), 200, "media", "") })
 			}
 			viewers.Wait()
-			if n := len(r.origin.asked(path)); n > 8 {
+			if n := len(r.origin.requests(path)); n > 8 {
 				t.Errorf("first %q: 31 viewers took %d requests", first, n)
 			}
 		}
@@ -119,12 +119,12 @@ func TestManyBehindOneWhoIsRefused(t *testing.T) {
 }
 
 // Where the origin lets everybody in it hears nothing of anybody.
-func TestNothingIsToldUnasked(t *testing.T) {
+func TestViewerHeadersAreWithheldByDefault(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("x", "Cache-Control", "max-age=600"))
+		r := startCache(t, serveText("x", "Cache-Control", "max-age=600"))
 		r.get("/a.ts", "Referer", "r", "Origin", "o", "Cookie", "c", "X-Api-Key", "k", "User-Agent", "VLC/3")
-		h := r.origin.asked("")[0].Header
+		h := r.origin.requests("")[0].Header
 		for _, name := range []string{"Referer", "Origin", "Cookie", "X-Api-Key"} {
 			if h[name] != nil {
 				t.Errorf("the origin was told %s %q", name, h[name])
@@ -137,22 +137,22 @@ func TestNothingIsToldUnasked(t *testing.T) {
 }
 
 // A film behind a field is fetched in slices like others, each with that field.
-func TestSlicesWithAField(t *testing.T) {
+func TestSlicesCarryRequiredHeader(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(5 << 20)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		body := randomBytes(5 << 20)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.Header.Get("Cookie") != "c=1" {
 				w.WriteHeader(http.StatusForbidden)
 				return
 			}
-			file(body, `"a"`)(w, req)
+			serveFile(body, `"a"`)(w, req)
 		})
 		for _, from := range []int{4_000_000, 100, 2_500_000} {
-			r.is(r.get("/film.mp4", "Cookie", "c=1", "Range", fmt.Sprintf("bytes=%d-%d", from, from+99)), 206, body[from:from+100], "")
+			r.expect(r.get("/film.mp4", "Cookie", "c=1", "Range", fmt.Sprintf("bytes=%d-%d", from, from+99)), 206, body[from:from+100], "")
 		}
-		r.is(r.get("/film.mp4", "Range", "bytes=100-199"), 403, "", "")
-		for _, req := range r.origin.asked("") {
+		r.expect(r.get("/film.mp4", "Range", "bytes=100-199"), 403, "", "")
+		for _, req := range r.origin.requests("") {
 			if req.Header.Get("Range") == "" {
 				t.Error("all of it was asked for")
 			}
@@ -164,26 +164,26 @@ func TestSlicesWithAField(t *testing.T) {
 func TestRedirectToMedia(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			http.Redirect(w, req, "/node1"+req.URL.Path, http.StatusFound)
 		})
-		r.is(r.get("/vod/1.mp4", "Referer", "https://site.example/", "Cookie", "id=1"), 302, "*", "")
-		r.trips("", 1)
+		r.expect(r.get("/vod/1.mp4", "Referer", "https://site.example/", "Cookie", "id=1"), 302, "*", "")
+		r.expectOriginRequests("", 1)
 	})
 }
 
 // What the origin has not declared public, and a viewer has shown credentials for, is theirs.
-func TestCredentialsOfAPage(t *testing.T) {
+func TestCredentialHeaderMakesVariant(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		f := func(control string, stranger string) {
 			t.Helper()
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-				page("for "+req.Header.Get("X-Api-Key"), "Cache-Control", control)(w, req)
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				serveText("for "+req.Header.Get("X-Api-Key"), "Cache-Control", control)(w, req)
 			})
-			r.is(r.get("/user.json", "X-Api-Key", "alice"), 200, "for alice", "stored")
-			r.is(r.get("/user.json", "X-Api-Key", "alice"), 200, "for alice", "; hit")
-			r.is(r.get("/user.json"), 200, stranger, "")
+			r.expect(r.get("/user.json", "X-Api-Key", "alice"), 200, "for alice", "stored")
+			r.expect(r.get("/user.json", "X-Api-Key", "alice"), 200, "for alice", "; hit")
+			r.expect(r.get("/user.json"), 200, stranger, "")
 		}
 		f("max-age=600", "for ")
 		f("max-age=600, public", "for alice")
@@ -191,63 +191,63 @@ func TestCredentialsOfAPage(t *testing.T) {
 }
 
 // What is missing is not asked for again on behalf of each player on a page.
-func TestMissingIsMissing(t *testing.T) {
+func TestNotFoundIsNotRetriedPerViewer(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path == "/live/1.ts" {
-				page("x", "Cache-Control", "max-age=600")(w, req)
+				serveText("x", "Cache-Control", "max-age=600")(w, req)
 				return
 			}
 			http.NotFound(w, req)
 		})
 		r.get("/live/1.ts")
 		for n := range 20 {
-			r.is(r.get("/live/2.ts", "Referer", fmt.Sprint("https://site.example/", n)), 404, "404 page not found\n", "")
+			r.expect(r.get("/live/2.ts", "Referer", fmt.Sprint("https://site.example/", n)), 404, "404 page not found\n", "")
 		}
-		r.trips("/live/2.ts", 1)
-		before := len(r.origin.asked(""))
+		r.expectOriginRequests("/live/2.ts", 1)
+		before := len(r.origin.requests(""))
 		for n := range 20 {
 			r.get(fmt.Sprintf("/made/up/%d.ts", n), "Referer", "https://site.example/")
 		}
-		if n := len(r.origin.asked("")) - before; n > 20+2*maxVain {
+		if n := len(r.origin.requests("")) - before; n > 20+2*maxFailedRetries {
 			t.Errorf("asked %d times for 20 names that somebody made up", n)
 		}
 	})
 }
 
 // After a while it is tried without, and the viewer notices nothing.
-func TestToldForAWhile(t *testing.T) {
+func TestRequiredHeadersExpire(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		wants := "https://site.example/"
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.Header.Get("Referer") != wants {
 				w.WriteHeader(http.StatusForbidden)
 				return
 			}
-			page("x", "Cache-Control", "max-age=600")(w, req)
+			serveText("x", "Cache-Control", "max-age=600")(w, req)
 		})
-		r.is(r.get("/vod/1.mp4", "Referer", wants), 200, "x", "stored")
-		time.Sleep(demandsKept + time.Second)
+		r.expect(r.get("/vod/1.mp4", "Referer", wants), 200, "x", "stored")
+		time.Sleep(requiredHeadersTTL + time.Second)
 		wants = ""
-		r.is(r.get("/vod/2.mp4", "Referer", "https://site.example/"), 200, "x", "stored")
-		r.is(r.get("/vod/2.mp4", "Referer", "https://other.example/"), 200, "x", "; hit")
+		r.expect(r.get("/vod/2.mp4", "Referer", "https://site.example/"), 200, "x", "stored")
+		r.expect(r.get("/vod/2.mp4", "Referer", "https://other.example/"), 200, "x", "; hit")
 	})
 }
 
 // Credentials that divide answers are shown to no operator, and written to no disk.
-func TestCredentialsAreKeptToThemselves(t *testing.T) {
+func TestCredentialsAreNotListedOrWritten(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, choosy("X-Emby-Token", "secret", 403), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
-		r.is(r.get("/film.mp4", "X-Emby-Token", "secret"), 200, "media for secret", "stored")
-		objects, _ := r.look("/", 10)
+		r := startCache(t, requireHeader("X-Emby-Token", "secret", 403), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+		r.expect(r.get("/film.mp4", "X-Emby-Token", "secret"), 200, "media for secret", "stored")
+		objects, _ := r.listObjects("/", 10)
 		for _, o := range objects {
 			if strings.Contains(o.Variant, "secret") || !strings.Contains(o.Variant, "X-Emby-Token") {
 				t.Errorf("variant %q", o.Variant)
 			}
 		}
-		for _, o := range r.store.table.all("/film.mp4") {
-			if o.meta.Load().Status == 200 && o.meta.Load().durable() {
+		for _, o := range r.store.table.variants("/film.mp4") {
+			if o.meta.Load().Status == 200 && o.meta.Load().isDurable() {
 				t.Error("it is written to disk")
 			}
 		}
@@ -256,33 +256,33 @@ func TestCredentialsAreKeptToThemselves(t *testing.T) {
 
 // Where nobody is let in, who asks costs the origin two requests, not one for each thing that they may
 // say. Who is let in after all does not have the others divided by all that.
-func TestRefusedInVain(t *testing.T) {
+func TestRepeatedDenialsSkipSteps(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, choosy("Referer", "https://site.example/", 403))
-		get := func(path, from string, n int) reply {
+		r := startCache(t, requireHeader("Referer", "https://site.example/", 403))
+		get := func(path, from string, n int) testResponse {
 			return r.get(path, "Referer", from, "Cookie", fmt.Sprint("id=", n), "User-Agent", fmt.Sprint("VLC/", n))
 		}
 		for n := range 20 {
-			r.is(get(fmt.Sprintf("/vod/%d.mp4", n), "https://other.example/", n), 403, "no", "")
+			r.expect(get(fmt.Sprintf("/vod/%d.mp4", n), "https://other.example/", n), 403, "no", "")
 		}
-		if n := len(r.origin.asked("")); n > 20*2+maxVain*lastStep {
+		if n := len(r.origin.requests("")); n > 20*2+maxFailedRetries*credentialStep {
 			t.Errorf("20 refusals took %d requests", n)
 		}
 		for n := range 3 {
-			r.is(get("/vod/film"+fmt.Sprint(n)+".mp4", "https://site.example/", n), 200, "media for https://site.example/", "stored")
+			r.expect(get("/vod/film"+fmt.Sprint(n)+".mp4", "https://site.example/", n), 200, "media for https://site.example/", "stored")
 		}
-		r.is(get("/vod/film2.mp4", "https://site.example/", 7), 200, "media for https://site.example/", "; hit")
+		r.expect(get("/vod/film2.mp4", "https://site.example/", 7), 200, "media for https://site.example/", "; hit")
 	})
 }
 
 // Who wants an answer from the origin itself wants it also where the origin wants to know more.
-func TestNoCacheWhereMoreIsTold(t *testing.T) {
+func TestRetriesKeepNoCache(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, choosy("Cookie", "id=1", 403))
-		r.is(r.get("/film.mp4", "Cookie", "id=1", "Cache-Control", "no-cache"), 200, "media for id=1", "")
-		for n, req := range r.origin.asked("") {
+		r := startCache(t, requireHeader("Cookie", "id=1", 403))
+		r.expect(r.get("/film.mp4", "Cookie", "id=1", "Cache-Control", "no-cache"), 200, "media for id=1", "")
+		for n, req := range r.origin.requests("") {
 			if req.Header.Get("Cache-Control") != "no-cache" {
 				t.Errorf("request %d has lost it", n+1)
 			}
@@ -292,15 +292,15 @@ func TestNoCacheWhereMoreIsTold(t *testing.T) {
 
 // The origin is told of the site that a viewer is on, and of the page only if that will not do: viewers
 // of one site share what comes.
-func TestPagesOfOneSite(t *testing.T) {
+func TestRefererIsTruncatedToOrigin(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, choosy("Referer", "https://site.example/", 403))
+		r := startCache(t, requireHeader("Referer", "https://site.example/", 403))
 		for n := range 10 {
-			r.is(r.get("/film.mp4", "Referer", fmt.Sprint("https://site.example/watch?v=", n)), 200, "media for https://site.example/", "")
+			r.expect(r.get("/film.mp4", "Referer", fmt.Sprint("https://site.example/watch?v=", n)), 200, "media for https://site.example/", "")
 		}
-		r.trips("", 2)
-		for _, req := range r.origin.asked("") {
+		r.expectOriginRequests("", 2)
+		for _, req := range r.origin.requests("") {
 			if from := req.Header.Get("Referer"); strings.Contains(from, "watch") {
 				t.Errorf("the origin was told of %s", from)
 			}

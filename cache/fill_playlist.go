@@ -16,26 +16,26 @@ import (
 
 // textFor is how long it is remembered that something is a playlist, and came in a coding that
 // the edge cannot read.
-const textFor = time.Hour
+const decodableOnlyTTL = time.Hour
 
 // illegible reports whether an answer is such a playlist, and the origin may have another coding.
-func (t *fillResponse) illegible() bool {
+func (t *fillResponse) isUndecodablePlaylist() bool {
 	h := t.res.Header
-	if t.text || t.res.StatusCode != http.StatusOK || len(t.request.header["Accept-Encoding"]) == 0 || rules.CanDecode(h.Get("Content-Encoding")) {
+	if t.decodableOnly || t.res.StatusCode != http.StatusOK || len(t.request.header["Accept-Encoding"]) == 0 || rules.CanDecode(h.Get("Content-Encoding")) {
 		return false
 	}
 	cl := media.Classify(t.request.path, h)
-	return cl.IsManifest() && t.c.media(cl)
+	return cl.IsManifest() && t.c.hasMediaRules(cl)
 }
 
 // parse reads the body of a playlist, whole, and what it says. A name, a type or a
 // first line makes a playlist.
-func (t *fillResponse) parse(m *meta) error {
+func (t *fillResponse) readPlaylist(m *meta) error {
 	if m.Status != http.StatusOK || t.c.options().Media != mediaAware || t.res.ContentLength > playlist.MaxSize {
 		return nil
 	}
 	cl := m.Class
-	if cl == media.Other && mayList(t.request.path, m.Header) {
+	if cl == media.Other && shouldSniff(t.request.path, m.Header) {
 		cl = t.sniff()
 	}
 	if !cl.IsManifest() {
@@ -50,33 +50,33 @@ func (t *fillResponse) parse(m *meta) error {
 		return nil
 	}
 	t.data, t.body = data, bytes.NewReader(data)
-	t.read(m, cl)
+	t.parsePlaylist(m, cl)
 	return nil
 }
 
 // read reads a playlist that is there. One that came compressed is stored as text, so that it
 // is for everybody.
-func (t *fillResponse) read(m *meta, cl media.Class) {
+func (t *fillResponse) parsePlaylist(m *meta, cl media.Class) {
 	text, ok := rules.Decode(t.data, m.Header.Get("Content-Encoding"))
 	if !ok {
 		return
 	}
-	if t.playlist = media.Parse(t.request.name, cl, sited(text, t.request.site)); t.playlist == nil {
+	if t.playlist = media.Parse(t.request.name, cl, stripOwnHost(text, t.request.viewerHost)); t.playlist == nil {
 		return
 	}
-	t.playlist.SetLastModified(m.Header, t.answered)
+	t.playlist.SetLastModified(m.Header, t.responseTime)
 	m.Class = t.playlist.Class
 	if m.Header["Content-Encoding"] != nil && !rules.HasNoTransform(m.Header) {
 		t.data = text
 		delete(m.Header, "Content-Encoding")
 		rules.WeakenETag(m.Header)
 	}
-	t.shape(m)
+	t.setVariant(m)
 }
 
 // sited returns a playlist in which URIs of the site that it was asked of have no host: there
 // players ask this edge.
-func sited(text []byte, site string) []byte {
+func stripOwnHost(text []byte, site string) []byte {
 	if site == "" || !bytes.Contains(text, []byte("://"+site+"/")) {
 		return text
 	}
@@ -88,7 +88,7 @@ func sited(text []byte, site string) []byte {
 
 // mayList reports whether an answer is to be looked into: neither name nor type say
 // what it is, or only that it is text.
-func mayList(name string, h http.Header) bool {
+func shouldSniff(name string, h http.Header) bool {
 	full, _, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	text := strings.HasPrefix(full, "text/") && full != "text/event-stream"
 	return playlist.MayBeManifest(name) &&
@@ -103,8 +103,8 @@ func (t *fillResponse) sniff() media.Class {
 	for sure := false; !sure && n < len(head); {
 		k, err := t.body.Read(head[n:])
 		n += k
-		if kind, sure = playlist.Sniff(beginning(head[:n])); err != nil {
-			t.body = io.MultiReader(bytes.NewReader(head[:n]), failing{err})
+		if kind, sure = playlist.Sniff(decodedPrefix(head[:n])); err != nil {
+			t.body = io.MultiReader(bytes.NewReader(head[:n]), errorReader{err})
 			return media.OfKind(kind)
 		}
 	}
@@ -113,12 +113,12 @@ func (t *fillResponse) sniff() media.Class {
 }
 
 // A failing reader fails.
-type failing struct{ err error }
+type errorReader struct{ err error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
+func (f errorReader) Read([]byte) (int, error) { return 0, f.err }
 
 // beginning is the text that a body begins with, compressed or not.
-func beginning(head []byte) []byte {
+func decodedPrefix(head []byte) []byte {
 	z, err := gzip.NewReader(bytes.NewReader(head))
 	if err != nil {
 		return head

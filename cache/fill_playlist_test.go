@@ -18,89 +18,89 @@ import (
 
 // A type or a first line makes a playlist, whatever it is called: it has the lifetime of
 // one, which no-cache does not take away.
-func TestPlaylistOfAnyName(t *testing.T) {
+func TestPlaylistIsDetectedByTypeOrContent(t *testing.T) {
 	const hls = "#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n"
 	const mpd = `<?xml version="1.0"?><MPD type="dynamic" minimumUpdatePeriod="PT4S"><Period/></MPD>`
-	f := func(path, text string, fields ...string) {
+	f := func(path, text string, headers ...string) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
-			r := newRig(t, page(text, append(fields, "Cache-Control", "no-cache")...))
+			r := startCache(t, serveText(text, append(headers, "Cache-Control", "no-cache")...))
 			for range 5 {
-				r.is(r.get(path, "Accept-Encoding", "gzip"), 200, "*", "")
+				r.expect(r.get(path, "Accept-Encoding", "gzip"), 200, "*", "")
 			}
-			r.trips(path, 1)
+			r.expectOriginRequests(path, 1)
 			time.Sleep(3 * time.Second)
 			r.get(path)
-			r.trips(path, 2)
+			r.expectOriginRequests(path, 2)
 		})
 	}
 	f("/live/7/playlist", hls, "Content-Type", "application/vnd.apple.mpegurl")
 	f("/live/7/playlist", hls, "Content-Type", "text/plain")
 	f("/live.php", hls, "Content-Type", "text/html; charset=UTF-8")
 	f("/live/", hls, "Content-Type", "application/octet-stream")
-	f("/live.php", zipped(hls), "Content-Type", "text/html", "Content-Encoding", "gzip", "Vary", "Accept-Encoding")
+	f("/live.php", gzipString(hls), "Content-Type", "text/html", "Content-Encoding", "gzip", "Vary", "Accept-Encoding")
 	f("/live/7/manifest", mpd, "Content-Type", "application/dash+xml")
 	f("/live/7/manifest", mpd, "Content-Type", "text/xml")
 }
 
 // A playlist that comes in a coding which the edge cannot read is asked for in another.
-func TestPlaylistInAnotherCoding(t *testing.T) {
+func TestUndecodablePlaylistIsRefetched(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			coding, _, _ := strings.Cut(req.Header.Get("Accept-Encoding"), ",") // the first that is taken
 			text := "#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n"
 			if coding == "gzip" {
-				text = zipped(text)
+				text = gzipString(text)
 			}
-			page(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-cache", "Content-Encoding", coding, "Vary", "Accept-Encoding")(w, req)
+			serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-cache", "Content-Encoding", coding, "Vary", "Accept-Encoding")(w, req)
 		})
 		for range 5 {
 			if got := r.get("/live/7/playlist", "Accept-Encoding", "gzip, br"); !strings.HasPrefix(got.body, "#EXTM3U") || got.Header.Get("Content-Encoding") != "" {
 				t.Errorf("%d %q, %v", got.StatusCode, got.body, got.Header)
 			}
 		}
-		r.trips("", 2)
+		r.expectOriginRequests("", 2)
 	})
 }
 
 // What is no playlist arrives as it is.
-func TestTextThatIsNoPlaylist(t *testing.T) {
+func TestOtherTextPassesUnchanged(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		f := func(body string, fields ...string) {
+		f := func(body string, headers ...string) {
 			t.Helper()
-			r := newRig(t, page(body, append(fields, "Cache-Control", "max-age=60")...))
+			r := startCache(t, serveText(body, append(headers, "Cache-Control", "max-age=60")...))
 			for _, status := range []string{"stored", "; hit"} {
 				got := r.get("/a", "Accept-Encoding", "gzip")
-				r.is(got, 200, body, status)
-				if coding := len(fields) > 2; coding != (got.Header.Get("Content-Encoding") == "gzip") {
-					t.Errorf("%q: Content-Encoding %q", fields, got.Header.Get("Content-Encoding"))
+				r.expect(got, 200, body, status)
+				if coding := len(headers) > 2; coding != (got.Header.Get("Content-Encoding") == "gzip") {
+					t.Errorf("%q: Content-Encoding %q", headers, got.Header.Get("Content-Encoding"))
 				}
 			}
 		}
 		f("hello", "Content-Type", "text/plain")
 		f("", "Content-Type", "text/plain")
 		f("<html>"+strings.Repeat("x", 1<<20), "Content-Type", "text/html")
-		f(zipped("hello"), "Content-Type", "text/plain", "Content-Encoding", "gzip")
+		f(gzipString("hello"), "Content-Type", "text/plain", "Content-Encoding", "gzip")
 		f("#EXTM3U\n#EXTINF:-1,Radio\nhttp://radio.example/\n", "Content-Type", "text/plain")
 	})
 }
 
 // What a playlist lists with the name of the edge is its own: the next segment is fetched
 // ahead.
-func TestPlaylistThatNamesItsHost(t *testing.T) {
+func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-			page("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\nhttps://tv.example/live/1.ts\n#EXTINF:6,\nhttps://tv.example/live/2.ts\n#EXTINF:6,\nhttps://cdn.example/live/3.ts\n")(w, req)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			serveText("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\nhttps://tv.example/live/1.ts\n#EXTINF:6,\nhttps://tv.example/live/2.ts\n#EXTINF:6,\nhttps://cdn.example/live/3.ts\n")(w, req)
 		})
 		r.get("/live/i.m3u8", "Host", "tv.example")
 		for n := 1; n < 3; n++ {
 			r.get(fmt.Sprintf("/live/%d.ts", n), "Host", "tv.example")
 			synctest.Wait()
 		}
-		r.trips("/live/2.ts", 1)
-		r.trips("/live/3.ts", 0)
+		r.expectOriginRequests("/live/2.ts", 1)
+		r.expectOriginRequests("/live/3.ts", 0)
 		if of := r.live.streams.Lookup("/live/2.ts"); of == nil {
 			t.Error("a segment is of no stream")
 		}
@@ -113,7 +113,7 @@ func TestBlockingReloadOfAnyName(t *testing.T) {
 		var parts atomic.Int64
 		parts.Store(5)
 		wake := sync.NewCond(&sync.Mutex{})
-		r := newRig(t, lowLatency(&parts, wake), func(o *Options) { o.Prefetch = 0 })
+		r := startCache(t, lowLatencyOrigin(&parts, wake), func(o *Options) { o.Prefetch = 0 })
 		r.get("/live/ll.php")
 		time.AfterFunc(time.Second, func() {
 			wake.L.Lock()
@@ -127,35 +127,35 @@ func TestBlockingReloadOfAnyName(t *testing.T) {
 		if got := r.get("/live/ll.php"); !strings.Contains(got.body, "part5.mp4") {
 			t.Errorf("an older playlist than others have:\n%s", got.body)
 		}
-		r.trips("", 2)
+		r.expectOriginRequests("", 2)
 	})
 }
 
 // An origin whose clock is wrong does not shorten lifetimes that the edge has chosen, only
 // those that it gives itself (RFC 9111 §4.2.3).
-func TestOriginClockIsSlow(t *testing.T) {
+func TestOriginClockSkew(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Date", time.Now().Add(-5*time.Minute).UTC().Format(http.TimeFormat))
 			switch req.URL.Path {
 			case "/live/i.m3u8":
-				page("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n", "Cache-Control", "no-cache")(w, req)
+				serveText("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n", "Cache-Control", "no-cache")(w, req)
 			case "/live/i.mpd":
-				page(`<MPD type="dynamic" minimumUpdatePeriod="PT4S"/>`)(w, req)
+				serveText(`<MPD type="dynamic" minimumUpdatePeriod="PT4S"/>`)(w, req)
 			case "/live/none.ts":
 				http.NotFound(w, req)
 			case "/live/60.ts":
-				page("x", "Cache-Control", "max-age=60")(w, req)
+				serveText("x", "Cache-Control", "max-age=60")(w, req)
 			default:
-				page("x")(w, req)
+				serveText("x")(w, req)
 			}
 		})
-		f := func(path string, trips int) {
+		f := func(path string, requests int) {
 			t.Helper()
 			for range 5 {
 				r.get(path)
 			}
-			r.trips(path, trips)
+			r.expectOriginRequests(path, requests)
 		}
 		f("/live/i.m3u8", 1)
 		f("/live/i.mpd", 1)
@@ -167,11 +167,11 @@ func TestOriginClockIsSlow(t *testing.T) {
 
 // Whoever watches alone gets the newest playlist, not the one of a segment before. An
 // origin that is slow to answer does not keep them waiting for long.
-func TestLoneViewerGetsTheNewest(t *testing.T) {
+func TestSingleViewerGetsNewestPlaylist(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		l := newLive(10)
+		l := newLiveOrigin(10)
 		var slow atomic.Bool
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if slow.Load() {
 				time.Sleep(5 * time.Second)
 			}
@@ -188,14 +188,14 @@ func TestLoneViewerGetsTheNewest(t *testing.T) {
 		slow.Store(true)
 		time.Sleep(time.Second)
 		start := time.Now()
-		r.is(r.get("/live/index.m3u8"), 200, "*", "detail=stale")
-		if waited := time.Since(start); waited > bearable {
+		r.expect(r.get("/live/index.m3u8"), 200, "*", "detail=stale")
+		if waited := time.Since(start); waited > livePlaylistWait {
 			t.Errorf("a viewer waits for %v", waited)
 		}
 	})
 }
 
-func zipped(text string) string {
+func gzipString(text string) string {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	io.WriteString(z, text)
@@ -212,7 +212,7 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 			text += fmt.Sprintf("#EXTINF:4,\nsegment-%d.ts\n", n)
 		}
 		text += "#EXT-X-ENDLIST\n"
-		r := newRig(t, page(text, "Etag", `"a"`, "Cache-Control", "max-age=600"))
+		r := startCache(t, serveText(text, "Etag", `"a"`, "Cache-Control", "max-age=600"))
 		var before *store.Chunk
 		for range 3 {
 			got := r.get("/film.m3u8", "Accept-Encoding", "gzip, br")
@@ -226,44 +226,44 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 			if h := got.Header; h.Get("Content-Encoding") != "gzip" || h.Get("Vary") != "Accept-Encoding" || h.Get("Etag") != `W/"a"` {
 				t.Errorf("fields: %v", h)
 			}
-			is := r.store.table.all("/film.m3u8")[0].Gzipped(t.Context())
-			is.Unpin()
-			if before != nil && is != before {
+			info := r.store.table.variants("/film.m3u8")[0].Gzipped(t.Context())
+			info.Unpin()
+			if before != nil && info != before {
 				t.Error("it is compressed again")
 			}
-			before = is
+			before = info
 		}
-		r.is(r.get("/film.m3u8", "Accept-Encoding", "gzip", "If-None-Match", `W/"a"`), 304, "", "; hit")
-		r.is(r.get("/film.m3u8", "Accept-Encoding", "gzip", "Range", "bytes=0-6"), 206, "#EXTM3U", "; hit")
+		r.expect(r.get("/film.m3u8", "Accept-Encoding", "gzip", "If-None-Match", `W/"a"`), 304, "", "; hit")
+		r.expect(r.get("/film.m3u8", "Accept-Encoding", "gzip", "Range", "bytes=0-6"), 206, "#EXTM3U", "; hit")
 		got := r.get("/film.m3u8")
-		r.is(got, 200, text, "; hit")
+		r.expect(got, 200, text, "; hit")
 		if got.Header.Get("Vary") != "Accept-Encoding" || got.Header.Get("Etag") != `"a"` {
 			t.Errorf("fields of the text: %v", got.Header)
 		}
-		if res, _ := r.hit("/film.m3u8", false); res != nil {
+		if res, _ := r.fastHit("/film.m3u8", false); res != nil {
 			t.Error("it is at hand, though nobody knows who takes gzip")
 		}
-		r.trips("", 1)
+		r.expectOriginRequests("", 1)
 
-		r = newRig(t, page(text, "Cache-Control", "no-transform, max-age=600"))
-		r.is(r.get("/film.m3u8", "Accept-Encoding", "gzip"), 200, text, "")
+		r = startCache(t, serveText(text, "Cache-Control", "no-transform, max-age=600"))
+		r.expect(r.get("/film.m3u8", "Accept-Encoding", "gzip"), 200, text, "")
 	})
 }
 
 // What is called a playlist and is none may be stored in a coding: in one that its viewer takes.
-func TestCodingThatNobodyTakes(t *testing.T) {
+func TestUnacceptedEncodingIsNotServed(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			coding, _, _ := strings.Cut(req.Header.Get("Accept-Encoding"), ",")
 			text := "no playlist"
 			if coding == "gzip" {
-				text = zipped(text)
+				text = gzipString(text)
 			}
 			if coding != "" {
 				w.Header().Set("Content-Encoding", coding)
 			}
-			page(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "max-age=60", "Vary", "Accept-Encoding")(w, req)
+			serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "max-age=60", "Vary", "Accept-Encoding")(w, req)
 		})
 		for range 3 {
 			if got := r.get("/live/7/playlist", "Accept-Encoding", "br"); got.Header.Get("Content-Encoding") == "gzip" {
@@ -274,14 +274,14 @@ func TestCodingThatNobodyTakes(t *testing.T) {
 }
 
 // That somebody asks for names which nobody has heard of is not remembered for each of them.
-func TestPlaylistsInOtherCodingsAreForgotten(t *testing.T) {
+func TestUndecodablePlaylistsLeaveNoEntries(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("?", "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-store", "Content-Encoding", "br"))
+		r := startCache(t, serveText("?", "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-store", "Content-Encoding", "br"))
 		for n := range 100 {
 			r.get(fmt.Sprintf("/live/%d", n), "Accept-Encoding", "br")
 		}
-		time.Sleep(2 * unsharedFor)
-		r.store.table.tidy(time.Now())
+		time.Sleep(2 * uncacheableTTL)
+		r.store.table.removeExpired(time.Now())
 		for i := range r.store.table.shards {
 			if n := len(r.store.table.shards[i].entries); n > 0 {
 				t.Errorf("%d entries are left", n)
@@ -294,10 +294,10 @@ func TestPlaylistsInOtherCodingsAreForgotten(t *testing.T) {
 func TestHeadOfACompressedPlaylist(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		text := zipped("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n#EXT-X-ENDLIST\n")
-		r := newRig(t, page(text, "Content-Type", "application/vnd.apple.mpegurl", "Content-Encoding", "gzip", "Etag", `"a"`, "Content-Length", fmt.Sprint(len(text))))
-		r.is(r.get("/i.m3u8", "Accept-Encoding", "gzip"), 200, "*", "stored")
-		r.is(r.do("HEAD", "/i.m3u8", "Accept-Encoding", "gzip", "Cache-Control", "no-cache"), 200, "", "fwd=")
-		r.is(r.get("/i.m3u8", "Accept-Encoding", "gzip"), 200, "*", "; hit")
+		text := gzipString("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n#EXT-X-ENDLIST\n")
+		r := startCache(t, serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Content-Encoding", "gzip", "Etag", `"a"`, "Content-Length", fmt.Sprint(len(text))))
+		r.expect(r.get("/i.m3u8", "Accept-Encoding", "gzip"), 200, "*", "stored")
+		r.expect(r.do("HEAD", "/i.m3u8", "Accept-Encoding", "gzip", "Cache-Control", "no-cache"), 200, "", "fwd=")
+		r.expect(r.get("/i.m3u8", "Accept-Encoding", "gzip"), 200, "*", "; hit")
 	})
 }

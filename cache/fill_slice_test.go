@@ -20,7 +20,7 @@ import (
 )
 
 // noise is n bytes, the same each time.
-func noise(n int) string {
+func randomBytes(n int) string {
 	b := make([]byte, n)
 	rng := rand.NewChaCha8([32]byte{1})
 	rng.Read(b)
@@ -28,7 +28,7 @@ func noise(n int) string {
 }
 
 // file serves a body with ranges and an ETag.
-func file(body, etag string) http.HandlerFunc {
+func serveFile(body, etag string) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Etag", etag)
 		w.Header().Set("Cache-Control", "max-age=600")
@@ -39,50 +39,50 @@ func file(body, etag string) http.HandlerFunc {
 func TestSlices(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(5<<20 + 123)
-		r := newRig(t, file(body, `"a"`))
-		f := func(field string, from, to int, status string, trips int) {
+		body := randomBytes(5<<20 + 123)
+		r := startCache(t, serveFile(body, `"a"`))
+		f := func(header string, from, to int, status string, requests int) {
 			t.Helper()
-			r.is(r.get("/a.mp4", "Range", field), 206, body[from:to], status)
-			r.trips("", trips)
+			r.expect(r.get("/a.mp4", "Range", header), 206, body[from:to], status)
+			r.expectOriginRequests("", requests)
 		}
 		f("bytes=100-199", 100, 200, "fwd=uri-miss", 1)
 		f("bytes=300-1000", 300, 1001, "; hit", 1)
-		r.is(r.get("/a.mp4", "Range", "bytes=300-1000", "Cache-Control", "only-if-cached"), 206, body[300:1001], "; hit")
-		r.is(r.get("/a.mp4", "Cache-Control", "only-if-cached"), 504, "*", "")
-		r.is(r.get("/a.mp4", "Range", "bytes=0-9,5000000-5000099", "Cache-Control", "only-if-cached"), 504, "*", "")
+		r.expect(r.get("/a.mp4", "Range", "bytes=300-1000", "Cache-Control", "only-if-cached"), 206, body[300:1001], "; hit")
+		r.expect(r.get("/a.mp4", "Cache-Control", "only-if-cached"), 504, "*", "")
+		r.expect(r.get("/a.mp4", "Range", "bytes=0-9,5000000-5000099", "Cache-Control", "only-if-cached"), 504, "*", "")
 		f("bytes=5000000-5000099", 5000000, 5000100, "fwd=partial; stored", 2)
 		f("bytes=-100", len(body)-100, len(body), "fwd=partial; stored", 3)
 		f("bytes=1048000-1049000", 1048000, 1049001, "fwd=partial; stored", 4) // over two slices
 		f("bytes=1048000-1049000", 1048000, 1049001, "; hit", 4)
-		r.is(r.get("/a.mp4"), 200, body, "fwd=partial; stored")
-		r.is(r.get("/a.mp4"), 200, body, "; hit")
-		for _, req := range r.origin.asked("")[1:] {
+		r.expect(r.get("/a.mp4"), 200, body, "fwd=partial; stored")
+		r.expect(r.get("/a.mp4"), 200, body, "; hit")
+		for _, req := range r.origin.requests("")[1:] {
 			if req.Header.Get("If-Range") != `"a"` {
 				t.Errorf("Range %s without If-Range", req.Header.Get("Range"))
 			}
 		}
-		n := len(r.origin.asked(""))
-		r.is(r.get("/a.mp4", "Range", "bytes=0-9,2100000-2100009"), 206, "*", "; hit")
-		r.is(r.get("/a.mp4"), 200, body, "; hit")
-		r.trips("", n)
+		n := len(r.origin.requests(""))
+		r.expect(r.get("/a.mp4", "Range", "bytes=0-9,2100000-2100009"), 206, "*", "; hit")
+		r.expect(r.get("/a.mp4"), 200, body, "; hit")
+		r.expectOriginRequests("", n)
 	})
 }
 
 // A path may have a "?" in it, which no query begins with.
 func TestSlicesOfAPathWithAQuestionMark(t *testing.T) {
 	t.Parallel()
-	body := noise(3<<20 + 5)
-	r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+	body := randomBytes(3<<20 + 5)
+	r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Path != "/a?b.mp4" {
 			http.NotFound(w, req)
 			return
 		}
-		file(body, `"a"`)(w, req)
+		serveFile(body, `"a"`)(w, req)
 	})
-	r.is(r.get("/a%3Fb.mp4", "Range", "bytes=0-9"), 206, body[:10], "fwd=uri-miss")
-	r.is(r.get("/a%3Fb.mp4", "Range", "bytes=2500000-2500009"), 206, body[2500000:2500010], "fwd=partial")
-	r.trips("/a?b.mp4", 2)
+	r.expect(r.get("/a%3Fb.mp4", "Range", "bytes=0-9"), 206, body[:10], "fwd=uri-miss")
+	r.expect(r.get("/a%3Fb.mp4", "Range", "bytes=2500000-2500009"), 206, body[2500000:2500010], "fwd=partial")
+	r.expectOriginRequests("/a?b.mp4", 2)
 	if n := r.purge(purge.Order{URL: "/a%3Fb.mp4"}); n != 1 {
 		t.Errorf("%d purged by URL, want 1", n)
 	}
@@ -93,27 +93,27 @@ func TestSlicesOfAPathWithAQuestionMark(t *testing.T) {
 }
 
 // A paced is a viewer's end; it notes what is written before one deadline.
-type paced struct {
+type deadlineRunRecorder struct {
 	*httptest.ResponseRecorder
 	run, longest int
 }
 
-func (p *paced) SetWriteDeadline(time.Time) error { p.run = 0; return nil }
+func (p *deadlineRunRecorder) SetWriteDeadline(time.Time) error { p.run = 0; return nil }
 
-func (p *paced) Write(b []byte) (int, error) {
+func (p *deadlineRunRecorder) Write(b []byte) (int, error) {
 	p.run += len(b)
 	p.longest = max(p.longest, p.run)
 	return p.ResponseRecorder.Write(b)
 }
 
 // A viewer has -cache.lag for each MiB, however long slices are.
-func TestLagIsForAMiB(t *testing.T) {
+func TestWriteDeadlineCoversOneMiB(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(5<<20 + 5)
-		r := newRig(t, file(body, `"a"`), func(o *Options) { o.Slice = 4 << 20 })
+		body := randomBytes(5<<20 + 5)
+		r := startCache(t, serveFile(body, `"a"`), func(o *Options) { o.Slice = 4 << 20 })
 		r.get("/a.mp4")
-		w := &paced{ResponseRecorder: httptest.NewRecorder()}
+		w := &deadlineRunRecorder{ResponseRecorder: httptest.NewRecorder()}
 		r.ServeHTTP(w, httptest.NewRequest("GET", "/a.mp4", nil))
 		if w.Body.String() != body || w.longest != 1<<20 {
 			t.Errorf("%d bytes, at most %d before a deadline; want %d, at most %d", w.Body.Len(), w.longest, len(body), 1<<20)
@@ -125,33 +125,33 @@ func TestLagIsForAMiB(t *testing.T) {
 func TestLastSliceFirst(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(3<<20 + 5)
-		r := newRig(t, file(body, `"a"`))
-		r.is(r.get("/a.mp4", "Range", "bytes=-1000"), 206, body[len(body)-1000:], "fwd=uri-miss")
-		r.is(r.get("/a.mp4", "Range", "bytes=-2000"), 206, body[len(body)-2000:], "")
-		r.is(r.get("/a.mp4"), 200, body, "")
+		body := randomBytes(3<<20 + 5)
+		r := startCache(t, serveFile(body, `"a"`))
+		r.expect(r.get("/a.mp4", "Range", "bytes=-1000"), 206, body[len(body)-1000:], "fwd=uri-miss")
+		r.expect(r.get("/a.mp4", "Range", "bytes=-2000"), 206, body[len(body)-2000:], "")
+		r.expect(r.get("/a.mp4"), 200, body, "")
 	})
 }
 
 func TestSmallObjectByRange(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, file("0123456789", `"a"`))
-		r.is(r.get("/a.mp4", "Range", "bytes=2-3"), 206, "23", "stored")
-		r.is(r.get("/a.mp4"), 200, "0123456789", "; hit")
-		r.trips("", 1)
+		r := startCache(t, serveFile("0123456789", `"a"`))
+		r.expect(r.get("/a.mp4", "Range", "bytes=2-3"), 206, "23", "stored")
+		r.expect(r.get("/a.mp4"), 200, "0123456789", "; hit")
+		r.expectOriginRequests("", 1)
 	})
 }
 
 // A condition on a range is for the cache to look at: nothing more is fetched.
-func TestIfRangeOnNothing(t *testing.T) {
+func TestIfRangeOnMiss(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(5 << 20)
-		r := newRig(t, file(body, `"a"`))
-		r.is(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"a"`), 206, body[3000000:3000010], "stored")
-		r.is(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"b"`), 200, body, "fwd=partial")
-		if got := r.origin.asked("")[0].Header.Get("Range"); got != "bytes=2097152-3145727" {
+		body := randomBytes(5 << 20)
+		r := startCache(t, serveFile(body, `"a"`))
+		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"a"`), 206, body[3000000:3000010], "stored")
+		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"b"`), 200, body, "fwd=partial")
+		if got := r.origin.requests("")[0].Header.Get("Range"); got != "bytes=2097152-3145727" {
 			t.Errorf("the origin was asked for %q", got)
 		}
 	})
@@ -160,43 +160,43 @@ func TestIfRangeOnNothing(t *testing.T) {
 func TestManyRangesAtOnce(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(6 << 20)
-		r := newRig(t, file(body, `"a"`))
+		body := randomBytes(6 << 20)
+		r := startCache(t, serveFile(body, `"a"`))
 		var wg sync.WaitGroup
 		for i := range 40 {
 			wg.Go(func() {
 				from := (i * 777777) % (len(body) - 5000)
-				r.is(r.get("/a.mp4", "Range", contentRangeOf(from, from+5000)), 206, body[from:from+5000], "")
+				r.expect(r.get("/a.mp4", "Range", byteRange(from, from+5000)), 206, body[from:from+5000], "")
 			})
 		}
 		wg.Wait()
-		if n := len(r.origin.asked("")); n > 8 {
+		if n := len(r.origin.requests("")); n > 8 {
 			t.Errorf("%d requests for 6 slices", n)
 		}
 	})
 }
 
-func contentRangeOf(from, to int) string {
-	return rangeField(rules.ByteRange{From: int64(from), To: int64(to)})
+func byteRange(from, to int) string {
+	return rangeHeader(rules.ByteRange{From: int64(from), To: int64(to)})
 }
 
 func TestChangedObject(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		one, two := noise(5<<20), strings.Repeat("2", 5<<20)
+		one, two := randomBytes(5<<20), strings.Repeat("2", 5<<20)
 		var changed atomic.Bool
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if changed.Load() {
-				file(two, `"b"`)(w, req)
+				serveFile(two, `"b"`)(w, req)
 				return
 			}
-			file(one, `"a"`)(w, req)
+			serveFile(one, `"a"`)(w, req)
 		})
-		r.is(r.get("/a.mp4", "Range", "bytes=0-9"), 206, one[:10], "")
+		r.expect(r.get("/a.mp4", "Range", "bytes=0-9"), 206, one[:10], "")
 		changed.Store(true)
-		r.is(r.get("/a.mp4", "Range", "bytes=3000000-3000009"), 206, two[:10], "")
-		r.is(r.get("/a.mp4", "Range", "bytes=0-9"), 206, two[:10], "")
-		r.is(r.get("/a.mp4"), 200, two, "")
+		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009"), 206, two[:10], "")
+		r.expect(r.get("/a.mp4", "Range", "bytes=0-9"), 206, two[:10], "")
+		r.expect(r.get("/a.mp4"), 200, two, "")
 	})
 }
 
@@ -204,14 +204,14 @@ func TestChangedObject(t *testing.T) {
 func TestNoValidator(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(3 << 20)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		body := randomBytes(3 << 20)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			http.ServeContent(w, req, "a.mp4", time.Time{}, strings.NewReader(body))
 		})
-		r.is(r.get("/a.mp4", "Range", "bytes=2000000-2000009"), 206, body[2000000:2000010], "")
-		r.is(r.get("/a.mp4"), 200, body, "")
-		r.is(r.get("/a.mp4", "Range", "bytes=2000000-2000009"), 206, body[2000000:2000010], "hit")
+		r.expect(r.get("/a.mp4", "Range", "bytes=2000000-2000009"), 206, body[2000000:2000010], "")
+		r.expect(r.get("/a.mp4"), 200, body, "")
+		r.expect(r.get("/a.mp4", "Range", "bytes=2000000-2000009"), 206, body[2000000:2000010], "hit")
 	})
 }
 
@@ -219,11 +219,11 @@ func TestNoValidator(t *testing.T) {
 func TestFarRange(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(3 << 20)
+		body := randomBytes(3 << 20)
 		stop := make(chan struct{})
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.Header.Get("Range") != "" {
-				file(body, `"a"`)(w, req)
+				serveFile(body, `"a"`)(w, req)
 				return
 			}
 			w.Header().Set("Etag", `"a"`)
@@ -244,16 +244,16 @@ func TestFarRange(t *testing.T) {
 		if _, err := io.ReadFull(first.Body, begin); err != nil {
 			t.Fatal(err)
 		}
-		r.is(r.get("/a.mp4", "Range", "bytes=100-199"), 206, body[100:200], "; hit")
-		r.trips("", 1)
-		r.is(r.get("/a.mp4", "Range", "bytes=2500000-2500099"), 206, body[2500000:2500100], "fwd=partial; stored")
-		r.trips("", 2)
+		r.expect(r.get("/a.mp4", "Range", "bytes=100-199"), 206, body[100:200], "; hit")
+		r.expectOriginRequests("", 1)
+		r.expect(r.get("/a.mp4", "Range", "bytes=2500000-2500099"), 206, body[2500000:2500100], "fwd=partial; stored")
+		r.expectOriginRequests("", 2)
 		close(stop)
 		if rest, err := io.ReadAll(first.Body); string(begin)+string(rest) != body || err != nil {
 			t.Errorf("the first viewer reads %d bytes, %v", len(begin)+len(rest), err)
 		}
-		r.is(r.get("/a.mp4"), 200, body, "; hit")
-		r.trips("", 2)
+		r.expect(r.get("/a.mp4"), 200, body, "; hit")
+		r.expectOriginRequests("", 2)
 	})
 }
 
@@ -261,12 +261,12 @@ func TestFarRange(t *testing.T) {
 func TestHugeObject(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(6 << 20)
-		r := newRig(t, file(body, `"a"`), func(o *Options) { o.Memory = 4 << 20; o.Slice = 128 << 10 })
+		body := randomBytes(6 << 20)
+		r := startCache(t, serveFile(body, `"a"`), func(o *Options) { o.Memory = 4 << 20; o.Slice = 128 << 10 })
 		for range 2 {
 			var wg sync.WaitGroup
 			for range 3 {
-				wg.Go(func() { r.is(r.get("/a.mp4"), 200, body, "") })
+				wg.Go(func() { r.expect(r.get("/a.mp4"), 200, body, "") })
 			}
 			wg.Wait()
 			if used := r.store.tiers.RAM.Used(); used > 4<<20+4<<20/64 {
@@ -277,11 +277,11 @@ func TestHugeObject(t *testing.T) {
 }
 
 // The same of an origin that says neither how long it is nor serves ranges.
-func TestHugeUnknown(t *testing.T) {
+func TestHugeObjectOfUnknownSize(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(6 << 20)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		body := randomBytes(6 << 20)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			for b := []byte(body); len(b) > 0; b = b[64<<10:] {
 				w.Write(b[:64<<10])
@@ -290,7 +290,7 @@ func TestHugeUnknown(t *testing.T) {
 		}, func(o *Options) { o.Memory = 4 << 20 })
 		var wg sync.WaitGroup
 		for range 3 {
-			wg.Go(func() { r.is(r.get("/a.mp4"), 200, body, "") })
+			wg.Go(func() { r.expect(r.get("/a.mp4"), 200, body, "") })
 		}
 		wg.Wait()
 		if used := r.store.tiers.RAM.Used(); used > 4<<20 {
@@ -303,8 +303,8 @@ func TestHugeUnknown(t *testing.T) {
 func TestPublicFileBehindAKey(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(5 << 20)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		body := randomBytes(5 << 20)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.Header.Get("X-Api-Key") != "k" {
 				w.WriteHeader(http.StatusForbidden)
 				return
@@ -314,33 +314,33 @@ func TestPublicFileBehindAKey(t *testing.T) {
 			http.ServeContent(w, req, "a.bin", time.Time{}, strings.NewReader(body))
 		})
 		for _, from := range []int{4_000_000, 100, 2_500_000} {
-			r.is(r.get("/a.dat", "X-Api-Key", "k", "Range", contentRangeOf(from, from+100)), 206, body[from:from+100], "")
+			r.expect(r.get("/a.dat", "X-Api-Key", "k", "Range", byteRange(from, from+100)), 206, body[from:from+100], "")
 		}
-		r.is(r.get("/a.dat", "X-Api-Key", "k"), 200, body, "")
+		r.expect(r.get("/a.dat", "X-Api-Key", "k"), 200, body, "")
 	})
 }
 
 // A request to the origin that is over leaves nothing behind: the cache would keep its context for as long as it runs.
-func TestRequestsEnd(t *testing.T) {
+func TestOriginRequestContextsAreCanceled(t *testing.T) {
 	var mu sync.Mutex
-	var asked []context.Context
+	var requested []context.Context
 	note := func(u proxy.Upstream) proxy.Upstream {
 		return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
 			mu.Lock()
-			asked = append(asked, req.Context())
+			requested = append(requested, req.Context())
 			mu.Unlock()
 			return u.RoundTrip(req)
 		}}
 	}
-	body := noise(5 << 20)
-	r := newRigOn(t, note, file(body, `"a"`))
+	body := randomBytes(5 << 20)
+	r := startCacheWith(t, note, serveFile(body, `"a"`))
 	for _, from := range []int{0, 3_000_000} { // the first slice, and one that is missing of a known object
-		r.is(r.get("/a.mp4", "Range", contentRangeOf(from, from+10)), 206, body[from:from+10], "stored")
+		r.expect(r.get("/a.mp4", "Range", byteRange(from, from+10)), 206, body[from:from+10], "stored")
 	}
-	r.trips("", 2)
+	r.expectOriginRequests("", 2)
 	proxytest.WaitFor(t, "both are over", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		return !slices.ContainsFunc(asked, func(ctx context.Context) bool { return ctx.Err() == nil })
+		return !slices.ContainsFunc(requested, func(ctx context.Context) bool { return ctx.Err() == nil })
 	})
 }

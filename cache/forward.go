@@ -13,19 +13,19 @@ import (
 )
 
 // A forwarding is a request that goes on for one viewer only.
-type forwarding struct {
-	request *viewerRequest
-	given   *http.Response // an answer that is there already
+type passRequest struct {
+	request  *viewerRequest
+	response *http.Response // an answer that is there already
 }
 
-type forwardingKey struct{}
+type passRequestKey struct{}
 
 // forward forwards the request as it is; reason is RFC 9211's word for why.
 // given is an answer that the origin has given already, nil to ask it.
 func (v *viewerRequest) forward(reason string, given *http.Response) {
-	v.report = cacheStatus{fwd: reason}
-	v.c.met.passed.inc()
-	ctx := context.WithValue(v.req.Context(), forwardingKey{}, &forwarding{v, given})
+	v.status = cacheStatus{fwd: reason}
+	v.c.metrics.passed.inc()
+	ctx := context.WithValue(v.req.Context(), passRequestKey{}, &passRequest{v, given})
 	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v.ticket)
 }
 
@@ -36,17 +36,17 @@ type forwardTransport struct{ c *Cache }
 
 // RoundTrip implements http.RoundTripper.
 func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	c, ps := p.c, req.Context().Value(forwardingKey{}).(*forwarding)
+	c, ps := p.c, req.Context().Value(passRequestKey{}).(*passRequest)
 	v := ps.request
 	k := c.keys.Of(v.req)
 	if safe := v.req.Method == http.MethodGet || v.req.Method == http.MethodHead; safe {
 		req.URL.RawQuery = k.Query // what is not in the key is not sent upstream
 	}
-	res, err := ps.given, error(nil)
+	res, err := ps.response, error(nil)
 	if res == nil {
-		c.met.trips.inc()
+		c.metrics.originRequests.inc()
 		if res, err = c.env.Upstream.RoundTrip(req); err != nil {
-			if v.fromPeer() {
+			if v.isFromPeer() {
 				err = &proxy.Refusal{Reason: proxy.PeerChain, Err: err}
 			}
 			return nil, err
@@ -54,19 +54,19 @@ func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	} else if req.Body != nil {
 		req.Body.Close() //nolint:errcheck // http.RoundTripper's duty
 	}
-	c.wholeFor(req, res)
-	v.report.fwdStatus = res.StatusCode
-	res.Header["Cache-Status"] = v.report.append(res.Header["Cache-Status"], c.id, 0)
+	c.completePrivatePartial(req, res)
+	v.status.fwdStatus = res.StatusCode
+	res.Header["Cache-Status"] = v.status.append(res.Header["Cache-Status"], c.id, 0)
 	switch {
-	case ps.given != nil:
+	case ps.response != nil:
 	case v.req.Method == http.MethodGet:
-		c.reconsider(k, v.req, res)
+		c.clearUncacheable(k, v.req, res)
 	case v.req.Method == http.MethodHead:
-		c.compare(k, v.req, res)
+		c.invalidateByHead(k, v.req, res)
 	default:
 		c.invalidate(k, v.req, res)
 	}
-	if c.media(media.ClassOfPath(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
+	if c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
 		media.StripCORS(res.Header)
 		media.AllowCORS(res.Header)
 	}
@@ -75,22 +75,22 @@ func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // reconsider lets requests of a key wait for one another again, when what passed
 // could have been stored.
-func (c *Cache) reconsider(k keys.Key, req *http.Request, res *http.Response) {
+func (c *Cache) clearUncacheable(k keys.Key, req *http.Request, res *http.Response) {
 	if _, until := c.store.table.find(k.ID, req.Header); until.IsZero() {
 		return
 	}
 	m := &meta{Status: res.StatusCode, Header: res.Header, Class: media.Classify(req.URL.Path, res.Header)}
 	bare := req.Clone(context.Background())
 	delete(bare.Header, "Cache-Control") // what this viewer wants is not about the others
-	v := c.ruled(m.Class, nil, m, rules.Evaluate(bare, res.StatusCode, res.Header, time.Now()), c.requestOf(req))
-	if v.Store && res.StatusCode == http.StatusOK && (res.Header["Set-Cookie"] == nil || c.media(m.Class)) {
-		c.store.table.change(k.ID, func(e *entry) { e.unshared = time.Time{} })
+	v := c.applyMediaRules(m.Class, nil, m, rules.Evaluate(bare, res.StatusCode, res.Header, time.Now()), c.newFillRequest(req))
+	if v.Store && res.StatusCode == http.StatusOK && (res.Header["Set-Cookie"] == nil || c.hasMediaRules(m.Class)) {
+		c.store.table.update(k.ID, func(e *tableEntry) { e.uncacheableUntil = time.Time{} })
 	}
 }
 
 // compare holds the answer to a HEAD against what is stored (RFC 9111 §4.3.5).
-func (c *Cache) compare(k keys.Key, req *http.Request, res *http.Response) {
-	o, _ := c.store.lookUp(k.ID, req.Header)
+func (c *Cache) invalidateByHead(k keys.Key, req *http.Request, res *http.Response) {
+	o, _ := c.store.findOrLoad(k.ID, req.Header)
 	if o == nil || res.StatusCode != http.StatusOK {
 		return
 	}
@@ -107,34 +107,34 @@ func (c *Cache) invalidate(k keys.Key, req *http.Request, res *http.Response) {
 	if !ok {
 		return
 	}
-	c.outdate(k.ID)
+	c.invalidateKey(k.ID)
 	for _, t := range others {
-		c.outdate(c.requestFor(t, k.Host()).key.ID)
+		c.invalidateKey(c.newInternalRequest(t, k.Host()).key.ID)
 	}
 }
 
 // outdate has a key asked of the origin, and what is only written in another way, whatever is
 // stored here or on the way.
-func (c *Cache) outdate(id string) {
+func (c *Cache) invalidateKey(id string) {
 	ids := []string{id}
-	c.store.rouse(id)
-	for _, o := range c.store.table.spellings(id) {
+	c.store.loadStubs(id)
+	for _, o := range c.store.table.findByPath(id) {
 		if other := o.meta.Load().Key; keys.Equivalent(other, id) {
 			ids = append(ids, other)
 		}
 	}
 	for _, id := range ids {
-		c.store.table.outdate(id)
-		c.learned.changed.Add(id, struct{}{})
+		c.store.table.invalidate(id)
+		c.hints.changed.Add(id, struct{}{})
 	}
 }
 
 // looped answers a request that has passed here before.
-func (v *viewerRequest) looped() bool {
+func (v *viewerRequest) rejectLoop() bool {
 	if !forward.IsLoop(v.req.Header, v.c.id) {
 		return false
 	}
-	v.arm()
+	v.extendDeadline()
 	v.ticket.Failed()
 	(&proxy.Refusal{Reason: proxy.Loop}).WriteHTTP(v.w)
 	return true

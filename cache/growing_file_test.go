@@ -11,48 +11,48 @@ import (
 
 // A recording is a file that grows under its name; its ETag and date tell, as those of
 // nginx do.
-type recording struct {
-	body string
-	size atomic.Int64
-	list string        // a playlist that names it
-	idle time.Duration // since when nothing was written to it, by its date
+type growingFile struct {
+	body     string
+	size     atomic.Int64
+	playlist string        // a playlist that names it
+	age      time.Duration // since when nothing was written to it, by its date
 }
 
-func (o *recording) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (o *growingFile) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if strings.HasSuffix(req.URL.Path, ".m3u8") {
-		page(o.list)(w, req)
+		serveText(o.playlist)(w, req)
 		return
 	}
 	n := o.size.Load()
 	w.Header().Set("Etag", fmt.Sprintf(`"%x"`, n))
-	http.ServeContent(w, req, "a.ts", time.Now().Add(-time.Second-o.idle), strings.NewReader(o.body[:n]))
+	http.ServeContent(w, req, "a.ts", time.Now().Add(-time.Second-o.age), strings.NewReader(o.body[:n]))
 }
 
 // What was written to a file after it was stored is there for viewers, and one request
 // gets it for all. Only the origin can say that there is no more.
-func TestFileStillWritten(t *testing.T) {
+func TestGrowingFileIsRevalidated(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		o := &recording{body: noise(5 << 20)}
+		o := &growingFile{body: randomBytes(5 << 20)}
 		o.size.Store(1 << 20)
-		r := newRig(t, o.ServeHTTP)
-		f := func(from, to, code, trips int) {
+		r := startCache(t, o.ServeHTTP)
+		f := func(from, to, code, requests int) {
 			t.Helper()
 			want := ""
 			if code == http.StatusPartialContent {
 				want = o.body[from:min(to, int(o.size.Load()))]
 			}
 			for range 2 {
-				time.Sleep(2 * endsFor)
-				r.is(r.get("/rec.ts", "Range", contentRangeOf(from, to)), code, want, "")
+				time.Sleep(2 * sizeTTL)
+				r.expect(r.get("/rec.ts", "Range", byteRange(from, to)), code, want, "")
 			}
-			r.trips("", trips)
+			r.expectOriginRequests("", requests)
 		}
 		f(0, 1000, 206, 1)
 		f(2<<20, 2<<20+1000, 416, 3) // each time there might be more
 		for range 10 {
-			r.is(r.get("/rec.ts", "Range", contentRangeOf(2<<20, 2<<20+1000)), 416, "", "; hit") // not so soon
+			r.expect(r.get("/rec.ts", "Range", byteRange(2<<20, 2<<20+1000)), 416, "", "; hit") // not so soon
 		}
-		r.trips("", 3)
+		r.expectOriginRequests("", 3)
 		o.size.Store(2<<20 + 500)
 		f(2<<20, 2<<20+1000, 206, 5) // as much as there is, and the same again
 		o.size.Store(3 << 20)
@@ -63,18 +63,18 @@ func TestFileStillWritten(t *testing.T) {
 
 // What a live playlist lists may still be written to, whatever its date says: a part of what is wanted is
 // not enough.
-func TestListedFileStillWritten(t *testing.T) {
+func TestGrowingLiveSegmentIsRevalidated(t *testing.T) {
 	f := func(list string, want int) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
-			o := &recording{body: noise(2 << 20), idle: time.Hour, list: list}
+			o := &growingFile{body: randomBytes(2 << 20), age: time.Hour, playlist: list}
 			o.size.Store(1 << 20)
-			r := newRig(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+			r := startCache(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 			r.get("/i.m3u8")
 			r.get("/rec.ts")
 			o.size.Store(2 << 20)
-			time.Sleep(2 * endsFor)
-			r.is(r.get("/rec.ts", "Range", contentRangeOf(1<<20-1000, 1<<20+1000)), 206, o.body[1<<20-1000:1<<20-1000+want], "")
+			time.Sleep(2 * sizeTTL)
+			r.expect(r.get("/rec.ts", "Range", byteRange(1<<20-1000, 1<<20+1000)), 206, o.body[1<<20-1000:1<<20-1000+want], "")
 		})
 	}
 	const list = "#EXTM3U\n#EXT-X-TARGETDURATION:60\n#EXTINF:60,\nrec.ts\n"

@@ -28,7 +28,7 @@ func (storedFile) Unwritten(int) (*store.Chunk, bool) { return nil, false }
 func (f storedFile) Written(_ int, ok bool) bool      { f.written <- ok; return false }
 
 // fillFolder writes n small files as an edge leaves them behind, each an object: /site/00000001.js and so on.
-func fillFolder(t testing.TB, dir string, n int) {
+func populateDisk(t testing.TB, dir string, n int) {
 	t.Helper()
 	d, err := store.OpenDisk(store.DiskOptions{Dir: dir, Limit: 4 << 30, Policy: "lru", Log: proxytest.Logger(t),
 		New: func() store.Record { return new(meta) }, Hash: keys.Hash, Gone: func(store.Record, int) {}})
@@ -80,12 +80,12 @@ func liveHeap() int64 {
 func BenchmarkStoredHeap(b *testing.B) {
 	const objects = 100_000
 	dir := b.TempDir()
-	fillFolder(b, dir, objects)
+	populateDisk(b, dir, objects)
 	for b.Loop() {
 		b.StopTimer()
 		before := liveHeap()
 		b.StartTimer()
-		r := newRig(b, http.NotFound, func(o *Options) { o.Dir, o.Disk, o.known = dir, 4<<30, 1 })
+		r := startCache(b, http.NotFound, func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 4<<30, 1 })
 		proxytest.WaitFor(b, "the folder is read", func() bool { return r.Status().(Status).Objects == objects })
 		b.StopTimer()
 		b.ReportMetric(float64(liveHeap()-before)/objects, "heap-B/object")

@@ -17,11 +17,11 @@ import (
 )
 
 // A rig is a cache that runs between an origin and viewers, all on sockets; in a bubble, on pipes.
-type rig struct {
+type testCache struct {
 	*Cache
 	t      testing.TB
 	wrap   func(proxy.Upstream) proxy.Upstream
-	origin *origin
+	origin *testOrigin
 	edge   *httptest.Server
 	client *http.Client // of the edge
 }
@@ -48,15 +48,15 @@ func startServer(t testing.TB, serve http.HandlerFunc) (*httptest.Server, *http.
 }
 
 // An origin counts what it is asked.
-type origin struct {
+type testOrigin struct {
 	*httptest.Server
-	to   *http.Transport
-	mu   sync.Mutex
-	seen []*http.Request
+	transport *http.Transport
+	mu        sync.Mutex
+	seen      []*http.Request
 }
 
 // asked returns the requests for a path, "" for all.
-func (o *origin) asked(path string) (reqs []*http.Request) {
+func (o *testOrigin) requests(path string) (reqs []*http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, r := range o.seen {
@@ -68,23 +68,23 @@ func (o *origin) asked(path string) (reqs []*http.Request) {
 }
 
 // newRig starts one; change may change the options.
-func newRig(t testing.TB, serve http.HandlerFunc, change ...func(*Options)) *rig {
+func startCache(t testing.TB, serve http.HandlerFunc, change ...func(*Options)) *testCache {
 	t.Helper()
-	return newRigOn(t, func(u proxy.Upstream) proxy.Upstream { return u }, serve, change...)
+	return startCacheWith(t, func(u proxy.Upstream) proxy.Upstream { return u }, serve, change...)
 }
 
 // newRigOn is newRig with what wrap makes of the upstream.
-func newRigOn(t testing.TB, wrap func(proxy.Upstream) proxy.Upstream, serve http.HandlerFunc, change ...func(*Options)) *rig {
+func startCacheWith(t testing.TB, wrap func(proxy.Upstream) proxy.Upstream, serve http.HandlerFunc, change ...func(*Options)) *testCache {
 	t.Helper()
-	o := &origin{}
-	o.Server, o.to = startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	o := &testOrigin{}
+	o.Server, o.transport = startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		o.mu.Lock()
 		o.seen = append(o.seen, r.Clone(context.Background()))
 		o.mu.Unlock()
 		serve(w, r)
 	})
 	t.Cleanup(o.Close)
-	r := &rig{t: t, origin: o, wrap: wrap}
+	r := &testCache{t: t, origin: o, wrap: wrap}
 	r.start(change...)
 	return r
 }
@@ -94,7 +94,7 @@ func testOptions() Options {
 		Timeout: 10 * proxytest.Timeout, Lag: 10 * proxytest.Timeout}
 }
 
-func (r *rig) start(change ...func(*Options)) {
+func (r *testCache) start(change ...func(*Options)) {
 	t := r.t
 	t.Helper()
 	opt := testOptions()
@@ -106,7 +106,7 @@ func (r *rig) start(change ...func(*Options)) {
 		out := req.Clone(req.Context())
 		out.URL.Scheme, out.URL.Host = "http", r.origin.Listener.Addr().String()
 		out.RequestURI = ""
-		return r.origin.to.RoundTrip(out)
+		return r.origin.transport.RoundTrip(out)
 	}})
 	c, err := New(opt, env)
 	if err != nil {
@@ -126,7 +126,7 @@ func (r *rig) start(change ...func(*Options)) {
 		r.edge.CloseClientConnections()
 		r.edge.Close()
 		stop()
-		r.origin.to.CloseIdleConnections()
+		r.origin.transport.CloseIdleConnections()
 		if used := c.store.tiers.RAM.Used(); used != 0 {
 			t.Errorf("%d bytes of RAM are left in use", used)
 		}
@@ -134,7 +134,7 @@ func (r *rig) start(change ...func(*Options)) {
 }
 
 // emptyRAM has everything leave the RAM, as soon as nobody reads or writes it.
-func (r *rig) emptyRAM() {
+func (r *testCache) emptyRAM() {
 	r.t.Helper()
 	ram := r.store.tiers.RAM
 	proxytest.WaitFor(r.t, "all that is stored can go", func() bool {
@@ -145,16 +145,16 @@ func (r *rig) emptyRAM() {
 }
 
 // A reply is an answer, read to its end.
-type reply struct {
+type testResponse struct {
 	*http.Response
 	body string
 	err  error // of the body
 }
 
 // do asks the edge; fields are names and values in turn, Host among them.
-func (r *rig) do(method, target string, fields ...string) reply {
+func (r *testCache) do(method, target string, headers ...string) testResponse {
 	r.t.Helper()
-	got := r.try(method, target, fields...)
+	got := r.try(method, target, headers...)
 	if got.err != nil && got.StatusCode == 0 {
 		r.t.Errorf("%s %s: %v", method, target, got.err)
 	}
@@ -162,36 +162,36 @@ func (r *rig) do(method, target string, fields ...string) reply {
 }
 
 // try is do of what may break off before it has begun.
-func (r *rig) try(method, target string, fields ...string) reply {
+func (r *testCache) try(method, target string, headers ...string) testResponse {
 	r.t.Helper()
 	req, err := http.NewRequest(method, r.edge.URL+target, nil)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	for i := 0; i < len(fields); i += 2 {
-		req.Header.Add(fields[i], fields[i+1])
+	for i := 0; i < len(headers); i += 2 {
+		req.Header.Add(headers[i], headers[i+1])
 	}
 	if host := req.Header.Get("Host"); host != "" {
 		req.Host = host
 	}
 	res, err := r.client.Do(req)
 	if err != nil {
-		return reply{Response: &http.Response{Header: http.Header{}}, err: err}
+		return testResponse{Response: &http.Response{Header: http.Header{}}, err: err}
 	}
 	defer res.Body.Close()
 	var body strings.Builder
 	body.Grow(int(max(0, res.ContentLength))) // growing costs more than all else under the race detector
 	_, err = io.Copy(&body, res.Body)
-	return reply{res, body.String(), err}
+	return testResponse{res, body.String(), err}
 }
 
-func (r *rig) get(target string, fields ...string) reply {
+func (r *testCache) get(target string, headers ...string) testResponse {
 	r.t.Helper()
-	return r.do("GET", target, fields...)
+	return r.do("GET", target, headers...)
 }
 
 // is checks an answer's code, body ("*" for any) and a part of its Cache-Status.
-func (r *rig) is(got reply, code int, body, status string) {
+func (r *testCache) expect(got testResponse, code int, body, status string) {
 	r.t.Helper()
 	cs := strings.Join(got.Header["Cache-Status"], " | ")
 	if got.StatusCode != code || body != "*" && got.body != body || !strings.Contains(cs, status) || got.err != nil {
@@ -200,9 +200,9 @@ func (r *rig) is(got reply, code int, body, status string) {
 }
 
 // trips checks how often the origin was asked for a path.
-func (r *rig) trips(path string, want int) {
+func (r *testCache) expectOriginRequests(path string, want int) {
 	r.t.Helper()
-	if got := len(r.origin.asked(path)); got != want {
+	if got := len(r.origin.requests(path)); got != want {
 		r.t.Errorf("the origin was asked %d times for %q, want %d", got, path, want)
 	}
 }

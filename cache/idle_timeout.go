@@ -10,7 +10,7 @@ import (
 
 // A silence bounds how long an origin may be silent: before its header, and
 // between bytes, as far as somebody is waiting for them.
-type silence struct {
+type idleTimeout struct {
 	timer  *time.Timer
 	limit  time.Duration // 0: none any more
 	cancel context.CancelCauseFunc
@@ -18,30 +18,30 @@ type silence struct {
 
 // limitSilence returns a context that ends when the origin has been silent for limit. The
 // silence must be stopped.
-func limitSilence(ctx context.Context, limit time.Duration) (context.Context, *silence) {
+func withIdleTimeout(ctx context.Context, limit time.Duration) (context.Context, *idleTimeout) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}) })
-	return ctx, &silence{timer, limit, cancel}
+	return ctx, &idleTimeout{timer, limit, cancel}
 }
 
 // stop ends the context as well: its parent, which may be that of the cache, would else keep it.
-func (s *silence) stop() {
+func (s *idleTimeout) stop() {
 	s.timer.Stop()
 	s.cancel(nil)
 }
 
 // body returns the answer's body under that limit.
-func (s *silence) body(r io.Reader) io.Reader {
+func (s *idleTimeout) wrap(r io.Reader) io.Reader {
 	s.timer.Stop()
-	return silenceReader{s, r}
+	return idleTimeoutReader{s, r}
 }
 
-type silenceReader struct {
-	*silence
+type idleTimeoutReader struct {
+	*idleTimeout
 	r io.Reader
 }
 
-func (s silenceReader) Read(b []byte) (int, error) {
+func (s idleTimeoutReader) Read(b []byte) (int, error) {
 	if s.limit > 0 {
 		s.timer.Reset(s.limit)
 		defer s.timer.Stop()
@@ -50,7 +50,7 @@ func (s silenceReader) Read(b []byte) (int, error) {
 }
 
 // why is err, or that the origin was silent if that is why.
-func why(ctx context.Context, err error) error {
+func causeOf(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && err != nil {
 		return cause
 	}

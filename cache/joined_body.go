@@ -18,11 +18,11 @@ import (
 // a time than it is asked for (RFC 9110 §15.3.7). The rest is asked for when
 // somebody reads on. It must be closed.
 type joinedBody struct {
-	ask  func(from int64) (body io.ReadCloser, to int64, err error)
-	body io.ReadCloser // of the latest answer; nil before the first
-	pos  int64         // of the next byte
-	end  int64         // one behind the last byte of body
-	to   int64         // one behind the last byte that is wanted
+	fetch func(from int64) (body io.ReadCloser, to int64, err error)
+	body  io.ReadCloser // of the latest answer; nil before the first
+	pos   int64         // of the next byte
+	end   int64         // one behind the last byte of body
+	to    int64         // one behind the last byte that is wanted
 }
 
 // Read implements io.Reader.
@@ -50,7 +50,7 @@ func (j *joinedBody) Read(b []byte) (n int, err error) {
 // next has the origin asked for what is left.
 func (j *joinedBody) next() (err error) {
 	j.Close()
-	j.body, j.end, err = j.ask(j.pos)
+	j.body, j.end, err = j.fetch(j.pos)
 	return err
 }
 
@@ -65,21 +65,21 @@ func (j *joinedBody) Close() error {
 }
 
 // A version is what tells one state of an object from another.
-type version struct {
+type objectVersion struct {
 	header http.Header
 	size   int64
 }
 
 // join returns a span of a version, of which nothing has been asked for yet; again makes a
 // request for the object.
-func (c *Cache) join(again func() *http.Request, of version, s rules.ByteRange) *joinedBody {
-	return &joinedBody{pos: s.From, end: s.From, to: s.To, ask: func(from int64) (io.ReadCloser, int64, error) {
-		asked := rules.ByteRange{From: from, To: s.To}
-		res, err := c.askOrigin(forward.ResumeRequest(again(), from, s.To-1, rules.StrongValidator(of.header)))
+func (c *Cache) newJoinedBody(newRequest func() *http.Request, of objectVersion, s rules.ByteRange) *joinedBody {
+	return &joinedBody{pos: s.From, end: s.From, to: s.To, fetch: func(from int64) (io.ReadCloser, int64, error) {
+		requested := rules.ByteRange{From: from, To: s.To}
+		res, err := c.roundTrip(forward.ResumeRequest(newRequest(), from, s.To-1, rules.StrongValidator(of.header)))
 		if err != nil {
 			return nil, 0, err
 		}
-		to, err := of.holds(res, asked)
+		to, err := of.checkPartial(res, requested)
 		if err != nil {
 			res.Body.Close() //nolint:errcheck // nothing of it is wanted
 			return nil, 0, err
@@ -90,11 +90,11 @@ func (c *Cache) join(again func() *http.Request, of version, s rules.ByteRange) 
 
 // firstPart is how much of a part that nobody has asked for is read before its answer is
 // given to many, in bytes. Origins that do so send a million or two.
-const firstPart = 4 << 20
+const maxUnrequestedPartial = 4 << 20
 
 // begun returns where a part ends that nobody has asked for, and how long the whole is. It is an
 // error if the part is not the beginning.
-func begun(res *http.Response) (to, size int64, err error) {
+func parseLeadingRange(res *http.Response) (to, size int64, err error) {
 	s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
 	if !ok || s.From != 0 || size < s.To {
 		return 0, 0, fmt.Errorf("%s was not asked for, with Content-Range %q", res.Status, res.Header.Get("Content-Range"))
@@ -103,7 +103,7 @@ func begun(res *http.Response) (to, size int64, err error) {
 }
 
 // becomesWhole makes the answer with a part one with all of it, whose bytes are in body.
-func becomesWhole(res *http.Response, size int64, body io.ReadCloser) {
+func convertTo200(res *http.Response, size int64, body io.ReadCloser) {
 	res.Body = body
 	res.StatusCode, res.Status, res.ContentLength = http.StatusOK, "200 OK", size
 	res.Header.Del("Content-Range")
@@ -114,28 +114,28 @@ func becomesWhole(res *http.Response, size int64, body io.ReadCloser) {
 // completed makes a part that nobody has asked for the whole, with status 200: what has
 // come is its beginning, and the rest is asked for as it is read. If the origin does not give
 // what comes next either, the answer stays what it is. watched bounds how long it is silent.
-func (c *Cache) completed(res *http.Response, again func() *http.Request, watched func(io.Reader) io.Reader) error {
-	to, size, err := begun(res)
-	if err == nil && to > firstPart {
+func (c *Cache) completePartial(res *http.Response, newRequest func() *http.Request, withTimeout func(io.Reader) io.Reader) error {
+	to, size, err := parseLeadingRange(res)
+	if err == nil && to > maxUnrequestedPartial {
 		err = fmt.Errorf("%d bytes of %d were not asked for", to, size)
 	}
 	if err != nil {
 		return err
 	}
-	came := res.Body
-	first, err := c.readAll(watched(io.LimitReader(came, to)))
-	res.Body = readCloser{io.MultiReader(bytes.NewReader(first), came), came}
-	rest := c.join(again, version{res.Header.Clone(), size}, rules.ByteRange{From: to, To: size})
+	original := res.Body
+	first, err := c.readAll(withTimeout(io.LimitReader(original, to)))
+	res.Body = readCloser{io.MultiReader(bytes.NewReader(first), original), original}
+	rest := c.newJoinedBody(newRequest, objectVersion{res.Header.Clone(), size}, rules.ByteRange{From: to, To: size})
 	next := make([]byte, min(1, size-to))
 	if err == nil {
-		_, err = io.ReadFull(watched(rest), next)
+		_, err = io.ReadFull(withTimeout(rest), next)
 	}
 	if err != nil || int64(len(first)) < to {
 		rest.Close() //nolint:errcheck // read from only
 		return cmp.Or(err, io.ErrUnexpectedEOF)
 	}
-	came.Close() //nolint:errcheck // all of it is here
-	becomesWhole(res, size, readCloser{io.MultiReader(bytes.NewReader(append(first, next...)), rest), rest})
+	original.Close() //nolint:errcheck // all of it is here
+	convertTo200(res, size, readCloser{io.MultiReader(bytes.NewReader(append(first, next...)), rest), rest})
 	return nil
 }
 
@@ -146,30 +146,30 @@ type readCloser struct {
 
 // wholeFor gives one viewer all there is, if they have asked for that and a part has come. It keeps
 // nothing of it: the rest is asked for when the viewer has the part.
-func (c *Cache) wholeFor(req *http.Request, res *http.Response) {
+func (c *Cache) completePrivatePartial(req *http.Request, res *http.Response) {
 	if res.StatusCode != http.StatusPartialContent || req.Method != http.MethodGet || req.Header["Range"] != nil {
 		return
 	}
-	to, size, err := begun(res)
+	to, size, err := parseLeadingRange(res)
 	if err != nil {
 		return // it is what the origin gives them
 	}
-	again := func() *http.Request { return req }
-	all := c.join(again, version{res.Header.Clone(), size}, rules.ByteRange{From: 0, To: size})
+	newRequest := func() *http.Request { return req }
+	all := c.newJoinedBody(newRequest, objectVersion{res.Header.Clone(), size}, rules.ByteRange{From: 0, To: size})
 	all.body, all.end = res.Body, to
-	becomesWhole(res, size, all)
+	convertTo200(res, size, all)
 }
 
 // holds checks that an answer is a part of this version that begins where it should.
 // It returns where the part ends: it may be shorter or longer than what was asked for.
-func (v version) holds(res *http.Response, asked rules.ByteRange) (to int64, err error) {
+func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRange) (to int64, err error) {
 	switch res.StatusCode {
 	case http.StatusPartialContent:
 		s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
-		if !ok || s.From != asked.From || s.To <= s.From {
-			return 0, fmt.Errorf("asked for bytes %d to %d, got Content-Range %q", asked.From, asked.To-1, res.Header.Get("Content-Range"))
+		if !ok || s.From != requested.From || s.To <= s.From {
+			return 0, fmt.Errorf("asked for bytes %d to %d, got Content-Range %q", requested.From, requested.To-1, res.Header.Get("Content-Range"))
 		}
-		if size != v.size || rules.HeaderDiffers(res.Header, v.header, "Etag") || rules.HeaderDiffers(res.Header, v.header, "Last-Modified") || v.recoded(res.Header) {
+		if size != v.size || rules.HeaderDiffers(res.Header, v.header, "Etag") || rules.HeaderDiffers(res.Header, v.header, "Last-Modified") || v.isRecoded(res.Header) {
 			return 0, store.ErrChanged // whatever the origin made of If-Range
 		}
 		return s.To, nil
@@ -181,10 +181,10 @@ func (v version) holds(res *http.Response, asked rules.ByteRange) (to int64, err
 
 // recoded reports whether a part is in another coding. Only where it was asked for by a validator
 // it need not say in which (RFC 9110 §15.3.7).
-func (v version) recoded(part http.Header) bool {
-	is, was := part.Get("Content-Encoding"), v.header.Get("Content-Encoding")
-	if is == "" && rules.StrongValidator(v.header) != "" {
+func (v objectVersion) isRecoded(part http.Header) bool {
+	info, was := part.Get("Content-Encoding"), v.header.Get("Content-Encoding")
+	if info == "" && rules.StrongValidator(v.header) != "" {
 		return false
 	}
-	return !strings.EqualFold(is, was) && !(rules.IsIdentity(is) && rules.IsIdentity(was))
+	return !strings.EqualFold(info, was) && !(rules.IsIdentity(info) && rules.IsIdentity(was))
 }

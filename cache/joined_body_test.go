@@ -14,7 +14,7 @@ import (
 
 // sparing serves a file, at most a million bytes at a time as many small video servers do.
 // What it does without a Range is whole's business; nil serves the first million.
-func sparing(body string, whole http.HandlerFunc, fields ...string) http.HandlerFunc {
+func servePartial(body string, whole http.HandlerFunc, headers ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		from := 0
 		if n, _ := fmt.Sscanf(req.Header.Get("Range"), "bytes=%d-", &from); n == 0 && whole != nil {
@@ -22,8 +22,8 @@ func sparing(body string, whole http.HandlerFunc, fields ...string) http.Handler
 			return
 		}
 		to := min(from+1e6, len(body)) // whatever end was asked for
-		for i := 0; i < len(fields); i += 2 {
-			w.Header().Set(fields[i], fields[i+1])
+		for i := 0; i < len(headers); i += 2 {
+			w.Header().Set(headers[i], headers[i+1])
 		}
 		w.Header().Set("Content-Type", "video/mp4")
 		w.Header().Set("Content-Range", rules.ContentRange(rules.ByteRange{From: int64(from), To: int64(to)}, int64(len(body))))
@@ -35,13 +35,13 @@ func sparing(body string, whole http.HandlerFunc, fields ...string) http.Handler
 
 // A film plays through the edge if it plays from the origin, which may give less of it
 // than it is asked for.
-func TestOriginGivesLess(t *testing.T) {
+func TestShortPartialResponsesAreJoined(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(3500000)
+		body := randomBytes(3500000)
 		f := func(what string, serve http.HandlerFunc) {
 			t.Helper()
-			r := newRig(t, serve)
+			r := startCache(t, serve)
 			for range 2 {
 				got := ""
 				for len(got) < len(body) { // as browsers do: from where they are
@@ -62,25 +62,25 @@ func TestOriginGivesLess(t *testing.T) {
 		refuse := func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "Requires Range header", http.StatusBadRequest)
 		}
-		f("with an ETag", sparing(body, nil, "Etag", `"a"`))
-		f("with an ETag, for ranges only", sparing(body, refuse, "Etag", `"a"`))
-		f("without a validator", sparing(body, page(body, "Content-Type", "video/mp4", "Content-Length", "3500000")))
-		f("without a validator, always in parts", sparing(body, nil))
-		f("without a validator, for ranges only", sparing(body, refuse))
-		f("not to be stored", sparing(body, refuse, "Cache-Control", "no-store"))
+		f("with an ETag", servePartial(body, nil, "Etag", `"a"`))
+		f("with an ETag, for ranges only", servePartial(body, refuse, "Etag", `"a"`))
+		f("without a validator", servePartial(body, serveText(body, "Content-Type", "video/mp4", "Content-Length", "3500000")))
+		f("without a validator, always in parts", servePartial(body, nil))
+		f("without a validator, for ranges only", servePartial(body, refuse))
+		f("not to be stored", servePartial(body, refuse, "Cache-Control", "no-store"))
 	})
 }
 
 // Of what comes in parts that nobody has asked for viewers get all.
-func TestPartThatNobodyAskedFor(t *testing.T) {
+func TestUnrequestedPartialIsCompleted(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(2500000)
-		f := func(status string, fields ...string) {
+		body := randomBytes(2500000)
+		f := func(status string, headers ...string) {
 			t.Helper()
-			r := newRig(t, sparing(body, nil, fields...))
-			r.is(r.get("/film.mp4"), 200, body, "fwd=uri-miss")
-			r.is(r.get("/film.mp4"), 200, body, status)
+			r := startCache(t, servePartial(body, nil, headers...))
+			r.expect(r.get("/film.mp4"), 200, body, "fwd=uri-miss")
+			r.expect(r.get("/film.mp4"), 200, body, status)
 		}
 		f("; hit", "Etag", `"a"`)
 		f("; hit")
@@ -89,13 +89,13 @@ func TestPartThatNobodyAskedFor(t *testing.T) {
 }
 
 // Parts of two versions are not put together.
-func TestPartsOfTwoVersions(t *testing.T) {
+func TestPartialsOfTwoVersionsAreNotJoined(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		var n atomic.Int32
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			v := string('a' + n.Add(1))
-			sparing(strings.Repeat(v, 2500000), nil, "Etag", `"`+v+`"`)(w, req)
+			servePartial(strings.Repeat(v, 2500000), nil, "Etag", `"`+v+`"`)(w, req)
 		})
 		if got := r.get("/film.mp4"); got.err == nil && got.StatusCode == http.StatusOK && strings.Count(got.body, got.body[:1]) != len(got.body) {
 			t.Errorf("%d bytes of several versions, and a clean end", len(got.body))
@@ -105,13 +105,13 @@ func TestPartsOfTwoVersions(t *testing.T) {
 
 // A viewer who passes gets the first part as it comes, and the rest behind it; a part that ends early
 // is no end.
-func TestPartForOneViewer(t *testing.T) {
+func TestPrivatePartialIsStreamed(t *testing.T) {
 	t.Parallel()
-	came := &counted{Reader: strings.NewReader("12345")}
-	res := &http.Response{StatusCode: http.StatusPartialContent, Header: http.Header{"Content-Range": {"bytes 0-9/20"}}, Body: io.NopCloser(came)}
-	(&Cache{}).wholeFor(&http.Request{Method: http.MethodGet}, res)
-	if came.n > 0 || res.StatusCode != http.StatusOK || res.ContentLength != 20 {
-		t.Errorf("%d bytes were read ahead; %d, %d bytes long", came.n, res.StatusCode, res.ContentLength)
+	original := &byteCountingReader{Reader: strings.NewReader("12345")}
+	res := &http.Response{StatusCode: http.StatusPartialContent, Header: http.Header{"Content-Range": {"bytes 0-9/20"}}, Body: io.NopCloser(original)}
+	(&Cache{}).completePrivatePartial(&http.Request{Method: http.MethodGet}, res)
+	if original.n > 0 || res.StatusCode != http.StatusOK || res.ContentLength != 20 {
+		t.Errorf("%d bytes were read ahead; %d, %d bytes long", original.n, res.StatusCode, res.ContentLength)
 	}
 	if body, err := io.ReadAll(res.Body); err != io.ErrUnexpectedEOF || string(body) != "12345" {
 		t.Errorf("read %q, %v", body, err)
@@ -119,24 +119,24 @@ func TestPartForOneViewer(t *testing.T) {
 }
 
 // A counted reader knows how much was read of it.
-type counted struct {
+type byteCountingReader struct {
 	io.Reader
 	n int
 }
 
-func (c *counted) Read(b []byte) (int, error) {
+func (c *byteCountingReader) Read(b []byte) (int, error) {
 	n, err := c.Reader.Read(b)
 	c.n += n
 	return n, err
 }
 
 // Parts are put together only if they are in one coding.
-func TestPartsInTwoCodings(t *testing.T) {
+func TestPartialsNeedSameEncoding(t *testing.T) {
 	f := func(first, second string, together bool, validator ...string) {
 		t.Helper()
-		of := version{http.Header{"Content-Encoding": {first}, "Etag": validator}, 20}
+		of := objectVersion{http.Header{"Content-Encoding": {first}, "Etag": validator}, 20}
 		part := http.Header{"Content-Encoding": {second}, "Content-Range": {"bytes 10-19/20"}}
-		_, err := of.holds(&http.Response{StatusCode: http.StatusPartialContent, Header: part}, rules.ByteRange{From: 10, To: 20})
+		_, err := of.checkPartial(&http.Response{StatusCode: http.StatusPartialContent, Header: part}, rules.ByteRange{From: 10, To: 20})
 		if (err == nil) != together {
 			t.Errorf("%q and %q, %v: %v", first, second, validator, err)
 		}

@@ -16,20 +16,20 @@ import (
 func objectStore(w http.ResponseWriter, req *http.Request) {
 	path, _, _ := strings.Cut(req.RequestURI, "?")
 	name, _ := url.QueryUnescape(path)
-	page(name, "Cache-Control", "max-age=600", "Etag", `"1"`)(w, req)
+	serveText(name, "Cache-Control", "max-age=600", "Etag", `"1"`)(w, req)
 }
 
 // Who writes a name in another way may mean another file: only the origin knows.
-func TestNamesAsWritten(t *testing.T) {
+func TestPathSpellingsAreSeparateKeys(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, objectStore)
+		r := startCache(t, objectStore)
 		f := func(target, want string) {
 			t.Helper()
-			r.is(r.get(target), 200, want, "stored")
-			r.is(r.get(target), 200, want, "; hit")
-			if asked := r.origin.asked(""); asked[len(asked)-1].RequestURI != target {
-				t.Errorf("the origin was asked for %s, the viewer wrote %s", asked[len(asked)-1].RequestURI, target)
+			r.expect(r.get(target), 200, want, "stored")
+			r.expect(r.get(target), 200, want, "; hit")
+			if requested := r.origin.requests(""); requested[len(requested)-1].RequestURI != target {
+				t.Errorf("the origin was asked for %s, the viewer wrote %s", requested[len(requested)-1].RequestURI, target)
 			}
 		}
 		f("/C%2B%2B.mp4", "/C++.mp4")
@@ -47,9 +47,9 @@ func TestNamesAsWritten(t *testing.T) {
 }
 
 // An order to forget means a file however it is written.
-func TestForgottenHoweverWritten(t *testing.T) {
+func TestPurgeCoversAllSpellings(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, objectStore)
+	r := startCache(t, objectStore)
 	f := func(what string, forget func()) {
 		t.Helper()
 		spellings := []string{"/a+b.mp4?x=1&y=2", "/a%2Bb.mp4?x=1&y=2", "/a%2bb.mp4?y=2&x=1"}
@@ -57,13 +57,13 @@ func TestForgottenHoweverWritten(t *testing.T) {
 			r.get(target)
 		}
 		other := r.get("/a+c.mp4?x=1&y=2")
-		before := len(r.origin.asked(""))
+		before := len(r.origin.requests(""))
 		forget()
 		for _, target := range spellings {
-			r.is(r.get(target), 200, "*", "stored")
+			r.expect(r.get(target), 200, "*", "stored")
 		}
-		r.is(r.get("/a+c.mp4?x=1&y=2"), 200, other.body, "; hit")
-		if n := len(r.origin.asked("")) - before; n < len(spellings) {
+		r.expect(r.get("/a+c.mp4?x=1&y=2"), 200, other.body, "; hit")
+		if n := len(r.origin.requests("")) - before; n < len(spellings) {
 			t.Errorf("%s: %d of %d are asked for again", what, n, len(spellings))
 		}
 	}
@@ -81,21 +81,21 @@ func TestForgottenHoweverWritten(t *testing.T) {
 }
 
 // What a playlist lists is known by the names that players ask for it by.
-func TestListedAsWritten(t *testing.T) {
+func TestPlaylistURIsMatchRequestKeys(t *testing.T) {
 	t.Parallel()
-	f := func(base, uri, asked string) {
+	f := func(base, uri, requested string) {
 		t.Helper()
 		if playlist.Of(base) != playlist.Playlist {
 			t.Fatalf("%s is no playlist", base)
 		}
-		u, err := url.ParseRequestURI(asked)
+		u, err := url.ParseRequestURI(requested)
 		if err != nil {
 			t.Fatal(err)
 		}
 		name, err := keys.NameFromURL(u)
 		m := media.Parse(base, media.LivePlaylist, []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\n"+uri+"\n"))
 		if err != nil || m == nil || m.Segments[0] != (keys.Target{Path: name, Query: u.RawQuery}) {
-			t.Errorf("%q in %q: %+v, and players ask for %s: %q", uri, base, m, asked, name)
+			t.Errorf("%q in %q: %+v, and players ask for %s: %q", uri, base, m, requested, name)
 		}
 	}
 	f("/a/i.m3u8", "seg 1(2).ts", "/a/seg%201(2).ts")

@@ -8,40 +8,40 @@ import (
 // What an older version has left on the disk is used, however viewers write its name, and is there
 // after another restart. testdata/older was written by commit 255d6a9, which had been asked for
 // /film(1).mp4?b=2&a=1 and /a+b.mp4.
-func TestFilesOfAnOlderVersion(t *testing.T) {
-	t.Run("known", func(t *testing.T) { olderFiles(t, 0) })
-	t.Run("notes", func(t *testing.T) { olderFiles(t, 1) })
+func TestLegacyFilesAreServed(t *testing.T) {
+	t.Run("known", func(t *testing.T) { testLegacyFiles(t, 0) })
+	t.Run("notes", func(t *testing.T) { testLegacyFiles(t, 1) })
 }
 
 // olderFiles is the test, with so many objects known whole.
-func olderFiles(t *testing.T, known int) {
+func testLegacyFiles(t *testing.T, known int) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/older")); err != nil {
 		t.Fatal(err)
 	}
 	const stored = "stored by an older version"
-	serve := page("from the origin", "Cache-Control", "max-age=600")
-	disk := func(o *Options) { o.Dir, o.Disk, o.known = dir, 64<<20, known }
-	f := func(name, there string, ask func(t bubble, r *rig)) {
+	serve := serveText("from the origin", "Cache-Control", "max-age=600")
+	disk := func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 64<<20, known }
+	f := func(name, there string, ask func(t bubble, r *testCache)) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
-				r := newRig(t, serve, disk)
+				r := startCache(t, serve, disk)
 				<-r.store.tiers.Disk.Scanned()
-				if known == 0 && !(r.onDisk(there) && r.onDisk("/a+b.mp4")) {
+				if known == 0 && !(r.isOnDisk(there) && r.isOnDisk("/a+b.mp4")) {
 					t.Error("not all is known")
 				}
 				ask(t, r)
 			})
 		})
 	}
-	f("first", "/film(1).mp4?a=1&b=2", func(t bubble, r *rig) {
-		r.is(r.get("/a%2Bb.mp4"), 200, "from the origin", "stored") // that was another file to some origins
-		r.is(r.get("/a+b.mp4"), 200, stored, "; hit")
-		r.is(r.get("/film(1).mp4?b=2&a=1"), 200, stored, "; hit")
-		r.is(r.get("/film(1).mp4?b=2&a=3"), 200, "from the origin", "stored")
+	f("first", "/film(1).mp4?a=1&b=2", func(t bubble, r *testCache) {
+		r.expect(r.get("/a%2Bb.mp4"), 200, "from the origin", "stored") // that was another file to some origins
+		r.expect(r.get("/a+b.mp4"), 200, stored, "; hit")
+		r.expect(r.get("/film(1).mp4?b=2&a=1"), 200, stored, "; hit")
+		r.expect(r.get("/film(1).mp4?b=2&a=3"), 200, "from the origin", "stored")
 	})
-	f("again", "%/film(1).mp4?b=2&a=1", func(t bubble, r *rig) {
-		r.is(r.get("/film(1).mp4?b=2&a=1"), 200, stored, "; hit")
-		r.trips("", 0)
+	f("again", "%/film(1).mp4?b=2&a=1", func(t bubble, r *testCache) {
+		r.expect(r.get("/film(1).mp4?b=2&a=1"), 200, stored, "; hit")
+		r.expectOriginRequests("", 0)
 	})
 }

@@ -31,13 +31,13 @@ func newLiveStreams(o *Options) liveStreams {
 // A latestPlaylist is the newest version of a live playlist that blocking requests have
 // brought.
 type latestPlaylist struct {
-	object weak.Pointer[object] // weak, because the RAM tier stops counting an evicted object
-	is     *media.Playlist      // without its URIs
+	object   weak.Pointer[object] // weak, because the RAM tier stops counting an evicted object
+	position *media.Playlist      // without its URIs
 }
 
 // ruled applies the rules for media to what RFC 9111 says of an answer.
-func (c *Cache) ruled(cl media.Class, is *media.Playlist, m *meta, v rules.Verdict, a *fillRequest) rules.Verdict {
-	if !c.media(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
+func (c *Cache) applyMediaRules(cl media.Class, info *media.Playlist, m *meta, v rules.Verdict, a *fillRequest) rules.Verdict {
+	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
 	msn, part, _, blocks := media.ParseBlockingReload(a.key.Query)
@@ -46,50 +46,50 @@ func (c *Cache) ruled(cl media.Class, is *media.Playlist, m *meta, v rules.Verdi
 	var target time.Duration
 	if of != nil {
 		target = of.Target
-		if is == nil && cl >= media.Multivariant && cl <= media.StaticMPD && m.Status == http.StatusOK {
-			is = of
+		if info == nil && cl >= media.Multivariant && cl <= media.StaticMPD && m.Status == http.StatusOK {
+			info = of
 		}
 	}
 	if blocks && m.Status == http.StatusOK {
-		blocks = is != nil && is.Contains(msn, part) // not if the origin has ignored it
+		blocks = info != nil && info.Contains(msn, part) // not if the origin has ignored it
 	}
 	if len(a.header["Authorization"]) > 0 && !v.Shared {
 		return v // only as far as the origin has said that it is for others (RFC 9111 §3.5)
 	}
-	ruled := media.AdjustVerdict(cl, is, m.Status, v, blocks, live, target)
-	if is != nil && is.Class == media.VODPlaylist && !v.Explicit && (is.First > 0 || c.live.streams.WasLive(a.key.Stream())) {
+	ruled := media.AdjustVerdict(cl, info, m.Status, v, blocks, live, target)
+	if info != nil && info.Class == media.VODPlaylist && !v.Explicit && (info.First > 0 || c.live.streams.WasLive(a.key.Stream())) {
 		// A live one that has ended, for now: encoders end their playlist when they
 		// are restarted.
-		ruled.Fresh = min(ruled.Fresh, max(media.MinLiveTTL, min(is.Duration()/2, media.MaxLiveTTL)))
+		ruled.Fresh = min(ruled.Fresh, max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL)))
 	}
 	return ruled
 }
 
 // listed draws the conclusions from a playlist that has come; was is the one that was
 // stored, nil for none.
-func (c *Cache) listed(o *object, is *media.Playlist, was *object) {
-	if is == nil {
+func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
+	if info == nil {
 		return
 	}
 	now, m := time.Now(), o.meta.Load()
-	name, host := m.stream(), m.key().Host()
-	ch := c.live.streams.Update(name, is, now)
-	since := is.ValidSince(now)
-	if is.Class == media.StaticMPD && was == nil { // nothing of it is stored: no need to look through all there is
+	name, host := m.streamName(), m.key().Host()
+	ch := c.live.streams.Update(name, info, now)
+	since := info.ValidSince(now)
+	if info.Class == media.StaticMPD && was == nil { // nothing of it is stored: no need to look through all there is
 		since = time.Time{}
 	}
-	c.rehabilitate(ch.Listed, host)
+	c.dropCachedErrors(ch.Listed, host)
 	if !since.IsZero() { // what was stored before it can have been is validated
-		c.doubt(ch.Listed, host, since)
+		c.markStale(ch.Listed, host, since)
 	}
 	if ch.Restarted {
-		c.met.restarts.inc()
+		c.metrics.restarts.inc()
 		c.log.Info("stream has begun anew", zap.String("path", m.Path))
 	}
-	c.doubt(ch.Stale, host, now)
-	c.ahead(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)
-	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && is.Class == media.LivePlaylist {
-		c.live.setLatest(name, o, is) // viewers get it from now on
+	c.markStale(ch.Stale, host, now)
+	c.prefetch(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)
+	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && info.Class == media.LivePlaylist {
+		c.live.setLatest(name, o, info) // viewers get it from now on
 	}
 }
 
@@ -107,15 +107,15 @@ func (l *liveStreams) setLatest(name string, o *object, p *media.Playlist) {
 func (l *liveStreams) getLatest(name string) (*object, *media.Playlist) {
 	n, _ := l.latest.Get(name)
 	if o := n.object.Value(); o != nil && !o.IsInvalid() {
-		return o, n.is
+		return o, n.position
 	}
 	return nil, nil
 }
 
 // rehabilitate forgets that things were not there, now that a playlist lists them.
-func (c *Cache) rehabilitate(targets []keys.Target, host string) {
+func (c *Cache) dropCachedErrors(targets []keys.Target, host string) {
 	for _, t := range targets {
-		for _, o := range c.store.table.all(c.idOf(t, host)) {
+		for _, o := range c.store.table.variants(c.idOf(t, host)) {
 			if o.meta.Load().Status >= 400 {
 				o.Invalidate()
 			}
@@ -128,28 +128,28 @@ func (c *Cache) idOf(t keys.Target, host string) string { return c.keys.From(hos
 
 // doubt has what was stored under names of a host until then validated before it is used
 // again; of a folder, all media in it.
-func (c *Cache) doubt(targets []keys.Target, host string, until time.Time) {
-	folders := map[string]bool{}
+func (c *Cache) markStale(targets []keys.Target, host string, until time.Time) {
+	dirs := map[string]bool{}
 	for _, t := range targets {
 		if strings.HasSuffix(t.Path, "/") {
-			folders[keys.PathOf(t.Path)] = true
+			dirs[keys.PathOf(t.Path)] = true
 			continue
 		}
-		c.store.rouse(c.idOf(t, host))
-		for _, o := range c.store.table.all(c.idOf(t, host)) {
+		c.store.loadStubs(c.idOf(t, host))
+		for _, o := range c.store.table.variants(c.idOf(t, host)) {
 			if !o.meta.Load().Answered.After(until) {
 				o.purge(true)
 			}
 		}
 	}
-	if len(folders) == 0 {
+	if len(dirs) == 0 {
 		return
 	}
-	for folder := range folders {
-		c.ban(purge.Order{Prefix: keys.EscapePath(folder), Soft: true, At: time.Now()})
+	for dir := range dirs {
+		c.ban(purge.Order{Prefix: keys.EscapePath(dir), Soft: true, At: time.Now()})
 	}
 	c.store.table.each(func(o *object) bool { // once for all of them: an MPD may have hundreds
-		if m := o.meta.Load(); m.Class == media.Segment && !m.Answered.After(until) && m.key().Host() == host && folders[folderOf(keys.PathOf(m.Path))] {
+		if m := o.meta.Load(); m.Class == media.Segment && !m.Answered.After(until) && m.key().Host() == host && dirs[dirOf(keys.PathOf(m.Path))] {
 			o.purge(true)
 		}
 		return true
@@ -157,18 +157,18 @@ func (c *Cache) doubt(targets []keys.Target, host string, until time.Time) {
 }
 
 // folderOf is a path up to its last slash.
-func folderOf(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
+func dirOf(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
 
 // ahead fetches what viewers of a host are about to ask for.
-func (c *Cache) ahead(targets []keys.Target, host string) {
+func (c *Cache) prefetch(targets []keys.Target, host string) {
 	if c.store.tiers.RAM.Limit() == 0 {
 		return
 	}
 	for _, t := range targets {
-		a := c.requestFor(t, host)
-		if o, unshared := c.store.table.find(a.key.ID, a.header); o == nil && unshared.IsZero() && len(a.viewer.extra) == 0 && !c.store.sleeps(a.key.ID) { // else nobody knows what to tell the origin
+		a := c.newInternalRequest(t, host)
+		if o, uncacheableUntil := c.store.table.find(a.key.ID, a.header); o == nil && uncacheableUntil.IsZero() && len(a.viewer.extra) == 0 && !c.store.hasStub(a.key.ID) { // else nobody knows what to tell the origin
 			if _, first := c.joinFill(a, a.header, nil, nil, nil, false); first {
-				c.met.prefetched.inc()
+				c.metrics.prefetched.inc()
 			}
 		}
 	}
@@ -202,28 +202,28 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 func (m *meta) key() keys.Key { return keys.Key{ID: m.Key, Query: m.Query} }
 
 // stream is the name under which streams know a playlist, or look for a segment.
-func (m *meta) stream() string { return m.key().Stream() }
+func (m *meta) streamName() string { return m.key().Stream() }
 
 // noticed tells the streams that somebody asks for something of theirs, and has
 // what follows fetched. It is called once a second for each object at most.
-func (c *Cache) noticed(o *object, m *meta, now time.Time) {
-	if !c.media(m.Class) {
+func (c *Cache) onAccess(o *object, m *meta, now time.Time) {
+	if !c.hasMediaRules(m.Class) {
 		return
 	}
-	c.live.streams.Touch(m.stream(), now)
+	c.live.streams.Touch(m.streamName(), now)
 	if m.Class == media.Segment {
-		c.ahead(c.live.streams.NextSegments(m.stream(), c.options().Prefetch), m.key().Host())
+		c.prefetch(c.live.streams.NextSegments(m.streamName(), c.options().Prefetch), m.key().Host())
 	}
 }
 
 // frozen reports whether an answer with a live playlist is to be refused because
 // the stream stands still.
-func (c *Cache) frozen(m *meta, now time.Time) bool {
-	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.streams.IsFrozen(m.stream(), now)
+func (c *Cache) isRejectedAsFrozen(m *meta, now time.Time) bool {
+	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.streams.IsFrozen(m.streamName(), now)
 }
 
 // standing are the live playlists in use that do not move.
-func (l *liveStreams) standing(now time.Time) (names []string) {
+func (l *liveStreams) frozenPlaylists(now time.Time) (names []string) {
 	for _, name := range l.streams.Paths() {
 		if l.streams.IsFrozen(name, now) {
 			names = append(names, name)

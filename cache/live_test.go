@@ -21,24 +21,24 @@ import (
 )
 
 // old is the age at which a playlist of live is asked for again.
-const old = 500*time.Millisecond + 1
+const playlistExpiry = 500*time.Millisecond + 1
 
 // live is a live origin: a playlist of three segments, the first of which is
 // number first; what it lists is there.
-type live struct {
+type liveOrigin struct {
 	first atomic.Int64
 	ended atomic.Bool
-	life  atomic.Value // what segments say
+	epoch atomic.Value // what segments say
 }
 
-func newLive(first int64) *live {
-	l := &live{}
+func newLiveOrigin(first int64) *liveOrigin {
+	l := &liveOrigin{}
 	l.first.Store(first)
-	l.life.Store("one")
+	l.epoch.Store("one")
 	return l
 }
 
-func (l *live) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (l *liveOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	first := l.first.Load()
 	if strings.HasSuffix(req.URL.Path, ".m3u8") {
 		w.Header().Set("Content-Type", "application/vnd.apple.mpegurl")
@@ -59,26 +59,26 @@ func (l *live) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.NotFound(w, req)
 		return
 	}
-	fmt.Fprintf(w, "segment %d of life %s", n, l.life.Load())
+	fmt.Fprintf(w, "segment %d of life %s", n, l.epoch.Load())
 }
 
 // A live playlist is asked for once in half a target duration, though the origin
 // says no-cache; segments, of which it says nothing, are stored.
 func TestLivePlaylist(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		l := newLive(10)
-		r := newRig(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+		l := newLiveOrigin(10)
+		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 		for range 5 {
-			r.is(r.get("/live/index.m3u8?token=abc"), 200, "*", "")
-			r.is(r.get("/live/seg12.ts?token=xyz"), 200, "segment 12 of life one", "")
+			r.expect(r.get("/live/index.m3u8?token=abc"), 200, "*", "")
+			r.expect(r.get("/live/seg12.ts?token=xyz"), 200, "segment 12 of life one", "")
 		}
-		r.trips("/live/index.m3u8", 1)
-		r.trips("/live/seg12.ts", 1)
-		time.Sleep(old)
+		r.expectOriginRequests("/live/index.m3u8", 1)
+		r.expectOriginRequests("/live/seg12.ts", 1)
+		time.Sleep(playlistExpiry)
 		r.get("/live/index.m3u8?token=abc")
 		synctest.Wait() // it may be asked for while the old one is served
-		r.trips("/live/index.m3u8", 2)
-		for _, req := range r.origin.asked("") {
+		r.expectOriginRequests("/live/index.m3u8", 2)
+		for _, req := range r.origin.requests("") {
 			if req.URL.RawQuery != "" {
 				t.Errorf("%s: a token goes to the origin, and is in no key", req.URL)
 			}
@@ -87,56 +87,56 @@ func TestLivePlaylist(t *testing.T) {
 }
 
 // What is not there yet is not asked for again, until the playlist lists it.
-func TestNegativeEndsWithPlaylist(t *testing.T) {
+func TestCached404EndsWhenSegmentIsListed(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		l := newLive(10)
-		r := newRig(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+		l := newLiveOrigin(10)
+		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 		r.get("/live/index.m3u8")
 		synctest.Wait() // until it has been read
 		for range 3 {
-			r.is(r.get("/live/seg13.ts"), 404, "*", "")
+			r.expect(r.get("/live/seg13.ts"), 404, "*", "")
 		}
-		r.trips("/live/seg13.ts", 1)
+		r.expectOriginRequests("/live/seg13.ts", 1)
 		l.first.Store(11)
-		time.Sleep(old)
+		time.Sleep(playlistExpiry)
 		proxytest.WaitFor(t, "the new playlist is there", func() bool {
 			return strings.Contains(r.get("/live/index.m3u8").body, "seg13")
 		})
-		r.is(r.get("/live/seg13.ts"), 200, "segment 13 of life one", "")
+		r.expect(r.get("/live/seg13.ts"), 200, "segment 13 of life one", "")
 	})
 }
 
-func TestNextSegmentIsFetchedAhead(t *testing.T) {
+func TestNewestSegmentIsPrefetched(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		l := newLive(10)
-		r := newRig(t, l.ServeHTTP)
+		l := newLiveOrigin(10)
+		r := startCache(t, l.ServeHTTP)
 		r.get("/live/index.m3u8")
 		synctest.Wait() // until it has been read
 		r.get("/live/seg12.ts")
 		l.first.Store(11)
-		time.Sleep(old)
+		time.Sleep(playlistExpiry)
 		proxytest.WaitFor(t, "segment 13 is there before anybody asks", func() bool {
 			r.get("/live/index.m3u8")
-			return len(r.origin.asked("/live/seg13.ts")) == 1
+			return len(r.origin.requests("/live/seg13.ts")) == 1
 		})
-		r.is(r.get("/live/seg13.ts"), 200, "segment 13 of life one", "")
-		r.trips("/live/seg13.ts", 1)
+		r.expect(r.get("/live/seg13.ts"), 200, "segment 13 of life one", "")
+		r.expectOriginRequests("/live/seg13.ts", 1)
 	})
 }
 
 // Whoever plays from some segments behind the live edge, or something stored, finds the
 // very next segment.
-func TestVeryNextSegment(t *testing.T) {
+func TestFollowingSegmentIsPrefetched(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		for _, ended := range []bool{false, true} {
-			l := newLive(10)
+			l := newLiveOrigin(10)
 			l.ended.Store(ended)
-			r := newRig(t, l.ServeHTTP)
+			r := startCache(t, l.ServeHTTP)
 			r.get("/live/index.m3u8")
 			synctest.Wait() // until it has been read
 			r.get("/live/seg10.ts")
 			if ended { // one alone may be a seek
-				r.trips("/live/seg11.ts", 0)
+				r.expectOriginRequests("/live/seg11.ts", 0)
 				r.get("/live/seg11.ts")
 			}
 			next := "/live/seg11.ts"
@@ -144,34 +144,34 @@ func TestVeryNextSegment(t *testing.T) {
 				next = "/live/seg12.ts"
 			}
 			synctest.Wait()
-			r.trips(next, 1)
+			r.expectOriginRequests(next, 1)
 			if !ended {
-				r.trips("/live/seg12.ts", 0) // that is for whoever asks for 11
+				r.expectOriginRequests("/live/seg12.ts", 0) // that is for whoever asks for 11
 			}
-			r.is(r.get(next), 200, "*", "")
-			r.trips(next, 1)
+			r.expect(r.get(next), 200, "*", "")
+			r.expectOriginRequests(next, 1)
 		}
 	})
 }
 
 // What the edge asks for by itself it asks of the viewers' host, and finds again.
-func TestAheadOnAHost(t *testing.T) {
+func TestPrefetchKeepsHost(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		const host = "tv.example:8080"
-		l := newLive(10)
-		r := newRigOn(t, keepHost, l.ServeHTTP)
+		l := newLiveOrigin(10)
+		r := startCacheWith(t, keepHost, l.ServeHTTP)
 		r.get("/live/index.m3u8", "Host", host)
 		synctest.Wait() // until it has been read
 		r.get("/live/seg12.ts", "Host", host)
 		l.first.Store(11)
-		time.Sleep(old)
+		time.Sleep(playlistExpiry)
 		proxytest.WaitFor(t, "segment 13 is there before anybody asks", func() bool {
 			r.get("/live/index.m3u8", "Host", host)
-			return len(r.origin.asked("/live/seg13.ts")) == 1
+			return len(r.origin.requests("/live/seg13.ts")) == 1
 		})
-		r.is(r.get("/live/seg13.ts", "Host", host), 200, "segment 13 of life one", "")
-		r.trips("/live/seg13.ts", 1)
-		if got := r.origin.asked("/live/seg13.ts")[0].Host; got != host {
+		r.expect(r.get("/live/seg13.ts", "Host", host), 200, "segment 13 of life one", "")
+		r.expectOriginRequests("/live/seg13.ts", 1)
+		if got := r.origin.requests("/live/seg13.ts")[0].Host; got != host {
 			t.Errorf("the origin was asked for host %q, want %q", got, host)
 		}
 	})
@@ -180,19 +180,19 @@ func TestAheadOnAHost(t *testing.T) {
 // Two hosts that have a playlist of one path have two streams.
 func TestStreamsOfTwoHosts(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		lives := map[string]*live{"one.example": newLive(10), "two.example": newLive(500)}
-		r := newRigOn(t, keepHost, func(w http.ResponseWriter, req *http.Request) { lives[req.Host].ServeHTTP(w, req) },
+		lives := map[string]*liveOrigin{"one.example": newLiveOrigin(10), "two.example": newLiveOrigin(500)}
+		r := startCacheWith(t, keepHost, func(w http.ResponseWriter, req *http.Request) { lives[req.Host].ServeHTTP(w, req) },
 			func(o *Options) { o.Prefetch = 0 })
 		for range 2 {
 			for host, l := range lives {
 				first := l.first.Add(1)
-				time.Sleep(old)
+				time.Sleep(playlistExpiry)
 				proxytest.WaitFor(t, "the playlist has moved", func() bool {
 					return strings.Contains(r.get("/live/index.m3u8", "Host", host).body, fmt.Sprintf("seg%d.ts", first+2))
 				})
 			}
 		}
-		if n := r.met.restarts.Load(); n != 0 {
+		if n := r.metrics.restarts.Load(); n != 0 {
 			t.Errorf("%d streams have begun anew, want none", n)
 		}
 	})
@@ -200,22 +200,22 @@ func TestStreamsOfTwoHosts(t *testing.T) {
 
 // An encoder that is stopped ends its playlist; when it is back viewers see it, and
 // not an hour later.
-func TestEndedStreamGoesOn(t *testing.T) {
+func TestEndedStreamResumes(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		for _, first := range []int64{0, 7} { // known as live before, or to be seen from its numbers
-			l := newLive(first)
-			r := newRig(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+			l := newLiveOrigin(first)
+			r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 			if first == 0 {
 				r.get("/live/index.m3u8")
 				synctest.Wait() // until it has been read
 			}
 			l.ended.Store(true)
-			time.Sleep(old)
+			time.Sleep(playlistExpiry)
 			proxytest.WaitFor(t, "the end is seen", func() bool {
 				return strings.Contains(r.get("/live/index.m3u8").body, "ENDLIST")
 			})
 			l.ended.Store(false)
-			time.Sleep(old)
+			time.Sleep(playlistExpiry)
 			proxytest.WaitFor(t, "it goes on", func() bool {
 				return !strings.Contains(r.get("/live/index.m3u8").body, "ENDLIST")
 			})
@@ -227,10 +227,10 @@ func TestEndedStreamGoesOn(t *testing.T) {
 // replaced: it is stored, but not for a day, and a reload asks.
 func TestUnlistedMedia(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, counting(nil))
-		r.is(r.get("/a.mp4"), 200, "1", "stored")
-		r.is(r.get("/a.mp4"), 200, "1", "; hit; ttl=3600")
-		r.is(r.get("/a.mp4", "Cache-Control", "no-cache"), 200, "2", "fwd=stale")
+		r := startCache(t, countingOrigin(nil))
+		r.expect(r.get("/a.mp4"), 200, "1", "stored")
+		r.expect(r.get("/a.mp4"), 200, "1", "; hit; ttl=3600")
+		r.expect(r.get("/a.mp4", "Cache-Control", "no-cache"), 200, "2", "fwd=stale")
 	})
 }
 
@@ -238,32 +238,32 @@ func TestUnlistedMedia(t *testing.T) {
 // served any more.
 func TestRestart(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		l := newLive(0)
-		r := newRig(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+		l := newLiveOrigin(0)
+		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 		l.first.Store(5)
 		r.get("/live/index.m3u8")
 		synctest.Wait() // until it has been read
 		for n := 5; n < 8; n++ {
 			r.get(fmt.Sprintf("/live/seg%d.ts", n))
 		}
-		l.life.Store("two")
+		l.epoch.Store("two")
 		l.first.Store(0)
-		time.Sleep(old)
+		time.Sleep(playlistExpiry)
 		proxytest.WaitFor(t, "the restart is seen", func() bool {
 			return strings.Contains(r.get("/live/index.m3u8").body, "seg0.ts")
 		})
 		l.first.Store(5)
-		r.is(r.get("/live/seg5.ts"), 200, "segment 5 of life two", "")
+		r.expect(r.get("/live/seg5.ts"), 200, "segment 5 of life two", "")
 	})
 }
 
 func TestFrozenStream(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		l := newLive(0)
-		r := newRig(t, l.ServeHTTP, func(o *Options) { o.Frozen = "404" })
-		r.is(r.get("/live/index.m3u8"), 200, "*", "")
+		l := newLiveOrigin(0)
+		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Frozen = "404" })
+		r.expect(r.get("/live/index.m3u8"), 200, "*", "")
 		proxytest.WaitFor(t, "a stream that stands still is refused", func() bool {
-			time.Sleep(old)
+			time.Sleep(playlistExpiry)
 			return r.get("/live/index.m3u8").StatusCode == 404
 		})
 		if s := r.Status().(Status); s.Frozen != 1 {
@@ -277,7 +277,7 @@ func TestFrozenStream(t *testing.T) {
 
 // lowLatency answers blocking reloads when the part is there, as gohlslib does:
 // no-cache, no ETag.
-func lowLatency(parts *atomic.Int64, wake *sync.Cond) http.HandlerFunc {
+func lowLatencyOrigin(parts *atomic.Int64, wake *sync.Cond) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		msn, part, _, ok := media.ParseBlockingReload(req.URL.RawQuery)
 		wake.L.Lock()
@@ -306,29 +306,29 @@ func TestBlockingReload(t *testing.T) {
 		var parts atomic.Int64
 		parts.Store(5)
 		wake := sync.NewCond(&sync.Mutex{})
-		r := newRig(t, lowLatency(&parts, wake), func(o *Options) { o.Prefetch = 0 })
-		r.is(r.get("/live/ll.m3u8"), 200, "*", "")
+		r := startCache(t, lowLatencyOrigin(&parts, wake), func(o *Options) { o.Prefetch = 0 })
+		r.expect(r.get("/live/ll.m3u8"), 200, "*", "")
 		var wg sync.WaitGroup
 		for i := range 20 {
 			wg.Go(func() {
 				got := r.get(fmt.Sprintf("/live/ll.m3u8?session=%d&_HLS_msn=2&_HLS_part=1", i))
-				r.is(got, 200, "*", "")
+				r.expect(got, 200, "*", "")
 				if !strings.Contains(got.body, "part5.mp4") {
 					t.Errorf("answered without what was waited for:\n%s", got.body)
 				}
 			})
 		}
-		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.asked("")) == 2 })
+		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.requests("")) == 2 })
 		wake.L.Lock()
 		parts.Store(7)
 		wake.L.Unlock()
 		wake.Broadcast()
 		wg.Wait()
-		r.trips("", 2)
-		r.is(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=2"), 200, "*", "hit") // the last answer has part 6, too
-		r.is(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=0"), 200, "*", "hit")
-		r.trips("", 2)
-		if got := r.origin.asked("")[1].URL.RawQuery; got != "_HLS_msn=2&_HLS_part=1" {
+		r.expectOriginRequests("", 2)
+		r.expect(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=2"), 200, "*", "hit") // the last answer has part 6, too
+		r.expect(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=0"), 200, "*", "hit")
+		r.expectOriginRequests("", 2)
+		if got := r.origin.requests("")[1].URL.RawQuery; got != "_HLS_msn=2&_HLS_part=1" {
 			t.Errorf("the origin was asked %q", got)
 		}
 	})
@@ -340,20 +340,20 @@ func TestReloadOfLowLatency(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var parts atomic.Int64
 		parts.Store(6)
-		r := newRig(t, lowLatency(&parts, sync.NewCond(&sync.Mutex{})), func(o *Options) { o.Prefetch = 0 })
-		r.is(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=1"), 200, "*", "stored")
-		r.is(r.get("/live/ll.m3u8"), 200, "*", "; hit")
-		r.is(r.get("/live/ll.m3u8", "Cache-Control", "no-cache"), 200, "*", "stored")
+		r := startCache(t, lowLatencyOrigin(&parts, sync.NewCond(&sync.Mutex{})), func(o *Options) { o.Prefetch = 0 })
+		r.expect(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=1"), 200, "*", "stored")
+		r.expect(r.get("/live/ll.m3u8"), 200, "*", "; hit")
+		r.expect(r.get("/live/ll.m3u8", "Cache-Control", "no-cache"), 200, "*", "stored")
 	})
 }
 
 // What a playlist means for what is stored is known before anybody gets that playlist.
-func TestConclusionsComeFirst(t *testing.T) {
+func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var first atomic.Int64
 		first.Store(1000)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-			page(fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:2,\n%[1]d.ts\n", first.Load()))(w, req)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			serveText(fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:2,\n%[1]d.ts\n", first.Load()))(w, req)
 		}, func(o *Options) { o.Prefetch = 0 })
 		r.get("/live/i.m3u8")
 		before, _ := r.store.table.find("/live/i.m3u8", nil)
@@ -379,19 +379,21 @@ func TestConclusionsComeFirst(t *testing.T) {
 }
 
 // However many folders an MPD has its segments in, what is stored is gone through once.
-func TestManyFoldersAreDoubtedAtOnce(t *testing.T) {
-	c := &Cache{store: &storage{table: newTable()}}
+func TestMarkStaleScansTableOnce(t *testing.T) {
+	c := &Cache{store: &storage{table: newObjectTable()}}
 	for n := range 1000 {
 		o := &object{store: c.store}
 		o.meta.Store(&meta{Meta: store.Meta{Key: fmt.Sprintf("/vod/%d.m4s", n)}, Path: "/vod/1.m4s", Class: media.Segment})
 		c.store.table.insert(o, nil)
 	}
-	var folders []keys.Target
+	var dirs []keys.Target
 	for n := range 100 {
-		folders = append(folders, keys.Target{Path: fmt.Sprintf("/live/%d/", n)})
+		dirs = append(dirs, keys.Target{Path: fmt.Sprintf("/live/%d/", n)})
 	}
-	cost := func(of []keys.Target) float64 { return testing.AllocsPerRun(5, func() { c.doubt(of, "", time.Now()) }) }
-	if one, all := cost(folders[:1]), cost(folders); all > 2*one {
-		t.Errorf("%v allocations for a folder, %v for %d", one, all, len(folders))
+	cost := func(of []keys.Target) float64 {
+		return testing.AllocsPerRun(5, func() { c.markStale(of, "", time.Now()) })
+	}
+	if one, all := cost(dirs[:1]), cost(dirs); all > 2*one {
+		t.Errorf("%v allocations for a folder, %v for %d", one, all, len(dirs))
 	}
 }

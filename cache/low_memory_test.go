@@ -15,7 +15,7 @@ import (
 )
 
 // begin asks for each path and leaves the answers unread.
-func (r *rig) begin(paths []string) []*http.Response {
+func (r *testCache) startDownloads(paths []string) []*http.Response {
 	r.t.Helper()
 	to := r.client.Transport.(*http.Transport)
 	to.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -26,16 +26,16 @@ func (r *rig) begin(paths []string) []*http.Response {
 		return c, err
 	}
 	answers := make([]*http.Response, len(paths))
-	var asked sync.WaitGroup
+	var requested sync.WaitGroup
 	for i, path := range paths {
-		asked.Go(func() {
+		requested.Go(func() {
 			var err error
 			if answers[i], err = r.client.Get(r.edge.URL + path); err != nil {
 				r.t.Errorf("%s: %v", path, err)
 			}
 		})
 	}
-	asked.Wait()
+	requested.Wait()
 	if r.t.Failed() {
 		r.t.FailNow()
 	}
@@ -43,13 +43,13 @@ func (r *rig) begin(paths []string) []*http.Response {
 }
 
 // end reads all answers at once, and checks that they are whole.
-func (r *rig) end(answers []*http.Response, want string) {
+func (r *testCache) finishDownloads(answers []*http.Response, want string) {
 	r.t.Helper()
 	var viewers sync.WaitGroup
 	for _, res := range answers {
 		viewers.Go(func() {
 			defer res.Body.Close()
-			if n, err := compare(res.Body, want); err != nil || n != len(want) {
+			if n, err := matchingPrefix(res.Body, want); err != nil || n != len(want) {
 				r.t.Errorf("%s: %d bytes are as they should be, %v, want all %d (%s)", res.Request.URL.Path, n, err, len(want), res.Header["Cache-Status"])
 			}
 		})
@@ -58,7 +58,7 @@ func (r *rig) end(answers []*http.Response, want string) {
 }
 
 // compare reads a body to its end, and returns how much of it is as wanted, without holding it.
-func compare(body io.Reader, want string) (same int, err error) {
+func matchingPrefix(body io.Reader, want string) (same int, err error) {
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := body.Read(buf)
@@ -76,7 +76,7 @@ func compare(body io.Reader, want string) (same int, err error) {
 }
 
 // films are paths, some of them several times.
-func films(n, of int) (paths []string) {
+func videoPaths(n, of int) (paths []string) {
 	for i := range n {
 		paths = append(paths, fmt.Sprintf("/film%d.mp4", i%of))
 	}
@@ -84,10 +84,10 @@ func films(n, of int) (paths []string) {
 }
 
 // plainFile serves a body without ranges; in pieces it does not say how long it is.
-func plainFile(body string, pieces bool) http.HandlerFunc {
+func serveWithoutRanges(body string, sliceable bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
-		if !pieces {
+		if !sliceable {
 			w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 		}
 		for left := body; left != ""; {
@@ -101,23 +101,23 @@ func plainFile(body string, pieces bool) http.HandlerFunc {
 }
 
 // However little RAM there is for all who watch, an answer that has begun ends whole.
-func TestAnswersEndWhole(t *testing.T) {
+func TestResponsesCompleteWithLowMemory(t *testing.T) {
 	t.Parallel()
 	f := func(name string, size int, serve func(body string) http.HandlerFunc) {
 		t.Run(name, func(t *testing.T) {
-			body := noise(size)
-			r := newRig(t, serve(body), func(o *Options) { o.Memory = 4 << 20 })
-			r.end(r.begin(films(24, 20)), body)
+			body := randomBytes(size)
+			r := startCache(t, serve(body), func(o *Options) { o.Memory = 4 << 20 })
+			r.finishDownloads(r.startDownloads(videoPaths(24, 20)), body)
 		})
 	}
-	f("in ranges", 3<<20+5, func(body string) http.HandlerFunc { return file(body, `"a"`) })
-	f("larger than the RAM", 5<<20, func(body string) http.HandlerFunc { return file(body, `"a"`) })
-	f("without ranges", 500_000, func(body string) http.HandlerFunc { return plainFile(body, false) })
-	f("of unknown length", 3<<20, func(body string) http.HandlerFunc { return plainFile(body, true) })
+	f("in ranges", 3<<20+5, func(body string) http.HandlerFunc { return serveFile(body, `"a"`) })
+	f("larger than the RAM", 5<<20, func(body string) http.HandlerFunc { return serveFile(body, `"a"`) })
+	f("without ranges", 500_000, func(body string) http.HandlerFunc { return serveWithoutRanges(body, false) })
+	f("of unknown length", 3<<20, func(body string) http.HandlerFunc { return serveWithoutRanges(body, true) })
 }
 
 // useIn has an object read in another second than this one.
-func (o *object) useIn(t *testing.T, second int) {
+func (o *object) touchAt(t *testing.T, second int) {
 	o.Touch(time.Unix(int64(second), 0))
 	r := o.NewReader(0, -1)
 	defer r.Close()
@@ -129,31 +129,31 @@ func (o *object) useIn(t *testing.T, second int) {
 }
 
 // Viewers who take long for large files take no RAM from what everybody asks for.
-func TestSlowViewersLeaveRoom(t *testing.T) {
+func TestSlowViewersDoNotEvictHotObjects(t *testing.T) {
 	t.Parallel()
-	film, hot := noise(3<<20), noise(200_000)
-	r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+	video, hot := randomBytes(3<<20), randomBytes(200_000)
+	r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 		if strings.HasPrefix(req.URL.Path, "/film") {
-			file(film, `"f"`)(w, req)
+			serveFile(video, `"f"`)(w, req)
 			return
 		}
-		file(hot, `"h"`)(w, req)
+		serveFile(hot, `"h"`)(w, req)
 	}, func(o *Options) { o.Memory = 16 << 20 })
 	all := func(status string) {
 		t.Helper()
 		for i := range 20 {
-			r.is(r.get(fmt.Sprintf("/hot%d.ts", i)), 200, hot, status)
+			r.expect(r.get(fmt.Sprintf("/hot%d.ts", i)), 200, hot, status)
 		}
 	}
 	for second := range 4 { // the index counts no more than one use in each
 		all("")
-		r.store.table.each(func(o *object) bool { o.useIn(t, second); return true })
+		r.store.table.each(func(o *object) bool { o.touchAt(t, second); return true })
 	}
-	watching := r.begin(films(40, 40))
+	watching := r.startDownloads(videoPaths(40, 40))
 	all("; hit")
 	for i := range 40 { // what comes meanwhile
-		r.is(r.get(fmt.Sprintf("/once%d.ts", i)), 200, hot, "")
+		r.expect(r.get(fmt.Sprintf("/once%d.ts", i)), 200, hot, "")
 	}
-	r.end(watching, film)
+	r.finishDownloads(watching, video)
 	all("; hit")
 }

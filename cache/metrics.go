@@ -11,9 +11,9 @@ import (
 
 // metrics are of the cache as a whole.
 type metrics struct {
-	hits, stale, misses, passed, trips, failures, broken counter
-	stored, validated, prefetched, purged, restarts      counter
-	fromRAM, fromDisk, filled                            counter
+	hits, stale, misses, passed, originRequests, failures, aborted counter
+	stored, validated, prefetched, purged, restarts                counter
+	fromRAM, fromDisk, filled                                      counter
 }
 
 // A counter is read by metrics and status page alike.
@@ -22,7 +22,7 @@ type counter struct{ atomic.Uint64 }
 func (n *counter) inc()        { n.Add(1) }
 func (n *counter) add(k int64) { n.Add(uint64(max(0, k))) }
 
-func (m *metrics) register(reg prometheus.Registerer, c *Cache) {
+func (m *metrics) registerWith(reg prometheus.Registerer, c *Cache) {
 	count := func(name, help string, n func() uint64) {
 		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_cache_" + name + "_total", Help: help},
 			func() float64 { return float64(n()) }))
@@ -35,9 +35,9 @@ func (m *metrics) register(reg prometheus.Registerer, c *Cache) {
 	expose(&m.stale, "stale", "Requests answered from what was stored and not fresh any more.")
 	expose(&m.misses, "misses", "Requests answered by what was fetched or validated for them, alone or together with others.")
 	expose(&m.passed, "passed", "Requests that went on for one viewer only.")
-	expose(&m.trips, "origin_requests", "Requests to the origins.")
+	expose(&m.originRequests, "origin_requests", "Requests to the origins.")
 	expose(&m.failures, "origin_failures", "Requests to the origins that brought no answer, a bad one, or half of one.")
-	expose(&m.broken, "broken", "Answers that broke off: the viewer went, or the origin failed halfway.")
+	expose(&m.aborted, "broken", "Answers that broke off: the viewer went, or the origin failed halfway.")
 	expose(&m.stored, "stored", "Objects stored, or the first slices of such, that came whole.")
 	expose(&m.validated, "validated", "Objects that the origin said are still good.")
 	expose(&m.prefetched, "prefetched", "Objects fetched ahead of viewers.")
@@ -47,7 +47,7 @@ func (m *metrics) register(reg prometheus.Registerer, c *Cache) {
 	expose(&m.fromDisk, "disk_bytes", "Bytes sent to viewers from disk.")
 	expose(&m.filled, "filled_bytes", "Bytes of bodies that came from the origins to be stored.")
 	gauge("ram_used_bytes", "What of -cache.memory is in use.", func() float64 { return float64(c.store.tiers.RAM.Used()) })
-	gauge("frozen_streams", "Live playlists in use that have not moved for three target durations.", func() float64 { return float64(len(c.live.standing(time.Now()))) })
+	gauge("frozen_streams", "Live playlists in use that have not moved for three target durations.", func() float64 { return float64(len(c.live.frozenPlaylists(time.Now()))) })
 	gauge("disk_failing", "1 while nothing can be written to -cache.dir.", func() float64 {
 		if c.store.tiers.Disk != nil && c.store.tiers.Disk.Paused() {
 			return 1
@@ -83,9 +83,9 @@ type Status struct {
 // Status implements proxy.Part.
 func (c *Cache) Status() any {
 	s := Status{
-		Hits: c.met.hits.Load(), Stale: c.met.stale.Load(), Misses: c.met.misses.Load(), Passed: c.met.passed.Load(),
-		OriginAsked: c.met.trips.Load(), BytesFromRAM: c.met.fromRAM.Load(), BytesFromDisk: c.met.fromDisk.Load(), BytesFilled: c.met.filled.Load(),
-		RAMUsed: proxy.Bytes(c.store.tiers.RAM.Used()), RAMLimit: c.opt.Memory, DiskLimit: c.opt.Disk, Frozen: len(c.live.standing(time.Now())),
+		Hits: c.metrics.hits.Load(), Stale: c.metrics.stale.Load(), Misses: c.metrics.misses.Load(), Passed: c.metrics.passed.Load(),
+		OriginAsked: c.metrics.originRequests.Load(), BytesFromRAM: c.metrics.fromRAM.Load(), BytesFromDisk: c.metrics.fromDisk.Load(), BytesFilled: c.metrics.filled.Load(),
+		RAMUsed: proxy.Bytes(c.store.tiers.RAM.Used()), RAMLimit: c.opt.Memory, DiskLimit: c.opt.Disk, Frozen: len(c.live.frozenPlaylists(time.Now())),
 	}
 	c.store.table.each(func(*object) bool { s.Objects++; return true })
 	if c.store.tiers.Disk != nil {

@@ -14,7 +14,7 @@ type object struct {
 	store.Object
 	store  *storage
 	meta   atomic.Pointer[meta]
-	header atomic.Pointer[commonHeader]
+	header atomic.Pointer[renderedHeader]
 }
 
 func newObject(s *storage, m *meta) *object {
@@ -51,7 +51,7 @@ func headerWeight(h http.Header) (size int) {
 }
 
 // Durable implements store.Description.
-func (o *object) Durable() bool { return o.meta.Load().durable() }
+func (o *object) Durable() bool { return o.meta.Load().isDurable() }
 
 // Lasting implements store.Description.
 func (o *object) Lasting() bool {
@@ -60,12 +60,12 @@ func (o *object) Lasting() bool {
 }
 
 // Endless implements store.Description.
-func (o *object) Endless() bool { return o.meta.Load().mayAir() }
+func (o *object) Endless() bool { return o.meta.Load().mayBeBroadcast() }
 
 // durable reports whether an object is worth a file: live playlists are gone
 // before it is written.
-func (m *meta) durable() bool {
-	return m.Status == http.StatusOK && !m.personal() && m.Class != media.LivePlaylist && m.Class != media.LiveMPD && (m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil)
+func (m *meta) isDurable() bool {
+	return m.Status == http.StatusOK && !m.hasCredentials() && m.Class != media.LivePlaylist && m.Class != media.LiveMPD && (m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil)
 }
 
 // update replaces the meta; it returns the new one.

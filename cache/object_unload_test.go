@@ -14,9 +14,9 @@ import (
 )
 
 // sleepers starts a cache on a folder of n small files, of which it knows few whole.
-func sleepers(t *testing.T, dir string, serve http.HandlerFunc, change ...func(*Options)) *rig {
+func startCacheWithStubs(t *testing.T, dir string, serve http.HandlerFunc, change ...func(*Options)) *testCache {
 	t.Helper()
-	r := newRig(t, serve, append([]func(*Options){func(o *Options) { o.Dir, o.Disk, o.known = dir, 64<<20, 1 }}, change...)...)
+	r := startCache(t, serve, append([]func(*Options){func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 64<<20, 1 }}, change...)...)
 	<-r.store.tiers.Disk.Scanned()
 	return r
 }
@@ -24,11 +24,11 @@ func sleepers(t *testing.T, dir string, serve http.HandlerFunc, change ...func(*
 func pathOfStored(i int) string { return storedMeta(i).Path }
 
 // Of what the folder has only notes are kept, and it is served all the same.
-func TestNotesServe(t *testing.T) {
+func TestStubsAreServed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	fillFolder(t, dir, 50)
-	r := sleepers(t, dir, http.NotFound)
+	populateDisk(t, dir, 50)
+	r := startCacheWithStubs(t, dir, http.NotFound)
 	if known, notes := r.store.tiers.Disk.NumLoaded(), r.store.tiers.Disk.NumStubs(); known > 2 || known+notes != 50 {
 		t.Errorf("%d objects are known whole, and there are %d notes, want 1 or 2, and 50 together", known, notes)
 	}
@@ -36,7 +36,7 @@ func TestNotesServe(t *testing.T) {
 		t.Errorf("%d objects, want 50", n)
 	}
 	proxytest.WaitFor(t, "operators see all", func() bool { // a busy machine may have read only some in time
-		objects, more := r.look("/site/", 100)
+		objects, more := r.listObjects("/site/", 100)
 		if !more && (len(objects) != 50 || objects[49].Disk != 4) {
 			t.Fatalf("operators see %d objects, the last one %+v", len(objects), objects[len(objects)-1])
 		}
@@ -44,17 +44,17 @@ func TestNotesServe(t *testing.T) {
 	})
 	var viewers sync.WaitGroup
 	for i := range 100 {
-		viewers.Go(func() { r.is(r.get(pathOfStored(i%50)), 200, "body", "") })
+		viewers.Go(func() { r.expect(r.get(pathOfStored(i%50)), 200, "body", "") })
 	}
 	viewers.Wait()
-	r.trips("", 0)
+	r.expectOriginRequests("", 0)
 	if notes := r.store.tiers.Disk.NumStubs(); notes != 0 {
 		t.Errorf("there are still %d notes of what has been asked for", notes)
 	}
 }
 
 // lullAll has notes kept of all that is on the disk, as if nobody had asked for anything for a while.
-func (r *rig) lullAll() {
+func (r *testCache) unloadAll() {
 	r.emptyRAM()
 	r.store.table.each(func(o *object) bool {
 		o.Unload(time.Now().Add(time.Hour))
@@ -63,34 +63,34 @@ func (r *rig) lullAll() {
 }
 
 // What has been asked for becomes a note again, and comes back with what has become of it since the start.
-func TestNotesComeAndGo(t *testing.T) {
+func TestObjectsUnloadAndReload(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		long := noise(700 << 10)
-		r := newRig(t, file(long, `"l"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+		long := randomBytes(700 << 10)
+		r := startCache(t, serveFile(long, `"l"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
 		for range 3 {
-			r.is(r.get("/long.mp4"), 200, long, "")
-			r.is(r.get("/long.mp4?b=2&a=1"), 200, long, "")
+			r.expect(r.get("/long.mp4"), 200, long, "")
+			r.expect(r.get("/long.mp4?b=2&a=1"), 200, long, "")
 			proxytest.WaitFor(t, "all is a note", func() bool {
-				r.lullAll()
+				r.unloadAll()
 				return r.store.tiers.Disk.NumLoaded() == 0 && r.store.tiers.Disk.NumStubs() == 2
 			})
-			if all := r.store.table.all("/long.mp4"); len(all) > 0 {
+			if all := r.store.table.variants("/long.mp4"); len(all) > 0 {
 				t.Errorf("the table still has %v", all)
 			}
 		}
-		r.is(r.get("/long.mp4", "Range", "bytes=300000-300009"), 206, long[300000:300010], "; hit")
-		r.trips("", 2)
+		r.expect(r.get("/long.mp4", "Range", "bytes=300000-300009"), 206, long[300000:300010], "; hit")
+		r.expectOriginRequests("", 2)
 	})
 }
 
 // Lookups, lulls, purges and evictions at once leave table, index and disk of one mind.
-func TestNotesRace(t *testing.T) {
+func TestConcurrentUnloadKeepsDiskConsistent(t *testing.T) {
 	t.Parallel()
 	const files = 64
 	dir := t.TempDir()
-	fillFolder(t, dir, files)
-	r := sleepers(t, dir, page("new!", "Cache-Control", "max-age=600"), func(o *Options) { o.Disk = 16 << 20 })
+	populateDisk(t, dir, files)
+	r := startCacheWithStubs(t, dir, serveText("new!", "Cache-Control", "max-age=600"), func(o *Options) { o.Disk = 16 << 20 })
 	var all sync.WaitGroup
 	for v := range 4 {
 		all.Go(func() {
@@ -111,10 +111,10 @@ func TestNotesRace(t *testing.T) {
 	done := make(chan struct{})
 	go func() { all.Wait(); close(done) }()
 	for {
-		r.lullAll()
+		r.unloadAll()
 		select {
 		case <-done:
-			r.agree()
+			r.expectDiskConsistent()
 			return
 		default:
 		}
@@ -122,7 +122,7 @@ func TestNotesRace(t *testing.T) {
 }
 
 // agree checks that what is counted, indexed and known is what is in the folder.
-func (r *rig) agree() {
+func (r *testCache) expectDiskConsistent() {
 	r.t.Helper()
 	d := r.store.tiers.Disk
 	proxytest.WaitFor(r.t, "the disk has what it counts", func() bool {
@@ -132,22 +132,22 @@ func (r *rig) agree() {
 }
 
 // A purge by prefix or tag holds for what there is only a note of: at once, after a restart, and until it has gone.
-func TestNotesPurged(t *testing.T) {
+func TestPurgeCoversStubs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	fillFolder(t, dir, 30)
-	serve := page("new!", "Cache-Control", "max-age=600", "Surrogate-Key", "site")
+	populateDisk(t, dir, 30)
+	serve := serveText("new!", "Cache-Control", "max-age=600", "Surrogate-Key", "site")
 	t.Run("before", func(t *testing.T) {
-		r := sleepers(t, dir, serve)
+		r := startCacheWithStubs(t, dir, serve)
 		r.purge(purge.Order{Tag: "tag7"})
 		r.purge(purge.Order{Prefix: "/site/0000001", Soft: true})
-		r.is(r.get(pathOfStored(7)), 200, "new!", "fwd=uri-miss")
-		r.is(r.get(pathOfStored(17)), 200, "new!", "fwd=stale")
-		r.is(r.get(pathOfStored(8)), 200, "body", "; hit")
+		r.expect(r.get(pathOfStored(7)), 200, "new!", "fwd=uri-miss")
+		r.expect(r.get(pathOfStored(17)), 200, "new!", "fwd=stale")
+		r.expect(r.get(pathOfStored(8)), 200, "body", "; hit")
 	})
-	r := sleepers(t, dir, serve)
-	r.is(r.get(pathOfStored(18)), 200, "new!", "fwd=stale")
-	r.is(r.get(pathOfStored(9)), 200, "body", "; hit")
+	r := startCacheWithStubs(t, dir, serve)
+	r.expect(r.get(pathOfStored(18)), 200, "new!", "fwd=stale")
+	r.expect(r.get(pathOfStored(9)), 200, "body", "; hit")
 	r.purge(purge.Order{Tag: "site"})
 	proxytest.WaitFor(t, "all has gone, and the bans with it", func() bool {
 		_, err := os.Stat(filepath.Join(dir, "purges"))
@@ -156,12 +156,12 @@ func TestNotesPurged(t *testing.T) {
 }
 
 // A restart before the notes have been gone through does not bring back what was purged.
-func TestBansSurvive(t *testing.T) {
+func TestBansSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	fillFolder(t, dir, 3)
+	populateDisk(t, dir, 3)
 	c := &Cache{}
-	before, err := newBans(c, filepath.Join(dir, "purges"))
+	before, err := loadBanList(c, filepath.Join(dir, "purges"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,8 +170,8 @@ func TestBansSurvive(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r := sleepers(t, dir, page("new!", "Cache-Control", "max-age=600"))
-	r.is(r.get(pathOfStored(0)), 200, "new!", "fwd=uri-miss")
-	r.is(r.get(pathOfStored(1)), 200, "new!", "fwd=uri-miss")
-	r.is(r.get(pathOfStored(2)), 200, "body", "; hit")
+	r := startCacheWithStubs(t, dir, serveText("new!", "Cache-Control", "max-age=600"))
+	r.expect(r.get(pathOfStored(0)), 200, "new!", "fwd=uri-miss")
+	r.expect(r.get(pathOfStored(1)), 200, "new!", "fwd=uri-miss")
+	r.expect(r.get(pathOfStored(2)), 200, "body", "; hit")
 }

@@ -55,7 +55,7 @@ type Options struct {
 	// answers at hand (proxy.Hit): who takes none of those for 30 s the front closes.
 	Lag time.Duration // default 30s
 
-	known int // see knownMost; for tests
+	maxLoaded int // see knownMost; for tests
 }
 
 // Flags declares the cache's flags; it is the mode's proxy.Register.
@@ -89,7 +89,7 @@ func (o *Options) Validate() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	bad(o.Memory != 0 && o.Memory < leastMemory, "-cache.memory %v: must be 0, or 4MiB or more", o.Memory)
+	bad(o.Memory != 0 && o.Memory < minMemory, "-cache.memory %v: must be 0, or 4MiB or more", o.Memory)
 	bad(o.Slice < 64<<10 || o.Slice > 16<<20 || o.Slice&(o.Slice-1) != 0, "-cache.slice %v: must be 64KiB to 16MiB, a power of two", o.Slice)
 	bad(o.Dir != "" && o.Disk < 16<<20, "-cache.disk %v: -cache.dir needs it to be 16MiB or more", o.Disk)
 	bad(o.Dir == "" && o.Disk != 0, "-cache.disk %v: there is no -cache.dir", o.Disk)
@@ -111,28 +111,28 @@ func (o *Options) ignored() proxy.QueryFilter {
 }
 
 // leastMemory is the smallest RAM tier, in bytes.
-const leastMemory = 4 << 20
+const minMemory = 4 << 20
 
 // fitting returns how much of a machine's memory the RAM tier may take: half of it, and where there is
 // more than 1 GiB all but 512 MiB or an eighth. The rest is for Go's heap, for sockets, and for the system.
-func fitting(machine int64) int64 {
-	return max(machine-min(machine/2, max(512<<20, machine/8)), leastMemory)
+func maxRAMTier(machine int64) int64 {
+	return max(machine-min(machine/2, max(512<<20, machine/8)), minMemory)
 }
 
 // fit cuts a size that the machine, or the container, has no room for. have is 0 where it is not known.
-func (o *Options) fit(have int64, log *zap.Logger) {
-	if have <= 0 || int64(o.Memory) <= fitting(have) {
+func (o *Options) capMemory(have int64, log *zap.Logger) {
+	if have <= 0 || int64(o.Memory) <= maxRAMTier(have) {
 		return
 	}
-	asked := o.Memory
-	o.Memory = proxy.Bytes(fitting(have) &^ (1<<20 - 1))
+	requested := o.Memory
+	o.Memory = proxy.Bytes(maxRAMTier(have) &^ (1<<20 - 1))
 	log.Warn("-cache.memory is more than there is room for, and has been cut",
-		zap.Stringer("asked", asked), zap.Stringer("memory", o.Memory), zap.Stringer("machine", proxy.Bytes(have)))
+		zap.Stringer("asked", requested), zap.Stringer("memory", o.Memory), zap.Stringer("machine", proxy.Bytes(have)))
 }
 
 // options are those that hold now, as far as they can change while the cache runs.
 func (c *Cache) options() *Options {
-	if o := c.now.Load(); o != nil {
+	if o := c.reloaded.Load(); o != nil {
 		return o
 	}
 	return &c.opt
@@ -145,5 +145,5 @@ func (c *Cache) Change(fs *flag.FlagSet) {
 	o := c.opt
 	o.Media, o.Frozen = value("cache.media").(string), value("cache.frozen").(string)
 	o.Prefetch, o.Cookies = value("cache.prefetch").(int), value("cache.cookies").(bool)
-	c.now.Store(&o)
+	c.reloaded.Store(&o)
 }

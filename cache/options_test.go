@@ -11,13 +11,13 @@ import (
 
 // A size that the machine has no room for is cut to what it has, with a warning.
 func TestMemoryFitsTheMachine(t *testing.T) {
-	f := func(asked, machine, want proxy.Bytes) {
+	f := func(requested, machine, want proxy.Bytes) {
 		t.Helper()
 		core, lines := observer.New(zap.WarnLevel)
-		o := Options{Memory: asked}
-		o.fit(int64(machine), zap.New(core))
-		if o.Memory != want || lines.Len() > 0 != (want != asked) {
-			t.Errorf("%v on a machine of %v: %v with %d warnings, want %v", asked, machine, o.Memory, lines.Len(), want)
+		o := Options{Memory: requested}
+		o.capMemory(int64(machine), zap.New(core))
+		if o.Memory != want || lines.Len() > 0 != (want != requested) {
+			t.Errorf("%v on a machine of %v: %v with %d warnings, want %v", requested, machine, o.Memory, lines.Len(), want)
 		}
 	}
 	f(512<<20, 8<<30, 512<<20)

@@ -47,10 +47,10 @@ func panicAfterDelay() error {
 }
 
 // newFaultyRig starts a cache with a disk tier and an unarmed faultyUpstream.
-func newFaultyRig(t bubble, after int64, serve http.HandlerFunc) (*rig, *faultyUpstream, *proxytest.PanicWatcher) {
+func startFaultyCache(t bubble, after int64, serve http.HandlerFunc) (*testCache, *faultyUpstream, *proxytest.PanicWatcher) {
 	u, panics := &faultyUpstream{after: after}, proxytest.WatchPanics(t, proxy.ScopeFill)
 	wrap := func(next proxy.Upstream) proxy.Upstream { u.Upstream = next; return u }
-	r := newRigOn(t, wrap, serve, func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+	r := startCacheWith(t, wrap, serve, func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
 	r.log = panics.Log
 	<-r.store.tiers.Disk.Scanned()
 	return r, u, panics
@@ -60,11 +60,11 @@ func TestPanicEndsOnlyItsFill(t *testing.T) {
 	f := func(name, path string, after int64, body string, header ...string) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
-				serve := plainFile(body, false) // without ranges, or readers would fetch the rest in slices
+				serve := serveWithoutRanges(body, false) // without ranges, or readers would fetch the rest in slices
 				if len(header) > 0 {
-					serve = file(body, `"a"`)
+					serve = serveFile(body, `"a"`)
 				}
-				r, u, panics := newFaultyRig(t, after, serve)
+				r, u, panics := startFaultyCache(t, after, serve)
 				u.armed.Store(true)
 				var viewers sync.WaitGroup
 				for range 5 {
@@ -82,52 +82,52 @@ func TestPanicEndsOnlyItsFill(t *testing.T) {
 				}
 				r.Ping()
 				u.armed.Store(false)
-				r.is(r.get(path), 200, body, "stored")
+				r.expect(r.get(path), 200, body, "stored")
 			})
 		})
 	}
 	f("before the header", "/a.mp4", -1, "body")
-	f("in the body", "/a.mp4", 300_000, noise(600_000))
+	f("in the body", "/a.mp4", 300_000, randomBytes(600_000))
 	f("in a playlist", "/a.m3u8", 10, "#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n")
-	f("in the first slice", "/a.mp4", 10, noise(3<<20), "Range", "bytes=0-99")
+	f("in the first slice", "/a.mp4", 10, randomBytes(3<<20), "Range", "bytes=0-99")
 }
 
 func TestPanicInSliceFill(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		body := noise(3 << 20)
-		r, u, panics := newFaultyRig(t, -1, file(body, `"a"`))
-		r.is(r.get("/a.mp4", "Range", "bytes=0-9"), 206, body[:10], "stored")
+		body := randomBytes(3 << 20)
+		r, u, panics := startFaultyCache(t, -1, serveFile(body, `"a"`))
+		r.expect(r.get("/a.mp4", "Range", "bytes=0-9"), 206, body[:10], "stored")
 		u.armed.Store(true)
-		r.is(r.get("/a.mp4", "Range", "bytes=2500000-2500009"), 502, "*", "")
-		panics.Expect("readPart")
+		r.expect(r.get("/a.mp4", "Range", "bytes=2500000-2500009"), 502, "*", "")
+		panics.Expect("readRange")
 		u.armed.Store(false)
-		r.is(r.get("/a.mp4"), 200, body, "")
+		r.expect(r.get("/a.mp4"), 200, body, "")
 	})
 }
 
 func TestPanicInBackgroundRevalidation(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r, u, panics := newFaultyRig(t, -1, page("x", "Cache-Control", "max-age=0, stale-while-revalidate=600"))
+		r, u, panics := startFaultyCache(t, -1, serveText("x", "Cache-Control", "max-age=0, stale-while-revalidate=600"))
 		r.get("/a.txt")
 		u.armed.Store(true)
-		r.is(r.get("/a.txt"), 200, "x", "detail=stale")
+		r.expect(r.get("/a.txt"), 200, "x", "detail=stale")
 		panics.Expect("panicAfterDelay")
 		u.armed.Store(false)
-		r.is(r.get("/a.txt", "Cache-Control", "no-cache"), 200, "x", "stored")
+		r.expect(r.get("/a.txt", "Cache-Control", "no-cache"), 200, "x", "stored")
 	})
 }
 
 func TestPanicInPrefetch(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r, u, panics := newFaultyRig(t, -1, newLive(10).ServeHTTP)
+		r, u, panics := startFaultyCache(t, -1, newLiveOrigin(10).ServeHTTP)
 		r.get("/live/seg10.ts")
 		r.get("/live/index.m3u8")
 		time.Sleep(time.Second) // an object triggers a prefetch once a second at most
 		u.armed.Store(true)
-		r.is(r.get("/live/seg10.ts"), 200, "*", "; hit")
+		r.expect(r.get("/live/seg10.ts"), 200, "*", "; hit")
 		panics.Expect("panicAfterDelay")
 		u.armed.Store(false)
-		r.is(r.get("/live/seg11.ts"), 200, "segment 11 of life one", "stored")
+		r.expect(r.get("/live/seg11.ts"), 200, "segment 11 of life one", "stored")
 	})
 }
 
@@ -137,7 +137,7 @@ func (panickingWriter) Write([]byte) (int, error) { panic("injected") }
 
 func TestPanicInResponseReleasesObject(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, file("body", `"a"`))
+		r := startCache(t, serveFile("body", `"a"`))
 		r.get("/a.mp4")
 		func() {
 			defer func() { _ = recover() }() // as net/http does

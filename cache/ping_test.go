@@ -12,7 +12,7 @@ import (
 
 func TestPingBlocksOnHeldLock(t *testing.T) {
 	t.Parallel()
-	r := sleepers(t, t.TempDir(), http.NotFound)
+	r := startCacheWithStubs(t, t.TempDir(), http.NotFound)
 	for name, l := range map[string]sync.Locker{
 		"table": &r.store.table.shards[7].mu, "background": &r.background.mu, "bans": &r.purges.bans.mu,
 	} {
@@ -31,12 +31,12 @@ func TestPingBlocksOnHeldLock(t *testing.T) {
 
 func TestPingIgnoresSlowBanFile(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("x", "Cache-Control", "max-age=600"), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 16<<20 })
+		r := startCache(t, serveText("x", "Cache-Control", "max-age=600"), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 16<<20 })
 		r.purges.bans.saving <- struct{}{} // as during a write that hangs
 		go r.purge(purge.Order{Prefix: "/old/"})
 		synctest.Wait()
 		r.Ping()
-		r.is(r.get("/a.txt"), 200, "x", "stored")
+		r.expect(r.get("/a.txt"), 200, "x", "stored")
 		<-r.purges.bans.saving
 		synctest.Wait()
 	})

@@ -12,30 +12,30 @@ import (
 )
 
 // Who says who they are gets the range that they ask for, the first time too.
-func TestRangeOfWhoIsKnown(t *testing.T) {
+func TestRangeWithCredentials(t *testing.T) {
 	t.Parallel()
-	f := func(path, field string) {
+	f := func(path, header string) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
-			r := newRig(t, file("0123456789", `"a"`))
-			r.is(r.get(path, field, "me", "Range", "bytes=2-3"), 206, "23", "")
-			r.is(r.get(path, field, "me", "Range", "bytes=0-"), 206, "0123456789", "")
+			r := startCache(t, serveFile("0123456789", `"a"`))
+			r.expect(r.get(path, header, "me", "Range", "bytes=2-3"), 206, "23", "")
+			r.expect(r.get(path, header, "me", "Range", "bytes=0-"), 206, "0123456789", "")
 		})
 	}
 	f("/stream?id=5", "Cookie")
 	f("/film.mp4", "Authorization")
 	inBubble(t, func(t bubble) { // an origin without ranges is asked once
-		r := newRig(t, page("0123456789", "Accept-Ranges", "none", "Cache-Control", "private"))
-		r.is(r.get("/film.mp4", "Authorization", "me", "Range", "bytes=2-3"), 200, "0123456789", "")
-		r.trips("", 1)
+		r := startCache(t, serveText("0123456789", "Accept-Ranges", "none", "Cache-Control", "private"))
+		r.expect(r.get("/film.mp4", "Authorization", "me", "Range", "bytes=2-3"), 200, "0123456789", "")
+		r.expectOriginRequests("", 1)
 	})
 }
 
 // An origin in trouble is not asked by each of those who wait.
-func TestTroubleIsToldToAll(t *testing.T) {
+func TestOrigin5xxFailsAllWaiters(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, _ *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, _ *http.Request) {
 			time.Sleep(100 * time.Millisecond)
 			w.Header().Set("Cache-Control", "no-store")
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -49,18 +49,18 @@ func TestTroubleIsToldToAll(t *testing.T) {
 			})
 		}
 		viewers.Wait()
-		r.trips("", 1)
+		r.expectOriginRequests("", 1)
 	})
 }
 
 // A page may be public, and the session that comes with it its first viewer's.
-func TestCookieOfAPublicPage(t *testing.T) {
+func TestSetCookieOfPublicPageIsNotShared(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		n := 0
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			n++
-			page("hello", "Cache-Control", "public, max-age=600", "Set-Cookie", fmt.Sprint("session=", n))(w, req)
+			serveText("hello", "Cache-Control", "public, max-age=600", "Set-Cookie", fmt.Sprint("session=", n))(w, req)
 		})
 		for want := 1; want < 3; want++ {
 			if got := r.get("/a.txt").Header.Get("Set-Cookie"); got != fmt.Sprint("session=", want) {
@@ -74,7 +74,7 @@ func TestCookieOfAPublicPage(t *testing.T) {
 func TestCompressedWithoutVary(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			if !strings.Contains(req.Header.Get("Accept-Encoding"), "gzip") {
 				io.WriteString(w, "hello") //nolint:errcheck // the edge sees it
@@ -88,8 +88,8 @@ func TestCompressedWithoutVary(t *testing.T) {
 		if got := r.get("/a.txt", "Accept-Encoding", "gzip"); got.Header.Get("Content-Encoding") != "gzip" {
 			t.Errorf("who takes gzip gets %q", got.body)
 		}
-		r.is(r.get("/a.txt"), 200, "hello", "")
-		r.is(r.get("/a.txt", "Accept-Encoding", "gzip"), 200, "*", "; hit")
+		r.expect(r.get("/a.txt"), 200, "hello", "")
+		r.expect(r.get("/a.txt", "Accept-Encoding", "gzip"), 200, "*", "; hit")
 	})
 }
 
@@ -98,18 +98,18 @@ func TestHugePlaylist(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		text := "#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\na.ts\n", 50_000)
-		r := newRig(t, page(text, "Cache-Control", "max-age=600", "Etag", `"a"`, "Accept-Ranges", "bytes"), func(o *Options) { o.Memory = 4 << 20 })
+		r := startCache(t, serveText(text, "Cache-Control", "max-age=600", "Etag", `"a"`, "Accept-Ranges", "bytes"), func(o *Options) { o.Memory = 4 << 20 })
 		for range 2 {
-			r.is(r.get("/a.m3u8"), 200, text, "")
+			r.expect(r.get("/a.m3u8"), 200, text, "")
 		}
 	})
 }
 
 // Events may be far apart.
-func TestEventsAfterALongSilence(t *testing.T) {
+func TestEventStreamHasNoIdleTimeout(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, _ *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/event-stream")
 			w.Header().Set("Cache-Control", "no-cache")
 			for range 2 {
@@ -118,6 +118,6 @@ func TestEventsAfterALongSilence(t *testing.T) {
 				time.Sleep(2 * testOptions().Timeout)
 			}
 		})
-		r.is(r.get("/events"), 200, "data: x\n\ndata: x\n\n", "")
+		r.expect(r.get("/events"), 200, "data: x\n\ndata: x\n\n", "")
 	})
 }

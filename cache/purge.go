@@ -15,31 +15,31 @@ import (
 )
 
 // purges are the orders to forget, and the ways on which they come.
-type purges struct {
-	door   http.Handler // operators'
-	spread *purge.Broadcaster
-	bans   *bans        // nil without a disk
-	at     atomic.Int64 // when something was purged last, Unix ns
+type purgeState struct {
+	handler     http.Handler // operators'
+	broadcaster *purge.Broadcaster
+	bans        *banList     // nil without a disk
+	lastPurge   atomic.Int64 // when something was purged last, Unix ns
 
 	mu     sync.Mutex
-	recent []recent // the newest last; replaced, never changed
+	recent []purgeRule // the newest last; replaced, never changed
 }
 
 // An operatorsView is what operators see of the cache, and do to it.
-type operatorsView struct{ c *Cache }
+type adminStore struct{ c *Cache }
 
-var _ purge.Store = operatorsView{}
+var _ purge.Store = adminStore{}
 
 // Purge implements purge.Store.
-func (s operatorsView) Purge(p purge.Order) int { return s.c.purge(p) }
+func (s adminStore) Purge(p purge.Order) int { return s.c.purge(p) }
 
 // Look implements purge.Store.
-func (s operatorsView) Look(prefix string, limit int) ([]purge.Object, bool) {
-	return s.c.look(prefix, limit)
+func (s adminStore) Look(prefix string, limit int) ([]purge.Object, bool) {
+	return s.c.listObjects(prefix, limit)
 }
 
 // soften makes an object one that must be validated before it is used again.
-func (o *object) soften() {
+func (o *object) expire() {
 	o.update(func(m *meta) {
 		m.Verdict.Fresh, m.Verdict.SWR, m.Verdict.Immutable = 0, -1, false
 	})
@@ -47,7 +47,7 @@ func (o *object) soften() {
 
 // about returns whether an object is what a purge is about. A URL is meant with
 // all its variants, and with the same query once what is ignored is taken out.
-func (c *Cache) about(p purge.Order) func(m *meta) bool {
+func (c *Cache) purgeMatcher(p purge.Order) func(m *meta) bool {
 	switch {
 	case p.Tag != "":
 		return func(m *meta) bool { return slices.Contains(m.Tags, p.Tag) }
@@ -62,26 +62,26 @@ func (c *Cache) about(p purge.Order) func(m *meta) bool {
 const (
 	// purgeMemory is how long a purge is remembered, for what was asked for before
 	// it and comes after it.
-	purgeMemory = time.Minute
+	recentPurgeTTL = time.Minute
 	// purgesKept is how many are; beyond, all that comes is validated before it is
 	// used a second time.
-	purgesKept = 4096
+	maxPurges = 4096
 )
 
 // A recent purge is one of the last minute.
-type recent struct {
-	at    time.Time
-	soft  bool
-	about func(m *meta) bool
+type purgeRule struct {
+	at      time.Time
+	soft    bool
+	matches func(m *meta) bool
 }
 
 // meanwhile purges an object that was on its way when a purge came.
-func (p *purges) meanwhile(o *object, m *meta) {
+func (p *purgeState) applyRecent(o *object, m *meta) {
 	p.mu.Lock()
 	recent := p.recent
 	p.mu.Unlock()
 	for _, r := range recent {
-		if m.Asked.Before(r.at) && r.about(m) {
+		if m.Asked.Before(r.at) && r.matches(m) {
 			o.purge(r.soft)
 		}
 	}
@@ -91,29 +91,29 @@ func (p *purges) meanwhile(o *object, m *meta) {
 func (o *object) purge(soft bool) {
 	for o != nil {
 		if soft {
-			o.soften()
+			o.expire()
 		} else {
 			o.Invalidate()
 		}
 		if !o.IsUnloaded() {
 			return
 		}
-		o = o.roused()
+		o = o.reload()
 	}
 }
 
 // remember keeps a purge for a while.
-func (p *purges) remember(r recent) {
+func (p *purgeState) remember(r purgeRule) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	kept := make([]recent, 0, len(p.recent)+1)
+	kept := make([]purgeRule, 0, len(p.recent)+1)
 	for _, old := range p.recent {
-		if r.at.Sub(old.at) < purgeMemory {
+		if r.at.Sub(old.at) < recentPurgeTTL {
 			kept = append(kept, old)
 		}
 	}
-	if len(kept) >= purgesKept {
-		kept = append(kept[:0], recent{r.at, false, func(*meta) bool { return true }})
+	if len(kept) >= maxPurges {
+		kept = append(kept[:0], purgeRule{r.at, false, func(*meta) bool { return true }})
 	}
 	p.recent = append(kept, r)
 }
@@ -123,12 +123,12 @@ func (c *Cache) purge(p purge.Order) (n int) {
 	if p.At.IsZero() {
 		p.At = time.Now()
 	}
-	c.purges.at.Store(p.At.UnixNano())
-	about := c.about(p)
-	c.purges.remember(recent{p.At, p.Soft, about})
+	c.purges.lastPurge.Store(p.At.UnixNano())
+	matches := c.purgeMatcher(p)
+	c.purges.remember(purgeRule{p.At, p.Soft, matches})
 	c.ban(p)
 	hit := func(o *object) bool {
-		if m := o.meta.Load(); m.Asked.Before(p.At) && about(m) {
+		if m := o.meta.Load(); m.Asked.Before(p.At) && matches(m) {
 			n++
 			o.purge(p.Soft)
 		}
@@ -136,19 +136,19 @@ func (c *Cache) purge(p purge.Order) (n int) {
 	}
 	if p.URL != "" {
 		t := keys.ParseTarget(p.URL)
-		c.store.rouse(c.keys.From("", t.Path, t.Query).ID)
-		for _, o := range c.store.table.spellings(p.URL) {
+		c.store.loadStubs(c.keys.From("", t.Path, t.Query).ID)
+		for _, o := range c.store.table.findByPath(p.URL) {
 			hit(o)
 		}
 	} else {
 		c.store.table.each(hit)
 	}
-	c.met.purged.add(int64(n))
+	c.metrics.purged.add(int64(n))
 	return n
 }
 
 // look lists objects by the beginning of their paths, as by keys.OfPath.
-func (c *Cache) look(prefix string, limit int) (objects []purge.Object, more bool) {
+func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, more bool) {
 	now := time.Now()
 	c.store.table.each(func(o *object) bool {
 		m := o.meta.Load()
@@ -163,7 +163,7 @@ func (c *Cache) look(prefix string, limit int) (objects []purge.Object, more boo
 	if more || c.store.tiers.Disk == nil {
 		return objects, more
 	}
-	ctx, cancel := context.WithTimeout(c.background.ctx, lookTime)
+	ctx, cancel := context.WithTimeout(c.background.ctx, listTimeout)
 	defer cancel()
 	all := c.store.tiers.Disk.EachStub(ctx, false, func(r store.Record, chunks []int) bool {
 		m := r.(*meta)
@@ -171,7 +171,7 @@ func (c *Cache) look(prefix string, limit int) (objects []purge.Object, more boo
 			return true
 		}
 		if more = len(objects) >= limit; !more {
-			objects = append(objects, c.sleeper(m, chunks).status(m, now))
+			objects = append(objects, c.objectFromStub(m, chunks).status(m, now))
 		}
 		return !more
 	})
@@ -179,10 +179,10 @@ func (c *Cache) look(prefix string, limit int) (objects []purge.Object, more boo
 }
 
 // lookTime is how long files are read for an operator who looks for objects: more says that there may be others.
-const lookTime = 2 * time.Second
+const listTimeout = 2 * time.Second
 
 // sleeper is what an object would be if it were roused.
-func (c *Cache) sleeper(m *meta, chunks []int) *object {
+func (c *Cache) objectFromStub(m *meta, chunks []int) *object {
 	o := newObject(c.store, m)
 	for _, n := range chunks {
 		o.MarkOnDisk(n)
@@ -193,7 +193,7 @@ func (c *Cache) sleeper(m *meta, chunks []int) *object {
 // status is what operators see of an object.
 func (o *object) status(m *meta, now time.Time) purge.Object {
 	age := m.age(now)
-	s := purge.Object{Key: keys.Display(m.Key), Variant: m.shownVariant(), Status: m.Status, Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
+	s := purge.Object{Key: keys.Display(m.Key), Variant: m.redactedVariant(), Status: m.Status, Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
 		Size: m.Size, Age: age.Seconds(), Fresh: (m.Verdict.Fresh - age).Seconds()}
 	u := o.Usage()
 	s.Memory, s.Disk, s.Filling = u.Memory, u.Disk, u.Filling

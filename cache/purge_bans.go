@@ -22,24 +22,24 @@ import (
 //
 // There are 4096 at most (purgesKept): of more, those of paths become wider ones, and those of tags at last one of
 // everything.
-type bans struct {
+type banList struct {
 	c     *Cache
 	file  string
-	fresh chan struct{} // there are new ones; holds one
+	added chan struct{} // there are new ones; holds one
 
-	list atomic.Pointer[[]recent] // what log has; never changed
+	rules atomic.Pointer[[]purgeRule] // what log has; never changed
 
 	saving chan struct{} // holds a token while the file is written; only other saves wait for it
 
-	mu    sync.Mutex
-	log   purge.Log
-	later bool // wakeLater is to be called
+	mu             sync.Mutex
+	log            purge.Log
+	sweepScheduled bool // wakeLater is to be called
 }
 
 // newBans returns the bans that stand in a file.
-func newBans(c *Cache, file string) (*bans, error) {
-	r := &bans{c: c, file: file, fresh: make(chan struct{}, 1), saving: make(chan struct{}, 1), log: purge.Log{Most: purgesKept}}
-	r.list.Store(&[]recent{})
+func loadBanList(c *Cache, file string) (*banList, error) {
+	r := &banList{c: c, file: file, added: make(chan struct{}, 1), saving: make(chan struct{}, 1), log: purge.Log{Most: maxPurges}}
+	r.rules.Store(&[]purgeRule{})
 	var purges []purge.Order
 	err := store.Load(file, &purges)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -51,17 +51,17 @@ func newBans(c *Cache, file string) (*bans, error) {
 	for _, p := range purges {
 		r.log.Add(p, p.At)
 	}
-	r.changed()
+	r.rebuildRules()
 	r.wake()
 	return r, nil
 }
 
 // softWait is how long nobody goes through the notes for a ban that only has things validated. It holds all the same, and a live
 // stream may bring one every few minutes.
-const softWait = time.Hour
+const softSweepDelay = time.Hour
 
 // add makes a purge a ban.
-func (r *bans) add(p purge.Order) error {
+func (r *banList) add(p purge.Order) error {
 	r.record(p)
 	if !p.Soft {
 		defer r.wake()
@@ -70,45 +70,45 @@ func (r *bans) add(p purge.Order) error {
 }
 
 // record puts a ban into effect in memory.
-func (r *bans) record(p purge.Order) {
+func (r *banList) record(p purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.Add(p, p.At)
-	r.changed()
-	if p.Soft && !r.later {
-		r.later = true
-		time.AfterFunc(softWait, r.wakeLater)
+	r.rebuildRules()
+	if p.Soft && !r.sweepScheduled {
+		r.sweepScheduled = true
+		time.AfterFunc(softSweepDelay, r.wakeLater)
 	}
 }
 
 // changed has what log says applied. mu is held.
-func (r *bans) changed() {
-	list := make([]recent, 0, len(r.log.Purges))
+func (r *banList) rebuildRules() {
+	list := make([]purgeRule, 0, len(r.log.Purges))
 	for _, n := range r.log.Purges {
-		list = append(list, recent{n.At, n.Soft, r.c.about(n.Order)})
+		list = append(list, purgeRule{n.At, n.Soft, r.c.purgeMatcher(n.Order)})
 	}
-	r.list.Store(&list)
+	r.rules.Store(&list)
 }
 
 // wake has run look at new bans.
-func (r *bans) wake() {
+func (r *banList) wake() {
 	select {
-	case r.fresh <- struct{}{}:
+	case r.added <- struct{}{}:
 	default:
 	}
 }
 
 // wakeLater is wake for all bans that can wait.
-func (r *bans) wakeLater() {
+func (r *banList) wakeLater() {
 	r.mu.Lock()
-	r.later = false
+	r.sweepScheduled = false
 	r.mu.Unlock()
 	r.wake()
 }
 
 // save writes the current bans to the file, or removes the file if there are none. It reads them after taking its
 // turn, so the newest state is written last.
-func (r *bans) save() error {
+func (r *banList) save() error {
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
 	if orders := r.orders(); len(orders) > 0 {
@@ -121,7 +121,7 @@ func (r *bans) save() error {
 }
 
 // orders returns the bans, oldest first.
-func (r *bans) orders() (orders []purge.Order) {
+func (r *banList) orders() (orders []purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, n := range slices.Backward(r.log.Purges) {
@@ -131,9 +131,9 @@ func (r *bans) orders() (orders []purge.Order) {
 }
 
 // about are the bans that an object falls under.
-func (r *bans) about(m *meta) (all []recent) {
-	for _, p := range *r.list.Load() {
-		if m.Asked.Before(p.at) && p.about(m) {
+func (r *banList) matching(m *meta) (all []purgeRule) {
+	for _, p := range *r.rules.Load() {
+		if m.Asked.Before(p.at) && p.matches(m) {
 			all = append(all, p)
 		}
 	}
@@ -141,7 +141,7 @@ func (r *bans) about(m *meta) (all []recent) {
 }
 
 // run goes through all notes whenever there are new bans.
-func (r *bans) run(ctx context.Context) {
+func (r *banList) run(ctx context.Context) {
 	select {
 	case <-r.c.store.tiers.Disk.Scanned():
 	case <-ctx.Done():
@@ -149,7 +149,7 @@ func (r *bans) run(ctx context.Context) {
 	}
 	for {
 		select {
-		case <-r.fresh:
+		case <-r.added:
 		case <-ctx.Done():
 			return
 		}
@@ -164,7 +164,7 @@ func (r *bans) run(ctx context.Context) {
 const sweepBatch = 2048
 
 // sweep applies the bans to all objects of which there are notes, and drops them then. It is false if it could not.
-func (r *bans) sweep(ctx context.Context) bool {
+func (r *banList) sweep(ctx context.Context) bool {
 	defer proxy.Recover(r.c.log, proxy.ScopeFill, nil)
 	r.mu.Lock()
 	last, none := r.log.Last, len(r.log.Purges) == 0
@@ -172,13 +172,13 @@ func (r *bans) sweep(ctx context.Context) bool {
 	if none {
 		return true
 	}
-	roused := 0
+	loaded := 0
 	if !r.c.store.tiers.Disk.EachStub(ctx, true, func(m store.Record, _ []int) bool {
-		if len(r.about(m.(*meta))) == 0 {
+		if len(r.matching(m.(*meta))) == 0 {
 			return true
 		}
 		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // restored purges it
-		if roused++; roused%sweepBatch == 0 {
+		if loaded++; loaded%sweepBatch == 0 {
 			proxy.Sleep(ctx, time.Second)
 		}
 		return true
@@ -193,11 +193,11 @@ func (r *bans) sweep(ctx context.Context) bool {
 }
 
 // drop removes the bans numbered up to last.
-func (r *bans) drop(last uint64) {
+func (r *banList) drop(last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.Purges = slices.DeleteFunc(r.log.Purges, func(n purge.LogEntry) bool { return n.Number <= last })
-	r.changed()
+	r.rebuildRules()
 }
 
 // ban makes a purge hold for objects of which there is only a note, as far as they cannot be found by it.
@@ -211,16 +211,16 @@ func (c *Cache) ban(p purge.Order) {
 }
 
 // purgedByBan purges what has come from the disk and falls under a ban.
-func (c *Cache) purgedByBan(o *object, m *meta) {
-	for _, p := range c.purges.bans.about(m) {
-		c.met.purged.inc()
+func (c *Cache) applyBans(o *object, m *meta) {
+	for _, p := range c.purges.bans.matching(m) {
+		c.metrics.purged.inc()
 		o.purge(p.soft)
 	}
 }
 
 // isWanted reports whether an object that the start finds must be known whole: it has been purged.
-func (c *Cache) isWanted(r store.Record) bool {
+func (c *Cache) mustLoad(r store.Record) bool {
 	m := r.(*meta)
-	c.inherited(m)
-	return len(c.purges.bans.about(m)) > 0
+	c.detectLegacy(m)
+	return len(c.purges.bans.matching(m)) > 0
 }

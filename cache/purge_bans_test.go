@@ -11,21 +11,21 @@ import (
 
 // Of bans that come together all are over after one look at the notes. That the next look finds none is no fault of the
 // disk's.
-func TestBansOver(t *testing.T) {
+func TestSweepRemovesBans(t *testing.T) {
 	t.Parallel()
-	r := sleepers(t, t.TempDir(), http.NotFound)
-	b, err := newBans(r.Cache, filepath.Join(t.TempDir(), "purges"))
+	r := startCacheWithStubs(t, t.TempDir(), http.NotFound)
+	b, err := loadBanList(r.Cache, filepath.Join(t.TempDir(), "purges"))
 	proxytest.Must(t, err)
 	proxytest.Must(t, b.add(purge.Order{Prefix: "/live/", Soft: true}))
-	if len(b.fresh) > 0 {
+	if len(b.added) > 0 {
 		t.Error("all notes are gone through at once for what is only to be validated")
 	}
 	for _, prefix := range []string{"/a/", "/b/"} {
 		proxytest.Must(t, b.add(purge.Order{Prefix: prefix}))
 	}
 	for range 2 {
-		if !b.sweep(t.Context()) || len(*b.list.Load()) > 0 {
-			t.Errorf("there are still %d bans", len(*b.list.Load()))
+		if !b.sweep(t.Context()) || len(*b.rules.Load()) > 0 {
+			t.Errorf("there are still %d bans", len(*b.rules.Load()))
 		}
 	}
 	if n := r.store.tiers.Disk.Failures(); n > 0 {

@@ -11,15 +11,15 @@ import (
 // range is wanted; nil asks for all of it. Viewers who say who they are get all of it
 // or their own.
 func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.ByteRange {
-	if o != nil && !o.meta.Load().Sliced || !a.anonymous() || req.Method != http.MethodGet {
+	if o != nil && !o.meta.Load().Sliced || !a.isAnonymous() || req.Method != http.MethodGet {
 		return nil
 	}
-	fields := req.Header["Range"]
-	if len(fields) != 1 {
+	headers := req.Header["Range"]
+	if len(headers) != 1 {
 		return nil
 	}
-	specs, ok := rules.ParseRange(fields[0])
-	if !ok || specs[0].To == veryLarge { // RFC 8673: it may be growing
+	specs, ok := rules.ParseRange(headers[0])
+	if !ok || specs[0].To == openRangeEnd { // RFC 8673: it may be growing
 		return nil
 	}
 	unit := c.opt.slice()
@@ -33,17 +33,17 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 
 // endsFor is for how long the origin's word counts on where an object ends: whoever asks for more in
 // that time is told what is known.
-const endsFor = time.Second
+const sizeTTL = time.Second
 
 // beyond reports whether a range is asked for that a stored object does not have. The origin may have
 // it: files grow, and of those that may be growing even a part is not enough.
-func (c *Cache) beyond(m *meta, own http.Header, d rules.Directives) bool {
-	fields := own["Range"]
-	if len(fields) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
-		rules.IsSimpleRangeWithin(fields[0], m.Size) || time.Since(m.Answered) < endsFor || !rules.IfRangeMatches(own, m.Header) {
+func (c *Cache) isRangePastEnd(m *meta, viewerHeader http.Header, d rules.Directives) bool {
+	headers := viewerHeader["Range"]
+	if len(headers) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
+		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < sizeTTL || !rules.IfRangeMatches(viewerHeader, m.Header) {
 		return false
 	}
-	specs, ok := rules.ParseRange(fields[0])
+	specs, ok := rules.ParseRange(headers[0])
 	if !ok {
 		return false
 	}
@@ -51,19 +51,19 @@ func (c *Cache) beyond(m *meta, own http.Header, d rules.Directives) bool {
 		return true
 	}
 	last := specs[len(specs)-1]
-	return last.From >= 0 && last.To > m.Size && last.To < veryLarge && c.grows(m)
+	return last.From >= 0 && last.To > m.Size && last.To < openRangeEnd && c.mayGrow(m)
 }
 
 // tooMuch reports whether all of an object would be asked for because of a range behind its
 // end.
-func (v *viewerRequest) tooMuch(m *meta, d rules.Directives) bool {
-	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.beyond(m, v.req.Header, d)
+func (v *viewerRequest) isRefetchTooLarge(m *meta, d rules.Directives) bool {
+	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.isRangePastEnd(m, v.req.Header, d)
 }
 
 // grows reports whether an object may still be written to: a live playlist lists it, or it had
 // just been changed when the origin was asked.
-func (c *Cache) grows(m *meta) bool {
-	if of := c.live.streams.Lookup(m.stream()); of != nil && of.Live() {
+func (c *Cache) mayGrow(m *meta) bool {
+	if of := c.live.streams.Lookup(m.streamName()); of != nil && of.Live() {
 		return true
 	}
 	changed, ok := rules.HeaderDate(m.Header, "Last-Modified")

@@ -17,98 +17,98 @@ import (
 
 // veryLarge is one behind the last byte that is asked for when a range has no
 // end (RFC 8673 §2.1: 2^53-1).
-const veryLarge = 1 << 53
+const openRangeEnd = 1 << 53
 
 // A body is what of an object goes into an answer.
-type body struct {
-	o         *object
-	spans     []rules.ByteRange // one, or several with parts; its to is -1 if the end is not known
-	parts     *rules.Multipart
-	code      int
-	length    int64 // -1: not known
-	rangeInfo string
-	packed    *store.Chunk // all of it, compressed; held
+type responseBody struct {
+	o            *object
+	ranges       []rules.ByteRange // one, or several with parts; its to is -1 if the end is not known
+	multipart    *rules.Multipart
+	code         int
+	length       int64 // -1: not known
+	contentRange string
+	gzipped      *store.Chunk // all of it, compressed; held
 }
 
 // answer answers with an object, or with what it is at that moment. It is false
 // if the object turned out not to be usable before a byte was sent: then the request looks again.
-func (v *viewerRequest) answer(o *object, m *meta, now time.Time) (done bool) {
-	v.c.use(o, m, now)
+func (v *viewerRequest) respond(o *object, m *meta, now time.Time) (done bool) {
+	v.c.touch(o, m, now)
 	if o.IsUnloaded() && o.IsInvalid() { // it has just been lulled
 		return false
 	}
-	if v.c.frozen(m, now) {
-		v.refuse(http.StatusNotFound, "Stream Stands Still")
+	if v.c.isRejectedAsFrozen(m, now) {
+		v.respondError(http.StatusNotFound, "Stream Stands Still")
 		return true
 	}
-	b := body{o: o, code: m.Status, length: m.Size, spans: []rules.ByteRange{{To: m.Size}}}
+	b := responseBody{o: o, code: m.Status, length: m.Size, ranges: []rules.ByteRange{{To: m.Size}}}
 	if m.Status == http.StatusOK {
-		if !v.choose(&b, o, m) {
+		if !v.selectBody(&b, o, m) {
 			return true
 		}
 		m = o.meta.Load()
 	}
 	if b.code == http.StatusOK || m.Status != http.StatusOK {
 		b.length = m.Size
-		b.spans = []rules.ByteRange{{To: m.Size}}
-		if v.pack(&b, m) {
-			defer b.packed.Unpin()
+		b.ranges = []rules.ByteRange{{To: m.Size}}
+		if v.selectGzip(&b, m) {
+			defer b.gzipped.Unpin()
 		}
 	}
-	if v.req.Method == http.MethodHead || len(b.spans) == 0 || b.length == 0 {
-		v.arm()
-		v.header(m, &b, now)
+	if v.req.Method == http.MethodHead || len(b.ranges) == 0 || b.length == 0 {
+		v.extendDeadline()
+		v.setHeader(m, &b, now)
 		v.w.WriteHeader(b.code)
 		return true
 	}
-	if b.packed != nil {
-		return v.sendPacked(m, &b, now)
+	if b.gzipped != nil {
+		return v.sendGzipped(m, &b, now)
 	}
-	if v.onlyStored() && slices.ContainsFunc(b.spans, func(s rules.ByteRange) bool { return o.HasGap(s.From, s.To) }) {
-		v.refuse(http.StatusGatewayTimeout, "Not Stored")
+	if v.isOnlyIfCached() && slices.ContainsFunc(b.ranges, func(s rules.ByteRange) bool { return o.HasGap(s.From, s.To) }) {
+		v.respondError(http.StatusGatewayTimeout, "Not Stored")
 		return true
 	}
 	return v.send(m, &b, now)
 }
 
 // onlyStored reports whether the viewer wants nothing that the origin would have to be asked for.
-func (v *viewerRequest) onlyStored() bool {
+func (v *viewerRequest) isOnlyIfCached() bool {
 	return v.req.Header["Cache-Control"] != nil && rules.DirectivesOf(v.req.Header).OnlyIfCached
 }
 
 // choose makes the body what is asked for, by conditions and ranges. It is false if the viewer has been
 // answered already, or has gone.
-func (v *viewerRequest) choose(b *body, o *object, m *meta) bool {
+func (v *viewerRequest) selectBody(b *responseBody, o *object, m *meta) bool {
 	switch rules.EvaluatePreconditions(v.req.Header, m.Header) {
 	case rules.NotModified:
-		*b = body{code: http.StatusNotModified, length: -1}
+		*b = responseBody{code: http.StatusNotModified, length: -1}
 	case rules.PreconditionFailed:
-		if v.report.hit && !v.onlyStored() { // the origin may have another version
+		if v.status.hit && !v.isOnlyIfCached() { // the origin may have another version
 			v.forward("request", nil)
 			return false
 		}
-		*b = body{code: http.StatusPreconditionFailed}
+		*b = responseBody{code: http.StatusPreconditionFailed}
 	default:
-		return v.ranges(b, o, m)
+		return v.selectRanges(b, o, m)
 	}
 	return true
 }
 
 // use notes that an object is asked for.
-func (c *Cache) use(o *object, m *meta, now time.Time) {
+func (c *Cache) touch(o *object, m *meta, now time.Time) {
 	if o.Touch(now) {
-		c.noticed(o, m, now)
+		c.onAccess(o, m, now)
 	}
 }
 
 // ranges looks at what is asked of an object; it may wait for a growing one. It is
 // false if the viewer has gone.
-func (v *viewerRequest) ranges(b *body, o *object, m *meta) bool {
-	fields := v.req.Header["Range"]
-	if len(fields) != 1 || v.req.Method != http.MethodGet || !rules.IfRangeMatches(v.req.Header, m.Header) {
+func (v *viewerRequest) selectRanges(b *responseBody, o *object, m *meta) bool {
+	headers := v.req.Header["Range"]
+	if len(headers) != 1 || v.req.Method != http.MethodGet || !rules.IfRangeMatches(v.req.Header, m.Header) {
 		return true
 	}
-	specs, ok := rules.ParseRange(fields[0])
+	specs, ok := rules.ParseRange(headers[0])
 	if !ok {
 		return true
 	}
@@ -117,48 +117,48 @@ func (v *viewerRequest) ranges(b *body, o *object, m *meta) bool {
 			return true // Range may be ignored: what is not there yet cannot be counted
 		}
 		var err error
-		if m, err = o.await(v.req.Context(), specs[0]); err != nil {
+		if m, err = o.waitForRange(v.req.Context(), specs[0]); err != nil {
 			v.fail(err)
 			return false
 		}
 	}
 	if m.Size < 0 {
-		b.growing(rules.ByteRange(specs[0]))
+		b.setOpenRange(rules.ByteRange(specs[0]))
 	} else {
-		b.ranges(specs, m)
+		b.setRanges(specs, m)
 	}
 	return true
 }
 
 // growing makes the answer a range of an object whose size is not known.
-func (b *body) growing(s rules.ByteRange) {
-	b.code, b.spans, b.length = http.StatusPartialContent, []rules.ByteRange{s}, s.To-s.From
-	b.rangeInfo = rules.ContentRange(s, -1)
-	if s.To == veryLarge {
-		b.spans[0].To, b.length = -1, -1
+func (b *responseBody) setOpenRange(s rules.ByteRange) {
+	b.code, b.ranges, b.length = http.StatusPartialContent, []rules.ByteRange{s}, s.To-s.From
+	b.contentRange = rules.ContentRange(s, -1)
+	if s.To == openRangeEnd {
+		b.ranges[0].To, b.length = -1, -1
 	}
 }
 
 // ranges makes the answer what of an object was asked for.
-func (b *body) ranges(specs []rules.RangeSpec, m *meta) {
+func (b *responseBody) setRanges(specs []rules.RangeSpec, m *meta) {
 	spans, whole := rules.Resolve(specs, m.Size)
 	switch {
 	case whole:
 	case len(spans) == 0:
-		*b = body{code: http.StatusRequestedRangeNotSatisfiable, rangeInfo: "bytes */" + strconv.FormatInt(m.Size, 10)}
+		*b = responseBody{code: http.StatusRequestedRangeNotSatisfiable, contentRange: "bytes */" + strconv.FormatInt(m.Size, 10)}
 	case len(spans) == 1:
-		b.code, b.spans, b.length = http.StatusPartialContent, spans, spans[0].To-spans[0].From
-		b.rangeInfo = rules.ContentRange(spans[0], m.Size)
+		b.code, b.ranges, b.length = http.StatusPartialContent, spans, spans[0].To-spans[0].From
+		b.contentRange = rules.ContentRange(spans[0], m.Size)
 	default:
-		b.parts = rules.NewMultipart(spans, m.Size, m.Header.Get("Content-Type"))
-		b.code, b.spans, b.length = http.StatusPartialContent, spans, b.parts.Length
+		b.multipart = rules.NewMultipart(spans, m.Size, m.Header.Get("Content-Type"))
+		b.code, b.ranges, b.length = http.StatusPartialContent, spans, b.multipart.Length
 	}
 }
 
 // await waits until a growing object has what a range asks for, or has ended.
-func (o *object) await(ctx context.Context, want rules.RangeSpec) (*meta, error) {
+func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*meta, error) {
 	need := want.To
-	if need == veryLarge {
+	if need == openRangeEnd {
 		need = want.From + 1
 	}
 	err := o.Await(ctx, need)
@@ -166,25 +166,25 @@ func (o *object) await(ctx context.Context, want rules.RangeSpec) (*meta, error)
 }
 
 // fields fills in what each answer with an object has.
-func (c *Cache) fields(h http.Header, m *meta) {
+func (c *Cache) setCommonHeader(h http.Header, m *meta) {
 	maps.Copy(h, m.Header)
 	if m.Header["Content-Type"] == nil {
 		h["Content-Type"] = nil // nothing is guessed
 	}
-	if c.media(m.Class) {
+	if c.hasMediaRules(m.Class) {
 		media.AllowCORS(h)
 	}
-	if m.long() && c.packs(m) {
+	if m.isGzipSize() && c.canGzip(m) {
 		rules.AddVaryAcceptEncoding(h)
 	}
 }
 
 // header fills in the answer's fields. It is called once for each answer.
-func (v *viewerRequest) header(m *meta, b *body, now time.Time) {
-	switch met := v.c.met; {
-	case !v.report.hit:
+func (v *viewerRequest) setHeader(m *meta, b *responseBody, now time.Time) {
+	switch met := v.c.metrics; {
+	case !v.status.hit:
 		met.misses.inc()
-	case v.report.stale:
+	case v.status.stale:
 		met.stale.inc()
 	default:
 		met.hits.inc()
@@ -193,25 +193,25 @@ func (v *viewerRequest) header(m *meta, b *body, now time.Time) {
 		v.ticket.Failed()
 	}
 	h := v.w.Header()
-	v.c.fields(h, m)
+	v.c.setCommonHeader(h, m)
 	age := m.age(now)
 	values := [4]string{strconv.FormatInt(int64(age/time.Second), 10)}
 	h["Age"] = values[0:1:1]
-	h["Cache-Status"] = v.report.append(m.Header["Cache-Status"], v.c.id, m.Verdict.Fresh-age)
+	h["Cache-Status"] = v.status.append(m.Header["Cache-Status"], v.c.id, m.Verdict.Fresh-age)
 	if b.length >= 0 && b.code != http.StatusNotModified {
 		values[1] = strconv.FormatInt(b.length, 10)
 		h["Content-Length"] = values[1:2:2]
 	}
-	if b.rangeInfo != "" {
-		values[2] = b.rangeInfo
+	if b.contentRange != "" {
+		values[2] = b.contentRange
 		h["Content-Range"] = values[2:3:3]
 	}
 	switch {
-	case b.packed != nil:
+	case b.gzipped != nil:
 		h["Content-Encoding"] = []string{"gzip"}
 		rules.WeakenETag(h)
-	case b.parts != nil:
-		h["Content-Type"] = []string{b.parts.ContentType}
+	case b.multipart != nil:
+		h["Content-Type"] = []string{b.multipart.ContentType}
 	case b.code == http.StatusRequestedRangeNotSatisfiable || b.code == http.StatusPreconditionFailed:
 		delete(h, "Content-Type")
 		h["Content-Length"] = []string{"0"}
@@ -223,29 +223,29 @@ func (v *viewerRequest) header(m *meta, b *body, now time.Time) {
 
 // send writes header and body. The first bytes are at hand before the header
 // goes, so that what fails at once is an answer of its own.
-func (v *viewerRequest) send(m *meta, b *body, now time.Time) (done bool) {
-	out := writer{viewerRequest: v, object: b.o}
-	for i := range b.spans {
+func (v *viewerRequest) send(m *meta, b *responseBody, now time.Time) (done bool) {
+	out := bodyWriter{viewerRequest: v, object: b.o}
+	for i := range b.ranges {
 		started, err := out.sendSpan(m, b, i, now)
 		if !started {
-			return v.unusable(b.o, err)
+			return v.handleReadError(b.o, err)
 		}
 		if err != nil {
-			v.c.met.broken.inc()
+			v.c.metrics.aborted.inc()
 			panic(http.ErrAbortHandler) // a truncated response must not look complete
 		}
 	}
-	if b.parts != nil {
-		out.arm()
-		out.text(b.parts.Tail)
+	if b.multipart != nil {
+		out.extendDeadline()
+		out.writeString(b.multipart.Tail)
 	}
 	return true
 }
 
 // sendSpan writes span i of b, preceded by the response header if it is the first. started is false if it failed
 // before the header was written.
-func (w *writer) sendSpan(m *meta, b *body, i int, now time.Time) (started bool, err error) {
-	s := b.spans[i]
+func (w *bodyWriter) sendSpan(m *meta, b *responseBody, i int, now time.Time) (started bool, err error) {
+	s := b.ranges[i]
 	r := b.o.NewReader(s.From, s.To)
 	defer r.Close()
 	p, err := r.Next(w.req.Context())
@@ -253,22 +253,22 @@ func (w *writer) sendSpan(m *meta, b *body, i int, now time.Time) (started bool,
 		return false, err
 	}
 	defer func() { p.Close() }()
-	w.arm()
+	w.extendDeadline()
 	if i == 0 {
 		w.growing = r.Follows
-		w.report.found(r, r.HasGap(s.To))
-		w.header(m, b, now)
+		w.status.updateFromReader(r, r.HasGap(s.To))
+		w.setHeader(m, b, now)
 		w.w.WriteHeader(b.code)
 	}
-	if err == nil && b.parts != nil {
-		w.text(b.parts.Heads[i])
+	if err == nil && b.multipart != nil {
+		w.writeString(b.multipart.Heads[i])
 	}
 	return true, w.copy(r, &p, err)
 }
 
 // unusable is for an object whose first bytes are not to be had: if another may
 // be, the request looks again.
-func (v *viewerRequest) unusable(o *object, err error) (done bool) {
+func (v *viewerRequest) handleReadError(o *object, err error) (done bool) {
 	if v.req.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}

@@ -10,21 +10,21 @@ import (
 
 // Who asks while a large folder is still being read begins another copy of what is there. If the process dies before
 // that is whole, the one that is whole stays.
-func TestWholeCopyStays(t *testing.T) {
+func TestRestoreKeepsCompleteCopy(t *testing.T) {
 	t.Parallel()
 	const films = 6 // files are read in a random order
 	whole, part := t.TempDir(), t.TempDir()
-	film := noise(3<<20 + 5)
+	video := randomBytes(3<<20 + 5)
 	in := func(dir string) func(*Options) { return func(o *Options) { o.Dir, o.Disk = dir, 64<<20 } }
-	store := func(name, dir string, fields ...string) {
+	store := func(name, dir string, headers ...string) {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, file(film, `"f"`), in(dir))
+			r := startCache(t, serveFile(video, `"f"`), in(dir))
 			for i := range films {
 				path := fmt.Sprintf("/%d.mp4", i)
-				r.get(path, fields...)
+				r.get(path, headers...)
 				proxytest.WaitFor(t, path+" is on disk", func() bool {
-					o, _ := r.look(path, 1)
-					return len(o) == 1 && o[0].Disk > 0 && (len(fields) > 0 || o[0].Disk >= o[0].Size)
+					o, _ := r.listObjects(path, 1)
+					return len(o) == 1 && o[0].Disk > 0 && (len(headers) > 0 || o[0].Disk >= o[0].Size)
 				})
 			}
 		})
@@ -35,10 +35,10 @@ func TestWholeCopyStays(t *testing.T) {
 	proxytest.Must(t, os.RemoveAll(part+"/purges"))
 	proxytest.Must(t, os.CopyFS(whole, os.DirFS(part)))
 
-	r := newRig(t, file(film, `"f"`), in(whole))
+	r := startCache(t, serveFile(video, `"f"`), in(whole))
 	<-r.store.tiers.Disk.Scanned()
 	for i := range films {
-		r.is(r.get(fmt.Sprintf("/%d.mp4", i), "Cache-Control", "only-if-cached"), 200, film, "; hit")
+		r.expect(r.get(fmt.Sprintf("/%d.mp4", i), "Cache-Control", "only-if-cached"), 200, video, "; hit")
 	}
-	r.trips("", 0)
+	r.expectOriginRequests("", 0)
 }

@@ -10,12 +10,12 @@ import (
 
 // A file that was open to all, and is closed now, is opened again by nobody who may still
 // have it.
-func TestFileThatWasClosed(t *testing.T) {
+func TestAuthorizedRevalidationDoesNotReopenFile(t *testing.T) {
 	f := func(path, name, value string, conditions bool) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
 			var closed atomic.Bool
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				w.Header().Set("Cache-Control", "max-age=10")
 				w.Header().Set("Etag", `"a"`)
 				switch {
@@ -30,13 +30,13 @@ func TestFileThatWasClosed(t *testing.T) {
 					io.WriteString(w, "film") //nolint:errcheck // the edge sees it
 				}
 			})
-			r.is(r.get(path), 200, "film", "stored")
+			r.expect(r.get(path), 200, "film", "stored")
 			closed.Store(true)
 			for range 3 {
 				time.Sleep(time.Minute)
-				r.is(r.get(path, name, value), 200, "film", "")
-				r.is(r.get(path), 403, "", "")
-				r.is(r.get(path, name, value), 200, "film", "")
+				r.expect(r.get(path, name, value), 200, "film", "")
+				r.expect(r.get(path), 403, "", "")
+				r.expect(r.get(path, name, value), 200, "film", "")
 			}
 		})
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // counting answers each path with the number of the request for it.
-func counting(fields map[string][]string) http.HandlerFunc {
+func countingOrigin(headers map[string][]string) http.HandlerFunc {
 	var mu sync.Mutex
 	seen := map[string]int{}
 	return func(w http.ResponseWriter, req *http.Request) {
@@ -23,7 +23,7 @@ func counting(fields map[string][]string) http.HandlerFunc {
 		seen[req.URL.Path]++
 		n := seen[req.URL.Path]
 		mu.Unlock()
-		page(strconv.Itoa(n), fields[req.URL.Path]...)(w, req)
+		serveText(strconv.Itoa(n), headers[req.URL.Path]...)(w, req)
 	}
 }
 
@@ -32,45 +32,45 @@ func counting(fields map[string][]string) http.HandlerFunc {
 func TestAuthorization(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, counting(map[string][]string{
+		r := startCache(t, countingOrigin(map[string][]string{
 			"/private.txt": {"Cache-Control", "max-age=60"},
 			"/public.txt":  {"Cache-Control", "public, max-age=60"},
 		}))
 		f := func(path, credentials, body, status string) {
 			t.Helper()
-			var fields []string
+			var headers []string
 			if credentials != "" {
-				fields = []string{"Authorization", credentials}
+				headers = []string{"Authorization", credentials}
 			}
-			r.is(r.get(path, fields...), 200, body, status)
+			r.expect(r.get(path, headers...), 200, body, status)
 		}
 		f("/private.txt", "Bearer a", "1", "fwd=uri-miss")
 		f("/private.txt", "Bearer b", "2", "fwd=")
 		f("/private.txt", "", "3", "fwd=")
 		f("/public.txt", "Bearer a", "1", "stored")
 		f("/public.txt", "", "1", "; hit")
-		if got := r.origin.asked("/private.txt")[1].Header.Get("Authorization"); got != "Bearer b" {
+		if got := r.origin.requests("/private.txt")[1].Header.Get("Authorization"); got != "Bearer b" {
 			t.Errorf("the origin sees Authorization %q", got)
 		}
 	})
 }
 
 // Requests of two viewers with credentials do not share one fill.
-func TestCredentialsDoNotMeet(t *testing.T) {
+func TestDifferentCredentialsDoNotCoalesce(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		both := make(chan struct{})
 		var n atomic.Int32
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if n.Add(1) == 2 {
 				close(both)
 			}
 			<-both
-			page(req.Header.Get("Authorization"), "Cache-Control", "private")(w, req)
+			serveText(req.Header.Get("Authorization"), "Cache-Control", "private")(w, req)
 		})
 		var wg sync.WaitGroup
 		for _, who := range []string{"Bearer a", "Bearer b"} {
-			wg.Go(func() { r.is(r.get("/a.txt", "Authorization", who), 200, who, "") })
+			wg.Go(func() { r.expect(r.get("/a.txt", "Authorization", who), 200, who, "") })
 		}
 		wg.Wait()
 	})
@@ -79,7 +79,7 @@ func TestCredentialsDoNotMeet(t *testing.T) {
 // RFC 9111 §5.2.1.
 func TestRequestDirectives(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, counting(map[string][]string{
+		r := startCache(t, countingOrigin(map[string][]string{
 			"/a.txt":     {"Cache-Control", "max-age=60"},
 			"/stale.txt": {"Cache-Control", "max-age=0", "Last-Modified", "Sat, 02 Jan 1999 15:04:05 GMT"},
 			"/im.txt":    {"Cache-Control", "max-age=60, immutable"},
@@ -87,7 +87,7 @@ func TestRequestDirectives(t *testing.T) {
 		f := func(path, directives, body, status string) {
 			t.Helper()
 			time.Sleep(time.Nanosecond) // or its age is within max-age=0
-			r.is(r.get(path, "Cache-Control", directives), 200, body, status)
+			r.expect(r.get(path, "Cache-Control", directives), 200, body, status)
 		}
 		f("/a.txt", "", "1", "stored")
 		f("/a.txt", "max-age=30", "1", "; hit")
@@ -103,14 +103,14 @@ func TestRequestDirectives(t *testing.T) {
 		f("/im.txt", "", "1", "stored")
 		f("/im.txt", "max-age=0", "1", "; hit") // RFC 8246 §2
 		f("/im.txt", "no-cache", "2", "fwd=stale")
-		r.is(r.get("/a.txt", "Pragma", "no-cache"), 200, "5", "fwd=stale")
+		r.expect(r.get("/a.txt", "Pragma", "no-cache"), 200, "5", "fwd=stale")
 	})
 }
 
 func TestLifetimes(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		old := "Sat, 02 Jan 1999 15:04:05 GMT"
-		r := newRig(t, counting(map[string][]string{
+		r := startCache(t, countingOrigin(map[string][]string{
 			"/age.txt":       {"Cache-Control", "max-age=60", "Age", "60", "Etag", `"a"`},
 			"/cdn.txt":       {"Cache-Control", "no-store", "CDN-Cache-Control", "max-age=60"},
 			"/smaxage.txt":   {"Cache-Control", "max-age=0, s-maxage=60"},
@@ -122,7 +122,7 @@ func TestLifetimes(t *testing.T) {
 		f := func(path, body, status string) {
 			t.Helper()
 			r.get(path)
-			r.is(r.get(path), 200, body, status)
+			r.expect(r.get(path), 200, body, status)
 		}
 		f("/age.txt", "1", "fwd=stale; fwd-status=304")
 		f("/cdn.txt", "1", "; hit")
@@ -134,7 +134,7 @@ func TestLifetimes(t *testing.T) {
 			t.Error("CDN-Cache-Control does not go downstream")
 		}
 		r.get("/expires.txt")
-		r.is(r.get("/expires.txt"), 200, "*", "fwd=stale; fwd-status=304")
+		r.expect(r.get("/expires.txt"), 200, "*", "fwd=stale; fwd-status=304")
 	})
 }
 
@@ -142,51 +142,51 @@ func TestLifetimes(t *testing.T) {
 func TestInvalidationByLocation(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.Method == "PUT" {
 				w.Header().Set("Location", "/other.txt?b=2&a=1")
 				w.Header().Set("Content-Location", "http://elsewhere.example/third.txt")
 			}
-			page("x", "Cache-Control", "max-age=60")(w, req)
+			serveText("x", "Cache-Control", "max-age=60")(w, req)
 		})
 		for _, path := range []string{"/a.txt", "/other.txt?a=1&b=2", "/third.txt"} {
 			r.get(path)
 		}
 		r.do("PUT", "/a.txt")
-		r.is(r.get("/a.txt"), 200, "x", "fwd=uri-miss")
-		r.is(r.get("/other.txt?a=1&b=2"), 200, "x", "fwd=uri-miss")
-		r.is(r.get("/third.txt"), 200, "x", "; hit")
+		r.expect(r.get("/a.txt"), 200, "x", "fwd=uri-miss")
+		r.expect(r.get("/other.txt?a=1&b=2"), 200, "x", "fwd=uri-miss")
+		r.expect(r.get("/third.txt"), 200, "x", "; hit")
 	})
 }
 
 // RFC 9111 §4.3.5: a HEAD that tells of another object ends what is stored.
-func TestHeadTellsOfChange(t *testing.T) {
+func TestHeadInvalidatesChangedObject(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		etag := atomic.Value{}
 		etag.Store(`"a"`)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-			page("x", "Cache-Control", "max-age=0", "Etag", etag.Load().(string))(w, req)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			serveText("x", "Cache-Control", "max-age=0", "Etag", etag.Load().(string))(w, req)
 		})
 		r.get("/a.txt")
-		r.is(r.do("HEAD", "/a.txt"), 200, "", "")
-		r.is(r.get("/a.txt"), 200, "x", "fwd-status=304")
+		r.expect(r.do("HEAD", "/a.txt"), 200, "", "")
+		r.expect(r.get("/a.txt"), 200, "x", "fwd-status=304")
 		etag.Store(`"b"`)
-		r.is(r.do("HEAD", "/a.txt"), 200, "", "")
-		r.is(r.get("/a.txt"), 200, "x", "fwd=uri-miss")
+		r.expect(r.do("HEAD", "/a.txt"), 200, "", "")
+		r.expect(r.get("/a.txt"), 200, "x", "fwd=uri-miss")
 	})
 }
 
-func TestRedirectsAreTheViewers(t *testing.T) {
+func TestRedirectsAreNotFollowed(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=60")
 			http.Redirect(w, req, "/there.txt", http.StatusFound)
 		})
-		r.is(r.get("/a.txt"), 302, "*", "stored")
+		r.expect(r.get("/a.txt"), 302, "*", "stored")
 		got := r.get("/a.txt")
-		r.is(got, 302, "*", "; hit")
+		r.expect(got, 302, "*", "; hit")
 		if got.Header.Get("Location") != "/there.txt" {
 			t.Errorf("Location = %q", got.Header.Get("Location"))
 		}
@@ -197,14 +197,14 @@ func TestRedirectsAreTheViewers(t *testing.T) {
 func TestTickets(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("hello", "Cache-Control", "max-age=60"))
+		r := startCache(t, serveText("hello", "Cache-Control", "max-age=60"))
 		gate := r.env.Gate.(*proxytest.Gate)
 		r.get("/a.txt")
 		r.get("/a.txt")
 		r.do("POST", "/a.txt")
-		r.hit("/b.txt", false)
+		r.fastHit("/b.txt", false)
 		r.get("/b.txt")
-		r.hit("/b.txt", false)
+		r.fastHit("/b.txt", false)
 		want := []int{5, 5, 5, 5, 5}
 		proxytest.WaitFor(t, "all tickets are closed", func() bool { return gate.Count().Closes == len(want) })
 		for i, ticket := range gate.Tickets() {
@@ -215,10 +215,10 @@ func TestTickets(t *testing.T) {
 	})
 }
 
-func TestFullGate(t *testing.T) {
+func TestHitIsSubjectToAdmission(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("hello", "Cache-Control", "max-age=60"))
+		r := startCache(t, serveText("hello", "Cache-Control", "max-age=60"))
 		r.get("/a.txt")
 		r.env.Gate.(*proxytest.Gate).RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
 		if a := r.Hit(&proxy.FastRequest{Path: "/a.txt", Viewer: &proxy.Viewer{}}); a != nil {
@@ -231,12 +231,12 @@ func TestFullGate(t *testing.T) {
 }
 
 // A fromFile is a ResponseWriter that knows where its body comes from.
-type fromFile struct {
+type sendfileRecorder struct {
 	http.ResponseWriter
 	files int
 }
 
-func (f *fromFile) ReadFrom(src io.Reader) (int64, error) {
+func (f *sendfileRecorder) ReadFrom(src io.Reader) (int64, error) {
 	if l, ok := src.(*io.LimitedReader); ok {
 		src = l.R
 	}
@@ -247,15 +247,15 @@ func (f *fromFile) ReadFrom(src io.Reader) (int64, error) {
 }
 
 // What comes from disk goes to the socket as a file: by sendfile.
-func TestHitsFromDiskAreFiles(t *testing.T) {
+func TestDiskHitsUseSendfile(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		body := noise(600 << 10)
-		r := newRig(t, file(body, `"a"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+		body := randomBytes(600 << 10)
+		r := startCache(t, serveFile(body, `"a"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
 		r.get("/a.mp4")
-		proxytest.WaitFor(t, "it is on disk", func() bool { return r.onDisk("/a.mp4") })
+		proxytest.WaitFor(t, "it is on disk", func() bool { return r.isOnDisk("/a.mp4") })
 		r.emptyRAM()
-		w := &fromFile{ResponseWriter: nowhere{http.Header{}}}
+		w := &sendfileRecorder{ResponseWriter: discardWriter{http.Header{}}}
 		req, _ := http.NewRequest("GET", "/a.mp4", nil)
 		r.ServeHTTP(w, req)
 		if w.files != 3 {
@@ -264,11 +264,11 @@ func TestHitsFromDiskAreFiles(t *testing.T) {
 	})
 }
 
-type nowhere struct{ h http.Header }
+type discardWriter struct{ h http.Header }
 
-func (d nowhere) Header() http.Header       { return d.h }
-func (nowhere) Write(b []byte) (int, error) { return len(b), nil }
-func (nowhere) WriteHeader(int)             {}
+func (d discardWriter) Header() http.Header       { return d.h }
+func (discardWriter) Write(b []byte) (int, error) { return len(b), nil }
+func (discardWriter) WriteHeader(int)             {}
 
 // RFC 9111 §3.5: proxy-revalidate does not let an answer to credentials be shared, as
 // must-revalidate does.
@@ -277,9 +277,9 @@ func TestRevalidationAndAuthorization(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		f := func(directive, body string) {
 			t.Helper()
-			r := newRig(t, counting(map[string][]string{"/a.txt": {"Cache-Control", "max-age=60, " + directive}}))
-			r.is(r.get("/a.txt", "Authorization", "Bearer a"), 200, "1", "")
-			r.is(r.get("/a.txt"), 200, body, "")
+			r := startCache(t, countingOrigin(map[string][]string{"/a.txt": {"Cache-Control", "max-age=60, " + directive}}))
+			r.expect(r.get("/a.txt", "Authorization", "Bearer a"), 200, "1", "")
+			r.expect(r.get("/a.txt"), 200, body, "")
 		}
 		f("proxy-revalidate", "2")
 		f("must-revalidate", "1")
@@ -294,18 +294,18 @@ func TestNotModifiedOfAnotherVersion(t *testing.T) {
 		f := func(name, old, other string) {
 			t.Helper()
 			var n atomic.Int32
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				w.Header().Set("Cache-Control", "max-age=0")
 				if len(req.Header["If-None-Match"])+len(req.Header["If-Modified-Since"]) > 0 {
 					w.Header().Set(name, other)
 					w.WriteHeader(http.StatusNotModified)
 					return
 				}
-				page(strconv.Itoa(int(n.Add(1))), name, old)(w, req)
+				serveText(strconv.Itoa(int(n.Add(1))), name, old)(w, req)
 			})
-			r.is(r.get("/a.txt"), 200, "1", "stored")
-			r.is(r.get("/a.txt"), 200, "2", "stored")
-			r.trips("", 3)
+			r.expect(r.get("/a.txt"), 200, "1", "stored")
+			r.expect(r.get("/a.txt"), 200, "2", "stored")
+			r.expectOriginRequests("", 3)
 		}
 		f("Etag", `"a"`, `"b"`)
 		f("Last-Modified", "Sat, 02 Jan 1999 15:04:05 GMT", "Fri, 02 Jan 1998 15:04:05 GMT")
@@ -313,11 +313,11 @@ func TestNotModifiedOfAnotherVersion(t *testing.T) {
 }
 
 // RFC 9111 §4.3.2: what a viewer expects of the newest version only the origin can judge.
-func TestPreconditionsAreTheOrigins(t *testing.T) {
+func TestFailedPreconditionIsForwarded(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		var n atomic.Int32
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			etag := `"` + strconv.Itoa(int(n.Load())) + `"`
 			w.Header().Set("Cache-Control", "max-age=60")
 			w.Header().Set("Etag", etag)
@@ -325,51 +325,51 @@ func TestPreconditionsAreTheOrigins(t *testing.T) {
 				w.WriteHeader(http.StatusPreconditionFailed)
 				return
 			}
-			page("version "+etag)(w, req)
+			serveText("version "+etag)(w, req)
 		})
 		r.get("/a.txt")
 		n.Store(1)
-		r.is(r.get("/a.txt", "If-Match", `"0"`), 200, `version "0"`, "; hit")
-		r.is(r.get("/a.txt", "If-Match", `"1"`), 200, `version "1"`, "fwd=request")
-		r.is(r.get("/a.txt", "If-Match", `"2"`), 412, "", "fwd=request")
+		r.expect(r.get("/a.txt", "If-Match", `"0"`), 200, `version "0"`, "; hit")
+		r.expect(r.get("/a.txt", "If-Match", `"1"`), 200, `version "1"`, "fwd=request")
+		r.expect(r.get("/a.txt", "If-Match", `"2"`), 412, "", "fwd=request")
 	})
 }
 
 // RFC 9110 §14.1.2: the last bytes of nothing are nothing.
-func TestLastBytesOfNothing(t *testing.T) {
+func TestSuffixRangeOfEmptyObject(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("", "Cache-Control", "max-age=60"))
+		r := startCache(t, serveText("", "Cache-Control", "max-age=60"))
 		for range 2 {
-			r.is(r.get("/a.txt", "Range", "bytes=-5"), 200, "", "")
+			r.expect(r.get("/a.txt", "Range", "bytes=-5"), 200, "", "")
 		}
 	})
 }
 
 // RFC 9111 §4: those who ask at the same time share an answer, also one that nobody can
 // use later. What no-cache is on has to be asked for by each.
-func TestTogetherWithoutALifetime(t *testing.T) {
-	f := func(code, trips int, fields ...string) {
+func TestResponseWithoutLifetimeIsCoalesced(t *testing.T) {
+	f := func(code, requests int, headers ...string) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				time.Sleep(time.Second)
-				for i := 0; i < len(fields); i += 2 {
-					w.Header().Set(fields[i], fields[i+1])
+				for i := 0; i < len(headers); i += 2 {
+					w.Header().Set(headers[i], headers[i+1])
 				}
 				w.WriteHeader(code)
-				page("hello")(w, req)
+				serveText("hello")(w, req)
 			})
 			for round := 1; round < 3; round++ {
 				var wg sync.WaitGroup
 				for range 6 {
-					wg.Go(func() { r.is(r.get("/a.txt"), code, "hello", "fwd=") })
+					wg.Go(func() { r.expect(r.get("/a.txt"), code, "hello", "fwd=") })
 				}
 				wg.Wait()
-				r.trips("", round*trips)
+				r.expectOriginRequests("", round*requests)
 			}
 			time.Sleep(time.Minute)
-			if left := r.store.table.all("/a.txt"); len(left) > 0 {
+			if left := r.store.table.variants("/a.txt"); len(left) > 0 {
 				t.Errorf("%d: %d objects are left that nobody can use", code, len(left))
 			}
 		})

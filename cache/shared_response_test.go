@@ -16,7 +16,7 @@ import (
 
 // versions is an origin of a file of 3 MiB that has changed in between: all of it
 // is 'A', then 'B'. It has no regard for If-Range.
-func versions(version *atomic.Int32, name string, validators [2]string) http.HandlerFunc {
+func twoVersionOrigin(version *atomic.Int32, name string, validators [2]string) http.HandlerFunc {
 	const size = 3 << 20
 	return func(w http.ResponseWriter, req *http.Request) {
 		v := version.Load()
@@ -47,7 +47,7 @@ func TestSlicesOfTwoVersions(t *testing.T) {
 		f := func(name, before, after string) {
 			t.Helper()
 			var version atomic.Int32
-			r := newRig(t, versions(&version, name, [2]string{before, after}))
+			r := startCache(t, twoVersionOrigin(&version, name, [2]string{before, after}))
 			if got := r.get("/v.mp4", "Range", "bytes=0-9"); got.StatusCode != http.StatusPartialContent {
 				t.Errorf("%s: %d", name, got.StatusCode)
 			}
@@ -69,20 +69,20 @@ func TestSlicesOfTwoVersions(t *testing.T) {
 
 // A Range under an If-Range that does not hold asks for all (RFC 9110 §13.1.5), also
 // where the range is behind the end of what is there now.
-func TestIfRangeBehindTheEnd(t *testing.T) {
+func TestFailedIfRangePastEnd(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, file("the new file", `"new"`))
-		r.is(r.get("/f.mp4", "Range", "bytes=5000000-", "If-Range", `"old"`), 200, "the new file", "")
-		r.is(r.get("/f.mp4", "Range", "bytes=5000000-5000009", "If-Range", `"old"`), 200, "the new file", "")
+		r := startCache(t, serveFile("the new file", `"new"`))
+		r.expect(r.get("/f.mp4", "Range", "bytes=5000000-", "If-Range", `"old"`), 200, "the new file", "")
+		r.expect(r.get("/f.mp4", "Range", "bytes=5000000-5000009", "If-Range", `"old"`), 200, "the new file", "")
 	})
 }
 
 // A 416 is about one range, not about the object, however long it may be kept.
-func TestRangeBehindTheEndIsNotStored(t *testing.T) {
+func Test416IsNotStored(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "public, max-age=600")
 			if req.Header.Get("Range") != "" {
 				w.WriteHeader(http.StatusRequestedRangeNotSatisfiable)
@@ -93,18 +93,18 @@ func TestRangeBehindTheEndIsNotStored(t *testing.T) {
 		if got := r.get("/f.mp4", "Range", "bytes=5000000-5000001"); got.StatusCode != 416 {
 			t.Errorf("%d", got.StatusCode)
 		}
-		r.is(r.get("/f.mp4"), 200, "all of it", "")
+		r.expect(r.get("/f.mp4"), 200, "all of it", "")
 	})
 }
 
 // What a GET brings that was under way when a PUT succeeded is not for those who
 // ask after it.
-func TestChangedWhileFetched(t *testing.T) {
+func TestPutInvalidatesFillInFlight(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		release, asked := make(chan struct{}), make(chan struct{}, 9)
+		release, requested := make(chan struct{}), make(chan struct{}, 9)
 		var version atomic.Int32
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.Method == http.MethodPut {
 				version.Add(1)
 				w.WriteHeader(http.StatusNoContent)
@@ -112,27 +112,27 @@ func TestChangedWhileFetched(t *testing.T) {
 			}
 			v := version.Load()
 			if v == 0 {
-				asked <- struct{}{}
+				requested <- struct{}{}
 				<-release
 			}
 			w.Header().Set("Cache-Control", "max-age=600")
 			fmt.Fprintf(w, "version %d", v)
 		})
-		first := make(chan reply)
+		first := make(chan testResponse)
 		go func() { first <- r.get("/a.txt") }()
-		<-asked
+		<-requested
 		r.do(http.MethodPut, "/a.txt")
 		close(release)
 		<-first // either is right for him
-		r.is(r.get("/a.txt"), 200, "version 1", "")
+		r.expect(r.get("/a.txt"), 200, "version 1", "")
 	})
 }
 
 // Fields that are in no key make no difference to what others get.
-func TestFieldsThatPoison(t *testing.T) {
+func TestUnkeyedHeadersCannotPoisonCache(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			if o := req.Header.Get("Origin"); o != "" {
 				w.Header().Set("Access-Control-Allow-Origin", o)
@@ -147,9 +147,9 @@ func TestFieldsThatPoison(t *testing.T) {
 		})
 		poison := []string{"X-Original-URL", "/evil", "X-Host", "evil", "X-HTTP-Method-Override", "DELETE", "X-Method-Override", "DELETE",
 			"X-Rewrite-URL", "/evil", "X-Forwarded-Scheme", "http", "X-Forwarded-Prefix", "/evil", "Forwarded", "for=evil", "X-Real-IP", "6.6.6.6"}
-		r.is(r.get("/a.json", poison...), 200, "", "stored")
-		r.is(r.get("/a.ts", append(poison, "X-Api-Version", "1", "X-Anything", "else")...), 200, "", "stored")
-		r.is(r.get("/a.m3u8", append(poison, "X-Anything", "else")...), 200, "", "stored")
+		r.expect(r.get("/a.json", poison...), 200, "", "stored")
+		r.expect(r.get("/a.ts", append(poison, "X-Api-Version", "1", "X-Anything", "else")...), 200, "", "stored")
+		r.expect(r.get("/a.m3u8", append(poison, "X-Anything", "else")...), 200, "", "stored")
 
 		r.get("/c.json", "Origin", "https://evil.example")
 		if got := r.get("/c.json", "Origin", "https://good.example").Header.Get("Access-Control-Allow-Origin"); got != "https://good.example" {
@@ -160,24 +160,24 @@ func TestFieldsThatPoison(t *testing.T) {
 
 // An Upgrade is one that Connection names, of a GET (RFC 9110 §7.8); no other field
 // takes a request past the cache.
-func TestLoneUpgrade(t *testing.T) {
+func TestUpgradeWithoutConnectionIsCached(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			io.WriteString(w, "body") //nolint:errcheck // the edge sees it
 		})
-		r.is(r.get("/a.ts"), 200, "body", "stored")
-		r.is(r.get("/a.ts", "Upgrade", "websocket"), 200, "body", "hit")
-		r.is(r.get("/a.ts", "Upgrade", "websocket", "Connection", "close"), 200, "body", "hit")
+		r.expect(r.get("/a.ts"), 200, "body", "stored")
+		r.expect(r.get("/a.ts", "Upgrade", "websocket"), 200, "body", "hit")
+		r.expect(r.get("/a.ts", "Upgrade", "websocket", "Connection", "close"), 200, "body", "hit")
 	})
 }
 
 // Quick answers to viewers who do not read leave room for what is new.
-func TestHandsLeaveRoom(t *testing.T) {
+func TestFastPathPinsAreBounded(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			w.Header().Set("Etag", `"a"`)
 			http.ServeContent(w, req, "f.mp4", time.Time{}, strings.NewReader(strings.Repeat("x", 900<<10)))
@@ -209,17 +209,17 @@ func TestHandsLeaveRoom(t *testing.T) {
 }
 
 // A body without an end is not read on when all who wanted it have gone.
-func TestEndlessBody(t *testing.T) {
+func TestContinuousFillEndsWithoutViewers(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		f := func(fields ...string) {
+		f := func(headers ...string) {
 			t.Helper()
 			var open atomic.Int32
-			r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				open.Add(1)
 				defer open.Add(-1)
-				for i := 0; i < len(fields); i += 2 {
-					w.Header().Set(fields[i], fields[i+1])
+				for i := 0; i < len(headers); i += 2 {
+					w.Header().Set(headers[i], headers[i+1])
 				}
 				w.Header().Set("Content-Type", "audio/mpeg")
 				tick := time.NewTicker(20 * time.Millisecond)
@@ -245,10 +245,10 @@ func TestEndlessBody(t *testing.T) {
 }
 
 // A slice that is wanted when the cache has stopped is not waited for.
-func TestSliceAfterTheEnd(t *testing.T) {
+func TestSliceFailsAfterShutdown(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, file(noise(3<<20), `"a"`))
+		r := startCache(t, serveFile(randomBytes(3<<20), `"a"`))
 		r.get("/f.mp4", "Range", "bytes=0-9")
 		o, _ := r.store.table.find("/f.mp4", http.Header{})
 		stopped := func(yes bool) {
@@ -268,10 +268,10 @@ func TestSliceAfterTheEnd(t *testing.T) {
 }
 
 // The gate hears of errors, however they are answered.
-func TestGateHearsOfErrors(t *testing.T) {
+func TestErrorsAreReportedToAdmission(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		gate := &proxytest.Gate{}
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			switch req.URL.Path {
 			case "/none.ts":
@@ -295,7 +295,7 @@ func TestGateHearsOfErrors(t *testing.T) {
 				}
 			}
 		}
-		get := func(path string, fields ...string) func() { return func() { r.get(path, fields...) } }
+		get := func(path string, headers ...string) func() { return func() { r.get(path, headers...) } }
 		hit := func(path string) func() {
 			return func() {
 				proxytest.WaitFor(t, path+" is at hand", func() bool { // its fill may still be ending

@@ -16,24 +16,24 @@ import (
 // A storage has the objects: the table that finds them, and the tiers with their bytes. What is missing of
 // an object that is there it gets from its source. It knows neither viewers nor what is fresh.
 type storage struct {
-	table      *table
-	tiers      store.Tiers
-	diskUse    *diskUse
-	budget     *store.MemoryBudget
-	lulled     int         // shards of the table that lull has looked at; tidy's
-	older      atomic.Bool // an older version has left something on the disk
-	background *background
-	source     source
+	table        *objectTable
+	tiers        store.Tiers
+	diskLifetime *diskLifetime
+	budget       *store.MemoryBudget
+	unloadCursor int         // shards of the table that lull has looked at; tidy's
+	hasLegacy    atomic.Bool // an older version has left something on the disk
+	background   *taskGroup
+	source       rangeFetcher
 }
 
 var _ store.Backend = (*storage)(nil)
 
 // Forget implements store.Home.
-func (s *storage) Forget(is store.ObjectInfo) { s.table.remove(is.(*object)) }
+func (s *storage) Forget(info store.ObjectInfo) { s.table.remove(info.(*object)) }
 
 // Release implements store.Home.
-func (s *storage) Release(is store.ObjectInfo, lull func() bool) bool {
-	return s.table.release(is.(*object), lull)
+func (s *storage) Release(info store.ObjectInfo, unload func() bool) bool {
+	return s.table.unload(info.(*object), unload)
 }
 
 // Spawn implements store.Home.
@@ -42,28 +42,28 @@ func (s *storage) Spawn(work func(context.Context)) bool {
 }
 
 // A source brings parts of objects that are known.
-type source interface {
+type rangeFetcher interface {
 	// readPart has read take some of an object's bytes. The context that it is given ends when the source is silent.
-	readPart(ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error) error
+	readRange(ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error) error
 }
 
 // A diskUse is for how long the disk tier may be written to.
-type diskUse struct {
-	ctx  context.Context // ends with Run, or before by Yield
-	end  context.CancelFunc
-	over chan struct{} // closed when nothing is written any more
+type diskLifetime struct {
+	ctx    context.Context // ends with Run, or before by Yield
+	cancel context.CancelFunc
+	done   chan struct{} // closed when nothing is written any more
 }
 
-func newDiskUse() *diskUse {
-	u := &diskUse{over: make(chan struct{})}
-	u.ctx, u.end = context.WithCancel(context.Background())
+func newDiskLifetime() *diskLifetime {
+	u := &diskLifetime{done: make(chan struct{})}
+	u.ctx, u.cancel = context.WithCancel(context.Background())
 	return u
 }
 
 // runDisk has the disk tier do its work, and tell found of each chunk that it has.
 func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
-	defer close(s.diskUse.over)
-	if err := s.tiers.Disk.Run(s.diskUse.ctx, found); err != nil {
+	defer close(s.diskLifetime.done)
+	if err := s.tiers.Disk.Run(s.diskLifetime.ctx, found); err != nil {
 		log.Warn("disk tier ended", zap.Error(err))
 	}
 }
@@ -72,17 +72,17 @@ func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
 func (s *storage) yield() {
 	s.budget.Yield()
 	if s.tiers.Disk != nil {
-		s.diskUse.end()
-		<-s.diskUse.over
+		s.diskLifetime.cancel()
+		<-s.diskLifetime.done
 	}
 }
 
 // tidy forgets what is over, and has the tiers do what can wait.
-func (s *storage) tidy(now time.Time) {
-	s.table.tidy(now)
+func (s *storage) maintain(now time.Time) {
+	s.table.removeExpired(now)
 	s.budget.Balance()
 	if s.tiers.Disk != nil {
-		s.lull(now)
+		s.unloadIdle(now)
 		s.tiers.Disk.FlushBacklog()
 	}
 }
@@ -94,11 +94,11 @@ func (s *storage) close() {
 }
 
 // lookUp is find of the table, and of what is to be roused for it.
-func (s *storage) lookUp(id string, req http.Header) (o *object, unshared time.Time) {
-	o, unshared = s.table.find(id, req)
-	for tries, again := looks, s.tiers.Disk != nil; o == nil && again && tries > 0; tries-- {
-		again = s.rouse(id)                 // it may be lulled before it is found
-		o, unshared = s.table.find(id, req) // also if somebody else has just roused it
+func (s *storage) findOrLoad(id string, req http.Header) (o *object, uncacheableUntil time.Time) {
+	o, uncacheableUntil = s.table.find(id, req)
+	for tries, newRequest := maxLookups, s.tiers.Disk != nil; o == nil && newRequest && tries > 0; tries-- {
+		newRequest = s.loadStubs(id)                // it may be lulled before it is found
+		o, uncacheableUntil = s.table.find(id, req) // also if somebody else has just roused it
 	}
-	return o, unshared
+	return o, uncacheableUntil
 }

@@ -13,36 +13,36 @@ import (
 
 // A reused is an origin whose playlists have two versions, and whose media has the
 // same names in both. It tells which version there is.
-type reused struct {
+type restartingOrigin struct {
 	playlists [2]string
-	fields    [2][]string // of the playlists
+	headers   [2][]string // of the playlists
 	version   atomic.Int32
 }
 
-func (o *reused) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (o *restartingOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	v := o.version.Load()
 	if text := o.playlists[v]; strings.HasSuffix(req.URL.Path, ".m3u8") || strings.HasSuffix(req.URL.Path, ".mpd") {
-		page(text, o.fields[v]...)(w, req)
+		serveText(text, o.headers[v]...)(w, req)
 		return
 	}
-	page(fmt.Sprintf("%s of version %d", req.URL.Path, v), "Cache-Control", "max-age=86400", "Etag", fmt.Sprintf(`"%d"`, v))(w, req)
+	serveText(fmt.Sprintf("%s of version %d", req.URL.Path, v), "Cache-Control", "max-age=86400", "Etag", fmt.Sprintf(`"%d"`, v))(w, req)
 }
 
 // isRenewed checks that viewers who have seen the second version of a playlist get the
 // media that belongs to it, of the names given.
-func (o *reused) isRenewed(t *testing.T, what, playlist string, names ...string) {
+func (o *restartingOrigin) expectRevalidated(t *testing.T, what, playlist string, names ...string) {
 	t.Helper()
 	inBubble(t, func(t bubble) {
 		o.version.Store(0)
-		r := newRig(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+		r := startCache(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 		r.get(playlist)
 		for _, name := range names {
-			r.is(r.get(name), 200, name+" of version 0", "stored")
+			r.expect(r.get(name), 200, name+" of version 0", "stored")
 		}
 		time.Sleep(2 * time.Hour) // no playlist is fresh any more
 		r.get(playlist)
 		for _, name := range names {
-			r.is(r.get(name), 200, name+" of version 0", "; hit")
+			r.expect(r.get(name), 200, name+" of version 0", "; hit")
 		}
 		o.version.Store(1)
 		time.Sleep(2 * time.Hour)
@@ -59,104 +59,104 @@ func (o *reused) isRenewed(t *testing.T, what, playlist string, names ...string)
 
 const (
 	twoSegments = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"init.mp4\"\n%s#EXTINF:4,\n1.m4s\n#EXTINF:%s,\n2.m4s\n%s"
-	film        = "#EXT-X-ENDLIST\n"
+	endList     = "#EXT-X-ENDLIST\n"
 )
 
 // Names in HLS are used again when an encoder is started again, or a film is encoded
 // again. Its playlist tells.
-func TestNamesUsedAgainInHLS(t *testing.T) {
+func TestHLSRestartRevalidatesSegments(t *testing.T) {
 	all := []string{"/live/init.mp4", "/live/1.m4s", "/live/2.m4s"}
 	f := func(what string, before, after string, names ...string) {
 		t.Helper()
-		(&reused{playlists: [2]string{before, after}}).isRenewed(t, what, "/live/i.m3u8", names...)
+		(&restartingOrigin{playlists: [2]string{before, after}}).expectRevalidated(t, what, "/live/i.m3u8", names...)
 	}
 	at := func(clock string) string { return "#EXT-X-PROGRAM-DATE-TIME:2026-01-02T" + clock + "Z\n" }
 	f("program time", fmt.Sprintf(twoSegments, at("03:00:00"), "4", ""), fmt.Sprintf(twoSegments, at("04:00:00"), "4", ""), all...)
-	f("a film of another length", fmt.Sprintf(twoSegments, "", "3.2", film), fmt.Sprintf(twoSegments, "", "2.8", film), all...)
-	f("a film, and then live", fmt.Sprintf(twoSegments, "#EXT-X-PLAYLIST-TYPE:VOD\n", "4", film), fmt.Sprintf(twoSegments, "", "4", ""), all...)
+	f("a film of another length", fmt.Sprintf(twoSegments, "", "3.2", endList), fmt.Sprintf(twoSegments, "", "2.8", endList), all...)
+	f("a film, and then live", fmt.Sprintf(twoSegments, "#EXT-X-PLAYLIST-TYPE:VOD\n", "4", endList), fmt.Sprintf(twoSegments, "", "4", ""), all...)
 	f("a discontinuity", fmt.Sprintf(twoSegments, "", "4", ""),
 		fmt.Sprintf(twoSegments, "", "4", "#EXT-X-DISCONTINUITY\n#EXTINF:4,\n3.m4s\n"), all[0])
 	f("the same EXT-X-MAP once more", fmt.Sprintf(twoSegments, "", "4", ""),
 		fmt.Sprintf(twoSegments, "", "4", "#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:4,\n3.m4s\n"), all[0])
 
-	same := fmt.Sprintf(twoSegments, "", "4", film)
-	(&reused{playlists: [2]string{same, same}, fields: [2][]string{
+	same := fmt.Sprintf(twoSegments, "", "4", endList)
+	(&restartingOrigin{playlists: [2]string{same, same}, headers: [2][]string{
 		{"Last-Modified", "Fri, 02 Jan 1998 15:04:05 GMT"}, {"Last-Modified", "Sat, 02 Jan 1999 15:04:05 GMT"},
-	}}).isRenewed(t, "a film whose playlist was written again", "/live/i.m3u8", all...)
+	}}).expectRevalidated(t, "a film whose playlist was written again", "/live/i.m3u8", all...)
 }
 
 const (
 	liveMPDText = `<?xml version="1.0"?><MPD type="dynamic" availabilityStartTime="%s" minimumUpdatePeriod="PT2S"><Period id="%v"><AdaptationSet>` +
 		`<SegmentTemplate media="$RepresentationID$/$Number$.m4s" initialization="init-$RepresentationID$.mp4" duration="2"/><Representation id="v"/></AdaptationSet></Period></MPD>`
-	elsewhereMPDText = `<MPD type="dynamic" availabilityStartTime="%s"><BaseURL>http://tv.example/dash/</BaseURL><Period id="0"><AdaptationSet>` +
+	absoluteMPDText = `<MPD type="dynamic" availabilityStartTime="%s"><BaseURL>http://tv.example/dash/</BaseURL><Period id="0"><AdaptationSet>` +
 		`<SegmentTemplate media="$RepresentationID$/$Number$.m4s" initialization="init-v.mp4"/><Representation id="v"/></AdaptationSet></Period></MPD>`
-	filmMPDText = `<MPD mediaPresentationDuration="%s"><Period><AdaptationSet>` +
+	staticMPDText = `<MPD mediaPresentationDuration="%s"><Period><AdaptationSet>` +
 		`<SegmentTemplate media="v/$Number$.m4s?token=%s" initialization="init-v.mp4" duration="2"/><Representation id="v"/></AdaptationSet></Period></MPD>`
 )
 
 // The same in DASH.
-func TestNamesUsedAgainInDASH(t *testing.T) {
+func TestDASHRestartRevalidatesSegments(t *testing.T) {
 	f := func(what string, before, after string) {
 		t.Helper()
-		(&reused{playlists: [2]string{before, after}}).isRenewed(t, what, "/dash/i.mpd", "/dash/init-v.mp4", "/dash/v/1.m4s")
+		(&restartingOrigin{playlists: [2]string{before, after}}).expectRevalidated(t, what, "/dash/i.mpd", "/dash/init-v.mp4", "/dash/v/1.m4s")
 	}
 	const born, later = "2026-01-02T03:04:05Z", "2026-01-02T04:04:05Z"
 	f("availabilityStartTime", fmt.Sprintf(liveMPDText, born, "0"), fmt.Sprintf(liveMPDText, later, "0"))
-	f("the same, with the name of a host", fmt.Sprintf(elsewhereMPDText, born), fmt.Sprintf(elsewhereMPDText, later))
+	f("the same, with the name of a host", fmt.Sprintf(absoluteMPDText, born), fmt.Sprintf(absoluteMPDText, later))
 	f("another Period", fmt.Sprintf(liveMPDText, born, "0"), fmt.Sprintf(liveMPDText, born, "1"))
-	f("a film of another length", fmt.Sprintf(filmMPDText, "PT60S", "a"), fmt.Sprintf(filmMPDText, "PT61S", "a"))
-	f("a film, and then live", fmt.Sprintf(filmMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, born, "0"))
+	f("a film of another length", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(staticMPDText, "PT61S", "a"))
+	f("a film, and then live", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, born, "0"))
 }
 
 // What was stored before its stream began is not of it, though nobody has seen another
 // playlist before.
-func TestStoredBeforeItsStreamBegan(t *testing.T) {
-	f := func(what, playlist, media, text string, fields ...string) {
+func TestSegmentOlderThanStreamIsRevalidated(t *testing.T) {
+	f := func(what, playlist, media, text string, headers ...string) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
-			o := &reused{playlists: [2]string{1: text}, fields: [2][]string{1: fields}}
-			r := newRig(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+			o := &restartingOrigin{playlists: [2]string{1: text}, headers: [2][]string{1: headers}}
+			r := startCache(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 			r.get(media)
 			time.Sleep(time.Hour)
 			o.version.Store(1)
 			r.get(playlist)
-			r.is(r.get(media), 200, media+" of version 1", "fwd=stale")
-			r.is(r.get(media), 200, media+" of version 1", "; hit")
+			r.expect(r.get(media), 200, media+" of version 1", "fwd=stale")
+			r.expect(r.get(media), 200, media+" of version 1", "; hit")
 		})
 	}
 	const halfPast = "Sat, 01 Jan 2000 00:30:00 GMT" // bubbles begin at midnight
 	f("live in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", ""))
-	f("a film in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", film), "Last-Modified", halfPast)
+	f("a film in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", endList), "Last-Modified", halfPast)
 	f("live in DASH", "/dash/i.mpd", "/dash/v/1.m4s", fmt.Sprintf(liveMPDText, "2000-01-01T00:30:00Z", "0"))
 }
 
 // What is no sign of another life has nothing validated: other tokens, an end, and two
 // origins that take turns.
-func TestNamesStillGood(t *testing.T) {
+func TestNoFalseRestarts(t *testing.T) {
 	f := func(what string, versions ...string) {
 		t.Helper()
 		s := media.NewStreamTracker(10, 1<<20)
 		for i, text := range versions {
-			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(text)), second(float64(i)))
-			if again := c.Restarted || len(c.Stale) > 0; again && i != 1 || again && len(versions) < 3 {
+			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(text)), atSecond(float64(i)))
+			if newRequest := c.Restarted || len(c.Stale) > 0; newRequest && i != 1 || newRequest && len(versions) < 3 {
 				t.Errorf("%s: version %d: %+v", what, i, c)
 			}
 		}
 	}
 	one, two := fmt.Sprintf(liveMPDText, "2026-01-02T03:04:05Z", "0"), fmt.Sprintf(liveMPDText, "2026-01-02T03:04:09Z", "0")
-	f("tokens", fmt.Sprintf(filmMPDText, "PT60S", "a"), fmt.Sprintf(filmMPDText, "PT60S", "b"))
-	f("the end", one, fmt.Sprintf(filmMPDText, "PT60S", "a"))
+	f("tokens", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(staticMPDText, "PT60S", "b"))
+	f("the end", one, fmt.Sprintf(staticMPDText, "PT60S", "a"))
 	f("origins in turn", one, two, one, two, one)
 }
 
 // Signs that come with each version mean nothing.
-func TestAnotherLifeEachTime(t *testing.T) {
+func TestFrequentRestartSignsAreIgnored(t *testing.T) {
 	f := func(what, text string, vary func(n int) []any) {
 		t.Helper()
 		s := media.NewStreamTracker(10, 1<<20)
 		stale := 0
 		for n := range 60 {
-			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(fmt.Sprintf(text, vary(n)...))), second(float64(2*n)))
+			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(fmt.Sprintf(text, vary(n)...))), atSecond(float64(2*n)))
 			if len(c.Stale) > 0 {
 				stale++
 			}
@@ -165,33 +165,33 @@ func TestAnotherLifeEachTime(t *testing.T) {
 			t.Errorf("%s: all was validated %d times in two minutes", what, stale)
 		}
 	}
-	f("availabilityStartTime", liveMPDText, func(n int) []any { return []any{second(float64(2 * n)).Format(time.RFC3339), "0"} })
+	f("availabilityStartTime", liveMPDText, func(n int) []any { return []any{atSecond(float64(2 * n)).Format(time.RFC3339), "0"} })
 	f("Period", liveMPDText, func(n int) []any { return []any{"2026-01-02T03:04:05Z", n} })
 }
 
 // An origin that dates each answer with now says nothing by it: what its playlist lists is
 // not validated each time.
-func TestPlaylistMadeForEachRequest(t *testing.T) {
+func TestCurrentLastModifiedIsIgnored(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path != "/v/i.m3u8" {
-				page("x", "Cache-Control", "max-age=86400")(w, req)
+				serveText("x", "Cache-Control", "max-age=86400")(w, req)
 				return
 			}
 			now := time.Now().UTC().Format(http.TimeFormat)
-			page(fmt.Sprintf(twoSegments, "", "4", film), "Last-Modified", now, "Cache-Control", "max-age=1")(w, req)
+			serveText(fmt.Sprintf(twoSegments, "", "4", endList), "Last-Modified", now, "Cache-Control", "max-age=1")(w, req)
 		}, func(o *Options) { o.Prefetch = 0 })
 		for range 5 {
 			time.Sleep(10 * time.Second)
 			r.get("/v/i.m3u8")
 			r.get("/v/1.m4s")
 		}
-		r.trips("/v/i.m3u8", 5)
-		r.trips("/v/1.m4s", 1)
+		r.expectOriginRequests("/v/i.m3u8", 5)
+		r.expectOriginRequests("/v/1.m4s", 1)
 	})
 }
 
 // second is a moment, in seconds.
-func second(seconds float64) time.Time {
+func atSecond(seconds float64) time.Time {
 	return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).Add(time.Duration(seconds * float64(time.Second)))
 }

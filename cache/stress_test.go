@@ -18,23 +18,23 @@ import (
 
 // A library is an origin whose files change: what a file is follows from its
 // number and version, and its ETag says which.
-type library struct {
+type changingOrigin struct {
 	versions [40]atomic.Int64
-	asked    atomic.Int64
+	requests atomic.Int64
 }
 
-func (l *library) size(n int) int {
+func (l *changingOrigin) size(n int) int {
 	return int(crc32.ChecksumIEEE([]byte(strconv.Itoa(n)))) % []int{1, 3000, 100_000, 700_000, 900_000}[n%5]
 }
 
 // book is the content of a file.
-func (l *library) book(n int, version int64) string {
+func (l *changingOrigin) content(n int, version int64) string {
 	line := fmt.Sprintf("file %d, version %d; ", n, version)
 	return strings.Repeat(line, l.size(n)/len(line)+1)[:l.size(n)]
 }
 
-func (l *library) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	l.asked.Add(1)
+func (l *changingOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	l.requests.Add(1)
 	var n int
 	if _, err := fmt.Sscanf(req.URL.Path, "/%d.mp4", &n); err != nil || n >= len(l.versions) {
 		http.NotFound(w, req)
@@ -46,7 +46,7 @@ func (l *library) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if n%7 == 3 {
 		w.Header().Set("Vary", "Accept-Language")
 	}
-	body := l.book(n, version)
+	body := l.content(n, version)
 	switch {
 	case n%6 == 5 && req.Header.Get("If-None-Match") == "": // chunked, without ranges
 		for len(body) > 0 {
@@ -72,15 +72,15 @@ func TestStress(t *testing.T) {
 	t.Parallel()
 	f := func(name string, change func(*Options)) {
 		t.Run(name, func(t *testing.T) {
-			l := &library{}
-			r := newRig(t, l.ServeHTTP, change, func(o *Options) { o.Memory, o.Slice = 4<<20, 64<<10 })
+			l := &changingOrigin{}
+			r := startCache(t, l.ServeHTTP, change, func(o *Options) { o.Memory, o.Slice = 4<<20, 64<<10 })
 			var wg sync.WaitGroup
 			var right, broken atomic.Int64
 			visits := make(chan struct{})
 			for range 12 {
 				wg.Go(func() {
 					for range visits {
-						r.visitLibrary(l, &right, &broken)
+						r.requestRandomFile(l, &right, &broken)
 					}
 				})
 			}
@@ -91,7 +91,7 @@ func TestStress(t *testing.T) {
 			}
 			close(visits)
 			wg.Wait()
-			t.Logf("%d answers right, %d broken, %d requests at the origin", right.Load(), broken.Load(), l.asked.Load())
+			t.Logf("%d answers right, %d broken, %d requests at the origin", right.Load(), broken.Load(), l.requests.Load())
 			if right.Load() < 50 || broken.Load() > right.Load()/3 {
 				t.Errorf("%d answers right, %d broken", right.Load(), broken.Load())
 			}
@@ -103,11 +103,11 @@ func TestStress(t *testing.T) {
 }
 
 // visitLibrary asks for something and checks what comes.
-func (r *rig) visitLibrary(l *library, right, broken *atomic.Int64) {
+func (r *testCache) requestRandomFile(l *changingOrigin, right, broken *atomic.Int64) {
 	n := rand.IntN(len(l.versions))
 	n = rand.IntN(n + 1) // some are asked for more
 	size := l.size(n)
-	var fields []string
+	var headers []string
 	from, to := 0, size
 	method := "GET"
 	switch rand.IntN(5) {
@@ -115,24 +115,24 @@ func (r *rig) visitLibrary(l *library, right, broken *atomic.Int64) {
 		if size > 0 {
 			from = rand.IntN(size)
 			to = from + 1 + rand.IntN(size-from)
-			fields = []string{"Range", fmt.Sprintf("bytes=%d-%d", from, to-1)}
+			headers = []string{"Range", fmt.Sprintf("bytes=%d-%d", from, to-1)}
 		}
 	case 1:
 		method = "HEAD"
 	case 2:
-		fields = []string{"Accept-Language", []string{"de", "fr"}[rand.IntN(2)]}
+		headers = []string{"Accept-Language", []string{"de", "fr"}[rand.IntN(2)]}
 	}
-	got := r.try(method, fmt.Sprintf("/%d.mp4", n), fields...)
+	got := r.try(method, fmt.Sprintf("/%d.mp4", n), headers...)
 	version, err := strconv.ParseInt(strings.Trim(got.Header.Get("Etag"), `"`), 10, 64)
 	if got.err != nil || got.StatusCode >= 500 {
 		broken.Add(1)
 		return
 	}
 	if err != nil {
-		r.t.Errorf("%s /%d.mp4 %v: %d without an ETag", method, n, fields, got.StatusCode)
+		r.t.Errorf("%s /%d.mp4 %v: %d without an ETag", method, n, headers, got.StatusCode)
 		return
 	}
-	want := l.book(n, version)
+	want := l.content(n, version)
 	if got.StatusCode == http.StatusPartialContent {
 		want = want[from:to]
 	}
@@ -140,7 +140,7 @@ func (r *rig) visitLibrary(l *library, right, broken *atomic.Int64) {
 		want = ""
 	}
 	if got.StatusCode != 200 && got.StatusCode != 206 || got.body != want {
-		r.t.Errorf("%s /%d.mp4 %v: %d, %d bytes, %.40q…, want %d of version %d, %.40q (%s)", method, n, fields, got.StatusCode, len(got.body), got.body,
+		r.t.Errorf("%s /%d.mp4 %v: %d, %d bytes, %.40q…, want %d of version %d, %.40q (%s)", method, n, headers, got.StatusCode, len(got.body), got.body,
 			len(want), version, want, got.Header["Cache-Status"])
 	}
 	right.Add(1)

@@ -17,7 +17,7 @@ const tableShards = 64
 
 // A table finds objects by key, and the fills that are to bring them. Its locks
 // are held for the look only; objects' locks come before them.
-type table struct {
+type objectTable struct {
 	shards  [tableShards]tableShard
 	pending atomic.Int64 // fills in all entries
 }
@@ -28,23 +28,23 @@ const maxPendingFills = 16384
 
 type tableShard struct {
 	mu      sync.RWMutex
-	entries map[string]*entry // by id
-	places  map[string]*entry // by place, see keys.PlaceOf: the first one about it
-	marked  int               // bytes of the entries that were marked since the last count
+	entries map[string]*tableEntry // by id
+	byPath  map[string]*tableEntry // by place, see keys.PlaceOf: the first one about it
+	marked  int                    // bytes of the entries that were marked since the last count
 }
 
 // An entry is all there is of one key.
-type entry struct {
-	id            string
-	before, after *entry // of the same place
+type tableEntry struct {
+	id         string
+	prev, next *tableEntry // of the same place
 
-	objects  []*object // variants, the newest first; replaced, never changed
-	fills    []*fill   // at most one for each set of credentials
-	unshared time.Time // until then, requests go on by themselves: what came was not to be shared
-	unsliced time.Time // until then, nobody asks for slices: they cannot be put together
+	objects          []*object // variants, the newest first; replaced, never changed
+	fills            []*fill   // at most one for each set of credentials
+	uncacheableUntil time.Time // until then, requests go on by themselves: what came was not to be shared
+	noSliceUntil     time.Time // until then, nobody asks for slices: they cannot be put together
 }
 
-func (e *entry) empty(now time.Time) bool {
+func (e *tableEntry) isEmpty(now time.Time) bool {
 	return len(e.objects) == 0 && len(e.fills) == 0 && !e.isMarked(now)
 }
 
@@ -52,13 +52,15 @@ func (e *entry) empty(now time.Time) bool {
 // RAM tier does not bound them.
 const maxMarkedBytes = 256 << 10
 
-func (e *entry) isMarked(now time.Time) bool { return e.unshared.After(now) || e.unsliced.After(now) }
+func (e *tableEntry) isMarked(now time.Time) bool {
+	return e.uncacheableUntil.After(now) || e.noSliceUntil.After(now)
+}
 
-func (e *entry) weight() int { return 256 + len(e.id) }
+func (e *tableEntry) weight() int { return 256 + len(e.id) }
 
 // addMark accounts for a newly marked entry. At the bound it clears all other marks, which costs each of their keys
 // one more coalesced request. mu must be held.
-func (s *tableShard) addMark(e *entry, now time.Time) {
+func (s *tableShard) addMark(e *tableEntry, now time.Time) {
 	if s.marked += e.weight(); s.marked <= maxMarkedBytes {
 		return
 	}
@@ -67,27 +69,27 @@ func (s *tableShard) addMark(e *entry, now time.Time) {
 		if other == e {
 			continue
 		}
-		if other.unshared, other.unsliced = (time.Time{}), (time.Time{}); other.empty(now) {
+		if other.uncacheableUntil, other.noSliceUntil = (time.Time{}), (time.Time{}); other.isEmpty(now) {
 			s.drop(other)
 		}
 	}
 }
 
-func newTable() *table {
-	t := &table{}
+func newObjectTable() *objectTable {
+	t := &objectTable{}
 	for i := range t.shards {
-		t.shards[i].entries, t.shards[i].places = map[string]*entry{}, map[string]*entry{}
+		t.shards[i].entries, t.shards[i].byPath = map[string]*tableEntry{}, map[string]*tableEntry{}
 	}
 	return t
 }
 
-func (t *table) shard(id string) *tableShard {
+func (t *objectTable) shard(id string) *tableShard {
 	return &t.shards[xxhash.Sum64String(keys.CanonicalPath(id))%tableShards]
 }
 
 // find returns the newest object for a request, and until when requests of this
 // key go on by themselves.
-func (t *table) find(id string, req http.Header) (o *object, unshared time.Time) {
+func (t *objectTable) find(id string, req http.Header) (o *object, uncacheableUntil time.Time) {
 	s := t.shard(id)
 	s.mu.RLock()
 	e := s.entries[id]
@@ -95,13 +97,13 @@ func (t *table) find(id string, req http.Header) (o *object, unshared time.Time)
 		s.mu.RUnlock()
 		return nil, time.Time{}
 	}
-	objects, unshared := e.objects, e.unshared
+	objects, uncacheableUntil := e.objects, e.uncacheableUntil
 	s.mu.RUnlock()
-	return choose(objects, req), unshared
+	return selectVariant(objects, req), uncacheableUntil
 }
 
 // choose returns the newest variant for a request.
-func choose(objects []*object, req http.Header) *object {
+func selectVariant(objects []*object, req http.Header) *object {
 	for _, o := range objects {
 		if o.matches(req) {
 			return o
@@ -111,7 +113,7 @@ func choose(objects []*object, req http.Header) *object {
 }
 
 // all returns every variant of a key.
-func (t *table) all(id string) []*object {
+func (t *objectTable) variants(id string) []*object {
 	s := t.shard(id)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -122,46 +124,46 @@ func (t *table) all(id string) []*object {
 }
 
 // spellings returns the objects of all keys that are about the path of an id.
-func (t *table) spellings(id string) (all []*object) {
+func (t *objectTable) findByPath(id string) (all []*object) {
 	s := t.shard(id)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for e := s.places[keys.CanonicalPath(id)]; e != nil; e = e.after {
+	for e := s.byPath[keys.CanonicalPath(id)]; e != nil; e = e.next {
 		all = append(all, e.objects...)
 	}
 	return all
 }
 
 // add makes an entry. mu is held.
-func (s *tableShard) add(id string) *entry {
+func (s *tableShard) add(id string) *tableEntry {
 	place := keys.CanonicalPath(id)
-	e := &entry{id: id, after: s.places[place]}
-	if e.after != nil {
-		e.after.before = e
+	e := &tableEntry{id: id, next: s.byPath[place]}
+	if e.next != nil {
+		e.next.prev = e
 	}
-	s.places[place], s.entries[id] = e, e
+	s.byPath[place], s.entries[id] = e, e
 	return e
 }
 
 // drop takes an entry out. mu is held.
-func (s *tableShard) drop(e *entry) {
+func (s *tableShard) drop(e *tableEntry) {
 	delete(s.entries, e.id)
-	if e.after != nil {
-		e.after.before = e.before
+	if e.next != nil {
+		e.next.prev = e.prev
 	}
 	switch {
-	case e.before != nil:
-		e.before.after = e.after
-	case e.after != nil:
-		s.places[keys.CanonicalPath(e.id)] = e.after
+	case e.prev != nil:
+		e.prev.next = e.next
+	case e.next != nil:
+		s.byPath[keys.CanonicalPath(e.id)] = e.next
 	default:
-		delete(s.places, keys.CanonicalPath(e.id))
+		delete(s.byPath, keys.CanonicalPath(e.id))
 	}
 }
 
 // change calls f with the entry of a key, which it makes if need be and removes
 // if nothing is left in it.
-func (t *table) change(id string, f func(e *entry)) {
+func (t *objectTable) update(id string, f func(e *tableEntry)) {
 	s := t.shard(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +177,7 @@ func (t *table) change(id string, f func(e *entry)) {
 	f(e)
 	t.pending.Add(int64(len(e.fills) - fills))
 	switch {
-	case e.empty(now):
+	case e.isEmpty(now):
 		s.drop(e)
 	case !wasMarked && e.isMarked(now):
 		s.addMark(e, now)
@@ -183,22 +185,22 @@ func (t *table) change(id string, f func(e *entry)) {
 }
 
 // outdate kills all of a key, and what is on its way once it has come.
-func (t *table) outdate(id string) {
-	t.change(id, func(e *entry) {
+func (t *objectTable) invalidate(id string) {
+	t.update(id, func(e *tableEntry) {
 		for _, f := range e.fills {
-			f.outdated = true
+			f.invalidated = true
 		}
 	})
-	for _, o := range t.all(id) {
+	for _, o := range t.variants(id) {
 		o.purge(false)
 	}
 }
 
 // insert puts an object in front of its key's and returns those that it replaces.
 // f is settled in the same moment; it may be nil.
-func (t *table) insert(o *object, f *fill) (replaced []*object) {
+func (t *objectTable) insert(o *object, f *fill) (replaced []*object) {
 	m := o.meta.Load()
-	t.change(m.Key, func(e *entry) {
+	t.update(m.Key, func(e *tableEntry) {
 		objects := []*object{o}
 		for _, old := range e.objects {
 			if old != o && old.meta.Load().Variant == m.Variant && slices.Equal(old.meta.Load().Vary, m.Vary) {
@@ -211,8 +213,8 @@ func (t *table) insert(o *object, f *fill) (replaced []*object) {
 			replaced = append(replaced, objects[maxVariants:]...)
 			objects = objects[:maxVariants]
 		}
-		e.objects, e.unshared = objects, time.Time{}
-		e.settled(f)
+		e.objects, e.uncacheableUntil = objects, time.Time{}
+		e.removeFill(f)
 	})
 	return replaced
 }
@@ -221,12 +223,12 @@ func (t *table) insert(o *object, f *fill) (replaced []*object) {
 // the same twice would fill the table.
 const maxVariants = 32
 
-func (e *entry) settled(f *fill) {
+func (e *tableEntry) removeFill(f *fill) {
 	e.fills = slices.DeleteFunc(e.fills, func(g *fill) bool { return g == f })
 }
 
 // remove takes an object out.
-func (t *table) remove(o *object) {
+func (t *objectTable) remove(o *object) {
 	id := o.meta.Load().Key
 	s := t.shard(id)
 	s.mu.Lock()
@@ -238,14 +240,14 @@ func (t *table) remove(o *object) {
 	if slices.Contains(e.objects, o) {
 		e.objects = slices.DeleteFunc(slices.Clone(e.objects), func(p *object) bool { return p == o })
 	}
-	if e.empty(time.Now()) {
+	if e.isEmpty(time.Now()) {
 		s.drop(e)
 	}
 }
 
 // release takes an object out that is the disk's alone from now on: f makes it so, or is false. It stays as long as
 // somebody asks the origin about its key.
-func (t *table) release(o *object, f func() bool) bool {
+func (t *objectTable) unload(o *object, f func() bool) bool {
 	id := o.meta.Load().Key
 	s := t.shard(id)
 	s.mu.Lock()
@@ -255,14 +257,14 @@ func (t *table) release(o *object, f func() bool) bool {
 		return false
 	}
 	e.objects = slices.DeleteFunc(slices.Clone(e.objects), func(p *object) bool { return p == o })
-	if e.empty(time.Now()) {
+	if e.isEmpty(time.Now()) {
 		s.drop(e)
 	}
 	return true
 }
 
 // each calls f with every object, until it returns false.
-func (t *table) each(f func(o *object) bool) {
+func (t *objectTable) each(f func(o *object) bool) {
 	for i := range t.shards {
 		for _, o := range t.shards[i].list() {
 			if !f(o) {
@@ -282,19 +284,19 @@ func (s *tableShard) list() (all []*object) {
 }
 
 // tidy forgets what was not to be shared long ago.
-func (t *table) tidy(now time.Time) {
+func (t *objectTable) removeExpired(now time.Time) {
 	for i := range t.shards {
-		t.shards[i].tidy(now)
+		t.shards[i].removeExpired(now)
 	}
 }
 
-func (s *tableShard) tidy(now time.Time) {
+func (s *tableShard) removeExpired(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.marked = 0
 	for _, e := range s.entries {
 		switch {
-		case e.empty(now):
+		case e.isEmpty(now):
 			s.drop(e)
 		case e.isMarked(now):
 			s.marked += e.weight()

@@ -12,14 +12,14 @@ import (
 )
 
 // All that is about one place is found by it, whatever has come and gone.
-func TestSpellings(t *testing.T) {
-	table, random := newTable(), rand.New(rand.NewPCG(1, 2))
+func TestFindByPath(t *testing.T) {
+	table, random := newObjectTable(), rand.New(rand.NewPCG(1, 2))
 	ids := []string{"/a", "/a?x=1", "/a?x=2", "host\x00/a", "%/%61", "/b", "/b?x=1"}
 	there := map[string]bool{}
 	for range 1000 {
 		id := ids[random.IntN(len(ids))]
 		there[id] = !there[id]
-		table.change(id, func(e *entry) {
+		table.update(id, func(e *tableEntry) {
 			if e.objects = nil; there[id] {
 				o := &object{}
 				o.meta.Store(&meta{Meta: store.Meta{Key: id}})
@@ -28,11 +28,11 @@ func TestSpellings(t *testing.T) {
 		})
 		for _, place := range []string{"/a", "/b"} {
 			var got, want []string
-			for _, o := range table.spellings(place) {
+			for _, o := range table.findByPath(place) {
 				got = append(got, o.meta.Load().Key)
 			}
-			for id, is := range there {
-				if is && keys.CanonicalPath(id) == place {
+			for id, info := range there {
+				if info && keys.CanonicalPath(id) == place {
 					want = append(want, id)
 				}
 			}
@@ -44,12 +44,12 @@ func TestSpellings(t *testing.T) {
 		}
 	}
 	for id := range there {
-		table.change(id, func(e *entry) { e.objects = nil })
+		table.update(id, func(e *tableEntry) { e.objects = nil })
 	}
-	table.tidy(time.Now())
+	table.removeExpired(time.Now())
 	for i := range table.shards {
-		if s := &table.shards[i]; len(s.entries)+len(s.places) > 0 {
-			t.Error(fmt.Sprint(s.entries, s.places), "are left")
+		if s := &table.shards[i]; len(s.entries)+len(s.byPath) > 0 {
+			t.Error(fmt.Sprint(s.entries, s.byPath), "are left")
 		}
 	}
 }

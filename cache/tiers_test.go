@@ -15,8 +15,8 @@ import (
 )
 
 // onDisk reports whether all of an object is on disk.
-func (r *rig) onDisk(path string) bool {
-	for _, o := range r.store.table.all(path) {
+func (r *testCache) isOnDisk(path string) bool {
+	for _, o := range r.store.table.variants(path) {
 		if s := o.status(o.meta.Load(), time.Now()); s.Disk >= s.Size {
 			return true
 		}
@@ -25,36 +25,36 @@ func (r *rig) onDisk(path string) bool {
 }
 
 // What was stored is there after a restart, and is served from disk.
-func TestDiskSurvives(t *testing.T) {
+func TestDiskSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	disk := func(o *Options) { o.Dir, o.Disk = dir, 64<<20 }
-	long, short := noise(3<<20+5), "hello"
+	long, short := randomBytes(3<<20+5), "hello"
 	serve := func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Path == "/short.txt" {
-			page(short, "Cache-Control", "max-age=600", "Etag", `"s"`)(w, req)
+			serveText(short, "Cache-Control", "max-age=600", "Etag", `"s"`)(w, req)
 			return
 		}
-		file(long, `"l"`)(w, req)
+		serveFile(long, `"l"`)(w, req)
 	}
-	allOnDisk := func(r *rig) bool {
-		sliced, _ := r.look("/sliced.mp4", 1)
-		return r.onDisk("/long.mp4") && r.onDisk("/short.txt") && len(sliced) == 1 && sliced[0].Disk > 0
+	allOnDisk := func(r *testCache) bool {
+		sliced, _ := r.listObjects("/sliced.mp4", 1)
+		return r.isOnDisk("/long.mp4") && r.isOnDisk("/short.txt") && len(sliced) == 1 && sliced[0].Disk > 0
 	}
 	t.Run("before", func(t *testing.T) {
-		r := newRig(t, serve, disk)
+		r := startCache(t, serve, disk)
 		r.get("/long.mp4")
 		r.get("/short.txt")
 		r.get("/sliced.mp4", "Range", "bytes=2000000-2000009")
 		proxytest.WaitFor(t, "all is on disk", func() bool { return allOnDisk(r) })
 	})
-	r := newRig(t, serve, disk)
+	r := startCache(t, serve, disk)
 	proxytest.WaitFor(t, "the folder has been read", func() bool { return allOnDisk(r) })
-	r.is(r.get("/long.mp4"), 200, long, "; hit")
-	r.is(r.get("/long.mp4", "Range", "bytes=1048570-1048580"), 206, long[1048570:1048581], "; hit")
-	r.is(r.get("/short.txt"), 200, short, "; hit")
-	r.is(r.get("/sliced.mp4", "Range", "bytes=2000000-2000009"), 206, long[2000000:2000010], "; hit")
-	r.trips("", 0)
+	r.expect(r.get("/long.mp4"), 200, long, "; hit")
+	r.expect(r.get("/long.mp4", "Range", "bytes=1048570-1048580"), 206, long[1048570:1048581], "; hit")
+	r.expect(r.get("/short.txt"), 200, short, "; hit")
+	r.expect(r.get("/sliced.mp4", "Range", "bytes=2000000-2000009"), 206, long[2000000:2000010], "; hit")
+	r.expectOriginRequests("", 0)
 }
 
 // What has gone from RAM is read from disk; what has gone from both is fetched.
@@ -65,24 +65,24 @@ func TestMoreThanRAM(t *testing.T) {
 		for _, name := range []string{"/a.mp4", "/b.mp4", "/c.mp4", "/d.mp4"} {
 			bodies[name] = strings.Repeat(name[1:2], 700<<10)
 		}
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-			file(bodies[req.URL.Path], `"`+req.URL.Path+`"`)(w, req)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			serveFile(bodies[req.URL.Path], `"`+req.URL.Path+`"`)(w, req)
 		},
 			func(o *Options) { o.Memory, o.Dir, o.Disk, o.Slice = 4<<20, t.TempDir(), 64<<20, 256<<10 })
 		names := []string{"/a.mp4", "/b.mp4", "/c.mp4", "/d.mp4"}
 		for range 3 {
 			for _, name := range names {
-				r.is(r.get(name), 200, bodies[name], "")
-				proxytest.WaitFor(t, name+" is on disk", func() bool { return r.onDisk(name) })
+				r.expect(r.get(name), 200, bodies[name], "")
+				proxytest.WaitFor(t, name+" is on disk", func() bool { return r.isOnDisk(name) })
 			}
 		}
-		r.trips("", 4)
+		r.expectOriginRequests("", 4)
 		r.emptyRAM()
 		for _, name := range names {
-			r.is(r.get(name), 200, bodies[name], "; hit")
+			r.expect(r.get(name), 200, bodies[name], "; hit")
 		}
-		r.trips("", 4)
-		if r.met.fromDisk.Load() == 0 {
+		r.expectOriginRequests("", 4)
+		if r.metrics.fromDisk.Load() == 0 {
 			t.Error("nothing came from disk")
 		}
 	})
@@ -91,12 +91,12 @@ func TestMoreThanRAM(t *testing.T) {
 func TestPurge(t *testing.T) {
 	t.Parallel()
 	var version atomic.Int64
-	r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
-		page("v"+string(rune('0'+version.Load())), "Cache-Control", "max-age=600", "Surrogate-Key", "news sport", "Vary", "Accept-Language")(w, req)
+	r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+		serveText("v"+string(rune('0'+version.Load())), "Cache-Control", "max-age=600", "Surrogate-Key", "news sport", "Vary", "Accept-Language")(w, req)
 	})
 	get := func(path, body, status string) {
 		t.Helper()
-		r.is(r.get(path), 200, body, status)
+		r.expect(r.get(path), 200, body, status)
 	}
 	for _, path := range []string{"/x/a.txt", "/x/b.txt", "/y/a.txt"} {
 		get(path, "v0", "stored")
@@ -120,20 +120,20 @@ func TestPurge(t *testing.T) {
 }
 
 // A purge is also about what was asked for before it and comes after it.
-func TestPurgeMeetsFlight(t *testing.T) {
+func TestPurgeCoversFillInFlight(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		release := make(chan struct{})
 		var n atomic.Int32
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			body := "old"
 			if n.Add(1) > 1 {
 				body = "new"
 			}
 			<-release
-			page(body, "Cache-Control", "max-age=600")(w, req)
+			serveText(body, "Cache-Control", "max-age=600")(w, req)
 		})
-		got := make(chan reply)
+		got := make(chan testResponse)
 		go func() { got <- r.get("/a.txt") }()
 		proxytest.WaitFor(t, "the origin is asked", func() bool { return n.Load() == 1 })
 		r.purge(purge.Order{Prefix: "/"})
@@ -141,23 +141,23 @@ func TestPurgeMeetsFlight(t *testing.T) {
 		if first := <-got; first.StatusCode != 200 || first.err != nil { // either will do for him
 			t.Errorf("who had asked before the purge gets %d, %v", first.StatusCode, first.err)
 		}
-		r.is(r.get("/a.txt"), 200, "new", "")
+		r.expect(r.get("/a.txt"), 200, "new", "")
 	})
 }
 
 // While viewers hold all of the RAM, everybody gets his answer, and nothing is stored.
-func TestMemoryInUse(t *testing.T) {
+func TestPassThroughWhileRAMIsPinned(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		long := noise(3 << 20)
-		r := newRig(t, func(w http.ResponseWriter, req *http.Request) {
+		long := randomBytes(3 << 20)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			switch req.URL.Path {
 			case "/live/index.m3u8":
-				newLive(1).ServeHTTP(w, req)
+				newLiveOrigin(1).ServeHTTP(w, req)
 			case "/long.mp4":
-				file(long, `"a"`)(w, req)
+				serveFile(long, `"a"`)(w, req)
 			default:
-				page("hello", "Cache-Control", "max-age=600")(w, req)
+				serveText("hello", "Cache-Control", "max-age=600")(w, req)
 			}
 		})
 		r.store.tiers.RAM.Patience = time.Millisecond
@@ -166,19 +166,19 @@ func TestMemoryInUse(t *testing.T) {
 			r.store.tiers.RAM.Yield(2 * r.store.tiers.RAM.Limit())
 			return r.store.tiers.RAM.Used() == 0
 		})
-		r.is(r.get("/long.mp4", "Range", "bytes=2500000-2500009"), 206, long[2500000:2500010], "fwd-status=206")
-		r.is(r.get("/long.mp4", "Range", "bytes=0-9"), 206, long[:10], "fwd-status=206")
+		r.expect(r.get("/long.mp4", "Range", "bytes=2500000-2500009"), 206, long[2500000:2500010], "fwd-status=206")
+		r.expect(r.get("/long.mp4", "Range", "bytes=0-9"), 206, long[:10], "fwd-status=206")
 		for range 2 {
-			r.is(r.get("/a.txt"), 200, "hello", "fwd-status=200")
-			r.is(r.get("/live/index.m3u8"), 200, "*", "fwd-status=200")
+			r.expect(r.get("/a.txt"), 200, "hello", "fwd-status=200")
+			r.expect(r.get("/live/index.m3u8"), 200, "*", "fwd-status=200")
 		}
-		if n := r.met.stored.Load(); n != 1 {
+		if n := r.metrics.stored.Load(); n != 1 {
 			t.Errorf("%d objects stored, want none but the first", n)
 		}
 		r.store.tiers.RAM.Yield(0)
 		r.get("/a.txt") // others may wait for it again
 		r.get("/a.txt")
-		r.is(r.get("/a.txt"), 200, "hello", "; hit")
+		r.expect(r.get("/a.txt"), 200, "hello", "; hit")
 	})
 }
 
@@ -186,10 +186,10 @@ func TestMemoryInUse(t *testing.T) {
 func TestNoMemory(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, page("hello", "Cache-Control", "max-age=600"), func(o *Options) { o.Memory = 0 })
-		r.is(r.get("/a.ts"), 200, "hello", "fwd=")
-		r.is(r.get("/a.ts"), 200, "hello", "fwd=")
-		r.trips("", 2)
+		r := startCache(t, serveText("hello", "Cache-Control", "max-age=600"), func(o *Options) { o.Memory = 0 })
+		r.expect(r.get("/a.ts"), 200, "hello", "fwd=")
+		r.expect(r.get("/a.ts"), 200, "hello", "fwd=")
+		r.expectOriginRequests("", 2)
 		if err := r.Ready(); err != nil {
 			t.Error(err)
 		}
@@ -198,14 +198,14 @@ func TestNoMemory(t *testing.T) {
 
 // A reader of an object that is purged while only the disk has what comes next
 // gets it all the same.
-func TestPurgedUnderAReader(t *testing.T) {
+func TestReaderOutlivesPurge(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		const short = "what is read back into RAM as it is short"
-		r := newRig(t, page(short, "Cache-Control", "max-age=600", "Etag", `"s"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 16<<20 })
+		r := startCache(t, serveText(short, "Cache-Control", "max-age=600", "Etag", `"s"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 16<<20 })
 		r.get("/short.txt")
-		proxytest.WaitFor(t, "it is on disk", func() bool { return r.onDisk("/short.txt") })
-		o := r.store.table.all("/short.txt")[0]
+		proxytest.WaitFor(t, "it is on disk", func() bool { return r.isOnDisk("/short.txt") })
+		o := r.store.table.variants("/short.txt")[0]
 		r.emptyRAM()
 		reader := o.NewReader(0, -1)
 		defer reader.Close()
@@ -236,33 +236,33 @@ func TestTiersAreCounted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	disk := func(o *Options) { o.Dir, o.Disk = dir, 64<<20 }
-	long := noise(1 << 20)
+	long := randomBytes(1 << 20)
 	serve := func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Path == "/short.txt" {
-			page("hello", "Cache-Control", "max-age=600", "Etag", `"s"`)(w, req)
+			serveText("hello", "Cache-Control", "max-age=600", "Etag", `"s"`)(w, req)
 			return
 		}
-		file(long, `"l"`)(w, req)
+		serveFile(long, `"l"`)(w, req)
 	}
 	t.Run("before", func(t *testing.T) {
-		r := newRig(t, serve, disk)
+		r := startCache(t, serve, disk)
 		for _, name := range []string{"/short.txt", "/long.mp4"} {
 			r.get(name)
-			proxytest.WaitFor(t, name+" is on disk", func() bool { return r.onDisk(name) })
+			proxytest.WaitFor(t, name+" is on disk", func() bool { return r.isOnDisk(name) })
 		}
-		proxytest.WaitFor(t, "all is counted, as RAM's", func() bool { return r.met.fromRAM.Load() == 5+(1<<20) })
-		if d, n := r.met.fromDisk.Load(), r.met.stored.Load(); d != 0 || n != 2 {
+		proxytest.WaitFor(t, "all is counted, as RAM's", func() bool { return r.metrics.fromRAM.Load() == 5+(1<<20) })
+		if d, n := r.metrics.fromDisk.Load(), r.metrics.stored.Load(); d != 0 || n != 2 {
 			t.Errorf("%d bytes of disk, %d stored", d, n)
 		}
 	})
-	r := newRig(t, serve, disk)
+	r := startCache(t, serve, disk)
 	f := func(name string, disk, ram uint64) {
 		t.Helper()
-		proxytest.WaitFor(t, name+" is known", func() bool { return r.onDisk(name) })
-		d, m := r.met.fromDisk.Load(), r.met.fromRAM.Load()
+		proxytest.WaitFor(t, name+" is known", func() bool { return r.isOnDisk(name) })
+		d, m := r.metrics.fromDisk.Load(), r.metrics.fromRAM.Load()
 		r.get(name)
 		proxytest.WaitFor(t, fmt.Sprintf("%s: %d bytes of disk and %d of RAM", name, disk, ram), func() bool {
-			return r.met.fromDisk.Load()-d == disk && r.met.fromRAM.Load()-m == ram
+			return r.metrics.fromDisk.Load()-d == disk && r.metrics.fromRAM.Load()-m == ram
 		})
 	}
 	f("/short.txt", 5, 0)
@@ -274,15 +274,15 @@ func TestTiersAreCounted(t *testing.T) {
 func TestBrokenFillIsNotStored(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := newRig(t, func(w http.ResponseWriter, _ *http.Request) {
+		r := startCache(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			w.Header().Set("Content-Length", "1000000")
 			w.Write(make([]byte, 100_000)) //nolint:errcheck // a test's
 			panic(http.ErrAbortHandler)
 		})
 		r.get("/a.mp4")
-		proxytest.WaitFor(t, "the failure is counted", func() bool { return r.met.failures.Load() == 1 })
-		if n := r.met.stored.Load(); n != 0 {
+		proxytest.WaitFor(t, "the failure is counted", func() bool { return r.metrics.failures.Load() == 1 })
+		if n := r.metrics.stored.Load(); n != 0 {
 			t.Errorf("%d stored", n)
 		}
 	})

@@ -12,7 +12,7 @@ import (
 )
 
 // A writer takes pieces to a viewer, each within a time.
-type writer struct {
+type bodyWriter struct {
 	*viewerRequest
 	object  *object
 	rc      *http.ResponseController
@@ -21,7 +21,7 @@ type writer struct {
 }
 
 // control is made when it is needed first: most answers need none.
-func (w *writer) control() *http.ResponseController {
+func (w *bodyWriter) controller() *http.ResponseController {
 	if w.rc == nil {
 		w.rc = http.NewResponseController(w.w)
 	}
@@ -29,9 +29,9 @@ func (w *writer) control() *http.ResponseController {
 }
 
 // copy takes all of a reader to the viewer, the first piece of which is there.
-func (w *writer) copy(r *store.Reader, p *store.ReadResult, err error) error {
+func (w *bodyWriter) copy(r *store.Reader, p *store.ReadResult, err error) error {
 	for err == nil && p.N > 0 {
-		err = w.piece(p)
+		err = w.writeResult(p)
 		p.Close()
 		*p = store.ReadResult{}
 		if err != nil || w.err != nil {
@@ -39,7 +39,7 @@ func (w *writer) copy(r *store.Reader, p *store.ReadResult, err error) error {
 		}
 		// After a wait, the end of a chunked response needs a new deadline too.
 		if *p, err = w.next(r); p.N > 0 || r.Waited {
-			w.arm()
+			w.extendDeadline()
 		}
 	}
 	return err
@@ -49,10 +49,10 @@ func (w *writer) copy(r *store.Reader, p *store.ReadResult, err error) error {
 const maxWrite = 1 << 20
 
 // piece writes a piece; the time for its first bytes runs already.
-func (w *writer) piece(p *store.ReadResult) error {
+func (w *bodyWriter) writeResult(p *store.ReadResult) error {
 	if p.File != nil {
 		// The header leaves by itself: net/http would else read the file's first bytes to guess a type.
-		_ = w.control().Flush()
+		_ = w.controller().Flush()
 	}
 	for left := p.N; left > 0; {
 		n, err := w.write(p, p.N-left, min(left, maxWrite))
@@ -61,32 +61,32 @@ func (w *writer) piece(p *store.ReadResult) error {
 			return err
 		}
 		if left -= n; left > 0 {
-			w.arm()
+			w.extendDeadline()
 		}
 	}
 	if w.growing {
-		_ = w.control().Flush() // what comes next may take a while
+		_ = w.controller().Flush() // what comes next may take a while
 	}
 	return nil
 }
 
 // write writes n bytes of a piece; of a file it takes those that come next.
-func (w *writer) write(p *store.ReadResult, from, n int64) (int64, error) {
+func (w *bodyWriter) write(p *store.ReadResult, from, n int64) (int64, error) {
 	if p.File != nil {
 		n, err := io.CopyN(w.w, p.File, n)
-		w.c.met.fromDisk.add(n)
+		w.c.metrics.fromDisk.add(n)
 		return n, err
 	}
 	k, err := w.w.Write(p.Bytes[from : from+n])
 	if p.Disk {
-		w.c.met.fromDisk.add(int64(k))
+		w.c.metrics.fromDisk.add(int64(k))
 	} else {
-		w.c.met.fromRAM.add(int64(k))
+		w.c.metrics.fromRAM.add(int64(k))
 	}
 	return int64(k), err
 }
 
-func (w *writer) text(s string) {
+func (w *bodyWriter) writeString(s string) {
 	n, err := io.WriteString(w.w, s)
 	w.ticket.Sent(n)
 	w.err = cmp.Or(w.err, err)
@@ -94,7 +94,7 @@ func (w *writer) text(s string) {
 
 // arm gives the viewer -cache.lag to accept the next write. The deadline stays set when the handler returns, because
 // net/http then flushes what it has buffered.
-func (v *viewerRequest) arm() { v.setWriteDeadline(time.Now().Add(v.c.opt.Lag)) }
+func (v *viewerRequest) extendDeadline() { v.setWriteDeadline(time.Now().Add(v.c.opt.Lag)) }
 
 // setWriteDeadline ignores errors: an in-process ResponseWriter (proxy.Fetch) has neither deadlines nor a slow client.
 func (v *viewerRequest) setWriteDeadline(t time.Time) {
@@ -106,21 +106,21 @@ func (v *viewerRequest) setWriteDeadline(t time.Time) {
 }
 
 // throughBuffer is what an answer costs that goes past the cache, in bytes.
-const throughBuffer = 32 << 10
+const bypassBufferSize = 32 << 10
 
 // mayGoUnstored reports whether what a reader could not get is to be had from the origin all the same,
 // without being stored.
-func mayGoUnstored(o *object, err error) bool {
+func canBypass(o *object, err error) bool {
 	return o.meta.Load().Sliced && (errors.Is(err, store.ErrNoMemory) || errors.Is(err, store.ErrAbandoned) || errors.Is(err, store.ErrGone))
 }
 
 // next returns what comes next of what is stored, after the viewer has got what is not.
-func (w *writer) next(r *store.Reader) (p store.ReadResult, err error) {
+func (w *bodyWriter) next(r *store.Reader) (p store.ReadResult, err error) {
 	for {
-		if p, err = r.Next(w.req.Context()); !mayGoUnstored(w.object, err) {
+		if p, err = r.Next(w.req.Context()); !canBypass(w.object, err) {
 			return p, err
 		}
-		if err = w.sendUnstored(r); err != nil {
+		if err = w.sendUncached(r); err != nil {
 			return store.ReadResult{}, err
 		}
 	}
@@ -128,27 +128,27 @@ func (w *writer) next(r *store.Reader) (p store.ReadResult, err error) {
 
 // sendUnstored takes what a reader lacks from the origin to the viewer, up to what is stored again: an
 // answer that has begun ends whole though there is no memory for it.
-func (w *writer) sendUnstored(r *store.Reader) error {
-	ctx, silence := limitSilence(w.req.Context(), w.c.opt.Timeout)
-	defer silence.stop()
+func (w *bodyWriter) sendUncached(r *store.Reader) error {
+	ctx, idle := withIdleTimeout(w.req.Context(), w.c.opt.Timeout)
+	defer idle.stop()
 	from, to := r.Detach()
-	body := w.c.part(ctx, w.object.meta.Load(), rules.ByteRange{From: from, To: to})
+	body := w.c.newRangeBody(ctx, w.object.meta.Load(), rules.ByteRange{From: from, To: to})
 	defer body.Close() //nolint:errcheck // read from only
-	b, sent := make([]byte, throughBuffer), int64(maxWrite)
-	for src := silence.body(body); ; {
+	b, sent := make([]byte, bypassBufferSize), int64(maxWrite)
+	for src := idle.wrap(body); ; {
 		n, err := io.ReadAtLeast(src, b, 1)
 		if err == io.EOF {
 			r.Skip(to)
 			return nil
 		}
 		if err != nil {
-			return why(ctx, err)
+			return causeOf(ctx, err)
 		}
 		if sent += int64(n); sent > maxWrite {
-			w.arm()
+			w.extendDeadline()
 			sent = int64(n)
 		}
-		if err := w.piece(&store.ReadResult{Bytes: b[:n], N: int64(n)}); err != nil {
+		if err := w.writeResult(&store.ReadResult{Bytes: b[:n], N: int64(n)}); err != nil {
 			return err
 		}
 	}

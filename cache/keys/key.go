@@ -69,7 +69,7 @@ func (r *Rules) From(host, name, query string) Key {
 
 // Stream is what streams, and the newest versions of playlists, are known by: the
 // id without what blocking requests add to it. Of segments it may have a query more.
-func (k Key) Stream() string { return plain(k.ID) }
+func (k Key) Stream() string { return trimHLSDirectives(k.ID) }
 
 // Host is the key's part of a Host, as by HostOf; "" if hosts are not told apart.
 func (k Key) Host() string { return strings.TrimSuffix(HostPrefix(k.ID), "\x00") }
@@ -127,7 +127,7 @@ func NormalizeHost(host string, tls bool) string {
 }
 
 // plain is a key without what blocking requests add to it.
-func plain(id string) string {
+func trimHLSDirectives(id string) string {
 	path, query, ok := strings.Cut(id, "?")
 	if !ok {
 		return id

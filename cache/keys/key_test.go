@@ -37,7 +37,7 @@ func TestKey(t *testing.T) {
 }
 
 // What means the same has one meaning, however it is written (RFC 3986 §6.2.2).
-func TestMeaning(t *testing.T) {
+func TestNormalizeQuery(t *testing.T) {
 	f := func(query, want string) {
 		t.Helper()
 		if got := NormalizeQuery(query); got != want {
@@ -60,7 +60,7 @@ func TestMeaning(t *testing.T) {
 	f("b=%2&a=%zz&c=%&d=%61%4", "a=%zz&b=%2&c=%&d=%61%4")
 }
 
-func TestAlike(t *testing.T) {
+func TestEquivalent(t *testing.T) {
 	f := func(a, b string, want bool) {
 		t.Helper()
 		if got := Equivalent(a, b); got != want {
@@ -165,7 +165,7 @@ func FuzzKey(f *testing.F) {
 			if plain, err := url.QueryUnescape(name); err == nil {
 				name = plain
 			}
-			if k.Query != "" && ignoredSlowly(strings.ToLower(name)) {
+			if k.Query != "" && isIgnoredReference(strings.ToLower(name)) {
 				t.Errorf("%q?%q: %q is ignored, but in %q", path, query, name, k)
 			}
 		}
@@ -175,7 +175,7 @@ func FuzzKey(f *testing.F) {
 	})
 }
 
-func ignoredSlowly(name string) bool {
+func isIgnoredReference(name string) bool {
 	return slices.Contains(DefaultIgnore, name) || strings.HasPrefix(name, "utm_") || strings.HasPrefix(name, "wowzatoken")
 }
 
@@ -185,19 +185,19 @@ func unescaped(path string) string {
 
 // shuffled puts the parameters of a query in another order, those of one name aside.
 func shuffled(query string, seed uint64) string {
-	pieces := strings.Split(query, "&")
+	pairs := strings.Split(query, "&")
 	rnd := rand.New(rand.NewPCG(seed, seed))
 	byName := map[string][]string{}
-	order := make([]string, len(pieces))
-	for i, p := range pieces {
-		order[i] = normalParam(p).name
+	order := make([]string, len(pairs))
+	for i, p := range pairs {
+		order[i] = normalizeParam(p).name
 		byName[order[i]] = append(byName[order[i]], p)
 	}
 	rnd.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	for i, name := range order {
-		pieces[i], byName[name] = byName[name][0], byName[name][1:]
+		pairs[i], byName[name] = byName[name][0], byName[name][1:]
 	}
-	return strings.Join(pieces, "&")
+	return strings.Join(pairs, "&")
 }
 
 func BenchmarkKey(b *testing.B) {

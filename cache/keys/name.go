@@ -58,12 +58,12 @@ func BaseOf(name string) *url.URL {
 // where it has to be (WHATWG URL, path percent-encode set).
 func EscapeURI(uri string) string {
 	const digits = "0123456789ABCDEF"
-	if !strings.ContainsFunc(uri, escaped) {
+	if !strings.ContainsFunc(uri, needsEscape) {
 		return uri
 	}
 	b := make([]byte, 0, len(uri)+16)
 	for i := range len(uri) {
-		if c := uri[i]; escaped(rune(c)) {
+		if c := uri[i]; needsEscape(rune(c)) {
 			b = append(b, '%', digits[c>>4], digits[c&15])
 		} else {
 			b = append(b, c)
@@ -72,7 +72,7 @@ func EscapeURI(uri string) string {
 	return string(b)
 }
 
-func escaped(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune("\"<>^`{}", r) }
+func needsEscape(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune("\"<>^`{}", r) }
 
 // PlaceOf is what the ids of all spellings of a path have in common: that path, as by OfPath.
 func CanonicalPath(id string) string {

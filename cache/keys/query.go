@@ -6,26 +6,26 @@ import (
 )
 
 // A param is one parameter of a query: its name as it is sorted by, and all of it.
-type param struct{ name, text string }
+type queryParam struct{ name, text string }
 
 // Meaning returns the one form of all queries that mean the same to most origins: sorted by
 // name, those of one name in the order they came. It is for orders to forget, which may write
 // a query in another way than viewers did.
 func NormalizeQuery(raw string) string {
-	var params []param
+	var params []queryParam
 	length := 0
-	for piece := range strings.SplitSeq(raw, "&") {
-		if piece != "" {
-			p := normalParam(piece)
+	for pair := range strings.SplitSeq(raw, "&") {
+		if pair != "" {
+			p := normalizeParam(pair)
 			params = append(params, p)
 			length += len(p.text) + 1
 		}
 	}
-	slices.SortStableFunc(params, func(a, b param) int { return strings.Compare(a.name, b.name) })
+	slices.SortStableFunc(params, func(a, b queryParam) int { return strings.Compare(a.name, b.name) })
 	return joinParams(params, length)
 }
 
-func joinParams(params []param, length int) string {
+func joinParams(params []queryParam, length int) string {
 	if len(params) == 0 {
 		return ""
 	}
@@ -45,18 +45,18 @@ func joinParams(params []param, length int) string {
 
 // normalParam reads one parameter. What url.ParseQuery would refuse, a semicolon or
 // a bad escape, stays byte for byte as it came: nobody knows what the origin makes of it.
-func normalParam(piece string) param {
-	name, _, _ := strings.Cut(piece, "=")
-	if strings.Contains(piece, ";") || !escapesHold(piece) {
-		return param{name, piece}
+func normalizeParam(pair string) queryParam {
+	name, _, _ := strings.Cut(pair, "=")
+	if strings.Contains(pair, ";") || !hasValidEscapes(pair) {
+		return queryParam{name, pair}
 	}
-	text := normalEscapes(piece)
+	text := normalizeEscapes(pair)
 	name, _, _ = strings.Cut(text, "=") // an escaped "=" stays escaped
-	return param{name, text}
+	return queryParam{name, text}
 }
 
 // escapesHold reports whether each "%" has its two hexadecimal digits.
-func escapesHold(s string) bool {
+func hasValidEscapes(s string) bool {
 	for i := strings.IndexByte(s, '%'); i >= 0 && i < len(s); i++ {
 		if s[i] != '%' {
 			continue
@@ -70,7 +70,7 @@ func escapesHold(s string) bool {
 
 // normalEscapes decodes what needs no escape and writes the others in upper case
 // (RFC 3986 §6.2.2). The escapes hold.
-func normalEscapes(s string) string {
+func normalizeEscapes(s string) string {
 	if !strings.Contains(s, "%") {
 		return s
 	}
@@ -80,7 +80,7 @@ func normalEscapes(s string) string {
 			b = append(b, s[i])
 			continue
 		}
-		if c := unhex(s[i+1])<<4 | unhex(s[i+2]); unreserved(c) {
+		if c := unhex(s[i+1])<<4 | unhex(s[i+2]); isUnreserved(c) {
 			b = append(b, c)
 		} else {
 			const digits = "0123456789ABCDEF"
@@ -104,6 +104,6 @@ func unhex(c byte) byte {
 }
 
 // unreserved is RFC 3986 §2.3.
-func unreserved(c byte) bool {
+func isUnreserved(c byte) bool {
 	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || strings.IndexByte("-._~", c) >= 0
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestGuess(t *testing.T) {
+func TestClassOfPath(t *testing.T) {
 	f := func(path string, want Class) {
 		t.Helper()
 		if got := ClassOfPath(path); got != want {
@@ -71,7 +71,7 @@ func TestClassify(t *testing.T) {
 	f("/a", "application/pgp-keys", Other)
 }
 
-func TestBlocking(t *testing.T) {
+func TestParseBlockingReload(t *testing.T) {
 	f := func(query string, msn int64, part int, skip string, ok bool) {
 		t.Helper()
 		gotMSN, gotPart, gotSkip, gotOK := ParseBlockingReload(query)
@@ -94,7 +94,7 @@ func TestBlocking(t *testing.T) {
 	f("_HLS_msn=1%zz", 0, -1, "", false)
 }
 
-func FuzzBlocking(f *testing.F) {
+func FuzzParseBlockingReload(f *testing.F) {
 	f.Add("_HLS_msn=12&_HLS_part=3&_HLS_skip=YES")
 	f.Add("_HLS_msn=%31")
 	f.Fuzz(func(t *testing.T, query string) {

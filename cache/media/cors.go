@@ -44,15 +44,15 @@ func StripCORS(h http.Header) {
 
 // Preflight answers what a browser asks before it asks for media with fields of
 // its own. It is false if the request is none.
-func Preflight(w http.ResponseWriter, asked http.Header) bool {
-	if asked["Origin"] == nil || asked["Access-Control-Request-Method"] == nil {
+func Preflight(w http.ResponseWriter, request http.Header) bool {
+	if request["Origin"] == nil || request["Access-Control-Request-Method"] == nil {
 		return false
 	}
 	h := w.Header()
 	AllowCORS(h)
 	h["Access-Control-Allow-Methods"] = corsMethods
 	h["Access-Control-Max-Age"] = corsMaxAge
-	if fields := asked["Access-Control-Request-Headers"]; len(fields) == 1 && fieldNames(fields[0]) {
+	if fields := request["Access-Control-Request-Headers"]; len(fields) == 1 && isHeaderNameList(fields[0]) {
 		h["Access-Control-Allow-Headers"] = fields
 		h["Vary"] = []string{"Access-Control-Request-Headers"}
 	}
@@ -61,7 +61,7 @@ func Preflight(w http.ResponseWriter, asked http.Header) bool {
 }
 
 // fieldNames reports whether a list has nothing but names of fields.
-func fieldNames(list string) bool {
+func isHeaderNameList(list string) bool {
 	for name := range strings.SplitSeq(list, ",") {
 		name = textproto.TrimString(name)
 		if name == "" || strings.ContainsFunc(name, func(r rune) bool {

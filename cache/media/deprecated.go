@@ -64,7 +64,7 @@ type Streams = StreamTracker
 func NewStreams(max int, limit int64) *StreamTracker { return NewStreamTracker(max, limit) }
 
 // Deprecated: Use [StreamTracker.Update].
-func (s *StreamTracker) Saw(name string, m *Playlist, now time.Time) change {
+func (s *StreamTracker) Saw(name string, m *Playlist, now time.Time) playlistChange {
 	return s.Update(name, m, now)
 }
 
@@ -87,7 +87,7 @@ func (s *StreamTracker) Frozen(name string, now time.Time) bool { return s.IsFro
 func (m *Playlist) Holds(msn int64, part int) bool { return m.Contains(msn, part) }
 
 // Deprecated: Use [Playlist.SetLastModified].
-func (m *Playlist) Dated(h http.Header, answered time.Time) { m.SetLastModified(h, answered) }
+func (m *Playlist) Dated(h http.Header, responseTime time.Time) { m.SetLastModified(h, responseTime) }
 
 // Deprecated: Use [Playlist.ValidSince].
 func (m *Playlist) Since(now time.Time) time.Time { return m.ValidSince(now) }

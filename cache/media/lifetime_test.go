@@ -9,19 +9,19 @@ import (
 )
 
 // saidFresh is what judge says of an answer with this lifetime.
-func saidFresh(fresh time.Duration) rules.Verdict {
+func explicitTTL(fresh time.Duration) rules.Verdict {
 	return rules.Verdict{Store: true, Fresh: fresh, Explicit: true, SWR: -1, SIE: -1}
 }
 
 var (
-	nothingSaid = rules.Verdict{Store: true, SWR: -1, SIE: -1}
-	noLifetime  = rules.Verdict{Why: "no lifetime", SWR: -1, SIE: -1}
-	noCache     = rules.Verdict{Store: true, NoCache: true, SWR: -1, SIE: -1}
-	noStore     = rules.Verdict{Why: "no-store", SWR: -1, SIE: -1}
-	mustAfter5s = rules.Verdict{Store: true, Fresh: 5 * time.Second, Explicit: true, Must: true, SWR: -1, SIE: -1}
+	noDirectives = rules.Verdict{Store: true, SWR: -1, SIE: -1}
+	noLifetime   = rules.Verdict{Why: "no lifetime", SWR: -1, SIE: -1}
+	noCache      = rules.Verdict{Store: true, NoCache: true, SWR: -1, SIE: -1}
+	noStore      = rules.Verdict{Why: "no-store", SWR: -1, SIE: -1}
+	mustAfter5s  = rules.Verdict{Store: true, Fresh: 5 * time.Second, Explicit: true, Must: true, SWR: -1, SIE: -1}
 )
 
-func livePL(target time.Duration) *Playlist {
+func livePlaylistOf(target time.Duration) *Playlist {
 	return &Playlist{Class: LivePlaylist, Target: target, Blocks: true}
 }
 
@@ -42,50 +42,50 @@ func TestMediaVerdictFresh(t *testing.T) {
 		f(LivePlaylist, m, v, blocked, false, 0, want)
 	}
 	// a live playlist, asked for plainly
-	playlist(livePL(4*s), nothingSaid, false, 2*s)
-	playlist(livePL(10*s), nothingSaid, false, 3*s)
-	playlist(livePL(s/4), nothingSaid, false, s/4)
-	playlist(livePL(0), nothingSaid, false, 3*s)
-	playlist(livePL(4*s), saidFresh(s), false, s)
-	playlist(livePL(4*s), saidFresh(60*s), false, 2*s)
-	playlist(livePL(4*s), saidFresh(0), false, 2*s)
-	playlist(livePL(4*s), noCache, false, 2*s)
-	playlist(livePL(4*s), noLifetime, false, 2*s)
+	playlist(livePlaylistOf(4*s), noDirectives, false, 2*s)
+	playlist(livePlaylistOf(10*s), noDirectives, false, 3*s)
+	playlist(livePlaylistOf(s/4), noDirectives, false, s/4)
+	playlist(livePlaylistOf(0), noDirectives, false, 3*s)
+	playlist(livePlaylistOf(4*s), explicitTTL(s), false, s)
+	playlist(livePlaylistOf(4*s), explicitTTL(60*s), false, 2*s)
+	playlist(livePlaylistOf(4*s), explicitTTL(0), false, 2*s)
+	playlist(livePlaylistOf(4*s), noCache, false, 2*s)
+	playlist(livePlaylistOf(4*s), noLifetime, false, 2*s)
 
 	// asked for by number
-	playlist(livePL(4*s), noCache, true, 24*s)
-	playlist(livePL(4*s), noLifetime, true, 24*s)
-	playlist(livePL(4*s), saidFresh(5*s), true, 5*s)
+	playlist(livePlaylistOf(4*s), noCache, true, 24*s)
+	playlist(livePlaylistOf(4*s), noLifetime, true, 24*s)
+	playlist(livePlaylistOf(4*s), explicitTTL(5*s), true, 5*s)
 	playlist(&Playlist{Class: LivePlaylist, Target: 4 * s}, noCache, true, 2*s) // of an origin that does not block
 
 	// other playlists
 	ended, several := &Playlist{Class: VODPlaylist, Target: 4 * s}, &Playlist{Class: Multivariant}
-	playlist(ended, nothingSaid, false, time.Hour)
-	playlist(ended, saidFresh(5*s), false, 5*s)
+	playlist(ended, noDirectives, false, time.Hour)
+	playlist(ended, explicitTTL(5*s), false, 5*s)
 	playlist(ended, noCache, false, 0)
-	playlist(several, nothingSaid, false, 10*s)
-	playlist(several, saidFresh(30*s), false, 30*s)
+	playlist(several, noDirectives, false, 10*s)
+	playlist(several, explicitTTL(30*s), false, 30*s)
 	playlist(several, noCache, false, 0)
 
 	mpd := func(update, target time.Duration, v rules.Verdict, want time.Duration) {
 		t.Helper()
 		f(LiveMPD, &Playlist{Class: LiveMPD, Update: update, Target: target}, v, false, false, 0, want)
 	}
-	mpd(4*s, 2*s, nothingSaid, s)
-	mpd(4*s, 0, nothingSaid, 2*s)
-	mpd(s/2, 2*s, nothingSaid, s/2)
-	mpd(0, 2*s, nothingSaid, s)
-	mpd(4*s, 4*s, saidFresh(s), s)
+	mpd(4*s, 2*s, noDirectives, s)
+	mpd(4*s, 0, noDirectives, 2*s)
+	mpd(s/2, 2*s, noDirectives, s/2)
+	mpd(0, 2*s, noDirectives, s)
+	mpd(4*s, 4*s, explicitTTL(s), s)
 	mpd(4*s, 4*s, noCache, 2*s)
-	f(LiveMPD, &Playlist{Class: StaticMPD}, nothingSaid, false, false, 0, time.Hour)
+	f(LiveMPD, &Playlist{Class: StaticMPD}, noDirectives, false, false, 0, time.Hour)
 
-	f(Segment, nil, nothingSaid, false, true, 20*s, 120*s)
-	f(Segment, nil, nothingSaid, false, true, 2*s, 60*s)
-	f(Segment, nil, nothingSaid, false, true, 0, 60*s)
+	f(Segment, nil, noDirectives, false, true, 20*s, 120*s)
+	f(Segment, nil, noDirectives, false, true, 2*s, 60*s)
+	f(Segment, nil, noDirectives, false, true, 0, 60*s)
 	f(Segment, nil, noLifetime, false, false, 2*s, 24*time.Hour)
-	f(Segment, nil, saidFresh(9*s), false, true, 2*s, 9*s)
+	f(Segment, nil, explicitTTL(9*s), false, true, 2*s, 9*s)
 	f(Segment, nil, noCache, false, true, 2*s, 0)
-	f(Other, nil, saidFresh(9*s), false, false, 0, 9*s)
+	f(Other, nil, explicitTTL(9*s), false, false, 0, 9*s)
 }
 
 func TestMediaVerdictForbidden(t *testing.T) {
@@ -96,8 +96,8 @@ func TestMediaVerdictForbidden(t *testing.T) {
 		}
 	}
 	private := rules.Verdict{Why: "private", SWR: -1, SIE: -1}
-	f(LivePlaylist, livePL(time.Second), 200, noStore, false)
-	f(LivePlaylist, livePL(time.Second), 200, private, true)
+	f(LivePlaylist, livePlaylistOf(time.Second), 200, noStore, false)
+	f(LivePlaylist, livePlaylistOf(time.Second), 200, private, true)
 	f(LivePlaylist, nil, 200, noLifetime, false) // is none
 	f(LivePlaylist, nil, 404, noStore, false)
 	f(LivePlaylist, nil, 302, noLifetime, false)
@@ -107,10 +107,10 @@ func TestMediaVerdictForbidden(t *testing.T) {
 	f(Segment, nil, 403, noLifetime, false)
 	f(Other, nil, 200, noLifetime, false)
 	f(Other, nil, 404, noLifetime, false)
-	f(EncryptionKey, nil, 200, saidFresh(time.Hour), false)
+	f(EncryptionKey, nil, 200, explicitTTL(time.Hour), false)
 	f(EncryptionKey, nil, 404, noLifetime, false)
 
-	public := saidFresh(time.Hour)
+	public := explicitTTL(time.Hour)
 	public.Shared = true
 	if v := AdjustVerdict(EncryptionKey, nil, 200, public, false, false, 0); !v.Store {
 		t.Error("key that is explicitly public: not stored")
@@ -130,21 +130,21 @@ func TestMediaVerdictStale(t *testing.T) {
 		}
 	}
 	s := time.Second
-	f(livePL(4*s), nothingSaid, false, 4*s, 12*s)
-	f(livePL(4*s), noCache, false, 4*s, 12*s)
-	f(livePL(4*s), mustAfter5s, false, 4*s, 12*s)
-	f(livePL(4*s), noCache, true, 0, 0)
-	own := saidFresh(5 * s)
+	f(livePlaylistOf(4*s), noDirectives, false, 4*s, 12*s)
+	f(livePlaylistOf(4*s), noCache, false, 4*s, 12*s)
+	f(livePlaylistOf(4*s), mustAfter5s, false, 4*s, 12*s)
+	f(livePlaylistOf(4*s), noCache, true, 0, 0)
+	own := explicitTTL(5 * s)
 	own.SWR, own.SIE = s, 0
-	f(livePL(4*s), own, false, s, 0)
-	f(&Playlist{Class: Multivariant}, nothingSaid, false, 30*s, 24*time.Hour)
+	f(livePlaylistOf(4*s), own, false, s, 0)
+	f(&Playlist{Class: Multivariant}, noDirectives, false, 30*s, 24*time.Hour)
 	f(&Playlist{Class: Multivariant}, mustAfter5s, false, -1, -1)
-	f(&Playlist{Class: VODPlaylist}, nothingSaid, false, -1, 24*time.Hour)
+	f(&Playlist{Class: VODPlaylist}, noDirectives, false, -1, 24*time.Hour)
 	f(&Playlist{Class: VODPlaylist}, mustAfter5s, false, -1, -1)
 	f(&Playlist{Class: StaticMPD}, noCache, false, -1, -1)
 	f(&Playlist{Class: LiveMPD, Update: 2 * s}, noCache, false, -1, 6*s)
-	f(&Playlist{Class: LiveMPD}, nothingSaid, false, -1, 3*s)
-	f(nil, nothingSaid, false, -1, ever)
+	f(&Playlist{Class: LiveMPD}, noDirectives, false, -1, 3*s)
+	f(nil, noDirectives, false, -1, forever)
 	f(nil, mustAfter5s, false, -1, -1)
 	f(nil, own, false, s, 0)
 }
@@ -160,30 +160,30 @@ func TestMediaVerdictNegative(t *testing.T) {
 	s := time.Second
 	f(LivePlaylist, 404, noLifetime, false, false, 0, s)
 	f(LivePlaylist, 502, noLifetime, false, false, 0, s)
-	f(LivePlaylist, 404, saidFresh(60*s), false, false, 0, s)
-	f(LivePlaylist, 404, saidFresh(s/2), false, false, 0, s/2)
-	f(LivePlaylist, 404, saidFresh(0), false, false, 0, 0)
+	f(LivePlaylist, 404, explicitTTL(60*s), false, false, 0, s)
+	f(LivePlaylist, 404, explicitTTL(s/2), false, false, 0, s/2)
+	f(LivePlaylist, 404, explicitTTL(0), false, false, 0, 0)
 	f(LivePlaylist, 404, noLifetime, true, false, 0, s)
 	f(LivePlaylist, 400, noLifetime, true, false, 0, 250*time.Millisecond)
-	f(LiveMPD, 404, nothingSaid, false, false, 0, s)
-	f(Multivariant, 404, nothingSaid, false, false, 0, s)
-	f(VODPlaylist, 410, nothingSaid, false, false, 0, 5*s)
+	f(LiveMPD, 404, noDirectives, false, false, 0, s)
+	f(Multivariant, 404, noDirectives, false, false, 0, s)
+	f(VODPlaylist, 410, noDirectives, false, false, 0, 5*s)
 	f(StaticMPD, 500, noLifetime, false, false, 0, 5*s)
-	f(Segment, 404, nothingSaid, false, true, 2*s, s/2)
-	f(Segment, 404, nothingSaid, false, true, 10*s, s)
-	f(Segment, 404, nothingSaid, false, true, 0, s)
-	f(Segment, 404, nothingSaid, false, false, 2*s, 5*s)
-	f(Segment, 404, nothingSaid, false, false, 0, s) // perhaps live: nobody knows its playlist
+	f(Segment, 404, noDirectives, false, true, 2*s, s/2)
+	f(Segment, 404, noDirectives, false, true, 10*s, s)
+	f(Segment, 404, noDirectives, false, true, 0, s)
+	f(Segment, 404, noDirectives, false, false, 2*s, 5*s)
+	f(Segment, 404, noDirectives, false, false, 0, s) // perhaps live: nobody knows its playlist
 }
 
 func TestMediaVerdictImmutable(t *testing.T) {
-	if v := AdjustVerdict(Segment, nil, 206, saidFresh(time.Hour), false, true, time.Second); !v.Immutable {
+	if v := AdjustVerdict(Segment, nil, 206, explicitTTL(time.Hour), false, true, time.Second); !v.Immutable {
 		t.Error("segment: not immutable")
 	}
 	if v := AdjustVerdict(Segment, nil, 200, noCache, false, true, time.Second); v.Immutable {
 		t.Error("segment with no-cache: immutable")
 	}
-	if v := AdjustVerdict(LivePlaylist, livePL(time.Second), 200, noCache, false, true, 0); v.Immutable {
+	if v := AdjustVerdict(LivePlaylist, livePlaylistOf(time.Second), 200, noCache, false, true, 0); v.Immutable {
 		t.Error("live playlist: immutable")
 	}
 }

@@ -29,11 +29,11 @@ type Playlist struct {
 	Inits       []keys.Target // init segments (EXT-X-MAP), the newest last
 
 	// What tells that names are used again, see streams_life.go.
-	Moments []moment  // of Segments
-	Stored  bool      // said to be stored from the beginning: it was never live
-	Life    string    // another one: all of it is new; "" if nothing tells
-	Turn    string    // another one: something may have been written again; "" if nothing tells
-	Begun   time.Time // when what is stored was written, or what is live in DASH began; zero if unknown
+	Moments []segmentTiming // of Segments
+	Stored  bool            // said to be stored from the beginning: it was never live
+	Life    string          // another one: all of it is new; "" if nothing tells
+	Turn    string          // another one: something may have been written again; "" if nothing tells
+	Begun   time.Time       // when what is stored was written, or what is live in DASH began; zero if unknown
 }
 
 // Parse reads a playlist or MPD of a path. It is nil if the body is none.
@@ -41,17 +41,17 @@ func Parse(path string, c Class, body []byte) *Playlist {
 	switch c {
 	case Multivariant, LivePlaylist, VODPlaylist:
 		if h, err := playlist.ReadHLS(body); err == nil {
-			return ofHLS(path, h)
+			return fromHLS(path, h)
 		}
 	case LiveMPD, StaticMPD:
 		if d, err := playlist.ReadMPD(body); err == nil {
-			return ofMPD(path, d)
+			return fromMPD(path, d)
 		}
 	}
 	return nil
 }
 
-func ofMPD(path string, d *playlist.DASH) *Playlist {
+func fromMPD(path string, d *playlist.DASH) *Playlist {
 	m := &Playlist{Class: StaticMPD, Last: -1, Update: d.Update, Target: d.Segment, Life: strconv.FormatUint(d.Sum, 16)}
 	if d.Live {
 		m.Class, m.Life, m.Turn = LiveMPD, "", d.Period
@@ -59,18 +59,18 @@ func ofMPD(path string, d *playlist.DASH) *Playlist {
 			m.Life, m.Begun = strconv.FormatInt(d.Born.Unix(), 10), d.Born
 		}
 	}
-	r := &resolver{base: keys.BaseOf(path)}
+	r := &uriResolver{base: keys.BaseOf(path)}
 	if d.Beside {
-		m.Pieces = r.with(m.Pieces, "./")
+		m.Pieces = r.appendURI(m.Pieces, "./")
 	}
 	for _, uri := range d.Folders {
-		m.Pieces = r.with(m.Pieces, hostless(uri))
+		m.Pieces = r.appendURI(m.Pieces, stripHost(uri))
 	}
 	return m
 }
 
 // hostless is a URI without its host: players reach an edge under names that it does not know.
-func hostless(uri string) string {
+func stripHost(uri string) string {
 	if u, err := url.Parse(uri); err == nil && u.Host != "" {
 		return u.EscapedPath()
 	}
@@ -78,12 +78,12 @@ func hostless(uri string) string {
 }
 
 // ofHLS resolves what a playlist names.
-func ofHLS(path string, h *playlist.HLS) *Playlist {
-	r := &resolver{base: keys.BaseOf(path)}
+func fromHLS(path string, h *playlist.HLS) *Playlist {
+	r := &uriResolver{base: keys.BaseOf(path)}
 	if h.Multivariant {
 		m := &Playlist{Class: Multivariant, Last: -1}
 		for _, v := range h.Variants {
-			m.Variants = r.with(m.Variants, v.URI)
+			m.Variants = r.appendURI(m.Variants, v.URI)
 		}
 		return m
 	}
@@ -94,7 +94,7 @@ func ofHLS(path string, h *playlist.HLS) *Playlist {
 	if h.Stored {
 		m.Class = VODPlaylist
 	}
-	m.begunIn(h)
+	m.setEpochSigns(h)
 	for _, s := range h.Segments {
 		var t keys.Target
 		if !s.Gap {
@@ -103,16 +103,16 @@ func ofHLS(path string, h *playlist.HLS) *Playlist {
 		m.Segments = append(m.Segments, t)
 	}
 	for _, i := range h.Inits {
-		m.Inits = r.with(m.Inits, i.URI)
+		m.Inits = r.appendURI(m.Inits, i.URI)
 	}
 	m.Pieces = slices.Clone(m.Inits)
 	for _, p := range h.Parts {
 		if !p.Gap {
-			m.Pieces = r.with(m.Pieces, p.URI)
+			m.Pieces = r.appendURI(m.Pieces, p.URI)
 		}
 	}
 	for _, uri := range h.Hints {
-		m.Pieces = r.with(m.Pieces, uri)
+		m.Pieces = r.appendURI(m.Pieces, uri)
 	}
 	return m
 }
@@ -129,7 +129,7 @@ func (m *Playlist) Contains(msn int64, part int) bool {
 // Duration is the target duration, or a usual one.
 func (m *Playlist) Duration() time.Duration {
 	if m.Target <= 0 {
-		return unknownTarget
+		return defaultTargetDuration
 	}
 	return m.Target
 }
@@ -138,11 +138,13 @@ func (m *Playlist) Duration() time.Duration {
 func (m *Playlist) Live() bool { return m.Class == LivePlaylist }
 
 // numbered reports whether a playlist has media sequence numbers.
-func (m *Playlist) numbered() bool { return m.Class == LivePlaylist || m.Class == VODPlaylist }
+func (m *Playlist) hasSequenceNumbers() bool {
+	return m.Class == LivePlaylist || m.Class == VODPlaylist
+}
 
 // A resolver turns the URIs in a playlist into what the front would make of a
 // request for them.
-type resolver struct {
+type uriResolver struct {
 	base *url.URL
 	size int // bytes resolved so far
 }
@@ -153,7 +155,7 @@ const maxResolved = 16 << 20
 
 // resolve returns what a URI is of this host; none if it is of another, has a variable whose value
 // only players know, or is not acceptable to the front.
-func (r *resolver) resolve(uri string) keys.Target {
+func (r *uriResolver) resolve(uri string) keys.Target {
 	if uri == "" || r.size > maxResolved || strings.Contains(uri, "{$") {
 		return keys.Target{}
 	}
@@ -172,7 +174,7 @@ func (r *resolver) resolve(uri string) keys.Target {
 }
 
 // with appends a URI, resolved, unless it was the last one: parts may be ranges of one file.
-func (r *resolver) with(list []keys.Target, uri string) []keys.Target {
+func (r *uriResolver) appendURI(list []keys.Target, uri string) []keys.Target {
 	t := r.resolve(uri)
 	if t == (keys.Target{}) || len(list) > 0 && list[len(list)-1] == t {
 		return list

@@ -14,7 +14,7 @@ import (
 )
 
 // recorded returns a playlist that ffmpeg or gohlslib has made.
-func recorded(t testing.TB, name string) []byte {
+func readFixture(t testing.TB, name string) []byte {
 	t.Helper()
 	body, err := os.ReadFile(filepath.Join("testdata", "media", name))
 	if err != nil {
@@ -24,7 +24,7 @@ func recorded(t testing.TB, name string) []byte {
 }
 
 // texts are targets as they stand in keys.
-func texts(targets []keys.Target) (all []string) {
+func targetStrings(targets []keys.Target) (all []string) {
 	for _, t := range targets {
 		all = append(all, t.String())
 	}
@@ -32,7 +32,7 @@ func texts(targets []keys.Target) (all []string) {
 }
 
 // hls reads a playlist of /live/index.m3u8.
-func hls(t testing.TB, body string) *Playlist {
+func parseHLS(t testing.TB, body string) *Playlist {
 	t.Helper()
 	m := Parse("/live/index.m3u8", LivePlaylist, []byte(body))
 	if m == nil {
@@ -44,7 +44,7 @@ func hls(t testing.TB, body string) *Playlist {
 func TestParseMediaPlaylist(t *testing.T) {
 	f := func(name string, c Class, target time.Duration, first, last int64, parts int, blocks bool) *Playlist {
 		t.Helper()
-		m := Parse("/cam 1/index.m3u8", LivePlaylist, recorded(t, name))
+		m := Parse("/cam 1/index.m3u8", LivePlaylist, readFixture(t, name))
 		if m == nil {
 			t.Fatalf("%s: no playlist", name)
 		}
@@ -58,7 +58,7 @@ func TestParseMediaPlaylist(t *testing.T) {
 	}
 	equal := func(what string, targets []keys.Target, want ...string) {
 		t.Helper()
-		if got := texts(targets); !slices.Equal(got, want) {
+		if got := targetStrings(targets); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", what, got, want)
 		}
 	}
@@ -88,8 +88,8 @@ func TestParseMediaPlaylist(t *testing.T) {
 func TestParseMultivariant(t *testing.T) {
 	f := func(name string, want ...string) {
 		t.Helper()
-		m := Parse("/a/main.m3u8", LivePlaylist, recorded(t, name))
-		if m == nil || m.Class != Multivariant || !slices.Equal(texts(m.Variants), want) {
+		m := Parse("/a/main.m3u8", LivePlaylist, readFixture(t, name))
+		if m == nil || m.Class != Multivariant || !slices.Equal(targetStrings(m.Variants), want) {
 			t.Errorf("%s: %+v, want %q", name, m, want)
 		}
 	}
@@ -102,8 +102,8 @@ func TestParseUnusualPlaylists(t *testing.T) {
 	const head = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n"
 	f := func(body string, parts int, segments, pieces []string) {
 		t.Helper()
-		m := hls(t, body)
-		if m.Parts != parts || !slices.Equal(texts(m.Segments), segments) || !slices.Equal(texts(m.Pieces), pieces) {
+		m := parseHLS(t, body)
+		if m.Parts != parts || !slices.Equal(targetStrings(m.Segments), segments) || !slices.Equal(targetStrings(m.Pieces), pieces) {
 			t.Errorf("%s%+v\nwant %d parts, segments %q, pieces %q", body, m, parts, segments, pieces)
 		}
 	}
@@ -190,8 +190,8 @@ func TestParseMPD(t *testing.T) {
 		}
 	}
 	s := time.Second
-	f(recorded(t, "ffmpeg-static.mpd"), StaticMPD, 0, s)
-	dynamic := recorded(t, "ffmpeg-dynamic.mpd")
+	f(readFixture(t, "ffmpeg-static.mpd"), StaticMPD, 0, s)
+	dynamic := readFixture(t, "ffmpeg-dynamic.mpd")
 	f(dynamic, LiveMPD, s, s)
 	without := bytes.ReplaceAll(dynamic, []byte(`maxSegmentDuration="PT1.0S"`), nil)
 	f(without, LiveMPD, s, 1024*time.Millisecond) // of the timelines
@@ -205,7 +205,7 @@ func TestParseMPD(t *testing.T) {
 	f([]byte(`<MPD type="dynamic" minimumUpdatePeriod="P9000D"/>`), LiveMPD, time.Hour, 0)
 }
 
-func TestHolds(t *testing.T) {
+func TestContains(t *testing.T) {
 	f := func(m *Playlist, msn int64, part int, want bool) {
 		t.Helper()
 		if got := m.Contains(msn, part); got != want {
@@ -228,7 +228,7 @@ func TestHolds(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	names, _ := filepath.Glob(filepath.Join("testdata", "media", "*"))
 	for _, name := range names {
-		f.Add("/a b/index", recorded(f, filepath.Base(name)))
+		f.Add("/a b/index", readFixture(f, filepath.Base(name)))
 	}
 	f.Add("/", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-DEFINE:NAME=\"a\",VALUE=\"{$a}{$a}\"\n#EXTINF:1,\n{$a}\n"))
 	f.Add("/", []byte("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,URI=\"../a\"\n#EXT-X-I-FRAME-STREAM-INF:URI=\"b\"\n"))

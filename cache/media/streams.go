@@ -21,15 +21,15 @@ import (
 // different streams. Its segments are known by their host and path alone: their
 // queries may be tokens, which change from viewer to viewer.
 type StreamTracker struct {
-	mu     sync.Mutex
-	known  *simplelru.LRU[string, *stream]
-	limit  int64            // bytes, about
-	weight int64            // of all that are known
-	places map[string]place // by bare name, of the segments and pieces of all that are known
+	mu       sync.Mutex
+	streams  *simplelru.LRU[string, *trackedStream]
+	limit    int64                 // bytes, about
+	weight   int64                 // of all that are known
+	segments map[string]segmentRef // by bare name, of the segments and pieces of all that are known
 }
 
 // A place is where a segment stands.
-type place struct {
+type segmentRef struct {
 	playlist string
 	number   int64 // unnumbered for parts and init segments
 }
@@ -37,7 +37,7 @@ type place struct {
 const unnumbered = math.MinInt64
 
 // A change is what a new version of a playlist means for what is stored.
-type change struct {
+type playlistChange struct {
 	Listed    []keys.Target // URIs that were not in it before: what was said of them (404) is no longer so
 	Next      []keys.Target // what is worth fetching ahead, newest last; none if nobody has asked lately
 	Restarted bool          // the stream has begun anew: Stale is no longer what is there
@@ -46,47 +46,47 @@ type change struct {
 
 // NewStreams returns a table of at most max playlists, and about limit bytes.
 func NewStreamTracker(max int, limit int64) *StreamTracker {
-	s := &StreamTracker{limit: limit, places: map[string]place{}}
-	known, err := simplelru.NewLRU(max, func(_ string, t *stream) {
-		s.forget(t)
+	s := &StreamTracker{limit: limit, segments: map[string]segmentRef{}}
+	known, err := simplelru.NewLRU(max, func(_ string, t *trackedStream) {
+		s.unindexAll(t)
 		s.weight -= t.weight
 	})
 	if err != nil {
 		panic("BUG: a table of streams needs room for one")
 	}
-	s.known = known
+	s.streams = known
 	return s
 }
 
 // Saw tells of a playlist that the origin has just sent, by its name. m may be nil.
-func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) change {
+func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) playlistChange {
 	if m == nil {
-		return change{}
+		return playlistChange{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer s.shed()
-	t, ok := s.known.Get(name)
-	if !ok || t.newest.numbered() != m.numbered() {
-		return s.begin(name, m, ok && t.lived, now)
+	defer s.evict()
+	t, ok := s.streams.Get(name)
+	if !ok || t.newest.hasSequenceNumbers() != m.hasSequenceNumbers() {
+		return s.track(name, m, ok && t.wasLive, now)
 	}
-	t.heard, t.lived = now, t.lived || m.Live()
+	t.fetched, t.wasLive = now, t.wasLive || m.Live()
 	switch t.compare(m, now) {
 	case lateVersion:
-		return change{}
-	case anotherStream:
+		return playlistChange{}
+	case restartedStream:
 		return s.restart(t, m, now)
 	}
-	c := change{Stale: append(s.reused(t, m), t.rewritten(m, now)...)}
-	if t.wanted(now) {
-		c.Next = t.next(m)
+	c := playlistChange{Stale: append(s.reusedURIs(t, m), t.rewrittenURIs(m, now)...)}
+	if t.isWatched(now) {
+		c.Next = t.toPrefetch(m)
 	}
-	if t.movedBy(m) {
-		t.moved = now
+	if t.isAdvancedBy(m) {
+		t.advanced = now
 	}
 	var names []keys.Target
-	c.Listed, names = s.take(t, m, now)
-	if m.First <= t.haunt {
+	c.Listed, names = s.setNewest(t, m, now)
+	if m.First <= t.lastBeforeRestart {
 		c.Stale = append(c.Stale, names...)
 	}
 	return c
@@ -94,12 +94,12 @@ func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) change {
 
 // begin is Saw for a playlist that is not known, or was of another kind; lived says that it was a live
 // one then.
-func (s *StreamTracker) begin(name string, m *Playlist, lived bool, now time.Time) (c change) {
-	s.known.Remove(name)
+func (s *StreamTracker) track(name string, m *Playlist, wasLive bool, now time.Time) (c playlistChange) {
+	s.streams.Remove(name)
 	t := newStream(name, now)
-	t.lived = lived || m.Live()
-	s.known.Add(name, t)
-	c.Listed, _ = s.take(t, m, now)
+	t.wasLive = wasLive || m.Live()
+	s.streams.Add(name, t)
+	c.Listed, _ = s.setNewest(t, m, now)
 	if m.Turn != "" { // there is one that was written again, and may be stored from before
 		c.Stale = m.Inits
 	}
@@ -107,23 +107,23 @@ func (s *StreamTracker) begin(name string, m *Playlist, lived bool, now time.Tim
 }
 
 // shed forgets playlists until the rest is within the limit.
-func (s *StreamTracker) shed() {
+func (s *StreamTracker) evict() {
 	for s.weight > s.limit {
-		s.known.RemoveOldest()
+		s.streams.RemoveOldest()
 	}
 }
 
 // restart forgets what was known of a stream: all of it is stale, and so are all
 // names of the new one, which the old one may have used before anybody
 // remembers. While the numbers are those of the old one, that is true of each new name.
-func (s *StreamTracker) restart(t *stream, m *Playlist, now time.Time) change {
-	c := change{Restarted: true, Stale: t.uris()}
-	s.forget(t)
+func (s *StreamTracker) restart(t *trackedStream, m *Playlist, now time.Time) playlistChange {
+	c := playlistChange{Restarted: true, Stale: t.uris()}
+	s.unindexAll(t)
 	fresh := newStream(t.name, now)
 	fresh.weight = t.weight
-	fresh.asked, fresh.haunt, fresh.lives, fresh.news = t.asked, max(t.newest.Last, t.haunt), t.lives, t.news
+	fresh.requested, fresh.lastBeforeRestart, fresh.epochs, fresh.restarts = t.requested, max(t.newest.Last, t.lastBeforeRestart), t.epochs, t.restarts
 	*t = *fresh
-	c.Listed, _ = s.take(t, m, now)
+	c.Listed, _ = s.setNewest(t, m, now)
 	c.Stale = append(c.Stale, c.Listed...)
 	slices.SortFunc(c.Stale, func(a, b keys.Target) int { return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Query, b.Query)) })
 	c.Stale = slices.Compact(c.Stale)
@@ -138,11 +138,11 @@ func (s *StreamTracker) Touch(name string, now time.Time) {
 	if t == nil {
 		return
 	}
-	s.known.Get(t.name) // keeps it
-	t.asked = now
+	s.streams.Get(t.name) // keeps it
+	t.requested = now
 	if number != unnumbered && t.newest.Class == VODPlaylist {
-		t.recent[t.turn%len(t.recent)] = number + 1 // 0 is none
-		t.turn++
+		t.recent[t.recentPos%len(t.recent)] = number + 1 // 0 is none
+		t.recentPos++
 	}
 }
 
@@ -165,12 +165,12 @@ func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, number := s.find(name)
-	if t == nil || number == unnumbered || !t.newest.Live() && !(t.newest.Class == VODPlaylist && t.played(number-1)) {
+	if t == nil || number == unnumbered || !t.newest.Live() && !(t.newest.Class == VODPlaylist && t.wasRequested(number-1)) {
 		return nil
 	}
 	var next []keys.Target
 	for i := max(number+1, t.newest.First); i <= min(number+int64(n), t.newest.Last); i++ {
-		if to := t.newest.Segments[i-t.newest.First]; to.Path != "" && t.of(to) != TrimQuery(name) {
+		if to := t.newest.Segments[i-t.newest.First]; to.Path != "" && t.indexKey(to) != TrimQuery(name) {
 			next = append(next, to)
 		}
 	}
@@ -181,8 +181,8 @@ func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 func (s *StreamTracker) WasLive(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t, ok := s.known.Peek(name)
-	return ok && t.lived
+	t, ok := s.streams.Peek(name)
+	return ok && t.wasLive
 }
 
 // Frozen reports whether a live playlist has not moved for three target
@@ -196,5 +196,5 @@ func (s *StreamTracker) IsFrozen(name string, now time.Time) bool {
 		return false
 	}
 	long := 3 * t.newest.Duration()
-	return t.heard.Sub(t.moved) > long && now.Sub(t.heard) <= long
+	return t.fetched.Sub(t.advanced) > long && now.Sub(t.fetched) <= long
 }

@@ -15,27 +15,29 @@ func TrimQuery(name string) string {
 }
 
 // of is the bare name of what a stream lists: it is of the same host.
-func (t *stream) of(listed keys.Target) string { return t.host + keys.EscapePath(listed.Path) }
+func (t *trackedStream) indexKey(listed keys.Target) string {
+	return t.host + keys.EscapePath(listed.Path)
+}
 
 // find returns the stream that a name is that of, or of a segment of, and then
 // its number.
-func (s *StreamTracker) find(name string) (*stream, int64) {
+func (s *StreamTracker) find(name string) (*trackedStream, int64) {
 	for _, p := range []string{name, TrimQuery(name)} {
-		if t, ok := s.known.Peek(p); ok {
+		if t, ok := s.streams.Peek(p); ok {
 			return t, unnumbered
 		}
 	}
-	p, ok := s.places[TrimQuery(name)]
+	p, ok := s.segments[TrimQuery(name)]
 	if !ok {
 		return nil, 0
 	}
-	t, _ := s.known.Peek(p.playlist)
+	t, _ := s.streams.Peek(p.playlist)
 	return t, p.number
 }
 
 // take makes a version the newest of its stream. It returns the URIs that were
 // not listed before, and those of them whose names were not either.
-func (s *StreamTracker) take(t *stream, m *Playlist, now time.Time) (uris, names []keys.Target) {
+func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) (uris, names []keys.Target) {
 	note := func(old, listed keys.Target) {
 		if old != listed {
 			uris = append(uris, listed)
@@ -46,47 +48,47 @@ func (s *StreamTracker) take(t *stream, m *Playlist, now time.Time) (uris, names
 	}
 	for i, to := range m.Segments {
 		n := m.First + int64(i)
-		l, ok := t.numbers[n]
+		l, ok := t.segments[n]
 		if !ok {
 			l.since = now
 		}
 		if to.Path != "" {
 			note(l.Target, to)
-			s.places[t.of(to)] = place{t.name, n}
+			s.segments[t.indexKey(to)] = segmentRef{t.name, n}
 			l.Target = to
 		}
-		t.numbers[n] = l
+		t.segments[n] = l
 	}
 	for _, to := range slices.Concat(m.Pieces, m.Variants) {
-		note(t.pieces[to.Path].Target, to)
-		t.pieces[to.Path] = mention{to, m.Last}
+		note(t.unnumbered[to.Path].Target, to)
+		t.unnumbered[to.Path] = listedURI{to, m.Last}
 	}
-	s.enter(t, m.Pieces) // a variant is a stream of its own
+	s.indexUnnumbered(t, m.Pieces) // a variant is a stream of its own
 	t.newest = m
-	t.remember(m)
+	t.recordEpoch(m)
 	if len(m.Inits) > 0 { // a delta update may have none
 		t.inits = m.Inits
 	}
 	s.prune(t)
-	s.weigh(t)
+	s.updateWeight(t)
 	return uris, names
 }
 
 // weigh counts what a stream costs, about: tables grow by doubling, and names stand
 // in them with their host, beside what the playlist itself holds.
-func (s *StreamTracker) weigh(t *stream) {
+func (s *StreamTracker) updateWeight(t *trackedStream) {
 	const each = 350
 	m := t.newest
-	weight := int64(1024 + len(t.name) + len(m.Turn) + len(t.turned))
+	weight := int64(1024 + len(t.name) + len(m.Turn) + len(t.discontinuity))
 	for _, list := range [][]keys.Target{m.Pieces, m.Variants, t.inits} { // these may repeat a URI
 		for _, uri := range list {
 			weight += int64(32 + len(uri.Path) + len(uri.Query))
 		}
 	}
-	for _, l := range t.numbers {
+	for _, l := range t.segments {
 		weight += each + int64(len(t.host)+2*len(l.Path)+len(l.Query))
 	}
-	for _, p := range t.pieces {
+	for _, p := range t.unnumbered {
 		weight += each + int64(len(t.host)+2*len(p.Path)+len(p.Query))
 	}
 	s.weight += weight - t.weight
@@ -95,52 +97,52 @@ func (s *StreamTracker) weigh(t *stream) {
 
 // enter gives places to what has no numbers, unless it has one with a number: a
 // part may be a range of its segment.
-func (s *StreamTracker) enter(t *stream, pieces []keys.Target) {
+func (s *StreamTracker) indexUnnumbered(t *trackedStream, pieces []keys.Target) {
 	for _, to := range pieces {
-		name := t.of(to)
-		if p, ok := s.places[name]; !ok || p.number == unnumbered {
-			s.places[name] = place{t.name, unnumbered}
+		name := t.indexKey(to)
+		if p, ok := s.segments[name]; !ok || p.number == unnumbered {
+			s.segments[name] = segmentRef{t.name, unnumbered}
 		}
 	}
 }
 
 // prune drops what is long gone from a playlist: it is remembered for another two
 // lengths of the playlist, because players are late and caches later.
-func (s *StreamTracker) prune(t *stream) {
-	t.widest = max(t.widest, len(t.newest.Segments), 8)
-	if !t.newest.numbered() {
+func (s *StreamTracker) prune(t *trackedStream) {
+	t.maxWindow = max(t.maxWindow, len(t.newest.Segments), 8)
+	if !t.newest.hasSequenceNumbers() {
 		return
 	}
-	oldest := t.newest.Last - 3*int64(t.widest)
-	for n, l := range t.numbers {
+	oldest := t.newest.Last - 3*int64(t.maxWindow)
+	for n, l := range t.segments {
 		if n <= oldest || n > t.newest.Last {
-			delete(t.numbers, n)
-			s.leave(t, l.Target, n)
+			delete(t.segments, n)
+			s.unindex(t, l.Target, n)
 		}
 	}
-	for path, p := range t.pieces {
+	for path, p := range t.unnumbered {
 		if p.last <= oldest {
-			delete(t.pieces, path)
-			s.leave(t, p.Target, unnumbered)
+			delete(t.unnumbered, path)
+			s.unindex(t, p.Target, unnumbered)
 		}
 	}
 }
 
 // leave gives up a place, if it has not become that of another.
-func (s *StreamTracker) leave(t *stream, listed keys.Target, number int64) {
-	name := t.of(listed)
-	if s.places[name] == (place{t.name, number}) {
-		delete(s.places, name)
+func (s *StreamTracker) unindex(t *trackedStream, listed keys.Target, number int64) {
+	name := t.indexKey(listed)
+	if s.segments[name] == (segmentRef{t.name, number}) {
+		delete(s.segments, name)
 	}
 }
 
 // forget gives up all places of a stream.
-func (s *StreamTracker) forget(t *stream) {
-	for n, l := range t.numbers {
-		s.leave(t, l.Target, n)
+func (s *StreamTracker) unindexAll(t *trackedStream) {
+	for n, l := range t.segments {
+		s.unindex(t, l.Target, n)
 	}
-	for _, p := range t.pieces {
-		s.leave(t, p.Target, unnumbered)
+	for _, p := range t.unnumbered {
+		s.unindex(t, p.Target, unnumbered)
 	}
 }
 
@@ -148,5 +150,5 @@ func (s *StreamTracker) forget(t *stream) {
 func (s *StreamTracker) Paths() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.known.Keys()
+	return s.streams.Keys()
 }

@@ -12,20 +12,20 @@ import (
 var streamsEpoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // second is a moment, in seconds.
-func second(seconds float64) time.Time {
+func atSecond(seconds float64) time.Time {
 	return streamsEpoch.Add(time.Duration(seconds * float64(time.Second)))
 }
 
 // window is a live playlist with a target duration of 2 s, whose segments are
 // called by their numbers.
-func window(t testing.TB, name string, first, last int, extra ...string) *Playlist {
+func liveWindow(t testing.TB, name string, first, last int, extra ...string) *Playlist {
 	t.Helper()
 	var b strings.Builder
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
 	for n := first; n <= last; n++ {
 		fmt.Fprintf(&b, "#EXTINF:2,\n%s%d.ts\n", name, n)
 	}
-	return hls(t, b.String()+strings.Join(extra, "\n"))
+	return parseHLS(t, b.String()+strings.Join(extra, "\n"))
 }
 
 const livePath = "/live/index.m3u8"
@@ -40,13 +40,13 @@ func segmentNames(name string, first, last int) []string {
 }
 
 // wantChange compares, lists in any order.
-func wantChange(t *testing.T, got change, listed, next []string, restarted bool, stale []string) {
+func wantChange(t *testing.T, got playlistChange, listed, next []string, restarted bool, stale []string) {
 	t.Helper()
-	gotListed, gotStale := texts(got.Listed), texts(got.Stale)
+	gotListed, gotStale := targetStrings(got.Listed), targetStrings(got.Stale)
 	for _, list := range [][]string{gotListed, gotStale, listed, stale} {
 		slices.Sort(list)
 	}
-	if !slices.Equal(gotListed, listed) || !slices.Equal(texts(got.Next), next) ||
+	if !slices.Equal(gotListed, listed) || !slices.Equal(targetStrings(got.Next), next) ||
 		got.Restarted != restarted || !slices.Equal(gotStale, stale) {
 		t.Errorf("%+v\nwant listed %q, next %q, restarted %v, stale %q", got, listed, next, restarted, stale)
 	}
@@ -54,35 +54,35 @@ func wantChange(t *testing.T, got change, listed, next []string, restarted bool,
 
 func TestStreamsListedAndNext(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
-	s.Touch(livePath, second(0)) // not known yet
-	wantChange(t, s.Update(livePath, window(t, "s", 1, 3), second(0)), segmentNames("s", 1, 3), nil, false, nil)
-	wantChange(t, s.Update(livePath, window(t, "s", 1, 3), second(1)), nil, nil, false, nil)
-	wantChange(t, s.Update(livePath, window(t, "s", 2, 4), second(2)), segmentNames("s", 4, 4), nil, false, nil) // nobody asked
+	s.Touch(livePath, atSecond(0)) // not known yet
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(0)), segmentNames("s", 1, 3), nil, false, nil)
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(1)), nil, nil, false, nil)
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 2, 4), atSecond(2)), segmentNames("s", 4, 4), nil, false, nil) // nobody asked
 
-	s.Touch(livePath, second(4))
-	wantChange(t, s.Update(livePath, window(t, "s", 3, 5), second(4)), segmentNames("s", 5, 5), segmentNames("s", 5, 5), false, nil)
-	s.Touch("/live/s4.ts", second(6))
-	wantChange(t, s.Update(livePath, window(t, "s", 5, 7), second(8)), segmentNames("s", 6, 7), segmentNames("s", 7, 7), false, nil)
-	wantChange(t, s.Update(livePath, window(t, "s", 6, 8), second(12)), segmentNames("s", 8, 8), nil, false, nil) // nobody any more
-	wantChange(t, s.Update(livePath, nil, second(12)), nil, nil, false, nil)
+	s.Touch(livePath, atSecond(4))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 3, 5), atSecond(4)), segmentNames("s", 5, 5), segmentNames("s", 5, 5), false, nil)
+	s.Touch("/live/s4.ts", atSecond(6))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 5, 7), atSecond(8)), segmentNames("s", 6, 7), segmentNames("s", 7, 7), false, nil)
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 6, 8), atSecond(12)), segmentNames("s", 8, 8), nil, false, nil) // nobody any more
+	wantChange(t, s.Update(livePath, nil, atSecond(12)), nil, nil, false, nil)
 }
 
 func TestStreamsParts(t *testing.T) {
 	part := func(n int) string { return fmt.Sprintf("#EXT-X-PART:DURATION=1,URI=\"p%d\"", n) }
 	hint := func(n int) string { return fmt.Sprintf("#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"p%d\"", n) }
 	s := NewStreamTracker(10, 1<<20)
-	s.Update(livePath, window(t, "s", 1, 3, part(0), hint(1)), second(0))
-	s.Touch("/live/p0", second(1))
-	wantChange(t, s.Update(livePath, window(t, "s", 1, 3, part(0), part(1), hint(2)), second(1)),
+	s.Update(livePath, liveWindow(t, "s", 1, 3, part(0), hint(1)), atSecond(0))
+	s.Touch("/live/p0", atSecond(1))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3, part(0), part(1), hint(2)), atSecond(1)),
 		[]string{"/live/p2"}, []string{"/live/p2"}, false, nil)
-	wantChange(t, s.Update(livePath, window(t, "s", 2, 4, hint(2)), second(2)),
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 2, 4, hint(2)), atSecond(2)),
 		segmentNames("s", 4, 4), segmentNames("s", 4, 4), false, nil)
 	if m := s.Lookup("/live/p0"); m == nil || m.Last != 4 {
 		t.Errorf("a part of before: of = %+v", m)
 	}
 	// fewer parts than there were: overtaken
-	s.Update(livePath, window(t, "s", 2, 4, part(2), hint(3)), second(3))
-	wantChange(t, s.Update(livePath, window(t, "s", 2, 4, hint(2)), second(3)), nil, nil, false, nil)
+	s.Update(livePath, liveWindow(t, "s", 2, 4, part(2), hint(3)), atSecond(3))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 2, 4, hint(2)), atSecond(3)), nil, nil, false, nil)
 	if m := s.Lookup(livePath); m.Parts != 1 {
 		t.Errorf("%d parts, want 1: an older version took the place of a newer", m.Parts)
 	}
@@ -91,17 +91,17 @@ func TestStreamsParts(t *testing.T) {
 func TestStreamsLateVersion(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
 	for n := range 4 {
-		s.Update(livePath, window(t, "s", n, n+5), second(float64(2*n)))
+		s.Update(livePath, liveWindow(t, "s", n, n+5), atSecond(float64(2*n)))
 	}
-	wantChange(t, s.Update(livePath, window(t, "s", 1, 6), second(7)), nil, nil, false, nil)
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 6), atSecond(7)), nil, nil, false, nil)
 	if m := s.Lookup(livePath); m.Last != 8 {
 		t.Errorf("last is %d, want 8", m.Last)
 	}
-	wantChange(t, s.Update(livePath, window(t, "s", 4, 9), second(8)), segmentNames("s", 9, 9), nil, false, nil)
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 4, 9), atSecond(8)), segmentNames("s", 9, 9), nil, false, nil)
 
 	// ended, and then a version from before that
-	s.Update(livePath, window(t, "s", 4, 9, "#EXT-X-ENDLIST"), second(9))
-	wantChange(t, s.Update(livePath, window(t, "s", 4, 9), second(10)), nil, nil, false, nil)
+	s.Update(livePath, liveWindow(t, "s", 4, 9, "#EXT-X-ENDLIST"), atSecond(9))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 4, 9), atSecond(10)), nil, nil, false, nil)
 	if m := s.Lookup(livePath); m.Class != VODPlaylist {
 		t.Error("an ended playlist goes on")
 	}
@@ -111,26 +111,26 @@ func TestStreamsRestart(t *testing.T) {
 	f := func(what string, before, after *Playlist, stale []string) {
 		t.Helper()
 		s := NewStreamTracker(10, 1<<20)
-		s.Update(livePath, before, second(0))
-		s.Touch(livePath, second(60))
-		listed := texts(slices.Concat(after.Segments, after.Pieces))
+		s.Update(livePath, before, atSecond(0))
+		s.Touch(livePath, atSecond(60))
+		listed := targetStrings(slices.Concat(after.Segments, after.Pieces))
 		t.Log(what)
-		wantChange(t, s.Update(livePath, after, second(60)), listed, nil, true, stale)
+		wantChange(t, s.Update(livePath, after, atSecond(60)), listed, nil, true, stale)
 		if s.Lookup(livePath) != after {
 			t.Errorf("%s: the new version is not the newest", what)
 		}
 	}
-	f("numbers go back, other names", window(t, "a", 50, 55), window(t, "b", 0, 3),
+	f("numbers go back, other names", liveWindow(t, "a", 50, 55), liveWindow(t, "b", 0, 3),
 		append(segmentNames("a", 50, 55), segmentNames("b", 0, 3)...))
-	f("numbers go back, same names", window(t, "s", 50, 55), window(t, "s", 0, 3),
+	f("numbers go back, same names", liveWindow(t, "s", 50, 55), liveWindow(t, "s", 0, 3),
 		append(segmentNames("s", 50, 55), segmentNames("s", 0, 3)...))
-	f("the same names at the same numbers, but long ago", window(t, "s", 0, 5), window(t, "s", 0, 1), segmentNames("s", 0, 5))
-	f("nothing yet", window(t, "s", 0, 5), window(t, "s", 0, -1), segmentNames("s", 0, 5))
-	f("other names at the same numbers", window(t, "a", 5, 9), window(t, "b", 6, 10),
+	f("the same names at the same numbers, but long ago", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, 1), segmentNames("s", 0, 5))
+	f("nothing yet", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, -1), segmentNames("s", 0, 5))
+	f("other names at the same numbers", liveWindow(t, "a", 5, 9), liveWindow(t, "b", 6, 10),
 		append(segmentNames("a", 5, 9), segmentNames("b", 6, 10)...))
-	f("another init segment", window(t, "s", 5, 9, `#EXT-X-MAP:URI="i1.mp4"`), window(t, "s", 6, 10, `#EXT-X-MAP:URI="i2.mp4"`),
+	f("another init segment", liveWindow(t, "s", 5, 9, `#EXT-X-MAP:URI="i1.mp4"`), liveWindow(t, "s", 6, 10, `#EXT-X-MAP:URI="i2.mp4"`),
 		append(segmentNames("s", 5, 10), "/live/i1.mp4", "/live/i2.mp4"))
-	f("the end, and then anew", window(t, "a", 0, 9, "#EXT-X-ENDLIST"), window(t, "b", 0, 0),
+	f("the end, and then anew", liveWindow(t, "a", 0, 9, "#EXT-X-ENDLIST"), liveWindow(t, "b", 0, 0),
 		append(segmentNames("a", 0, 9), segmentNames("b", 0, 0)...))
 }
 
@@ -138,72 +138,72 @@ func TestStreamsNoRestart(t *testing.T) {
 	f := func(what string, before, after *Playlist, listed []string) {
 		t.Helper()
 		s := NewStreamTracker(10, 1<<20)
-		s.Update(livePath, before, second(0))
+		s.Update(livePath, before, atSecond(0))
 		t.Log(what)
-		wantChange(t, s.Update(livePath, after, second(60)), listed, nil, false, nil)
+		wantChange(t, s.Update(livePath, after, atSecond(60)), listed, nil, false, nil)
 	}
-	f("nobody asked for long", window(t, "s", 0, 5), window(t, "s", 90, 95), segmentNames("s", 90, 95))
-	f("another init segment for an advertisement", window(t, "s", 0, 2, `#EXT-X-MAP:URI="i1.mp4"`),
-		window(t, "s", 1, 3, `#EXT-X-MAP:URI="i1.mp4"`, `#EXT-X-MAP:URI="i2.mp4"`), append(segmentNames("s", 3, 3), "/live/i2.mp4"))
-	f("the end", window(t, "s", 0, 5), window(t, "s", 0, 5, "#EXT-X-ENDLIST"), nil)
+	f("nobody asked for long", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 90, 95), segmentNames("s", 90, 95))
+	f("another init segment for an advertisement", liveWindow(t, "s", 0, 2, `#EXT-X-MAP:URI="i1.mp4"`),
+		liveWindow(t, "s", 1, 3, `#EXT-X-MAP:URI="i1.mp4"`, `#EXT-X-MAP:URI="i2.mp4"`), append(segmentNames("s", 3, 3), "/live/i2.mp4"))
+	f("the end", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, 5, "#EXT-X-ENDLIST"), nil)
 
 	query := func(token string) *Playlist {
-		return hls(t, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\ns.ts?token="+token+"\n")
+		return parseHLS(t, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\ns.ts?token="+token+"\n")
 	}
 	f("another viewer's token", query("a"), query("b"), []string{"/live/s.ts?token=b"})
-	gap := hls(t, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-GAP\n#EXTINF:2,\ngap.ts\n#EXTINF:2,\ns1.ts\n")
-	f("a gap is filled", gap, window(t, "s", 0, 1), segmentNames("s", 0, 0))
-	f("one file", hls(t, string(recorded(t, "ffmpeg-ranges.m3u8"))), hls(t, string(recorded(t, "ffmpeg-ranges.m3u8"))), nil)
+	gap := parseHLS(t, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-GAP\n#EXTINF:2,\ngap.ts\n#EXTINF:2,\ns1.ts\n")
+	f("a gap is filled", gap, liveWindow(t, "s", 0, 1), segmentNames("s", 0, 0))
+	f("one file", parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))), parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))), nil)
 }
 
 // After a restart the stream comes by names again that may be stored from before,
 // but which nobody remembers.
-func TestStreamsNamesOfBeforeTheRestart(t *testing.T) {
+func TestStreamsRevalidateOldNumbersAfterRestart(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
-	s.Update(livePath, window(t, "s", 50, 52), second(0))
-	s.Update(livePath, window(t, "s", 0, 2), second(60))
-	wantChange(t, s.Update(livePath, window(t, "s", 1, 3), second(62)), segmentNames("s", 3, 3), nil, false, segmentNames("s", 3, 3))
-	wantChange(t, s.Update(livePath, window(t, "s", 52, 54), second(164)), segmentNames("s", 52, 54), nil, false, segmentNames("s", 52, 54))
-	wantChange(t, s.Update(livePath, window(t, "s", 53, 55), second(166)), segmentNames("s", 55, 55), nil, false, nil)
+	s.Update(livePath, liveWindow(t, "s", 50, 52), atSecond(0))
+	s.Update(livePath, liveWindow(t, "s", 0, 2), atSecond(60))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(62)), segmentNames("s", 3, 3), nil, false, segmentNames("s", 3, 3))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 52, 54), atSecond(164)), segmentNames("s", 52, 54), nil, false, segmentNames("s", 52, 54))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 53, 55), atSecond(166)), segmentNames("s", 55, 55), nil, false, nil)
 }
 
 // An encoder that writes a fixed number of files in turn.
-func TestStreamsNamesInTurn(t *testing.T) {
-	turn := func(first int) *Playlist {
+func TestStreamsWrappingSegmentNames(t *testing.T) {
+	discontinuity := func(first int) *Playlist {
 		body := fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
 		for n := first; n < first+3; n++ {
 			body += fmt.Sprintf("#EXTINF:2,\n%d.ts\n", n%5)
 		}
-		return hls(t, body)
+		return parseHLS(t, body)
 	}
 	s := NewStreamTracker(10, 1<<20)
-	wantChange(t, s.Update(livePath, turn(0), second(0)), []string{"/live/0.ts", "/live/1.ts", "/live/2.ts"}, nil, false, nil)
-	wantChange(t, s.Update(livePath, turn(1), second(2)), []string{"/live/3.ts"}, nil, false, nil)
-	wantChange(t, s.Update(livePath, turn(2), second(4)), []string{"/live/4.ts"}, nil, false, nil)
-	wantChange(t, s.Update(livePath, turn(3), second(6)), []string{"/live/0.ts"}, nil, false, []string{"/live/0.ts"})
+	wantChange(t, s.Update(livePath, discontinuity(0), atSecond(0)), []string{"/live/0.ts", "/live/1.ts", "/live/2.ts"}, nil, false, nil)
+	wantChange(t, s.Update(livePath, discontinuity(1), atSecond(2)), []string{"/live/3.ts"}, nil, false, nil)
+	wantChange(t, s.Update(livePath, discontinuity(2), atSecond(4)), []string{"/live/4.ts"}, nil, false, nil)
+	wantChange(t, s.Update(livePath, discontinuity(3), atSecond(6)), []string{"/live/0.ts"}, nil, false, []string{"/live/0.ts"})
 }
 
 func TestStreamsDelta(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
-	full, delta := hls(t, string(recorded(t, "gohlslib-ll.m3u8"))), hls(t, string(recorded(t, "gohlslib-ll-delta.m3u8")))
-	s.Update(livePath, full, second(0))
-	if c := s.Update(livePath, delta, second(0)); c.Restarted || c.Stale != nil {
+	full, delta := parseHLS(t, string(readFixture(t, "gohlslib-ll.m3u8"))), parseHLS(t, string(readFixture(t, "gohlslib-ll-delta.m3u8")))
+	s.Update(livePath, full, atSecond(0))
+	if c := s.Update(livePath, delta, atSecond(0)); c.Restarted || c.Stale != nil {
 		t.Errorf("a delta update: %+v", c)
 	}
-	if c := s.Update(livePath, full, second(0)); c.Restarted || c.Stale != nil {
+	if c := s.Update(livePath, full, atSecond(0)); c.Restarted || c.Stale != nil {
 		t.Errorf("a full playlist after a delta update: %+v", c)
 	}
-	for _, uri := range texts(slices.Concat(full.Segments, delta.Segments, full.Pieces)) {
+	for _, uri := range targetStrings(slices.Concat(full.Segments, delta.Segments, full.Pieces)) {
 		if m := s.Lookup(uri); m != full {
 			t.Errorf("of(%q) = %p, want %p", uri, m, full)
 		}
 	}
 }
 
-func TestStreamsOf(t *testing.T) {
+func TestStreamsLookup(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
-	m := window(t, "s", 0, 2)
-	s.Update(livePath, m, second(0))
+	m := liveWindow(t, "s", 0, 2)
+	s.Update(livePath, m, atSecond(0))
 	f := func(path string, want *Playlist) {
 		t.Helper()
 		if got := s.Lookup(path); got != want {
@@ -219,13 +219,13 @@ func TestStreamsOf(t *testing.T) {
 
 	// a multivariant playlist and its renditions are each their own
 	several := Parse("/live/main.m3u8", LivePlaylist, []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nindex.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nhd.m3u8\n"))
-	wantChange(t, s.Update("/live/main.m3u8", several, second(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"}, nil, false, nil)
-	wantChange(t, s.Update("/live/main.m3u8", several, second(0)), nil, nil, false, nil)
+	wantChange(t, s.Update("/live/main.m3u8", several, atSecond(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"}, nil, false, nil)
+	wantChange(t, s.Update("/live/main.m3u8", several, atSecond(0)), nil, nil, false, nil)
 	f("/live/main.m3u8", several)
 	f("/live/hd.m3u8", nil)
 
 	// streams that differ by their query
-	s.Update("/tv?channel=1", m, second(0))
+	s.Update("/tv?channel=1", m, atSecond(0))
 	f("/tv?channel=1", m)
 	f("/tv?channel=2", nil)
 }
@@ -234,32 +234,32 @@ func TestStreamsFrozen(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
 	f := func(seconds float64, want bool) {
 		t.Helper()
-		if got := s.IsFrozen(livePath, second(seconds)); got != want {
+		if got := s.IsFrozen(livePath, atSecond(seconds)); got != want {
 			t.Errorf("at %v s: frozen = %v, want %v", seconds, got, want)
 		}
 	}
 	f(0, false)
-	s.Update(livePath, window(t, "s", 0, 2), second(0))
-	s.Update(livePath, window(t, "s", 0, 2), second(6))
+	s.Update(livePath, liveWindow(t, "s", 0, 2), atSecond(0))
+	s.Update(livePath, liveWindow(t, "s", 0, 2), atSecond(6))
 	f(6, false)
-	s.Update(livePath, window(t, "s", 0, 2), second(6.5))
+	s.Update(livePath, liveWindow(t, "s", 0, 2), atSecond(6.5))
 	f(6.5, true)
 	f(13, false) // nobody has looked since
-	s.Update(livePath, window(t, "s", 1, 3), second(14))
+	s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(14))
 	f(14, false)
 	f(30, false) // nobody has looked
-	s.Update(livePath, window(t, "s", 1, 3, "#EXT-X-ENDLIST"), second(40))
-	s.Update(livePath, window(t, "s", 1, 3, "#EXT-X-ENDLIST"), second(50))
+	s.Update(livePath, liveWindow(t, "s", 1, 3, "#EXT-X-ENDLIST"), atSecond(40))
+	s.Update(livePath, liveWindow(t, "s", 1, 3, "#EXT-X-ENDLIST"), atSecond(50))
 	f(50, false)
 }
 
-func TestStreamsAfter(t *testing.T) {
+func TestStreamsNextSegments(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
-	s.Update(livePath, window(t, "s", 0, 5, "#EXT-X-ENDLIST"), second(0))
+	s.Update(livePath, liveWindow(t, "s", 0, 5, "#EXT-X-ENDLIST"), atSecond(0))
 	f := func(path string, want ...string) {
 		t.Helper()
-		s.Touch(path, second(1))
-		if got := texts(s.NextSegments(path, 2)); !slices.Equal(got, want) {
+		s.Touch(path, atSecond(1))
+		if got := targetStrings(s.NextSegments(path, 2)); !slices.Equal(got, want) {
 			t.Errorf("after(%q) = %q, want %q", path, got, want)
 		}
 	}
@@ -272,12 +272,12 @@ func TestStreamsAfter(t *testing.T) {
 	f(livePath)
 	f("/live/s99.ts")
 
-	s.Update("/live/x.m3u8", hls(t, string(recorded(t, "ffmpeg-ranges.m3u8"))), second(0))
+	s.Update("/live/x.m3u8", parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))), atSecond(0))
 	f("/live/index.m4s") // all of it is one file
 	f("/live/index.m4s")
 
 	s = NewStreamTracker(10, 1<<20)
-	s.Update(livePath, window(t, "s", 0, 5), second(0))
+	s.Update(livePath, liveWindow(t, "s", 0, 5), atSecond(0))
 	f("/live/s1.ts", segmentNames("s", 2, 3)...) // whoever watches live goes on
 	f("/live/s4.ts", segmentNames("s", 5, 5)...)
 	f("/live/s5.ts") // saw says what is next
@@ -286,30 +286,30 @@ func TestStreamsAfter(t *testing.T) {
 func TestStreamsBounded(t *testing.T) {
 	s := NewStreamTracker(3, 1<<20)
 	for i := range 20 {
-		s.Update(fmt.Sprintf("/live/%d.m3u8", i), window(t, fmt.Sprintf("%d-", i), 0, 4), second(0))
-		s.Touch("/live/0-1.ts", second(0)) // keeps the first
+		s.Update(fmt.Sprintf("/live/%d.m3u8", i), liveWindow(t, fmt.Sprintf("%d-", i), 0, 4), atSecond(0))
+		s.Touch("/live/0-1.ts", atSecond(0)) // keeps the first
 	}
 	if s.Lookup("/live/0.m3u8") == nil || s.Lookup("/live/18-0.ts") == nil || s.Lookup("/live/3-0.ts") != nil || s.Lookup("/live/3.m3u8") != nil {
 		t.Error("the wrong playlists went")
 	}
-	if len(s.places) != 3*5 {
-		t.Errorf("%d places, want 15", len(s.places))
+	if len(s.segments) != 3*5 {
+		t.Errorf("%d places, want 15", len(s.segments))
 	}
 
 	s = NewStreamTracker(1, 1<<20)
 	for n := range 1000 {
-		s.Update(livePath, window(t, "s", n, n+9, fmt.Sprintf(`#EXT-X-PART:DURATION=1,URI="p%d"`, n)), second(float64(n)))
+		s.Update(livePath, liveWindow(t, "s", n, n+9, fmt.Sprintf(`#EXT-X-PART:DURATION=1,URI="p%d"`, n)), atSecond(float64(n)))
 	}
-	tt, _ := s.known.Peek(livePath)
-	if len(s.places) > 70 || len(tt.numbers) != 30 || len(tt.pieces) != 30 {
-		t.Errorf("%d places, %d numbers, %d pieces", len(s.places), len(tt.numbers), len(tt.pieces))
+	tt, _ := s.streams.Peek(livePath)
+	if len(s.segments) > 70 || len(tt.segments) != 30 || len(tt.unnumbered) != 30 {
+		t.Errorf("%d places, %d numbers, %d pieces", len(s.segments), len(tt.segments), len(tt.unnumbered))
 	}
 	if s.Lookup("/live/s980.ts") == nil {
 		t.Error("a segment that has just left the playlist is not known")
 	}
 }
 
-func TestStreamsTogether(t *testing.T) {
+func TestStreamsConcurrentUse(t *testing.T) {
 	s := NewStreamTracker(2, 1<<20)
 	done := make(chan struct{})
 	for g := range 4 {
@@ -324,11 +324,11 @@ func TestStreamsTogether(t *testing.T) {
 func hammerStreams(t *testing.T, s *StreamTracker, g int, done chan<- struct{}) {
 	path := fmt.Sprintf("/live/%d.m3u8", g%3)
 	for n := range 50 {
-		s.Update(path, window(t, "s", n%7, n%7+3), second(float64(n)))
-		s.Touch("/live/s3.ts", second(float64(n)))
+		s.Update(path, liveWindow(t, "s", n%7, n%7+3), atSecond(float64(n)))
+		s.Touch("/live/s3.ts", atSecond(float64(n)))
 		s.Lookup("/live/s2.ts")
 		s.NextSegments("/live/s2.ts", 1)
-		s.IsFrozen(path, second(float64(n)))
+		s.IsFrozen(path, atSecond(float64(n)))
 	}
 	done <- struct{}{}
 }
@@ -359,21 +359,21 @@ func TestStreamsWeight(t *testing.T) {
 	if used := int64(after.HeapAlloc) - int64(before.HeapAlloc); used > 2*limit {
 		t.Errorf("%d bytes of heap for a weight of %d", used, s.weight)
 	}
-	if n := s.known.Len(); n < 5 {
+	if n := s.streams.Len(); n < 5 {
 		t.Errorf("%d playlists are remembered", n)
 	}
-	for s.known.Len() > 0 {
-		s.known.RemoveOldest()
+	for s.streams.Len() > 0 {
+		s.streams.RemoveOldest()
 	}
-	if s.weight != 0 || len(s.places) != 0 {
-		t.Errorf("of nothing %d bytes and %d places are left", s.weight, len(s.places))
+	if s.weight != 0 || len(s.segments) != 0 {
+		t.Errorf("of nothing %d bytes and %d places are left", s.weight, len(s.segments))
 	}
 }
 
 func TestStreamsCountLongNames(t *testing.T) {
 	s := NewStreamTracker(4096, 1<<20)
 	for i := range 100 {
-		s.Update(fmt.Sprint(livePath, "?", i, strings.Repeat("x", 60_000)), window(t, "s", 0, 2), second(0))
+		s.Update(fmt.Sprint(livePath, "?", i, strings.Repeat("x", 60_000)), liveWindow(t, "s", 0, 2), atSecond(0))
 	}
 	if n := len(s.Paths()); n > 1<<20/60_000 {
 		t.Errorf("%d names of 60 kB are tracked in 1 MiB", n)

@@ -8,52 +8,52 @@ import (
 )
 
 // A stream is what is known of one playlist.
-type stream struct {
-	name    string // see keys.Key.Stream
-	host    string // keys.HostIn of it
-	newest  *Playlist
-	lived   bool               // some version was live: one that has ended may go on
-	numbers map[int64]listed   // by media sequence number: of the newest version, and of what slid out of it
-	pieces  map[string]mention // parts, init segments and variants by path, likewise
-	inits   []keys.Target      // of the newest version that had any
-	weight  int64              // bytes, about
-	widest  int                // segments in the longest version
-	lives   []string           // what Playlist.Life was, the newest last
-	turned  string             // the last Playlist.Turn there was
-	news    news
-	haunt   int64 // the last number before a restart: up to it names may be stored from then; -1: no restart
+type trackedStream struct {
+	name              string // see keys.Key.Stream
+	host              string // keys.HostIn of it
+	newest            *Playlist
+	wasLive           bool                    // some version was live: one that has ended may go on
+	segments          map[int64]listedSegment // by media sequence number: of the newest version, and of what slid out of it
+	unnumbered        map[string]listedURI    // parts, init segments and variants by path, likewise
+	inits             []keys.Target           // of the newest version that had any
+	weight            int64                   // bytes, about
+	maxWindow         int                     // segments in the longest version
+	epochs            []string                // what Playlist.Life was, the newest last
+	discontinuity     string                  // the last Playlist.Turn there was
+	restarts          restartLimiter
+	lastBeforeRestart int64 // the last number before a restart: up to it names may be stored from then; -1: no restart
 
-	heard, moved time.Time // when the origin last sent it, and when there was something new in it
-	asked        time.Time // when a viewer last asked for any of it
+	fetched, advanced time.Time // when the origin last sent it, and when there was something new in it
+	requested         time.Time // when a viewer last asked for any of it
 
-	recent [32]int64 // of a stored one: the numbers asked for last, each plus 1
-	turn   int
+	recent    [32]int64 // of a stored one: the numbers asked for last, each plus 1
+	recentPos int
 }
 
 // listed is a segment in a playlist: none where it is of another host or a gap.
-type listed struct {
+type listedSegment struct {
 	keys.Target
 	since time.Time
 }
 
 // mention is something without a number, and the last number there was when it was listed.
-type mention struct {
+type listedURI struct {
 	keys.Target
 	last int64
 }
 
-func newStream(name string, now time.Time) *stream {
-	return &stream{name: name, host: keys.HostPrefix(name), numbers: map[int64]listed{}, pieces: map[string]mention{}, haunt: -1,
-		heard: now, moved: now}
+func newStream(name string, now time.Time) *trackedStream {
+	return &trackedStream{name: name, host: keys.HostPrefix(name), segments: map[int64]listedSegment{}, unnumbered: map[string]listedURI{}, lastBeforeRestart: -1,
+		fetched: now, advanced: now}
 }
 
 // A standing is how a version of a playlist stands to the newest one known.
-type standing uint8
+type versionOrder uint8
 
 const (
-	newerVersion  standing = iota // or the same, or as good
-	lateVersion                   // an older one of the same stream, that was overtaken on its way
-	anotherStream                 // of a stream that has begun anew
+	newerVersion    versionOrder = iota // or the same, or as good
+	lateVersion                         // an older one of the same stream, that was overtaken on its way
+	restartedStream                     // of a stream that has begun anew
 )
 
 // compare says how a version stands to the newest. A number is of one segment for
@@ -62,46 +62,46 @@ const (
 // stream. What cannot be seen is a stream that begins anew with the same names at the same
 // numbers and comes as far as the old one before anybody asks, if its playlist has no
 // program time and each segment is as long as before.
-func (t *stream) compare(m *Playlist, now time.Time) standing {
-	if t.reborn(m, now) || t.newest.Stored && m.Live() {
-		return anotherStream
+func (t *trackedStream) compare(m *Playlist, now time.Time) versionOrder {
+	if t.hasNewEpoch(m, now) || t.newest.Stored && m.Live() {
+		return restartedStream
 	}
-	if !m.numbered() {
+	if !m.hasSequenceNumbers() {
 		return newerVersion
 	}
 	known := 0
 	for i, to := range m.Segments {
-		l, ok := t.numbers[m.First+int64(i)]
+		l, ok := t.segments[m.First+int64(i)]
 		if ok && to.Path != "" && l.Path != "" && to.Path != l.Path {
-			return anotherStream
+			return restartedStream
 		}
 		if ok {
 			known++
 		}
 	}
-	if m.contradicts(t.newest) && !t.news.usual(now) {
-		return anotherStream
+	if m.contradicts(t.newest) && !t.restarts.isTooFrequent(now) {
+		return restartedStream
 	}
-	if known > 0 && disjoint(t.inits, m.Inits) { // the segments they share need an init segment, too
-		return anotherStream
+	if known > 0 && areDisjoint(t.inits, m.Inits) { // the segments they share need an init segment, too
+		return restartedStream
 	}
 	soon := 3 * t.newest.Duration()
 	if m.Last < t.newest.Last {
-		next, ok := t.numbers[m.Last+1]
+		next, ok := t.segments[m.Last+1]
 		if ok && known == len(m.Segments) && now.Sub(next.since) <= soon {
 			return lateVersion
 		}
-		return anotherStream
+		return restartedStream
 	}
 	back := m.Parts < t.newest.Parts || m.Live() && !t.newest.Live()
-	if m.Last == t.newest.Last && back && now.Sub(t.moved) <= soon {
+	if m.Last == t.newest.Last && back && now.Sub(t.advanced) <= soon {
 		return lateVersion
 	}
 	return newerVersion
 }
 
 // disjoint reports whether two lists of names, neither of them empty, have none in common.
-func disjoint(a, b []keys.Target) bool {
+func areDisjoint(a, b []keys.Target) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return false
 	}
@@ -112,7 +112,7 @@ func disjoint(a, b []keys.Target) bool {
 
 // reused returns the segments of a version whose names had other numbers until now,
 // as encoders make them that write a fixed number of files in turn.
-func (s *StreamTracker) reused(t *stream, m *Playlist) []keys.Target {
+func (s *StreamTracker) reusedURIs(t *trackedStream, m *Playlist) []keys.Target {
 	var stale []keys.Target
 	path := func(i int64) string {
 		if i < 0 || i >= int64(len(m.Segments)) {
@@ -122,7 +122,7 @@ func (s *StreamTracker) reused(t *stream, m *Playlist) []keys.Target {
 	}
 	for i, to := range m.Segments {
 		i := int64(i)
-		p, ok := s.places[t.of(to)]
+		p, ok := s.segments[t.indexKey(to)]
 		if !ok || p.playlist != t.name || p.number == unnumbered || p.number == m.First+i {
 			continue
 		}
@@ -136,13 +136,13 @@ func (s *StreamTracker) reused(t *stream, m *Playlist) []keys.Target {
 
 // wanted reports whether a viewer has asked for anything of a live stream in the last
 // two target durations.
-func (t *stream) wanted(now time.Time) bool {
-	return t.newest.Live() && !t.asked.IsZero() && now.Sub(t.asked) <= 2*t.newest.Duration()
+func (t *trackedStream) isWatched(now time.Time) bool {
+	return t.newest.Live() && !t.requested.IsZero() && now.Sub(t.requested) <= 2*t.newest.Duration()
 }
 
 // next returns what a newer version has that viewers will ask for now: the newest segment, and
 // the part that is hinted at.
-func (t *stream) next(m *Playlist) []keys.Target {
+func (t *trackedStream) toPrefetch(m *Playlist) []keys.Target {
 	var next []keys.Target
 	if !m.Live() {
 		return nil
@@ -150,32 +150,32 @@ func (t *stream) next(m *Playlist) []keys.Target {
 	if n := len(m.Segments); n > 0 && m.Last > t.newest.Last && m.Segments[n-1].Path != "" {
 		next = append(next, m.Segments[n-1])
 	}
-	if _, known := t.pieces[m.Hint.Path]; m.Hint.Path != "" && !known {
+	if _, known := t.unnumbered[m.Hint.Path]; m.Hint.Path != "" && !known {
 		next = append(next, m.Hint)
 	}
 	return next
 }
 
 // movedBy reports whether a version has something that the newest has not.
-func (t *stream) movedBy(m *Playlist) bool {
+func (t *trackedStream) isAdvancedBy(m *Playlist) bool {
 	old := t.newest
 	return m.Last > old.Last || m.Last == old.Last && m.Parts > old.Parts || m.Class != old.Class
 }
 
 // played reports whether a segment was asked for not long ago.
-func (t *stream) played(number int64) bool {
+func (t *trackedStream) wasRequested(number int64) bool {
 	return number >= 0 && slices.Contains(t.recent[:], number+1)
 }
 
 // uris returns all that is known of a stream.
-func (t *stream) uris() []keys.Target {
+func (t *trackedStream) uris() []keys.Target {
 	var all []keys.Target
-	for _, l := range t.numbers {
+	for _, l := range t.segments {
 		if l.Path != "" {
 			all = append(all, l.Target)
 		}
 	}
-	for _, p := range t.pieces {
+	for _, p := range t.unnumbered {
 		all = append(all, p.Target)
 	}
 	return all

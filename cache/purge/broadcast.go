@@ -17,13 +17,13 @@ const (
 	// other, since the newest message of a topic is all that is kept of it.
 	purgeTopics = 8
 	// purgeMessage bounds a message in bytes, as proxy.Peers does.
-	purgeMessage = 1000
+	maxMessageSize = 1000
 	// purgeTold is how long a purge is told: for so long another node may be away
 	// and still hear of it.
-	purgeTold = 90 * time.Second
+	messageTTL = 90 * time.Second
 	// purgeMarks is how many topics of nodes are remembered, those of nodes that
 	// have gone included: 512 starts of nodes.
-	purgeMarks = 512 * purgeTopics
+	maxCursors = 512 * purgeTopics
 	// maxPending bounds the purges that wait for the next tick. Further ones are merged into the last.
 	maxPending = 16384
 )
@@ -47,41 +47,41 @@ const (
 //
 // Tell may be called by any goroutine, Tick by one only.
 type Broadcaster struct {
-	peers  proxy.Peers
-	apply  func(Order)
-	epoch  uint64 // names this start of this node
-	count  uint64 // purges told
-	topics [purgeTopics]Log
-	marks  *simplelru.LRU[purgeMark, uint64] // the last number heard
+	peers   proxy.Peers
+	apply   func(Order)
+	epoch   uint64 // names this start of this node
+	count   uint64 // purges told
+	topics  [purgeTopics]Log
+	cursors *simplelru.LRU[topicID, uint64] // the last number heard
 
 	mu      sync.Mutex
-	waiting []Order // to be told at the next tick
+	pending []Order // to be told at the next tick
 }
 
 // A purgeMark names a topic of one start of a node.
-type purgeMark struct {
+type topicID struct {
 	epoch uint64
 	topic int
 }
 
 // NewSpreader returns a spreader that gives what other nodes tell to apply.
 func NewBroadcaster(peers proxy.Peers, apply func(Order)) *Broadcaster {
-	marks, err := simplelru.NewLRU[purgeMark, uint64](purgeMarks, nil)
+	cursors, err := simplelru.NewLRU[topicID, uint64](maxCursors, nil)
 	if err != nil {
 		panic("BUG: room for no marks: " + err.Error())
 	}
-	return &Broadcaster{peers: peers, apply: apply, epoch: rand.Uint64(), marks: marks}
+	return &Broadcaster{peers: peers, apply: apply, epoch: rand.Uint64(), cursors: cursors}
 }
 
 // Tell has the other nodes purge, from the next tick on.
 func (s *Broadcaster) Send(p Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.waiting) < maxPending {
-		s.waiting = append(s.waiting, p.fit())
+	if len(s.pending) < maxPending {
+		s.pending = append(s.pending, p.truncate())
 		return
 	}
-	last, merged := &s.waiting[maxPending-1], Log{Most: 1}
+	last, merged := &s.pending[maxPending-1], Log{Most: 1}
 	merged.Add(*last, p.At)
 	merged.Add(p, p.At)
 	*last = merged.Purges[0].Order
@@ -94,8 +94,8 @@ func (s *Broadcaster) Send(p Order) {
 // could come to be the newest of its topic.
 func (s *Broadcaster) Tick(now time.Time) {
 	s.mu.Lock()
-	fresh := s.waiting
-	s.waiting = nil
+	fresh := s.pending
+	s.pending = nil
 	s.mu.Unlock()
 	for _, p := range fresh {
 		s.topics[s.count%purgeTopics].Add(p, now)
@@ -103,41 +103,41 @@ func (s *Broadcaster) Tick(now time.Time) {
 	}
 	for i := range s.topics {
 		if l := &s.topics[i]; l.changed {
-			s.peers.Tell(purgeTopic(i), l.message(s.epoch, now), purgeTold)
+			s.peers.Tell(purgeTopic(i), l.message(s.epoch, now), messageTTL)
 		}
 	}
-	for _, p := range s.heard() {
+	for _, p := range s.receive() {
 		p.At = now // by the clock of this node: what it has from before is meant
 		s.apply(p)
 	}
 }
 
 // heard returns what is new of what others tell.
-func (s *Broadcaster) heard() []Order {
+func (s *Broadcaster) receive() []Order {
 	var all []Order
 	for i := range purgeTopics {
 		for _, b := range s.peers.Told(purgeTopic(i)) {
-			all = append(all, s.unheard(i, b)...)
+			all = append(all, s.newOrders(i, b)...)
 		}
 	}
 	return all
 }
 
 // unheard returns what is new in one message, the oldest first.
-func (s *Broadcaster) unheard(topic int, b []byte) []Order {
-	epoch, told, ok := decodePurges(b)
-	if !ok || epoch == s.epoch || len(told) == 0 {
+func (s *Broadcaster) newOrders(topic int, b []byte) []Order {
+	epoch, entries, ok := decodePurges(b)
+	if !ok || epoch == s.epoch || len(entries) == 0 {
 		return nil
 	}
-	mark := purgeMark{epoch, topic}
-	last, _ := s.marks.Get(mark)
+	id := topicID{epoch, topic}
+	last, _ := s.cursors.Get(id)
 	var fresh []Order
-	for _, t := range slices.Backward(told) {
+	for _, t := range slices.Backward(entries) {
 		if t.Number > last {
 			fresh = append(fresh, t.Order)
 		}
 	}
-	s.marks.Add(mark, max(last, told[0].Number))
+	s.cursors.Add(id, max(last, entries[0].Number))
 	return fresh
 }
 

@@ -10,13 +10,13 @@ import (
 )
 
 // TestPurgesSpread: each other node purges, once, within two seconds.
-func TestPurgesSpread(t *testing.T) {
+func TestPurgesReachOtherNodes(t *testing.T) {
 	c := newFakeCluster("a", "b", "c")
 	one, two := Order{URL: "/live/a.m3u8"}, Order{Tag: "title", Soft: true}
-	c.nodes["a"].spread.Send(one)
-	c.pass(2 * time.Second)
-	c.nodes["b"].spread.Send(two)
-	c.pass(5 * time.Minute)
+	c.nodes["a"].broadcaster.Send(one)
+	c.advance(2 * time.Second)
+	c.nodes["b"].broadcaster.Send(two)
+	c.advance(5 * time.Minute)
 	c.nodes["a"].check(t, two)
 	c.nodes["b"].check(t, one)
 	c.nodes["c"].check(t, one, two)
@@ -24,27 +24,27 @@ func TestPurgesSpread(t *testing.T) {
 
 // TestPurgeOfThoseAway: who comes back within 90 s purges then, whatever was told
 // in between; and what he was asked for himself is told.
-func TestPurgeOfThoseAway(t *testing.T) {
+func TestOfflineNodeCatchesUp(t *testing.T) {
 	c := newFakeCluster("a", "b", "c")
-	c.nodes["a"].spread.Send(Order{URL: "/before"})
-	c.pass(3 * time.Second)
-	c.nodes["c"].away = true
+	c.nodes["a"].broadcaster.Send(Order{URL: "/before"})
+	c.advance(3 * time.Second)
+	c.nodes["c"].offline = true
 	own := Order{Prefix: "/own/"}
-	c.nodes["c"].spread.Send(own)
+	c.nodes["c"].broadcaster.Send(own)
 	want := []Order{}
 	for i := range 100 { // a dozen for each topic
 		p := Order{URL: fmt.Sprintf("/vod/%d.ts", i)}
 		want = append(want, p)
-		c.nodes["a"].spread.Send(p)
+		c.nodes["a"].broadcaster.Send(p)
 		if i%3 == 0 {
-			c.pass(time.Second)
+			c.advance(time.Second)
 		}
 	}
-	c.pass(40 * time.Second)
+	c.advance(40 * time.Second)
 	c.nodes["c"].check(t, Order{URL: "/before"})
-	c.nodes["c"].away = false
+	c.nodes["c"].offline = false
 	c.gossip()
-	c.pass(time.Second)
+	c.advance(time.Second)
 	got := c.nodes["c"].store[1:]
 	slices.SortFunc(got, byText)
 	slices.SortFunc(want, byText)
@@ -57,8 +57,8 @@ func TestPurgeOfThoseAway(t *testing.T) {
 }
 
 func byText(a, b Order) int {
-	_, s := a.packed()
-	_, u := b.packed()
+	_, s := a.wireForm()
+	_, u := b.wireForm()
 	return strings.Compare(s, u)
 }
 
@@ -66,19 +66,19 @@ func byText(a, b Order) int {
 // heard although it counts from 1 again.
 func TestPurgeAfterRestart(t *testing.T) {
 	c := newFakeCluster("a", "b")
-	c.nodes["a"].spread.Send(Order{URL: "/1"})
-	c.pass(10 * time.Second)
+	c.nodes["a"].broadcaster.Send(Order{URL: "/1"})
+	c.advance(10 * time.Second)
 	b := c.start("b")
-	c.pass(time.Second)
+	c.advance(time.Second)
 	b.check(t, Order{URL: "/1"})
 	a := c.start("a")
-	a.spread.Send(Order{URL: "/2"})
-	c.pass(2 * time.Second)
+	a.broadcaster.Send(Order{URL: "/2"})
+	c.advance(2 * time.Second)
 	b.check(t, Order{URL: "/1"}, Order{URL: "/2"})
 }
 
 // covered reports whether one of several purges does what p was to do.
-func covered(p Order, by []Order) bool {
+func isCovered(p Order, by []Order) bool {
 	return slices.ContainsFunc(by, func(q Order) bool { return q.covers(&p) })
 }
 
@@ -88,26 +88,26 @@ func TestPurgeBurst(t *testing.T) {
 	f := func(what string, of func(i int) Order, everything bool) {
 		t.Helper()
 		c := newFakeCluster("a", "b", "c")
-		c.nodes["c"].away = true
+		c.nodes["c"].offline = true
 		var all []Order
 		for i := range 2000 {
 			all = append(all, of(i))
-			c.nodes["a"].spread.Send(of(i))
+			c.nodes["a"].broadcaster.Send(of(i))
 			if i%66 == 65 {
-				c.pass(time.Second)
+				c.advance(time.Second)
 			}
 		}
-		c.pass(time.Second)
-		c.nodes["c"].away = false
+		c.advance(time.Second)
+		c.nodes["c"].offline = false
 		c.gossip()
-		c.pass(2 * time.Second)
+		c.advance(2 * time.Second)
 		for _, n := range []*fakeNode{c.nodes["b"], c.nodes["c"]} {
 			for _, p := range all {
-				if !covered(p, n.store) {
+				if !isCovered(p, n.store) {
 					t.Fatalf("%s: %s was not told of %+v", what, n.name, p)
 				}
 			}
-			if got := covered(Order{Prefix: "/", Soft: true}, n.store); got != everything {
+			if got := isCovered(Order{Prefix: "/", Soft: true}, n.store); got != everything {
 				t.Errorf("%s: %s purged everything: %v, want %v", what, n.name, got, everything)
 			}
 		}
@@ -119,14 +119,14 @@ func TestPurgeBurst(t *testing.T) {
 }
 
 // TestPurgeRoom holds what the comment of spreader says there is room for.
-func TestPurgeRoom(t *testing.T) {
+func TestMessageCapacity(t *testing.T) {
 	f := func(n int, of func(i int) Order) {
 		t.Helper()
 		c := newFakeCluster("a", "b")
 		for i := range n {
-			c.nodes["a"].spread.Send(of(i))
+			c.nodes["a"].broadcaster.Send(of(i))
 		}
-		c.pass(2 * time.Second)
+		c.advance(2 * time.Second)
 		if got := c.nodes["b"].store; len(got) != n {
 			t.Errorf("%d purges like %+v became %d", n, of(7), len(got))
 		}
@@ -141,11 +141,11 @@ func TestPendingPurgesAreBounded(t *testing.T) {
 	for i := range maxPending + 100 {
 		s.Send(Order{URL: fmt.Sprintf("/vod/%d.ts", i)})
 	}
-	if len(s.waiting) != maxPending {
-		t.Errorf("%d purges are pending, want %d", len(s.waiting), maxPending)
+	if len(s.pending) != maxPending {
+		t.Errorf("%d purges are pending, want %d", len(s.pending), maxPending)
 	}
 	for i := maxPending - 1; i < maxPending+100; i++ {
-		if p := (Order{URL: fmt.Sprintf("/vod/%d.ts", i)}); !covered(p, s.waiting[maxPending-1:]) {
+		if p := (Order{URL: fmt.Sprintf("/vod/%d.ts", i)}); !isCovered(p, s.pending[maxPending-1:]) {
 			t.Errorf("%+v was lost", p)
 		}
 	}

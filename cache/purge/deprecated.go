@@ -21,4 +21,4 @@ func NewSpreader(peers proxy.Peers, apply func(Order)) *Broadcaster {
 func (s *Broadcaster) Tell(p Order) { s.Send(p) }
 
 // Deprecated: Use [NewHandler].
-func NewDoor(s Store, spread func(Order)) http.Handler { return NewHandler(s, spread) }
+func NewDoor(s Store, broadcast func(Order)) http.Handler { return NewHandler(s, broadcast) }

@@ -21,17 +21,17 @@ type fakeCluster struct {
 }
 
 type fakeNode struct {
-	cluster *fakeCluster
-	name    string
-	away    bool
-	has     map[[2]string]fakeMessage // by topic and node
-	store   []Order
-	spread  *Broadcaster
+	cluster     *fakeCluster
+	name        string
+	offline     bool
+	messages    map[[2]string]fakeMessage // by topic and node
+	store       []Order
+	broadcaster *Broadcaster
 }
 
 type fakeMessage struct {
 	b           []byte
-	told, until time.Time
+	sent, until time.Time
 }
 
 func newFakeCluster(names ...string) *fakeCluster {
@@ -43,8 +43,8 @@ func newFakeCluster(names ...string) *fakeCluster {
 }
 
 func (c *fakeCluster) start(name string) *fakeNode {
-	n := &fakeNode{cluster: c, name: name, has: map[[2]string]fakeMessage{}}
-	n.spread = NewBroadcaster(n, func(p Order) {
+	n := &fakeNode{cluster: c, name: name, messages: map[[2]string]fakeMessage{}}
+	n.broadcaster = NewBroadcaster(n, func(p Order) {
 		if !p.At.Equal(c.now) {
 			panic(fmt.Sprintf("%s purges as of %v at %v", name, p.At, c.now))
 		}
@@ -63,13 +63,13 @@ func (n *fakeNode) Tell(topic string, b []byte, ttl time.Duration) {
 		panic(fmt.Sprintf("%d bytes told", len(b)))
 	}
 	now := n.cluster.now
-	n.has[[2]string{topic, n.name}] = fakeMessage{slices.Clone(b), now, now.Add(ttl)}
+	n.messages[[2]string{topic, n.name}] = fakeMessage{slices.Clone(b), now, now.Add(ttl)}
 	n.cluster.gossip()
 }
 
 func (n *fakeNode) Told(topic string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
-		for at, m := range n.has {
+		for at, m := range n.messages {
 			if at[0] == topic && n.cluster.now.Before(m.until) && !yield(at[1], m.b) {
 				return
 			}
@@ -81,12 +81,12 @@ func (n *fakeNode) Told(topic string) iter.Seq2[string, []byte] {
 func (c *fakeCluster) gossip() {
 	for from := range maps.Values(c.nodes) {
 		for to := range maps.Values(c.nodes) {
-			if from.away || to.away {
+			if from.offline || to.offline {
 				continue
 			}
-			for at, m := range from.has {
-				if !m.told.Before(to.has[at].told) {
-					to.has[at] = m
+			for at, m := range from.messages {
+				if !m.sent.Before(to.messages[at].sent) {
+					to.messages[at] = m
 				}
 			}
 		}
@@ -94,11 +94,11 @@ func (c *fakeCluster) gossip() {
 }
 
 // pass lets time pass, second by second.
-func (c *fakeCluster) pass(d time.Duration) {
+func (c *fakeCluster) advance(d time.Duration) {
 	for end := c.now.Add(d); c.now.Before(end); {
 		c.now = c.now.Add(time.Second)
 		for _, name := range slices.Sorted(maps.Keys(c.nodes)) {
-			c.nodes[name].spread.Tick(c.now)
+			c.nodes[name].broadcaster.Tick(c.now)
 		}
 	}
 }

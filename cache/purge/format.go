@@ -34,8 +34,8 @@ func encodePurges(epoch uint64, purges []LogEntry) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{purgeVersion}, epoch)
 	before := ""
 	for _, n := range purges {
-		kind, text := n.packed()
-		shared := common(text, before)
+		kind, text := n.wireForm()
+		shared := commonPrefixLen(text, before)
 		b = append(binary.AppendUvarint(b, n.Number), kind)
 		b = binary.AppendUvarint(b, uint64(shared))
 		b = binary.AppendUvarint(b, uint64(len(text)-shared))
@@ -45,7 +45,7 @@ func encodePurges(epoch uint64, purges []LogEntry) []byte {
 	return b
 }
 
-func (p *Order) packed() (kind byte, text string) {
+func (p *Order) wireForm() (kind byte, text string) {
 	switch {
 	case p.Tag != "":
 		kind, text = kindTag, p.Tag
@@ -62,11 +62,11 @@ func (p *Order) packed() (kind byte, text string) {
 
 // decodePurges reads a message, all of it or nothing.
 func decodePurges(b []byte) (epoch uint64, purges []LogEntry, ok bool) {
-	if len(b) < 9 || len(b) > purgeMessage || b[0] != purgeVersion {
+	if len(b) < 9 || len(b) > maxMessageSize || b[0] != purgeVersion {
 		return 0, nil, false
 	}
 	epoch = binary.BigEndian.Uint64(b[1:])
-	r := purgeReader{rest: b[9:], ok: true}
+	r := messageReader{rest: b[9:], ok: true}
 	var last uint64
 	for len(r.rest) > 0 && r.ok {
 		n := r.next()
@@ -81,29 +81,29 @@ func decodePurges(b []byte) (epoch uint64, purges []LogEntry, ok bool) {
 
 // A purgeReader reads the purges of a message. It is not ok any more once
 // something was wrong.
-type purgeReader struct {
-	rest   []byte
-	before string
-	ok     bool
+type messageReader struct {
+	rest []byte
+	prev string
+	ok   bool
 }
 
-func (r *purgeReader) next() LogEntry {
+func (r *messageReader) next() LogEntry {
 	number := r.uvarint()
 	kind := r.bytes(1)
 	shared := r.uvarint()
 	tail := r.bytes(r.uvarint())
-	if !r.ok || shared > uint64(len(r.before)) {
+	if !r.ok || shared > uint64(len(r.prev)) {
 		r.ok = false
 		return LogEntry{}
 	}
-	text := r.before[:shared] + string(tail)
-	r.before = text
-	p, ok := unpacked(kind[0], text)
+	text := r.prev[:shared] + string(tail)
+	r.prev = text
+	p, ok := fromWireForm(kind[0], text)
 	r.ok = ok
 	return LogEntry{Order: p, Number: number}
 }
 
-func (r *purgeReader) uvarint() uint64 {
+func (r *messageReader) uvarint() uint64 {
 	v, n := binary.Uvarint(r.rest)
 	if n <= 0 {
 		r.ok = false
@@ -113,7 +113,7 @@ func (r *purgeReader) uvarint() uint64 {
 	return v
 }
 
-func (r *purgeReader) bytes(n uint64) []byte {
+func (r *messageReader) bytes(n uint64) []byte {
 	if !r.ok || n > uint64(len(r.rest)) {
 		r.ok = false
 		return nil
@@ -123,7 +123,7 @@ func (r *purgeReader) bytes(n uint64) []byte {
 	return b
 }
 
-func unpacked(kind byte, text string) (p Order, ok bool) {
+func fromWireForm(kind byte, text string) (p Order, ok bool) {
 	p.Soft = kind&kindSoft != 0
 	path := strings.HasPrefix(text, "/")
 	switch kind &^ kindSoft {

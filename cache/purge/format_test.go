@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPurgeGarbage(t *testing.T) {
+func TestMalformedMessagesAreRejected(t *testing.T) {
 	good := encodePurges(7, []LogEntry{{Order: Order{URL: "/ab"}, Number: 9}, {Order: Order{URL: "/ac"}, Number: 4}})
 	if _, got, ok := decodePurges(good); !ok || len(got) != 2 || got[1].URL != "/ac" || got[1].Number != 4 {
 		t.Fatalf("%q is read as %v %v", good, got, ok)
@@ -50,7 +50,7 @@ func FuzzDecodePurges(f *testing.F) {
 			t.Fatalf("%q: %v, then %v %v", b, purges, same, ok)
 		}
 		for _, p := range purges {
-			if kind, text := p.packed(); text == "" || kind&^kindSoft > kindTag {
+			if kind, text := p.wireForm(); text == "" || kind&^kindSoft > kindTag {
 				t.Fatalf("%q: %+v", b, p)
 			}
 		}

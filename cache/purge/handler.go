@@ -50,19 +50,19 @@ type Object struct {
 }
 
 const (
-	maxCall     = 64 << 10 // bytes of a call's body
-	maxURLs     = 1000     // of one call
-	maxTag      = 256      // bytes
-	fewObjects  = 100      // listed if nobody says how many
-	manyObjects = 10_000   // listed at most
+	maxBodySize      = 64 << 10 // bytes of a call's body
+	maxURLs          = 1000     // of one call
+	maxTag           = 256      // bytes
+	defaultListLimit = 100      // listed if nobody says how many
+	maxListLimit     = 10_000   // listed at most
 )
 
 // A door is the operators' way to the cache: purge it, look into it. It is mounted
 // behind the guard of proxy/admin, which asks for the token and turns away what
 // another site's page sends.
-type door struct {
-	store  Store
-	spread func(Order) // to the other nodes of the cluster
+type handler struct {
+	store     Store
+	broadcast func(Order) // to the other nodes of the cluster
 }
 
 // NewDoor returns the door of a store; spread is given each purge, too. What it
@@ -75,8 +75,8 @@ type door struct {
 //
 // A U or P is a path, or an http(s) URL, of which host and scheme do not count. n is
 // what this node had: the others have their own.
-func NewHandler(s Store, spread func(Order)) http.Handler {
-	d := &door{s, spread}
+func NewHandler(s Store, broadcast func(Order)) http.Handler {
+	d := &handler{s, broadcast}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", help)
 	mux.HandleFunc("GET /objects", d.objects)
@@ -94,15 +94,15 @@ func help(w http.ResponseWriter, _ *http.Request) {
 }
 
 // purge forgets what a call names, here and on the other nodes.
-func (d *door) purge(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxCall))
+func (d *handler) purge(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodySize))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		http.Error(w, fmt.Sprintf("One call has at most %d bytes.", maxCall), http.StatusRequestEntityTooLarge)
+		http.Error(w, fmt.Sprintf("One call has at most %d bytes.", maxBodySize), http.StatusRequestEntityTooLarge)
 		return
 	}
 	var purges []Order
 	if err == nil {
-		purges, err = readCall(r.URL.RawQuery, body)
+		purges, err = parseRequest(r.URL.RawQuery, body)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -112,22 +112,22 @@ func (d *door) purge(w http.ResponseWriter, r *http.Request) {
 	for _, p := range purges {
 		p.At = now
 		n += d.store.Purge(p)
-		d.spread(p)
+		d.broadcast(p)
 	}
-	answer(w, map[string]int{"purged": n})
+	writeJSON(w, map[string]int{"purged": n})
 }
 
 // objects lists what is stored.
-func (d *door) objects(w http.ResponseWriter, r *http.Request) {
+func (d *handler) objects(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	prefix, limit := "/", fewObjects
+	prefix, limit := "/", defaultListLimit
 	var err error
 	if p := q.Get("prefix"); p != "" {
-		prefix, err = readPrefix(p)
+		prefix, err = parsePrefix(p)
 	}
 	if l := q.Get("limit"); l != "" && err == nil {
-		if limit, err = strconv.Atoi(l); err != nil || limit < 1 || limit > manyObjects {
-			err = fmt.Errorf("a limit is a number from 1 to %d", manyObjects)
+		if limit, err = strconv.Atoi(l); err != nil || limit < 1 || limit > maxListLimit {
+			err = fmt.Errorf("a limit is a number from 1 to %d", maxListLimit)
 		}
 	}
 	if err != nil {
@@ -141,10 +141,10 @@ func (d *door) objects(w http.ResponseWriter, r *http.Request) {
 	if list.Objects, list.More = d.store.Look(prefix, limit); list.Objects == nil {
 		list.Objects = []Object{} // a list in JSON, too
 	}
-	answer(w, list)
+	writeJSON(w, list)
 }
 
-func answer(w http.ResponseWriter, v any) {
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false) // keys have "&"

@@ -15,7 +15,7 @@ import (
 )
 
 // A call is what somebody wants to be purged, as it came.
-type call struct {
+type purgeRequest struct {
 	URL    string   `json:"url"`
 	URLs   []string `json:"urls"`
 	Prefix string   `json:"prefix"`
@@ -26,23 +26,23 @@ type call struct {
 // readCall reads a call from its query and its body, which is JSON or a form
 // whatever the Content-Type says: curl -d says form of both. What is not
 // understood is refused, for a purge that was half read has purged the wrong thing.
-func readCall(query string, body []byte) ([]Order, error) {
-	var c call
-	if err := c.form(query); err != nil {
+func parseRequest(query string, body []byte) ([]Order, error) {
+	var c purgeRequest
+	if err := c.parseForm(query); err != nil {
 		return nil, err
 	}
 	body = bytes.TrimSpace(body)
-	read := func() error { return c.form(string(body)) }
+	read := func() error { return c.parseForm(string(body)) }
 	if bytes.HasPrefix(body, []byte("{")) {
-		read = func() error { return c.json(body) }
+		read = func() error { return c.parseJSON(body) }
 	}
 	if err := read(); err != nil {
 		return nil, err
 	}
-	return c.purges()
+	return c.orders()
 }
 
-func (c *call) json(body []byte) error {
+func (c *purgeRequest) parseJSON(body []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(c); err != nil {
@@ -54,7 +54,7 @@ func (c *call) json(body []byte) error {
 	return nil
 }
 
-func (c *call) form(s string) error {
+func (c *purgeRequest) parseForm(s string) error {
 	values, err := url.ParseQuery(s)
 	if err != nil {
 		return fmt.Errorf("not understood: %w", err)
@@ -82,7 +82,7 @@ func (c *call) form(s string) error {
 }
 
 // purges checks a call and returns what it orders.
-func (c *call) purges() ([]Order, error) {
+func (c *purgeRequest) orders() ([]Order, error) {
 	if c.URL != "" {
 		c.URLs = append(c.URLs, c.URL)
 	}
@@ -97,24 +97,24 @@ func (c *call) purges() ([]Order, error) {
 		return nil, errors.New("say what to purge by one of url, urls, prefix and tag")
 	case len(c.URLs) > maxURLs:
 		return nil, fmt.Errorf("one call purges at most %d URLs", maxURLs)
-	case len(c.Tag) > maxTag || strings.ContainsFunc(c.Tag, notInTags):
+	case len(c.Tag) > maxTag || strings.ContainsFunc(c.Tag, isTagSeparator):
 		return nil, fmt.Errorf("a tag has at most %d bytes, and no blanks, commas or controls", maxTag)
 	case c.Tag != "":
 		return []Order{{Tag: c.Tag, Soft: c.Soft}}, nil
 	case c.Prefix != "":
-		prefix, err := readPrefix(c.Prefix)
+		prefix, err := parsePrefix(c.Prefix)
 		return []Order{{Prefix: prefix, Soft: c.Soft}}, err
 	}
-	return c.each()
+	return c.urlOrders()
 }
 
 // notInTags are what separates tags from each other.
-func notInTags(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }
+func isTagSeparator(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }
 
-func (c *call) each() ([]Order, error) {
+func (c *purgeRequest) urlOrders() ([]Order, error) {
 	var all []Order
 	for _, u := range c.URLs {
-		t, err := readTarget(u)
+		t, err := parseTarget(u)
 		if err != nil {
 			return nil, err
 		}
@@ -123,8 +123,8 @@ func (c *call) each() ([]Order, error) {
 	return all, nil
 }
 
-func readPrefix(s string) (string, error) {
-	t, err := readTarget(s)
+func parsePrefix(s string) (string, error) {
+	t, err := parseTarget(s)
 	if err == nil && t.Query != "" {
 		err = fmt.Errorf("%.200q: a prefix is one of paths, it has no query", s)
 	}
@@ -132,7 +132,7 @@ func readPrefix(s string) (string, error) {
 }
 
 // readTarget reads a path or URL as the front would.
-func readTarget(s string) (keys.Target, error) {
+func parseTarget(s string) (keys.Target, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Opaque != "" || u.Host == "" && !strings.HasPrefix(u.Path, "/") {
 		return keys.Target{}, fmt.Errorf("%.200q is neither a path, which begins with /, nor a URL", s)

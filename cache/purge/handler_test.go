@@ -31,36 +31,36 @@ func (s *fakeStore) Look(prefix string, limit int) ([]Object, bool) {
 
 // knock sends one request to a door, and returns what the store was told, and
 // what was spread, without its time.
-func knock(t *testing.T, method, target, body string) (res *http.Response, answer string, told []Order) {
+func request(t *testing.T, method, target, body string) (res *http.Response, response string, entries []Order) {
 	t.Helper()
 	s := &fakeStore{}
-	var spread []Order
-	door := NewHandler(s, func(p Order) { spread = append(spread, p) })
+	var broadcast []Order
+	h := NewHandler(s, func(p Order) { broadcast = append(broadcast, p) })
 	w := httptest.NewRecorder()
-	door.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
-	if !reflect.DeepEqual(spread, s.purges) {
-		t.Errorf("%s %s %s: spread %v, purged %v", method, target, body, spread, s.purges)
+	h.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
+	if !reflect.DeepEqual(broadcast, s.purges) {
+		t.Errorf("%s %s %s: spread %v, purged %v", method, target, body, broadcast, s.purges)
 	}
 	for _, p := range s.purges {
 		if time.Since(p.At) > time.Minute {
 			t.Errorf("%s %s: purged what is older than %v", method, target, p.At)
 		}
 		p.At = time.Time{}
-		told = append(told, p)
+		entries = append(entries, p)
 	}
-	return w.Result(), w.Body.String(), told
+	return w.Result(), w.Body.String(), entries
 }
 
-func TestDoorPurges(t *testing.T) {
+func TestHandlerPurges(t *testing.T) {
 	f := func(method, target, body string, want ...Order) {
 		t.Helper()
-		res, answer, got := knock(t, method, target, body)
+		res, response, got := request(t, method, target, body)
 		if res.StatusCode != http.StatusOK || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s %s %s: %d %s, purged %+v, want %+v", method, target, body, res.StatusCode, answer, got, want)
+			t.Errorf("%s %s %s: %d %s, purged %+v, want %+v", method, target, body, res.StatusCode, response, got, want)
 		}
 		var n struct{ Purged int }
-		if err := json.Unmarshal([]byte(answer), &n); err != nil || n.Purged != 2*len(want) {
-			t.Errorf("%s %s %s: answered %s", method, target, body, answer)
+		if err := json.Unmarshal([]byte(response), &n); err != nil || n.Purged != 2*len(want) {
+			t.Errorf("%s %s %s: answered %s", method, target, body, response)
 		}
 	}
 	f("POST", "/purge", `{"url":"/live/a.m3u8"}`, Order{URL: "/live/a.m3u8"})
@@ -82,12 +82,12 @@ func TestDoorPurges(t *testing.T) {
 	f("POST", "/purge", `{"prefix":"http://cdn.example/live/seg"}`, Order{Prefix: "/live/seg"})
 }
 
-func TestDoorRefuses(t *testing.T) {
+func TestHandlerRejectsBadRequests(t *testing.T) {
 	f := func(method, target, body string, code int, want string) {
 		t.Helper()
-		res, answer, told := knock(t, method, target, body)
-		if res.StatusCode != code || !strings.Contains(answer, want) || len(told) > 0 {
-			t.Errorf("%s %s %.80s: %d %s, purged %v, want %d %s", method, target, body, res.StatusCode, answer, told, code, want)
+		res, response, entries := request(t, method, target, body)
+		if res.StatusCode != code || !strings.Contains(response, want) || len(entries) > 0 {
+			t.Errorf("%s %s %.80s: %d %s, purged %v, want %d %s", method, target, body, res.StatusCode, response, entries, code, want)
 		}
 	}
 	bad := http.StatusBadRequest
@@ -117,7 +117,7 @@ func TestDoorRefuses(t *testing.T) {
 	f("GET", "/nothing", "", http.StatusNotFound, "")
 }
 
-func TestDoorLists(t *testing.T) {
+func TestHandlerListParameters(t *testing.T) {
 	f := func(target string, code int, prefix string, limit int, want string) {
 		t.Helper()
 		s := &fakeStore{}
@@ -137,7 +137,7 @@ func TestDoorLists(t *testing.T) {
 	f("/", 200, "", 0, "weir purge")
 }
 
-func TestDoorListsObjects(t *testing.T) {
+func TestHandlerListsObjects(t *testing.T) {
 	s := &fakeStore{objects: []Object{{Key: "/a?b=1&c=2", Status: 200, Type: "video/mp2t", Size: -1, Memory: 5, Fresh: -0.5, Tags: []string{"x"}}}}
 	w := httptest.NewRecorder()
 	NewHandler(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", "/objects", nil))
@@ -149,13 +149,13 @@ func TestDoorListsObjects(t *testing.T) {
 }
 
 // FuzzCall: whatever comes in, what goes out is a purge of one thing, canonical.
-func FuzzCall(f *testing.F) {
+func FuzzParseRequest(f *testing.F) {
 	f.Add("soft=1", `{"url":"/a?b=c"}`)
 	f.Add("url=http://x/a%252fb", "")
 	f.Add("", "prefix=/a/&soft=0")
 	f.Add("tag=t", "")
 	f.Fuzz(func(t *testing.T, query, body string) {
-		purges, err := readCall(query, []byte(body))
+		purges, err := parseRequest(query, []byte(body))
 		if err != nil {
 			return
 		}

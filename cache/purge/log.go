@@ -16,7 +16,7 @@ const maxPurges = 256
 type LogEntry struct {
 	Order
 	Number uint64
-	told   time.Time
+	added  time.Time
 }
 
 // A Log is what a node tells under one topic, the newest first.
@@ -30,7 +30,7 @@ type Log struct {
 // Add puts a purge in, in the place of older ones that it covers.
 func (l *Log) Add(p Order, now time.Time) {
 	l.Last++
-	fresh := LogEntry{p.fit(), l.Last, now}
+	fresh := LogEntry{p.truncate(), l.Last, now}
 	l.Purges = slices.DeleteFunc(l.Purges, func(old LogEntry) bool { return fresh.covers(&old.Order) })
 	l.Purges = slices.Insert(l.Purges, 0, fresh)
 	l.changed = true
@@ -42,9 +42,9 @@ func (l *Log) Add(p Order, now time.Time) {
 // message encodes all that is not over, made wider until it fits.
 func (l *Log) message(epoch uint64, now time.Time) []byte {
 	l.changed = false
-	l.Purges = slices.DeleteFunc(l.Purges, func(n LogEntry) bool { return now.Sub(n.told) > purgeTold })
+	l.Purges = slices.DeleteFunc(l.Purges, func(n LogEntry) bool { return now.Sub(n.added) > messageTTL })
 	b := encodePurges(epoch, l.Purges)
-	for len(b) > purgeMessage {
+	for len(b) > maxMessageSize {
 		l.merge()
 		b = encodePurges(epoch, l.Purges)
 	}
@@ -57,7 +57,7 @@ func (l *Log) message(epoch uint64, now time.Time) []byte {
 func (l *Log) merge() {
 	paths := slices.DeleteFunc(slices.Clone(l.Purges), func(n LogEntry) bool { return n.Tag != "" })
 	if len(paths) < 2 {
-		l.flush()
+		l.mergeAll()
 		return
 	}
 	slices.SortFunc(paths, func(a, b LogEntry) int {
@@ -79,7 +79,7 @@ func (l *Log) merge() {
 }
 
 // flush makes all into one.
-func (l *Log) flush() { l.join("/", slices.Clone(l.Purges)...) }
+func (l *Log) mergeAll() { l.join("/", slices.Clone(l.Purges)...) }
 
 // join puts a purge of a prefix in the place of several.
 func (l *Log) join(prefix string, several ...LogEntry) {
@@ -87,7 +87,7 @@ func (l *Log) join(prefix string, several ...LogEntry) {
 	for _, n := range several {
 		one.Soft = one.Soft && n.Soft
 		if n.Number > one.Number {
-			one.Number, one.told = n.Number, n.told
+			one.Number, one.added = n.Number, n.added
 		}
 		if n.At.After(one.At) {
 			one.At = n.At
@@ -124,7 +124,7 @@ func (p *Order) path() string {
 
 // fit returns a purge that a message has room for. What is too long becomes a
 // wider one; no tag is.
-func (p Order) fit() Order {
+func (p Order) truncate() Order {
 	if len(p.URL) <= maxPurgeText && len(p.Prefix) <= maxPurgeText {
 		return p
 	}
@@ -134,7 +134,7 @@ func (p Order) fit() Order {
 // commonPrefix is what two paths begin with. It splits no character of those that are UTF-8, and
 // changes nothing of others: a prefix is compared byte by byte.
 func commonPrefix(a, b string) string {
-	n := common(a, b)
+	n := commonPrefixLen(a, b)
 	for i := n - 1; i >= max(0, n-utf8.UTFMax); i-- {
 		if utf8.RuneStart(a[i]) {
 			if !utf8.FullRuneInString(a[i:n]) {
@@ -147,7 +147,7 @@ func commonPrefix(a, b string) string {
 }
 
 // common is how many bytes two strings have in common at their beginnings.
-func common(a, b string) int {
+func commonPrefixLen(a, b string) int {
 	n := 0
 	for n < min(len(a), len(b)) && a[n] == b[n] {
 		n++

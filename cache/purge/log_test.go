@@ -22,16 +22,16 @@ func TestPurgeRepeated(t *testing.T) {
 	if len(l.Purges) != 1 || l.Purges[0].Number != 1002 {
 		t.Errorf("%d purges: %+v", len(l.Purges), l.Purges)
 	}
-	if b := l.message(1, now.Add(2*purgeTold)); len(b) != 9 {
+	if b := l.message(1, now.Add(2*messageTTL)); len(b) != 9 {
 		t.Errorf("what is over is told: %q", b)
 	}
 }
 
-func TestPurgeFits(t *testing.T) {
+func TestLongPurgeBecomesPrefix(t *testing.T) {
 	long := strings.Repeat("é", 300)
 	f := func(in, want Order) {
 		t.Helper()
-		if got := in.fit(); got != want {
+		if got := in.truncate(); got != want {
 			t.Errorf("fit(%+v) = %+v, want %+v", in, got, want)
 		}
 	}
@@ -70,16 +70,16 @@ func FuzzPurgeLog(f *testing.F) {
 			}
 		}
 		b := l.message(1, now)
-		_, told, ok := decodePurges(b)
+		_, entries, ok := decodePurges(b)
 		if !ok {
 			t.Fatalf("unreadable: %q", b)
 		}
 		var got []Order
-		for _, n := range told {
+		for _, n := range entries {
 			got = append(got, n.Order)
 		}
 		for _, p := range all {
-			if !covered(p, got) {
+			if !isCovered(p, got) {
 				t.Fatalf("%+v is not told: %+v", p, got)
 			}
 		}

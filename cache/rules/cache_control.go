@@ -24,35 +24,35 @@ var errDirectives = errors.New("cache-control too long")
 
 // A policy is what an answer says of its caching, other than by Expires and
 // Vary. Durations are -1 if not said.
-type policy struct {
+type cacheControl struct {
 	noStore, noCache, private, public bool
 	must                              bool // must-revalidate or proxy-revalidate
 	mustRevalidate                    bool // the former: it lets what was asked for with credentials be shared, too
 	mustUnderstand, immutable         bool
 	maxAge, sMaxAge, swr, sie         time.Duration
-	unclear                           bool // it says nonsense of its lifetime, or several things
+	badLifetime                       bool // it says nonsense of its lifetime, or several things
 	targeted                          bool // it is for caches like this one: Expires is of no account
 }
 
 // policyOf reads CDN-Cache-Control (RFC 9213), or Cache-Control if there is no
 // valid one.
-func policyOf(h http.Header) policy {
-	if p, ok := targetedPolicy(h["Cdn-Cache-Control"]); ok {
+func cacheControlOf(h http.Header) cacheControl {
+	if p, ok := parseTargeted(h["Cdn-Cache-Control"]); ok {
 		return p
 	}
-	return plainPolicy(strings.Join(h["Cache-Control"], ", "))
+	return parseCacheControl(strings.Join(h["Cache-Control"], ", "))
 }
 
 // plainPolicy reads a Cache-Control. One that the parser refuses makes the answer
 // stale at once, as RFC 9111 §4.2.1 would have it for a lifetime that cannot be
 // read; it is not taken for a field that is not there, and what forbids something
 // is still found in it.
-func plainPolicy(field string) policy {
-	p := policy{maxAge: -1, sMaxAge: -1, swr: -1, sie: -1}
-	p.skim(field)
-	d, err := parseDirectives(field, cacheobject.ParseResponseCacheControl)
+func parseCacheControl(header string) cacheControl {
+	p := cacheControl{maxAge: -1, sMaxAge: -1, swr: -1, sie: -1}
+	p.scanKeywords(header)
+	d, err := parseDirectives(header, cacheobject.ParseResponseCacheControl)
 	if err != nil {
-		p.unclear = true
+		p.badLifetime = true
 		return p
 	}
 	p.noStore = p.noStore || d.NoStore
@@ -70,21 +70,21 @@ func plainPolicy(field string) policy {
 }
 
 // parseDirectives parses a Cache-Control of a bearable length.
-func parseDirectives[D any](field string, parse func(string) (*D, error)) (*D, error) {
-	if len(field) > maxDirectives {
+func parseDirectives[D any](header string, parse func(string) (*D, error)) (*D, error) {
+	if len(header) > maxDirectives {
 		return nil, errDirectives
 	}
-	return parse(field)
+	return parse(header)
 }
 
 // skim looks for the words that forbid something, whatever stands between them:
 // the parser takes "no-cache=a,no-store" for a list of two fields, and of
 // "public;no-store" the second half for an unknown directive. It also finds
 // lifetimes that contradict each other (RFC 9111 §4.2.1).
-func (p *policy) skim(field string) {
-	lives := map[string]string{}
+func (p *cacheControl) scanKeywords(header string) {
+	ttls := map[string]string{}
 	last := ""
-	for word := range strings.FieldsFuncSeq(unquoted(strings.ToLower(field)), between) {
+	for word := range strings.FieldsFuncSeq(stripQuoted(strings.ToLower(header)), isDelimiter) {
 		switch word {
 		case "no-store":
 			p.noStore = true
@@ -98,9 +98,9 @@ func (p *policy) skim(field string) {
 			p.must = true
 		}
 		if last == "max-age" || last == "s-maxage" {
-			first, said := lives[last]
-			p.unclear = p.unclear || said && first != word
-			lives[last] = word
+			first, given := ttls[last]
+			p.badLifetime = p.badLifetime || given && first != word
+			ttls[last] = word
 		}
 		last = word
 	}
@@ -108,27 +108,27 @@ func (p *policy) skim(field string) {
 
 // unquoted returns a field without its quoted arguments; what a quote begins and
 // none ends is kept.
-func unquoted(field string) string {
-	if !strings.Contains(field, `="`) {
-		return field
+func stripQuoted(header string) string {
+	if !strings.Contains(header, `="`) {
+		return header
 	}
 	var b strings.Builder
 	for {
-		before, after, found := strings.Cut(field, `="`)
-		end := closing(after)
+		before, after, found := strings.Cut(header, `="`)
+		end := closingQuote(after)
 		if !found || end < 0 {
-			b.WriteString(field)
+			b.WriteString(header)
 			return b.String()
 		}
 		b.WriteString(before)
 		b.WriteByte('=')
-		field = after[end+1:]
+		header = after[end+1:]
 	}
 }
 
 // closing is where a quoted string ends, whose first quote is already cut off;
 // -1 if it does not.
-func closing(s string) int {
+func closingQuote(s string) int {
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
 		case '\\':
@@ -141,7 +141,7 @@ func closing(s string) int {
 }
 
 // between reports whether a rune is not part of a token (RFC 9110 §5.6.2).
-func between(r rune) bool {
+func isDelimiter(r rune) bool {
 	return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
 }
 
@@ -155,16 +155,16 @@ func seconds(n cacheobject.DeltaSeconds) time.Duration {
 // targetedPolicy reads a targeted field, which is a Dictionary (RFC 9213 §2.1).
 // It is not ok, and to be ignored, if it is empty, malformed, or has a directive of
 // a type that it cannot be of.
-func targetedPolicy(lines []string) (p policy, ok bool) {
+func parseTargeted(lines []string) (p cacheControl, ok bool) {
 	if len(lines) == 0 { // nearly always
-		return policy{}, false
+		return cacheControl{}, false
 	}
 	d, err := httpsfv.UnmarshalDictionary(lines)
 	if err != nil || len(d.Names()) == 0 {
-		return policy{}, false
+		return cacheControl{}, false
 	}
-	p = policy{maxAge: -1, sMaxAge: -1, swr: -1, sie: -1, targeted: true}
-	life := map[string]*time.Duration{
+	p = cacheControl{maxAge: -1, sMaxAge: -1, swr: -1, sie: -1, targeted: true}
+	ttl := map[string]*time.Duration{
 		"max-age": &p.maxAge, "s-maxage": &p.sMaxAge, "stale-while-revalidate": &p.swr, "stale-if-error": &p.sie,
 	}
 	flag := map[string]*bool{
@@ -174,11 +174,11 @@ func targetedPolicy(lines []string) (p policy, ok bool) {
 	}
 	for _, name := range d.Names() {
 		m, _ := d.Get(name)
-		if to := life[name]; to != nil && !targetedLife(m, to) {
-			return policy{}, false
+		if to := ttl[name]; to != nil && !targetedSeconds(m, to) {
+			return cacheControl{}, false
 		}
 		if to := flag[name]; to != nil && !targetedFlag(name, m, to) {
-			return policy{}, false
+			return cacheControl{}, false
 		}
 	}
 	p.must = p.must || p.mustRevalidate
@@ -186,7 +186,7 @@ func targetedPolicy(lines []string) (p policy, ok bool) {
 }
 
 // targetedLife reads an Integer of seconds. A negative one is no time at all.
-func targetedLife(m httpsfv.Member, to *time.Duration) (ok bool) {
+func targetedSeconds(m httpsfv.Member, to *time.Duration) (ok bool) {
 	item, _ := m.(httpsfv.Item)
 	n, ok := item.Value.(int64)
 	if ok {

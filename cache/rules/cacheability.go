@@ -12,9 +12,9 @@ import (
 
 // A Verdict is what may be done with an answer.
 type Verdict struct {
-	Store  bool     // it may be stored
-	Why    obstacle // why not
-	Shared bool     // explicitly for everybody (public, s-maxage): also when asked for with a cookie
+	Store  bool          // it may be stored
+	Why    noStoreReason // why not
+	Shared bool          // explicitly for everybody (public, s-maxage): also when asked for with a cookie
 
 	Fresh     time.Duration // freshness lifetime; 0 is stored, but stale at once
 	Explicit  bool          // the origin said so; else it is a heuristic, or nothing
@@ -26,62 +26,62 @@ type Verdict struct {
 }
 
 // An obstacle is why an answer is not stored.
-type obstacle string
+type noStoreReason string
 
 // The obstacles there are.
 const (
-	NoObstacle    obstacle = ""
-	wrongStatus   obstacle = "status"
-	severalParts  obstacle = "multipart"
-	askedNoStore  obstacle = "request no-store"
-	notUnderstood obstacle = "must-understand"
-	saidNoStore   obstacle = "no-store"
-	saidPrivate   obstacle = "private"
-	authorized    obstacle = "authorization"
-	varyAll       obstacle = "vary *"
-	LacksLifetime obstacle = "no lifetime" // the only one that the rules for media take away
-	KeyOrLicence  obstacle = "key or licence"
-	BlockedError  obstacle = "error of a blocking request"
-	LacksLength   obstacle = "no length"
-	NeverEnds     obstacle = "endless"
-	HasCookie     obstacle = "cookie"
-	SetsCookie    obstacle = "set-cookie"
-	LacksMemory   obstacle = "no memory"
+	NoObstacle      noStoreReason = ""
+	wrongStatus     noStoreReason = "status"
+	multipartRanges noStoreReason = "multipart"
+	requestNoStore  noStoreReason = "request no-store"
+	notUnderstood   noStoreReason = "must-understand"
+	responseNoStore noStoreReason = "no-store"
+	responsePrivate noStoreReason = "private"
+	authorized      noStoreReason = "authorization"
+	varyAll         noStoreReason = "vary *"
+	LacksLifetime   noStoreReason = "no lifetime" // the only one that the rules for media take away
+	KeyOrLicence    noStoreReason = "key or licence"
+	BlockedError    noStoreReason = "error of a blocking request"
+	LacksLength     noStoreReason = "no length"
+	NeverEnds       noStoreReason = "endless"
+	HasCookie       noStoreReason = "cookie"
+	SetsCookie      noStoreReason = "set-cookie"
+	LacksMemory     noStoreReason = "no memory"
 )
 
 // Judge applies RFC 9111 §3 and §4.2, RFC 9213 and RFC 5861 to the answer to a GET
 // (of a 206, to the object it is a piece of). All but Store and Why is right
 // whether or not it may be stored.
-func Evaluate(req *http.Request, status int, h http.Header, answered time.Time) Verdict {
-	unfit := unfit(status, h)
+func Evaluate(req *http.Request, status int, h http.Header, responseTime time.Time) Verdict {
+	statusReason := checkStatus(status, h)
 	if status == http.StatusPartialContent {
 		status = http.StatusOK
 	}
-	p := policyOf(h)
+	p := cacheControlOf(h)
 	v := Verdict{
-		Shared:    p.shared(),
+		Shared:    p.isPublic(),
 		NoCache:   p.noCache,
 		Must:      p.must || p.sMaxAge >= 0, // s-maxage implies proxy-revalidate: RFC 9111 §5.2.2.10
 		Immutable: p.immutable,
 		SWR:       p.swr,
 		SIE:       p.sie,
 	}
-	v.Fresh, v.Explicit = lifetime(&p, status, h, answered)
-	v.Why = cmp.Or(unfit, forbidden(&p, req, status, h), lifeless(&v, &p, status, h))
+	v.Fresh, v.Explicit = lifetime(&p, status, h, responseTime)
+	v.Why = cmp.Or(statusReason, checkDirectives(&p, req, status, h), checkLifetime(&v, &p, status, h))
 	v.Store = v.Why == NoObstacle
 	return v
 }
 
 // Shares reports whether an answer is explicitly for everybody, as Verdict.Shared has it.
 func IsPublic(h http.Header) bool {
-	p := policyOf(h)
-	return p.shared()
+	p := cacheControlOf(h)
+	return p.isPublic()
 }
 
-func (p *policy) shared() bool { return p.public || p.sMaxAge >= 0 }
+func (p *cacheControl) isPublic() bool { return p.public || p.sMaxAge >= 0 }
 
 // unfit says why an answer cannot stand for the object whatever its fields say.
-func unfit(status int, h http.Header) obstacle {
+func checkStatus(status int, h http.Header) noStoreReason {
 	switch status {
 	case http.StatusNotModified, http.StatusPreconditionFailed, http.StatusRequestedRangeNotSatisfiable,
 		http.StatusExpectationFailed: // about the request's own conditions
@@ -95,7 +95,7 @@ func unfit(status int, h http.Header) obstacle {
 		return wrongStatus
 	case http.StatusPartialContent:
 		if strings.HasPrefix(strings.ToLower(h.Get("Content-Type")), "multipart/byteranges") {
-			return severalParts // its type is not that of the object
+			return multipartRanges // its type is not that of the object
 		}
 	}
 	if status < 200 || status > 599 {
@@ -105,16 +105,16 @@ func unfit(status int, h http.Header) obstacle {
 }
 
 // forbidden says which rule of RFC 9111 §3 keeps an answer from being stored.
-func forbidden(p *policy, req *http.Request, status int, h http.Header) obstacle {
+func checkDirectives(p *cacheControl, req *http.Request, status int, h http.Header) noStoreReason {
 	switch {
 	case DirectivesOf(req.Header).NoStore:
-		return askedNoStore
-	case p.mustUnderstand && !understood(status):
+		return requestNoStore
+	case p.mustUnderstand && !isUnderstood(status):
 		return notUnderstood
 	case p.noStore && !p.mustUnderstand: // RFC 9111 §5.2.2.3
-		return saidNoStore
+		return responseNoStore
 	case p.private:
-		return saidPrivate
+		return responsePrivate
 	case len(req.Header["Authorization"]) > 0 && !p.public && !p.mustRevalidate && p.sMaxAge < 0: // RFC 9111 §3.5
 		return authorized
 	}
@@ -126,8 +126,8 @@ func forbidden(p *policy, req *http.Request, status int, h http.Header) obstacle
 
 // lifeless returns LacksLifetime for what would be of no use: never fresh, and
 // not to be validated either.
-func lifeless(v *Verdict, p *policy, status int, h http.Header) obstacle {
-	if v.Explicit || v.Fresh > 0 || guessable(p, status) && ConditionalHeader(h) != nil {
+func checkLifetime(v *Verdict, p *cacheControl, status int, h http.Header) noStoreReason {
+	if v.Explicit || v.Fresh > 0 || allowsHeuristic(p, status) && ConditionalHeader(h) != nil {
 		return NoObstacle
 	}
 	return LacksLifetime
@@ -135,8 +135,8 @@ func lifeless(v *Verdict, p *policy, status int, h http.Header) obstacle {
 
 // guessable reports whether an answer may be stored without a lifetime: by its
 // status, or because it is said to be cacheable (RFC 9111 §4.2.2).
-func guessable(p *policy, status int) bool {
-	return IsHeuristicallyCacheable(status) || p.public && understood(status)
+func allowsHeuristic(p *cacheControl, status int) bool {
+	return IsHeuristicallyCacheable(status) || p.public && isUnderstood(status)
 }
 
 // Heuristic reports whether a status is heuristically cacheable (RFC 9110 §15.1).
@@ -153,7 +153,7 @@ func IsHeuristicallyCacheable(status int) bool {
 
 // understood reports whether the cache knows all that a status means for caching:
 // those of RFC 9110 §15 (RFC 9111 §3).
-func understood(status int) bool {
+func isUnderstood(status int) bool {
 	switch {
 	case status >= 200 && status <= 205,
 		status >= 300 && status <= 303, status == 307, status == 308,

@@ -8,7 +8,7 @@ import (
 )
 
 // judgedAt is when the answers of these tests came in.
-var judgedAt = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
+var testTime = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 
 // headerOf makes a header of lines such as "Age: 1".
 func headerOf(lines ...string) http.Header {
@@ -21,16 +21,16 @@ func headerOf(lines ...string) http.Header {
 }
 
 // dateAt is a field's date so long after judgedAt.
-func dateAt(after time.Duration) string { return judgedAt.Add(after).Format(http.TimeFormat) }
+func dateAt(after time.Duration) string { return testTime.Add(after).Format(http.TimeFormat) }
 
-func judged(asked http.Header, status int, lines ...string) Verdict {
-	return Evaluate(&http.Request{Method: "GET", Header: asked}, status, headerOf(lines...), judgedAt)
+func evaluate(request http.Header, status int, lines ...string) Verdict {
+	return Evaluate(&http.Request{Method: "GET", Header: request}, status, headerOf(lines...), testTime)
 }
 
 func TestRFC9111Section3(t *testing.T) {
-	f := func(status int, why obstacle, lines ...string) {
+	f := func(status int, why noStoreReason, lines ...string) {
 		t.Helper()
-		v := judged(nil, status, lines...)
+		v := evaluate(nil, status, lines...)
 		if v.Why != why || v.Store != (why == "") {
 			t.Errorf("%d %q: store %v, why %q, want %q", status, lines, v.Store, v.Why, why)
 		}
@@ -66,9 +66,9 @@ func TestRFC9111Section3(t *testing.T) {
 }
 
 func TestRFC9111Section3_5(t *testing.T) {
-	f := func(want obstacle, lines ...string) {
+	f := func(want noStoreReason, lines ...string) {
 		t.Helper()
-		if v := judged(headerOf("Authorization: Basic eDp5"), 200, lines...); v.Why != want {
+		if v := evaluate(headerOf("Authorization: Basic eDp5"), 200, lines...); v.Why != want {
 			t.Errorf("with Authorization, %q: why %q, want %q", lines, v.Why, want)
 		}
 	}
@@ -80,9 +80,9 @@ func TestRFC9111Section3_5(t *testing.T) {
 }
 
 func TestRFC9111Section4_1_star(t *testing.T) {
-	f := func(want obstacle, lines ...string) {
+	f := func(want noStoreReason, lines ...string) {
 		t.Helper()
-		if v := judged(nil, 200, append(lines, "Cache-Control: max-age=9")...); v.Why != want {
+		if v := evaluate(nil, 200, append(lines, "Cache-Control: max-age=9")...); v.Why != want {
 			t.Errorf("%q: why %q, want %q", lines, v.Why, want)
 		}
 	}
@@ -93,10 +93,10 @@ func TestRFC9111Section4_1_star(t *testing.T) {
 }
 
 func TestRFC9111Section5_2_1_5(t *testing.T) {
-	f := func(asked string, want obstacle) {
+	f := func(request string, want noStoreReason) {
 		t.Helper()
-		if v := judged(headerOf(asked), 200, "Cache-Control: max-age=9"); v.Why != want {
-			t.Errorf("asked %q: why %q, want %q", asked, v.Why, want)
+		if v := evaluate(headerOf(request), 200, "Cache-Control: max-age=9"); v.Why != want {
+			t.Errorf("asked %q: why %q, want %q", request, v.Why, want)
 		}
 	}
 	f("Cache-Control: no-store", "request no-store")
@@ -106,9 +106,9 @@ func TestRFC9111Section5_2_1_5(t *testing.T) {
 }
 
 func TestRFC9111Section5_2_2_3(t *testing.T) { // must-understand
-	f := func(status int, cacheControl string, want obstacle) {
+	f := func(status int, cacheControl string, want noStoreReason) {
 		t.Helper()
-		if v := judged(nil, status, "Cache-Control: "+cacheControl); v.Why != want {
+		if v := evaluate(nil, status, "Cache-Control: "+cacheControl); v.Why != want {
 			t.Errorf("%d %q: why %q, want %q", status, cacheControl, v.Why, want)
 		}
 	}
@@ -122,9 +122,9 @@ func TestRFC9111Section5_2_2_3(t *testing.T) { // must-understand
 
 // What forbids storing is found in whatever a bad origin makes of it.
 func TestRFC9111Section5_2_2_5(t *testing.T) { // no-store
-	f := func(want obstacle, values ...string) {
+	f := func(want noStoreReason, values ...string) {
 		t.Helper()
-		v := Evaluate(&http.Request{}, 200, http.Header{"Cache-Control": values}, judgedAt)
+		v := Evaluate(&http.Request{}, 200, http.Header{"Cache-Control": values}, testTime)
 		if v.Why != want {
 			t.Errorf("%q: why %q, want %q", values, v.Why, want)
 		}
@@ -149,7 +149,7 @@ func TestRFC9111Section5_2_2_5(t *testing.T) { // no-store
 func TestRFC9111Section5_2_2_7(t *testing.T) { // private
 	f := func(cacheControl string) {
 		t.Helper()
-		if v := judged(nil, 200, "Cache-Control: "+cacheControl); v.Why != "private" {
+		if v := evaluate(nil, 200, "Cache-Control: "+cacheControl); v.Why != "private" {
 			t.Errorf("%q: why %q, want private", cacheControl, v.Why)
 		}
 	}
@@ -164,7 +164,7 @@ func TestRFC9111Section5_2_2_7(t *testing.T) { // private
 func TestVerdictFlags(t *testing.T) {
 	f := func(cacheControl string, want Verdict) {
 		t.Helper()
-		got := judged(nil, 200, "Cache-Control: "+cacheControl)
+		got := evaluate(nil, 200, "Cache-Control: "+cacheControl)
 		if want.SWR == 0 {
 			want.SWR = -1
 		}

@@ -7,12 +7,12 @@ import (
 )
 
 // An outcome is what a request's conditions come to.
-type outcome uint8
+type preconditionResult uint8
 
 const (
-	proceed            outcome = iota
-	NotModified                // 304
-	PreconditionFailed         // 412
+	proceed            preconditionResult = iota
+	NotModified                           // 304
+	PreconditionFailed                    // 412
 )
 
 // Conditions evaluates If-Match, If-None-Match, If-Modified-Since and
@@ -22,12 +22,12 @@ const (
 // They are about what would be a 2xx: of another status, proceed (RFC 9110
 // §13.2.1). A cache need not heed If-Match and If-Unmodified-Since (RFC 9111
 // §4.3.2): what is not fresh may fail them where the origin would not.
-func EvaluatePreconditions(req, stored http.Header) outcome {
+func EvaluatePreconditions(req, stored http.Header) preconditionResult {
 	if lines := req["If-Match"]; len(lines) > 0 {
 		if !isStar(lines) && !hasTag(lines, SingleValue(stored, "Etag"), StrongMatch) {
 			return PreconditionFailed
 		}
-	} else if changedAfter(req, stored) {
+	} else if isModifiedAfter(req, stored) {
 		return PreconditionFailed
 	}
 	if lines := req["If-None-Match"]; len(lines) > 0 {
@@ -36,14 +36,14 @@ func EvaluatePreconditions(req, stored http.Header) outcome {
 		}
 		return proceed
 	}
-	if unchangedSince(req, stored) {
+	if isUnmodifiedSince(req, stored) {
 		return NotModified
 	}
 	return proceed
 }
 
 // changedAfter reports whether If-Unmodified-Since fails (RFC 9110 §13.1.4).
-func changedAfter(req, stored http.Header) bool {
+func isModifiedAfter(req, stored http.Header) bool {
 	since, ok := HeaderDate(req, "If-Unmodified-Since")
 	if !ok {
 		return false
@@ -54,7 +54,7 @@ func changedAfter(req, stored http.Header) bool {
 
 // unchangedSince reports whether If-Modified-Since calls for a 304. What has no
 // Last-Modified was made when it was sent (RFC 9111 §4.3.2).
-func unchangedSince(req, stored http.Header) bool {
+func isUnmodifiedSince(req, stored http.Header) bool {
 	since, ok := HeaderDate(req, "If-Modified-Since")
 	if !ok {
 		return false
@@ -73,11 +73,11 @@ func IfRangeMatches(req, stored http.Header) bool {
 	if len(req["If-Range"]) == 0 {
 		return true
 	}
-	said := strings.Trim(SingleValue(req, "If-Range"), " \t")
-	if strings.HasPrefix(said, `"`) || strings.HasPrefix(said, "W/") {
-		return StrongMatch(said, SingleValue(stored, "Etag"))
+	given := strings.Trim(SingleValue(req, "If-Range"), " \t")
+	if strings.HasPrefix(given, `"`) || strings.HasPrefix(given, "W/") {
+		return StrongMatch(given, SingleValue(stored, "Etag"))
 	}
-	date, ok := httpDate(said)
+	date, ok := parseHTTPDate(given)
 	changed, strong := strongDate(stored)
 	return ok && strong && date.Equal(changed)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // conditioned is a stored answer that was made an hour before it was sent.
-func conditioned(etag string) http.Header {
+func storedHeader(etag string) http.Header {
 	h := headerOf("Last-Modified: "+dateAt(-time.Hour), "Date: "+dateAt(0))
 	if etag != "" {
 		h.Set("Etag", etag)
@@ -17,9 +17,9 @@ func conditioned(etag string) http.Header {
 }
 
 func TestRFC9110Section13_1_1(t *testing.T) { // If-Match
-	f := func(etag string, want outcome, values ...string) {
+	f := func(etag string, want preconditionResult, values ...string) {
 		t.Helper()
-		if got := EvaluatePreconditions(http.Header{"If-Match": values}, conditioned(etag)); got != want {
+		if got := EvaluatePreconditions(http.Header{"If-Match": values}, storedHeader(etag)); got != want {
 			t.Errorf("If-Match %q of %s: %v, want %v", values, etag, got, want)
 		}
 	}
@@ -38,9 +38,9 @@ func TestRFC9110Section13_1_1(t *testing.T) { // If-Match
 }
 
 func TestRFC9110Section13_1_2(t *testing.T) { // If-None-Match
-	f := func(etag string, want outcome, values ...string) {
+	f := func(etag string, want preconditionResult, values ...string) {
 		t.Helper()
-		if got := EvaluatePreconditions(http.Header{"If-None-Match": values}, conditioned(etag)); got != want {
+		if got := EvaluatePreconditions(http.Header{"If-None-Match": values}, storedHeader(etag)); got != want {
 			t.Errorf("If-None-Match %q of %s: %v, want %v", values, etag, got, want)
 		}
 	}
@@ -72,13 +72,13 @@ func TestRFC9110Section13_1_2(t *testing.T) { // If-None-Match
 }
 
 func TestRFC9110Section13_1_3(t *testing.T) { // If-Modified-Since
-	f := func(stored http.Header, want outcome, values ...string) {
+	f := func(stored http.Header, want preconditionResult, values ...string) {
 		t.Helper()
 		if got := EvaluatePreconditions(http.Header{"If-Modified-Since": values}, stored); got != want {
 			t.Errorf("If-Modified-Since %q of %v: %v, want %v", values, stored, got, want)
 		}
 	}
-	h := conditioned(`"a"`)
+	h := storedHeader(`"a"`)
 	f(h, NotModified, dateAt(-time.Hour))
 	f(h, NotModified, dateAt(0))
 	f(h, NotModified, "Sunday, 22-Nov-26 11:00:00 GMT")
@@ -95,9 +95,9 @@ func TestRFC9110Section13_1_3(t *testing.T) { // If-Modified-Since
 }
 
 func TestRFC9110Section13_1_4(t *testing.T) { // If-Unmodified-Since
-	f := func(want outcome, values ...string) {
+	f := func(want preconditionResult, values ...string) {
 		t.Helper()
-		if got := EvaluatePreconditions(http.Header{"If-Unmodified-Since": values}, conditioned("")); got != want {
+		if got := EvaluatePreconditions(http.Header{"If-Unmodified-Since": values}, storedHeader("")); got != want {
 			t.Errorf("If-Unmodified-Since %q: %v, want %v", values, got, want)
 		}
 	}
@@ -111,9 +111,9 @@ func TestRFC9110Section13_1_4(t *testing.T) { // If-Unmodified-Since
 }
 
 func TestRFC9110Section13_2_2(t *testing.T) {
-	f := func(want outcome, lines ...string) {
+	f := func(want preconditionResult, lines ...string) {
 		t.Helper()
-		if got := EvaluatePreconditions(headerOf(lines...), conditioned(`"a"`)); got != want {
+		if got := EvaluatePreconditions(headerOf(lines...), storedHeader(`"a"`)); got != want {
 			t.Errorf("%q: %v, want %v", lines, got, want)
 		}
 	}
@@ -135,21 +135,21 @@ func TestRFC9110Section13_1_5(t *testing.T) { // If-Range
 			t.Errorf("If-Range %q of %v: %v, want %v", values, stored, got, want)
 		}
 	}
-	f(conditioned(`"a"`), true)
-	f(conditioned(`"a"`), true, `"a"`)
-	f(conditioned(`"a"`), true, ` "a" `)
-	f(conditioned(`"a"`), false, `"b"`)
-	f(conditioned(`"a"`), false, `"b", "a"`)
-	f(conditioned(`"a"`), false, `W/"a"`)
-	f(conditioned(`W/"a"`), false, `W/"a"`)
-	f(conditioned(`W/"a"`), false, `"a"`)
-	f(conditioned(""), false, `"a"`)
-	f(conditioned(""), false, "")
-	f(conditioned(`"a"`), false, "a")
-	f(conditioned(`"a"`), false, `"a"`, `"a"`)
-	f(conditioned(""), true, dateAt(-time.Hour))
-	f(conditioned(""), false, dateAt(0)) // exactly the same, not "since"
-	f(conditioned(""), false, dateAt(-2*time.Hour))
+	f(storedHeader(`"a"`), true)
+	f(storedHeader(`"a"`), true, `"a"`)
+	f(storedHeader(`"a"`), true, ` "a" `)
+	f(storedHeader(`"a"`), false, `"b"`)
+	f(storedHeader(`"a"`), false, `"b", "a"`)
+	f(storedHeader(`"a"`), false, `W/"a"`)
+	f(storedHeader(`W/"a"`), false, `W/"a"`)
+	f(storedHeader(`W/"a"`), false, `"a"`)
+	f(storedHeader(""), false, `"a"`)
+	f(storedHeader(""), false, "")
+	f(storedHeader(`"a"`), false, "a")
+	f(storedHeader(`"a"`), false, `"a"`, `"a"`)
+	f(storedHeader(""), true, dateAt(-time.Hour))
+	f(storedHeader(""), false, dateAt(0)) // exactly the same, not "since"
+	f(storedHeader(""), false, dateAt(-2*time.Hour))
 	young := headerOf("Last-Modified: "+dateAt(0), "Date: "+dateAt(0)) // RFC 9110 §8.8.2.2
 	f(young, false, dateAt(0))
 	f(headerOf("Last-Modified: "+dateAt(0), "Date: "+dateAt(time.Second)), true, dateAt(0))
@@ -163,13 +163,13 @@ func TestRFC9110Section8_8(t *testing.T) {
 			t.Errorf("strongValidator(%v) = %q, want %q", stored, got, want)
 		}
 	}
-	f(`"a"`, conditioned(`"a"`))
-	f(`""`, conditioned(`""`))
-	f(dateAt(-time.Hour), conditioned(""))
-	f("", conditioned(`W/"a"`))
-	f("", conditioned("a"))
-	f("", conditioned(`"a"b"`))
-	f("", conditioned(`"`))
+	f(`"a"`, storedHeader(`"a"`))
+	f(`""`, storedHeader(`""`))
+	f(dateAt(-time.Hour), storedHeader(""))
+	f("", storedHeader(`W/"a"`))
+	f("", storedHeader("a"))
+	f("", storedHeader(`"a"b"`))
+	f("", storedHeader(`"`))
 	f("", headerOf(`Etag: "a"`, `Etag: "b"`))
 	f("", headerOf("Last-Modified: "+dateAt(0), "Date: "+dateAt(0)))
 	f("", headerOf("Last-Modified: "+dateAt(0)))

@@ -6,8 +6,8 @@ import (
 )
 
 // Deprecated: Use [Evaluate].
-func Judge(req *http.Request, status int, h http.Header, answered time.Time) Verdict {
-	return Evaluate(req, status, h, answered)
+func Judge(req *http.Request, status int, h http.Header, responseTime time.Time) Verdict {
+	return Evaluate(req, status, h, responseTime)
 }
 
 // Deprecated: Use [MustValidate].
@@ -53,7 +53,7 @@ func Shares(h http.Header) bool { return IsPublic(h) }
 func Heuristic(status int) bool { return IsHeuristicallyCacheable(status) }
 
 // Deprecated: Use [IsSimpleRangeWithin].
-func PlainlyWithin(field string, size int64) bool { return IsSimpleRangeWithin(field, size) }
+func PlainlyWithin(header string, size int64) bool { return IsSimpleRangeWithin(header, size) }
 
 // Deprecated: Use [HeaderDiffers].
 func Differ(a, b http.Header, name string) bool { return HeaderDiffers(a, b, name) }
@@ -62,7 +62,9 @@ func Differ(a, b http.Header, name string) bool { return HeaderDiffers(a, b, nam
 func Codings(req http.Header) string { return NormalizeAcceptEncoding(req) }
 
 // Deprecated: Use [EvaluatePreconditions].
-func Conditions(req, stored http.Header) outcome { return EvaluatePreconditions(req, stored) }
+func Conditions(req, stored http.Header) preconditionResult {
+	return EvaluatePreconditions(req, stored)
+}
 
 // Deprecated: Use [ByteRange].
 type Span = ByteRange

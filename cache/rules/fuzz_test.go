@@ -38,14 +38,14 @@ func FuzzJudge(f *testing.F) {
 			h["Cdn-Cache-Control"] = []string{cdn}
 		}
 		req := &http.Request{Header: http.Header{"Cache-Control": {cdn}}}
-		v := Evaluate(req, int(status), h, judgedAt)
+		v := Evaluate(req, int(status), h, testTime)
 		checkVerdict(t, v, DirectivesOf(req.Header))
-		if a := InitialAge(h, judgedAt, judgedAt); a < 0 || a > forever {
+		if a := InitialAge(h, testTime, testTime); a < 0 || a > forever {
 			t.Fatalf("initialAge %v", a)
 		}
 
 		delete(h, "Cdn-Cache-Control")
-		v = Evaluate(&http.Request{}, int(status), h, judgedAt)
+		v = Evaluate(&http.Request{}, int(status), h, testTime)
 		checkVerdict(t, v, DirectivesOf(nil))
 		if strings.Contains(cc, `"`) {
 			return
@@ -90,7 +90,7 @@ func FuzzDate(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if date, ok := httpDate(s); ok {
+		if date, ok := parseHTTPDate(s); ok {
 			found := false
 			for _, layout := range []string{http.TimeFormat, "Monday, 02-Jan-06 15:04:05 GMT", time.ANSIC} {
 				found = found || strings.EqualFold(date.Format(layout), s)
@@ -99,7 +99,7 @@ func FuzzDate(f *testing.F) {
 				t.Fatalf("httpDate(%q) = %v", s, date)
 			}
 		}
-		age := ageIn(http.Header{"Age": {s}})
+		age := parseAge(http.Header{"Age": {s}})
 		if age < 0 || age > forever || age%time.Second != 0 {
 			t.Fatalf("ageIn(%q) = %v", s, age)
 		}
@@ -108,8 +108,8 @@ func FuzzDate(f *testing.F) {
 			t.Fatalf("ageIn(%q) = %v", s, age)
 		}
 		h := http.Header{"Expires": {s}}
-		if life := expires(h, judgedAt); life < 0 || life > forever {
-			t.Fatalf("expires(%q) = %v", s, life)
+		if ttl := expiresLifetime(h, testTime); ttl < 0 || ttl > forever {
+			t.Fatalf("expires(%q) = %v", s, ttl)
 		}
 	})
 }
@@ -133,7 +133,7 @@ func FuzzConditions(f *testing.F) {
 			}
 		}
 		if IfRangeMatches(http.Header{"If-Range": {list}}, stored) && strings.HasPrefix(etag, "W/") {
-			if _, ok := httpDate(strings.Trim(list, " \t")); !ok {
+			if _, ok := parseHTTPDate(strings.Trim(list, " \t")); !ok {
 				t.Fatalf("If-Range %q holds for %q", list, etag)
 			}
 		}

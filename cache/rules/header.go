@@ -10,7 +10,7 @@ import (
 
 // unstored are the fields of one hop (RFC 9110 §7.6.1, RFC 9111 §3.1), and those
 // that are made anew for each answer.
-var unstored = []string{
+var unstoredHeaders = []string{
 	"Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 	"Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization",
 	"Age", "Content-Length", "Content-Range",
@@ -18,7 +18,7 @@ var unstored = []string{
 
 // vital are fields that Connection must not name (RFC 9110 §7.6.1), and does not
 // take away: without them an object would be taken for another one.
-var vital = []string{
+var protectedHeaders = []string{
 	"Accept-Ranges", "Cache-Control", "Cdn-Cache-Control", "Date", "Etag", "Expires", "Last-Modified", "Location",
 	"Vary", "Via",
 }
@@ -38,11 +38,11 @@ func Storable(h http.Header) http.Header {
 func Strip(h http.Header) {
 	for name := range Members(h["Connection"]) {
 		name = textproto.CanonicalMIMEHeaderKey(name)
-		if !slices.Contains(vital, name) && !strings.HasPrefix(name, "Content-") {
+		if !slices.Contains(protectedHeaders, name) && !strings.HasPrefix(name, "Content-") {
 			delete(h, name)
 		}
 	}
-	for _, name := range unstored {
+	for _, name := range unstoredHeaders {
 		delete(h, name)
 	}
 }
@@ -51,9 +51,9 @@ func Strip(h http.Header) {
 // Content-Encoding stays, too: a 304 may be about another coding, but the bytes
 // that are stored are not.
 func Freshened(stored, update http.Header) http.Header {
-	fresh, news := Storable(stored), Storable(update)
-	delete(news, "Content-Encoding")
-	maps.Copy(fresh, news)
+	fresh, updated := Storable(stored), Storable(update)
+	delete(updated, "Content-Encoding")
+	maps.Copy(fresh, updated)
 	return fresh
 }
 

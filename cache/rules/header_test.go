@@ -143,7 +143,7 @@ func TestRFC9111Section4_4(t *testing.T) {
 		}
 		req.Host = "Edge.example:80"
 		others, ok := Invalidated(req, status, headerOf(lines...))
-		if !slices.Equal(texts(others), want) || ok != (want != nil) {
+		if !slices.Equal(targetStrings(others), want) || ok != (want != nil) {
 			t.Errorf("%s, %d, %q: %q, %v, want %q", method, status, lines, others, ok, want)
 		}
 	}
@@ -180,7 +180,7 @@ func TestRFC9111Section4_4(t *testing.T) {
 }
 
 // texts are targets as they stand in keys.
-func texts(targets []keys.Target) (all []string) {
+func targetStrings(targets []keys.Target) (all []string) {
 	for _, t := range targets {
 		all = append(all, t.String())
 	}

@@ -21,7 +21,7 @@ func Invalidated(req *http.Request, status int, h http.Header) (others []keys.Ta
 	}
 	for _, name := range []string{"Location", "Content-Location"} {
 		for _, ref := range h[name] {
-			other, here := onThisHost(req, ref)
+			other, here := resolveSameHost(req, ref)
 			if here && other != (keys.Target{Path: keys.NameOf(req.URL.Path, req.URL.RawPath), Query: req.URL.RawQuery}) && !slices.Contains(others, other) {
 				others = append(others, other)
 			}
@@ -32,7 +32,7 @@ func Invalidated(req *http.Request, status int, h http.Header) (others []keys.Ta
 
 // onThisHost resolves a reference against a request. ok is false for that of
 // another host: nobody may invalidate what is another's.
-func onThisHost(req *http.Request, ref string) (other keys.Target, ok bool) {
+func resolveSameHost(req *http.Request, ref string) (other keys.Target, ok bool) {
 	u, err := url.Parse(ref)
 	if err != nil || ref == "" || u.Opaque != "" {
 		return keys.Target{}, false
@@ -42,7 +42,7 @@ func onThisHost(req *http.Request, ref string) (other keys.Target, ok bool) {
 	default:
 		return keys.Target{}, false
 	}
-	if u.Host != "" && bareHost(u.Host) != bareHost(req.Host) {
+	if u.Host != "" && normalizeHost(u.Host) != normalizeHost(req.Host) {
 		return keys.Target{}, false
 	}
 	base := keys.BaseOf(keys.NameOf(req.URL.Path, req.URL.RawPath))
@@ -57,7 +57,7 @@ func onThisHost(req *http.Request, ref string) (other keys.Target, ok bool) {
 
 // bareHost is a host to be compared: in lower case, without a port that goes
 // without saying. Which of the two it is is not known behind what ends TLS.
-func bareHost(host string) string {
+func normalizeHost(host string) string {
 	host = strings.ToLower(host)
 	return strings.TrimSuffix(strings.TrimSuffix(host, ":80"), ":443")
 }

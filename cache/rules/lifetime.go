@@ -7,64 +7,64 @@ import (
 )
 
 // guessLimit is the longest lifetime that is guessed.
-const guessLimit = 24 * time.Hour
+const maxHeuristicLifetime = 24 * time.Hour
 
 // lifetime is the freshness lifetime of an answer (RFC 9111 §4.2.1), and whether
 // the origin has said it.
-func lifetime(p *policy, status int, h http.Header, answered time.Time) (life time.Duration, explicit bool) {
+func lifetime(p *cacheControl, status int, h http.Header, responseTime time.Time) (ttl time.Duration, explicit bool) {
 	switch {
-	case p.unclear:
+	case p.badLifetime:
 		return 0, true
 	case p.sMaxAge >= 0:
 		return p.sMaxAge, true
 	case p.maxAge >= 0:
 		return p.maxAge, true
 	case len(h["Expires"]) > 0 && !p.targeted:
-		return expires(h, answered), true
-	case guessable(p, status):
-		return guessed(h, answered), false
+		return expiresLifetime(h, responseTime), true
+	case allowsHeuristic(p, status):
+		return heuristicLifetime(h, responseTime), false
 	}
 	return 0, false
 }
 
 // expires is what Expires comes to, counted from Date (RFC 9111 §5.3). What is no
 // date, or several, is in the past.
-func expires(h http.Header, answered time.Time) time.Duration {
+func expiresLifetime(h http.Header, responseTime time.Time) time.Duration {
 	end, ok := HeaderDate(h, "Expires")
 	if !ok {
 		return 0
 	}
-	return min(max(0, end.Sub(DateOf(h, answered))), forever)
+	return min(max(0, end.Sub(DateOf(h, responseTime))), forever)
 }
 
 // guessed is a tenth of the time that an object had not changed for when it was
 // sent, which RFC 9111 §4.2.2 calls typical.
-func guessed(h http.Header, answered time.Time) time.Duration {
+func heuristicLifetime(h http.Header, responseTime time.Time) time.Duration {
 	changed, ok := HeaderDate(h, "Last-Modified")
 	if !ok {
 		return 0
 	}
-	return min(max(0, DateOf(h, answered).Sub(changed)/10), guessLimit)
+	return min(max(0, DateOf(h, responseTime).Sub(changed)/10), maxHeuristicLifetime)
 }
 
 // InitialAge is corrected_initial_age (RFC 9111 §4.2.3).
 //
 // Date has no fractions: what was answered in its second is of that second. Else
 // half of a lifetime of a second, as live playlists have it, would be gone at once.
-func InitialAge(h http.Header, asked, answered time.Time) time.Duration {
-	apparent := answered.Truncate(time.Second).Sub(DateOf(h, answered))
-	return min(max(apparent, CorrectedAge(h, asked, answered)), forever)
+func InitialAge(h http.Header, request, responseTime time.Time) time.Duration {
+	apparent := responseTime.Truncate(time.Second).Sub(DateOf(h, responseTime))
+	return min(max(apparent, CorrectedAge(h, request, responseTime)), forever)
 }
 
 // CorrectedAge is corrected_age_value (RFC 9111 §4.2.3): what caches on the way say of
 // the age of an answer, whatever its Date.
-func CorrectedAge(h http.Header, asked, answered time.Time) time.Duration {
-	return min(ageIn(h)+max(0, answered.Sub(asked)), forever)
+func CorrectedAge(h http.Header, request, responseTime time.Time) time.Duration {
+	return min(parseAge(h)+max(0, responseTime.Sub(request)), forever)
 }
 
 // ageIn reads Age: the first member, digits only, else there is none (RFC 9111
 // §5.1).
-func ageIn(h http.Header) time.Duration {
+func parseAge(h http.Header) time.Duration {
 	lines := h["Age"]
 	if len(lines) == 0 {
 		return 0
@@ -81,17 +81,17 @@ func ageIn(h http.Header) time.Duration {
 }
 
 // DateOf is when the origin made an answer, by its clock if it says so.
-func DateOf(h http.Header, answered time.Time) time.Time {
+func DateOf(h http.Header, responseTime time.Time) time.Time {
 	if date, ok := HeaderDate(h, "Date"); ok {
 		return date
 	}
-	return answered
+	return responseTime
 }
 
 // DateIn reads a field that is one date; it is not ok if it is anything else. name
 // is canonical.
 func HeaderDate(h http.Header, name string) (date time.Time, ok bool) {
-	return httpDate(SingleValue(h, name))
+	return parseHTTPDate(SingleValue(h, name))
 }
 
 // Sole returns the value of a field of one line, else "".
@@ -115,7 +115,7 @@ const (
 //
 // Years of two digits are those from 1969 to 2068. That is the RFC's "at most 50
 // years ahead" but for a few years, which it takes for past ones: too old is safe.
-func httpDate(s string) (date time.Time, ok bool) {
+func parseHTTPDate(s string) (date time.Time, ok bool) {
 	if len(s) < len(ansicDate) { // most often there is none; the error would have to be allocated
 		return time.Time{}, false
 	}

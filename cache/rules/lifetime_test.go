@@ -9,7 +9,7 @@ import (
 func TestRFC9111Section4_2_1(t *testing.T) {
 	f := func(want time.Duration, explicit bool, lines ...string) {
 		t.Helper()
-		v := judged(nil, 200, lines...)
+		v := evaluate(nil, 200, lines...)
 		if v.Fresh != want || v.Explicit != explicit {
 			t.Errorf("%q: fresh %v, explicit %v, want %v, %v", lines, v.Fresh, v.Explicit, want, explicit)
 		}
@@ -42,7 +42,7 @@ func TestRFC9111Section4_2_1(t *testing.T) {
 func TestRFC9111Section4_2_2(t *testing.T) {
 	f := func(status int, want time.Duration, lines ...string) {
 		t.Helper()
-		v := judged(nil, status, lines...)
+		v := evaluate(nil, status, lines...)
 		if v.Fresh != want || v.Explicit {
 			t.Errorf("%d %q: fresh %v, explicit %v, want %v by guess", status, lines, v.Fresh, v.Explicit, want)
 		}
@@ -68,7 +68,7 @@ func TestRFC9111Section5_3(t *testing.T) { // Expires
 		t.Helper()
 		h := headerOf(lines...)
 		h.Set("Last-Modified", dateAt(-100*time.Hour)) // to be guessed from, wrongly
-		v := Evaluate(&http.Request{}, 200, h, judgedAt)
+		v := Evaluate(&http.Request{}, 200, h, testTime)
 		if v.Fresh != want || !v.Explicit {
 			t.Errorf("%q: fresh %v, explicit %v, want %v", lines, v.Fresh, v.Explicit, want)
 		}
@@ -99,8 +99,8 @@ func TestRFC9111Section4_2_3(t *testing.T) {
 	const s = time.Second
 	f := func(delay, want time.Duration, lines ...string) {
 		t.Helper()
-		answered := judgedAt.Add(s / 2)
-		if got := InitialAge(headerOf(lines...), answered.Add(-delay), answered); got != want {
+		responseTime := testTime.Add(s / 2)
+		if got := InitialAge(headerOf(lines...), responseTime.Add(-delay), responseTime); got != want {
 			t.Errorf("initialAge(%q, %v late) = %v, want %v", lines, delay, got, want)
 		}
 	}
@@ -120,7 +120,7 @@ func TestRFC9111Section4_2_3(t *testing.T) {
 func TestRFC9111Section5_1(t *testing.T) { // Age
 	f := func(want time.Duration, values ...string) {
 		t.Helper()
-		if got := ageIn(http.Header{"Age": values}); got != want*time.Second {
+		if got := parseAge(http.Header{"Age": values}); got != want*time.Second {
 			t.Errorf("ageIn(%q) = %v, want %v s", values, got, int64(want))
 		}
 	}
@@ -138,9 +138,9 @@ func TestRFC9111Section5_1(t *testing.T) { // Age
 }
 
 func TestRFC9213(t *testing.T) { // CDN-Cache-Control
-	f := func(want time.Duration, why obstacle, lines ...string) {
+	f := func(want time.Duration, why noStoreReason, lines ...string) {
 		t.Helper()
-		v := judged(nil, 200, lines...)
+		v := evaluate(nil, 200, lines...)
 		if v.Fresh != want || v.Why != why {
 			t.Errorf("%q: fresh %v, why %q, want %v, %q", lines, v.Fresh, v.Why, want, why)
 		}
@@ -164,7 +164,7 @@ func TestRFC9213(t *testing.T) { // CDN-Cache-Control
 		f(4*s, "", "CDN-Cache-Control: "+bad, plain)
 	}
 
-	v := judged(nil, 200, "CDN-Cache-Control: max-age=9, no-cache, must-revalidate, immutable, stale-while-revalidate=2, stale-if-error=3")
+	v := evaluate(nil, 200, "CDN-Cache-Control: max-age=9, no-cache, must-revalidate, immutable, stale-while-revalidate=2, stale-if-error=3")
 	want := Verdict{Store: true, Fresh: 9 * s, Explicit: true, NoCache: true, Must: true, Immutable: true, SWR: 2 * s, SIE: 3 * s}
 	if v != want {
 		t.Errorf("all of it: %+v, want %+v", v, want)

@@ -25,8 +25,8 @@ type RangeSpec struct{ From, To int64 }
 // ParseRange reads a Range field. If it is not ok it is to be ignored (RFC 9110
 // §14.2): not in bytes, malformed, or of more ranges than anybody needs. Numbers
 // that an int64 cannot hold are as large as it can.
-func ParseRange(field string) (specs []RangeSpec, ok bool) {
-	unit, set, found := strings.Cut(field, "=")
+func ParseRange(header string) (specs []RangeSpec, ok bool) {
+	unit, set, found := strings.Cut(header, "=")
 	if !found || !strings.EqualFold(strings.Trim(unit, " \t"), "bytes") {
 		return nil, false
 	}
@@ -72,8 +72,8 @@ func parseRangeSpec(s string) (spec RangeSpec, ok bool) {
 
 // PlainlyWithin reports whether a Range field asks for one range that an object of a size
 // has. It is what nearly all ask for, and allocates nothing.
-func IsSimpleRangeWithin(field string, size int64) bool {
-	set, bytes := strings.CutPrefix(field, "bytes=")
+func IsSimpleRangeWithin(header string, size int64) bool {
+	set, bytes := strings.CutPrefix(header, "bytes=")
 	spec, ok := parseRangeSpec(set)
 	return bytes && ok && spec.From >= 0 && spec.From < size && spec.To <= size
 }
@@ -107,18 +107,18 @@ func Resolve(specs []RangeSpec, size int64) (spans []ByteRange, whole bool) {
 		return nil, true
 	}
 	for _, spec := range specs {
-		if s := spec.in(size); s.From < s.To {
+		if s := spec.resolve(size); s.From < s.To {
 			spans = append(spans, s)
 		}
 	}
-	if overlap(spans) {
+	if hasOverlap(spans) {
 		return nil, true
 	}
 	return spans, false
 }
 
 // in returns the part of an object that a range means; an empty one if there is none.
-func (r RangeSpec) in(size int64) ByteRange {
+func (r RangeSpec) resolve(size int64) ByteRange {
 	switch {
 	case r.From < 0:
 		return ByteRange{size - min(max(r.To, 0), size), size}
@@ -130,7 +130,7 @@ func (r RangeSpec) in(size int64) ByteRange {
 
 // overlap reports whether two of the spans share a byte; so they do if together
 // they are longer than the object.
-func overlap(spans []ByteRange) bool {
+func hasOverlap(spans []ByteRange) bool {
 	if len(spans) < 2 {
 		return false
 	}
@@ -146,8 +146,8 @@ func overlap(spans []ByteRange) bool {
 // ParseContentRange reads "bytes 0-99/1000" (RFC 9110 §14.4). size is -1 for "*";
 // "bytes */1000", which a 416 has, is an empty span. Unlike in a request, a number
 // that an int64 cannot hold is an error: the origin speaks of what it has.
-func ParseContentRange(field string) (s ByteRange, size int64, ok bool) {
-	r, ok := forward.ParseContentRange(strings.Trim(field, " \t"))
+func ParseContentRange(header string) (s ByteRange, size int64, ok bool) {
+	r, ok := forward.ParseContentRange(strings.Trim(header, " \t"))
 	if !ok || r.Size == math.MaxInt64 || r.Last+1 == math.MaxInt64 { // stands for overflow in a RangeSpec
 		return ByteRange{}, 0, false
 	}

@@ -13,11 +13,11 @@ import (
 
 // RFC 9110 §14.1.1, §14.1.2, §14.2; RFC 8673 §2.
 func TestParseRange(t *testing.T) {
-	f := func(field string, want ...RangeSpec) {
+	f := func(header string, want ...RangeSpec) {
 		t.Helper()
-		got, ok := ParseRange(field)
+		got, ok := ParseRange(header)
 		if ok != (len(want) > 0) || !slices.Equal(got, want) {
-			t.Errorf("parseRange(%.60q) = %v, %v, want %v", field, got, ok, want)
+			t.Errorf("parseRange(%.60q) = %v, %v, want %v", header, got, ok, want)
 		}
 	}
 	f("bytes=0-99", RangeSpec{0, 100})
@@ -65,12 +65,12 @@ func TestParseRange(t *testing.T) {
 
 // RFC 9110 §14.1.2, §15.5.17.
 func TestResolve(t *testing.T) {
-	f := func(field string, size int64, wantWhole bool, want ...ByteRange) {
+	f := func(header string, size int64, wantWhole bool, want ...ByteRange) {
 		t.Helper()
-		specs, ok := ParseRange(field)
+		specs, ok := ParseRange(header)
 		got, whole := Resolve(specs, size)
 		if !ok || whole != wantWhole || !slices.Equal(got, want) {
-			t.Errorf("resolve(%q, %d) = %v, %v, want %v, %v", field, size, got, whole, want, wantWhole)
+			t.Errorf("resolve(%q, %d) = %v, %v, want %v, %v", header, size, got, whole, want, wantWhole)
 		}
 	}
 	f("bytes=0-9", 100, false, ByteRange{0, 10})
@@ -103,11 +103,11 @@ func TestResolve(t *testing.T) {
 
 // RFC 9110 §14.4.
 func TestParseContentRange(t *testing.T) {
-	f := func(field string, want ByteRange, wantSize int64, wantOK bool) {
+	f := func(header string, want ByteRange, wantSize int64, wantOK bool) {
 		t.Helper()
-		s, size, ok := ParseContentRange(field)
+		s, size, ok := ParseContentRange(header)
 		if s != want || size != wantSize || ok != wantOK {
-			t.Errorf("parseContentRange(%q) = %v, %d, %v, want %v, %d, %v", field, s, size, ok, want, wantSize, wantOK)
+			t.Errorf("parseContentRange(%q) = %v, %d, %v, want %v, %d, %v", header, s, size, ok, want, wantSize, wantOK)
 		}
 	}
 	f("bytes 0-99/1000", ByteRange{0, 100}, 1000, true)
@@ -117,9 +117,9 @@ func TestParseContentRange(t *testing.T) {
 	f("bytes */0", ByteRange{}, 0, true)
 	f("bytes 0-9223372036854775805/9223372036854775806", ByteRange{0, math.MaxInt64 - 1}, math.MaxInt64-1, true)
 
-	bad := func(field string) {
+	bad := func(header string) {
 		t.Helper()
-		f(field, ByteRange{}, 0, false)
+		f(header, ByteRange{}, 0, false)
 	}
 	bad("")
 	bad("bytes")
@@ -215,22 +215,22 @@ func FuzzRange(f *testing.F) {
 	f.Add("bytes=0-99,-5,7-", int64(100))
 	f.Add("bytes=0-99999999999999999999,99999999999999999999-", int64(math.MaxInt64))
 	f.Add("bytes=,,-0", int64(0))
-	f.Fuzz(func(t *testing.T, field string, size int64) {
+	f.Fuzz(func(t *testing.T, header string, size int64) {
 		size = max(size, 0)
-		specs, ok := ParseRange(field)
+		specs, ok := ParseRange(header)
 		if ok != (len(specs) > 0) || len(specs) > maxRanges {
-			t.Fatalf("parseRange(%q) = %v, %v", field, specs, ok)
+			t.Fatalf("parseRange(%q) = %v, %v", header, specs, ok)
 		}
 		spans, whole := Resolve(specs, size)
 		left := size
 		for _, s := range spans {
 			if s.From < 0 || s.From >= s.To || s.To > size {
-				t.Errorf("resolve(%q, %d) = %v: not within it", field, size, spans)
+				t.Errorf("resolve(%q, %d) = %v: not within it", header, size, spans)
 			}
 			left -= s.To - s.From
 		}
 		if left < 0 || whole && len(spans) > 0 {
-			t.Errorf("resolve(%q, %d) = %v, %v: more than there is", field, size, spans, whole)
+			t.Errorf("resolve(%q, %d) = %v, %v: more than there is", header, size, spans, whole)
 		}
 	})
 }
@@ -240,17 +240,17 @@ func FuzzContentRange(f *testing.F) {
 	f.Add("bytes 5-5/*")
 	f.Add("BYTES */1000")
 	f.Add("bytes 0-9223372036854775806/9223372036854775807")
-	f.Fuzz(func(t *testing.T, field string) {
-		s, size, ok := ParseContentRange(field)
+	f.Fuzz(func(t *testing.T, header string) {
+		s, size, ok := ParseContentRange(header)
 		if !ok {
 			return
 		}
 		if s.From < 0 || s.To < s.From || size >= 0 && s.To > size || size < -1 {
-			t.Errorf("parseContentRange(%q) = %v, %d", field, s, size)
+			t.Errorf("parseContentRange(%q) = %v, %d", header, s, size)
 		}
 		text := ContentRange(s, size)
 		if again, sizeAgain, ok := ParseContentRange(text); !ok || again != s || sizeAgain != size {
-			t.Errorf("parseContentRange(%q) = %v, %d, but of %q %v, %d", field, s, size, text, again, sizeAgain)
+			t.Errorf("parseContentRange(%q) = %v, %d, but of %q %v, %d", header, s, size, text, again, sizeAgain)
 		}
 	})
 }

@@ -72,27 +72,27 @@ func DirectivesOf(h http.Header) Directives {
 	lines := h["Cache-Control"]
 	if len(lines) == 0 {
 		if pragma := h["Pragma"]; len(pragma) > 0 {
-			d.skim(strings.Join(pragma, ", "))
+			d.scanKeywords(strings.Join(pragma, ", "))
 			d.NoStore, d.OnlyIfCached = false, false // Pragma knows no-cache only: RFC 9111 §5.4
 		}
 		return d
 	}
-	field := strings.Join(lines, ", ")
-	d.skim(field)
-	said, err := parseDirectives(field, cacheobject.ParseRequestCacheControl)
+	header := strings.Join(lines, ", ")
+	d.scanKeywords(header)
+	given, err := parseDirectives(header, cacheobject.ParseRequestCacheControl)
 	if err != nil {
 		return d // what cannot be read limits nothing
 	}
-	d.MaxAge, d.MinFresh, d.MaxStale = seconds(said.MaxAge), seconds(said.MinFresh), seconds(said.MaxStale)
-	if said.MaxStaleSet {
+	d.MaxAge, d.MinFresh, d.MaxStale = seconds(given.MaxAge), seconds(given.MinFresh), seconds(given.MaxStale)
+	if given.MaxStaleSet {
 		d.MaxStale = forever // however stale
 	}
 	return d
 }
 
 // skim finds what has no argument; see policy.skim.
-func (d *Directives) skim(field string) {
-	for word := range strings.FieldsFuncSeq(unquoted(strings.ToLower(field)), between) {
+func (d *Directives) scanKeywords(header string) {
+	for word := range strings.FieldsFuncSeq(stripQuoted(strings.ToLower(header)), isDelimiter) {
 		switch word {
 		case "no-store":
 			d.NoStore = true

@@ -7,11 +7,11 @@ import (
 )
 
 func TestUsability(t *testing.T) {
-	f := func(cacheControl string, age time.Duration, asked string, want Usability) {
+	f := func(cacheControl string, age time.Duration, request string, want Usability) {
 		t.Helper()
-		v := judged(nil, 200, "Cache-Control: "+cacheControl)
-		if got := v.Usability(age, DirectivesOf(headerOf(asked))); got != want {
-			t.Errorf("%q of %v, asked with %q: %v, want %v", cacheControl, age, asked, got, want)
+		v := evaluate(nil, 200, "Cache-Control: "+cacheControl)
+		if got := v.Usability(age, DirectivesOf(headerOf(request))); got != want {
+			t.Errorf("%q of %v, asked with %q: %v, want %v", cacheControl, age, request, got, want)
 		}
 	}
 	const s = time.Second
@@ -76,7 +76,7 @@ func TestUsability(t *testing.T) {
 func TestRFC9111Section4_2_4(t *testing.T) {
 	f := func(cacheControl string, age time.Duration, gone, want bool) {
 		t.Helper()
-		v := judged(nil, 200, "Cache-Control: "+cacheControl)
+		v := evaluate(nil, 200, "Cache-Control: "+cacheControl)
 		if got := v.CanServeOnError(age, gone); got != want {
 			t.Errorf("%q of %v, gone %v: %v, want %v", cacheControl, age, gone, got, want)
 		}
@@ -123,28 +123,28 @@ func TestLongDirectives(t *testing.T) {
 	if d, want := DirectivesOf(headerOf(long)), (Directives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}); d != want {
 		t.Errorf("of a request: %+v, want %+v", d, want)
 	}
-	if v := judged(nil, 200, long); !v.Store || v.Fresh != 0 || !v.Explicit || !v.NoCache {
+	if v := evaluate(nil, 200, long); !v.Store || v.Fresh != 0 || !v.Explicit || !v.NoCache {
 		t.Errorf("of an answer: %+v, want it stale at once, and no-cache found", v)
 	}
-	if v := judged(nil, 200, long, "Cache-Control: no-store"); v.Store {
+	if v := evaluate(nil, 200, long, "Cache-Control: no-store"); v.Store {
 		t.Error("no-store at its end is not found")
 	}
 }
 
 // BenchmarkHitDecision is what is decided of a hit: no allocation.
 func BenchmarkHitDecision(b *testing.B) {
-	v := judged(nil, 200, "Cache-Control: max-age=9, immutable")
+	v := evaluate(nil, 200, "Cache-Control: max-age=9, immutable")
 	stored := headerOf(`Etag: "abc"`, "Last-Modified: "+dateAt(-time.Hour), "Date: "+dateAt(0))
 	f := func(name string, lines ...string) {
 		b.Run(name, func(b *testing.B) {
-			asked := headerOf(lines...)
+			request := headerOf(lines...)
 			b.ReportAllocs()
 			for b.Loop() {
-				if v.Usability(time.Second, DirectivesOf(asked)) != Usable {
+				if v.Usability(time.Second, DirectivesOf(request)) != Usable {
 					b.Fatal("not usable")
 				}
-				EvaluatePreconditions(asked, stored)
-				IfRangeMatches(asked, stored)
+				EvaluatePreconditions(request, stored)
+				IfRangeMatches(request, stored)
 			}
 		})
 	}
@@ -155,16 +155,16 @@ func BenchmarkHitDecision(b *testing.B) {
 }
 
 func TestHitDecisionDoesNotAllocate(t *testing.T) {
-	v := judged(nil, 200, "Cache-Control: max-age=9")
+	v := evaluate(nil, 200, "Cache-Control: max-age=9")
 	stored := headerOf(`Etag: "abc"`, "Last-Modified: "+dateAt(-time.Hour), "Date: "+dateAt(0))
 	f := func(lines ...string) {
 		t.Helper()
-		asked := headerOf(lines...)
+		request := headerOf(lines...)
 		n := testing.AllocsPerRun(100, func() {
-			v.Usability(time.Second, DirectivesOf(asked))
-			EvaluatePreconditions(asked, stored)
-			IfRangeMatches(asked, stored)
-			NormalizeAcceptEncoding(asked)
+			v.Usability(time.Second, DirectivesOf(request))
+			EvaluatePreconditions(request, stored)
+			IfRangeMatches(request, stored)
+			NormalizeAcceptEncoding(request)
 		})
 		if n != 0 {
 			t.Errorf("asked with %q: %v allocations, want none", lines, n)

@@ -13,7 +13,7 @@ import (
 // cannot be the name of a field.
 func VaryOf(h http.Header) (names []string, all bool) {
 	for name := range Members(h["Vary"]) {
-		if name == "*" || strings.ContainsFunc(name, between) {
+		if name == "*" || strings.ContainsFunc(name, isDelimiter) {
 			all = true
 			continue
 		}
@@ -42,7 +42,7 @@ func VariantOf(names []string, req http.Header) string {
 			b.WriteString(SiteOf(lines[0]))
 		case len(lines) > 0:
 			b.WriteString(": ")
-			writeNormal(&b, name, lines)
+			writeNormalized(&b, name, lines)
 		}
 		b.WriteByte('\n')
 	}
@@ -51,7 +51,7 @@ func VariantOf(names []string, req http.Header) string {
 
 // writeNormal writes what lines say as one list without needless blanks. Where
 // there are quotes a blank may be needed: such lines are only joined.
-func writeNormal(b *strings.Builder, name string, lines []string) {
+func writeNormalized(b *strings.Builder, name string, lines []string) {
 	if slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, `"`) }) {
 		b.WriteString(strings.Join(lines, ","))
 		return
@@ -92,7 +92,7 @@ func NormalizeAcceptEncoding(req http.Header) string {
 		name = textproto.TrimString(name)
 		bit := codingBit(name)
 		named |= bit
-		if !welcome(params) {
+		if !isAcceptable(params) {
 			continue
 		}
 		taken |= bit
@@ -118,7 +118,7 @@ func codingBit(name string) int {
 
 // welcome reports whether parameters have a weight above zero, or none (RFC 9110
 // §12.4.2).
-func welcome(params string) bool {
+func isAcceptable(params string) bool {
 	for param := range strings.SplitSeq(params, ";") {
 		name, value, _ := strings.Cut(param, "=")
 		if strings.EqualFold(textproto.TrimString(name), "q") {

@@ -13,7 +13,7 @@ type MemoryBudget struct {
 	machine int64 // bytes; 0: not known
 	ram     *RAM
 	heap    func() int64
-	modest  atomic.Bool // the tier keeps the least: another process needs the memory
+	yielded atomic.Bool // the tier keeps the least: another process needs the memory
 }
 
 // NewBudget shares a machine's memory, in bytes, between a RAM tier and Go's heap; 0 is a machine of which
@@ -23,10 +23,10 @@ func NewMemoryBudget(machine int64, r *RAM) *MemoryBudget {
 }
 
 // least is what the RAM tier keeps however large the heap is.
-func (b *MemoryBudget) least() int64 { return b.ram.limit / 8 }
+func (b *MemoryBudget) minRAM() int64 { return b.ram.limit / 8 }
 
 // slack is what neither has: it is for sockets, stacks of the system, and what comes between two looks.
-func (b *MemoryBudget) slack() int64 { return b.machine / 8 }
+func (b *MemoryBudget) headroom() int64 { return b.machine / 8 }
 
 // Bound has the garbage collector work harder before the heap takes what the RAM tier keeps. It returns
 // what undoes that. A limit that somebody has set (GOMEMLIMIT) stays.
@@ -34,27 +34,27 @@ func (b *MemoryBudget) SetGCLimit() (undo func()) {
 	if b.machine == 0 || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return func() {}
 	}
-	debug.SetMemoryLimit(b.machine - b.slack() - b.least())
+	debug.SetMemoryLimit(b.machine - b.headroom() - b.minRAM())
 	return func() { debug.SetMemoryLimit(math.MaxInt64) }
 }
 
 // Yield leaves the RAM tier the least, for good.
 func (b *MemoryBudget) Yield() {
-	b.modest.Store(true)
+	b.yielded.Store(true)
 	b.Balance()
 }
 
 // Balance takes from the RAM tier what the heap has more than the tier has left it.
 func (b *MemoryBudget) Balance() {
-	if b.modest.Load() {
-		b.ram.Yield(b.ram.limit - b.least())
+	if b.yielded.Load() {
+		b.ram.Yield(b.ram.limit - b.minRAM())
 		return
 	}
 	if b.machine == 0 {
 		return
 	}
-	over := b.heap() + b.ram.limit + b.slack() - b.machine
-	b.ram.Yield(min(max(over, 0), b.ram.limit-b.least()))
+	over := b.heap() + b.ram.limit + b.headroom() - b.machine
+	b.ram.Yield(min(max(over, 0), b.ram.limit-b.minRAM()))
 }
 
 // goMemory is what Go has from the system, in bytes, without blocks of the RAM tier.

@@ -3,7 +3,7 @@ package store
 import "testing"
 
 // room is how much the RAM tier gives out, in bytes.
-func (r *RAM) room() (sum int64) {
+func (r *RAM) allocatable() (sum int64) {
 	var all []*Chunk
 	for c, _ := r.TryAlloc(100_000, 0, 0); c != nil; c, _ = r.TryAlloc(100_000, 0, 0) {
 		all = append(all, c)
@@ -27,7 +27,7 @@ func TestHeapAndRAMShareOneBudget(t *testing.T) {
 		t.Helper()
 		b := &MemoryBudget{machine: 32 << 20, ram: r, heap: func() int64 { return heap }}
 		b.Balance()
-		if got := r.room(); got < want-r.slack() || got > want+r.slack() {
+		if got := r.allocatable(); got < want-r.slack() || got > want+r.slack() {
 			t.Errorf("with a heap of %d the RAM tier has room for %d bytes, want %d", heap, got, want)
 		}
 	}

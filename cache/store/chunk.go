@@ -13,19 +13,19 @@ import (
 type Chunk struct {
 	ram    *RAM
 	mem    []byte       // what is there is mem[:have]
-	have   int          // guarded by the object's mu
+	length int          // guarded by the object's mu
 	weight int64        // what of it is counted
 	refs   atomic.Int32 // all who read or write it, and kept if an object keeps it
 }
 
 // kept is what an object counts for in a chunk's refs: more than there are viewers.
-const kept = 1 << 24
+const attachedRef = 1 << 24
 
 // Hold is for whoever reads or writes the block: it stays until they drop it. The caller
 // has the object's mu, and found c in a slot.
 func (c *Chunk) Pin() {
-	if c.refs.Add(1)%kept == 1 {
-		c.ram.held.Add(c.weight)
+	if c.refs.Add(1)%attachedRef == 1 {
+		c.ram.pinned.Add(c.weight)
 	}
 }
 
@@ -33,23 +33,23 @@ func (c *Chunk) Pin() {
 // fills go slower where much waits for its readers (Tight).
 func (c *Chunk) PinAhead() {
 	c.Pin()
-	c.ram.ahead.Add(c.weight)
+	c.ram.pinnedAhead.Add(c.weight)
 }
 
 // DropAhead gives back a hold of HoldAhead.
 func (c *Chunk) UnpinAhead() {
-	c.ram.ahead.Add(-c.weight)
+	c.ram.pinnedAhead.Add(-c.weight)
 	c.Unpin()
 }
 
 // Drop gives a hold back.
 func (c *Chunk) Unpin() {
 	n := c.refs.Add(-1)
-	if n < 0 || n%kept == kept-1 {
+	if n < 0 || n%attachedRef == attachedRef-1 {
 		panic("BUG: a chunk dropped twice")
 	}
-	if n%kept == 0 {
-		c.ram.held.Add(-c.weight)
+	if n%attachedRef == 0 {
+		c.ram.pinned.Add(-c.weight)
 	}
 	if n == 0 {
 		c.ram.release(c)
@@ -57,26 +57,26 @@ func (c *Chunk) Unpin() {
 }
 
 // Keep is for the object: a chunk that is only kept may be evicted.
-func (c *Chunk) Attach() { c.refs.Add(kept) }
+func (c *Chunk) Attach() { c.refs.Add(attachedRef) }
 
 // Leave takes the chunk from its object.
 func (c *Chunk) Detach() {
-	if c.refs.Add(-kept) == 0 {
+	if c.refs.Add(-attachedRef) == 0 {
 		c.ram.release(c)
 	}
 }
 
 // inUse reports whether somebody reads or writes a chunk: to evict it would free nothing.
-func inUse(it RAMEntry) bool { return it.chunk.refs.Load()%kept != 0 }
+func isPinned(it RAMEntry) bool { return it.chunk.refs.Load()%attachedRef != 0 }
 
 // Bytes are what is there. The owner's lock guards how many they are.
-func (c *Chunk) Bytes() []byte { return c.mem[:c.have] }
+func (c *Chunk) Bytes() []byte { return c.mem[:c.length] }
 
 // Free is where the next bytes go; whoever has written them there says so with Grew.
-func (c *Chunk) AvailableBuffer() []byte { return c.mem[c.have:] }
+func (c *Chunk) AvailableBuffer() []byte { return c.mem[c.length:] }
 
 // Grew tells that there are n bytes more. The caller has the owner's lock.
-func (c *Chunk) Advance(n int) { c.have += n }
+func (c *Chunk) Advance(n int) { c.length += n }
 
 // An Item is what the RAM's index knows of a chunk.
 type RAMEntry struct {
@@ -101,14 +101,14 @@ type ChunkOwner interface {
 // RAM is the tier of chunks. All blocks, those being filled and those that are
 // only held by slow viewers too, count against the limit.
 type RAM struct {
-	limit   int64
-	mem     *memory
-	index   *index[RAMEntry]
-	used    atomic.Int64  // bytes of blocks, in pages, and what objects cost besides
-	held    atomic.Int64  // those of them that cannot go, since somebody reads or writes them
-	ahead   atomic.Int64  // those of held that wait for their readers
-	yielded atomic.Int64  // what of the limit others have, see budget
-	freed   chan struct{} // somebody has given back a block; holds one
+	limit       int64
+	mem         *blockAllocator
+	index       *evictionIndex[RAMEntry]
+	used        atomic.Int64  // bytes of blocks, in pages, and what objects cost besides
+	pinned      atomic.Int64  // those of them that cannot go, since somebody reads or writes them
+	pinnedAhead atomic.Int64  // those of held that wait for their readers
+	yielded     atomic.Int64  // what of the limit others have, see budget
+	freed       chan struct{} // somebody has given back a block; holds one
 
 	Patience time.Duration // how long a body waits for memory that viewers hold; 1s
 }
@@ -118,12 +118,12 @@ func (r *RAM) slack() int64 { return r.limit / 64 }
 
 // NewRAM returns a tier of limit bytes, for chunks of up to largest, of the policy "2q" or "lru". It must be closed.
 func NewRAM(limit, largest int64, policy string) (*RAM, error) {
-	mem, err := newMemory(limit, largest)
+	mem, err := newBlockAllocator(limit, largest)
 	if err != nil {
 		return nil, err
 	}
 	r := &RAM{limit: limit, mem: mem, index: newIndex[RAMEntry](policy, limit, largest), freed: make(chan struct{}, 1), Patience: time.Second}
-	r.index.spare(inUse)
+	r.index.setBusyFunc(isPinned)
 	return r, nil
 }
 
@@ -135,7 +135,7 @@ func (r *RAM) Used() int64 { return r.used.Load() }
 
 // Tight reports whether an eighth of the RAM waits for its readers: then each body is only a chunk
 // ahead of them.
-func (r *RAM) IsUnderPressure() bool { return r.ahead.Load() > r.limit/8 }
+func (r *RAM) IsUnderPressure() bool { return r.pinnedAhead.Load() > r.limit/8 }
 
 // Close gives the memory back, unless somebody still reads from it.
 func (r *RAM) Close() {
@@ -146,7 +146,7 @@ func (r *RAM) Close() {
 
 // Add puts chunk n of an owner into the index, as id, and returns what must go for it: Evict is called with that once
 // the owner's lock is not held any more. The same chunk of the same thing had better have the same id whenever it comes.
-func (r *RAM) Add(id uint64, o ChunkOwner, n int, c *Chunk) (gone []RAMEntry) {
+func (r *RAM) Add(id uint64, o ChunkOwner, n int, c *Chunk) (evicted []RAMEntry) {
 	return r.index.add(id, c.weight, RAMEntry{o, n, c})
 }
 
@@ -168,8 +168,8 @@ var ErrNoMemory = errors.New("no memory: viewers hold all of it")
 func (r *RAM) Alloc(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 	var timeout <-chan time.Time
 	for {
-		c, crowded := r.TryAlloc(n, extra, size)
-		if c != nil || crowded {
+		c, overLimit := r.TryAlloc(n, extra, size)
+		if c != nil || overLimit {
 			return c
 		}
 		if timeout == nil {
@@ -188,10 +188,10 @@ func (r *RAM) Alloc(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 }
 
 // TryTake is Take for who does not wait. crowded is whether smaller objects may still find room.
-func (r *RAM) TryAlloc(n int, extra, size int64) (c *Chunk, crowded bool) {
+func (r *RAM) TryAlloc(n int, extra, size int64) (c *Chunk, overLimit bool) {
 	weight := pages(n) + extra
-	crowded = r.held.Add(weight) > r.share(weight, size)
-	if !crowded && r.reserve(weight) {
+	overLimit = r.pinned.Add(weight) > r.pinLimit(weight, size)
+	if !overLimit && r.reserve(weight) {
 		c = &Chunk{ram: r, weight: weight}
 		c.refs.Store(1)
 		if n == 0 {
@@ -202,14 +202,14 @@ func (r *RAM) TryAlloc(n int, extra, size int64) (c *Chunk, crowded bool) {
 		}
 		r.used.Add(-weight)
 	}
-	r.held.Add(-weight)
-	return nil, crowded
+	r.pinned.Add(-weight)
+	return nil, overLimit
 }
 
 // share is how much may be held once an object of some size gets n bytes more, so that smaller
 // ones find room: a quarter of the RAM if it is larger than a thirty-second of it, half if it
 // is no small one. Where RAM is very little, four chunks may always be held.
-func (r *RAM) share(n, size int64) int64 {
+func (r *RAM) pinLimit(n, size int64) int64 {
 	share := r.limit / 2
 	switch {
 	case size < largeObject:
@@ -229,8 +229,8 @@ func (r *RAM) reserve(n int64) bool {
 		used := r.used.Load()
 		over := used + n + r.yielded.Load() - r.limit
 		if over > 0 {
-			if gone := r.index.shed(over); len(gone) > 0 {
-				Evict(gone)
+			if evicted := r.index.shed(over); len(evicted) > 0 {
+				Evict(evicted)
 				continue
 			}
 			if over > r.slack() {
@@ -245,12 +245,12 @@ func (r *RAM) reserve(n int64) bool {
 
 // Shrink counts a chunk that is complete by what it has.
 func (r *RAM) Shrink(c *Chunk, extra int64) {
-	if c.have < len(c.mem) {
-		r.mem.trim(c.mem[:c.have])
+	if c.length < len(c.mem) {
+		r.mem.trim(c.mem[:c.length])
 	}
-	weight := pages(c.have) + extra
+	weight := pages(c.length) + extra
 	r.used.Add(weight - c.weight)
-	r.held.Add(weight - c.weight) // by whoever has filled it
+	r.pinned.Add(weight - c.weight) // by whoever has filled it
 	c.weight = weight
 }
 
@@ -269,8 +269,8 @@ func (r *RAM) release(c *Chunk) {
 func pages(n int) int64 { return (int64(n) + minBlock - 1) &^ (minBlock - 1) }
 
 // Evict tells objects which of their chunks have gone from the index.
-func Evict(gone []RAMEntry) {
-	for _, it := range gone {
+func Evict(evicted []RAMEntry) {
+	for _, it := range evicted {
 		it.owner.Evicted(it.n, it.chunk)
 	}
 }

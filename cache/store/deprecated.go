@@ -128,8 +128,8 @@ func (d *Disk) Known() int { return d.NumLoaded() }
 func (d *Disk) Crowded() bool { return d.ShouldUnload() }
 
 // Deprecated: Use [Disk.EachStub].
-func (d *Disk) EachAsleep(ctx context.Context, rests bool, f func(m Record, chunks []int) bool) (all bool) {
-	return d.EachStub(ctx, rests, f)
+func (d *Disk) EachAsleep(ctx context.Context, throttle bool, f func(m Record, chunks []int) bool) (all bool) {
+	return d.EachStub(ctx, throttle, f)
 }
 
 // Deprecated: Use [Disk.IsScanned].
@@ -153,7 +153,7 @@ func (r *RAM) Take(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 }
 
 // Deprecated: Use [RAM.TryAlloc].
-func (r *RAM) TryTake(n int, extra, size int64) (c *Chunk, crowded bool) {
+func (r *RAM) TryTake(n int, extra, size int64) (c *Chunk, overLimit bool) {
 	return r.TryAlloc(n, extra, size)
 }
 

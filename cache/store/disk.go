@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	diskQueueBytes = 64 << 20        // of bodies that wait to be written, or are being
-	diskQueueLen   = 4096            // of them
-	diskWriters    = 2               // more do not make a disk faster
-	diskEnd        = 5 * time.Second // for what is still to be written when run is to end
+	diskQueueBytes  = 64 << 20        // of bodies that wait to be written, or are being
+	diskQueueLen    = 4096            // of them
+	diskWriters     = 2               // more do not make a disk faster
+	shutdownTimeout = 5 * time.Second // for what is still to be written when run is to end
 )
 
 var (
-	errNotOnDisk   = errors.New("not on the disk")
-	ErrUnverified  = errors.New("not verified since the start") // Read verifies
-	errFolderInUse = errors.New("it is in use by another process")
+	errNotOnDisk  = errors.New("not on the disk")
+	ErrUnverified = errors.New("not verified since the start") // Read verifies
+	errDirInUse   = errors.New("it is in use by another process")
 )
 
 // A Disk is the tier of files: one per chunk, each with all that is known of its
@@ -40,16 +40,16 @@ var (
 // included, stays within the limit; one that is removed while viewers still read it is no longer counted.
 type Disk struct {
 	o       DiskOptions
-	index   *index[fileRef] // its locks, and those of notes, are taken while mu is held, never the other way round
-	notes   *notes          // of objects that are not in files
-	calls   diskCalls
-	faults  diskFaults
-	backlog backlog
-	mark    string            // of the temporary files of this process
+	index   *evictionIndex[fileRef] // its locks, and those of notes, are taken while mu is held, never the other way round
+	stubs   *stubTable              // of objects that are not in files
+	fs      fileSystem
+	backoff diskBackoff
+	backlog writeBacklog
+	tempTag string            // of the temporary files of this process
 	found   func(Record, int) // see run
 	opened  time.Time
 	scanned chan struct{} // closed when the folder has been read
-	left    atomic.Bool   // Run has ended: nothing in the folder is changed any more
+	closed  atomic.Bool   // Run has ended: nothing in the folder is changed any more
 
 	mu      sync.Mutex
 	changed sync.Cond // there is work, or room, or an end
@@ -60,25 +60,25 @@ type Disk struct {
 
 // diskFiles are what is on the disk, or on its way there. The disk's mu guards them.
 type diskFiles struct {
-	objects map[uint64]*diskObject
-	fresh   map[uint64]struct{} // objects put while the folder is read, which does not look at them; nil afterwards
-	bytes   int64               // of all files that are there, or are being written
-	unread  int64               // of those that the reading of the folder has not come to
+	objects         map[uint64]*diskObject
+	addedDuringScan map[uint64]struct{} // objects put while the folder is read, which does not look at them; nil afterwards
+	bytes           int64               // of all files that are there, or are being written
+	unscanned       int64               // of those that the reading of the folder has not come to
 }
 
 // diskWork is what the writers have to do. The disk's mu guards it.
 type diskWork struct {
-	queue    []*diskWrite  // to be written
-	held     int64         // bytes of bodies whose done has not been called
-	doomed   []*diskFile   // to be removed
-	stale    []*diskObject // no file of theirs has the newest meta
-	renewing int           // of these, that are being written
-	closing  bool          // nothing more is put
-	aborted  bool          // nothing more is written
+	queue       []*diskWrite  // to be written
+	queuedBytes int64         // bytes of bodies whose done has not been called
+	removals    []*diskFile   // to be removed
+	stale       []*diskObject // no file of theirs has the newest meta
+	updating    int           // of these, that are being written
+	closing     bool          // nothing more is put
+	aborted     bool          // nothing more is written
 }
 
 // diskCalls are what tests of faults replace.
-type diskCalls struct {
+type fileSystem struct {
 	create func(name string) (*os.File, error)
 	rename func(from, to string) error
 	remove func(name string) error
@@ -93,7 +93,7 @@ type diskWrite struct {
 }
 
 // A diskPiece is one chunk of an object, on its way to the disk or there.
-type diskPiece struct {
+type diskChunk struct {
 	Meta Record
 	N    int    // which chunk of the object
 	Body []byte // nil where only the rest is of interest
@@ -129,12 +129,12 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	if o.Wanted == nil {
 		o.Wanted = func(Record) bool { return false }
 	}
-	d := &Disk{o: o, opened: time.Now(), mark: rand.Text(), notes: newNotes(), scanned: make(chan struct{}), files: diskFiles{objects: map[uint64]*diskObject{}, fresh: map[uint64]struct{}{}}}
+	d := &Disk{o: o, opened: time.Now(), tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}), files: diskFiles{objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}}}
 	d.index = newIndex[fileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
-	d.calls = diskCalls{create: createFile, rename: os.Rename, remove: os.Remove, free: freeSpace}
-	d.faults.log = o.Log
+	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: freeSpace}
+	d.backoff.log = o.Log
 	d.changed.L = &d.mu
-	if err := d.claim(); err != nil {
+	if err := d.lockDir(); err != nil {
 		return nil, fmt.Errorf("cache folder %s: %w", o.Dir, err)
 	}
 	return d, nil
@@ -145,7 +145,7 @@ func createFile(name string) (*os.File, error) {
 }
 
 // claim makes the folder if need be, tries to write there, and locks it.
-func (d *Disk) claim() error {
+func (d *Disk) lockDir() error {
 	if err := os.MkdirAll(d.o.Dir, 0o700); err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (d *Disk) claim() error {
 	if err != nil {
 		return err
 	}
-	probe := filepath.Join(d.o.Dir, d.mark+diskTemp)
+	probe := filepath.Join(d.o.Dir, d.tempTag+tempSuffix)
 	f, err := createFile(probe)
 	if err == nil {
 		err = errors.Join(f.Close(), os.Remove(probe))
@@ -184,30 +184,30 @@ func (d *Disk) Run(ctx context.Context, found func(Record, int)) error {
 	case <-d.o.Estate.Released():
 	case <-ctx.Done():
 	}
-	d.weigh(ctx)
+	d.measure(ctx)
 	var writers sync.WaitGroup
 	for range diskWriters {
-		writers.Go(d.writer)
+		writers.Go(d.runWriter)
 	}
 	d.scan(ctx)
 	<-ctx.Done()
-	d.end(&d.work.closing)
-	abort := time.AfterFunc(diskEnd, d.abort)
+	d.setFlag(&d.work.closing)
+	abort := time.AfterFunc(shutdownTimeout, d.abort)
 	writers.Wait()
 	abort.Stop()
-	d.left.Store(true)
+	d.closed.Store(true)
 	var lock *os.File
 	d.locked(func() { lock = d.lock })
 	return lock.Close()
 }
 
 // Left reports whether Run has ended.
-func (d *Disk) IsClosed() bool { return d.left.Load() }
+func (d *Disk) IsClosed() bool { return d.closed.Load() }
 
-func (d *Disk) abort() { d.end(&d.work.aborted) }
+func (d *Disk) abort() { d.setFlag(&d.work.aborted) }
 
 // end sets one of the flags, which are guarded by mu, and lets everybody see it.
-func (d *Disk) end(flag *bool) {
+func (d *Disk) setFlag(flag *bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	*flag = true
@@ -217,36 +217,36 @@ func (d *Disk) end(flag *bool) {
 // put queues a piece to be written; done is called when Body is not needed any more,
 // with whether it is on the disk. A queue that is full refuses at once: done may be
 // called before put returns.
-func (d *Disk) put(p diskPiece, done func(ok bool)) {
+func (d *Disk) put(p diskChunk, done func(ok bool)) {
 	if there, queued := d.enqueue(p, done); !queued {
 		done(there)
 	}
 }
 
-func (d *Disk) enqueue(p diskPiece, done func(ok bool)) (there, queued bool) {
-	paused := d.faults.paused()
+func (d *Disk) enqueue(p diskChunk, done func(ok bool)) (there, queued bool) {
+	paused := d.backoff.isPaused()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.find(p.Meta.Stored().ID, p.N); f != nil {
-		return f.stored && !f.dying, false // a chunk's bytes never change
+		return f.stored && !f.removing, false // a chunk's bytes never change
 	}
 	n := int64(len(p.Body))
-	if paused || d.work.closing || len(d.work.queue) >= diskQueueLen || d.work.held > 0 && d.work.held+n > d.o.Queue {
+	if paused || d.work.closing || len(d.work.queue) >= diskQueueLen || d.work.queuedBytes > 0 && d.work.queuedBytes+n > d.o.Queue {
 		return false, false
 	}
-	d.work.held += n
-	d.work.queue = append(d.work.queue, &diskWrite{d.admit(p), p.Body, done})
+	d.work.queuedBytes += n
+	d.work.queue = append(d.work.queue, &diskWrite{d.addFile(p), p.Body, done})
 	d.changed.Broadcast()
 	return false, true
 }
 
 // hasTime reports whether the disk is to be given what it has refused before: new chunks have half of
 // the queue.
-func (d *Disk) hasTime() bool {
-	paused := d.faults.paused()
+func (d *Disk) hasQueueRoom() bool {
+	paused := d.backoff.isPaused()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return !paused && !d.work.closing && len(d.work.queue) < diskQueueLen/2 && d.work.held <= d.o.Queue/2
+	return !paused && !d.work.closing && len(d.work.queue) < diskQueueLen/2 && d.work.queuedBytes <= d.o.Queue/2
 }
 
 // Update tells that an object's meta has changed.
@@ -254,7 +254,7 @@ func (d *Disk) Update(m Record) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if o := d.files.objects[m.Stored().ID]; o != nil {
-		d.renewed(o, m)
+		d.setMeta(o, m)
 	}
 }
 
@@ -266,8 +266,8 @@ func (d *Disk) Remove(id uint64, n ...int) {
 	if o == nil {
 		return
 	}
-	for _, f := range o.chosen(n) {
-		d.doom(f, false)
+	for _, f := range o.selectFiles(n) {
+		d.scheduleRemoval(f, false)
 	}
 }
 
@@ -277,7 +277,7 @@ func (d *Disk) BodyBytes(id uint64) (n int64) {
 	defer d.mu.Unlock()
 	if o := d.files.objects[id]; o != nil {
 		for _, f := range o.files {
-			if f.stored && !f.dying {
+			if f.stored && !f.removing {
 				n += f.length
 			}
 		}
@@ -289,17 +289,17 @@ func (d *Disk) BodyBytes(id uint64) (n int64) {
 func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.files.bytes + d.files.unread
+	return d.files.bytes + d.files.unscanned
 }
 
 // Failures is how often something went wrong on the disk.
-func (d *Disk) Failures() uint64 { return d.faults.failures() }
+func (d *Disk) Failures() uint64 { return d.backoff.failures() }
 
 // Fault counts what went wrong in the folder, or because of the disk, elsewhere.
-func (d *Disk) ReportError(err error) { d.faults.count(err) }
+func (d *Disk) ReportError(err error) { d.backoff.count(err) }
 
 // Paused reports whether nothing is written now, since the disk has failed.
-func (d *Disk) Paused() bool { return d.faults.paused() }
+func (d *Disk) Paused() bool { return d.backoff.isPaused() }
 
 // Dir is the folder, an absolute path.
 func (d *Disk) Dir() string { return d.o.Dir }

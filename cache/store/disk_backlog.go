@@ -16,47 +16,47 @@ var errTooSlow = errors.New("the disk is too slow for what comes: some of it is 
 
 // A backlog is what the disk was too busy to take. It is written when there is time, if RAM still has
 // it: what waits holds none.
-type backlog struct {
+type writeBacklog struct {
 	writing   atomic.Bool
 	postponed atomic.Uint64 // chunks, ever
 	unwritten atomic.Int64  // chunks that viewers may have had whole, and that may still be written
 	mu        sync.Mutex
-	waiting   []lateChunk // the oldest first
+	queue     []postponedChunk // the oldest first
 }
 
 // A lateChunk is a chunk that waits.
-type lateChunk struct {
+type postponedChunk struct {
 	o     ChunkOwner
 	n     int
 	tries int
 }
 
-func (b *backlog) add(l lateChunk) bool {
+func (b *writeBacklog) add(l postponedChunk) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.waiting) >= backlogLen || l.tries > backlogTries {
+	if len(b.queue) >= backlogLen || l.tries > backlogTries {
 		return false
 	}
-	b.waiting = append(b.waiting, l)
+	b.queue = append(b.queue, l)
 	return true
 }
 
-func (b *backlog) take() (l lateChunk, ok bool) {
+func (b *writeBacklog) take() (l postponedChunk, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.waiting) == 0 {
+	if len(b.queue) == 0 {
 		return l, false
 	}
-	l, b.waiting[0] = b.waiting[0], lateChunk{}
-	b.waiting = b.waiting[1:]
+	l, b.queue[0] = b.queue[0], postponedChunk{}
+	b.queue = b.queue[1:]
 	return l, true
 }
 
 // Write has a complete chunk written, now or when there is time. It takes over the caller's hold on the chunk.
-func (d *Disk) Write(o ChunkOwner, n int, c *Chunk) { d.attempt(lateChunk{o: o, n: n}, c) }
+func (d *Disk) Write(o ChunkOwner, n int, c *Chunk) { d.tryWrite(postponedChunk{o: o, n: n}, c) }
 
-func (d *Disk) attempt(l lateChunk, c *Chunk) {
-	d.put(diskPiece{l.o.Record(), l.n, c.Bytes()}, func(ok bool) {
+func (d *Disk) tryWrite(l postponedChunk, c *Chunk) {
+	d.put(diskChunk{l.o.Record(), l.n, c.Bytes()}, func(ok bool) {
 		c.Unpin()
 		wanted := l.o.Written(l.n, ok)
 		switch {
@@ -64,7 +64,7 @@ func (d *Disk) attempt(l lateChunk, c *Chunk) {
 			d.backlog.unwritten.Add(-1)
 			d.FlushBacklog()
 		case wanted:
-			d.postpone(lateChunk{l.o, l.n, l.tries + 1})
+			d.postpone(postponedChunk{l.o, l.n, l.tries + 1})
 		default:
 			d.backlog.unwritten.Add(-1)
 		}
@@ -72,12 +72,12 @@ func (d *Disk) attempt(l lateChunk, c *Chunk) {
 }
 
 // postpone keeps in mind what the disk has refused.
-func (d *Disk) postpone(l lateChunk) {
+func (d *Disk) postpone(l postponedChunk) {
 	if d.backlog.add(l) {
 		d.backlog.postponed.Add(1)
 	} else {
 		d.backlog.unwritten.Add(-1)
-		d.faults.count(errTooSlow)
+		d.backoff.count(errTooSlow)
 	}
 }
 
@@ -88,7 +88,7 @@ func (d *Disk) Postponed() uint64 { return d.backlog.postponed.Load() }
 func (d *Disk) Unwritten() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.backlog.unwritten.Load() + int64(len(d.work.stale)+d.work.renewing)
+	return d.backlog.unwritten.Load() + int64(len(d.work.stale)+d.work.updating)
 }
 
 // CatchUp writes what waits, as far as the disk has time. It is called now and then.
@@ -97,17 +97,17 @@ func (d *Disk) FlushBacklog() {
 		return // somebody does
 	}
 	defer d.backlog.writing.Store(false)
-	for d.hasTime() {
+	for d.hasQueueRoom() {
 		l, ok := d.backlog.take()
 		if !ok {
 			return
 		}
 		switch chunk, wanted := l.o.Unwritten(l.n); {
 		case chunk != nil:
-			d.attempt(l, chunk)
+			d.tryWrite(l, chunk)
 			continue
 		case wanted:
-			d.faults.count(errTooSlow)
+			d.backoff.count(errTooSlow)
 		}
 		d.backlog.unwritten.Add(-1)
 	}

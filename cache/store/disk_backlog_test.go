@@ -8,21 +8,21 @@ import (
 )
 
 // A pending is an object of one chunk in RAM that is to be written.
-type pending struct {
+type fakeOwner struct {
 	*testRecord
 	c  atomic.Pointer[Chunk] // nil: RAM has lost it
 	ok atomic.Bool           // the disk has it
 }
 
-func (p *pending) Record() Record      { return p.testRecord }
-func (p *pending) Evicted(int, *Chunk) {}
+func (p *fakeOwner) Record() Record      { return p.testRecord }
+func (p *fakeOwner) Evicted(int, *Chunk) {}
 
-func (p *pending) Written(_ int, ok bool) bool {
+func (p *fakeOwner) Written(_ int, ok bool) bool {
 	p.ok.Store(ok)
 	return true
 }
 
-func (p *pending) Unwritten(int) (*Chunk, bool) {
+func (p *fakeOwner) Unwritten(int) (*Chunk, bool) {
 	c := p.c.Load()
 	if c != nil {
 		c.Pin()
@@ -31,14 +31,14 @@ func (p *pending) Unwritten(int) (*Chunk, bool) {
 }
 
 // pend has the disk write n objects of a chunk each.
-func (r *diskRig) pend(n int) (all []*pending) {
+func (r *testDisk) writeObjects(n int) (all []*fakeOwner) {
 	r.t.Helper()
 	memory, err := NewRAM(16<<20, 1<<20, "lru")
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	for range n {
-		p := &pending{testRecord: diskMetaOf(newDiskID())}
+		p := &fakeOwner{testRecord: diskMetaOf(newDiskID())}
 		c, _ := memory.TryAlloc(300_000, 0, 0)
 		c.Advance(len(c.AvailableBuffer()))
 		c.Attach()
@@ -52,15 +52,15 @@ func (r *diskRig) pend(n int) (all []*pending) {
 // What a busy disk refuses is written when it has time.
 func TestBusyDiskCatchesUp(t *testing.T) {
 	t.Parallel()
-	goOn := make(chan struct{})
+	resume := make(chan struct{})
 	r := startDisk(t, DiskOptions{Dir: t.TempDir(), Queue: 1 << 20}, func(d *Disk) {
-		d.calls.rename = func(from, to string) error { <-goOn; return os.Rename(from, to) }
+		d.fs.rename = func(from, to string) error { <-resume; return os.Rename(from, to) }
 	})
-	all := r.pend(20)
+	all := r.writeObjects(20)
 	if r.Postponed() == 0 {
 		t.Error("the disk has refused none")
 	}
-	close(goOn)
+	close(resume)
 	for _, p := range all {
 		r.eventually("all is on disk", p.ok.Load)
 	}
@@ -70,12 +70,12 @@ func TestBusyDiskCatchesUp(t *testing.T) {
 }
 
 // What RAM has lost before the disk had time for it is counted.
-func TestLostToASlowDisk(t *testing.T) {
+func TestChunkEvictedBeforeWriteCountsAsFailure(t *testing.T) {
 	t.Parallel()
 	r := startDisk(t, DiskOptions{Dir: t.TempDir()})
-	r.faults.pause(os.ErrDeadlineExceeded)
+	r.backoff.pause(os.ErrDeadlineExceeded)
 	before := r.Failures()
-	p := r.pend(1)[0]
+	p := r.writeObjects(1)[0]
 	if n := r.Postponed(); n != 1 {
 		t.Errorf("%d chunks are to be written later, want 1", n)
 	}
@@ -88,9 +88,9 @@ func TestLostToASlowDisk(t *testing.T) {
 }
 
 func TestBacklogIsBounded(t *testing.T) {
-	var b backlog
+	var b writeBacklog
 	for n := range backlogLen + 1 {
-		if got := b.add(lateChunk{n: n}); got != (n < backlogLen) {
+		if got := b.add(postponedChunk{n: n}); got != (n < backlogLen) {
 			t.Fatalf("add of chunk %d = %v", n, got)
 		}
 	}

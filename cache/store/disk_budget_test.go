@@ -43,7 +43,7 @@ func TestDiskBudget(t *testing.T) {
 	}
 	go func() { wg.Wait(); close(ended) }()
 	for most := int64(0); ; {
-		sum := folderSum(t, dir)
+		sum := dirSize(t, dir)
 		most = max(most, sum)
 		if sum > limit || r.Used() > limit {
 			t.Errorf("files take %d, used is %d, the limit %d", sum, r.Used(), limit)
@@ -52,7 +52,7 @@ func TestDiskBudget(t *testing.T) {
 		case <-ended:
 			t.Logf("%d stored, %d refused, at most %d of %d bytes, %d failures", stored.Load(), refused.Load(), most, limit, r.Failures())
 			r.stop()
-			if got, want := r.Used(), folderSum(t, dir); got != want || got < limit/2 {
+			if got, want := r.Used(), dirSize(t, dir); got != want || got < limit/2 {
 				t.Errorf("used = %d at the end, files take %d", got, want)
 			}
 			// What newer files push out before it is written is refused: seldom, if its writer was held up.
@@ -66,7 +66,7 @@ func TestDiskBudget(t *testing.T) {
 }
 
 // What a disk says is gone is gone, and what it has not said so of is there.
-func TestDiskGone(t *testing.T) {
+func TestDiskReportsEvictions(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := startDisk(t, DiskOptions{Dir: dir, Limit: 1 << 20, Largest: 64 << 10})
@@ -77,8 +77,8 @@ func TestDiskGone(t *testing.T) {
 	}
 	for n := range 40 {
 		_, _, err := r.Open(m.ID, n)
-		if gone := r.goneTimes(chunkName{m.ID, n}); gone > 1 || (gone == 1) != errors.Is(err, errNotOnDisk) {
-			t.Errorf("chunk %d: gone was told %d times, open: %v", n, gone, err)
+		if evicted := r.goneCount(chunkName{m.ID, n}); evicted > 1 || (evicted == 1) != errors.Is(err, errNotOnDisk) {
+			t.Errorf("chunk %d: gone was told %d times, open: %v", n, evicted, err)
 		}
 	}
 }
@@ -93,22 +93,22 @@ func TestDiskSmallerLimit(t *testing.T) {
 	r.stop()
 	const limit = 1 << 20
 	r = startDisk(t, DiskOptions{Dir: dir, Limit: limit, Largest: 64 << 10})
-	if sum := folderSum(t, dir); sum > limit || sum < limit/2 || sum != r.Used() {
+	if sum := dirSize(t, dir); sum > limit || sum < limit/2 || sum != r.Used() {
 		t.Errorf("files take %d, used is %d, the limit is %d", sum, r.Used(), limit)
 	}
 	for c := range r.found {
 		_, _, err := r.Open(c.id, c.n)
-		if gone := r.goneTimes(c); gone > 1 || (gone == 1) != errors.Is(err, errNotOnDisk) {
-			t.Errorf("chunk %v: gone was told %d times, open: %v", c, gone, err)
+		if evicted := r.goneCount(c); evicted > 1 || (evicted == 1) != errors.Is(err, errNotOnDisk) {
+			t.Errorf("chunk %v: gone was told %d times, open: %v", c, evicted, err)
 		}
 	}
-	if got := len(r.found) - len(r.gone); got != len(folderFiles(t, dir)) {
-		t.Errorf("%d chunks were found and are not gone, %d files", got, len(folderFiles(t, dir)))
+	if got := len(r.found) - len(r.gone); got != len(dirFiles(t, dir)) {
+		t.Errorf("%d chunks were found and are not gone, %d files", got, len(dirFiles(t, dir)))
 	}
 }
 
 // At the end all that was put is written, and done is called once for each.
-func TestDiskEnd(t *testing.T) {
+func TestDiskFlushesOnShutdown(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) { // or the disk ends before all is written
 		dir := t.TempDir()
@@ -116,7 +116,7 @@ func TestDiskEnd(t *testing.T) {
 		var calls [200]atomic.Int32
 		var stored atomic.Int32
 		for n := range calls {
-			r.put(diskPiece{diskMetaOf(uint64(n) << 56), n, diskBodyOf(1, n)}, func(ok bool) {
+			r.put(diskChunk{diskMetaOf(uint64(n) << 56), n, diskBodyOf(1, n)}, func(ok bool) {
 				calls[n].Add(1)
 				if ok {
 					stored.Add(1)
@@ -129,14 +129,14 @@ func TestDiskEnd(t *testing.T) {
 				t.Errorf("done of chunk %d was called %d times", n, got)
 			}
 		}
-		if got := len(folderFiles(t, dir)); int(stored.Load()) != len(calls) || got != len(calls) {
+		if got := len(dirFiles(t, dir)); int(stored.Load()) != len(calls) || got != len(calls) {
 			t.Errorf("%d stored, %d files, want %d", stored.Load(), got, len(calls))
 		}
 	})
 }
 
 // All at once, for the race detector.
-func TestDiskEverythingAtOnce(t *testing.T) {
+func TestDiskConcurrentUse(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) { // or the disk ends before all is written
 		dir := t.TempDir()
@@ -153,7 +153,7 @@ func TestDiskEverythingAtOnce(t *testing.T) {
 					switch rand.IntN(6) {
 					case 0, 1:
 						put.Add(1)
-						r.put(diskPiece{&m, n, diskBodyOf(id, n)}, func(bool) { called.Add(1) })
+						r.put(diskChunk{&m, n, diskBodyOf(id, n)}, func(bool) { called.Add(1) })
 					case 2:
 						m.Header = http.Header{"X-Long": {strings.Repeat("x", rand.IntN(5000))}}
 						r.Update(&m)
@@ -180,14 +180,14 @@ func TestDiskEverythingAtOnce(t *testing.T) {
 		if called.Load() != put.Load() {
 			t.Errorf("%d puts, done was called %d times", put.Load(), called.Load())
 		}
-		if sum := folderSum(t, dir); sum != r.Used() || sum > 1<<20 {
+		if sum := dirSize(t, dir); sum != r.Used() || sum > 1<<20 {
 			t.Errorf("files take %d, used is %d", sum, r.Used())
 		}
 		if n := r.Failures(); n > 0 {
 			t.Errorf("%d failures", n)
 		}
-		for _, f := range folderFiles(t, dir) {
-			if strings.HasSuffix(f, diskTemp) {
+		for _, f := range dirFiles(t, dir) {
+			if strings.HasSuffix(f, tempSuffix) {
 				t.Errorf("%s was left", f)
 			}
 		}

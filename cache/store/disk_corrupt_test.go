@@ -9,7 +9,7 @@ import (
 
 // broken writes two objects, lets change do something to the file of the one, and checks
 // that after a restart the other is there. It returns the disk and the name of the one.
-func broken(t *testing.T, change func(file string)) (*diskRig, chunkName) {
+func restartWithCorruptFile(t *testing.T, change func(file string)) (*testDisk, chunkName) {
 	t.Helper()
 	dir := t.TempDir()
 	r := startDisk(t, DiskOptions{Dir: dir})
@@ -26,11 +26,11 @@ func broken(t *testing.T, change func(file string)) (*diskRig, chunkName) {
 }
 
 // What is wrong with the head is seen at the start.
-func TestDiskBrokenHead(t *testing.T) {
+func TestDiskCorruptHeader(t *testing.T) {
 	t.Parallel()
 	f := func(what string, change func(b []byte) []byte) {
 		t.Helper()
-		r, bad := broken(t, func(file string) { rewriteFile(t, file, change) })
+		r, bad := restartWithCorruptFile(t, func(file string) { rewriteFile(t, file, change) })
 		if r.found[bad] != nil {
 			t.Errorf("%s: found", what)
 		}
@@ -40,7 +40,7 @@ func TestDiskBrokenHead(t *testing.T) {
 		if _, err := os.Stat(r.path(bad)); err == nil {
 			t.Errorf("%s: the file was left", what)
 		}
-		if got, want := r.Used(), folderSum(t, r.o.Dir); got != want {
+		if got, want := r.Used(), dirSize(t, r.o.Dir); got != want {
 			t.Errorf("%s: used = %d, files take %d", what, got, want)
 		}
 		if r.Failures() == 0 {
@@ -82,21 +82,21 @@ func rewriteFile(t *testing.T, file string, change func([]byte) []byte) {
 }
 
 // What is wrong with the body is seen when it is first used.
-func TestDiskBrokenBody(t *testing.T) {
+func TestDiskCorruptBody(t *testing.T) {
 	t.Parallel()
 	f := func(what string, change func(b []byte) []byte) {
 		t.Helper()
-		r, bad := broken(t, func(file string) { rewriteFile(t, file, change) })
+		r, bad := restartWithCorruptFile(t, func(file string) { rewriteFile(t, file, change) })
 		if r.found[bad] == nil {
 			t.Errorf("%s: not found", what)
 		}
 		if _, _, err := r.Open(bad.id, bad.n); !errors.Is(err, ErrUnverified) {
 			t.Errorf("%s: open: %v", what, err)
 		}
-		if _, err := r.Read(bad.id, bad.n, make([]byte, 1<<20)); !errors.Is(err, errBroken) {
+		if _, err := r.Read(bad.id, bad.n, make([]byte, 1<<20)); !errors.Is(err, errCorrupt) {
 			t.Errorf("%s: read: %v", what, err)
 		}
-		r.eventually("Gone is told", func() bool { return r.goneTimes(bad) == 1 })
+		r.eventually("Gone is told", func() bool { return r.goneCount(bad) == 1 })
 		if _, err := r.Read(bad.id, bad.n, make([]byte, 1<<20)); !errors.Is(err, errNotOnDisk) {
 			t.Errorf("%s: read again: %v", what, err)
 		}
@@ -123,7 +123,7 @@ func TestDiskChangedWhileRunning(t *testing.T) {
 		if _, _, err := r.Open(c.id, 0); err == nil {
 			t.Errorf("%s: opened", what)
 		}
-		r.eventually("Gone is told", func() bool { return r.goneTimes(c) == 1 })
+		r.eventually("Gone is told", func() bool { return r.goneCount(c) == 1 })
 		if got := r.Used(); got != 0 {
 			t.Errorf("%s: used = %d", what, got)
 		}
@@ -148,9 +148,9 @@ func TestDiskForeignFiles(t *testing.T) {
 		}
 		return name
 	}
-	var mine []string
+	var owned []string
 	for _, name := range []string{"notes.txt", "ab/notes.txt", "xy/0123456789abcdef.1", "ab/ab23456789abcdef.1/deep", "cd", "ab/ab23456789abcdef.01"} {
-		mine = append(mine, plant(name))
+		owned = append(owned, plant(name))
 	}
 	notMine := []string{plant("ab/ab00000000000000.1.OLD.tmp"), plant("ab/ab00000000000000.1")}
 	elsewhere := plant("01/0223456789abcdef.0") // in the folder of others
@@ -159,7 +159,7 @@ func TestDiskForeignFiles(t *testing.T) {
 	if len(r.found) > 0 {
 		t.Errorf("found %v", r.names())
 	}
-	for _, f := range append(mine, elsewhere) {
+	for _, f := range append(owned, elsewhere) {
 		if _, err := os.Stat(f); err != nil {
 			t.Errorf("what is not the cache's: %v", err)
 		}
@@ -182,7 +182,7 @@ func TestDiskForeignFiles(t *testing.T) {
 func TestDiskRenamedFile(t *testing.T) {
 	t.Parallel()
 	other := chunkName{newDiskID(), 9}
-	r, bad := broken(t, func(file string) {
+	r, bad := restartWithCorruptFile(t, func(file string) {
 		if err := os.Rename(file, filepath.Join(filepath.Dir(file), chunkName{other.id, other.n}.String())); err != nil {
 			t.Fatal(err)
 		}

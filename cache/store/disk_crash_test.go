@@ -34,22 +34,22 @@ func TestDiskCrashChild(t *testing.T) {
 	}
 	go d.Run(context.Background(), func(Record, int) {}) //nolint:errcheck // it is killed
 	fmt.Println("ready")
-	said := make(chan string, 100)
-	go crashPut(d, said)
-	for s := range said {
+	acks := make(chan string, 100)
+	go crashPut(d, acks)
+	for s := range acks {
 		fmt.Println(s)
 	}
 }
 
-func crashPut(d *Disk, said chan<- string) {
+func crashPut(d *Disk, acks chan<- string) {
 	slots := make(chan struct{}, 16)
 	for {
 		m := diskMetaOf(newDiskID())
 		for n := range 1 + rand.IntN(4) {
 			slots <- struct{}{}
-			d.put(diskPiece{m, n, diskBodyOf(m.ID, n)}, func(ok bool) {
+			d.put(diskChunk{m, n, diskBodyOf(m.ID, n)}, func(ok bool) {
 				if ok {
-					said <- fmt.Sprintf("%x %d", m.ID, n)
+					acks <- fmt.Sprintf("%x %d", m.ID, n)
 				}
 				<-slots
 			})
@@ -85,8 +85,8 @@ func TestDiskCrash(t *testing.T) {
 			t.Errorf("%v was on the disk and is not there", c)
 		}
 	}
-	for _, f := range folderFiles(t, dir) {
-		if strings.HasSuffix(f, diskTemp) {
+	for _, f := range dirFiles(t, dir) {
+		if strings.HasSuffix(f, tempSuffix) {
 			t.Errorf("%s was left", f)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	faultWait    = time.Second // first pause after a failure; each further one doubles it
-	faultWaitMax = time.Minute
-	faultLog     = time.Minute // between two lines of the log
+	minBackoff       = time.Second // first pause after a failure; each further one doubles it
+	maxBackoff       = time.Minute
+	errorLogInterval = time.Minute // between two lines of the log
 )
 
 // diskFaults counts what goes wrong on a disk, and keeps it from being tried too
 // often. Its methods may be called by any goroutine.
-type diskFaults struct {
+type diskBackoff struct {
 	log *zap.Logger
 
 	mu     sync.Mutex
@@ -26,11 +26,11 @@ type diskFaults struct {
 }
 
 // count counts a failure that says nothing about the next attempt.
-func (f *diskFaults) count(err error) {
+func (f *diskBackoff) count(err error) {
 	f.mu.Lock()
 	f.n++
 	n := f.n
-	due := f.logged.IsZero() || time.Since(f.logged) >= faultLog
+	due := f.logged.IsZero() || time.Since(f.logged) >= errorLogInterval
 	if due {
 		f.logged = time.Now()
 	}
@@ -41,34 +41,34 @@ func (f *diskFaults) count(err error) {
 }
 
 // pause counts a failure after which nothing had better be written for a while. It returns for how long.
-func (f *diskFaults) pause(err error) time.Duration {
+func (f *diskBackoff) pause(err error) time.Duration {
 	f.count(err)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if left := time.Until(f.until); left > 0 {
 		return left // what failed had begun before the pause
 	}
-	f.wait = min(max(2*f.wait, faultWait), faultWaitMax)
+	f.wait = min(max(2*f.wait, minBackoff), maxBackoff)
 	f.until = time.Now().Add(f.wait)
 	return f.wait
 }
 
 // worked says that something was written: the next pause is a short one.
-func (f *diskFaults) worked() {
+func (f *diskBackoff) reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.wait = 0
 }
 
 // paused is whether nothing is to be written now.
-func (f *diskFaults) paused() bool {
+func (f *diskBackoff) isPaused() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !f.until.IsZero() && time.Until(f.until) > 0
 }
 
 // failures is how many there were.
-func (f *diskFaults) failures() uint64 {
+func (f *diskBackoff) failures() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.n

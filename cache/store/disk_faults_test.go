@@ -14,23 +14,23 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-func TestDiskFaults(t *testing.T) {
+func TestDiskBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, lines := observer.New(zapcore.WarnLevel)
-		f := diskFaults{log: zap.New(core)}
-		if f.paused() {
+		f := diskBackoff{log: zap.New(core)}
+		if f.isPaused() {
 			t.Error("paused before anything went wrong")
 		}
 		for _, want := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
 			want *= time.Second
-			if got := f.pause(syscall.EIO); got != want || !f.paused() {
+			if got := f.pause(syscall.EIO); got != want || !f.isPaused() {
 				t.Errorf("pause = %v, want %v", got, want)
 			}
 			if got := f.pause(syscall.EIO); got != want {
 				t.Errorf("pause during a pause = %v, want the same %v", got, want)
 			}
 			time.Sleep(want)
-			if f.paused() {
+			if f.isPaused() {
 				t.Errorf("paused for more than %v", want)
 			}
 		}
@@ -40,7 +40,7 @@ func TestDiskFaults(t *testing.T) {
 		if got := lines.Len(); got < 3 || got > 4 {
 			t.Errorf("%d lines were logged in 183 s, want one a minute", got)
 		}
-		f.worked()
+		f.reset()
 		if got := f.pause(syscall.EIO); got != time.Second {
 			t.Errorf("pause after something worked = %v, want 1s", got)
 		}
@@ -48,11 +48,11 @@ func TestDiskFaults(t *testing.T) {
 }
 
 // faultyDisk makes one of the calls fail until it is told to work.
-func faultyDisk(t *testing.T, dir string, inject func(c *diskCalls, broken func() error)) (r *diskRig, set func(error)) {
+func faultyDisk(t *testing.T, dir string, inject func(c *fileSystem, broken func() error)) (r *testDisk, set func(error)) {
 	t.Helper()
 	var err error
 	r = startDisk(t, DiskOptions{Dir: dir, Limit: 1 << 20, Largest: 128 << 10}, func(d *Disk) {
-		inject(&d.calls, func() error { d.mu.Lock(); defer d.mu.Unlock(); return err })
+		inject(&d.fs, func() error { d.mu.Lock(); defer d.mu.Unlock(); return err })
 	})
 	return r, func(e error) { r.Disk.mu.Lock(); defer r.Disk.mu.Unlock(); err = e }
 }
@@ -60,7 +60,7 @@ func faultyDisk(t *testing.T, dir string, inject func(c *diskCalls, broken func(
 // A disk that does not take anything costs no answer: what is there can be read, and when it
 // works again it is used again.
 func TestDiskFails(t *testing.T) {
-	f := func(what string, inject func(c *diskCalls, broken func() error)) {
+	f := func(what string, inject func(c *fileSystem, broken func() error)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			dir := t.TempDir()
@@ -85,21 +85,21 @@ func TestDiskFails(t *testing.T) {
 			}
 			r.mustOpen(m.ID, 0, diskBodyOf(1, 1))
 			r.mustRead(m.ID, 0, diskBodyOf(1, 1))
-			time.Sleep(faultWait)
+			time.Sleep(minBackoff)
 			if r.write(m, 1, []byte("b")) || r.Failures() == n {
 				t.Errorf("%s: not tried again after the pause", what)
 			}
 			set(nil)
-			time.Sleep(2 * faultWait)
+			time.Sleep(2 * minBackoff)
 			r.mustWrite(m, 1, []byte("b"))
 			r.mustOpen(m.ID, 1, []byte("b"))
 			r.stop()
-			if got, want := r.Used(), folderSum(t, dir); got != want || len(folderFiles(t, dir)) != 2 {
-				t.Errorf("%s: used = %d, files take %d: %v", what, got, want, folderFiles(t, dir))
+			if got, want := r.Used(), dirSize(t, dir); got != want || len(dirFiles(t, dir)) != 2 {
+				t.Errorf("%s: used = %d, files take %d: %v", what, got, want, dirFiles(t, dir))
 			}
 		})
 	}
-	f("create", func(c *diskCalls, broken func() error) {
+	f("create", func(c *fileSystem, broken func() error) {
 		c.create = func(name string) (*os.File, error) {
 			if err := broken(); err != nil {
 				return nil, &os.PathError{Op: "open", Path: name, Err: err}
@@ -107,7 +107,7 @@ func TestDiskFails(t *testing.T) {
 			return createFile(name)
 		}
 	})
-	f("rename", func(c *diskCalls, broken func() error) {
+	f("rename", func(c *fileSystem, broken func() error) {
 		c.rename = func(from, to string) error {
 			if err := broken(); err != nil {
 				return err
@@ -115,7 +115,7 @@ func TestDiskFails(t *testing.T) {
 			return os.Rename(from, to)
 		}
 	})
-	f("write", func(c *diskCalls, broken func() error) {
+	f("write", func(c *fileSystem, broken func() error) {
 		c.create = func(name string) (*os.File, error) {
 			if broken() == nil {
 				return createFile(name)
@@ -129,7 +129,7 @@ func TestDiskFails(t *testing.T) {
 func TestDiskRemoveFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		r, set := faultyDisk(t, dir, func(c *diskCalls, broken func() error) {
+		r, set := faultyDisk(t, dir, func(c *fileSystem, broken func() error) {
 			c.remove = func(name string) error {
 				if err := broken(); err != nil {
 					return err
@@ -145,18 +145,18 @@ func TestDiskRemoveFails(t *testing.T) {
 		if r.write(m, 9, make([]byte, 128<<10)) {
 			t.Error("written without room")
 		}
-		if got := folderSum(t, dir); got > 1<<20 || got != r.Used() {
+		if got := dirSize(t, dir); got > 1<<20 || got != r.Used() {
 			t.Errorf("files take %d, used = %d", got, r.Used())
 		}
-		r.eventually("Gone is told", func() bool { return r.goneTimes(chunkName{m.ID, 0}) == 1 })
+		r.eventually("Gone is told", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
 		if _, _, err := r.Open(m.ID, 0); !errors.Is(err, errNotOnDisk) {
 			t.Errorf("open what was evicted: %v", err)
 		}
 		set(nil)
-		time.Sleep(faultWait)
+		time.Sleep(minBackoff)
 		r.mustWrite(m, 9, make([]byte, 128<<10))
 		r.stop()
-		if got := folderSum(t, dir); got != r.Used() {
+		if got := dirSize(t, dir); got != r.Used() {
 			t.Errorf("files take %d, used = %d", got, r.Used())
 		}
 	})
@@ -166,7 +166,7 @@ func TestDiskRemoveFails(t *testing.T) {
 func TestDiskUpdateFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		r, set := faultyDisk(t, dir, func(c *diskCalls, broken func() error) {
+		r, set := faultyDisk(t, dir, func(c *fileSystem, broken func() error) {
 			c.create = func(name string) (*os.File, error) {
 				if err := broken(); err != nil {
 					return nil, err
@@ -181,15 +181,15 @@ func TestDiskUpdateFails(t *testing.T) {
 		r.eventually("the disk is tried", func() bool { return r.Failures() > 0 })
 		r.mustOpen(m.ID, 0, diskBodyOf(m.ID, 0))
 		set(nil)
-		r.settled(m.ID)
+		r.waitForMeta(m.ID)
 		r.mustOpen(m.ID, 0, diskBodyOf(m.ID, 0))
 		r.stop()
-		marks(t, dir, m.ID, 1, "new")
+		expectMarkAfterRestart(t, dir, m.ID, 1, "new")
 	})
 }
 
 // Somebody removes the folder of a running process: it makes another one.
-func TestDiskFolderRemoved(t *testing.T) {
+func TestDiskDirectoryRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir() + "/cache"
 		r := startDisk(t, DiskOptions{Dir: dir})
@@ -203,23 +203,23 @@ func TestDiskFolderRemoved(t *testing.T) {
 		if _, _, err := r.Open(m.ID, 0); err == nil {
 			t.Error("opened what was removed")
 		}
-		r.eventually("Gone is told", func() bool { return r.goneTimes(chunkName{m.ID, 0}) == 1 })
-		if _, err := OpenDisk(DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}); !errors.Is(err, errFolderInUse) {
+		r.eventually("Gone is told", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
+		if _, err := OpenDisk(DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}); !errors.Is(err, errDirInUse) {
 			t.Errorf("open the new folder: %v, want that it is in use", err)
 		}
 	})
 }
 
 // A disk that hangs does not keep those waiting who put, nor the process from ending when it comes back.
-func TestDiskHangsAtTheEnd(t *testing.T) {
+func TestDiskHangsDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, goOn := t.TempDir(), make(chan struct{})
+		dir, resume := t.TempDir(), make(chan struct{})
 		r := startDisk(t, DiskOptions{Dir: dir}, func(d *Disk) {
-			d.calls.rename = func(from, to string) error { <-goOn; return os.Rename(from, to) }
+			d.fs.rename = func(from, to string) error { <-resume; return os.Rename(from, to) }
 		})
 		var yes, no atomic.Int32
 		for n := range 10 {
-			r.put(diskPiece{diskMetaOf(1), n, nil}, func(ok bool) {
+			r.put(diskChunk{diskMetaOf(1), n, nil}, func(ok bool) {
 				if ok {
 					yes.Add(1)
 				} else {
@@ -228,8 +228,8 @@ func TestDiskHangsAtTheEnd(t *testing.T) {
 			})
 		}
 		go func() {
-			time.Sleep(diskEnd + time.Second)
-			close(goOn)
+			time.Sleep(shutdownTimeout + time.Second)
+			close(resume)
 		}()
 		r.stop()
 		if yes.Load() != diskWriters || no.Load() != 10-diskWriters {
@@ -243,7 +243,7 @@ func TestPingIgnoresHungDisk(t *testing.T) {
 		resume := make(chan struct{})
 		defer close(resume)
 		r := startDisk(t, DiskOptions{Dir: t.TempDir()}, func(d *Disk) {
-			d.calls.rename = func(from, to string) error { <-resume; return os.Rename(from, to) }
+			d.fs.rename = func(from, to string) error { <-resume; return os.Rename(from, to) }
 		})
 		ram, err := NewRAM(4<<20, MinChunk, "lru")
 		if err != nil {
@@ -251,7 +251,7 @@ func TestPingIgnoresHungDisk(t *testing.T) {
 		}
 		defer ram.Close()
 		for n := range 2 * diskWriters {
-			r.put(diskPiece{diskMetaOf(1), n, nil}, func(bool) {})
+			r.put(diskChunk{diskMetaOf(1), n, nil}, func(bool) {})
 		}
 		synctest.Wait()
 		(&Tiers{RAM: ram, Disk: r.Disk}).Ping()

@@ -8,32 +8,32 @@ import (
 	"testing"
 )
 
-func TestDiskHeadRoundTrip(t *testing.T) {
-	f := func(h diskHead) {
+func TestFileHeaderRoundTrip(t *testing.T) {
+	f := func(h fileHeader) {
 		t.Helper()
-		h.at = diskBlocks(diskFixed + int64(len(h.meta)))
+		h.bodyOffset = diskBlocks(fixedHeaderSize + int64(len(h.meta)))
 		b := h.append(nil)
-		got, err := readHead(bytes.NewReader(b), h.at+h.length, make([]byte, diskBlock))
+		got, err := readHeader(bytes.NewReader(b), h.bodyOffset+h.length, make([]byte, diskBlock))
 		if err != nil || !reflect.DeepEqual(got, h) {
 			t.Errorf("readHead(%+v) = %+v, %v", h, got, err)
 		}
-		if h.at < int64(len(b)) || h.at%diskBlock != 0 {
-			t.Errorf("a head of %d bytes and the body at %d", len(b), h.at)
+		if h.bodyOffset < int64(len(b)) || h.bodyOffset%diskBlock != 0 {
+			t.Errorf("a head of %d bytes and the body at %d", len(b), h.bodyOffset)
 		}
 	}
-	f(diskHead{meta: []byte{}})
-	f(diskHead{id: 1<<64 - 1, n: 1<<31 - 1, revision: 1<<32 - 1, length: 1 << 40, sum: 3, meta: []byte("{}")})
-	f(diskHead{meta: make([]byte, diskBlock-diskFixed)})
-	f(diskHead{meta: make([]byte, diskBlock-diskFixed+1)})
-	f(diskHead{meta: make([]byte, diskMeta)})
+	f(fileHeader{meta: []byte{}})
+	f(fileHeader{id: 1<<64 - 1, n: 1<<31 - 1, revision: 1<<32 - 1, length: 1 << 40, sum: 3, meta: []byte("{}")})
+	f(fileHeader{meta: make([]byte, diskBlock-fixedHeaderSize)})
+	f(fileHeader{meta: make([]byte, diskBlock-fixedHeaderSize+1)})
+	f(fileHeader{meta: make([]byte, maxMetaSize)})
 }
 
 func TestDiskNames(t *testing.T) {
-	f := func(name string, want chunkName, mark string, ok bool) {
+	f := func(name string, want chunkName, tag string, ok bool) {
 		t.Helper()
 		got, gotMark, gotOK := parseName(name)
-		if gotOK != ok || ok && (got != want || gotMark != mark) {
-			t.Errorf("parseName(%q) = %v, %q, %v, want %v, %q, %v", name, got, gotMark, gotOK, want, mark, ok)
+		if gotOK != ok || ok && (got != want || gotMark != tag) {
+			t.Errorf("parseName(%q) = %v, %q, %v, want %v, %q, %v", name, got, gotMark, gotOK, want, tag, ok)
 		}
 	}
 	c := chunkName{0x0123456789abcdef, 12}
@@ -52,36 +52,36 @@ func TestDiskNames(t *testing.T) {
 	f("holiday.jpg", chunkName{}, "", false)
 	f(".tmp", chunkName{}, "", false)
 	f("", chunkName{}, "", false)
-	if got := c.folder(); got != "01" {
+	if got := c.subdir(); got != "01" {
 		t.Errorf("folder of %v = %q", c, got)
 	}
 }
 
-func FuzzDiskHead(f *testing.F) {
-	h := diskHead{id: 1, n: 2, revision: 3, length: 10, sum: 4, meta: []byte(`{"ID":1}`)}
-	h.at = diskBlocks(diskFixed + int64(len(h.meta)))
+func FuzzFileHeader(f *testing.F) {
+	h := fileHeader{id: 1, n: 2, revision: 3, length: 10, sum: 4, meta: []byte(`{"ID":1}`)}
+	h.bodyOffset = diskBlocks(fixedHeaderSize + int64(len(h.meta)))
 	good := h.append(nil)
-	f.Add(good, h.at+h.length)
-	f.Add(good[:diskFixed], h.at)
+	f.Add(good, h.bodyOffset+h.length)
+	f.Add(good[:fixedHeaderSize], h.bodyOffset)
 	f.Add([]byte(diskMagic), int64(0))
 	f.Add([]byte(strings.Repeat("\xff", 100)), int64(-1))
 	f.Fuzz(func(t *testing.T, b []byte, size int64) {
 		size = max(0, size)
-		h, err := readHead(bytes.NewReader(b), size, make([]byte, diskBlock))
+		h, err := readHeader(bytes.NewReader(b), size, make([]byte, diskBlock))
 		if err != nil {
-			if !errors.Is(err, errBroken) {
+			if !errors.Is(err, errCorrupt) {
 				t.Errorf("readHead: %v", err)
 			}
 			return
 		}
-		if h.at+h.length != size || h.at%diskBlock != 0 || h.at < diskFixed {
+		if h.bodyOffset+h.length != size || h.bodyOffset%diskBlock != 0 || h.bodyOffset < fixedHeaderSize {
 			t.Errorf("readHead of a file of %d: %+v", size, h)
 		}
 		if again := h.append(nil); !bytes.HasPrefix(b, again) {
 			t.Errorf("readHead(%q) = %+v, which is %q", b, h, again)
 		}
 		if m, err := decode(h.meta, newTestRecord()); err == nil {
-			if _, err := encode(m); err != nil && len(h.meta) < diskMeta/4 {
+			if _, err := encode(m); err != nil && len(h.meta) < maxMetaSize/4 {
 				t.Errorf("encode(%+v): %v", m, err)
 			}
 		}

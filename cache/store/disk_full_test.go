@@ -13,7 +13,7 @@ func TestFullDiskDropsTheOldest(t *testing.T) {
 	const total = 10 << 20
 	dir := t.TempDir()
 	r := startDisk(t, DiskOptions{Dir: dir, Limit: 1 << 30}, func(d *Disk) {
-		d.calls.free = func(string) (int64, int64) { return total - folderSum(t, dir), total }
+		d.fs.free = func(string) (int64, int64) { return total - dirSize(t, dir), total }
 	})
 	body := make([]byte, 500_000)
 	var ids []uint64
@@ -22,7 +22,7 @@ func TestFullDiskDropsTheOldest(t *testing.T) {
 		r.mustWrite(m, 0, body)
 		ids = append(ids, m.ID)
 	}
-	if sum := folderSum(t, dir); sum > total-spare(total) || sum < total/2 {
+	if sum := dirSize(t, dir); sum > total-reservedSpace(total) || sum < total/2 {
 		t.Errorf("files take %d of %d bytes", sum, total)
 	}
 	r.mustOpen(ids[59], 0, body)
@@ -45,8 +45,8 @@ func TestQuotaDropsTheOldest(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := startDisk(t, DiskOptions{Dir: dir}, func(d *Disk) {
-		d.calls.create = func(name string) (*os.File, error) {
-			if len(folderFiles(t, dir)) >= 5 {
+		d.fs.create = func(name string) (*os.File, error) {
+			if len(dirFiles(t, dir)) >= 5 {
 				return nil, &os.PathError{Op: "open", Path: name, Err: syscall.EDQUOT}
 			}
 			return createFile(name)

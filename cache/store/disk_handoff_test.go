@@ -3,7 +3,7 @@ package store
 import "testing"
 
 // A disk that has left its folder to another one still reads what is there, and changes nothing.
-func TestDiskLeft(t *testing.T) {
+func TestClosedDiskIsReadOnly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	old := startDisk(t, DiskOptions{Dir: dir})
@@ -19,10 +19,10 @@ func TestDiskLeft(t *testing.T) {
 	if old.write(a, 1, []byte("more")) {
 		t.Error("it writes to a folder that it has left")
 	}
-	old.erase(chunkName{a.ID, 0}, diskBlock)
+	old.removeStubFile(chunkName{a.ID, 0}, diskBlock)
 	next.mustRead(a.ID, 0, []byte("a"))
 	next.Remove(b.ID)
-	next.eventually("the chunk is gone", func() bool { return len(folderFiles(t, dir)) == 1 })
+	next.eventually("the chunk is gone", func() bool { return len(dirFiles(t, dir)) == 1 })
 	if _, err := old.Read(b.ID, 0, make([]byte, 10)); err == nil {
 		t.Error("it reads what is gone")
 	}

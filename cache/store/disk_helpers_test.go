@@ -22,7 +22,7 @@ import (
 )
 
 // A diskRig is a disk that runs, and what it has told.
-type diskRig struct {
+type testDisk struct {
 	*Disk
 	t    testing.TB
 	stop func()
@@ -33,16 +33,16 @@ type diskRig struct {
 }
 
 // startDisk runs a disk until the test, or stop, ends it. It returns when the folder has been read.
-func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *diskRig {
+func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *testDisk {
 	t.Helper()
-	r := &diskRig{t: t, found: map[chunkName]*testRecord{}, gone: map[chunkName]int{}}
+	r := &testDisk{t: t, found: map[chunkName]*testRecord{}, gone: map[chunkName]int{}}
 	if o.Limit == 0 {
 		o.Limit = 1 << 30
 	}
 	if o.Policy == "" {
 		o.Policy = "lru"
 	}
-	o.Log, o.New, o.Hash, o.Gone = proxytest.Logger(t), newTestRecord, xxhash.Sum64String, r.goneIs
+	o.Log, o.New, o.Hash, o.Gone = proxytest.Logger(t), newTestRecord, xxhash.Sum64String, r.onGone
 	d, err := OpenDisk(o)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *diskRig {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := d.Run(ctx, r.foundIs); err != nil {
+		if err := d.Run(ctx, r.onFound); err != nil {
 			t.Errorf("run: %v", err)
 		}
 	}()
@@ -64,30 +64,30 @@ func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *diskRig {
 	r.eventually("the folder is read", func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return d.files.fresh == nil
+		return d.files.addedDuringScan == nil
 	})
 	return r
 }
 
-func (r *diskRig) eventually(what string, cond func() bool) {
+func (r *testDisk) eventually(what string, cond func() bool) {
 	r.t.Helper()
 	proxytest.WaitFor(r.t, what, cond)
 }
 
-func (r *diskRig) foundIs(m Record, n int) {
+func (r *testDisk) onFound(m Record, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.found[chunkName{m.Stored().ID, n}] = m.(*testRecord)
 }
 
-func (r *diskRig) goneIs(m Record, n int) {
+func (r *testDisk) onGone(m Record, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.gone[chunkName{m.Stored().ID, n}]++
 }
 
 // names are what was found, sorted.
-func (r *diskRig) names() []string {
+func (r *testDisk) names() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var names []string
@@ -98,17 +98,17 @@ func (r *diskRig) names() []string {
 	return names
 }
 
-func (r *diskRig) goneTimes(c chunkName) int {
+func (r *testDisk) goneCount(c chunkName) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.gone[c]
 }
 
 // write puts a chunk and waits for what becomes of it.
-func (r *diskRig) write(m *testRecord, n int, body []byte) bool {
+func (r *testDisk) write(m *testRecord, n int, body []byte) bool {
 	r.t.Helper()
 	done := make(chan bool, 2)
-	r.put(diskPiece{m, n, body}, func(ok bool) { done <- ok })
+	r.put(diskChunk{m, n, body}, func(ok bool) { done <- ok })
 	select {
 	case ok := <-done:
 		return ok
@@ -118,7 +118,7 @@ func (r *diskRig) write(m *testRecord, n int, body []byte) bool {
 	}
 }
 
-func (r *diskRig) mustWrite(m *testRecord, n int, body []byte) {
+func (r *testDisk) mustWrite(m *testRecord, n int, body []byte) {
 	r.t.Helper()
 	if !r.write(m, n, body) {
 		r.t.Fatalf("put %v: refused", chunkName{m.ID, n})
@@ -126,9 +126,9 @@ func (r *diskRig) mustWrite(m *testRecord, n int, body []byte) {
 }
 
 // sum is the bytes that all files of the folder take.
-func folderSum(t testing.TB, dir string) (sum int64) {
+func dirSize(t testing.TB, dir string) (sum int64) {
 	t.Helper()
-	for _, f := range folderFiles(t, dir) {
+	for _, f := range dirFiles(t, dir) {
 		if info, err := os.Stat(f); err == nil {
 			sum += diskBlocks(info.Size())
 		}
@@ -137,7 +137,7 @@ func folderSum(t testing.TB, dir string) (sum int64) {
 }
 
 // folderFiles are the files in the folder's folders.
-func folderFiles(t testing.TB, dir string) []string {
+func dirFiles(t testing.TB, dir string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "??", "*"))
 	if err != nil {
@@ -176,7 +176,7 @@ func diskBodyOf(id uint64, n int) []byte {
 // newDiskID is an id in any folder.
 func newDiskID() uint64 { return rand.Uint64() }
 
-func (r *diskRig) mustRead(id uint64, n int, want []byte) {
+func (r *testDisk) mustRead(id uint64, n int, want []byte) {
 	r.t.Helper()
 	b := make([]byte, 1<<20)
 	if got, err := r.Read(id, n, b); err != nil || !bytes.Equal(b[:got], want) {
@@ -184,7 +184,7 @@ func (r *diskRig) mustRead(id uint64, n int, want []byte) {
 	}
 }
 
-func (r *diskRig) mustOpen(id uint64, n int, want []byte) {
+func (r *testDisk) mustOpen(id uint64, n int, want []byte) {
 	r.t.Helper()
 	f, length, err := r.Open(id, n)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // fullDisk is a folder on a file system of so many bytes.
-func fullDisk(t *testing.T, size string) string {
+func mountTmpfs(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
@@ -21,7 +21,7 @@ func fullDisk(t *testing.T, size string) string {
 
 // The file system is smaller than the limit, and others fill it, too.
 func TestDiskFull(t *testing.T) {
-	dir := fullDisk(t, "4m")
+	dir := mountTmpfs(t, "4m")
 	synctest.Test(t, func(t *testing.T) {
 		r := startDisk(t, DiskOptions{Dir: dir})
 		m := diskMetaOf(newDiskID())
@@ -30,8 +30,8 @@ func TestDiskFull(t *testing.T) {
 			r.mustOpen(m.ID, n, make([]byte, 1<<20))
 		}
 		r.stop()
-		if got := len(folderFiles(t, dir)); got != 2 || r.Failures() > 0 {
-			t.Errorf("%d files of 1 MiB are left on 4 MiB, want 2: %v; %d failures", got, folderFiles(t, dir), r.Failures())
+		if got := len(dirFiles(t, dir)); got != 2 || r.Failures() > 0 {
+			t.Errorf("%d files of 1 MiB are left on 4 MiB, want 2: %v; %d failures", got, dirFiles(t, dir), r.Failures())
 		}
 	})
 }
@@ -40,7 +40,7 @@ func TestDiskFull(t *testing.T) {
 func TestDiskFullWhileWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startDisk(t, DiskOptions{Dir: t.TempDir()}, func(d *Disk) {
-			d.calls.create = func(string) (*os.File, error) { return os.OpenFile("/dev/full", os.O_WRONLY, 0) }
+			d.fs.create = func(string) (*os.File, error) { return os.OpenFile("/dev/full", os.O_WRONLY, 0) }
 		})
 		if r.write(diskMetaOf(1), 0, []byte("a")) || r.Failures() != 1 || r.Used() != 0 {
 			t.Errorf("%d failures, used = %d", r.Failures(), r.Used())
@@ -49,7 +49,7 @@ func TestDiskFullWhileWriting(t *testing.T) {
 }
 
 func TestDiskReadOnly(t *testing.T) {
-	dir := fullDisk(t, "4m")
+	dir := mountTmpfs(t, "4m")
 	synctest.Test(t, func(t *testing.T) {
 		r := startDisk(t, DiskOptions{Dir: dir})
 		m := diskMetaOf(newDiskID())
@@ -70,13 +70,13 @@ func TestDiskReadOnly(t *testing.T) {
 		r.Update(changedMeta(m, "new", 0))
 		r.Remove(m.ID, 1)
 		remount(0)
-		time.Sleep(faultWaitMax)
+		time.Sleep(maxBackoff)
 		r.mustWrite(m, 3, nil)
-		r.settled(m.ID)
+		r.waitForMeta(m.ID)
 		r.stop()
-		if got := len(folderFiles(t, dir)); got != 3 {
-			t.Errorf("%d files are left, want 3: %v", got, folderFiles(t, dir))
+		if got := len(dirFiles(t, dir)); got != 3 {
+			t.Errorf("%d files are left, want 3: %v", got, dirFiles(t, dir))
 		}
-		marks(t, dir, m.ID, 3, "new").stop()
+		expectMarkAfterRestart(t, dir, m.ID, 3, "new").stop()
 	})
 }

@@ -12,7 +12,7 @@ import (
 // open cannot be removed. Elsewhere there is no lock.
 func lockFile(name string) (*os.File, error) {
 	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, errFolderInUse
+		return nil, errDirInUse
 	}
 	return os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 }

@@ -24,5 +24,5 @@ func lockFile(name string) (*os.File, error) {
 		time.Sleep(50 * time.Millisecond)
 	}
 	f.Close() //nolint:errcheck // nothing was written
-	return nil, errFolderInUse
+	return nil, errDirInUse
 }

@@ -27,7 +27,7 @@ func (c chunkName) String() string {
 }
 
 // folder is the name of the folder that a chunk is in.
-func (c chunkName) folder() string { return c.String()[:2] }
+func (c chunkName) subdir() string { return c.String()[:2] }
 
 // path is the name of the file from the root.
 func (d *Disk) path(c chunkName) string {
@@ -38,23 +38,23 @@ func (d *Disk) path(c chunkName) string {
 // maxDiskChunk is the highest chunk number that a file name can hold.
 const maxDiskChunk = math.MaxInt32
 
-const diskTemp = ".tmp"
+const tempSuffix = ".tmp"
 
 // temp is the name of a file while it is written by this process. Those of other marks are what was left by
 // a process that died.
-func (d *Disk) temp(name string) string { return name + "." + d.mark + diskTemp }
+func (d *Disk) tempName(name string) string { return name + "." + d.tempTag + tempSuffix }
 
 // parseName reads the name of a file, and the mark if it is a temporary one. It is not ok for what has
 // another owner than the cache.
-func parseName(name string) (c chunkName, mark string, ok bool) {
+func parseName(name string) (c chunkName, tag string, ok bool) {
 	id, rest, _ := strings.Cut(name, ".")
-	if rest, ok = strings.CutSuffix(rest, diskTemp); ok {
-		if rest, mark, _ = strings.Cut(rest, "."); mark == "" {
+	if rest, ok = strings.CutSuffix(rest, tempSuffix); ok {
+		if rest, tag, _ = strings.Cut(rest, "."); tag == "" {
 			return c, "", false
 		}
 	}
 	x, err1 := strconv.ParseUint(id, 16, 64)
 	n, err2 := strconv.ParseUint(rest, 10, 31)
 	c = chunkName{x, int(n)}
-	return c, mark, err1 == nil && err2 == nil && c.String() == id+"."+rest
+	return c, tag, err1 == nil && err2 == nil && c.String() == id+"."+rest
 }

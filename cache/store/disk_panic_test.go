@@ -17,7 +17,7 @@ func TestPanicInDiskWriterCostsOneFile(t *testing.T) {
 		var armed atomic.Bool
 		r := startDisk(t, DiskOptions{Dir: dir}, func(d *Disk) {
 			d.o.Log = panics.Log
-			d.calls.create = func(name string) (*os.File, error) {
+			d.fs.create = func(name string) (*os.File, error) {
 				if armed.Load() {
 					panic("injected")
 				}
@@ -28,25 +28,25 @@ func TestPanicInDiskWriterCostsOneFile(t *testing.T) {
 		r.mustWrite(m, 0, []byte("a"))
 		armed.Store(true)
 		r.Update(changedMeta(m, "too long to rewrite in place", 8000))
-		panics.Expect("renew")
+		panics.Expect("updateMeta")
 		for range diskWriters + 1 {
 			if r.write(diskMetaOf(2), 0, []byte("b")) {
 				t.Error("the write succeeded")
 			}
-			time.Sleep(faultWaitMax)
+			time.Sleep(maxBackoff)
 		}
-		panics.Expect("serve")
+		panics.Expect("handleWrite")
 		armed.Store(false)
 		r.mustWrite(diskMetaOf(2), 0, []byte("b"))
-		if got, want := r.Used(), folderSum(t, dir); got != want || len(folderFiles(t, dir)) != 1 {
-			t.Errorf("Used = %d, want %d in one file: %v", got, want, folderFiles(t, dir))
+		if got, want := r.Used(), dirSize(t, dir); got != want || len(dirFiles(t, dir)) != 1 {
+			t.Errorf("Used = %d, want %d in one file: %v", got, want, dirFiles(t, dir))
 		}
 	})
 }
 
 func TestPanicInDiskScanCostsOneFile(t *testing.T) {
 	dir := t.TempDir()
-	smallFiles(t, dir, 3)
+	writeSmallFiles(t, dir, 3)
 	panics := proxytest.WatchPanics(t, proxy.ScopeFill)
 	calls := 0
 	r := startDisk(t, DiskOptions{Dir: dir, Wanted: func(Record) bool {
@@ -65,7 +65,7 @@ func TestPanicInDiskScanCostsOneFile(t *testing.T) {
 // loading flag in the wrong state.
 func TestPanicInDiskReadLeavesObjectUsable(t *testing.T) {
 	o := &Object{}
-	o.Init(&Tiers{}, &described{meta: Meta{Size: 1 << 20, Chunk: 1 << 20}}, "no disk tier")
+	o.Init(&Tiers{}, &fakeInfo{meta: Meta{Size: 1 << 20, Chunk: 1 << 20}}, "no disk tier")
 	o.MarkOnDisk(0)
 	for range 2 {
 		func() {

@@ -20,11 +20,11 @@ func (d *Disk) Open(id uint64, n int) (f *os.File, length int64, err error) {
 	}
 	f, at, err := d.openFile(c)
 	if err != nil {
-		return nil, 0, d.failed(c, err)
+		return nil, 0, d.handleReadError(c, err)
 	}
 	if _, err := f.Seek(at, io.SeekStart); err != nil {
 		f.Close() //nolint:errcheck // only read
-		return nil, 0, d.failed(c, err)
+		return nil, 0, d.handleReadError(c, err)
 	}
 	d.index.touch(c.key())
 	return f, c.length, nil
@@ -41,9 +41,9 @@ func (d *Disk) Read(id uint64, n int, b []byte) (int, error) {
 	}
 	b = b[:c.length]
 	if err := d.readFile(c, b); err != nil {
-		return 0, d.failed(c, err)
+		return 0, d.handleReadError(c, err)
 	}
-	d.verified(c)
+	d.markVerified(c)
 	d.index.touch(c.key())
 	return len(b), nil
 }
@@ -58,7 +58,7 @@ func (d *Disk) readFile(c *diskFile, b []byte) error {
 		return err
 	}
 	if xxhash.Sum64(b) != c.sum {
-		return fmt.Errorf("%w: checksum of %s", errBroken, f.Name())
+		return fmt.Errorf("%w: checksum of %s", errCorrupt, f.Name())
 	}
 	return nil
 }
@@ -69,14 +69,14 @@ func (d *Disk) Verify(id uint64, n int) error {
 	if err != nil {
 		return err
 	}
-	if err := d.sumFile(c); err != nil {
-		return d.failed(c, err)
+	if err := d.verifyFile(c); err != nil {
+		return d.handleReadError(c, err)
 	}
-	d.verified(c)
+	d.markVerified(c)
 	return nil
 }
 
-func (d *Disk) sumFile(c *diskFile) error {
+func (d *Disk) verifyFile(c *diskFile) error {
 	f, at, err := d.openFile(c)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (d *Disk) sumFile(c *diskFile) error {
 		return err
 	}
 	if sum.Sum64() != c.sum {
-		return fmt.Errorf("%w: checksum of %s", errBroken, f.Name())
+		return fmt.Errorf("%w: checksum of %s", errCorrupt, f.Name())
 	}
 	return nil
 }
@@ -99,29 +99,29 @@ func (d *Disk) openFile(c *diskFile) (*os.File, int64, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	h, err := fixedOf(f)
+	h, err := readFixedHeader(f)
 	if err == nil && (h.id != c.id || h.n != c.n || h.length != c.length) {
-		err = fmt.Errorf("%w: %s is another chunk", errBroken, f.Name())
+		err = fmt.Errorf("%w: %s is another chunk", errCorrupt, f.Name())
 	}
 	if err != nil {
 		f.Close() //nolint:errcheck // only read
 		return nil, 0, err
 	}
-	return f, h.at, nil
+	return f, h.bodyOffset, nil
 }
 
 // fixedOf reads what stands first in a file, and compares it with its length.
-func fixedOf(f *os.File) (diskHead, error) {
+func readFixedHeader(f *os.File) (fileHeader, error) {
 	info, err := f.Stat()
 	if err != nil {
-		return diskHead{}, err
+		return fileHeader{}, err
 	}
 	if !info.Mode().IsRegular() {
-		return diskHead{}, fmt.Errorf("%w: %s is no file", errBroken, f.Name())
+		return fileHeader{}, fmt.Errorf("%w: %s is no file", errCorrupt, f.Name())
 	}
-	var b [diskFixed]byte
+	var b [fixedHeaderSize]byte
 	if _, err := f.ReadAt(b[:], 0); err != nil && !errors.Is(err, io.EOF) {
-		return diskHead{}, err
+		return fileHeader{}, err
 	}
 	h, _, err := parseFixed(b[:], info.Size())
 	return h, err
@@ -129,22 +129,22 @@ func fixedOf(f *os.File) (diskHead, error) {
 
 // failed is what becomes of a chunk that could not be read: it goes, unless the reason may be another one
 // (too many open files).
-func (d *Disk) failed(f *diskFile, err error) error {
-	var gone bool
+func (d *Disk) handleReadError(f *diskFile, err error) error {
+	var evicted bool
 	d.locked(func() {
-		gone = f.dying // removed while it was being read
-		if !gone && isLost(err) {
-			d.doom(f, true)
+		evicted = f.removing // removed while it was being read
+		if !evicted && isPermanent(err) {
+			d.scheduleRemoval(f, true)
 		}
 	})
-	if gone {
+	if evicted {
 		return errNotOnDisk
 	}
-	d.faults.count(err)
+	d.backoff.count(err)
 	return err
 }
 
 // isLost is whether what could not be read will not be read the next time either.
-func isLost(err error) bool {
-	return errors.Is(err, errBroken) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO)
+func isPermanent(err error) bool {
+	return errors.Is(err, errCorrupt) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // smallFiles fills a folder.
-func smallFiles(t testing.TB, dir string, files int) {
+func writeSmallFiles(t testing.TB, dir string, files int) {
 	t.Helper()
 	r := startDisk(t, DiskOptions{Dir: dir})
 	slots := make(chan struct{}, 1000)
@@ -21,7 +21,7 @@ func smallFiles(t testing.TB, dir string, files int) {
 	for range files {
 		slots <- struct{}{}
 		puts.Add(1)
-		r.put(diskPiece{diskMetaOf(newDiskID()), 0, []byte("small")}, func(ok bool) {
+		r.put(diskChunk{diskMetaOf(newDiskID()), 0, []byte("small")}, func(ok bool) {
 			if !ok {
 				t.Error("refused")
 			}
@@ -37,7 +37,7 @@ func TestDiskScanMany(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	const files = 500
-	smallFiles(t, dir, files)
+	writeSmallFiles(t, dir, files)
 	r := startDisk(t, DiskOptions{Dir: dir})
 	if len(r.found) != files || r.Used() != files*2*diskBlock {
 		t.Errorf("found %d, used = %d, want %d and %d", len(r.found), r.Used(), files, files*2*diskBlock)
@@ -48,7 +48,7 @@ func BenchmarkDiskScan(b *testing.B) {
 	const files = 20_000
 	b.Run(fmt.Sprintf("files=%d", files), func(b *testing.B) {
 		dir := b.TempDir()
-		smallFiles(b, dir, files)
+		writeSmallFiles(b, dir, files)
 		b.ReportAllocs()
 		for b.Loop() {
 			startDisk(b, DiskOptions{Dir: dir}).stop()
@@ -57,7 +57,7 @@ func BenchmarkDiskScan(b *testing.B) {
 }
 
 // What is put, changed and removed while the folder is read.
-func TestDiskScanMeanwhile(t *testing.T) {
+func TestDiskChangesDuringScan(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := startDisk(t, DiskOptions{Dir: dir})
@@ -95,7 +95,7 @@ func TestDiskScanMeanwhile(t *testing.T) {
 			id := newDiskID()
 			put[id] = true
 			puts.Add(1)
-			d.put(diskPiece{diskMetaOf(id), 0, []byte("new")}, func(ok bool) {
+			d.put(diskChunk{diskMetaOf(id), 0, []byte("new")}, func(ok bool) {
 				if !ok {
 					t.Error("refused")
 				}
@@ -118,11 +118,11 @@ func TestDiskScanMeanwhile(t *testing.T) {
 	puts.Wait()
 	cancel()
 	<-ended
-	if got := folderSum(t, dir); got != d.Used() {
+	if got := dirSize(t, dir); got != d.Used() {
 		t.Errorf("files take %d, used = %d", got, d.Used())
 	}
 	want := 2*objects - len(removed) + len(put)
-	if got := len(folderFiles(t, dir)); got != want {
+	if got := len(dirFiles(t, dir)); got != want {
 		t.Errorf("%d files, want %d", got, want)
 	}
 }
@@ -138,7 +138,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 			r.mustWrite(diskMetaOf(newDiskID()), 0, make([]byte, 60<<10))
 		}
 		r.stop()
-		full := folderSum(t, dir)
+		full := dirSize(t, dir)
 		o.Policy, o.Log, o.New, o.Hash, o.Gone = "lru", proxytest.Logger(t), newTestRecord, xxhash.Sum64String, func(Record, int) {}
 		d, err := OpenDisk(o)
 		if err != nil {
@@ -146,12 +146,12 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan bool, 1)
-		d.put(diskPiece{diskMetaOf(newDiskID()), 0, make([]byte, 60<<10)}, func(ok bool) { done <- ok })
+		d.put(diskChunk{diskMetaOf(newDiskID()), 0, make([]byte, 60<<10)}, func(ok bool) { done <- ok })
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
 			d.Run(ctx, func(Record, int) { //nolint:errcheck // has none
-				if got := folderSum(t, dir); got > full {
+				if got := dirSize(t, dir); got > full {
 					t.Errorf("files take %d while the folder is read, the limit is %d", got, o.Limit)
 				}
 			})
@@ -161,7 +161,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 		}
 		cancel()
 		<-ended
-		if got := folderSum(t, dir); got > o.Limit || got != d.Used() {
+		if got := dirSize(t, dir); got > o.Limit || got != d.Used() {
 			t.Errorf("files take %d, used = %d, the limit is %d", got, d.Used(), o.Limit)
 		}
 	})
@@ -186,7 +186,7 @@ func TestDiskScanCancelled(t *testing.T) {
 			cancel()
 		}
 		called := 0
-		d.put(diskPiece{diskMetaOf(newDiskID()), 0, []byte("body")}, func(bool) { called++ })
+		d.put(diskChunk{diskMetaOf(newDiskID()), 0, []byte("body")}, func(bool) { called++ })
 		found := 0
 		if err := d.Run(ctx, func(Record, int) {
 			if found++; found == stopAt {

@@ -29,14 +29,14 @@ type diskFile struct {
 	length int64  // of the body
 	sum    uint64 // of the body
 
-	revision uint32 // of the meta in the file
-	at       int64  // where the body begins; see openFile
-	weight   int64  // bytes on the disk; 0 while there is no file
-	stored   bool   // it can be read
-	verified bool   // since the start
-	busy     bool
-	dying    bool
-	report   bool // Gone is to be told
+	revision   uint32 // of the meta in the file
+	bodyOffset int64  // where the body begins; see openFile
+	weight     int64  // bytes on the disk; 0 while there is no file
+	stored     bool   // it can be read
+	verified   bool   // since the start
+	busy       bool
+	removing   bool
+	notifyGone bool // Gone is to be told
 }
 
 func (f *diskFile) name() chunkName { return chunkName{f.id, f.n} }
@@ -44,7 +44,7 @@ func (f *diskFile) name() chunkName { return chunkName{f.id, f.n} }
 func (f *diskFile) key() uint64 { return f.name().key() }
 
 // live is whether the file is there and will be.
-func (f *diskFile) live() bool { return f.stored && !f.dying }
+func (f *diskFile) isLive() bool { return f.stored && !f.removing }
 
 // search returns where the file of a chunk is, or would be.
 func (o *diskObject) search(n int) (int, bool) {
@@ -52,7 +52,7 @@ func (o *diskObject) search(n int) (int, bool) {
 }
 
 // chosen returns the files of these chunks, all if there are none.
-func (o *diskObject) chosen(n []int) []*diskFile {
+func (o *diskObject) selectFiles(n []int) []*diskFile {
 	if len(n) == 0 {
 		return slices.Clone(o.files)
 	}
@@ -83,7 +83,7 @@ func (d *Disk) lookup(id uint64, n int, verified bool) (*diskFile, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch f := d.find(id, n); {
-	case f == nil, !f.live():
+	case f == nil, !f.isLive():
 		return nil, errNotOnDisk
 	case verified && !f.verified:
 		return nil, ErrUnverified
@@ -92,24 +92,24 @@ func (d *Disk) lookup(id uint64, n int, verified bool) (*diskFile, error) {
 	}
 }
 
-func (d *Disk) verified(f *diskFile) {
+func (d *Disk) markVerified(f *diskFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f.verified = true
 }
 
 // admit puts a new, busy file for a piece into the table. mu is held.
-func (d *Disk) admit(p diskPiece) *diskFile {
+func (d *Disk) addFile(p diskChunk) *diskFile {
 	id := p.Meta.Stored().ID
 	o := d.files.objects[id]
 	if o == nil {
 		o = &diskObject{meta: p.Meta}
 		d.files.objects[id] = o
-		if d.files.fresh != nil {
-			d.files.fresh[id] = struct{}{}
+		if d.files.addedDuringScan != nil {
+			d.files.addedDuringScan[id] = struct{}{}
 		}
-	} else if newer(p.Meta.Stored(), o.meta.Stored()) {
-		d.renewed(o, p.Meta)
+	} else if isNewer(p.Meta.Stored(), o.meta.Stored()) {
+		d.setMeta(o, p.Meta)
 	}
 	return o.insert(&diskFile{id: id, n: p.N, length: int64(len(p.Body)), busy: true})
 }
@@ -123,23 +123,23 @@ func (o *diskObject) insert(f *diskFile) *diskFile {
 
 // newer is whether a piece came with a meta that update was not told of, but should
 // have been.
-func newer(a, b *Meta) bool {
+func isNewer(a, b *Meta) bool {
 	return a.Answered.After(b.Answered) || a.Answered.Equal(b.Answered) && a.Size >= 0 && b.Size < 0
 }
 
 // renewed gives an object another meta. mu is held.
-func (d *Disk) renewed(o *diskObject, m Record) {
+func (d *Disk) setMeta(o *diskObject, m Record) {
 	if o.meta != m {
 		o.meta = m
 		o.revision++
 		o.current = 0
-		d.settle(o)
+		d.scheduleUpdate(o)
 	}
 }
 
 // settle sees to it that a file of the object has the newest meta. mu is held.
-func (d *Disk) settle(o *diskObject) {
-	if o.current == 0 && !o.stale && o.lowest() != nil {
+func (d *Disk) scheduleUpdate(o *diskObject) {
+	if o.current == 0 && !o.stale && o.firstIdleFile() != nil {
 		o.stale = true
 		d.work.stale = append(d.work.stale, o)
 		d.changed.Broadcast()
@@ -147,9 +147,9 @@ func (d *Disk) settle(o *diskObject) {
 }
 
 // lowest returns the first file that can be changed.
-func (o *diskObject) lowest() *diskFile {
+func (o *diskObject) firstIdleFile() *diskFile {
 	for _, f := range o.files {
-		if f.live() && !f.busy {
+		if f.isLive() && !f.busy {
 			return f
 		}
 	}
@@ -157,8 +157,8 @@ func (o *diskObject) lowest() *diskFile {
 }
 
 // born says that a file is there now, unless it was to die meanwhile. mu is held.
-func (d *Disk) born(f *diskFile) bool {
-	if f.dying {
+func (d *Disk) markStored(f *diskFile) bool {
+	if f.removing {
 		return false
 	}
 	f.stored = true
@@ -169,24 +169,24 @@ func (d *Disk) born(f *diskFile) bool {
 }
 
 // kill ends the life of a file; whether it is the caller who has to remove it is returned. mu is held.
-func (d *Disk) kill(f *diskFile, report bool) (mine bool) {
-	if f.dying {
+func (d *Disk) markRemoving(f *diskFile, report bool) (owned bool) {
+	if f.removing {
 		return false
 	}
-	f.dying, f.report = true, report
+	f.removing, f.notifyGone = true, report
 	if f.stored && f.revision == f.object.revision {
 		f.object.current--
 	}
-	d.settle(f.object)
+	d.scheduleUpdate(f.object)
 	d.changed.Broadcast()
 	return !f.busy
 }
 
 // doom lets a file be removed by a writer, soon. mu is held.
-func (d *Disk) doom(f *diskFile, report bool) {
-	if d.kill(f, report) {
+func (d *Disk) scheduleRemoval(f *diskFile, report bool) {
+	if d.markRemoving(f, report) {
 		d.index.remove(f.key())
-		d.work.doomed = append(d.work.doomed, f)
+		d.work.removals = append(d.work.removals, f)
 	}
 }
 
@@ -195,18 +195,18 @@ func (d *Disk) release(f *diskFile) {
 	var dying bool
 	d.locked(func() {
 		f.busy = false
-		if dying = f.dying; !dying {
-			d.settle(f.object)
+		if dying = f.removing; !dying {
+			d.scheduleUpdate(f.object)
 		}
 	})
 	if dying {
 		d.index.remove(f.key())
-		d.bury(f)
+		d.removeFile(f)
 	}
 }
 
 // forget takes a file out of the table. mu is held.
-func (d *Disk) forget(f *diskFile) {
+func (d *Disk) dropFile(f *diskFile) {
 	o := f.object
 	if i, ok := o.search(f.n); ok {
 		o.files = slices.Delete(o.files, i, i+1)
@@ -220,7 +220,7 @@ func (d *Disk) forget(f *diskFile) {
 
 // bury removes the file of one that is dying and that nobody else will. If the
 // disk does not let it, it is tried again after the pause.
-func (d *Disk) bury(f *diskFile) {
+func (d *Disk) removeFile(f *diskFile) {
 	var err error
 	if f.weight > 0 {
 		err = d.unlink(d.path(f.name()))
@@ -231,12 +231,12 @@ func (d *Disk) bury(f *diskFile) {
 	var report bool
 	var m Record
 	d.locked(func() {
-		report, m = f.report, f.object.meta
-		f.report = false
+		report, m = f.notifyGone, f.object.meta
+		f.notifyGone = false
 		if err != nil {
-			d.work.doomed = append(d.work.doomed, f)
+			d.work.removals = append(d.work.removals, f)
 		} else {
-			d.forget(f)
+			d.dropFile(f)
 		}
 	})
 	if report {
@@ -246,10 +246,10 @@ func (d *Disk) bury(f *diskFile) {
 
 // unlink removes a file, if it is one and there.
 func (d *Disk) unlink(name string) error {
-	if d.left.Load() {
+	if d.closed.Load() {
 		return nil
 	}
-	err := d.calls.remove(name)
+	err := d.fs.remove(name)
 	if err == nil {
 		return nil
 	}
@@ -261,7 +261,7 @@ func (d *Disk) unlink(name string) error {
 
 // pause counts a failure and stops writing for a while.
 func (d *Disk) pause(err error) {
-	time.AfterFunc(d.faults.pause(err), d.wake)
+	time.AfterFunc(d.backoff.pause(err), d.wake)
 	d.wake()
 }
 

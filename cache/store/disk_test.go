@@ -27,7 +27,7 @@ func TestDiskRoundTrip(t *testing.T) {
 		r.mustOpen(m.ID, n, b)
 		r.mustRead(m.ID, n, b)
 	}
-	if got, want := r.Used(), folderSum(t, dir); got != want {
+	if got, want := r.Used(), dirSize(t, dir); got != want {
 		t.Errorf("used = %d, files take %d", got, want)
 	}
 	r.stop()
@@ -46,7 +46,7 @@ func TestDiskRoundTrip(t *testing.T) {
 		r.mustRead(m.ID, n, b)
 		r.mustOpen(m.ID, n, b)
 	}
-	if got, want := r.Used(), folderSum(t, dir); got != want {
+	if got, want := r.Used(), dirSize(t, dir); got != want {
 		t.Errorf("used = %d, files take %d", got, want)
 	}
 }
@@ -77,9 +77,9 @@ func TestDiskRemove(t *testing.T) {
 		t.Errorf("open what was removed: %v", err)
 	}
 	r.mustOpen(m.ID, 2, []byte("body"))
-	r.eventually("the file goes", func() bool { return len(folderFiles(t, dir)) == 3 })
+	r.eventually("the file goes", func() bool { return len(dirFiles(t, dir)) == 3 })
 	r.Remove(m.ID)
-	r.eventually("all files go", func() bool { return len(folderFiles(t, dir)) == 0 && r.Used() == 0 })
+	r.eventually("all files go", func() bool { return len(dirFiles(t, dir)) == 0 && r.Used() == 0 })
 	if len(r.gone) > 0 {
 		t.Errorf("Gone was told of %v", r.gone)
 	}
@@ -91,26 +91,26 @@ func TestDiskRemove(t *testing.T) {
 func TestDiskRemoveWhileWritten(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	renaming, goOn := make(chan struct{}), make(chan struct{})
+	renaming, resume := make(chan struct{}), make(chan struct{})
 	r := startDisk(t, DiskOptions{Dir: dir}, func(d *Disk) {
-		d.calls.rename = func(from, to string) error {
+		d.fs.rename = func(from, to string) error {
 			renaming <- struct{}{}
-			<-goOn
+			<-resume
 			return os.Rename(from, to)
 		}
 	})
 	done := make(chan bool, 2)
-	r.put(diskPiece{diskMetaOf(5), 0, []byte("body")}, func(ok bool) { done <- ok })
+	r.put(diskChunk{diskMetaOf(5), 0, []byte("body")}, func(ok bool) { done <- ok })
 	<-renaming
 	r.Remove(5, 0)
 	if r.write(diskMetaOf(5), 0, []byte("other")) {
 		t.Error("put of a chunk whose file is still to be removed: accepted")
 	}
-	close(goOn)
+	close(resume)
 	if <-done {
 		t.Error("done(true) for what was removed")
 	}
-	r.eventually("the file goes", func() bool { return len(folderFiles(t, dir)) == 0 && r.Used() == 0 })
+	r.eventually("the file goes", func() bool { return len(dirFiles(t, dir)) == 0 && r.Used() == 0 })
 }
 
 func TestDiskQueueFull(t *testing.T) {
@@ -130,12 +130,12 @@ func TestDiskQueueFull(t *testing.T) {
 		}
 		body := make([]byte, 1<<20)
 		for n := range 70 {
-			d.put(diskPiece{diskMetaOf(9), n, body}, done)
+			d.put(diskChunk{diskMetaOf(9), n, body}, done)
 		}
 		if no.Load() != 6 {
 			t.Errorf("of 70 MiB %d are refused before run, want 6", no.Load())
 		}
-		d.put(diskPiece{diskMetaOf(9), 3, body}, done) // is in the queue
+		d.put(diskChunk{diskMetaOf(9), 3, body}, done) // is in the queue
 		if no.Load() != 7 {
 			t.Error("a chunk that is queued was queued again")
 		}
@@ -147,20 +147,20 @@ func TestDiskQueueFull(t *testing.T) {
 		if yes.Load() != 64 || no.Load() != 7 {
 			t.Errorf("done: %d on the disk and %d not, want 64 and 7", yes.Load(), no.Load())
 		}
-		d.put(diskPiece{diskMetaOf(10), 0, nil}, done)
+		d.put(diskChunk{diskMetaOf(10), 0, nil}, done)
 		if no.Load() != 8 {
 			t.Error("put after the end was not refused at once")
 		}
 	})
 }
 
-func TestDiskFolderInUse(t *testing.T) {
+func TestDiskDirectoryInUse(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := startDisk(t, DiskOptions{Dir: dir})
 	o := DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}
 	_, err := OpenDisk(o)
-	if err == nil || !strings.Contains(err.Error(), dir) || !errors.Is(err, errFolderInUse) {
+	if err == nil || !strings.Contains(err.Error(), dir) || !errors.Is(err, errDirInUse) {
 		t.Errorf("open a folder in use: %v", err)
 	}
 	r.stop()
@@ -168,7 +168,7 @@ func TestDiskFolderInUse(t *testing.T) {
 	r.mustWrite(diskMetaOf(1), 0, nil)
 }
 
-func TestDiskFolderImpossible(t *testing.T) {
+func TestDiskDirectoryIsAFile(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {

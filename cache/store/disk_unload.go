@@ -19,10 +19,10 @@ func (d *Disk) NumLoaded() int {
 }
 
 // Noted is how many objects there are of which only a note is kept.
-func (d *Disk) NumStubs() int { return int(d.notes.count.Load()) }
+func (d *Disk) NumStubs() int { return int(d.stubs.count.Load()) }
 
 // Sleeps reports whether there is a note of a key.
-func (d *Disk) HasStub(key string) bool { return d.NumStubs() > 0 && d.notes.has(d.o.Hash(key)) }
+func (d *Disk) HasStub(key string) bool { return d.NumStubs() > 0 && d.stubs.has(d.o.Hash(key)) }
 
 // Scanned is closed when the folder has been read.
 func (d *Disk) Scanned() <-chan struct{} { return d.scanned }
@@ -46,24 +46,24 @@ func (d *Disk) Unload(m Record) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o := d.files.objects[m.Stored().ID]
-	return o != nil && o.meta == m && d.reduce(o, false)
+	return o != nil && o.meta == m && d.replaceWithStub(o, false)
 }
 
 // reduce puts a note in the place of an object, if all its files are there, and busy or not. mu is held.
-func (d *Disk) reduce(o *diskObject, busy bool) bool {
+func (d *Disk) replaceWithStub(o *diskObject, busy bool) bool {
 	if o.stale || o.current == 0 {
 		return false
 	}
 	m := o.meta.Stored()
-	n := note{id: m.ID, verified: true}
+	n := objectStub{id: m.ID, verified: true}
 	for _, f := range o.files {
-		if !f.live() || f.busy != busy || f.n >= noteChunks {
+		if !f.isLive() || f.busy != busy || f.n >= maxStubChunks {
 			return false
 		}
 		n.chunks |= 1 << f.n
 		n.verified = n.verified && f.verified
 	}
-	d.notes.add(d.o.Hash(m.Key), n)
+	d.stubs.add(d.o.Hash(m.Key), n)
 	delete(d.files.objects, m.ID)
 	return true
 }
@@ -75,7 +75,7 @@ func (d *Disk) LoadStubs(key string) (any bool) {
 		return false
 	}
 	hash := d.o.Hash(key)
-	all, done, busy := d.notes.take(hash)
+	all, done, busy := d.stubs.take(hash)
 	if busy != nil {
 		<-busy
 		return true
@@ -86,25 +86,25 @@ func (d *Disk) LoadStubs(key string) (any bool) {
 	defer done()
 	buf := make([]byte, diskBlock)
 	for _, n := range all {
-		d.recall(hash, n, buf)
+		d.loadStub(hash, n, buf)
 	}
 	return true
 }
 
 // recall makes an object known again. What cannot be read now stays a note.
-func (d *Disk) recall(hash uint64, n note, buf []byte) {
+func (d *Disk) loadStub(hash uint64, n objectStub, buf []byte) {
 	later := false
-	o := d.gather(n.names(), buf, func(c chunkName, size int64, err error) {
-		if err != errPart {
-			d.faults.count(err)
+	o := d.readObject(n.names(), buf, func(c chunkName, size int64, err error) {
+		if err != errIncomplete {
+			d.backoff.count(err)
 		}
-		if later = later || err != errPart && !isLost(err); !later {
-			d.erase(c, size)
+		if later = later || err != errIncomplete && !isPermanent(err); !later {
+			d.removeStubFile(c, size)
 		}
 	})
 	switch {
 	case later:
-		d.notes.add(hash, n)
+		d.stubs.add(hash, n)
 		return
 	case o == nil:
 		return
@@ -113,7 +113,7 @@ func (d *Disk) recall(hash uint64, n note, buf []byte) {
 		f.verified = n.verified
 	}
 	files := slices.Clone(o.files)
-	o.count()
+	o.countCurrent()
 	d.locked(func() { d.files.objects[o.meta.Stored().ID] = o })
 	d.announce(files)
 }
@@ -131,7 +131,7 @@ func (f *diskFile) ref(weight int64) fileRef {
 func (s fileRef) name() chunkName { return chunkName{s.id, int(s.n)} }
 
 // erase removes a file of which there was only a note.
-func (d *Disk) erase(c chunkName, size int64) {
+func (d *Disk) removeStubFile(c chunkName, size int64) {
 	if s, ok := d.index.remove(c.key()); ok {
 		size = int64(s.blocks) * diskBlock
 	}
@@ -143,31 +143,31 @@ func (d *Disk) erase(c chunkName, size int64) {
 }
 
 // condemned returns a file that is to go. It is nil if there was only a note of it: then it has gone.
-func (d *Disk) condemned(s fileRef) *diskFile {
+func (d *Disk) resolveEvicted(s fileRef) *diskFile {
 	c := s.name()
-	if f := d.lookFor(c); f != nil {
+	if f := d.findLocked(c); f != nil {
 		return f
 	}
-	_, m, err := d.tell(c, make([]byte, diskBlock))
-	if err == nil && !d.notes.drop(d.o.Hash(m.Stored().Key), c) { // its object may have other chunks
+	_, m, err := d.readRecord(c, make([]byte, diskBlock))
+	if err == nil && !d.stubs.drop(d.o.Hash(m.Stored().Key), c) { // its object may have other chunks
 		d.LoadStubs(m.Stored().Key)
-		if f := d.lookFor(c); f != nil {
+		if f := d.findLocked(c); f != nil {
 			return f
 		}
 	}
-	d.erase(c, int64(s.blocks)*diskBlock)
+	d.removeStubFile(c, int64(s.blocks)*diskBlock)
 	return nil
 }
 
-func (d *Disk) lookFor(c chunkName) *diskFile {
+func (d *Disk) findLocked(c chunkName) *diskFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.find(c.id, c.n)
 }
 
 // tell reads what a file says of its object.
-func (d *Disk) tell(c chunkName, buf []byte) (h diskHead, m Record, err error) {
-	if h, _, err = d.inspect(c, buf); err == nil {
+func (d *Disk) readRecord(c chunkName, buf []byte) (h fileHeader, m Record, err error) {
+	if h, _, err = d.readFileHeader(c, buf); err == nil {
 		m, err = decode(h.meta, d.o.New())
 	}
 	return h, m, err
@@ -175,21 +175,21 @@ func (d *Disk) tell(c chunkName, buf []byte) (h diskHead, m Record, err error) {
 
 // EachAsleep calls f with what the files say of each object of which there is a note, and with the numbers of its chunks,
 // until it returns false. It reports whether it has come to all of them. With rests it works a fifth of the time only, for the sake of others.
-func (d *Disk) EachStub(ctx context.Context, rests bool, f func(m Record, chunks []int) bool) (all bool) {
+func (d *Disk) EachStub(ctx context.Context, throttle bool, f func(m Record, chunks []int) bool) (all bool) {
 	all = true
 	buf := make([]byte, diskBlock)
-	for i := range d.notes.shards {
-		began, noted := time.Now(), d.notes.shards[i].list()
-		for _, n := range noted {
-			_, m, err := d.tell(n.names()[0], buf)
+	for i := range d.stubs.shards {
+		began, stubs := time.Now(), d.stubs.shards[i].list()
+		for _, n := range stubs {
+			_, m, err := d.readRecord(n.names()[0], buf)
 			switch {
 			case err != nil:
-				all = all && isLost(err)
+				all = all && isPermanent(err)
 			case ctx.Err() != nil, !f(m, n.numbers()):
 				return false
 			}
 		}
-		if rests && len(noted) > 0 {
+		if throttle && len(stubs) > 0 {
 			proxy.Sleep(ctx, 4*time.Since(began))
 		}
 	}

@@ -7,21 +7,21 @@ import (
 
 var (
 	errUnwritable = errors.New("no room for what is known of an object") // now or later
-	errNotNow     = errors.New("not now")
+	errRetryLater = errors.New("not now")
 )
 
 // renew writes an object's newest meta into its first file. buf is as in serve. Where that is not
 // possible the file goes, and it is the next one's turn: what is left would be an object as it
 // once was.
-func (d *Disk) renew(o *diskObject, buf []byte) []byte {
-	f := d.pick(o)
+func (d *Disk) updateMeta(o *diskObject, buf []byte) []byte {
+	f := d.pickForUpdate(o)
 	if f == nil {
 		return buf
 	}
-	var h diskHead
+	var h fileHeader
 	var err error
 	if p := d.protect(func() {
-		if h, buf, err = d.head(f, f.sum, buf); err != nil {
+		if h, buf, err = d.buildHeader(f, f.sum, buf); err != nil {
 			err = errors.Join(errUnwritable, err)
 		} else {
 			err = d.rewrite(f, &h, buf)
@@ -31,11 +31,11 @@ func (d *Disk) renew(o *diskObject, buf []byte) []byte {
 	}
 	switch {
 	case err == nil:
-		d.rewritten(f, &h)
-	case errors.Is(err, errNotNow):
-	case isLost(err), errors.Is(err, errUnwritable):
-		d.faults.count(err)
-		d.locked(func() { d.kill(f, true) })
+		d.markRewritten(f, &h)
+	case errors.Is(err, errRetryLater):
+	case isPermanent(err), errors.Is(err, errUnwritable):
+		d.backoff.count(err)
+		d.locked(func() { d.markRemoving(f, true) })
 	default:
 		d.pause(err)
 	}
@@ -44,14 +44,14 @@ func (d *Disk) renew(o *diskObject, buf []byte) []byte {
 }
 
 // pick returns the file to write an object's meta into, busy; nil if there is none, or no need.
-func (d *Disk) pick(o *diskObject) *diskFile {
+func (d *Disk) pickForUpdate(o *diskObject) *diskFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o.stale = false
 	if o.current > 0 {
 		return nil
 	}
-	f := o.lowest()
+	f := o.firstIdleFile()
 	if f != nil {
 		f.busy = true
 	}
@@ -59,20 +59,20 @@ func (d *Disk) pick(o *diskObject) *diskFile {
 }
 
 // rewritten says that a file has another head now.
-func (d *Disk) rewritten(f *diskFile, h *diskHead) {
+func (d *Disk) markRewritten(f *diskFile, h *fileHeader) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	f.revision, f.at = h.revision, h.at
-	if f.live() && f.revision == f.object.revision {
+	f.revision, f.bodyOffset = h.revision, h.bodyOffset
+	if f.isLive() && f.revision == f.object.revision {
 		f.object.current++
 	}
 }
 
 // rewrite gives a file another head: in place if one block holds it, which no dying process
 // leaves half written; else in a new file.
-func (d *Disk) rewrite(f *diskFile, h *diskHead, head []byte) error {
-	if len(head) > diskBlock || f.at != diskBlock {
-		return d.move(f, h, head)
+func (d *Disk) rewrite(f *diskFile, h *fileHeader, head []byte) error {
+	if len(head) > diskBlock || f.bodyOffset != diskBlock {
+		return d.replaceFile(f, h, head)
 	}
 	file, err := os.OpenFile(d.path(f.name()), os.O_WRONLY, 0)
 	if err != nil {
@@ -83,7 +83,7 @@ func (d *Disk) rewrite(f *diskFile, h *diskHead, head []byte) error {
 }
 
 // move writes a file with another head in the place of the one that is there. Both are there for a moment.
-func (d *Disk) move(f *diskFile, h *diskHead, head []byte) error {
+func (d *Disk) replaceFile(f *diskFile, h *fileHeader, head []byte) error {
 	body := make([]byte, f.length)
 	if err := d.readFile(f, body); err != nil {
 		return err
@@ -94,7 +94,7 @@ func (d *Disk) move(f *diskFile, h *diskHead, head []byte) error {
 		return errUnwritable
 	}
 	if !d.reserve(f, h.size()) {
-		return d.whyNot(f)
+		return d.reserveError(f)
 	}
 	if err := d.create(h, head, body); err != nil {
 		d.unreserve(f, h.size())
@@ -106,11 +106,11 @@ func (d *Disk) move(f *diskFile, h *diskHead, head []byte) error {
 
 // whyNot tells whether it is worth trying again what reserve has refused. It is not when the end
 // has come before the folder was read.
-func (d *Disk) whyNot(f *diskFile) error {
+func (d *Disk) reserveError(f *diskFile) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if f.dying || d.stuck() {
-		return errNotNow
+	if f.removing || d.isBlocked() {
+		return errRetryLater
 	}
 	return errUnwritable
 }

@@ -10,14 +10,14 @@ import (
 )
 
 // changedMeta is a meta with a mark and a header of about size bytes.
-func changedMeta(m *testRecord, mark string, size int) *testRecord {
+func changedMeta(m *testRecord, tag string, size int) *testRecord {
 	c := *m
-	c.Header = http.Header{"X-Mark": {mark}, "X-Long": {strings.Repeat("x", size)}}
+	c.Header = http.Header{"X-Mark": {tag}, "X-Long": {strings.Repeat("x", size)}}
 	return &c
 }
 
 // settled waits until the newest meta of an object is on the disk.
-func (r *diskRig) settled(id uint64) {
+func (r *testDisk) waitForMeta(id uint64) {
 	r.t.Helper()
 	r.eventually("the meta is written", func() bool {
 		r.Disk.mu.Lock()
@@ -28,12 +28,12 @@ func (r *diskRig) settled(id uint64) {
 }
 
 // marks checks that after a restart all chunks of an object are found with the mark.
-func marks(t *testing.T, dir string, id uint64, chunks int, mark string) *diskRig {
+func expectMarkAfterRestart(t *testing.T, dir string, id uint64, chunks int, tag string) *testDisk {
 	t.Helper()
 	r := startDisk(t, DiskOptions{Dir: dir})
 	for c, m := range r.found {
-		if got := m.Header.Get("X-Mark"); c.id == id && got != mark {
-			t.Errorf("found %v with the meta %q, want %q", c, got, mark)
+		if got := m.Header.Get("X-Mark"); c.id == id && got != tag {
+			t.Errorf("found %v with the meta %q, want %q", c, got, tag)
 		}
 	}
 	if len(r.found) != chunks {
@@ -54,23 +54,23 @@ func TestDiskUpdate(t *testing.T) {
 		}
 		r.Update(changedMeta(m, "first", size))
 		r.Update(changedMeta(m, "second", size))
-		r.settled(m.ID)
+		r.waitForMeta(m.ID)
 		for n := range 3 {
 			r.mustOpen(m.ID, n, diskBodyOf(m.ID, n))
 		}
 		r.stop()
-		if got, want := r.Used(), folderSum(t, dir); got != want {
+		if got, want := r.Used(), dirSize(t, dir); got != want {
 			t.Errorf("header of %d bytes: used = %d, files take %d", size, got, want)
 		}
-		r = marks(t, dir, m.ID, 3, "second")
+		r = expectMarkAfterRestart(t, dir, m.ID, 3, "second")
 		for n := range 3 {
 			r.mustRead(m.ID, n, diskBodyOf(m.ID, n))
 		}
 		r.Update(changedMeta(m, "third", 0))
-		r.settled(m.ID)
+		r.waitForMeta(m.ID)
 		r.mustOpen(m.ID, 0, diskBodyOf(m.ID, 0))
 		r.stop()
-		r = marks(t, dir, m.ID, 3, "third")
+		r = expectMarkAfterRestart(t, dir, m.ID, 3, "third")
 		r.Remove(m.ID)
 		r.stop()
 	}
@@ -89,13 +89,13 @@ func TestDiskUpdateSurvivesItsFile(t *testing.T) {
 		r.mustWrite(m, n, diskBodyOf(m.ID, n))
 	}
 	r.Update(changedMeta(m, "new", 0))
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	r.Remove(m.ID, 0)
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	r.Remove(m.ID, 1)
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	r.stop()
-	marks(t, dir, m.ID, 1, "new")
+	expectMarkAfterRestart(t, dir, m.ID, 1, "new")
 }
 
 // A chunk that comes later has the meta of the last update, unless its own is newer.
@@ -107,44 +107,44 @@ func TestDiskUpdateThenPut(t *testing.T) {
 	r.mustWrite(m, 0, nil)
 	r.Update(changedMeta(m, "purged", 0))
 	r.mustWrite(m, 1, nil)
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	r.stop()
-	r = marks(t, dir, m.ID, 2, "purged")
+	r = expectMarkAfterRestart(t, dir, m.ID, 2, "purged")
 	newer := changedMeta(m, "newer", 0)
 	newer.Answered = m.Answered.Add(time.Second)
 	r.mustWrite(newer, 2, nil)
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	r.Remove(m.ID, 2)
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	r.stop()
-	r = marks(t, dir, m.ID, 2, "newer")
+	r = expectMarkAfterRestart(t, dir, m.ID, 2, "newer")
 	growing := changedMeta(newer, "growing", 0)
 	growing.Size, growing.Answered = -1, newer.Answered.Add(time.Second)
 	r.Update(growing)
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	whole := changedMeta(growing, "whole", 0)
 	whole.Size = newer.Size
 	r.mustWrite(whole, 2, nil)
-	r.settled(m.ID)
+	r.waitForMeta(m.ID)
 	r.stop()
-	marks(t, dir, m.ID, 3, "whole")
+	expectMarkAfterRestart(t, dir, m.ID, 3, "whole")
 }
 
 // Of many updates only the newest is written.
 func TestDiskUpdatesCoalesce(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	renaming, goOn := make(chan struct{}), make(chan struct{})
+	renaming, resume := make(chan struct{}), make(chan struct{})
 	r := startDisk(t, DiskOptions{Dir: dir})
 	m := diskMetaOf(newDiskID())
 	r.mustWrite(m, 0, []byte("body"))
-	r.calls.rename = func(from, to string) error {
+	r.fs.rename = func(from, to string) error {
 		renaming <- struct{}{}
-		<-goOn
+		<-resume
 		return os.Rename(from, to)
 	}
 	for n := 1; n <= diskWriters; n++ {
-		r.put(diskPiece{m, n, nil}, func(bool) {})
+		r.put(diskChunk{m, n, nil}, func(bool) {})
 		<-renaming
 	}
 	for range 1000 {
@@ -156,14 +156,14 @@ func TestDiskUpdatesCoalesce(t *testing.T) {
 		t.Errorf("%d updates wait, want 1", len(r.work.stale))
 	}
 	r.Disk.mu.Unlock()
-	close(goOn)
-	r.settled(m.ID)
+	close(resume)
+	r.waitForMeta(m.ID)
 	r.stop()
 	b, err := os.ReadFile(r.path(chunkName{m.ID, 0}))
 	if err != nil || !bytes.HasSuffix(b, []byte("body")) || bytes.Contains(b, []byte("not this")) {
 		t.Errorf("file: %v", err)
 	}
-	marks(t, dir, m.ID, 1+diskWriters, "this")
+	expectMarkAfterRestart(t, dir, m.ID, 1+diskWriters, "this")
 }
 
 // A meta that no file can have must not leave the object as it once was.
@@ -175,11 +175,11 @@ func TestDiskUpdateImpossible(t *testing.T) {
 	for n := range 3 {
 		r.mustWrite(m, n, nil)
 	}
-	r.Update(changedMeta(m, "too long", diskMeta))
+	r.Update(changedMeta(m, "too long", maxMetaSize))
 	for n := range 3 {
-		r.eventually("Gone is told", func() bool { return r.goneTimes(chunkName{m.ID, n}) == 1 })
+		r.eventually("Gone is told", func() bool { return r.goneCount(chunkName{m.ID, n}) == 1 })
 	}
-	if files := folderFiles(t, dir); len(files) > 0 {
+	if files := dirFiles(t, dir); len(files) > 0 {
 		t.Errorf("%v is left", files)
 	}
 }

@@ -17,20 +17,20 @@ type Fill struct {
 	To      int64 // one behind its last byte; -1: the end, wherever it is
 	Partial bool  // not the whole object
 
-	o     *Object
-	pos   int64 // of the next byte; guarded by o.mu
-	shown bool  // viewers may have had the beginning
-	began time.Time
+	o         *Object
+	pos       int64 // of the next byte; guarded by o.mu
+	published bool  // viewers may have had the beginning
+	began     time.Time
 
-	n     int     // the chunk that is being filled
-	c     *Chunk  // nil: not by this body
-	full  int     // its length when it is complete
-	skip  []byte  // where bytes go that are there already
-	ready []ready // for the disk
+	n       int            // the chunk that is being filled
+	c       *Chunk         // nil: not by this body
+	full    int            // its length when it is complete
+	discard []byte         // where bytes go that are there already
+	pending []pendingChunk // for the disk
 }
 
 // A ready is a chunk that is complete, held once more.
-type ready struct {
+type pendingChunk struct {
 	n int
 	c *Chunk
 }
@@ -49,7 +49,7 @@ func (b *Fill) Begin(o *Object) {
 func (b *Fill) begin(o *Object) {
 	b.o = o
 	b.pos, b.n, b.began = b.From, -1, time.Now()
-	b.o.bodies = append(b.o.bodies, b)
+	b.o.fills = append(b.o.fills, b)
 }
 
 // End takes it out again; what was left incomplete goes.
@@ -57,34 +57,34 @@ func (b *Fill) End(err error) {
 	o := b.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	b.letGo()
-	o.bodies = slices.DeleteFunc(o.bodies, func(g *Fill) bool { return g == b })
-	if o.audience.readers == 0 {
-		o.parted()
+	b.releaseChunk()
+	o.fills = slices.DeleteFunc(o.fills, func(g *Fill) bool { return g == b })
+	if o.readers.count == 0 {
+		o.unpinUnneeded()
 	}
 	o.err = err
 	switch {
-	case err == nil, errors.Is(err, ErrAbandoned), errors.Is(err, ErrNoMemory) && o.sliced():
+	case err == nil, errors.Is(err, ErrAbandoned), errors.Is(err, ErrNoMemory) && o.isSliced():
 	case !b.Partial, !o.meta().Sliced, errors.Is(err, ErrChanged):
-		o.die() // its readers may still have slices fetched, if nothing has changed
+		o.invalidate() // its readers may still have slices fetched, if nothing has changed
 	}
-	if len(o.bodies) == 0 {
-		o.audience.followers = nil
+	if len(o.fills) == 0 {
+		o.readers.followers = nil
 	}
-	if !o.anything() {
-		o.die()
+	if !o.hasData() {
+		o.invalidate()
 	}
 	o.notify()
-	o.bury()
+	o.freeIfUnused()
 }
 
 // letGo drops the hold on the current chunk, and the chunk if it is not
 // complete. o.mu is held.
-func (b *Fill) letGo() {
+func (b *Fill) releaseChunk() {
 	if b.c == nil {
 		return
 	}
-	if s := b.o.slot(b.n); s.ram == b.c && !s.whole {
+	if s := b.o.slot(b.n); s.ram == b.c && !s.complete {
 		b.o.vacate(s)
 	}
 	b.c.Unpin()
@@ -97,17 +97,17 @@ func (b *Fill) Run(ctx context.Context, body io.Reader) error {
 		if done, err := b.pace(ctx); done || err != nil {
 			return err
 		}
-		dst, err := b.place(ctx)
+		dst, err := b.buffer(ctx)
 		if err != nil {
 			return err
 		}
 		if len(dst) == 0 {
-			return b.beyond(body)
+			return b.checkEOF(body)
 		}
 		k, err := body.Read(dst)
 		if k > 0 {
-			Evict(b.took(k))
-			b.store()
+			Evict(b.advance(k))
+			b.flushToDisk()
 		}
 		switch {
 		case err == io.EOF:
@@ -119,7 +119,7 @@ func (b *Fill) Run(ctx context.Context, body io.Reader) error {
 }
 
 // beyond is called when all that was wanted has come.
-func (b *Fill) beyond(body io.Reader) error {
+func (b *Fill) checkEOF(body io.Reader) error {
 	if b.Partial {
 		return nil
 	}
@@ -132,13 +132,13 @@ func (b *Fill) beyond(body io.Reader) error {
 
 // Ready takes memory for what comes first. Without an error viewers may be shown the object.
 func (b *Fill) Reserve(ctx context.Context) error {
-	_, err := b.place(ctx)
-	b.shown = err == nil
+	_, err := b.buffer(ctx)
+	b.published = err == nil
 	return err
 }
 
 // place returns where the next bytes go; nothing if no more are wanted.
-func (b *Fill) place(ctx context.Context) ([]byte, error) {
+func (b *Fill) buffer(ctx context.Context) ([]byte, error) {
 	o := b.o
 	m := o.meta()
 	if b.To >= 0 && b.pos >= b.To || m.Size > 0 && b.pos >= m.Size {
@@ -146,7 +146,7 @@ func (b *Fill) place(ctx context.Context) ([]byte, error) {
 	}
 	n := int(b.pos / m.Chunk)
 	if n != b.n {
-		if err := b.enter(ctx, n, m); err != nil {
+		if err := b.beginChunk(ctx, n, m); err != nil {
 			return nil, err
 		}
 	}
@@ -157,27 +157,27 @@ func (b *Fill) place(ctx context.Context) ([]byte, error) {
 	case b.Partial:
 		return nil, nil // somebody else has this, and what comes behind it
 	}
-	if b.skip == nil {
-		b.skip = make([]byte, 32<<10)
+	if b.discard == nil {
+		b.discard = make([]byte, 32<<10)
 	}
-	return b.skip[:min(len(b.skip), b.full-at)], nil
+	return b.discard[:min(len(b.discard), b.full-at)], nil
 }
 
 // enter begins chunk n, if nobody else has it.
-func (b *Fill) enter(ctx context.Context, n int, m *Meta) error {
+func (b *Fill) beginChunk(ctx context.Context, n int, m *Meta) error {
 	o := b.o
 	b.n, b.full = n, m.ChunkLen(n)
 	if o.hasChunk(n) {
 		return nil
 	}
-	c, err := b.room(ctx, o.overhead(n))
+	c, err := b.allocChunk(ctx, o.overhead(n))
 	if err != nil {
 		return err
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if s := o.slot(n); s.ram == nil {
-		s.ram, s.whole = c, false
+		s.ram, s.complete = c, false
 		c.Attach()
 		b.c = c
 		return nil
@@ -187,18 +187,18 @@ func (b *Fill) enter(ctx context.Context, n int, m *Meta) error {
 }
 
 // room returns memory for the chunk that begins, and extra bytes of bookkeeping.
-func (b *Fill) room(ctx context.Context, extra int64) (*Chunk, error) {
+func (b *Fill) allocChunk(ctx context.Context, extra int64) (*Chunk, error) {
 	if c := b.o.tiers.RAM.Alloc(b.full, extra, max(b.o.size(), b.pos), ctx.Done()); c != nil {
 		return c, nil
 	}
-	if b.o.sliced() || !b.shown {
+	if b.o.isSliced() || !b.published {
 		return nil, ErrNoMemory // viewers can have it from the origin
 	}
-	return b.squeeze(ctx, extra)
+	return b.reclaimChunk(ctx, extra)
 }
 
 // took accounts for k bytes that have come, and wakes who waits for them.
-func (b *Fill) took(k int) (gone []RAMEntry) {
+func (b *Fill) advance(k int) (evicted []RAMEntry) {
 	o := b.o
 	o.tiers.Filled.Add(uint64(k))
 	o.mu.Lock()
@@ -207,26 +207,26 @@ func (b *Fill) took(k int) (gone []RAMEntry) {
 	if b.c != nil {
 		b.c.Advance(k)
 		if len(b.c.Bytes()) == b.full {
-			gone = b.complete()
+			evicted = b.complete()
 		}
 	}
 	o.notify()
-	return gone
+	return evicted
 }
 
 // complete hands the current chunk over. o.mu is held.
-func (b *Fill) complete() (gone []RAMEntry) {
+func (b *Fill) complete() (evicted []RAMEntry) {
 	c := b.c
 	o := b.o
-	gone = o.completed(b.n, c)
-	if o.tiers.Disk != nil && !o.dead && b.n <= maxDiskChunk && o.is.Durable() {
-		b.ready = append(b.ready, ready{b.n, c}) // takes over the hold
+	evicted = o.addComplete(b.n, c)
+	if o.tiers.Disk != nil && !o.invalid && b.n <= maxDiskChunk && o.info.Durable() {
+		b.pending = append(b.pending, pendingChunk{b.n, c}) // takes over the hold
 		o.tiers.Disk.backlog.unwritten.Add(1)
 	} else {
 		c.Unpin()
 	}
 	b.c = nil
-	return gone
+	return evicted
 }
 
 // finish is the end of a body: the size is known now, if it was not.
@@ -243,23 +243,23 @@ func (b *Fill) finish() error {
 	if want >= 0 && (want > 0 || b.Partial) {
 		return nil
 	}
-	o.is.Ended(b.pos)
+	o.info.Ended(b.pos)
 	if b.pos%m.Chunk == 0 && b.pos > 0 {
 		return nil // the last chunk was a full one
 	}
 	if b.n < 0 || b.pos == 0 { // an empty body has a place in the index, too
 		b.n = -1
-		if err := b.enter(context.Background(), 0, o.meta()); err != nil {
+		if err := b.beginChunk(context.Background(), 0, o.meta()); err != nil {
 			return err
 		}
 	}
 	Evict(b.completeLast())
-	b.store()
+	b.flushToDisk()
 	return nil
 }
 
 // completeLast completes the short chunk at the end of the body, if there is one.
-func (b *Fill) completeLast() (gone []RAMEntry) {
+func (b *Fill) completeLast() (evicted []RAMEntry) {
 	b.o.mu.Lock()
 	defer b.o.mu.Unlock()
 	if b.c == nil {
@@ -269,11 +269,11 @@ func (b *Fill) completeLast() (gone []RAMEntry) {
 }
 
 // store hands complete chunks to the disk.
-func (b *Fill) store() {
-	for _, r := range b.ready {
+func (b *Fill) flushToDisk() {
+	for _, r := range b.pending {
 		b.o.tiers.Disk.Write(b.o, r.n, r.c)
 	}
-	b.ready = b.ready[:0]
+	b.pending = b.pending[:0]
 }
 
 // startSlice has chunk n fetched, and what follows it: at least to the end of
@@ -287,19 +287,19 @@ func (o *Object) startSlice(n int, want int64) bool {
 	if want < 0 {
 		want = m.Size
 	}
-	to = o.gap(n, min(max(to, min(want, from+8*unit)), m.Size))
+	to = o.gapEnd(n, min(max(to, min(want, from+8*unit)), m.Size))
 	to = min((to+m.Chunk-1)/m.Chunk*m.Chunk, m.Size)
 	b := &Fill{From: from, To: to, Partial: true}
 	b.begin(o)
 	if !o.tiers.Home.Spawn(b.fetch) {
-		o.bodies = o.bodies[:len(o.bodies)-1]
+		o.fills = o.fills[:len(o.fills)-1]
 		return false
 	}
 	return true
 }
 
 // gap returns where the bytes end that are missing from chunk n on; to at most. mu is held.
-func (o *Object) gap(n int, to int64) int64 {
+func (o *Object) gapEnd(n int, to int64) int64 {
 	m := o.meta()
 	next, _ := o.search(n + 1)
 	for _, s := range o.slots[next:] {
@@ -312,5 +312,5 @@ func (o *Object) gap(n int, to int64) int64 {
 
 // fetch has the object's home bring the slice.
 func (b *Fill) fetch(ctx context.Context) {
-	b.End(b.o.tiers.Home.ReadPart(ctx, b.o.is, b.From, b.To, b.Run))
+	b.End(b.o.tiers.Home.ReadPart(ctx, b.o.info, b.From, b.To, b.Run))
 }

@@ -2,43 +2,43 @@ package store
 
 // Ghosts are the ids of what was evicted lately, with their weights, in the order in which they went. They are no
 // list of items, since there may be millions: each takes 30 to 60 bytes, and would take 130.
-type ghosts struct {
-	known  map[uint64]ghost
-	queue  []uint64 // ids, the oldest first; some are not known any more
-	first  uint32   // the turn of queue[0]
-	weight int64
+type ghostQueue struct {
+	entries map[uint64]ghostEntry
+	queue   []uint64 // ids, the oldest first; some are not known any more
+	first   uint32   // the turn of queue[0]
+	weight  int64
 }
 
 // A ghost is known by its turn from others of its id that were taken out.
-type ghost struct{ weight, turn uint32 }
+type ghostEntry struct{ weight, seq uint32 }
 
-func newGhosts() ghosts { return ghosts{known: map[uint64]ghost{}} }
+func newGhostQueue() ghostQueue { return ghostQueue{entries: map[uint64]ghostEntry{}} }
 
 // add puts an id in, which is not there, as the newest.
-func (g *ghosts) add(id uint64, weight uint32) {
-	if len(g.queue) > 2*len(g.known)+64 {
-		g.tidy()
+func (g *ghostQueue) add(id uint64, weight uint32) {
+	if len(g.queue) > 2*len(g.entries)+64 {
+		g.compact()
 	}
-	g.known[id] = ghost{weight, g.first + uint32(len(g.queue))}
+	g.entries[id] = ghostEntry{weight, g.first + uint32(len(g.queue))}
 	g.queue = append(g.queue, id)
 	g.weight += int64(weight)
 }
 
 // take takes an id out, and reports whether it was there.
-func (g *ghosts) take(id uint64) bool {
-	it, ok := g.known[id]
+func (g *ghostQueue) take(id uint64) bool {
+	it, ok := g.entries[id]
 	if ok {
-		delete(g.known, id)
+		delete(g.entries, id)
 		g.weight -= int64(it.weight)
 	}
 	return ok
 }
 
 // shrink forgets the oldest until the rest weighs no more than most.
-func (g *ghosts) shrink(most int64) {
+func (g *ghostQueue) shrink(most int64) {
 	for g.weight > most {
 		id := g.queue[0]
-		if g.known[id].turn == g.first {
+		if g.entries[id].seq == g.first {
 			g.take(id)
 		}
 		g.queue = g.queue[1:]
@@ -47,11 +47,11 @@ func (g *ghosts) shrink(most int64) {
 }
 
 // tidy takes those out of the queue that are not known any more.
-func (g *ghosts) tidy() {
-	left := make([]uint64, 0, len(g.known)+len(g.known)/4)
+func (g *ghostQueue) compact() {
+	left := make([]uint64, 0, len(g.entries)+len(g.entries)/4)
 	for i, id := range g.queue {
-		if it, ok := g.known[id]; ok && it.turn == g.first+uint32(i) {
-			g.known[id] = ghost{it.weight, uint32(len(left))}
+		if it, ok := g.entries[id]; ok && it.seq == g.first+uint32(i) {
+			g.entries[id] = ghostEntry{it.weight, uint32(len(left))}
 			left = append(left, id)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 // Ghosts do what a plain list would, however often ids come back.
 func TestGhosts(t *testing.T) {
-	g := newGhosts()
+	g := newGhostQueue()
 	var want []uint64
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 100_000 {

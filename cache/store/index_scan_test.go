@@ -20,7 +20,7 @@ func TestIndexScan(t *testing.T) {
 				if mixed && policy == "lru" {
 					continue // that promises nothing
 				}
-				m := newTierModel(t, policy, budget, object)
+				m := newIndexModel(t, policy, budget, object)
 				hot := int(share * float64(budget) / object)
 				for range rounds {
 					m.hitsOf(scattered, hot, object)
@@ -42,7 +42,7 @@ func TestIndexScan(t *testing.T) {
 	f(100<<20, 0.6, 3) // one shard
 	f(100<<20, 0.05, 3)
 	f(512<<20, 0.6, 3) // eight
-	f(512<<20, 0.02, often*inARow)
+	f(512<<20, 0.02, promoteTouches*burstTouches)
 	f(4<<30, 0.6, 3) // sixteen
 }
 
@@ -51,18 +51,18 @@ func scattered(i int) uint64 { return xxhash.Sum64String(strconv.Itoa(i)) }
 
 // scan asks for 10 000 new items, and if mixed for one of the hot set, in turn, after
 // every fourth; it returns how many of these were there.
-func (m *tierModel) scan(hot int, weight int64, mixed bool) float64 {
-	hits, asked := 0, 0
+func (m *indexModel) scan(hot int, weight int64, mixed bool) float64 {
+	hits, requests := 0, 0
 	for i := range 10_000 {
-		m.ask(scattered(1e6+i), weight)
+		m.access(scattered(1e6+i), weight)
 		if mixed && i%4 == 3 {
-			if m.ask(scattered(asked%hot), weight) {
+			if m.access(scattered(requests%hot), weight) {
 				hits++
 			}
-			asked++
+			requests++
 		}
 	}
-	return float64(hits) / float64(max(asked, 1))
+	return float64(hits) / float64(max(requests, 1))
 }
 
 // A touch by all processors at once, of as many items as 512 MiB have.
@@ -70,9 +70,9 @@ func BenchmarkTouch(b *testing.B) {
 	for _, policy := range []string{"2q", "lru"} {
 		for _, shards := range []int64{1, 8} {
 			b.Run(fmt.Sprintf("%s/shards=%d", policy, shards), func(b *testing.B) {
-				m := newTierModel(b, policy, shards<<16, 1<<10)
+				m := newIndexModel(b, policy, shards<<16, 1<<10)
 				n := int(shards<<16) / (1 << 10) * 6 / 10
-				for range often + 1 {
+				for range promoteTouches + 1 {
 					m.hits(0, n, 1<<10)
 				}
 				b.ReportAllocs()

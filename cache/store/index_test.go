@@ -8,32 +8,32 @@ import (
 )
 
 // A tierModel is an index and what it ought to hold.
-type tierModel struct {
+type indexModel struct {
 	t     testing.TB
-	x     *index[uint64] // of each id, the id
+	x     *evictionIndex[uint64] // of each id, the id
 	in    map[uint64]int64
 	sum   int64
 	limit int64
 }
 
-func newTierModel(t testing.TB, policy string, budget, largest int64) *tierModel {
-	return &tierModel{t: t, x: newIndex[uint64](policy, budget, largest), in: map[uint64]int64{}, limit: budget}
+func newIndexModel(t testing.TB, policy string, budget, largest int64) *indexModel {
+	return &indexModel{t: t, x: newIndex[uint64](policy, budget, largest), in: map[uint64]int64{}, limit: budget}
 }
 
 // add adds, checks what is gone, and returns it.
-func (m *tierModel) add(id uint64, weight int64) []uint64 {
-	gone := m.x.add(id, weight, id)
+func (m *indexModel) add(id uint64, weight int64) []uint64 {
+	evicted := m.x.add(id, weight, id)
 	m.sum, m.in[id] = m.sum+weight-m.in[id], weight
-	if i := slices.Index(gone, id); i >= 0 {
+	if i := slices.Index(evicted, id); i >= 0 {
 		m.t.Errorf("add(%d) says that it is gone itself", id)
 	}
-	m.went(gone)
-	return gone
+	m.checkEvicted(evicted)
+	return evicted
 }
 
-func (m *tierModel) went(gone []uint64) {
+func (m *indexModel) checkEvicted(evicted []uint64) {
 	m.t.Helper()
-	for _, id := range gone {
+	for _, id := range evicted {
 		if _, ok := m.in[id]; !ok {
 			m.t.Errorf("gone is %d, which was not there", id)
 		}
@@ -46,7 +46,7 @@ func (m *tierModel) went(gone []uint64) {
 }
 
 // ask does what a tier does when a viewer asks for an item: it reports whether it was there.
-func (m *tierModel) ask(id uint64, weight int64) bool {
+func (m *indexModel) access(id uint64, weight int64) bool {
 	if _, ok := m.in[id]; ok {
 		m.x.touch(id)
 		return true
@@ -56,14 +56,14 @@ func (m *tierModel) ask(id uint64, weight int64) bool {
 }
 
 // hits asks for each of n items, and returns the share of those that were there.
-func (m *tierModel) hits(first uint64, n int, weight int64) float64 {
+func (m *indexModel) hits(first uint64, n int, weight int64) float64 {
 	return m.hitsOf(func(i int) uint64 { return first + uint64(i) }, n, weight)
 }
 
-func (m *tierModel) hitsOf(id func(int) uint64, n int, weight int64) float64 {
+func (m *indexModel) hitsOf(id func(int) uint64, n int, weight int64) float64 {
 	hits := 0
 	for i := range n {
-		if m.ask(id(i), weight) {
+		if m.access(id(i), weight) {
 			hits++
 		}
 	}
@@ -92,7 +92,7 @@ func TestIndexShards(t *testing.T) {
 
 // The order in which items go, in a single shard.
 func TestIndexLRU(t *testing.T) {
-	m := newTierModel(t, "lru", 40, 10)
+	m := newIndexModel(t, "lru", 40, 10)
 	f := func(id uint64, weight int64, want ...uint64) {
 		t.Helper()
 		if got := m.add(id, weight); !slices.Equal(got, want) {
@@ -115,7 +115,7 @@ func TestIndexLRU(t *testing.T) {
 }
 
 func TestIndex2Q(t *testing.T) {
-	m := newTierModel(t, "2q", 80, 1) // the queue is 20
+	m := newIndexModel(t, "2q", 80, 1) // the queue is 20
 	f := func(id uint64, want ...uint64) {
 		t.Helper()
 		if got := m.add(id, 10); !slices.Equal(got, want) {
@@ -150,9 +150,9 @@ func TestIndex2Q(t *testing.T) {
 }
 
 // What is touched often while nothing comes is kept when something does.
-func TestIndex2QOften(t *testing.T) {
-	m := newTierModel(t, "2q", 80, 1)
-	for range often + 1 {
+func TestIndex2QPromotesFrequentItems(t *testing.T) {
+	m := newIndexModel(t, "2q", 80, 1)
+	for range promoteTouches + 1 {
 		m.hits(0, 2, 10)
 	}
 	m.hits(100, 50, 10)
@@ -162,10 +162,10 @@ func TestIndex2QOften(t *testing.T) {
 }
 
 // An item that nothing else is touched beside needs more of that.
-func TestIndex2QInARow(t *testing.T) {
+func TestIndex2QCountsBurstOnce(t *testing.T) {
 	f := func(touches int, want bool) {
 		t.Helper()
-		m := newTierModel(t, "2q", 80, 1)
+		m := newIndexModel(t, "2q", 80, 1)
 		m.add(1, 10)
 		for range touches {
 			m.x.touch(1)
@@ -175,15 +175,15 @@ func TestIndex2QInARow(t *testing.T) {
 			t.Errorf("%d touches in a row: kept through a scan %v, want %v", touches, got, want)
 		}
 	}
-	f((often-1)*inARow, false)
-	f((often-1)*inARow+1, true)
+	f((promoteTouches-1)*burstTouches, false)
+	f((promoteTouches-1)*burstTouches+1, true)
 }
 
 // Whatever is done, the budget holds, and what is gone was there.
 func TestIndexModel(t *testing.T) {
 	f := func(policy string, budget, largest int64) {
 		t.Helper()
-		m := newTierModel(t, policy, budget, largest)
+		m := newIndexModel(t, policy, budget, largest)
 		rnd := rand.New(rand.NewPCG(1, uint64(budget)))
 		for range 20_000 {
 			id := rnd.Uint64N(300)
@@ -198,7 +198,7 @@ func TestIndexModel(t *testing.T) {
 				delete(m.in, id)
 			case 1:
 				n, before := rnd.Int64N(largest*2), m.sum
-				m.went(m.x.shed(n))
+				m.checkEvicted(m.x.shed(n))
 				if freed := before - m.sum; freed < min(n, before) {
 					t.Fatalf("shed(%d) = %d bytes", n, freed)
 				}
@@ -213,7 +213,7 @@ func TestIndexModel(t *testing.T) {
 				t.FailNow()
 			}
 		}
-		if m.went(m.x.shed(1 << 40)); len(m.in) > 0 {
+		if m.checkEvicted(m.x.shed(1 << 40)); len(m.in) > 0 {
 			t.Errorf("%d items left when all was shed", len(m.in))
 		}
 	}
@@ -250,7 +250,7 @@ func TestIndexReplace(t *testing.T) {
 func TestIndexRemoveForgets(t *testing.T) {
 	f := func(remove, want bool) {
 		t.Helper()
-		m := newTierModel(t, "2q", 80, 1)
+		m := newIndexModel(t, "2q", 80, 1)
 		m.hits(0, 9, 10) // 0 is evicted
 		if remove {
 			m.x.remove(0)
@@ -265,7 +265,7 @@ func TestIndexRemoveForgets(t *testing.T) {
 	f(true, false)
 }
 
-func TestIndexTogether(t *testing.T) {
+func TestIndexConcurrentUse(t *testing.T) {
 	const budget = 64 * 64 * 4
 	x := newIndex[uint64]("2q", budget, 64)
 	var wg sync.WaitGroup
@@ -280,7 +280,7 @@ func TestIndexTogether(t *testing.T) {
 	wg.Wait()
 }
 
-func (x *index[V]) useAtRandom(seed uint64) {
+func (x *evictionIndex[V]) useAtRandom(seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	var v V
 	for range 5000 {
@@ -300,8 +300,8 @@ func (x *index[V]) useAtRandom(seed uint64) {
 
 func TestTouchAllocatesNothing(t *testing.T) {
 	for _, policy := range []string{"2q", "lru"} {
-		m := newTierModel(t, policy, 1000, 10)
-		for range often + 1 {
+		m := newIndexModel(t, policy, 1000, 10)
+		for range promoteTouches + 1 {
 			m.hits(0, 100, 10)
 		}
 		id := uint64(0)

@@ -14,7 +14,7 @@ import (
 
 func encode(r Record) ([]byte, error) {
 	b, err := toJSON(r)
-	if err == nil && len(b) > diskMeta {
+	if err == nil && len(b) > maxMetaSize {
 		err = fmt.Errorf("%d bytes of meta", len(b))
 	}
 	return b, err
@@ -23,10 +23,10 @@ func encode(r Record) ([]byte, error) {
 // decode reads a record into an empty one, which it returns.
 func decode(b []byte, r Record) (Record, error) {
 	if err := fromJSON(b, r); err != nil {
-		return nil, fmt.Errorf("%w: meta: %w", errBroken, err)
+		return nil, fmt.Errorf("%w: meta: %w", errCorrupt, err)
 	}
 	if chunk := r.Stored().Chunk; chunk <= 0 {
-		return nil, fmt.Errorf("%w: meta: chunks of %d bytes", errBroken, chunk)
+		return nil, fmt.Errorf("%w: meta: chunks of %d bytes", errCorrupt, chunk)
 	}
 	return r, nil
 }
@@ -37,7 +37,7 @@ func Save(file string, v any) error {
 	if err != nil {
 		return err
 	}
-	temp := file + diskTemp
+	temp := file + tempSuffix
 	if err := os.WriteFile(temp, b, 0o600); err != nil {
 		os.Remove(temp) //nolint:errcheck // the next one is written over it
 		return err

@@ -9,10 +9,10 @@ import (
 )
 
 // What a full disk does not take leaves the file as it was.
-func TestSaveWhole(t *testing.T) {
+func TestSaveIsAtomic(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "value")
 	proxytest.Must(t, Save(file, "first"))
-	proxytest.Must(t, os.Symlink("/dev/full", file+diskTemp))
+	proxytest.Must(t, os.Symlink("/dev/full", file+tempSuffix))
 	if err := Save(file, "second"); err == nil {
 		t.Error("a value is saved on a full disk")
 	}

@@ -24,20 +24,20 @@ import (
 //
 // Of the smallest blocks, of which there are the most, a few get their memory together:
 // 13 µs for each instead of 18 (virtual, Linux 6.18, December 2026).
-type blocks struct {
+type sizeClass struct {
 	size    int
 	slots   int
-	keep    int // how many slots are kept ready at most
+	maxWarm int // how many slots are kept ready at most
 	mapping []byte
 	base    uintptr
 
 	mu    sync.Mutex
 	inUse []bool   // of each slot that was ever used: the others follow it
 	clean []uint32 // free slots that have no memory
-	ready []uint32 // free slots that still have
+	warm  []uint32 // free slots that still have
 }
 
-func newBlocks(size, slots int64, keep int) (*blocks, error) {
+func newSizeClass(size, slots int64, keep int) (*sizeClass, error) {
 	if slots > math.MaxUint32 || slots > math.MaxInt64/size {
 		return nil, fmt.Errorf("reserve address space for %d blocks of %s: more than there is; -cache.memory must be smaller",
 			slots, proxy.Bytes(size))
@@ -50,35 +50,35 @@ func newBlocks(size, slots int64, keep int) (*blocks, error) {
 			slots*size>>20, proxy.Bytes(size), err)
 	}
 	unix.Madvise(b, unix.MADV_NOHUGEPAGE) // fails where the kernel has no huge pages
-	return &blocks{size: int(size), slots: int(slots), keep: keep,
+	return &sizeClass{size: int(size), slots: int(slots), maxWarm: keep,
 		mapping: b, base: uintptr(unsafe.Pointer(unsafe.SliceData(b)))}, nil
 }
 
 // together is how many of the smallest blocks get their memory at once.
-const together = 8
+const populateBatch = 8
 
 // take returns a whole block, or nil.
-func (c *blocks) take() []byte {
-	slot, fresh, ok := c.choose()
+func (c *sizeClass) take() []byte {
+	slot, fresh, ok := c.takeSlot()
 	if !ok {
 		return nil
 	}
 	from, to := slot*c.size, (slot+1)*c.size
-	if fresh && slot%together == 0 && c.size == int(minBlock) {
-		unix.Madvise(c.mapping[from:min(from+together*c.size, len(c.mapping))], unix.MADV_POPULATE_WRITE) // older kernels do it one by one
+	if fresh && slot%populateBatch == 0 && c.size == int(minBlock) {
+		unix.Madvise(c.mapping[from:min(from+populateBatch*c.size, len(c.mapping))], unix.MADV_POPULATE_WRITE) // older kernels do it one by one
 	}
 	return c.mapping[from:to:to]
 }
 
 // choose takes a slot into use, if there is one. One that has memory comes first, then one whose page tables
 // are there; a fresh one was never used.
-func (c *blocks) choose() (n int, fresh, ok bool) {
+func (c *sizeClass) takeSlot() (n int, fresh, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	slot := uint32(len(c.inUse))
 	switch {
-	case len(c.ready) > 0:
-		slot, c.ready = pop(c.ready)
+	case len(c.warm) > 0:
+		slot, c.warm = pop(c.warm)
 	case len(c.clean) > 0:
 		slot, c.clean = pop(c.clean)
 	case len(c.inUse) < c.slots:
@@ -92,15 +92,15 @@ func (c *blocks) choose() (n int, fresh, ok bool) {
 
 func pop(s []uint32) (uint32, []uint32) { return s[len(s)-1], s[:len(s)-1] }
 
-func (c *blocks) trim(b []byte) {
-	c.mustUse(b)
+func (c *sizeClass) trim(b []byte) {
+	c.mustBeInUse(b)
 	page := int(minBlock)
 	if from := (len(b) + page - 1) / page * page; from < cap(b) {
 		discard(b[from:cap(b)])
 	}
 }
 
-func (c *blocks) free(b []byte) {
+func (c *sizeClass) free(b []byte) {
 	slot, ready := c.release(b)
 	if ready {
 		return
@@ -112,25 +112,25 @@ func (c *blocks) free(b []byte) {
 }
 
 // release takes a block out of use; ready is whether its slot is free with all its memory.
-func (c *blocks) release(b []byte) (slot uint32, ready bool) {
+func (c *sizeClass) release(b []byte) (slot uint32, ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock() // slotOf may panic
 	slot = c.slotOf(b)
 	c.inUse[slot] = false
-	if ready = len(c.ready) < c.keep; ready {
-		c.ready = append(c.ready, slot)
+	if ready = len(c.warm) < c.maxWarm; ready {
+		c.warm = append(c.warm, slot)
 	}
 	return slot, ready
 }
 
-func (c *blocks) mustUse(b []byte) {
+func (c *sizeClass) mustBeInUse(b []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.slotOf(b)
 }
 
 // slotOf returns the slot of a block that is in use, and panics if it is not.
-func (c *blocks) slotOf(b []byte) uint32 {
+func (c *sizeClass) slotOf(b []byte) uint32 {
 	offset := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - c.base // of what lies before base: huge
 	slot := offset / uintptr(c.size)
 	if slot >= uintptr(len(c.inUse)) || offset%uintptr(c.size) != 0 {
@@ -148,7 +148,7 @@ func discard(b []byte) { unix.Madvise(b, unix.MADV_DONTNEED) }
 
 // close is for when no block is in use: what still read one would fall over a
 // mapping that is gone, or see that of somebody else.
-func (c *blocks) close() {
+func (c *sizeClass) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, used := range c.inUse {
@@ -157,7 +157,7 @@ func (c *blocks) close() {
 		}
 	}
 	unix.Munmap(c.mapping) // ours, and whole: it cannot fail
-	c.mapping, c.inUse, c.clean, c.ready, c.slots = nil, nil, nil, nil, 0
+	c.mapping, c.inUse, c.clean, c.warm, c.slots = nil, nil, nil, nil, 0
 }
 
-func (c *blocks) ping() { ping(&c.mu) }
+func (c *sizeClass) ping() { ping(&c.mu) }

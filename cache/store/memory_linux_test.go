@@ -57,20 +57,20 @@ func TestMemoryRSS(t *testing.T) {
 	for _, b := range blocks {
 		m.free(b)
 	}
-	f("all free", int64(m.classes[len(m.classes)-1].keep)*mib/2)
+	f("all free", int64(m.classes[len(m.classes)-1].maxWarm)*mib/2)
 }
 
 // The blocks that are kept ready are within their bound, whatever the classes.
-func TestMemoryReady(t *testing.T) {
+func TestWarmBlocksAreBounded(t *testing.T) {
 	f := func(limit, largest int64, want int) {
 		t.Helper()
 		m := newTestMemory(t, limit, largest)
 		var sum int64
 		for _, c := range m.classes {
-			if c.keep != want {
-				t.Errorf("limit %d MiB: %d of %d are kept ready, want %d", limit>>20, c.keep, c.size, want)
+			if c.maxWarm != want {
+				t.Errorf("limit %d MiB: %d of %d are kept ready, want %d", limit>>20, c.maxWarm, c.size, want)
 			}
-			sum += int64(c.keep) * int64(c.size)
+			sum += int64(c.maxWarm) * int64(c.size)
 		}
 		if sum > limit/100 || sum > 8<<20 {
 			t.Errorf("limit %d MiB: %d bytes are kept ready", limit>>20, sum)
@@ -123,7 +123,7 @@ func TestMemoryIsGivenBack(t *testing.T) {
 	m.free(b)
 }
 
-func TestMemoryBugs(t *testing.T) {
+func TestAllocatorMisusePanics(t *testing.T) {
 	m, other := newTestMemory(t, 1<<20, 64<<10), newTestMemory(t, 1<<20, 64<<10)
 	b, foreign := m.block(10), other.block(10)
 	wantBug(t, "a block of another memory", func() { m.free(foreign) })
@@ -143,7 +143,7 @@ func TestMemoryBugs(t *testing.T) {
 func TestMemoryRefused(t *testing.T) {
 	f := func(limit int64, want string) {
 		t.Helper()
-		m, err := newMemory(limit, 1<<30)
+		m, err := newBlockAllocator(limit, 1<<30)
 		if err == nil {
 			m.close()
 			t.Fatalf("newMemory(%d) = nil, want an error", limit)

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-func newTestMemory(t testing.TB, limit, largest int64) *memory {
+func newTestMemory(t testing.TB, limit, largest int64) *blockAllocator {
 	t.Helper()
-	m, err := newMemory(limit, largest)
+	m, err := newBlockAllocator(limit, largest)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestMemoryLargest(t *testing.T) {
 }
 
 // Blocks that are in use at once share no byte.
-func TestMemoryBlocksAreApart(t *testing.T) {
+func TestBlocksDoNotOverlap(t *testing.T) {
 	const limit = 4 << 20
 	m := newTestMemory(t, limit, 256<<10)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -88,27 +88,27 @@ func TestMemoryBlocksAreApart(t *testing.T) {
 }
 
 // Run with -race: that sees the books, though not the bytes of blocks.
-func TestMemoryTogether(t *testing.T) {
+func TestAllocatorConcurrentUse(t *testing.T) {
 	m := newTestMemory(t, 1<<30, 256<<10) // large enough for blocks that are kept ready
 	var wg sync.WaitGroup
-	for mark := range byte(4) {
-		wg.Go(func() { m.useAtRandom(t, mark+1) })
+	for tag := range byte(4) {
+		wg.Go(func() { m.useAtRandom(t, tag+1) })
 	}
 	wg.Wait()
 }
 
-func (m *memory) useAtRandom(t *testing.T, mark byte) {
-	rnd := rand.New(rand.NewPCG(uint64(mark), 3))
+func (m *blockAllocator) useAtRandom(t *testing.T, tag byte) {
+	rnd := rand.New(rand.NewPCG(uint64(tag), 3))
 	for range 1000 {
 		b := m.block(1 + rnd.IntN(256<<10))
-		b[0], b[len(b)-1] = mark, mark
+		b[0], b[len(b)-1] = tag, tag
 		c := m.block(1)
-		c[0] = ^mark
-		if b[0] != mark || b[len(b)-1] != mark || c[0] != ^mark {
+		c[0] = ^tag
+		if b[0] != tag || b[len(b)-1] != tag || c[0] != ^tag {
 			t.Errorf("somebody else wrote into a block")
 		}
 		m.trim(b[:1])
-		if b[0] != mark {
+		if b[0] != tag {
 			t.Errorf("what was to stay was trimmed")
 		}
 		m.free(b[:1])

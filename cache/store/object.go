@@ -22,64 +22,64 @@ var (
 // An Object is bytes in chunks, each of which is in RAM, on disk, on its way, or missing. Whoever embeds one
 // describes it. It must be set up by Init.
 type Object struct {
-	tiers  *Tiers
-	is     ObjectInfo
-	id     uint64
-	hash   uint64       // of what it is: chunks keep their place in the index' memory
-	used   atomic.Int64 // when it was last asked for, in seconds of the Unix epoch
-	asleep atomic.Bool  // only a note is kept of it, see Lull
+	tiers      *Tiers
+	info       ObjectInfo
+	id         uint64
+	hash       uint64       // of what it is: chunks keep their place in the index' memory
+	lastAccess atomic.Int64 // when it was last asked for, in seconds of the Unix epoch
+	unloaded   atomic.Bool  // only a note is kept of it, see Lull
 
-	mu       sync.Mutex
-	slots    []slot  // sorted by chunk number; sparse, so that its size does not depend on the size of the object
-	bodies   []*Fill // running
-	audience audience
-	secured  int           // slots that are
-	dead     bool          // not to be found any more; chunks go with the last reader
-	err      error         // why there is no more to come
-	packed   *packing      // all of it, compressed, if somebody wanted that
-	wake     chan struct{} // closed when something has happened; nil if nobody waits
+	mu      sync.Mutex
+	slots   []chunkSlot // sorted by chunk number; sparse, so that its size does not depend on the size of the object
+	fills   []*Fill     // running
+	readers readerSet
+	pinned  int           // slots that are
+	invalid bool          // not to be found any more; chunks go with the last reader
+	err     error         // why there is no more to come
+	gzip    *gzipVariant  // all of it, compressed, if somebody wanted that
+	wake    chan struct{} // closed when something has happened; nil if nobody waits
 }
 
 // An audience is who reads an object. The object's mu guards it.
-type audience struct {
-	readers   int                  // all of them
+type readerSet struct {
+	count     int                  // all of them
 	followers map[*Reader]struct{} // those who read while a body runs
 	paced     bool                 // a body waits for them
-	left      time.Time            // when the last one went, or the object came to be
+	idleSince time.Time            // when the last one went, or the object came to be
 }
 
 // A slot is where a chunk of an object is.
-type slot struct {
-	n       int // chunk number
-	ram     *Chunk
-	disk    bool
-	whole   bool  // ram has all of it
-	secured bool  // ram is held for who is going to read it
-	loading bool  // from disk to RAM
-	touched int64 // the second in which the index was last told that it is in use
+type chunkSlot struct {
+	n        int // chunk number
+	ram      *Chunk
+	disk     bool
+	complete bool  // ram has all of it
+	pinned   bool  // ram is held for who is going to read it
+	loading  bool  // from disk to RAM
+	touched  int64 // the second in which the index was last told that it is in use
 }
 
 // Init sets an object up. name is the same whenever the same thing comes, and of nothing else.
-func (o *Object) Init(t *Tiers, is ObjectInfo, name string) {
-	m := is.Record().Stored()
-	o.tiers, o.is, o.id, o.audience.left = t, is, m.ID, m.Answered
+func (o *Object) Init(t *Tiers, info ObjectInfo, name string) {
+	m := info.Record().Stored()
+	o.tiers, o.info, o.id, o.readers.idleSince = t, info, m.ID, m.Answered
 	o.hash = xxhash.Sum64String(name)
 }
 
 // Record implements Owner.
-func (o *Object) Record() Record { return o.is.Record() }
+func (o *Object) Record() Record { return o.info.Record() }
 
-func (o *Object) meta() *Meta { return o.is.Record().Stored() }
+func (o *Object) meta() *Meta { return o.info.Record().Stored() }
 
 // item is the id of a chunk in an index.
-func (o *Object) item(n int) uint64 { return o.hash + uint64(n)*0x9e3779b97f4a7c15 }
+func (o *Object) indexID(n int) uint64 { return o.hash + uint64(n)*0x9e3779b97f4a7c15 }
 
 // overhead is what an object costs besides its bytes; its first chunk pays.
 func (o *Object) overhead(n int) int64 {
 	if n > 0 {
 		return 128
 	}
-	return o.is.Weight()
+	return o.info.Weight()
 }
 
 // search returns the index in slots at which chunk n is or would be. mu must be held.
@@ -87,26 +87,26 @@ func (o *Object) search(n int) (i int, ok bool) {
 	if n < len(o.slots) && o.slots[n].n == n {
 		return n, true
 	}
-	return slices.BinarySearchFunc(o.slots, n, func(s slot, n int) int { return cmp.Compare(s.n, n) })
+	return slices.BinarySearchFunc(o.slots, n, func(s chunkSlot, n int) int { return cmp.Compare(s.n, n) })
 }
 
 // peek returns a copy of the slot of chunk n, which is empty if there is none. mu must be held.
-func (o *Object) peek(n int) slot {
+func (o *Object) peek(n int) chunkSlot {
 	if i, ok := o.search(n); ok {
 		return o.slots[i]
 	}
-	return slot{}
+	return chunkSlot{}
 }
 
 // slot returns the slot of chunk n, adding it if necessary. The pointer is valid until the next call. mu must be held.
-func (o *Object) slot(n int) *slot {
+func (o *Object) slot(n int) *chunkSlot {
 	i, ok := o.search(n)
 	if !ok {
 		if len(o.slots) == cap(o.slots) {
-			o.slots = slices.DeleteFunc(o.slots, slot.isEmpty)
+			o.slots = slices.DeleteFunc(o.slots, chunkSlot.isEmpty)
 			i, _ = o.search(n)
 		}
-		o.slots = slices.Insert(o.slots, i, slot{n: n})
+		o.slots = slices.Insert(o.slots, i, chunkSlot{n: n})
 	}
 	return &o.slots[i]
 }
@@ -137,20 +137,20 @@ func (o *Object) wait(ctx context.Context) error {
 
 // completed takes over a chunk that has been filled. Its body keeps its hold.
 // mu is held; what it returns is evicted after.
-func (o *Object) completed(n int, c *Chunk) (gone []RAMEntry) {
+func (o *Object) addComplete(n int, c *Chunk) (evicted []RAMEntry) {
 	s := o.slot(n)
-	s.whole = true
+	s.complete = true
 	o.tiers.RAM.Shrink(c, o.overhead(n))
-	o.awaited(s)
-	if o.dead {
+	o.pinIfNeeded(s)
+	if o.invalid {
 		return nil
 	}
-	gone = o.tiers.RAM.Add(o.item(n), o, n, c)
+	evicted = o.tiers.RAM.Add(o.indexID(n), o, n, c)
 	// A viewer who asked before it came has used it now, however late they read it: one slow viewer makes nothing popular.
-	if s.touched = o.used.Load(); s.touched != 0 {
-		o.tiers.RAM.Touch(o.item(n))
+	if s.touched = o.lastAccess.Load(); s.touched != 0 {
+		o.tiers.RAM.Touch(o.indexID(n))
 	}
-	return gone
+	return evicted
 }
 
 // Evicted implements Owner.
@@ -163,24 +163,24 @@ func (o *Object) Evicted(n int, c *Chunk) {
 	m := o.meta()
 	s := o.slot(n)
 	if s.disk || m.Sliced {
-		o.unpack()
+		o.dropGzip()
 		o.vacate(s)
-		if !o.anything() {
-			o.die()
+		if !o.hasData() {
+			o.invalidate()
 		}
 		return
 	}
-	o.die() // what cannot be fetched piece by piece goes as a whole
+	o.invalidate() // what cannot be fetched piece by piece goes as a whole
 }
 
 // Unwritten implements Owner.
 func (o *Object) Unwritten(n int) (c *Chunk, wanted bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.dead || o.peek(n).disk {
+	if o.invalid || o.peek(n).disk {
 		return nil, false
 	}
-	if s := o.peek(n); s.ram != nil && s.whole {
+	if s := o.peek(n); s.ram != nil && s.complete {
 		s.ram.Pin()
 		return s.ram, true
 	}
@@ -192,15 +192,15 @@ func (o *Object) Written(n int, ok bool) (wanted bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !ok {
-		return !o.dead
+		return !o.invalid
 	}
-	if o.dead && o.audience.readers == 0 && len(o.bodies) == 0 {
+	if o.invalid && o.readers.count == 0 && len(o.fills) == 0 {
 		o.tiers.Disk.Remove(o.id, n)
 		return false
 	}
 	s := o.slot(n)
 	s.disk = true
-	o.secure(s, false) // it can be read from there
+	o.setPinned(s, false) // it can be read from there
 	return true
 }
 
@@ -213,15 +213,15 @@ func (o *Object) Lost(n int) {
 	}
 	s := o.slot(n)
 	s.disk = false
-	o.awaited(s)
-	if s.ram == nil && !o.meta().Sliced || !o.anything() {
-		o.die()
+	o.pinIfNeeded(s)
+	if s.ram == nil && !o.meta().Sliced || !o.hasData() {
+		o.invalidate()
 	}
 }
 
 // anything reports whether anything of the object is there, or coming. mu is held.
-func (o *Object) anything() bool {
-	if len(o.bodies) > 0 || o.audience.readers > 0 && o.meta().Sliced {
+func (o *Object) hasData() bool {
+	if len(o.fills) > 0 || o.readers.count > 0 && o.meta().Sliced {
 		return true
 	}
 	for _, s := range o.slots {
@@ -236,33 +236,33 @@ func (o *Object) anything() bool {
 func (o *Object) Invalidate() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.die()
+	o.invalidate()
 }
 
 // die is Kill with mu held. Lock order: object, then its home and indexes.
-func (o *Object) die() {
-	if o.dead {
+func (o *Object) invalidate() {
+	if o.invalid {
 		return
 	}
-	o.dead = true
-	o.tiers.Home.Forget(o.is)
+	o.invalid = true
+	o.tiers.Home.Forget(o.info)
 	for _, s := range o.slots {
-		if s.ram != nil && s.whole {
-			o.tiers.RAM.Remove(o.item(s.n), s.ram)
+		if s.ram != nil && s.complete {
+			o.tiers.RAM.Remove(o.indexID(s.n), s.ram)
 		}
 	}
 	if m := o.meta(); m.Sliced && o.tiers.IsOversized(m.Size) {
-		o.forget(m.Size) // too much to be kept for its readers, who can have it fetched again
+		o.dropBefore(m.Size) // too much to be kept for its readers, who can have it fetched again
 	}
-	o.bury()
+	o.freeIfUnused()
 }
 
 // bury frees what a dead object has, once nobody reads or fills it. mu is held.
-func (o *Object) bury() {
-	if !o.dead || o.audience.readers > 0 || len(o.bodies) > 0 {
+func (o *Object) freeIfUnused() {
+	if !o.invalid || o.readers.count > 0 || len(o.fills) > 0 {
 		return
 	}
-	o.unpack()
+	o.dropGzip()
 	var onDisk []int
 	for n := range o.slots {
 		s := &o.slots[n]
@@ -283,7 +283,7 @@ func (o *Object) bury() {
 func (o *Object) IsInvalid() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.dead
+	return o.invalid
 }
 
 // Abandon frees what is in RAM; what is on disk stays. It is for the end.
@@ -293,7 +293,7 @@ func (o *Object) ReleaseRAM() {
 	for n := range o.slots {
 		o.slots[n].disk = false // or it would be removed
 	}
-	o.die()
+	o.invalidate()
 }
 
 // OnDisk tells that the disk has a chunk.
@@ -304,7 +304,7 @@ func (o *Object) MarkOnDisk(n int) {
 }
 
 // Use notes that the object is asked for. It reports whether that is the first time in this second.
-func (o *Object) Touch(now time.Time) bool { return o.used.Swap(now.Unix()) != now.Unix() }
+func (o *Object) Touch(now time.Time) bool { return o.lastAccess.Swap(now.Unix()) != now.Unix() }
 
 // A Usage is what an object has of the tiers.
 type Usage struct {
@@ -318,7 +318,7 @@ func (o *Object) Usage() Usage {
 	m := o.meta()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	u := Usage{Filling: len(o.bodies) > 0, Readers: o.audience.readers}
+	u := Usage{Filling: len(o.fills) > 0, Readers: o.readers.count}
 	for _, slot := range o.slots {
 		if slot.ram != nil {
 			u.Memory += int64(len(slot.ram.Bytes()))
@@ -344,4 +344,4 @@ func (o *Object) hasChunk(n int) bool {
 	return !o.peek(n).isEmpty()
 }
 
-func (s slot) isEmpty() bool { return s.ram == nil && !s.disk && !s.loading }
+func (s chunkSlot) isEmpty() bool { return s.ram == nil && !s.disk && !s.loading }

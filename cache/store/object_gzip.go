@@ -9,27 +9,27 @@ import (
 )
 
 // A packing is an object's bytes, compressed, or on the way to that.
-type packing struct {
-	done  chan struct{}
-	c     *Chunk    // nil: there was no room, or it is not done; guarded by the object's mu
-	again time.Time // when it is tried once more, if there was no room; likewise
+type gzipVariant struct {
+	done    chan struct{}
+	c       *Chunk    // nil: there was no room, or it is not done; guarded by the object's mu
+	retryAt time.Time // when it is tried once more, if there was no room; likewise
 }
 
 // packAgain is how long viewers get the text after there was no room for less. Each try costs milliseconds of a processor.
-const packAgain = 10 * time.Second
+const gzipRetryDelay = 10 * time.Second
 
 // Packed returns a whole object, compressed once for everybody, and held; nil if that
 // is not possible now. The work ends with ctx.
 func (o *Object) Gzipped(ctx context.Context) *Chunk {
 	o.mu.Lock()
-	p, first := o.packed, false
-	if p == nil || !p.again.IsZero() && time.Now().After(p.again) {
-		p, first = &packing{done: make(chan struct{})}, true
-		o.packed = p
+	p, first := o.gzip, false
+	if p == nil || !p.retryAt.IsZero() && time.Now().After(p.retryAt) {
+		p, first = &gzipVariant{done: make(chan struct{})}, true
+		o.gzip = p
 	}
 	o.mu.Unlock()
 	if first {
-		o.pack(ctx, p)
+		o.buildGzip(ctx, p)
 	}
 	<-p.done // a few milliseconds
 	o.mu.Lock()
@@ -41,20 +41,20 @@ func (o *Object) Gzipped(ctx context.Context) *Chunk {
 }
 
 // pack compresses an object. If it fails viewers get the text for a while.
-func (o *Object) pack(ctx context.Context, p *packing) {
+func (o *Object) buildGzip(ctx context.Context, p *gzipVariant) {
 	defer close(p.done)
 	r := o.NewReader(0, -1)
 	defer r.Close() // the object is not buried before
-	c := o.compressed(ctx, r)
+	c := o.compress(ctx, r)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if p.c = c; c == nil {
-		p.again = time.Now().Add(packAgain)
+		p.retryAt = time.Now().Add(gzipRetryDelay)
 	}
 }
 
 // compressed reads an object and compresses it into a chunk, if there is room at once.
-func (o *Object) compressed(ctx context.Context, r *Reader) *Chunk {
+func (o *Object) compress(ctx context.Context, r *Reader) *Chunk {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	for {
@@ -93,9 +93,9 @@ func (p *ReadResult) copyTo(w io.Writer) error {
 }
 
 // unpack drops what is compressed. mu is held.
-func (o *Object) unpack() {
-	if p := o.packed; p != nil && p.c != nil {
+func (o *Object) dropGzip() {
+	if p := o.gzip; p != nil && p.c != nil {
 		p.c.Detach()
-		p.c, o.packed = nil, nil
+		p.c, o.gzip = nil, nil
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // A playlist that there was no room to compress is compressed once there is.
-func TestPackedLater(t *testing.T) {
+func TestGzipIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ram, err := NewRAM(8<<20, 64<<10, "2q")
 		if err != nil {
@@ -18,7 +18,7 @@ func TestPackedLater(t *testing.T) {
 		defer ram.Close()
 		text := strings.Repeat("#EXTINF:4,\n", 5000)
 		o := &Object{}
-		o.Init(&Tiers{RAM: ram, Slice: 1 << 20, Filled: new(atomic.Uint64)}, &described{meta: Meta{Size: int64(len(text)), Chunk: 64 << 10}}, "list")
+		o.Init(&Tiers{RAM: ram, Slice: 1 << 20, Filled: new(atomic.Uint64)}, &fakeInfo{meta: Meta{Size: int64(len(text)), Chunk: 64 << 10}}, "list")
 		b := &Fill{To: -1}
 		b.Begin(o)
 		if err := b.Run(t.Context(), strings.NewReader(text)); err != nil {
@@ -41,7 +41,7 @@ func TestPackedLater(t *testing.T) {
 		f("without room", false)
 		ram.Yield(0)
 		f("at once", false)
-		time.Sleep(packAgain + time.Second)
+		time.Sleep(gzipRetryDelay + time.Second)
 		f("later", true)
 	})
 }

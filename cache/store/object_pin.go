@@ -9,82 +9,82 @@ import (
 
 // awaited holds a complete chunk for whoever needs it: what cannot be fetched again as long as it is
 // read or filled, and else what a body has brought until a reader comes to it. mu is held.
-func (o *Object) awaited(s *slot) {
-	if o.audience.readers == 0 && (o.sliced() || len(o.bodies) == 0) || s.disk {
+func (o *Object) pinIfNeeded(s *chunkSlot) {
+	if o.readers.count == 0 && (o.isSliced() || len(o.fills) == 0) || s.disk {
 		return
 	}
-	o.secure(s, true)
+	o.setPinned(s, true)
 }
 
 // secure holds the chunk of a slot, or lets it go again. mu is held.
-func (o *Object) secure(s *slot, hold bool) {
-	if s.secured == hold || s.ram == nil || !s.whole {
+func (o *Object) setPinned(s *chunkSlot, hold bool) {
+	if s.pinned == hold || s.ram == nil || !s.complete {
 		return
 	}
-	s.secured = hold
+	s.pinned = hold
 	if hold {
-		o.secured++
+		o.pinned++
 		s.ram.PinAhead()
 		return
 	}
-	o.secured--
+	o.pinned--
 	s.ram.UnpinAhead()
 }
 
 // joined is called when somebody begins to read what nobody has read or filled.
-func (o *Object) joined() {
-	if o.sliced() {
+func (o *Object) onFirstReader() {
+	if o.isSliced() {
 		return
 	}
 	for n := range o.slots {
-		o.awaited(&o.slots[n])
+		o.pinIfNeeded(&o.slots[n])
 	}
 }
 
 // parted is called when a reader or a body has gone: nothing is held for them any more. The
 // readers that are left of a sliced object have what comes next fetched if need be.
-func (o *Object) parted() {
-	if o.secured == 0 || !o.sliced() && (o.audience.readers > 0 || len(o.bodies) > 0) {
+func (o *Object) unpinUnneeded() {
+	if o.pinned == 0 || !o.isSliced() && (o.readers.count > 0 || len(o.fills) > 0) {
 		return
 	}
 	for n := range o.slots {
-		o.secure(&o.slots[n], false)
+		o.setPinned(&o.slots[n], false)
 	}
 }
 
 // vacate takes a chunk out of its slot. mu is held.
-func (o *Object) vacate(s *slot) {
-	o.secure(s, false)
+func (o *Object) vacate(s *chunkSlot) {
+	o.setPinned(s, false)
 	c := s.ram
-	s.ram, s.whole = nil, false
+	s.ram, s.complete = nil, false
 	c.Detach()
 }
 
-func (o *Object) sliced() bool { return o.meta().Sliced }
+func (o *Object) isSliced() bool { return o.meta().Sliced }
 
 // squeeze finds a place for what comes next of an answer that has begun and cannot be fetched
 // again, where viewers hold all memory: its readers give up what all of them have had, and
 // nobody else finds the object any more. It goes on like this as long as anybody reads.
-func (b *Fill) squeeze(ctx context.Context, extra int64) (*Chunk, error) {
+func (b *Fill) reclaimChunk(ctx context.Context, extra int64) (*Chunk, error) {
 	o := b.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.die()
-	if len(o.audience.followers) == 0 {
-		b.awaitFollower(ctx)
+	o.invalidate()
+	if len(o.readers.followers) == 0 {
+		b.waitForFollower(ctx)
 	}
-	o.audience.paced = true
-	defer func() { o.audience.paced = false }()
-	for len(o.audience.followers) > 0 {
-		b.leaveBehind(o.meta())
-		first, _ := b.ends()
-		o.forget(first)
+	o.readers.paced = true
+	defer func() { o.readers.paced = false }()
+	for len(o.readers.followers) > 0 {
+		b.dropSlowFollowers(o.meta())
+		first, _ := b.followerOffsets()
+		o.dropBefore(first)
 		var c *Chunk
 		o.unlocked(func() { c, _ = o.tiers.RAM.TryAlloc(b.full, extra, 0) })
 		if c != nil {
 			return c, nil
 		}
-		if err := o.rest(ctx); err != nil {
+		if err := o.pollWait(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -92,11 +92,11 @@ func (b *Fill) squeeze(ctx context.Context, extra int64) (*Chunk, error) {
 }
 
 // lookAgain is how often a body without memory looks whether others have given some back.
-const lookAgain = 50 * time.Millisecond
+const memoryPollInterval = 50 * time.Millisecond
 
 // rest waits until something has happened to the object, or it is worth looking at others. mu is held.
-func (o *Object) rest(ctx context.Context) error {
-	short, cancel := context.WithTimeout(ctx, lookAgain)
+func (o *Object) pollWait(ctx context.Context) error {
+	short, cancel := context.WithTimeout(ctx, memoryPollInterval)
 	defer cancel()
 	_ = o.wait(short)
 	return ctx.Err()

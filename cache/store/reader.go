@@ -21,8 +21,8 @@ type Reader struct {
 	Fetched bool // it had a slice fetched
 	loaded  int  // one more than the chunk that it had read from disk into RAM; 0: none
 
-	asked int64 // where it had a slice fetched, and how often
-	tried int
+	fetchOffset int64 // where it had a slice fetched, and how often
+	fetchTries  int
 }
 
 // A Piece is what a reader gets: bytes of a chunk that is held, or a file of
@@ -52,10 +52,10 @@ func (o *Object) NewReader(off, want int64) *Reader {
 	r := &Reader{o: o, off: off, want: want}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.audience.readers++; o.audience.readers == 1 {
-		o.joined()
+	if o.readers.count++; o.readers.count == 1 {
+		o.onFirstReader()
 	}
-	if len(o.bodies) > 0 {
+	if len(o.fills) > 0 {
 		r.Follows = true
 		o.follow(r)
 		o.notify() // a body may wait for its first follower
@@ -88,8 +88,8 @@ func (o *Object) HasGap(from, to int64) bool {
 		if s.ram != nil {
 			next = max(next, n*m.Chunk+int64(len(s.ram.Bytes())))
 		}
-		here := s.whole || s.disk || s.loading || next >= min(to, (n+1)*m.Chunk)
-		if !here && !slices.ContainsFunc(o.bodies, func(b *Fill) bool { return b.covers(next) }) {
+		here := s.complete || s.disk || s.loading || next >= min(to, (n+1)*m.Chunk)
+		if !here && !slices.ContainsFunc(o.fills, func(b *Fill) bool { return b.covers(next) }) {
 			return true
 		}
 	}
@@ -97,15 +97,15 @@ func (o *Object) HasGap(from, to int64) bool {
 }
 
 func (o *Object) follow(r *Reader) {
-	if o.audience.followers == nil {
-		o.audience.followers = map[*Reader]struct{}{}
+	if o.readers.followers == nil {
+		o.readers.followers = map[*Reader]struct{}{}
 	}
-	o.audience.followers[r] = struct{}{}
+	o.readers.followers[r] = struct{}{}
 }
 
 func (o *Object) unfollow(r *Reader) {
-	if o.audience.followers != nil {
-		delete(o.audience.followers, r)
+	if o.readers.followers != nil {
+		delete(o.readers.followers, r)
 		o.notify() // a body may wait for its slowest, or its last, follower
 	}
 }
@@ -115,15 +115,15 @@ func (r *Reader) Close() {
 	o := r.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.audience.readers--; o.audience.readers == 0 {
-		o.audience.left = time.Now()
+	if o.readers.count--; o.readers.count == 0 {
+		o.readers.idleSince = time.Now()
 	}
 	o.unfollow(r)
-	o.parted()
-	if o.audience.readers == 0 && !o.anything() {
-		o.die()
+	o.unpinUnneeded()
+	if o.readers.count == 0 && !o.hasData() {
+		o.invalidate()
 	}
-	o.bury()
+	o.freeIfUnused()
 }
 
 // size is the size of the object, -1 if it is not known yet.
@@ -143,17 +143,17 @@ func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 		}
 		n := int(r.off / m.Chunk)
 		s := o.slot(n)
-		if p, ok := r.inRAM(s.ram, n, m); ok {
+		if p, ok := r.nextInRAM(s.ram, n, m); ok {
 			return p, nil
 		}
 		if s.disk && !s.loading {
-			if p, ok := r.onDisk(n, m); ok {
+			if p, ok := r.nextOnDisk(n, m); ok {
 				return p, nil
 			}
 			continue // it was loaded, or is not there
 		}
 		if !s.loading {
-			if err := r.need(n, m); err != nil {
+			if err := r.ensureFill(n, m); err != nil {
 				return ReadResult{}, err
 			}
 		}
@@ -165,7 +165,7 @@ func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 }
 
 // inRAM returns what a chunk has. o.mu is held.
-func (r *Reader) inRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
+func (r *Reader) nextInRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
 	if c == nil {
 		return ReadResult{}, false
 	}
@@ -178,56 +178,56 @@ func (r *Reader) inRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
 		return ReadResult{}, false
 	}
 	c.Pin()
-	r.moved(int64(to - from))
+	r.advance(int64(to - from))
 	s := r.o.slot(n)
-	if s.secured && m.Sliced {
-		r.o.secure(s, false)
+	if s.pinned && m.Sliced {
+		r.o.setPinned(s, false)
 	}
-	if s.whole && s.touched != r.o.used.Load() {
-		s.touched = r.o.used.Load()
-		r.o.tiers.RAM.Touch(r.o.item(n))
+	if s.complete && s.touched != r.o.lastAccess.Load() {
+		s.touched = r.o.lastAccess.Load()
+		r.o.tiers.RAM.Touch(r.o.indexID(n))
 	}
 	return ReadResult{chunk: c, Bytes: c.Bytes()[from:to], N: int64(to - from), Disk: r.loaded == n+1}, true
 }
 
 // moved notes that the reader has got further. o.mu is held.
-func (r *Reader) moved(n int64) {
+func (r *Reader) advance(n int64) {
 	r.off += n
-	if r.o.audience.paced {
+	if r.o.readers.paced {
 		r.o.notify()
 	}
 }
 
 // near is how far a body may be behind a reader's offset for the reader to wait
 // for it, rather than to ask for a slice of its own.
-func (m *Meta) near() int64 { return m.Chunk }
+func (m *Meta) nearDistance() int64 { return m.Chunk }
 
 // tries bounds how often one reader has the same bytes fetched.
-const tries = 3
+const maxFetchTries = 3
 
 // need sees to it that the byte at r.off comes: by a body that is near, by a slice
 // of its own, or by a body that gets there in the end. o.mu is held.
-func (r *Reader) need(n int, m *Meta) error {
+func (r *Reader) ensureFill(n int, m *Meta) error {
 	o := r.o
 	var later bool
-	for _, b := range o.bodies {
+	for _, b := range o.fills {
 		if !b.covers(r.off) {
 			continue
 		}
 		o.follow(r)
-		if !m.Sliced || r.off-b.pos <= m.near() {
+		if !m.Sliced || r.off-b.pos <= m.nearDistance() {
 			return nil
 		}
 		later = true
 	}
-	if r.asked != r.off {
-		r.asked, r.tried = r.off, 0
+	if r.fetchOffset != r.off {
+		r.fetchOffset, r.fetchTries = r.off, 0
 	}
 	switch {
-	case o.err != nil && (!m.Sliced || errors.Is(o.err, ErrChanged) || r.tried >= tries || r.tried > 0 && errors.Is(o.err, ErrNoMemory)):
+	case o.err != nil && (!m.Sliced || errors.Is(o.err, ErrChanged) || r.fetchTries >= maxFetchTries || r.fetchTries > 0 && errors.Is(o.err, ErrNoMemory)):
 		return o.err
-	case m.Sliced && r.tried < tries:
-		r.tried++
+	case m.Sliced && r.fetchTries < maxFetchTries:
+		r.fetchTries++
 		r.Fetched = true
 		if !o.startSlice(n, r.want) {
 			return ErrGone
@@ -238,7 +238,7 @@ func (r *Reader) need(n int, m *Meta) error {
 		return nil
 	}
 	if !m.Sliced { // after a crash the disk may have a part of it, and it cannot be completed
-		o.die()
+		o.invalidate()
 	}
 	return ErrGone
 }
@@ -252,7 +252,7 @@ func (r *Reader) Detach() (from, to int64) {
 	if to = r.want; to < 0 {
 		to = m.Size
 	}
-	return r.off, o.gap(int(r.off/m.Chunk), to)
+	return r.off, o.gapEnd(int(r.off/m.Chunk), to)
 }
 
 // Skip goes on behind what the reader has got elsewhere.
@@ -267,10 +267,10 @@ func (o *Object) Await(ctx context.Context, need int64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for {
-		if o.meta().Size >= 0 || o.has(need) {
+		if o.meta().Size >= 0 || o.hasReached(need) {
 			return nil
 		}
-		if len(o.bodies) == 0 {
+		if len(o.fills) == 0 {
 			return cmp.Or(o.err, ErrGone)
 		}
 		if err := o.wait(ctx); err != nil {
@@ -280,8 +280,8 @@ func (o *Object) Await(ctx context.Context, need int64) error {
 }
 
 // has reports whether a growing object has got that far. mu is held.
-func (o *Object) has(need int64) bool {
-	for _, b := range o.bodies {
+func (o *Object) hasReached(need int64) bool {
+	for _, b := range o.fills {
 		if b.pos >= need {
 			return true
 		}
@@ -295,22 +295,22 @@ func (o *Object) PinAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]by
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := m.Chunks()
-	if o.dead || n > cap(bufs) || n > len(o.slots) || o.meta() != m {
+	if o.invalid || n > cap(bufs) || n > len(o.slots) || o.meta() != m {
 		return held, bufs, false
 	}
 	for i := range n {
-		if s := &o.slots[i]; s.n != i || s.ram == nil || !s.whole {
+		if s := &o.slots[i]; s.n != i || s.ram == nil || !s.complete {
 			return held, bufs, false
 		}
 	}
-	second := o.used.Load()
+	second := o.lastAccess.Load()
 	for i := range n {
 		s := &o.slots[i]
 		s.ram.Pin()
 		held, bufs = append(held, s.ram), append(bufs, s.ram.Bytes())
 		if s.touched != second {
 			s.touched = second
-			o.tiers.RAM.Touch(o.item(i))
+			o.tiers.RAM.Touch(o.indexID(i))
 		}
 	}
 	return held, bufs, true

@@ -8,25 +8,25 @@ import (
 
 // smallOnDisk is what is read back into RAM when it is asked for: opening a file costs more than copying
 // this many bytes.
-const smallOnDisk = 64 << 10
+const maxLoadSize = 64 << 10
 
 // onDisk returns a file, or loads a chunk that is small or not verified yet into
 // RAM, where the caller looks next. o.mu is held; it is given up while files are
 // read.
-func (r *Reader) onDisk(n int, m *Meta) (ReadResult, bool) {
+func (r *Reader) nextOnDisk(n int, m *Meta) (ReadResult, bool) {
 	o := r.o
 	p, c, err := r.load(n, m)
 	s := o.slot(n)
 	switch {
 	case err != nil:
 		s.disk = false
-		o.awaited(s)
+		o.pinIfNeeded(s)
 	case c == nil:
-		r.moved(p.N)
+		r.advance(p.N)
 		return p, true
 	case s.ram == nil: // also of a dead object: its readers need it, and the last one takes it along
 		r.loaded = n + 1
-		o.keep(n, c)
+		o.attachLoaded(n, c)
 	default:
 		c.Unpin()
 	}
@@ -35,27 +35,27 @@ func (r *Reader) onDisk(n int, m *Meta) (ReadResult, bool) {
 
 // keep puts a chunk that was loaded from disk into its slot, and drops it. mu is
 // held, and given up for a moment.
-func (o *Object) keep(n int, c *Chunk) {
+func (o *Object) attachLoaded(n int, c *Chunk) {
 	o.slot(n).ram = c
 	c.Attach()
-	gone := o.completed(n, c)
+	evicted := o.addComplete(n, c)
 	o.unlocked(func() {
 		c.Unpin()
-		Evict(gone)
+		Evict(evicted)
 	})
 }
 
 // fromDisk opens chunk n at off, or reads it into a chunk of its own.
-func (o *Object) fromDisk(n int, off, want int64, m *Meta) (p ReadResult, c *Chunk, err error) {
+func (o *Object) readFromDisk(n int, off, want int64, m *Meta) (p ReadResult, c *Chunk, err error) {
 	length := m.ChunkLen(n)
-	if length > smallOnDisk {
-		if p, err = o.opened(n, off, want, m); !errors.Is(err, ErrUnverified) {
+	if length > maxLoadSize {
+		if p, err = o.openChunk(n, off, want, m); !errors.Is(err, ErrUnverified) {
 			return p, nil, err
 		}
 	}
 	if c, _ = o.tiers.RAM.TryAlloc(length, o.overhead(n), m.Size); c == nil { // there is no room for it: it is sent as it is on the disk
 		if err = o.tiers.Disk.Verify(o.id, n); err == nil {
-			p, err = o.opened(n, off, want, m)
+			p, err = o.openChunk(n, off, want, m)
 		}
 		return p, nil, err
 	}
@@ -72,7 +72,7 @@ func (o *Object) fromDisk(n int, off, want int64, m *Meta) (p ReadResult, c *Chu
 }
 
 // opened returns the file of chunk n at off.
-func (o *Object) opened(n int, off, want int64, m *Meta) (ReadResult, error) {
+func (o *Object) openChunk(n int, off, want int64, m *Meta) (ReadResult, error) {
 	f, size, err := o.tiers.Disk.Open(o.id, n)
 	if err != nil {
 		return ReadResult{}, err
@@ -97,6 +97,6 @@ func (r *Reader) load(n int, m *Meta) (p ReadResult, c *Chunk, err error) {
 		o.slot(n).loading = false
 		o.notify()
 	}()
-	o.unlocked(func() { p, c, err = o.fromDisk(n, off, r.want, m) })
+	o.unlocked(func() { p, c, err = o.readFromDisk(n, off, r.want, m) })
 	return p, c, err
 }

@@ -56,4 +56,4 @@ func (m *Meta) Chunks() int {
 
 // complete reports whether so many chunks are an object that can be used: all of it, if the rest cannot be
 // fetched.
-func (m *Meta) complete(chunks int) bool { return m.Size >= 0 && (m.Sliced || chunks == m.Chunks()) }
+func (m *Meta) isUsable(chunks int) bool { return m.Size >= 0 && (m.Sliced || chunks == m.Chunks()) }

@@ -22,9 +22,9 @@ type Backend interface {
 	// Forget has an object not found any more.
 	Forget(ObjectInfo)
 	// Release does the same if lull, which it calls, makes the object a note. It is false if it does not.
-	Release(is ObjectInfo, lull func() bool) bool
+	Release(info ObjectInfo, lull func() bool) bool
 	// ReadPart has read take some of an object's bytes. The context that it is given ends when the source is silent.
-	ReadPart(ctx context.Context, is ObjectInfo, from, to int64, read func(context.Context, io.Reader) error) error
+	ReadPart(ctx context.Context, info ObjectInfo, from, to int64, read func(context.Context, io.Reader) error) error
 	// Spawn runs something that outlives the viewer who caused it. It is false once all ends.
 	Spawn(work func(context.Context)) bool
 }
@@ -59,7 +59,7 @@ func (t *Tiers) ChunkFor(size int64) int64 {
 func (t *Tiers) IsOversized(size int64) bool { return size > t.RAM.Limit()/8 }
 
 // lead is how far that is: little where RAM is tight, and then for all that can be fetched again.
-func (t *Tiers) lead(m *Meta) int64 {
+func (t *Tiers) maxLead(m *Meta) int64 {
 	if m.Sliced && t.RAM.IsUnderPressure() {
 		return m.Chunk
 	}
@@ -75,10 +75,10 @@ func (t *Tiers) Ping() {
 	if d := t.Disk; d != nil {
 		d.index.weight()
 		ping(&d.mu)
-		ping(&d.faults.mu)
+		ping(&d.backoff.mu)
 		ping(&d.backlog.mu)
-		for i := range d.notes.shards {
-			ping(&d.notes.shards[i].mu)
+		for i := range d.stubs.shards {
+			ping(&d.stubs.shards[i].mu)
 		}
 	}
 }

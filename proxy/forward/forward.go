@@ -37,7 +37,7 @@ const (
 
 	// headerWait is how long a header may wait for the body's first bytes to
 	// share a packet with.
-	headerWait = 10 * time.Millisecond
+	flushInterval = 10 * time.Millisecond
 )
 
 // Options are what a Handler needs.
@@ -60,25 +60,25 @@ type Options struct {
 
 // A Handler forwards. It may be used by any number of goroutines at once.
 type Handler struct {
-	id    string
-	lag   time.Duration
-	wait  time.Duration // until a header
-	log   *zap.Logger
-	proxy *httputil.ReverseProxy
+	id            string
+	writeTimeout  time.Duration
+	headerTimeout time.Duration // until a header
+	log           *zap.Logger
+	proxy         *httputil.ReverseProxy
 }
 
 // New returns a Handler.
 func New(opts Options) *Handler {
-	h := &Handler{id: opts.ID, lag: opts.Lag, wait: opts.Timeout, log: opts.Log}
-	if h.lag <= 0 {
-		h.lag = 30 * time.Second
+	h := &Handler{id: opts.ID, writeTimeout: opts.Lag, headerTimeout: opts.Timeout, log: opts.Log}
+	if h.writeTimeout <= 0 {
+		h.writeTimeout = 30 * time.Second
 	}
 	h.proxy = &httputil.ReverseProxy{
-		Rewrite:       keep,
-		Transport:     cleaned{opts.Upstream, opts.ID},
-		FlushInterval: headerWait,
-		BufferPool:    new(buffers),
-		ErrorHandler:  h.failed,
+		Rewrite:       restoreRequest,
+		Transport:     cleaningTransport{opts.Upstream, opts.ID},
+		FlushInterval: flushInterval,
+		BufferPool:    new(bufferPool),
+		ErrorHandler:  h.handleError,
 		ErrorLog:      debugLog(opts.Log),
 	}
 	return h
@@ -86,7 +86,7 @@ func New(opts Options) *Handler {
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	h.Serve(w, req, nobody{})
+	h.Serve(w, req, noStats{})
 }
 
 // A Tally is told what becomes of a request; a proxy.Ticket is one.
@@ -95,10 +95,10 @@ type StatsRecorder interface {
 	Failed()    // the answer is an error
 }
 
-type nobody struct{}
+type noStats struct{}
 
-func (nobody) Sent(int) {}
-func (nobody) Failed()  {}
+func (noStats) Sent(int) {}
+func (noStats) Failed()  {}
 
 // Serve forwards a request whose context may carry a viewer (proxy.ViewerFrom);
 // t is told of the body's bytes as they go to the viewer, those of an
@@ -106,9 +106,9 @@ func (nobody) Failed()  {}
 // http.ErrAbortHandler, which the viewer sees as an error.
 func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorder) {
 	rc := http.NewResponseController(w)
-	a := &answer{ResponseWriter: w, rc: rc, lag: h.lag, tally: t, log: h.log, multiplexed: req.ProtoMajor > 1}
+	a := &deadlineWriter{ResponseWriter: w, rc: rc, timeout: h.writeTimeout, stats: t, log: h.log, multiplexed: req.ProtoMajor > 1}
 	if IsLoop(req.Header, h.id) {
-		a.arm()
+		a.extendDeadline()
 		// Not 502 or 503: an edge that gets those asks the next origin, which
 		// would send the request round once more.
 		t.Failed()
@@ -116,30 +116,30 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 		return
 	}
 	out := Request(req, h.id)
-	if answerHere(w, out) {
-		a.arm() // net/http sends the response when the handler returns
+	if handleMaxForwards(w, out) {
+		a.extendDeadline() // net/http sends the response when the handler returns
 		return
 	}
 	if req.ContentLength != 0 {
 		// The origin may answer while it reads. HTTP/2 has no need of this.
 		_ = rc.EnableFullDuplex()
-		up := &upload{ReadCloser: req.Body, rc: rc, lag: h.lag}
+		up := &requestBody{ReadCloser: req.Body, rc: rc, timeout: h.writeTimeout}
 		defer up.end(req, a)
 		out.Body = up
 	}
-	if h.wait > 0 {
-		out = out.WithContext(WithHeaderTimeout(out.Context(), h.wait))
+	if h.headerTimeout > 0 {
+		out = out.WithContext(WithHeaderTimeout(out.Context(), h.headerTimeout))
 	}
-	h.proxy.ServeHTTP(a, underServer(out))
+	h.proxy.ServeHTTP(a, withServerContext(out))
 	if a.panicked != nil {
 		panic(http.ErrAbortHandler)
 	}
-	a.arm() // for the last chunk and the trailers, which net/http sends when the handler returns
+	a.extendDeadline() // for the last chunk and the trailers, which net/http sends when the handler returns
 }
 
 // underServer makes ReverseProxy cut a broken answer, which it does below an
 // http.Server only; a request made by proxy.Fetch would see a clean end.
-func underServer(req *http.Request) *http.Request {
+func withServerContext(req *http.Request) *http.Request {
 	if req.Context().Value(http.ServerContextKey) != nil {
 		return req
 	}
@@ -148,14 +148,14 @@ func underServer(req *http.Request) *http.Request {
 
 // keep puts back what ReverseProxy takes out of a request that Request has
 // cleaned already: who asks, queries it cannot parse, the trailers to come.
-func keep(p *httputil.ProxyRequest) {
+func restoreRequest(p *httputil.ProxyRequest) {
 	p.Out.Header = p.In.Header
 	p.Out.URL.RawQuery = p.In.URL.RawQuery
 	p.Out.Trailer = p.In.Trailer // filled when the body has been read
 }
 
 // failed answers where the upstream did not.
-func (h *Handler) failed(w http.ResponseWriter, req *http.Request, err error) {
+func (h *Handler) handleError(w http.ResponseWriter, req *http.Request, err error) {
 	h.log.Debug("no answer to pass on", zap.String("path", req.URL.Path), zap.Error(err))
 	var refused *proxy.Refusal
 	if errors.Is(req.Context().Err(), context.Canceled) && !errors.As(err, &refused) {
@@ -166,12 +166,12 @@ func (h *Handler) failed(w http.ResponseWriter, req *http.Request, err error) {
 
 // cleaned is an upstream whose answers are fit for viewers. Doing this in front
 // of ReverseProxy leaves nothing for its own, simpler cleaning.
-type cleaned struct {
+type cleaningTransport struct {
 	upstream http.RoundTripper
 	id       string
 }
 
-func (c cleaned) RoundTrip(req *http.Request) (*http.Response, error) {
+func (c cleaningTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	res, err := c.upstream.RoundTrip(req)
 	if err == nil {
 		Response(res, c.id)
@@ -180,16 +180,16 @@ func (c cleaned) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // buffers is an httputil.BufferPool.
-type buffers struct{ pool sync.Pool }
+type bufferPool struct{ pool sync.Pool }
 
-func (b *buffers) Get() []byte {
+func (b *bufferPool) Get() []byte {
 	if buf, ok := b.pool.Get().(*[bufferSize]byte); ok {
 		return buf[:]
 	}
 	return make([]byte, bufferSize)
 }
 
-func (b *buffers) Put(buf []byte) { b.pool.Put((*[bufferSize]byte)(buf)) }
+func (b *bufferPool) Put(buf []byte) { b.pool.Put((*[bufferSize]byte)(buf)) }
 
 func debugLog(l *zap.Logger) *log.Logger {
 	std, _ := zap.NewStdLogAt(l, zap.DebugLevel) // fails for an unknown level only

@@ -31,7 +31,7 @@ func TestBodiesOfAnyLengthPassBothWays(t *testing.T) {
 	}
 	f := func(n int, chunked, http2 bool) {
 		t.Helper()
-		e := startEdge(t, newHandler(t, upstream(t, echo), 0), http2)
+		e := startProxy(t, newHandler(t, upstream(t, echo), 0), http2)
 		want := bytes.Repeat([]byte("0123456789abcdef"), n/16)
 		var body io.Reader = bytes.NewReader(want)
 		if chunked {
@@ -58,12 +58,12 @@ func TestBodiesOfAnyLengthPassBothWays(t *testing.T) {
 }
 
 // What one side says, the other hears before anything more is said.
-func TestEachChunkLeavesAtOnce(t *testing.T) {
+func TestEachChunkIsFlushed(t *testing.T) {
 	t.Parallel()
 	f := func(http2 bool, length string) {
 		t.Helper()
 		next := make(chan struct{})
-		e := startEdge(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
+		e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
 			if length != "" {
 				w.Header().Set("Content-Length", length)
 			}
@@ -92,7 +92,7 @@ func TestEachChunkLeavesAtOnce(t *testing.T) {
 
 func TestTrailersPass(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(w http.ResponseWriter, r *http.Request) {
+	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		if r.Header.Get("Te") == "trailers" {
 			w.Header().Set("Trailer", "X-Announced")
@@ -116,12 +116,12 @@ func TestTrailersPass(t *testing.T) {
 	}
 }
 
-func TestRangesAndConditionsAreTheOrigins(t *testing.T) {
+func TestRangesAndConditionsPassThrough(t *testing.T) {
 	t.Parallel()
 	content := strings.Repeat("0123456789", 1000)
-	e := newEdge(t, func(w http.ResponseWriter, r *http.Request) {
+	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"v1"`)
-		http.ServeContent(w, r, "a.ts", proxytestTime, strings.NewReader(content))
+		http.ServeContent(w, r, "a.ts", fixedModTime, strings.NewReader(content))
 	})
 	f := func(code int, contentRange, body string, header ...string) {
 		t.Helper()
@@ -141,7 +141,7 @@ func TestRangesAndConditionsAreTheOrigins(t *testing.T) {
 
 func TestHeadersPass(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(w http.ResponseWriter, r *http.Request) {
+	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Date", "Mon, 02 Jan 2006 15:04:05 GMT")
 		h.Set("Server", "origin/1")
@@ -165,9 +165,9 @@ func TestContinueComesFromTheOrigin(t *testing.T) {
 	t.Parallel()
 	f := func(path string, wantContinue bool, wantCode int) {
 		t.Helper()
-		asked := make(chan struct{}, 1)
-		e := newEdge(t, func(w http.ResponseWriter, r *http.Request) {
-			asked <- struct{}{}
+		requested := make(chan struct{}, 1)
+		e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {
+			requested <- struct{}{}
 			if path == "/refused" {
 				w.WriteHeader(http.StatusExpectationFailed)
 				return
@@ -176,7 +176,7 @@ func TestContinueComesFromTheOrigin(t *testing.T) {
 		})
 		c := e.raw(t)
 		fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n", path)
-		<-asked // before a byte of the body was sent
+		<-requested // before a byte of the body was sent
 		br := bufio.NewReader(c)
 		line, err := br.ReadString('\n')
 		if err != nil {
@@ -207,7 +207,7 @@ func TestEarlyHintsPass(t *testing.T) {
 	f := func(http2 bool) {
 		t.Helper()
 		hinted := make(chan struct{})
-		e := startEdge(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
+		e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Link", "</seg1.ts>; rel=preload")
 			w.WriteHeader(http.StatusEarlyHints)
 			<-hinted // the viewer has it while the answer is still being made
@@ -235,7 +235,7 @@ func TestEarlyHintsPass(t *testing.T) {
 
 func TestHTTP2Viewer(t *testing.T) {
 	t.Parallel()
-	e := startEdge(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
+	e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Keep-Alive", "timeout=5")
 		fmt.Fprint(w, r.Proto, " ", r.Header.Get("Via"), " ", r.Header.Get("X-Forwarded-Proto"))
 	}), 0), true)
@@ -250,7 +250,7 @@ func TestHTTP2Viewer(t *testing.T) {
 
 func TestLoopEnds(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(http.ResponseWriter, *http.Request) { t.Error("the origin was asked") })
+	e := newTestProxy(t, func(http.ResponseWriter, *http.Request) { t.Error("the origin was asked") })
 	if res := e.do(t, "GET", "/x", nil, "Via", "1.1 weir-a, 1.1 weir-b"); res.StatusCode != http.StatusLoopDetected {
 		t.Errorf("status = %s, want 508", res.Status)
 	}
@@ -258,7 +258,7 @@ func TestLoopEnds(t *testing.T) {
 
 func TestMaxForwards(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("Max-Forwards")) })
+	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("Max-Forwards")) })
 	f := func(method, hops string, code int, body string) {
 		t.Helper()
 		res := e.do(t, method, "/x", nil, "Max-Forwards", hops)
@@ -273,12 +273,12 @@ func TestMaxForwards(t *testing.T) {
 	f("GET", "0", 200, "0")
 }
 
-func TestErrorsOfTheUpstream(t *testing.T) {
+func TestUpstreamErrorStatus(t *testing.T) {
 	t.Parallel()
 	f := func(err error, code int, retry string) {
 		t.Helper()
 		up := &proxytest.Upstream{RoundTripFunc: func(*http.Request) (*http.Response, error) { return nil, err }}
-		e := startEdge(t, newHandler(t, up, 0), false)
+		e := startProxy(t, newHandler(t, up, 0), false)
 		res := e.do(t, "GET", "/x", nil)
 		if b := proxytest.ReadAll(t, res.Body); res.StatusCode != code || res.Header.Get("Retry-After") != retry || strings.Contains(b, "secret") {
 			t.Errorf("%v: %d, Retry-After %q, %q", err, res.StatusCode, res.Header.Get("Retry-After"), b)
@@ -290,7 +290,7 @@ func TestErrorsOfTheUpstream(t *testing.T) {
 }
 
 // An answer that breaks off is never a clean end, over a socket or in process.
-func TestBrokenAnswerIsVisible(t *testing.T) {
+func TestTruncatedResponseIsAborted(t *testing.T) {
 	t.Parallel()
 	f := func(length string) {
 		t.Helper()
@@ -303,12 +303,12 @@ func TestBrokenAnswerIsVisible(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}), 0)
 		for _, http2 := range []bool{false, true} {
-			res := startEdge(t, f, http2).do(t, "GET", "/x", nil)
+			res := startProxy(t, f, http2).do(t, "GET", "/x", nil)
 			if b, err := io.ReadAll(res.Body); err == nil || string(b) != "half" {
 				t.Errorf("length %q, HTTP/2 %v: read %q and a clean end", length, http2, b)
 			}
 		}
-		res, err := proxy.Fetch(rung{f}).RoundTrip(httptest.NewRequest("GET", "/x", nil))
+		res, err := proxy.Fetch(httpOnlyHandler{f}).RoundTrip(httptest.NewRequest("GET", "/x", nil))
 		if err != nil {
 			t.Fatal(err)
 		}

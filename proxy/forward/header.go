@@ -24,11 +24,11 @@ var endToEnd = []string{
 
 // cleanHop removes what is for one hop, and puts back an upgrade that is meant
 // to go through.
-func cleanHop(h http.Header) {
+func removeHopByHop(h http.Header) {
 	upgrade := upgradeOf(h)
 	for _, line := range h["Connection"] {
 		for name := range strings.SplitSeq(line, ",") {
-			if name = textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name)); droppable(name) {
+			if name = textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name)); isDroppable(name) {
 				delete(h, name)
 			}
 		}
@@ -45,7 +45,7 @@ func cleanHop(h http.Header) {
 	}
 }
 
-func droppable(name string) bool {
+func isDroppable(name string) bool {
 	return !slices.Contains(endToEnd, name) && !slices.Contains(hopByHop, name) &&
 		!strings.HasPrefix(name, "Content-") && !strings.HasPrefix(name, "If-")
 }
@@ -60,14 +60,14 @@ func upgradeOf(h http.Header) string {
 	up := h.Get("Upgrade")
 	for protocol := range strings.SplitSeq(strings.ToLower(up), ",") {
 		name, _, _ := strings.Cut(strings.TrimSpace(protocol), "/")
-		if name == "h2c" || name == "h2" || name == "http" || name == "tls" || strings.ContainsFunc(up, unprintable) {
+		if name == "h2c" || name == "h2" || name == "http" || name == "tls" || strings.ContainsFunc(up, isUnprintable) {
 			return ""
 		}
 	}
 	return up
 }
 
-func unprintable(r rune) bool { return r < ' ' || r > '~' }
+func isUnprintable(r rune) bool { return r < ' ' || r > '~' }
 
 // hasToken reports whether one of a field's lists has a member; token is lower
 // case.

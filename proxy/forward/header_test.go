@@ -65,7 +65,7 @@ func TestRequestHeader(t *testing.T) {
 	f(h("Upgrade", "websocket"), h())
 }
 
-func TestRequestSaysWhoAsks(t *testing.T) {
+func TestForwardedHeaders(t *testing.T) {
 	f := func(addr, host string, secure bool, forwarded, xff, proto, xhost string) {
 		t.Helper()
 		req := httptest.NewRequest("GET", "/x", nil)
@@ -110,7 +110,7 @@ func TestVia(t *testing.T) {
 	f(2, 0, "", "2.0 me")
 }
 
-func TestLooped(t *testing.T) {
+func TestIsLoop(t *testing.T) {
 	f := func(via string, want bool) {
 		t.Helper()
 		if got := forward.IsLoop(http.Header{"Via": {"1.1 first", via}}, "me"); got != want {

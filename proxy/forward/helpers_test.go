@@ -17,12 +17,12 @@ import (
 )
 
 // to sends all requests to one server.
-type to struct {
+type fixedHostTransport struct {
 	*http.Transport
 	host string
 }
 
-func (o to) RoundTrip(req *http.Request) (*http.Response, error) {
+func (o fixedHostTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	u := *req.URL
 	out := new(http.Request)
 	*out = *req
@@ -40,7 +40,7 @@ func upstream(t testing.TB, h http.HandlerFunc) http.RoundTripper {
 		tr.CloseIdleConnections()
 		s.Close()
 	})
-	return to{tr, hostOf(s)}
+	return fixedHostTransport{tr, hostOf(s)}
 }
 
 func hostOf(s *httptest.Server) string {
@@ -52,13 +52,13 @@ func hostOf(s *httptest.Server) string {
 }
 
 // An edge is a server that forwards, and what it counted.
-type edge struct {
+type testProxy struct {
 	*httptest.Server
 	sent chan int // the body's bytes, once per request
 }
 
 // front does what proxy/front does to a request.
-func front(h http.Handler) http.Handler {
+func withViewer(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := &proxy.Viewer{Addr: netip.MustParseAddrPort(r.RemoteAddr), Protocol: "http", Path: r.URL.Path}
 		h.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
@@ -66,24 +66,24 @@ func front(h http.Handler) http.Handler {
 }
 
 // newHandler gives viewers all the time that a test takes, unless there is a lag.
-func newHandler(t testing.TB, up http.RoundTripper, lag time.Duration) *forward.Handler {
-	if lag == 0 {
-		lag = 10 * proxytest.Timeout
+func newHandler(t testing.TB, up http.RoundTripper, timeout time.Duration) *forward.Handler {
+	if timeout == 0 {
+		timeout = 10 * proxytest.Timeout
 	}
-	return forward.New(forward.Options{Upstream: up, ID: "weir-a", Lag: lag, Log: proxytest.Logger(t)})
+	return forward.New(forward.Options{Upstream: up, ID: "weir-a", Lag: timeout, Log: proxytest.Logger(t)})
 }
 
 // newEdge forwards what h serves.
-func newEdge(t testing.TB, h http.HandlerFunc) *edge {
+func newTestProxy(t testing.TB, h http.HandlerFunc) *testProxy {
 	t.Helper()
-	return startEdge(t, newHandler(t, upstream(t, h), 0), false)
+	return startProxy(t, newHandler(t, upstream(t, h), 0), false)
 }
 
-func startEdge(t testing.TB, f *forward.Handler, http2 bool) *edge {
+func startProxy(t testing.TB, f *forward.Handler, http2 bool) *testProxy {
 	t.Helper()
 	sent := make(chan int, 100)
 	e := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		n := tally(0)
+		n := byteCounter(0)
 		defer func() { sent <- int(n) }()
 		f.Serve(w, r, &n)
 	}), http2)
@@ -92,29 +92,29 @@ func startEdge(t testing.TB, f *forward.Handler, http2 bool) *edge {
 }
 
 // tally counts what was sent.
-type tally int
+type byteCounter int
 
-func (n *tally) Sent(m int) { *n += tally(m) }
-func (n *tally) Failed()    {}
+func (n *byteCounter) Sent(m int) { *n += byteCounter(m) }
+func (n *byteCounter) Failed()    {}
 
-func serve(t testing.TB, h http.Handler, http2 bool) *edge {
+func serve(t testing.TB, h http.Handler, http2 bool) *testProxy {
 	t.Helper()
-	e := &edge{Server: httptest.NewUnstartedServer(front(h))}
+	e := &testProxy{Server: httptest.NewUnstartedServer(withViewer(h))}
 	e.open(t, http2)
 	return e
 }
 
 // servePipes is serve in a bubble.
-func servePipes(t testing.TB, h http.Handler, http2 bool) *edge {
+func servePipes(t testing.TB, h http.Handler, http2 bool) *testProxy {
 	t.Helper()
 	pipes := proxytest.NewPipeListener()
-	e := &edge{Server: &httptest.Server{Listener: pipes, Config: &http.Server{Handler: front(h)}}}
+	e := &testProxy{Server: &httptest.Server{Listener: pipes, Config: &http.Server{Handler: withViewer(h)}}}
 	e.open(t, http2)
 	e.Client().Transport.(*http.Transport).DialContext = pipes.DialContext
 	return e
 }
 
-func (e *edge) open(t testing.TB, http2 bool) {
+func (e *testProxy) open(t testing.TB, http2 bool) {
 	e.EnableHTTP2 = http2
 	e.Config.ErrorLog = log.New(io.Discard, "", 0)
 	if http2 {
@@ -126,7 +126,7 @@ func (e *edge) open(t testing.TB, http2 bool) {
 }
 
 // do sends one request on the edge's own client, which follows no redirects.
-func (e *edge) do(t testing.TB, method, target string, body io.Reader, header ...string) *http.Response {
+func (e *testProxy) do(t testing.TB, method, target string, body io.Reader, header ...string) *http.Response {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, e.URL+target, body)
 	if err != nil {
@@ -138,7 +138,7 @@ func (e *edge) do(t testing.TB, method, target string, body io.Reader, header ..
 	return e.send(t, req)
 }
 
-func (e *edge) send(t testing.TB, req *http.Request) *http.Response {
+func (e *testProxy) send(t testing.TB, req *http.Request) *http.Response {
 	t.Helper()
 	res, err := e.Client().Transport.RoundTrip(req)
 	if err != nil {
@@ -149,7 +149,7 @@ func (e *edge) send(t testing.TB, req *http.Request) *http.Response {
 }
 
 // raw opens a bare connection to the edge.
-func (e *edge) raw(t testing.TB) *net.TCPConn {
+func (e *testProxy) raw(t testing.TB) *net.TCPConn {
 	t.Helper()
 	c, err := net.Dial("tcp", e.Listener.Addr().String())
 	if err != nil {

@@ -15,14 +15,14 @@ var icy = []byte("ICY ")
 // answer.
 type ICYConn struct {
 	net.Conn
-	asked atomic.Bool // and nothing of the answer has been read
-	rest  []byte      // of what was read to see how it begins
+	awaitingResponse atomic.Bool // and nothing of the answer has been read
+	rest             []byte      // of what was read to see how it begins
 }
 
 // Write implements net.Conn. A request's header begins a write of its own.
 func (c *ICYConn) Write(b []byte) (int, error) {
 	if bytes.HasPrefix(b, []byte("GET ")) || bytes.HasPrefix(b, []byte("HEAD ")) {
-		c.asked.Store(true)
+		c.awaitingResponse.Store(true)
 	}
 	return c.Conn.Write(b)
 }
@@ -31,14 +31,14 @@ func (c *ICYConn) Write(b []byte) (int, error) {
 func (c *ICYConn) Read(b []byte) (int, error) {
 	if len(c.rest) == 0 {
 		n, err := c.Conn.Read(b)
-		if n == 0 || !c.asked.Load() {
+		if n == 0 || !c.awaitingResponse.Load() {
 			return n, err
 		}
-		c.asked.Store(false)
+		c.awaitingResponse.Store(false)
 		if b[0] != icy[0] {
 			return n, err
 		}
-		c.rest = c.translated(bytes.Clone(b[:n]))
+		c.rest = c.translate(bytes.Clone(b[:n]))
 	}
 	n := copy(b, c.rest)
 	c.rest = c.rest[n:]
@@ -46,7 +46,7 @@ func (c *ICYConn) Read(b []byte) (int, error) {
 }
 
 // translated returns the beginning of an answer as net/http reads it; it may come byte by byte.
-func (c *ICYConn) translated(head []byte) []byte {
+func (c *ICYConn) translate(head []byte) []byte {
 	for len(head) < len(icy) && bytes.HasPrefix(icy, head) {
 		var more [64]byte
 		n, err := c.Conn.Read(more[:])

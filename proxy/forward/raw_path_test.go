@@ -14,17 +14,17 @@ import (
 )
 
 // What a viewer wrote goes on to the upstream, beside the path that was checked.
-func TestTargetPassesAsWritten(t *testing.T) {
+func TestRawPathIsPreserved(t *testing.T) {
 	t.Parallel()
-	var asked url.URL
+	var requested url.URL
 	up := &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
-		asked = *req.URL
+		requested = *req.URL
 		return &http.Response{StatusCode: http.StatusNoContent, Header: http.Header{}, Body: http.NoBody}, nil
 	}}
 	req := httptest.NewRequest(http.MethodGet, "/", nil)
 	req.URL = &url.URL{Path: "/a/b+c", RawPath: "/a//b%2Bc", RawQuery: "b=%zz&&a"}
 	forward.New(forward.Options{Upstream: up, ID: "edge", Log: zap.NewNop()}).ServeHTTP(httptest.NewRecorder(), req)
-	if proxy.OriginalPath(&asked) != "/a//b%2Bc" || asked.Path != "/a/b+c" || asked.RawQuery != "b=%zz&&a" {
-		t.Errorf("the upstream was asked for %#v", asked)
+	if proxy.OriginalPath(&requested) != "/a//b%2Bc" || requested.Path != "/a/b+c" || requested.RawQuery != "b=%zz&&a" {
+		t.Errorf("the upstream was asked for %#v", requested)
 	}
 }

@@ -32,9 +32,9 @@ func RequestHeader(req *http.Request, id string) http.Header {
 	if h == nil {
 		h = http.Header{}
 	}
-	cleanHop(h)
+	removeHopByHop(h)
 	for name := range h {
-		if ours(name) {
+		if isProxyHeader(name) {
 			delete(h, name)
 		}
 	}
@@ -44,7 +44,7 @@ func RequestHeader(req *http.Request, id string) http.Header {
 
 // ours reports whether a field is for the edge to set. Some servers take an
 // underscore for a hyphen.
-func ours(name string) bool {
+func isProxyHeader(name string) bool {
 	if name == "" || !strings.Contains("XxFfWw", name[:1]) { // nearly all
 		return false
 	}
@@ -61,7 +61,7 @@ func setForwarded(h http.Header, req *http.Request) {
 	if req.TLS != nil {
 		proto = "https"
 	}
-	h.Set("Forwarded", forwarded(addr, req.Host, proto))
+	h.Set("Forwarded", forwardedElement(addr, req.Host, proto))
 	h.Set("X-Forwarded-For", addr.String())
 	h.Set("X-Forwarded-Proto", proto)
 	if req.Host != "" {
@@ -70,7 +70,7 @@ func setForwarded(h http.Header, req *http.Request) {
 }
 
 // forwarded is an element of RFC 7239 §4.
-func forwarded(addr netip.Addr, host, proto string) string {
+func forwardedElement(addr netip.Addr, host, proto string) string {
 	node := addr.String()
 	if addr.Is6() {
 		node = `"[` + node + `]"`
@@ -84,7 +84,7 @@ func forwarded(addr netip.Addr, host, proto string) string {
 
 // answerHere is for what must not go further (RFC 9110 §7.6.2): an OPTIONS or
 // TRACE whose Max-Forwards has come to an end. It counts down the others.
-func answerHere(w http.ResponseWriter, req *http.Request) bool {
+func handleMaxForwards(w http.ResponseWriter, req *http.Request) bool {
 	hops := req.Header.Get("Max-Forwards")
 	if hops == "" || req.Method != http.MethodOptions && req.Method != http.MethodTrace {
 		return false

@@ -12,7 +12,7 @@ func Response(res *http.Response, id string) {
 	if res.Header == nil {
 		res.Header = http.Header{}
 	}
-	cleanHop(res.Header)
+	removeHopByHop(res.Header)
 	delete(res.Header, "Te")
 	if res.StatusCode != http.StatusSwitchingProtocols {
 		delete(res.Header, "Connection") // an offer of other protocols is for one hop

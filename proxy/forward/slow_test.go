@@ -15,7 +15,7 @@ import (
 )
 
 // endless sends until somebody stops it, and says how much it got rid of.
-func endless(done chan<- int64) http.HandlerFunc {
+func infiniteBody(done chan<- int64) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		chunk := make([]byte, 64<<10)
 		var n int64
@@ -31,10 +31,10 @@ func endless(done chan<- int64) http.HandlerFunc {
 
 // A viewer who takes nothing is closed after the lag, and holds the origin's
 // connection no longer.
-func TestViewerWhoTakesNothingIsClosed(t *testing.T) {
+func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	done := make(chan int64, 1)
-	e := startEdge(t, newHandler(t, upstream(t, endless(done)), 100*time.Millisecond), false)
+	e := startProxy(t, newHandler(t, upstream(t, infiniteBody(done)), 100*time.Millisecond), false)
 	c := e.raw(t)
 	fmt.Fprint(c, "GET /x HTTP/1.1\r\nHost: x\r\n\r\n")
 	taken := int64(<-e.sent)
@@ -43,23 +43,23 @@ func TestViewerWhoTakesNothingIsClosed(t *testing.T) {
 
 // The origin's silence ends no viewer, over HTTP/2 either, where a deadline
 // would end the stream by itself.
-func TestSilentOriginEndsNoViewer(t *testing.T) {
+func TestIdleOriginDoesNotTripWriteDeadline(t *testing.T) {
 	f := func(http2 bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			const lag = 10 * time.Second
-			said, say := io.Pipe()
+			const timeout = 10 * time.Second
+			body, origin := io.Pipe()
 			up := &proxytest.Upstream{RoundTripFunc: func(r *http.Request) (*http.Response, error) {
 				_, err := io.Copy(io.Discard, r.Body)
-				return &http.Response{StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, ContentLength: -1, Body: said}, err
+				return &http.Response{StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, ContentLength: -1, Body: body}, err
 			}}
-			e := servePipes(t, newHandler(t, up, lag), http2)
+			e := servePipes(t, newHandler(t, up, timeout), http2)
 			res := e.do(t, "POST", "/x", bytes.NewReader([]byte("body")))
 			go func() {
-				io.WriteString(say, "a") //nolint:errcheck // the viewer tells
-				<-time.After(4 * lag)
-				io.WriteString(say, "b") //nolint:errcheck // the viewer tells
-				say.Close()
+				io.WriteString(origin, "a") //nolint:errcheck // the viewer tells
+				<-time.After(4 * timeout)
+				io.WriteString(origin, "b") //nolint:errcheck // the viewer tells
+				origin.Close()
 			}()
 			if got := proxytest.ReadAll(t, res.Body); got != "ab" {
 				t.Errorf("HTTP/2 %v: read %q", http2, got)
@@ -72,9 +72,9 @@ func TestSilentOriginEndsNoViewer(t *testing.T) {
 
 // An origin that wants no more of a body does not leave the viewer's connection
 // to one who never sends the rest.
-func TestUploadNobodyWants(t *testing.T) {
+func TestRejectedUploadClosesConnection(t *testing.T) {
 	t.Parallel()
-	e := startEdge(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
+	e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
 	}), 50*time.Millisecond), false)
@@ -87,7 +87,7 @@ func TestUploadNobodyWants(t *testing.T) {
 
 func TestUploadThatStopsIsClosed(t *testing.T) {
 	t.Parallel()
-	e := startEdge(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
+	e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 	}), 50*time.Millisecond), false)
 	c := e.raw(t)
@@ -101,7 +101,7 @@ func TestUploadThatStopsIsClosed(t *testing.T) {
 // Slow viewers of endless bodies hold a buffer each, not what the origin sends.
 func TestUploadThatTricklesIsClosed(t *testing.T) {
 	t.Parallel()
-	e := startEdge(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
+	e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 	}), 200*time.Millisecond), false)
 	c := e.raw(t)
@@ -120,7 +120,7 @@ func TestUploadThatTricklesIsClosed(t *testing.T) {
 func TestSlowViewersHoldABuffer(t *testing.T) {
 	const viewers = 15
 	done := make(chan int64, viewers)
-	e := startEdge(t, newHandler(t, upstream(t, endless(done)), time.Second), false)
+	e := startProxy(t, newHandler(t, upstream(t, infiniteBody(done)), time.Second), false)
 	before := heap()
 	for range viewers {
 		fmt.Fprint(e.raw(t), "GET /x HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -150,15 +150,15 @@ func heap() uint64 {
 func TestViewerLeaves(t *testing.T) {
 	t.Parallel()
 	gone := make(chan struct{})
-	asked := make(chan struct{})
-	e := newEdge(t, func(w http.ResponseWriter, r *http.Request) {
-		close(asked)
+	requested := make(chan struct{})
+	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {
+		close(requested)
 		<-r.Context().Done()
 		close(gone)
 	})
 	c := e.raw(t)
 	fmt.Fprint(c, "GET /x HTTP/1.1\r\nHost: x\r\n\r\n")
-	<-asked
+	<-requested
 	c.Close()
 	<-gone
 }
@@ -167,7 +167,7 @@ func TestViewerLeaves(t *testing.T) {
 func TestManyViewers(t *testing.T) {
 	t.Parallel()
 	body := bytes.Repeat([]byte("x"), 300<<10)
-	e := newEdge(t, func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(body) })
+	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(body) })
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {

@@ -9,18 +9,18 @@ import (
 )
 
 // A tally of what is told.
-type told struct{ sent, failed atomic.Int64 }
+type statsSpy struct{ sent, failed atomic.Int64 }
 
-func (o *told) Sent(n int) { o.sent.Add(int64(n)) }
-func (o *told) Failed()    { o.failed.Add(1) }
+func (o *statsSpy) Sent(n int) { o.sent.Add(int64(n)) }
+func (o *statsSpy) Failed()    { o.failed.Add(1) }
 
 // Errors are told once, whoever answers; other answers are not.
-func TestTally(t *testing.T) {
+func TestStatsRecorder(t *testing.T) {
 	t.Parallel()
 	f := func(origin http.HandlerFunc, via string, failed int64) {
 		t.Helper()
 		h := newHandler(t, upstream(t, origin), 0)
-		var o told
+		var o statsSpy
 		req := httptest.NewRequest(http.MethodGet, "/a", nil)
 		req.URL.Scheme, req.URL.Host = "", ""
 		if via != "" {

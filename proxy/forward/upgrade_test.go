@@ -16,15 +16,15 @@ import (
 )
 
 // proxytestTime is a date for files.
-var proxytestTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+var fixedModTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // A rung is a proxy.Handler of HTTP only.
-type rung struct{ http.Handler }
+type httpOnlyHandler struct{ http.Handler }
 
-func (rung) ServeRTSP(context.Context, *proxy.RTSPConn) {}
+func (httpOnlyHandler) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
 // switches answers 101 and hands the connection to f.
-func switches(t *testing.T, f func(net.Conn, *bufio.Reader)) http.HandlerFunc {
+func upgradeHandler(t *testing.T, f func(net.Conn, *bufio.Reader)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") != "websocket" || r.Header.Get("Connection") != "Upgrade" {
 			t.Errorf("the origin was asked with %v", r.Header)
@@ -42,7 +42,7 @@ func switches(t *testing.T, f func(net.Conn, *bufio.Reader)) http.HandlerFunc {
 }
 
 // upgrade asks e for a websocket; more is sent in the same packet.
-func upgrade(t *testing.T, e *edge, more string) (*net.TCPConn, *bufio.Reader) {
+func upgrade(t *testing.T, e *testProxy, more string) (*net.TCPConn, *bufio.Reader) {
 	t.Helper()
 	c := e.raw(t)
 	fmt.Fprint(c, "GET /ws HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"+more)
@@ -68,7 +68,7 @@ func expect(t *testing.T, r io.Reader, want string) {
 
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, switches(t, func(c net.Conn, br *bufio.Reader) {
+	e := newTestProxy(t, upgradeHandler(t, func(c net.Conn, br *bufio.Reader) {
 		expect(t, br, "too soonping")
 		_, _ = io.WriteString(c, "pong")
 		if rest, err := io.ReadAll(br); err != nil || string(rest) != "bye" {
@@ -93,7 +93,7 @@ func TestUpgrade(t *testing.T) {
 
 func TestUpgradeEndsWithTheOrigin(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, switches(t, func(net.Conn, *bufio.Reader) {}))
+	e := newTestProxy(t, upgradeHandler(t, func(net.Conn, *bufio.Reader) {}))
 	c, br := upgrade(t, e, "")
 	if got := proxytest.ReadAll(t, br); got != "" {
 		t.Errorf("read %q", got)
@@ -105,7 +105,7 @@ func TestUpgradeEndsWithTheOrigin(t *testing.T) {
 func TestUpgradeEndsWithTheContext(t *testing.T) {
 	t.Parallel()
 	gone := make(chan struct{})
-	f := newHandler(t, upstream(t, switches(t, func(_ net.Conn, br *bufio.Reader) {
+	f := newHandler(t, upstream(t, upgradeHandler(t, func(_ net.Conn, br *bufio.Reader) {
 		_, _ = io.Copy(io.Discard, br)
 		close(gone)
 	})), 0)
@@ -123,9 +123,9 @@ func TestUpgradeEndsWithTheContext(t *testing.T) {
 }
 
 // An origin that says 101 to who did not ask, or to something else, is bad.
-func TestUpgradeNotAskedFor(t *testing.T) {
+func TestUnrequestedUpgradeFails(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(w http.ResponseWriter, r *http.Request) {
+	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		c, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			t.Error(err)

@@ -14,50 +14,50 @@ import (
 
 // An answer is what ReverseProxy writes to. Each write has a deadline of its own
 // and leaves at once. It is used by one goroutine at a time.
-type answer struct {
+type deadlineWriter struct {
 	http.ResponseWriter
 	rc          *http.ResponseController
-	lag         time.Duration
-	tally       StatsRecorder
+	timeout     time.Duration
+	stats       StatsRecorder
 	log         *zap.Logger
 	panicked    error // of a flush; later writes fail with it
 	multiplexed bool  // HTTP/2: a deadline ends the stream even between writes
-	begun       bool  // the final header is there
+	wroteHeader bool  // the final header is there
 }
 
 // Unwrap is for http.ResponseController.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *deadlineWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter. An origin that gave no type is
 // not corrected: net/http would guess one.
-func (a *answer) WriteHeader(code int) {
+func (a *deadlineWriter) WriteHeader(code int) {
 	if code == http.StatusContinue {
 		return // net/http says it when the body is read, and that waits for the origin's
 	}
-	a.arm()
-	defer a.disarm()
+	a.extendDeadline()
+	defer a.clearDeadline()
 	if code >= http.StatusOK {
-		a.begun = true
+		a.wroteHeader = true
 		if h := a.Header(); h["Content-Type"] == nil {
 			h["Content-Type"] = nil
 		}
 	}
 	if code >= http.StatusBadRequest {
-		a.tally.Failed()
+		a.stats.Failed()
 	}
 	a.ResponseWriter.WriteHeader(code)
 }
 
 // Write implements io.Writer.
-func (a *answer) Write(b []byte) (int, error) {
+func (a *deadlineWriter) Write(b []byte) (int, error) {
 	if a.panicked != nil {
 		return 0, a.panicked
 	}
-	a.arm()
-	defer a.disarm()
+	a.extendDeadline()
+	defer a.clearDeadline()
 	n, err := a.ResponseWriter.Write(b)
 	if n > 0 {
-		a.tally.Sent(n)
+		a.stats.Sent(n)
 	}
 	if err == nil {
 		_ = a.rc.Flush() // what went wrong is said by the next write
@@ -66,64 +66,64 @@ func (a *answer) Write(b []byte) (int, error) {
 }
 
 // FlushError implements what http.ResponseController looks for.
-func (a *answer) FlushError() (err error) {
+func (a *deadlineWriter) FlushError() (err error) {
 	// ReverseProxy also flushes from a timer, where net/http does not recover.
 	defer proxy.Recover(a.log, proxy.ScopeHTTP, func(e error) { a.panicked, err = e, e })
-	a.arm()
-	defer a.disarm()
+	a.extendDeadline()
+	defer a.clearDeadline()
 	return a.rc.Flush()
 }
 
 // arm and disarm: a ResponseWriter without deadlines, as proxy.Fetch has, has no
 // slow viewer either. Over HTTP/1 net/http's last bytes need the deadline, too.
-func (a *answer) arm() { _ = a.rc.SetWriteDeadline(time.Now().Add(a.lag)) }
+func (a *deadlineWriter) extendDeadline() { _ = a.rc.SetWriteDeadline(time.Now().Add(a.timeout)) }
 
-func (a *answer) disarm() {
+func (a *deadlineWriter) clearDeadline() {
 	if a.multiplexed {
 		_ = a.rc.SetWriteDeadline(time.Time{})
 	}
 }
 
 // Hijack implements http.Hijacker, for upgrades.
-func (a *answer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (a *deadlineWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	c, buf, err := a.rc.Hijack()
 	if err != nil {
 		return nil, nil, err
 	}
-	_ = c.SetWriteDeadline(time.Now().Add(a.lag)) // for the 101 response; Hijack has cleared the deadlines
+	_ = c.SetWriteDeadline(time.Now().Add(a.timeout)) // for the 101 response; Hijack has cleared the deadlines
 	// Only what is there already: at the end of what the viewer says, net/http's
 	// reader would cancel the request, and with it the other half.
 	early := io.LimitReader(buf.Reader, int64(buf.Reader.Buffered()))
-	return &tunnel{Conn: c, r: io.MultiReader(early, c), lag: a.lag, tally: a.tally, log: a.log}, buf, nil
+	return &upgradedConn{Conn: c, r: io.MultiReader(early, c), timeout: a.timeout, stats: a.stats, log: a.log}, buf, nil
 }
 
 // A tunnel is a viewer's connection after an upgrade. It may be silent for ever,
 // but takes what it is sent.
-type tunnel struct {
+type upgradedConn struct {
 	net.Conn
-	r     io.Reader // has what the viewer sent too early
-	lag   time.Duration
-	tally StatsRecorder
-	log   *zap.Logger
+	r       io.Reader // has what the viewer sent too early
+	timeout time.Duration
+	stats   StatsRecorder
+	log     *zap.Logger
 }
 
-func (t *tunnel) Read(b []byte) (int, error) { return t.r.Read(b) }
+func (t *upgradedConn) Read(b []byte) (int, error) { return t.r.Read(b) }
 
 // Write runs on a goroutine of ReverseProxy, where net/http does not recover.
-func (t *tunnel) Write(b []byte) (n int, err error) {
+func (t *upgradedConn) Write(b []byte) (n int, err error) {
 	defer proxy.Recover(t.log, proxy.ScopeHTTP, func(e error) { err = e })
-	if err := t.SetWriteDeadline(time.Now().Add(t.lag)); err != nil {
+	if err := t.SetWriteDeadline(time.Now().Add(t.timeout)); err != nil {
 		return 0, err
 	}
 	n, err = t.Conn.Write(b)
 	if n > 0 {
-		t.tally.Sent(n)
+		t.stats.Sent(n)
 	}
 	return n, err
 }
 
 // CloseWrite passes on that the origin has said its last.
-func (t *tunnel) CloseWrite() error {
+func (t *upgradedConn) CloseWrite() error {
 	if c, ok := t.Conn.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
 	}

@@ -110,16 +110,16 @@ func ReadHLS(text []byte) (*HLS, error) {
 	if !IsHLS(text) || len(text) > MaxSize {
 		return nil, ErrNotHLS
 	}
-	r := reader{hls: &HLS{}, init: -1}
-	for line := range strings.Lines(string(clean(text))) {
+	r := hlsParser{hls: &HLS{}, init: -1}
+	for line := range strings.Lines(string(normalizeText(text))) {
 		line = strings.TrimSpace(line)
 		switch {
 		case line == "":
 		case line[0] == '#':
 			tag, value, _ := strings.Cut(line, ":")
 			r.tag(tag, strings.TrimSpace(value))
-		case r.listed:
-			r.uri(r.replaced(line))
+		case r.expectURI:
+			r.uri(r.expand(line))
 		}
 	}
 	switch {
@@ -133,31 +133,31 @@ func ReadHLS(text []byte) (*HLS, error) {
 }
 
 // A reader is a playlist that is being read.
-type reader struct {
+type hlsParser struct {
 	hls     *HLS
 	hlsOnly bool // it has a tag that no other list has
 	err     error
 
-	variant Variant         // whose URI comes
-	segment MediaSegment    // whose URI comes
-	init    int             // the index of the latest EXT-X-MAP
-	locks   []EncryptionKey // of what comes, one of each format; replaced, never changed
-	initBy  []EncryptionKey // those of the latest EXT-X-MAP
-	ranged  bool            // the segment has a BYTERANGE without a place
-	listed  bool            // a tag has announced a URI: players take other lines for remarks
+	variant       Variant         // whose URI comes
+	segment       MediaSegment    // whose URI comes
+	init          int             // the index of the latest EXT-X-MAP
+	keys          []EncryptionKey // of what comes, one of each format; replaced, never changed
+	initKeys      []EncryptionKey // those of the latest EXT-X-MAP
+	relativeRange bool            // the segment has a BYTERANGE without a place
+	expectURI     bool            // a tag has announced a URI: players take other lines for remarks
 
 	variables []string // names as they are used, and values by turns (EXT-X-DEFINE)
 	replacer  *strings.Replacer
-	grown     int // bytes that it has returned
+	expanded  int // bytes that it has returned
 }
 
-func (r *reader) tag(tag, value string) {
+func (r *hlsParser) tag(tag, value string) {
 	h := r.hls
 	r.hlsOnly = r.hlsOnly || strings.HasPrefix(tag, "#EXT-X-")
 	switch tag {
 	case "#EXT-X-STREAM-INF":
 		h.Multivariant = true
-		r.variant, r.listed = Variant{Bandwidth: r.bandwidth(value), Codecs: r.attribute(value, "CODECS"), Audio: r.attribute(value, "AUDIO")}, true
+		r.variant, r.expectURI = Variant{Bandwidth: r.bandwidth(value), Codecs: r.attribute(value, "CODECS"), Audio: r.attribute(value, "AUDIO")}, true
 	case "#EXT-X-I-FRAME-STREAM-INF":
 		h.Multivariant = true
 		r.add(Variant{URI: r.attribute(value, "URI"), Bandwidth: r.bandwidth(value), IFrames: true})
@@ -171,7 +171,7 @@ func (r *reader) tag(tag, value string) {
 	case "#EXT-X-DEFINE":
 		r.define(value)
 	case "#EXT-X-TARGETDURATION":
-		h.Target = seconds(value)
+		h.Target = parseSeconds(value)
 	case "#EXT-X-MEDIA-SEQUENCE":
 		h.Sequence = r.number(tag, value)
 	case "#EXT-X-DISCONTINUITY-SEQUENCE":
@@ -188,37 +188,37 @@ func (r *reader) tag(tag, value string) {
 	case "#EXT-X-SERVER-CONTROL":
 		h.Blocks = r.attribute(value, "CAN-BLOCK-RELOAD") == "YES"
 	case "#EXT-X-PART-INF":
-		h.PartTarget = seconds(r.attribute(value, "PART-TARGET"))
+		h.PartTarget = parseSeconds(r.attribute(value, "PART-TARGET"))
 	default:
 		r.segmentTag(tag, value)
 	}
 }
 
 // segmentTag reads what is said of one segment, or of a piece of one.
-func (r *reader) segmentTag(tag, value string) {
+func (r *hlsParser) segmentTag(tag, value string) {
 	h := r.hls
 	switch tag {
 	case "#EXTINF":
 		length, _, _ := strings.Cut(value, ",")
-		r.segment.Length, r.listed = seconds(length), true
+		r.segment.Length, r.expectURI = parseSeconds(length), true
 	case "#EXT-X-BYTERANGE":
-		r.segment.Size, r.segment.Offset, r.ranged = byteRange(value)
+		r.segment.Size, r.segment.Offset, r.relativeRange = parseByteRange(value)
 	case "#EXT-X-GAP":
 		r.segment.Gap = true
 	case "#EXT-X-DISCONTINUITY":
 		r.segment.Break = true
 	case "#EXT-X-PROGRAM-DATE-TIME":
-		r.segment.Time = moment(value)
+		r.segment.Time = parseDateTime(value)
 	case "#EXT-X-KEY":
 		r.key(value)
 	case "#EXT-X-MAP":
 		m := Range{URI: r.attribute(value, "URI")}
-		m.Size, m.Offset, _ = byteRange(r.attribute(value, "BYTERANGE"))
+		m.Size, m.Offset, _ = parseByteRange(r.attribute(value, "BYTERANGE"))
 		r.segment.Break = r.segment.Break || r.init >= 0 && h.Inits[r.init] == m
 		h.Inits = append(h.Inits, m)
-		r.init, r.initBy = len(h.Inits)-1, r.locks
+		r.init, r.initKeys = len(h.Inits)-1, r.keys
 	case "#EXT-X-PART":
-		h.Parts = append(h.Parts, PartialSegment{r.attribute(value, "URI"), r.attribute(value, "GAP") == "YES", seconds(r.attribute(value, "DURATION"))})
+		h.Parts = append(h.Parts, PartialSegment{r.attribute(value, "URI"), r.attribute(value, "GAP") == "YES", parseSeconds(r.attribute(value, "DURATION"))})
 		h.Open++
 	case "#EXT-X-PRELOAD-HINT":
 		uri := r.attribute(value, "URI")
@@ -230,63 +230,63 @@ func (r *reader) segmentTag(tag, value string) {
 }
 
 // uri ends what was said before it: a variant or a segment.
-func (r *reader) uri(uri string) {
+func (r *hlsParser) uri(uri string) {
 	h := r.hls
 	if h.Multivariant {
 		r.variant.URI = uri
 		r.add(r.variant)
-		r.variant, r.listed = Variant{}, false
+		r.variant, r.expectURI = Variant{}, false
 		return
 	}
 	s := r.segment
-	s.URI, s.Init, s.Locks, s.InitLocks = uri, r.init, r.locks, r.initBy
+	s.URI, s.Init, s.Locks, s.InitLocks = uri, r.init, r.keys, r.initKeys
 	// A range without a place is behind the one before (RFC 8216 §4.3.2.2).
-	if n := len(h.Segments); r.ranged && n > 0 && h.Segments[n-1].URI == uri {
+	if n := len(h.Segments); r.relativeRange && n > 0 && h.Segments[n-1].URI == uri {
 		s.Offset = h.Segments[n-1].Offset + h.Segments[n-1].Size
 	}
 	h.Segments = append(h.Segments, s)
-	r.segment, r.ranged, r.listed, h.Open = MediaSegment{}, false, false, 0
+	r.segment, r.relativeRange, r.expectURI, h.Open = MediaSegment{}, false, false, 0
 }
 
 // maxLocks is how many ways there are to open one segment at most.
-const maxLocks = 4
+const maxKeyFormats = 4
 
 // key takes what opens all that follows. One of another format stands beside those before it.
-func (r *reader) key(value string) {
+func (r *hlsParser) key(value string) {
 	k := EncryptionKey{r.attribute(value, "METHOD"), r.attribute(value, "KEYFORMAT"), r.attribute(value, "URI"), r.attribute(value, "IV")}
 	if k.Method == "NONE" {
-		r.locks = nil
+		r.keys = nil
 		return
 	}
 	if k.Format == "" {
 		k.Format = "identity"
 	}
-	others := slices.DeleteFunc(slices.Clone(r.locks), func(o EncryptionKey) bool { return o.Format == k.Format })
-	if len(others) < maxLocks {
-		r.locks = append(others, k)
+	others := slices.DeleteFunc(slices.Clone(r.keys), func(o EncryptionKey) bool { return o.Format == k.Format })
+	if len(others) < maxKeyFormats {
+		r.keys = append(others, k)
 	}
 }
 
-func (r *reader) add(v Variant) {
+func (r *hlsParser) add(v Variant) {
 	if v.URI != "" { // renditions that are in the variants' own segments have none
 		r.hls.Variants = append(r.hls.Variants, v)
 	}
 }
 
-func (r *reader) bandwidth(list string) int64 { return rate(r.attribute(list, "BANDWIDTH")) }
+func (r *hlsParser) bandwidth(list string) int64 { return parseBitrate(r.attribute(list, "BANDWIDTH")) }
 
 // attribute returns one value of an attribute list; "" for none.
-func (r *reader) attribute(list, name string) string {
+func (r *hlsParser) attribute(list, name string) string {
 	for n, v := range attributes(list) {
 		if n == name {
-			return r.replaced(v)
+			return r.expand(v)
 		}
 	}
 	return ""
 }
 
 // number reads as much of a number as there is, as players do.
-func (r *reader) number(tag, s string) uint64 {
+func (r *hlsParser) number(tag, s string) uint64 {
 	digits := len(s) - len(strings.TrimLeft(s, "0123456789"))
 	r.hls.Misnumbered = r.hls.Misnumbered || digits == 0 || digits < len(s)
 	if digits == 0 {
@@ -300,7 +300,7 @@ func (r *reader) number(tag, s string) uint64 {
 }
 
 // byteRange reads n[@o]; relative is true without a place. Of what is none the length is 0.
-func byteRange(s string) (length, offset int64, relative bool) {
+func parseByteRange(s string) (length, offset int64, relative bool) {
 	n, o, placed := strings.Cut(s, "@")
 	length, err := strconv.ParseInt(n, 10, 64)
 	if err != nil || length < 0 {
@@ -323,7 +323,7 @@ const (
 
 // define takes a variable. Of IMPORT and QUERYPARAM the value is not known here: URIs with those
 // keep "{$name}", which is part of no URI.
-func (r *reader) define(list string) {
+func (r *hlsParser) define(list string) {
 	name, value := r.attribute(list, "NAME"), r.attribute(list, "VALUE")
 	if name != "" && len(name) <= maxName && len(value) <= maxVariable && len(r.variables) < 2*maxVariables {
 		r.variables = append(r.variables, "{$"+name+"}", value)
@@ -332,11 +332,11 @@ func (r *reader) define(list string) {
 }
 
 // replaced puts the values of variables in, as long as the whole does not get much longer by it.
-func (r *reader) replaced(s string) string {
-	if r.replacer == nil || len(s) > maxURI || r.grown > MaxSize || !strings.Contains(s, "{$") {
+func (r *hlsParser) expand(s string) string {
+	if r.replacer == nil || len(s) > maxURI || r.expanded > MaxSize || !strings.Contains(s, "{$") {
 		return s
 	}
 	t := r.replacer.Replace(s)
-	r.grown += len(t)
+	r.expanded += len(t)
 	return t
 }

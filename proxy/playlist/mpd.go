@@ -45,7 +45,7 @@ func ReadMPD(text []byte) (*DASH, error) {
 	x.Strict = false
 	// What is of interest is ASCII, whatever the rest is encoded in.
 	x.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
-	w := walk{}
+	w := mpdParser{}
 	for {
 		token, err := x.RawToken()
 		if err != nil {
@@ -68,8 +68,8 @@ func ReadMPD(text []byte) (*DASH, error) {
 	if w.mpd == nil {
 		return nil, ErrNotMPD
 	}
-	w.sum()
-	w.mpd.Sum = w.print.Sum64()
+	w.endPeriod()
+	w.mpd.Sum = w.hash.Sum64()
 	return w.mpd, nil
 }
 
@@ -83,126 +83,126 @@ const (
 )
 
 // A walk goes through the elements of an MPD.
-type walk struct {
+type mpdParser struct {
 	mpd *DASH // nil before the root
 
-	level   int
-	base    [levels]string // BaseURL on each level
-	media   [levels]string // where SegmentTemplate has its segments
-	first   [levels]string // and its init segments
-	scale   [levels]float64
-	inBase  bool
-	content string // of the AdaptationSet: "video"
-	id      string // of the Representation
-	rate    string // its bandwidth
-	listed  bool   // it lists its segments, so the template does not count
-	told    bool   // the root tells the longest segment
+	level          int
+	base           [levels]string // BaseURL on each level
+	media          [levels]string // where SegmentTemplate has its segments
+	init           [levels]string // and its init segments
+	scale          [levels]float64
+	inBase         bool
+	content        string // of the AdaptationSet: "video"
+	id             string // of the Representation
+	bandwidth      string // its bandwidth
+	hasSegmentList bool   // it lists its segments, so the template does not count
+	hasMaxDuration bool   // the root tells the longest segment
 
-	print   hash.Hash64      // of what is in DASH.Sum
-	most    map[string]int64 // by content, in this Period
-	folders map[string]bool  // the MPD's
+	hash     hash.Hash64      // of what is in DASH.Sum
+	maxRates map[string]int64 // by content, in this Period
+	folders  map[string]bool  // the MPD's
 }
 
-func (w *walk) begin(e xml.StartElement) {
+func (w *mpdParser) begin(e xml.StartElement) {
 	name := e.Name.Local
 	switch name {
 	case "MPD":
 		w.root(e)
 	case "Period":
 		w.enter(inPeriod)
-		w.mpd.Period = cmp.Or(value(e, "id"), value(e, "start"))
+		w.mpd.Period = cmp.Or(attrValue(e, "id"), attrValue(e, "start"))
 	case "AdaptationSet":
 		w.enter(inAdaptationSet)
 		w.content = contentOf(e)
 	case "Representation":
 		w.enter(inRepresentation)
-		w.id, w.rate, w.listed = value(e, "id"), value(e, "bandwidth"), false
+		w.id, w.bandwidth, w.hasSegmentList = attrValue(e, "id"), attrValue(e, "bandwidth"), false
 		content := contentOf(e)
 		if content == "" {
 			content = w.content
 		}
-		if len(w.most) < maxFolders {
-			w.most[content] = max(w.most[content], rate(w.rate))
+		if len(w.maxRates) < maxFolders {
+			w.maxRates[content] = max(w.maxRates[content], parseBitrate(w.bandwidth))
 		}
 	case "BaseURL":
 		w.inBase = w.base[w.level] == "" // others are alternatives
 	case "SegmentTemplate", "SegmentList":
 		w.template(e)
 	case "S":
-		w.segment(value(e, "d"))
+		w.segment(attrValue(e, "d"))
 	case "SegmentURL":
-		w.listed = true
-		w.folder(value(e, "media"))
+		w.hasSegmentList = true
+		w.addFolder(attrValue(e, "media"))
 	}
-	w.imprint(e)
+	w.hashElement(e)
 }
 
 // imprint takes in what an element says of the media.
-func (w *walk) imprint(e xml.StartElement) {
-	io.WriteString(w.print, e.Name.Local) //nolint:errcheck // a hash takes everything
+func (w *mpdParser) hashElement(e xml.StartElement) {
+	io.WriteString(w.hash, e.Name.Local) //nolint:errcheck // a hash takes everything
 	for _, a := range e.Attr {
 		switch a.Name.Local {
 		case "media", "initialization", "index", "sourceURL", "href", "schemaLocation", "publishTime": // tokens and clocks
 		default:
-			io.WriteString(w.print, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // as above
+			io.WriteString(w.hash, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // as above
 		}
 	}
 }
 
-func (w *walk) root(e xml.StartElement) {
-	w.mpd = &DASH{Live: value(e, "type") == "dynamic", Update: xsDuration(value(e, "minimumUpdatePeriod")),
-		Segment: xsDuration(value(e, "maxSegmentDuration")), Born: moment(value(e, "availabilityStartTime"))}
-	w.print = fnv.New64a()
-	w.told, w.most, w.folders = w.mpd.Segment > 0, map[string]int64{}, map[string]bool{}
+func (w *mpdParser) root(e xml.StartElement) {
+	w.mpd = &DASH{Live: attrValue(e, "type") == "dynamic", Update: xsDuration(attrValue(e, "minimumUpdatePeriod")),
+		Segment: xsDuration(attrValue(e, "maxSegmentDuration")), Born: parseDateTime(attrValue(e, "availabilityStartTime"))}
+	w.hash = fnv.New64a()
+	w.hasMaxDuration, w.maxRates, w.folders = w.mpd.Segment > 0, map[string]int64{}, map[string]bool{}
 }
 
 // enter begins an element; what was said on its level was of its elder sibling.
-func (w *walk) enter(level int) {
+func (w *mpdParser) enter(level int) {
 	w.level = level
 	for i := level; i < levels; i++ {
-		w.base[i], w.media[i], w.first[i], w.scale[i] = "", "", "", 0
+		w.base[i], w.media[i], w.init[i], w.scale[i] = "", "", "", 0
 	}
 }
 
-func (w *walk) end(name string) {
+func (w *mpdParser) end(name string) {
 	switch name {
 	case "Representation":
-		if !w.listed {
-			w.folder(innermost(w.media))
-			if first := innermost(w.first); first != "" {
-				w.folder(first)
+		if !w.hasSegmentList {
+			w.addFolder(innermost(w.media))
+			if first := innermost(w.init); first != "" {
+				w.addFolder(first)
 			}
 		}
 		w.level = inAdaptationSet
 	case "AdaptationSet":
 		w.level = inPeriod
 	case "Period":
-		w.sum()
+		w.endPeriod()
 		w.level = inMPD
 	case "BaseURL":
 		w.inBase = false
 	}
 }
 
-func (w *walk) text(s string) {
+func (w *mpdParser) text(s string) {
 	if s = strings.TrimSpace(s); w.inBase && len(w.base[w.level])+len(s) <= maxURI {
 		w.base[w.level] += s
 	}
 }
 
 // template reads a SegmentTemplate or SegmentList, which inherits what it does not say.
-func (w *walk) template(e xml.StartElement) {
-	w.media[w.level], w.first[w.level] = value(e, "media"), value(e, "initialization")
-	if n, err := strconv.ParseFloat(value(e, "timescale"), 64); err == nil && n > 0 {
+func (w *mpdParser) template(e xml.StartElement) {
+	w.media[w.level], w.init[w.level] = attrValue(e, "media"), attrValue(e, "initialization")
+	if n, err := strconv.ParseFloat(attrValue(e, "timescale"), 64); err == nil && n > 0 {
 		w.scale[w.level] = n
 	}
-	w.segment(value(e, "duration"))
+	w.segment(attrValue(e, "duration"))
 }
 
 // segment takes in the length of a segment, in units of its template.
-func (w *walk) segment(ticks string) {
+func (w *mpdParser) segment(ticks string) {
 	n, err := strconv.ParseFloat(ticks, 64)
-	if err != nil || !(n > 0) || w.told {
+	if err != nil || !(n > 0) || w.hasMaxDuration {
 		return
 	}
 	scale := 1.0
@@ -226,12 +226,12 @@ func innermost(templates [levels]string) (template string) {
 
 // folder takes in where a segment of the open Representation is; "" is the file that BaseURL
 // names. A folder that is another one for each segment is left out.
-func (w *walk) folder(media string) {
+func (w *mpdParser) addFolder(media string) {
 	uri := ""
 	for _, b := range w.base {
-		uri = join(uri, b)
+		uri = resolveRef(uri, b)
 	}
-	uri = join(uri, strings.NewReplacer("$RepresentationID$", w.id, "$Bandwidth$", w.rate).Replace(media))
+	uri = resolveRef(uri, strings.NewReplacer("$RepresentationID$", w.id, "$Bandwidth$", w.bandwidth).Replace(media))
 	w.mpd.Beside = w.mpd.Beside || uri != "" && !strings.Contains(uri, "/")
 	uri = uri[:strings.LastIndexByte(uri, '/')+1]
 	if uri != "" && len(uri) <= maxURI && !strings.Contains(uri, "$") && len(w.mpd.Folders) < maxFolders && !w.folders[uri] {
@@ -241,17 +241,17 @@ func (w *walk) folder(media string) {
 }
 
 // sum ends a Period.
-func (w *walk) sum() {
+func (w *mpdParser) endPeriod() {
 	var sum int64
-	for _, r := range w.most {
+	for _, r := range w.maxRates {
 		sum += r
 	}
 	w.mpd.Bandwidth = max(w.mpd.Bandwidth, min(sum, MaxRate))
-	clear(w.most)
+	clear(w.maxRates)
 }
 
 // join resolves one reference against another (RFC 3986 §5.2), dots aside.
-func join(base, ref string) string {
+func resolveRef(base, ref string) string {
 	scheme, _, _ := strings.Cut(ref, "/")
 	if strings.HasPrefix(ref, "/") || strings.Contains(scheme, ":") {
 		return ref
@@ -264,14 +264,14 @@ func join(base, ref string) string {
 
 // contentOf returns what the attributes of an element say that it is.
 func contentOf(e xml.StartElement) string {
-	if c := value(e, "contentType"); c != "" {
+	if c := attrValue(e, "contentType"); c != "" {
 		return c
 	}
-	c, _, _ := strings.Cut(value(e, "mimeType"), "/")
+	c, _, _ := strings.Cut(attrValue(e, "mimeType"), "/")
 	return c
 }
 
-func value(e xml.StartElement, name string) string {
+func attrValue(e xml.StartElement, name string) string {
 	for _, a := range e.Attr {
 		if a.Name.Local == name && len(a.Value) <= maxURI {
 			return a.Value

@@ -41,13 +41,13 @@ func MayBeManifest(path string) bool {
 // Piece reports whether a name says that a file is a piece of a stream, and nothing else: seg7.ts and
 // 7.m4s are, but tv.ts may be a channel.
 func IsSegmentName(path string) bool {
-	stem, ext, ok := split(path)
+	stem, ext, ok := splitExt(path)
 	if !ok || ext == "" {
 		return false
 	}
 	switch strings.ToLower(ext) {
 	case "ts", "aac", "ac3", "ec3", "eac3", "ac4", "mp", "m2ts", "m2t", "mts", "mp3", "mp4", "m4v", "m4a", "webm":
-		k := ofBoth(stem)
+		k := ambiguousKind(stem)
 		return k == Segment || k == Init || hasWord(stem, "part", true)
 	}
 	return Of(path).IsStreamResource()
@@ -58,7 +58,7 @@ const maxExtension = 6
 
 // Of returns the kind of a path by its last element. It allocates nothing.
 func Of(path string) Kind {
-	stem, ext, ok := split(path)
+	stem, ext, ok := splitExt(path)
 	if !ok {
 		return Unknown
 	}
@@ -70,11 +70,11 @@ func Of(path string) Kind {
 		low[i] = lower(ext[i])
 	}
 	name := string(low[:len(ext)]) // on the stack
-	switch k := ofExtension(name); {
+	switch k := extensionKind(name); {
 	case k == Segment:
-		return pieceOf(stem)
-	case k == Download && both(name):
-		return ofBoth(stem)
+		return segmentKind(stem)
+	case k == Download && isAmbiguousExt(name):
+		return ambiguousKind(stem)
 	default:
 		return k
 	}
@@ -82,7 +82,7 @@ func Of(path string) Kind {
 
 // ofExtension is the kind of most files that end so. Media of which there are films as well as
 // segments is a Download here.
-func ofExtension(ext string) Kind {
+func extensionKind(ext string) Kind {
 	switch ext {
 	case "m3u8", "m3u":
 		return Playlist
@@ -110,7 +110,7 @@ func ofExtension(ext string) Kind {
 }
 
 // both reports whether packagers write segments that end as films or songs do.
-func both(ext string) bool {
+func isAmbiguousExt(ext string) bool {
 	switch ext {
 	case "mp4", "m4v", "m4a", "mp3", "webm", "m2ts", "m2t", "mts":
 		return true
@@ -120,12 +120,12 @@ func both(ext string) bool {
 
 // Film reports whether a path ends as films and songs do, whatever its name says besides.
 func IsMediaFile(path string) bool {
-	_, ext, ok := split(path)
-	return ok && ofExtension(strings.ToLower(ext)) == Download
+	_, ext, ok := splitExt(path)
+	return ok && extensionKind(strings.ToLower(ext)) == Download
 }
 
 // pieceOf tells the pieces of a stream apart.
-func pieceOf(stem string) Kind {
+func segmentKind(stem string) Kind {
 	switch {
 	case isInit(stem):
 		return Init
@@ -136,14 +136,14 @@ func pieceOf(stem string) Kind {
 }
 
 // ofBoth goes by the words that packagers use and films do not have: "part 2" may be either.
-func ofBoth(stem string) Kind {
+func ambiguousKind(stem string) Kind {
 	switch {
 	case isInit(stem):
 		return Init
 	case hasWord(stem, "seg", true), hasWord(stem, "segment", true), hasWord(stem, "chunk", true),
 		hasWord(stem, "frag", true), hasWord(stem, "fragment", true), hasWord(stem, "sequence", true):
 		return Segment
-	case stem != "" && digit(stem[len(stem)-1]):
+	case stem != "" && isDigit(stem[len(stem)-1]):
 		return Numbered
 	}
 	return Download
@@ -157,14 +157,14 @@ func isInit(stem string) bool {
 // cam_seg-7 and "sequence" in fileSequence7, but not "part" in party7.
 func hasWord(s, word string, numbered bool) bool {
 	for i := 0; i+len(word) <= len(s); i++ {
-		if i > 0 && letter(s[i-1]) && (lower(s[i]) == s[i] || lower(s[i-1]) != s[i-1]) || !alike(s[i:i+len(word)], word) {
+		if i > 0 && isLetter(s[i-1]) && (lower(s[i]) == s[i] || lower(s[i-1]) != s[i-1]) || !equalFold(s[i:i+len(word)], word) {
 			continue
 		}
 		rest := s[i+len(word):]
-		if !numbered && (rest == "" || !letter(rest[0])) {
+		if !numbered && (rest == "" || !isLetter(rest[0])) {
 			return true
 		}
-		if numbered && rest != "" && (digit(rest[0]) || len(rest) > 1 && !letter(rest[0]) && digit(rest[1])) {
+		if numbered && rest != "" && (isDigit(rest[0]) || len(rest) > 1 && !isLetter(rest[0]) && isDigit(rest[1])) {
 			return true
 		}
 	}
@@ -172,7 +172,7 @@ func hasWord(s, word string, numbered bool) bool {
 }
 
 // alike ignores the case of s.
-func alike(s, word string) bool {
+func equalFold(s, word string) bool {
 	for i := range len(word) {
 		if lower(s[i]) != word[i] {
 			return false
@@ -188,13 +188,13 @@ func lower(b byte) byte {
 	return b
 }
 
-func letter(b byte) bool { return 'a' <= lower(b) && lower(b) <= 'z' }
-func digit(b byte) bool  { return '0' <= b && b <= '9' }
+func isLetter(b byte) bool { return 'a' <= lower(b) && lower(b) <= 'z' }
+func isDigit(b byte) bool  { return '0' <= b && b <= '9' }
 
 // Endless reports whether a path may be sound, or sound and pictures, without an end: radio.mp3,
 // but not song7.mp3.
 func MayBeContinuous(path string) bool {
-	stem, ext, ok := split(path)
+	stem, ext, ok := splitExt(path)
 	if !ok {
 		return false
 	}
@@ -202,14 +202,14 @@ func MayBeContinuous(path string) bool {
 	case "ogg", "oga", "opus", "flac", "wav":
 		return true
 	case "aac", "ac3", "ec3", "mp3", "webm":
-		return ofBoth(stem) == Download
+		return ambiguousKind(stem) == Download
 	}
 	return false
 }
 
 // split cuts the last element of a path at its last dot. A folder has an empty extension. ok is
 // false without an extension, and for one longer than all that are known.
-func split(path string) (stem, ext string, ok bool) {
+func splitExt(path string) (stem, ext string, ok bool) {
 	name := path[strings.LastIndexByte(path, '/')+1:]
 	if name == "" {
 		return "", "", path != ""

@@ -37,7 +37,7 @@ func TestOfAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestEndless(t *testing.T) {
+func TestMayBeContinuous(t *testing.T) {
 	f := func(want bool, names ...string) {
 		t.Helper()
 		for _, name := range names {
@@ -82,7 +82,7 @@ func FuzzOf(f *testing.F) {
 }
 
 // What may be a playlist, and what is a piece of a stream and nothing else.
-func TestMayListAndPiece(t *testing.T) {
+func TestMayBeManifestAndIsSegmentName(t *testing.T) {
 	f := func(path string, mayList, piece bool) {
 		t.Helper()
 		if a, b := MayBeManifest(path), IsSegmentName(path); a != mayList || b != piece {

@@ -39,7 +39,7 @@ const (
 // IsHLS reports whether a text begins as a playlist of HLS does. Lists of radio stations and
 // television channels begin likewise.
 func IsHLS(head []byte) bool {
-	if wide(head) {
+	if isUTF16(head) {
 		head = textfile.Clean(head[:min(len(head), HeadSize)])
 	}
 	rest, ok := bytes.CutPrefix(bytes.TrimPrefix(head, []byte(byteOrderMark)), []byte(magic))
@@ -47,13 +47,13 @@ func IsHLS(head []byte) bool {
 }
 
 // wide reports whether a text is in UTF-16: lists begin with a byte-order mark, or with ASCII.
-func wide(text []byte) bool {
+func isUTF16(text []byte) bool {
 	return len(text) > 1 && ((text[0] == 0) != (text[1] == 0) || text[0] == 0xff && text[1] == 0xfe || text[0] == 0xfe && text[1] == 0xff)
 }
 
 // clean returns a list in UTF-8 whose lines end with a line feed.
-func clean(text []byte) []byte {
-	if cr := bytes.IndexByte(text, '\r'); !wide(text) && (cr < 0 || bytes.HasPrefix(text[cr:], []byte("\r\n"))) {
+func normalizeText(text []byte) []byte {
+	if cr := bytes.IndexByte(text, '\r'); !isUTF16(text) && (cr < 0 || bytes.HasPrefix(text[cr:], []byte("\r\n"))) {
 		return bytes.TrimPrefix(text, []byte(byteOrderMark))
 	}
 	return textfile.Clean(text)
@@ -96,7 +96,7 @@ func attributes(list string) iter.Seq2[string, string] {
 }
 
 // seconds reads a duration within reason; 0 for what is none.
-func seconds(s string) time.Duration {
+func parseSeconds(s string) time.Duration {
 	n, err := strconv.ParseFloat(strings.TrimSpace(s), 64)
 	if err != nil || !(n > 0) {
 		return 0
@@ -106,7 +106,7 @@ func seconds(s string) time.Duration {
 
 // moment reads a date and time of ISO 8601; the zero time for what is none. Without a zone it is
 // taken for UTC.
-func moment(s string) time.Time {
+func parseDateTime(s string) time.Time {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05"} {
 		if t, err := time.Parse(layout, strings.TrimSpace(s)); err == nil {
 			return t
@@ -116,7 +116,7 @@ func moment(s string) time.Time {
 }
 
 // rate reads bits a second; 0 for what is none.
-func rate(s string) int64 {
+func parseBitrate(s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 || n > MaxRate {
 		return 0
