@@ -9,9 +9,9 @@ import (
 	"weir/proxy"
 )
 
-// A background runs what outlives the viewer who caused it.
+// A taskGroup runs the goroutines that outlive the request that started them, such as fills.
 type taskGroup struct {
-	ctx    context.Context // of all that runs; it ends with the cache
+	ctx    context.Context // canceled when the cache stops
 	cancel context.CancelFunc
 	log    *zap.Logger
 
@@ -26,7 +26,7 @@ func newTaskGroup(log *zap.Logger) *taskGroup {
 	return b
 }
 
-// spawn runs something; not any more once the cache stops.
+// spawn runs work in a new goroutine. It returns false if the group has stopped.
 func (b *taskGroup) spawn(work func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -37,7 +37,7 @@ func (b *taskGroup) spawn(work func()) bool {
 	return true
 }
 
-// stop ends what runs, and waits for it.
+// stop cancels all tasks and waits for them.
 func (b *taskGroup) stop() {
 	b.mu.Lock()
 	b.stopped = true

@@ -27,7 +27,8 @@ func TestRangeOfHugeObjectTakesLittleMemory(t *testing.T) {
 			_, _ = w.Write(make([]byte, s.To-s.From))
 		})
 		for _, status := range []string{"stored", "; hit"} {
-			r.expect(r.get("/a.mp4", "Range", rangeHeader(rules.ByteRange{From: 1 << 50, To: 1<<50 + 2})), 206, "\x00\x00", status)
+			r.expect(r.get("/a.mp4", "Range", rangeHeader(rules.ByteRange{From: 1 << 50, To: 1<<50 + 2})), 206,
+				"\x00\x00", status)
 		}
 	})
 }

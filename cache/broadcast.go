@@ -11,17 +11,16 @@ import (
 )
 
 const (
-	// lateAfter is how far behind a broadcast a listener may be who joins it: those who
-	// come within that time share one.
+	// maxJoinDelay is how long after its start a broadcast response can still be joined from its first byte. Viewers
+	// that arrive within it share one fill.
 	maxJoinDelay = 2 * time.Second
-	// numberedAfter is the same where a number in the name may be that of a segment.
+	// maxNumberedJoinDelay replaces maxJoinDelay for names that end in a number, which may be segments.
 	maxNumberedJoinDelay = 4 * time.Second
 )
 
-// onAir reports whether an object is a broadcast that has been going for a while, so
-// that nobody who comes now wants its beginning. Radio and television over HTTP look
-// like a file without a length. They are told by their pace, and because neither their
-// name nor a playlist calls them a piece of a stream. What has a validator is a file.
+// isOngoingBroadcast reports whether o is a continuous live stream that started too long ago for a new viewer to join
+// at its first byte. Radio and TV over HTTP look like files without a Content-Length. They are recognized by their low
+// bit rate, by the lack of a validator, and because neither their name nor a playlist marks them as a segment.
 func (c *Cache) isOngoingBroadcast(o *object, m *meta, now time.Time) bool {
 	if !m.mayBeBroadcast() {
 		return false
@@ -30,18 +29,20 @@ func (c *Cache) isOngoingBroadcast(o *object, m *meta, now time.Time) bool {
 	if since < maxJoinDelay || since < maxNumberedJoinDelay && endsInNumber(m.Path) {
 		return false
 	}
-	if name := media.TrimQuery(m.streamName()); c.live.streams.Lookup(name) != nil || endsInNumber(m.Path) && c.live.streams.Lookup(dirOf(name)) != nil {
-		return false // listed, or in a folder where an MPD has its segments
+	if name := media.TrimQuery(m.streamName()); c.live.streams.Lookup(name) != nil ||
+		endsInNumber(m.Path) && c.live.streams.Lookup(dirOf(name)) != nil {
+		return false // listed in a playlist, or in a segment directory of an MPD
 	}
 	return o.IsRealTime(since)
 }
 
-// mayAir reports whether an object may be a broadcast as far as its header and its name tell.
+// mayBeBroadcast reports whether the object's headers and name are consistent with a continuous live stream.
 func (m *meta) mayBeBroadcast() bool {
-	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.ConditionalHeader(m.Header) == nil && !playlist.IsSegmentName(m.Path)
+	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.ConditionalHeader(m.Header) == nil &&
+		!playlist.IsSegmentName(m.Path)
 }
 
-// endsInNumber reports whether a name ends in a number, its extension aside.
+// endsInNumber reports whether name ends in a digit, ignoring its extension.
 func endsInNumber(name string) bool {
 	stem := strings.TrimSuffix(name, path.Ext(name))
 	return stem != "" && '0' <= stem[len(stem)-1] && stem[len(stem)-1] <= '9'

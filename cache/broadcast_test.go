@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// onAirSince is an origin whose every answer is what is on now, ten times a second for
-// a while, and says nothing of caching. What it sends begins with how long it has been
-// on the air, in tenths of a second.
+// broadcastOrigin serves a continuous stream for the given duration, without caching headers. Every 100 ms it writes
+// the time since start, in tenths of a second.
 func broadcastOrigin(start time.Time, long time.Duration, contentType string) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Content-Type", contentType)
@@ -25,7 +24,8 @@ func broadcastOrigin(start time.Time, long time.Duration, contentType string) ht
 	}
 }
 
-// tuneIn asks for something and reads how long it had been on the air when it was sent.
+// joinBroadcast requests a broadcastOrigin stream, and returns its first timestamp and a function that closes the
+// response.
 func (r *testCache) joinBroadcast(path string) (at time.Duration, leave func()) {
 	r.t.Helper()
 	res, err := r.client.Get(r.edge.URL + path)
@@ -41,7 +41,7 @@ func (r *testCache) joinBroadcast(path string) (at time.Duration, leave func()) 
 	return time.Duration(tenths) * 100 * time.Millisecond, func() { res.Body.Close() }
 }
 
-// Whoever joins a broadcast hears what is on now. Those who come together share it.
+// A viewer that joins a broadcast late starts at the live edge. Viewers that join together share one fill.
 func TestLateBroadcastViewerStartsAtLiveEdge(t *testing.T) {
 	f := func(path, contentType string, requests int) {
 		t.Helper()
@@ -69,11 +69,11 @@ func TestLateBroadcastViewerStartsAtLiveEdge(t *testing.T) {
 	f("/live/1234.ts", "video/mp2t", 4)
 	f("/live/tv.flv", "video/x-flv", 4)
 	f("/live/cam.mp4", "video/mp4", 4)
-	f("/cam", "multipart/x-mixed-replace; boundary=x", 7) // each has their own
+	f("/cam", "multipart/x-mixed-replace; boundary=x", 7) // MJPEG is never shared
 }
 
-// A piece of a stream that is still being made is not a broadcast: late viewers get it from
-// its beginning, and all of it costs one request.
+// A segment that is still being written is not a broadcast: late viewers get it from its first byte, through the same
+// fill.
 func TestGrowingSegmentIsShared(t *testing.T) {
 	f := func(path string, headers ...string) {
 		t.Helper()
@@ -105,12 +105,12 @@ func TestGrowingSegmentIsShared(t *testing.T) {
 	f("/live/seg7.ts")
 	f("/live/7.m4s")
 	f("/live/part7.mp4")
-	f("/live/tv1.ts") // listed
+	f("/live/tv1.ts") // listed in the playlist
 	f("/film.mp4", "Etag", `"a"`)
 	f("/film.mp4", "Last-Modified", "Tue, 01 Dec 2026 12:00:00 GMT")
 }
 
-// Who takes nothing of a broadcast any more does not hold up the others, who share it.
+// A stalled viewer of a broadcast does not hold up the others that share its fill.
 func TestSlowBroadcastViewerDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {

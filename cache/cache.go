@@ -1,51 +1,42 @@
-// Package cache is the rung that stores what viewers ask for over HTTP, and
-// answers the next one from what it has.
+// Package cache implements the HTTP caching mode: a shared cache (RFC 9111) with request coalescing, range slicing, a
+// RAM and a disk tier, and extra rules for HLS and DASH.
 //
 //	viewer ──► request ──► object ◄── fill ◄── origin
 //	                         │
 //	                      chunks: RAM, disk
 //
-// What becomes of a request, with the file of each step:
+// A request takes these steps:
 //
-//  1. hit.go answers what is ready, without net/http. All else is a viewerRequest
-//     (request.go), and look there is the decision table. Both ask decide.go whether the answer may be
-//     what is stored.
-//  2. Package keys says what is the same thing, and table.go finds it. older_versions.go finds what older
-//     versions have left on the disk.
-//  3. Package rules says whether it may be used, by RFC 9111 and its kin. Package media has the
-//     rules for HLS and DASH.
-//  4. answer.go answers from an object, and cache_status.go says so in Cache-Status.
-//  5. What is not stored a fill brings (fill.go), for everybody who wants it: one for each key.
-//     fill_request.go says what the origin is asked. Where it refuses it is told more of the
-//     viewer (fill_request_more.go, fill_refused.go).
-//  6. fill_response.go decides what is done with the answer: it becomes an object, or makes one
-//     fresh, or each viewer's request is forwarded by itself (forward.go, as unsafe methods are).
-//     joined_body.go puts parts together, broadcast.go tells broadcasts from files.
-//  7. An object is what is known of it (meta.go), and bytes: package store takes them in, keeps them in chunks in
-//     RAM or on disk, hands them to readers, and says what goes. storage.go is what it needs of this package.
-//     fill_slice.go gets what is missing of an object, and unstored.go what there is no room for.
-//  8. Of most objects that are on disk only there is but a note (object_sleep.go), and purge_bans.go has purges hold
-//     for them. options_fit.go cuts the RAM to what the machine has.
-//  9. A playlist that has come is made use of in live.go. media.Streams remembers how
-//     far each has come, what belongs to it, and when its names are used again. object_gzip.go compresses it.
-//  10. Operators look into the cache and purge through package purge, which tells other edges. purge.go does
-//     so here.
+//   - fastpath.go serves fresh, complete objects from RAM without net/http. Any other request becomes a viewerRequest
+//     (request.go), whose tryServe method decides how to serve it. Both use lookup.go.
+//   - Package keys computes the cache key, and table.go maps it to objects. legacy.go finds files that earlier releases
+//     wrote.
+//   - Package rules decides whether the object is usable under RFC 9111. Package media adds the rules for HLS and DASH.
+//   - response.go serves the object, and cache_status.go writes the Cache-Status header.
+//   - On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. fill_request.go builds the
+//     origin request. If the origin denies it, it is retried with more of the viewer's headers (fill_headers.go,
+//     fill_denied.go).
+//   - fill_response.go stores the response or refreshes the cached object. If the response cannot be shared, each
+//     request is proxied separately, as unsafe methods are (forward.go). joined_body.go joins 206 responses, and
+//     broadcast.go distinguishes continuous streams from files.
+//   - An object is metadata (meta.go) and a body, which package store keeps in chunks. storage.go connects the two
+//     packages, and fill_slice.go fetches missing ranges.
+//   - Idle objects on disk are reduced to stubs (object_unload.go). purge_bans.go applies purges to those.
+//   - live.go uses each fetched playlist to prefetch segments and to detect encoder restarts. object_gzip.go compresses
+//     long playlists.
+//   - Package purge provides the admin API and sends purges to other edges. purge.go applies them.
 //
-// It takes every HTTP request but upgrades: what is not to be stored it forwards
-// by itself, since answers to unsafe methods invalidate what is stored. It is no
-// store of record: what it holds it may lose, and what fails while it stores
-// costs hits, not answers: where viewers hold all RAM, what comes is passed on, and an
-// answer that has begun goes on from the origin.
+// The cache accepts every HTTP request except upgrades. It proxies uncacheable requests itself, because responses to
+// unsafe methods invalidate cached objects. A storage failure costs hits but never fails a response: if viewers pin all
+// RAM, responses pass through uncached, and one that has begun continues from the origin.
 //
-// Limits: RAM -cache.memory (all chunks, whoever holds them, and what objects
-// cost besides), on the Go heap a sixteenth of that for what is known of playlists
-// (4 MiB at least), 32 variants a key, playlists of 4 MiB, 16 ranges a request; what
-// is larger than an eighth of the RAM and cannot be fetched in slices is passed
-// on, not stored.
+// Limits: -cache.memory bounds all chunks, pinned or not, and the objects' metadata. Playlist tracking takes up to a
+// sixteenth of that (at least 4 MiB) on the Go heap. A key has at most 32 variants, a playlist 4 MiB, and a request 16
+// ranges. A response larger than an eighth of the RAM tier is not stored unless it can be fetched in slices.
 //
-// Locks, the outermost first: that of an object; then that of purges, of bans, of what runs in the background, or of a
-// table's shard; then the others of package store. Of a kind, objects' included, one is held at a time; those of package
-// media and of package purge are held alone. None is held over I/O.
+// Lock order: an object; then the purge state, the ban list, the task group or a table shard; then the other locks of
+// package store. At most one lock of each kind is held, objects included. The locks of packages media and purge are
+// held alone. No lock is held over I/O.
 package cache
 
 import (
@@ -69,14 +60,14 @@ import (
 	"weir/proxy/forward"
 )
 
-// A Cache is a proxy.Mode.
+// A Cache is the HTTP caching mode. It implements proxy.Mode.
 type Cache struct {
 	opt      Options
-	reloaded atomic.Pointer[Options] // see rules
+	reloaded atomic.Pointer[Options] // nil until the first reload; see options
 	env      proxy.Env
 	log      *zap.Logger
 	metrics  *metrics
-	id       string // in Via and Cache-Status
+	id       string // this edge's name in Via and Cache-Status
 	keys     keys.Rules
 
 	store      *storage
@@ -95,7 +86,7 @@ var (
 	_ proxy.Pinger          = (*Cache)(nil)
 )
 
-// New returns a cache that nobody runs yet. It locks the disk tier's folder.
+// New returns a cache and locks its disk directory. Call Run to start it.
 func New(o Options, env proxy.Env) (*Cache, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -111,14 +102,19 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		return nil, fmt.Errorf("-cache.memory %v: %w", o.Memory, err)
 	}
 	c.metrics = &metrics{}
-	c.store = &storage{table: newObjectTable(), budget: store.NewMemoryBudget(machine, ram), diskLifetime: newDiskLifetime(), background: c.background, source: c}
+	c.store = &storage{
+		table: newObjectTable(), budget: store.NewMemoryBudget(machine, ram), diskLifetime: newDiskLifetime(),
+		background: c.background, source: c,
+	}
 	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.metrics.filled.Uint64}
 	if o.Dir != "" {
 		if err := c.openDisk(); err != nil {
 			return nil, err
 		}
 	}
-	c.forward = forward.New(forward.Options{Upstream: forwardTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log})
+	c.forward = forward.New(forward.Options{
+		Upstream: forwardTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log,
+	})
 	c.purges.broadcaster = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
 	c.purges.handler = purge.NewHandler(adminStore{c}, c.purges.broadcaster.Send)
 	c.metrics.registerWith(env.Metrics, c)
@@ -138,8 +134,10 @@ func (c *Cache) openDisk() (err error) {
 func (c *Cache) diskOptions() store.DiskOptions {
 	o := &c.opt
 	return store.DiskOptions{
-		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy, Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate,
-		New: func() store.Record { return new(meta) }, Hash: keys.Hash, Known: o.loadedLimit(), Wanted: c.mustLoad, Gone: c.onDiskEvict,
+		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy,
+		Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate,
+		New: func() store.Record { return new(meta) }, Hash: keys.Hash, Known: o.loadedLimit(), Wanted: c.mustLoad,
+		Gone: c.onDiskEvict,
 	}
 }
 
@@ -159,12 +157,11 @@ func (c *Cache) Run(ctx context.Context) error {
 	return nil
 }
 
-// Yield implements proxy.Yielder: what waits for the disk is written, and then the folder is only read. Most of the
-// RAM is given up as well. It may be called while Run does its work.
+// Yield implements proxy.Yielder. It flushes the disk queue, switches the directory to read-only use and releases most
+// of the RAM tier. It may be called while Run is running.
 func (c *Cache) Yield() { c.store.yield() }
 
-// tidyEvery is how often purges of other edges are looked for, and what is over
-// is forgotten.
+// maintenanceInterval is how often purges are exchanged with other edges and expired entries are removed.
 const maintenanceInterval = time.Second
 
 func (c *Cache) maintain(ctx context.Context) {
@@ -176,13 +173,14 @@ func (c *Cache) maintain(ctx context.Context) {
 			c.background.protect(func() { c.purges.broadcaster.Tick(now) })
 			c.background.protect(func() { c.store.maintain(now) })
 		case <-ctx.Done():
-			c.background.protect(func() { c.purges.broadcaster.Tick(time.Now()) }) // what was purged in the last second is told, too
+			c.background.protect(func() { c.purges.broadcaster.Tick(time.Now()) }) // send the purges of the last second
 			return
 		}
 	}
 }
 
-// Ready implements proxy.Part: without an origin there is still what is stored.
+// Ready implements proxy.Part. A failed disk or origin only degrades the cache, because stored objects can still be
+// served.
 func (c *Cache) Ready() error {
 	if c.store.tiers.Disk != nil {
 		if c.store.tiers.Disk.Paused() {
@@ -193,7 +191,8 @@ func (c *Cache) Ready() error {
 		return proxy.Degraded(err.Error())
 	}
 	if names := c.live.frozenPlaylists(time.Now()); len(names) > 0 {
-		return proxy.Degraded(fmt.Sprintf("%d live playlist(s) in use stand still, %s among them", len(names), names[0]))
+		return proxy.Degraded(fmt.Sprintf("%d live playlist(s) in use stand still, %s among them",
+			len(names), names[0]))
 	}
 	return nil
 }
@@ -223,19 +222,19 @@ func (c *Cache) Ping() {
 // Admin implements proxy.Adminer.
 func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
-// found tells of a chunk on the disk.
+// onDiskChunk registers chunk n, which the disk tier has found in its directory.
 func (c *Cache) onDiskChunk(r store.Record, n int) {
 	m := r.(*meta)
 	o := c.restore(m)
 	if o == nil {
-		c.store.tiers.Disk.Remove(m.ID) // all of it: the other chunks are no better
+		c.store.tiers.Disk.Remove(m.ID) // the object's other chunks are obsolete too
 		return
 	}
 	o.MarkOnDisk(n)
 }
 
-// restored returns the object of a chunk on the disk; nil if there is a better
-// one, or it has been purged since.
+// restore returns the object for metadata read from disk, creating it if necessary. It returns nil if the object has
+// been purged or the table has a better copy.
 func (c *Cache) restore(m *meta) *object {
 	for _, o := range c.store.table.variants(m.Key) {
 		old := o.meta.Load()
@@ -263,11 +262,12 @@ func (c *Cache) restore(m *meta) *object {
 	return o
 }
 
-// outdoes reports whether of two objects on the disk the first is to stay: the newer one. Of the same bytes it is the
-// one that has more of them there. Whoever asks while the folder is still being read begins another copy, and the
-// process may die before that is whole.
+// isBetterCopy reports whether a should be kept instead of b, where both are on disk. The newer one wins, unless they
+// have the same content: then the more complete one does. A request during the startup scan can start a second copy,
+// which a crash may leave incomplete.
 func (c *Cache) isBetterCopy(a, b *meta) bool {
-	if v := rules.StrongValidator(a.Header); v != "" && v == rules.StrongValidator(b.Header) && a.Size == b.Size && a.Status == b.Status {
+	if v := rules.StrongValidator(a.Header); v != "" && v == rules.StrongValidator(b.Header) && a.Size == b.Size &&
+		a.Status == b.Status {
 		if has, other := c.store.tiers.Disk.BodyBytes(a.ID), c.store.tiers.Disk.BodyBytes(b.ID); has != other {
 			return has > other
 		}
@@ -275,7 +275,7 @@ func (c *Cache) isBetterCopy(a, b *meta) bool {
 	return !a.Answered.Before(b.Answered)
 }
 
-// diskGone tells that a chunk is not on the disk any more.
+// onDiskEvict records that chunk n is no longer on disk.
 func (c *Cache) onDiskEvict(r store.Record, n int) {
 	m := r.Stored()
 	for _, o := range c.store.table.variants(m.Key) {

@@ -7,18 +7,18 @@ import (
 	"weir/cache/store"
 )
 
-// A cacheStatus is what Cache-Status says of one answer (RFC 9211 §2).
+// A cacheStatus holds the parameters of one response's Cache-Status header (RFC 9211 §2).
 type cacheStatus struct {
 	hit       bool
-	stale     bool   // used although it is not fresh
-	fwd       string // why the origin was asked
+	stale     bool   // served although stale
+	fwd       string // why the request went to the origin
 	fwdStatus int
 	stored    bool
 	collapsed bool
 }
 
-// found corrects the report by what a reader has met, and what is missing behind: an
-// object that was found was not necessarily there.
+// updateFromReader turns a hit into a partial miss if the reader had to wait for or fetch bytes, or if later bytes are
+// missing.
 func (r *cacheStatus) updateFromReader(by *store.Reader, lacks bool) {
 	switch {
 	case !r.hit:
@@ -29,8 +29,8 @@ func (r *cacheStatus) updateFromReader(by *store.Reader, lacks bool) {
 	}
 }
 
-// append adds this cache's member to those of the caches before it. ttl is the
-// rest of the freshness lifetime.
+// append returns the Cache-Status values of upstream caches followed by this cache's. ttl is the remaining freshness
+// lifetime.
 func (r *cacheStatus) append(before []string, id string, ttl time.Duration) []string {
 	b := r.appendMember(make([]byte, 0, 96), id, ttl)
 	if len(before) == 0 {
@@ -39,7 +39,7 @@ func (r *cacheStatus) append(before []string, id string, ttl time.Duration) []st
 	return append(before[:len(before):len(before)], string(b))
 }
 
-// text appends this cache's member.
+// appendMember appends this cache's Cache-Status list member to b.
 func (r *cacheStatus) appendMember(b []byte, id string, ttl time.Duration) []byte {
 	b = append(b, id...)
 	switch {
@@ -64,7 +64,7 @@ func (r *cacheStatus) appendMember(b []byte, id string, ttl time.Duration) []byt
 	return b
 }
 
-// forwardReason is RFC 9211's word for why a fill is needed.
+// forwardReason returns the fwd parameter (RFC 9211) for a request that needs a fill.
 func forwardReason(o *object, m *meta, all []*object) string {
 	switch {
 	case o != nil && m.Size < 0:

@@ -10,22 +10,20 @@ import (
 	"weir/proxy/playlist"
 )
 
-// In a cluster one edge owns each object, and the others fill from it. So an origin is
-// asked once by all of them, and what is asked for often is stored by each.
+// In a cluster, one edge owns each object and the others fill from it. The origin thus gets one request per object, and
+// every edge caches the popular objects.
 //
-// What a playlist says is of use to the edge that has its segments, so all that is in
-// one folder has one owner; large files that come many to a folder are owned one by
-// one. Requests for one viewer only go to the origin from here.
+// A playlist is most useful to the edge that has its segments, so playlists and segments are owned per directory. Large
+// files are owned individually, because one directory may hold many. Private requests go directly to the origin.
 //
-// An edge that is asked by another asks the origin. It does so only if it takes itself
-// for the owner: else two that see another cluster could come to wait for each other.
+// An edge serves a peer only if it considers itself the owner, and then fetches from the origin. Otherwise two edges
+// with different views of the cluster could wait for each other.
 
-// purgeRest is for how long after a purge nothing is shared: gossip may not have
-// reached the owner yet, and its copy must not come back. It is what gossip takes, and
-// a second until it is told, and then some.
+// purgeSettleDelay is how long fills bypass the owner after a purge, so that they do not fetch a copy that the owner
+// has yet to purge. It covers the one-second send interval and the gossip delay, with a margin.
 const purgeSettleDelay = 5 * time.Second
 
-// ownedBy is the key that Peers.Owner is asked about.
+// ownerKey returns the key under which Peers.Owner assigns a path to an edge.
 func ownerKey(name string) string {
 	if k := playlist.Of(name); k.IsManifest() || k.IsStreamResource() {
 		name = path.Dir(name)
@@ -33,15 +31,17 @@ func ownerKey(name string) string {
 	return "cache:" + name
 }
 
-// throughOwner returns a context that lets the owner of what a fill is for be asked.
+// withOwner returns a context that routes the fill through the owning edge, if the response can be shared between
+// edges.
 func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
-	if a.fromPeer || !a.isAnonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 || a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
+	if a.fromPeer || !a.isAnonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 ||
+		a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
 		return ctx
 	}
 	return proxy.WithSharedKey(ctx, ownerKey(a.path))
 }
 
-// secondHand refuses a peer who asks for what is not this edge's.
+// rejectIfNotOwner rejects a peer's request for an object that this edge does not own, and reports whether it did.
 func (v *viewerRequest) rejectIfNotOwner() bool {
 	if !v.isFromPeer() {
 		return false

@@ -12,7 +12,7 @@ import (
 	"weir/proxy"
 )
 
-// keyed notes the keys that requests upstream have.
+// A keyRecorder is an upstream that records the cluster ownership key of each request.
 type keyRecorder struct {
 	proxy.Upstream
 	mu   sync.Mutex
@@ -26,7 +26,7 @@ func (k *keyRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
 	return k.Upstream.RoundTrip(req)
 }
 
-// owns is a cluster in which this edge owns some keys.
+// A fakeOwner is a cluster in which this edge owns the listed keys.
 type fakeOwner struct {
 	proxy.Peers
 	keys []string
@@ -37,13 +37,14 @@ func (o *fakeOwner) Owner(key string) (string, bool) { return "other", slices.Co
 func startClusterCache(t *testing.T) (*testCache, *keyRecorder, *fakeOwner) {
 	t.Helper()
 	k, o := &keyRecorder{}, &fakeOwner{Peers: proxy.Alone}
-	r := startCacheWith(t, func(u proxy.Upstream) proxy.Upstream { k.Upstream = u; return k }, func(w http.ResponseWriter, req *http.Request) {
-		w.Header().Set("Cache-Control", "max-age=600")
-		if req.URL.Path == "/own.html" {
-			w.Header().Set("Cache-Control", "no-store")
-		}
-		w.Write([]byte("x")) //nolint:errcheck // a test's
-	})
+	r := startCacheWith(t, func(u proxy.Upstream) proxy.Upstream { k.Upstream = u; return k },
+		func(w http.ResponseWriter, req *http.Request) {
+			w.Header().Set("Cache-Control", "max-age=600")
+			if req.URL.Path == "/own.html" {
+				w.Header().Set("Cache-Control", "no-store")
+			}
+			w.Write([]byte("x")) //nolint:errcheck // the client sees a failed write
+		})
 	r.env.Peers = o
 	return r, k, o
 }
@@ -76,18 +77,17 @@ func TestOnlySharedFillsUseOwner(t *testing.T) {
 	f("/live/a/1.ts", none)
 	f("/films/one.mp4", none, "cache:/films/one.mp4")
 	f("/page.html?b=1", none, "cache:/page.html")
-	f("/live/a/key.key", none, "")                                    // is nobody else's
-	f("/mine.html", http.Header{"Authorization": {"Basic eDp5"}}, "") // what it answers is for one
+	f("/live/a/key.key", none, "")                                    // keys are never fetched through a peer
+	f("/mine.html", http.Header{"Authorization": {"Basic eDp5"}}, "") // the response is private
 	f("/own.html", none, "cache:/own.html")
-	f("/own.html", none, "") // it turned out to be for one
+	f("/own.html", none, "") // now marked uncacheable
 	r.purge(purge.Order{URL: "/live/a/1.ts"})
-	f("/live/a/1.ts", none, "") // the owner may not have heard yet
+	f("/live/a/1.ts", none, "") // the owner may not have received the purge yet
 	r.purges.lastPurge.Store(time.Now().Add(-purgeSettleDelay).UnixNano())
 	f("/live/a/2.ts", none, "cache:/live/a")
 }
 
-// What a viewer has changed is asked of the origin once, though another edge may have what
-// it was before.
+// After an unsafe request, the next fill sends no-cache, because a peer may still have the old version.
 func TestInvalidatedKeyIsFetchedWithNoCache(t *testing.T) {
 	t.Parallel()
 	r, _, _ := startClusterCache(t)
@@ -113,7 +113,7 @@ func TestInvalidatedKeyIsFetchedWithNoCache(t *testing.T) {
 	f("GET", "/page.html", "")
 }
 
-// An edge that asks another one is answered by the owner only, and that asks the origin.
+// Only the owner of an object serves a peer's request, and it fetches directly from the origin.
 func TestOnlyOwnerServesPeers(t *testing.T) {
 	t.Parallel()
 	r, k, o := startClusterCache(t)

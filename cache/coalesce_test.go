@@ -9,15 +9,14 @@ import (
 	"time"
 )
 
-// An answer that is made for one viewer is for that viewer, however many ask at once and
-// whatever tells the origin who they are.
+// Concurrent requests do not share a response that an unrecognized or credential header personalizes.
 func TestPersonalResponsesAreNotCoalesced(t *testing.T) {
 	f := func(name string) {
 		t.Helper()
 		inBubble(t, func(t bubble) {
 			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				time.Sleep(100 * time.Millisecond)
-				io.WriteString(w, "for "+req.Header.Get(name)) //nolint:errcheck // the edge sees it
+				io.WriteString(w, "for "+req.Header.Get(name)) //nolint:errcheck // the cache sees a failed write
 			})
 			var viewers sync.WaitGroup
 			for n := range 5 {
@@ -33,17 +32,18 @@ func TestPersonalResponsesAreNotCoalesced(t *testing.T) {
 	f("X-Device")
 }
 
-// What says nothing of a viewer has nobody ask alone.
+// Tracing and player headers do not prevent coalescing.
 func TestIrrelevantHeadersAllowCoalescing(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			time.Sleep(100 * time.Millisecond)
-			io.WriteString(w, "for all") //nolint:errcheck // the edge sees it
+			io.WriteString(w, "for all") //nolint:errcheck // the cache sees a failed write
 		})
 		var viewers sync.WaitGroup
 		for n := range 5 {
 			viewers.Go(func() {
-				r.expect(r.get("/api/now", "X-Playback-Session-Id", fmt.Sprint(n), "Traceparent", fmt.Sprint(n), "Accept-Language", "de"), 200, "for all", "")
+				r.expect(r.get("/api/now", "X-Playback-Session-Id", fmt.Sprint(n), "Traceparent", fmt.Sprint(n),
+					"Accept-Language", "de"), 200, "for all", "")
 			})
 		}
 		viewers.Wait()

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// What was got with credentials is for others only as far as the origin says:
-// the media rules give it no life that RFC 9111 §3.5 does not.
+// The media rules do not extend the lifetime of an authorized response beyond RFC 9111 §3.5.
 func TestMediaRulesRespectAuthorization(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -31,7 +30,7 @@ func TestMediaRulesRespectAuthorization(t *testing.T) {
 	})
 }
 
-// A cookie that comes with a 304 is for the one who asked.
+// A Set-Cookie header in a 304 does not reach the cached object.
 func TestSetCookieOf304IsNotStored(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -52,12 +51,12 @@ func TestSetCookieOf304IsNotStored(t *testing.T) {
 	})
 }
 
-// A playlist that is asked for again and again has one place in the RAM, which the
-// index knows.
+// A refetched playlist replaces its entry in the eviction index, and can still be evicted.
 func TestRefetchedStaysInTheIndex(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveText("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\na.ts\n", "Cache-Control", "no-cache"))
+		r := startCache(t, serveText("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\na.ts\n",
+			"Cache-Control", "no-cache"))
 		for i := range 20 {
 			for range 2 {
 				r.get(fmt.Sprintf("/%d.m3u8", i), "Cache-Control", "no-cache")

@@ -17,22 +17,22 @@ import (
 
 var _ proxy.FastHandler = (*Cache)(nil)
 
-// maxHitChunks bounds what an answer at hand is made of; longer ones take the
-// usual way, where only what is being written is held.
+// maxHitChunks is the most chunks that a fast-path response pins. Longer objects go through ServeHTTP, which pins only
+// the chunk being written.
 const maxHitChunks = 32
 
-// lasting is how long an answer may be, in bytes, that nobody has to be able to end: sockets take it
-// at once, but for the slowest viewers.
+// maxUntrackedSize is the largest fast-path response, in bytes, that admission control need not be able to abort. A
+// socket buffer takes it at once for all but the slowest viewers.
 const maxUntrackedSize = 256 << 10
 
-// A commonHeader is the part of an answer's header that is the same for each hit: all but
-// Age and Cache-Status. It belongs to one meta.
+// A renderedHeader is the serialized response header for one meta, without Age and Cache-Status, which change with each
+// hit.
 type renderedHeader struct {
 	meta *meta
-	text []byte // nil: this object takes the usual way
+	text []byte // nil if the object cannot use the fast path
 }
 
-// A readyHit is a Hit and all it needs, to be used again and again.
+// A fastHit is a pooled proxy.Hit with its buffers.
 type fastHit struct {
 	proxy.FastResponse
 	cache  *Cache
@@ -40,13 +40,13 @@ type fastHit struct {
 	buf    []byte
 	bufs   [maxHitChunks][]byte
 	pinned []*store.Chunk
-	size   int64 // what it counts for in readyHits.bytes
-	failed bool  // the answer is an error
+	size   int64 // its share of fastHitPool.bytes
+	failed bool  // the response has an error status
 }
 
-// readyHits has ready hits to be used again, and counts what is held by those that are being sent.
+// A fastHitPool recycles fastHits, and counts the bytes pinned by those being sent.
 type fastHitPool struct {
-	pool  *sync.Pool // of *readyHit
+	pool  *sync.Pool // of *fastHit
 	bytes atomic.Int64
 }
 
@@ -58,8 +58,8 @@ func newFastHitPool(c *Cache) fastHitPool {
 	}}}
 }
 
-// Hit implements proxy.Hitter: it answers with what is fresh, complete and in RAM,
-// and the same for everybody. It says what get would say.
+// Hit implements proxy.Hitter. It serves objects that are fresh, complete in RAM and the same for all viewers, with the
+// same response as ServeHTTP.
 func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	q, ok := c.fastLookupRequest(p)
 	if !ok {
@@ -96,24 +96,26 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return &h.FastResponse
 }
 
-// questionOf is what a plain request asks. It is false for one that only net/http can make sense of.
+// fastLookupRequest builds the lookup for a fast-path request. It returns false if the request needs net/http.
 func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok bool) {
 	if p.Query == "" && strings.HasSuffix(p.Viewer.Target, "?") {
-		return q, false // this is another key
+		return q, false // a trailing "?" is a different key
 	}
 	host := ""
 	if c.keys.Host {
 		host = keys.NormalizeHost(p.Host, false)
 	}
-	return lookupRequest{key: c.keys.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query), path: p.Path, directives: noDirectives}, true
+	return lookupRequest{
+		key: c.keys.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query), path: p.Path, directives: noDirectives,
+	}, true
 }
 
-// isReady reports whether all viewers are sent an object in the same form, which does not change any more.
+// canUseFastPath reports whether the object is complete and every viewer gets the same bytes of it.
 func (c *Cache) canUseFastPath(m *meta, now time.Time) bool {
 	return m.Size >= 0 && !(m.isGzipSize() && c.canGzip(m)) && !c.isRejectedAsFrozen(m, now)
 }
 
-// headerText returns the common part of the header for a meta.
+// cachedHeader returns the serialized header for m, rendering it on first use.
 func (c *Cache) cachedHeader(o *object, m *meta) []byte {
 	if h := o.header.Load(); h != nil && h.meta == m {
 		return h.text
@@ -123,7 +125,8 @@ func (c *Cache) cachedHeader(o *object, m *meta) []byte {
 	return h.text
 }
 
-// compose writes the common part of a header: RFC 9112 §4, §5.
+// renderHeader serializes the status line and the constant headers (RFC 9112 §4, §5). It returns nil if they need
+// net/http.
 func (c *Cache) renderHeader(m *meta) []byte {
 	status := http.StatusText(m.Status)
 	if status == "" || m.Status < 200 || m.Status == http.StatusNoContent {
@@ -147,7 +150,7 @@ func (c *Cache) renderHeader(m *meta) []byte {
 	return []byte(b.String())
 }
 
-// hold takes all chunks of an object, if they are all there and whole.
+// pin pins all chunks of o. It returns false unless all are complete and in RAM.
 func (h *fastHit) pin(o *object, m *meta) (ok bool) {
 	var bufs [][]byte
 	h.pinned, bufs, ok = o.PinAll(&m.Meta, h.pinned, h.bufs[:0])
@@ -155,9 +158,8 @@ func (h *fastHit) pin(o *object, m *meta) (ok bool) {
 	return ok
 }
 
-// reserve counts what a ready hit is going to hold until its viewer has all of it. All
-// of them have an eighth of the RAM at most, or slow viewers would leave no room for
-// what is new: the usual way holds only what is being written.
+// reserve accounts for n bytes that stay pinned until the viewer has received them. Fast-path hits together pin at most
+// an eighth of the RAM tier, so that slow viewers leave room for new objects.
 func (h *fastHit) reserve(n int64) bool {
 	c := h.cache
 	if c.fastPath.bytes.Add(n) > c.store.tiers.RAM.Limit()/8 {
@@ -168,15 +170,14 @@ func (h *fastHit) reserve(n int64) bool {
 	return true
 }
 
-// admitted takes the viewer's ticket. What is refused takes the usual way, where
-// they are told.
+// admit requests the viewer's admission ticket. A rejected request falls back to ServeHTTP, which sends the error.
 func (h *fastHit) admit(p *proxy.FastRequest) bool {
 	var err error
 	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, h.size > maxUntrackedSize)
 	return err == nil
 }
 
-// done is the Hit's Done.
+// done is the Done callback of the proxy.Hit; n is the number of body bytes sent.
 func (h *fastHit) done(n int64) {
 	h.ticket.Sent(int(n))
 	if h.failed {

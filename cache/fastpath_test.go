@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// hit asks for an answer at hand; nil if there is none.
+// fastHit requests path through the fast path. It returns nil if the fast path declines.
 func (r *testCache) fastHit(path string, head bool) (*http.Response, string) {
 	r.t.Helper()
 	a := r.Hit(&proxy.FastRequest{Head: head, Host: "edge", Path: path, Viewer: &proxy.Viewer{Path: path}})
@@ -43,12 +43,15 @@ func (r *testCache) fastHit(path string, head bool) (*http.Response, string) {
 	return res, string(body)
 }
 
-// An answer at hand says what the usual way says.
+// The fast path produces the same responses as ServeHTTP.
 func TestFastPathMatchesServeHTTP(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		long := randomBytes(2<<20 + 17)
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-			headers := []string{"Cache-Control", "max-age=600", "Etag", `"a"`, "X-Two", "1", "X-Two", "2", "Cache-Status", "shield; hit"}
+			headers := []string{
+				"Cache-Control", "max-age=600", "Etag", `"a"`, "X-Two", "1", "X-Two", "2",
+				"Cache-Status", "shield; hit",
+			}
 			switch req.URL.Path {
 			case "/none.txt":
 				http.NotFound(w, req)
@@ -65,23 +68,26 @@ func TestFastPathMatchesServeHTTP(t *testing.T) {
 		f := func(path string) {
 			t.Helper()
 			r.get(path, "Origin", "http://player.example")
-			synctest.Wait() // until its fill has ended
+			synctest.Wait() // let the fill end
 			for _, head := range []bool{false, true} {
 				method := map[bool]string{false: "GET", true: "HEAD"}[head]
 				want := r.do(method, path)
 				var got *http.Response
 				var body string
-				proxytest.WaitFor(t, method+" "+path+" is at hand", func() bool { // its fill may still be ending
+				proxytest.WaitFor(t, method+" "+path+" is at hand", func() bool { // the fill may not have ended yet
 					got, body = r.fastHit(path, head)
 					return got != nil
 				})
 				if got.StatusCode != want.StatusCode || body != want.body || got.ContentLength != want.ContentLength {
 					t.Errorf("%s %s: %d, %d of %d bytes; the usual answer is %d, %d of %d", method, path,
-						got.StatusCode, len(body), got.ContentLength, want.StatusCode, len(want.body), want.ContentLength)
+						got.StatusCode, len(body), got.ContentLength, want.StatusCode, len(want.body),
+						want.ContentLength)
 				}
 				for name := range want.Header {
-					if name != "Connection" && name != "Age" && strings.Join(got.Header[name], ", ") != strings.Join(want.Header[name], ", ") {
-						t.Errorf("%s %s: %s: %q, the usual answer has %q", method, path, name, got.Header[name], want.Header[name])
+					if name != "Connection" && name != "Age" &&
+						strings.Join(got.Header[name], ", ") != strings.Join(want.Header[name], ", ") {
+						t.Errorf("%s %s: %s: %q, the usual answer has %q", method, path, name, got.Header[name],
+							want.Header[name])
 					}
 				}
 				for name := range got.Header {
@@ -110,7 +116,7 @@ func TestFastPathDeclines(t *testing.T) {
 				serveText("x", "Cache-Control", "max-age=0", "Etag", `"a"`)(w, req)
 			case "/no.txt":
 				serveText("x", "Cache-Control", "no-store")(w, req)
-			case "/page/login.ts": // viewers with a cookie may get the segment
+			case "/page/login.ts": // a possible denial: a viewer with a cookie may get the segment
 				serveText("x", "Cache-Control", "max-age=600", "Content-Type", "text/html")(w, req)
 			}
 		})
@@ -126,7 +132,8 @@ func TestFastPathDeclines(t *testing.T) {
 }
 
 func BenchmarkFastPathHit(b *testing.B) {
-	r := startCache(b, serveText(randomBytes(2000), "Cache-Control", "max-age=600", "Etag", `"a"`, "Content-Type", "video/mp2t"))
+	r := startCache(b, serveText(randomBytes(2000), "Cache-Control", "max-age=600", "Etag", `"a"`,
+		"Content-Type", "video/mp2t"))
 	r.get("/a.ts")
 	p := &proxy.FastRequest{Host: "edge", Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts"}}
 	b.ReportAllocs()

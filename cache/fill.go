@@ -14,50 +14,50 @@ import (
 	"weir/proxy"
 )
 
-// A fill fetches something from the origin on everybody's behalf. Viewers who want the same meanwhile wait for
-// its outcome.
+// A fill is one origin request on behalf of all viewers that want the same object. They wait for its result. The viewer
+// whose request started the fill is its leader.
 type fill struct {
 	c          *Cache
 	request    *fillRequest
-	cached     *object          // what was stored, and is not good enough; nil: nothing
-	stale      *object          // the same, if it can be validated
-	slice      *rules.ByteRange // what is wanted of an object that nothing is known of; nil: all
+	cached     *object          // the cached object that needs replacing, or nil
+	stale      *object          // cached, if it can be revalidated; otherwise nil
+	slice      *rules.ByteRange // the range to request; nil for the whole object
 	hints      chan http.Header
-	private    chan *http.Response // takes the answer that is for the first viewer only
-	leaderGone chan struct{}       // closed when that viewer does not wait any more; nil: there is none
+	private    chan *http.Response // delivers a response that only the leader may have
+	leaderGone chan struct{}       // closed when the leader stops waiting; nil for a background fill
 
-	decodableOnly bool // it is asked for in a coding that the edge can read
-	noCache       bool // other caches on the way are to ask the origin, too
-	invalidated   bool // an unsafe request has succeeded meanwhile; set by the table
+	decodableOnly bool // accept only content encodings that the edge can decode
+	noCache       bool // make upstream caches revalidate
+	invalidated   bool // an unsafe request for the key has succeeded meanwhile; set by the table
 
 	incoming *store.Fill // the body being stored, if any
 
-	done   chan struct{} // closed when the result is
+	done   chan struct{} // closed when result is set
 	result fillResult
 }
 
-// A result is what has come of a fill.
+// A fillResult is what a fill reports to its waiters.
 type fillResult struct {
 	outcome fillOutcome
-	status  int     // the origin's; 0: it was not reached
-	object  *object // the answer, if there is one for everybody
-	err     error   // of outcomeFailed
+	status  int     // the origin's status code; 0 if there was no response
+	object  *object // the object to serve, if the response can be shared
+	err     error   // set with outcomeFailed
 }
 
-// An outcome is what has become of a fill.
+// A fillOutcome says how the waiters of a fill proceed.
 type fillOutcome uint8
 
 const (
-	outcomeStored    fillOutcome = iota // object is a new one
-	outcomeValidated                    // object was there, and is fresh again
-	outcomeStale                        // object was there, and is used for want of a better answer
-	outcomePrivate                      // forFirst takes the answer; all others ask for themselves
-	outcomeBypass                       // all ask for themselves
-	outcomeRetry                        // everybody looks again: the next fill asks for all of it
-	outcomeFailed                       // there is no answer
+	outcomeStored    fillOutcome = iota // serve the new object
+	outcomeValidated                    // serve the cached object, which has been revalidated
+	outcomeStale                        // serve the stale object, because the origin failed
+	outcomePrivate                      // the leader gets the response; the others are proxied separately
+	outcomeBypass                       // all waiters are proxied separately
+	outcomeRetry                        // repeat the lookup; the next fill sends a different request
+	outcomeFailed                       // respond with an error
 )
 
-// newFill prepares a fill; leader says that a viewer waits for it.
+// newFill returns a fill that has not started. leader is true if a viewer will wait for it.
 func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, leader bool) *fill {
 	f := &fill{c: c, request: a, stale: stale, slice: want, done: make(chan struct{}), hints: make(chan http.Header, 4)}
 	if leader {
@@ -66,9 +66,12 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 	return f
 }
 
-// joinFill joins the fill for a request, or begins one. seen and of are what was found before:
-// if that has changed meanwhile there is no fill, and the caller looks again.
-func (c *Cache) joinFill(a *fillRequest, req http.Header, seen *object, of *meta, want *rules.ByteRange, leader bool) (f *fill, first bool) {
+// joinFill joins the running fill for a request, or starts one. seen and of are the object and metadata from the
+// caller's lookup. It returns nil if they have changed since, or if too many fills are pending; the caller then repeats
+// the lookup.
+func (c *Cache) joinFill(
+	a *fillRequest, req http.Header, seen *object, of *meta, want *rules.ByteRange, leader bool,
+) (f *fill, first bool) {
 	until, _ := c.hints.decodableUntil.Get(a.key.ID)
 	c.store.table.update(a.key.ID, func(e *tableEntry) {
 		if now := selectVariant(e.objects, req); now != seen || now != nil && now.meta.Load() != of {
@@ -99,8 +102,8 @@ func (c *Cache) joinFill(a *fillRequest, req http.Header, seen *object, of *meta
 	return f, first
 }
 
-// run asks the origin, tells what has come of it, and reads the body if it is
-// stored. It outlives whoever asked.
+// run sends the origin request, publishes the result and reads the body into the cache. It outlives the request that
+// started it.
 func (f *fill) run() {
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onEarlyHints})
@@ -121,28 +124,31 @@ func (f *fill) run() {
 		f.failOrServeStale(causeOf(ctx, err))
 		return
 	}
-	defer res.Body.Close() //nolint:errcheck // read from only
+	defer res.Body.Close() //nolint:errcheck // read-only
 	if f.request.isDeniedWithHiddenHeaders(res) {
 		f.finish(outcomeBypass, nil)
 		return
 	}
 	f.result.status = res.StatusCode
-	t := &fillResponse{fill: f, ctx: ctx, res: res, body: idle.wrap(res.Body), idle: idle, requestTime: requested, responseTime: time.Now()}
+	t := &fillResponse{
+		fill: f, ctx: ctx, res: res, body: idle.wrap(res.Body), idle: idle, requestTime: requested,
+		responseTime: time.Now(),
+	}
 	t.handle()
 }
 
-// hint passes on 103, to whoever waits at that moment.
+// onEarlyHints passes a 103 response on to one of the waiting viewers.
 func (f *fill) onEarlyHints(code int, h textproto.MIMEHeader) error {
 	if code == http.StatusEarlyHints && f.private != nil {
 		select {
 		case f.hints <- http.Header(h):
-		default: // more than anybody needs
+		default: // the buffer is full, and hints are optional
 		}
 	}
 	return nil
 }
 
-// toOrigin is what the origin is asked.
+// originRequest builds the HTTP request of the fill, including its validators and range.
 func (f *fill) originRequest(ctx context.Context) *http.Request {
 	if f.stale != nil && !f.request.canValidate(f.stale.meta.Load()) {
 		f.stale = nil
@@ -156,7 +162,7 @@ func (f *fill) originRequest(ctx context.Context) *http.Request {
 	if f.slice != nil {
 		req.Header["Range"] = []string{rangeHeader(*f.slice)}
 	}
-	if f.decodableOnly { // see textFor
+	if f.decodableOnly { // see decodableOnlyTTL
 		delete(req.Header, "Accept-Encoding")
 		if strings.Contains(f.request.header.Get("Accept-Encoding"), "gzip") {
 			req.Header["Accept-Encoding"] = []string{"gzip"}
@@ -168,7 +174,7 @@ func (f *fill) originRequest(ctx context.Context) *http.Request {
 	return req
 }
 
-// rangeField renders a Range of one span; from is -1 for the last to bytes.
+// rangeHeader formats a Range header for one range. A From of -1 selects the last To bytes.
 func rangeHeader(s rules.ByteRange) string {
 	if s.From < 0 {
 		return fmt.Sprintf("bytes=-%d", s.To)
@@ -176,8 +182,8 @@ func rangeHeader(s rules.ByteRange) string {
 	return fmt.Sprintf("bytes=%d-%d", s.From, s.To-1)
 }
 
-// settle makes known what has become of the fill; what else there is to say is said
-// before. mark changes the entry in the same moment; it may be nil.
+// finish removes the fill from the table and wakes its waiters. The other fields of the result must already be set. If
+// mark is not nil, it updates the table entry under the same lock.
 func (f *fill) finish(how fillOutcome, mark func(*tableEntry)) {
 	f.result.outcome = how
 	f.c.store.table.update(f.request.key.ID, func(e *tableEntry) {
@@ -189,13 +195,13 @@ func (f *fill) finish(how fillOutcome, mark func(*tableEntry)) {
 	close(f.done)
 }
 
-// fail settles the fill without an answer.
+// fail finishes the fill with an error.
 func (f *fill) fail(err error) {
 	f.result.err = err
 	f.finish(outcomeFailed, nil)
 }
 
-// broken settles a fill that has got no answer, or one that must not be used.
+// failOrServeStale finishes a fill that got no usable response. It serves the stale object if that is allowed.
 func (f *fill) failOrServeStale(err error) {
 	f.c.metrics.failures.inc()
 	if f.serveStale(true) {
@@ -204,7 +210,8 @@ func (f *fill) failOrServeStale(err error) {
 	f.fail(err)
 }
 
-// rescue settles the fill with what is stored, if the origin's trouble allows for that.
+// serveStale finishes the fill with the cached object if that may be served on an origin error, and reports whether it
+// did.
 func (f *fill) serveStale(gone bool) bool {
 	o := f.cached
 	if o == nil || o.IsInvalid() {

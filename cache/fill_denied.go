@@ -16,27 +16,27 @@ import (
 )
 
 const (
-	// demandsKept is how long a folder's files are asked for with more of the viewer, before it is
-	// tried without: origins change their minds, and what is told divides viewers.
+	// requiredHeadersTTL is how long the headers that an origin required for a directory are remembered. They expire
+	// because origins change, and every forwarded header splits the cache.
 	requiredHeadersTTL = 10 * time.Minute
-	// maxDemands bounds the folders that are remembered.
+	// maxHintDirs bounds the directories for which required headers are remembered.
 	maxHintDirs = 4096
-	// maxDemandBytes bounds the header names that are remembered for one directory.
+	// maxHintBytes bounds the header names that are remembered for one directory.
 	maxHintBytes = 1024
-	// maxVain is how often in a folder more is told in vain, one step after the other, before an
-	// answer that may be no refusal is taken for what it says, and a refusal gets all steps at once.
+	// maxFailedRetries is how many retries with more headers may fail in a directory. After that, an ambiguous status
+	// such as 404 is taken at face value, and a 401 or 403 is retried once, with all headers.
 	maxFailedRetries = 3
 )
 
-// demands is what the origin wants to know of a folder's viewers.
+// requiredHeaders records which viewer headers the origin requires for the files of one directory.
 type requiredHeaders struct {
-	names         []string // of fields, besides those that it is told anyway
+	names         []string // in addition to those that are always forwarded
 	expires       time.Time
-	succeeded     bool // something has come
-	failedRetries int  // how often more was told and nothing better came
+	succeeded     bool // a request in the directory has succeeded
+	failedRetries int  // retries with more headers that were denied too
 }
 
-// demandedOf returns what the origin is known to want for a request.
+// requiredFor returns the names of the extra headers that the origin is known to require for a request.
 func (l *originHints) requiredFor(a *fillRequest) []string {
 	if a.fromPeer {
 		return nil
@@ -48,28 +48,30 @@ func (l *originHints) requiredFor(a *fillRequest) []string {
 	return w.names
 }
 
-// folder is what wants are remembered by.
+// directory returns the key under which required headers are remembered.
 func (a *fillRequest) directory() string { return a.key.Host() + path.Dir(a.path) }
 
-// A refusal is how sure it is that an answer says no to somebody.
+// A denialCertainty says how likely a response is to mean "access denied".
 type denialCertainty uint8
 
 const (
 	notDenied   denialCertainty = iota
-	maybeDenied                 // it may mean what it says
+	maybeDenied                 // the status may have its ordinary meaning
 	certainlyDenied
 )
 
-// refusalOf tells what an answer for something of a class is. Origins that do not want to be
-// linked to send pages and pictures, or say that there is nothing.
+// classifyDenial estimates whether a response denies access. Origins with hotlink protection often return an HTML page,
+// a redirect or a 404 instead of a 403.
 func classifyDenial(cl media.Class, status int, h http.Header) denialCertainty {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return certainlyDenied
-	case http.StatusBadRequest, http.StatusPaymentRequired, http.StatusNotFound, http.StatusNotAcceptable, http.StatusGone,
+	case http.StatusBadRequest, http.StatusPaymentRequired, http.StatusNotFound, http.StatusNotAcceptable,
+		http.StatusGone,
 		http.StatusTeapot, http.StatusUnavailableForLegalReasons:
 		return maybeDenied
-	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
+	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect,
+		http.StatusPermanentRedirect:
 		if to, err := url.Parse(h.Get("Location")); err == nil && media.ClassOfPath(to.Path) != cl {
 			return maybeDenied
 		}
@@ -83,8 +85,8 @@ func classifyDenial(cl media.Class, status int, h http.Header) denialCertainty {
 
 func isHTML(h http.Header) bool { return strings.HasPrefix(h.Get("Content-Type"), "text/html") }
 
-// isRefusal reports whether an answer is a refusal by all that is known of its folder: where
-// something was had, only one that is certain.
+// isDenial reports whether to treat a response as a denial. An ambiguous one does not count once a request in the
+// directory has succeeded, or too many retries there have failed.
 func (l *originHints) isDenial(r denialCertainty, dir string) bool {
 	if r != maybeDenied {
 		return r == certainlyDenied
@@ -93,8 +95,8 @@ func (l *originHints) isDenial(r denialCertainty, dir string) bool {
 	return !time.Now().Before(w.expires) || !w.succeeded && w.failedRetries < maxFailedRetries
 }
 
-// hasMoreToSay reports whether a viewer has something to say that may change a refusal. That many
-// players have a name is no reason to ask twice for what is only missing.
+// hasUnsentHeaders reports whether the viewer has withheld headers that could overcome a denial. User-Agent alone does
+// not justify retrying an ambiguous one, because nearly every player sends it.
 func hasUnsentHeaders(r denialCertainty, left http.Header, sent []string) bool {
 	for name := range left {
 		if stepOf(name) > 0 && !slices.Contains(sent, name) && (r == certainlyDenied || name != "User-Agent") {
@@ -104,17 +106,18 @@ func hasUnsentHeaders(r denialCertainty, left http.Header, sent []string) bool {
 	return false
 }
 
-// insist asks again while the origin refuses and the viewer has more to say.
+// retryDenied repeats the request with more of the viewer's headers until the origin accepts it or none are left.
 func (f *fill) retryDenied(ctx context.Context, res *http.Response) (*http.Response, error) {
 	c, first := f.c, f.request
 	r := classifyDenial(first.class, res.StatusCode, res.Header)
 	allSteps := c.hints.shouldSkipSteps(first.directory())
-	for c.hints.isDenial(r, first.directory()) && (hasUnsentHeaders(r, f.request.viewer.withheld, f.request.viewer.extra) || f.request.hasTruncatedReferer()) {
+	for c.hints.isDenial(r, first.directory()) &&
+		(hasUnsentHeaders(r, f.request.viewer.withheld, f.request.viewer.extra) || f.request.hasTruncatedReferer()) {
 		next := f.request.nextStep(allSteps)
 		if next == nil {
 			break
 		}
-		res.Body.Close() //nolint:errcheck // nobody reads it
+		res.Body.Close() //nolint:errcheck // the body is not needed
 		c.store.table.update(next.key.ID, func(*tableEntry) { f.request = next })
 		var err error
 		if res, err = c.roundTrip(f.originRequest(c.withOwner(ctx, next))); err != nil {
@@ -126,15 +129,15 @@ func (f *fill) retryDenied(ctx context.Context, res *http.Response) (*http.Respo
 	return res, nil
 }
 
-// inVain reports whether so often more was told in a folder, and nothing better came, that it is not
-// worth a request for each step.
+// shouldSkipSteps reports whether so many retries have failed in a directory that the next one should send all headers
+// at once.
 func (l *originHints) shouldSkipSteps(dir string) bool {
 	w, _ := l.required.Get(dir)
 	return w.failedRetries >= maxFailedRetries && time.Now().Before(w.expires)
 }
 
-// learn remembers what it took to get an answer, or that it was in vain. more says that the origin was
-// told more than is known to be wanted, atOnce that it was all there is.
+// record remembers which headers made a request succeed, or that a retry failed. more is true if the request was
+// retried with extra headers, and allSteps if it then sent all of them at once.
 func (l *originHints) record(a *fillRequest, r denialCertainty, more, allSteps bool) {
 	now := time.Now()
 	w, _ := l.required.Get(a.directory())
@@ -146,7 +149,7 @@ func (l *originHints) record(a *fillRequest, r denialCertainty, more, allSteps b
 	case more && r != notDenied:
 		w.failedRetries++
 	case more && allSteps:
-		w.failedRetries = 0 // the next one tells which of it was wanted: all of it would divide viewers
+		w.failedRetries = 0 // requiring all headers would split the cache; let the next fill find the ones that matter
 	case r != notDenied || w.succeeded && len(names) == len(w.names):
 		return
 	case len(names) > maxExtraHeaders || len(strings.Join(names, "")) > maxHintBytes:
@@ -157,34 +160,35 @@ func (l *originHints) record(a *fillRequest, r denialCertainty, more, allSteps b
 	l.required.Add(a.directory(), w)
 }
 
-// unheard reports whether an answer is a refusal although the viewer has said more than a fill's request
-// can: then all ask for themselves.
+// isDeniedWithHiddenHeaders reports whether res is a 401 or 403 and the viewer sent headers that a fill never forwards.
+// Each waiter is then proxied with its own headers.
 func (a *fillRequest) isDeniedWithHiddenHeaders(res *http.Response) bool {
 	return a.viewer.hasHidden && classifyDenial(a.class, res.StatusCode, res.Header) == certainlyDenied
 }
 
-// isForAll reports whether a stored answer is for all viewers, whatever else they say: it is no
-// refusal.
+// isSharedResponse reports whether a cached response applies to all viewers regardless of their headers. A cached
+// denial does not.
 func (c *Cache) isSharedResponse(k keys.Key, m *meta) bool {
 	if m.Status == http.StatusOK && !isHTML(m.Header) {
-		return true // nearly always
+		return true // the common case
 	}
 	p := keys.PathOf(m.Path)
 	r := classifyDenial(media.ClassOfPath(p), m.Status, m.Header)
 	return r == notDenied || !c.hints.isDenial(r, k.Host()+path.Dir(p))
 }
 
-// saysOtherwise reports whether the origin has refused a fill's first viewer, and has not heard
-// what this one says: those who do say the same can go on sharing.
+// differsFromDenied reports whether f was denied and this request has headers that the origin has not seen. Such
+// requests start a new fill together instead of being proxied separately.
 func (a *fillRequest) differsFromDenied(f *fill) bool {
 	if f.result.status != http.StatusUnauthorized && f.result.status != http.StatusForbidden {
 		return false
 	}
-	return hasUnsentHeaders(certainlyDenied, a.viewer.withheld, f.request.viewer.extra) || rules.VariantOf(f.request.viewer.extra, a.viewer.withheld) != rules.VariantOf(f.request.viewer.extra, f.request.viewer.withheld)
+	return hasUnsentHeaders(certainlyDenied, a.viewer.withheld, f.request.viewer.extra) || rules.VariantOf(
+		f.request.viewer.extra, a.viewer.withheld) != rules.VariantOf(f.request.viewer.extra, f.request.viewer.withheld)
 }
 
-// isFor reports whether a stored answer is also for a viewer who has more to say than those for
-// whom it came. own is nil if nobody has read what they say.
+// canServe reports whether a cached response may be served to a viewer. A cached denial may not if the viewer has
+// headers that could overcome it. viewerHeader is nil on the fast path.
 func (c *Cache) canServe(k keys.Key, m *meta, viewerHeader http.Header) bool {
 	if all := c.isSharedResponse(k, m); all || viewerHeader == nil {
 		return all

@@ -10,12 +10,12 @@ import (
 	"weir/cache/rules"
 )
 
-// A fill tells the origin as little of its viewer as it can: what is left out makes no
-// difference to the answer, and all share it. Some origins refuse to answer then. They are asked
-// again with more of what the viewer has sent, one step after the other, and what comes is for
-// those who send the same.
+// A fill forwards as few viewer headers as possible, so that all viewers can share the response. If the origin denies
+// the request, the fill retries with more of the viewer's headers, one step at a time. The response is then shared only
+// among viewers that send the same values.
 
-// The steps: the site that a player is on, the page there, the player, and last what lets one viewer in.
+// The retry steps, in order: Origin and the site of the Referer, the full Referer, User-Agent, and finally cookies and
+// other credentials.
 const (
 	originStep = 1 + iota
 	refererStep
@@ -23,7 +23,7 @@ const (
 	credentialStep
 )
 
-// stepOf is at which step a field that was left out is told. It is 0 for fields that never are.
+// stepOf returns the retry step that adds a withheld header, or 0 if none does.
 func stepOf(name string) int {
 	switch {
 	case name == "Referer", name == "Origin":
@@ -36,25 +36,29 @@ func stepOf(name string) int {
 	return 0
 }
 
-// hidesPage reports whether the origin is told of the site that the viewer is on, and not of the page.
+// hasTruncatedReferer reports whether the forwarded Referer has been cut down to its scheme and host.
 func (a *fillRequest) hasTruncatedReferer() bool {
 	forwarded, page := a.header["Referer"], a.viewer.withheld["Referer"]
 	return len(forwarded) > 0 && len(page) > 0 && forwarded[0] != page[0]
 }
 
-// maxFields bounds what keeps answers apart.
+// maxExtraHeaders bounds the headers that retries add to a request.
 const maxExtraHeaders = 16
 
-// idle are fields of players, connections and load balancers that no origin decides by.
-var irrelevantHeaders = []string{"Accept-Encoding", "Connection", "Keep-Alive", "Content-Length", "Content-Type", "Icy-Metadata", "X-Playback-Session-Id",
-	"X-Request-Id", "Traceparent", "Tracestate", "X-Amzn-Trace-Id", "X-Amz-Cf-Id", "X-Cloud-Trace-Context", "Cdn-Loop", "X-Requested-With",
+// irrelevantHeaders are set by players, transports and load balancers, and do not affect an origin's response.
+var irrelevantHeaders = []string{"Accept-Encoding", "Connection", "Keep-Alive", "Content-Length", "Content-Type",
+	"Icy-Metadata", "X-Playback-Session-Id",
+	"X-Request-Id", "Traceparent", "Tracestate", "X-Amzn-Trace-Id", "X-Amz-Cf-Id", "X-Cloud-Trace-Context", "Cdn-Loop",
+	"X-Requested-With",
 	"Transferfeatures.dlna.org", "Getcontentfeatures.dlna.org", "Transfermode.dlna.org"}
 
-// usual are fields that viewers of pages send, and of which it is known what they mean.
-var knownHeaders = []string{"Accept", "Accept-Charset", "Accept-Language", "Cookie", "Origin", "Save-Data", "User-Agent", "Via"}
+// knownHeaders are ordinary browser headers whose effect on caching is understood.
+var knownHeaders = []string{
+	"Accept", "Accept-Charset", "Accept-Language", "Cookie", "Origin", "Save-Data", "User-Agent", "Via",
+}
 
-// sortFields leaves in the header of a request what the origin is told, and says of each other field of the
-// viewer whether it may be told later, or never is.
+// classifyHeaders removes from a.header the headers that are not forwarded by default, and records in a.viewer which of
+// them a retry may add.
 func (c *Cache) classifyHeaders(a *fillRequest) {
 	for name, values := range a.header {
 		forwarded := c.forwardsHeader(name, a.class)
@@ -62,13 +66,14 @@ func (c *Cache) classifyHeaders(a *fillRequest) {
 			delete(a.header, name)
 		}
 		switch {
-		case a.fromPeer: // the edge that asks has done this itself
+		case a.fromPeer: // the peer has already classified them
 		case forwarded:
 			switch {
-			case name == "Authorization": // see disclosure.identity
+			case name == "Authorization": // see forwardedHeaders.identity
 			case isCredentialHeader(name):
 				a.viewer.credentials = append(a.viewer.credentials, name)
-			case !slices.Contains(knownHeaders, name) && !slices.Contains(irrelevantHeaders, name) && !strings.HasPrefix(name, "Sec-"):
+			case !slices.Contains(knownHeaders, name) && !slices.Contains(irrelevantHeaders, name) &&
+				!strings.HasPrefix(name, "Sec-"):
 				a.viewer.hasUnknown = true
 			}
 		case stepOf(name) > 0:
@@ -83,8 +88,8 @@ func (c *Cache) classifyHeaders(a *fillRequest) {
 	slices.Sort(a.viewer.credentials)
 }
 
-// tell adds fields to a request: those that its viewer has sent. Viewers who have not
-// sent them are told apart, too.
+// addHeaders forwards the named withheld headers and updates the coalescing key. An absent header counts as a distinct
+// value.
 func (a *fillRequest) addHeaders(names []string) {
 	for _, name := range names {
 		if v, ok := a.viewer.withheld[name]; ok {
@@ -101,7 +106,7 @@ func (a *fillRequest) addHeaders(names []string) {
 	}
 }
 
-// union returns the names of two lists, sorted, each once.
+// union returns the sorted union of two lists of names.
 func union(a, b []string) []string {
 	if len(b) == 0 {
 		return a
@@ -111,13 +116,14 @@ func union(a, b []string) []string {
 	return slices.Compact(all)
 }
 
-// more is the request with the fields of the next step, or of all that are left at once; nil if its
-// viewer has no more to say.
+// nextStep returns a copy of the request with the headers of the next retry step, or of all remaining steps. It returns
+// nil if the viewer has no more headers to add.
 func (a *fillRequest) nextStep(allSteps bool) *fillRequest {
 	for step := 1; step <= credentialStep; step++ {
 		var names []string
 		for name := range a.viewer.withheld {
-			if a.header[name] == nil && (stepOf(name) == step || allSteps) && len(a.viewer.extra)+len(names) < maxExtraHeaders {
+			if a.header[name] == nil && (stepOf(name) == step || allSteps) &&
+				len(a.viewer.extra)+len(names) < maxExtraHeaders {
 				names = append(names, name)
 			}
 		}
@@ -135,9 +141,8 @@ func (a *fillRequest) nextStep(allSteps bool) *fillRequest {
 	return nil
 }
 
-// variants are the fields that an answer varies by: those that the origin names, and those that
-// it was told of one viewer. Credentials that viewers show anyway are among these, unless the answer says that
-// it is for everybody.
+// varyHeaders returns the request headers that a response varies by: those in named, those added by retries, and the
+// viewer's credential headers unless the response is public.
 func (a *fillRequest) varyHeaders(named []string, response http.Header) []string {
 	if len(a.viewer.credentials) > 0 && !rules.IsPublic(response) {
 		named = union(named, a.viewer.credentials)
@@ -145,9 +150,9 @@ func (a *fillRequest) varyHeaders(named []string, response http.Header) []string
 	return union(named, a.viewer.extra)
 }
 
-// speaksForAll reports whether the origin, when it says that an object is as it was, says so to all
-// who may use it. Where it is told more of the viewer than the object depends on, it says so to
-// that viewer only: what was open to all when it was stored may be closed by now.
+// canValidate reports whether a 304 for this request would hold for every viewer that may use the object. It would not
+// if the request has headers that the object does not vary by: the origin may since have restricted a file that was
+// public when it was cached.
 func (a *fillRequest) canValidate(m *meta) bool {
 	received := a.viewer.extra
 	if !m.Verdict.Shared {
@@ -156,10 +161,10 @@ func (a *fillRequest) canValidate(m *meta) bool {
 	return !slices.ContainsFunc(received, func(name string) bool { return !slices.Contains(m.Vary, name) })
 }
 
-// isAnsweredBy reports whether an object answers the viewer of a request, who has sent these fields.
+// isSatisfiedBy reports whether o, the result of a fill, may be served to this viewer.
 func (a *fillRequest) isSatisfiedBy(o *object, viewerHeader http.Header) bool {
 	if m := o.meta.Load(); a.viewer.hasUnknown && m.Class == media.Other && m.Verdict.Brief {
-		return false // nobody has said that it is for others
+		return false // possibly personalized, and not declared cacheable
 	}
 	if o.matches(viewerHeader) {
 		return true
@@ -169,7 +174,7 @@ func (a *fillRequest) isSatisfiedBy(o *object, viewerHeader http.Header) bool {
 	return o.matches(sent)
 }
 
-// cookies reports whether cookies go upstream that do not keep the answer apart.
+// hasUnkeyedCookies reports whether the request forwards cookies that the response will not vary by.
 func (a *fillRequest) hasUnkeyedCookies() bool {
 	return a.header["Cookie"] != nil && !slices.Contains(a.viewer.extra, "Cookie")
 }

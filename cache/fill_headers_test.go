@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// choosy serves who sends a field with a value, and says no to others in its own way.
+// requireHeader serves media if the named request header contains value, and otherwise responds with the status no.
 func requireHeader(name, value string, no int) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
@@ -18,7 +18,7 @@ func requireHeader(name, value string, no int) http.HandlerFunc {
 			w.Header().Set("Location", "/login")
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
 			w.WriteHeader(no)
-			io.WriteString(w, "no") //nolint:errcheck // the edge sees it
+			io.WriteString(w, "no") //nolint:errcheck // the cache sees a failed write
 			return
 		}
 		w.Header().Set("Etag", `"a"`)
@@ -26,8 +26,7 @@ func requireHeader(name, value string, no int) http.HandlerFunc {
 	}
 }
 
-// Who sends what the origin wants to see gets in, and nobody else, in whatever order they
-// come.
+// Only viewers that send the header that the origin requires get the object, regardless of the order of their requests.
 func TestRequiredHeaderGrantsAccess(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -50,7 +49,7 @@ func TestRequiredHeaderGrantsAccess(t *testing.T) {
 		f("Referer", "https://site.example/watch", 302)
 		f("Referer", "https://site.example/watch", 404)
 		f("Origin", "https://site.example", 403)
-		f("Referer", "https://site.example/watch", 200) // and a page instead of the film
+		f("Referer", "https://site.example/watch", 200) // an HTML page instead of the video
 		f("User-Agent", "VLC/3", 403)
 		f("Cookie", "CloudFront-Signature=s", 403)
 		f("Cookie", "session=1", 401)
@@ -59,7 +58,7 @@ func TestRequiredHeaderGrantsAccess(t *testing.T) {
 	})
 }
 
-// What no rule knows goes upstream with the viewer's own request.
+// After a denial, a viewer with an unrecognized header is proxied with its own request.
 func TestUnknownHeaderIsForwardedAfterDenial(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -69,8 +68,8 @@ func TestUnknownHeaderIsForwardedAfterDenial(t *testing.T) {
 	})
 }
 
-// Viewers who send the same share the answers, and once the origin has told what it wants
-// to see in a folder, nothing is asked for twice.
+// Viewers with the same required header share fills. Once the header is known for a directory, each file takes one
+// origin request.
 func TestEqualRequiredHeadersShareFills(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -80,7 +79,8 @@ func TestEqualRequiredHeadersShareFills(t *testing.T) {
 		var viewers sync.WaitGroup
 		for n := range 40 {
 			viewers.Go(func() {
-				r.expect(r.get(fmt.Sprintf("/vod/%d.mp4", 1+n%4), "Referer", "https://site.example/", "Cookie", fmt.Sprint("id=", n)), 200, "media for https://site.example/", "")
+				r.expect(r.get(fmt.Sprintf("/vod/%d.mp4", 1+n%4), "Referer", "https://site.example/", "Cookie",
+					fmt.Sprint("id=", n)), 200, "media for https://site.example/", "")
 			})
 		}
 		viewers.Wait()
@@ -90,8 +90,7 @@ func TestEqualRequiredHeadersShareFills(t *testing.T) {
 	})
 }
 
-// Who is refused does not make those ask one by one who came at the same time, and have what
-// the origin wants.
+// If the leader of a fill is denied, the waiters that have the required header share a new fill.
 func TestWaitersCoalesceAfterDeniedLeader(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
@@ -118,7 +117,7 @@ func TestWaitersCoalesceAfterDeniedLeader(t *testing.T) {
 	})
 }
 
-// Where the origin lets everybody in it hears nothing of anybody.
+// An origin that accepts every request never sees the viewer's own headers.
 func TestViewerHeadersAreWithheldByDefault(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -136,7 +135,7 @@ func TestViewerHeadersAreWithheldByDefault(t *testing.T) {
 	})
 }
 
-// A film behind a field is fetched in slices like others, each with that field.
+// Every slice request for a protected file carries the required header.
 func TestSlicesCarryRequiredHeader(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -149,7 +148,8 @@ func TestSlicesCarryRequiredHeader(t *testing.T) {
 			serveFile(body, `"a"`)(w, req)
 		})
 		for _, from := range []int{4_000_000, 100, 2_500_000} {
-			r.expect(r.get("/film.mp4", "Cookie", "c=1", "Range", fmt.Sprintf("bytes=%d-%d", from, from+99)), 206, body[from:from+100], "")
+			r.expect(r.get("/film.mp4", "Cookie", "c=1", "Range", fmt.Sprintf("bytes=%d-%d", from, from+99)), 206,
+				body[from:from+100], "")
 		}
 		r.expect(r.get("/film.mp4", "Range", "bytes=100-199"), 403, "", "")
 		for _, req := range r.origin.requests("") {
@@ -160,7 +160,7 @@ func TestSlicesCarryRequiredHeader(t *testing.T) {
 	})
 }
 
-// An origin that sends viewers elsewhere for the same file means what it says.
+// A redirect to another media URL is not treated as a denial.
 func TestRedirectToMedia(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -172,7 +172,7 @@ func TestRedirectToMedia(t *testing.T) {
 	})
 }
 
-// What the origin has not declared public, and a viewer has shown credentials for, is theirs.
+// A response to a request with a credential header is shared only if the origin marks it public.
 func TestCredentialHeaderMakesVariant(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -190,7 +190,7 @@ func TestCredentialHeaderMakesVariant(t *testing.T) {
 	})
 }
 
-// What is missing is not asked for again on behalf of each player on a page.
+// A 404 is not retried for every viewer that has a Referer.
 func TestNotFoundIsNotRetriedPerViewer(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
@@ -202,7 +202,8 @@ func TestNotFoundIsNotRetriedPerViewer(t *testing.T) {
 		})
 		r.get("/live/1.ts")
 		for n := range 20 {
-			r.expect(r.get("/live/2.ts", "Referer", fmt.Sprint("https://site.example/", n)), 404, "404 page not found\n", "")
+			r.expect(r.get("/live/2.ts", "Referer", fmt.Sprint("https://site.example/", n)), 404,
+				"404 page not found\n", "")
 		}
 		r.expectOriginRequests("/live/2.ts", 1)
 		before := len(r.origin.requests(""))
@@ -215,7 +216,7 @@ func TestNotFoundIsNotRetriedPerViewer(t *testing.T) {
 	})
 }
 
-// After a while it is tried without, and the viewer notices nothing.
+// When the remembered required headers expire, fills are tried without them again.
 func TestRequiredHeadersExpire(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		wants := "https://site.example/"
@@ -234,11 +235,13 @@ func TestRequiredHeadersExpire(t *testing.T) {
 	})
 }
 
-// Credentials that divide answers are shown to no operator, and written to no disk.
+// Credentials that select a variant appear neither in the admin API nor on disk.
 func TestCredentialsAreNotListedOrWritten(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, requireHeader("X-Emby-Token", "secret", 403), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+		r := startCache(t, requireHeader("X-Emby-Token", "secret", 403), func(o *Options) {
+			o.Dir, o.Disk = t.TempDir(), 64<<20
+		})
 		r.expect(r.get("/film.mp4", "X-Emby-Token", "secret"), 200, "media for secret", "stored")
 		objects, _ := r.listObjects("/", 10)
 		for _, o := range objects {
@@ -254,8 +257,8 @@ func TestCredentialsAreNotListedOrWritten(t *testing.T) {
 	})
 }
 
-// Where nobody is let in, who asks costs the origin two requests, not one for each thing that they may
-// say. Who is let in after all does not have the others divided by all that.
+// After repeated denials in a directory, each denial costs two origin requests instead of one per retry step. A later
+// success does not split the cache by all headers.
 func TestRepeatedDenialsSkipSteps(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -270,13 +273,14 @@ func TestRepeatedDenialsSkipSteps(t *testing.T) {
 			t.Errorf("20 refusals took %d requests", n)
 		}
 		for n := range 3 {
-			r.expect(get("/vod/film"+fmt.Sprint(n)+".mp4", "https://site.example/", n), 200, "media for https://site.example/", "stored")
+			r.expect(get("/vod/film"+fmt.Sprint(n)+".mp4", "https://site.example/", n), 200,
+				"media for https://site.example/", "stored")
 		}
 		r.expect(get("/vod/film2.mp4", "https://site.example/", 7), 200, "media for https://site.example/", "; hit")
 	})
 }
 
-// Who wants an answer from the origin itself wants it also where the origin wants to know more.
+// A viewer's no-cache directive is kept when a denied request is retried.
 func TestRetriesKeepNoCache(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -290,14 +294,15 @@ func TestRetriesKeepNoCache(t *testing.T) {
 	})
 }
 
-// The origin is told of the site that a viewer is on, and of the page only if that will not do: viewers
-// of one site share what comes.
+// A retry first sends only the scheme and host of the Referer, so that viewers on different pages of a site share the
+// object.
 func TestRefererIsTruncatedToOrigin(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, requireHeader("Referer", "https://site.example/", 403))
 		for n := range 10 {
-			r.expect(r.get("/film.mp4", "Referer", fmt.Sprint("https://site.example/watch?v=", n)), 200, "media for https://site.example/", "")
+			r.expect(r.get("/film.mp4", "Referer", fmt.Sprint("https://site.example/watch?v=", n)), 200,
+				"media for https://site.example/", "")
 		}
 		r.expectOriginRequests("", 2)
 		for _, req := range r.origin.requests("") {

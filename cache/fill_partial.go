@@ -10,16 +10,20 @@ import (
 	"weir/proxy"
 )
 
-// partial is for the slice of an object that nothing was known of.
+// handleSlice handles the 206 response to the first slice request for an object.
 func (t *fillResponse) handleSlice() {
 	s, size, ok := rules.ParseContentRange(t.res.Header.Get("Content-Range"))
 	requested := t.slice.Within(size)
 	switch {
-	case ok && t.slice.From < 0 && s.From != requested.From: // some take "-500" for 500: let viewers ask as they like
+	// the origin mishandles suffix ranges; proxy the viewers' own requests
+	case ok && t.slice.From < 0 && s.From != requested.From:
 		t.finish(outcomeBypass, t.markUncacheable)
 		return
 	case !ok, s.From != requested.From, t.res.ContentLength >= 0 && t.res.ContentLength != s.To-s.From:
-		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("asked for %s, got Content-Range %q", rangeHeader(*t.slice), t.res.Header.Get("Content-Range"))})
+		t.failOrServeStale(&proxy.Refusal{
+			Reason: proxy.OriginBad, Err: fmt.Errorf("asked for %s, got Content-Range %q", rangeHeader(*t.slice),
+				t.res.Header.Get("Content-Range")),
+		})
 		return
 	}
 	m := t.newMeta()
@@ -27,15 +31,15 @@ func (t *fillResponse) handleSlice() {
 	m.Status, m.Size = http.StatusOK, size
 	m.Sliced = t.canRefetch(m)
 	if whole := size >= 0 && s.To-s.From == size; !m.Verdict.Store || size < 0 || !m.Sliced && !whole {
-		// One piece of what cannot be put together, or still grows (RFC 8673).
+		// The slice cannot be combined with others, or the object is still growing (RFC 8673).
 		t.discardSlice(m, size)
 		return
 	}
 	body := t.joinRest(s, objectVersion{m.Header, size}, requested)
-	defer body.Close() //nolint:errcheck // read from only
+	defer body.Close() //nolint:errcheck // read-only
 	m.Chunk = t.c.store.tiers.ChunkFor(size)
 	b := &store.Fill{From: s.From, To: requested.To, Partial: true}
-	if s.From%m.Chunk != 0 { // the last bytes were asked for: the chunks before are not whole
+	if s.From%m.Chunk != 0 { // a suffix range starts mid-chunk; skip to the next chunk boundary
 		skip := m.Chunk - s.From%m.Chunk
 		if _, err := io.CopyN(io.Discard, t.body, min(skip, requested.To-s.From)); err != nil {
 			t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: causeOf(t.ctx, err)})
@@ -43,12 +47,12 @@ func (t *fillResponse) handleSlice() {
 		}
 		b.From += skip
 	}
-	if !t.fillObject(m, b) { // a piece of what was asked for is no answer
+	if !t.fillObject(m, b) { // the slice is not what any viewer requested
 		t.finish(outcomeBypass, t.markUncacheable)
 	}
 }
 
-// joinedTo makes the body that has come, which is part s, all of what is wanted.
+// joinRest extends the response body, which holds range s, to the wanted range. The rest is fetched as it is read.
 func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rules.ByteRange) *joinedBody {
 	j := t.c.newJoinedBody(t.refetchRequest, of, wanted)
 	j.body, j.end = t.res.Body, s.To
@@ -56,8 +60,8 @@ func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rule
 	return j
 }
 
-// notSliced settles the fill with a slice that is of no use: who comes next asks for all of it,
-// if that can be stored, and else for their own.
+// discardSlice finishes a fill whose slice cannot be stored. The waiters then fetch the whole object if it is
+// cacheable, and are proxied separately otherwise.
 func (t *fillResponse) discardSlice(m *meta, size int64) {
 	switch {
 	case size < 0:
@@ -69,18 +73,19 @@ func (t *fillResponse) discardSlice(m *meta, size int64) {
 	}
 }
 
-// again is a request for what has been asked for, without conditions.
+// refetchRequest returns an unconditional request for the same object.
 func (t *fillResponse) refetchRequest() *http.Request {
 	return t.request.httpRequest(t.c.withOwner(t.ctx, t.request))
 }
 
-// unasked is for a part that nobody has asked for: it must never pass for the whole.
+// handleUnrequestedPartial handles a 206 response to a request without Range. It fetches the rest, so that a part is
+// never served as the whole.
 func (t *fillResponse) handleUnrequestedPartial() {
 	if err := t.c.completePartial(t.res, t.refetchRequest, t.idle.wrap); err != nil {
 		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: causeOf(t.ctx, err)})
 		return
 	}
-	defer t.res.Body.Close() //nolint:errcheck // read from only
+	defer t.res.Body.Close() //nolint:errcheck // read-only
 	t.body = t.idle.wrap(t.res.Body)
 	t.handleComplete()
 }

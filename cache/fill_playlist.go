@@ -14,22 +14,24 @@ import (
 	"weir/proxy/playlist"
 )
 
-// textFor is how long it is remembered that something is a playlist, and came in a coding that
-// the edge cannot read.
+// decodableOnlyTTL is how long a key is fetched without br and zstd after it returned a playlist that the edge could
+// not decode.
 const decodableOnlyTTL = time.Hour
 
-// illegible reports whether an answer is such a playlist, and the origin may have another coding.
+// isUndecodablePlaylist reports whether the response is a playlist in a content encoding that the edge cannot decode,
+// and a retry may get another encoding.
 func (t *fillResponse) isUndecodablePlaylist() bool {
 	h := t.res.Header
-	if t.decodableOnly || t.res.StatusCode != http.StatusOK || len(t.request.header["Accept-Encoding"]) == 0 || rules.CanDecode(h.Get("Content-Encoding")) {
+	if t.decodableOnly || t.res.StatusCode != http.StatusOK || len(t.request.header["Accept-Encoding"]) == 0 ||
+		rules.CanDecode(h.Get("Content-Encoding")) {
 		return false
 	}
 	cl := media.Classify(t.request.path, h)
 	return cl.IsManifest() && t.c.hasMediaRules(cl)
 }
 
-// parse reads the body of a playlist, whole, and what it says. A name, a type or a
-// first line makes a playlist.
+// readPlaylist buffers and parses the body if the URL, the Content-Type or the first bytes identify it as a playlist or
+// MPD.
 func (t *fillResponse) readPlaylist(m *meta) error {
 	if m.Status != http.StatusOK || t.c.options().Media != mediaAware || t.res.ContentLength > playlist.MaxSize {
 		return nil
@@ -54,8 +56,8 @@ func (t *fillResponse) readPlaylist(m *meta) error {
 	return nil
 }
 
-// read reads a playlist that is there. One that came compressed is stored as text, so that it
-// is for everybody.
+// parsePlaylist parses the buffered playlist. A compressed one is stored decoded, so that every client can be served
+// from it.
 func (t *fillResponse) parsePlaylist(m *meta, cl media.Class) {
 	text, ok := rules.Decode(t.data, m.Header.Get("Content-Encoding"))
 	if !ok {
@@ -74,8 +76,8 @@ func (t *fillResponse) parsePlaylist(m *meta, cl media.Class) {
 	t.setVariant(m)
 }
 
-// sited returns a playlist in which URIs of the site that it was asked of have no host: there
-// players ask this edge.
+// stripOwnHost removes the scheme and host from the absolute URIs in a playlist that point to site, the host under
+// which viewers reach this edge.
 func stripOwnHost(text []byte, site string) []byte {
 	if site == "" || !bytes.Contains(text, []byte("://"+site+"/")) {
 		return text
@@ -86,8 +88,7 @@ func stripOwnHost(text []byte, site string) []byte {
 	return text
 }
 
-// mayList reports whether an answer is to be looked into: neither name nor type say
-// what it is, or only that it is text.
+// shouldSniff reports whether a response could be a playlist although its name and Content-Type are generic.
 func shouldSniff(name string, h http.Header) bool {
 	full, _, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	text := strings.HasPrefix(full, "text/") && full != "text/event-stream"
@@ -95,8 +96,7 @@ func shouldSniff(name string, h http.Header) bool {
 		(full == "" || text || strings.HasSuffix(full, "/octet-stream") || strings.HasSuffix(full, "xml"))
 }
 
-// sniff tells by its beginning whether a body is a playlist. Errors are left to whoever
-// reads on.
+// sniff classifies the body by its first bytes without consuming them. A read error is deferred to the next reader.
 func (t *fillResponse) sniff() media.Class {
 	head := make([]byte, 1024)
 	n, kind := 0, playlist.Unknown
@@ -112,18 +112,18 @@ func (t *fillResponse) sniff() media.Class {
 	return media.OfKind(kind)
 }
 
-// A failing reader fails.
+// An errorReader returns err from every Read.
 type errorReader struct{ err error }
 
 func (f errorReader) Read([]byte) (int, error) { return 0, f.err }
 
-// beginning is the text that a body begins with, compressed or not.
+// decodedPrefix returns the first bytes of a body, decompressed if it is gzip.
 func decodedPrefix(head []byte) []byte {
 	z, err := gzip.NewReader(bytes.NewReader(head))
 	if err != nil {
 		return head
 	}
 	text := make([]byte, 1024)
-	n, _ := io.ReadFull(z, text) // it breaks off, of course
+	n, _ := io.ReadFull(z, text) // the input is truncated, so an error is expected
 	return text[:n]
 }

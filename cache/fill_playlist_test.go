@@ -16,8 +16,8 @@ import (
 	"weir/cache/store"
 )
 
-// A type or a first line makes a playlist, whatever it is called: it has the lifetime of
-// one, which no-cache does not take away.
+// A response that is a playlist by its Content-Type or first line gets a playlist's lifetime, regardless of its name
+// and of no-cache.
 func TestPlaylistIsDetectedByTypeOrContent(t *testing.T) {
 	const hls = "#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n"
 	const mpd = `<?xml version="1.0"?><MPD type="dynamic" minimumUpdatePeriod="PT4S"><Period/></MPD>`
@@ -43,20 +43,22 @@ func TestPlaylistIsDetectedByTypeOrContent(t *testing.T) {
 	f("/live/7/manifest", mpd, "Content-Type", "text/xml")
 }
 
-// A playlist that comes in a coding which the edge cannot read is asked for in another.
+// A playlist in a content encoding that the edge cannot decode is requested again without that encoding.
 func TestUndecodablePlaylistIsRefetched(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-			coding, _, _ := strings.Cut(req.Header.Get("Accept-Encoding"), ",") // the first that is taken
+			coding, _, _ := strings.Cut(req.Header.Get("Accept-Encoding"), ",") // the first accepted encoding
 			text := "#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n"
 			if coding == "gzip" {
 				text = gzipString(text)
 			}
-			serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-cache", "Content-Encoding", coding, "Vary", "Accept-Encoding")(w, req)
+			serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-cache",
+				"Content-Encoding", coding, "Vary", "Accept-Encoding")(w, req)
 		})
 		for range 5 {
-			if got := r.get("/live/7/playlist", "Accept-Encoding", "gzip, br"); !strings.HasPrefix(got.body, "#EXTM3U") || got.Header.Get("Content-Encoding") != "" {
+			if got := r.get("/live/7/playlist", "Accept-Encoding",
+				"gzip, br"); !strings.HasPrefix(got.body, "#EXTM3U") || got.Header.Get("Content-Encoding") != "" {
 				t.Errorf("%d %q, %v", got.StatusCode, got.body, got.Header)
 			}
 		}
@@ -64,7 +66,7 @@ func TestUndecodablePlaylistIsRefetched(t *testing.T) {
 	})
 }
 
-// What is no playlist arrives as it is.
+// Sniffing for playlists does not alter other responses.
 func TestOtherTextPassesUnchanged(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -87,8 +89,7 @@ func TestOtherTextPassesUnchanged(t *testing.T) {
 	})
 }
 
-// What a playlist lists with the name of the edge is its own: the next segment is fetched
-// ahead.
+// Absolute URIs on the viewer's own host belong to the stream and are prefetched; those on other hosts are not.
 func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
@@ -107,7 +108,7 @@ func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
 	})
 }
 
-// Blocking reloads wait, whatever the playlist is called.
+// Blocking reloads work for playlists without an .m3u8 extension.
 func TestBlockingReloadOfAnyName(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var parts atomic.Int64
@@ -131,8 +132,8 @@ func TestBlockingReloadOfAnyName(t *testing.T) {
 	})
 }
 
-// An origin whose clock is wrong does not shorten lifetimes that the edge has chosen, only
-// those that it gives itself (RFC 9111 §4.2.3).
+// A slow origin clock shortens only the lifetimes that the origin sets (RFC 9111 §4.2.3), not those that the edge
+// chooses.
 func TestOriginClockSkew(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
@@ -165,8 +166,7 @@ func TestOriginClockSkew(t *testing.T) {
 	})
 }
 
-// Whoever watches alone gets the newest playlist, not the one of a segment before. An
-// origin that is slow to answer does not keep them waiting for long.
+// A single viewer waits for a fresh live playlist instead of getting the stale one, unless the origin is slow.
 func TestSingleViewerGetsNewestPlaylist(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		l := newLiveOrigin(10)
@@ -203,7 +203,7 @@ func gzipString(text string) string {
 	return b.String()
 }
 
-// A long playlist is compressed for all who take gzip: once, and one request gets it.
+// A long playlist is fetched once, compressed once, and served compressed to clients that accept gzip.
 func TestLongPlaylistIsCompressed(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -223,7 +223,8 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 			if back, err := io.ReadAll(z); string(back) != text || err != nil || len(got.body) > len(text)/5 {
 				t.Errorf("%d bytes of %d, %v", len(got.body), len(text), err)
 			}
-			if h := got.Header; h.Get("Content-Encoding") != "gzip" || h.Get("Vary") != "Accept-Encoding" || h.Get("Etag") != `W/"a"` {
+			if h := got.Header; h.Get("Content-Encoding") != "gzip" || h.Get("Vary") != "Accept-Encoding" ||
+				h.Get("Etag") != `W/"a"` {
 				t.Errorf("fields: %v", h)
 			}
 			info := r.store.table.variants("/film.m3u8")[0].Gzipped(t.Context())
@@ -250,7 +251,8 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 	})
 }
 
-// What is called a playlist and is none may be stored in a coding: in one that its viewer takes.
+// A response that has a playlist's Content-Type but is not one must be served only in an encoding that the viewer
+// accepts.
 func TestUnacceptedEncodingIsNotServed(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -263,7 +265,8 @@ func TestUnacceptedEncodingIsNotServed(t *testing.T) {
 			if coding != "" {
 				w.Header().Set("Content-Encoding", coding)
 			}
-			serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "max-age=60", "Vary", "Accept-Encoding")(w, req)
+			serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "max-age=60", "Vary",
+				"Accept-Encoding")(w, req)
 		})
 		for range 3 {
 			if got := r.get("/live/7/playlist", "Accept-Encoding", "br"); got.Header.Get("Content-Encoding") == "gzip" {
@@ -273,10 +276,11 @@ func TestUnacceptedEncodingIsNotServed(t *testing.T) {
 	})
 }
 
-// That somebody asks for names which nobody has heard of is not remembered for each of them.
+// Requests for many different playlists in an undecodable encoding leave no table entries behind.
 func TestUndecodablePlaylistsLeaveNoEntries(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveText("?", "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-store", "Content-Encoding", "br"))
+		r := startCache(t, serveText("?", "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-store",
+			"Content-Encoding", "br"))
 		for n := range 100 {
 			r.get(fmt.Sprintf("/live/%d", n), "Accept-Encoding", "br")
 		}
@@ -290,12 +294,13 @@ func TestUndecodablePlaylistsLeaveNoEntries(t *testing.T) {
 	})
 }
 
-// A HEAD tells of the playlist as it came, and that is the one that is stored as text.
+// A HEAD response for a gzipped playlist does not invalidate the decoded copy in the cache.
 func TestHeadOfACompressedPlaylist(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		text := gzipString("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n#EXT-X-ENDLIST\n")
-		r := startCache(t, serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Content-Encoding", "gzip", "Etag", `"a"`, "Content-Length", fmt.Sprint(len(text))))
+		r := startCache(t, serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Content-Encoding", "gzip",
+			"Etag", `"a"`, "Content-Length", fmt.Sprint(len(text))))
 		r.expect(r.get("/i.m3u8", "Accept-Encoding", "gzip"), 200, "*", "stored")
 		r.expect(r.do("HEAD", "/i.m3u8", "Accept-Encoding", "gzip", "Cache-Control", "no-cache"), 200, "", "fwd=")
 		r.expect(r.get("/i.m3u8", "Accept-Encoding", "gzip"), 200, "*", "; hit")

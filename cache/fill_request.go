@@ -15,38 +15,36 @@ import (
 	"weir/proxy/forward"
 )
 
-// A fillRequest is a request as it goes to the origin for everybody: without what makes
-// it one viewer's.
+// A fillRequest is a viewer's request reduced to what may be sent to the origin on behalf of all viewers.
 type fillRequest struct {
 	key           keys.Key
-	name          string // of the path, see keys.NameOf
+	name          string // the path as sent; see keys.NameOf
 	path          string // canonical
 	host          string
-	viewerHost    string      // the Host that the viewer named
-	class         media.Class // by extension
-	header        http.Header // no conditions, no Range
-	userAgent     string      // what the edge calls itself where the viewer's User-Agent is left out
+	viewerHost    string      // the viewer's Host header
+	class         media.Class // guessed from the file extension
+	header        http.Header // without preconditions and Range
+	userAgent     string      // sent when the viewer's User-Agent is withheld
 	directives    rules.Directives
-	queryStripped bool // some of the query it came with is not sent
-	fromPeer      bool // another edge asks
+	queryStripped bool // ignored query parameters were removed
+	fromPeer      bool // the client is another edge
 	viewer        forwardedHeaders
 }
 
-// A disclosure is what the origin is told of one viewer, and what it is not.
+// forwardedHeaders records which of a viewer's headers a fill sends to the origin, and which it withholds.
 type forwardedHeaders struct {
-	identity    string      // who asks, unless that keeps answers apart
-	coalesceKey string      // that, and what keeps answers apart: they are shared among viewers of whom it is the same
-	credentials []string    // fields that let viewers in, among those that the origin is told anyway
-	extra       []string    // fields that it is told besides, and the answer is only for those who send the same
-	withheld    http.Header // what of the viewer's fields it is not told yet, see fill_request_more.go
-	hasHidden   bool        // there are others that it is never told
-	hasUnknown  bool        // something is said that no rule knows: the answer may be for its viewer only
+	identity    string      // the Authorization and Cookie values that are always sent
+	coalesceKey string      // identity plus the values of credentials and extra; requests with equal keys share a fill
+	credentials []string    // names of the credential headers that are always sent
+	extra       []string    // names of the headers added after a denial; the response varies by them
+	withheld    http.Header // headers that a retry can add; see fill_headers.go
+	hasHidden   bool        // the viewer sent headers that a fill never forwards
+	hasUnknown  bool        // an unrecognized header is forwarded, so the response may be personalized
 }
 
-// personal are fields that are not in the key and make no difference for others, or
-// must make none: some origins take the path, the host, the method or the client from
-// them. They do not go upstream on everybody's behalf. Conditions and ranges are the
-// cache's to ask.
+// strippedHeaders are never forwarded by default in a fill. They are not part of the cache key, and some origins take
+// the path, host, method or client address from them, which would allow cache poisoning. The cache sets preconditions
+// and ranges itself.
 var strippedHeaders = []string{
 	"Range", "If-Range", "If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since",
 	"Cache-Control", "Pragma", "Forwarded", "Referer", "Dnt", "Sec-Gpc", "Priority",
@@ -54,22 +52,25 @@ var strippedHeaders = []string{
 	"X-Host", "X-Real-Ip", "X-Client-Ip", "X-Cluster-Client-Ip", "X-Method-Override", "X-Scheme", "X-Url-Scheme",
 }
 
-// personalPrefixes begin the names of more of them.
-var strippedPrefixes = []string{"X-Forwarded-", "X-Original-", "X-Rewrite-", "X-Http-", "X-Proxy-", "X-Envoy-", "Cmcd-", "Sec-Fetch-", "Cf-", "Fastly-"}
+// strippedPrefixes are name prefixes of further stripped headers.
+var strippedPrefixes = []string{
+	"X-Forwarded-", "X-Original-", "X-Rewrite-", "X-Http-", "X-Proxy-", "X-Envoy-", "Cmcd-", "Sec-Fetch-",
+	"Cf-", "Fastly-",
+}
 
-// forMedia are the only fields that go upstream in fills of media, besides those of
-// the hop: nothing else may make a difference to a segment or a playlist.
+// mediaHeaders are the only end-to-end headers that a fill for a playlist or segment forwards by default.
 var mediaHeaders = []string{"Accept", "Accept-Language", "Authorization", "Via"}
 
-// media reports whether the rules for media apply to a class.
+// hasMediaRules reports whether the HLS and DASH rules apply to a class.
 func (c *Cache) hasMediaRules(cl media.Class) bool {
 	return cl != media.Other && cl != media.EncryptionKey && c.options().Media == mediaAware
 }
 
-// sends reports whether a field of viewers goes upstream in fills of a class. What
-// does not go there makes no variants.
+// forwardsHeader reports whether fills of a class forward a viewer's header by default. A header that is not forwarded
+// creates no variants.
 func (c *Cache) forwardsHeader(name string, cl media.Class) bool {
-	if c.hasMediaRules(cl) { // the edge answers CORS by itself; playlists are to be read, segments are small already
+	// no Origin: the edge handles CORS; no Accept-Encoding: playlists are parsed, segments do not compress
+	if c.hasMediaRules(cl) {
 		return slices.Contains(mediaHeaders, name)
 	}
 	return !isStrippedHeader(name)
@@ -80,32 +81,37 @@ func isStrippedHeader(name string) bool {
 		slices.ContainsFunc(strippedPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// requestOf makes a viewer's request one for everybody.
+// newFillRequest reduces a viewer's request to one that can be shared.
 func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
-	a := &fillRequest{key: c.keys.Of(req), viewerHost: req.Host, name: keys.NameOf(req.URL.Path, req.URL.RawPath), path: req.URL.Path, class: media.ClassOfPath(req.URL.Path), directives: rules.DirectivesOf(req.Header)}
+	a := &fillRequest{
+		key: c.keys.Of(req), viewerHost: req.Host, name: keys.NameOf(req.URL.Path, req.URL.RawPath),
+		path: req.URL.Path, class: media.ClassOfPath(req.URL.Path), directives: rules.DirectivesOf(req.Header),
+	}
 	a.fromPeer = proxy.ViewerFrom(req.Context()).Peer
-	a.queryStripped = strings.Count(req.URL.RawQuery, "&") > strings.Count(a.key.Query, "&") || a.key.Query == "" && req.URL.RawQuery != ""
-	a.header = forward.RequestHeader(req, c.id) // nobody's: no Forwarded
+	a.queryStripped = strings.Count(req.URL.RawQuery, "&") > strings.Count(a.key.Query, "&") ||
+		a.key.Query == "" && req.URL.RawQuery != ""
+	a.header = forward.RequestHeader(req, c.id) // without Forwarded, because the fill is not for one viewer
 	delete(a.header, "Accept-Encoding")
 	c.classifyHeaders(a)
 	if c.keys.Host {
 		a.host = req.Host
 	}
-	if codings := rules.NormalizeAcceptEncoding(req.Header); codings != "" && c.forwardsHeader("Accept-Encoding", a.class) {
+	if codings := rules.NormalizeAcceptEncoding(req.Header); codings != "" &&
+		c.forwardsHeader("Accept-Encoding", a.class) {
 		a.header["Accept-Encoding"] = []string{codings}
 	}
 	if c.hasMediaRules(a.class) {
 		a.userAgent = "Weir"
 	}
 	a.viewer.identity = strings.Join(req.Header["Authorization"], ",") + "\x00" + strings.Join(a.header["Cookie"], ";")
-	a.addHeaders(c.hints.requiredFor(a)) // at once: it is known to be wanted in the folder
+	a.addHeaders(c.hints.requiredFor(a)) // the origin is known to require these in this directory
 	return a
 }
 
-// anonymous reports whether the request says nothing of who asks.
+// isAnonymous reports whether the request forwards neither Authorization nor Cookie by default.
 func (a *fillRequest) isAnonymous() bool { return a.viewer.identity == "\x00" }
 
-// requestFor is a request of the edge's own: for what a playlist of a host lists, or a URL.
+// newInternalRequest returns a request that the edge makes by itself, such as a prefetch.
 func (c *Cache) newInternalRequest(t keys.Target, host string) *fillRequest {
 	u := keys.URLOf(t.Path)
 	u.RawQuery = t.Query
@@ -113,13 +119,13 @@ func (c *Cache) newInternalRequest(t keys.Target, host string) *fillRequest {
 		Header: http.Header{}, ProtoMajor: 1, ProtoMinor: 1})
 }
 
-// toOrigin is the request as it is sent.
+// httpRequest returns the request to send to the origin.
 func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
 	u := keys.URLOf(a.name)
 	u.RawQuery, u.ForceQuery = a.key.Query, strings.HasSuffix(a.key.ID, "?")
 	h := maps.Clone(a.header)
 	if h["User-Agent"] == nil {
-		h["User-Agent"] = []string{a.userAgent} // else http.Transport says its own
+		h["User-Agent"] = []string{a.userAgent} // an empty value suppresses the default of http.Transport
 	}
 	return (&http.Request{
 		Method: http.MethodGet, URL: u, Host: a.host,
@@ -127,7 +133,7 @@ func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
 	}).WithContext(ctx)
 }
 
-// requestAgain is the request for an object that is there, or a part of it.
+// newRefetchRequest rebuilds the request for a cached object, to fetch missing ranges of it.
 func (c *Cache) newRefetchRequest(m *meta) *fillRequest {
 	a := c.newInternalRequest(keys.Target{Path: m.Path}, m.Host)
 	a.key = m.key()
@@ -142,7 +148,7 @@ func (c *Cache) newRefetchRequest(m *meta) *fillRequest {
 	return a
 }
 
-// askOrigin asks the origin.
+// roundTrip sends a request upstream and counts it.
 func (c *Cache) roundTrip(req *http.Request) (*http.Response, error) {
 	c.metrics.originRequests.inc()
 	res, err := c.env.Upstream.RoundTrip(req)
@@ -152,11 +158,11 @@ func (c *Cache) roundTrip(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// hintAtTokens tells operators, once a minute, why an origin may refuse what it
-// would give to viewers.
+// warnDroppedQuery logs, at most once a minute, that the origin may need the query parameters that the cache removes.
 func (c *Cache) warnDroppedQuery(now time.Time) {
 	last := c.hints.lastWarning.Load()
 	if now.Unix()-last >= 60 && c.hints.lastWarning.CompareAndSwap(last, now.Unix()) {
-		c.log.Warn("origin refuses a request whose query was left out; if it checks tokens by itself, set -cache.ignore-query=''")
+		c.log.Warn("origin refuses a request whose query was left out; if it checks tokens by itself, set " +
+			"-cache.ignore-query=''")
 	}
 }

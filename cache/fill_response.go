@@ -22,7 +22,7 @@ import (
 	"weir/proxy/forward"
 )
 
-// A fillResponse is the origin's answer to a fill, and what is made of it.
+// A fillResponse is the origin's response to a fill, with the state needed to store it.
 type fillResponse struct {
 	*fill
 	ctx                       context.Context
@@ -31,17 +31,19 @@ type fillResponse struct {
 	idle                      *idleTimeout
 	requestTime, responseTime time.Time
 	playlist                  *media.Playlist
-	data                      []byte // of a playlist: its body
+	data                      []byte // the buffered body of a playlist
 }
 
-// use decides what is done with it.
+// handle dispatches on the status code, and finishes the fill.
 func (t *fillResponse) handle() {
 	code := t.res.StatusCode
 	switch {
 	case code == http.StatusNotModified && t.stale != nil:
 		t.handleNotModified()
 	case code == http.StatusNotModified, code < 200:
-		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s was not asked for", t.res.Status)})
+		t.failOrServeStale(&proxy.Refusal{
+			Reason: proxy.OriginBad, Err: fmt.Errorf("%s was not asked for", t.res.Status),
+		})
 	case (code == http.StatusOK || code == http.StatusPartialContent) && t.isUnchanged():
 		t.handleNotModified()
 	case code == http.StatusPartialContent && t.slice == nil:
@@ -54,8 +56,8 @@ func (t *fillResponse) handle() {
 	}
 }
 
-// unchanged reports whether an answer that has come has all the bytes that are stored already: some
-// origins know no conditions.
+// isUnchanged reports whether a 200 or 206 response has the same strong ETag and size as the cached object. Some
+// origins ignore conditional requests.
 func (t *fillResponse) isUnchanged() bool {
 	if t.stale == nil {
 		return false
@@ -64,12 +66,13 @@ func (t *fillResponse) isUnchanged() bool {
 	if t.res.StatusCode == http.StatusPartialContent {
 		_, size, _ = rules.ParseContentRange(h.Get("Content-Range"))
 	}
-	return rules.StrongMatch(rules.SingleValue(h, "Etag"), rules.SingleValue(m.Header, "Etag")) && size == m.Size && size > 0 &&
+	return rules.StrongMatch(rules.SingleValue(h, "Etag"), rules.SingleValue(m.Header, "Etag")) && size == m.Size &&
+		size > 0 &&
 		h.Get("Content-Encoding") == m.Header.Get("Content-Encoding") && !t.stale.IsInvalid()
 }
 
-// validated is for a 304 (RFC 9111 §4.3.4). One about another version says nothing of
-// what is stored: the origin is asked again, without conditions.
+// handleNotModified refreshes the cached object from a 304 (RFC 9111 §4.3.4). If the 304 is for a different version, it
+// drops the object so that the next fill is unconditional.
 func (t *fillResponse) handleNotModified() {
 	o := t.stale
 	if !rules.SameVersion(t.res.Header, o.meta.Load().Header) {
@@ -78,15 +81,15 @@ func (t *fillResponse) handleNotModified() {
 		return
 	}
 	forward.Response(t.res, t.c.id)
-	t.res.Header.Del("Set-Cookie") // it is the one viewer's who happened to ask
+	t.res.Header.Del("Set-Cookie") // the cookie belongs to the viewer that triggered the revalidation
 	m := o.update(func(m *meta) {
 		m.Header = rules.Freshened(m.Header, t.res.Header)
 		m.Asked, m.Answered = t.requestTime, t.responseTime
 		t.setVerdict(m, m.Status, t.res.Header)
-		if t.request.hasUnkeyedCookies() && !m.Verdict.Shared { // as findObstacles has it of a new one
+		if t.request.hasUnkeyedCookies() && !m.Verdict.Shared { // the same rule as in checkStorable
 			m.Verdict.Store, m.Verdict.Why = false, rules.HasCookie
 		}
-		if !m.Verdict.Store { // it is for those who wait: nobody else may find it from now on
+		if !m.Verdict.Store { // only the current waiters may use it
 			t.c.store.table.remove(o)
 		}
 	})
@@ -98,11 +101,12 @@ func (t *fillResponse) handleNotModified() {
 	t.result.object = o
 	t.finish(outcomeValidated, nil)
 	if m.Class == media.LivePlaylist && t.c.hasMediaRules(m.Class) {
-		t.c.onPlaylist(o, t.c.live.streams.Lookup(m.streamName()), nil) // it was heard of, and has not moved
+		// record that the playlist was fetched and has not advanced
+		t.c.onPlaylist(o, t.c.live.streams.Lookup(m.streamName()), nil)
 	}
 }
 
-// whole is for an answer that is all there is, error or not.
+// handleComplete handles a response that carries the whole representation, including error responses.
 func (t *fillResponse) handleComplete() {
 	if t.isUndecodablePlaylist() {
 		t.c.hints.decodableUntil.Add(t.request.key.ID, t.responseTime.Add(decodableOnlyTTL))
@@ -117,7 +121,8 @@ func (t *fillResponse) handleComplete() {
 	t.setVerdict(m, m.Status, t.res.Header)
 	t.allowCoalescing(m)
 	t.checkStorable(m)
-	if code := t.res.StatusCode; t.request.queryStripped && (code == http.StatusUnauthorized || code == http.StatusForbidden) {
+	if code := t.res.StatusCode; t.request.queryStripped &&
+		(code == http.StatusUnauthorized || code == http.StatusForbidden) {
 		t.c.warnDroppedQuery(t.responseTime)
 	}
 	if !t.store(m) {
@@ -125,8 +130,8 @@ func (t *fillResponse) handleComplete() {
 	}
 }
 
-// store makes an answer an object, if that may be and there is room. If not, the fill is not settled yet,
-// and all of its body is there.
+// store caches the response if it is storable and there is memory for it. If it returns false, the fill is unfinished
+// and the body can still be read from its start.
 func (t *fillResponse) store(m *meta) bool {
 	m.Size = t.res.ContentLength
 	sliceable := rules.StrongValidator(m.Header) != "" && acceptsRanges(m.Header)
@@ -141,16 +146,19 @@ func (t *fillResponse) store(m *meta) bool {
 	return t.fillObject(m, &store.Fill{To: -1})
 }
 
-// repeatable reports whether the edge can ask for pieces of the same later. It does not remember what a
-// viewer has shown unless the object depends on that.
+// canRefetch reports whether the edge can later request ranges of the same object by itself. That needs a strong
+// validator, and the edge keeps a viewer's credentials only if the object varies by them.
 func (t *fillResponse) canRefetch(m *meta) bool {
 	return t.request.isAnonymous() && rules.StrongValidator(m.Header) != "" &&
-		!slices.ContainsFunc(t.request.viewer.credentials, func(name string) bool { return !slices.Contains(m.Vary, name) })
+		!slices.ContainsFunc(t.request.viewer.credentials, func(name string) bool {
+			return !slices.Contains(m.Vary, name)
+		})
 }
 
 func acceptsRanges(h http.Header) bool { return h.Get("Accept-Ranges") == "bytes" }
 
-// meta is what an answer says of itself. The answer stays as it is, for a viewer who may get it alone.
+// newMeta builds object metadata from the response. It leaves the response unchanged, because the leader may still get
+// it.
 func (t *fillResponse) newMeta() *meta {
 	viewers := *t.res
 	viewers.Header = t.res.Header.Clone()
@@ -158,22 +166,26 @@ func (t *fillResponse) newMeta() *meta {
 	h := viewers.Header
 	rules.Strip(h)
 	m := &meta{
-		Meta: store.Meta{ID: rand.Uint64(), Key: t.request.key.ID, Size: -1, Chunk: t.c.store.tiers.ChunkFor(-1), Answered: t.responseTime},
+		Meta: store.Meta{
+			ID: rand.Uint64(), Key: t.request.key.ID, Size: -1, Chunk: t.c.store.tiers.ChunkFor(-1),
+			Answered: t.responseTime,
+		},
 		Path: t.request.name, Query: t.request.key.Query, Host: t.request.host,
-		Status: t.res.StatusCode, Header: h, Asked: t.requestTime, Class: media.Classify(t.request.path, h), Tags: rules.TagsOf(h), Written: true,
+		Status: t.res.StatusCode, Header: h, Asked: t.requestTime, Class: media.Classify(t.request.path, h),
+		Tags: rules.TagsOf(h), Written: true,
 	}
 	if m.Header["Date"] == nil { // RFC 9110 §6.6.1
 		m.Header["Date"] = []string{t.responseTime.UTC().Format(http.TimeFormat)}
 	}
-	if m.Status >= 400 { // an error page's type says nothing
+	if m.Status >= 400 { // the Content-Type describes the error page
 		m.Class = t.request.class
 	}
 	t.setVariant(m)
 	return m
 }
 
-// shape takes out of an answer what is not for everybody, as its class has it, and
-// notes what it depends on.
+// setVariant removes the per-viewer headers from a media response, and records which request headers the response
+// varies by.
 func (t *fillResponse) setVariant(m *meta) {
 	if t.c.hasMediaRules(m.Class) {
 		media.StripCORS(m.Header)
@@ -183,7 +195,7 @@ func (t *fillResponse) setVariant(m *meta) {
 	}
 	names, _ := rules.VaryOf(m.Header)
 	if m.Header["Content-Encoding"] != nil && !slices.Contains(names, "Accept-Encoding") {
-		names = append(names, "Accept-Encoding") // some origins do not say so
+		names = append(names, "Accept-Encoding") // some origins omit it from Vary
 	}
 	if media.ReflectsOrigin(m.Header) && !slices.Contains(names, "Origin") {
 		names = append(names, "Origin")
@@ -200,15 +212,14 @@ func (t *fillResponse) setVariant(m *meta) {
 	m.Variant = rules.VariantOf(m.Vary, t.request.header)
 }
 
-// judge sets the verdict on a part of an object.
+// evaluateSlice decides the cacheability of an object from one slice of it.
 func (t *fillResponse) evaluateSlice(m *meta, status int) {
 	t.setVerdict(m, status, t.res.Header)
 	t.checkStorable(m)
 }
 
-// rule applies the rules, those for media among them; h is what the origin has said.
-// A lifetime that is the edge's own begins when the answer was made by the edge's
-// clock: what the origin's says is for lifetimes that the origin gives.
+// setVerdict sets the cacheability and the initial age of m; h is the origin's original header. If the edge chose the
+// lifetime, the age ignores the Date header, so that a wrong origin clock cannot shorten it.
 func (t *fillResponse) setVerdict(m *meta, status int, h http.Header) {
 	sent := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.responseTime)
 	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, sent, t.request)
@@ -218,39 +229,40 @@ func (t *fillResponse) setVerdict(m *meta, status int, h http.Header) {
 	}
 	requested := t.requestTime
 	if _, _, _, blocks := media.ParseBlockingReload(m.Query); blocks {
-		requested = t.responseTime // the origin has waited for what is new
+		requested = t.responseTime // the origin held a blocking reload until the playlist changed
 	}
 	m.Age = rules.CorrectedAge(h, requested, t.responseTime)
 }
 
-// mostTogether is how long an answer may be that is stored for a moment, in bytes: a longer
-// one would push out what is of use for longer.
+// maxCoalescedSize is the largest response, in bytes, that is stored only to share it among concurrent requests. Larger
+// ones would evict more useful objects.
 const maxCoalescedSize = 16 << 20
 
-// together lets those who have asked at the same time share an answer that nobody can
-// use later, since it has neither a lifetime nor a validator. A page may be made for one viewer
-// by what no rule knows.
+// allowCoalescing lets concurrent requests share a response that has neither a lifetime nor a validator. It excludes
+// non-media responses to requests with unrecognized headers, which may be personalized.
 func (t *fillResponse) allowCoalescing(m *meta) {
 	v := &m.Verdict
 	if m.Class == media.Other && t.request.viewer.hasUnknown {
 		return
 	}
-	if v.Why == rules.LacksLifetime && !v.NoCache && rules.IsHeuristicallyCacheable(m.Status) && m.Class != media.EncryptionKey && t.res.ContentLength <= maxCoalescedSize {
+	if v.Why == rules.LacksLifetime && !v.NoCache && rules.IsHeuristicallyCacheable(m.Status) &&
+		m.Class != media.EncryptionKey && t.res.ContentLength <= maxCoalescedSize {
 		v.Store, v.Why, v.Brief, v.SIE = true, rules.NoObstacle, true, 0
 	}
 }
 
-// findObstacles finds what else stands in the way of storing it.
+// checkStorable applies the edge's own reasons not to store a response.
 func (t *fillResponse) checkStorable(m *meta) {
 	switch v := &m.Verdict; {
 	case !v.Store:
 	case t.isContinuous():
 		v.Store, v.Why = false, rules.NeverEnds
 	case t.res.ContentLength < 0 && len(t.res.TransferEncoding) == 0 && t.data == nil:
-		v.Store, v.Why = false, rules.LacksLength // the end of the connection may be anything
+		v.Store, v.Why = false, rules.LacksLength // a close-delimited body could be truncated unnoticed
 	case t.request.hasUnkeyedCookies() && !v.Shared:
 		v.Store, v.Why = false, rules.HasCookie
-	case m.Header["Set-Cookie"] != nil && !(v.Shared && t.c.hasMediaRules(m.Class)): // many origins say public of all, sessions among it
+	// many origins mark everything public, even responses with session cookies
+	case m.Header["Set-Cookie"] != nil && !(v.Shared && t.c.hasMediaRules(m.Class)):
 		v.Store, v.Why = false, rules.SetsCookie
 	case t.c.store.tiers.RAM.Limit() == 0:
 		v.Store, v.Why = false, rules.LacksMemory
@@ -261,60 +273,58 @@ func (t *fillResponse) isContinuous() bool {
 	return t.res.ContentLength < 0 && media.IsContinuous(t.res.Header)
 }
 
-// unsharedFor is how long nobody waits for others to ask for what turned out not to
-// be for everybody.
+// uncacheableTTL is how long requests for a key bypass coalescing after it returned an uncacheable response.
 const uncacheableTTL = 30 * time.Second
 
-// markUnshared marks a key: who comes next does not wait. What fails may be better
-// next time.
+// markUncacheable makes later requests for the key bypass the cache. Error responses leave no mark, because the next
+// request may succeed.
 func (t *fillResponse) markUncacheable(e *tableEntry) {
 	if t.res.StatusCode < 400 {
 		e.uncacheableUntil = t.responseTime.Add(uncacheableTTL)
 	}
 }
 
-// giveToFirst gives an answer that is not stored to the viewer who came first, if they are still there,
-// and lets the others go.
+// handToLeader passes an uncacheable response to the leader, if it is still waiting, and releases the other waiters.
 func (t *fillResponse) handToLeader() {
 	if t.cached != nil && t.res.StatusCode < 400 {
-		t.cached.Invalidate() // there is a newer answer, which is not to be stored
+		t.cached.Invalidate() // superseded by the uncacheable response
 	}
 	t.finish(outcomePrivate, t.markUncacheable)
 	if t.private == nil {
 		return
 	}
 	if strings.HasPrefix(t.res.Header.Get("Content-Type"), "text/event-stream") {
-		t.idle.limit = 0 // there may be no events for hours
+		t.idle.limit = 0 // an event stream may be idle for hours
 	}
 	read := make(chan struct{})
 	t.res.Body = &handoffBody{Reader: t.body, done: read}
 	select {
 	case t.private <- t.res:
-		<-read // until the viewer closes it
+		<-read // until the leader closes the body
 	case <-t.leaderGone:
 	}
 }
 
-// lentBody is a body that somebody else reads; its reader says when that is done.
+// A handoffBody is a response body that a fill has passed to its leader. Closing it signals the fill.
 type handoffBody struct {
 	io.Reader
 	done chan struct{}
 	once sync.Once
 }
 
-// Close implements io.Closer. Any goroutine may call it.
+// Close implements io.Closer. It is safe for concurrent use.
 func (h *handoffBody) Close() error {
 	h.once.Do(func() { close(h.done) })
 	return nil
 }
 
-// fillObject makes the object, settles the fill, and reads the body. It is false if there is no
-// memory to begin with: then the fill is not settled, and the body is all there.
+// fillObject creates the object, wakes the waiters and reads the body into it. It returns false if there is no memory
+// to start with; the fill is then unfinished and the body can still be read from its start.
 func (t *fillResponse) fillObject(m *meta, b *store.Fill) bool {
 	o := newObject(t.c.store, m)
 	b.Begin(&o.Object)
 	t.incoming = b
-	if t.data != nil { // whoever waits finds it complete
+	if t.data != nil { // a buffered playlist is published complete
 		err := b.Run(t.ctx, bytes.NewReader(t.data))
 		t.endBody(b, err)
 		if errors.Is(err, store.ErrNoMemory) {
@@ -337,7 +347,7 @@ func (t *fillResponse) fillObject(m *meta, b *store.Fill) bool {
 	return true
 }
 
-// ends counts a fill that has brought all it should, and ends it.
+// endBody ends b, and counts the object as stored if it is complete.
 func (t *fillResponse) endBody(b *store.Fill, err error) {
 	if err == nil {
 		t.c.metrics.stored.inc()
@@ -345,21 +355,23 @@ func (t *fillResponse) endBody(b *store.Fill, err error) {
 	b.End(err)
 }
 
-// publish makes the object known and settles the fill.
+// publish inserts o into the table and wakes the waiters.
 func (t *fillResponse) publish(o *object) {
 	t.result.object, t.result.outcome = o, outcomeStored
 	m := o.meta.Load()
-	t.c.onPlaylist(o, t.playlist, t.cached) // before anybody sees it, and asks for what it lists
+	t.c.onPlaylist(o, t.playlist, t.cached) // first, before any viewer can request the segments that it lists
 	for _, old := range t.c.store.table.insert(o, t.fill) {
 		old.Invalidate()
 	}
-	t.c.store.loadStubs(m.Key) // what the start has found meanwhile is older
+	// load older copies that the startup scan has found meanwhile, so that they are discarded
+	t.c.store.loadStubs(m.Key)
 	switch {
 	case t.invalidated:
-		o.Invalidate() // it is for those who wait
+		o.Invalidate() // only the current waiters may use it
 	case m.Verdict.Brief:
 		bg := t.c.background
-		time.AfterFunc(store.OrphanTimeout, func() { bg.protect(o.Invalidate) }) // they need a moment to begin
+		// give the waiters time to start reading
+		time.AfterFunc(store.OrphanTimeout, func() { bg.protect(o.Invalidate) })
 	}
 	close(t.done)
 	t.c.purges.applyRecent(o, m)

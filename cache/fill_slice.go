@@ -10,22 +10,26 @@ import (
 	"weir/proxy"
 )
 
-// ReadPart implements store.Home.
-func (s *storage) ReadPart(ctx context.Context, info store.ObjectInfo, from, to int64, read func(context.Context, io.Reader) error) error {
+// ReadPart implements store.Backend.
+func (s *storage) ReadPart(
+	ctx context.Context, info store.ObjectInfo, from, to int64, read func(context.Context, io.Reader) error,
+) error {
 	return s.source.readRange(ctx, info.(*object).meta.Load(), rules.ByteRange{From: from, To: to}, read)
 }
 
-// readPart implements source: it asks the origin.
-func (c *Cache) readRange(ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error) (err error) {
+// readRange implements rangeFetcher with range requests to the origin.
+func (c *Cache) readRange(
+	ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error,
+) (err error) {
 	defer proxy.Recover(c.log, proxy.ScopeFill, func(e error) { err = e })
 	ctx, idle := withIdleTimeout(ctx, c.opt.Timeout)
 	defer idle.stop()
 	body := c.newRangeBody(ctx, m, s)
-	defer body.Close() //nolint:errcheck // read from only
+	defer body.Close() //nolint:errcheck // read-only
 	return causeOf(ctx, read(ctx, idle.wrap(body)))
 }
 
-// part returns some of an object's bytes as they come from the origin, which is asked when they are read.
+// newRangeBody returns a reader for a range of a cached object. The origin request is sent on the first read.
 func (c *Cache) newRangeBody(ctx context.Context, m *meta, s rules.ByteRange) *joinedBody {
 	a := c.newRefetchRequest(m)
 	request := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }

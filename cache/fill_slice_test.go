@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// noise is n bytes, the same each time.
+// randomBytes returns n deterministic pseudo-random bytes.
 func randomBytes(n int) string {
 	b := make([]byte, n)
 	rng := rand.NewChaCha8([32]byte{1})
@@ -27,7 +27,7 @@ func randomBytes(n int) string {
 	return string(b)
 }
 
-// file serves a body with ranges and an ETag.
+// serveFile serves body with an ETag and range support.
 func serveFile(body, etag string) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Etag", etag)
@@ -48,12 +48,13 @@ func TestSlices(t *testing.T) {
 		}
 		f("bytes=100-199", 100, 200, "fwd=uri-miss", 1)
 		f("bytes=300-1000", 300, 1001, "; hit", 1)
-		r.expect(r.get("/a.mp4", "Range", "bytes=300-1000", "Cache-Control", "only-if-cached"), 206, body[300:1001], "; hit")
+		r.expect(r.get("/a.mp4", "Range", "bytes=300-1000", "Cache-Control", "only-if-cached"), 206,
+			body[300:1001], "; hit")
 		r.expect(r.get("/a.mp4", "Cache-Control", "only-if-cached"), 504, "*", "")
 		r.expect(r.get("/a.mp4", "Range", "bytes=0-9,5000000-5000099", "Cache-Control", "only-if-cached"), 504, "*", "")
 		f("bytes=5000000-5000099", 5000000, 5000100, "fwd=partial; stored", 2)
 		f("bytes=-100", len(body)-100, len(body), "fwd=partial; stored", 3)
-		f("bytes=1048000-1049000", 1048000, 1049001, "fwd=partial; stored", 4) // over two slices
+		f("bytes=1048000-1049000", 1048000, 1049001, "fwd=partial; stored", 4) // spans two slices
 		f("bytes=1048000-1049000", 1048000, 1049001, "; hit", 4)
 		r.expect(r.get("/a.mp4"), 200, body, "fwd=partial; stored")
 		r.expect(r.get("/a.mp4"), 200, body, "; hit")
@@ -69,7 +70,7 @@ func TestSlices(t *testing.T) {
 	})
 }
 
-// A path may have a "?" in it, which no query begins with.
+// An escaped "?" in a path does not start a query.
 func TestSlicesOfAPathWithAQuestionMark(t *testing.T) {
 	t.Parallel()
 	body := randomBytes(3<<20 + 5)
@@ -92,7 +93,7 @@ func TestSlicesOfAPathWithAQuestionMark(t *testing.T) {
 	}
 }
 
-// A paced is a viewer's end; it notes what is written before one deadline.
+// A deadlineRunRecorder is a ResponseWriter that records the most bytes written under one deadline.
 type deadlineRunRecorder struct {
 	*httptest.ResponseRecorder
 	run, longest int
@@ -106,7 +107,7 @@ func (p *deadlineRunRecorder) Write(b []byte) (int, error) {
 	return p.ResponseRecorder.Write(b)
 }
 
-// A viewer has -cache.lag for each MiB, however long slices are.
+// The write deadline is renewed for each MiB, regardless of the slice size.
 func TestWriteDeadlineCoversOneMiB(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -116,12 +117,13 @@ func TestWriteDeadlineCoversOneMiB(t *testing.T) {
 		w := &deadlineRunRecorder{ResponseRecorder: httptest.NewRecorder()}
 		r.ServeHTTP(w, httptest.NewRequest("GET", "/a.mp4", nil))
 		if w.Body.String() != body || w.longest != 1<<20 {
-			t.Errorf("%d bytes, at most %d before a deadline; want %d, at most %d", w.Body.Len(), w.longest, len(body), 1<<20)
+			t.Errorf("%d bytes, at most %d before a deadline; want %d, at most %d", w.Body.Len(), w.longest,
+				len(body), 1<<20)
 		}
 	})
 }
 
-// The last bytes first, as players do that look for an index at the end.
+// Players request the end of a file first when they look for its index.
 func TestLastSliceFirst(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -143,13 +145,14 @@ func TestSmallObjectByRange(t *testing.T) {
 	})
 }
 
-// A condition on a range is for the cache to look at: nothing more is fetched.
+// The cache evaluates If-Range itself, so a miss still fetches only one slice.
 func TestIfRangeOnMiss(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		body := randomBytes(5 << 20)
 		r := startCache(t, serveFile(body, `"a"`))
-		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"a"`), 206, body[3000000:3000010], "stored")
+		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"a"`), 206,
+			body[3000000:3000010], "stored")
 		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"b"`), 200, body, "fwd=partial")
 		if got := r.origin.requests("")[0].Header.Get("Range"); got != "bytes=2097152-3145727" {
 			t.Errorf("the origin was asked for %q", got)
@@ -200,7 +203,7 @@ func TestChangedObject(t *testing.T) {
 	})
 }
 
-// Without a strong validator pieces cannot be put together.
+// Without a strong validator, slices cannot be combined, so the whole object is fetched.
 func TestNoValidator(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -215,7 +218,7 @@ func TestNoValidator(t *testing.T) {
 	})
 }
 
-// A far range of a fill under way has a slice of its own.
+// A range far ahead of a running fill starts its own slice fill.
 func TestFarRange(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -257,7 +260,7 @@ func TestFarRange(t *testing.T) {
 	})
 }
 
-// An object larger than the cache passes through it: memory stays bounded.
+// An object larger than the RAM tier passes through it within the memory limit.
 func TestHugeObject(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -276,7 +279,7 @@ func TestHugeObject(t *testing.T) {
 	})
 }
 
-// The same of an origin that says neither how long it is nor serves ranges.
+// An oversized object stays within the memory limit even without Content-Length and range support.
 func TestHugeObjectOfUnknownSize(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -299,7 +302,7 @@ func TestHugeObjectOfUnknownSize(t *testing.T) {
 	})
 }
 
-// Pieces of a file that is for all, once somebody has shown a key, are there for all.
+// Ranges of a public file work although the origin requires an API key that the cache does not keep.
 func TestPublicFileBehindAKey(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -314,13 +317,15 @@ func TestPublicFileBehindAKey(t *testing.T) {
 			http.ServeContent(w, req, "a.bin", time.Time{}, strings.NewReader(body))
 		})
 		for _, from := range []int{4_000_000, 100, 2_500_000} {
-			r.expect(r.get("/a.dat", "X-Api-Key", "k", "Range", byteRange(from, from+100)), 206, body[from:from+100], "")
+			r.expect(r.get("/a.dat", "X-Api-Key", "k", "Range", byteRange(from, from+100)), 206,
+				body[from:from+100], "")
 		}
 		r.expect(r.get("/a.dat", "X-Api-Key", "k"), 200, body, "")
 	})
 }
 
-// A request to the origin that is over leaves nothing behind: the cache would keep its context for as long as it runs.
+// The context of a finished origin request is canceled. Otherwise the cache's own context would retain it until
+// shutdown.
 func TestOriginRequestContextsAreCanceled(t *testing.T) {
 	var mu sync.Mutex
 	var requested []context.Context
@@ -334,7 +339,7 @@ func TestOriginRequestContextsAreCanceled(t *testing.T) {
 	}
 	body := randomBytes(5 << 20)
 	r := startCacheWith(t, note, serveFile(body, `"a"`))
-	for _, from := range []int{0, 3_000_000} { // the first slice, and one that is missing of a known object
+	for _, from := range []int{0, 3_000_000} { // the first slice, then a missing slice of the cached object
 		r.expect(r.get("/a.mp4", "Range", byteRange(from, from+10)), 206, body[from:from+10], "stored")
 	}
 	r.expectOriginRequests("", 2)

@@ -12,16 +12,16 @@ import (
 	"weir/proxy/forward"
 )
 
-// A forwarding is a request that goes on for one viewer only.
+// A passRequest is a request that is proxied for one viewer, without caching.
 type passRequest struct {
 	request  *viewerRequest
-	response *http.Response // an answer that is there already
+	response *http.Response // a response that a fill has already received, or nil
 }
 
 type passRequestKey struct{}
 
-// forward forwards the request as it is; reason is RFC 9211's word for why.
-// given is an answer that the origin has given already, nil to ask it.
+// forward proxies the request without caching. reason is the fwd parameter of Cache-Status (RFC 9211). If given is not
+// nil, it is served instead of contacting the origin.
 func (v *viewerRequest) forward(reason string, given *http.Response) {
 	v.status = cacheStatus{fwd: reason}
 	v.c.metrics.passed.inc()
@@ -29,9 +29,8 @@ func (v *viewerRequest) forward(reason string, given *http.Response) {
 	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v.ticket)
 }
 
-// A forwardTransport is the upstream of what is forwarded. It sees all answers: to unsafe
-// methods, because they invalidate; to others, because they may be such as can be
-// shared after all.
+// A forwardTransport is the http.RoundTripper for uncached requests. It inspects each response: those to unsafe methods
+// invalidate objects, and others may show that a key has become cacheable.
 type forwardTransport struct{ c *Cache }
 
 // RoundTrip implements http.RoundTripper.
@@ -40,7 +39,7 @@ func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	v := ps.request
 	k := c.keys.Of(v.req)
 	if safe := v.req.Method == http.MethodGet || v.req.Method == http.MethodHead; safe {
-		req.URL.RawQuery = k.Query // what is not in the key is not sent upstream
+		req.URL.RawQuery = k.Query // ignored parameters are not sent upstream
 	}
 	res, err := ps.response, error(nil)
 	if res == nil {
@@ -52,7 +51,7 @@ func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	} else if req.Body != nil {
-		req.Body.Close() //nolint:errcheck // http.RoundTripper's duty
+		req.Body.Close() //nolint:errcheck // required of an http.RoundTripper
 	}
 	c.completePrivatePartial(req, res)
 	v.status.fwdStatus = res.StatusCode
@@ -73,35 +72,37 @@ func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// reconsider lets requests of a key wait for one another again, when what passed
-// could have been stored.
+// clearUncacheable removes the uncacheable mark from a key if a proxied response for it could have been stored.
 func (c *Cache) clearUncacheable(k keys.Key, req *http.Request, res *http.Response) {
 	if _, until := c.store.table.find(k.ID, req.Header); until.IsZero() {
 		return
 	}
 	m := &meta{Status: res.StatusCode, Header: res.Header, Class: media.Classify(req.URL.Path, res.Header)}
 	bare := req.Clone(context.Background())
-	delete(bare.Header, "Cache-Control") // what this viewer wants is not about the others
-	v := c.applyMediaRules(m.Class, nil, m, rules.Evaluate(bare, res.StatusCode, res.Header, time.Now()), c.newFillRequest(req))
+	delete(bare.Header, "Cache-Control") // this viewer's directives do not apply to others
+	v := c.applyMediaRules(m.Class, nil, m, rules.Evaluate(bare, res.StatusCode, res.Header, time.Now()),
+		c.newFillRequest(req))
 	if v.Store && res.StatusCode == http.StatusOK && (res.Header["Set-Cookie"] == nil || c.hasMediaRules(m.Class)) {
 		c.store.table.update(k.ID, func(e *tableEntry) { e.uncacheableUntil = time.Time{} })
 	}
 }
 
-// compare holds the answer to a HEAD against what is stored (RFC 9111 §4.3.5).
+// invalidateByHead drops the cached object if a HEAD response shows that it has changed (RFC 9111 §4.3.5).
 func (c *Cache) invalidateByHead(k keys.Key, req *http.Request, res *http.Response) {
 	o, _ := c.store.findOrLoad(k.ID, req.Header)
 	if o == nil || res.StatusCode != http.StatusOK {
 		return
 	}
 	h, size := o.meta.Load().Header, o.size()
-	recoded := res.Header.Get("Content-Encoding") != h.Get("Content-Encoding") // as playlists are, see fillResponse.read
-	if !rules.SameVersion(res.Header, h) || rules.HeaderDiffers(res.Header, h, "Last-Modified") || !recoded && size >= 0 && res.ContentLength >= 0 && size != res.ContentLength {
+	// playlists are stored decoded; see parsePlaylist
+	recoded := res.Header.Get("Content-Encoding") != h.Get("Content-Encoding")
+	if !rules.SameVersion(res.Header, h) || rules.HeaderDiffers(res.Header, h, "Last-Modified") ||
+		!recoded && size >= 0 && res.ContentLength >= 0 && size != res.ContentLength {
 		o.purge(false)
 	}
 }
 
-// invalidate is RFC 9111 §4.4.
+// invalidate drops the objects that a successful unsafe request affects (RFC 9111 §4.4).
 func (c *Cache) invalidate(k keys.Key, req *http.Request, res *http.Response) {
 	others, ok := rules.Invalidated(req, res.StatusCode, res.Header)
 	if !ok {
@@ -113,8 +114,8 @@ func (c *Cache) invalidate(k keys.Key, req *http.Request, res *http.Response) {
 	}
 }
 
-// outdate has a key asked of the origin, and what is only written in another way, whatever is
-// stored here or on the way.
+// invalidateKey drops the objects and in-flight fills of a key and of its equivalent spellings. Their next fill is sent
+// with no-cache, because a peer may still have the old version.
 func (c *Cache) invalidateKey(id string) {
 	ids := []string{id}
 	c.store.loadStubs(id)
@@ -129,7 +130,7 @@ func (c *Cache) invalidateKey(id string) {
 	}
 }
 
-// looped answers a request that has passed here before.
+// rejectLoop rejects a request that has already passed through this edge, and reports whether it did.
 func (v *viewerRequest) rejectLoop() bool {
 	if !forward.IsLoop(v.req.Header, v.c.id) {
 		return false

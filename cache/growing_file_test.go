@@ -9,13 +9,12 @@ import (
 	"time"
 )
 
-// A recording is a file that grows under its name; its ETag and date tell, as those of
-// nginx do.
+// A growingFile is an origin for a file that is being appended to. Like nginx, it changes the ETag with the size.
 type growingFile struct {
 	body     string
 	size     atomic.Int64
-	playlist string        // a playlist that names it
-	age      time.Duration // since when nothing was written to it, by its date
+	playlist string        // a playlist that lists the file
+	age      time.Duration // how far Last-Modified is in the past
 }
 
 func (o *growingFile) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -28,8 +27,7 @@ func (o *growingFile) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	http.ServeContent(w, req, "a.ts", time.Now().Add(-time.Second-o.age), strings.NewReader(o.body[:n]))
 }
 
-// What was written to a file after it was stored is there for viewers, and one request
-// gets it for all. Only the origin can say that there is no more.
+// A range past the end of a cached file is checked with the origin, so that viewers get bytes that were appended later.
 func TestGrowingFileIsRevalidated(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		o := &growingFile{body: randomBytes(5 << 20)}
@@ -48,21 +46,21 @@ func TestGrowingFileIsRevalidated(t *testing.T) {
 			r.expectOriginRequests("", requests)
 		}
 		f(0, 1000, 206, 1)
-		f(2<<20, 2<<20+1000, 416, 3) // each time there might be more
+		f(2<<20, 2<<20+1000, 416, 3) // each request revalidates
 		for range 10 {
-			r.expect(r.get("/rec.ts", "Range", byteRange(2<<20, 2<<20+1000)), 416, "", "; hit") // not so soon
+			r.expect(r.get("/rec.ts", "Range", byteRange(2<<20, 2<<20+1000)), 416, "", "; hit") // within sizeTTL
 		}
 		r.expectOriginRequests("", 3)
 		o.size.Store(2<<20 + 500)
-		f(2<<20, 2<<20+1000, 206, 5) // as much as there is, and the same again
+		f(2<<20, 2<<20+1000, 206, 5) // partly satisfiable, so both requests revalidate
 		o.size.Store(3 << 20)
-		f(2<<20, 2<<20+1000, 206, 6) // the rest of it, too
+		f(2<<20, 2<<20+1000, 206, 6) // now fully satisfiable
 		f(2<<20+1000, 2<<20+2000, 206, 6)
 	})
 }
 
-// What a live playlist lists may still be written to, whatever its date says: a part of what is wanted is
-// not enough.
+// A file in a live playlist may be growing whatever its Last-Modified says, so a partly satisfiable range revalidates
+// it.
 func TestGrowingLiveSegmentIsRevalidated(t *testing.T) {
 	f := func(list string, want int) {
 		t.Helper()
@@ -74,7 +72,8 @@ func TestGrowingLiveSegmentIsRevalidated(t *testing.T) {
 			r.get("/rec.ts")
 			o.size.Store(2 << 20)
 			time.Sleep(2 * sizeTTL)
-			r.expect(r.get("/rec.ts", "Range", byteRange(1<<20-1000, 1<<20+1000)), 206, o.body[1<<20-1000:1<<20-1000+want], "")
+			r.expect(r.get("/rec.ts", "Range", byteRange(1<<20-1000, 1<<20+1000)), 206,
+				o.body[1<<20-1000:1<<20-1000+want], "")
 		})
 	}
 	const list = "#EXTM3U\n#EXT-X-TARGETDURATION:60\n#EXTINF:60,\nrec.ts\n"

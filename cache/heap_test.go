@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A storedFile is an object of one chunk on its way to the disk, and nowhere else.
+// A storedFile is a store.ChunkOwner for writing a single-chunk object directly to disk.
 type storedFile struct {
 	*meta
 	written chan<- bool
@@ -27,7 +27,7 @@ func (storedFile) Evicted(int, *store.Chunk)          {}
 func (storedFile) Unwritten(int) (*store.Chunk, bool) { return nil, false }
 func (f storedFile) Written(_ int, ok bool) bool      { f.written <- ok; return false }
 
-// fillFolder writes n small files as an edge leaves them behind, each an object: /site/00000001.js and so on.
+// populateDisk writes n small objects to a cache directory, named /site/00000000.js and so on.
 func populateDisk(t testing.TB, dir string, n int) {
 	t.Helper()
 	d, err := store.OpenDisk(store.DiskOptions{Dir: dir, Limit: 4 << 30, Policy: "lru", Log: proxytest.Logger(t),
@@ -55,28 +55,31 @@ func populateDisk(t testing.TB, dir string, n int) {
 	}
 }
 
-// storedMeta is what is known of a small file of a site.
+// storedMeta returns the metadata of the i-th object that populateDisk writes.
 func storedMeta(i int) *meta {
 	path := fmt.Sprintf("/site/%08d.js", i)
 	now := time.Now()
 	return &meta{
-		Meta: store.Meta{ID: xxhash.Sum64String(path), Key: path, Size: 4, Chunk: store.MinChunk, Answered: now}, Path: path, Status: 200, Asked: now,
-		Header: http.Header{"Content-Type": {"text/javascript"}, "Etag": {fmt.Sprintf("\"%x\"", i)}, "Cache-Control": {"max-age=86400"},
-			"Date": {now.UTC().Format(http.TimeFormat)}, "Surrogate-Key": {fmt.Sprintf("site tag%d", i%100)}},
-		Verdict: rules.Verdict{Store: true, Fresh: 24 * time.Hour}, Tags: []string{"site", fmt.Sprintf("tag%d", i%100)}, Written: true,
+		Meta: store.Meta{ID: xxhash.Sum64String(path), Key: path, Size: 4, Chunk: store.MinChunk, Answered: now},
+		Path: path, Status: 200, Asked: now,
+		Header: http.Header{"Content-Type": {"text/javascript"}, "Etag": {fmt.Sprintf("\"%x\"", i)},
+			"Cache-Control": {"max-age=86400"},
+			"Date":          {now.UTC().Format(http.TimeFormat)}, "Surrogate-Key": {fmt.Sprintf("site tag%d", i%100)}},
+		Verdict: rules.Verdict{Store: true, Fresh: 24 * time.Hour},
+		Tags:    []string{"site", fmt.Sprintf("tag%d", i%100)}, Written: true,
 	}
 }
 
-// liveHeap is what is in use of Go's heap, in bytes.
+// liveHeap returns the bytes of reachable heap objects.
 func liveHeap() int64 {
 	var s runtime.MemStats
 	runtime.GC()
-	runtime.GC() // what finalizers and pools have let go
+	runtime.GC() // collects what finalizers and pools released in the first cycle
 	runtime.ReadMemStats(&s)
 	return int64(s.HeapAlloc)
 }
 
-// BenchmarkStoredHeap tells what 100,000 small files on the disk take of the heap after a start.
+// BenchmarkStoredHeap measures the heap per object after a start with 100,000 small files on disk.
 func BenchmarkStoredHeap(b *testing.B) {
 	const objects = 100_000
 	dir := b.TempDir()

@@ -16,17 +16,18 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A rig is a cache that runs between an origin and viewers, all on sockets; in a bubble, on pipes.
+// A testCache is a running Cache between a test origin and an HTTP client. They use sockets, or pipes in a synctest
+// bubble.
 type testCache struct {
 	*Cache
 	t      testing.TB
 	wrap   func(proxy.Upstream) proxy.Upstream
 	origin *testOrigin
 	edge   *httptest.Server
-	client *http.Client // of the edge
+	client *http.Client // connects to edge
 }
 
-// A bubble is a test in made-up time, which passes only while nobody has anything to do.
+// A bubble is a test that runs in a synctest bubble, with a fake clock.
 type bubble struct{ *testing.T }
 
 func inBubble(t *testing.T, f func(t bubble)) {
@@ -34,7 +35,7 @@ func inBubble(t *testing.T, f func(t bubble)) {
 	synctest.Test(t, func(t *testing.T) { f(bubble{t}) })
 }
 
-// startServer returns a server, and a transport to it.
+// startServer starts an HTTP server, and returns it with a transport that connects to it.
 func startServer(t testing.TB, serve http.HandlerFunc) (*httptest.Server, *http.Transport) {
 	to := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 100}
 	if _, ok := t.(bubble); !ok {
@@ -47,7 +48,7 @@ func startServer(t testing.TB, serve http.HandlerFunc) (*httptest.Server, *http.
 	return s, to
 }
 
-// An origin counts what it is asked.
+// A testOrigin is an origin server that records its requests.
 type testOrigin struct {
 	*httptest.Server
 	transport *http.Transport
@@ -55,7 +56,7 @@ type testOrigin struct {
 	seen      []*http.Request
 }
 
-// asked returns the requests for a path, "" for all.
+// requests returns the requests received for path, or all requests if path is "".
 func (o *testOrigin) requests(path string) (reqs []*http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -67,14 +68,16 @@ func (o *testOrigin) requests(path string) (reqs []*http.Request) {
 	return reqs
 }
 
-// newRig starts one; change may change the options.
+// startCache starts a cache in front of an origin that runs serve. Each change function modifies the default options.
 func startCache(t testing.TB, serve http.HandlerFunc, change ...func(*Options)) *testCache {
 	t.Helper()
 	return startCacheWith(t, func(u proxy.Upstream) proxy.Upstream { return u }, serve, change...)
 }
 
-// newRigOn is newRig with what wrap makes of the upstream.
-func startCacheWith(t testing.TB, wrap func(proxy.Upstream) proxy.Upstream, serve http.HandlerFunc, change ...func(*Options)) *testCache {
+// startCacheWith is like startCache, but passes the upstream through wrap.
+func startCacheWith(
+	t testing.TB, wrap func(proxy.Upstream) proxy.Upstream, serve http.HandlerFunc, change ...func(*Options),
+) *testCache {
 	t.Helper()
 	o := &testOrigin{}
 	o.Server, o.transport = startServer(t, func(w http.ResponseWriter, r *http.Request) {
@@ -90,7 +93,8 @@ func startCacheWith(t testing.TB, wrap func(proxy.Upstream) proxy.Upstream, serv
 }
 
 func testOptions() Options {
-	return Options{Memory: 64 << 20, Slice: 1 << 20, Policy: "2q", Media: mediaAware, Prefetch: 1, Frozen: "serve", Ignore: strings.Join(keys.DefaultIgnore, ","),
+	return Options{Memory: 64 << 20, Slice: 1 << 20, Policy: "2q", Media: mediaAware, Prefetch: 1, Frozen: "serve",
+		Ignore:  strings.Join(keys.DefaultIgnore, ","),
 		Timeout: 10 * proxytest.Timeout, Lag: 10 * proxytest.Timeout}
 }
 
@@ -112,7 +116,7 @@ func (r *testCache) start(change ...func(*Options)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.store.budget = store.NewMemoryBudget(0, c.store.tiers.RAM) // tests alone say what others need
+	c.store.budget = store.NewMemoryBudget(0, c.store.tiers.RAM) // the test machine's memory must not shrink the tier
 	r.Cache = c
 	stop := proxytest.Background(t, c.Run)
 	edge, to := startServer(t, func(w http.ResponseWriter, req *http.Request) {
@@ -121,7 +125,9 @@ func (r *testCache) start(change ...func(*Options)) {
 	})
 	to.DisableKeepAlives = true
 	r.edge = edge
-	r.client = &http.Client{Transport: to, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	r.client = &http.Client{Transport: to, CheckRedirect: func(*http.Request, []*http.Request) error {
+		return http.ErrUseLastResponse
+	}}
 	t.Cleanup(func() {
 		r.edge.CloseClientConnections()
 		r.edge.Close()
@@ -133,7 +139,7 @@ func (r *testCache) start(change ...func(*Options)) {
 	})
 }
 
-// emptyRAM has everything leave the RAM, as soon as nobody reads or writes it.
+// emptyRAM evicts everything from the RAM tier, waiting for pinned chunks.
 func (r *testCache) emptyRAM() {
 	r.t.Helper()
 	ram := r.store.tiers.RAM
@@ -144,14 +150,14 @@ func (r *testCache) emptyRAM() {
 	})
 }
 
-// A reply is an answer, read to its end.
+// A testResponse is a response whose body has been read.
 type testResponse struct {
 	*http.Response
 	body string
 	err  error // of the body
 }
 
-// do asks the edge; fields are names and values in turn, Host among them.
+// do sends a request to the cache. headers alternates names and values, and may include Host.
 func (r *testCache) do(method, target string, headers ...string) testResponse {
 	r.t.Helper()
 	got := r.try(method, target, headers...)
@@ -161,7 +167,7 @@ func (r *testCache) do(method, target string, headers ...string) testResponse {
 	return got
 }
 
-// try is do of what may break off before it has begun.
+// try is like do, but does not fail the test if there is no response.
 func (r *testCache) try(method, target string, headers ...string) testResponse {
 	r.t.Helper()
 	req, err := http.NewRequest(method, r.edge.URL+target, nil)
@@ -180,7 +186,7 @@ func (r *testCache) try(method, target string, headers ...string) testResponse {
 	}
 	defer res.Body.Close()
 	var body strings.Builder
-	body.Grow(int(max(0, res.ContentLength))) // growing costs more than all else under the race detector
+	body.Grow(int(max(0, res.ContentLength))) // growing the buffer is very slow under the race detector
 	_, err = io.Copy(&body, res.Body)
 	return testResponse{res, body.String(), err}
 }
@@ -190,16 +196,17 @@ func (r *testCache) get(target string, headers ...string) testResponse {
 	return r.do("GET", target, headers...)
 }
 
-// is checks an answer's code, body ("*" for any) and a part of its Cache-Status.
+// expect checks a response's status code, its body ("*" matches any) and a substring of its Cache-Status.
 func (r *testCache) expect(got testResponse, code int, body, status string) {
 	r.t.Helper()
 	cs := strings.Join(got.Header["Cache-Status"], " | ")
 	if got.StatusCode != code || body != "*" && got.body != body || !strings.Contains(cs, status) || got.err != nil {
-		r.t.Errorf("got %d %.60q (%d bytes, %v), Cache-Status %q; want %d %.60q, %q", got.StatusCode, got.body, len(got.body), got.err, cs, code, body, status)
+		r.t.Errorf("got %d %.60q (%d bytes, %v), Cache-Status %q; want %d %.60q, %q", got.StatusCode, got.body,
+			len(got.body), got.err, cs, code, body, status)
 	}
 }
 
-// trips checks how often the origin was asked for a path.
+// expectOriginRequests checks the number of origin requests for path, or for all paths if it is "".
 func (r *testCache) expectOriginRequests(path string, want int) {
 	r.t.Helper()
 	if got := len(r.origin.requests(path)); got != want {

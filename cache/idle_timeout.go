@@ -8,29 +8,29 @@ import (
 	"weir/proxy"
 )
 
-// A silence bounds how long an origin may be silent: before its header, and
-// between bytes, as far as somebody is waiting for them.
+// An idleTimeout cancels an origin request if the header, or any read of the body, takes too long. The timer does not
+// run between reads.
 type idleTimeout struct {
 	timer  *time.Timer
-	limit  time.Duration // 0: none any more
+	limit  time.Duration // 0 disables the timeout for further reads
 	cancel context.CancelCauseFunc
 }
 
-// limitSilence returns a context that ends when the origin has been silent for limit. The
-// silence must be stopped.
+// withIdleTimeout returns a context that is canceled when the origin has sent nothing for limit. The caller must stop
+// the idleTimeout.
 func withIdleTimeout(ctx context.Context, limit time.Duration) (context.Context, *idleTimeout) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}) })
 	return ctx, &idleTimeout{timer, limit, cancel}
 }
 
-// stop ends the context as well: its parent, which may be that of the cache, would else keep it.
+// stop stops the timer and cancels the context, which the cache's long-lived context would otherwise retain.
 func (s *idleTimeout) stop() {
 	s.timer.Stop()
 	s.cancel(nil)
 }
 
-// body returns the answer's body under that limit.
+// wrap ends the wait for the header, and returns a reader that applies the timeout to each read of r.
 func (s *idleTimeout) wrap(r io.Reader) io.Reader {
 	s.timer.Stop()
 	return idleTimeoutReader{s, r}
@@ -49,7 +49,7 @@ func (s idleTimeoutReader) Read(b []byte) (int, error) {
 	return s.r.Read(b)
 }
 
-// why is err, or that the origin was silent if that is why.
+// causeOf replaces a non-nil err with the cause of ctx's cancellation, such as the idle timeout, if there is one.
 func causeOf(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && err != nil {
 		return cause

@@ -14,15 +14,14 @@ import (
 	"weir/proxy/forward"
 )
 
-// A joinedBody is the bytes of a span in one body, from an origin that may give less at
-// a time than it is asked for (RFC 9110 §15.3.7). The rest is asked for when
-// somebody reads on. It must be closed.
+// A joinedBody reads one byte range from a sequence of 206 responses, because an origin may return less than was
+// requested (RFC 9110 §15.3.7). It fetches the rest on demand, and must be closed.
 type joinedBody struct {
 	fetch func(from int64) (body io.ReadCloser, to int64, err error)
-	body  io.ReadCloser // of the latest answer; nil before the first
-	pos   int64         // of the next byte
-	end   int64         // one behind the last byte of body
-	to    int64         // one behind the last byte that is wanted
+	body  io.ReadCloser // of the latest response; nil before the first
+	pos   int64         // offset of the next byte
+	end   int64         // exclusive end of body
+	to    int64         // exclusive end of the whole range
 }
 
 // Read implements io.Reader.
@@ -47,7 +46,7 @@ func (j *joinedBody) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// next has the origin asked for what is left.
+// next requests the rest of the range.
 func (j *joinedBody) next() (err error) {
 	j.Close()
 	j.body, j.end, err = j.fetch(j.pos)
@@ -64,14 +63,14 @@ func (j *joinedBody) Close() error {
 	return body.Close()
 }
 
-// A version is what tells one state of an object from another.
+// An objectVersion identifies one version of an object by its validators and size.
 type objectVersion struct {
 	header http.Header
 	size   int64
 }
 
-// join returns a span of a version, of which nothing has been asked for yet; again makes a
-// request for the object.
+// newJoinedBody returns a reader for range s of one version of an object. newRequest returns the request for the whole
+// object.
 func (c *Cache) newJoinedBody(newRequest func() *http.Request, of objectVersion, s rules.ByteRange) *joinedBody {
 	return &joinedBody{pos: s.From, end: s.From, to: s.To, fetch: func(from int64) (io.ReadCloser, int64, error) {
 		requested := rules.ByteRange{From: from, To: s.To}
@@ -81,28 +80,29 @@ func (c *Cache) newJoinedBody(newRequest func() *http.Request, of objectVersion,
 		}
 		to, err := of.checkPartial(res, requested)
 		if err != nil {
-			res.Body.Close() //nolint:errcheck // nothing of it is wanted
+			res.Body.Close() //nolint:errcheck // the body is not needed
 			return nil, 0, err
 		}
 		return res.Body, to, nil
 	}}
 }
 
-// firstPart is how much of a part that nobody has asked for is read before its answer is
-// given to many, in bytes. Origins that do so send a million or two.
+// maxUnrequestedPartial is the largest unrequested 206 body, in bytes, that a fill buffers. Origins that send such
+// responses limit them to 1 or 2 MB.
 const maxUnrequestedPartial = 4 << 20
 
-// begun returns where a part ends that nobody has asked for, and how long the whole is. It is an
-// error if the part is not the beginning.
+// parseLeadingRange returns the end of a 206 response's range and the object's size. It fails unless the range starts
+// at byte 0.
 func parseLeadingRange(res *http.Response) (to, size int64, err error) {
 	s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
 	if !ok || s.From != 0 || size < s.To {
-		return 0, 0, fmt.Errorf("%s was not asked for, with Content-Range %q", res.Status, res.Header.Get("Content-Range"))
+		return 0, 0, fmt.Errorf("%s was not asked for, with Content-Range %q", res.Status,
+			res.Header.Get("Content-Range"))
 	}
 	return s.To, size, nil
 }
 
-// becomesWhole makes the answer with a part one with all of it, whose bytes are in body.
+// convertTo200 rewrites a 206 response into a 200 response with the given body.
 func convertTo200(res *http.Response, size int64, body io.ReadCloser) {
 	res.Body = body
 	res.StatusCode, res.Status, res.ContentLength = http.StatusOK, "200 OK", size
@@ -111,10 +111,12 @@ func convertTo200(res *http.Response, size int64, body io.ReadCloser) {
 	res.Header.Set("Accept-Ranges", "bytes")
 }
 
-// completed makes a part that nobody has asked for the whole, with status 200: what has
-// come is its beginning, and the rest is asked for as it is read. If the origin does not give
-// what comes next either, the answer stays what it is. watched bounds how long it is silent.
-func (c *Cache) completePartial(res *http.Response, newRequest func() *http.Request, withTimeout func(io.Reader) io.Reader) error {
+// completePartial turns an unrequested 206 into a 200 whose remainder is fetched as it is read. It first checks that
+// the origin serves the next range; if not, it returns an error and res remains a 206. withTimeout applies the idle
+// timeout to a reader.
+func (c *Cache) completePartial(
+	res *http.Response, newRequest func() *http.Request, withTimeout func(io.Reader) io.Reader,
+) error {
 	to, size, err := parseLeadingRange(res)
 	if err == nil && to > maxUnrequestedPartial {
 		err = fmt.Errorf("%d bytes of %d were not asked for", to, size)
@@ -131,10 +133,10 @@ func (c *Cache) completePartial(res *http.Response, newRequest func() *http.Requ
 		_, err = io.ReadFull(withTimeout(rest), next)
 	}
 	if err != nil || int64(len(first)) < to {
-		rest.Close() //nolint:errcheck // read from only
+		rest.Close() //nolint:errcheck // read-only
 		return cmp.Or(err, io.ErrUnexpectedEOF)
 	}
-	original.Close() //nolint:errcheck // all of it is here
+	original.Close() //nolint:errcheck // fully read
 	convertTo200(res, size, readCloser{io.MultiReader(bytes.NewReader(append(first, next...)), rest), rest})
 	return nil
 }
@@ -144,15 +146,15 @@ type readCloser struct {
 	io.Closer
 }
 
-// wholeFor gives one viewer all there is, if they have asked for that and a part has come. It keeps
-// nothing of it: the rest is asked for when the viewer has the part.
+// completePrivatePartial turns an unrequested 206 into a 200 for a proxied request. Unlike completePartial, it buffers
+// nothing.
 func (c *Cache) completePrivatePartial(req *http.Request, res *http.Response) {
 	if res.StatusCode != http.StatusPartialContent || req.Method != http.MethodGet || req.Header["Range"] != nil {
 		return
 	}
 	to, size, err := parseLeadingRange(res)
 	if err != nil {
-		return // it is what the origin gives them
+		return // pass the origin's response on unchanged
 	}
 	newRequest := func() *http.Request { return req }
 	all := c.newJoinedBody(newRequest, objectVersion{res.Header.Clone(), size}, rules.ByteRange{From: 0, To: size})
@@ -160,17 +162,19 @@ func (c *Cache) completePrivatePartial(req *http.Request, res *http.Response) {
 	convertTo200(res, size, all)
 }
 
-// holds checks that an answer is a part of this version that begins where it should.
-// It returns where the part ends: it may be shorter or longer than what was asked for.
+// checkPartial verifies that res is a 206 of this version that starts at the requested offset. It returns the end of
+// its range, which may differ from the requested end.
 func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRange) (to int64, err error) {
 	switch res.StatusCode {
 	case http.StatusPartialContent:
 		s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
 		if !ok || s.From != requested.From || s.To <= s.From {
-			return 0, fmt.Errorf("asked for bytes %d to %d, got Content-Range %q", requested.From, requested.To-1, res.Header.Get("Content-Range"))
+			return 0, fmt.Errorf("asked for bytes %d to %d, got Content-Range %q", requested.From, requested.To-1,
+				res.Header.Get("Content-Range"))
 		}
-		if size != v.size || rules.HeaderDiffers(res.Header, v.header, "Etag") || rules.HeaderDiffers(res.Header, v.header, "Last-Modified") || v.isRecoded(res.Header) {
-			return 0, store.ErrChanged // whatever the origin made of If-Range
+		if size != v.size || rules.HeaderDiffers(res.Header, v.header, "Etag") ||
+			rules.HeaderDiffers(res.Header, v.header, "Last-Modified") || v.isRecoded(res.Header) {
+			return 0, store.ErrChanged // the origin may have ignored If-Range
 		}
 		return s.To, nil
 	case http.StatusOK, http.StatusRequestedRangeNotSatisfiable, http.StatusNotFound, http.StatusGone:
@@ -179,8 +183,8 @@ func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRang
 	return 0, fmt.Errorf("asked for a slice, got %s", res.Status)
 }
 
-// recoded reports whether a part is in another coding. Only where it was asked for by a validator
-// it need not say in which (RFC 9110 §15.3.7).
+// isRecoded reports whether a 206 has a different Content-Encoding from this version. The response to a request with
+// If-Range may omit that header (RFC 9110 §15.3.7).
 func (v objectVersion) isRecoded(part http.Header) bool {
 	info, was := part.Get("Content-Encoding"), v.header.Get("Content-Encoding")
 	if info == "" && rules.StrongValidator(v.header) != "" {

@@ -12,8 +12,8 @@ import (
 	"weir/cache/rules"
 )
 
-// sparing serves a file, at most a million bytes at a time as many small video servers do.
-// What it does without a Range is whole's business; nil serves the first million.
+// servePartial responds with 206 and at most 1,000,000 bytes of body, as many small video servers do. Requests without
+// Range go to whole, or get the first part if whole is nil.
 func servePartial(body string, whole http.HandlerFunc, headers ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		from := 0
@@ -21,20 +21,20 @@ func servePartial(body string, whole http.HandlerFunc, headers ...string) http.H
 			whole(w, req)
 			return
 		}
-		to := min(from+1e6, len(body)) // whatever end was asked for
+		to := min(from+1e6, len(body)) // ignores the requested end
 		for i := 0; i < len(headers); i += 2 {
 			w.Header().Set(headers[i], headers[i+1])
 		}
 		w.Header().Set("Content-Type", "video/mp4")
-		w.Header().Set("Content-Range", rules.ContentRange(rules.ByteRange{From: int64(from), To: int64(to)}, int64(len(body))))
+		w.Header().Set("Content-Range", rules.ContentRange(rules.ByteRange{From: int64(from), To: int64(to)},
+			int64(len(body))))
 		w.Header().Set("Content-Length", strconv.Itoa(to-from))
 		w.WriteHeader(http.StatusPartialContent)
-		io.WriteString(w, body[from:to]) //nolint:errcheck // the edge may have enough
+		io.WriteString(w, body[from:to]) //nolint:errcheck // the cache may close early
 	}
 }
 
-// A film plays through the edge if it plays from the origin, which may give less of it
-// than it is asked for.
+// A video plays through the cache even if the origin returns shorter ranges than requested.
 func TestShortPartialResponsesAreJoined(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -44,10 +44,11 @@ func TestShortPartialResponsesAreJoined(t *testing.T) {
 			r := startCache(t, serve)
 			for range 2 {
 				got := ""
-				for len(got) < len(body) { // as browsers do: from where they are
+				for len(got) < len(body) { // browsers continue from the last byte received
 					piece := r.get("/film.mp4", "Range", fmt.Sprintf("bytes=%d-", len(got)))
 					if piece.StatusCode != http.StatusPartialContent || piece.err != nil || piece.body == "" {
-						t.Fatalf("%s: from %d: %d, %d bytes, %v", what, len(got), piece.StatusCode, len(piece.body), piece.err)
+						t.Fatalf("%s: from %d: %d, %d bytes, %v", what, len(got), piece.StatusCode,
+							len(piece.body), piece.err)
 					}
 					got += piece.body
 				}
@@ -55,7 +56,8 @@ func TestShortPartialResponsesAreJoined(t *testing.T) {
 					t.Errorf("%s: the wrong bytes", what)
 				}
 			}
-			if got := r.get("/film.mp4", "Range", "bytes=1500000-1500009"); !strings.HasPrefix(got.body, body[1500000:1500010]) {
+			if got := r.get("/film.mp4", "Range", "bytes=1500000-1500009"); !strings.HasPrefix(got.body,
+				body[1500000:1500010]) {
 				t.Errorf("%s: a range in its midst: %d, %d bytes", what, got.StatusCode, len(got.body))
 			}
 		}
@@ -64,14 +66,15 @@ func TestShortPartialResponsesAreJoined(t *testing.T) {
 		}
 		f("with an ETag", servePartial(body, nil, "Etag", `"a"`))
 		f("with an ETag, for ranges only", servePartial(body, refuse, "Etag", `"a"`))
-		f("without a validator", servePartial(body, serveText(body, "Content-Type", "video/mp4", "Content-Length", "3500000")))
+		f("without a validator",
+			servePartial(body, serveText(body, "Content-Type", "video/mp4", "Content-Length", "3500000")))
 		f("without a validator, always in parts", servePartial(body, nil))
 		f("without a validator, for ranges only", servePartial(body, refuse))
 		f("not to be stored", servePartial(body, refuse, "Cache-Control", "no-store"))
 	})
 }
 
-// Of what comes in parts that nobody has asked for viewers get all.
+// If the origin returns a 206 to a request without Range, the viewer still gets the whole object.
 func TestUnrequestedPartialIsCompleted(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -88,7 +91,6 @@ func TestUnrequestedPartialIsCompleted(t *testing.T) {
 	})
 }
 
-// Parts of two versions are not put together.
 func TestPartialsOfTwoVersionsAreNotJoined(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -97,18 +99,22 @@ func TestPartialsOfTwoVersionsAreNotJoined(t *testing.T) {
 			v := string('a' + n.Add(1))
 			servePartial(strings.Repeat(v, 2500000), nil, "Etag", `"`+v+`"`)(w, req)
 		})
-		if got := r.get("/film.mp4"); got.err == nil && got.StatusCode == http.StatusOK && strings.Count(got.body, got.body[:1]) != len(got.body) {
+		if got := r.get("/film.mp4"); got.err == nil && got.StatusCode == http.StatusOK &&
+			strings.Count(got.body, got.body[:1]) != len(got.body) {
 			t.Errorf("%d bytes of several versions, and a clean end", len(got.body))
 		}
 	})
 }
 
-// A viewer who passes gets the first part as it comes, and the rest behind it; a part that ends early
-// is no end.
+// For a proxied request, an unrequested 206 is streamed without buffering, and a truncated part gives an error instead
+// of EOF.
 func TestPrivatePartialIsStreamed(t *testing.T) {
 	t.Parallel()
 	original := &byteCountingReader{Reader: strings.NewReader("12345")}
-	res := &http.Response{StatusCode: http.StatusPartialContent, Header: http.Header{"Content-Range": {"bytes 0-9/20"}}, Body: io.NopCloser(original)}
+	res := &http.Response{
+		StatusCode: http.StatusPartialContent, Header: http.Header{"Content-Range": {"bytes 0-9/20"}},
+		Body: io.NopCloser(original),
+	}
 	(&Cache{}).completePrivatePartial(&http.Request{Method: http.MethodGet}, res)
 	if original.n > 0 || res.StatusCode != http.StatusOK || res.ContentLength != 20 {
 		t.Errorf("%d bytes were read ahead; %d, %d bytes long", original.n, res.StatusCode, res.ContentLength)
@@ -118,7 +124,7 @@ func TestPrivatePartialIsStreamed(t *testing.T) {
 	}
 }
 
-// A counted reader knows how much was read of it.
+// A byteCountingReader counts the bytes read from it.
 type byteCountingReader struct {
 	io.Reader
 	n int
@@ -130,13 +136,14 @@ func (c *byteCountingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Parts are put together only if they are in one coding.
+// Partial responses are joined only if they have the same Content-Encoding.
 func TestPartialsNeedSameEncoding(t *testing.T) {
 	f := func(first, second string, together bool, validator ...string) {
 		t.Helper()
 		of := objectVersion{http.Header{"Content-Encoding": {first}, "Etag": validator}, 20}
 		part := http.Header{"Content-Encoding": {second}, "Content-Range": {"bytes 10-19/20"}}
-		_, err := of.checkPartial(&http.Response{StatusCode: http.StatusPartialContent, Header: part}, rules.ByteRange{From: 10, To: 20})
+		_, err := of.checkPartial(&http.Response{StatusCode: http.StatusPartialContent, Header: part},
+			rules.ByteRange{From: 10, To: 20})
 		if (err == nil) != together {
 			t.Errorf("%q and %q, %v: %v", first, second, validator, err)
 		}
@@ -147,5 +154,5 @@ func TestPartialsNeedSameEncoding(t *testing.T) {
 	f("gzip", "", false)
 	f("", "gzip", false)
 	f("br", "gzip", false, `"a"`)
-	f("gzip", "", true, `"a"`) // it was asked for by that, and need not say it again
+	f("gzip", "", true, `"a"`) // the response to If-Range may omit Content-Encoding
 }

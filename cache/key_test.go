@@ -12,14 +12,14 @@ import (
 	"weir/proxy/playlist"
 )
 
-// objectStore has files by their names, and takes a plus in a URL for a space.
+// objectStore responds with the decoded path. Like some object stores, it decodes "+" as a space.
 func objectStore(w http.ResponseWriter, req *http.Request) {
 	path, _, _ := strings.Cut(req.RequestURI, "?")
 	name, _ := url.QueryUnescape(path)
 	serveText(name, "Cache-Control", "max-age=600", "Etag", `"1"`)(w, req)
 }
 
-// Who writes a name in another way may mean another file: only the origin knows.
+// Different spellings of a path are cached separately, because the origin may treat them as different files.
 func TestPathSpellingsAreSeparateKeys(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -29,7 +29,8 @@ func TestPathSpellingsAreSeparateKeys(t *testing.T) {
 			r.expect(r.get(target), 200, want, "stored")
 			r.expect(r.get(target), 200, want, "; hit")
 			if requested := r.origin.requests(""); requested[len(requested)-1].RequestURI != target {
-				t.Errorf("the origin was asked for %s, the viewer wrote %s", requested[len(requested)-1].RequestURI, target)
+				t.Errorf("the origin was asked for %s, the viewer wrote %s",
+					requested[len(requested)-1].RequestURI, target)
 			}
 		}
 		f("/C%2B%2B.mp4", "/C++.mp4")
@@ -46,7 +47,7 @@ func TestPathSpellingsAreSeparateKeys(t *testing.T) {
 	})
 }
 
-// An order to forget means a file however it is written.
+// Purges and unsafe requests invalidate every spelling of a URL.
 func TestPurgeCoversAllSpellings(t *testing.T) {
 	t.Parallel()
 	r := startCache(t, objectStore)
@@ -80,7 +81,7 @@ func TestPurgeCoversAllSpellings(t *testing.T) {
 	f("PUT", func() { r.do(http.MethodPut, "/a%2Bb.mp4?x=1&y=2") })
 }
 
-// What a playlist lists is known by the names that players ask for it by.
+// Playlist URIs resolve to the same keys as the requests that players send for them.
 func TestPlaylistURIsMatchRequestKeys(t *testing.T) {
 	t.Parallel()
 	f := func(base, uri, requested string) {

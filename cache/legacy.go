@@ -8,15 +8,16 @@ import (
 	"weir/cache/keys"
 )
 
-// Older versions stored under one key what viewers write in several ways: the path decoded, the query
-// sorted. What they have left on the disk is found by that key, and has from then on the one of the
-// viewer who asked for it.
+// Earlier releases used the decoded path and the sorted query as the key. Their files on disk are found by that legacy
+// key, and then take the key of the first request that uses them.
 
-// inherit returns what an older version has stored for a request, nil for nothing.
+// adoptLegacy returns the object that an earlier release cached for the request, rekeyed to k. It returns nil if there
+// is none.
 func (c *Cache) adoptLegacy(k keys.Key, req *http.Request) *object {
 	name := keys.NameOf(req.URL.Path, req.URL.RawPath)
 	id := keys.LegacyID(k.ID)
-	if id == k.ID || keys.IsRaw(name) && strings.Contains(strings.ToLower(name), "%2b") { // it has asked for a plus, which may be another file
+	// the old release requested "+" for "%2B", which may be a different file
+	if id == k.ID || keys.IsRaw(name) && strings.Contains(strings.ToLower(name), "%2b") {
 		return nil
 	}
 	whole := slices.DeleteFunc(slices.Clone(c.store.table.variants(id)), c.mayHaveUnscannedChunks)
@@ -30,27 +31,28 @@ func (c *Cache) adoptLegacy(k keys.Key, req *http.Request) *object {
 	for _, old := range c.store.table.insert(o, nil) {
 		old.Invalidate()
 	}
-	if o.IsInvalid() { // it has died in between, when nobody could find it
+	if o.IsInvalid() { // invalidated while it was out of the table
 		c.store.table.remove(o)
 		return nil
 	}
 	return o
 }
 
-// isFoundStill reports whether there may be more of an object on the disk than is known: that is told by its old key.
+// mayHaveUnscannedChunks reports whether the startup scan may still find chunks of o, which it would look up by the
+// legacy key.
 func (c *Cache) mayHaveUnscannedChunks(o *object) bool {
 	size := o.meta.Load().Size
 	return !c.store.tiers.Disk.IsScanned() && (size < 0 || o.Usage().Disk < size)
 }
 
-// inherited notes whether anything on the disk is of an older version.
+// detectLegacy enables lookups by legacy key if m was written by an earlier release.
 func (c *Cache) detectLegacy(m *meta) {
 	if !m.Written {
 		c.store.hasLegacy.Store(true)
 	}
 }
 
-// take takes the newest object of a key out that is wanted; nil if there is none.
+// take removes and returns the newest variant of a key that satisfies wanted, or nil.
 func (t *objectTable) take(id string, wanted func(*object) bool) (o *object) {
 	t.update(id, func(e *tableEntry) {
 		if i := slices.IndexFunc(e.objects, wanted); i >= 0 {

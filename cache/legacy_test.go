@@ -5,15 +5,14 @@ import (
 	"testing"
 )
 
-// What an older version has left on the disk is used, however viewers write its name, and is there
-// after another restart. testdata/older was written by commit 255d6a9, which had been asked for
-// /film(1).mp4?b=2&a=1 and /a+b.mp4.
+// Files from an earlier release are served under the viewer's spelling, and survive another restart. Commit 255d6a9
+// wrote testdata/older after requests for /film(1).mp4?b=2&a=1 and /a+b.mp4.
 func TestLegacyFilesAreServed(t *testing.T) {
 	t.Run("known", func(t *testing.T) { testLegacyFiles(t, 0) })
 	t.Run("notes", func(t *testing.T) { testLegacyFiles(t, 1) })
 }
 
-// olderFiles is the test, with so many objects known whole.
+// testLegacyFiles runs the test with a limit of known loaded objects.
 func testLegacyFiles(t *testing.T, known int) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/older")); err != nil {
@@ -35,7 +34,7 @@ func testLegacyFiles(t *testing.T, known int) {
 		})
 	}
 	f("first", "/film(1).mp4?a=1&b=2", func(t bubble, r *testCache) {
-		r.expect(r.get("/a%2Bb.mp4"), 200, "from the origin", "stored") // that was another file to some origins
+		r.expect(r.get("/a%2Bb.mp4"), 200, "from the origin", "stored") // a different file on some origins
 		r.expect(r.get("/a+b.mp4"), 200, stored, "; hit")
 		r.expect(r.get("/film(1).mp4?b=2&a=1"), 200, stored, "; hit")
 		r.expect(r.get("/film(1).mp4?b=2&a=3"), 200, "from the origin", "stored")

@@ -15,28 +15,32 @@ import (
 	"weir/proxy/playlist"
 )
 
-// liveStreams is what is known of live streams.
+// liveStreams tracks the playlists in use and the newest cached version of each live one.
 type liveStreams struct {
 	streams *media.StreamTracker
-	latest  *hashedLRU[latestPlaylist] // by key without _HLS_*
+	latest  *hashedLRU[latestPlaylist] // by key without _HLS_* parameters
 }
 
-// maxStreams is how many live playlists are known at once.
+// maxStreams is the most playlists that are tracked at once.
 const maxStreams = 4096
 
 func newLiveStreams(o *Options) liveStreams {
-	return liveStreams{media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)), newHashedLRU[latestPlaylist](maxStreams)}
+	return liveStreams{
+		media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)), newHashedLRU[latestPlaylist](maxStreams),
+	}
 }
 
-// A latestPlaylist is the newest version of a live playlist that blocking requests have
-// brought.
+// A latestPlaylist is the newest cached version of a live playlist, which may be stored under the key of a blocking
+// reload.
 type latestPlaylist struct {
 	object   weak.Pointer[object] // weak, because the RAM tier stops counting an evicted object
 	position *media.Playlist      // without its URIs
 }
 
-// ruled applies the rules for media to what RFC 9111 says of an answer.
-func (c *Cache) applyMediaRules(cl media.Class, info *media.Playlist, m *meta, v rules.Verdict, a *fillRequest) rules.Verdict {
+// applyMediaRules adjusts an RFC 9111 verdict by the HLS and DASH rules.
+func (c *Cache) applyMediaRules(
+	cl media.Class, info *media.Playlist, m *meta, v rules.Verdict, a *fillRequest,
+) rules.Verdict {
 	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
@@ -51,22 +55,22 @@ func (c *Cache) applyMediaRules(cl media.Class, info *media.Playlist, m *meta, v
 		}
 	}
 	if blocks && m.Status == http.StatusOK {
-		blocks = info != nil && info.Contains(msn, part) // not if the origin has ignored it
+		blocks = info != nil && info.Contains(msn, part) // false if the origin ignored the directives
 	}
 	if len(a.header["Authorization"]) > 0 && !v.Shared {
-		return v // only as far as the origin has said that it is for others (RFC 9111 §3.5)
+		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
 	}
 	ruled := media.AdjustVerdict(cl, info, m.Status, v, blocks, live, target)
-	if info != nil && info.Class == media.VODPlaylist && !v.Explicit && (info.First > 0 || c.live.streams.WasLive(a.key.Stream())) {
-		// A live one that has ended, for now: encoders end their playlist when they
-		// are restarted.
+	if info != nil && info.Class == media.VODPlaylist && !v.Explicit &&
+		(info.First > 0 || c.live.streams.WasLive(a.key.Stream())) {
+		// This was a live playlist, and it may resume: encoders write EXT-X-ENDLIST when they restart.
 		ruled.Fresh = min(ruled.Fresh, max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL)))
 	}
 	return ruled
 }
 
-// listed draws the conclusions from a playlist that has come; was is the one that was
-// stored, nil for none.
+// onPlaylist updates the cache for a newly fetched playlist: it drops cached errors for new segments, marks reused
+// names stale and starts prefetches. was is the previously cached version, or nil.
 func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 	if info == nil {
 		return
@@ -75,11 +79,11 @@ func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 	name, host := m.streamName(), m.key().Host()
 	ch := c.live.streams.Update(name, info, now)
 	since := info.ValidSince(now)
-	if info.Class == media.StaticMPD && was == nil { // nothing of it is stored: no need to look through all there is
+	if info.Class == media.StaticMPD && was == nil { // the MPD was not cached, so skip the scan of the whole table
 		since = time.Time{}
 	}
 	c.dropCachedErrors(ch.Listed, host)
-	if !since.IsZero() { // what was stored before it can have been is validated
+	if !since.IsZero() { // segments cached before the stream began are from an earlier one
 		c.markStale(ch.Listed, host, since)
 	}
 	if ch.Restarted {
@@ -89,12 +93,11 @@ func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 	c.markStale(ch.Stale, host, now)
 	c.prefetch(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)
 	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && info.Class == media.LivePlaylist {
-		c.live.setLatest(name, o, info) // viewers get it from now on
+		c.live.setLatest(name, o, info) // other reloads are served from it from now on
 	}
 }
 
-// setLatest remembers a version of a live playlist, unless a newer one is known:
-// answers may overtake each other.
+// setLatest records a version of a live playlist unless a newer one is cached. Responses can arrive out of order.
 func (l *liveStreams) setLatest(name string, o *object, p *media.Playlist) {
 	if old, q := l.getLatest(name); old != nil && q.First <= p.Last && q.Contains(p.Last+1, p.Parts) {
 		return
@@ -112,7 +115,7 @@ func (l *liveStreams) getLatest(name string) (*object, *media.Playlist) {
 	return nil, nil
 }
 
-// rehabilitate forgets that things were not there, now that a playlist lists them.
+// dropCachedErrors drops the cached error responses, such as 404s, for URIs that a playlist now lists.
 func (c *Cache) dropCachedErrors(targets []keys.Target, host string) {
 	for _, t := range targets {
 		for _, o := range c.store.table.variants(c.idOf(t, host)) {
@@ -123,11 +126,11 @@ func (c *Cache) dropCachedErrors(targets []keys.Target, host string) {
 	}
 }
 
-// idOf is the id of what a playlist of a host lists.
+// idOf returns the key ID of a playlist URI on the given host.
 func (c *Cache) idOf(t keys.Target, host string) string { return c.keys.From(host, t.Path, t.Query).ID }
 
-// doubt has what was stored under names of a host until then validated before it is used
-// again; of a folder, all media in it.
+// markStale forces revalidation of the targets that were cached at or before until. A target that ends in a slash
+// stands for all segments in that directory.
 func (c *Cache) markStale(targets []keys.Target, host string, until time.Time) {
 	dirs := map[string]bool{}
 	for _, t := range targets {
@@ -148,25 +151,28 @@ func (c *Cache) markStale(targets []keys.Target, host string, until time.Time) {
 	for dir := range dirs {
 		c.ban(purge.Order{Prefix: keys.EscapePath(dir), Soft: true, At: time.Now()})
 	}
-	c.store.table.each(func(o *object) bool { // once for all of them: an MPD may have hundreds
-		if m := o.meta.Load(); m.Class == media.Segment && !m.Answered.After(until) && m.key().Host() == host && dirs[dirOf(keys.PathOf(m.Path))] {
+	c.store.table.each(func(o *object) bool { // one scan for all directories, because an MPD may have hundreds
+		if m := o.meta.Load(); m.Class == media.Segment && !m.Answered.After(until) && m.key().Host() == host &&
+			dirs[dirOf(keys.PathOf(m.Path))] {
 			o.purge(true)
 		}
 		return true
 	})
 }
 
-// folderOf is a path up to its last slash.
+// dirOf returns path up to and including its last slash.
 func dirOf(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
 
-// ahead fetches what viewers of a host are about to ask for.
+// prefetch starts background fills for the targets that are not cached.
 func (c *Cache) prefetch(targets []keys.Target, host string) {
 	if c.store.tiers.RAM.Limit() == 0 {
 		return
 	}
 	for _, t := range targets {
 		a := c.newInternalRequest(t, host)
-		if o, uncacheableUntil := c.store.table.find(a.key.ID, a.header); o == nil && uncacheableUntil.IsZero() && len(a.viewer.extra) == 0 && !c.store.hasStub(a.key.ID) { // else nobody knows what to tell the origin
+		// a prefetch cannot supply required viewer headers
+		if o, uncacheableUntil := c.store.table.find(a.key.ID, a.header); o == nil && uncacheableUntil.IsZero() &&
+			len(a.viewer.extra) == 0 && !c.store.hasStub(a.key.ID) {
 			if _, first := c.joinFill(a, a.header, nil, nil, nil, false); first {
 				c.metrics.prefetched.inc()
 			}
@@ -174,9 +180,8 @@ func (c *Cache) prefetch(targets []keys.Target, host string) {
 	}
 }
 
-// newerVersion returns a version of a live playlist that is newer than what is stored
-// under a request's own key: one that has what a blocking request waits for, or
-// one that was brought by a blocking request a moment ago.
+// newerVersion returns the newest version of a live playlist if it is cached under another key and satisfies the
+// request: it contains what a blocking reload waits for, or it is recent enough for a plain reload.
 func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Time) (*object, *meta) {
 	if c.options().Media != mediaAware || !playlist.MayBeManifest(path) {
 		return nil, nil
@@ -198,14 +203,14 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 	return nil, nil
 }
 
-// key is the key that the object is stored under.
+// key returns the cache key of the object.
 func (m *meta) key() keys.Key { return keys.Key{ID: m.Key, Query: m.Query} }
 
-// stream is the name under which streams know a playlist, or look for a segment.
+// streamName returns the name by which the stream tracker knows the object.
 func (m *meta) streamName() string { return m.key().Stream() }
 
-// noticed tells the streams that somebody asks for something of theirs, and has
-// what follows fetched. It is called once a second for each object at most.
+// onAccess marks the object's stream as watched and prefetches the next segments. It is called at most once a second
+// per object.
 func (c *Cache) onAccess(o *object, m *meta, now time.Time) {
 	if !c.hasMediaRules(m.Class) {
 		return
@@ -216,13 +221,12 @@ func (c *Cache) onAccess(o *object, m *meta, now time.Time) {
 	}
 }
 
-// frozen reports whether an answer with a live playlist is to be refused because
-// the stream stands still.
+// isRejectedAsFrozen reports whether -cache.frozen requires a 404 because the live playlist has stopped advancing.
 func (c *Cache) isRejectedAsFrozen(m *meta, now time.Time) bool {
 	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.streams.IsFrozen(m.streamName(), now)
 }
 
-// standing are the live playlists in use that do not move.
+// frozenPlaylists returns the names of the live playlists in use that have stopped advancing.
 func (l *liveStreams) frozenPlaylists(now time.Time) (names []string) {
 	for _, name := range l.streams.Paths() {
 		if l.streams.IsFrozen(name, now) {

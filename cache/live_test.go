@@ -20,15 +20,14 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// old is the age at which a playlist of live is asked for again.
+// playlistExpiry is the age at which a liveOrigin playlist is stale.
 const playlistExpiry = 500*time.Millisecond + 1
 
-// live is a live origin: a playlist of three segments, the first of which is
-// number first; what it lists is there.
+// A liveOrigin serves a live playlist of three segments, numbered from first, and those segments.
 type liveOrigin struct {
 	first atomic.Int64
 	ended atomic.Bool
-	epoch atomic.Value // what segments say
+	epoch atomic.Value // a string that is included in each segment's body
 }
 
 func newLiveOrigin(first int64) *liveOrigin {
@@ -62,8 +61,8 @@ func (l *liveOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	fmt.Fprintf(w, "segment %d of life %s", n, l.epoch.Load())
 }
 
-// A live playlist is asked for once in half a target duration, though the origin
-// says no-cache; segments, of which it says nothing, are stored.
+// A live playlist is fetched once per half target duration despite no-cache. Segments without caching headers are
+// stored.
 func TestLivePlaylist(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		l := newLiveOrigin(10)
@@ -76,7 +75,7 @@ func TestLivePlaylist(t *testing.T) {
 		r.expectOriginRequests("/live/seg12.ts", 1)
 		time.Sleep(playlistExpiry)
 		r.get("/live/index.m3u8?token=abc")
-		synctest.Wait() // it may be asked for while the old one is served
+		synctest.Wait() // the fill may still be running
 		r.expectOriginRequests("/live/index.m3u8", 2)
 		for _, req := range r.origin.requests("") {
 			if req.URL.RawQuery != "" {
@@ -86,13 +85,13 @@ func TestLivePlaylist(t *testing.T) {
 	})
 }
 
-// What is not there yet is not asked for again, until the playlist lists it.
+// A 404 for a future segment is cached until the playlist lists that segment.
 func TestCached404EndsWhenSegmentIsListed(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		l := newLiveOrigin(10)
 		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 		r.get("/live/index.m3u8")
-		synctest.Wait() // until it has been read
+		synctest.Wait() // let the playlist's fill end
 		for range 3 {
 			r.expect(r.get("/live/seg13.ts"), 404, "*", "")
 		}
@@ -111,7 +110,7 @@ func TestNewestSegmentIsPrefetched(t *testing.T) {
 		l := newLiveOrigin(10)
 		r := startCache(t, l.ServeHTTP)
 		r.get("/live/index.m3u8")
-		synctest.Wait() // until it has been read
+		synctest.Wait() // let the playlist's fill end
 		r.get("/live/seg12.ts")
 		l.first.Store(11)
 		time.Sleep(playlistExpiry)
@@ -124,8 +123,7 @@ func TestNewestSegmentIsPrefetched(t *testing.T) {
 	})
 }
 
-// Whoever plays from some segments behind the live edge, or something stored, finds the
-// very next segment.
+// A request for a segment behind the live edge, or sequential requests for a VOD playlist, prefetch the next segment.
 func TestFollowingSegmentIsPrefetched(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		for _, ended := range []bool{false, true} {
@@ -133,9 +131,9 @@ func TestFollowingSegmentIsPrefetched(t *testing.T) {
 			l.ended.Store(ended)
 			r := startCache(t, l.ServeHTTP)
 			r.get("/live/index.m3u8")
-			synctest.Wait() // until it has been read
+			synctest.Wait() // let the playlist's fill end
 			r.get("/live/seg10.ts")
-			if ended { // one alone may be a seek
+			if ended { // a single request may be a seek
 				r.expectOriginRequests("/live/seg11.ts", 0)
 				r.get("/live/seg11.ts")
 			}
@@ -146,7 +144,7 @@ func TestFollowingSegmentIsPrefetched(t *testing.T) {
 			synctest.Wait()
 			r.expectOriginRequests(next, 1)
 			if !ended {
-				r.expectOriginRequests("/live/seg12.ts", 0) // that is for whoever asks for 11
+				r.expectOriginRequests("/live/seg12.ts", 0) // prefetched only when a viewer requests segment 11
 			}
 			r.expect(r.get(next), 200, "*", "")
 			r.expectOriginRequests(next, 1)
@@ -154,14 +152,14 @@ func TestFollowingSegmentIsPrefetched(t *testing.T) {
 	})
 }
 
-// What the edge asks for by itself it asks of the viewers' host, and finds again.
+// A prefetch uses the viewer's Host, and is cached under it.
 func TestPrefetchKeepsHost(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		const host = "tv.example:8080"
 		l := newLiveOrigin(10)
 		r := startCacheWith(t, keepHost, l.ServeHTTP)
 		r.get("/live/index.m3u8", "Host", host)
-		synctest.Wait() // until it has been read
+		synctest.Wait() // let the playlist's fill end
 		r.get("/live/seg12.ts", "Host", host)
 		l.first.Store(11)
 		time.Sleep(playlistExpiry)
@@ -177,18 +175,21 @@ func TestPrefetchKeepsHost(t *testing.T) {
 	})
 }
 
-// Two hosts that have a playlist of one path have two streams.
+// Playlists with the same path on different hosts are separate streams.
 func TestStreamsOfTwoHosts(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		lives := map[string]*liveOrigin{"one.example": newLiveOrigin(10), "two.example": newLiveOrigin(500)}
-		r := startCacheWith(t, keepHost, func(w http.ResponseWriter, req *http.Request) { lives[req.Host].ServeHTTP(w, req) },
+		r := startCacheWith(t, keepHost, func(w http.ResponseWriter, req *http.Request) {
+			lives[req.Host].ServeHTTP(w, req)
+		},
 			func(o *Options) { o.Prefetch = 0 })
 		for range 2 {
 			for host, l := range lives {
 				first := l.first.Add(1)
 				time.Sleep(playlistExpiry)
 				proxytest.WaitFor(t, "the playlist has moved", func() bool {
-					return strings.Contains(r.get("/live/index.m3u8", "Host", host).body, fmt.Sprintf("seg%d.ts", first+2))
+					return strings.Contains(r.get("/live/index.m3u8", "Host", host).body,
+						fmt.Sprintf("seg%d.ts", first+2))
 				})
 			}
 		}
@@ -198,16 +199,15 @@ func TestStreamsOfTwoHosts(t *testing.T) {
 	})
 }
 
-// An encoder that is stopped ends its playlist; when it is back viewers see it, and
-// not an hour later.
+// An ended playlist that was live gets a short lifetime, so that viewers notice when the encoder resumes.
 func TestEndedStreamResumes(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		for _, first := range []int64{0, 7} { // known as live before, or to be seen from its numbers
+		for _, first := range []int64{0, 7} { // either seen live before, or recognized by its nonzero sequence number
 			l := newLiveOrigin(first)
 			r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 			if first == 0 {
 				r.get("/live/index.m3u8")
-				synctest.Wait() // until it has been read
+				synctest.Wait() // let the playlist's fill end
 			}
 			l.ended.Store(true)
 			time.Sleep(playlistExpiry)
@@ -223,8 +223,8 @@ func TestEndedStreamResumes(t *testing.T) {
 	})
 }
 
-// A file that no playlist lists, and of which the origin says nothing, may be
-// replaced: it is stored, but not for a day, and a reload asks.
+// An unlisted media file without caching headers may be replaced, so it is cached for only an hour, and a forced reload
+// refetches it.
 func TestUnlistedMedia(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, countingOrigin(nil))
@@ -234,15 +234,14 @@ func TestUnlistedMedia(t *testing.T) {
 	})
 }
 
-// An encoder that starts again uses its names again: what they meant is not
-// served any more.
+// After an encoder restart, reused segment names are not served from the cache.
 func TestRestart(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		l := newLiveOrigin(0)
 		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 		l.first.Store(5)
 		r.get("/live/index.m3u8")
-		synctest.Wait() // until it has been read
+		synctest.Wait() // let the playlist's fill end
 		for n := 5; n < 8; n++ {
 			r.get(fmt.Sprintf("/live/seg%d.ts", n))
 		}
@@ -275,8 +274,7 @@ func TestFrozenStream(t *testing.T) {
 	})
 }
 
-// lowLatency answers blocking reloads when the part is there, as gohlslib does:
-// no-cache, no ETag.
+// lowLatencyOrigin serves an LL-HLS playlist with blocking reloads. Like gohlslib, it sends no-cache and no ETag.
 func lowLatencyOrigin(parts *atomic.Int64, wake *sync.Cond) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		msn, part, _, ok := media.ParseBlockingReload(req.URL.RawQuery)
@@ -299,8 +297,8 @@ func lowLatencyOrigin(parts *atomic.Int64, wake *sync.Cond) http.HandlerFunc {
 	}
 }
 
-// Blocking reloads of many are one each for what they wait for; who waits for what
-// is there already is answered at once.
+// Blocking reloads for the same part share one origin request. Those that the newest cached playlist satisfies are
+// served from it.
 func TestBlockingReload(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var parts atomic.Int64
@@ -325,7 +323,7 @@ func TestBlockingReload(t *testing.T) {
 		wake.Broadcast()
 		wg.Wait()
 		r.expectOriginRequests("", 2)
-		r.expect(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=2"), 200, "*", "hit") // the last answer has part 6, too
+		r.expect(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=2"), 200, "*", "hit") // the last response also has part 6
 		r.expect(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=0"), 200, "*", "hit")
 		r.expectOriginRequests("", 2)
 		if got := r.origin.requests("")[1].URL.RawQuery; got != "_HLS_msn=2&_HLS_part=1" {
@@ -334,8 +332,7 @@ func TestBlockingReload(t *testing.T) {
 	})
 }
 
-// Who reloads a playlist by hand gets one that others get as well, also where blocking requests have
-// brought a newer one under another name.
+// A plain reload is served from the playlist that a blocking reload fetched, but one with no-cache goes to the origin.
 func TestReloadOfLowLatency(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var parts atomic.Int64
@@ -347,13 +344,14 @@ func TestReloadOfLowLatency(t *testing.T) {
 	})
 }
 
-// What a playlist means for what is stored is known before anybody gets that playlist.
+// Segments are invalidated before any viewer can get the playlist that reveals the restart.
 func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var first atomic.Int64
 		first.Store(1000)
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-			serveText(fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:2,\n%[1]d.ts\n", first.Load()))(w, req)
+			serveText(fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:2,\n%[1]d.ts\n",
+				first.Load()))(w, req)
 		}, func(o *Options) { o.Prefetch = 0 })
 		r.get("/live/i.m3u8")
 		before, _ := r.store.table.find("/live/i.m3u8", nil)
@@ -364,7 +362,8 @@ func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 			}
 			drawn++
 			now, _ := r.store.table.find("/live/i.m3u8", nil)
-			if latest, _ := r.live.getLatest("/live/i.m3u8"); now != nil && now != before || latest != nil && latest != before {
+			if latest, _ := r.live.getLatest("/live/i.m3u8"); now != nil && now != before ||
+				latest != nil && latest != before {
 				t.Error("the new playlist is there already")
 			}
 			return nil
@@ -378,12 +377,14 @@ func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 	})
 }
 
-// However many folders an MPD has its segments in, what is stored is gone through once.
+// markStale scans the table once, however many segment directories an MPD has.
 func TestMarkStaleScansTableOnce(t *testing.T) {
 	c := &Cache{store: &storage{table: newObjectTable()}}
 	for n := range 1000 {
 		o := &object{store: c.store}
-		o.meta.Store(&meta{Meta: store.Meta{Key: fmt.Sprintf("/vod/%d.m4s", n)}, Path: "/vod/1.m4s", Class: media.Segment})
+		o.meta.Store(&meta{
+			Meta: store.Meta{Key: fmt.Sprintf("/vod/%d.m4s", n)}, Path: "/vod/1.m4s", Class: media.Segment,
+		})
 		c.store.table.insert(o, nil)
 	}
 	var dirs []keys.Target

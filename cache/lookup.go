@@ -8,26 +8,26 @@ import (
 	"weir/cache/rules"
 )
 
-// A question is what decides whether a request is answered from what is stored.
+// A lookupRequest holds the parts of a request that select a cached object.
 type lookupRequest struct {
 	key        keys.Key
 	path       string // canonical
 	directives rules.Directives
-	req        *http.Request // nil: it is plain (proxy.Plain), and nobody has read its other fields
+	req        *http.Request // nil on the fast path, where headers are not parsed
 }
 
-// A finding is what is stored for a question.
+// A lookupResult is the cached object for a request, and how it may be used.
 type lookupResult struct {
-	object           *object // nil: nothing
+	object           *object // nil on a miss
 	meta             *meta
-	usability        rules.Usability // whether the answer may be this object: Spent if the origin is to be asked first
-	uncacheableUntil time.Time       // until then, requests of this key go on by themselves
+	usability        rules.Usability // MustValidate unless the object may be served
+	uncacheableUntil time.Time       // until then, requests for this key bypass the cache
 }
 
 var noDirectives = rules.Directives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
 
-// decide finds what is stored for a question, and says whether that may be the answer. It does not wait for
-// a plain one: what has to be read from the disk first is not found.
+// lookup finds the cached object for q and decides whether it may be served. On the fast path it never blocks, so it
+// misses objects whose metadata is only on disk.
 func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 	var viewerHeader http.Header
 	if q.req == nil {
@@ -36,16 +36,18 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 		viewerHeader = q.req.Header
 		f.object, f.meta, f.uncacheableUntil = c.find(q.key, q.req, q.directives, now)
 	}
-	if f.object != nil && !c.isRangePastEnd(f.meta, viewerHeader, q.directives) && c.canServe(q.key, f.meta, viewerHeader) {
+	if f.object != nil && !c.isRangePastEnd(f.meta, viewerHeader, q.directives) &&
+		c.canServe(q.key, f.meta, viewerHeader) {
 		f.usability = f.meta.Verdict.Usability(f.meta.age(now), q.directives)
 	}
 	return f
 }
 
-// find returns what is stored for a request, and until when its key is not shared. What is of another key is
-// of use only as it is.
+// find returns the cached object for a request, and until when its key is marked uncacheable. A playlist cached under
+// another key is returned only if it needs no validation, because a fill for this key could not refresh it.
 func (c *Cache) find(k keys.Key, req *http.Request, d rules.Directives, now time.Time) (*object, *meta, time.Time) {
-	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil && m.Verdict.Usability(m.age(now), d) != rules.MustValidate {
+	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil &&
+		m.Verdict.Usability(m.age(now), d) != rules.MustValidate {
 		return o, m, time.Time{}
 	}
 	o, uncacheableUntil := c.store.findOrLoad(k.ID, req.Header)
@@ -58,7 +60,8 @@ func (c *Cache) find(k keys.Key, req *http.Request, d rules.Directives, now time
 	return o, o.meta.Load(), uncacheableUntil
 }
 
-// findForAll returns what every request of a key gets, whatever its fields say; nil if that depends on them.
+// findInvariant returns the object that every request for the key gets, or nil if the choice depends on request
+// headers.
 func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *meta) {
 	o, m := c.newerVersion(q.key, q.path, nil, now)
 	if o == nil {

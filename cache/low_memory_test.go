@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// begin asks for each path and leaves the answers unread.
+// startDownloads requests all paths concurrently, and returns the responses with their bodies unread.
 func (r *testCache) startDownloads(paths []string) []*http.Response {
 	r.t.Helper()
 	to := r.client.Transport.(*http.Transport)
 	to.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 		if err == nil {
-			err = c.(*net.TCPConn).SetReadBuffer(32 << 10) // or the system reads on for them
+			err = c.(*net.TCPConn).SetReadBuffer(32 << 10) // keeps the kernel from buffering the whole body
 		}
 		return c, err
 	}
@@ -42,7 +42,7 @@ func (r *testCache) startDownloads(paths []string) []*http.Response {
 	return answers
 }
 
-// end reads all answers at once, and checks that they are whole.
+// finishDownloads reads all responses concurrently, and checks that each body equals want.
 func (r *testCache) finishDownloads(answers []*http.Response, want string) {
 	r.t.Helper()
 	var viewers sync.WaitGroup
@@ -50,14 +50,15 @@ func (r *testCache) finishDownloads(answers []*http.Response, want string) {
 		viewers.Go(func() {
 			defer res.Body.Close()
 			if n, err := matchingPrefix(res.Body, want); err != nil || n != len(want) {
-				r.t.Errorf("%s: %d bytes are as they should be, %v, want all %d (%s)", res.Request.URL.Path, n, err, len(want), res.Header["Cache-Status"])
+				r.t.Errorf("%s: %d bytes are as they should be, %v, want all %d (%s)", res.Request.URL.Path, n, err,
+					len(want), res.Header["Cache-Status"])
 			}
 		})
 	}
 	viewers.Wait()
 }
 
-// compare reads a body to its end, and returns how much of it is as wanted, without holding it.
+// matchingPrefix reads body without buffering it, and returns how many bytes matched want.
 func matchingPrefix(body io.Reader, want string) (same int, err error) {
 	buf := make([]byte, 32<<10)
 	for {
@@ -75,7 +76,7 @@ func matchingPrefix(body io.Reader, want string) (same int, err error) {
 	}
 }
 
-// films are paths, some of them several times.
+// videoPaths returns n paths that cycle through the given number of distinct files.
 func videoPaths(n, of int) (paths []string) {
 	for i := range n {
 		paths = append(paths, fmt.Sprintf("/film%d.mp4", i%of))
@@ -83,7 +84,7 @@ func videoPaths(n, of int) (paths []string) {
 	return paths
 }
 
-// plainFile serves a body without ranges; in pieces it does not say how long it is.
+// serveWithoutRanges serves body without range support and, if the flag is set, without Content-Length.
 func serveWithoutRanges(body string, sliceable bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
@@ -100,7 +101,7 @@ func serveWithoutRanges(body string, sliceable bool) http.HandlerFunc {
 	}
 }
 
-// However little RAM there is for all who watch, an answer that has begun ends whole.
+// A response that has begun completes, even if the RAM tier is far too small for all viewers.
 func TestResponsesCompleteWithLowMemory(t *testing.T) {
 	t.Parallel()
 	f := func(name string, size int, serve func(body string) http.HandlerFunc) {
@@ -116,7 +117,7 @@ func TestResponsesCompleteWithLowMemory(t *testing.T) {
 	f("of unknown length", 3<<20, func(body string) http.HandlerFunc { return serveWithoutRanges(body, true) })
 }
 
-// useIn has an object read in another second than this one.
+// touchAt reads the start of the object as if at the given Unix time.
 func (o *object) touchAt(t *testing.T, second int) {
 	o.Touch(time.Unix(int64(second), 0))
 	r := o.NewReader(0, -1)
@@ -128,7 +129,7 @@ func (o *object) touchAt(t *testing.T, second int) {
 	p.Close()
 }
 
-// Viewers who take long for large files take no RAM from what everybody asks for.
+// Slow viewers of large files do not evict popular objects.
 func TestSlowViewersDoNotEvictHotObjects(t *testing.T) {
 	t.Parallel()
 	video, hot := randomBytes(3<<20), randomBytes(200_000)
@@ -145,13 +146,13 @@ func TestSlowViewersDoNotEvictHotObjects(t *testing.T) {
 			r.expect(r.get(fmt.Sprintf("/hot%d.ts", i)), 200, hot, status)
 		}
 	}
-	for second := range 4 { // the index counts no more than one use in each
+	for second := range 4 { // the index counts at most one access per second
 		all("")
 		r.store.table.each(func(o *object) bool { o.touchAt(t, second); return true })
 	}
 	watching := r.startDownloads(videoPaths(40, 40))
 	all("; hit")
-	for i := range 40 { // what comes meanwhile
+	for i := range 40 { // a scan of objects that are requested once
 		r.expect(r.get(fmt.Sprintf("/once%d.ts", i)), 200, hot, "")
 	}
 	r.finishDownloads(watching, video)

@@ -11,51 +11,55 @@ import (
 	"weir/cache/store"
 )
 
-// A meta is all that is known of an object but its bytes. It never changes: a
-// 304 makes a new one. It is the Record of the disk tier.
+// A meta is the immutable metadata of an object; a 304 produces a new one. The disk tier stores it as JSON, so the
+// field names are part of the file format.
 type meta struct {
-	store.Meta               // its Key is that of keys.Rules, and Answered when the origin had last answered about it
-	Path       string        // what the origin is asked for
-	Query      string        // as it goes upstream
-	Host       string        // as well, if it is part of the key
-	Vary       []string      // the request fields that chose it
-	Asks       http.Header   // those fields
-	Variant    string        // what they said (rules.VariantOf)
-	Status     int           // 200, or what else was stored
-	Header     http.Header   // as the viewer gets it, see rules.Storable; shared, never changed
-	Asked      time.Time     // when the origin was last asked about it
-	Age        time.Duration // rules.InitialAge, of the moment of Answered
+	store.Meta               // Key is the key ID; Answered is the time of the last origin response
+	Path       string        // the name that is requested from the origin; see keys.NameOf
+	Query      string        // the query that is sent upstream
+	Host       string        // the Host that is sent upstream, if it is part of the key
+	Vary       []string      // names of the request headers that select this variant
+	Asks       http.Header   // the values of those headers in the fill
+	Variant    string        // those values, normalized by rules.VariantOf
+	Status     int           // HTTP status code
+	Header     http.Header   // response headers (see rules.Storable); shared, so never modified
+	Asked      time.Time     // time of the last origin request
+	Age        time.Duration // age at the time of Answered; see rules.InitialAge
 	Verdict    rules.Verdict
 	Class      media.Class
 	Tags       []string
-	Written    bool // Key, Path and Query are as a viewer wrote them; older versions had one form for all, see older_versions.go
+	Written    bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
 }
 
-// age is current_age (RFC 9111 §4.2.3).
+// age returns the current_age of the response (RFC 9111 §4.2.3).
 func (m *meta) age(now time.Time) time.Duration { return m.Age + max(0, now.Sub(m.Answered)) }
 
-// secretWords stand in the names of fields by which viewers are let in.
-var credentialWords = []string{"token", "auth", "key", "secret", "signature", "ticket", "password", "credential", "session", "account"}
+// credentialWords are substrings of header names that suggest a credential.
+var credentialWords = []string{
+	"token", "auth", "key", "secret", "signature", "ticket", "password", "credential", "session", "account",
+}
 
-// credential reports whether a field other than Cookie is likely to let one viewer in.
+// isCredentialHeader reports whether a header other than Cookie probably carries a viewer's credential.
 func isCredentialHeader(name string) bool {
-	if isStrippedHeader(name) || slices.Contains(irrelevantHeaders, name) || strings.HasPrefix(name, "Sec-") || strings.HasPrefix(name, "Proxy-") {
+	if isStrippedHeader(name) || slices.Contains(irrelevantHeaders, name) || strings.HasPrefix(name, "Sec-") ||
+		strings.HasPrefix(name, "Proxy-") {
 		return false
 	}
 	name = strings.ToLower(name)
 	return slices.ContainsFunc(credentialWords, func(word string) bool { return strings.Contains(name, word) })
 }
 
-// personal reports whether what is known of an object has what lets one viewer in: that is
-// neither shown nor written to disk.
+// hasCredentials reports whether the metadata contains a viewer's credentials, which are never listed or written to
+// disk.
 func (m *meta) hasCredentials() bool { return slices.ContainsFunc(m.Vary, m.isSecretHeader) }
 
-// hides: cookies that an origin itself varies by were always stored.
+// isSecretHeader reports whether the value of a Vary header must be kept secret. A cookie counts only for media, where
+// the edge added it to Vary. For other objects, the origin chose to vary by it.
 func (m *meta) isSecretHeader(name string) bool {
 	return isCredentialHeader(name) || name == "Cookie" && m.Class != media.Other
 }
 
-// shownVariant is the variant as operators read it.
+// redactedVariant returns the variant for the admin API, with credentials removed.
 func (m *meta) redactedVariant() string {
 	if !m.hasCredentials() {
 		return m.Variant

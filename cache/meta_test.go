@@ -12,7 +12,7 @@ import (
 	"weir/cache/store"
 )
 
-// fillValue sets everything in v to something that is not its zero value.
+// fillValue sets every field of v to a nonzero value.
 func fillValue(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -33,7 +33,7 @@ func fillValue(v reflect.Value) {
 		fillValue(value)
 		v.SetMapIndex(key, value)
 	case reflect.String:
-		v.SetString("caf\xe9\x00<&>\u2028") // not UTF-8, and what JSON escapes
+		v.SetString("caf\xe9\x00<&>\u2028") // invalid UTF-8, and characters that JSON escapes
 	case reflect.Bool:
 		v.SetBool(true)
 	case reflect.Uint8, reflect.Uint64:
@@ -45,7 +45,7 @@ func fillValue(v reflect.Value) {
 	}
 }
 
-// Everything in a meta comes back from a file, also what was added to it after this was written.
+// Every field of meta survives a round trip through a file, including fields added later.
 func TestMetaRoundTrip(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "meta")
 	f := func(m meta) {
@@ -65,7 +65,7 @@ func TestMetaRoundTrip(t *testing.T) {
 	f(full)
 }
 
-// The names in files stay what they are, whatever they are called here.
+// The JSON names in files do not follow renamed Go fields.
 func TestMetaNames(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "meta")
 	if err := os.WriteFile(file, []byte(`{"ID":1,"Slice":7,"Verdict":{"Why":"no lifetime"}}`), 0o600); err != nil {

@@ -9,7 +9,7 @@ import (
 	"weir/cache/store"
 )
 
-// An object is a stored answer, or one that is being stored: what is known of it (meta), and its bytes.
+// An object is a cached response, complete or still filling: its metadata and its body.
 type object struct {
 	store.Object
 	store  *storage
@@ -26,13 +26,13 @@ func newObject(s *storage, m *meta) *object {
 
 var _ store.ObjectInfo = (*object)(nil)
 
-// Record implements store.Description.
+// Record implements store.ObjectInfo.
 func (o *object) Record() store.Record { return o.meta.Load() }
 
-// Ended implements store.Description.
+// Ended implements store.ObjectInfo.
 func (o *object) Ended(size int64) { o.update(func(m *meta) { m.Size = size }) }
 
-// Weight implements store.Description.
+// Weight implements store.ObjectInfo.
 func (o *object) Weight() int64 {
 	m := o.meta.Load()
 	size := 1024 + 2*len(m.Key) + len(m.Query) + len(m.Host) + len(m.Variant) + 16*(len(m.Tags)+len(m.Vary))
@@ -50,25 +50,25 @@ func headerWeight(h http.Header) (size int) {
 	return size
 }
 
-// Durable implements store.Description.
+// Durable implements store.ObjectInfo.
 func (o *object) Durable() bool { return o.meta.Load().isDurable() }
 
-// Lasting implements store.Description.
+// Lasting implements store.ObjectInfo.
 func (o *object) Lasting() bool {
 	m := o.meta.Load()
 	return m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil
 }
 
-// Endless implements store.Description.
+// Endless implements store.ObjectInfo.
 func (o *object) Endless() bool { return o.meta.Load().mayBeBroadcast() }
 
-// durable reports whether an object is worth a file: live playlists are gone
-// before it is written.
+// isDurable reports whether the object should be written to disk. Live manifests are not, because they expire too soon.
 func (m *meta) isDurable() bool {
-	return m.Status == http.StatusOK && !m.hasCredentials() && m.Class != media.LivePlaylist && m.Class != media.LiveMPD && (m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil)
+	return m.Status == http.StatusOK && !m.hasCredentials() && m.Class != media.LivePlaylist &&
+		m.Class != media.LiveMPD && (m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil)
 }
 
-// update replaces the meta; it returns the new one.
+// update atomically replaces the metadata with a changed copy, and returns that copy.
 func (o *object) update(change func(m *meta)) *meta {
 	for {
 		old := o.meta.Load()
@@ -83,11 +83,11 @@ func (o *object) update(change func(m *meta)) *meta {
 	}
 }
 
-// matches reports whether the object answers a request of its key.
+// matches reports whether a request with these headers selects this variant.
 func (o *object) matches(req http.Header) bool {
 	m := o.meta.Load()
 	return len(m.Vary) == 0 || rules.VariantOf(m.Vary, req) == m.Variant
 }
 
-// size is the size of the object, -1 if it is not known yet.
+// size returns the size of the body, or -1 if it is not known yet.
 func (o *object) size() int64 { return o.meta.Load().Size }

@@ -10,21 +10,21 @@ import (
 	"weir/proxy/playlist"
 )
 
-// minPacked is the shortest playlist that is compressed, in bytes. The usual live one is
-// shorter: it fits one packet as it is.
+// minGzipSize is the smallest playlist, in bytes, that is compressed. A typical live playlist is smaller, and fits in
+// one packet anyway.
 const minGzipSize = 4 << 10
 
-// packs reports whether viewers who take gzip get an object compressed: a playlist, if
-// nobody forbids it.
+// canGzip reports whether the object is a playlist or MPD that the edge may compress.
 func (c *Cache) canGzip(m *meta) bool {
-	return m.Class.IsManifest() && c.hasMediaRules(m.Class) && m.Status == http.StatusOK && m.Header["Content-Encoding"] == nil && !rules.HasNoTransform(m.Header)
+	return m.Class.IsManifest() && c.hasMediaRules(m.Class) && m.Status == http.StatusOK &&
+		m.Header["Content-Encoding"] == nil && !rules.HasNoTransform(m.Header)
 }
 
-// long reports whether it is worth it.
+// isGzipSize reports whether the object's size makes compression worthwhile.
 func (m *meta) isGzipSize() bool { return m.Size >= minGzipSize && m.Size <= playlist.MaxSize }
 
-// pack makes the answer a compressed one, if the viewer takes it and it is worth it. The
-// chunk is to be dropped then.
+// selectGzip switches b to the gzip variant if the viewer accepts it and it is available. If it returns true, the
+// caller must unpin b.gzipped.
 func (v *viewerRequest) selectGzip(b *responseBody, m *meta) bool {
 	if !m.isGzipSize() || !v.c.canGzip(m) || !strings.Contains(rules.NormalizeAcceptEncoding(v.req.Header), "gzip") {
 		return false
@@ -36,7 +36,7 @@ func (v *viewerRequest) selectGzip(b *responseBody, m *meta) bool {
 	return true
 }
 
-// sendPacked writes header and body.
+// sendGzipped writes the header and the compressed body.
 func (v *viewerRequest) sendGzipped(m *meta, b *responseBody, now time.Time) (done bool) {
 	out := bodyWriter{viewerRequest: v}
 	out.extendDeadline()

@@ -4,14 +4,14 @@ import (
 	"time"
 )
 
-// Objects that are on the disk only, and that nobody has asked for lately, are lulled: the table forgets them, and the
-// disk keeps a note. Whoever looks for one has it roused first.
+// An idle object that is only on disk gets unloaded: it leaves the table, and the disk tier keeps a small stub. A
+// lookup loads the stubs of its key again.
 
-// lullLooks is how many objects are looked at in a second: most may be in RAM.
+// maxUnloadChecks bounds how many objects unloadIdle examines per call. Most of them may be in RAM and not eligible.
 const maxUnloadChecks = 1 << 14
 
-// knownMost is how many objects on the disk are known whole though nobody needs them: a sixty-fourth of the RAM
-// tier, at 2 KiB each.
+// loadedLimit returns how many objects on disk keep their metadata in memory while idle: a 64th of the RAM tier, at 2
+// KiB each.
 func (o *Options) loadedLimit() int {
 	if o.maxLoaded > 0 {
 		return o.maxLoaded
@@ -19,18 +19,18 @@ func (o *Options) loadedLimit() int {
 	return max(int(o.Memory)/64/2048, 1024)
 }
 
-// rouse makes objects of a key known again of which there are only notes, and of those that are the same key
-// written in another way. It reads files, so no lock is held. It reports whether there were any.
+// loadStubs loads the unloaded objects of a key and of its equivalent spellings, and reports whether there were any. It
+// reads files, so no lock may be held.
 func (s *storage) loadStubs(id string) bool {
 	return s.tiers.Disk != nil && s.tiers.Disk.LoadStubs(id)
 }
 
-// sleeps reports whether there is a note of a key.
+// hasStub reports whether the key has an unloaded object on disk.
 func (s *storage) hasStub(id string) bool {
 	return s.tiers.Disk != nil && s.tiers.Disk.HasStub(id)
 }
 
-// lull has the disk keep notes of what is not needed, as long as too much is known.
+// unloadIdle unloads idle objects while more than the limit are loaded.
 func (s *storage) unloadIdle(now time.Time) {
 	for looked, turn := 0, 0; turn < tableShards && looked < maxUnloadChecks && s.tiers.Disk.ShouldUnload(); turn++ {
 		all := s.table.shards[s.unloadCursor%tableShards].list()
@@ -42,7 +42,8 @@ func (s *storage) unloadIdle(now time.Time) {
 	}
 }
 
-// roused returns what an object is now: another one if it has been lulled, and nil if it has gone since.
+// reload returns o or, if o has been unloaded, a newly loaded object for the same files. It returns nil if the files
+// are gone.
 func (o *object) reload() *object {
 	if !o.IsUnloaded() {
 		return o

@@ -13,17 +13,18 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// sleepers starts a cache on a folder of n small files, of which it knows few whole.
+// startCacheWithStubs starts a cache on dir that keeps almost all objects as stubs, and waits for the scan.
 func startCacheWithStubs(t *testing.T, dir string, serve http.HandlerFunc, change ...func(*Options)) *testCache {
 	t.Helper()
-	r := startCache(t, serve, append([]func(*Options){func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 64<<20, 1 }}, change...)...)
+	r := startCache(t, serve,
+		append([]func(*Options){func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 64<<20, 1 }}, change...)...)
 	<-r.store.tiers.Disk.Scanned()
 	return r
 }
 
 func pathOfStored(i int) string { return storedMeta(i).Path }
 
-// Of what the folder has only notes are kept, and it is served all the same.
+// Objects that the scan keeps as stubs are counted, listed and served.
 func TestStubsAreServed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -35,7 +36,7 @@ func TestStubsAreServed(t *testing.T) {
 	if n := r.Status().(Status).Objects; n != 50 {
 		t.Errorf("%d objects, want 50", n)
 	}
-	proxytest.WaitFor(t, "operators see all", func() bool { // a busy machine may have read only some in time
+	proxytest.WaitFor(t, "operators see all", func() bool { // on a busy machine, the listing may time out
 		objects, more := r.listObjects("/site/", 100)
 		if !more && (len(objects) != 50 || objects[49].Disk != 4) {
 			t.Fatalf("operators see %d objects, the last one %+v", len(objects), objects[len(objects)-1])
@@ -53,7 +54,7 @@ func TestStubsAreServed(t *testing.T) {
 	}
 }
 
-// lullAll has notes kept of all that is on the disk, as if nobody had asked for anything for a while.
+// unloadAll unloads every object on disk, as if it had been idle for an hour.
 func (r *testCache) unloadAll() {
 	r.emptyRAM()
 	r.store.table.each(func(o *object) bool {
@@ -62,7 +63,7 @@ func (r *testCache) unloadAll() {
 	})
 }
 
-// What has been asked for becomes a note again, and comes back with what has become of it since the start.
+// An object can be unloaded and loaded repeatedly without another origin request.
 func TestObjectsUnloadAndReload(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -84,13 +85,15 @@ func TestObjectsUnloadAndReload(t *testing.T) {
 	})
 }
 
-// Lookups, lulls, purges and evictions at once leave table, index and disk of one mind.
+// Concurrent lookups, unloads, purges and removals leave the table, the index and the directory consistent.
 func TestConcurrentUnloadKeepsDiskConsistent(t *testing.T) {
 	t.Parallel()
 	const files = 64
 	dir := t.TempDir()
 	populateDisk(t, dir, files)
-	r := startCacheWithStubs(t, dir, serveText("new!", "Cache-Control", "max-age=600"), func(o *Options) { o.Disk = 16 << 20 })
+	r := startCacheWithStubs(t, dir, serveText("new!", "Cache-Control", "max-age=600"), func(o *Options) {
+		o.Disk = 16 << 20
+	})
 	var all sync.WaitGroup
 	for v := range 4 {
 		all.Go(func() {
@@ -121,17 +124,19 @@ func TestConcurrentUnloadKeepsDiskConsistent(t *testing.T) {
 	}
 }
 
-// agree checks that what is counted, indexed and known is what is in the folder.
+// expectDiskConsistent checks that the disk tier's counts match the files in its directory.
 func (r *testCache) expectDiskConsistent() {
 	r.t.Helper()
 	d := r.store.tiers.Disk
 	proxytest.WaitFor(r.t, "the disk has what it counts", func() bool {
 		files, err := filepath.Glob(filepath.Join(d.Dir(), "??", "*"))
-		return err == nil && d.Used() == int64(len(files))*8<<10 && d.NumLoaded()+d.NumStubs() == len(files) // each object has one
+		// one file per object
+		return err == nil && d.Used() == int64(len(files))*8<<10 && d.NumLoaded()+d.NumStubs() == len(files)
 	})
 }
 
-// A purge by prefix or tag holds for what there is only a note of: at once, after a restart, and until it has gone.
+// A purge by prefix or tag applies to unloaded objects immediately and after a restart, until the sweep has removed
+// them.
 func TestPurgeCoversStubs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -155,7 +160,7 @@ func TestPurgeCoversStubs(t *testing.T) {
 	})
 }
 
-// A restart before the notes have been gone through does not bring back what was purged.
+// A restart before the sweep does not bring purged objects back.
 func TestBansSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

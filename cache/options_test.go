@@ -9,7 +9,7 @@ import (
 	"weir/proxy"
 )
 
-// A size that the machine has no room for is cut to what it has, with a warning.
+// A RAM tier that does not fit the machine is reduced, with a warning.
 func TestMemoryFitsTheMachine(t *testing.T) {
 	f := func(requested, machine, want proxy.Bytes) {
 		t.Helper()
@@ -17,7 +17,8 @@ func TestMemoryFitsTheMachine(t *testing.T) {
 		o := Options{Memory: requested}
 		o.capMemory(int64(machine), zap.New(core))
 		if o.Memory != want || lines.Len() > 0 != (want != requested) {
-			t.Errorf("%v on a machine of %v: %v with %d warnings, want %v", requested, machine, o.Memory, lines.Len(), want)
+			t.Errorf("%v on a machine of %v: %v with %d warnings, want %v", requested, machine, o.Memory,
+				lines.Len(), want)
 		}
 	}
 	f(512<<20, 8<<30, 512<<20)
@@ -27,6 +28,6 @@ func TestMemoryFitsTheMachine(t *testing.T) {
 	f(56<<30, 64<<30, 56<<30)
 	f(64<<30, 64<<30, 56<<30)
 	f(512<<20, 1<<20, 4<<20)
-	f(512<<20, 0, 512<<20) // not known
+	f(512<<20, 0, 512<<20) // memory size unknown
 	f(0, 1<<20, 0)
 }

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// learned is what is known of how origins want to be asked.
+// originHints remembers how the next fills should be requested, based on earlier responses.
 type originHints struct {
-	required       *hashedLRU[requiredHeaders] // by host and folder: what they want to know of viewers
-	decodableUntil *hashedLRU[time.Time]       // until when a key's playlist is asked for in codings that the edge can read
-	changed        *hashedLRU[struct{}]        // keys that unsafe methods have changed, and nobody has asked for since
-	lastWarning    atomic.Int64                // when operators were last told of tokens
+	required       *hashedLRU[requiredHeaders] // by host and directory
+	decodableUntil *hashedLRU[time.Time]       // by key; see decodableOnlyTTL
+	changed        *hashedLRU[struct{}]        // keys invalidated by an unsafe request and not fetched since
+	lastWarning    atomic.Int64                // Unix time of the last warning by warnDroppedQuery
 }
 
-// maxKeys bounds the keys of which something is remembered.
+// maxHintKeys bounds each table of hints per key.
 const maxHintKeys = 4096
 
 func newOriginHints() *originHints {

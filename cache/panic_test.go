@@ -46,8 +46,10 @@ func panicAfterDelay() error {
 	panic("injected")
 }
 
-// newFaultyRig starts a cache with a disk tier and an unarmed faultyUpstream.
-func startFaultyCache(t bubble, after int64, serve http.HandlerFunc) (*testCache, *faultyUpstream, *proxytest.PanicWatcher) {
+// startFaultyCache starts a cache with a disk tier and an unarmed faultyUpstream.
+func startFaultyCache(
+	t bubble, after int64, serve http.HandlerFunc,
+) (*testCache, *faultyUpstream, *proxytest.PanicWatcher) {
 	u, panics := &faultyUpstream{after: after}, proxytest.WatchPanics(t, proxy.ScopeFill)
 	wrap := func(next proxy.Upstream) proxy.Upstream { u.Upstream = next; return u }
 	r := startCacheWith(t, wrap, serve, func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
@@ -107,7 +109,8 @@ func TestPanicInSliceFill(t *testing.T) {
 
 func TestPanicInBackgroundRevalidation(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r, u, panics := startFaultyCache(t, -1, serveText("x", "Cache-Control", "max-age=0, stale-while-revalidate=600"))
+		r, u, panics := startFaultyCache(t, -1,
+			serveText("x", "Cache-Control", "max-age=0, stale-while-revalidate=600"))
 		r.get("/a.txt")
 		u.armed.Store(true)
 		r.expect(r.get("/a.txt"), 200, "x", "detail=stale")

@@ -31,7 +31,9 @@ func TestPingBlocksOnHeldLock(t *testing.T) {
 
 func TestPingIgnoresSlowBanFile(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveText("x", "Cache-Control", "max-age=600"), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 16<<20 })
+		r := startCache(t, serveText("x", "Cache-Control", "max-age=600"), func(o *Options) {
+			o.Dir, o.Disk = t.TempDir(), 16<<20
+		})
 		r.purges.bans.saving <- struct{}{} // as during a write that hangs
 		go r.purge(purge.Order{Prefix: "/old/"})
 		synctest.Wait()

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Who says who they are gets the range that they ask for, the first time too.
+// A request with credentials gets the range that it requested, even on a miss.
 func TestRangeWithCredentials(t *testing.T) {
 	t.Parallel()
 	f := func(path, header string) {
@@ -24,14 +24,14 @@ func TestRangeWithCredentials(t *testing.T) {
 	}
 	f("/stream?id=5", "Cookie")
 	f("/film.mp4", "Authorization")
-	inBubble(t, func(t bubble) { // an origin without ranges is asked once
+	inBubble(t, func(t bubble) { // an origin without range support gets one request
 		r := startCache(t, serveText("0123456789", "Accept-Ranges", "none", "Cache-Control", "private"))
 		r.expect(r.get("/film.mp4", "Authorization", "me", "Range", "bytes=2-3"), 200, "0123456789", "")
 		r.expectOriginRequests("", 1)
 	})
 }
 
-// An origin in trouble is not asked by each of those who wait.
+// When a fill gets a 5xx, its waiters do not each retry the origin.
 func TestOrigin5xxFailsAllWaiters(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -53,7 +53,7 @@ func TestOrigin5xxFailsAllWaiters(t *testing.T) {
 	})
 }
 
-// A page may be public, and the session that comes with it its first viewer's.
+// A public page with Set-Cookie is not shared, because the cookie belongs to one viewer.
 func TestSetCookieOfPublicPageIsNotShared(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -70,20 +70,20 @@ func TestSetCookieOfPublicPageIsNotShared(t *testing.T) {
 	})
 }
 
-// What is compressed is for those who can read it, whether the origin says so or not.
+// A compressed response varies by Accept-Encoding even if the origin omits Vary.
 func TestCompressedWithoutVary(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			if !strings.Contains(req.Header.Get("Accept-Encoding"), "gzip") {
-				io.WriteString(w, "hello") //nolint:errcheck // the edge sees it
+				io.WriteString(w, "hello") //nolint:errcheck // the cache sees a failed write
 				return
 			}
 			w.Header().Set("Content-Encoding", "gzip")
 			z := gzip.NewWriter(w)
-			io.WriteString(z, "hello") //nolint:errcheck // likewise
-			z.Close()                  //nolint:errcheck // likewise
+			io.WriteString(z, "hello") //nolint:errcheck // the cache sees a failed write
+			z.Close()                  //nolint:errcheck // the cache sees a failed write
 		})
 		if got := r.get("/a.txt", "Accept-Encoding", "gzip"); got.Header.Get("Content-Encoding") != "gzip" {
 			t.Errorf("who takes gzip gets %q", got.body)
@@ -93,19 +93,20 @@ func TestCompressedWithoutVary(t *testing.T) {
 	})
 }
 
-// A playlist for which there is too little memory reaches its viewer all the same.
+// A playlist that is too large for the RAM tier still reaches the viewer.
 func TestHugePlaylist(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		text := "#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\na.ts\n", 50_000)
-		r := startCache(t, serveText(text, "Cache-Control", "max-age=600", "Etag", `"a"`, "Accept-Ranges", "bytes"), func(o *Options) { o.Memory = 4 << 20 })
+		r := startCache(t, serveText(text, "Cache-Control", "max-age=600", "Etag", `"a"`, "Accept-Ranges", "bytes"),
+			func(o *Options) { o.Memory = 4 << 20 })
 		for range 2 {
 			r.expect(r.get("/a.m3u8"), 200, text, "")
 		}
 	})
 }
 
-// Events may be far apart.
+// Server-sent events may be further apart than -cache.timeout.
 func TestEventStreamHasNoIdleTimeout(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -113,8 +114,8 @@ func TestEventStreamHasNoIdleTimeout(t *testing.T) {
 			w.Header().Set("Content-Type", "text/event-stream")
 			w.Header().Set("Cache-Control", "no-cache")
 			for range 2 {
-				io.WriteString(w, "data: x\n\n")      //nolint:errcheck // the edge sees it
-				http.NewResponseController(w).Flush() //nolint:errcheck // likewise
+				io.WriteString(w, "data: x\n\n")      //nolint:errcheck // the cache sees a failed write
+				http.NewResponseController(w).Flush() //nolint:errcheck // the cache sees a failed write
 				time.Sleep(2 * testOptions().Timeout)
 			}
 		})

@@ -14,18 +14,18 @@ import (
 	"weir/cache/store"
 )
 
-// purges are the orders to forget, and the ways on which they come.
+// purgeState holds the sources of purges, and the purges that still apply to fills in flight and to unloaded objects.
 type purgeState struct {
-	handler     http.Handler // operators'
+	handler     http.Handler // the admin API
 	broadcaster *purge.Broadcaster
-	bans        *banList     // nil without a disk
-	lastPurge   atomic.Int64 // when something was purged last, Unix ns
+	bans        *banList     // nil without a disk tier
+	lastPurge   atomic.Int64 // Unix nanoseconds
 
 	mu     sync.Mutex
-	recent []purgeRule // the newest last; replaced, never changed
+	recent []purgeRule // newest last; copy-on-write
 }
 
-// An operatorsView is what operators see of the cache, and do to it.
+// An adminStore adapts a Cache to purge.Store.
 type adminStore struct{ c *Cache }
 
 var _ purge.Store = adminStore{}
@@ -38,15 +38,15 @@ func (s adminStore) Look(prefix string, limit int) ([]purge.Object, bool) {
 	return s.c.listObjects(prefix, limit)
 }
 
-// soften makes an object one that must be validated before it is used again.
+// expire marks the object stale, so that it is revalidated before its next use.
 func (o *object) expire() {
 	o.update(func(m *meta) {
 		m.Verdict.Fresh, m.Verdict.SWR, m.Verdict.Immutable = 0, -1, false
 	})
 }
 
-// about returns whether an object is what a purge is about. A URL is meant with
-// all its variants, and with the same query once what is ignored is taken out.
+// purgeMatcher returns a function that reports whether an object matches p. A URL matches all variants and equivalent
+// spellings, disregarding ignored query parameters.
 func (c *Cache) purgeMatcher(p purge.Order) func(m *meta) bool {
 	switch {
 	case p.Tag != "":
@@ -60,22 +60,21 @@ func (c *Cache) purgeMatcher(p purge.Order) func(m *meta) bool {
 }
 
 const (
-	// purgeMemory is how long a purge is remembered, for what was asked for before
-	// it and comes after it.
+	// recentPurgeTTL is how long a purge still applies to fills that started before it.
 	recentPurgeTTL = time.Minute
-	// purgesKept is how many are; beyond, all that comes is validated before it is
-	// used a second time.
+	// maxPurges bounds the recent purges and the bans. When the recent purges overflow, they become one purge of all
+	// fills in flight.
 	maxPurges = 4096
 )
 
-// A recent purge is one of the last minute.
+// A purgeRule is a compiled purge. It applies to the matching objects that were requested before its time.
 type purgeRule struct {
 	at      time.Time
 	soft    bool
 	matches func(m *meta) bool
 }
 
-// meanwhile purges an object that was on its way when a purge came.
+// applyRecent purges o if a matching purge arrived while it was being fetched.
 func (p *purgeState) applyRecent(o *object, m *meta) {
 	p.mu.Lock()
 	recent := p.recent
@@ -87,7 +86,8 @@ func (p *purgeState) applyRecent(o *object, m *meta) {
 	}
 }
 
-// purge has an object validated before it is used again, or not found any more, also if it is lulled meanwhile.
+// purge marks o stale if soft is set, and removes it otherwise. If o is unloaded concurrently, purge reloads it and
+// tries again.
 func (o *object) purge(soft bool) {
 	for o != nil {
 		if soft {
@@ -102,7 +102,7 @@ func (o *object) purge(soft bool) {
 	}
 }
 
-// remember keeps a purge for a while.
+// remember adds a recent purge and drops the expired ones.
 func (p *purgeState) remember(r purgeRule) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -118,7 +118,7 @@ func (p *purgeState) remember(r purgeRule) {
 	p.recent = append(kept, r)
 }
 
-// purge takes out, or makes stale, what is stored or on its way here.
+// purge applies p to the cached objects and the fills in flight. It returns the number of loaded objects that matched.
 func (c *Cache) purge(p purge.Order) (n int) {
 	if p.At.IsZero() {
 		p.At = time.Now()
@@ -147,7 +147,7 @@ func (c *Cache) purge(p purge.Order) (n int) {
 	return n
 }
 
-// look lists objects by the beginning of their paths, as by keys.OfPath.
+// listObjects lists up to limit objects whose path, escaped by keys.EscapePath, starts with prefix.
 func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, more bool) {
 	now := time.Now()
 	c.store.table.each(func(o *object) bool {
@@ -178,10 +178,10 @@ func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, m
 	return objects, more || !all
 }
 
-// lookTime is how long files are read for an operator who looks for objects: more says that there may be others.
+// listTimeout bounds how long listObjects reads the files of unloaded objects.
 const listTimeout = 2 * time.Second
 
-// sleeper is what an object would be if it were roused.
+// objectFromStub returns a temporary object for listing an unloaded one. It is not added to the table.
 func (c *Cache) objectFromStub(m *meta, chunks []int) *object {
 	o := newObject(c.store, m)
 	for _, n := range chunks {
@@ -190,10 +190,11 @@ func (c *Cache) objectFromStub(m *meta, chunks []int) *object {
 	return o
 }
 
-// status is what operators see of an object.
+// status describes the object for the admin API.
 func (o *object) status(m *meta, now time.Time) purge.Object {
 	age := m.age(now)
-	s := purge.Object{Key: keys.Display(m.Key), Variant: m.redactedVariant(), Status: m.Status, Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
+	s := purge.Object{Key: keys.Display(m.Key), Variant: m.redactedVariant(), Status: m.Status,
+		Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
 		Size: m.Size, Age: age.Seconds(), Fresh: (m.Verdict.Fresh - age).Seconds()}
 	u := o.Usage()
 	s.Memory, s.Disk, s.Filling = u.Memory, u.Disk, u.Filling

@@ -16,29 +16,31 @@ import (
 	"weir/proxy"
 )
 
-// Bans are purges that hold for what is on the disk and of which only a note is known. Each object is held
-// against them when it is roused, so that a purge takes effect at once. In the background all notes are gone
-// through, and then the bans are over. They stand in a file, or a restart would bring back what was purged.
+// A banList holds the purges that apply to unloaded objects, whose stubs have no path or tags. Each object is checked
+// against the bans when it is loaded, so a purge takes effect immediately. A background sweep checks all stubs and then
+// removes the bans. They are saved in a file, so that a restart does not bring purged objects back.
 //
-// There are 4096 at most (purgesKept): of more, those of paths become wider ones, and those of tags at last one of
-// everything.
+// Above maxPurges bans, prefixes are merged into wider ones, and finally tags into a purge of everything.
 type banList struct {
 	c     *Cache
 	file  string
-	added chan struct{} // there are new ones; holds one
+	added chan struct{} // signals the sweeper; capacity 1
 
-	rules atomic.Pointer[[]purgeRule] // what log has; never changed
+	rules atomic.Pointer[[]purgeRule] // compiled from log; copy-on-write
 
 	saving chan struct{} // holds a token while the file is written; only other saves wait for it
 
 	mu             sync.Mutex
 	log            purge.Log
-	sweepScheduled bool // wakeLater is to be called
+	sweepScheduled bool // a call of wakeLater is pending
 }
 
-// newBans returns the bans that stand in a file.
+// loadBanList reads the bans from file, which need not exist. The list is usable even if there is an error.
 func loadBanList(c *Cache, file string) (*banList, error) {
-	r := &banList{c: c, file: file, added: make(chan struct{}, 1), saving: make(chan struct{}, 1), log: purge.Log{Most: maxPurges}}
+	r := &banList{
+		c: c, file: file, added: make(chan struct{}, 1), saving: make(chan struct{}, 1),
+		log: purge.Log{Most: maxPurges},
+	}
 	r.rules.Store(&[]purgeRule{})
 	var purges []purge.Order
 	err := store.Load(file, &purges)
@@ -56,11 +58,11 @@ func loadBanList(c *Cache, file string) (*banList, error) {
 	return r, nil
 }
 
-// softWait is how long nobody goes through the notes for a ban that only has things validated. It holds all the same, and a live
-// stream may bring one every few minutes.
+// softSweepDelay postpones the sweep for soft bans. They apply regardless, and a live stream may add one every few
+// minutes.
 const softSweepDelay = time.Hour
 
-// add makes a purge a ban.
+// add adds a ban, and returns when it has been saved.
 func (r *banList) add(p purge.Order) error {
 	r.record(p)
 	if !p.Soft {
@@ -81,7 +83,7 @@ func (r *banList) record(p purge.Order) {
 	}
 }
 
-// changed has what log says applied. mu is held.
+// rebuildRules compiles the log into rules. mu must be held.
 func (r *banList) rebuildRules() {
 	list := make([]purgeRule, 0, len(r.log.Purges))
 	for _, n := range r.log.Purges {
@@ -90,7 +92,7 @@ func (r *banList) rebuildRules() {
 	r.rules.Store(&list)
 }
 
-// wake has run look at new bans.
+// wake requests a sweep.
 func (r *banList) wake() {
 	select {
 	case r.added <- struct{}{}:
@@ -98,7 +100,7 @@ func (r *banList) wake() {
 	}
 }
 
-// wakeLater is wake for all bans that can wait.
+// wakeLater requests the sweep that was postponed for soft bans.
 func (r *banList) wakeLater() {
 	r.mu.Lock()
 	r.sweepScheduled = false
@@ -130,7 +132,7 @@ func (r *banList) orders() (orders []purge.Order) {
 	return orders
 }
 
-// about are the bans that an object falls under.
+// matching returns the bans that apply to an object.
 func (r *banList) matching(m *meta) (all []purgeRule) {
 	for _, p := range *r.rules.Load() {
 		if m.Asked.Before(p.at) && p.matches(m) {
@@ -140,7 +142,7 @@ func (r *banList) matching(m *meta) (all []purgeRule) {
 	return all
 }
 
-// run goes through all notes whenever there are new bans.
+// run sweeps the stubs whenever bans are added, once the startup scan is complete.
 func (r *banList) run(ctx context.Context) {
 	select {
 	case <-r.c.store.tiers.Disk.Scanned():
@@ -154,16 +156,16 @@ func (r *banList) run(ctx context.Context) {
 			return
 		}
 		for !r.sweep(ctx) && ctx.Err() == nil {
-			proxy.Sleep(ctx, time.Minute) // something could not be read
+			proxy.Sleep(ctx, time.Minute) // retry after a read error
 		}
 	}
 }
 
-// sweepBatch is how many objects are roused in a second at most: those that are only to be validated stay known for a
-// while.
+// sweepBatch bounds the objects that a sweep loads per second. Soft-purged objects stay in memory for a while.
 const sweepBatch = 2048
 
-// sweep applies the bans to all objects of which there are notes, and drops them then. It is false if it could not.
+// sweep applies the bans to all unloaded objects, and then removes those bans. It returns false if it could not check
+// every object.
 func (r *banList) sweep(ctx context.Context) bool {
 	defer proxy.Recover(r.c.log, proxy.ScopeFill, nil)
 	r.mu.Lock()
@@ -177,7 +179,7 @@ func (r *banList) sweep(ctx context.Context) bool {
 		if len(r.matching(m.(*meta))) == 0 {
 			return true
 		}
-		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // restored purges it
+		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // loading applies the bans
 		if loaded++; loaded%sweepBatch == 0 {
 			proxy.Sleep(ctx, time.Second)
 		}
@@ -200,9 +202,10 @@ func (r *banList) drop(last uint64) {
 	r.rebuildRules()
 }
 
-// ban makes a purge hold for objects of which there is only a note, as far as they cannot be found by it.
+// ban adds p to the ban list, unless it is a purge by URL whose stubs can all be found by their key.
 func (c *Cache) ban(p purge.Order) {
-	if c.store.tiers.Disk == nil || c.store.tiers.Disk.IsClosed() || p.URL != "" && !c.keys.Host && c.store.tiers.Disk.IsScanned() {
+	if c.store.tiers.Disk == nil || c.store.tiers.Disk.IsClosed() ||
+		p.URL != "" && !c.keys.Host && c.store.tiers.Disk.IsScanned() {
 		return
 	}
 	if err := c.purges.bans.add(p); err != nil {
@@ -210,7 +213,7 @@ func (c *Cache) ban(p purge.Order) {
 	}
 }
 
-// purgedByBan purges what has come from the disk and falls under a ban.
+// applyBans purges an object that was loaded from disk if a ban matches it.
 func (c *Cache) applyBans(o *object, m *meta) {
 	for _, p := range c.purges.bans.matching(m) {
 		c.metrics.purged.inc()
@@ -218,7 +221,7 @@ func (c *Cache) applyBans(o *object, m *meta) {
 	}
 }
 
-// isWanted reports whether an object that the start finds must be known whole: it has been purged.
+// mustLoad reports whether the startup scan must load an object instead of keeping a stub, because a ban matches it.
 func (c *Cache) mustLoad(r store.Record) bool {
 	m := r.(*meta)
 	c.detectLegacy(m)

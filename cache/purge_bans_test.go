@@ -9,8 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Of bans that come together all are over after one look at the notes. That the next look finds none is no fault of the
-// disk's.
+// One sweep removes all current bans. A second sweep, which finds no ban file, does not count as a disk failure.
 func TestSweepRemovesBans(t *testing.T) {
 	t.Parallel()
 	r := startCacheWithStubs(t, t.TempDir(), http.NotFound)

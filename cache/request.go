@@ -12,17 +12,17 @@ import (
 	"weir/proxy"
 )
 
-// A viewerRequest is one request of a viewer, and the way to its answer.
+// A viewerRequest holds the state of one HTTP request while the cache serves it.
 type viewerRequest struct {
 	c      *Cache
 	w      http.ResponseWriter
 	req    *http.Request
 	ticket proxy.Ticket
-	status cacheStatus // for Cache-Status
+	status cacheStatus
 }
 
-// looks bounds how often one request looks things up anew, because what it found
-// was replaced or did not match meanwhile.
+// maxLookups bounds how often a request repeats its lookup because the cache changed under it. After that, it is
+// proxied without caching.
 const maxLookups = 6
 
 // ServeHTTP implements http.Handler.
@@ -40,15 +40,16 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
 		v.serveGet()
-	case req.Method == http.MethodOptions && v.c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) && media.Preflight(v.w, v.req.Header):
+	case req.Method == http.MethodOptions && v.c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) &&
+		media.Preflight(v.w, v.req.Header):
 		v.extendDeadline()
 	default:
 		v.forward("method", nil)
 	}
 }
 
-// upgrades reports whether a request is for another protocol. An Upgrade that
-// Connection does not name is none (RFC 9110 §7.8), and goes no further.
+// isUpgrade reports whether req is a protocol upgrade. An Upgrade header counts only if Connection lists it (RFC 9110
+// §7.8).
 func isUpgrade(req *http.Request) bool {
 	if req.Header["Upgrade"] == nil || req.Method != http.MethodGet {
 		return false
@@ -61,14 +62,14 @@ func isUpgrade(req *http.Request) bool {
 	return false
 }
 
-// get answers from what is stored, or with what a fill brings. The decision table is in look.
+// serveGet serves a GET or HEAD request from the cache or through a fill.
 func (v *viewerRequest) serveGet() {
 	c, h := v.c, v.req.Header
 	q := lookupRequest{key: c.keys.Of(v.req), path: v.req.URL.Path, directives: noDirectives, req: v.req}
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
 		q.directives = rules.DirectivesOf(h)
 	}
-	if h["Via"] != nil && (v.rejectLoop() || v.rejectIfNotOwner()) { // whoever asks for another signs there
+	if h["Via"] != nil && (v.rejectLoop() || v.rejectIfNotOwner()) { // peers and looping proxies always add Via
 		return
 	}
 	for range maxLookups {
@@ -79,7 +80,8 @@ func (v *viewerRequest) serveGet() {
 	v.forward("miss", nil)
 }
 
-// look answers by what is stored at this moment. It is false if that has changed meanwhile.
+// tryServe looks up the object and serves a hit, starts or joins a fill, or bypasses the cache. It returns false if the
+// cache changed meanwhile and the lookup must be repeated.
 func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	c, now := v.c, time.Now()
 	f := c.lookup(q, now)
@@ -88,7 +90,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 		return false
 	}
 	if o != nil && c.isOngoingBroadcast(o, m, now) {
-		o.Invalidate() // it is for those who listen already; whoever comes now begins anew
+		o.Invalidate() // current viewers keep it; this one starts a new fill at the live edge
 		return false
 	}
 	switch {
@@ -108,7 +110,8 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	return v.serveMiss(o, m, why, nil)
 }
 
-// hit answers with an object that may be used at once. It is false if it has gone.
+// serveHit serves a usable object, and revalidates it in the background if it is stale. It returns false if the object
+// is gone.
 func (v *viewerRequest) serveHit(o *object, m *meta, use rules.Usability, now time.Time) (served bool) {
 	if use == rules.StaleWhileRevalidate {
 		v.c.revalidateAsync(v.req, o, m)
@@ -121,8 +124,8 @@ func (v *viewerRequest) serveHit(o *object, m *meta, use rules.Usability, now ti
 	return false
 }
 
-// mustPass is why a request that nothing stored answers goes on by itself: RFC
-// 9211's word for it, "" for no reason. why is the word for what was found.
+// bypassReason returns the fwd parameter (RFC 9211) if a miss must be proxied without a fill, and "" otherwise. why is
+// the parameter that describes the lookup's result.
 func (v *viewerRequest) bypassReason(o *object, d rules.Directives, uncacheableUntil bool, why string) string {
 	switch {
 	case d.NoStore:
@@ -130,8 +133,8 @@ func (v *viewerRequest) bypassReason(o *object, d rules.Directives, uncacheableU
 	case uncacheableUntil:
 		return "bypass"
 	case v.req.Method == http.MethodHead && (o == nil || !o.meta.Load().Sliced):
-		return why // the whole body would be too much for what is asked
-	case v.req.ContentLength != 0: // it may mean something to the origin
+		return why // do not fetch a whole body for a HEAD request
+	case v.req.ContentLength != 0: // the origin may interpret the request body
 		return "request"
 	case o != nil && v.isRefetchTooLarge(o.meta.Load(), d):
 		return "request"
@@ -139,12 +142,11 @@ func (v *viewerRequest) bypassReason(o *object, d rules.Directives, uncacheableU
 	return ""
 }
 
-// bearable is how long a viewer of a live playlist waits for the newest one, before an older
-// one has to do.
+// livePlaylistWait is how long a request waits for a fresh live playlist before it gets the stale one.
 const livePlaylistWait = time.Second
 
-// awaitFill waits for a fill; why is RFC 9211's word for what was found, which will do once
-// late has come (nil: never). answered is false if the request has to look again.
+// serveMiss starts or joins a fill and serves its result. why is the fwd parameter (RFC 9211). If timeout is not nil
+// and fires first, the stale object o is served. It returns false if the lookup must be repeated.
 func (v *viewerRequest) serveMiss(o *object, m *meta, why string, timeout <-chan time.Time) (served bool) {
 	c := v.c
 	a := c.newFillRequest(v.req)
@@ -164,8 +166,8 @@ func (v *viewerRequest) serveMiss(o *object, m *meta, why string, timeout <-chan
 	return v.respondFromFill(f, a, res)
 }
 
-// answerFrom answers with what has come of a fill; res is an answer for this viewer alone. It is false if
-// the request has to look again.
+// respondFromFill serves the result of a finished fill. res is the private response if this request led the fill, and
+// otherwise nil. It returns false if the lookup must be repeated.
 func (v *viewerRequest) respondFromFill(f *fill, a *fillRequest, res *http.Response) (served bool) {
 	switch f.result.outcome {
 	case outcomePrivate, outcomeBypass:
@@ -174,11 +176,14 @@ func (v *viewerRequest) respondFromFill(f *fill, a *fillRequest, res *http.Respo
 			v.servePrivate(res)
 			return true
 		case res != nil:
-			res.Body.Close() //nolint:errcheck // its connection is not held for as long as the viewer's own answer
+			res.Body.Close() //nolint:errcheck // free its connection before the next request
 		case a.differsFromDenied(f):
 			return false
-		case f.result.status >= http.StatusInternalServerError && !a.viewer.hasUnknown: // the trouble is not one viewer's, and all who wait would add to it
-			v.fail(&proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("it has said %d", f.result.status), RetryAfter: time.Second})
+		// the origin is failing, and a request per waiter would add to its load
+		case f.result.status >= http.StatusInternalServerError && !a.viewer.hasUnknown:
+			v.fail(&proxy.Refusal{
+				Reason: proxy.OriginBad, Err: fmt.Errorf("it has said %d", f.result.status), RetryAfter: time.Second,
+			})
 			return true
 		}
 		v.forward(v.status.fwd, nil)
@@ -187,45 +192,50 @@ func (v *viewerRequest) respondFromFill(f *fill, a *fillRequest, res *http.Respo
 	case outcomeFailed:
 		v.fail(f.result.err)
 	case outcomeStored, outcomeValidated, outcomeStale:
-		if !a.isSatisfiedBy(f.result.object, v.req.Header) { // not for them
-			if len(f.request.viewer.extra) > len(a.viewer.extra) { // the origin wanted to know more, and they may have that
+		if !a.isSatisfiedBy(f.result.object, v.req.Header) { // a different variant
+			// the origin required more headers, which this viewer may have
+			if len(f.request.viewer.extra) > len(a.viewer.extra) {
 				return false
 			}
 			v.forward(v.status.fwd, nil)
 			return true
 		}
-		v.status.fwdStatus, v.status.stored, v.status.stale = f.result.status, f.result.outcome == outcomeStored && !f.result.object.meta.Load().Verdict.Brief, f.result.outcome == outcomeStale
+		v.status.fwdStatus, v.status.stored, v.status.stale = f.result.status, f.result.outcome == outcomeStored &&
+			!f.result.object.meta.Load().Verdict.Brief, f.result.outcome == outcomeStale
 		return v.respond(f.result.object, f.result.object.meta.Load(), time.Now())
 	}
 	return true
 }
 
-// handOn gives the viewer an answer that is for them alone.
+// servePrivate sends a fill's uncacheable response to its leader.
 func (v *viewerRequest) servePrivate(res *http.Response) {
-	defer res.Body.Close()                                                  //nolint:errcheck // the fill waits for it
-	stop := context.AfterFunc(v.req.Context(), func() { res.Body.Close() }) //nolint:errcheck // the origin may be silent
+	defer res.Body.Close()                                                  //nolint:errcheck // the fill waits for this
+	stop := context.AfterFunc(v.req.Context(), func() { res.Body.Close() }) //nolint:errcheck // unblocks a read from an idle origin
 	defer stop()
 	v.forward(v.status.fwd, res)
 }
 
-// isAnothers reports whether an answer for this viewer alone is one to another question than
-// theirs, which was about a range.
+// isWrongRange reports whether a fill's private response does not fit the viewer's Range request, because the fill
+// requested different bytes.
 func (v *viewerRequest) isWrongRange(f *fill, res *http.Response) bool {
 	switch {
 	case v.req.Header["Range"] == nil:
 		return false
-	case res.StatusCode == http.StatusOK && f.slice == nil: // it was asked for all, since the viewer says who they are
+	// the fill requested the whole object, because the viewer has credentials
+	case res.StatusCode == http.StatusOK && f.slice == nil:
 		return acceptsRanges(res.Header) && v.req.Header.Get("Range") != "bytes=0-"
 	case res.StatusCode == http.StatusRequestedRangeNotSatisfiable:
-		return v.req.Header["If-Range"] != nil // the condition may ask for all of it
-	case res.StatusCode == http.StatusBadRequest && f.slice == nil: // some origins serve nothing but ranges
-		v.c.store.table.update(f.request.key.ID, func(e *tableEntry) { e.uncacheableUntil, e.noSliceUntil = time.Now().Add(uncacheableTTL), time.Time{} })
+		return v.req.Header["If-Range"] != nil // a failed If-Range selects the whole object
+	case res.StatusCode == http.StatusBadRequest && f.slice == nil: // some origins serve only range requests
+		v.c.store.table.update(f.request.key.ID, func(e *tableEntry) {
+			e.uncacheableUntil, e.noSliceUntil = time.Now().Add(uncacheableTTL), time.Time{}
+		})
 		return true
 	}
 	return false
 }
 
-// A waiting is how it has ended.
+// A waitResult says why a request stopped waiting for a fill.
 type waitResult uint8
 
 const (
@@ -234,9 +244,11 @@ const (
 	waitTimedOut
 )
 
-// await waits until a fill is settled, the viewer has gone, or it is late. Whoever was
-// first may get an answer that is for them alone.
-func (v *viewerRequest) waitForFill(f *fill, first bool, timeout <-chan time.Time) (res *http.Response, end waitResult) {
+// waitForFill blocks until the fill finishes, the viewer disconnects or timeout fires. It returns a response only to
+// the fill's leader, and only if that response cannot be shared.
+func (v *viewerRequest) waitForFill(
+	f *fill, first bool, timeout <-chan time.Time,
+) (res *http.Response, end waitResult) {
 	private := f.private
 	if !first {
 		private = nil
@@ -254,7 +266,7 @@ func (v *viewerRequest) waitForFill(f *fill, first bool, timeout <-chan time.Tim
 			if private == nil || f.result.outcome != outcomePrivate {
 				return nil, fillDone
 			}
-			known = nil // the viewer is about to be handed an answer
+			known = nil // the private response is about to arrive
 		case <-timeout:
 			return nil, waitTimedOut
 		case <-v.req.Context().Done():
@@ -263,7 +275,7 @@ func (v *viewerRequest) waitForFill(f *fill, first bool, timeout <-chan time.Tim
 	}
 }
 
-// hint passes on 103 Early Hints (RFC 8297).
+// sendEarlyHints sends a 103 Early Hints response (RFC 8297).
 func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 	if !v.req.ProtoAtLeast(1, 1) {
 		return // RFC 9110 §15.2
@@ -280,17 +292,17 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 	}
 }
 
-// refresh validates an object in the background.
+// revalidateAsync revalidates o in the background.
 func (c *Cache) revalidateAsync(req *http.Request, o *object, m *meta) {
 	c.joinFill(c.newFillRequest(req), req.Header, o, m, nil, false)
 }
 
-// fail says that there is no answer.
+// fail sends the error response for err.
 func (v *viewerRequest) fail(err error) {
 	if v.req.Context().Err() != nil {
-		panic(http.ErrAbortHandler) // the viewer has gone
+		panic(http.ErrAbortHandler) // the viewer has disconnected
 	}
-	if v.isFromPeer() { // what this edge says of its own accord is no origin's word
+	if v.isFromPeer() { // the peer must not take this edge's error for the origin's response
 		err = &proxy.Refusal{Reason: proxy.PeerChain, Err: err}
 	}
 	v.extendDeadline()
@@ -300,7 +312,7 @@ func (v *viewerRequest) fail(err error) {
 	proxy.Refused(err).WriteHTTP(v.w)
 }
 
-// fromPeer reports whether another edge asks.
+// isFromPeer reports whether the client is another edge.
 func (v *viewerRequest) isFromPeer() bool { return proxy.ViewerFrom(v.req.Context()).Peer }
 
 func (v *viewerRequest) respondError(code int, text string) {
@@ -311,10 +323,10 @@ func (v *viewerRequest) respondError(code int, text string) {
 	http.Error(v.w, text, code)
 }
 
-// ServeRTSP implements proxy.Handler: none of it is the cache's.
+// ServeRTSP implements proxy.Handler by passing the connection to the next mode.
 func (c *Cache) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) { c.env.Next.ServeRTSP(ctx, rc) }
 
-// cors lets players on other sites' pages read what is about media.
+// setCORS allows cross-origin players to read the response if the request is for media.
 func (v *viewerRequest) setCORS() {
 	if v.c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) {
 		media.AllowCORS(v.w.Header())

@@ -7,9 +7,8 @@ import (
 	"weir/cache/rules"
 )
 
-// firstSlice is the slice to ask for when nothing is known of an object of which a
-// range is wanted; nil asks for all of it. Viewers who say who they are get all of it
-// or their own.
+// firstSlice returns the slice-aligned range that a fill should fetch for a Range request, or nil to fetch the whole
+// object. Requests with credentials are never sliced, because later slices are fetched without them.
 func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.ByteRange {
 	if o != nil && !o.meta.Load().Sliced || !a.isAnonymous() || req.Method != http.MethodGet {
 		return nil
@@ -19,7 +18,7 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 		return nil
 	}
 	specs, ok := rules.ParseRange(headers[0])
-	if !ok || specs[0].To == openRangeEnd { // RFC 8673: it may be growing
+	if !ok || specs[0].To == openRangeEnd { // the object may be growing (RFC 8673)
 		return nil
 	}
 	unit := c.opt.slice()
@@ -31,16 +30,16 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 	return &rules.ByteRange{From: from, To: max(from+unit, to)}
 }
 
-// endsFor is for how long the origin's word counts on where an object ends: whoever asks for more in
-// that time is told what is known.
+// sizeTTL is how long after an origin response the object's size is trusted for ranges past its end.
 const sizeTTL = time.Second
 
-// beyond reports whether a range is asked for that a stored object does not have. The origin may have
-// it: files grow, and of those that may be growing even a part is not enough.
+// isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
+// That is any unsatisfiable range, or a partly satisfiable one of an object that may be growing.
 func (c *Cache) isRangePastEnd(m *meta, viewerHeader http.Header, d rules.Directives) bool {
 	headers := viewerHeader["Range"]
 	if len(headers) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
-		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < sizeTTL || !rules.IfRangeMatches(viewerHeader, m.Header) {
+		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < sizeTTL ||
+		!rules.IfRangeMatches(viewerHeader, m.Header) {
 		return false
 	}
 	specs, ok := rules.ParseRange(headers[0])
@@ -54,14 +53,14 @@ func (c *Cache) isRangePastEnd(m *meta, viewerHeader http.Header, d rules.Direct
 	return last.From >= 0 && last.To > m.Size && last.To < openRangeEnd && c.mayGrow(m)
 }
 
-// tooMuch reports whether all of an object would be asked for because of a range behind its
-// end.
+// isRefetchTooLarge reports whether a range past the end would refetch the whole of a large object that cannot be
+// sliced.
 func (v *viewerRequest) isRefetchTooLarge(m *meta, d rules.Directives) bool {
 	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.isRangePastEnd(m, v.req.Header, d)
 }
 
-// grows reports whether an object may still be written to: a live playlist lists it, or it had
-// just been changed when the origin was asked.
+// mayGrow reports whether the file may still be appended to: a live playlist lists it, or it had just been modified
+// when it was fetched.
 func (c *Cache) mayGrow(m *meta) bool {
 	if of := c.live.streams.Lookup(m.streamName()); of != nil && of.Live() {
 		return true

@@ -20,7 +20,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A page answers with fields, names and values in turn, and a body.
+// serveText responds with body and the given headers, as alternating names and values. It honors If-None-Match.
 func serveText(body string, headers ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		for i := 0; i < len(headers); i += 2 {
@@ -40,7 +40,8 @@ func TestStoredIsServedAgain(t *testing.T) {
 		r.expect(r.get("/a.txt"), 200, "hello", "fwd=uri-miss; fwd-status=200; stored")
 		got := r.get("/a.txt")
 		r.expect(got, 200, "hello", "; hit; ttl=")
-		if got.Header.Get("Age") == "" || got.Header.Get("X-Own") != "1" || got.ContentLength != 5 || got.Header.Get("Date") == "" {
+		if got.Header.Get("Age") == "" || got.Header.Get("X-Own") != "1" || got.ContentLength != 5 ||
+			got.Header.Get("Date") == "" {
 			t.Errorf("fields of a hit: %v", got.Header)
 		}
 		r.expect(r.do("HEAD", "/a.txt"), 200, "", "; hit")
@@ -49,12 +50,12 @@ func TestStoredIsServedAgain(t *testing.T) {
 		r.expect(r.get("/a.txt", "Range", "bytes=-2", "If-Range", `"b"`), 200, "hello", "; hit")
 		r.expect(r.get("/a.txt", "If-Match", `"a"`), 200, "hello", "; hit")
 		r.expectOriginRequests("", 1)
-		r.expect(r.get("/a.txt", "Range", "bytes=9-"), 416, "", "; hit") // there is no more of it so soon
+		r.expect(r.get("/a.txt", "Range", "bytes=9-"), 416, "", "; hit") // within sizeTTL, so not revalidated
 		r.expectOriginRequests("", 1)
 	})
 }
 
-// One stale object, five viewers at once: one conditional request.
+// Five concurrent requests for a stale object cause one conditional request.
 func TestValidation(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		release := make(chan struct{})
@@ -63,7 +64,8 @@ func TestValidation(t *testing.T) {
 			if n.Add(1) > 1 {
 				<-release
 			}
-			serveText("hello", "Cache-Control", "max-age=0", "Etag", `"a"`, "X-Turn", strconv.Itoa(int(n.Load())))(w, req)
+			serveText("hello", "Cache-Control", "max-age=0", "Etag", `"a"`, "X-Turn", strconv.Itoa(int(n.Load())))(w,
+				req)
 		})
 		r.get("/a.txt")
 		var wg sync.WaitGroup
@@ -72,7 +74,7 @@ func TestValidation(t *testing.T) {
 			wg.Go(func() { replies[i] = r.get("/a.txt") })
 		}
 		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.requests("")) == 2 })
-		synctest.Wait() // they all wait
+		synctest.Wait() // until all five have joined the fill
 		close(release)
 		wg.Wait()
 		for _, got := range replies {
@@ -109,12 +111,11 @@ func TestConcurrentMissesShareOneFill(t *testing.T) {
 	})
 }
 
-// What is not to be stored goes to each for himself, and nobody waits for anybody
-// the second time.
+// Each viewer gets its own uncacheable response, and later requests for the key do not queue behind each other.
 func TestNotStored(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var n, at atomic.Int32
-		together := make(chan struct{}) // closed when five have asked the second time
+		together := make(chan struct{}) // closed when all five requests of the second round have arrived
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			switch at.Add(1) {
 			case 1, 2, 3, 4, 5:
@@ -153,7 +154,7 @@ func TestNotStored(t *testing.T) {
 	})
 }
 
-// What was found and not used is no hit.
+// A request that finds an object but goes to the origin is not reported as a hit.
 func TestForwardedIsNoHit(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -210,13 +211,15 @@ func TestGrowingObject(t *testing.T) {
 		if got := timeout(7); got != "part 0 " {
 			t.Errorf("a late joiner reads %q", got)
 		}
-		// A range that is there already, and one without an end (RFC 8673).
+		// Request a range that has already arrived, and then an open-ended one (RFC 8673).
 		res, _ := open("Range", "bytes=2-5")
-		if b, err := io.ReadAll(res.Body); string(b) != "rt 0" || err != nil || res.StatusCode != 206 || res.Header.Get("Content-Range") != "bytes 2-5/*" {
+		if b, err := io.ReadAll(res.Body); string(b) != "rt 0" || err != nil || res.StatusCode != 206 ||
+			res.Header.Get("Content-Range") != "bytes 2-5/*" {
 			t.Errorf("range of a growing object: %d %q %q %v", res.StatusCode, res.Header.Get("Content-Range"), b, err)
 		}
 		res, open3 := open("Range", "bytes=5-9007199254740991")
-		if got := open3(2); got != "0 " || res.StatusCode != 206 || res.Header.Get("Content-Range") != "bytes 5-9007199254740991/*" {
+		if got := open3(2); got != "0 " || res.StatusCode != 206 ||
+			res.Header.Get("Content-Range") != "bytes 5-9007199254740991/*" {
 			t.Errorf("open range of a growing object: %d %q %q", res.StatusCode, res.Header.Get("Content-Range"), got)
 		}
 		next <- struct{}{}
@@ -262,7 +265,7 @@ func TestFirstViewerLeaves(t *testing.T) {
 	})
 }
 
-// A fill that breaks off breaks off its readers' answers, and leaves nothing.
+// A truncated fill aborts the responses of its readers, and stores nothing.
 func TestBrokenFill(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -288,7 +291,8 @@ func TestBrokenFill(t *testing.T) {
 				})
 			}
 			proxytest.WaitFor(t, "three read", func() bool {
-				o, _, _ := r.find(keys.Key{ID: "/a.ts"}, &http.Request{URL: r.newInternalRequest(keys.Target{Path: "/a.ts"}, "").httpRequest(t.Context()).URL}, noDirectives, time.Now())
+				o, _, _ := r.find(keys.Key{ID: "/a.ts"}, &http.Request{URL: r.newInternalRequest(
+					keys.Target{Path: "/a.ts"}, "").httpRequest(t.Context()).URL}, noDirectives, time.Now())
 				return o != nil && o.Usage().Readers == 3
 			})
 			close(broke)
@@ -324,7 +328,8 @@ func TestVariants(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-			serveText("in "+req.Header.Get("Accept-Language"), "Cache-Control", "max-age=600", "Vary", "Accept-Language")(w, req)
+			serveText("in "+req.Header.Get("Accept-Language"), "Cache-Control", "max-age=600", "Vary",
+				"Accept-Language")(w, req)
 		})
 		f := func(language, status string) {
 			t.Helper()
@@ -338,7 +343,7 @@ func TestVariants(t *testing.T) {
 	})
 }
 
-// What does not go upstream makes no variants.
+// Vary on a header that is not forwarded creates no variants.
 func TestVaryIgnoresStrippedHeaders(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -346,11 +351,13 @@ func TestVaryIgnoresStrippedHeaders(t *testing.T) {
 			serveText("hello", "Cache-Control", "max-age=600", "Vary", "Accept-Encoding, Origin, Referer")(w, req)
 		})
 		for i, coding := range []string{"gzip", "br, gzip", "identity"} {
-			r.expect(r.get("/a.ts", "Accept-Encoding", coding, "Referer", coding), 200, "hello", []string{"stored", "; hit", "; hit"}[i])
+			r.expect(r.get("/a.ts", "Accept-Encoding", coding, "Referer", coding), 200, "hello",
+				[]string{"stored", "; hit", "; hit"}[i])
 		}
 		r.expectOriginRequests("/a.ts", 1)
 		for i, coding := range []string{"gzip, br", "br;q=0.9,gzip", "gzip"} {
-			r.expect(r.get("/a.txt", "Accept-Encoding", coding), 200, "hello", []string{"stored", "; hit", "vary-miss"}[i])
+			r.expect(r.get("/a.txt", "Accept-Encoding", coding), 200, "hello",
+				[]string{"stored", "; hit", "vary-miss"}[i])
 		}
 	})
 }
@@ -381,7 +388,7 @@ func TestStaleWhileRevalidate(t *testing.T) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			turn := n.Add(1)
 			if turn == 2 {
-				<-release // the viewer does not wait for it
+				<-release // the viewer must not wait for the revalidation
 			}
 			serveText(fmt.Sprint(turn), "Cache-Control", "max-age=0, stale-while-revalidate=600")(w, req)
 		})
@@ -392,7 +399,7 @@ func TestStaleWhileRevalidate(t *testing.T) {
 	})
 }
 
-// RFC 8297: hints pass to who waits for them, and are not stored.
+// Early hints reach the waiting viewer, and are not stored (RFC 8297).
 func TestEarlyHints(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -401,7 +408,7 @@ func TestEarlyHints(t *testing.T) {
 			w.Header().Set("Link", "</s.ts>; rel=preload")
 			w.WriteHeader(http.StatusEarlyHints)
 			w.Header().Del("Link")
-			<-hinted // the viewer has them while the answer is still being made
+			<-hinted // the viewer gets the hints before the final response exists
 			serveText("hello", "Cache-Control", "max-age=600")(w, req)
 		})
 		trace := &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
@@ -410,7 +417,8 @@ func TestEarlyHints(t *testing.T) {
 			}
 			return nil
 		}}
-		req, err := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), trace), "GET", r.edge.URL+"/a.txt", nil)
+		req, err := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), trace), "GET",
+			r.edge.URL+"/a.txt", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -426,10 +434,10 @@ func TestEarlyHints(t *testing.T) {
 	})
 }
 
-// A viewer who does not read holds up neither the fill nor the others.
+// A viewer that does not read blocks neither the fill nor other viewers.
 func TestSlowViewer(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		body := randomBytes(3 << 20) // in memory: nothing takes any of it for him
+		body := randomBytes(3 << 20) // pipes buffer none of it
 		r := startCache(t, serveFile(body, `"a"`))
 		slow, err := r.edge.Listener.(*proxytest.PipeListener).Dial()
 		if err != nil {
@@ -450,7 +458,7 @@ func TestSlowViewer(t *testing.T) {
 	})
 }
 
-// A keeper is an upstream that asks origins for the viewer's Host.
+// A hostPreserver is an upstream that reports that it forwards the viewer's Host.
 type hostPreserver struct {
 	proxy.Upstream
 	proxy.NoOrigins
@@ -476,7 +484,7 @@ func TestHostIsInTheKey(t *testing.T) {
 	})
 }
 
-// What an answer to an unsafe request points to is of the request's host.
+// A Location header invalidates only the object on the request's own host.
 func TestInvalidationIsPerHost(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -506,7 +514,9 @@ func TestCookies(t *testing.T) {
 			t.Error("other things keep their cookies")
 		}
 		r.expect(r.get("/a.txt"), 200, "hello", "fwd=")
-		r = startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Set-Cookie", "a=1"), func(o *Options) { o.Cookies = true })
+		r = startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Set-Cookie", "a=1"), func(o *Options) {
+			o.Cookies = true
+		})
 		for range 2 {
 			if got := r.get("/a.ts"); got.Header.Get("Set-Cookie") != "a=1" {
 				t.Error("-cache.cookies: a segment's cookie is taken out")
@@ -519,7 +529,8 @@ func TestCookies(t *testing.T) {
 func TestCORS(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Vary", "Origin", "Access-Control-Allow-Origin", "http://one.example"))
+		r := startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Vary", "Origin",
+			"Access-Control-Allow-Origin", "http://one.example"))
 		for _, site := range []string{"http://one.example", "http://two.example"} {
 			got := r.get("/a.ts", "Origin", site)
 			r.expect(got, 200, "hello", "")
@@ -528,7 +539,8 @@ func TestCORS(t *testing.T) {
 			}
 		}
 		r.expectOriginRequests("", 1)
-		got := r.do("OPTIONS", "/a.ts", "Origin", "http://x", "Access-Control-Request-Method", "GET", "Access-Control-Request-Headers", "range")
+		got := r.do("OPTIONS", "/a.ts", "Origin", "http://x", "Access-Control-Request-Method", "GET",
+			"Access-Control-Request-Headers", "range")
 		if got.StatusCode != 204 || got.Header.Get("Access-Control-Allow-Headers") != "range" {
 			t.Errorf("preflight: %d %v", got.StatusCode, got.Header)
 		}
@@ -536,8 +548,8 @@ func TestCORS(t *testing.T) {
 	})
 }
 
-// Where only the origin's word counts, it counts for live playlists, too: what may be used while it is
-// validated is there at once, also when the origin is not.
+// With -cache.media origin, stale-while-revalidate serves a stale live playlist immediately, even while the origin is
+// down.
 func TestOriginModeServesStalePlaylist(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var down atomic.Bool
@@ -556,7 +568,7 @@ func TestOriginModeServesStalePlaylist(t *testing.T) {
 	})
 }
 
-// An answer that is of no use to a viewer holds no connection while they get their own.
+// A fill's response that does not fit the viewer's request is closed before that request is proxied.
 func TestUnusedResponseIsClosed(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		closed := make(chan struct{})
@@ -576,6 +588,7 @@ func TestUnusedResponseIsClosed(t *testing.T) {
 			}
 			servePartial("film", nil)(w, req)
 		})
-		r.expect(r.get("/film.mp4", "Range", "bytes=0-9007199254740991"), 206, "film", "") // as who follows a growing file
+		// an open range, as for a growing file
+		r.expect(r.get("/film.mp4", "Range", "bytes=0-9007199254740991"), 206, "film", "")
 	})
 }

@@ -15,26 +15,26 @@ import (
 	"weir/proxy"
 )
 
-// veryLarge is one behind the last byte that is asked for when a range has no
-// end (RFC 8673 §2.1: 2^53-1).
+// openRangeEnd is the exclusive end of a range that a client leaves open by requesting up to byte 2^53-1 (RFC 8673
+// §2.1).
 const openRangeEnd = 1 << 53
 
-// A body is what of an object goes into an answer.
+// A responseBody describes which bytes of an object a response carries.
 type responseBody struct {
 	o            *object
-	ranges       []rules.ByteRange // one, or several with parts; its to is -1 if the end is not known
+	ranges       []rules.ByteRange // several only with multipart; To is -1 if the end is unknown
 	multipart    *rules.Multipart
 	code         int
-	length       int64 // -1: not known
+	length       int64 // -1 if unknown
 	contentRange string
-	gzipped      *store.Chunk // all of it, compressed; held
+	gzipped      *store.Chunk // the whole object, compressed; pinned
 }
 
-// answer answers with an object, or with what it is at that moment. It is false
-// if the object turned out not to be usable before a byte was sent: then the request looks again.
+// respond serves the request from o, which may still be filling. It returns false if o became unusable before anything
+// was written; the caller then repeats the lookup.
 func (v *viewerRequest) respond(o *object, m *meta, now time.Time) (done bool) {
 	v.c.touch(o, m, now)
-	if o.IsUnloaded() && o.IsInvalid() { // it has just been lulled
+	if o.IsUnloaded() && o.IsInvalid() { // unloaded since the lookup
 		return false
 	}
 	if v.c.isRejectedAsFrozen(m, now) {
@@ -64,26 +64,28 @@ func (v *viewerRequest) respond(o *object, m *meta, now time.Time) (done bool) {
 	if b.gzipped != nil {
 		return v.sendGzipped(m, &b, now)
 	}
-	if v.isOnlyIfCached() && slices.ContainsFunc(b.ranges, func(s rules.ByteRange) bool { return o.HasGap(s.From, s.To) }) {
+	if v.isOnlyIfCached() && slices.ContainsFunc(b.ranges, func(s rules.ByteRange) bool {
+		return o.HasGap(s.From, s.To)
+	}) {
 		v.respondError(http.StatusGatewayTimeout, "Not Stored")
 		return true
 	}
 	return v.send(m, &b, now)
 }
 
-// onlyStored reports whether the viewer wants nothing that the origin would have to be asked for.
+// isOnlyIfCached reports whether the request has Cache-Control: only-if-cached.
 func (v *viewerRequest) isOnlyIfCached() bool {
 	return v.req.Header["Cache-Control"] != nil && rules.DirectivesOf(v.req.Header).OnlyIfCached
 }
 
-// choose makes the body what is asked for, by conditions and ranges. It is false if the viewer has been
-// answered already, or has gone.
+// selectBody applies the request's preconditions and Range header to b. It returns false if the request has already
+// been handled or the viewer has disconnected.
 func (v *viewerRequest) selectBody(b *responseBody, o *object, m *meta) bool {
 	switch rules.EvaluatePreconditions(v.req.Header, m.Header) {
 	case rules.NotModified:
 		*b = responseBody{code: http.StatusNotModified, length: -1}
 	case rules.PreconditionFailed:
-		if v.status.hit && !v.isOnlyIfCached() { // the origin may have another version
+		if v.status.hit && !v.isOnlyIfCached() { // the origin may have a newer version
 			v.forward("request", nil)
 			return false
 		}
@@ -94,15 +96,15 @@ func (v *viewerRequest) selectBody(b *responseBody, o *object, m *meta) bool {
 	return true
 }
 
-// use notes that an object is asked for.
+// touch records an access to o.
 func (c *Cache) touch(o *object, m *meta, now time.Time) {
 	if o.Touch(now) {
 		c.onAccess(o, m, now)
 	}
 }
 
-// ranges looks at what is asked of an object; it may wait for a growing one. It is
-// false if the viewer has gone.
+// selectRanges applies the Range header to b, waiting for the bytes of a growing object if necessary. It returns false
+// if that wait failed, and has then handled the request.
 func (v *viewerRequest) selectRanges(b *responseBody, o *object, m *meta) bool {
 	headers := v.req.Header["Range"]
 	if len(headers) != 1 || v.req.Method != http.MethodGet || !rules.IfRangeMatches(v.req.Header, m.Header) {
@@ -114,7 +116,7 @@ func (v *viewerRequest) selectRanges(b *responseBody, o *object, m *meta) bool {
 	}
 	if m.Size < 0 {
 		if len(specs) > 1 || specs[0].From < 0 || specs[0].To < 0 {
-			return true // Range may be ignored: what is not there yet cannot be counted
+			return true // these ranges depend on the unknown size, and a server may ignore Range
 		}
 		var err error
 		if m, err = o.waitForRange(v.req.Context(), specs[0]); err != nil {
@@ -130,7 +132,7 @@ func (v *viewerRequest) selectRanges(b *responseBody, o *object, m *meta) bool {
 	return true
 }
 
-// growing makes the answer a range of an object whose size is not known.
+// setOpenRange makes b a 206 response for a range of an object whose size is unknown.
 func (b *responseBody) setOpenRange(s rules.ByteRange) {
 	b.code, b.ranges, b.length = http.StatusPartialContent, []rules.ByteRange{s}, s.To-s.From
 	b.contentRange = rules.ContentRange(s, -1)
@@ -139,13 +141,15 @@ func (b *responseBody) setOpenRange(s rules.ByteRange) {
 	}
 }
 
-// ranges makes the answer what of an object was asked for.
+// setRanges resolves the requested ranges into a 206 or 416 response, or leaves b as the whole object.
 func (b *responseBody) setRanges(specs []rules.RangeSpec, m *meta) {
 	spans, whole := rules.Resolve(specs, m.Size)
 	switch {
 	case whole:
 	case len(spans) == 0:
-		*b = responseBody{code: http.StatusRequestedRangeNotSatisfiable, contentRange: "bytes */" + strconv.FormatInt(m.Size, 10)}
+		*b = responseBody{
+			code: http.StatusRequestedRangeNotSatisfiable, contentRange: "bytes */" + strconv.FormatInt(m.Size, 10),
+		}
 	case len(spans) == 1:
 		b.code, b.ranges, b.length = http.StatusPartialContent, spans, spans[0].To-spans[0].From
 		b.contentRange = rules.ContentRange(spans[0], m.Size)
@@ -155,7 +159,7 @@ func (b *responseBody) setRanges(specs []rules.RangeSpec, m *meta) {
 	}
 }
 
-// await waits until a growing object has what a range asks for, or has ended.
+// waitForRange blocks until a growing object has the requested bytes or is complete, and returns its current metadata.
 func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*meta, error) {
 	need := want.To
 	if need == openRangeEnd {
@@ -165,11 +169,11 @@ func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*meta,
 	return o.meta.Load(), err
 }
 
-// fields fills in what each answer with an object has.
+// setCommonHeader sets the headers that are the same in every response from an object.
 func (c *Cache) setCommonHeader(h http.Header, m *meta) {
 	maps.Copy(h, m.Header)
 	if m.Header["Content-Type"] == nil {
-		h["Content-Type"] = nil // nothing is guessed
+		h["Content-Type"] = nil // keeps net/http from sniffing a type
 	}
 	if c.hasMediaRules(m.Class) {
 		media.AllowCORS(h)
@@ -179,7 +183,7 @@ func (c *Cache) setCommonHeader(h http.Header, m *meta) {
 	}
 }
 
-// header fills in the answer's fields. It is called once for each answer.
+// setHeader sets the response headers and counts the hit or miss. Call it once per response.
 func (v *viewerRequest) setHeader(m *meta, b *responseBody, now time.Time) {
 	switch met := v.c.metrics; {
 	case !v.status.hit:
@@ -221,8 +225,8 @@ func (v *viewerRequest) setHeader(m *meta, b *responseBody, now time.Time) {
 	}
 }
 
-// send writes header and body. The first bytes are at hand before the header
-// goes, so that what fails at once is an answer of its own.
+// send writes the header and the body. It waits for the first body bytes before it writes the header, so that an
+// immediate failure can still get an error status.
 func (v *viewerRequest) send(m *meta, b *responseBody, now time.Time) (done bool) {
 	out := bodyWriter{viewerRequest: v, object: b.o}
 	for i := range b.ranges {
@@ -266,8 +270,7 @@ func (w *bodyWriter) sendSpan(m *meta, b *responseBody, i int, now time.Time) (s
 	return true, w.copy(r, &p, err)
 }
 
-// unusable is for an object whose first bytes are not to be had: if another may
-// be, the request looks again.
+// handleReadError handles a failure to read the first bytes of o. It returns false if the lookup should be repeated.
 func (v *viewerRequest) handleReadError(o *object, err error) (done bool) {
 	if v.req.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
@@ -282,7 +285,7 @@ func (v *viewerRequest) handleReadError(o *object, err error) (done bool) {
 	}
 	var refused *proxy.Refusal
 	if !errors.As(err, &refused) {
-		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err} // it has answered, but badly
+		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err} // the origin was reachable, but its response was bad
 	}
 	v.fail(err)
 	return true

@@ -8,11 +8,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Who asks while a large folder is still being read begins another copy of what is there. If the process dies before
-// that is whole, the one that is whole stays.
+// A request during the startup scan can start a second copy of an object. If a crash leaves that copy incomplete, the
+// next start keeps the complete one.
 func TestRestoreKeepsCompleteCopy(t *testing.T) {
 	t.Parallel()
-	const films = 6 // files are read in a random order
+	const films = 6 // several, because the scan order is random
 	whole, part := t.TempDir(), t.TempDir()
 	video := randomBytes(3<<20 + 5)
 	in := func(dir string) func(*Options) { return func(o *Options) { o.Dir, o.Disk = dir, 64<<20 } }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A file that was open to all, and is closed now, is opened again by nobody who may still
-// have it.
+// After the origin restricts a cached public file, revalidation by an authorized viewer must not make it available to
+// anonymous viewers again.
 func TestAuthorizedRevalidationDoesNotReopenFile(t *testing.T) {
 	f := func(path, name, value string, conditions bool) {
 		t.Helper()
@@ -27,7 +27,7 @@ func TestAuthorizedRevalidationDoesNotReopenFile(t *testing.T) {
 					w.WriteHeader(http.StatusNotModified)
 				default:
 					w.Header().Set("Content-Length", "4")
-					io.WriteString(w, "film") //nolint:errcheck // the edge sees it
+					io.WriteString(w, "film") //nolint:errcheck // the cache sees a failed write
 				}
 			})
 			r.expect(r.get(path), 200, "film", "stored")

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// counting answers each path with the number of the request for it.
+// countingOrigin responds with the number of requests so far for the path, and the headers given for that path.
 func countingOrigin(headers map[string][]string) http.HandlerFunc {
 	var mu sync.Mutex
 	seen := map[string]int{}
@@ -27,8 +27,7 @@ func countingOrigin(headers map[string][]string) http.HandlerFunc {
 	}
 }
 
-// RFC 9111 §3.5: what was asked for with credentials is stored only if the origin
-// says so, and is shared only then.
+// A response to a request with Authorization is stored and shared only if the origin allows it (RFC 9111 §3.5).
 func TestAuthorization(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -55,7 +54,7 @@ func TestAuthorization(t *testing.T) {
 	})
 }
 
-// Requests of two viewers with credentials do not share one fill.
+// Requests with different credentials do not share a fill.
 func TestDifferentCredentialsDoNotCoalesce(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -76,7 +75,7 @@ func TestDifferentCredentialsDoNotCoalesce(t *testing.T) {
 	})
 }
 
-// RFC 9111 §5.2.1.
+// The cache honors the request directives of RFC 9111 §5.2.1.
 func TestRequestDirectives(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, countingOrigin(map[string][]string{
@@ -86,7 +85,7 @@ func TestRequestDirectives(t *testing.T) {
 		}))
 		f := func(path, directives, body, status string) {
 			t.Helper()
-			time.Sleep(time.Nanosecond) // or its age is within max-age=0
+			time.Sleep(time.Nanosecond) // an age of 0 would satisfy max-age=0
 			r.expect(r.get(path, "Cache-Control", directives), 200, body, status)
 		}
 		f("/a.txt", "", "1", "stored")
@@ -94,7 +93,7 @@ func TestRequestDirectives(t *testing.T) {
 		f("/a.txt", "no-cache", "2", "fwd=stale")
 		f("/a.txt", "max-age=0", "3", "fwd=stale")
 		f("/a.txt", "min-fresh=100", "4", "fwd=stale")
-		f("/a.txt", "no-store", "4", "hit") // what is stored may be used
+		f("/a.txt", "no-store", "4", "hit") // no-store allows using a stored response
 		f("/b.txt", "no-store", "1", "fwd=request")
 		f("/b.txt", "no-store", "2", "fwd=request")
 		f("/stale.txt", "", "1", "stored")
@@ -138,7 +137,7 @@ func TestLifetimes(t *testing.T) {
 	})
 }
 
-// RFC 9111 §4.4: other URIs of this host that an answer names are invalid, too.
+// An unsafe request also invalidates same-host URIs in Location and Content-Location (RFC 9111 §4.4).
 func TestInvalidationByLocation(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -159,7 +158,7 @@ func TestInvalidationByLocation(t *testing.T) {
 	})
 }
 
-// RFC 9111 §4.3.5: a HEAD that tells of another object ends what is stored.
+// A HEAD response with another validator invalidates the cached object (RFC 9111 §4.3.5).
 func TestHeadInvalidatesChangedObject(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -193,7 +192,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 	})
 }
 
-// Every ticket is closed, and told of every byte.
+// Every admission ticket is closed once, and counts every body byte.
 func TestTickets(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -230,7 +229,7 @@ func TestHitIsSubjectToAdmission(t *testing.T) {
 	})
 }
 
-// A fromFile is a ResponseWriter that knows where its body comes from.
+// A sendfileRecorder is a ResponseWriter that counts the writes whose source is a file.
 type sendfileRecorder struct {
 	http.ResponseWriter
 	files int
@@ -246,7 +245,7 @@ func (f *sendfileRecorder) ReadFrom(src io.Reader) (int64, error) {
 	return io.Copy(f.ResponseWriter, src)
 }
 
-// What comes from disk goes to the socket as a file: by sendfile.
+// Disk hits reach the ResponseWriter as files, so that net/http can use sendfile.
 func TestDiskHitsUseSendfile(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -270,14 +269,14 @@ func (d discardWriter) Header() http.Header       { return d.h }
 func (discardWriter) Write(b []byte) (int, error) { return len(b), nil }
 func (discardWriter) WriteHeader(int)             {}
 
-// RFC 9111 §3.5: proxy-revalidate does not let an answer to credentials be shared, as
-// must-revalidate does.
+// must-revalidate allows sharing an authorized response, but proxy-revalidate does not (RFC 9111 §3.5).
 func TestRevalidationAndAuthorization(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		f := func(directive, body string) {
 			t.Helper()
-			r := startCache(t, countingOrigin(map[string][]string{"/a.txt": {"Cache-Control", "max-age=60, " + directive}}))
+			r := startCache(t,
+				countingOrigin(map[string][]string{"/a.txt": {"Cache-Control", "max-age=60, " + directive}}))
 			r.expect(r.get("/a.txt", "Authorization", "Bearer a"), 200, "1", "")
 			r.expect(r.get("/a.txt"), 200, body, "")
 		}
@@ -287,7 +286,7 @@ func TestRevalidationAndAuthorization(t *testing.T) {
 	})
 }
 
-// RFC 9111 §4.3.4: a 304 about another version is no answer, and the origin is asked again.
+// After a 304 for a different version, the cache repeats the request unconditionally (RFC 9111 §4.3.4).
 func TestNotModifiedOfAnotherVersion(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -312,7 +311,7 @@ func TestNotModifiedOfAnotherVersion(t *testing.T) {
 	})
 }
 
-// RFC 9111 §4.3.2: what a viewer expects of the newest version only the origin can judge.
+// If If-Match fails for the cached object, the origin decides (RFC 9111 §4.3.2).
 func TestFailedPreconditionIsForwarded(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -335,7 +334,7 @@ func TestFailedPreconditionIsForwarded(t *testing.T) {
 	})
 }
 
-// RFC 9110 §14.1.2: the last bytes of nothing are nothing.
+// A suffix range of an empty object gives an empty 200 response (RFC 9110 §14.1.2).
 func TestSuffixRangeOfEmptyObject(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -346,8 +345,7 @@ func TestSuffixRangeOfEmptyObject(t *testing.T) {
 	})
 }
 
-// RFC 9111 §4: those who ask at the same time share an answer, also one that nobody can
-// use later. What no-cache is on has to be asked for by each.
+// Concurrent requests share a response that has no lifetime, unless it has no-cache (RFC 9111 §4).
 func TestResponseWithoutLifetimeIsCoalesced(t *testing.T) {
 	f := func(code, requests int, headers ...string) {
 		t.Helper()

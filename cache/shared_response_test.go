@@ -14,8 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// versions is an origin of a file of 3 MiB that has changed in between: all of it
-// is 'A', then 'B'. It has no regard for If-Range.
+// twoVersionOrigin serves a 3 MiB file of all 'A' or all 'B', depending on version. It ignores If-Range.
 func twoVersionOrigin(version *atomic.Int32, name string, validators [2]string) http.HandlerFunc {
 	const size = 3 << 20
 	return func(w http.ResponseWriter, req *http.Request) {
@@ -33,14 +32,14 @@ func twoVersionOrigin(version *atomic.Int32, name string, validators [2]string) 
 			h.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, to, size))
 			h.Set("Content-Length", strconv.Itoa(to-from+1))
 			w.WriteHeader(http.StatusPartialContent)
-			io.WriteString(w, body[from:to+1]) //nolint:errcheck // the edge sees it
+			io.WriteString(w, body[from:to+1]) //nolint:errcheck // the cache sees a failed write
 			return
 		}
-		io.WriteString(w, body) //nolint:errcheck // the edge sees it
+		io.WriteString(w, body) //nolint:errcheck // the cache sees a failed write
 	}
 }
 
-// Slices of two versions are never put together, whatever tells them apart.
+// Slices of different versions are never combined, whichever validator distinguishes them.
 func TestSlicesOfTwoVersions(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -67,8 +66,7 @@ func TestSlicesOfTwoVersions(t *testing.T) {
 	})
 }
 
-// A Range under an If-Range that does not hold asks for all (RFC 9110 §13.1.5), also
-// where the range is behind the end of what is there now.
+// A failed If-Range selects the whole object (RFC 9110 §13.1.5), even if the range is past its end.
 func TestFailedIfRangePastEnd(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -78,7 +76,7 @@ func TestFailedIfRangePastEnd(t *testing.T) {
 	})
 }
 
-// A 416 is about one range, not about the object, however long it may be kept.
+// A 416 describes one range and not the object, so it is not stored despite max-age.
 func Test416IsNotStored(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -88,7 +86,7 @@ func Test416IsNotStored(t *testing.T) {
 				w.WriteHeader(http.StatusRequestedRangeNotSatisfiable)
 				return
 			}
-			io.WriteString(w, "all of it") //nolint:errcheck // the edge sees it
+			io.WriteString(w, "all of it") //nolint:errcheck // the cache sees a failed write
 		})
 		if got := r.get("/f.mp4", "Range", "bytes=5000000-5000001"); got.StatusCode != 416 {
 			t.Errorf("%d", got.StatusCode)
@@ -97,8 +95,7 @@ func Test416IsNotStored(t *testing.T) {
 	})
 }
 
-// What a GET brings that was under way when a PUT succeeded is not for those who
-// ask after it.
+// The response to a GET that was in flight during a successful PUT is not served to later requests.
 func TestPutInvalidatesFillInFlight(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -123,12 +120,12 @@ func TestPutInvalidatesFillInFlight(t *testing.T) {
 		<-requested
 		r.do(http.MethodPut, "/a.txt")
 		close(release)
-		<-first // either is right for him
+		<-first // either version is correct for this request
 		r.expect(r.get("/a.txt"), 200, "version 1", "")
 	})
 }
 
-// Fields that are in no key make no difference to what others get.
+// Request headers that are not part of the key cannot affect what other viewers get.
 func TestUnkeyedHeadersCannotPoisonCache(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -145,27 +142,29 @@ func TestUnkeyedHeadersCannotPoisonCache(t *testing.T) {
 				}
 			}
 		})
-		poison := []string{"X-Original-URL", "/evil", "X-Host", "evil", "X-HTTP-Method-Override", "DELETE", "X-Method-Override", "DELETE",
-			"X-Rewrite-URL", "/evil", "X-Forwarded-Scheme", "http", "X-Forwarded-Prefix", "/evil", "Forwarded", "for=evil", "X-Real-IP", "6.6.6.6"}
+		poison := []string{"X-Original-URL", "/evil", "X-Host", "evil", "X-HTTP-Method-Override", "DELETE",
+			"X-Method-Override", "DELETE",
+			"X-Rewrite-URL", "/evil", "X-Forwarded-Scheme", "http", "X-Forwarded-Prefix", "/evil", "Forwarded",
+			"for=evil", "X-Real-IP", "6.6.6.6"}
 		r.expect(r.get("/a.json", poison...), 200, "", "stored")
 		r.expect(r.get("/a.ts", append(poison, "X-Api-Version", "1", "X-Anything", "else")...), 200, "", "stored")
 		r.expect(r.get("/a.m3u8", append(poison, "X-Anything", "else")...), 200, "", "stored")
 
 		r.get("/c.json", "Origin", "https://evil.example")
-		if got := r.get("/c.json", "Origin", "https://good.example").Header.Get("Access-Control-Allow-Origin"); got != "https://good.example" {
+		if got := r.get("/c.json", "Origin", "https://good.example").Header.Get(
+			"Access-Control-Allow-Origin"); got != "https://good.example" {
 			t.Errorf("allowed for %q", got)
 		}
 	})
 }
 
-// An Upgrade is one that Connection names, of a GET (RFC 9110 §7.8); no other field
-// takes a request past the cache.
+// An Upgrade header bypasses the cache only if Connection lists it (RFC 9110 §7.8).
 func TestUpgradeWithoutConnectionIsCached(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
-			io.WriteString(w, "body") //nolint:errcheck // the edge sees it
+			io.WriteString(w, "body") //nolint:errcheck // the cache sees a failed write
 		})
 		r.expect(r.get("/a.ts"), 200, "body", "stored")
 		r.expect(r.get("/a.ts", "Upgrade", "websocket"), 200, "body", "hit")
@@ -173,7 +172,7 @@ func TestUpgradeWithoutConnectionIsCached(t *testing.T) {
 	})
 }
 
-// Quick answers to viewers who do not read leave room for what is new.
+// Fast-path hits to stalled viewers pin at most an eighth of the RAM tier.
 func TestFastPathPinsAreBounded(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -200,7 +199,8 @@ func TestFastPathPinsAreBounded(t *testing.T) {
 		for _, h := range hits {
 			h.Done(0)
 		}
-		if h := r.Hit(&proxy.FastRequest{Path: "/f29.mp4", Viewer: &proxy.Viewer{Protocol: "http", Path: "/f29.mp4"}}); h == nil {
+		if h := r.Hit(&proxy.FastRequest{Path: "/f29.mp4",
+			Viewer: &proxy.Viewer{Protocol: "http", Path: "/f29.mp4"}}); h == nil {
 			t.Error("no quick answer although nothing is held any more")
 		} else {
 			h.Done(0)
@@ -208,7 +208,7 @@ func TestFastPathPinsAreBounded(t *testing.T) {
 	})
 }
 
-// A body without an end is not read on when all who wanted it have gone.
+// The fill of a continuous stream ends after its last viewer has left.
 func TestContinuousFillEndsWithoutViewers(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -235,7 +235,7 @@ func TestContinuousFillEndsWithoutViewers(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				io.ReadFull(res.Body, make([]byte, 8)) //nolint:errcheck // a part will do
+				io.ReadFull(res.Body, make([]byte, 8)) //nolint:errcheck // only the start matters
 				res.Body.Close()
 			}
 			proxytest.WaitFor(t, "no pull without a viewer", func() bool { return open.Load() == 0 })
@@ -244,7 +244,7 @@ func TestContinuousFillEndsWithoutViewers(t *testing.T) {
 	})
 }
 
-// A slice that is wanted when the cache has stopped is not waited for.
+// A read that needs a slice fails immediately once the cache has stopped.
 func TestSliceFailsAfterShutdown(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -267,7 +267,7 @@ func TestSliceFailsAfterShutdown(t *testing.T) {
 	})
 }
 
-// The gate hears of errors, however they are answered.
+// Every kind of error response is reported to the admission ticket.
 func TestErrorsAreReportedToAdmission(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		gate := &proxytest.Gate{}
@@ -280,7 +280,7 @@ func TestErrorsAreReportedToAdmission(t *testing.T) {
 				w.Header().Set("Cache-Control", "private")
 				w.WriteHeader(http.StatusForbidden)
 			default:
-				io.WriteString(w, "body") //nolint:errcheck // the edge sees it
+				io.WriteString(w, "body") //nolint:errcheck // the cache sees a failed write
 			}
 		})
 		r.env.Gate = gate
@@ -298,7 +298,7 @@ func TestErrorsAreReportedToAdmission(t *testing.T) {
 		get := func(path string, headers ...string) func() { return func() { r.get(path, headers...) } }
 		hit := func(path string) func() {
 			return func() {
-				proxytest.WaitFor(t, path+" is at hand", func() bool { // its fill may still be ending
+				proxytest.WaitFor(t, path+" is at hand", func() bool { // the fill may not have ended yet
 					h := r.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{Protocol: "http", Path: path}})
 					if h != nil {
 						h.Done(0)

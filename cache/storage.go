@@ -13,45 +13,45 @@ import (
 	"weir/cache/store"
 )
 
-// A storage has the objects: the table that finds them, and the tiers with their bytes. What is missing of
-// an object that is there it gets from its source. It knows neither viewers nor what is fresh.
+// A storage combines the object table with the RAM and disk tiers, and is their store.Backend. It knows nothing of
+// viewers or freshness.
 type storage struct {
 	table        *objectTable
 	tiers        store.Tiers
 	diskLifetime *diskLifetime
 	budget       *store.MemoryBudget
-	unloadCursor int         // shards of the table that lull has looked at; tidy's
-	hasLegacy    atomic.Bool // an older version has left something on the disk
+	unloadCursor int         // the next table shard for unloadIdle; only maintain uses it
+	hasLegacy    atomic.Bool // the disk has files from an earlier release
 	background   *taskGroup
 	source       rangeFetcher
 }
 
 var _ store.Backend = (*storage)(nil)
 
-// Forget implements store.Home.
+// Forget implements store.Backend.
 func (s *storage) Forget(info store.ObjectInfo) { s.table.remove(info.(*object)) }
 
-// Release implements store.Home.
+// Release implements store.Backend.
 func (s *storage) Release(info store.ObjectInfo, unload func() bool) bool {
 	return s.table.unload(info.(*object), unload)
 }
 
-// Spawn implements store.Home.
+// Spawn implements store.Backend.
 func (s *storage) Spawn(work func(context.Context)) bool {
 	return s.background.spawn(func() { work(s.background.ctx) })
 }
 
-// A source brings parts of objects that are known.
+// A rangeFetcher fetches missing ranges of cached objects.
 type rangeFetcher interface {
-	// readPart has read take some of an object's bytes. The context that it is given ends when the source is silent.
+	// readRange calls read with the bytes of range s. The context passed to read is canceled if the origin stalls.
 	readRange(ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error) error
 }
 
-// A diskUse is for how long the disk tier may be written to.
+// A diskLifetime controls how long the disk tier may write to its directory.
 type diskLifetime struct {
-	ctx    context.Context // ends with Run, or before by Yield
+	ctx    context.Context // canceled when Run ends or Yield is called
 	cancel context.CancelFunc
-	done   chan struct{} // closed when nothing is written any more
+	done   chan struct{} // closed when the last write has finished
 }
 
 func newDiskLifetime() *diskLifetime {
@@ -60,7 +60,7 @@ func newDiskLifetime() *diskLifetime {
 	return u
 }
 
-// runDisk has the disk tier do its work, and tell found of each chunk that it has.
+// runDisk runs the disk tier, which calls found for each chunk that it loads.
 func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
 	defer close(s.diskLifetime.done)
 	if err := s.tiers.Disk.Run(s.diskLifetime.ctx, found); err != nil {
@@ -68,7 +68,7 @@ func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
 	}
 }
 
-// yield gives up the disk tier, once all is written that waits for it, and most of the RAM.
+// yield releases most of the RAM tier, and stops the disk tier after flushing its queue.
 func (s *storage) yield() {
 	s.budget.Yield()
 	if s.tiers.Disk != nil {
@@ -77,7 +77,8 @@ func (s *storage) yield() {
 	}
 }
 
-// tidy forgets what is over, and has the tiers do what can wait.
+// maintain does the periodic work: it removes expired marks, balances memory, unloads idle objects and retries
+// postponed writes.
 func (s *storage) maintain(now time.Time) {
 	s.table.removeExpired(now)
 	s.budget.Balance()
@@ -87,18 +88,18 @@ func (s *storage) maintain(now time.Time) {
 	}
 }
 
-// close frees the RAM.
+// close releases the RAM tier.
 func (s *storage) close() {
 	s.table.each(func(o *object) bool { o.ReleaseRAM(); return true })
 	s.tiers.RAM.Close()
 }
 
-// lookUp is find of the table, and of what is to be roused for it.
+// findOrLoad looks up an object in the table, and loads its stub from disk if necessary.
 func (s *storage) findOrLoad(id string, req http.Header) (o *object, uncacheableUntil time.Time) {
 	o, uncacheableUntil = s.table.find(id, req)
 	for tries, newRequest := maxLookups, s.tiers.Disk != nil; o == nil && newRequest && tries > 0; tries-- {
-		newRequest = s.loadStubs(id)                // it may be lulled before it is found
-		o, uncacheableUntil = s.table.find(id, req) // also if somebody else has just roused it
+		newRequest = s.loadStubs(id)                // it may be unloaded again before the lookup
+		o, uncacheableUntil = s.table.find(id, req) // another goroutine may have just loaded it
 	}
 	return o, uncacheableUntil
 }

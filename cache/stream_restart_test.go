@@ -11,11 +11,11 @@ import (
 	"weir/cache/media"
 )
 
-// A reused is an origin whose playlists have two versions, and whose media has the
-// same names in both. It tells which version there is.
+// A restartingOrigin has two versions of a playlist, whose segments have the same names. Each segment's body states the
+// current version.
 type restartingOrigin struct {
 	playlists [2]string
-	headers   [2][]string // of the playlists
+	headers   [2][]string // of each playlist version
 	version   atomic.Int32
 }
 
@@ -25,11 +25,12 @@ func (o *restartingOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		serveText(text, o.headers[v]...)(w, req)
 		return
 	}
-	serveText(fmt.Sprintf("%s of version %d", req.URL.Path, v), "Cache-Control", "max-age=86400", "Etag", fmt.Sprintf(`"%d"`, v))(w, req)
+	serveText(fmt.Sprintf("%s of version %d", req.URL.Path, v), "Cache-Control", "max-age=86400", "Etag",
+		fmt.Sprintf(`"%d"`, v))(w, req)
 }
 
-// isRenewed checks that viewers who have seen the second version of a playlist get the
-// media that belongs to it, of the names given.
+// expectRevalidated checks that the named segments are refetched once the second version of the playlist has been
+// fetched.
 func (o *restartingOrigin) expectRevalidated(t *testing.T, what, playlist string, names ...string) {
 	t.Helper()
 	inBubble(t, func(t bubble) {
@@ -39,7 +40,7 @@ func (o *restartingOrigin) expectRevalidated(t *testing.T, what, playlist string
 		for _, name := range names {
 			r.expect(r.get(name), 200, name+" of version 0", "stored")
 		}
-		time.Sleep(2 * time.Hour) // no playlist is fresh any more
+		time.Sleep(2 * time.Hour) // the playlist expires
 		r.get(playlist)
 		for _, name := range names {
 			r.expect(r.get(name), 200, name+" of version 0", "; hit")
@@ -62,8 +63,7 @@ const (
 	endList     = "#EXT-X-ENDLIST\n"
 )
 
-// Names in HLS are used again when an encoder is started again, or a film is encoded
-// again. Its playlist tells.
+// Changes in an HLS playlist reveal an encoder restart or a re-encoded VOD asset, whose segments reuse their names.
 func TestHLSRestartRevalidatesSegments(t *testing.T) {
 	all := []string{"/live/init.mp4", "/live/1.m4s", "/live/2.m4s"}
 	f := func(what string, before, after string, names ...string) {
@@ -71,9 +71,12 @@ func TestHLSRestartRevalidatesSegments(t *testing.T) {
 		(&restartingOrigin{playlists: [2]string{before, after}}).expectRevalidated(t, what, "/live/i.m3u8", names...)
 	}
 	at := func(clock string) string { return "#EXT-X-PROGRAM-DATE-TIME:2026-01-02T" + clock + "Z\n" }
-	f("program time", fmt.Sprintf(twoSegments, at("03:00:00"), "4", ""), fmt.Sprintf(twoSegments, at("04:00:00"), "4", ""), all...)
-	f("a film of another length", fmt.Sprintf(twoSegments, "", "3.2", endList), fmt.Sprintf(twoSegments, "", "2.8", endList), all...)
-	f("a film, and then live", fmt.Sprintf(twoSegments, "#EXT-X-PLAYLIST-TYPE:VOD\n", "4", endList), fmt.Sprintf(twoSegments, "", "4", ""), all...)
+	f("program time", fmt.Sprintf(twoSegments, at("03:00:00"), "4", ""),
+		fmt.Sprintf(twoSegments, at("04:00:00"), "4", ""), all...)
+	f("a film of another length", fmt.Sprintf(twoSegments, "", "3.2", endList),
+		fmt.Sprintf(twoSegments, "", "2.8", endList), all...)
+	f("a film, and then live", fmt.Sprintf(twoSegments, "#EXT-X-PLAYLIST-TYPE:VOD\n", "4", endList),
+		fmt.Sprintf(twoSegments, "", "4", ""), all...)
 	f("a discontinuity", fmt.Sprintf(twoSegments, "", "4", ""),
 		fmt.Sprintf(twoSegments, "", "4", "#EXT-X-DISCONTINUITY\n#EXTINF:4,\n3.m4s\n"), all[0])
 	f("the same EXT-X-MAP once more", fmt.Sprintf(twoSegments, "", "4", ""),
@@ -94,11 +97,12 @@ const (
 		`<SegmentTemplate media="v/$Number$.m4s?token=%s" initialization="init-v.mp4" duration="2"/><Representation id="v"/></AdaptationSet></Period></MPD>`
 )
 
-// The same in DASH.
+// Changes in an MPD reveal an encoder restart or a re-encoded VOD asset, whose segments reuse their names.
 func TestDASHRestartRevalidatesSegments(t *testing.T) {
 	f := func(what string, before, after string) {
 		t.Helper()
-		(&restartingOrigin{playlists: [2]string{before, after}}).expectRevalidated(t, what, "/dash/i.mpd", "/dash/init-v.mp4", "/dash/v/1.m4s")
+		(&restartingOrigin{playlists: [2]string{before, after}}).expectRevalidated(t, what, "/dash/i.mpd",
+			"/dash/init-v.mp4", "/dash/v/1.m4s")
 	}
 	const born, later = "2026-01-02T03:04:05Z", "2026-01-02T04:04:05Z"
 	f("availabilityStartTime", fmt.Sprintf(liveMPDText, born, "0"), fmt.Sprintf(liveMPDText, later, "0"))
@@ -108,8 +112,7 @@ func TestDASHRestartRevalidatesSegments(t *testing.T) {
 	f("a film, and then live", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, born, "0"))
 }
 
-// What was stored before its stream began is not of it, though nobody has seen another
-// playlist before.
+// A segment that was cached before its stream began is revalidated, even if no earlier playlist was seen.
 func TestSegmentOlderThanStreamIsRevalidated(t *testing.T) {
 	f := func(what, playlist, media, text string, headers ...string) {
 		t.Helper()
@@ -124,14 +127,14 @@ func TestSegmentOlderThanStreamIsRevalidated(t *testing.T) {
 			r.expect(r.get(media), 200, media+" of version 1", "; hit")
 		})
 	}
-	const halfPast = "Sat, 01 Jan 2000 00:30:00 GMT" // bubbles begin at midnight
+	const halfPast = "Sat, 01 Jan 2000 00:30:00 GMT" // the synctest clock starts at midnight
 	f("live in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", ""))
-	f("a film in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", endList), "Last-Modified", halfPast)
+	f("a film in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", endList),
+		"Last-Modified", halfPast)
 	f("live in DASH", "/dash/i.mpd", "/dash/v/1.m4s", fmt.Sprintf(liveMPDText, "2000-01-01T00:30:00Z", "0"))
 }
 
-// What is no sign of another life has nothing validated: other tokens, an end, and two
-// origins that take turns.
+// Changing tokens, the end of a stream and two alternating origins do not cause repeated revalidation.
 func TestNoFalseRestarts(t *testing.T) {
 	f := func(what string, versions ...string) {
 		t.Helper()
@@ -143,20 +146,22 @@ func TestNoFalseRestarts(t *testing.T) {
 			}
 		}
 	}
-	one, two := fmt.Sprintf(liveMPDText, "2026-01-02T03:04:05Z", "0"), fmt.Sprintf(liveMPDText, "2026-01-02T03:04:09Z", "0")
+	one, two := fmt.Sprintf(liveMPDText, "2026-01-02T03:04:05Z", "0"),
+		fmt.Sprintf(liveMPDText, "2026-01-02T03:04:09Z", "0")
 	f("tokens", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(staticMPDText, "PT60S", "b"))
 	f("the end", one, fmt.Sprintf(staticMPDText, "PT60S", "a"))
 	f("origins in turn", one, two, one, two, one)
 }
 
-// Signs that come with each version mean nothing.
+// Signs of a restart that appear in every MPD version are ignored.
 func TestFrequentRestartSignsAreIgnored(t *testing.T) {
 	f := func(what, text string, vary func(n int) []any) {
 		t.Helper()
 		s := media.NewStreamTracker(10, 1<<20)
 		stale := 0
 		for n := range 60 {
-			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(fmt.Sprintf(text, vary(n)...))), atSecond(float64(2*n)))
+			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(fmt.Sprintf(text, vary(n)...))),
+				atSecond(float64(2*n)))
 			if len(c.Stale) > 0 {
 				stale++
 			}
@@ -165,12 +170,13 @@ func TestFrequentRestartSignsAreIgnored(t *testing.T) {
 			t.Errorf("%s: all was validated %d times in two minutes", what, stale)
 		}
 	}
-	f("availabilityStartTime", liveMPDText, func(n int) []any { return []any{atSecond(float64(2 * n)).Format(time.RFC3339), "0"} })
+	f("availabilityStartTime", liveMPDText, func(n int) []any {
+		return []any{atSecond(float64(2 * n)).Format(time.RFC3339), "0"}
+	})
 	f("Period", liveMPDText, func(n int) []any { return []any{"2026-01-02T03:04:05Z", n} })
 }
 
-// An origin that dates each answer with now says nothing by it: what its playlist lists is
-// not validated each time.
+// A playlist whose Last-Modified is always the current time does not cause its segments to be revalidated.
 func TestCurrentLastModifiedIsIgnored(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
@@ -179,7 +185,8 @@ func TestCurrentLastModifiedIsIgnored(t *testing.T) {
 				return
 			}
 			now := time.Now().UTC().Format(http.TimeFormat)
-			serveText(fmt.Sprintf(twoSegments, "", "4", endList), "Last-Modified", now, "Cache-Control", "max-age=1")(w, req)
+			serveText(fmt.Sprintf(twoSegments, "", "4", endList), "Last-Modified", now, "Cache-Control",
+				"max-age=1")(w, req)
 		}, func(o *Options) { o.Prefetch = 0 })
 		for range 5 {
 			time.Sleep(10 * time.Second)
@@ -191,7 +198,7 @@ func TestCurrentLastModifiedIsIgnored(t *testing.T) {
 	})
 }
 
-// second is a moment, in seconds.
+// atSecond returns a fixed start time plus the given seconds.
 func atSecond(seconds float64) time.Time {
 	return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).Add(time.Duration(seconds * float64(time.Second)))
 }

@@ -16,8 +16,7 @@ import (
 	"weir/cache/purge"
 )
 
-// A library is an origin whose files change: what a file is follows from its
-// number and version, and its ETag says which.
+// A changingOrigin serves files whose content is derived from their number and version. The ETag is the version.
 type changingOrigin struct {
 	versions [40]atomic.Int64
 	requests atomic.Int64
@@ -27,7 +26,7 @@ func (l *changingOrigin) size(n int) int {
 	return int(crc32.ChecksumIEEE([]byte(strconv.Itoa(n)))) % []int{1, 3000, 100_000, 700_000, 900_000}[n%5]
 }
 
-// book is the content of a file.
+// content returns the body of one version of file n.
 func (l *changingOrigin) content(n int, version int64) string {
 	line := fmt.Sprintf("file %d, version %d; ", n, version)
 	return strings.Repeat(line, l.size(n)/len(line)+1)[:l.size(n)]
@@ -42,20 +41,22 @@ func (l *changingOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	version := l.versions[n].Load()
 	w.Header().Set("Etag", fmt.Sprintf(`"%d"`, version))
-	w.Header().Set("Cache-Control", []string{"max-age=60", "max-age=0", "no-store", "max-age=1, stale-while-revalidate=5"}[n%4])
+	w.Header().Set("Cache-Control", []string{
+		"max-age=60", "max-age=0", "no-store", "max-age=1, stale-while-revalidate=5",
+	}[n%4])
 	if n%7 == 3 {
 		w.Header().Set("Vary", "Accept-Language")
 	}
 	body := l.content(n, version)
 	switch {
-	case n%6 == 5 && req.Header.Get("If-None-Match") == "": // chunked, without ranges
+	case n%6 == 5 && req.Header.Get("If-None-Match") == "": // chunked, without range support
 		for len(body) > 0 {
 			k := min(len(body), 50_000)
 			io.WriteString(w, body[:k])
 			http.NewResponseController(w).Flush()
 			body = body[k:]
 		}
-	case rand.IntN(30) == 0 && len(body) > 10_000: // it breaks off
+	case rand.IntN(30) == 0 && len(body) > 10_000: // truncated response
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 		io.WriteString(w, body[:len(body)/2])
 		panic(http.ErrAbortHandler)
@@ -64,10 +65,8 @@ func (l *changingOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// Whatever is asked for at once, in less memory than there are bytes, while files
-// change, are purged and break off: each answer is of one version, whole or
-// visibly broken, and of no version that was over before it was asked for, but
-// for as long as that had been allowed.
+// This test sends concurrent requests to an undersized cache while files change, are purged and are truncated. Every
+// response must either match the version in its ETag or fail visibly.
 func TestStress(t *testing.T) {
 	t.Parallel()
 	f := func(name string, change func(*Options)) {
@@ -84,14 +83,15 @@ func TestStress(t *testing.T) {
 					}
 				})
 			}
-			for range 120 { // while up to twelve visit
+			for range 120 { // up to twelve requests run concurrently
 				l.versions[rand.IntN(len(l.versions))].Add(1)
 				r.purge(purge.Order{URL: fmt.Sprintf("/%d.mp4", rand.IntN(len(l.versions))), Soft: rand.IntN(2) == 0})
 				visits <- struct{}{}
 			}
 			close(visits)
 			wg.Wait()
-			t.Logf("%d answers right, %d broken, %d requests at the origin", right.Load(), broken.Load(), l.requests.Load())
+			t.Logf("%d answers right, %d broken, %d requests at the origin", right.Load(), broken.Load(),
+				l.requests.Load())
 			if right.Load() < 50 || broken.Load() > right.Load()/3 {
 				t.Errorf("%d answers right, %d broken", right.Load(), broken.Load())
 			}
@@ -102,10 +102,10 @@ func TestStress(t *testing.T) {
 	f("lru", func(o *Options) { o.Policy = "lru" })
 }
 
-// visitLibrary asks for something and checks what comes.
+// requestRandomFile sends one random request, and checks the response.
 func (r *testCache) requestRandomFile(l *changingOrigin, right, broken *atomic.Int64) {
 	n := rand.IntN(len(l.versions))
-	n = rand.IntN(n + 1) // some are asked for more
+	n = rand.IntN(n + 1) // favors low numbers
 	size := l.size(n)
 	var headers []string
 	from, to := 0, size
@@ -140,7 +140,8 @@ func (r *testCache) requestRandomFile(l *changingOrigin, right, broken *atomic.I
 		want = ""
 	}
 	if got.StatusCode != 200 && got.StatusCode != 206 || got.body != want {
-		r.t.Errorf("%s /%d.mp4 %v: %d, %d bytes, %.40q…, want %d of version %d, %.40q (%s)", method, n, headers, got.StatusCode, len(got.body), got.body,
+		r.t.Errorf("%s /%d.mp4 %v: %d, %d bytes, %.40q…, want %d of version %d, %.40q (%s)", method, n, headers,
+			got.StatusCode, len(got.body), got.body,
 			len(want), version, want, got.Header["Cache-Status"])
 	}
 	right.Add(1)

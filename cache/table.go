@@ -12,11 +12,11 @@ import (
 	"weir/cache/keys"
 )
 
-// tableShards is how many locks lookups share.
+// tableShards is the number of independently locked shards of the object table.
 const tableShards = 64
 
-// A table finds objects by key, and the fills that are to bring them. Its locks
-// are held for the look only; objects' locks come before them.
+// An objectTable maps cache keys to their objects and running fills. Its locks are held only briefly, and are acquired
+// after an object's lock.
 type objectTable struct {
 	shards  [tableShards]tableShard
 	pending atomic.Int64 // fills in all entries
@@ -28,27 +28,27 @@ const maxPendingFills = 16384
 
 type tableShard struct {
 	mu      sync.RWMutex
-	entries map[string]*tableEntry // by id
-	byPath  map[string]*tableEntry // by place, see keys.PlaceOf: the first one about it
+	entries map[string]*tableEntry // by key ID
+	byPath  map[string]*tableEntry // by keys.CanonicalPath; head of the list of entries with that path
 	marked  int                    // bytes of the entries that were marked since the last count
 }
 
-// An entry is all there is of one key.
+// A tableEntry holds the state of one cache key.
 type tableEntry struct {
 	id         string
-	prev, next *tableEntry // of the same place
+	prev, next *tableEntry // list of the entries with the same canonical path
 
-	objects          []*object // variants, the newest first; replaced, never changed
-	fills            []*fill   // at most one for each set of credentials
-	uncacheableUntil time.Time // until then, requests go on by themselves: what came was not to be shared
-	noSliceUntil     time.Time // until then, nobody asks for slices: they cannot be put together
+	objects          []*object // variants, newest first; copy-on-write
+	fills            []*fill   // at most one per coalescing key
+	uncacheableUntil time.Time // until then, requests bypass the cache
+	noSliceUntil     time.Time // until then, fills fetch the whole object, because its slices cannot be combined
 }
 
 func (e *tableEntry) isEmpty(now time.Time) bool {
 	return len(e.objects) == 0 && len(e.fills) == 0 && !e.isMarked(now)
 }
 
-// maxMarkedBytes bounds, per shard, the entries that are marked as unshared or unsliced. They need no object, so the
+// maxMarkedBytes bounds, per shard, the entries that are marked as uncacheable or unsliceable. They need no object, so the
 // RAM tier does not bound them.
 const maxMarkedBytes = 256 << 10
 
@@ -87,8 +87,7 @@ func (t *objectTable) shard(id string) *tableShard {
 	return &t.shards[xxhash.Sum64String(keys.CanonicalPath(id))%tableShards]
 }
 
-// find returns the newest object for a request, and until when requests of this
-// key go on by themselves.
+// find returns the newest variant that matches the request headers, and until when the key is marked uncacheable.
 func (t *objectTable) find(id string, req http.Header) (o *object, uncacheableUntil time.Time) {
 	s := t.shard(id)
 	s.mu.RLock()
@@ -102,7 +101,7 @@ func (t *objectTable) find(id string, req http.Header) (o *object, uncacheableUn
 	return selectVariant(objects, req), uncacheableUntil
 }
 
-// choose returns the newest variant for a request.
+// selectVariant returns the first of objects that matches the request headers, or nil.
 func selectVariant(objects []*object, req http.Header) *object {
 	for _, o := range objects {
 		if o.matches(req) {
@@ -112,7 +111,7 @@ func selectVariant(objects []*object, req http.Header) *object {
 	return nil
 }
 
-// all returns every variant of a key.
+// variants returns all objects of a key. The caller must not modify the slice.
 func (t *objectTable) variants(id string) []*object {
 	s := t.shard(id)
 	s.mu.RLock()
@@ -123,7 +122,7 @@ func (t *objectTable) variants(id string) []*object {
 	return nil
 }
 
-// spellings returns the objects of all keys that are about the path of an id.
+// findByPath returns the objects of all keys that have the same canonical path as id.
 func (t *objectTable) findByPath(id string) (all []*object) {
 	s := t.shard(id)
 	s.mu.RLock()
@@ -134,7 +133,7 @@ func (t *objectTable) findByPath(id string) (all []*object) {
 	return all
 }
 
-// add makes an entry. mu is held.
+// add creates an entry. mu must be held.
 func (s *tableShard) add(id string) *tableEntry {
 	place := keys.CanonicalPath(id)
 	e := &tableEntry{id: id, next: s.byPath[place]}
@@ -145,7 +144,7 @@ func (s *tableShard) add(id string) *tableEntry {
 	return e
 }
 
-// drop takes an entry out. mu is held.
+// drop removes an entry. mu must be held.
 func (s *tableShard) drop(e *tableEntry) {
 	delete(s.entries, e.id)
 	if e.next != nil {
@@ -161,8 +160,8 @@ func (s *tableShard) drop(e *tableEntry) {
 	}
 }
 
-// change calls f with the entry of a key, which it makes if need be and removes
-// if nothing is left in it.
+// update calls f, under the shard's lock, with the entry of a key. It creates the entry if necessary, and removes it if
+// f leaves it empty.
 func (t *objectTable) update(id string, f func(e *tableEntry)) {
 	s := t.shard(id)
 	s.mu.Lock()
@@ -184,7 +183,7 @@ func (t *objectTable) update(id string, f func(e *tableEntry)) {
 	}
 }
 
-// outdate kills all of a key, and what is on its way once it has come.
+// invalidate removes the objects of a key, and marks its running fills so that their results are not kept.
 func (t *objectTable) invalidate(id string) {
 	t.update(id, func(e *tableEntry) {
 		for _, f := range e.fills {
@@ -196,8 +195,8 @@ func (t *objectTable) invalidate(id string) {
 	}
 }
 
-// insert puts an object in front of its key's and returns those that it replaces.
-// f is settled in the same moment; it may be nil.
+// insert adds o as the newest variant of its key, and returns the objects that it replaces. If f is not nil, it is
+// removed from the entry under the same lock.
 func (t *objectTable) insert(o *object, f *fill) (replaced []*object) {
 	m := o.meta.Load()
 	t.update(m.Key, func(e *tableEntry) {
@@ -219,15 +218,15 @@ func (t *objectTable) insert(o *object, f *fill) (replaced []*object) {
 	return replaced
 }
 
-// maxVariants bounds what one key may hold: a Vary on something that is never
-// the same twice would fill the table.
+// maxVariants bounds the variants of one key, because Vary on a header that differs in every request would fill the
+// table.
 const maxVariants = 32
 
 func (e *tableEntry) removeFill(f *fill) {
 	e.fills = slices.DeleteFunc(e.fills, func(g *fill) bool { return g == f })
 }
 
-// remove takes an object out.
+// remove removes o from the table.
 func (t *objectTable) remove(o *object) {
 	id := o.meta.Load().Key
 	s := t.shard(id)
@@ -245,8 +244,8 @@ func (t *objectTable) remove(o *object) {
 	}
 }
 
-// release takes an object out that is the disk's alone from now on: f makes it so, or is false. It stays as long as
-// somebody asks the origin about its key.
+// unload removes o from the table if f succeeds in replacing it with a stub. It does nothing while the key has a
+// running fill.
 func (t *objectTable) unload(o *object, f func() bool) bool {
 	id := o.meta.Load().Key
 	s := t.shard(id)
@@ -263,7 +262,7 @@ func (t *objectTable) unload(o *object, f func() bool) bool {
 	return true
 }
 
-// each calls f with every object, until it returns false.
+// each calls f for every object until f returns false. It holds no lock during the calls.
 func (t *objectTable) each(f func(o *object) bool) {
 	for i := range t.shards {
 		for _, o := range t.shards[i].list() {
@@ -283,7 +282,7 @@ func (s *tableShard) list() (all []*object) {
 	return all
 }
 
-// tidy forgets what was not to be shared long ago.
+// removeExpired removes the entries that hold nothing but expired marks.
 func (t *objectTable) removeExpired(now time.Time) {
 	for i := range t.shards {
 		t.shards[i].removeExpired(now)

@@ -11,7 +11,7 @@ import (
 	"weir/cache/store"
 )
 
-// All that is about one place is found by it, whatever has come and gone.
+// findByPath returns all objects with the same canonical path, after any sequence of insertions and removals.
 func TestFindByPath(t *testing.T) {
 	table, random := newObjectTable(), rand.New(rand.NewPCG(1, 2))
 	ids := []string{"/a", "/a?x=1", "/a?x=2", "host\x00/a", "%/%61", "/b", "/b?x=1"}

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// onDisk reports whether all of an object is on disk.
+// isOnDisk reports whether a variant of path is completely on disk.
 func (r *testCache) isOnDisk(path string) bool {
 	for _, o := range r.store.table.variants(path) {
 		if s := o.status(o.meta.Load(), time.Now()); s.Disk >= s.Size {
@@ -24,7 +24,7 @@ func (r *testCache) isOnDisk(path string) bool {
 	return false
 }
 
-// What was stored is there after a restart, and is served from disk.
+// Cached objects are served from disk after a restart.
 func TestDiskSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -57,7 +57,7 @@ func TestDiskSurvivesRestart(t *testing.T) {
 	r.expectOriginRequests("", 0)
 }
 
-// What has gone from RAM is read from disk; what has gone from both is fetched.
+// Objects that were evicted from RAM are served from disk.
 func TestMoreThanRAM(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -92,7 +92,8 @@ func TestPurge(t *testing.T) {
 	t.Parallel()
 	var version atomic.Int64
 	r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-		serveText("v"+string(rune('0'+version.Load())), "Cache-Control", "max-age=600", "Surrogate-Key", "news sport", "Vary", "Accept-Language")(w, req)
+		serveText("v"+string(rune('0'+version.Load())), "Cache-Control", "max-age=600", "Surrogate-Key", "news sport",
+			"Vary", "Accept-Language")(w, req)
 	})
 	get := func(path, body, status string) {
 		t.Helper()
@@ -119,7 +120,7 @@ func TestPurge(t *testing.T) {
 	get("/y/a.txt", "v1", "fwd=uri-miss")
 }
 
-// A purge is also about what was asked for before it and comes after it.
+// A purge also applies to a fill that started before it.
 func TestPurgeCoversFillInFlight(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -138,14 +139,14 @@ func TestPurgeCoversFillInFlight(t *testing.T) {
 		proxytest.WaitFor(t, "the origin is asked", func() bool { return n.Load() == 1 })
 		r.purge(purge.Order{Prefix: "/"})
 		close(release)
-		if first := <-got; first.StatusCode != 200 || first.err != nil { // either will do for him
+		if first := <-got; first.StatusCode != 200 || first.err != nil { // either version is correct for this request
 			t.Errorf("who had asked before the purge gets %d, %v", first.StatusCode, first.err)
 		}
 		r.expect(r.get("/a.txt"), 200, "new", "")
 	})
 }
 
-// While viewers hold all of the RAM, everybody gets his answer, and nothing is stored.
+// While no RAM is available, every request is served, and nothing is stored.
 func TestPassThroughWhileRAMIsPinned(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -161,7 +162,7 @@ func TestPassThroughWhileRAMIsPinned(t *testing.T) {
 			}
 		})
 		r.store.tiers.RAM.Patience = time.Millisecond
-		r.get("/long.mp4", "Range", "bytes=1048570-1048575") // the end of a slice: all of it is there
+		r.get("/long.mp4", "Range", "bytes=1048570-1048575") // the end of the slice, so that its fill has finished
 		proxytest.WaitFor(t, "nobody reads it any more", func() bool {
 			r.store.tiers.RAM.Yield(2 * r.store.tiers.RAM.Limit())
 			return r.store.tiers.RAM.Used() == 0
@@ -176,13 +177,13 @@ func TestPassThroughWhileRAMIsPinned(t *testing.T) {
 			t.Errorf("%d objects stored, want none but the first", n)
 		}
 		r.store.tiers.RAM.Yield(0)
-		r.get("/a.txt") // others may wait for it again
+		r.get("/a.txt") // clears the uncacheable mark
 		r.get("/a.txt")
 		r.expect(r.get("/a.txt"), 200, "hello", "; hit")
 	})
 }
 
-// A cache without RAM passes everything on.
+// With -cache.memory 0, every request is proxied.
 func TestNoMemory(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
@@ -196,13 +197,14 @@ func TestNoMemory(t *testing.T) {
 	})
 }
 
-// A reader of an object that is purged while only the disk has what comes next
-// gets it all the same.
+// A reader can finish an object from disk after that object is purged.
 func TestReaderOutlivesPurge(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		const short = "what is read back into RAM as it is short"
-		r := startCache(t, serveText(short, "Cache-Control", "max-age=600", "Etag", `"s"`), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 16<<20 })
+		r := startCache(t, serveText(short, "Cache-Control", "max-age=600", "Etag", `"s"`), func(o *Options) {
+			o.Dir, o.Disk = t.TempDir(), 16<<20
+		})
 		r.get("/short.txt")
 		proxytest.WaitFor(t, "it is on disk", func() bool { return r.isOnDisk("/short.txt") })
 		o := r.store.table.variants("/short.txt")[0]
@@ -230,8 +232,7 @@ func TestReaderOutlivesPurge(t *testing.T) {
 	})
 }
 
-// What was on disk a moment ago is counted as the disk's, also where it is read into RAM
-// first; the next time it is RAM's.
+// Bytes count as disk bytes on the read that loads them into RAM, and as RAM bytes afterwards.
 func TestTiersAreCounted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -270,14 +271,14 @@ func TestTiersAreCounted(t *testing.T) {
 	f("/long.mp4", 1<<20, 0)
 }
 
-// A fill that breaks off has stored nothing.
+// A truncated fill is not counted as stored.
 func TestBrokenFillIsNotStored(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			w.Header().Set("Content-Length", "1000000")
-			w.Write(make([]byte, 100_000)) //nolint:errcheck // a test's
+			w.Write(make([]byte, 100_000)) //nolint:errcheck // the client sees a failed write
 			panic(http.ErrAbortHandler)
 		})
 		r.get("/a.mp4")

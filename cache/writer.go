@@ -11,7 +11,7 @@ import (
 	"weir/cache/store"
 )
 
-// A writer takes pieces to a viewer, each within a time.
+// A bodyWriter writes an object's body to a viewer, with a deadline for each write.
 type bodyWriter struct {
 	*viewerRequest
 	object  *object
@@ -20,7 +20,7 @@ type bodyWriter struct {
 	err     error
 }
 
-// control is made when it is needed first: most answers need none.
+// controller returns the http.ResponseController. It is created lazily, because most responses need none.
 func (w *bodyWriter) controller() *http.ResponseController {
 	if w.rc == nil {
 		w.rc = http.NewResponseController(w.w)
@@ -28,7 +28,7 @@ func (w *bodyWriter) controller() *http.ResponseController {
 	return w.rc
 }
 
-// copy takes all of a reader to the viewer, the first piece of which is there.
+// copy writes p, the reader's first result, and then the rest of r to the viewer.
 func (w *bodyWriter) copy(r *store.Reader, p *store.ReadResult, err error) error {
 	for err == nil && p.N > 0 {
 		err = w.writeResult(p)
@@ -45,13 +45,13 @@ func (w *bodyWriter) copy(r *store.Reader, p *store.ReadResult, err error) error
 	return err
 }
 
-// maxWrite is what a viewer has -cache.lag for, in bytes.
+// maxWrite is the most bytes that are written under one deadline.
 const maxWrite = 1 << 20
 
-// piece writes a piece; the time for its first bytes runs already.
+// writeResult writes p to the viewer. The caller has set the deadline for its first maxWrite bytes.
 func (w *bodyWriter) writeResult(p *store.ReadResult) error {
 	if p.File != nil {
-		// The header leaves by itself: net/http would else read the file's first bytes to guess a type.
+		// Flush the header first. Otherwise net/http reads the start of the file to sniff its type.
 		_ = w.controller().Flush()
 	}
 	for left := p.N; left > 0; {
@@ -65,12 +65,12 @@ func (w *bodyWriter) writeResult(p *store.ReadResult) error {
 		}
 	}
 	if w.growing {
-		_ = w.controller().Flush() // what comes next may take a while
+		_ = w.controller().Flush() // the next bytes may be slow to arrive
 	}
 	return nil
 }
 
-// write writes n bytes of a piece; of a file it takes those that come next.
+// write writes n bytes of p: from the offset from if p is in RAM, or from the current position of its file.
 func (w *bodyWriter) write(p *store.ReadResult, from, n int64) (int64, error) {
 	if p.File != nil {
 		n, err := io.CopyN(w.w, p.File, n)
@@ -92,7 +92,7 @@ func (w *bodyWriter) writeString(s string) {
 	w.err = cmp.Or(w.err, err)
 }
 
-// arm gives the viewer -cache.lag to accept the next write. The deadline stays set when the handler returns, because
+// extendDeadline gives the viewer -cache.lag to accept the next write. The deadline stays set when the handler returns, because
 // net/http then flushes what it has buffered.
 func (v *viewerRequest) extendDeadline() { v.setWriteDeadline(time.Now().Add(v.c.opt.Lag)) }
 
@@ -105,16 +105,18 @@ func (v *viewerRequest) setWriteDeadline(t time.Time) {
 	_ = http.NewResponseController(v.w).SetWriteDeadline(t)
 }
 
-// throughBuffer is what an answer costs that goes past the cache, in bytes.
+// bypassBufferSize is the size of the buffer through which a range is copied from the origin without caching.
 const bypassBufferSize = 32 << 10
 
-// mayGoUnstored reports whether what a reader could not get is to be had from the origin all the same,
-// without being stored.
+// canBypass reports whether the bytes that a reader failed to get can still be fetched from the origin without storing
+// them.
 func canBypass(o *object, err error) bool {
-	return o.meta.Load().Sliced && (errors.Is(err, store.ErrNoMemory) || errors.Is(err, store.ErrAbandoned) || errors.Is(err, store.ErrGone))
+	return o.meta.Load().Sliced &&
+		(errors.Is(err, store.ErrNoMemory) || errors.Is(err, store.ErrAbandoned) || errors.Is(err, store.ErrGone))
 }
 
-// next returns what comes next of what is stored, after the viewer has got what is not.
+// next returns the next cached bytes. If there is no memory to fill a gap before them, it first copies that gap from
+// the origin to the viewer.
 func (w *bodyWriter) next(r *store.Reader) (p store.ReadResult, err error) {
 	for {
 		if p, err = r.Next(w.req.Context()); !canBypass(w.object, err) {
@@ -126,14 +128,14 @@ func (w *bodyWriter) next(r *store.Reader) (p store.ReadResult, err error) {
 	}
 }
 
-// sendUnstored takes what a reader lacks from the origin to the viewer, up to what is stored again: an
-// answer that has begun ends whole though there is no memory for it.
+// sendUncached copies the gap at the reader's position from the origin to the viewer, so that a response that has begun
+// can complete without cache memory.
 func (w *bodyWriter) sendUncached(r *store.Reader) error {
 	ctx, idle := withIdleTimeout(w.req.Context(), w.c.opt.Timeout)
 	defer idle.stop()
 	from, to := r.Detach()
 	body := w.c.newRangeBody(ctx, w.object.meta.Load(), rules.ByteRange{From: from, To: to})
-	defer body.Close() //nolint:errcheck // read from only
+	defer body.Close() //nolint:errcheck // read-only
 	b, sent := make([]byte, bypassBufferSize), int64(maxWrite)
 	for src := idle.wrap(body); ; {
 		n, err := io.ReadAtLeast(src, b, 1)

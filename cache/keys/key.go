@@ -1,5 +1,4 @@
-// Package keys says which requests are about the same thing: paths, queries and hosts as they go upstream, and as the
-// cache finds objects by them.
+// Package keys computes cache keys from the host, path and query of a request.
 package keys
 
 import (
@@ -9,38 +8,37 @@ import (
 	"weir/proxy"
 )
 
-// A Key names what is asked for: requests of one key are answered by the same
-// object, Vary aside. It is what goes upstream of path, query and Host, as the viewer
-// wrote it: /a+b and /a%2Bb are two files to some origins, and signatures cover each byte.
+// A Key identifies a cached resource; Vary then selects among its variants. It holds the host, path and query that are
+// sent upstream, exactly as the client spelled them: some origins treat /a+b and /a%2Bb as different files, and URL
+// signatures cover every byte.
 type Key struct {
-	ID    string // name?query, after the host and a NUL if the host is part of it; the name as by OfPath
-	Query string // as it came, without what is ignored
+	ID    string // [host NUL] name [? query], with the name escaped by EscapePath
+	Query string // the raw query without the ignored parameters
 }
 
-// Rules are how keys are made.
+// Rules configure how keys are computed.
 type Rules struct {
-	Host   bool              // the viewer's Host is part of the key, and goes upstream
-	Ignore proxy.QueryFilter // dropped from queries
+	Host   bool             // the Host header is part of the key and is sent upstream
+	Ignore proxy.QueryFilter // query parameters to remove
 }
 
-// DefaultIgnore are the query parameters that say who watches, by what right or
-// where from, but not what: all viewers share an object in spite of them. Names
-// that some origin chooses content by stay (v, t, st, start, id, key, hash), and
-// so do signatures that only the origin itself can check (X-Amz-*, md5).
+// DefaultIgnore lists query parameters that identify or authorize a viewer but do not select content, so that all
+// viewers can share an object. It omits names by which some origins select content (v, t, st, start, id, key, hash),
+// and signatures that only the origin can verify (X-Amz-*, md5).
 var DefaultIgnore = proxy.QueryFilter{
-	// Credentials: of any kind, Akamai, CloudFront, Wowza and Nimble Streamer.
+	// Credentials: generic, Akamai, CloudFront, Wowza and Nimble Streamer.
 	"token", "access_token", "auth_token", "jwt", "sig", "signature", "exp", "expires",
 	"hdnea", "hdnts", "hdntl", "__gda__",
 	"policy", "key-pair-id",
 	"wowzatoken*", "wmsauthsign",
-	// Sessions, and what players tell of themselves (CTA-5004).
+	// Session IDs and Common Media Client Data (CTA-5004).
 	"session", "sessionid", "session_id", "sid", "wowzasessionid", "nimblesessionid", "cmcd",
-	// Campaigns, and jQuery's way around caches.
+	// Campaign tracking and jQuery's cache buster.
 	"utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl",
 	"_",
 }
 
-// Of returns the key of a request.
+// Of returns the cache key of a request.
 func (r *Rules) Of(req *http.Request) Key {
 	host := ""
 	if r.Host {
@@ -48,13 +46,13 @@ func (r *Rules) Of(req *http.Request) Key {
 	}
 	k := r.From(host, NameOf(req.URL.Path, req.URL.RawPath), req.URL.RawQuery)
 	if req.URL.ForceQuery && req.URL.RawQuery == "" {
-		k.ID += "?" // it goes upstream, too
+		k.ID += "?" // the bare "?" is sent upstream too
 	}
 	return k
 }
 
-// From is Of for what is no request: a name, a query as it came, and a host as by
-// HostOf. It allocates nothing where there is neither host nor query.
+// From returns the key for a host from NormalizeHost, a name from NameOf and a raw query. It does not allocate if there
+// is no host and no query.
 func (r *Rules) From(host, name, query string) Key {
 	id := EscapePath(name)
 	query = r.Ignore.Strip(query)
@@ -67,25 +65,22 @@ func (r *Rules) From(host, name, query string) Key {
 	return Key{ID: id, Query: query}
 }
 
-// Stream is what streams, and the newest versions of playlists, are known by: the
-// id without what blocking requests add to it. Of segments it may have a query more.
+// Stream returns the ID without the LL-HLS delivery directives (_HLS_*). It is the same for all reloads of a playlist.
 func (k Key) Stream() string { return trimHLSDirectives(k.ID) }
 
-// Host is the key's part of a Host, as by HostOf; "" if hosts are not told apart.
+// Host returns the normalized host of the key, or "" if keys do not include hosts.
 func (k Key) Host() string { return strings.TrimSuffix(HostPrefix(k.ID), "\x00") }
 
-// HostIn returns what an id or a stream's name begins with before its path: a host
-// and a NUL, or nothing.
+// HostPrefix returns the host and NUL at the start of id, or "" if it has none.
 func HostPrefix(id string) string { return id[:strings.IndexByte(id, 0)+1] }
 
-// Unhosted is an id or a stream's name without its host.
+// TrimHost returns id without its host prefix.
 func TrimHost(id string) string { return id[len(HostPrefix(id)):] }
 
-// A Target is what is asked for of a host: a name, and a query as it came. The zero target
-// is none.
+// A Target is a request target without a host: a name (see NameOf) and a raw query. The zero value means no target.
 type Target struct{ Path, Query string }
 
-// String is the target as an id has it: no "?" of a path is taken for a query's.
+// String formats t as in a key ID, with any "?" in the path escaped.
 func (t Target) String() string {
 	if t.Query == "" {
 		return EscapePath(t.Path)
@@ -93,7 +88,7 @@ func (t Target) String() string {
 	return EscapePath(t.Path) + "?" + t.Query
 }
 
-// TargetIn reads what String has written.
+// ParseTarget is the inverse of Target.String.
 func ParseTarget(s string) Target {
 	path, query, _ := strings.Cut(s, "?")
 	if !IsRaw(path) {
@@ -107,8 +102,8 @@ var (
 	pathUnescaper = strings.NewReplacer("%25", "%", "%3F", "?")
 )
 
-// OfPath returns a name as it stands in an id: a path is decoded but for "%" and "?", so
-// that no path can be taken for a path with a query.
+// EscapePath escapes "%" and "?" in a decoded path, so that a key ID splits unambiguously into path and query. It
+// returns raw names unchanged.
 func EscapePath(name string) string {
 	if strings.ContainsAny(name, "%?") && !IsRaw(name) {
 		return pathEscaper.Replace(name)
@@ -116,8 +111,7 @@ func EscapePath(name string) string {
 	return name
 }
 
-// HostOf returns the one form of a Host field: in lower case, without the port
-// that goes without saying.
+// NormalizeHost returns host in lower case and without the default port.
 func NormalizeHost(host string, tls bool) string {
 	port := ":80"
 	if tls {
@@ -126,7 +120,7 @@ func NormalizeHost(host string, tls bool) string {
 	return strings.TrimSuffix(strings.ToLower(host), port)
 }
 
-// plain is a key without what blocking requests add to it.
+// trimHLSDirectives removes the _HLS_* query parameters from id.
 func trimHLSDirectives(id string) string {
 	path, query, ok := strings.Cut(id, "?")
 	if !ok {

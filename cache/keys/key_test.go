@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// A key is what goes upstream: what a viewer wrote, without what is ignored.
+// A key keeps the client's spelling of the path and query, without the ignored parameters.
 func TestKey(t *testing.T) {
 	rules := Rules{Ignore: DefaultIgnore}
 	f := func(path, raw, query, wantID, wantQuery string) {
@@ -30,13 +30,13 @@ func TestKey(t *testing.T) {
 	f("/a+b", "/a%2Bb", "c", "%/a%2Bb?c", "c")
 	f("/a/b", "/a//b", "", "%/a//b", "")
 
-	// A path with a question mark is none with a query (RFC 3986 §3.3).
+	// A "?" in the path must not collide with the start of a query (RFC 3986 §3.3).
 	f("/a?b=1", "", "", "/a%3Fb=1", "")
 	f("/a%3Fb=1", "", "", "/a%253Fb=1", "")
 	f("/a?b", "", "c", "/a%3Fb?c", "c")
 }
 
-// What means the same has one meaning, however it is written (RFC 3986 §6.2.2).
+// Equivalent queries normalize to the same string (RFC 3986 §6.2.2).
 func TestNormalizeQuery(t *testing.T) {
 	f := func(query, want string) {
 		t.Helper()
@@ -52,10 +52,10 @@ func TestNormalizeQuery(t *testing.T) {
 	f("a=%c3%bc", "a=%C3%BC")
 	f("a=%26b%3d%2523", "a=%26b%3D%2523")
 	f("a%3db=c", "a%3Db=c")
-	f("a=b+c&d=b%20c", "a=b+c&d=b%20c") // not to every origin the same
+	f("a=b+c&d=b%20c", "a=b+c&d=b%20c") // origins differ on whether these are equal
 	f("c&%62", "b&c")
 
-	// What url.ParseQuery refuses is not touched.
+	// Parameters that url.ParseQuery rejects stay unchanged.
 	f("c=1;b=%2d&a", "a&c=1;b=%2d")
 	f("b=%2&a=%zz&c=%&d=%61%4", "a=%zz&b=%2&c=%&d=%61%4")
 }
@@ -92,14 +92,15 @@ func TestKeyIgnore(t *testing.T) {
 	f("token", "token=1;a=2&b;token=1", "b;token=1")
 	f("token", "to%6ben=%zz", "")
 	f("utm_*", "utm_source=1&UTM_=2&utm=3&autm_x=4", "utm=3&autm_x=4")
-	f("a+b", "a%2Bb=1&a+b=2", "a+b=2") // a plus is a space
+	f("a+b", "a%2Bb=1&a+b=2", "a+b=2") // "+" decodes to a space
 	f("*", "a=1&b", "")
 	f("", "token=1", "token=1")
 
-	// Names of all viewers' own, and names that choose content.
+	// The defaults drop per-viewer parameters, and keep those that select content.
 	all := strings.Join(DefaultIgnore, " ")
 	f(all, "Policy=x&Signature=y&Key-Pair-Id=z&hdnea=st=1~exp=2&CMCD=br%3D1&_=17&gclid=1&utm_medium=m&wowzatokenhash=h", "")
-	f(all, "v=1&t=2&start=3&end=4&id=5&key=6&st=7&q=8&_t=9&hash=0", "v=1&t=2&start=3&end=4&id=5&key=6&st=7&q=8&_t=9&hash=0")
+	f(all, "v=1&t=2&start=3&end=4&id=5&key=6&st=7&q=8&_t=9&hash=0",
+		"v=1&t=2&start=3&end=4&id=5&key=6&st=7&q=8&_t=9&hash=0")
 }
 
 func TestKeyHost(t *testing.T) {
@@ -120,11 +121,13 @@ func TestKeyHost(t *testing.T) {
 	f("", nil, "\x00/a?b")
 }
 
-// Paths and queries that differ have ids that differ, whatever is in them.
+// Different paths and queries always give different IDs.
 func TestKeyIsUnambiguous(t *testing.T) {
 	rules := Rules{}
 	seen := map[string][2]string{}
-	names := []string{"/a", "/a?", "/a?b", "/a%3Fb", "/a%253Fb", "/a%", "/a%25", "/a?b?c", "%/%61", "%/a%3fb", "%/a%3Fb", "%/a//b"}
+	names := []string{
+		"/a", "/a?", "/a?b", "/a%3Fb", "/a%253Fb", "/a%", "/a%25", "/a?b?c", "%/%61", "%/a%3fb", "%/a%3Fb", "%/a//b",
+	}
 	for _, path := range names {
 		for _, query := range []string{"", "b", "b?c", "?", "b=", "c?b"} {
 			k := rules.From("", path, query)
@@ -176,14 +179,15 @@ func FuzzKey(f *testing.F) {
 }
 
 func isIgnoredReference(name string) bool {
-	return slices.Contains(DefaultIgnore, name) || strings.HasPrefix(name, "utm_") || strings.HasPrefix(name, "wowzatoken")
+	return slices.Contains(DefaultIgnore, name) || strings.HasPrefix(name, "utm_") ||
+		strings.HasPrefix(name, "wowzatoken")
 }
 
 func unescaped(path string) string {
 	return strings.NewReplacer("%25", "%", "%3F", "?").Replace(path)
 }
 
-// shuffled puts the parameters of a query in another order, those of one name aside.
+// shuffled reorders the parameters of a query, but keeps the order of those with the same name.
 func shuffled(query string, seed uint64) string {
 	pairs := strings.Split(query, "&")
 	rnd := rand.New(rand.NewPCG(seed, seed))

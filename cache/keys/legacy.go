@@ -6,7 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Formerly is the id that older versions had for what an id means.
+// LegacyID returns the key ID that earlier releases used for id: the decoded path and the normalized query.
 func LegacyID(id string) string {
 	_, query, _ := strings.Cut(id, "?")
 	old := HostPrefix(id) + CanonicalPath(id)
@@ -16,5 +16,5 @@ func LegacyID(id string) string {
 	return old
 }
 
-// Hash is the same for all ways to write an id.
+// Hash returns a hash of id that is the same for all equivalent spellings.
 func Hash(id string) uint64 { return xxhash.Sum64String(LegacyID(id)) }

@@ -7,10 +7,11 @@ import (
 	"weir/proxy"
 )
 
-// A name is a path with the way in which it is written. Most are the canonical path itself: it
-// goes upstream as url.URL escapes it. A special one is "%" and the path as its viewer wrote it.
+// A name is a path together with its spelling. Usually it is the decoded canonical path, which url.URL escapes on the
+// way upstream. If the client spelled the path differently, the name is raw: "%" followed by the path exactly as
+// received.
 
-// NameOf returns the name of a request's URL.Path and URL.RawPath.
+// NameOf returns the name for a request's URL.Path and URL.RawPath.
 func NameOf(path, raw string) string {
 	if raw == "" {
 		return path
@@ -18,25 +19,25 @@ func NameOf(path, raw string) string {
 	return "%" + raw
 }
 
-// NameIn returns the name of what a URL refers to; its error is that of proxy.CleanPath.
+// NameFromURL returns the name for the path of u. It fails if proxy.CleanHTTPPath rejects the path.
 func NameFromURL(u *url.URL) (name string, err error) {
 	path, err := proxy.CleanHTTPPath(u.EscapedPath())
 	return NameOf(path, proxy.RawPath(u, path)), err
 }
 
-// Special reports whether a name is a path as it was written, behind a percent sign, and not the canonical one.
+// IsRaw reports whether name holds the client's own spelling instead of the canonical path.
 func IsRaw(name string) bool { return strings.HasPrefix(name, "%") }
 
-// PathOf is the canonical path of a name.
+// PathOf returns the decoded canonical path of a name.
 func PathOf(name string) string {
 	if !IsRaw(name) {
 		return name
 	}
-	path, _ := proxy.CleanHTTPPath(name[1:]) // nothing else has become a name
+	path, _ := proxy.CleanHTTPPath(name[1:]) // the path was validated when the name was made
 	return path
 }
 
-// URLOf is the URL of a name as a request has it.
+// URLOf returns the request URL for a name.
 func URLOf(name string) *url.URL {
 	if IsRaw(name) {
 		return &url.URL{Path: PathOf(name), RawPath: name[1:]}
@@ -44,7 +45,7 @@ func URLOf(name string) *url.URL {
 	return &url.URL{Path: name}
 }
 
-// BaseOf is the URL that what stands in a playlist of that name is relative to.
+// BaseOf returns the base URL for resolving relative URIs in the playlist with the given name.
 func BaseOf(name string) *url.URL {
 	u := URLOf(name)
 	if IsRaw(name) {
@@ -54,8 +55,8 @@ func BaseOf(name string) *url.URL {
 	return u
 }
 
-// Written returns a URI of a playlist as players ask for it: what stands there is escaped only
-// where it has to be (WHATWG URL, path percent-encode set).
+// EscapeURI escapes a playlist URI as players do when they request it: only the characters in the path percent-encode
+// set of the WHATWG URL standard.
 func EscapeURI(uri string) string {
 	const digits = "0123456789ABCDEF"
 	if !strings.ContainsFunc(uri, needsEscape) {
@@ -74,7 +75,7 @@ func EscapeURI(uri string) string {
 
 func needsEscape(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune("\"<>^`{}", r) }
 
-// PlaceOf is what the ids of all spellings of a path have in common: that path, as by OfPath.
+// CanonicalPath returns the path of id in the form that all its spellings share, escaped by EscapePath.
 func CanonicalPath(id string) string {
 	name, _, _ := strings.Cut(TrimHost(id), "?")
 	if IsRaw(name) {
@@ -83,14 +84,15 @@ func CanonicalPath(id string) string {
 	return name
 }
 
-// Alike reports whether two ids mean the same, but for how they are written.
+// Equivalent reports whether two IDs differ only in percent-encoding or in the order of query parameters.
 func Equivalent(a, b string) bool {
 	_, x, _ := strings.Cut(a, "?")
 	_, y, _ := strings.Cut(b, "?")
-	return HostPrefix(a) == HostPrefix(b) && CanonicalPath(a) == CanonicalPath(b) && NormalizeQuery(x) == NormalizeQuery(y)
+	return HostPrefix(a) == HostPrefix(b) && CanonicalPath(a) == CanonicalPath(b) &&
+		NormalizeQuery(x) == NormalizeQuery(y)
 }
 
-// Shown is an id as operators read it, and may purge it by.
+// Display returns id as the admin API shows it.
 func Display(id string) string {
 	host := HostPrefix(id)
 	return strings.TrimSuffix(host, "\x00") + strings.TrimPrefix(id[len(host):], "%")

@@ -5,12 +5,11 @@ import (
 	"strings"
 )
 
-// A param is one parameter of a query: its name as it is sorted by, and all of it.
+// A queryParam is one parameter of a query: its name, for sorting, and its whole "name=value" text.
 type queryParam struct{ name, text string }
 
-// Meaning returns the one form of all queries that mean the same to most origins: sorted by
-// name, those of one name in the order they came. It is for orders to forget, which may write
-// a query in another way than viewers did.
+// NormalizeQuery returns a canonical form of a query, with normalized escapes and parameters stably sorted by name.
+// Purges use it, because they may spell a query differently from the viewers.
 func NormalizeQuery(raw string) string {
 	var params []queryParam
 	length := 0
@@ -43,8 +42,8 @@ func joinParams(params []queryParam, length int) string {
 	return b.String()
 }
 
-// normalParam reads one parameter. What url.ParseQuery would refuse, a semicolon or
-// a bad escape, stays byte for byte as it came: nobody knows what the origin makes of it.
+// normalizeParam normalizes the escapes of one parameter. A parameter with a semicolon or an invalid escape, which
+// url.ParseQuery rejects, stays unchanged, because its meaning to the origin is unknown.
 func normalizeParam(pair string) queryParam {
 	name, _, _ := strings.Cut(pair, "=")
 	if strings.Contains(pair, ";") || !hasValidEscapes(pair) {
@@ -55,7 +54,7 @@ func normalizeParam(pair string) queryParam {
 	return queryParam{name, text}
 }
 
-// escapesHold reports whether each "%" has its two hexadecimal digits.
+// hasValidEscapes reports whether every "%" in s is followed by two hexadecimal digits.
 func hasValidEscapes(s string) bool {
 	for i := strings.IndexByte(s, '%'); i >= 0 && i < len(s); i++ {
 		if s[i] != '%' {
@@ -68,8 +67,8 @@ func hasValidEscapes(s string) bool {
 	return true
 }
 
-// normalEscapes decodes what needs no escape and writes the others in upper case
-// (RFC 3986 §6.2.2). The escapes hold.
+// normalizeEscapes decodes unreserved characters and upper-cases the other escapes (RFC 3986 §6.2.2). The escapes in s
+// must be valid.
 func normalizeEscapes(s string) string {
 	if !strings.Contains(s, "%") {
 		return s
@@ -103,7 +102,7 @@ func unhex(c byte) byte {
 	return (c | 0x20) - 'a' + 10
 }
 
-// unreserved is RFC 3986 §2.3.
+// isUnreserved reports whether c is an unreserved character (RFC 3986 §2.3).
 func isUnreserved(c byte) bool {
 	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || strings.IndexByte("-._~", c) >= 0
 }

@@ -1,6 +1,6 @@
-// Package media has what players of HLS and DASH need of a cache beyond HTTP's rules: what a file is to them (Class), how
-// long a playlist is fresh (Verdict), what one says (Playlist), and what belongs to a stream, how far it has come and
-// when its names are used again (Streams).
+// Package media has the caching rules for HLS and DASH that go beyond HTTP. It classifies files (Class), chooses their
+// lifetimes (AdjustVerdict), summarizes playlists and MPDs (Playlist), and tracks each stream's segments, progress and
+// restarts (StreamTracker).
 package media
 
 import (
@@ -13,7 +13,7 @@ import (
 	"weir/proxy/playlist"
 )
 
-// A Class is what an object is to a player.
+// A Class is the role of a file in HLS or DASH playback.
 type Class uint8
 
 const (
@@ -23,15 +23,14 @@ const (
 	VODPlaylist
 	LiveMPD
 	StaticMPD
-	Segment       // parts, init segments and whole media files, too
-	EncryptionKey // keys and licences
+	Segment       // also partial segments, init segments and whole media files
+	EncryptionKey // keys and DRM licenses
 )
 
-// Guess is the class of a path, by its name, before there is an answer. Any
-// playlist is a LivePlaylist, any MPD a LiveMPD.
+// ClassOfPath guesses the class of a file from its name. It assumes that playlists and MPDs are live.
 func ClassOfPath(name string) Class { return OfKind(playlist.Of(name)) }
 
-// OfKind is the class of a file by what its name says.
+// OfKind converts a playlist.Kind to a Class.
 func OfKind(k playlist.Kind) Class {
 	switch k {
 	case playlist.Playlist:
@@ -46,12 +45,12 @@ func OfKind(k playlist.Kind) Class {
 	return Other
 }
 
-// Classify is the class of an answer: by Content-Type, else by name. What it says
-// of playlists is right only after Parse.
+// Classify returns the class of a response from its Content-Type, or else from its name. Only Parse can distinguish
+// live, VOD and multivariant playlists.
 func Classify(name string, h http.Header) Class {
 	byName := ClassOfPath(name)
 	if byName == EncryptionKey {
-		return EncryptionKey // no Content-Type of a key is believed: what is stored by mistake is given to everybody
+		return EncryptionKey // the name wins, because a key cached by mistake would be served to every viewer
 	}
 	full, _, err := mime.ParseMediaType(h.Get("Content-Type"))
 	if err != nil && full == "" {
@@ -60,15 +59,15 @@ func Classify(name string, h http.Header) Class {
 	if k := playlist.OfType(full); k != playlist.Unknown {
 		return OfKind(k)
 	}
-	// Types that say nothing (application/octet-stream, binary/octet-stream,
-	// text/plain) or something wrong: system tables call .ts a translation of Qt.
+	// The type is generic (application/octet-stream, binary/octet-stream, text/plain) or wrong: system MIME tables map
+	// .ts to Qt translation files.
 	return byName
 }
 
-// Blocking reads _HLS_msn and _HLS_part; ok is false if a query is not that of a
-// blocking request. skip is the value of _HLS_skip. part is -1 if it is not said.
+// ParseBlockingReload parses the LL-HLS directives _HLS_msn, _HLS_part and _HLS_skip. ok is false if the query is not a
+// blocking playlist reload. part is -1 if absent.
 func ParseBlockingReload(query string) (msn int64, part int, skip string, ok bool) {
-	if !strings.Contains(query, "_HLS_") { // nearly all of them
+	if !strings.Contains(query, "_HLS_") { // the common case
 		return 0, -1, "", false
 	}
 	q, err := url.ParseQuery(query)
@@ -90,17 +89,17 @@ func ParseBlockingReload(query string) (msn int64, part int, skip string, ok boo
 	return int64(n), int(p), skip, true
 }
 
-var classNames = map[Class]string{Other: "other", Multivariant: "multivariant playlist", LivePlaylist: "live playlist", VODPlaylist: "playlist",
-	LiveMPD: "live MPD", StaticMPD: "MPD", Segment: "segment", EncryptionKey: "key"}
+var classNames = map[Class]string{Other: "other", Multivariant: "multivariant playlist", LivePlaylist: "live playlist",
+	VODPlaylist: "playlist",
+	LiveMPD:     "live MPD", StaticMPD: "MPD", Segment: "segment", EncryptionKey: "key"}
 
-// String names a class for operators.
+// String returns the name of the class in the admin API.
 func (c Class) String() string { return classNames[c] }
 
-// Lists reports whether a class is of what tells players what to load.
+// IsManifest reports whether the class is an HLS playlist or a DASH MPD.
 func (cl Class) IsManifest() bool { return cl >= Multivariant && cl <= StaticMPD }
 
-// Endless reports whether an answer without a length is of a type that has no end:
-// pictures of a camera, events.
+// IsContinuous reports whether the Content-Type is that of a stream that never ends: MJPEG or server-sent events.
 func IsContinuous(h http.Header) bool {
 	full, _, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	return full == "multipart/x-mixed-replace" || full == "text/event-stream"

@@ -51,7 +51,7 @@ func TestClassify(t *testing.T) {
 	f("/stream", "application/mp4", Segment)
 	f("/stream", "application/octet-stream", Other)
 
-	// types that say nothing, or something wrong
+	// generic or wrong types: the extension decides
 	f("/a.m4s", "application/octet-stream", Segment)
 	f("/a.m4s", "binary/octet-stream", Segment)
 	f("/a.m3u8", "text/plain", LivePlaylist)
@@ -60,7 +60,7 @@ func TestClassify(t *testing.T) {
 	f("/a.ts", "", Segment)
 	f("/a.ts", "nonsense;;", Segment)
 
-	// types that deny the extension
+	// specific types override the extension
 	f("/a.ts", "text/html; charset=utf-8", Other)
 	f("/a.m3u8", "application/json", Other)
 	f("/a.m3u8", "image/png", Other)
@@ -86,7 +86,7 @@ func TestParseBlockingReload(t *testing.T) {
 	f("_HLS_msn=0&_HLS_part=0", 0, 0, "", true)
 	f("_HLS_msn=12&_HLS_part=3&_HLS_skip=YES&token=1", 12, 3, "YES", true)
 	f("_HLS_skip=v2", 0, -1, "v2", false)
-	f("_HLS_part=3", 0, -1, "", false) // the origin's to refuse
+	f("_HLS_part=3", 0, -1, "", false) // invalid; the origin rejects it
 	f("_HLS_msn=", 0, -1, "", false)
 	f("_HLS_msn=-1", 0, -1, "", false)
 	f("_HLS_msn=12&_HLS_part=x", 0, -1, "", false)

@@ -9,9 +9,8 @@ import (
 	"weir/cache/rules"
 )
 
-// Players on other sites' pages ask with an Origin. The edge answers for media
-// by itself, the same for all: an answer for each site would be a variant for
-// each site.
+// The edge sets the CORS headers of media responses itself, and allows all origins. Passing on the origin server's
+// headers would create a cache variant per embedding site.
 var (
 	corsAny     = []string{"*"}
 	corsExposed = []string{"Content-Length, Content-Range, Date, Age, Cache-Status"}
@@ -19,13 +18,13 @@ var (
 	corsMaxAge  = []string{"86400"}
 )
 
-// Expose lets pages of all sites read an answer.
+// AllowCORS sets the headers that let pages from any origin read a response.
 func AllowCORS(h http.Header) {
 	h["Access-Control-Allow-Origin"] = corsAny
 	h["Access-Control-Expose-Headers"] = corsExposed
 }
 
-// Unsite takes out of an answer what it says to one site.
+// StripCORS removes the CORS headers from a response, and Origin from its Vary header.
 func StripCORS(h http.Header) {
 	for name := range h {
 		if strings.HasPrefix(name, "Access-Control-") {
@@ -42,8 +41,7 @@ func StripCORS(h http.Header) {
 	}
 }
 
-// Preflight answers what a browser asks before it asks for media with fields of
-// its own. It is false if the request is none.
+// Preflight responds to a CORS preflight request. It returns false, having written nothing, if the request is not one.
 func Preflight(w http.ResponseWriter, request http.Header) bool {
 	if request["Origin"] == nil || request["Access-Control-Request-Method"] == nil {
 		return false
@@ -60,7 +58,7 @@ func Preflight(w http.ResponseWriter, request http.Header) bool {
 	return true
 }
 
-// fieldNames reports whether a list has nothing but names of fields.
+// isHeaderNameList reports whether list is a comma-separated list of plain header names.
 func isHeaderNameList(list string) bool {
 	for name := range strings.SplitSeq(list, ",") {
 		name = textproto.TrimString(name)
@@ -73,8 +71,8 @@ func isHeaderNameList(list string) bool {
 	return true
 }
 
-// Reflects reports whether an answer is for pages of one origin (WHATWG Fetch,
-// CORS): such as forget to say that it varies by that.
+// ReflectsOrigin reports whether a response allows one specific CORS origin (WHATWG Fetch). Such responses often lack
+// Vary: Origin.
 func ReflectsOrigin(h http.Header) bool {
 	v := h.Get("Access-Control-Allow-Origin")
 	return v != "" && v != "*"

@@ -44,7 +44,9 @@ func Unsite(h http.Header) { StripCORS(h) }
 func Reflects(h http.Header) bool { return ReflectsOrigin(h) }
 
 // Deprecated: Use [AdjustVerdict].
-func Verdict(c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration) rules.Verdict {
+func Verdict(
+	c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration,
+) rules.Verdict {
 	return AdjustVerdict(c, m, status, v, blocked, live, target)
 }
 

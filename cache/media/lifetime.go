@@ -6,34 +6,34 @@ import (
 	"weir/cache/rules"
 )
 
-// The lifetimes of media, where the origin says nothing (RFC 8216bis, B.1, for
-// live playlists) and where its word cannot be meant (see livePlaylistVerdict).
+// Lifetimes of media responses. They apply if the origin gives none (for live playlists, see RFC 8216bis, appendix
+// B.1), or one that cannot be intended (see livePlaylistVerdict).
 const (
-	MinLiveTTL            = 250 * time.Millisecond // of a live playlist
+	MinLiveTTL            = 250 * time.Millisecond // MinLiveTTL and MaxLiveTTL bound the lifetime of a live playlist
 	MaxLiveTTL            = 3 * time.Second
 	minMPDTTL             = 500 * time.Millisecond
-	defaultMPDTTL         = time.Second // without minimumUpdatePeriod
+	defaultMPDTTL         = time.Second // for an MPD without minimumUpdatePeriod
 	multivariantTTL       = 10 * time.Second
 	multivariantSWR       = 30 * time.Second
-	vodManifestTTL        = time.Hour // of playlists and MPDs of what does not change any more; less if it was live (Cache.ruled)
+	vodManifestTTL        = time.Hour // less for a playlist that was live before
 	liveSegmentTTL        = time.Minute
-	unlistedTTL           = time.Hour // of media that no playlist lists, and of which the origin says nothing at all
+	unlistedTTL           = time.Hour // for media that no playlist lists and that has no caching headers
 	vodSegmentTTL         = 24 * time.Hour
 	forever               = 10 * 365 * 24 * time.Hour
-	defaultTargetDuration = 6 * time.Second // where a playlist has none: what most use
+	defaultTargetDuration = 6 * time.Second // the most common value, for playlists that have none
 	liveErrorTTL          = time.Second
 	vodErrorTTL           = 5 * time.Second
-	earlyReloadTTL        = 250 * time.Millisecond // a blocking request too far ahead of the stream
+	earlyReloadTTL        = 250 * time.Millisecond // for the 400 to a blocking reload too far ahead of the stream
 )
 
-// Verdict changes what RFC 9111 says by the rules for media. m is nil for
-// what is no playlist, or for what is none of status 200; blocked says that the
-// request was a blocking one and that the answer has what it waited for; live
-// that a segment is of a live stream, whose target duration is target (0: not known).
+// AdjustVerdict applies the media rules to an RFC 9111 verdict. m is the parsed playlist, or nil if the response is not
+// a playlist with status 200. blocked is true for a blocking reload whose response contains what it waited for. For a
+// segment, live says whether its stream is live, and target is the stream's target duration, or 0 if unknown.
 //
-// What the origin forbids (no-store, private, and whatever else makes an answer
-// not storable but the want of a lifetime) stays forbidden.
-func AdjustVerdict(c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration) rules.Verdict {
+// A response that is unstorable for any reason but a missing lifetime, such as no-store or private, stays unstorable.
+func AdjustVerdict(
+	c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration,
+) rules.Verdict {
 	if m != nil {
 		c = m.Class
 	}
@@ -50,7 +50,7 @@ func AdjustVerdict(c Class, m *Playlist, status int, v rules.Verdict, blocked, l
 		return v
 	case c == Segment:
 		return segmentVerdict(v, live, target)
-	case m == nil: // called a playlist, but is none
+	case m == nil: // named like a playlist, but not parsable as one
 		return v
 	case c == LivePlaylist && blocked && m.Blocks:
 		return blockingReloadVerdict(m, v)
@@ -64,8 +64,7 @@ func AdjustVerdict(c Class, m *Playlist, status int, v rules.Verdict, blocked, l
 	return withStaleDefaults(withDefaultTTL(v, vodManifestTTL), -1, 24*time.Hour)
 }
 
-// secretVerdict keeps keys and licences out of the store, unless the origin
-// says explicitly that they are for everybody.
+// keyVerdict keeps keys and licenses out of the cache unless the origin marks them public.
 func keyVerdict(v rules.Verdict) rules.Verdict {
 	if v.Store && !v.Shared {
 		v.Store, v.Why = false, rules.KeyOrLicence
@@ -73,28 +72,28 @@ func keyVerdict(v rules.Verdict) rules.Verdict {
 	return v
 }
 
-// livePlaylistVerdict is for a live playlist that was asked for plainly: half a
-// target duration. It wins over no-cache, max-age=0 and must-revalidate, which
-// origins put on every live playlist (gohlslib, and MediaMTX with it) because they do
-// not know of caches that can read them: heeded, each viewer would cost a request.
-// A shorter lifetime that is not 0 is meant and stays. The stream is late by
-// half a target duration at most, and by 250 ms to 3 s; no-store and private never come here.
+// livePlaylistVerdict caches a non-blocking reload of a live playlist for half a target duration, limited to between
+// 250 ms and 3 s, which is the most latency that it adds.
+//
+// It overrides no-cache, max-age=0 and must-revalidate. Origins such as gohlslib and MediaMTX set those on every live
+// playlist, and honoring them would cost one origin request per viewer. A shorter nonzero lifetime is honored, as are
+// no-store and private.
 func livePlaylistVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 	target := m.Duration()
 	v = withForcedTTL(v, min(max(target/2, MinLiveTTL), MaxLiveTTL))
 	return withStaleDefaults(v, target, 3*target)
 }
 
-// blockedVerdict is for the answer to a blocking request, which names what it
-// wants by number: it does not change any more. It is for those who ask at the
-// same time; later nobody wants it, so it is never served stale.
+// blockingReloadVerdict caches the response to a blocking reload for six target durations. Its URL names a fixed
+// position in the stream, so it does not change, and it is never worth serving stale.
 func blockingReloadVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 	v = withForcedTTL(v, 6*m.Duration())
 	v.SWR, v.SIE = 0, 0
 	return v
 }
 
-// liveMPDVerdict is livePlaylistVerdict for an MPD of type dynamic.
+// liveMPDVerdict caches a dynamic MPD for half its update period or segment duration. Like livePlaylistVerdict, it
+// overrides no-cache.
 func liveMPDVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 	period := m.Update
 	if m.Target > 0 {
@@ -108,16 +107,15 @@ func liveMPDVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 	return withStaleDefaults(v, -1, 3*max(m.Update, m.Target, defaultMPDTTL))
 }
 
-// segmentVerdict is for media: what the origin says, and else as long as it can be
-// of use. What a playlist lists does not change under its name: while it is fresh
-// nobody needs to ask, and old media is better than none. What none lists
-// (target 0) may be a file that somebody replaces.
+// segmentVerdict gives media a default lifetime if the origin gave none, and allows serving it stale on errors. A
+// segment that a playlist lists is treated as immutable. An unlisted file (target 0) is not, because it may be
+// replaced.
 func segmentVerdict(v rules.Verdict, live bool, target time.Duration) rules.Verdict {
 	ttl := vodSegmentTTL
 	switch {
 	case live:
 		ttl = max(6*target, liveSegmentTTL)
-	case target == 0 && v.Fresh > 0: // by its age
+	case target == 0 && v.Fresh > 0: // heuristic lifetime from Last-Modified
 		ttl = max(v.Fresh, liveSegmentTTL)
 	case target == 0:
 		ttl = unlistedTTL
@@ -127,16 +125,16 @@ func segmentVerdict(v rules.Verdict, live bool, target time.Duration) rules.Verd
 	return withStaleDefaults(v, -1, forever)
 }
 
-// negativeVerdict is for errors. They are stored although nobody said so: a
-// thousand players ask for a segment that is not there yet. It is safe because it
-// is short, and shorter when the playlist lists it (see change.Listed).
+// errorVerdict caches error responses briefly even without caching headers, because thousands of players may request a
+// segment just before it exists. A cached error is dropped as soon as a playlist lists the segment (see
+// playlistChange.Listed).
 func errorVerdict(c Class, status int, v rules.Verdict, blocked, live bool, target time.Duration) rules.Verdict {
 	blocked = blocked && c == LivePlaylist
 	ttl := liveErrorTTL
 	switch {
 	case blocked && status == 400:
 		ttl = earlyReloadTTL
-	case blocked && status >= 500: // the wait that failed; the next may not
+	case blocked && status >= 500: // the next blocking reload may succeed
 		v.Store, v.Why = false, rules.BlockedError
 		return v
 	case status != 404 && status != 410 && status < 500:
@@ -154,7 +152,7 @@ func errorVerdict(c Class, status int, v rules.Verdict, blocked, live bool, targ
 	return v
 }
 
-// unsaid gives a lifetime to what the origin gave none.
+// withDefaultTTL makes v storable, and sets its lifetime unless the origin gave one.
 func withDefaultTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
 	v.Store, v.Why = true, rules.NoObstacle
 	if !v.Explicit && !v.NoCache {
@@ -163,7 +161,7 @@ func withDefaultTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
 	return v
 }
 
-// overruled gives a lifetime which the origin can only make shorter, not zero.
+// withForcedTTL makes v storable with the given lifetime. The origin can shorten it, but not to zero.
 func withForcedTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
 	v.Store, v.Why, v.NoCache, v.Must = true, rules.NoObstacle, false, false
 	if v.Explicit && v.Fresh > 0 {
@@ -173,8 +171,8 @@ func withForcedTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
 	return v
 }
 
-// lenient allows stale use where the origin has neither said how nor forbidden
-// it. A duration of -1 changes nothing.
+// withStaleDefaults sets the stale-while-revalidate and stale-if-error periods that the origin neither set nor forbade.
+// A duration of -1 changes nothing.
 func withStaleDefaults(v rules.Verdict, swr, sie time.Duration) rules.Verdict {
 	if v.Must || v.NoCache {
 		return v

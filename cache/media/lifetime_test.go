@@ -8,7 +8,7 @@ import (
 	"weir/cache/rules"
 )
 
-// saidFresh is what judge says of an answer with this lifetime.
+// explicitTTL returns the verdict for a response with an explicit lifetime.
 func explicitTTL(fresh time.Duration) rules.Verdict {
 	return rules.Verdict{Store: true, Fresh: fresh, Explicit: true, SWR: -1, SIE: -1}
 }
@@ -41,7 +41,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 		t.Helper()
 		f(LivePlaylist, m, v, blocked, false, 0, want)
 	}
-	// a live playlist, asked for plainly
+	// plain reloads of a live playlist
 	playlist(livePlaylistOf(4*s), noDirectives, false, 2*s)
 	playlist(livePlaylistOf(10*s), noDirectives, false, 3*s)
 	playlist(livePlaylistOf(s/4), noDirectives, false, s/4)
@@ -52,13 +52,13 @@ func TestMediaVerdictFresh(t *testing.T) {
 	playlist(livePlaylistOf(4*s), noCache, false, 2*s)
 	playlist(livePlaylistOf(4*s), noLifetime, false, 2*s)
 
-	// asked for by number
+	// blocking reloads
 	playlist(livePlaylistOf(4*s), noCache, true, 24*s)
 	playlist(livePlaylistOf(4*s), noLifetime, true, 24*s)
 	playlist(livePlaylistOf(4*s), explicitTTL(5*s), true, 5*s)
-	playlist(&Playlist{Class: LivePlaylist, Target: 4 * s}, noCache, true, 2*s) // of an origin that does not block
+	playlist(&Playlist{Class: LivePlaylist, Target: 4 * s}, noCache, true, 2*s) // the origin does not support blocking
 
-	// other playlists
+	// VOD and multivariant playlists
 	ended, several := &Playlist{Class: VODPlaylist, Target: 4 * s}, &Playlist{Class: Multivariant}
 	playlist(ended, noDirectives, false, time.Hour)
 	playlist(ended, explicitTTL(5*s), false, 5*s)
@@ -98,10 +98,10 @@ func TestMediaVerdictForbidden(t *testing.T) {
 	private := rules.Verdict{Why: "private", SWR: -1, SIE: -1}
 	f(LivePlaylist, livePlaylistOf(time.Second), 200, noStore, false)
 	f(LivePlaylist, livePlaylistOf(time.Second), 200, private, true)
-	f(LivePlaylist, nil, 200, noLifetime, false) // is none
+	f(LivePlaylist, nil, 200, noLifetime, false) // not parsable as a playlist
 	f(LivePlaylist, nil, 404, noStore, false)
 	f(LivePlaylist, nil, 302, noLifetime, false)
-	f(LivePlaylist, nil, 400, noLifetime, false) // not of a blocking request
+	f(LivePlaylist, nil, 400, noLifetime, false) // not a blocking reload
 	f(LivePlaylist, nil, 503, noLifetime, true)
 	f(Segment, nil, 200, noStore, false)
 	f(Segment, nil, 403, noLifetime, false)
@@ -173,7 +173,7 @@ func TestMediaVerdictNegative(t *testing.T) {
 	f(Segment, 404, noDirectives, false, true, 10*s, s)
 	f(Segment, 404, noDirectives, false, true, 0, s)
 	f(Segment, 404, noDirectives, false, false, 2*s, 5*s)
-	f(Segment, 404, noDirectives, false, false, 0, s) // perhaps live: nobody knows its playlist
+	f(Segment, 404, noDirectives, false, false, 0, s) // possibly live, because its playlist is unknown
 }
 
 func TestMediaVerdictImmutable(t *testing.T) {

@@ -11,32 +11,31 @@ import (
 	"weir/proxy/playlist"
 )
 
-// A Playlist is what the cache needs to know of an HLS playlist or an MPD. URIs
-// are resolved to targets of this host; those of others are left out.
-// It never changes.
+// A Playlist is the cache's immutable summary of an HLS playlist or a DASH MPD. Its URIs are resolved to targets on the
+// same host; those on other hosts are omitted.
 type Playlist struct {
 	Class       Class
-	Target      time.Duration // target duration; of an MPD the longest segment
-	PartTarget  time.Duration // 0: no parts
-	Update      time.Duration // of an MPD: minimumUpdatePeriod
+	Target      time.Duration // target duration, or the longest segment of an MPD
+	PartTarget  time.Duration // part target duration; 0 without partial segments
+	Update      time.Duration // minimumUpdatePeriod of an MPD
 	Blocks      bool          // CAN-BLOCK-RELOAD
-	First, Last int64         // media sequence numbers of the segments, Last < First if there is none
-	Parts       int           // how many of the segment behind Last are there
-	Segments    []keys.Target // by number, from First; none for a gap, or where it is of another host
-	Pieces      []keys.Target // parts, hinted ones and init segments; of an MPD the folders of its segments
-	Hint        keys.Target   // the part that comes next (EXT-X-PRELOAD-HINT)
-	Variants    []keys.Target // of a multivariant playlist: the media playlists
-	Inits       []keys.Target // init segments (EXT-X-MAP), the newest last
+	First, Last int64         // media sequence numbers; Last < First if there are no segments
+	Parts       int           // partial segments listed after segment Last
+	Segments    []keys.Target // indexed from First; zero for a gap or another host
+	Pieces      []keys.Target // partial segments, preload hints and init segments; for an MPD, segment directories
+	Hint        keys.Target   // the next partial segment (EXT-X-PRELOAD-HINT)
+	Variants    []keys.Target // media playlists of a multivariant playlist
+	Inits       []keys.Target // init segments (EXT-X-MAP), newest last
 
-	// What tells that names are used again, see streams_life.go.
-	Moments []segmentTiming // of Segments
-	Stored  bool            // said to be stored from the beginning: it was never live
-	Life    string          // another one: all of it is new; "" if nothing tells
-	Turn    string          // another one: something may have been written again; "" if nothing tells
-	Begun   time.Time       // when what is stored was written, or what is live in DASH began; zero if unknown
+	// These fields reveal that segment names are being reused; see streams_epoch.go.
+	Moments []segmentTiming // timing of each of Segments
+	Stored  bool            // EXT-X-PLAYLIST-TYPE is VOD, so it was never live
+	Life    string          // epoch: if it changes, all segments are new; "" if unknown
+	Turn    string          // last discontinuity or Period: if it changes, files may have been rewritten; "" if none
+	Begun   time.Time       // when a VOD manifest was written or a live MPD began; zero if unknown
 }
 
-// Parse reads a playlist or MPD of a path. It is nil if the body is none.
+// Parse parses the playlist or MPD that was served for path. It returns nil if body is not one.
 func Parse(path string, c Class, body []byte) *Playlist {
 	switch c {
 	case Multivariant, LivePlaylist, VODPlaylist:
@@ -69,7 +68,8 @@ func fromMPD(path string, d *playlist.DASH) *Playlist {
 	return m
 }
 
-// hostless is a URI without its host: players reach an edge under names that it does not know.
+// stripHost removes the scheme and host from uri. An edge does not know all the host names under which players reach
+// it.
 func stripHost(uri string) string {
 	if u, err := url.Parse(uri); err == nil && u.Host != "" {
 		return u.EscapedPath()
@@ -77,7 +77,7 @@ func stripHost(uri string) string {
 	return uri
 }
 
-// ofHLS resolves what a playlist names.
+// fromHLS summarizes an HLS playlist and resolves its URIs against path.
 func fromHLS(path string, h *playlist.HLS) *Playlist {
 	r := &uriResolver{base: keys.BaseOf(path)}
 	if h.Multivariant {
@@ -117,8 +117,8 @@ func fromHLS(path string, h *playlist.HLS) *Playlist {
 	return m
 }
 
-// Holds reports whether a playlist has what a blocking request waits for; part
-// is -1 if the whole segment is wanted. One that has ended has all there will be.
+// Contains reports whether the playlist satisfies a blocking reload for the given media sequence number and part. part
+// is -1 for the whole segment. An ended playlist satisfies every reload.
 func (m *Playlist) Contains(msn int64, part int) bool {
 	if m.Class == VODPlaylist || msn <= m.Last {
 		return true
@@ -126,7 +126,7 @@ func (m *Playlist) Contains(msn int64, part int) bool {
 	return part >= 0 && msn == m.Last+1 && part < m.Parts
 }
 
-// Duration is the target duration, or a usual one.
+// Duration returns the target duration, or a default if the playlist has none.
 func (m *Playlist) Duration() time.Duration {
 	if m.Target <= 0 {
 		return defaultTargetDuration
@@ -134,16 +134,15 @@ func (m *Playlist) Duration() time.Duration {
 	return m.Target
 }
 
-// Live reports whether a playlist is of a media playlist that goes on.
+// Live reports whether m is an HLS media playlist that has not ended.
 func (m *Playlist) Live() bool { return m.Class == LivePlaylist }
 
-// numbered reports whether a playlist has media sequence numbers.
+// hasSequenceNumbers reports whether m is an HLS media playlist.
 func (m *Playlist) hasSequenceNumbers() bool {
 	return m.Class == LivePlaylist || m.Class == VODPlaylist
 }
 
-// A resolver turns the URIs in a playlist into what the front would make of a
-// request for them.
+// A uriResolver converts playlist URIs into the targets that the cache sees when a player requests them.
 type uriResolver struct {
 	base *url.URL
 	size int // bytes resolved so far
@@ -153,8 +152,8 @@ type uriResolver struct {
 // far larger than the playlist. URIs beyond the bound are treated like those of another host.
 const maxResolved = 16 << 20
 
-// resolve returns what a URI is of this host; none if it is of another, has a variable whose value
-// only players know, or is not acceptable to the front.
+// resolve returns the target for uri. It returns the zero Target if uri is on another host, contains a variable that
+// only the player can expand, or is a path that the edge would reject.
 func (r *uriResolver) resolve(uri string) keys.Target {
 	if uri == "" || r.size > maxResolved || strings.Contains(uri, "{$") {
 		return keys.Target{}
@@ -170,10 +169,11 @@ func (r *uriResolver) resolve(uri string) keys.Target {
 		return keys.Target{}
 	}
 	r.size += len(p) + len(u.RawQuery)
-	return keys.Target{Path: p, Query: strings.Clone(u.RawQuery)} // else it would keep the whole playlist
+	return keys.Target{Path: p, Query: strings.Clone(u.RawQuery)} // a substring would keep the whole playlist in memory
 }
 
-// with appends a URI, resolved, unless it was the last one: parts may be ranges of one file.
+// appendURI resolves uri and appends it to list, unless it repeats the last element: partial segments may be byte
+// ranges of one file.
 func (r *uriResolver) appendURI(list []keys.Target, uri string) []keys.Target {
 	t := r.resolve(uri)
 	if t == (keys.Target{}) || len(list) > 0 && list[len(list)-1] == t {

@@ -13,7 +13,7 @@ import (
 	"weir/proxy/playlist"
 )
 
-// recorded returns a playlist that ffmpeg or gohlslib has made.
+// readFixture returns a playlist or MPD that was recorded from ffmpeg or gohlslib.
 func readFixture(t testing.TB, name string) []byte {
 	t.Helper()
 	body, err := os.ReadFile(filepath.Join("testdata", "media", name))
@@ -23,7 +23,7 @@ func readFixture(t testing.TB, name string) []byte {
 	return body
 }
 
-// texts are targets as they stand in keys.
+// targetStrings formats targets as they appear in keys.
 func targetStrings(targets []keys.Target) (all []string) {
 	for _, t := range targets {
 		all = append(all, t.String())
@@ -31,7 +31,7 @@ func targetStrings(targets []keys.Target) (all []string) {
 	return all
 }
 
-// hls reads a playlist of /live/index.m3u8.
+// parseHLS parses body as the playlist /live/index.m3u8.
 func parseHLS(t testing.TB, body string) *Playlist {
 	t.Helper()
 	m := Parse("/live/index.m3u8", LivePlaylist, []byte(body))
@@ -48,7 +48,8 @@ func TestParseMediaPlaylist(t *testing.T) {
 		if m == nil {
 			t.Fatalf("%s: no playlist", name)
 		}
-		if m.Class != c || m.Target != target || m.First != first || m.Last != last || m.Parts != parts || m.Blocks != blocks {
+		if m.Class != c || m.Target != target || m.First != first || m.Last != last || m.Parts != parts ||
+			m.Blocks != blocks {
 			t.Errorf("%s: %+v", name, m)
 		}
 		if len(m.Segments) != int(last-first+1) {
@@ -97,13 +98,14 @@ func TestParseMultivariant(t *testing.T) {
 	f("gohlslib-multivariant.m3u8", "/a/video1_stream.m3u8")
 }
 
-// What the library refuses, forgets or falls over.
+// These playlists are unusual or slightly invalid, but players accept them.
 func TestParseUnusualPlaylists(t *testing.T) {
 	const head = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n"
 	f := func(body string, parts int, segments, pieces []string) {
 		t.Helper()
 		m := parseHLS(t, body)
-		if m.Parts != parts || !slices.Equal(targetStrings(m.Segments), segments) || !slices.Equal(targetStrings(m.Pieces), pieces) {
+		if m.Parts != parts || !slices.Equal(targetStrings(m.Segments), segments) ||
+			!slices.Equal(targetStrings(m.Pieces), pieces) {
 			t.Errorf("%s%+v\nwant %d parts, segments %q, pieces %q", body, m, parts, segments, pieces)
 		}
 	}
@@ -111,10 +113,11 @@ func TestParseUnusualPlaylists(t *testing.T) {
 	f("\xef\xbb\xbf"+head+"#EXTINF:4,\n1.ts", 0, one, nil)
 	f(strings.ReplaceAll(head+"#EXTINF:4,\n1.ts\n", "\n", " \r\n"), 0, one, nil)
 	f(head+"#EXT-X-KEY:METHOD=AES-128,URI=\"k\"\nstray\n#EXTINF:4,\n1.ts\n", 0, one, nil)
-	f(head+"#EXTINF:4,\n1.ts\n#EXT-X-DATERANGE:ID=\"x\",START-DATE=\"2026-01-02T03:04:05Z\",SCTE35-OUT=0xFC30\n", 0, one, nil)
+	f(head+"#EXTINF:4,\n1.ts\n#EXT-X-DATERANGE:ID=\"x\",START-DATE=\"2026-01-02T03:04:05Z\",SCTE35-OUT=0xFC30\n", 0,
+		one, nil)
 	f(head+"#EXTINF:nan,\n1.ts\n", 0, one, nil)
 
-	// parts before the first segment, ranges, two hints
+	// parts before the first segment, byte ranges, and two preload hints
 	f(head+"#EXT-X-PART:DURATION=1,URI=\"1.0.mp4\"\n#EXT-X-PART:DURATION=1,URI=\"1.1.mp4\"\n"+
 		"#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"1.2.mp4\"\n#EXT-X-PRELOAD-HINT:TYPE=MAP,URI=\"i,2.mp4\"\n",
 		2, nil, []string{"/live/1.0.mp4", "/live/1.1.mp4", "/live/1.2.mp4", "/live/i,2.mp4"})
@@ -138,7 +141,7 @@ func TestParseNoPlaylist(t *testing.T) {
 	f(LivePlaylist, "<html>")
 	f(LivePlaylist, "\n#EXTM3U\n#EXT-X-TARGETDURATION:4\n")
 	f(LivePlaylist, "#EXTM3U8\n#EXT-X-TARGETDURATION:4\n")
-	f(LivePlaylist, "#EXTM3U\n#EXTINF:-1,A channel\nhttp://example.com/1\n") // a list of channels
+	f(LivePlaylist, "#EXTM3U\n#EXTINF:-1,A channel\nhttp://example.com/1\n") // an IPTV channel list
 	f(LivePlaylist, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MEDIA-SEQUENCE:18446744073709551615\n#EXTINF:4,\n1.ts\n")
 	f(LivePlaylist, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n"+strings.Repeat("#\n", 2<<20))
 	f(LiveMPD, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n")
@@ -157,7 +160,7 @@ func TestManifestResolve(t *testing.T) {
 		}
 	}
 	f("/a/b/i.m3u8", "1.ts", "/a/b/1.ts")
-	f("/a/b/i.m3u8", "./c//1.ts", "%/a/b/c//1.ts") // as players ask for it
+	f("/a/b/i.m3u8", "./c//1.ts", "%/a/b/c//1.ts") // players keep the double slash
 	f("/a/b/i.m3u8", "../1.ts", "/a/1.ts")
 	f("/a/b/i.m3u8", "../../../1.ts", "/1.ts")
 	f("/a/b/i.m3u8", "/1.ts", "/1.ts")
@@ -194,8 +197,9 @@ func TestParseMPD(t *testing.T) {
 	dynamic := readFixture(t, "ffmpeg-dynamic.mpd")
 	f(dynamic, LiveMPD, s, s)
 	without := bytes.ReplaceAll(dynamic, []byte(`maxSegmentDuration="PT1.0S"`), nil)
-	f(without, LiveMPD, s, 1024*time.Millisecond) // of the timelines
-	f(bytes.ReplaceAll(without, []byte(`<SegmentTimeline>`), []byte(`<SegmentTimeline><S d="x"/>`)), LiveMPD, s, 1024*time.Millisecond)
+	f(without, LiveMPD, s, 1024*time.Millisecond) // from the SegmentTimeline
+	f(bytes.ReplaceAll(without, []byte(`<SegmentTimeline>`), []byte(`<SegmentTimeline><S d="x"/>`)), LiveMPD, s,
+		1024*time.Millisecond)
 
 	f([]byte(`<MPD type="dynamic" minimumUpdatePeriod="P0Y0M0DT0H0M2.5S" maxSegmentDuration="PT4S"><Period/></MPD>`),
 		LiveMPD, 2500*time.Millisecond, 4*s)
@@ -214,7 +218,7 @@ func TestContains(t *testing.T) {
 	}
 	m := &Playlist{Class: LivePlaylist, First: 5, Last: 8, Parts: 2}
 	f(m, 8, -1, true)
-	f(m, 4, 3, true) // gone, but there is later
+	f(m, 4, 3, true) // already removed from the playlist
 	f(m, 8, 7, true)
 	f(m, 9, -1, false)
 	f(m, 9, 0, true)
@@ -230,7 +234,8 @@ func FuzzParse(f *testing.F) {
 	for _, name := range names {
 		f.Add("/a b/index", readFixture(f, filepath.Base(name)))
 	}
-	f.Add("/", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-DEFINE:NAME=\"a\",VALUE=\"{$a}{$a}\"\n#EXTINF:1,\n{$a}\n"))
+	f.Add("/",
+		[]byte("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-DEFINE:NAME=\"a\",VALUE=\"{$a}{$a}\"\n#EXTINF:1,\n{$a}\n"))
 	f.Add("/", []byte("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,URI=\"../a\"\n#EXT-X-I-FRAME-STREAM-INF:URI=\"b\"\n"))
 	f.Fuzz(func(t *testing.T, path string, body []byte) {
 		for _, c := range []Class{LivePlaylist, LiveMPD} {
@@ -238,7 +243,8 @@ func FuzzParse(f *testing.F) {
 			if m == nil {
 				continue
 			}
-			if m.Last-m.First+1 != int64(len(m.Segments)) || m.First < 0 || m.Target < 0 || m.Target > playlist.MaxDuration ||
+			if m.Last-m.First+1 != int64(len(m.Segments)) || m.First < 0 || m.Target < 0 ||
+				m.Target > playlist.MaxDuration ||
 				m.Update < 0 || m.PartTarget < 0 || m.PartTarget > playlist.MaxDuration {
 				t.Errorf("%q: %+v", body, m)
 			}

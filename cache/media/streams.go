@@ -12,39 +12,36 @@ import (
 	"weir/cache/keys"
 )
 
-// Streams remembers the playlists in use: which segments belong to which, how
-// far each has come, and when it last moved. Its methods may be called by any
-// goroutine. It is bounded in number and bytes: the playlist that was heard of
-// longest ago goes.
+// A StreamTracker tracks the playlists in use: their segments, their position, and when they last advanced. It is
+// bounded in count and bytes, and evicts the least recently used playlist. It is safe for concurrent use.
 //
-// A playlist is known by its name, see keys.Key.Stream: different queries and hosts name
-// different streams. Its segments are known by their host and path alone: their
-// queries may be tokens, which change from viewer to viewer.
+// Playlists are identified by keys.Key.Stream, so different hosts and queries are different streams. Segments are
+// identified by host and path only, because their queries may be per-viewer tokens.
 type StreamTracker struct {
 	mu       sync.Mutex
 	streams  *simplelru.LRU[string, *trackedStream]
-	limit    int64                 // bytes, about
-	weight   int64                 // of all that are known
-	segments map[string]segmentRef // by bare name, of the segments and pieces of all that are known
+	limit    int64                 // estimated bytes
+	weight   int64                 // sum over all streams
+	segments map[string]segmentRef // by name without query
 }
 
-// A place is where a segment stands.
+// A segmentRef locates a segment in a tracked playlist.
 type segmentRef struct {
 	playlist string
-	number   int64 // unnumbered for parts and init segments
+	number   int64 // media sequence number; unnumbered for partial and init segments
 }
 
 const unnumbered = math.MinInt64
 
-// A change is what a new version of a playlist means for what is stored.
+// A playlistChange says how a new version of a playlist affects the cache.
 type playlistChange struct {
-	Listed    []keys.Target // URIs that were not in it before: what was said of them (404) is no longer so
-	Next      []keys.Target // what is worth fetching ahead, newest last; none if nobody has asked lately
-	Restarted bool          // the stream has begun anew: Stale is no longer what is there
-	Stale     []keys.Target // the segments of before; without Restarted, those whose names are used again. A folder is all that is in it
+	Listed    []keys.Target // newly listed URIs, whose cached errors are obsolete
+	Next      []keys.Target // URIs to prefetch, newest last; empty if the stream has no recent viewers
+	Restarted bool          // the stream has restarted
+	Stale     []keys.Target // URIs or directories whose content may have changed, through a restart or name reuse
 }
 
-// NewStreams returns a table of at most max playlists, and about limit bytes.
+// NewStreamTracker returns a tracker for at most max playlists and about limit bytes.
 func NewStreamTracker(max int, limit int64) *StreamTracker {
 	s := &StreamTracker{limit: limit, segments: map[string]segmentRef{}}
 	known, err := simplelru.NewLRU(max, func(_ string, t *trackedStream) {
@@ -58,7 +55,7 @@ func NewStreamTracker(max int, limit int64) *StreamTracker {
 	return s
 }
 
-// Saw tells of a playlist that the origin has just sent, by its name. m may be nil.
+// Update records a playlist that was just fetched from the origin, and returns its effects on the cache. m may be nil.
 func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) playlistChange {
 	if m == nil {
 		return playlistChange{}
@@ -92,45 +89,47 @@ func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) playlist
 	return c
 }
 
-// begin is Saw for a playlist that is not known, or was of another kind; lived says that it was a live
-// one then.
+// track starts tracking a playlist that is new or has changed its kind. wasLive is true if it was live before.
 func (s *StreamTracker) track(name string, m *Playlist, wasLive bool, now time.Time) (c playlistChange) {
 	s.streams.Remove(name)
 	t := newStream(name, now)
 	t.wasLive = wasLive || m.Live()
 	s.streams.Add(name, t)
 	c.Listed, _ = s.setNewest(t, m, now)
-	if m.Turn != "" { // there is one that was written again, and may be stored from before
+	if m.Turn != "" { // after a discontinuity, a cached init segment may be outdated
 		c.Stale = m.Inits
 	}
 	return c
 }
 
-// shed forgets playlists until the rest is within the limit.
+// evict drops the least recently used playlists until the tracker is within its byte limit.
 func (s *StreamTracker) evict() {
 	for s.weight > s.limit {
 		s.streams.RemoveOldest()
 	}
 }
 
-// restart forgets what was known of a stream: all of it is stale, and so are all
-// names of the new one, which the old one may have used before anybody
-// remembers. While the numbers are those of the old one, that is true of each new name.
+// restart resets a stream that has restarted. All URIs of the old and the new version are stale, because the old stream
+// may have used the new names before it was tracked. The same goes for later segments, until the sequence numbers pass
+// those of the old stream.
 func (s *StreamTracker) restart(t *trackedStream, m *Playlist, now time.Time) playlistChange {
 	c := playlistChange{Restarted: true, Stale: t.uris()}
 	s.unindexAll(t)
 	fresh := newStream(t.name, now)
 	fresh.weight = t.weight
-	fresh.requested, fresh.lastBeforeRestart, fresh.epochs, fresh.restarts = t.requested, max(t.newest.Last, t.lastBeforeRestart), t.epochs, t.restarts
+	fresh.requested, fresh.lastBeforeRestart, fresh.epochs, fresh.restarts = t.requested,
+		max(t.newest.Last, t.lastBeforeRestart), t.epochs, t.restarts
 	*t = *fresh
 	c.Listed, _ = s.setNewest(t, m, now)
 	c.Stale = append(c.Stale, c.Listed...)
-	slices.SortFunc(c.Stale, func(a, b keys.Target) int { return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Query, b.Query)) })
+	slices.SortFunc(c.Stale, func(a, b keys.Target) int {
+		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Query, b.Query))
+	})
 	c.Stale = slices.Compact(c.Stale)
 	return c
 }
 
-// Asked tells that a viewer has asked for a playlist or one of its segments.
+// Touch records a viewer's request for a playlist or one of its segments.
 func (s *StreamTracker) Touch(name string, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,16 +137,16 @@ func (s *StreamTracker) Touch(name string, now time.Time) {
 	if t == nil {
 		return
 	}
-	s.streams.Get(t.name) // keeps it
+	s.streams.Get(t.name) // mark as recently used
 	t.requested = now
 	if number != unnumbered && t.newest.Class == VODPlaylist {
-		t.recent[t.recentPos%len(t.recent)] = number + 1 // 0 is none
+		t.recent[t.recentPos%len(t.recent)] = number + 1 // 0 means unused
 		t.recentPos++
 	}
 }
 
-// Of returns the newest version of the playlist that lists a segment, part or
-// init segment of a name, or that a name itself is; nil if there is none.
+// Lookup returns the newest version of the playlist that has the given name, or that lists a segment, part or init
+// segment of that name. It returns nil if there is none.
 func (s *StreamTracker) Lookup(name string) *Playlist {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,14 +157,14 @@ func (s *StreamTracker) Lookup(name string) *Playlist {
 	return t.newest
 }
 
-// After returns the segments, n at most, behind one that has just been asked for: of a live
-// playlist those that it lists already, of a stored one if the one before was asked for not
-// long ago, since somebody plays it then.
+// NextSegments returns up to n listed segments that follow the named one. For a VOD playlist it returns them only if
+// the preceding segment was requested recently, which indicates playback rather than a seek.
 func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, number := s.find(name)
-	if t == nil || number == unnumbered || !t.newest.Live() && !(t.newest.Class == VODPlaylist && t.wasRequested(number-1)) {
+	if t == nil || number == unnumbered ||
+		!t.newest.Live() && !(t.newest.Class == VODPlaylist && t.wasRequested(number-1)) {
 		return nil
 	}
 	var next []keys.Target
@@ -177,7 +176,7 @@ func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 	return next
 }
 
-// Lived reports whether a playlist was a live one at some time.
+// WasLive reports whether any tracked version of the playlist was live.
 func (s *StreamTracker) WasLive(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,9 +184,8 @@ func (s *StreamTracker) WasLive(name string) bool {
 	return ok && t.wasLive
 }
 
-// Frozen reports whether a live playlist has not moved for three target
-// durations, although it was asked for: the origin has sent the same again, and
-// that not so long ago that nobody knows any more.
+// IsFrozen reports whether a live playlist has not advanced for three target durations although it was fetched again. A
+// playlist that has not been fetched recently does not count as frozen.
 func (s *StreamTracker) IsFrozen(name string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,21 +12,20 @@ import (
 	"weir/proxy/playlist"
 )
 
-// Names are used again: an encoder is started anew, a film is encoded again, an init
-// segment is rewritten. Nothing says so of the names themselves, but playlists tell.
+// Segment names get reused when an encoder restarts, a VOD asset is re-encoded or an init segment is rewritten. Only
+// the playlist reveals this. An epoch is one run of a stream, within which a name keeps its content.
 
-// A moment is what a playlist says of the time of a segment: no two segments of a name
-// have both the same.
+// A segmentTiming is the program date-time and duration of a segment. A different timing under the same name indicates
+// different content.
 type segmentTiming struct {
-	programTime int64 // program time, Unix ms; 0 if it is not said
+	programTime int64 // Unix milliseconds; 0 if absent
 	duration    time.Duration
 }
 
-// maxLives is how many lives of a stream are remembered. Origins that stand beside each
-// other may tell different ones in turn.
+// maxEpochs is how many epochs of a stream are remembered. Redundant origins may report different epochs in turn.
 const maxEpochs = 8
 
-// begunIn notes what an HLS playlist tells of its stream's beginnings.
+// setEpochSigns copies the timings and the last discontinuity, which reveal restarts, from an HLS playlist.
 func (m *Playlist) setEpochSigns(h *playlist.HLS) {
 	m.Stored = h.VOD
 	discontinuity := int64(-1)
@@ -48,12 +47,12 @@ func (m *Playlist) setEpochSigns(h *playlist.HLS) {
 	}
 }
 
-// madeNow is how old a playlist is at most that is made for each request: its date says
-// nothing.
+// minLastModifiedAge is the least age at which Last-Modified is trusted. A playlist that is generated per request
+// always has the current time.
 const minLastModifiedAge = 5 * time.Second
 
-// Dated notes when a playlist was written, by the edge's clock. What is stored has
-// another life when it is written again.
+// SetLastModified records, in the edge's time, when a VOD playlist or static MPD was written. A different Last-Modified
+// starts a new epoch.
 func (m *Playlist) SetLastModified(h http.Header, responseTime time.Time) {
 	written, ok := rules.HeaderDate(h, "Last-Modified")
 	ago := rules.DateOf(h, responseTime).Sub(written)
@@ -64,8 +63,8 @@ func (m *Playlist) SetLastModified(h http.Header, responseTime time.Time) {
 	m.Begun = responseTime.Add(-ago)
 }
 
-// Since is from when on the segments of a playlist can be: what was stored under their
-// names before is something else. It is the zero time if nobody knows.
+// ValidSince returns the earliest time at which the listed segments can have existed. Anything cached under their names
+// before then is from another epoch. It returns the zero time if that is unknown.
 func (m *Playlist) ValidSince(now time.Time) time.Time {
 	switch m.Class {
 	case LivePlaylist:
@@ -81,11 +80,11 @@ func (m *Playlist) ValidSince(now time.Time) time.Time {
 	return now.Add(-long)
 }
 
-// GoesOn reports whether a class is of what is not complete.
+// IsLive reports whether the class is a live playlist or a dynamic MPD.
 func (cl Class) IsLive() bool { return cl == LivePlaylist || cl == LiveMPD }
 
-// reborn reports whether a version is of another life than all that were seen. That
-// a live stream ends, or a film is listed for the first time, begins none.
+// hasNewEpoch reports whether m has an epoch that the stream has not had before. The end of a live stream does not
+// count, and neither does the first epoch seen.
 func (t *trackedStream) hasNewEpoch(m *Playlist, now time.Time) bool {
 	if m.Life == "" || len(t.epochs) == 0 || t.newest.Class.IsLive() && !m.Class.IsLive() {
 		return false
@@ -93,14 +92,14 @@ func (t *trackedStream) hasNewEpoch(m *Playlist, now time.Time) bool {
 	return !slices.Contains(t.epochs, m.Life) && !t.restarts.isTooFrequent(now)
 }
 
-// The news are signs that a stream has begun anew, or a part of it.
+// A restartLimiter counts the signs of a restart in one stream, to ignore them if they are too frequent.
 type restartLimiter struct {
 	last  time.Time
-	rapid int // how many came within a minute of the one before
+	rapid int // consecutive signs less than a minute apart
 }
 
-// usual notes a sign, and reports whether there are so many that they mean nothing: some origins
-// make them for each request. Heeded, they would have all viewers' segments validated.
+// isTooFrequent records a sign of a restart and reports whether to ignore it. Some origins produce one in every
+// response, which would cause all segments to be revalidated constantly.
 func (n *restartLimiter) isTooFrequent(now time.Time) bool {
 	if now.Sub(n.last) < time.Minute {
 		n.rapid++
@@ -111,7 +110,7 @@ func (n *restartLimiter) isTooFrequent(now time.Time) bool {
 	return n.rapid >= 3
 }
 
-// remember notes the life and the turn of the newest version.
+// recordEpoch remembers the epoch and the last discontinuity of m.
 func (t *trackedStream) recordEpoch(m *Playlist) {
 	if m.Life != "" && !slices.Contains(t.epochs, m.Life) {
 		t.epochs = append(t.epochs[max(0, len(t.epochs)+1-maxEpochs):], m.Life)
@@ -119,8 +118,7 @@ func (t *trackedStream) recordEpoch(m *Playlist) {
 	t.discontinuity = cmp.Or(m.Turn, t.discontinuity)
 }
 
-// contradicts reports whether two versions say different things of a segment that both
-// have: when it was, or how long it is.
+// contradicts reports whether two versions of a playlist disagree on the duration or program date-time of a segment.
 func (m *Playlist) contradicts(other *Playlist) bool {
 	slack := 50 * time.Millisecond
 	if m.Live() {
@@ -131,16 +129,16 @@ func (m *Playlist) contradicts(other *Playlist) bool {
 		if a.duration > 0 && b.duration > 0 && (a.duration-b.duration).Abs() > slack {
 			return true
 		}
-		if offset := time.Duration(a.programTime-b.programTime) * time.Millisecond; a.programTime != 0 && b.programTime != 0 && offset.Abs() > m.Duration() {
+		if offset := time.Duration(a.programTime-b.programTime) * time.Millisecond; a.programTime != 0 &&
+			b.programTime != 0 && offset.Abs() > m.Duration() {
 			return true
 		}
 	}
 	return false
 }
 
-// rewritten returns what may have been written again since the newest version, though
-// the stream goes on: init segments behind a discontinuity, or one that nobody has seen;
-// of an MPD, all in its folders where there is a new Period.
+// rewrittenURIs returns the files that may have been overwritten although the stream continues: for HLS, the init
+// segments after a new or possibly missed discontinuity; for DASH, the segment directories after a new Period.
 func (t *trackedStream) rewrittenURIs(m *Playlist, now time.Time) []keys.Target {
 	missed := m.hasSequenceNumbers() && m.First > t.newest.Last+1
 	if !missed && (m.Turn == "" || m.Turn == t.discontinuity) {

@@ -8,19 +8,18 @@ import (
 	"weir/cache/keys"
 )
 
-// Bare returns a name without its query.
+// TrimQuery returns name without its query.
 func TrimQuery(name string) string {
 	b, _, _ := strings.Cut(name, "?")
 	return b
 }
 
-// of is the bare name of what a stream lists: it is of the same host.
+// indexKey returns the key of a listed URI in StreamTracker.segments.
 func (t *trackedStream) indexKey(listed keys.Target) string {
 	return t.host + keys.EscapePath(listed.Path)
 }
 
-// find returns the stream that a name is that of, or of a segment of, and then
-// its number.
+// find returns the stream whose playlist or segment has the given name and, for a segment, its sequence number.
 func (s *StreamTracker) find(name string) (*trackedStream, int64) {
 	for _, p := range []string{name, TrimQuery(name)} {
 		if t, ok := s.streams.Peek(p); ok {
@@ -35,8 +34,8 @@ func (s *StreamTracker) find(name string) (*trackedStream, int64) {
 	return t, p.number
 }
 
-// take makes a version the newest of its stream. It returns the URIs that were
-// not listed before, and those of them whose names were not either.
+// setNewest makes m the newest version of t. It returns the newly listed URIs, and those among them whose path is new
+// as well.
 func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) (uris, names []keys.Target) {
 	note := func(old, listed keys.Target) {
 		if old != listed {
@@ -63,10 +62,10 @@ func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) 
 		note(t.unnumbered[to.Path].Target, to)
 		t.unnumbered[to.Path] = listedURI{to, m.Last}
 	}
-	s.indexUnnumbered(t, m.Pieces) // a variant is a stream of its own
+	s.indexUnnumbered(t, m.Pieces) // not the variants, which are tracked as separate streams
 	t.newest = m
 	t.recordEpoch(m)
-	if len(m.Inits) > 0 { // a delta update may have none
+	if len(m.Inits) > 0 { // a delta update may omit them
 		t.inits = m.Inits
 	}
 	s.prune(t)
@@ -74,8 +73,8 @@ func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) 
 	return uris, names
 }
 
-// weigh counts what a stream costs, about: tables grow by doubling, and names stand
-// in them with their host, beside what the playlist itself holds.
+// updateWeight estimates the memory that t uses. The per-entry cost allows for map growth, and for each name being
+// stored in both the playlist and the index.
 func (s *StreamTracker) updateWeight(t *trackedStream) {
 	const each = 350
 	m := t.newest
@@ -95,8 +94,8 @@ func (s *StreamTracker) updateWeight(t *trackedStream) {
 	t.weight = weight
 }
 
-// enter gives places to what has no numbers, unless it has one with a number: a
-// part may be a range of its segment.
+// indexUnnumbered indexes partial and init segments. It keeps the entry of a full segment with the same name, because a
+// part may be a byte range of its segment.
 func (s *StreamTracker) indexUnnumbered(t *trackedStream, pieces []keys.Target) {
 	for _, to := range pieces {
 		name := t.indexKey(to)
@@ -106,8 +105,8 @@ func (s *StreamTracker) indexUnnumbered(t *trackedStream, pieces []keys.Target) 
 	}
 }
 
-// prune drops what is long gone from a playlist: it is remembered for another two
-// lengths of the playlist, because players are late and caches later.
+// prune forgets the segments that left the playlist more than two playlist lengths ago. Players and downstream caches
+// lag, and still request more recent ones.
 func (s *StreamTracker) prune(t *trackedStream) {
 	t.maxWindow = max(t.maxWindow, len(t.newest.Segments), 8)
 	if !t.newest.hasSequenceNumbers() {
@@ -128,7 +127,7 @@ func (s *StreamTracker) prune(t *trackedStream) {
 	}
 }
 
-// leave gives up a place, if it has not become that of another.
+// unindex removes a segment from the index, unless its entry now belongs to another stream or sequence number.
 func (s *StreamTracker) unindex(t *trackedStream, listed keys.Target, number int64) {
 	name := t.indexKey(listed)
 	if s.segments[name] == (segmentRef{t.name, number}) {
@@ -136,7 +135,7 @@ func (s *StreamTracker) unindex(t *trackedStream, listed keys.Target, number int
 	}
 }
 
-// forget gives up all places of a stream.
+// unindexAll removes all segments of t from the index.
 func (s *StreamTracker) unindexAll(t *trackedStream) {
 	for n, l := range t.segments {
 		s.unindex(t, l.Target, n)
@@ -146,7 +145,7 @@ func (s *StreamTracker) unindexAll(t *trackedStream) {
 	}
 }
 
-// Paths returns the playlists that are known.
+// Paths returns the names of the tracked playlists.
 func (s *StreamTracker) Paths() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,13 +11,13 @@ import (
 
 var streamsEpoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// second is a moment, in seconds.
+// atSecond returns a fixed start time plus the given seconds.
 func atSecond(seconds float64) time.Time {
 	return streamsEpoch.Add(time.Duration(seconds * float64(time.Second)))
 }
 
-// window is a live playlist with a target duration of 2 s, whose segments are
-// called by their numbers.
+// liveWindow returns a live playlist with a target duration of 2 s, whose segments are named after their sequence
+// numbers.
 func liveWindow(t testing.TB, name string, first, last int, extra ...string) *Playlist {
 	t.Helper()
 	var b strings.Builder
@@ -30,7 +30,7 @@ func liveWindow(t testing.TB, name string, first, last int, extra ...string) *Pl
 
 const livePath = "/live/index.m3u8"
 
-// segmentNames returns the URIs of segments of window.
+// segmentNames returns the URIs of liveWindow's segments first to last.
 func segmentNames(name string, first, last int) []string {
 	var all []string
 	for n := first; n <= last; n++ {
@@ -39,7 +39,7 @@ func segmentNames(name string, first, last int) []string {
 	return all
 }
 
-// wantChange compares, lists in any order.
+// wantChange checks a playlistChange. It ignores the order of Listed and Stale.
 func wantChange(t *testing.T, got playlistChange, listed, next []string, restarted bool, stale []string) {
 	t.Helper()
 	gotListed, gotStale := targetStrings(got.Listed), targetStrings(got.Stale)
@@ -54,16 +54,20 @@ func wantChange(t *testing.T, got playlistChange, listed, next []string, restart
 
 func TestStreamsListedAndNext(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
-	s.Touch(livePath, atSecond(0)) // not known yet
+	s.Touch(livePath, atSecond(0)) // not tracked yet
 	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(0)), segmentNames("s", 1, 3), nil, false, nil)
 	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(1)), nil, nil, false, nil)
-	wantChange(t, s.Update(livePath, liveWindow(t, "s", 2, 4), atSecond(2)), segmentNames("s", 4, 4), nil, false, nil) // nobody asked
+	// no viewer, so no prefetch
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 2, 4), atSecond(2)), segmentNames("s", 4, 4), nil, false, nil)
 
 	s.Touch(livePath, atSecond(4))
-	wantChange(t, s.Update(livePath, liveWindow(t, "s", 3, 5), atSecond(4)), segmentNames("s", 5, 5), segmentNames("s", 5, 5), false, nil)
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 3, 5), atSecond(4)), segmentNames("s", 5, 5),
+		segmentNames("s", 5, 5), false, nil)
 	s.Touch("/live/s4.ts", atSecond(6))
-	wantChange(t, s.Update(livePath, liveWindow(t, "s", 5, 7), atSecond(8)), segmentNames("s", 6, 7), segmentNames("s", 7, 7), false, nil)
-	wantChange(t, s.Update(livePath, liveWindow(t, "s", 6, 8), atSecond(12)), segmentNames("s", 8, 8), nil, false, nil) // nobody any more
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 5, 7), atSecond(8)), segmentNames("s", 6, 7),
+		segmentNames("s", 7, 7), false, nil)
+	// no recent viewer
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 6, 8), atSecond(12)), segmentNames("s", 8, 8), nil, false, nil)
 	wantChange(t, s.Update(livePath, nil, atSecond(12)), nil, nil, false, nil)
 }
 
@@ -80,7 +84,7 @@ func TestStreamsParts(t *testing.T) {
 	if m := s.Lookup("/live/p0"); m == nil || m.Last != 4 {
 		t.Errorf("a part of before: of = %+v", m)
 	}
-	// fewer parts than there were: overtaken
+	// A version with fewer parts is a late response.
 	s.Update(livePath, liveWindow(t, "s", 2, 4, part(2), hint(3)), atSecond(3))
 	wantChange(t, s.Update(livePath, liveWindow(t, "s", 2, 4, hint(2)), atSecond(3)), nil, nil, false, nil)
 	if m := s.Lookup(livePath); m.Parts != 1 {
@@ -99,7 +103,7 @@ func TestStreamsLateVersion(t *testing.T) {
 	}
 	wantChange(t, s.Update(livePath, liveWindow(t, "s", 4, 9), atSecond(8)), segmentNames("s", 9, 9), nil, false, nil)
 
-	// ended, and then a version from before that
+	// The playlist ends, and then an older version arrives.
 	s.Update(livePath, liveWindow(t, "s", 4, 9, "#EXT-X-ENDLIST"), atSecond(9))
 	wantChange(t, s.Update(livePath, liveWindow(t, "s", 4, 9), atSecond(10)), nil, nil, false, nil)
 	if m := s.Lookup(livePath); m.Class != VODPlaylist {
@@ -124,11 +128,13 @@ func TestStreamsRestart(t *testing.T) {
 		append(segmentNames("a", 50, 55), segmentNames("b", 0, 3)...))
 	f("numbers go back, same names", liveWindow(t, "s", 50, 55), liveWindow(t, "s", 0, 3),
 		append(segmentNames("s", 50, 55), segmentNames("s", 0, 3)...))
-	f("the same names at the same numbers, but long ago", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, 1), segmentNames("s", 0, 5))
+	f("the same names at the same numbers, but long ago", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, 1),
+		segmentNames("s", 0, 5))
 	f("nothing yet", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, -1), segmentNames("s", 0, 5))
 	f("other names at the same numbers", liveWindow(t, "a", 5, 9), liveWindow(t, "b", 6, 10),
 		append(segmentNames("a", 5, 9), segmentNames("b", 6, 10)...))
-	f("another init segment", liveWindow(t, "s", 5, 9, `#EXT-X-MAP:URI="i1.mp4"`), liveWindow(t, "s", 6, 10, `#EXT-X-MAP:URI="i2.mp4"`),
+	f("another init segment", liveWindow(t, "s", 5, 9, `#EXT-X-MAP:URI="i1.mp4"`),
+		liveWindow(t, "s", 6, 10, `#EXT-X-MAP:URI="i2.mp4"`),
 		append(segmentNames("s", 5, 10), "/live/i1.mp4", "/live/i2.mp4"))
 	f("the end, and then anew", liveWindow(t, "a", 0, 9, "#EXT-X-ENDLIST"), liveWindow(t, "b", 0, 0),
 		append(segmentNames("a", 0, 9), segmentNames("b", 0, 0)...))
@@ -144,7 +150,8 @@ func TestStreamsNoRestart(t *testing.T) {
 	}
 	f("nobody asked for long", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 90, 95), segmentNames("s", 90, 95))
 	f("another init segment for an advertisement", liveWindow(t, "s", 0, 2, `#EXT-X-MAP:URI="i1.mp4"`),
-		liveWindow(t, "s", 1, 3, `#EXT-X-MAP:URI="i1.mp4"`, `#EXT-X-MAP:URI="i2.mp4"`), append(segmentNames("s", 3, 3), "/live/i2.mp4"))
+		liveWindow(t, "s", 1, 3, `#EXT-X-MAP:URI="i1.mp4"`, `#EXT-X-MAP:URI="i2.mp4"`),
+		append(segmentNames("s", 3, 3), "/live/i2.mp4"))
 	f("the end", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, 5, "#EXT-X-ENDLIST"), nil)
 
 	query := func(token string) *Playlist {
@@ -153,21 +160,25 @@ func TestStreamsNoRestart(t *testing.T) {
 	f("another viewer's token", query("a"), query("b"), []string{"/live/s.ts?token=b"})
 	gap := parseHLS(t, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-GAP\n#EXTINF:2,\ngap.ts\n#EXTINF:2,\ns1.ts\n")
 	f("a gap is filled", gap, liveWindow(t, "s", 0, 1), segmentNames("s", 0, 0))
-	f("one file", parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))), parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))), nil)
+	f("one file", parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))),
+		parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))), nil)
 }
 
-// After a restart the stream comes by names again that may be stored from before,
-// but which nobody remembers.
+// After a restart, new segments are stale until their numbers pass those of the old stream, because untracked old
+// segments may be cached under the same names.
 func TestStreamsRevalidateOldNumbersAfterRestart(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
 	s.Update(livePath, liveWindow(t, "s", 50, 52), atSecond(0))
 	s.Update(livePath, liveWindow(t, "s", 0, 2), atSecond(60))
-	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(62)), segmentNames("s", 3, 3), nil, false, segmentNames("s", 3, 3))
-	wantChange(t, s.Update(livePath, liveWindow(t, "s", 52, 54), atSecond(164)), segmentNames("s", 52, 54), nil, false, segmentNames("s", 52, 54))
-	wantChange(t, s.Update(livePath, liveWindow(t, "s", 53, 55), atSecond(166)), segmentNames("s", 55, 55), nil, false, nil)
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(62)), segmentNames("s", 3, 3), nil, false,
+		segmentNames("s", 3, 3))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 52, 54), atSecond(164)), segmentNames("s", 52, 54), nil, false,
+		segmentNames("s", 52, 54))
+	wantChange(t, s.Update(livePath, liveWindow(t, "s", 53, 55), atSecond(166)), segmentNames("s", 55, 55),
+		nil, false, nil)
 }
 
-// An encoder that writes a fixed number of files in turn.
+// The encoder cycles through a fixed set of file names.
 func TestStreamsWrappingSegmentNames(t *testing.T) {
 	discontinuity := func(first int) *Playlist {
 		body := fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
@@ -177,15 +188,18 @@ func TestStreamsWrappingSegmentNames(t *testing.T) {
 		return parseHLS(t, body)
 	}
 	s := NewStreamTracker(10, 1<<20)
-	wantChange(t, s.Update(livePath, discontinuity(0), atSecond(0)), []string{"/live/0.ts", "/live/1.ts", "/live/2.ts"}, nil, false, nil)
+	wantChange(t, s.Update(livePath, discontinuity(0), atSecond(0)),
+		[]string{"/live/0.ts", "/live/1.ts", "/live/2.ts"}, nil, false, nil)
 	wantChange(t, s.Update(livePath, discontinuity(1), atSecond(2)), []string{"/live/3.ts"}, nil, false, nil)
 	wantChange(t, s.Update(livePath, discontinuity(2), atSecond(4)), []string{"/live/4.ts"}, nil, false, nil)
-	wantChange(t, s.Update(livePath, discontinuity(3), atSecond(6)), []string{"/live/0.ts"}, nil, false, []string{"/live/0.ts"})
+	wantChange(t, s.Update(livePath, discontinuity(3), atSecond(6)), []string{"/live/0.ts"}, nil, false,
+		[]string{"/live/0.ts"})
 }
 
 func TestStreamsDelta(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
-	full, delta := parseHLS(t, string(readFixture(t, "gohlslib-ll.m3u8"))), parseHLS(t, string(readFixture(t, "gohlslib-ll-delta.m3u8")))
+	full, delta := parseHLS(t, string(readFixture(t, "gohlslib-ll.m3u8"))),
+		parseHLS(t, string(readFixture(t, "gohlslib-ll-delta.m3u8")))
 	s.Update(livePath, full, atSecond(0))
 	if c := s.Update(livePath, delta, atSecond(0)); c.Restarted || c.Stale != nil {
 		t.Errorf("a delta update: %+v", c)
@@ -217,14 +231,16 @@ func TestStreamsLookup(t *testing.T) {
 	f("/live/s9.ts", nil)
 	f("/", nil)
 
-	// a multivariant playlist and its renditions are each their own
-	several := Parse("/live/main.m3u8", LivePlaylist, []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nindex.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nhd.m3u8\n"))
-	wantChange(t, s.Update("/live/main.m3u8", several, atSecond(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"}, nil, false, nil)
+	// A multivariant playlist and its variants are tracked separately.
+	several := Parse("/live/main.m3u8", LivePlaylist,
+		[]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nindex.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nhd.m3u8\n"))
+	wantChange(t, s.Update("/live/main.m3u8", several, atSecond(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"},
+		nil, false, nil)
 	wantChange(t, s.Update("/live/main.m3u8", several, atSecond(0)), nil, nil, false, nil)
 	f("/live/main.m3u8", several)
 	f("/live/hd.m3u8", nil)
 
-	// streams that differ by their query
+	// Different queries are different streams.
 	s.Update("/tv?channel=1", m, atSecond(0))
 	f("/tv?channel=1", m)
 	f("/tv?channel=2", nil)
@@ -244,10 +260,10 @@ func TestStreamsFrozen(t *testing.T) {
 	f(6, false)
 	s.Update(livePath, liveWindow(t, "s", 0, 2), atSecond(6.5))
 	f(6.5, true)
-	f(13, false) // nobody has looked since
+	f(13, false) // not fetched recently
 	s.Update(livePath, liveWindow(t, "s", 1, 3), atSecond(14))
 	f(14, false)
-	f(30, false) // nobody has looked
+	f(30, false) // not fetched recently
 	s.Update(livePath, liveWindow(t, "s", 1, 3, "#EXT-X-ENDLIST"), atSecond(40))
 	s.Update(livePath, liveWindow(t, "s", 1, 3, "#EXT-X-ENDLIST"), atSecond(50))
 	f(50, false)
@@ -263,33 +279,34 @@ func TestStreamsNextSegments(t *testing.T) {
 			t.Errorf("after(%q) = %q, want %q", path, got, want)
 		}
 	}
-	f("/live/s0.ts") // the first of all, not behind one
+	f("/live/s0.ts") // no preceding request
 	f("/live/s1.ts?token=1", segmentNames("s", 2, 3)...)
 	f("/live/s4.ts") // a seek
 	f("/live/s5.ts")
-	f("/live/s3.ts") // another one
+	f("/live/s3.ts") // another seek
 	f("/live/s4.ts", segmentNames("s", 5, 5)...)
 	f(livePath)
 	f("/live/s99.ts")
 
 	s.Update("/live/x.m3u8", parseHLS(t, string(readFixture(t, "ffmpeg-ranges.m3u8"))), atSecond(0))
-	f("/live/index.m4s") // all of it is one file
+	f("/live/index.m4s") // all segments are ranges of one file
 	f("/live/index.m4s")
 
 	s = NewStreamTracker(10, 1<<20)
 	s.Update(livePath, liveWindow(t, "s", 0, 5), atSecond(0))
-	f("/live/s1.ts", segmentNames("s", 2, 3)...) // whoever watches live goes on
+	f("/live/s1.ts", segmentNames("s", 2, 3)...) // live streams need no preceding request
 	f("/live/s4.ts", segmentNames("s", 5, 5)...)
-	f("/live/s5.ts") // saw says what is next
+	f("/live/s5.ts") // Update prefetches at the live edge
 }
 
 func TestStreamsBounded(t *testing.T) {
 	s := NewStreamTracker(3, 1<<20)
 	for i := range 20 {
 		s.Update(fmt.Sprintf("/live/%d.m3u8", i), liveWindow(t, fmt.Sprintf("%d-", i), 0, 4), atSecond(0))
-		s.Touch("/live/0-1.ts", atSecond(0)) // keeps the first
+		s.Touch("/live/0-1.ts", atSecond(0)) // keeps the first playlist recently used
 	}
-	if s.Lookup("/live/0.m3u8") == nil || s.Lookup("/live/18-0.ts") == nil || s.Lookup("/live/3-0.ts") != nil || s.Lookup("/live/3.m3u8") != nil {
+	if s.Lookup("/live/0.m3u8") == nil || s.Lookup("/live/18-0.ts") == nil || s.Lookup("/live/3-0.ts") != nil ||
+		s.Lookup("/live/3.m3u8") != nil {
 		t.Error("the wrong playlists went")
 	}
 	if len(s.segments) != 3*5 {
@@ -298,7 +315,8 @@ func TestStreamsBounded(t *testing.T) {
 
 	s = NewStreamTracker(1, 1<<20)
 	for n := range 1000 {
-		s.Update(livePath, liveWindow(t, "s", n, n+9, fmt.Sprintf(`#EXT-X-PART:DURATION=1,URI="p%d"`, n)), atSecond(float64(n)))
+		s.Update(livePath, liveWindow(t, "s", n, n+9, fmt.Sprintf(`#EXT-X-PART:DURATION=1,URI="p%d"`, n)),
+			atSecond(float64(n)))
 	}
 	tt, _ := s.streams.Peek(livePath)
 	if len(s.segments) > 70 || len(tt.segments) != 30 || len(tt.unnumbered) != 30 {
@@ -320,7 +338,7 @@ func TestStreamsConcurrentUse(t *testing.T) {
 	}
 }
 
-// hammerStreams uses all of a table.
+// hammerStreams calls the tracker's methods in a loop, for the race detector.
 func hammerStreams(t *testing.T, s *StreamTracker, g int, done chan<- struct{}) {
 	path := fmt.Sprintf("/live/%d.m3u8", g%3)
 	for n := range 50 {
@@ -333,7 +351,7 @@ func hammerStreams(t *testing.T, s *StreamTracker, g int, done chan<- struct{}) 
 	done <- struct{}{}
 }
 
-// What is remembered of playlists is bounded in bytes, too.
+// The tracker's byte limit bounds its real heap use.
 func TestStreamsWeight(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-PLAYLIST-TYPE:VOD\n")

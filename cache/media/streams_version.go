@@ -7,61 +7,64 @@ import (
 	"weir/cache/keys"
 )
 
-// A stream is what is known of one playlist.
+// A trackedStream is the state of one playlist in a StreamTracker.
 type trackedStream struct {
-	name              string // see keys.Key.Stream
-	host              string // keys.HostIn of it
-	newest            *Playlist
-	wasLive           bool                    // some version was live: one that has ended may go on
-	segments          map[int64]listedSegment // by media sequence number: of the newest version, and of what slid out of it
-	unnumbered        map[string]listedURI    // parts, init segments and variants by path, likewise
-	inits             []keys.Target           // of the newest version that had any
-	weight            int64                   // bytes, about
-	maxWindow         int                     // segments in the longest version
-	epochs            []string                // what Playlist.Life was, the newest last
-	discontinuity     string                  // the last Playlist.Turn there was
+	name    string // see keys.Key.Stream
+	host    string // keys.HostPrefix of name
+	newest  *Playlist
+	wasLive bool // some version was live, so an ended playlist may resume
+	// by media sequence number, including those that recently left the playlist
+	segments          map[int64]listedSegment
+	unnumbered        map[string]listedURI // partial segments, init segments and variants, by path
+	inits             []keys.Target        // from the newest version that listed any
+	weight            int64                // estimated bytes
+	maxWindow         int                  // number of segments in the longest version
+	epochs            []string             // past values of Playlist.Life, newest last
+	discontinuity     string               // the last non-empty Playlist.Turn
 	restarts          restartLimiter
-	lastBeforeRestart int64 // the last number before a restart: up to it names may be stored from then; -1: no restart
+	lastBeforeRestart int64 // highest sequence number before a restart, or -1
 
-	fetched, advanced time.Time // when the origin last sent it, and when there was something new in it
-	requested         time.Time // when a viewer last asked for any of it
+	fetched, advanced time.Time // when the playlist was last fetched, and when it last advanced
+	requested         time.Time // when a viewer last requested the playlist or a segment
 
-	recent    [32]int64 // of a stored one: the numbers asked for last, each plus 1
+	recent    [32]int64 // VOD only: ring of the last requested sequence numbers, each plus 1
 	recentPos int
 }
 
-// listed is a segment in a playlist: none where it is of another host or a gap.
+// A listedSegment is a segment and the time when it first appeared in the playlist. Its Target is zero for a gap or
+// another host.
 type listedSegment struct {
 	keys.Target
 	since time.Time
 }
 
-// mention is something without a number, and the last number there was when it was listed.
+// A listedURI is a URI without a sequence number, and the playlist's last sequence number when it was last listed.
 type listedURI struct {
 	keys.Target
 	last int64
 }
 
 func newStream(name string, now time.Time) *trackedStream {
-	return &trackedStream{name: name, host: keys.HostPrefix(name), segments: map[int64]listedSegment{}, unnumbered: map[string]listedURI{}, lastBeforeRestart: -1,
+	return &trackedStream{name: name, host: keys.HostPrefix(name), segments: map[int64]listedSegment{},
+		unnumbered: map[string]listedURI{}, lastBeforeRestart: -1,
 		fetched: now, advanced: now}
 }
 
-// A standing is how a version of a playlist stands to the newest one known.
+// A versionOrder relates a fetched playlist to the newest known version.
 type versionOrder uint8
 
 const (
-	newerVersion    versionOrder = iota // or the same, or as good
-	lateVersion                         // an older one of the same stream, that was overtaken on its way
-	restartedStream                     // of a stream that has begun anew
+	newerVersion    versionOrder = iota // or equal
+	lateVersion                         // an older version that arrived out of order
+	restartedStream                     // a version of a restarted stream
 )
 
-// compare says how a version stands to the newest. A number is of one segment for
-// ever, and numbers do not go back (RFC 8216 §6.2.2); where they do, it can only
-// be an older version, if what came behind it was not there long ago, or a new
-// stream. What cannot be seen is a stream that begins anew with the same names at the same
-// numbers and comes as far as the old one before anybody asks, if its playlist has no
-// program time and each segment is as long as before.
+// compare relates m to the newest known version. A sequence number always denotes the same segment and never decreases
+// (RFC 8216 §6.2.2). A playlist that goes back is therefore a late response if the segments after it appeared only
+// recently, and a restart otherwise.
+//
+// A restart goes undetected if the new stream has the same names, numbers and durations, has no program date-time, and
+// catches up with the old one between two fetches.
 func (t *trackedStream) compare(m *Playlist, now time.Time) versionOrder {
 	if t.hasNewEpoch(m, now) || t.newest.Stored && m.Live() {
 		return restartedStream
@@ -82,7 +85,7 @@ func (t *trackedStream) compare(m *Playlist, now time.Time) versionOrder {
 	if m.contradicts(t.newest) && !t.restarts.isTooFrequent(now) {
 		return restartedStream
 	}
-	if known > 0 && areDisjoint(t.inits, m.Inits) { // the segments they share need an init segment, too
+	if known > 0 && areDisjoint(t.inits, m.Inits) { // the same segments cannot have a different init segment
 		return restartedStream
 	}
 	soon := 3 * t.newest.Duration()
@@ -100,7 +103,7 @@ func (t *trackedStream) compare(m *Playlist, now time.Time) versionOrder {
 	return newerVersion
 }
 
-// disjoint reports whether two lists of names, neither of them empty, have none in common.
+// areDisjoint reports whether a and b are both non-empty and have no path in common.
 func areDisjoint(a, b []keys.Target) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return false
@@ -110,8 +113,8 @@ func areDisjoint(a, b []keys.Target) bool {
 	})
 }
 
-// reused returns the segments of a version whose names had other numbers until now,
-// as encoders make them that write a fixed number of files in turn.
+// reusedURIs returns the segments of m whose names were previously listed under other sequence numbers. Some encoders
+// cycle through a fixed set of file names.
 func (s *StreamTracker) reusedURIs(t *trackedStream, m *Playlist) []keys.Target {
 	var stale []keys.Target
 	path := func(i int64) string {
@@ -127,21 +130,19 @@ func (s *StreamTracker) reusedURIs(t *trackedStream, m *Playlist) []keys.Target 
 			continue
 		}
 		ranges := path(i-1) == to.Path || path(i+1) == to.Path || path(p.number-m.First) == to.Path
-		if !ranges { // of one file, which is the same under all its numbers
+		if !ranges { // byte ranges of one file share its name legitimately
 			stale = append(stale, to)
 		}
 	}
 	return stale
 }
 
-// wanted reports whether a viewer has asked for anything of a live stream in the last
-// two target durations.
+// isWatched reports whether the stream is live and a viewer requested any of it within two target durations.
 func (t *trackedStream) isWatched(now time.Time) bool {
 	return t.newest.Live() && !t.requested.IsZero() && now.Sub(t.requested) <= 2*t.newest.Duration()
 }
 
-// next returns what a newer version has that viewers will ask for now: the newest segment, and
-// the part that is hinted at.
+// toPrefetch returns what players will request after they receive m: its new last segment and its new preload hint.
 func (t *trackedStream) toPrefetch(m *Playlist) []keys.Target {
 	var next []keys.Target
 	if !m.Live() {
@@ -156,18 +157,18 @@ func (t *trackedStream) toPrefetch(m *Playlist) []keys.Target {
 	return next
 }
 
-// movedBy reports whether a version has something that the newest has not.
+// isAdvancedBy reports whether m adds a segment or part to the stream, or changes its class.
 func (t *trackedStream) isAdvancedBy(m *Playlist) bool {
 	old := t.newest
 	return m.Last > old.Last || m.Last == old.Last && m.Parts > old.Parts || m.Class != old.Class
 }
 
-// played reports whether a segment was asked for not long ago.
+// wasRequested reports whether the segment with the given sequence number was requested recently.
 func (t *trackedStream) wasRequested(number int64) bool {
 	return number >= 0 && slices.Contains(t.recent[:], number+1)
 }
 
-// uris returns all that is known of a stream.
+// uris returns all tracked URIs of the stream.
 func (t *trackedStream) uris() []keys.Target {
 	var all []keys.Target
 	for _, l := range t.segments {

@@ -13,58 +13,51 @@ import (
 )
 
 const (
-	// purgeTopics is how many topics a node tells its purges under, one after the
-	// other, since the newest message of a topic is all that is kept of it.
+	// purgeTopics is the number of gossip topics that a node uses for its purges, in rotation. Gossip keeps only the
+	// newest message of each topic.
 	purgeTopics = 8
-	// purgeMessage bounds a message in bytes, as proxy.Peers does.
+	// maxMessageSize is the limit of proxy.Peers on a message, in bytes.
 	maxMessageSize = 1000
-	// purgeTold is how long a purge is told: for so long another node may be away
-	// and still hear of it.
+	// messageTTL is how long a purge is gossiped, and so how long a node can be offline without missing it.
 	messageTTL = 90 * time.Second
-	// purgeMarks is how many topics of nodes are remembered, those of nodes that
-	// have gone included: 512 starts of nodes.
+	// maxCursors bounds the remembered read positions, including those of departed nodes. It covers 512 node starts.
 	maxCursors = 512 * purgeTopics
 	// maxPending bounds the purges that wait for the next tick. Further ones are merged into the last.
 	maxPending = 16384
 )
 
-// A Spreader carries purges to the other nodes of the cluster and theirs to this
-// one. A node that hears of one purges within two seconds and what gossip takes; one
-// that comes back within 90 s still hears of it; one that was away for longer does
-// not, and neither does one of another version of the message.
+// A Broadcaster exchanges purges with the other nodes of a cluster by gossip. A node applies a purge within two seconds
+// plus the gossip delay. It misses the purge if it was offline for more than 90 s, or uses another message version.
 //
-// Each node tells what it was asked to purge in the last 90 s, packed into eight
-// messages of 1000 bytes: 300 to 600 URLs. What does not fit is never left out but
-// told wider: the two that have most of their path in common become a purge of that
-// prefix, for those who have not heard of them yet. Tags have nothing in common, so
-// too many of them (350 of 16 bytes) become a purge of everything. A URL or prefix
-// longer than 400 bytes is told as the prefix of that length. Hard and soft ones
-// together are hard.
+// Each node publishes its purges of the last 90 s in eight messages of 1000 bytes, which hold 300 to 600 URLs. Purges
+// that do not fit are widened, never dropped: the two with the longest common path become a purge of that prefix, for
+// the nodes that have not yet received them. Tags cannot be merged, so too many of them (350 of 16 bytes) become a
+// purge of everything. A URL or prefix is truncated to a prefix of 400 bytes. Merging a hard and a soft purge gives a
+// hard one.
 //
-// The purges of a topic are numbered, and each message has all of them that are not
-// over, so the last number heard says which are new. A node that starts again
-// numbers anew under another epoch; what it told before may be lost to who is away.
+// The purges of a topic are numbered, and each message repeats all unexpired ones, so a receiver only keeps the last
+// number seen. A restarted node numbers from 1 under a new epoch; an offline node may then miss its earlier purges.
 //
-// Tell may be called by any goroutine, Tick by one only.
+// Send is safe for concurrent use. Tick must be called from one goroutine.
 type Broadcaster struct {
 	peers   proxy.Peers
 	apply   func(Order)
-	epoch   uint64 // names this start of this node
-	count   uint64 // purges told
+	epoch   uint64 // random; identifies this run of the node
+	count   uint64 // purges sent so far
 	topics  [purgeTopics]Log
-	cursors *simplelru.LRU[topicID, uint64] // the last number heard
+	cursors *simplelru.LRU[topicID, uint64] // the last purge number received
 
 	mu      sync.Mutex
-	pending []Order // to be told at the next tick
+	pending []Order // to be sent on the next tick
 }
 
-// A purgeMark names a topic of one start of a node.
+// A topicID identifies one gossip topic of one run of a node.
 type topicID struct {
 	epoch uint64
 	topic int
 }
 
-// NewSpreader returns a spreader that gives what other nodes tell to apply.
+// NewBroadcaster returns a Broadcaster that passes the purges of other nodes to apply.
 func NewBroadcaster(peers proxy.Peers, apply func(Order)) *Broadcaster {
 	cursors, err := simplelru.NewLRU[topicID, uint64](maxCursors, nil)
 	if err != nil {
@@ -73,7 +66,7 @@ func NewBroadcaster(peers proxy.Peers, apply func(Order)) *Broadcaster {
 	return &Broadcaster{peers: peers, apply: apply, epoch: rand.Uint64(), cursors: cursors}
 }
 
-// Tell has the other nodes purge, from the next tick on.
+// Send queues a purge for the other nodes. The next Tick publishes it.
 func (s *Broadcaster) Send(p Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,11 +80,9 @@ func (s *Broadcaster) Send(p Order) {
 	*last = merged.Purges[0].Order
 }
 
-// Tick tells what is new and applies what others tell. It is to be called once a
-// second, and once more when the node ends.
+// Tick publishes the queued purges and applies those of other nodes. Call it once a second, and once more at shutdown.
 //
-// All telling is done here, by one goroutine: of two at once, the older message
-// could come to be the newest of its topic.
+// Only Tick publishes, because with concurrent publishers an older message could replace a newer one in its topic.
 func (s *Broadcaster) Tick(now time.Time) {
 	s.mu.Lock()
 	fresh := s.pending
@@ -107,12 +98,12 @@ func (s *Broadcaster) Tick(now time.Time) {
 		}
 	}
 	for _, p := range s.receive() {
-		p.At = now // by the clock of this node: what it has from before is meant
+		p.At = now // use the local clock, because it is compared with local fetch times
 		s.apply(p)
 	}
 }
 
-// heard returns what is new of what others tell.
+// receive returns the purges from other nodes that have not been applied yet.
 func (s *Broadcaster) receive() []Order {
 	var all []Order
 	for i := range purgeTopics {
@@ -123,7 +114,7 @@ func (s *Broadcaster) receive() []Order {
 	return all
 }
 
-// unheard returns what is new in one message, the oldest first.
+// newOrders returns the purges in one message that have not been applied yet, oldest first.
 func (s *Broadcaster) newOrders(topic int, b []byte) []Order {
 	epoch, entries, ok := decodePurges(b)
 	if !ok || epoch == s.epoch || len(entries) == 0 {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestPurgesSpread: each other node purges, once, within two seconds.
+// Every other node applies a purge exactly once, within two seconds.
 func TestPurgesReachOtherNodes(t *testing.T) {
 	c := newFakeCluster("a", "b", "c")
 	one, two := Order{URL: "/live/a.m3u8"}, Order{Tag: "title", Soft: true}
@@ -22,8 +22,7 @@ func TestPurgesReachOtherNodes(t *testing.T) {
 	c.nodes["c"].check(t, one, two)
 }
 
-// TestPurgeOfThoseAway: who comes back within 90 s purges then, whatever was told
-// in between; and what he was asked for himself is told.
+// A node that returns within 90 s applies the purges that it missed, and publishes its own.
 func TestOfflineNodeCatchesUp(t *testing.T) {
 	c := newFakeCluster("a", "b", "c")
 	c.nodes["a"].broadcaster.Send(Order{URL: "/before"})
@@ -32,7 +31,7 @@ func TestOfflineNodeCatchesUp(t *testing.T) {
 	own := Order{Prefix: "/own/"}
 	c.nodes["c"].broadcaster.Send(own)
 	want := []Order{}
-	for i := range 100 { // a dozen for each topic
+	for i := range 100 { // about a dozen per topic
 		p := Order{URL: fmt.Sprintf("/vod/%d.ts", i)}
 		want = append(want, p)
 		c.nodes["a"].broadcaster.Send(p)
@@ -62,8 +61,7 @@ func byText(a, b Order) int {
 	return strings.Compare(s, u)
 }
 
-// TestPurgeAfterRestart: a node that starts again hears what is still told, and is
-// heard although it counts from 1 again.
+// A restarted node receives the unexpired purges. Its new purges are applied although their numbers restart at 1.
 func TestPurgeAfterRestart(t *testing.T) {
 	c := newFakeCluster("a", "b")
 	c.nodes["a"].broadcaster.Send(Order{URL: "/1"})
@@ -77,13 +75,12 @@ func TestPurgeAfterRestart(t *testing.T) {
 	b.check(t, Order{URL: "/1"}, Order{URL: "/2"})
 }
 
-// covered reports whether one of several purges does what p was to do.
+// isCovered reports whether any purge in by covers p.
 func isCovered(p Order, by []Order) bool {
 	return slices.ContainsFunc(by, func(q Order) bool { return q.covers(&p) })
 }
 
-// TestPurgeBurst: more than there is room for is told wider, and nothing is left
-// out; nobody purges wider what he has purged already.
+// A burst of purges that exceeds the message size is widened, and no purge is lost.
 func TestPurgeBurst(t *testing.T) {
 	f := func(what string, of func(i int) Order, everything bool) {
 		t.Helper()
@@ -118,7 +115,7 @@ func TestPurgeBurst(t *testing.T) {
 	f("tags", func(i int) Order { return Order{Tag: fmt.Sprintf("production-title-%d", i)} }, true)
 }
 
-// TestPurgeRoom holds what the comment of spreader says there is room for.
+// The capacities that the Broadcaster documentation states are reached without widening.
 func TestMessageCapacity(t *testing.T) {
 	f := func(n int, of func(i int) Order) {
 		t.Helper()

@@ -12,9 +12,8 @@ import (
 	"weir/proxy"
 )
 
-// A fakeCluster connects nodes as proxy.Peers promises: the newest message of each
-// topic and node, until its time is over. Nodes that are away hear and tell
-// nothing, and catch up when they are back.
+// A fakeCluster implements the gossip of proxy.Peers: it keeps the newest message per topic and node until that
+// expires. Offline nodes exchange nothing, and catch up when they return.
 type fakeCluster struct {
 	now   time.Time
 	nodes map[string]*fakeNode
@@ -77,7 +76,7 @@ func (n *fakeNode) Told(topic string) iter.Seq2[string, []byte] {
 	}
 }
 
-// gossip exchanges what those have that are not away.
+// gossip exchanges messages between the online nodes.
 func (c *fakeCluster) gossip() {
 	for from := range maps.Values(c.nodes) {
 		for to := range maps.Values(c.nodes) {
@@ -93,7 +92,7 @@ func (c *fakeCluster) gossip() {
 	}
 }
 
-// pass lets time pass, second by second.
+// advance moves the clock forward, and ticks every node once a second.
 func (c *fakeCluster) advance(d time.Duration) {
 	for end := c.now.Add(d); c.now.Before(end); {
 		c.now = c.now.Add(time.Second)

@@ -6,30 +6,30 @@ import (
 )
 
 const (
-	// purgeVersion is the first byte of a message. Others are not read.
+	// purgeVersion is the first byte of a gossip message. Messages of other versions are ignored.
 	purgeVersion = 1
-	// maxPurgeText bounds a URL, a prefix or a tag in a message, in bytes.
+	// maxPurgeText is the longest URL, prefix or tag in a message, in bytes.
 	maxPurgeText = 400
 )
 
-// The kind of a purge in a message.
+// The kinds of purge in a gossip message.
 const (
 	kindURL byte = iota
 	kindPrefix
 	kindTag
-	kindSoft byte = 4 // added
+	kindSoft byte = 4 // a flag, combined with one of the above
 )
 
-// encodePurges packs purges, which stand in falling order of their numbers:
+// encodePurges encodes a gossip message. The purges must be in descending order of their numbers.
 //
 //	version  1 byte
 //	epoch    8 bytes, big-endian
-//	then for each purge
+//	then, for each purge:
 //	number   uvarint
 //	kind     1 byte
-//	shared   uvarint: how many bytes the text has in common with the one before
-//	length   uvarint: of what follows
-//	text     the rest of URL, prefix or tag
+//	shared   uvarint: length of the prefix shared with the previous text
+//	length   uvarint: length of the rest
+//	text     the rest of the URL, prefix or tag
 func encodePurges(epoch uint64, purges []LogEntry) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{purgeVersion}, epoch)
 	before := ""
@@ -60,7 +60,7 @@ func (p *Order) wireForm() (kind byte, text string) {
 	return kind, text
 }
 
-// decodePurges reads a message, all of it or nothing.
+// decodePurges decodes a gossip message. ok is false if any part of it is malformed.
 func decodePurges(b []byte) (epoch uint64, purges []LogEntry, ok bool) {
 	if len(b) < 9 || len(b) > maxMessageSize || b[0] != purgeVersion {
 		return 0, nil, false
@@ -79,8 +79,7 @@ func decodePurges(b []byte) (epoch uint64, purges []LogEntry, ok bool) {
 	return epoch, purges, r.ok
 }
 
-// A purgeReader reads the purges of a message. It is not ok any more once
-// something was wrong.
+// A messageReader decodes the purges of a gossip message. ok stays false after the first error.
 type messageReader struct {
 	rest []byte
 	prev string

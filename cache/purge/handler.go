@@ -1,5 +1,5 @@
-// Package purge carries orders to forget: from operators to the cache (NewDoor), who may look into it as well, and from one
-// edge to the others (Spreader).
+// Package purge implements the cache's admin API for purging and listing objects (NewHandler), and sends purges to the
+// other edges of a cluster (Broadcaster).
 package purge
 
 import (
@@ -12,69 +12,65 @@ import (
 	"time"
 )
 
-// A Store is what stands behind the operators' door.
+// A Store is the cache as the admin API sees it.
 type Store interface {
-	// Purge takes out what p is about, or makes it stale, and says how many objects
-	// that were. It remembers p for a minute, so that a fill under way is covered.
+	// Purge removes the objects that p matches, or marks them stale, and returns their number. It also applies p to the
+	// fills in flight for the next minute.
 	Purge(p Order) int
-	// Look lists objects whose path, as it stands in keys, begins with prefix, at most limit of them; more
-	// says that there are others.
+	// Look lists up to limit objects whose path, as escaped in keys, starts with prefix. more is true if there may be
+	// others.
 	Look(prefix string, limit int) (objects []Object, more bool)
 }
 
-// An Order is one to forget. Exactly one of the first three is set.
+// An Order is one purge request. Exactly one of URL, Prefix and Tag is set.
 type Order struct {
-	URL    string // a target: path, or path?query as a viewer asks; all its variants
-	Prefix string // of paths, as they stand in targets, whatever stands behind it: "/live/" is a folder, "/live" is "/lively", too; "/" is everything
-	Tag    string // a word of Surrogate-Key, or a member of Cache-Tag
+	URL    string // path or path?query; matches all variants
+	Prefix string // byte prefix of the path: "/live" also matches "/lively", and "/" matches everything
+	Tag    string // a value of Surrogate-Key or Cache-Tag
 
-	Soft bool      // what is meant is validated before it is used again; else it is removed
-	At   time.Time // when it was asked for on this node: what was fetched before is meant. Zero is now
+	Soft bool      // force revalidation instead of removing
+	At   time.Time // matches only objects requested before this local time; zero means now
 }
 
-// An Object is what operators see of one stored object: of one variant, where
-// an answer has several.
+// An Object describes one variant of a cached response in the admin API.
 type Object struct {
-	Key     string   `json:"key"`                    // path, or path?query; after the host if it is part of the key
-	Variant string   `json:"variant,omitempty"`      // what the request fields said that chose it (Vary)
-	Status  int      `json:"status"`                 // of the stored answer, 200 or another
+	Key     string   `json:"key"`                    // path or path?query, after the host if that is part of the key
+	Variant string   `json:"variant,omitempty"`      // the request header values that select it (Vary)
+	Status  int      `json:"status"`                 // HTTP status code
 	Type    string   `json:"type,omitempty"`         // Content-Type
-	Class   string   `json:"class,omitempty"`        // what it is to a player: live playlist, segment
-	Tags    []string `json:"tags,omitempty"`         // that it can be purged by
-	Size    int64    `json:"size_bytes"`             // -1 while it is not known
-	Memory  int64    `json:"memory_bytes"`           // what of it is in RAM
-	Disk    int64    `json:"disk_bytes"`             // what of it is on disk; the same bytes may be in both
-	Age     float64  `json:"age_s"`                  // since the origin made or validated it (RFC 9111 §4.2.3)
-	Fresh   float64  `json:"fresh_s"`                // for how long it may still be used unasked; negative: it is stale since
+	Class   string   `json:"class,omitempty"`        // media class, such as "live playlist" or "segment"
+	Tags    []string `json:"tags,omitempty"`         // purge tags
+	Size    int64    `json:"size_bytes"`             // -1 while unknown
+	Memory  int64    `json:"memory_bytes"`           // bytes in RAM
+	Disk    int64    `json:"disk_bytes"`             // bytes on disk; the same bytes may be in RAM too
+	Age     float64  `json:"age_s"`                  // current age (RFC 9111 §4.2.3)
+	Fresh   float64  `json:"fresh_s"`                // remaining freshness lifetime; negative if stale
 	Filling bool     `json:"being_filled,omitempty"` // the origin is still sending it
 }
 
 const (
-	maxBodySize      = 64 << 10 // bytes of a call's body
-	maxURLs          = 1000     // of one call
+	maxBodySize      = 64 << 10 // bytes of a request body
+	maxURLs          = 1000     // per request
 	maxTag           = 256      // bytes
-	defaultListLimit = 100      // listed if nobody says how many
-	maxListLimit     = 10_000   // listed at most
+	defaultListLimit = 100      // objects listed without a limit parameter
+	maxListLimit     = 10_000   // largest limit parameter
 )
 
-// A door is the operators' way to the cache: purge it, look into it. It is mounted
-// behind the guard of proxy/admin, which asks for the token and turns away what
-// another site's page sends.
+// A handler serves the cache's admin API. It relies on proxy/admin to check the token and to reject cross-site
+// requests.
 type handler struct {
 	store     Store
-	broadcast func(Order) // to the other nodes of the cluster
+	broadcast func(Order) // sends a purge to the other nodes
 }
 
-// NewDoor returns the door of a store; spread is given each purge, too. What it
-// answers:
+// NewHandler returns the admin API for s. Each purge is also passed to broadcast. The routes are:
 //
-//	POST /purge     {"url": U} or {"urls": [U, …]} or {"prefix": P} or {"tag": T}, each with
-//	                "soft": true if wanted; or the same as query or form. Answers {"purged": n}
+//	POST /purge     {"url": U}, {"urls": [U, …]}, {"prefix": P} or {"tag": T}, optionally with
+//	                "soft": true; or the same as a query or form. Returns {"purged": n}
 //	PURGE /purge    the same
-//	GET /objects    ?prefix=P&limit=N: {"objects": […], "more": true|false}
+//	GET /objects    ?prefix=P&limit=N. Returns {"objects": […], "more": true|false}
 //
-// A U or P is a path, or an http(s) URL, of which host and scheme do not count. n is
-// what this node had: the others have their own.
+// U and P are paths, or HTTP(S) URLs whose scheme and host are ignored. n counts only this node's objects.
 func NewHandler(s Store, broadcast func(Order)) http.Handler {
 	d := &handler{s, broadcast}
 	mux := http.NewServeMux()
@@ -85,15 +81,15 @@ func NewHandler(s Store, broadcast func(Order)) http.Handler {
 	return mux
 }
 
-// help is for who comes here from the status page.
+// help lists the routes. The status page links to it.
 func help(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET objects?prefix=/live/&limit=100   what is stored\n"+ //nolint:errcheck // the operator has left
+	io.WriteString(w, "GET objects?prefix=/live/&limit=100   what is stored\n"+ //nolint:errcheck // fails only if the client has disconnected
 		"POST purge with url, prefix or tag    forget it; soft=true validates it instead\n"+
 		"\nweir purge does the latter from the command line.\n")
 }
 
-// purge forgets what a call names, here and on the other nodes.
+// purge applies a purge request locally and sends it to the other nodes.
 func (d *handler) purge(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodySize))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
@@ -117,7 +113,7 @@ func (d *handler) purge(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, map[string]int{"purged": n})
 }
 
-// objects lists what is stored.
+// objects lists the cached objects.
 func (d *handler) objects(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	prefix, limit := "/", defaultListLimit
@@ -139,7 +135,7 @@ func (d *handler) objects(w http.ResponseWriter, r *http.Request) {
 		More    bool     `json:"more"`
 	}{}
 	if list.Objects, list.More = d.store.Look(prefix, limit); list.Objects == nil {
-		list.Objects = []Object{} // a list in JSON, too
+		list.Objects = []Object{} // encode as [], not null
 	}
 	writeJSON(w, list)
 }
@@ -147,6 +143,6 @@ func (d *handler) objects(w http.ResponseWriter, r *http.Request) {
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	enc := json.NewEncoder(w)
-	enc.SetEscapeHTML(false) // keys have "&"
-	enc.Encode(v)            //nolint:errcheck // the operator has left
+	enc.SetEscapeHTML(false) // keys contain "&"
+	enc.Encode(v)            //nolint:errcheck // fails only if the client has disconnected
 }

@@ -14,7 +14,7 @@ import (
 	"weir/proxy"
 )
 
-// A call is what somebody wants to be purged, as it came.
+// A purgeRequest holds the unvalidated parameters of a request to /purge.
 type purgeRequest struct {
 	URL    string   `json:"url"`
 	URLs   []string `json:"urls"`
@@ -23,9 +23,9 @@ type purgeRequest struct {
 	Soft   bool     `json:"soft"`
 }
 
-// readCall reads a call from its query and its body, which is JSON or a form
-// whatever the Content-Type says: curl -d says form of both. What is not
-// understood is refused, for a purge that was half read has purged the wrong thing.
+// parseRequest parses a purge request from its query and body. The body may be JSON or a form regardless of the
+// Content-Type, because curl -d labels both as a form. Unknown parameters are errors: a partly understood request could
+// purge the wrong objects.
 func parseRequest(query string, body []byte) ([]Order, error) {
 	var c purgeRequest
 	if err := c.parseForm(query); err != nil {
@@ -81,7 +81,7 @@ func (c *purgeRequest) parseForm(s string) error {
 	return nil
 }
 
-// purges checks a call and returns what it orders.
+// orders validates the request and converts it to purge orders.
 func (c *purgeRequest) orders() ([]Order, error) {
 	if c.URL != "" {
 		c.URLs = append(c.URLs, c.URL)
@@ -108,7 +108,7 @@ func (c *purgeRequest) orders() ([]Order, error) {
 	return c.urlOrders()
 }
 
-// notInTags are what separates tags from each other.
+// isTagSeparator reports whether r cannot be part of a tag.
 func isTagSeparator(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }
 
 func (c *purgeRequest) urlOrders() ([]Order, error) {
@@ -131,7 +131,7 @@ func parsePrefix(s string) (string, error) {
 	return t.String(), err
 }
 
-// readTarget reads a path or URL as the front would.
+// parseTarget parses a path or URL, and normalizes the path like that of a viewer's request.
 func parseTarget(s string) (keys.Target, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Opaque != "" || u.Host == "" && !strings.HasPrefix(u.Path, "/") {

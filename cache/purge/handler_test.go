@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A fakeStore remembers what it is told.
+// A fakeStore records the calls that it receives.
 type fakeStore struct {
 	purges  []Order
 	objects []Object
@@ -29,8 +29,8 @@ func (s *fakeStore) Look(prefix string, limit int) ([]Object, bool) {
 	return s.objects, len(s.objects) > 0
 }
 
-// knock sends one request to a door, and returns what the store was told, and
-// what was spread, without its time.
+// request sends one request to a new handler. It returns the response and the purges that reached the store, without
+// their times, and checks that the same purges were broadcast.
 func request(t *testing.T, method, target, body string) (res *http.Response, response string, entries []Order) {
 	t.Helper()
 	s := &fakeStore{}
@@ -72,8 +72,9 @@ func TestHandlerPurges(t *testing.T) {
 	f("POST", "/purge?prefix=/", "", Order{Prefix: "/"})
 	f("PURGE", "/purge?url=/a", "", Order{URL: "/a"})
 
-	// As a viewer asks, whatever the scheme and the host.
-	f("PURGE", "/purge?url=https://cdn.example/live//./a.ts%3Fb%3D2%26a%3D1%23top", "", Order{URL: "/live/a.ts?b=2&a=1"})
+	// URLs are normalized like viewers' requests, ignoring the scheme and host.
+	f("PURGE", "/purge?url=https://cdn.example/live//./a.ts%3Fb%3D2%26a%3D1%23top", "",
+		Order{URL: "/live/a.ts?b=2&a=1"})
 	f("PURGE", "/purge?url=http://cdn.example", "", Order{URL: "/"})
 	f("POST", "/purge", `{"url":"/a%20b/%C3%A9.ts"}`, Order{URL: "/a b/é.ts"})
 	f("POST", "/purge", `{"url":"/folder/"}`, Order{URL: "/folder/"})
@@ -87,7 +88,8 @@ func TestHandlerRejectsBadRequests(t *testing.T) {
 		t.Helper()
 		res, response, entries := request(t, method, target, body)
 		if res.StatusCode != code || !strings.Contains(response, want) || len(entries) > 0 {
-			t.Errorf("%s %s %.80s: %d %s, purged %v, want %d %s", method, target, body, res.StatusCode, response, entries, code, want)
+			t.Errorf("%s %s %.80s: %d %s, purged %v, want %d %s", method, target, body, res.StatusCode, response,
+				entries, code, want)
 		}
 	}
 	bad := http.StatusBadRequest
@@ -109,7 +111,7 @@ func TestHandlerRejectsBadRequests(t *testing.T) {
 	f("POST", "/purge", `{"prefix":"/live/?a=1"}`, bad, "no query")
 	f("POST", "/purge", `{"tag":"a b"}`, bad, "a tag has")
 	f("POST", "/purge", `{"tag":"`+strings.Repeat("t", 257)+`"}`, bad, "a tag has")
-	f("POST", "/purge", `{"urls":["/a","b"]}`, bad, "begins with /") // nothing, not one of them
+	f("POST", "/purge", `{"urls":["/a","b"]}`, bad, "begins with /") // the valid URL is not purged either
 	f("POST", "/purge", strings.Repeat("url=/a&", 1001), bad, "at most 1000 URLs")
 	f("POST", "/purge", strings.Repeat("x", 64<<10+1), http.StatusRequestEntityTooLarge, "at most 65536 bytes")
 	f("GET", "/purge?url=/a", "", http.StatusMethodNotAllowed, "")
@@ -123,8 +125,10 @@ func TestHandlerListParameters(t *testing.T) {
 		s := &fakeStore{}
 		w := httptest.NewRecorder()
 		NewHandler(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", target, nil))
-		if got := w.Body.String(); w.Code != code || s.prefix != prefix || s.limit != limit || !strings.Contains(got, want) {
-			t.Errorf("%s: %d %q, looked for %d of %q, want %d %q, %d of %q", target, w.Code, got, s.limit, s.prefix, code, want, limit, prefix)
+		if got := w.Body.String(); w.Code != code || s.prefix != prefix || s.limit != limit ||
+			!strings.Contains(got, want) {
+			t.Errorf("%s: %d %q, looked for %d of %q, want %d %q, %d of %q", target, w.Code, got, s.limit, s.prefix,
+				code, want, limit, prefix)
 		}
 	}
 	f("/objects", 200, "/", 100, `{"objects":[],"more":false}`)
@@ -138,7 +142,9 @@ func TestHandlerListParameters(t *testing.T) {
 }
 
 func TestHandlerListsObjects(t *testing.T) {
-	s := &fakeStore{objects: []Object{{Key: "/a?b=1&c=2", Status: 200, Type: "video/mp2t", Size: -1, Memory: 5, Fresh: -0.5, Tags: []string{"x"}}}}
+	s := &fakeStore{objects: []Object{{
+		Key: "/a?b=1&c=2", Status: 200, Type: "video/mp2t", Size: -1, Memory: 5, Fresh: -0.5, Tags: []string{"x"},
+	}}}
 	w := httptest.NewRecorder()
 	NewHandler(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", "/objects", nil))
 	got, err := io.ReadAll(w.Result().Body)
@@ -148,7 +154,7 @@ func TestHandlerListsObjects(t *testing.T) {
 	}
 }
 
-// FuzzCall: whatever comes in, what goes out is a purge of one thing, canonical.
+// Any accepted request yields purges of exactly one kind, with canonical paths.
 func FuzzParseRequest(f *testing.F) {
 	f.Add("soft=1", `{"url":"/a?b=c"}`)
 	f.Add("url=http://x/a%252fb", "")

@@ -8,26 +8,27 @@ import (
 	"unicode/utf8"
 )
 
-// maxPurges bounds a log between two messages: more never fit into one.
+// maxPurges is the default bound of a Log. More entries never fit in one message.
 const maxPurges = 256
 
-// A Numbered purge is one of a topic. The number counts from 1 up; of purges that
-// were made into one it is the highest.
+// A LogEntry is a purge with its sequence number in a Log, starting at 1. A merged entry has the highest number of its
+// sources.
 type LogEntry struct {
 	Order
 	Number uint64
 	added  time.Time
 }
 
-// A Log is what a node tells under one topic, the newest first.
+// A Log is a bounded list of purges, newest first. When it is full, purges are merged into wider ones, so that none is
+// lost.
 type Log struct {
 	Purges  []LogEntry
 	Last    uint64
 	changed bool // since the last message
-	Most    int  // of them; 0: maxPurges
+	Most    int  // maximum number of entries; 0 means 256
 }
 
-// Add puts a purge in, in the place of older ones that it covers.
+// Add adds a purge, and removes the older ones that it covers.
 func (l *Log) Add(p Order, now time.Time) {
 	l.Last++
 	fresh := LogEntry{p.truncate(), l.Last, now}
@@ -39,7 +40,7 @@ func (l *Log) Add(p Order, now time.Time) {
 	}
 }
 
-// message encodes all that is not over, made wider until it fits.
+// message drops the expired purges and encodes the rest, merging them until they fit in one message.
 func (l *Log) message(epoch uint64, now time.Time) []byte {
 	l.changed = false
 	l.Purges = slices.DeleteFunc(l.Purges, func(n LogEntry) bool { return now.Sub(n.added) > messageTTL })
@@ -51,9 +52,8 @@ func (l *Log) message(epoch uint64, now time.Time) []byte {
 	return b
 }
 
-// merge makes two purges into one that covers both: of those of URLs and prefixes
-// the two with the longest common prefix, preferably both hard or both soft. Without
-// two of those, everything becomes a purge of everything.
+// merge replaces the two URL or prefix purges that share the longest prefix with a purge of that prefix. It prefers
+// pairs that are both hard or both soft. If there is no pair, the log becomes one purge of everything.
 func (l *Log) merge() {
 	paths := slices.DeleteFunc(slices.Clone(l.Purges), func(n LogEntry) bool { return n.Tag != "" })
 	if len(paths) < 2 {
@@ -78,10 +78,10 @@ func (l *Log) merge() {
 	l.join(prefix, paths[best], paths[best+1])
 }
 
-// flush makes all into one.
+// mergeAll replaces all entries with one purge of everything.
 func (l *Log) mergeAll() { l.join("/", slices.Clone(l.Purges)...) }
 
-// join puts a purge of a prefix in the place of several.
+// join replaces several entries with one purge of prefix.
 func (l *Log) join(prefix string, several ...LogEntry) {
 	one := LogEntry{Order: Order{Prefix: prefix, Soft: true}}
 	for _, n := range several {
@@ -100,7 +100,7 @@ func (l *Log) join(prefix string, several ...LogEntry) {
 	slices.SortFunc(l.Purges, func(a, b LogEntry) int { return cmp.Compare(b.Number, a.Number) })
 }
 
-// covers reports whether a purge does what an older one was to do.
+// covers reports whether p makes an older purge redundant.
 func (p *Order) covers(older *Order) bool {
 	switch {
 	case p.Soft && !older.Soft:
@@ -113,7 +113,7 @@ func (p *Order) covers(older *Order) bool {
 	return p.URL == older.URL && p.Prefix == older.Prefix && p.Tag == older.Tag
 }
 
-// path is the path of a purge by URL or prefix.
+// path returns the path of a purge by URL or prefix.
 func (p *Order) path() string {
 	if p.Prefix != "" {
 		return p.Prefix
@@ -122,8 +122,8 @@ func (p *Order) path() string {
 	return path
 }
 
-// fit returns a purge that a message has room for. What is too long becomes a
-// wider one; no tag is.
+// truncate widens a purge whose URL or prefix is too long for a message into a purge of a shorter prefix. Tags always
+// fit.
 func (p Order) truncate() Order {
 	if len(p.URL) <= maxPurgeText && len(p.Prefix) <= maxPurgeText {
 		return p
@@ -131,8 +131,8 @@ func (p Order) truncate() Order {
 	return Order{Prefix: commonPrefix(p.path(), p.path()[:min(maxPurgeText, len(p.path()))]), Soft: p.Soft, At: p.At}
 }
 
-// commonPrefix is what two paths begin with. It splits no character of those that are UTF-8, and
-// changes nothing of others: a prefix is compared byte by byte.
+// commonPrefix returns the longest common prefix of two paths that does not split a UTF-8 character. It keeps invalid
+// UTF-8 as it is, because prefixes are compared bytewise.
 func commonPrefix(a, b string) string {
 	n := commonPrefixLen(a, b)
 	for i := n - 1; i >= max(0, n-utf8.UTFMax); i-- {
@@ -146,7 +146,7 @@ func commonPrefix(a, b string) string {
 	return a[:n]
 }
 
-// common is how many bytes two strings have in common at their beginnings.
+// commonPrefixLen returns the length in bytes of the common prefix of a and b.
 func commonPrefixLen(a, b string) int {
 	n := 0
 	for n < min(len(a), len(b)) && a[n] == b[n] {

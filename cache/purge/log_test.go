@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestPurgeRepeated: the same again and again takes no room.
+// Repeating a purge takes no extra space in the log.
 func TestPurgeRepeated(t *testing.T) {
 	var l Log
 	now := time.Now()
@@ -15,7 +15,7 @@ func TestPurgeRepeated(t *testing.T) {
 		l.Add(Order{URL: "/live/a.m3u8"}, now)
 	}
 	l.Add(Order{Prefix: "/live/", Soft: true}, now)
-	if len(l.Purges) != 2 { // the soft one does not do what the hard one does
+	if len(l.Purges) != 2 { // a soft purge does not cover a hard one
 		t.Errorf("%d purges: %+v", len(l.Purges), l.Purges)
 	}
 	l.Add(Order{Prefix: "/live/"}, now)
@@ -43,14 +43,13 @@ func TestLongPurgeBecomesPrefix(t *testing.T) {
 	f(Order{URL: odd}, Order{Prefix: odd[:maxPurgeText]})
 }
 
-// FuzzPurgeLog: whatever is purged, the message fits, and who reads it purges all
-// of it.
+// For any sequence of purges, the message fits the size limit and covers every purge.
 func FuzzPurgeLog(f *testing.F) {
 	f.Add("/a /b /c?d +t -/e", uint8(40))
 	f.Add("/ä/b /ö/c /ä/d?x", uint8(200))
 	f.Fuzz(func(t *testing.T, words string, times uint8) {
 		if len(words) > 500 {
-			return // slow
+			return // too slow
 		}
 		var l Log
 		var all []Order

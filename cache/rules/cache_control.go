@@ -10,32 +10,29 @@ import (
 	"github.com/pquerna/cachecontrol/cacheobject"
 )
 
-// forever is the longest time there is: the 2^31 s that RFC 9111 §1.2.2 lets one
-// end at. Sums of a few of them fit a time.Duration.
+// forever is the cap of 2^31 seconds on ages and lifetimes (RFC 9111 §1.2.2). A sum of a few such values fits in a
+// time.Duration.
 const forever = 1 << 31 * time.Second
 
-// maxDirectives bounds a Cache-Control that is parsed, in bytes. The parser copies
-// all that is left at each quote: a viewer could keep a core busy for a minute with
-// the megabyte of header that it may send.
+// maxDirectives is the longest Cache-Control value, in bytes, that is fully parsed. The parser copies the rest of its
+// input at every quote, so a 1 MB header would take a minute of CPU time.
 const maxDirectives = 1024
 
-// errDirectives is for a Cache-Control over maxDirectives.
+// errDirectives reports a Cache-Control value longer than maxDirectives.
 var errDirectives = errors.New("cache-control too long")
 
-// A policy is what an answer says of its caching, other than by Expires and
-// Vary. Durations are -1 if not said.
+// A cacheControl holds the parsed Cache-Control or CDN-Cache-Control directives of a response. Absent durations are -1.
 type cacheControl struct {
 	noStore, noCache, private, public bool
 	must                              bool // must-revalidate or proxy-revalidate
-	mustRevalidate                    bool // the former: it lets what was asked for with credentials be shared, too
+	mustRevalidate                    bool // unlike proxy-revalidate, this allows sharing an authorized response
 	mustUnderstand, immutable         bool
 	maxAge, sMaxAge, swr, sie         time.Duration
-	badLifetime                       bool // it says nonsense of its lifetime, or several things
-	targeted                          bool // it is for caches like this one: Expires is of no account
+	badLifetime                       bool // the lifetime is malformed or contradictory
+	targeted                          bool // from CDN-Cache-Control, which overrides Expires
 }
 
-// policyOf reads CDN-Cache-Control (RFC 9213), or Cache-Control if there is no
-// valid one.
+// cacheControlOf parses CDN-Cache-Control (RFC 9213), or Cache-Control if that is absent or invalid.
 func cacheControlOf(h http.Header) cacheControl {
 	if p, ok := parseTargeted(h["Cdn-Cache-Control"]); ok {
 		return p
@@ -43,10 +40,8 @@ func cacheControlOf(h http.Header) cacheControl {
 	return parseCacheControl(strings.Join(h["Cache-Control"], ", "))
 }
 
-// plainPolicy reads a Cache-Control. One that the parser refuses makes the answer
-// stale at once, as RFC 9111 §4.2.1 would have it for a lifetime that cannot be
-// read; it is not taken for a field that is not there, and what forbids something
-// is still found in it.
+// parseCacheControl parses the Cache-Control value of a response. A malformed value makes the response stale
+// immediately (RFC 9111 §4.2.1), and its restrictive directives still apply.
 func parseCacheControl(header string) cacheControl {
 	p := cacheControl{maxAge: -1, sMaxAge: -1, swr: -1, sie: -1}
 	p.scanKeywords(header)
@@ -69,7 +64,7 @@ func parseCacheControl(header string) cacheControl {
 	return p
 }
 
-// parseDirectives parses a Cache-Control of a bearable length.
+// parseDirectives calls parse on a Cache-Control value unless it is longer than maxDirectives.
 func parseDirectives[D any](header string, parse func(string) (*D, error)) (*D, error) {
 	if len(header) > maxDirectives {
 		return nil, errDirectives
@@ -77,10 +72,8 @@ func parseDirectives[D any](header string, parse func(string) (*D, error)) (*D, 
 	return parse(header)
 }
 
-// skim looks for the words that forbid something, whatever stands between them:
-// the parser takes "no-cache=a,no-store" for a list of two fields, and of
-// "public;no-store" the second half for an unknown directive. It also finds
-// lifetimes that contradict each other (RFC 9111 §4.2.1).
+// scanKeywords finds the restrictive directives regardless of the separators around them. The parser misses them in
+// "no-cache=a,no-store" and "public;no-store". It also detects conflicting lifetimes (RFC 9111 §4.2.1).
 func (p *cacheControl) scanKeywords(header string) {
 	ttls := map[string]string{}
 	last := ""
@@ -106,8 +99,7 @@ func (p *cacheControl) scanKeywords(header string) {
 	}
 }
 
-// unquoted returns a field without its quoted arguments; what a quote begins and
-// none ends is kept.
+// stripQuoted removes the quoted arguments from a header value. An unterminated one is kept.
 func stripQuoted(header string) string {
 	if !strings.Contains(header, `="`) {
 		return header
@@ -126,8 +118,7 @@ func stripQuoted(header string) string {
 	}
 }
 
-// closing is where a quoted string ends, whose first quote is already cut off;
-// -1 if it does not.
+// closingQuote returns the index of the first unescaped quote in s, or -1.
 func closingQuote(s string) int {
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
@@ -140,7 +131,7 @@ func closingQuote(s string) int {
 	return -1
 }
 
-// between reports whether a rune is not part of a token (RFC 9110 §5.6.2).
+// isDelimiter reports whether r cannot be part of a token (RFC 9110 §5.6.2).
 func isDelimiter(r rune) bool {
 	return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
 }
@@ -152,11 +143,10 @@ func seconds(n cacheobject.DeltaSeconds) time.Duration {
 	return time.Duration(n) * time.Second
 }
 
-// targetedPolicy reads a targeted field, which is a Dictionary (RFC 9213 §2.1).
-// It is not ok, and to be ignored, if it is empty, malformed, or has a directive of
-// a type that it cannot be of.
+// parseTargeted parses CDN-Cache-Control, a Structured Fields dictionary (RFC 9213 §2.1). ok is false if the header
+// must be ignored, because it is empty, is malformed or has a directive of the wrong type.
 func parseTargeted(lines []string) (p cacheControl, ok bool) {
-	if len(lines) == 0 { // nearly always
+	if len(lines) == 0 { // the common case
 		return cacheControl{}, false
 	}
 	d, err := httpsfv.UnmarshalDictionary(lines)
@@ -185,7 +175,7 @@ func parseTargeted(lines []string) (p cacheControl, ok bool) {
 	return p, true
 }
 
-// targetedLife reads an Integer of seconds. A negative one is no time at all.
+// targetedSeconds parses an integer number of seconds. Negative values become 0.
 func targetedSeconds(m httpsfv.Member, to *time.Duration) (ok bool) {
 	item, _ := m.(httpsfv.Item)
 	n, ok := item.Value.(int64)
@@ -195,8 +185,8 @@ func targetedSeconds(m httpsfv.Member, to *time.Duration) (ok bool) {
 	return ok
 }
 
-// targetedFlag reads a Boolean. Those which may name fields hold for all of them,
-// whatever way they name them.
+// targetedFlag parses a Boolean directive. no-cache and private with a list of header names apply to the whole
+// response.
 func targetedFlag(name string, m httpsfv.Member, to *bool) (ok bool) {
 	item, _ := m.(httpsfv.Item)
 	on, ok := item.Value.(bool)

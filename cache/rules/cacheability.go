@@ -1,6 +1,5 @@
-// Package rules says what HTTP allows a shared cache: what may be stored and for how long (RFC 9111, fresh*.go; for
-// playlists see package media), what conditions and ranges ask for (RFC 9110, conditions*.go, ranges*.go), and what
-// header fields say of an answer (fields*.go). All are functions of requests and answers: nothing is remembered here.
+// Package rules implements the HTTP semantics of a shared cache: storability and freshness (RFC 9111), conditional and
+// range requests (RFC 9110), and header handling. It is stateless. Package media adds the rules for HLS and DASH.
 package rules
 
 import (
@@ -10,25 +9,26 @@ import (
 	"time"
 )
 
-// A Verdict is what may be done with an answer.
+// A Verdict describes the cacheability of a response: whether it may be stored, and how long it may be reused. It is
+// stored on disk as JSON, so its field names are part of the file format.
 type Verdict struct {
-	Store  bool          // it may be stored
-	Why    noStoreReason // why not
-	Shared bool          // explicitly for everybody (public, s-maxage): also when asked for with a cookie
+	Store  bool          // the response may be stored
+	Why    noStoreReason // the reason if Store is false
+	Shared bool          // public or s-maxage: shareable even if the request had a cookie
 
-	Fresh     time.Duration // freshness lifetime; 0 is stored, but stale at once
-	Explicit  bool          // the origin said so; else it is a heuristic, or nothing
-	NoCache   bool          // to be validated before each use
-	Must      bool          // must-revalidate and its like: never served stale
-	Immutable bool          // RFC 8246: a viewer's plain reload does not ask the origin
-	SWR, SIE  time.Duration // stale-while-revalidate, stale-if-error (RFC 5861); -1 if not said
-	Brief     bool          // it is for those who have asked at the same time, and for nobody later
+	Fresh     time.Duration // freshness lifetime; with 0, the response is stale immediately
+	Explicit  bool          // the origin set the lifetime; otherwise it is heuristic
+	NoCache   bool          // revalidate before every use
+	Must      bool          // never serve stale (must-revalidate, proxy-revalidate, s-maxage)
+	Immutable bool          // a normal reload does not revalidate (RFC 8246)
+	SWR, SIE  time.Duration // stale-while-revalidate and stale-if-error (RFC 5861); -1 if absent
+	Brief     bool          // shared only among the requests that wait for its fill
 }
 
-// An obstacle is why an answer is not stored.
+// A noStoreReason says why a response is not stored.
 type noStoreReason string
 
-// The obstacles there are.
+// The reasons not to store a response. Their values appear in files on disk.
 const (
 	NoObstacle      noStoreReason = ""
 	wrongStatus     noStoreReason = "status"
@@ -39,7 +39,7 @@ const (
 	responsePrivate noStoreReason = "private"
 	authorized      noStoreReason = "authorization"
 	varyAll         noStoreReason = "vary *"
-	LacksLifetime   noStoreReason = "no lifetime" // the only one that the rules for media take away
+	LacksLifetime   noStoreReason = "no lifetime" // the only reason that the media rules override
 	KeyOrLicence    noStoreReason = "key or licence"
 	BlockedError    noStoreReason = "error of a blocking request"
 	LacksLength     noStoreReason = "no length"
@@ -49,9 +49,8 @@ const (
 	LacksMemory     noStoreReason = "no memory"
 )
 
-// Judge applies RFC 9111 §3 and §4.2, RFC 9213 and RFC 5861 to the answer to a GET
-// (of a 206, to the object it is a piece of). All but Store and Why is right
-// whether or not it may be stored.
+// Evaluate returns the cacheability of a response to a GET request under RFC 9111 §3 and §4.2, RFC 9213 and RFC 5861.
+// For a 206, it describes the whole object. All fields are set even if the response may not be stored.
 func Evaluate(req *http.Request, status int, h http.Header, responseTime time.Time) Verdict {
 	statusReason := checkStatus(status, h)
 	if status == http.StatusPartialContent {
@@ -61,7 +60,7 @@ func Evaluate(req *http.Request, status int, h http.Header, responseTime time.Ti
 	v := Verdict{
 		Shared:    p.isPublic(),
 		NoCache:   p.noCache,
-		Must:      p.must || p.sMaxAge >= 0, // s-maxage implies proxy-revalidate: RFC 9111 §5.2.2.10
+		Must:      p.must || p.sMaxAge >= 0, // s-maxage implies proxy-revalidate (RFC 9111 §5.2.2.10)
 		Immutable: p.immutable,
 		SWR:       p.swr,
 		SIE:       p.sie,
@@ -72,7 +71,7 @@ func Evaluate(req *http.Request, status int, h http.Header, responseTime time.Ti
 	return v
 }
 
-// Shares reports whether an answer is explicitly for everybody, as Verdict.Shared has it.
+// IsPublic reports whether a response has the public or s-maxage directive.
 func IsPublic(h http.Header) bool {
 	p := cacheControlOf(h)
 	return p.isPublic()
@@ -80,22 +79,23 @@ func IsPublic(h http.Header) bool {
 
 func (p *cacheControl) isPublic() bool { return p.public || p.sMaxAge >= 0 }
 
-// unfit says why an answer cannot stand for the object whatever its fields say.
+// checkStatus rejects the responses that do not represent the resource, whatever their caching headers say.
 func checkStatus(status int, h http.Header) noStoreReason {
 	switch status {
 	case http.StatusNotModified, http.StatusPreconditionFailed, http.StatusRequestedRangeNotSatisfiable,
-		http.StatusExpectationFailed: // about the request's own conditions
+		http.StatusExpectationFailed: // depends on the request's own headers
 		return wrongStatus
-	case http.StatusIMUsed: // a difference to something else (RFC 3229)
+	case http.StatusIMUsed: // a delta against another version (RFC 3229)
 		return wrongStatus
-	case http.StatusProxyAuthRequired: // for one hop
+	case http.StatusProxyAuthRequired: // hop-by-hop
 		return wrongStatus
 	case http.StatusPreconditionRequired, http.StatusTooManyRequests,
-		http.StatusRequestHeaderFieldsTooLarge, http.StatusNetworkAuthenticationRequired: // RFC 6585: must not be stored
+		// must not be stored (RFC 6585)
+		http.StatusRequestHeaderFieldsTooLarge, http.StatusNetworkAuthenticationRequired:
 		return wrongStatus
 	case http.StatusPartialContent:
 		if strings.HasPrefix(strings.ToLower(h.Get("Content-Type")), "multipart/byteranges") {
-			return multipartRanges // its type is not that of the object
+			return multipartRanges // its Content-Type is not that of the object
 		}
 	}
 	if status < 200 || status > 599 {
@@ -104,7 +104,7 @@ func checkStatus(status int, h http.Header) noStoreReason {
 	return NoObstacle
 }
 
-// forbidden says which rule of RFC 9111 §3 keeps an answer from being stored.
+// checkDirectives returns the rule of RFC 9111 §3 that forbids storing a response, if any.
 func checkDirectives(p *cacheControl, req *http.Request, status int, h http.Header) noStoreReason {
 	switch {
 	case DirectivesOf(req.Header).NoStore:
@@ -124,8 +124,8 @@ func checkDirectives(p *cacheControl, req *http.Request, status int, h http.Head
 	return NoObstacle
 }
 
-// lifeless returns LacksLifetime for what would be of no use: never fresh, and
-// not to be validated either.
+// checkLifetime returns LacksLifetime for a response that could never be reused, because it has neither a lifetime nor
+// a validator.
 func checkLifetime(v *Verdict, p *cacheControl, status int, h http.Header) noStoreReason {
 	if v.Explicit || v.Fresh > 0 || allowsHeuristic(p, status) && ConditionalHeader(h) != nil {
 		return NoObstacle
@@ -133,13 +133,13 @@ func checkLifetime(v *Verdict, p *cacheControl, status int, h http.Header) noSto
 	return LacksLifetime
 }
 
-// guessable reports whether an answer may be stored without a lifetime: by its
-// status, or because it is said to be cacheable (RFC 9111 §4.2.2).
+// allowsHeuristic reports whether a response may be stored without an explicit lifetime, because of its status code or
+// the public directive (RFC 9111 §4.2.2).
 func allowsHeuristic(p *cacheControl, status int) bool {
 	return IsHeuristicallyCacheable(status) || p.public && isUnderstood(status)
 }
 
-// Heuristic reports whether a status is heuristically cacheable (RFC 9110 §15.1).
+// IsHeuristicallyCacheable reports whether a status code is cacheable by default (RFC 9110 §15.1).
 func IsHeuristicallyCacheable(status int) bool {
 	switch status {
 	case http.StatusOK, http.StatusNonAuthoritativeInfo, http.StatusNoContent,
@@ -151,8 +151,8 @@ func IsHeuristicallyCacheable(status int) bool {
 	return false
 }
 
-// understood reports whether the cache knows all that a status means for caching:
-// those of RFC 9110 §15 (RFC 9111 §3).
+// isUnderstood reports whether the cache knows the caching requirements of a status code (RFC 9111 §3), which is true
+// for those of RFC 9110 §15.
 func isUnderstood(status int) bool {
 	switch {
 	case status >= 200 && status <= 205,

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// judgedAt is when the answers of these tests came in.
+// testTime is the response time in these tests.
 var testTime = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 
-// headerOf makes a header of lines such as "Age: 1".
+// headerOf builds a header from lines such as "Age: 1".
 func headerOf(lines ...string) http.Header {
 	h := http.Header{}
 	for _, line := range lines {
@@ -20,7 +20,7 @@ func headerOf(lines ...string) http.Header {
 	return h
 }
 
-// dateAt is a field's date so long after judgedAt.
+// dateAt formats testTime plus an offset as an HTTP date.
 func dateAt(after time.Duration) string { return testTime.Add(after).Format(http.TimeFormat) }
 
 func evaluate(request http.Header, status int, lines ...string) Verdict {
@@ -47,7 +47,7 @@ func TestRFC9111Section3(t *testing.T) {
 	f(206, "", `Etag: "a"`)
 	f(206, "multipart", "Content-Type: multipart/byteranges; boundary=x", "Cache-Control: max-age=1")
 
-	// Section 3, "either a heuristically cacheable status, or explicit freshness".
+	// RFC 9111 §3 requires a heuristically cacheable status or an explicit lifetime.
 	for _, status := range []int{200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501} {
 		f(status, "", `Etag: "a"`)
 		f(status, "", "Cache-Control: max-age=1")
@@ -58,7 +58,7 @@ func TestRFC9111Section3(t *testing.T) {
 		f(status, "", "Expires: "+dateAt(time.Minute))
 		f(status, "", "Cache-Control: public", `Etag: "a"`)
 	}
-	f(299, "", "Cache-Control: max-age=1") // not understood, but said to be cacheable
+	f(299, "", "Cache-Control: max-age=1") // unknown status, but an explicit lifetime
 	f(299, "no lifetime", "Cache-Control: public", `Etag: "a"`)
 	for _, status := range []int{0, 100, 101, 103, 199, 226, 304, 407, 412, 416, 417, 428, 429, 431, 511, 600} {
 		f(status, "status", "Cache-Control: public, max-age=9")
@@ -120,7 +120,7 @@ func TestRFC9111Section5_2_2_3(t *testing.T) { // must-understand
 	f(200, "no-store, must-understand, max-age=x", "no-store")
 }
 
-// What forbids storing is found in whatever a bad origin makes of it.
+// no-store is honored even in a malformed Cache-Control header.
 func TestRFC9111Section5_2_2_5(t *testing.T) { // no-store
 	f := func(want noStoreReason, values ...string) {
 		t.Helper()

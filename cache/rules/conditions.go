@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// An outcome is what a request's conditions come to.
+// A preconditionResult is the result of evaluating a request's conditional headers.
 type preconditionResult uint8
 
 const (
@@ -15,13 +15,11 @@ const (
 	PreconditionFailed                    // 412
 )
 
-// Conditions evaluates If-Match, If-None-Match, If-Modified-Since and
-// If-Unmodified-Since of a GET or HEAD against a stored answer, in the order of
-// RFC 9110 §13.2.2.
+// EvaluatePreconditions evaluates If-Match, If-None-Match, If-Modified-Since and If-Unmodified-Since of a GET or HEAD
+// request against a stored response, in the order of RFC 9110 §13.2.2.
 //
-// They are about what would be a 2xx: of another status, proceed (RFC 9110
-// §13.2.1). A cache need not heed If-Match and If-Unmodified-Since (RFC 9111
-// §4.3.2): what is not fresh may fail them where the origin would not.
+// Call it only for 2xx responses (RFC 9110 §13.2.1). A cache need not evaluate If-Match and If-Unmodified-Since (RFC
+// 9111 §4.3.2): an outdated copy can fail them where the origin would not.
 func EvaluatePreconditions(req, stored http.Header) preconditionResult {
 	if lines := req["If-Match"]; len(lines) > 0 {
 		if !isStar(lines) && !hasTag(lines, SingleValue(stored, "Etag"), StrongMatch) {
@@ -42,7 +40,7 @@ func EvaluatePreconditions(req, stored http.Header) preconditionResult {
 	return proceed
 }
 
-// changedAfter reports whether If-Unmodified-Since fails (RFC 9110 §13.1.4).
+// isModifiedAfter reports whether If-Unmodified-Since fails (RFC 9110 §13.1.4).
 func isModifiedAfter(req, stored http.Header) bool {
 	since, ok := HeaderDate(req, "If-Unmodified-Since")
 	if !ok {
@@ -52,8 +50,8 @@ func isModifiedAfter(req, stored http.Header) bool {
 	return ok && changed.After(since)
 }
 
-// unchangedSince reports whether If-Modified-Since calls for a 304. What has no
-// Last-Modified was made when it was sent (RFC 9111 §4.3.2).
+// isUnmodifiedSince reports whether If-Modified-Since calls for a 304. Without Last-Modified, it uses the Date header
+// (RFC 9111 §4.3.2).
 func isUnmodifiedSince(req, stored http.Header) bool {
 	since, ok := HeaderDate(req, "If-Modified-Since")
 	if !ok {
@@ -67,8 +65,8 @@ func isUnmodifiedSince(req, stored http.Header) bool {
 	return ok && !changed.After(since)
 }
 
-// RangeHolds evaluates If-Range (RFC 9110 §13.1.5): whether the Range is to be
-// heeded. It is if there is none.
+// IfRangeMatches reports whether the Range header applies, because If-Range is absent or matches the stored response
+// (RFC 9110 §13.1.5).
 func IfRangeMatches(req, stored http.Header) bool {
 	if len(req["If-Range"]) == 0 {
 		return true
@@ -82,9 +80,8 @@ func IfRangeMatches(req, stored http.Header) bool {
 	return ok && strong && date.Equal(changed)
 }
 
-// StrongValidator returns what an If-Range can be made of: a strong ETag, or a
-// Last-Modified that is strong by RFC 9110 §8.8.2.2; "" for neither. Beside an
-// ETag that is weak, a date is no use (RFC 9110 §13.1.5).
+// StrongValidator returns a value for If-Range: a strong ETag, or a Last-Modified date that is strong by RFC 9110
+// §8.8.2.2. It returns "" if there is neither. A date must not be used if there is a weak ETag (RFC 9110 §13.1.5).
 func StrongValidator(stored http.Header) string {
 	if len(stored["Etag"]) > 0 {
 		if etag := SingleValue(stored, "Etag"); StrongMatch(etag, etag) {
@@ -98,16 +95,16 @@ func StrongValidator(stored http.Header) string {
 	return ""
 }
 
-// strongDate reads a Last-Modified. It is strong if it was a second ago when it
-// was sent: the object cannot have changed twice in its second since.
+// strongDate parses Last-Modified. The date is strong if it is at least a second before Date, because the file then
+// cannot have changed again within the same second.
 func strongDate(stored http.Header) (changed time.Time, strong bool) {
 	changed, ok := HeaderDate(stored, "Last-Modified")
 	sent, dated := HeaderDate(stored, "Date")
 	return changed, ok && dated && sent.Sub(changed) >= time.Second
 }
 
-// Validation returns the conditions that validate a stored answer (RFC 9111
-// §4.3.1); nil if it has no validator.
+// ConditionalHeader returns the request headers that revalidate a stored response (RFC 9111 §4.3.1), or nil if it has
+// no validator.
 func ConditionalHeader(stored http.Header) http.Header {
 	var h http.Header
 	if etag := SingleValue(stored, "Etag"); etag != "" {

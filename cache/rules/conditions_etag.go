@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// isStar reports whether a field is "*": any object will do.
+// isStar reports whether a header's value is "*".
 func isStar(lines []string) bool { return len(lines) == 1 && strings.Trim(lines[0], " \t") == "*" }
 
-// hasTag reports whether one of a field's entity tags matches.
+// hasTag reports whether any entity tag in a header's lines matches etag.
 func hasTag(lines []string, etag string, match func(a, b string) bool) bool {
 	for _, line := range lines {
 		for tag, rest := nextTag(line); tag != ""; tag, rest = nextTag(rest) {
@@ -20,9 +20,9 @@ func hasTag(lines []string, etag string, match func(a, b string) bool) bool {
 	return false
 }
 
-// nextTag cuts the first entity tag off a list (RFC 9110 §8.8.3), which may have
-// commas in it; it is "" if there is none. Of what is not one it takes all up to the
-// next comma: viewers send back what they got, and origins forget the quotes.
+// nextTag splits the first entity tag, which may contain commas, off a list (RFC 9110 §8.8.3). tag is "" at the end of
+// the list. An unquoted tag extends to the next comma: some origins omit the quotes, and clients echo what they
+// received.
 func nextTag(list string) (tag, rest string) {
 	list = strings.TrimLeft(list, ", \t")
 	quoted := strings.TrimPrefix(list, "W/")
@@ -36,12 +36,12 @@ func nextTag(list string) (tag, rest string) {
 	return strings.TrimRight(tag, " \t"), rest
 }
 
-// weakMatch is the weak comparison of RFC 9110 §8.8.3.2.
+// weakMatch implements the weak comparison of entity tags (RFC 9110 §8.8.3.2).
 func weakMatch(a, b string) bool {
 	return a != "" && strings.TrimPrefix(a, "W/") == strings.TrimPrefix(b, "W/")
 }
 
-// SameVersion reports whether a 304 is about a stored answer (RFC 9111 §4.3.4).
+// SameVersion reports whether the validators of a 304 response identify the stored response (RFC 9111 §4.3.4).
 func SameVersion(update, stored http.Header) bool {
 	if etag, old := update.Get("Etag"), stored.Get("Etag"); etag != "" && old != "" {
 		return weakMatch(etag, old)
@@ -49,13 +49,12 @@ func SameVersion(update, stored http.Header) bool {
 	return !HeaderDiffers(update, stored, "Last-Modified")
 }
 
-// StrongMatch is the strong comparison of RFC 9110 §8.8.3.2. What is not quoted
-// promises nothing.
+// StrongMatch implements the strong comparison of entity tags (RFC 9110 §8.8.3.2). Unquoted tags never match.
 func StrongMatch(a, b string) bool {
 	return a == b && len(a) >= 2 && a[0] == '"' && strings.IndexByte(a[1:], '"') == len(a)-2
 }
 
-// Differ reports whether two answers say different things in a field that both have.
+// HeaderDiffers reports whether a and b both have the named header, with different values.
 func HeaderDiffers(a, b http.Header, name string) bool {
 	return a.Get(name) != "" && b.Get(name) != "" && a.Get(name) != b.Get(name)
 }

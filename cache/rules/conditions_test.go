@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// conditioned is a stored answer that was made an hour before it was sent.
+// storedHeader returns the headers of a stored response that was modified an hour before its Date.
 func storedHeader(etag string) http.Header {
 	h := headerOf("Last-Modified: "+dateAt(-time.Hour), "Date: "+dateAt(0))
 	if etag != "" {
@@ -68,7 +68,7 @@ func TestRFC9110Section13_1_2(t *testing.T) { // If-None-Match
 	f("", NotModified, "*")
 	f("", proceed, `"a"`)
 	f("", proceed, "")
-	f("a", NotModified, `"b", a`) // not quoted by the origin, and so sent back
+	f("a", NotModified, `"b", a`) // the origin omitted the quotes, and the client echoes that
 }
 
 func TestRFC9110Section13_1_3(t *testing.T) { // If-Modified-Since
@@ -85,7 +85,7 @@ func TestRFC9110Section13_1_3(t *testing.T) { // If-Modified-Since
 	f(h, NotModified, "Sun Nov 22 11:00:00 2026")
 	f(h, proceed, dateAt(-time.Hour-time.Second))
 	f(h, proceed, "tomorrow")
-	f(h, proceed, "Sun, 22 Nov 2027 11:00:00 GMT") // a Monday
+	f(h, proceed, "Sun, 22 Nov 2027 11:00:00 GMT") // wrong weekday
 	f(h, proceed, dateAt(0), dateAt(0))
 	sent := headerOf("Date: " + dateAt(0)) // RFC 9111 §4.3.2
 	f(sent, NotModified, dateAt(0))
@@ -105,7 +105,8 @@ func TestRFC9110Section13_1_4(t *testing.T) { // If-Unmodified-Since
 	f(PreconditionFailed, dateAt(-time.Hour-time.Second))
 	f(proceed, "x")
 	f(proceed, dateAt(-9*time.Hour), dateAt(0))
-	if got := EvaluatePreconditions(headerOf("If-Unmodified-Since: "+dateAt(-9*time.Hour)), headerOf()); got != proceed {
+	if got := EvaluatePreconditions(headerOf("If-Unmodified-Since: "+dateAt(-9*time.Hour)),
+		headerOf()); got != proceed {
 		t.Errorf("without Last-Modified: %v, want to proceed", got)
 	}
 }
@@ -148,7 +149,7 @@ func TestRFC9110Section13_1_5(t *testing.T) { // If-Range
 	f(storedHeader(`"a"`), false, "a")
 	f(storedHeader(`"a"`), false, `"a"`, `"a"`)
 	f(storedHeader(""), true, dateAt(-time.Hour))
-	f(storedHeader(""), false, dateAt(0)) // exactly the same, not "since"
+	f(storedHeader(""), false, dateAt(0)) // the date must match exactly
 	f(storedHeader(""), false, dateAt(-2*time.Hour))
 	young := headerOf("Last-Modified: "+dateAt(0), "Date: "+dateAt(0)) // RFC 9110 §8.8.2.2
 	f(young, false, dateAt(0))

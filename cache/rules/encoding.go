@@ -11,8 +11,7 @@ import (
 	"weir/proxy/playlist"
 )
 
-// Fixed reports whether nobody on the way may change how an answer is written (RFC 9110
-// §7.7).
+// HasNoTransform reports whether Cache-Control forbids proxies to transform the content (RFC 9110 §7.7).
 func HasNoTransform(h http.Header) bool {
 	for _, line := range h["Cache-Control"] {
 		if strings.Contains(strings.ToLower(line), "no-transform") {
@@ -22,16 +21,16 @@ func HasNoTransform(h http.Header) bool {
 	return false
 }
 
-// Legible reports whether the edge can read a Content-Encoding.
+// CanDecode reports whether Decode supports a Content-Encoding.
 func CanDecode(coding string) bool {
 	return IsIdentity(coding) || strings.EqualFold(coding, "gzip") || strings.EqualFold(coding, "x-gzip")
 }
 
-// PlainCoding reports whether a Content-Encoding is none.
+// IsIdentity reports whether a Content-Encoding value means no encoding.
 func IsIdentity(coding string) bool { return coding == "" || strings.EqualFold(coding, "identity") }
 
-// Decoded returns the text of a body; not ok if it is of an unknown coding, broken, or
-// too long.
+// Decode decodes a playlist body. ok is false if the encoding is unsupported, the data is corrupt, or it decompresses
+// to more than playlist.MaxSize.
 func Decode(body []byte, coding string) (text []byte, ok bool) {
 	if IsIdentity(coding) || !CanDecode(coding) {
 		return body, CanDecode(coding)
@@ -44,14 +43,14 @@ func Decode(body []byte, coding string) (text []byte, ok bool) {
 	return text, err == nil && len(text) <= playlist.MaxSize
 }
 
-// Weaken makes an ETag one of the same text in another coding (RFC 9110 §8.8.1).
+// WeakenETag makes a strong ETag weak, as required when the content encoding changes (RFC 9110 §8.8.1).
 func WeakenETag(h http.Header) {
 	if etag := SingleValue(h, "Etag"); strings.HasPrefix(etag, `"`) {
 		h["Etag"] = []string{"W/" + etag}
 	}
 }
 
-// VariesByCoding says that others may get another coding.
+// AddVaryAcceptEncoding adds Accept-Encoding to the Vary header unless it is already listed.
 func AddVaryAcceptEncoding(h http.Header) {
 	if names, _ := VaryOf(h); !slices.Contains(names, "Accept-Encoding") {
 		h["Vary"] = append(slices.Clip(h["Vary"]), "Accept-Encoding")

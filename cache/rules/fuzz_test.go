@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// hasMember reports whether a list that has no quotes in it has a member.
+// hasMember reports whether a comma-separated list without quoted strings contains name.
 func hasMember(list, name string) bool {
 	for member := range strings.SplitSeq(list, ",") {
 		if strings.EqualFold(strings.Trim(member, " \t"), name) {
@@ -18,11 +18,12 @@ func hasMember(list, name string) bool {
 	return false
 }
 
-// FuzzJudge: whatever an origin says, nothing panics, no lifetime is negative, and
-// what must not be stored is not.
+// For any response headers, Evaluate does not panic, returns no negative lifetime, and honors private, no-store and
+// no-cache.
 func FuzzJudge(f *testing.F) {
 	for _, cc := range []string{
-		"max-age=9, no-store", "private", `no-cache="a", private="b"`, "no-cache=a,no-store", "public;no-store", "=", `"`,
+		"max-age=9, no-store", "private", `no-cache="a", private="b"`, "no-cache=a,no-store",
+		"public;no-store", "=", `"`,
 		`a="\`, "s-maxage=99999999999, stale-while-revalidate=5", "must-understand, no-store",
 	} {
 		f.Add(cc, "", "", "", "", uint16(200))
@@ -30,7 +31,9 @@ func FuzzJudge(f *testing.F) {
 	f.Add("", "max-age=9, no-store", dateAt(time.Hour), "7, 8", dateAt(0), uint16(206))
 	f.Add("max-age=5", "max-age=(1 2);a, b=:AAAA:", "0", "-1", "x", uint16(599))
 	f.Fuzz(func(t *testing.T, cc, cdn, expires, age, date string, status uint16) {
-		h := http.Header{"Cache-Control": {cc}, "Age": {age}, "Date": {date}, "Last-Modified": {date}, "Vary": {expires}}
+		h := http.Header{
+			"Cache-Control": {cc}, "Age": {age}, "Date": {date}, "Last-Modified": {date}, "Vary": {expires},
+		}
 		if expires != "" {
 			h["Expires"] = []string{expires}
 		}
@@ -81,7 +84,7 @@ func checkVerdict(t *testing.T, v Verdict, d Directives) {
 	}
 }
 
-// FuzzDate: what is a date comes out as it went in; what is an Age is its digits.
+// A parsed date formats back to its input, and a nonzero Age consists of digits.
 func FuzzDate(f *testing.F) {
 	for _, s := range []string{
 		"Sun, 22 Nov 2026 12:00:09 GMT", "Sunday, 22-Nov-26 12:00:09 GMT", "Sun Nov  1 12:00:09 2026", "0", "7, 9",
@@ -114,8 +117,8 @@ func FuzzDate(f *testing.F) {
 	})
 }
 
-// FuzzConditions: nothing panics or never ends, a tag always matches itself, and
-// what holds for a range is never weak.
+// Evaluating preconditions terminates without a panic, every tag matches itself, and If-Range never matches a weak
+// ETag.
 func FuzzConditions(f *testing.F) {
 	f.Add(`"a", W/"b"`, `"a"`, dateAt(0))
 	f.Add(`W/`, `W/"`, "x")
@@ -125,7 +128,8 @@ func FuzzConditions(f *testing.F) {
 		stored := http.Header{"Etag": {etag}, "Last-Modified": {date}, "Date": {date}}
 		for _, name := range []string{"If-Match", "If-None-Match"} {
 			EvaluatePreconditions(http.Header{name: {list}}, stored)
-			EvaluatePreconditions(http.Header{name: {list}, "If-Modified-Since": {date}, "If-Unmodified-Since": {date}}, stored)
+			EvaluatePreconditions(http.Header{name: {list}, "If-Modified-Since": {date},
+				"If-Unmodified-Since": {date}}, stored)
 		}
 		for tag, rest := nextTag(list); tag != ""; tag, rest = nextTag(rest) {
 			if !weakMatch(tag, tag) {
@@ -143,6 +147,7 @@ func FuzzConditions(f *testing.F) {
 		NormalizeAcceptEncoding(http.Header{"Accept-Encoding": {list}})
 		names, _ := VaryOf(http.Header{"Vary": {list}})
 		VariantOf(names, http.Header{"Accept-Encoding": {list}, "Accept-Language": {etag}})
-		Invalidated(&http.Request{Method: "POST", URL: &url.URL{Path: "/a"}, Host: etag}, 200, http.Header{"Location": {list}})
+		Invalidated(&http.Request{Method: "POST", URL: &url.URL{Path: "/a"}, Host: etag}, 200,
+			http.Header{"Location": {list}})
 	})
 }

@@ -8,23 +8,23 @@ import (
 	"strings"
 )
 
-// unstored are the fields of one hop (RFC 9110 §7.6.1, RFC 9111 §3.1), and those
-// that are made anew for each answer.
+// unstoredHeaders are the hop-by-hop headers (RFC 9110 §7.6.1, RFC 9111 §3.1) and those that are generated for each
+// response.
 var unstoredHeaders = []string{
 	"Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 	"Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization",
 	"Age", "Content-Length", "Content-Range",
 }
 
-// vital are fields that Connection must not name (RFC 9110 §7.6.1), and does not
-// take away: without them an object would be taken for another one.
+// protectedHeaders are kept even if Connection lists them, which RFC 9110 §7.6.1 forbids. The cache needs them to
+// identify and validate the response.
 var protectedHeaders = []string{
 	"Accept-Ranges", "Cache-Control", "Cdn-Cache-Control", "Date", "Etag", "Expires", "Last-Modified", "Location",
 	"Vary", "Via",
 }
 
-// Storable returns the fields of an answer that are kept (RFC 9111 §3.1): a copy
-// without Age, Content-Length, Content-Range and what is for one hop.
+// Storable returns a copy of the response headers without Age, Content-Length, Content-Range and the hop-by-hop headers
+// (RFC 9111 §3.1).
 func Storable(h http.Header) http.Header {
 	kept := h.Clone()
 	if kept == nil {
@@ -34,7 +34,7 @@ func Storable(h http.Header) http.Header {
 	return kept
 }
 
-// Strip takes out of the fields of an answer what Storable leaves out.
+// Strip is like Storable, but modifies h in place.
 func Strip(h http.Header) {
 	for name := range Members(h["Connection"]) {
 		name = textproto.CanonicalMIMEHeaderKey(name)
@@ -47,9 +47,8 @@ func Strip(h http.Header) {
 	}
 }
 
-// Freshened returns the fields of a stored answer after a 304 (RFC 9111 §3.2).
-// Content-Encoding stays, too: a 304 may be about another coding, but the bytes
-// that are stored are not.
+// Freshened returns the headers of a stored response updated from a 304 (RFC 9111 §3.2). It keeps Content-Encoding,
+// which describes the stored bytes.
 func Freshened(stored, update http.Header) http.Header {
 	fresh, updated := Storable(stored), Storable(update)
 	delete(updated, "Content-Encoding")
@@ -57,8 +56,8 @@ func Freshened(stored, update http.Header) http.Header {
 	return fresh
 }
 
-// Members yields the members of a list, without the empty ones (RFC 9110 §5.6.1).
-// It knows nothing of quoted strings.
+// Members yields the non-empty members of a comma-separated header (RFC 9110 §5.6.1). It does not handle quoted
+// strings.
 func Members(lines []string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
 		for _, line := range lines {
@@ -71,8 +70,7 @@ func Members(lines []string) func(yield func(string) bool) {
 	}
 }
 
-// TagsOf returns the tags that an answer may be purged by: the words of
-// Surrogate-Key, the members of Cache-Tag. They are sorted, each once.
+// TagsOf returns the purge tags in Surrogate-Key and Cache-Tag, sorted and without duplicates.
 func TagsOf(h http.Header) []string {
 	tags := slices.Collect(Members(h["Cache-Tag"]))
 	for _, line := range h["Surrogate-Key"] {

@@ -34,7 +34,8 @@ func TestRFC9111Section3_1(t *testing.T) {
 func TestRFC9111Section3_2(t *testing.T) {
 	stored := headerOf("Content-Type: text/plain", "Content-Encoding: gzip", `Etag: "a"`, "X-Kept: 1",
 		"X-Lines: 1", "X-Lines: 2", "Cache-Control: max-age=1", "Age: 5")
-	update := headerOf("Content-Type: text/html", "Content-Encoding: br", "Content-Length: 0", "Content-Range: bytes 0-0/1",
+	update := headerOf("Content-Type: text/html", "Content-Encoding: br", "Content-Length: 0",
+		"Content-Range: bytes 0-0/1",
 		"X-Lines: 3", "X-New: 1", "Cache-Control: max-age=2", "Age: 9", "Connection: X-Hop", "X-Hop: 1")
 	want := headerOf("Content-Type: text/html", "Content-Encoding: gzip", `Etag: "a"`, "X-Kept: 1",
 		"X-Lines: 3", "X-New: 1", "Cache-Control: max-age=2")
@@ -179,7 +180,7 @@ func TestRFC9111Section4_4(t *testing.T) {
 	}
 }
 
-// texts are targets as they stand in keys.
+// targetStrings formats targets as they appear in keys.
 func targetStrings(targets []keys.Target) (all []string) {
 	for _, t := range targets {
 		all = append(all, t.String())

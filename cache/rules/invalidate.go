@@ -9,12 +9,11 @@ import (
 	"weir/cache/keys"
 )
 
-// safeMethods change nothing at the origin (RFC 9110 §9.2.1, and the registry's).
+// safeMethods are the methods that do not modify the resource (RFC 9110 §9.2.1 and the IANA method registry).
 var safeMethods = []string{"GET", "HEAD", "OPTIONS", "TRACE", "PROPFIND", "REPORT", "SEARCH"}
 
-// Invalidated returns what an answer to an unsafe request invalidates besides
-// its own URI (RFC 9111 §4.4), all of this host. ok is whether
-// it invalidates anything.
+// Invalidated reports whether a response to req invalidates the request's URI (RFC 9111 §4.4). If so, it also returns
+// the other URIs on the same host that Location and Content-Location invalidate.
 func Invalidated(req *http.Request, status int, h http.Header) (others []keys.Target, ok bool) {
 	if slices.Contains(safeMethods, req.Method) || status < 200 || status > 399 {
 		return nil, false
@@ -22,7 +21,8 @@ func Invalidated(req *http.Request, status int, h http.Header) (others []keys.Ta
 	for _, name := range []string{"Location", "Content-Location"} {
 		for _, ref := range h[name] {
 			other, here := resolveSameHost(req, ref)
-			if here && other != (keys.Target{Path: keys.NameOf(req.URL.Path, req.URL.RawPath), Query: req.URL.RawQuery}) && !slices.Contains(others, other) {
+			if here && other != (keys.Target{Path: keys.NameOf(req.URL.Path, req.URL.RawPath),
+				Query: req.URL.RawQuery}) && !slices.Contains(others, other) {
 				others = append(others, other)
 			}
 		}
@@ -30,8 +30,8 @@ func Invalidated(req *http.Request, status int, h http.Header) (others []keys.Ta
 	return others, true
 }
 
-// onThisHost resolves a reference against a request. ok is false for that of
-// another host: nobody may invalidate what is another's.
+// resolveSameHost resolves ref against the URL of req. ok is false for another host, whose objects a response must not
+// invalidate.
 func resolveSameHost(req *http.Request, ref string) (other keys.Target, ok bool) {
 	u, err := url.Parse(ref)
 	if err != nil || ref == "" || u.Opaque != "" {
@@ -55,8 +55,8 @@ func resolveSameHost(req *http.Request, ref string) (other keys.Target, ok bool)
 	return keys.Target{Path: name, Query: u.RawQuery}, true
 }
 
-// bareHost is a host to be compared: in lower case, without a port that goes
-// without saying. Which of the two it is is not known behind what ends TLS.
+// normalizeHost returns host in lower case and without port 80 or 443. It strips both, because the scheme is unknown
+// behind a TLS terminator.
 func normalizeHost(host string) string {
 	host = strings.ToLower(host)
 	return strings.TrimSuffix(strings.TrimSuffix(host, ":80"), ":443")

@@ -6,11 +6,10 @@ import (
 	"time"
 )
 
-// guessLimit is the longest lifetime that is guessed.
+// maxHeuristicLifetime caps the lifetime that is derived from Last-Modified.
 const maxHeuristicLifetime = 24 * time.Hour
 
-// lifetime is the freshness lifetime of an answer (RFC 9111 §4.2.1), and whether
-// the origin has said it.
+// lifetime returns the freshness lifetime of a response (RFC 9111 §4.2.1), and whether the origin set it explicitly.
 func lifetime(p *cacheControl, status int, h http.Header, responseTime time.Time) (ttl time.Duration, explicit bool) {
 	switch {
 	case p.badLifetime:
@@ -27,8 +26,7 @@ func lifetime(p *cacheControl, status int, h http.Header, responseTime time.Time
 	return 0, false
 }
 
-// expires is what Expires comes to, counted from Date (RFC 9111 §5.3). What is no
-// date, or several, is in the past.
+// expiresLifetime returns Expires minus Date (RFC 9111 §5.3). An invalid or repeated Expires counts as expired.
 func expiresLifetime(h http.Header, responseTime time.Time) time.Duration {
 	end, ok := HeaderDate(h, "Expires")
 	if !ok {
@@ -37,8 +35,7 @@ func expiresLifetime(h http.Header, responseTime time.Time) time.Duration {
 	return min(max(0, end.Sub(DateOf(h, responseTime))), forever)
 }
 
-// guessed is a tenth of the time that an object had not changed for when it was
-// sent, which RFC 9111 §4.2.2 calls typical.
+// heuristicLifetime returns a tenth of the time between Last-Modified and Date, as RFC 9111 §4.2.2 suggests.
 func heuristicLifetime(h http.Header, responseTime time.Time) time.Duration {
 	changed, ok := HeaderDate(h, "Last-Modified")
 	if !ok {
@@ -47,23 +44,22 @@ func heuristicLifetime(h http.Header, responseTime time.Time) time.Duration {
 	return min(max(0, DateOf(h, responseTime).Sub(changed)/10), maxHeuristicLifetime)
 }
 
-// InitialAge is corrected_initial_age (RFC 9111 §4.2.3).
+// InitialAge returns the corrected_initial_age of a response (RFC 9111 §4.2.3).
 //
-// Date has no fractions: what was answered in its second is of that second. Else
-// half of a lifetime of a second, as live playlists have it, would be gone at once.
+// It truncates the response time to whole seconds, like Date. Otherwise a one-second lifetime, which is typical for
+// live playlists, would lose half a second on average.
 func InitialAge(h http.Header, request, responseTime time.Time) time.Duration {
 	apparent := responseTime.Truncate(time.Second).Sub(DateOf(h, responseTime))
 	return min(max(apparent, CorrectedAge(h, request, responseTime)), forever)
 }
 
-// CorrectedAge is corrected_age_value (RFC 9111 §4.2.3): what caches on the way say of
-// the age of an answer, whatever its Date.
+// CorrectedAge returns the corrected_age_value of a response (RFC 9111 §4.2.3): its Age header plus the response delay.
+// It ignores Date.
 func CorrectedAge(h http.Header, request, responseTime time.Time) time.Duration {
 	return min(parseAge(h)+max(0, responseTime.Sub(request)), forever)
 }
 
-// ageIn reads Age: the first member, digits only, else there is none (RFC 9111
-// §5.1).
+// parseAge returns the first value of the Age header, or 0 if that is absent or not a number (RFC 9111 §5.1).
 func parseAge(h http.Header) time.Duration {
 	lines := h["Age"]
 	if len(lines) == 0 {
@@ -80,7 +76,7 @@ func parseAge(h http.Header) time.Duration {
 	return age * time.Second
 }
 
-// DateOf is when the origin made an answer, by its clock if it says so.
+// DateOf returns the Date header of a response, or responseTime if it is absent or invalid.
 func DateOf(h http.Header, responseTime time.Time) time.Time {
 	if date, ok := HeaderDate(h, "Date"); ok {
 		return date
@@ -88,13 +84,12 @@ func DateOf(h http.Header, responseTime time.Time) time.Time {
 	return responseTime
 }
 
-// DateIn reads a field that is one date; it is not ok if it is anything else. name
-// is canonical.
+// HeaderDate parses the header with the given canonical name as a single HTTP date.
 func HeaderDate(h http.Header, name string) (date time.Time, ok bool) {
 	return parseHTTPDate(SingleValue(h, name))
 }
 
-// Sole returns the value of a field of one line, else "".
+// SingleValue returns the value of a header that occurs exactly once, and "" otherwise.
 func SingleValue(h http.Header, name string) string {
 	if lines := h[name]; len(lines) == 1 {
 		return lines[0]
@@ -102,21 +97,20 @@ func SingleValue(h http.Header, name string) string {
 	return ""
 }
 
-// The formats of RFC 9110 §5.6.7, without the zone.
+// The HTTP date formats (RFC 9110 §5.6.7), without the time zone.
 const (
 	imfDate    = "Mon, 02 Jan 2006 15:04:05"
 	rfc850Date = "Monday, 02-Jan-06 15:04:05"
 	ansicDate  = time.ANSIC
 )
 
-// httpDate reads a date of RFC 9110 §5.6.7, in any case of letters (RFC 9111 §4.2).
-// As package time reads much more than that – an hour of one digit, fractions,
-// the wrong day of the week – a date must also come out as it went in.
+// parseHTTPDate parses an HTTP date (RFC 9110 §5.6.7), ignoring case (RFC 9111 §4.2). The result must format back to
+// the input, because package time also accepts one-digit hours, fractions and wrong weekdays.
 //
-// Years of two digits are those from 1969 to 2068. That is the RFC's "at most 50
-// years ahead" but for a few years, which it takes for past ones: too old is safe.
+// Two-digit years mean 1969 to 2068. That differs from the RFC's "at most 50 years ahead" for a few years, which are
+// read as past dates. That is the safe direction.
 func parseHTTPDate(s string) (date time.Time, ok bool) {
-	if len(s) < len(ansicDate) { // most often there is none; the error would have to be allocated
+	if len(s) < len(ansicDate) { // usually empty; avoid allocating a parse error
 		return time.Time{}, false
 	}
 	layout := ansicDate

@@ -28,7 +28,7 @@ func TestRFC9111Section4_2_1(t *testing.T) {
 	f(0, true, "Cache-Control: max-age=5", "Cache-Control: max-age=4")
 	f(0, true, "Cache-Control: s-maxage=4, max-age=9, s-maxage=5")
 
-	// What cannot be read is stale at once, and not "nothing said".
+	// A malformed lifetime makes the response stale, instead of falling back to Expires or a heuristic.
 	changed := "Last-Modified: " + dateAt(-1000*s)
 	for _, bad := range []string{
 		"max-age=3600.0", "max-age=-1", "max-age=", "max-age", "max-age =9", "max-age=+9", "max-age=9s",
@@ -67,7 +67,7 @@ func TestRFC9111Section5_3(t *testing.T) { // Expires
 	f := func(want time.Duration, lines ...string) {
 		t.Helper()
 		h := headerOf(lines...)
-		h.Set("Last-Modified", dateAt(-100*time.Hour)) // to be guessed from, wrongly
+		h.Set("Last-Modified", dateAt(-100*time.Hour)) // would give a heuristic lifetime if Expires were ignored
 		v := Evaluate(&http.Request{}, 200, h, testTime)
 		if v.Fresh != want || !v.Explicit {
 			t.Errorf("%q: fresh %v, explicit %v, want %v", lines, v.Fresh, v.Explicit, want)
@@ -84,7 +84,7 @@ func TestRFC9111Section5_3(t *testing.T) { // Expires
 	f(0, "Expires: Sun, 22 Nov 2026 11:59:59 GMT")
 	f(forever, "Expires: Fri, 31 Dec 9999 23:59:59 GMT")
 	for _, bad := range []string{
-		"0", "-1", "", "x", "Sun, 22 Nov 2027 12:00:09 GMT", // that is a Monday
+		"0", "-1", "", "x", "Sun, 22 Nov 2027 12:00:09 GMT", // wrong weekday
 		"Sun, 22 Nov 2026 9:00:09 GMT", "Sun, 22 Nov 2026 12:00:09 UTC", "Sun, 22 Nov 2026 13:00:09 CET",
 		"Sun, 22 Nov 2026 12:00:09", "Sun, 22 Nov 2026 12:00:09.5 GMT", "Sun, 22 Nov 2026 12:00:09 +0000",
 		"Sun, 2 Nov 2027 12:00:09 GMT", "Sun, 22-Nov-2026 12:00:09 GMT", "Sun,  22 Nov 2026 12:00:09 GMT",
@@ -107,7 +107,7 @@ func TestRFC9111Section4_2_3(t *testing.T) {
 	f(0, 0)
 	f(2*s, 2*s)
 	f(2*s, 9*s, "Age: 7")
-	f(0, 0, "Date: "+dateAt(0)) // the same second
+	f(0, 0, "Date: "+dateAt(0)) // within the same second
 	f(0, 3*s, "Date: "+dateAt(-3*s))
 	f(2*s, 9*s, "Age: 7", "Date: "+dateAt(-3*s))
 	f(2*s, 30*s, "Age: 7", "Date: "+dateAt(-30*s))
@@ -164,8 +164,11 @@ func TestRFC9213(t *testing.T) { // CDN-Cache-Control
 		f(4*s, "", "CDN-Cache-Control: "+bad, plain)
 	}
 
-	v := evaluate(nil, 200, "CDN-Cache-Control: max-age=9, no-cache, must-revalidate, immutable, stale-while-revalidate=2, stale-if-error=3")
-	want := Verdict{Store: true, Fresh: 9 * s, Explicit: true, NoCache: true, Must: true, Immutable: true, SWR: 2 * s, SIE: 3 * s}
+	v := evaluate(nil, 200, "CDN-Cache-Control: max-age=9, no-cache, must-revalidate, immutable, "+
+		"stale-while-revalidate=2, stale-if-error=3")
+	want := Verdict{
+		Store: true, Fresh: 9 * s, Explicit: true, NoCache: true, Must: true, Immutable: true, SWR: 2 * s, SIE: 3 * s,
+	}
 	if v != want {
 		t.Errorf("all of it: %+v, want %+v", v, want)
 	}

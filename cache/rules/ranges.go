@@ -10,21 +10,19 @@ import (
 	"weir/proxy/forward"
 )
 
-// maxRanges is how many ranges a request may name. Players ask for one, PDF
-// readers for a few; more than these are an attack (CVE-2011-3192).
+// maxRanges is the most ranges that a request may have. Players request one, and PDF readers a few. Many ranges are a
+// known denial-of-service attack (CVE-2011-3192).
 const maxRanges = 16
 
-// A Span is a piece of an object, in bytes: from, up to and not including to.
+// A ByteRange is the half-open range of bytes [From, To) of an object.
 type ByteRange struct{ From, To int64 }
 
-// A RangeSpec is one range as it was asked for (RFC 9110 §14.1.1). A from of -1
-// means the last to bytes; a to of -1 everything behind from; else to is one
-// behind the last byte wanted.
+// A RangeSpec is one range of a Range header (RFC 9110 §14.1.1), with To exclusive. If From is -1, it selects the last
+// To bytes. If To is -1, it extends to the end.
 type RangeSpec struct{ From, To int64 }
 
-// ParseRange reads a Range field. If it is not ok it is to be ignored (RFC 9110
-// §14.2): not in bytes, malformed, or of more ranges than anybody needs. Numbers
-// that an int64 cannot hold are as large as it can.
+// ParseRange parses a Range header. ok is false if the header should be ignored (RFC 9110 §14.2), because it is
+// malformed, is not in bytes or has more than 16 ranges. Numbers saturate at math.MaxInt64.
 func ParseRange(header string) (specs []RangeSpec, ok bool) {
 	unit, set, found := strings.Cut(header, "=")
 	if !found || !strings.EqualFold(strings.Trim(unit, " \t"), "bytes") {
@@ -32,7 +30,7 @@ func ParseRange(header string) (specs []RangeSpec, ok bool) {
 	}
 	for member := range strings.SplitSeq(set, ",") {
 		member = strings.Trim(member, " \t")
-		if member == "" { // a list may have holes (RFC 9110 §5.6.1.2)
+		if member == "" { // lists may have empty members (RFC 9110 §5.6.1.2)
 			continue
 		}
 		spec, ok := parseRangeSpec(member)
@@ -70,15 +68,15 @@ func parseRangeSpec(s string) (spec RangeSpec, ok bool) {
 	return spec, true
 }
 
-// PlainlyWithin reports whether a Range field asks for one range that an object of a size
-// has. It is what nearly all ask for, and allocates nothing.
+// IsSimpleRangeWithin reports whether a Range header has a single range that lies within an object of the given size.
+// It checks this common case without allocating.
 func IsSimpleRangeWithin(header string, size int64) bool {
 	set, bytes := strings.CutPrefix(header, "bytes=")
 	spec, ok := parseRangeSpec(set)
 	return bytes && ok && spec.From >= 0 && spec.From < size && spec.To <= size
 }
 
-// parseDigits reads 1*DIGIT; what is too large is math.MaxInt64.
+// parseDigits parses a non-empty string of decimal digits, saturating at math.MaxInt64.
 func parseDigits(s string) (n int64, ok bool) {
 	if s == "" {
 		return 0, false
@@ -89,7 +87,7 @@ func parseDigits(s string) (n int64, ok bool) {
 		}
 		digit := int64(c - '0')
 		if n > (math.MaxInt64-digit)/10 {
-			n = math.MaxInt64 // and stays there
+			n = math.MaxInt64 // keep validating the remaining digits
 			continue
 		}
 		n = n*10 + digit
@@ -97,11 +95,9 @@ func parseDigits(s string) (n int64, ok bool) {
 	return n, true
 }
 
-// Resolve returns the spans of an object of a known size, in the order asked;
-// none if no range is satisfiable (416). whole is for requests that had better
-// be answered with all of it: ranges that overlap, or ask for more than there is.
-//
-// The last bytes of an empty object are all of it, which no Content-Range can say.
+// Resolve returns the satisfiable ranges for an object of a known size, in request order. None means 416, unless whole
+// is true: the response should then be a 200 with the whole object. That is the case for overlapping ranges, and for a
+// suffix range of an empty object, which Content-Range cannot express.
 func Resolve(specs []RangeSpec, size int64) (spans []ByteRange, whole bool) {
 	if size == 0 && slices.ContainsFunc(specs, func(r RangeSpec) bool { return r.From < 0 && r.To > 0 }) {
 		return nil, true
@@ -117,7 +113,7 @@ func Resolve(specs []RangeSpec, size int64) (spans []ByteRange, whole bool) {
 	return spans, false
 }
 
-// in returns the part of an object that a range means; an empty one if there is none.
+// resolve clips r to an object of the given size. The result is empty if r is unsatisfiable.
 func (r RangeSpec) resolve(size int64) ByteRange {
 	switch {
 	case r.From < 0:
@@ -128,8 +124,7 @@ func (r RangeSpec) resolve(size int64) ByteRange {
 	return ByteRange{min(r.From, size), min(r.To, size)}
 }
 
-// overlap reports whether two of the spans share a byte; so they do if together
-// they are longer than the object.
+// hasOverlap reports whether any two ranges share a byte.
 func hasOverlap(spans []ByteRange) bool {
 	if len(spans) < 2 {
 		return false
@@ -143,9 +138,8 @@ func hasOverlap(spans []ByteRange) bool {
 	return false
 }
 
-// ParseContentRange reads "bytes 0-99/1000" (RFC 9110 §14.4). size is -1 for "*";
-// "bytes */1000", which a 416 has, is an empty span. Unlike in a request, a number
-// that an int64 cannot hold is an error: the origin speaks of what it has.
+// ParseContentRange parses a Content-Range header such as "bytes 0-99/1000" (RFC 9110 §14.4). size is -1 for "*". The
+// "bytes */1000" of a 416 gives an empty range. Unlike in ParseRange, overflow is an error.
 func ParseContentRange(header string) (s ByteRange, size int64, ok bool) {
 	r, ok := forward.ParseContentRange(strings.Trim(header, " \t"))
 	if !ok || r.Size == math.MaxInt64 || r.Last+1 == math.MaxInt64 { // stands for overflow in a RangeSpec
@@ -154,8 +148,7 @@ func ParseContentRange(header string) (s ByteRange, size int64, ok bool) {
 	return ByteRange{r.First, r.Last + 1}, r.Size, true
 }
 
-// ContentRange renders a Content-Range; a size of -1 is "*", and so is an empty
-// span.
+// ContentRange formats a Content-Range header. An empty range and a size of -1 are each written as "*".
 func ContentRange(s ByteRange, size int64) string {
 	b := append(make([]byte, 0, 64), "bytes "...)
 	if s.From < s.To {
@@ -172,8 +165,7 @@ func ContentRange(s ByteRange, size int64) string {
 	return string(strconv.AppendInt(b, size, 10))
 }
 
-// Within returns what a span means of an object of a size, -1 for one that is not
-// known; a from of -1 is as in a RangeSpec.
+// Within clips s to an object of the given size, which is -1 if unknown. A From of -1 selects the last To bytes.
 func (s ByteRange) Within(size int64) ByteRange {
 	switch {
 	case s.From < 0:

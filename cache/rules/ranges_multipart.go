@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// A Multipart is a body of several ranges (RFC 9110 §14.6).
+// A Multipart holds the framing of a multipart/byteranges response (RFC 9110 §14.6).
 type Multipart struct {
-	ContentType string   // of the answer, with the boundary
+	ContentType string   // of the response, including the boundary
 	Length      int64    // of the whole body
-	Heads       []string // what stands before each span's bytes
+	Heads       []string // the boundary and headers before each range
 	Tail        string
 }
 
-// NewMultipart prepares the answer for spans of an object. An empty contentType is
-// that of an object without one: the parts have none either.
+// NewMultipart returns the framing for the given ranges of an object. If contentType is empty, the parts have no
+// Content-Type.
 func NewMultipart(spans []ByteRange, size int64, contentType string) *Multipart {
-	// Random, so that nobody can make an object that holds it.
+	// The boundary is random, so that no object can be crafted to contain it.
 	boundary := rand.Text()
 	m := &Multipart{
 		ContentType: "multipart/byteranges; boundary=" + boundary,
@@ -26,7 +26,7 @@ func NewMultipart(spans []ByteRange, size int64, contentType string) *Multipart 
 	for i, s := range spans {
 		head := partHead(boundary, contentType, ContentRange(s, size))
 		if i == 0 {
-			head = strings.TrimPrefix(head, "\r\n") // else it is a preamble
+			head = strings.TrimPrefix(head, "\r\n") // a leading CRLF would be a preamble
 		}
 		m.Heads = append(m.Heads, head)
 		m.Length += int64(len(head)) + s.To - s.From
@@ -34,7 +34,7 @@ func NewMultipart(spans []ByteRange, size int64, contentType string) *Multipart 
 	return m
 }
 
-// partHead is what separates a part from the one before, and its fields (RFC 2046 §5.1).
+// partHead returns the boundary and headers that precede one part (RFC 2046 §5.1).
 func partHead(boundary, contentType, contentRange string) string {
 	head := "\r\n--" + boundary + "\r\n"
 	if contentType != "" {

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// RFC 9110 §14.1.1, §14.1.2, §14.2; RFC 8673 §2.
+// See RFC 9110 §14.1.1, §14.1.2 and §14.2, and RFC 8673 §2.
 func TestParseRange(t *testing.T) {
 	f := func(header string, want ...RangeSpec) {
 		t.Helper()
@@ -63,7 +63,7 @@ func TestParseRange(t *testing.T) {
 	}
 }
 
-// RFC 9110 §14.1.2, §15.5.17.
+// See RFC 9110 §14.1.2 and §15.5.17.
 func TestResolve(t *testing.T) {
 	f := func(header string, size int64, wantWhole bool, want ...ByteRange) {
 		t.Helper()
@@ -88,7 +88,7 @@ func TestResolve(t *testing.T) {
 	f("bytes=-0", 100, false)
 	f("bytes=99999999999999999999-", 100, false)
 	f("bytes=0-", 0, false)
-	f("bytes=-1", 0, true) // all there is
+	f("bytes=-1", 0, true) // the whole, empty object
 	f("bytes=-0", 0, false)
 
 	f("bytes=50-59,0-9", 100, false, ByteRange{50, 60}, ByteRange{0, 10})
@@ -101,7 +101,7 @@ func TestResolve(t *testing.T) {
 	f("bytes=0-98,98-99,1-1", 100, true)
 }
 
-// RFC 9110 §14.4.
+// See RFC 9110 §14.4.
 func TestParseContentRange(t *testing.T) {
 	f := func(header string, want ByteRange, wantSize int64, wantOK bool) {
 		t.Helper()
@@ -156,7 +156,7 @@ func TestContentRange(t *testing.T) {
 	f(ByteRange{}, 0, "bytes */0")
 }
 
-// A reader of multiparts finds each span's bytes, and no byte more is sent than was said.
+// mime/multipart can read each range from the body, and Length is exact.
 func TestMultipart(t *testing.T) {
 	object := []byte("0123456789abcdefghijklmnopqrstuvwxyz")
 	f := func(contentType string, spans ...ByteRange) {
@@ -199,7 +199,8 @@ func checkPart(t *testing.T, r *mimepart.Reader, contentType, contentRange strin
 	if err != nil || !bytes.Equal(got, want) {
 		t.Errorf("a part holds %q, %v, want %q", got, err, want)
 	}
-	if ct, cr := part.Header.Get("Content-Type"), part.Header.Get("Content-Range"); ct != contentType || cr != contentRange {
+	if ct, cr := part.Header.Get("Content-Type"), part.Header.Get("Content-Range"); ct != contentType ||
+		cr != contentRange {
 		t.Errorf("a part is of %q, %q, want %q, %q", ct, cr, contentType, contentRange)
 	}
 }

@@ -8,19 +8,21 @@ import (
 	"github.com/pquerna/cachecontrol/cacheobject"
 )
 
-// A Usability is how an object may be used that was found for a request.
+// A Usability says whether a cached response may be served with or without revalidation.
 type Usability uint8
 
 const (
-	MustValidate         Usability = iota // only after the origin has validated it
-	StaleWhileRevalidate                  // at once, while it is validated in the background (RFC 5861 §3)
-	Usable                                // at once
+	MustValidate         Usability = iota // serve only after revalidation
+	StaleWhileRevalidate                  // serve now, and revalidate in the background (RFC 5861 §3)
+	Usable                                // serve now
 )
 
-// Usability says how an object of this age may be used (RFC 9111 §4.2, §5.2.1.1-4).
+// Usability returns how a response of the given age may be used for a request with directives d (RFC 9111 §4.2,
+// §5.2.1.1-4).
 func (v *Verdict) Usability(age time.Duration, d Directives) Usability {
 	fresh := age < v.Fresh
-	if fresh && v.Immutable && d.MaxAge == 0 { // a reload: RFC 8246 §2. With no-cache the viewer insists (§2.1)
+	// a normal reload (RFC 8246 §2); no-cache still forces revalidation (§2.1)
+	if fresh && v.Immutable && d.MaxAge == 0 {
 		d.MaxAge = -1
 	}
 	switch {
@@ -32,7 +34,7 @@ func (v *Verdict) Usability(age time.Duration, d Directives) Usability {
 		return Usable
 	case v.Must:
 		return MustValidate
-	case age-v.Fresh < v.SWR && d.MaxAge < 0: // viewers who name a max-age want nothing stale: RFC 9111 §5.2.1.1
+	case age-v.Fresh < v.SWR && d.MaxAge < 0: // a request with max-age accepts no stale response (RFC 9111 §5.2.1.1)
 		return StaleWhileRevalidate
 	case d.MaxStale >= 0 && age-v.Fresh <= d.MaxStale:
 		return Usable
@@ -40,17 +42,15 @@ func (v *Verdict) Usability(age time.Duration, d Directives) Usability {
 	return MustValidate
 }
 
-// OnError says whether an object of this age may be used although it is spent,
-// because the origin cannot be reached (gone) or answers 500, 502, 503 or 504
-// (RFC 9111 §4.2.4, RFC 5861 §4).
+// CanServeOnError reports whether a response of the given age may be served after its revalidation failed (RFC 9111
+// §4.2.4, RFC 5861 §4). gone is true if the origin was unreachable, and false if it returned a 5xx status.
 //
-// What a viewer asks for is a preference (RFC 9111 §5.2.1) and does not stand in
-// the way: an old picture is better than none.
+// It ignores the request's directives, which are only preferences (RFC 9111 §5.2.1).
 func (v *Verdict) CanServeOnError(age time.Duration, gone bool) bool {
 	switch {
 	case v.NoCache:
 		return false
-	case age < v.Fresh: // spent for this viewer only
+	case age < v.Fresh: // fresh; only the request's directives forced the revalidation
 		return true
 	case v.Must:
 		return false
@@ -60,20 +60,20 @@ func (v *Verdict) CanServeOnError(age time.Duration, gone bool) bool {
 	return gone
 }
 
-// Directives are a request's (RFC 9111 §5.2.1). Durations are -1 if not said.
+// Directives are the Cache-Control directives of a request (RFC 9111 §5.2.1). Absent durations are -1.
 type Directives struct {
 	NoStore, NoCache, OnlyIfCached bool
 	MaxAge, MinFresh, MaxStale     time.Duration
 }
 
-// DirectivesOf reads a request's Cache-Control, or its Pragma if there is none.
+// DirectivesOf parses the Cache-Control header of a request, or Pragma if there is none.
 func DirectivesOf(h http.Header) Directives {
 	d := Directives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
 	lines := h["Cache-Control"]
 	if len(lines) == 0 {
 		if pragma := h["Pragma"]; len(pragma) > 0 {
 			d.scanKeywords(strings.Join(pragma, ", "))
-			d.NoStore, d.OnlyIfCached = false, false // Pragma knows no-cache only: RFC 9111 §5.4
+			d.NoStore, d.OnlyIfCached = false, false // Pragma defines only no-cache (RFC 9111 §5.4)
 		}
 		return d
 	}
@@ -81,16 +81,16 @@ func DirectivesOf(h http.Header) Directives {
 	d.scanKeywords(header)
 	given, err := parseDirectives(header, cacheobject.ParseRequestCacheControl)
 	if err != nil {
-		return d // what cannot be read limits nothing
+		return d // ignore the durations of a malformed header
 	}
 	d.MaxAge, d.MinFresh, d.MaxStale = seconds(given.MaxAge), seconds(given.MinFresh), seconds(given.MaxStale)
 	if given.MaxStaleSet {
-		d.MaxStale = forever // however stale
+		d.MaxStale = forever // max-stale without a value accepts any staleness
 	}
 	return d
 }
 
-// skim finds what has no argument; see policy.skim.
+// scanKeywords finds the directives that have no argument, even in a malformed header.
 func (d *Directives) scanKeywords(header string) {
 	for word := range strings.FieldsFuncSeq(stripQuoted(strings.ToLower(header)), isDelimiter) {
 		switch word {

@@ -17,7 +17,7 @@ func TestUsability(t *testing.T) {
 	const s = time.Second
 	const plain = "X: y"
 
-	// RFC 9111 §4.2: fresh while the lifetime is greater than the age.
+	// RFC 9111 §4.2: a response is fresh while its lifetime exceeds its age.
 	f("max-age=9", 0, plain, Usable)
 	f("max-age=9", 9*s-1, plain, Usable)
 	f("max-age=9", 9*s, plain, MustValidate)
@@ -50,7 +50,7 @@ func TestUsability(t *testing.T) {
 	f("max-age=9", 1, "Pragma: no-cache", MustValidate)
 	f("max-age=9, stale-while-revalidate=9", 10*s, "Cache-Control: no-cache", MustValidate)
 
-	// RFC 9111 §5.2.2.4, no-cache of the origin
+	// RFC 9111 §5.2.2.4, no-cache in the response
 	f("max-age=9, no-cache", 0, plain, MustValidate)
 	f("max-age=9, no-cache, immutable, stale-while-revalidate=9", 0, plain, MustValidate)
 
@@ -117,10 +117,11 @@ func TestRFC9111Section5_2_1(t *testing.T) {
 	f(Directives{MaxAge: 5 * s, MinFresh: -1, MaxStale: -1}, "Pragma: no-cache", "Cache-Control: max-age=5")
 }
 
-// A megabyte of quotes must not keep anybody waiting: the parser would take minutes.
+// A 1 MB Cache-Control header full of quotes is handled quickly. The full parser would take minutes.
 func TestLongDirectives(t *testing.T) {
 	long := "Cache-Control: max-age=9, no-cache, " + strings.Repeat(`a="",`, 1<<20/5)
-	if d, want := DirectivesOf(headerOf(long)), (Directives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}); d != want {
+	if d, want := DirectivesOf(headerOf(long)),
+		(Directives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}); d != want {
 		t.Errorf("of a request: %+v, want %+v", d, want)
 	}
 	if v := evaluate(nil, 200, long); !v.Store || v.Fresh != 0 || !v.Explicit || !v.NoCache {
@@ -131,7 +132,7 @@ func TestLongDirectives(t *testing.T) {
 	}
 }
 
-// BenchmarkHitDecision is what is decided of a hit: no allocation.
+// BenchmarkHitDecision measures the freshness and precondition checks of a cache hit.
 func BenchmarkHitDecision(b *testing.B) {
 	v := evaluate(nil, 200, "Cache-Control: max-age=9, immutable")
 	stored := headerOf(`Etag: "abc"`, "Last-Modified: "+dateAt(-time.Hour), "Date: "+dateAt(0))

@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// VaryOf returns the request fields that an answer depends on: canonical, sorted,
-// each once. all means that it depends on more than those ("*"), as does what
-// cannot be the name of a field.
+// VaryOf returns the canonical header names in Vary, sorted and without duplicates. all is true if Vary contains "*" or
+// an invalid name.
 func VaryOf(h http.Header) (names []string, all bool) {
 	for name := range Members(h["Vary"]) {
 		if name == "*" || strings.ContainsFunc(name, isDelimiter) {
@@ -23,9 +22,8 @@ func VaryOf(h http.Header) (names []string, all bool) {
 	return slices.Compact(names), all
 }
 
-// VariantOf returns what a request says in these fields, in a form in which what
-// means the same is the same (RFC 9111 §4.1). A field that is not there is
-// another thing than an empty one.
+// VariantOf returns the secondary cache key: the normalized values of the named request headers (RFC 9111 §4.1). An
+// absent header differs from an empty one.
 func VariantOf(names []string, req http.Header) string {
 	if len(names) == 0 {
 		return ""
@@ -49,8 +47,8 @@ func VariantOf(names []string, req http.Header) string {
 	return b.String()
 }
 
-// writeNormal writes what lines say as one list without needless blanks. Where
-// there are quotes a blank may be needed: such lines are only joined.
+// writeNormalized writes a header's lines as one list without optional whitespace. Lines with quotes are only joined,
+// because their whitespace may be significant.
 func writeNormalized(b *strings.Builder, name string, lines []string) {
 	if slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, `"`) }) {
 		b.WriteString(strings.Join(lines, ","))
@@ -63,7 +61,7 @@ func writeNormalized(b *strings.Builder, name string, lines []string) {
 		}
 		b.WriteString(comma)
 		comma = ","
-		if !strings.HasPrefix(name, "Accept") { // a parameter has blanks about it there only
+		if !strings.HasPrefix(name, "Accept") { // only Accept* headers are known to allow whitespace around ";"
 			b.WriteString(member)
 			continue
 		}
@@ -76,17 +74,16 @@ func writeNormalized(b *strings.Builder, name string, lines []string) {
 	}
 }
 
-// codingSets are the sets of codings, by the sum of br = 1, gzip = 2 and zstd = 4.
+// codingSets holds the normalized Accept-Encoding values, indexed by a bit set: br = 1, gzip = 2, zstd = 4.
 var codingSets = [...]string{
 	"", "br", "gzip", "br, gzip", "zstd", "br, zstd", "gzip, zstd", "br, gzip, zstd",
 }
 
-// Codings returns the one Accept-Encoding that goes upstream for all that mean
-// the same: of br, gzip and zstd those that the viewer takes, "" for none. Which
-// of them it likes best is not asked.
+// NormalizeAcceptEncoding reduces a request's Accept-Encoding to the acceptable ones of br, gzip and zstd, in that
+// order and without weights. It returns "" if there are none.
 func NormalizeAcceptEncoding(req http.Header) string {
 	var named, taken int
-	others := false // "*": those that are not named, too (RFC 9110 §12.5.3)
+	others := false // "*" accepts the codings that are not listed (RFC 9110 §12.5.3)
 	for member := range Members(req["Accept-Encoding"]) {
 		name, params, _ := strings.Cut(member, ";")
 		name = textproto.TrimString(name)
@@ -116,8 +113,7 @@ func codingBit(name string) int {
 	return 0
 }
 
-// welcome reports whether parameters have a weight above zero, or none (RFC 9110
-// §12.4.2).
+// isAcceptable reports whether the q parameter is absent or above zero (RFC 9110 §12.4.2).
 func isAcceptable(params string) bool {
 	for param := range strings.SplitSeq(params, ";") {
 		name, value, _ := strings.Cut(param, "=")
@@ -129,8 +125,8 @@ func isAcceptable(params string) bool {
 	return true
 }
 
-// SiteOf is what browsers tell other sites of a page: its scheme and host (W3C Referrer Policy,
-// strict-origin-when-cross-origin). Viewers of one site share answers, whatever page they are on.
+// SiteOf truncates a Referer to its scheme and host, as browsers do under the strict-origin-when-cross-origin policy
+// (W3C Referrer Policy). Viewers on different pages of one site then share a variant.
 func SiteOf(referer string) string {
 	scheme, rest, ok := strings.Cut(referer, "://")
 	if !ok {

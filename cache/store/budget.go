@@ -7,29 +7,29 @@ import (
 	"sync/atomic"
 )
 
-// A Budget shares the memory of a small machine, or container, between the RAM tier and Go's heap, where
-// each file on the disk takes about 200 bytes.
+// A MemoryBudget divides the memory of a small machine or container between the RAM tier and the Go heap. The heap
+// grows by about 200 bytes per file on disk.
 type MemoryBudget struct {
-	machine int64 // bytes; 0: not known
+	machine int64 // bytes; 0 if unknown
 	ram     *RAM
 	heap    func() int64
-	yielded atomic.Bool // the tier keeps the least: another process needs the memory
+	yielded atomic.Bool // keep the RAM tier at its minimum, because another process needs the memory
 }
 
-// NewBudget shares a machine's memory, in bytes, between a RAM tier and Go's heap; 0 is a machine of which
-// nothing is known, and shares nothing.
+// NewMemoryBudget returns a budget for a machine with the given bytes of memory. If machine is 0, only Yield has an
+// effect.
 func NewMemoryBudget(machine int64, r *RAM) *MemoryBudget {
 	return &MemoryBudget{machine: machine, ram: r, heap: goMemory}
 }
 
-// least is what the RAM tier keeps however large the heap is.
+// minRAM returns the size below which the RAM tier is never shrunk.
 func (b *MemoryBudget) minRAM() int64 { return b.ram.limit / 8 }
 
-// slack is what neither has: it is for sockets, stacks of the system, and what comes between two looks.
+// headroom returns the bytes reserved for sockets, system stacks and growth between two calls of Balance.
 func (b *MemoryBudget) headroom() int64 { return b.machine / 8 }
 
-// Bound has the garbage collector work harder before the heap takes what the RAM tier keeps. It returns
-// what undoes that. A limit that somebody has set (GOMEMLIMIT) stays.
+// SetGCLimit sets the Go memory limit so that the heap leaves the RAM tier its minimum, and returns a function that
+// removes the limit. It keeps an existing limit, such as GOMEMLIMIT.
 func (b *MemoryBudget) SetGCLimit() (undo func()) {
 	if b.machine == 0 || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return func() {}
@@ -38,13 +38,13 @@ func (b *MemoryBudget) SetGCLimit() (undo func()) {
 	return func() { debug.SetMemoryLimit(math.MaxInt64) }
 }
 
-// Yield leaves the RAM tier the least, for good.
+// Yield permanently shrinks the RAM tier to its minimum.
 func (b *MemoryBudget) Yield() {
 	b.yielded.Store(true)
 	b.Balance()
 }
 
-// Balance takes from the RAM tier what the heap has more than the tier has left it.
+// Balance shrinks or restores the RAM tier so that it fits in the machine together with the current heap.
 func (b *MemoryBudget) Balance() {
 	if b.yielded.Load() {
 		b.ram.Yield(b.ram.limit - b.minRAM())
@@ -57,14 +57,14 @@ func (b *MemoryBudget) Balance() {
 	b.ram.Yield(min(max(over, 0), b.ram.limit-b.minRAM()))
 }
 
-// goMemory is what Go has from the system, in bytes, without blocks of the RAM tier.
+// goMemory returns the bytes that the Go runtime holds from the OS. The RAM tier's mappings are not included.
 func goMemory() int64 {
 	s := []goruntime.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	goruntime.Read(s)
 	return int64(s[0].Value.Uint64() - s[1].Value.Uint64())
 }
 
-// Yield leaves n bytes of the limit to others.
+// Yield lowers the effective limit by n bytes, evicting chunks as needed. Each call replaces the previous n.
 func (r *RAM) Yield(n int64) {
 	r.yielded.Store(n)
 	if over := r.used.Load() + n - r.limit; over > 0 {

@@ -2,7 +2,7 @@ package store
 
 import "testing"
 
-// room is how much the RAM tier gives out, in bytes.
+// allocatable returns how many bytes can be allocated from the tier at once.
 func (r *RAM) allocatable() (sum int64) {
 	var all []*Chunk
 	for c, _ := r.TryAlloc(100_000, 0, 0); c != nil; c, _ = r.TryAlloc(100_000, 0, 0) {
@@ -15,7 +15,7 @@ func (r *RAM) allocatable() (sum int64) {
 	return sum
 }
 
-// What is known of many files takes room from the RAM tier, and gives it back.
+// The RAM tier shrinks when the heap grows, and grows back when the heap shrinks.
 func TestHeapAndRAMShareOneBudget(t *testing.T) {
 	t.Parallel()
 	r, err := NewRAM(16<<20, 1<<20, "2q")
@@ -33,6 +33,6 @@ func TestHeapAndRAMShareOneBudget(t *testing.T) {
 	}
 	f(4<<20, 16<<20)
 	f(20<<20, 8<<20)
-	f(100<<20, 2<<20) // an eighth stays
+	f(100<<20, 2<<20) // the minimum is an eighth
 	f(4<<20, 16<<20)
 }

@@ -7,42 +7,41 @@ import (
 	"time"
 )
 
-// A Chunk is a piece of an object in RAM. It grows while it is filled: what is
-// below have never changes. Its block goes back when nobody holds it any more,
-// for a socket may still be reading from it after it was evicted.
+// A Chunk is a reference-counted, append-only part of an object in RAM. Its memory is freed only when it is neither
+// attached to an object nor pinned, because a socket write may still be using it after its eviction.
 type Chunk struct {
 	ram    *RAM
-	mem    []byte       // what is there is mem[:have]
+	mem    []byte       // the data is mem[:length]
 	length int          // guarded by the object's mu
-	weight int64        // what of it is counted
-	refs   atomic.Int32 // all who read or write it, and kept if an object keeps it
+	weight int64        // bytes charged to the RAM tier
+	refs   atomic.Int32 // number of pins, plus attachedRef while attached
 }
 
-// kept is what an object counts for in a chunk's refs: more than there are viewers.
+// attachedRef is the value that an object adds to Chunk.refs. It exceeds any possible number of pins.
 const attachedRef = 1 << 24
 
-// Hold is for whoever reads or writes the block: it stays until they drop it. The caller
-// has the object's mu, and found c in a slot.
+// Pin keeps the chunk's memory valid until Unpin. The caller must hold the lock of the object that the chunk is
+// attached to.
 func (c *Chunk) Pin() {
 	if c.refs.Add(1)%attachedRef == 1 {
 		c.ram.pinned.Add(c.weight)
 	}
 }
 
-// HoldAhead is Hold for readers that are still to come to the chunk. The store makes
-// fills go slower where much waits for its readers (Tight).
+// PinAhead pins the chunk for readers that have not reached it yet. Fills slow down when many chunks are pinned this
+// way; see RAM.IsUnderPressure.
 func (c *Chunk) PinAhead() {
 	c.Pin()
 	c.ram.pinnedAhead.Add(c.weight)
 }
 
-// DropAhead gives back a hold of HoldAhead.
+// UnpinAhead undoes PinAhead.
 func (c *Chunk) UnpinAhead() {
 	c.ram.pinnedAhead.Add(-c.weight)
 	c.Unpin()
 }
 
-// Drop gives a hold back.
+// Unpin undoes Pin, or releases the pin that a new chunk starts with.
 func (c *Chunk) Unpin() {
 	n := c.refs.Add(-1)
 	if n < 0 || n%attachedRef == attachedRef-1 {
@@ -56,115 +55,119 @@ func (c *Chunk) Unpin() {
 	}
 }
 
-// Keep is for the object: a chunk that is only kept may be evicted.
+// Attach adds the object's reference. Unlike a pin, it does not prevent eviction.
 func (c *Chunk) Attach() { c.refs.Add(attachedRef) }
 
-// Leave takes the chunk from its object.
+// Detach removes the object's reference.
 func (c *Chunk) Detach() {
 	if c.refs.Add(-attachedRef) == 0 {
 		c.ram.release(c)
 	}
 }
 
-// inUse reports whether somebody reads or writes a chunk: to evict it would free nothing.
+// isPinned reports whether the entry's chunk is pinned, so that evicting it would free nothing.
 func isPinned(it RAMEntry) bool { return it.chunk.refs.Load()%attachedRef != 0 }
 
-// Bytes are what is there. The owner's lock guards how many they are.
+// Bytes returns the data written so far. While the chunk is filling, the caller must hold the object's lock.
 func (c *Chunk) Bytes() []byte { return c.mem[:c.length] }
 
-// Free is where the next bytes go; whoever has written them there says so with Grew.
+// AvailableBuffer returns the unwritten part of the chunk. Call Advance after writing to it.
 func (c *Chunk) AvailableBuffer() []byte { return c.mem[c.length:] }
 
-// Grew tells that there are n bytes more. The caller has the owner's lock.
+// Advance extends the data by n bytes. The caller must hold the object's lock.
 func (c *Chunk) Advance(n int) { c.length += n }
 
-// An Item is what the RAM's index knows of a chunk.
+// A RAMEntry identifies a chunk and its owner in the RAM tier's eviction index.
 type RAMEntry struct {
 	owner ChunkOwner
 	n     int
 	chunk *Chunk
 }
 
-// An Owner is what chunks belong to: an object. No lock of the store is held when it is called.
+// A ChunkOwner is the object that a chunk belongs to, as the tiers see it. Its methods are called without any lock of a
+// tier.
 type ChunkOwner interface {
-	// Record is the newest one.
+	// Record returns the current metadata.
 	Record() Record
-	// Evicted tells that chunk n has to leave the RAM.
+	// Evicted is called when chunk n has been evicted from the RAM tier.
 	Evicted(n int, c *Chunk)
-	// Written tells whether chunk n is on the disk now, and returns whether it is wanted there.
+	// Written is called after an attempt to write chunk n to disk. It returns whether the chunk is still wanted there.
 	Written(n int, ok bool) (wanted bool)
-	// Unwritten returns chunk n, held, if it is to be written to the disk; nil if RAM does not have it any more.
-	// It is not wanted if the disk has it, or the object has gone.
+	// Unwritten returns chunk n, pinned, for another attempt to write it, or nil if it is no longer in RAM. wanted is
+	// false if the chunk is already on disk or the object is invalid.
 	Unwritten(n int) (c *Chunk, wanted bool)
 }
 
-// RAM is the tier of chunks. All blocks, those being filled and those that are
-// only held by slow viewers too, count against the limit.
+// RAM is the in-memory cache tier. Every chunk counts against its limit, including those that are still filling or are
+// only pinned by slow viewers.
 type RAM struct {
 	limit       int64
 	mem         *blockAllocator
 	index       *evictionIndex[RAMEntry]
-	used        atomic.Int64  // bytes of blocks, in pages, and what objects cost besides
-	pinned      atomic.Int64  // those of them that cannot go, since somebody reads or writes them
-	pinnedAhead atomic.Int64  // those of held that wait for their readers
-	yielded     atomic.Int64  // what of the limit others have, see budget
-	freed       chan struct{} // somebody has given back a block; holds one
+	used        atomic.Int64  // bytes of all chunks, rounded up to pages, plus object overhead
+	pinned      atomic.Int64  // the part of used that is pinned
+	pinnedAhead atomic.Int64  // the part of pinned that readers have not reached yet
+	yielded     atomic.Int64  // subtracted from limit; see MemoryBudget
+	freed       chan struct{} // signals that a chunk was freed; capacity 1
 
-	Patience time.Duration // how long a body waits for memory that viewers hold; 1s
+	Patience time.Duration // how long Alloc waits for pinned memory to be freed; default 1s
 }
 
-// slack is what the limit may be exceeded by while everything is in use.
+// slack returns how far the limit may be exceeded while every chunk is pinned.
 func (r *RAM) slack() int64 { return r.limit / 64 }
 
-// NewRAM returns a tier of limit bytes, for chunks of up to largest, of the policy "2q" or "lru". It must be closed.
+// NewRAM returns a tier of limit bytes for chunks of up to largest bytes. policy is "2q" or "lru". The caller must
+// close it.
 func NewRAM(limit, largest int64, policy string) (*RAM, error) {
 	mem, err := newBlockAllocator(limit, largest)
 	if err != nil {
 		return nil, err
 	}
-	r := &RAM{limit: limit, mem: mem, index: newIndex[RAMEntry](policy, limit, largest), freed: make(chan struct{}, 1), Patience: time.Second}
+	r := &RAM{
+		limit: limit, mem: mem, index: newIndex[RAMEntry](policy, limit, largest), freed: make(chan struct{}, 1),
+		Patience: time.Second,
+	}
 	r.index.setBusyFunc(isPinned)
 	return r, nil
 }
 
-// Limit is how many bytes the tier may have.
+// Limit returns the size of the tier in bytes.
 func (r *RAM) Limit() int64 { return r.limit }
 
-// Used is how many it has.
+// Used returns the number of bytes in use.
 func (r *RAM) Used() int64 { return r.used.Load() }
 
-// Tight reports whether an eighth of the RAM waits for its readers: then each body is only a chunk
-// ahead of them.
+// IsUnderPressure reports whether more than an eighth of the tier is pinned ahead of slow readers. Fills of sliced
+// objects then stay only one chunk ahead of their readers.
 func (r *RAM) IsUnderPressure() bool { return r.pinnedAhead.Load() > r.limit/8 }
 
-// Close gives the memory back, unless somebody still reads from it.
+// Close unmaps the tier's memory. It does nothing if chunks are still in use.
 func (r *RAM) Close() {
 	if r.used.Load() == 0 {
 		r.mem.close()
 	}
 }
 
-// Add puts chunk n of an owner into the index, as id, and returns what must go for it: Evict is called with that once
-// the owner's lock is not held any more. The same chunk of the same thing had better have the same id whenever it comes.
+// Add inserts chunk n of o into the eviction index. The caller must pass the result to Evict after releasing the
+// owner's lock. id should be stable across refetches of the same chunk, so that 2Q recognizes it.
 func (r *RAM) Add(id uint64, o ChunkOwner, n int, c *Chunk) (evicted []RAMEntry) {
 	return r.index.add(id, c.weight, RAMEntry{o, n, c})
 }
 
-// Touch says that a chunk was used.
+// Touch records an access to a chunk.
 func (r *RAM) Touch(id uint64) { r.index.touch(id) }
 
-// Remove takes a chunk out of the index, if it is what is there as id.
+// Remove removes id from the eviction index if it still refers to c.
 func (r *RAM) Remove(id uint64, c *Chunk) {
 	r.index.removeIf(id, func(it RAMEntry) bool { return it.chunk == c })
 }
 
-// ErrNoMemory is why nothing can be stored.
+// ErrNoMemory means that no chunk could be allocated, because too much of the RAM tier is pinned.
 var ErrNoMemory = errors.New("no memory: viewers hold all of it")
 
-// Take returns an empty chunk for n bytes of an object of some size, and extra bytes of
-// bookkeeping, held once. It evicts what it must, and waits while everything is held by viewers.
-// It is nil if stop comes first, patience runs out, or the object is too large for what is left:
-// then nothing can be stored.
+// Alloc returns an empty, pinned chunk of n bytes for an object of the given size, and charges extra bytes of overhead
+// to it. It evicts other chunks as needed, and waits if all are pinned. It returns nil if stop is closed, if r.Patience
+// elapses, or if objects of this size have pinned their share of the tier.
 func (r *RAM) Alloc(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 	var timeout <-chan time.Time
 	for {
@@ -187,7 +190,8 @@ func (r *RAM) Alloc(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 	}
 }
 
-// TryTake is Take for who does not wait. crowded is whether smaller objects may still find room.
+// TryAlloc is like Alloc, but does not wait. overLimit is true if it failed because objects of this size have pinned
+// their share of the tier.
 func (r *RAM) TryAlloc(n int, extra, size int64) (c *Chunk, overLimit bool) {
 	weight := pages(n) + extra
 	overLimit = r.pinned.Add(weight) > r.pinLimit(weight, size)
@@ -206,9 +210,9 @@ func (r *RAM) TryAlloc(n int, extra, size int64) (c *Chunk, overLimit bool) {
 	return nil, overLimit
 }
 
-// share is how much may be held once an object of some size gets n bytes more, so that smaller
-// ones find room: a quarter of the RAM if it is larger than a thirty-second of it, half if it
-// is no small one. Where RAM is very little, four chunks may always be held.
+// pinLimit returns how many bytes may be pinned in total after an object of the given size allocates n more. To leave
+// room for small objects, it is half of the tier for large objects, and a quarter for those above a 32nd of the tier. A
+// very small tier still allows four chunks.
 func (r *RAM) pinLimit(n, size int64) int64 {
 	share := r.limit / 2
 	switch {
@@ -220,10 +224,10 @@ func (r *RAM) pinLimit(n, size int64) int64 {
 	return max(share, min(4*n, r.limit*7/8))
 }
 
-// largeObject is the size from which on objects yield to smaller ones, in bytes.
+// largeObject is the size, in bytes, from which pinLimit restricts an object.
 const largeObject = 1 << 20
 
-// reserve makes room and counts it.
+// reserve charges n bytes to the tier, evicting chunks as needed. It returns false if too little can be evicted.
 func (r *RAM) reserve(n int64) bool {
 	for {
 		used := r.used.Load()
@@ -243,14 +247,14 @@ func (r *RAM) reserve(n int64) bool {
 	}
 }
 
-// Shrink counts a chunk that is complete by what it has.
+// Shrink frees the unused pages of a complete chunk, and charges it for its actual length plus extra.
 func (r *RAM) Shrink(c *Chunk, extra int64) {
 	if c.length < len(c.mem) {
 		r.mem.trim(c.mem[:c.length])
 	}
 	weight := pages(c.length) + extra
 	r.used.Add(weight - c.weight)
-	r.pinned.Add(weight - c.weight) // by whoever has filled it
+	r.pinned.Add(weight - c.weight) // the fill still pins it
 	c.weight = weight
 }
 
@@ -265,10 +269,10 @@ func (r *RAM) release(c *Chunk) {
 	}
 }
 
-// pages is what n bytes of a block cost.
+// pages rounds n up to a multiple of the page size.
 func pages(n int) int64 { return (int64(n) + minBlock - 1) &^ (minBlock - 1) }
 
-// Evict tells objects which of their chunks have gone from the index.
+// Evict notifies the owners of chunks that have left the eviction index. No object lock may be held.
 func Evict(evicted []RAMEntry) {
 	for _, it := range evicted {
 		it.owner.Evicted(it.n, it.chunk)

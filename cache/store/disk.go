@@ -18,105 +18,104 @@ import (
 )
 
 const (
-	diskQueueBytes  = 64 << 20        // of bodies that wait to be written, or are being
-	diskQueueLen    = 4096            // of them
-	diskWriters     = 2               // more do not make a disk faster
-	shutdownTimeout = 5 * time.Second // for what is still to be written when run is to end
+	diskQueueBytes  = 64 << 20        // bytes queued or being written
+	diskQueueLen    = 4096            // chunks queued
+	diskWriters     = 2               // more writers do not increase throughput
+	shutdownTimeout = 5 * time.Second // for flushing the queue
 )
 
 var (
 	errNotOnDisk  = errors.New("not on the disk")
-	ErrUnverified = errors.New("not verified since the start") // Read verifies
+	ErrUnverified = errors.New("not verified since the start") // Read or Verify must come first
 	errDirInUse   = errors.New("it is in use by another process")
 )
 
-// A Disk is the tier of files: one per chunk, each with all that is known of its
-// object, so that the folder alone is the store. It never makes anything wait but its
-// own goroutines; what goes wrong is counted, logged once a minute, and costs hits,
-// never answers. Its methods may be called by any goroutine.
+// A Disk is the on-disk cache tier. Each chunk is one file that also holds its object's metadata, so there is no
+// separate index file. Writes are asynchronous. Errors are counted, logged once a minute, and cause cache misses but no
+// failed responses. It is safe for concurrent use.
 //
-// Files are written beside and renamed, so that a process that dies leaves nothing torn; nothing is
-// synced, so that a machine that dies may: checksums tell. The sum of all files, the temporary ones
-// included, stays within the limit; one that is removed while viewers still read it is no longer counted.
+// Files are written under a temporary name and renamed, so a process crash leaves no torn file. They are not synced, so
+// a machine crash can; checksums detect that. All files together, including temporary ones, stay within the limit. A
+// deleted file that a viewer still has open is not counted.
 type Disk struct {
 	o       DiskOptions
-	index   *evictionIndex[fileRef] // its locks, and those of notes, are taken while mu is held, never the other way round
-	stubs   *stubTable              // of objects that are not in files
+	index   *evictionIndex[fileRef] // its locks, and those of stubs, are acquired after mu
+	stubs   *stubTable              // objects that are not in files
 	fs      fileSystem
 	backoff diskBackoff
 	backlog writeBacklog
-	tempTag string            // of the temporary files of this process
-	found   func(Record, int) // see run
+	tempTag string            // identifies this process's temporary files
+	found   func(Record, int) // see Run
 	opened  time.Time
-	scanned chan struct{} // closed when the folder has been read
-	closed  atomic.Bool   // Run has ended: nothing in the folder is changed any more
+	scanned chan struct{} // closed when the startup scan is complete
+	closed  atomic.Bool   // Run has returned, and the directory is no longer modified
 
 	mu      sync.Mutex
-	changed sync.Cond // there is work, or room, or an end
+	changed sync.Cond // signals new work, freed space or shutdown
 	lock    *os.File
 	files   diskFiles
 	work    diskWork
 }
 
-// diskFiles are what is on the disk, or on its way there. The disk's mu guards them.
+// diskFiles tracks the loaded objects and the space in use. It is guarded by Disk.mu.
 type diskFiles struct {
 	objects         map[uint64]*diskObject
-	addedDuringScan map[uint64]struct{} // objects put while the folder is read, which does not look at them; nil afterwards
-	bytes           int64               // of all files that are there, or are being written
-	unscanned       int64               // of those that the reading of the folder has not come to
+	addedDuringScan map[uint64]struct{} // objects that the scan must skip; nil after the scan
+	bytes           int64               // size of all known files, including those being written
+	unscanned       int64               // size of the files that the scan has not reached
 }
 
-// diskWork is what the writers have to do. The disk's mu guards it.
+// diskWork holds the job queues of the writer goroutines. It is guarded by Disk.mu.
 type diskWork struct {
-	queue       []*diskWrite  // to be written
-	queuedBytes int64         // bytes of bodies whose done has not been called
-	removals    []*diskFile   // to be removed
-	stale       []*diskObject // no file of theirs has the newest meta
-	updating    int           // of these, that are being written
-	closing     bool          // nothing more is put
-	aborted     bool          // nothing more is written
+	queue       []*diskWrite  // chunks to write
+	queuedBytes int64         // bytes queued or being written
+	removals    []*diskFile   // files to delete
+	stale       []*diskObject // objects whose current metadata is in none of their files
+	updating    int           // metadata updates in progress
+	closing     bool          // accept no more chunks
+	aborted     bool          // fail the remaining writes
 }
 
-// diskCalls are what tests of faults replace.
+// fileSystem holds the OS calls that tests replace to inject faults.
 type fileSystem struct {
 	create func(name string) (*os.File, error)
 	rename func(from, to string) error
 	remove func(name string) error
-	free   func(dir string) (free, total int64) // bytes of the file system
+	free   func(dir string) (free, total int64) // free and total bytes of the file system
 }
 
-// A diskWrite is what put was told.
+// A diskWrite is a queued chunk write and its completion callback.
 type diskWrite struct {
 	f    *diskFile
 	body []byte
 	done func(ok bool)
 }
 
-// A diskPiece is one chunk of an object, on its way to the disk or there.
+// A diskChunk is one chunk to write, with the metadata of its object.
 type diskChunk struct {
 	Meta Record
-	N    int    // which chunk of the object
-	Body []byte // nil where only the rest is of interest
+	N    int // chunk number
+	Body []byte
 }
 
-// DiskOptions are what a disk needs.
+// DiskOptions configure a Disk.
 type DiskOptions struct {
 	Dir     string
-	Limit   int64  // bytes, files' overhead included
-	Largest int64  // bytes of the longest body. A longer one may find no room
-	Policy  string // of what goes when it is full
-	Queue   int64  // bytes of bodies that may wait, diskQueueBytes at most; 0 is that
+	Limit   int64  // bytes, including file headers
+	Largest int64  // size of the largest chunk; larger ones may be rejected
+	Policy  string // eviction policy: "2q" or "lru"
+	Queue   int64  // bytes in the write queue; 0 or more than 64 MiB means 64 MiB
 	Log     *zap.Logger
-	Estate  *inherit.State          // of the folder's lock; nil: it is taken anew
-	New     func() Record           // an empty record, to read one of a file into; a pointer
-	Hash    func(key string) uint64 // the same for all ways to write a key
-	Known   int                     // how many objects are known whole though nobody needs them; 0: all
-	Wanted  func(Record) bool       // asked of what the folder has: whether found is to be told of it in any case
-	Gone    func(Record, int)       // told of each chunk that is there no more, evicted or broken; not while a lock of the disk is held
+	Estate  *inherit.State          // passes the directory lock on in an upgrade; may be nil
+	New     func() Record           // returns a pointer to an empty record to decode into
+	Hash    func(key string) uint64 // must be equal for all spellings of a key
+	Known   int                     // idle objects to keep loaded; 0 means all
+	Wanted  func(Record) bool       // reports whether the scan must load an object even above Known
+	Gone    func(Record, int)       // called, without a lock, for each evicted or corrupt chunk
 }
 
-// OpenDisk makes the folder if need be and locks it. It fails if another process has it, or nothing can be
-// written there.
+// OpenDisk creates the cache directory if necessary, and locks it. It fails if another process has the lock or the
+// directory is not writable.
 func OpenDisk(o DiskOptions) (*Disk, error) {
 	dir, err := filepath.Abs(o.Dir)
 	if err != nil {
@@ -129,7 +128,10 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	if o.Wanted == nil {
 		o.Wanted = func(Record) bool { return false }
 	}
-	d := &Disk{o: o, opened: time.Now(), tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}), files: diskFiles{objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}}}
+	d := &Disk{
+		o: o, opened: time.Now(), tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}),
+		files: diskFiles{objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}},
+	}
 	d.index = newIndex[fileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
 	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: freeSpace}
 	d.backoff.log = o.Log
@@ -144,7 +146,7 @@ func createFile(name string) (*os.File, error) {
 	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// claim makes the folder if need be, tries to write there, and locks it.
+// lockDir creates the directory if necessary, locks it and checks that it is writable.
 func (d *Disk) lockDir() error {
 	if err := os.MkdirAll(d.o.Dir, 0o700); err != nil {
 		return err
@@ -172,12 +174,14 @@ func (d *Disk) lockDir() error {
 	return nil
 }
 
-// Run writes what is put, removes what must go, and first reads the folder: found is
-// told of each chunk with the newest meta of its object that any of its files has. Beyond Known objects it keeps
-// notes, and found is told once somebody asks (rouse).
-// It ends, and unlocks the folder, when ctx is done and all that was put until then is written (at most 5 s,
-// unless the system does not come back from a write). Afterwards the folder is only read: it may be that of another
-// process. It begins when the one before has ended in this way.
+// Run scans the directory, and writes and deletes files until ctx is done. In an upgrade, it first waits for the
+// previous process to release the directory.
+//
+// found is called for each chunk with the newest metadata in any of its object's files. Objects beyond
+// DiskOptions.Known are kept as stubs, and reported when LoadStubs loads them.
+//
+// When ctx is done, Run flushes the queue for up to 5 s, or longer if a system call hangs, and unlocks the directory.
+// After that the Disk only reads, because another process may own the directory.
 func (d *Disk) Run(ctx context.Context, found func(Record, int)) error {
 	d.found = found
 	select {
@@ -201,12 +205,12 @@ func (d *Disk) Run(ctx context.Context, found func(Record, int)) error {
 	return lock.Close()
 }
 
-// Left reports whether Run has ended.
+// IsClosed reports whether Run has stopped writing.
 func (d *Disk) IsClosed() bool { return d.closed.Load() }
 
 func (d *Disk) abort() { d.setFlag(&d.work.aborted) }
 
-// end sets one of the flags, which are guarded by mu, and lets everybody see it.
+// setFlag sets a flag that is guarded by mu, and wakes the writers.
 func (d *Disk) setFlag(flag *bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -214,9 +218,8 @@ func (d *Disk) setFlag(flag *bool) {
 	d.changed.Broadcast()
 }
 
-// put queues a piece to be written; done is called when Body is not needed any more,
-// with whether it is on the disk. A queue that is full refuses at once: done may be
-// called before put returns.
+// put queues a chunk for writing. done is called, with whether the chunk is on disk, once p.Body is no longer needed.
+// If the queue is full, done is called before put returns.
 func (d *Disk) put(p diskChunk, done func(ok bool)) {
 	if there, queued := d.enqueue(p, done); !queued {
 		done(there)
@@ -228,10 +231,11 @@ func (d *Disk) enqueue(p diskChunk, done func(ok bool)) (there, queued bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.find(p.Meta.Stored().ID, p.N); f != nil {
-		return f.stored && !f.removing, false // a chunk's bytes never change
+		return f.stored && !f.removing, false // chunks are immutable, so never write one twice
 	}
 	n := int64(len(p.Body))
-	if paused || d.work.closing || len(d.work.queue) >= diskQueueLen || d.work.queuedBytes > 0 && d.work.queuedBytes+n > d.o.Queue {
+	if paused || d.work.closing || len(d.work.queue) >= diskQueueLen ||
+		d.work.queuedBytes > 0 && d.work.queuedBytes+n > d.o.Queue {
 		return false, false
 	}
 	d.work.queuedBytes += n
@@ -240,8 +244,8 @@ func (d *Disk) enqueue(p diskChunk, done func(ok bool)) (there, queued bool) {
 	return false, true
 }
 
-// hasTime reports whether the disk is to be given what it has refused before: new chunks have half of
-// the queue.
+// hasQueueRoom reports whether postponed chunks may be queued. They may fill only half of the queue, to leave room for
+// new chunks.
 func (d *Disk) hasQueueRoom() bool {
 	paused := d.backoff.isPaused()
 	d.mu.Lock()
@@ -249,7 +253,7 @@ func (d *Disk) hasQueueRoom() bool {
 	return !paused && !d.work.closing && len(d.work.queue) < diskQueueLen/2 && d.work.queuedBytes <= d.o.Queue/2
 }
 
-// Update tells that an object's meta has changed.
+// Update schedules writing an object's changed metadata to disk.
 func (d *Disk) Update(m Record) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -258,7 +262,7 @@ func (d *Disk) Update(m Record) {
 	}
 }
 
-// Remove takes chunks of an object away, or all there are if none is named. Gone is not told.
+// Remove deletes the given chunks of an object, or all of them if none are given. It does not call Gone.
 func (d *Disk) Remove(id uint64, n ...int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -271,7 +275,7 @@ func (d *Disk) Remove(id uint64, n ...int) {
 	}
 }
 
-// Holds is how many bytes of an object's body are on the disk.
+// BodyBytes returns how many bytes of an object's body are on disk.
 func (d *Disk) BodyBytes(id uint64) (n int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -285,23 +289,23 @@ func (d *Disk) BodyBytes(id uint64) (n int64) {
 	return n
 }
 
-// Used is the bytes on the disk.
+// Used returns the size of all files in bytes.
 func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.files.bytes + d.files.unscanned
 }
 
-// Failures is how often something went wrong on the disk.
+// Failures returns the number of disk errors so far.
 func (d *Disk) Failures() uint64 { return d.backoff.failures() }
 
-// Fault counts what went wrong in the folder, or because of the disk, elsewhere.
+// ReportError counts and logs a disk error that occurred outside this package.
 func (d *Disk) ReportError(err error) { d.backoff.count(err) }
 
-// Paused reports whether nothing is written now, since the disk has failed.
+// Paused reports whether writes are suspended after a disk error.
 func (d *Disk) Paused() bool { return d.backoff.isPaused() }
 
-// Dir is the folder, an absolute path.
+// Dir returns the absolute path of the cache directory.
 func (d *Disk) Dir() string { return d.o.Dir }
 
 // protect calls f and returns a panic in it as an error. The disk's goroutines call the file system, the record's

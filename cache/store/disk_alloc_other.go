@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// allocate does nothing here: a full disk is noticed while writing.
+// allocate does nothing on this platform, so a full disk is detected only when writing.
 func allocate(*os.File, int64) error { return nil }
 
-// freeSpace is not known here: a full disk is noticed when it refuses.
+// freeSpace reports unlimited space on this platform, so a full disk is detected only when writing.
 func freeSpace(string) (free, total int64) { return math.MaxInt64 / 2, 0 }

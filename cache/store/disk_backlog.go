@@ -7,24 +7,24 @@ import (
 )
 
 const (
-	backlogLen   = 1 << 16 // chunks that wait at most
-	backlogTries = 16      // for one of them: a disk that fails is tried once a minute
+	backlogLen   = 1 << 16 // postponed chunks
+	backlogTries = 16      // attempts per chunk; a failing disk is retried about once a minute
 )
 
-// errTooSlow is of a chunk that is not on the disk, and will not be.
+// errTooSlow reports a chunk that was dropped from the backlog without being written.
 var errTooSlow = errors.New("the disk is too slow for what comes: some of it is in RAM only")
 
-// A backlog is what the disk was too busy to take. It is written when there is time, if RAM still has
-// it: what waits holds none.
+// A writeBacklog lists the chunks that the write queue has rejected. They are retried later if they are still in RAM;
+// the backlog does not pin them.
 type writeBacklog struct {
 	writing   atomic.Bool
-	postponed atomic.Uint64 // chunks, ever
-	unwritten atomic.Int64  // chunks that viewers may have had whole, and that may still be written
+	postponed atomic.Uint64 // total number of postponements
+	unwritten atomic.Int64  // complete chunks that are queued or postponed
 	mu        sync.Mutex
-	queue     []postponedChunk // the oldest first
+	queue     []postponedChunk // oldest first
 }
 
-// A lateChunk is a chunk that waits.
+// A postponedChunk refers to a chunk in the write backlog.
 type postponedChunk struct {
 	o     ChunkOwner
 	n     int
@@ -52,7 +52,7 @@ func (b *writeBacklog) take() (l postponedChunk, ok bool) {
 	return l, true
 }
 
-// Write has a complete chunk written, now or when there is time. It takes over the caller's hold on the chunk.
+// Write queues a complete chunk for writing, or postpones it if the disk is busy. It takes over the caller's pin on c.
 func (d *Disk) Write(o ChunkOwner, n int, c *Chunk) { d.tryWrite(postponedChunk{o: o, n: n}, c) }
 
 func (d *Disk) tryWrite(l postponedChunk, c *Chunk) {
@@ -71,7 +71,7 @@ func (d *Disk) tryWrite(l postponedChunk, c *Chunk) {
 	})
 }
 
-// postpone keeps in mind what the disk has refused.
+// postpone adds a rejected chunk to the backlog, or counts it as lost if the backlog does not accept it.
 func (d *Disk) postpone(l postponedChunk) {
 	if d.backlog.add(l) {
 		d.backlog.postponed.Add(1)
@@ -81,20 +81,20 @@ func (d *Disk) postpone(l postponedChunk) {
 	}
 }
 
-// Postponed is how many chunks the disk was too busy to take at once.
+// Postponed returns how many chunk writes have been postponed so far.
 func (d *Disk) Postponed() uint64 { return d.backlog.postponed.Load() }
 
-// Unwritten is how much a crash would lose now: chunks that are complete in RAM, and records that are newer there.
+// Unwritten returns the number of chunks and metadata updates that a crash would lose now.
 func (d *Disk) Unwritten() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.backlog.unwritten.Load() + int64(len(d.work.stale)+d.work.updating)
 }
 
-// CatchUp writes what waits, as far as the disk has time. It is called now and then.
+// FlushBacklog moves postponed chunks to the write queue while it has room. Call it periodically.
 func (d *Disk) FlushBacklog() {
 	if !d.backlog.writing.CompareAndSwap(false, true) {
-		return // somebody does
+		return // another goroutine is flushing
 	}
 	defer d.backlog.writing.Store(false)
 	for d.hasQueueRoom() {

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// A pending is an object of one chunk in RAM that is to be written.
+// A fakeOwner is a ChunkOwner with one chunk to write to disk.
 type fakeOwner struct {
 	*testRecord
-	c  atomic.Pointer[Chunk] // nil: RAM has lost it
-	ok atomic.Bool           // the disk has it
+	c  atomic.Pointer[Chunk] // nil once evicted from RAM
+	ok atomic.Bool           // the chunk is on disk
 }
 
 func (p *fakeOwner) Record() Record      { return p.testRecord }
@@ -30,7 +30,7 @@ func (p *fakeOwner) Unwritten(int) (*Chunk, bool) {
 	return c, !p.ok.Load()
 }
 
-// pend has the disk write n objects of a chunk each.
+// writeObjects queues n single-chunk objects for writing.
 func (r *testDisk) writeObjects(n int) (all []*fakeOwner) {
 	r.t.Helper()
 	memory, err := NewRAM(16<<20, 1<<20, "lru")
@@ -49,7 +49,7 @@ func (r *testDisk) writeObjects(n int) (all []*fakeOwner) {
 	return all
 }
 
-// What a busy disk refuses is written when it has time.
+// Chunks that a busy disk rejects are written later.
 func TestBusyDiskCatchesUp(t *testing.T) {
 	t.Parallel()
 	resume := make(chan struct{})
@@ -69,7 +69,7 @@ func TestBusyDiskCatchesUp(t *testing.T) {
 	}
 }
 
-// What RAM has lost before the disk had time for it is counted.
+// A postponed chunk that leaves RAM before it is written counts as a disk failure.
 func TestChunkEvictedBeforeWriteCountsAsFailure(t *testing.T) {
 	t.Parallel()
 	r := startDisk(t, DiskOptions{Dir: t.TempDir()})

@@ -26,7 +26,7 @@ func BenchmarkDiskPut(b *testing.B) {
 	}
 }
 
-// open, and nothing of the body.
+// BenchmarkDiskOpen measures Open without reading the body.
 func BenchmarkDiskOpen(b *testing.B) {
 	r := startDisk(b, DiskOptions{Dir: b.TempDir()})
 	m := diskMetaOf(newDiskID())
@@ -37,11 +37,11 @@ func BenchmarkDiskOpen(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		f.Close() //nolint:errcheck // only read
+		f.Close() //nolint:errcheck // read-only
 	}
 }
 
-// Read verifies, too.
+// BenchmarkDiskRead measures Read, including the checksum.
 func BenchmarkDiskRead(b *testing.B) {
 	r := startDisk(b, DiskOptions{Dir: b.TempDir()})
 	m := diskMetaOf(newDiskID())
@@ -56,7 +56,7 @@ func BenchmarkDiskRead(b *testing.B) {
 	}
 }
 
-// open and send to a socket, by sendfile where there is one.
+// BenchmarkDiskSend measures opening a chunk and copying it to a socket, with sendfile where available.
 func BenchmarkDiskSend(b *testing.B) {
 	r := startDisk(b, DiskOptions{Dir: b.TempDir()})
 	m := diskMetaOf(newDiskID())
@@ -65,17 +65,17 @@ func BenchmarkDiskSend(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer l.Close() //nolint:errcheck // only accepted
+	defer l.Close() //nolint:errcheck // only used to accept
 	out, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer out.Close() //nolint:errcheck // of no use any more
+	defer out.Close() //nolint:errcheck // the benchmark is over
 	in, err := l.Accept()
 	if err != nil {
 		b.Fatal(err)
 	}
-	go io.Copy(io.Discard, in) //nolint:errcheck // ends with out
+	go io.Copy(io.Discard, in) //nolint:errcheck // ends when out is closed
 	b.SetBytes(1 << 20)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -86,6 +86,6 @@ func BenchmarkDiskSend(b *testing.B) {
 		if n, err := io.CopyN(out, f, length); n != length {
 			b.Fatal(n, err)
 		}
-		f.Close() //nolint:errcheck // only read
+		f.Close() //nolint:errcheck // read-only
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Whatever happens at once, the files never take more than the limit.
+// Under concurrent writes, updates and removals, the files never exceed the limit.
 func TestDiskBudget(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -50,12 +50,13 @@ func TestDiskBudget(t *testing.T) {
 		}
 		select {
 		case <-ended:
-			t.Logf("%d stored, %d refused, at most %d of %d bytes, %d failures", stored.Load(), refused.Load(), most, limit, r.Failures())
+			t.Logf("%d stored, %d refused, at most %d of %d bytes, %d failures", stored.Load(), refused.Load(), most,
+				limit, r.Failures())
 			r.stop()
 			if got, want := r.Used(), dirSize(t, dir); got != want || got < limit/2 {
 				t.Errorf("used = %d at the end, files take %d", got, want)
 			}
-			// What newer files push out before it is written is refused: seldom, if its writer was held up.
+			// A write fails if its file is evicted first, which happens only if the writer is delayed.
 			if r.Failures() > 0 || refused.Load() > stored.Load()/10 {
 				t.Error("there were failures")
 			}
@@ -65,7 +66,7 @@ func TestDiskBudget(t *testing.T) {
 	}
 }
 
-// What a disk says is gone is gone, and what it has not said so of is there.
+// Gone is called exactly once for each evicted chunk, and for no other.
 func TestDiskReportsEvictions(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -107,10 +108,10 @@ func TestDiskSmallerLimit(t *testing.T) {
 	}
 }
 
-// At the end all that was put is written, and done is called once for each.
+// Shutdown writes all queued chunks, and calls each callback once.
 func TestDiskFlushesOnShutdown(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) { // or the disk ends before all is written
+	inBubble(t, func(t bubble) { // on a slow machine, shutdown could otherwise time out first
 		dir := t.TempDir()
 		r := startDisk(t, DiskOptions{Dir: dir})
 		var calls [200]atomic.Int32
@@ -135,10 +136,10 @@ func TestDiskFlushesOnShutdown(t *testing.T) {
 	})
 }
 
-// All at once, for the race detector.
+// This test runs all operations concurrently, for the race detector.
 func TestDiskConcurrentUse(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) { // or the disk ends before all is written
+	inBubble(t, func(t bubble) { // on a slow machine, shutdown could otherwise time out first
 		dir := t.TempDir()
 		r := startDisk(t, DiskOptions{Dir: dir, Limit: 1 << 20, Largest: 128 << 10, Policy: "2q"})
 		var wg sync.WaitGroup
@@ -167,7 +168,7 @@ func TestDiskConcurrentUse(t *testing.T) {
 							if err != nil || !bytes.Equal(got, diskBodyOf(id, n)) {
 								t.Errorf("open %v: other bytes, %v", chunkName{id, n}, err)
 							}
-							f.Close() //nolint:errcheck // only read
+							f.Close() //nolint:errcheck // read-only
 						}
 					case 5:
 						r.Remove(id, n)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// broken writes two objects, lets change do something to the file of the one, and checks
-// that after a restart the other is there. It returns the disk and the name of the one.
+// restartWithCorruptFile writes two objects, applies change to the file of one, and restarts the disk. It checks that
+// the other object survived, and returns the disk and the damaged chunk's name.
 func restartWithCorruptFile(t *testing.T, change func(file string)) (*testDisk, chunkName) {
 	t.Helper()
 	dir := t.TempDir()
@@ -25,7 +25,7 @@ func restartWithCorruptFile(t *testing.T, change func(file string)) (*testDisk, 
 	return r, bad
 }
 
-// What is wrong with the head is seen at the start.
+// The startup scan detects and deletes a file with a corrupt header.
 func TestDiskCorruptHeader(t *testing.T) {
 	t.Parallel()
 	f := func(what string, change func(b []byte) []byte) {
@@ -81,7 +81,7 @@ func rewriteFile(t *testing.T, file string, change func([]byte) []byte) {
 	}
 }
 
-// What is wrong with the body is seen when it is first used.
+// A corrupt body is detected on its first read.
 func TestDiskCorruptBody(t *testing.T) {
 	t.Parallel()
 	f := func(what string, change func(b []byte) []byte) {
@@ -109,7 +109,7 @@ func TestDiskCorruptBody(t *testing.T) {
 	f("torn", func(b []byte) []byte { clear(b[2*diskBlock:]); return b })
 }
 
-// What changes behind the back of a running process.
+// Files that another program changes are dropped when they are opened.
 func TestDiskChangedWhileRunning(t *testing.T) {
 	t.Parallel()
 	f := func(what string, change func(file string) error) {
@@ -137,23 +137,27 @@ func TestDiskChangedWhileRunning(t *testing.T) {
 	})
 }
 
-// What is not the cache's is left alone; what a process that died has left is not.
+// The scan leaves foreign files alone, and deletes leftover temporary and corrupt cache files.
 func TestDiskForeignFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	plant := func(name string) string {
 		name = filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte("mine"), 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700),
+			os.WriteFile(name, []byte("mine"), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		return name
 	}
 	var owned []string
-	for _, name := range []string{"notes.txt", "ab/notes.txt", "xy/0123456789abcdef.1", "ab/ab23456789abcdef.1/deep", "cd", "ab/ab23456789abcdef.01"} {
+	for _, name := range []string{
+		"notes.txt", "ab/notes.txt", "xy/0123456789abcdef.1", "ab/ab23456789abcdef.1/deep", "cd",
+		"ab/ab23456789abcdef.01",
+	} {
 		owned = append(owned, plant(name))
 	}
 	notMine := []string{plant("ab/ab00000000000000.1.OLD.tmp"), plant("ab/ab00000000000000.1")}
-	elsewhere := plant("01/0223456789abcdef.0") // in the folder of others
+	elsewhere := plant("01/0223456789abcdef.0") // in the wrong subdirectory
 
 	r := startDisk(t, DiskOptions{Dir: dir})
 	if len(r.found) > 0 {
@@ -178,12 +182,13 @@ func TestDiskForeignFiles(t *testing.T) {
 	}
 }
 
-// A file of a chunk under the name of another is not that chunk.
+// A cache file under another chunk's name is rejected.
 func TestDiskRenamedFile(t *testing.T) {
 	t.Parallel()
 	other := chunkName{newDiskID(), 9}
 	r, bad := restartWithCorruptFile(t, func(file string) {
-		if err := os.Rename(file, filepath.Join(filepath.Dir(file), chunkName{other.id, other.n}.String())); err != nil {
+		if err := os.Rename(file,
+			filepath.Join(filepath.Dir(file), chunkName{other.id, other.n}.String())); err != nil {
 			t.Fatal(err)
 		}
 	})

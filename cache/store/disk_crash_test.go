@@ -18,21 +18,24 @@ import (
 	"go.uber.org/zap"
 )
 
-// crashDir is set in the process that is to die.
+// crashDir is the environment variable that passes the cache directory to the child process.
 const crashDir = "WEIR_TEST_DISK_CRASH"
 
-// TestDiskCrashChild is not a test: it writes as fast as it can until it is killed, and says what it
-// was told is on the disk.
+// TestDiskCrashChild is the child process of TestDiskCrash. It writes chunks until it is killed, and prints each
+// acknowledged one.
 func TestDiskCrashChild(t *testing.T) {
 	dir := os.Getenv(crashDir)
 	if dir == "" {
 		t.Skip("is run by TestDiskCrash")
 	}
-	d, err := OpenDisk(DiskOptions{Dir: dir, Limit: 4 << 30, Policy: "2q", Log: zap.NewNop(), New: newTestRecord, Hash: xxhash.Sum64String, Gone: func(Record, int) {}})
+	d, err := OpenDisk(DiskOptions{
+		Dir: dir, Limit: 4 << 30, Policy: "2q", Log: zap.NewNop(), New: newTestRecord, Hash: xxhash.Sum64String,
+		Gone: func(Record, int) {},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	go d.Run(context.Background(), func(Record, int) {}) //nolint:errcheck // it is killed
+	go d.Run(context.Background(), func(Record, int) {}) //nolint:errcheck // runs until the process is killed
 	fmt.Println("ready")
 	acks := make(chan string, 100)
 	go crashPut(d, acks)
@@ -60,8 +63,7 @@ func crashPut(d *Disk, acks chan<- string) {
 	}
 }
 
-// A process that is killed at any moment leaves nothing torn behind, and what it was told is on the
-// disk is there.
+// A process that is killed at any moment leaves no torn file, and loses no acknowledged chunk.
 func TestDiskCrash(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -99,8 +101,8 @@ func TestDiskCrash(t *testing.T) {
 	}
 }
 
-// crash starts a process that writes, kills it at a random moment after it has acknowledged so
-// many chunks, and adds all that it had.
+// crash starts the child process, and kills it at a random time once it has acknowledged after chunks. It adds all that
+// the child acknowledged to the map.
 func crash(t *testing.T, dir string, after int, acknowledged map[chunkName]bool) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestDiskCrashChild$", "-test.timeout=5m")
@@ -112,7 +114,7 @@ func crash(t *testing.T, dir string, after int, acknowledged map[chunkName]bool)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer cmd.Wait() //nolint:errcheck // it was killed
+	defer cmd.Wait() //nolint:errcheck // the child was killed
 	lines := bufio.NewReader(out)
 	for first := ""; first != "ready\n"; {
 		if first, err = lines.ReadString('\n'); err != nil {
@@ -121,7 +123,8 @@ func crash(t *testing.T, dir string, after int, acknowledged map[chunkName]bool)
 	}
 	for n := 0; ; n++ {
 		if n == after {
-			kill := time.AfterFunc(time.Duration(rand.Int64N(int64(20*time.Millisecond))), func() { cmd.Process.Kill() }) //nolint:errcheck // it is there
+			kill := time.AfterFunc(time.Duration(rand.Int64N(int64(20*time.Millisecond))),
+				func() { cmd.Process.Kill() }) //nolint:errcheck // the child is still running
 			defer kill.Stop()
 		}
 		line, err := lines.ReadString('\n')

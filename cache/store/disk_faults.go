@@ -8,24 +8,23 @@ import (
 )
 
 const (
-	minBackoff       = time.Second // first pause after a failure; each further one doubles it
+	minBackoff       = time.Second // doubled after each further failure
 	maxBackoff       = time.Minute
-	errorLogInterval = time.Minute // between two lines of the log
+	errorLogInterval = time.Minute
 )
 
-// diskFaults counts what goes wrong on a disk, and keeps it from being tried too
-// often. Its methods may be called by any goroutine.
+// diskBackoff counts disk errors, and pauses writes with exponential backoff. It is safe for concurrent use.
 type diskBackoff struct {
 	log *zap.Logger
 
 	mu     sync.Mutex
 	n      uint64
-	wait   time.Duration // of the last pause
+	wait   time.Duration // length of the last pause
 	until  time.Time     // the end of the pause
 	logged time.Time
 }
 
-// count counts a failure that says nothing about the next attempt.
+// count counts an error without pausing writes. It logs at most one error a minute.
 func (f *diskBackoff) count(err error) {
 	f.mu.Lock()
 	f.n++
@@ -40,34 +39,34 @@ func (f *diskBackoff) count(err error) {
 	}
 }
 
-// pause counts a failure after which nothing had better be written for a while. It returns for how long.
+// pause counts an error and suspends writes. It returns the remaining length of the pause.
 func (f *diskBackoff) pause(err error) time.Duration {
 	f.count(err)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if left := time.Until(f.until); left > 0 {
-		return left // what failed had begun before the pause
+		return left // the failed operation began before the current pause
 	}
 	f.wait = min(max(2*f.wait, minBackoff), maxBackoff)
 	f.until = time.Now().Add(f.wait)
 	return f.wait
 }
 
-// worked says that something was written: the next pause is a short one.
+// reset restarts the backoff after a successful write.
 func (f *diskBackoff) reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.wait = 0
 }
 
-// paused is whether nothing is to be written now.
+// isPaused reports whether writes are suspended.
 func (f *diskBackoff) isPaused() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !f.until.IsZero() && time.Until(f.until) > 0
 }
 
-// failures is how many there were.
+// failures returns the number of errors so far.
 func (f *diskBackoff) failures() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

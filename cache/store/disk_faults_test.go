@@ -47,8 +47,10 @@ func TestDiskBackoff(t *testing.T) {
 	})
 }
 
-// faultyDisk makes one of the calls fail until it is told to work.
-func faultyDisk(t *testing.T, dir string, inject func(c *fileSystem, broken func() error)) (r *testDisk, set func(error)) {
+// faultyDisk starts a disk whose OS calls inject has replaced. set controls the error that they return.
+func faultyDisk(
+	t *testing.T, dir string, inject func(c *fileSystem, broken func() error),
+) (r *testDisk, set func(error)) {
 	t.Helper()
 	var err error
 	r = startDisk(t, DiskOptions{Dir: dir, Limit: 1 << 20, Largest: 128 << 10}, func(d *Disk) {
@@ -57,8 +59,7 @@ func faultyDisk(t *testing.T, dir string, inject func(c *fileSystem, broken func
 	return r, func(e error) { r.Disk.mu.Lock(); defer r.Disk.mu.Unlock(); err = e }
 }
 
-// A disk that does not take anything costs no answer: what is there can be read, and when it
-// works again it is used again.
+// While writes fail, stored chunks stay readable. Writing resumes after the disk recovers.
 func TestDiskFails(t *testing.T) {
 	f := func(what string, inject func(c *fileSystem, broken func() error)) {
 		t.Helper()
@@ -120,12 +121,12 @@ func TestDiskFails(t *testing.T) {
 			if broken() == nil {
 				return createFile(name)
 			}
-			return os.Open(os.DevNull) // cannot be written to
+			return os.Open(os.DevNull) // read-only, so writes fail
 		}
 	})
 }
 
-// What cannot be removed counts, is not read any more, and goes when the disk lets it.
+// A file that cannot be deleted still counts against the limit, is no longer served, and is deleted once that works.
 func TestDiskRemoveFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -162,7 +163,7 @@ func TestDiskRemoveFails(t *testing.T) {
 	})
 }
 
-// A meta that could not be written is written after the pause.
+// A failed metadata update is retried after the pause.
 func TestDiskUpdateFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -188,7 +189,7 @@ func TestDiskUpdateFails(t *testing.T) {
 	})
 }
 
-// Somebody removes the folder of a running process: it makes another one.
+// If the cache directory is deleted while in use, it is created and locked again.
 func TestDiskDirectoryRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir() + "/cache"
@@ -210,7 +211,7 @@ func TestDiskDirectoryRemoved(t *testing.T) {
 	})
 }
 
-// A disk that hangs does not keep those waiting who put, nor the process from ending when it comes back.
+// A hung disk does not block put. After the shutdown timeout, the queued writes fail.
 func TestDiskHangsDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, resume := t.TempDir(), make(chan struct{})

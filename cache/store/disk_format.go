@@ -9,50 +9,49 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A file of the disk tier is a head, zeros up to a multiple of diskBlock, and the
-// body. All numbers are little-endian.
+// A cache file consists of a header, zero padding to a multiple of diskBlock, and the body. Integers are little-endian.
 //
-//	 0  magic; its last byte is the version, of this table and of the meta
-//	 8  id of the object
-//	16  number of the chunk, 4 bytes
-//	20  revision of the meta, 4 bytes
-//	24  length of the meta, 4 bytes
-//	28  where the body begins, 4 bytes
-//	32  length of the body
+//	 0  magic; its last byte is the version of this layout and of the metadata
+//	 8  object ID
+//	16  chunk number, 4 bytes
+//	20  metadata revision, 4 bytes
+//	24  metadata length, 4 bytes
+//	28  body offset, 4 bytes
+//	32  body length
 //	40  xxhash64 of the body
-//	48  xxhash64 of all before this and of the meta
-//	56  the meta, JSON
+//	48  xxhash64 of the preceding bytes and the metadata
+//	56  metadata, JSON
 //
-// The body is the end of the file. Where it begins does not change as long as the
-// file is the same one, so that it may be read from the file at any time.
+// The body extends to the end of the file. Its offset never changes within one file, so an open file can be read at any
+// time.
 const (
 	diskMagic       = "WeirCch\x01"
 	fixedHeaderSize = 56
-	diskBlock       = 4096    // bytes: what files are counted in, and what a head may be rewritten in
-	maxMetaSize     = 1 << 20 // bytes: the longest meta
+	diskBlock       = 4096    // unit of space accounting, and the largest header that is rewritten in place
+	maxMetaSize     = 1 << 20 // bytes
 )
 
-// errBroken is of a file that is not, or no longer, what was written.
+// errCorrupt reports a file that fails a format or checksum check.
 var errCorrupt = errors.New("broken")
 
-// A diskHead is what stands before the body.
+// A fileHeader is the decoded header of a cache file.
 type fileHeader struct {
 	id         uint64
 	n          int
-	revision   uint32 // counts the metas of an object: the highest is the newest
-	bodyOffset int64  // where the body begins
+	revision   uint32 // of the metadata; the highest among an object's files is current
+	bodyOffset int64
 	length     int64  // of the body
 	sum        uint64 // of the body
 	meta       []byte
 }
 
-// size is the bytes that the file takes on the disk.
+// size returns the bytes that the file occupies on disk.
 func (h *fileHeader) size() int64 { return diskBlocks(h.bodyOffset + h.length) }
 
-// diskBlocks rounds bytes up to what a file system takes for them.
+// diskBlocks rounds n up to a multiple of diskBlock.
 func diskBlocks(n int64) int64 { return (n + diskBlock - 1) &^ (diskBlock - 1) }
 
-// append adds the head to b, which is empty, without the zeros behind it.
+// append encodes the header, without padding, into b, which must be empty.
 func (h *fileHeader) append(b []byte) []byte {
 	b = append(b, diskMagic...)
 	b = binary.LittleEndian.AppendUint64(b, h.id)
@@ -74,8 +73,8 @@ func headerChecksum(fixed, meta []byte) uint64 {
 	return x.Sum64()
 }
 
-// parseFixed reads all of a head but the meta, of which it returns the length. Nothing is
-// verified yet but that it can be a head of a file of size bytes.
+// parseFixed decodes the fixed part of the header of a file of the given size, and returns the length of the metadata.
+// It checks the lengths, but no checksum.
 func parseFixed(b []byte, size int64) (h fileHeader, meta int, err error) {
 	if len(b) < fixedHeaderSize || string(b[:8]) != diskMagic {
 		return h, 0, fmt.Errorf("%w: not a file of this version", errCorrupt)
@@ -93,8 +92,8 @@ func parseFixed(b []byte, size int64) (h fileHeader, meta int, err error) {
 	return h, int(m), nil
 }
 
-// readHead reads and verifies the head of a file of size bytes. buf is used if it is long
-// enough; the meta may be a part of it. What is not right is errBroken; else err is the reader's.
+// readHeader reads and verifies the header of a file of the given size. The returned metadata may alias buf. An invalid
+// header gives errCorrupt; other errors come from r.
 func readHeader(r io.ReaderAt, size int64, buf []byte) (fileHeader, error) {
 	first := buf[:min(int64(cap(buf)), size)]
 	if _, err := r.ReadAt(first, 0); err != nil && err != io.EOF {

@@ -98,7 +98,7 @@ func FuzzDiskMeta(f *testing.F) {
 		}
 		again, err := encode(m)
 		if err != nil {
-			return // too long, or a year that JSON does not know
+			return // too long, or a year that JSON cannot encode
 		}
 		if got, err := decode(again, newTestRecord()); err != nil || !reflect.DeepEqual(got, m) {
 			t.Errorf("decode(%q) = %+v, which becomes %+v, %v", b, m, got, err)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A full disk drops its oldest objects for new ones, whatever its limit says, and something stays free.
+// On a full file system, old files are evicted even below the limit, and some space stays free.
 func TestFullDiskDropsTheOldest(t *testing.T) {
 	t.Parallel()
 	const total = 10 << 20
@@ -32,7 +32,7 @@ func TestFullDiskDropsTheOldest(t *testing.T) {
 			left++
 		}
 	}
-	if left > 5 { // each shard of the index drops its own oldest, and may by chance have one file only
+	if left > 5 { // each shard evicts its own oldest file, so the order is approximate
 		t.Errorf("%d of the 20 oldest files are there", left)
 	}
 	if n := r.Failures(); n > 0 {
@@ -40,7 +40,7 @@ func TestFullDiskDropsTheOldest(t *testing.T) {
 	}
 }
 
-// A quota is told by nothing but an error: older files make room for what it has refused.
+// A quota shows only as EDQUOT, after which old files are evicted and the write is retried.
 func TestQuotaDropsTheOldest(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -2,7 +2,7 @@ package store
 
 import "testing"
 
-// A disk that has left its folder to another one still reads what is there, and changes nothing.
+// After handing its directory to another Disk, a closed Disk can still read, but modifies nothing.
 func TestClosedDiskIsReadOnly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -21,7 +21,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A diskRig is a disk that runs, and what it has told.
+// A testDisk is a running Disk that records its found and Gone callbacks.
 type testDisk struct {
 	*Disk
 	t    testing.TB
@@ -32,7 +32,7 @@ type testDisk struct {
 	gone  map[chunkName]int
 }
 
-// startDisk runs a disk until the test, or stop, ends it. It returns when the folder has been read.
+// startDisk runs a Disk until stop is called or the test ends. It returns after the startup scan.
 func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *testDisk {
 	t.Helper()
 	r := &testDisk{t: t, found: map[chunkName]*testRecord{}, gone: map[chunkName]int{}}
@@ -86,7 +86,7 @@ func (r *testDisk) onGone(m Record, n int) {
 	r.gone[chunkName{m.Stored().ID, n}]++
 }
 
-// names are what was found, sorted.
+// names returns the sorted file names of the chunks that were found.
 func (r *testDisk) names() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,7 +104,7 @@ func (r *testDisk) goneCount(c chunkName) int {
 	return r.gone[c]
 }
 
-// write puts a chunk and waits for what becomes of it.
+// write queues a chunk, and reports whether it was written.
 func (r *testDisk) write(m *testRecord, n int, body []byte) bool {
 	r.t.Helper()
 	done := make(chan bool, 2)
@@ -125,7 +125,7 @@ func (r *testDisk) mustWrite(m *testRecord, n int, body []byte) {
 	}
 }
 
-// sum is the bytes that all files of the folder take.
+// dirSize returns the bytes that all cache files in dir occupy.
 func dirSize(t testing.TB, dir string) (sum int64) {
 	t.Helper()
 	for _, f := range dirFiles(t, dir) {
@@ -136,7 +136,7 @@ func dirSize(t testing.TB, dir string) (sum int64) {
 	return sum
 }
 
-// folderFiles are the files in the folder's folders.
+// dirFiles returns the paths of the files in the subdirectories of dir.
 func dirFiles(t testing.TB, dir string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "??", "*"))
@@ -146,7 +146,7 @@ func dirFiles(t testing.TB, dir string) []string {
 	return files
 }
 
-// A testRecord is what is stored here: to the disk it is a Meta, and something else.
+// A testRecord is a Record with one field besides Meta.
 type testRecord struct {
 	Meta
 	Header http.Header
@@ -154,15 +154,18 @@ type testRecord struct {
 
 func newTestRecord() Record { return new(testRecord) }
 
-// diskMetaOf is a record that is easily told from others.
+// diskMetaOf returns a record whose key and ETag are derived from id.
 func diskMetaOf(id uint64) *testRecord {
 	return &testRecord{
-		Meta:   Meta{ID: id, Key: fmt.Sprintf("/a/%x.m4s", id), Size: 8 << 20, Chunk: 1 << 20, Sliced: true, Answered: time.Unix(1_700_000_001, 2).UTC()},
+		Meta: Meta{
+			ID: id, Key: fmt.Sprintf("/a/%x.m4s", id), Size: 8 << 20, Chunk: 1 << 20, Sliced: true,
+			Answered: time.Unix(1_700_000_001, 2).UTC(),
+		},
 		Header: http.Header{"Content-Type": {"video/mp4"}, "Etag": {fmt.Sprintf("\"%x\"", id)}},
 	}
 }
 
-// diskBodyOf is the body of a chunk: always the same, of some length.
+// diskBodyOf returns a deterministic pseudo-random body of under 100,000 bytes for a chunk.
 func diskBodyOf(id uint64, n int) []byte {
 	var seed [32]byte
 	binary.LittleEndian.PutUint64(seed[:], id)
@@ -173,7 +176,7 @@ func diskBodyOf(id uint64, n int) []byte {
 	return b
 }
 
-// newDiskID is an id in any folder.
+// newDiskID returns a random object ID.
 func newDiskID() uint64 { return rand.Uint64() }
 
 func (r *testDisk) mustRead(id uint64, n int, want []byte) {
@@ -191,7 +194,7 @@ func (r *testDisk) mustOpen(id uint64, n int, want []byte) {
 		r.t.Errorf("open %v: %v", chunkName{id, n}, err)
 		return
 	}
-	defer f.Close() //nolint:errcheck // only read
+	defer f.Close() //nolint:errcheck // read-only
 	got, err := io.ReadAll(io.LimitReader(f, length))
 	if err != nil || !bytes.Equal(got, want) {
 		r.t.Errorf("open %v: %d bytes, %v, want %d", chunkName{id, n}, len(got), err, len(want))

@@ -8,35 +8,36 @@ import (
 	"time"
 )
 
-// fullDisk is a folder on a file system of so many bytes.
+// mountTmpfs returns the directory of a new tmpfs of the given size, or skips the test.
 func mountTmpfs(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
 		t.Skipf("mount a tmpfs: %v", err)
 	}
-	t.Cleanup(func() { syscall.Unmount(dir, 0) }) //nolint:errcheck // the folder cannot be removed then
+	t.Cleanup(func() { syscall.Unmount(dir, 0) }) //nolint:errcheck // a failure shows when the directory is removed
 	return dir
 }
 
-// The file system is smaller than the limit, and others fill it, too.
+// The file system is smaller than the disk tier's limit.
 func TestDiskFull(t *testing.T) {
 	dir := mountTmpfs(t, "4m")
 	synctest.Test(t, func(t *testing.T) {
 		r := startDisk(t, DiskOptions{Dir: dir})
 		m := diskMetaOf(newDiskID())
-		for n := range 8 { // older ones make room
+		for n := range 8 { // older chunks are evicted
 			r.mustWrite(m, n, make([]byte, 1<<20))
 			r.mustOpen(m.ID, n, make([]byte, 1<<20))
 		}
 		r.stop()
 		if got := len(dirFiles(t, dir)); got != 2 || r.Failures() > 0 {
-			t.Errorf("%d files of 1 MiB are left on 4 MiB, want 2: %v; %d failures", got, dirFiles(t, dir), r.Failures())
+			t.Errorf("%d files of 1 MiB are left on 4 MiB, want 2: %v; %d failures", got,
+				dirFiles(t, dir), r.Failures())
 		}
 	})
 }
 
-// Room is reserved before anything is written, but not every file system can do that.
+// On a file system without fallocate, ENOSPC occurs during the write.
 func TestDiskFullWhileWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startDisk(t, DiskOptions{Dir: t.TempDir()}, func(d *Disk) {

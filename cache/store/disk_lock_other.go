@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// lockFile opens a file that no other process has open in this way: on Windows what is
-// open cannot be removed. Elsewhere there is no lock.
+// lockFile opens name as a lock file. This works on Windows, where an open file cannot be removed. On the other
+// platforms that use this file, it does not exclude other processes.
 func lockFile(name string) (*os.File, error) {
 	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errDirInUse

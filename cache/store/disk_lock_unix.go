@@ -8,10 +8,9 @@ import (
 	"time"
 )
 
-// lockFile opens a file that no other process has open in this way. The lock goes with the
-// process, however that ends. One that is about to end, and a program that is being started, which
-// has copies of all open files for a moment, are waited for: 2 s at most. It is open for reading only, so that it does not keep the file system
-// from being made read-only.
+// lockFile opens name and takes an exclusive flock, which ends with the process. It retries for 2 s, because an exiting
+// process, or a child between fork and exec, may briefly hold the lock. The file is opened read-only, so that the file
+// system can still be remounted read-only.
 func lockFile(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {

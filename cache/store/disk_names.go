@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// A chunkName is what a file's name says.
+// A chunkName identifies a cache file by object ID and chunk number.
 type chunkName struct {
 	id uint64
 	n  int
 }
 
-// key is what the index knows a chunk by. Ids are random: so are keys.
+// key returns the chunk's ID in the eviction index. It is well distributed, because object IDs are random.
 func (c chunkName) key() uint64 { return c.id ^ uint64(c.n)*0x9e3779b97f4a7c15 }
 
-// String is the name of the file.
+// String returns the base name of the file.
 func (c chunkName) String() string {
 	var id [8]byte
 	binary.BigEndian.PutUint64(id[:], c.id)
@@ -26,10 +26,10 @@ func (c chunkName) String() string {
 	return string(strconv.AppendInt(append(b, '.'), int64(c.n), 10))
 }
 
-// folder is the name of the folder that a chunk is in.
+// subdir returns the name of the subdirectory that holds the file.
 func (c chunkName) subdir() string { return c.String()[:2] }
 
-// path is the name of the file from the root.
+// path returns the absolute path of a chunk's file.
 func (d *Disk) path(c chunkName) string {
 	name := c.String()
 	return d.o.Dir + string(filepath.Separator) + name[:2] + string(filepath.Separator) + name
@@ -40,12 +40,12 @@ const maxDiskChunk = math.MaxInt32
 
 const tempSuffix = ".tmp"
 
-// temp is the name of a file while it is written by this process. Those of other marks are what was left by
-// a process that died.
+// tempName returns the name of a file while this process writes it. Temporary files with another tag are left over from
+// a crash.
 func (d *Disk) tempName(name string) string { return name + "." + d.tempTag + tempSuffix }
 
-// parseName reads the name of a file, and the mark if it is a temporary one. It is not ok for what has
-// another owner than the cache.
+// parseName parses the name of a cache file, and returns its tag if it is temporary. ok is false for files that do not
+// belong to the cache.
 func parseName(name string) (c chunkName, tag string, ok bool) {
 	id, rest, _ := strings.Cut(name, ".")
 	if rest, ok = strings.CutSuffix(rest, tempSuffix); ok {

@@ -11,8 +11,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Open returns the file of a chunk at its first byte, to be read by a sendfile of length bytes; the
-// caller closes it. It fails with errNotOnDisk, with ErrUnverified (see Read), or with what the system says.
+// Open returns a chunk's file, positioned at the body for sendfile, and the body's length. The caller must close it.
+// Open fails with ErrUnverified until Read or Verify has checked the file.
 func (d *Disk) Open(id uint64, n int) (f *os.File, length int64, err error) {
 	c, err := d.lookup(id, n, true)
 	if err != nil {
@@ -23,14 +23,14 @@ func (d *Disk) Open(id uint64, n int) (f *os.File, length int64, err error) {
 		return nil, 0, d.handleReadError(c, err)
 	}
 	if _, err := f.Seek(at, io.SeekStart); err != nil {
-		f.Close() //nolint:errcheck // only read
+		f.Close() //nolint:errcheck // read-only
 		return nil, 0, d.handleReadError(c, err)
 	}
 	d.index.touch(c.key())
 	return f, c.length, nil
 }
 
-// Read reads a chunk whole into b and verifies it; a broken one is removed.
+// Read reads a whole chunk into b and verifies its checksum. It removes a corrupt file.
 func (d *Disk) Read(id uint64, n int, b []byte) (int, error) {
 	c, err := d.lookup(id, n, false)
 	if err != nil {
@@ -53,7 +53,7 @@ func (d *Disk) readFile(c *diskFile, b []byte) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() //nolint:errcheck // only read
+	defer f.Close() //nolint:errcheck // read-only
 	if _, err := f.ReadAt(b, at); err != nil && !(errors.Is(err, io.EOF) && len(b) == 0) {
 		return err
 	}
@@ -63,7 +63,7 @@ func (d *Disk) readFile(c *diskFile, b []byte) error {
 	return nil
 }
 
-// Verify reads a chunk through, so that open returns it from now on; a broken one is removed.
+// Verify checks a chunk's checksum, so that Open accepts it. It removes a corrupt file.
 func (d *Disk) Verify(id uint64, n int) error {
 	c, err := d.lookup(id, n, false)
 	if err != nil {
@@ -81,7 +81,7 @@ func (d *Disk) verifyFile(c *diskFile) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() //nolint:errcheck // only read
+	defer f.Close() //nolint:errcheck // read-only
 	sum := xxhash.New()
 	if _, err := io.Copy(sum, io.NewSectionReader(f, at, c.length)); err != nil {
 		return err
@@ -92,8 +92,8 @@ func (d *Disk) verifyFile(c *diskFile) error {
 	return nil
 }
 
-// openFile opens the file of a chunk and says where its body begins. It asks the file itself: another
-// one may take its place at any time, with the same body elsewhere (see move).
+// openFile opens a chunk's file and returns the body offset. It reads the offset from the file, because replaceFile can
+// swap in one with another offset at any time.
 func (d *Disk) openFile(c *diskFile) (*os.File, int64, error) {
 	f, err := os.Open(d.path(c.name()))
 	if err != nil {
@@ -104,13 +104,13 @@ func (d *Disk) openFile(c *diskFile) (*os.File, int64, error) {
 		err = fmt.Errorf("%w: %s is another chunk", errCorrupt, f.Name())
 	}
 	if err != nil {
-		f.Close() //nolint:errcheck // only read
+		f.Close() //nolint:errcheck // read-only
 		return nil, 0, err
 	}
 	return f, h.bodyOffset, nil
 }
 
-// fixedOf reads what stands first in a file, and compares it with its length.
+// readFixedHeader reads the fixed part of a file's header, and checks it against the file's size.
 func readFixedHeader(f *os.File) (fileHeader, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -127,24 +127,24 @@ func readFixedHeader(f *os.File) (fileHeader, error) {
 	return h, err
 }
 
-// failed is what becomes of a chunk that could not be read: it goes, unless the reason may be another one
-// (too many open files).
+// handleReadError counts a failed read, and removes the file unless the error may be transient, such as EMFILE.
 func (d *Disk) handleReadError(f *diskFile, err error) error {
-	var evicted bool
+	var removed bool
 	d.locked(func() {
-		evicted = f.removing // removed while it was being read
-		if !evicted && isPermanent(err) {
+		removed = f.removing // removed while it was being read
+		if !removed && isPermanent(err) {
 			d.scheduleRemoval(f, true)
 		}
 	})
-	if evicted {
+	if removed {
 		return errNotOnDisk
 	}
 	d.backoff.count(err)
 	return err
 }
 
-// isLost is whether what could not be read will not be read the next time either.
+// isPermanent reports whether a read error will recur.
 func isPermanent(err error) bool {
-	return errors.Is(err, errCorrupt) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO)
+	return errors.Is(err, errCorrupt) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) ||
+		errors.Is(err, syscall.EIO)
 }

@@ -12,14 +12,15 @@ import (
 	"time"
 )
 
-// scanBatch is how many names are read from a folder at once.
+// scanBatch is the number of directory entries read per call.
 const scanBatch = 1024
 
-// scanPatience is for how long after the start who asks for what is not known waits for the folder to be read, which is
-// the matter of a moment for most. Else all that they watch would be asked of the origin once more.
+// scanWaitTimeout is how long after startup a miss waits for the directory scan, which usually ends sooner. Without the
+// wait, everything that is being watched would be fetched from the origin again.
 const scanWaitTimeout = time.Second
 
-// AwaitScan reports whether more may be known now than a moment ago.
+// AwaitScan waits for the startup scan, but only during the first second after OpenDisk. It returns true if the scan
+// finished during the call, so that a lookup should be repeated.
 func (d *Disk) AwaitScan(ctx context.Context) bool {
 	left := scanWaitTimeout - time.Since(d.opened)
 	if left <= 0 || d.IsScanned() {
@@ -28,7 +29,7 @@ func (d *Disk) AwaitScan(ctx context.Context) bool {
 	select {
 	case <-d.o.Estate.Released():
 	default:
-		return false // the process before writes there still
+		return false // the previous process still owns the directory
 	}
 	late := time.NewTimer(left)
 	defer late.Stop()
@@ -41,7 +42,7 @@ func (d *Disk) AwaitScan(ctx context.Context) bool {
 	return false
 }
 
-// weigh adds up all files, before anything is written, and removes temporary ones that were left.
+// measure sums the sizes of all files before anything is written, and deletes leftover temporary files.
 func (d *Disk) measure(ctx context.Context) {
 	var sum int64
 	for i := range 256 {
@@ -56,7 +57,7 @@ func (d *Disk) measure(ctx context.Context) {
 	d.files.unscanned = sum
 }
 
-// scan tells found what is in the folder. Of what is put meanwhile it takes no notice.
+// scan registers the files in the cache directory. It skips objects that were written since startup.
 func (d *Disk) scan(ctx context.Context) {
 	for i := range 256 {
 		d.scanSubdir(ctx, fmt.Sprintf("%02x", i))
@@ -71,8 +72,8 @@ func (d *Disk) scan(ctx context.Context) {
 	d.changed.Broadcast()
 }
 
-// scanFolder takes the objects of one folder one by one: all chunks of an object are in the same. What it needs to
-// remember is 16 bytes for each file of the folder.
+// scanSubdir scans one subdirectory, object by object; all chunks of an object are in the same one. It needs 16 bytes
+// of memory per file.
 func (d *Disk) scanSubdir(ctx context.Context, subdir string) {
 	var names []chunkName
 	d.walk(ctx, subdir, func(c chunkName, _ fs.DirEntry) {
@@ -94,7 +95,7 @@ func (d *Disk) scanSubdir(ctx context.Context, subdir string) {
 	}
 }
 
-// walk calls f for each file of a folder that is the cache's.
+// walk calls f for each cache file in a subdirectory.
 func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkName, fs.DirEntry)) {
 	dir, err := os.Open(filepath.Join(d.o.Dir, subdir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -104,9 +105,9 @@ func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkName, fs.Dir
 		d.backoff.count(err)
 		return
 	}
-	defer dir.Close() //nolint:errcheck // only read
+	defer dir.Close() //nolint:errcheck // read-only
 	for ctx.Err() == nil {
-		entries, _ := dir.ReadDir(scanBatch) // none at the end, and after an error
+		entries, _ := dir.ReadDir(scanBatch) // empty at the end and after an error
 		if len(entries) == 0 {
 			return
 		}
@@ -118,7 +119,7 @@ func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkName, fs.Dir
 	}
 }
 
-// visit calls f for a file of the cache, and removes it if it is a temporary one of another process: there is no other.
+// visit calls f for a regular cache file. It deletes temporary files with another tag, whose process has exited.
 func (d *Disk) visit(subdir string, c chunkName, tag string, e fs.DirEntry, f func(chunkName, fs.DirEntry)) {
 	switch tag {
 	case d.tempTag:
@@ -129,7 +130,7 @@ func (d *Disk) visit(subdir string, c chunkName, tag string, e fs.DirEntry, f fu
 	}
 }
 
-// scanObject reads the heads of an object's files, and takes in those that are right.
+// scanObject reads the headers of an object's files, and registers the valid ones.
 func (d *Disk) scanObject(names []chunkName, buf []byte) {
 	if d.wasAddedDuringScan(names[0].id) {
 		return
@@ -139,8 +140,8 @@ func (d *Disk) scanObject(names []chunkName, buf []byte) {
 	}
 }
 
-// gather makes an object of what its files say, each of which is busy. bad is told of files that are not right, or
-// of no use, with their sizes; the object is nil if all are.
+// readObject builds an object from the headers of its files, which it marks busy. It calls bad with the size of each
+// invalid or unusable file, and returns nil if none is left.
 func (d *Disk) readObject(names []chunkName, buf []byte, bad func(chunkName, int64, error)) *diskObject {
 	o := &diskObject{}
 	var newest []byte
@@ -150,7 +151,8 @@ func (d *Disk) readObject(names []chunkName, buf []byte, bad func(chunkName, int
 			bad(c, size, err)
 			continue
 		}
-		o.insert(&diskFile{id: h.id, n: h.n, length: h.length, sum: h.sum, revision: h.revision, bodyOffset: h.bodyOffset, weight: h.size(),
+		o.insert(&diskFile{id: h.id, n: h.n, length: h.length, sum: h.sum, revision: h.revision,
+			bodyOffset: h.bodyOffset, weight: h.size(),
 			stored: true, busy: true})
 		if newest == nil || h.revision > o.revision {
 			newest, o.revision = slices.Clone(h.meta), h.revision
@@ -184,13 +186,13 @@ func (d *Disk) wasAddedDuringScan(id uint64) bool {
 	return ok
 }
 
-// inspect reads and verifies the head of a file; size is that of the file.
+// readFileHeader reads and verifies the header of a chunk's file, and returns the file's size on disk.
 func (d *Disk) readFileHeader(c chunkName, buf []byte) (h fileHeader, size int64, err error) {
 	f, err := os.Open(d.path(c))
 	if err != nil {
 		return h, 0, err
 	}
-	defer f.Close() //nolint:errcheck // only read
+	defer f.Close() //nolint:errcheck // read-only
 	info, err := f.Stat()
 	if err != nil {
 		return h, 0, err
@@ -202,11 +204,11 @@ func (d *Disk) readFileHeader(c chunkName, buf []byte) (h fileHeader, size int64
 	return h, diskBlocks(info.Size()), err
 }
 
-// errPart is for files of what cannot be completed by slices, and is not whole: a
-// crash cut its fill off.
+// errIncomplete reports the files of an object whose fill was interrupted by a crash, and which cannot be completed
+// with slices.
 var errIncomplete = errors.New("a part of what cannot be fetched in parts")
 
-// reject removes a file that is not right, or of no use.
+// reject deletes a file that the scan found corrupt or unusable. It keeps the file if the error may be transient.
 func (d *Disk) reject(c chunkName, size int64, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return
@@ -224,15 +226,15 @@ func (d *Disk) reject(c chunkName, size int64, err error) {
 	d.changed.Broadcast()
 }
 
-// discard removes a file that nobody knows.
+// discard deletes a file that is not in the table.
 func (d *Disk) discard(name string) {
 	if err := d.unlink(name); err != nil {
 		d.backoff.count(err)
 	}
 }
 
-// takeIn puts an object into the table and tells of its chunks, or keeps a note of it. What has to go for them
-// may be some of themselves.
+// addScanned registers a scanned object, and either announces its chunks or keeps a stub. Making room for its files may
+// evict some of them.
 func (d *Disk) addScanned(o *diskObject) {
 	files := slices.Clone(o.files)
 	wanted := d.o.Wanted(o.meta) // before register, so that a panic leaves no file busy
@@ -249,24 +251,25 @@ func (d *Disk) addScanned(o *diskObject) {
 	}
 }
 
-// settled keeps a note of an object that nobody has been told of, if it can: its files are busy for the caller.
+// stubScanned replaces a scanned object with a stub if possible. The caller has marked its files busy, and has not
+// announced them.
 func (d *Disk) stubScanned(o *diskObject) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.replaceWithStub(o, true)
 }
 
-// announce tells of files, and lets go of them.
+// announce calls found for each of the busy files, and releases them.
 func (d *Disk) announce(files []*diskFile) {
 	for _, f := range files {
 		if m := d.metaToAnnounce(f); m != nil && d.protect(func() { d.found(m, f.n) }) != nil {
 			d.locked(func() { d.markRemoving(f, true) })
 		}
-		d.release(f) // not before: if it was evicted meanwhile, Gone comes after found
+		d.release(f) // after found, so that Gone follows found if the file was evicted meanwhile
 	}
 }
 
-// register puts an object into the table, unless it was put meanwhile.
+// register adds a scanned object to the table. It returns false if the object was written since startup.
 func (d *Disk) register(o *diskObject) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -283,7 +286,7 @@ func (d *Disk) register(o *diskObject) bool {
 	return true
 }
 
-// count counts the files that have the newest meta. mu is held, or nobody else knows the object.
+// countCurrent counts the files that hold the current metadata. Disk.mu must be held once the object is in the table.
 func (o *diskObject) countCurrent() {
 	o.current = 0
 	for _, f := range o.files {
@@ -293,7 +296,7 @@ func (o *diskObject) countCurrent() {
 	}
 }
 
-// announced returns the meta to tell of a file with, nil if it is to go.
+// metaToAnnounce returns the metadata to pass to found, or nil if f is being removed.
 func (d *Disk) metaToAnnounce(f *diskFile) Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()

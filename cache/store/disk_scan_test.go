@@ -12,7 +12,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// smallFiles fills a folder.
+// writeSmallFiles fills dir with small single-chunk objects.
 func writeSmallFiles(t testing.TB, dir string, files int) {
 	t.Helper()
 	r := startDisk(t, DiskOptions{Dir: dir})
@@ -29,7 +29,7 @@ func writeSmallFiles(t testing.TB, dir string, files int) {
 			puts.Done()
 		})
 	}
-	puts.Wait() // or the disk ends before all is written
+	puts.Wait() // on a slow machine, shutdown could otherwise time out first
 	r.stop()
 }
 
@@ -56,7 +56,7 @@ func BenchmarkDiskScan(b *testing.B) {
 	})
 }
 
-// What is put, changed and removed while the folder is read.
+// Chunks can be written, updated and removed during the startup scan.
 func TestDiskChangesDuringScan(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -88,10 +88,10 @@ func TestDiskChangesDuringScan(t *testing.T) {
 		found[c] = m
 		switch {
 		case n == 1:
-		case len(found)%3 == 0: // the other one is not to be found then
+		case len(found)%3 == 0: // the object's second chunk must then not be found
 			d.Remove(m.ID)
 			removed[c], removed[chunkName{m.ID, 1}] = true, true
-		case len(found)%3 == 1: // in folders that were read and that were not
+		case len(found)%3 == 1: // lands in a scanned or an unscanned subdirectory
 			id := newDiskID()
 			put[id] = true
 			puts.Add(1)
@@ -109,7 +109,7 @@ func TestDiskChangesDuringScan(t *testing.T) {
 		}
 	}
 	ended := make(chan struct{})
-	go func() { defer close(ended); d.Run(ctx, meanwhile) }() //nolint:errcheck // has none
+	go func() { defer close(ended); d.Run(ctx, meanwhile) }() //nolint:errcheck // only fails to close the lock file
 	select {
 	case <-last:
 	case <-time.After(proxytest.Timeout):
@@ -127,10 +127,10 @@ func TestDiskChangesDuringScan(t *testing.T) {
 	}
 }
 
-// A disk that was full at the end is full at the start: nothing is written before it is known what may go.
+// If the disk is full at startup, writes wait for the scan, so that the limit is never exceeded.
 func TestDiskScanOfFullDisk(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) { // or the disk ends before all is written
+	inBubble(t, func(t bubble) { // on a slow machine, shutdown could otherwise time out first
 		dir := t.TempDir()
 		o := DiskOptions{Dir: dir, Limit: 1 << 20, Largest: 64 << 10}
 		r := startDisk(t, o)
@@ -139,7 +139,8 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 		}
 		r.stop()
 		full := dirSize(t, dir)
-		o.Policy, o.Log, o.New, o.Hash, o.Gone = "lru", proxytest.Logger(t), newTestRecord, xxhash.Sum64String, func(Record, int) {}
+		o.Policy, o.Log, o.New, o.Hash, o.Gone = "lru", proxytest.Logger(t), newTestRecord, xxhash.Sum64String,
+			func(Record, int) {}
 		d, err := OpenDisk(o)
 		if err != nil {
 			t.Fatal(err)
@@ -150,7 +151,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			d.Run(ctx, func(Record, int) { //nolint:errcheck // has none
+			d.Run(ctx, func(Record, int) { //nolint:errcheck // only fails to close the lock file
 				if got := dirSize(t, dir); got > full {
 					t.Errorf("files take %d while the folder is read, the limit is %d", got, o.Limit)
 				}
@@ -167,7 +168,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 	})
 }
 
-// Run may be told to end at any moment.
+// Run can be canceled at any point of the scan.
 func TestDiskScanCancelled(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -177,7 +178,10 @@ func TestDiskScanCancelled(t *testing.T) {
 	}
 	r.stop()
 	for stopAt := range 5 {
-		d, err := OpenDisk(DiskOptions{Dir: dir, Limit: 50 * 2 * diskBlock, Policy: "lru", Log: proxytest.Logger(t), New: newTestRecord, Hash: xxhash.Sum64String, Gone: func(Record, int) {}})
+		d, err := OpenDisk(DiskOptions{
+			Dir: dir, Limit: 50 * 2 * diskBlock, Policy: "lru", Log: proxytest.Logger(t), New: newTestRecord,
+			Hash: xxhash.Sum64String, Gone: func(Record, int) {},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,19 +6,19 @@ import (
 	"sync/atomic"
 )
 
-// A note is all that is kept in memory of an object that is on the disk only, and that nobody needs now. All
-// else stands in its files. It has no pointers, so that the garbage collector passes over it.
+// An objectStub is all that stays in memory of an idle object on disk; its metadata is in its files. It has no
+// pointers, so that the garbage collector need not scan it.
 type objectStub struct {
 	id       uint64
-	chunks   uint32 // those that are there: chunk 0 is the lowest bit
-	verified bool   // since the start, all of them
+	chunks   uint32 // bit n is set if chunk n is on disk
+	verified bool   // all checksums have been verified since startup
 }
 
-// noteChunks is how many chunks an object may have of which a note is kept. Longer ones need little memory for
-// what they are.
+// maxStubChunks is the most chunks that a stub can describe. Larger objects stay loaded; their metadata is small
+// relative to their size.
 const maxStubChunks = 32
 
-// numbers are those of the chunks.
+// numbers returns the numbers of the chunks on disk.
 func (n objectStub) numbers() []int {
 	numbers := make([]int, 0, bits.OnesCount32(n.chunks))
 	for left := n.chunks; left != 0; left &= left - 1 {
@@ -27,7 +27,7 @@ func (n objectStub) numbers() []int {
 	return numbers
 }
 
-// names are the files of the object.
+// names returns the names of the object's files.
 func (n objectStub) names() []chunkName {
 	names := make([]chunkName, 0, bits.OnesCount32(n.chunks))
 	for _, k := range n.numbers() {
@@ -36,23 +36,25 @@ func (n objectStub) names() []chunkName {
 	return names
 }
 
-// notes finds notes by what their objects' keys mean (hashOf).
+// A stubTable maps key hashes (DiskOptions.Hash) to the stubs of unloaded objects.
 type stubTable struct {
-	count  atomic.Int64 // of notes, those that are being read included
+	count  atomic.Int64 // including stubs that are being loaded
 	shards [256]stubShard
 }
 
 type stubShard struct {
 	mu      sync.Mutex
 	first   map[uint64]objectStub
-	others  map[uint64][]objectStub  // the others of a hash: variants, and what is written in several ways
-	loading map[uint64]chan struct{} // hashes whose notes are being read; closed when they have been
+	others  map[uint64][]objectStub  // further stubs with the same hash: variants and other spellings
+	loading map[uint64]chan struct{} // closed when the hash's stubs have been loaded
 }
 
 func newStubTable() *stubTable {
 	ns := &stubTable{}
 	for i := range ns.shards {
-		ns.shards[i] = stubShard{first: map[uint64]objectStub{}, others: map[uint64][]objectStub{}, loading: map[uint64]chan struct{}{}}
+		ns.shards[i] = stubShard{
+			first: map[uint64]objectStub{}, others: map[uint64][]objectStub{}, loading: map[uint64]chan struct{}{},
+		}
 	}
 	return ns
 }
@@ -71,8 +73,9 @@ func (ns *stubTable) add(hash uint64, n objectStub) {
 	s.first[hash] = n
 }
 
-// take takes out all notes of a hash for the caller, who calls done when the objects can be found. Without
-// notes, done is nil, and busy is for waiting until somebody else has read them, nil if nobody does.
+// take removes and returns the stubs of a hash. The caller must call done once their objects are loaded. If another
+// goroutine is already loading them, take returns only busy, a channel to wait on. If there are none, all results are
+// nil.
 func (ns *stubTable) take(hash uint64) (all []objectStub, done func(), busy <-chan struct{}) {
 	s := ns.shard(hash)
 	s.mu.Lock()
@@ -98,7 +101,7 @@ func (ns *stubTable) take(hash uint64) (all []objectStub, done func(), busy <-ch
 	}, nil
 }
 
-// has reports whether there are notes of a hash, or they are being read.
+// has reports whether a hash has stubs, including ones that are being loaded.
 func (ns *stubTable) has(hash uint64) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
@@ -107,7 +110,7 @@ func (ns *stubTable) has(hash uint64) bool {
 	return ok || s.loading[hash] != nil
 }
 
-// drop takes out the note of an object if this chunk is all it has.
+// drop removes a stub if it is the only one of its hash and c is its only chunk. It reports whether it did.
 func (ns *stubTable) drop(hash uint64, c chunkName) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
@@ -120,7 +123,7 @@ func (ns *stubTable) drop(hash uint64, c chunkName) bool {
 	return true
 }
 
-// list returns the notes of one shard.
+// list returns a copy of the shard's stubs.
 func (s *stubShard) list() (all []objectStub) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// A diskObject is what the disk knows of an object of which it has chunks. disk.mu guards it.
+// A diskObject is a loaded object that has chunks on disk. It is guarded by Disk.mu.
 type diskObject struct {
-	meta     Record // the newest
+	meta     Record // the current metadata
 	revision uint32 // of meta
-	current  int    // how many files have it
-	stale    bool   // it is in disk.stale
+	current  int    // number of files that hold this revision
+	stale    bool   // queued in diskWork.stale
 	files    []*diskFile
 }
 
-// A diskFile is a chunk that is on the disk, or is to be written. disk.mu guards what may change.
+// A diskFile is a chunk that is on disk or queued for writing. Its mutable fields are guarded by Disk.mu.
 //
-// Who sets busy has it to himself, and lets go by release: he alone writes, replaces
-// or removes the file, also if it is to die meanwhile. It stays in the table until the file
-// is gone, so that no two files of a name ever meet.
+// The goroutine that sets busy owns the file until it calls release. Only the owner writes, replaces or deletes it,
+// even if it is evicted meanwhile. The entry stays in the table until the file is deleted, so that two files never have
+// the same name.
 type diskFile struct {
 	object *diskObject
 	id     uint64
@@ -29,29 +29,29 @@ type diskFile struct {
 	length int64  // of the body
 	sum    uint64 // of the body
 
-	revision   uint32 // of the meta in the file
-	bodyOffset int64  // where the body begins; see openFile
-	weight     int64  // bytes on the disk; 0 while there is no file
-	stored     bool   // it can be read
-	verified   bool   // since the start
+	revision   uint32 // of the metadata in the file
+	bodyOffset int64  // readers must not rely on it; see openFile
+	weight     int64  // bytes on disk; 0 while there is no file
+	stored     bool   // the file can be read
+	verified   bool   // the checksum has been verified since startup
 	busy       bool
 	removing   bool
-	notifyGone bool // Gone is to be told
+	notifyGone bool // call Gone after deleting it
 }
 
 func (f *diskFile) name() chunkName { return chunkName{f.id, f.n} }
 
 func (f *diskFile) key() uint64 { return f.name().key() }
 
-// live is whether the file is there and will be.
+// isLive reports whether the file is stored and not being removed.
 func (f *diskFile) isLive() bool { return f.stored && !f.removing }
 
-// search returns where the file of a chunk is, or would be.
+// search returns the index in o.files at which chunk n is or would be.
 func (o *diskObject) search(n int) (int, bool) {
 	return slices.BinarySearchFunc(o.files, n, func(f *diskFile, n int) int { return f.n - n })
 }
 
-// chosen returns the files of these chunks, all if there are none.
+// selectFiles returns the files of the given chunks, or all files if n is empty.
 func (o *diskObject) selectFiles(n []int) []*diskFile {
 	if len(n) == 0 {
 		return slices.Clone(o.files)
@@ -65,7 +65,7 @@ func (o *diskObject) selectFiles(n []int) []*diskFile {
 	return files
 }
 
-// find returns the file of a chunk, nil if there is none. mu is held.
+// find returns the file of a chunk, or nil. mu must be held.
 func (d *Disk) find(id uint64, n int) *diskFile {
 	o := d.files.objects[id]
 	if o == nil {
@@ -78,7 +78,8 @@ func (d *Disk) find(id uint64, n int) *diskFile {
 	return o.files[i]
 }
 
-// lookup returns the file of a chunk that can be read. verified asks for one that need not be verified any more.
+// lookup returns the readable file of a chunk. If verified is set, it fails for a file whose checksum has not been
+// checked.
 func (d *Disk) lookup(id uint64, n int, verified bool) (*diskFile, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,7 +99,7 @@ func (d *Disk) markVerified(f *diskFile) {
 	f.verified = true
 }
 
-// admit puts a new, busy file for a piece into the table. mu is held.
+// addFile adds a busy file for p to the table. mu must be held.
 func (d *Disk) addFile(p diskChunk) *diskFile {
 	id := p.Meta.Stored().ID
 	o := d.files.objects[id]
@@ -121,13 +122,12 @@ func (o *diskObject) insert(f *diskFile) *diskFile {
 	return f
 }
 
-// newer is whether a piece came with a meta that update was not told of, but should
-// have been.
+// isNewer reports whether a is more recent than b. A chunk can carry metadata that Update has not seen.
 func isNewer(a, b *Meta) bool {
 	return a.Answered.After(b.Answered) || a.Answered.Equal(b.Answered) && a.Size >= 0 && b.Size < 0
 }
 
-// renewed gives an object another meta. mu is held.
+// setMeta replaces an object's metadata, and schedules writing it. mu must be held.
 func (d *Disk) setMeta(o *diskObject, m Record) {
 	if o.meta != m {
 		o.meta = m
@@ -137,7 +137,7 @@ func (d *Disk) setMeta(o *diskObject, m Record) {
 	}
 }
 
-// settle sees to it that a file of the object has the newest meta. mu is held.
+// scheduleUpdate queues a metadata update if none of the object's files has the current revision. mu must be held.
 func (d *Disk) scheduleUpdate(o *diskObject) {
 	if o.current == 0 && !o.stale && o.firstIdleFile() != nil {
 		o.stale = true
@@ -146,7 +146,7 @@ func (d *Disk) scheduleUpdate(o *diskObject) {
 	}
 }
 
-// lowest returns the first file that can be changed.
+// firstIdleFile returns the first live file that is not busy, or nil.
 func (o *diskObject) firstIdleFile() *diskFile {
 	for _, f := range o.files {
 		if f.isLive() && !f.busy {
@@ -156,7 +156,8 @@ func (o *diskObject) firstIdleFile() *diskFile {
 	return nil
 }
 
-// born says that a file is there now, unless it was to die meanwhile. mu is held.
+// markStored makes a newly written file readable. It returns false if the file was removed during the write. mu must be
+// held.
 func (d *Disk) markStored(f *diskFile) bool {
 	if f.removing {
 		return false
@@ -168,7 +169,8 @@ func (d *Disk) markStored(f *diskFile) bool {
 	return true
 }
 
-// kill ends the life of a file; whether it is the caller who has to remove it is returned. mu is held.
+// markRemoving marks a file for deletion, and reports whether the caller must delete it. If the file is busy, release
+// does that. mu must be held.
 func (d *Disk) markRemoving(f *diskFile, report bool) (owned bool) {
 	if f.removing {
 		return false
@@ -182,7 +184,7 @@ func (d *Disk) markRemoving(f *diskFile, report bool) (owned bool) {
 	return !f.busy
 }
 
-// doom lets a file be removed by a writer, soon. mu is held.
+// scheduleRemoval queues a file for deletion by a writer. mu must be held.
 func (d *Disk) scheduleRemoval(f *diskFile, report bool) {
 	if d.markRemoving(f, report) {
 		d.index.remove(f.key())
@@ -190,7 +192,7 @@ func (d *Disk) scheduleRemoval(f *diskFile, report bool) {
 	}
 }
 
-// release ends what a busy file was busy for.
+// release clears a file's busy flag, and deletes the file if it was marked for deletion meanwhile.
 func (d *Disk) release(f *diskFile) {
 	var dying bool
 	d.locked(func() {
@@ -205,7 +207,7 @@ func (d *Disk) release(f *diskFile) {
 	}
 }
 
-// forget takes a file out of the table. mu is held.
+// dropFile removes a deleted file from the table. mu must be held.
 func (d *Disk) dropFile(f *diskFile) {
 	o := f.object
 	if i, ok := o.search(f.n); ok {
@@ -218,8 +220,8 @@ func (d *Disk) dropFile(f *diskFile) {
 	d.changed.Broadcast()
 }
 
-// bury removes the file of one that is dying and that nobody else will. If the
-// disk does not let it, it is tried again after the pause.
+// removeFile deletes a file that the caller has marked for deletion. On failure, it pauses writes and queues the file
+// again.
 func (d *Disk) removeFile(f *diskFile) {
 	var err error
 	if f.weight > 0 {
@@ -244,7 +246,7 @@ func (d *Disk) removeFile(f *diskFile) {
 	}
 }
 
-// unlink removes a file, if it is one and there.
+// unlink deletes a regular file. It succeeds if there is none, and does nothing once the Disk is closed.
 func (d *Disk) unlink(name string) error {
 	if d.closed.Load() {
 		return nil
@@ -253,19 +255,20 @@ func (d *Disk) unlink(name string) error {
 	if err == nil {
 		return nil
 	}
-	if info, staterr := os.Lstat(name); errors.Is(staterr, fs.ErrNotExist) || staterr == nil && !info.Mode().IsRegular() {
+	if info, staterr := os.Lstat(name); errors.Is(staterr, fs.ErrNotExist) ||
+		staterr == nil && !info.Mode().IsRegular() {
 		return nil
 	}
 	return err
 }
 
-// pause counts a failure and stops writing for a while.
+// pause counts an error and suspends writes for the backoff time.
 func (d *Disk) pause(err error) {
 	time.AfterFunc(d.backoff.pause(err), d.wake)
 	d.wake()
 }
 
-// wake lets everybody look again.
+// wake wakes the goroutines that wait on d.changed.
 func (d *Disk) wake() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

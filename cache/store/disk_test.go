@@ -36,7 +36,8 @@ func TestDiskRoundTrip(t *testing.T) {
 	if got := len(r.names()); got != len(bodies) {
 		t.Errorf("found %d chunks after the restart, want %d: %v", got, len(bodies), r.names())
 	}
-	if got := r.found[chunkName{m.ID, 2}]; got == nil || got.Key != m.Key || !got.Answered.Equal(m.Answered) || got.Header.Get("Etag") != m.Header.Get("Etag") {
+	if got := r.found[chunkName{m.ID, 2}]; got == nil || got.Key != m.Key || !got.Answered.Equal(m.Answered) ||
+		got.Header.Get("Etag") != m.Header.Get("Etag") {
 		t.Errorf("found %+v, want %+v", got, m)
 	}
 	for n, b := range bodies {
@@ -87,7 +88,7 @@ func TestDiskRemove(t *testing.T) {
 	r.mustOpen(m.ID, 1, []byte("again"))
 }
 
-// What is removed while it is being written must not be there afterwards.
+// A chunk that is removed during its write does not stay on disk.
 func TestDiskRemoveWhileWritten(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -115,8 +116,11 @@ func TestDiskRemoveWhileWritten(t *testing.T) {
 
 func TestDiskQueueFull(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) { // or the disk ends before all is written
-		d, err := OpenDisk(DiskOptions{Dir: t.TempDir(), Limit: 1 << 30, Policy: "lru", Log: proxytest.Logger(t), New: newTestRecord, Hash: xxhash.Sum64String, Gone: func(Record, int) {}})
+	inBubble(t, func(t bubble) { // on a slow machine, shutdown could otherwise time out first
+		d, err := OpenDisk(DiskOptions{
+			Dir: t.TempDir(), Limit: 1 << 30, Policy: "lru", Log: proxytest.Logger(t), New: newTestRecord,
+			Hash: xxhash.Sum64String, Gone: func(Record, int) {},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +139,7 @@ func TestDiskQueueFull(t *testing.T) {
 		if no.Load() != 6 {
 			t.Errorf("of 70 MiB %d are refused before run, want 6", no.Load())
 		}
-		d.put(diskChunk{diskMetaOf(9), 3, body}, done) // is in the queue
+		d.put(diskChunk{diskMetaOf(9), 3, body}, done) // already queued
 		if no.Load() != 7 {
 			t.Error("a chunk that is queued was queued again")
 		}
@@ -174,7 +178,8 @@ func TestDiskDirectoryIsAFile(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenDisk(DiskOptions{Dir: file, Limit: 1 << 20, Policy: "lru"}); err == nil || !strings.Contains(err.Error(), file) {
+	if _, err := OpenDisk(DiskOptions{Dir: file, Limit: 1 << 20, Policy: "lru"}); err == nil ||
+		!strings.Contains(err.Error(), file) {
 		t.Errorf("open a file as a folder: %v", err)
 	}
 }

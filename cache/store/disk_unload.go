@@ -8,26 +8,26 @@ import (
 	"weir/proxy"
 )
 
-// Of most objects on the disk nothing is in memory but a note and their places in the index. They are lulled
-// when nobody needs them, and roused when somebody asks: then their files say again what they are.
+// For most objects on disk, memory holds only a stub and the entries in the eviction index. An idle object is unloaded
+// to a stub, and loaded again from its file headers when it is requested.
 
-// Known is how many objects are known whole.
+// NumLoaded returns the number of objects whose metadata is in memory.
 func (d *Disk) NumLoaded() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.files.objects)
 }
 
-// Noted is how many objects there are of which only a note is kept.
+// NumStubs returns the number of unloaded objects.
 func (d *Disk) NumStubs() int { return int(d.stubs.count.Load()) }
 
-// Sleeps reports whether there is a note of a key.
+// HasStub reports whether key has an unloaded object.
 func (d *Disk) HasStub(key string) bool { return d.NumStubs() > 0 && d.stubs.has(d.o.Hash(key)) }
 
-// Scanned is closed when the folder has been read.
+// Scanned returns a channel that is closed when the startup scan is complete.
 func (d *Disk) Scanned() <-chan struct{} { return d.scanned }
 
-// HasRead reports whether the folder has been read.
+// IsScanned reports whether the startup scan is complete.
 func (d *Disk) IsScanned() bool {
 	select {
 	case <-d.scanned:
@@ -37,11 +37,11 @@ func (d *Disk) IsScanned() bool {
 	}
 }
 
-// Crowded reports whether more objects are known whole than there are to be.
+// ShouldUnload reports whether more objects are loaded than DiskOptions.Known allows.
 func (d *Disk) ShouldUnload() bool { return d.o.Known > 0 && d.NumLoaded() > d.o.Known }
 
-// Lull keeps a note of an object, and forgets all else. It is false if m is not what stands on the disk, or
-// something is being done to its files.
+// Unload replaces an object with a stub. It returns false if m has not been written to disk yet, or a file of the
+// object is busy.
 func (d *Disk) Unload(m Record) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -49,7 +49,8 @@ func (d *Disk) Unload(m Record) bool {
 	return o != nil && o.meta == m && d.replaceWithStub(o, false)
 }
 
-// reduce puts a note in the place of an object, if all its files are there, and busy or not. mu is held.
+// replaceWithStub replaces o with a stub if its metadata is on disk, and all its files are stored and have the given
+// busy state. mu must be held.
 func (d *Disk) replaceWithStub(o *diskObject, busy bool) bool {
 	if o.stale || o.current == 0 {
 		return false
@@ -68,8 +69,8 @@ func (d *Disk) replaceWithStub(o *diskObject, busy bool) bool {
 	return true
 }
 
-// Rouse has found told of all objects whose keys mean the same as this one, if there are notes of any. It reads their
-// files.
+// LoadStubs loads the unloaded objects whose keys have the same hash as key, and calls Run's found for their chunks. It
+// reads their files, and reports whether there were any.
 func (d *Disk) LoadStubs(key string) (any bool) {
 	if d.NumStubs() == 0 {
 		return false
@@ -91,7 +92,7 @@ func (d *Disk) LoadStubs(key string) (any bool) {
 	return true
 }
 
-// recall makes an object known again. What cannot be read now stays a note.
+// loadStub loads one object from its file headers. After a transient read error it keeps the stub.
 func (d *Disk) loadStub(hash uint64, n objectStub, buf []byte) {
 	later := false
 	o := d.readObject(n.names(), buf, func(c chunkName, size int64, err error) {
@@ -118,7 +119,8 @@ func (d *Disk) loadStub(hash uint64, n objectStub, buf []byte) {
 	d.announce(files)
 }
 
-// A fileRef is what the index knows of a file, without pointers.
+// A fileRef identifies a file in the eviction index. It has no pointers, so that the garbage collector need not scan
+// it.
 type fileRef struct {
 	id        uint64
 	n, blocks uint32
@@ -130,7 +132,7 @@ func (f *diskFile) ref(weight int64) fileRef {
 
 func (s fileRef) name() chunkName { return chunkName{s.id, int(s.n)} }
 
-// erase removes a file of which there was only a note.
+// removeStubFile deletes a file of an unloaded object.
 func (d *Disk) removeStubFile(c chunkName, size int64) {
 	if s, ok := d.index.remove(c.key()); ok {
 		size = int64(s.blocks) * diskBlock
@@ -142,14 +144,15 @@ func (d *Disk) removeStubFile(c chunkName, size int64) {
 	d.changed.Broadcast()
 }
 
-// condemned returns a file that is to go. It is nil if there was only a note of it: then it has gone.
+// resolveEvicted returns the file that an evicted index entry refers to, loading its object if necessary. If the file
+// is all that an unloaded object has, it deletes the file itself and returns nil.
 func (d *Disk) resolveEvicted(s fileRef) *diskFile {
 	c := s.name()
 	if f := d.findLocked(c); f != nil {
 		return f
 	}
 	_, m, err := d.readRecord(c, make([]byte, diskBlock))
-	if err == nil && !d.stubs.drop(d.o.Hash(m.Stored().Key), c) { // its object may have other chunks
+	if err == nil && !d.stubs.drop(d.o.Hash(m.Stored().Key), c) { // the object may have other chunks
 		d.LoadStubs(m.Stored().Key)
 		if f := d.findLocked(c); f != nil {
 			return f
@@ -165,7 +168,7 @@ func (d *Disk) findLocked(c chunkName) *diskFile {
 	return d.find(c.id, c.n)
 }
 
-// tell reads what a file says of its object.
+// readRecord reads the header and the metadata of a chunk's file.
 func (d *Disk) readRecord(c chunkName, buf []byte) (h fileHeader, m Record, err error) {
 	if h, _, err = d.readFileHeader(c, buf); err == nil {
 		m, err = decode(h.meta, d.o.New())
@@ -173,8 +176,9 @@ func (d *Disk) readRecord(c chunkName, buf []byte) (h fileHeader, m Record, err 
 	return h, m, err
 }
 
-// EachAsleep calls f with what the files say of each object of which there is a note, and with the numbers of its chunks,
-// until it returns false. It reports whether it has come to all of them. With rests it works a fifth of the time only, for the sake of others.
+// EachStub calls f with the metadata and the chunk numbers of each unloaded object, until f returns false. It reads one
+// file per object, and reports whether it visited all of them. With throttle, it sleeps 80% of the time, to leave the
+// disk to viewers.
 func (d *Disk) EachStub(ctx context.Context, throttle bool, f func(m Record, chunks []int) bool) (all bool) {
 	all = true
 	buf := make([]byte, diskBlock)

@@ -6,13 +6,13 @@ import (
 )
 
 var (
-	errUnwritable = errors.New("no room for what is known of an object") // now or later
+	errUnwritable = errors.New("no room for what is known of an object") // permanent, unlike errRetryLater
 	errRetryLater = errors.New("not now")
 )
 
-// renew writes an object's newest meta into its first file. buf is as in serve. Where that is not
-// possible the file goes, and it is the next one's turn: what is left would be an object as it
-// once was.
+// updateMeta writes an object's current metadata into its first idle file. If that is impossible, it removes the file
+// and the next one is tried, so that outdated metadata cannot survive a restart. buf is scratch space, and is returned
+// for reuse.
 func (d *Disk) updateMeta(o *diskObject, buf []byte) []byte {
 	f := d.pickForUpdate(o)
 	if f == nil {
@@ -39,11 +39,12 @@ func (d *Disk) updateMeta(o *diskObject, buf []byte) []byte {
 	default:
 		d.pause(err)
 	}
-	d.release(f) // if it is still as it was, it is the object's turn again after the pause
+	d.release(f) // reschedules the update if it is still needed
 	return buf
 }
 
-// pick returns the file to write an object's meta into, busy; nil if there is none, or no need.
+// pickForUpdate returns the file that should receive the object's metadata, marked busy. It returns nil if there is
+// none or no update is needed.
 func (d *Disk) pickForUpdate(o *diskObject) *diskFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -58,7 +59,7 @@ func (d *Disk) pickForUpdate(o *diskObject) *diskFile {
 	return f
 }
 
-// rewritten says that a file has another head now.
+// markRewritten records that f now has the header h.
 func (d *Disk) markRewritten(f *diskFile, h *fileHeader) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -68,8 +69,8 @@ func (d *Disk) markRewritten(f *diskFile, h *fileHeader) {
 	}
 }
 
-// rewrite gives a file another head: in place if one block holds it, which no dying process
-// leaves half written; else in a new file.
+// rewrite replaces a file's header. A single block is overwritten in place, because a process crash cannot tear it. A
+// longer header needs a new file.
 func (d *Disk) rewrite(f *diskFile, h *fileHeader, head []byte) error {
 	if len(head) > diskBlock || f.bodyOffset != diskBlock {
 		return d.replaceFile(f, h, head)
@@ -82,14 +83,15 @@ func (d *Disk) rewrite(f *diskFile, h *fileHeader, head []byte) error {
 	return errors.Join(err, file.Close())
 }
 
-// move writes a file with another head in the place of the one that is there. Both are there for a moment.
+// replaceFile copies f to a new file with another header, and renames that over f. Both briefly count against the
+// limit.
 func (d *Disk) replaceFile(f *diskFile, h *fileHeader, head []byte) error {
 	body := make([]byte, f.length)
 	if err := d.readFile(f, body); err != nil {
 		return err
 	}
 	old := f.weight
-	defer func() { d.makeRoom(f, f.weight) }() // one of them only
+	defer func() { d.makeRoom(f, f.weight) }() // charge for one file again
 	if d.makeRoom(f, old+h.size()) > 1 {
 		return errUnwritable
 	}
@@ -104,8 +106,8 @@ func (d *Disk) replaceFile(f *diskFile, h *fileHeader, head []byte) error {
 	return nil
 }
 
-// whyNot tells whether it is worth trying again what reserve has refused. It is not when the end
-// has come before the folder was read.
+// reserveError returns errRetryLater if a failed reserve was caused by a pause, an abort or the removal of f, and
+// errUnwritable otherwise.
 func (d *Disk) reserveError(f *diskFile) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

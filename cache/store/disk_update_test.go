@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// changedMeta is a meta with a mark and a header of about size bytes.
+// changedMeta returns a copy of m with an X-Mark header and about size bytes of padding.
 func changedMeta(m *testRecord, tag string, size int) *testRecord {
 	c := *m
 	c.Header = http.Header{"X-Mark": {tag}, "X-Long": {strings.Repeat("x", size)}}
 	return &c
 }
 
-// settled waits until the newest meta of an object is on the disk.
+// waitForMeta waits until an object's current metadata is on disk.
 func (r *testDisk) waitForMeta(id uint64) {
 	r.t.Helper()
 	r.eventually("the meta is written", func() bool {
@@ -27,7 +27,7 @@ func (r *testDisk) waitForMeta(id uint64) {
 	})
 }
 
-// marks checks that after a restart all chunks of an object are found with the mark.
+// expectMarkAfterRestart restarts the disk, and checks the number of chunks and the X-Mark in the object's metadata.
 func expectMarkAfterRestart(t *testing.T, dir string, id uint64, chunks int, tag string) *testDisk {
 	t.Helper()
 	r := startDisk(t, DiskOptions{Dir: dir})
@@ -79,7 +79,7 @@ func TestDiskUpdate(t *testing.T) {
 	f(50_000)
 }
 
-// An update also reaches the disk when what had it goes.
+// When the file that holds an update is removed, the update is written to another file.
 func TestDiskUpdateSurvivesItsFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -98,7 +98,7 @@ func TestDiskUpdateSurvivesItsFile(t *testing.T) {
 	expectMarkAfterRestart(t, dir, m.ID, 1, "new")
 }
 
-// A chunk that comes later has the meta of the last update, unless its own is newer.
+// A chunk written after an update gets the updated metadata, unless its own is newer.
 func TestDiskUpdateThenPut(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -130,7 +130,7 @@ func TestDiskUpdateThenPut(t *testing.T) {
 	expectMarkAfterRestart(t, dir, m.ID, 3, "whole")
 }
 
-// Of many updates only the newest is written.
+// Of many queued updates, only the newest is written.
 func TestDiskUpdatesCoalesce(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -166,7 +166,7 @@ func TestDiskUpdatesCoalesce(t *testing.T) {
 	expectMarkAfterRestart(t, dir, m.ID, 1+diskWriters, "this")
 }
 
-// A meta that no file can have must not leave the object as it once was.
+// If updated metadata is too large for a file, the object is removed instead of keeping its old metadata.
 func TestDiskUpdateImpossible(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -10,7 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// writer does what there is to do, until run is to end and nothing is left.
+// runWriter runs jobs until the Disk is closing and its queue is empty.
 func (d *Disk) runWriter() {
 	var buf []byte // reused for file headers
 	for {
@@ -34,8 +34,8 @@ func (d *Disk) runWriter() {
 	}
 }
 
-// next waits for something to do: a file to remove, an object without a file that has the newest meta, or
-// a chunk to write.
+// nextJob waits for a job, and returns one of a file to delete, an object whose metadata to update, or a chunk to
+// write, in that order of priority. All results are nil at shutdown.
 func (d *Disk) nextJob() (*diskFile, *diskObject, *diskWrite) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -56,7 +56,7 @@ func (d *Disk) nextJob() (*diskFile, *diskObject, *diskWrite) {
 	}
 }
 
-// diskPop takes the first of a list that is not empty.
+// popFront removes and returns the first element of a non-empty list.
 func popFront[T any](list *[]*T) *T {
 	first := (*list)[0]
 	(*list)[0] = nil
@@ -64,7 +64,8 @@ func popFront[T any](list *[]*T) *T {
 	return first
 }
 
-// serve does what put was asked for. buf is used for the head and returned, perhaps longer.
+// handleWrite writes a queued chunk and calls its callback. buf is scratch space for the header, and is returned for
+// reuse.
 func (d *Disk) handleWrite(w *diskWrite, buf []byte) []byte {
 	defer d.release(w.f) // after done, so that Gone follows done if the file was evicted meanwhile
 	ok := false
@@ -82,7 +83,7 @@ func (d *Disk) handleWrite(w *diskWrite, buf []byte) []byte {
 	return buf
 }
 
-// store makes the file of a chunk, after making room for it.
+// writeChunk makes room for a chunk and creates its file.
 func (d *Disk) writeChunk(f *diskFile, body, buf []byte) ([]byte, bool) {
 	h, buf, err := d.buildHeader(f, xxhash.Sum64(body), buf)
 	if err != nil {
@@ -107,7 +108,7 @@ func (d *Disk) writeChunk(f *diskFile, body, buf []byte) ([]byte, bool) {
 	return buf, d.markStored(f)
 }
 
-// head makes the head of a file with the newest meta, in buf, with the zeros behind it.
+// buildHeader encodes a file header with the object's current metadata into buf, including the padding.
 func (d *Disk) buildHeader(f *diskFile, sum uint64, buf []byte) (fileHeader, []byte, error) {
 	d.mu.Lock()
 	m, revision := f.object.meta, f.object.revision
@@ -116,7 +117,10 @@ func (d *Disk) buildHeader(f *diskFile, sum uint64, buf []byte) (fileHeader, []b
 	if err != nil {
 		return fileHeader{}, buf, err
 	}
-	h := fileHeader{id: f.id, n: f.n, revision: revision, length: f.length, sum: sum, meta: b, bodyOffset: diskBlocks(fixedHeaderSize + int64(len(b)))}
+	h := fileHeader{
+		id: f.id, n: f.n, revision: revision, length: f.length, sum: sum, meta: b,
+		bodyOffset: diskBlocks(fixedHeaderSize + int64(len(b))),
+	}
 	buf = h.append(buf[:0])
 	n := len(buf)
 	buf = slices.Grow(buf, int(h.bodyOffset)-n)[:h.bodyOffset]
@@ -124,12 +128,14 @@ func (d *Disk) buildHeader(f *diskFile, sum uint64, buf []byte) (fileHeader, []b
 	return h, buf, nil
 }
 
-// await waits until the folder is read, if it may be full: only then it is known what may go.
+// waitForScan blocks until the startup scan ends if the file may not fit, because only then are the eviction candidates
+// known. It returns false if the file cannot be written.
 func (d *Disk) waitForScan(f *diskFile, weight int64) bool {
 	full := d.shortfall(weight) > 0
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for !d.isBlocked() && !f.removing && d.files.unscanned > 0 && (full || d.files.bytes+d.files.unscanned+weight > d.o.Limit) {
+	for !d.isBlocked() && !f.removing && d.files.unscanned > 0 &&
+		(full || d.files.bytes+d.files.unscanned+weight > d.o.Limit) {
 		if d.work.closing {
 			return false
 		}
@@ -138,12 +144,11 @@ func (d *Disk) waitForScan(f *diskFile, weight int64) bool {
 	return !d.isBlocked() && !f.removing
 }
 
-// stuck is whether nothing can be written now. mu is held.
+// isBlocked reports whether writes are paused or aborted. mu must be held.
 func (d *Disk) isBlocked() bool { return d.work.aborted || d.backoff.isPaused() }
 
-// makeRoom puts a file into the index, or changes its weight there, and removes what must go for
-// it. It returns how often the index gave back the file itself: once if it was there, and once if it
-// is too large.
+// makeRoom adds f to the eviction index or changes its weight, and deletes the files evicted for it. It returns how
+// often the index returned f itself: once if f was already indexed, plus once if it is too large.
 func (d *Disk) makeRoom(f *diskFile, weight int64) (self int) {
 	evicted := d.index.add(f.key(), weight, f.ref(weight))
 	others := slices.DeleteFunc(evicted, func(g fileRef) bool { return g.name() == f.name() })
@@ -151,8 +156,8 @@ func (d *Disk) makeRoom(f *diskFile, weight int64) (self int) {
 	return len(evicted) - len(others)
 }
 
-// reserve waits until the files that must go are gone. They are not if the disk fails, or
-// while the folder has not been read and may be full.
+// reserve waits until pending deletions have freed enough space, and charges weight to f. It returns false if f is
+// being removed, writes are blocked, or the Disk closes before the scan has ended.
 func (d *Disk) reserve(f *diskFile, weight int64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -174,7 +179,7 @@ func (d *Disk) reserve(f *diskFile, weight int64) bool {
 	return true
 }
 
-// unreserve gives room back.
+// unreserve undoes reserve.
 func (d *Disk) unreserve(f *diskFile, weight int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -183,7 +188,7 @@ func (d *Disk) unreserve(f *diskFile, weight int64) {
 	d.changed.Broadcast()
 }
 
-// create writes a file beside and renames it.
+// create writes a cache file under a temporary name and renames it.
 func (d *Disk) create(h *fileHeader, head, body []byte) error {
 	name := d.path(chunkName{h.id, h.n})
 	temp := d.tempName(name)
@@ -196,7 +201,7 @@ func (d *Disk) create(h *fileHeader, head, body []byte) error {
 		err = d.fs.rename(temp, name)
 	}
 	if err != nil {
-		d.fs.remove(temp) //nolint:errcheck // the next start does
+		d.fs.remove(temp) //nolint:errcheck // otherwise the next startup removes it
 		return err
 	}
 	d.backoff.reset()
@@ -214,14 +219,14 @@ func writeFile(f *os.File, h *fileHeader, head, body []byte) error {
 	return err
 }
 
-// createIn creates a file, and its folder if there is none.
+// createWithDir creates a file, and its directory if that is missing.
 func (d *Disk) createWithDir(name string) (*os.File, error) {
 	f, err := d.fs.create(name)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return f, err
 	}
 	err = os.Mkdir(filepath.Dir(name), 0o700)
-	if errors.Is(err, fs.ErrNotExist) { // somebody has removed all of it, the lock, too
+	if errors.Is(err, fs.ErrNotExist) { // the whole cache directory was deleted, including the lock file
 		err = d.lockDir()
 		if err == nil {
 			err = os.Mkdir(filepath.Dir(name), 0o700)
@@ -233,7 +238,7 @@ func (d *Disk) createWithDir(name string) (*os.File, error) {
 	return d.fs.create(name)
 }
 
-// buryNext deletes the first file of the removal queue. mu must be held, and is released meanwhile.
+// removeNext deletes the first file of the removal queue. mu must be held, and is released meanwhile.
 func (d *Disk) removeNext() {
 	f := popFront(&d.work.removals)
 	d.mu.Unlock()

@@ -9,36 +9,35 @@ import (
 	"time"
 )
 
-// A Body is bytes on their way into an object: all of it, or a slice. It outlives the viewer who caused it.
-// Readers do not slow it, but for objects so large that one far ahead would push everything else
-// out.
+// A Fill writes a response body, or one slice of it, into an Object. It outlives the request that started it. Readers
+// slow it down only if running ahead of them would evict too much else.
 type Fill struct {
 	From    int64
-	To      int64 // one behind its last byte; -1: the end, wherever it is
-	Partial bool  // not the whole object
+	To      int64 // exclusive; -1 for the end of the object
+	Partial bool  // the fill is a slice, not the whole object
 
 	o         *Object
-	pos       int64 // of the next byte; guarded by o.mu
-	published bool  // viewers may have had the beginning
+	pos       int64 // offset of the next byte; guarded by o.mu
+	published bool  // viewers may already have received the first bytes
 	began     time.Time
 
-	n       int            // the chunk that is being filled
-	c       *Chunk         // nil: not by this body
-	full    int            // its length when it is complete
-	discard []byte         // where bytes go that are there already
-	pending []pendingChunk // for the disk
+	n       int            // number of the current chunk
+	c       *Chunk         // the current chunk; nil if this fill is not writing it
+	full    int            // length of the current chunk when complete
+	discard []byte         // scratch buffer for bytes that the object already has
+	pending []pendingChunk // to be passed to the disk tier
 }
 
-// A ready is a chunk that is complete, held once more.
+// A pendingChunk is a complete chunk that stays pinned until it is passed to the disk tier.
 type pendingChunk struct {
 	n int
 	c *Chunk
 }
 
-// covers reports whether the body is going to bring a byte. o.mu is held.
+// covers reports whether the fill has yet to write the byte at off. o.mu must be held.
 func (b *Fill) covers(off int64) bool { return b.pos <= off && (b.To < 0 || off < b.To) }
 
-// Begin lets a body come into an object. It must be ended.
+// Begin attaches the fill to o. The caller must call End.
 func (b *Fill) Begin(o *Object) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -52,7 +51,8 @@ func (b *Fill) begin(o *Object) {
 	b.o.fills = append(b.o.fills, b)
 }
 
-// End takes it out again; what was left incomplete goes.
+// End detaches the fill and drops its incomplete chunk. An error invalidates the object, unless the missing bytes can
+// be fetched later as slices.
 func (b *Fill) End(err error) {
 	o := b.o
 	o.mu.Lock()
@@ -66,7 +66,7 @@ func (b *Fill) End(err error) {
 	switch {
 	case err == nil, errors.Is(err, ErrAbandoned), errors.Is(err, ErrNoMemory) && o.isSliced():
 	case !b.Partial, !o.meta().Sliced, errors.Is(err, ErrChanged):
-		o.invalidate() // its readers may still have slices fetched, if nothing has changed
+		o.invalidate() // current readers can still fetch slices, unless the object changed
 	}
 	if len(o.fills) == 0 {
 		o.readers.followers = nil
@@ -78,8 +78,7 @@ func (b *Fill) End(err error) {
 	o.freeIfUnused()
 }
 
-// letGo drops the hold on the current chunk, and the chunk if it is not
-// complete. o.mu is held.
+// releaseChunk unpins the current chunk, and removes it from the object if it is incomplete. o.mu must be held.
 func (b *Fill) releaseChunk() {
 	if b.c == nil {
 		return
@@ -91,7 +90,7 @@ func (b *Fill) releaseChunk() {
 	b.c = nil
 }
 
-// Run reads a body until its end, or until there is no more to be filled. ctx ends it.
+// Run copies body into the object until EOF, the end of the fill's range, an error or the cancellation of ctx.
 func (b *Fill) Run(ctx context.Context, body io.Reader) error {
 	for {
 		if done, err := b.pace(ctx); done || err != nil {
@@ -118,26 +117,27 @@ func (b *Fill) Run(ctx context.Context, body io.Reader) error {
 	}
 }
 
-// beyond is called when all that was wanted has come.
+// checkEOF finishes a fill that has received all expected bytes. For a whole object, it verifies that the body ends
+// here.
 func (b *Fill) checkEOF(body io.Reader) error {
 	if b.Partial {
 		return nil
 	}
-	// The size was known: what a transport of HTTP gives ends here.
+	// The size is known, so an HTTP body must return EOF now.
 	if k, err := body.Read(make([]byte, 1)); k > 0 || err != nil && err != io.EOF {
 		return fmt.Errorf("body is not of %d bytes as announced: %w", b.o.size(), ErrChanged)
 	}
 	return b.finish()
 }
 
-// Ready takes memory for what comes first. Without an error viewers may be shown the object.
+// Reserve allocates the first chunk. If it succeeds, the object may be published to viewers.
 func (b *Fill) Reserve(ctx context.Context) error {
 	_, err := b.buffer(ctx)
 	b.published = err == nil
 	return err
 }
 
-// place returns where the next bytes go; nothing if no more are wanted.
+// buffer returns the slice into which the next bytes are read. It is empty if the fill needs no more.
 func (b *Fill) buffer(ctx context.Context) ([]byte, error) {
 	o := b.o
 	m := o.meta()
@@ -155,7 +155,7 @@ func (b *Fill) buffer(ctx context.Context) ([]byte, error) {
 	case b.c != nil:
 		return b.c.AvailableBuffer(), nil
 	case b.Partial:
-		return nil, nil // somebody else has this, and what comes behind it
+		return nil, nil // the object already has this chunk, so the slice ends here
 	}
 	if b.discard == nil {
 		b.discard = make([]byte, 32<<10)
@@ -163,7 +163,7 @@ func (b *Fill) buffer(ctx context.Context) ([]byte, error) {
 	return b.discard[:min(len(b.discard), b.full-at)], nil
 }
 
-// enter begins chunk n, if nobody else has it.
+// beginChunk allocates chunk n, unless the object already has it.
 func (b *Fill) beginChunk(ctx context.Context, n int, m *Meta) error {
 	o := b.o
 	b.n, b.full = n, m.ChunkLen(n)
@@ -186,18 +186,19 @@ func (b *Fill) beginChunk(ctx context.Context, n int, m *Meta) error {
 	return nil
 }
 
-// room returns memory for the chunk that begins, and extra bytes of bookkeeping.
+// allocChunk allocates the current chunk, and charges extra bytes of overhead to it.
 func (b *Fill) allocChunk(ctx context.Context, extra int64) (*Chunk, error) {
 	if c := b.o.tiers.RAM.Alloc(b.full, extra, max(b.o.size(), b.pos), ctx.Done()); c != nil {
 		return c, nil
 	}
 	if b.o.isSliced() || !b.published {
-		return nil, ErrNoMemory // viewers can have it from the origin
+		return nil, ErrNoMemory // viewers can fall back to the origin
 	}
 	return b.reclaimChunk(ctx, extra)
 }
 
-// took accounts for k bytes that have come, and wakes who waits for them.
+// advance commits k bytes that were read into the buffer, and wakes the readers. The caller must pass the result to
+// Evict.
 func (b *Fill) advance(k int) (evicted []RAMEntry) {
 	o := b.o
 	o.tiers.Filled.Add(uint64(k))
@@ -214,13 +215,14 @@ func (b *Fill) advance(k int) (evicted []RAMEntry) {
 	return evicted
 }
 
-// complete hands the current chunk over. o.mu is held.
+// complete adds the current chunk to the eviction index and, if the object is durable, queues it for the disk. o.mu
+// must be held.
 func (b *Fill) complete() (evicted []RAMEntry) {
 	c := b.c
 	o := b.o
 	evicted = o.addComplete(b.n, c)
 	if o.tiers.Disk != nil && !o.invalid && b.n <= maxDiskChunk && o.info.Durable() {
-		b.pending = append(b.pending, pendingChunk{b.n, c}) // takes over the hold
+		b.pending = append(b.pending, pendingChunk{b.n, c}) // keeps the pin
 		o.tiers.Disk.backlog.unwritten.Add(1)
 	} else {
 		c.Unpin()
@@ -229,7 +231,7 @@ func (b *Fill) complete() (evicted []RAMEntry) {
 	return evicted
 }
 
-// finish is the end of a body: the size is known now, if it was not.
+// finish handles EOF. It checks the length of the body, or records it if it was unknown.
 func (b *Fill) finish() error {
 	o := b.o
 	m := o.meta()
@@ -245,9 +247,9 @@ func (b *Fill) finish() error {
 	}
 	o.info.Ended(b.pos)
 	if b.pos%m.Chunk == 0 && b.pos > 0 {
-		return nil // the last chunk was a full one
+		return nil // the last chunk was full and is already complete
 	}
-	if b.n < 0 || b.pos == 0 { // an empty body has a place in the index, too
+	if b.n < 0 || b.pos == 0 { // an empty body still needs a chunk, so that it can be evicted
 		b.n = -1
 		if err := b.beginChunk(context.Background(), 0, o.meta()); err != nil {
 			return err
@@ -268,7 +270,7 @@ func (b *Fill) completeLast() (evicted []RAMEntry) {
 	return b.complete()
 }
 
-// store hands complete chunks to the disk.
+// flushToDisk passes the pending chunks to the disk tier.
 func (b *Fill) flushToDisk() {
 	for _, r := range b.pending {
 		b.o.tiers.Disk.Write(b.o, r.n, r.c)
@@ -276,9 +278,8 @@ func (b *Fill) flushToDisk() {
 	b.pending = b.pending[:0]
 }
 
-// startSlice has chunk n fetched, and what follows it: at least to the end of
-// its slice, at most up to want or 8 slices, and not what is there already. It is
-// false if the cache has stopped. o.mu is held.
+// startSlice starts a fill from chunk n to the end of its slice, or further up to want, for at most 8 slices. The fill
+// stops before the next chunk that is already present. It returns false if the cache has stopped. o.mu must be held.
 func (o *Object) startSlice(n int, want int64) bool {
 	m := o.meta()
 	unit := o.tiers.Slice
@@ -298,7 +299,7 @@ func (o *Object) startSlice(n int, want int64) bool {
 	return true
 }
 
-// gap returns where the bytes end that are missing from chunk n on; to at most. mu is held.
+// gapEnd returns the offset of the first present chunk after chunk n, or to if that is smaller. mu must be held.
 func (o *Object) gapEnd(n int, to int64) int64 {
 	m := o.meta()
 	next, _ := o.search(n + 1)
@@ -310,7 +311,7 @@ func (o *Object) gapEnd(n int, to int64) int64 {
 	return to
 }
 
-// fetch has the object's home bring the slice.
+// fetch runs a slice fill with bytes from the backend.
 func (b *Fill) fetch(ctx context.Context) {
 	b.End(b.o.tiers.Home.ReadPart(ctx, b.o.info, b.From, b.To, b.Run))
 }

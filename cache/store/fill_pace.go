@@ -5,16 +5,15 @@ import (
 	"time"
 )
 
-// Grace is how long a body of a huge object goes on without anybody who reads it.
+// OrphanTimeout is how long a fill continues without readers if its object cannot be reused.
 const OrphanTimeout = 2 * time.Second
 
-// idleGrace is how long a body goes on without readers if nobody knows that it ever ends.
+// idleTimeout is how long a fill of unknown length continues without readers.
 const idleTimeout = 30 * time.Second
 
-// pace holds a body back that would push everything else out, or ends it if
-// nobody reads any more. What a huge object of unknown size has, it keeps only as
-// long as somebody reads it: it cannot be stored. Neither can one that nobody finds
-// any more, and it may never end.
+// pace blocks a fill that is too far ahead of its readers, and ends one that has none left. It applies to oversized
+// objects, to invalid ones of unknown size, and to sliced ones under memory pressure. An oversized object that is not
+// sliced cannot be stored, so it is invalidated and keeps only what its readers still need.
 func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	o := b.o
 	m := o.meta()
@@ -39,8 +38,8 @@ func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	return b.waitForReaders(ctx, m, oversized)
 }
 
-// awaitRoom waits until there is room ahead of who reads. Once nobody does, what is huge ends, and all
-// else is stored for others. o.mu is held.
+// waitForReaders blocks until the fill is less than maxLead ahead of its readers. Without readers, an oversized fill
+// ends and any other continues. o.mu must be held.
 func (b *Fill) waitForReaders(ctx context.Context, m *Meta, oversized bool) (done bool, err error) {
 	o := b.o
 	for {
@@ -56,7 +55,7 @@ func (b *Fill) waitForReaders(ctx context.Context, m *Meta, oversized bool) (don
 			o.dropBefore(first)
 		}
 		if !m.Sliced {
-			last = first // the slowest sets the pace: nothing can be fetched again
+			last = first // follow the slowest reader, because dropped bytes cannot be refetched
 		}
 		if b.pos-last < o.tiers.maxLead(m) {
 			return false, nil
@@ -67,8 +66,8 @@ func (b *Fill) waitForReaders(ctx context.Context, m *Meta, oversized bool) (don
 	}
 }
 
-// leaveBehind lets go of those who follow a broadcast from too far behind, if somebody keeps up with it:
-// their answers break off, and nobody else has to wait for them. o.mu is held.
+// dropSlowFollowers stops pacing a broadcast by readers that are too far behind, provided that another reader keeps up.
+// The responses of the slow readers are then aborted. o.mu must be held.
 func (b *Fill) dropSlowFollowers(m *Meta) {
 	if !b.o.info.Endless() || !b.isRealTime(time.Since(b.began)) {
 		return
@@ -84,8 +83,8 @@ func (b *Fill) dropSlowFollowers(m *Meta) {
 	}
 }
 
-// idle reports whether what comes is for nobody: there is no reader, and there
-// will be none, or the end of it is not in sight. o.mu is held.
+// isOrphaned reports whether the fill has had no readers for too long, and its object either cannot be reused or may
+// never end. o.mu must be held.
 func (b *Fill) isOrphaned(m *Meta, now time.Time) bool {
 	o := b.o
 	idleFor := now.Sub(o.readers.idleSince)
@@ -98,8 +97,8 @@ func (b *Fill) isOrphaned(m *Meta, now time.Time) bool {
 	return idleFor > idleTimeout
 }
 
-// awaitFollower waits for the first reader: viewers learn of an object when its
-// body has begun. o.mu is held.
+// waitForFollower waits briefly for the first reader, because a fill starts before its viewers open the object. o.mu
+// must be held.
 func (b *Fill) waitForFollower(ctx context.Context) {
 	ctx, cancel := context.WithDeadline(ctx, b.began.Add(OrphanTimeout))
 	defer cancel()
@@ -107,7 +106,7 @@ func (b *Fill) waitForFollower(ctx context.Context) {
 	}
 }
 
-// ends returns the offsets of the slowest and the fastest follower. o.mu is held.
+// followerOffsets returns the offsets of the slowest and the fastest follower. o.mu must be held.
 func (b *Fill) followerOffsets() (first, last int64) {
 	first = b.pos
 	for r := range b.o.readers.followers {
@@ -116,7 +115,8 @@ func (b *Fill) followerOffsets() (first, last int64) {
 	return first, last
 }
 
-// forget drops the chunks before an offset. o.mu is held, and the object is dead.
+// dropBefore removes from RAM the complete chunks that end at or before an offset. The object must be invalid, and o.mu
+// held.
 func (o *Object) dropBefore(before int64) {
 	m := o.meta()
 	end, _ := o.search(int(before / m.Chunk))
@@ -127,16 +127,17 @@ func (o *Object) dropBefore(before int64) {
 	}
 }
 
-// fastAir is more than any broadcast has, in bytes a second: what comes faster is a
-// file.
+// maxBroadcastRate is the rate, in bytes per second, above which a body is taken for a file download and not a live
+// stream.
 const maxBroadcastRate = 4 << 20
 
-// slow reports whether a body that has come for so long has the pace of a broadcast. o.mu is held.
+// isRealTime reports whether the fill's average rate over the given time is below maxBroadcastRate. o.mu must be held.
 func (b *Fill) isRealTime(since time.Duration) bool {
 	return float64(b.pos) < maxBroadcastRate*since.Seconds()
 }
 
-// Trickles reports whether an object is still coming, since so long ago, and at the pace of a broadcast.
+// IsRealTime reports whether the object is still filling, at an average rate over the given time that suggests a live
+// stream.
 func (o *Object) IsRealTime(since time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A described object is one of a test.
+// A fakeInfo is a minimal ObjectInfo.
 type fakeInfo struct {
 	ObjectInfo
 	meta    Meta
@@ -16,7 +16,7 @@ type fakeInfo struct {
 func (d *fakeInfo) Record() Record { return &d.meta }
 func (d *fakeInfo) Lasting() bool  { return d.lasting }
 
-// When an idle fill ends.
+// A fill without readers ends after a timeout that depends on whether its object is reusable.
 func TestOrphanedFillEnds(t *testing.T) {
 	now := time.Now()
 	f := func(what string, o *Object, info fakeInfo, after time.Duration, want bool) {
@@ -32,7 +32,8 @@ func TestOrphanedFillEnds(t *testing.T) {
 	f("an object that is stored", &Object{}, stored, time.Hour, false)
 	f("one that has been purged", &Object{invalid: true}, stored, 3*time.Second, true)
 	f("one that has been purged", &Object{invalid: true}, stored, time.Second, false)
-	f("one that has been purged and is read", &Object{invalid: true, readers: readerSet{count: 1}}, stored, time.Hour, false)
+	f("one that has been purged and is read", &Object{invalid: true, readers: readerSet{count: 1}}, stored,
+		time.Hour, false)
 	f("one of unknown size", &Object{}, growing, 20*time.Second, false)
 	f("one of unknown size", &Object{}, growing, 40*time.Second, true)
 	f("one of unknown size and no use", &Object{}, never, 3*time.Second, true)
@@ -40,7 +41,7 @@ func TestOrphanedFillEnds(t *testing.T) {
 
 func (*fakeInfo) Weight() int64 { return 500 }
 
-// A viewer who is late to read what was fetched for them makes nothing popular. One who asks for it again does.
+// A slow viewer's first read of a chunk does not promote it in 2Q, but a second request does.
 func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 	f := func(again, want bool) {
 		t.Helper()
@@ -63,7 +64,7 @@ func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 			return o
 		}
 		video := come("film")
-		for i := range 24 { // most of the queue of a quarter goes by
+		for i := range 24 { // adds most of the recent queue's 2 MiB
 			come(fmt.Sprint(i))
 		}
 		if again {

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 )
 
-// A bubble is a test in made-up time, which passes only while nobody has anything to do.
+// A bubble is a test that runs in a synctest bubble, with a fake clock.
 type bubble struct{ *testing.T }
 
 func inBubble(t *testing.T, f func(t bubble)) {

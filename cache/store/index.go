@@ -5,28 +5,25 @@ import (
 	"math/bits"
 )
 
-// Bounds of the shards of an index. Each has room for 64 of the largest items: what
-// one shard has too much of cannot go where another has room. In a scan (see
-// TestIndexScan) a hot set of 60 % of the budget lost 1 % of its hits by that, but 6 %
-// where a shard had room for 16.
+// An index has at most maxShards shards, each with room for at least shardItems of the largest items, because a full
+// shard cannot borrow space from another. In TestIndexScan, a hot set of 60% of the budget lost 1% of its hits with 64
+// items per shard, and 6% with 16.
 const (
 	maxShards  = 16
 	shardItems = 64
 )
 
-// An index decides what goes when a tier is full: a policy over weighted items,
-// sharded. It owns nothing: what is to go is returned. V is what the tier keeps of
-// an item. Its methods may be called by any goroutine.
+// An evictionIndex is a sharded, size-aware eviction policy for a cache tier. It owns no data: it returns the values of
+// evicted items to the caller. It is safe for concurrent use.
 //
-// An id must be the same whenever the same thing comes back, or "2q" does not know
-// it again.
+// An item must keep its ID when it is added again, so that 2Q recognizes it.
 type evictionIndex[V any] struct {
-	shards []*indexShard[V] // a power of two
-	shift  int              // of a mixed id, down to the number of its shard
+	shards []*indexShard[V] // the length is a power of two
+	shift  int              // right shift from a hashed ID to its shard number
 }
 
-// newIndex returns an index for a budget in bytes, of the policy "2q" or "lru".
-// largest is the weight of the largest item.
+// newIndex returns an index with a budget in bytes. policy is "2q" or "lru", and largest is the weight of the largest
+// item.
 func newIndex[V any](policy string, budget, largest int64) *evictionIndex[V] {
 	if policy != "2q" && policy != "lru" {
 		panic("BUG: no such policy: " + policy)
@@ -42,22 +39,21 @@ func newIndex[V any](policy string, budget, largest int64) *evictionIndex[V] {
 	return x
 }
 
-// spare has the index pass over what is in use, as long as there is anything else to go. It is
-// called before anything is put in; busy must not call the index.
+// setBusyFunc makes the index evict busy items only as a last resort. Call it before adding items. busy must not call
+// the index.
 func (x *evictionIndex[V]) setBusyFunc(busy func(V) bool) {
 	for _, s := range x.shards {
 		s.busy = busy
 	}
 }
 
-// of returns the shard of an id. Fibonacci hashing: ids need not be random.
+// shardOf returns the shard of an ID. It uses Fibonacci hashing, so IDs need not be random.
 func (x *evictionIndex[V]) shardOf(id uint64) *indexShard[V] {
 	return x.shards[id*0x9E3779B97F4A7C15>>x.shift]
 }
 
-// add puts an item in, and returns those that must go: never the new one, unless
-// it is alone too heavy. An item of that id which is there already is replaced
-// and returned, too.
+// add inserts an item and returns the evicted ones, including any previous item with the same ID. The new item is
+// evicted only if it alone exceeds the shard's budget.
 func (x *evictionIndex[V]) add(id uint64, weight int64, v V) (evicted []V) {
 	if weight < 0 || weight > math.MaxUint32 {
 		panic("BUG: an item of impossible weight")
@@ -68,12 +64,10 @@ func (x *evictionIndex[V]) add(id uint64, weight int64, v V) (evicted []V) {
 	return s.add(id, weight, v)
 }
 
-// touch says that an item was used. It is cheap enough for each hit, and allocates
-// nothing but when it moves an item of "2q" to the frequent ones: once in its life.
+// touch records an access to an item. It allocates only when 2Q promotes the item.
 //
-// It takes the lock of the shard for 20 to 30 ns, on two processors at once too
-// (BenchmarkTouch, virtual EPYC, November 2026). A hit costs a thousand times that:
-// stamps that spare the lock would not be noticed.
+// It holds the shard's lock for 20 to 30 ns, also with two CPUs contending (BenchmarkTouch, virtual EPYC). A hit costs
+// a thousand times more, so a lock-free scheme would gain nothing.
 func (x *evictionIndex[V]) touch(id uint64) {
 	s := x.shardOf(id)
 	s.mu.Lock()
@@ -81,7 +75,7 @@ func (x *evictionIndex[V]) touch(id uint64) {
 	s.touch(id)
 }
 
-// remove takes an item out; it is not remembered as one that was evicted.
+// remove deletes an item without leaving a ghost entry.
 func (x *evictionIndex[V]) remove(id uint64) (v V, ok bool) {
 	s := x.shardOf(id)
 	s.mu.Lock()
@@ -94,8 +88,7 @@ func (x *evictionIndex[V]) remove(id uint64) (v V, ok bool) {
 	return it.v, true
 }
 
-// removeIf is remove of an item that is the one meant: another may have come under
-// its id.
+// removeIf is like remove, but only if match accepts the item. Another item may have taken its ID.
 func (x *evictionIndex[V]) removeIf(id uint64, match func(V) bool) {
 	s := x.shardOf(id)
 	s.mu.Lock()
@@ -110,12 +103,12 @@ func (x *evictionIndex[V]) removeIf(id uint64, match func(V) bool) {
 	}
 }
 
-// shed takes out about n bytes, or all there are but what is in use, for want of memory.
+// shed evicts about n bytes of items that are not busy, or as many as there are.
 func (x *evictionIndex[V]) shed(n int64) (evicted []V) {
 	each := (n + int64(len(x.shards)) - 1) / int64(len(x.shards))
 	first := x.heaviest()
 	for i := range 2 * len(x.shards) {
-		if i == len(x.shards) { // some shards had not so much
+		if i == len(x.shards) { // second pass: some shards could not give their share
 			each = n
 		}
 		items, freed := x.shards[(first+i)%len(x.shards)].shed(min(each, n))
@@ -124,7 +117,7 @@ func (x *evictionIndex[V]) shed(n int64) (evicted []V) {
 	return evicted
 }
 
-// heaviest returns the shard that has most, and most likely the oldest.
+// heaviest returns the number of the fullest shard, which probably has the oldest items.
 func (x *evictionIndex[V]) heaviest() (i int) {
 	most := int64(-1)
 	for n, s := range x.shards {
@@ -135,7 +128,7 @@ func (x *evictionIndex[V]) heaviest() (i int) {
 	return i
 }
 
-// weight is the sum of all weights. It never exceeds the budget.
+// weight returns the total weight of all items, which never exceeds the budget.
 func (x *evictionIndex[V]) weight() (sum int64) {
 	for _, s := range x.shards {
 		sum += s.weight()

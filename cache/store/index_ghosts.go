@@ -1,20 +1,21 @@
 package store
 
-// Ghosts are the ids of what was evicted lately, with their weights, in the order in which they went. They are no
-// list of items, since there may be millions: each takes 30 to 60 bytes, and would take 130.
+// A ghostQueue is the FIFO of recently evicted IDs and their weights (2Q's A1out queue). There may be millions, so it
+// is a slice and a map, at 30 to 60 bytes per entry, and not a linked list, at 130.
 type ghostQueue struct {
 	entries map[uint64]ghostEntry
-	queue   []uint64 // ids, the oldest first; some are not known any more
-	first   uint32   // the turn of queue[0]
+	queue   []uint64 // IDs, oldest first; may include removed ones
+	first   uint32   // sequence number of queue[0]
 	weight  int64
 }
 
-// A ghost is known by its turn from others of its id that were taken out.
+// A ghostEntry is the weight and queue position of an evicted ID. seq distinguishes it from removed entries with the
+// same ID that are still in the queue.
 type ghostEntry struct{ weight, seq uint32 }
 
 func newGhostQueue() ghostQueue { return ghostQueue{entries: map[uint64]ghostEntry{}} }
 
-// add puts an id in, which is not there, as the newest.
+// add appends an ID, which must not be present.
 func (g *ghostQueue) add(id uint64, weight uint32) {
 	if len(g.queue) > 2*len(g.entries)+64 {
 		g.compact()
@@ -24,7 +25,7 @@ func (g *ghostQueue) add(id uint64, weight uint32) {
 	g.weight += int64(weight)
 }
 
-// take takes an id out, and reports whether it was there.
+// take removes an ID, and reports whether it was present.
 func (g *ghostQueue) take(id uint64) bool {
 	it, ok := g.entries[id]
 	if ok {
@@ -34,7 +35,7 @@ func (g *ghostQueue) take(id uint64) bool {
 	return ok
 }
 
-// shrink forgets the oldest until the rest weighs no more than most.
+// shrink drops the oldest entries until the total weight is at most most.
 func (g *ghostQueue) shrink(most int64) {
 	for g.weight > most {
 		id := g.queue[0]
@@ -46,7 +47,7 @@ func (g *ghostQueue) shrink(most int64) {
 	}
 }
 
-// tidy takes those out of the queue that are not known any more.
+// compact drops the removed IDs from the queue.
 func (g *ghostQueue) compact() {
 	left := make([]uint64, 0, len(g.entries)+len(g.entries)/4)
 	for i, id := range g.queue {

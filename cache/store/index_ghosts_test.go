@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Ghosts do what a plain list would, however often ids come back.
+// The ghost queue behaves like a plain FIFO list, however often IDs are removed and added again.
 func TestGhosts(t *testing.T) {
 	g := newGhostQueue()
 	var want []uint64

@@ -9,8 +9,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A hot set, asked for in rounds, outlives a scan: 10 000 objects that are asked for
-// once. If the scan is mixed, the hot set is asked for meanwhile.
+// With 2Q, a hot set survives a scan of 10,000 objects that are requested once. In the mixed case, the hot set is also
+// requested during the scan.
 func TestIndexScan(t *testing.T) {
 	const object = 1 << 20
 	f := func(budget int64, share float64, rounds int) {
@@ -18,7 +18,7 @@ func TestIndexScan(t *testing.T) {
 		for _, policy := range []string{"2q", "lru"} {
 			for _, mixed := range []bool{false, true} {
 				if mixed && policy == "lru" {
-					continue // that promises nothing
+					continue // LRU guarantees nothing here
 				}
 				m := newIndexModel(t, policy, budget, object)
 				hot := int(share * float64(budget) / object)
@@ -41,16 +41,16 @@ func TestIndexScan(t *testing.T) {
 	}
 	f(100<<20, 0.6, 3) // one shard
 	f(100<<20, 0.05, 3)
-	f(512<<20, 0.6, 3) // eight
+	f(512<<20, 0.6, 3) // eight shards
 	f(512<<20, 0.02, promoteTouches*burstTouches)
-	f(4<<30, 0.6, 3) // sixteen
+	f(4<<30, 0.6, 3) // sixteen shards
 }
 
-// scattered returns ids that are spread over the shards as hashes are: unevenly.
+// scattered returns hashed IDs, which spread over the shards unevenly, as real ones do.
 func scattered(i int) uint64 { return xxhash.Sum64String(strconv.Itoa(i)) }
 
-// scan asks for 10 000 new items, and if mixed for one of the hot set, in turn, after
-// every fourth; it returns how many of these were there.
+// scan accesses 10,000 new items. If mixed is set, it also accesses a hot item after every fourth, and returns the hit
+// ratio of those.
 func (m *indexModel) scan(hot int, weight int64, mixed bool) float64 {
 	hits, requests := 0, 0
 	for i := range 10_000 {
@@ -65,7 +65,7 @@ func (m *indexModel) scan(hot int, weight int64, mixed bool) float64 {
 	return float64(hits) / float64(max(requests, 1))
 }
 
-// A touch by all processors at once, of as many items as 512 MiB have.
+// BenchmarkTouch measures touch from all CPUs, with as many items as a 512 MiB tier holds.
 func BenchmarkTouch(b *testing.B) {
 	for _, policy := range []string{"2q", "lru"} {
 		for _, shards := range []int64{1, 8} {

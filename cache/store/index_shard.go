@@ -7,49 +7,46 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
-// often is which touch makes an item a frequent one however soon it comes. So many
-// touches inARow, with nothing else touched or added in between, count as one: they may
-// be one viewer's, who reads an object bit by bit.
+// An item is promoted to the frequent list on its promoteTouches-th access, however soon that comes. A run of
+// burstTouches consecutive accesses to the same item counts as one, because it may be one viewer reading an object in
+// parts.
 const (
 	promoteTouches = 3
 	burstTouches   = 8
 )
 
-// An indexShard is a part of an index with its own share of the budget.
+// An indexShard is one independently locked part of an evictionIndex, with its own share of the budget.
 //
-// "2q" is the policy of Johnson and Shasha (VLDB 1994), in bytes: what is new goes
-// through a queue of a quarter of the budget, and a scan with it; what is used
-// more is kept in a list of its own, least recently used first to go. Into that
-// list comes
+// "2q" is the policy of Johnson and Shasha (VLDB 1994), weighted by bytes. New items enter a FIFO queue of a quarter of
+// the budget, which absorbs scans. An item is promoted to the frequent list, an LRU, in any of these cases:
 //
-//   - what is added again soon after it was evicted: the ids of half a budget of
-//     items are remembered as ghosts;
-//   - what is touched when half of the queue has gone by since it came. A viewer who
-//     reads an object in a few requests does not make it popular;
-//   - what is touched often. Without that, what was used a thousand times while
-//     nothing came would be the first to go when something does.
+//   - It is added again soon after its eviction. The ghost queue remembers half a budget of evicted items.
+//   - It is accessed after half a queue of newer items has been added. One viewer's closely spaced requests therefore
+//     do not promote it.
+//   - It is accessed often. Otherwise an item that was hit a thousand times while nothing was added would be evicted
+//     first.
 //
-// "lru" is the same without the queue.
+// "lru" uses only the frequent list.
 type indexShard[V any] struct {
 	mu         sync.Mutex
 	budget     int64
-	queue      int64 // of which this is for recent, when there is no room
+	queue      int64 // the share of budget that recent keeps when the shard is full
 	twoQueue   bool
-	busy       func(V) bool   // what had better not go
-	recent     weightedLRU[V] // in the order they came
-	frequent   weightedLRU[V] // in the order they were used
-	ghosts     ghostQueue     // of recent
-	addedBytes int64          // bytes ever added to recent
-	last       uint64         // the id touched last, known or not
-	lastValid  bool           // nothing was added since, nor that taken out
-	burst      int            // how often in a row
+	busy       func(V) bool   // reports the items to evict last
+	recent     weightedLRU[V] // in insertion order
+	frequent   weightedLRU[V] // in access order
+	ghosts     ghostQueue     // evicted from recent
+	addedBytes int64          // total weight ever added to recent
+	last       uint64         // the ID of the last touch, whether present or not
+	lastValid  bool           // since then, nothing was added and last was not removed
+	burst      int            // consecutive touches of last
 }
 
-// An item is what an index knows of an id.
+// An indexItem is the entry of one ID in an indexShard.
 type indexItem[V any] struct {
 	v       V
-	addedAt int64  // when it was added to recent: came of the shard
-	weight  uint32 // there may be millions: these two share a word
+	addedAt int64  // the shard's addedBytes when the item entered recent
+	weight  uint32 // shares a word with touches, because there may be millions of items
 	touches int8   // while in recent
 }
 
@@ -80,7 +77,7 @@ func (s *indexShard[V]) add(id uint64, weight int64, v V) (evicted []V) {
 	if weight > s.budget {
 		return append(evicted, v)
 	}
-	// First, so that the ghost is not pushed out by what has to go for it.
+	// Look up the ghost first, because the evictions below could drop it.
 	known = s.ghosts.take(id) || known || !s.twoQueue
 	queued := weight
 	if known {
@@ -101,7 +98,7 @@ func (s *indexShard[V]) add(id uint64, weight int64, v V) (evicted []V) {
 }
 
 func (s *indexShard[V]) touch(id uint64) {
-	if s.isBurstTouch(id) { // it is in front, or was counted
+	if s.isBurstTouch(id) { // already at the front, or already counted
 		return
 	}
 	if _, ok := s.frequent.lru.Get(id); ok {
@@ -118,7 +115,7 @@ func (s *indexShard[V]) touch(id uint64) {
 	}
 }
 
-// again reports whether a touch is to be passed over, as one of several in a row.
+// isBurstTouch reports whether to ignore a touch because it continues a run of touches of the same ID.
 func (s *indexShard[V]) isBurstTouch(id uint64) bool {
 	if id != s.last || !s.lastValid {
 		s.last, s.lastValid, s.burst = id, true, 0
@@ -128,7 +125,7 @@ func (s *indexShard[V]) isBurstTouch(id uint64) bool {
 	return s.burst%burstTouches != 0
 }
 
-// take takes an item out, nil if it is not there.
+// take removes and returns an item, or nil if it is absent.
 func (s *indexShard[V]) take(id uint64) (it *indexItem[V], frequent bool) {
 	s.lastValid = s.lastValid && id != s.last
 	if it = s.frequent.take(id); it != nil {
@@ -137,14 +134,14 @@ func (s *indexShard[V]) take(id uint64) (it *indexItem[V], frequent bool) {
 	return s.recent.take(id), false
 }
 
-// evict takes out the item that is to go for one of which so many bytes go to
-// recent: one that is in use only if all are. There must be one.
+// evict evicts one item to make room for a new one that adds queued bytes to recent. It evicts a busy item only if all
+// are busy. The shard must not be empty.
 func (s *indexShard[V]) evict(queued int64) V {
 	l, _ := s.victimList(queued)
 	return s.evictOldest(l)
 }
 
-// giver returns the list of which the oldest item is to go, and whether that is not in use.
+// victimList returns the list whose oldest item should be evicted, and whether that item is not busy.
 func (s *indexShard[V]) victimList(queued int64) (l *weightedLRU[V], idle bool) {
 	first, second := &s.recent, &s.frequent
 	if first.lru.Len() == 0 || second.lru.Len() > 0 && first.weight+queued <= s.queue {
@@ -159,7 +156,7 @@ func (s *indexShard[V]) victimList(queued int64) (l *weightedLRU[V], idle bool) 
 	return first, false
 }
 
-// expel takes out the oldest item of a list. There must be one.
+// evictOldest evicts the oldest item of a non-empty list.
 func (s *indexShard[V]) evictOldest(l *weightedLRU[V]) V {
 	id, it := l.takeOldest()
 	if l == &s.frequent {
@@ -187,24 +184,24 @@ func (s *indexShard[V]) shed(n int64) (evicted []V, freed int64) {
 	return evicted, freed
 }
 
-// A list is an LRU that knows its weight.
+// A weightedLRU is an LRU list that tracks the total weight of its items.
 type weightedLRU[V any] struct {
 	lru    *simplelru.LRU[uint64, *indexItem[V]]
 	weight int64
 }
 
 func newWeightedLRU[V any]() weightedLRU[V] {
-	lru, _ := simplelru.NewLRU[uint64, *indexItem[V]](math.MaxInt, nil) // fails for a size of 0 only
+	lru, _ := simplelru.NewLRU[uint64, *indexItem[V]](math.MaxInt, nil) // fails only if the size is not positive
 	return weightedLRU[V]{lru: lru}
 }
 
-// add puts an item in front; its id is not there.
+// add inserts an item as the newest. Its ID must not be present.
 func (l *weightedLRU[V]) add(id uint64, it *indexItem[V]) {
 	l.lru.Add(id, it)
 	l.weight += int64(it.weight)
 }
 
-// take takes an item out, nil if it is not there.
+// take removes and returns an item, or nil if it is absent.
 func (l *weightedLRU[V]) take(id uint64) *indexItem[V] {
 	it, ok := l.lru.Peek(id)
 	if !ok {
@@ -215,8 +212,7 @@ func (l *weightedLRU[V]) take(id uint64) *indexItem[V] {
 	return it
 }
 
-// idle reports whether anything is not in use, and makes it the oldest: what is in use moves
-// to the front.
+// rotateToIdle moves busy items to the front until the oldest item is not busy. It returns false if all are busy.
 func (l *weightedLRU[V]) rotateToIdle(busy func(V) bool) bool {
 	for range l.lru.Len() {
 		id, it, _ := l.lru.GetOldest()
@@ -228,7 +224,7 @@ func (l *weightedLRU[V]) rotateToIdle(busy func(V) bool) bool {
 	return false
 }
 
-// takeOldest takes out the item that came, or was used, longest ago; nil if there is none.
+// takeOldest removes and returns the oldest item, or nil if the list is empty.
 func (l *weightedLRU[V]) takeOldest() (id uint64, it *indexItem[V]) {
 	id, it, ok := l.lru.RemoveOldest()
 	if ok {

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// A tierModel is an index and what it ought to hold.
+// An indexModel pairs an evictionIndex with its expected contents.
 type indexModel struct {
 	t     testing.TB
-	x     *evictionIndex[uint64] // of each id, the id
+	x     *evictionIndex[uint64] // each value equals its ID
 	in    map[uint64]int64
 	sum   int64
 	limit int64
@@ -20,7 +20,7 @@ func newIndexModel(t testing.TB, policy string, budget, largest int64) *indexMod
 	return &indexModel{t: t, x: newIndex[uint64](policy, budget, largest), in: map[uint64]int64{}, limit: budget}
 }
 
-// add adds, checks what is gone, and returns it.
+// add adds an item, and checks and returns the evicted IDs.
 func (m *indexModel) add(id uint64, weight int64) []uint64 {
 	evicted := m.x.add(id, weight, id)
 	m.sum, m.in[id] = m.sum+weight-m.in[id], weight
@@ -45,7 +45,7 @@ func (m *indexModel) checkEvicted(evicted []uint64) {
 	}
 }
 
-// ask does what a tier does when a viewer asks for an item: it reports whether it was there.
+// access touches an item if it is present, and adds it otherwise. It reports whether it was a hit.
 func (m *indexModel) access(id uint64, weight int64) bool {
 	if _, ok := m.in[id]; ok {
 		m.x.touch(id)
@@ -55,7 +55,7 @@ func (m *indexModel) access(id uint64, weight int64) bool {
 	return false
 }
 
-// hits asks for each of n items, and returns the share of those that were there.
+// hits accesses n consecutive IDs, and returns the hit ratio.
 func (m *indexModel) hits(first uint64, n int, weight int64) float64 {
 	return m.hitsOf(func(i int) uint64 { return first + uint64(i) }, n, weight)
 }
@@ -78,7 +78,7 @@ func TestIndexShards(t *testing.T) {
 			t.Errorf("budget %d of items of %d: %d shards, want %d", budget, largest, got, want)
 		}
 		for id := range uint64(1000) {
-			x.touch(id * 0xDEADBEEF) // does not panic
+			x.touch(id * 0xDEADBEEF) // must not panic
 		}
 	}
 	f(0, 1, 1)
@@ -90,7 +90,7 @@ func TestIndexShards(t *testing.T) {
 	f(1<<40, 1<<20, 16)
 }
 
-// The order in which items go, in a single shard.
+// This test checks the eviction order within one shard.
 func TestIndexLRU(t *testing.T) {
 	m := newIndexModel(t, "lru", 40, 10)
 	f := func(id uint64, weight int64, want ...uint64) {
@@ -109,13 +109,13 @@ func TestIndexLRU(t *testing.T) {
 	f(5, 20, 3, 4)
 	m.x.touch(0)
 	f(6, 10, 2)
-	m.x.touch(0) // touched last, but not in front any more
+	m.x.touch(0) // the same ID as the last touch, but no longer at the front
 	f(7, 20, 5)
 	f(8, 1, 6)
 }
 
 func TestIndex2Q(t *testing.T) {
-	m := newIndexModel(t, "2q", 80, 1) // the queue is 20
+	m := newIndexModel(t, "2q", 80, 1) // the recent queue has 20 bytes
 	f := func(id uint64, want ...uint64) {
 		t.Helper()
 		if got := m.add(id, 10); !slices.Equal(got, want) {
@@ -125,19 +125,19 @@ func TestIndex2Q(t *testing.T) {
 	for id := range uint64(7) {
 		f(id)
 	}
-	m.x.touch(6) // has just come
-	m.x.touch(5) // as has this: only 10 bytes ago
-	m.x.touch(4) // 20 bytes ago, which is half of the queue and more
+	m.x.touch(6) // just added: not promoted
+	m.x.touch(5) // added 10 bytes ago: not promoted
+	m.x.touch(4) // added 20 bytes ago, more than half the queue: promoted
 	m.x.touch(6)
-	m.x.touch(6) // not counted
+	m.x.touch(6) // consecutive, so not counted
 	f(7)
 	f(8, 0)
 	f(9, 1)
 	f(10, 2)
 	f(11, 3)
 	f(12, 5)
-	f(13, 6) // touched twice, soon
-	f(2, 7)  // a ghost: at once a frequent one
+	f(13, 6) // two early touches did not promote it
+	f(2, 7)  // a ghost hit is promoted immediately
 	f(14, 8)
 	for id := uint64(20); id < 40; id++ {
 		m.add(id, 10)
@@ -149,7 +149,7 @@ func TestIndex2Q(t *testing.T) {
 	}
 }
 
-// What is touched often while nothing comes is kept when something does.
+// An item that is hit often while nothing is added survives a later scan.
 func TestIndex2QPromotesFrequentItems(t *testing.T) {
 	m := newIndexModel(t, "2q", 80, 1)
 	for range promoteTouches + 1 {
@@ -161,7 +161,7 @@ func TestIndex2QPromotesFrequentItems(t *testing.T) {
 	}
 }
 
-// An item that nothing else is touched beside needs more of that.
+// Consecutive touches of one item promote it more slowly than interleaved ones.
 func TestIndex2QCountsBurstOnce(t *testing.T) {
 	f := func(touches int, want bool) {
 		t.Helper()
@@ -179,7 +179,7 @@ func TestIndex2QCountsBurstOnce(t *testing.T) {
 	f((promoteTouches-1)*burstTouches+1, true)
 }
 
-// Whatever is done, the budget holds, and what is gone was there.
+// Under random operations, the index stays within its budget and evicts only items that it held.
 func TestIndexModel(t *testing.T) {
 	f := func(policy string, budget, largest int64) {
 		t.Helper()
@@ -203,7 +203,7 @@ func TestIndexModel(t *testing.T) {
 					t.Fatalf("shed(%d) = %d bytes", n, freed)
 				}
 			case 2, 3, 4, 5:
-				if _, ok := m.in[id]; !ok { // what is replaced has the same value as what comes
+				if _, ok := m.in[id]; !ok { // the model cannot distinguish a replaced item from its replacement
 					m.add(id, rnd.Int64N(largest+1))
 				}
 			default:
@@ -246,12 +246,12 @@ func TestIndexReplace(t *testing.T) {
 	f("2q")
 }
 
-// What is removed, unlike what is evicted, is new when it comes again.
+// A removed item leaves no ghost, unlike an evicted one.
 func TestIndexRemoveForgets(t *testing.T) {
 	f := func(remove, want bool) {
 		t.Helper()
 		m := newIndexModel(t, "2q", 80, 1)
-		m.hits(0, 9, 10) // 0 is evicted
+		m.hits(0, 9, 10) // evicts item 0
 		if remove {
 			m.x.remove(0)
 		}

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// What stands in files is JSON, of which each string is read as Latin-1. What viewers and origins send need not be
-// UTF-8, and JSON would change it.
+// Files hold JSON in which every string is transcoded from Latin-1. URLs and headers need not be valid UTF-8, and
+// encoding/json would otherwise alter them.
 
 func encode(r Record) ([]byte, error) {
 	b, err := toJSON(r)
@@ -20,7 +20,7 @@ func encode(r Record) ([]byte, error) {
 	return b, err
 }
 
-// decode reads a record into an empty one, which it returns.
+// decode decodes metadata into the empty record r, and returns r.
 func decode(b []byte, r Record) (Record, error) {
 	if err := fromJSON(b, r); err != nil {
 		return nil, fmt.Errorf("%w: meta: %w", errCorrupt, err)
@@ -31,7 +31,7 @@ func decode(b []byte, r Record) (Record, error) {
 	return r, nil
 }
 
-// Save writes a value into a file, whole or not at all.
+// Save atomically writes v to file as JSON.
 func Save(file string, v any) error {
 	b, err := toJSON(v)
 	if err != nil {
@@ -39,13 +39,13 @@ func Save(file string, v any) error {
 	}
 	temp := file + tempSuffix
 	if err := os.WriteFile(temp, b, 0o600); err != nil {
-		os.Remove(temp) //nolint:errcheck // the next one is written over it
+		os.Remove(temp) //nolint:errcheck // otherwise the next Save overwrites it
 		return err
 	}
 	return os.Rename(temp, file)
 }
 
-// Load reads what Save has written into what v points to.
+// Load reads a file written by Save into the value that v points to.
 func Load(file string, v any) error {
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -67,7 +67,7 @@ func fromJSON(b []byte, v any) error {
 	return nil
 }
 
-// mapStrings returns a copy of v in which every string has gone through f. It can be addressed.
+// mapStrings returns an addressable deep copy of v with f applied to every string.
 func mapStrings(v reflect.Value, f func(string) string) reflect.Value {
 	w := reflect.New(v.Type()).Elem()
 	w.Set(v)
@@ -100,7 +100,7 @@ func mapStrings(v reflect.Value, f func(string) string) reflect.Value {
 	return w
 }
 
-// fromLatin1 returns in UTF-8 what is in Latin-1: any bytes.
+// fromLatin1 converts arbitrary bytes to UTF-8 by reading them as Latin-1.
 func fromLatin1(s string) string {
 	if isASCII(s) {
 		return s
@@ -112,7 +112,7 @@ func fromLatin1(s string) string {
 	return b.String()
 }
 
-// toLatin1 undoes fromLatin1.
+// toLatin1 is the inverse of fromLatin1.
 func toLatin1(s string) string {
 	if isASCII(s) {
 		return s

@@ -8,7 +8,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// What a full disk does not take leaves the file as it was.
+// A Save that fails on a full disk leaves the previous file intact.
 func TestSaveIsAtomic(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "value")
 	proxytest.Must(t, Save(file, "first"))

@@ -12,8 +12,8 @@ import (
 	"weir/proxy/cgroup"
 )
 
-// MachineMemory is the memory that this process may use, in bytes: the machine's, or what its control
-// group leaves of it. It is 0 if that is not known.
+// MachineMemory returns the bytes of memory available to this process: the machine's RAM or the cgroup limit, whichever
+// is lower. It returns 0 if that is unknown.
 func MachineMemory() int64 {
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) != nil {
@@ -22,7 +22,7 @@ func MachineMemory() int64 {
 	return min(int64(uint64(info.Totalram)*uint64(info.Unit)), groupLimit(cgroup.Of("memory")))
 }
 
-// groupLimit returns the lowest limit on memory of a control group and of those that it is in.
+// groupLimit returns the lowest memory limit of a cgroup and its ancestors.
 func groupLimit(g cgroup.Group) int64 {
 	name := "memory.max"
 	if g.V1 {
@@ -31,7 +31,7 @@ func groupLimit(g cgroup.Group) int64 {
 	limit := int64(math.MaxInt64)
 	for dir := range g.Dirs() {
 		b, _ := os.ReadFile(path.Join(dir, name))
-		if n, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64); err == nil && n > 0 { // not "max"
+		if n, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64); err == nil && n > 0 { // skips "max"
 			limit = min(limit, n)
 		}
 	}

@@ -10,11 +10,12 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Whoever limits the memory of a process, by whatever version of control groups, is heeded.
+// The lowest limit in the cgroup hierarchy applies, with cgroup v1 and v2.
 func TestGroupLimit(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
-		"two/memory.max": "9000\n", "two/a/memory.max": "max\n", "two/a/b/memory.max": "7000\n", "two/c/memory.max": "10000\n",
+		"two/memory.max": "9000\n", "two/a/memory.max": "max\n", "two/a/b/memory.max": "7000\n",
+		"two/c/memory.max":          "10000\n",
 		"one/memory.limit_in_bytes": "9223372036854771712\n", "one/a/memory.limit_in_bytes": "5000\n",
 	} {
 		name = filepath.Join(root, name)
@@ -33,5 +34,5 @@ func TestGroupLimit(t *testing.T) {
 	f(false, "two", "/gone", 9000)
 	f(true, "one", "/a/b", 5000)
 	f(true, "one", "/", 9223372036854771712)
-	f(false, "two", "", math.MaxInt64) // no group
+	f(false, "two", "", math.MaxInt64) // no cgroup
 }

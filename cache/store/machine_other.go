@@ -2,5 +2,5 @@
 
 package store
 
-// MachineMemory is not known here: 0.
+// MachineMemory returns 0, because the amount of memory is unknown on this platform.
 func MachineMemory() int64 { return 0 }

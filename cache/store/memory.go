@@ -5,27 +5,23 @@ import (
 	"os"
 )
 
-// minBlock is the smallest size of blocks, in bytes: a page, for no less can be given
-// back. That is 4 KiB, on some arm64 systems 16 or 64.
+// minBlock is the smallest block size in bytes: one page, the unit in which memory is returned to the OS. That is 4
+// KiB, or 16 or 64 KiB on some arm64 systems.
 var minBlock = int64(max(4<<10, os.Getpagesize()))
 
-// A memory gives out blocks that are not on the Go heap. Its methods may be called by
-// any goroutine.
+// A blockAllocator allocates the memory of chunks outside the Go heap. It is safe for concurrent use.
 //
-// There is a class of blocks for each power of two from minBlock up, so that nothing
-// fragments. What a block costs is what was written to of it, in whole pages: who
-// counts bytes, and that is the caller, counts those. Up to 1 % of the limit, 8 MiB at
-// most, lies ready besides.
+// It has one size class per power of two from minBlock up, so it does not fragment. A block uses physical memory only
+// for the pages that have been written, and the caller accounts for those. In addition, free blocks of up to 1% of the
+// limit, at most 8 MiB, stay resident.
 //
-// The race detector does not look at what is outside the heap: it finds no races on
-// the bytes of blocks.
+// The race detector does not monitor memory outside the heap, so it cannot find races on the contents of blocks.
 type blockAllocator struct {
-	classes []*sizeClass // of minBlock, and twice the one before
+	classes []*sizeClass // classes[i] has blocks of minBlock<<i bytes
 }
 
-// newMemory reserves room for limit bytes in blocks of up to largest bytes: address
-// space for twice the limit in each class, so that there is room for whatever mix of
-// sizes the limit allows. Nothing is taken from the system until it is written to.
+// newBlockAllocator returns an allocator for limit bytes in blocks of up to largest bytes. Each size class reserves
+// address space for twice the limit, so that any mix of sizes fits. Physical memory is committed on first write.
 func newBlockAllocator(limit, largest int64) (*blockAllocator, error) {
 	m := &blockAllocator{}
 	n := classOf(largest) + 1
@@ -41,16 +37,14 @@ func newBlockAllocator(limit, largest int64) (*blockAllocator, error) {
 	return m, nil
 }
 
-// readyBytes bounds what freed blocks may keep so that the next ones are cheap.
-// Half of it, as often as the largest class goes into that, is the number for each
-// class: together they are less than twice the largest class's.
+// warmBytes returns how much memory free blocks may keep resident, to make the next allocations cheap. Every class
+// keeps as many blocks as the largest class fits into half of this, so their sum stays below it.
 func warmBytes(limit int64) int64 { return min(limit/100, 8<<20) }
 
-// classOf returns the class of blocks of n bytes.
+// classOf returns the index of the size class for n bytes.
 func classOf(n int64) int { return bits.Len64(uint64((max(n, 1) - 1) / minBlock)) }
 
-// block returns n bytes, of any content; nil if there is no room. What of it is never
-// written to costs nothing, but see trim. Its capacity is all of the block.
+// block returns n uninitialized bytes, or nil if the size class is exhausted. The slice's capacity is the block size.
 func (m *blockAllocator) block(n int) []byte {
 	i := classOf(int64(n))
 	if n < 0 || i >= len(m.classes) {
@@ -63,13 +57,11 @@ func (m *blockAllocator) block(n int) []byte {
 	return b[:n]
 }
 
-// trim gives back what lies behind the first len(b) bytes of a block, which stays in
-// use. It is for blocks that were asked for before it was known how little would be
-// written: the block may have been used before, and still hold all it did.
+// trim returns the pages after the first len(b) bytes of a block to the OS. A recycled block may still have all its
+// pages resident, even if little is written to it.
 func (m *blockAllocator) trim(b []byte) { m.classOfBlock(b).trim(b) }
 
-// free gives a block back, as it was returned by block or shorter. Its memory goes
-// back to the system, or to the next that asks.
+// free releases a block. b may be shorter than block returned it, but must have the same start and capacity.
 func (m *blockAllocator) free(b []byte) { m.classOfBlock(b).free(b) }
 
 func (m *blockAllocator) classOfBlock(b []byte) *sizeClass {
@@ -80,7 +72,7 @@ func (m *blockAllocator) classOfBlock(b []byte) *sizeClass {
 	return m.classes[i]
 }
 
-// close gives everything back. No block may be in use.
+// close unmaps all memory. No block may be in use.
 func (m *blockAllocator) close() {
 	for _, c := range m.classes {
 		c.close()

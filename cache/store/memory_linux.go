@@ -13,34 +13,32 @@ import (
 	"weir/proxy"
 )
 
-// blocks are all blocks of one size: slots of one mapping that no swap is kept for.
+// A sizeClass allocates blocks of one size as slots of one MAP_NORESERVE mapping.
 //
-// Most of what a block costs is the kernel's zeroing and mapping of its pages. To take
-// 1 MiB, write it and free it took 520 µs; with MADV_POPULATE_WRITE before the writing
-// 430 to 460, which is too little to pay for pages that may never be needed; with the
-// pages of the block before, 28 (virtual EPYC, Linux 6.18, November 2026). Hence the
-// few slots that are kept ready. Huge pages would take 80 µs, but cost 2 MiB where 4 KiB
-// are used.
+// Most of a block's cost is the kernel zeroing and mapping its pages. Allocating, writing and freeing 1 MiB took 520
+// µs. With MADV_POPULATE_WRITE it took 430 to 460 µs, too small a gain for committing pages that may stay unused.
+// Reusing the previous block's pages took 28 µs (virtual EPYC, Linux 6.18), so a few free slots are kept warm. Huge
+// pages would take 80 µs, but commit 2 MiB where 4 KiB are needed.
 //
-// Of the smallest blocks, of which there are the most, a few get their memory together:
-// 13 µs for each instead of 18 (virtual, Linux 6.18, December 2026).
+// The smallest blocks are the most numerous, and are populated in batches, at 13 µs each instead of 18.
 type sizeClass struct {
 	size    int
 	slots   int
-	maxWarm int // how many slots are kept ready at most
+	maxWarm int // the most free slots that stay resident
 	mapping []byte
 	base    uintptr
 
 	mu    sync.Mutex
-	inUse []bool   // of each slot that was ever used: the others follow it
-	clean []uint32 // free slots that have no memory
-	warm  []uint32 // free slots that still have
+	inUse []bool   // per slot that was ever allocated; later slots are untouched
+	clean []uint32 // free slots whose pages have been released
+	warm  []uint32 // free slots whose pages are still resident
 }
 
 func newSizeClass(size, slots int64, keep int) (*sizeClass, error) {
 	if slots > math.MaxUint32 || slots > math.MaxInt64/size {
-		return nil, fmt.Errorf("reserve address space for %d blocks of %s: more than there is; -cache.memory must be smaller",
-			slots, proxy.Bytes(size))
+		return nil,
+			fmt.Errorf("reserve address space for %d blocks of %s: more than there is; -cache.memory must be smaller",
+				slots, proxy.Bytes(size))
 	}
 	b, err := unix.Mmap(-1, 0, int(slots*size), unix.PROT_READ|unix.PROT_WRITE,
 		unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_NORESERVE)
@@ -49,15 +47,15 @@ func newSizeClass(size, slots int64, keep int) (*sizeClass, error) {
 			"systemd's LimitAS), set vm.overcommit_memory to 0 or 1, or make -cache.memory smaller",
 			slots*size>>20, proxy.Bytes(size), err)
 	}
-	unix.Madvise(b, unix.MADV_NOHUGEPAGE) // fails where the kernel has no huge pages
+	unix.Madvise(b, unix.MADV_NOHUGEPAGE) // fails harmlessly on kernels without huge pages
 	return &sizeClass{size: int(size), slots: int(slots), maxWarm: keep,
 		mapping: b, base: uintptr(unsafe.Pointer(unsafe.SliceData(b)))}, nil
 }
 
-// together is how many of the smallest blocks get their memory at once.
+// populateBatch is how many of the smallest blocks are faulted in at once.
 const populateBatch = 8
 
-// take returns a whole block, or nil.
+// take allocates a whole block. It returns nil if all slots are in use.
 func (c *sizeClass) take() []byte {
 	slot, fresh, ok := c.takeSlot()
 	if !ok {
@@ -65,13 +63,14 @@ func (c *sizeClass) take() []byte {
 	}
 	from, to := slot*c.size, (slot+1)*c.size
 	if fresh && slot%populateBatch == 0 && c.size == int(minBlock) {
-		unix.Madvise(c.mapping[from:min(from+populateBatch*c.size, len(c.mapping))], unix.MADV_POPULATE_WRITE) // older kernels do it one by one
+		// older kernels fault each page in on first use
+		unix.Madvise(c.mapping[from:min(from+populateBatch*c.size, len(c.mapping))], unix.MADV_POPULATE_WRITE)
 	}
 	return c.mapping[from:to:to]
 }
 
-// choose takes a slot into use, if there is one. One that has memory comes first, then one whose page tables
-// are there; a fresh one was never used.
+// takeSlot allocates a slot. It prefers a warm one, then a clean one, whose page tables exist, and then a fresh one
+// that was never used.
 func (c *sizeClass) takeSlot() (n int, fresh, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,13 +104,13 @@ func (c *sizeClass) free(b []byte) {
 	if ready {
 		return
 	}
-	discard(b[:cap(b)]) // takes 70 µs for 1 MiB, and the slot is nobody's meanwhile
+	discard(b[:cap(b)]) // takes 70 µs per MiB, so it runs without the lock
 	c.mu.Lock()
 	c.clean = append(c.clean, slot)
 	c.mu.Unlock()
 }
 
-// release takes a block out of use; ready is whether its slot is free with all its memory.
+// release marks a block as free. It returns true if the slot is kept warm; otherwise the caller must discard its pages.
 func (c *sizeClass) release(b []byte) (slot uint32, ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock() // slotOf may panic
@@ -129,9 +128,9 @@ func (c *sizeClass) mustBeInUse(b []byte) {
 	c.slotOf(b)
 }
 
-// slotOf returns the slot of a block that is in use, and panics if it is not.
+// slotOf returns the slot of an allocated block. It panics for any other slice.
 func (c *sizeClass) slotOf(b []byte) uint32 {
-	offset := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - c.base // of what lies before base: huge
+	offset := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - c.base // wraps to a huge value below base
 	slot := offset / uintptr(c.size)
 	if slot >= uintptr(len(c.inUse)) || offset%uintptr(c.size) != 0 {
 		panic("BUG: not a block of this memory")
@@ -142,12 +141,11 @@ func (c *sizeClass) slotOf(b []byte) uint32 {
 	return uint32(slot)
 }
 
-// discard gives pages back; they read as zeros from now on. It can fail only where
-// all memory is locked (mlockall): there nothing can be given back.
+// discard returns pages to the OS; they then read as zeros. It fails only under mlockall, where nothing can be returned
+// anyway.
 func discard(b []byte) { unix.Madvise(b, unix.MADV_DONTNEED) }
 
-// close is for when no block is in use: what still read one would fall over a
-// mapping that is gone, or see that of somebody else.
+// close unmaps the size class. It panics if a block is in use, because a reader would fault or see another mapping.
 func (c *sizeClass) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,7 +154,7 @@ func (c *sizeClass) close() {
 			panic("BUG: memory closed while a block is in use")
 		}
 	}
-	unix.Munmap(c.mapping) // ours, and whole: it cannot fail
+	unix.Munmap(c.mapping) // cannot fail for a whole mapping
 	c.mapping, c.inUse, c.clean, c.warm, c.slots = nil, nil, nil, nil, 0
 }
 

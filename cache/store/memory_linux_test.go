@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// rss is what the process has in memory, in bytes.
+// rss returns the resident set size of the process in bytes.
 func rss(t *testing.T) int64 {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/statm")
@@ -25,15 +25,15 @@ func rss(t *testing.T) int64 {
 	return resident * int64(os.Getpagesize())
 }
 
-// Memory is what was written to, and is given back.
+// Only written pages are resident, and trim and free return them to the OS.
 func TestMemoryRSS(t *testing.T) {
 	const mib = 1 << 20
 	m := newTestMemory(t, 1<<30, mib)
-	debug.FreeOSMemory() // or what tests before have left goes meanwhile
+	debug.FreeOSMemory() // keeps garbage from earlier tests from skewing the baseline
 	start := rss(t)
 	f := func(what string, want int64) {
 		t.Helper()
-		if got := rss(t) - start; got < want-8*mib || got > want+8*mib { // the rest of the process breathes, too
+		if got := rss(t) - start; got < want-8*mib || got > want+8*mib { // tolerance for the rest of the process
 			t.Errorf("%s: %d KiB more in memory than at the start, want %d", what, got>>10, want>>10)
 		}
 	}
@@ -60,7 +60,7 @@ func TestMemoryRSS(t *testing.T) {
 	f("all free", int64(m.classes[len(m.classes)-1].maxWarm)*mib/2)
 }
 
-// The blocks that are kept ready are within their bound, whatever the classes.
+// Warm blocks stay within their bound for any set of size classes.
 func TestWarmBlocksAreBounded(t *testing.T) {
 	f := func(limit, largest int64, want int) {
 		t.Helper()
@@ -109,7 +109,7 @@ func TestMemoryFull(t *testing.T) {
 	f(int(minBlock), int(512<<10/minBlock))
 }
 
-// A block that was not kept ready reads as zeros.
+// A freed block that is not kept warm loses its pages, and reads as zeros.
 func TestMemoryIsGivenBack(t *testing.T) {
 	m := newTestMemory(t, 1<<20, 64<<10)
 	b := m.block(64 << 10)
@@ -152,7 +152,7 @@ func TestMemoryRefused(t *testing.T) {
 			t.Errorf("newMemory(%d) = %q, want %q in it", limit, err, want)
 		}
 	}
-	f(8<<40-4<<30, "cannot allocate memory") // 16 TiB of each of 19 classes
+	f(8<<40-4<<30, "cannot allocate memory") // 16 TiB for each of 19 classes
 	f(8<<40-4<<30, "ulimit -v")
 	f(1<<62, "more than there is")
 }

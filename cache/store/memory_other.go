@@ -2,10 +2,9 @@
 
 package store
 
-// blocks are all blocks of one size, on the heap after all: elsewhere pages cannot be
-// given back one by one (darwin keeps those of MADV_DONTNEED until it is short of
-// memory), or there is too little address space to reserve. What is freed waits for the
-// garbage collector, and blocks cost all their bytes.
+// A sizeClass allocates blocks of one size on the Go heap. These platforms either cannot return single pages (darwin
+// keeps MADV_DONTNEED pages until memory is short) or have too little address space to reserve. Blocks use their full
+// size, and freed ones wait for the garbage collector.
 type sizeClass struct{ size int }
 
 func newSizeClass(size, _ int64, _ int) (*sizeClass, error) { return &sizeClass{int(size)}, nil }

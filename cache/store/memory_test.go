@@ -39,7 +39,7 @@ func TestMemoryClasses(t *testing.T) {
 	f(1<<20, 1<<20)
 }
 
-// A largest that is no power of two is rounded up.
+// A largest size that is not a power of two is rounded up.
 func TestMemoryLargest(t *testing.T) {
 	f := func(largest int64) {
 		t.Helper()
@@ -53,7 +53,7 @@ func TestMemoryLargest(t *testing.T) {
 	f(3 << 20)
 }
 
-// Blocks that are in use at once share no byte.
+// Allocated blocks never overlap.
 func TestBlocksDoNotOverlap(t *testing.T) {
 	const limit = 4 << 20
 	m := newTestMemory(t, limit, 256<<10)
@@ -87,9 +87,9 @@ func TestBlocksDoNotOverlap(t *testing.T) {
 	}
 }
 
-// Run with -race: that sees the books, though not the bytes of blocks.
+// With -race, this test checks the allocator's bookkeeping, but not the contents of blocks.
 func TestAllocatorConcurrentUse(t *testing.T) {
-	m := newTestMemory(t, 1<<30, 256<<10) // large enough for blocks that are kept ready
+	m := newTestMemory(t, 1<<30, 256<<10) // large enough to keep blocks warm
 	var wg sync.WaitGroup
 	for tag := range byte(4) {
 		wg.Go(func() { m.useAtRandom(t, tag+1) })
@@ -116,7 +116,7 @@ func (m *blockAllocator) useAtRandom(t *testing.T, tag byte) {
 	}
 }
 
-// What is counted is what is taken, whatever the size of a page is.
+// Accounting rounds up to whole pages for every page size.
 func TestPages(t *testing.T) {
 	defer func(n int64) { minBlock = n }(minBlock)
 	for _, minBlock = range []int64{4 << 10, 16 << 10, 64 << 10} {
@@ -132,7 +132,7 @@ func TestMemoryTooLarge(t *testing.T) {
 	wantBug(t, "a block of less than nothing", func() { m.block(-1) })
 }
 
-// wantBug expects a panic that begins with "BUG: ".
+// wantBug checks that do panics with a message that starts with "BUG: ".
 func wantBug(t *testing.T, what string, do func()) {
 	t.Helper()
 	defer func() {
@@ -144,7 +144,7 @@ func wantBug(t *testing.T, what string, do func()) {
 	do()
 }
 
-// What a fill of 1 MiB costs in memory alone.
+// BenchmarkBlock measures allocating, writing and freeing 1 MiB.
 func BenchmarkBlock(b *testing.B) {
 	src := make([]byte, 1<<20)
 	for i := range src {
@@ -163,5 +163,5 @@ func BenchmarkBlock(b *testing.B) {
 		})
 	}
 	f("ready", 1<<30)
-	f("fresh", 100<<20) // too small for anything to be kept
+	f("fresh", 100<<20) // too small to keep blocks warm
 }

@@ -12,69 +12,70 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Why there is no more of an object.
+// Errors that end the reading or filling of an object.
 var (
 	ErrChanged   = errors.New("the object has changed at the origin")
 	ErrGone      = errors.New("the object is no longer there")
 	ErrAbandoned = errors.New("nobody reads it any more")
 )
 
-// An Object is bytes in chunks, each of which is in RAM, on disk, on its way, or missing. Whoever embeds one
-// describes it. It must be set up by Init.
+// An Object is a cached body, split into chunks that are each in RAM, on disk, being filled or missing. It is meant to
+// be embedded in a type that implements ObjectInfo, and must be initialized with Init.
 type Object struct {
 	tiers      *Tiers
 	info       ObjectInfo
 	id         uint64
-	hash       uint64       // of what it is: chunks keep their place in the index' memory
-	lastAccess atomic.Int64 // when it was last asked for, in seconds of the Unix epoch
-	unloaded   atomic.Bool  // only a note is kept of it, see Lull
+	hash       uint64       // of the name; stable across refetches, so that 2Q recognizes the chunks
+	lastAccess atomic.Int64 // Unix seconds
+	unloaded   atomic.Bool  // replaced by a stub; see Unload
 
 	mu      sync.Mutex
 	slots   []chunkSlot // sorted by chunk number; sparse, so that its size does not depend on the size of the object
 	fills   []*Fill     // running
 	readers readerSet
-	pinned  int           // slots that are
-	invalid bool          // not to be found any more; chunks go with the last reader
-	err     error         // why there is no more to come
-	gzip    *gzipVariant  // all of it, compressed, if somebody wanted that
-	wake    chan struct{} // closed when something has happened; nil if nobody waits
+	pinned  int           // number of slots with pinned set
+	invalid bool          // removed from lookups; the chunks are freed after the last reader and fill
+	err     error         // the result of the last fill
+	gzip    *gzipVariant  // nil until Gzipped is called
+	wake    chan struct{} // closed on any change; nil without waiters
 }
 
-// An audience is who reads an object. The object's mu guards it.
+// A readerSet tracks the readers of an object. It is guarded by Object.mu.
 type readerSet struct {
-	count     int                  // all of them
-	followers map[*Reader]struct{} // those who read while a body runs
-	paced     bool                 // a body waits for them
-	idleSince time.Time            // when the last one went, or the object came to be
+	count     int                  // open readers
+	followers map[*Reader]struct{} // the readers of a running fill, which can pace it
+	paced     bool                 // a fill is waiting for the followers
+	idleSince time.Time            // when the last reader closed, or the object was created
 }
 
-// A slot is where a chunk of an object is.
+// A chunkSlot records where one chunk of an object is stored.
 type chunkSlot struct {
 	n        int // chunk number
 	ram      *Chunk
 	disk     bool
-	complete bool  // ram has all of it
-	pinned   bool  // ram is held for who is going to read it
-	loading  bool  // from disk to RAM
-	touched  int64 // the second in which the index was last told that it is in use
+	complete bool  // ram holds the whole chunk
+	pinned   bool  // ram is pinned for readers that have not reached it
+	loading  bool  // being read from disk
+	touched  int64 // Unix second of the last access reported to the eviction index
 }
 
-// Init sets an object up. name is the same whenever the same thing comes, and of nothing else.
+// Init initializes o. name identifies the content, and must stay the same when the object is fetched again.
 func (o *Object) Init(t *Tiers, info ObjectInfo, name string) {
 	m := info.Record().Stored()
 	o.tiers, o.info, o.id, o.readers.idleSince = t, info, m.ID, m.Answered
 	o.hash = xxhash.Sum64String(name)
 }
 
-// Record implements Owner.
+// Record implements ChunkOwner.
 func (o *Object) Record() Record { return o.info.Record() }
 
 func (o *Object) meta() *Meta { return o.info.Record().Stored() }
 
-// item is the id of a chunk in an index.
+// indexID returns the ID of chunk n in the RAM tier's eviction index.
 func (o *Object) indexID(n int) uint64 { return o.hash + uint64(n)*0x9e3779b97f4a7c15 }
 
-// overhead is what an object costs besides its bytes; its first chunk pays.
+// overhead returns the bookkeeping bytes that are charged to chunk n. The first chunk is charged for the object's
+// metadata.
 func (o *Object) overhead(n int) int64 {
 	if n > 0 {
 		return 128
@@ -111,7 +112,7 @@ func (o *Object) slot(n int) *chunkSlot {
 	return &o.slots[i]
 }
 
-// notify wakes all who wait. mu is held.
+// notify wakes all goroutines blocked in wait. mu must be held.
 func (o *Object) notify() {
 	if o.wake != nil {
 		close(o.wake)
@@ -119,7 +120,7 @@ func (o *Object) notify() {
 	}
 }
 
-// wait gives up mu until something has happened.
+// wait releases mu until the object changes or ctx is done, and then reacquires it.
 func (o *Object) wait(ctx context.Context) error {
 	if o.wake == nil {
 		o.wake = make(chan struct{})
@@ -135,8 +136,8 @@ func (o *Object) wait(ctx context.Context) error {
 	}
 }
 
-// completed takes over a chunk that has been filled. Its body keeps its hold.
-// mu is held; what it returns is evicted after.
+// addComplete marks chunk n complete and adds it to the eviction index. The caller keeps its pin. mu must be held, and
+// the result passed to Evict after releasing it.
 func (o *Object) addComplete(n int, c *Chunk) (evicted []RAMEntry) {
 	s := o.slot(n)
 	s.complete = true
@@ -146,14 +147,15 @@ func (o *Object) addComplete(n int, c *Chunk) (evicted []RAMEntry) {
 		return nil
 	}
 	evicted = o.tiers.RAM.Add(o.indexID(n), o, n, c)
-	// A viewer who asked before it came has used it now, however late they read it: one slow viewer makes nothing popular.
+	// Count the request that caused the fill now. If it were counted when a slow viewer reads the chunk, 2Q would
+	// promote it.
 	if s.touched = o.lastAccess.Load(); s.touched != 0 {
 		o.tiers.RAM.Touch(o.indexID(n))
 	}
 	return evicted
 }
 
-// Evicted implements Owner.
+// Evicted implements ChunkOwner.
 func (o *Object) Evicted(n int, c *Chunk) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -170,10 +172,10 @@ func (o *Object) Evicted(n int, c *Chunk) {
 		}
 		return
 	}
-	o.invalidate() // what cannot be fetched piece by piece goes as a whole
+	o.invalidate() // the chunk cannot be refetched, so the rest is useless
 }
 
-// Unwritten implements Owner.
+// Unwritten implements ChunkOwner.
 func (o *Object) Unwritten(n int) (c *Chunk, wanted bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -187,7 +189,7 @@ func (o *Object) Unwritten(n int) (c *Chunk, wanted bool) {
 	return nil, true
 }
 
-// Written implements Owner.
+// Written implements ChunkOwner.
 func (o *Object) Written(n int, ok bool) (wanted bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -200,11 +202,11 @@ func (o *Object) Written(n int, ok bool) (wanted bool) {
 	}
 	s := o.slot(n)
 	s.disk = true
-	o.setPinned(s, false) // it can be read from there
+	o.setPinned(s, false) // readers can use the file now
 	return true
 }
 
-// Lost tells that a chunk has gone from the disk.
+// Lost records that chunk n is no longer on disk.
 func (o *Object) Lost(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -219,7 +221,7 @@ func (o *Object) Lost(n int) {
 	}
 }
 
-// anything reports whether anything of the object is there, or coming. mu is held.
+// hasData reports whether any part of the object is stored or can still arrive. mu must be held.
 func (o *Object) hasData() bool {
 	if len(o.fills) > 0 || o.readers.count > 0 && o.meta().Sliced {
 		return true
@@ -232,14 +234,14 @@ func (o *Object) hasData() bool {
 	return false
 }
 
-// Kill makes the object one that is not found any more. Who reads it may finish.
+// Invalidate removes the object from lookups. Current readers can finish.
 func (o *Object) Invalidate() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.invalidate()
 }
 
-// die is Kill with mu held. Lock order: object, then its home and indexes.
+// invalidate is Invalidate with mu held. The object's lock is acquired before those of the backend and the indexes.
 func (o *Object) invalidate() {
 	if o.invalid {
 		return
@@ -252,12 +254,12 @@ func (o *Object) invalidate() {
 		}
 	}
 	if m := o.meta(); m.Sliced && o.tiers.IsOversized(m.Size) {
-		o.dropBefore(m.Size) // too much to be kept for its readers, who can have it fetched again
+		o.dropBefore(m.Size) // too large to keep for its readers, which can refetch it
 	}
 	o.freeIfUnused()
 }
 
-// bury frees what a dead object has, once nobody reads or fills it. mu is held.
+// freeIfUnused frees the chunks and files of an invalid object once it has no readers and no fills. mu must be held.
 func (o *Object) freeIfUnused() {
 	if !o.invalid || o.readers.count > 0 || len(o.fills) > 0 {
 		return
@@ -279,41 +281,41 @@ func (o *Object) freeIfUnused() {
 	}
 }
 
-// IsDead reports whether the object is not to be found any more.
+// IsInvalid reports whether the object has been removed from lookups.
 func (o *Object) IsInvalid() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.invalid
 }
 
-// Abandon frees what is in RAM; what is on disk stays. It is for the end.
+// ReleaseRAM invalidates the object but keeps its files. It is used at shutdown.
 func (o *Object) ReleaseRAM() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for n := range o.slots {
-		o.slots[n].disk = false // or it would be removed
+		o.slots[n].disk = false // keeps freeIfUnused from deleting the file
 	}
 	o.invalidate()
 }
 
-// OnDisk tells that the disk has a chunk.
+// MarkOnDisk records that chunk n is on disk.
 func (o *Object) MarkOnDisk(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.slot(n).disk = true
 }
 
-// Use notes that the object is asked for. It reports whether that is the first time in this second.
+// Touch records a request for the object, and reports whether it is the first in this second.
 func (o *Object) Touch(now time.Time) bool { return o.lastAccess.Swap(now.Unix()) != now.Unix() }
 
-// A Usage is what an object has of the tiers.
+// Usage describes how much of an object is stored in each tier.
 type Usage struct {
 	Memory, Disk int64 // bytes
-	Filling      bool  // more is on its way
+	Filling      bool  // a fill is running
 	Readers      int
 }
 
-// Usage returns what the object has now.
+// Usage returns the object's current usage.
 func (o *Object) Usage() Usage {
 	m := o.meta()
 	o.mu.Lock()

@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// A packing is an object's bytes, compressed, or on the way to that.
+// A gzipVariant is the compressed copy of an object, finished or in progress.
 type gzipVariant struct {
 	done    chan struct{}
-	c       *Chunk    // nil: there was no room, or it is not done; guarded by the object's mu
-	retryAt time.Time // when it is tried once more, if there was no room; likewise
+	c       *Chunk    // nil while in progress or after a failure; guarded by Object.mu
+	retryAt time.Time // when to retry after a failure; guarded by Object.mu
 }
 
-// packAgain is how long viewers get the text after there was no room for less. Each try costs milliseconds of a processor.
+// gzipRetryDelay is how long an object is served uncompressed after there was no memory for its gzip variant. Each
+// attempt costs milliseconds of CPU time.
 const gzipRetryDelay = 10 * time.Second
 
-// Packed returns a whole object, compressed once for everybody, and held; nil if that
-// is not possible now. The work ends with ctx.
+// Gzipped returns the whole object as one gzip-compressed, pinned chunk, or nil if that is not possible now. Concurrent
+// callers share one compression, which ctx can cancel.
 func (o *Object) Gzipped(ctx context.Context) *Chunk {
 	o.mu.Lock()
 	p, first := o.gzip, false
@@ -31,7 +32,7 @@ func (o *Object) Gzipped(ctx context.Context) *Chunk {
 	if first {
 		o.buildGzip(ctx, p)
 	}
-	<-p.done // a few milliseconds
+	<-p.done // takes a few milliseconds
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if p.c != nil {
@@ -40,11 +41,11 @@ func (o *Object) Gzipped(ctx context.Context) *Chunk {
 	return p.c
 }
 
-// pack compresses an object. If it fails viewers get the text for a while.
+// buildGzip compresses the object into p, or sets the time for a retry.
 func (o *Object) buildGzip(ctx context.Context, p *gzipVariant) {
 	defer close(p.done)
 	r := o.NewReader(0, -1)
-	defer r.Close() // the object is not buried before
+	defer r.Close() // the reader keeps the object from being freed meanwhile
 	c := o.compress(ctx, r)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -53,7 +54,8 @@ func (o *Object) buildGzip(ctx context.Context, p *gzipVariant) {
 	}
 }
 
-// compressed reads an object and compresses it into a chunk, if there is room at once.
+// compress compresses the bytes of r into a new chunk. It returns nil on a read error, or if no chunk is available
+// without waiting.
 func (o *Object) compress(ctx context.Context, r *Reader) *Chunk {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
@@ -92,7 +94,7 @@ func (p *ReadResult) copyTo(w io.Writer) error {
 	return err
 }
 
-// unpack drops what is compressed. mu is held.
+// dropGzip frees the gzip variant. mu must be held.
 func (o *Object) dropGzip() {
 	if p := o.gzip; p != nil && p.c != nil {
 		p.c.Detach()

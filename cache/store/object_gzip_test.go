@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A playlist that there was no room to compress is compressed once there is.
+// A compression that failed for lack of memory is retried after a delay.
 func TestGzipIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ram, err := NewRAM(8<<20, 64<<10, "2q")
@@ -18,13 +18,14 @@ func TestGzipIsRetried(t *testing.T) {
 		defer ram.Close()
 		text := strings.Repeat("#EXTINF:4,\n", 5000)
 		o := &Object{}
-		o.Init(&Tiers{RAM: ram, Slice: 1 << 20, Filled: new(atomic.Uint64)}, &fakeInfo{meta: Meta{Size: int64(len(text)), Chunk: 64 << 10}}, "list")
+		o.Init(&Tiers{RAM: ram, Slice: 1 << 20, Filled: new(atomic.Uint64)},
+			&fakeInfo{meta: Meta{Size: int64(len(text)), Chunk: 64 << 10}}, "list")
 		b := &Fill{To: -1}
 		b.Begin(o)
 		if err := b.Run(t.Context(), strings.NewReader(text)); err != nil {
 			t.Fatal(err)
 		}
-		r := o.NewReader(0, -1) // it stays in RAM
+		r := o.NewReader(0, -1) // pins the object in RAM
 		defer r.Close()
 		b.End(nil)
 		f := func(when string, want bool) {

@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// This file is about chunks that must not go yet, since somebody is going to need them.
+// This file pins chunks that readers have not reached yet, so that they are not evicted first.
 
-// awaited holds a complete chunk for whoever needs it: what cannot be fetched again as long as it is
-// read or filled, and else what a body has brought until a reader comes to it. mu is held.
+// pinIfNeeded pins a complete chunk that is not on disk. For an unsliced object the pin lasts while it has readers or
+// fills, because the chunk cannot be refetched. For a sliced one it lasts until a reader reaches the chunk. mu must be
+// held.
 func (o *Object) pinIfNeeded(s *chunkSlot) {
 	if o.readers.count == 0 && (o.isSliced() || len(o.fills) == 0) || s.disk {
 		return
@@ -16,7 +17,7 @@ func (o *Object) pinIfNeeded(s *chunkSlot) {
 	o.setPinned(s, true)
 }
 
-// secure holds the chunk of a slot, or lets it go again. mu is held.
+// setPinned pins or unpins the chunk of a slot on behalf of future reads. mu must be held.
 func (o *Object) setPinned(s *chunkSlot, hold bool) {
 	if s.pinned == hold || s.ram == nil || !s.complete {
 		return
@@ -31,7 +32,7 @@ func (o *Object) setPinned(s *chunkSlot, hold bool) {
 	s.ram.UnpinAhead()
 }
 
-// joined is called when somebody begins to read what nobody has read or filled.
+// onFirstReader pins all chunks of an unsliced object. mu must be held.
 func (o *Object) onFirstReader() {
 	if o.isSliced() {
 		return
@@ -41,8 +42,8 @@ func (o *Object) onFirstReader() {
 	}
 }
 
-// parted is called when a reader or a body has gone: nothing is held for them any more. The
-// readers that are left of a sliced object have what comes next fetched if need be.
+// unpinUnneeded releases the object's pins after a reader or fill has ended. An unsliced object keeps them until the
+// last one ends; the remaining readers of a sliced one can refetch. mu must be held.
 func (o *Object) unpinUnneeded() {
 	if o.pinned == 0 || !o.isSliced() && (o.readers.count > 0 || len(o.fills) > 0) {
 		return
@@ -52,7 +53,7 @@ func (o *Object) unpinUnneeded() {
 	}
 }
 
-// vacate takes a chunk out of its slot. mu is held.
+// vacate removes the chunk in s from RAM. mu must be held.
 func (o *Object) vacate(s *chunkSlot) {
 	o.setPinned(s, false)
 	c := s.ram
@@ -62,9 +63,8 @@ func (o *Object) vacate(s *chunkSlot) {
 
 func (o *Object) isSliced() bool { return o.meta().Sliced }
 
-// squeeze finds a place for what comes next of an answer that has begun and cannot be fetched
-// again, where viewers hold all memory: its readers give up what all of them have had, and
-// nobody else finds the object any more. It goes on like this as long as anybody reads.
+// reclaimChunk finds memory for an unsliced response that has already begun, when viewers pin the whole RAM tier. It
+// invalidates the object, and reuses the chunks that all its readers have passed. It fails once no reader is left.
 func (b *Fill) reclaimChunk(ctx context.Context, extra int64) (*Chunk, error) {
 	o := b.o
 	o.mu.Lock()
@@ -91,10 +91,10 @@ func (b *Fill) reclaimChunk(ctx context.Context, extra int64) (*Chunk, error) {
 	return nil, ErrAbandoned
 }
 
-// lookAgain is how often a body without memory looks whether others have given some back.
+// memoryPollInterval is how often a fill without memory retries its allocation.
 const memoryPollInterval = 50 * time.Millisecond
 
-// rest waits until something has happened to the object, or it is worth looking at others. mu is held.
+// pollWait waits until the object changes or memoryPollInterval elapses. mu must be held.
 func (o *Object) pollWait(ctx context.Context) error {
 	short, cancel := context.WithTimeout(ctx, memoryPollInterval)
 	defer cancel()

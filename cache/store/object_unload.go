@@ -2,17 +2,17 @@ package store
 
 import "time"
 
-// lullAfter is how long nobody has asked for an object that is lulled.
+// unloadDelay is how long an object must be unused before it can be unloaded.
 const unloadDelay = 10 * time.Second
 
-// Lull has only a note kept of an object, if it is on the disk and nobody needs it.
+// Unload replaces the object with a stub if it is idle and only on disk.
 func (o *Object) Unload(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.invalid || !o.canUnload(now) {
 		return
 	}
-	o.unloaded.Store(true) // before the look at used: whoever uses the object looks in the other order
+	o.unloaded.Store(true) // set before reading lastAccess; a request does the reverse, so one side sees the other
 	m := o.info.Record()
 	if !o.isUnused(now) || !o.tiers.Home.Release(o.info, func() bool { return o.tiers.Disk.Unload(m) }) {
 		o.unloaded.Store(false)
@@ -21,9 +21,10 @@ func (o *Object) Unload(now time.Time) {
 	o.invalid, o.slots = true, nil
 }
 
-// idle reports whether nothing is being done with an object, and nothing of it is in RAM. mu is held.
+// canUnload reports whether the object is idle, and has chunks on disk but none in RAM. mu must be held.
 func (o *Object) canUnload(now time.Time) bool {
-	if o.readers.count > 0 || len(o.fills) > 0 || o.gzip != nil && o.gzip.c != nil || now.Sub(o.readers.idleSince) < unloadDelay || !o.isUnused(now) {
+	if o.readers.count > 0 || len(o.fills) > 0 || o.gzip != nil && o.gzip.c != nil ||
+		now.Sub(o.readers.idleSince) < unloadDelay || !o.isUnused(now) {
 		return false
 	}
 	disk := false
@@ -41,10 +42,10 @@ func (o *Object) isUnused(now time.Time) bool {
 	return now.Unix()-o.lastAccess.Load() >= int64(unloadDelay/time.Second)
 }
 
-// Asleep reports whether there is only a note of the object: then it is another one that is found.
+// IsUnloaded reports whether the object has been replaced with a stub. A new lookup returns a different Object.
 func (o *Object) IsUnloaded() bool { return o.unloaded.Load() }
 
-// Expect says that somebody may be about to read the object: it is not lulled for a while.
+// DelayUnload restarts the idle time after which the object can be unloaded, because a reader may be about to open it.
 func (o *Object) DelayUnload(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -9,45 +9,43 @@ import (
 	"time"
 )
 
-// A Reader reads an object from somewhere on, while it may still be growing. It
-// is used by one goroutine.
+// A Reader reads a byte range of an object, which may still be filling. It is not safe for concurrent use.
 type Reader struct {
 	o    *Object
-	off  int64 // of the next byte; guarded by o.mu
-	want int64 // one behind the last byte that is wanted; -1: all there is
+	off  int64 // offset of the next byte; guarded by o.mu
+	want int64 // exclusive end of the range; -1 for the end of the object
 
-	Follows bool // more was on its way when it began
-	Waited  bool // what it wanted was not there at once
-	Fetched bool // it had a slice fetched
-	loaded  int  // one more than the chunk that it had read from disk into RAM; 0: none
+	Follows bool // a fill was running when the reader was opened
+	Waited  bool // the reader has had to wait for data
+	Fetched bool // the reader has started a slice fill
+	loaded  int  // 1 + the number of the chunk that it last loaded from disk; 0 for none
 
-	fetchOffset int64 // where it had a slice fetched, and how often
+	fetchOffset int64 // the offset that fetchTries counts slice fills for
 	fetchTries  int
 }
 
-// A Piece is what a reader gets: bytes of a chunk that is held, or a file of
-// which n bytes are to be sent. It must be closed.
+// A ReadResult is the next data from a Reader: either Bytes from a pinned chunk, or N bytes from the current position
+// of File. It must be closed.
 type ReadResult struct {
 	Bytes []byte
 	File  *os.File
 	N     int64
 
-	Disk  bool // it was on disk a moment ago
+	Disk  bool // Bytes was just loaded from disk
 	chunk *Chunk
 }
 
-// Close gives back what the piece holds.
+// Close unpins the chunk or closes the file.
 func (p *ReadResult) Close() {
 	if p.chunk != nil {
 		p.chunk.Unpin()
 	}
 	if p.File != nil {
-		p.File.Close() //nolint:errcheck // only read from
+		p.File.Close() //nolint:errcheck // read-only
 	}
 }
 
-// Read begins to read from off to want, or to the end if want is -1. The reader
-// must be closed.
+// NewReader returns a reader for the bytes from off up to want, or to the end if want is -1. The reader must be closed.
 func (o *Object) NewReader(off, want int64) *Reader {
 	r := &Reader{o: o, off: off, want: want}
 	o.mu.Lock()
@@ -58,19 +56,19 @@ func (o *Object) NewReader(off, want int64) *Reader {
 	if len(o.fills) > 0 {
 		r.Follows = true
 		o.follow(r)
-		o.notify() // a body may wait for its first follower
+		o.notify() // a fill may be waiting for its first follower
 	}
 	return r
 }
 
-// lookAhead bounds how many chunks are looked at before an answer begins.
+// lookAhead bounds the number of chunks that HasGap checks.
 const lookAhead = 256
 
-// Lacks reports whether a part of an object that is fetched in slices is neither here nor
-// on its way, from the reader to to (-1: its end).
+// HasGap is like Object.HasGap, from the reader's position.
 func (r *Reader) HasGap(to int64) bool { return r.o.HasGap(r.off, to) }
 
-// Lacks is that of a reader at from.
+// HasGap reports whether a sliced object has bytes in the range that are neither stored nor being filled. A to of -1
+// means the end of the object. It checks only the first 256 chunks.
 func (o *Object) HasGap(from, to int64) bool {
 	m := o.meta()
 	if !m.Sliced || m.Size < 0 {
@@ -84,7 +82,7 @@ func (o *Object) HasGap(from, to int64) bool {
 	first := from / m.Chunk
 	for n := first; n*m.Chunk < to && n < first+lookAhead; n++ {
 		s := o.peek(int(n))
-		next := max(from, n*m.Chunk) // that is not here
+		next := max(from, n*m.Chunk) // the first missing byte of this chunk
 		if s.ram != nil {
 			next = max(next, n*m.Chunk+int64(len(s.ram.Bytes())))
 		}
@@ -106,11 +104,11 @@ func (o *Object) follow(r *Reader) {
 func (o *Object) unfollow(r *Reader) {
 	if o.readers.followers != nil {
 		delete(o.readers.followers, r)
-		o.notify() // a body may wait for its slowest, or its last, follower
+		o.notify() // a fill may be waiting for this follower
 	}
 }
 
-// Close must be called once.
+// Close releases the reader. It must be called exactly once.
 func (r *Reader) Close() {
 	o := r.o
 	o.mu.Lock()
@@ -126,12 +124,11 @@ func (r *Reader) Close() {
 	o.freeIfUnused()
 }
 
-// size is the size of the object, -1 if it is not known yet.
+// size returns the size of the body, or -1 if it is not known yet.
 func (o *Object) size() int64 { return o.meta().Size }
 
-// Next returns what is there at the reader's offset; it waits for it, or has it
-// fetched. The end is a piece without bytes. Errors are visible to the viewer: the
-// answer is cut.
+// Next returns the data at the reader's position, waiting for a fill or starting one if necessary. At the end of the
+// range it returns a result with N == 0.
 func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 	o := r.o
 	o.mu.Lock()
@@ -150,7 +147,7 @@ func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 			if p, ok := r.nextOnDisk(n, m); ok {
 				return p, nil
 			}
-			continue // it was loaded, or is not there
+			continue // the chunk is now in RAM, or was lost
 		}
 		if !s.loading {
 			if err := r.ensureFill(n, m); err != nil {
@@ -164,7 +161,7 @@ func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 	}
 }
 
-// inRAM returns what a chunk has. o.mu is held.
+// nextInRAM returns the unread bytes of chunk c, pinned, if there are any. o.mu must be held.
 func (r *Reader) nextInRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
 	if c == nil {
 		return ReadResult{}, false
@@ -190,7 +187,7 @@ func (r *Reader) nextInRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
 	return ReadResult{chunk: c, Bytes: c.Bytes()[from:to], N: int64(to - from), Disk: r.loaded == n+1}, true
 }
 
-// moved notes that the reader has got further. o.mu is held.
+// advance moves the reader forward, and wakes a fill that it paces. o.mu must be held.
 func (r *Reader) advance(n int64) {
 	r.off += n
 	if r.o.readers.paced {
@@ -198,15 +195,14 @@ func (r *Reader) advance(n int64) {
 	}
 }
 
-// near is how far a body may be behind a reader's offset for the reader to wait
-// for it, rather than to ask for a slice of its own.
+// nearDistance returns how far behind a reader a fill may be for the reader to wait for it instead of fetching a slice.
 func (m *Meta) nearDistance() int64 { return m.Chunk }
 
-// tries bounds how often one reader has the same bytes fetched.
+// maxFetchTries bounds the slice fills that a reader starts for the same offset.
 const maxFetchTries = 3
 
-// need sees to it that the byte at r.off comes: by a body that is near, by a slice
-// of its own, or by a body that gets there in the end. o.mu is held.
+// ensureFill makes sure that a fill will deliver the byte at r.off: a running fill nearby, else a new slice fill, else
+// a running fill further behind. o.mu must be held.
 func (r *Reader) ensureFill(n int, m *Meta) error {
 	o := r.o
 	var later bool
@@ -224,7 +220,8 @@ func (r *Reader) ensureFill(n int, m *Meta) error {
 		r.fetchOffset, r.fetchTries = r.off, 0
 	}
 	switch {
-	case o.err != nil && (!m.Sliced || errors.Is(o.err, ErrChanged) || r.fetchTries >= maxFetchTries || r.fetchTries > 0 && errors.Is(o.err, ErrNoMemory)):
+	case o.err != nil && (!m.Sliced || errors.Is(o.err, ErrChanged) || r.fetchTries >= maxFetchTries ||
+		r.fetchTries > 0 && errors.Is(o.err, ErrNoMemory)):
 		return o.err
 	case m.Sliced && r.fetchTries < maxFetchTries:
 		r.fetchTries++
@@ -237,13 +234,14 @@ func (r *Reader) ensureFill(n int, m *Meta) error {
 	case later:
 		return nil
 	}
-	if !m.Sliced { // after a crash the disk may have a part of it, and it cannot be completed
+	if !m.Sliced { // a crash left only part of the object on disk, and it cannot be completed
 		o.invalidate()
 	}
 	return ErrGone
 }
 
-// Leave says that the reader needs nothing of the object for now. It returns what they lack.
+// Detach stops the reader from pacing fills, and returns the missing range at its position. The caller fetches that
+// range elsewhere, and then calls Skip.
 func (r *Reader) Detach() (from, to int64) {
 	o, m := r.o, r.o.meta()
 	o.mu.Lock()
@@ -255,14 +253,14 @@ func (r *Reader) Detach() (from, to int64) {
 	return r.off, o.gapEnd(int(r.off/m.Chunk), to)
 }
 
-// Skip goes on behind what the reader has got elsewhere.
+// Skip moves the reader to the offset to.
 func (r *Reader) Skip(to int64) {
 	r.o.mu.Lock()
 	defer r.o.mu.Unlock()
 	r.off = to
 }
 
-// Await waits until a growing object has so many bytes, or has ended.
+// Await blocks until an object of unknown size has need bytes or is complete.
 func (o *Object) Await(ctx context.Context, need int64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -279,7 +277,7 @@ func (o *Object) Await(ctx context.Context, need int64) error {
 	}
 }
 
-// has reports whether a growing object has got that far. mu is held.
+// hasReached reports whether a running fill has reached the offset need. mu must be held.
 func (o *Object) hasReached(need int64) bool {
 	for _, b := range o.fills {
 		if b.pos >= need {
@@ -289,8 +287,8 @@ func (o *Object) hasReached(need int64) bool {
 	return false
 }
 
-// HoldAll appends all chunks of an object to held, which are to be dropped, and their bytes to bufs. It is false, and
-// nothing is held, if m is not its newest record, or they are not all in RAM and whole.
+// PinAll pins all chunks of the object, and appends them to held and their bytes to bufs. It pins nothing and returns
+// false unless m is the current metadata, and all chunks are complete in RAM and fit in bufs.
 func (o *Object) PinAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -6,13 +6,12 @@ import (
 	"io"
 )
 
-// smallOnDisk is what is read back into RAM when it is asked for: opening a file costs more than copying
-// this many bytes.
+// maxLoadSize is the largest chunk that a read loads back into RAM. Opening a file costs more than copying this many
+// bytes.
 const maxLoadSize = 64 << 10
 
-// onDisk returns a file, or loads a chunk that is small or not verified yet into
-// RAM, where the caller looks next. o.mu is held; it is given up while files are
-// read.
+// nextOnDisk returns chunk n as an open file. If the chunk is small or unverified, it loads it into RAM instead and
+// returns false, as it does after a read error. o.mu must be held, and is released during I/O.
 func (r *Reader) nextOnDisk(n int, m *Meta) (ReadResult, bool) {
 	o := r.o
 	p, c, err := r.load(n, m)
@@ -24,7 +23,7 @@ func (r *Reader) nextOnDisk(n int, m *Meta) (ReadResult, bool) {
 	case c == nil:
 		r.advance(p.N)
 		return p, true
-	case s.ram == nil: // also of a dead object: its readers need it, and the last one takes it along
+	case s.ram == nil: // even if the object is invalid: its readers need the chunk, and the last one frees it
 		r.loaded = n + 1
 		o.attachLoaded(n, c)
 	default:
@@ -33,8 +32,8 @@ func (r *Reader) nextOnDisk(n int, m *Meta) (ReadResult, bool) {
 	return ReadResult{}, false
 }
 
-// keep puts a chunk that was loaded from disk into its slot, and drops it. mu is
-// held, and given up for a moment.
+// attachLoaded adds a chunk that was read from disk to the object, and unpins it. mu must be held, and is released
+// briefly.
 func (o *Object) attachLoaded(n int, c *Chunk) {
 	o.slot(n).ram = c
 	c.Attach()
@@ -45,7 +44,7 @@ func (o *Object) attachLoaded(n int, c *Chunk) {
 	})
 }
 
-// fromDisk opens chunk n at off, or reads it into a chunk of its own.
+// readFromDisk either opens the file of chunk n at the object offset off, or reads it into a new chunk.
 func (o *Object) readFromDisk(n int, off, want int64, m *Meta) (p ReadResult, c *Chunk, err error) {
 	length := m.ChunkLen(n)
 	if length > maxLoadSize {
@@ -53,7 +52,7 @@ func (o *Object) readFromDisk(n int, off, want int64, m *Meta) (p ReadResult, c 
 			return p, nil, err
 		}
 	}
-	if c, _ = o.tiers.RAM.TryAlloc(length, o.overhead(n), m.Size); c == nil { // there is no room for it: it is sent as it is on the disk
+	if c, _ = o.tiers.RAM.TryAlloc(length, o.overhead(n), m.Size); c == nil { // no memory: send it from the file
 		if err = o.tiers.Disk.Verify(o.id, n); err == nil {
 			p, err = o.openChunk(n, off, want, m)
 		}
@@ -71,7 +70,7 @@ func (o *Object) readFromDisk(n int, off, want int64, m *Meta) (p ReadResult, c 
 	return ReadResult{}, c, nil
 }
 
-// opened returns the file of chunk n at off.
+// openChunk opens the file of chunk n, positioned at the object offset off.
 func (o *Object) openChunk(n int, off, want int64, m *Meta) (ReadResult, error) {
 	f, size, err := o.tiers.Disk.Open(o.id, n)
 	if err != nil {
@@ -85,7 +84,7 @@ func (o *Object) openChunk(n int, off, want int64, m *Meta) (ReadResult, error) 
 	if _, err = f.Seek(at, io.SeekCurrent); err == nil && left > 0 {
 		return ReadResult{File: f, N: left}, nil
 	}
-	f.Close() //nolint:errcheck // only read from
+	f.Close() //nolint:errcheck // read-only
 	return ReadResult{}, cmp.Or(err, ErrGone)
 }
 

@@ -1,44 +1,43 @@
-// Package store keeps objects in RAM and on disk, and says what must leave when one of them is full. Why something is
-// kept, how long it is good for and where it comes from is not its business: of an object it knows an id, a key and
-// bytes in chunks (Meta), and writes the rest of its Record beside them as JSON.
+// Package store keeps cached bodies in RAM and on disk, and evicts them when a tier is full. It knows nothing of HTTP:
+// an object has an ID, a key and chunks (Meta), and the rest of its Record is stored with it as opaque JSON.
 //
-//	Body ──► Object ──► Reader
+//	Fill ──► Object ──► Reader
 //	           │
-//	           ├──► RAM:  chunks on blocks outside of Go's heap, an index of them
-//	           └──► Disk: a file for each chunk, an index of them, notes of what nobody needs now
+//	           ├──► RAM:  chunks outside the Go heap, and an eviction index
+//	           └──► Disk: one file per chunk, an eviction index, and stubs of idle objects
 //
-// A Body brings bytes into an Object, and Readers take them out, also while it grows. What a Reader lacks is fetched in
-// slices. Whoever embeds an Object describes it (Description), and its Home finds it and gets what is missing.
-// To the tiers an Object is an Owner: it holds chunks while it reads or writes them, and is told what has to go.
+// A Fill writes into an Object, and Readers can read it at the same time. Missing ranges are fetched in slices. The
+// type that embeds an Object provides its metadata (ObjectInfo), and a Backend provides lookups and missing ranges. The
+// tiers see an Object as a ChunkOwner, which they notify of evictions.
 //
-// Limits: the sizes given to NewRAM and OpenDisk, what is held besides up to a 64th of the RAM; a record of 1 MiB of
-// JSON; chunks of up to 4 GiB.
+// Limits: the sizes passed to NewRAM and OpenDisk, plus a 64th of the RAM tier while all chunks are pinned; 1 MiB of
+// JSON per record; 4 GiB per chunk.
 //
-// Locks: that of an Owner comes first; then those of its Home; then that of the Disk; then those of notes and indexes,
-// of faults and blocks. None is held over I/O, nor while an Owner is called.
+// Lock order: the Object; the Backend's locks; the Disk; then those of stubs, indexes, backoff and size classes. No
+// lock is held over I/O, and no lock of a tier while a ChunkOwner is called.
 package store
 
 import "time"
 
-// A Record is all that is known of an object but its bytes: a Meta, which it embeds, and what else there is
-// to know. It never changes: what is learned later makes a new one. It stands in each of the object's files.
+// A Record is the immutable metadata of an object: a struct that embeds Meta and adds the caller's own fields. An
+// update creates a new Record. It is stored in each of the object's files.
 type Record interface{ Stored() *Meta }
 
-// A Meta is the part of a Record that concerns how the object is kept.
+// Meta is the part of a Record that describes how the object is stored. Its JSON names are part of the file format.
 type Meta struct {
-	ID       uint64    // of the object; random
-	Key      string    // that it is found by
-	Size     int64     // bytes; -1 while it is not known
-	Chunk    int64     `json:"Slice"` // bytes of each chunk but the last; as files name it
-	Sliced   bool      // chunks may be fetched, and go, one by one; else the object is there as a whole or not at all
-	Answered time.Time // when this was learned: of two records of an object the later one holds
+	ID       uint64    // random
+	Key      string    // cache key
+	Size     int64     // bytes; -1 while unknown
+	Chunk    int64     `json:"Slice"` // size of every chunk but the last
+	Sliced   bool      // chunks can be fetched and evicted individually
+	Answered time.Time // time of the origin's response; the later of two records wins
 }
 
 // Stored implements Record.
 func (m *Meta) Stored() *Meta { return m }
 
-// ChunkLen is the length of chunk n when it is complete; the full one if the
-// object's size is not known.
+// ChunkLen returns the length of chunk n when it is complete. If the object's size is unknown, that is the full chunk
+// size.
 func (m *Meta) ChunkLen(n int) int {
 	if m.Size < 0 {
 		return int(m.Chunk)
@@ -46,7 +45,7 @@ func (m *Meta) ChunkLen(n int) int {
 	return int(min(m.Chunk, m.Size-int64(n)*m.Chunk))
 }
 
-// Chunks is how many chunks the whole object has; -1 if its size is not known.
+// Chunks returns the number of chunks of the whole object, or -1 if its size is unknown.
 func (m *Meta) Chunks() int {
 	if m.Size < 0 {
 		return -1
@@ -54,6 +53,5 @@ func (m *Meta) Chunks() int {
 	return int(max(1, (m.Size+m.Chunk-1)/m.Chunk))
 }
 
-// complete reports whether so many chunks are an object that can be used: all of it, if the rest cannot be
-// fetched.
+// isUsable reports whether an object with this many chunks on disk can be served. An unsliced object needs all of them.
 func (m *Meta) isUsable(chunks int) bool { return m.Size >= 0 && (m.Sliced || chunks == m.Chunks()) }

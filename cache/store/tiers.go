@@ -7,46 +7,47 @@ import (
 	"sync/atomic"
 )
 
-// Tiers are what all objects of a store share.
+// Tiers holds the RAM and disk tiers and the settings that all objects of a cache share.
 type Tiers struct {
 	RAM    *RAM
-	Disk   *Disk // nil: none
-	Slice  int64 // bytes that are fetched at a time, at least
+	Disk   *Disk // nil without a disk tier
+	Slice  int64 // the fewest bytes that a slice fill requests
 	Home   Backend
-	Filled *atomic.Uint64 // counts bytes that have come
+	Filled *atomic.Uint64 // counts the bytes received by fills
 }
 
-// A Home is whoever finds objects, and gets what is missing of them. The object's lock is held when it is called, but
-// in ReadPart; no lock of a tier is.
+// A Backend is the layer above the store, which looks objects up and fetches their missing ranges. Except for ReadPart,
+// its methods are called with the object's lock held. No lock of a tier is held.
 type Backend interface {
-	// Forget has an object not found any more.
+	// Forget removes an object from lookups.
 	Forget(ObjectInfo)
-	// Release does the same if lull, which it calls, makes the object a note. It is false if it does not.
+	// Release calls unload, which replaces the object with a stub, and removes the object from lookups if that
+	// succeeds. It reports whether it did.
 	Release(info ObjectInfo, lull func() bool) bool
-	// ReadPart has read take some of an object's bytes. The context that it is given ends when the source is silent.
+	// ReadPart fetches the bytes [from, to) of an object and passes them to read. The context passed to read is
+	// canceled if the origin stalls.
 	ReadPart(ctx context.Context, info ObjectInfo, from, to int64, read func(context.Context, io.Reader) error) error
-	// Spawn runs something that outlives the viewer who caused it. It is false once all ends.
+	// Spawn runs work in a goroutine that outlives the current request. It returns false during shutdown.
 	Spawn(work func(context.Context)) bool
 }
 
-// A Description is what is known of an object but its bytes. The object's lock may be held when it is asked, but in
-// Ended.
+// An ObjectInfo provides the metadata of an Object. Except for Ended, its methods may be called with the object's lock
+// held.
 type ObjectInfo interface {
-	Record() Record   // the newest
-	Ended(size int64) // tells how long it is, where that was not known
-	Weight() int64    // bytes that it costs besides its own
-	Durable() bool    // whether it is worth a file
-	Lasting() bool    // whether it is of use to those who come later
-	Endless() bool    // whether it may be a broadcast, which begins anew for each who comes
+	Record() Record   // the current metadata
+	Ended(size int64) // sets the size, if it was unknown, when the fill ends
+	Weight() int64    // estimated bytes of the metadata
+	Durable() bool    // whether to write the object to disk
+	Lasting() bool    // whether later requests can reuse the object
+	Endless() bool    // whether the object may be a continuous live stream
 }
 
-// MinChunk is the chunk of objects that are smaller than a slice, or of unknown
-// size: short, so that a far range of one that is coming is seldom in the chunk that
-// is being filled.
+// MinChunk is the chunk size of objects that are smaller than a slice or of unknown size. It is small, so that a
+// distant range of a filling object rarely falls in the chunk that is being filled.
 const MinChunk = 256 << 10
 
-// ChunkFor is the length of an object's chunks. Long ones cost less on disk, where
-// each is a file.
+// ChunkFor returns the chunk size for an object of the given size. Large objects get slice-sized chunks, because each
+// chunk is a file on disk.
 func (t *Tiers) ChunkFor(size int64) int64 {
 	if size >= t.Slice || t.Slice < MinChunk {
 		return t.Slice
@@ -54,11 +55,11 @@ func (t *Tiers) ChunkFor(size int64) int64 {
 	return MinChunk
 }
 
-// Huge reports whether an object would push too much else out: an eighth of the
-// RAM. The body of one does not run far ahead of its fastest reader.
+// IsOversized reports whether an object exceeds an eighth of the RAM tier. The fill of such an object is paced by its
+// readers, so that it does not evict everything else.
 func (t *Tiers) IsOversized(size int64) bool { return size > t.RAM.Limit()/8 }
 
-// lead is how far that is: little where RAM is tight, and then for all that can be fetched again.
+// maxLead returns how many bytes a paced fill may run ahead of its readers.
 func (t *Tiers) maxLead(m *Meta) int64 {
 	if m.Sliced && t.RAM.IsUnderPressure() {
 		return m.Chunk

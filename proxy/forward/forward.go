@@ -1,17 +1,13 @@
-// Package forward passes one HTTP request through an http.RoundTripper as a
-// proxy must (RFC 9110 §7.6): fields of one hop stay on their hop, the edge
-// signs in Via, says in Forwarded who asks, and everything else goes through as
-// it is: ranges, 1xx, trailers, upgrades, bodies of any length in both
-// directions. httputil.ReverseProxy does what is the same for every proxy; here
-// stands what an edge for media adds.
+// Package forward proxies one HTTP request through an http.RoundTripper according to RFC 9110 §7.6. It removes
+// hop-by-hop headers, and adds Via and Forwarded. Ranges, 1xx responses, trailers, upgrades and bodies of any length
+// pass through unchanged. It builds on httputil.ReverseProxy, and adds the deadlines and flushing that streaming needs.
 //
-// It stores nothing, chooses no origin, follows no redirect and never repeats a
-// request. A cache uses Request and Response alone.
+// It does not cache, choose origins, follow redirects or retry. Its header and range functions can also be used without
+// a Handler.
 //
-// Each answer in flight holds one buffer of 64 KiB, however slow its viewer.
-// There is no total deadline: a body may be endless. But a header has to come within
-// Timeout, and a viewer who does not take a buffer, or give a byte, within Lag is
-// closed. An upload's trailers pass if they were announced; an answer's always.
+// Each response in flight holds one 64 KiB buffer, however slow the viewer is. There is no overall deadline, because a
+// body may never end. The response header must arrive within Options.Timeout, and each write to or read from the viewer
+// must finish within Options.Lag. Request trailers are forwarded if they were announced, and response trailers always.
 package forward
 
 import (
@@ -29,45 +25,41 @@ import (
 )
 
 const (
-	// bufferSize is the largest write, and so what Lag is for. With bodies of 10 MB
-	// (Nov 2026, BenchmarkForward of passthrough) 32, 64 and 128 KiB were the same
-	// within the noise, 1.3 times HAProxy's bytes per CPU second; 256 KiB brought
-	// 1.8, but holds four times the memory and asks four times as much of a viewer.
+	// bufferSize is the largest write, and so the amount that Options.Lag applies to. With 10 MB bodies
+	// (BenchmarkForward in passthrough), 32, 64 and 128 KiB all gave 1.3 times HAProxy's bytes per CPU second. 256 KiB
+	// gave 1.8 times, but needs four times the memory and four times the minimum viewer bandwidth.
 	bufferSize = 64 << 10
 
-	// headerWait is how long a header may wait for the body's first bytes to
-	// share a packet with.
+	// flushInterval is how long the response header may wait to share a packet with the first body bytes.
 	flushInterval = 10 * time.Millisecond
 )
 
-// Options are what a Handler needs.
+// Options configure a Handler.
 type Options struct {
-	// Upstream answers. Its errors become a Refusal's answer.
+	// Upstream sends the requests. Its errors are converted to responses by proxy.Refused.
 	Upstream http.RoundTripper
-	// ID is this edge's name in Via: an RFC 9110 token that no other edge has, or
-	// requests from one edge to another look like a loop.
+	// ID is this edge's name in Via. It must be an RFC 9110 token and unique, or requests between edges look like
+	// loops.
 	ID string
-	// Lag is how long a viewer may take to take one write of up to 64 KiB, or to
-	// send the next bytes of a request's body. Too little closes viewers on bad
-	// lines (30s asks for 17 kbit/s), too much lets dead ones hold an origin.
+	// Lag is the timeout for each write of up to 64 KiB to the viewer, and for each read of the request body. 30s
+	// requires 17 kbit/s.
 	Lag time.Duration // default 30s
-	// Timeout is how long an origin may take until its answer's header (Patience). Too little
-	// gives up slow origins, too much keeps viewers of a hung one waiting. 0 waits for ever.
+	// Timeout is how long to wait for the origin's response header; see WithHeaderTimeout. Zero means no limit.
 	Timeout time.Duration
-	// Log is told at debug level why answers failed.
+	// Log receives failed requests at debug level, and recovered panics.
 	Log *zap.Logger
 }
 
-// A Handler forwards. It may be used by any number of goroutines at once.
+// A Handler is an HTTP reverse proxy. It is safe for concurrent use.
 type Handler struct {
 	id            string
 	writeTimeout  time.Duration
-	headerTimeout time.Duration // until a header
+	headerTimeout time.Duration
 	log           *zap.Logger
 	proxy         *httputil.ReverseProxy
 }
 
-// New returns a Handler.
+// New returns a Handler with the given options.
 func New(opts Options) *Handler {
 	h := &Handler{id: opts.ID, writeTimeout: opts.Lag, headerTimeout: opts.Timeout, log: opts.Log}
 	if h.writeTimeout <= 0 {
@@ -89,10 +81,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	h.Serve(w, req, noStats{})
 }
 
-// A Tally is told what becomes of a request; a proxy.Ticket is one.
+// A StatsRecorder receives the byte count and the error status of a proxied response. proxy.Ticket implements it.
 type StatsRecorder interface {
-	Sent(n int) // bytes of the body, as they go to the viewer
-	Failed()    // the answer is an error
+	Sent(n int) // called as body bytes are written to the viewer
+	Failed()    // the response has an error status
 }
 
 type noStats struct{}
@@ -100,17 +92,17 @@ type noStats struct{}
 func (noStats) Sent(int) {}
 func (noStats) Failed()  {}
 
-// Serve forwards a request whose context may carry a viewer (proxy.ViewerFrom);
-// t is told of the body's bytes as they go to the viewer, those of an
-// upgraded connection included, and of errors. An answer that breaks off ends in a panic with
-// http.ErrAbortHandler, which the viewer sees as an error.
+// Serve proxies req, whose context may carry a viewer (see proxy.ViewerFrom). It reports error statuses and body bytes
+// to t, including those of an upgraded connection. If the response is truncated, Serve panics with
+// http.ErrAbortHandler, so that the viewer sees an error.
 func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorder) {
 	rc := http.NewResponseController(w)
-	a := &deadlineWriter{ResponseWriter: w, rc: rc, timeout: h.writeTimeout, stats: t, log: h.log, multiplexed: req.ProtoMajor > 1}
+	a := &deadlineWriter{
+		ResponseWriter: w, rc: rc, timeout: h.writeTimeout, stats: t, log: h.log, multiplexed: req.ProtoMajor > 1,
+	}
 	if IsLoop(req.Header, h.id) {
 		a.extendDeadline()
-		// Not 502 or 503: an edge that gets those asks the next origin, which
-		// would send the request round once more.
+		// After a 502 or 503, the calling edge would try its next origin and loop again.
 		t.Failed()
 		http.Error(w, "Loop Detected", http.StatusLoopDetected)
 		return
@@ -121,7 +113,7 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 		return
 	}
 	if req.ContentLength != 0 {
-		// The origin may answer while it reads. HTTP/2 has no need of this.
+		// The origin may respond while it is still reading the request. HTTP/2 always allows that.
 		_ = rc.EnableFullDuplex()
 		up := &requestBody{ReadCloser: req.Body, rc: rc, timeout: h.writeTimeout}
 		defer up.end(req, a)
@@ -137,8 +129,8 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 	a.extendDeadline() // for the last chunk and the trailers, which net/http sends when the handler returns
 }
 
-// underServer makes ReverseProxy cut a broken answer, which it does below an
-// http.Server only; a request made by proxy.Fetch would see a clean end.
+// withServerContext makes ReverseProxy abort truncated responses, which it does only under an http.Server. A request
+// from proxy.Fetch would otherwise see a clean EOF.
 func withServerContext(req *http.Request) *http.Request {
 	if req.Context().Value(http.ServerContextKey) != nil {
 		return req
@@ -146,26 +138,26 @@ func withServerContext(req *http.Request) *http.Request {
 	return req.WithContext(context.WithValue(req.Context(), http.ServerContextKey, &http.Server{}))
 }
 
-// keep puts back what ReverseProxy takes out of a request that Request has
-// cleaned already: who asks, queries it cannot parse, the trailers to come.
+// restoreRequest restores what ReverseProxy strips from a request that Request has already sanitized: the Forwarded
+// headers, unparsable query parameters and the trailers.
 func restoreRequest(p *httputil.ProxyRequest) {
 	p.Out.Header = p.In.Header
 	p.Out.URL.RawQuery = p.In.URL.RawQuery
-	p.Out.Trailer = p.In.Trailer // filled when the body has been read
+	p.Out.Trailer = p.In.Trailer // filled in once the body has been read
 }
 
-// failed answers where the upstream did not.
+// handleError sends the error response when the upstream returns no response.
 func (h *Handler) handleError(w http.ResponseWriter, req *http.Request, err error) {
 	h.log.Debug("no answer to pass on", zap.String("path", req.URL.Path), zap.Error(err))
 	var refused *proxy.Refusal
 	if errors.Is(req.Context().Err(), context.Canceled) && !errors.As(err, &refused) {
-		panic(http.ErrAbortHandler) // the viewer has gone or must go
+		panic(http.ErrAbortHandler) // the viewer has disconnected or is being disconnected
 	}
 	proxy.Refused(err).WriteHTTP(w)
 }
 
-// cleaned is an upstream whose answers are fit for viewers. Doing this in front
-// of ReverseProxy leaves nothing for its own, simpler cleaning.
+// A cleaningTransport applies Response to each upstream response, before ReverseProxy's simpler removal of hop-by-hop
+// headers runs.
 type cleaningTransport struct {
 	upstream http.RoundTripper
 	id       string
@@ -179,7 +171,7 @@ func (c cleaningTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	return res, err
 }
 
-// buffers is an httputil.BufferPool.
+// bufferPool implements httputil.BufferPool.
 type bufferPool struct{ pool sync.Pool }
 
 func (b *bufferPool) Get() []byte {
@@ -192,6 +184,6 @@ func (b *bufferPool) Get() []byte {
 func (b *bufferPool) Put(buf []byte) { b.pool.Put((*[bufferSize]byte)(buf)) }
 
 func debugLog(l *zap.Logger) *log.Logger {
-	std, _ := zap.NewStdLogAt(l, zap.DebugLevel) // fails for an unknown level only
+	std, _ := zap.NewStdLogAt(l, zap.DebugLevel) // fails only for an unknown level
 	return std
 }

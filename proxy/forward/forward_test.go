@@ -57,7 +57,7 @@ func TestBodiesOfAnyLengthPassBothWays(t *testing.T) {
 	}
 }
 
-// What one side says, the other hears before anything more is said.
+// Each chunk reaches the viewer before the origin sends the next.
 func TestEachChunkIsFlushed(t *testing.T) {
 	t.Parallel()
 	f := func(http2 bool, length string) {
@@ -68,7 +68,7 @@ func TestEachChunkIsFlushed(t *testing.T) {
 				w.Header().Set("Content-Length", length)
 			}
 			rc := http.NewResponseController(w)
-			_ = rc.Flush() // the header alone
+			_ = rc.Flush() // only the header
 			for i := range 3 {
 				<-next
 				fmt.Fprintf(w, "chunk %d", i)
@@ -126,8 +126,10 @@ func TestRangesAndConditionsPassThrough(t *testing.T) {
 	f := func(code int, contentRange, body string, header ...string) {
 		t.Helper()
 		res := e.do(t, "GET", "/a.ts", nil, header...)
-		if got := proxytest.ReadAll(t, res.Body); res.StatusCode != code || res.Header.Get("Content-Range") != contentRange || body != "*" && got != body {
-			t.Errorf("%v: %d, Content-Range %q, body %.40q", header, res.StatusCode, res.Header.Get("Content-Range"), got)
+		if got := proxytest.ReadAll(t, res.Body); res.StatusCode != code ||
+			res.Header.Get("Content-Range") != contentRange || body != "*" && got != body {
+			t.Errorf("%v: %d, Content-Range %q, body %.40q", header, res.StatusCode,
+				res.Header.Get("Content-Range"), got)
 		}
 	}
 	f(206, "bytes 5-14/10000", "5678901234", "Range", "bytes=5-14")
@@ -155,7 +157,8 @@ func TestHeadersPass(t *testing.T) {
 	if got := res.Header.Get("Asked"); got != want {
 		t.Errorf("the origin was asked %q, want %q", got, want)
 	}
-	if h := res.Header; h.Get("Date") != "Mon, 02 Jan 2006 15:04:05 GMT" || h.Get("Server") != "origin/1" || res.ContentLength != 1234 ||
+	if h := res.Header; h.Get("Date") != "Mon, 02 Jan 2006 15:04:05 GMT" || h.Get("Server") != "origin/1" ||
+		res.ContentLength != 1234 ||
 		len(h["Set-Cookie"]) != 2 || h["Content-Type"] != nil || h.Get("Via") != "1.1 weir-a" {
 		t.Errorf("answer = %d bytes, %v", res.ContentLength, h)
 	}
@@ -176,7 +179,7 @@ func TestContinueComesFromTheOrigin(t *testing.T) {
 		})
 		c := e.raw(t)
 		fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n", path)
-		<-requested // before a byte of the body was sent
+		<-requested // before any of the body is sent
 		br := bufio.NewReader(c)
 		line, err := br.ReadString('\n')
 		if err != nil {
@@ -210,7 +213,7 @@ func TestEarlyHintsPass(t *testing.T) {
 		e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Link", "</seg1.ts>; rel=preload")
 			w.WriteHeader(http.StatusEarlyHints)
-			<-hinted // the viewer has it while the answer is still being made
+			<-hinted // the viewer gets the hints before the final response exists
 			w.Header().Del("Link")
 			_, _ = io.WriteString(w, "done")
 		}), 0), http2)
@@ -280,7 +283,8 @@ func TestUpstreamErrorStatus(t *testing.T) {
 		up := &proxytest.Upstream{RoundTripFunc: func(*http.Request) (*http.Response, error) { return nil, err }}
 		e := startProxy(t, newHandler(t, up, 0), false)
 		res := e.do(t, "GET", "/x", nil)
-		if b := proxytest.ReadAll(t, res.Body); res.StatusCode != code || res.Header.Get("Retry-After") != retry || strings.Contains(b, "secret") {
+		if b := proxytest.ReadAll(t, res.Body); res.StatusCode != code || res.Header.Get("Retry-After") != retry ||
+			strings.Contains(b, "secret") {
 			t.Errorf("%v: %d, Retry-After %q, %q", err, res.StatusCode, res.Header.Get("Retry-After"), b)
 		}
 	}
@@ -289,7 +293,7 @@ func TestUpstreamErrorStatus(t *testing.T) {
 	f(errors.New("secret"), 503, "5")
 }
 
-// An answer that breaks off is never a clean end, over a socket or in process.
+// A truncated response never ends in a clean EOF, over a socket or in process.
 func TestTruncatedResponseIsAborted(t *testing.T) {
 	t.Parallel()
 	f := func(length string) {

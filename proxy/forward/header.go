@@ -7,23 +7,20 @@ import (
 	"strings"
 )
 
-// hopByHop are the fields of one hop (RFC 9110 §7.6.1), named by Connection or
-// not.
+// hopByHop lists the headers that are hop-by-hop even if Connection does not name them (RFC 9110 §7.6.1).
 var hopByHop = []string{
 	"Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 	"Http2-Settings", "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization",
 }
 
-// endToEnd are fields that Connection must not name (RFC 9110 §7.6.1), and what
-// it does not take away: without them, the next server would answer something
-// else than what this one was asked and may have checked.
+// endToEnd lists the headers that are kept even if Connection names them, which RFC 9110 §7.6.1 forbids. Removing one
+// would make the origin serve a different request from the one that this edge authorized.
 var endToEnd = []string{
 	"Accept-Ranges", "Age", "Authorization", "Cache-Control", "Cookie", "Date", "Etag", "Expect", "Expires", "Host",
 	"Last-Modified", "Location", "Range", "Set-Cookie", "Vary", "Via",
 }
 
-// cleanHop removes what is for one hop, and puts back an upgrade that is meant
-// to go through.
+// removeHopByHop removes the hop-by-hop headers, except for "TE: trailers" and a permitted upgrade.
 func removeHopByHop(h http.Header) {
 	upgrade := upgradeOf(h)
 	for _, line := range h["Connection"] {
@@ -50,9 +47,8 @@ func isDroppable(name string) bool {
 		!strings.HasPrefix(name, "Content-") && !strings.HasPrefix(name, "If-")
 }
 
-// upgradeOf is the protocol a message changes to, "" for none. Another HTTP
-// would hide its requests from the gate: such an upgrade is left out, which
-// any sender must cope with (RFC 9110 §7.8).
+// upgradeOf returns the protocol that a message upgrades to, or "". It ignores upgrades to HTTP or TLS, as RFC 9110
+// §7.8 allows, because requests inside them would bypass admission control.
 func upgradeOf(h http.Header) string {
 	if !hasToken(h["Connection"], "upgrade") {
 		return ""
@@ -69,8 +65,7 @@ func upgradeOf(h http.Header) string {
 
 func isUnprintable(r rune) bool { return r < ' ' || r > '~' }
 
-// hasToken reports whether one of a field's lists has a member; token is lower
-// case.
+// hasToken reports whether a comma-separated header contains token, ignoring case.
 func hasToken(lines []string, token string) bool {
 	for _, line := range lines {
 		for member := range strings.SplitSeq(line, ",") {

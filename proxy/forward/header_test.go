@@ -12,8 +12,7 @@ import (
 	"weir/proxy/forward"
 )
 
-// request is what Request makes of a GET from an address, without what every
-// request is given.
+// request returns the headers that forward.Request produces for a GET from addr with the headers h.
 func request(addr string, h http.Header) http.Header {
 	req := httptest.NewRequest("GET", "http://edge.example/x", nil)
 	req.Header = h
@@ -48,17 +47,24 @@ func TestRequestHeader(t *testing.T) {
 		}
 		return h
 	}
-	f(h("Accept", "a", "Accept", "b", "Range", "bytes=0-1", "Expect", "100-continue"), h("Accept", "a", "Accept", "b", "Range", "bytes=0-1", "Expect", "100-continue"))
-	f(h("Connection", "keep-alive, X-Hop", "Connection", " x-other", "X-Hop", "1", "X-Other", "1", "X-Stays", "1"), h("X-Stays", "1"))
-	f(h("Keep-Alive", "1", "Proxy-Connection", "x", "Proxy-Authorization", "x", "Te", "gzip", "Transfer-Encoding", "chunked", "Trailer", "X", "Upgrade", "x"), h())
+	f(h("Accept", "a", "Accept", "b", "Range", "bytes=0-1", "Expect", "100-continue"),
+		h("Accept", "a", "Accept", "b", "Range", "bytes=0-1", "Expect", "100-continue"))
+	f(h("Connection", "keep-alive, X-Hop", "Connection", " x-other", "X-Hop", "1", "X-Other", "1", "X-Stays", "1"),
+		h("X-Stays", "1"))
+	f(h("Keep-Alive", "1", "Proxy-Connection", "x", "Proxy-Authorization", "x", "Te", "gzip", "Transfer-Encoding",
+		"chunked", "Trailer", "X", "Upgrade", "x"), h())
 	f(h("Te", "gzip;q=0.5, trailers"), h("Te", "trailers"))
 	f(h("Connection", "te", "Te", "trailers"), h("Te", "trailers"))
-	f(h("Connection", "host, content-length, content-type, authorization, range, if-range, cookie, cache-control, expect",
+	f(h("Connection",
+		"host, content-length, content-type, authorization, range, if-range, cookie, cache-control, expect",
 		"Content-Type", "a", "Authorization", "b", "Range", "c", "If-Range", "d", "Cookie", "e", "Cache-Control", "f"),
-		h("Content-Type", "a", "Authorization", "b", "Range", "c", "If-Range", "d", "Cookie", "e", "Cache-Control", "f"))
-	f(h("Forwarded", "for=1.2.3.4", "X-Forwarded-For", "x", "X-Forwarded-Host", "x", "X-Forwarded-Proto", "x", "X-Forwarded-Prefix", "x",
+		h("Content-Type", "a", "Authorization", "b", "Range", "c", "If-Range", "d", "Cookie", "e",
+			"Cache-Control", "f"))
+	f(h("Forwarded", "for=1.2.3.4", "X-Forwarded-For", "x", "X-Forwarded-Host", "x", "X-Forwarded-Proto", "x",
+		"X-Forwarded-Prefix", "x",
 		"X_forwarded_for", "x", "X-Real-Ip", "x", "Weir-Peer", "x", "Weir-Other", "y"), h("Weir-Other", "y"))
-	f(h("Connection", "Upgrade", "Upgrade", "websocket", "Sec-Websocket-Key", "k"), h("Connection", "Upgrade", "Upgrade", "websocket", "Sec-Websocket-Key", "k"))
+	f(h("Connection", "Upgrade", "Upgrade", "websocket", "Sec-Websocket-Key", "k"),
+		h("Connection", "Upgrade", "Upgrade", "websocket", "Sec-Websocket-Key", "k"))
 	f(h("Connection", "Upgrade, HTTP2-Settings", "Upgrade", "h2c", "Http2-Settings", "x"), h())
 	f(h("Connection", "upgrade", "Upgrade", "websocket, TLS/1.0"), h())
 	f(h("Connection", "upgrade", "Upgrade", "web\x7fsocket"), h())
@@ -78,11 +84,13 @@ func TestForwardedHeaders(t *testing.T) {
 		}
 		req = req.WithContext(proxy.WithViewer(req.Context(), &proxy.Viewer{Addr: netip.MustParseAddrPort(addr)}))
 		h := forward.Request(req, "me").Header
-		if h.Get("Forwarded") != forwarded || h.Get("X-Forwarded-For") != xff || h.Get("X-Forwarded-Proto") != proto || h.Get("X-Forwarded-Host") != xhost {
+		if h.Get("Forwarded") != forwarded || h.Get("X-Forwarded-For") != xff || h.Get("X-Forwarded-Proto") != proto ||
+			h.Get("X-Forwarded-Host") != xhost {
 			t.Errorf("%s %s: %v", addr, host, h)
 		}
 	}
-	f("192.0.2.1:4711", "edge:8080", false, `for=192.0.2.1;host="edge:8080";proto=http`, "192.0.2.1", "http", "edge:8080")
+	f("192.0.2.1:4711", "edge:8080", false, `for=192.0.2.1;host="edge:8080";proto=http`, "192.0.2.1",
+		"http", "edge:8080")
 	f("[2001:db8::1]:4711", "edge", true, `for="[2001:db8::1]";host="edge";proto=https`, "2001:db8::1", "https", "edge")
 	f("[::ffff:192.0.2.1]:4711", "edge", false, `for=192.0.2.1;host="edge";proto=http`, "192.0.2.1", "http", "edge")
 	f("192.0.2.1:4711", "", false, `for=192.0.2.1;proto=http`, "192.0.2.1", "http", "")
@@ -135,8 +143,13 @@ func TestResponseHeader(t *testing.T) {
 		}
 	}
 	f(200, nil, http.Header{})
-	f(200, http.Header{"Connection": {"X-Hop, etag, content-length"}, "X-Hop": {"1"}, "Etag": {"e"}, "Content-Length": {"3"}, "Date": {"d"}, "Server": {"s"}},
+	f(200, http.Header{
+		"Connection": {"X-Hop, etag, content-length"}, "X-Hop": {"1"}, "Etag": {"e"}, "Content-Length": {"3"},
+		"Date": {"d"}, "Server": {"s"},
+	},
 		http.Header{"Etag": {"e"}, "Content-Length": {"3"}, "Date": {"d"}, "Server": {"s"}})
-	f(200, http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}, "Keep-Alive": {"x"}, "Proxy-Authenticate": {"x"}, "Te": {"trailers"}}, http.Header{})
-	f(101, http.Header{"Connection": {"upgrade"}, "Upgrade": {"websocket"}}, http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}})
+	f(200, http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}, "Keep-Alive": {"x"},
+		"Proxy-Authenticate": {"x"}, "Te": {"trailers"}}, http.Header{})
+	f(101, http.Header{"Connection": {"upgrade"}, "Upgrade": {"websocket"}},
+		http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}})
 }

@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// to sends all requests to one server.
+// A fixedHostTransport sends all requests to one server.
 type fixedHostTransport struct {
 	*http.Transport
 	host string
@@ -31,7 +31,7 @@ func (o fixedHostTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	return o.Transport.RoundTrip(out)
 }
 
-// upstream is a transport to a server that lives as long as the test.
+// upstream starts an origin server for the duration of the test, and returns a transport to it.
 func upstream(t testing.TB, h http.HandlerFunc) http.RoundTripper {
 	t.Helper()
 	s := httptest.NewServer(h)
@@ -51,13 +51,13 @@ func hostOf(s *httptest.Server) string {
 	return u.Host
 }
 
-// An edge is a server that forwards, and what it counted.
+// A testProxy is a test server that runs a forward.Handler.
 type testProxy struct {
 	*httptest.Server
-	sent chan int // the body's bytes, once per request
+	sent chan int // receives the body bytes sent, once per request
 }
 
-// front does what proxy/front does to a request.
+// withViewer adds a proxy.Viewer to the request context, as proxy/front does.
 func withViewer(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := &proxy.Viewer{Addr: netip.MustParseAddrPort(r.RemoteAddr), Protocol: "http", Path: r.URL.Path}
@@ -65,7 +65,7 @@ func withViewer(h http.Handler) http.Handler {
 	})
 }
 
-// newHandler gives viewers all the time that a test takes, unless there is a lag.
+// newHandler returns a Handler with the given write timeout. Zero selects one that no test reaches.
 func newHandler(t testing.TB, up http.RoundTripper, timeout time.Duration) *forward.Handler {
 	if timeout == 0 {
 		timeout = 10 * proxytest.Timeout
@@ -73,7 +73,7 @@ func newHandler(t testing.TB, up http.RoundTripper, timeout time.Duration) *forw
 	return forward.New(forward.Options{Upstream: up, ID: "weir-a", Lag: timeout, Log: proxytest.Logger(t)})
 }
 
-// newEdge forwards what h serves.
+// newTestProxy starts a proxy in front of an origin that runs h.
 func newTestProxy(t testing.TB, h http.HandlerFunc) *testProxy {
 	t.Helper()
 	return startProxy(t, newHandler(t, upstream(t, h), 0), false)
@@ -91,7 +91,7 @@ func startProxy(t testing.TB, f *forward.Handler, http2 bool) *testProxy {
 	return e
 }
 
-// tally counts what was sent.
+// A byteCounter is a StatsRecorder that counts the bytes sent.
 type byteCounter int
 
 func (n *byteCounter) Sent(m int) { *n += byteCounter(m) }
@@ -104,7 +104,7 @@ func serve(t testing.TB, h http.Handler, http2 bool) *testProxy {
 	return e
 }
 
-// servePipes is serve in a bubble.
+// servePipes is like serve, but uses pipes, for a synctest bubble.
 func servePipes(t testing.TB, h http.Handler, http2 bool) *testProxy {
 	t.Helper()
 	pipes := proxytest.NewPipeListener()
@@ -125,7 +125,7 @@ func (e *testProxy) open(t testing.TB, http2 bool) {
 	t.Cleanup(e.Close)
 }
 
-// do sends one request on the edge's own client, which follows no redirects.
+// do sends one request to the proxy, without following redirects.
 func (e *testProxy) do(t testing.TB, method, target string, body io.Reader, header ...string) *http.Response {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, e.URL+target, body)
@@ -148,7 +148,7 @@ func (e *testProxy) send(t testing.TB, req *http.Request) *http.Response {
 	return res
 }
 
-// raw opens a bare connection to the edge.
+// raw opens a TCP connection to the proxy.
 func (e *testProxy) raw(t testing.TB) *net.TCPConn {
 	t.Helper()
 	c, err := net.Dial("tcp", e.Listener.Addr().String())

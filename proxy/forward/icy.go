@@ -7,19 +7,18 @@ import (
 	"sync/atomic"
 )
 
-// icy is how a SHOUTcast server begins the answer that net/http knows as HTTP/1.0.
+// icy starts the status line of a SHOUTcast response, which is otherwise HTTP/1.0.
 var icy = []byte("ICY ")
 
-// An ICYConn is a connection to an origin over HTTP, whose answers may begin with ICY: they
-// are read as HTTP/1.0. It takes the first bytes after a GET or HEAD for the beginning of an
-// answer.
+// An ICYConn wraps a connection to an HTTP origin, and rewrites a SHOUTcast "ICY" status line to HTTP/1.0 so that
+// net/http can parse it. It assumes that the first bytes read after a GET or HEAD request start the response.
 type ICYConn struct {
 	net.Conn
-	awaitingResponse atomic.Bool // and nothing of the answer has been read
-	rest             []byte      // of what was read to see how it begins
+	awaitingResponse atomic.Bool // a request was written, and none of its response has been read
+	rest             []byte      // bytes that were read ahead and not yet returned
 }
 
-// Write implements net.Conn. A request's header begins a write of its own.
+// Write implements net.Conn. It assumes that each request starts with a new Write.
 func (c *ICYConn) Write(b []byte) (int, error) {
 	if bytes.HasPrefix(b, []byte("GET ")) || bytes.HasPrefix(b, []byte("HEAD ")) {
 		c.awaitingResponse.Store(true)
@@ -42,10 +41,11 @@ func (c *ICYConn) Read(b []byte) (int, error) {
 	}
 	n := copy(b, c.rest)
 	c.rest = c.rest[n:]
-	return n, nil // an error comes again
+	return n, nil // a read error will recur on the next read
 }
 
-// translated returns the beginning of an answer as net/http reads it; it may come byte by byte.
+// translate reads until it can recognize an ICY status line, which may arrive byte by byte. It returns the bytes read,
+// with "ICY" replaced.
 func (c *ICYConn) translate(head []byte) []byte {
 	for len(head) < len(icy) && bytes.HasPrefix(icy, head) {
 		var more [64]byte
@@ -60,7 +60,7 @@ func (c *ICYConn) translate(head []byte) []byte {
 	return head
 }
 
-// CloseWrite is for connections that have changed to another protocol.
+// CloseWrite half-closes the connection, for upgraded protocols.
 func (c *ICYConn) CloseWrite() error {
 	if w, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return w.CloseWrite()

@@ -24,7 +24,8 @@ func TestPanicEndsOnlyItsTunnel(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeHTTP)
 	up := upstream(t, upgradeHandler(t, func(_ net.Conn, br *bufio.Reader) { _, _ = io.Copy(io.Discard, br) }))
 	h := forward.New(forward.Options{Upstream: up, ID: "edge", Log: panics.Log})
-	e := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(w, r, panickingStats{}) }), false)
+	e := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(w, r, panickingStats{}) }),
+		false)
 	_, br := upgrade(t, e, "")
 	if _, err := io.ReadAll(br); proxytest.TimedOut(err) {
 		t.Error("the connection is still open")

@@ -13,7 +13,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// What a viewer wrote goes on to the upstream, beside the path that was checked.
+// The raw path and query reach the upstream unchanged, along with the canonical path.
 func TestRawPathIsPreserved(t *testing.T) {
 	t.Parallel()
 	var requested url.URL

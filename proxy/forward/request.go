@@ -9,11 +9,9 @@ import (
 	"weir/proxy"
 )
 
-// Request returns a viewer's request as it goes upstream; req is not changed
-// and shares its body. Gone are the fields of one hop, what the viewer says of
-// itself in Forwarded, X-Forwarded-* and X-Real-Ip, and Weir-Peer. Via has id,
-// and Forwarded, X-Forwarded-For, -Proto and -Host say who asks, if the
-// context's viewer has an address.
+// Request returns the upstream copy of a viewer's request, which shares its body. It removes the hop-by-hop headers,
+// Weir-Peer, and any Forwarded, X-Forwarded-* and X-Real-Ip that the viewer sent. It adds id to Via and, if the context
+// has a viewer address, sets Forwarded and X-Forwarded-For, -Proto and -Host.
 func Request(req *http.Request, id string) *http.Request {
 	out := new(http.Request)
 	*out = *req
@@ -21,12 +19,12 @@ func Request(req *http.Request, id string) *http.Request {
 	out.Close = false
 	setForwarded(out.Header, req)
 	if _, ok := out.Header["User-Agent"]; !ok {
-		out.Header["User-Agent"] = []string{""} // else http.Transport says its own
+		out.Header["User-Agent"] = []string{""} // an empty value suppresses the default of http.Transport
 	}
 	return out
 }
 
-// Fields are those of a viewer's request that go upstream, with id in Via, and without a word of who asks.
+// RequestHeader returns the headers that Request would send, without those that identify the viewer.
 func RequestHeader(req *http.Request, id string) http.Header {
 	h := req.Header.Clone()
 	if h == nil {
@@ -42,10 +40,10 @@ func RequestHeader(req *http.Request, id string) http.Header {
 	return h
 }
 
-// ours reports whether a field is for the edge to set. Some servers take an
-// underscore for a hyphen.
+// isProxyHeader reports whether only the edge may set a header. It also matches underscores, which some servers treat
+// as hyphens.
 func isProxyHeader(name string) bool {
-	if name == "" || !strings.Contains("XxFfWw", name[:1]) { // nearly all
+	if name == "" || !strings.Contains("XxFfWw", name[:1]) { // the common case
 		return false
 	}
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
@@ -55,7 +53,7 @@ func isProxyHeader(name string) bool {
 func setForwarded(h http.Header, req *http.Request) {
 	addr := proxy.ViewerFrom(req.Context()).Addr.Addr().Unmap().WithZone("")
 	if !addr.IsValid() {
-		return // the edge asks for itself
+		return // the edge's own request
 	}
 	proto := "http"
 	if req.TLS != nil {
@@ -69,7 +67,7 @@ func setForwarded(h http.Header, req *http.Request) {
 	}
 }
 
-// forwarded is an element of RFC 7239 §4.
+// forwardedElement formats one element of the Forwarded header (RFC 7239 §4).
 func forwardedElement(addr netip.Addr, host, proto string) string {
 	node := addr.String()
 	if addr.Is6() {
@@ -82,8 +80,8 @@ func forwardedElement(addr netip.Addr, host, proto string) string {
 	return s + ";proto=" + proto
 }
 
-// answerHere is for what must not go further (RFC 9110 §7.6.2): an OPTIONS or
-// TRACE whose Max-Forwards has come to an end. It counts down the others.
+// handleMaxForwards decrements the Max-Forwards header of an OPTIONS or TRACE request (RFC 9110 §7.6.2). If the value
+// is zero or invalid, it responds to the request and returns true.
 func handleMaxForwards(w http.ResponseWriter, req *http.Request) bool {
 	hops := req.Header.Get("Max-Forwards")
 	if hops == "" || req.Method != http.MethodOptions && req.Method != http.MethodTrace {
@@ -96,7 +94,7 @@ func handleMaxForwards(w http.ResponseWriter, req *http.Request) bool {
 	case n > 0:
 		req.Header.Set("Max-Forwards", strconv.FormatUint(n-1, 10))
 		return false
-	case req.Method == http.MethodTrace: // an echo could show what a front proxy added
+	case req.Method == http.MethodTrace: // echoing the request could reveal headers that a front proxy added
 		(&proxy.Refusal{Reason: proxy.BadMethod}).WriteHTTP(w)
 	default:
 		w.WriteHeader(http.StatusNoContent)

@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// Response makes an upstream's answer fit for a viewer: without the fields of
-// one hop, and with id in Via.
+// Response prepares an upstream response for the viewer: it removes the hop-by-hop headers and adds id to Via.
 func Response(res *http.Response, id string) {
 	if res.Header == nil {
 		res.Header = http.Header{}
@@ -15,13 +14,13 @@ func Response(res *http.Response, id string) {
 	removeHopByHop(res.Header)
 	delete(res.Header, "Te")
 	if res.StatusCode != http.StatusSwitchingProtocols {
-		delete(res.Header, "Connection") // an offer of other protocols is for one hop
+		delete(res.Header, "Connection") // an upgrade offer is hop-by-hop
 		delete(res.Header, "Upgrade")
 	}
 	addVia(res.Header, res.ProtoMajor, res.ProtoMinor, id)
 }
 
-// addVia signs a message that came in by the given version (RFC 9110 §7.6.3).
+// addVia appends id and the received protocol version to the Via header (RFC 9110 §7.6.3).
 func addVia(h http.Header, major, minor int, id string) {
 	via := strconv.Itoa(major) + "." + strconv.Itoa(minor) + " " + id
 	if before := h["Via"]; len(before) > 0 {
@@ -30,8 +29,7 @@ func addVia(h http.Header, major, minor int, id string) {
 	h["Via"] = []string{via}
 }
 
-// Looped reports whether a request has passed the edge of this id before: its
-// origins lead back to it.
+// IsLoop reports whether the Via header shows that the request has already passed through the edge named id.
 func IsLoop(h http.Header, id string) bool {
 	for _, line := range h["Via"] {
 		for hop := range strings.SplitSeq(line, ",") {

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// endless sends until somebody stops it, and says how much it got rid of.
+// infiniteBody writes until a write fails, and then sends the byte count to done.
 func infiniteBody(done chan<- int64) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		chunk := make([]byte, 64<<10)
@@ -29,8 +29,7 @@ func infiniteBody(done chan<- int64) http.HandlerFunc {
 	}
 }
 
-// A viewer who takes nothing is closed after the lag, and holds the origin's
-// connection no longer.
+// A viewer that stops reading is disconnected after the write timeout, which also frees the origin connection.
 func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	done := make(chan int64, 1)
@@ -41,8 +40,8 @@ func TestStalledViewerIsClosed(t *testing.T) {
 	t.Logf("took %d bytes, the origin gave %d", taken, <-done)
 }
 
-// The origin's silence ends no viewer, over HTTP/2 either, where a deadline
-// would end the stream by itself.
+// A pause of the origin does not disconnect the viewer, even in HTTP/2, where an expired deadline resets the stream
+// between writes.
 func TestIdleOriginDoesNotTripWriteDeadline(t *testing.T) {
 	f := func(http2 bool) {
 		t.Helper()
@@ -51,14 +50,16 @@ func TestIdleOriginDoesNotTripWriteDeadline(t *testing.T) {
 			body, origin := io.Pipe()
 			up := &proxytest.Upstream{RoundTripFunc: func(r *http.Request) (*http.Response, error) {
 				_, err := io.Copy(io.Discard, r.Body)
-				return &http.Response{StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, ContentLength: -1, Body: body}, err
+				return &http.Response{
+					StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, ContentLength: -1, Body: body,
+				}, err
 			}}
 			e := servePipes(t, newHandler(t, up, timeout), http2)
 			res := e.do(t, "POST", "/x", bytes.NewReader([]byte("body")))
 			go func() {
-				io.WriteString(origin, "a") //nolint:errcheck // the viewer tells
+				io.WriteString(origin, "a") //nolint:errcheck // the viewer checks the body
 				<-time.After(4 * timeout)
-				io.WriteString(origin, "b") //nolint:errcheck // the viewer tells
+				io.WriteString(origin, "b") //nolint:errcheck // the viewer checks the body
 				origin.Close()
 			}()
 			if got := proxytest.ReadAll(t, res.Body); got != "ab" {
@@ -70,8 +71,7 @@ func TestIdleOriginDoesNotTripWriteDeadline(t *testing.T) {
 	f(true)
 }
 
-// An origin that wants no more of a body does not leave the viewer's connection
-// to one who never sends the rest.
+// If the origin rejects a request and the viewer never sends the rest of its body, the connection is closed.
 func TestRejectedUploadClosesConnection(t *testing.T) {
 	t.Parallel()
 	e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
@@ -92,13 +92,13 @@ func TestUploadThatStopsIsClosed(t *testing.T) {
 	}), 50*time.Millisecond), false)
 	c := e.raw(t)
 	fmt.Fprint(c, "POST /x HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf")
-	b, err := io.ReadAll(c) // the answer may get lost when the request is given up
+	b, err := io.ReadAll(c) // the response may be lost when the request is aborted
 	if err != nil || len(b) > 0 && !bytes.HasPrefix(b, []byte("HTTP/1.1 400 ")) {
 		t.Errorf("read %.80q, %v, want at most 400 and the end", b, err)
 	}
 }
 
-// Slow viewers of endless bodies hold a buffer each, not what the origin sends.
+// A request body below the minimum rate is aborted, although no single read times out.
 func TestUploadThatTricklesIsClosed(t *testing.T) {
 	t.Parallel()
 	e := startProxy(t, newHandler(t, upstream(t, func(w http.ResponseWriter, r *http.Request) {
@@ -131,7 +131,7 @@ func TestSlowViewersHoldABuffer(t *testing.T) {
 		<-e.sent
 		<-done
 	}
-	// The origin's and the client's side are in this process too.
+	// The heap also includes the origin's and the client's buffers.
 	if per := int64(most-min(most, before)) / viewers; per > 256<<10 {
 		t.Errorf("%d KiB for each slow viewer, want at most 256", per>>10)
 	} else {
@@ -146,7 +146,7 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// The request of a viewer who has gone is given up.
+// The origin request is canceled when the viewer disconnects.
 func TestViewerLeaves(t *testing.T) {
 	t.Parallel()
 	gone := make(chan struct{})
@@ -163,7 +163,7 @@ func TestViewerLeaves(t *testing.T) {
 	<-gone
 }
 
-// One handler serves many at once (run with -race).
+// One Handler serves concurrent requests; run with -race.
 func TestManyViewers(t *testing.T) {
 	t.Parallel()
 	body := bytes.Repeat([]byte("x"), 300<<10)
@@ -182,7 +182,7 @@ func TestManyViewers(t *testing.T) {
 	all.Wait()
 }
 
-// BenchmarkForward is what a small answer costs beside its bytes.
+// BenchmarkForward measures the per-request overhead with a tiny response.
 func BenchmarkForward(b *testing.B) {
 	up := &proxytest.Upstream{RoundTripFunc: func(*http.Request) (*http.Response, error) {
 		return &http.Response{

@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// A tally of what is told.
+// A statsSpy is a StatsRecorder that counts bytes and failures.
 type statsSpy struct{ sent, failed atomic.Int64 }
 
 func (o *statsSpy) Sent(n int) { o.sent.Add(int64(n)) }
 func (o *statsSpy) Failed()    { o.failed.Add(1) }
 
-// Errors are told once, whoever answers; other answers are not.
+// Failed is called once for each error response, from the origin or the proxy, and never for other responses.
 func TestStatsRecorder(t *testing.T) {
 	t.Parallel()
 	f := func(origin http.HandlerFunc, via string, failed int64) {
@@ -29,13 +29,14 @@ func TestStatsRecorder(t *testing.T) {
 		rec := httptest.NewRecorder()
 		h.Serve(rec, req, &o)
 		if o.failed.Load() != failed || int(o.sent.Load()) != rec.Body.Len() && rec.Code < 400 {
-			t.Errorf("%d: %d failures and %d bytes are told, want %d and %d", rec.Code, o.failed.Load(), o.sent.Load(), failed, rec.Body.Len())
+			t.Errorf("%d: %d failures and %d bytes are told, want %d and %d", rec.Code, o.failed.Load(), o.sent.Load(),
+				failed, rec.Body.Len())
 		}
 	}
 	code := func(code int) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(code)
-			w.Write([]byte(strings.Repeat("x", 100))) //nolint:errcheck // the edge sees it
+			w.Write([]byte(strings.Repeat("x", 100))) //nolint:errcheck // the cache sees a failed write
 		}
 	}
 	f(code(200), "", 0)

@@ -15,15 +15,15 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// proxytestTime is a date for files.
+// fixedModTime is the modification time of test files.
 var fixedModTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// A rung is a proxy.Handler of HTTP only.
+// An httpOnlyHandler adapts an http.Handler to proxy.Handler.
 type httpOnlyHandler struct{ http.Handler }
 
 func (httpOnlyHandler) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
-// switches answers 101 and hands the connection to f.
+// upgradeHandler responds with 101, and passes the connection to f.
 func upgradeHandler(t *testing.T, f func(net.Conn, *bufio.Reader)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") != "websocket" || r.Header.Get("Connection") != "Upgrade" {
@@ -36,12 +36,13 @@ func upgradeHandler(t *testing.T, f func(net.Conn, *bufio.Reader)) http.HandlerF
 			return
 		}
 		defer c.Close()
-		fmt.Fprint(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-Websocket-Accept: yes\r\n\r\nearly")
+		fmt.Fprint(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: "+
+			"websocket\r\nSec-Websocket-Accept: yes\r\n\r\nearly")
 		f(c, buf.Reader)
 	}
 }
 
-// upgrade asks e for a websocket; more is sent in the same packet.
+// upgrade requests a WebSocket upgrade from e, and sends more in the same packet.
 func upgrade(t *testing.T, e *testProxy, more string) (*net.TCPConn, *bufio.Reader) {
 	t.Helper()
 	c := e.raw(t)
@@ -51,7 +52,8 @@ func upgrade(t *testing.T, e *testProxy, more string) (*net.TCPConn, *bufio.Read
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res.StatusCode != 101 || res.Header.Get("Upgrade") != "websocket" || res.Header.Get("Sec-Websocket-Accept") != "yes" {
+	if res.StatusCode != 101 || res.Header.Get("Upgrade") != "websocket" ||
+		res.Header.Get("Sec-Websocket-Accept") != "yes" {
 		t.Fatalf("answer = %s %v", res.Status, res.Header)
 	}
 	expect(t, br, "early")
@@ -80,7 +82,7 @@ func TestUpgrade(t *testing.T) {
 	_, _ = io.WriteString(c, "ping")
 	expect(t, br, "pong")
 	_, _ = io.WriteString(c, "bye")
-	if err := c.CloseWrite(); err != nil { // one half; the other goes on
+	if err := c.CloseWrite(); err != nil { // half-close; the other direction stays open
 		t.Fatal(err)
 	}
 	if got := proxytest.ReadAll(t, br); got != "after you have said your last" {
@@ -122,7 +124,7 @@ func TestUpgradeEndsWithTheContext(t *testing.T) {
 	<-gone
 }
 
-// An origin that says 101 to who did not ask, or to something else, is bad.
+// An unrequested 101 from the origin becomes a 5xx.
 func TestUnrequestedUpgradeFails(t *testing.T) {
 	t.Parallel()
 	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {

@@ -10,34 +10,33 @@ import (
 	"weir/proxy"
 )
 
-// maxDrain is how much an origin may leave unread of a body before the viewer's
-// connection is not worth keeping; net/http has the same bound.
+// maxDrain is how much of a request body is discarded to keep the connection reusable, if the origin leaves it unread.
+// net/http uses the same limit.
 const maxDrain = 256 << 10
 
-// minUpload is how many bytes a second a viewer has to send while he is waited
-// for: who sends one now and then keeps within every deadline.
+// minUploadRate is the lowest accepted rate of a request body, in bytes per second of waiting. Read deadlines alone do
+// not stop a client that sends an occasional byte.
 const minUploadRate = 1 << 10
 
 var errSlowUpload = errors.New("body comes too slowly")
 
-// An upload is a request's body. Each read has a deadline of its own, and for
-// each lag's worth of waiting something has to come. The transport may be reading
-// when the handler returns.
+// A requestBody enforces a deadline on each read of a request body, and a minimum rate. The transport may still be
+// reading it when the handler returns.
 type requestBody struct {
 	io.ReadCloser
 	rc      *http.ResponseController
 	timeout time.Duration
 
-	readMu   sync.Mutex    // held while reading, by the transport or by drain
-	err      error         // how the body ended
-	waited   time.Duration // for the viewer, since it was last looked at what came
-	received int           // meanwhile, in bytes
+	readMu   sync.Mutex    // serializes reads by the transport and by drain; each has a deadline
+	err      error         // the error that ended the body
+	waited   time.Duration // time spent in reads since the last rate check
+	received int           // bytes read since the last rate check
 
 	mu    sync.Mutex
-	ended bool // the deadlines are net/http's again
+	ended bool // the handler has returned, so net/http owns the deadlines again
 }
 
-// Read implements io.Reader. Its errors are the viewer's fault, and say so.
+// Read implements io.Reader. It wraps errors other than io.EOF as proxy.BadRequest.
 func (u *requestBody) Read(b []byte) (int, error) {
 	u.readMu.Lock()
 	defer u.readMu.Unlock()
@@ -52,14 +51,14 @@ func (u *requestBody) Read(b []byte) (int, error) {
 	}
 	if err == nil || err == io.EOF {
 		u.setDeadline(time.Time{})
-	} else { // the deadline stays for net/http, which tries again
+	} else { // keep the deadline, because net/http tries to drain the body
 		err = &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
 	u.err = err
 	return n, err
 }
 
-// trickles counts what came in a time, and reports whether that is too little.
+// isTooSlow records a read of n bytes that took d, and reports whether the rate is below minUploadRate.
 func (u *requestBody) isTooSlow(d time.Duration, n int) bool {
 	u.waited, u.received = u.waited+d, u.received+n
 	if u.waited < u.timeout {
@@ -74,17 +73,17 @@ func (u *requestBody) setDeadline(at time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.ended {
-		_ = u.rc.SetReadDeadline(at) // not supported in process
+		_ = u.rc.SetReadDeadline(at) // unsupported for in-process requests
 	}
 }
 
-// end is called when the handler is about to return; a has been written.
+// end flushes the response and drains the request body. It must be called just before the handler returns.
 func (u *requestBody) end(req *http.Request, a *deadlineWriter) {
 	if a.wroteHeader {
-		_ = a.FlushError() // the viewer may wait for it before he sends on
+		_ = a.FlushError() // the viewer may wait for the response before it sends more
 	}
 	if req.ProtoMajor == 1 && req.Header.Get("Expect") == "" && !u.drain() {
-		// net/http would take the rest for another request.
+		// net/http would parse the rest of the body as the next request.
 		defer panic(http.ErrAbortHandler)
 	}
 	u.mu.Lock()
@@ -92,8 +91,7 @@ func (u *requestBody) end(req *http.Request, a *deadlineWriter) {
 	u.ended = true
 }
 
-// drain reads what the origin did not want. It is false if the viewer did not
-// send it.
+// drain discards up to maxDrain bytes of the request body. It returns false if reading them fails.
 func (u *requestBody) drain() bool {
 	buf := make([]byte, 4<<10)
 	for left := maxDrain; left > 0; {
@@ -103,5 +101,5 @@ func (u *requestBody) drain() bool {
 		}
 		left -= n
 	}
-	return true // net/http closes the connection
+	return true // net/http will close the connection
 }

@@ -12,8 +12,8 @@ import (
 	"weir/proxy"
 )
 
-// An answer is what ReverseProxy writes to. Each write has a deadline of its own
-// and leaves at once. It is used by one goroutine at a time.
+// A deadlineWriter is the http.ResponseWriter that ReverseProxy writes to. It sets a deadline for each write, and
+// flushes it immediately. It is not safe for concurrent use.
 type deadlineWriter struct {
 	http.ResponseWriter
 	rc          *http.ResponseController
@@ -21,18 +21,17 @@ type deadlineWriter struct {
 	stats       StatsRecorder
 	log         *zap.Logger
 	panicked    error // of a flush; later writes fail with it
-	multiplexed bool  // HTTP/2: a deadline ends the stream even between writes
-	wroteHeader bool  // the final header is there
+	multiplexed bool  // HTTP/2, where a deadline resets the stream even between writes
+	wroteHeader bool  // a non-1xx header has been written
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap returns the underlying ResponseWriter, for http.ResponseController.
 func (a *deadlineWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
-// WriteHeader implements http.ResponseWriter. An origin that gave no type is
-// not corrected: net/http would guess one.
+// WriteHeader implements http.ResponseWriter. It keeps net/http from sniffing a Content-Type if the origin sent none.
 func (a *deadlineWriter) WriteHeader(code int) {
 	if code == http.StatusContinue {
-		return // net/http says it when the body is read, and that waits for the origin's
+		return // net/http sends its own 100 when the transport starts reading the body
 	}
 	a.extendDeadline()
 	defer a.clearDeadline()
@@ -60,12 +59,12 @@ func (a *deadlineWriter) Write(b []byte) (int, error) {
 		a.stats.Sent(n)
 	}
 	if err == nil {
-		_ = a.rc.Flush() // what went wrong is said by the next write
+		_ = a.rc.Flush() // the next write reports the error
 	}
 	return n, err
 }
 
-// FlushError implements what http.ResponseController looks for.
+// FlushError flushes with a deadline. http.ResponseController calls it.
 func (a *deadlineWriter) FlushError() (err error) {
 	// ReverseProxy also flushes from a timer, where net/http does not recover.
 	defer proxy.Recover(a.log, proxy.ScopeHTTP, func(e error) { a.panicked, err = e, e })
@@ -74,8 +73,8 @@ func (a *deadlineWriter) FlushError() (err error) {
 	return a.rc.Flush()
 }
 
-// arm and disarm: a ResponseWriter without deadlines, as proxy.Fetch has, has no
-// slow viewer either. Over HTTP/1 net/http's last bytes need the deadline, too.
+// extendDeadline sets the deadline for the next write. It ignores errors, because an in-process ResponseWriter
+// (proxy.Fetch) has neither deadlines nor a slow client.
 func (a *deadlineWriter) extendDeadline() { _ = a.rc.SetWriteDeadline(time.Now().Add(a.timeout)) }
 
 func (a *deadlineWriter) clearDeadline() {
@@ -84,24 +83,23 @@ func (a *deadlineWriter) clearDeadline() {
 	}
 }
 
-// Hijack implements http.Hijacker, for upgrades.
+// Hijack implements http.Hijacker, for protocol upgrades.
 func (a *deadlineWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	c, buf, err := a.rc.Hijack()
 	if err != nil {
 		return nil, nil, err
 	}
 	_ = c.SetWriteDeadline(time.Now().Add(a.timeout)) // for the 101 response; Hijack has cleared the deadlines
-	// Only what is there already: at the end of what the viewer says, net/http's
-	// reader would cancel the request, and with it the other half.
+	// Take only the buffered bytes from net/http's reader. At EOF it would cancel the request, and so close the other
+	// direction too.
 	early := io.LimitReader(buf.Reader, int64(buf.Reader.Buffered()))
 	return &upgradedConn{Conn: c, r: io.MultiReader(early, c), timeout: a.timeout, stats: a.stats, log: a.log}, buf, nil
 }
 
-// A tunnel is a viewer's connection after an upgrade. It may be silent for ever,
-// but takes what it is sent.
+// An upgradedConn is a viewer's connection after a protocol upgrade. Writes have a deadline; reads do not.
 type upgradedConn struct {
 	net.Conn
-	r       io.Reader // has what the viewer sent too early
+	r       io.Reader // starts with the bytes that the viewer sent before the 101
 	timeout time.Duration
 	stats   StatsRecorder
 	log     *zap.Logger
@@ -122,7 +120,7 @@ func (t *upgradedConn) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// CloseWrite passes on that the origin has said its last.
+// CloseWrite propagates the origin's half-close.
 func (t *upgradedConn) CloseWrite() error {
 	if c, ok := t.Conn.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()

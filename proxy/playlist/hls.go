@@ -9,88 +9,87 @@ import (
 	"time"
 )
 
-// An HLS is a playlist: a multivariant one, which lists others, or a media playlist. Its URIs are
-// as they stand there, but with the values of variables.
+// An HLS is a parsed multivariant or media playlist. Its URIs are unresolved, with variables substituted.
 type HLS struct {
 	Multivariant bool
-	Variants     []Variant // of a multivariant playlist
+	Variants     []Variant // only in a multivariant playlist
 
-	Target        time.Duration // the target duration, 0 if unknown
-	PartTarget    time.Duration // 0: no parts
-	Sequence      uint64        // number of the first segment, before what a delta update skips
-	Skipped       uint64        // segments that a delta update leaves out
+	Target        time.Duration // target duration; 0 if absent
+	PartTarget    time.Duration // part target duration; 0 without partial segments
+	Sequence      uint64        // EXT-X-MEDIA-SEQUENCE; a delta update's skipped segments start here
+	Skipped       uint64        // segments omitted by a delta update (EXT-X-SKIP)
 	Discontinuity uint64        // EXT-X-DISCONTINUITY-SEQUENCE
-	Ended         bool          // nothing will be added
-	Stored        bool          // ended, or said to be VOD
-	VOD           bool          // said to be VOD: it was never live
-	Misnumbered   bool          // something is no number that should be: what it says of how far it has come is a guess
-	Independent   bool          // each segment begins with a key frame, also those of its variants
-	Blocks        bool          // requests may wait for what is to come (CAN-BLOCK-RELOAD)
+	Ended         bool          // EXT-X-ENDLIST
+	Stored        bool          // Ended or VOD
+	VOD           bool          // EXT-X-PLAYLIST-TYPE:VOD
+	Misnumbered   bool          // a sequence number or count was malformed, so the position is unreliable
+	Independent   bool          // EXT-X-INDEPENDENT-SEGMENTS: every segment starts with a keyframe
+	Blocks        bool          // CAN-BLOCK-RELOAD: the server supports blocking reloads
 
 	Segments []MediaSegment
-	Parts    []PartialSegment // of all segments, those of the one that is not there yet at the end
-	Open     int              // how many of Parts are of the segment to come
-	Hint     string           // URI of the part to come
-	Break    bool             // as in SegmentOf, of the segment to come
-	Hints    []string         // URIs of all that is to come
-	Inits    []Range          // what segments are initialised with, in the order in which it is said
+	Parts    []PartialSegment // partial segments, in playlist order
+	Open     int              // how many of the last Parts belong to the unfinished segment
+	Hint     string           // URI of the preload hint for the next part
+	Break    bool             // MediaSegment.Break of the unfinished segment
+	Hints    []string         // URIs of all preload hints
+	Inits    []Range          // init segments (EXT-X-MAP), in playlist order
 }
 
-// A Variant is one playlist of a multivariant one.
+// A Variant is a variant stream, I-frame playlist or rendition of a multivariant playlist.
 type Variant struct {
 	URI       string
-	Bandwidth int64  // bits a second at most; 0 if unknown, and for renditions, which variants include
-	Codecs    string // as RFC 6381 has them, with commas; "" if it does not say
-	IFrames   bool   // key frames of another variant, for seeking
-	Rendition bool   // another language or camera
+	Bandwidth int64  // peak bits per second; 0 if unknown, and for renditions
+	Codecs    string // comma-separated RFC 6381 codec strings; "" if absent
+	IFrames   bool   // EXT-X-I-FRAME-STREAM-INF
+	Rendition bool   // EXT-X-MEDIA, such as another language or camera angle
 
-	Audio   string // the group of renditions that have its sound; of such a rendition, the group that it is in
-	Default bool   // of a rendition: players take it unasked
+	Audio   string // a variant's AUDIO group, or an audio rendition's GROUP-ID
+	Default bool   // the rendition has DEFAULT=YES
 }
 
-// A Lock is how something is encrypted.
+// An EncryptionKey holds the attributes of an EXT-X-KEY tag.
 type EncryptionKey struct {
-	Method string // "AES-128", "SAMPLE-AES" …
-	Format string // whose keys they are: "identity" if nobody sells them
-	URI    string // where the key is
-	IV     string // what decryption begins with, as a number with 0x before it; "" for the number of the segment
+	Method string // such as "AES-128" or "SAMPLE-AES"
+	Format string // KEYFORMAT; "identity" without DRM
+	URI    string // location of the key
+	IV     string // hexadecimal with 0x; "" means the media sequence number
 }
 
-// A Range is a file, or a part of it.
+// A Range is a file or a byte range of one.
 type Range struct {
 	URI    string
 	Offset int64 // bytes
-	Size   int64 // 0 for all that is there
+	Size   int64 // bytes; 0 for the whole file
 }
 
-// A SegmentOf is a segment of a media playlist.
+// A MediaSegment is one segment of an HLS media playlist.
 type MediaSegment struct {
 	Range
 	Length time.Duration
-	Time   time.Time // EXT-X-PROGRAM-DATE-TIME; zero if it is not said of this very segment
-	Gap    bool      // it is not there
-	Break  bool      // the encoder began anew with it: EXT-X-DISCONTINUITY, or the same EXT-X-MAP once more
-	Init   int       // the index in Inits of what it begins with, -1 if nothing
+	Time   time.Time // EXT-X-PROGRAM-DATE-TIME; zero unless this segment has the tag
+	Gap    bool      // EXT-X-GAP
+	Break  bool      // follows EXT-X-DISCONTINUITY or a repeated EXT-X-MAP
+	Init   int       // index of its init segment in HLS.Inits, or -1
 
-	Locks     []EncryptionKey // the key of any opens it; none: it is not encrypted
-	InitLocks []EncryptionKey // the same of what it begins with
+	Locks     []EncryptionKey // alternative keys, one per format; empty if not encrypted
+	InitLocks []EncryptionKey // the keys of its init segment
 }
 
-// A PartOf is a part of a segment.
+// A PartialSegment is an LL-HLS part (EXT-X-PART).
 type PartialSegment struct {
 	URI    string
 	Gap    bool
 	Length time.Duration
 }
 
-// First is the number of the first segment that is listed.
+// First returns the media sequence number of the first listed segment.
 func (h *HLS) First() uint64 { return h.Sequence + h.Skipped }
 
-// Next is the number of the segment to come.
+// Next returns the media sequence number after the last listed segment.
 func (h *HLS) Next() uint64 { return h.First() + uint64(len(h.Segments)) }
 
-// Sound is the URI of the playlist that has the sound of a variant, in the language that players take unasked. It is "" where the
-// variant has the sound itself, or none.
+// AudioURI returns the URI of the default audio rendition of a variant. It returns "" if the variant has muxed audio or
+// none.
 func (h *HLS) AudioURI(of *Variant) string {
 	var best Variant
 	for _, v := range h.Variants {
@@ -101,11 +100,11 @@ func (h *HLS) AudioURI(of *Variant) string {
 	return best.URI
 }
 
-// ErrNotHLS says that a text is no playlist of HLS. Lists of radio stations and television channels
-// have the same name and begin alike.
+// ErrNotHLS means that the text is not an HLS playlist. M3U lists of radio stations and IPTV channels have the same
+// extension and first line.
 var ErrNotHLS = errors.New("not a playlist of HLS")
 
-// ReadHLS reads a playlist. It fails for a text that is none, and for numbers beyond MaxSequence.
+// ReadHLS parses an HLS playlist. It fails with ErrNotHLS for other text, and for sequence numbers above MaxSequence.
 func ReadHLS(text []byte) (*HLS, error) {
 	if !IsHLS(text) || len(text) > MaxSize {
 		return nil, ErrNotHLS
@@ -132,23 +131,23 @@ func ReadHLS(text []byte) (*HLS, error) {
 	return r.hls, nil
 }
 
-// A reader is a playlist that is being read.
+// An hlsParser holds the state of ReadHLS.
 type hlsParser struct {
 	hls     *HLS
-	hlsOnly bool // it has a tag that no other list has
+	hlsOnly bool // an EXT-X tag was seen, so this is not a plain M3U list
 	err     error
 
-	variant       Variant         // whose URI comes
-	segment       MediaSegment    // whose URI comes
-	init          int             // the index of the latest EXT-X-MAP
-	keys          []EncryptionKey // of what comes, one of each format; replaced, never changed
-	initKeys      []EncryptionKey // those of the latest EXT-X-MAP
-	relativeRange bool            // the segment has a BYTERANGE without a place
-	expectURI     bool            // a tag has announced a URI: players take other lines for remarks
+	variant       Variant         // attributes for the next URI line
+	segment       MediaSegment    // attributes for the next URI line
+	init          int             // index of the latest EXT-X-MAP
+	keys          []EncryptionKey // current keys, one per format; copy-on-write
+	initKeys      []EncryptionKey // keys of the latest EXT-X-MAP
+	relativeRange bool            // the segment has a BYTERANGE without an offset
+	expectURI     bool            // a tag has announced a URI; players ignore other bare lines
 
-	variables []string // names as they are used, and values by turns (EXT-X-DEFINE)
+	variables []string // alternating "{$name}" and value (EXT-X-DEFINE)
 	replacer  *strings.Replacer
-	expanded  int // bytes that it has returned
+	expanded  int // total bytes produced by variable substitution
 }
 
 func (r *hlsParser) tag(tag, value string) {
@@ -157,7 +156,9 @@ func (r *hlsParser) tag(tag, value string) {
 	switch tag {
 	case "#EXT-X-STREAM-INF":
 		h.Multivariant = true
-		r.variant, r.expectURI = Variant{Bandwidth: r.bandwidth(value), Codecs: r.attribute(value, "CODECS"), Audio: r.attribute(value, "AUDIO")}, true
+		r.variant, r.expectURI = Variant{
+			Bandwidth: r.bandwidth(value), Codecs: r.attribute(value, "CODECS"), Audio: r.attribute(value, "AUDIO"),
+		}, true
 	case "#EXT-X-I-FRAME-STREAM-INF":
 		h.Multivariant = true
 		r.add(Variant{URI: r.attribute(value, "URI"), Bandwidth: r.bandwidth(value), IFrames: true})
@@ -194,7 +195,7 @@ func (r *hlsParser) tag(tag, value string) {
 	}
 }
 
-// segmentTag reads what is said of one segment, or of a piece of one.
+// segmentTag parses a tag that applies to a segment or a partial segment.
 func (r *hlsParser) segmentTag(tag, value string) {
 	h := r.hls
 	switch tag {
@@ -218,7 +219,9 @@ func (r *hlsParser) segmentTag(tag, value string) {
 		h.Inits = append(h.Inits, m)
 		r.init, r.initKeys = len(h.Inits)-1, r.keys
 	case "#EXT-X-PART":
-		h.Parts = append(h.Parts, PartialSegment{r.attribute(value, "URI"), r.attribute(value, "GAP") == "YES", parseSeconds(r.attribute(value, "DURATION"))})
+		h.Parts = append(h.Parts, PartialSegment{
+			r.attribute(value, "URI"), r.attribute(value, "GAP") == "YES", parseSeconds(r.attribute(value, "DURATION")),
+		})
 		h.Open++
 	case "#EXT-X-PRELOAD-HINT":
 		uri := r.attribute(value, "URI")
@@ -229,7 +232,7 @@ func (r *hlsParser) segmentTag(tag, value string) {
 	}
 }
 
-// uri ends what was said before it: a variant or a segment.
+// uri handles a URI line, which completes a variant or a segment.
 func (r *hlsParser) uri(uri string) {
 	h := r.hls
 	if h.Multivariant {
@@ -240,7 +243,7 @@ func (r *hlsParser) uri(uri string) {
 	}
 	s := r.segment
 	s.URI, s.Init, s.Locks, s.InitLocks = uri, r.init, r.keys, r.initKeys
-	// A range without a place is behind the one before (RFC 8216 §4.3.2.2).
+	// A byte range without an offset follows the previous one (RFC 8216 §4.3.2.2).
 	if n := len(h.Segments); r.relativeRange && n > 0 && h.Segments[n-1].URI == uri {
 		s.Offset = h.Segments[n-1].Offset + h.Segments[n-1].Size
 	}
@@ -248,12 +251,15 @@ func (r *hlsParser) uri(uri string) {
 	r.segment, r.relativeRange, r.expectURI, h.Open = MediaSegment{}, false, false, 0
 }
 
-// maxLocks is how many ways there are to open one segment at most.
+// maxKeyFormats bounds the number of keys that apply to one segment.
 const maxKeyFormats = 4
 
-// key takes what opens all that follows. One of another format stands beside those before it.
+// key parses EXT-X-KEY. The new key replaces only the previous key of the same format.
 func (r *hlsParser) key(value string) {
-	k := EncryptionKey{r.attribute(value, "METHOD"), r.attribute(value, "KEYFORMAT"), r.attribute(value, "URI"), r.attribute(value, "IV")}
+	k := EncryptionKey{
+		r.attribute(value, "METHOD"), r.attribute(value, "KEYFORMAT"), r.attribute(value, "URI"),
+		r.attribute(value, "IV"),
+	}
 	if k.Method == "NONE" {
 		r.keys = nil
 		return
@@ -268,14 +274,14 @@ func (r *hlsParser) key(value string) {
 }
 
 func (r *hlsParser) add(v Variant) {
-	if v.URI != "" { // renditions that are in the variants' own segments have none
+	if v.URI != "" { // muxed renditions have no URI
 		r.hls.Variants = append(r.hls.Variants, v)
 	}
 }
 
 func (r *hlsParser) bandwidth(list string) int64 { return parseBitrate(r.attribute(list, "BANDWIDTH")) }
 
-// attribute returns one value of an attribute list; "" for none.
+// attribute returns the value of one attribute in an attribute list, or "".
 func (r *hlsParser) attribute(list, name string) string {
 	for n, v := range attributes(list) {
 		if n == name {
@@ -285,7 +291,7 @@ func (r *hlsParser) attribute(list, name string) string {
 	return ""
 }
 
-// number reads as much of a number as there is, as players do.
+// number parses the leading digits of s, and ignores the rest as players do.
 func (r *hlsParser) number(tag, s string) uint64 {
 	digits := len(s) - len(strings.TrimLeft(s, "0123456789"))
 	r.hls.Misnumbered = r.hls.Misnumbered || digits == 0 || digits < len(s)
@@ -299,7 +305,7 @@ func (r *hlsParser) number(tag, s string) uint64 {
 	return n
 }
 
-// byteRange reads n[@o]; relative is true without a place. Of what is none the length is 0.
+// parseByteRange parses "n[@o]". relative is true if there is no offset. length is 0 if s is malformed.
 func parseByteRange(s string) (length, offset int64, relative bool) {
 	n, o, placed := strings.Cut(s, "@")
 	length, err := strconv.ParseInt(n, 10, 64)
@@ -318,11 +324,11 @@ func parseByteRange(s string) (length, offset int64, relative bool) {
 const (
 	maxVariables = 32
 	maxName      = 64   // bytes of a variable's name
-	maxVariable  = 1024 // and of its value
+	maxVariable  = 1024 // bytes of a variable's value
 )
 
-// define takes a variable. Of IMPORT and QUERYPARAM the value is not known here: URIs with those
-// keep "{$name}", which is part of no URI.
+// define parses EXT-X-DEFINE. The values of IMPORT and QUERYPARAM variables are unknown here, so URIs keep their
+// "{$name}" references.
 func (r *hlsParser) define(list string) {
 	name, value := r.attribute(list, "NAME"), r.attribute(list, "VALUE")
 	if name != "" && len(name) <= maxName && len(value) <= maxVariable && len(r.variables) < 2*maxVariables {
@@ -331,7 +337,7 @@ func (r *hlsParser) define(list string) {
 	}
 }
 
-// replaced puts the values of variables in, as long as the whole does not get much longer by it.
+// expand substitutes variables in s. It stops substituting once the results exceed MaxSize in total.
 func (r *hlsParser) expand(s string) string {
 	if r.replacer == nil || len(s) > maxURI || r.expanded > MaxSize || !strings.Contains(s, "{$") {
 		return s

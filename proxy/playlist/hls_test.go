@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 )
 
-// list is a media playlist of lines that "|" parts.
+// mediaPlaylist returns a media playlist with the given lines, which are separated by "|".
 func mediaPlaylist(lines string) []byte {
 	return []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.ReplaceAll(lines, "|", "\n"))
 }
@@ -36,43 +36,56 @@ func TestReadMediaPlaylist(t *testing.T) {
 	f([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:99999999999\n"), HLS{Target: MaxDuration})
 	f(mediaPlaylist("#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-DISCONTINUITY-SEQUENCE: 3|#EXT-X-ENDLIST"),
 		HLS{Target: 4 * time.Second, Sequence: 7, Discontinuity: 3, Ended: true, Stored: true})
-	f([]byte("#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:1\n"), HLS{Sequence: 1}) // players do without a target duration
+	f([]byte("#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:1\n"), HLS{Sequence: 1}) // players accept a missing target duration
 	f(mediaPlaylist("#EXT-X-MEDIA-SEQUENCE:12 x"), HLS{Target: 4 * time.Second, Sequence: 12, Misnumbered: true})
 	f(mediaPlaylist("#EXT-X-MEDIA-SEQUENCE:-1"), HLS{Target: 4 * time.Second, Misnumbered: true})
 	f(mediaPlaylist("#EXT-X-SKIP:X=1"), HLS{Target: 4 * time.Second, Misnumbered: true})
 	f(mediaPlaylist("#EXT-X-PLAYLIST-TYPE:VOD"), HLS{Target: 4 * time.Second, Stored: true, VOD: true})
 
-	// what opens segments, and what they begin with
-	plain, drm := EncryptionKey{"AES-128", "identity", "k", "0x7"}, EncryptionKey{"SAMPLE-AES", "com.example", "x:1", ""}
+	// encryption keys and init segments
+	plain, drm := EncryptionKey{"AES-128", "identity", "k", "0x7"},
+		EncryptionKey{"SAMPLE-AES", "com.example", "x:1", ""}
 	encrypted, open := seg("1.ts", 4), seg("2.ts", 4)
 	encrypted.Locks, encrypted.Init, open.Init = []EncryptionKey{plain, drm}, 0, 0
 	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-KEY:METHOD=AES-128,URI="old"|#EXT-X-KEY:METHOD=AES-128,URI="k",IV=0x7|#EXT-X-KEY:METHOD=SAMPLE-AES,URI="x:1",KEYFORMAT="com.example"|`+
-		`#EXTINF:4,|1.ts|#EXT-X-KEY:METHOD=NONE|#EXTINF:4,|2.ts`), HLS{Target: 4 * time.Second, Segments: []MediaSegment{encrypted, open}, Inits: []Range{{URI: "i"}}})
+		`#EXTINF:4,|1.ts|#EXT-X-KEY:METHOD=NONE|#EXTINF:4,|2.ts`), HLS{
+		Target: 4 * time.Second, Segments: []MediaSegment{encrypted, open}, Inits: []Range{{URI: "i"}},
+	})
 	encrypted = seg("1.ts", 4)
 	encrypted.Locks, encrypted.Init, encrypted.InitLocks = []EncryptionKey{plain}, 0, []EncryptionKey{plain}
-	f(mediaPlaylist(`#EXT-X-KEY:METHOD=AES-128,URI="k",IV=0x7|#EXT-X-MAP:URI="i"|#EXTINF:4,|1.ts|#EXT-X-DATERANGE:ID="x"`),
+	f(mediaPlaylist(
+		`#EXT-X-KEY:METHOD=AES-128,URI="k",IV=0x7|#EXT-X-MAP:URI="i"|#EXTINF:4,|1.ts|#EXT-X-DATERANGE:ID="x"`),
 		HLS{Target: 4 * time.Second, Segments: []MediaSegment{encrypted}, Inits: []Range{{URI: "i"}}})
 
-	// what tells of an encoder that has begun anew
+	// signs of an encoder restart
 	at := time.Date(2026, 1, 2, 3, 4, 5, 600e6, time.UTC)
 	begun, going := seg("2.ts", 4), seg("3.ts", 4)
 	begun.Time, begun.Break = at, true
 	f(mediaPlaylist("#EXTINF:4,|1.ts|#EXT-X-DISCONTINUITY|#EXT-X-PROGRAM-DATE-TIME:2026-01-02T03:04:05.6Z|#EXTINF:4,|2.ts|#EXTINF:4,|3.ts|#EXT-X-DISCONTINUITY"),
 		HLS{Target: 4 * time.Second, Segments: []MediaSegment{seg("1.ts", 4), begun, going}, Break: true})
-	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="j"`), HLS{Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "j"}}})
-	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="i"`), HLS{Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "i"}}, Break: true})
-
-	// ranges: without a place one is behind the last
-	f(mediaPlaylist("#EXT-X-MAP:URI=\"f\",BYTERANGE=\"10@0\"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXTINF:4,|#EXT-X-BYTERANGE:30|f|#EXT-X-GAP|#EXTINF:4,|g"), HLS{
-		Target: 4 * time.Second, Inits: []Range{{"f", 0, 10}},
-		Segments: []MediaSegment{{Range: Range{"f", 10, 20}, Length: 4 * time.Second}, {Range: Range{"f", 30, 30}, Length: 4 * time.Second}, {Range: Range{"g", 0, 0}, Length: 4 * time.Second, Gap: true}},
+	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="j"`), HLS{
+		Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "j"}},
+	})
+	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="i"`), HLS{
+		Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "i"}}, Break: true,
 	})
 
-	// low latency, and what only players know the value of
+	// a byte range without an offset follows the previous one
+	f(mediaPlaylist("#EXT-X-MAP:URI=\"f\",BYTERANGE=\"10@0\"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXTINF:4,|#EXT-X-BYTERANGE:30|f|#EXT-X-GAP|#EXTINF:4,|g"), HLS{
+		Target: 4 * time.Second, Inits: []Range{{"f", 0, 10}},
+		Segments: []MediaSegment{
+			{Range: Range{"f", 10, 20}, Length: 4 * time.Second}, {Range: Range{"f", 30, 30}, Length: 4 * time.Second},
+			{Range: Range{"g", 0, 0}, Length: 4 * time.Second, Gap: true},
+		},
+	})
+
+	// LL-HLS tags, and variables that only the player can expand
 	f(mediaPlaylist(`#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1|#EXT-X-PART-INF:PART-TARGET=0.2|#EXT-X-SKIP:SKIPPED-SEGMENTS=10|#EXT-X-DEFINE:NAME="d",VALUE="hd"|#EXT-X-DEFINE:QUERYPARAM="q"|`+
 		`#EXT-X-PART:DURATION=1,URI="{$d}/1.0"|#EXTINF:4,|{$q}/1|#EXT-X-PART:DURATION=1,URI="2.0",GAP=YES|#EXT-X-PRELOAD-HINT:TYPE=PART,URI="2,1"|#EXT-X-PRELOAD-HINT:TYPE=MAP,URI="i"`), HLS{
-		Target: 4 * time.Second, PartTarget: 200 * time.Millisecond, Blocks: true, Skipped: 10, Segments: []MediaSegment{seg("{$q}/1", 4)},
-		Parts: []PartialSegment{{"hd/1.0", false, time.Second}, {"2.0", true, time.Second}}, Open: 1, Hint: "2,1", Hints: []string{"2,1", "i"},
+		Target: 4 * time.Second, PartTarget: 200 * time.Millisecond, Blocks: true, Skipped: 10,
+		Segments: []MediaSegment{seg("{$q}/1", 4)},
+		Parts:    []PartialSegment{{"hd/1.0", false, time.Second}, {"2.0", true, time.Second}}, Open: 1, Hint: "2,1",
+		Hints: []string{"2,1", "i"},
 	})
 	h, err := ReadHLS(mediaPlaylist("#EXT-X-MEDIA-SEQUENCE:7|#EXT-X-SKIP:SKIPPED-SEGMENTS=10|#EXTINF:4,|a"))
 	if err != nil || h.First() != 17 || h.Next() != 18 {
@@ -80,7 +93,7 @@ func TestReadMediaPlaylist(t *testing.T) {
 	}
 }
 
-// However an editor or a script has saved a list, it is the same one.
+// Byte order marks, line endings and UTF-16 do not change the parsed playlist.
 func TestTextEncodingsAndLineEndings(t *testing.T) {
 	text := string(mediaPlaylist("#EXTINF:4,Über uns|1.ts|#EXT-X-ENDLIST|"))
 	want, err := ReadHLS([]byte(text))
@@ -121,7 +134,10 @@ stray.m3u8
 w.m3u8
 #EXT-X-I-FRAME-STREAM-INF:BANDWIDTH=3,URI="i.m3u8"
 `))
-	want := []Variant{{URI: "a.m3u8", Rendition: true, Audio: "a"}, {URI: "v.m3u8", Bandwidth: 12, Codecs: "a,BANDWIDTH=7", Audio: "a"}, {URI: "w.m3u8"}, {URI: "i.m3u8", Bandwidth: 3, IFrames: true}}
+	want := []Variant{
+		{URI: "a.m3u8", Rendition: true, Audio: "a"}, {URI: "v.m3u8", Bandwidth: 12, Codecs: "a,BANDWIDTH=7",
+			Audio: "a"}, {URI: "w.m3u8"}, {URI: "i.m3u8", Bandwidth: 3, IFrames: true},
+	}
 	if err != nil || !got.Multivariant || !reflect.DeepEqual(got.Variants, want) {
 		t.Errorf("%+v, %v, want variants %+v", got, err, want)
 	}
@@ -131,7 +147,8 @@ func TestNotHLS(t *testing.T) {
 	for _, text := range []string{
 		"", "x", "<html>", "#EXTM3U", "#EXTM3U8\n#EXT-X-TARGETDURATION:4\n", "\n#EXTM3U\n#EXT-X-TARGETDURATION:4\n",
 		"#EXTM3U\n#EXTINF:-1,A channel\nhttp://example.com/1\n",
-		string(mediaPlaylist("#EXT-X-MEDIA-SEQUENCE:18446744073709551615")), string(mediaPlaylist(strings.Repeat("#\n", MaxSize/2))),
+		string(mediaPlaylist("#EXT-X-MEDIA-SEQUENCE:18446744073709551615")),
+		string(mediaPlaylist(strings.Repeat("#\n", MaxSize/2))),
 	} {
 		if h, err := ReadHLS([]byte(text)); err == nil {
 			t.Errorf("ReadHLS(%.60q) = %+v, want none", text, h)
@@ -158,7 +175,8 @@ func TestAttributes(t *testing.T) {
 }
 
 func FuzzReadHLS(f *testing.F) {
-	f.Add(mediaPlaylist(`#EXT-X-MAP:URI="f",BYTERANGE="10@0"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXT-X-PART:URI="p"|#EXT-X-DEFINE:NAME="d",VALUE="{$d}"|{$d}`))
+	f.Add(mediaPlaylist(
+		`#EXT-X-MAP:URI="f",BYTERANGE="10@0"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXT-X-PART:URI="p"|#EXT-X-DEFINE:NAME="d",VALUE="{$d}"|{$d}`))
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		h, err := ReadHLS(text)
@@ -176,9 +194,10 @@ func FuzzReadHLS(f *testing.F) {
 	})
 }
 
-// What is meant to take time or memory does not.
+// Variable substitution cannot inflate a playlist without bound.
 func TestHostileVariables(t *testing.T) {
-	h, err := ReadHLS(mediaPlaylist(`#EXT-X-DEFINE:NAME="a",VALUE="` + strings.Repeat("x", maxVariable) + `"|` + strings.Repeat("#EXTINF:4,|{$a}|", 100_000)))
+	h, err := ReadHLS(mediaPlaylist(`#EXT-X-DEFINE:NAME="a",VALUE="` + strings.Repeat("x", maxVariable) + `"|` +
+		strings.Repeat("#EXTINF:4,|{$a}|", 100_000)))
 	if err != nil {
 		t.Fatal(err)
 	}

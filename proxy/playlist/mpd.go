@@ -14,36 +14,35 @@ import (
 	"time"
 )
 
-// A DASH is what there is to know of an MPD. Its segments are not expanded.
+// A DASH is a summary of a DASH MPD. Segment templates are not expanded.
 type DASH struct {
 	Live      bool          // type="dynamic"
-	Update    time.Duration // minimumUpdatePeriod, 0 if there is none
-	Segment   time.Duration // the longest segment, 0 if unknown
-	Born      time.Time     // availabilityStartTime, zero if there is none
-	Period    string        // what tells the last Period from others: its id, else its start
-	Sum       uint64        // of all that is said of the media, names aside: with another one the media has changed
-	Bandwidth int64         // the most that a player needs, in bits a second: the best of each content, in the worst Period
-	Folders   []string      // of the segments, as URIs that end in a slash, each once; at most 1000
-	Beside    bool          // some are in the folder of the MPD itself, which is not in Folders
+	Update    time.Duration // minimumUpdatePeriod; 0 if absent
+	Segment   time.Duration // longest segment duration; 0 if unknown
+	Born      time.Time     // availabilityStartTime; zero if absent
+	Period    string        // id of the last Period, or else its start
+	Sum       uint64        // hash of the MPD without URLs and publishTime; changes when the media does
+	Bandwidth int64         // peak bits per second: the sum of the best Representation per content type, in any Period
+	Folders   []string      // distinct segment directories, as URIs that end in a slash; at most 1000
+	Beside    bool          // some segments are in the MPD's own directory, which Folders omits
 }
 
 const (
 	maxFolders = 1000
-	maxURI     = 4096 // bytes; longer attributes and references are as good as none
+	maxURI     = 4096 // bytes; longer attributes and URLs are ignored
 )
 
-// ErrNotMPD says that a text is no MPD.
+// ErrNotMPD means that the text is not a DASH MPD.
 var ErrNotMPD = errors.New("not an MPD")
 
-// ReadMPD reads an MPD. Of one that breaks off, or has mistakes inside, it returns what stands
-// before these.
+// ReadMPD parses an MPD. If it is truncated or malformed, the result covers the part before the error.
 func ReadMPD(text []byte) (*DASH, error) {
 	if len(text) > MaxSize || !bytes.Contains(text, []byte("MPD")) {
 		return nil, ErrNotMPD
 	}
 	x := xml.NewDecoder(bytes.NewReader(bytes.ToValidUTF8(text, []byte("?"))))
 	x.Strict = false
-	// What is of interest is ASCII, whatever the rest is encoded in.
+	// The relevant values are ASCII, so the declared encoding does not matter.
 	x.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
 	w := mpdParser{}
 	for {
@@ -73,7 +72,7 @@ func ReadMPD(text []byte) (*DASH, error) {
 	return w.mpd, nil
 }
 
-// The elements that contain one another.
+// The nesting levels of an MPD.
 const (
 	inMPD = iota
 	inPeriod
@@ -82,25 +81,25 @@ const (
 	levels
 )
 
-// A walk goes through the elements of an MPD.
+// An mpdParser holds the state of ReadMPD.
 type mpdParser struct {
-	mpd *DASH // nil before the root
+	mpd *DASH // nil before the root element
 
 	level          int
-	base           [levels]string // BaseURL on each level
-	media          [levels]string // where SegmentTemplate has its segments
-	init           [levels]string // and its init segments
+	base           [levels]string // BaseURL per level
+	media          [levels]string // SegmentTemplate@media per level
+	init           [levels]string // SegmentTemplate@initialization per level
 	scale          [levels]float64
 	inBase         bool
-	content        string // of the AdaptationSet: "video"
+	content        string // content type of the AdaptationSet, such as "video"
 	id             string // of the Representation
-	bandwidth      string // its bandwidth
-	hasSegmentList bool   // it lists its segments, so the template does not count
-	hasMaxDuration bool   // the root tells the longest segment
+	bandwidth      string // of the Representation
+	hasSegmentList bool   // the Representation has SegmentURLs, which override the template
+	hasMaxDuration bool   // the MPD has maxSegmentDuration
 
-	hash     hash.Hash64      // of what is in DASH.Sum
-	maxRates map[string]int64 // by content, in this Period
-	folders  map[string]bool  // the MPD's
+	hash     hash.Hash64      // becomes DASH.Sum
+	maxRates map[string]int64 // highest bandwidth per content type in this Period
+	folders  map[string]bool  // the set of DASH.Folders
 }
 
 func (w *mpdParser) begin(e xml.StartElement) {
@@ -125,7 +124,7 @@ func (w *mpdParser) begin(e xml.StartElement) {
 			w.maxRates[content] = max(w.maxRates[content], parseBitrate(w.bandwidth))
 		}
 	case "BaseURL":
-		w.inBase = w.base[w.level] == "" // others are alternatives
+		w.inBase = w.base[w.level] == "" // later BaseURLs are alternatives
 	case "SegmentTemplate", "SegmentList":
 		w.template(e)
 	case "S":
@@ -137,26 +136,28 @@ func (w *mpdParser) begin(e xml.StartElement) {
 	w.hashElement(e)
 }
 
-// imprint takes in what an element says of the media.
+// hashElement adds an element and its attributes to DASH.Sum.
 func (w *mpdParser) hashElement(e xml.StartElement) {
-	io.WriteString(w.hash, e.Name.Local) //nolint:errcheck // a hash takes everything
+	io.WriteString(w.hash, e.Name.Local) //nolint:errcheck // a hash never fails
 	for _, a := range e.Attr {
 		switch a.Name.Local {
-		case "media", "initialization", "index", "sourceURL", "href", "schemaLocation", "publishTime": // tokens and clocks
+		// may hold tokens or the current time
+		case "media", "initialization", "index", "sourceURL", "href", "schemaLocation", "publishTime":
 		default:
-			io.WriteString(w.hash, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // as above
+			io.WriteString(w.hash, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // a hash never fails
 		}
 	}
 }
 
 func (w *mpdParser) root(e xml.StartElement) {
 	w.mpd = &DASH{Live: attrValue(e, "type") == "dynamic", Update: xsDuration(attrValue(e, "minimumUpdatePeriod")),
-		Segment: xsDuration(attrValue(e, "maxSegmentDuration")), Born: parseDateTime(attrValue(e, "availabilityStartTime"))}
+		Segment: xsDuration(attrValue(e, "maxSegmentDuration")),
+		Born:    parseDateTime(attrValue(e, "availabilityStartTime"))}
 	w.hash = fnv.New64a()
 	w.hasMaxDuration, w.maxRates, w.folders = w.mpd.Segment > 0, map[string]int64{}, map[string]bool{}
 }
 
-// enter begins an element; what was said on its level was of its elder sibling.
+// enter starts an element at the given level, and clears the state of its previous sibling.
 func (w *mpdParser) enter(level int) {
 	w.level = level
 	for i := level; i < levels; i++ {
@@ -190,7 +191,7 @@ func (w *mpdParser) text(s string) {
 	}
 }
 
-// template reads a SegmentTemplate or SegmentList, which inherits what it does not say.
+// template parses a SegmentTemplate or SegmentList. Absent attributes are inherited from outer levels.
 func (w *mpdParser) template(e xml.StartElement) {
 	w.media[w.level], w.init[w.level] = attrValue(e, "media"), attrValue(e, "initialization")
 	if n, err := strconv.ParseFloat(attrValue(e, "timescale"), 64); err == nil && n > 0 {
@@ -199,7 +200,7 @@ func (w *mpdParser) template(e xml.StartElement) {
 	w.segment(attrValue(e, "duration"))
 }
 
-// segment takes in the length of a segment, in units of its template.
+// segment records a segment duration, given in timescale units.
 func (w *mpdParser) segment(ticks string) {
 	n, err := strconv.ParseFloat(ticks, 64)
 	if err != nil || !(n > 0) || w.hasMaxDuration {
@@ -214,7 +215,7 @@ func (w *mpdParser) segment(ticks string) {
 	w.mpd.Segment = max(w.mpd.Segment, time.Duration(min(n/scale, MaxDuration.Seconds())*float64(time.Second)))
 }
 
-// innermost is the template that counts, of those on each level.
+// innermost returns the non-empty template of the deepest level.
 func innermost(templates [levels]string) (template string) {
 	for _, t := range templates {
 		if t != "" {
@@ -224,8 +225,8 @@ func innermost(templates [levels]string) (template string) {
 	return template
 }
 
-// folder takes in where a segment of the open Representation is; "" is the file that BaseURL
-// names. A folder that is another one for each segment is left out.
+// addFolder records the directory of a segment URL of the current Representation; "" means the BaseURL itself. It skips
+// directories that vary per segment.
 func (w *mpdParser) addFolder(media string) {
 	uri := ""
 	for _, b := range w.base {
@@ -234,13 +235,14 @@ func (w *mpdParser) addFolder(media string) {
 	uri = resolveRef(uri, strings.NewReplacer("$RepresentationID$", w.id, "$Bandwidth$", w.bandwidth).Replace(media))
 	w.mpd.Beside = w.mpd.Beside || uri != "" && !strings.Contains(uri, "/")
 	uri = uri[:strings.LastIndexByte(uri, '/')+1]
-	if uri != "" && len(uri) <= maxURI && !strings.Contains(uri, "$") && len(w.mpd.Folders) < maxFolders && !w.folders[uri] {
+	if uri != "" && len(uri) <= maxURI && !strings.Contains(uri, "$") && len(w.mpd.Folders) < maxFolders &&
+		!w.folders[uri] {
 		w.folders[uri] = true
 		w.mpd.Folders = append(w.mpd.Folders, uri)
 	}
 }
 
-// sum ends a Period.
+// endPeriod updates DASH.Bandwidth at the end of a Period.
 func (w *mpdParser) endPeriod() {
 	var sum int64
 	for _, r := range w.maxRates {
@@ -250,7 +252,7 @@ func (w *mpdParser) endPeriod() {
 	clear(w.maxRates)
 }
 
-// join resolves one reference against another (RFC 3986 §5.2), dots aside.
+// resolveRef resolves ref against base (RFC 3986 §5.2), without removing dot segments.
 func resolveRef(base, ref string) string {
 	scheme, _, _ := strings.Cut(ref, "/")
 	if strings.HasPrefix(ref, "/") || strings.Contains(scheme, ":") {
@@ -262,7 +264,7 @@ func resolveRef(base, ref string) string {
 	return base[:strings.LastIndexByte(base, '/')+1] + ref
 }
 
-// contentOf returns what the attributes of an element say that it is.
+// contentOf returns the content type of an element, from contentType or mimeType.
 func contentOf(e xml.StartElement) string {
 	if c := attrValue(e, "contentType"); c != "" {
 		return c
@@ -280,11 +282,10 @@ func attrValue(e xml.StartElement, name string) string {
 	return ""
 }
 
-// xsDurations matches xs:duration up to days: what is longer is beyond reason, but may be there as
-// zero.
+// xsDurations matches an xs:duration. It accepts but ignores years and months, which appear in practice only as zeros.
 var xsDurations = regexp.MustCompile(`^P(?:\d+Y)?(?:\d+M)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:([\d.]+)S)?)?$`)
 
-// xsDuration reads an xs:duration within reason; 0 if it is none.
+// xsDuration parses an xs:duration, capped at MaxDuration. It returns 0 if s is malformed.
 func xsDuration(s string) time.Duration {
 	found := xsDurations.FindStringSubmatch(strings.TrimSpace(s))
 	if found == nil {
@@ -292,7 +293,7 @@ func xsDuration(s string) time.Duration {
 	}
 	total := 0.0
 	for i, unit := range []float64{24 * 3600, 3600, 60, 1} {
-		n, _ := strconv.ParseFloat(found[i+1], 64) // "" is 0
+		n, _ := strconv.ParseFloat(found[i+1], 64) // "" gives 0
 		total += n * unit
 	}
 	return time.Duration(min(total, MaxDuration.Seconds()) * float64(time.Second))

@@ -2,34 +2,35 @@ package playlist
 
 import "strings"
 
-// A Kind is what the name or the media type of a file says of it.
+// A Kind is the type of a file, such as playlist or segment, as far as its name or media type reveals it.
 type Kind uint8
 
-// The kinds of files. Listed are those from Segment to Caption, Numbered may be.
+// The kinds of files. Playlists refer to the kinds from Segment to Caption, and possibly to Numbered.
 const (
 	Unknown  Kind = iota
-	Playlist      // of HLS
-	MPD           // of DASH
-	Segment       // of a stream
-	Part          // of a segment, for low latency
-	Init          // what the segments of a track begin with
-	Key           // a key or a licence
-	Caption       // subtitles, in one file or in segments
-	Numbered      // media that may be a segment or one of several films: clip7.mp4
-	Download      // media in one file
-	Archive       // one file of something else
-	Page          // HTML, or a folder
-	Asset         // what pages are made of
+	Playlist      // HLS playlist
+	MPD           // DASH manifest
+	Segment       // media segment
+	Part          // LL-HLS partial segment
+	Init          // init segment
+	Key           // encryption key or DRM license
+	Caption       // subtitles, whole or segmented
+	Numbered      // a segment or a whole media file, such as clip7.mp4
+	Download      // whole media file
+	Archive       // archive or installer
+	Page          // HTML page or directory
+	Asset         // script, style sheet, image or font
 )
 
-// Lists reports whether a file tells players what to load.
+// IsManifest reports whether k is an HLS playlist or a DASH MPD.
 func (k Kind) IsManifest() bool { return k == Playlist || k == MPD }
 
-// Listed reports whether a file is a piece of a stream, which a playlist or an MPD lists.
+// IsStreamResource reports whether k is a file that a manifest refers to: a segment, part, init segment, key or
+// subtitle.
 func (k Kind) IsStreamResource() bool { return k >= Segment && k <= Caption }
 
-// MayList reports whether a file may be a playlist or an MPD as far as its name tells: scripts and
-// names without an extension may be either.
+// MayBeManifest reports whether path could be a playlist or an MPD. That includes scripts and names without an
+// extension.
 func MayBeManifest(path string) bool {
 	switch Of(path) {
 	case Unknown, Playlist, MPD, Page, Asset:
@@ -38,8 +39,8 @@ func MayBeManifest(path string) bool {
 	return false
 }
 
-// Piece reports whether a name says that a file is a piece of a stream, and nothing else: seg7.ts and
-// 7.m4s are, but tv.ts may be a channel.
+// IsSegmentName reports whether path can only be a part of a segmented stream. That holds for seg7.ts and 7.m4s, but
+// not for tv.ts, which may be a continuous stream.
 func IsSegmentName(path string) bool {
 	stem, ext, ok := splitExt(path)
 	if !ok || ext == "" {
@@ -53,10 +54,10 @@ func IsSegmentName(path string) bool {
 	return Of(path).IsStreamResource()
 }
 
-// maxExtension is the longest extension that is known.
+// maxExtension is the length of the longest known file extension.
 const maxExtension = 6
 
-// Of returns the kind of a path by its last element. It allocates nothing.
+// Of returns the kind of a file from the last element of its path. It does not allocate.
 func Of(path string) Kind {
 	stem, ext, ok := splitExt(path)
 	if !ok {
@@ -69,7 +70,7 @@ func Of(path string) Kind {
 	for i := range len(ext) {
 		low[i] = lower(ext[i])
 	}
-	name := string(low[:len(ext)]) // on the stack
+	name := string(low[:len(ext)]) // does not escape, so it is not allocated
 	switch k := extensionKind(name); {
 	case k == Segment:
 		return segmentKind(stem)
@@ -80,8 +81,8 @@ func Of(path string) Kind {
 	}
 }
 
-// ofExtension is the kind of most files that end so. Media of which there are films as well as
-// segments is a Download here.
+// extensionKind returns the usual kind for a lower-case file extension. Extensions that both segments and whole files
+// use give Download.
 func extensionKind(ext string) Kind {
 	switch ext {
 	case "m3u8", "m3u":
@@ -96,20 +97,22 @@ func extensionKind(ext string) Kind {
 		return Key
 	case "vtt", "webvtt", "ttml", "dfxp", "stpp", "srt":
 		return Caption
-	case "mp4", "m4v", "m4a", "m4b", "mov", "mkv", "webm", "m2ts", "m2t", "mts", "avi", "flv", "wmv", "mpg", "mpeg", "3gp", "ogv", "mxf",
+	case "mp4", "m4v", "m4a", "m4b", "mov", "mkv", "webm", "m2ts", "m2t", "mts", "avi", "flv", "wmv", "mpg", "mpeg",
+		"3gp", "ogv", "mxf",
 		"mp3", "flac", "ogg", "oga", "opus", "wav", "wma", "aif", "aiff":
 		return Download
 	case "zip", "tar", "gz", "tgz", "xz", "zst", "bz2", "7z", "rar", "iso", "img", "dmg", "apk", "exe":
 		return Archive
 	case "html", "htm":
 		return Page
-	case "js", "mjs", "css", "map", "json", "xml", "txt", "wasm", "png", "jpg", "jpeg", "gif", "webp", "avif", "svg", "ico", "woff", "woff2":
+	case "js", "mjs", "css", "map", "json", "xml", "txt", "wasm", "png", "jpg", "jpeg", "gif", "webp", "avif", "svg",
+		"ico", "woff", "woff2":
 		return Asset
 	}
 	return Unknown
 }
 
-// both reports whether packagers write segments that end as films or songs do.
+// isAmbiguousExt reports whether an extension is used for both segments and whole media files.
 func isAmbiguousExt(ext string) bool {
 	switch ext {
 	case "mp4", "m4v", "m4a", "mp3", "webm", "m2ts", "m2t", "mts":
@@ -118,13 +121,14 @@ func isAmbiguousExt(ext string) bool {
 	return false
 }
 
-// Film reports whether a path ends as films and songs do, whatever its name says besides.
+// IsMediaFile reports whether path has the extension of a whole video or audio file, regardless of the rest of its
+// name.
 func IsMediaFile(path string) bool {
 	_, ext, ok := splitExt(path)
 	return ok && extensionKind(strings.ToLower(ext)) == Download
 }
 
-// pieceOf tells the pieces of a stream apart.
+// segmentKind distinguishes init segments, parts and media segments by their base name.
 func segmentKind(stem string) Kind {
 	switch {
 	case isInit(stem):
@@ -135,7 +139,8 @@ func segmentKind(stem string) Kind {
 	return Segment
 }
 
-// ofBoth goes by the words that packagers use and films do not have: "part 2" may be either.
+// ambiguousKind classifies a base name with an ambiguous extension by the words that packagers use. It ignores "part",
+// which also occurs in movie titles.
 func ambiguousKind(stem string) Kind {
 	switch {
 	case isInit(stem):
@@ -153,11 +158,13 @@ func isInit(stem string) bool {
 	return hasWord(stem, "init", false) || hasWord(stem, "dashinit", false)
 }
 
-// hasWord finds a word, given in lower case, that a number follows, or no letter: "seg" in
-// cam_seg-7 and "sequence" in fileSequence7, but not "part" in party7.
+// hasWord reports whether s contains the lower-case word at a word or camelCase boundary. If numbered is set, a number
+// must follow it: "seg" matches cam_seg-7 and "sequence" fileSequence7, but "part" does not match party7. Otherwise, no
+// letter may follow it.
 func hasWord(s, word string, numbered bool) bool {
 	for i := 0; i+len(word) <= len(s); i++ {
-		if i > 0 && isLetter(s[i-1]) && (lower(s[i]) == s[i] || lower(s[i-1]) != s[i-1]) || !equalFold(s[i:i+len(word)], word) {
+		if i > 0 && isLetter(s[i-1]) && (lower(s[i]) == s[i] || lower(s[i-1]) != s[i-1]) ||
+			!equalFold(s[i:i+len(word)], word) {
 			continue
 		}
 		rest := s[i+len(word):]
@@ -171,7 +178,7 @@ func hasWord(s, word string, numbered bool) bool {
 	return false
 }
 
-// alike ignores the case of s.
+// equalFold reports whether s equals the lower-case ASCII word, ignoring case.
 func equalFold(s, word string) bool {
 	for i := range len(word) {
 		if lower(s[i]) != word[i] {
@@ -191,8 +198,8 @@ func lower(b byte) byte {
 func isLetter(b byte) bool { return 'a' <= lower(b) && lower(b) <= 'z' }
 func isDigit(b byte) bool  { return '0' <= b && b <= '9' }
 
-// Endless reports whether a path may be sound, or sound and pictures, without an end: radio.mp3,
-// but not song7.mp3.
+// MayBeContinuous reports whether path could be a continuous audio or video stream: radio.mp3 could, but song7.mp3
+// could not.
 func MayBeContinuous(path string) bool {
 	stem, ext, ok := splitExt(path)
 	if !ok {
@@ -207,8 +214,8 @@ func MayBeContinuous(path string) bool {
 	return false
 }
 
-// split cuts the last element of a path at its last dot. A folder has an empty extension. ok is
-// false without an extension, and for one longer than all that are known.
+// splitExt splits the last element of path at its last dot. A directory has an empty extension. ok is false if there is
+// no extension, or it is longer than maxExtension.
 func splitExt(path string) (stem, ext string, ok bool) {
 	name := path[strings.LastIndexByte(path, '/')+1:]
 	if name == "" {
@@ -221,8 +228,8 @@ func splitExt(path string) (stem, ext string, ok bool) {
 	return name[:dot], name[dot+1:], true
 }
 
-// OfType returns the kind that a media type tells, without parameters and in lower case; Unknown for
-// those that tell nothing. Each medium is a Segment.
+// OfType returns the kind for a lower-case media type without parameters, or Unknown for a generic type. All audio and
+// video types are Segment.
 func OfType(media string) Kind {
 	switch media {
 	case "application/vnd.apple.mpegurl", "application/x-mpegurl", "application/mpegurl",

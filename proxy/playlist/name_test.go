@@ -14,13 +14,17 @@ func TestOf(t *testing.T) {
 	f(Playlist, "index.m3u8", "INDEX.M3U8", "radio.m3u", "live_part_1.m3u8")
 	f(MPD, "x.mpd")
 	f(Segment, "7.ts", "seg7.m4s", "a.cmfv", "chunk-stream0-00007.m4s", "radio.aac", "audio12.aac")
-	f(Segment, "seg7.mp4", "cam_seg-7.m4v", "SEGMENT_7.m2ts", "fileSequence7.mp4", "7e46_video1_seg12.mp4", "chunk 7.webm", "chunk7.mts")
+	f(Segment, "seg7.mp4", "cam_seg-7.m4v", "SEGMENT_7.m2ts", "fileSequence7.mp4", "7e46_video1_seg12.mp4",
+		"chunk 7.webm", "chunk7.mts")
 	f(Part, "filePart271.1.m4s", "s7.part2.m4s")
-	f(Init, "init.mp4", "init-stream0.m4s", "7e46_video1_init.mp4", "videoInit.mp4", "live_dashinit.mp4", "x.init", "0.m4i")
+	f(Init, "init.mp4", "init-stream0.m4s", "7e46_video1_init.mp4", "videoInit.mp4", "live_dashinit.mp4",
+		"x.init", "0.m4i")
 	f(Key, "a.key", "a.lic")
 	f(Caption, "a.vtt", "subs7.webvtt", "a.ttml", "a.srt")
-	f(Numbered, "clip7.mp4", "index_1_12.m4v", "000012.m2ts", "Film.2024.mp4", "lecture-part2.mp4", "7e46_video1_part63.mp4")
-	f(Download, "film.mp4", "party7x.mp4", "initiation.mp4", "segovia.mov", "radio.mp3", "depart.m4a", "Dune.Part.2.mkv", "film7.mov", "song7.flac")
+	f(Numbered, "clip7.mp4", "index_1_12.m4v", "000012.m2ts", "Film.2024.mp4", "lecture-part2.mp4",
+		"7e46_video1_part63.mp4")
+	f(Download, "film.mp4", "party7x.mp4", "initiation.mp4", "segovia.mov", "radio.mp3", "depart.m4a",
+		"Dune.Part.2.mkv", "film7.mov", "song7.flac")
 	f(Archive, "a.zip", "a.tar.gz")
 	f(Page, "", "a.html")
 	f(Asset, "app.js", "a.woff2", "poster.jpeg")
@@ -30,7 +34,7 @@ func TestOf(t *testing.T) {
 	}
 }
 
-// Each request is asked about: a name costs nothing.
+// Of runs for every request, so it must not allocate.
 func TestOfAllocatesNothing(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { Of("/live/cam1/Video_Seg-000123.MP4") }); n > 0 {
 		t.Errorf("%v allocations", n)
@@ -81,7 +85,6 @@ func FuzzOf(f *testing.F) {
 	})
 }
 
-// What may be a playlist, and what is a piece of a stream and nothing else.
 func TestMayBeManifestAndIsSegmentName(t *testing.T) {
 	f := func(path string, mayList, piece bool) {
 		t.Helper()

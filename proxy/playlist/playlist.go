@@ -1,9 +1,7 @@
-// Package playlist knows the lists by which players load streams over HTTP: HLS (RFC 8216 and its
-// draft successor) and the MPDs of DASH (ISO/IEC 23009-1). It also says what the name of a file
-// tells, before anybody has read the file.
+// Package playlist parses HLS playlists (RFC 8216 and its successor draft) and DASH MPDs (ISO/IEC 23009-1), and
+// classifies files by name and media type.
 //
-// It reads what players read: mistakes that these let pass, it lets pass. It keeps only what Weir
-// asks for, resolves no URI, and writes nothing.
+// The parsers tolerate the same errors as players do. They keep only what Weir needs, and do not resolve URIs.
 package playlist
 
 import (
@@ -17,18 +15,17 @@ import (
 )
 
 const (
-	// MaxSize is how long a playlist or MPD may be that is read, in bytes. A day of segments of
-	// 6 s is 1 MB.
+	// MaxSize is the largest playlist or MPD that is parsed, in bytes. A day of 6 s segments takes 1 MB.
 	MaxSize = 4 << 20
-	// MaxSequence bounds the numbers of segments, so that no sum overflows.
+	// MaxSequence bounds media sequence numbers, so that sums cannot overflow.
 	MaxSequence = 1<<61 - 1
-	// MaxDuration bounds what a playlist tells of lengths and intervals. More is a mistake.
+	// MaxDuration caps the durations and intervals in a playlist or MPD.
 	MaxDuration = time.Hour
-	// MaxRate bounds declared bit rates, so that no sum overflows.
+	// MaxRate bounds declared bit rates, so that sums cannot overflow.
 	MaxRate = 1e12
 )
 
-// HeadSize is how many bytes tell whether a text is a playlist of HLS, in UTF-8 or UTF-16.
+// HeadSize is the number of bytes that IsHLS needs, for UTF-8 or UTF-16.
 const HeadSize = 2 * (1 + len(magic) + 1)
 
 const (
@@ -36,8 +33,7 @@ const (
 	magic         = "#EXTM3U"
 )
 
-// IsHLS reports whether a text begins as a playlist of HLS does. Lists of radio stations and
-// television channels begin likewise.
+// IsHLS reports whether head starts with #EXTM3U. Plain M3U lists of radio stations and IPTV channels also do.
 func IsHLS(head []byte) bool {
 	if isUTF16(head) {
 		head = textfile.Clean(head[:min(len(head), HeadSize)])
@@ -46,12 +42,13 @@ func IsHLS(head []byte) bool {
 	return ok && (len(rest) == 0 || bytes.IndexByte([]byte(" \t\r\n"), rest[0]) >= 0)
 }
 
-// wide reports whether a text is in UTF-16: lists begin with a byte-order mark, or with ASCII.
+// isUTF16 reports whether text starts with a UTF-16 byte order mark, or with an ASCII character in UTF-16.
 func isUTF16(text []byte) bool {
-	return len(text) > 1 && ((text[0] == 0) != (text[1] == 0) || text[0] == 0xff && text[1] == 0xfe || text[0] == 0xfe && text[1] == 0xff)
+	return len(text) > 1 &&
+		((text[0] == 0) != (text[1] == 0) || text[0] == 0xff && text[1] == 0xfe || text[0] == 0xfe && text[1] == 0xff)
 }
 
-// clean returns a list in UTF-8 whose lines end with a line feed.
+// normalizeText converts a playlist to UTF-8 without a byte order mark, with lines that end in LF or CRLF.
 func normalizeText(text []byte) []byte {
 	if cr := bytes.IndexByte(text, '\r'); !isUTF16(text) && (cr < 0 || bytes.HasPrefix(text[cr:], []byte("\r\n"))) {
 		return bytes.TrimPrefix(text, []byte(byteOrderMark))
@@ -59,8 +56,8 @@ func normalizeText(text []byte) []byte {
 	return textfile.Clean(text)
 }
 
-// Sniff tells by its beginning what a text is: a Playlist, an MPD, or Unknown. It is not sure of a
-// beginning that is too short; 1 KiB is enough.
+// Sniff classifies a text by its first bytes as Playlist, MPD or Unknown. sure is false if more bytes are needed; 1 KiB
+// is enough.
 func Sniff(head []byte) (k Kind, sure bool) {
 	if IsHLS(head) {
 		return Playlist, true
@@ -72,12 +69,12 @@ func Sniff(head []byte) (k Kind, sure bool) {
 	if bytes.Contains(text, []byte("<MPD")) {
 		return MPD, true
 	}
-	// Before the root there may be a declaration and remarks.
+	// An XML declaration and comments may precede the root element.
 	return Unknown, len(text) > len("<MPD") && text[1] != '?' && !bytes.HasPrefix(text, []byte("<!--"))
 }
 
-// attributes are those of an attribute list (RFC 8216 §4.2), without quotes. A quote that never
-// ends makes the rest its value.
+// attributes yields the names and unquoted values of an attribute list (RFC 8216 §4.2). An unterminated quoted value
+// extends to the end of the list.
 func attributes(list string) iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		for list != "" {
@@ -95,7 +92,7 @@ func attributes(list string) iter.Seq2[string, string] {
 	}
 }
 
-// seconds reads a duration within reason; 0 for what is none.
+// parseSeconds parses a decimal number of seconds, capped at MaxDuration. It returns 0 if s is malformed.
 func parseSeconds(s string) time.Duration {
 	n, err := strconv.ParseFloat(strings.TrimSpace(s), 64)
 	if err != nil || !(n > 0) {
@@ -104,8 +101,7 @@ func parseSeconds(s string) time.Duration {
 	return time.Duration(min(n, MaxDuration.Seconds()) * float64(time.Second))
 }
 
-// moment reads a date and time of ISO 8601; the zero time for what is none. Without a zone it is
-// taken for UTC.
+// parseDateTime parses an ISO 8601 date and time, in UTC if it has no zone. It returns the zero time if s is malformed.
 func parseDateTime(s string) time.Time {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05"} {
 		if t, err := time.Parse(layout, strings.TrimSpace(s)); err == nil {
@@ -115,7 +111,7 @@ func parseDateTime(s string) time.Time {
 	return time.Time{}
 }
 
-// rate reads bits a second; 0 for what is none.
+// parseBitrate parses a number of bits per second. It returns 0 if s is malformed or out of range.
 func parseBitrate(s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 || n > MaxRate {
