@@ -10,7 +10,7 @@ import (
 )
 
 // Fifty viewers go from place to place. All that comes is shown at its time, numbers go on, and the film's origin is asked for each range
-// once. (TestSeeksInFilms of cmd/weir/e2e/bench does it for as long as it is told, over real sockets.)
+// once. (TestManyViewersSeek of cmd/weir/e2e/bench does it for as long as it is told, over real sockets.)
 func TestSeeks(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near,every=15s"} {
 		synctest.Test(t, func(t *testing.T) {

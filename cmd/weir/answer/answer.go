@@ -16,33 +16,33 @@ import (
 
 const (
 	// Patience is how long an edge may be silent, before its answer or within it.
-	Patience = 30 * time.Second
+	IdleTimeout = 30 * time.Second
 	// Piece is the most read at a time, in bytes.
-	Piece = 64 << 10
+	ChunkSize = 64 << 10
 )
 
 // ErrSilent is why a request ends that nothing comes of for Patience.
-var ErrSilent = fmt.Errorf("nothing came for %v", Patience)
+var ErrIdle = fmt.Errorf("nothing came for %v", IdleTimeout)
 
 // A Body is one that is read at a pace, and whose edge must not be silent.
 type Body struct {
-	ctx   context.Context // of the request; a Reader is given none
-	body  io.Reader
-	alive *time.Timer
-	pace  *Pace
+	ctx     context.Context // of the request; a Reader is given none
+	body    io.Reader
+	idle    *time.Timer
+	limiter *RateLimiter
 }
 
 // NewBody returns a body that is read. alive ends the request; it is stopped while nothing is awaited.
-func NewBody(ctx context.Context, body io.Reader, alive *time.Timer, pace *Pace) *Body {
-	return &Body{ctx, body, alive, pace}
+func NewBody(ctx context.Context, body io.Reader, idle *time.Timer, limiter *RateLimiter) *Body {
+	return &Body{ctx, body, idle, limiter}
 }
 
 // Read implements io.Reader.
 func (r *Body) Read(b []byte) (int, error) {
-	r.alive.Reset(Patience)
-	n, err := r.body.Read(b[:min(len(b), Piece)])
-	r.alive.Stop()
-	if waitErr := r.pace.Wait(r.ctx, n); err == nil {
+	r.idle.Reset(IdleTimeout)
+	n, err := r.body.Read(b[:min(len(b), ChunkSize)])
+	r.idle.Stop()
+	if waitErr := r.limiter.Wait(r.ctx, n); err == nil {
 		err = waitErr
 	}
 	return n, err
@@ -50,25 +50,25 @@ func (r *Body) Read(b []byte) (int, error) {
 
 // A Pace is an average rate for several readers. Its methods may be called by any
 // goroutine.
-type Pace struct {
+type RateLimiter struct {
 	Rate proxy.BitRate // 0: no limit
 
 	mu   sync.Mutex
-	free time.Time // when what was read so far is paid for
+	next time.Time // when what was read so far is paid for
 }
 
 // Wait is called by a reader that has got n bytes. It returns when they may go on, or ctx has ended.
-func (p *Pace) Wait(ctx context.Context, n int) error {
+func (p *RateLimiter) Wait(ctx context.Context, n int) error {
 	if p.Rate == 0 || n == 0 {
 		return nil
 	}
 	now := time.Now()
 	p.mu.Lock()
-	if p.free.Before(now) {
-		p.free = now
+	if p.next.Before(now) {
+		p.next = now
 	}
-	p.free = p.free.Add(time.Duration(float64(n) * 8 / float64(p.Rate) * float64(time.Second)))
-	t := time.NewTimer(p.free.Sub(now))
+	p.next = p.next.Add(time.Duration(float64(n) * 8 / float64(p.Rate) * float64(time.Second)))
+	t := time.NewTimer(p.next.Sub(now))
 	p.mu.Unlock()
 	defer t.Stop()
 	select {

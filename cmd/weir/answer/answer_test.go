@@ -13,9 +13,9 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestPace: what several read together is at the rate, however they take turns.
-func TestPace(t *testing.T) {
+func TestRateLimiterIsSharedByReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := Pace{Rate: 8e6}
+		p := RateLimiter{Rate: 8e6}
 		began := time.Now()
 		var wg sync.WaitGroup
 		for range 4 {
@@ -32,9 +32,9 @@ func TestPace(t *testing.T) {
 			t.Errorf("2 MB at 1 MB a second took %v", took)
 		}
 		ctx, cancel := context.WithCancelCause(t.Context())
-		cancel(ErrSilent)
-		if err := p.Wait(ctx, 1); err != ErrSilent {
-			t.Errorf("%v, want %v", err, ErrSilent)
+		cancel(ErrIdle)
+		if err := p.Wait(ctx, 1); err != ErrIdle {
+			t.Errorf("%v, want %v", err, ErrIdle)
 		}
 	})
 }

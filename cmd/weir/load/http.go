@@ -113,7 +113,7 @@ func (s *httpClient) markMilestone(which int) {
 // watch implements seat.
 func (s *httpClient) watch(ctx context.Context) error {
 	defer s.http.CloseIdleConnections()
-	s.start, s.buf = time.Now(), make([]byte, answer.Piece)
+	s.start, s.buf = time.Now(), make([]byte, answer.ChunkSize)
 	first, err := s.get(ctx, resource{url: s.url, playlist: true})
 	switch {
 	case err != nil:
@@ -202,8 +202,8 @@ func (s *httpClient) get(ctx context.Context, w resource) (g response, err error
 func (s *httpClient) fetch(ctx context.Context, w resource) (g response, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	alive := time.AfterFunc(answer.Patience, func() { cancel(answer.ErrSilent) })
-	defer alive.Stop()
+	idle := time.AfterFunc(answer.IdleTimeout, func() { cancel(answer.ErrIdle) })
+	defer idle.Stop()
 	res, err := s.http.Do(w.request(ctx))
 	if err != nil {
 		if u, ok := errors.AsType[*url.Error](err); ok {
@@ -212,7 +212,7 @@ func (s *httpClient) fetch(ctx context.Context, w resource) (g response, err err
 		return g, err
 	}
 	defer res.Body.Close()
-	body := answer.NewBody(ctx, res.Body, alive, &answer.Pace{})
+	body := answer.NewBody(ctx, res.Body, idle, &answer.RateLimiter{})
 	if err := w.check(res); err != nil {
 		return g, err
 	}

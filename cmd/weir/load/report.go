@@ -186,7 +186,7 @@ func (s *totals) reports(rtsp bool) (*rtspReport, *httpReport) {
 }
 
 // Verdict is an error if not all viewers saw the end.
-func (r *Report) Verdict() error {
+func (r *Report) Err() error {
 	if r.Failed == 0 {
 		return nil
 	}

@@ -156,7 +156,7 @@ func TestLoadRun(t *testing.T) {
 		MbitMin:    3.52, // 2.2 of 5 s, since it came 200 ms after the first
 		rtspReport: &rtspReport{Packets: 20, Lost: 1, Reordered: 2, PlayMs: &quantiles{1, 1, 1}, PacketMs: &quantiles{2, 2, 2}}}
 	wantSame(t, rep, want)
-	if err := rep.Verdict(); err == nil || err.Error() != "3 of 7 viewers did not see the end" {
+	if err := rep.Err(); err == nil || err.Error() != "3 of 7 viewers did not see the end" {
 		t.Errorf("verdict: %v", err)
 	}
 }
@@ -180,8 +180,8 @@ func TestLoadEndsEarly(t *testing.T) {
 		if rep.Seconds != seconds || rep.Alive != alive || rep.Failed != failed || rep.isSecondHalf != second {
 			t.Errorf("%+v, want %d alive, %d failed after %v s", rep, alive, failed, seconds)
 		}
-		if rep.Verdict() == nil != (failed == 0) {
-			t.Errorf("verdict: %v with %d failed", rep.Verdict(), failed)
+		if rep.Err() == nil != (failed == 0) {
+			t.Errorf("verdict: %v with %d failed", rep.Err(), failed)
 		}
 	}
 	well := &fakeClient{to: time.Hour}
@@ -269,7 +269,7 @@ func TestLoadStops(t *testing.T) {
 	go func() { done <- r.Run(ctx, NewBar(nil, r.Length)) }()
 	awaitMedia(t, r)
 	stop()
-	if rep := <-done; rep.Alive != 2 || rep.Verdict() != nil || rep.Lost != 0 || rep.Bytes == 0 {
+	if rep := <-done; rep.Alive != 2 || rep.Err() != nil || rep.Lost != 0 || rep.Bytes == 0 {
 		t.Errorf("%+v, want 2 alive", rep)
 	}
 }

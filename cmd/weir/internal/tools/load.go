@@ -23,7 +23,7 @@ func LoadCommand(ctx context.Context, in cli.Invocation) error {
 	if err := r.Print(in.Stdout, asJSON); err != nil {
 		return err
 	}
-	return r.Verdict()
+	return r.Err()
 }
 
 func parseLoad(in cli.Invocation) (l *load.Options, asJSON bool, err error) {

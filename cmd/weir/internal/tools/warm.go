@@ -37,7 +37,7 @@ type warmer struct {
 	edge     *url.URL
 	parallel int
 	follow   bool
-	limiter  answer.Pace
+	limiter  answer.RateLimiter
 	client   *http.Client
 
 	listed atomic.Int64 // URLs read from the lists

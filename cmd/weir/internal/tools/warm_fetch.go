@@ -126,7 +126,7 @@ func (w *warmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	idle := time.AfterFunc(answer.Patience, func() { cancel(answer.ErrSilent) })
+	idle := time.AfterFunc(answer.IdleTimeout, func() { cancel(answer.ErrIdle) })
 	defer idle.Stop()
 	res, err := w.client.Do(w.request(ctx, e.url))
 	if err == nil {

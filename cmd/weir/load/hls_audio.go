@@ -11,7 +11,7 @@ import (
 // hear plays the sound of a playlist beside the pictures, until it is told to stop. Without sound the pictures go on: what has
 // failed is counted.
 func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) {
-	audio := &httpClient{url: p.url, http: p.http, buf: make([]byte, answer.Piece), maxLatencies: p.maxLatencies, start: p.start}
+	audio := &httpClient{url: p.url, http: p.http, buf: make([]byte, answer.ChunkSize), maxLatencies: p.maxLatencies, start: p.start}
 	p.audio.Store(audio)
 	ctx, cancel := context.WithCancel(ctx)
 	var playing sync.WaitGroup
